@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
+	"vigil/internal/testenv"
 	"vigil/subscriber"
 )
 
@@ -15,12 +16,18 @@ import (
 // queued messages that are lost with the broker are within the deaf window.
 func TestMissedOnASlowConnection(t *testing.T) {
 	t.Parallel()
+	longest, percent := testenv.Pick(2*time.Second, 8*time.Second, 8*time.Second), testenv.Pick[time.Duration](300, 200, 150)
 	for _, every := range []time.Duration{5 * time.Millisecond, 8 * time.Millisecond, 20 * time.Millisecond} {
-		for after := 50 * time.Millisecond; after < 8*time.Second; after = after*3/2 + 10*time.Millisecond {
+		for after := 50 * time.Millisecond; after < longest; after = after*percent/100 + 10*time.Millisecond {
 			synctest.Test(t, func(t *testing.T) { missOnASlowWay(t, every, after, true) })
 		}
 	}
-	for _, after := range []time.Duration{100 * time.Millisecond, 700 * time.Millisecond, 2 * time.Second} { // with a kernel
+}
+
+func TestMissedOnASlowSocket(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	for _, after := range []time.Duration{100 * time.Millisecond, 700 * time.Millisecond, 2 * time.Second} {
 		t.Run(fmt.Sprint(after), func(t *testing.T) {
 			t.Parallel()
 			missOnASlowWay(t, 5*time.Millisecond, after, false)
@@ -67,7 +74,15 @@ func missOnASlowWay(t *testing.T, every, after time.Duration, virtual bool) {
 	}
 	crashed := time.Now()
 	b.Client("ours").Crash(t)
-	resumed := <-windows
+	var deaf []subscriber.Event // the last one is for the crash; a slow machine can cause others
+	for len(deaf) == 0 || deaf[len(deaf)-1].DeafTo.Before(crashed) {
+		select {
+		case e := <-windows:
+			deaf = append(deaf, e)
+		case <-time.After(testenv.Patience):
+			t.Fatal("the subscriber does not reconnect")
+		}
+	}
 	if err := sub.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -76,9 +91,10 @@ func missOnASlowWay(t *testing.T, every, after time.Duration, virtual bool) {
 		if slices.Contains(got, n) {
 			continue
 		}
-		if missed++; s.to.Before(resumed.DeafFrom) || s.from.After(resumed.DeafTo) {
+		missed++
+		if !slices.ContainsFunc(deaf, func(e subscriber.Event) bool { return !s.to.Before(e.DeafFrom) && !s.from.After(e.DeafTo) }) {
 			t.Fatalf("one message each %v for %v: it missed what was published %v before the crash, and says: %v",
-				every, after, crashed.Sub(s.from), resumed)
+				every, after, crashed.Sub(s.from), deaf)
 		}
 	}
 	if virtual && missed == 0 && every < 8*time.Millisecond {

@@ -85,7 +85,7 @@ func serveStreams(files string) (stop func(), url string) {
 		log.Fatal(err)
 	}
 	s.Start()
-	if !s.ReadyForConnections(10 * time.Second) {
+	if !s.ReadyForConnections(time.Minute) {
 		log.Fatal("nats-server does not start")
 	}
 	return func() { s.Shutdown(); s.WaitForShutdown() }, s.ClientURL()

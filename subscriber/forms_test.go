@@ -33,7 +33,7 @@ func await(t testing.TB, what string, done <-chan struct{}) {
 	select {
 	case <-done:
 	case <-within(t).Done():
-		t.Fatalf("%s: not within 20 s", what)
+		t.Fatalf("%s: timeout", what)
 	}
 }
 
@@ -48,6 +48,7 @@ func texts(from, to int) []string {
 // A subscription with a maximum ends after exactly that number of messages, even if they arrived on several
 // connections.
 func TestMaxMessages(t *testing.T) {
+	t.Parallel()
 	brokers(t, func(t *testing.T, b running) {
 		ev := newEvents()
 		sub := connect(t, b.url, subscriber.Config{OnEvent: ev.on})
@@ -83,6 +84,7 @@ func TestMaxMessages(t *testing.T) {
 }
 
 func TestHandlersAtTheSameTime(t *testing.T) {
+	t.Parallel()
 	brokers(t, func(t *testing.T, b running) {
 		sub := connect(t, b.url, subscriber.Config{})
 		const n = 8
@@ -114,6 +116,7 @@ func TestHandlersAtTheSameTime(t *testing.T) {
 }
 
 func TestChannel(t *testing.T) {
+	t.Parallel()
 	brokers(t, func(t *testing.T, b running) {
 		sub := connect(t, b.url, subscriber.Config{})
 		s := mustSubscribe(t, sub, "ch", subscriber.Reuse())
@@ -194,6 +197,7 @@ func (commas) Decode(data []byte, v any) error {
 }
 
 func TestTyped(t *testing.T) {
+	t.Parallel()
 	brokers(t, func(t *testing.T, b running) {
 		sub := connect(t, b.url, subscriber.Config{})
 		pub := connectPublisher(t, b.url, publisher.Config{})
@@ -259,6 +263,7 @@ func TestTyped(t *testing.T) {
 }
 
 func TestDropRepeats(t *testing.T) {
+	t.Parallel()
 	brokers(t, func(t *testing.T, b running) {
 		sub := connect(t, b.url, subscriber.Config{})
 		pub := connectPublisher(t, b.url, publisher.Config{})
@@ -294,6 +299,7 @@ func TestDropRepeats(t *testing.T) {
 
 // If a loop ends, the next loop gets the remaining messages.
 func TestConcurrentLoops(t *testing.T) {
+	t.Parallel()
 	b := natsserver.Start(t, server.Options{})
 	sub := connect(t, urlOf(b), subscriber.Config{})
 	s := mustSubscribe(t, sub, "l", subscriber.Reuse())

@@ -1,6 +1,7 @@
 package subscriber_test
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"strconv"
@@ -11,6 +12,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker"
+	"vigil/heartbeat"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsserver"
 	"vigil/publisher"
@@ -39,6 +41,7 @@ type running struct {
 // brokers runs a test with Vigil's broker and with nats-server.
 func brokers(t *testing.T, test func(t *testing.T, b running)) {
 	t.Run("vigil", func(t *testing.T) {
+		t.Parallel()
 		var b *broker.Broker
 		start := func(port int) {
 			var err error
@@ -61,6 +64,7 @@ func brokers(t *testing.T, test func(t *testing.T, b running)) {
 		test(t, running{b.URL(), stop, func() { start(port) }})
 	})
 	t.Run("nats-server", func(t *testing.T) {
+		t.Parallel()
 		s := natsserver.Start(t, server.Options{})
 		port := portOf(s)
 		test(t, running{urlOf(s), func() { natsserver.Stop(s) }, func() { natsserver.Start(t, server.Options{Port: port}) }})
@@ -85,13 +89,19 @@ func (e *events) wait(t testing.TB, kind subscriber.EventKind) subscriber.Event 
 				return ev
 			}
 		case <-timeout:
-			t.Fatalf("no event %v within 20 s", kind)
+			t.Fatalf("no event %v", kind)
 		}
 	}
 }
 
+// connect connects a subscriber. Its heartbeat and its timeout for connecting are long unless cfg sets them, because
+// a slow machine could look like a dead broker.
 func connect(t testing.TB, url string, cfg subscriber.Config) *subscriber.Subscriber {
 	t.Helper()
+	if cfg.Heartbeat == nil {
+		cfg.Heartbeat = heartbeat.Relaxed()
+	}
+	cfg.AttemptTimeout = cmp.Or(cfg.AttemptTimeout, testenv.Patience)
 	sub, err := subscriber.Connect(within(t), url, cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -100,8 +110,10 @@ func connect(t testing.TB, url string, cfg subscriber.Config) *subscriber.Subscr
 	return sub
 }
 
+// connectPublisher connects a publisher with a long heartbeat and a long timeout for connecting.
 func connectPublisher(t testing.TB, url string, cfg publisher.Config) *publisher.Publisher {
 	t.Helper()
+	cfg.Heartbeat, cfg.AttemptTimeout = heartbeat.Relaxed(), testenv.Patience
 	pub, err := publisher.Connect(within(t), url, cfg)
 	if err != nil {
 		t.Fatal(err)

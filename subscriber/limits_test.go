@@ -9,11 +9,14 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker"
+	"vigil/broker/jetstream"
+	"vigil/internal/testbroker/memnet"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsserver"
 	"vigil/publisher"
@@ -130,7 +133,7 @@ func replayLimits(t *testing.T, keep keeper) {
 		"max_bytes":                   {consumer: object{"max_bytes": 200}},
 		"max_bytes under a message":   {consumer: object{"max_bytes": 10}},
 		"max_waiting":                 {consumer: object{"max_waiting": 1}},
-		"ack_wait":                    {consumer: object{"ack_wait": 4 * time.Second}, pace: 6 * time.Second},
+		"ack_wait":                    {consumer: object{"ack_wait": 6 * time.Second}, pace: 7 * time.Second},
 		"inactive_threshold":          {consumer: object{"inactive_threshold": 2 * time.Second}},
 		"max_ack_pending":             {consumer: object{"max_ack_pending": 1000}, wrong: "max_ack_pending is 1000"},
 		"deliver_subject":             {consumer: object{"deliver_subject": "x"}, wrong: "pushes"},
@@ -145,6 +148,9 @@ func replayLimits(t *testing.T, keep keeper) {
 				kind, opts = "durable", append(opts, subscriber.Durable("billing"))
 			}
 			t.Run(kind+", "+name, func(t *testing.T) {
+				if c.pace > 0 {
+					testenv.NeedAll(t) // TestReplayKeepsAMessageInProgress checks this in virtual time
+				}
 				t.Parallel()
 				limited := func(t testing.TB, dir string, _ int) (string, func()) {
 					s := natsserver.Start(t, server.Options{JetStream: true, StoreDir: dir, JetStreamLimits: c.server})
@@ -169,7 +175,7 @@ func replayLimits(t *testing.T, keep keeper) {
 					b.api(t, "CONSUMER.CREATE.S.billing.a", object{"stream_name": "S", "config": config})
 				}
 				ev, way := newEvents(), new(severed)
-				sub := connect(t, b.url, subscriber.Config{OnEvent: ev.on, Dial: way.dial})
+				sub := connectReplay(t, b.url, subscriber.Config{OnEvent: ev.on, Dial: way.dial, NoStandby: true})
 				s, err := sub.Subscribe("a", subscriber.Replay(opts...))
 				if c.wrong != "" {
 					if err == nil || !strings.Contains(err.Error(), c.wrong) {
@@ -205,6 +211,41 @@ func replayLimits(t *testing.T, keep keeper) {
 	}
 }
 
+// A loop handles a message for much longer than the consumer's ack_wait. The broker does not deliver it again.
+func TestReplayKeepsAMessageInProgress(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const address, ackWait = "broker:4222", time.Second
+		network := memnet.New()
+		l, err := network.Listen(address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ours, err := broker.Start(broker.Config{Listener: l, Participants: []broker.Participant{jetstream.New(jetstream.Config{Dir: t.TempDir()})}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = ours.Shutdown(context.Background()) })
+		b := &streaming{pub: connectPublisher(t, address, publisher.Config{Dial: network.DialContext})}
+		b.add(t, "S", nil, "a")
+		b.api(t, "CONSUMER.CREATE.S.billing.a", map[string]any{"stream_name": "S", "config": map[string]any{
+			"name": "billing", "durable_name": "billing", "ack_policy": "explicit", "deliver_policy": "all",
+			"replay_policy": "instant", "filter_subject": "a", "max_ack_pending": 1, "ack_wait": ackWait}})
+		s := replaying(t, connectReplay(t, address, subscriber.Config{Dial: network.DialContext}), "a", subscriber.Durable("billing"))
+		b.store(t, "a", 0, 3)
+		for _, err := range s.Messages(within(t)) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(10 * ackWait)
+			if info := b.api(t, "CONSUMER.INFO.S.billing", nil); info["num_redelivered"] != 0.0 {
+				t.Errorf("a message in progress was delivered again: %v", info)
+			}
+			break
+		}
+	})
+}
+
 // If a consumer refuses a request that respects all known limits, the loop gets an error. The same happens with a push
 // consumer, which accepts no requests.
 func TestReplayRefused(t *testing.T) {
@@ -227,7 +268,7 @@ func TestReplayRefused(t *testing.T) {
 			if name == "max_waiting" {
 				testenv.NeedAll(t)
 				// another program asks, and stays
-				other := connect(t, b.url, subscriber.Config{})
+				other := connectReplay(t, b.url, subscriber.Config{})
 				if _, err := other.Subscribe("other"); err != nil {
 					t.Fatal(err)
 				}
@@ -238,7 +279,7 @@ func TestReplayRefused(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			sub := connect(t, b.url, subscriber.Config{})
+			sub := connectReplay(t, b.url, subscriber.Config{})
 			s, err := sub.Subscribe("a", subscriber.Replay(subscriber.Durable("billing")))
 			if err == nil {
 				for _, err = range s.Messages(within(t)) {
@@ -252,7 +293,7 @@ func TestReplayRefused(t *testing.T) {
 	}
 }
 
-// severed dials connections that a test can cut.
+// severed dials connections that a test can cut. It cuts the last one, so the client must not open a standby connection.
 type severed struct{ last atomic.Pointer[net.Conn] }
 
 func (s *severed) dial(ctx context.Context, network, address string) (net.Conn, error) {
@@ -274,7 +315,7 @@ func TestTooManySubscriptions(t *testing.T) {
 
 func tooManySubscriptions(t *testing.T, url string) {
 	ev, way := newEvents(), new(severed)
-	sub := connect(t, url, subscriber.Config{OnEvent: ev.on, Dial: way.dial})
+	sub := connect(t, url, subscriber.Config{OnEvent: ev.on, Dial: way.dial, NoStandby: true})
 	var all []*subscriber.Subscription
 	for range 4 {
 		s, err := sub.Subscribe("a")
@@ -347,7 +388,7 @@ func replayLongSubject(t *testing.T, keep keeper) {
 	b := startStreaming(t, keep)
 	b.add(t, "S", nil, "a.*")
 	ev := newEvents()
-	sub := connect(t, b.url, subscriber.Config{OnEvent: ev.on})
+	sub := connectReplay(t, b.url, subscriber.Config{OnEvent: ev.on})
 	s, err := sub.Subscribe("a."+strings.Repeat("x", 4050), subscriber.Replay())
 	if err == nil {
 		for _, err = range s.Messages(within(t)) {
@@ -369,7 +410,7 @@ func TestReplayLowerLimits(t *testing.T) { keepers(t, replayLowerLimits) }
 func replayLowerLimits(t *testing.T, keep keeper) {
 	b := startStreaming(t, keep)
 	b.add(t, "S", nil, "a")
-	s := replaying(t, connect(t, b.url, subscriber.Config{}), "a", subscriber.Durable("billing"))
+	s := replaying(t, connectReplay(t, b.url, subscriber.Config{}), "a", subscriber.Durable("billing"))
 	b.store(t, "a", 0, 10)
 	expect(t, s, 0, 10)
 	config := b.api(t, "CONSUMER.INFO.S.billing", nil)["config"].(map[string]any)

@@ -1,6 +1,7 @@
 package subscriber_test
 
 import (
+	"runtime/debug"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -9,6 +10,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testenv.SideBySide(8)
+	testenv.SideBySide(32)
+	debug.SetGCPercent(400) // with many servers in the process, the default spends a third of the CPU time on garbage
 	goleak.VerifyTestMain(m)
 }

@@ -32,6 +32,7 @@ type keeper func(t testing.TB, dir string, port int) (url string, stop func())
 func keepers(t *testing.T, test func(t *testing.T, keep keeper)) {
 	t.Parallel()
 	t.Run("vigil", func(t *testing.T) {
+		t.Parallel()
 		test(t, func(t testing.TB, dir string, port int) (url string, stop func()) {
 			b, err := broker.Start(broker.Config{Port: cmp.Or(port, broker.RandomPort), Participants: []broker.Participant{jetstream.New(jetstream.Config{Dir: dir})}})
 			if err != nil {
@@ -47,6 +48,7 @@ func keepers(t *testing.T, test func(t *testing.T, keep keeper)) {
 		})
 	})
 	t.Run("nats-server", func(t *testing.T) {
+		t.Parallel()
 		test(t, func(t testing.TB, dir string, port int) (url string, stop func()) {
 			s := natsserver.Start(t, server.Options{Port: port, JetStream: true, StoreDir: dir})
 			return urlOf(s), func() { natsserver.Stop(s) }
@@ -143,13 +145,24 @@ func (s *streaming) add(t testing.TB, name string, more map[string]any, subjects
 	s.api(t, "STREAM.CREATE."+name, config)
 }
 
+// keepDirectory creates a stream that the test does not use. After the last stream of an account is deleted,
+// nats-server removes the account's directory in the background. A stream that is created at that moment fails.
+func (s *streaming) keepDirectory(t testing.TB) {
+	t.Helper()
+	s.add(t, "UNUSED", nil, "unused")
+}
+
 // store publishes the numbers in this range, and waits until the stream has them.
 func (s *streaming) store(t testing.TB, subject string, from, to int) {
 	t.Helper()
+	ctx := within(t)
 	for n := from; n < to; n++ {
-		reply, err := s.pub.Request(within(t), subject, []byte(strconv.Itoa(n)))
-		if err != nil || strings.Contains(string(reply.Data), "error") {
-			t.Fatalf("store %d: %v, %s", n, err, reply.Data)
+		reply, err := s.pub.Request(ctx, subject, []byte(strconv.Itoa(n)))
+		if err != nil {
+			t.Fatalf("store %d: %v", n, err)
+		}
+		if strings.Contains(string(reply.Data), "error") {
+			t.Fatalf("store %d: %s", n, reply.Data)
 		}
 	}
 }
@@ -175,6 +188,14 @@ func expect(t testing.TB, s *subscriber.Subscription, from, to int) {
 	t.Fatalf("the loop ended before %d", next)
 }
 
+// connectReplay connects a subscriber with the default heartbeat. A subscription with Replay checks its consumer four
+// times in the heartbeat's bound, so a long heartbeat would make the tests slow.
+func connectReplay(t testing.TB, url string, cfg subscriber.Config) *subscriber.Subscriber {
+	t.Helper()
+	cfg.Heartbeat = heartbeat.Default()
+	return connect(t, url, cfg)
+}
+
 func replaying(t testing.TB, sub *subscriber.Subscriber, subject string, opts ...subscriber.ReplayOption) *subscriber.Subscription {
 	t.Helper()
 	s, err := sub.Subscribe(subject, subscriber.Replay(opts...))
@@ -190,7 +211,7 @@ func replayStartsWithNewMessages(t *testing.T, keep keeper) {
 	b := startStreaming(t, keep)
 	b.add(t, "ORDERS", nil, "orders.>")
 	b.store(t, "orders.new", 0, 10)
-	sub := connect(t, b.url, subscriber.Config{})
+	sub := connectReplay(t, b.url, subscriber.Config{})
 	s := replaying(t, sub, "orders.>")
 	b.store(t, "orders.new", 10, 200)
 	expect(t, s, 10, 200)
@@ -208,7 +229,7 @@ func replayContinuesAfterLoss(t *testing.T, keep keeper) {
 	b.add(t, "ORDERS", nil, "orders.>")
 	ev := newEvents()
 	way := newDoor()
-	sub := connect(t, b.url, subscriber.Config{OnEvent: ev.on, Dial: way.dial})
+	sub := connectReplay(t, b.url, subscriber.Config{OnEvent: ev.on, Dial: way.dial})
 	s := replaying(t, sub, "orders.>")
 	n := 0
 	for range 3 {
@@ -235,7 +256,7 @@ func replayWithoutStream(t *testing.T, keep keeper) {
 	b.add(t, "OLD", nil, "orders.old", "orders.older")
 	b.add(t, "JOBS", map[string]any{"retention": "workqueue"}, "jobs.*")
 	b.add(t, "PART", nil, "part.a")
-	sub := connect(t, b.url, subscriber.Config{})
+	sub := connectReplay(t, b.url, subscriber.Config{})
 	for _, c := range []struct {
 		subject string
 		is      error
@@ -259,7 +280,7 @@ func replayWithoutStream(t *testing.T, keep keeper) {
 	expect(t, part, 0, 3)
 
 	plain := natsserver.Start(t, server.Options{})
-	_, err := connect(t, urlOf(plain), subscriber.Config{}).Subscribe("orders.>", subscriber.Replay())
+	_, err := connectReplay(t, urlOf(plain), subscriber.Config{}).Subscribe("orders.>", subscriber.Replay())
 	if !errors.Is(err, subscriber.ErrNoStream) || !strings.Contains(err.Error(), "no JetStream") {
 		t.Errorf("without JetStream: %v", err)
 	}
@@ -287,11 +308,13 @@ func replayFindsAnotherStream(t *testing.T, keep keeper) {
 			b.api(t, "STREAM.PURGE.ORDERS", map[string]any{"seq": 28})
 		}, 27, 30, 17, false},
 		{"made anew, shorter", func(b *streaming, t *testing.T) {
+			b.keepDirectory(t)
 			b.api(t, "STREAM.DELETE.ORDERS", nil)
 			b.add(t, "ORDERS", nil, "orders.>")
 			b.store(t, "orders.new", 10, 13)
 		}, 10, 13, 0, true},
 		{"made anew, longer", func(b *streaming, t *testing.T) {
+			b.keepDirectory(t)
 			b.api(t, "STREAM.DELETE.ORDERS", nil)
 			b.add(t, "ORDERS", nil, "orders.>")
 			b.store(t, "orders.new", 10, 40)
@@ -308,7 +331,7 @@ func replayFindsAnotherStream(t *testing.T, keep keeper) {
 				b.add(t, "ORDERS", nil, "orders.>")
 				ev := newEvents()
 				way := newDoor()
-				sub := connect(t, b.url, subscriber.Config{OnEvent: ev.on, Dial: way.dial})
+				sub := connectReplay(t, b.url, subscriber.Config{OnEvent: ev.on, Dial: way.dial})
 				s := replaying(t, sub, "orders.>", opts...)
 				b.store(t, "orders.new", 0, 10)
 				seen := 0
@@ -351,12 +374,13 @@ func TestReplayWithoutItsConsumer(t *testing.T) { keepers(t, replayWithoutItsCon
 
 func replayWithoutItsConsumer(t *testing.T, keep keeper) {
 	b := startStreaming(t, keep)
+	b.keepDirectory(t)
 	for i, opts := range [][]subscriber.ReplayOption{nil, {subscriber.Durable("billing")}} {
 		t.Run(fmt.Sprint("durable: ", len(opts) > 0), func(t *testing.T) {
 			t.Parallel()
 			name, subject := fmt.Sprint("S", i), fmt.Sprint("orders", i)
 			b.add(t, name, nil, subject)
-			s := replaying(t, connect(t, b.url, subscriber.Config{}), subject, opts...)
+			s := replaying(t, connectReplay(t, b.url, subscriber.Config{}), subject, opts...)
 			b.store(t, subject, 0, 20)
 			n := 0
 			for m, err := range s.Messages(within(t)) {
@@ -390,7 +414,7 @@ func TestReplayOfSeveralSubjects(t *testing.T) { keepers(t, replayOfSeveralSubje
 func replayOfSeveralSubjects(t *testing.T, keep keeper) {
 	b := startStreaming(t, keep)
 	b.add(t, "SHOP", nil, "orders.>", "bills.*")
-	sub := connect(t, b.url, subscriber.Config{})
+	sub := connectReplay(t, b.url, subscriber.Config{})
 	orders, all := replaying(t, sub, "orders.*.new"), replaying(t, sub, "orders.>")
 	for n := range 30 {
 		b.store(t, []string{"orders.eu.new", "bills.eu", "orders.us.new", "orders.eu.old"}[n%4], n, n+1)
@@ -418,7 +442,7 @@ func replayDurable(t *testing.T, keep keeper) {
 	b.add(t, "ORDERS", nil, "orders.>")
 	n := 0
 	for round := range 4 {
-		sub := connect(t, b.url, subscriber.Config{})
+		sub := connectReplay(t, b.url, subscriber.Config{})
 		s := replaying(t, sub, "orders.>", subscriber.Durable("billing"))
 		b.store(t, "orders.new", 20*round, 20*(round+1))
 		ctx, cancel := context.WithCancel(within(t))
@@ -451,7 +475,7 @@ func replayRedelivers(t *testing.T, keep keeper) {
 	b.add(t, "JOBS", map[string]any{"retention": "workqueue"}, "jobs")
 	b.store(t, "jobs", 0, 3)
 	for range 2 {
-		sub := connect(t, b.url, subscriber.Config{})
+		sub := connectReplay(t, b.url, subscriber.Config{})
 		s := replaying(t, sub, "jobs", subscriber.Durable("worker"))
 		if got := take(t, s, 1); string(got[0].Data) != "0" {
 			t.Errorf("got %s, want 0 again", got[0].Data)
@@ -467,6 +491,7 @@ func replayRedelivers(t *testing.T, keep keeper) {
 
 // If the account may not use the JetStream API, or not receive its responses, the error names the missing permission.
 func TestReplayNeedsPermissions(t *testing.T) {
+	t.Parallel()
 	allow := func(publish, subscribe string) *server.Permissions {
 		return &server.Permissions{Publish: &server.SubjectPermission{Allow: []string{publish}}, Subscribe: &server.SubjectPermission{Allow: []string{subscribe}}}
 	}
@@ -480,13 +505,13 @@ func TestReplayNeedsPermissions(t *testing.T) {
 	boss := &streaming{pub: connectPublisher(t, at("boss"), publisher.Config{})}
 	boss.add(t, "ORDERS", nil, "orders.>")
 	for user, words := range map[string]string{"mute": "$JS.API.STREAM.NAMES", "deaf": "InboxPrefix"} {
-		_, err := connect(t, at(user), subscriber.Config{}).Subscribe("orders.>", subscriber.Replay())
+		_, err := connectReplay(t, at(user), subscriber.Config{}).Subscribe("orders.>", subscriber.Replay())
 		if _, ok := errors.AsType[*subscriber.PermissionError](err); !ok || !strings.Contains(err.Error(), words) {
 			t.Errorf("%s: %v, want %q", user, err, words)
 		}
 	}
 	// If the server refuses a later request, the loop gets the error.
-	s := replaying(t, connect(t, at("half"), subscriber.Config{}), "orders.>")
+	s := replaying(t, connectReplay(t, at("half"), subscriber.Config{}), "orders.>")
 	for _, err := range s.Messages(within(t)) {
 		if _, ok := errors.AsType[*subscriber.PermissionError](err); !ok || !strings.Contains(err.Error(), "MSG.NEXT") {
 			t.Errorf("the loop got %v", err)
@@ -503,7 +528,7 @@ func replayWaitsForSlowLoops(t *testing.T, keep keeper) {
 	b := startStreaming(t, keep)
 	b.add(t, "ORDERS", nil, "orders.>")
 	b.add(t, "BILLS", nil, "bills")
-	sub := connect(t, b.url, subscriber.Config{})
+	sub := connectReplay(t, b.url, subscriber.Config{})
 	slow, err := sub.Subscribe("orders.>", subscriber.Replay(), subscriber.MaxPending(10, 10_000))
 	if err != nil {
 		t.Fatal(err)
@@ -566,7 +591,7 @@ func replayCountsDroppedMessages(t *testing.T, keep keeper) {
 			const all = 200
 			b.add(t, "ORDERS", map[string]any{"max_msgs": 20}, "orders.>")
 			ev := newEvents()
-			sub := connect(t, b.url, subscriber.Config{OnEvent: ev.on})
+			sub := connectReplay(t, b.url, subscriber.Config{OnEvent: ev.on})
 			s, err := sub.Subscribe(c.subject, subscriber.Replay(c.opts...), subscriber.MaxPending(4, 0))
 			if err != nil {
 				t.Fatal(err)
@@ -614,7 +639,7 @@ func replayWaitsForAStream(t *testing.T, keep keeper) {
 	b := startStreaming(t, keep)
 	way := newDoor()
 	way.shut()
-	sub := connect(t, b.url, subscriber.Config{Dial: way.dial, NoWait: true})
+	sub := connectReplay(t, b.url, subscriber.Config{Dial: way.dial, NoWait: true})
 	plain, durable := replaying(t, sub, "orders.>"), replaying(t, sub, "bills.>", subscriber.Durable("billing"))
 	way.let()
 	for _, s := range []*subscriber.Subscription{plain, durable} {
@@ -643,18 +668,20 @@ func TestReplayDropsRepeats(t *testing.T) { keepers(t, replayDropsRepeats) }
 func replayDropsRepeats(t *testing.T, keep keeper) {
 	b := startStreaming(t, keep)
 	b.add(t, "ORDERS", map[string]any{"duplicate_window": 100 * time.Millisecond}, "orders.>")
-	sub := connect(t, b.url, subscriber.Config{})
+	sub := connectReplay(t, b.url, subscriber.Config{})
 	s, err := sub.Subscribe("orders.>", subscriber.Replay(subscriber.Durable("billing")), subscriber.DropRepeats(100, time.Minute))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for n, id := range []string{"0", "0", "1"} {
-		for stored := (publisher.Stored{}); stored.Sequence <= uint64(n); {
+		eventually(t, func() bool {
 			m := &publisher.Msg{Subject: "orders.new", Data: []byte(id), Header: publisher.Header{"Nats-Msg-Id": {id}}}
-			if stored, err = b.pub.StoreMsg(within(t), m); err != nil {
+			stored, err := b.pub.StoreMsg(within(t), m)
+			if err != nil {
 				t.Fatal(err)
 			}
-		}
+			return stored.Sequence > uint64(n)
+		})
 	}
 	expect(t, s, 0, 2)
 }
@@ -662,7 +689,7 @@ func replayDropsRepeats(t *testing.T, keep keeper) {
 // A program that is connected to a leaf node reads a stream of the hub.
 func TestReplayInADomain(t *testing.T) {
 	t.Parallel()
-	port := freePort(t)
+	port := testenv.Port(t)
 	hub := natsserver.Start(t, server.Options{ServerName: "hub", JetStream: true, StoreDir: t.TempDir(), JetStreamDomain: "hub", LeafNode: server.LeafNodeOpts{Host: "127.0.0.1", Port: port}})
 	at := &url.URL{Scheme: "nats-leaf", Host: fmt.Sprint("127.0.0.1:", port)}
 	leaf := natsserver.Start(t, server.Options{ServerName: "leaf", LeafNode: server.LeafNodeOpts{Remotes: []*server.RemoteLeafOpts{{URLs: []*url.URL{at}}}}})
@@ -673,7 +700,7 @@ func TestReplayInADomain(t *testing.T) {
 	})
 	b := &streaming{pub: connectPublisher(t, urlOf(hub), publisher.Config{})}
 	b.add(t, "ORDERS", nil, "orders.>")
-	sub := connect(t, urlOf(leaf), subscriber.Config{})
+	sub := connectReplay(t, urlOf(leaf), subscriber.Config{})
 	plain := replaying(t, sub, "orders.>", subscriber.InDomain("hub"))
 	durable := replaying(t, sub, "orders.>", subscriber.InDomain("hub"), subscriber.Durable("billing"))
 	b.store(t, "orders.new", 0, 20)
@@ -693,7 +720,7 @@ func replayPrefetches(t *testing.T, keep keeper) {
 	b.add(t, "ORDERS", nil, "orders.>")
 	way := newDoor()
 	join := func() (*subscriber.Subscriber, *subscriber.Subscription) {
-		sub := connect(t, b.url, subscriber.Config{Dial: way.dial, Heartbeat: heartbeat.Within(500 * time.Millisecond)})
+		sub := connectReplay(t, b.url, subscriber.Config{Dial: way.dial})
 		return sub, replaying(t, sub, "orders.>", subscriber.Durable("billing"))
 	}
 	ahead := func() {
@@ -762,12 +789,13 @@ func replayPrefetches(t *testing.T, keep keeper) {
 // missed.
 func TestReplayInACluster(t *testing.T) {
 	testenv.NeedAll(t)
+	t.Parallel()
 	const members = 3
 	var options [members]server.Options
 	var running [members]*server.Server
 	for i := range options {
-		options[i] = server.Options{ServerName: fmt.Sprint("n", i), JetStream: true, StoreDir: t.TempDir(), Port: freePort(t),
-			Cluster: server.ClusterOpts{Name: "shop", Host: "127.0.0.1", Port: freePort(t)}}
+		options[i] = server.Options{ServerName: fmt.Sprint("n", i), JetStream: true, StoreDir: t.TempDir(), Port: testenv.Port(t),
+			Cluster: server.ClusterOpts{Name: "shop", Host: "127.0.0.1", Port: testenv.Port(t)}}
 	}
 	for i := range options {
 		for k := range options {
@@ -798,7 +826,7 @@ func TestReplayInACluster(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	sub := connect(t, urls, subscriber.Config{})
+	sub := connectReplay(t, urls, subscriber.Config{})
 	s := replaying(t, sub, "orders.>")
 	kept := replaying(t, sub, "orders.>", subscriber.Durable("billing"))
 	n := 0
@@ -811,7 +839,9 @@ func TestReplayInACluster(t *testing.T) {
 			n++
 		}
 		for _, of := range []string{"STREAM.LEADER.STEPDOWN.ORDERS", "CONSUMER.LEADER.STEPDOWN.ORDERS.billing"} {
-			_, _ = b.pub.Request(within(t), "$JS.API."+of, nil) // it may have none at the moment
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+			_, _ = b.pub.Request(ctx, "$JS.API."+of, nil) // without a leader, there may be no answer
+			cancel()
 		}
 		natsserver.Stop(running[stopped])
 		for range 20 {
@@ -833,17 +863,7 @@ func eventually(t testing.TB, is func() bool) {
 		select {
 		case <-time.After(10 * time.Millisecond):
 		case <-patience.Done():
-			t.Fatal("this is not so within 20 s")
+			t.Fatal("the condition is still false")
 		}
 	}
-}
-
-func freePort(t *testing.T) int {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().(*net.TCPAddr).Port
 }

@@ -23,6 +23,7 @@ import (
 
 	"vigil/auth"
 	"vigil/broker"
+	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsserver"
 	"vigil/internal/testenv/pki"
 	"vigil/publisher"
@@ -255,6 +256,9 @@ func TestSecureServers(t *testing.T) {
 					user = tc.user
 				}
 				b.cfg.Logger = cfg.Logger
+				if !b.none { // that error is the default timeout
+					b.cfg.AttemptTimeout = testenv.Patience
+				}
 				_, err := subscriber.Connect(within(t), url(user), b.cfg)
 				if err == nil {
 					t.Errorf("%s: let in", want)
@@ -279,9 +283,27 @@ func TestSecureServers(t *testing.T) {
 	}
 }
 
-// The next connection uses credentials that were renewed on disk. If the JWT of a
-// user expires during a connection, the client reports it.
+// The next connection uses credentials that were renewed on disk.
+func TestCredentialsAreRenewed(t *testing.T) {
+	t.Parallel()
+	op := newOperator(t)
+	s := natsserver.Start(t, op.opts)
+	creds, _ := op.user(time.Time{})
+	path := writeFile(t, "", creds)
+	ev, way := newEvents(), new(severed)
+	sub := connect(t, urlOf(s), subscriber.Config{Auth: auth.Credentials(path), OnEvent: ev.on, Dial: way.dial, NoStandby: true,
+		RetryCap: 100 * time.Millisecond})
+	flush(t, sub)
+	creds, _ = op.user(time.Now().Add(-time.Hour))
+	writeFile(t, path, creds)
+	way.cut()
+	op.renew(path, ev)
+	flush(t, sub)
+}
+
+// If the JWT of a user expires during a connection, the client reports it. It reconnects with renewed credentials.
 func TestExpiredCredentialsAreRenewed(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	op := newOperator(t)
 	s := natsserver.Start(t, op.opts)
@@ -295,6 +317,15 @@ func TestExpiredCredentialsAreRenewed(t *testing.T) {
 	if lost.Loss.Cause != subscriber.CauseAuth || !strings.Contains(lost.Loss.Error(), want) {
 		t.Errorf("%v, want %s", lost, want)
 	}
+	op.renew(path, ev)
+	flush(t, sub)
+}
+
+// renew waits until a client is refused because its JWT has expired. It then writes new credentials to path, and waits
+// until the client has reconnected.
+func (o *operator) renew(path string, ev *events) {
+	t := o.t
+	t.Helper()
 	for {
 		retry := ev.wait(t, subscriber.EventRetrying)
 		if e, ok := errors.AsType[*subscriber.AuthError](retry.Err); ok {
@@ -304,15 +335,15 @@ func TestExpiredCredentialsAreRenewed(t *testing.T) {
 			break
 		}
 	}
-	creds, _ = op.user(time.Time{})
+	creds, _ := o.user(time.Time{})
 	writeFile(t, path, creds)
 	ev.wait(t, subscriber.EventResumed)
-	flush(t, sub)
 }
 
 // This broker has neither a login nor TLS. A client with credentials can connect, and does not send them, because the
 // broker did not ask. A client that requires TLS cannot connect.
 func TestSecureClientOfVigil(t *testing.T) {
+	t.Parallel()
 	b, err := broker.Start(broker.Config{Port: broker.RandomPort})
 	if err != nil {
 		t.Fatal(err)
@@ -372,12 +403,7 @@ func TestDiscoveredServersAreSecure(t *testing.T) {
 	}
 	one := natsserver.Start(t, opts("one", nil))
 	two := natsserver.Start(t, opts("two", []*url.URL{{Scheme: "nats", Host: one.ClusterAddr().String()}}))
-	for deadline := time.Now().Add(10 * time.Second); one.NumRoutes() == 0 || two.NumRoutes() == 0; {
-		if time.Now().After(deadline) {
-			t.Fatal("no cluster")
-		}
-		runtime.Gosched()
-	}
+	eventually(t, func() bool { return one.NumRoutes() > 0 && two.NumRoutes() > 0 })
 	ev := newEvents()
 	sub := connect(t, "tls://localhost:"+strconv.Itoa(portOf(one)), subscriber.Config{
 		Auth: auth.Password("joe", password), TLS: ca.Client(), OnEvent: ev.on, RetryCap: 100 * time.Millisecond})

@@ -1,14 +1,19 @@
 package subscriber_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"net"
 	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"vigil/broker/brokertest"
 	"vigil/heartbeat"
+	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsserver"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -20,37 +25,49 @@ import (
 // although it reads nothing for many times the heartbeat's bound.
 func TestBlock(t *testing.T) {
 	t.Parallel()
-	brokers(t, func(t *testing.T, b running) {
-		ev := newEvents()
-		sub := connect(t, b.url, subscriber.Config{OnEvent: ev.on, Heartbeat: heartbeat.Within(2 * time.Second)})
-		s := mustSubscribe(t, sub, "b", subscriber.MaxPending(10, -1), subscriber.Block(20*time.Second))
-		flush(t, sub)
-		pub := connectPublisher(t, b.url, publisher.Config{})
-		publish(t, pub, "b", texts(0, 1000)...)
-		flush(t, pub)
-		time.Sleep(6 * time.Second) // the consumer does
-		for i, m := range take(t, s, 1000) {
-			if string(m.Data) != fmt.Sprint(i) {
-				t.Fatalf("message %d is %q", i, m.Data)
-			}
-		}
-		if n := sub.Stats(); n.Dropped != 0 || n.Connection.Losses != 0 || n.Held < 500*time.Millisecond {
-			t.Errorf("stats %+v", n)
-		}
-		sub.Close()
-		for e := range ev.ch {
-			if e.Kind == subscriber.EventClosed {
-				break
-			}
-			if e.Kind == subscriber.EventLost || e.Kind == subscriber.EventSlowConsumer {
-				t.Errorf("event %v", e)
-			}
-		}
+	synctest.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		block(t, b.URL(), b.Dial)
 	})
+}
+
+func TestBlockOnRealSockets(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	brokers(t, func(t *testing.T, b running) { block(t, b.url, nil) })
+}
+
+func block(t *testing.T, url string, dial func(context.Context, string, string) (net.Conn, error)) {
+	ev := newEvents()
+	sub := connect(t, url, subscriber.Config{OnEvent: ev.on, Dial: dial, Heartbeat: heartbeat.Within(2 * time.Second)})
+	s := mustSubscribe(t, sub, "b", subscriber.MaxPending(10, -1), subscriber.Block(testenv.Patience))
+	flush(t, sub)
+	pub := connectPublisher(t, url, publisher.Config{Dial: dial})
+	publish(t, pub, "b", texts(0, 1000)...)
+	flush(t, pub)
+	time.Sleep(6 * time.Second) // the handler is slow
+	for i, m := range take(t, s, 1000) {
+		if string(m.Data) != fmt.Sprint(i) {
+			t.Fatalf("message %d is %q", i, m.Data)
+		}
+	}
+	if n := sub.Stats(); n.Dropped != 0 || n.Connection.Losses != 0 || n.Held < 500*time.Millisecond {
+		t.Errorf("stats %+v", n)
+	}
+	sub.Close()
+	for e := range ev.ch {
+		if e.Kind == subscriber.EventClosed {
+			break
+		}
+		if e.Kind == subscriber.EventLost || e.Kind == subscriber.EventSlowConsumer {
+			t.Errorf("event %v", e)
+		}
+	}
 }
 
 // Close does not wait while the reader is paused.
 func TestCloseWhilePaused(t *testing.T) {
+	t.Parallel()
 	b := natsserver.Start(t, server.Options{})
 	sub := connect(t, urlOf(b), subscriber.Config{})
 	s := mustSubscribe(t, sub, "b", subscriber.MaxPending(1, -1), subscriber.Block(time.Hour))
@@ -58,9 +75,7 @@ func TestCloseWhilePaused(t *testing.T) {
 	pub := connectPublisher(t, urlOf(b), publisher.Config{})
 	publish(t, pub, "b", "1", "2")
 	flush(t, pub)
-	for s.Pending() == 0 && within(t).Err() == nil {
-		runtime.Gosched()
-	}
+	eventually(t, func() bool { return s.Pending() > 0 })
 	if unhandled, ok := errors.AsType[*subscriber.UnhandledError](sub.Close()); !ok || unhandled.Messages != 1 {
 		t.Errorf("close: %v", unhandled)
 	}
@@ -91,7 +106,7 @@ func TestHostileConsumer(t *testing.T) {
 			flush(t, sub)
 			pub := connectPublisher(t, urlOf(b), publisher.Config{})
 			data := strings.Repeat("x", 1024)
-			const n = 50_000
+			n := testenv.Pick[int64](16_000, 50_000, 50_000) // at least twice the 8 MiB that are allowed below
 			before := inUse()
 			ctx := within(t)
 			for range n {
@@ -103,8 +118,8 @@ func TestHostileConsumer(t *testing.T) {
 			flush(t, sub)
 			// The broker is also in this process, and frees its buffers a little later.
 			grown := inUse() - before
-			for deadline := time.Now().Add(5 * time.Second); grown > 8<<20 && time.Now().Before(deadline); grown = inUse() - before {
-				runtime.Gosched()
+			for deadline := time.Now().Add(testenv.Patience); grown > 8<<20 && time.Now().Before(deadline); grown = inUse() - before {
+				time.Sleep(10 * time.Millisecond)
 			}
 			if grown > 8<<20 {
 				t.Errorf("%d MiB more are in use for 1 MiB that may wait", grown>>20)

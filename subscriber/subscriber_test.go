@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -40,6 +41,7 @@ func flushAgain(t testing.TB, pub *publisher.Publisher) {
 }
 
 func TestRestart(t *testing.T) {
+	t.Parallel()
 	brokers(t, func(t *testing.T, b running) {
 		ev := newEvents()
 		sub := connect(t, b.url, subscriber.Config{OnEvent: ev.on})
@@ -73,14 +75,16 @@ func TestRestart(t *testing.T) {
 
 func publish(t testing.TB, pub *publisher.Publisher, subject string, payloads ...string) {
 	t.Helper()
+	ctx := within(t)
 	for _, p := range payloads {
-		if err := pub.Publish(within(t), subject, []byte(p)); err != nil {
+		if err := pub.Publish(ctx, subject, []byte(p)); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
 func TestOrderHeadersAndHandlers(t *testing.T) {
+	t.Parallel()
 	brokers(t, func(t *testing.T, b running) {
 		sub := connect(t, b.url, subscriber.Config{})
 		pub := connectPublisher(t, b.url, publisher.Config{})
@@ -95,7 +99,7 @@ func TestOrderHeadersAndHandlers(t *testing.T) {
 			if i%2 == 1 {
 				m.Header = publisher.Header{"Key": {"a", "b"}, "n": {fmt.Sprint(i)}}
 			}
-			if err := pub.PublishMsg(within(t), m); err != nil {
+			if err := pub.PublishMsg(t.Context(), m); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -118,6 +122,7 @@ func TestOrderHeadersAndHandlers(t *testing.T) {
 }
 
 func TestQueueGroup(t *testing.T) {
+	t.Parallel()
 	brokers(t, func(t *testing.T, b running) {
 		sub, other := connect(t, b.url, subscriber.Config{}), connect(t, b.url, subscriber.Config{})
 		pub := connectPublisher(t, b.url, publisher.Config{})
@@ -133,9 +138,7 @@ func TestQueueGroup(t *testing.T) {
 		}
 		flush(t, sub)
 		flush(t, other)
-		for range 3000 {
-			publish(t, pub, "work", "x")
-		}
+		publish(t, pub, "work", slices.Repeat([]string{"x"}, 3000)...)
 		all.Wait()
 		for i := range got {
 			if n := got[i].Load(); n < 500 {
@@ -146,6 +149,7 @@ func TestQueueGroup(t *testing.T) {
 }
 
 func TestRespond(t *testing.T) {
+	t.Parallel()
 	brokers(t, func(t *testing.T, b running) {
 		sub := connect(t, b.url, subscriber.Config{})
 		pub := connectPublisher(t, b.url, publisher.Config{})
@@ -173,6 +177,7 @@ func TestRespond(t *testing.T) {
 }
 
 func TestErrorAfterMessages(t *testing.T) {
+	t.Parallel()
 	b := natsserver.Start(t, server.Options{})
 	sub := connect(t, urlOf(b), subscriber.Config{})
 	pub := connectPublisher(t, urlOf(b), publisher.Config{})
@@ -246,11 +251,7 @@ func TestDrainHandlesEverything(t *testing.T) {
 		}
 		flush(t, sub)
 		const n = 20_000
-		for range n {
-			if err := pub.Publish(within(t), "d", []byte("payload")); err != nil {
-				t.Fatal(err)
-			}
-		}
+		publish(t, pub, "d", slices.Repeat([]string{"payload"}, n)...)
 		flush(t, pub)
 		flush(t, sub) // all have come
 		short, cancel := context.WithTimeout(within(t), 300*time.Millisecond)
@@ -271,6 +272,7 @@ func TestDrainHandlesEverything(t *testing.T) {
 
 // While a subscriber drains, the replies of its handlers are sent before it closes.
 func TestDrainSendsTheLastReplies(t *testing.T) {
+	t.Parallel()
 	brokers(t, func(t *testing.T, b running) {
 		asker := connect(t, b.url, subscriber.Config{})
 		replies := subscribe(t, asker, "replies")
@@ -279,7 +281,7 @@ func TestDrainSendsTheLastReplies(t *testing.T) {
 		gate := make(chan struct{})
 		_, err := sub.SubscribeFunc("d", func(m *subscriber.Msg) {
 			<-gate
-			if err := m.Respond(within(t), m.Data); err != nil {
+			if err := m.Respond(t.Context(), m.Data); err != nil {
 				t.Error(err)
 			}
 		})
@@ -290,7 +292,7 @@ func TestDrainSendsTheLastReplies(t *testing.T) {
 		pub := connectPublisher(t, b.url, publisher.Config{})
 		const n = 2000
 		for range n {
-			if err := pub.PublishMsg(within(t), &publisher.Msg{Subject: "d", Reply: "replies", Data: []byte("x")}); err != nil {
+			if err := pub.PublishMsg(t.Context(), &publisher.Msg{Subject: "d", Reply: "replies", Data: []byte("x")}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -304,6 +306,7 @@ func TestDrainSendsTheLastReplies(t *testing.T) {
 }
 
 func TestSlowConsumerIsReported(t *testing.T) {
+	t.Parallel()
 	b := natsserver.Start(t, server.Options{})
 	ev := newEvents()
 	sub := connect(t, urlOf(b), subscriber.Config{OnEvent: ev.on, MaxPending: 10})
@@ -333,6 +336,7 @@ func TestSlowConsumerIsReported(t *testing.T) {
 }
 
 func TestCloseFromHandler(t *testing.T) {
+	t.Parallel()
 	b := natsserver.Start(t, server.Options{})
 	sub := connect(t, urlOf(b), subscriber.Config{})
 	pub := connectPublisher(t, urlOf(b), publisher.Config{})
@@ -349,6 +353,7 @@ func TestCloseFromHandler(t *testing.T) {
 }
 
 func TestRefusals(t *testing.T) {
+	t.Parallel()
 	b := natsserver.Start(t, server.Options{})
 	sub := connect(t, urlOf(b), subscriber.Config{})
 	for _, subject := range []string{"", "a b", "a..b", ".a", "a.", "a.>.b", "a\r\nPUB x 0\r\n\r\n", "a\tb"} {
@@ -373,11 +378,13 @@ func TestRefusals(t *testing.T) {
 }
 
 func TestStatusAndEvents(t *testing.T) {
+	t.Parallel()
 	b := natsserver.Start(t, server.Options{})
 	sub := connect(t, urlOf(b), subscriber.Config{Name: "status"})
+	before := time.Now()
 	flush(t, sub)
 	s := sub.Status()
-	if s.State != subscriber.StateConnected || s.Server != urlOf(b) || s.RTT <= 0 || s.ServerVersion == "" || time.Since(s.LastHeard) > 5*time.Second {
+	if s.State != subscriber.StateConnected || s.Server != urlOf(b) || s.RTT <= 0 || s.ServerVersion == "" || s.LastHeard.Before(before.Add(-time.Second)) {
 		t.Errorf("status %+v", s)
 	}
 	seq := sub.Events(within(t))
