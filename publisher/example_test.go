@@ -85,7 +85,7 @@ func ExamplePublisher_Request() {
 }
 
 // Many programs may answer a request, and their number is not known. The loop ends when
-// no reply has arrived for a while.
+// no reply has arrived for a while, or when the caller has enough replies.
 func ExamplePublisher_Replies() {
 	b, err := broker.Start(broker.Config{Port: broker.RandomPort})
 	if err != nil {
@@ -120,7 +120,8 @@ func ExamplePublisher_Replies() {
 	defer pub.Close()
 	asking, enough := context.WithCancel(ctx)
 	defer enough()
-	quiet := time.AfterFunc(time.Second, enough)
+	quiet := time.AfterFunc(5*time.Second, enough)
+	defer quiet.Stop()
 	var rooms []string
 	for m, err := range pub.Replies(asking, &publisher.Msg{Subject: "who.is.there"}) {
 		if errors.Is(err, context.Canceled) {
@@ -129,8 +130,10 @@ func ExamplePublisher_Replies() {
 		if err != nil {
 			log.Fatal(err)
 		}
-		rooms = append(rooms, string(m.Data))
-		quiet.Reset(time.Second)
+		if rooms = append(rooms, string(m.Data)); len(rooms) == 2 {
+			break
+		}
+		quiet.Reset(5 * time.Second)
 	}
 	slices.Sort(rooms)
 	fmt.Println(rooms)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"vigil/internal/testbroker/memnet"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 	"vigil/publisher"
 )
@@ -136,7 +137,8 @@ func TestLeftIfNotReported(t *testing.T) {
 // The connection is lost at any moment, and goroutines publish while the client closes. Each accepted message without a
 // subscriber is counted as left exactly once.
 func TestLeftIsExact(t *testing.T) {
-	for range 50 {
+	t.Parallel()
+	for range testenv.Pick(10, 50, 500) {
 		amongNobody(t, func(t *testing.T, d *deserted, dial func(context.Context, string, string) (net.Conn, error)) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()

@@ -96,7 +96,7 @@ func TestLongInbox(t *testing.T) {
 func TestLongConnect(t *testing.T) {
 	t.Parallel()
 	for _, url := range []string{startVigil(t), natsserver.Start(t, server.Options{}).ClientURL()} {
-		_, err := publisher.Connect(within(t), url, publisher.Config{Name: strings.Repeat("x", 5000)})
+		_, err := publisher.Connect(within(t), url, patient(publisher.Config{Name: strings.Repeat("x", 5000)}))
 		if err == nil || !strings.Contains(err.Error(), "Config.Name") {
 			t.Errorf("Connect: %v", err)
 		}

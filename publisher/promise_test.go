@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"vigil/internal/testbroker/memnet"
@@ -20,7 +21,7 @@ var uuid = regexp.MustCompile(`^[0-9a-f]{8}-[0-9a-f]{4}-8[0-9a-f]{3}-[89ab][0-9a
 
 func TestConfirmedMessagesHaveIDs(t *testing.T) {
 	brokers(t, func(t *testing.T, url string) {
-		sub, err := subscriber.Connect(within(t), url, subscriber.Config{})
+		sub, err := subscriber.Connect(within(t), url, patientSubscriber)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -80,42 +81,43 @@ func TestPublishSyncThroughALoss(t *testing.T) {
 	t.Parallel()
 	for name, confirmed := range map[string]bool{"fire and forget": false, "confirmed": true} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			n := memnet.New()
-			start := func() *broker.Broker {
-				l, err := n.Listen("broker:4222")
-				if err != nil {
-					t.Fatal(err)
+			synctest.Test(t, func(t *testing.T) {
+				n := memnet.New()
+				start := func() *broker.Broker {
+					l, err := n.Listen("broker:4222")
+					if err != nil {
+						t.Fatal(err)
+					}
+					b, err := broker.Start(broker.Config{Listener: l})
+					if err != nil {
+						t.Fatal(err)
+					}
+					return b
 				}
-				b, err := broker.Start(broker.Config{Listener: l})
-				if err != nil {
-					t.Fatal(err)
+				b := start()
+				events := make(chan publisher.Event, 100)
+				pub := connect(t, "broker:4222", publisher.Config{
+					Confirmed: confirmed, Dial: n.DialContext, OnEvent: func(e publisher.Event) { events <- e },
+				})
+				n.Freeze("broker:4222")
+				done := make(chan error, 1)
+				go func() { done <- pub.PublishSync(within(t), "s", []byte("x")) }()
+				for e := range events {
+					if e.Kind == publisher.EventLost {
+						break
+					}
 				}
-				return b
-			}
-			b := start()
-			events := make(chan publisher.Event, 100)
-			pub := connect(t, "broker:4222", publisher.Config{
-				Confirmed: confirmed, Dial: n.DialContext, OnEvent: func(e publisher.Event) { events <- e },
+				n.Thaw("broker:4222")
+				err := <-done
+				if _, interrupted := errors.AsType[*publisher.InterruptedError](err); interrupted == confirmed || confirmed && err != nil {
+					t.Errorf("error %v", err)
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+				defer cancel()
+				if err := b.Shutdown(ctx); err != nil {
+					t.Error(err)
+				}
 			})
-			n.Freeze("broker:4222")
-			done := make(chan error, 1)
-			go func() { done <- pub.PublishSync(within(t), "s", []byte("x")) }()
-			for e := range events {
-				if e.Kind == publisher.EventLost {
-					break
-				}
-			}
-			n.Thaw("broker:4222")
-			err := <-done
-			if _, interrupted := errors.AsType[*publisher.InterruptedError](err); interrupted == confirmed || confirmed && err != nil {
-				t.Errorf("error %v", err)
-			}
-			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-			defer cancel()
-			if err := b.Shutdown(ctx); err != nil {
-				t.Error(err)
-			}
 		})
 	}
 }

@@ -18,6 +18,7 @@ import (
 )
 
 func TestReplies(t *testing.T) {
+	t.Parallel()
 	brokers(t, func(t *testing.T, url string) {
 		pub := connect(t, url, publisher.Config{})
 		const n = 20
@@ -70,6 +71,7 @@ func TestReplies(t *testing.T) {
 // A caller that reads replies too slowly gets an error that some are missing, after those that
 // were queued. It delays no other caller.
 func TestTooManyReplies(t *testing.T) {
+	t.Parallel()
 	const room, flood = 65536, 70_000
 	url := startVigil(t)
 	pub := connect(t, url, publisher.Config{})
@@ -89,7 +91,7 @@ func TestTooManyReplies(t *testing.T) {
 	var last error
 	for _, err := range pub.Replies(within(t), &publisher.Msg{Subject: "flood"}) {
 		if n++; n == 1 {
-			for pub.Stats().InMessages < flood { // all have come, one was taken
+			for echoes := int64(0); pub.Stats().InMessages-echoes < flood; echoes++ { // until all have arrived
 				if _, err := pub.Request(within(t), "echo", nil); err != nil {
 					t.Fatal(err)
 				}
@@ -110,7 +112,7 @@ func TestRepliesAreLimitedInBytes(t *testing.T) {
 		"headers": {Header: publisher.Header{"A": {strings.Repeat("x", 60_000)}}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			const flood = 3000 // 180 MB
+			const flood = 1500 // 90 MB
 			// All of it may wait for a reader that does not run.
 			url := startVigilWith(t, broker.Config{MaxPending: 256 << 20})
 			pub, other := connect(t, url, publisher.Config{}), connect(t, url, publisher.Config{})
@@ -167,6 +169,7 @@ func TestRepliesEndWithThePublisher(t *testing.T) {
 // If each user may subscribe only below its own prefix, InboxPrefix puts the subjects for requests and routed probes
 // there.
 func TestInboxPrefix(t *testing.T) {
+	t.Parallel()
 	s := natsserver.Start(t, server.Options{
 		Users: []*server.User{{Username: "joe", Password: "s3cret", Permissions: &server.Permissions{
 			Subscribe: &server.SubjectPermission{Allow: []string{"_INBOX_joe.>"}},

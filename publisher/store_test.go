@@ -20,8 +20,9 @@ import (
 )
 
 func TestStore(t *testing.T) {
+	t.Parallel()
 	s := natsserver.Start(t, server.Options{JetStream: true, StoreDir: t.TempDir()})
-	pub, err := publisher.Connect(t.Context(), s.ClientURL(), publisher.Config{})
+	pub, err := publisher.Connect(t.Context(), s.ClientURL(), patient(publisher.Config{}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,16 +55,17 @@ func TestStore(t *testing.T) {
 
 // A publisher that does not wait for each acknowledgement gets them in OnStored, with stream and sequence.
 func TestOnStored(t *testing.T) {
+	t.Parallel()
 	s := natsserver.Start(t, server.Options{JetStream: true, StoreDir: t.TempDir()})
 	const all = 500
 	next := 0
-	pub, err := publisher.Connect(t.Context(), s.ClientURL(), publisher.Config{Confirmed: true, NeedReceiver: true, KeepUnconfirmed: 1 << 16,
+	pub, err := publisher.Connect(t.Context(), s.ClientURL(), patient(publisher.Config{Confirmed: true, NeedReceiver: true, KeepUnconfirmed: 1 << 16,
 		OnStored: func(m publisher.Msg, as publisher.Stored) {
 			if string(m.Data) != fmt.Sprint(next) || as != (publisher.Stored{Stream: "ORDERS", Sequence: uint64(next + 1)}) {
 				t.Errorf("%s is stored as %+v, want %d", m.Data, as, next)
 			}
 			next++
-		}})
+		}}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +90,7 @@ func TestStoreAwaitsALeader(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
 	s := natsserver.Start(t, server.Options{})
-	cluster, err := subscriber.Connect(t.Context(), s.ClientURL(), subscriber.Config{})
+	cluster, err := subscriber.Connect(t.Context(), s.ClientURL(), patientSubscriber)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,7 +123,7 @@ func TestStoreAwaitsALeader(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pub, err := publisher.Connect(t.Context(), s.ClientURL(), publisher.Config{})
+	pub, err := publisher.Connect(t.Context(), s.ClientURL(), patient(publisher.Config{}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,9 +135,10 @@ func TestStoreAwaitsALeader(t *testing.T) {
 
 // There is no subscriber. The publisher gets an event at once, with the messages.
 func TestNoReceiverIsReported(t *testing.T) {
+	t.Parallel()
 	brokers(t, func(t *testing.T, url string) {
 		events := make(chan publisher.Event, 100)
-		pub, err := publisher.Connect(t.Context(), url, publisher.Config{NeedReceiver: true, KeepUnconfirmed: 1 << 20, OnEvent: func(e publisher.Event) { events <- e }})
+		pub, err := publisher.Connect(t.Context(), url, patient(publisher.Config{NeedReceiver: true, KeepUnconfirmed: 1 << 20, OnEvent: func(e publisher.Event) { events <- e }}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -174,8 +177,9 @@ func TestNoReceiverIsReported(t *testing.T) {
 
 // With Confirmed, messages are kept until there is a subscriber, which then gets all of them once, in order.
 func TestNoReceiverYet(t *testing.T) {
+	t.Parallel()
 	brokers(t, func(t *testing.T, url string) {
-		pub, err := publisher.Connect(t.Context(), url, publisher.Config{Confirmed: true, NeedReceiver: true})
+		pub, err := publisher.Connect(t.Context(), url, patient(publisher.Config{Confirmed: true, NeedReceiver: true}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -222,8 +226,9 @@ func TestNoReceiverYet(t *testing.T) {
 
 // Close counts the messages that have had no subscriber.
 func TestNoReceiverUntilClose(t *testing.T) {
+	t.Parallel()
 	brokers(t, func(t *testing.T, url string) {
-		pub, err := publisher.Connect(t.Context(), url, publisher.Config{Confirmed: true, NeedReceiver: true, CloseTimeout: 10 * time.Millisecond})
+		pub, err := publisher.Connect(t.Context(), url, patient(publisher.Config{Confirmed: true, NeedReceiver: true, CloseTimeout: 10 * time.Millisecond}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -264,14 +269,15 @@ func (c *unasked) Write(b []byte) (int, error) {
 // Close counts a message that was just sent again only once, whether or not the broker has already
 // answered "no responders" for it.
 func TestNoReceiverAgainAtTheEnd(t *testing.T) {
+	t.Parallel()
 	brokers(t, func(t *testing.T, url string) {
 		way := &unasked{again: make(chan struct{})}
-		pub, err := publisher.Connect(t.Context(), url, publisher.Config{Confirmed: true, NeedReceiver: true, CloseTimeout: time.Millisecond,
+		pub, err := publisher.Connect(t.Context(), url, patient(publisher.Config{Confirmed: true, NeedReceiver: true, CloseTimeout: time.Millisecond,
 			NoStandby: true, // way is one connection
 			Dial: func(ctx context.Context, network, address string) (_ net.Conn, err error) {
 				way.Conn, err = new(net.Dialer).DialContext(ctx, network, address)
 				return way, err
-			}})
+			}}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -294,7 +300,7 @@ func number(text string) (n int) { fmt.Sscan(text, &n); return n }
 // listen subscribes to the orders, and returns their messages.
 func listen(t *testing.T, url string) <-chan string {
 	t.Helper()
-	sub, err := subscriber.Connect(t.Context(), url, subscriber.Config{})
+	sub, err := subscriber.Connect(t.Context(), url, patientSubscriber)
 	if err != nil {
 		t.Fatal(err)
 	}

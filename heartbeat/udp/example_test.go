@@ -19,7 +19,7 @@ func Example() {
 		return
 	}
 	defer peer.Close()
-	alive, vanish := context.WithTimeout(context.Background(), time.Second)
+	alive, vanish := context.WithTimeout(context.Background(), 200*time.Millisecond)
 	defer vanish()
 	served := make(chan error)
 	go func() { served <- udp.Responder{}.Serve(alive, peer) }()
@@ -30,7 +30,7 @@ func Example() {
 		return
 	}
 	defer conn.Close()
-	prober := udp.Prober{Method: heartbeat.Within(500 * time.Millisecond)}
+	prober := udp.Prober{Method: heartbeat.Within(200 * time.Millisecond)}
 	err = prober.Watch(context.Background(), conn)
 	dead, ok := errors.AsType[*udp.DeadError](err)
 	fmt.Println(ok, dead.Evidence.Silence >= prober.Method.Bound())

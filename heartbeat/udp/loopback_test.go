@@ -5,12 +5,15 @@ import (
 	"errors"
 	"math/rand/v2"
 	"net"
+	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"vigil/heartbeat"
+	"vigil/internal/testenv"
 )
 
 // serve runs a Responder on the loopback until the test ends or stop is called.
@@ -96,7 +99,7 @@ func TestLoopbackWithLoss(t *testing.T) {
 	t.Parallel()
 	addr, _ := serve(t, Responder{})
 	lossy, cut := relay(t, addr, 0.2, 40)
-	cfg := heartbeat.Config{Idle: 50 * time.Millisecond, Interval: 500 * time.Millisecond, Probes: 3, Burst: 20 * time.Millisecond}
+	cfg := heartbeat.Config{Idle: 5 * time.Millisecond, Interval: 400 * time.Millisecond, Probes: 3, Burst: 20 * time.Millisecond}
 	err := Prober{Method: cfg}.Watch(t.Context(), dial(t, lossy))
 	dead, ok := errors.AsType[*DeadError](err)
 	if !ok {
@@ -113,18 +116,36 @@ func TestLoopbackWithLoss(t *testing.T) {
 	}
 }
 
+// countingConn calls done after it has read left datagrams.
+type countingConn struct {
+	net.Conn
+	left int
+	done func()
+}
+
+func (c *countingConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if err == nil {
+		if c.left--; c.left == 0 {
+			c.done()
+		}
+	}
+	return n, err
+}
+
 // If the responder ends, the prober detects it. The ICMP errors from its host do not end Watch.
 func TestLoopbackResponderEnds(t *testing.T) {
 	t.Parallel()
 	addr, stop := serve(t, Responder{})
 	conn := dial(t, addr)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
-	if err := (Prober{Method: heartbeat.Within(time.Second)}).Watch(ctx, conn); err != context.DeadlineExceeded {
+	patient := heartbeat.Config{Idle: 5 * time.Millisecond, Interval: 10 * time.Second, Probes: 3}
+	if err := (Prober{Method: patient}).Watch(ctx, &countingConn{Conn: conn, left: 3, done: cancel}); err != context.Canceled {
 		t.Fatalf("with a responder: %v", err)
 	}
 	stop()
-	if _, ok := errors.AsType[*DeadError](Prober{Method: heartbeat.Within(time.Second)}.Watch(t.Context(), conn)); !ok {
+	if _, ok := errors.AsType[*DeadError](Prober{Method: heartbeat.Within(500 * time.Millisecond)}.Watch(t.Context(), conn)); !ok {
 		t.Error("without a responder: no *DeadError")
 	}
 }
@@ -132,6 +153,8 @@ func TestLoopbackResponderEnds(t *testing.T) {
 // A responder answers only probes, with the same number of bytes, and limits the rate for one
 // address.
 func TestLoopbackResponder(t *testing.T) {
+	t.Parallel()
+	began := time.Now()
 	addr, _ := serve(t, Responder{Rate: 1, Burst: 3})
 	conn := dial(t, addr)
 	for _, b := range [][]byte{{}, []byte("PING\r\n"), appendAnswer(nil, newNonce()), append(appendProbe(nil, newNonce()), 0), make([]byte, 1400)} {
@@ -147,21 +170,34 @@ func TestLoopbackResponder(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := conn.SetReadDeadline(time.Now().Add(500 * time.Millisecond)); err != nil {
-		t.Fatal(err)
-	}
-	answers := 0
-	for b := make([]byte, 2000); ; answers++ {
+	// Send another probe until the limit allows an answer. All earlier answers arrive before that one.
+	last, answers := newNonce(), 0
+	for b, next := make([]byte, 2000), 0; ; {
+		if err := conn.SetReadDeadline(time.Now().Add(50 * time.Millisecond)); err != nil {
+			t.Fatal(err)
+		}
 		n, err := conn.Read(b)
+		if errors.Is(err, os.ErrDeadlineExceeded) && time.Since(began) < testenv.Patience {
+			if _, err := conn.Write(appendProbe(nil, last)); err != nil {
+				t.Fatal(err)
+			}
+			continue
+		}
 		if err != nil {
+			t.Fatal(err)
+		}
+		id, ok := parseAnswer(b[:n])
+		if ok && id == last {
 			break
 		}
-		if id, ok := parseAnswer(b[:n]); !ok || id != sent[answers] {
-			t.Errorf("answer %d is %q", answers, b[:n])
+		i := slices.Index(sent, id)
+		if !ok || i < next || answers < 3 && i != answers {
+			t.Fatalf("answer %d is %q", answers, b[:n])
 		}
+		answers, next = answers+1, i+1
 	}
-	if answers < 3 || answers > 5 { // more only if sending took seconds
-		t.Errorf("%d answers, want 3", answers)
+	if allowed := 3 + int(time.Since(began).Seconds()); answers < 3 || answers+1 > allowed {
+		t.Errorf("%d answers before the last one, want at least 3, and at most %d in total", answers, allowed)
 	}
 }
 

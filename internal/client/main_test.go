@@ -9,6 +9,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testenv.SideBySide(8)
+	testenv.SideBySide(16)
 	goleak.VerifyTestMain(m)
 }

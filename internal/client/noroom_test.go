@@ -9,6 +9,8 @@ import (
 
 	"vigil/broker"
 	"vigil/connection"
+	"vigil/heartbeat"
+	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsserver"
 	"vigil/internal/testenv/pki"
 )
@@ -19,7 +21,7 @@ func TestNoRoom(t *testing.T) {
 	t.Parallel()
 	ca := pki.New(t)
 	for _, secure := range []bool{false, true} {
-		cfg, theirs, ours := Config{}, natsd.Options{MaxConn: 1}, broker.Config{Port: broker.RandomPort, MaxConnections: 1}
+		cfg, theirs, ours := Config{Heartbeat: heartbeat.Relaxed(), AttemptTimeout: testenv.Patience}, natsd.Options{MaxConn: 1}, broker.Config{Port: broker.RandomPort, MaxConnections: 1}
 		name := "plain text"
 		if secure {
 			name = "TLS"

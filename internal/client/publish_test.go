@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"vigil/connection"
+	"vigil/heartbeat"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 
@@ -88,6 +90,7 @@ func TestOrderWithAFullSocketAndALoss(t *testing.T) {
 	defer publishing.Wait()
 	events := make(chan connection.Event, 1000)
 	l, err := Connect(t.Context(), "nats://"+listener.Addr().String(), Config{
+		Heartbeat: heartbeat.Relaxed(), AttemptTimeout: testenv.Patience,
 		AwayBuffer: 2 * publishers * each * size, OnEvent: func(e connection.Event) { events <- e },
 	})
 	if err != nil {

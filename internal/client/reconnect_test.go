@@ -11,6 +11,7 @@ import (
 
 	"vigil/auth"
 	"vigil/connection"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 
@@ -74,9 +75,10 @@ func TestReconnectsWithoutLimit(t *testing.T) {
 	t.Parallel()
 	bubble(t, Config{}, func(r *rig) {
 		r.peer.stop() // refused from now on
-		time.Sleep(24 * time.Hour)
-		if s := r.client.Status(); s.State != connection.StateReconnecting || s.Attempt < 24*3600/2 {
-			t.Errorf("a day later: state %v, attempt %d", s.State, s.Attempt)
+		outage := testenv.Pick(time.Hour, 6*time.Hour, 24*time.Hour)
+		time.Sleep(outage)
+		if s := r.client.Status(); s.State != connection.StateReconnecting || s.Attempt < int(outage.Seconds())/2 {
+			t.Errorf("%v later: state %v, attempt %d", outage, s.State, s.Attempt)
 		}
 		for _, e := range r.all() {
 			if e.Kind != connection.EventRetrying {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 
@@ -107,7 +108,8 @@ func TestResendIsInOrderAndFirst(t *testing.T) {
 // With Resend, every message arrives, in order, whatever the network does. Messages that arrive twice are a sequence
 // that was sent again.
 func TestResendThroughManyLosses(t *testing.T) {
-	for seed := range uint64(20) {
+	t.Parallel()
+	for seed := range testenv.Pick[uint64](6, 20, 200) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 7))
 			bubble(t, Config{KeepUnconfirmed: minKeep + rng.IntN(1<<20), Resend: true}, func(r *rig) {

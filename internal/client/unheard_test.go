@@ -9,6 +9,7 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 
@@ -92,8 +93,9 @@ func TestOldReportThatBrokerReceivesNothing(t *testing.T) {
 // The unanswered PING was then sent after the broker had made the report.
 func TestLateReportIsNoReason(t *testing.T) {
 	t.Parallel()
-	for ping := time.Second; ping <= 8*time.Second; ping += 500 * time.Millisecond {
-		for pong := ping; pong <= 10*time.Second; pong += 500 * time.Millisecond {
+	step := testenv.Pick(1750*time.Millisecond, 500*time.Millisecond, 500*time.Millisecond)
+	for ping := time.Second; ping <= 8*time.Second; ping += step {
+		for pong := ping; pong <= 10*time.Second; pong += step {
 			mutualBubble(t, func(r *rig) {
 				c := r.peer.conn(0)
 				c.set(true, false)
