@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv(programEnv) != "" {
 		main()
 	}
-	testenv.SideBySide(8)
+	testenv.SideBySide(16)
 	os.Exit(m.Run())
 }
 
@@ -129,6 +129,7 @@ func wantEmpty(t *testing.T, dir string) {
 }
 
 func TestBrokerStopsBySignal(t *testing.T) {
+	t.Parallel()
 	for _, signal := range stopSignals {
 		t.Run(signal.String(), func(t *testing.T) {
 			dir := t.TempDir()
@@ -167,6 +168,7 @@ func TestBrokerStopsBySignal(t *testing.T) {
 }
 
 func TestBrokerFails(t *testing.T) {
+	t.Parallel()
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

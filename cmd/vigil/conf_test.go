@@ -49,6 +49,7 @@ func summarize(p *brokerConfig) string {
 }
 
 func TestCheckConfiguration(t *testing.T) {
+	t.Parallel()
 	good := writeConf(t, "", "port: 4222\nsyslog: true")
 	out := runProgram(t, 0, "broker", "-t", "-c", good)
 	if !strings.Contains(out, good+":2: syslog: has no effect") || !strings.HasSuffix(out, "configuration file "+good+" is valid\n") {
@@ -94,6 +95,7 @@ func TestDescribeAccess(t *testing.T) {
 
 // With log_file, the broker writes its notices to the file instead of standard error.
 func TestLogFile(t *testing.T) {
+	t.Parallel()
 	log := filepath.Join(t.TempDir(), "log")
 	path := writeConf(t, "", "host: 127.0.0.1\nport: -1\nsyslog: true\nlogtime: false\ndebug: true\nlog_file: '"+log+"'\nauthorization {token: sesame}\nwebsocket {host: 127.0.0.1, port: -1, no_tls: true}")
 	r := runBroker(t, "-c", path)

@@ -20,7 +20,7 @@ func TestDoctorServes(t *testing.T) {
 	app := server.NewAccount("APP")
 	nats := natsserver.Start(t, server.Options{HTTPHost: "127.0.0.1", HTTPPort: server.RANDOM_PORT, Accounts: []*server.Account{app},
 		Users: []*server.User{{Username: "app", Password: "p", Account: app}}})
-	sub, err := subscriber.Connect(t.Context(), nats.ClientURL(), subscriber.Config{Name: "billing", Auth: auth.Password("app", "p")})
+	sub, err := subscriber.Connect(t.Context(), nats.ClientURL(), subscriber.Config{Name: "billing", AttemptTimeout: patience, Auth: auth.Password("app", "p")})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -36,7 +36,7 @@ func TestDoctor(t *testing.T) {
 		{Username: "narrow", Password: "p", Account: app, Permissions: &server.Permissions{Subscribe: &server.SubjectPermission{Allow: []string{"audit", "_INBOX.>"}}}},
 	}}).ClientURL()
 	for url, login := range map[string]auth.Method{b.URL(): nil, nats: auth.Password("app", "p")} {
-		sub, err := subscriber.Connect(t.Context(), url, subscriber.Config{Name: "billing", Auth: login})
+		sub, err := subscriber.Connect(t.Context(), url, subscriber.Config{Name: "billing", AttemptTimeout: patience, Auth: login})
 		if err != nil {
 			t.Fatal(err)
 		}

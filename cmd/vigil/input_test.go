@@ -15,7 +15,7 @@ import (
 func TestPipedInput(t *testing.T) {
 	t.Parallel()
 	s := natsserver.Start(t, server.Options{})
-	nc, err := nats.Connect(s.ClientURL())
+	nc, err := nats.Connect(s.ClientURL(), nats.Timeout(patience))
 	if err != nil {
 		t.Fatal(err)
 	}

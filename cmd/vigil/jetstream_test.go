@@ -15,6 +15,7 @@ import (
 
 // Stored messages are still there after a restart, with long and with short flags.
 func TestBrokerKeepsStreams(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	for i, args := range [][]string{{"--jetstream", "--store_dir", dir}, {"-js", "-sd", dir}} {
 		r := runBroker(t, append(args, "-p", "-1")...)
@@ -44,11 +45,11 @@ func TestBrokerKeepsStreams(t *testing.T) {
 
 func streamsOf(t *testing.T, url string, options ...nats.Option) jetstream.JetStream {
 	t.Helper()
-	nc, err := nats.Connect(url, options...)
+	nc, err := nats.Connect(url, append(options, nats.Timeout(patience))...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	js, err := jetstream.New(nc)
+	js, err := jetstream.New(nc, jetstream.WithDefaultTimeout(patience))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,6 +58,7 @@ func streamsOf(t *testing.T, url string, options ...nats.Option) jetstream.JetSt
 
 // The broker reports a damaged store also without --log.
 func TestBrokerReportsDamage(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	r := runBroker(t, "-js", "-sd", dir, "-p", "-1")
 	js := streamsOf(t, r.url)
@@ -118,6 +120,7 @@ func TestStreamFlags(t *testing.T) {
 // With accounts in the configuration file, only accounts with jetstream have streams, even if a flag
 // turned JetStream on.
 func TestStreamsOfAccounts(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "nats.conf")
 	text := "accounts { A { jetstream: enabled, users: [{user: a, password: secret}] }, B { users: [{user: b, password: secret}] } }"
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {

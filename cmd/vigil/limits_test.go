@@ -127,6 +127,7 @@ func TestWrongLimits(t *testing.T) {
 
 // The broker applies the limits, and --help lists each of them.
 func TestBrokerAppliesItsFlags(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	runBroker(t, "-p", "-1", "-m", "-1", "--ports_file_dir", dir, "--max_payload", "2MB", "--max_control_line", "1KB",
 		"--max_connections", "7", "--max_subscriptions", "5", "--max_pending", "3MB", "--write_deadline", "3s", "--ping_interval", "17s", "--ping_max", "4")

@@ -19,6 +19,7 @@ import (
 // message. A reload with an error, or with a setting that needs a restart, is refused. No message
 // contains a password.
 func TestReload(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	users := func(more string) string {
 		return "host: 127.0.0.1\nport: -1\nhttp: '127.0.0.1:-1'\nauthorization { users: [ {user: ann, password: sesame}" + more + " ] }\n" +
@@ -65,6 +66,7 @@ func TestReload(t *testing.T) {
 // A reload can change the paths of the log, the pid file and the ports file. SIGUSR1 opens the log
 // file again after logrotate has renamed it.
 func TestReloadFiles(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	text := func(n string) string {
 		return "host: 127.0.0.1\nport: -1\nlog_file: '" + dir + "/log" + n + "'\npid_file: '" + dir + "/pid" + n + "'\nports_file_dir: '" + filepath.Join(dir, n) + "'"
@@ -116,12 +118,15 @@ func TestReloadFiles(t *testing.T) {
 
 // A user of the system account can reload the file, and gets the error.
 func TestReloadByMessage(t *testing.T) {
+	t.Parallel()
 	conf := func(more string) string {
 		return "host: 127.0.0.1\nport: -1\naccounts { $SYS { users: [ {user: admin, password: sesame} ] }, A { users: [ {user: ann, password: sesame}" + more + " ] } }\n"
 	}
 	path := writeConf(t, filepath.Join(t.TempDir(), "nats.conf"), conf(""))
 	r := runBroker(t, "-c", path)
-	connect := func(user string) (*nats.Conn, error) { return nats.Connect(r.url, nats.UserInfo(user, "sesame")) }
+	connect := func(user string) (*nats.Conn, error) {
+		return nats.Connect(r.url, nats.UserInfo(user, "sesame"), nats.Timeout(patience))
+	}
 	admin, err := connect("admin")
 	if err != nil {
 		t.Fatal(err)

@@ -15,7 +15,7 @@ import (
 // next reply.
 func sendRequests(t *testing.T, url, subject string, requests ...string) (answer func() (string, error)) {
 	t.Helper()
-	nc, err := nats.Connect(url)
+	nc, err := nats.Connect(url, nats.Timeout(patience))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,16 +89,16 @@ func TestReplyAtATerminal(t *testing.T) {
 	}
 	answer := sendRequests(t, b.url, "work", "0.3\n", "1000\n")
 	c.stderr.awaitText(t, "began 0.3")
+	first := time.Now()
 	interrupt()
 	if got, err := answer(); err != nil || got != "done 0.3\n" {
 		t.Errorf("%q, %v", got, err)
 	}
 	c.stderr.awaitText(t, "began 1000")
-	second := time.Now()
 	interrupt()
 	c.wantStatus(t, 130)
-	if took := time.Since(second); took > drainTimeout/2 {
-		t.Errorf("ended %v after the second signal", took)
+	if took := time.Since(first); took >= drainTimeout {
+		t.Errorf("ended %v after the first signal: by its timeout, not by the second signal", took)
 	}
 	c.stderr.awaitText(t, "no reply to a request on work: command: ")
 }

@@ -36,6 +36,7 @@ func TestMemoryComesBack(t *testing.T) {
 	if testenv.Race {
 		t.Skip("the race detector has memory of its own")
 	}
+	t.Parallel()
 	const each = 200_000
 	r := runBroker(t, "-p", "-1")
 	stays, goes := r.dial(t), r.dial(t)

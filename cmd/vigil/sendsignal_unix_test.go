@@ -12,6 +12,7 @@ import (
 
 // --signal stops a broker that is named by its process ID or its pid file.
 func TestSendSignal(t *testing.T) {
+	t.Parallel()
 	for _, byFile := range []bool{false, true} {
 		file := filepath.Join(t.TempDir(), "pid")
 		r := runBroker(t, "-p", "-1", "--pid", file)

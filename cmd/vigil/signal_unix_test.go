@@ -18,6 +18,7 @@ var stopSignals = []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGU
 
 // In lame duck mode, the broker keeps its clients for a while. SIGTERM stops it at once.
 func TestBrokerLameDuck(t *testing.T) {
+	t.Parallel()
 	r := runBroker(t, "-p", strconv.Itoa(testenv.Port(t))) // a port that no other test uses
 	addr := strings.TrimPrefix(r.url, "nats://")
 	c := r.dial(t)
@@ -44,6 +45,7 @@ func TestBrokerLameDuck(t *testing.T) {
 // Without a configuration file, the broker reports SIGHUP and changes nothing. Its clients stay
 // connected, and its files stay until it stops.
 func TestBrokerIgnoresHangup(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	pid := filepath.Join(dir, "pid")
 	r := runBroker(t, "-p", "-1", "-D", "-P", pid, "--ports_file_dir", dir)

@@ -69,6 +69,7 @@ func ask(t *testing.T, method, url, body string) (status int, text string) {
 
 // The curl commands in docs/test-kit.md work, one after the other.
 func TestCommandsOfThePage(t *testing.T) {
+	t.Parallel()
 	broker, control := runTestBroker(t)
 	nc, err := nats.Connect(broker, nats.Name("orders"), nats.PingInterval(500*time.Millisecond), nats.MaxPingsOutstanding(2),
 		nats.ReconnectWait(10*time.Millisecond), nats.ReconnectJitter(0, 0), nats.MaxReconnects(-1), nats.RetryOnFailedConnect(true), nats.Timeout(500*time.Millisecond))
@@ -119,6 +120,7 @@ func await(t *testing.T, control, method, url, body string) (again bool) {
 }
 
 func TestTestBrokerWithLoginAndTLS(t *testing.T) {
+	t.Parallel()
 	broker, control := runTestBroker(t, "--tls", "--user", "ann", "--pass", "secret", "--max_payload", "2K")
 	_, ca := ask(t, http.MethodGet, control+"/v1/ca", "")
 	roots := x509.NewCertPool()
@@ -126,7 +128,7 @@ func TestTestBrokerWithLoginAndTLS(t *testing.T) {
 		t.Fatalf("the authority is %q", ca)
 	}
 	secure := nats.Secure(&tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12})
-	nc, err := nats.Connect(broker, secure, nats.UserInfo("ann", "secret"))
+	nc, err := nats.Connect(broker, secure, nats.Timeout(patience), nats.UserInfo("ann", "secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -134,7 +136,7 @@ func TestTestBrokerWithLoginAndTLS(t *testing.T) {
 	if nc.MaxPayload() != 2000 {
 		t.Errorf("the payload is limited to %d bytes, want 2000", nc.MaxPayload())
 	}
-	if nc, err := nats.Connect(broker, secure, nats.UserInfo("ann", "wrong")); err == nil {
+	if nc, err := nats.Connect(broker, secure, nats.Timeout(patience), nats.UserInfo("ann", "wrong")); err == nil {
 		nc.Close()
 		t.Error("connected with a wrong password")
 	}
@@ -146,7 +148,7 @@ func TestTestBrokerWithLoginAndTLS(t *testing.T) {
 	if status, text := ask(t, http.MethodPost, control+"/v1/restart", ""); status != http.StatusOK {
 		t.Fatal(text)
 	}
-	again, err := nats.Connect(broker, secure, nats.UserInfo("ann", "secret"))
+	again, err := nats.Connect(broker, secure, nats.Timeout(patience), nats.UserInfo("ann", "secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,6 +159,7 @@ func TestTestBrokerWithLoginAndTLS(t *testing.T) {
 }
 
 func TestTestBrokerFails(t *testing.T) {
+	t.Parallel()
 	for args, want := range map[string]string{
 		"--control 0.0.0.0:0":     "use a loopback address, or allow it with --allow_remote_control",
 		"--control example.com:0": "use a loopback address",
@@ -171,6 +174,7 @@ func TestTestBrokerFails(t *testing.T) {
 
 // An empty login, for example from a variable that is not set, would let in every client.
 func TestTestBrokerRefusesEmptyLogin(t *testing.T) {
+	t.Parallel()
 	for _, args := range [][]string{{"--user", "ann", "--pass", ""}, {"--auth", ""}, {"--user", "", "--pass", "x"}, {"--user", "ann"}} {
 		cmd := exec.Command(os.Args[0], append([]string{"test-broker", "--control", "127.0.0.1:0"}, args...)...)
 		cmd.Env = append(os.Environ(), programEnv+"=1")

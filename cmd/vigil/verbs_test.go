@@ -70,6 +70,7 @@ func start(t *testing.T, env []string, stdin string, args ...string) *process {
 // startWith is start with process attributes and any reader as standard input.
 func startWith(t *testing.T, attributes *syscall.SysProcAttr, env []string, stdin io.Reader, args ...string) *process {
 	t.Helper()
+	args = withLongHeartbeat(args)
 	newWords := func() *output { return &output{written: make(chan struct{}, 1)} }
 	c := &process{cmd: exec.Command(os.Args[0], args...), stdout: newWords(), stderr: newWords(), ended: make(chan struct{})}
 	c.cmd.Env = append([]string{programEnv + "=1", "PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir()}, env...)
@@ -94,6 +95,16 @@ func startWith(t *testing.T, attributes *syscall.SysProcAttr, env []string, stdi
 		}
 	})
 	return c
+}
+
+// withLongHeartbeat adds a long heartbeat to a client command that names a server and no heartbeat. On a slow machine,
+// the broker could look dead.
+func withLongHeartbeat(args []string) []string {
+	clients := []string{"sub", "pub", "req", "reply", "ping", "check", "doctor"}
+	if !slices.Contains(args, "-s") || slices.Contains(args, "--within") || !slices.Contains(clients, args[0]) {
+		return args
+	}
+	return append(slices.Clip(args), "--within", "lesson")
 }
 
 // wantStatus waits until the process exits and checks its status.
@@ -387,17 +398,27 @@ func startSilentBroker(t *testing.T) (url string) {
 
 func TestNotInTime(t *testing.T) {
 	t.Parallel()
-	url := startSilentBroker(t)
-	if stdout, stderr := run(t, 3, "ping", "-s", url, "-c", "1", "--timeout", "100ms"); !strings.Contains(stdout, "seq=1 no answer: timeout") ||
-		!strings.Contains(stdout, "1 PINGs, 0 answered, 100.0 % lost") || !strings.HasSuffix(stderr, "vigil: none of 1 PINGs was answered\n") {
-		t.Errorf("%q, %q", stdout, stderr)
-	}
-	if _, stderr := run(t, 3, "pub", "-s", url, "a", "b", "--timeout", "100ms"); !strings.Contains(stderr, "vigil: wait for the broker to confirm: ") {
-		t.Errorf("%q", stderr)
-	}
-	if stdout, _ := run(t, 2, "check", "connection", "-s", url, "--timeout", "1s"); !strings.HasPrefix(stdout, "CRITICAL: connected to "+url) || !strings.Contains(stdout, "PING: ") {
-		t.Errorf("%q", stdout)
-	}
+	t.Run("ping", func(t *testing.T) {
+		t.Parallel()
+		if stdout, stderr := run(t, 3, "ping", "-s", startSilentBroker(t), "-c", "1", "--timeout", "100ms"); !strings.Contains(stdout, "seq=1 no answer: timeout") ||
+			!strings.Contains(stdout, "1 PINGs, 0 answered, 100.0 % lost") || !strings.HasSuffix(stderr, "vigil: none of 1 PINGs was answered\n") {
+			t.Errorf("%q, %q", stdout, stderr)
+		}
+	})
+	t.Run("pub", func(t *testing.T) {
+		t.Parallel()
+		if _, stderr := run(t, 3, "pub", "-s", startSilentBroker(t), "a", "b", "--timeout", "100ms"); !strings.Contains(stderr, "vigil: wait for the broker to confirm: ") {
+			t.Errorf("%q", stderr)
+		}
+	})
+	t.Run("check", func(t *testing.T) {
+		t.Parallel()
+		url := startSilentBroker(t)
+		// The timeout includes the time for connecting, so it cannot be short.
+		if stdout, _ := run(t, 2, "check", "connection", "-s", url, "--timeout", "3.5s"); !strings.HasPrefix(stdout, "CRITICAL: connected to "+url) || !strings.Contains(stdout, "PING: ") {
+			t.Errorf("%q", stdout)
+		}
+	})
 }
 
 func TestCheckConnection(t *testing.T) {
