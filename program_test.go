@@ -91,13 +91,14 @@ func main() {
 func TestProgramsOfThePages(t *testing.T) {
 	for page, text := range programs {
 		t.Run(page, func(t *testing.T) {
+			t.Parallel()
 			b := brokertest.Start(t)
 			dir := t.TempDir()
 			source, binary := filepath.Join(dir, "main.go"), filepath.Join(dir, "orders.exe")
 			if err := os.WriteFile(source, []byte(strings.ReplaceAll(text, "nats://127.0.0.1:4222", b.URL())), 0o644); err != nil {
 				t.Fatal(err)
 			}
-			if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", binary, source).CombinedOutput(); err != nil {
+			if out, err := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w", "-o", binary, source).CombinedOutput(); err != nil {
 				t.Fatalf("%v\n%s", err, out)
 			}
 			program := exec.CommandContext(t.Context(), binary)

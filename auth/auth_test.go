@@ -189,6 +189,7 @@ func TestExpiredIsSaid(t *testing.T) {
 }
 
 func TestWrongFiles(t *testing.T) {
+	t.Parallel()
 	file, seed, token := credentials(t, time.Time{})
 	account, _ := nkeys.CreateAccount()
 	accountSeed, _ := account.Seed()
@@ -202,22 +203,26 @@ func TestWrongFiles(t *testing.T) {
 		nkey  error // of NKey
 		creds error // of Credentials
 	}{
-		"empty":              {"", ErrSeed, ErrCredentials},
-		"an account's seed":  {string(accountSeed), ErrSeed, ErrCredentials},
-		"a mistyped seed":    {mistyped, ErrSeed, ErrCredentials},
-		"a seed cut short":   {seed[:40], ErrSeed, ErrCredentials},
-		"a JWT alone":        {token, ErrSeed, ErrCredentials},
-		"a seed alone":       {seed, nil, ErrCredentials},
-		"creds, cut":         {file[:strings.Index(file, "SEED")], ErrSeed, ErrCredentials},
-		"creds, mistyped":    {strings.Replace(file, seed, mistyped, 1), ErrSeed, ErrSeed},
-		"creds in a row":     {strings.ReplaceAll(file, "\n", ""), ErrSeed, ErrCredentials},
-		"something too long": {strings.Repeat("x", maxFile+1), ErrCredentials, ErrCredentials},
+		"empty":             {"", ErrSeed, ErrCredentials},
+		"an account's seed": {string(accountSeed), ErrSeed, ErrCredentials},
+		"a mistyped seed":   {mistyped, ErrSeed, ErrCredentials},
+		"a seed cut short":  {seed[:40], ErrSeed, ErrCredentials},
+		"a JWT alone":       {token, ErrSeed, ErrCredentials},
+		"a seed alone":      {seed, nil, ErrCredentials},
+		"creds, cut":        {file[:strings.Index(file, "SEED")], ErrSeed, ErrCredentials},
+		"creds, mistyped":   {strings.Replace(file, seed, mistyped, 1), ErrSeed, ErrSeed},
+		"creds in a row":    {strings.ReplaceAll(file, "\n", ""), ErrSeed, ErrCredentials},
 	} {
 		path := write(t, tc.text)
 		_, err := NKey(path)(t.Context(), nonce)
 		checkError(t, name+", NKey", err, tc.nkey, path, seed, mistyped, string(accountSeed))
 		_, err = Credentials(path)(t.Context(), nonce)
 		checkError(t, name+", Credentials", err, tc.creds, path, seed, mistyped, string(accountSeed))
+	}
+	long := tooLongFile(t)
+	for name, method := range map[string]Method{"NKey": NKey(long), "Credentials": Credentials(long)} {
+		_, err := method(t.Context(), nonce)
+		checkError(t, "too long, "+name, err, ErrCredentials, long)
 	}
 	_, err := Credentials(filepath.Join(t.TempDir(), "gone"))(t.Context(), nonce)
 	checkError(t, "no file", err, fs.ErrNotExist, "gone")
@@ -291,4 +296,14 @@ func FuzzSeed(f *testing.F) {
 			t.Fatalf("%q: %s, nkeys: %s", text, publicKey(key), public)
 		}
 	})
+}
+
+// tooLongFile returns the path of a file that is one byte longer than the limit. The file is sparse.
+func tooLongFile(t testing.TB) (path string) {
+	t.Helper()
+	path = write(t, "x")
+	if err := os.Truncate(path, maxFile+1); err != nil {
+		t.Fatal(err)
+	}
+	return path
 }

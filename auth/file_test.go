@@ -42,6 +42,7 @@ var saved = map[string]func(text string) string{
 }
 
 func TestReadFile(t *testing.T) {
+	t.Parallel()
 	const text = "a naïve 🔑\n\n"
 	for name, save := range saved {
 		if strings.HasPrefix(name, "UTF-16") || strings.HasPrefix(name, "b") && name != "blank lines" || name == "as it was made" {
@@ -55,7 +56,7 @@ func TestReadFile(t *testing.T) {
 			t.Errorf("%q: %v", content, err)
 		}
 	}
-	if _, err := ReadFile(write(t, strings.Repeat("x", maxFile+1))); err == nil || !strings.Contains(err.Error(), "more than 67108864 bytes") {
+	if _, err := ReadFile(tooLongFile(t)); err == nil || !strings.Contains(err.Error(), "more than 67108864 bytes") {
 		t.Error(err)
 	}
 }

@@ -101,7 +101,7 @@ func (p page) check(path string, status int) (a response) {
 // await waits until holds returns true. On a busy machine a client may suspect its broker for a moment.
 func (p page) await(what string, holds func() bool) {
 	p.t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !holds(); time.Sleep(2 * time.Millisecond) { // leaves CPU time for the clients
+	for deadline := time.Now().Add(testenv.Patience); !holds(); time.Sleep(2 * time.Millisecond) { // leaves CPU time for the clients
 		if time.Now().After(deadline) {
 			_, ready := p.get("readyz")
 			p.t.Fatalf("not so: %s; readyz says %s", what, ready)
@@ -305,6 +305,7 @@ func TestGaveUp(t *testing.T) {
 	b := brokertest.Start(t)
 	events := &eventLog{t: t, more: make(chan struct{}, 1)}
 	connect := func(cfg subscriber.Config) *subscriber.Subscriber {
+		cfg.Heartbeat, cfg.AttemptTimeout = heartbeat.Relaxed(), testenv.Patience
 		sub, err := subscriber.Connect(t.Context(), b.URL(), cfg)
 		if err != nil {
 			t.Fatal(err)

@@ -94,6 +94,7 @@ func TestControlLineLimit(t *testing.T) {
 		{"spaces at the end count", "SUB ", "", " 1" + strings.Repeat(" ", 2000), ""},
 	} {
 		t.Run(c.says, func(t *testing.T) {
+			t.Parallel()
 			line := func(size int) string {
 				return c.name + c.head + strings.Repeat("x", size-len(c.head)-len(c.tail)) + c.tail
 			}
