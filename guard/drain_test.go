@@ -13,23 +13,25 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/heartbeat"
+	"vigil/internal/testenv"
 )
 
 // While nats.go drains, it does not reconnect, and it drops the received messages when the connection is lost. With the
 // guard, Drain handles these messages and returns, whatever happens to the connection.
 func TestLostWhileDraining(t *testing.T) {
 	t.Parallel()
-	const messages, each = 12, 80 * time.Millisecond
-	const timeout = 15 * time.Second
+	const messages = 12
+	crash := func(t *testing.T, b *brokertest.Broker, _ *nats.Conn) { b.Crash(t) }
 	for name, tc := range map[string]struct {
 		fault func(t *testing.T, b *brokertest.Broker, nc *nats.Conn)
 		tls   bool
 		lost  bool
+		early bool // the server does not confirm the UNSUBs of Drain; nats.go then waits for 15 s
 	}{
-		"host gone":      {fault: func(t *testing.T, b *brokertest.Broker, _ *nats.Conn) { b.Crash(t) }, lost: true},
-		"host gone, TLS": {fault: func(t *testing.T, b *brokertest.Broker, _ *nats.Conn) { b.Crash(t) }, tls: true, lost: true},
-		"server ended":   {fault: func(t *testing.T, b *brokertest.Broker, _ *nats.Conn) { b.Kill(t) }, lost: true},
+		"host gone":              {fault: crash, lost: true},
+		"host gone, TLS":         {fault: crash, tls: true, lost: true},
+		"host gone before Drain": {fault: crash, lost: true, early: true},
+		"server ended":           {fault: func(t *testing.T, b *brokertest.Broker, _ *nats.Conn) { b.Kill(t) }, lost: true},
 		"consumer not active": {fault: func(t *testing.T, _ *brokertest.Broker, nc *nats.Conn) {
 			tell := guard.ConsumerErrors(nc)
 			for range 3 {
@@ -40,23 +42,26 @@ func TestLostWhileDraining(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if tc.early {
+				testenv.NeedAll(t)
+			}
 			t.Parallel()
 			b := natstest.Start(t, natstest.Config{Config: brokertest.Config{TLS: tc.tls}})
-			r := &record{t: t, more: make(chan struct{}, 1)}
+			r := newRecord(t)
 			closed := make(chan struct{})
-			options := []nats.Option{nats.DrainTimeout(timeout), nats.ClosedHandler(func(*nats.Conn) { close(closed) }), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})}
+			options := []nats.Option{nats.DrainTimeout(patience), nats.ClosedHandler(func(*nats.Conn) { close(closed) }), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})}
 			if tc.tls {
 				roots := x509.NewCertPool()
 				roots.AddCert(b.CA())
 				options = append(options, nats.Secure(&tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}))
 			}
-			beat := heartbeat.Within(patience)
+			beat := never
 			if tc.lost {
-				beat = heartbeat.Within(time.Second / 2)
+				beat = quick
 			}
-			nc := must[*nats.Conn](t)(nats.Connect(b.URL(), append(options, guard.Option(guard.Config{OnEvent: r.add, Heartbeat: beat}))...))
-			handled := make(chan struct{}, messages)
-			must[*nats.Subscription](t)(nc.Subscribe("orders", func(*nats.Msg) { time.Sleep(each); handled <- struct{}{} }))
+			nc := must[*nats.Conn](t)(natsConnect(b.URL(), append(options, guard.Option(guard.Config{OnEvent: r.add, Heartbeat: beat}))...))
+			handle, handled := make(chan struct{}), make(chan struct{}, messages)
+			must[*nats.Subscription](t)(nc.Subscribe("orders", func(*nats.Msg) { <-handle; handled <- struct{}{} }))
 			last := must[*nats.Subscription](t)(nc.SubscribeSync("last"))
 			for range messages {
 				if err := nc.Publish("orders", nil); err != nil {
@@ -67,13 +72,23 @@ func TestLostWhileDraining(t *testing.T) {
 				t.Fatal(err)
 			}
 			must[*nats.Msg](t)(last.NextMsg(patience))
+			if tc.early {
+				b.Freeze(t)
+			}
 			if err := nc.Drain(); err != nil {
 				t.Fatal(err)
 			}
 			for !nc.IsDraining() { // Drain returns before nats.go begins
 				time.Sleep(time.Millisecond)
 			}
+			if !tc.early {
+				b.AwaitIdle(t, 100*time.Millisecond)
+			}
 			tc.fault(t, b, nc)
+			if tc.lost {
+				r.awaitNow(connection.EventLost)
+			}
+			close(handle)
 			<-closed
 			if len(handled) < messages {
 				t.Errorf("%d of %d messages were handled:\n%v", len(handled), messages, r)

@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"runtime"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -69,28 +68,17 @@ func TestServerVanishesWhilePublishing(t *testing.T) {
 					t.Skip("its like is tried with other messages")
 				}
 				t.Parallel()
-				var b *brokertest.Broker
-				var nc *nats.Conn
-				var r *record
-				var stop func()
-				for lost := 1; lost > 0; lost = r.count(connection.EventLost) { // a busy machine can be too slow for the flood
-					if stop != nil {
-						t.Logf("again, because the connection was lost before the crash:\n%v", r)
-						b.Restart(t)
-						stop()
-					}
-					b = natstest.Start(t, natstest.Config{Config: brokertest.Config{DropPackets: true}})
-					nc, r = connect(t, b.URL(), options...)
-					stop = flood(nc, size)
-					b.Crash(t)
-				}
-				if lost := r.await(connection.EventLost, 1); lost.Unconfirmed.Bytes == 0 {
+				b := natstest.Start(t, natstest.Config{Config: brokertest.Config{DropPackets: true}})
+				nc, r := connect(t, b.URL(), options...)
+				stop := flood(nc, size)
+				b.Crash(t)
+				if lost := r.awaitNow(connection.EventLost); lost.Unconfirmed.Bytes == 0 {
 					t.Error("nothing is said of what may be lost")
 				}
 				b.Restart(t)
 				checkLoss(t, r)
 				stop()
-				if err := nc.Flush(); err != nil {
+				if err := nc.FlushTimeout(patience); err != nil {
 					t.Error(err)
 				}
 			})
@@ -172,7 +160,7 @@ func TestServerVanishesAfterReconnect(t *testing.T) {
 	b.AwaitSubscribers(t, "orders", 1)
 	b.Client("shop").Bandwidth(t, 50_000)
 	b.Kill(t)
-	r.await(connection.EventLost, 1)
+	r.awaitNow(connection.EventLost)
 	// The first message may still go to the closed socket.
 	for data := make([]byte, 1<<20); !errors.Is(nc.Publish("flood", data), nats.ErrReconnectBufExceeded); {
 	}
@@ -189,7 +177,7 @@ func TestServerVanishesAfterReconnect(t *testing.T) {
 	}
 	b.Client("shop").Heal(t)
 	b.Restart(t)
-	r.await(connection.EventResumed, 1)
+	r.awaitGap()
 }
 
 // A server's process hangs for a while, and its kernel acknowledges data. The old connection stays in use.
@@ -201,7 +189,7 @@ func TestServerFreezes(t *testing.T) {
 			b := start(t, brokertest.Config{})
 			nc, r := connect(t, b.URL())
 			b.Freeze(t)
-			lost := r.await(connection.EventLost, 1)
+			lost := r.awaitNow(connection.EventLost)
 			if !errors.Is(lost.Loss, nats.ErrStaleConnection) {
 				t.Errorf("programs know it as nats.ErrStaleConnection; this is %v", lost.Loss)
 			}
@@ -209,7 +197,7 @@ func TestServerFreezes(t *testing.T) {
 				t.Errorf("the cause is %v", lost.Loss)
 			}
 			b.Thaw(t)
-			neverDeaf(t, nc, r)
+			neverDeaf(t, nc, r, lost)
 		})
 	}
 }
@@ -218,7 +206,7 @@ func TestServerFreezes(t *testing.T) {
 func TestServerEnds(t *testing.T) {
 	t.Parallel()
 	b := natstest.Start(t)
-	nc, r := connect(t, b.URL(), nats.ReconnectWait(10*time.Millisecond))
+	nc, r := connectWith(t, b.URL(), guard.Config{Heartbeat: never}, nats.ReconnectWait(10*time.Millisecond))
 	b.Kill(t)
 	if lost := r.await(connection.EventLost, 1); lost.Loss.Cause != connection.CauseClosed && lost.Loss.Cause != connection.CauseReset {
 		t.Errorf("the cause is %v", lost.Loss)
@@ -288,7 +276,7 @@ func vanishBehindProxy(t *testing.T, scheme, address string, options ...nats.Opt
 	if scheme == "ws://" {
 		options = nil
 	}
-	nc, r := connect(t, scheme+proxy.Addr(), options...)
+	nc, r := connectQuick(t, scheme+proxy.Addr(), options...)
 	sub, err := nc.SubscribeSync("orders")
 	if err != nil {
 		t.Fatal(err)
@@ -296,7 +284,7 @@ func vanishBehindProxy(t *testing.T, scheme, address string, options ...nats.Opt
 	if err := proxy.Vanish(); err != nil {
 		t.Fatal(err)
 	}
-	r.await(connection.EventLost, 1)
+	r.awaitNow(connection.EventLost)
 	if err := proxy.Restore(); err != nil {
 		t.Fatal(err)
 	}
@@ -313,7 +301,7 @@ func vanishBehindProxy(t *testing.T, scheme, address string, options ...nats.Opt
 func vanish(t *testing.T, b *brokertest.Broker, r *record) {
 	t.Helper()
 	b.Crash(t)
-	r.await(connection.EventLost, 1)
+	r.awaitNow(connection.EventLost)
 	b.Restart(t)
 	checkLoss(t, r)
 }
@@ -322,13 +310,13 @@ func vanish(t *testing.T, b *brokertest.Broker, r *record) {
 func TestGivesUp(t *testing.T) {
 	t.Parallel()
 	b := natstest.Start(t)
-	r := &record{t: t, more: make(chan struct{}, 1)}
-	nc, err := nats.Connect(b.URL(), nats.MaxReconnects(3), nats.ReconnectWait(time.Millisecond), guard.Option(guard.Config{OnEvent: r.add}))
+	r := newRecord(t)
+	nc, err := natsConnect(b.URL(), nats.MaxReconnects(3), nats.ReconnectWait(time.Millisecond), guard.Option(guard.Config{OnEvent: r.add}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	told := make(chan error, 9) // for programs without OnEvent
-	if _, err := nats.Connect(b.URL(), nats.MaxReconnects(3), nats.ReconnectWait(time.Millisecond), guard.Option(guard.Config{}),
+	if _, err := natsConnect(b.URL(), nats.MaxReconnects(3), nats.ReconnectWait(time.Millisecond), guard.Option(guard.Config{}),
 		nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { told <- err })); err != nil {
 		t.Fatal(err)
 	}
@@ -366,7 +354,7 @@ func TestUserMissing(t *testing.T) {
 		{Name: "ops", Proof: broker.Password("p")}, {Name: "app", Proof: broker.Password("p")}}}
 	b := must[*broker.Broker](t)(broker.Start(all))
 	defer b.Shutdown(context.Background())
-	_, r := connect(t, b.URL(), nats.UserInfo("app", "p"), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
+	_, r := connectWith(t, b.URL(), guard.Config{Heartbeat: never}, nats.UserInfo("app", "p"), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
 	r.await(connection.EventConnected, 1)
 	without := all
 	without.Users = all.Users[:1]
@@ -409,15 +397,16 @@ func TestClosedWithoutConnection(t *testing.T) {
 // In a cluster, the next server is available at once.
 func TestCluster(t *testing.T) {
 	t.Parallel()
-	brokers := natstest.StartCluster(t, 3, natstest.Config{Config: brokertest.Config{DropPackets: dropsPackets}})
-	nc, r := connect(t, brokers[0].URL())
+	testenv.NeedHosts(t, faultproxy.CheckDropPackets())
+	brokers := natstest.StartCluster(t, 3, natstest.Config{Config: brokertest.Config{DropPackets: true}})
+	nc, r := connectWith(t, brokers[0].URL(), guard.Config{PausedWait: patience})
 	if _, err := nc.SubscribeSync("orders"); err != nil {
 		t.Fatal(err)
 	}
-	// On a busy machine it may have gone to another one at once.
-	b := brokers[slices.IndexFunc(brokers, func(b *brokertest.Broker) bool { return b.URL() == nc.ConnectedUrl() })]
+	r.await(connection.EventConnected, 1)
+	b := brokers[0]
 	b.Crash(t)
-	resumed := r.await(connection.EventResumed, 1)
+	resumed := r.awaitGap()
 	checkLoss(t, r)
 	if resumed.Server == b.URL() {
 		t.Error(fmt.Sprint("resumed at the server that vanished: ", resumed))

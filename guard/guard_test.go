@@ -26,12 +26,12 @@ var brokers = map[string]func(testing.TB, brokertest.Config) *brokertest.Broker{
 // by integration/promise.
 func checkLoss(t *testing.T, r *record) {
 	t.Helper()
-	lost := r.await(connection.EventLost, 1)
-	if !lost.Loss.Cause.Stale() {
-		t.Errorf("the cause is %v", lost.Loss)
+	resumed := r.awaitGap()
+	loss := resumed.Loss
+	if !loss.Cause.Stale() {
+		t.Errorf("the cause is %v", loss)
 	}
-	resumed := r.await(connection.EventResumed, 1)
-	if resumed.DeafFrom.After(lost.Loss.Evidence.LastHeard) || resumed.DeafTo.Before(lost.At) || resumed.Loss != lost.Loss {
+	if resumed.DeafFrom.After(loss.Evidence.LastHeard) || resumed.DeafTo.Before(loss.At) {
 		t.Errorf("the deaf window is %v to %v:\n%v", resumed.DeafFrom, resumed.DeafTo, r)
 	}
 }
@@ -68,7 +68,7 @@ func testServerVanishes(t *testing.T, b *brokertest.Broker, messages int) {
 		b.Publish(t, "orders", []byte("2 pears"))
 	}
 	b.Crash(t)
-	lost := r.await(connection.EventLost, 1)
+	lost := r.awaitNow(connection.EventLost)
 	if _, deaf := guard.Status(nc).Deaf(); !deaf {
 		t.Error("the health check sees nothing")
 	}
@@ -77,6 +77,7 @@ func testServerVanishes(t *testing.T, b *brokertest.Broker, messages int) {
 		t.Errorf("the handler got %v, want %v", err, lost.Loss)
 	}
 	checkLoss(t, r)
+	r.awaitResumed(lost)
 	b.AwaitSubscribers(t, "orders", 1)
 	b.Publish(t, "orders", []byte("3 apples"))
 	for {

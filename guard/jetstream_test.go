@@ -25,9 +25,6 @@ import (
 	"vigil/internal/testenv"
 )
 
-// patience limits the wait for events that must happen.
-const patience = testenv.Patience
-
 // numbers collects the numbers that a consumer receives.
 type numbers struct {
 	name string
@@ -99,7 +96,6 @@ func TestJetStreamContinues(t *testing.T) {
 }
 
 func testJetStreamGoesOn(t *testing.T, b *brokertest.Broker) {
-	t.Helper()
 	nc, r := connect(t, b.URL())
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
@@ -122,9 +118,9 @@ func testJetStreamGoesOn(t *testing.T, b *brokertest.Broker) {
 	pull := must[jetstream.ConsumeContext](t)(durable.Consume(handler(collect("pull consumer")), jetstream.PullHeartbeat(time.Second), jetstream.PullExpiry(4*time.Second)))
 	defer pull.Stop()
 	ordered := must[jetstream.Consumer](t)(stream.OrderedConsumer(ctx, jetstream.OrderedConsumerConfig{}))
-	order := must[jetstream.ConsumeContext](t)(ordered.Consume(handler(collect("ordered consumer")), jetstream.PullHeartbeat(time.Second), jetstream.PullExpiry(4*time.Second)))
+	order := must[jetstream.ConsumeContext](t)(ordered.Consume(handler(collect("ordered consumer"))))
 	defer order.Stop()
-	old := must[nats.JetStreamContext](t)(nc.JetStream())
+	old := must[nats.JetStreamContext](t)(nc.JetStream(nats.MaxWait(patience)))
 	push := collect("push consumer")
 	must[*nats.Subscription](t)(old.Subscribe("orders.>", func(m *nats.Msg) { push.add(m.Data); _ = m.Ack() }, nats.Durable("push"), nats.ManualAck(), nats.AckWait(time.Second)))
 
@@ -166,7 +162,7 @@ func testJetStreamGoesOn(t *testing.T, b *brokertest.Broker) {
 	}
 
 	b.Crash(t)
-	r.await(connection.EventLost, 1)
+	r.awaitNow(connection.EventLost)
 	b.Restart(t)
 	checkLoss(t, r)
 	back := time.Now()
@@ -196,7 +192,7 @@ func testJetStreamGoesOn(t *testing.T, b *brokertest.Broker) {
 func TestDeafConsumer(t *testing.T) {
 	t.Parallel()
 	b := natstest.Start(t)
-	nc, r := connect(t, b.URL())
+	nc, r := connectWith(t, b.URL(), guard.Config{Heartbeat: never})
 	r.await(connection.EventConnected, 1)
 	told, handled := guard.ConsumerErrors(nc), 0
 

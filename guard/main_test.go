@@ -1,7 +1,6 @@
 package guard_test
 
 import (
-	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -16,9 +15,13 @@ import (
 
 	"vigil/connection"
 	"vigil/guard"
+	"vigil/heartbeat"
 	"vigil/internal/testbroker/faultproxy"
 	"vigil/internal/testenv"
 )
+
+// patience limits the wait for events that must happen.
+const patience = testenv.Patience
 
 // dropsPackets is true if the test kit can make the kernel drop packets.
 var dropsPackets = faultproxy.CheckDropPackets() == nil
@@ -40,6 +43,8 @@ type record struct {
 	more   chan struct{} // holds a token when an event came
 }
 
+func newRecord(t testing.TB) *record { return &record{t: t, more: make(chan struct{}, 1)} }
+
 func (r *record) add(e connection.Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -50,29 +55,80 @@ func (r *record) add(e connection.Event) {
 	}
 }
 
-// await waits for the n-th event of a kind.
-func (r *record) await(kind connection.EventKind, n int) connection.Event {
+// awaitFunc waits until find returns an event. find gets all events so far.
+func (r *record) awaitFunc(what string, find func([]connection.Event) (connection.Event, bool)) connection.Event {
 	r.t.Helper()
-	for over := time.After(patience); ; {
+	for timeout := time.After(patience); ; {
 		r.mu.Lock()
-		seen := 0
-		for _, e := range r.events {
-			if e.Kind != kind {
-				continue
-			}
-			if seen++; seen == n {
-				r.mu.Unlock()
-				return e
-			}
-		}
+		e, ok := find(r.events)
 		r.mu.Unlock()
+		if ok {
+			return e
+		}
 		select {
 		case <-r.more:
-		case <-over:
-			r.t.Fatalf("no event %d of kind %v:\n%s", n, kind, r)
+		case <-timeout:
+			r.t.Fatalf("no %s:\n%s", what, r)
 		}
 	}
 }
+
+// await waits for the n-th event of a kind.
+func (r *record) await(kind connection.EventKind, n int) connection.Event {
+	r.t.Helper()
+	return r.awaitFunc(fmt.Sprintf("event %d of kind %v", n, kind), func(events []connection.Event) (connection.Event, bool) {
+		seen := 0
+		for _, e := range events {
+			if e.Kind == kind {
+				if seen++; seen == n {
+					return e, true
+				}
+			}
+		}
+		return connection.Event{}, false
+	})
+}
+
+// awaitNow waits for an event of a kind that no EventResumed follows. So it skips the events of false alarms that
+// are over. Call it while a fault lasts.
+func (r *record) awaitNow(kind connection.EventKind) connection.Event {
+	r.t.Helper()
+	return r.awaitFunc(fmt.Sprint("event of kind ", kind), func(events []connection.Event) (connection.Event, bool) {
+		for _, e := range slices.Backward(events) {
+			if e.Kind == kind || e.Kind == connection.EventResumed {
+				return e, e.Kind == kind
+			}
+		}
+		return connection.Event{}, false
+	})
+}
+
+// awaitResumed waits for the EventResumed that belongs to an EventLost.
+func (r *record) awaitResumed(lost connection.Event) connection.Event {
+	r.t.Helper()
+	return r.awaitFunc(fmt.Sprintf("EventResumed after %q", lost), func(events []connection.Event) (connection.Event, bool) {
+		for _, e := range events {
+			if e.Kind == connection.EventResumed && e.Loss == lost.Loss {
+				return e, true
+			}
+		}
+		return connection.Event{}, false
+	})
+}
+
+// awaitGap waits for the first EventResumed with a deaf window.
+func (r *record) awaitGap() connection.Event {
+	r.t.Helper()
+	return r.awaitFunc("deaf window", func(events []connection.Event) (connection.Event, bool) {
+		if i := slices.IndexFunc(events, isGap); i >= 0 {
+			return events[i], true
+		}
+		return connection.Event{}, false
+	})
+}
+
+// isGap reports whether e ends a time in which messages could be missed. After a false alarm, it does not.
+func isGap(e connection.Event) bool { return e.Kind == connection.EventResumed && e.Deaf() > 0 }
 
 func (r *record) count(kind connection.EventKind) (n int) {
 	r.mu.Lock()
@@ -85,13 +141,12 @@ func (r *record) count(kind connection.EventKind) (n int) {
 	return n
 }
 
-// gaps returns how often the connection was lost and messages could be missed. On a busy machine, there can be further
-// losses without a deaf window: the old connection was only slow.
+// gaps returns the number of deaf windows.
 func (r *record) gaps() (n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, e := range r.events {
-		if e.Kind == connection.EventResumed && e.Deaf() > 0 {
+		if isGap(e) {
 			n++
 		}
 	}
@@ -121,22 +176,32 @@ func (d blind) Dial(network, address string) (net.Conn, error) {
 	return struct{ net.Conn }{nc}, err
 }
 
-// connect returns a guarded connection, which is closed at the end of the test, and its events.
+// natsConnect is nats.Connect with a timeout that suffices on a busy machine.
+func natsConnect(url string, options ...nats.Option) (*nats.Conn, error) {
+	return nats.Connect(url, append([]nats.Option{nats.Timeout(patience)}, options...)...)
+}
+
+var (
+	// quick detects a stale connection soon, to make the tests shorter.
+	quick = heartbeat.Within(500 * time.Millisecond)
+	// never is for tests in which no connection becomes stale.
+	never = heartbeat.Within(patience)
+)
+
+// connect returns a guarded connection with the default heartbeat, and its events. The connection is closed at the end
+// of the test.
 func connect(t testing.TB, url string, options ...nats.Option) (*nats.Conn, *record) {
 	t.Helper()
-	r := &record{t: t, more: make(chan struct{}, 1)}
-	options = append([]nats.Option{nats.Timeout(time.Second), nats.ReconnectWait(50 * time.Millisecond)}, options...)
-	var nc *nats.Conn
-	var err error
-	for over := time.Now().Add(patience); ; { // a busy machine may need more than a second
-		nc, err = nats.Connect(url, append(slices.Clone(options), nats.MaxReconnects(-1), guard.Option(guard.Config{OnEvent: r.add}))...)
-		if !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, nats.ErrTimeout) || time.Now().After(over) {
-			break
-		}
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	return connectWith(t, url, guard.Config{}, options...)
+}
+
+// connectWith is like connect, with a configuration for the guard.
+func connectWith(t testing.TB, url string, cfg guard.Config, options ...nats.Option) (*nats.Conn, *record) {
+	t.Helper()
+	r := newRecord(t)
+	cfg.OnEvent = r.add
+	options = slices.Concat([]nats.Option{nats.ReconnectWait(50 * time.Millisecond)}, options, []nats.Option{nats.MaxReconnects(-1), guard.Option(cfg)})
+	nc := must[*nats.Conn](t)(natsConnect(url, options...))
 	t.Cleanup(func() {
 		nc.Close()
 		r.await(connection.EventClosed, 1)

@@ -33,7 +33,7 @@ func TestMisuse(t *testing.T) {
 		"its PINGs after it":      {[]nats.Option{guard.Option(guard.Config{}), nats.PingInterval(time.Second)}, "nats.PingInterval after guard.Option"},
 		"an impossible heartbeat": {[]nats.Option{guard.Option(guard.Config{Heartbeat: heartbeat.Within(time.Millisecond)})}, "guard: heartbeat: config: Idle"},
 	} {
-		nc, err := nats.Connect(b.URL(), tc.options...)
+		nc, err := natsConnect(b.URL(), tc.options...)
 		if err == nil {
 			nc.Close()
 			t.Errorf("%s: no error", name)
@@ -48,7 +48,7 @@ func TestMisuse(t *testing.T) {
 func TestMisuseAfterLogin(t *testing.T) {
 	b := natstest.Start(t)
 	told := make(chan error, 9)
-	nc, err := nats.Connect(b.URL(), nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { told <- err }),
+	nc, err := natsConnect(b.URL(), nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { told <- err }),
 		guard.Option(guard.Config{}), nats.SetCustomDialer(blind{}),
 		nats.UserJWT(func() (string, error) { return "", nil }, func([]byte) ([]byte, error) { return nil, nil }))
 	if err != nil {
@@ -83,10 +83,10 @@ func (p pausing) Bound() time.Duration {
 // affected.
 func TestOptionsConnectTwice(t *testing.T) {
 	b := natstest.Start(t)
-	p := pausing{heartbeat.Default(), make(chan struct{}, 1), make(chan struct{})}
-	r := &record{t: t, more: make(chan struct{}, 1)}
+	p := pausing{never, make(chan struct{}, 1), make(chan struct{})}
+	r := newRecord(t)
 	options := nats.GetDefaultOptions()
-	options.Url = b.URL()
+	options.Url, options.Timeout = b.URL(), patience
 	if err := guard.Option(guard.Config{OnEvent: r.add, Heartbeat: p})(&options); err != nil {
 		t.Fatal(err)
 	}
@@ -125,7 +125,7 @@ func TestOptionsConnectTwice(t *testing.T) {
 func TestTimeoutOfTheFirstDial(t *testing.T) {
 	b := natstest.Start(t)
 	var given time.Duration
-	nc, err := nats.Connect(b.URL(), nats.Dialer(&net.Dialer{Timeout: time.Hour, ControlContext: func(ctx context.Context, _, _ string, _ syscall.RawConn) error {
+	nc, err := natsConnect(b.URL(), nats.Dialer(&net.Dialer{Timeout: time.Hour, ControlContext: func(ctx context.Context, _, _ string, _ syscall.RawConn) error {
 		over, _ := ctx.Deadline()
 		given = time.Until(over)
 		return nil
@@ -161,8 +161,8 @@ func TestOptionsBeforeTheGuard(t *testing.T) {
 // With nats.RetryOnFailedConnect, nats.Connect returns no error. Then an event has it.
 func TestMisuseIsReported(t *testing.T) {
 	b := natstest.Start(t)
-	r := &record{t: t, more: make(chan struct{}, 1)}
-	nc, err := nats.Connect(b.URL(), nats.RetryOnFailedConnect(true), guard.Option(guard.Config{OnEvent: r.add}),
+	r := newRecord(t)
+	nc, err := natsConnect(b.URL(), nats.RetryOnFailedConnect(true), guard.Option(guard.Config{OnEvent: r.add}),
 		nats.ConnectHandler(func(*nats.Conn) {}))
 	if err != nil {
 		t.Fatal(err)

@@ -83,7 +83,7 @@ func TestReliesOnNATSGo(t *testing.T) {
 	b := natstest.Start(t)
 	w := &wire{}
 	delays, told, logins := make(chan int, 9), make(chan error, 9), atomic.Int64{}
-	nc, err := nats.Connect(b.URL(), nats.SetCustomDialer(w), nats.MaxReconnects(-1), nats.ReconnectWait(time.Hour),
+	nc, err := natsConnect(b.URL(), nats.SetCustomDialer(w), nats.MaxReconnects(-1), nats.ReconnectWait(time.Hour),
 		func(o *nats.Options) error {
 			o.UserJWT = func() (string, error) { logins.Add(1); return "", nil }
 			return nil

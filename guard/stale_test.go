@@ -6,7 +6,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -54,28 +53,18 @@ func serve(file string) error {
 	select {}
 }
 
-// quick detects a stale connection soon, to make the tests shorter.
-var quick = heartbeat.Within(500 * time.Millisecond)
-
-// connectTo is like connect, with a configuration for the guard.
-func connectTo(t *testing.T, url string, cfg guard.Config, options ...nats.Option) (*nats.Conn, *record) {
+// connectQuick is like connect, with the heartbeat quick. The guard waits for a paused server as long as the test does.
+func connectQuick(t *testing.T, url string, options ...nats.Option) (*nats.Conn, *record) {
 	t.Helper()
-	r := &record{t: t, more: make(chan struct{}, 1)}
-	cfg.OnEvent = r.add
-	if cfg.Heartbeat == nil {
-		cfg.Heartbeat = quick
-	}
-	nc := must[*nats.Conn](t)(nats.Connect(url, append(slices.Clone(options), nats.MaxReconnects(-1), guard.Option(cfg))...))
-	t.Cleanup(nc.Close)
+	nc, r := connectWith(t, url, guard.Config{Heartbeat: quick, PausedWait: patience}, options...)
 	r.await(connection.EventConnected, 1)
 	return nc, r
 }
 
 // neverDeaf checks that a stale connection was kept, and that no message was missed.
-func neverDeaf(t *testing.T, nc *nats.Conn, r *record) {
+func neverDeaf(t *testing.T, nc *nats.Conn, r *record, lost connection.Event) {
 	t.Helper()
-	resumed := r.await(connection.EventResumed, 1)
-	if resumed.Deaf() != 0 || resumed.Loss != r.await(connection.EventLost, 1).Loss || nc.Stats().Reconnects > 0 {
+	if r.awaitResumed(lost).Deaf() != 0 || nc.Stats().Reconnects > 0 {
 		t.Errorf("the connection was replaced:\n%v", r)
 	}
 }
@@ -91,7 +80,7 @@ func (d oneByOne) Dial(network, address string) (net.Conn, error) {
 		d.t.Error("the dialer is called concurrently")
 	}
 	defer d.dialing.Store(false)
-	return net.DialTimeout(network, address, time.Second)
+	return net.Dial(network, address)
 }
 
 // A server's process is paused for longer than the heartbeat's bound. The program gets the events, and misses no
@@ -100,7 +89,7 @@ func TestPausedServer(t *testing.T) {
 	t.Parallel()
 	ca := pki.New(t)
 	cert, key := ca.Write(ca.Issue("127.0.0.1"))
-	secure := fmt.Sprintf("tls { cert_file: %q, key_file: %q, handshake_first: FIRST }\n", cert, key)
+	secure := fmt.Sprintf("tls { cert_file: %q, key_file: %q, handshake_first: FIRST, timeout: 120 }\n", cert, key)
 	for name, tc := range map[string]struct {
 		conf    string
 		options []nats.Option
@@ -108,7 +97,7 @@ func TestPausedServer(t *testing.T) {
 		"plain":      {options: []nats.Option{nats.SetCustomDialer(oneByOne{t, &atomic.Bool{}})}},
 		"TLS":        {strings.Replace(secure, "FIRST", "false", 1), []nats.Option{nats.Secure(ca.Client())}},
 		"TLS first":  {strings.Replace(secure, "FIRST", "true", 1), []nats.Option{nats.Secure(ca.Client()), nats.TLSHandshakeFirst()}},
-		"WebSockets": {conf: "websocket { listen: \"127.0.0.1:-1\", no_tls: true }\n"},
+		"WebSockets": {conf: "websocket { listen: \"127.0.0.1:-1\", no_tls: true, handshake_timeout: \"2m\" }\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -120,25 +109,26 @@ func TestPausedServer(t *testing.T) {
 			defer cancel()
 			p := must[*fault.Process](t)(fault.StartProcess(ctx, fault.Command{Env: []string{serverEnv + "=" + file}}))
 			t.Cleanup(p.Kill)
-			nc, r := connectTo(t, p.URL(), guard.Config{}, tc.options...)
+			nc, r := connectQuick(t, p.URL(), tc.options...)
 			sub := must[*nats.Subscription](t)(nc.SubscribeSync("orders"))
-			if err := nc.Flush(); err != nil {
+			if err := nc.FlushTimeout(patience); err != nil {
 				t.Fatal(err)
 			}
-			other := must[*nats.Conn](t)(nats.Connect(p.URL(), tc.options...))
+			other := must[*nats.Conn](t)(natsConnect(p.URL(), tc.options...))
 			t.Cleanup(other.Close)
 			if err := p.Freeze(); err != nil {
 				t.Fatal(err)
 			}
 			const messages = 100
 			publish(t, other, 1, messages/2)
-			r.await(connection.EventRetrying, 1) // it looks for another server
+			lost := r.awaitNow(connection.EventLost)
+			r.awaitNow(connection.EventRetrying) // it looks for another server
 			publish(t, nc, messages/2+1, messages)
 			if err := p.Thaw(); err != nil {
 				t.Fatal(err)
 			}
 			expect(t, sub, messages)
-			neverDeaf(t, nc, r)
+			neverDeaf(t, nc, r, lost)
 		})
 	}
 }
@@ -171,40 +161,46 @@ func expect(t *testing.T, sub *nats.Subscription, n int) {
 func TestCutHeals(t *testing.T) {
 	t.Parallel()
 	b := natstest.Start(t)
-	nc, r := connectTo(t, b.URL(), guard.Config{})
+	nc, r := connectQuick(t, b.URL())
 	sub := must[*nats.Subscription](t)(nc.SubscribeSync("orders"))
 	b.AwaitSubscribers(t, "orders", 1)
 	b.BlackHole(t, brokertest.Both)
 	publish(t, nc, 1, 50)
-	r.await(connection.EventLost, 1)
+	lost := r.awaitNow(connection.EventLost)
 	publish(t, nc, 51, 100)
 	b.Heal(t)
 	expect(t, sub, 100)
-	neverDeaf(t, nc, r)
+	neverDeaf(t, nc, r, lost)
 }
 
 // One server of a cluster is paused. With a PausedWait the connection stays there.
 func TestPausedServerOfCluster(t *testing.T) {
 	t.Parallel()
-	for name, wait := range map[string]time.Duration{"waits": 0, "does not wait": -1} {
+	for name, wait := range map[string]time.Duration{"waits": patience, "does not wait": -1} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			brokers := natstest.StartCluster(t, 2)
-			nc, r := connectTo(t, brokers[0].URL(), guard.Config{PausedWait: wait})
+			var beat heartbeat.Method = quick
+			if wait < 0 { // a false alarm would move the connection before the pause
+				beat = nil
+			}
+			nc, r := connectWith(t, brokers[0].URL(), guard.Config{Heartbeat: beat, PausedWait: wait})
 			sub := must[*nats.Subscription](t)(nc.SubscribeSync("orders"))
 			brokers[0].AwaitSubscribers(t, "orders", 1)
+			r.await(connection.EventConnected, 1)
 			brokers[0].Freeze(t)
 			publish(t, nc, 1, 10)
 			if wait < 0 {
-				if resumed := r.await(connection.EventResumed, 1); resumed.Deaf() == 0 || resumed.Server != brokers[1].URL() {
+				if r.awaitGap().Server != brokers[1].URL() {
 					t.Errorf("not connected to the other server:\n%v", r)
 				}
 				return
 			}
-			r.await(connection.EventRetrying, 1)
+			lost := r.awaitNow(connection.EventLost)
+			r.awaitNow(connection.EventRetrying)
 			brokers[0].Thaw(t)
 			expect(t, sub, 10)
-			neverDeaf(t, nc, r)
+			neverDeaf(t, nc, r, lost)
 		})
 	}
 }
@@ -215,22 +211,22 @@ func TestForgottenConnection(t *testing.T) {
 	t.Parallel()
 	testenv.NeedHosts(t, faultproxy.CheckDropPackets())
 	b := natstest.Start(t, natstest.Config{Config: brokertest.Config{DropPackets: true}})
-	nc, r := connectTo(t, b.URL(), guard.Config{}, nats.Name("shop"))
-	other := must[*nats.Conn](t)(nats.Connect(b.URL()))
+	nc, r := connectQuick(t, b.URL(), nats.Name("shop"))
+	other := must[*nats.Conn](t)(natsConnect(b.URL()))
 	defer other.Close()
 	sub := must[*nats.Subscription](t)(other.SubscribeSync("orders"))
 	b.AwaitSubscribers(t, "orders", 1)
 	b.Client("shop").Crash(t)
-	r.await(connection.EventRetrying, 1)
+	r.awaitNow(connection.EventRetrying)
 	published := 0
-	for over := time.Now().Add(patience); r.count(connection.EventResumed) == 0; {
+	for over := time.Now().Add(patience); r.gaps() == 0; {
 		if published++; time.Now().After(over) {
 			t.Fatalf("not connected again:\n%v", r)
 		}
 		publish(t, nc, published, published)
 		time.Sleep(time.Millisecond)
 	}
-	if err := nc.Flush(); err != nil {
+	if err := nc.FlushTimeout(patience); err != nil {
 		t.Fatal(err)
 	}
 	late := 0
@@ -253,9 +249,9 @@ func TestEndedWhileStale(t *testing.T) {
 	t.Run("Close", func(t *testing.T) {
 		t.Parallel()
 		b := natstest.Start(t)
-		nc, r := connectTo(t, b.URL(), guard.Config{})
+		nc, r := connectQuick(t, b.URL())
 		b.Crash(t)
-		r.await(connection.EventRetrying, 1)
+		r.awaitNow(connection.EventRetrying)
 		publish(t, nc, 1, 10)
 		nc.Close()
 		if e := r.await(connection.EventClosed, 1); e.Err != nil {
@@ -266,13 +262,13 @@ func TestEndedWhileStale(t *testing.T) {
 		t.Parallel()
 		b := natstest.Start(t)
 		closed := make(chan struct{})
-		nc, r := connectTo(t, b.URL(), guard.Config{}, nats.ClosedHandler(func(*nats.Conn) { close(closed) }))
+		nc, r := connectQuick(t, b.URL(), nats.ClosedHandler(func(*nats.Conn) { close(closed) }))
 		var handled atomic.Int64
 		must[*nats.Subscription](t)(nc.Subscribe("orders", func(*nats.Msg) { handled.Add(1) }))
 		b.AwaitSubscribers(t, "orders", 1)
 		b.Freeze(t)
 		publish(t, nc, 1, 10)
-		r.await(connection.EventRetrying, 1)
+		r.awaitNow(connection.EventRetrying)
 		if err := nc.Drain(); err != nil {
 			t.Fatal(err)
 		}
@@ -293,7 +289,7 @@ func TestOneListOfOptions(t *testing.T) {
 	b := natstest.Start(t)
 	options := []nats.Option{nats.Name("shop"), guard.Option(guard.Config{})}
 	for range 2 {
-		nc := must[*nats.Conn](t)(nats.Connect(b.URL(), options...))
+		nc := must[*nats.Conn](t)(natsConnect(b.URL(), options...))
 		defer nc.Close()
 		if since, deaf := guard.Status(nc).Deaf(); deaf {
 			t.Errorf("deaf since %v", since)

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest/natstest"
+	"vigil/internal/testenv"
 )
 
 // lateDialer is a program's own dialer. Its connections fail after onFail, which publishes a message.
@@ -48,7 +49,7 @@ func (c *lateConn) Read(b []byte) (int, error) {
 // A message that nats.go has only buffered when it loses the connection arrives on the next one.
 func TestUnflushed(t *testing.T) {
 	t.Parallel()
-	const timeout = 2 * time.Minute
+	const timeout = testenv.Patience
 	b := natstest.Start(t)
 	check := func(err error) {
 		t.Helper()
@@ -57,18 +58,18 @@ func TestUnflushed(t *testing.T) {
 		}
 	}
 	d := &lateDialer{}
-	nc, err := nats.Connect(b.URL(), nats.SetCustomDialer(d), nats.MaxReconnects(-1), nats.ReconnectWait(time.Millisecond), Option(Config{}))
+	nc, err := nats.Connect(b.URL(), nats.Timeout(timeout), nats.SetCustomDialer(d), nats.MaxReconnects(-1), nats.ReconnectWait(time.Millisecond), Option(Config{}))
 	check(err)
 	defer nc.Close()
 	if f := unflushedField(nc); !f.IsValid() {
 		t.Fatalf("nats.go %s has no field Conn.bw.bufs any more: look for the new one", nats.Version)
 	}
-	other, err := nats.Connect(b.URL())
+	other, err := nats.Connect(b.URL(), nats.Timeout(timeout))
 	check(err)
 	defer other.Close()
 	sub, err := other.SubscribeSync("orders")
 	check(err)
-	check(other.Flush())
+	check(other.FlushTimeout(timeout))
 	<-guardOf(nc).followed // from now on, the guard knows that the program has not called Drain
 	connected := nc.StatusChanged(nats.CONNECTED)
 	for n := range 20 {

@@ -24,6 +24,7 @@ func Start(t testing.TB, o server.Options) *server.Server {
 	}
 	// On a busy machine, a login can take longer than nats-server's 2 s.
 	o.AuthTimeout, o.TLSTimeout = cmp.Or(o.AuthTimeout, startTimeout.Seconds()), cmp.Or(o.TLSTimeout, startTimeout.Seconds())
+	o.Websocket.HandshakeTimeout = cmp.Or(o.Websocket.HandshakeTimeout, startTimeout)
 	o.NoSigs, o.NoLog = true, true
 	s, err := server.NewServer(&o)
 	if err != nil {
