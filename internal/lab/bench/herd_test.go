@@ -25,7 +25,11 @@ func TestHerd(t *testing.T) {
 	}
 	b := Bench{Scenarios: scenarios, Connections: n, Contenders: []Contender{contender(lab.Vigil), contender(lab.NATSServer)}}
 	home := fmt.Sprintf("127.0.0.1:%d", testenv.Port(t))
-	for _, library := range []string{herd.Vigil, herd.NATSGo} {
+	libraries := []string{herd.Vigil}
+	if testenv.All() {
+		libraries = append(libraries, herd.NATSGo) // it waits 2 s before it reconnects
+	}
+	for _, library := range libraries {
 		b.Contenders = append(b.Contenders, Contender{
 			Name: library, Kind: Herding, Roles: []string{RolePlain},
 			Broker: func(o Options) fault.Command {
@@ -40,8 +44,8 @@ func TestHerd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(results) != 2 {
-		t.Fatalf("%d results, want those of two libraries", len(results))
+	if len(results) != len(libraries) {
+		t.Fatalf("%d results, want one for each library", len(results))
 	}
 	for _, r := range results {
 		h := r.Herd
@@ -51,7 +55,7 @@ func TestHerd(t *testing.T) {
 	}
 	var notes strings.Builder
 	WriteNotes(&notes, b, results, nil)
-	if want := "herd, nats.go: 30 clients connect in "; !strings.Contains(notes.String(), want) {
+	if want := "herd, " + libraries[len(libraries)-1] + ": 30 clients connect in "; !strings.Contains(notes.String(), want) {
 		t.Errorf("%q is not in the notes:\n%s", want, &notes)
 	}
 }

@@ -49,6 +49,7 @@ func TestMain(m *testing.M) {
 		},
 		RelayCommand: func(args []string) error { return ServeRelay(args[0], os.Stdout) },
 	})
+	testenv.SideBySide(4)
 	goleak.VerifyTestMain(m)
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
+	"vigil/internal/testenv"
 )
 
 // choose returns the scenarios with these names.
@@ -25,9 +26,13 @@ func choose(t *testing.T, names ...string) []Scenario {
 // TestRun measures both brokers and the relay for real, briefly.
 func TestRun(t *testing.T) {
 	t.Parallel()
+	names := []string{"1-to-1-1KiB", "request-busy"} // the relay takes part only in the first
+	if testenv.All() {
+		names = append(names, "1-to-1-128B-tls", "1-to-1-128B-ws", "queue-of-8", "1-to-nobody")
+	}
 	b := Bench{
 		Contenders: []Contender{contender(lab.Vigil), contender(lab.NATSServer), relay()},
-		Scenarios:  choose(t, "1-to-1-1KiB", "1-to-1-128B-tls", "1-to-1-128B-ws", "queue-of-8", "1-to-nobody", "request-busy"),
+		Scenarios:  choose(t, names...),
 		Rounds:     1, Quick: true,
 	}
 	results, err := b.Run(t.Context())
@@ -37,8 +42,8 @@ func TestRun(t *testing.T) {
 	if err := Failure(results); err != nil {
 		t.Fatal(err)
 	}
-	if len(results) != 3+2+2+2+2+2 {
-		t.Fatalf("%d results, want 13", len(results))
+	if want := 2*len(names) + 1; len(results) != want {
+		t.Fatalf("%d results, want %d", len(results), want)
 	}
 	for _, r := range results {
 		if r.PerSecond == nil || r.PerSecond.Median <= 0 || r.Rounds != 1 {
@@ -48,7 +53,7 @@ func TestRun(t *testing.T) {
 			t.Errorf("%s on %s: processor time %v, memory %v", r.Scenario.Name, r.Broker, r.CPU, r.Peak)
 		}
 	}
-	if ratios := Ratios(results, lab.Vigil, lab.NATSServer); len(ratios) != 6 {
+	if ratios := Ratios(results, lab.Vigil, lab.NATSServer); len(ratios) != len(names) {
 		t.Errorf("%d ratios, want one for each scenario", len(ratios))
 	}
 }

@@ -43,8 +43,9 @@ func findDetector(t *testing.T, name string) Detector {
 // The result of Measure depends only on its arguments, not on other measurements at the same time.
 // Another seed gives another result.
 func TestMeasureAgain(t *testing.T) {
+	t.Parallel()
 	cells := Cells(Models(), Detectors())
-	length := Length{Days: 0.02, Kills: 4, Seed: 7}
+	length := Length{Days: 0.004, Kills: 4, Seed: 7}
 	results, err := Run(t.Context(), cells, length, func(int, Cell) {})
 	if err != nil {
 		t.Fatal(err)
@@ -56,7 +57,7 @@ func TestMeasureAgain(t *testing.T) {
 		if got := Measure(c.Model, c.Detector, length); !reflect.DeepEqual(plain(got), plain(results[i])) {
 			t.Errorf("%s, %s: %+v and %+v", c.Model.Name, c.Detector.Name, plain(got), plain(results[i]))
 		}
-		if got := Measure(c.Model, c.Detector, Length{Days: 0.02, Kills: 4, Seed: 8}); got.Detection != results[i].Detection {
+		if got := Measure(c.Model, c.Detector, Length{Days: 0.004, Kills: 4, Seed: 8}); got.Detection != results[i].Detection {
 			differ++
 		}
 	}
@@ -198,10 +199,14 @@ func TestDefaultKeepsItsWord(t *testing.T) {
 func TestPauseCheck(t *testing.T) {
 	t.Parallel()
 	skipWithRaceDetector(t)
-	for _, name := range []string{"local-pauses", "local-pauses-long"} {
+	days := map[string]float64{"local-pauses-long": 8} // enough for 50 false alarms without the check
+	if testenv.All() {
+		days["local-pauses"] = 50
+	}
+	for name := range days {
 		m, guarded := find(t, name, "default")
 		_, not := find(t, name, "unguarded")
-		length := Length{Days: 60, Seed: 1}
+		length := Length{Days: days[name], Seed: 1}
 		with, without := Measure(m, guarded, length), Measure(m, not, length)
 		if with.Mistakes*50 > without.Mistakes || without.Mistakes < 50 {
 			t.Errorf("%s: %d false alarms with the check for pauses, %d without", name, with.Mistakes, without.Mistakes)

@@ -9,6 +9,9 @@ import (
 
 // After AddARP, two hosts have permanent ARP entries for each other, until one is rebooted or closed.
 func TestAddARP(t *testing.T) {
+	if ranInOwnNetwork(t) {
+		return
+	}
 	s := needSwitch(t)
 	a, b := newHost(t, s, 2), newHost(t, s, 3)
 	if hasNeighbour(t, a, 3) || hasNeighbour(t, b, 2) {

@@ -18,7 +18,7 @@ import (
 const roleEnv = "FAULT_TEST_ROLE"
 
 // bound is the timeout for events that must happen.
-const bound = 30 * time.Second
+const bound = testenv.Patience
 
 // silence is how long a test waits for packets that must not arrive. On virtual links a FIN takes
 // microseconds.
@@ -47,6 +47,7 @@ func TestMain(m *testing.M) {
 	if role, ok := roles[os.Getenv(roleEnv)]; ok {
 		os.Exit(role())
 	}
+	testenv.SideBySide(12)
 	os.Exit(RunIsolated(func() int { return testenv.Run(m) }))
 }
 

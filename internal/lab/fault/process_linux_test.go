@@ -32,6 +32,7 @@ func init() {
 }
 
 func TestFreezeAndThaw(t *testing.T) {
+	t.Parallel()
 	p := start(t, play("echo"))
 	conn := dial(t, hostOf(p))
 	expectEcho(t, conn, "before")

@@ -75,6 +75,7 @@ func send(t *testing.T, conn net.Conn, word string) {
 }
 
 func TestProxyForwardsAndHalfCloses(t *testing.T) {
+	t.Parallel()
 	b := newBackend(t)
 	client, host := b.pair(t, newProxy(t, b))
 	send(t, client, "request")
@@ -92,6 +93,7 @@ func TestProxyForwardsAndHalfCloses(t *testing.T) {
 }
 
 func TestProxyPassesResetsOn(t *testing.T) {
+	t.Parallel()
 	b := newBackend(t)
 	p := newProxy(t, b)
 	client, host := b.pair(t, p)
@@ -123,6 +125,7 @@ func dialAndEnd(t *testing.T, addr string) error {
 }
 
 func TestProxyVanishesAndRestores(t *testing.T) {
+	t.Parallel()
 	b := newBackend(t)
 	p := newProxy(t, b)
 	old, host := b.pair(t, p)
@@ -177,6 +180,7 @@ func TestProxyVanishesAndRestores(t *testing.T) {
 // neither EOF nor RST.
 func TestProxyVanishesAmidTraffic(t *testing.T) {
 	testenv.NeedAll(t)
+	t.Parallel()
 	b := newBackend(t)
 	p := newProxy(t, b)
 	for range 20 {
@@ -232,6 +236,7 @@ func drain(t *testing.T, client *net.TCPConn) {
 }
 
 func TestProxyCutHoldsTheEndBack(t *testing.T) {
+	t.Parallel()
 	b := newBackend(t)
 	p := newProxy(t, b)
 	client, host := b.pair(t, p)
@@ -253,6 +258,7 @@ func TestProxyCutHoldsTheEndBack(t *testing.T) {
 }
 
 func TestProxyIsBounded(t *testing.T) {
+	t.Parallel()
 	b := newBackend(t)
 	p := newProxy(t, b)
 	if err := p.Vanish(); err != nil {
@@ -272,6 +278,7 @@ func TestProxyIsBounded(t *testing.T) {
 }
 
 func TestProxyClosesDuringACut(t *testing.T) {
+	t.Parallel()
 	b := newBackend(t)
 	p := newProxy(t, b)
 	client, host := b.pair(t, p)

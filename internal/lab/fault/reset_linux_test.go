@@ -9,6 +9,9 @@ import (
 )
 
 func TestResetAbortsBothEnds(t *testing.T) {
+	if ranInOwnNetwork(t) {
+		return
+	}
 	s := needSwitch(t)
 	plain, routed := newHost(t, s, 2), newRouted(t, s, 3)
 	for name, h := range map[string]*Host{"in the switch": plain, "behind a router": routed} {
@@ -58,6 +61,9 @@ func startListening(t *testing.T, h *Host) (*Process, string) {
 // If a frozen process gets more data than its buffers hold, the TCP window closes, and its kernel
 // acknowledges window probes.
 func TestFrozenReaderClosesItsWindow(t *testing.T) {
+	if ranInOwnNetwork(t) {
+		return
+	}
 	h := newHost(t, needSwitch(t), 2)
 	p, addr := startOn(t, h)
 	conn := dial(t, addr)

@@ -82,6 +82,9 @@ func routes(t *testing.T, s *Switch) map[string][2]*Host {
 }
 
 func TestRouterTranslates(t *testing.T) {
+	if ranInOwnNetwork(t) {
+		return
+	}
 	s := needSwitch(t)
 	for name, hosts := range routes(t, s) {
 		t.Run(name, func(t *testing.T) {
@@ -103,6 +106,9 @@ func TestRouterTranslates(t *testing.T) {
 
 func TestEvictedMappingIsDeafOnBothSides(t *testing.T) {
 	testenv.NeedAll(t)
+	if ranInOwnNetwork(t) {
+		return
+	}
 	s := needSwitch(t)
 	for name, hosts := range routes(t, s) {
 		t.Run(name, func(t *testing.T) {
@@ -121,6 +127,9 @@ func TestEvictedMappingIsDeafOnBothSides(t *testing.T) {
 // An open connection with IP_RECVERR gets the error "host unreachable", and a dial fails at once.
 func TestRejectedIsUnreachable(t *testing.T) {
 	testenv.NeedAll(t)
+	if ranInOwnNetwork(t) {
+		return
+	}
 	s := needSwitch(t)
 	for name, hosts := range routes(t, s) {
 		t.Run(name, func(t *testing.T) {
@@ -157,6 +166,9 @@ func TestRejectedIsUnreachable(t *testing.T) {
 // The router keeps its mappings when its host reboots. Drops and delays apply to the router's link.
 func TestHostBehindRouterIsAHost(t *testing.T) {
 	testenv.NeedAll(t)
+	if ranInOwnNetwork(t) {
+		return
+	}
 	s := needSwitch(t)
 	h := newRouted(t, s, 2)
 	conn, _ := pair(t, nil, h)
@@ -203,6 +215,9 @@ func TestHostBehindRouterIsAHost(t *testing.T) {
 
 // Hosts and sites can share a switch: each new site takes a free number.
 func TestHostsBesideASite(t *testing.T) {
+	if ranInOwnNetwork(t) {
+		return
+	}
 	site := needSite(t, PacketsDropped)
 	startAt(t, site)
 	broker, err := site.Host()

@@ -12,7 +12,10 @@ import (
 // eachMode runs f on a site of each mode that this machine supports.
 func eachMode(t *testing.T, f func(t *testing.T, s *Site)) {
 	for _, mode := range []Mode{PacketsDropped, Proxied} {
-		t.Run(string(mode), func(t *testing.T) { f(t, needSite(t, mode)) })
+		t.Run(string(mode), func(t *testing.T) {
+			t.Parallel()
+			f(t, needSite(t, mode))
+		})
 	}
 }
 
@@ -45,6 +48,7 @@ func startAt(t *testing.T, s *Site) *Process {
 }
 
 func TestSiteVanishesAndReturns(t *testing.T) {
+	t.Parallel()
 	eachMode(t, func(t *testing.T, s *Site) {
 		for range testenv.Pick(1, 3, 3) {
 			p := startAt(t, s)
@@ -75,6 +79,7 @@ func TestSiteVanishesAndReturns(t *testing.T) {
 }
 
 func TestSiteKilledIsNotVanished(t *testing.T) {
+	t.Parallel()
 	eachMode(t, func(t *testing.T, s *Site) {
 		p := startAt(t, s)
 		conn := dial(t, s.Addr())
@@ -90,6 +95,7 @@ func TestSiteKilledIsNotVanished(t *testing.T) {
 
 func TestSiteCutAndMended(t *testing.T) {
 	testenv.NeedAll(t)
+	t.Parallel()
 	eachMode(t, func(t *testing.T, s *Site) {
 		startAt(t, s)
 		conn := dial(t, s.Addr())
@@ -111,6 +117,7 @@ func TestSiteCutAndMended(t *testing.T) {
 }
 
 func TestSiteHost(t *testing.T) {
+	t.Parallel()
 	eachMode(t, func(t *testing.T, s *Site) {
 		h, err := s.Host()
 		if s.Mode() == Proxied {
@@ -135,6 +142,7 @@ func TestSiteHost(t *testing.T) {
 }
 
 func TestTwoSites(t *testing.T) {
+	t.Parallel()
 	eachMode(t, func(t *testing.T, s *Site) {
 		other := needSite(t, s.Mode())
 		if s.Addr() == other.Addr() {
@@ -154,6 +162,7 @@ func TestTwoSites(t *testing.T) {
 }
 
 func TestClosedSiteReturnsErrClosed(t *testing.T) {
+	t.Parallel()
 	eachMode(t, func(t *testing.T, s *Site) {
 		p := startAt(t, s)
 		for range 2 {

@@ -91,6 +91,9 @@ func expectOneNamespace(t *testing.T) {
 }
 
 func TestVanishIsSilentAndTheReturnResets(t *testing.T) {
+	if ranInOwnNetwork(t) {
+		return
+	}
 	h := newHost(t, needSwitch(t), 2)
 	_, addr := startOn(t, h)
 	idle, busy := dial(t, addr), dial(t, addr)
@@ -140,6 +143,9 @@ func TestVanishIsSilentAndTheReturnResets(t *testing.T) {
 }
 
 func TestKillAloneSendsFIN(t *testing.T) {
+	if ranInOwnNetwork(t) {
+		return
+	}
 	h := newHost(t, needSwitch(t), 2)
 	p, addr := startOn(t, h)
 	conn := dial(t, addr)
@@ -152,6 +158,9 @@ func TestKillAloneSendsFIN(t *testing.T) {
 
 func TestOneWayCuts(t *testing.T) {
 	testenv.NeedAll(t)
+	if ranInOwnNetwork(t) {
+		return
+	}
 	s := needSwitch(t)
 	for n, dir := range map[int]Direction{2: ToHost, 3: FromHost} {
 		t.Run(dir.String(), func(t *testing.T) {
@@ -179,6 +188,9 @@ func TestOneWayCuts(t *testing.T) {
 
 func TestHostsAreCutOneByOne(t *testing.T) {
 	testenv.NeedAll(t)
+	if ranInOwnNetwork(t) {
+		return
+	}
 	s := needSwitch(t)
 	h2, h20 := newHost(t, s, 2), newHost(t, s, 20)
 	_, addr2 := startOn(t, h2)
@@ -207,6 +219,9 @@ func TestHostsAreCutOneByOne(t *testing.T) {
 }
 
 func TestClosedHostAndSwitchReturnErrClosed(t *testing.T) {
+	if ranInOwnNetwork(t) {
+		return
+	}
 	s := needSwitch(t)
 	if _, err := NewSwitch(); !errors.Is(err, errSwitchExists) {
 		t.Errorf("second switch: %v", err)

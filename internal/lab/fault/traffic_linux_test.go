@@ -11,15 +11,14 @@ import (
 // an idle link.
 func TestTrafficIsExact(t *testing.T) {
 	testenv.NeedAll(t)
+	if ranInOwnNetwork(t) {
+		return
+	}
 	const (
 		n       = 100
 		payload = 58
 		frame   = 14 + 20 + 8 + payload // Ethernet, IPv4, UDP
 	)
-	// Connections of earlier tests may still send their FIN.
-	if err := destroyOrphans(); err != nil {
-		t.Skip("SKIP: connections cannot be destroyed here: ", err)
-	}
 	s := needSwitch(t)
 	for name, h := range map[string]*Host{"plain": newHost(t, s, 2), "routed": newRouted(t, s, 3)} {
 		there := listenDatagrams(t, h, h.Addr())
@@ -28,7 +27,8 @@ func TestTrafficIsExact(t *testing.T) {
 			do(t, h.Impair(Both, im))
 			frames, bytes, err := h.Traffic()
 			do(t, err)
-			if got := here.flow(t, there, n, payload); got != n {
+			here.send(t, there, n, payload)
+			if got := len(there.receiveFor(t, n, bound)); got != n {
 				t.Fatalf("%s: %d of %d arrived", name, got, n)
 			}
 			there.receive(t, 1) // returns after the duration silence

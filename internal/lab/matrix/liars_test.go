@@ -66,9 +66,7 @@ func TestLiars(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := found.Verdict(); err != nil {
-		t.Error(err)
-	}
+	checkVerdict(t, found)
 	for _, c := range found.Cells {
 		var ok bool
 		switch c.Contender {

@@ -126,9 +126,7 @@ func TestMatrix(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := part.Verdict(); err != nil {
-			t.Error(err)
-		}
+		checkVerdict(t, part)
 		steps += done
 		found.Cells = append(found.Cells, part.Cells...)
 		found.Skipped = append(found.Skipped, part.Skipped...)
@@ -154,6 +152,16 @@ func TestMatrix(t *testing.T) {
 		if !ok || (c.PublishedLost != nil) != (c.Activity == Publishing && c.Contender != "program") {
 			t.Errorf("%s on %s, %s, %s: %+v", c.Fault, c.Broker, c.Activity, c.Contender, c)
 		}
+	}
+}
+
+// checkVerdict checks that no trial has failed, and that Vigil's subscriber has kept its promises. Only
+// integration/promise checks its detection time.
+func checkVerdict(t *testing.T, found Findings) {
+	t.Helper()
+	found.Cells = slices.DeleteFunc(slices.Clone(found.Cells), func(c Cell) bool { return strings.HasPrefix(c.Broken, "detected ") })
+	if err := found.Verdict(); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -34,7 +34,7 @@ func TestAlarms(t *testing.T) {
 // An interrupted incident ends at once. TestMain checks that no goroutine is left.
 func TestIncidentInterrupted(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
-	time.AfterFunc(time.Second, cancel)
+	time.AfterFunc(testenv.Pick(300*time.Millisecond, time.Second, time.Second), cancel)
 	_, err := (Incident{Mode: fault.Proxied, Healthy: time.Hour}).Run(ctx)
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("error %v, want canceled", err)
