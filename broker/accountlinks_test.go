@@ -56,7 +56,7 @@ func TestAccountLinks(t *testing.T) {
 	for i, r := range []*rival{startStockWith(t, linkedConf), startVigilWith(t, linkedConf)} {
 		conns := make(map[string]*nats.Conn)
 		for _, user := range []string{"a", "b", "c"} {
-			nc, err := nats.Connect("nats://"+r.addr, nats.UserInfo(user, user), nats.CustomInboxPrefix("_INBOX."+user))
+			nc, err := connectNATS("nats://"+r.addr, nats.UserInfo(user, user), nats.CustomInboxPrefix("_INBOX."+user))
 			check(t, err)
 			defer nc.Close()
 			conns[user] = nc
@@ -160,7 +160,7 @@ func TestRemovedLink(t *testing.T) {
 	b := start(t, cfg)
 	var conns [2]*nats.Conn
 	for i, user := range []string{"a", "b"} {
-		nc, err := nats.Connect(b.URL(), nats.UserInfo(user, user))
+		nc, err := connectNATS(b.URL(), nats.UserInfo(user, user))
 		check(t, err)
 		defer nc.Close()
 		conns[i] = nc

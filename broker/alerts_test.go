@@ -44,7 +44,7 @@ func (m monitorClient) grown(before map[string]int, name string, n int) {
 // The counters for alerts exist from the start with 0, and never decrease.
 func TestCountersForAlerts(t *testing.T) {
 	t.Parallel()
-	b, m := startMonitored(t, broker.Config{PingInterval: 200 * time.Millisecond})
+	b, m := startMonitored(t, broker.Config{})
 	counts := m.counted()
 	for name, n := range counts {
 		if n != 0 {
@@ -55,10 +55,14 @@ func TestCountersForAlerts(t *testing.T) {
 	pub.expectInfo("greeting", "{}")
 	pub.write("CONNECT " + quiet + "\r\nPUB nowhere 2\r\nhi\r\nPUB nowhere answer 2\r\nhi\r\nSUB here 1\r\nPUB here 2\r\nhi\r\n")
 	m.grown(counts, "vigil_broker_messages_sent_total", 1)
+	m.grown(counts, "vigil_broker_messages_to_nobody_total", 2)
+	m.grown(counts, "vigil_broker_messages_received_total", 3)
 	if counts["vigil_broker_messages_to_nobody_total"] != 2 || counts["vigil_broker_messages_received_total"] != 3 {
 		t.Errorf("%v", counts)
 	}
-	// The client sends nothing more, and does not answer PINGs.
+	// The short PING interval is only for the next client. It does not answer PINGs.
+	check(t, b.Reload(broker.Config{Port: broker.RandomPort, MonitorPort: broker.RandomPort, PingInterval: 100 * time.Millisecond}))
+	dialRaw(t, b.Addr().String()).write("CONNECT " + quiet + "\r\n")
 	m.grown(counts, "vigil_broker_clients_suspected_total", 1)
 	m.grown(counts, `vigil_broker_clients_ended_total{reason="stale"}`, 1)
 }

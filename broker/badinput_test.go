@@ -95,6 +95,9 @@ func playBadInputs(t *testing.T, r *rival, inputs []badInput) {
 	for i, b := range inputs {
 		for _, connected := range []bool{false, true} {
 			for _, how := range []style{coalesced, byByte} {
+				if how == byByte && !testenv.All() && (r.name == "stock" || !connected) {
+					continue
+				}
 				free <- struct{}{}
 				all.Go(func() { // waited for below
 					defer func() { <-free }()
@@ -122,8 +125,8 @@ func playBadInputs(t *testing.T, r *rival, inputs []badInput) {
 // silence is how long a client waits to make sure that nothing arrives.
 const silence = 20 * time.Millisecond
 
-// fate sends one input and returns the result. If nothing is expected, it waits only for
-// the time silence.
+// fate sends one input and returns the result. If nothing more is expected, it waits only
+// for the time silence.
 func fate(r *rival, b badInput, subject string, connected bool, how style, want string) (string, error) {
 	conn, err := r.dial()
 	if err != nil {
@@ -145,13 +148,13 @@ func fate(r *rival, b badInput, subject string, connected bool, how style, want 
 	default:
 		send(conn, "SUB "+subject+" fate\r\nPUB "+subject+" 0\r\n\r\n", coalesced)
 	}
-	wait := patience
-	if strings.HasSuffix(want, "waits") {
-		wait = silence
-	}
-	_ = conn.SetReadDeadline(time.Now().Add(wait))
 	var texts []string
 	for {
+		wait := patience
+		if strings.Join(append(slices.Clip(texts), "waits"), "; ") == want {
+			wait = silence
+		}
+		_ = conn.SetReadDeadline(time.Now().Add(wait))
 		event, err := readEvent(in)
 		var late net.Error
 		switch {
@@ -190,8 +193,8 @@ func send(conn net.Conn, text string, how style) {
 	}
 }
 
-// watchPair starts two clients. One sends numbers to the other as fast as they are
-// acknowledged. The returned function stops them and returns how many numbers arrived.
+// watchPair starts two clients. One sends numbers to the other, 50 at a
+// time. The returned function stops them and returns how many numbers arrived.
 // The test fails if one was lost.
 func watchPair(t *testing.T, r *rival) (stop func() int) {
 	sub, pub := dialRaw(t, r.addr), dialRaw(t, r.addr)
@@ -211,7 +214,7 @@ func watchPair(t *testing.T, r *rival) (stop func() int) {
 			case <-stopped:
 				pub.write("PUB " + subject + " 3\r\nend\r\n")
 				return
-			default:
+			case <-time.After(time.Millisecond): // leaves the CPU to other tests
 			}
 			var batch strings.Builder
 			for range 50 {

@@ -67,8 +67,12 @@ func rateKept(t *testing.T, a attack, flood, perSecond int) float64 {
 	a.Addr = b.addr
 	idle := b.memory(t, "VmRSS")
 	pair := startPair(t, b)
-	pair.rates(500 * time.Millisecond) // until it has reached its full speed
-	alone := pair.rates(testenv.Pick(0, time.Second, 2*time.Second))
+	measured := pairSlice
+	if *long {
+		pair.rates(500 * time.Millisecond) // until it has reached its full speed
+		measured = 2 * time.Second
+	}
+	alone := pair.rates(measured)
 	begun := time.Now()
 	if flood > 0 {
 		floodAt(t, b, flood, time.Second/time.Duration(perSecond))

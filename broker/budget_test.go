@@ -195,6 +195,7 @@ func TestReloadChangesBudget(t *testing.T) {
 func TestSubscriptionCost(t *testing.T) {
 	const alone = "VIGIL_BROKER_TEST_ALONE"
 	if os.Getenv(alone) == "" {
+		t.Parallel()
 		cmd := exec.Command(os.Args[0], "-test.run=^TestSubscriptionCost$", "-test.v")
 		cmd.Env = append(os.Environ(), alone+"=yes")
 		out, err := cmd.CombinedOutput()

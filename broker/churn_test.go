@@ -8,12 +8,15 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"vigil/internal/testenv"
 )
 
 // TestChurn connects, subscribes and disconnects in all possible ways. Nothing may be
 // left in the broker afterwards.
 func TestChurn(t *testing.T) {
-	const workers, each = 8, 300
+	const workers = 8
+	each := testenv.Pick(75, 300, 3000)
 	b := startTest(t, Config{})
 	before := descriptors(t)
 	var wg sync.WaitGroup

@@ -79,7 +79,9 @@ type client struct {
 // also waits for the client to close its side, for up to lingerFor. If a socket is closed while it
 // has unread input, the kernel sends a RST. The client may then lose data that it has not read yet,
 // such as the -ERR.
-const lingerFor = time.Second
+//
+// Only tests change it, while no broker runs.
+var lingerFor = time.Second
 
 // newClient makes a client for a connection from which nothing was read yet. kind is the type of
 // the connection, such as TypeStandard. If the poller can use the connection's socket, the client

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/monitor"
+	"vigil/internal/testenv"
 )
 
 // connz requests /connz.
@@ -65,6 +66,7 @@ func TestClosedRing(t *testing.T) {
 // The record of a closed connection is limited in size, whatever the client has sent. The
 // counters match the close reasons.
 func TestClosedReasons(t *testing.T) {
+	t.Parallel()
 	b := startTest(t, Config{MonitorPort: RandomPort, MaxPending: 1 << 20, HandshakeTimeout: -1})
 	talker, stuck := rawConn(t, b), rawConn(t, b)
 	long := strings.Repeat("n", 3000)
@@ -160,6 +162,7 @@ func TestMonitorUnderChurn(t *testing.T) {
 // The record of a closed client and the responses of monitoring are limited in size, even
 // with very long subjects.
 func TestMonitorTextBounds(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	b := startTest(t, Config{MonitorPort: RandomPort})
 	conn := rawConn(t, b)

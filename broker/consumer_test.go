@@ -2,6 +2,7 @@ package broker
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +24,7 @@ func startTest(tb testing.TB, cfg Config) *Broker {
 	if cfg.Listener == nil && cfg.Port == 0 {
 		cfg.Port = RandomPort
 	}
-	b, err := Start(cfg)
+	b, err := Start(WithLongLogins(cfg))
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -50,6 +51,7 @@ func (b *Broker) clientOf(conn net.Conn) *client {
 // A subscriber that never reads is closed. The other subscriber and the publisher lose
 // nothing.
 func TestSlowConsumer(t *testing.T) {
+	t.Parallel()
 	for _, shape := range []struct {
 		name string
 		cfg  Config
@@ -107,30 +109,27 @@ func TestStuckConsumerHoldsNobody(t *testing.T) {
 	pub := rawConn(t, b)
 	const size, messages = 64 << 10, 800
 	message := fmt.Sprintf("PUB a %d\r\n%s\r\n", size, strings.Repeat("x", size))
-	// If every batch were delayed, it would take messages × maxPublisherStall, that is 8 s.
-	quickly(t, messages*maxPublisherStall/2, func() time.Duration {
-		start := time.Now()
-		for range messages {
-			if _, err := io.WriteString(pub, message); err != nil {
-				t.Fatal(err)
-			}
-		}
-		rawFlush(t, pub, "")
-		return time.Since(start)
-	})
-}
-
-// quickly fails if every call of try takes longer than limit. On a busy machine, some
-// calls may.
-func quickly(t *testing.T, limit time.Duration, try func() time.Duration) {
-	t.Helper()
-	var took time.Duration
-	for range 5 {
-		if took = try(); took <= limit || t.Failed() {
-			return
+	for range messages {
+		if _, err := io.WriteString(pub, message); err != nil {
+			t.Fatal(err)
 		}
 	}
-	t.Errorf("every try takes longer than %v, the last one %v", limit, took)
+	rawFlush(t, pub, "")
+	// A wait lasts maxPublisherStall or longer, and the waits end after maxStuckAfter. So a busy
+	// machine causes no more of them.
+	waits, limit := b.clientOf(pub).stats.stalls.Load(), 2*int64(maxStuckAfter/maxPublisherStall)
+	if waits > limit {
+		t.Errorf("the publisher waited %d times, want at most %d", waits, limit)
+	}
+}
+
+// lingerLong makes lingerFor longer than any test waits. A slow machine then loses no last output,
+// and a broker that waits for lingerFor fails the test. Call lingerLong before the broker starts,
+// and not in a parallel test.
+func lingerLong(t *testing.T) {
+	before := lingerFor
+	lingerFor = 2 * testPatience
+	t.Cleanup(func() { lingerFor = before })
 }
 
 // readNumbered reads messages of size bytes that begin with their number. It calls read
@@ -201,6 +200,7 @@ func TestSlowConsumerOfReplies(t *testing.T) {
 
 // A client that has closed its side for writing still gets all output.
 func TestHalfClose(t *testing.T) {
+	lingerLong(t)
 	b := startTest(t, Config{})
 	conn, err := net.Dial("tcp", b.Addr().String())
 	if err != nil {
@@ -223,4 +223,18 @@ func TestHalfClose(t *testing.T) {
 		t.Errorf("got %d bytes (error %v), want 8 messages and the PONG", len(all), err)
 	}
 	awaitCount(t, b, 0)
+}
+
+// WithLongLogins replaces the default timeouts for logins and TLS handshakes. A busy machine can
+// miss their 2 s.
+func WithLongLogins(cfg Config) Config {
+	if cfg.TLS != nil && cfg.TLS.Timeout == 0 {
+		own := *cfg.TLS
+		own.Timeout = testPatience
+		cfg.TLS = &own
+	}
+	if len(cfg.Users) > 0 || cfg.Login != nil {
+		cfg.AuthTimeout = cmp.Or(cfg.AuthTimeout, testPatience)
+	}
+	return cfg
 }

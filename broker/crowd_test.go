@@ -15,9 +15,11 @@ func TestCrowdBeforeTheHandshake(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes some seconds")
 	}
-	n := 3000
+	n, visitors := 3000, 50
 	if *long {
-		n = crowd
+		n, visitors = crowd, 400
+	} else {
+		t.Parallel() // no times are checked
 	}
 	const timeout = 5 * time.Second // the default
 	b := startChild(t, childConfig{HandshakeTimeout: timeout})
@@ -27,9 +29,9 @@ func TestCrowdBeforeTheHandshake(t *testing.T) {
 	startSelf(t, attackVariable, attack{b.addr, n, time.Hour, "hello"})
 	opened := time.Since(begun)
 	var waits []time.Duration
-	tick := time.NewTicker(timeout / 400)
+	tick := time.NewTicker(timeout / time.Duration(visitors))
 	defer tick.Stop()
-	for time.Since(begun) < opened+timeout {
+	for len(waits) == 0 || time.Since(begun) < opened+timeout {
 		<-tick.C
 		start := time.Now()
 		conn := b.dial(t, "")
@@ -37,14 +39,8 @@ func TestCrowdBeforeTheHandshake(t *testing.T) {
 		waits = append(waits, time.Since(start))
 		conn.Close()
 	}
-	for b.descriptors(t) > descriptors && time.Since(begun) < testPatience {
-		<-tick.C
-	}
-	late := timeout // while other tests run
-	if *long {
-		late = time.Second
-	}
-	if took := time.Since(begun); took > opened+timeout+late {
+	await(t, "all are closed", func() bool { return b.descriptors(t) <= descriptors })
+	if took := time.Since(begun); *long && took > opened+timeout+time.Second {
 		t.Errorf("all are gone after %v, want %v", took, opened+timeout)
 	}
 	peak := b.memory(t, "VmHWM")

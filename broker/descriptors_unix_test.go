@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"strconv"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -38,18 +38,16 @@ func TestOutOfDescriptors(t *testing.T) {
 	}
 	await(t, "no descriptor left", func() bool { return b.descriptors(t) >= fewDescriptors })
 
-	const span = time.Second
-	used := b.cpuTime(t)
-	tick := time.NewTicker(span / 50)
-	defer tick.Stop()
-	for begun := time.Now(); time.Since(begun) < span; <-tick.C {
+	for range 50 {
 		rawFlush(t, old, "PUB a 1\r\nx\r\n") // waits for the client's own message, too
 	}
-	used = b.cpuTime(t) - used
-	t.Logf("%v of processor time in %v without descriptors", used, span)
-	if used > span/3 {
-		t.Errorf("%v of processor time was used in %v", used, span)
-	}
+	asleep := 0 // consecutive checks
+	await(t, "the broker is idle", func() bool {
+		if asleep++; b.runnable(t) {
+			asleep = 0
+		}
+		return asleep == 20
+	})
 	if n := b.descriptors(t); n < fewDescriptors {
 		t.Fatalf("there were %d descriptors all the time", fewDescriptors-n)
 	}
@@ -66,26 +64,20 @@ func TestOutOfDescriptors(t *testing.T) {
 	}
 }
 
-// cpuTime returns the CPU time that the broker has used. It is the sum of the 14th
-// and 15th field of /proc/PID/stat, in hundredths of a second.
-func (b *childBroker) cpuTime(t *testing.T) time.Duration {
+// runnable reports whether a thread of the broker runs or waits for a CPU. A thread in a busy loop
+// always does, however busy the machine is.
+func (b *childBroker) runnable(t *testing.T) bool {
 	t.Helper()
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", b.pid))
-	if err != nil {
-		t.Fatal(err)
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", b.pid))
+	if len(threads) == 0 {
+		t.Fatal("the broker has no threads")
 	}
-	_, rest, _ := strings.Cut(string(text), ") ") // the second field is a name in parentheses
-	fields := strings.Fields(rest)
-	if len(fields) < 13 {
-		t.Fatalf("/proc/%d/stat: %q", b.pid, text)
-	}
-	var ticks int
-	for _, field := range fields[11:13] {
-		n, err := strconv.Atoi(field)
-		if err != nil {
-			t.Fatal(err)
+	for _, path := range threads {
+		text, _ := os.ReadFile(path) // the thread may have ended
+		// The state follows the name, which is in parentheses.
+		if strings.Contains(string(text), ") R ") {
+			return true
 		}
-		ticks += n
 	}
-	return time.Duration(ticks) * 10 * time.Millisecond
+	return false
 }

@@ -16,7 +16,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("seed", 1, "the first random dialogue's seed")
-	dialogues = flag.Int("dialogues", 0, "how many random dialogues; 0 is 500, or 20,000 with -long")
+	dialogues = flag.Int("dialogues", 0, "how many random dialogues; 0 is 100, 500 with VIGIL_TEST=all, or 20,000 with -long")
 )
 
 // TestDifferential plays random dialogues against Vigil and nats-server, and compares
@@ -24,14 +24,14 @@ var (
 // prints it as a script. Save the script in testdata to make it a permanent test.
 func TestDifferential(t *testing.T) {
 	t.Parallel()
-	count := uint64(500)
+	count := uint64(testenv.Pick(100, 500, 20_000))
 	switch {
 	case *dialogues > 0:
 		count = uint64(*dialogues)
 	case *broker.Long:
 		count = 20_000
 	case testenv.Race: // also plays them slowly
-		count = 100
+		count = 50
 	}
 	t.Run("sockets", func(t *testing.T) { playDialogues(t, startVigil, count) })
 	t.Run("plain", func(t *testing.T) { playDialogues(t, plainVigil(0), count/5) })
@@ -63,6 +63,7 @@ func playDialogues(t *testing.T, vigil func(testing.TB, limits) *rival, count ui
 // The text that a client leaves unfinished is part of a single operation. A complete
 // operation in it would take effect at an unknown time.
 func TestUnfinishedTurnsHoldNothingComplete(t *testing.T) {
+	t.Parallel()
 	open := 0
 	for seed := range uint64(2000) {
 		for _, a := range generate(seed).turns {

@@ -4,14 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
+	"vigil/internal/testbroker/memnet"
 	"vigil/internal/testenv"
 )
 
@@ -50,7 +53,7 @@ func TestEmbedding(t *testing.T) {
 func TestInProcess(t *testing.T) {
 	b := start(t, broker.Config{})
 	connect := func() *nats.Conn {
-		nc, err := nats.Connect("", nats.InProcessServer(b))
+		nc, err := connectNATS("", nats.InProcessServer(b))
 		check(t, err)
 		t.Cleanup(nc.Close)
 		return nc
@@ -133,8 +136,8 @@ func TestConfigErrors(t *testing.T) {
 // Starting a broker takes less than 1 ms, so tests and programs can start one at any
 // time.
 func TestStartIsImmediate(t *testing.T) {
-	if testenv.Race {
-		t.Skip("the race detector has its own price")
+	if !*broker.Long || testenv.Race {
+		t.Skip("only with -long, and without the race detector: it measures time")
 	}
 	best := time.Hour
 	for range 20 {
@@ -147,6 +150,31 @@ func TestStartIsImmediate(t *testing.T) {
 	t.Logf("the fastest of 20 starts took %v", best)
 	if best >= time.Millisecond {
 		t.Errorf("the fastest of 20 starts took %v, want less than 1 ms", best)
+	}
+}
+
+// Start waits for nothing and allocates little. Unlike its duration, this does not depend on the
+// machine.
+func TestStartDoesLittle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, err := memnet.New().Listen("broker:4222")
+		check(t, err)
+		begun := time.Now()
+		start(t, broker.Config{Listener: l})
+		if took := time.Since(begun); took != 0 {
+			t.Errorf("Start waited for %v", took)
+		}
+	})
+	const starts, limit = 20, 256 << 10
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for range starts {
+		start(t, broker.Config{MonitorPort: broker.RandomPort})
+	}
+	runtime.ReadMemStats(&after)
+	each := (after.TotalAlloc - before.TotalAlloc) / starts
+	if t.Logf("a start allocates %d bytes", each); each > limit {
+		t.Errorf("want at most %d", limit)
 	}
 }
 
@@ -183,7 +211,7 @@ func BenchmarkTransport(b *testing.B) {
 				b.Fatal(err)
 			}
 			defer func() { _ = s.Shutdown(context.Background()) }()
-			nc, err := nats.Connect(s.URL(), option(s))
+			nc, err := connectNATS(s.URL(), option(s))
 			if err != nil {
 				b.Fatal(err)
 			}

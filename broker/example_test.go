@@ -18,7 +18,7 @@ func Example() {
 		log.Fatal(err)
 	}
 	defer func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		if err := b.Shutdown(ctx); err != nil {
 			log.Print(err)
@@ -36,7 +36,7 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	answer, err := nc.Request("greet.en", []byte("world"), time.Second)
+	answer, err := nc.Request("greet.en", []byte("world"), 10*time.Second)
 	if err != nil {
 		log.Fatal(err)
 	}

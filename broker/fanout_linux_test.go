@@ -14,9 +14,8 @@ import (
 // While the broker delivers one message to thousands of subscribers, another client's
 // PING is answered before half of that is done.
 func TestBystanderOfAFanOut(t *testing.T) {
-	testenv.NeedAll(t)
-	if testing.Short() || testenv.Race {
-		t.Skip("not with -short or the race detector: it opens thousands of sockets and compares times")
+	if !*long || testenv.Race {
+		t.Skip("only with -long, and without the race detector: it compares times")
 	}
 	if runtime.GOMAXPROCS(0) < 2 {
 		t.Skip("there is one processor, which passes the message on")

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 
@@ -66,7 +67,8 @@ func (m *fanOutModel) end(s *modelSubscription) {
 func TestFanOutAgainstModel(t *testing.T) {
 	t.Parallel()
 	shared := 0
-	for seed := range uint64(60) {
+	seeds := testenv.Pick(15, 60, 600)
+	for seed := range uint64(seeds) {
 		r := rand.New(rand.NewPCG(seed, 7))
 		b := benchBroker()
 		subscribers := make([]*client, 2+r.IntN(5))
@@ -107,7 +109,7 @@ func TestFanOutAgainstModel(t *testing.T) {
 			}
 		}
 	}
-	if shared < 1000 {
+	if shared < 17*seeds {
 		t.Errorf("only %d times was there a route to share: the test proves too little", shared)
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"vigil/internal/testenv"
 )
 
 // fuzzLimits make sure that closing is longer than the rest of any unfinished operation.
@@ -37,8 +39,8 @@ func FuzzSessionLikeStock(f *testing.F) {
 	})
 }
 
-// stockSeeds returns the input of the scripts and the bad inputs. For fuzzing it returns
-// only an eighth of them, because measuring each one takes long.
+// stockSeeds returns the input of the scripts and the bad inputs. For fuzzing and in
+// quick runs, it returns only an eighth of them.
 func stockSeeds(f *testing.F) [][]byte {
 	var seeds [][]byte
 	for _, s := range allScripts(f) {
@@ -56,7 +58,7 @@ func stockSeeds(f *testing.F) [][]byte {
 	for _, b := range readBadInputs(f, "stock") {
 		seeds = append(seeds, []byte(b.input), []byte("CONNECT "+quiet+"\r\n"+b.input))
 	}
-	if flag.Lookup("test.fuzz").Value.String() == "" {
+	if flag.Lookup("test.fuzz").Value.String() == "" && testenv.All() {
 		return seeds
 	}
 	var some [][]byte

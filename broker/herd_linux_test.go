@@ -20,6 +20,7 @@ import (
 // connections. So it needs about as much time as for the same clients connecting one
 // after the other.
 func TestHerdThatGivesUp(t *testing.T) {
+	t.Parallel()
 	const herd, givesUp = 1000, 2
 	if n := backlog(t); n < (1+givesUp)*herd {
 		t.Skipf("the system lets only %d connections wait", n)
@@ -127,4 +128,28 @@ func backlog(t *testing.T) int {
 	}
 	n, _ := strconv.Atoi(strings.TrimSpace(string(text)))
 	return n
+}
+
+// cpuTime returns the CPU time that the broker has used. It is the sum of the 14th
+// and 15th field of /proc/PID/stat, in hundredths of a second.
+func (b *childBroker) cpuTime(t *testing.T) time.Duration {
+	t.Helper()
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", b.pid))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, rest, _ := strings.Cut(string(text), ") ") // the second field is a name in parentheses
+	fields := strings.Fields(rest)
+	if len(fields) < 13 {
+		t.Fatalf("/proc/%d/stat: %q", b.pid, text)
+	}
+	var ticks int
+	for _, field := range fields[11:13] {
+		n, err := strconv.Atoi(field)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ticks += n
+	}
+	return time.Duration(ticks) * 10 * time.Millisecond
 }

@@ -192,7 +192,7 @@ func TestLameDuckStockClient(t *testing.T) {
 	other := start(t, broker.Config{})
 	b := start(t, broker.Config{LameDuckGrace: 50 * time.Millisecond, LameDuckDuration: time.Second})
 	called := make(chan string, 2)
-	nc, err := nats.Connect(strings.Join([]string{b.URL(), other.URL()}, ","), nats.DontRandomize(), nats.ReconnectWait(time.Millisecond),
+	nc, err := connectNATS(strings.Join([]string{b.URL(), other.URL()}, ","), nats.DontRandomize(), nats.ReconnectWait(time.Millisecond),
 		nats.LameDuckModeHandler(func(*nats.Conn) { called <- "lame duck" }),
 		nats.ReconnectHandler(func(nc *nats.Conn) { called <- "moved to " + nc.ConnectedUrl() }))
 	check(t, err)

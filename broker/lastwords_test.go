@@ -15,6 +15,7 @@ import (
 // the socket at once, a RST could discard the -ERR, or make the client's writes fail
 // first.
 func TestErrorReachesWhoIsStillSending(t *testing.T) {
+	lingerLong(t)
 	b := startTest(t, Config{})
 	conn, err := net.Dial("tcp", b.Addr().String())
 	if err != nil {

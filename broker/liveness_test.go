@@ -186,3 +186,34 @@ func TestLivingClientsAreKept(t *testing.T) {
 		talks.conn.Close()
 	})
 }
+
+// A subscriber that reads slowly but steadily is not a slow consumer: the broker delays its
+// publisher. TestSlowlyDrainingConsumerIsKept checks the same with real sockets.
+func TestSlowSubscriberDelaysPublisher(t *testing.T) {
+	const maxPending = 4 << 20
+	bubble(t, broker.Config{MaxPending: maxPending}, func(t *testing.T, n *memnet.Network) {
+		n.SetBuffer(64 << 10)
+		slow, pub := dialMem(t, n), dialMem(t, n)
+		slow.ready(quiet)
+		pub.ready(quiet)
+		slow.write("SUB a 1\r\n")
+		slow.flush()
+		load := []byte(strings.Repeat("PUB a 1024\r\n"+strings.Repeat("x", 1024)+"\r\n", 64))
+		go func() { // ends with the connection
+			for {
+				if _, err := pub.conn.Write(load); err != nil {
+					return
+				}
+			}
+		}()
+		defer pub.conn.Close()
+		defer slow.conn.Close()
+		buf := make([]byte, 100<<10) // 20 MB/s
+		for read := 0; read < 5*maxPending; read += len(buf) {
+			time.Sleep(5 * time.Millisecond)
+			if _, err := io.ReadFull(slow.in, buf); err != nil {
+				t.Fatalf("after %d bytes: %v", read, err)
+			}
+		}
+	})
+}

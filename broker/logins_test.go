@@ -1,6 +1,7 @@
 package broker_test
 
 import (
+	"cmp"
 	"os"
 	"path/filepath"
 	"testing"
@@ -79,6 +80,8 @@ func stockOptions(t testing.TB, text string) *stock.Options {
 	t.Helper()
 	o := new(stock.Options)
 	check(t, o.ProcessConfigString(text))
+	// A busy machine can miss the default of 2 s.
+	o.AuthTimeout = cmp.Or(o.AuthTimeout, patience.Seconds())
 	return o
 }
 
@@ -90,5 +93,5 @@ func configOf(t testing.TB, text string) broker.Config {
 	file, err := conf.Read(path)
 	check(t, err)
 	file.Broker.Host, file.Broker.Port = "127.0.0.1", broker.RandomPort
-	return file.Broker
+	return broker.WithLongLogins(file.Broker)
 }

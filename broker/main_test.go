@@ -3,6 +3,7 @@ package broker
 import (
 	"flag"
 	"os"
+	"runtime/debug"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -10,7 +11,7 @@ import (
 	"vigil/internal/testenv"
 )
 
-var long = flag.Bool("long", testenv.Long(), "play 20,000 random dialogues instead of 500, and measure what a busy machine blurs")
+var long = flag.Bool("long", testenv.Long(), "play 20,000 random dialogues, and measure what a busy machine blurs")
 
 func TestMain(m *testing.M) {
 	if config, ok := os.LookupEnv(childVariable); ok {
@@ -21,6 +22,7 @@ func TestMain(m *testing.M) {
 		attackAsChild(config)
 		return
 	}
+	debug.SetGCPercent(400) // the heap is small, so collections would take much of the CPU time
 	testenv.SideBySide(8)
 	goleak.VerifyTestMain(m)
 }

@@ -43,7 +43,7 @@ func runAndReadMonitor(t *testing.T, url, addr string, m monitorClient) map[stri
 	t.Helper()
 	seen := make(map[string]any)
 	connect := func(name string, options ...nats.Option) *nats.Conn {
-		nc, err := nats.Connect(url, append(options, nats.Name(name))...)
+		nc, err := connectNATS(url, append(options, nats.Name(name))...)
 		check(t, err)
 		t.Cleanup(nc.Close)
 		return nc

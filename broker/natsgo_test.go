@@ -21,7 +21,7 @@ func start(t testing.TB, cfg broker.Config) *broker.Broker {
 	if cfg.Listener == nil && cfg.Port == 0 {
 		cfg.Port = broker.RandomPort
 	}
-	b, err := broker.Start(cfg)
+	b, err := broker.Start(broker.WithLongLogins(cfg))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func start(t testing.TB, cfg broker.Config) *broker.Broker {
 
 func dialNATS(t *testing.T, b *broker.Broker, opts ...nats.Option) *nats.Conn {
 	t.Helper()
-	nc, err := nats.Connect(b.URL(), opts...)
+	nc, err := connectNATS(b.URL(), opts...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -193,4 +193,9 @@ func (c stockTest) checkNoEcho(t *testing.T) {
 	if string(got.Data) != "from another" {
 		t.Errorf("got %q", got.Data)
 	}
+}
+
+// connectNATS is nats.Connect with a long timeout. A busy machine can miss the default of 2 s.
+func connectNATS(url string, options ...nats.Option) (*nats.Conn, error) {
+	return nats.Connect(url, append([]nats.Option{nats.Timeout(testenv.Patience)}, options...)...)
 }

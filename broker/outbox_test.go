@@ -3,6 +3,7 @@ package broker
 import (
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -41,9 +42,10 @@ func checkOutboxOrder(t *testing.T, calls bool) {
 	r.writers.Wait()
 	next := [senders]int{}
 	for line := range strings.SplitSeq(strings.TrimSuffix(r.stream.text(), "\n"), "\n") {
-		var s, i int
-		var pad string
-		_, _ = fmt.Sscan(line, &s, &i, &pad)
+		sender, rest, _ := strings.Cut(line, " ")
+		number, pad, _ := strings.Cut(rest, " ")
+		s, _ := strconv.Atoi(sender)
+		i, _ := strconv.Atoi(number)
 		if i != next[s] || len(pad) != i%700 {
 			t.Fatalf("sender %d: got message %d of %d bytes, want %d", s, i, len(pad), next[s])
 		}

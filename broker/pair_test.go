@@ -14,8 +14,8 @@ import (
 	"vigil/internal/wire"
 )
 
-// healthyPair is a publisher and a subscriber at full speed. Tests use it to measure how other
-// clients slow it down. It also checks that no message is lost.
+// healthyPair is a publisher and a subscriber that check that no message is lost. With -long
+// they run at full speed, and tests measure how other clients slow them down.
 type healthyPair struct {
 	pub, sub net.Conn
 	received atomic.Int64
@@ -78,6 +78,9 @@ func (p *healthyPair) publish() error {
 		}
 		if _, err := p.pub.Write(text); err != nil {
 			return fmt.Errorf("publish %d: %w", n, err)
+		}
+		if !*long { // no rate is checked, so leave the CPU to other tests
+			time.Sleep(5 * time.Millisecond)
 		}
 	}
 }

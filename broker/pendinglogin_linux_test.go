@@ -48,6 +48,7 @@ func (l *authLimiter) count() int {
 // with a plain password, and users whose password was checked before. A user whose password was not
 // checked before is checked before the other wrong passwords.
 func TestValidLoginsDuringWrongOnes(t *testing.T) {
+	t.Parallel()
 	attacked, hashed := blockedHashProof{newBlockedProof()}, blockedHashProof{newBlockedProof()}
 	close(hashed.opened)
 	b := startTest(t, Config{AuthTimeout: testPatience, Users: []User{
@@ -137,6 +138,7 @@ func TestPendingLogins(t *testing.T) {
 // A client that waits for a slot longer than AuthTimeout gets an error. The time for comparing a
 // hash does not count.
 func TestPendingTooLong(t *testing.T) {
+	t.Parallel()
 	proof := blockedHashProof{newBlockedProof()}
 	b := startTest(t, Config{Users: []User{{Name: "a", Proof: proof}}, AuthTimeout: 300 * time.Millisecond})
 	b.loginSlots.leaveOneSlot()

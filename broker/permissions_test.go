@@ -18,6 +18,7 @@ import (
 // With random permissions and subscriptions, clients only receive and publish messages whose
 // subjects are allowed and not denied. Queue groups are included.
 func TestRandomPermissions(t *testing.T) {
+	t.Parallel()
 	r := rand.New(rand.NewPCG(1, 2))
 	pattern := func() string {
 		text := strings.Join([]string{"a", "b", "*", "a", ">"}[r.IntN(5):][:1], "")
@@ -93,6 +94,7 @@ func (r *route) receivers() (subs []*subscription) {
 
 // The number of remembered reply subjects is limited.
 func TestAllowedRepliesAreLimited(t *testing.T) {
+	t.Parallel()
 	may := newPermissions(&Permissions{Responses: &Responses{Expires: time.Hour}})
 	var a allowedReplies
 	for i := range 2 * maxAllowedReplies {

@@ -90,26 +90,30 @@ func TestCertificatesAreRenewed(t *testing.T) {
 // no other client.
 func TestHalfHandshakes(t *testing.T) {
 	ca := pki.New(t)
-	b := startTest(t, Config{TLS: &TLS{Config: ca.Server("127.0.0.1"), HandshakeFirst: true, Timeout: 3 * time.Second}})
-	var idle []net.Conn
-	for i := range 100 {
-		conn, err := net.Dial("tcp", b.Addr().String())
-		if err != nil {
-			t.Fatal(err)
+	startWithIdle := func(timeout time.Duration) (b *Broker, idle []net.Conn) {
+		b = startTest(t, Config{TLS: &TLS{Config: ca.Server("127.0.0.1"), HandshakeFirst: true, Timeout: timeout}})
+		for i := range 100 {
+			conn, err := net.Dial("tcp", b.Addr().String())
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { conn.Close() })
+			if i%2 == 0 {
+				_, _ = io.WriteString(conn, "\x16\x03\x01\x02\x00\x01")
+			}
+			idle = append(idle, conn)
 		}
-		defer conn.Close()
-		if i%2 == 0 {
-			_, _ = io.WriteString(conn, "\x16\x03\x01\x02\x00\x01")
-		}
-		idle = append(idle, conn)
+		return b, idle
 	}
-	rawFlush(t, dialTLS(t, b, ca.Client()), "CONNECT {\"verbose\":false}\r\n")
+	_, idle := startWithIdle(50 * time.Millisecond)
 	for _, conn := range idle {
 		_ = conn.SetReadDeadline(time.Now().Add(testPatience))
 		if got, err := io.ReadAll(conn); len(got) > 0 || err != nil && isTimeout(err) {
 			t.Fatalf("got %q (%v), want the end of the stream", got, err)
 		}
 	}
+	b, _ := startWithIdle(2 * testPatience)
+	rawFlush(t, dialTLS(t, b, ca.Client()), "CONNECT {\"verbose\":false}\r\n")
 	ctx, cancel := context.WithTimeout(context.Background(), testPatience)
 	defer cancel()
 	if err := b.Shutdown(ctx); err != nil {

@@ -15,17 +15,15 @@ import (
 	"time"
 
 	"vigil/broker/internal/service"
+	"vigil/internal/testenv"
 )
 
 // Shutdown does not wait for clients, whatever they are doing: idle, being closed after a protocol
 // violation, being rejected, stuck with queued output, or connecting. TestMain checks that no
 // goroutine is left.
 func TestShutdownWithClientsOfAllKinds(t *testing.T) {
-	quickly(t, lingerFor/2, func() time.Duration { return shutDownWithAllKinds(t) })
-}
-
-func shutDownWithAllKinds(t *testing.T) (took time.Duration) {
-	b, err := Start(Config{Port: RandomPort, MaxConnections: 4})
+	lingerLong(t)
+	b, err := Start(Config{Port: testenv.Port(t), MaxConnections: 4})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +46,6 @@ func shutDownWithAllKinds(t *testing.T) (took time.Duration) {
 	if err != nil || !strings.HasPrefix(string(all), "INFO ") {
 		t.Errorf("got %q (error %v)", all, err)
 	}
-	start := time.Now()
 	ctx, cancel := context.WithTimeout(context.Background(), testPatience)
 	defer cancel()
 	for range 2 { // the second call does nothing
@@ -56,7 +53,6 @@ func shutDownWithAllKinds(t *testing.T) (took time.Duration) {
 			t.Fatal(err)
 		}
 	}
-	took = time.Since(start)
 	if n := len(b.snapshot()); n != 0 {
 		t.Errorf("%d clients are left", n)
 	}
@@ -66,7 +62,6 @@ func shutDownWithAllKinds(t *testing.T) (took time.Duration) {
 	if _, err := net.Dial("tcp", b.Addr().String()); err == nil {
 		t.Error("the broker still listens")
 	}
-	return took
 }
 
 func TestShutdownGivesUpWithItsContext(t *testing.T) {

@@ -137,28 +137,25 @@ func TestSocketReadsOnAfterADescriptor(t *testing.T) {
 // A client violates the protocol and closes its side of the connection. The broker must not wait
 // for more input: it already knows the end, and there is no further event.
 func TestSocketWithJunkIsRemovedAtItsEnd(t *testing.T) {
+	lingerLong(t)
 	for _, network := range []string{"tcp", "unix"} {
 		for _, size := range []int{0, 64 << 10, maxRead + 16<<10} {
 			t.Run(fmt.Sprintf("%s, %d bytes", network, size), func(t *testing.T) {
-				quickly(t, lingerFor/2, func() time.Duration {
-					l := listenOn(t, network)
-					b := startOneWorker(t, l)
-					conn := dialOn(t, l, "")
-					if err := readUntil(conn, "\r\n"); err != nil { // the broker has accepted the connection
+				l := listenOn(t, network)
+				b := startOneWorker(t, l)
+				conn := dialOn(t, l, "")
+				if err := readUntil(conn, "\r\n"); err != nil { // the broker has accepted the connection
+					t.Fatal(err)
+				}
+				b.withWorkerBusy(t, func() {
+					if _, err := io.WriteString(conn, "JUNK\r\n"+strings.Repeat("j", size)); err != nil {
 						t.Fatal(err)
 					}
-					b.withWorkerBusy(t, func() {
-						if _, err := io.WriteString(conn, "JUNK\r\n"+strings.Repeat("j", size)); err != nil {
-							t.Fatal(err)
-						}
-						if err := closeWrite(conn); err != nil {
-							t.Fatal(err)
-						}
-					})
-					begun := time.Now()
-					awaitCount(t, b.Broker, 1)
-					return time.Since(begun)
+					if err := closeWrite(conn); err != nil {
+						t.Fatal(err)
+					}
 				})
+				awaitCount(t, b.Broker, 1)
 			})
 		}
 	}
@@ -193,6 +190,7 @@ func TestSocketIsDrainedToItsEnd(t *testing.T) {
 // A client closes its side of the connection. The broker still handles all input, sends the
 // replies, and then closes its own side.
 func TestSocketHalfClosedIsServedToItsEnd(t *testing.T) {
+	lingerLong(t)
 	const unit, reply = "PUB a 2\r\nhi\r\n", "MSG a 1 2\r\nhi\r\n"
 	for _, network := range []string{"tcp", "unix"} {
 		t.Run(network, func(t *testing.T) {

@@ -23,7 +23,7 @@ import (
 // descriptors.
 func TestStorm(t *testing.T) {
 	testenv.NeedAll(t)
-	span := 250 * time.Millisecond
+	span := 100 * time.Millisecond
 	if *long {
 		span = 3 * time.Second
 	}

@@ -58,7 +58,7 @@ func TestQuestions(t *testing.T) {
 			t.Parallel()
 			var said [2]any
 			for i, r := range []*rival{startStockWith(t, systemConf), startVigilWith(t, systemConf)} {
-				nc, err := nats.Connect("nats://"+r.addr, nats.UserInfo(c.user, c.user), nats.NoEcho())
+				nc, err := connectNATS("nats://"+r.addr, nats.UserInfo(c.user, c.user), nats.NoEcho())
 				check(t, err)
 				defer nc.Close()
 				m, err := nc.Request(c.subject, []byte(c.payload), patience)
@@ -96,7 +96,7 @@ func TestRequestsByServerID(t *testing.T) {
 		{"s", "OTHER.VARZ", false},
 		{"a", b.ID() + ".CONNZ", false},
 	} {
-		nc, err := nats.Connect(b.URL(), nats.UserInfo(c.user, c.user))
+		nc, err := connectNATS(b.URL(), nats.UserInfo(c.user, c.user))
 		check(t, err)
 		defer nc.Close()
 		if _, err := nc.Request("$SYS.REQ.SERVER."+c.request, nil, patience); (err == nil) != c.answered {
@@ -110,13 +110,13 @@ func TestEventsOfClients(t *testing.T) {
 	t.Parallel()
 	var said [2][]any
 	for i, r := range []*rival{startStockWith(t, systemConf), startVigilWith(t, systemConf)} {
-		system, err := nats.Connect("nats://"+r.addr, nats.UserInfo("s", "s"))
+		system, err := connectNATS("nats://"+r.addr, nats.UserInfo("s", "s"))
 		check(t, err)
 		defer system.Close()
 		events, err := system.SubscribeSync("$SYS.ACCOUNT.A.*")
 		check(t, err)
 		check(t, system.Flush())
-		nc, err := nats.Connect("nats://"+r.addr, nats.UserInfo("a", "a"), nats.Name("visitor"))
+		nc, err := connectNATS("nats://"+r.addr, nats.UserInfo("a", "a"), nats.Name("visitor"))
 		check(t, err)
 		check(t, nc.Publish("x", []byte("hello")))
 		check(t, nc.Flush())
@@ -190,10 +190,10 @@ func TestVarzOfLoginsAndTLS(t *testing.T) {
 	t.Parallel()
 	ca := pki.New(t)
 	cert, key := ca.Write(ca.Issue("127.0.0.1"))
-	text := fmt.Sprintf("tls { cert_file: %q, key_file: %q }\n", cert, key) + systemConf
+	text := fmt.Sprintf("tls { cert_file: %q, key_file: %q, timeout: 100 }\n", cert, key) + systemConf
 	var said [2][]any
 	for i, r := range []*rival{startStockWith(t, text), startVigilWith(t, text)} {
-		nc, err := nats.Connect("nats://"+r.addr, nats.UserInfo("s", "s"), nats.Secure(&tls.Config{RootCAs: ca.Pool()}))
+		nc, err := connectNATS("nats://"+r.addr, nats.UserInfo("s", "s"), nats.Secure(&tls.Config{RootCAs: ca.Pool()}))
 		check(t, err)
 		defer nc.Close()
 		m, err := nc.Request("$SYS.REQ.SERVER.PING.VARZ", nil, patience)
@@ -241,13 +241,13 @@ func TestSystemAccountActsOnClients(t *testing.T) {
 	t.Parallel()
 	var said [2][]any
 	for i, r := range []*rival{startStockWith(t, systemConf), startVigilWith(t, systemConf)} {
-		system, err := nats.Connect("nats://"+r.addr, nats.UserInfo("s", "s"))
+		system, err := connectNATS("nats://"+r.addr, nats.UserInfo("s", "s"))
 		check(t, err)
 		defer system.Close()
 		events, err := system.SubscribeSync("$SYS.SERVER.*.CLIENT.AUTH.ERR")
 		check(t, err)
 		check(t, system.Flush())
-		if nc, err := nats.Connect("nats://"+r.addr, nats.UserInfo("a", "wrong"), nats.Name("visitor")); err == nil {
+		if nc, err := connectNATS("nats://"+r.addr, nats.UserInfo("a", "wrong"), nats.Name("visitor")); err == nil {
 			nc.Close()
 			t.Fatal("a wrong password was accepted")
 		}
@@ -258,7 +258,7 @@ func TestSystemAccountActsOnClients(t *testing.T) {
 		said[i] = append(said[i], event, event["reason"])
 
 		lameDuck, closed := make(chan struct{}), make(chan struct{})
-		nc, err := nats.Connect("nats://"+r.addr, nats.UserInfo("a", "a"), nats.NoReconnect(),
+		nc, err := connectNATS("nats://"+r.addr, nats.UserInfo("a", "a"), nats.NoReconnect(),
 			nats.LameDuckModeHandler(func(*nats.Conn) { close(lameDuck) }), nats.ClosedHandler(func(*nats.Conn) { close(closed) }))
 		check(t, err)
 		check(t, nc.Flush())

@@ -23,7 +23,7 @@ func TestTLS(t *testing.T) {
 	t.Parallel()
 	ca, stranger := pki.New(t), pki.New(t)
 	certFile, keyFile := ca.Write(ca.Issue("127.0.0.1"))
-	files := fmt.Sprintf("cert_file: %q, key_file: %q, ca_file: %q, timeout: 5", certFile, keyFile, ca.WriteCA())
+	files := fmt.Sprintf("cert_file: %q, key_file: %q, ca_file: %q, timeout: 120", certFile, keyFile, ca.WriteCA())
 	alice := ca.Issue("alice")
 	leaf, err := x509.ParseCertificate(alice.Certificate[0])
 	check(t, err)
@@ -66,7 +66,7 @@ func TestTLS(t *testing.T) {
 					}
 					within := patience
 					if conf.name == "first" && c.name == "plain" {
-						within = time.Second // the INFO never arrives
+						within = 200 * time.Millisecond // the INFO never arrives
 					}
 					outcome := func(r *rival) string { return connectOutcome(r, c.options, within) }
 					if strings.Contains(conf.name, "or else INFO") && strings.HasSuffix(c.name, "first") {

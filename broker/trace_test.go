@@ -22,10 +22,10 @@ func TestTrace(t *testing.T) {
 			t.Parallel()
 			var said [2][]any
 			for i, r := range []*rival{startStockWith(t, "max_payload: 1MB"), startVigilWith(t, "max_payload: 1MB")} {
-				nc, err := nats.Connect("nats://"+r.addr, nats.Name("tracer"))
+				nc, err := connectNATS("nats://"+r.addr, nats.Name("tracer"))
 				check(t, err)
 				defer nc.Close()
-				worker, err := nats.Connect("nats://"+r.addr, nats.Name("worker"))
+				worker, err := connectNATS("nats://"+r.addr, nats.Name("worker"))
 				check(t, err)
 				defer worker.Close()
 				orders, err := worker.SubscribeSync("orders.*")

@@ -14,6 +14,8 @@ func TestTranscripts(t *testing.T) {
 	styles := []style{coalesced, byLine, byByte}
 	if testenv.Race {
 		styles = styles[:1] // ten times slower, and the other styles use the same goroutines
+	} else if !testenv.All() {
+		styles = styles[:2] // "a byte per read" divides the input in the same way
 	}
 	playAll(t, startVigil, styles...)
 	t.Run("a byte per read", func(t *testing.T) {
@@ -36,7 +38,7 @@ func plainVigil(atOnce int) func(testing.TB, limits) *rival {
 func TestTranscriptsOfStockServer(t *testing.T) {
 	t.Parallel()
 	every := []style{byLine, byByte, coalesced}
-	playAll(t, startStock, testenv.Pick(every[1:2], every, every)...)
+	playAll(t, startStock, testenv.Pick(every[:1], every, every)...)
 }
 
 // minScripts is the minimum number of scripts, so that none gets lost unnoticed. The scripts define

@@ -10,7 +10,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testenv.SideBySide(16)
+	testenv.SideBySide(40)
 	// Some tests fail on purpose, and leave files in TMPDIR.
 	dir, err := os.MkdirTemp("", "")
 	if err == nil {

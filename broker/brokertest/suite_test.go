@@ -13,13 +13,14 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
+	"vigil/internal/testenv"
 	"vigil/subscriber"
 )
 
 // natsClient returns a client with nats.go and some options.
 func natsClient(opts ...nats.Option) func(t testing.TB, url, subject string, got func([]byte)) func() {
 	return func(t testing.TB, url, subject string, got func([]byte)) func() {
-		nc, err := nats.Connect(url, append([]nats.Option{nats.Name("suite"), nats.MaxReconnects(-1)}, opts...)...)
+		nc, err := nats.Connect(url, append([]nats.Option{nats.Name("suite"), nats.MaxReconnects(-1), nats.RetryOnFailedConnect(true)}, opts...)...)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -74,29 +75,42 @@ func TestSuite(t *testing.T) {
 		"nats.go tuned on nats-server": {Start: tuned, Notice: testTimeout, Broker: onNATS},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if strings.HasPrefix(name, "nats.go") && c.Broker != nil {
+				testenv.NeedAll(t) // the other subtests have this client, and this broker
+			}
 			t.Parallel()
 			brokertest.Suite(t, c)
 		})
 	}
 }
 
-// suiteEnv makes TestFailingSuite run the suite that must fail.
+// suiteEnv makes TestFailingSuite run the suite that must fail. Its value is the timeout.
 const suiteEnv = "VIGIL_BROKERTEST_SUITE"
 
 // The suite fails for a client that never reconnects.
 func TestFailingSuite(t *testing.T) {
-	if os.Getenv(suiteEnv) != "" {
-		brokertest.Suite(t, brokertest.Client{Start: natsClient(nats.NoReconnect()), Notice: 3 * time.Second, Back: 3 * time.Second})
+	if timeout, err := time.ParseDuration(os.Getenv(suiteEnv)); err == nil {
+		brokertest.Suite(t, brokertest.Client{Start: natsClient(nats.NoReconnect(), nats.Timeout(testTimeout)), Notice: timeout, Back: timeout})
 		return
 	}
 	t.Parallel()
 	dir := t.TempDir()
-	cmd := exec.Command(os.Args[0], "-test.run=^TestFailingSuite$", "-test.v", "-test.timeout=60s", "-test.artifacts", "-test.outputdir="+dir)
-	cmd.Env = append(os.Environ(), suiteEnv+"=1")
-	out, err := cmd.CombinedOutput()
+	run := func(timeout time.Duration, selection string) ([]byte, error) {
+		cmd := exec.Command(os.Args[0], "-test.run=^TestFailingSuite$", selection, "-test.v", "-test.timeout=5m", "-test.artifacts", "-test.outputdir="+dir)
+		cmd.Env = append(os.Environ(), suiteEnv+"="+timeout.String())
+		return cmd.CombinedOutput()
+	}
+	// The faults that the client survives get a long timeout, the others a short one.
+	const survived = "^TestFailingSuite$/faults/^(latency|bandwidth|slow_reader)$"
+	out, err := run(500*time.Millisecond, "-test.skip="+survived)
 	if err == nil {
 		t.Error("it did not fail")
 	}
+	more, err := run(testTimeout, "-test.run="+survived)
+	if err != nil {
+		t.Errorf("%v: %s", err, more)
+	}
+	out = append(out, more...)
 	var table []string
 	for line := range strings.Lines(string(out)) {
 		if f := strings.Fields(line); len(f) > 3 && (f[len(f)-3] == "ok" || f[len(f)-3] == "FAIL") || strings.Contains(line, "survived") {

@@ -198,6 +198,7 @@ func startVigil(t *testing.T, path string) (addr string, f *File) {
 	}
 	cfg := f.Broker
 	cfg.Host, cfg.Port, cfg.MonitorPort = "127.0.0.1", broker.RandomPort, 0
+	cfg.AuthTimeout = testTimeout // a busy machine can miss the default
 	b, err := broker.Start(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -219,6 +220,7 @@ func startStock(t *testing.T, path string) (addr string, read *stock.Options) {
 	}
 	read = o.Clone()
 	o.Host, o.Port, o.HTTPPort, o.NoLog, o.NoSigs = "127.0.0.1", stock.RANDOM_PORT, 0, true, true
+	o.AuthTimeout = testTimeout.Seconds()
 	srv, err := stock.NewServer(o)
 	if err != nil {
 		t.Fatal(err)

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -15,6 +17,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
+	"vigil/internal/testenv"
 )
 
 // Values of settings that inWords shows as words.
@@ -244,7 +247,7 @@ func inWords(value, standard int64) string {
 // ms later.
 func TestAccountWithoutSubscriptions(t *testing.T) {
 	addr, _ := startVigil(t, write(t, "test.conf", "no_auth_user: a\naccounts { A { users: [ {user: a, password: a} ], limits { max_subscriptions: 0 } } }"))
-	if _, err := nats.Connect("nats://" + addr); err == nil || !strings.Contains(err.Error(), "maximum subscriptions exceeded") {
+	if _, err := connectNATS("nats://" + addr); err == nil || !strings.Contains(err.Error(), "maximum subscriptions exceeded") {
 		t.Error(err)
 	}
 }
@@ -252,7 +255,9 @@ func TestAccountWithoutSubscriptions(t *testing.T) {
 // Limits of streams mean the same as in nats-server: both brokers give the same responses.
 func TestZerosOfStreams(t *testing.T) {
 	const account = "no_auth_user: u\naccounts { A { users: [ {user: u, password: p} ], jetstream "
-	for _, text := range []string{
+	var all sync.WaitGroup // the subtests mostly wait, so all run at the same time
+	defer all.Wait()
+	for n, text := range []string{
 		"jetstream { DIR, max_memory_store: 0, max_file_store: 0 }",
 		"jetstream { DIR, max_memory_store: -1, max_file_store: -1 }",
 		`jetstream { DIR, max_memory_store: "", max_file_store: "1G" }`,
@@ -268,14 +273,17 @@ func TestZerosOfStreams(t *testing.T) {
 		"jetstream { DIR }\n" + account + "{ max_bytes_required: true, max_ack_pending: 0, mem_max_stream_bytes: 0, disk_max_stream_bytes: 0 } } }",
 		"jetstream { DIR }\n" + account + "{ max_bytes_required: false, max_ack_pending: -1, mem_max_stream_bytes: -1, disk_max_stream_bytes: -1 } } }",
 	} {
-		var got [2]string
-		for i, start := range []func(*testing.T, string) string{startStreams, startStockStreams} {
-			dir := t.TempDir()
-			got[i] = useStreams(t, start(t, write(t, "test.conf", strings.ReplaceAll(text, "DIR", fmt.Sprintf("store_dir: %q", dir)))))
+		compare := func(t *testing.T) {
+			var got [2]string
+			for i, start := range []func(*testing.T, string) string{startStreams, startStockStreams} {
+				dir := t.TempDir()
+				got[i] = useStreams(t, start(t, write(t, "test.conf", strings.ReplaceAll(text, "DIR", fmt.Sprintf("store_dir: %q", dir)))))
+			}
+			if got[0] != got[1] {
+				t.Errorf("%s:\n got %s\nwant %s", text, got[0], got[1])
+			}
 		}
-		if got[0] != got[1] {
-			t.Errorf("%s:\n got %s\nwant %s", text, got[0], got[1])
-		}
+		all.Go(func() { t.Run(strconv.Itoa(n), compare) })
 	}
 }
 
@@ -283,7 +291,7 @@ func TestZerosOfStreams(t *testing.T) {
 // and fetches some. It returns the error codes, and the limits of the streams and consumers.
 func useStreams(t *testing.T, url string) string {
 	t.Helper()
-	nc, err := nats.Connect(url)
+	nc, err := connectNATS(url)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -351,6 +359,7 @@ func startStreams(t *testing.T, path string) (url string) {
 	cfg := f.Broker
 	cfg.Host, cfg.Port = "127.0.0.1", broker.RandomPort
 	cfg.Participants = []broker.Participant{jetstream.NewFor(*f.JetStream, f.StreamAccounts)}
+	cfg.AuthTimeout = testTimeout // a busy machine can miss the default
 	b, err := broker.Start(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -379,4 +388,9 @@ func TestNoFileStorageNeedsNoDirectory(t *testing.T) {
 	if made, err := os.ReadDir(os.TempDir()); err != nil || len(made) > 0 {
 		t.Errorf("below the temporary directory there is %v: %v", made, err)
 	}
+}
+
+// connectNATS is nats.Connect with a long timeout. A busy machine can miss the default of 2 s.
+func connectNATS(url string, options ...nats.Option) (*nats.Conn, error) {
+	return nats.Connect(url, append([]nats.Option{nats.Timeout(testenv.Patience)}, options...)...)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
+	"vigil/internal/testenv"
 )
 
 // Each account has its own streams, even after a restart. Their names and subjects can be the same
@@ -25,13 +26,13 @@ func TestAccounts(t *testing.T) {
 	}
 	begin := func() (*broker.Broker, map[string]*nats.Conn) {
 		b, err := broker.Start(broker.Config{Port: broker.RandomPort, Participants: []broker.Participant{NewFor(Config{Dir: dir}, accounts)},
-			Users: users, Accounts: []broker.Account{{Name: "A"}, {Name: "B"}, {Name: "C"}}})
+			AuthTimeout: testenv.Patience, Users: users, Accounts: []broker.Account{{Name: "A"}, {Name: "B"}, {Name: "C"}}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		clients := make(map[string]*nats.Conn)
 		for _, u := range users {
-			nc, err := nats.Connect(b.URL(), nats.UserInfo(u.Name, "secret"))
+			nc, err := connectNATS(b.URL(), nats.UserInfo(u.Name, "secret"))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -46,7 +47,7 @@ func TestAccounts(t *testing.T) {
 			t.Errorf("%s in an account without streams: %v", request, got)
 		}
 	}
-	if _, err := clients["C"].Request("S", nil, 5*time.Second); err != nats.ErrNoResponders {
+	if _, err := clients["C"].Request("S", nil, testenv.Patience); err != nats.ErrNoResponders {
 		t.Errorf("a message in an account without streams: %v", err)
 	}
 	for _, storage := range []string{"file", "memory"} {
@@ -176,7 +177,7 @@ func TestStreamsWithLogins(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stop(t, b)
-	nc, err := nats.Connect(b.URL(), nats.UserInfo("u", "secret"))
+	nc, err := connectNATS(b.URL(), nats.UserInfo("u", "secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -205,7 +206,7 @@ func TestStreamsOfAnotherAccount(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { stop(t, b) })
-	nc, err := nats.Connect(b.URL(), nats.UserInfo("B", "secret"))
+	nc, err := connectNATS(b.URL(), nats.UserInfo("B", "secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -257,7 +258,7 @@ func TestDeliveriesAreStoredOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { stop(t, b) })
-	nc, err := nats.Connect(b.URL())
+	nc, err := connectNATS(b.URL())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -288,7 +289,7 @@ func TestRequestsMatchTheirSubjects(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { stop(t, b) })
-	nc, err := nats.Connect(b.URL())
+	nc, err := connectNATS(b.URL())
 	if err != nil {
 		t.Fatal(err)
 	}

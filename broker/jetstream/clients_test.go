@@ -63,7 +63,7 @@ type recorder struct {
 
 func newRecorder(t *testing.T, url string) *recorder {
 	nc := connect(t, url)
-	old, err := nc.JetStream()
+	old, err := nc.JetStream(nats.MaxWait(testenv.Patience))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -214,7 +214,7 @@ func publishes(d *recorder) {
 // receive records the next count messages of a subscription.
 func (d *recorder) receive(what string, sub *nats.Subscription, count int) {
 	for range count {
-		m, err := sub.NextMsg(5 * time.Second)
+		m, err := sub.NextMsg(testenv.Patience)
 		if err != nil {
 			d.record(what, err)
 			return
@@ -436,7 +436,7 @@ func acknowledges(d *recorder) {
 		sub, err := d.old.PullSubscribe("A.1", fmt.Sprint("a", i), wait)
 		d.record(c.what, err)
 		for times := range 3 {
-			batch, err := sub.Fetch(1, nats.MaxWait(map[bool]time.Duration{true: 5 * time.Second, false: 200 * time.Millisecond}[times == 0 || times == 1 && c.again]))
+			batch, err := sub.Fetch(1, nats.MaxWait(map[bool]time.Duration{true: testenv.Patience, false: 200 * time.Millisecond}[times == 0 || times == 1 && c.again]))
 			if err != nil {
 				d.record(c.what, err)
 				break
@@ -454,7 +454,7 @@ func acknowledges(d *recorder) {
 	}
 	none, err := d.old.SubscribeSync("A.>", nats.AckNone())
 	d.record("without acknowledgements", err)
-	m, err := none.NextMsg(5 * time.Second)
+	m, err := none.NextMsg(testenv.Patience)
 	d.record("first", err, m.Ack(), m.AckSync())
 }
 

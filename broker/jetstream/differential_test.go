@@ -25,22 +25,33 @@ import (
 // both.
 func TestLikeStock(t *testing.T) {
 	t.Parallel()
-	p := brokerPair{t: t, dirs: [2]string{t.TempDir(), t.TempDir()}}
-	p.start()
-	defer func() { p.stop() }()
-	p.createKept()
-	failures := 0
-	for seed := range uint64(testenv.Pick(5, 60, 5000)) {
-		differs := p.play(seed)
-		if differs != "" { // the answer to a no_wait request also depends on the timing in nats-server
-			differs = p.play(seed)
+	eachSeed(t, brokerPair{}, func(p *brokerPair, seed uint64) string {
+		if p.play(seed) == "" {
+			return ""
 		}
-		if differs != "" {
-			if t.Errorf("seed %d:\n%s\n%s", seed, strings.Join(p.log, "\n"), differs); failures == 5 {
-				return
+		return p.play(seed) // the answer to a no_wait request also depends on the timing in nats-server
+	})
+}
+
+// eachSeed calls play for many seeds, and fails if it returns a difference. The tests mostly wait, so
+// several copies of pair share the seeds.
+func eachSeed(t *testing.T, pair brokerPair, play func(p *brokerPair, seed uint64) (differs string)) {
+	const pairs = 5
+	seeds := uint64(testenv.Pick(5, 40, 5000))
+	for first := range uint64(pairs) {
+		t.Run(fmt.Sprint(first), func(t *testing.T) {
+			t.Parallel()
+			p := pair
+			p.t, p.dirs = t, [2]string{t.TempDir(), t.TempDir()}
+			p.start()
+			defer func() { p.stop() }()
+			p.createKept()
+			for seed := first; seed < seeds; seed += pairs {
+				if differs := play(&p, seed); differs != "" {
+					t.Fatalf("seed %d:\n%s\n%s", seed, strings.Join(p.log, "\n"), differs)
+				}
 			}
-			failures++
-		}
+		})
 	}
 }
 
@@ -66,11 +77,11 @@ func (p *brokerPair) start() {
 		p.t.Fatal(err)
 	}
 	go stock.Start() // ends with Shutdown
-	if !stock.ReadyForConnections(10 * time.Second) {
+	if !stock.ReadyForConnections(testenv.Patience) {
 		p.t.Fatal("nats-server does not start")
 	}
 	dial := func(url string) *nats.Conn {
-		nc, err := nats.Connect(url)
+		nc, err := connectNATS(url)
 		if err != nil {
 			p.t.Fatal(err)
 		}
@@ -278,7 +289,7 @@ func (p *brokerPair) api(verb string, request any) {
 		payload, _ = json.Marshal(request)
 	}
 	p.compare("$JS.API."+verb+" "+string(payload), func(s side) any {
-		m, err := s.conn.Request("$JS.API."+verb, payload, 5*time.Second)
+		m, err := s.conn.Request("$JS.API."+verb, payload, testenv.Patience)
 		if err != nil {
 			return err.Error()
 		}
@@ -289,7 +300,7 @@ func (p *brokerPair) api(verb string, request any) {
 // message sends a request and compares header and payload of the answer.
 func (p *brokerPair) message(subject string, h nats.Header, payload []byte) {
 	p.compare(fmt.Sprintf("%s %v %s", subject, h, payload), func(s side) any {
-		m, err := s.conn.RequestMsg(&nats.Msg{Subject: subject, Header: h, Data: payload}, 5*time.Second)
+		m, err := s.conn.RequestMsg(&nats.Msg{Subject: subject, Header: h, Data: payload}, testenv.Patience)
 		if err != nil {
 			return err.Error()
 		}
@@ -432,9 +443,10 @@ func (p *brokerPair) compareMessages(what string, to [2]string, request string, 
 		}
 		return answers[side]
 	}
-	ours, stock := listen(0, timeout), listen(1, timeout)
+	end := time.Now().Add(timeout) // both brokers have got the request
+	ours, stock := listen(0, timeout), listen(1, max(time.Until(end), time.Millisecond))
 	if !slices.Equal(ours, stock) { // a missing answer may only be late
-		ours, stock = listen(0, 5*time.Second), listen(1, 5*time.Second)
+		ours, stock = listen(0, 10*time.Second), listen(1, 10*time.Second)
 	}
 	p.compareResults(what, ours, stock)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
+	"vigil/internal/testenv"
 )
 
 var writeFormat = flag.Bool("write-format", false, "write the missing samples in testdata")
@@ -110,7 +111,7 @@ func ask(t *testing.T, nc *nats.Conn, request string) map[string]any {
 		m.Header.Set(nats.MsgIdHdr, string(m.Data[3:]))
 		m.Data = nil
 	}
-	answer, err := nc.RequestMsg(m, 5*time.Second)
+	answer, err := nc.RequestMsg(m, testenv.Patience)
 	if err != nil {
 		t.Fatalf("%s: %v", request, err)
 	}
@@ -158,12 +159,12 @@ func writeSample(t *testing.T, sample string) {
 			t.Fatal(err)
 		}
 		for _, ack := range acks {
-			m, err := sub.NextMsg(5 * time.Second)
+			m, err := sub.NextMsg(testenv.Patience)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if ack != "" {
-				if _, err := nc.Request(m.Reply, []byte(ack), 5*time.Second); err != nil {
+				if _, err := nc.Request(m.Reply, []byte(ack), testenv.Patience); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -211,7 +212,7 @@ func startAccounts(t *testing.T, dir string, journal int) (*broker.Broker, map[s
 	if err != nil {
 		t.Fatal(err)
 	}
-	app, err := nats.Connect(b.URL(), nats.UserInfo("app", "secret"))
+	app, err := connectNATS(b.URL(), nats.UserInfo("app", "secret"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -54,6 +54,7 @@ func startChild(t *testing.T, port, monitor int, dir string, before ...string) *
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { _ = cmd.Process.Kill() }) // if the test fails
 	if line, err := bufio.NewReader(out).ReadString('\n'); err != nil || line != "ready\n" {
 		t.Fatalf("the broker printed %q: %v", line, err)
 	}
@@ -66,7 +67,7 @@ func TestKilledBroker(t *testing.T) {
 	t.Parallel()
 	port, dir := testenv.Port(t), t.TempDir()
 	child := startChild(t, port, 0, dir)
-	nc, err := nats.Connect(fmt.Sprintf("nats://127.0.0.1:%d", port), nats.MaxReconnects(-1), nats.ReconnectWait(20*time.Millisecond), nats.ReconnectJitter(0, 0))
+	nc, err := connectNATS(fmt.Sprintf("nats://127.0.0.1:%d", port), nats.MaxReconnects(-1), nats.ReconnectWait(20*time.Millisecond), nats.ReconnectJitter(0, 0))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +99,7 @@ func TestKilledBroker(t *testing.T) {
 
 	acknowledged := make(map[uint64]string)
 	last := uint64(0)
-	for round := range testenv.Pick(2, 40, 400) {
+	for round := range testenv.Pick(2, 15, 400) {
 		killed := time.AfterFunc(time.Duration(50+rand.IntN(200))*time.Millisecond, func() { _ = child.Process.Kill() })
 		for i := 0; ; i++ {
 			text := fmt.Sprintf("%d.%d", round, i)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"vigil/broker"
+	"vigil/internal/testenv"
 )
 
 // New limits also apply to stored streams and consumers. Clients can create these again with the
@@ -36,7 +37,7 @@ func TestNewLimitsForStoredConsumers(t *testing.T) {
 		if config, _ := got["config"].(map[string]any); config["max_ack_pending"] != test.pending {
 			t.Errorf("%+v: the consumer is created: %v", test, got)
 		}
-		m, err := nc.Request("$JS.API.CONSUMER.MSG.NEXT.S.C", []byte(`{"batch":11,"no_wait":true}`), 5*time.Second)
+		m, err := nc.Request("$JS.API.CONSUMER.MSG.NEXT.S.C", []byte(`{"batch":11,"no_wait":true}`), testenv.Patience)
 		if err != nil || !strings.HasPrefix(m.Header.Get("Status"), test.status) {
 			t.Errorf("%+v: a request for 11 messages: %v, %v", test, m, err)
 		}

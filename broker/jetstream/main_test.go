@@ -3,6 +3,7 @@ package jetstream
 import (
 	"context"
 	"os"
+	"runtime/debug"
 	"testing"
 
 	"github.com/nats-io/nats.go"
@@ -17,6 +18,8 @@ func TestMain(m *testing.M) {
 		serveAsChild(config)
 		return
 	}
+	debug.SetGCPercent(400) // the heap is small, so collections would take much of the CPU time
+	testenv.SideBySide(24)
 	// nats.go does not always end this goroutine when the connection is closed.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/nats-io/nats.go/jetstream.(*jetStream).resetPendingAcksOnReconnect"))
 }
@@ -44,10 +47,15 @@ func stop(t testing.TB, b *broker.Broker) {
 // connect connects a client and closes it at the end of the test.
 func connect(t testing.TB, url string) *nats.Conn {
 	t.Helper()
-	nc, err := nats.Connect(url)
+	nc, err := connectNATS(url)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(nc.Close)
 	return nc
+}
+
+// connectNATS is nats.Connect with a long timeout. A busy machine can miss the default of 2 s.
+func connectNATS(url string, options ...nats.Option) (*nats.Conn, error) {
+	return nats.Connect(url, append([]nats.Option{nats.Timeout(testenv.Patience)}, options...)...)
 }

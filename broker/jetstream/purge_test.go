@@ -51,6 +51,7 @@ func TestPurgeOfADeletedStream(t *testing.T) {
 
 // A consumer that begins in the middle of a long stream is created in steps, because the broker must count its messages.
 func TestBeginInTheMiddle(t *testing.T) {
+	t.Parallel()
 	r := newTestEngine(t)
 	const messages = 200_000
 	for i := range messages {

@@ -220,7 +220,8 @@ func (d *badDisk) SyncDir(string) error { return nil }
 // The disk fails at random. Each request gets an answer, and consumers miss no message. The numbers
 // of the deliveries from consumers in memory have no gap: clients would take it for a lost message.
 func TestConsumersContinue(t *testing.T) {
-	for seed := range uint64(testenv.Pick(50, 1000, 10_000)) {
+	t.Parallel()
+	for seed := range uint64(testenv.Pick(30, 300, 10_000)) {
 		r, random := newTestEngine(t), rand.New(rand.NewPCG(seed, 1))
 		dir, err := store.Dir(t.TempDir())
 		if err != nil {

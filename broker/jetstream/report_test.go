@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	stock "github.com/nats-io/nats-server/v2/server"
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/broker"
@@ -20,7 +19,7 @@ func TestReport(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stop(t, b)
-	nc, err := nats.Connect(b.URL())
+	nc, err := connectNATS(b.URL())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,17 +18,11 @@ import (
 // brokers.
 func TestRetentionLikeStock(t *testing.T) {
 	t.Parallel()
-	p := brokerPair{t: t, dirs: [2]string{t.TempDir(), t.TempDir()}, ignoreSeqs: true, timeout: 5 * time.Second}
-	p.start()
-	defer func() { p.stop() }()
-	p.createKept()
-	for seed := range uint64(testenv.Pick(5, 60, 5000)) {
+	eachSeed(t, brokerPair{ignoreSeqs: true, timeout: 5 * time.Second}, func(p *brokerPair, seed uint64) string {
 		p.rand, p.log, p.acks, p.differs, p.restarted = rand.New(rand.NewPCG(seed, 1)), nil, nil, "", false
 		p.playRetention(fmt.Sprint("S", seed)) // a new name: nats-server may still be removing the last stream
-		if p.differs != "" {
-			t.Fatalf("seed %d:\n%s\n%s", seed, strings.Join(p.log, "\n"), p.differs)
-		}
-	}
+		return p.differs
+	})
 }
 
 // playRetention creates a stream, sends random requests, and deletes it.
@@ -113,7 +107,7 @@ func (p *brokerPair) waitForSameState(stream string) {
 	var held [2]any
 	for end := time.Now().Add(testenv.Patience); p.differs == ""; time.Sleep(time.Millisecond) {
 		for i, s := range p.sides {
-			m, err := s.conn.Request("$JS.API.STREAM.INFO."+stream, []byte(`{"deleted_details":true,"subjects_filter":">"}`), 5*time.Second)
+			m, err := s.conn.Request("$JS.API.STREAM.INFO."+stream, []byte(`{"deleted_details":true,"subjects_filter":">"}`), testenv.Patience)
 			if err != nil {
 				p.t.Fatal(err)
 			}

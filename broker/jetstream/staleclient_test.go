@@ -53,7 +53,7 @@ func TestStaleClient(t *testing.T) {
 	t.Parallel()
 	b := start(t, "")
 	l := new(silentNetwork)
-	stale, err := nats.Connect(b.URL(), nats.SetCustomDialer(l), nats.NoReconnect())
+	stale, err := connectNATS(b.URL(), nats.SetCustomDialer(l), nats.NoReconnect())
 	if err != nil {
 		t.Fatal(err)
 	}

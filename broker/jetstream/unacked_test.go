@@ -6,6 +6,7 @@ import (
 )
 
 func TestUnackedMessages(t *testing.T) {
+	t.Parallel()
 	rng := rand.New(rand.NewPCG(1, 2))
 	u := unackedMessages{bySeq: make(map[uint64]*delivery)}
 	for round := range 20_000 {

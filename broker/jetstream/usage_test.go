@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/broker"
@@ -62,7 +61,7 @@ func TestDomain(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stop(t, b)
-	nc, err := nats.Connect(b.URL())
+	nc, err := connectNATS(b.URL())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -55,7 +55,7 @@ func TestImports(t *testing.T) {
 		connect := func(account nkeys.KeyPair) *nats.Conn {
 			key := newKey(t)
 			token := a.user(key, account, nil)
-			nc := must[*nats.Conn](t)(nats.Connect(url, nats.UserJWT(func() (string, error) { return token, nil }, key.Sign)))
+			nc := must[*nats.Conn](t)(connectNATS(url, nats.UserJWT(func() (string, error) { return token, nil }, key.Sign)))
 			t.Cleanup(nc.Close)
 			return nc
 		}

@@ -97,7 +97,7 @@ func (a *authority) user(key, signer nkeys.KeyPair, change func(*jwt.UserClaims)
 // TestJWT connects the same users to Vigil and to nats-server, with the same operator and accounts.
 // Both must accept the same users, with the same name and permissions.
 func TestJWT(t *testing.T) {
-	t.Parallel() // nats-server is slow here: it waits for the auth callout
+	t.Parallel()
 	key, other := newKey(t), newKey(t)
 	revoked := newKey(t)
 	gone := must[string](t)(revoked.PublicKey())
@@ -157,6 +157,10 @@ func TestJWT(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			option := nats.UserJWT(func() (string, error) { return c.jwt, nil }, c.signer.Sign)
+			stockURL := stockURL
+			if c.name == "of an account with an auth callout" { // nats-server waits for the callout until the timeout
+				stockURL = a.startStockWith("MEMORY", 200*time.Millisecond)
+			}
 			want, got := whoIs(t, stockURL, option), whoIs(t, b.URL(), option)
 			if !reflect.DeepEqual(got, want) {
 				t.Errorf("got %v, nats-server has %v", got, want)
@@ -207,10 +211,10 @@ func whoIs(t *testing.T, url string, option nats.Option) any {
 	return answer.Data
 }
 
-func (a *authority) startStock() (url string) { return a.startStockWith("MEMORY") }
+func (a *authority) startStock() (url string) { return a.startStockWith("MEMORY", testTimeout) }
 
 // startStockWith starts nats-server with a resolver that contains the accounts.
-func (a *authority) startStockWith(resolver string) (url string) {
+func (a *authority) startStockWith(resolver string, authTimeout time.Duration) (url string) {
 	a.t.Helper()
 	conf := fmt.Sprintf("operator: %s\nsystem_account: %s\nresolver: %s\nresolver_preload: {\n", a.operatorJWT, a.system, resolver)
 	for key, text := range a.accounts {
@@ -221,6 +225,7 @@ func (a *authority) startStockWith(resolver string) (url string) {
 		a.t.Fatal(err)
 	}
 	o.Host, o.Port, o.NoLog, o.NoSigs = "127.0.0.1", stock.RANDOM_PORT, true, true
+	o.AuthTimeout = authTimeout.Seconds()
 	srv := must[*stock.Server](a.t)(stock.NewServer(o))
 	srv.Start()
 	a.t.Cleanup(func() {
@@ -259,7 +264,7 @@ func TestDirectory(t *testing.T) {
 	b := start(t, cfg)
 	text := a.user(key, a.account, nil)
 	closed := make(chan struct{})
-	nc, err := nats.Connect(b.URL(), nats.UserJWT(func() (string, error) { return text, nil }, key.Sign),
+	nc, err := connectNATS(b.URL(), nats.UserJWT(func() (string, error) { return text, nil }, key.Sign),
 		nats.NoReconnect(), nats.ClosedHandler(func(*nats.Conn) { close(closed) }))
 	if err != nil {
 		t.Fatal(err)

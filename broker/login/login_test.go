@@ -1,6 +1,7 @@
 package login_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -25,6 +26,7 @@ const testTimeout = testenv.Patience
 func start(t *testing.T, cfg broker.Config) *broker.Broker {
 	t.Helper()
 	cfg.Port = broker.RandomPort
+	cfg.AuthTimeout = cmp.Or(cfg.AuthTimeout, testTimeout) // a busy machine can miss the default
 	b, err := broker.Start(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -166,4 +168,9 @@ func newKey(t *testing.T) nkeys.KeyPair {
 		t.Fatal(err)
 	}
 	return key
+}
+
+// connectNATS is nats.Connect with a long timeout. A busy machine can miss the default of 2 s.
+func connectNATS(url string, options ...nats.Option) (*nats.Conn, error) {
+	return nats.Connect(url, append([]nats.Option{nats.Timeout(testenv.Patience)}, options...)...)
 }

@@ -57,7 +57,7 @@ func TestPush(t *testing.T) {
 	b := start(t, broker.Config{Login: operator, SystemAccount: a.system})
 	responses := make(map[string][]string)
 	first := claims(system, nil) // both brokers must return it at the end
-	for broker, url := range map[string]string{"vigil": b.URL(), "stock": a.startStockWith(fmt.Sprintf("{type: full, dir: '%s', allow_delete: true}", t.TempDir()))} {
+	for broker, url := range map[string]string{"vigil": b.URL(), "stock": a.startStockWith(fmt.Sprintf("{type: full, dir: '%s', allow_delete: true, timeout: '100ms'}", t.TempDir()), testTimeout)} {
 		as := func(key, account nkeys.KeyPair, more ...nats.Option) (*nats.Conn, error) {
 			text := a.user(key, account, nil)
 			return nats.Connect(url, append(more, nats.UserJWT(func() (string, error) { return text, nil }, key.Sign), nats.Timeout(testTimeout), nats.NoReconnect())...)
@@ -147,7 +147,7 @@ func TestPushByOthers(t *testing.T) {
 	b := start(t, broker.Config{Login: operator, SystemAccount: a.system})
 	user := newKey(t)
 	text := a.user(user, a.account, nil)
-	nc, err := nats.Connect(b.URL(), nats.UserJWT(func() (string, error) { return text, nil }, user.Sign))
+	nc, err := connectNATS(b.URL(), nats.UserJWT(func() (string, error) { return text, nil }, user.Sign))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -167,7 +167,7 @@ func TestOperatorsAreTold(t *testing.T) {
 	b := start(t, broker.Config{Login: operator, MonitorPort: broker.RandomPort})
 	user := newKey(t)
 	text := a.user(user, a.account, nil)
-	nc, err := nats.Connect(b.URL(), nats.UserJWT(func() (string, error) { return text, nil }, user.Sign))
+	nc, err := connectNATS(b.URL(), nats.UserJWT(func() (string, error) { return text, nil }, user.Sign))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/gobwas/ws"
 	"github.com/gobwas/ws/wsflate"
 	"github.com/nats-io/nats-server/v2/server"
-	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
 	"vigil/broker/websocket"
@@ -100,7 +99,7 @@ func TestBrokenConnectionsAreClosed(t *testing.T) {
 		t.Skip(err)
 	}
 	b, addr := start(t, broker.Config{}, websocket.Config{})
-	publisher, err := nats.Connect(b.ClientURL())
+	publisher, err := connectNATS(b.ClientURL())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/gobwas/ws"
-	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
 	"vigil/broker/websocket"
@@ -53,7 +52,7 @@ func subscribe(tb testing.TB, addr string) (net.Conn, *bufio.Reader) {
 func TestSlowReader(t *testing.T) {
 	b, addr := start(t, broker.Config{}, websocket.Config{})
 	conn, in := subscribe(t, addr)
-	publisher, err := nats.Connect(b.ClientURL())
+	publisher, err := connectNATS(b.ClientURL())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +98,7 @@ func TestSlowReader(t *testing.T) {
 func TestFrameCutOff(t *testing.T) {
 	b, addr := start(t, broker.Config{WriteDeadline: 100 * time.Millisecond}, websocket.Config{})
 	_, in := subscribe(t, addr)
-	publisher, err := nats.Connect(b.ClientURL())
+	publisher, err := connectNATS(b.ClientURL())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -31,6 +31,7 @@ func start(t *testing.T, cfg broker.Config, ws websocket.Config) (b *broker.Brok
 		t.Fatal(err)
 	}
 	cfg.Port, cfg.Listeners = broker.RandomPort, []net.Listener{l}
+	cfg.AuthTimeout = testTimeout // a busy machine can miss the default
 	b, err = broker.Start(cfg)
 	if err != nil {
 		l.Close()
@@ -62,12 +63,12 @@ func TestMessages(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			b, addr := start(t, broker.Config{}, c.cfg)
-			browser, err := nats.Connect(c.scheme+addr, c.options...)
+			browser, err := connectNATS(c.scheme+addr, c.options...)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer browser.Close()
-			other, err := nats.Connect(b.URL())
+			other, err := connectNATS(b.URL())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -157,7 +158,7 @@ func TestStuckClient(t *testing.T) {
 	if err := ws.Write(ctx, client.MessageBinary, []byte("SUB x 1\r\n")); err != nil {
 		t.Fatal(err)
 	}
-	nc, err := nats.Connect(b.URL())
+	nc, err := connectNATS(b.URL())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -223,4 +224,9 @@ func TestControlFrames(t *testing.T) {
 	if _, _, err := idle.Read(ctx); client.CloseStatus(err) != client.StatusGoingAway {
 		t.Errorf("the broker stops: %v, want a close frame", err)
 	}
+}
+
+// connectNATS is nats.Connect with a long timeout. A busy machine can miss the default of 2 s.
+func connectNATS(url string, options ...nats.Option) (*nats.Conn, error) {
+	return nats.Connect(url, append([]nats.Option{nats.Timeout(testenv.Patience)}, options...)...)
 }

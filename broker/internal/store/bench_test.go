@@ -98,25 +98,21 @@ func TestManyMessages(t *testing.T) {
 	closeStore()
 	t.Logf("stored %d messages/s", int(float64(messages)/time.Since(begun).Seconds()))
 	s, st = nil, nil
-	took := time.Hour
-	for try := 0; try < 5 && took > time.Second; try++ { // the machine may be busy
-		before := heap()
-		begun = time.Now()
-		s, closeStore = onDisk(t, dir)
-		if m, found := s.Streams()["S"].Get(uint64(messages)); !found || m.Seq != uint64(messages) {
-			t.Error("the last message is missing")
-		}
-		took = min(took, time.Since(begun))
-		held := heap() - before
-		t.Logf("opened in %v with %d KiB of memory", took, held>>10)
-		if held > 8<<20 {
-			t.Errorf("the store uses %d bytes of memory", held)
-		}
-		runtime.KeepAlive(s)
-		closeStore()
-		s = nil
+	before := heap()
+	begun = time.Now()
+	s, closeStore = onDisk(t, dir)
+	defer closeStore()
+	if m, found := s.Streams()["S"].Get(uint64(messages)); !found || m.Seq != uint64(messages) {
+		t.Error("the last message is missing")
 	}
-	if took > time.Second {
+	took := time.Since(begun)
+	held := heap() - before
+	t.Logf("opened in %v with %d KiB of memory", took, held>>10)
+	if held > 8<<20 {
+		t.Errorf("the store uses %d bytes of memory", held)
+	}
+	runtime.KeepAlive(s)
+	if testenv.Long() && took > time.Second { // otherwise, other tests run at the same time
 		t.Errorf("opening the store took %v", took)
 	}
 }

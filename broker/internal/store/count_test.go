@@ -4,11 +4,13 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"vigil/internal/testenv"
 )
 
 // The remembered numbers stay correct while messages are added and removed.
 func TestCountWhileChanging(t *testing.T) {
-	for seed := range uint64(30) {
+	for seed := range uint64(testenv.Pick(6, 30, 300)) {
 		p := &player{t: t, rand: rand.New(rand.NewPCG(seed, 2)), model: make(model)}
 		p.store = mustOpen(t, small(Memory()))
 		for range 2000 {

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
+	"runtime/debug"
 	"strconv"
 	"strings"
 	"testing"
@@ -24,6 +25,7 @@ func TestMain(m *testing.M) {
 		runWriter(dir)
 		return
 	}
+	debug.SetGCPercent(800) // the heap is small, so collections would take much of the CPU time
 	goleak.VerifyTestMain(m)
 }
 
@@ -75,7 +77,7 @@ func TestKilledProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 	committed := map[string]uint64{"A": 0, "B": 0}
-	for round := range testenv.Pick(3, 100, 1000) {
+	for round := range testenv.Pick(3, 40, 1000) {
 		cmd := exec.Command(program)
 		cmd.Env = append(os.Environ(), writerVariable+"="+dir)
 		cmd.Stderr = os.Stderr

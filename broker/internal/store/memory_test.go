@@ -9,13 +9,12 @@ import (
 // A file in memory returns the data that was written to it, at any offset.
 func TestMemoryFile(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
+	content := rand.NewChaCha8([32]byte{})
 	var f memoryFile
 	var want []byte
 	for range 200 {
 		p := make([]byte, r.IntN(3*memoryBlock))
-		for i := range p {
-			p[i] = byte(r.Uint32())
-		}
+		_, _ = content.Read(p)
 		at := r.IntN(len(want) + memoryBlock)
 		if _, err := f.WriteAt(p, int64(at)); err != nil {
 			t.Fatal(err)

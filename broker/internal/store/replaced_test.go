@@ -5,6 +5,8 @@ import (
 	"math"
 	"math/rand/v2"
 	"testing"
+
+	"vigil/internal/testenv"
 )
 
 // In a bucket with more keys than the cache holds, replaced messages are deleted without reading them. The stream has
@@ -18,7 +20,7 @@ func TestReplacedMessages(t *testing.T) {
 	s.Create("B", Limits{PerSubject: 1}, nil)
 	want := make(map[string]Message)
 	var size uint64
-	for round := range 30 {
+	for round := range testenv.Pick(12, 30, 30) {
 		st := s.Streams()["B"]
 		for range 3000 {
 			key := fmt.Sprint("b.", rng.IntN(keys))

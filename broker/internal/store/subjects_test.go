@@ -8,11 +8,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"vigil/internal/testenv"
 )
 
 // The index finds the same subjects as a map that is searched whole.
 func TestSubjectIndex(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range uint64(testenv.Pick(4, 20, 200)) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		name := func() string {
 			tokens := make([]string, 1+rng.IntN(3))
