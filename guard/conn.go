@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -123,35 +124,43 @@ func (c *conn) Write(b []byte) (written int, err error) {
 	if !c.loginTried.Load() && bytes.HasPrefix(b, []byte("CONNECT ")) {
 		c.plain.Store(true) // with TLS or a WebSocket, this text would be encoded
 	}
+	c.writing.Store(true)
+	defer c.writing.Store(false)
 	if c.previous != nil {
 		if err := c.sendUnsent(b); err != nil {
 			return c.writeResult(b, 0, err)
 		}
 	}
 	c.writtenBytes.Add(int64(len(b)))
-	c.writing.Store(true)
-	defer c.writing.Store(false)
 	for {
 		if len(b) > 0 && c.holding.Load() && c.hold(b, written) {
 			return len(b), nil
 		}
-		end := len(b)
-		if !c.Activity.KnowsTCP() {
-			end = min(end, written+writeChunk) // see writeChunk
-		}
-		n, err := c.Socket.Write(b[written:end])
+		n, err := c.writeSocket(b[written:])
 		written += n
 		if errors.Is(err, os.ErrDeadlineExceeded) && (c.holding.Load() || c.interrupted.Swap(false)) {
 			continue // holdIfBlocked has set the deadline: hold the rest, or write it if the connection is alive again
 		}
-		if err != nil || written == len(b) {
-			if written > 0 && errors.Is(err, os.ErrDeadlineExceeded) && c.loginTried.Load() {
-				// A timeout of nats.go has cut an operation, so the connection cannot be used any more.
-				err = fmt.Errorf("write timeout after %d of %d bytes", written, len(b))
-			}
-			return c.writeResult(b, written, err)
+		if written > 0 && errors.Is(err, os.ErrDeadlineExceeded) && c.loginTried.Load() {
+			// A timeout of nats.go has cut an operation, so the connection cannot be used any more.
+			err = fmt.Errorf("write timeout after %d of %d bytes", written, len(b))
+		}
+		return c.writeResult(b, written, err)
+	}
+}
+
+// writeSocket writes b to the socket, in chunks if the kernel has no TCP_INFO.
+func (c *conn) writeSocket(b []byte) (written int, err error) {
+	if c.Activity.KnowsTCP() {
+		return c.Socket.Write(b)
+	}
+	for chunk := range slices.Chunk(b, writeChunk) {
+		n, err := c.Socket.Write(chunk)
+		if written += n; err != nil {
+			return written, err
 		}
 	}
+	return written, nil
 }
 
 // writeResult returns the result of Write, and closes the connection if err is an error of the socket. If nats.go will

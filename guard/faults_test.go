@@ -152,23 +152,45 @@ func slowUplink(t *testing.T, url string, rate int) (link string, heal func()) {
 // connection before that, and holds its lock until everything is sent.
 func TestServerVanishesAfterReconnect(t *testing.T) {
 	t.Parallel()
-	b := natstest.Start(t)
-	nc, r := connect(t, b.URL(), nats.Name("shop"), nats.ReconnectBufSize(64<<20))
-	if _, err := nc.SubscribeSync("orders"); err != nil {
-		t.Fatal(err)
-	}
+	data := make([]byte, 1<<20)
+	t.Run("buffered by nats.go", func(t *testing.T) {
+		t.Parallel()
+		vanishAfterReconnect(t, brokertest.Config{}, func(b *brokertest.Broker, nc *nats.Conn, r *record) {
+			b.Kill(t)
+			r.awaitNow(connection.EventRetrying)
+			for !errors.Is(nc.Publish("flood", data), nats.ErrReconnectBufExceeded) {
+			}
+		})
+	})
+	t.Run("held by the guard", func(t *testing.T) {
+		t.Parallel()
+		testenv.NeedHosts(t, faultproxy.CheckDropPackets())
+		vanishAfterReconnect(t, brokertest.Config{DropPackets: true}, func(b *brokertest.Broker, nc *nats.Conn, r *record) {
+			b.Crash(t)
+			r.awaitNow(connection.EventRetrying)
+			for range 16 {
+				if err := nc.Publish("flood", data); err != nil {
+					t.Fatal(err)
+				}
+			}
+		})
+	})
+}
+
+// vanishAfterReconnect calls lose, which stops the server and publishes more than a socket accepts. The server then
+// comes back, and vanishes while these messages are sent.
+func vanishAfterReconnect(t *testing.T, cfg brokertest.Config, lose func(*brokertest.Broker, *nats.Conn, *record)) {
+	b := natstest.Start(t, natstest.Config{Config: cfg})
+	nc, r := connectQuick(t, b.URL(), nats.Name("shop"), nats.ReconnectBufSize(24<<20))
+	must[*nats.Subscription](t)(nc.SubscribeSync("orders"))
 	b.AwaitSubscribers(t, "orders", 1)
 	b.Client("shop").Bandwidth(t, 50_000)
-	b.Kill(t)
-	r.awaitNow(connection.EventLost)
-	// The first message may still go to the closed socket.
-	for data := make([]byte, 1<<20); !errors.Is(nc.Publish("flood", data), nats.ErrReconnectBufExceeded); {
-	}
+	lose(b, nc, r)
 	b.Restart(t)
 	b.AwaitSubscribers(t, "orders", 1)
 	b.Crash(t)
 	gone := time.Now()
-	// It was never told that the connection stands, so not that it is lost either.
+	// There was no EventResumed for this connection, so there is no EventLost either.
 	var loss *connection.Loss
 	for n := 1; ; n++ {
 		if e := r.await(connection.EventRetrying, n); e.At.After(gone) && errors.As(e.Err, &loss) && loss.Cause.Stale() {

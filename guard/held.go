@@ -16,10 +16,9 @@ import (
 	"vigil/connection"
 )
 
-// heldWrites has data of nats.go that the socket has not accepted: writes on a stale or lost connection, and what nats.go
-// had only buffered when it closed the connection. If the
-// connection becomes alive again, the guard writes the data to its socket. If the connection is lost, the guard
-// publishes the messages in the data on the next one.
+// heldWrites has data of nats.go that the socket has not accepted: writes on a stale or lost connection, and what
+// nats.go had only buffered when it closed the connection. If the connection becomes alive again, the guard writes the
+// data to its socket. If the connection is lost, the guard publishes the messages in the data on the next one.
 type heldWrites struct {
 	mu sync.Mutex
 
@@ -115,7 +114,7 @@ func (c *conn) release() {
 		return
 	}
 	_ = c.Conn.SetWriteDeadline(time.Time{})
-	n, err := c.Socket.Write(h.data)
+	n, err := c.writeSocket(h.data)
 	h.dropSent(n)
 	switch {
 	case err == nil:
@@ -194,7 +193,7 @@ func (c *conn) sendUnsent(next []byte) error {
 		return nil
 	}
 	c.writtenBytes.Add(int64(len(data)))
-	n, err := c.Socket.Write(data)
+	n, err := c.writeSocket(data)
 	if err != nil {
 		c.held.add(data, n)                         // for the next connection
 		if errors.Is(err, os.ErrDeadlineExceeded) { // close the connection: later writes must not overtake the rest

@@ -176,9 +176,10 @@ func (d blind) Dial(network, address string) (net.Conn, error) {
 	return struct{ net.Conn }{nc}, err
 }
 
-// natsConnect is nats.Connect with a timeout that suffices on a busy machine.
+// natsConnect is nats.Connect with a timeout that suffices on a busy machine. It is shorter than patience, because an
+// attempt to reconnect to a dead server takes this long.
 func natsConnect(url string, options ...nats.Option) (*nats.Conn, error) {
-	return nats.Connect(url, append([]nats.Option{nats.Timeout(patience)}, options...)...)
+	return nats.Connect(url, append([]nats.Option{nats.Timeout(10 * time.Second)}, options...)...)
 }
 
 var (
