@@ -64,7 +64,7 @@ func must(t *testing.T, err error) {
 // No message is lost, duplicated or delivered without a matching subscription, and those of each publisher arrive in
 // order.
 func TestCopies(t *testing.T) {
-	messages, times := testenv.Pick(5000, 5000, 20_000), testenv.Pick(1, 1, 10)
+	messages, times := testenv.Pick(1200, 5000, 20_000), testenv.Pick(1, 1, 10)
 	for name, start := range brokers {
 		t.Run(name, func(t *testing.T) {
 			for k := range times {

@@ -49,8 +49,12 @@ func TestMutants(t *testing.T) {
 		for name, m := range mutants {
 			forged := *s
 			forged.copies = m.forge(slices.Clone(s.copies), k, follow)
-			spans := slices.Clone(h.subscriptions)
-			spans[slices.Index(spans, s)] = &forged
+			spans := []*subscription{&forged}
+			for _, member := range h.subscriptions { // the other subscriptions matter only if they are in its queue group
+				if member != s && s.queue != "" && member.queue == s.queue {
+					spans = append(spans, member)
+				}
+			}
 			wrong := strings.Join((&history{h.messages, spans}).check(), "\n")
 			if !slices.ContainsFunc(m.words, func(w string) bool { return strings.Contains(wrong, ": "+w) }) {
 				t.Errorf("%s in a %s subscription is not found (%q)", name, kind, wrong)

@@ -18,7 +18,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", "8") // these tests need little CPU time
+	_ = flag.Set("test.parallel", "16") // these tests need little CPU time
 	goleak.VerifyTestMain(m)
 }
 
@@ -66,6 +66,7 @@ func awaitBooked(t *testing.T, app *App, n int) {
 
 // brokers runs f with both brokers. The application must behave the same with both.
 func brokers(t *testing.T, f func(t *testing.T, b *brokertest.Broker)) {
+	t.Parallel()
 	t.Run("vigil", func(t *testing.T) { t.Parallel(); f(t, brokertest.Start(t)) })
 	t.Run("nats-server", func(t *testing.T) { t.Parallel(); f(t, natstest.Start(t)) })
 }

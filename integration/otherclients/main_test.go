@@ -87,7 +87,7 @@ func (p *process) dial(t *testing.T, opts ...nats.Option) *nats.Conn {
 	opts = append([]nats.Option{nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) {
 		t.Errorf("nats.go: asynchronous error: %v", err)
 	})}, opts...)
-	nc, err := nats.Connect(p.url(), opts...)
+	nc, err := nats.Connect(p.url(), append([]nats.Option{nats.Timeout(patience)}, opts...)...)
 	must(t, err)
 	closed := nc.StatusChanged(nats.CLOSED)
 	t.Cleanup(func() {

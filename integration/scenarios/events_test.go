@@ -2,15 +2,15 @@ package scenarios_test
 
 import (
 	"context"
-	"runtime"
+	"net"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
 	"vigil/connection"
-	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -33,95 +33,96 @@ var clients = map[string]func(ctx context.Context, url string, on func(connectio
 	},
 }
 
+// slowHandler is how long OnEvent takes in the tests of the last event. A call that does not wait for OnEvent returns
+// meanwhile. These tests use virtual time, because Close waits for at most 1 s.
+const slowHandler = 10 * time.Millisecond
+
+// refuse is for Config.Dial.
+func refuse(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
+
 // Some programs log the last event, or rely on having received all events, and exit when Close or Drain has returned.
 func TestLastEventIsSeen(t *testing.T) {
-	t.Parallel()
-	url, refusing := brokers["vigil"](t, local).url, testenv.RefusingURL(t)
 	for kind, connect := range clients {
 		for end, call := range map[string]func(client) error{
 			"Close":                      client.Close,
-			"Drain":                      func(c client) error { return c.Drain(withTimeout(t)) },
+			"Drain":                      func(c client) error { return c.Drain(context.Background()) },
 			"Close without a connection": client.Close,
-			"Drain without a connection": func(c client) error { return c.Drain(withTimeout(t)) },
+			"Drain without a connection": func(c client) error { return c.Drain(context.Background()) },
 		} {
 			t.Run(kind+", "+end, func(t *testing.T) {
-				t.Parallel()
-				for range 50 {
-					var returned, seen atomic.Bool
-					to, cfg := url, subscriber.Config{}
+				synctest.Test(t, func(t *testing.T) {
+					b := brokertest.Start(t)
+					cfg := subscriber.Config{Dial: b.Dial}
 					if len(end) > len("Close") {
-						to, cfg.NoWait = refusing, true
+						cfg = subscriber.Config{Dial: refuse, NoWait: true}
 					}
-					c, err := connect(withTimeout(t), to, func(e connection.Event) {
-						if returned.Load() {
-							t.Errorf("%v arrives after the end", e)
-						}
-						if e.Kind == connection.EventClosed {
-							for range 100 { // a call that does not wait for OnEvent returns now
-								runtime.Gosched()
+					for range 20 {
+						var returned, seen atomic.Bool
+						c, err := connect(t.Context(), b.URL(), func(e connection.Event) {
+							if returned.Load() {
+								t.Errorf("%v arrives after the end", e)
 							}
-							seen.Store(true)
+							if e.Kind == connection.EventClosed {
+								time.Sleep(slowHandler)
+								seen.Store(true)
+							}
+						}, cfg)
+						must(t, err)
+						must(t, call(c))
+						returned.Store(true)
+						if !seen.Load() {
+							t.Fatal("it returned before OnEvent had seen the last event")
 						}
-					}, cfg)
-					must(t, err)
-					must(t, call(c))
-					returned.Store(true)
-					if !seen.Load() {
-						t.Fatal("it returned before OnEvent had seen the last event")
 					}
-				}
+					time.Sleep(time.Minute) // for events after the end
+				})
 			})
 		}
 	}
 }
 
+// seeLast returns a slow function for OnEvent. It sets seen if its latest event was EventClosed.
+func seeLast(seen *atomic.Bool) func(connection.Event) {
+	return func(e connection.Event) {
+		time.Sleep(slowHandler)
+		seen.Store(e.Kind == connection.EventClosed)
+	}
+}
+
 // If Connect fails, OnEvent has received the last event before Connect returns.
 func TestLastEventOfAConnectThatFails(t *testing.T) {
-	t.Parallel()
-	refusing := testenv.RefusingURL(t)
-	for kind, connect := range clients {
-		for range 20 {
+	synctest.Test(t, func(t *testing.T) {
+		for kind, connect := range clients {
 			var seen atomic.Bool
-			_, err := connect(withTimeout(t), refusing, func(e connection.Event) {
-				for range 100 {
-					runtime.Gosched()
-				}
-				seen.Store(e.Kind == connection.EventClosed)
-			}, subscriber.Config{})
+			_, err := connect(t.Context(), "nats://127.0.0.1:4222", seeLast(&seen), subscriber.Config{Dial: refuse})
 			if err == nil || !seen.Load() {
 				t.Fatalf("%s: Connect returned before OnEvent had seen the last event: %v", kind, err)
 			}
 		}
-	}
+	})
 }
 
 // A program with two clients closes one when the other is closed.
 func TestCloseFromOnEventOfAnother(t *testing.T) {
-	t.Parallel()
-	url := brokers["vigil"](t, local).url
-	for first, connectFirst := range clients {
-		for second, connectSecond := range clients {
-			for range 20 {
+	synctest.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		for first, connectFirst := range clients {
+			for second, connectSecond := range clients {
 				var seen atomic.Bool
-				other, err := connectSecond(withTimeout(t), url, func(e connection.Event) {
-					for range 100 {
-						runtime.Gosched()
-					}
-					seen.Store(e.Kind == connection.EventClosed)
-				}, subscriber.Config{})
+				other, err := connectSecond(t.Context(), b.URL(), seeLast(&seen), subscriber.Config{Dial: b.Dial})
 				must(t, err)
-				c, err := connectFirst(withTimeout(t), url, func(e connection.Event) {
+				c, err := connectFirst(t.Context(), b.URL(), func(e connection.Event) {
 					if e.Kind == connection.EventClosed {
 						if err := other.Close(); err != nil || !seen.Load() {
 							t.Errorf("%s, %s: Close returned before OnEvent had seen the last event: %v", first, second, err)
 						}
 					}
-				}, subscriber.Config{})
+				}, subscriber.Config{Dial: b.Dial})
 				must(t, err)
 				must(t, c.Close())
 			}
 		}
-	}
+	})
 }
 
 // Each of two clients closes the other one in OnEvent. Neither may wait for the other's OnEvent, which would be a

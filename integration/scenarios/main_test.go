@@ -18,7 +18,7 @@ func TestMain(m *testing.M) {
 }
 
 func run(m *testing.M) int {
-	testenv.SideBySide(12)
+	testenv.SideBySide(20)
 	if err := names.start(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
