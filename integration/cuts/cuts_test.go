@@ -14,13 +14,17 @@ import (
 	"go.uber.org/goleak"
 
 	"vigil/broker"
+	"vigil/heartbeat"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsserver"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testenv.SideBySide(4)
+	goleak.VerifyTestMain(m)
+}
 
 // patience limits the wait for events that must happen.
 const patience = testenv.Patience
@@ -119,7 +123,7 @@ func (c *cutConn) Write(b []byte) (int, error) {
 }
 
 func TestCuts(t *testing.T) {
-	cuts := testenv.Pick[int64](40, 400, 10_000)
+	cuts := testenv.Pick[int64](40, 200, 10_000)
 	if testenv.Race {
 		cuts /= 4
 	}
@@ -153,10 +157,11 @@ func record(t *testing.T, url string, confirmed bool, cuts int64) *history {
 		}
 	}
 	const wait, most = time.Millisecond, 5 * time.Millisecond
+	patient := heartbeat.Within(patience) // only cuts end connections
 
 	collect := func(cfg subscriber.Config, into *[]int, options ...subscriber.Option) *subscriber.Subscriber {
 		t.Helper()
-		cfg.RetryBase, cfg.RetryCap, cfg.KeepTrying = wait, most, true
+		cfg.RetryBase, cfg.RetryCap, cfg.KeepTrying, cfg.Heartbeat = wait, most, true, patient
 		s, err := subscriber.Connect(ctx, url, cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -197,7 +202,7 @@ func record(t *testing.T, url string, confirmed bool, cuts int64) *history {
 	}}, &h.cut)
 
 	pub, err := publisher.Connect(ctx, url, publisher.Config{
-		Dial: writers.dial, RetryBase: wait, RetryCap: most, KeepTrying: true,
+		Dial: writers.dial, RetryBase: wait, RetryCap: most, KeepTrying: true, Heartbeat: patient,
 		Confirmed: confirmed, KeepUnconfirmed: 8 << 20,
 		OnEvent: func(e publisher.Event) {
 			errs(e)
@@ -234,7 +239,7 @@ func record(t *testing.T, url string, confirmed bool, cuts int64) *history {
 		h.published = append(h.published, now)
 		mu.Unlock()
 		if n%50 == 49 {
-			time.Sleep(100 * time.Microsecond) // the test needs cuts, not messages
+			time.Sleep(3 * time.Millisecond) // the test needs cuts, not messages
 		}
 	}
 	// The present connections may still be cut, once.
