@@ -97,7 +97,7 @@ func (cl *Client) dial(ctx context.Context, a *attempt) result {
 		}
 		if len(tried)+len(untried) == 0 && lookedUp == nil { // the DNS lookup found no address
 			_, err := cl.lookUpResult(a.server)
-			return cl.failedResult(ctx, a, cmp.Or(err, errNoAddress), notListening, "the name server does not answer")
+			return cl.failedResult(ctx, a, cmp.Or(err, errNoAddress), notListening, "the name server does not answer", cl.exceededLimit(a))
 		}
 		if running == 0 && len(untried) == 0 && (lookedUp == nil || furthest.loss != nil) {
 			return furthest // do not wait for the DNS server: the addresses that failed may work again sooner
@@ -119,7 +119,7 @@ func (cl *Client) dial(ctx context.Context, a *attempt) result {
 			next = true
 		case <-ctx.Done():
 			if running == 0 {
-				return cl.failedResult(ctx, a, ctx.Err(), noAnswer, "the name server does not answer")
+				return cl.failedResult(ctx, a, ctx.Err(), noAnswer, "the name server does not answer", cl.exceededLimit(a))
 			}
 			running--
 			return <-results // it comes at once, since ctx is done
@@ -154,7 +154,11 @@ func (cl *Client) dialAddress(ctx context.Context, a *attempt, address string) r
 	dialCtx := ctx
 	// TCP must connect within progressTimeout. Only a custom Config.Dial may take the whole AttemptTimeout, if that is
 	// set.
-	if cl.cfg.AttemptTimeout == 0 || cl.cfg.resolves {
+	if cl.cfg.resolves {
+		var stop func()
+		dialCtx, stop = withTimeoutWhileRunning(ctx, a.progressTimeout)
+		defer stop()
+	} else if cl.cfg.AttemptTimeout == 0 { // a custom Dial may need a deadline
 		var cancel context.CancelFunc
 		dialCtx, cancel = context.WithTimeoutCause(ctx, a.progressTimeout, errOverdue)
 		defer cancel()
@@ -165,7 +169,11 @@ func (cl *Client) dialAddress(ctx context.Context, a *attempt, address string) r
 		if timeout, ok := errors.AsType[net.Error](err); dialCtx.Err() != nil || unreachable(err) || ok && timeout.Timeout() {
 			outcome = noAnswer
 		}
-		return cl.failedResult(dialCtx, a, err, outcome, "the address does not answer")
+		limit := a.progressTimeout
+		if ctx.Err() != nil {
+			limit = cl.exceededLimit(a)
+		}
+		return cl.failedResult(dialCtx, a, err, outcome, "the address does not answer", limit)
 	}
 	connected := time.Now()
 	c := newConn(cl, nc, a.server)
@@ -208,14 +216,38 @@ func (cl *Client) dialAddress(ctx context.Context, a *attempt, address string) r
 	return result{attempt: a, loss: c.loss, outcome: end.outcome()}
 }
 
-// failedResult returns the result of an attempt that did not connect. stage describes how far it came, for the error if
-// ctx has ended.
-func (cl *Client) failedResult(ctx context.Context, a *attempt, err error, outcome attemptResult, stage string) result {
+// withTimeoutWhileRunning returns a context that ends with the cause errOverdue after this process has run for timeout.
+// A pause of the process does not count: the kernel may have connected meanwhile. The function counts the ticks of a
+// ticker, which drops those that it misses. Call stop when the context is no longer needed.
+func withTimeoutWhileRunning(parent context.Context, timeout time.Duration) (ctx context.Context, stop func()) {
+	const ticks = 8
+	ctx, cancel := context.WithCancelCause(parent)
+	ended := make(chan struct{})
+	// Owned by the caller. Ends with ctx, at the latest when stop is called, which waits for it.
+	go func() {
+		defer close(ended)
+		tick := time.NewTicker(timeout / ticks)
+		defer tick.Stop()
+		for range ticks {
+			select {
+			case <-tick.C:
+			case <-ctx.Done():
+				return
+			}
+		}
+		cancel(errOverdue)
+	}()
+	return ctx, func() { cancel(nil); <-ended }
+}
+
+// failedResult returns the result of an attempt that did not connect. If ctx has ended, the error has stage, which
+// describes how far the attempt came, and the limit that it has exceeded.
+func (cl *Client) failedResult(ctx context.Context, a *attempt, err error, outcome attemptResult, stage string, limit time.Duration) result {
 	loss := &connection.Loss{Cause: connection.CauseOfError(err), Server: a.String(), At: time.Now(), Err: err}
 	if ctx.Err() != nil {
 		loss.Cause, loss.Err = cl.whyEnded(ctx)
 		if errors.Is(loss.Err, errOverdue) {
-			loss.Err = fmt.Errorf("%s within %s", stage, humantime.Text(cl.exceededLimit(a)))
+			loss.Err = fmt.Errorf("%s within %s", stage, humantime.Text(limit))
 		}
 	}
 	return result{attempt: a, loss: loss, outcome: outcome}

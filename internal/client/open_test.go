@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"os"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/humantime"
 )
 
 // When a host is back, the client connects with the next new SYN, and does not wait until the kernel repeats an old
@@ -93,5 +95,21 @@ func pause(ctx context.Context, d time.Duration) error {
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
+	}
+}
+
+// The default Dial must connect within DefaultAttemptTimeout, even if AttemptTimeout is longer. The error names the
+// limit that was exceeded.
+func TestDialTimeoutIsNamed(t *testing.T) {
+	silent := func(ctx context.Context, _, _ string) (net.Conn, error) { <-ctx.Done(); return nil, ctx.Err() }
+	for attempt, want := range map[time.Duration]time.Duration{0: DefaultAttemptTimeout, time.Minute: DefaultAttemptTimeout, time.Second: time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			_, err := Connect(t.Context(), "127.0.0.1:4222", Config{Dial: silent, resolves: true, AttemptTimeout: attempt})
+			text := "the address does not answer within " + humantime.Text(want)
+			if took := time.Since(began); err == nil || !strings.HasSuffix(err.Error(), text) || took != want {
+				t.Errorf("AttemptTimeout %v: %v after %v, want %q", attempt, err, took, text)
+			}
+		})
 	}
 }
