@@ -271,12 +271,12 @@ func (c *unasked) Write(b []byte) (int, error) {
 func TestNoReceiverAgainAtTheEnd(t *testing.T) {
 	t.Parallel()
 	brokers(t, func(t *testing.T, url string) {
-		way := &unasked{again: make(chan struct{})}
+		again := make(chan struct{})
 		pub, err := publisher.Connect(t.Context(), url, patient(publisher.Config{Confirmed: true, NeedReceiver: true, CloseTimeout: time.Millisecond,
-			NoStandby: true, // way is one connection
-			Dial: func(ctx context.Context, network, address string) (_ net.Conn, err error) {
-				way.Conn, err = new(net.Dialer).DialContext(ctx, network, address)
-				return way, err
+			NoStandby: true, // only one connection may close again
+			Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+				nc, err := new(net.Dialer).DialContext(ctx, network, address)
+				return &unasked{Conn: nc, again: again}, err
 			}}))
 		if err != nil {
 			t.Fatal(err)
@@ -284,7 +284,7 @@ func TestNoReceiverAgainAtTheEnd(t *testing.T) {
 		if err := pub.Publish(t.Context(), "orders.new", nil); err != nil {
 			t.Fatal(err)
 		}
-		<-way.again
+		<-again
 		left, ok := errors.AsType[*publisher.UnsentError](pub.Close())
 		if !ok || left.Queued.Messages+left.Unconfirmed.Messages != 1 {
 			t.Errorf("left %v, want one message", left)

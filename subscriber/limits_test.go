@@ -7,7 +7,7 @@ import (
 	"maps"
 	"net"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -175,7 +175,7 @@ func replayLimits(t *testing.T, keep keeper) {
 					b.api(t, "CONSUMER.CREATE.S.billing.a", object{"stream_name": "S", "config": config})
 				}
 				ev, way := newEvents(), new(severed)
-				sub := connectReplay(t, b.url, subscriber.Config{OnEvent: ev.on, Dial: way.dial, NoStandby: true})
+				sub := connectReplay(t, b.url, subscriber.Config{OnEvent: ev.on, Dial: way.dial})
 				s, err := sub.Subscribe("a", subscriber.Replay(opts...))
 				if c.wrong != "" {
 					if err == nil || !strings.Contains(err.Error(), c.wrong) {
@@ -293,18 +293,29 @@ func TestReplayRefused(t *testing.T) {
 	}
 }
 
-// severed dials connections that a test can cut. It cuts the last one, so the client must not open a standby connection.
-type severed struct{ last atomic.Pointer[net.Conn] }
+// severed dials connections that a test can cut.
+type severed struct {
+	mu    sync.Mutex
+	conns []net.Conn // all of them: if a dial is slow, the client starts another one, and uses either
+}
 
 func (s *severed) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	nc, err := new(net.Dialer).DialContext(ctx, network, address)
 	if err == nil {
-		s.last.Store(&nc)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.conns = append(s.conns, nc)
 	}
 	return nc, err
 }
 
-func (s *severed) cut() { (*s.last.Load()).Close() }
+func (s *severed) cut() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, nc := range s.conns {
+		nc.Close()
+	}
+}
 
 // The loops over subscriptions above the maximum get an error, even after a reconnect. The others continue.
 func TestTooManySubscriptions(t *testing.T) {
@@ -315,7 +326,7 @@ func TestTooManySubscriptions(t *testing.T) {
 
 func tooManySubscriptions(t *testing.T, url string) {
 	ev, way := newEvents(), new(severed)
-	sub := connect(t, url, subscriber.Config{OnEvent: ev.on, Dial: way.dial, NoStandby: true})
+	sub := connect(t, url, subscriber.Config{OnEvent: ev.on, Dial: way.dial})
 	var all []*subscriber.Subscription
 	for range 4 {
 		s, err := sub.Subscribe("a")

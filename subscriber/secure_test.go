@@ -291,7 +291,7 @@ func TestCredentialsAreRenewed(t *testing.T) {
 	creds, _ := op.user(time.Time{})
 	path := writeFile(t, "", creds)
 	ev, way := newEvents(), new(severed)
-	sub := connect(t, urlOf(s), subscriber.Config{Auth: auth.Credentials(path), OnEvent: ev.on, Dial: way.dial, NoStandby: true,
+	sub := connect(t, urlOf(s), subscriber.Config{Auth: auth.Credentials(path), OnEvent: ev.on, Dial: way.dial,
 		RetryCap: 100 * time.Millisecond})
 	flush(t, sub)
 	creds, _ = op.user(time.Now().Add(-time.Hour))

@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -34,7 +36,17 @@ func TestNoRoom(t *testing.T) {
 		t.Cleanup(func() { _ = b.Shutdown(context.Background()) })
 		for kind, url := range map[string]string{"vigil": b.URL(), "nats-server": natsserver.Start(t, theirs).ClientURL()} {
 			t.Run(kind+", "+name, func(t *testing.T) {
-				first, err := Connect(t.Context(), url, cfg)
+				// If a dial is slow, the client starts another one. That one could take the only place.
+				var dialed atomic.Bool
+				once := cfg
+				once.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+					if dialed.Swap(true) {
+						<-ctx.Done()
+						return nil, ctx.Err()
+					}
+					return new(net.Dialer).DialContext(ctx, network, address)
+				}
+				first, err := Connect(t.Context(), url, once)
 				if err != nil {
 					t.Fatal(err)
 				}
