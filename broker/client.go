@@ -263,8 +263,9 @@ func (c *client) parse() *violation {
 			parsed -= n // this CONNECT is parsed again when its login has been checked
 			break
 		}
-		if !c.firstOpDone.Load() {
+		if c.firstOpHandled.Load() == 0 {
 			c.firstOpDone.Store(true)
+			c.firstOpHandled.Store(int64(time.Since(c.broker.liveness.started)) + 1)
 		}
 		if v != nil {
 			return v

@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"vigil/heartbeat"
 )
 
 // If a connection has taken all queued output and then stalls again, it gets the whole
@@ -120,4 +122,18 @@ func (r *outboxRig) endsAs(t *testing.T, want closeReason) {
 		_ = r.stream.close()
 	}
 	r.writers.Wait()
+}
+
+// If the deadline for the first operation passes while the broker does not run, the broker gets time
+// to read what has arrived. It gets this time only once.
+func TestHandshakeDeadlinePassesInAStall(t *testing.T) {
+	begun := time.Now()
+	w := watch{detector: heartbeat.NewSchedule(Config{}.WithDefaults().heartbeat(), begun), deadline: begun.Add(time.Second)}
+	w.due = w.nextDue()
+	if w.check(begun.Add(3*time.Second), begun, false).handshakeLate {
+		t.Error("the client is closed right after the stall")
+	}
+	if !w.check(begun.Add(5*time.Second), begun, false).handshakeLate {
+		t.Error("the client is not closed after the second stall")
+	}
 }

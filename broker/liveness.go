@@ -39,6 +39,9 @@ type clientLiveness struct {
 	// login begins. Until then, the time limit Config.AuthTimeout or Config.HandshakeTimeout
 	// applies.
 	firstOpDone atomic.Bool
+	// firstOpHandled is when the broker had handled the first operation, with its login. It is in
+	// nanoseconds since the broker started, plus 1. Before that it is 0.
+	firstOpHandled atomic.Int64
 	// pingScheduled is set by pingSoon, and cleared after data from the client has arrived.
 	pingScheduled atomic.Bool
 	// suspect is set while the answer to a PING is overdue. Queue groups then prefer other members.
@@ -61,11 +64,14 @@ type watch struct {
 	due      time.Time // when the client is checked next
 	index    int       // in liveness.queue; -1 if the client is not in it
 	// firstPing is when the client is sent its first PING, even if data arrives from it. It is zero
-	// afterwards.
-	firstPing time.Time
+	// afterwards. firstPingWait is the time from the client's first operation to that PING.
+	firstPing     time.Time
+	firstPingWait time.Duration
 	// deadline is when the connection is closed if the client's first operation is not complete. It
 	// is zero when the operation is complete, or if there is no time limit.
 	deadline time.Time
+	// extended is set when deadline was moved by stallGrace.
+	extended bool
 	// workDetector is a faster failure detector for members of queue groups. pingSoon starts it
 	// when the client is sent a message, at workSince. It is nil again when data has arrived from
 	// the client, or when the client is suspect.
@@ -98,8 +104,13 @@ const idleSlack = 10 * time.Millisecond
 // own process did not run, for example because the machine was suspended.
 const maxStall = 100 * time.Millisecond
 
-// firstPingAfter is the time from the connect to the first PING. Up to a fifth of it is added at
-// random, as in nats-server.
+// stallGrace is the extra time for a client's first operation if its deadline has passed while the
+// broker did not run. The operation may have arrived in time, and not be read yet. A client gets
+// this time only once, so an overloaded broker still closes connections.
+const stallGrace = 500 * time.Millisecond
+
+// firstPingAfter is the time from a client's first operation to the first PING. Up to a fifth of it
+// is added at random, as in nats-server.
 const firstPingAfter = 2 * time.Second
 
 // If a member of a queue group was sent a message and then sends nothing for workIdle, it gets a
@@ -137,7 +148,7 @@ func (l *liveness) add(c *client) {
 	l.mu.Lock()
 	wait := min(firstPingAfter, l.cfg.Interval)
 	wait += rand.N(wait/5 + 1)
-	w := watch{detector: heartbeat.NewSchedule(l.cfg, now), firstPing: now.Add(wait)}
+	w := watch{detector: heartbeat.NewSchedule(l.cfg, now), firstPing: now.Add(wait), firstPingWait: wait}
 	if timeout := c.broker.settings.Load().loginTimeout(); timeout > 0 {
 		w.deadline = now.Add(timeout)
 	}
@@ -278,6 +289,7 @@ func (l *liveness) checkDue(now time.Time) time.Duration {
 			continue
 		}
 		lastRead := c.lastRead.Load()
+		l.delayFirstPing(c, now)
 		r := c.watch.check(now, l.started.Add(time.Duration(lastRead)), c.firstOpDone.Load())
 		heap.Fix(&l.queue, 0)
 		attends := l.attends(c)
@@ -314,6 +326,22 @@ func (l *liveness) checkDue(now time.Time) time.Duration {
 	}
 }
 
+// delayFirstPing delays a first PING that is due, if the client's handshake may be in progress.
+// nats.go fails to connect if a PING arrives before the first PONG. The caller must hold l.mu.
+func (l *liveness) delayFirstPing(c *client, now time.Time) {
+	w := &c.watch
+	if w.firstPing.IsZero() || now.Before(w.firstPing) {
+		return
+	}
+	handled := now // at the earliest
+	if at := c.firstOpHandled.Load(); at != 0 {
+		handled = l.started.Add(time.Duration(at - 1))
+	}
+	if now.Sub(handled) < w.firstPingWait/2 { // so most clients need no second check
+		w.firstPing = handled.Add(w.firstPingWait)
+	}
+}
+
 // checkResult is the result of one check of a client.
 type checkResult struct {
 	action heartbeat.Action
@@ -344,7 +372,8 @@ func (w *watch) check(now, heard time.Time, firstOpDone bool) (r checkResult) {
 	w.detector.Heard(heard)
 	r.action = w.detector.Step(now)
 	r.silence = -1
-	switch stalled := !w.due.IsZero() && now.Sub(w.due) > maxStall; {
+	stalled := !w.due.IsZero() && now.Sub(w.due) > maxStall
+	switch {
 	case w.reportAfter <= 0: // the client gets no PINGs with the length of its silence
 	case stalled: // the process did not run: data that arrived meanwhile is not read yet
 		w.lastReport = now
@@ -360,6 +389,9 @@ func (w *watch) check(now, heard time.Time, firstOpDone bool) (r checkResult) {
 	}
 	if firstOpDone {
 		w.deadline = time.Time{}
+	}
+	if stalled && !w.extended && !w.deadline.IsZero() && w.deadline.Sub(now) < stallGrace {
+		w.deadline, w.extended = now.Add(stallGrace), true
 	}
 	r.handshakeLate = !w.deadline.IsZero() && !now.Before(w.deadline)
 	r.expired = !w.expires.IsZero() && !now.Before(w.expires)

@@ -58,7 +58,7 @@ func (c *rawClient) pinged(limit time.Duration) (time.Duration, bool) {
 	return time.Since(before), true
 }
 
-// The first PING is sent 2 to 2.4 s after the connect, even if the client sends data all
+// The first PING is sent 2 to 2.4 s after CONNECT, even if the client sends data all
 // the time.
 func TestFirstPing(t *testing.T) {
 	for _, talks := range []bool{false, true} {
@@ -67,8 +67,8 @@ func TestFirstPing(t *testing.T) {
 			var talk sync.WaitGroup
 			defer talk.Wait()
 			defer c.conn.Close()
+			c.write("CONNECT " + quiet + "\r\n")
 			if talks {
-				c.write("CONNECT " + quiet + "\r\n")
 				talk.Go(func() { // ends with the connection
 					for {
 						if _, err := io.WriteString(c.conn, "PUB a 0\r\n\r\n"); err != nil {
@@ -81,6 +81,39 @@ func TestFirstPing(t *testing.T) {
 			after, ok := c.pinged(time.Minute)
 			if !ok || after < 2*time.Second || after > 2400*time.Millisecond {
 				t.Errorf("talks %v: first PING after %v (%v), want 2 to 2.4 s", talks, after, ok)
+			}
+		})
+	}
+}
+
+// slowProof accepts every client after 3 s.
+type slowProof struct{}
+
+func (slowProof) Proves(*broker.Credentials) bool {
+	time.Sleep(3 * time.Second)
+	return true
+}
+
+// No PING is sent before the first PONG, even if CONNECT is late or the login is slow. nats.go would
+// fail to connect.
+func TestNoPingDuringHandshake(t *testing.T) {
+	for name, c := range map[string]struct {
+		cfg   broker.Config
+		delay time.Duration
+	}{
+		"late CONNECT": {delay: 3 * time.Second},
+		"slow login":   {cfg: broker.Config{AuthTimeout: time.Minute, Users: []broker.User{{Name: "a", Proof: slowProof{}}}}},
+	} {
+		bubble(t, c.cfg, func(t *testing.T, n *memnet.Network) {
+			client := dialMem(t, n)
+			defer client.conn.Close()
+			time.Sleep(c.delay)
+			client.write("CONNECT {\"verbose\":false,\"user\":\"a\",\"pass\":\"b\"}\r\nPING\r\n")
+			if line, err := client.in.ReadString('\n'); line != "PONG\r\n" {
+				t.Fatalf("%s: got %q (error %v), want PONG", name, line, err)
+			}
+			if after, ok := client.pinged(time.Minute); !ok || after < time.Second || after > 2400*time.Millisecond {
+				t.Errorf("%s: first PING after %v (%v), want 1 to 2.4 s", name, after, ok)
 			}
 		})
 	}
