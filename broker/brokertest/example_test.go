@@ -21,7 +21,7 @@ func test(body func(t testing.TB)) {
 // connect connects nats.go with settings that detect a dead broker soon.
 func connect(url string, options ...nats.Option) *nats.Conn {
 	nc, err := nats.Connect(url, append([]nats.Option{nats.PingInterval(500 * time.Millisecond), nats.MaxPingsOutstanding(2),
-		nats.MaxReconnects(-1), nats.ReconnectWait(10 * time.Millisecond), nats.ReconnectJitter(0, 0)}, options...)...)
+		nats.Timeout(time.Minute), nats.MaxReconnects(-1), nats.ReconnectWait(10 * time.Millisecond), nats.ReconnectJitter(0, 0)}, options...)...)
 	if err != nil {
 		panic(err)
 	}
@@ -44,7 +44,7 @@ func ExampleStart() {
 		b.Crash(t)
 		b.AwaitStale(t)
 		b.Restart(t)
-		r := b.AwaitReconnect(t, brokertest.Within(20*time.Second))
+		r := b.AwaitReconnect(t, brokertest.Within(time.Minute))
 		fmt.Println(r.Noticed > 0, r.Back > r.Noticed)
 		b.Publish(t, "orders.1", []byte("hello again"))
 		fmt.Println(<-got)

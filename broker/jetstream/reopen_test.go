@@ -53,6 +53,17 @@ func storeFails(t *testing.T, later bool) {
 		t.Fatal(err)
 	}
 	received := receivers(t, ctx, js, kv)
+	consumers := func() (names []string) {
+		stream, err := js.Stream(ctx, "KV_B")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for name := range stream.ConsumerNames(ctx).Name() {
+			names = append(names, name)
+		}
+		return slices.Sorted(slices.Values(names))
+	}
+	atFirst := consumers()
 
 	// A directory with this name prevents the store from saving a state.
 	blocked := filepath.Join(dir, storeDirName, "streams", "1", "state.new")
@@ -80,6 +91,7 @@ func storeFails(t *testing.T, later bool) {
 			t.Fatalf("after %v: %v", time.Since(begun), err)
 		default:
 			failed++
+			time.Sleep(5 * time.Millisecond) // saves CPU time until the store is open
 		}
 	}
 	for failed == 0 {
@@ -101,7 +113,6 @@ func storeFails(t *testing.T, later bool) {
 	if err := os.RemoveAll(blocked); err != nil {
 		t.Fatal(err)
 	}
-	begun := time.Now()
 	for before := len(stored); len(stored) < before+40; {
 		put()
 	}
@@ -118,8 +129,9 @@ func storeFails(t *testing.T, later bool) {
 			}
 		}
 	}
-	if took := time.Since(begun); took > 8*time.Second { // clients miss heartbeats after 10 s
-		t.Errorf("the consumers continued after %v", took)
+	// An ordered consumer that misses heartbeats is created again, with another name.
+	if now := consumers(); len(now) != len(received) || !slices.Equal(now, atFirst) {
+		t.Errorf("the consumers are %v, at first they were %v", now, atFirst)
 	}
 }
 
@@ -156,7 +168,11 @@ func receivers(t *testing.T, ctx context.Context, js jetstream.JetStream, kv jet
 				messages <- meta.Sequence.Stream
 			}
 			_ = m.Ack()
-		})
+		}, jetstream.ConsumeErrHandler(func(_ jetstream.ConsumeContext, err error) {
+			if errors.Is(err, jetstream.ErrNoHeartbeat) {
+				messages <- 0 // fails the test
+			}
+		}))
 		check(err)
 		t.Cleanup(consuming.Stop)
 	}

@@ -1,6 +1,7 @@
 package login_test
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"maps"
@@ -178,6 +179,7 @@ func TestEmptyMessagesOnly(t *testing.T) {
 		_ = conn.SetDeadline(time.Now().Add(testTimeout))
 		fmt.Fprintf(conn, "CONNECT {\"verbose\":false,\"jwt\":%q}\r\nSUB x 1\r\nPUB x 0\r\n\r\nPUB x 1\r\n1\r\n", bearer)
 		received, _ := io.ReadAll(conn)
+		received = bytes.ReplaceAll(received, []byte("PING\r\n"), nil) // on a slow machine
 		if _, after, _ := strings.Cut(string(received), "\r\n"); after != "MSG x 1 0\r\n\r\n-ERR 'Maximum Payload Violation'\r\n" {
 			t.Errorf("%s sends %q", name, after)
 		}

@@ -83,7 +83,7 @@ func TestSlowReader(t *testing.T) {
 			}
 			continue
 		}
-		got.Write(payload)
+		got.Write(bytes.ReplaceAll(payload, []byte("PING\r\n"), nil)) // on a slow machine, the broker sends its first PING
 		pings++
 		if err := ws.WriteFrame(conn, ws.MaskFrame(ws.NewPingFrame([]byte(strconv.Itoa(pings))))); err != nil {
 			t.Fatal(err)
@@ -123,6 +123,7 @@ func TestFrameCutOff(t *testing.T) {
 			break
 		}
 	}
+	got = bytes.ReplaceAll(got, []byte("PING\r\n"), nil)
 	delivery := fmt.Appendf(nil, "MSG x 1 %d\r\n%s\r\n", len(message), message)
 	if want := bytes.Repeat(delivery, len(got)/len(delivery)+1); len(got) == 0 || !bytes.HasPrefix(want, got) {
 		t.Errorf("got %d bytes that are not the beginning of what was published", len(got))

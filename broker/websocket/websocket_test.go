@@ -2,6 +2,7 @@ package websocket_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -26,6 +27,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // start starts a broker that lets browsers in, and returns the address for them.
 func start(t *testing.T, cfg broker.Config, ws websocket.Config) (b *broker.Broker, addr string) {
 	t.Helper()
+	ws.HandshakeTimeout = cmp.Or(ws.HandshakeTimeout, testTimeout) // a busy machine can miss the default
 	l, err := websocket.Listen(ws)
 	if err != nil {
 		t.Fatal(err)

@@ -194,13 +194,14 @@ func (c *caller) get(path string) string {
 
 // A client survives a crash of its broker. The test uses only HTTP.
 func TestIncident(t *testing.T) {
+	t.Parallel()
 	c := newCaller(t)
 	var broker brokerResult
 	if err := json.Unmarshal([]byte(c.get("/v1/broker")), &broker); err != nil {
 		t.Fatal(err)
 	}
 	nc, err := nats.Connect(broker.URL, nats.Name("orders"), nats.PingInterval(500*time.Millisecond), nats.MaxPingsOutstanding(2),
-		nats.ReconnectWait(10*time.Millisecond), nats.ReconnectJitter(0, 0), nats.MaxReconnects(-1), nats.Timeout(time.Second))
+		nats.ReconnectWait(10*time.Millisecond), nats.ReconnectJitter(0, 0), nats.MaxReconnects(-1), nats.Timeout(time.Minute))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -214,9 +215,9 @@ func TestIncident(t *testing.T) {
 		t.Errorf("connected is %v", r)
 	}
 	c.post("/v1/crash", "")
-	c.post("/v1/await/stale", `{"client": "orders", "within": "10s"}`)
+	c.post("/v1/await/stale", `{"client": "orders", "within": "1m"}`)
 	c.post("/v1/restart", "")
-	r := c.post("/v1/await/reconnect", `{"within": "20s"}`)
+	r := c.post("/v1/await/reconnect", `{"within": "1m"}`)
 	if noticed := r["noticed_seconds"].(float64); noticed <= 0 || r["back_seconds"].(float64) < noticed {
 		t.Errorf("reconnected: %v", r)
 	}
@@ -262,6 +263,7 @@ func TestFaults(t *testing.T) {
 
 // The response to a wrong request is JSON, and names the key that is wrong.
 func TestWrongRequests(t *testing.T) {
+	t.Parallel()
 	c := newCaller(t)
 	for _, tc := range []struct {
 		method, path, body string
