@@ -55,6 +55,10 @@ func causesOfVanishing(mode fault.Mode) subscriber.Cause {
 	return subscriber.CauseFrozen
 }
 
+// causesOfFullSocket are the causes that a publisher at full speed reports when packets are dropped. The broker may
+// have closed its TCP window before it vanished, because it read too slowly.
+var causesOfFullSocket = []subscriber.Cause{subscriber.CauseHostGone, subscriber.CauseNotReading}
+
 // checkOrder checks that no number arrived twice or after a higher one.
 func checkOrder(t *testing.T, who string, got *numbers) {
 	t.Helper()

@@ -5,11 +5,13 @@ import (
 	"net"
 	"os"
 	"regexp"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"vigil/heartbeat"
 	"vigil/internal/testenv"
 	"vigil/subscriber"
 )
@@ -31,7 +33,7 @@ var resumedLine = regexp.MustCompile(`^\d\d:\d\d:\d\d\.\d{3}  resumed: nats://\S
 // The broker ends, once with a FIN and once without, and `vigil sub` reconnects without help.
 func TestCommandLine(t *testing.T) {
 	t.Parallel()
-	broker, url := startBroker(t, "-1")
+	broker, url := startBroker(t, strconv.Itoa(testenv.Port(t)))
 	sub := start(t, nil, "vigil", "sub", "-s", url, "ticks.>")
 	sub.err.awaitLine(t, 0, "connected: "+url)
 	pub := start(t, nil, "vigil", "pub", "-s", url, "ticks.one", "tick {n} of many", "--every", "10ms", "--count", "0")
@@ -39,14 +41,15 @@ func TestCommandLine(t *testing.T) {
 
 	must(t, broker.cmd.Process.Kill())
 	<-broker.ended
-	_, told := sub.err.awaitLine(t, 0, "lost: "+url, "closed by peer")
+	_, told := sub.err.awaitLine(t, 0, "lost: "+url, " by peer") // closed, or reset if the broker had not read a PING
 	broker, again := startBroker(t, port(url))
 	if again != url {
 		t.Fatalf("the broker is back at %s, not %s", again, url)
 	}
-	told = checkResumed(t, sub, told)
+	checkResumed(t, sub, told)
 	sub.out.awaitLine(t, len(sub.out.String()), "[ticks.one] tick ")
 
+	told = len(sub.err.String())
 	broker.signal(t, stopSignal)
 	_, told = sub.err.awaitLine(t, told, "suspect: "+url)
 	_, told = sub.err.awaitLine(t, told, "lost: "+url, "stale connection, ", "last data ")
@@ -73,13 +76,12 @@ func TestCommandLine(t *testing.T) {
 }
 
 // checkResumed waits for the line with the deaf window.
-func checkResumed(t *testing.T, sub *program, from int) (end int) {
+func checkResumed(t *testing.T, sub *program, from int) {
 	t.Helper()
-	line, end := sub.err.awaitLine(t, from, "resumed: ")
+	line, _ := sub.err.awaitLine(t, from, "resumed: ")
 	if m := resumedLine.FindStringSubmatch(line); m == nil || m[1] >= m[2] && m[2] > "00:01" {
 		t.Errorf("no deaf window in %q", line)
 	}
-	return end
 }
 
 // The programs exchange messages: subjects, queue groups, standard input, --count.
@@ -110,7 +112,10 @@ func TestCommandLineMessages(t *testing.T) {
 		t.Errorf("vigil pub: status %d", status)
 	}
 	const want = "[in.one] first\n[in.one] second line\n[in.one] \n"
-	eventually(t, "the messages are printed", func() bool { return strings.HasSuffix(all.out.String(), want) })
+	eventually(t, "the messages are printed", func() bool {
+		// The broker may read the last messages of the interrupted publisher late.
+		return strings.ReplaceAll(all.out.String(), "[in.warm] up\n", "") == want
+	})
 	printed := func(word string) int { return members[0].out.count(word) + members[1].out.count(word) }
 	eventually(t, "the queue group has them", func() bool { return printed("[in.one]") >= 3 })
 	for _, word := range []string{"[in.one] first\n", "[in.one] second line\n", "[in.one] \n"} {
@@ -157,7 +162,6 @@ func TestCommandLineErrors(t *testing.T) {
 		{name: "payload over the limit", args: "pub -s " + url + " a -", stdin: strings.Repeat("x", 1<<20+1), status: 1, words: "1048577 max_payload"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			t.Parallel()
 			args := strings.Fields(tc.args)
 			for k, arg := range args { // | is a space
 				args[k] = strings.ReplaceAll(strings.ReplaceAll(arg, "|", " "), "EMPTY", "")
@@ -171,7 +175,7 @@ func TestCommandLineErrors(t *testing.T) {
 func TestGarbage(t *testing.T) {
 	t.Parallel()
 	broker, url := startBroker(t, "-1")
-	l := listen(t, &host{addr: strings.TrimPrefix(url, "nats://")}, subscriber.Config{})
+	l := listen(t, &host{addr: strings.TrimPrefix(url, "nats://")}, subscriber.Config{Heartbeat: heartbeat.Within(patience)})
 	got := l.collect(t, "numbers", "")
 	for _, garbage := range []string{
 		"GET / HTTP/1.1\r\nHost: x\r\n\r\n",

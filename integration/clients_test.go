@@ -17,6 +17,7 @@ import (
 type eventLog struct {
 	state
 	entries []loggedEvent // guarded by mu
+	first   int           // guarded by mu; await ignores the entries before this index
 }
 
 // loggedEvent is an event and the time at which OnEvent was called.
@@ -36,7 +37,11 @@ func (d *eventLog) len() (n int) {
 	return n
 }
 
-// await returns the first event of a kind whose index is at least from.
+// beginFault makes await ignore the events so far. On a busy machine, a broker can stall before the test's fault. The
+// events of that stall must not be taken for those of the fault.
+func (d *eventLog) beginFault() { d.update(func() { d.first = len(d.entries) }) }
+
+// await returns the first event of a kind since the latest fault began, whose index is at least from.
 func (d *eventLog) await(t *testing.T, from int, kind subscriber.EventKind) (e loggedEvent) {
 	t.Helper()
 	return d.awaitMatch(t, from, kind, func(loggedEvent) bool { return true })
@@ -51,6 +56,7 @@ func (d *eventLog) awaitDeaf(t *testing.T, from int) loggedEvent {
 func (d *eventLog) awaitMatch(t *testing.T, from int, kind subscriber.EventKind, match func(loggedEvent) bool) (e loggedEvent) {
 	t.Helper()
 	met := d.reached(t, func() bool {
+		from = max(from, d.first)
 		k := slices.IndexFunc(d.entries[from:], func(e loggedEvent) bool { return e.Kind == kind && match(e) })
 		if k >= 0 {
 			e = d.entries[from+k]
@@ -108,6 +114,7 @@ func listen(t *testing.T, h *host, cfg subscriber.Config) *listener {
 	t.Helper()
 	l := new(listener)
 	cfg.OnEvent = l.events.add
+	h.addLog(&l.events)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	var err error
@@ -190,15 +197,20 @@ type feed struct {
 	done   chan error
 }
 
-// burstInterval is the time between two bursts of a feed.
-const burstInterval = 2 * time.Millisecond
+// numberInterval is the average time between two numbers of the slowest feed.
+const numberInterval = 2 * time.Millisecond
 
-// startFeed connects to h and publishes burst numbers every 2 ms, with padding after them, until finish or the end of
-// the test.
-func startFeed(t *testing.T, h *host, cfg publisher.Config, subject string, burst, padding int) *feed {
+// burstLength is how many numbers the slowest feed publishes at a time. Single messages need far more CPU time: each
+// one wakes the publisher, the broker and the subscriber.
+const burstLength = 10
+
+// startFeed connects to h and publishes speed × 500 numbers a second, with padding after them, until finish or the end
+// of the test.
+func startFeed(t *testing.T, h *host, cfg publisher.Config, subject string, speed, padding int) *feed {
 	t.Helper()
 	f := &feed{done: make(chan error, 1)}
 	cfg.OnEvent = f.events.add
+	h.addLog(&f.events)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	var err error
@@ -206,7 +218,7 @@ func startFeed(t *testing.T, h *host, cfg publisher.Config, subject string, burs
 	must(t, err)
 	ctx, f.cancel = context.WithCancel(context.Background())
 	// Owned by the feed; ends with cancel; finish or the cleanup waits for it.
-	go func() { f.done <- f.run(ctx, subject, burst, strings.Repeat("x", padding)) }()
+	go func() { f.done <- f.run(ctx, subject, speed*burstLength, strings.Repeat("x", padding)) }()
 	t.Cleanup(func() {
 		f.cancel()
 		f.done <- <-f.done
@@ -216,7 +228,7 @@ func startFeed(t *testing.T, h *host, cfg publisher.Config, subject string, burs
 }
 
 func (f *feed) run(ctx context.Context, subject string, burst int, padding string) error {
-	tick := time.NewTicker(burstInterval)
+	tick := time.NewTicker(burstLength * numberInterval)
 	defer tick.Stop()
 	for n := 0; ; {
 		select {

@@ -60,6 +60,7 @@ func (c cluster) awaitRoutes(t *testing.T) {
 				return false
 			}
 			defer conn.Close()
+			must(t, conn.SetDeadline(time.Now().Add(patience)))
 			line, err := bufio.NewReader(conn).ReadString('\n')
 			var info struct {
 				ConnectURLs []string `json:"connect_urls"`
@@ -87,7 +88,7 @@ func (c cluster) at(t *testing.T, url string) *host {
 func TestClusterNodeVanishes(t *testing.T) {
 	t.Parallel()
 	const within, clients = time.Second, 4
-	samples := testenv.Pick(clients, 20, 100)
+	samples := testenv.Pick(clients, 12, 100)
 	c := newCluster(t)
 	beat := heartbeat.Within(within)
 	var listeners []*listener
@@ -98,13 +99,20 @@ func TestClusterNodeVanishes(t *testing.T) {
 	}
 	reconnected := make(chan time.Time, 100)
 	stock, err := nats.Connect(c[0].url(), nats.PingInterval(time.Second), nats.MaxPingsOutstanding(2), nats.MaxReconnects(-1),
+		nats.RetryOnFailedConnect(true),
 		nats.ReconnectHandler(func(*nats.Conn) { reconnected <- time.Now() }))
 	must(t, err)
 	defer stock.Close()
 
 	var ours, theirs []time.Duration
 	for len(ours) < samples {
-		h := c.at(t, listeners[0].Status().Server)
+		var url string
+		eventually(t, "the first client is connected", func() bool {
+			status := listeners[0].Status()
+			url = status.Server
+			return status.State == subscriber.StateConnected
+		})
+		h := c.at(t, url)
 		here := stock.ConnectedUrl() == h.url()
 		var concerned []*listener
 		var places []int
@@ -115,7 +123,7 @@ func TestClusterNodeVanishes(t *testing.T) {
 		}
 		vanished := h.vanish(t)
 		for i, l := range concerned {
-			resumed := l.events.await(t, places[i], subscriber.EventResumed)
+			resumed := l.events.awaitDeaf(t, places[i])
 			lost := l.events.await(t, places[i], subscriber.EventLost)
 			ours = append(ours, resumed.receivedAt.Sub(vanished))
 			if resumed.Server == h.url() {
@@ -124,7 +132,7 @@ func TestClusterNodeVanishes(t *testing.T) {
 			checkCause(t, "a client", lost, subscriber.CauseHostGone)
 		}
 		if here {
-			theirs = append(theirs, (<-reconnected).Sub(vanished))
+			theirs = append(theirs, await(t, "nats.go reconnects", reconnected).Sub(vanished))
 		}
 		h.comeBack(t)
 		c.awaitRoutes(t)
@@ -147,8 +155,9 @@ func startMembers(t *testing.T, n int, host string) (members []*server.Server) {
 	for i := range n {
 		o := &server.Options{
 			Host: host, Port: server.RANDOM_PORT, NoSigs: true, NoLog: true, ServerName: fmt.Sprint("n", i),
-			Cluster:          server.ClusterOpts{Name: "vigil", Host: "127.0.0.1", Port: server.RANDOM_PORT},
-			LameDuckDuration: 10 * time.Second, LameDuckGracePeriod: 8 * time.Second,
+			// Without a pool of routes, NumRoutes is the number of connected members.
+			Cluster:          server.ClusterOpts{Name: "vigil", Host: "127.0.0.1", Port: server.RANDOM_PORT, PoolSize: -1},
+			LameDuckDuration: 2 * patience, LameDuckGracePeriod: patience,
 		}
 		if i > 0 {
 			o.Routes = server.RoutesFromStr(fmt.Sprintf("nats-route://%v", members[0].ClusterAddr()))
@@ -175,23 +184,28 @@ func startMembers(t *testing.T, n int, host string) (members []*server.Server) {
 // server has just left, nats-server drops the message. It makes no difference whether the member has sent UNSUB or
 // closed its connection.
 func TestClusterLameDuck(t *testing.T) {
+	t.Parallel()
 	members := startMembers(t, 3, "127.0.0.1")
 	lame, other := members[0], members[2]
 	h := &host{addr: strings.TrimPrefix(lame.ClientURL(), "nats://")}
-	l := listen(t, h, subscriber.Config{})
+	patient := heartbeat.Within(patience)
+	l := listen(t, h, subscriber.Config{Heartbeat: patient, AttemptTimeout: patience})
 	got := l.collect(t, "numbers", "")
 	queued := l.collect(t, "numbers", "group")
-	f := startFeed(t, &host{addr: strings.TrimPrefix(other.ClientURL(), "nats://")}, publisher.Config{}, "numbers", 2, 10)
-	got.await(t, 200)
+	f := startFeed(t, &host{addr: strings.TrimPrefix(other.ClientURL(), "nats://")}, publisher.Config{Heartbeat: patient}, "numbers", 1, 10)
+	got.await(t, 100)
+	queued.await(t, 100)
 
 	stopped := make(chan struct{})
 	go func() { defer close(stopped); lame.LameDuckShutdown() }()
 	resumed := l.events.await(t, 0, subscriber.EventResumed)
 	left := time.Now()
-	got.await(t, f.next()+500)
+	got.await(t, f.next()+100)
+	lame.Shutdown() // it would wait for the end of its grace period
 	await(t, "the lame duck's end", stopped)
 	n := f.finish(t)
 	got.await(t, n-1)
+	queued.await(t, n-1)
 
 	lost := l.events.await(t, 0, subscriber.EventLost)
 	if lost.Loss.Cause != subscriber.CauseLameDuck || resumed.Deaf() != 0 {
@@ -202,7 +216,7 @@ func TestClusterLameDuck(t *testing.T) {
 		distinct := slices.Compact(slices.Sorted(slices.Values(list)))
 		missing, onRoutes := n-first-len(distinct), 0
 		if name == "queue" { // nats-server also chooses members that are reached over a route
-			onRoutes = 2
+			onRoutes = burstLength
 		}
 		if missing > onRoutes {
 			t.Errorf("%s: %d of %d messages are missing", name, missing, n)

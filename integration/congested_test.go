@@ -17,6 +17,7 @@ import (
 // sign of life, although PONGs wait behind megabytes. nats.go, which only counts PONGs, is tested for comparison.
 func TestCongestedLink(t *testing.T) {
 	testenv.NeedAll(t)
+	t.Parallel()
 	length := testenv.Pick(0, 8*time.Second, time.Minute)
 	each(t, []fault.Mode{fault.PacketsDropped}, func(t *testing.T, mode fault.Mode, broker string) {
 		h := newFeedingHost(t, mode, broker, "numbers:1000") // every 2 ms: 4 Mbit/s

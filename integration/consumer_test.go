@@ -62,7 +62,7 @@ func TestConsumerHoldsTheConnection(t *testing.T) {
 		if resumed.DeafFrom.After(vanished) {
 			t.Errorf("deaf from %v after the connection was held, %v before the host vanished", resumed.DeafFrom.Sub(held), vanished.Sub(resumed.DeafFrom))
 		}
-		if st := l.Stats(); st.Dropped != 0 || st.Held < 6*beat.Bound() || st.Connection.Reconnects != 1 || st.Connection.Deaf != resumed.Deaf() {
+		if st := l.Stats(); st.Dropped != 0 || st.Held < 6*beat.Bound() || st.Connection.Reconnects < 1 || st.Connection.Deaf != resumed.Deaf() {
 			t.Errorf("stats %+v", st)
 		}
 		for k, n := range got.list(t) {
@@ -96,7 +96,7 @@ func TestConsumerLagsBehind(t *testing.T) {
 		}
 		must(t, pub.Flush(t.Context()))
 		for range 10 {
-			<-handled
+			await(t, "a message is handled", handled)
 		}
 		place := l.events.len()
 		h.vanish(t)

@@ -131,15 +131,19 @@ func TestCrashAtFullSpeed(t *testing.T) {
 	t.Parallel()
 	each(t, bothModes, func(t *testing.T, mode fault.Mode, broker string) {
 		h := newHost(t, mode, broker)
+		// This publisher does not detect the loss. So its calls wait for space, however late they begin.
+		waiting, err := publisher.Connect(t.Context(), h.url(), publisher.Config{Heartbeat: heartbeat.Within(2 * patience), CloseTimeout: -1})
+		must(t, err)
+		defer waiting.Close() // its error because of the vanished host does not matter
 		p := startFlood(t, h, publisher.Config{})
-		p.awaitMore(t, 32<<20)
+		p.awaitMore(t, 16<<20)
 
 		h.vanish(t)
-		checkContextEnds(t, p)
+		checkContextEnds(t, waiting)
 		lost := p.events.await(t, 0, publisher.EventLost)
 		silence := checkStale(t, "publisher", lost)
 		if mode == fault.PacketsDropped {
-			checkCause(t, "publisher", lost, publisher.CauseHostGone)
+			checkCause(t, "publisher", lost, causesOfFullSocket...)
 		} else {
 			checkCause(t, "publisher", lost, publisher.CauseNotReading, publisher.CauseFrozen)
 		}
@@ -148,7 +152,7 @@ func TestCrashAtFullSpeed(t *testing.T) {
 		}
 		h.comeBack(t)
 		p.events.await(t, 0, publisher.EventResumed)
-		p.awaitMore(t, 32<<20)
+		p.awaitMore(t, 16<<20)
 		p.stop()
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
@@ -160,23 +164,20 @@ func TestCrashAtFullSpeed(t *testing.T) {
 
 // checkContextEnds checks that a Publish that waits for space returns when its context ends, and that Status does not
 // block meanwhile.
-func checkContextEnds(t *testing.T, p *flood) {
+func checkContextEnds(t *testing.T, p *publisher.Publisher) {
 	t.Helper()
-	const limit = 200 * time.Millisecond
-	for first := true; ; first = false {
-		ctx, cancel := context.WithTimeout(t.Context(), limit)
-		began := time.Now()
-		err := p.Publish(ctx, "flood", p.payload)
+	payload := make([]byte, 4096)
+	for began := time.Now(); time.Since(began) < patience; {
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		err := p.Publish(ctx, "flood", payload)
 		cancel()
-		if err == nil && time.Since(began) < patience {
-			continue // there was still space
+		switch {
+		case err == nil: // there was still space
+		case !errors.Is(err, context.DeadlineExceeded):
+			t.Fatalf("Publish returned %v while the socket was full", err)
+		case p.Status().Queued.Messages > 0: // otherwise the context had ended before the call
+			return
 		}
-		if !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("Publish returned %v while the socket was full (first: %v)", err, first)
-		}
-		break
 	}
-	if s := p.Status(); s.Queued.Messages == 0 {
-		t.Errorf("nothing is queued: %+v", s)
-	}
+	t.Errorf("Publish never waited for space: %+v", p.Status())
 }

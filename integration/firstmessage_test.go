@@ -17,12 +17,14 @@ import (
 // internal/client.
 func TestFirstMessageAfterTheReturn(t *testing.T) {
 	testenv.NeedAll(t)
+	t.Parallel()
 	for _, broker := range lab.Brokers() {
 		t.Run(broker, func(t *testing.T) {
+			t.Parallel()
 			var mu sync.Mutex
 			var took []time.Duration // guarded by mu
 			t.Run("incidents", func(t *testing.T) {
-				for range 4 {
+				for range testenv.Pick(0, 1, 4) {
 					t.Run("", func(t *testing.T) {
 						t.Parallel()
 						h := newFeedingHost(t, fault.PacketsDropped, broker, "numbers")
@@ -36,7 +38,7 @@ func TestFirstMessageAfterTheReturn(t *testing.T) {
 						})
 						must(t, err)
 						for k := range testenv.Pick(0, 2, 5) {
-							<-heard
+							await(t, "a message", heard)
 							place := l.events.len()
 							h.vanish(t)
 							l.events.await(t, place, subscriber.EventLost)
@@ -48,7 +50,7 @@ func TestFirstMessageAfterTheReturn(t *testing.T) {
 							must(t, h.site.Restore())
 							back := time.Now()
 							h.start(t)
-							first := (<-heard).Sub(back)
+							first := await(t, "the first message", heard).Sub(back)
 							mu.Lock()
 							took = append(took, first)
 							mu.Unlock()
@@ -56,6 +58,9 @@ func TestFirstMessageAfterTheReturn(t *testing.T) {
 					})
 				}
 			})
+			if len(took) == 0 { // skipped or failed
+				return
+			}
 			slices.Sort(took)
 			t.Logf("first message after the host's return: median %v, longest %v; %v", took[len(took)/2], took[len(took)-1], took)
 		})

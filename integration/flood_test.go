@@ -34,6 +34,7 @@ func startFlood(t *testing.T, h *host, cfg publisher.Config) *flood {
 		resumed: make(chan struct{}, 1),
 		ended:   make(chan struct{}),
 	}
+	h.addLog(&f.events)
 	cfg.OnEvent = func(e publisher.Event) {
 		f.events.add(e)
 		if e.Kind == publisher.EventResumed {

@@ -2,12 +2,15 @@ package integration_test
 
 import (
 	"context"
+	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
+	"vigil/internal/testenv"
 )
 
 // onLoopback is for a broker on a loopback address. It can be killed, frozen and started again, but it cannot vanish.
@@ -25,6 +28,31 @@ type host struct {
 	proc   *fault.Process
 	addr   string // host:port that clients dial
 	routes string // for a member of a cluster: the value of routesEnv
+
+	mu   sync.Mutex
+	logs []*eventLog // guarded by mu; those of its clients
+}
+
+// addLog registers the event log of a client.
+func (h *host) addLog(d *eventLog) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.logs = append(h.logs, d)
+}
+
+// beginFault makes the event logs of the clients ignore earlier events.
+func (h *host) beginFault() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, d := range h.logs {
+		d.beginFault()
+	}
+}
+
+// kill kills the broker's process. Its kernel closes the connections.
+func (h *host) kill() {
+	h.beginFault()
+	h.proc.Kill()
 }
 
 // newHost starts the named broker. It ends with the test.
@@ -42,11 +70,13 @@ func newFeedingHost(t *testing.T, mode fault.Mode, broker, subject string) *host
 // newHostWith is like newHost, with more environment variables for the broker's process.
 func newHostWith(t *testing.T, mode fault.Mode, broker string, env ...string) *host {
 	t.Helper()
-	h := &host{broker: broker, mode: mode, addr: "127.0.0.1:0", env: env}
+	h := &host{broker: broker, mode: mode, env: env}
 	if mode == fault.PacketsDropped {
 		needPackets(t)
 	}
-	if mode != onLoopback {
+	if mode == onLoopback {
+		h.addr = fmt.Sprintf("127.0.0.1:%d", testenv.Port(t))
+	} else {
 		site, err := fault.NewSite(mode)
 		if err != nil {
 			t.Fatal(err)
@@ -80,7 +110,6 @@ func (h *host) start(t *testing.T) {
 	h.proc, err = fault.StartProcess(ctx, c)
 	must(t, err)
 	t.Cleanup(h.proc.Kill)
-	h.addr = strings.TrimPrefix(h.proc.URL(), "nats://")
 }
 
 // url returns the URL for clients.
@@ -89,6 +118,7 @@ func (h *host) url() string { return "nats://" + h.addr }
 // vanish makes the host unreachable, without a FIN. From its return on, no packet passes.
 func (h *host) vanish(t *testing.T) (at time.Time) {
 	t.Helper()
+	h.beginFault()
 	must(t, h.site.Vanish())
 	return time.Now()
 }

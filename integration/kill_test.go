@@ -20,7 +20,7 @@ func TestKill(t *testing.T) {
 		f := startFeed(t, h, publisher.Config{}, "numbers", 1, 0)
 		got.await(t, 100)
 
-		h.proc.Kill()
+		h.kill()
 		for who, d := range map[string]*eventLog{"subscriber": &l.events, "idle": &idle.events, "publisher": &f.events} {
 			lost := d.await(t, 0, subscriber.EventLost)
 			// A RST comes if the broker had unread data, or if the client sends more.
@@ -69,10 +69,7 @@ func testFreeze(t *testing.T, h *host, cure func(*testing.T, *host)) {
 	}
 	// The kernel accepts new connections, but the broker does not answer. An attempt to connect must end with a
 	// timeout.
-	tries := idle.events.await(t, 0, subscriber.EventRetrying)
-	for k := 0; tries.Err == nil; k++ {
-		tries = idle.events.await(t, k, subscriber.EventRetrying)
-	}
+	tries := idle.events.awaitMatch(t, 0, subscriber.EventRetrying, func(e loggedEvent) bool { return e.Err != nil })
 	if loss, ok := tries.Err.(*subscriber.Loss); !ok || loss.Cause != subscriber.CauseTimeout {
 		t.Errorf("the attempt at a frozen broker ended with %v, want a timeout", tries.Err)
 	}
@@ -91,6 +88,7 @@ func testFreeze(t *testing.T, h *host, cure func(*testing.T, *host)) {
 // freeze stops the broker's process, if the platform supports that.
 func freeze(t *testing.T, h *host) {
 	t.Helper()
+	h.beginFault()
 	if err := h.proc.Freeze(); isUnsupported(err) {
 		t.Skipf("UNSUPPORTED: %v", err)
 	} else {

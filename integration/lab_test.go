@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -31,6 +32,7 @@ var labRows = []string{
 
 // The lab runs as users run it, in each mode. It isolates itself, wherever these tests run.
 func TestLab(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	for _, mode := range bothModes {
 		t.Run(string(mode), func(t *testing.T) {
@@ -39,11 +41,9 @@ func TestLab(t *testing.T) {
 				needPackets(t)
 			}
 			p := start(t, nil, "vigil-lab", "--json", "--outage", "8s", "--mode", string(mode))
-			if status := p.status(t); status != 0 {
-				t.Fatalf("exit status %d", status)
-			}
-			if log := p.err.String(); log != "" {
-				t.Errorf("standard error: %s", log)
+			status := p.status(t)
+			if log := p.err.String(); (status != 0 || log != "") && (status != 1 || !lateDetection.MatchString(log)) {
+				t.Fatalf("exit status %d, standard error: %s", status, log)
 			}
 			lines := p.out.lines()
 			if len(lines) != len(labRows) {
@@ -57,14 +57,42 @@ func TestLab(t *testing.T) {
 	}
 }
 
-// checkLabLine checks one object.
-func checkLabLine(t *testing.T, line string, mode fault.Mode, broker, contender string) {
+// lateDetection matches the lab's error if Vigil's subscriber needed more than 2 s. Only integration/promise checks
+// that time.
+var lateDetection = regexp.MustCompile(`^vigil-lab: .*vigil's subscriber on \S+: detected .*\n$`)
+
+// A very short incident has a result for each broker and client.
+func TestShortIncident(t *testing.T) {
+	t.Parallel()
+	const moment = 300 * time.Millisecond
+	results, err := poweroff.Incident{Mode: fault.Proxied, Healthy: moment, Outage: moment, After: moment, Interval: 50 * time.Millisecond}.Run(t.Context())
+	must(t, err)
+	var rows []string
+	for _, r := range results {
+		rows = append(rows, r.Broker+" "+r.Contender)
+		line, err := json.Marshal(r)
+		must(t, err)
+		checkLabKeys(t, line)
+	}
+	if !slices.Equal(rows, labRows) {
+		t.Errorf("results of %q, want %q", rows, labRows)
+	}
+}
+
+// checkLabKeys checks the keys of one object.
+func checkLabKeys(t *testing.T, line []byte) {
 	t.Helper()
 	var keys map[string]any
-	must(t, json.Unmarshal([]byte(line), &keys))
+	must(t, json.Unmarshal(line, &keys))
 	if got := slices.Sorted(maps.Keys(keys)); !slices.Equal(got, labKeys) {
 		t.Errorf("keys %v, want %v", got, labKeys)
 	}
+}
+
+// checkLabLine checks one object.
+func checkLabLine(t *testing.T, line string, mode fault.Mode, broker, contender string) {
+	t.Helper()
+	checkLabKeys(t, []byte(line))
 	var r poweroff.Result
 	must(t, json.Unmarshal([]byte(line), &r))
 	if r.Broker != broker || r.Contender != contender || r.Mode != mode || r.Fault != poweroff.FaultCrash {
@@ -92,7 +120,7 @@ func checkLabLine(t *testing.T, line string, mode fault.Mode, broker, contender 
 // An interrupted lab ends at once, and leaves neither processes nor partial results.
 func TestLabInterrupted(t *testing.T) {
 	t.Parallel()
-	for _, mode := range bothModes {
+	for _, mode := range testenv.Pick(bothModes[:1], bothModes, bothModes) {
 		t.Run(string(mode), func(t *testing.T) {
 			t.Parallel()
 			if mode == fault.PacketsDropped {
@@ -129,7 +157,6 @@ func TestLabErrors(t *testing.T) {
 	t.Parallel()
 	for _, args := range []string{"--mode nope", "--outage -1s", "--outage 2h", "--nope", "nope"} {
 		t.Run(args, func(t *testing.T) {
-			t.Parallel()
 			checkOneLine(t, start(t, nil, "vigil-lab", strings.Fields(args)...), 2)
 		})
 	}

@@ -33,6 +33,7 @@ const feedEnv = "VIGIL_INTEGRATION_FEED"
 const requireEnv = "VIGIL_REQUIRE_NAMESPACES"
 
 func TestMain(m *testing.M) {
+	testenv.Play(lab.Commands())
 	if name := os.Getenv(brokerEnv); name != "" {
 		os.Exit(serve(name))
 	}
@@ -94,7 +95,7 @@ func feedFromWithin(addr, subject string, trust *tls.Config) {
 			fmt.Fprintln(os.Stderr, "feed:", err)
 			return
 		}
-		time.Sleep(burstInterval)
+		time.Sleep(numberInterval)
 	}
 }
 
@@ -104,7 +105,7 @@ func brokerCommand(name string) fault.Command {
 }
 
 func run(m *testing.M) int {
-	testenv.SideBySide(16)
+	testenv.SideBySide(testenv.Pick(40, 32, 16))
 	before := descriptors()
 	status := m.Run()
 	if err := removePrograms(); err != nil {

@@ -18,7 +18,7 @@ import (
 )
 
 // The matrix runs as users run it, with every fault in its quickest form, and writes a page. It does not run parallel
-// to other tests, since it measures times.
+// to other tests, since it starts many processes.
 func TestMatrix(t *testing.T) {
 	testenv.NeedAll(t)
 	needPackets(t)
@@ -26,24 +26,14 @@ func TestMatrix(t *testing.T) {
 	page, table := filepath.Join(dir, "page.html"), filepath.Join(dir, "cells.csv")
 	contenders := []string{"vigil", "nats.go", "nats.go-1s", "none"}
 	faults := testenv.Pick(nil, []string{"kill", "power-off", "freeze", "slow-uplink"}, matrix.FaultNames())
-	run := func() (p *program, kept bool) {
-		p = start(t, nil, "vigil-lab", "matrix", "--quick", "--json", "--html", page, "--csv", table, "--fault", strings.Join(faults, ","), "--contender", strings.Join(contenders, ","))
-		select {
-		case <-p.ended: // faults run one after another if clients publish
-		case <-time.After(4 * patience):
-		}
-		status := p.status(t)
-		if kept = status == 0; !kept && !(status == 1 && strings.Contains(p.err.String(), "promise was broken")) {
-			t.Errorf("exit status %d: %s", status, &p.err)
-		}
-		return p, kept
+	p := start(t, nil, "vigil-lab", "matrix", "--quick", "--json", "--html", page, "--csv", table, "--fault", strings.Join(faults, ","), "--contender", strings.Join(contenders, ","))
+	select {
+	case <-p.ended: // faults run one after another if clients publish
+	case <-time.After(4 * patience):
 	}
-	p, kept := run()
-	if !kept { // tests of other packages may have kept the machine busy, but not twice
-		t.Logf("run again: %s", &p.err)
-		if p, kept = run(); !kept {
-			t.Errorf("promises were broken twice: %s", &p.err)
-		}
+	// checkCell decides about broken promises.
+	if status := p.status(t); status != 0 && !(status == 1 && strings.Contains(p.err.String(), "promise was broken")) {
+		t.Errorf("exit status %d: %s", status, &p.err)
 	}
 	lines := p.out.lines()
 	tried := make(map[string]bool)
@@ -77,6 +67,8 @@ func checkCell(t *testing.T, c matrix.Cell) {
 	silent := slices.Contains([]string{"power-off", "freeze", "cut", "cut-from-broker", "nat-evicted", "crash-fin-lost", "unreachable"}, c.Fault)
 	quick := c.Contender == "vigil" || c.Contender == "nats.go-1s"
 	switch {
+	case c.Broken != "" && !strings.HasPrefix(c.Broken, "detected "): // only integration/promise checks the time
+		t.Errorf("%s on %s: %s: %+v", c.Fault, c.Broker, c.Broken, c)
 	case told && !noticed && c.PausedMS == 0:
 		t.Errorf("%s on %s: %s did not react although its kernel reported the end of the connection: %+v", c.Fault, c.Broker, c.Contender, c)
 	case silent && quick != noticed:
@@ -90,7 +82,7 @@ func checkCell(t *testing.T, c matrix.Cell) {
 
 // checkPage opens the page in a browser, whose console must stay empty.
 func checkPage(t *testing.T, page string) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	cmd := testenv.Browser(ctx, t, "file://"+page, "--enable-logging=stderr", "--dump-dom")
 	var log bytes.Buffer
@@ -143,7 +135,6 @@ func TestMatrixErrors(t *testing.T) {
 	for _, args := range []string{"--fault nope", "--contender nope", "--broker nope", "--activity nope", "--repeat 0", "--watch -1s",
 		"--outage 2h", "--nats-ping-interval -1s", "--quick --full", "extra"} {
 		t.Run(args, func(t *testing.T) {
-			t.Parallel()
 			checkOneLine(t, start(t, nil, "vigil-lab", append([]string{"matrix"}, strings.Fields(args)...)...), 2)
 		})
 	}

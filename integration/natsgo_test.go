@@ -27,7 +27,7 @@ func TestNATSClient(t *testing.T) {
 		t.Parallel()
 		h := newHost(t, onLoopback, lab.Vigil)
 		testNATSClient(t, h,
-			h.proc.Kill, func() { h.start(t) },
+			h.kill, func() { h.start(t) },
 			func(err error) bool { return err != nil && !errors.Is(err, nats.ErrStaleConnection) })
 	})
 }
@@ -35,7 +35,8 @@ func TestNATSClient(t *testing.T) {
 func testNATSClient(t *testing.T, h *host, end, back func(), expected func(error) bool) {
 	lost, again := make(chan error, 16), make(chan struct{}, 16)
 	nc, err := nats.Connect(h.url(),
-		nats.PingInterval(200*time.Millisecond), nats.MaxPingsOutstanding(15), // 3 s: longer than the pauses of a busy machine
+		nats.PingInterval(200*time.Millisecond), nats.MaxPingsOutstanding(25), // 5 s: longer than the pauses of a busy machine
+		nats.Timeout(patience),
 		nats.ReconnectWait(50*time.Millisecond), nats.MaxReconnects(-1),
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { lost <- err }),
 		nats.ReconnectHandler(func(*nats.Conn) { again <- struct{}{} }))
@@ -46,7 +47,7 @@ func testNATSClient(t *testing.T, h *host, end, back func(), expected func(error
 		_, err = nc.QueueSubscribe(pattern, queue, func(m *nats.Msg) { got.add(m.Data) })
 		must(t, err)
 	}
-	must(t, nc.Flush())
+	must(t, nc.FlushTimeout(patience))
 	f := startFeed(t, h, publisher.Config{}, "numbers", 1, 0)
 	// Long enough for several of its PINGs, which the broker must answer.
 	got.await(t, 500)
@@ -63,9 +64,9 @@ func testNATSClient(t *testing.T, h *host, end, back func(), expected func(error
 	await(t, "nats.go reconnects", again)
 	f.events.await(t, 0, publisher.EventResumed)
 	got.await(t, f.next()+100)
+	got.await(t, f.finish(t)-1)
 	must(t, nc.Publish("other.one", []byte("1000000")))
 	got.await(t, 1000000)
-	got.await(t, f.finish(t)-1)
 }
 
 // await receives a value from c.

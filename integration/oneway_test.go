@@ -19,6 +19,7 @@ func TestCutToTheBroker(t *testing.T) {
 		got := l.collect(t, "numbers", "")
 		got.await(t, 100)
 
+		h.beginFault()
 		must(t, h.site.Cut(fault.ToHost))
 		cut := time.Now()
 		lost := l.events.await(t, 0, subscriber.EventLost)
@@ -39,6 +40,7 @@ func TestCutFromTheBroker(t *testing.T) {
 		h := newHost(t, mode, broker)
 		l := listen(t, h, subscriber.Config{NoStandby: true}) // so that it connects again
 		sleep(t, time.Second)                                 // so that both have received data
+		h.beginFault()
 		must(t, h.site.Cut(fault.FromHost))
 		lost := l.events.await(t, 0, subscriber.EventLost)
 		checkStale(t, "subscriber", lost)

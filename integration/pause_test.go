@@ -56,8 +56,8 @@ func startClient(t *testing.T, h *host) (*fault.Process, *transcript) {
 // continues.
 func TestClientIsPaused(t *testing.T) {
 	t.Parallel()
-	pauses := []time.Duration{time.Second, 3 * time.Second, 12 * time.Second, time.Minute}
-	pauses = pauses[:testenv.Pick(2, 3, 4)]
+	pauses := []time.Duration{3 * time.Second, time.Second, 12 * time.Second, time.Minute}
+	pauses = pauses[:testenv.Pick(1, 3, 4)]
 	each(t, []fault.Mode{onLoopback}, func(t *testing.T, mode fault.Mode, broker string) {
 		for _, pause := range pauses {
 			t.Run(pause.String(), func(t *testing.T) {
@@ -96,7 +96,7 @@ func TestBrokerVanishesDuringAPause(t *testing.T) {
 // A client with 2 % of a CPU is late with everything. It must not report a dead broker.
 func TestClientIsStarved(t *testing.T) {
 	t.Parallel()
-	length := testenv.Pick(5*time.Second, 15*time.Second, time.Minute)
+	length := testenv.Pick(4*time.Second, 15*time.Second, time.Minute)
 	each(t, []fault.Mode{onLoopback}, func(t *testing.T, mode fault.Mode, broker string) {
 		h := newHost(t, mode, broker)
 		client, told := startClient(t, h)

@@ -25,8 +25,9 @@ var programs = sync.OnceValues(func() (dir string, err error) {
 		return "", err
 	}
 	built = dir
-	// Without version control information: that needs git, and git needs a home directory.
-	build := exec.Command("go", "build", "-buildvcs=false", "-o", dir+string(filepath.Separator), "vigil/cmd/vigil", "vigil/cmd/vigil-lab")
+	// Without version control information: that needs git, and git needs a home directory. Without debug
+	// information: the linker then needs half the time.
+	build := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", dir+string(filepath.Separator), "vigil/cmd/vigil", "vigil/cmd/vigil-lab")
 	build.Env = withoutOurs()
 	if out, err := build.CombinedOutput(); err != nil {
 		return dir, fmt.Errorf("go build: %w\n%s", err, out)

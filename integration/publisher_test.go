@@ -11,6 +11,7 @@ import (
 	"vigil/heartbeat"
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -26,13 +27,16 @@ func TestPublisherReportsEachMessage(t *testing.T) {
 		back func(t *testing.T, h *host)
 	}{
 		{"crash", fault.PacketsDropped, func(t *testing.T, h *host) { h.vanish(t) }, func(t *testing.T, h *host) { h.comeBack(t) }},
-		{"kill", onLoopback, func(_ *testing.T, h *host) { h.proc.Kill() }, func(t *testing.T, h *host) { h.start(t) }},
+		{"kill", onLoopback, func(_ *testing.T, h *host) { h.kill() }, func(t *testing.T, h *host) { h.start(t) }},
 	}
 	loads := map[string]load{
 		// All messages before the end of the broker are confirmed. So the numbers must match exactly.
 		"at rest, large": {padding: 4000, maxInFlight: 100, idleAtEnd: true},
 		"at rest, small": {padding: 20, maxInFlight: 100, idleAtEnd: true},
 		"in flight":      {padding: 200, maxInFlight: 500},
+	}
+	if !testenv.All() {
+		delete(loads, "at rest, small")
 	}
 	for _, e := range ends {
 		for name, load := range loads {
@@ -193,6 +197,7 @@ const (
 func startCounter(t *testing.T, h *host, g *gate, got *numbers, load load) *counter {
 	t.Helper()
 	c := &counter{got: got, load: load, resumed: make(chan struct{}, 1), ended: make(chan struct{})}
+	h.addLog(&c.events)
 	cfg := publisher.Config{Dial: g.dial, OnEvent: func(e publisher.Event) {
 		c.events.add(e)
 		if e.Kind == publisher.EventResumed {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"os"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -19,28 +18,13 @@ import (
 )
 
 // A host vanishes many times in a row: 20 times with VIGIL_TEST=long, and fewer otherwise. Clients of all kinds detect
-// every crash in time and reconnect, and leave nothing behind.
-//
-// The test does not run parallel to others, because it measures times and counts goroutines.
+// every crash and reconnect. TestMain checks that they leave nothing behind.
 func TestPromiseInTwentyRuns(t *testing.T) {
-	rounds := testenv.Pick(1, 3, 20)
-	t.Run("warm up", func(t *testing.T) { // opens what stays open until the process ends
-		runRounds(t, 1, new(figures))
-	})
-	before, goroutines := descriptors(), runtime.NumGoroutine()
+	testenv.NeedAll(t)
+	t.Parallel()
 	f := new(figures)
-	t.Run("rounds", func(t *testing.T) { runRounds(t, rounds, f) })
-	t.Logf("silence before the loss was reported:\n%s", f)
-	if t.Failed() {
-		return
-	}
-	eventually(t, "as many goroutines as before", func() bool { return runtime.NumGoroutine() <= goroutines })
-	if more := increased(before, descriptors()); len(more) > 0 {
-		t.Errorf("descriptors left: %v", more)
-	}
-	if left := children(os.Getpid()); len(left) > 0 {
-		t.Errorf("children left: %v", left)
-	}
+	t.Cleanup(func() { t.Logf("silence before the loss was reported:\n%s", f) })
+	runRounds(t, testenv.Pick(0, 2, 20), f)
 }
 
 // runRounds makes this many crashes of each broker, in each possible mode.
@@ -62,10 +46,10 @@ func runRounds(t *testing.T, rounds int, f *figures) {
 // crashAgainAndAgain makes each crash while clients of all kinds are connected.
 func crashAgainAndAgain(t *testing.T, mode fault.Mode, broker string, rounds int, f *figures) {
 	h := newHost(t, mode, broker)
-	// The heartbeat has its defaults. Only the attempts to connect are shorter, to make the test faster.
-	const attempt, wait = 300 * time.Millisecond, 50 * time.Millisecond
-	sub := subscriber.Config{AttemptTimeout: attempt, RetryBase: wait, RetryCap: wait}
-	pub := publisher.Config{AttemptTimeout: attempt, RetryBase: wait, RetryCap: wait}
+	// The heartbeat has its defaults. Only the waits between attempts are shorter, to make the test faster.
+	const wait = 50 * time.Millisecond
+	sub := subscriber.Config{RetryBase: wait, RetryCap: wait}
+	pub := publisher.Config{RetryBase: wait, RetryCap: wait}
 	idle, receiving := listen(t, h, sub), listen(t, h, sub)
 	idle.collect(t, "nothing", "")
 	got := receiving.collect(t, "numbers", "")
@@ -89,7 +73,11 @@ func crashAgainAndAgain(t *testing.T, mode fault.Mode, broker string, rounds int
 		for k, kind := range kinds {
 			lost := kind.diary.await(t, places[k], subscriber.EventLost)
 			f.add(broker, mode, kind.name, checkStale(t, kind.name, lost))
-			if mode == fault.PacketsDropped {
+			switch {
+			case mode != fault.PacketsDropped:
+			case kind.diary == &full.events:
+				checkCause(t, kind.name, lost, causesOfFullSocket...)
+			default:
 				checkCause(t, kind.name, lost, subscriber.CauseHostGone)
 			}
 		}

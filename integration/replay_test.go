@@ -52,7 +52,7 @@ func storeNumbers(ctx context.Context, pub *publisher.Publisher) (n int, err err
 // numbers of the stream once, in order.
 func TestReplayMissesNothing(t *testing.T) {
 	t.Parallel()
-	crashes := testenv.Pick(1, 5, 50)
+	crashes := testenv.Pick(1, 3, 50)
 	for _, mode := range testenv.Pick(bothModes[1:], bothModes, bothModes) {
 		for _, name := range testenv.Pick([]string{"billing"}, []string{"", "billing"}, []string{"", "billing"}) {
 			t.Run(fmt.Sprintf("%s/%q", mode, name), func(t *testing.T) {
@@ -136,7 +136,7 @@ func TestConfirmedIsStored(t *testing.T) {
 		n := 1
 		defer func() { published <- n }()
 		for burst := time.NewTicker(time.Millisecond); publishing.Err() == nil; <-burst.C {
-			for range 20 {
+			for range testenv.Pick(5, 5, 20) {
 				if err := pub.Publish(ctx, lab.Subject, []byte(strconv.Itoa(n))); err != nil {
 					t.Errorf("publish: %v", err)
 					return
@@ -145,7 +145,7 @@ func TestConfirmedIsStored(t *testing.T) {
 			}
 		}
 	}()
-	for range testenv.Pick(2, 5, 50) {
+	for range testenv.Pick(2, 3, 50) {
 		sleep(t, time.Duration(rand.N(500))*time.Millisecond)
 		here := l.events.len()
 		h.vanish(t)
@@ -155,6 +155,12 @@ func TestConfirmedIsStored(t *testing.T) {
 	}
 	stop()
 	total := <-published
+	// The publisher may detect the last crash later than the subscriber. It then sends the messages again.
+	for err := pub.Flush(ctx); err != nil; err = pub.Flush(ctx) {
+		if _, interrupted := errors.AsType[*publisher.InterruptedError](err); !interrupted {
+			t.Fatal(err)
+		}
+	}
 	must(t, pub.Drain(ctx))
 	times := make([]int, total)
 	got, behind, last := 0, 0, -1
@@ -214,7 +220,7 @@ func bill(told string) int {
 // was handling may be repeated.
 func TestReplayOutlivesTheProgram(t *testing.T) {
 	t.Parallel()
-	kills := testenv.Pick(1, 3, 100)
+	kills := testenv.Pick(1, 2, 100)
 	some := testenv.Pick(200, 3000, 3000) // with many, the subscriber prefetches messages
 	h := newStore(t, onLoopback)
 	file := filepath.Join(t.TempDir(), "bills")

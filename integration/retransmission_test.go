@@ -8,6 +8,7 @@ import (
 
 	"vigil/heartbeat"
 	"vigil/internal/lab/fault"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -17,8 +18,10 @@ import (
 // alive.
 //
 // There is a limit: if the large message never arrives, the connection is stale.
+//
+// The test does not run parallel to others: this process delays the packets, and the bound is short.
 func TestNewMessagesWaitForLostOnes(t *testing.T) {
-	t.Parallel()
+	testenv.NeedAll(t)
 	const delay = 500 * time.Millisecond
 	each(t, []fault.Mode{fault.PacketsDropped}, func(t *testing.T, mode fault.Mode, broker string) {
 		h := newHost(t, mode, broker)
@@ -45,7 +48,7 @@ func TestNewMessagesWaitForLostOnes(t *testing.T) {
 			small.Add(1)
 		})
 		must(t, err)
-		p, err := publisher.Connect(t.Context(), h.url(), publisher.Config{})
+		p, err := publisher.Connect(t.Context(), h.url(), publisher.Config{Heartbeat: heartbeat.Within(patience)})
 		must(t, err)
 		defer p.Close()
 		tick := time.NewTicker(40 * time.Millisecond)
@@ -63,20 +66,32 @@ func TestNewMessagesWaitForLostOnes(t *testing.T) {
 		must(t, host.Impair(fault.FromHost, fault.Impairment{Delay: delay / 2}))
 		publish(func() bool { return small.Load() > 20 })
 		must(t, host.Impair(fault.FromHost, fault.Impairment{Delay: delay}))
-		publish(func() bool { return small.Load() > 100 }) // the broker's kernel has measured the new delay
 
 		losses := func() int { return len(l.events.all(subscriber.EventLost)) }
+		dropped := func() int {
+			n, err := host.Dropped()
+			must(t, err)
+			return int(n)
+		}
 		// loseLarge makes the network drop a large message twice. It returns the longest time without anything to read,
 		// or 0 if the connection was lost.
 		loseLarge := func() (longest time.Duration) {
+			// The broker's kernel must have measured the delay, and its congestion window must have grown. Otherwise it
+			// does not send the small messages after the lost one. A new connection needs that again.
+			enough := small.Load() + 80
+			publish(func() bool { return small.Load() > enough })
+			select {
+			case <-large: // from an earlier try
+			default:
+			}
 			place, before := l.events.len(), losses()
 			begin.Store(true)
 			must(t, host.Impair(fault.FromHost, fault.Impairment{Delay: delay, MTU: 600})) // drops frames after the delay
-			lost := time.Now()
+			earlier := dropped()
 			must(t, p.Publish(t.Context(), "news", bytes.Repeat([]byte{'l'}, 1200)))
 			// TCP sends it again when the first small message after it was acknowledged, which takes one delay, and the
 			// next time after another delay or a timeout.
-			publish(func() bool { return time.Since(lost) > 2*delay+7*delay/10 })
+			publish(func() bool { return dropped() >= earlier+2 || losses() > before })
 			must(t, host.Impair(fault.FromHost, fault.Impairment{Delay: delay}))
 			publish(func() bool {
 				select {
@@ -92,12 +107,13 @@ func TestNewMessagesWaitForLostOnes(t *testing.T) {
 			l.events.await(t, place, subscriber.EventResumed)
 			return 0
 		}
-		// On a slow machine, the message may be sent again too early, or a living broker may be silent for too long.
+		// On a slow machine, a living broker may be silent for too long.
 		longest := loseLarge()
 		for begun := time.Now(); longest <= beat.Bound(); {
 			if time.Since(begun) > patience {
 				t.Fatalf("no connection was kept that had nothing to read for longer than %v:\n%v", beat.Bound(), &l.events)
 			}
+			t.Logf("nothing to read for %v, %d losses", longest, losses())
 			longest = loseLarge()
 		}
 		t.Logf("nothing to read for %v, and the connection was kept", longest)

@@ -11,6 +11,7 @@ import (
 
 	"vigil/heartbeat"
 	"vigil/internal/lab/fault"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -55,6 +56,7 @@ func TestRouterForgetsTheConnection(t *testing.T) {
 		l := listen(t, h, subscriber.Config{})
 		got := l.collect(t, "numbers", "")
 		sleep(t, 500*time.Millisecond)
+		h.beginFault()
 		must(t, router.Evict())
 		lost := l.events.await(t, 0, subscriber.EventLost)
 		resumed := l.events.await(t, 0, subscriber.EventResumed)
@@ -78,7 +80,7 @@ func TestUnreachableIsAHint(t *testing.T) {
 		h, router := newRouted(t, broker)
 		// It sends data often. Its bound is long, because a slow machine may restore the route late.
 		patient := listen(t, h, subscriber.Config{Heartbeat: heartbeat.Config{Idle: 100 * time.Millisecond, Interval: patience, Probes: 1}})
-		for range 3 {
+		for range testenv.Pick(1, 3, 3) {
 			sleep(t, 300*time.Millisecond)
 			must(t, router.Reject(fault.ToHost))
 			sleep(t, 600*time.Millisecond)

@@ -85,7 +85,7 @@ func TestCrashUnderTLS(t *testing.T) {
 	checkCause(t, "idle", lost, subscriber.CauseHostGone)
 	t.Logf("idle: %v", lost.Event)
 	lost = f.events.await(t, 0, subscriber.EventLost)
-	checkCause(t, "feed", lost, subscriber.CauseHostGone)
+	checkCause(t, "feed", lost, causesOfFullSocket...)
 	t.Logf("feed: %v", lost.Event)
 	if queued := f.Status().Queued; queued.Bytes == 0 {
 		t.Error("nothing is queued: the socket was not full")
@@ -111,7 +111,7 @@ func TestFrozenUnderTLS(t *testing.T) {
 	cert, key := ca.Write(ca.Issue(secureName))
 	h := newHost(t, onLoopback, strings.Join([]string{secureBroker, cert, key}, "\n"))
 	l := listen(t, h, subscriber.Config{TLS: &tls.Config{RootCAs: ca.Pool(), ServerName: secureName}})
-	must(t, h.proc.Freeze())
+	freeze(t, h)
 	lost := l.events.await(t, 0, subscriber.EventLost)
 	checkStale(t, "subscriber", lost)
 	checkCause(t, "subscriber", lost, subscriber.CauseFrozen)

@@ -34,7 +34,7 @@ func TestServerPauseCostsNoMessage(t *testing.T) {
 			all := map[string]*numbers{"plain": l.collect(t, "numbers", ""), "queue group": l.collect(t, "numbers", "workers")}
 			f := startFeed(t, h, publisher.Config{TLS: trust}, "numbers", 1, 0)
 			all["plain"].await(t, 100)
-			must(t, h.proc.Freeze())
+			freeze(t, h)
 			l.events.await(t, 0, subscriber.EventLost)
 			sleep(t, serverPause/2)
 			must(t, h.proc.Thaw())

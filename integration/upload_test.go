@@ -202,6 +202,7 @@ func (u *upload) stop() error {
 // all messages arrive once and in order.
 func TestUploadOverNarrowLink(t *testing.T) {
 	testenv.NeedAll(t)
+	t.Parallel()
 	needPackets(t)
 	length := testenv.Pick(0, 8*time.Second, 5*time.Minute)
 	for k, u := range uplinks() {
@@ -269,6 +270,7 @@ func (u *upload) checkKept(t *testing.T) {
 // although the broker's kernel may still accept some.
 func TestBrokerVanishesDuringUpload(t *testing.T) {
 	testenv.NeedAll(t)
+	t.Parallel()
 	needPackets(t)
 	faults := []struct {
 		name   string
@@ -276,10 +278,13 @@ func TestBrokerVanishesDuringUpload(t *testing.T) {
 		causes []subscriber.Cause
 	}{
 		{"vanished", func(t *testing.T, u *upload) { u.host.vanish(t) }, []subscriber.Cause{subscriber.CauseHostGone}},
-		{"frozen", func(t *testing.T, u *upload) { must(t, u.host.proc.Freeze()) }, []subscriber.Cause{subscriber.CauseFrozen, subscriber.CauseNotReading}},
+		{"frozen", func(t *testing.T, u *upload) { freeze(t, u.host) }, []subscriber.Cause{subscriber.CauseFrozen, subscriber.CauseNotReading}},
 	}
-	for _, u := range uplinks() {
-		for _, fault := range faults {
+	for k, u := range uplinks() {
+		for n, fault := range faults {
+			if !testenv.Long() && (k+n)%2 != 0 { // each rate and each broker still has both faults
+				continue
+			}
 			t.Run(fault.name+"/"+u.String(), func(t *testing.T) {
 				t.Parallel()
 				up := u.start(t)
@@ -300,6 +305,7 @@ func TestBrokerVanishesDuringUpload(t *testing.T) {
 // A message arrives although it takes longer than the heartbeat's bound.
 func TestLargeMessageOverNarrowLink(t *testing.T) {
 	testenv.NeedAll(t)
+	t.Parallel()
 	needPackets(t)
 	for _, broker := range append(lab.Brokers(), secureBroker) {
 		for _, confirmed := range []bool{false, true} {
@@ -325,9 +331,14 @@ func TestLargeMessageOverNarrowLink(t *testing.T) {
 // restored at the first attempt.
 func TestManySubscriptionsComeBackOverNarrowLink(t *testing.T) {
 	testenv.NeedAll(t)
+	t.Parallel()
 	needPackets(t)
 	const count = 30_000
-	for _, broker := range append(lab.Brokers(), secureBroker) {
+	brokers := []string{lab.Vigil, secureBroker}
+	if testenv.Long() {
+		brokers = append(brokers, lab.NATSServer)
+	}
+	for _, broker := range brokers {
 		u := uplink{broker: broker, rate: 4e6}
 		t.Run(u.String(), func(t *testing.T) {
 			t.Parallel()
