@@ -15,7 +15,7 @@ import (
 // If messages are published faster than the connection to the subscriber can carry them, they are queued. All
 // queued messages that are lost with the broker are within the deaf window.
 func TestMissedOnASlowConnection(t *testing.T) {
-	t.Parallel()
+	// Not parallel: virtual time advances only after each goroutine has run, which is slow among other tests.
 	longest, percent := testenv.Pick(2*time.Second, 8*time.Second, 8*time.Second), testenv.Pick[time.Duration](300, 200, 150)
 	for _, every := range []time.Duration{5 * time.Millisecond, 8 * time.Millisecond, 20 * time.Millisecond} {
 		for after := 50 * time.Millisecond; after < longest; after = after*percent/100 + 10*time.Millisecond {

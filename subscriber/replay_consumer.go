@@ -93,6 +93,14 @@ func (r *replay) tryStartConsumer(ctx context.Context, lost <-chan struct{}) err
 		if consumer, err = r.createConsumer(ctx, lost, stream, config); err != nil {
 			return err
 		}
+		if r.isReplaced(ctx, lost, stream) {
+			// The consumer is on the new stream, with a position in the old one. It would skip messages.
+			err := r.request(ctx, lost, jsapi.DeleteConsumer(stream.Config.Name, consumer.Name), nil, new(jsapi.Consumer))
+			if err != nil && !jsapi.Is(err, jsapi.ErrNoConsumer) && !jsapi.Is(err, jsapi.ErrNoStream) {
+				return err
+			}
+			return r.tryStartConsumer(ctx, lost)
+		}
 	}
 	r.mu.Lock()
 	r.cursor.consumerStarted(consumer)
@@ -122,6 +130,13 @@ func (r *replay) tryStartConsumer(ctx context.Context, lost <-chan struct{}) err
 	r.mu.Unlock()
 	_ = r.publishAll(ackDone, acksToRepeat...)
 	return nil
+}
+
+// isReplaced reports whether the stream was deleted and created again since findStream returned it. It returns false
+// if the request fails: read detects a lost connection or a missing stream.
+func (r *replay) isReplaced(ctx context.Context, lost <-chan struct{}, stream *jsapi.Stream) bool {
+	var now jsapi.Stream
+	return r.request(ctx, lost, jsapi.StreamInfoOf(stream.Config.Name), nil, &now) == nil && !now.Created.Equal(stream.Created)
 }
 
 // coversAll reports whether a wildcard subject matches all messages of a stream with these subjects.

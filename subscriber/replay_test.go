@@ -407,6 +407,57 @@ func replayWithoutItsConsumer(t *testing.T, keep keeper) {
 	}
 }
 
+// hooked is a connection that calls before with the data of each write.
+type hooked struct {
+	net.Conn
+	before func(data []byte)
+}
+
+func (c hooked) Write(data []byte) (int, error) {
+	c.before(data)
+	return c.Conn.Write(data)
+}
+
+// The stream is deleted and created again after the subscriber has read its state, and before the consumer is created.
+// The subscription gets all messages of the new stream.
+func TestReplayOfAReplacedStream(t *testing.T) { keepers(t, replayOfAReplacedStream) }
+
+func replayOfAReplacedStream(t *testing.T, keep keeper) {
+	b := startStreaming(t, keep)
+	b.keepDirectory(t)
+	for i, opts := range [][]subscriber.ReplayOption{nil, {subscriber.Durable("billing")}} {
+		name, subject := fmt.Sprint("S", i), fmt.Sprint("orders", i)
+		b.add(t, name, nil, subject)
+		b.store(t, subject, 0, 20)
+		creating, replaced := make(chan struct{}), make(chan struct{})
+		hold := sync.OnceFunc(func() {
+			close(creating)
+			select {
+			case <-replaced:
+			case <-t.Context().Done():
+			}
+		})
+		way := newDoor()
+		way.shut()
+		sub := connect(t, b.url, subscriber.Config{NoWait: true, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+			nc, err := way.dial(ctx, network, address)
+			return hooked{nc, func(data []byte) {
+				if strings.Contains(string(data), "CONSUMER.CREATE") {
+					hold()
+				}
+			}}, err
+		}})
+		s := replaying(t, sub, subject, opts...)
+		way.let()
+		await(t, "the request for a consumer", creating)
+		b.api(t, "STREAM.DELETE."+name, nil)
+		b.add(t, name, nil, subject)
+		b.store(t, subject, 20, 25)
+		close(replaced)
+		expect(t, s, 20, 25)
+	}
+}
+
 // A subscription to a wildcard subject gets the messages of all matching subjects, in the order of the stream, and no
 // others.
 func TestReplayOfSeveralSubjects(t *testing.T) { keepers(t, replayOfSeveralSubjects) }
