@@ -110,6 +110,9 @@ func TestLongSubjects(t *testing.T) {
 func TestReplayLimits(t *testing.T) { keepers(t, replayLimits) }
 
 func replayLimits(t *testing.T, keep keeper) {
+	if testenv.Race && strings.HasSuffix(t.Name(), "nats-server") {
+		t.Skip("starting so many servers takes long with the race detector; Vigil's broker covers the client's goroutines")
+	}
 	type object = map[string]any
 	const messages = 60
 	for name, c := range map[string]struct {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 
@@ -283,7 +284,7 @@ func TestOtherServerDiesWhileMoving(t *testing.T) {
 func TestMovingWithEqualMessages(t *testing.T) {
 	for _, period := range []time.Duration{1, 7, 30, 100, 249, 260, 300, 350} {
 		period *= time.Millisecond
-		for at := time.Duration(0); at < min(period, 60*time.Millisecond); at += 3 * time.Millisecond {
+		for at := time.Duration(0); at < min(period, 60*time.Millisecond); at += testenv.Pick[time.Duration](9, 3, 3) * time.Millisecond {
 			inCluster(t, Config{}, func(c *cluster) {
 				c.net.Delay(address, 10*time.Millisecond)
 				c.net.Delay("other:4222", 10*time.Millisecond)
