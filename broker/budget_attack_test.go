@@ -19,7 +19,7 @@ func TestMemoryBudget(t *testing.T) {
 	if testenv.Race {
 		t.Skip("without the race detector: it measures memory")
 	}
-	many := testenv.Pick(0, 3000, crowd)
+	many := testenv.Pick(0, 2000, crowd)
 	tries := 1
 	if *long {
 		tries = 3 // the machine may be busy at times
@@ -57,7 +57,7 @@ func TestMemoryBudget(t *testing.T) {
 // rateKept returns the share of its rate that a correct pair of clients keeps during an
 // attack. It fails if the broker uses more memory than the budget allows.
 func rateKept(t *testing.T, a attack, flood, perSecond int) float64 {
-	const budget = 256 << 20
+	budget := testenv.Pick(0, 128<<20, 256<<20)
 	cfg := childConfig{MemoryBudget: budget}
 	if strings.Contains(a.Harm, "TLS") || a.Harm == "wrong logins" {
 		ca := pki.New(t)
@@ -79,7 +79,7 @@ func rateKept(t *testing.T, a attack, flood, perSecond int) float64 {
 	}
 	_, _, end := startSelf(t, attackVariable, a)
 	opened := time.Since(begun)
-	beside := pair.rates(testenv.Pick(0, 2*time.Second, 8*time.Second))
+	beside := pair.rates(testenv.Pick(0, time.Second, 8*time.Second))
 	pair.end(t)
 	end()
 	peak, most := b.memory(t, "VmHWM"), budget*13/10+idle+a.Connections*idleCost

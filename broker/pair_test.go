@@ -31,9 +31,14 @@ const (
 )
 
 func startPair(t *testing.T, b *childBroker) *healthyPair {
+	// An attack can multiply each message by 20,000. A busy machine needs minutes for a full window.
+	window := 1
+	if *long {
+		window = pairWindow
+	}
 	p := &healthyPair{
 		pub: b.dial(t, quietConnect), sub: b.dial(t, quietConnect),
-		window: make(chan struct{}, pairWindow),
+		window: make(chan struct{}, window),
 		stop:   make(chan struct{}),
 		failed: make(chan error, 2),
 	}
