@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"vigil/internal/testenv"
 )
 
 // In CI, these environment variables make tests fail that would otherwise be skipped.
@@ -73,7 +75,7 @@ func boot(t *testing.T, clone string) machine {
 // run runs commands in a directory of the machine and returns their standard output.
 func (m machine) run(t *testing.T, dir, commands string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // systemctl waits longer for a service
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "nsenter", "--target", m.pid, "--mount", "--pid", "--net", "--uts", "--ipc", "--cgroup",
 		"env", "-i", "PATH=/usr/sbin:/usr/bin", "HOME=/root", "bash", "-e", "-c", `cd "$0"; eval "$1"`, dir, commands)

@@ -10,7 +10,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"vigil/internal/testenv"
 )
+
+func TestMain(m *testing.M) {
+	testenv.SideBySide(6)
+	os.Exit(m.Run())
+}
 
 // root is the root folder of the repository.
 const root = "../.."
@@ -113,7 +120,8 @@ func served(t *testing.T, repo shell, address string) shell {
 	return shell{t.TempDir(), append(env,
 		"GOPRIVATE="+address,
 		"GOPROXY=file://"+filepath.ToSlash(filepath.Join(known.GOMODCACHE, "cache", "download"))+","+known.GOPROXY,
-		"GOSUMDB=off", // modules in the cache were already checked
+		"GOSUMDB=off",   // modules in the cache were already checked
+		"CGO_ENABLED=0", // as for the packages, so that the build cache can be reused
 		"GOMODCACHE="+t.TempDir(), "GOBIN="+t.TempDir(), "GOWORK=off",
 		"GOFLAGS=-modcacherw -trimpath", // -modcacherw: the directory can be removed; -trimpath: the build cache can be reused
 	)}

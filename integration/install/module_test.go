@@ -78,6 +78,7 @@ func (s shell) checkProgram(t *testing.T) {
 // A program gets Vigil from any git server with the commands in docs/install.md.
 func TestModuleFromGit(t *testing.T) {
 	testenv.NeedAll(t)
+	t.Parallel()
 	page, err := os.ReadFile(filepath.Join(root, "docs", "install.md"))
 	if err != nil {
 		t.Fatal(err)
@@ -103,11 +104,12 @@ func TestModuleFromGit(t *testing.T) {
 // If the module is published under another path, go install and go get work.
 func TestPublished(t *testing.T) {
 	testenv.NeedAll(t)
+	t.Parallel()
 	const address = "github.com/example/vigil"
 	repo := repository(t)
 	repo.write(t, "README.md", "changed\n")
 	published := shell{filepath.Join(t.TempDir(), "new"), repo.env}
-	if out := repo.run(t, "go", "run", "-trimpath", "./internal/renamemodule", address, published.dir); !strings.Contains(out, "as module "+address) {
+	if out := repo.run(t, "go", "run", "./internal/renamemodule", address, published.dir); !strings.Contains(out, "as module "+address) {
 		t.Errorf("renamemodule prints %q", out)
 	}
 	published.commit(t)
@@ -116,7 +118,7 @@ func TestPublished(t *testing.T) {
 	}
 
 	app := served(t, published, address)
-	app.run(t, "go", "install", address+"/cmd/vigil@v0.1.0")
+	app.run(t, "go", "install", "-ldflags=-s -w", address+"/cmd/vigil@v0.1.0")
 	bin := strings.TrimSpace(app.run(t, "go", "env", "GOBIN"))
 	if got := app.run(t, filepath.Join(bin, "vigil"), "--version"); got != "vigil version v0.1.0\n" {
 		t.Errorf("the installed program prints %q", got)

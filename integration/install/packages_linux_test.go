@@ -18,6 +18,7 @@ func TestPackages(t *testing.T) {
 	testenv.NeedAll(t)
 	repo := repository(t)
 	repo.run(t, "go", "run", "-C", "packaging", ".", "--target", "linux/"+runtime.GOARCH)
+	t.Parallel() // only now, so that the other tests find the dependencies in the build cache
 	dist := shell{dir: filepath.Join(repo.dir, "dist")}
 	t.Run("checksums", func(t *testing.T) {
 		if got := dist.run(t, "sha256sum", "--check", "SHA256SUMS"); strings.Count(got, ": OK\n") != 4 {
@@ -25,9 +26,9 @@ func TestPackages(t *testing.T) {
 		}
 	})
 	t.Run("components", func(t *testing.T) { checkComponents(t, dist) })
-	t.Run("archive", func(t *testing.T) { checkArchive(t, dist) })
-	t.Run("service", func(t *testing.T) { checkService(t, repo) })
-	t.Run("image", func(t *testing.T) { checkImage(t, repo) })
+	t.Run("archive", func(t *testing.T) { t.Parallel(); checkArchive(t, dist) })
+	t.Run("service", func(t *testing.T) { t.Parallel(); checkService(t, repo) })
+	t.Run("image", func(t *testing.T) { t.Parallel(); checkImage(t, repo) })
 	t.Run("rpm", func(t *testing.T) { checkRPM(t, dist) })
 }
 

@@ -70,7 +70,7 @@ func checkService(t *testing.T, clone shell) {
 	const shop = "NATS_USER=shop NATS_PASSWORD=change-me vigil"
 	m.checkStored(t, shop)
 	m.run(t, "/", `systemctl reload vigil
-		timeout 10 grep -q -m1 'Reloaded server configuration' <(journalctl -u vigil --follow --lines=all 2>/dev/null)`)
+		timeout 100 grep -q -m1 'Reloaded server configuration' <(journalctl -u vigil --follow --lines=all 2>/dev/null)`)
 
 	m.run(t, "/clone/dist", strings.Split(install, "\n")[0]) // an update
 	m.checkStored(t, shop)
@@ -112,7 +112,7 @@ func checkImage(t *testing.T, clone shell) {
 
 	// If the image did not have the directory, a new volume would belong to the container's user with Podman, and to
 	// root with Docker. Without a volume, the broker could not create the directory.
-	const wait = "\ncurl --retry 5 --retry-all-errors http://127.0.0.1:8222/healthz"
+	const wait = "\ncurl --retry 7 --retry-all-errors http://127.0.0.1:8222/healthz"
 	m.run(t, "/", "docker rm --force vigil\ndocker run -d --name vigil vigil:0.1.0 broker --jetstream --http_port 8222"+wait)
 	m.store(t, vigil)
 	m.run(t, "/", "docker restart vigil"+wait)

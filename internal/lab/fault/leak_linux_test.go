@@ -14,6 +14,9 @@ import (
 // as before.
 func TestNothingIsLeft(t *testing.T) {
 	testenv.NeedAll(t)
+	if ranInOwnNetwork(t) {
+		return
+	}
 	const rounds = 10
 	for _, mode := range []Mode{PacketsDropped, Proxied} {
 		t.Run(string(mode), func(t *testing.T) {
@@ -37,6 +40,9 @@ func TestNothingIsLeft(t *testing.T) {
 // closed by their switch.
 func TestNothingIsLeftOfImpairedHosts(t *testing.T) {
 	testenv.NeedAll(t)
+	if ranInOwnNetwork(t) {
+		return
+	}
 	const rounds = 3
 	round := func() {
 		s := needSwitch(t)
