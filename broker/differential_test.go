@@ -16,7 +16,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("seed", 1, "the first random dialogue's seed")
-	dialogues = flag.Int("dialogues", 0, "how many random dialogues; 0 is 100, 500 with VIGIL_TEST=all, or 20,000 with -long")
+	dialogues = flag.Int("dialogues", 0, "how many random dialogues; 0 is 100, 300 with VIGIL_TEST=all, or 20,000 with -long")
 )
 
 // TestDifferential plays random dialogues against Vigil and nats-server, and compares
@@ -24,7 +24,7 @@ var (
 // prints it as a script. Save the script in testdata to make it a permanent test.
 func TestDifferential(t *testing.T) {
 	t.Parallel()
-	count := uint64(testenv.Pick(100, 500, 20_000))
+	count := uint64(testenv.Pick(100, 300, 20_000))
 	switch {
 	case *dialogues > 0:
 		count = uint64(*dialogues)
@@ -118,7 +118,7 @@ func TestDifferentialFindsFaults(t *testing.T) {
 	replace := func(from, to string) func(string) string {
 		return func(text string) string { return regexp.MustCompile(from).ReplaceAllString(text, to) }
 	}
-	for _, fault := range []struct {
+	for i, fault := range []struct {
 		name           string
 		sent, received func(string) string
 	}{
@@ -133,6 +133,9 @@ func TestDifferentialFindsFaults(t *testing.T) {
 		{name: "no status when there are no responders", sent: replace(`"no_responders":true`, `"no_responders":null`)},
 		{name: "a limit not kept", sent: replace("PUB a 41\r\n", "PUB a 5\r\nabcde\r\nPUB a 5\r\n")},
 	} {
+		if i%3 != 0 && !*broker.Long { // shortening a dialogue takes much CPU time
+			continue
+		}
 		t.Run(fault.name, func(t *testing.T) {
 			t.Parallel()
 			j := newJudge(t, func(t testing.TB, l limits) *rival {
