@@ -3,16 +3,16 @@
 // client, in this process or in another one:
 //
 //	func TestOrdersSurviveABrokerCrash(t *testing.T) {
-//		b := brokertest.Start(t)                          // on any free port; stopped with the test
-//		orders := startMyApp(t, b.URL())                  // your program, with any NATS client
-//		b.AwaitSubscribers(t, "orders.>", 1)              // wait until it has subscribed
+//		b := brokertest.Start(t)                           // on any free port; stopped with the test
+//		orders := startMyApp(t, b.URL())                   // your program, with any NATS client
+//		b.AwaitSubscribers(t, "orders.>", 1)               // wait until it has subscribed
 //
-//		b.Crash(t)                                        // the broker vanishes; no connection is closed
-//		b.AwaitStale(t, brokertest.Within(5*time.Second)) // the client must detect it by itself
-//		b.Restart(t)                                      // same address; old connections are reset
-//		b.AwaitReconnect(t, brokertest.Within(5*time.Second))
+//		b.Crash(t)                                         // the broker vanishes; no connection is closed
+//		b.AwaitStale(t, brokertest.Within(30*time.Second)) // the client must detect it by itself
+//		b.Restart(t)                                       // same address; old connections are reset
+//		b.AwaitReconnect(t, brokertest.Within(30*time.Second))
 //
-//		b.Publish(t, "orders.1", []byte("3 apples"))      // now the client must receive this message
+//		b.Publish(t, "orders.1", []byte("3 apples"))       // now the client must receive this message
 //	}
 //
 // This needs no container, no privilege and no fixed port. Tests may run in parallel, and a test may

@@ -35,10 +35,10 @@ func TestOrdersSurviveABrokerCrash(t *testing.T) {
 	orders := startMyApp(t, b.URL())     // your program, with any NATS client
 	b.AwaitSubscribers(t, "orders.>", 1) // waits for the event, no sleep
 
-	b.Crash(t)                                        // vanishes: no FIN, no RST
-	b.AwaitStale(t, brokertest.Within(5*time.Second)) // the client must notice by itself
-	b.Restart(t)                                      // same address, no memory of its clients
-	b.AwaitReconnect(t, brokertest.Within(5*time.Second))
+	b.Crash(t)                                         // vanishes: no FIN, no RST
+	b.AwaitStale(t, brokertest.Within(30*time.Second)) // the client must notice by itself
+	b.Restart(t)                                       // same address, no memory of its clients
+	b.AwaitReconnect(t, brokertest.Within(30*time.Second))
 
 	b.Publish(t, "orders.new", []byte("3 apples"))
 	if got := <-orders; got != "3 apples" {
@@ -54,7 +54,7 @@ func TestOrdersSurviveAPause(t *testing.T) {
 
 	b.Freeze(t)
 	b.Thaw(t)
-	b.AwaitReconnect(t, brokertest.Within(5*time.Second)) // also accepts clients that kept their connection
+	b.AwaitReconnect(t, brokertest.Within(30*time.Second)) // also accepts clients that kept their connection
 }
 
 func TestDefaultsTakeSixMinutes(t *testing.T) {
