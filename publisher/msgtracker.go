@@ -36,7 +36,7 @@ type msgTracker struct {
 	barrier     uint64                 // number of the latest barrier: a PING whose PONG confirms all messages sent before it
 	bytes       int                    // size of all messages in the tracker
 	unreported  []*trackedMsg          // messages without a receiver that are not sent again, until an event reports them
-	maxAnswered int64                  // the highest connNumber of a message that was answered
+	maxAnswered int64                  // the highest sendNumber of a message that was answered
 }
 
 // trackedMsg is a published message.
@@ -47,7 +47,7 @@ type trackedMsg struct {
 	data    []byte
 	done    func(error) // called once with the result
 
-	connNumber  int64     // number from Client.Offer, a new one each time the message is sent; 0 if it was not sent yet
+	sendNumber  int64     // number from Client.Offer, a new one each time the message is sent; 0 if it was not sent yet
 	barrier     uint64    // number of the latest barrier sent after the message, or 0
 	confirmedAt time.Time // when a PONG confirmed the message, if a stream must still answer; else zero
 	err         error     // why the message was not received
@@ -58,8 +58,8 @@ type trackedMsg struct {
 type retryQueue struct {
 	messages      []*trackedMsg
 	trial         *trackedMsg // the first message, while it is sent and has no result; else nil
-	hasReceiver   bool        // trial was received: send the others
-	maxConnNumber int64       // the highest connNumber of the messages that failed
+	sendsAll      bool        // trial was received: send the others
+	maxSendNumber int64       // the highest sendNumber of the messages that failed
 	nextTrial     time.Time
 	wait          time.Duration // from the last failed trial to nextTrial
 	isReported    bool          // an EventNoReceiver has reported the subject
@@ -118,7 +118,7 @@ func (t *msgTracker) markReceived(m *trackedMsg) {
 	delete(t.sent, m.number)
 	t.bytes -= m.size()
 	if q := t.retries[m.subject]; q != nil && q.trial == m {
-		q.trial, q.hasReceiver = nil, true
+		q.trial, q.sendsAll = nil, true
 	}
 	m.done(nil)
 }
@@ -132,7 +132,7 @@ func (t *msgTracker) markFailed(m *trackedMsg, why error, now time.Time) {
 	m.err = why
 	if !t.resends || isPermanent(why) {
 		if q := t.retries[m.subject]; q != nil && q.trial == m {
-			q.trial, q.hasReceiver = nil, true // this message fails again each time, but the others may be received
+			q.trial, q.sendsAll = nil, true // this message fails again each time, but the others may be received
 		}
 		t.unreported = append(t.unreported, m)
 		m.done(why)
@@ -147,11 +147,11 @@ func (t *msgTracker) markFailed(m *trackedMsg, why error, now time.Time) {
 		q.trial, q.wait = nil, min(2*q.wait, maxRetryWait)
 		q.nextTrial = now.Add(q.wait)
 	}
-	if q.hasReceiver { // the subject had a receiver and has lost it: begin with short waits again
-		q.hasReceiver, q.wait, q.nextTrial = false, minRetryWait, now.Add(minRetryWait)
+	if q.sendsAll { // the subject had a receiver and has lost it: begin with short waits again
+		q.sendsAll, q.wait, q.nextTrial = false, minRetryWait, now.Add(minRetryWait)
 	}
 	m.confirmedAt = time.Time{}
-	q.maxConnNumber = max(q.maxConnNumber, m.connNumber)
+	q.maxSendNumber = max(q.maxSendNumber, m.sendNumber)
 	i, _ := slices.BinarySearchFunc(q.messages, m, byNumber)
 	q.messages = slices.Insert(q.messages, i, m)
 }
@@ -159,16 +159,23 @@ func (t *msgTracker) markFailed(m *trackedMsg, why error, now time.Time) {
 // isPermanent reports whether a message would fail with the same error if it were sent again: a stream refuses it, it
 // is too large, or its subject is not allowed.
 func isPermanent(err error) bool {
-	refused, ok := errors.AsType[*jsapi.Error](err)
+	answer, isAnswer := errors.AsType[*jsapi.Error](err)
+	refused := isAnswer && !isTemporary(answer)
 	_, large := errors.AsType[*connection.PayloadError](err)
 	_, notAllowed := errors.AsType[*connection.PermissionError](err)
-	return ok && refused.Code != wire.StatusNoResponders && refused.ErrCode != jsapi.ErrUnderWay || large || notAllowed
+	return refused || large || notAllowed
+}
+
+// isTemporary reports whether a message may be stored in a later attempt: JetStream is not available at the moment, or
+// the stream is still storing an earlier copy of the message.
+func isTemporary(e *jsapi.Error) bool {
+	return e.Code == wire.StatusNoResponders || e.ErrCode == jsapi.ErrUnderWay
 }
 
 // noResponders handles the broker's status 503 for a message: there are no subscribers.
 func (t *msgTracker) noResponders(number uint64, now time.Time) {
 	if m := t.sent[number]; m != nil {
-		t.maxAnswered = max(t.maxAnswered, m.connNumber)
+		t.maxAnswered = max(t.maxAnswered, m.sendNumber)
 		t.markFailed(m, ErrNoReceiver, now)
 	}
 }
@@ -180,7 +187,7 @@ func (t *msgTracker) streamAnswered(number uint64, a *jsapi.Stored, now time.Tim
 	if m == nil {
 		return ""
 	}
-	t.maxAnswered = max(t.maxAnswered, m.connNumber)
+	t.maxAnswered = max(t.maxAnswered, m.sendNumber)
 	if a.Error != nil {
 		t.markFailed(m, a.Error, now)
 		return ""
@@ -231,13 +238,13 @@ func (t *msgTracker) streamOf(subj string) string {
 // startBarrier is called before a barrier is sent, and returns its number. ok is false if no message needs a barrier.
 //
 // Here and below, finished is the result of Client.Finished. The client has confirmed or reported all messages with a
-// connNumber up to finished. It still counts those above as unconfirmed, even if they were answered, because it knows
+// sendNumber up to finished. It still counts those above as unconfirmed, even if they were answered, because it knows
 // only PONGs. So answered messages need a barrier, too.
 func (t *msgTracker) startBarrier(finished int64) (barrier uint64, ok bool) {
 	t.barrier++
 	ok = t.maxAnswered > finished
 	for _, m := range t.sent {
-		if m.connNumber > 0 && m.confirmedAt.IsZero() {
+		if m.sendNumber > 0 && m.confirmedAt.IsZero() {
 			m.barrier, ok = t.barrier, true
 		}
 	}
@@ -280,15 +287,15 @@ func (t *msgTracker) expire(now time.Time) (ask []string) {
 }
 
 // takeRetries returns the messages to be sent again now, in order. It skips a subject if one of its messages has a
-// connNumber above finished: if the connection is lost, the client itself may send that message again.
+// sendNumber above finished: if the connection is lost, the client itself may send that message again.
 func (t *msgTracker) takeRetries(now time.Time, finished int64) (all []*trackedMsg) {
 	for subj, q := range t.retries {
 		due := 0 // number of messages in q to send now
 		switch {
-		case q.hasReceiver && len(q.messages) == 0:
+		case q.sendsAll && len(q.messages) == 0:
 			delete(t.retries, subj)
-		case q.maxConnNumber > finished: // wait for the PONG to the next barrier
-		case q.hasReceiver:
+		case q.maxSendNumber > finished: // wait for the PONG to the next barrier
+		case q.sendsAll:
 			due = len(q.messages)
 		case q.trial == nil && !now.Before(q.nextTrial):
 			due, q.trial = 1, q.messages[0]
@@ -325,11 +332,11 @@ func (t *msgTracker) nextDeadline() (next time.Time) {
 
 // takeUnreported returns the messages to report in events. lost are messages without a receiver that are not sent
 // again. kept are messages that are sent again, and whose subject was not reported yet. lost does not contain messages
-// with a connNumber above finished, which a later call returns: if the client closes now, it counts them itself.
+// with a sendNumber above finished, which a later call returns: if the client closes now, it counts them itself.
 func (t *msgTracker) takeUnreported(finished int64) (lost, kept []*trackedMsg) {
 	var late []*trackedMsg
 	for _, m := range t.unreported {
-		if m.connNumber > finished {
+		if m.sendNumber > finished {
 			late = append(late, m)
 		} else {
 			lost = append(lost, m)
@@ -351,16 +358,16 @@ func (t *msgTracker) takeUnreported(finished int64) (lost, kept []*trackedMsg) {
 }
 
 // countLeft counts the messages that were not received when the client closed: messages to be sent again or reported,
-// and messages that a stream has not answered. It omits messages with a connNumber above finished: the client counts
+// and messages that a stream has not answered. It omits messages with a sendNumber above finished: the client counts
 // them.
 func (t *msgTracker) countLeft(finished int64) (sum connection.Tally) {
 	count := func(m *trackedMsg) {
-		if m.connNumber <= finished {
+		if m.sendNumber <= finished {
 			sum = sum.Plus(m.tally())
 		}
 	}
 	for _, m := range t.sent {
-		if m.connNumber > 0 && (t.awaitsStreams || t.streamOf(m.subject) != "") {
+		if m.sendNumber > 0 && (t.awaitsStreams || t.streamOf(m.subject) != "") {
 			count(m)
 		}
 	}

@@ -29,7 +29,7 @@ type world struct {
 // deliver simulates what happens to a message in the broker. The answer arrives at once, or not at all.
 func (w *world) deliver(t *msgTracker, s *trackedMsg) {
 	w.taken++
-	s.connNumber = w.taken
+	s.sendNumber = w.taken
 	switch {
 	case w.isStream(s.subject):
 		if w.down {
@@ -66,7 +66,7 @@ func TestTrackerResendsUntilReceived(t *testing.T) {
 				r.setSubjects(name, []string{"stored.*"})
 			}
 			for _, s := range r.takeRetries(w.now, w.finished) {
-				if s.connNumber > w.finished {
+				if s.sendNumber > w.finished {
 					t.Fatalf("seed %d: %d is sent again, and the connection still has it", seed, s.number)
 				}
 				w.deliver(&r, s)
@@ -137,7 +137,7 @@ func TestLostMessagesAreReported(t *testing.T) {
 	r := newMsgTracker(false)
 	var results []error
 	for n := range int64(4) {
-		r.add(&trackedMsg{subject: "orders", connNumber: n + 1, done: func(err error) { results = append(results, err) }})
+		r.add(&trackedMsg{subject: "orders", sendNumber: n + 1, done: func(err error) { results = append(results, err) }})
 	}
 	full := &jsapi.Error{Code: 503, ErrCode: 10077, Description: "maximum messages exceeded"}
 	r.streamAnswered(4, &jsapi.Stored{Stream: "S", Error: full}, now)
@@ -167,7 +167,7 @@ func TestTrackerCountsMessagesOfTheConnection(t *testing.T) {
 	for _, repeats := range []bool{false, true} {
 		now := time.Unix(1000, 0)
 		r := newMsgTracker(repeats)
-		r.add(&trackedMsg{subject: "orders", connNumber: 1, done: func(error) {}})
+		r.add(&trackedMsg{subject: "orders", sendNumber: 1, done: func(error) {}})
 		r.noResponders(1, now)
 		if _, ok := r.startBarrier(0); !ok {
 			t.Errorf("repeats %t: no PING is requested", repeats)
@@ -208,7 +208,7 @@ func TestTrackerReportsEachResultOnce(t *testing.T) {
 func TestReceivedIsNotFailed(t *testing.T) {
 	r := newMsgTracker(true)
 	told := 0
-	s := &trackedMsg{subject: "orders", connNumber: 1, done: func(error) { told++ }}
+	s := &trackedMsg{subject: "orders", sendNumber: 1, done: func(error) { told++ }}
 	r.add(s)
 	r.markReceived(s)
 	r.markFailed(s, errNoStreamAnswer, time.Now())
@@ -227,7 +227,7 @@ func TestStreamIsKnownByItsAnswer(t *testing.T) {
 	now, r := time.Unix(1000, 0), newMsgTracker(true)
 	publish := func(taken int64) (received *bool) {
 		received = new(bool)
-		r.add(&trackedMsg{subject: "orders", connNumber: taken, done: func(err error) { *received = err == nil }})
+		r.add(&trackedMsg{subject: "orders", sendNumber: taken, done: func(err error) { *received = err == nil }})
 		return received
 	}
 	first := publish(1)

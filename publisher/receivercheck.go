@@ -143,7 +143,7 @@ func (c *receiverCheck) onRefused(e *PermissionError, connection int64) {
 	c.wakeUp()
 }
 
-// send passes a message to the client, and waits if its send queue is full. The caller holds mu, so that connNumber is
+// send passes a message to the client, and waits if its send queue is full. The caller holds mu, so that sendNumber is
 // set before an answer is handled. send unlocks mu only while it waits.
 func (c *receiverCheck) send(ctx context.Context, m *trackedMsg) error {
 	defer c.wakeUp()
@@ -157,7 +157,7 @@ func (c *receiverCheck) send(ctx context.Context, m *trackedMsg) error {
 			return err
 		}
 		if space == nil { // the message was queued
-			m.connNumber = number
+			m.sendNumber = number
 			return nil
 		}
 		c.mu.Unlock()

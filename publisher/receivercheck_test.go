@@ -21,7 +21,7 @@ func TestReceiverCheckReportsNothingAfterTheEnd(t *testing.T) {
 	}
 	now := time.Now()
 	tracker := &p.receiverCheck.tracker
-	tracker.add(&trackedMsg{subject: "orders", connNumber: 1, done: func(error) {}})
+	tracker.add(&trackedMsg{subject: "orders", sendNumber: 1, done: func(error) {}})
 	tracker.noResponders(1, now)
 	p.receiverCheck.emitNoReceiver(now)
 	if n := tracker.countLeft(1).Messages; n != 1 {

@@ -99,7 +99,8 @@ type replyQueue struct {
 func (q *replyQueue) add(a answer) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.queued) == maxReplies || len(q.queued) > 0 && q.bytes+a.size > maxReplyBytes { // one reply always fits
+	isTooLarge := len(q.queued) > 0 && q.bytes+a.size > maxReplyBytes // one reply always fits
+	if len(q.queued) == maxReplies || isTooLarge {
 		q.overflowed = true
 	}
 	if !q.overflowed {

@@ -11,7 +11,6 @@ import (
 
 	"vigil/internal/client/clienterr"
 	"vigil/internal/client/jsapi"
-	"vigil/internal/wire"
 )
 
 // Stored is the place of a message in a stream.
@@ -54,7 +53,7 @@ func (p *Publisher) StoreMsg(ctx context.Context, m *Msg) (Stored, error) {
 	noStreamSince := time.Now() // since then, the broker has reported only "no responders"
 	for {
 		s, err := p.tryStore(ctx, withID)
-		refused, isAnswer := errors.AsType[*jsapi.Error](err)
+		answer, isAnswer := errors.AsType[*jsapi.Error](err)
 		if isAnswer {
 			last = err
 		}
@@ -69,7 +68,7 @@ func (p *Publisher) StoreMsg(ctx context.Context, m *Msg) (Stored, error) {
 			if time.Since(noStreamSince) >= p.noStreamTimeout(ctx, m.Subject) {
 				return Stored{}, fmt.Errorf("publisher: store %s: %w; add one, for example: nats stream add NAME --subjects '%s'", m.Subject, ErrNoStream, m.Subject)
 			}
-		case errors.Is(err, context.DeadlineExceeded), jsapi.Is(err, jsapi.ErrUnderWay), refused != nil && refused.Code == wire.StatusNoResponders:
+		case errors.Is(err, context.DeadlineExceeded), isAnswer && isTemporary(answer):
 			// There was no answer in time, or the stream is still storing an earlier copy, or JetStream is not
 			// available. In all these cases there may be a stream, so start to count again.
 			noStreamSince = time.Now()
@@ -103,7 +102,8 @@ func (p *Publisher) noStreamTimeout(ctx context.Context, subject string) time.Du
 	if err == nil {
 		err = jsapi.Decode(reply.Data, &names)
 	}
-	if err == nil && len(names.Streams) == 0 || jsapi.Is(err, jsapi.ErrNotEnabled, jsapi.ErrDisabled) {
+	noStream := err == nil && len(names.Streams) == 0
+	if noStream || jsapi.Is(err, jsapi.ErrNotEnabled, jsapi.ErrDisabled) {
 		return 0
 	}
 	return math.MaxInt64 // a stream exists, or the cluster is electing a leader: try until ctx ends

@@ -87,7 +87,8 @@ const (
 // used.
 func (c *cursor) consumerConfig(s *jsapi.Stream, existing *jsapi.Consumer) jsapi.ConsumerConfig {
 	config := jsapi.ConsumerConfig{DeliverPolicy: jsapi.DeliverSeq}
-	c.expectsLast, c.backlog, c.late, c.mayHavePending, c.skippedFrom, c.skipped = false, 0, 0, false, 0, 0
+	c.expectsLast, c.mayHavePending = false, false
+	c.backlog, c.late, c.skippedFrom, c.skipped = 0, 0, 0, 0
 	c.keepsAcked = s.Config.Retention != jsapi.Interest && s.Config.Retention != jsapi.WorkQueue
 	c.reportsCatchUp = !c.streamCreated.IsZero() || existing != nil
 	isNewStream := c.reportsCatchUp && existing == nil && !c.streamCreated.Equal(s.Created)
@@ -221,8 +222,10 @@ func (c *cursor) resolveSkipped(first uint64) {
 
 // advance moves the position to a new message.
 func (c *cursor) advance(d *jsapi.Delivery) {
-	c.lastSeq, c.lastStored, c.checkedSeq, c.truncated, c.gapUnknown = d.StreamSeq, d.Stored, d.StreamSeq, false, false
-	c.mayHavePending, c.hasPending = c.durable || c.awaited == 0 || d.Pending > 0, d.Pending > 0
+	c.lastSeq, c.lastStored, c.checkedSeq = d.StreamSeq, d.Stored, d.StreamSeq
+	c.truncated, c.gapUnknown = false, false
+	c.hasPending = d.Pending > 0
+	c.mayHavePending = c.hasPending || c.durable || c.awaited == 0
 	if c.backlog > 0 {
 		c.late++
 	}
@@ -278,7 +281,9 @@ func (c *cursor) handleStatus(s *jsapi.Status) bool {
 // isCheckDue is true. The caller sets it from time to time, so that one event reports many of them.
 func (c *cursor) takeReport(isCheckDue bool) (report catchUpReport, ok bool) {
 	missing := c.dropped > 0 || c.recreated
-	if c.consumer == "" || c.backlog > 0 || !c.reportsCatchUp && !(missing && isCheckDue) {
+	hasCaughtUp := c.consumer != "" && c.backlog == 0
+	isReportDue := c.reportsCatchUp || missing && isCheckDue
+	if !hasCaughtUp || !isReportDue {
 		return report, false
 	}
 	report = catchUpReport{c.late, int64(c.dropped), c.recreated}

@@ -38,7 +38,8 @@ func (r *receiver) next() (ok, ended bool, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	r.release()
-	for q.messages > 0 && !(q.oneAtATime && q.busy > 0) && q.redeliveries == 0 {
+	mustWait := q.oneAtATime && q.busy > 0 || q.redeliveries > 0 // for another receiver, or for redelivered messages
+	for q.messages > 0 && !mustWait {
 		b, i := q.pop()
 		if !q.oneAtATime && q.checkAndAddID(b, i) { // with oneAtATime, forEach calls wasHandled
 			q.counts.repeats++
@@ -54,7 +55,8 @@ func (r *receiver) next() (ok, ended bool, err error) {
 		return true, false, nil
 	}
 	q.checkFinished()
-	if q.loopErr != nil && r.loopErrsSeen != q.loopErrs && !q.isClosed {
+	hasNewError := q.loopErr != nil && r.loopErrsSeen != q.loopErrs
+	if hasNewError && !q.isClosed {
 		r.loopErrsSeen = q.loopErrs
 		if q.idle > 0 {
 			signal(q.ready) // wake the next receiver, which returns it, too

@@ -267,9 +267,10 @@ func (r *replay) adjustPrefetch(lost <-chan struct{}) {
 		return // try again at the next check
 	}
 	r.mu.Lock()
-	// One message may be unacked because its ack is in flight. If the consumer has delivered more than we have
-	// received, there is another program.
-	isSoleReader := consumer.Requests <= 1 && consumer.Unacked <= max(1, len(r.cursor.unacked.unhandled)) && consumer.Delivered.Stream <= r.cursor.lastSeq
+	ourUnacked := max(1, len(r.cursor.unacked.unhandled)) // one message may be unacked because its ack is in flight
+	othersRequest := consumer.Requests > 1
+	othersReceived := consumer.Unacked > ourUnacked || consumer.Delivered.Stream > r.cursor.lastSeq
+	isSoleReader := !othersRequest && !othersReceived
 	r.soleReaderChecks++
 	if !isSoleReader {
 		r.soleReaderChecks = 0

@@ -123,6 +123,10 @@ func (r *replay) markWorking() {
 	}
 }
 
+// maxSilentChecks is how many checks in a row may find no data from the consumer. read checks twice per heartbeat, so
+// after more checks two heartbeats are missing.
+const maxSilentChecks = 4
+
 // read sends pull requests until another consumer is needed. For a durable consumer, it also sends naks, in-progress
 // messages and repeated acks. It returns the reason why the consumer cannot be used any more, if that must be reported.
 func (r *replay) read(lost <-chan struct{}) error {
@@ -138,7 +142,7 @@ func (r *replay) read(lost <-chan struct{}) error {
 	silentChecks := 0  // checks in a row without data from the consumer
 	isCheckDue := true // true in the first round, and after each tick of check
 	for {
-		if isCheckDue || r.isRedelivered() {
+		if isCheckDue || r.canEndRedelivery() {
 			r.checkRedelivery()
 		}
 		r.emitCaughtUp(isCheckDue)
@@ -171,7 +175,7 @@ func (r *replay) read(lost <-chan struct{}) error {
 			if r.wasActive() {
 				silentChecks = 0
 			}
-			if silentChecks > 4 { // two heartbeats are missing
+			if silentChecks > maxSilentChecks {
 				r.restartConsumer()
 				if r.hasWorked() {
 					return nil
@@ -243,7 +247,8 @@ func (r *replay) sendNaks() {
 func (r *replay) checkRedelivery() {
 	arrived := r.sub.queue.countRedelivered()
 	r.mu.Lock()
-	isDone := r.awaitsRedelivery && (arrived > 0 && arrived == r.redelivered || r.hasNewMessage)
+	hasStalled := arrived > 0 && arrived == r.redelivered
+	isDone := r.awaitsRedelivery && (hasStalled || r.hasNewMessage)
 	r.redelivered = arrived
 	if isDone {
 		r.awaitsRedelivery = false
@@ -254,8 +259,8 @@ func (r *replay) checkRedelivery() {
 	}
 }
 
-// isRedelivered reports whether checkRedelivery can end the wait now, since a message was delivered for the first time.
-func (r *replay) isRedelivered() bool {
+// canEndRedelivery reports whether checkRedelivery can end the wait now, since a message was delivered for the first time.
+func (r *replay) canEndRedelivery() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.awaitsRedelivery && r.hasNewMessage

@@ -101,8 +101,8 @@ func (s *Subscription) forEach(ctx context.Context, reuse bool, yield func(*rece
 				continue
 			}
 			isHandling = true
-			// If a message with the same ID was handled before, this one is only acked.
-			if !(isDurable && r.wasHandled()) && !yield(&r, r.message(), nil) {
+			isRepeat := isDurable && r.wasHandled() // a message with the same ID was handled: this one is only acked
+			if !isRepeat && !yield(&r, r.message(), nil) {
 				return
 			}
 			isHandling = false

@@ -36,6 +36,9 @@ type result struct {
 // dnsWait is how long the client waits for a DNS lookup before it tries an address from an earlier one.
 const dnsWait = 50 * time.Millisecond
 
+// silentAddressWait is how long dial waits for TCP to connect to the last address, if another address has failed.
+const silentAddressWait = parallelDelayConnected
+
 // errNoAddress is the error if the server's name has no address.
 var errNoAddress = errors.New("the name has no address")
 
@@ -74,7 +77,7 @@ func (cl *Client) dial(ctx context.Context, a *attempt) result {
 	var tried []string
 	var furthest result // of the failed attempts, the one that came furthest: it has the highest outcome
 	var latestBegan time.Time
-	var latestConnected atomic.Bool // TCP has connected since latestBegan, perhaps to an earlier address
+	var anyConnected atomic.Bool // TCP has connected since latestBegan, perhaps to an earlier address
 	tick := time.NewTicker(parallelDelay)
 	defer tick.Stop()
 	for next := true; ; { // next is true if the next address should be tried now
@@ -83,10 +86,10 @@ func (cl *Client) dial(ctx context.Context, a *attempt) result {
 			untried, tried = untried[1:], append(tried, address)
 			running++
 			latestBegan = time.Now()
-			latestConnected.Store(false)
+			anyConnected.Store(false)
 			forAddress := *a
 			forAddress.connected = func() {
-				latestConnected.Store(true)
+				anyConnected.Store(true)
 				if a.connected != nil {
 					a.connected()
 				}
@@ -99,11 +102,13 @@ func (cl *Client) dial(ctx context.Context, a *attempt) result {
 			_, err := cl.lookUpResult(a.server)
 			return cl.failedResult(ctx, a, cmp.Or(err, errNoAddress), notListening, "the name server does not answer", cl.exceededLimit(a))
 		}
-		if running == 0 && len(untried) == 0 && (lookedUp == nil || furthest.loss != nil) {
+		allTried, someFailed := len(untried) == 0, furthest.loss != nil
+		allEnded := allTried && running == 0
+		if allEnded && (lookedUp == nil || someFailed) {
 			return furthest // do not wait for the DNS server: the addresses that failed may work again sooner
 		}
 		ticks := tick.C
-		if len(untried) == 0 && furthest.loss == nil {
+		if allTried && !someFailed {
 			ticks = nil // a tick changes nothing: there is no address left to try, and no failure to return
 		}
 		select {
@@ -134,11 +139,12 @@ func (cl *Client) dial(ctx context.Context, a *attempt) result {
 			next = running == 0
 		case <-ticks:
 			delay := parallelDelay
-			if latestConnected.Load() {
+			if anyConnected.Load() {
 				delay = parallelDelayConnected
 			}
 			next = time.Since(latestBegan) >= delay
-			if len(untried) == 0 && furthest.loss != nil && !latestConnected.Load() && time.Since(latestBegan) >= parallelDelayConnected {
+			latestIsSilent := !anyConnected.Load() && time.Since(latestBegan) >= silentAddressWait
+			if allTried && someFailed && latestIsSilent {
 				// All addresses were tried. Some have failed, and the latest one does not answer. Do not wait for it,
 				// so that the caller can soon retry those that failed.
 				return furthest
@@ -166,7 +172,9 @@ func (cl *Client) dialAddress(ctx context.Context, a *attempt, address string) r
 	nc, err := cl.open(dialCtx, address)
 	if err != nil {
 		outcome := notListening
-		if timeout, ok := errors.AsType[net.Error](err); dialCtx.Err() != nil || unreachable(err) || ok && timeout.Timeout() {
+		netErr, ok := errors.AsType[net.Error](err)
+		timedOut := dialCtx.Err() != nil || ok && netErr.Timeout()
+		if timedOut || unreachable(err) {
 			outcome = noAnswer
 		}
 		limit := a.progressTimeout

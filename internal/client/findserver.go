@@ -32,11 +32,17 @@ func (cl *Client) newSearch(ctx context.Context, old *conn, wait time.Duration) 
 	s.ctx, s.cancel = context.WithCancel(ctx)
 	cl.mu.Lock()
 	cl.plan.beginSearch(time.Now(), wait)
-	if old != nil && (!old.isClosed() || old.inLameDuck.Load() || old.loss.Cause.Stale()) {
-		cl.plan.moveLast(old.server.address) // it is silent or about to stop, so try other servers first
+	if old != nil && old.isSilentOrStopping() {
+		cl.plan.moveLast(old.server.address) // try other servers first
 	}
 	cl.mu.Unlock()
 	return s
+}
+
+// isSilentOrStopping reports whether c must be replaced because it is stale, or because its server is in lame duck mode.
+// These are the only reasons to replace a connection that is still open.
+func (c *conn) isSilentOrStopping() bool {
+	return !c.isClosed() || c.inLameDuck.Load() || c.loss.Cause.Stale()
 }
 
 // run is the goroutine of the search. It sends the result to found.
@@ -166,7 +172,7 @@ func (cl *Client) dialParallel(ctx context.Context, s *serverSearch) *conn {
 		case r := <-results:
 			running--
 			cl.attemptEnded(r)
-			if r.conn != nil && r.conn.isOfLameDuck(s.old) {
+			if r.conn != nil && r.conn.isLameDuckToo(s.old) {
 				r.conn.dismiss()
 				r = result{attempt: r.attempt, loss: r.conn.loss, outcome: notListening}
 			}
@@ -207,7 +213,8 @@ func (cl *Client) nextAttempt(ctx context.Context, s *serverSearch) (a *attempt,
 	}
 	wait := max(0, at.Sub(now))
 	isDisconnected := !cl.established()
-	if isDisconnected && s.reported == s.attempts && s.attempts >= s.quietAttempts {
+	needsEvent := s.reported == s.attempts && s.attempts >= s.quietAttempts // the planned attempt has none yet
+	if isDisconnected && needsEvent {
 		s.reported++
 		cl.emitRetry(next, s.reported, wait, s.lastErrs.Latest())
 	}

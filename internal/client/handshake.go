@@ -50,9 +50,7 @@ func (c *conn) prepare(ctx context.Context, a *attempt, connected time.Time, con
 		return nil, stage, err
 	}
 	c.infoLateness = max(0, c.LastHeard().Sub(connected)-connectTime)
-	isBusy := c.infoLateness > max(lateInfo, 4*a.usualLateness) && !isSameLateness(c.infoLateness, a.latenessWhenLeft)
-	// ReportsSilence is set by Vigil's broker, which limits the number of handshakes itself.
-	if a.leaveIfInfoLate && isBusy && c.tls == nil && c.info.TLSRequired && !c.info.ReportsSilence {
+	if a.leaveIfInfoLate && c.isTooBusyForTLS(a) {
 		c.close(&connection.Loss{Cause: connection.CauseTimeout, Err: errLateInfo})
 		return nil, "", c.loss
 	}
@@ -61,7 +59,22 @@ func (c *conn) prepare(ctx context.Context, a *attempt, connected time.Time, con
 	}
 	connect, err = cl.makeConnect(ctx, c)
 	c.connectLine = len(connect) - len("CONNECT \r\n")
-	return connect, "INFO came, but Config.Auth returned no credentials", err
+	if err != nil {
+		return nil, "INFO came, but Config.Auth returned no credentials", err
+	}
+	return connect, "", nil
+}
+
+// isTooBusyForTLS reports whether the client should spare the server a TLS handshake, because its INFO was late: see
+// lateInfo.
+func (c *conn) isTooBusyForTLS(a *attempt) bool {
+	needsHandshake := c.tls == nil && c.info.TLSRequired
+	isVigil := c.info.ReportsSilence // only Vigil's broker sets it
+	if !needsHandshake || isVigil {  // Vigil's broker limits the number of handshakes itself
+		return false
+	}
+	isUnusuallyLate := c.infoLateness > max(lateInfo, 4*a.usualLateness)
+	return isUnusuallyLate && !isSameLateness(c.infoLateness, a.latenessWhenLeft)
 }
 
 // lateInfo is how much longer than a round trip INFO may take. If it takes longer, and also much longer than usual at

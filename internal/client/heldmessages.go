@@ -102,6 +102,12 @@ type deliveredMessages struct {
 	seed  maphash.Seed
 }
 
+// The indexes of deliveredMessages.seen.
+const (
+	beforeOverlap = iota // the new server has not confirmed the subscriptions yet
+	sinceOverlap         // it has confirmed them
+)
+
 // maxDelivered is the maximum number of different messages in a map. Messages that are not counted are delivered twice.
 const maxDelivered = 1 << 18
 
@@ -134,7 +140,7 @@ func (d *deliveredMessages) removeCopy(op *wire.Op, firstHalf bool) bool {
 		return false
 	}
 	key := d.key(op)
-	for _, seen := range []map[uint64]int{d.seen[1], d.seen[0]} {
+	for _, seen := range []map[uint64]int{d.seen[sinceOverlap], d.seen[beforeOverlap]} {
 		if seen[key] > 0 {
 			seen[key]--
 			return true

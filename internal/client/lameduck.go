@@ -41,7 +41,7 @@ func (cl *Client) move(c, next *conn) bool {
 		cl.keepForQueueGroups(c, next)
 		return false
 	}
-	c.delivered.Load().phase.Store(1) // count messages separately from now on: see removeCopy
+	c.delivered.Load().phase.Store(sinceOverlap)
 	c.pause(overlap / 2)
 	next.held.markHalf()
 	c.pause(overlap / 2)
@@ -123,12 +123,13 @@ func (cl *Client) unsubscribeAll(c *conn) {
 func (cl *Client) finishMove(c, next *conn) (deafFrom, deafTo time.Time, ok bool) {
 	deafFrom, subscribed := c.deafFrom(), next.confirmedAt
 	ok = cl.confirmInTime(cl.ctx, next, nil)
-	switch inOrder := c.loss.Cause == connection.CauseLameDuck; { // inOrder: the PONG after the UNSUBs has arrived
-	case ok && inOrder:
+	leftCleanly := c.loss.Cause == connection.CauseLameDuck // the PONG after the UNSUBs has arrived on c
+	switch {
+	case ok && leftCleanly:
 		deafFrom, deafTo = subscribed, subscribed
 	case ok:
 		deafFrom, deafTo = earliest(deafFrom, subscribed, c.tracker.pongs.PingSent), c.loss.At
-	case inOrder:
+	case leftCleanly:
 		deafFrom = next.deafFrom()
 	default:
 		deafFrom = earliest(deafFrom, next.deafFrom())
@@ -174,8 +175,8 @@ func (cl *Client) deliverForQueueGroups(c *conn) {
 	c.forQueueGroups = nil
 }
 
-// isOfLameDuck reports whether the server of c is in lame duck mode. It may be the server of old, or another one.
-func (c *conn) isOfLameDuck(old *conn) bool {
+// isLameDuckToo reports whether the server of c is in lame duck mode. It may be the server of old, or another one.
+func (c *conn) isLameDuckToo(old *conn) bool {
 	if old == nil || !old.inLameDuck.Load() || old.isClosed() {
 		return false
 	}
@@ -189,18 +190,20 @@ func (c *conn) isOfLameDuck(old *conn) bool {
 func (cl *Client) deliverHeld(next, old *conn) {
 	var cache subCache
 	messages := int64(0)
-	next.held.release(func(op *wire.Op, firstHalf bool) {
+	deliverUnlessCopy := func(op *wire.Op, firstHalf bool) {
 		if cl.inQueueGroup(op.SID) || !old.delivered.Load().removeCopy(op, firstHalf) {
 			messages++
 			next.deliver(op, &cache)
 		}
-	}, func() {
+	}
+	afterLast := func() {
 		cache.addDelivered()
 		if messages > 0 {
 			cl.counters.inMessages.Add(messages)
 			cl.cfg.AfterRead()
 		}
-	})
+	}
+	next.held.release(deliverUnlessCopy, afterLast)
 }
 
 // inQueueGroup reports whether a subscription is a member of a queue group.

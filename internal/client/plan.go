@@ -105,7 +105,8 @@ func (p *plan) next(once bool) (s server, at time.Time, ok bool) {
 			due = nextStart
 		}
 		// Several servers are often due now. One that has worked has the best chance.
-		if first == nil || due.Before(at) || due.Equal(at) && e.worked && !first.worked {
+		winsTie := first != nil && due.Equal(at) && e.worked && !first.worked
+		if first == nil || due.Before(at) || winsTie {
 			first, at = e, due
 		}
 	}

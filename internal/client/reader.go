@@ -133,7 +133,9 @@ func (c *conn) handleMessage(op *wire.Op, cache *subCache) bool {
 // deliver calls the handler of the message's subscription.
 func (c *conn) deliver(op *wire.Op, cache *subCache) {
 	cl := c.client
-	if dropped := cl.counters.subsDropped.Load(); cache.sub == nil || dropped != cache.subsDropped || !bytes.Equal(op.SID, cache.sid) {
+	dropped := cl.counters.subsDropped.Load()
+	isCached := cache.sub != nil && dropped == cache.subsDropped && bytes.Equal(op.SID, cache.sid)
+	if !isCached {
 		cache.addDelivered()
 		cl.mu.Lock()
 		cache.sub = cl.subs.bySID[string(op.SID)]

@@ -124,7 +124,12 @@ const maxUnpinged = 1 << 20
 // requestPong sends a PING at once if a publisher waits for space that only a PONG can free. mu is held.
 func (cl *Client) requestPong() {
 	c := cl.conn
-	if cl.cfg.Resend && cl.changed != nil && c != nil && c.tracker.oldestPingAt().IsZero() && c.tracker.sentSincePing().Messages > 0 {
+	publisherMayWait := cl.cfg.Resend && cl.changed != nil
+	if !publisherMayWait || c == nil {
+		return
+	}
+	awaitsPong := !c.tracker.oldestPingAt().IsZero()
+	if !awaitsPong && c.tracker.sentSincePing().Messages > 0 {
 		c.requestPing()
 	}
 }

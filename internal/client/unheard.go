@@ -75,7 +75,9 @@ func (c *conn) handleUnheard(arg []byte, now time.Time) {
 		return
 	}
 	waited, waitedAtReport := now.Sub(oldest), lastAnswered.Add(age).Sub(oldest)
-	if waited >= cl.cfg.Heartbeat.Bound() && age > waited && waitedAtReport >= cl.maxPingInterval()/2 {
+	isPingLost := waited >= cl.cfg.Heartbeat.Bound() && age > waited
+	isReportRecent := waitedAtReport >= cl.maxPingInterval()/2
+	if isPingLost && isReportRecent {
 		c.unheard = &connection.Loss{Cause: connection.CauseUnheard, At: now, PeerHeard: now.Add(-age)}
 		c.WakeWatcher()
 	}

@@ -69,7 +69,8 @@ const collectTime = 100 * time.Microsecond
 // shouldCollect reports whether the writer should wait for more messages: it has just written many small ones, and not
 // much is queued. With so many messages, the short wait hardly matters, even if they are requests or replies.
 func shouldCollect(written connection.Tally, queued int) bool {
-	return written.Messages >= 256 && queued < 64<<10
+	const manyMessages, muchQueued = 256, 64 << 10
+	return written.Messages >= manyMessages && queued < muchQueued
 }
 
 // nextWrite waits until there is something to write, and puts it into front and current. front gets the control
@@ -88,7 +89,8 @@ func (c *conn) nextWrite() bool {
 	}
 	for !c.isClosed() {
 		c.takeControl()
-		if cl.conn == c && !c.leaving && c.stale.Load() == nil && !cl.closing {
+		publishesHere := cl.conn == c && !c.leaving && c.stale.Load() == nil
+		if publishesHere && !cl.closing {
 			c.takeChunk()
 		}
 		if len(c.front) > 0 || c.current != nil {
