@@ -78,8 +78,8 @@ func findJWT(text []byte) string {
 		}
 	}
 	for _, part := range all {
-		// A JWT begins with "ey", because it begins with a JSON object in base64. Host names and versions
-		// have dots, too.
+		// Outside a block, two dots are not enough: host names and versions have them, too. So also require
+		// "ey", the base64 of the beginning of the JWT's JSON header.
 		if bytes.HasPrefix(part, []byte("ey")) && bytes.Count(part, []byte(".")) == 2 && bytes.IndexFunc(part, isSeparator) < 0 {
 			return string(part)
 		}

@@ -31,7 +31,7 @@ func parseSeed(text []byte) (ed25519.PrivateKey, error) {
 		return nil, errMistyped
 	}
 	defer clear(body)
-	kind := body[0]&7<<5 | body[1]&0xf8>>3
+	kind := body[0]&7<<5 | body[1]&0xf8>>3 // the last 3 bits of the first byte, and the first 5 of the second
 	if body[0]&0xf8 != nkey.Seed || kind != nkey.User {
 		return nil, errOtherKind
 	}

@@ -20,8 +20,8 @@ const maxFile = 64 << 20
 
 // ReadFile reads a file with a token, a seed or certificates, for a [Method] of your own. It returns
 // text as UTF-8 without a byte order mark, even if an editor on Windows has saved the file as UTF-16.
-// It does not change other files, and keeps spaces and line ends at the end. A file of more than 64 MiB
-// is an error.
+// All other content is returned unchanged, including spaces and line ends at the end. A file of more than
+// 64 MiB is an error.
 func ReadFile(path string) ([]byte, error) {
 	return readFile(path, errors.New("is it the right file?"))
 }
@@ -72,10 +72,9 @@ func pathForLog(path string) string {
 	return path
 }
 
-// open opens a file. If there is no file with that name, it replaces ~ at the beginning by the home
-// directory, and $NAME by the environment variable, as nats.go does: paths in configuration files
-// contain them, and no shell replaces them. If the file is still missing, the error names a variable
-// that is not set.
+// open opens a file. If there is no file with that name, it expands a leading ~ and $NAME, as nats.go
+// does, because no shell expands a path from a configuration file. If the file is still missing and a
+// variable in the path is not set, the error names that variable.
 func open(path string) (*os.File, error) {
 	f, err := os.Open(path)
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -114,7 +113,7 @@ func decode(text []byte) []byte {
 		return text
 	}
 	defer clear(text)
-	decoded := make([]byte, 0, len(text)/2*utf8.UTFMax) // never grown, which would leave a copy
+	decoded := make([]byte, 0, len(text)/2*utf8.UTFMax) // large enough: growing would leave a copy of a secret in memory
 	for in := text; len(in) >= 2; in = in[2:] {
 		r := rune(order.Uint16(in))
 		if utf16.IsSurrogate(r) && len(in) >= 4 { // two surrogates are one character

@@ -25,7 +25,7 @@ type TLSFiles struct {
 // again, so you can renew certificates while the program runs.
 //
 // You may set other fields of the result. But if files has CAs, do not change VerifyConnection and
-// InsecureSkipVerify: with these fields, TLS verifies the certificate of the broker.
+// InsecureSkipVerify: TLS has set these two fields to verify the broker's certificate.
 func TLS(files TLSFiles) (*tls.Config, error) {
 	// crypto/tls itself would read the CAs only once. So VerifyConnection verifies the certificate
 	// instead, with the same rules and errors.

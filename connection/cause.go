@@ -123,21 +123,21 @@ const ackTolerance = 10 * time.Millisecond
 // CauseOfSilence returns the likely reason why a peer does not answer. Both arguments must be from the same moment. If
 // tcp does not show the reason, the result is CauseStale.
 //
-// It can return CauseUnheard only if tcp.Arrived is set. To set it, store a TCPEvidence, first, when the first probe is
-// unanswered. Later, get another one, now, and pass now.Since(first): see [TCPEvidence.Since].
+// It can return CauseUnheard only if tcp.Arrived is set. To set it, store a TCPEvidence when the first probe is
+// unanswered. Later, get a current one, and pass current.Since(stored): see [TCPEvidence.Since].
 func CauseOfSilence(silence heartbeat.Evidence, tcp TCPEvidence) Cause {
 	if !tcp.Known {
 		return CauseStale
 	}
-	// The peer's kernel is alive if an acknowledgement has arrived since the first probe. If no probe was sent, it must
-	// have arrived since the last data.
+	// The peer's kernel is alive if an acknowledgement has arrived since the first probe. If no probe was sent, the
+	// acknowledgement must have arrived since the last data.
 	sinceProbe := silence.Silence
 	if silence.Probes > 0 {
 		sinceProbe = silence.Silence - silence.FirstProbe.Sub(silence.LastHeard)
 	}
 	acknowledged := tcp.SinceAck <= sinceProbe+ackTolerance
 	// If the peer reads more slowly than we send, its TCP window closes for a moment again and again. That does not
-	// count here. If the window stays closed, our kernel sends window probes, and Backoff increases.
+	// count as closed. If the window stays closed, our kernel sends window probes, and Backoff increases.
 	windowClosed := tcp.ZeroWindow && tcp.Backoff > 0
 	switch {
 	// The window is closed, and the peer's kernel still answers window probes. One unanswered probe is normal, because

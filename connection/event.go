@@ -21,8 +21,8 @@ const (
 	// EventSuspect: the broker has not answered a probe in time. It may be dead, but the client keeps the connection
 	// for now. Sets Server, Evidence, TCP, and Cause to the likely reason.
 	EventSuspect
-	// EventAlive: data from the suspected broker has arrived again. Sets Server, and Evidence to that of the silence
-	// that has ended.
+	// EventAlive: data from the suspected broker has arrived again. Sets Server, and Evidence, which describes the
+	// silence that has ended.
 	EventAlive
 	// EventLost: the connection has ended, or is stale. A stale connection may work again, if its server was only
 	// paused. Then an EventResumed without a deaf window follows: no message was missed. Sets Server, Loss,
@@ -44,9 +44,9 @@ const (
 	// EventServerError: the broker reported an error with -ERR. After some errors it closes the connection, and an
 	// EventLost follows. Sets Server, and Err to a *ServerError.
 	EventServerError
-	// EventPromise: the detection time has changed. Either a dead broker can no longer be detected within the time that
-	// Config.Heartbeat asks for, or it can again. The reason is a slow or lossy network, or an overloaded broker that
-	// answers hundreds of this program's connections late. Sets Server, Promise.
+	// EventPromise: the detection time has changed. It is now longer than Config.Heartbeat asks for, or it is within
+	// that limit again. A slow or lossy network makes it longer. So does an overloaded broker that answers hundreds
+	// of this program's connections late. Sets Server, Promise.
 	EventPromise
 	// EventDropped: messages that Publish had accepted, or replies of a subscriber, will not be sent. Sets Server,
 	// Dropped, and Err to the reason: ErrTooOld, or, if the new broker accepts less than the previous one, a
@@ -55,17 +55,17 @@ const (
 	// EventClosed: the client is closed. Sets Unconfirmed, and Err to the reason: nil for Close, a *GaveUpError, the
 	// cause of Config.Context, or the error of a Connect that failed.
 	EventClosed
-	// EventCaughtUp: a subscription with Replay could not read its stream for a while, because the connection was lost
-	// or the program was not running. Now it has received the messages that were stored meanwhile. Or the stream has
-	// dropped messages before they were received. Only subscribers emit it. Sets Subject, Late, Dropped, and Err if
-	// the stream was deleted and created again.
+	// EventCaughtUp: a subscription with Replay has received the messages that its stream stored while the connection
+	// was lost or the program was not running. The event also occurs if the stream has dropped messages before they
+	// were received. Only subscribers emit it. Sets Subject, Late and Dropped. It also sets Err if the stream was
+	// deleted and created again.
 	EventCaughtUp
 	// EventReplayFailed: a subscription with Replay cannot read its stream, and tries again. Only subscribers emit it.
 	// Sets Subject and Err.
 	EventReplayFailed
 	// EventNoReceiver: messages were not received, because their subject has no subscribers. Only publishers with
-	// Config.NeedReceiver emit it. Sets Subject to that of the first message, Unconfirmed, AtRisk, and Err, most often
-	// to publisher.ErrNoReceiver.
+	// Config.NeedReceiver emit it. Sets Subject (of the first message), Unconfirmed, AtRisk and Err (most often
+	// publisher.ErrNoReceiver).
 	EventNoReceiver
 )
 
@@ -175,8 +175,8 @@ func (e Event) CutFromBroker() bool {
 	if e.Loss == nil || !e.Loss.Cause.Stale() || e.Loss.Cause == CauseFrozen || e.Loss.Cause == CauseNotReading || e.Loss.Evidence.Probes == 0 {
 		return false
 	}
-	// The second condition excludes a paused broker: it reads the probes only when it continues, later than
-	// maxProbeDelay after the loss.
+	// The broker must have received data after the first probe was sent. The upper limit excludes a paused broker,
+	// which reads the probes only when it continues, more than maxProbeDelay after the loss.
 	return e.PeerHeard.After(e.Loss.Evidence.FirstProbe) && e.PeerHeard.Before(e.Loss.At.Add(maxProbeDelay))
 }
 

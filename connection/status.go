@@ -38,8 +38,8 @@ func (s State) String() string {
 	return "State(" + strconv.Itoa(int(s)) + ")"
 }
 
-// Status describes a connection at one moment. While there is no connection, it describes the last one, unless a
-// field's comment differs.
+// Status describes a connection at one moment. While there is no connection, it describes the last one, except where
+// the comment of a field states otherwise.
 type Status struct {
 	State State
 	Since time.Time // when State began
@@ -70,7 +70,7 @@ type Status struct {
 	// or when it has begun. Both are zero while connected.
 	Attempt int
 	Next    time.Time
-	// Loss is the reason why the last connection was lost, nil if none was.
+	// Loss is the reason for the latest loss, nil if no connection was lost.
 	Loss *Loss
 
 	// Queued counts the messages that Publish has accepted and that were not sent yet.

@@ -20,8 +20,8 @@ import (
 	"vigil/internal/client/liveness"
 )
 
-// candidate is the server that nats.go must connect to next. Most often it has answered a search, while the connection
-// in use was stale.
+// candidate is the server that nats.go must connect to next. Most often guard.search has found it, while the
+// connection in use was stale.
 type candidate struct {
 	target
 	id       liveness.ServerID
@@ -97,7 +97,7 @@ func (g *guard) tryServer(searchCtx context.Context, t target, timeout time.Dura
 	defer cancel()
 	g.dialing.Lock()
 	defer g.dialing.Unlock()
-	if ctx.Err() != nil { // it has ended while another attempt held the lock
+	if ctx.Err() != nil { // ctx has ended while another attempt held the lock
 		return nil, ctx.Err()
 	}
 	g.emitRetrying(eventName(t.address))
@@ -123,7 +123,7 @@ func (g *guard) tryServer(searchCtx context.Context, t target, timeout time.Dura
 	}
 	if err != nil {
 		nc.Close()
-		return nil, cmp.Or(ctx.Err(), err) // if ctx has ended, err is only that of the closed connection
+		return nil, cmp.Or(ctx.Err(), err) // prefer the error of ctx: if ctx has ended, err only reports the closed connection
 	}
 	return &candidate{target: t, id: liveness.ServerID{Address: addressOf(nc), ID: id}, answered: time.Now(), conn: nc, info: info}, nil
 }

@@ -163,9 +163,10 @@ func (c *conn) writeSocket(b []byte) (written int, err error) {
 	return written, nil
 }
 
-// writeResult returns the result of Write, and closes the connection if err is an error of the socket. If nats.go will
-// connect again, the rest of the data is held for the next connection. Then, and while nats.go drains, Write reports
-// success even on a lost connection. A socket does the same for a while after its server has disappeared.
+// writeResult returns the result of Write, and closes the connection if err is an error of the socket.
+//
+// On a lost connection, Write still reports success in two cases: if the rest of the data is held for the next
+// connection, and while nats.go drains. A socket, too, accepts writes for a while after its server has disappeared.
 func (c *conn) writeResult(b []byte, written int, err error) (int, error) {
 	if err = c.closeOnError(err); err != nil && c.hasEnded() {
 		if c.loginTried.Load() && c.plain.Load() && c.guard.willReconnect() && !c.isHeldFull() {
@@ -180,7 +181,8 @@ func (c *conn) writeResult(b []byte, written int, err error) (int, error) {
 	return written, err
 }
 
-// SetDeadline is called by nats.go: with the time limit of the login before it, and with a zero time after it.
+// SetDeadline is called by nats.go before the login, to limit its time. After the login, nats.go calls it with the
+// zero time.
 func (c *conn) SetDeadline(t time.Time) error {
 	if t.IsZero() {
 		c.loginTried.Store(true)
@@ -190,7 +192,8 @@ func (c *conn) SetDeadline(t time.Time) error {
 
 // Close is called by nats.go: the program closes the connection, or nats.go has found an error.
 func (c *conn) Close() error {
-	// nats.go may have drained the connection since it works again, before handleStale has noticed that.
+	// A stale connection may work again, and nats.go may drain and close it before handleStale detects that. So check
+	// now, to report that no message was missed.
 	if s, now := c.stale.Load(), time.Now(); s != nil && !c.hasEnded() && c.isAlive(s.loss, liveness.TCPInfo(c.Conn, c.Activity), now) {
 		c.markAlive(now)
 	}
@@ -237,7 +240,7 @@ func (c *conn) closeWith(loss *connection.Loss) {
 			c.allowReport()
 		}
 		close(c.ended)
-		// Report the loss, unless markStale has reported it and the connection was not alive again since then.
+		// markStale has reported the loss of a stale connection. Report it again only if c is in use again since then.
 		if stale == nil || c.guard.isInUse(c) {
 			c.guard.onLost(c, loss)
 		}

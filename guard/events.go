@@ -139,9 +139,10 @@ func (g *guard) onLost(c *conn, loss *connection.Loss) {
 	g.emit(lost)
 }
 
-// emitDeferredLoss emits the EventLost that onLost has deferred, if there is one. If nats.go closes the connection
-// before follow runs, onLost does not know whether the program has called Close. After Close there must be no
-// EventLost. The caller holds mu.
+// emitDeferredLoss emits the EventLost that onLost has deferred, if there is one. The caller holds mu.
+//
+// If the program has called Close, there must be no EventLost. But until the goroutine guard.follow runs, onLost
+// cannot know whether it has. So onLost defers the event if nats.go closes the connection that early.
 func (g *guard) emitDeferredLoss() {
 	if g.deferredLoss != nil {
 		g.emit(*g.deferredLoss)

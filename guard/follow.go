@@ -46,8 +46,9 @@ func (g *guard) willReconnect() bool {
 	return g.hooks.options.AllowReconnect && g.ncDrains != nil && len(g.ncDrains) == 0
 }
 
-// awaitFollow waits until follow can tell whether the program has called Drain, if the connection is lost right after
-// Connect. The time is limited, because follow needs nats.go's lock, which a blocked write may hold.
+// awaitFollow waits until follow has set ncDrains, which shows whether the program has called Drain. This matters if
+// the connection is lost right after Connect. The wait is limited, because follow needs nats.go's lock, which a
+// blocked write may hold.
 func (g *guard) awaitFollow() {
 	select {
 	case <-g.followed:
@@ -69,7 +70,7 @@ func (g *guard) onFirstConnect(nc *nats.Conn) {
 	g.mu.Unlock()
 	if c == nil {
 		// A later option has replaced the guard's dialer. Usually checkLogin detects this, and Connect returns the
-		// error. Here a later login option has replaced that check as well.
+		// error. But a later login option has replaced that check as well.
 		err := g.reportMisuse(errOtherDialer)
 		if handler := nc.ErrorHandler(); handler != nil {
 			handler(nc, nil, err)
@@ -127,7 +128,7 @@ func (g *guard) isInUse(c *conn) bool {
 	return g.inUse == c
 }
 
-// latestConn returns the transport that was dialled last, nil if there is none.
+// latestConn returns the transport that was dialled last, or nil before the first dial.
 func (g *guard) latestConn() *conn {
 	g.mu.Lock()
 	defer g.mu.Unlock()

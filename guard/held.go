@@ -53,8 +53,8 @@ func (c *conn) holdIfBlocked(cause connection.Cause, tcp connection.TCPEvidence)
 	_ = c.Conn.SetWriteDeadline(time.Unix(1, 0)) // ends a blocked write
 }
 
-// hold adds b to the held data, without the bytes that the socket has accepted. written is their number. It returns
-// false if writes are no longer held. The caller must then write to the socket.
+// hold adds b[written:] to the held data; the socket has accepted the bytes before. hold returns false if writes are
+// no longer held. The caller must then write to the socket.
 func (c *conn) hold(b []byte, written int) bool {
 	s := c.stale.Load()
 	if s == nil {
@@ -179,8 +179,8 @@ func operation(data []byte) (length int, publishes bool) {
 
 // sendUnsent publishes the messages that were held on earlier connections. It is called before each write; next is the
 // data of that write. After the login, nats.go first writes its subscriptions, one in each write, and then the
-// messages that were published while there was no connection. The held messages are older than these. So sendUnsent
-// sends them after the subscriptions.
+// messages from its reconnect buffer. The held messages are older than the buffered ones. So sendUnsent sends them
+// after the subscriptions and before that buffer.
 func (c *conn) sendUnsent(next []byte) error {
 	length, _ := operation(next)
 	subscribes := bytes.HasPrefix(next, []byte("SUB ")) || bytes.HasPrefix(next, []byte("UNSUB "))

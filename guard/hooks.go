@@ -108,7 +108,7 @@ func (g *guard) checkHooks() error {
 // hookServerChoice sets ReconnectToServerCB, which nats.go calls to get the next server. If the program has set this
 // callback, too, its choice comes before the guard's.
 func (g *guard) hookServerChoice(o *nats.Options) {
-	if o.MaxReconnect == 0 { // nats.go then tries each server once, but with this callback it would not
+	if o.MaxReconnect == 0 { // nats.go then tries each server once; setting the callback would change that
 		return
 	}
 	own := o.ReconnectToServerCB

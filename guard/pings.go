@@ -105,8 +105,8 @@ func (c *conn) pingAnswered(p *ping, answered bool) {
 	}
 }
 
-// unconfirmed returns the number of bytes that the server may not have received. It returns zero if these can be
-// PINGs only.
+// unconfirmed returns the number of bytes that the server may not have received. It returns zero if they are so few
+// that they may all belong to PINGs.
 func (c *conn) unconfirmed() connection.Tally {
 	c.mu.Lock()
 	defer c.mu.Unlock()

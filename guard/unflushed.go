@@ -12,7 +12,7 @@ import (
 // guard reads the buffer by reflection. If a release of nats.go has no such field, unflushed returns nil, and
 // TestUnflushed fails.
 
-// unflushed returns a copy of this buffer. nats.go's lock must be held.
+// unflushed returns a copy of nats.go's write buffer. nats.go's lock must be held.
 func unflushed(nc *nats.Conn) []byte {
 	bufs := unflushedField(nc)
 	if !bufs.IsValid() || bufs.Type() != reflect.TypeFor[[]byte]() {

@@ -78,7 +78,7 @@ func clients(reports []connection.Report) []clientState {
 	return all
 }
 
-// currentLoss returns the loss of the last connection, or nil if none was. If the connection is suspect,
+// currentLoss returns the latest loss, or nil if no connection was lost. If the connection is suspect,
 // it returns a Loss with the likely cause.
 func currentLoss(s connection.Status) *connection.Loss {
 	if s.State == connection.StateSuspect {

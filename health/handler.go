@@ -57,7 +57,7 @@ func Handler(clients ...connection.Reporter) http.Handler {
 			writeCheck(w, liveness(reports()))
 		case "metrics":
 			w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-			_, _ = w.Write(metrics(reports())) // an error only means that the client has gone
+			_, _ = w.Write(metrics(reports())) // fails only if the HTTP caller has disconnected
 		default:
 			http.Error(w, "not found: use readyz, livez or metrics", http.StatusNotFound)
 		}
@@ -73,5 +73,5 @@ func writeCheck(w http.ResponseWriter, c response) {
 	encoder := json.NewEncoder(w)
 	encoder.SetEscapeHTML(false)
 	encoder.SetIndent("", "  ")
-	_ = encoder.Encode(c) // an error only means that the client has gone
+	_ = encoder.Encode(c) // fails only if the HTTP caller has disconnected
 }

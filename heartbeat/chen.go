@@ -117,7 +117,7 @@ func (d *chen) recordExpected(expected, now time.Time) {
 	if expected.Before(now) {
 		expected = now
 	}
-	if latest := now.Add(d.meanRoundTrip()); expected.After(latest) { // Answered got a time of sending that is in the future
+	if latest := now.Add(d.meanRoundTrip()); expected.After(latest) { // the argument sent of Answered was in the future
 		expected = latest
 	}
 	d.setDeadline(expected.Add(d.cfg.Interval+d.cfg.Margin), d.cfg.Margin)

@@ -7,11 +7,12 @@ import (
 )
 
 const (
-	// minInterval is the shortest Idle and Interval. Step may be late by half an Interval, here 1.5
-	// ms, and ordinary schedulers often wake a goroutine later than that.
+	// minInterval is the shortest Idle and Interval. Step may be late by half an Interval. At this
+	// minimum that is 1.5 ms, and ordinary schedulers often wake a goroutine later than that.
 	minInterval = 3 * time.Millisecond
 
-	// minWithin is the smallest argument of Within. Within makes Interval 3/20 of its argument, here minInterval.
+	// minWithin is the smallest argument of Within. Interval is 3/20 of that argument, so
+	// Within(minWithin) has the Interval minInterval.
 	minWithin = minInterval / 3 * 20
 
 	// maxProbes limits the probes in one silence, so that they do not flood the peer.
@@ -121,10 +122,10 @@ func (c Config) Detector(now time.Time) Detector {
 // earlier than before. It is false for the Configs of Within, Default and Relaxed. It is true only
 // if Idle is shorter than half an Interval.
 func (c Config) Nearer() bool {
-	// While a probe is unanswered, Step is due every Burst, or every Interval without a Burst. A
-	// byte that arrives then makes Next return the current time plus Idle. If Idle is very short,
-	// that is so early that the Step at the old time comes more than half an Interval late. Step
-	// would assume that this program was stopped, and a dead peer would be detected late.
+	// While a probe is unanswered, Step is due every Burst, or every Interval without a Burst. If a
+	// byte arrives then, Next changes to the current time plus Idle. With a very short Idle, a timer
+	// that was not reset fires more than half an Interval after this new time. Step would assume
+	// that this program was stopped, and a dead peer would be detected late.
 	c = c.WithDefaults()
 	return c.Idle < c.minIdle()
 }

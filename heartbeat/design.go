@@ -18,10 +18,12 @@
 // ones. They do not change when the peer is dead. On a network that loses packets they make a
 // detection time of two seconds possible over TCP. If no data follows a lost segment, the kernel
 // sends it again only when a timer fires: after 200 ms, 400 ms, and then twice as long each time.
-// If other segments follow, the receiver notices the gap at once. This was measured with 10 % of
-// packets lost each way and 16,000 probes. After 0.9 s, 0.29 % of them were unanswered without a
-// burst, 0.11 % with a burst that began an Interval after the first probe, and 0.04 % with the
-// current burst, which begins one Burst after it.
+// If other segments follow, the receiver notices the gap at once. Of 16,000 probes, with 10 % of
+// packets lost each way, these shares were unanswered after 0.9 s:
+//
+//	0.29 %   without a burst
+//	0.11 %   with a burst that begins one Interval after the first probe
+//	0.04 %   with a burst that begins one Burst after the first probe, as in this package
 //
 // # Pauses of this process
 //
@@ -44,17 +46,18 @@
 // extrapolated. An Objective does that in two ways and uses the higher result:
 //
 //   - From single losses and delays. Datagrams are assumed to be lost independently. In a stream,
-//     everything waits for a lost packet. If a share p of the probes is answered late, the same
-//     share p of each attempt to send them again is assumed to fail. The burst makes one such
-//     attempt. The kernel's timer makes the others: after 200 ms, 600 ms, 1.4 s, and so on, with
-//     the wait doubled each time.
+//     everything waits for a lost packet. If a share p of the probes is answered late, each
+//     retransmission is assumed to fail with the probability p, too. The burst causes one
+//     retransmission. The kernel's timer causes the others: after 200 ms, 600 ms, 1.4 s, and so on,
+//     with the wait doubled each time.
 //   - From whole silences, for losses in bursts and for a peer that pauses at times. The longest of
 //     about 50,000 silences that followed a probe are extrapolated with an exponential distribution.
 //     The single longest one is ignored. For datagrams all of them are ignored if independent
 //     losses explain them.
 //
 // The Config changes only when a byte arrives, so one silence has one Config. It changes only if
-// the current Config no longer meets the objective, or if another one saves an eighth.
+// the current Config no longer meets the objective, or if another one reduces the detection time or
+// the number of probes by an eighth.
 //
 // # Sources
 //

@@ -44,10 +44,14 @@ func (e *extremes) add(d time.Duration) {
 
 func longestFirst(a, b time.Duration) int { return cmp.Compare(b, a) }
 
-// fitTail fits an exponential distribution to the longest durations that exceed usual. probability
-// is that of a duration above threshold. Such a duration exceeds threshold by excess on average.
-// probability and excess are one standard deviation higher than measured. The single longest
-// duration is ignored. If no other exceeds usual, probability is 0.
+// fitTail fits an exponential distribution to the longest durations that exceed usual. The single
+// longest duration is ignored. The results are:
+//
+//   - threshold: the duration at which the distribution begins, at least usual.
+//   - probability: how likely a duration is to exceed threshold; 0 if fewer than two exceed usual.
+//   - excess: by how much such a duration exceeds threshold, on average.
+//
+// probability and excess are one standard deviation higher than measured.
 func (e *extremes) fitTail(usual time.Duration) (threshold time.Duration, probability float64, excess time.Duration) {
 	all := slices.Concat(e.current.longest[:], e.previous.longest[:])
 	slices.SortFunc(all, longestFirst)

@@ -105,7 +105,8 @@ type objective struct {
 }
 
 const (
-	// chooseConfig is called after every 32 answers, until there are 256; then after every 256.
+	// chooseConfig is called after every minAnswers answers at first. Once chooseEvery answers have been
+	// recorded, it is called after every chooseEvery answers.
 	minAnswers, chooseEvery = 32, 256
 
 	// Sizes of objective.answers and objective.recent.
@@ -169,7 +170,7 @@ func (d *objective) roundTrip(now time.Time) (trip time.Duration, ok bool) {
 	return trip, trip >= 0 && d.silence.pauses == 0 && now.Sub(d.Next()) <= d.interval/2
 }
 
-// addAnswer records the round trip of a first probe, or lost.
+// addAnswer records the round trip of a first probe. For a probe without an answer, trip is the constant lost.
 func (d *objective) addAnswer(trip time.Duration) {
 	d.answers.add(trip)
 	d.recent.add(trip)
@@ -257,7 +258,8 @@ func (d *objective) lateShares() tail {
 	for i, n := range all {
 		// Rare delays may not have occurred yet. So add one to the measured number n, and one standard deviation.
 		p := (n + 1 + math.Sqrt(n)) / (total + 1)
-		// If so many of the recent answers were late that this is no chance, the network has changed.
+		// If the number of late answers among the recent ones is more than three standard deviations above the
+		// expected number, the network has changed. Then use the recent share.
 		if late := recent[i]; late-3*math.Sqrt(late) > n/total*recentTotal {
 			p = max(p, late/recentTotal)
 		}
@@ -269,8 +271,8 @@ func (d *objective) lateShares() tail {
 // never is the tail for an event that does not happen.
 func never(time.Duration) float64 { return 0 }
 
-// lossBurstFactor decides whether datagrams are lost in bursts. They are if long silences are at least this many
-// times as frequent as independent losses would make them.
+// Datagrams count as lost in bursts if long silences are more than lossBurstFactor times as frequent as
+// independent losses would make them.
 const lossBurstFactor = 4
 
 // independentProbability returns the probability of a silence of t or longer if datagrams are lost and delayed

@@ -37,7 +37,7 @@ type silence struct {
 	pauses                uint16        // number of pauses of this process, each of which has ended a round; stops counting at its maximum
 	probes                uint16        // scheduled probes of this round; never more than probeLimit
 	extra                 uint16        // other probes of this round, from Burst and Hint; probes + extra <= 2 × maxProbes
-	hinted                bool          // Hint or Resumed made a probe due before start; until that probe is sent, lastProbe is the time at which it became due
+	hinted                bool          // Hint or Resumed made a probe due before start. Until that probe is sent, lastProbe holds its due time.
 	suspect               bool          // Step found a probe overdue
 }
 

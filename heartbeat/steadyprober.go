@@ -24,7 +24,7 @@ func newSteadyProber(interval time.Duration, now time.Time) steadyProber {
 }
 
 // recordHeard records a byte that arrived at now. It returns false if the byte changes nothing: the
-// peer is dead, or now is not later than before.
+// peer is dead, or now is not after lastHeard.
 func (p *steadyProber) recordHeard(now time.Time) bool {
 	if p.state == StateDead || !now.After(p.lastHeard) {
 		return false

@@ -65,9 +65,9 @@ func newBrokerFlags() *brokerFlags {
 	return b
 }
 
-// config returns the configuration of the flags. With -c, it returns that of the file, but flags that the
-// user gave override the file. For a reload, previous is the file as the broker read it before; at the
-// start it is nil.
+// config returns the broker's configuration. With -c, it comes from the file, and flags that the user gave
+// override the file. Without -c, it comes only from the flags. For a reload, previous is the file as the
+// broker read it before; at the start it is nil.
 func (b *brokerFlags) config(previous *conf.File) (*brokerConfig, error) {
 	values := b.values
 	if values.Port < broker.RandomPort || values.Port > math.MaxUint16 { // 0 is the default port, as in nats-server

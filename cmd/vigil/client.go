@@ -131,8 +131,8 @@ func (s settings) tlsConfig() (*tls.Config, error) {
 	return auth.TLS(files)
 }
 
-// subscriber connects a subscriber. name is its name in the broker's monitoring unless the user chose
-// another one.
+// subscriber connects a subscriber. The broker's monitoring shows it as name, unless the user gave
+// --connection-name.
 func (c connector) subscriber(ctx context.Context, name string) (s *subscriber.Subscriber, err error) {
 	err = c.connectAndReport(ctx, func(onEvent func(subscriber.Event)) error {
 		s, err = subscriber.Connect(ctx, c.url, subscriber.Config{Name: cmp.Or(c.name, name), Heartbeat: c.heartbeat, OnEvent: onEvent,

@@ -119,9 +119,10 @@ func errUnknownContext(name string) error {
 // contextList returns the names of all contexts in one string, "none" if there are no contexts.
 func contextList() string { return cmp.Or(strings.Join(contextNames(), " "), "none") }
 
-// checkContextName rejects names that would be a path outside the directory of the contexts.
+// checkContextName rejects two mistakes: the JSON of a context pasted in place of its name, and a name
+// that would be a path outside the directory of the contexts.
 func checkContextName(name string) error {
-	if strings.ContainsAny(name, "{}\r\n") { // the error must not repeat the text, which may contain a password
+	if strings.ContainsAny(name, "{}\r\n") { // pasted JSON may contain a password, so the error does not repeat it
 		return cli.Usagef("context: want a name, or the path of a file that ends in %s, not the text of such a file", contextSuffix)
 	}
 	if strings.ContainsAny(name, "/\\") || strings.Contains(name, "..") || name == "" || name == "." {
@@ -166,6 +167,8 @@ func parseContext(text []byte) (s settings, err error) {
 	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 		return settings{}, fmt.Errorf("line %d: invalid JSON: %w", 1+strings.Count(string(text[:syntax.Offset]), "\n"), err)
 	}
-	s.isUserName = s.User != "" // in a context, a token has its own key
+	// The flag --user without a password is a token. But a context file has the field "token" for that, so
+	// its field "user" is always a user name.
+	s.isUserName = s.User != ""
 	return s, err
 }

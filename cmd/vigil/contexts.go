@@ -170,7 +170,7 @@ func addContext(name string, s settings) error {
 		s.User, s.Token = "", s.User // --user without a password is a token
 	}
 	for _, file := range []*string{&s.Creds, &s.NKey, &s.Cert, &s.Key, &s.CA} {
-		// The context is also used from other working directories.
+		// Make the path absolute, because the context is also used from other working directories.
 		if _, err := os.Stat(*file); err == nil {
 			if *file, err = filepath.Abs(*file); err != nil {
 				return err

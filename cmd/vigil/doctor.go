@@ -69,7 +69,7 @@ command could not see enough.`,
 	f.register(cmd)
 	f.registerJSON(cmd)
 	flags := cmd.Flags()
-	_ = flags.MarkHidden("connection-name") // run rejects it
+	_ = flags.MarkHidden("connection-name") // f.run rejects this flag
 	flags.StringSliceVar(&f.monitor, "monitor", nil, "monitoring `URL` of a server, such as http://host:8222, or several separated by commas")
 	flags.StringVar(&f.account, "account", "", "`account` in which the messages are published (default the user's account, or all)")
 	flags.BoolVar(&f.probe, "probe", false, "publish a test message to SUBJECT; all its subscribers receive it")
@@ -81,7 +81,7 @@ command could not see enough.`,
 }
 
 // firstInterval is the time between the first two snapshots. A client whose queue does not shrink in
-// that time is stuck. With --probe, it is also how long the doctor waits for replies to its message.
+// that time is stuck. With --probe, the doctor also waits this long for replies to its message.
 const firstInterval = time.Second
 
 // probeText is the payload of the message that --probe publishes.
@@ -136,6 +136,7 @@ func (f *doctorFlags) run(ctx context.Context, subj string) error {
 			return err
 		}
 		if !f.watch {
+			// Report.Status is the exit status. doctor.Note is 0: no problem was found.
 			if report.Status != doctor.Note {
 				return &cli.StatusError{Status: int(report.Status)}
 			}

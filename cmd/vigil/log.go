@@ -62,6 +62,7 @@ func (b *brokerLog) configure(l conf.Log) {
 	}
 }
 
+// close closes the log file, if there is one. open cannot fail for "".
 func (b *brokerLog) close() { _ = b.out.open("") }
 
 // reopen opens the log file again, after a program such as logrotate has renamed it.

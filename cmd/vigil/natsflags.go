@@ -62,7 +62,7 @@ func withLongFlags(args []string) []string {
 		switch {
 		case dashed && shortFlags[short] != "":
 			long[i] = shortFlags[short] + strings.TrimPrefix(withoutDash, name)
-		case name == "log": // stays invalid: nats-server's -log names the log file, but --log here has another meaning
+		case name == "log": // stays invalid: nats-server's -log names the log file, but vigil's --log is a boolean
 		case dashed && len(name) > 1 && known.Lookup(name) != nil:
 			long[i] = "-" + arg
 		}

@@ -59,7 +59,8 @@ func (f *sourceFlags) source(cmd *cobra.Command, in input, subj string, args []s
 	}
 	f.templates = f.templates && !f.noTemplates
 	if f.templates {
-		err = subject.Check(placeholders{n: 1}.replace(subj)) // {{Random 5 9}} has spaces, which a subject must not have
+		// Replace the placeholders first: {{Random 5 9}} has spaces, which a subject must not have.
+		err = subject.Check(placeholders{n: 1}.replace(subj))
 	} else {
 		err = subject.Check(subj)
 	}

@@ -56,8 +56,8 @@ func (s *service) apply(next *brokerConfig) error {
 	if err != nil {
 		return errors.Join(err, next.files.removeExcept(&old.files))
 	}
-	// The old pid file stays until the broker stops, for scripts that still use it. So the new configuration
-	// must delete it at the end.
+	// The old pid file stays until the broker stops, for scripts that still use it. So move it to the list
+	// of files that are deleted when the broker stops.
 	next.files.written = append(next.files.written, old.files.detach(old.files.pid)...)
 	return old.files.removeExcept(&next.files)
 }

@@ -141,7 +141,7 @@ func (f *reqFlags) endOfReplies(ctx context.Context, err error, subject string, 
 	return nil
 }
 
-// print prints a reply that arrived took after start, the time of the request.
+// print prints a reply. start is when the request was sent, and took is the time until the reply arrived.
 func (f *reqFlags) print(out *printer, reply *publisher.Msg, start time.Time, took time.Duration) error {
 	if f.json {
 		r := record{Type: "reply", Time: start.Add(took), Subject: reply.Subject, Header: reply.Header, RTT: ms(took)}

@@ -19,7 +19,8 @@ import (
 )
 
 // testBroker holds the flags of vigil test-broker. The command runs a broker behind a proxy
-// (faultproxy), which can make it seem to fail. The control is an HTTP server for the test's requests.
+// (faultproxy), which simulates failures of the broker. A test requests these failures from an HTTP
+// server, called the control.
 type testBroker struct {
 	controlAddr string // where the control listens
 	allowRemote bool   // controlAddr may be reachable from other machines

@@ -26,7 +26,7 @@ func NewConsole(f *os.File) *Console { return &Console{out: f, terminal: Termina
 // clearLine moves the cursor to the beginning of the line and clears it (ECMA-48).
 const clearLine = "\r\x1b[K"
 
-// Terminal reports whether the Console writes to a terminal. Only then it shows a status line.
+// Terminal reports whether the Console writes to a terminal. It shows a status line only on a terminal.
 func (c *Console) Terminal() bool { return c.terminal }
 
 // Println prints a line above the status line. On a terminal, control characters in it are escaped.

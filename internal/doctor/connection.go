@@ -15,7 +15,7 @@ type Ask func(ctx context.Context, subject string, data string) [][]byte
 
 // QueryNATS takes a snapshot with NATS requests to the servers. Its contents depend on the user:
 //
-//   - For a user of the system account, it has all clients of all servers, and the streams of nats-server.
+//   - For a user of the system account, it has all clients of all servers, and the streams that JSZ lists.
 //   - For other users, it has only the clients of their own account, and the streams of that account that
 //     store subject. If subject is "", it has no streams.
 func QueryNATS(ctx context.Context, ask Ask, subject string) *Snapshot {
@@ -114,12 +114,12 @@ func systemStreams(ctx context.Context, ask Ask) (streams map[string][]Stream, i
 }
 
 // AskStreams adds the streams of the user's account that store subject, unless the snapshot has
-// streams already. It is needed for Vigil's broker, whose monitoring does not list streams. It does
-// nothing if subject is "".
+// streams already. It is needed if JSZ gave no answer: for a user outside the system account, and with
+// earlier versions of Vigil's broker. It does nothing if subject is "".
 func (s *Snapshot) AskStreams(ctx context.Context, ask Ask, subject string) {
 	if subject != "" && len(s.Servers) > 0 && !slices.ContainsFunc(s.Servers, func(server Server) bool { return len(server.Streams) > 0 }) {
 		streams, errorText := ownStreams(ctx, ask, subject, s.Account)
-		s.Servers[0].Streams = streams // any server will do: checkStreams reads the streams of all servers
+		s.Servers[0].Streams = streams // the choice of server does not matter: checkStreams reads the streams of all servers
 		if errorText != "" {
 			s.Unseen = append(s.Unseen, "streams: the server answered "+strconv.Quote(errorText)+"; too few servers of its cluster may be running")
 		}

@@ -47,8 +47,8 @@ func Diagnose(subject, account string, current, previous *Snapshot) Report {
 		d.add(Finding{Level: Warning, Kind: kindServer, Text: failure, Remedy: "check that the server runs; its clients are missing from this report"})
 	}
 	if current.ConnectionLoss != "" {
-		// Without a connection, no server lists its clients. The finding below has the reason, so remove the
-		// general text about this.
+		// Without a connection, no server lists its clients. The finding below has the reason, so remove
+		// subscribersUnknown, which blames the user's permissions.
 		d.report.Unseen = slices.DeleteFunc(d.report.Unseen, func(unseen string) bool { return unseen == subscribersUnknown })
 		d.add(Finding{Level: Critical, Kind: kindServer, Text: current.ConnectionLoss,
 			Remedy: "check that the server runs and can be reached; other clients have probably lost their connection, too"})
@@ -282,8 +282,8 @@ func (d *diagnosis) compareWithPrevious(server *Server, c *Client) *Client {
 	return nil
 }
 
-// hostAnswers is the end of the reason if a client is stuck, but its kernel still answers and reports a
-// full receive buffer. Its host and the network work, so the program must hang.
+// stateOf appends hostAnswers to the reason for a stuck client whose kernel still answers and reports a
+// full receive buffer. The client's host and the network then work, so its program must hang.
 const hostAnswers = "; its host still answers"
 
 // deafAfter is how long a PING must be unanswered until the client counts as deaf. A healthy client

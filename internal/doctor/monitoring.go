@@ -78,7 +78,7 @@ func queryServer(ctx context.Context, client *http.Client, base string) (*Server
 		return nil, err
 	}
 	var streams jsz
-	// Vigil's broker does not support jsz. The snapshot then has no streams.
+	// The error is ignored, because earlier versions of Vigil's broker have no jsz. The snapshot then has no streams.
 	_, _ = get(ctx, client, base, "jsz?accounts=1&streams=1&consumers=1&config=1", &streams)
 	server.Vigil = software == vigilSoftware
 	server.Name, server.Peers, server.Streams = varz.Name, cluster.Peers, streams.all()
@@ -177,8 +177,8 @@ func (s *Snapshot) add(server Server) {
 	}
 	server.Clients = slices.DeleteFunc(server.Clients, func(c Client) bool { return c.Name == Name })
 	slices.SortFunc(server.Clients, func(a, b Client) int { return cmp.Compare(a.CID, b.CID) })
-	// Total also counts the doctor's own connections, which were just removed. So a difference counts only if the
-	// server has more connections than fit into one page.
+	// Total also counts the doctor's own connections, which were just removed. So report missing connections
+	// only if the server has more than fit into one page.
 	if n := len(server.Clients); server.Total > n && server.Total > maxClients {
 		s.Unseen = append(s.Unseen, fmt.Sprintf("%d of the %d connections of %s; 'nats server report connections' lists all", server.Total-n, server.Total, printable(server.Name)))
 	}

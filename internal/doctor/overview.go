@@ -373,8 +373,8 @@ type search struct {
 func newSearch(text string) search {
 	text = strings.TrimSpace(text)
 	s := search{text: strings.ToLower(text)}
-	// A text without a dot is probably a name, and a text without letters an address. As a subject it would
-	// only find the clients with a wildcard subscription such as >.
+	// A text without a dot is probably a name. A text without letters is probably an address. Used as a
+	// subject, such a text would only find the clients with a wildcard subscription such as >.
 	if strings.Contains(text, ".") && strings.ContainsFunc(text, unicode.IsLetter) && !strings.ContainsFunc(text, unicode.IsSpace) {
 		s.subject = text
 	}

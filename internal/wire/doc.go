@@ -36,8 +36,8 @@
 // With this extension, Vigil's broker and Vigil's clients tell each other when they last received data.
 // So a client can distinguish a connection that works in only one direction from a broker that is gone.
 // RFC 5880 uses the same idea. The broker offers it with the field mutual in INFO, and the client
-// accepts it with mutual_ms in CONNECT. Other brokers and clients ignore these fields. With them, Vigil
-// does not use the rest of the extension:
+// accepts it with mutual_ms in CONNECT. Other brokers and clients ignore these fields. If both ends
+// support the extension, it adds the following:
 //
 //   - A PING may contain how many milliseconds ago its sender last received data: "PING 2310". See
 //     [AppendPing] and [ParsePing].
@@ -59,8 +59,11 @@
 // # Source
 //
 // The grammar and the limits are those of nats-server 2.15. It accepts more than the published protocol
-// documentation describes. This package is stricter in three cases. No client uses them, and the other
-// end would parse them differently. A line feed always ends a control line, even directly after the
-// spaces that follow an operation's name. A carriage return inside an argument is an error. The number
-// of spaces after an operation's name has the same limit as the length of the arguments.
+// documentation describes. This package is stricter than nats-server in three cases. No client sends such
+// input, and the other end would parse it differently:
+//
+//   - A line feed always ends a control line, even directly after the spaces that follow an operation's
+//     name.
+//   - A carriage return inside an argument is an error.
+//   - The number of spaces after an operation's name has the same limit as the length of the arguments.
 package wire

@@ -52,7 +52,8 @@ func (p *Parser) parseFast(buf []byte, kind Kind, op *Op) int {
 		field = i + 1
 		size, i = parseDigits(buf, field)
 	}
-	// Now field is the start of the size, and i its end.
+	// Now field is the start of the size, and i its end. The size must be valid, both limits must hold, and a CRLF
+	// must follow both the control line and the payload.
 	payload := i + len(crlf)
 	end := payload + size + len(crlf)
 	if i == field || i-field > maxSizeDigits || i-arg > p.maxControlLine() ||

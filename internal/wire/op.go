@@ -69,8 +69,8 @@ type Op struct {
 	Content []byte
 	// Tail is everything after the subject of a Pub: reply subject, size and Content. The MSG for a
 	// subscriber has the same bytes after the sid, so the broker copies them as one piece. Tail is nil if
-	// the Pub is not written in the way that AppendMsg writes, for example with two spaces. Set for Pub
-	// and HPub.
+	// the Pub is not written in the way that AppendMsg writes, for example with two spaces. For an
+	// HPub it is always nil.
 	Tail []byte
 }
 

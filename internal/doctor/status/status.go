@@ -46,7 +46,7 @@ type Board struct {
 }
 
 const (
-	// A snapshot is reused for costFactor times as long as it took, and at least for minReuse. So the
+	// If taking a snapshot took d, it is reused for costFactor × d, and at least for minReuse. So the
 	// servers spend at most a tenth of the time on snapshots, however many clients they have.
 	minReuse   = time.Second
 	costFactor = 10

@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 )
 
-// tb has the methods of testing.TB that are needed here. This package does not import testing, because
-// vigil test-broker uses it, too.
+// tb has the methods of testing.TB that are needed here. Package pki does not import testing, because
+// pki is also linked into the command vigil test-broker.
 type tb interface {
 	Helper()
 	Fatal(args ...any)
