@@ -67,7 +67,8 @@ type Config struct {
 	// if the broker fails before the stream has stored it. A message that is sent again may arrive after later ones.
 	//
 	// For these answers, the client gives each message a reply subject. So it cannot check messages to which you have
-	// given a reply subject. Publish waits when KeepUnconfirmed, here 8 MiB by default, is full.
+	// given a reply subject. Publish waits while the messages without a result take KeepUnconfirmed bytes, or 8 MiB if
+	// that field is 0.
 	NeedReceiver bool
 
 	// OnStored is called for each message that a stream has stored, with its stream and sequence, if NeedReceiver is

@@ -24,9 +24,14 @@ var ErrNoReceiver = errors.New("there is no subscriber to the subject")
 //
 // For a stream, the PONG is too early: the stream may still be storing the message. So after the first answer of a
 // stream, the tracker learns the subjects of that stream, and waits for an answer to each message to them.
+//
+// A message has two numbers. Its number identifies it in the tracker. Its sendNumber is from Client.Offer, and is a new
+// one each time the message is sent. Several methods take finished, the result of Client.Finished: the client has
+// confirmed, or reported as lost, all messages with a sendNumber up to finished.
 type msgTracker struct {
-	resends       bool // fixed: messages without a receiver are sent again; if false, they are only reported
-	awaitsStreams bool // fixed: wait for a stream's answer to every message, even if no known stream holds the subject
+	// Fixed after construction.
+	resends       bool // messages without a receiver are sent again; if false, they are only reported
+	awaitsStreams bool // wait for a stream's answer to every message, even if no known stream holds the subject
 
 	lastNumber  uint64                 // number of the newest message
 	sent        map[uint64]*trackedMsg // by number: messages that were sent and have no result yet
@@ -35,7 +40,7 @@ type msgTracker struct {
 	askedAt     map[string]time.Time   // by name: when the stream was last asked for its subjects
 	barrier     uint64                 // number of the latest barrier: a PING whose PONG confirms all messages sent before it
 	bytes       int                    // size of all messages in the tracker
-	unreported  []*trackedMsg          // messages without a receiver that are not sent again, until an event reports them
+	unreported  []*trackedMsg          // failed messages that will not be sent again; kept until an event reports them
 	maxAnswered int64                  // the highest sendNumber of a message that was answered
 }
 
@@ -47,7 +52,7 @@ type trackedMsg struct {
 	data    []byte
 	done    func(error) // called once with the result
 
-	sendNumber  int64     // number from Client.Offer, a new one each time the message is sent; 0 if it was not sent yet
+	sendNumber  int64     // from the latest Client.Offer of the message; 0 if it was not sent yet
 	barrier     uint64    // number of the latest barrier sent after the message, or 0
 	confirmedAt time.Time // when a PONG confirmed the message, if a stream must still answer; else zero
 	err         error     // why the message was not received
@@ -58,7 +63,7 @@ type trackedMsg struct {
 type retryQueue struct {
 	messages      []*trackedMsg
 	trial         *trackedMsg // the first message, while it is sent and has no result; else nil
-	sendsAll      bool        // trial was received: send the others
+	sendsAll      bool        // the trial was received, or has failed permanently: send the others
 	maxSendNumber int64       // the highest sendNumber of the messages that failed
 	nextTrial     time.Time
 	wait          time.Duration // from the last failed trial to nextTrial
@@ -132,7 +137,7 @@ func (t *msgTracker) markFailed(m *trackedMsg, why error, now time.Time) {
 	m.err = why
 	if !t.resends || isPermanent(why) {
 		if q := t.retries[m.subject]; q != nil && q.trial == m {
-			q.trial, q.sendsAll = nil, true // this message fails again each time, but the others may be received
+			q.trial, q.sendsAll = nil, true // this message is given up, but the others may be received
 		}
 		t.unreported = append(t.unreported, m)
 		m.done(why)
@@ -237,9 +242,8 @@ func (t *msgTracker) streamOf(subj string) string {
 
 // startBarrier is called before a barrier is sent, and returns its number. ok is false if no message needs a barrier.
 //
-// Here and below, finished is the result of Client.Finished. The client has confirmed or reported all messages with a
-// sendNumber up to finished. It still counts those above as unconfirmed, even if they were answered, because it knows
-// only PONGs. So answered messages need a barrier, too.
+// A message needs a barrier even if a stream or the broker has answered it. The client ignores these answers, and counts
+// the message as unconfirmed until a PONG arrives.
 func (t *msgTracker) startBarrier(finished int64) (barrier uint64, ok bool) {
 	t.barrier++
 	ok = t.maxAnswered > finished
@@ -331,8 +335,10 @@ func (t *msgTracker) nextDeadline() (next time.Time) {
 }
 
 // takeUnreported returns the messages to report in events. lost are messages without a receiver that are not sent
-// again. kept are messages that are sent again, and whose subject was not reported yet. lost does not contain messages
-// with a sendNumber above finished, which a later call returns: if the client closes now, it counts them itself.
+// again. kept are messages that are sent again, and whose subject was not reported yet.
+//
+// A lost message with a sendNumber above finished is left for a later call. If the client closed now, it would count
+// that message itself, and the message would be reported twice.
 func (t *msgTracker) takeUnreported(finished int64) (lost, kept []*trackedMsg) {
 	var late []*trackedMsg
 	for _, m := range t.unreported {

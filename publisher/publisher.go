@@ -211,8 +211,8 @@ func (p *Publisher) Stats() ConnectionStats { return p.client.Stats() }
 // Report returns Status and Stats in the form that package health uses. It does not wait.
 func (p *Publisher) Report() connection.Report { return p.client.Report() }
 
-// Events returns a loop over the events from now on. It ends after EventClosed, or when ctx ends. For a second loop,
-// call Events again.
+// Events returns an iterator over the events from now on. It ends after EventClosed, or when ctx ends. For a second
+// range loop, call Events again.
 func (p *Publisher) Events(ctx context.Context) iter.Seq[Event] { return p.client.Events(ctx) }
 
 // Done returns a channel that is closed when the Publisher has closed.

@@ -109,7 +109,7 @@ func (c *receiverCheck) publish(ctx context.Context, subject string, header, dat
 			c.goroutines.Go(c.callOnStored)
 		}
 	}
-	if c.refusal != nil && c.refusalConn >= c.p.client.Stats().Connections { // not on an earlier connection
+	if c.refusal != nil && c.refusalConn >= c.p.client.Stats().Connections { // a refusal on an earlier connection does not count
 		return nil, c.refusal
 	}
 	for {

@@ -19,8 +19,8 @@ const (
 	maxReplyBytes = 64 << 20
 )
 
-// Replies sends a request as RequestMsg does, and returns a loop over all replies, in the order in which they arrive.
-// The request is sent when the loop starts, and again for each further loop.
+// Replies sends a request as RequestMsg does, and returns an iterator over all replies, in the order in which they
+// arrive. The request is sent when a range loop over the iterator starts. A second range loop sends it again.
 //
 // The loop ends
 //

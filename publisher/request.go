@@ -87,7 +87,7 @@ func (p *Publisher) register(req openRequest) (reply string, err error) {
 		r.prefix, r.byToken = prefix, make(map[string]openRequest)
 	}
 	if r.refusal != nil {
-		if r.refusalConn >= p.client.Stats().Connections { // it is greater if Stats does not count that connection yet
+		if r.refusalConn >= p.client.Stats().Connections { // refused on this connection, or on one that Stats does not count yet
 			return "", r.refusal
 		}
 		r.refusal = nil // the next server may allow it

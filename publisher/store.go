@@ -69,8 +69,7 @@ func (p *Publisher) StoreMsg(ctx context.Context, m *Msg) (Stored, error) {
 				return Stored{}, fmt.Errorf("publisher: store %s: %w; add one, for example: nats stream add NAME --subjects '%s'", m.Subject, ErrNoStream, m.Subject)
 			}
 		case errors.Is(err, context.DeadlineExceeded), isAnswer && isTemporary(answer):
-			// There was no answer in time, or the stream is still storing an earlier copy, or JetStream is not
-			// available. In all these cases there may be a stream, so start to count again.
+			// There may be a stream after all, so the wait for ErrNoStream starts again.
 			noStreamSince = time.Now()
 		default:
 			return Stored{}, clienterr.Doing("publisher", "store "+m.Subject, err)

@@ -89,7 +89,7 @@ type Config struct {
 	NoWait bool
 
 	// Context closes the client when it ends, even while Connect is still trying. Call Close in any case: it closes
-	// channels from which no goroutine receives. Nil never ends.
+	// the channels of subscriptions, even if no goroutine receives from them. Context may be nil.
 	Context context.Context
 
 	// GiveUpAfter is how long the client tries to reconnect after a loss. After that time it closes, with a

@@ -11,9 +11,9 @@ import (
 // cursor returns.
 //
 // A consumer numbers its deliveries, so a gap in the numbers shows that a message was lost on the way. After a gap,
-// and after every loss of the connection, a new consumer starts at the last message that we have received. It
-// delivers that message again if the stream still holds it. If a different message now has this sequence, the broker
-// has lost the end of the stream, and has used the sequences again.
+// and after every loss of the connection, a new consumer starts at the last message that we have received. The
+// consumer delivers that message again if the stream still holds it. If a different message now has this sequence, the
+// broker has lost the end of the stream, and has used the sequences again.
 type cursor struct {
 	// Fixed after construction.
 	durable bool // the consumer is durable: the broker keeps the position, and delivers unacked messages again
@@ -23,7 +23,7 @@ type cursor struct {
 	// The position.
 	streamCreated time.Time // when the stream was created; if this changes, it is another stream with the same name
 	lastSeq       uint64    // sequence of the last message received, or 0
-	lastStored    int64     // when the broker stored that message, in ns; without a message, when we started
+	lastStored    int64     // when the broker stored that message, in Unix ns; before the first one, when we started
 	checkedSeq    uint64    // up to this sequence, the stream has no more messages for us
 	gapUnknown    bool      // it is unknown how many messages after checkedSeq were lost: do not count them
 	wholeStream   bool      // the subscription covers all subjects of the stream
@@ -63,8 +63,8 @@ func (c *cursor) addRequest(p *jsapi.Pull) {
 	c.received = 0
 }
 
-// countBytes subtracts the size of a delivery from max_bytes of the open request. If it uses up the last byte, the
-// request has ended: nats-server then sends no status message.
+// countBytes subtracts the size of a delivery from max_bytes of the open request. If the delivery uses up the last byte,
+// the request has ended, although nats-server sends no status message for that.
 func (c *cursor) countBytes(size int) {
 	if c.bytesLeft > 0 && c.bytesLeft == size {
 		c.awaited = 0
@@ -212,7 +212,8 @@ func (c *cursor) countSkipped(d *jsapi.Delivery) {
 	}
 }
 
-// resolveSkipped counts the skipped messages that the stream has dropped: those before first, its first sequence.
+// resolveSkipped counts the skipped messages that the stream has dropped: those before first, the stream's first
+// sequence.
 func (c *cursor) resolveSkipped(first uint64) {
 	if first > c.skippedFrom {
 		c.dropped += min(c.skipped, first-c.skippedFrom)

@@ -11,10 +11,10 @@
 //
 // # Pauses for slow subscriptions
 //
-// While the reader is paused, it receives no PONGs. So by default the pauses in each sixth of the heartbeat's Bound
-// take at most half of that time, and at most 200 ms: see pauseBudget. With Block they take as long as the option
-// allows. In both cases a pause of our own does not count against the broker: the heartbeat starts again after it.
-// During the pause it continues to send PINGs, so the broker does not close the connection.
+// While the reader is paused, it receives no PONGs. So by default it pauses for at most half of the time, and for at
+// most 200 ms in each sixth of the heartbeat's Bound: see pauseBudget. With Block it pauses for as long as the option
+// allows. In both cases the pause does not count as silence of the broker: the heartbeat starts again after it. During
+// the pause the client continues to send PINGs, so the broker does not close the connection.
 //
 // # Memory
 //

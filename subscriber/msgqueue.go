@@ -40,7 +40,7 @@ type msgQueue struct {
 	isClosed         bool       // no more messages will be queued
 	isFinishedClosed bool       // finished is closed
 	err              error      // returned by loops after the last message; may be nil
-	redeliveries     int        // number of redelivered messages for which the receivers wait, 0 for none
+	redeliveries     int        // number of redelivered messages for which the receivers wait, or 0
 	beforeRedelivery int        // messages that were in the queue when holdForRedelivery was called
 	loopErr          error      // why no messages arrive, for the loops; nil after the next message
 	loopErrs         int        // number of errors that setLoopErr has set: each loop returns an error once
@@ -232,7 +232,7 @@ func (q *msgQueue) pop() (b *block, i int) {
 	b, i = q.ranges.pop()
 	q.messages--
 	q.bytes -= b.entries[i].cost()
-	// When half of the queue is free, a waiting reader continues, and the reader may pause again when the queue is full.
+	// When half of the queue is free, a waiting reader continues. An overflow ends, too: see hasOverflowed.
 	if (q.spaceWanted > 0 || q.overflowed) && q.isHalfFree() {
 		q.overflowed = false
 		if q.spaceWanted > 0 && q.fits(q.spaceWanted) {

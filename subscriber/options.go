@@ -91,9 +91,9 @@ func Block(d time.Duration) Option {
 func Concurrency(n int) Option { return Option{func(o *options) { o.concurrency = n }} }
 
 // DropRepeats drops a message whose Nats-Msg-Id header is the same as that of an earlier one. It remembers the last n
-// of these message IDs, up to 16,777,216, for the time window. Publishers that send unconfirmed messages again, as
-// with publisher.Config.Confirmed, set this header, so each message is handled once. Stats.Repeats counts the dropped
-// messages.
+// message IDs, each for the duration window. n is at most 16,777,216. A publisher with Config.Confirmed sets this
+// header, and may send a message twice. With DropRepeats, that message is handled once. Stats.Repeats counts the
+// dropped messages.
 func DropRepeats(n int, window time.Duration) Option {
 	return Option{func(o *options) { o.dropRepeats, o.maxIDs, o.idWindow = true, n, window }}
 }

@@ -15,7 +15,7 @@ import (
 // Limits and times of a subscription with Replay.
 const (
 	// replayWindow and replayBytes limit the queue of the subscription, in messages and bytes. In addition, up to
-	// half as much may be in flight.
+	// half of these limits may be in flight.
 	replayWindow = 4096
 	replayBytes  = 16 << 20
 
@@ -31,10 +31,10 @@ const (
 	// ackWait is how long a durable consumer waits for an ack or an in-progress message before it delivers a message
 	// to another program. We send in-progress messages three times as often.
 	ackWait = 5 * time.Second
-	// reservedAfterLoss is the time after a lost connection in which our unacked messages are still reserved for us:
-	// the broker delivers them to another program only ackWait after the last in-progress message. That message may
-	// have been sent a third of ackWait before the connection failed, and the loss was detected up to 2 s after that.
-	// So at least 1.3 s of ackWait remain.
+	// reservedAfterLoss is how long our unacked messages are still reserved for us after we have detected a lost
+	// connection. The broker delivers them to another program 5 s (ackWait) after the last in-progress message. That
+	// message was sent up to 1.7 s before the connection failed, and the detection took up to 2 s. So at least 1.3 s
+	// remain.
 	reservedAfterLoss = time.Second
 
 	// subscribeTimeout limits how long Subscribe waits. It is so long because the JetStream API does not answer for
@@ -118,7 +118,7 @@ func newReplay(sub *Subscription, s *Subscriber) *replay {
 	if r.opts.isDurable {
 		r.defaultPull.Expires = durablePullExpiry
 	}
-	// With half of the Bound, a silent consumer is detected about as soon as a dead broker.
+	// With half of the connection's detection time, a silent consumer is detected about as soon as a dead broker.
 	r.heartbeat = min(max(s.cfg.Heartbeat.Bound()/2, 250*time.Millisecond), r.defaultPull.Expires/3)
 	r.defaultPull.Heartbeat = r.heartbeat
 	r.ctx, r.cancel = context.WithCancel(s.ctx)
@@ -216,7 +216,8 @@ func (r *replay) run() {
 
 // errorFilter decides when an error is reported. Most errors are reported only if they last. A refused permission is
 // reported at once, and so is a missing stream if the subscription had no position yet. With a position, the stream
-// existed before, and may have been deleted to be created again. Each text is reported once.
+// existed before, and may have been deleted to be created again. An error with the same text as the last
+// reported one is not reported again.
 type errorFilter struct {
 	since    time.Time // when the first error occurred, zero without an error
 	reported string    // text of the last reported error

@@ -43,7 +43,7 @@ func (r *replay) tryStartConsumer(ctx context.Context, lost <-chan struct{}) err
 	r.mu.Unlock()
 	stream, err := r.findStream(ctx, lost)
 	if err == nil && r.client.Stats().Connections != connNumber {
-		return errLost // another connection has got the answer
+		return errLost // the client has reconnected meanwhile
 	}
 	if errors.Is(err, ErrNoStream) && !errors.Is(err, errNoJetStream) { // the broker has JetStream, but not this stream
 		r.mu.Lock()
@@ -70,7 +70,7 @@ func (r *replay) tryStartConsumer(ctx context.Context, lost <-chan struct{}) err
 	stillOurs := !r.isPrefetching && time.Since(r.stoppedAt) < reservedAfterLoss
 	r.mu.Unlock()
 	if existing != nil && existing.Config.MaxAckPending > 1 {
-		stillOurs = true // another program would have set it to 1
+		stillOurs = true // if another program had started to read, it would have set max_ack_pending to 1
 		// Get the unacked messages first, and then one message at a time, until it is known that no other program
 		// reads from this consumer.
 		if err := r.setMaxAckPending(ctx, lost, stream.Config.Name, existing, 1); err != nil {
@@ -117,8 +117,8 @@ func (r *replay) tryStartConsumer(ctx context.Context, lost <-chan struct{}) err
 	if !stillOurs { // the released messages may be with another program now
 		u.toNak = nil
 	}
-	// The broker delivers the unacked messages again, but if there was no pull request when they became available, it
-	// may deliver them in a different order. So the queue waits until all have arrived, and sorts them.
+	// The broker delivers the unacked messages again. Their order may change if no pull request was open when they
+	// became available. So the queue waits until all have arrived, and sorts them.
 	unacked := len(u.toNak)
 	if len(u.unhandled)+len(u.handled) == 0 { // we have just started: they were delivered to a program that has ended
 		unacked = consumer.Unacked
@@ -128,7 +128,7 @@ func (r *replay) tryStartConsumer(ctx context.Context, lost <-chan struct{}) err
 		r.sub.queue.holdForRedelivery(unacked)
 	}
 	r.mu.Unlock()
-	_ = r.publishAll(ackDone, acksToRepeat...)
+	_ = r.publishAll(ackDone, acksToRepeat...) // without its ack, a message is delivered again, and acked then
 	return nil
 }
 
@@ -250,8 +250,8 @@ func (r *replay) setMaxAckPending(ctx context.Context, lost <-chan struct{}, str
 }
 
 // adjustPrefetch raises max_ack_pending of the durable consumer if more messages wait in the stream and no other
-// program reads from the consumer. Messages are then prefetched, and we do not wait a round trip for each. If there
-// is another program, adjustPrefetch sets max_ack_pending to 1, so that messages are handled one at a time.
+// program reads from the consumer. Messages are then prefetched, and we do not wait a round trip for each message.
+// If there is another program, adjustPrefetch sets max_ack_pending to 1, so that messages are handled one at a time.
 func (r *replay) adjustPrefetch(lost <-chan struct{}) {
 	r.mu.Lock()
 	stream, waitsForNext := r.stream, r.cursor.hasPending && len(r.cursor.unacked.unhandled) <= 1
@@ -279,7 +279,7 @@ func (r *replay) adjustPrefetch(lost <-chan struct{}) {
 	switch {
 	case !isSoleReader:
 		n = 1
-	case r.soleReaderChecks > 1: // other programs always have an open request, except for a moment every 5 s
+	case r.soleReaderChecks > 1: // one check is not enough: every 5 s, another program has no open request for a moment
 		n = r.maxAckPending
 	}
 	r.isPrefetching = r.isPrefetching || n > 1

@@ -16,8 +16,8 @@ import (
 // once. After a lost connection it continues after the last message received, and an EventCaughtUp has the number of
 // messages that arrived late. With [Durable] it also continues after a restart of the program.
 //
-// Subscribe then waits for the broker, for up to 10 s. It returns an error if the stream cannot be read: one that
-// wraps ErrNoStream if there is no stream. While there is no connection, Subscribe returns at once, and the
+// With Replay, Subscribe waits for the broker, for up to 10 s. It returns an error if the stream cannot be read. If
+// there is no stream, the error wraps ErrNoStream. While there is no connection, Subscribe returns at once, and the
 // subscription starts when the client connects. If the stream is deleted later, the loop gets an error. If you
 // continue the loop, it waits until the stream exists again.
 //
@@ -64,9 +64,9 @@ type replayOptions struct {
 //
 // Subscriptions with the same name, also in other programs, share the messages. One message is handled at a time, in
 // order. The next one is delivered when the broker has the ack of the previous one, which takes a round trip. If only
-// one program uses the name, the broker soon delivers up to 256 messages in advance, and the program does not wait
-// for each. If such a program crashes, or loses the broker for more than 5 s, other programs with the same name may
-// handle its prefetched messages, several at a time.
+// one program uses the name, the broker soon delivers up to 256 messages in advance, and the program does not wait a
+// round trip for each message. If such a program crashes, or loses the broker for more than 5 s, other programs with
+// the same name may handle its prefetched messages, several at a time.
 //
 // Messages that are queued when the subscription ends stay in the stream for the next time. Channel and Concurrency
 // are not available.

@@ -63,8 +63,7 @@ func (r *replay) handleDelivery(op *wire.Op, d *jsapi.Delivery) {
 		r.cursor.countBytes(len(op.Subject) + len(op.Reply) + len(op.Content) - len("\r\n"))
 	}
 	low := r.lowWater()
-	// Request more when no message is awaited, and when the number falls to lowWater, but not again for each later
-	// delivery.
+	// Request more when the number of awaited messages falls to lowWater or to 0, but not for each delivery between.
 	needsRequest := r.cursor.awaited == 0 || awaitedBefore > low && r.cursor.awaited <= low
 	hasCaughtUp := r.cursor.reportsCatchUp && r.cursor.backlog == 0
 	wake := needsRequest || hasCaughtUp || len(r.cursor.unacked.toAck) > 0
@@ -238,7 +237,7 @@ func (r *replay) sendNaks() {
 	r.mu.Lock()
 	released := r.cursor.unacked.takeNaks()
 	r.mu.Unlock()
-	_ = r.publishAll(ackNak, released...)
+	_ = r.publishAll(ackNak, released...) // without its nak, a message is delivered again after ackWait
 }
 
 // checkRedelivery is called while the queue waits for the redelivery of messages: see msgQueue.holdForRedelivery. It
@@ -259,7 +258,7 @@ func (r *replay) checkRedelivery() {
 	}
 }
 
-// canEndRedelivery reports whether checkRedelivery can end the wait now, since a message was delivered for the first time.
+// canEndRedelivery reports whether checkRedelivery can end the wait now: a message was delivered for the first time.
 func (r *replay) canEndRedelivery() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -278,9 +277,9 @@ func (r *replay) stopReading() {
 	}
 }
 
-// lowWater limits the awaited messages: if there are more, requestMore does not request others. For a durable consumer
-// it is 0, so that each program has only one open request. Programs that share the consumer detect each other by the
-// number of open requests.
+// lowWater returns the number of awaited messages at or below which requestMore sends another request. For a durable
+// consumer it is 0, so that each program has only one open request. Programs that share the consumer detect each other
+// by the number of open requests.
 func (r *replay) lowWater() int {
 	if r.opts.isDurable {
 		return 0
@@ -381,8 +380,8 @@ func (r *replay) finishMessage() {
 		signal(r.wake)
 	}
 	if isPrefetching {
-		// The loop may handle the next message at once. If the program is killed then, only that message may be
-		// delivered again. So the ack must be in the kernel before that.
+		// The loop may handle the next message at once. If the program is killed then, this message must not be
+		// delivered again. So its ack must be in the kernel first.
 		r.client.AwaitWritten(r.ctx)
 	}
 }
@@ -400,7 +399,7 @@ func (r *replay) resendAcks() {
 	toAck := r.cursor.unacked.toAck
 	r.cursor.unacked.toAck = nil
 	r.mu.Unlock()
-	_ = r.publishAll(ackDone, toAck...)
+	_ = r.publishAll(ackDone, toAck...) // without its ack, a message is delivered again, and acked then
 }
 
 // sendInProgress sends an in-progress message for each unacked message. So the broker does not deliver it to another
@@ -409,7 +408,7 @@ func (r *replay) sendInProgress() {
 	r.mu.Lock()
 	replies := ackSubjects(r.cursor.unacked.unhandled)
 	r.mu.Unlock()
-	_ = r.publishAll(ackInProgress, replies...)
+	_ = r.publishAll(ackInProgress, replies...) // repeated at the next tick
 }
 
 // handleUnsubscribe is called when the subscription ends. Messages in the queue are still handled.

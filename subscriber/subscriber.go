@@ -202,8 +202,8 @@ func (s *Subscriber) Flush(ctx context.Context) error { return s.client.Flush(ct
 // Status returns the state of the connection. It never waits.
 func (s *Subscriber) Status() Status { return s.client.Status() }
 
-// Events returns a loop over the events from now on. It ends after EventClosed, or when ctx ends. For a second loop,
-// call Events again.
+// Events returns an iterator over the events from now on. It ends after EventClosed, or when ctx ends. For a second
+// range loop, call Events again.
 func (s *Subscriber) Events(ctx context.Context) iter.Seq[Event] { return s.client.Events(ctx) }
 
 // Done returns a channel that is closed when the Subscriber has closed.
@@ -332,7 +332,7 @@ func (s *Subscriber) handleClientEnd(why error) {
 
 // Close closes the connection and ends every loop with ErrClosed. Queued messages are dropped, and an *UnhandledError
 // has their number. Use Drain to handle them first. Close may be called from a handler. It does not wait for handlers
-// that are running, and for OnEvent at most 1 s. A second Close returns nil.
+// that are running. It waits for OnEvent for at most 1 s. A second Close returns nil.
 func (s *Subscriber) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), eventTimeout)
 	defer cancel()

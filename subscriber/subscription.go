@@ -44,9 +44,9 @@ func (s *Subscription) Subject() string { return s.subject }
 // Queue returns the name of the queue group, or an empty string.
 func (s *Subscription) Queue() string { return s.opts.queue }
 
-// Messages returns a loop over the messages, in the order in which they arrived. It waits for new ones, even while
-// there is no connection. Several loops over one subscription share its messages. A message counts as handled when
-// the loop asks for the next one, or ends.
+// Messages returns an iterator over the messages, in the order in which they arrived. It waits for new ones, even while
+// there is no connection. Several range loops over one subscription share its messages. A message counts as handled
+// when the loop asks for the next one, or ends.
 //
 // The loop ends
 //
@@ -153,8 +153,8 @@ func continuesAfter(err error) bool {
 // option Durable.
 //
 // If the broker does not allow the subscription, the channel stays open without messages, until a later connection
-// allows it. Call Flush after Subscribe to get that error. An EventServerError also contains it, and after a
-// reconnect the EventResumed.
+// allows it. Call Flush after Subscribe to get that error. An EventServerError also contains it. After a
+// reconnect, so does the EventResumed.
 //
 // A loop over Messages is faster.
 func (s *Subscription) Channel() <-chan *Msg {

@@ -23,18 +23,18 @@ const (
 	rejected                          // the server refuses the login or the certificate, or an account has no room
 )
 
-// longestWait has the limit to which the waits may grow.
+// longestWait has, for each result, the limit to which the waits between attempts may grow.
 var longestWait = [...]time.Duration{
 	// The attempt costs the server nothing, and the server may be back at any moment.
 	noAnswer: maxWaitLater, notListening: maxWaitLater, noInfo: maxWaitLater,
 	// To send INFO and an error costs the server 0.3 ms of CPU time. With this limit, a client waits 3 s on average,
 	// and 1,000 clients make 330 attempts a second.
 	noRoom: 4 * time.Second,
-	// An attempt that ends with a late INFO costs the server no more than that.
+	// An attempt that ends with a late INFO costs the server no more than one with noRoom.
 	infoLate: 4 * time.Second,
 	// Before it refuses a login, the server spends 1 ms on a TLS handshake, and 100 ms on a bcrypt password.
 	rejected: 10 * time.Second,
-	// The server did the same work, and did not finish in time. With more attempts, it would finish none.
+	// The server did as much work as for rejected, and did not finish in time. With more attempts, it would finish none.
 	unfinished: 15 * time.Second,
 }
 
@@ -116,7 +116,7 @@ func (b backoff) retryWait(result attemptResult, since time.Duration, times int,
 		maximum = min(maxWaitAtFirst+since/500, maximum)
 	}
 	limit := b.limit(maximum, 2*since)
-	return limit/2 + random(limit/2, rng) // at least half of the limit: at once, the result would be the same
+	return limit/2 + random(limit/2, rng) // at least half of the limit: an immediate attempt would fail, too
 }
 
 // limit returns span, raised to base if it is less, and lowered to cap if it is more. If the user has set no cap,

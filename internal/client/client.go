@@ -115,7 +115,7 @@ func connect(ctx context.Context, servers string, cfg Config) (*Client, error) {
 	cl := newClient(list, cfg)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	// If Config.Context ends, cl.ctx ends, and this function cancels ctx. The deferred call removes the function.
+	// Until connect returns, ctx also ends with cl.ctx, which ends if Config.Context does.
 	defer context.AfterFunc(cl.ctx, func() { cancel(cl.Err()) })()
 	if cfg.NoWait {
 		// Owned by the Client. Ends when Close cancels cl.ctx; Close waits for it.
@@ -246,8 +246,8 @@ func (cl *Client) CloseWithin(ctx context.Context) error {
 
 // Finished returns the number of published messages that are finished: confirmed, or lost and reported. Offer numbers
 // the messages. Those with a higher number than Finished must still be sent or confirmed, and CloseWithin counts them
-// in its *UnsentError. If messages were dropped from the middle of the queue, the result is too high by their number,
-// because the messages before them are not finished.
+// in its *UnsentError. There is one exception: a message that was dropped from the middle of the queue is counted at
+// once. The result may then reach the number of an earlier message that is not finished yet.
 func (cl *Client) Finished() int64 {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()

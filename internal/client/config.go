@@ -21,8 +21,8 @@ const (
 	// DefaultAttemptTimeout is the longest time without progress in an attempt to connect. If a server's process hangs,
 	// its kernel still accepts connections, but no INFO arrives.
 	DefaultAttemptTimeout = 2 * time.Second
-	// DefaultRetryBase is the limit of the first random wait before another attempt. It is short, since most losses are
-	// over at once.
+	// DefaultRetryBase is the limit of the first random wait before another attempt. It is short, since after most
+	// losses the client can reconnect at once.
 	DefaultRetryBase = 50 * time.Millisecond
 	// DefaultOutBuffer is the maximum number of bytes queued for the socket while connected. A longer queue would only
 	// delay messages.
@@ -78,8 +78,8 @@ type Config struct {
 	Logger *slog.Logger
 
 	// Dial opens the network connection. It must return when its context ends. While the host does not answer, Dial is
-	// called again, in parallel. Nil is a net.Dialer without TCP keep-alive, which would not help the heartbeat: the
-	// kernel sends none while data is unacknowledged.
+	// called again, in parallel. Nil is a net.Dialer without TCP keep-alive. Keep-alive would not help the
+	// heartbeat: the kernel sends no keep-alive probes while data is unacknowledged.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
 	// Auth returns the credentials for servers whose URL has none. It is called at each attempt. If it is nil, the
@@ -141,8 +141,8 @@ type Config struct {
 	// messages that it has queued for this client are then lost.
 	NoStandby bool
 
-	// PausedWait is how long the client waits for a server whose process is paused if another server is ready. 0 is
-	// DefaultPausedWait. With a negative value, the client does not wait.
+	// PausedWait is how long the client waits for a paused server process before it changes to another server that is
+	// ready. 0 is DefaultPausedWait. With a negative value, the client does not wait.
 	PausedWait time.Duration
 
 	// AwayAge is the maximum age of messages that are queued while there is no connection. Older ones are dropped, and

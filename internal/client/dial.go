@@ -20,9 +20,10 @@ type attempt struct {
 	connected       func()        // called when TCP has connected; may be nil
 	progressTimeout time.Duration // the longest time without progress
 
-	leaveIfInfoLate bool // if INFO is late, close the connection before the TLS handshake: see lateInfo
-	// Copied from the server's planEntry: how late INFO was in earlier connections.
-	usualLateness, latenessWhenLeft time.Duration
+	// INFO should arrive one round trip after TCP has connected. Any further delay is its lateness: see lateInfo.
+	leaveIfInfoLate  bool          // if INFO is late, close the connection before the TLS handshake
+	usualLateness    time.Duration // on the last connection to this server that came into use
+	latenessWhenLeft time.Duration // on the last connection to this server that was closed because INFO was late
 }
 
 // result is a connection, or the reason why the attempt failed.
@@ -77,7 +78,7 @@ func (cl *Client) dial(ctx context.Context, a *attempt) result {
 	var tried []string
 	var furthest result // of the failed attempts, the one that came furthest: it has the highest outcome
 	var latestBegan time.Time
-	var anyConnected atomic.Bool // TCP has connected since latestBegan, perhaps to an earlier address
+	var anyConnected atomic.Bool // TCP has connected to one of the addresses since latestBegan
 	tick := time.NewTicker(parallelDelay)
 	defer tick.Stop()
 	for next := true; ; { // next is true if the next address should be tried now
@@ -100,12 +101,15 @@ func (cl *Client) dial(ctx context.Context, a *attempt) result {
 		}
 		if len(tried)+len(untried) == 0 && lookedUp == nil { // the DNS lookup found no address
 			_, err := cl.lookUpResult(a.server)
+			// The error is that of the lookup. The text about the name server replaces it only after a timeout.
 			return cl.failedResult(ctx, a, cmp.Or(err, errNoAddress), notListening, "the name server does not answer", cl.exceededLimit(a))
 		}
 		allTried, someFailed := len(untried) == 0, furthest.loss != nil
 		allEnded := allTried && running == 0
 		if allEnded && (lookedUp == nil || someFailed) {
-			return furthest // do not wait for the DNS server: the addresses that failed may work again sooner
+			// Do not wait for a DNS lookup that is still running. The caller retries the addresses that failed, and
+			// they may work again before the lookup ends.
+			return furthest
 		}
 		ticks := tick.C
 		if allTried && !someFailed {
@@ -145,8 +149,7 @@ func (cl *Client) dial(ctx context.Context, a *attempt) result {
 			next = time.Since(latestBegan) >= delay
 			latestIsSilent := !anyConnected.Load() && time.Since(latestBegan) >= silentAddressWait
 			if allTried && someFailed && latestIsSilent {
-				// All addresses were tried. Some have failed, and the latest one does not answer. Do not wait for it,
-				// so that the caller can soon retry those that failed.
+				// Do not wait for the silent address, so that the caller can soon retry the ones that failed.
 				return furthest
 			}
 		}
@@ -158,13 +161,13 @@ func (cl *Client) dial(ctx context.Context, a *attempt) result {
 func (cl *Client) dialAddress(ctx context.Context, a *attempt, address string) result {
 	began := time.Now()
 	dialCtx := ctx
-	// TCP must connect within progressTimeout. Only a custom Config.Dial may take the whole AttemptTimeout, if that is
-	// set.
-	if cl.cfg.resolves {
+	// TCP must connect within progressTimeout. The exception is a custom Config.Dial with an AttemptTimeout: then only
+	// ctx limits the dial.
+	if cl.cfg.resolves { // the default Dial
 		var stop func()
 		dialCtx, stop = withTimeoutWhileRunning(ctx, a.progressTimeout)
 		defer stop()
-	} else if cl.cfg.AttemptTimeout == 0 { // a custom Dial may need a deadline
+	} else if cl.cfg.AttemptTimeout == 0 { // a custom Dial, which may need a context with a deadline
 		var cancel context.CancelFunc
 		dialCtx, cancel = context.WithTimeoutCause(ctx, a.progressTimeout, errOverdue)
 		defer cancel()
@@ -248,8 +251,8 @@ func withTimeoutWhileRunning(parent context.Context, timeout time.Duration) (ctx
 	return ctx, func() { cancel(nil); <-ended }
 }
 
-// failedResult returns the result of an attempt that did not connect. If ctx has ended, the error has stage, which
-// describes how far the attempt came, and the limit that it has exceeded.
+// failedResult returns the result of an attempt that did not connect. If ctx has ended, its cause replaces err.
+// After a timeout, the error's text is "<stage> within <limit>", such as "the address does not answer within 2 s".
 func (cl *Client) failedResult(ctx context.Context, a *attempt, err error, outcome attemptResult, stage string, limit time.Duration) result {
 	loss := &connection.Loss{Cause: connection.CauseOfError(err), Server: a.String(), At: time.Now(), Err: err}
 	if ctx.Err() != nil {

@@ -1,7 +1,7 @@
 // Package client keeps a program connected to a NATS server. Packages subscriber and publisher are built on it. The
 // client detects within 2 s that the connection is stale: the server shows no sign of life any more. After every loss
-// it reconnects, restores the subscriptions, and reports which messages may be missing. By default, it tries without a
-// limit.
+// it reconnects, restores the subscriptions, and reports which messages may be missing. By default, it never stops
+// trying to reconnect.
 //
 // # The life of a connection
 //
@@ -36,7 +36,7 @@
 //	linelimit      control lines that are too long for the server
 //	readbuffer     bytes that were read and not parsed yet
 //
-// These files carry them out:
+// These files carry out the decisions:
 //
 //	supervise      replaces the connection in use
 //	findserver     makes the attempts that the plan wants

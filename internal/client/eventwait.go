@@ -34,8 +34,8 @@ type waitGraph struct {
 	waitsFor map[string]string // guarded by mu
 }
 
-// begin records that a goroutine waits for another one. It returns false if that would be a deadlock, because the other
-// one waits for it, directly or through others.
+// begin records that a goroutine waits for another one. It returns false if that would be a deadlock, because target
+// already waits for waiter, directly or through other goroutines.
 func (w *waitGraph) begin(waiter, target string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

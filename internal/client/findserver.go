@@ -19,7 +19,7 @@ type serverSearch struct {
 	ctx           context.Context
 	cancel        context.CancelFunc
 
-	// Owned by run, and after a value was received from found, by the receiver.
+	// Owned by run until it sends to found, and then by the goroutine that has received the value.
 	answeredMeanwhile string                  // a server that answered while the old connection was still open
 	attempts          int                     // number of attempts that began while there was no connection
 	reported          int                     // number of the last attempt with an EventRetrying

@@ -17,7 +17,7 @@ import (
 // serverInfo describes the server and the connection, as far as they are known after the login.
 type serverInfo struct {
 	serverID     liveness.ServerID
-	infoLateness time.Duration // how much longer than a round trip INFO took: see lateInfo
+	infoLateness time.Duration // the time from the TCP connect to INFO, minus one round trip: see lateInfo
 	stream       io.ReadWriter // the TLS connection, or the socket
 	tls          *tls.Conn     // nil for plain text
 	identity     string        // source of the credentials, for error texts
@@ -32,8 +32,10 @@ type serverInfo struct {
 }
 
 // prepare does everything that comes before CONNECT: INFO, the TLS handshake and the credentials. It returns the
-// CONNECT line. If it fails, stage describes how far the attempt came, for the error text. connected is when TCP
-// connected, and connectTime is how long that took: about one round trip.
+// CONNECT line. connected is when TCP connected, and connectTime is how long that took: about one round trip.
+//
+// If prepare fails, stage describes how far the attempt came. After a timeout, the caller appends the limit to it:
+// "connected, but no INFO came within 2 s".
 func (c *conn) prepare(ctx context.Context, a *attempt, connected time.Time, connectTime time.Duration) (connect []byte, stage string, err error) {
 	cl := c.client
 	if cl.cfg.TLSFirst && c.tls == nil {
@@ -44,8 +46,9 @@ func (c *conn) prepare(ctx context.Context, a *attempt, connected time.Time, con
 	if err := c.awaitInfo(); err != nil {
 		stage = "connected, but no INFO came"
 		if cl.mayWantTLSFirst() {
-			stage += ", as with a broker that wants TLS first,"
-			err = &endBeforeInfo{err}
+			// Give the same hint in both cases.
+			stage += ", as with a broker that wants TLS first," // after a timeout; " within 2 s" follows
+			err = &endBeforeInfo{err}                           // if the server has closed the connection
 		}
 		return nil, stage, err
 	}
@@ -77,9 +80,10 @@ func (c *conn) isTooBusyForTLS(a *attempt) bool {
 	return isUnusuallyLate && !isSameLateness(c.infoLateness, a.latenessWhenLeft)
 }
 
-// lateInfo is how much longer than a round trip INFO may take. If it takes longer, and also much longer than usual at
-// this server, the server is busy. The client then closes the connection before the TLS handshake. A handshake costs
-// the server hundreds of times more than INFO, and the work is wasted if the server does not finish in time.
+// lateInfo is the delay of INFO that is still normal. INFO should arrive one round trip after TCP has connected. If it
+// is late by more than lateInfo, and also much later than usual at this server, the server is busy. The client then
+// closes the connection before the TLS handshake. A handshake costs the server hundreds of times more than INFO, and
+// the work is wasted if the server does not finish in time.
 //
 // A server whose INFO is always late is not busy. For example, a server that also accepts clients with TLSFirst waits
 // for a TLS handshake from the client before it sends INFO.
@@ -106,7 +110,7 @@ func (cl *Client) mayWantTLSFirst() bool {
 // TLS handshake, and closed the connection when none came.
 type endBeforeInfo struct{ error }
 
-// Error returns the likely reason, to follow the cause in the text of the Loss.
+// Error returns a hint. Loss.Error appends it to its own text, which describes how the connection ended.
 func (e *endBeforeInfo) Error() string {
 	return "before any INFO, as with a broker that wants TLS first"
 }

@@ -77,7 +77,8 @@ func (h *heldMessages) markHalf() {
 }
 
 // release calls deliver for each held message, in order. firstHalf is true if the message arrived in the first half of
-// the overlap. After the last message, release calls done, and stops holding messages.
+// the overlap. After the last message, release calls done, and stops holding messages. The reader waits in hold until
+// then, so done may use what the reader otherwise owns.
 func (h *heldMessages) release(deliver func(op *wire.Op, firstHalf bool), done func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -95,10 +96,10 @@ const overlap = 250 * time.Millisecond
 
 // deliveredMessages counts the messages that the old connection has delivered, by their content.
 type deliveredMessages struct {
-	// seen has the number of messages by the hash of their content. The first map has those delivered before the new
-	// server confirmed the subscriptions, the second those after it. The reader owns both until it has ended.
+	// seen has the number of messages by the hash of their content, in one map for each phase. The reader owns both
+	// maps until it has ended.
 	seen  [2]map[uint64]int
-	phase atomic.Int32 // index of the map in use
+	phase atomic.Int32 // beforeOverlap or sinceOverlap
 	seed  maphash.Seed
 }
 
@@ -133,8 +134,8 @@ func (d *deliveredMessages) count(op *wire.Op) {
 	}
 }
 
-// removeCopy reports whether op is a copy of a counted message, and subtracts that one from the count. If firstHalf is
-// true, the copy may have been delivered before the new server confirmed the subscriptions.
+// removeCopy reports whether op is a copy of a counted message, and subtracts that one from the count. firstHalf is true
+// if op arrived in the first half of the overlap. Only then is op also compared with messages from before the overlap.
 func (d *deliveredMessages) removeCopy(op *wire.Op, firstHalf bool) bool {
 	if d == nil {
 		return false

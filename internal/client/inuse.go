@@ -106,7 +106,7 @@ func (cl *Client) detach(c *conn) (unconfirmed connection.Tally, atRisk []connec
 		}
 	} else {
 		atRisk = c.unconfirmed.unconfirmed(c.tracker.confirmed, c.current, c.written)
-		if ch := c.current; ch != nil { // queue the messages again that were not written completely
+		if ch := c.current; ch != nil { // messages that were not written completely are queued again
 			ch.keepUnwritten(c.written)
 			c.tracker.unsend(ch.tally)
 			cl.out.pushFront(ch)

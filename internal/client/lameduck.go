@@ -16,15 +16,18 @@ import (
 //	                              │ overlap │                              │
 //	new server   ── SUB, PING ── PONG (messages are held) ─────────────── PING ── PONG (and then delivered)
 //
-// Both servers have the subscriptions for a while. The new server's PONG shows that it has them, but not that the other
-// servers of its cluster know about them. The client holds the messages of the new connection until all messages of the
-// old one have arrived.
+// Both servers have the subscriptions for a while. The new server's first PONG shows that it has them, but not that the
+// other servers of its cluster know about them. So the client waits for a time, the overlap, before it unsubscribes at
+// the old server. It holds the messages of the new connection until all messages of the old one have arrived.
 //
 // During the overlap, most messages arrive on both connections. So the client drops a held message if the old
-// connection has delivered one with the same content. Each delivered message cancels only one held message. Messages
-// that the old connection delivered before the new server's PONG cancel only messages held in the first half of the
-// overlap. So a later message with the same content is not mistaken for a copy. A copy that arrives after the held
-// messages were delivered is not detected: that message is delivered twice.
+// connection has delivered one with the same content. Each delivered message cancels only one held message.
+//
+// The old connection may also have delivered a message just before the overlap, whose copy arrives a little later.
+// Such a copy is expected only in the first half of the overlap. A message with the same content that arrives after
+// that counts as a new one.
+//
+// A copy that arrives after the held messages were delivered is not detected: that message is delivered twice.
 //
 // A message for a queue group goes to only one member, so there are no copies. Such a message can get lost: nats-server
 // may drop it if it arrives from another server for a member that has just left.
@@ -106,7 +109,8 @@ func (cl *Client) exchangeCount(c *conn) int64 {
 	return cl.counters.inMessages.Load() + c.tracker.confirmed.Messages
 }
 
-// unsubscribeAll ends all subscriptions on c. The reader closes c when all messages sent on it are confirmed.
+// unsubscribeAll sends an UNSUB for each subscription on c, and then a PING. The reader closes c when the PONG arrives.
+// That PONG also confirms all messages that the client has published on c.
 func (cl *Client) unsubscribeAll(c *conn) {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
@@ -125,16 +129,19 @@ func (cl *Client) finishMove(c, next *conn) (deafFrom, deafTo time.Time, ok bool
 	ok = cl.confirmInTime(cl.ctx, next, nil)
 	leftCleanly := c.loss.Cause == connection.CauseLameDuck // the PONG after the UNSUBs has arrived on c
 	switch {
-	case ok && leftCleanly:
+	case ok && leftCleanly: // nothing was missed: the window is empty
 		deafFrom, deafTo = subscribed, subscribed
 	case ok:
+		// c ended before the move was complete, perhaps before the whole cluster knew the new subscriptions. So the
+		// window lasts until the end of c. It begins at the last answered PING on c, or when next was subscribed, if
+		// that was earlier.
 		deafFrom, deafTo = earliest(deafFrom, subscribed, c.tracker.pongs.PingSent), c.loss.At
-	case leftCleanly:
+	case leftCleanly: // c has delivered everything, but next has ended
 		deafFrom = next.deafFrom()
-	default:
+	default: // both connections have failed
 		deafFrom = earliest(deafFrom, next.deafFrom())
 	}
-	next.confirmedAt = next.LastHeard()
+	next.confirmedAt = next.LastHeard() // next comes into use only now: this is the time in its EventResumed
 	cl.deliverHeld(next, c)
 	return deafFrom, deafTo, ok
 }
@@ -175,7 +182,8 @@ func (cl *Client) deliverForQueueGroups(c *conn) {
 	c.forQueueGroups = nil
 }
 
-// isLameDuckToo reports whether the server of c is in lame duck mode. It may be the server of old, or another one.
+// isLameDuckToo reports whether the client would move from old, whose server is in lame duck mode, to the same server
+// or to another one in that mode. It returns false if old is nil or closed: then any server is better than none.
 func (c *conn) isLameDuckToo(old *conn) bool {
 	if old == nil || !old.inLameDuck.Load() || old.isClosed() {
 		return false

@@ -36,9 +36,9 @@ type planEntry struct {
 	logins     []server // other URLs with this address, tried when the server refuses the login
 	worked     bool     // a connection to it was in use, and did not become stale
 
-	// How much longer than a round trip INFO took: see lateInfo.
-	usualLateness    time.Duration // when the server was last in use
-	latenessWhenLeft time.Duration // when the client last left the server because INFO was late
+	// How late INFO was: see lateInfo.
+	usualLateness    time.Duration // on the last connection that came into use
+	latenessWhenLeft time.Duration // on the last connection that was closed because INFO was late
 
 	// These are for the present search.
 	due         time.Time     // when it may be tried
@@ -55,8 +55,8 @@ const (
 	parallelDelay = 250 * time.Millisecond
 	// parallelDelayConnected is the same after TCP has connected.
 	parallelDelayConnected = time.Second
-	// maxAttempts is the maximum number of servers tried at the same time. Servers that have worked are tried in
-	// addition.
+	// maxAttempts is the maximum number of servers tried at the same time. A server that has worked is tried
+	// even if the maximum is reached.
 	maxAttempts = 4
 )
 
@@ -181,8 +181,7 @@ func (p *plan) moveLast(address string) {
 	}
 }
 
-// lateness returns how much longer than a round trip INFO took: usual when the server was last in use, and whenLeft
-// when the client last left the server because INFO was late.
+// lateness returns usualLateness and latenessWhenLeft of a server's planEntry.
 func (p *plan) lateness(address string) (usual, whenLeft time.Duration) {
 	if i := p.index(address); i >= 0 {
 		return p.entries[i].usualLateness, p.entries[i].latenessWhenLeft
@@ -220,8 +219,8 @@ func (p *plan) busyAttempts(address string) int {
 // beyond maxServers. Discovered servers that are no longer announced are removed, except the one in use. An empty
 // announcement changes nothing.
 //
-// INFO contains only addresses. So discovered servers get the credentials of the server in use. Those of other given
-// servers may be for another cluster.
+// INFO contains only addresses. So discovered servers get the credentials of the server in use. The credentials in
+// the user's other URLs may be for another cluster.
 func (p *plan) discover(addresses []string, inUse server, rng *rand.Rand) {
 	if len(addresses) == 0 || p.ignoreDiscovered {
 		return

@@ -74,8 +74,8 @@ func (t *pongTracker) addChunk(now time.Time, c *chunk) {
 	t.sent = t.sent.Plus(c.tally)
 }
 
-// unsend subtracts messages of the last chunk that were not sent after all. If a server answers PINGs before it can
-// have received them, they confirm no more than was sent.
+// unsend subtracts messages of the last chunk that were not sent after all. A faulty server may have answered a PING
+// that was never written. So unsend also lowers confirmed, if it is now higher than sent.
 func (t *pongTracker) unsend(unsent connection.Tally) {
 	t.sent = t.sent.Minus(unsent)
 	if t.confirmed.Messages > t.sent.Messages {

@@ -13,8 +13,8 @@ import (
 )
 
 // expectProgress closes c when ctx ends, or after timeout without progress: no data arrives, and the server's kernel
-// acknowledges none of ours. With Config.AttemptTimeout, only ctx counts. stop ends the check, and waits for its
-// goroutine.
+// acknowledges none of ours. If Config.AttemptTimeout is set, it closes c only when ctx ends. stop ends the check, and
+// waits for its goroutine.
 func (c *conn) expectProgress(ctx context.Context, timeout time.Duration) (stop func()) {
 	done, ended := make(chan struct{}), make(chan struct{})
 	// Owned by the caller. Ends when stop is called, which waits for it.
@@ -68,7 +68,8 @@ func (c *conn) progressCount() int64 {
 	return c.Sent.Load()
 }
 
-// keepAlive makes the kernel check every second whether the connection still exists, until end is called.
+// keepAlive makes the kernel check every second whether the connection still exists, until end is called. Errors are
+// ignored: the attempt has a timeout, too.
 func keepAlive(nc net.Conn) (end func()) {
 	tcp, ok := liveness.Below(nc).(*net.TCPConn)
 	if !ok {

@@ -75,8 +75,8 @@ func (cl *Client) Offer(subject, reply string, header, payload []byte) (number i
 	return cl.counters.outMessages, nil, nil
 }
 
-// agingSteps sets how exactly messages expire after AwayAge. While there is no connection, each chunk gets the messages
-// of AwayAge/agingSteps, and dropExpired drops whole chunks.
+// agingSteps sets how exactly messages expire after AwayAge. While there is no connection, the client starts a new chunk
+// every AwayAge/agingSteps, and dropExpired drops whole chunks.
 const agingSteps = 8
 
 // checkSpace reports whether a message of n bytes can be queued now. size is the size of header and payload. If it
@@ -150,11 +150,11 @@ func (cl *Client) Barrier(ctx context.Context) error {
 
 // Settle waits until the server has received everything that was published before, even if that takes several
 // connections. If there is no connection and nothing to send, it does not wait. It returns an *InterruptedError if one
-// of these connections was lost with unconfirmed messages. If there is no connection when Settle is called, that
-// includes the last one. It returns ctx's error if ctx ends first, and ErrClosed after Close.
+// of these connections was lost with unconfirmed messages. If there is no connection when Settle is called, the
+// connection that was lost last also counts. It returns ctx's error if ctx ends first, and ErrClosed after Close.
 func (cl *Client) Settle(ctx context.Context) error {
 	cl.mu.Lock()
-	before := cl.unconfirmedTotal.Minus(cl.unconfirmedNow) // if there is no connection, those of the last one count
+	before := cl.unconfirmedTotal.Minus(cl.unconfirmedNow) // while disconnected, the last loss counts as a new one
 	cl.mu.Unlock()
 	for cl.unsettled() {
 		err := cl.Barrier(ctx)

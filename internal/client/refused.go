@@ -106,8 +106,8 @@ func callRefused(all []refusedSub, number int64) {
 
 // takeRefusedSubs returns the subscriptions that the server has refused since the previous PONG, because the account
 // has its maximum number of subscriptions. The -ERR does not name them. sent has the sids of the SUBs between the PING
-// that was answered now and the previous one. The refused subscriptions are the last of these: the limit was not
-// reached before. mu is held.
+// that was answered now and the previous one. The server accepts SUBs until the limit is reached, so the refused
+// ones are at the end of sent. mu is held.
 func (cl *Client) takeRefusedSubs(c *conn, sent []string) (all []refusedSub) {
 	if c.overLimit == 0 || len(sent) == 0 {
 		return nil

@@ -46,7 +46,7 @@ func parseServers(list string) ([]server, error) {
 		}
 		s, err := parseServer(text)
 		if err != nil {
-			if splitsPassword(rest) {
+			if splitsPassword(rest) { // text may end with the first part of a password, which err must not show
 				err = &connection.URLError{URL: "xxxxx", Err: errors.New("not a URL; in a user or password write a comma as %2C")}
 			}
 			return nil, err

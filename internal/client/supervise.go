@@ -142,7 +142,7 @@ func (r *replacement) resume(moved *conn, unconfirmed connection.Tally) *conn {
 	}
 	if next == nil {
 		if c.inLameDuck.Load() && r.search != nil && len(r.search.found) == 0 {
-			r.stopSearch() // a new one begins sooner: this one may wait for up to moveSpread, to spread the clients
+			r.stopSearch() // it may still be in its random wait of up to moveSpread; a new search begins sooner
 		}
 		r.startSearch(r.firstWait())
 		next = r.search.connect(cl.ctx)

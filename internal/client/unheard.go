@@ -59,9 +59,9 @@ func (c *conn) appendPing(dst []byte, now time.Time) []byte {
 //
 // But the report may be old. On a congested connection it arrives after seconds of messages, and the PONG even later,
 // since a broker sends its PINGs first. The silence cannot have begun before the last answered PING was sent. So the
-// report was sent at that time plus age, or later. At that time, our oldest PING must have waited for at least half of
-// maxPingInterval. For example, the last answered PING was sent at 10 s, the oldest unanswered one at 11 s, and age is
-// 3 s. Then the report was sent at 13 s or later, when our PING had waited for at least 2 s.
+// report was sent at least age after that PING. The report counts only if, by then, our oldest unanswered PING had
+// waited for half of maxPingInterval. For example, the last answered PING was sent at 10 s, the oldest unanswered one
+// at 11 s, and age is 3 s. Then the report was sent at 13 s or later, when our PING had waited for at least 2 s.
 func (c *conn) handleUnheard(arg []byte, now time.Time) {
 	age, ok := wire.ParsePing(arg)
 	if !ok || !c.info.ReportsSilence {

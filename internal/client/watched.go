@@ -36,10 +36,13 @@ func (c *conn) watch() {
 	}
 }
 
-// mayRecover reports whether a stale connection stays open, in case data arrives again. It returns false with
-// KeepUnconfirmed and without Resend: EventLost then contains the messages that may be lost, which must not be
-// confirmed after that. If the server does not receive our data (CauseUnheard), only an acknowledgement by its kernel
-// shows that the connection works again. So the kernel's TCP data must be known.
+// mayRecover reports whether a stale connection stays open, in case data arrives again. It does not stay open with
+// Config.NoStandby, or in these cases:
+//
+//   - KeepUnconfirmed is set without Resend. EventLost then contains the messages that may be lost, and they must not
+//     be confirmed after that.
+//   - The server does not receive our data (CauseUnheard), and our kernel does not report TCP acknowledgements. Only
+//     an acknowledgement would show that the connection works again.
 func (c *conn) mayRecover(loss *connection.Loss) bool {
 	cfg := &c.client.cfg
 	canDetectRecovery := loss.Cause != connection.CauseUnheard || loss.TCP.Known
