@@ -149,7 +149,8 @@ func (id *Identity) setJWT(jwt string, seed []byte, nonce string) error {
 	if expired := c.expiredAt(); expired != "" {
 		id.Source += ", whose JWT expired at " + expired
 	}
-	if nonce != "" && (len(seed) > 0 || !c.NATS.Bearer) {
+	bearerWithoutSeed := c.NATS.Bearer && len(seed) == 0
+	if nonce != "" && !bearerWithoutSeed {
 		key, err := parseSeed(seed)
 		if err != nil {
 			return err

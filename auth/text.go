@@ -56,8 +56,9 @@ var errContent = errors.New("want the path of a file, not its content; write the
 // such a path would reveal the secret.
 func isContent(path string) bool {
 	text := strings.TrimSpace(path)
-	return strings.ContainsAny(text, "\r\n") || strings.Contains(text, "-----BEGIN") || strings.HasPrefix(text, "data:") ||
-		looksLikeSeed.MatchString(text) || strings.HasPrefix(text, "ey") && strings.Count(text, ".") == 2
+	isFileText := strings.ContainsAny(text, "\r\n") || strings.Contains(text, "-----BEGIN")
+	isJWT := strings.HasPrefix(text, "ey") && strings.Count(text, ".") == 2
+	return isFileText || isJWT || strings.HasPrefix(text, "data:") || looksLikeSeed.MatchString(text)
 }
 
 // looksLikeSeed matches a seed, even if it lacks some letters or has too many.

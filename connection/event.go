@@ -172,7 +172,10 @@ func (e Event) Deaf() time.Duration { return e.DeafTo.Sub(e.DeafFrom) }
 // CutFromBroker reports, for a Resumed event, whether the network was cut only in the direction from the broker to the
 // client: the broker received the probes, but its answers did not arrive. If that is not known, it returns false.
 func (e Event) CutFromBroker() bool {
-	if e.Loss == nil || !e.Loss.Cause.Stale() || e.Loss.Cause == CauseFrozen || e.Loss.Cause == CauseNotReading || e.Loss.Evidence.Probes == 0 {
+	if e.Loss == nil || !e.Loss.Cause.Stale() || e.Loss.Evidence.Probes == 0 {
+		return false
+	}
+	if e.Loss.Cause == CauseFrozen || e.Loss.Cause == CauseNotReading { // acknowledgements arrived, so the network was not cut
 		return false
 	}
 	// The broker must have received data after the first probe was sent. The upper limit excludes a paused broker,

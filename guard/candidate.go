@@ -171,7 +171,10 @@ func readInfo(nc net.Conn) (info []byte, id string, err error) {
 // calls logIn instead.
 func (g *guard) clientSpeaksFirst(u *url.URL) bool {
 	o := &g.nc.Opts
-	return strings.HasPrefix(u.Scheme, "ws") || o.Secure && o.TLSHandshakeFirst && !(&dialer{g}).SkipTLSHandshake()
+	if strings.HasPrefix(u.Scheme, "ws") {
+		return true
+	}
+	return o.Secure && o.TLSHandshakeFirst && !(&dialer{g}).SkipTLSHandshake()
 }
 
 // logIn makes nats.go connect to a server, with the program's own options but without its callbacks, to get the
@@ -203,7 +206,9 @@ func (g *guard) tlsConfigFor(server *url.URL, cfg *tls.Config) *tls.Config {
 	g.mu.Lock()
 	inUse, err := url.Parse(g.known.inUse)
 	g.mu.Unlock()
-	if err != nil || cfg != nil && cfg.ServerName != "" || !isIP(server) || isIP(inUse) {
+	hasServerName := cfg != nil && cfg.ServerName != ""
+	canBorrowName := err == nil && isIP(server) && !isIP(inUse)
+	if hasServerName || !canBorrowName {
 		return cfg
 	}
 	if cfg = cfg.Clone(); cfg == nil {

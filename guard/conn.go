@@ -169,7 +169,8 @@ func (c *conn) writeSocket(b []byte) (written int, err error) {
 // connection, and while nats.go drains. A socket, too, accepts writes for a while after its server has disappeared.
 func (c *conn) writeResult(b []byte, written int, err error) (int, error) {
 	if err = c.closeOnError(err); err != nil && c.hasEnded() {
-		if c.loginTried.Load() && c.plain.Load() && c.guard.willReconnect() && !c.isHeldFull() {
+		canResend := c.loginTried.Load() && c.plain.Load() && c.guard.willReconnect()
+		if canResend && !c.isHeldFull() {
 			c.held.add(b, written)
 			return len(b), nil
 		}

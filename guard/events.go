@@ -50,8 +50,10 @@ func (g *guard) reportMisuse(err error) error {
 // that the subscriptions are in effect, because nats.go has sent them before the PING.
 func (g *guard) onConnected(c *conn, at time.Time) {
 	g.mu.Lock()
-	// Return if c was reported before, or if c or nc cannot be used any more.
-	if g.inUse == c || c.stale.Load() != nil || g.current.State == connection.StateClosed || g.current.Loss != nil && c.hasEnded() {
+	reported := g.inUse == c
+	// The first connection is reported even if it has already ended. onFirstConnect then reports its loss.
+	unusable := c.stale.Load() != nil || g.current.Loss != nil && c.hasEnded()
+	if reported || unusable || g.current.State == connection.StateClosed {
 		g.mu.Unlock()
 		return
 	}

@@ -45,7 +45,9 @@ const (
 // is long.
 func (c *conn) holdIfBlocked(cause connection.Cause, tcp connection.TCPEvidence) {
 	acknowledges := cause == connection.CauseFrozen || cause == connection.CauseNotReading // the server's kernel does
-	if acknowledges && tcp.Unsent <= maxUnsent && (tcp.Unacked == 0 || tcp.Backoff == 0) && !c.holding.Load() {
+	retransmitting := tcp.Unacked != 0 && tcp.Backoff != 0
+	mayBlock := !acknowledges || retransmitting || tcp.Unsent > maxUnsent
+	if !mayBlock && !c.holding.Load() {
 		return
 	}
 	c.holding.Store(true)

@@ -27,7 +27,7 @@ func (g *guard) handleStale(c *conn, loss *connection.Loss) (alive bool) {
 	// r decides when to close c after another server has answered.
 	r := liveness.Replacement{Old: g.idOf(c), Cause: loss.Cause, SilentSince: loss.Evidence.LastHeard, MaxPause: g.cfg.PausedWait}
 	found, searchSince := g.search(ctx, c), time.Now() // found is nil once a server has answered
-	var next *candidate                                // the server that has answered; nil if there is none, or if it answered too long ago
+	var next *candidate                                // the server that has answered; nil before an answer, or if the answer is too old
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
 	for {
@@ -57,14 +57,15 @@ func (g *guard) handleStale(c *conn, loss *connection.Loss) (alive bool) {
 		if !draining {
 			c.holdIfBlocked(loss.Cause, tcp)
 		}
+		searchTimedOut := now.Sub(searchSince) > maxSearch
 		switch {
 		case draining: // do not search: nats.go would not connect again; its own timeouts end the drain
 			cancel()
-			if c.writing.Load() && now.Sub(searchSince) > maxSearch { // this write holds nats.go's lock, so its timeouts cannot work
+			if c.writing.Load() && searchTimedOut { // this write holds nats.go's lock, so its timeouts cannot work
 				c.closeWith(loss)
 				return false
 			}
-		case due && next != nil, found != nil && now.Sub(searchSince) > maxSearch: // change servers, or no server answers
+		case due && next != nil, found != nil && searchTimedOut: // change servers, or no server answers
 			c.closeWith(loss)
 			return false
 		case due && found == nil: // next is nil, because the server answered too long ago: search again

@@ -136,7 +136,8 @@ func (g *guard) dialTimeout(address string, timeout time.Duration) time.Duration
 			timeout /= time.Duration(len(hosts))
 		}
 	}
-	if n := g.current.Attempt; n > 0 && n <= others && (timeout == 0 || timeout > shortDialTimeout) {
+	hasUntriedAddress := g.current.Attempt > 0 && g.current.Attempt <= others // Attempt is 0 before a loss
+	if hasUntriedAddress && (timeout == 0 || timeout > shortDialTimeout) {
 		return shortDialTimeout
 	}
 	return timeout

@@ -49,8 +49,9 @@ func (c *conn) Facts(time.Time) liveness.Facts {
 func (c *conn) Apply(d liveness.Decision, now time.Time) {
 	c.mu.Lock()
 	c.promise, c.evidence = d.Promise, d.Evidence
+	writeDelaysPing := c.pingWaits && c.writing.Load()
 	// slow is true only once for each connection.
-	slow := !c.slowLink && c.pingWaits && c.writing.Load() && now.Sub(c.pings[len(c.pings)-1].sent) > slowWrite
+	slow := !c.slowLink && writeDelaysPing && now.Sub(c.pings[len(c.pings)-1].sent) > slowWrite
 	c.slowLink = c.slowLink || slow
 	c.mu.Unlock()
 	if slow {

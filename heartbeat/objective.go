@@ -129,7 +129,11 @@ func (d *objective) Heard(now time.Time) {
 		}
 	}
 	d.Schedule.Heard(now)
-	if d.newAnswers >= chooseEvery || d.newAnswers >= minAnswers && d.answers.total < chooseEvery {
+	answersNeeded := chooseEvery
+	if d.answers.total < chooseEvery {
+		answersNeeded = minAnswers
+	}
+	if d.newAnswers >= answersNeeded {
 		d.newAnswers = 0
 		d.chooseConfig()
 	}
@@ -221,7 +225,8 @@ func (d *objective) chooseConfig() {
 	}
 	d.promise = d.cfg.promise(present, tails)
 	meetsObjective := d.promise.Recurrence >= d.cfg.Recurrence
-	if meetsObjective && next.Bound() > present.Bound()*7/8 && next.cost(tails.oneProbe) > present.cost(tails.oneProbe)*7/8 {
+	gainsLittle := next.Bound() > present.Bound()*7/8 && next.cost(tails.oneProbe) > present.cost(tails.oneProbe)*7/8
+	if meetsObjective && gainsLittle {
 		return
 	}
 	d.promise = promise
@@ -301,7 +306,8 @@ func attempts(t, trip, burst time.Duration) int {
 		}
 		first += burst
 	}
-	for at := first; at+2*trip < t && timer < 120*time.Second; at += timer {
+	const maxTimer = 120 * time.Second // TCP_RTO_MAX of Linux
+	for at := first; at+2*trip < t && timer < maxTimer; at += timer {
 		timer *= 2
 		n++
 	}

@@ -206,10 +206,23 @@ func (d *Schedule) due() time.Duration {
 	switch s := &d.silence; {
 	case s.hinted && s.unanswered() == 0:
 		return min(scheduled, s.lastProbe)
-	case d.burst > 0 && !d.slow && s.unanswered() > 0 && (s.probes > 0 || time.Duration(s.extra)*d.burst < time.Duration(d.probeLimit)*d.interval):
+	case d.isBursting():
 		return min(scheduled, s.lastProbe+d.burst)
 	}
 	return scheduled
+}
+
+// isBursting reports whether a burst probe follows the last probe.
+func (d *Schedule) isBursting() bool {
+	s := &d.silence
+	if d.burst == 0 || d.slow || s.unanswered() == 0 {
+		return false
+	}
+	if s.probes > 0 {
+		return true
+	}
+	// No scheduled probe was sent yet, so Hint or Resumed has started this burst. Its length is limited.
+	return time.Duration(s.extra)*d.burst < time.Duration(d.probeLimit)*d.interval
 }
 
 // nextScheduled returns when the next scheduled probe is due, as a duration since the last byte.

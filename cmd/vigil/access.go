@@ -13,8 +13,9 @@ import (
 // the start and after a reload.
 func describeAccess(config *brokerConfig) string {
 	cfg := config.WithDefaults()
-	// WebSocket has TLS settings of its own, which may not require a certificate.
-	needsCertificate := cfg.TLS != nil && cfg.TLS.Config.ClientAuth == tls.RequireAndVerifyClientCert && !cfg.TLS.AllowPlain && config.websocket == nil
+	verifiesClients := cfg.TLS != nil && cfg.TLS.Config.ClientAuth == tls.RequireAndVerifyClientCert
+	// A client could avoid that check without TLS, or over WebSocket, which has TLS settings of its own.
+	needsCertificate := verifiesClients && !cfg.TLS.AllowPlain && config.websocket == nil
 	switch {
 	case cfg.Login != nil:
 		return "login required: a user JWT from one of the operator's accounts"

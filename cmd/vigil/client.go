@@ -105,7 +105,9 @@ func (f *clientFlags) connector() (connector, error) {
 	}
 	// An empty flag such as --server "$URL" is probably a mistake: the variable is not set. defaultURL could
 	// be the wrong server, so do not use it.
-	if s.URL == "" && (f.URL == "" && f.isSet("server") || f.context == "" && f.isSet("context")) {
+	emptyServer := f.isSet("server") && f.URL == ""
+	emptyContext := f.isSet("context") && f.context == ""
+	if s.URL == "" && (emptyServer || emptyContext) {
 		return connector{}, cli.Usagef("--server or --context is empty; is a variable not set? Pass a URL such as --server nats://broker:4222, or leave out the flag to use %s", defaultURL)
 	}
 	c := connector{

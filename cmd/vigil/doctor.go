@@ -45,14 +45,15 @@ finding first, and lists
   - permissions that forbid the subject;
   - streams that store the messages.
 
-What the command can see depends on the flags. The last lines of the report say what
-it could not see:
+Which clients the command sees depends on how you run it:
 
-  no further flags            the clients of the user's own account
-  user of the system account  all clients of all servers
-  --monitor URL[,URL]         all clients of the servers with these monitoring URLs;
-                              the command connects as a client only if you also name
-                              a server or a user
+  as an ordinary user              the clients of that user's account
+  as a user of the system account  all clients of all servers
+  with --monitor URL[,URL]         all clients of the servers with these monitoring
+                                   URLs; the command connects as a client only if you
+                                   also name a server or a user
+
+The last lines of the report list what the command could not see.
 
 The command takes a second or two. It publishes nothing, except with --probe.
 
@@ -204,7 +205,8 @@ type sources struct {
 // a context, a login or --probe.
 func (f *doctorFlags) connectSources(ctx context.Context, subj string) (*sources, error) {
 	src := &sources{flags: f, subject: subj, http: &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment}}}
-	if len(f.monitor) > 0 && f.URL == "" && f.context == "" && !f.hasLogin() && !f.probe {
+	wantsConnection := f.URL != "" || f.context != "" || f.hasLogin() || f.probe
+	if len(f.monitor) > 0 && !wantsConnection {
 		s := f.settings.withFallback(environment()) // for the certificates; no context is used
 		if err := s.resolve(); err != nil {
 			return nil, doctorError(ctx, err)
@@ -229,10 +231,13 @@ func (f *doctorFlags) connectSources(ctx context.Context, subj string) (*sources
 	if err == nil {
 		src.pub, err = conn.publisher(connectCtx, doctor.Name)
 	}
-	if _, isUsageError := errors.AsType[*cli.UsageError](err); err != nil && !isUsageError && ctx.Err() == nil {
-		return nil, &cli.StatusError{Status: statusCritical, Err: err} // subscribers probably cannot connect, either
+	_, isUsageError := errors.AsType[*cli.UsageError](err)
+	interrupted := ctx.Err() != nil
+	if err == nil || isUsageError || interrupted {
+		return src, err
 	}
-	return src, err
+	// Every other error is critical: if the doctor cannot connect, subscribers probably cannot, either.
+	return nil, &cli.StatusError{Status: statusCritical, Err: err}
 }
 
 // subscribeRefusal checks whether the user may subscribe to subj: it subscribes, and unsubscribes at

@@ -84,7 +84,8 @@ func (b *brokerLog) notice(text string) {
 // warn writes the warnings about the configuration file, and one if streams are in a temporary
 // directory.
 func (b *brokerLog) warn(config *brokerConfig) {
-	if s := config.streams; s != nil && s.Dir == jetstream.TemporaryDir() && (config.file == nil || config.file.JetStream == nil) {
+	fileHasJetStream := config.file != nil && config.file.JetStream != nil
+	if s := config.streams; s != nil && s.Dir == jetstream.TemporaryDir() && !fileHasJetStream {
 		b.notice("warning: streams are stored in " + s.Dir + ", which the system may delete; set --store_dir to a permanent directory")
 	}
 	if config.file == nil {

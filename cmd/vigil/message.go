@@ -106,7 +106,11 @@ func (p placeholders) valueOf(text string) (value, rest string, ok bool) {
 func randomText(from, to string) (text string, ok bool) {
 	shortest, err := strconv.Atoi(from)
 	longest, err2 := strconv.Atoi(to)
-	if shortest, longest = min(shortest, longest), max(shortest, longest); err != nil || err2 != nil || shortest < 0 || longest > maxInput {
+	if err != nil || err2 != nil {
+		return "", false
+	}
+	shortest, longest = min(shortest, longest), max(shortest, longest)
+	if shortest < 0 || longest > maxInput {
 		return "", false
 	}
 	const letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"

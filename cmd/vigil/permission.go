@@ -29,7 +29,11 @@ func explainPermission(err error) error {
 // continue after a refused reply.
 func (f *clientFlags) endsCommand(e subscriber.Event) bool {
 	serverErr, ok := errors.AsType[*subscriber.ServerError](e.Err)
-	return ok && e.Kind == subscriber.EventServerError && e.Subject != "" && (!f.repliesOnly || strings.Contains(serverErr.Text, "for Subscription to"))
+	refused := ok && e.Kind == subscriber.EventServerError && e.Subject != ""
+	if refused && f.repliesOnly {
+		return strings.Contains(serverErr.Text, "for Subscription to")
+	}
+	return refused
 }
 
 // cancelOnRefusal returns a context that is canceled when the broker refuses a message. It changes

@@ -113,7 +113,9 @@ func (f *reqFlags) ask(ctx context.Context, pub *publisher.Publisher, m *publish
 		if err := f.print(out, reply, start, took); err != nil {
 			return err
 		}
-		if n++; n == want || f.untilEmpty && len(reply.Data) == 0 {
+		n++
+		isEndMarker := f.untilEmpty && len(reply.Data) == 0
+		if n == want || isEndMarker {
 			return nil
 		}
 		timer.Reset(f.replyTimeout)

@@ -56,7 +56,8 @@ func findBroker() (int, error) {
 		text, _ := os.ReadFile(line) // fails if the process has just ended
 		args := strings.Split(string(text), "\x00")
 		pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(line)))
-		if len(args) > 1 && filepath.Base(args[0]) == filepath.Base(os.Args[0]) && args[1] == "broker" && pid != os.Getpid() {
+		isBroker := len(args) > 1 && filepath.Base(args[0]) == filepath.Base(os.Args[0]) && args[1] == "broker"
+		if isBroker && pid != os.Getpid() {
 			found = append(found, pid)
 		}
 	}

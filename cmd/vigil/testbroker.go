@@ -128,7 +128,9 @@ func (b *testBroker) listen(ctx context.Context) (net.Listener, error) {
 	if err != nil {
 		return nil, cli.Usagef("--control %q: want host:port", b.controlAddr)
 	}
-	if ip := net.ParseIP(host); !b.allowRemote && host != "localhost" && (ip == nil || !ip.IsLoopback()) {
+	ip := net.ParseIP(host)
+	isLoopback := host == "localhost" || ip != nil && ip.IsLoopback()
+	if !isLoopback && !b.allowRemote {
 		return nil, cli.Usagef("--control %q: the control has no login, and other machines could reach it; use a loopback address, or allow it with --allow_remote_control", b.controlAddr)
 	}
 	var lc net.ListenConfig

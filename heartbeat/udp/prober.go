@@ -204,7 +204,9 @@ func (w *watch) handleAnswer(a answer) {
 // report calls changed if the Status has changed.
 func (w *watch) report(now time.Time) {
 	s := Status{At: now, State: w.detector.State(), Promise: w.detector.Promise()}
-	if w.changed == nil || s.State == w.reported.State && s.Promise.Bound == w.reported.Promise.Bound && s.Promise.Broken == w.reported.Promise.Broken {
+	samePromise := s.Promise.Bound == w.reported.Promise.Bound && s.Promise.Broken == w.reported.Promise.Broken
+	unchanged := s.State == w.reported.State && samePromise
+	if w.changed == nil || unchanged {
 		return
 	}
 	s.Evidence = w.detector.Evidence(now)

@@ -126,7 +126,9 @@ func wantsJSON(cmd *cobra.Command) bool {
 	if f == nil {
 		return false
 	}
-	return f.Value.String() == "true" || slices.Contains(os.Args, "--"+f.Name) || f.Shorthand != "" && slices.Contains(os.Args, "-"+f.Shorthand)
+	hasLong := slices.Contains(os.Args, "--"+f.Name)
+	hasShort := f.Shorthand != "" && slices.Contains(os.Args, "-"+f.Shorthand)
+	return f.Value.String() == "true" || hasLong || hasShort
 }
 
 // Failure is an error as a line of JSON. It has the fields event and text like connection events,

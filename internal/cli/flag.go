@@ -74,9 +74,10 @@ func ParseTime(text string) (time.Duration, error) {
 		unit := leading(rest, "nuµμmsechortdi") // the letters of all units in unitNames
 		rest = strings.TrimLeft(rest[len(unit):], " ")
 		whole, fraction, comma := strings.Cut(number, ",")
+		malformed := whole == "" || fraction == "" || strings.ContainsAny(fraction, ".,") // ",5", "1," or "1,5.2"
+		ambiguous := len(fraction) == 3                                                   // "1,500"
 		switch {
-		// With a comma, "1,500" is ambiguous, and "1,5.2" is not a number.
-		case number == "", comma && (whole == "" || fraction == "" || len(fraction) == 3 || strings.ContainsAny(fraction, ".,")):
+		case number == "", comma && (malformed || ambiguous):
 			return 0, errTime
 		case unit != "":
 			unit = unitNames[unit]

@@ -90,7 +90,9 @@ func (m *man) flag(f *pflag.Flag) {
 	}
 	m.macro("TP")
 	m.macro("B", name)
-	if f.DefValue != "" && f.DefValue != "false" && f.DefValue != "0" && f.DefValue != "0s" && f.DefValue != "[]" {
+	switch f.DefValue {
+	case "", "false", "0", "0s", "[]": // zero values are not shown
+	default:
 		usage += " (default " + f.DefValue + ")"
 	}
 	m.text(usage)

@@ -28,7 +28,9 @@ func QueryNATS(ctx context.Context, ask Ask, subject string) *Snapshot {
 			// Request the next page of this server's connections. All servers answer, but only this server's page
 			// is used.
 			for _, next := range askConnz(ctx, ask, len(server.Clients)) {
-				added = added || next.Server.ID == answer.Server.ID && server.addPage(next.Data)
+				if !added && next.Server.ID == answer.Server.ID {
+					added = server.addPage(next.Data)
+				}
 			}
 		}
 		server.ID, server.Name, server.Vigil = answer.Server.ID, answer.Server.Name, answer.Server.Software == vigilSoftware
@@ -117,7 +119,8 @@ func systemStreams(ctx context.Context, ask Ask) (streams map[string][]Stream, i
 // streams already. It is needed if JSZ gave no answer: for a user outside the system account, and with
 // earlier versions of Vigil's broker. It does nothing if subject is "".
 func (s *Snapshot) AskStreams(ctx context.Context, ask Ask, subject string) {
-	if subject != "" && len(s.Servers) > 0 && !slices.ContainsFunc(s.Servers, func(server Server) bool { return len(server.Streams) > 0 }) {
+	hasStreams := slices.ContainsFunc(s.Servers, func(server Server) bool { return len(server.Streams) > 0 })
+	if subject != "" && len(s.Servers) > 0 && !hasStreams {
 		streams, errorText := ownStreams(ctx, ask, subject, s.Account)
 		s.Servers[0].Streams = streams // the choice of server does not matter: checkStreams reads the streams of all servers
 		if errorText != "" {

@@ -326,7 +326,9 @@ func stateOf(server *Server, c, previous *Client) (state, why string) {
 // readNothingSince reports whether the client has read nothing since the previous snapshot although
 // data was queued for it.
 func (c *Client) readNothingSince(previous *Client) bool {
-	if s, old := c.Socket, previous.Socket; s != nil && old != nil && s.Full && old.Full && s.Unsent >= old.Unsent {
+	s, old := c.Socket, previous.Socket
+	windowStayedClosed := s != nil && old != nil && s.Full && old.Full
+	if windowStayedClosed && s.Unsent >= old.Unsent {
 		return true
 	}
 	// If the queue has grown by everything that the server added to it, the client has read nothing.
@@ -439,8 +441,11 @@ func (d *diagnosis) newConnectionOf(old *Client, subject string) *Client {
 	for s := range d.current.Servers {
 		for c := range d.current.Servers[s].Clients {
 			client := &d.current.Servers[s].Clients[c]
-			if client.Stop == nil && client.Start.After(old.Start) && identity(client) == identity(old) &&
-				(subject == "" || slices.ContainsFunc(client.Subs, func(sub Subscription) bool { return sub.Subject == subject })) {
+			isSuccessor := client.Stop == nil && client.Start.After(old.Start) && identity(client) == identity(old)
+			if !isSuccessor {
+				continue
+			}
+			if subject == "" || slices.ContainsFunc(client.Subs, func(sub Subscription) bool { return sub.Subject == subject }) {
 				return client
 			}
 		}
@@ -456,8 +461,8 @@ func (d *diagnosis) checkStreams() {
 		server := &d.current.Servers[s]
 		for i := range server.Streams {
 			stream := &server.Streams[i]
-			if d.account != "" && stream.Account != d.account ||
-				!slices.ContainsFunc(stream.Config.Subjects, func(p string) bool { return overlap(p, d.subject) }) {
+			inOtherAccount := d.account != "" && stream.Account != d.account
+			if inOtherAccount || !slices.ContainsFunc(stream.Config.Subjects, func(p string) bool { return overlap(p, d.subject) }) {
 				continue
 			}
 			name, hasLeader := printable(stream.displayName()), d.hasLeader(stream)
@@ -500,7 +505,8 @@ func (d *diagnosis) hasLeader(stream *Stream) bool {
 
 // checkConsumer reports a consumer that does not deliver.
 func (d *diagnosis) checkConsumer(server *Server, stream string, c *Consumer) {
-	if c.Cluster != nil && c.Cluster.Leader != "" && server.Name != "" && c.Cluster.Leader != server.Name {
+	hasLeader := c.Cluster != nil && c.Cluster.Leader != ""
+	if hasLeader && server.Name != "" && c.Cluster.Leader != server.Name {
 		return // only the consumer's leader has current data
 	}
 	filters := c.Config.Filters
@@ -539,7 +545,9 @@ func (d *diagnosis) reportIdle() {
 	for s := range d.current.Servers {
 		for c := range d.current.Servers[s].Clients {
 			client := &d.current.Servers[s].Clients[c]
-			if client.Stop == nil && len(client.Subs) == 0 && client.InMsgs == 0 && client.Kind == "Client" && d.inAccount(client) {
+			isOpenClient := client.Stop == nil && client.Kind == "Client"
+			isIdle := len(client.Subs) == 0 && client.InMsgs == 0
+			if isOpenClient && isIdle && d.inAccount(client) {
 				names = append(names, client.displayName())
 			}
 		}

@@ -131,7 +131,8 @@ func isTypo(pattern, subject []string) bool {
 // their numbers are not misspelt.
 func misspelt(a, b string) bool {
 	letters := func(s string) string { return strings.Trim(s, "0123456789") }
-	if letters(a) == letters(b) || len(a) > 64 || len(b) > 64 {
+	const maxLength = 64 // limits the time of editDistance, which is quadratic
+	if letters(a) == letters(b) || len(a) > maxLength || len(b) > maxLength {
 		return false
 	}
 	typos := editDistance(a, b)
