@@ -82,7 +82,8 @@ func Seed(seed string) Method {
 		if nonce == "" {
 			return id, nil
 		}
-		return id, id.sign(findSeed([]byte(seed)), nonce)
+		err := id.sign(findSeed([]byte(seed)), nonce)
+		return id, err
 	}
 }
 
@@ -138,7 +139,8 @@ func JWT(jwt, seed string) Method {
 		if bytes.ContainsFunc(key, isSeparator) {
 			key = findSeed([]byte(seed))
 		}
-		return id, id.setJWT(bare, key, nonce)
+		err := id.setJWT(bare, key, nonce)
+		return id, err
 	}
 }
 

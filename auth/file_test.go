@@ -115,7 +115,7 @@ func TestContentForAPath(t *testing.T) {
 			}
 		}
 	}
-	for _, path := range []string{"Seeds-of-the-production-cluster-in-the-north-of-europe", "/etc/SUBJECTS/a.creds", "eu.west.creds", "", "a b.creds"} {
+	for _, path := range []string{"eyes.prod.creds", "Seeds-of-the-production-cluster-in-the-north-of-europe", "/etc/SUBJECTS/a.creds", "eu.west.creds", "", "a b.creds"} {
 		if isContent(path) {
 			t.Errorf("%q is a path", path)
 		}

@@ -57,7 +57,7 @@ var errContent = errors.New("want the path of a file, not its content; write the
 func isContent(path string) bool {
 	text := strings.TrimSpace(path)
 	isFileText := strings.ContainsAny(text, "\r\n") || strings.Contains(text, "-----BEGIN")
-	isJWT := strings.HasPrefix(text, "ey") && strings.Count(text, ".") == 2
+	isJWT := strings.HasPrefix(text, "eyJ") && strings.Count(text, ".") == 2
 	return isFileText || isJWT || strings.HasPrefix(text, "data:") || looksLikeSeed.MatchString(text)
 }
 

@@ -21,7 +21,7 @@ func (n *natsFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&n.password, "pass", "", "password for --user")
 	flags.StringVar(&n.token, "auth", "", "token with which clients must log in; other users of this machine can read it")
 	flags.BoolVarP(&n.trace, "trace", "V", false, "has no effect: messages are never logged")
-	flags.StringVar(&n.signal, "signal", "", "send `signal[=PID]` to a running broker and exit: reload, reopen, ldm, quit or stop; PID can be a pid file; also -sl")
+	flags.StringVar(&n.signal, "signal", "", "send `signal[=PID]` to a running broker and exit: reload, reopen, ldm, quit, term or stop; PID can be a pid file; also -sl")
 }
 
 // addLogin adds the login of the flags to a configuration.

@@ -139,7 +139,8 @@ func loadSettings(flags settings, context string) (settings, error) {
 		return settings{}, err
 	}
 	s = s.withFallback(fromContext)
-	return s, s.resolve()
+	err = s.resolve()
+	return s, err
 }
 
 // resolve replaces references such as env://NAME by their values. It returns an error for settings

@@ -197,7 +197,7 @@ func (d *diagnosis) checkSubscribers() {
 				d.checkClient(server, client, matching)
 			} else {
 				d.add(Finding{Kind: kindAccount, Client: &matching[0],
-					Text:   fmt.Sprintf("%s is subscribed in another account, %s", client.displayName(), printable(client.account())),
+					Text:   fmt.Sprintf("%s is subscribed in another account, %s", client.name(), printable(client.account())),
 					Remedy: "messages do not pass between accounts, unless one exports the subject and the other imports it"})
 			}
 		}
@@ -229,7 +229,7 @@ func (d *diagnosis) checkClient(server *Server, c *Client, matching []Subscriber
 	}
 	d.report.Subscribers = append(d.report.Subscribers, matching...)
 	// The Kind of such a finding is the state itself, such as "deaf".
-	f := Finding{Level: Critical, Kind: state, Client: &matching[0], Text: c.displayName() + " " + why}
+	f := Finding{Level: Critical, Kind: state, Client: &matching[0], Text: c.name() + " " + why}
 	switch state {
 	case deaf:
 		f.Remedy = "check its program, its host and the network"
@@ -250,7 +250,7 @@ func (d *diagnosis) checkClient(server *Server, c *Client, matching []Subscriber
 	for _, denied := range c.deniedByJWT() {
 		if pattern, queue, _ := strings.Cut(denied, " "); queue == "" && covers(pattern, d.subject) {
 			d.add(Finding{Level: Critical, Kind: kindForbidden, Client: &matching[0],
-				Text:   fmt.Sprintf("%s is subscribed, but has no permission to receive %s: its JWT denies %s", c.displayName(), printable(d.subject), printable(pattern)),
+				Text:   fmt.Sprintf("%s is subscribed, but has no permission to receive %s: its JWT denies %s", c.name(), printable(d.subject), printable(pattern)),
 				Remedy: "change the permissions in its JWT"})
 		}
 	}
@@ -400,7 +400,7 @@ func (d *diagnosis) disconnectFinding(server *Server, c *Client) (_ Finding, ok 
 		client := newSubscriber(server, c, Subscription{})
 		client.State = disconnected
 		failed := Finding{Kind: kindLogin, Client: &client, Remedy: "check its credentials",
-			Text: fmt.Sprintf("%s from %s could not log in %s: %s", c.displayName(), c.address(), ago, c.Reason)}
+			Text: fmt.Sprintf("%s from %s could not log in %s: %s", c.name(), c.address(), ago, c.Reason)}
 		return failed, d.newConnectionOf(c, "") == nil // nothing to report if the client has logged in since
 	}
 	for _, sub := range c.Subs {
@@ -414,11 +414,11 @@ func (d *diagnosis) disconnectFinding(server *Server, c *Client) (_ Finding, ok 
 			client := newSubscriber(server, c, sub)
 			client.State = disconnected
 			f := Finding{Level: r.level, Kind: kindGone, Client: &client,
-				Text:   fmt.Sprintf("%s disconnected %s and has not reconnected: %s", c.displayName(), ago, r.why),
+				Text:   fmt.Sprintf("%s disconnected %s and has not reconnected: %s", c.name(), ago, r.why),
 				Remedy: "check that its program runs and can reach a server"}
 			if newConnection := d.newConnectionOf(c, sub.Subject); newConnection != nil {
 				f.Level, f.Kind, f.Remedy = Note, kindBack, ""
-				f.Text = fmt.Sprintf("%s disconnected %s and has reconnected; it missed the messages in between: %s", c.displayName(), ago, r.why)
+				f.Text = fmt.Sprintf("%s disconnected %s and has reconnected; it missed the messages in between: %s", c.name(), ago, r.why)
 			}
 			// A client that closed its connection itself and has reconnected needs no finding.
 			return f, f.Kind == kindGone || r.level > Note
@@ -465,7 +465,7 @@ func (d *diagnosis) checkStreams() {
 			if inOtherAccount || !slices.ContainsFunc(stream.Config.Subjects, func(p string) bool { return overlap(p, d.subject) }) {
 				continue
 			}
-			name, hasLeader := printable(stream.displayName()), d.hasLeader(stream)
+			name, hasLeader := printable(stream.name()), d.hasLeader(stream)
 			if key := stream.Account + "\n" + name; !reported[key] {
 				reported[key] = true
 				if !hasLeader {
@@ -490,15 +490,11 @@ func (d *diagnosis) checkStreams() {
 	}
 }
 
-// displayName returns the stream's name. The monitoring has it in Name, the JetStream API in
-// Config.Name.
-func (s *Stream) displayName() string { return cmp.Or(s.Name, s.Config.Name) }
-
 // hasLeader reports whether the stream has a leader, or needs none because it is not in a cluster.
 func (d *diagnosis) hasLeader(stream *Stream) bool {
 	return slices.ContainsFunc(d.current.Servers, func(server Server) bool {
 		return slices.ContainsFunc(server.Streams, func(s Stream) bool {
-			return s.Account == stream.Account && s.displayName() == stream.displayName() && (s.Cluster == nil || s.Cluster.Leader != "")
+			return s.Account == stream.Account && s.name() == stream.name() && (s.Cluster == nil || s.Cluster.Leader != "")
 		})
 	})
 }
@@ -548,7 +544,7 @@ func (d *diagnosis) reportIdle() {
 			isOpenClient := client.Stop == nil && client.Kind == "Client"
 			isIdle := len(client.Subs) == 0 && client.InMsgs == 0
 			if isOpenClient && isIdle && d.inAccount(client) {
-				names = append(names, client.displayName())
+				names = append(names, client.name())
 			}
 		}
 	}
@@ -600,7 +596,7 @@ func (d *diagnosis) checkSimilar() {
 	}
 	for _, pattern := range order[:min(len(order), maxSimilar)] {
 		s := similar[pattern]
-		name := (&Client{Name: s.f.Client.Name, User: s.f.Client.User}).displayName()
+		name := (&Client{Name: s.f.Client.Name, User: s.f.Client.User}).name()
 		if s.f.Client.Name == "" && s.f.Client.User == "" {
 			name = s.f.Client.Address
 		}

@@ -216,7 +216,7 @@ func (s *Survey) collectLosses() {
 		if reconnected {
 			loss.Back++
 		}
-		if name := printableUpTo(d.client.displayName(), maxLabel); len(loss.Names) < maxLossNames && !slices.Contains(loss.Names, name) {
+		if name := printableUpTo(d.client.name(), maxLabel); len(loss.Names) < maxLossNames && !slices.Contains(loss.Names, name) {
 			loss.Names = append(loss.Names, name)
 		}
 	}

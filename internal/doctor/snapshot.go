@@ -192,7 +192,7 @@ func (c *Client) address() string {
 
 // displayName returns the client's name or, if it has none, its user or address. The result is safe
 // to print.
-func (c *Client) displayName() string {
+func (c *Client) name() string {
 	for _, name := range []string{c.Name, c.User} {
 		if name != "" {
 			return printable(name)

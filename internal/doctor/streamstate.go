@@ -49,6 +49,7 @@ func (s *Snapshot) streamStates() []StreamState {
 }
 
 // name returns the stream's name. The API sends it only in the configuration.
+// name returns the stream's name. The monitoring has it in Name, the JetStream API in Config.Name.
 func (s *Stream) name() string { return cmp.Or(s.Name, s.Config.Name) }
 
 func (s *Stream) toState() StreamState {
