@@ -84,12 +84,14 @@ func (c *consumer) handleAck(env *consumerEnv, a *ackSubject, reply, payload []b
 	}
 }
 
-// sampleAck publishes a metric about an ack, for the share of acks that the consumer's configuration names.
+// sampleAck publishes a metric about an ack, for a random sample of the acks. sample_freq sets
+// their percentage.
 func (c *consumer) sampleAck(env *consumerEnv, a *ackSubject) {
 	if c.config.SampleFrequency == "" || rand.IntN(100) >= c.config.sampledPercent() {
 		return
 	}
 	if d := c.unacked.get(a.streamSeq); d != nil {
+		// The time of the delivery is not stored: it is redeliverAt minus the wait for the ack.
 		took := time.Duration(env.now-d.redeliverAt) + c.ackWait(max(d.deliveries, 1))
 		env.publishAdvisory(c, "acked", map[string]any{"stream_seq": a.streamSeq, "consumer_seq": a.consumerSeq, "deliveries": a.deliveries, "ack_time": max(took, 0)})
 	}

@@ -12,8 +12,9 @@ import (
 
 const advisoryPrefix = "$JS.EVENT.ADVISORY."
 
-// advise publishes an event. kind is the end of its type. Streams that store the subject get the event,
-// too: for example, a dead-letter stream stores those about max_deliver.
+// advise publishes an event. Its field "type" is "io.nats.jetstream." followed by kind. Streams
+// that store the subject get the event, too: for example, a dead-letter stream stores the events
+// about max_deliver.
 func (e *engine) advise(eventSubject, kind string, fields map[string]any) {
 	fields["type"], fields["id"], fields["timestamp"] = "io.nats.jetstream."+kind, e.randomName(), unixTime(e.wallTime(e.now))
 	if e.domain != "" {
@@ -46,18 +47,19 @@ func (e *engine) capture(streams []*stream, m *newMessage) {
 	}
 }
 
-// adviseStream tells that a stream was created, updated or deleted.
+// adviseStream publishes the advisory that a stream was created, updated or deleted.
 func (e *engine) adviseStream(s *stream, event, action string) {
 	e.advise(advisoryPrefix+"STREAM."+event+"."+s.config.Name, "advisory.v1.stream_action", map[string]any{"stream": s.config.Name, "action": action})
 }
 
-// adviseConsumer tells that a consumer was created or deleted.
+// adviseConsumer publishes the advisory that a consumer was created or deleted.
 func (e *engine) adviseConsumer(c *streamConsumer, event, action string) {
 	stream := c.stream.config.Name
 	e.advise(advisoryPrefix+"CONSUMER."+event+"."+stream+"."+c.name, "advisory.v1.consumer_action", map[string]any{"stream": stream, "consumer": c.name, "action": action})
 }
 
-// consumerEvents are the events of a consumer's messages, with the part of the subject and the type.
+// consumerEvents has the events about a consumer's messages. Each value has the start of the
+// event's subject, and the kind for advise.
 var consumerEvents = map[string][2]string{
 	"max_deliver": {advisoryPrefix + "CONSUMER.MAX_DELIVERIES", "advisory.v1.max_deliver"},
 	"terminated":  {advisoryPrefix + "CONSUMER.MSG_TERMINATED", "advisory.v1.terminated"},

@@ -74,8 +74,9 @@ var answersLater any = new(byte)
 // called again with the same request, after other work of the engine.
 var repeatLater any = new(byte)
 
-// apiLevel is the API level of nats-server 2.15. Clients ask for it before they use a newer feature. Features that Vigil
-// does not have are refused by their names.
+// apiLevel is the API level of nats-server 2.15. Clients check the level before they use a newer
+// feature. Vigil does not have all features of this level: a request for a missing one gets an
+// error that names it.
 const apiLevel = 5
 
 // hasLevel reports whether the API has the level that a client requires.
@@ -126,7 +127,8 @@ func (e *engine) handleRequest(op *wire.Op) {
 		if rest != "" {
 			r.names = strings.Split(rest, ".")
 		}
-		// Permissions with wildcards do not match a subject with further tokens, so such a subject must not work.
+		// A subject with too many tokens must be refused, or a client could append a token to avoid
+		// a permission that denies the request. Only CONSUMER.CREATE can have more than minNames.
 		if n := len(r.names); n < api.minNames || n > api.minNames && api.verb != "CONSUMER.CREATE." {
 			break
 		}
@@ -158,8 +160,8 @@ func (e *engine) handleRequest(op *wire.Op) {
 	e.refuse(op, errNotSupported(subject))
 }
 
-// publishThroughDomain stores a message that a client has sent to a bucket of the domain. For example, the
-// subject $JS.hub.API.$KV.B.key means $KV.B.key.
+// publishThroughDomain stores a message for a key-value or object bucket that a client has sent
+// with the prefix of the domain. For example, the subject $JS.hub.API.$KV.B.key means $KV.B.key.
 func (e *engine) publishThroughDomain(subj string, op *wire.Op) {
 	message := *op
 	message.Subject = []byte(subj)

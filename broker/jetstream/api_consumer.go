@@ -198,11 +198,13 @@ func (e *engine) makeConsumer(s *stream, config consumerConfig) *streamConsumer 
 	return c
 }
 
-// countStep is how much of a stream one step of prepareStart reads: about 8 MiB, in less than 10 ms.
+// countStep is the number of chunks that one call of [store.Stream.PrepareCount] may read. That is
+// about 8 MiB, and takes less than 10 ms.
 const countStep = 256
 
-// prepareStart counts a part of the messages that a new consumer will deliver. It returns true when it is
-// complete. Only a consumer that begins in the middle of a stream needs that.
+// prepareStart counts a part of the messages that a new consumer will deliver. It returns true when
+// the count is complete; until then, call it again. Only a consumer that begins in the middle of a
+// stream needs this count.
 func (s *stream) prepareStart(config *consumerConfig) bool {
 	switch config.DeliverPolicy {
 	case deliverFromSeq:
@@ -265,13 +267,13 @@ func (s *stream) countPending(c *consumer) uint64 {
 	return uint64(len(c.selected)) + s.stored.Count(c.nextSeq, c.filter)
 }
 
-// countPendingInSteps sets c.pending. If that needs much of the stream, other streams continue meanwhile, and pending is
-// too low for a while.
+// countPendingInSteps sets c.pending. If it must read much of the stream, it counts in steps, with
+// other work of the engine in between. c.pending is too low until the last step.
 func (e *engine) countPendingInSteps(c *streamConsumer) {
 	s := c.stream
 	count := func() int64 {
 		switch {
-		case s.consumers.byName[c.name] != c || e.streams[s.config.Name] != s: // it was removed
+		case s.consumers.byName[c.name] != c || e.streams[s.config.Name] != s: // the consumer or its stream was removed
 			return math.MaxInt64
 		case !s.stored.PrepareCount(c.nextSeq, c.filter, countStep):
 			return e.now + 1

@@ -128,7 +128,7 @@ func (e *engine) messageDelete(r *apiRequest) (any, *apiError) {
 	case s.config.DenyDelete:
 		return nil, apiErrorf(500, 10057, "message delete not permitted")
 	case !s.stored.Delete(request.Seq):
-		// nats-server has these two errors, too.
+		// As in nats-server, a stream on disk has its own error for a sequence outside of its range.
 		if state := s.stored.State(); s.config.Storage == storageFile && (request.Seq < state.First || request.Seq > state.Last) {
 			return nil, apiErrorf(500, 10057, "no message found")
 		}
@@ -146,7 +146,7 @@ func (e *engine) directGet(r *apiRequest) {
 		return
 	}
 	var request getRequest
-	inSubject := len(r.names) > 1 // the request's own subject ends with that of the message
+	inSubject := len(r.names) > 1 // the request's subject ends with the subject of the wanted message
 	if !inSubject && len(r.payload) == 0 {
 		e.out.status(r.reply, "408 Empty Request", "")
 		return
@@ -176,7 +176,8 @@ func (e *engine) directGet(r *apiRequest) {
 	}
 }
 
-// directHeader returns the header block of a message in a direct get, without the empty line at its end.
+// directHeader returns the header block of a message in a direct get, without the empty line at its
+// end. If withoutOwn is set, the block does not have the message's own headers.
 func (s *stream) directHeader(m *store.Message, withoutOwn bool) []byte {
 	header := m.Header
 	if withoutOwn {
@@ -187,7 +188,7 @@ func (s *stream) directHeader(m *store.Message, withoutOwn bool) []byte {
 		s.config.Name, m.Subject, m.Seq, unixTime(m.Time).Format(time.RFC3339Nano))
 }
 
-// maxDirectBytes limits the messages of one direct get.
+// maxDirectBytes limits the total size of the messages of one direct get, in bytes.
 const maxDirectBytes = 64 << 20
 
 // directBatch sends several messages, one after the other, and then the status 204.

@@ -28,7 +28,8 @@ type streamResponse struct {
 	DidCreate bool `json:"did_create,omitempty"`
 }
 
-// cluster returns the leader of all streams, or nil if the broker has no name.
+// cluster returns the field "cluster" for answers about streams and consumers. It names this broker
+// as their leader. cluster returns nil if the broker has no name.
 func (e *engine) cluster() *service.Cluster {
 	if e.serverName == "" {
 		return nil

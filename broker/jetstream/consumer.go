@@ -20,8 +20,9 @@ type consumer struct {
 	ackPrefix []byte
 
 	// nextSeq is the first sequence in the stream that the consumer has not examined yet. selected
-	// has the sequences of messages to deliver before that. For example, with the deliver policy
-	// last_per_subject, these are the last messages of all subjects when the consumer was created.
+	// has the sequences of messages that must be delivered before the messages from nextSeq on. For
+	// example, with the deliver policy last_per_subject, these are the last messages of all
+	// subjects when the consumer was created.
 	nextSeq  uint64
 	selected []uint64
 	// pending is the number of messages that match the filter and were never delivered
@@ -91,9 +92,10 @@ type consumerEnv struct {
 	now    int64
 	source source
 	out    *output
-	// clockOffset is the same as in engine.
+	// clockOffset is the wall clock minus the monotonic clock, in nanoseconds.
 	clockOffset int64
-	// findSubscriber and findListener are the same as in engine.
+	// findSubscriber and findListener return the ID of the client that subscribes to a subject, see
+	// engine.
 	findSubscriber func(subject []byte, needsAck bool) uint64
 	findListener   func(subject []byte, queue string, needsAck bool) uint64
 	// publishAdvisory publishes an event about the consumer, for example that a message has reached
@@ -292,8 +294,8 @@ func (c *consumer) replayTime(m *store.Message) int64 {
 }
 
 // retryTime returns the time of the next attempt after nextMessage has returned notYet. If
-// nextMessage has returned a message, too, that is its replayTime. Otherwise nextMessage has
-// skipped maxSkipped messages, and can continue at once.
+// nextMessage has returned a message, too, the result is that message's replayTime. Otherwise
+// nextMessage has skipped maxSkipped messages, and can continue at once.
 func (c *consumer) retryTime(env *consumerEnv, m *store.Message) int64 {
 	if m.Seq == 0 {
 		return env.now
@@ -338,7 +340,7 @@ func (c *consumer) deliver(env *consumerEnv, m *store.Message) bool {
 	} else {
 		c.push.messageSent(env, c, size)
 	}
-	if len(c.push.streams) > 0 { // at the end, because a stream can drop messages for the new one
+	if len(c.push.streams) > 0 { // must be last: a stream can remove old messages to store this one
 		env.capture(c.push.streams, &newMessage{subject: m.Subject, header: header, payload: payload})
 	}
 	return true

@@ -228,7 +228,7 @@ func badSampling(text string) bool {
 	return text != "" && (err != nil || n < 0)
 }
 
-// sampledPercent returns for how many percent of the acks the consumer publishes a metric.
+// sampledPercent returns the percentage of acks for which the consumer publishes a metric.
 func (c *consumerConfig) sampledPercent() int {
 	n, _ := strconv.Atoi(strings.TrimSuffix(c.SampleFrequency, "%")) // 0 for ""
 	return n

@@ -15,7 +15,10 @@ const (
 	changeSelected  = 4 // number of messages in selected, their sequences
 	changeUnacked   = 5 // sequence, consumerSeq of the first delivery, number of deliveries
 	changeExhausted = 6 // sequence
-	changeDelayed   = 7 // sequence, time of the redelivery in ns since 1970; at the end, as older programs stop there
+
+	// A changeDelayed must be stored after the changes of all other kinds. Older versions of Vigil do
+	// not know this kind, and ignore all changes from the first unknown one on.
+	changeDelayed = 7 // sequence, time of the redelivery in ns since 1970
 )
 
 // recordChange adds a change to c.changes, unless the consumer is only in memory.
@@ -72,8 +75,9 @@ func (b *varintReader) next() uint64 {
 }
 
 // restore sets the state of a new consumer from the store. Clients may still work on the unacked
-// messages, so ack_wait starts again for these, unless a client has delayed them. Messages that have
-// reached no subscriber yet are delivered at once.
+// messages, so ack_wait starts again for these, unless a client has delayed them with a nak.
+// Messages that have reached no subscriber yet are delivered at once. now is on the monotonic
+// clock. clockOffset is the wall clock minus the monotonic clock.
 func (c *consumer) restore(state []byte, changes [][]byte, now, clockOffset int64) {
 	c.applyChanges(state)
 	for _, b := range changes {
@@ -93,8 +97,8 @@ func (c *consumer) restore(state []byte, changes [][]byte, now, clockOffset int6
 			continue
 		}
 		if until := d.delayedUntil; until > 0 {
-			c.setDeadline(seq, d, max(until-clockOffset, now))
-			d.delayedUntil = until
+			c.setDeadline(seq, d, max(until-clockOffset, now)) // until is on the wall clock
+			d.delayedUntil = until                             // setDeadline has cleared it
 			continue
 		}
 		c.setDeadline(seq, d, after(now, c.ackWait(d.deliveries)))
@@ -140,7 +144,7 @@ func (c *consumer) applyChanges(changes []byte) {
 			if d := c.unacked.get(seq); d != nil {
 				d.delayedUntil = int64(at)
 			}
-		default:
+		default: // a kind from a later version of Vigil: its length is unknown
 			return
 		}
 	}

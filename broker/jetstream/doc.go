@@ -6,8 +6,9 @@
 //	broker ◄═══ commit to disk ◄═══ output ◄┘
 //
 // The service is a client of the broker. It subscribes to the subjects of all streams and to the
-// subjects of the API. Unlike other clients, it can send a message with the subject orders.new to
-// the subscribers of another subject, such as the inbox of a pull request.
+// subjects of the API. Unlike other clients, it can send a message to the subscribers of one
+// subject while the message keeps another subject. For example, a stored message arrives at the
+// inbox of a pull request, and still has its original subject orders.new.
 //
 // The engine handles the messages from the broker. It changes the store and appends answers and
 // deliveries to its output. The session sends the output only after the changes are on disk. So

@@ -38,7 +38,8 @@ type receivedID struct {
 const duplicatesName = "*"
 
 // newDuplicates returns the message IDs of a stream, with those from the store. volatile is set for
-// a stream in memory, whose IDs are not stored. For clockOffset, see engine.
+// a stream in memory, whose IDs are not stored. clockOffset is the wall clock minus the monotonic
+// clock.
 func newDuplicates(st *store.Stream, volatile bool, now, clockOffset int64) *duplicates {
 	d := &duplicates{seqs: make(map[string]uint64), stream: st}
 	if volatile {

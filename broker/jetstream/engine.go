@@ -45,22 +45,25 @@ type engine struct {
 	// findSubscriber returns the ID of the client that subscribes to a subject, or 0. Set needsAck
 	// if that client will get a message that it must ack. See Subscriber of [service.Account].
 	findSubscriber func(subject []byte, needsAck bool) uint64
-	// findListener is Listener of [service.Account].
+	// findListener is like findSubscriber. Push consumers use it for their deliver subject. It
+	// counts only subscriptions without wildcards, and only those in the given queue group. See
+	// Listener of [service.Account].
 	findListener func(subject []byte, queue string, needsAck bool) uint64
-	serverName   string // for monitoring: it leads all streams
+	serverName   string // the broker's name, see the method cluster
 
 	now         int64 // time on the monotonic clock, see monotonic
 	clockOffset int64 // wall clock minus monotonic clock, in nanoseconds
 	out         output
 	streams     map[string]*stream
 	streamBySID map[string]*stream        // by subscription ID
-	listeners   map[string]func(*wire.Op) // by subscription ID, see listen
+	listeners   map[string]func(*wire.Op) // handlers of further subscriptions, by their ID; see listen
 	lastSID     int
-	// subjectChanges counts the changes of the subjects of all streams.
+	// subjectChanges is incremented whenever the subjects of a stream may have changed. A push
+	// consumer then calls streamsOf again, see pushState.streams.
 	subjectChanges uint64
 	timers         timers
-	// While the store on disk is not open after an error, suspended has its streams, and suspendErr
-	// is the error for their publishers. See suspend.
+	// After the store on disk has failed, the streams on disk are in the map suspended until the
+	// store is open again. Their publishers get suspendErr. See suspend.
 	suspended  map[string]*stream
 	suspendErr *apiError
 	scratch    []byte // buffer for the ack of a publisher, for reuse

@@ -257,6 +257,7 @@ func (s *stream) checkLimits(msg *newMessage, state *store.State) *apiError {
 		if !replaces {
 			return full
 		}
+		// The message is accepted only if it is not larger than the message that it replaces.
 		if oldest, _, _ := s.stored.Next(0, subjectFilter, math.MaxInt); s.stored.Size(&oldest) < size {
 			return full
 		}

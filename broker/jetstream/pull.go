@@ -155,8 +155,8 @@ func (p *pullQueue) nextReceiver(env *consumerEnv, size int, needsAck bool) (rep
 	return nil, 0
 }
 
-// messageSent must be called after a message was sent to the first request. It removes the request
-// if that is complete, and otherwise moves it to the end of the queue.
+// messageSent must be called after a message was sent to the first request. It removes a complete
+// request, and moves an incomplete one to the end of the queue.
 func (p *pullQueue) messageSent(env *consumerEnv) {
 	r := p.requests[0]
 	r.remaining--

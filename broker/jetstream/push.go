@@ -13,8 +13,8 @@ type pushState struct {
 	// client is the ID of the subscriber at the time clientCheckedAt, or 0 without a subscriber.
 	client          uint64
 	clientCheckedAt int64
-	// streams store messages to the deliver subject. They are valid until the number of changes
-	// differs from subjectChanges.
+	// streams has the streams that store messages to the deliver subject. The list is valid while
+	// subjectChanges is equal to the engine's subjectChanges.
 	streams        []*stream
 	subjectChanges uint64
 	// nextHeartbeat is the time of the next heartbeat.
@@ -44,14 +44,14 @@ const (
 // configure must be called for a new configuration. It enables flow control if the configuration has
 // it.
 func (p *pushState) configure(config *consumerConfig) {
-	p.subjectChanges = 0 // the deliver subject may be another
+	p.subjectChanges = 0 // the deliver subject may have changed: hasSubscriber must update streams
 	if config.FlowControl && p.window == 0 {
 		p.window = minWindow
 	}
 }
 
 // hasSubscriber reports whether the deliver subject has a subscriber, or a stream that stores it.
-// Until env.now changes, it remembers the subscriber.
+// It looks up the subscriber only once for each value of env.now.
 func (p *pushState) hasSubscriber(env *consumerEnv, c *consumer) bool {
 	if p.subjectChanges != env.subjectChanges {
 		p.subjectChanges, p.streams = env.subjectChanges, env.streamsOf([]byte(c.config.DeliverSubject))
@@ -64,8 +64,9 @@ func (p *pushState) hasSubscriber(env *consumerEnv, c *consumer) bool {
 	return p.client != 0 || len(p.streams) > 0
 }
 
-// canSend reports whether there is a subscriber and flow control allows another message. A stream that stores
-// the messages does not confirm them.
+// canSend reports whether there is a subscriber and flow control allows another message. Flow
+// control does not apply if only a stream receives the messages, because a stream does not confirm
+// them.
 func (p *pushState) canSend(env *consumerEnv, c *consumer) bool {
 	return p.hasSubscriber(env, c) && (p.window == 0 || p.client == 0 || p.unconfirmed <= p.window)
 }

@@ -14,8 +14,8 @@ type reportRequest struct {
 	answer chan<- *service.StreamReport
 }
 
-// reportTimeout limits how long ReportStreams waits for session.run. Its steps take some milliseconds, but a
-// broken store can keep it busy.
+// reportTimeout limits how long ReportStreams waits for session.run. Usually run is ready within
+// milliseconds, but a broken store can keep it busy.
 const reportTimeout = 2 * time.Second
 
 // ReportStreams implements [service.StreamReporter].

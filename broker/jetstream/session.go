@@ -498,7 +498,7 @@ func (s *session) readLoop(c *accountConn) {
 const (
 	commitPausePart = 6
 	maxCommitPause  = 150 * time.Microsecond
-	severalAcks     = 200 // more bytes of output than this are several acks: a single one is shorter
+	severalAcks     = 200 // in bytes: a single ack is shorter, so longer output counts as several acks
 )
 
 // commitLoop commits batches, and then sends the output that waited for them.

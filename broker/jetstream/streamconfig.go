@@ -210,8 +210,8 @@ func metadataSize(m map[string]string) (n int) {
 
 // reservedSubjects are the subjects of the API and of the system. Only a stream with no_ack may
 // store them. Other streams send an ack for each message, and a client would take this ack for the
-// answer to its API request. But all streams may store events: their subjects start with $JS.EVENT
-// or $SYS.ACCOUNT.
+// answer to its API request. Events are an exception: any stream may store subjects that start with
+// $JS.EVENT or $SYS.ACCOUNT.
 var reservedSubjects = []string{"$JS.>", "$JSC.>", "$NRG.>", "$SYS.>"}
 
 func (c *streamConfig) checkSubjects() *apiError {

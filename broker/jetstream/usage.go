@@ -116,8 +116,8 @@ func (e *engine) usageExceeded(s *stream, msg *newMessage, id string) *apiError 
 }
 
 // checkReservation returns an error if the max_bytes of all streams, including the stream c, exceed
-// a limit. Space for them is reserved. A new stream without max_bytes counts as one byte, so that
-// it is refused if no space is left at all.
+// a limit. So max_bytes reserves space for a stream. A new stream without max_bytes counts as one
+// byte, so that it is refused if no space is left at all.
 func (e *engine) checkReservation(c *streamConfig) *apiError {
 	err, accountLimit := errStorage, e.account.usageLimit()
 	if c.Storage == storageMemory {

@@ -88,15 +88,14 @@ func (m *Monitor) Wrap(w Wrapped) []byte {
 	return text
 }
 
-// describe returns the description of the server for one message. It increases the number of
-// messages sent.
+// describe returns the description of the server for one message. Each call increments Seq.
 func (m *Monitor) describe() serverInfo {
 	info := serverInfo{
 		Name: m.server.Name, Host: m.server.Host, ID: m.server.ID, Version: m.server.Version, JetStream: m.server.JetStream,
 		Seq: m.messages.Add(1), Time: now(), Software: software,
 	}
 	if info.JetStream {
-		info.Flags = 1 // nats-server's flag for the same
+		info.Flags = 1 // nats-server's flag for JetStream
 	}
 	return info
 }
@@ -170,7 +169,7 @@ func queryOf(payload string) (url.Values, error) {
 			name = "consumers"
 		case "direct_consumer", "leader_only", "stream_leader_only":
 			name = strings.ReplaceAll(name, "_", "-")
-		case "state":
+		case "state": // a number in a message: 0 for open connections, 1 for closed ones, 2 for all
 			text = map[string]string{"1": "closed", "2": "all"}[text]
 		}
 		if q.Get(name) != "detail" { // subscriptions_detail takes precedence over subscriptions

@@ -123,8 +123,9 @@ func (m *Monitor) healthz(q url.Values) (int, any, error) {
 	return http.StatusOK, health{Status: "ok"}, nil
 }
 
-// missing checks the account, stream and consumer of a request for /healthz. It returns which of them does
-// not exist, and a text about it, or two empty strings.
+// missing checks the account, stream and consumer of a request for /healthz. If one of them does
+// not exist, missing returns its kind, such as "STREAM", and the error text. Otherwise it returns
+// two empty strings.
 func (m *Monitor) missing(q url.Values) (kind, text string) {
 	account, stream, consumer := cmp.Or(q.Get("account"), q.Get("acc")), q.Get("stream"), q.Get("consumer")
 	if account == "" {

@@ -99,9 +99,9 @@ type Conn struct {
 	OutBytes     int64      `json:"out_bytes"`
 	Stalls       int64      `json:"stalls,omitempty"`
 	NumSubs      uint32     `json:"subscriptions"`
-	// The next two fields are in milliseconds, and nats-server does not have them. Unheard is how
-	// long the client had received nothing from the broker when it sent its last PING, which
-	// reports this time. Unanswered is how long the broker has waited for the client's PONG.
+	// The next two fields are in milliseconds, and nats-server does not have them. Unheard comes
+	// from the client's last PING: it is how long the client had received nothing from the broker
+	// at that moment. Unanswered is how long the broker has waited for the client's PONG.
 	Unheard      int64      `json:"unheard_ms,omitempty"`
 	Unanswered   int64      `json:"unanswered_ms,omitempty"`
 	Name         string     `json:"name,omitempty"`

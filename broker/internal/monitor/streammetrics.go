@@ -53,7 +53,8 @@ type metric struct {
 	value float64
 }
 
-// metricTable collects metrics, because all values of one metric must follow each other.
+// metricTable collects metrics and groups them by name: Prometheus requires all lines of one
+// metric to be consecutive.
 type metricTable struct {
 	out   *strings.Builder
 	names []string

@@ -84,9 +84,9 @@ type Account struct {
 	// that must be delivered again if this client fails. The broker then detects within 2 s if the
 	// client's connection is stale, and calls ClientDied of the [DeathWatcher].
 	Subscriber func(subject []byte, needsAck bool) (client uint64)
-	// Listener does the same as Subscriber, but counts only subscriptions to exactly that subject, not
-	// those with wildcards, and only members of the queue group. queue is "" for subscriptions without
-	// a group.
+	// Listener does the same as Subscriber, but ignores subscriptions with wildcards, and
+	// subscriptions that are not in the given queue group. queue is "" for subscriptions without a
+	// group.
 	Listener func(subject []byte, queue string, needsAck bool) (client uint64)
 }
 

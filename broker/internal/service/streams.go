@@ -34,7 +34,7 @@ type StreamReport struct {
 	Accounts  []AccountReport `json:"account_details,omitempty"`
 	Total     int             `json:"total"` // number of accounts
 	// DiskFree is the free space for messages on the disk, in bytes. It is -1 if it is unknown, or if streams are
-	// only in memory. nats-server does not have it.
+	// only in memory. nats-server does not have this field.
 	DiskFree int64 `json:"-"`
 }
 
@@ -81,7 +81,8 @@ type StreamDetail struct {
 	Consumers []ConsumerInfo `json:"consumer_detail,omitempty"`
 }
 
-// Cluster has the server that leads a stream or consumer. That is always this one.
+// Cluster names the leader of a stream or consumer, as in nats-server's clusters. Vigil has no
+// clusters, so the leader is always this broker.
 type Cluster struct {
 	Leader string `json:"leader"`
 }

@@ -31,7 +31,7 @@ func (h *clockHistory) setBack(seq uint64) {
 	h.setBacks = append(h.setBacks, seq)
 }
 
-// forget removes the sequences up to the first message of the stream. They are no longer needed.
+// forget removes the elements of setBacks up to first, the sequence of the stream's first message.
 func (h *clockHistory) forget(first uint64) {
 	for len(h.setBacks) > 0 && h.setBacks[0] <= first {
 		h.setBacks = h.setBacks[1:]

@@ -7,8 +7,8 @@ import (
 )
 
 // A new consumer that begins in the middle of a stream needs the number of messages from there on.
-// With a filter, the store must read them to count them. So it remembers, for the last few filters,
-// how many messages of each chunk match.
+// With a filter, counting requires reading the messages. So the store remembers, for the last few
+// filters, how many messages of each chunk match.
 
 // maxCountedFilters is the number of filters that a stream remembers. Each deletion is compared with
 // all of them.
@@ -25,8 +25,9 @@ type segmentCounts struct {
 	chunks []int32 // by the chunk's index; notCounted if the number is unknown
 	known  int     // chunks whose number is known
 	total  int64   // the sum of their numbers
-	// removed has messages that were removed while the segment's index was not in memory, so that their
-	// chunks were not known. total does not include them any more if the counts were complete.
+	// removed has the sequences of messages that were removed while the segment's index was not in
+	// memory. Without the index, their chunks are unknown, so countedIn subtracts them from chunks
+	// later. If complete is set, they are already subtracted from total.
 	removed []uint64
 	// complete is set if all chunks of a full segment are known. total is then the number for the segment.
 	complete bool
@@ -40,8 +41,9 @@ func (st *Stream) Count(seq uint64, f Filter) uint64 {
 	return n
 }
 
-// PrepareCount reads a part of the messages that Count needs, at most the given number of chunks. It
-// returns true if Count has to read no more than two of them.
+// PrepareCount does a part of the work of Count in advance: it counts at most the given number of
+// chunks, and remembers the results. It returns true if Count then has to read no more than two
+// chunks.
 func (st *Stream) PrepareCount(seq uint64, f Filter, chunks int) (ready bool) {
 	_, ready = st.count(seq, f, chunks)
 	return ready
@@ -56,7 +58,7 @@ func (st *Stream) count(seq uint64, f Filter, chunks int) (n uint64, ok bool) {
 	case seq > last:
 		return 0, true
 	case total == st.messages:
-		f = nil // so nothing must be read
+		f = nil // the filter selects all messages, and counting without a filter is faster
 	}
 	if seq-first < last-seq { // counting the messages before seq is faster
 		n, ok = st.countBetween(first, seq, f, chunks)
@@ -121,7 +123,8 @@ func (st *Stream) countsOf(seg *segment, f Filter) *segmentCounts {
 	return nil
 }
 
-// countedIn returns the remembered numbers for a segment whose index is in memory. There is one for each chunk.
+// countedIn is like countsOf, but creates a missing segmentCounts, with an element for each chunk.
+// The segment's index must be in memory.
 func (st *Stream) countedIn(seg *segment, f Filter) *segmentCounts {
 	i := slices.IndexFunc(st.counted, func(c *filterCounts) bool { return slices.Equal(c.filter, f) })
 	if i < 0 {
@@ -152,7 +155,8 @@ func (c *segmentCounts) set(k int, n int32) {
 	c.total += int64(n)
 }
 
-// uncount subtracts a removed message from the number of a chunk, and from total if inTotal is set.
+// uncount subtracts a removed message from the count of the chunk k, and from total if inTotal is
+// set.
 func (c *segmentCounts) uncount(k int, inTotal bool) {
 	if k < len(c.chunks) && c.chunks[k] != notCounted {
 		c.chunks[k]--
@@ -188,7 +192,7 @@ func (st *Stream) forgetCounts(seg *segment) {
 }
 
 // liveInChunk returns the number of entries in the chunk with the index k that are not deleted. The
-// segment must have no deletedSeqs, and the chunk no message before the first one of the stream.
+// segment must have no deletedSeqs. The chunk must have no message before the stream's first one.
 func (seg *segment) liveInChunk(k int) uint32 {
 	_, count, _ := seg.chunkExtent(k)
 	live := count

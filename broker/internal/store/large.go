@@ -11,11 +11,12 @@ import (
 //	the entry, up to the end of the subject
 //
 // Commit syncs the file before it writes the reference. When Open applies the journal, it must not
-// overwrite the message. So it writes other messages to new files, see skipExistingFiles, or after
-// the message in the same file, where they were before.
+// overwrite the message. So Open writes other messages to new files, see skipExistingFiles. Only
+// messages that followed the large one in its file are written to that place again.
 
 // isLarge reports whether a message is so large that a second sync costs less than writing it
-// twice. Its entry fills a chunk, so that writeMessage writes it to the file at once.
+// twice. The entry of such a message fills a chunk, so that writeMessage writes it to the file at
+// once.
 func (st *Stream) isLarge(m *Message) bool {
 	return !st.store.cfg.Volatile && int(sizeOf(m).bytes) >= 2*st.store.cfg.ChunkSize
 }

@@ -30,8 +30,8 @@ type Message struct {
 const entryHead = 32
 
 // checksum is the store's key, a random number. It computes CRC-32C checksums that depend on the
-// key. Publishers do not know the key, so they cannot put a valid entry into a payload. In a
-// damaged file, the store would take such an entry for a message.
+// key. Publishers do not know the key, so they cannot put a valid entry into a payload. If they
+// could, the store might take that entry for a message when it searches a damaged file.
 type checksum uint32
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

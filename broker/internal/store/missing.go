@@ -1,7 +1,7 @@
 package store
 
-// Missing returns the sequences from the first message of a stream to its last sequence that have no
-// message. It reads only the chunks in which one is missing.
+// Missing returns the gaps in a stream: the sequences from State.First to State.Last that have no
+// message. It reads only the chunks that have gaps.
 func (st *Stream) Missing() (list []uint64) {
 	next := st.first
 	addUntil := func(seq uint64) {

@@ -110,7 +110,7 @@ func (s *Store) recover() error {
 	}
 	s.markUnsaved()
 	s.skipLostSequences()
-	clear(s.streams) // it can have a removed stream in place of a newer one with the same name
+	clear(s.streams) // after the replay, a removed stream can hide a newer one with the same name
 	for _, st := range s.byID {
 		s.streams[st.name] = st
 	}
@@ -287,8 +287,8 @@ func (key checksum) nextFrame(b []byte, position uint64, size int) int {
 
 // reportLost reports that the journal is damaged between two positions. This part may have
 // contained messages, and their sequences must not be used again. So each stream later skips as
-// many sequences as this part can have contained. If a later record has the last sequence of a
-// stream, nothing must be skipped for that stream.
+// many sequences as this part can have contained. A stream need not skip any if a later record
+// shows its last sequence.
 func (s *Store) reportLost(file, from, to uint64) {
 	s.report(Damage{File: journalFile(file), Text: fmt.Sprintf("%d bytes at %d are damaged: the changes in this part are lost", to-from, from-file)})
 	for _, st := range s.byID {

@@ -38,8 +38,8 @@ func sizeOf(m *Message) messageSize {
 	return messageSize{uint32(entryHead + len(m.Subject) + len(m.Header) + len(m.Payload)), len(m.Header) > 0}
 }
 
-// maxDeletedSeqs is the maximum length of segment.deletedSeqs. To move that many to segment.deleted
-// takes some milliseconds.
+// maxDeletedSeqs is the maximum length of segment.deletedSeqs. markDeletedSeqs takes some
+// milliseconds for that many sequences.
 const maxDeletedSeqs = 4096
 
 // removeReplaced removes the message st.replaced without reading it, and returns its segment. It

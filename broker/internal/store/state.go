@@ -131,7 +131,7 @@ func (st *Stream) decode(b []byte) error {
 	st.first, st.last = d.uvarint(), d.uvarint()
 	st.firstTime, st.lastTime = int64(d.uvarint()), int64(d.uvarint())
 	st.messages, st.bytes, st.nextFile = d.uvarint(), d.uvarint(), uint32(d.uvarint())
-	for range d.count(8) {
+	for range d.count(8) { // each argument of count is the minimum size of an element, in bytes
 		st.segments = append(st.segments, parseSegment(d))
 	}
 	subjects := d.count(3)
@@ -229,9 +229,9 @@ func (s *Store) readState(id uint32) (best *Stream, found bool, err error) {
 	}
 	if best != nil {
 		// If a copy is missing, damaged or older, the next checkpoint writes both again. An older
-		// copy is no replacement, because the journal files with the later changes may have been
-		// removed. If the newer copy were damaged later, Open would use the older one, and deleted
-		// messages would be back.
+		// copy is of no use as a backup, because the journal files with the later changes may have
+		// been removed. If the newer copy were damaged later, Open would use the older one, and
+		// deleted messages would be back.
 		best.changed = copies < len(stateCopies)
 	}
 	return best, found, nil

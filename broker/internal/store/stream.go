@@ -65,8 +65,8 @@ type Stream struct {
 	savedPosition uint64
 	// changed is set if the stream has changed since its state was last saved.
 	changed bool
-	// maxLost is the highest number of this stream's messages that damaged parts of the journal
-	// can have contained, see reportLost.
+	// maxLost is an upper limit for the number of this stream's messages that were lost in damaged
+	// parts of the journal, see reportLost.
 	maxLost uint64
 	// cleanupQueued is set while the stream is in the store's cleanupQueue.
 	cleanupQueued bool
@@ -128,7 +128,8 @@ func (st *Stream) Append(now int64, subject, header, payload []byte) uint64 {
 // counts the same, so that the same limit keeps the same messages.
 func (st *Stream) Size(m *Message) uint64 { return st.size(sizeOf(m)) }
 
-// size returns the length of a message plus the overhead that nats-server has for it.
+// size returns the length of a message plus nats-server's overhead for it: 16 bytes in memory, 30
+// on disk, and 34 on disk with a header.
 func (st *Stream) size(size messageSize) uint64 {
 	n := uint64(size.bytes) - entryHead
 	switch {
@@ -234,9 +235,10 @@ func (st *Stream) Get(seq uint64) (Message, bool) {
 	return Message{}, false
 }
 
-// Next returns the first message from seq on that the filter selects. It examines at most steps
-// messages; each KiB of payload counts like a message. If the filter selects none of them, found is false. next is the sequence at which the
-// caller should continue.
+// Next returns the first message from seq on that the filter selects. steps limits the work: each
+// examined message takes one step, and one more for each KiB of its payload. If the filter selects
+// none of the examined messages, found is false. next is the sequence at which the caller should
+// continue.
 func (st *Stream) Next(seq uint64, f Filter, steps int) (m Message, found bool, next uint64) {
 	if m, ok := st.nextCached(seq); ok && f.Matches(m.Subject) {
 		return m, true, m.Seq + 1
@@ -355,7 +357,8 @@ func (st *Stream) Subjects(f Filter) iter.Seq2[string, Subject] {
 }
 
 // Extent returns the number of messages that a filter selects, and limits for their sequences:
-// first <= sequence <= last. The filter may not select the messages first and last themselves.
+// first <= sequence <= last. The limits need not be exact: first and last can be sequences that the
+// filter does not select.
 func (st *Stream) Extent(f Filter) (first, last, count uint64) {
 	if len(f) == 0 {
 		return st.first, st.last, st.messages

@@ -49,8 +49,8 @@ type subjectIndex struct {
 // subjectBlock has consecutive subjects of the index, at most blockSize. With blocks, a new subject
 // moves only the other subjects of its block.
 type subjectBlock struct {
-	// from separates the block from the block before: all names in this block are from or higher,
-	// and all names in earlier blocks are lower.
+	// from is the lower limit for the names in this block. All names in earlier blocks are below
+	// this limit.
 	from  string
 	infos []subjectInfo
 }

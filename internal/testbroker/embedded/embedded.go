@@ -90,7 +90,7 @@ func (v *backend) LameDuck() { _ = v.b.LameDuck(v.ctx) } // fails only if Stop w
 // Stop closes all clients and waits for the end of the broker.
 func (v *backend) Stop() {
 	v.cancel()
-	_ = v.b.Shutdown(context.Background()) // fails only with its context
+	_ = v.b.Shutdown(context.Background()) // fails only if its context is done, and this one never is
 }
 
 // clientListener is a net.Listener without a socket. Accept returns the clients that Serve sends to the

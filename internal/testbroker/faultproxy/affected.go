@@ -14,7 +14,7 @@ import (
 func (p *Proxy) recordFaultLocked(f *faultEffect, s Scope) {
 	a := &affectedConns{faultEffect: f, handshakes: p.handshakes, lastID: p.lastID}
 	open := make(map[*record]bool)
-	silent := make(map[*record]bool) // get no data because of an earlier fault; without the open ones in the scope
+	silent := make(map[*record]bool) // orphans, and connections outside the scope whose data is held back
 	var current []lostConn           // all open connections
 	var working []lostConn           // those whose data no earlier fault holds back
 	for c := range p.conns {
@@ -92,13 +92,13 @@ func (c *conn) worksLocked() bool {
 // heldLocked reports whether a fault holds the connection's data back, in at least one direction.
 func (c *conn) heldLocked() bool { return c.flow(ToBroker).held || c.flow(FromBroker).held }
 
-// matchRedialLocked is called for each new connection. It finds out whether a client has noticed the last
-// fault without closing its old connection.
+// matchRedialLocked is called for each new connection. It finds out whether a client has noticed
+// the last fault, but has kept its old connection open.
 //
-// The new connection has not sent its CONNECT yet, so the proxy cannot know its client and counts
-// instead. After it has noticed a fault, each client has at most one connection on which it has not
-// subscribed yet. If there are more such connections than clients that are known to have noticed the
-// fault, another client has noticed it, too.
+// The new connection has not sent its CONNECT yet, so the proxy does not know its client. The proxy
+// counts connections instead. A client that has noticed a fault has at most one connection on which
+// it has not subscribed yet. If there are more such connections than clients that are known to have
+// noticed the fault, another client has noticed it, too.
 func (p *Proxy) matchRedialLocked() {
 	if p.lastFault == nil {
 		return

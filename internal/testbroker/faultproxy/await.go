@@ -104,8 +104,8 @@ type Reconnect struct {
 	// Noticed is the time from the fault until the client closed the old connection, or made
 	// another one. If several clients are affected, it is the time of the slowest one.
 	//
-	// It is 0 if the client kept its connection. It is also 0 if the time is unknown. There are two
-	// reasons: the proxy closed the connection first (Kill, Reset, Restart), or the kernel drops the
+	// It is 0 if the client kept its connection. It is also 0 if the time is unknown, because the
+	// proxy closed the connection first (Kill, Reset, Restart), or because the kernel drops the
 	// client's packets.
 	Noticed time.Duration
 	// Back is the time from the fault until the client had a working connection, and all its

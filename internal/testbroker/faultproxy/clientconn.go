@@ -89,6 +89,6 @@ func (c *conn) takeEncrypted(n int) (all []operation) {
 	return all
 }
 
-// isTLS reports whether data begins with a TLS record: its first byte is the record type. data must not
-// begin in the middle of an operation.
+// isTLS reports whether data begins with a TLS record: the first byte of a record is its type, 0x14
+// to 0x17. data must not begin in the middle of an operation.
 func isTLS(data []byte) bool { return data[0] >= 0x14 && data[0] <= 0x17 }

@@ -56,7 +56,7 @@ type conn struct {
 	stopReading          bool           // readLoop must end after the present read; set by checkOrphans
 	filtered             bool           // the kernel drops the client's packets
 	held                 bool           // a fault holds data back; set by updateConnsLocked
-	releasedAt           time.Time      // when held last changed; if held is not set, the end of the latest fault that held data back
+	releasedAt           time.Time      // when held last changed: if held is false, the time at which the data was released
 	encrypted            []encryptedOps // operations in encrypted bytes that were not forwarded yet
 	sent                 int64          // encrypted bytes that were sent to the client
 }
@@ -225,8 +225,8 @@ func (c *conn) orphanLocked() {
 const orphanCheckTimeout = 10 * time.Millisecond
 
 // checkOrphans must be called before the orphans in the scope are reset. It reads once more from each of
-// them. If a client has just closed its connection, the proxy then records that this client noticed the
-// fault by itself, and not by the RST.
+// them. If a client has just closed its connection, the proxy then records that this client noticed
+// the fault by itself, before the RST.
 func (p *Proxy) checkOrphans(s Scope) {
 	p.mu.Lock()
 	var orphans []*conn

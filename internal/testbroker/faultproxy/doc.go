@@ -22,7 +22,8 @@
 //
 // Proxy.mu guards all state. It is never held while a connection is read or written. Goroutines wait on
 // a sync.Cond that uses this lock, one for each connection. The package testing/synctest then sees that
-// they are blocked, and the fake clock of a test can advance. It could not if they waited for a mutex.
+// they are blocked, and the fake clock of a test can advance. The clock would stop if they waited
+// for a mutex.
 //
 // Errors have no prefix with the package name, because the callers add their own.
 //

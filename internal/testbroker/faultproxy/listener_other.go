@@ -91,7 +91,7 @@ func (t *tcpListener) refuse(on bool) error {
 	return err
 }
 
-// drop does nothing: it is not supported here.
+// drop does nothing: packet filters are supported only on Linux.
 func (t *tcpListener) drop(on bool) error { return nil }
 
 func (t *tcpListener) close() error {
@@ -111,5 +111,5 @@ func peerClosed(*net.TCPConn) bool { return false }
 // CheckDropPackets returns an error, because Config.DropPackets is supported only on Linux.
 func CheckDropPackets() error { return ErrNoPacketFilter }
 
-// dropConn does nothing: it is not supported here.
+// dropConn does nothing: packet filters are supported only on Linux.
 func dropConn(net.Conn, bool) error { return nil }

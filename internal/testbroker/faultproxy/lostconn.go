@@ -92,8 +92,8 @@ func (l lostConn) noticedAt() time.Time {
 	return l.redialed
 }
 
-// spareMaxAge is shorter than any client needs to detect a silent broker. So if a client closes a connection
-// within spareMaxAge after a silent fault, the fault is not the reason.
+// No client detects a silent broker within spareMaxAge. So if a client closes a connection within
+// spareMaxAge after a silent fault, the fault is not the reason.
 const spareMaxAge = 100 * time.Millisecond
 
 // isSpare reports whether a connection need not be replaced, because its client had more than it needs.

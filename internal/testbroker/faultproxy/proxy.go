@@ -59,7 +59,7 @@ type Proxy struct {
 	messages     messages       // sent with Publish
 	lastPublish  time.Time      // time of the last Publish
 	lastFault    *affectedConns // the last fault that affected a client, or nil
-	reported     bool           // an error with the timeline was returned
+	reported     bool           // a method has returned a WaitError, which contains the timeline
 }
 
 // Start starts a broker and a proxy in front of it. Clients can connect when it returns.
@@ -220,7 +220,7 @@ func (p *Proxy) Restart() error {
 			return err
 		}
 	}
-	p.checkOrphans(Scope{}) // orphans are connections that Crash has left open
+	p.checkOrphans(Scope{}) // for orphans, see stateOrphan
 	backend, err := p.cfg.StartBroker(p.addr)
 	if err != nil {
 		return fmt.Errorf("restart: %w", err)
@@ -228,6 +228,8 @@ func (p *Proxy) Restart() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.logEvent(nil, "Restart: back at the same address, without memory of its clients")
+	// Kill or Crash has disconnected all clients from the old broker. But the sockets of some are still
+	// open, for example in stateOrphan or stateWaiting. These clients get a RST.
 	for c := range p.conns {
 		if c.state != stateOpen {
 			c.resetLocked()

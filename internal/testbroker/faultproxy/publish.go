@@ -80,7 +80,7 @@ func (p *publisher) publish(ctx context.Context, backend Backend, login Login, s
 	conn := p.conn // close may set p.conn to nil while the function below runs
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	err := exchange(conn, append(wire.AppendPub(text, subj, "", data), wire.PingLine...))
-	if !stop() || err != nil {
+	if !stop() || err != nil { // if stop fails, the deadline is set, and conn cannot be used again
 		p.close()
 	}
 	p.used = time.Now()

@@ -32,7 +32,8 @@ func (p *Proxy) errorLocked(text string, conns []*record, err error) error {
 	return &WaitError{Text: text, Brief: p.briefLocked(conns), Timeline: p.timelineLocked(), Err: err}
 }
 
-// Reported reports whether an error has already contained the timeline.
+// Reported reports whether a method has already returned a [WaitError], which contains the
+// timeline.
 func (p *Proxy) Reported() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -95,7 +96,7 @@ func (p *Proxy) briefLocked(conns []*record) string {
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
-// joinSome lists the first items with "; " between them, and says how many more there are.
+// joinSome lists the first items with "; " between them, and then the number of the remaining ones.
 func joinSome[T any](all []T, text func(T) string) string {
 	var parts []string
 	for _, item := range all[:min(len(all), maxListed)] {
@@ -208,8 +209,8 @@ func explainMissing(missing, free []lostConn) string {
 	return fmt.Sprintf("%d %s not: %s", len(missing), are, joinSome(missing, func(l lostConn) string { return l.describe() + " " + l.reason(free) }))
 }
 
-// reason explains why a lost connection was not replaced. free are the working connections that replace
-// none.
+// reason explains why a lost connection was not replaced. free are the working connections that
+// replace no lost one.
 func (l lostConn) reason(free []lostConn) string {
 	if !l.isClosed() {
 		return "still has its old connection, on which nothing arrives"
