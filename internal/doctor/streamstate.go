@@ -48,7 +48,6 @@ func (s *Snapshot) streamStates() []StreamState {
 	return states[:min(len(states), maxStreams)]
 }
 
-// name returns the stream's name. The API sends it only in the configuration.
 // name returns the stream's name. The monitoring has it in Name, the JetStream API in Config.Name.
 func (s *Stream) name() string { return cmp.Or(s.Name, s.Config.Name) }
 
