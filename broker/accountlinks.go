@@ -14,16 +14,18 @@ import (
 	"vigil/internal/wire"
 )
 
-// accountLink forwards messages from one account to another. The links follow from the imports of all
-// accounts: if an account imports messages, the link is in the exporting account. If it imports a
-// service, the link is in the importing account, and forwards its requests to the service.
+// accountLink forwards messages from one account to another. Each import creates a link, which is
+// stored in the account where the messages are published:
+//
+//   - For imported messages, the link is in the exporting account.
+//   - For an imported service, the link is in the importing account. It forwards requests.
 type accountLink struct {
 	to      *routingTable
 	pattern string // of the messages to forward
 	mapping *subject.Mapping
-	service bool
-	// reply is set in a link for a single reply to a request of another account. It is the reply
-	// subject that the request had there. pattern and mapping are then not used.
+	service bool // the messages are requests to an imported service
+	// reply is set in a temporary link, which returns one reply to the requesting account. It is
+	// the request's original reply subject. pattern and mapping are then not used.
 	reply []byte
 }
 
@@ -58,11 +60,12 @@ func (l *accountLink) subject(published []byte) []byte {
 	return l.mapping.Append(nil, published)
 }
 
-// A request to another account gets the reply subject _R_.<code>.<number>.<reply>. It has the number of
-// the requesting account, and the reply subject there. So the broker need not remember open requests.
-// Clients cannot make the code themselves. It is valid only in the account that gets the request.
+// A request to another account gets the reply subject _R_.<code>.<number>.<reply>. <number> identifies
+// the requesting account, and <reply> is the original reply subject. So the broker need not remember open
+// requests. <code> is an HMAC, so clients cannot forge such a subject. The code is valid only in the
+// account that gets the request.
 
-// appendReply appends such a reply subject for a request that t sends to the account in.
+// appendReply appends such a reply subject for a request from requester to responder.
 func (a *accounts) appendReply(b []byte, in, t *routingTable, reply []byte) []byte {
 	text := append(strconv.AppendInt(nil, int64(t.number), 10), '.')
 	text = append(text, reply...)
@@ -71,8 +74,8 @@ func (a *accounts) appendReply(b []byte, in, t *routingTable, reply []byte) []by
 	return append(append(b, '.'), text...)
 }
 
-// replyLink returns the link for a reply subject from appendReply. The reply was published in the account
-// in.
+// replyLink returns the link for a reply subject from appendReply. responder is the account in
+// which the reply was published. ok is false if the subject is not valid there.
 func (a *accounts) replyLink(in *routingTable, published []byte) (l accountLink, ok bool) {
 	code, text, _ := subject.Cut(published[len("_R_."):])
 	number, reply, _ := subject.Cut(text)
@@ -98,6 +101,7 @@ func (t *routingTable) importsServiceOf(other *routingTable) bool {
 	return links != nil && slices.ContainsFunc(*links, func(l accountLink) bool { return l.service && l.to == other })
 }
 
+// replyCode returns the <code> of a reply subject. text is "<number>.<reply>".
 func (a *accounts) replyCode(in *routingTable, text []byte) []byte {
 	h := hmac.New(sha256.New, a.secret[:])
 	h.Write(strconv.AppendInt(nil, int64(in.number), 10))
@@ -118,7 +122,8 @@ func (p *publisher) followLinks(links []accountLink, target []byte, op *wire.Op,
 }
 
 // follow delivers a message to the subscribers in the other account of a link. path has the accounts that the
-// message has passed. The link is in the last one, and target is the subject there.
+// message has passed. The link is in the last of them, and target is the subject in that account. follow calls
+// itself if a request or a reply must go on to a further account.
 func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, op *wire.Op, sender *client) (delivered bool) {
 	b, from := p.client.broker, path[len(path)-1]
 	mapped := l.subject(target)
@@ -137,10 +142,12 @@ func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, 
 	if l.service {
 		there = p.identifyRequest(op, path)
 	}
-	there.Tail = nil // it has the old reply subject
+	there.Tail = nil // Tail contains the old reply subject, so deliver must not copy it
+	// The two subjects differ if a stream delivers the message, see publishForParticipant. Such a
+	// message keeps its own subject.
 	if bytes.Equal(op.Subject, target) {
 		there.Subject = mapped
-	} // else a stream delivers a message, which keeps its own subject
+	}
 	if len(op.Reply) > 0 && (l.service || l.reply != nil && !bytes.HasPrefix(op.Reply, []byte("$JS.ACK."))) {
 		there.Reply = b.accounts.appendReply(nil, l.to, from, op.Reply)
 		if len(there.Reply) > b.cfg().MaxControlLine/2 {
@@ -163,7 +170,8 @@ func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, 
 		return delivered
 	}
 	for _, next := range b.accounts.linksOf(l.to, mapped) {
-		// Only other services get requests, not accounts that import the subject as messages.
+		// A request goes on only to services, not to accounts that import the subject as messages.
+		// It never returns to an account that it has passed.
 		if next.reply == nil && (!next.service || slices.Contains(path, next.to)) {
 			continue
 		}
@@ -174,9 +182,9 @@ func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, 
 	return delivered
 }
 
-// identifyRequest returns the request with the header requestInfo, as in nats-server. It has the client's account
-// and, if the request has passed other accounts, the last one of them. A header of the client with this name is
-// replaced.
+// identifyRequest returns the request with the header requestInfo, as in nats-server. The header names the
+// client's account. If the request has passed further accounts, the header also names the last of them. If the
+// client has sent such a header itself, that one is replaced.
 func (p *publisher) identifyRequest(op *wire.Op, path []*routingTable) wire.Op {
 	service := ""
 	if len(path) > 1 {

@@ -11,21 +11,22 @@ import (
 // compiledRules are the rules of an account, and the links and subjectMappings that follow from them.
 type compiledRules struct {
 	AccountRules
-	// fromConfig is set for rules in Config.Accounts, and not for those of a Login.
+	// fromConfig is set if the rules come from Config.Accounts. Otherwise they come from a Login.
 	fromConfig bool
 
 	links  []importedLink
 	mapped subjectMappings
 }
 
-// importedLink is the link for an import of another account, without its field to.
+// importedLink is the link for an import. Its field accountLink.to is nil: replaceLocked sets it
+// in a copy.
 type importedLink struct {
 	exporter string // name of the other account
 	accountLink
 }
 
-// compileRules returns the rules of an account. errs has an error for each import, and one for all
-// mappings, that cannot have an effect.
+// compileRules returns the rules of an account. It leaves out each invalid import, and all mappings if
+// one of them is invalid. errs has the reasons.
 func compileRules(name string, rules *AccountRules) (r compiledRules, errs []error) {
 	if rules == nil {
 		return r, nil
@@ -52,13 +53,13 @@ func compileRules(name string, rules *AccountRules) (r compiledRules, errs []err
 	return r, errs
 }
 
-// newLink returns the link for an import, without its field to.
+// newLink returns the link for an import. It does not set accountLink.to.
 func newLink(i *Import) (accountLink, error) {
 	m, err := subject.NewMapping(i.Subject, orDefault(i.To, i.Subject))
 	if err != nil || !i.Service {
 		return accountLink{pattern: i.Subject, mapping: m}, err
 	}
-	requests, err := m.Reverse()
+	requests, err := m.Reverse() // requests go from the importing account to the exporting one
 	return accountLink{pattern: m.Pattern(), mapping: requests, service: true}, err
 }
 
@@ -79,8 +80,8 @@ func (c *Config) validateAccounts() error {
 	return nil
 }
 
-// configure sets the rules of all accounts. Those of a Login stay, because its clients are authenticated
-// again and set them then.
+// configure sets the rules of all accounts. Rules that came from a Login stay for now. They are
+// updated when the Login authenticates its clients again.
 func (a *accounts) configure(cfg *Config) {
 	next := make(map[string]compiledRules)
 	for _, account := range cfg.Accounts {
@@ -117,8 +118,8 @@ func (a *accounts) setRules(name string, rules *AccountRules) {
 	}
 }
 
-// replaceLocked replaces the rules of an account, and updates the links of all accounts that are
-// concerned.
+// replaceLocked replaces the rules of an account, and updates the links of its imports. These may
+// be stored in other accounts.
 func (a *accounts) replaceLocked(name string, r compiledRules) {
 	old := a.rules[name]
 	if old.equal(&r.AccountRules) {

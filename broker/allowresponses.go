@@ -52,8 +52,8 @@ func (a *allowedReplies) allow(reply []byte, perms *permissions) {
 	a.bySubject[string(reply)] = allowedReply{since: now}
 }
 
-// pruneLocked removes the entries that allow no more replies. If there are more than
-// maxAllowedReplies entries, it also removes arbitrary others.
+// pruneLocked removes the entries that allow no more replies. It also removes arbitrary
+// others, until fewer than maxAllowedReplies are left.
 func (a *allowedReplies) pruneLocked(now time.Time, limits *Responses) {
 	for reply, r := range a.bySubject {
 		if r.usedUp(now, limits) || len(a.bySubject) >= maxAllowedReplies {

@@ -161,8 +161,8 @@ func (c *client) readLoop(conn *plainTransport) {
 }
 
 // handleRead parses and handles n bytes that were read, or the error of the read. If stop is true,
-// the caller must stop reading and call cleanUp with protocolErr. This is nil unless the client has
-// violated the protocol.
+// the caller must stop reading and call cleanUp with protocolErr. protocolErr is nil unless the
+// client has violated the protocol.
 func (c *client) handleRead(n int, err error) (protocolErr *violation, stop bool) {
 	if err != nil {
 		c.setReason(readReason(err))
@@ -365,9 +365,9 @@ var dot = []byte(".")
 // that follows the UNSUB. After this PONG, the client can use the sid again. And if the client
 // leaves a queue group, none of the group's messages is lost.
 //
-// For that, the read loops of other clients must handle all input that they have read. This cannot
-// deadlock. A read loop waits only here, in publisher.waitForCongested and in memoryAccount.pause.
-// While it waits, it has not announced output to any client (it holds no sendTicket).
+// settle thus waits for the read loops of other clients, but it cannot deadlock. A read loop waits
+// in three places: in settle, in publisher.waitForCongested and in memoryAccount.pause. In all of
+// them it holds no claim on an outbox (see sendTicket), so no settle waits for it.
 func (c *client) settle() {
 	if !c.out.claimed() {
 		return

@@ -20,7 +20,7 @@ type groupRoute struct {
 	mayReceive bool
 	// healthy and suspect are samples of the members that may receive the subject. Each has up to
 	// maxSample random members. The samples are used only if random slots have no healthy member.
-	// sampledAt is what changes returned when findMembers collected the samples, and 0 before.
+	// sampledAt is the result of the method changes at the time of the samples, or 0 without samples.
 	healthy, suspect []*subscription
 	sampledAt        uint64
 }
@@ -137,7 +137,7 @@ func (g *groupRoute) memberAt(random uint32) *subscription {
 		}
 		i -= len(slots)
 	}
-	return nil // since the slots were counted, a part has got fewer of them
+	return nil // a table has shrunk since the slots were counted
 }
 
 // deliverToGroup stages a message for one random member of a queue group. It prefers members that
@@ -151,6 +151,7 @@ func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *client) b
 	if p.deliverToMember(chosen, op, sender) {
 		return true
 	}
+	// Try all other members: first those that are not suspect, and then any.
 	for _, allowSuspect := range [...]bool{false, true} {
 		for _, part := range g.parts {
 			slots := *part.slots.Load()

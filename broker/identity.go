@@ -214,7 +214,7 @@ func loginRefused(cause error) *violation {
 }
 
 // login authenticates the client and sets its identity. The read loop calls it after a CONNECT. If
-// the login needs a slow check, login returns the violation pending, and must be called again
+// the login needs a slow check, login returns the special value pending, and must be called again
 // later. Participants need no login.
 func (c *client) login() *violation {
 	if c.participant {
@@ -370,9 +370,9 @@ func (s *settings) nonceFor() string {
 
 // addLoginInfo sets the fields of INFO that describe logins and TLS.
 func (s *settings) addLoginInfo(info *wire.InfoLine, c *client) {
-	// Some clients send their credentials only if auth_required is set. So it is set even if
-	// clients can connect without credentials, as a NoAuthUser without a Proof. It is not set if
-	// the NoAuthUser has a Proof.
+	// A broker with logins sets auth_required, unless its NoAuthUser has a Proof. With a NoAuthUser
+	// without a Proof, clients need no credentials either. But auth_required is then set, because
+	// some clients send their credentials only if it is.
 	info.AuthRequired = s.logins != nil && (s.logins.noAuthUser == nil || s.logins.noAuthUser.Proof == nil)
 	info.Nonce = c.nonce
 	if c.mayUseTLS(s) {

@@ -40,14 +40,14 @@ type clientLiveness struct {
 	// applies.
 	firstOpDone atomic.Bool
 	// firstOpHandled is when the broker had handled the first operation, with its login. It is in
-	// nanoseconds since the broker started, plus 1. Before that it is 0.
+	// nanoseconds since the broker started, plus 1, so that 0 can mean "not yet".
 	firstOpHandled atomic.Int64
 	// pingScheduled is set by pingSoon, and cleared after data from the client has arrived.
 	pingScheduled atomic.Bool
 	// suspect is set while the answer to a PING is overdue. Queue groups then prefer other members.
 	suspect atomic.Bool
-	// attended is set by liveness.attend, for clients whose stale connection must be detected
-	// within 2 s.
+	// attended is set if the client has received a message that needs an ack. A stale connection
+	// must then be detected within 2 s, see attendedHeartbeat.
 	attended atomic.Bool
 	// reportedSilence is for how long the client had received nothing from the broker, in
 	// milliseconds. It comes from the client's last PING with an argument, see "Silence reports" in
@@ -333,11 +333,12 @@ func (l *liveness) delayFirstPing(c *client, now time.Time) {
 	if w.firstPing.IsZero() || now.Before(w.firstPing) {
 		return
 	}
-	handled := now // at the earliest
+	handled := now // if the first operation is not handled yet, it cannot be handled before now
 	if at := c.firstOpHandled.Load(); at != 0 {
 		handled = l.started.Add(time.Duration(at - 1))
 	}
-	if now.Sub(handled) < w.firstPingWait/2 { // so most clients need no second check
+	// Half of the wait is enough. Most clients send CONNECT at once, so their PING is not delayed.
+	if now.Sub(handled) < w.firstPingWait/2 {
 		w.firstPing = handled.Add(w.firstPingWait)
 	}
 }

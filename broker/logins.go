@@ -163,8 +163,8 @@ func (l *logins) find(ctx context.Context, c *Credentials) (*User, error) {
 		return u, nil
 	}
 	if l.login == nil || u != nil { // without a Config.Login, or for a name in Config.Users
-		// proves is called even without a user or Proof, so that a refusal always takes
-		// as long.
+		// proves is called even without a user or Proof, so that every refusal takes
+		// the same time.
 		if proved := l.proves(u, c); !proved || u == nil || u.Proof == nil {
 			return nil, errNoSuchUser
 		}
@@ -206,7 +206,7 @@ func (l *logins) claimedUser(c *Credentials) *User {
 }
 
 // proofOf returns the Proof of a user. Without a user or Proof, it returns the decoy, so
-// that the check takes as long.
+// that the check takes as long as for a real user.
 func (l *logins) proofOf(u *User) Proof {
 	if u == nil || u.Proof == nil {
 		return l.decoy

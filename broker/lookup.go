@@ -21,9 +21,9 @@ type routeCache struct {
 	// further messages to the same subject.
 	lastRoute *route
 	// hits and misses count lookups since the cache was last emptied because it was full. If most
-	// of them were misses, caching is not worth its cost. The next uncachedLeft lookups of new
-	// subjects are then not cached, and use uncachedMatch and uncachedRoute. uncachedLeft starts at
-	// uncachedFactor times misses.
+	// of them were misses, caching is not worth its cost, and pauses: the next uncachedLeft lookups
+	// of new subjects use uncachedMatch and uncachedRoute instead. For uncachedFactor, see
+	// minUncachedFactor.
 	hits, misses, uncachedLeft, uncachedFactor int
 	uncachedMatch                              match
 	uncachedRoute                              route
@@ -39,9 +39,9 @@ type route struct {
 	plain         []target
 	groups        []groupRoute
 	links         []accountLink // to other accounts
-	// fan writes one copy of a message for several subscribers, see fanOut. It is made when two
-	// consecutive messages have this route, which sets repeated. It is nil if the subscribers
-	// cannot share a copy.
+	// fan writes one copy of a message for several subscribers, see fanOut. It is nil if the
+	// subscribers cannot share a copy, and until repeated is set. repeated is set when two
+	// consecutive messages have this route.
 	fan      *fanOut
 	repeated bool
 	// tableVersion points to a version number of the routing table, which grows when subscriptions

@@ -17,13 +17,14 @@ type subjectMapping struct {
 	to      []mappedShare
 }
 
-// mappedShare is a destination of a mapping. A random number from 0 to 99 selects the first one whose
-// below is higher.
+// mappedShare is a destination of a mapping. For each message, apply draws a number from 0 to 99, and
+// uses the first destination with number < below. For shares of 30 % and 70 %, below is 30 and 100.
 type mappedShare struct {
 	below   int
 	mapping *subject.Mapping
 }
 
+// newSubjectMappings checks and converts the mappings of an account.
 func newSubjectMappings(list []Mapping) (subjectMappings, error) {
 	var mappings subjectMappings
 	for _, m := range list {
@@ -39,6 +40,8 @@ func newSubjectMappings(list []Mapping) (subjectMappings, error) {
 			keepsOwn = keepsOwn || to.Subject == m.Subject
 			converted.to = append(converted.to, mappedShare{sum, share})
 		}
+		// The remaining messages keep their subject. But if that subject has a share of its own, they
+		// are dropped, see Mapping.To.
 		if sum < 100 && !keepsOwn {
 			own, err := subject.NewMapping(m.Subject, m.Subject)
 			if err != nil {
@@ -48,6 +51,7 @@ func newSubjectMappings(list []Mapping) (subjectMappings, error) {
 		}
 		mappings = append(mappings, converted)
 	}
+	// Subjects without wildcards come first, because apply uses the first match.
 	slices.SortStableFunc(mappings, func(a, b subjectMapping) int {
 		switch x, y := subject.HasWildcard(a.pattern), subject.HasWildcard(b.pattern); {
 		case x == y:
@@ -60,8 +64,8 @@ func newSubjectMappings(list []Mapping) (subjectMappings, error) {
 	return mappings, nil
 }
 
-// apply returns the new subject of a published message, in buf if a mapping matches. The result is empty
-// if the message is to be dropped.
+// apply returns the new subject of a published message, which it writes to buf. If no mapping matches,
+// apply returns published. The result is empty if the mapping drops the message.
 func (m subjectMappings) apply(buf *[]byte, published []byte) []byte {
 	i := slices.IndexFunc(m, func(m subjectMapping) bool { return subject.Match(m.pattern, published) })
 	if i < 0 {

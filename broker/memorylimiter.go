@@ -41,8 +41,8 @@ type memoryLimiter struct {
 // nothing.
 type memoryAccount struct {
 	limiter *memoryLimiter
-	// held is the memory in use for the client, in bytes. If the client is evicted, it is the
-	// constant evicted.
+	// held is the memory in use for the client, in bytes. For an evicted client, it has the
+	// special value evicted.
 	held atomic.Int64
 	// freeing is the client's part of memoryLimiter.freeing. memoryLimiter.mu guards it.
 	freeing int64

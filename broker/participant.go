@@ -93,11 +93,14 @@ func (b *Broker) dialParticipant(routes *routingTable) (net.Conn, error) {
 }
 
 // subscriber returns the ID of the client that is subscribed to a subject. It returns 0 without a
-// subscriber, and service.Several for more than one. Participants do not count. attend is set if the
-// client will be sent a message that another client could get instead: liveness.attend then makes the
-// broker detect sooner that the client is gone. Only subscriptions for which counts returns true are
-// considered. It is called with the subject in the subscription's account: clients of other accounts
-// can be subscribers, too.
+// subscriber, and service.Several for more than one. It ignores participants, and subscriptions for
+// which accept returns false.
+//
+// Clients of other accounts can be subscribers, too, and the subject may be different there. So
+// accept gets the subject as it is in the subscription's account.
+//
+// Set needsAck if the subscriber will get a message that must be delivered again if the subscriber
+// fails. The subscriber is then attended, see attendedHeartbeat.
 func (b *Broker) subscriber(routes *routingTable, subject []byte, attend bool, counts func(*subscription, []byte) bool) (id uint64) {
 	var find func(in *routingTable, subject []byte, passed int)
 	find = func(in *routingTable, subject []byte, passed int) {
@@ -117,6 +120,8 @@ func (b *Broker) subscriber(routes *routingTable, subject []byte, attend bool, c
 			}
 		})
 		for _, l := range b.accounts.linksOf(in, subject) {
+			// A reply returns through all accounts that its request has passed. Other links are
+			// followed only from the first account.
 			if passed == 0 || l.reply != nil && passed < maxLinks {
 				find(l.to, l.subject(subject), passed+1)
 			}
@@ -135,7 +140,9 @@ func (p *publisher) publishForParticipant(op *wire.Op) {
 	if p.fan != nil {
 		p.splitFanOut()
 	}
-	op.Tail = nil // otherwise deliver would write <to>, the subject of the route r
+	// With a Tail, deliver would begin the MSG with target.start, which has the route's subject <to>.
+	// Without one, deliver builds the MSG from op, with <subject>.
+	op.Tail = nil
 	p.deliverAll(r, op, p.client)
 }
 
@@ -157,13 +164,14 @@ func (p *publisher) answerFromParticipant(op *wire.Op) bool {
 	return false
 }
 
-// attendedHeartbeat is the failure detector for clients that were sent a message which another
-// client could have got instead, such as a member of a JetStream consumer. It is used until the
-// client disconnects, since the broker does not know when the message is handled.
+// attendedHeartbeat is the failure detector for attended clients. A client is attended once a
+// participant sends it a message that needs an ack, as a JetStream consumer does. If such a client
+// fails, the participant must learn that soon, to deliver the message again. The client stays
+// attended until it disconnects, because the broker does not know when the message is handled.
 var attendedHeartbeat = heartbeat.Within(2 * time.Second)
 
-// attend checks a client with attendedHeartbeat from now on, unless the broker's own heartbeat is
-// quicker.
+// attend marks a client as attended, and starts a new attendedHeartbeat for it. If the broker's
+// own heartbeat is at least as quick, the client keeps that one.
 func (l *liveness) attend(c *client, now time.Time) {
 	l.update(c, func(w *watch) {
 		c.attended.Store(true)
@@ -182,8 +190,9 @@ func (l *liveness) attends(c *client) bool {
 // is sent only after that output, so its PONG may be late by up to drainTime.
 const drainTime = 5 * time.Second
 
-// ackedLately reports whether the client's TCP has acknowledged output within the last drainTime. An
-// acknowledgement shows that the client's host is alive.
+// ackedLately reports whether the client's TCP has acknowledged output within the last drainTime. The
+// broker does not see TCP's ACKs, but a full socket takes more output only after one (drainedAt).
+// An attended client is then not closed for a late PONG, because its host is alive.
 func (o *outbox) ackedLately(now time.Time) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -46,7 +46,7 @@ func (c *client) authenticate(l *logins, creds *Credentials) (*User, error) {
 	case c.isPolled():
 		return c.authenticatePolled(l, creds, how)
 	}
-	c.firstOpDone.Store(true) // liveness no longer enforces AuthTimeout: the slot does
+	c.firstOpDone.Store(true) // from now on, the slot's deadline enforces AuthTimeout, and liveness does not
 	c.publish.sendStaged()
 	c.in.shrink() // thousands of clients may wait here, each with a read buffer
 	var slot *authSlot
@@ -102,7 +102,7 @@ func (c *client) authenticatePolled(l *logins, creds *Credentials, how effort) (
 		startCheck(nil)
 		return nil, errPending
 	}
-	// The client gets its slot from enter, so the slot needs no deadline to wait until.
+	// The authSlot needs no deadline: it is made only after enter has found a free slot.
 	p.waiting = b.loginSlots.enter(how == slowHash, func() { startCheck(takenSlot(b.loginSlots, time.Time{})) })
 	return nil, errPending
 }

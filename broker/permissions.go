@@ -23,8 +23,8 @@ type rules struct {
 	denyByDefault bool
 }
 
-// ruleSet has the rules by the part of their subject before the first wildcard: orders.* is under "orders.",
-// and orders.new under "orders.new". So a user can have thousands of them.
+// ruleSet is an index of rules. The key is the part of a rule's subject before the first wildcard: "orders."
+// for orders.*, and "orders.new" for orders.new. So a check is quick even with thousands of rules.
 type ruleSet map[string][]rule
 
 // rule is a subject, which may have wildcards, and a queue group. Without a queue group it applies

@@ -223,7 +223,7 @@ func (s *socket) peek() (first int, whole bool, err error) {
 	return int(b[0]), n >= header && n >= min(len(b), header+int(b[3])<<8+int(b[4])), nil
 }
 
-// handshake runs the TLS handshake, and fails if it is not complete at the time until.
+// handshake runs the TLS handshake, and fails if it is not complete by the given deadline.
 func (t *polledTLS) handshake(cfg *tls.Config, until time.Time) error {
 	conn := tls.Server(polledRaw{t}, cfg)
 	slot := takenSlot(t.socket.client.broker.tlsSlots, until)

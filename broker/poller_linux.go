@@ -59,8 +59,8 @@ type task struct {
 	// Guarded by poller.mu.
 
 	next *task // in the queue
-	// queued is set while the task is in the queue or runs, and before poller.start. Then new
-	// events are only added to the field events, and do not queue the task again. So two turns
+	// queued is set while the task is in the queue or runs, and before poller.start. While it is set,
+	// new events are only added to the field events, and do not queue the task again. So two turns
 	// of a task never run at the same time.
 	queued bool
 	// events are the epoll events for the next turn.

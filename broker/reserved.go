@@ -5,7 +5,7 @@ const reservedQueue = "_sys_"
 
 // As in nats-server, clients may not publish to these subjects, or use these reply subjects. Most are
 // for messages between the servers of a cluster. This broker has no cluster, but a client may forward
-// messages from here to a cluster. There, such a message would look as if a server had sent it.
+// its messages to a cluster. In the cluster, such a message would look as if a server had sent it.
 // $JS.ACK is reserved because a reply there would ack a message of a stream.
 var (
 	reservedSubjects = []prefix{{"_GR_.", 1}, {"$GR.", 1}}

@@ -261,9 +261,9 @@ type tlsStream struct {
 	plain net.Conn
 }
 
-// A tlsObserver is a connection that can observe its own decrypted data, such as those of
-// package brokertest. Within gets the connection with this data, and returns the one that the
-// broker uses in its place.
+// A tlsObserver is a connection that can observe its own decrypted data, as the connections of
+// package brokertest do. After the handshake, the broker passes the decrypted connection to
+// Within, and uses the result in its place.
 type tlsObserver interface{ Within(plain net.Conn) net.Conn }
 
 // peek waits for the first byte until the deadline. The next Read returns that byte, too.

@@ -324,9 +324,9 @@ func (s *socket) turnPending(events uint32) (left uint32) {
 	return s.endReading(nil)
 }
 
-// After a read that does not fill its buffer, no more data has arrived. After endEvents,
-// another read is needed nevertheless. It returns the end of the input, or the data after an
-// urgent byte.
+// endEvents are the events that require another read, even if the last read did not fill its
+// buffer. (Usually such a short read shows that no data is left.) The extra read returns the end
+// of the input, or the data after a TCP urgent byte.
 const endEvents = syscall.EPOLLRDHUP | syscall.EPOLLHUP | syscall.EPOLLERR | syscall.EPOLLPRI
 
 func (s *socket) drain(until time.Time) {

@@ -66,7 +66,7 @@ func (b *Broker) systemRequest(subj []byte, account string) *systemRequest {
 		return nil
 	}
 	subject := string(subj)
-	withPing := strings.Replace(subject, b.info.ServerID, "PING", 1) // for acceptsID
+	withPing := strings.Replace(subject, b.info.ServerID, "PING", 1) // the subject with PING in place of the server's ID
 	system := account == b.cfg().SystemAccount
 	for i := range systemRequests {
 		r := &systemRequests[i]
@@ -104,7 +104,8 @@ func accountRequest(subject string) *systemRequest {
 }
 
 // answer carries out a request to the broker, and sends the answers. account is the account in which the
-// request was sent. That can be the system account, if the client's account imports the subject.
+// request was sent. If the client's account imports the subject, that is the exporting account, such as
+// the system account.
 func (p *publisher) answer(r *systemRequest, op *wire.Op, account string) {
 	if op.Reply == nil && !r.acts {
 		return

@@ -11,12 +11,13 @@ import (
 	"vigil/internal/wire"
 )
 
-// Message tracing: a client asks where a message goes, for example with "nats trace". The header
-// Nats-Trace-Dest has the subject for the answer. With Nats-Trace-Only, the message is not delivered.
+// Message tracing: a client asks where a message goes, for example with "nats trace". The broker
+// publishes the trace to the subject in the header Nats-Trace-Dest. With Nats-Trace-Only, the broker
+// only reports the receivers, and does not deliver the message.
 const (
 	traceDest    = "Nats-Trace-Dest"
 	traceOnly    = "Nats-Trace-Only"
-	noTracing    = "trace disabled" // a value of traceDest
+	noTracing    = "trace disabled" // this value of traceDest turns tracing off
 	textNoEcho   = "Not delivered because of no echo"
 	textSubEnded = "Not delivered because subscription is closed"
 )
@@ -24,8 +25,9 @@ const (
 // isTraced reports whether the header block may have one of the headers for tracing.
 func isTraced(header []byte) bool { return bytes.Contains(header, []byte("Nats-Trace-")) }
 
-// routeTraced does the same as route, and answers with a trace if the message has the header
-// traceDest.
+// routeTraced is the rest of publisher.route for a message with tracing headers. It delivers the
+// message, and publishes a trace if the header traceDest has a valid subject. If the client may not
+// publish to that subject, it gets an -ERR, and the message is not delivered.
 func (p *publisher) routeTraced(r *route, op *wire.Op) {
 	if !p.shouldDeliver(r, op) {
 		return
@@ -42,7 +44,7 @@ func (p *publisher) routeTraced(r *route, op *wire.Op) {
 	case "1", "true", "on":
 		only = true
 	}
-	permission := p.publishVerdict([]byte(dest), new(route))
+	permission := p.publishVerdict([]byte(dest), new(route)) // only the verdict is needed, not the route
 	switch {
 	case dest == noTracing, dest == "":
 		p.deliverRoute(r, op, p.client)
@@ -62,7 +64,7 @@ func (p *publisher) routeTraced(r *route, op *wire.Op) {
 	p.sendFromBroker([]byte(dest), p.client.broker.monitor.Trace(trace))
 }
 
-// newTrace returns a trace with the arrival of a message.
+// newTrace returns a trace whose first event is the arrival of the message.
 func (p *publisher) newTrace(op *wire.Op) *monitor.Trace {
 	headers := make(map[string][]string)
 	for line := range strings.Lines(string(op.Header())) {
@@ -83,13 +85,14 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, only bool, trace *monit
 		p.splitFanOut()
 	}
 	delivered := false
+	// add appends the event for one subscription. ok is false if s does not get the message.
 	add := func(s *subscription, ok bool) {
 		delivered = delivered || ok
 		event := monitor.TraceEvent{Type: monitor.TraceDelivered, Time: time.Now().UTC()}
 		if s.owner.participant {
-			_, stream, _ := strings.Cut(s.sid(), ":") // see Dial in service.Account
+			_, stream, _ := strings.Cut(s.sid(), ":") // the sid of a stream ends with ":<name>", see service.Account.Dial
 			if stream == "" {
-				return // a service of the broker
+				return // a participant's subscription that belongs to no stream
 			}
 			event.Type, event.TracedStream = monitor.TraceStored, &monitor.TracedStream{Name: stream, Subject: string(op.Subject)}
 		} else {
@@ -124,7 +127,7 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, only bool, trace *monit
 			delivered = true
 		}
 	}
-	// The trace has only the receivers in this account.
+	// Other accounts get the message, too, but the trace does not list their subscribers.
 	if len(r.links) > 0 && (only || p.followLinks(r.links, op.Subject, op, p.client)) {
 		delivered = true
 	}

@@ -29,7 +29,7 @@ func (r *reader) exports(i item, account string) {
 			{names: "stream", read: func(r *reader, i item) { e.subject = r.text(i) }},
 			{names: "service", read: func(r *reader, i item) { e.subject, e.service = r.text(i), true }},
 			{names: "accounts", read: func(r *reader, i item) { e.importers = r.texts(i) }},
-			{names: "response response_type", read: func(r *reader, i item) { r.text(i) }}, // every service may reply several times
+			{names: "response response_type", read: func(r *reader, i item) { r.text(i) }}, // checked, but not used: every service may reply several times
 			{names: "threshold response_threshold response_max_time response_time", unsupported: "replies are possible at any time"},
 			{names: "latency", unsupported: "latencies are not measured"},
 			{names: "account_token_position", fatal: true, unsupported: "every account could import the subjects of others"},
@@ -79,7 +79,8 @@ func (r *reader) eachMap(i item, wanted string, read func(item)) {
 	}
 }
 
-// finishImports adds the imports to the accounts, after the whole file was read. Each needs an export.
+// finishImports adds the imports to the accounts, after the whole file was read. It reports an
+// error for an import without a matching export.
 func (r *reader) finishImports() {
 	for _, i := range r.logins.imports {
 		kind := "stream"

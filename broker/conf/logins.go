@@ -199,7 +199,7 @@ func (r *reader) accounts(i item) {
 		return
 	}
 	for _, name := range t.names {
-		if n := t.values[name]; !n.used { // a used value only defines a variable
+		if n := t.values[name]; !n.used { // an entry that is used as $NAME is a variable, not an account
 			r.account(i.entry(name, n), name)
 		}
 	}
@@ -255,7 +255,8 @@ func (r *reader) finishLogins() {
 		r.errorf(l.tokenKey, "want either a user or a token")
 	case single && len(l.users) > 0:
 		r.errorf(l.users[0].item, "want either users, or a single user or token")
-	case l.password != "" && l.userKey.node == nil && len(l.users) == 0: // with users, the key PASS may only define the variable $PASS for them
+	// With a users list, this is no error: a key such as PASS may just define the variable $PASS.
+	case l.password != "" && l.userKey.node == nil && len(l.users) == 0:
 		r.errorf(l.authorizationKey, "password without a user")
 	}
 	if r.finishTrust() {
@@ -318,7 +319,7 @@ func (r *reader) addAnonymousUser() {
 	}
 	name := "anybody"
 	for slices.ContainsFunc(c.Users, func(u broker.User) bool { return u.Name == name }) {
-		name += "-" // that user is in the system account
+		name += "-" // a user of the system account has this name
 	}
 	c.NoAuthUser = name
 	c.Users = append(c.Users, broker.User{Name: name})

@@ -15,7 +15,9 @@ func (r *reader) mappings(i item) (mappings []broker.Mapping) {
 		r.errorf(i, "want { SUBJECT: NEW_SUBJECT }")
 		return nil
 	}
-	r.fieldKeys["Accounts"] = i // the broker checks the subjects
+	// Config.Validate checks the subjects later. Its error is about the field Accounts, which holds the
+	// mappings. With this entry, File.Explain gives that error the line of this key.
+	r.fieldKeys["Accounts"] = i
 	for _, subject := range t.names {
 		m := broker.Mapping{Subject: subject}
 		switch i := i.entry(subject, t.values[subject]); value := i.value.(type) {
@@ -33,7 +35,8 @@ func (r *reader) mappings(i item) (mappings []broker.Mapping) {
 	return mappings
 }
 
-// mappedTo appends a destination. One that is only for a certain cluster has no effect here.
+// mappedTo reads a destination, and appends it to list. A destination with the key cluster is checked
+// but left out, because this broker is in no cluster.
 func (r *reader) mappedTo(list []broker.MappedTo, i item) []broker.MappedTo {
 	var to broker.MappedTo
 	var weight item

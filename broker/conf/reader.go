@@ -118,12 +118,12 @@ func (r *reader) readMap(in item, known keys) {
 		i := in.entry(name, t.values[name])
 		k := known.find(name)
 		switch {
-		case k == nil && i.used: // it only defines a variable
+		case k == nil && i.used: // the key only defines a variable
 		case k == nil:
 			r.errorf(i, "unknown key; %s", known.suggest(name))
 		case k.read != nil:
 			k.read(r, i)
-		case i.isOff(): // nothing is missing
+		case i.isOff(): // the file turns the unsupported feature off
 		case k.fatal:
 			r.errorf(i, "not supported: %s", k.unsupported)
 		default:

@@ -112,8 +112,8 @@ func (r *reader) finishStreams() {
 }
 
 // accountsWithStreams returns the accounts that have streams, by the rules of nats-server: the accounts
-// with the key jetstream. If the file has no accounts except the system account, it is the global
-// account.
+// with the key jetstream. If the file has no accounts except the system account, the global
+// account has streams.
 func (r *reader) accountsWithStreams() []jetstream.Account {
 	system := cmp.Or(r.file.Broker.SystemAccount, broker.DefaultSystemAccount)
 	for i, a := range r.streamAccounts {

@@ -27,7 +27,7 @@ func (r *reader) tls(i item) {
 	r.fieldKeys["TLS"] = i
 }
 
-// finishTLS adds the settings outside of the tls map.
+// finishTLS connects the tls map with the rest of the file, after the whole file was read.
 func (r *reader) finishTLS() {
 	t := r.file.Broker.TLS
 	if t == nil {

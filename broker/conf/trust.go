@@ -39,7 +39,7 @@ func (r *reader) operator(i item) {
 			text = string(file)
 		}
 		token, err := jwt.ParseDecoratedJWT([]byte(text))
-		if err == nil {
+		if err == nil { // otherwise the text stays as it is, and decoding it decides
 			text = strings.TrimSpace(token)
 		}
 		claims, err := jwt.DecodeOperatorClaims(text)

@@ -14,8 +14,8 @@ import (
 	"vigil/internal/subject"
 )
 
-// imports returns the imports in the JWT of an account. If the other account does not allow one, it has a
-// Problem.
+// imports returns the imports in the JWT of an account. If the exporting account does not allow an
+// import, the reason is in Import.Problem.
 func (o *Operator) imports(ctx context.Context, account *jwt.AccountClaims) []broker.Import {
 	list := make([]broker.Import, 0, len(account.Imports))
 	for _, i := range account.Imports {
@@ -32,12 +32,14 @@ func (o *Operator) imports(ctx context.Context, account *jwt.AccountClaims) []br
 	return list
 }
 
-// convertImport converts an import of a JWT. The older field To is a prefix for messages. For a service,
-// it is the subject in the other account, and Subject the one in the importing account.
+// convertImport converts an import of a JWT. Older JWTs have the field To in place of LocalSubject:
+//
+//   - For messages, To is a prefix for the subject in the importing account.
+//   - For a service, To is the subject in the exporting account, and Subject the one in the importing account.
 func convertImport(i *jwt.Import) broker.Import {
 	converted := broker.Import{Account: i.Account, Subject: string(i.Subject), To: string(i.LocalSubject), Service: i.Type == jwt.Service}
 	switch {
-	case i.LocalSubject != "" || i.GetTo() == "":
+	case i.LocalSubject != "" || i.GetTo() == "": // To is not used
 	case converted.Service:
 		converted.Subject, converted.To = i.GetTo(), string(i.Subject)
 	default:

@@ -301,11 +301,11 @@ func permissions(account *jwt.AccountClaims, user *jwt.UserClaims) *broker.Permi
 // broker, 0 does.
 func limits(l jwt.NatsLimits, connections int64) broker.Limits {
 	// A JWT can also allow no subscriptions or no connections at all. Such a limit becomes 0 here,
-	// which means no limit. So permissions and Login enforce it.
+	// which means no limit. So the function permissions and Operator.Login enforce it instead.
 	limit := func(n int64) int { return int(max(n, 0)) }
 	payload := limit(l.Payload)
 	if allowsNothing(l.Payload) {
-		payload = -1
+		payload = -1 // in broker.Limits: only empty messages
 	}
 	return broker.Limits{MaxPayload: payload, MaxSubscriptions: limit(l.Subs), MaxConnections: limit(connections)}
 }

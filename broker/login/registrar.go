@@ -78,6 +78,7 @@ func (k Kept) Forget(key string) error {
 
 // path returns the path of an account's file, which may not exist yet.
 func (k Kept) path(key string) string {
+	// An existing file may be in a subdirectory named after the last two characters of the key.
 	if inSubdirectory := filepath.Join(string(k.Directory), key[len(key)-2:], key+".jwt"); exists(inSubdirectory) {
 		return inSubdirectory
 	}

@@ -55,9 +55,11 @@ func newConn(netConn net.Conn, in io.Reader, compressed bool) *conn {
 }
 
 // Socket returns the TCP connection if the broker can poll it, and otherwise nil. The broker cannot
-// poll a connection with TLS, or one from which package http has already read data. With
-// compression, it cannot poll the connection either, because decompressing cannot stop when data is
-// missing, and continue later.
+// poll a connection:
+//
+//   - with TLS
+//   - from which package http has already read data after the request
+//   - with compression, because the decompressor cannot pause until more data arrives
 func (c *conn) Socket() *net.TCPConn {
 	tcp, _ := c.Conn.(*net.TCPConn)
 	if u, ok := c.messages.(*unframer); !ok || u.in != c.Conn {

@@ -203,7 +203,7 @@ func (l *Listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // withBuffered returns a reader for conn. It first returns the data that package http has already
 // read from the connection.
 func withBuffered(buffered *bufio.Reader, conn net.Conn) io.Reader {
-	data, _ := buffered.Peek(buffered.Buffered())
+	data, _ := buffered.Peek(buffered.Buffered()) // cannot fail: these bytes are in the buffer
 	if len(data) == 0 {
 		return conn
 	}
