@@ -92,7 +92,7 @@ var topKeys = keys{
 	{names: "disable_sublist_cache no_sublist_cache", unsupported: "routes are cached for each publisher"},
 	{names: "no_fast_producer_stall", unsupported: "the broker delays publishers to slow clients by at most 10 ms"},
 	{names: "write_timeout", unsupported: "the broker closes a client if it could write nothing to it for write_deadline"},
-	{names: "max_closed_clients", unsupported: "only memory limits the history of closed connections"},
+	{names: "max_closed_clients", unsupported: "the broker always remembers the last 10,000 closed connections"},
 	{names: "prof_port prof_block_rate", unsupported: "there is no profiling port"},
 	{names: "server_tags server_metadata feature_flags", unsupported: "the broker does not use it"},
 }
