@@ -129,7 +129,8 @@ func (e *engine) handleRequest(op *wire.Op) {
 		}
 		// A subject with too many tokens must be refused, or a client could append a token to avoid
 		// a permission that denies the request. Only CONSUMER.CREATE can have more than minNames.
-		if n := len(r.names); n < api.minNames || n > api.minNames && api.verb != "CONSUMER.CREATE." {
+		tooManyNames := len(r.names) > api.minNames && api.verb != "CONSUMER.CREATE."
+		if len(r.names) < api.minNames || tooManyNames {
 			break
 		}
 		var answer any

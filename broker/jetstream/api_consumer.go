@@ -119,8 +119,14 @@ func (e *engine) consumerCreate(r *apiRequest) (any, *apiError) {
 	if err := s.checkNewConsumer(&config, c); err != nil {
 		return nil, err
 	}
-	changesFilter := c != nil && !slices.Equal(c.filter, config.filter())
-	if c == nil && !s.prepareStart(&config) || changesFilter && !s.stored.PrepareCount(c.nextSeq, config.filter(), countStep) {
+	counted := true // false while the pending messages are being counted, which can take several calls
+	switch {
+	case c == nil:
+		counted = s.prepareStart(&config)
+	case !slices.Equal(c.filter, config.filter()):
+		counted = s.stored.PrepareCount(c.nextSeq, config.filter(), countStep)
+	}
+	if !counted {
 		return repeatLater, nil
 	}
 	if c == nil {

@@ -45,7 +45,9 @@ func (r *getRequest) invalidSelection() bool {
 			starts++
 		}
 	}
-	return starts > 1 || starts == 0 && r.NextFor == "" || r.LastFor != "" && r.NextFor != ""
+	selectsNothing := starts == 0 && r.NextFor == ""
+	lastAndNext := r.LastFor != "" && r.NextFor != ""
+	return starts > 1 || selectsNothing || lastAndNext
 }
 
 // find returns the requested message.
@@ -153,7 +155,8 @@ func (e *engine) directGet(r *apiRequest) {
 	}
 	malformed := len(r.payload) > 0 && json.Unmarshal(r.payload, &request) != nil // unknown fields are ignored, as in nats-server
 	// Permissions can allow only certain subjects. So the payload must not select another message.
-	selectsTwice := inSubject && (!request.invalidSelection() || request.LastFor+request.NextFor != "" || request.Batch != 0 || request.Seq > 0)
+	payloadSelects := request.Seq > 0 || request.StartTime != nil || request.LastFor != "" || request.NextFor != "" || request.Batch != 0
+	selectsTwice := inSubject && payloadSelects
 	if inSubject {
 		request.LastFor = strings.Join(r.names[1:], ".")
 	}

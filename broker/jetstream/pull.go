@@ -52,6 +52,10 @@ type pullOptions struct {
 	Priority json.RawMessage `json:"priority"`
 }
 
+func (r *pullOptions) usesPriorityGroups() bool {
+	return !isEmpty(r.Group) || !isEmpty(r.MinAck) || !isEmpty(r.MinNew) || !isEmpty(r.Pin) || !isEmpty(r.Priority)
+}
+
 // parsePullOptions parses the payload of a pull request: a JSON object, a number of messages, or
 // nothing for one message. problem describes an invalid option, "" means none.
 func parsePullOptions(payload []byte) (r pullOptions, problem string) {
@@ -74,7 +78,7 @@ func parsePullOptions(payload []byte) (r pullOptions, problem string) {
 	switch {
 	case r.Heartbeat > 0 && r.Heartbeat > r.Expires/2:
 		return r, "heartbeat value too large"
-	case !isEmpty(r.Group) || !isEmpty(r.MinAck) || !isEmpty(r.MinNew) || !isEmpty(r.Pin) || !isEmpty(r.Priority):
+	case r.usesPriorityGroups():
 		return r, "priority groups are not supported"
 	}
 	return r, ""

@@ -57,7 +57,10 @@ func (p *pushState) hasSubscriber(env *consumerEnv, c *consumer) bool {
 		p.subjectChanges, p.streams = env.subjectChanges, env.streamsOf([]byte(c.config.DeliverSubject))
 	}
 	if p.clientCheckedAt != env.now {
-		if p.clientCheckedAt, p.client = env.now, env.findListener([]byte(c.config.DeliverSubject), c.config.DeliverGroup, c.config.AckPolicy != ackNone); p.client != 0 {
+		needsAck := c.config.AckPolicy != ackNone
+		p.clientCheckedAt = env.now
+		p.client = env.findListener([]byte(c.config.DeliverSubject), c.config.DeliverGroup, needsAck)
+		if p.client != 0 {
 			c.lastActive = env.now
 		}
 	}

@@ -56,7 +56,7 @@ func (s *session) report(q service.StreamQuery) *service.StreamReport {
 		c.engine.setTime(time.Now())
 	}
 	slices.SortFunc(engines, func(a, b *engine) int { return cmp.Compare(a.account.Name, b.account.Name) })
-	place := 0 // of the account among the selected ones
+	index := 0 // of the account among the selected ones
 	for _, e := range engines {
 		info := e.info()
 		r.Memory += info.Memory
@@ -75,13 +75,17 @@ func (s *session) report(q service.StreamQuery) *service.StreamReport {
 			r.Messages += state.Messages
 			r.Bytes += state.Bytes
 		}
-		if q.Account != "" && q.Account != e.account.Name || q.Account == "" && !q.Accounts {
+		selected := q.Accounts
+		if q.Account != "" {
+			selected = q.Account == e.account.Name
+		}
+		if !selected {
 			continue
 		}
-		if place >= q.Offset && len(r.Accounts) < q.Limit {
+		if index >= q.Offset && len(r.Accounts) < q.Limit {
 			r.Accounts = append(r.Accounts, e.report(q, info))
 		}
-		place++
+		index++
 	}
 	return r
 }

@@ -331,7 +331,7 @@ func (s *session) run() (err error) {
 			next = min(next, c.engine.runTimers())
 			allFlushed = allFlushed && c.engine.flushed
 		}
-		if stopping && allFlushed && !s.committing && !s.hasPending() {
+		if stopping && allFlushed && s.isIdle() {
 			return nil
 		}
 		if !s.committing {
@@ -352,7 +352,11 @@ func (s *session) outputSize() (n int) {
 // inputPaused reports whether run must not read more input now. While a commit is in progress, too
 // many changes or too much output can collect in memory.
 func (s *session) inputPaused() bool {
-	return s.committing && (s.outputSize() >= maxOutput || s.shared.disk != nil && s.shared.disk.StagedBytes() >= s.maxStaged)
+	if !s.committing {
+		return false
+	}
+	tooManyChanges := s.shared.disk != nil && s.shared.disk.StagedBytes() >= s.maxStaged
+	return tooManyChanges || s.outputSize() >= maxOutput
 }
 
 // defaultMaxStaged is the default of session.maxStaged, in bytes. Without this limit, publishers
@@ -363,6 +367,9 @@ const defaultMaxStaged = 16 << 20
 func (s *session) hasPending() bool {
 	return s.outputSize() > 0 || s.shared.disk != nil && s.shared.disk.Staged()
 }
+
+// isIdle reports whether all changes are committed and all output is sent.
+func (s *session) isIdle() bool { return !s.committing && !s.hasPending() }
 
 // startCommit sends the collected changes and output to commitLoop. Changes that are not urgent can
 // wait for up to maxCommitDelay, see [store.Store.Urgent].

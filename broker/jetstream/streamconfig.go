@@ -222,8 +222,9 @@ func (c *streamConfig) checkSubjects() *apiError {
 		if s == ">" && !c.NoAck {
 			return errStreamConfig("capturing all subjects requires no-ack to be true")
 		}
+		onlyEvents := subject.Covers("$JS.EVENT.>", s) || subject.Covers("$SYS.ACCOUNT.>", s)
 		for _, reserved := range reservedSubjects {
-			if !c.NoAck && subject.Overlap(s, reserved) && !subject.Covers("$JS.EVENT.>", s) && !subject.Covers("$SYS.ACCOUNT.>", s) {
+			if !c.NoAck && !onlyEvents && subject.Overlap(s, reserved) {
 				return errStreamConfig("subject %q overlaps with the API's: that requires no-ack to be true", s)
 			}
 		}

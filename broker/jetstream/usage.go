@@ -126,7 +126,8 @@ func (e *engine) checkReservation(c *streamConfig) *apiError {
 	var inAccount, inAll int64 // reserved by other streams of the account, and of all accounts
 	for _, other := range e.engines {
 		for _, s := range other.streams {
-			if s.config.Storage != c.Storage || other == e && s.config.Name == c.Name {
+			sameStream := other == e && s.config.Name == c.Name
+			if sameStream || s.config.Storage != c.Storage {
 				continue
 			}
 			inAll += max(s.config.MaxBytes, 0)

@@ -74,7 +74,8 @@ func parseConnz(q url.Values) (o connzOptions, err error) {
 	if _, ok := connOrders[o.sort]; !ok {
 		return o, fmt.Errorf("invalid sorting option: %s", o.sort)
 	}
-	if (o.sort == "stop" || o.sort == "reason") && (o.open || !o.closed) {
+	onlyClosed := o.closed && !o.open
+	if (o.sort == "stop" || o.sort == "reason") && !onlyClosed {
 		return o, fmt.Errorf("sort by %s only valid on closed connections", o.sort)
 	}
 	return o, nil

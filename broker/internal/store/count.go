@@ -72,11 +72,12 @@ func (st *Stream) countBetween(first, end uint64, f Filter, chunks int) (n uint6
 	first = max(first, st.first)
 	for i := st.segmentAt(first); i < len(st.segments) && st.segments[i].first < end; i++ {
 		seg := st.segments[i]
-		if len(f) == 0 && seg.first >= first && seg.last < end {
+		wholeSegment := seg.first >= first && seg.last < end
+		if wholeSegment && len(f) == 0 {
 			n += uint64(seg.live)
 			continue
 		}
-		if len(f) > 0 && seg.first >= first && seg.last < end {
+		if wholeSegment {
 			if c := st.countsOf(seg, f); c != nil && c.complete { // not even the index is needed
 				n += uint64(c.total)
 				continue

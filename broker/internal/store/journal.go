@@ -105,6 +105,9 @@ type Batch struct {
 // urgent.
 const manyStaged = 1 << 20
 
+// maxReusedFrame is the capacity of the largest buffer that is kept in freeFrames, in bytes.
+const maxReusedFrame = 4 * manyStaged
+
 // Urgent reports whether there are changes that should be committed now.
 func (s *Store) Urgent() bool {
 	return s.urgent || s.StagedBytes() >= manyStaged || len(s.cleanupQueue) > 0 || s.err != nil || s.mustReclaim()
@@ -132,7 +135,9 @@ func (s *Store) Take() *Batch {
 	s.staged.b, s.urgent = nil, false
 	s.unsyncedFiles, s.unsyncedDirs, s.unsyncedBytes = nil, nil, 0
 	s.position += uint64(len(b.frame))
-	if (int(s.position-s.fileStart) >= s.cfg.JournalSize || s.garbageSize >= s.cfg.JournalSize || mustReclaim) && !s.checkpointing.Load() {
+	journalFull := int(s.position-s.fileStart) >= s.cfg.JournalSize
+	needsCheckpoint := journalFull || s.garbageSize >= s.cfg.JournalSize || mustReclaim
+	if needsCheckpoint && !s.checkpointing.Load() {
 		b.checkpoint, b.waitForCheckpoint = s.newCheckpoint(), mustReclaim
 		b.nextFileStart = s.fileStart
 	}
@@ -231,7 +236,7 @@ func (b *Batch) Commit() error {
 	if err != nil {
 		return s.fail(err)
 	}
-	if b.frame != nil && cap(b.frame) <= 4*manyStaged {
+	if b.frame != nil && cap(b.frame) <= maxReusedFrame {
 		select {
 		case s.freeFrames <- b.frame:
 		default:

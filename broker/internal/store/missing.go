@@ -20,7 +20,8 @@ func (st *Stream) Missing() (list []uint64) {
 			st.loadIndex(seg) // load may have dropped the index from the cache
 			from := seg.index[k].seq
 			_, count, to := seg.chunkExtent(k)
-			if from >= st.first && uint64(count) == to-from && len(seg.deletedSeqs) == 0 && seg.liveInChunk(k) == count {
+			consecutive := from >= st.first && uint64(count) == to-from
+			if consecutive && len(seg.deletedSeqs) == 0 && seg.liveInChunk(k) == count { // none is deleted
 				addUntil(from)
 				next = to
 				continue

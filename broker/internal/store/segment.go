@@ -50,8 +50,8 @@ func (seg *segment) isDeleted(c *chunk, i int) bool {
 	if len(seg.deletedSeqs) == 0 {
 		return false
 	}
-	_, unmarked := seg.deletedSeqs[c.seq(i)]
-	return unmarked
+	_, deleted := seg.deletedSeqs[c.seq(i)]
+	return deleted
 }
 
 // markDeleted sets the bit for the entry with that number.
@@ -181,7 +181,8 @@ func (st *Stream) endChunk() {
 // journal, it does not end a segment with large messages: the journal may refer to more messages in
 // this file, and the index would overwrite them.
 func (st *Stream) endFullSegment(seg *segment) {
-	if int(seg.size) >= st.store.cfg.SegmentSize && !(seg.referenced && st.store.replaying) {
+	mayHaveMore := seg.referenced && st.store.replaying
+	if int(seg.size) >= st.store.cfg.SegmentSize && !mayHaveMore {
 		st.endSegment(seg)
 	}
 }
@@ -279,7 +280,7 @@ func (st *Stream) scan(seg *segment) []indexEntry {
 // load returns the chunk with the index k, from memory or from the file. The segment's index must
 // be in memory.
 func (st *Stream) load(seg *segment, k int) *chunk {
-	if st.openChunk != nil && k == len(seg.index)-1 && seg == st.segments[len(st.segments)-1] {
+	if st.isOpen(seg, k) {
 		return st.openChunk
 	}
 	if c := st.store.cache.get(seg, k); c != nil {

@@ -75,13 +75,20 @@ func (st *Stream) encode(position uint64) []byte {
 	return encodeFile(st.store.version, e.b)
 }
 
+// The kinds of segments in a state file.
+const (
+	segmentWritable   = 0
+	segmentFull       = 1
+	segmentReferenced = 2 // not full, and segment.referenced is set
+)
+
 func (seg *segment) encode(e *encoder) {
-	kind := uint64(0)
+	kind := uint64(segmentWritable)
 	switch {
 	case seg.full:
-		kind = 1
+		kind = segmentFull
 	case seg.referenced: // not needed for a full segment
-		kind = 2
+		kind = segmentReferenced
 	}
 	for _, v := range []uint64{uint64(seg.fileNumber), seg.first, seg.last, uint64(seg.size), uint64(seg.count), uint64(seg.live), uint64(seg.liveSize), kind} {
 		e.uvarint(v)
@@ -103,7 +110,7 @@ func parseSegment(d *decoder) *segment {
 	seg := &segment{fileNumber: uint32(d.uvarint()), first: d.uvarint(), last: d.uvarint(), size: uint32(d.uvarint()),
 		count: uint32(d.uvarint()), live: uint32(d.uvarint()), liveSize: uint32(d.uvarint())}
 	kind := d.uvarint()
-	seg.full, seg.referenced = kind == 1, kind == 2
+	seg.full, seg.referenced = kind == segmentFull, kind == segmentReferenced
 	words := d.next(8 * uint64(d.count(8)))
 	for i := 0; i < len(words); i += 8 {
 		seg.deleted = append(seg.deleted, binary.LittleEndian.Uint64(words[i:]))

@@ -284,7 +284,11 @@ func (st *Stream) skipTo(info *subjectInfo, seq uint64) uint64 {
 func (st *Stream) nextCached(seq uint64) (m Message, ok bool) {
 	c := &st.store.cache
 	p := &c.lastLocation
-	if c.lastStream != st || seq < st.first || p.i+1 >= len(p.chunk.starts) || p.chunk.seq(p.i+1) != seq || p.segment.isDeleted(p.chunk, p.i+1) {
+	if c.lastStream != st || seq < st.first {
+		return m, false
+	}
+	follows := p.i+1 < len(p.chunk.starts) && p.chunk.seq(p.i+1) == seq
+	if !follows || p.segment.isDeleted(p.chunk, p.i+1) {
 		return m, false
 	}
 	p.i++

@@ -18,7 +18,8 @@ func (p *Proxy) recordFaultLocked(f *faultEffect, s Scope) {
 	var current []lostConn           // all open connections
 	var working []lostConn           // those whose data no earlier fault holds back
 	for c := range p.conns {
-		silent[c.rec] = c.state == stateOrphan || c.state == stateOpen && c.heldLocked() && !s.has(c)
+		held := c.state == stateOpen && c.heldLocked()
+		silent[c.rec] = c.state == stateOrphan || held && !s.has(c)
 		if c.state != stateOpen || c.rec.handshakeNumber == 0 || c.clientClosedLocked() {
 			continue // the client need not replace this connection
 		}
@@ -72,7 +73,8 @@ func (p *Proxy) recordFaultLocked(f *faultEffect, s Scope) {
 func (p *Proxy) missingLocked(a *affectedConns, name string) (missing, free []lostConn) {
 	var working []lostConn
 	for c := range p.conns {
-		if c.state == stateOpen && c.rec.gotPong && c.rec.clientClosed.IsZero() && !c.rec.doomed && c.worksLocked() {
+		connected := c.state == stateOpen && c.rec.gotPong && c.rec.clientClosed.IsZero()
+		if connected && !c.rec.doomed && c.worksLocked() {
 			working = append(working, newLostConn(c.rec))
 		}
 	}
@@ -105,7 +107,8 @@ func (p *Proxy) matchRedialLocked() {
 	}
 	redials := 0
 	for c := range p.conns {
-		if c.rec.id > p.lastFault.lastID && !c.rec.used && c.state < stateClosing && !c.clientClosedLocked() {
+		newAndUnused := c.rec.id > p.lastFault.lastID && !c.rec.used
+		if newAndUnused && c.state < stateClosing && !c.clientClosedLocked() {
 			redials++
 		}
 	}
@@ -115,7 +118,8 @@ func (p *Proxy) matchRedialLocked() {
 		}
 	}
 	for _, l := range p.lastFault.hit {
-		if redials > 0 && !l.noticed() && !l.closedByProxy && l.fault.silent() {
+		unaware := !l.noticed() && !l.closedByProxy
+		if redials > 0 && unaware && l.fault.silent() {
 			l.redialed = time.Now()
 			return
 		}

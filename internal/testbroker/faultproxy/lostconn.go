@@ -108,7 +108,9 @@ func (a *affectedConns) isSpare(l lostConn) bool {
 	if !l.idle {
 		return false
 	}
-	standby := l.isVigil || l.fault != nil && l.fault.silent() && !l.clientClosed.IsZero() && l.clientClosed.Sub(l.fault.at) < spareMaxAge
+	silentFault := l.fault != nil && l.fault.silent()
+	closedAtOnce := silentFault && !l.clientClosed.IsZero() && l.clientClosed.Sub(l.fault.at) < spareMaxAge
+	standby := l.isVigil || closedAtOnce
 	ids := a.idRange[l.name]
 	hasOlder, hasOthers := ids[0] < l.id, ids[0] != ids[1]
 	return standby && hasOlder || l.delayed && hasOthers

@@ -94,7 +94,7 @@ func Start(cfg Config) (*Proxy, error) {
 	// The listener in memory has the same address as the socket.
 	memListener, err := p.memory.Listen(address)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("%w", err), p.closeListeners())
+		return nil, errors.Join(err, p.closeListeners())
 	}
 	p.memListener, p.addr = memListener, memListener.Addr()
 	if p.tcp != nil {

@@ -12,6 +12,9 @@ import (
 // timelineLimit is the maximum number of events.
 const timelineLimit = 1024
 
+// recentEvents is the number of events among which addOrCount looks for an equal one.
+const recentEvents = 16
+
 // timeline is a log of events, which error messages and Proxy.Timeline show. It is guarded by Proxy.mu.
 type timeline struct {
 	events  []event
@@ -31,9 +34,9 @@ type event struct {
 func (t *timeline) add(now time.Time, rec *record, text string) { t.addOrCount(now, rec, text, false) }
 
 // addOrCount adds an event. But if the last event of the same connection is equal, addOrCount only
-// increases that event's count. It looks for this event among the last 16.
+// increases that event's count. It looks for this event among the last recentEvents.
 func (t *timeline) addOrCount(now time.Time, rec *record, text string, traffic bool) {
-	for i := len(t.events) - 1; i >= 0 && i >= len(t.events)-16; i-- {
+	for i := len(t.events) - 1; i >= 0 && i >= len(t.events)-recentEvents; i-- {
 		e := &t.events[i]
 		if e.rec != rec {
 			continue
