@@ -28,8 +28,11 @@ const maxQueuedEvents = 1 << 12
 // client. It is called only if the event has subscribers.
 func (b *Broker) publishClientEvent(subject string, describe func() *monitor.Conn) {
 	routes := b.accounts.find(b.cfg().SystemAccount)
-	if routes == nil || !routes.hasSubscribers(subject) && len(b.accounts.linksOf(routes, []byte(subject))) == 0 {
+	if routes == nil {
 		return
+	}
+	if !routes.hasSubscribers(subject) && len(b.accounts.linksOf(routes, []byte(subject))) == 0 {
+		return // the subject has no subscriber in the system account, and no other account imports it
 	}
 	text := b.monitor.Event(describe())
 	e := &b.events

@@ -66,20 +66,20 @@ func (l *accountLink) subject(published []byte) []byte {
 // account that gets the request.
 
 // appendReply appends such a reply subject for a request from requester to responder.
-func (a *accounts) appendReply(b []byte, in, t *routingTable, reply []byte) []byte {
-	text := append(strconv.AppendInt(nil, int64(t.number), 10), '.')
+func (a *accounts) appendReply(b []byte, responder, requester *routingTable, reply []byte) []byte {
+	text := append(strconv.AppendInt(nil, int64(requester.number), 10), '.')
 	text = append(text, reply...)
 	b = append(b, "_R_."...)
-	b = base64.RawURLEncoding.AppendEncode(b, a.replyCode(in, text))
+	b = base64.RawURLEncoding.AppendEncode(b, a.replyCode(responder, text))
 	return append(append(b, '.'), text...)
 }
 
 // replyLink returns the link for a reply subject from appendReply. responder is the account in
 // which the reply was published. ok is false if the subject is not valid there.
-func (a *accounts) replyLink(in *routingTable, published []byte) (l accountLink, ok bool) {
+func (a *accounts) replyLink(responder *routingTable, published []byte) (l accountLink, ok bool) {
 	code, text, _ := subject.Cut(published[len("_R_."):])
 	number, reply, _ := subject.Cut(text)
-	want := base64.RawURLEncoding.AppendEncode(nil, a.replyCode(in, text))
+	want := base64.RawURLEncoding.AppendEncode(nil, a.replyCode(responder, text))
 	if !hmac.Equal(code, want) {
 		return accountLink{}, false
 	}
@@ -90,7 +90,7 @@ func (a *accounts) replyLink(in *routingTable, published []byte) (l accountLink,
 	a.mu.Lock()
 	to := a.byNumber[n]
 	a.mu.Unlock()
-	if !to.importsServiceOf(in) && !in.importsServiceOf(to) { // a reload has removed the import
+	if !to.importsServiceOf(responder) && !responder.importsServiceOf(to) { // a reload has removed the import
 		return accountLink{}, false
 	}
 	return accountLink{to: to, reply: bytes.Clone(reply)}, true
@@ -102,12 +102,13 @@ func (t *routingTable) importsServiceOf(other *routingTable) bool {
 }
 
 // replyCode returns the <code> of a reply subject. text is "<number>.<reply>".
-func (a *accounts) replyCode(in *routingTable, text []byte) []byte {
+func (a *accounts) replyCode(responder *routingTable, text []byte) []byte {
 	h := hmac.New(sha256.New, a.secret[:])
-	h.Write(strconv.AppendInt(nil, int64(in.number), 10))
+	h.Write(strconv.AppendInt(nil, int64(responder.number), 10))
 	h.Write([]byte{'.'})
 	h.Write(text)
-	return h.Sum(nil)[:12]
+	const codeSize = 12 // bytes; 16 characters in base64
+	return h.Sum(nil)[:codeSize]
 }
 
 // followLinks delivers a message to the subscribers in other accounts. target is the published subject. It
@@ -138,35 +139,39 @@ func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, 
 			return true
 		}
 	}
-	there := *op
+	forwarded := *op
 	if l.service {
-		there = p.identifyRequest(op, path)
+		forwarded = p.identifyRequest(op, path)
 	}
-	there.Tail = nil // Tail contains the old reply subject, so deliver must not copy it
+	forwarded.Tail = nil // Tail contains the old reply subject, so deliver must not copy it
 	// The two subjects differ if a stream delivers the message, see publishForParticipant. Such a
 	// message keeps its own subject.
 	if bytes.Equal(op.Subject, target) {
-		there.Subject = mapped
+		forwarded.Subject = mapped
 	}
-	if len(op.Reply) > 0 && (l.service || l.reply != nil && !bytes.HasPrefix(op.Reply, []byte("$JS.ACK."))) {
-		there.Reply = b.accounts.appendReply(nil, l.to, from, op.Reply)
-		if len(there.Reply) > b.cfg().MaxControlLine/2 {
+	// A request needs a reply subject that leads back to its account. So does a reply that has a reply
+	// subject of its own, unless that is the subject for a JetStream ack.
+	needsWayBack := l.service || l.reply != nil && !bytes.HasPrefix(op.Reply, []byte("$JS.ACK."))
+	if len(op.Reply) > 0 && needsWayBack {
+		forwarded.Reply = b.accounts.appendReply(nil, l.to, from, op.Reply)
+		if len(forwarded.Reply) > b.cfg().MaxControlLine/2 {
 			return false // a client could not answer: its PUB would be longer than MaxControlLine
 		}
 	}
 	var m match
 	l.to.match(mapped, &m)
 	for _, s := range m.plain {
-		if s.owner.identity.Load().permissions.mayReceive(mapped, "") && p.deliverOnce(p.memberStage(s.owner), s, &there, sender) {
+		if s.owner.identity.Load().permissions.mayReceive(mapped, "") && p.deliverOnce(p.memberStage(s.owner), s, &forwarded, sender) {
 			delivered = true
 		}
 	}
 	for _, g := range m.groups {
-		if p.deliverToGroup(&groupRoute{matchedGroup: g, subject: mapped}, &there, sender) {
+		if p.deliverToGroup(&groupRoute{matchedGroup: g, subject: mapped}, &forwarded, sender) {
 			delivered = true
 		}
 	}
-	if !l.service && l.reply == nil || len(path) > maxLinks {
+	isRequestOrReply := l.service || l.reply != nil // other messages follow only one link
+	if !isRequestOrReply || len(path) > maxLinks {
 		return delivered
 	}
 	for _, next := range b.accounts.linksOf(l.to, mapped) {
@@ -175,7 +180,7 @@ func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, 
 		if next.reply == nil && (!next.service || slices.Contains(path, next.to)) {
 			continue
 		}
-		if p.follow(&next, append(path, l.to), mapped, &there, sender) {
+		if p.follow(&next, append(path, l.to), mapped, &forwarded, sender) {
 			delivered = true
 		}
 	}

@@ -63,7 +63,7 @@ func parseSubject(text string) distinguishedName {
 			return nil
 		}
 		value, end, rest := cutValue(rest)
-		if end == '!' {
+		if end == badValue {
 			return nil
 		}
 		attributes = append(attributes, kind+"="+value)
@@ -77,9 +77,12 @@ func parseSubject(text string) distinguishedName {
 	}
 }
 
+// badValue is what cutValue returns as end for an invalid escape sequence.
+const badValue = '!'
+
 // cutValue returns the attribute value at the start of text, the character that ends the value, and
-// the text after this character. end is a comma or a plus, 0 at the end of the text, or '!' if the
-// value is not valid.
+// the text after this character. end is a comma or a plus, 0 at the end of the text, or badValue if
+// the value is not valid.
 func cutValue(text string) (value string, end byte, rest string) {
 	text = strings.TrimLeft(text, " ")
 	var b []byte
@@ -90,12 +93,12 @@ func cutValue(text string) (value string, end byte, rest string) {
 			return string(b[:kept]), c, text[i+1:]
 		case '\\':
 			if i++; i == len(text) {
-				return "", '!', ""
+				return "", badValue, ""
 			}
 			if !strings.ContainsRune(` "#+,;<=>\`, rune(text[i])) { // no escaped character, but a byte as two hex digits
 				octet, err := hex.DecodeString(text[i:min(i+2, len(text))])
 				if err != nil || len(octet) != 1 {
-					return "", '!', ""
+					return "", badValue, ""
 				}
 				b = append(b, octet[0])
 				i++

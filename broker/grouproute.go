@@ -158,7 +158,11 @@ func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *client) b
 			start := rand.IntN(len(slots))
 			for i := range slots {
 				s := member(&slots[(start+i)%len(slots)])
-				if s != nil && s != chosen && (allowSuspect || !s.owner.suspect.Load()) && g.permits(s) && p.deliverToMember(s, op, sender) {
+				if s == nil || s == chosen {
+					continue
+				}
+				suitable := (allowSuspect || !s.owner.suspect.Load()) && g.permits(s)
+				if suitable && p.deliverToMember(s, op, sender) {
 					return true
 				}
 			}

@@ -327,7 +327,9 @@ func (b *Broker) countConn(c *client, id *identity) bool {
 	b.uncountConnLocked(c)
 	account := connCountKey{account: id.routes.account}
 	user := connCountKey{id.routes.account, id.name()}
-	if id.maxAccountConns != 0 && b.connCounts[account] >= id.maxAccountConns || id.maxUserConns != 0 && b.connCounts[user] >= id.maxUserConns {
+	accountFull := id.maxAccountConns != 0 && b.connCounts[account] >= id.maxAccountConns
+	userFull := id.maxUserConns != 0 && b.connCounts[user] >= id.maxUserConns
+	if accountFull || userFull {
 		return false
 	}
 	b.connCounts[account]++

@@ -292,7 +292,7 @@ func (l *liveness) checkDue(now time.Time) time.Duration {
 		l.delayFirstPing(c, now)
 		r := c.watch.check(now, l.started.Add(time.Duration(lastRead)), c.firstOpDone.Load())
 		heap.Fix(&l.queue, 0)
-		attends := l.attends(c)
+		attended := l.usesAttendedHeartbeat(c)
 		l.mu.Unlock()
 		// The sweep writes without holding the lock. Writing does not block.
 		switch {
@@ -302,10 +302,10 @@ func (l *liveness) checkDue(now time.Time) time.Duration {
 		case r.expired:
 			l.remove(c)
 			c.closeWithErr(textUserExpired, userExpired)
-		case r.action == heartbeat.Dead && attends && c.out.ackedLately(now):
+		case r.action == heartbeat.Dead && attended && c.out.ackedLately(now):
 			// The client's kernel still acknowledges data, so the PING may only be waiting behind
-			// other output. attend gives the client a new failure detector.
-			l.attend(c, now)
+			// other output. markAttended gives the client a new failure detector.
+			l.markAttended(c, now)
 		case r.action == heartbeat.Dead:
 			l.remove(c)
 			c.markSuspect() // usually the client is suspect already, but not if earlier checks were late
@@ -391,7 +391,8 @@ func (w *watch) check(now, heard time.Time, firstOpDone bool) (r checkResult) {
 	if firstOpDone {
 		w.deadline = time.Time{}
 	}
-	if stalled && !w.extended && !w.deadline.IsZero() && w.deadline.Sub(now) < stallGrace {
+	deadlineNear := !w.deadline.IsZero() && w.deadline.Sub(now) < stallGrace // or already passed
+	if stalled && deadlineNear && !w.extended {
 		w.deadline, w.extended = now.Add(stallGrace), true
 	}
 	r.handshakeLate = !w.deadline.IsZero() && !now.Before(w.deadline)

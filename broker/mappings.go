@@ -28,7 +28,7 @@ type mappedShare struct {
 func newSubjectMappings(list []Mapping) (subjectMappings, error) {
 	var mappings subjectMappings
 	for _, m := range list {
-		converted, sum, keepsOwn := subjectMapping{pattern: m.Subject}, 0, false
+		converted, sum, ownHasShare := subjectMapping{pattern: m.Subject}, 0, false
 		for _, to := range m.To {
 			share, err := subject.NewMapping(m.Subject, to.Subject)
 			if sum += to.Percent; err == nil && (to.Percent < 0 || sum > 100) {
@@ -37,12 +37,12 @@ func newSubjectMappings(list []Mapping) (subjectMappings, error) {
 			if err != nil {
 				return nil, fmt.Errorf("mapping of %q: %w", m.Subject, err)
 			}
-			keepsOwn = keepsOwn || to.Subject == m.Subject
+			ownHasShare = ownHasShare || to.Subject == m.Subject
 			converted.to = append(converted.to, mappedShare{sum, share})
 		}
 		// The remaining messages keep their subject. But if that subject has a share of its own, they
 		// are dropped, see Mapping.To.
-		if sum < 100 && !keepsOwn {
+		if sum < 100 && !ownHasShare {
 			own, err := subject.NewMapping(m.Subject, m.Subject)
 			if err != nil {
 				return nil, fmt.Errorf("mapping of %q: %w", m.Subject, err)
@@ -53,10 +53,10 @@ func newSubjectMappings(list []Mapping) (subjectMappings, error) {
 	}
 	// Subjects without wildcards come first, because apply uses the first match.
 	slices.SortStableFunc(mappings, func(a, b subjectMapping) int {
-		switch x, y := subject.HasWildcard(a.pattern), subject.HasWildcard(b.pattern); {
-		case x == y:
+		switch aWild, bWild := subject.HasWildcard(a.pattern), subject.HasWildcard(b.pattern); {
+		case aWild == bWild:
 			return 0
-		case y:
+		case bWild:
 			return -1
 		}
 		return 1

@@ -296,5 +296,6 @@ func (b *Broker) MemoryLimit() int64 {
 	if budget < 0 || budget > math.MaxInt64/2 {
 		return math.MaxInt64
 	}
-	return budget + budget/5 + int64(b.NumClients())<<13
+	const perClient = 8 << 10
+	return budget + budget/5 + int64(b.NumClients())*perClient
 }

@@ -58,11 +58,11 @@ func (b *Broker) accountOf(account string) service.Account {
 	routes := b.accounts.table(account)
 	return service.Account{
 		Dial: func() (net.Conn, error) { return b.dialParticipant(routes) },
-		Subscriber: func(subject []byte, attend bool) uint64 {
-			return b.subscriber(routes, subject, attend, func(*subscription, []byte) bool { return true })
+		Subscriber: func(subject []byte, needsAck bool) uint64 {
+			return b.subscriber(routes, subject, needsAck, func(*subscription, []byte) bool { return true })
 		},
-		Listener: func(subject []byte, queue string, attend bool) uint64 {
-			return b.subscriber(routes, subject, attend, func(s *subscription, subject []byte) bool {
+		Listener: func(subject []byte, queue string, needsAck bool) uint64 {
+			return b.subscriber(routes, subject, needsAck, func(s *subscription, subject []byte) bool {
 				return s.subject() == string(subject) && s.queue() == queue
 			})
 		},
@@ -101,29 +101,29 @@ func (b *Broker) dialParticipant(routes *routingTable) (net.Conn, error) {
 //
 // Set needsAck if the subscriber will get a message that must be delivered again if the subscriber
 // fails. The subscriber is then attended, see attendedHeartbeat.
-func (b *Broker) subscriber(routes *routingTable, subject []byte, attend bool, counts func(*subscription, []byte) bool) (id uint64) {
-	var find func(in *routingTable, subject []byte, passed int)
-	find = func(in *routingTable, subject []byte, passed int) {
+func (b *Broker) subscriber(routes *routingTable, subject []byte, needsAck bool, accept func(*subscription, []byte) bool) (id uint64) {
+	var find func(in *routingTable, subject []byte, hops int)
+	find = func(in *routingTable, subject []byte, hops int) {
 		var m match
 		in.match(subject, &m)
 		m.each(func(s *subscription) {
 			switch c := s.owner; {
-			case c.participant || c.id == id || !counts(s, subject):
+			case c.participant || c.id == id || !accept(s, subject):
 				return
 			case id != 0:
 				id = service.Several
 			default:
 				id = c.id
 			}
-			if attend && !s.owner.attended.Load() {
-				b.liveness.attend(s.owner, time.Now())
+			if needsAck && !s.owner.attended.Load() {
+				b.liveness.markAttended(s.owner, time.Now())
 			}
 		})
 		for _, l := range b.accounts.linksOf(in, subject) {
 			// A reply returns through all accounts that its request has passed. Other links are
 			// followed only from the first account.
-			if passed == 0 || l.reply != nil && passed < maxLinks {
-				find(l.to, l.subject(subject), passed+1)
+			if hops == 0 || l.reply != nil && hops < maxLinks {
+				find(l.to, l.subject(subject), hops+1)
 			}
 		}
 	}
@@ -170,19 +170,20 @@ func (p *publisher) answerFromParticipant(op *wire.Op) bool {
 // attended until it disconnects, because the broker does not know when the message is handled.
 var attendedHeartbeat = heartbeat.Within(2 * time.Second)
 
-// attend marks a client as attended, and starts a new attendedHeartbeat for it. If the broker's
+// markAttended marks a client as attended, and starts a new attendedHeartbeat for it. If the broker's
 // own heartbeat is at least as quick, the client keeps that one.
-func (l *liveness) attend(c *client, now time.Time) {
+func (l *liveness) markAttended(c *client, now time.Time) {
 	l.update(c, func(w *watch) {
 		c.attended.Store(true)
-		if l.attends(c) {
+		if l.usesAttendedHeartbeat(c) {
 			w.detector = heartbeat.NewSchedule(attendedHeartbeat, now)
 		}
 	})
 }
 
-// attends reports whether a client is checked with attendedHeartbeat. The caller must hold l.mu.
-func (l *liveness) attends(c *client) bool {
+// usesAttendedHeartbeat reports whether a client is attended, and attendedHeartbeat is quicker than
+// the broker's own heartbeat. The caller must hold l.mu.
+func (l *liveness) usesAttendedHeartbeat(c *client) bool {
 	return c.attended.Load() && l.cfg.Bound() > attendedHeartbeat.Bound()
 }
 

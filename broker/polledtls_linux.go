@@ -101,9 +101,10 @@ func (t *polledTLS) turn(events uint32) (left uint32) {
 	}
 	if t.handshaking {
 		late := !time.Now().Before(n.deadline)
+		gone := events&hangupEvents != 0 || t.socket.isClosed()
 		// cancel returns false if the handshake has begun. The handshake's goroutine then closes
 		// the client.
-		if (late || events&hangupEvents != 0 || t.socket.isClosed()) && c.broker.tlsSlots.cancel(t.waiting) {
+		if (late || gone) && c.broker.tlsSlots.cancel(t.waiting) {
 			if late {
 				return t.fail(os.ErrDeadlineExceeded)
 			}

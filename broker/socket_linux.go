@@ -300,7 +300,8 @@ func (s *socket) turnPending(events uint32) (left uint32) {
 	stopped := s.isClosed() || s.interrupted.Load()
 	switch {
 	case !login.done.Load():
-		if !stopped && events&(syscall.EPOLLHUP|syscall.EPOLLERR) == 0 || !c.broker.loginSlots.cancel(login.waiting) {
+		connected := !stopped && events&(syscall.EPOLLHUP|syscall.EPOLLERR) == 0
+		if connected || !c.broker.loginSlots.cancel(login.waiting) {
 			login.events |= events // the client is still connected, or its check has begun
 			return 0
 		}

@@ -80,7 +80,11 @@ func (b *Broker) systemRequest(subj []byte, account string) *systemRequest {
 	if !system {
 		return nil
 	}
-	if name, ok := strings.CutPrefix(withPing, "$SYS.REQ.SERVER.PING."); ok && withPing != subject && (systemCommands[name] != nil || name == reloadCommand && b.onReload != nil) {
+	// A command must have this server's ID in its subject: PING would address all servers.
+	name, toServer := strings.CutPrefix(withPing, "$SYS.REQ.SERVER.PING.")
+	hasID := withPing != subject
+	isCommand := systemCommands[name] != nil || name == reloadCommand && b.onReload != nil
+	if toServer && hasID && isCommand {
 		return &systemRequest{subject: subject, name: name, acts: true}
 	}
 	if b.isForRegistrar(subject) {

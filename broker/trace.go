@@ -39,10 +39,10 @@ func (p *publisher) routeTraced(r *route, op *wire.Op) {
 	value, _ := wire.FindHeader(op.Header(), traceDest)
 	dest := string(value)
 	value, _ = wire.FindHeader(op.Header(), traceOnly)
-	only := false
+	skipDelivery := false
 	switch strings.ToLower(string(value)) {
 	case "1", "true", "on":
-		only = true
+		skipDelivery = true
 	}
 	permission := p.publishVerdict([]byte(dest), new(route)) // only the verdict is needed, not the route
 	switch {
@@ -50,7 +50,7 @@ func (p *publisher) routeTraced(r *route, op *wire.Op) {
 		p.deliverRoute(r, op, p.client)
 		return
 	case !subject.ValidPublish(dest):
-		if !only {
+		if !skipDelivery {
 			p.deliverRoute(r, op, p.client)
 		}
 		return
@@ -60,7 +60,7 @@ func (p *publisher) routeTraced(r *route, op *wire.Op) {
 		return
 	}
 	trace := p.newTrace(op)
-	p.deliverTraced(r, op, only, trace)
+	p.deliverTraced(r, op, skipDelivery, trace)
 	p.sendFromBroker([]byte(dest), p.client.broker.monitor.Trace(trace))
 }
 
@@ -79,8 +79,8 @@ func (p *publisher) newTrace(op *wire.Op) *monitor.Trace {
 	}
 }
 
-// deliverTraced delivers a message, unless only is set, and adds its receivers to the trace.
-func (p *publisher) deliverTraced(r *route, op *wire.Op, only bool, trace *monitor.Trace) {
+// deliverTraced delivers a message, unless skipDelivery is set, and adds its receivers to the trace.
+func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trace *monitor.Trace) {
 	if p.fan != nil {
 		p.splitFanOut()
 	}
@@ -109,7 +109,7 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, only bool, trace *monit
 	}
 	for i := range r.plain {
 		t := &r.plain[i]
-		if only {
+		if skipDelivery {
 			add(t.sub, t.sub.owner != p.client || p.client.session.options.Echo)
 		} else {
 			add(t.sub, p.deliver(t, op, p.client))
@@ -121,14 +121,14 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, only bool, trace *monit
 		if s == nil {
 			continue
 		}
-		if only || p.deliverToMember(s, op, p.client) {
+		if skipDelivery || p.deliverToMember(s, op, p.client) {
 			add(s, true)
 		} else if p.deliverToGroup(g, op, p.client) { // s has just unsubscribed; the trace does not name the other member
 			delivered = true
 		}
 	}
 	// Other accounts get the message, too, but the trace does not list their subscribers.
-	if len(r.links) > 0 && (only || p.followLinks(r.links, op.Subject, op, p.client)) {
+	if len(r.links) > 0 && (skipDelivery || p.followLinks(r.links, op.Subject, op, p.client)) {
 		delivered = true
 	}
 	if !delivered {

@@ -87,14 +87,15 @@ func (r *reader) finishImports() {
 		if i.Service {
 			kind = "service"
 		}
+		allowsImport := func(e export) bool {
+			matches := e.account == i.Account && e.service == i.Service && subject.Covers(e.subject, i.Subject)
+			return matches && (len(e.importers) == 0 || slices.Contains(e.importers, i.importer))
+		}
 		switch {
 		case r.logins.accounts[i.Account].node == nil:
 			r.errorf(i.item, "there is no account %q", i.Account)
 			continue
-		case !slices.ContainsFunc(r.logins.exports, func(e export) bool {
-			return e.account == i.Account && e.service == i.Service && subject.Covers(e.subject, i.Subject) &&
-				(len(e.importers) == 0 || slices.Contains(e.importers, i.importer))
-		}):
+		case !slices.ContainsFunc(r.logins.exports, allowsImport):
 			r.errorf(i.item, "account %s does not export the %s %q to this account", i.Account, kind, i.Subject)
 			continue
 		}

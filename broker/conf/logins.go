@@ -314,7 +314,9 @@ func (r *reader) addAnonymousUser() {
 	if system == "" {
 		system = broker.DefaultSystemAccount
 	}
-	if len(l.accounts) != 1 || l.accounts[system].node == nil || len(c.Users) == 0 || c.NoAuthUser != "" || l.authorizationKey.node != nil || l.noSystem {
+	onlySystemAccount := len(l.accounts) == 1 && l.accounts[system].node != nil && !l.noSystem
+	hasOtherLogins := c.NoAuthUser != "" || l.authorizationKey.node != nil
+	if !onlySystemAccount || len(c.Users) == 0 || hasOtherLogins {
 		return
 	}
 	name := "anybody"

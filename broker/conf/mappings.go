@@ -20,15 +20,16 @@ func (r *reader) mappings(i item) (mappings []broker.Mapping) {
 	r.fieldKeys["Accounts"] = i
 	for _, subject := range t.names {
 		m := broker.Mapping{Subject: subject}
-		switch i := i.entry(subject, t.values[subject]); value := i.value.(type) {
+		entry := i.entry(subject, t.values[subject])
+		switch value := entry.value.(type) {
 		case []*node:
 			for _, n := range value {
-				m.To = r.mappedTo(m.To, item{i.key, n})
+				m.To = r.mappedTo(m.To, item{entry.key, n})
 			}
 		case *table:
-			m.To = r.mappedTo(m.To, i)
+			m.To = r.mappedTo(m.To, entry)
 		default:
-			m.To = []broker.MappedTo{{Subject: r.text(i), Percent: 100}}
+			m.To = []broker.MappedTo{{Subject: r.text(entry), Percent: 100}}
 		}
 		mappings = append(mappings, m)
 	}

@@ -33,7 +33,8 @@ func (r *reader) finishTLS() {
 	if t == nil {
 		return
 	}
-	t.AllowPlain, r.tlsSettings.mapUsers = r.tlsSettings.allowPlain, t.MapUsers
+	t.AllowPlain = r.tlsSettings.allowPlain // allow_non_tls is outside of the tls map
+	r.tlsSettings.mapUsers = t.MapUsers     // for finishLogins
 }
 
 // certFiles are the paths of a certificate and its key.
@@ -42,9 +43,10 @@ type certFiles struct{ cert, key item }
 // tlsConfig reads a tls map.
 func (r *reader) tlsConfig(in item) *broker.TLS {
 	t := &broker.TLS{Config: &tls.Config{MinVersion: tls.VersionTLS12}}
-	var single certFiles              // cert_file and key_file
-	var pairs []certFiles             // certs
-	var weakCiphers, weakAllowed bool // cipher_suites has insecure ones; they are allowed
+	var single certFiles  // cert_file and key_file
+	var pairs []certFiles // certs
+	var weakCiphers bool  // cipher_suites has an insecure suite
+	var weakAllowed bool  // allow_insecure_cipher_suites
 	// verify reads a key that requires client certificates.
 	verify := func(r *reader, i item) bool {
 		on := r.boolean(i)

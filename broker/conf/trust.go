@@ -128,13 +128,14 @@ func (r *reader) finishTrust() bool {
 		}
 		return false
 	}
+	hasOwnLogins := len(l.users) > 0 || len(l.accounts) > 0 || l.userKey.node != nil || l.tokenKey.node != nil || l.noAuthUserKey.node != nil
 	switch {
 	case len(t.jwts) == 0:
 		return true // an error was reported before
 	case t.accounts == nil:
 		r.errorf(t.operatorKey, "needs a resolver, which provides the JWTs of accounts")
 		return true
-	case len(l.users) > 0 || len(l.accounts) > 0 || l.userKey.node != nil || l.tokenKey.node != nil || l.noAuthUserKey.node != nil:
+	case hasOwnLogins:
 		r.errorf(t.operatorKey, "with an operator, users and accounts are defined by JWTs, not in this file")
 		return true
 	}

@@ -71,8 +71,11 @@ func checkExport(exporter *jwt.AccountClaims, importer string, i *jwt.Import, im
 		return nil
 	}
 	token, err := jwt.DecodeActivationClaims(i.Token)
-	if err != nil || validate(token) != nil || !exporter.DidSign(token) || token.Subject != importer || token.ImportType != i.Type ||
-		!subject.Covers(string(token.ImportSubject), imported) || export.IsClaimRevoked(token) {
+	if err != nil || validate(token) != nil || !exporter.DidSign(token) {
+		return errNoActivation
+	}
+	forThisImport := token.Subject == importer && token.ImportType == i.Type && subject.Covers(string(token.ImportSubject), imported)
+	if !forThisImport || export.IsClaimRevoked(token) {
 		return errNoActivation
 	}
 	return nil

@@ -56,7 +56,8 @@ type Accounts interface {
 func NewOperator(accounts Accounts, operators ...string) (*Operator, error) {
 	o := &Operator{accounts: accounts, cache: make(map[string]cachedAccount)}
 	for _, text := range operators {
-		if len(text) == 56 && text[0] == 'O' { // a public key
+		const publicKeyLength = 56
+		if len(text) == publicKeyLength && text[0] == 'O' {
 			o.trusted = append(o.trusted, text)
 			continue
 		}
@@ -267,16 +268,21 @@ func connectionTypes(user *jwt.UserClaims) (types []string) {
 // allowsNothing reports whether a limit of a JWT allows nothing. -1 means no limit.
 func allowsNothing(limit int64) bool { return limit <= 0 && limit != jwt.NoLimit }
 
+// isEmpty reports whether a JWT sets no permissions.
+func isEmpty(p jwt.Permissions) bool {
+	return len(p.Pub.Allow)+len(p.Pub.Deny)+len(p.Sub.Allow)+len(p.Sub.Deny) == 0 && p.Resp == nil
+}
+
 // permissions returns the permissions of a user: those in its JWT or, if that has none, the default
 // of its account. It returns nil if everything is allowed.
 func permissions(account *jwt.AccountClaims, user *jwt.UserClaims) *broker.Permissions {
 	p := user.Permissions
-	if len(p.Pub.Allow)+len(p.Pub.Deny)+len(p.Sub.Allow)+len(p.Sub.Deny) == 0 && p.Resp == nil {
+	if isEmpty(p) {
 		p = account.DefaultPermissions
 	}
 	callout := account.HasExternalAuthorization()
-	if len(p.Pub.Allow)+len(p.Pub.Deny)+len(p.Sub.Allow)+len(p.Sub.Deny) == 0 && p.Resp == nil &&
-		!allowsNothing(user.NatsLimits.Subs) && !allowsNothing(account.Limits.Subs) && !callout {
+	noSubs := allowsNothing(user.NatsLimits.Subs) || allowsNothing(account.Limits.Subs)
+	if isEmpty(p) && !noSubs && !callout {
 		return nil
 	}
 	perms := &broker.Permissions{
