@@ -163,7 +163,7 @@ func ForMatrix() []Contender {
 	}
 }
 
-// allContenders lists the clients that packages matrix, poweroff and idle test. Some are in it twice.
+// allContenders lists the clients that packages matrix, poweroff and idle test. Some clients are listed twice.
 func allContenders() []Contender { return slices.Concat(ForMatrix(), ForIncident(), ForIdle()) }
 
 // ContenderNamed returns the client of that name: one of [ForMatrix], or nats.go with other

@@ -6,8 +6,8 @@ import (
 	"vigil/internal/subject"
 )
 
-// Covers reports whether a stream with these subjects stores all messages that match pattern. It compares one subject
-// at a time: a.* and a.*.> together include a.>, but Covers returns false.
+// Covers reports whether a stream with these subjects stores all messages that match pattern. One of the subjects
+// must cover the whole pattern: "a.*" and "a.*.>" together include "a.>", but Covers returns false.
 func Covers(subjects []string, pattern string) bool {
 	return slices.ContainsFunc(subjects, func(s string) bool { return covers(s, pattern) })
 }

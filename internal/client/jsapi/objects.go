@@ -23,8 +23,8 @@ func ConsumerInfoOf(stream, consumer string) string {
 	return Prefix + "CONSUMER.INFO." + stream + "." + consumer
 }
 
-// CreateConsumer returns the subject of the request that creates a consumer. It contains the filter, if there is only
-// one, so that an account can be allowed to read only some subjects of a stream.
+// CreateConsumer returns the subject of the request that creates a consumer. The subject ends with the consumer's
+// only filter, so that permissions can limit a user to some subjects of a stream.
 func CreateConsumer(stream, consumer, filter string) string {
 	return Prefix + "CONSUMER.CREATE." + stream + "." + consumer + "." + filter
 }
@@ -142,7 +142,7 @@ type Consumer struct {
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (c *Consumer) UnmarshalJSON(data []byte) error {
-	type plain Consumer // without this method
+	type plain Consumer // has no UnmarshalJSON, so that this method does not call itself
 	whole := struct {
 		Config json.RawMessage `json:"config"`
 	}{}
@@ -187,7 +187,7 @@ func (p Pull) Within(c *ConsumerConfig) Pull {
 	return p
 }
 
-// atMost returns n, or the limit if n is over it. 0 is no limit.
+// atMost returns the lower of n and limit. A limit of 0 means no limit.
 func atMost[T int | time.Duration](n, limit T) T {
 	if limit > 0 {
 		return min(n, limit)

@@ -10,11 +10,11 @@ import (
 // Status is a message without a payload, with which a consumer or the server reports something.
 type Status struct {
 	Kind StatusKind
-	// Left is the number of messages of the request that will not arrive, for Over. It is negative if the header does
-	// not contain it.
+	// Left is for the kind Over: how many of the requested messages will not arrive. It is negative if the header does
+	// not contain that number.
 	Left int
-	// ConsumerSeq is the sequence of the consumer's last delivery, and StreamSeq the stream sequence that it has
-	// reached, for Idle. They are 0 if the header does not contain them.
+	// ConsumerSeq and StreamSeq are for the kind Idle: the sequence of the consumer's last delivery, and the stream
+	// sequence that the consumer has reached. They are 0 if the header does not contain them.
 	ConsumerSeq, StreamSeq uint64
 	Text                   string // the status line
 }

@@ -8,8 +8,8 @@ import (
 	"vigil/heartbeat"
 )
 
-// Facts describes a connection at one moment, for a check. The Conn sets the first group of fields, the Watcher the
-// second.
+// Facts describes a connection at one moment, for a check. The Conn sets the fields up to Suspended, and the Watcher
+// sets the rest.
 type Facts struct {
 	Pings
 	Reading   bool             // the reader waits for data
@@ -63,9 +63,9 @@ type check struct {
 	lastPing        time.Time              // when a PING was last sent or requested
 	acked           int64                  // bytes that the server's kernel had acknowledged at lastStep
 	ackedAt         time.Time              // the first step at which acked had its present value
-	ackedPlusWindow int64                  // acked, plus the bytes for which that kernel had space
-	pingWasUnacked  bool                   // at lastStep, that kernel had not acknowledged the oldest unanswered PING
-	tcpAtPing       connection.TCPEvidence // at the first unanswered PING
+	ackedPlusWindow int64                  // acked, plus the receive window of the server's kernel
+	pingWasUnacked  bool                   // at lastStep, the server's kernel had not acknowledged the oldest unanswered PING
+	tcpAtPing       connection.TCPEvidence // Facts.TCP when the first unanswered PING was requested
 	promiseBroken   bool                   // Promise.Broken in the last EventPromise
 	alarmsUntil     time.Time              // when all false alarms are forgotten
 }
@@ -75,12 +75,12 @@ const (
 	NotWritten = 1<<63 - 1
 	// MaxUnanswered is the number of unanswered PINGs from which a connection counts as broken, although data arrives.
 	MaxUnanswered = 4096
-	// minUnansweredAge is the minimum age of the oldest of these PINGs. Many calls of Flush may have caused many new
-	// ones.
+	// minUnansweredAge is how old the oldest PING must be before MaxUnanswered applies. Each call of Flush may send a
+	// PING, so a working connection can have many unanswered ones for a moment.
 	minUnansweredAge = 10 * time.Second
 
-	// After a loss, messages may be missing that were sent after the last answered PING. To have few of them, a PING is
-	// sent every busyInterval while much data arrives: more than busyBytes since the last PONG. It is not sent if
+	// When a connection is lost, messages sent after the last answered PING may be missing. To keep their number low, a
+	// PING is sent every busyInterval once busyBytes have arrived since the last PONG. These additional PINGs stop while
 	// maxBusyUnanswered PINGs are unanswered.
 	busyBytes         = 16 << 10
 	busyInterval      = 100 * time.Millisecond
@@ -99,8 +99,8 @@ const (
 )
 
 // restart begins with a new detector. wasFalseAlarm is true if data has arrived after the connection was found stale,
-// for example because answers take longer than the heartbeat's bound on this network. Each false alarm moves
-// alarmsUntil. After several of them the heartbeat slows down, so that they do not repeat without limit.
+// for example because answers take longer than the heartbeat's bound on this network. Each false alarm adds
+// alarmMemory to alarmsUntil. After several false alarms the heartbeat slows down, so that they do not repeat without limit.
 func (c *check) restart(d heartbeat.Detector, now time.Time, wasFalseAlarm bool) {
 	if wasFalseAlarm {
 		if c.alarmsUntil.Before(now) {
@@ -110,7 +110,8 @@ func (c *check) restart(d heartbeat.Detector, now time.Time, wasFalseAlarm bool)
 	}
 	c.detector, c.countFrom = d, now
 	if wasFalseAlarm {
-		// After a silence of 5 s, TCP may need another 5 s until it sends our data again.
+		// TCP doubles the time between retransmissions: after a silence of 5 s, it may need another 5 s until it sends
+		// our data again. So PINGs count as unanswered only after as much time again as the silence lasted.
 		c.countFrom = now.Add(now.Sub(c.lastSignOfLife))
 	}
 }

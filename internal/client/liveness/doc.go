@@ -11,11 +11,11 @@
 //
 // Time in which this program did not run or did not read does not count.
 //
-// A false alarm costs little: the connection stays open until a better one is ready. If data arrives on it before that,
-// it is no longer stale. After a few false alarms in a row the heartbeat slows down.
+// A false alarm costs little: a stale connection stays open until a new one can replace it. If data arrives before
+// that, the old connection is no longer stale. After a few false alarms in a row the heartbeat slows down.
 //
-// There is one exception: the network may work in only one direction. The server then sends data, which is a sign of
-// life, but does not receive ours. So a connection is also stale if a PING is unanswered for longer than the bound
+// Signs of life are not enough if the network works in only one direction. The server then sends data, which is a sign
+// of life, but does not receive ours. So a connection is also stale if a PING is unanswered for longer than the bound
 // while TCP sends our data again and again.
 //
 //	what is known                                        cause, see connection.Cause
@@ -26,8 +26,8 @@
 // With a proxy or a load balancer in between, the TCP data describes the connection to the proxy. If the server behind
 // it dies, the cause is Frozen.
 //
-// After a loss, messages may be missing that were published after the last answered PING was sent. An earlier message
-// would have arrived before its PONG.
+// When a connection is lost, messages may be missing that were published after the last answered PING was sent. An
+// earlier message would have arrived before that PING's PONG.
 //
 // # Files
 //

@@ -50,7 +50,8 @@ func (n *eventStats) add(e connection.Event) {
 func zeroLosses() map[connection.Cause]int64 {
 	all := make(map[connection.Cause]int64)
 	for c := connection.CauseUnknown; c.Key() != ""; c++ {
-		if c != connection.CauseRefused && c != connection.CauseUser { // these occur only in attempts, and when the program closes the client
+		// CauseRefused occurs only in attempts to connect, and CauseUser only when the program closes the client.
+		if c != connection.CauseRefused && c != connection.CauseUser {
 			all[c] = 0
 		}
 	}
@@ -84,7 +85,7 @@ func (h *Hub) Complete(r connection.Report, now time.Time) connection.Report {
 	if r.Status.State == connection.StateReconnecting {
 		deaf += now.Sub(r.Status.LastHeard)
 	}
-	n.deaf = max(n.deaf, deaf) // the deaf window of EventResumed may be slightly shorter
+	n.deaf = max(n.deaf, deaf) // never decreases, although EventResumed may report a slightly shorter window
 	r.At, r.Deaf, r.Suspicions, r.AttemptErr, r.GaveUp = now, n.deaf, n.suspicions, n.attemptErr, n.gaveUp
 	if r.Losses = maps.Clone(n.losses); r.Losses == nil {
 		r.Losses = zeroLosses()

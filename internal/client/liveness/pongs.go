@@ -14,8 +14,8 @@ type PongTimes struct {
 const suspendSlack = 100 * time.Millisecond
 
 // DeafFrom returns the time from which messages may have been missed. suspended is how long the machine was suspended
-// since the connection began. Go's monotonic clock stops during that time. So the result then has only the wall-clock
-// time, and durations are computed from that.
+// since the connection began. Go's monotonic clock stops during a suspend. So after one, the result has only the
+// wall-clock time, and a duration counted from it includes the suspend.
 func (p PongTimes) DeafFrom(suspended time.Duration) time.Time {
 	if suspended > suspendSlack {
 		return p.PingSent.Round(0) // without the monotonic time

@@ -22,10 +22,14 @@ func (s ServerID) isSame(other ServerID) bool {
 
 // Replacement decides when to close a stale connection after a server has answered on a new one.
 //
-// The stale connection may work again: its server may be paused, or the network interrupted for a moment. The server
-// has then queued messages for it. If the client closes it too early, these messages are lost. But the client subscribes
-// on the new connection only after it has closed the stale one. Until then, it misses messages that are published on
-// other servers. The decision depends on which server has answered.
+// The stale connection may work again: its server may be paused, or the network interrupted for a moment. Both
+// closing and waiting can cost messages:
+//
+//   - If the client closes the stale connection too early, it loses the messages that the server has queued for it.
+//   - While the client waits, it misses messages that are published on other servers, because it subscribes on the new
+//     connection only after it has closed the stale one.
+//
+// The decision depends on which server has answered.
 type Replacement struct {
 	// Fixed before the first Due.
 	Old, New    ServerID
@@ -58,7 +62,7 @@ func (r *Replacement) Due(now time.Time, tcp connection.TCPEvidence) bool {
 		return r.isForgotten(now, tcp) || now.Sub(r.Answered) >= min(silence+time.Second, maxResendWait)
 	case r.Old.Address == r.New.Address: // another process at the same address: the old one has ended
 		return true
-	default:
+	default: // another server has answered: wait only if the old one is paused
 		return !r.isPaused(tcp) || now.Sub(r.Answered) >= r.MaxPause
 	}
 }

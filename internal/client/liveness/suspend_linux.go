@@ -7,8 +7,8 @@ import (
 )
 
 // Suspended returns how long the machine has been suspended since its start: the difference between CLOCK_BOOTTIME and
-// CLOCK_MONOTONIC, Go's clock, which does not count that time (clock_gettime(2)). In this order of the calls, an
-// interruption between them makes the result too small, never too large.
+// CLOCK_MONOTONIC, Go's clock, which does not count that time (clock_gettime(2)). CLOCK_BOOTTIME is read first, so a
+// delay between the two calls makes the result too small, never too large.
 func Suspended() time.Duration {
 	var boot, awake unix.Timespec
 	if unix.ClockGettime(unix.CLOCK_BOOTTIME, &boot) != nil || unix.ClockGettime(unix.CLOCK_MONOTONIC, &awake) != nil {

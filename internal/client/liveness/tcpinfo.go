@@ -7,8 +7,8 @@ import (
 )
 
 // TCPInfo returns the kernel's data about a connection. As soon as that data is missing or impossible, TCPInfo
-// returns none for the rest of the connection. Without it, Sent is used in place of Acked, and a change between the
-// two would look like a sign of life.
+// returns none for the rest of the connection. The reason: without that data, check counts written bytes in place of
+// acknowledged ones. If it switched back and forth, the jumps of the count would look like signs of life.
 func TCPInfo(nc net.Conn, a *Activity) connection.TCPEvidence {
 	tcp, _ := tcpInfo(nc, a)
 	return tcp
@@ -19,7 +19,7 @@ func tcpInfo(nc net.Conn, a *Activity) (tcp connection.TCPEvidence, window int64
 	if a.noTCP.Load() {
 		return tcp, 0
 	}
-	read, written := a.Received.Load(), a.Sent.Load() // before the kernel's numbers, so that these cannot be lower
+	read, written := a.Received.Load(), a.Sent.Load() // loaded first, so that the kernel's counts cannot be lower
 	tcp, window = readTCPInfo(nc, read, written)
 	if !tcp.Known {
 		a.noTCP.Store(true)

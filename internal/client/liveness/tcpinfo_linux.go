@@ -15,7 +15,7 @@ func readTCPInfo(nc net.Conn, read, written int64) (tcp connection.TCPEvidence, 
 	var info *unix.TCPInfo
 	var unread int
 	err := control(nc, func(fd int) (err error) {
-		// The first number of SO_MEMINFO is SK_MEMINFO_RMEM_ALLOC. Kernels before 4.12 do not have it.
+		// The first number of SO_MEMINFO is SK_MEMINFO_RMEM_ALLOC. Kernels before 4.12 do not have it: unread is 0 then.
 		unread, _ = unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_MEMINFO)
 		info, err = unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
 		return err
@@ -30,14 +30,15 @@ func readTCPInfo(nc net.Conn, read, written int64) (tcp connection.TCPEvidence, 
 		Retransmits: int(info.Retransmits),
 		SinceData:   time.Duration(info.Last_data_recv) * time.Millisecond,
 		SinceAck:    time.Duration(info.Last_ack_recv) * time.Millisecond,
-		// Kernels before 5.4 do not report the window. If it is really zero, the sender had to wait.
+		// Kernels before 5.4 do not report the window, so Snd_wnd is 0 there. A window that is really zero also
+		// shows in unsent data, and in time that the sender has waited for the window.
 		ZeroWindow: info.Snd_wnd == 0 && info.Notsent_bytes > 0 && info.Rwnd_limited > 0,
 		Probes:     int(info.Probes),
 		Unsent:     int(info.Notsent_bytes),
 		Unread:     unread,
 		Segments:   info.Segs_in,
 		Delivered:  int(info.Delivered),
-		Acked:      max(0, int64(info.Bytes_acked)-1), // it counts the SYN
+		Acked:      max(0, int64(info.Bytes_acked)-1), // Bytes_acked counts the SYN as one byte
 		RTT:        time.Duration(info.Rtt) * time.Microsecond,
 		Sent:       int(info.Segs_out),
 		Resent:     int(info.Total_retrans),

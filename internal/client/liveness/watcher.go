@@ -13,7 +13,7 @@ import (
 type Conn interface {
 	// Detector returns a new detector for this connection.
 	Detector() heartbeat.Detector
-	// Facts returns the first group of the fields of Facts.
+	// Facts returns the fields of Facts up to Suspended. The Watcher sets the rest.
 	Facts(now time.Time) Facts
 	// Apply sends a PING if d.Ping is set, and emits the events.
 	Apply(d Decision, now time.Time)
@@ -27,7 +27,7 @@ type Watcher struct {
 	Transport net.Conn
 	Activity  *Activity
 	Heartbeat heartbeat.Method
-	Bound     time.Duration // of Heartbeat
+	Bound     time.Duration // the time without a sign of life after which Heartbeat finds a connection stale
 
 	check check
 }

@@ -71,7 +71,7 @@ type Contender struct {
 	Roles []string
 	// Identifies is true for a client that adds a Nats-Msg-Id header with a rising ID to every message.
 	Identifies bool
-	// Missing is the reason why the contender cannot take part. Empty means that it can.
+	// Missing is the reason why the contender cannot take part. It is empty if it can take part.
 	Missing string
 }
 

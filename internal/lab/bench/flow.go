@@ -20,8 +20,8 @@ type flow struct {
 	header string
 	// subjects are the subjects to publish to, in this order. All have the same length.
 	subjects []string
-	// patterns are the subjects to subscribe to, which may be wildcard subjects. nil means subjects. The subscription IDs
-	// (SIDs) begin with firstSID.
+	// patterns are the subjects to subscribe to, which may be wildcard subjects. nil means the same as the field
+	// subjects. The subscription IDs (SIDs) begin with firstSID.
 	patterns []string
 	// routes has, for each subject, the index of the only pattern that matches it. nil means that subject i matches
 	// pattern i.
@@ -91,8 +91,8 @@ func (f flow) message(i int, payload []byte) message {
 	return message{subject: f.subjects[i], sid: f.firstSID + route, header: f.header, payload: payload}
 }
 
-// numberedMessage returns a publisher's message with the given sequence number. It writes both numbers to the start of
-// payload, which becomes the message's payload.
+// numberedMessage returns a publisher's message with the given sequence number. It writes the publisher's number and
+// the sequence number to the start of payload, which becomes the message's payload.
 func (f flow) numberedMessage(publisher, sequence int, payload []byte) message {
 	putNumber(payload, publisher, sequence)
 	return f.message(sequence%len(f.subjects), payload)
@@ -141,8 +141,8 @@ func (f flow) maxUndelivered(d dialect) int64 {
 	return int64(max(bytes/f.deliverySize(d), 2*f.publishers*f.chunk(d)))
 }
 
-// chunk returns the number of messages in one write of a publisher. If there are several subjects, their number is a
-// multiple of the result. So after the last subject, a publisher can write the same chunks again.
+// chunk returns the number of messages in one write of a publisher. If there are several subjects, the result
+// divides the number of subjects. So after the last subject, a publisher can write the same chunks again.
 func (f flow) chunk(d dialect) int {
 	n := max(chunkSize/len(d.appendPublish(nil, f.message(0, worker.Payload(f.size)))), minChunk)
 	if len(f.subjects) == 1 {

@@ -36,11 +36,11 @@ type Herd struct {
 	// Orderly is how long the clients took to connect at the beginning, 100 at a time, in seconds.
 	Orderly float64 `json:"orderly_s"`
 	// Half, Most and All are the times until half, 99 % and all of the clients had reconnected, in seconds since the new
-	// broker listened. nil means that fewer have reconnected.
+	// broker listened. nil means that this share of the clients was not reached.
 	Half *float64 `json:"half_s"`
 	Most *float64 `json:"p99_s"`
 	All  *float64 `json:"all_s"`
-	// Skipped is the reason why the reconnect was not measured. Empty means that it was.
+	// Skipped is the reason why the reconnect was not measured. It is empty if it was measured.
 	Skipped string `json:"skipped,omitempty"`
 }
 

@@ -25,7 +25,7 @@ type timing struct {
 	subscriptions int
 }
 
-// sample has the results of one round. Values that were not measured are unknown.
+// sample has the results of one round. A field that was not measured has the value unknown.
 type sample struct {
 	perSecond float64 // operations per second; Scenario.Counts has their name, such as "deliveries"
 	cpu       float64 // the contender's CPU time for an operation, in microseconds
@@ -72,7 +72,7 @@ func startWatch(m meter, count func() int64) stopwatch {
 
 // stop sets the rate, the contender's CPU time per operation, and its peak memory in s.
 func (w stopwatch) stop(s *sample) {
-	end := startWatch(w.meter, w.count) // has the state now
+	end := startWatch(w.meter, w.count) // a second snapshot, to subtract w from
 	done := float64(end.counted - w.counted)
 	if w.cpuKnown && end.cpuKnown && done > 0 {
 		s.cpu = micros(end.cpu-w.cpu) / done

@@ -30,7 +30,7 @@
 // Datagrams are lost and delayed exactly as the model says. For streams, the package simulates TCP on
 // Linux. The test file stream_test.go compares this simulation with measurements on real sockets with
 // dropped packets. The simulation has fewer late answers than the measurements in most cases, and more in
-// some. The difference is at most a factor of six. So for streams with 10 % loss and more, the results of
-// all detectors are better than in reality. Timers are never late, except after a pause of the whole
+// some. The difference is at most a factor of six. For streams with 10 % loss and more, the simulated results of
+// all detectors are too optimistic. Timers are never late, except after a pause of the whole
 // process.
 package detectorsim

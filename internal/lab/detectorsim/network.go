@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Times in this package are virtual: durations since the start of the simulation. never is later
-// than all of them.
+// Times in this package are virtual: durations since the start of the simulation. The constant never
+// is later than all of them.
 const never time.Duration = math.MaxInt64
 
 // network transports probes to a peer, and its answers and other data back. The simulation calls advance
@@ -68,7 +68,8 @@ func (as answers) next() time.Duration {
 	return as[0].at
 }
 
-// take removes the next answer, and returns it as an arrival, and true. network.advance can return both.
+// take removes the next answer, and returns it as an arrival. The second result is always true, so that
+// network.advance can return the results of take directly.
 func (as *answers) take() (arrival, bool) {
 	x := (*as)[0]
 	*as = slices.Delete(*as, 0, 1)

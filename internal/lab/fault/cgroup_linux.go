@@ -156,7 +156,7 @@ func (g *group) add(pid int) error {
 	return moveTo(g.dir, pid)
 }
 
-// waitThrottled waits until the group has used up its share in some periods, or until
+// waitThrottled waits until the group has used up its CPU time in throttlePeriods periods, or for
 // throttleTimeout.
 func (g *group) waitThrottled() error {
 	for deadline := time.Now().Add(throttleTimeout); time.Now().Before(deadline); time.Sleep(throttlePollInterval) {

@@ -39,8 +39,8 @@ type Impairment struct {
 	// Queue is the number of bytes that may wait for a link with a Rate. Packets above that are
 	// dropped. 0 means DefaultQueue.
 	Queue int
-	// Delay is the delay of each frame, up to MaxDelay. A frame takes about 0.1 ms longer, and some
-	// milliseconds longer if all CPUs are busy.
+	// Delay is the delay of each frame, up to MaxDelay. The simulation itself adds about 0.1 ms to
+	// Delay, or some milliseconds if all CPUs are busy.
 	Delay time.Duration
 	// Jitter makes the delay random: each frame gets a delay from Delay-Jitter to Delay+Jitter. It
 	// must not be larger than Delay. Without Reorder, a frame never leaves before the previous one, so

@@ -150,7 +150,7 @@ func flagsText(flags uintptr) string {
 	return "network namespace as root"
 }
 
-// forwardSignals forwards signals to the inner process until that was reaped. It skips signals that the
+// forwardSignals forwards signals to the inner process until it is reaped. It skips signals that the
 // terminal has sent to both processes. At its end it closes ended.
 func forwardSignals(inner *os.Process, signals <-chan os.Signal, reaped <-chan struct{}, ended chan<- struct{}) {
 	defer close(ended)

@@ -12,8 +12,8 @@ import (
 // host:port on which the broker must listen.
 const AddrPlaceholder = "{addr}"
 
-// Mode is how a Site simulates a power loss. Every result names its mode, because a proxy cannot
-// show as much as dropped packets.
+// Mode is how a Site simulates a power loss. A proxy is less realistic than dropped packets
+// (see Limits), so the lab's reports name the mode in which they were measured.
 type Mode string
 
 const (
@@ -100,7 +100,7 @@ func (s *Site) Start(ctx context.Context, c Command) (*Process, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := dialAddr(p.URL()); err != nil {
+	if _, err := dialAddr(p.URL()); err != nil { // does not dial: only checks that the printed URL has a port
 		p.Kill()
 		return nil, err
 	}

@@ -63,7 +63,7 @@ func (d *dispatcher) run(ctx context.Context, onProgress func(Progress)) {
 		}
 		done := total - len(d.pending) - d.running
 		left := d.matrix.lengthOf(d.pending)
-		if left == 0 { // all trials have started, so only the first estimate remains
+		if left == 0 { // no trial is pending: use the rest of the estimate made at the start
 			left = max(0, length-time.Since(began))
 		}
 		onProgress(Progress{Done: done, All: total, Left: left, What: e.String()})
@@ -77,7 +77,7 @@ func (d *dispatcher) startAll(ctx context.Context, ended chan<- trialResult) {
 			return false
 		}
 		d.addRunning(t, 1)
-		// run receives the result, so it waits for this goroutine.
+		// dispatcher.run waits for this goroutine, by receiving its result.
 		go func() {
 			cells, err := t.perform(ctx)
 			ended <- trialResult{t, cells, err}

@@ -43,8 +43,8 @@ type Matrix struct {
 	Programs []string
 	// Repeat is the number of runs. 0 means 1.
 	Repeat int
-	// Quick runs only a few clients that receive, and short faults. Full waits until every client has detected the
-	// fault, or for its computed detection time.
+	// Quick runs only a few clients that receive, and short faults. With Full, a fault lasts until each client
+	// has detected it or has exceeded its computed detection time.
 	Quick, Full bool
 	// Watch is the length of faults in which the broker is not dead. Meanwhile false alarms are counted. 0 means 20 s, 5 s if
 	// Quick, 60 s if Full.

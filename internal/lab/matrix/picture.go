@@ -234,7 +234,7 @@ func placeLabel(taken *[]float64, y float64) float64 {
 		for _, candidate := range []float64{y + labelHeight*step, y - labelHeight*step} {
 			free := candidate > 10 && candidate < ecdfHeight-10 &&
 				!slices.ContainsFunc(*taken, func(t float64) bool { return math.Abs(t-candidate) < labelHeight })
-			if free || step > 40 { // after 40 steps there is no free position, and labels overlap
+			if free || step > 40 { // stop searching after 40 steps, and let the labels overlap
 				*taken = append(*taken, candidate)
 				return candidate
 			}

@@ -81,7 +81,7 @@ func summarise(cells []Cell) []summary {
 		broker, fault, contender string
 		activity                 Activity
 	}
-	index := make(map[key]int) // in all
+	index := make(map[key]int) // where each summary is in the slice all
 	var all []summary
 	for _, c := range cells {
 		k := key{c.Broker, c.Fault, c.Contender, c.Activity}

@@ -84,8 +84,8 @@ const publishingOutage = 10 * time.Second
 // fullMargin is how much longer than the computed detection time a full matrix waits.
 const fullMargin = 10 * time.Second
 
-// longestUnclear is how long a full matrix waits if the detection time cannot be computed. A killed broker's kernel repeats
-// its FIN for about 100 s, and nats.go takes 60 to 300 s while its socket is full.
+// longestUnclear is how long a full matrix waits if the detection time cannot be computed. It covers two cases: a
+// killed broker's kernel repeats its FIN for about 100 s, and nats.go takes 60 to 300 s while its socket is full.
 const longestUnclear = 5 * time.Minute
 
 // retransmission is how long Linux repeats unacknowledged data by default (tcp_retries2 = 15) before it closes the
