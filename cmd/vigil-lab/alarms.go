@@ -8,8 +8,8 @@ import (
 )
 
 const alarmsHelp = `A client that detects dead servers quickly may also close working connections. This
-command measures how often that happens. Vigil's broker and nats-server both work, in
-two difficult situations:
+command measures how often that happens. It tests Vigil's broker and nats-server in
+two situations. In both, the server stays alive:
 
 - The link is too slow: it transmits 1 Mbit/s to each subscriber, and 4 Mbit/s are
   published. A client that closes its connection raises a false alarm.
@@ -28,12 +28,14 @@ measured, 1 if not, 2 for a wrong command line, 130 if interrupted.`
 
 func alarmsCommand() *cobra.Command {
 	var run poweroff.Alarms
-	cmd := measurementCommand("false-alarms", "Count the working connections that clients close by mistake", alarmsHelp, func() (measurement[[]poweroff.AlarmResult], error) {
-		return measurement[[]poweroff.AlarmResult]{
-			about:  "All servers are alive, but one link to each subscriber is full, and one server pauses for 3 s.",
+	prepare := func() (measurement[[]poweroff.AlarmResult], error) {
+		m := measurement[[]poweroff.AlarmResult]{
+			about:  "The servers stay alive. In one test the link to each subscriber is too slow, in the other the server pauses for 3 s.",
 			length: run.Length(), run: run.Run, writeJSON: writeJSONLines[poweroff.AlarmResult], writeText: poweroff.WriteAlarms,
-		}, checkWindow("window", run.Window)
-	})
+		}
+		return m, checkWindow("window", run.Window)
+	}
+	cmd := measurementCommand("false-alarms", "Count the working connections that clients close by mistake", alarmsHelp, prepare)
 	cmd.Flags().Var(cli.Time(&run.Window, 0), "window", "how long the link is too slow (default 1m0s)")
 	return cmd
 }

@@ -140,19 +140,23 @@ func (t Trace) addLosses(r *Result, c *Conduct) {
 	connected := t.eventsOfKind(EventConnected)
 	var first *Event
 	for _, e := range t.eventsOfKind(EventLost) {
+		wasWorking := e.At < began || !t.ShouldClose
+		hadReconnected := first != nil && slices.ContainsFunc(connected, func(k Event) bool { return k.At > first.At && k.At < e.At })
 		switch {
-		case (e.At < began || !t.ShouldClose) && !e.SelfDetected:
+		case wasWorking && !e.SelfDetected:
 			c.Closed++ // the broker closed a working connection
-		case e.At < began || !t.ShouldClose:
+		case wasWorking:
 			c.FalseAlarms++ // the client closed a working connection
-		case first != nil && e.At > ended && slices.ContainsFunc(connected, func(k Event) bool { return k.At > first.At && k.At < e.At }):
+		case hadReconnected && e.At > ended:
 			c.FalseAlarms++ // the client lost its new connection, after the repair
 		}
 		if first == nil && e.At >= began {
 			first = &e
 		}
 	}
-	if t.ShouldClose && (first == nil || first.At > ended && !first.SelfDetected) { // the client did not detect the fault itself
+	// A FIN or RST that arrives only after the repair does not count as a detection.
+	undetected := first == nil || first.At > ended && !first.SelfDetected
+	if t.ShouldClose && undetected {
 		switch {
 		case !t.MaxDetectionKnown:
 			r.ComputedText = "unknown"

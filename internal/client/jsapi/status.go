@@ -32,6 +32,14 @@ const (
 	Wrong                         // the server has refused the request
 )
 
+// The status codes of a consumer.
+const (
+	codeHeartbeat  = 100
+	codeNoMessages = 404
+	codeTimeout    = 408
+	codeConflict   = 409 // has several meanings, which the description distinguishes
+)
+
 // ParseStatus parses the header of a message without a payload.
 func ParseStatus(header []byte) (Status, error) {
 	h, line, err := wire.ParseHeader(header)
@@ -44,21 +52,21 @@ func ParseStatus(header []byte) (Status, error) {
 	}
 	text := strings.ToLower(line.Description)
 	switch {
-	case line.Code == 100:
+	case line.Code == codeHeartbeat:
 		s.Kind = Idle
 		s.ConsumerSeq, _ = parseNumber([]byte(h.Get("Nats-Last-Consumer")))
 		s.StreamSeq, _ = parseNumber([]byte(h.Get("Nats-Last-Stream")))
 	case line.Code == wire.StatusNoResponders:
 		s.Kind = Nobody
-	case line.Code == 404, line.Code == 408:
+	case line.Code == codeNoMessages, line.Code == codeTimeout:
 		s.Kind = Over
-	case line.Code == 409 && strings.Contains(text, "exceeds maxbytes"):
+	case line.Code == codeConflict && strings.Contains(text, "exceeds maxbytes"):
 		s.Kind = TooBig
-	case line.Code == 409 && strings.Contains(text, "batch completed"):
+	case line.Code == codeConflict && strings.Contains(text, "batch completed"):
 		s.Kind = Over
-	case line.Code == 409 && strings.Contains(text, "server shutdown"):
+	case line.Code == codeConflict && strings.Contains(text, "server shutdown"):
 		s.Kind = Leaving
-	case line.Code == 409 && !strings.Contains(text, "exceeded"):
+	case line.Code == codeConflict && !strings.Contains(text, "exceeded"):
 		s.Kind = Gone // for example "consumer deleted" or "leadership change"
 	default:
 		s.Kind = Wrong

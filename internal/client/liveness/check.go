@@ -180,12 +180,15 @@ func (c *check) step(f Facts) Decision {
 // findSignOfLife returns the time of the server's last sign of life.
 func (c *check) findSignOfLife(f *Facts) time.Time {
 	last := f.LastByte
-	if arrived := f.Now.Add(-f.TCP.SinceData); f.TCP.Known && arrived.Sub(last) > readSlack && arrived.Sub(c.lastSignOfLife) > readSlack {
-		last = arrived // the reader has not read it yet
+	arrived := f.Now.Add(-f.TCP.SinceData) // when the kernel last received data
+	notReadYet := f.TCP.Known && arrived.Sub(last) > readSlack
+	if notReadYet && arrived.Sub(c.lastSignOfLife) > readSlack {
+		last = arrived
 	}
 	if !f.Reading {
 		// During a write, the reader may be waiting because the server does not read. That is not a sign of life.
-		if !f.Writing && (!f.TCP.Known || f.TCP.Unread > 0) {
+		mayHaveUnread := !f.TCP.Known || f.TCP.Unread > 0
+		if mayHaveUnread && !f.Writing {
 			last = f.Now // an answer may have arrived that we have not read
 		}
 		f.TCP.Unread = 0 // the unread data waits for our reader, not for a lost segment
@@ -201,7 +204,8 @@ func (c *check) findSignOfLife(f *Facts) time.Time {
 	}
 	hasRead := ackedPlusWindow > c.ackedPlusWindow && 2*(ackedPlusWindow-c.ackedPlusWindow) >= acked-c.acked
 	isUnacked := f.Unanswered > 0 && acked < f.OldestEnd
-	if hasRead && isUnacked && c.pingWasUnacked && c.lastStep.After(last) {
+	pingStillWaits := isUnacked && c.pingWasUnacked // so the server has read data that was sent before the PING
+	if hasRead && pingStillWaits && c.lastStep.After(last) {
 		last = c.lastStep // the earliest possible time, so that a server that dies now is detected in time
 	}
 	if acked != c.acked {
@@ -221,6 +225,7 @@ func (c *check) findLoss(f *Facts, bound time.Duration) *connection.Loss {
 	waited := f.Now.Sub(since)
 	ourDataIsLost := f.TCP.Unacked > 0 && f.TCP.Backoff >= unheardBackoff
 	arrived := f.Now.Add(-f.TCP.SinceData) // when data from the server last arrived
+	serverStillSends := arrived.After(since) && arrived.After(c.ackedAt)
 	switch state := c.detector.State(); {
 	case state == heartbeat.StateDead:
 		return c.silentLoss(f, e)
@@ -228,7 +233,7 @@ func (c *check) findLoss(f *Facts, bound time.Duration) *connection.Loss {
 		f.Unheard.Evidence, f.Unheard.TCP = e, f.TCP
 		return f.Unheard
 	case f.Unanswered == 0 || state != heartbeat.StateAlive: // all PINGs are answered, or the detector decides later
-	case waited >= bound && ourDataIsLost && arrived.After(since) && arrived.After(c.ackedAt):
+	case waited >= bound && ourDataIsLost && serverStillSends:
 		return &connection.Loss{Cause: connection.CauseUnheard, At: f.Now, Evidence: e, TCP: f.TCP}
 	case waited >= bound && ourDataIsLost:
 		// The detector is late, because it does not count time in which this program did not run.

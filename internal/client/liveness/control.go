@@ -16,9 +16,9 @@ func control(nc net.Conn, f func(fd int) error) error {
 	if err != nil {
 		return err
 	}
-	var done error
-	if err := raw.Control(func(fd uintptr) { done = f(int(fd)) }); err != nil {
+	var fErr error
+	if err := raw.Control(func(fd uintptr) { fErr = f(int(fd)) }); err != nil {
 		return err
 	}
-	return done
+	return fErr
 }

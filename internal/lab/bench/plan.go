@@ -56,7 +56,8 @@ func (b Bench) plan() []step {
 			}
 		}
 		// For the CPU profile, there is one more round, which is not measured.
-		if i := slices.IndexFunc(b.contenders(s), b.isFirst); b.ProfileDir != "" && i >= 0 && !s.isFailover() && !s.IsHerd() {
+		wantsProfile := b.ProfileDir != "" && !s.isFailover() && !s.IsHerd()
+		if i := slices.IndexFunc(b.contenders(s), b.isFirst); wantsProfile && i >= 0 {
 			options := s.options
 			options.CPUProfile = filepath.Join(b.ProfileDir, s.Name+".pprof")
 			all = append(all, step{scenario: s, contender: b.contenders(s)[i], broker: b.Contenders[0], kind: profiling, options: options})

@@ -108,7 +108,8 @@ func Ratios(results []Result, ours, theirs string) []Ratio {
 	var all []Ratio
 	for _, a := range results {
 		for _, b := range results {
-			if a.Broker != ours || b.Broker != theirs || a.Scenario.Name != b.Scenario.Name || a.Err != nil || b.Err != nil {
+			isPair := a.Broker == ours && b.Broker == theirs && a.Scenario.Name == b.Scenario.Name
+			if !isPair || a.Err != nil || b.Err != nil {
 				continue
 			}
 			all = append(all, Ratio{

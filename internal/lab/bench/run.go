@@ -115,7 +115,8 @@ func (b Bench) Run(ctx context.Context) ([]Result, error) {
 		}
 		b.OnStep(Step{Done: estimated, All: length, Scenario: s.scenario.Name, Contender: s.contender.Name, What: s.describe()})
 		estimated += s.estimate(b.timing())
-		if b.Quick && s.kind == measuring && s.round > 0 && time.Since(began) > quickBudget {
+		isRepeat := s.kind == measuring && s.round > 0
+		if b.Quick && isRepeat && time.Since(began) > quickBudget {
 			continue // fewer rounds; Result.Rounds has their number
 		}
 		byContender[key].run(ctx, s, b.timing())

@@ -95,7 +95,8 @@ func (w *window) deliver(subscriber int, n int64) {
 	after := w.delivered[subscriber].Add(n)
 	need := w.need.Load()
 	// Without a queue group, these deliveries matter only if this subscriber has reached need with them.
-	if !w.shared && (after < need || after-n >= need) {
+	justReached := after-n < need && need <= after
+	if !w.shared && !justReached {
 		return
 	}
 	if w.progress() >= need {

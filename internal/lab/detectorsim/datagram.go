@@ -26,7 +26,8 @@ func (d *datagrams) send(now time.Duration) {
 		loss = d.periodLoss
 	}
 	roundTrip := d.roundTrip(d.rng)
-	if d.dead || loss > 0 && d.rng.Float64() >= (1-loss)*(1-loss) {
+	bothArrive := (1 - loss) * (1 - loss) // the probability that neither the probe nor its answer is lost
+	if d.dead || loss > 0 && d.rng.Float64() >= bothArrive {
 		return
 	}
 	answeredAt := now + roundTrip/2

@@ -249,5 +249,9 @@ func (ps *packets) add(p packet) {
 
 // acknowledges reports whether p acknowledges segment seq.
 func (p packet) acknowledges(seq int) bool {
-	return seq < p.nextSeq || seq > p.nextSeq && seq-p.nextSeq <= 64 && p.receivedAfter>>(seq-p.nextSeq-1)&1 == 1
+	if seq <= p.nextSeq {
+		return seq < p.nextSeq // nextSeq is the first missing segment
+	}
+	bit := seq - p.nextSeq - 1 // of the 64 in receivedAfter
+	return bit < 64 && p.receivedAfter>>bit&1 == 1
 }

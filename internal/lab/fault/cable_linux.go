@@ -150,7 +150,8 @@ func (c *cable) impair(dir Direction, im Impairment) error {
 				return fmt.Errorf("split segments: %w", err)
 			}
 		}
-		if uncertain || im.Rate != old.Rate || im.Rate > 0 && im.queue() != old.queue() {
+		queueChanged := im.Rate > 0 && im.queue() != old.queue() // without a rate there is no queue
+		if uncertain || im.Rate != old.Rate || queueChanged {
 			if err := c.setRate(direction, im); err != nil {
 				return unsupported("a rate", err)
 			}

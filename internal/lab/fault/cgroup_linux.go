@@ -139,7 +139,9 @@ func (t cpuHierarchy) parseGroup(cgroups string) (home string, ok bool) {
 			continue
 		}
 		controllers := strings.Split(fields[1], ",")
-		if t.unified && fields[0] == "0" || !t.unified && slices.Contains(controllers, "cpu") {
+		isV2Group := t.unified && fields[0] == "0"
+		isV1CPUGroup := !t.unified && slices.Contains(controllers, "cpu")
+		if isV2Group || isV1CPUGroup {
 			return filepath.Join(t.dir, fields[2]), true
 		}
 	}

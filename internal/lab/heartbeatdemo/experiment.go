@@ -187,13 +187,15 @@ func (x *experimentRun) clientSent(t Type) {
 
 // Verdict returns an error if the result is not the one that the lesson describes.
 func (o Outcome) Verdict() error {
-	switch sleeps, cfg := time.Duration(o.SleepS*float64(time.Second)), clientSchedule(1); {
+	sleeps, cfg := time.Duration(o.SleepS*float64(time.Second)), clientSchedule(1)
+	// After a pause of its process, the client may send more PINGs.
+	rightPingCount := o.Heartbeats == cfg.Probes || o.Pauses != 0 && o.Heartbeats > cfg.Probes
+	switch {
 	case sleeps < time.Duration(cfg.Probes)*cfg.Interval:
 		if o.Dead {
 			return fmt.Errorf("lesson: the client closed the connection to a server that sleeps only for %v", sleeps)
 		}
-	case !o.Dead || o.Answers != 0 || o.Heartbeats < cfg.Probes || o.Pauses == 0 && o.Heartbeats > cfg.Probes:
-		// After a pause of its process, the client sends more PINGs.
+	case !o.Dead || o.Answers != 0 || !rightPingCount:
 		return fmt.Errorf("lesson: the client of a server that sleeps for %v should close the connection after %d unanswered heartbeats: %d were sent, %d answered", sleeps, cfg.Probes, o.Heartbeats, o.Answers)
 	case o.DeadAfterMS == nil || *o.DeadAfterMS < o.DueMS:
 		return fmt.Errorf("lesson: the client closed the connection too soon, before %v ms", o.DueMS)

@@ -92,7 +92,10 @@ func (d *dispatcher) fits(t *trial) bool {
 	if d.running == 0 {
 		return true
 	}
-	return d.hosts+t.hosts() <= lab.MaxHosts && d.clients+len(t.Clients) <= maxClients && (!t.isHeavy() || d.heavy < d.matrix.maxHeavyTrials())
+	hostsFit := d.hosts+t.hosts() <= lab.MaxHosts
+	clientsFit := d.clients+len(t.Clients) <= maxClients
+	loadFits := !t.isHeavy() || d.heavy < d.matrix.maxHeavyTrials()
+	return hostsFit && clientsFit && loadFits
 }
 
 // addRunning adds a trial to those in progress, or removes it if n is -1.

@@ -227,7 +227,8 @@ func clientsOf(broker string, all []lab.Contender) []lab.Contender {
 func (m Matrix) isTriedIn(k faultKind, a Activity) bool {
 	switch {
 	case m.Activities != nil:
-		return slices.Contains(m.Activities, a) || k.onlyActivity != "" && (!m.Quick || k.lowRate)
+		triedAnyway := k.onlyActivity != "" && (!m.Quick || k.lowRate)
+		return slices.Contains(m.Activities, a) || triedAnyway
 	case a == Receiving || k.onlyActivity != "":
 		return true
 	}

@@ -50,7 +50,8 @@ func mainCells(cells []Cell) (chosen []Cell) {
 	for _, fault := range append([]string{"power-off"}, FaultNames()...) {
 		for _, broker := range []string{lab.NATSServer, lab.Vigil, lab.NATSCluster} {
 			for _, c := range cells {
-				if c.Fault == fault && c.Broker == broker && c.Dead && c.Activity == Receiving && c.Run == 1 {
+				suitable := c.Dead && c.Activity == Receiving && c.Run == 1
+				if suitable && c.Fault == fault && c.Broker == broker {
 					chosen = append(chosen, c)
 				}
 			}
