@@ -23,7 +23,7 @@ type Stage struct {
 	// address. The feed continues there when the first server fails.
 	Pair    bool
 	Clients []Contender
-	// Interval is the time between two messages of the feed, and Size their size in bytes. With 0, they are as small as
+	// Interval is the time between two messages of the feed, and Size their size in bytes. With Size 0, they are as small as
 	// possible.
 	Interval time.Duration
 	Size     int
@@ -80,7 +80,7 @@ func (s *Stage) Start(ctx context.Context) error {
 	if s.Broker == NATSCluster {
 		feedAddr = s.Servers[1].Addr() // the first server will fail
 	}
-	// Only if all clients read the stream, the feed publishes unacknowledged messages again. Other subscribers would
+	// The feed publishes unacknowledged messages again only if all clients read the stream. Other subscribers would
 	// receive these messages late, or twice.
 	stored := !slices.ContainsFunc(s.Clients, func(c Contender) bool { return !c.Streams })
 	s.Feed = &Feed{Addr: feedAddr, Security: s.security(), Interval: s.Interval, Size: s.Size, Stored: stored}
@@ -204,7 +204,7 @@ func (s *Stage) Close() error {
 	}
 	for _, c := range s.Members {
 		closing = append(closing, func() error {
-			if c.Host == nil && c.Proc != nil { // there is no host, whose removal would kill the process
+			if c.Host == nil && c.Proc != nil { // without a host, no removal of a host kills the process
 				c.Proc.Kill()
 			}
 			return s.Hosts.removeHost(c)

@@ -21,7 +21,7 @@ const (
 	storedSubject = "bench.stored"
 	storedInbox   = "bench.inbox.1"
 	storedSize    = 128 // bytes
-	// The consumer requests as many messages as one of nats.go: first 500, and 250 more whenever 250 have arrived.
+	// The consumer requests messages as nats.go does: first 500, and 250 more whenever 250 have arrived.
 	pullBatch, pullAgainAfter = 500, 250
 )
 

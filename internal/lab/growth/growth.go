@@ -17,7 +17,7 @@ import (
 	"vigil/internal/lab/fault"
 )
 
-// Operation is what a client does while the broker stores much.
+// Operation is what a client does while the broker holds much data.
 type Operation struct {
 	Name, About string
 	// Size is the smaller number of stored messages, keys, consumers or members. The larger one is ten times as much.
@@ -42,7 +42,7 @@ type Cost struct {
 	LargeMS   float64 `json:"large_ms"` // with ten times as much
 }
 
-// Growth returns by which factor the cost grows. Costs below noise count as noise.
+// Growth returns by which factor the cost grows. A cost below the constant noise is rounded up to it.
 func (c Cost) Growth() float64 { return max(c.LargeMS, noise) / max(c.SmallMS, noise) }
 
 // noise is the CPU time that a broker may need for other things, in milliseconds.
@@ -52,7 +52,7 @@ const noise = 20
 type Growth struct {
 	// Operations are the names of the operations to measure. nil means all.
 	Operations []string
-	// StoreDir is the directory for the brokers' streams. "" is that for temporary files.
+	// StoreDir is the directory for the brokers' streams. "" is the system's temporary directory.
 	StoreDir string
 }
 
@@ -75,7 +75,7 @@ func (g Growth) Length() time.Duration {
 	return time.Duration(n) * 12 * time.Second
 }
 
-// Run measures the operations. Each has the cost of Vigil's broker first, and then that of nats-server.
+// Run measures the operations. For each, it returns the cost of Vigil's broker and then that of nats-server.
 func (g Growth) Run(ctx context.Context) (costs []Cost, err error) {
 	for _, op := range Operations() {
 		if len(g.Operations) > 0 && !slices.Contains(g.Operations, op.Name) {
@@ -132,7 +132,7 @@ func start(ctx context.Context, broker, store string, sync bool) (*session, erro
 	}
 	js, err := jetstream.New(nc, jetstream.WithPublishAsyncMaxPending(4000), jetstream.WithDefaultTimeout(startTimeout))
 	if err == nil {
-		_, err = js.AccountInfo(ctx) // the streams are there
+		_, err = js.AccountInfo(ctx) // answered when the broker has loaded its streams
 	}
 	if err != nil {
 		nc.Close()

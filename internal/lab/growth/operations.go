@@ -50,7 +50,7 @@ func Operations() []Operation {
 	}
 }
 
-// key and group return a subject of a bucket, and the pattern for 10 of them.
+// key returns the subject of a key in a bucket, and group the wildcard subject that matches 10 keys.
 func key(i int) string   { return "s." + strconv.Itoa(i/10) + "." + strconv.Itoa(i%10) }
 func group(i int) string { return "s." + strconv.Itoa(i) + ".*" }
 

@@ -33,8 +33,8 @@
 // The server sends its first PING after 20 s without a byte, twice as late as the client. So it sends no
 // PING to a living client. This is necessary because the C client does not answer PINGs. A living client
 // is never silent for 20 s. It sends a PING 10 s after it has received a PONG. The server may have delayed
-// this PONG, but only by up to 9 s: then the client closes the connection. If a client has vanished, the
-// server closes the connection after 29 s.
+// this PONG, but by at most 9 s, or the client would have closed the connection.
+// If a client has vanished, the server closes the connection after 29 s.
 //
 // Both ends use [heartbeat.Schedule] with the times of [heartbeat.Lesson].
 package heartbeatdemo
