@@ -78,6 +78,7 @@ func (cl *Client) dial(ctx context.Context, a *attempt) result {
 	var tried []string
 	var furthest result // of the failed attempts, the one that came furthest: it has the highest outcome
 	var latestBegan time.Time
+	var ticked time.Duration     // since latestBegan, counted in ticks: a pause of this process is at most one tick
 	var anyConnected atomic.Bool // TCP has connected to one of the addresses since latestBegan
 	tick := time.NewTicker(parallelDelay)
 	defer tick.Stop()
@@ -86,7 +87,7 @@ func (cl *Client) dial(ctx context.Context, a *attempt) result {
 			address := untried[0]
 			untried, tried = untried[1:], append(tried, address)
 			running++
-			latestBegan = time.Now()
+			latestBegan, ticked = time.Now(), 0
 			anyConnected.Store(false)
 			forAddress := *a
 			forAddress.connected = func() {
@@ -146,8 +147,10 @@ func (cl *Client) dial(ctx context.Context, a *attempt) result {
 			if anyConnected.Load() {
 				delay = parallelDelayConnected
 			}
-			next = time.Since(latestBegan) >= delay
-			latestIsSilent := !anyConnected.Load() && time.Since(latestBegan) >= silentAddressWait
+			ticked += parallelDelay
+			waited := min(time.Since(latestBegan), ticked)
+			next = waited >= delay
+			latestIsSilent := !anyConnected.Load() && waited >= silentAddressWait
 			if allTried && someFailed && latestIsSilent {
 				// Do not wait for the silent address, so that the caller can soon retry the ones that failed.
 				return furthest
