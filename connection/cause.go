@@ -40,7 +40,7 @@ const (
 	CauseUnheard
 	// CauseStalled, stale: data arrives, but cannot be read because a packet before it is lost again and again. Most
 	// often the network passes small packets and drops large ones: an MTU black hole, RFC 2923, section 2.1. Detected
-	// only on Linux, and later than other losses: within three times the usual detection time.
+	// only on Linux.
 	CauseStalled
 	// CauseNotDelivering, stale: the broker answers PINGs, but does not deliver messages. Detected only with
 	// Config.RoutedProbe.
