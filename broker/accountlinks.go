@@ -32,6 +32,9 @@ type accountLink struct {
 // maxLinks is how many links a request can follow, if each account imports the service from the next one.
 const maxLinks = 8
 
+// linkReplyPrefix begins the reply subject of a request from another account, see appendReply.
+const linkReplyPrefix = "_R_."
+
 // requestInfo is a header that tells a service which account has sent a request.
 const requestInfo = "Nats-Request-Info"
 
@@ -44,7 +47,7 @@ func (a *accounts) linksOf(t *routingTable, published []byte) (links []accountLi
 			}
 		}
 	}
-	if hasReservedPrefix(published, reservedReplies[:1]) {
+	if bytes.HasPrefix(published, []byte(linkReplyPrefix)) {
 		if l, ok := a.replyLink(t, published); ok {
 			links = append(links, l)
 		}
@@ -69,7 +72,7 @@ func (l *accountLink) subject(published []byte) []byte {
 func (a *accounts) appendReply(b []byte, responder, requester *routingTable, reply []byte) []byte {
 	text := append(strconv.AppendInt(nil, int64(requester.number), 10), '.')
 	text = append(text, reply...)
-	b = append(b, "_R_."...)
+	b = append(b, linkReplyPrefix...)
 	b = base64.RawURLEncoding.AppendEncode(b, a.replyCode(responder, text))
 	return append(append(b, '.'), text...)
 }
@@ -77,7 +80,7 @@ func (a *accounts) appendReply(b []byte, responder, requester *routingTable, rep
 // replyLink returns the link for a reply subject from appendReply. responder is the account in
 // which the reply was published. ok is false if the subject is not valid there.
 func (a *accounts) replyLink(responder *routingTable, published []byte) (l accountLink, ok bool) {
-	code, text, _ := subject.Cut(published[len("_R_."):])
+	code, text, _ := subject.Cut(published[len(linkReplyPrefix):])
 	number, reply, _ := subject.Cut(text)
 	want := base64.RawURLEncoding.AppendEncode(nil, a.replyCode(responder, text))
 	if !hmac.Equal(code, want) {
@@ -151,7 +154,7 @@ func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, 
 	}
 	// A request needs a reply subject that leads back to its account. So does a reply that has a reply
 	// subject of its own, unless that is the subject for a JetStream ack.
-	needsWayBack := l.service || l.reply != nil && !bytes.HasPrefix(op.Reply, []byte("$JS.ACK."))
+	needsWayBack := l.service || (l.reply != nil && !bytes.HasPrefix(op.Reply, []byte("$JS.ACK.")))
 	if len(op.Reply) > 0 && needsWayBack {
 		forwarded.Reply = b.accounts.appendReply(nil, l.to, from, op.Reply)
 		if len(forwarded.Reply) > b.cfg().MaxControlLine/2 {

@@ -13,7 +13,7 @@ import (
 type layer struct {
 	socket *socket
 	// unreported is how many bytes of the outbox's output are already encrypted, but not
-	// yet returned by tryWriteBy as written. It belongs to the goroutine that writes.
+	// yet returned by tryWriteThrough as written. It belongs to the goroutine that writes.
 	unreported int
 
 	mu      sync.Mutex
@@ -27,13 +27,13 @@ type layer struct {
 // TLS records, it fits a buffer of 64 KiB.
 const layerChunk = 60 << 10
 
-// tryWriteBy writes as much of p as the socket takes without waiting. tlsConn encrypts p
+// tryWriteThrough writes as much of p as the socket takes without waiting. tlsConn encrypts p
 // and writes the result to the layer.
 //
 // Bytes that are still in the layer do not count as written, so the outbox passes them to
-// tryWriteBy again. unreported counts these bytes, so that they are not encrypted a
+// tryWriteThrough again. unreported counts these bytes, so that they are not encrypted a
 // second time.
-func (l *layer) tryWriteBy(tlsConn io.Writer, p []byte) (n int, err error) {
+func (l *layer) tryWriteThrough(tlsConn io.Writer, p []byte) (n int, err error) {
 	for {
 		if done, err := l.flush(); err != nil || !done {
 			return n, err

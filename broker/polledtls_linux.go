@@ -284,7 +284,7 @@ func (t *polledTLS) tryRead(in *inputBuffer) (n int, err error) {
 }
 
 // tryWrite encrypts and writes as much as possible without waiting.
-func (t *polledTLS) tryWrite(p []byte) (int, error) { return t.tryWriteBy(t.conn.Load(), p) }
+func (t *polledTLS) tryWrite(p []byte) (int, error) { return t.tryWriteThrough(t.conn.Load(), p) }
 
 // closeWrite sends TLS's close_notify.
 func (t *polledTLS) closeWrite() {

@@ -125,7 +125,10 @@ func (p *publisher) route(op *wire.Op) {
 		p.routeTraced(r, op)
 		return
 	}
-	if r.noSubscribers && op.Reply == nil && p.fan == nil && p.client.session.quiet { // nothing to send
+	// The shortcut is not taken while p.fan is set: a message with another route ends the sharing, in
+	// deliverRoute.
+	nothingToSend := r.noSubscribers && op.Reply == nil && p.client.session.quiet // no MSG, 503 or +OK
+	if nothingToSend && p.fan == nil {
 		p.countNoSubscribers()
 		return
 	}
@@ -143,12 +146,13 @@ func (p *publisher) route(op *wire.Op) {
 // deliverRoute delivers a message to the subscribers of its route. sender is the client that has
 // published it, or nil for a message of the broker itself.
 func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *client) {
-	switch {
-	// The subscribers can share one copy, and so far the batch has no message with another route.
-	case r.fan != nil && op.Tail != nil && (r.fan == p.fan || p.fan == nil && p.fanOutTo(r.fan)):
+	canShare := r.fan != nil && op.Tail != nil // stageShared builds the shared copy from Tail
+	// The batch already shares copies for this route, or fanOutTo begins the sharing now.
+	if canShare && (p.fan == r.fan || (p.fan == nil && p.fanOutTo(r.fan))) {
 		p.stageShared(op)
 		return
-	case p.fan != nil:
+	}
+	if p.fan != nil {
 		p.splitFanOut()
 	}
 	p.deliverAll(r, op, sender)
@@ -169,11 +173,11 @@ func (p *publisher) deliverAll(r *route, op *wire.Op, sender *client) {
 		}
 	}
 	if len(r.links) > 0 {
-		target := op.Subject
+		routeSubject := op.Subject
 		if sender != nil && sender.participant {
-			target = op.SID // see publishForParticipant
+			routeSubject = op.SID // a participant puts the destination there, see publishForParticipant
 		}
-		if p.followLinks(r.links, target, op, sender) {
+		if p.followLinks(r.links, routeSubject, op, sender) {
 			delivered = true
 		}
 	}
@@ -203,9 +207,13 @@ func (p *publisher) countNoSubscribers() {
 // message, shouldDeliver returns false and sends an -ERR. If the message is a request to the broker
 // itself, shouldDeliver returns false and sends the answer.
 func (p *publisher) shouldDeliver(r *route, op *wire.Op) bool {
+	mayPublish := r.verdict != denied
+	if r.verdict == repliesOnly {
+		mayPublish = p.client.allowedReplies.use(op.Subject, p.identity.permissions.responses) // also counts the reply
+	}
 	var text string
 	switch {
-	case r.verdict == denied, r.verdict == repliesOnly && !p.client.allowedReplies.use(op.Subject, p.identity.permissions.responses): // use also counts the reply
+	case !mayPublish:
 		text = fmt.Sprintf(textNoPublish, op.Subject)
 	case hasReservedPrefix(op.Reply, reservedReplies):
 		text = fmt.Sprintf(textNoReply, op.Reply)

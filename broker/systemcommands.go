@@ -38,11 +38,14 @@ func (p *publisher) reload() (answer []byte) {
 		if err := b.onReload(); err != nil {
 			answer = b.monitor.Refusal(http.StatusInternalServerError, err)
 		} else {
-			answer = b.monitor.Wrap(monitor.Wrapped{})
+			answer = b.successAnswer()
 		}
 	})
 	return answer
 }
+
+// successAnswer returns the answer to a command that has succeeded. It only describes the server.
+func (b *Broker) successAnswer() []byte { return b.monitor.Wrap(monitor.Wrapped{}) }
 
 // command carries out one of systemCommands, and returns the answer.
 func (b *Broker) command(name string, payload []byte) []byte {
@@ -61,5 +64,5 @@ func (b *Broker) command(name string, payload []byte) []byte {
 	if err := systemCommands[name](c); err != nil {
 		return b.monitor.Refusal(http.StatusInternalServerError, err)
 	}
-	return b.monitor.Wrap(monitor.Wrapped{})
+	return b.successAnswer()
 }

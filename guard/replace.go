@@ -26,16 +26,16 @@ func (g *guard) handleStale(c *conn, loss *connection.Loss) (alive bool) {
 	defer cancel()
 	// r decides when to close c after another server has answered.
 	r := liveness.Replacement{Old: g.idOf(c), Cause: loss.Cause, SilentSince: loss.Evidence.LastHeard, MaxPause: g.cfg.PausedWait}
-	found, searchSince := g.search(ctx, c), time.Now() // found is nil once a server has answered
-	var next *candidate                                // the server that has answered; nil before an answer, or if the answer is too old
+	searchResult, searchSince := g.search(ctx, c), time.Now() // the channel is set to nil when a server has answered
+	var next *candidate                                       // the server that has answered; nil before an answer, or if the answer is too old
 	tick := time.NewTicker(checkInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-c.ended: // closed by the server, its host or the program
 			return false
-		case next = <-found:
-			found, r.New = nil, next.id
+		case next = <-searchResult:
+			searchResult, r.New = nil, next.id
 			g.setNextServer(next)
 			if r.Answered.IsZero() {
 				r.Answered = next.answered
@@ -57,6 +57,7 @@ func (g *guard) handleStale(c *conn, loss *connection.Loss) (alive bool) {
 		if !draining {
 			c.holdIfBlocked(loss.Cause, tcp)
 		}
+		searching := searchResult != nil
 		searchTimedOut := now.Sub(searchSince) > maxSearch
 		switch {
 		case draining: // do not search: nats.go would not connect again; its own timeouts end the drain
@@ -65,11 +66,14 @@ func (g *guard) handleStale(c *conn, loss *connection.Loss) (alive bool) {
 				c.closeWith(loss)
 				return false
 			}
-		case due && next != nil, found != nil && searchTimedOut: // change servers, or no server answers
+		case due && next != nil: // change servers
 			c.closeWith(loss)
 			return false
-		case due && found == nil: // next is nil, because the server answered too long ago: search again
-			found, searchSince = g.search(ctx, c), now
+		case searching && searchTimedOut: // no server answers
+			c.closeWith(loss)
+			return false
+		case due && !searching: // next is nil, because the server answered too long ago: search again
+			searchResult, searchSince = g.search(ctx, c), now
 		}
 	}
 }

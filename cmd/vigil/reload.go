@@ -56,9 +56,10 @@ func (s *service) apply(next *brokerConfig) error {
 	if err != nil {
 		return errors.Join(err, next.files.removeExcept(&old.files))
 	}
-	// The old pid file stays until the broker stops, for scripts that still use it. So move it to the list
-	// of files that are deleted when the broker stops.
-	next.files.written = append(next.files.written, old.files.detach(old.files.pid)...)
+	// Scripts may still use the old pid file. So move it from old.files, which are deleted now, to
+	// next.files, which are deleted when the broker stops.
+	oldPIDFile := old.files.detach(old.files.pid)
+	next.files.written = append(next.files.written, oldPIDFile...)
 	return old.files.removeExcept(&next.files)
 }
 

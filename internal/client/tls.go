@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"slices"
@@ -59,22 +60,27 @@ func (cl *Client) encrypt(c *conn) error {
 // trustedAddresses returns the announced addresses that the client may connect to. nats-server announces them only
 // once, in plain text before the handshake. An attacker on the network could add a server of his own, with a valid
 // certificate, and would get the client's credentials.
-//
-// So an announced host must be in the certificate of the server that announced it, or in the same domain or private
-// network. An IP address is also accepted if the server that announced it has a name: the certificate must then be for
-// that name, see plan.requireTLS.
 func (c *conn) trustedAddresses(announced []string) []string {
-	certificate := c.tls.ConnectionState().PeerCertificates
+	certificates := c.tls.ConnectionState().PeerCertificates
 	return slices.DeleteFunc(slices.Clone(announced), func(address string) bool {
 		s, err := parseServer(address)
 		if err != nil {
 			return true
 		}
-		if isIP(s.name) && !isIP(c.server.name) || haveSameOwner(s.name, c.server.name) {
-			return false
-		}
-		return len(certificate) == 0 || certificate[0].VerifyHostname(s.name) != nil
+		return !isTrustedHost(s.name, c.server.name, certificates)
 	})
+}
+
+// isTrustedHost reports whether the client may connect to an announced host. announcer is the host of the server that
+// announced it, and certificates are that server's. Each of the two hosts is a DNS name or an IP address.
+func isTrustedHost(host, announcer string, certificates []*x509.Certificate) bool {
+	switch {
+	case isIP(host) && !isIP(announcer): // host will have to show a certificate for announcer, see plan.requireTLS
+		return true
+	case haveSameOwner(host, announcer): // the same domain or private network
+		return true
+	}
+	return len(certificates) > 0 && certificates[0].VerifyHostname(host) == nil
 }
 
 // errBeforeTLS is the error if an -ERR arrives instead of the server's part of the TLS handshake.

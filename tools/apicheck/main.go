@@ -30,14 +30,13 @@ const (
 // that the new API is checked, too.
 var commits = []string{"0c96b1b", "d021b59"}
 
-// accepted has the changes that apidiff reports although they break no program, each with the reason.
-var accepted = map[string]string{
-	"Heartbeat.Tail: changed from Heartbeat.Tail to func(time.Duration) float64":                                                                                                        tail,
-	"Heartbeat.Cantelli: changed from func(float64, time.Duration, time.Duration) Heartbeat.Tail to func(float64, time.Duration, time.Duration) func(time.Duration) float64":            tail,
-	"Heartbeat.Objective.Configure: changed from func(Heartbeat.Tail) (Heartbeat.Config, Heartbeat.Promise) to func(func(time.Duration) float64) (Heartbeat.Config, Heartbeat.Promise)": tail,
+// accepted has the changes that apidiff reports although they break no program. Give the reason for each in a comment.
+var accepted = []string{
+	// Tail is now an alias of its function type. As before, values of the two types can be assigned to each other.
+	"Heartbeat.Tail: changed from Heartbeat.Tail to func(time.Duration) float64",
+	"Heartbeat.Cantelli: changed from func(float64, time.Duration, time.Duration) Heartbeat.Tail to func(float64, time.Duration, time.Duration) func(time.Duration) float64",
+	"Heartbeat.Objective.Configure: changed from func(Heartbeat.Tail) (Heartbeat.Config, Heartbeat.Promise) to func(func(time.Duration) float64) (Heartbeat.Config, Heartbeat.Promise)",
 }
-
-const tail = "Tail is now an alias of its function type; as before, values of the two types can be assigned to each other"
 
 func main() {
 	log.SetFlags(0)
@@ -69,7 +68,7 @@ func main() {
 // incompatible returns the changes that break programs.
 func incompatible(before, current *types.Package) (changes []string) {
 	for _, change := range apidiff.Changes(before, current).Changes {
-		if !change.Compatible && accepted[change.Message] == "" {
+		if !change.Compatible && !slices.Contains(accepted, change.Message) {
 			changes = append(changes, change.Message)
 		}
 	}

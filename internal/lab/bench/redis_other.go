@@ -14,4 +14,4 @@ var errRedis = errors.New("on this system a redis-server could outlive the run")
 func FindRedis() (string, error) { return "", errRedis }
 
 // BecomeRedis returns an error: Redis is measured only on Linux.
-func BecomeRedis(string, io.Writer) error { return errRedis }
+func BecomeRedis(path string, out io.Writer) error { return errRedis }

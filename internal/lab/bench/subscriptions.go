@@ -26,7 +26,7 @@ func clientSubject(client, i int) string {
 // and some are tested at the end.
 func measureSubscriptions(ctx context.Context, t *target, timing timing) (sample, error) {
 	s := noSample()
-	each := max(timing.subscriptions/subscribingClients, 1) // subscriptions of every client
+	perClient := max(timing.subscriptions/subscribingClients, 1)
 	var conns []*conn
 	defer func() {
 		for _, c := range conns {
@@ -50,30 +50,31 @@ func measureSubscriptions(ctx context.Context, t *target, timing timing) (sample
 	watch := startWatch(t.meter, func() int64 { return done })
 	for k, c := range clients {
 		var b []byte
-		for i := range each {
+		for i := range perClient {
 			b = t.dialect.appendSubscribe(b, clientSubject(k, i), "", firstSID+i)
 		}
-		if err := c.subscribe(t.dialect, b, each); err != nil {
+		if err := c.subscribe(t.dialect, b, perClient); err != nil {
 			return s, err
 		}
-		done += int64(each)
+		done += int64(perClient)
 	}
 	watch.stop(&s)
 	after, err := t.meter.settled(ctx)
 	if err != nil {
 		return s, err
 	}
-	s.size, s.each = float64(done), (after-before)/float64(done)
+	s.size = float64(done)             // the number of subscriptions
+	s.each = (after - before) / s.size // the memory for one of them
 	s.peak = t.meter.peak()
-	return s, probe(t, publisher, clients, each)
+	return s, probe(t, publisher, clients, perClient)
 }
 
 // probe tests probesPerClient of each client's subscriptions: it publishes to them, and checks that the client receives
-// exactly these messages. each is the number of subscriptions of every client.
-func probe(t *target, publisher *conn, clients []*conn, each int) error {
+// exactly these messages. Every client has perClient subscriptions.
+func probe(t *target, publisher *conn, clients []*conn, perClient int) error {
 	for k, c := range clients {
 		var published, expected []byte
-		for i := 0; i < each; i += max(each/probesPerClient, 1) {
+		for i := 0; i < perClient; i += max(perClient/probesPerClient, 1) {
 			m := message{subject: clientSubject(k, i), sid: firstSID + i, payload: worker.Payload(16)}
 			published = t.dialect.appendPublish(published, m)
 			expected = t.dialect.appendDelivery(expected, m)

@@ -29,11 +29,11 @@ func (g segment) sent() bool { return g.state != unsent }
 // flow is one direction of a stream: the state of its sender and of its receiver.
 type flow struct {
 	// The sender.
-	segments            []segment // from the first unacknowledged one on
-	firstSeq            int       // the number of segments[0]
-	window              int       // the congestion window: the maximum number of segments in transit
-	windowBeforeTimeout int       // the window before the latest timeout; 0 if no timeout occurred since the queue was empty
-	maxInTransit        int       // the largest number of segments in transit since the queue was empty
+	segments     []segment // from the first unacknowledged one on
+	firstSeq     int       // the number of segments[0]
+	window       int       // the congestion window: the maximum number of segments in transit
+	timedOut     bool      // a retransmission timeout has occurred since the queue was empty
+	maxInTransit int       // the largest number of segments in transit since the queue was empty
 	// recovering is set when acknowledgements have shown a loss. The recovery ends when all segments
 	// before the number recoveryEnd are acknowledged. The window is then set to threshold.
 	recovering             bool
@@ -101,7 +101,7 @@ func (f *flow) setTimer(now, roundTrip time.Duration) {
 	f.maxInTransit = max(f.maxInTransit, inFlight)
 	deadline := max(now, f.segments[0].at+f.timeout)
 	switch {
-	case inFlight > 1 && !f.tailProbeSent && f.windowBeforeTimeout == 0:
+	case inFlight > 1 && !f.tailProbeSent && !f.timedOut:
 		f.timer, f.tailProbe = min(now+2*roundTrip+tailProbeSlack, deadline), true
 	case f.timer == never: // it is not running yet
 		f.timer, f.tailProbe = deadline, false
@@ -110,9 +110,7 @@ func (f *flow) setTimer(now, roundTrip time.Duration) {
 
 // handleTimeout treats all segments in transit as lost, and reduces the window to one segment.
 func (f *flow) handleTimeout() {
-	if f.windowBeforeTimeout == 0 {
-		f.windowBeforeTimeout = f.window
-	}
+	f.timedOut = true
 	f.window, f.recovering = 1, false
 	f.timeout = min(2*f.timeout, 120*time.Second) // 120 s is the maximum of Linux
 	for i := range f.segments {
@@ -152,7 +150,7 @@ func (f *flow) handleAck(now time.Duration, p packet, roundTrip time.Duration) {
 	if n > 0 {
 		f.timeout, f.tailProbeSent = f.minTimeout, false
 		if len(f.segments) == 0 {
-			f.windowBeforeTimeout, f.maxInTransit = 0, 0
+			f.timedOut, f.maxInTransit = false, 0
 		}
 	}
 	f.detectLosses(latest - roundTrip/4) // packets may overtake each other by a quarter of a round trip
@@ -179,7 +177,7 @@ func (f *flow) detectLosses(limit time.Duration) {
 	switch {
 	case f.recovering && f.firstSeq >= f.recoveryEnd:
 		f.recovering, f.window = false, f.threshold
-	case lossFound && !f.recovering && f.windowBeforeTimeout == 0:
+	case lossFound && !f.recovering && !f.timedOut:
 		f.recovering, f.recoveryEnd = true, f.firstSeq+len(f.segments)
 		f.threshold = max(f.window*7/10, 2)
 	}

@@ -103,7 +103,8 @@ func (t *trial) maxDetection(c lab.Contender) (d time.Duration, ok bool) {
 	case c.Kernel && t.kind.acknowledgedAtFirst:
 		return 0, false
 	case t.activity != Publishing:
-		return c.MaxDetection, c.Command == ""
+		settingsKnown := c.Command == "" // the lab does not know the settings of the user's own program
+		return c.MaxDetection, settingsKnown
 	case c.Name == lab.UserTimeoutName:
 		return lab.UserTimeout, true
 	case c.Kernel: // the kernel sends no keep-alive probes while data is unacknowledged
