@@ -93,8 +93,10 @@ func (a *accounts) replyLink(responder *routingTable, published []byte) (l accou
 	a.mu.Lock()
 	to := a.byNumber[n]
 	a.mu.Unlock()
-	if !to.importsServiceOf(responder) && !responder.importsServiceOf(to) { // a reload has removed the import
-		return accountLink{}, false
+	// Usually the responder exports the service. But a reply can have a reply subject of its own, and
+	// then the importing account responds.
+	if !to.importsServiceOf(responder) && !responder.importsServiceOf(to) {
+		return accountLink{}, false // a reload has removed the import
 	}
 	return accountLink{to: to, reply: bytes.Clone(reply)}, true
 }
@@ -131,9 +133,12 @@ func (p *publisher) followLinks(links []accountLink, target []byte, op *wire.Op,
 func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, op *wire.Op, sender *client) (delivered bool) {
 	b, from := p.client.broker, path[len(path)-1]
 	mapped := l.subject(target)
+	// For a request, the subject mappings of the exporting account apply, too.
 	if m := l.to.mappings.Load(); m != nil && l.service {
-		mapped = m.apply(new([]byte), mapped)
+		mapped = m.apply(new([]byte), mapped) // a new buffer: target may be in p.mapped
 	}
+	// The imported service may be a request to the broker itself. p.answer replies directly to the client,
+	// so this works only on the first link, where op still has the client's reply subject.
 	if l.service && len(path) == 1 {
 		if r := b.systemRequest(mapped, l.to.account); r != nil {
 			request := *op
@@ -147,8 +152,8 @@ func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, 
 		forwarded = p.identifyRequest(op, path)
 	}
 	forwarded.Tail = nil // Tail contains the old reply subject, so deliver must not copy it
-	// The two subjects differ if a stream delivers the message, see publishForParticipant. Such a
-	// message keeps its own subject.
+	// Usually op.Subject is target, and subscribers get the mapped subject. But a stream sends a message to
+	// a target such as an inbox, and the message keeps its own subject, see publishForParticipant.
 	if bytes.Equal(op.Subject, target) {
 		forwarded.Subject = mapped
 	}

@@ -49,11 +49,9 @@ type Broker struct {
 	lifetime       context.Context
 	cancelLifetime context.CancelFunc
 
-	// Reload replaces settings. It holds the lock reloading, so that only one Reload runs at a
-	// time. accounts has the routing tables.
-	settings  atomic.Pointer[settings]
-	reloading sync.Mutex
-	accounts  accounts
+	settings  atomic.Pointer[settings] // the current configuration; Reload replaces it
+	reloading sync.Mutex               // held by Reload, so that only one runs at a time
+	accounts  accounts                 // the routing tables of all accounts
 
 	// clientWG counts the clients, wg the goroutines. Shutdown waits for both.
 	clientWG, wg sync.WaitGroup
@@ -106,8 +104,8 @@ func Start(cfg Config) (*Broker, error) {
 		b.monitorServer = b.monitor.HTTPServer(monitoring, b.log)
 		b.wg.Go(b.monitorServer.Serve)
 	}
-	if err := b.joinParticipants(); err != nil { // it has stopped the broker
-		return nil, err
+	if err := b.joinParticipants(); err != nil {
+		return nil, err // joinParticipants has already shut the broker down
 	}
 	// On Linux, the poller accepts the connections to Host and Port. A goroutine accepts them on
 	// other systems, and from a Config.Listener.
@@ -140,7 +138,8 @@ func newBroker(cfg Config) *Broker {
 		acceptDone: make(chan struct{}),
 		stopped:    make(chan struct{}),
 	}
-	b.tlsSlots.newestFirst = true // TLS.Timeout is short
+	// A client that has waited long for a slot could not finish its handshake within TLS.Timeout.
+	b.tlsSlots.newestFirst = true
 
 	b.lifetime, b.cancelLifetime = context.WithCancel(context.Background())
 	b.routes = b.accounts.table(GlobalAccount)
@@ -241,8 +240,8 @@ func (b *Broker) infoFor(c *client) *wire.InfoLine {
 	return &info
 }
 
-// infoAfterPong returns the second INFO for a client. It is sent after the client's first PONG, and
-// also describes the client's account.
+// infoAfterPong returns the second INFO for a client. The broker sends it after its first PONG to
+// that client. This INFO also describes the client's account.
 func (b *Broker) infoAfterPong(c *client) *wire.InfoLine {
 	info := b.infoFor(c)
 	info.ConnectInfo = true
@@ -423,8 +422,8 @@ func (b *Broker) Shutdown(ctx context.Context) error {
 			c.close(serverShutdown)
 		}
 		b.log.Info("broker stopped")
-		// This goroutine ends when all clients and the other goroutines have ended. They do,
-		// because their connections are closed.
+		// This goroutine ends when all clients and the other goroutines have ended. They will
+		// end, because their connections are closed.
 		go func() {
 			b.clientWG.Wait()
 			b.stopPolling()

@@ -12,8 +12,9 @@ import (
 // the output at once, and keeps it until the socket has taken it.
 type layer struct {
 	socket *socket
-	// unreported is how many bytes of the outbox's output are already encrypted, but not
-	// yet returned by tryWriteThrough as written. It belongs to the goroutine that writes.
+	// unreported is the size of the plain text that tryWriteThrough has encrypted last.
+	// tryWriteThrough reports these bytes as written only when the socket has taken all of
+	// the encrypted output. The field belongs to the goroutine that writes.
 	unreported int
 
 	mu      sync.Mutex
@@ -27,12 +28,12 @@ type layer struct {
 // TLS records, it fits a buffer of 64 KiB.
 const layerChunk = 60 << 10
 
-// tryWriteThrough writes as much of p as the socket takes without waiting. tlsConn encrypts p
-// and writes the result to the layer.
+// tryWriteThrough writes as much of p as the socket takes without waiting. tlsConn
+// encrypts p and writes the result to the layer.
 //
 // Bytes that are still in the layer do not count as written, so the outbox passes them to
-// tryWriteThrough again. unreported counts these bytes, so that they are not encrypted a
-// second time.
+// tryWriteThrough again. unreported counts these bytes, so that they are not encrypted
+// a second time.
 func (l *layer) tryWriteThrough(tlsConn io.Writer, p []byte) (n int, err error) {
 	for {
 		if done, err := l.flush(); err != nil || !done {

@@ -23,10 +23,11 @@ type publisher struct {
 	routeCache
 	// stages are the buffers for the clients that the cached routes lead to.
 	stages map[*client]*stage
-	// memberStages has the stages for queue group members that get messages of this batch. It is nil
-	// if there are none. memberSize is the first size of a buffer for a member that is not in stages.
+	// memberStages has the stages for queue group members that get messages of this batch, or is nil. A
+	// member that is in stages uses the same stage here. Any other gets one for this batch only.
 	memberStages *memberStages
-	memberSize   int
+	// memberSize is the initial buffer size of such a temporary stage: the amount of output in the last one.
+	memberSize int
 
 	ownStage stage    // for replies to the publishing client, and messages to itself
 	dirty    []*stage // the stages with output of this batch, without ownStage
@@ -63,7 +64,8 @@ type stage struct {
 	pingSoon bool
 	// forBatch is set if the stage is only for this batch, see memberStages.
 	forBatch bool
-	// uncounted are the subscriptions with messages in buf that are missing in their counters.
+	// uncounted are the subscriptions that have messages in buf. count adds these messages to the
+	// subscriptions' counters.
 	uncounted []*target
 	// member is the subscription that last got a message for a queue group, or nil.
 	member *target
@@ -125,8 +127,8 @@ func (p *publisher) route(op *wire.Op) {
 		p.routeTraced(r, op)
 		return
 	}
-	// The shortcut is not taken while p.fan is set: a message with another route ends the sharing, in
-	// deliverRoute.
+	// A message that causes no output is only counted. But if the batch shares copies (p.fan), the message
+	// goes on to deliverRoute, which ends the sharing.
 	nothingToSend := r.noSubscribers && op.Reply == nil && p.client.session.quiet // no MSG, 503 or +OK
 	if nothingToSend && p.fan == nil {
 		p.countNoSubscribers()
@@ -229,8 +231,11 @@ func (p *publisher) shouldDeliver(r *route, op *wire.Op) bool {
 	return false
 }
 
-// deliver stages a message for one subscription. It returns false if the subscription has ended, or
-// if it belongs to the sender, and the sender's CONNECT has "echo": false.
+// deliver stages a message for one subscription. It returns false, and stages nothing, in these cases:
+//
+//   - The subscription has ended.
+//   - It belongs to the sender, and the sender's CONNECT has "echo": false.
+//   - The message is large, and the subscriber is being closed to free memory.
 func (p *publisher) deliver(t *target, op *wire.Op, sender *client) bool {
 	if t.sub.owner == sender && !sender.session.options.Echo {
 		return false

@@ -16,7 +16,7 @@ var systemCommands = map[string]func(*client) error{
 		c.closeAfterOutput(kicked)
 		return nil
 	},
-	// The client is told that the broker stops. So it connects to another one, if it knows one.
+	// LDM sends an INFO with lame duck mode. The client then moves to another server, if it knows one.
 	"LDM": func(c *client) error {
 		if !c.acceptsInfo.Load() {
 			return errors.New("the client does not expect another INFO")

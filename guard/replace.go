@@ -89,8 +89,8 @@ func (c *conn) isAlive(loss *connection.Loss, tcp connection.TCPEvidence, now ti
 	if loss.Cause == connection.CauseUnheard {
 		return tcp.Acked > loss.TCP.Acked
 	}
-	// LastHeard is the time of the last read. nats.go may read only now what arrived before the loss. So the
-	// kernel must have received data since the loss.
+	// LastHeard is the time of the last read, and a recent read can return data that arrived before the loss.
+	// So also check that the kernel's last data is more recent than the loss.
 	arrived := !tcp.Known || tcp.SinceData < now.Sub(loss.At)+arrivalTolerance
 	return arrived && c.Activity.LastHeard().After(loss.Evidence.LastHeard)
 }
@@ -108,15 +108,15 @@ func (c *conn) markStale(loss *connection.Loss) {
 	c.guard.onLost(c, loss)
 }
 
-// markAlive ends the stale state, emits EventResumed without a deaf window, and sends the held data. It does nothing
-// if the connection is not stale.
+// markAlive ends the stale state, emits EventResumed without a deaf window, and sends the held data. If another
+// goroutine has already done so, markAlive does nothing.
 func (c *conn) markAlive(now time.Time) {
-	c.guard.onAlive(c, now)
+	c.guard.onAlive(c, now) // emits the event, unless the guard's state is already "connected"
 	s := c.stale.Swap(nil)
 	if s == nil {
 		return
 	}
 	close(s.aliveAgain)
-	// Owned by the connection. Ends when the socket has accepted the held data.
+	// This goroutine belongs to the connection. It ends when the socket has accepted the held data.
 	go c.release()
 }

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// reload applies the configuration file again. If one setting cannot change while the broker runs,
-// it logs the reason, returns it and changes nothing.
+// reload applies the configuration file again. If the file is wrong, or changes a setting that needs a
+// restart, reload logs the error, returns it and changes nothing.
 func (s *service) reload() error {
 	s.reloading.Lock()
 	defer s.reloading.Unlock()
@@ -48,12 +48,14 @@ func (s *service) apply(next *brokerConfig) error {
 		return err
 	}
 	_ = log.open("") // closes the file
-	// If write fails, it may have replaced or removed an old file: write the old files again.
+	// Write the pid file and the ports file.
 	if err := next.files.write(s.Broker); err != nil {
+		// The failed write may have replaced or removed one of the old files, so write them again.
 		return errors.Join(err, old.files.write(s.Broker))
 	}
 	err := s.reloadBroker(next)
 	if err != nil {
+		// The old files still exist. Delete only the new ones that have other paths.
 		return errors.Join(err, next.files.removeExcept(&old.files))
 	}
 	// Scripts may still use the old pid file. So move it from old.files, which are deleted now, to

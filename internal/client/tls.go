@@ -30,7 +30,7 @@ func (cl *Client) mustEncrypt(s server) bool {
 // encrypt makes the TLS handshake if the client or the server requires TLS.
 func (cl *Client) encrypt(c *conn) error {
 	if c.tls != nil {
-		return nil // TLSFirst, or Config.Dial
+		return nil // already encrypted: TLSFirst is set, or Config.Dial has returned a TLS connection
 	}
 	required := cl.mustEncrypt(c.server)
 	switch {

@@ -19,6 +19,7 @@ func (r *Report) Text() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%-8s  %s: %s\n", strings.ToUpper(levelNames[r.Status]), printable(r.Subject), r.Summary)
 	shown, notes := 0, make(map[string]int) // notes: their number by kind
+	// The findings are sorted by level, with the notes last. So maxNotesPerKind skips only notes.
 	for i, f := range r.Findings {
 		if f.Level == Note {
 			notes[f.Kind]++
@@ -29,7 +30,7 @@ func (r *Report) Text() string {
 		shown++
 		level := levelNames[f.Level]
 		if f.Level == Note {
-			level = "note"
+			level = "note" // levelNames has "ok", which suits the status of a report, but not a finding
 		}
 		if i > 0 || f.Text != r.Summary { // the first line has the summary already
 			fmt.Fprintf(&b, "%-8s  %s\n", level, f.Text)

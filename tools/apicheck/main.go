@@ -82,6 +82,7 @@ func loadCommit(commit string) (*types.Package, error) {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
+	// "COMMIT:./" is the current directory in that commit: the module may be a subdirectory of its repository.
 	unpack := exec.Command("sh", "-c", `git archive "$1:./" | tar -x -C "$2"`, "sh", commit, dir)
 	unpack.Dir = root
 	if out, err := unpack.CombinedOutput(); err != nil {
@@ -102,7 +103,8 @@ func load(dir string) (*types.Package, error) {
 			paths = append(paths, p.PkgPath)
 		}
 	}
-	// Reading the source of all packages takes less time than compiling the old ones.
+	// LoadAllSyntax gets the types from the source. The alternative is the compiler's export data, but it takes longer
+	// to compile an earlier commit than to read its source.
 	public, err := packages.Load(&packages.Config{Dir: dir, Mode: packages.LoadAllSyntax}, paths...)
 	if err != nil {
 		return nil, err

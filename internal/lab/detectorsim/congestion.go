@@ -16,8 +16,8 @@ type congestion struct {
 
 	dead        bool
 	answers     answers
-	lastArrival time.Duration // when the last answer arrives; answers keep their order
-	lastQueued  time.Duration // when the last answer that was queued behind data arrives
+	lastArrival time.Duration // when the answer to the latest probe will arrive; answers keep their order
+	lastQueued  time.Duration // when the latest answer that waits behind data will arrive
 	nextDataAt  time.Duration // when the next piece of data arrives, if the link is congested then
 }
 
@@ -58,7 +58,7 @@ func (c *congestion) advance() (arrival, bool) {
 	}
 	c.nextDataAt = data + c.interval
 	c.periods.advanceTo(c.nextDataAt) // advances to the next period if this one has ended
-	return arrival{}, true
+	return arrival{}, true            // bytes have arrived, but they are not an answer
 }
 
 func (c *congestion) killPeer(now time.Duration) {

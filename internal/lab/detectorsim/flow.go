@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// This file simulates those parts of TCP that type stream describes, for one direction of a connection.
+// This file simulates one direction of a TCP connection. The comment on [stream] lists the simulated parts of TCP.
 
 // segment is a TCP segment in the sender's queue.
 type segment struct {
@@ -163,7 +163,7 @@ func (f *flow) handleAck(now time.Duration, p packet, roundTrip time.Duration) {
 // detectLosses treats segments in transit as lost if they were sent earlier than limit (RACK, RFC 8985). If
 // it finds a loss, a recovery begins. The recovery lasts until all segments that are in the queue now are
 // acknowledged. During the recovery, one segment may be sent for each acknowledgement (PRR, RFC 6937). If
-// a segment is lost again in this time, only the timer detects it.
+// that segment is lost, and no later one arrives, only the timer detects the loss.
 func (f *flow) detectLosses(limit time.Duration) {
 	inFlight, lossFound := 0, false
 	for i := range f.segments {
@@ -179,7 +179,7 @@ func (f *flow) detectLosses(limit time.Duration) {
 		f.recovering, f.window = false, f.threshold
 	case lossFound && !f.recovering && !f.timedOut:
 		f.recovering, f.recoveryEnd = true, f.firstSeq+len(f.segments)
-		f.threshold = max(f.window*7/10, 2)
+		f.threshold = max(f.window*7/10, 2) // CUBIC reduces the window to 70 %
 	}
 	if f.recovering {
 		f.window = inFlight + 1

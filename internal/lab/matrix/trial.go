@@ -32,7 +32,7 @@ func (t *trial) isHeavy() bool { return t.activity == Publishing && !t.kind.lowR
 
 // publishEvery returns the time between two messages of each client, or 0 if clients do not publish. A message has 16 KiB,
 // so a client publishes 4 MB/s. That fills the buffers of a stopped broker within about a second. With lowRate, a client
-// publishes only 4 Mbit/s.
+// publishes an eighth of that: 0.5 MB/s, which is 4 Mbit/s.
 func (t *trial) publishEvery() time.Duration {
 	switch {
 	case t.activity != Publishing:
@@ -101,7 +101,7 @@ func (t *trial) maxDetection(c lab.Contender) (d time.Duration, ok bool) {
 	case c.Kernel && t.kind.acknowledged:
 		return 0, true // for the client's kernel, the connection works
 	case c.Kernel && t.kind.acknowledgedAtFirst:
-		return 0, false
+		return 0, false // the time depends on when the broker's kernel stops acknowledging
 	case t.activity != Publishing:
 		settingsKnown := c.Command == "" // the lab does not know the settings of the user's own program
 		return c.MaxDetection, settingsKnown
@@ -154,7 +154,7 @@ func (t *trial) observe(ctx context.Context) error {
 	if watching.Err() == nil { // all have detected it, and may try to reconnect now
 		return fault.Wait(ctx, reactionTime)
 	}
-	return context.Cause(ctx)
+	return context.Cause(ctx) // nil if only maxOutage has passed, which is not an error
 }
 
 // reactionTime is how much longer a fault lasts after all clients have detected it.

@@ -1,6 +1,6 @@
 // Package embedded runs Vigil's broker behind a faultproxy.Proxy. With TLS, the broker itself does the
-// handshakes with the clients. Other brokers cannot do this on in-process connections: for them,
-// [Secured] adds TLS.
+// handshakes with the clients. The package also has [Secured], for tests that run nats-server behind
+// the proxy: it adds TLS, which nats-server does not have on in-process connections.
 package embedded
 
 import (
@@ -22,8 +22,8 @@ type backend struct {
 	cancel context.CancelFunc
 }
 
-// largePayload is the largest MaxPayload for which the broker's default MaxPending has space for more than
-// one message. It is in bytes.
+// largePayload is half of the broker's default MaxPending of 64 MiB. Two messages that are larger do not
+// fit into that default.
 const largePayload = 32 << 20
 
 // lameDuckDuration is the default of LameDuckDuration in tests. The broker's own default is in minutes.
@@ -34,7 +34,8 @@ const lameDuckDuration = time.Second
 // users, clients must log in with login; if login is empty, they need no login.
 //
 // Some defaults are different, so that tests need not wait. LameDuckGrace 0 means no grace period, and
-// LameDuckDuration 0 means 1 s. With MaxPending 0 there is space for two messages of the maximum size.
+// LameDuckDuration 0 means 1 s. MaxPending 0 means the broker's default, or twice MaxPayload if that
+// is more.
 func Start(cfg broker.Config, login faultproxy.Login, addr net.Addr) (faultproxy.Backend, error) {
 	l := &clientListener{address: addr, clients: make(chan net.Conn), closed: make(chan struct{})}
 	cfg.Listener, cfg.Listeners = l, nil
