@@ -26,8 +26,8 @@ func TestErrorReachesWhoIsStillSending(t *testing.T) {
 	if _, err := io.WriteString(conn, quietConnect+"ZZZ\r\n"); err != nil {
 		t.Fatal(err)
 	}
-	more := strings.Repeat("PUB a 5\r\nhello\r\n", 500)
-	for i := range 100 {
+	more := strings.Repeat("PUB a 5\r\nhello\r\n", 50)
+	for i := range maxDrained/len(more) - 1 {
 		if _, err := io.WriteString(conn, more); err != nil {
 			t.Fatalf("write %d after the mistake: %v", i, err)
 		}

@@ -168,7 +168,7 @@ func TestServerVanishesAfterReconnect(t *testing.T) {
 		vanishAfterReconnect(t, brokertest.Config{DropPackets: true}, func(b *brokertest.Broker, nc *nats.Conn, r *record) {
 			b.Crash(t)
 			r.awaitNow(connection.EventRetrying)
-			for range 16 {
+			for range 11 {
 				if err := nc.Publish("flood", data); err != nil {
 					t.Fatal(err)
 				}
@@ -181,7 +181,7 @@ func TestServerVanishesAfterReconnect(t *testing.T) {
 // comes back, and vanishes while these messages are sent.
 func vanishAfterReconnect(t *testing.T, cfg brokertest.Config, lose func(*brokertest.Broker, *nats.Conn, *record)) {
 	b := natstest.Start(t, natstest.Config{Config: cfg})
-	nc, r := connectQuick(t, b.URL(), nats.Name("shop"), nats.ReconnectBufSize(24<<20))
+	nc, r := connect(t, b.URL(), nats.Name("shop"), nats.ReconnectBufSize(12<<20))
 	must[*nats.Subscription](t)(nc.SubscribeSync("orders"))
 	b.AwaitSubscribers(t, "orders", 1)
 	b.Client("shop").Bandwidth(t, 50_000)

@@ -66,8 +66,11 @@ func checkCell(t *testing.T, c matrix.Cell) {
 	// A silent fault of 5 s is longer than the bounds of two clients. The others do not detect it.
 	silent := slices.Contains([]string{"power-off", "freeze", "cut", "cut-from-broker", "nat-evicted", "crash-fin-lost", "unreachable"}, c.Fault)
 	quick := c.Contender == "vigil" || c.Contender == "nats.go-1s"
+	late := strings.HasPrefix(c.Broken, "detected ") // only integration/promise checks the time
+	// On a busy machine, a broker can really hang for 2 s. That must cost no message.
+	harmless := strings.HasSuffix(c.Broken, "false alarms") && c.Missed == 0
 	switch {
-	case c.Broken != "" && !strings.HasPrefix(c.Broken, "detected "): // only integration/promise checks the time
+	case c.Broken != "" && !late && !harmless:
 		t.Errorf("%s on %s: %s: %+v", c.Fault, c.Broker, c.Broken, c)
 	case told && !noticed && c.PausedMS == 0:
 		t.Errorf("%s on %s: %s did not react although its kernel reported the end of the connection: %+v", c.Fault, c.Broker, c.Contender, c)

@@ -178,13 +178,13 @@ func TestChenTheorem(t *testing.T) {
 }
 
 // The default detects a dead peer within two seconds. With 1 % loss, or with ten pauses of this
-// process a day, there is no false alarm in 30 days.
+// process a day, there is no false alarm: in 30 days with VIGIL_TEST=long.
 func TestDefaultKeepsItsWord(t *testing.T) {
 	testenv.NeedAll(t)
 	skipWithRaceDetector(t)
 	for _, name := range []string{"datagram-1%", "stream-1%", "local-pauses", "local-pauses-long", "congestion", "jitter", "delay-pareto"} {
 		m, d := find(t, name, "default")
-		r := Measure(m, d, Length{Days: 30, Kills: 2000, Seed: 1})
+		r := Measure(m, d, Length{Days: testenv.Pick(0, 2.0, 30), Kills: 2000, Seed: 1})
 		if r.Mistakes > 0 || r.Missed > 0 {
 			t.Errorf("%s: %d false alarms, %d dead peers not detected", name, r.Mistakes, r.Missed)
 		}
@@ -200,7 +200,7 @@ func TestPauseCheck(t *testing.T) {
 	t.Parallel()
 	skipWithRaceDetector(t)
 	days := map[string]float64{"local-pauses-long": 8} // enough for 50 false alarms without the check
-	if testenv.All() {
+	if testenv.Long() {
 		days["local-pauses"] = 50
 	}
 	for name := range days {
@@ -219,15 +219,16 @@ func TestPauseCheck(t *testing.T) {
 func TestObjectiveKeepsItsWord(t *testing.T) {
 	testenv.NeedAll(t)
 	skipWithRaceDetector(t)
-	const days = 4
+	days := testenv.Pick(0, 1, 4)
+	end := time.Duration(days) * day
 	for _, m := range Models() {
 		d := findDetector(t, "objective")
 		w := newSimulation(m, d, 1, 0)
 		alarms, promised := 0, 0.0
-		for w.now < days*day {
+		for w.now < end {
 			from := w.now
 			p := w.watcher.(heartbeat.Detector).Promise()
-			if w.run(min(w.now+time.Minute, days*day)) {
+			if w.run(min(w.now+time.Minute, end)) {
 				alarms++
 				w.reconnect()
 			}
@@ -236,9 +237,9 @@ func TestObjectiveKeepsItsWord(t *testing.T) {
 			}
 		}
 		plain := findDetector(t, "default")
-		if r := Measure(m, plain, Length{Days: days, Seed: 1}); float64(alarms) > promised+3*math.Sqrt(promised)+3 && alarms > r.Mistakes {
+		if r := Measure(m, plain, Length{Days: float64(days), Seed: 1}); float64(alarms) > promised+3*math.Sqrt(promised)+3 && alarms > r.Mistakes {
 			t.Errorf("%s: %d false alarms, %.1f promised, %d with the default", m.Name, alarms, promised, r.Mistakes)
 		}
-		t.Logf("%s: %d false alarms in 4 days, %.2f promised", m.Name, alarms, promised)
+		t.Logf("%s: %d false alarms in %d days, %.2f promised", m.Name, alarms, days, promised)
 	}
 }

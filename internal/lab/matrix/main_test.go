@@ -8,6 +8,7 @@ import (
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
+	"vigil/internal/lab/natsjs"
 	"vigil/internal/testenv"
 )
 
@@ -24,5 +25,8 @@ func TestMain(m *testing.M) {
 	}
 	commands[WatchCommand] = func(args []string) error { return Watch(context.Background(), args[0], os.Stdout, os.Stderr) }
 	testenv.Play(commands)
+	if testenv.All() { // for TestNATSJS, which reports an error; npm has no network after RunIsolated
+		_, _ = natsjs.Install(context.Background())
+	}
 	os.Exit(fault.RunIsolated(func() int { return testenv.Run(m) }))
 }
