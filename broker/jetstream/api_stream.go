@@ -2,7 +2,6 @@ package jetstream
 
 import (
 	"cmp"
-	"maps"
 	"math"
 	"slices"
 	"time"
@@ -190,20 +189,24 @@ func (e *engine) streamInfo(r *apiRequest) (any, *apiError) {
 		answer.State.Deleted = s.stored.Missing()
 	}
 	if request.Filter != "" {
-		counts := make(map[string]uint64)
+		var all []subjectCount // sorted by subject
 		for name, info := range s.stored.Subjects(filter{request.Filter}) {
-			counts[name] = info.Messages
+			all = append(all, subjectCount{name, info.Messages})
 		}
-		if len(counts) > 0 {
-			part, p := pageOf(slices.Sorted(maps.Keys(counts)), request.Offset, subjectsLimit)
-			answer.page = p
-			answer.State.Subjects = make(map[string]uint64, len(part))
-			for _, name := range part {
-				answer.State.Subjects[name] = counts[name]
+		if len(all) > 0 {
+			all, answer.page = pageOf(all, request.Offset, subjectsLimit)
+			answer.State.Subjects = make(map[string]uint64, len(all))
+			for _, c := range all {
+				answer.State.Subjects[c.subject] = c.messages
 			}
 		}
 	}
 	return answer, nil
+}
+
+type subjectCount struct {
+	subject  string
+	messages uint64
 }
 
 // subjectsLimit is the maximum number of subjects in an answer.
@@ -296,11 +299,12 @@ func (e *engine) listStreams(r *apiRequest) (list []*stream, offset int, err *ap
 	if err := r.parse(&request); err != nil {
 		return nil, 0, err
 	}
-	for _, s := range sorted(e.streams) {
+	for _, s := range e.streams {
 		if request.Subject == "" || slices.ContainsFunc(s.config.Subjects, func(other string) bool { return subject.Overlap(other, request.Subject) }) {
 			list = append(list, s)
 		}
 	}
+	slices.SortFunc(list, func(a, b *stream) int { return cmp.Compare(a.config.Name, b.config.Name) })
 	return list, request.Offset, nil
 }
 

@@ -28,6 +28,11 @@ type consumer struct {
 	// pending is the number of messages that match the filter and were never delivered
 	// (num_pending).
 	pending uint64
+	// upcoming has the sequences of the next messages that match the filter, so that the consumer
+	// need not search for them. It may have only some of them, but none is left out before the last
+	// one. hasAllUpcoming is set if it has all, up to the end of the stream.
+	upcoming       []uint64
+	hasAllUpcoming bool
 
 	// delivered has the sequences of the last delivery. ackedAt is the time of the last ack.
 	delivered            sequencePair
@@ -123,16 +128,23 @@ func newConsumer(stream string, config consumerConfig, now int64) *consumer {
 // configure sets a new configuration.
 func (c *consumer) configure(config consumerConfig) {
 	c.config, c.filter = config, config.filter()
+	c.upcoming, c.hasAllUpcoming = nil, false
 	c.push.configure(&config)
 }
 
+// maxUpcoming limits consumer.upcoming. A consumer that is further behind searches for its messages.
+const maxUpcoming = 64
+
 // messageStored must be called after a message was stored in the stream. It reports whether the
 // consumer will deliver the message.
-func (c *consumer) messageStored(subject []byte) (wanted bool) {
+func (c *consumer) messageStored(seq uint64, subject []byte) (wanted bool) {
 	if !c.filter.Matches(subject) {
 		return false
 	}
 	c.pending++
+	if c.hasAllUpcoming = c.hasAllUpcoming && len(c.upcoming) < maxUpcoming; c.hasAllUpcoming {
+		c.upcoming = append(c.upcoming, seq)
+	}
 	return true
 }
 
@@ -179,7 +191,7 @@ func (c *consumer) streamPurged(first uint64, empty bool) {
 // When deliverPending has reached one of these limits, it returns, so that other consumers can run.
 const (
 	maxStepOutput = 1 << 20 // bytes
-	maxSkipped    = 20_000  // messages that do not match the filter
+	maxSkipped    = 5000    // messages that do not match the filter
 )
 
 // deliverPending delivers messages while clients can receive some, up to the limits above. It
@@ -258,6 +270,7 @@ func (c *consumer) nextMessage(env *consumerEnv) (store.Message, nextResult) {
 		}
 		c.selected = c.selected[1:]
 	}
+	c.skipToUpcoming()
 	m, ok, next := env.source.Next(c.nextSeq, c.filter, maxSkipped)
 	if !ok && next > c.nextSeq {
 		// No message before next matches. Look at one more message, to find out whether next is the
@@ -273,7 +286,16 @@ func (c *consumer) nextMessage(env *consumerEnv) (store.Message, nextResult) {
 		c.nextSeq = next
 		return store.Message{}, notYet
 	}
+	c.hasAllUpcoming = len(c.filter) > 0 // without a filter, there is nothing to skip
 	return store.Message{}, endOfStream
+}
+
+// skipToUpcoming moves nextSeq to the next message in upcoming, if there is one.
+func (c *consumer) skipToUpcoming() {
+	passed, _ := slices.BinarySearch(c.upcoming, c.nextSeq)
+	if c.upcoming = slices.Delete(c.upcoming, 0, passed); len(c.upcoming) > 0 {
+		c.nextSeq = c.upcoming[0]
+	}
 }
 
 // applyReplayPolicy returns notYet if the replay policy is original and the message is not due yet.

@@ -92,10 +92,11 @@ func (g *diskGuard) reportFull(needed int64) {
 	if g.full() {
 		return
 	}
-	reserved, unusable := reserve(g.reserve, g.disk.Size), g.disk.Free-g.usable // unusable also includes staged changes
-	// The disk counts as full until 1.5 times the reserve is free. Otherwise, a disk that stays
-	// close to the limit would be reported again and again.
-	g.freeToResume.Store(max(reserved+reserved/2, unusable+needed))
+	reserved := reserve(g.reserve, g.disk.Size)
+	unusable := g.disk.Free - g.usable // the reserve, and the space for changes that are not written yet
+	// The disk counts as full until the refused message fits, and 1.5 times the reserve is free.
+	// Otherwise, a disk that stays close to the limit would be reported again and again.
+	g.freeToResume.Store(max(unusable+needed, reserved+reserved/2))
 	g.log.Error("the disk for streams is full: new messages are refused. Delete files, purge or delete streams, or lower disk_reserve",
 		"path", g.path, "free", sizeText(g.disk.Free), "kept_free", sizeText(reserved), "size", sizeText(g.disk.Size))
 }

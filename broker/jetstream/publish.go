@@ -118,7 +118,7 @@ func (s *stream) add(msg *newMessage, at int64) (seq uint64) {
 	e := s.engine
 	seq = s.stored.Append(at, msg.subject, msg.header, msg.payload)
 	for c := range s.consumers.candidates(msg.subject) {
-		if c.messageStored(msg.subject) {
+		if c.messageStored(seq, msg.subject) {
 			e.wake(c)
 		}
 	}

@@ -21,7 +21,7 @@ type purge struct {
 }
 
 // purgeStep is the maximum number of messages that one step removes. That takes a few milliseconds.
-const purgeStep = 2000
+const purgeStep = 1000
 
 // newPurge returns a purge of the messages with sequences below end. With a filter, it only removes
 // matching messages. If keep is above 0, end is not used: the purge removes all messages except the

@@ -435,6 +435,8 @@ func (s *session) idleTime(now time.Time, next int64) time.Duration {
 	}
 	wait := time.Duration(next - monotonic(now))
 	switch {
+	case !s.committing && (s.shared.memory.Urgent() || s.shared.disk != nil && s.shared.disk.Urgent()): // a compaction has more steps
+		wait = 0
 	case s.dir != nil && s.shared.disk == nil: // the store is broken: reopen makes the next attempt
 		wait = min(wait, s.reopenAt.Sub(now))
 	case s.shared.disk != nil && s.shared.disk.Staged(): // changes that are not urgent wait for a commit

@@ -2,58 +2,172 @@ package store
 
 import (
 	"fmt"
+	"math"
 	"slices"
 )
 
-// compact writes the remaining messages of segment i to a new segment, which replaces it. If the
-// previous segment has few messages left, too, the new segment replaces both. keepFile is set for a
-// damaged segment: its old file is kept under another name.
-func (st *Stream) compact(i int, keepFile bool) {
-	from := i // the first segment to replace
-	if i > 0 && !keepFile {
-		if prev := st.segments[i-1]; prev.full && int(prev.liveSize+st.segments[i].liveSize) <= st.store.cfg.SegmentSize/2 {
-			from = i - 1
-		}
+// compaction copies the remaining messages of one or two consecutive segments to a new segment, which
+// then replaces them. It works in steps, and the stream uses the old segments until the last step.
+type compaction struct {
+	stream *Stream
+	old    []*segment
+	fresh  *segment
+	// The next step begins with the chunk k of old[n].
+	n, k int
+	data []byte // buffer for the entries of one step
+	// keepFile is set for a damaged segment: its old file is kept under another name.
+	keepFile bool
+}
+
+// sparseSegment is a segment that waits for its compaction.
+type sparseSegment struct {
+	stream  *Stream
+	segment *segment
+}
+
+// compactSteps is the maximum number of steps to read one segment. With the default sizes, a step
+// takes about a millisecond.
+const compactSteps = 32
+
+// compactIfSparse queues the compaction of a full segment if more than half of its bytes belong to
+// deleted messages.
+func (st *Stream) compactIfSparse(seg *segment) {
+	if seg.full && !seg.queued && seg.liveSize < seg.size/2 {
+		seg.queued = true
+		st.store.sparse = append(st.store.sparse, sparseSegment{st, seg})
 	}
-	if i == len(st.segments)-1 {
-		st.endChunk()
-	}
-	fresh := st.newSegment()
-	var data []byte
-	for _, seg := range st.segments[from : i+1] {
-		st.loadIndex(seg)
-		for k := range seg.index {
-			c := st.load(seg, k)
-			for j := range c.starts {
-				if c.seq(j) < st.first || seg.isDeleted(c, j) {
-					continue
-				}
-				entry := c.entry(j)
-				if n := len(fresh.index); n == 0 || int(fresh.size-fresh.index[n-1].offset) >= st.store.cfg.ChunkSize {
-					fresh.index = append(fresh.index, indexEntry{c.seq(j), fresh.size, fresh.count})
-				}
-				data = append(data, entry...)
-				fresh.add(c.seq(j), len(entry))
+}
+
+// compacts reports whether compactSome has work to do.
+func (s *Store) compacts() bool { return s.compaction != nil || len(s.sparse) > 0 }
+
+// compactSome does the next steps of the queued compactions. It does more if many changes are
+// staged, so that compactions keep up with the publishers.
+func (s *Store) compactSome() {
+	chunks := max(1, (s.cfg.SegmentSize/compactSteps+4*s.StagedBytes())/s.cfg.ChunkSize)
+	for chunks > 0 && s.compacts() && s.err == nil {
+		if s.compaction == nil {
+			next := s.sparse[0]
+			s.sparse = s.sparse[1:]
+			st := next.stream
+			i := slices.Index(st.segments, next.segment)
+			if i < 0 || s.byID[st.id] != st { // the segment or its stream was removed
+				continue
 			}
+			s.compaction = st.newCompaction(i)
+		}
+		c := s.compaction
+		if chunks -= c.step(chunks); c.n == len(c.old) {
+			s.compaction = nil
+			c.finish()
+			s.queueCleanup(c.stream) // causes a commit, whose checkpoint may remove the old files
 		}
 	}
-	for _, seg := range st.segments[from : i+1] {
-		st.discard(seg, keepFile)
+}
+
+// newCompaction returns a compaction of the segment i. It includes the previous segment if that has
+// few messages left, too.
+func (st *Stream) newCompaction(i int) *compaction {
+	from, seg := i, st.segments[i]
+	if i > 0 && seg.live > 0 {
+		if prev := st.segments[i-1]; prev.full && int(prev.liveSize+seg.liveSize) <= st.store.cfg.SegmentSize/2 {
+			from--
+		}
 	}
-	if fresh.count > 0 {
-		st.write(fresh, data, fileHead)
-		st.endSegment(fresh)
-		st.segments[from] = fresh
-		from++
+	return &compaction{stream: st, old: slices.Clone(st.segments[from : i+1]), fresh: st.newSegment()}
+}
+
+// step copies the messages of the next chunks, at most limit. It returns the number of chunks that
+// it has read.
+func (c *compaction) step(limit int) (read int) {
+	st, offset := c.stream, c.fresh.size
+	c.data = c.data[:0]
+	for c.n < len(c.old) && read < limit {
+		seg := c.old[c.n]
+		if seg.live > 0 {
+			st.loadIndex(seg)
+		}
+		if seg.live == 0 || c.k == len(seg.index) {
+			c.n, c.k = c.n+1, 0
+			continue
+		}
+		if seg.liveInChunk(c.k) > 0 || c.keepFile { // the counts of a damaged segment may be wrong
+			c.copyChunk(seg, st.load(seg, c.k))
+			read++
+		}
+		c.k++
 	}
-	st.segments = append(st.segments[:from], st.segments[i+1:]...)
+	if len(c.data) > 0 {
+		st.write(c.fresh, c.data, offset)
+	}
+	return read
+}
+
+// copyChunk adds the remaining entries of a chunk to c.data and c.fresh.
+func (c *compaction) copyChunk(seg *segment, from *chunk) {
+	st, fresh := c.stream, c.fresh
+	for i := range from.starts {
+		seq := from.seq(i)
+		if seq < st.first || seg.isDeleted(from, i) {
+			continue
+		}
+		if n := len(fresh.index); n == 0 || int(fresh.size-fresh.index[n-1].offset) >= st.store.cfg.ChunkSize {
+			fresh.index = append(fresh.index, indexEntry{seq, fresh.size, fresh.count})
+		}
+		entry := from.entry(i)
+		c.data = append(c.data, entry...)
+		fresh.add(seq, len(entry))
+	}
+}
+
+// messageRemoved removes the copy of a message, if there is one.
+func (c *compaction) messageRemoved(seg *segment, seq uint64, size messageSize) {
+	if seq <= c.fresh.last && slices.Contains(c.old, seg) {
+		c.fresh.markDeletedSeq(seq)
+		c.fresh.live--
+		c.fresh.liveSize -= size.bytes
+	}
+}
+
+// finish replaces the old segments.
+func (c *compaction) finish() {
+	st := c.stream
+	for _, seg := range c.old {
+		st.discard(seg, c.keepFile)
+	}
+	i := slices.Index(st.segments, c.old[0])
+	st.segments = slices.Delete(st.segments, i, i+len(c.old))
+	st.changed = true // the checkpoint that removes the old files must save the state first
+	if c.fresh.live == 0 {
+		st.discard(c.fresh, false)
+		return
+	}
+	st.endSegment(c.fresh)
+	st.segments = slices.Insert(st.segments, i, c.fresh)
+	st.compactIfSparse(c.fresh)
+}
+
+// cancelCompaction ends the running compaction, and discards its new file. The old segments that the
+// stream keeps are queued again.
+func (s *Store) cancelCompaction() {
+	c := s.compaction
+	s.compaction = nil
+	c.stream.discard(c.fresh, false)
+	for _, seg := range c.old {
+		seg.queued = false
+		c.stream.compactIfSparse(seg)
+	}
 }
 
 // discard makes the next checkpoint remove a segment's file. The file cannot be removed earlier,
 // because the saved state of the stream still refers to it. If keepFile is set, the file is renamed
 // instead.
 func (st *Stream) discard(seg *segment, keepFile bool) {
+	if c := st.store.compaction; c != nil && slices.Contains(c.old, seg) {
+		st.store.cancelCompaction()
+	}
 	delete(st.unsynced, seg.fileNumber)
+	delete(st.store.summaries.bySegment, seg)
 	st.forgetCounts(seg)
 	st.store.cache.lastStream = nil // lastLocation may be in this segment
 	st.store.discard(garbage{st.file(seg.fileNumber), keepFile}, int(seg.size))
@@ -89,7 +203,12 @@ func (st *Stream) repair() {
 	for _, d := range damages {
 		st.store.report(Damage{Stream: st.name, File: st.file(d.segment.fileNumber), Text: d.text})
 		if i := slices.Index(st.segments, d.segment); i >= 0 {
-			st.compact(i, true)
+			if i == len(st.segments)-1 {
+				st.endChunk()
+			}
+			c := &compaction{stream: st, old: []*segment{d.segment}, fresh: st.newSegment(), keepFile: true}
+			c.step(math.MaxInt)
+			c.finish()
 		}
 	}
 	st.rebuildCounts()

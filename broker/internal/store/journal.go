@@ -108,14 +108,15 @@ const manyStaged = 1 << 20
 // maxReusedFrame is the capacity of the largest buffer that is kept in freeFrames, in bytes.
 const maxReusedFrame = 4 * manyStaged
 
-// Urgent reports whether there are changes that should be committed now.
+// Urgent reports whether there are changes that should be committed now, or other work for Take.
 func (s *Store) Urgent() bool {
-	return s.urgent || s.StagedBytes() >= manyStaged || len(s.cleanupQueue) > 0 || s.err != nil || s.mustReclaim()
+	return s.urgent || s.StagedBytes() >= manyStaged || len(s.cleanupQueue) > 0 || s.compacts() || s.err != nil || s.mustReclaim()
 }
 
 // Take returns the changes since its last call, or nil if there are none. Commit must be called for
-// the batches in the same order.
+// the batches in the same order. Take also does a step of a compaction, if one is queued.
 func (s *Store) Take() *Batch {
+	s.compactSome()
 	if s.err == nil {
 		s.cleanUp()
 	}

@@ -1,7 +1,7 @@
 package store
 
 // Missing returns the gaps in a stream: the sequences from State.First to State.Last that have no
-// message. It reads only the chunks that have gaps.
+// message. It reads only the chunks whose entries do not have consecutive sequences.
 func (st *Stream) Missing() (list []uint64) {
 	next := st.first
 	addUntil := func(seq uint64) {
@@ -21,9 +21,14 @@ func (st *Stream) Missing() (list []uint64) {
 			from := seg.index[k].seq
 			_, count, to := seg.chunkExtent(k)
 			consecutive := from >= st.first && uint64(count) == to-from
-			if consecutive && len(seg.deletedSeqs) == 0 && seg.liveInChunk(k) == count { // none is deleted
-				addUntil(from)
-				next = to
+			if consecutive {
+				for i := range count {
+					seq := from + uint64(i)
+					if _, deleted := seg.deletedSeqs[seq]; !deleted && !seg.hasDeletedBit(seg.index[k].firstNumber+i) {
+						addUntil(seq)
+						next = seq + 1
+					}
+				}
 				continue
 			}
 			c := st.load(seg, k)

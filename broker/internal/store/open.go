@@ -14,7 +14,7 @@ import (
 // Commit returned without an error.
 func Open(cfg Config) (*Store, error) {
 	s := &Store{cfg: cfg.withDefaults(), version: version1, freeFrames: make(chan []byte, 2), streams: make(map[string]*Stream), byID: make(map[uint32]*Stream)}
-	s.key = checksum(cfg.Key)
+	s.key = checksum(cfg.Key) // for a new store; readKey replaces it with the key of an existing one
 	if cfg.Key == 0 {
 		s.key = checksum(rand.Uint32())
 	}
@@ -110,9 +110,14 @@ func (s *Store) recover() error {
 	}
 	s.markUnsaved()
 	s.skipLostSequences()
-	clear(s.streams) // after the replay, a removed stream can hide a newer one with the same name
+	// Two streams can have had the same name. If the replay has removed the older one, s.streams may
+	// not have the newer one.
+	clear(s.streams)
 	for _, st := range s.byID {
 		s.streams[st.name] = st
+		for _, seg := range st.segments {
+			st.compactIfSparse(seg)
+		}
 	}
 	for id, stateExists := range hasState {
 		switch st := s.byID[id]; {
@@ -138,6 +143,9 @@ func (s *Store) recover() error {
 // The value is true if the directory has a state, even if that is damaged.
 func (s *Store) readStates() (hasState map[uint32]bool, err error) {
 	names, err := s.cfg.FS.List("streams")
+	if err != nil {
+		return nil, err
+	}
 	hasState = make(map[uint32]bool)
 	for _, name := range names {
 		n, err := strconv.ParseUint(name, 10, 32)
@@ -145,7 +153,7 @@ func (s *Store) readStates() (hasState map[uint32]bool, err error) {
 			continue // not a stream
 		}
 		id := uint32(n)
-		st, state, err := s.readState(id)
+		st, stateExists, err := s.readState(id)
 		if err != nil {
 			return nil, err
 		}
@@ -155,13 +163,13 @@ func (s *Store) readStates() (hasState map[uint32]bool, err error) {
 				return nil, err
 			}
 		}
-		if st == nil && state {
+		if st == nil && stateExists {
 			s.unreadable = append(s.unreadable, id)
 		}
-		hasState[id] = state
+		hasState[id] = stateExists
 		s.lastID = max(s.lastID, id)
 	}
-	return hasState, err
+	return hasState, nil
 }
 
 // segmentFiles returns the numbers of the segment files of a stream.
@@ -216,7 +224,7 @@ func (s *Store) replay() error {
 		}
 		if "journal/"+name == spareJournal {
 			// After a power loss during a rename, this name and the name of a file in use can refer
-			// to the same file.
+			// to the same file. If it were then used as the spare one, that file would be overwritten.
 			if err := s.cfg.FS.Remove(spareJournal); err != nil {
 				return err
 			}
@@ -354,7 +362,7 @@ func (s *Store) replayRecord(kind byte, id uint32, body []byte, position uint64)
 		st.maxLost = 0
 		st.replayReference(d)
 	case recordDeleted:
-		st.compactIfSparse(st.remove(d.uvarint()))
+		st.remove(d.uvarint())
 	case recordFirstSeq:
 		st.replayFirst(d.uvarint())
 	case recordLastSeq:

@@ -60,10 +60,7 @@ func (st *Stream) removeReplaced() *segment {
 	case seg.index != nil && st.store.cache.get(seg, seg.chunkOf(r.seq)) != nil: // in memory
 		return nil
 	default:
-		if seg.deletedSeqs == nil {
-			seg.deletedSeqs = make(map[uint64]struct{})
-		}
-		seg.deletedSeqs[r.seq] = struct{}{}
+		seg.markDeletedSeq(r.seq)
 	}
 	st.uncountMessage(seg, r.seq, r.subject, r.messageSize)
 	if len(seg.deletedSeqs) >= maxDeletedSeqs {

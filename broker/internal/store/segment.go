@@ -22,6 +22,7 @@ type segment struct {
 	// deletedSeqs has the sequences of deleted entries that have no bit yet, see replacedMessage.
 	deletedSeqs map[uint64]struct{}
 	full        bool // no more entries are added, and the file has an index
+	queued      bool // the segment is in Store.sparse, or its compaction runs
 	referenced  bool // the journal can refer to large messages in this segment, see large.go
 	// index has an element for each chunk. In a full segment it can be nil; loadIndex then reads it
 	// from the file. chunks is the number of chunks of a full segment.
@@ -42,9 +43,7 @@ const indexEntrySize = 16
 // isDeleted reports whether entry i of a chunk was deleted. The chunk must be a part of the
 // segment.
 func (seg *segment) isDeleted(c *chunk, i int) bool {
-	number := c.entryNumber(i)
-	word := int(number / 64)
-	if word < len(seg.deleted) && seg.deleted[word]&(1<<(number%64)) != 0 {
+	if seg.hasDeletedBit(c.entryNumber(i)) {
 		return true
 	}
 	if len(seg.deletedSeqs) == 0 {
@@ -54,6 +53,12 @@ func (seg *segment) isDeleted(c *chunk, i int) bool {
 	return deleted
 }
 
+// hasDeletedBit reports whether the bit for the entry with that number is set.
+func (seg *segment) hasDeletedBit(number uint32) bool {
+	word := int(number / 64)
+	return word < len(seg.deleted) && seg.deleted[word]&(1<<(number%64)) != 0
+}
+
 // markDeleted sets the bit for the entry with that number.
 func (seg *segment) markDeleted(number uint32) {
 	word := int(number / 64)
@@ -61,6 +66,14 @@ func (seg *segment) markDeleted(number uint32) {
 		seg.deleted = append(seg.deleted, make([]uint64, word+1-len(seg.deleted))...)
 	}
 	seg.deleted[word] |= 1 << (number % 64)
+}
+
+// markDeletedSeq marks an entry as deleted whose number is unknown.
+func (seg *segment) markDeletedSeq(seq uint64) {
+	if seg.deletedSeqs == nil {
+		seg.deletedSeqs = make(map[uint64]struct{})
+	}
+	seg.deletedSeqs[seq] = struct{}{}
 }
 
 // add updates the counts after an entry of size bytes was added at the end.
@@ -184,6 +197,7 @@ func (st *Stream) endFullSegment(seg *segment) {
 	mayHaveMore := seg.referenced && st.store.replaying
 	if int(seg.size) >= st.store.cfg.SegmentSize && !mayHaveMore {
 		st.endSegment(seg)
+		st.compactIfSparse(seg)
 	}
 }
 

@@ -79,7 +79,7 @@ func (st *Stream) encode(position uint64) []byte {
 const (
 	segmentWritable   = 0
 	segmentFull       = 1
-	segmentReferenced = 2 // not full, and segment.referenced is set
+	segmentReferenced = 2 // not full, and the journal can refer to large messages in it
 )
 
 func (seg *segment) encode(e *encoder) {
@@ -87,7 +87,7 @@ func (seg *segment) encode(e *encoder) {
 	switch {
 	case seg.full:
 		kind = segmentFull
-	case seg.referenced: // not needed for a full segment
+	case seg.referenced:
 		kind = segmentReferenced
 	}
 	for _, v := range []uint64{uint64(seg.fileNumber), seg.first, seg.last, uint64(seg.size), uint64(seg.count), uint64(seg.live), uint64(seg.liveSize), kind} {
@@ -111,8 +111,9 @@ func parseSegment(d *decoder) *segment {
 		count: uint32(d.uvarint()), live: uint32(d.uvarint()), liveSize: uint32(d.uvarint())}
 	kind := d.uvarint()
 	seg.full, seg.referenced = kind == segmentFull, kind == segmentReferenced
-	words := d.next(8 * uint64(d.count(8)))
-	for i := 0; i < len(words); i += 8 {
+	const wordSize = 8
+	words := d.next(wordSize * uint64(d.count(wordSize)))
+	for i := 0; i < len(words); i += wordSize {
 		seg.deleted = append(seg.deleted, binary.LittleEndian.Uint64(words[i:]))
 	}
 	if seg.full {
@@ -150,7 +151,7 @@ func (st *Stream) decode(b []byte) error {
 		info := &infos[i]
 		*info = subjectInfo{name: d.string(), first: st.first, last: d.uvarint(), count: d.uvarint()}
 		if st.olderSeqs != nil && info.count > 1 {
-			if info.count > uint64(len(d.b)) {
+			if info.count > uint64(len(d.b)) { // each sequence takes at least one byte
 				return errShort
 			}
 			older := make([]uint64, info.count-1)
@@ -175,7 +176,8 @@ func (st *Stream) decode(b []byte) error {
 }
 
 // Every file starts with a line of fileHead bytes: the name and the version of its format. The
-// files can have different versions. The key files have the highest one.
+// files can have different versions. The files with the key for checksums, which Open reads first,
+// have the highest version of all. So an older program refuses the store before it changes anything.
 const (
 	fileHead = 16
 	version1 = "vigil-store 001\n"

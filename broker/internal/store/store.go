@@ -52,6 +52,8 @@ type Store struct {
 	cfg   Config
 	key   checksum
 	cache cache
+	// summaries let searches skip chunks, see summary.go.
+	summaries summaries
 	// version is the highest version of all files: version1 or version2. A store gets version2 with
 	// its first large message.
 	version string
@@ -74,6 +76,9 @@ type Store struct {
 	lastFile   cachedFile // the segment file that was written last
 	// cleanupQueue has the streams that cleanUp must handle.
 	cleanupQueue []*Stream
+	// sparse has the segments that wait for a compaction. compaction is the one that runs, or nil.
+	sparse     []sparseSegment
+	compaction *compaction
 
 	// unsyncedFiles and unsyncedDirs must be synced before the staged changes are committed.
 	// unsyncedBytes is the number of bytes in these files that were written since the last call of
@@ -141,6 +146,9 @@ func (s *Store) Remove(st *Stream) {
 
 // dropStream removes a stream from memory. The next checkpoint removes its files.
 func (s *Store) dropStream(st *Stream) {
+	if s.compaction != nil && s.compaction.stream == st {
+		s.compaction = nil
+	}
 	s.closeLastFile()
 	if s.streams[st.name] == st { // otherwise, a newer stream has the same name
 		delete(s.streams, st.name)
@@ -148,6 +156,7 @@ func (s *Store) dropStream(st *Stream) {
 	delete(s.byID, st.id)
 	for _, seg := range st.segments {
 		s.garbageSize += int(seg.size)
+		delete(s.summaries.bySegment, seg)
 	}
 	if s.cfg.Volatile {
 		s.setErr(s.removeFiles(st.id))

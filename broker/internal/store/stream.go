@@ -5,8 +5,6 @@ import (
 	"math"
 	"slices"
 	"time"
-
-	"vigil/internal/subject"
 )
 
 // Limits are the limits of a stream. The stream removes its oldest messages to stay within them. 0
@@ -235,121 +233,8 @@ func (st *Stream) Get(seq uint64) (Message, bool) {
 	return Message{}, false
 }
 
-// Next returns the first message from seq on that the filter selects. steps limits the work: each
-// examined message takes one step, and one more for each KiB of its payload. If the filter selects
-// none of the examined messages, found is false. next is the sequence at which the caller should
-// continue.
-func (st *Stream) Next(seq uint64, f Filter, steps int) (m Message, found bool, next uint64) {
-	if m, ok := st.nextCached(seq); ok && f.Matches(m.Subject) {
-		return m, true, m.Seq + 1
-	}
-	if len(f) == 1 && !subject.HasWildcard(f[0]) {
-		info := infoOf(&st.subjects, f[0])
-		if info == nil || info.last < seq {
-			return Message{}, false, max(seq, st.last+1)
-		}
-		seq = st.skipTo(info, seq)
-	}
-	for loc := range st.messagesFrom(seq) {
-		m := loc.message()
-		if f.Matches(m.Subject) {
-			st.store.cache.lastStream, st.store.cache.lastLocation = st, loc
-			return m, true, m.Seq + 1
-		}
-		if steps -= 1 + len(m.Payload)>>10; steps <= 0 { // there may be a message after this one
-			return Message{}, false, m.Seq + 1
-		}
-	}
-	return Message{}, false, max(seq, st.last+1)
-}
-
-// skipTo returns the sequence at which a search for a subject can start: seq, or a higher one if no
-// message between the two has the subject.
-func (st *Stream) skipTo(info *subjectInfo, seq uint64) uint64 {
-	switch {
-	case st.olderSeqs != nil:
-		older := st.olderSeqs[info.name]
-		if i, _ := slices.BinarySearch(older, seq); i < len(older) {
-			return older[i]
-		}
-		return info.last
-	case info.count == 1:
-		return max(seq, st.lastOf(info))
-	}
-	return max(seq, info.first)
-}
-
-// nextCached returns the message with the sequence seq if it directly follows the message that Next
-// returned last. So a consumer that reads messages in order needs no search.
-func (st *Stream) nextCached(seq uint64) (m Message, ok bool) {
-	c := &st.store.cache
-	p := &c.lastLocation
-	if c.lastStream != st || seq < st.first {
-		return m, false
-	}
-	follows := p.i+1 < len(p.chunk.starts) && p.chunk.seq(p.i+1) == seq
-	if !follows || p.segment.isDeleted(p.chunk, p.i+1) {
-		return m, false
-	}
-	p.i++
-	return p.message(), true
-}
-
-// LastOf returns the last message of a subject, or false if the stream has no message with it.
-func (st *Stream) LastOf(subject []byte) (Message, bool) {
-	info := infoOf(&st.subjects, subject)
-	if info == nil {
-		return Message{}, false
-	}
-	return st.Get(st.lastOf(info))
-}
-
-// lastOf returns the sequence of a subject's last message. If that is unknown because the last
-// message was deleted, lastOf searches for the previous one.
-func (st *Stream) lastOf(info *subjectInfo) uint64 {
-	if _, unknown := st.subjects.lastUnknown[info.name]; unknown {
-		delete(st.subjects.lastUnknown, info.name)
-		if info.count == 1 && st.has(info.first, info.name) { // no search is needed
-			info.last = info.first
-		} else {
-			info.last = st.lastBefore(info.last+1, info.name)
-		}
-	}
-	return info.last
-}
-
-// findLastMessages finds the last message of each subject in subjects.lastUnknown. It reads the
-// stream only once, from the end.
-func (st *Stream) findLastMessages() {
-	unknown := st.subjects.lastUnknown
-	for name := range unknown {
-		if info := infoOf(&st.subjects, name); info.count == 1 && st.has(info.first, name) {
-			info.last = info.first
-			delete(unknown, name)
-		}
-	}
-	if len(unknown) == 0 {
-		return
-	}
-	for loc := range st.messagesBefore(st.last + 1) {
-		m := loc.message()
-		if _, ok := unknown[string(m.Subject)]; ok {
-			infoOf(&st.subjects, m.Subject).last = m.Seq
-			if delete(unknown, string(m.Subject)); len(unknown) == 0 {
-				return
-			}
-		}
-	}
-}
-
-// has reports whether there is a message with this sequence and subject.
-func (st *Stream) has(seq uint64, subject string) bool {
-	m, ok := st.Get(seq)
-	return ok && string(m.Subject) == subject
-}
-
-// Subjects returns the subjects that a filter selects. The stream must not be changed during the
-// loop.
+// Subjects returns the subjects that a filter selects; those of each pattern are sorted by name. The
+// stream must not be changed during the loop.
 func (st *Stream) Subjects(f Filter) iter.Seq2[string, Subject] {
 	return func(yield func(string, Subject) bool) {
 		for info := range st.subjects.matching(f) {
@@ -434,67 +319,34 @@ func (st *Stream) search(low, end uint64, time int64) (seq uint64, ok bool) {
 
 // Delete removes a message. It returns false if the stream does not have it.
 func (st *Stream) Delete(seq uint64) bool {
-	seg := st.delete(seq)
-	st.compactIfSparse(seg)
-	return seg != nil
+	if seq < st.first || !st.remove(seq) {
+		return false
+	}
+	st.store.beginRecord(recordDeleted, st.id).uvarint(seq)
+	st.store.endRecord(true)
+	return true
 }
+
+// deleteSteps is the work to delete a message, in the steps of Next.
+const deleteSteps = 5
 
 // DeleteMatching deletes the messages with seq <= sequence < end that a filter selects. To return
-// soon, it deletes at most limit messages, and stops after 10*limit consecutive messages that are
-// not selected. next is the sequence at which to continue, or end if nothing is left to do.
+// soon, it deletes at most limit messages, and fewer if it has to search for them. next is the
+// sequence at which to continue, or end if nothing is left to do.
 func (st *Stream) DeleteMatching(f Filter, seq, end uint64, limit int) (deleted int, next uint64) {
-	var last *segment
-	for next = seq; next < end && deleted < limit; {
-		m, found, after := st.Next(next, f, 10*limit)
-		next = min(after, end)
-		if !found {
-			break
+	for steps := deleteSteps * limit; seq < end && steps > 0; steps -= deleteSteps {
+		m, found, after := st.next(seq, f, &steps)
+		if seq = after; found && m.Seq < end {
+			steps -= len(m.Payload) >> 10
+			st.Delete(m.Seq)
+			deleted++
 		}
-		if m.Seq >= end {
-			next = end
-			break
-		}
-		// Compact a segment only after the last deletion from it. If all its messages are deleted,
-		// it needs no compaction at all.
-		seg := st.delete(m.Seq)
-		if seg != last {
-			st.compactIfSparse(last)
-		}
-		last = seg
-		deleted++
 	}
-	if next == end {
-		st.compactIfSparse(last)
-	}
-	return deleted, next
+	return deleted, min(seq, end)
 }
 
-// delete removes a message and returns its segment, or nil if the stream does not have it.
-func (st *Stream) delete(seq uint64) *segment {
-	if seq < st.first {
-		return nil
-	}
-	seg := st.remove(seq)
-	if seg != nil {
-		st.store.beginRecord(recordDeleted, st.id).uvarint(seq)
-		st.store.endRecord(true)
-	}
-	return seg
-}
-
-// compactIfSparse calls compact for a full segment if more than half of its bytes belong to deleted
-// messages. seg can be nil.
-func (st *Stream) compactIfSparse(seg *segment) {
-	if seg == nil || !seg.full || seg.live == 0 || seg.liveSize >= seg.size/2 {
-		return
-	}
-	if i := slices.Index(st.segments, seg); i >= 0 {
-		st.compact(i, false)
-	}
-}
-
-// remove does the same as delete, but writes no record to the journal.
-func (st *Stream) remove(seq uint64) *segment {
+// remove does the same as Delete, but writes no record to the journal.
+func (st *Stream) remove(seq uint64) bool {
 	var seg *segment
 	if seq == st.replaced.seq {
 		seg = st.removeReplaced()
@@ -503,7 +355,7 @@ func (st *Stream) remove(seq uint64) *segment {
 	if seg == nil {
 		loc, ok := st.find(seq)
 		if !ok || loc.chunk.seq(loc.i) != seq {
-			return nil
+			return false
 		}
 		seg = loc.segment
 		st.uncountAt(loc)
@@ -512,7 +364,8 @@ func (st *Stream) remove(seq uint64) *segment {
 	if seq == st.first {
 		st.dropWhile(func(uint64, int64) bool { return false }) // removes no message, but updates st.first
 	}
-	return seg
+	st.compactIfSparse(seg)
+	return true
 }
 
 // uncountAt does the same as uncountMessage, for the message at a location.
@@ -530,6 +383,9 @@ func (st *Stream) uncountMessage(seg *segment, seq uint64, subject []byte, size 
 	seg.live--
 	seg.liveSize -= size.bytes
 	st.uncountMatches(seg, seq, subject)
+	if c := st.store.compaction; c != nil {
+		c.messageRemoved(seg, seq, size)
+	}
 	if st.onRemoved != nil {
 		st.onRemoved(seq, subject)
 	}
@@ -561,40 +417,6 @@ func (st *Stream) uncountMessage(seg *segment, seq uint64, subject []byte, size 
 	case len(older) > 0:
 		if i, found := slices.BinarySearch(older, seq); found {
 			st.olderSeqs[info.name] = slices.Delete(older, i, i+1)
-		}
-	}
-}
-
-// lastBefore returns the sequence of the last message of a subject before seq, or 0.
-func (st *Stream) lastBefore(seq uint64, subject string) uint64 {
-	for loc := range st.messagesBefore(seq) {
-		if m := loc.message(); string(m.Subject) == subject {
-			return m.Seq
-		}
-	}
-	return 0
-}
-
-// messagesBefore returns the messages before seq, from the last to the first.
-func (st *Stream) messagesBefore(seq uint64) iter.Seq[location] {
-	return func(yield func(location) bool) {
-		for _, seg := range slices.Backward(st.segments) {
-			if seg.first >= seq {
-				continue
-			}
-			st.loadIndex(seg)
-			for k := seg.chunkOf(seq); k >= 0; k-- {
-				st.loadIndex(seg) // yield may have dropped the index from the cache
-				c := st.load(seg, k)
-				for i := c.indexFrom(seq) - 1; i >= 0; i-- {
-					if c.seq(i) < st.first {
-						return
-					}
-					if !seg.isDeleted(c, i) && !yield(location{seg, c, i}) {
-						return
-					}
-				}
-			}
 		}
 	}
 }
@@ -691,8 +513,13 @@ func (st *Stream) enforceLimits() {
 	}
 }
 
+// expireStep is the maximum number of messages that one call of Expire removes. That takes about a
+// millisecond.
+const expireStep = 2000
+
 // Expire removes the messages that have reached Limits.Age. It returns the time at which the next
-// message will reach this age, or 0 for never. now and the result are on the wall clock, which can
+// message will reach this age, or 0 for never. If it has left some for the next call, it returns
+// now. now and the result are on the wall clock, which can
 // be wrong and corrected later. monotonic is the time on a clock that is never set. All times are
 // in nanoseconds.
 func (st *Stream) Expire(now, monotonic int64) (next int64) {
@@ -700,7 +527,11 @@ func (st *Stream) Expire(now, monotonic int64) (next int64) {
 	if age <= 0 {
 		return 0
 	}
+	steps := expireStep
 	for st.messages > 0 && st.first <= st.last { // the count may still include damaged messages
+		if steps <= 0 {
+			return now
+		}
 		stored, end := st.storedBefore(now, monotonic)
 		if now-age < stored {
 			if age > math.MaxInt64-stored {
@@ -708,7 +539,10 @@ func (st *Stream) Expire(now, monotonic int64) (next int64) {
 			}
 			return stored + age
 		}
-		st.dropWhile(func(seq uint64, time int64) bool { return seq < end || time <= now-age && isPossible(time, now) })
+		st.dropWhile(func(seq uint64, time int64) bool {
+			steps--
+			return steps >= 0 && (seq < end || time <= now-age && isPossible(time, now))
+		})
 		st.store.queueCleanup(st)
 	}
 	return 0

@@ -203,6 +203,28 @@ func (x *subjectIndex) matching(f Filter) iter.Seq[*subjectInfo] {
 	}
 }
 
+// A filter selects few subjects if it has at most fewPatterns patterns, and the subjects that each
+// pattern may match are in at most fewBlocks blocks.
+const fewPatterns, fewBlocks = 8, 8
+
+// selectsFew reports whether matching needs little time for a filter.
+func (x *subjectIndex) selectsFew(f Filter) bool {
+	if len(f) > fewPatterns {
+		return false
+	}
+	for _, pattern := range f {
+		if !subject.HasWildcard(pattern) {
+			continue
+		}
+		prefix := subject.LiteralPrefix(pattern)
+		block, _, _ := findSubject(x, prefix)
+		if after := block + fewBlocks; after < len(x.blocks) && strings.HasPrefix(x.blocks[after].from, prefix) {
+			return false
+		}
+	}
+	return true
+}
+
 // matchingPattern returns the subjects that match one pattern of a filter.
 func (x *subjectIndex) matchingPattern(pattern string) iter.Seq[*subjectInfo] {
 	return func(yield func(*subjectInfo) bool) {

@@ -1,0 +1,219 @@
+package store
+
+import (
+	"iter"
+	"slices"
+
+	"vigil/internal/subject"
+)
+
+// Next returns the first message from seq on that the filter selects. steps limits the work: each
+// examined message takes one step, and one more for each KiB of its payload. Reading from the disk
+// takes steps, too. If the filter selects none of the examined messages, found is false. next is the
+// sequence at which the caller should continue.
+func (st *Stream) Next(seq uint64, f Filter, steps int) (m Message, found bool, next uint64) {
+	if m, ok := st.nextCached(seq); ok && f.Matches(m.Subject) {
+		return m, true, m.Seq + 1
+	}
+	return st.next(seq, f, &steps)
+}
+
+// readSteps is the work to read a chunk from its file, in the steps of Next.
+const readSteps = 200
+
+// next does the same as Next, and subtracts its work from steps.
+//
+// Most filters select a message soon. So next asks the index of subjects only after it has examined
+// one chunk without success, unless the filter is a single subject.
+func (st *Stream) next(seq uint64, f Filter, steps *int) (m Message, found bool, next uint64) {
+	seq = max(seq, st.first)
+	var wanted subjectHashes // nil if any chunk may have a selected message
+	narrowed := len(f) == 0
+	if len(f) == 1 && !subject.HasWildcard(f[0]) {
+		seq, wanted = st.narrow(seq, f)
+		narrowed = true
+	}
+	for n := st.segmentAt(seq); n < len(st.segments) && seq <= st.last; n = st.segmentAt(seq) {
+		seg := st.segments[n]
+		st.loadIndex(seg)
+		k := st.store.summaries.skip(seg, seg.chunkOf(seq), wanted)
+		if k == len(seg.index) {
+			seq = seg.last + 1
+			continue
+		}
+		_, _, end := seg.chunkExtent(k)
+		if !st.isOpen(seg, k) && st.store.cache.get(seg, k) == nil {
+			*steps -= readSteps
+		}
+		c := st.load(seg, k)
+		for i := c.indexFrom(seq); i < len(c.starts); i++ {
+			if seg.isDeleted(c, i) {
+				continue
+			}
+			loc := location{seg, c, i}
+			m := loc.message()
+			if f.Matches(m.Subject) {
+				st.store.cache.lastStream, st.store.cache.lastLocation = st, loc
+				return m, true, m.Seq + 1
+			}
+			if *steps -= 1 + len(m.Payload)>>10; *steps <= 0 { // there may be a message after this one
+				return Message{}, false, m.Seq + 1
+			}
+		}
+		if wanted != nil && seq <= c.first {
+			st.summarize(seg, k, c)
+		}
+		if seq = end; *steps <= 0 {
+			return Message{}, false, seq
+		}
+		if !narrowed {
+			seq, wanted = st.narrow(seq, f)
+			narrowed = true
+		}
+	}
+	return Message{}, false, max(seq, st.last+1)
+}
+
+// narrow uses the index of subjects to shorten a search from seq on. No message from seq to before
+// start has a selected subject. wanted has the selected subjects, and is valid until the next call.
+// If the filter may select many subjects, narrow returns seq and nil.
+func (st *Stream) narrow(seq uint64, f Filter) (start uint64, wanted subjectHashes) {
+	if !st.subjects.selectsFew(f) {
+		return seq, nil
+	}
+	start, wanted = max(seq, st.last+1), st.store.summaries.wanted[:0]
+	for info := range st.subjects.matching(f) {
+		if info.last >= seq {
+			start = min(start, st.skipTo(info, seq))
+			wanted = append(wanted, hashSubject(info.name))
+		}
+	}
+	st.store.summaries.wanted = wanted
+	return start, wanted
+}
+
+// skipTo returns the sequence at which a search for a subject can start: seq, or a higher one if no
+// message between the two has the subject.
+func (st *Stream) skipTo(info *subjectInfo, seq uint64) uint64 {
+	switch {
+	case st.olderSeqs != nil:
+		older := st.olderSeqs[info.name]
+		if i, _ := slices.BinarySearch(older, seq); i < len(older) {
+			return older[i]
+		}
+		return info.last
+	case info.count == 1, info.count == 2 && info.first < seq && st.has(info.first, info.name): // only the last one is left
+		return max(seq, st.lastOf(info))
+	}
+	return max(seq, info.first)
+}
+
+// nextCached returns the message with the sequence seq if it directly follows the message that Next
+// returned last. So a consumer that reads messages in order needs no search.
+func (st *Stream) nextCached(seq uint64) (m Message, ok bool) {
+	c := &st.store.cache
+	p := &c.lastLocation
+	if c.lastStream != st || seq < st.first {
+		return m, false
+	}
+	follows := p.i+1 < len(p.chunk.starts) && p.chunk.seq(p.i+1) == seq
+	if !follows || p.segment.isDeleted(p.chunk, p.i+1) {
+		return m, false
+	}
+	p.i++
+	return p.message(), true
+}
+
+// LastOf returns the last message of a subject, or false if the stream has no message with it.
+func (st *Stream) LastOf(subject []byte) (Message, bool) {
+	info := infoOf(&st.subjects, subject)
+	if info == nil {
+		return Message{}, false
+	}
+	return st.Get(st.lastOf(info))
+}
+
+// lastOf returns the sequence of a subject's last message. If that is unknown because the last
+// message was deleted, lastOf searches for the previous one.
+func (st *Stream) lastOf(info *subjectInfo) uint64 {
+	if _, unknown := st.subjects.lastUnknown[info.name]; unknown {
+		delete(st.subjects.lastUnknown, info.name)
+		if info.count == 1 && st.has(info.first, info.name) { // no search is needed
+			info.last = info.first
+		} else {
+			info.last = st.lastBefore(info.last+1, info.name)
+		}
+	}
+	return info.last
+}
+
+// findLastMessages finds the last message of each subject in subjects.lastUnknown. It reads the
+// stream only once, from the end.
+func (st *Stream) findLastMessages() {
+	unknown := st.subjects.lastUnknown
+	for name := range unknown {
+		if info := infoOf(&st.subjects, name); info.count == 1 && st.has(info.first, name) {
+			info.last = info.first
+			delete(unknown, name)
+		}
+	}
+	if len(unknown) == 0 {
+		return
+	}
+	for loc := range st.messagesBefore(st.last+1, nil) {
+		m := loc.message()
+		if _, ok := unknown[string(m.Subject)]; ok {
+			infoOf(&st.subjects, m.Subject).last = m.Seq
+			if delete(unknown, string(m.Subject)); len(unknown) == 0 {
+				return
+			}
+		}
+	}
+}
+
+// has reports whether there is a message with this sequence and subject.
+func (st *Stream) has(seq uint64, subject string) bool {
+	m, ok := st.Get(seq)
+	return ok && string(m.Subject) == subject
+}
+
+// lastBefore returns the sequence of the last message of a subject before seq, or 0.
+func (st *Stream) lastBefore(seq uint64, subject string) uint64 {
+	for loc := range st.messagesBefore(seq, subjectHashes{hashSubject(subject)}) {
+		if m := loc.message(); string(m.Subject) == subject {
+			return m.Seq
+		}
+	}
+	return 0
+}
+
+// messagesBefore returns the messages before seq, from the last to the first. If wanted is not nil,
+// it may leave out messages with other subjects.
+func (st *Stream) messagesBefore(seq uint64, wanted subjectHashes) iter.Seq[location] {
+	return func(yield func(location) bool) {
+		for _, seg := range slices.Backward(st.segments) {
+			if seg.first >= seq {
+				continue
+			}
+			st.loadIndex(seg)
+			for k := seg.chunkOf(seq); k >= 0; k-- {
+				if st.store.summaries.of(seg).excludes(k, wanted) {
+					continue
+				}
+				st.loadIndex(seg) // yield may have dropped the index from the cache
+				c := st.load(seg, k)
+				for i := c.indexFrom(seq) - 1; i >= 0; i-- {
+					if c.seq(i) < st.first {
+						return
+					}
+					if !seg.isDeleted(c, i) && !yield(location{seg, c, i}) {
+						return
+					}
+				}
+				if wanted != nil {
+					st.summarize(seg, k, c)
+				}
+			}
+		}
+	}
+}
