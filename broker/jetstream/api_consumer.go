@@ -205,8 +205,8 @@ func (e *engine) makeConsumer(s *stream, config consumerConfig) *streamConsumer 
 }
 
 // countStep is the number of chunks that one call of [store.Stream.PrepareCount] may read. That is
-// about 1 MiB, and takes a few milliseconds.
-const countStep = 32
+// about 512 KiB, and takes about a millisecond.
+const countStep = 16
 
 // prepareStart counts a part of the messages that a new consumer will deliver. It returns true when
 // the count is complete; until then, call it again. Only a consumer that begins in the middle of a

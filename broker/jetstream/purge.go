@@ -20,8 +20,8 @@ type purge struct {
 	reply []byte
 }
 
-// purgeStep is the maximum number of messages that one step removes. That takes a few milliseconds.
-const purgeStep = 1000
+// purgeStep is the maximum number of messages that one step removes. That takes about a millisecond.
+const purgeStep = 500
 
 // newPurge returns a purge of the messages with sequences below end. With a filter, it only removes
 // matching messages. If keep is above 0, end is not used: the purge removes all messages except the

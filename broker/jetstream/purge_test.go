@@ -10,7 +10,7 @@ import (
 
 // A long purge takes several steps. Messages that are stored meanwhile stay, and one answer reports the total.
 func TestLongPurge(t *testing.T) {
-	const messages = 6*purgeStep + 10
+	const messages = 12*purgeStep + 10
 	for request, want := range map[string]struct{ purged, first uint64 }{
 		`{"filter":"s.*.a"}`:                             {messages / 2, 1},
 		`{"filter":"s.*.a","keep":5}`:                    {messages/2 - 5, 1},

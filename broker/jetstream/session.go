@@ -8,6 +8,7 @@ import (
 	"math"
 	"net"
 	"os"
+	"runtime"
 	"sync"
 	"time"
 
@@ -285,25 +286,9 @@ func (s *session) run() (err error) {
 		}
 		select {
 		case i := <-in:
-			if i.b == nil {
-				return io.ErrUnexpectedEOF
-			}
-			now := time.Now()
-			i.conn.engine.setTime(now)
-			if now.Sub(s.service.diskGuard.measured) >= maxMeasurementAge {
-				s.measureDisk(now)
-			}
-			if err := i.conn.handleInput(i.b); err != nil {
-				return err
-			}
+			err = s.handleInput(i)
 		case result := <-s.commitResults:
-			broken := errors.Is(result.err, store.ErrBroken)
-			if broken {
-				s.storeFailed(result)
-			}
-			if s.finishCommit(result); result.err != nil && !broken {
-				return result.err
-			}
+			err = s.handleResult(result)
 		case now := <-timer.C: // the code after this select runs what is due
 			if s.service.diskGuard.full() {
 				s.measureDisk(now) // there may be free space again
@@ -321,6 +306,17 @@ func (s *session) run() (err error) {
 				c.engine.stop()
 			}
 		}
+		// During long work, the timer is always due, and select may choose it many times in a row.
+		// Acks must not wait for that.
+		if err == nil && len(s.commitResults) > 0 {
+			err = s.handleResult(<-s.commitResults)
+		}
+		if err == nil && len(in) > 0 {
+			err = s.handleInput(<-in)
+		}
+		if err != nil {
+			return err
+		}
 		now := time.Now()
 		if err := s.reopen(now); err != nil {
 			return err
@@ -337,8 +333,38 @@ func (s *session) run() (err error) {
 		if !s.committing {
 			s.startCommit(now)
 		}
-		timer.Reset(s.idleTime(now, next))
+		wait := s.idleTime(now, next)
+		if wait < time.Microsecond { // without a wait, commitLoop might get this CPU only after 10 ms
+			runtime.Gosched()
+		}
+		timer.Reset(wait)
 	}
+}
+
+// handleInput passes the data of one read to its engine.
+func (s *session) handleInput(i input) error {
+	if i.b == nil {
+		return io.ErrUnexpectedEOF
+	}
+	now := time.Now()
+	i.conn.engine.setTime(now)
+	if now.Sub(s.service.diskGuard.measured) >= maxMeasurementAge {
+		s.measureDisk(now)
+	}
+	return i.conn.handleInput(i.b)
+}
+
+// handleResult ends a commit. It returns the commit's error, unless the store is broken: run then
+// opens it again.
+func (s *session) handleResult(result commitResult) error {
+	broken := errors.Is(result.err, store.ErrBroken)
+	if broken {
+		s.storeFailed(result)
+	}
+	if s.finishCommit(result); broken {
+		return nil
+	}
+	return result.err
 }
 
 // outputSize returns the length of the output that no commitJob includes yet, in bytes.

@@ -40,9 +40,9 @@ func (s *Store) newCheckpoint() *checkpoint {
 		}
 		cp.streams = append(cp.streams, saved)
 		clear(st.unsynced)
-		st.changed = false
+		st.changed, st.replacements = false, 0
 	}
-	s.removedStreams, s.garbage, s.garbageSize = nil, nil, 0
+	s.removedStreams, s.garbage, s.garbageSize, s.wantsCheckpoint = nil, nil, 0, false
 	s.olderFiles, s.fileStart = nil, s.position
 	s.position += fileHead
 	return cp

@@ -20,13 +20,18 @@
 //
 // A checkpoint makes old journal files unnecessary. It syncs the segments, and saves the state of
 // each changed stream: everything except the messages. It also removes the segments that no stream
-// uses any more. A checkpoint runs when the journal file is full, or when the unused segments are
-// as large as a journal file. Meanwhile, commits write to the next journal file. To open a store,
-// Open reads the states, and then applies the changes in the journal to them.
+// uses any more. A checkpoint runs when the journal file is full, when the unused segments are as
+// large as a journal file, or after many changes of keys. Meanwhile, commits write to the next
+// journal file. To open a store, Open reads the states, and then applies the changes in the journal
+// to them.
+//
+// If more than half of a segment is deleted, a compaction copies the rest to a new segment. Each
+// call of [Store.Take] does a short step of it.
 //
 // The memory for a stream is about 100 bytes for each subject. If the limit per subject is more
 // than one message, each message needs 8 more bytes. Messages are only on disk, except for the
 // chunk that each stream is filling, and the 64 chunks that the store has read or written last.
+// Searches use up to 8 MiB more, see summary.go.
 //
 // After a failed write or sync, the store is broken: it commits nothing more, and does not retry
 // the sync. Open it again to continue with everything that was committed. Damaged files are

@@ -137,7 +137,7 @@ func (s *Store) Take() *Batch {
 	s.unsyncedFiles, s.unsyncedDirs, s.unsyncedBytes = nil, nil, 0
 	s.position += uint64(len(b.frame))
 	journalFull := int(s.position-s.fileStart) >= s.cfg.JournalSize
-	needsCheckpoint := journalFull || s.garbageSize >= s.cfg.JournalSize || mustReclaim
+	needsCheckpoint := journalFull || s.wantsCheckpoint || s.garbageSize >= s.cfg.JournalSize || mustReclaim
 	if needsCheckpoint && !s.checkpointing.Load() {
 		b.checkpoint, b.waitForCheckpoint = s.newCheckpoint(), mustReclaim
 		b.nextFileStart = s.fileStart

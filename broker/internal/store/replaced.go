@@ -90,3 +90,14 @@ func (st *Stream) markDeletedSeqs(seg *segment) {
 	}
 	seg.deletedSeqs = nil
 }
+
+// minReplacements is the lowest number of replaced messages that causes a checkpoint.
+const minReplacements = 64 << 10
+
+// countReplacement asks for a checkpoint when as many messages were replaced as the stream has
+// subjects. Open would then need several times longer for the journal than for a new state.
+func (st *Stream) countReplacement() {
+	if st.replacements++; st.replacements >= max(minReplacements, st.subjects.count) {
+		st.store.wantsCheckpoint = true
+	}
+}

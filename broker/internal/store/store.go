@@ -97,6 +97,8 @@ type Store struct {
 	garbage       []garbage
 	garbageSize   int
 	reclaimAtOnce bool // set by ReclaimAtOnce
+	// wantsCheckpoint is set if a checkpoint should run before the journal file is full.
+	wantsCheckpoint bool
 	// Both err and broken mean that the store is broken. err is the first error of a write to a
 	// segment. broken is the first error of a commit or checkpoint, which can run in another
 	// goroutine.

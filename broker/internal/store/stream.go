@@ -63,6 +63,8 @@ type Stream struct {
 	savedPosition uint64
 	// changed is set if the stream has changed since its state was last saved.
 	changed bool
+	// replacements counts the messages that Limits.PerSubject has removed since the state was last saved.
+	replacements int
 	// maxLost is an upper limit for the number of this stream's messages that were lost in damaged
 	// parts of the journal, see reportLost.
 	maxLost uint64
@@ -117,6 +119,7 @@ func (st *Stream) Append(now int64, subject, header, payload []byte) uint64 {
 			oldest = st.olderSeqs[info.name][0]
 		}
 		st.Delete(oldest)
+		st.countReplacement()
 	}
 	st.enforceLimits()
 	return m.Seq

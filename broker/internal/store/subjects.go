@@ -44,6 +44,9 @@ type subjectIndex struct {
 	// lastUnknown has the subjects whose last message was deleted. Stream.lastOf searches for the
 	// new last one only when it is needed.
 	lastUnknown map[string]struct{}
+	// lastBlock and lastIndex are the last result of findSubject. To store one message, the store
+	// looks for its subject several times.
+	lastBlock, lastIndex int
 }
 
 // subjectBlock has consecutive subjects of the index, at most blockSize. With blocks, a new subject
@@ -60,6 +63,9 @@ const blockSize = 128
 // findSubject returns the index of the block with a subject, and the index of the subject in that
 // block. If found is false, the subject must be inserted there.
 func findSubject[T subject.Text](x *subjectIndex, name T) (block, i int, found bool) {
+	if block, i := x.lastBlock, x.lastIndex; block < len(x.blocks) && i < len(x.blocks[block].infos) && x.blocks[block].infos[i].name == string(name) {
+		return block, i, true
+	}
 	low, high := 0, len(x.blocks)
 	for low < high { // find the first block that begins after the name; the block before it is the result
 		if middle := (low + high) / 2; x.blocks[middle].from <= string(name) {
@@ -80,6 +86,7 @@ func findSubject[T subject.Text](x *subjectIndex, name T) (block, i int, found b
 			high = middle
 		}
 	}
+	x.lastBlock, x.lastIndex = block, low
 	return block, low, low < len(infos) && infos[low].name == string(name)
 }
 
