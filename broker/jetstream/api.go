@@ -49,17 +49,12 @@ var apiHandlers = []struct {
 	{"STREAM.PURGE.", 1, "stream_purge", (*engine).streamPurge},
 	{"STREAM.NAMES", 0, "stream_names", (*engine).streamNames},
 	{"STREAM.LIST", 0, "stream_list", (*engine).streamList},
-	{"STREAM.SNAPSHOT.", 1, "stream_snapshot", (*engine).streamSnapshot},
-	{"STREAM.RESTORE.", 1, "stream_restore", (*engine).streamRestore},
 	{"STREAM.MSG.GET.", 1, "stream_msg_get", (*engine).messageGet},
 	{"STREAM.MSG.DELETE.", 1, "stream_msg_delete", (*engine).messageDelete},
 	{"CONSUMER.CREATE.", 1, "consumer_create", (*engine).consumerCreate},
 	{"CONSUMER.DURABLE.CREATE.", 2, "consumer_create", (*engine).consumerCreate},
 	{"CONSUMER.INFO.", 2, "consumer_info", (*engine).consumerInfo},
 	{"CONSUMER.DELETE.", 2, "consumer_delete", (*engine).consumerDelete},
-	{"CONSUMER.PAUSE.", 2, "consumer_pause", (*engine).consumerPause},
-	{"CONSUMER.RESET.", 2, "consumer_reset", (*engine).consumerReset},
-	{"CONSUMER.UNPIN.", 2, "consumer_unpin", (*engine).consumerUnpin},
 	{"CONSUMER.NAMES.", 1, "consumer_names", (*engine).consumerNames},
 	{"CONSUMER.LIST.", 1, "consumer_list", (*engine).consumerList},
 }
@@ -158,7 +153,7 @@ func (e *engine) handleRequest(op *wire.Op) {
 		e.refuse(op, apiErrorf(503, 10010, "JetStream clustering support required"))
 		return
 	}
-	e.refuse(op, errNotSupported(subject))
+	e.refuse(op, apiErrorf(400, errBadRequest.ErrCode, "%s is not supported", subject))
 }
 
 // publishThroughDomain stores a message for a key-value or object bucket that a client has sent

@@ -227,7 +227,6 @@ func (e *engine) streamDelete(r *apiRequest) (any, *apiError) {
 	for _, c := range sorted(s.consumers.byName) {
 		e.removeConsumer(c, "409 Consumer Deleted")
 	}
-	s.stopCopying()
 	e.unsubscribe(s, nil)
 	e.timers.remove(&s.expiry)
 	delete(e.streams, s.config.Name)

@@ -55,8 +55,7 @@ type engine struct {
 	clockOffset int64 // wall clock minus monotonic clock, in nanoseconds
 	out         output
 	streams     map[string]*stream
-	streamBySID map[string]*stream        // by subscription ID
-	listeners   map[string]func(*wire.Op) // handlers of further subscriptions, by their ID; see listen
+	streamBySID map[string]*stream // by subscription ID
 	lastSID     int
 	// subjectChanges is incremented whenever the subjects of a stream may have changed. A push
 	// consumer then calls streamsOf again, see pushState.streams.
@@ -77,8 +76,7 @@ type engine struct {
 // newEngine returns an engine without streams.
 func (s *sharedState) newEngine(account Account, domain string, subscriber func([]byte, bool) uint64, now int64) *engine {
 	e := &engine{sharedState: s, account: account, domain: domain, quotedDomain: quote(domain), findSubscriber: subscriber, now: now,
-		randomName: func() string { return rand.Text()[:12] }, streams: make(map[string]*stream), streamBySID: make(map[string]*stream),
-		listeners: make(map[string]func(*wire.Op))}
+		randomName: func() string { return rand.Text()[:12] }, streams: make(map[string]*stream), streamBySID: make(map[string]*stream)}
 	e.findListener = func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) }
 	s.engines = append(s.engines, e)
 	return e
@@ -208,7 +206,6 @@ func (e *engine) addStream(config streamConfig, created time.Time, stored *store
 	e.timers.add(&s.expiry)
 	e.streams[config.Name] = s
 	e.subscribe(s)
-	s.startCopying()
 	return s
 }
 
@@ -278,8 +275,6 @@ func (e *engine) handleOp(op *wire.Op) {
 	default:
 		if s := e.streamBySID[string(op.SID)]; s != nil {
 			e.publish(s, op)
-		} else if handle := e.listeners[string(op.SID)]; handle != nil {
-			handle(op)
 		}
 	}
 }

@@ -49,8 +49,3 @@ func errConsumerCreate(text string, args ...any) *apiError {
 // errStartPolicy returns the error for a start sequence or time that does not match the deliver
 // policy.
 func errStartPolicy(text string, args ...any) *apiError { return apiErrorf(400, 10094, text, args...) }
-
-// errNotSupported is for requests that Vigil does not support.
-func errNotSupported(request string) *apiError {
-	return apiErrorf(400, errBadRequest.ErrCode, "%s is not supported", request)
-}

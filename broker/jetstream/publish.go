@@ -66,7 +66,6 @@ func withoutStatus(header []byte) []byte {
 // storeMessage checks and stores a message, and returns its sequence. If a message with the same
 // message ID is already stored, duplicate is true and seq is the sequence of that message.
 func (e *engine) storeMessage(s *stream, msg *newMessage) (seq uint64, duplicate bool, err *apiError) {
-	s.transform(msg)
 	state := s.stored.State()
 	size := len(msg.header) + len(msg.payload)
 	switch {
@@ -101,31 +100,22 @@ func (e *engine) storeMessage(s *stream, msg *newMessage) (seq uint64, duplicate
 		s.stored.Skip(state.Last + 1)
 		seq = state.Last + 1
 	} else {
-		seq = s.add(msg, e.wallTime(e.now))
+		seq = s.stored.Append(e.wallTime(e.now), msg.subject, msg.header, msg.payload)
+		for c := range s.consumers.candidates(msg.subject) {
+			if c.messageStored(seq, msg.subject) {
+				e.wake(c)
+			}
+		}
 	}
 	s.lastMsgID = id
 	if id != "" {
 		s.duplicates.add(id, seq, e.now, e.wallTime(e.now), s.config.Storage == storageMemory)
 	}
-	s.rollUp(msg, seq)
-	s.republish(msg, seq)
-	return seq, false, nil
-}
-
-// add stores a message without checks, and wakes the consumers that select it. at is the message's time on the
-// wall clock.
-func (s *stream) add(msg *newMessage, at int64) (seq uint64) {
-	e := s.engine
-	seq = s.stored.Append(at, msg.subject, msg.header, msg.payload)
-	for c := range s.consumers.candidates(msg.subject) {
-		if c.messageStored(seq, msg.subject) {
-			e.wake(c)
-		}
-	}
 	if s.config.MaxAge > 0 && s.expiry.index < 0 { // the timer is stopped while the stream is empty
 		e.timers.set(&s.expiry, after(e.now, s.config.MaxAge))
 	}
-	return seq
+	s.rollUp(msg, seq)
+	return seq, false, nil
 }
 
 // hasInterest reports whether any consumer selects messages with that subject.

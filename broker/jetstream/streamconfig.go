@@ -1,7 +1,6 @@
 package jetstream
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -43,8 +42,6 @@ type streamConfig struct {
 	ConsumerLimits       consumerLimits    `json:"consumer_limits"`
 	Metadata             map[string]string `json:"metadata,omitempty"`
 
-	originConfig
-	transformConfig
 	unsupportedStream
 }
 
@@ -57,6 +54,10 @@ type consumerLimits struct {
 // the request is refused. Clients may send the fields with empty values, see isEmpty.
 type unsupportedStream struct {
 	Placement         json.RawMessage `json:"placement,omitempty"`
+	Mirror            json.RawMessage `json:"mirror,omitempty"`
+	Sources           json.RawMessage `json:"sources,omitempty"`
+	SubjectTransform  json.RawMessage `json:"subject_transform,omitempty"`
+	RePublish         json.RawMessage `json:"republish,omitempty"`
 	AllowMsgTTL       json.RawMessage `json:"allow_msg_ttl,omitempty"`
 	DeleteMarkerTTL   json.RawMessage `json:"subject_delete_marker_ttl,omitempty"`
 	AllowMsgCounter   json.RawMessage `json:"allow_msg_counter,omitempty"`
@@ -74,7 +75,8 @@ func (u *unsupportedStream) unsupportedField() string {
 		name  string
 		value json.RawMessage
 	}{
-		{"placement", u.Placement}, {"allow_msg_ttl", u.AllowMsgTTL}, {"subject_delete_marker_ttl", u.DeleteMarkerTTL},
+		{"placement", u.Placement}, {"mirror", u.Mirror}, {"sources", u.Sources}, {"subject_transform", u.SubjectTransform},
+		{"republish", u.RePublish}, {"allow_msg_ttl", u.AllowMsgTTL}, {"subject_delete_marker_ttl", u.DeleteMarkerTTL},
 		{"allow_msg_counter", u.AllowMsgCounter}, {"allow_atomic", u.AllowAtomic}, {"allow_msg_schedules", u.AllowMsgSchedules},
 		{"persist_mode", u.PersistMode}, {"allow_batched", u.AllowBatched}, {"pedantic", u.Pedantic},
 	} {
@@ -166,9 +168,6 @@ func (c *streamConfig) check(limits *Limits) *apiError {
 	}
 	if field := c.unsupportedField(); field != "" {
 		return errStreamConfig("%s is not supported", field)
-	}
-	if err := cmp.Or(c.originConfig.check(), c.transformConfig.check()); err != nil {
-		return err
 	}
 	if c.Replicas < 0 {
 		return errNegativeReplicas
