@@ -24,5 +24,6 @@
 // consumers.
 //
 // Requests for unsupported features are refused with nats-server's error code for an invalid
-// configuration. They are never ignored silently.
+// configuration. There are two exceptions: compression and secure deletion are accepted, but have
+// no effect on the disk.
 package jetstream

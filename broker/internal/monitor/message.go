@@ -157,10 +157,10 @@ func queryOf(payload string) (url.Values, error) {
 		case "subscriptions":
 			name = "subs"
 		case "subscriptions_detail":
-			name = "subs"
-			if value == true {
-				text = "detail"
+			if value != true {
+				continue
 			}
+			name, text = "subs", "detail"
 		case "account":
 			name = "acc"
 		case "include_unused":

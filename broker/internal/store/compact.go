@@ -45,6 +45,9 @@ func (s *Store) compacts() bool { return s.compaction != nil || len(s.sparse) > 
 // staged, so that compactions keep up with the publishers.
 func (s *Store) compactSome() {
 	chunks := max(1, (s.cfg.SegmentSize/compactSteps+4*s.StagedBytes())/s.cfg.ChunkSize)
+	if s.reclaimAtOnce { // the disk is full, and this commit must free all space that it can
+		chunks = math.MaxInt
+	}
 	for chunks > 0 && s.compacts() && s.err == nil {
 		if s.compaction == nil {
 			next := s.sparse[0]
