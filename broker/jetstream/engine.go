@@ -176,6 +176,8 @@ func (e *engine) restore(from *store.Store) error {
 			e.countPendingInSteps(c)
 			e.wake(c)
 		}
+		for s.expire() <= e.now { // not in steps: many may have expired, and no client must get them
+		}
 	}
 	return nil
 }

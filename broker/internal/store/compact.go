@@ -41,31 +41,43 @@ func (st *Stream) compactIfSparse(seg *segment) {
 // compacts reports whether compactSome has work to do.
 func (s *Store) compacts() bool { return s.compaction != nil || len(s.sparse) > 0 }
 
-// compactSome does the next steps of the queued compactions. It does more if many changes are
-// staged, so that compactions keep up with the publishers.
+// compactSome does the next steps of the queued compactions. It does more if many messages were
+// appended, so that compactions keep up with the publishers.
 func (s *Store) compactSome() {
-	chunks := max(1, (s.cfg.SegmentSize/compactSteps+4*s.StagedBytes())/s.cfg.ChunkSize)
-	if s.reclaimAtOnce { // the disk is full, and this commit must free all space that it can
+	chunks := max(1, (s.cfg.SegmentSize/compactSteps+4*s.appendedBytes)/s.cfg.ChunkSize)
+	s.appendedBytes = 0
+	if s.reclaimAtOnce {
 		chunks = math.MaxInt
 	}
-	for chunks > 0 && s.compacts() && s.err == nil {
-		if s.compaction == nil {
-			next := s.sparse[0]
-			s.sparse = s.sparse[1:]
-			st := next.stream
-			i := slices.Index(st.segments, next.segment)
-			if i < 0 || s.byID[st.id] != st { // the segment or its stream was removed
-				continue
-			}
-			s.compaction = st.newCompaction(i)
-		}
+	for chunks > 0 && s.err == nil && s.startCompaction() {
 		c := s.compaction
-		if chunks -= c.step(chunks); c.n == len(c.old) {
+		read, err := c.step(chunks)
+		chunks -= read
+		switch {
+		case err != nil: // for example, the disk is full; the next deletion in a segment queues it again
+			s.cancelCompaction()
+		case c.n == len(c.old):
 			s.compaction = nil
 			c.finish()
 			s.queueCleanup(c.stream) // causes a commit, whose checkpoint may remove the old files
+			if s.reclaimAtOnce && c.fresh.count > 0 {
+				return // there may be no space for another copy before that checkpoint
+			}
 		}
 	}
+}
+
+// startCompaction starts the next queued compaction, unless one runs. It returns false if there is
+// none.
+func (s *Store) startCompaction() bool {
+	for s.compaction == nil && len(s.sparse) > 0 {
+		st, seg := s.sparse[0].stream, s.sparse[0].segment
+		s.sparse = s.sparse[1:]
+		if i := slices.Index(st.segments, seg); i >= 0 && s.byID[st.id] == st { // both still exist
+			s.compaction = st.newCompaction(i)
+		}
+	}
+	return s.compaction != nil
 }
 
 // newCompaction returns a compaction of the segment i. It includes the previous segment if that has
@@ -80,15 +92,20 @@ func (st *Stream) newCompaction(i int) *compaction {
 	return &compaction{stream: st, old: slices.Clone(st.segments[from : i+1]), fresh: st.newSegment()}
 }
 
-// step copies the messages of the next chunks, at most limit. It returns the number of chunks that
-// it has read.
-func (c *compaction) step(limit int) (read int) {
+// step copies the messages of the next chunks, at most limit. After the last one it writes the index.
+// It returns the number of chunks that it has read.
+func (c *compaction) step(limit int) (read int, err error) {
 	st, offset := c.stream, c.fresh.size
+	// Leave a damaged stream to repair. A rebuilt index can have other chunks, so that c.k is wrong.
+	meetsDamage := func() bool { return !c.keepFile && len(st.damagedSegments) > 0 }
 	c.data = c.data[:0]
 	for c.n < len(c.old) && read < limit {
 		seg := c.old[c.n]
 		if seg.live > 0 {
 			st.loadIndex(seg)
+		}
+		if meetsDamage() {
+			return read, errDamaged
 		}
 		if seg.live == 0 || c.k == len(seg.index) {
 			c.n, c.k = c.n+1, 0
@@ -100,10 +117,13 @@ func (c *compaction) step(limit int) (read int) {
 		}
 		c.k++
 	}
-	if len(c.data) > 0 {
-		st.write(c.fresh, c.data, offset)
+	if c.n == len(c.old) && c.fresh.count > 0 {
+		c.data = st.store.key.appendIndexAndSum(c.data, c.fresh.index)
 	}
-	return read
+	if len(c.data) > 0 {
+		err = st.writeFile(c.fresh, c.data, offset)
+	}
+	return read, err
 }
 
 // copyChunk adds the remaining entries of a chunk to c.data and c.fresh.
@@ -142,23 +162,29 @@ func (c *compaction) finish() {
 	st.segments = slices.Delete(st.segments, i, i+len(c.old))
 	st.changed = true // the checkpoint that removes the old files must save the state first
 	if c.fresh.live == 0 {
-		st.discard(c.fresh, false)
+		c.removeFile()
 		return
 	}
-	st.endSegment(c.fresh)
+	st.unsynced[c.fresh.fileNumber] = true
+	st.markFull(c.fresh)
 	st.segments = slices.Insert(st.segments, i, c.fresh)
 	st.compactIfSparse(c.fresh)
 }
 
-// cancelCompaction ends the running compaction, and discards its new file. The old segments that the
-// stream keeps are queued again.
+// removeFile removes the new file. No state and no checkpoint refers to it.
+func (c *compaction) removeFile() {
+	s := c.stream.store
+	s.closeLastFile()
+	_ = s.cfg.FS.Remove(c.stream.file(c.fresh.fileNumber)) // it may not exist; otherwise, the next Open removes it
+}
+
+// cancelCompaction ends the running compaction.
 func (s *Store) cancelCompaction() {
 	c := s.compaction
 	s.compaction = nil
-	c.stream.discard(c.fresh, false)
+	c.removeFile()
 	for _, seg := range c.old {
 		seg.queued = false
-		c.stream.compactIfSparse(seg)
 	}
 }
 
@@ -168,12 +194,20 @@ func (s *Store) cancelCompaction() {
 func (st *Stream) discard(seg *segment, keepFile bool) {
 	if c := st.store.compaction; c != nil && slices.Contains(c.old, seg) {
 		st.store.cancelCompaction()
+		for _, other := range c.old {
+			st.compactIfSparse(other)
+		}
 	}
 	delete(st.unsynced, seg.fileNumber)
-	delete(st.store.summaries.bySegment, seg)
-	st.forgetCounts(seg)
+	st.forgetChunks(seg)
 	st.store.cache.lastStream = nil // lastLocation may be in this segment
 	st.store.discard(garbage{st.file(seg.fileNumber), keepFile}, int(seg.size))
+}
+
+// forgetChunks removes what searches and counts have remembered about the chunks of a segment.
+func (st *Stream) forgetChunks(seg *segment) {
+	delete(st.store.summaries.bySegment, seg)
+	st.forgetCounts(seg)
 }
 
 // damage is a segment that cannot be read completely, and the reason.
@@ -210,7 +244,8 @@ func (st *Stream) repair() {
 				st.endChunk()
 			}
 			c := &compaction{stream: st, old: []*segment{d.segment}, fresh: st.newSegment(), keepFile: true}
-			c.step(math.MaxInt)
+			_, err := c.step(math.MaxInt)
+			st.store.setErr(err)
 			c.finish()
 		}
 	}

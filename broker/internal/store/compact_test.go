@@ -1,7 +1,11 @@
 package store
 
 import (
+	"errors"
+	"fmt"
+	"math"
 	"math/rand/v2"
+	"strings"
 	"testing"
 
 	"vigil/internal/testenv"
@@ -65,5 +69,104 @@ func TestCompactionInSteps(t *testing.T) {
 	}
 	if interrupted < 50 {
 		t.Errorf("a compaction was in progress after only %d commits", interrupted)
+	}
+}
+
+// refusingDisk refuses writes to segment files while full is set.
+type refusingDisk struct {
+	FS
+	full bool
+}
+
+func (d *refusingDisk) Open(name string, create bool) (File, error) {
+	if d.full && create && strings.HasPrefix(name, "streams/") {
+		return nil, errors.New("no space left on device")
+	}
+	return d.FS.Open(name, create)
+}
+
+// sparseStream returns a stream with more segments than the cache has indexes. A compaction of its
+// second segment is queued.
+func sparseStream(t *testing.T, fs FS) *Stream {
+	s := mustOpen(t, Config{FS: fs, SegmentSize: 1024, ChunkSize: 128, Background: func(f func()) { f() }})
+	st := s.Create("A", Limits{}, nil)
+	for i := range 1200 {
+		subject := "a"
+		if i < 3 || i >= 1197 {
+			subject = "rare"
+		}
+		st.Append(0, []byte(subject), nil, make([]byte, 50))
+	}
+	mustCommit(t, s)
+	for seq := st.segments[1].first; len(s.sparse) == 0; seq++ {
+		st.Delete(seq)
+	}
+	return st
+}
+
+// A compaction that cannot write leaves the store as it is.
+func TestCompactionOnAFullDisk(t *testing.T) {
+	disk := &refusingDisk{FS: Memory()}
+	st := sparseStream(t, disk)
+	seg := st.segments[1]
+	compact := func() {
+		for st.store.Urgent() {
+			mustCommit(t, st.store)
+		}
+	}
+	disk.full = true
+	compact()
+	if _, found := st.Get(seg.last); !found || st.segments[1] != seg {
+		t.Fatal("the segment was replaced")
+	}
+	disk.full = false
+	st.Delete(seg.last)
+	compact()
+	if st.segments[1] == seg {
+		t.Error("the compaction was not tried again")
+	}
+}
+
+// A segment's file disappears after a search has summarized it, and while it is being compacted.
+func TestFileDisappears(t *testing.T) {
+	disk := Memory()
+	st := sparseStream(t, disk)
+	mustCommit(t, st.store)
+	if st.store.compaction == nil {
+		t.Fatal("no compaction is in progress")
+	}
+	for round := range 2 {
+		if m, _, _ := st.Next(4, Filter{"rare"}, math.MaxInt); m.Seq != 1198 {
+			t.Errorf("found %d", m.Seq)
+		}
+		if round == 0 {
+			if err := disk.Remove(st.file(st.segments[1].fileNumber)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	for st.store.Urgent() {
+		mustCommit(t, st.store)
+	}
+}
+
+// Compactions of a stream in memory keep up with its publishers.
+func TestCompactionKeepsUp(t *testing.T) {
+	s := mustOpen(t, Config{FS: Memory(), Volatile: true, SegmentSize: 128 << 10, ChunkSize: 256})
+	st := s.Create("A", Limits{PerSubject: 1}, nil)
+	st.Append(0, []byte("unchanged"), nil, nil)
+	rng := rand.New(rand.NewPCG(1, 1))
+	for i := range 20_000 {
+		st.Append(0, fmt.Appendf(nil, "key.%d", rng.IntN(2000)), nil, make([]byte, 60))
+		if i%400 == 0 {
+			s.Take()
+		}
+	}
+	held := uint64(0)
+	for _, seg := range st.segments {
+		held += uint64(seg.size)
+	}
+	if held > 4*st.bytes {
+		t.Errorf("the files have %d bytes, the messages %d", held, st.bytes)
 	}
 }

@@ -18,6 +18,8 @@ const maxCountedFilters = 32
 type filterCounts struct {
 	filter   Filter
 	segments map[*segment]*segmentCounts
+	// unfinished is set if the last PrepareCount for this filter has returned false.
+	unfinished bool
 }
 
 // segmentCounts has the numbers for one segment.
@@ -45,7 +47,16 @@ func (st *Stream) Count(seq uint64, f Filter) uint64 {
 // chunks, and remembers the results. It returns true if Count then has to read no more than two
 // chunks.
 func (st *Stream) PrepareCount(seq uint64, f Filter, chunks int) (ready bool) {
+	hasPlace := slices.ContainsFunc(st.counted, func(c *filterCounts) bool { return !c.unfinished || slices.Equal(c.filter, f) })
+	if len(st.counted) == maxCountedFilters && !hasPlace {
+		chunks = math.MaxInt // in steps, so many counts would replace each other's results, and none would end
+	}
 	_, ready = st.count(seq, f, chunks)
+	for _, c := range st.counted {
+		if slices.Equal(c.filter, f) {
+			c.unfinished = !ready
+		}
+	}
 	return ready
 }
 
@@ -130,10 +141,12 @@ func (st *Stream) countedIn(seg *segment, f Filter) *segmentCounts {
 	i := slices.IndexFunc(st.counted, func(c *filterCounts) bool { return slices.Equal(c.filter, f) })
 	if i < 0 {
 		if len(st.counted) == maxCountedFilters {
-			st.counted = st.counted[1:] // the filter that was added first
+			// Drop the oldest filter whose count is finished, or else the oldest of all.
+			oldest := max(0, slices.IndexFunc(st.counted, func(c *filterCounts) bool { return !c.unfinished }))
+			st.counted = slices.Delete(st.counted, oldest, oldest+1)
 		}
 		i = len(st.counted)
-		st.counted = append(st.counted, &filterCounts{slices.Clone(f), make(map[*segment]*segmentCounts)})
+		st.counted = append(st.counted, &filterCounts{filter: slices.Clone(f), segments: make(map[*segment]*segmentCounts)})
 	}
 	c := st.counted[i].segments[seg]
 	if c == nil {

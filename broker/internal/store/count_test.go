@@ -1,6 +1,7 @@
 package store
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -70,5 +71,23 @@ func TestPrepareCount(t *testing.T) {
 	}
 	if !st.PrepareCount(messages/2, nil, 0) {
 		t.Error("messages must be read, although all of them match")
+	}
+}
+
+// More counts in steps than the stream remembers filters all come to an end.
+func TestManyCountsAtOnce(t *testing.T) {
+	st := mustOpen(t, small(Memory())).Create("A", Limits{}, nil)
+	var filters []Filter
+	for i := range 3 * maxCountedFilters {
+		filters = append(filters, Filter{fmt.Sprint("s.", i)})
+	}
+	for i := range 2000 {
+		st.Append(1, []byte(filters[i%len(filters)][0]), nil, nil)
+	}
+	for round := 0; len(filters) > 0; round++ {
+		if round == 100 {
+			t.Fatalf("%d counts do not end", len(filters))
+		}
+		filters = slices.DeleteFunc(filters, func(f Filter) bool { return st.PrepareCount(1000, f, 8) })
 	}
 }

@@ -104,7 +104,7 @@ func (s *Store) recover() error {
 	}
 	s.replaying = true
 	err = s.replay()
-	s.replaying = false
+	s.replaying, s.appendedBytes = false, 0
 	if err != nil {
 		return err
 	}
@@ -116,7 +116,9 @@ func (s *Store) recover() error {
 	for _, st := range s.byID {
 		s.streams[st.name] = st
 		for _, seg := range st.segments {
-			st.compactIfSparse(seg)
+			if seg.first >= st.first { // the limits of the stream will probably remove the rest of an earlier one
+				st.compactIfSparse(seg)
+			}
 		}
 	}
 	for id, stateExists := range hasState {

@@ -164,6 +164,7 @@ func (st *Stream) writeMessage(m *Message) (entry []byte) {
 	c.add(start)
 	entry = c.data[start:len(c.data):len(c.data)]
 	seg.add(m.Seq, len(entry))
+	st.store.appendedBytes += len(entry)
 	if len(c.data) >= st.store.cfg.ChunkSize {
 		st.endChunk()
 		st.endFullSegment(seg)
@@ -201,23 +202,41 @@ func (st *Stream) endFullSegment(seg *segment) {
 	}
 }
 
-// endSegment marks a segment as full and writes its index.
+// endSegment writes the index of a segment, and marks it as full.
 func (st *Stream) endSegment(seg *segment) {
+	st.write(seg, st.store.key.appendIndexAndSum(nil, seg.index), seg.size)
+	st.markFull(seg)
+}
+
+// markFull is called when the file of a segment has its index.
+func (st *Stream) markFull(seg *segment) {
 	seg.full, seg.chunks = true, uint32(len(seg.index))
-	index := appendIndex(nil, seg.index)
-	index = binary.LittleEndian.AppendUint32(index, st.store.key.sum(index))
-	st.write(seg, index, seg.size)
 	st.store.cache.putIndex(seg)
 }
 
-// write writes to the file of a segment, without a sync. With the first entries, it also writes the
-// line with the version.
+// appendIndexAndSum appends the end of a full segment's file.
+func (key checksum) appendIndexAndSum(b []byte, index []indexEntry) []byte {
+	start := len(b)
+	b = appendIndex(b, index)
+	return binary.LittleEndian.AppendUint32(b, key.sum(b[start:]))
+}
+
+// write writes to the file of a segment, which the next checkpoint syncs. An error breaks the store.
 func (st *Stream) write(seg *segment, p []byte, offset uint32) {
 	st.unsynced[seg.fileNumber] = true
+	st.store.setErr(st.writeFile(seg, p, offset))
+}
+
+// writeFile writes to the file of a segment. With the first entries, it also writes the line with
+// the version.
+func (st *Stream) writeFile(seg *segment, p []byte, offset uint32) error {
+	name := st.file(seg.fileNumber)
 	if offset == fileHead {
-		st.store.setErr(st.store.write(st.file(seg.fileNumber), []byte(version1), 0))
+		if err := st.store.write(name, []byte(version1), 0); err != nil {
+			return err
+		}
 	}
-	st.store.setErr(st.store.write(st.file(seg.fileNumber), p, int64(offset)))
+	return st.store.write(name, p, int64(offset))
 }
 
 // cachedFile is the segment file that was written last. It stays open, because the next chunk often
@@ -272,6 +291,7 @@ func (st *Stream) loadIndex(seg *segment) {
 		seg.index = parseIndex(b[:n])
 	} else {
 		seg.index = st.scan(seg)
+		st.forgetChunks(seg) // the new index can have other chunks
 	}
 	st.store.cache.putIndex(seg)
 }

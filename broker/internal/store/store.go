@@ -79,6 +79,8 @@ type Store struct {
 	// sparse has the segments that wait for a compaction. compaction is the one that runs, or nil.
 	sparse     []sparseSegment
 	compaction *compaction
+	// appendedBytes is the size of the messages that were added since the last call of Take.
+	appendedBytes int
 
 	// unsyncedFiles and unsyncedDirs must be synced before the staged changes are committed.
 	// unsyncedBytes is the number of bytes in these files that were written since the last call of
