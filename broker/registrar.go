@@ -30,10 +30,13 @@ type Registered struct {
 	Plain [][]byte
 }
 
+// registrarMark is a part of every subject for a [Registrar].
+const registrarMark = ".CLAIMS."
+
 // isForRegistrar reports whether there is a registrar that handles messages to the subject.
 func (b *Broker) isForRegistrar(subject string) bool {
 	r, ok := b.cfg().Login.(Registrar)
-	return ok && strings.Contains(subject, ".CLAIMS.") && r.Registers(subject)
+	return ok && strings.Contains(subject, registrarMark) && r.Registers(subject)
 }
 
 // register passes a message to the registrar, and returns the answers.

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"bytes"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -15,49 +14,53 @@ import (
 // tool sends such requests, for example for "nats server info". The broker checks for them only when
 // it looks up the route of a subject, so they do not slow down other messages.
 type systemRequest struct {
-	subject string
+	matches subjectTest
 	from    requesters
-	// acceptsID is set if the subject may have the server's ID in place of PING.
-	acceptsID bool
-	// name is the request's name in package monitor, which returns the answer, or in systemCommands.
-	name string
-	// acts is set if the request has an effect even without a reply subject.
-	acts bool
-	// account is set if the request is about this account only.
-	account string
+	handler requestHandler
 }
 
-// requesters are the clients that may send a request.
-type requesters uint8
+// systemRequests are all requests to the broker. The first row that matches the subject and the
+// client's account applies.
+var systemRequests []systemRequest
 
-const (
-	anyAccount    requesters = iota
-	systemAccount            // only clients of the system account, and of accounts that import the subject
-	otherAccounts            // only clients of other accounts; the answer is about their own account
-)
+// init fills systemRequests. An initializer would be a cycle: handlers publish, and publishing reads
+// the table.
+func init() {
+	systemRequests = []systemRequest{
+		// the request, who may ask, which function answers
+		{exactly("$SYS.REQ.USER.INFO"), anyAccount, query(monitor.UserInfoRequest)},
 
-// systemRequests are all requests to the broker, except those for a [Registrar].
-var systemRequests = []systemRequest{
-	{subject: "$SYS.REQ.USER.INFO", name: monitor.UserInfoRequest},
-	{subject: "$SYS.REQ.ACCOUNT.PING.CONNZ", from: otherAccounts, name: "CONNZ"},
-	{subject: "$SYS.REQ.ACCOUNT.PING.STATZ", from: otherAccounts, name: monitor.StatzRequest},
-	{subject: "$SYS.REQ.SERVER.PING.CONNZ", from: otherAccounts, name: "CONNZ"},
-	{subject: "$SYS.REQ.SERVER.PING", from: systemAccount, name: monitor.StatszRequest},
-	{subject: "$SYS.REQ.SERVER.PING.STATSZ", from: systemAccount, acceptsID: true, name: monitor.StatszRequest},
-	{subject: "$SYS.REQ.SERVER.PING.IDZ", from: systemAccount, acceptsID: true, name: monitor.IDRequest},
-	{subject: "$SYS.REQ.SERVER.PING.VARZ", from: systemAccount, acceptsID: true, name: "VARZ"},
-	{subject: "$SYS.REQ.SERVER.PING.CONNZ", from: systemAccount, acceptsID: true, name: "CONNZ"},
-	{subject: "$SYS.REQ.SERVER.PING.SUBSZ", from: systemAccount, acceptsID: true, name: "SUBSZ"},
-	{subject: "$SYS.REQ.SERVER.PING.ACCOUNTZ", from: systemAccount, acceptsID: true, name: "ACCOUNTZ"},
-	{subject: "$SYS.REQ.SERVER.PING.ROUTEZ", from: systemAccount, acceptsID: true, name: "ROUTEZ"},
-	{subject: "$SYS.REQ.SERVER.PING.GATEWAYZ", from: systemAccount, acceptsID: true, name: "GATEWAYZ"},
-	{subject: "$SYS.REQ.SERVER.PING.LEAFZ", from: systemAccount, acceptsID: true, name: "LEAFZ"},
-	{subject: "$SYS.REQ.SERVER.PING.JSZ", from: systemAccount, acceptsID: true, name: "JSZ"},
-	{subject: "$SYS.REQ.SERVER.PING.HEALTHZ", from: systemAccount, acceptsID: true, name: "HEALTHZ"},
+		{exactly("$SYS.REQ.ACCOUNT.PING.CONNZ"), otherAccounts, query("CONNZ")},
+		{exactly("$SYS.REQ.ACCOUNT.PING.STATZ"), otherAccounts, query(monitor.StatzRequest)},
+		{exactly("$SYS.REQ.SERVER.PING.CONNZ"), otherAccounts, query("CONNZ")},
+
+		{exactly("$SYS.REQ.SERVER.PING"), systemAccount, query(monitor.StatszRequest)},
+		{byPingOrID("STATSZ"), systemAccount, query(monitor.StatszRequest)},
+		{byPingOrID("IDZ"), systemAccount, query(monitor.IDRequest)},
+		{byPingOrID("VARZ"), systemAccount, query("VARZ")},
+		{byPingOrID("CONNZ"), systemAccount, query("CONNZ")},
+		{byPingOrID("SUBSZ"), systemAccount, query("SUBSZ")},
+		{byPingOrID("ACCOUNTZ"), systemAccount, query("ACCOUNTZ")},
+		{byPingOrID("ROUTEZ"), systemAccount, query("ROUTEZ")},
+		{byPingOrID("GATEWAYZ"), systemAccount, query("GATEWAYZ")},
+		{byPingOrID("LEAFZ"), systemAccount, query("LEAFZ")},
+		{byPingOrID("JSZ"), systemAccount, query("JSZ")},
+		{byPingOrID("HEALTHZ"), systemAccount, query("HEALTHZ")},
+
+		{byID("KICK"), systemAccount, clientCommand(kick)},
+		{byID("LDM"), systemAccount, clientCommand(sendLameDuckInfo)},
+		{ifReloadable(byID("RELOAD")), systemAccount, command((*publisher).reload)},
+
+		// The registrar chooses its subjects itself, and has priority for an account named CLAIMS.
+		{(*Broker).isForRegistrar, systemAccount, command((*publisher).register)},
+
+		{byAccount("CONNZ"), systemAccount, accountQuery("CONNZ")},
+		{byAccount("SUBSZ"), systemAccount, accountQuery("SUBSZ")},
+		{byAccount("JSZ"), systemAccount, accountQuery("JSZ")},
+		{byAccount("INFO"), systemAccount, accountQuery(monitor.InfoRequest)},
+		{byAccount("STATZ"), systemAccount, accountQuery(monitor.StatzRequest)},
+	}
 }
-
-// claimsRequest is used for all requests to the [Registrar], which chooses their subjects itself.
-var claimsRequest = &systemRequest{acts: true}
 
 // systemRequest returns the request to the broker that belongs to a subject. It returns nil if the
 // subject has no request, or if clients of the account may not send it.
@@ -65,68 +68,127 @@ func (b *Broker) systemRequest(subj []byte, account string) *systemRequest {
 	if !bytes.HasPrefix(subj, []byte("$SYS.")) {
 		return nil
 	}
-	subject := string(subj)
-	withPing := strings.Replace(subject, b.info.ServerID, "PING", 1) // the subject with PING in place of the server's ID
-	system := account == b.cfg().SystemAccount
+	if !bytes.HasPrefix(subj, []byte("$SYS.REQ.")) && !bytes.Contains(subj, []byte(registrarMark)) {
+		return nil // no row can match; this saves the search for events
+	}
+	subject, from := string(subj), otherAccounts
+	if account == b.cfg().SystemAccount {
+		from = systemAccount
+	}
 	for i := range systemRequests {
-		r := &systemRequests[i]
-		if r.from == systemAccount && !system || r.from == otherAccounts && system {
-			continue
-		}
-		if subject == r.subject || r.acceptsID && withPing == r.subject {
+		if r := &systemRequests[i]; r.from&from != 0 && r.matches(b, subject) {
 			return r
 		}
 	}
-	if !system {
-		return nil
-	}
-	// A command must have this server's ID in its subject: PING would address all servers.
-	name, toServer := strings.CutPrefix(withPing, "$SYS.REQ.SERVER.PING.")
-	hasID := withPing != subject
-	isCommand := systemCommands[name] != nil || name == reloadCommand && b.onReload != nil
-	if toServer && hasID && isCommand {
-		return &systemRequest{subject: subject, name: name, acts: true}
-	}
-	if b.isForRegistrar(subject) {
-		return claimsRequest
-	}
-	return accountRequest(subject)
+	return nil
 }
 
-// accountRequest returns a request of the system account about another account, such as
-// $SYS.REQ.ACCOUNT.<account>.CONNZ. It returns nil if the subject is not such a request.
-func accountRequest(subject string) *systemRequest {
-	rest, ok := strings.CutPrefix(subject, "$SYS.REQ.ACCOUNT.")
-	account, name, _ := strings.Cut(rest, ".")
-	if account == "PING" {
-		account = "" // all accounts
+// requesters are the clients that may send a request, as a set of bits.
+type requesters uint8
+
+const (
+	systemAccount requesters = 1 << iota // clients of the system account, and of accounts that import the subject
+	otherAccounts                        // clients of other accounts; the answer is about their own account
+	anyAccount    = systemAccount | otherAccounts
+)
+
+// subjectTest reports whether a subject belongs to a request.
+type subjectTest func(b *Broker, subject string) bool
+
+// exactly matches one subject.
+func exactly(want string) subjectTest {
+	return func(_ *Broker, subject string) bool { return subject == want }
+}
+
+// byID matches $SYS.REQ.SERVER.<server ID>.<name>. Commands need the ID: PING would address all servers.
+func byID(name string) subjectTest {
+	return func(b *Broker, subject string) bool {
+		server, ok := cutTarget(subject, serverRequests, name)
+		return ok && server == b.info.ServerID
 	}
-	if !ok || !slices.Contains([]string{"CONNZ", "SUBSZ", "JSZ", monitor.InfoRequest, monitor.StatzRequest}, name) {
-		return nil
+}
+
+// byPingOrID is like byID, but also accepts PING in place of the server's ID.
+func byPingOrID(name string) subjectTest {
+	return func(b *Broker, subject string) bool {
+		server, ok := cutTarget(subject, serverRequests, name)
+		return ok && (server == "PING" || server == b.info.ServerID)
 	}
-	return &systemRequest{subject: subject, name: name, account: account}
+}
+
+// byAccount matches $SYS.REQ.ACCOUNT.<account>.<name>.
+func byAccount(name string) subjectTest {
+	return func(_ *Broker, subject string) bool {
+		_, ok := cutTarget(subject, accountRequests, name)
+		return ok
+	}
+}
+
+// ifReloadable is like matches, but matches nothing if Config.OnReload is nil.
+func ifReloadable(matches subjectTest) subjectTest {
+	return func(b *Broker, subject string) bool { return b.onReload != nil && matches(b, subject) }
+}
+
+// The prefixes of requests about a server and about an account.
+const serverRequests, accountRequests = "$SYS.REQ.SERVER.", "$SYS.REQ.ACCOUNT."
+
+// cutTarget returns the target in the subject <prefix><target>.<name>. ok is false for other subjects.
+func cutTarget(subject, prefix, name string) (target string, ok bool) {
+	rest, ok := strings.CutPrefix(subject, prefix)
+	if !ok {
+		return "", false
+	}
+	target, rest, _ = strings.Cut(rest, ".")
+	return target, rest == name
+}
+
+// requestHandler answers a request.
+type requestHandler struct {
+	// run returns the answers. account is the account in which the request was sent.
+	run func(p *publisher, op *wire.Op, account string) [][]byte
+	// acts is set if the request has an effect even without a reply subject.
+	acts bool
+}
+
+// query answers with the monitor's data. name is the request's name in package monitor.
+func query(name string) requestHandler {
+	return requestHandler{run: func(p *publisher, op *wire.Op, account string) [][]byte {
+		return [][]byte{p.monitorAnswer(name, string(op.Payload()), account, "")}
+	}}
+}
+
+// accountQuery is like query, for the account in the subject. PING there means all accounts.
+func accountQuery(name string) requestHandler {
+	return requestHandler{run: func(p *publisher, op *wire.Op, account string) [][]byte {
+		about, _, _ := strings.Cut(strings.TrimPrefix(string(op.Subject), accountRequests), ".")
+		if about == "PING" {
+			about = ""
+		}
+		return [][]byte{p.monitorAnswer(name, string(op.Payload()), account, about)}
+	}}
+}
+
+// command calls run even if the request has no reply subject.
+func command(run func(*publisher, *wire.Op) [][]byte) requestHandler {
+	return requestHandler{acts: true, run: func(p *publisher, op *wire.Op, _ string) [][]byte { return run(p, op) }}
+}
+
+// clientCommand is a command that acts on the client that the payload names: {"cid": 7}.
+func clientCommand(act func(*client) error) requestHandler {
+	return command(func(p *publisher, op *wire.Op) [][]byte {
+		return [][]byte{p.client.broker.actOnClient(act, op.Payload())}
+	})
 }
 
 // answer carries out a request to the broker, and sends the answers. account is the account in which the
 // request was sent. If the client's account imports the subject, that is the exporting account, such as
 // the system account.
 func (p *publisher) answer(r *systemRequest, op *wire.Op, account string) {
-	if op.Reply == nil && !r.acts {
+	if op.Reply == nil && !r.handler.acts {
 		return
 	}
-	p.sendStaged() // register and monitorAnswer may wait, and a read loop must not wait with staged output
-	var answers [][]byte
-	switch {
-	case r == claimsRequest:
-		answers = p.register(op)
-	case r.name == reloadCommand:
-		answers = [][]byte{p.reload()}
-	case r.acts:
-		answers = [][]byte{p.client.broker.command(r.name, op.Payload())}
-	default:
-		answers = [][]byte{p.monitorAnswer(r, account, string(op.Payload()))}
-	}
-	for _, text := range answers {
+	p.sendStaged() // the handler may wait, and a read loop must not wait with staged output
+	for _, text := range r.handler.run(p, op, account) {
 		if op.Reply != nil {
 			p.sendFromBroker(op.Reply, text)
 		}
@@ -139,15 +201,15 @@ func (p *publisher) sendFromBroker(subject, text []byte) {
 	p.deliverRoute(p.lookup(subject), &message, nil)
 }
 
-// monitorAnswer returns the monitor's answer to a request. Clients of the system account get data of all
-// accounts, others only of their own.
-func (p *publisher) monitorAnswer(r *systemRequest, account, payload string) (text []byte) {
+// monitorAnswer returns the monitor's answer to a request. Clients of the system account get data of
+// the account about, or of all accounts if about is "". Other clients get only data of their own account.
+func (p *publisher) monitorAnswer(name, payload, account, about string) (text []byte) {
 	c := p.client
 	from := monitor.Requester{Account: account, Info: c.userInfo}
 	if from.Account == c.broker.cfg().SystemAccount {
-		from.Account = r.account // "" for all accounts
+		from.Account = about
 	}
-	c.runBlocking(func() { text = c.broker.monitor.Reply(r.name, payload, from) })
+	c.runBlocking(func() { text = c.broker.monitor.Reply(name, payload, from) })
 	return text
 }
 

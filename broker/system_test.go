@@ -95,6 +95,13 @@ func TestRequestsByServerID(t *testing.T) {
 		{"s", b.ID(), false},
 		{"s", "OTHER.VARZ", false},
 		{"a", b.ID() + ".CONNZ", false},
+		{"s", b.ID() + ".KICK", true},
+		{"s", b.ID() + ".LDM", true},
+		{"s", b.ID() + ".RELOAD", false}, // there is no Config.OnReload
+		{"s", "PING.KICK", false},
+		{"s", "PING.LDM", false},
+		{"a", b.ID() + ".KICK", false},
+		{"a", b.ID() + ".LDM", false},
 	} {
 		nc, err := connectNATS(b.URL(), nats.UserInfo(c.user, c.user))
 		check(t, err)
