@@ -82,26 +82,20 @@
 // # Monitoring
 //
 // If Config.MonitorPort is set, the broker answers HTTP requests in the form of nats-server, so that
-// its tools work:
+// its tools work. The page at / is for browsers, and links to the other paths. The section
+// "Monitoring" of docs/broker.md lists all paths, and the same requests as messages to
+// $SYS.REQ.SERVER.PING and the subjects below it, for users of the system account. In addition:
 //
-//	/          a page for browsers, with links to the other paths
-//	/healthz   200, 500 when the broker is stopping, or 503 when streams cannot store messages
-//	/varz      the broker: limits, memory, CPU, counters
-//	/connz     connections; with sort, limit, offset, subs=1|detail, cid, acc, user,
-//	           and state=open|closed|all: the last 10,000 closed connections with the reason
-//	/subsz     subscriptions, also /subscriptionsz; with subs=1, test=subject,
-//	           limit, offset, acc
-//	/accountz  accounts; with acc=name one of them
-//	/accstatz  messages and connections of each account; with unused=1 also of accounts
-//	           without clients
-//	/metrics   the counters for Prometheus
-//	/routez /gatewayz /leafz   empty, because tools request them
+//   - /connz takes subs=1|detail and state=open|closed|all, as in /connz?subs=1&limit=10. It has
+//     the last 10,000 closed connections, with the reason.
+//   - /subsz, also named /subscriptionsz, takes subs=1, limit, offset and acc.
+//   - /accountz?acc=name shows one account. /accstatz counts messages and connections, with
+//     unused=1 also of accounts without clients.
+//   - /healthz has status 500 while the broker is stopping.
 //
-// The words after "with" are query parameters, as in /connz?subs=1&limit=10. Monitoring is
-// read-only. But everyone who can reach the port sees the address, name and subjects of every
-// client. It listens on 127.0.0.1 unless Config.MonitorHost is set. An answer lists at most 65,536
-// connections or subscriptions and has at most 32 MiB. Users of the system account can send the
-// same requests as messages to $SYS.REQ.SERVER.PING and the subjects below it.
+// Monitoring is read-only. But everyone who can reach the port sees the address, name and subjects
+// of every client. It listens on 127.0.0.1 unless Config.MonitorHost is set. An answer lists at most
+// 65,536 connections or subscriptions and has at most 32 MiB.
 //
 // # Differences from nats-server
 //
