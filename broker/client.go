@@ -367,12 +367,12 @@ var dot = []byte(".")
 //
 // settle thus waits for the read loops of other clients, but it cannot deadlock. A read loop waits
 // in three places: in settle, in publisher.waitForCongested and in memoryAccount.pause. In all of
-// them it holds no claim on an outbox (see sendTicket), so no settle waits for it.
+// them it holds no ticket for an outbox (see sendTicket), so no settle waits for it.
 func (c *client) settle() {
-	if !c.out.claimed() {
+	if !c.out.hasTickets() {
 		return
 	}
-	c.publish.sendStaged() // while the client waits, it must hold no claims
+	c.publish.sendStaged() // while the client waits, it must hold no tickets
 	c.runBlocking(c.out.settle)
 }
 

@@ -10,7 +10,7 @@
 //
 // A batch is the input of one read, with all its effects. The output of a batch is staged: the
 // publisher collects it in a buffer for each receiving client, and sends these buffers to the
-// clients' outboxes at the end of the batch. A claim announces staged output to an outbox before it
+// clients' outboxes at the end of the batch. A ticket announces staged output to an outbox before it
 // is sent.
 //
 // # Which goroutine or lock owns what
@@ -19,7 +19,7 @@
 //	which client is read next           poller.mu
 //	router, subscriptions by client     routingTable.mu
 //	delivered, max of a subscription    atomics: all publishers count there
-//	queued output, claims               outbox.mu, one per client
+//	queued output, tickets              outbox.mu, one per client
 //	writing to a connection             the goroutine that has set outbox.writing
 //	memory of each client               atomics; choosing clients to close: memoryLimiter.mu
 //	failure detectors                   liveness.mu; one goroutine checks all clients

@@ -12,7 +12,7 @@ import "vigil/internal/wire"
 //	batch to one subject ──► copy for sid 1 ──► the outbox of each client with sid 1
 //	                    └──► copy for sid 7 ──► the outbox of each client with sid 7
 //
-// Until the copies are sent, the publisher holds a claim on the outbox of every
+// Until the copies are sent, the publisher holds a ticket for the outbox of every
 // subscriber: it has announced output (see sendTicket). If a message of the batch goes to
 // other subscribers, splitFanOut first moves the shared output to the subscribers' own
 // buffers. So each subscriber gets a publisher's messages in order.
@@ -73,17 +73,17 @@ func (p *publisher) fanOutTo(f *fanOut) bool {
 	}
 	for i := range f.copies {
 		for _, t := range f.copies[i].targets {
-			p.claim(t.stage)
+			p.takeTicket(t.stage)
 		}
 	}
-	// The order matters: claim first, then check max. A client that unsubscribes does it
-	// the other way around: it changes max first, and then waits until all claims have
-	// ended (client.settle). So either the publisher sees the change, or the client waits
+	// The order matters: take the tickets, then check max. A client that unsubscribes does it
+	// the other way around: it changes max first, and then waits until all tickets are
+	// used (client.settle). So either the publisher sees the change, or the client waits
 	// until it has the messages.
 	for i := range f.copies {
 		for _, t := range f.copies[i].targets {
 			if t.sub.max.Load() != 0 {
-				return false // the claims stay, for the separate copies
+				return false // the tickets stay, for the separate copies
 			}
 		}
 	}
@@ -122,7 +122,7 @@ func (p *publisher) sendStagedShared(congested []*client) []*client {
 			s := t.stage
 			s.dirty = false
 			t.uncounted = f.tally.messages
-			t.count() // must come before the end of the claim, see routingTable.countEach
+			t.count() // must come before the ticket is used, see routingTable.countEach
 			s.delivered = f.tally
 			s.count()
 			send := (*outbox).sendShared
@@ -131,7 +131,7 @@ func (p *publisher) sendStagedShared(congested []*client) []*client {
 				// output that they cannot write at once.
 				send = (*outbox).sendClaimed
 			}
-			if send(&s.to.out, buf, s.claim) {
+			if send(&s.to.out, buf, s.ticket) {
 				congested = append(congested, s.to)
 			}
 		}

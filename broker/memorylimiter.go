@@ -153,7 +153,7 @@ func (a *memoryAccount) mustPause() bool {
 func (l *memoryLimiter) muchFreeing() bool { return l.freeing.Load() > l.budget.Load()/16 }
 
 // pause waits until evicted clients have freed most of their memory, but no longer than maxPauses
-// milliseconds. While pause waits, the client's publisher must not hold claims on outboxes (see
+// milliseconds. While pause waits, the client's publisher must not hold tickets for outboxes (see
 // sendTicket).
 func (a *memoryAccount) pause() {
 	for range maxPauses {

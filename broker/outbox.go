@@ -77,12 +77,12 @@ type outbox struct {
 	// discarded.
 	flushed chan struct{}
 
-	// claims counts the publishers that have collected output for this client and not
-	// sent it yet, see sendTicket. Claims since the last call of settle are counted in
-	// claims[current], earlier ones in the other element.
-	claims  [2]int
+	// tickets counts the publishers that have collected output for this client and not
+	// sent it yet, see sendTicket. Tickets since the last call of settle are counted in
+	// tickets[current], earlier ones in the other element.
+	tickets [2]int
 	current sendTicket
-	// settled is closed when all earlier claims have ended. It is nil if settle does not
+	// settled is closed when all earlier tickets are used. It is nil if settle does not
 	// wait.
 	settled chan struct{}
 }

@@ -51,10 +51,10 @@ type publisher struct {
 type stage struct {
 	to  *client
 	buf []byte
-	// dirty is set while the stage is in publisher.dirty. The publisher then holds a claim on the
+	// dirty is set while the stage is in publisher.dirty. The publisher then holds a ticket for the
 	// client's outbox: settle waits until buf is sent.
-	dirty bool
-	claim sendTicket
+	dirty  bool
+	ticket sendTicket
 	// size is the amount of output in the last batch. The next buffer begins with this size.
 	size int
 	// delivered counts the messages in buf.
@@ -245,9 +245,9 @@ func (p *publisher) deliver(t *target, op *wire.Op, sender *client) bool {
 		return false // the subscriber is being closed, so do not copy a large message for it
 	}
 	need := len(op.Subject) + len(t.sub.sid()) + len(op.Reply) + len(op.Content) + wire.MsgOverhead
-	// The order matters: reserve claims the outbox first, and then countDelivery checks whether the
+	// The order matters: reserve takes a ticket first, and then countDelivery checks whether the
 	// subscription has ended. For an UNSUB, the subscriber's read loop ends the subscription first, and
-	// then waits for all claims (client.settle). So no message follows the PONG after the UNSUB.
+	// then waits for all tickets (client.settle). So no message follows the PONG after the UNSUB.
 	p.reserve(s, need)
 	ok, last := t.countDelivery()
 	if last {
@@ -289,20 +289,20 @@ func (p *publisher) noResponders(op *wire.Op) {
 // reserve makes sure that n more bytes fit in s.buf, and that flush sends s.
 func (p *publisher) reserve(s *stage, n int) {
 	if !s.dirty {
-		p.claim(s)
+		p.takeTicket(s)
 	}
 	if s.buf == nil || cap(s.buf)-len(s.buf) < n {
 		s.buf = p.grow(s.buf, n, s.size)
 	}
 }
 
-// claim makes sure that flush sends s. It also claims the outbox of the receiving client.
-func (p *publisher) claim(s *stage) {
+// takeTicket takes a ticket for the outbox of the receiving client, and makes sure that flush sends s.
+func (p *publisher) takeTicket(s *stage) {
 	s.dirty = true
 	if s == &p.ownStage {
 		return
 	}
-	s.claim = s.to.out.claim()
+	s.ticket = s.to.out.claim()
 	p.dirty = append(p.dirty, s)
 	if n := len(p.dirty); n == manyDestinations || n == 1 && p.large { // this batch takes long
 		p.client.keepPolling()
@@ -360,8 +360,8 @@ func (p *publisher) sendStaged() (congested []*client) {
 		p.dirty[i] = nil
 		b := s.buf
 		s.dirty, s.buf, s.size = false, nil, len(b)
-		s.count() // before the claim ends, see routingTable.countEach
-		if s.to.out.sendClaimed(b, s.claim) {
+		s.count() // before the ticket is used, see routingTable.countEach
+		if s.to.out.sendClaimed(b, s.ticket) {
 			congested = append(congested, s.to)
 		}
 		if s.pingSoon {

@@ -1,30 +1,29 @@
 package broker
 
 // While a publisher handles a read, it collects output for a client, and sends it only
-// afterwards. Until then, it holds a claim on the client's outbox. So settle can wait for
+// afterwards. Until then, it holds a ticket for the client's outbox. So settle can wait for
 // output that is collected and not sent yet, for example after an UNSUB.
 //
-// Claims are counted in two groups: those before the last settle, and those after it. So settle
-// waits only for the older ones. If it waited for new claims, too, it might never return.
+// Tickets are counted in two groups: those before the last settle, and those after it. So settle
+// waits only for the older ones. If it waited for new tickets, too, it might never return.
 
-// sendTicket identifies a claim by its group, an index in outbox.claims. claim returns it,
-// and sendClaimed takes it.
+// sendTicket announces output to an outbox. Its value is its group, an index in outbox.tickets.
 type sendTicket uint8
 
-// claim announces output that the caller will send with sendClaimed or sendShared.
+// claim returns a ticket for output that the caller will send with sendClaimed or sendShared.
 func (o *outbox) claim() sendTicket {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.claims[o.current]++
+	o.tickets[o.current]++
 	return o.current
 }
 
-// settle waits until all claims that exist now have ended: their output is then sent or
-// queued. Only the client's read loop may call it. The caller must hold no claim itself,
+// settle waits until all tickets that exist now are used: their output is then sent or
+// queued. Only the client's read loop may call it. The caller must hold no ticket itself,
 // because two clients could then wait for each other.
 func (o *outbox) settle() {
 	o.mu.Lock()
-	if o.claims[o.current] == 0 { // the other group is empty, too, since the last settle
+	if o.tickets[o.current] == 0 { // the other group is empty, too, since the last settle
 		o.mu.Unlock()
 		return
 	}
@@ -35,29 +34,29 @@ func (o *outbox) settle() {
 	<-settled
 }
 
-// claimed reports whether settle would wait.
-func (o *outbox) claimed() bool {
+// hasTickets reports whether settle would wait.
+func (o *outbox) hasTickets() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.claims[o.current] > 0
+	return o.tickets[o.current] > 0
 }
 
-// sendClaimed is like send, for claimed output, and ends the claim. b may be empty, if there
+// sendClaimed is like send, for announced output, and uses its ticket. b may be empty, if there
 // is no output after all.
-func (o *outbox) sendClaimed(b []byte, c sendTicket) (congested bool) {
+func (o *outbox) sendClaimed(b []byte, t sendTicket) (congested bool) {
 	o.mu.Lock()
-	if settled := o.unclaimLocked(c); settled != nil {
+	if settled := o.useTicketLocked(t); settled != nil {
 		defer close(settled)
 	}
 	return o.sendLocked(b)
 }
 
-// unclaimLocked ends a claim. If it was the last one that settle waits for, unclaimLocked
+// useTicketLocked ends a ticket. If it was the last one that settle waits for, useTicketLocked
 // returns the channel that wakes settle. The caller closes this channel after it has queued
-// the claimed output. So output of the client's read loop, such as a PONG, comes later.
-func (o *outbox) unclaimLocked(c sendTicket) (settled chan struct{}) {
-	o.claims[c]--
-	if c != o.current && o.claims[c] == 0 {
+// the ticket's output. So output of the client's read loop, such as a PONG, comes later.
+func (o *outbox) useTicketLocked(t sendTicket) (settled chan struct{}) {
+	o.tickets[t]--
+	if t != o.current && o.tickets[t] == 0 {
 		settled, o.settled = o.settled, nil
 	}
 	return settled
@@ -65,9 +64,9 @@ func (o *outbox) unclaimLocked(c sendTicket) (settled chan struct{}) {
 
 // sendShared is like sendClaimed, for a buffer that the caller sends to other clients, too. It
 // copies only the bytes that the connection does not take at once.
-func (o *outbox) sendShared(b []byte, c sendTicket) (congested bool) {
+func (o *outbox) sendShared(b []byte, t sendTicket) (congested bool) {
 	o.mu.Lock()
-	if settled := o.unclaimLocked(c); settled != nil {
+	if settled := o.useTicketLocked(t); settled != nil {
 		defer close(settled)
 	}
 	if o.closed || o.ending || o.writing || len(b) == 0 {

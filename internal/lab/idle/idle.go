@@ -70,7 +70,7 @@ func (i Idle) Run(ctx context.Context) ([]Cost, error) {
 
 // WriteTable writes the costs as a table.
 func WriteTable(w io.Writer, costs []Cost) {
-	t := report.NewTable(w, "broker", "contender", "bytes/s", "frames/s", "what it does")
+	t := report.NewTable(w, "broker", "client", "bytes/s", "frames/s", "what it does")
 	t.SetColumnConfigs([]table.ColumnConfig{
 		{Name: "broker", AutoMerge: true},
 		{Name: "what it does", WidthMax: 24, WidthMaxEnforcer: text.WrapSoft}, // fits a terminal of 80
