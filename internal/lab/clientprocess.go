@@ -105,9 +105,7 @@ func NewReporter(out io.Writer, meter *PauseMeter) *Reporter {
 func (r *Reporter) Report(e Event) {
 	e.At = time.Now().UnixNano()
 	if e.Kind == EventLost {
-		var paused time.Duration
-		e.Pauses, paused = r.meter.Excuse(e)
-		e.Paused = int64(paused)
+		e.Paused = int64(r.meter.pausedBefore(e))
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

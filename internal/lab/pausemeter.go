@@ -28,7 +28,7 @@ const (
 	meterTick = 20 * time.Millisecond
 	// minPause is the shortest pause that counts.
 	minPause = 50 * time.Millisecond
-	// pauseWindow is how far Excuse looks back if the client has not reported how long the connection was silent.
+	// pauseWindow is how far pausedBefore looks back if the client has not reported how long the connection was silent.
 	pauseWindow = 5 * time.Second
 	// maxPauses is the number of pauses that are kept.
 	maxPauses = 64
@@ -91,20 +91,19 @@ func (m *PauseMeter) within(d time.Duration) (n int, length time.Duration) {
 	return n, length
 }
 
-// Excuse returns the pauses of this process that may have delayed a client in detecting a lost connection. paused is
-// their total length, as the meter measured it: the client may exceed its usual detection time by that much. pauses is
-// the lower of two counts: the client's (loss.Pauses) and the meter's. A nil meter returns 0.
-func (m *PauseMeter) Excuse(loss Event) (pauses int, paused time.Duration) {
+// pausedBefore returns the total length of the pauses that may have delayed a client in detecting a lost connection.
+// A nil meter returns 0.
+func (m *PauseMeter) pausedBefore(loss Event) time.Duration {
 	if m == nil {
-		return 0, 0
+		return 0
 	}
 	m.checkNow() // right after a pause, this goroutine may run before the meter's
 	window := pauseWindow
 	if loss.Silence > 0 { // only pauses during the silence can have delayed the detection
 		window = time.Duration(loss.Silence) + EventSlack
 	}
-	pauses, paused = m.within(window)
-	return min(loss.Pauses, pauses), paused
+	_, paused := m.within(window)
+	return paused
 }
 
 // Close ends the meter.

@@ -23,7 +23,8 @@ type Event struct {
 	Cause        string `json:"cause,omitempty"`
 	Silence      int64  `json:"silence,omitempty"`
 	SelfDetected bool   `json:"own,omitempty"`
-	// Pauses is how often the client's process got no CPU time before the loss, and Paused is the sum of these times.
+	// Pauses is how often the client began its detection again after a pause, as the client reported it. Paused is how
+	// long its process got no CPU time before the loss, as the lab measured it.
 	Pauses int   `json:"pauses,omitempty"`
 	Paused int64 `json:"paused,omitempty"`
 	// From and To are the beginning and the end of a deaf window: a time in which the client may have missed messages.

@@ -55,8 +55,6 @@ type Result struct {
 	DeafTo   time.Duration `json:"-"`
 	// ComputedText is ComputedMS as text, or "never" or "unknown".
 	ComputedText string `json:"-"`
-	// Pauses is how often the client had to begin its detection again because of PausedMS.
-	Pauses int `json:"-"`
 }
 
 // Conduct shows whether the client closed working connections, and whether its reports are true.
@@ -170,7 +168,7 @@ func (t Trace) addLosses(r *Result, c *Conduct) {
 		return
 	}
 	r.DetectedMS, r.Cause = t.sinceFault(first.At), first.Cause
-	r.PausedMS, r.Pauses = time.Duration(first.Paused).Milliseconds(), first.Pauses
+	r.PausedMS = time.Duration(first.Paused).Milliseconds()
 	if first.Silence > 0 {
 		r.SilenceMS = new((first.Silence + int64(time.Millisecond) - 1) / int64(time.Millisecond))
 	}
@@ -266,9 +264,6 @@ func (t Trace) addMissed(r *Result, c *Conduct) {
 	c.DeafReportedMS = new(all.Round(time.Millisecond).Milliseconds())
 }
 
-// busySlack is how late an event of a client may be recorded on a machine that is busy with many clients.
-const busySlack = 1500 * time.Millisecond
-
 // Exceptions make [Broken] less strict, or more strict, for some faults.
 type Exceptions struct {
 	LameDuck    bool // allow a late detection: the broker closes the connection some time after the fault begins
@@ -283,10 +278,9 @@ type Exceptions struct {
 //   - It reports when it may have missed messages.
 //   - It closes no working connection.
 //
-// dead is set if the fault made the broker unreachable.
+// dead is set if the fault made the broker unreachable. A late detection breaks the promise even if the machine paused.
+// Its description begins with "detected ".
 func Broken(dead bool, r Result, c Conduct, except Exceptions) string {
-	// Detection may take longer by excuse if the client's process got no CPU time.
-	excuse := time.Duration(r.PausedMS)*time.Millisecond + restartDelay(r.Pauses)
 	delay := time.Duration(0) // from the fault, or from the last message if that came later, until the detection
 	if r.DetectedMS != nil {
 		delay = time.Duration(*r.DetectedMS)*time.Millisecond - max(0, r.DeafFrom)
@@ -294,10 +288,10 @@ func Broken(dead bool, r Result, c Conduct, except Exceptions) string {
 	switch {
 	case dead && r.DetectedMS == nil:
 		return "did not detect the fault"
-	case dead && r.SilenceMS != nil && *r.SilenceMS > (Promise+excuse).Milliseconds():
-		return fmt.Sprintf("detected after %d ms without data, later than the promised %v", *r.SilenceMS, Promise)
-	case dead && !except.LameDuck && delay > Promise+busySlack+excuse:
-		return fmt.Sprintf("detected %v after the fault and the last message", delay)
+	case dead && r.SilenceMS != nil && *r.SilenceMS > Promise.Milliseconds():
+		return fmt.Sprintf("detected after %d ms without data, later than the promised %v%s", *r.SilenceMS, Promise, r.pauseNote())
+	case dead && !except.LameDuck && delay > Promise+EventSlack:
+		return fmt.Sprintf("detected %v after the fault and the last message%s", delay, r.pauseNote())
 	case c.FalseAlarms > 0 && !except.FalseAlarms:
 		return fmt.Sprintf("%d false alarms", c.FalseAlarms)
 	case !r.Resumed:
@@ -313,4 +307,12 @@ func Broken(dead bool, r Result, c Conduct, except Exceptions) string {
 		return fmt.Sprintf("%d messages arrived within a reported deaf window", *c.Contradicted)
 	}
 	return ""
+}
+
+// pauseNote returns the end of the description of a late detection: how long the machine paused, or "" if it did not.
+func (r Result) pauseNote() string {
+	if r.PausedMS == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" (the machine paused the client for %d ms)", r.PausedMS)
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// The exit status depends on the promises. Vigil's subscriber may take longer if its process got no CPU time.
+// The exit status depends on the promises. A late detection breaks one, even if the machine paused.
 func TestBroken(t *testing.T) {
 	kept := func(change func(*Result)) Result {
 		r := Result{DetectedMS: new(int64(1803)), SilenceMS: new(int64(1801)), Resumed: true, Missed: 5, Uncovered: new(0)}
@@ -22,8 +22,13 @@ func TestBroken(t *testing.T) {
 		{"just in time", func(r *Result) { *r.SilenceMS = 2000 }, ""},
 		{"late", func(r *Result) { *r.SilenceMS = 2001 }, "2001 ms"},
 		{"late by the lab's clock", func(r *Result) { *r.DetectedMS = 5000 }, "detected 5s after"},
-		{"in time for a process that was paused", func(r *Result) { *r.SilenceMS, *r.DetectedMS, r.PausedMS, r.Pauses = 2861, 2861, 160, 1 }, ""},
-		{"late even for one that was paused", func(r *Result) { *r.SilenceMS, r.PausedMS, r.Pauses = 3061, 160, 1 }, "3061 ms"},
+		{"event recorded a little late", func(r *Result) { *r.DetectedMS = 2500 }, ""},
+		{"event recorded too late", func(r *Result) { *r.DetectedMS = 2501 }, "detected 2.501s after"},
+		{"paused, but in time", func(r *Result) { r.PausedMS = 160 }, ""},
+		{"paused and late", func(r *Result) { *r.SilenceMS, r.PausedMS = 2001, 160 },
+			"detected after 2001 ms without data, later than the promised 2s (the machine paused the client for 160 ms)"},
+		{"paused and late by the lab's clock", func(r *Result) { *r.DetectedMS, r.PausedMS = 9300, 8000 },
+			"detected 9.3s after the fault and the last message (the machine paused the client for 8000 ms)"},
 		{"not noticed", func(r *Result) { r.DetectedMS = nil }, "did not detect the fault"},
 		{"not resumed", func(r *Result) { r.Resumed = false }, "did not receive again"},
 		{"no deaf window", func(r *Result) { r.Uncovered = nil }, "no deaf window"},

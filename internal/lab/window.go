@@ -1,10 +1,6 @@
 package lab
 
-import (
-	"time"
-
-	"vigil/heartbeat"
-)
+import "time"
 
 // Promise is the time within which Vigil's subscriber detects a dead broker by default, counted from the
 // last received byte.
@@ -12,13 +8,6 @@ const Promise = 2 * time.Second
 
 // EventSlack is how late an event of a client may be recorded on a busy machine.
 const EventSlack = 500 * time.Millisecond
-
-// restartDelay is how much longer detection takes if the subscriber's process got no CPU time n times. After each such
-// pause, the subscriber sends another round of PINGs before it closes the connection.
-func restartDelay(n int) time.Duration {
-	beat := heartbeat.Default()
-	return time.Duration(n*beat.Probes) * beat.Interval
-}
 
 // window is a deaf window: a time in which the client may have missed messages.
 type window struct{ from, to time.Time }

@@ -74,7 +74,7 @@ var limits = []string{
 	"Each time counts from the beginning of the fault, on the machine's clock, and includes the delays of a busy machine.",
 	"A message is missed if the broker took it and the subscribed client had not received it at the end of the run.",
 	"Times that are longer than the run are computed from the settings, and marked.",
-	"Vigil's detection time counts from the last received byte. It may be longer by the time in which its process got no CPU time: paused_ms.",
+	"Vigil's detection time counts from the last received byte. A late detection breaks its promise, even if its process got no CPU time (paused_ms).",
 	"Vigil publishes on a second connection. While it publishes, the detection time is that of the publisher.",
 }
 
