@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"vigil/internal/testenv"
 )
 
 // sendRequests sends requests and waits until the broker has delivered them. answer waits for the
@@ -97,7 +99,9 @@ func TestReplyAtATerminal(t *testing.T) {
 	c.stderr.awaitText(t, "began 1000")
 	interrupt()
 	c.wantStatus(t, 130)
-	if took := time.Since(first); took >= drainTimeout {
+	// The timeout gives the same output and status as the second signal. Only the time differs, and
+	// measuring it needs an idle machine.
+	if took := time.Since(first); testenv.Long() && took >= drainTimeout {
 		t.Errorf("ended %v after the first signal: by its timeout, not by the second signal", took)
 	}
 	c.stderr.awaitText(t, "no reply to a request on work: command: ")

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"strings"
 	"testing"
@@ -80,14 +81,21 @@ func checkArchive(t *testing.T, dist shell) {
 	cmd.Dir, cmd.Env = empty, []string{"PATH=/nowhere"}
 	var told bytes.Buffer
 	cmd.Stderr = &told
-	out, err := cmd.Output() // on a busy machine it may fail because a loss was detected late, which other tests check
+	out, err := cmd.Output()
+	if status := cmd.ProcessState.ExitCode(); status != 0 && (status != 1 || !lateDetection.Match(told.Bytes())) {
+		t.Fatalf("%v, standard error: %s", err, &told)
+	}
 	if lines := strings.Count(string(out), `"run_id"`); lines != 10 {
-		t.Errorf("the incident has %d results, want 5 clients at 2 brokers: %v\n%s%s", lines, err, out, &told)
+		t.Errorf("the incident has %d results, want 5 clients at 2 brokers:\n%s%s", lines, out, &told)
 	}
 	if left, err := os.ReadDir(empty); err != nil || len(left) > 0 {
 		t.Errorf("the lab left %v in its directory (%v)", left, err)
 	}
 }
+
+// lateDetection matches the lab's error if Vigil's subscriber needed more than 2 s. Only integration/promise checks
+// that time.
+var lateDetection = regexp.MustCompile(`^vigil-lab: .*vigil's subscriber on \S+: detected .*\n$`)
 
 func checkRPM(t *testing.T, dist shell) {
 	if _, err := exec.LookPath("rpm"); err != nil {

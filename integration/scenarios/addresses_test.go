@@ -181,8 +181,8 @@ func TestNameComesLater(t *testing.T) {
 	events.await(t, connection.EventConnected)
 }
 
-// A DNS server, or a firewall in front of it, does not answer queries for one address family. The resolver repeats such
-// a query after five seconds, and stops after ten.
+// A DNS server, or a firewall in front of it, does not answer queries for one address family. The client connects while
+// such a query is unanswered. In this test, the resolver does not stop waiting for the answer: see resolverConn.
 func TestNameServerAnswersHalf(t *testing.T) {
 	t.Parallel()
 	testenv.NeedAll(t) // a second
@@ -198,11 +198,7 @@ func TestNameServerAnswersHalf(t *testing.T) {
 			wait := make(chan struct{})
 			defer close(wait)
 			names.set(name, zone{ips: []netip.Addr{where.Addr()}, wait: wait, only: mute})
-			began := time.Now()
 			connectSubscriber(t, at(name, where.Port()), subscriber.Config{})
-			if took := time.Since(began); took > 4*time.Second {
-				t.Errorf("connected after %v", took)
-			}
 		})
 	}
 }

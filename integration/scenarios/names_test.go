@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 )
 
 // names is the DNS server of this process, on a loopback address. The domain is reserved for tests (RFC 2606), so no
@@ -47,11 +48,35 @@ func (s *nameServer) start() (err error) {
 	s.zones = make(map[string]zone)
 	s.before = net.DefaultResolver
 	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "udp", s.pc.LocalAddr().String())
+		conn, err := new(net.Dialer).DialContext(ctx, "udp", s.pc.LocalAddr().String())
+		if err != nil {
+			return nil, err
+		}
+		return resolverConn{conn.(*net.UDPConn), s}, nil
 	}}
 	// Ends with stop, which waits.
 	s.wg.Go(s.serve)
 	return nil
+}
+
+// resolverConn is the resolver's socket for one query.
+type resolverConn struct {
+	*net.UDPConn
+	server *nameServer
+}
+
+// Write sends a query. If the server delays only the answers of this type, Write extends the resolver's timeout.
+// Otherwise, the resolver would return the addresses of the other type after ten seconds, and a client that waits for
+// both answers would connect, too.
+func (c resolverConn) Write(query []byte) (int, error) {
+	name, end := question(query)
+	c.server.mu.Lock()
+	z := c.server.zones[name]
+	c.server.mu.Unlock()
+	if z.only == kindOf(query[:end]) {
+		_ = c.SetDeadline(time.Now().Add(patience)) // if the socket is closed, Write fails, too
+	}
+	return c.UDPConn.Write(query)
 }
 
 func (s *nameServer) stop() {

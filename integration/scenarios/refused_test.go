@@ -72,9 +72,7 @@ func TestRefusedInbox(t *testing.T) {
 	must(t, s.Flush(withTimeout(t)))
 	p, _ := connectPublisher(t, url, publisher.Config{})
 	for range 3 {
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-		_, err := p.Request(ctx, "echo", nil)
-		cancel()
+		_, err := p.Request(withTimeout(t), "echo", nil)
 		if _, ok := errors.AsType[*connection.PermissionError](err); !ok {
 			t.Fatalf("%v, want a *PermissionError", err)
 		}

@@ -12,7 +12,7 @@ import (
 )
 
 // patience is how long a test waits for something that must happen.
-const patience = 20 * time.Second
+const patience = testenv.Patience
 
 // eventually waits until cond holds, looking every millisecond.
 func eventually(t *testing.T, what string, cond func() bool) {

@@ -8,7 +8,6 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -88,7 +87,7 @@ func TestFile(t *testing.T) {
 		t.Errorf("the connection of %s was closed; want only ann's", user)
 	}
 	b.Publish(t, "prices", nil) // as bob
-	if err := bob.FlushTimeout(10 * time.Second); err != nil {
+	if err := bob.FlushTimeout(testenv.Patience); err != nil {
 		t.Errorf("bob's connection was closed: %v", err)
 	}
 	b.Restart(t)

@@ -314,7 +314,7 @@ func TestInC(t *testing.T) {
 }
 
 func testServerInC(t *testing.T, server string, sleep time.Duration) {
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, server, fmt.Sprint(sleep.Seconds()))
 	out, err := cmd.StdoutPipe()
@@ -350,7 +350,7 @@ func testServerInC(t *testing.T, server string, sleep time.Duration) {
 func testClientInC(t *testing.T, client string, sleep time.Duration) {
 	address, stop := serve(t, Server{Sleep: sleep, Scale: scaleOfC})
 	defer stop()
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 	defer cancel()
 	host, port, _ := strings.Cut(address, ":")
 	cmd := exec.CommandContext(ctx, client, host, port)

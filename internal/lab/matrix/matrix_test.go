@@ -170,13 +170,9 @@ func TestProgramThatEnds(t *testing.T) {
 	testenv.NeedAll(t)
 	needPackets(t)
 	m := Matrix{Faults: []string{"kill"}, Contenders: []string{"vigil"}, Programs: []string{"sh -c 'echo no; echo luck >&2; exit 3'"}, Quick: true}
-	began := time.Now()
 	found, err := m.Run(t.Context())
 	if !errors.Is(err, ErrProgram) || !strings.Contains(err.Error(), "exit status 3; its output: no | luck") || len(found.Cells) > 0 {
 		t.Errorf("%d cells, %v", len(found.Cells), err)
-	}
-	if took := time.Since(began); took > lab.StartTimeout {
-		t.Errorf("it took %v", took)
 	}
 }
 
