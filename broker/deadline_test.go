@@ -32,6 +32,26 @@ func TestOutboxSecondStall(t *testing.T) {
 	})
 }
 
+// The write deadline applies only while output is queued. A later message that need not
+// wait is written.
+func TestWriteDeadlineEndsWithTheBacklog(t *testing.T) {
+	bothForms(t, func(t *testing.T, calls bool) {
+		r := newOutboxRig(calls, 0, 1000)
+		r.put("queued")
+		time.Sleep(r.deadline / 2)
+		r.stream.allow(100)
+		time.Sleep(2 * r.deadline)
+		r.put(", later")
+		synctest.Wait()
+		if len(r.ended) > 0 {
+			t.Fatalf("ended as %q", <-r.ended)
+		}
+		if got := r.stream.text(); got != "queued, later" {
+			t.Errorf("got %q", got)
+		}
+	})
+}
+
 // Output that is queued during a stall does not extend the deadline.
 func TestOutboxStallUnderTraffic(t *testing.T) {
 	bothForms(t, func(t *testing.T, calls bool) {

@@ -41,61 +41,6 @@ func TestErrorReachesWhoIsStillSending(t *testing.T) {
 	}
 }
 
-// The write deadline applies only while output is queued. A later message that need not
-// wait is written.
-func TestWriteDeadlineEndsWithTheBacklog(t *testing.T) {
-	t.Parallel()
-	// On a busy machine, a client that reads may still miss a short deadline. A longer
-	// one then shows the result.
-	for deadline := 500 * time.Millisecond; !takesBacklog(t, deadline); deadline *= 4 {
-		if deadline > testPatience {
-			t.Fatal("a client that reads is closed for the deadline")
-		}
-	}
-}
-
-// takesBacklog makes a client read queued output, and after the deadline another message.
-// It returns false if the client is closed while it reads the queued output.
-func takesBacklog(t *testing.T, deadline time.Duration) bool {
-	const size, messages = 100_000, 200
-	b := startTest(t, Config{WriteDeadline: deadline})
-	sub, pub := rawConn(t, b), rawConn(t, b)
-	rawFlush(t, sub, "SUB a 1\r\n")
-	waits := b.clientOf(sub)
-	published := make(chan error, 1)
-	go func() { // ends when everything is published; the test waits for it
-		var err error
-		for i := 0; i < messages && err == nil; i++ {
-			_, err = fmt.Fprintf(pub, "PUB a %d\r\n%08d%s\r\n", size, i, strings.Repeat("x", size-8))
-		}
-		published <- err
-	}()
-	// The client reads nothing before output is queued.
-	await(t, "a backlog", func() bool { return waits.out.pendingBytes() > 0 || b.clientOf(sub) == nil })
-	reading := readNumbered(sub, size, messages, func() {})
-	if err := <-published; err != nil {
-		t.Fatal(err)
-	}
-	if reading != nil {
-		awaitCount(t, b, 1)
-		if waits.reason != slowDeadline {
-			t.Fatalf("%v; the client is closed: %q", reading, waits.reason)
-		}
-		return false
-	}
-	await(t, "the end of the backlog", func() bool {
-		waits.out.mu.Lock()
-		defer waits.out.mu.Unlock()
-		return !waits.out.writing
-	})
-	<-time.After(deadline + deadline/4)
-	rawFlush(t, pub, "PUB a 1\r\nx\r\n")
-	if err := readUntil(sub, "MSG a 1 1\r\nx\r\n"); err != nil {
-		t.Errorf("a message after the deadline of the backlog: %v; the client is closed: %q", err, waits.reason)
-	}
-	return true
-}
-
 // await waits until holds returns true.
 func await(t *testing.T, what string, holds func() bool) {
 	t.Helper()

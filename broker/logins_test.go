@@ -93,5 +93,6 @@ func configOf(t testing.TB, text string) broker.Config {
 	file, err := conf.Read(path)
 	check(t, err)
 	file.Broker.Host, file.Broker.Port = "127.0.0.1", broker.RandomPort
+	file.Broker.HandshakeTimeout = patience // a nats.conf cannot set it
 	return broker.WithLongLogins(file.Broker)
 }

@@ -51,6 +51,8 @@ func TestTLS(t *testing.T) {
 		{"first", "tls { " + files + ", handshake_first: true }"},
 		{"first, or else INFO", "tls { " + files + ", handshake_first: auto }"},
 		{"first, or else INFO, or plain", "allow_non_tls: true, tls { " + files + ", handshake_first: 20ms }"},
+		{"first, or else a late INFO", "tls { " + files + ", handshake_first: 100s }"},
+		{"first, or else a late INFO, or plain", "allow_non_tls: true, tls { " + files + ", handshake_first: 100s }"},
 		{"verified", "tls { " + files + ", verify: true }"},
 		{"mapped", "tls { " + files + ", verify_and_map: true }, authorization { users: [ {user: alice}, {user: carol} ] }"},
 		{"pinned", "tls { " + files + ", verify: true, pinned_certs: [ \"" + pin + "\" ] }"},
@@ -59,43 +61,31 @@ func TestTLS(t *testing.T) {
 		t.Run(conf.name, func(t *testing.T) {
 			t.Parallel()
 			stock := startStockWith(t, conf.text)
-			for _, vigil := range []*rival{startVigilWith(t, conf.text), startPlainWith(t, conf.text)} {
+			plain := startPlainWith(t, conf.text)
+			for _, vigil := range []*rival{startVigilWith(t, conf.text), plain} {
 				for _, c := range clients {
-					if conf.name == "first" && c.name != "plain" && !strings.HasSuffix(c.name, "first") {
-						continue // these clients wait for an INFO that never arrives, like the plain one
-					}
-					within := patience
-					if conf.name == "first" && c.name == "plain" {
+					tlsFirst, within := strings.HasSuffix(c.name, "first"), patience
+					switch {
+					case conf.name == "first" && c.name == "plain":
 						within = 200 * time.Millisecond // the INFO never arrives
+					case !tlsFirst && (conf.name == "first" || strings.Contains(conf.name, "a late INFO")):
+						continue // the client would only wait for the INFO
+					case tlsFirst && strings.Contains(conf.name, "or else INFO"):
+						continue // its handshake would race with the INFO, so it is tested with a late INFO
+					case tlsFirst && vigil == plain && !strings.HasPrefix(conf.name, "first"):
+						// On a plain net.Conn, another goroutine writes the INFO. If the handshake ends
+						// before that, the client gets the INFO with TLS and is not refused.
+						continue
 					}
-					outcome := func(r *rival) string { return connectOutcome(r, c.options, within) }
-					if strings.Contains(conf.name, "or else INFO") && strings.HasSuffix(c.name, "first") {
-						// If a broker reads the TLS handshake some milliseconds late, it has
-						// already sent its INFO and refuses the client.
-						outcome = func(r *rival) (what string) {
-							for until := time.Now().Add(patience); time.Now().Before(until); {
-								if what = connectOutcome(r, c.options, within); what != refusal {
-									break
-								}
-							}
-							return what
-						}
+					want, got := connectOutcome(stock, c.options, within), connectOutcome(vigil, c.options, within)
+					if want == refusal && got == unauthorized {
+						want = got // a reset may discard the -ERR of nats-server
 					}
-					var want, got string
-					for range 3 { // on a busy machine, some handshakes time out
-						want, got = outcome(stock), outcome(vigil)
-						if want == refusal && got == unauthorized {
-							want = got // a reset may discard the -ERR of nats-server
-						}
-						if c.name == "tls 1.2" && want == unauthorized && got == refusal {
-							got = want // nats.go loses the -ERR if the stream ends in the same read
-						}
-						if got == want {
-							break
-						}
+					if c.name == "tls 1.2" && want == unauthorized && got == refusal {
+						got = want // nats.go loses the -ERR if the stream ends in the same read
 					}
 					if got != want {
-						t.Errorf("%s: %s, by nats-server %s", c.name, got, want)
+						t.Errorf("%s (plain net.Conn: %v): %s, by nats-server %s", c.name, vigil == plain, got, want)
 					}
 				}
 			}
