@@ -13,7 +13,7 @@ import (
 
 // During an attack, the broker's memory stays near the budget. A correct pair of clients
 // loses no message, and keeps at least half of its message rate, or more if the attackers
-// only connect. The rate is only checked with -long, because it needs an idle machine.
+// only connect. The rate is only checked with VIGIL_TEST=long, because it needs an idle machine.
 func TestMemoryBudget(t *testing.T) {
 	testenv.NeedAll(t)
 	if testenv.Race {
@@ -21,7 +21,7 @@ func TestMemoryBudget(t *testing.T) {
 	}
 	many := testenv.Pick(0, 2000, crowd)
 	tries := 1
-	if *long {
+	if testenv.Long() {
 		tries = 3 // the machine may be busy at times
 	}
 	for _, a := range []struct {
@@ -41,11 +41,11 @@ func TestMemoryBudget(t *testing.T) {
 		{attack{Harm: "wrong logins", Connections: many, Pace: time.Second / 1000}, 0, 0, 0.7},
 	} {
 		t.Run(a.Harm, func(t *testing.T) {
-			if !*long { // then only memory is checked
+			if !testenv.Long() { // then only memory is checked
 				t.Parallel()
 			}
 			for range tries {
-				if kept := rateKept(t, a.attack, a.flood, a.perSecond); t.Failed() || kept >= a.keeps || !*long {
+				if kept := rateKept(t, a.attack, a.flood, a.perSecond); t.Failed() || kept >= a.keeps || !testenv.Long() {
 					return
 				}
 			}
@@ -68,7 +68,7 @@ func rateKept(t *testing.T, a attack, flood, perSecond int) float64 {
 	idle := b.memory(t, "VmRSS")
 	pair := startPair(t, b)
 	measured := pairSlice
-	if *long {
+	if testenv.Long() {
 		pair.rates(500 * time.Millisecond) // until it has reached its full speed
 		measured = 2 * time.Second
 	}

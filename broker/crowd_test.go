@@ -12,11 +12,8 @@ import (
 // are closed in time, and do not delay other clients.
 func TestCrowdBeforeTheHandshake(t *testing.T) {
 	testenv.NeedAll(t)
-	if testing.Short() {
-		t.Skip("takes some seconds")
-	}
 	n, visitors := 3000, 50
-	if *long {
+	if testenv.Long() {
 		n, visitors = crowd, 400
 	} else {
 		t.Parallel() // no times are checked
@@ -40,7 +37,7 @@ func TestCrowdBeforeTheHandshake(t *testing.T) {
 		conn.Close()
 	}
 	await(t, "all are closed", func() bool { return b.descriptors(t) <= descriptors })
-	if took := time.Since(begun); *long && took > opened+timeout+time.Second {
+	if took := time.Since(begun); testenv.Long() && took > opened+timeout+time.Second {
 		t.Errorf("all are gone after %v, want %v", took, opened+timeout)
 	}
 	peak := b.memory(t, "VmHWM")
@@ -54,7 +51,7 @@ func TestCrowdBeforeTheHandshake(t *testing.T) {
 	if cost := (peak - idle) / n; cost > idleCost {
 		t.Errorf("each costs %d bytes, want at most %d", cost, idleCost)
 	}
-	if !*long {
+	if !testenv.Long() {
 		return // other tests run at the same time
 	}
 	if p99 > 50*time.Millisecond {

@@ -9,14 +9,13 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"vigil/broker"
 	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 
 var (
 	firstSeed = flag.Uint64("seed", 1, "the first random dialogue's seed")
-	dialogues = flag.Int("dialogues", 0, "how many random dialogues; 0 is 100, 300 with VIGIL_TEST=all, or 20,000 with -long")
+	dialogues = flag.Int("dialogues", 0, "how many random dialogues; 0 is 100, 300 with VIGIL_TEST=all, or 20,000 with VIGIL_TEST=long")
 )
 
 // TestDifferential plays random dialogues against Vigil and nats-server, and compares
@@ -28,7 +27,7 @@ func TestDifferential(t *testing.T) {
 	switch {
 	case *dialogues > 0:
 		count = uint64(*dialogues)
-	case *broker.Long:
+	case testenv.Long():
 		count = 20_000
 	case testenv.Race: // also plays them slowly
 		count = 50
@@ -133,7 +132,7 @@ func TestDifferentialFindsFaults(t *testing.T) {
 		{name: "no status when there are no responders", sent: replace(`"no_responders":true`, `"no_responders":null`)},
 		{name: "a limit not kept", sent: replace("PUB a 41\r\n", "PUB a 5\r\nabcde\r\nPUB a 5\r\n")},
 	} {
-		if i%3 != 0 && !*broker.Long { // shortening a dialogue takes much CPU time
+		if i%3 != 0 && !testenv.Long() { // shortening a dialogue takes much CPU time
 			continue
 		}
 		t.Run(fault.name, func(t *testing.T) {

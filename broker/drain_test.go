@@ -6,15 +6,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"vigil/internal/testenv"
 )
 
 // A subscriber that reads slowly but steadily is not a slow consumer. Its publishers are
 // slowed down to its rate. The kernels on both sides pass on the data in steps, even if
 // the subscriber reads steadily.
 func TestSlowlyDrainingConsumerIsKept(t *testing.T) {
-	if !*long {
-		t.Skip("only with -long: on a busy machine, the subscriber does not read steadily")
-	}
+	testenv.NeedLong(t)                             // on a busy machine, the subscriber does not read steadily
 	for _, rate := range []int{5 << 20, 20 << 20} { // bytes per second
 		t.Run(fmt.Sprintf("%d MiB per s", rate>>20), func(t *testing.T) {
 			t.Parallel()

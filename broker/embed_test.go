@@ -136,8 +136,9 @@ func TestConfigErrors(t *testing.T) {
 // Starting a broker takes less than 1 ms, so tests and programs can start one at any
 // time.
 func TestStartIsImmediate(t *testing.T) {
-	if !*broker.Long || testenv.Race {
-		t.Skip("only with -long, and without the race detector: it measures time")
+	testenv.NeedLong(t)
+	if testenv.Race {
+		t.Skip("only without the race detector: it measures time")
 	}
 	best := time.Hour
 	for range 20 {

@@ -15,8 +15,9 @@ import (
 // While twice as many clients as CPUs publish at full speed, a client that sends a PING
 // now and then still gets its PONGs quickly. TestPollerIsFair shows why.
 func TestQuietClientBesideFloods(t *testing.T) {
-	if !*long || testenv.Race {
-		t.Skip("with -long, and without the race detector: it measures times, which other load blurs")
+	testenv.NeedLong(t)
+	if testenv.Race {
+		t.Skip("only without the race detector: it measures times")
 	}
 	const tries, most = 3, 5e-3 // seconds
 	var half float64

@@ -14,8 +14,9 @@ import (
 // While the broker delivers one message to thousands of subscribers, another client's
 // PING is answered before half of that is done.
 func TestBystanderOfAFanOut(t *testing.T) {
-	if !*long || testenv.Race {
-		t.Skip("only with -long, and without the race detector: it compares times")
+	testenv.NeedLong(t)
+	if testenv.Race {
+		t.Skip("only without the race detector: it compares times")
 	}
 	if runtime.GOMAXPROCS(0) < 2 {
 		t.Skip("there is one processor, which passes the message on")

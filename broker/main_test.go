@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"flag"
 	"os"
 	"runtime/debug"
 	"testing"
@@ -10,8 +9,6 @@ import (
 
 	"vigil/internal/testenv"
 )
-
-var long = flag.Bool("long", testenv.Long(), "play 20,000 random dialogues, and measure what a busy machine blurs")
 
 func TestMain(m *testing.M) {
 	if config, ok := os.LookupEnv(childVariable); ok {

@@ -11,10 +11,11 @@ import (
 	"testing"
 	"time"
 
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 
-// healthyPair is a publisher and a subscriber that check that no message is lost. With -long
+// healthyPair is a publisher and a subscriber that check that no message is lost. With VIGIL_TEST=long
 // they run at full speed, and tests measure how other clients slow them down.
 type healthyPair struct {
 	pub, sub net.Conn
@@ -33,7 +34,7 @@ const (
 func startPair(t *testing.T, b *childBroker) *healthyPair {
 	// An attack can multiply each message by 20,000. A busy machine needs minutes for a full window.
 	window := 1
-	if *long {
+	if testenv.Long() {
 		window = pairWindow
 	}
 	p := &healthyPair{
@@ -84,7 +85,7 @@ func (p *healthyPair) publish() error {
 		if _, err := p.pub.Write(text); err != nil {
 			return fmt.Errorf("publish %d: %w", n, err)
 		}
-		if !*long { // no rate is checked, so leave the CPU to other tests
+		if !testenv.Long() { // no rate is checked, so leave the CPU to other tests
 			time.Sleep(5 * time.Millisecond)
 		}
 	}

@@ -12,10 +12,7 @@ import (
 // maximum. It gets exactly that many messages, and the subscription is removed.
 func TestUnsubMaxIsExactWithManyPublishers(t *testing.T) {
 	const publishers, batches, batch, first, second = 4, 40, 20, 3000, 2000
-	rounds := 200
-	if testing.Short() {
-		rounds = 20
-	}
+	const rounds = 200
 	exact := 0
 	for round := range rounds {
 		b := benchBroker()

@@ -28,8 +28,9 @@ const (
 // other subscribers lose no message, and in any second they get at least 95 % of their usual rate.
 // With nats-server, they get 5 % for ten seconds.
 func TestNeighboursOfStuckConsumers(t *testing.T) {
-	if !*long || testenv.Race {
-		t.Skip("with -long, and without the race detector: it measures rates, which other load blurs")
+	testenv.NeedLong(t)
+	if testenv.Race {
+		t.Skip("only without the race detector: it measures rates")
 	}
 	for _, stuck := range []int{1, 10} {
 		t.Run(fmt.Sprint(stuck), func(t *testing.T) {

@@ -24,7 +24,7 @@ import (
 func TestStorm(t *testing.T) {
 	testenv.NeedAll(t)
 	span := 100 * time.Millisecond
-	if *long {
+	if testenv.Long() {
 		span = 3 * time.Second
 	}
 	for _, processors := range []int{1, 2, 4} {

@@ -5,6 +5,6 @@
 // The model is tested, too. It also checks nats-server, so that it does not require more than the reference does. And
 // it must find the error in histories with one changed message.
 //
-//	go test -race ./integration/copies           some seconds
-//	go test -race ./integration/copies -long     more messages, more often
+//	go test -race ./integration/copies                    some seconds
+//	VIGIL_TEST=long go test -race ./integration/copies    more messages, more often
 package copies_test

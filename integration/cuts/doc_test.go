@@ -2,6 +2,7 @@
 // hundreds of times in a row, over sockets to real brokers. It compares the received messages with the published ones,
 // and with the losses that the clients reported. The comparison is tested with histories that contain one error each.
 //
-//	go test ./integration/cuts           400 cuts of each client
-//	go test ./integration/cuts -long     10,000
+//	go test ./integration/cuts                    40 cuts of each client
+//	VIGIL_TEST=all go test ./integration/cuts     200
+//	VIGIL_TEST=long go test ./integration/cuts    10,000
 package cuts_test

@@ -59,6 +59,15 @@ func NeedAll(t testing.TB) {
 	}
 }
 
+// NeedLong skips a test unless Long is true. It is for tests that take many minutes, and for measurements
+// that need an idle machine.
+func NeedLong(t testing.TB) {
+	t.Helper()
+	if !Long() {
+		t.Skipf("SKIP: takes long or needs an idle machine; run it with %s=%s", Env, long)
+	}
+}
+
 // NeedAlone skips a test unless VIGIL_TEST=promise. It is for tests that fail if another program uses the
 // CPUs at the same time.
 func NeedAlone(t testing.TB) {

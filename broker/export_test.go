@@ -1,4 +1,0 @@
-package broker
-
-// Long is the flag -long.
-var Long = long
