@@ -17,18 +17,18 @@ import (
 // shares no process with the broker or with the clients that measure it.
 const attackVariable = "VIGIL_TEST_ATTACK"
 
-// attack opens connections that all do the same harm, as fast as possible. Then it
+// attack opens connections that all send the same data, as fast as possible. Then it
 // replaces one after the other, so that the attack continues if the broker closes them.
 type attack struct {
 	Addr        string
 	Connections int
 	Pace        time.Duration // between two replacements
-	// Harm is a key of harms.
-	Harm string
+	// Action is a key of attackActions.
+	Action string
 }
 
-// harms are the actions of an attack's connections.
-var harms = map[string]func(io.Writer){
+// attackActions has a function for each kind of attack. It writes what one connection sends.
+var attackActions = map[string]func(io.Writer){
 	// Sends the first 64 KiB of a message of 1 MiB.
 	"unfinished": func(w io.Writer) {
 		fmt.Fprint(w, quietConnect+"PUB a 1048576\r\n", strings.Repeat("x", 64<<10))
@@ -107,7 +107,7 @@ func (a *attack) run(all func()) {
 						panic(err)
 					}
 					_ = conn.(*net.TCPConn).SetWriteBuffer(128 << 10)
-					harms[a.Harm](conn)
+					attackActions[a.Action](conn)
 					conns[i] = conn
 				}
 				if round == 0 {

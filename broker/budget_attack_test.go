@@ -31,16 +31,16 @@ func TestMemoryBudget(t *testing.T) {
 		flood, perSecond int
 		keeps            float64 // share of its rate that the pair must keep
 	}{
-		{attack{Harm: "unfinished", Connections: many, Pace: time.Second / 1000}, 0, 0, 0.5},
-		{attack{Harm: "stuck", Connections: 100, Pace: time.Second / 50}, 64 << 10, 50, 0.5},
-		{attack{Harm: "subscriptions", Connections: 1, Pace: 4 * time.Second}, 0, 0, 0.5},
-		{attack{Harm: "amplification", Connections: 20, Pace: time.Second / 10}, 1 << 20, 2, 0.5},
-		{attack{Harm: "hello", Connections: many, Pace: time.Second / 1000}, 0, 0, 0.7},
-		{attack{Harm: "half TLS hellos", Connections: many, Pace: time.Second / 1000}, 0, 0, 0.7},
-		{attack{Harm: "TLS hellos", Connections: many, Pace: time.Second / 1000}, 0, 0, 0.7},
-		{attack{Harm: "wrong logins", Connections: many, Pace: time.Second / 1000}, 0, 0, 0.7},
+		{attack{Action: "unfinished", Connections: many, Pace: time.Second / 1000}, 0, 0, 0.5},
+		{attack{Action: "stuck", Connections: 100, Pace: time.Second / 50}, 64 << 10, 50, 0.5},
+		{attack{Action: "subscriptions", Connections: 1, Pace: 4 * time.Second}, 0, 0, 0.5},
+		{attack{Action: "amplification", Connections: 20, Pace: time.Second / 10}, 1 << 20, 2, 0.5},
+		{attack{Action: "hello", Connections: many, Pace: time.Second / 1000}, 0, 0, 0.7},
+		{attack{Action: "half TLS hellos", Connections: many, Pace: time.Second / 1000}, 0, 0, 0.7},
+		{attack{Action: "TLS hellos", Connections: many, Pace: time.Second / 1000}, 0, 0, 0.7},
+		{attack{Action: "wrong logins", Connections: many, Pace: time.Second / 1000}, 0, 0, 0.7},
 	} {
-		t.Run(a.Harm, func(t *testing.T) {
+		t.Run(a.Action, func(t *testing.T) {
 			if !testenv.Long() { // then only memory is checked
 				t.Parallel()
 			}
@@ -59,7 +59,7 @@ func TestMemoryBudget(t *testing.T) {
 func rateKept(t *testing.T, a attack, flood, perSecond int) float64 {
 	budget := testenv.Pick(0, 128<<20, 256<<20)
 	cfg := childConfig{MemoryBudget: budget}
-	if strings.Contains(a.Harm, "TLS") || a.Harm == "wrong logins" {
+	if strings.Contains(a.Action, "TLS") || a.Action == "wrong logins" {
 		ca := pki.New(t)
 		cfg.CertFile, cfg.KeyFile = ca.Write(ca.Issue("127.0.0.1"))
 	}

@@ -61,7 +61,7 @@ func TestMatrix(t *testing.T) {
 // checkCell checks the results that are certain for a client and a fault.
 func checkCell(t *testing.T, c matrix.Cell) {
 	t.Helper()
-	told := slices.Contains([]string{"shutdown", "kill", "reset", "lame-duck"}, c.Fault)
+	connClosed := slices.Contains([]string{"shutdown", "kill", "reset", "lame-duck"}, c.Fault)
 	detected := c.DetectedMS != nil
 	// After the fault, any client can get a FIN or RST. So only an earlier loss shows that a client detects silent faults.
 	detectedDuringFault := detected && *c.DetectedMS <= c.FaultMS
@@ -74,7 +74,7 @@ func checkCell(t *testing.T, c matrix.Cell) {
 	switch {
 	case c.Broken != "" && !late && !harmless:
 		t.Errorf("%s on %s: %s: %+v", c.Fault, c.Broker, c.Broken, c)
-	case told && !detected:
+	case connClosed && !detected:
 		t.Errorf("%s on %s: %s did not react although its kernel reported the end of the connection: %+v", c.Fault, c.Broker, c.Contender, c)
 	case silent && quick && !detected:
 		t.Errorf("%s on %s: %s did not detect it: %+v", c.Fault, c.Broker, c.Contender, c)

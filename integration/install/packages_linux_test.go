@@ -79,14 +79,14 @@ func checkArchive(t *testing.T, dist shell) {
 	empty := t.TempDir()
 	cmd := exec.CommandContext(t.Context(), there.one(t, "*/vigil-lab"), "--json", "--outage", "3s")
 	cmd.Dir, cmd.Env = empty, []string{"PATH=/nowhere"}
-	var told bytes.Buffer
-	cmd.Stderr = &told
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
-	if status := cmd.ProcessState.ExitCode(); status != 0 && (status != 1 || !lateDetection.Match(told.Bytes())) {
-		t.Fatalf("%v, standard error: %s", err, &told)
+	if status := cmd.ProcessState.ExitCode(); status != 0 && (status != 1 || !lateDetection.Match(stderr.Bytes())) {
+		t.Fatalf("%v, standard error: %s", err, &stderr)
 	}
 	if lines := strings.Count(string(out), `"run_id"`); lines != 10 {
-		t.Errorf("the incident has %d results, want 5 clients at 2 brokers:\n%s%s", lines, out, &told)
+		t.Errorf("the incident has %d results, want 5 clients at 2 brokers:\n%s%s", lines, out, &stderr)
 	}
 	if left, err := os.ReadDir(empty); err != nil || len(left) > 0 {
 		t.Errorf("the lab left %v in its directory (%v)", left, err)

@@ -139,7 +139,7 @@ func TestMatrix(t *testing.T) {
 		t.Errorf("%d cells and %d steps, want %d and %d", len(found.Cells), steps, 3*trials, trials)
 	}
 	for _, c := range found.Cells {
-		told := c.Fault == "kill" // the kernel closes the connections
+		connClosed := c.Fault == "kill" // the kernel closes the connections
 		var ok bool
 		switch c.Contender {
 		case "vigil":
@@ -147,7 +147,7 @@ func TestMatrix(t *testing.T) {
 		case "nats.go-1s":
 			ok = c.Activity == Publishing || c.DetectedMS != nil
 		default:
-			ok = told || c.DetectedMS == nil || *c.DetectedMS > c.FaultMS // it cannot detect a stale connection
+			ok = connClosed || c.DetectedMS == nil || *c.DetectedMS > c.FaultMS // it cannot detect a stale connection
 		}
 		if !ok || (c.PublishedLost != nil) != (c.Activity == Publishing && c.Contender != "program") {
 			t.Errorf("%s on %s, %s, %s: %+v", c.Fault, c.Broker, c.Activity, c.Contender, c)
