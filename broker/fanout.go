@@ -129,7 +129,7 @@ func (p *publisher) sendStagedShared(congested []*client) []*client {
 			if k == len(c.targets)-1 {
 				// The last subscriber's outbox takes over the buffer. The other ones copy
 				// output that they cannot write at once.
-				send = (*outbox).sendClaimed
+				send = (*outbox).sendWithTicket
 			}
 			if send(&s.to.out, buf, s.ticket) {
 				congested = append(congested, s.to)

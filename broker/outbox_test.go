@@ -33,7 +33,7 @@ func checkOutboxOrder(t *testing.T, calls bool) {
 					continue
 				}
 				shared = append(shared[:0], text...)
-				r.sendShared(shared, r.claim())
+				r.sendShared(shared, r.takeTicket())
 			}
 		})
 	}
@@ -209,7 +209,7 @@ func TestOutboxSettle(t *testing.T) {
 		r := newOutboxRig(calls, -1, 1000)
 		r.settle() // returns at once: there is no ticket
 		for range 3 {
-			first, second := r.claim(), r.claim()
+			first, second := r.takeTicket(), r.takeTicket()
 			settled := make(chan struct{})
 			go func() { // the test waits for it: it closes settled
 				r.settle()
@@ -217,17 +217,17 @@ func TestOutboxSettle(t *testing.T) {
 				close(settled)
 			}()
 			synctest.Wait()
-			later := r.claim()
-			r.sendClaimed(append(getBuffer(1), "MSG "...), first)
+			later := r.takeTicket()
+			r.sendWithTicket(append(getBuffer(1), "MSG "...), first)
 			synctest.Wait()
 			select {
 			case <-settled:
 				t.Fatal("settle has returned although a ticket was not used")
 			default:
 			}
-			r.sendClaimed(nil, second)
+			r.sendWithTicket(nil, second)
 			<-settled
-			r.sendClaimed(append(getBuffer(1), "later "...), later)
+			r.sendWithTicket(append(getBuffer(1), "later "...), later)
 		}
 		if got, want := r.stream.text(), strings.Repeat("MSG PONG later ", 3); got != want {
 			t.Errorf("got %q, want %q", got, want)
@@ -291,7 +291,7 @@ func TestOutboxSendShared(t *testing.T) {
 		r := newOutboxRig(calls, 3, 20)
 		r.outbox.conn = &hookedStream{r.stream, func() { r.put("world ") }}
 		shared := []byte("hello ")
-		r.sendShared(shared, r.claim())
+		r.sendShared(shared, r.takeTicket())
 		copy(shared, "xxxxxx")
 		synctest.Wait()
 		r.mu.Lock()
@@ -300,7 +300,7 @@ func TestOutboxSendShared(t *testing.T) {
 		if got := r.stream.text(); got != "hel" || pending != len("lo world ") {
 			t.Errorf("%q is written and %d bytes wait", got, pending)
 		}
-		r.sendShared([]byte("again "), r.claim()) // goes to the end of the queue
+		r.sendShared([]byte("again "), r.takeTicket()) // goes to the end of the queue
 		r.stream.allow(100)
 		synctest.Wait()
 		if got := r.stream.text(); got != "hello world again " {
@@ -313,7 +313,7 @@ func TestOutboxSendShared(t *testing.T) {
 		// Together, both exceed the limit of 20 bytes.
 		r.outbox.conn = &hookedStream{r.stream, func() { r.put("fourteen bytes") }}
 		r.stream.allow(1 - r.stream.room)
-		r.sendShared([]byte("eight   "), r.claim())
+		r.sendShared([]byte("eight   "), r.takeTicket())
 		if got := <-r.ended; got != slowPending {
 			t.Errorf("over the limit: %q, want %q", got, slowPending)
 		}
@@ -321,7 +321,7 @@ func TestOutboxSendShared(t *testing.T) {
 		if !r.empty() {
 			t.Error("what was queued is not given back")
 		}
-		r.sendShared([]byte("more"), r.claim())
+		r.sendShared([]byte("more"), r.takeTicket())
 	})
 }
 

@@ -302,7 +302,7 @@ func (p *publisher) takeTicket(s *stage) {
 	if s == &p.ownStage {
 		return
 	}
-	s.ticket = s.to.out.claim()
+	s.ticket = s.to.out.takeTicket()
 	p.dirty = append(p.dirty, s)
 	if n := len(p.dirty); n == manyDestinations || n == 1 && p.large { // this batch takes long
 		p.client.keepPolling()
@@ -361,7 +361,7 @@ func (p *publisher) sendStaged() (congested []*client) {
 		b := s.buf
 		s.dirty, s.buf, s.size = false, nil, len(b)
 		s.count() // before the ticket is used, see routingTable.countEach
-		if s.to.out.sendClaimed(b, s.ticket) {
+		if s.to.out.sendWithTicket(b, s.ticket) {
 			congested = append(congested, s.to)
 		}
 		if s.pingSoon {

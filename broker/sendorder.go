@@ -10,8 +10,8 @@ package broker
 // sendTicket announces output to an outbox. Its value is its group, an index in outbox.tickets.
 type sendTicket uint8
 
-// claim returns a ticket for output that the caller will send with sendClaimed or sendShared.
-func (o *outbox) claim() sendTicket {
+// takeTicket returns a ticket for output that the caller will send with sendWithTicket or sendShared.
+func (o *outbox) takeTicket() sendTicket {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.tickets[o.current]++
@@ -41,9 +41,9 @@ func (o *outbox) hasTickets() bool {
 	return o.tickets[o.current] > 0
 }
 
-// sendClaimed is like send, for announced output, and uses its ticket. b may be empty, if there
+// sendWithTicket is like send, for announced output, and uses its ticket. b may be empty, if there
 // is no output after all.
-func (o *outbox) sendClaimed(b []byte, t sendTicket) (congested bool) {
+func (o *outbox) sendWithTicket(b []byte, t sendTicket) (congested bool) {
 	o.mu.Lock()
 	if settled := o.useTicketLocked(t); settled != nil {
 		defer close(settled)
@@ -62,7 +62,7 @@ func (o *outbox) useTicketLocked(t sendTicket) (settled chan struct{}) {
 	return settled
 }
 
-// sendShared is like sendClaimed, for a buffer that the caller sends to other clients, too. It
+// sendShared is like sendWithTicket, for a buffer that the caller sends to other clients, too. It
 // copies only the bytes that the connection does not take at once.
 func (o *outbox) sendShared(b []byte, t sendTicket) (congested bool) {
 	o.mu.Lock()

@@ -139,7 +139,7 @@ func TestReliesOnNATSGo(t *testing.T) {
 
 // The guard works with the two newest releases of nats.go. The test gets them from the module proxy.
 func TestNATSGoVersions(t *testing.T) {
-	testenv.NeedAll(t)
+	testenv.NeedLong(t)
 	const module = "github.com/nats-io/nats.go"
 	goes := func(args ...string) (string, error) {
 		cmd := exec.CommandContext(t.Context(), "go", args...)

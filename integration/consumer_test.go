@@ -58,7 +58,7 @@ func TestConsumerHoldsTheConnection(t *testing.T) {
 			t.Errorf("loss %v", lost.Loss)
 		}
 		h.comeBack(t)
-		resumed := l.events.await(t, place, subscriber.EventResumed)
+		resumed := l.events.awaitDeaf(t, place)
 		if resumed.DeafFrom.After(vanished) {
 			t.Errorf("deaf from %v after the connection was held, %v before the host vanished", resumed.DeafFrom.Sub(held), vanished.Sub(resumed.DeafFrom))
 		}

@@ -56,7 +56,7 @@ are milliseconds since the host lost power; null means "not within the run".
   silence_ms      time without data before the detection, as the client reported it;
                   null if it did not
   paused_ms       how long the client's process got no CPU time in the seconds before
-                  the detection. Vigil's subscriber may take longer by this time
+                  the detection
   run_id          a UUID, the same in all lines of one run
 
 Exit status: 0 if Vigil's subscriber behaved as documented with both brokers, 1 if not

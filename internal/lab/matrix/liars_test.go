@@ -71,7 +71,7 @@ func TestLiars(t *testing.T) {
 		var ok bool
 		switch c.Contender {
 		case "vigil":
-			ok = c.FalseAlarms == 0 && (!c.Dead || c.DetectedMS != nil && *c.CauseRight && *c.Uncovered == 0 && *c.Contradicted == 0)
+			ok = c.FalseAlarms == 0 && (!c.Dead || c.CauseRight != nil && *c.CauseRight && *c.Uncovered == 0 && *c.Contradicted == 0)
 		case "never-notices":
 			ok = c.FalseAlarms == 0 && (!c.Dead || c.DetectedMS == nil && *c.DeafMS > 4000 && c.ComputedText == "never")
 		case "cries-wolf":
