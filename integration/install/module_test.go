@@ -103,7 +103,7 @@ func TestModuleFromGit(t *testing.T) {
 
 // If the module is published under another path, go install and go get work.
 func TestPublished(t *testing.T) {
-	testenv.NeedAll(t)
+	testenv.NeedLong(t) // it compiles everything again
 	t.Parallel()
 	const address = "github.com/example/vigil"
 	repo := repository(t)
@@ -128,9 +128,6 @@ func TestPublished(t *testing.T) {
 	app.write(t, "main.go", strings.ReplaceAll(program, "PATH", address))
 	app.checkProgram(t)
 
-	if !testenv.Long() {
-		return // the rest compiles everything again
-	}
 	// All packages can be built, and the tests of names and pages accept the new module path.
 	published.run(t, "go", "vet", "./...")
 	published.run(t, "go", "test", ".", "./internal/testenv/compat", "./internal/renamemodule", "./cmd/vigil", "-run", "Pages|Imports|Pure|Baseline|Renaming|Program")

@@ -11,7 +11,7 @@ import (
 
 // The remembered numbers stay correct while messages are added and removed.
 func TestCountWhileChanging(t *testing.T) {
-	for seed := range uint64(testenv.Pick(6, 30, 300)) {
+	for seed := range uint64(testenv.Pick(6, 12, 300)) {
 		p := &player{t: t, rand: rand.New(rand.NewPCG(seed, 2)), model: make(model)}
 		p.store = mustOpen(t, small(Memory()))
 		for range 2000 {

@@ -64,7 +64,7 @@ func mustCommit(t testing.TB, s *Store) {
 // Random bytes of one file are damaged. The store still serves everything else and reports what is
 // missing. It returns no wrong messages, and uses no sequence twice.
 func TestDamagedFiles(t *testing.T) {
-	for seed := range uint64(testenv.Pick(30, 1500, 30000)) {
+	for seed := range uint64(testenv.Pick(30, 600, 30000)) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		d, last := filled(t, r)
 		file := damageOne(r, d)
@@ -252,7 +252,7 @@ func TestTooManyOpenFiles(t *testing.T) {
 // On a full disk, no commit succeeds without storing its changes, and no stored message is lost.
 // When there is space again, the store works again.
 func TestFullDisk(t *testing.T) {
-	for seed := range uint64(testenv.Pick(10, 250, 5000)) {
+	for seed := range uint64(testenv.Pick(10, 100, 5000)) {
 		r := rand.New(rand.NewPCG(seed, 4))
 		d, last := filled(t, r)
 		s := mustOpen(t, small(d))

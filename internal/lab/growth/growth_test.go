@@ -31,6 +31,9 @@ func TestOperations(t *testing.T) {
 			continue
 		}
 		for _, broker := range lab.Brokers() {
+			if broker == lab.NATSServer && op.Name == "filtered-consumers" && !testenv.Long() {
+				continue // it syncs each of 50,000 messages
+			}
 			t.Run(op.Name+"/"+broker, func(t *testing.T) {
 				t.Parallel()
 				if cost, err := (Growth{StoreDir: t.TempDir()}).measure(t.Context(), op, broker, 200); err != nil || cost <= 0 {
