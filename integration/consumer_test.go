@@ -41,8 +41,6 @@ func TestConsumerHoldsTheConnection(t *testing.T) {
 		eventually(t, "the connection is held", func() bool { return s.Pending() >= 9 })
 		held := time.Now()
 		sleep(t, 4*beat.Bound())
-		vanished := h.vanish(t)
-		sleep(t, 2*beat.Bound())
 		for _, kind := range []subscriber.EventKind{subscriber.EventSuspect, subscriber.EventLost} {
 			for _, e := range l.events.all(kind) {
 				if e.receivedAt.After(held) {
@@ -52,6 +50,8 @@ func TestConsumerHoldsTheConnection(t *testing.T) {
 		}
 
 		place := l.events.len()
+		vanished := h.vanish(t)
+		sleep(t, 2*beat.Bound()) // the client may detect the loss even now, because its PINGs are not acknowledged
 		close(gate)
 		lost := l.events.await(t, place, subscriber.EventLost)
 		if !lost.Loss.Cause.Stale() {

@@ -40,10 +40,12 @@ func TestMemoryComesBack(t *testing.T) {
 	const each = 200_000
 	r := runBroker(t, "-p", "-1")
 	stays, goes := r.dial(t), r.dial(t)
+	for _, c := range []rawClient{stays, goes} { // at once: the broker closes a client that is silent at first
+		c.exchange(t, "CONNECT {\"verbose\":false}\r\nPING\r\n", "PONG")
+	}
 	before := r.resident(t)
 	for _, c := range []rawClient{stays, goes} {
 		out := bufio.NewWriterSize(c, 64<<10)
-		fmt.Fprint(out, "CONNECT {\"verbose\":false}\r\n")
 		for i := range each {
 			fmt.Fprintf(out, "SUB orders.%d.new %d\r\n", i, i)
 		}
