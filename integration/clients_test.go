@@ -38,7 +38,7 @@ func (d *eventLog) len() (n int) {
 }
 
 // beginFault makes await ignore the events so far. On a busy machine, a broker can stall before the test's fault. The
-// events of that stall must not be taken for those of the fault.
+// events of that stall must not be mistaken for those of the fault.
 func (d *eventLog) beginFault() { d.update(func() { d.first = len(d.entries) }) }
 
 // await returns the first event of a kind since the latest fault began, whose index is at least from.

@@ -67,8 +67,8 @@ func (s *Store) compactSome() {
 	}
 }
 
-// startCompaction starts the next queued compaction, unless one runs. It returns false if there is
-// none.
+// startCompaction starts the next queued compaction, unless one runs. It reports whether a compaction
+// runs now.
 func (s *Store) startCompaction() bool {
 	for s.compaction == nil && len(s.sparse) > 0 {
 		st, seg := s.sparse[0].stream, s.sparse[0].segment
