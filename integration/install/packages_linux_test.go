@@ -16,7 +16,7 @@ import (
 
 // The packages, which one command builds, can be installed and work.
 func TestPackages(t *testing.T) {
-	testenv.NeedAll(t)
+	testenv.NeedLong(t) // it compiles everything again
 	repo := repository(t)
 	repo.run(t, "go", "run", "-C", "packaging", ".", "--target", "linux/"+runtime.GOARCH)
 	t.Parallel() // only now, so that the other tests find the dependencies in the build cache
