@@ -80,13 +80,6 @@ func (e *accountEvents) run(dial func() (io.ReadWriteCloser, error)) {
 	}
 }
 
-// find returns the routing table of an account, or nil if the account is unknown.
-func (a *accounts) find(name string) *routingTable {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.byName[name]
-}
-
 // hasSubscribers reports whether a message to the subject would have a subscriber.
 func (t *routingTable) hasSubscribers(subject string) bool {
 	var m match

@@ -95,8 +95,8 @@ func (a *accounts) replyLink(responder *routingTable, published []byte) (l accou
 	a.mu.Unlock()
 	// Usually the responder exports the service. But a reply can have a reply subject of its own, and
 	// then the importing account responds.
-	if !to.importsServiceOf(responder) && !responder.importsServiceOf(to) {
-		return accountLink{}, false // a reload has removed the import
+	if to == nil || !to.importsServiceOf(responder) && !responder.importsServiceOf(to) {
+		return accountLink{}, false // a reload has removed the account or the import
 	}
 	return accountLink{to: to, reply: bytes.Clone(reply)}, true
 }

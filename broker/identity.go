@@ -6,10 +6,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"log/slog"
-	"maps"
-	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -112,50 +108,6 @@ func lowestLimit(limit int, others ...int) int {
 		}
 	}
 	return limit
-}
-
-// accounts holds a routing table for each account. Messages reach subscribers of another account only
-// over an [accountLink].
-type accounts struct {
-	// These never change.
-	secret [32]byte // for replyCode
-	log    *slog.Logger
-
-	mu       sync.Mutex
-	byName   map[string]*routingTable
-	byNumber []*routingTable
-	rules    map[string]compiledRules
-}
-
-// table returns the routing table of an account. If there is none yet, table creates it.
-func (a *accounts) table(name string) *routingTable {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.tableLocked(name)
-}
-
-func (a *accounts) tableLocked(name string) *routingTable {
-	t := a.byName[name]
-	if t == nil {
-		if a.byName == nil {
-			a.byName = make(map[string]*routingTable)
-		}
-		t = newRoutingTable(name)
-		t.number = len(a.byNumber)
-		a.byName[name], a.byNumber = t, append(a.byNumber, t)
-	}
-	return t
-}
-
-// all returns the routing tables of all accounts, sorted by name.
-func (a *accounts) all() []*routingTable {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	list := make([]*routingTable, 0, len(a.byName))
-	for _, name := range slices.Sorted(maps.Keys(a.byName)) {
-		list = append(list, a.byName[name])
-	}
-	return list
 }
 
 // newNonce returns a random text that a client must sign with its key to log in. It has the same

@@ -55,7 +55,7 @@ func (b *Broker) stopParticipants(ctx context.Context) {
 
 // accountOf gives a participant access to one of the broker's accounts, see service.Access.In.
 func (b *Broker) accountOf(account string) service.Account {
-	routes := b.accounts.table(account)
+	routes := b.accounts.keep(account)
 	return service.Account{
 		Dial: func() (net.Conn, error) { return b.dialParticipant(routes) },
 		Subscriber: func(subject []byte, needsAck bool) uint64 {

@@ -50,6 +50,7 @@ func (b *Broker) Reload(cfg Config) error {
 	b.settings.Store(s)
 	b.liveness.configure(cfg)
 	b.reauthorizeLocked(s)
+	b.forgetUnusedAccounts(s)
 	b.closeSurplus(s.MaxConnections)
 	b.memory.setBudget(s.MemoryBudget)
 	b.memory.check()
@@ -191,6 +192,16 @@ func (c *client) removeForbiddenSubs() {
 		id.routes.remove(s)
 		text := subscriptionRefused([]byte(s.subject()), []byte(s.queue()))
 		c.sendNow(wire.AppendErr(getBuffer(minBuffer), fmt.Sprintf("%s (sid %q)", text, s.sid())))
+	}
+}
+
+// forgetUnusedAccounts frees the memory of accounts that a reload has removed.
+func (b *Broker) forgetUnusedAccounts(s *settings) {
+	removed := b.accounts.removeUnused(s)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, name := range removed {
+		delete(b.closed.byAccount, name)
 	}
 }
 

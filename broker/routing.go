@@ -22,7 +22,7 @@ import (
 // globalVersion.
 type routingTable struct {
 	account string // its name
-	number  int    // its index in accounts.byNumber
+	number  int    // its key in accounts.byNumber
 	// links and mappings are nil or empty for most accounts.
 	links         atomic.Pointer[[]accountLink]
 	mappings      atomic.Pointer[subjectMappings]
@@ -33,8 +33,9 @@ type routingTable struct {
 	// lookups counts the subjects that publishers have looked up and cached.
 	lookups atomic.Uint64
 
-	// linksFrom has the links by the importing account. accounts.mu guards it.
-	linksFrom map[string][]accountLink
+	// Guarded by accounts.mu.
+	linksFrom map[string][]accountLink // by the importing account
+	kept      bool                     // see accounts.keep
 
 	mu     sync.RWMutex
 	router router

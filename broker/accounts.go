@@ -1,0 +1,100 @@
+package broker
+
+import (
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+)
+
+// accounts holds a routing table for each account. Messages reach subscribers of another account only
+// over an [accountLink].
+type accounts struct {
+	// These never change.
+	secret [32]byte // for replyCode
+	log    *slog.Logger
+
+	mu       sync.Mutex
+	byName   map[string]*routingTable
+	byNumber map[int]*routingTable
+	created  int // number of tables ever; a number is never used twice
+	rules    map[string]compiledRules
+}
+
+// table returns the routing table of an account. If there is none yet, table creates it.
+func (a *accounts) table(name string) *routingTable {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.tableLocked(name)
+}
+
+func (a *accounts) tableLocked(name string) *routingTable {
+	t := a.byName[name]
+	if t == nil {
+		if a.byName == nil {
+			a.byName, a.byNumber = make(map[string]*routingTable), make(map[int]*routingTable)
+		}
+		t = newRoutingTable(name)
+		t.number = a.created
+		a.created++
+		a.byName[name], a.byNumber[t.number] = t, t
+	}
+	return t
+}
+
+// find returns the routing table of an account, or nil if the account is unknown.
+func (a *accounts) find(name string) *routingTable {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.byName[name]
+}
+
+// keep is like table, but removeUnused never removes this table. It is for participants, which
+// stay in their account after a reload.
+func (a *accounts) keep(name string) *routingTable {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	t := a.tableLocked(name)
+	t.kept = true
+	return t
+}
+
+// removeUnused removes the accounts that s does not name, and returns their names. With a Login,
+// it removes none, because the Login can have users in any account.
+func (a *accounts) removeUnused(s *settings) (removed []string) {
+	if s.Login != nil {
+		return nil
+	}
+	used := map[string]bool{GlobalAccount: true, s.SystemAccount: true}
+	for _, id := range s.identities {
+		used[id.routes.account] = true
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, account := range s.Accounts {
+		used[account.Name] = true
+		for _, l := range a.rules[account.Name].links {
+			used[l.exporter] = true
+		}
+	}
+	for name, t := range a.byName {
+		if !used[name] && !t.kept && len(t.linksFrom) == 0 {
+			delete(a.byName, name)
+			delete(a.byNumber, t.number)
+			delete(a.rules, name)
+			removed = append(removed, name)
+		}
+	}
+	return removed
+}
+
+// all returns the routing tables of all accounts, sorted by name.
+func (a *accounts) all() []*routingTable {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	list := make([]*routingTable, 0, len(a.byName))
+	for _, name := range slices.Sorted(maps.Keys(a.byName)) {
+		list = append(list, a.byName[name])
+	}
+	return list
+}
