@@ -1,7 +1,7 @@
 package main
 
 import (
-	"time"
+	"context"
 
 	"github.com/spf13/cobra"
 
@@ -9,19 +9,6 @@ import (
 	"vigil/internal/lab/fault"
 	"vigil/internal/lab/poweroff"
 )
-
-func incidentCommand() *cobra.Command {
-	var f incidentFlags
-	cmd := &cobra.Command{
-		Use:   "incident",
-		Short: "Measure what clients miss when a server's host loses power; same as vigil-lab without a command",
-		Long:  incidentHelp,
-		Args:  cobra.NoArgs,
-		RunE:  f.run,
-	}
-	f.register(cmd)
-	return cmd
-}
 
 const incidentHelp = `Simulate that a server's host loses power. The clients receive no FIN and no RST, so
 their connections look healthy. A second server runs all the time. The clients know its
@@ -62,26 +49,29 @@ are milliseconds since the host lost power; null means "not within the run".
 Exit status: 0 if Vigil's subscriber behaved as documented with both brokers, 1 if not
 or if the lab failed, 2 for a wrong command line, 130 if interrupted.`
 
-// incidentFlags are the flags of vigil-lab incident.
-type incidentFlags struct {
-	mode   string // how the power loss is simulated; "" chooses the best mode that works here
-	json   bool
-	outage time.Duration // how long the host is away; 0 is the default
-}
-
-// register adds the flags to cmd. Both vigil-lab and vigil-lab incident have them.
-func (f *incidentFlags) register(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.mode, "mode", "", "how to simulate the power loss: packets-dropped, or proxy, which needs no network namespaces (default packets-dropped if the kernel allows it)")
-	registerJSON(cmd, &f.json)
-	cmd.Flags().Var(cli.Time(&f.outage, 0), "outage", "how long the host is away (default 12s)")
-}
-
-func (f *incidentFlags) run(cmd *cobra.Command, _ []string) error {
-	mode := fault.Mode(f.mode)
-	if mode != "" && mode != fault.PacketsDropped && mode != fault.Proxied {
-		return cli.Usagef("unknown mode %q: want %s or %s", f.mode, fault.PacketsDropped, fault.Proxied)
+func incidentCommand() *cobra.Command {
+	var run poweroff.Incident
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "incident",
+		Short: "Measure what clients miss when a server's host loses power; same as vigil-lab without a command",
+		Long:  incidentHelp,
+		Args:  cobra.NoArgs,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return runIncident(cmd.Context(), run, asJSON) },
 	}
-	if err := checkWindow("outage", f.outage); err != nil {
+	cmd.Flags().StringVar((*string)(&run.Mode), "mode", "", "how to simulate the power loss: packets-dropped, or proxy, which needs no network namespaces (default packets-dropped if the kernel allows it)")
+	registerJSON(cmd, &asJSON)
+	cmd.Flags().Var(cli.Time(&run.Outage, 0), "outage", "how long the host is away (default 12s)")
+	return cmd
+}
+
+// runIncident runs the incident. If its Mode is "", it chooses the best mode that works here.
+func runIncident(ctx context.Context, incident poweroff.Incident, asJSON bool) error {
+	mode := incident.Mode
+	if mode != "" && mode != fault.PacketsDropped && mode != fault.Proxied {
+		return cli.Usagef("unknown mode %q: want %s or %s", mode, fault.PacketsDropped, fault.Proxied)
+	}
+	if err := checkWindow("outage", incident.Outage); err != nil {
 		return err
 	}
 	measure := func() error {
@@ -89,11 +79,11 @@ func (f *incidentFlags) run(cmd *cobra.Command, _ []string) error {
 		if err != nil {
 			return err
 		}
-		incident := poweroff.Incident{Mode: mode, Outage: f.outage}
+		incident.Mode = mode
 		return measurement[[]poweroff.Result]{
 			about: incident.About(reason), length: incident.Length(), run: incident.Run, writeJSON: writeJSONLines[poweroff.Result],
 			writeText: poweroff.WriteResults, verdict: poweroff.Verdict,
-		}.measure(cmd.Context(), f.json)
+		}.measure(ctx, asJSON)
 	}
 	if mode == fault.Proxied {
 		return measure()

@@ -29,16 +29,9 @@ import (
 func main() { os.Exit(cli.Run(rootCommand())) }
 
 func rootCommand() *cobra.Command {
-	var incident incidentFlags
-	root := &cobra.Command{
-		Use:     "vigil-lab",
-		Short:   "Measure what clients miss when a server's host loses power",
-		Long:    incidentHelp,
-		Version: cli.Version(),
-		Args:    cobra.NoArgs,
-		RunE:    incident.run,
-	}
-	incident.register(root)
+	root := incidentCommand() // vigil-lab without a command runs the incident
+	root.Use, root.Version = "vigil-lab", cli.Version()
+	root.Short = "Measure what clients miss when a server's host loses power"
 	root.AddCommand(incidentCommand(), alarmsCommand(), idleCommand(), queueCommand(), matrixCommand(), benchCommand(), growthCommand(),
 		detectorsCommand(), lessonCommand(), cli.ManCommand(root))
 	// Hidden: the commands above start these as processes.

@@ -196,8 +196,8 @@ func (f *matrixFlags) measure(ctx context.Context) error {
 	}
 	out, live := textOutput(f.json)
 	fmt.Fprintf(out, "This takes about %v.\n", f.Length().Round(time.Second))
-	show, stop := showProgress(out, live)
-	f.OnProgress = show
+	show, stop := showBar(out, live)
+	f.OnProgress = func(p matrix.Progress) { show(int64(p.Done), int64(p.All), p.Left, p.What) }
 	findings, err := f.Run(ctx)
 	stop()
 	if errors.Is(err, matrix.ErrProgram) {
@@ -230,12 +230,6 @@ func (f *matrixFlags) write(out io.Writer, findings matrix.Findings) error {
 		writeFile(f.markdown, func(w io.Writer) error { return matrix.WriteMarkdown(w, findings, now) }),
 		writeFile(f.svg, func(w io.Writer) error { return matrix.WriteSVG(w, findings) }),
 	)
-}
-
-// showProgress returns a function that shows the progress of a matrix, as [showBar] does.
-func showProgress(out io.Writer, live bool) (report func(matrix.Progress), stop func()) {
-	show, stop := showBar(out, live)
-	return func(p matrix.Progress) { show(int64(p.Done), int64(p.All), p.Left, p.What) }, stop
 }
 
 // contendCommand runs one client, for the commands that measure it.

@@ -7,7 +7,9 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -26,7 +28,7 @@ const publishSize = 16 << 10
 // a signal to end or loses its parent. It writes a line to stdout once the subscription is in
 // effect. It writes each [Event] of the client as a line of JSON to stderr.
 func Contend(args []string, stdout, stderr io.Writer) error {
-	c, err := findContender(args[0], append(allContenders(), QueueMember()))
+	c, err := findContender(args[0], slices.Concat(ForMatrix(), ForIncident(), ForIdle(), []Contender{QueueMember()}))
 	if err != nil {
 		return err
 	}
@@ -47,9 +49,8 @@ func RunClient(c Contender, args []string, stdout, stderr io.Writer) error {
 		}
 	}
 	fault.ExitWithParent()
-	ended := make(chan os.Signal, 1)
-	signal.Notify(ended, os.Interrupt, syscall.SIGTERM)
-	defer signal.Stop(ended)
+	running, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
 	meter := NewPauseMeter()
 	defer meter.Close()
 	reports := NewReporter(stderr, meter)
@@ -62,27 +63,24 @@ func RunClient(c Contender, args []string, stdout, stderr io.Writer) error {
 	if _, err := fmt.Fprintln(stdout, "ready"); err != nil {
 		return fmt.Errorf("lab: contend: tell: %w", err)
 	}
-	publishing, stop := context.WithCancel(context.Background())
-	defer stop()
-	var work sync.WaitGroup
-	if subject != "" {
-		work.Go(func() { reports.publish(publishing, client, subject, interval) })
-	}
-	<-ended // until then, the client receives and publishes
-	stop()
+	var published atomic.Int64
 	finished := make(chan struct{})
 	// This goroutine ends when the client is closed. If a write of the client blocks because the socket's buffer is full,
 	// the goroutine ends with the process.
 	go func() {
 		defer close(finished)
-		work.Wait()
+		if subject != "" {
+			publish(running, client, subject, interval, &published)
+		}
+		<-running.Done()
 		client.Close()
 	}()
+	<-running.Done() // until then, the client receives and publishes
 	select {
 	case <-finished:
 	case <-time.After(settleTime):
 	}
-	reports.reportPublished()
+	reports.Report(Event{Kind: EventPublished, N: int(published.Load())})
 	return nil
 }
 
@@ -90,9 +88,8 @@ func RunClient(c Contender, args []string, stdout, stderr io.Writer) error {
 type Reporter struct {
 	meter *PauseMeter // measures the pauses of this process; may be nil
 
-	mu        sync.Mutex
-	out       *json.Encoder // guarded by mu
-	published int           // guarded by mu: number of messages for which the client's Publish returned nil
+	mu  sync.Mutex
+	out *json.Encoder // guarded by mu
 }
 
 // NewReporter returns a reporter that writes to out. meter may be nil.
@@ -112,32 +109,21 @@ func (r *Reporter) Report(e Event) {
 	_ = r.out.Encode(e)
 }
 
-// reportPublished reports how many messages the client has published.
-func (r *Reporter) reportPublished() {
-	r.mu.Lock()
-	n := r.published
-	r.mu.Unlock()
-	r.Report(Event{Kind: EventPublished, N: n})
-}
-
 // publish publishes a numbered message every interval until ctx ends. If the client returns an error, the next message
-// has the same number.
-func (r *Reporter) publish(ctx context.Context, c Client, subject string, interval time.Duration) {
+// has the same number. published counts the messages that the client accepted.
+func publish(ctx context.Context, c Client, subject string, interval time.Duration, published *atomic.Int64) {
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	var data []byte
-	for n := 0; ; {
+	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
 		}
-		data = AppendNumber(data[:0], n, publishSize)
+		data = AppendNumber(data[:0], int(published.Load()), publishSize)
 		if c.Publish(ctx, subject, data) == nil {
-			n++
-			r.mu.Lock()
-			r.published = n
-			r.mu.Unlock()
+			published.Add(1)
 		}
 	}
 }

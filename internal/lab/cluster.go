@@ -12,8 +12,8 @@ import (
 	"vigil/internal/lab/fault"
 )
 
-// ClusterSize is how many servers a cluster has.
-const ClusterSize = 3
+// clusterSize is how many servers a cluster has.
+const clusterSize = 3
 
 // routePort is the port for the routes between the servers of a cluster.
 const routePort = ":6222"
@@ -21,8 +21,8 @@ const routePort = ":6222"
 // startCluster starts three nats-servers that form a cluster. If a client needs a stream, each server has a copy of it.
 func (s *Stage) startCluster(ctx context.Context) error {
 	var routes []string // all of them must be known before the first server starts
-	for range ClusterSize {
-		server, err := s.newServer(ctx, ServeCommand, NATSServer, fault.AddrPlaceholder)
+	for range clusterSize {
+		server, err := s.newServer(ctx, NATSServer)
 		if err != nil {
 			return err
 		}
@@ -34,21 +34,19 @@ func (s *Stage) startCluster(ctx context.Context) error {
 	}
 	for k, server := range s.Servers {
 		server.command.Args = append(server.command.Args, "--"+ClusterFlag, routes[k], "--"+RoutesFlag, strings.Join(routes, ","))
-	}
-	for _, server := range s.Servers {
 		if err := server.start(ctx); err != nil {
 			return err
 		}
 	}
 	for _, server := range s.Servers {
-		if err := awaitNodes(ctx, server.Addr(), ClusterSize); err != nil {
+		if err := awaitNodes(ctx, server.Addr(), clusterSize); err != nil {
 			return err
 		}
 	}
 	if !s.needsStream() {
 		return nil
 	}
-	if err := addStream(ctx, "nats://"+s.Servers[0].Addr(), ClusterSize); err != nil {
+	if err := addStream(ctx, "nats://"+s.Servers[0].Addr(), clusterSize); err != nil {
 		return err
 	}
 	// The first server will fail during the run. If it led the cluster or the stream, an election would follow. That takes
@@ -86,10 +84,8 @@ func awaitNodes(ctx context.Context, addr string, n int) error {
 		if err == nil && known >= n {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("lab: cluster: %s knows %d of %d nodes after %v: %w", addr, known, n, StartTimeout, context.Cause(ctx))
-		case <-time.After(20 * time.Millisecond):
+		if err := fault.Wait(ctx, 20*time.Millisecond); err != nil {
+			return fmt.Errorf("lab: cluster: %s knows %d of %d nodes after %v: %w", addr, known, n, StartTimeout, err)
 		}
 	}
 }

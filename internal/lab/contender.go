@@ -101,22 +101,6 @@ func vigilDefault() Contender {
 	return vigilContender("vigil", "Vigil's client with its defaults: detects a dead broker within 2 s", heartbeat.Default().Bound(), heartbeat.Default())
 }
 
-// adaptiveContender returns Vigil's client with a heartbeat that adapts to the network.
-func adaptiveContender() Contender {
-	o := heartbeat.Objective{Within: 2 * time.Second}
-	return vigilContender("vigil-adaptive", "heartbeat.Objective: within 2 s, a false alarm in 30 days", o.Bound(), o)
-}
-
-// TestedWith returns only those clients that are tested with the named broker.
-func TestedWith(broker string, clients []Contender) []Contender {
-	return slices.DeleteFunc(slices.Clone(clients), func(c Contender) bool { return c.Only != "" && c.Only != broker })
-}
-
-// phiContender returns Vigil's client with the phi accrual detector, which many other systems use.
-func phiContender() Contender {
-	return vigilContender("phi-accrual", "heartbeat.Phi, with Akka's defaults: threshold 8, a PING every 1 s, acceptable pause 3 s", heartbeat.Phi{}.Bound(), heartbeat.Phi{})
-}
-
 func natsFast() Contender {
 	return natsContender("nats.go-1s", "nats.go with a PING every second, stale when 2 are unanswered", 3*time.Second, "2–3 s", natsEvery(time.Second, 2)...)
 }
@@ -140,11 +124,13 @@ func goKeepAliveContender() Contender {
 
 // ForMatrix lists the clients of the matrix, in the order of the report.
 func ForMatrix() []Contender {
+	adaptive := heartbeat.Objective{Within: 2 * time.Second} // adapts to the network
+	phi := heartbeat.Phi{}                                   // the phi accrual detector, which many other systems use
 	return []Contender{
 		vigilDefault(),
 		vigilWithin(time.Second),
-		adaptiveContender(),
-		phiContender(),
+		vigilContender("vigil-adaptive", "heartbeat.Objective: within 2 s, a false alarm in 30 days", adaptive.Bound(), adaptive),
+		vigilContender("phi-accrual", "heartbeat.Phi, with Akka's defaults: threshold 8, a PING every 1 s, acceptable pause 3 s", phi.Bound(), phi),
 		vigilLesson(),
 		natsDefault(),
 		natsFast(),
@@ -162,9 +148,6 @@ func ForMatrix() []Contender {
 		keepaliveContender("none", "no detection", 0, "never", net.Dialer{KeepAlive: -1}),
 	}
 }
-
-// allContenders lists the clients that packages matrix, poweroff and idle test. Some clients are listed twice.
-func allContenders() []Contender { return slices.Concat(ForMatrix(), ForIncident(), ForIdle()) }
 
 // ContenderNamed returns the client of that name: one of [ForMatrix], or nats.go with other
 // settings, such as "nats.go:20sx2" (see [NATSName]).

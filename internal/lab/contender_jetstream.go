@@ -23,12 +23,7 @@ func jetStreamContender() Contender {
 	const name = "jetstream-ordered"
 	join := func(ctx context.Context, p JoinConfig) (Client, error) {
 		t := &lossOnce{JoinConfig: p}
-		nc, err := nats.Connect("nats://"+p.Addr, nats.Name(name),
-			nats.DisconnectErrHandler(func(_ *nats.Conn, err error) {
-				if err != nil { // after our own Close, err is nil
-					t.reportLost(Event{Kind: EventLost, Cause: errorText(err), SelfDetected: errors.Is(err, nats.ErrStaleConnection)})
-				}
-			}))
+		nc, err := nats.Connect("nats://"+p.Addr, nats.Name(name), reportDisconnects(t.reportLost))
 		if err != nil {
 			return nil, fmt.Errorf("lab: %s: connect: %w", name, err)
 		}

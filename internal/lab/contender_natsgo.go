@@ -22,16 +22,19 @@ func natsEvery(interval time.Duration, outstanding int) []nats.Option {
 // natsContender returns nats.go with these options. All other options have their defaults.
 func natsContender(name, about string, maxDetection time.Duration, maxDetectionText string, options ...nats.Option) Contender {
 	join := func(_ context.Context, p JoinConfig) (Client, error) {
-		return joinNATS(name, p, append([]nats.Option{
-			nats.DisconnectErrHandler(func(_ *nats.Conn, err error) {
-				if err != nil { // after our own Close, err is nil
-					p.Report(Event{Kind: EventLost, Cause: errorText(err), SelfDetected: errors.Is(err, nats.ErrStaleConnection)})
-				}
-			}),
-			nats.ReconnectHandler(func(*nats.Conn) { p.Report(Event{Kind: EventConnected}) }),
-		}, options...)...)
+		onReconnect := nats.ReconnectHandler(func(*nats.Conn) { p.Report(Event{Kind: EventConnected}) })
+		return joinNATS(name, p, append([]nats.Option{reportDisconnects(p.Report), onReconnect}, options...)...)
 	}
 	return Contender{Name: name, About: about, MaxDetection: maxDetection, MaxDetectionText: maxDetectionText, Blocks: true, Join: join}
+}
+
+// reportDisconnects returns an option that reports each connection that nats.go has lost.
+func reportDisconnects(report func(Event)) nats.Option {
+	return nats.DisconnectErrHandler(func(_ *nats.Conn, err error) {
+		if err != nil { // after our own Close, err is nil
+			report(Event{Kind: EventLost, Cause: errorText(err), SelfDetected: errors.Is(err, nats.ErrStaleConnection)})
+		}
+	})
 }
 
 // guardedContender returns nats.go with Vigil's guard around its connection.

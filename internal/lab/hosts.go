@@ -13,7 +13,7 @@ type Hosts struct {
 	Mode fault.Mode
 
 	mu   sync.Mutex
-	used map[int]bool // guarded by mu: the numbers of the clients' hosts
+	used [lastHost + 1]bool // guarded by mu: the numbers of the clients' hosts
 }
 
 // MaxHosts is the maximum number of hosts at the same time, those of servers included.
@@ -42,9 +42,6 @@ func (h *Hosts) addHost(ctx context.Context, sw *fault.Switch, c *ClientProcess,
 	if err != nil {
 		return err
 	}
-	if h.used == nil {
-		h.used = make(map[int]bool)
-	}
 	h.used[n], c.hostNumber = true, n
 	return nil
 }
@@ -57,6 +54,6 @@ func (h *Hosts) removeHost(c *ClientProcess) error {
 	err := c.Host.Close()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	delete(h.used, c.hostNumber)
+	h.used[c.hostNumber] = false
 	return err
 }

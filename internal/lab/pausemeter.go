@@ -78,17 +78,16 @@ func (m *PauseMeter) add(now time.Time, length time.Duration) {
 	}
 }
 
-// within returns the number of pauses that ended within the last d, and their total length.
-func (m *PauseMeter) within(d time.Duration) (n int, length time.Duration) {
+// within returns the total length of the pauses that ended within the last d.
+func (m *PauseMeter) within(d time.Duration) (length time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, p := range m.pauses {
 		if time.Since(p.end) <= d {
-			n++
 			length += p.length
 		}
 	}
-	return n, length
+	return length
 }
 
 // pausedBefore returns the total length of the pauses that may have delayed a client in detecting a lost connection.
@@ -102,8 +101,7 @@ func (m *PauseMeter) pausedBefore(loss Event) time.Duration {
 	if loss.Silence > 0 { // only pauses during the silence can have delayed the detection
 		window = time.Duration(loss.Silence) + EventSlack
 	}
-	_, paused := m.within(window)
-	return paused
+	return m.within(window)
 }
 
 // Close ends the meter.

@@ -7,30 +7,37 @@ import (
 	"vigil/internal/lab/fault"
 )
 
-// Fault has the steps of a run with a fault, in their order.
+// Fault has the steps of a run, in their order. Each step may be nil.
 type Fault struct {
-	Healthy time.Duration                   // time before the fault
-	Begin   func(ctx context.Context) error // starts the fault, and returns when it is in effect
-	During  func(ctx context.Context) error // returns when the fault has lasted long enough
-	End     func(ctx context.Context) error // repairs what can be repaired
-	After   time.Duration                   // time after the repair
+	Healthy time.Duration // time before the fault
+	// Begin starts the fault, and returns when it is in effect. Times count from the call of Begin, unless it calls
+	// [Stage.MarkFault] or is [FaultEach].
+	Begin  Step
+	During Step          // returns when the fault has lasted long enough
+	End    Step          // repairs what can be repaired
+	After  time.Duration // time after the repair
+	// Idle is set if the feed publishes nothing until the fault is repaired.
+	Idle bool
 }
 
 // settleTime limits the waits at the end of a run. Play waits until the last message has arrived, or no message for
 // settleTime. Then the client processes have twice this time to exit.
 const settleTime = 2 * time.Second
 
-// Play runs the steps of a fault, then stops the clients, and sets the Trace of each client.
-func (s *Stage) Play(ctx context.Context, f Fault) error {
-	wait := func(d time.Duration) func(context.Context) error {
-		return func(ctx context.Context) error { return fault.Wait(ctx, d) }
+// Play runs the steps of the stage's fault, then stops the clients, and sets the Trace of each client.
+func (s *Stage) Play(ctx context.Context) error {
+	f := s.Fault
+	s.Feed.SetQuiet(f.Idle)
+	if err := fault.Wait(ctx, f.Healthy); err != nil {
+		return err
 	}
-	var ended time.Time
-	repair := func(ctx context.Context) error { ended = time.Now(); return f.End(ctx) }
-	for _, step := range []func(context.Context) error{wait(f.Healthy), f.Begin, f.During, repair, wait(f.After)} {
-		if err := step(ctx); err != nil {
-			return err
-		}
+	s.MarkFault()
+	if err := Steps(f.Begin, f.During)(ctx, s); err != nil {
+		return err
+	}
+	ended := time.Now()
+	if err := Steps(f.End, resumeFeed, Wait(f.After))(ctx, s); err != nil {
+		return err
 	}
 	end, taken := time.Now(), s.Feed.Taken()
 	if len(taken) > 0 { // wait for the last message: a client has not missed a message that is still on its way
@@ -47,6 +54,8 @@ func (s *Stage) Play(ctx context.Context, f Fault) error {
 	return nil
 }
 
+func resumeFeed(_ context.Context, s *Stage) error { s.Feed.SetQuiet(false); return nil }
+
 // endClients sends the clients a signal to end, and waits for their last events.
 func (s *Stage) endClients() {
 	_ = s.Each(func(c *ClientProcess) error {
@@ -62,15 +71,56 @@ func (s *Stage) endClients() {
 	})
 }
 
-// FaultEach calls f for all clients at the same time. f must begin the fault for one client. FaultEach records the time when
-// f returns as the beginning of that fault.
-func (s *Stage) FaultEach(f func(*ClientProcess) error) error {
-	return s.Each(func(c *ClientProcess) error {
+// Step is a step of a [Fault].
+type Step func(context.Context, *Stage) error
+
+// Steps returns a step that runs these steps in order, until one fails. It skips nil steps.
+func Steps(steps ...Step) Step {
+	return func(ctx context.Context, s *Stage) error {
+		for _, step := range steps {
+			if step == nil {
+				continue
+			}
+			if err := step(ctx, s); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
+// Wait returns a step that waits for d.
+func Wait(d time.Duration) Step {
+	return func(ctx context.Context, _ *Stage) error { return fault.Wait(ctx, d) }
+}
+
+// EachClient returns a step that calls f for all clients at the same time.
+func EachClient(f func(*ClientProcess) error) Step {
+	return func(_ context.Context, s *Stage) error { return s.Each(f) }
+}
+
+// FaultEach is like [EachClient], and records the time when f returns as the beginning of that client's fault.
+func FaultEach(f func(*ClientProcess) error) Step {
+	return EachClient(func(c *ClientProcess) error {
 		err := f(c)
 		c.Trace.Began = time.Now()
 		return err
 	})
 }
+
+// ImpairLinks returns a step that sets the impairment of all clients' links.
+func ImpairLinks(dir fault.Direction, im fault.Impairment) Step {
+	return EachClient(func(c *ClientProcess) error { return c.Host.Impair(dir, im) })
+}
+
+// FreezeServer stops the first server's process. The fault begins when the process has stopped.
+func FreezeServer(_ context.Context, s *Stage) error {
+	defer s.MarkFault()
+	return s.Servers[0].Proc.Freeze()
+}
+
+// ThawServer ends FreezeServer.
+func ThawServer(_ context.Context, s *Stage) error { return s.Servers[0].Proc.Thaw() }
 
 // MarkFault records now as the beginning of the fault for all clients.
 func (s *Stage) MarkFault() {
@@ -91,7 +141,7 @@ func (s *Stage) LeaveServer() {
 
 // PowerOff simulates a power loss of the first server's host. It drops all packets before it kills the process, so no
 // FIN or RST arrives anywhere. If there is a second server, the feed and the receiver continue there.
-func (s *Stage) PowerOff(ctx context.Context) error {
+func PowerOff(ctx context.Context, s *Stage) error {
 	first := s.Servers[0]
 	if err := first.site.Cut(fault.Both); err != nil {
 		return err
@@ -108,7 +158,7 @@ func (s *Stage) PowerOff(ctx context.Context) error {
 }
 
 // PowerOn starts the first server's host again after PowerOff. It does not start the server.
-func (s *Stage) PowerOn() error {
+func PowerOn(_ context.Context, s *Stage) error {
 	first := s.Servers[0]
 	if err := first.site.Restore(); err != nil {
 		return err
@@ -125,7 +175,7 @@ func (s *Stage) PowerOn() error {
 }
 
 // StartServer starts the first server again, with the streams that its host kept.
-func (s *Stage) StartServer(ctx context.Context) error {
+func StartServer(ctx context.Context, s *Stage) error {
 	first := s.Servers[0]
 	if err := first.start(ctx); err != nil {
 		return err

@@ -12,12 +12,11 @@ import (
 func TestRecord(t *testing.T) {
 	var lines strings.Builder
 	r := NewReporter(&lines, nil)
-	r.published = 7
 	r.Report(Event{Kind: EventReceived, N: 3})
 	r.Report(Event{Kind: EventLost, Cause: "stale", Silence: int64(time.Second), SelfDetected: true})
 	r.Report(Event{Kind: EventConnected})
 	r.Report(Event{Kind: EventDeaf, From: int64(time.Second), To: 2 * int64(time.Second)})
-	r.reportPublished()
+	r.Report(Event{Kind: EventPublished, N: 7})
 	for size := 1; size <= lines.Len(); size++ {
 		d := NewRecord()
 		for text := lines.String(); text != ""; {

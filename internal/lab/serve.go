@@ -48,11 +48,6 @@ const StartTimeout = 10 * time.Second
 // name and the address to listen on.
 const ServeCommand = "serve"
 
-// Command returns the command that starts this program again as the named broker.
-func Command(name string) fault.Command {
-	return fault.Command{Args: []string{ServeCommand, name, fault.AddrPlaceholder}}
-}
-
 // The times of lame duck mode: the broker closes the first client after lameDuckGrace, and the last one after
 // lameDuckDuration at the latest.
 const (
@@ -150,56 +145,67 @@ func Serve(name, addr string, o ServeOptions, out io.Writer) error {
 
 // serveBroker starts the named broker in this process. It returns the broker's URL, and a function that ends the broker.
 func serveBroker(name, addr string, o ServeOptions) (url string, stop func(), err error) {
-	host, text, err := net.SplitHostPort(addr)
+	host, port, err := splitAddr(addr)
 	if err != nil {
-		return "", nil, fmt.Errorf("lab: serve %s: address: %w", name, err)
+		return "", nil, fmt.Errorf("lab: serve %s: %w", name, err)
 	}
-	port, err := strconv.Atoi(text)
+	secure, err := o.serverTLS(host)
 	if err != nil {
-		return "", nil, fmt.Errorf("lab: serve %s: port %q: want a number", name, text)
+		return "", nil, fmt.Errorf("lab: serve %s: %w", name, err)
 	}
-	if port == 0 {
-		port = -1 // any free port, for both brokers
-	}
+	port = cmp.Or(port, -1) // any free port, for both brokers
 	switch name {
 	case Vigil:
-		if o.Cluster != "" {
-			return "", nil, fmt.Errorf("lab: serve %s: it has no clusters", name)
-		}
-		cfg := broker.Config{Host: host, Port: port, PingInterval: o.PingInterval,
-			LameDuckGrace: lameDuckGrace, LameDuckDuration: lameDuckDuration}
-		secure, err := o.serverTLS(host)
-		if err != nil {
-			return "", nil, fmt.Errorf("lab: serve %s: %w", name, err)
-		}
-		if secure != nil {
-			cfg.TLS = &broker.TLS{Config: secure}
-		}
-		if SecurityFromEnv() != "" {
-			cfg.Users = []broker.User{{Name: loginUser, Proof: broker.Password(loginPassword)}}
-		}
-		if o.Store != "" {
-			cfg.Participants = []broker.Participant{streams.New(streams.Config{Dir: o.Store})}
-		}
-		if o.WebSocket {
-			l, err := websocket.Listen(websocket.Config{Host: host})
-			if err != nil {
-				return "", nil, err
-			}
-			cfg.Listeners, url = []net.Listener{l}, "ws://"+l.Addr().String()
-		}
-		b, err := broker.Start(cfg)
+		return serveVigil(host, port, secure, o)
+	case NATSServer:
+		return serveNATSServer(host, port, secure, o)
+	}
+	return "", nil, fmt.Errorf("lab: serve: unknown broker %q: want %s or %s", name, Vigil, NATSServer)
+}
+
+// splitAddr returns the host and the port of an address.
+func splitAddr(addr string) (host string, port int, err error) {
+	host, text, err := net.SplitHostPort(addr)
+	if err != nil {
+		return "", 0, fmt.Errorf("address: %w", err)
+	}
+	if port, err = strconv.Atoi(text); err != nil {
+		return "", 0, fmt.Errorf("port %q: want a number", text)
+	}
+	return host, port, nil
+}
+
+// serveVigil implements serveBroker for Vigil's broker.
+func serveVigil(host string, port int, secure *tls.Config, o ServeOptions) (url string, stop func(), err error) {
+	if o.Cluster != "" {
+		return "", nil, fmt.Errorf("lab: serve %s: it has no clusters", Vigil)
+	}
+	cfg := broker.Config{Host: host, Port: port, PingInterval: o.PingInterval,
+		LameDuckGrace: lameDuckGrace, LameDuckDuration: lameDuckDuration}
+	if secure != nil {
+		cfg.TLS = &broker.TLS{Config: secure}
+	}
+	if SecurityFromEnv() != "" {
+		cfg.Users = []broker.User{{Name: loginUser, Proof: broker.Password(loginPassword)}}
+	}
+	if o.Store != "" {
+		cfg.Participants = []broker.Participant{streams.New(streams.Config{Dir: o.Store})}
+	}
+	if o.WebSocket {
+		l, err := websocket.Listen(websocket.Config{Host: host})
 		if err != nil {
 			return "", nil, err
 		}
-		if o.LameDuck {
-			return b.URL(), func() { _ = b.LameDuck(context.Background()) }, nil
-		}
-		return cmp.Or(url, b.URL()), func() { _ = b.Shutdown(context.Background()) }, nil
-	case NATSServer:
-		return serveNATSServer(host, port, o)
+		cfg.Listeners, url = []net.Listener{l}, "ws://"+l.Addr().String()
 	}
-	return "", nil, fmt.Errorf("lab: serve: unknown broker %q: want %s or %s", name, Vigil, NATSServer)
+	b, err := broker.Start(cfg)
+	if err != nil {
+		return "", nil, err
+	}
+	if o.LameDuck {
+		return b.URL(), func() { _ = b.LameDuck(context.Background()) }, nil
+	}
+	return cmp.Or(url, b.URL()), func() { _ = b.Shutdown(context.Background()) }, nil
 }
 
 // serverTLS returns the TLS configuration of the broker, or nil if the broker does not require TLS.
@@ -218,18 +224,14 @@ func (o ServeOptions) serverTLS(host string) (*tls.Config, error) {
 }
 
 // serveNATSServer implements serveBroker for nats-server.
-func serveNATSServer(host string, port int, o ServeOptions) (url string, stop func(), err error) {
+func serveNATSServer(host string, port int, secure *tls.Config, o ServeOptions) (url string, stop func(), err error) {
 	options := &server.Options{Host: host, Port: port, PingInterval: o.PingInterval, NoSigs: true, NoLog: true,
-		LameDuckGracePeriod: lameDuckGrace, LameDuckDuration: lameDuckDuration}
+		TLS: secure != nil, TLSConfig: secure, LameDuckGracePeriod: lameDuckGrace, LameDuckDuration: lameDuckDuration}
 	if o.Cluster != "" {
 		if err := setCluster(options, o); err != nil {
 			return "", nil, fmt.Errorf("lab: serve %s: %w", NATSServer, err)
 		}
 	}
-	if options.TLSConfig, err = o.serverTLS(host); err != nil {
-		return "", nil, fmt.Errorf("lab: serve %s: %w", NATSServer, err)
-	}
-	options.TLS = options.TLSConfig != nil
 	if SecurityFromEnv() != "" {
 		options.Username, options.Password = loginUser, loginPassword
 	}
@@ -295,13 +297,9 @@ const streamBytes = 64 << 20
 
 // setCluster sets the options of a nats-server that is part of a cluster.
 func setCluster(options *server.Options, o ServeOptions) error {
-	host, text, err := net.SplitHostPort(o.Cluster)
+	host, port, err := splitAddr(o.Cluster)
 	if err != nil {
-		return fmt.Errorf("cluster address: %w", err)
-	}
-	port, err := strconv.Atoi(text)
-	if err != nil {
-		return fmt.Errorf("cluster port %q: want a number", text)
+		return fmt.Errorf("cluster %w", err)
 	}
 	options.ServerName = o.Cluster // with streams, a server must have the same name after a restart
 	options.Cluster = server.ClusterOpts{Name: "vigil", Host: host, Port: port}

@@ -27,18 +27,25 @@ func (s *Server) start(ctx context.Context) (err error) {
 	return err
 }
 
+// NumServers returns how many servers the stage has.
+func (s *Stage) NumServers() int {
+	switch {
+	case s.Broker == NATSCluster:
+		return clusterSize
+	case s.Pair:
+		return 2
+	}
+	return 1
+}
+
 // startServers starts the servers, and adds a stream if a client needs one.
 func (s *Stage) startServers(ctx context.Context) error {
 	if s.Broker == NATSCluster {
 		return s.startCluster(ctx)
 	}
-	servers := 1
-	if s.Pair {
-		servers = 2
-	}
 	name, _ := Plain(s.Broker)
-	for range servers {
-		server, err := s.newServer(ctx, ServeCommand, name, fault.AddrPlaceholder)
+	for range s.NumServers() {
+		server, err := s.newServer(ctx, name)
 		if err != nil {
 			return err
 		}
@@ -54,8 +61,8 @@ func (s *Stage) startServers(ctx context.Context) error {
 	return nil
 }
 
-// newServer makes a host for a server, and does not start the server. args are the arguments of its process.
-func (s *Stage) newServer(ctx context.Context, args ...string) (*Server, error) {
+// newServer makes a host for a server of the named broker, and does not start the server.
+func (s *Stage) newServer(ctx context.Context, broker string) (*Server, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
@@ -63,7 +70,7 @@ func (s *Stage) newServer(ctx context.Context, args ...string) (*Server, error) 
 	if err != nil {
 		return nil, err
 	}
-	server := &Server{site: site, command: fault.Command{Args: args, Env: s.security().Env()}}
+	server := &Server{site: site, command: fault.Command{Args: []string{ServeCommand, broker, fault.AddrPlaceholder}, Env: s.security().Env()}}
 	s.Servers = append(s.Servers, server)
 	if s.Hosts.Mode == fault.PacketsDropped {
 		if server.Host, err = site.Host(); err != nil {

@@ -23,6 +23,7 @@ type Stage struct {
 	// address. The feed continues there when the first server fails.
 	Pair    bool
 	Clients []Contender
+	Fault   Fault
 	// Interval is the time between two messages of the feed, and Size their size in bytes. With Size 0, they are as small as
 	// possible.
 	Interval time.Duration

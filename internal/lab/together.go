@@ -10,8 +10,8 @@ import (
 )
 
 // PlayTogether starts all stages, and then causes the faults of all stages at the same time. So no process starts while
-// another one is measured. faultOf returns the fault of a stage.
-func PlayTogether(ctx context.Context, stages []*Stage, faultOf func(*Stage) Fault) (err error) {
+// another one is measured. PlayTogether sets the Hosts and Dir of the stages.
+func PlayTogether(ctx context.Context, mode fault.Mode, stages []*Stage) (err error) {
 	dir, err := NewScratch()
 	if err != nil {
 		return err
@@ -20,12 +20,13 @@ func PlayTogether(ctx context.Context, stages []*Stage, faultOf func(*Stage) Fau
 	defer func() { err = errors.Join(err, fault.Each(stages, (*Stage).Close)) }()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	for _, step := range []func(*Stage) error{
-		func(s *Stage) error { s.Dir = dir; return s.Start(ctx) },
-		func(s *Stage) error { return s.Play(ctx, faultOf(s)) },
-	} {
+	hosts := &Hosts{Mode: mode}
+	for _, s := range stages {
+		s.Hosts, s.Dir = hosts, dir
+	}
+	for _, step := range []func(*Stage, context.Context) error{(*Stage).Start, (*Stage).Play} {
 		_ = fault.Each(stages, func(s *Stage) error {
-			if err := step(s); err != nil {
+			if err := step(s, ctx); err != nil {
 				cancel(fmt.Errorf("lab: %s: %w", s.Broker, err)) // keeps the first error, which causes the others
 			}
 			return nil

@@ -16,14 +16,15 @@ import (
 	"vigil/internal/lab/report"
 )
 
-// Idle counts the packets of subscribers that receive no messages. A zero field has its default.
+// Idle counts the packets of subscribers that receive no messages.
 type Idle struct {
-	// Settle is how long the connections are idle before packets are counted, because brokers send more packets to new
-	// connections. 0 means 5 s.
-	Settle time.Duration
 	// Window is how long packets are counted. 0 means 30 s.
 	Window time.Duration
 }
+
+// settle is how long the connections are idle before packets are counted, because brokers send more packets to new
+// connections.
+const settle = 5 * time.Second
 
 // Cost has the traffic of one client's idle connection to one broker, in both directions together.
 type Cost struct {
@@ -35,34 +36,27 @@ type Cost struct {
 	about      string  // what the client does, for the table
 }
 
-func (i Idle) withDefaults() Idle {
-	return Idle{cmp.Or(i.Settle, 5*time.Second), cmp.Or(i.Window, 30*time.Second)}
-}
+func (i Idle) window() time.Duration { return cmp.Or(i.Window, 30*time.Second) }
 
 // Length returns how long the run takes once its processes have started.
-func (i Idle) Length() time.Duration { i = i.withDefaults(); return i.Settle + i.Window }
+func (i Idle) Length() time.Duration { return settle + i.window() }
 
 // Run measures all clients with all brokers at the same time. The process must be isolated
 // (fault.RunIsolated).
 func (i Idle) Run(ctx context.Context) ([]Cost, error) {
-	i = i.withDefaults()
-	hosts := &lab.Hosts{Mode: fault.PacketsDropped}
+	count := func(ctx context.Context, s *lab.Stage) error { return s.CountTraffic(ctx, i.window()) }
+	idle := lab.Fault{Idle: true, Healthy: settle, During: count}
 	var stages []*lab.Stage
 	for _, broker := range lab.Brokers() {
-		stages = append(stages, &lab.Stage{Hosts: hosts, Broker: broker, Clients: lab.ForIdle(), Interval: 50 * time.Millisecond})
+		stages = append(stages, &lab.Stage{Broker: broker, Clients: lab.ForIdle(), Interval: 50 * time.Millisecond, Fault: idle})
 	}
-	err := lab.PlayTogether(ctx, stages, func(s *lab.Stage) lab.Fault {
-		s.Feed.SetQuiet(true)
-		nothing := func(context.Context) error { return nil }
-		return lab.Fault{Healthy: i.Settle, Begin: nothing, During: func(ctx context.Context) error { return s.CountTraffic(ctx, i.Window) }, End: nothing}
-	})
-	if err != nil {
+	if err := lab.PlayTogether(ctx, fault.PacketsDropped, stages); err != nil {
 		return nil, err
 	}
 	var costs []Cost
 	for _, s := range stages {
 		for _, c := range s.Members {
-			costs = append(costs, Cost{s.Broker, c.Name, c.BytesPerS, c.PacketsPerS, i.Window.Seconds(), c.About})
+			costs = append(costs, Cost{s.Broker, c.Name, c.BytesPerS, c.PacketsPerS, i.window().Seconds(), c.About})
 		}
 	}
 	return costs, nil

@@ -46,9 +46,8 @@ type faultKind struct {
 	// feedSize is the size of the feed's messages in bytes, 0 for small ones.
 	feedSize int
 	// begin starts the fault. end repairs as much as possible. For example, it starts a killed broker again, which then
-	// has no connections.
-	begin func(context.Context, *trial) error
-	end   func(context.Context, *trial) error
+	// has no connections. end is nil if the fault needs no repair, or cannot be repaired.
+	begin, end lab.Step
 }
 
 // Values of faultKind.causeWords. Each client has its own words for a cause.
@@ -78,7 +77,7 @@ const powerOffKind = "power-off"
 // faultKinds lists all faults in the order of the report.
 func faultKinds() []faultKind {
 	all := []faultKind{
-		{name: healthyKind, about: "nothing happens", allActivities: true, begin: noFault, end: noRepair},
+		{name: healthyKind, about: "nothing happens", allActivities: true},
 		{name: "shutdown", about: "the broker receives a signal to end", dead: true, causeWords: wordsClosed, atBroker: true,
 			begin: terminateBroker, end: restartBroker},
 		{name: "lame-duck", about: "the broker enters lame duck mode and ends 1 to 3 s later", dead: true, causeWords: wordsClosed, atBroker: true, lameDuck: true,
@@ -90,15 +89,15 @@ func faultKinds() []faultKind {
 		{name: "crash-fin-lost", about: "the process is killed, and FIN and RST are lost", when: "its broker crashes and the FIN is lost", dead: true, causeWords: wordsSilence, atBroker: true, silent: true, acknowledgedAtFirst: true,
 			begin: killAndDrop(fault.FIN | fault.RST), end: restartBroker},
 		{name: powerOffKind, about: "the host loses power, and is back at the end", when: "its broker's host loses power", allActivities: true, dead: true, causeWords: wordsSilence, atBroker: true, silent: true,
-			begin: powerOff, end: powerOn},
+			begin: lab.PowerOff, end: lab.Steps(lab.PowerOn, lab.StartServer)},
 		{name: "reboot", about: "the host restarts without a broker: it answers with RST", dead: true, causeWords: append(wordsReset, wordsClosed...), atBroker: true,
-			begin: rebootHost, end: restartBroker},
+			begin: lab.Steps(lab.PowerOff, lab.PowerOn), end: restartBroker},
 		{name: "reset", about: "a firewall resets the connections", dead: true, causeWords: wordsReset, atBroker: true,
-			begin: resetConnections, end: noRepair},
+			begin: resetConnections},
 		{name: "freeze", about: "the broker's process is stopped; its kernel still acknowledges data", when: "its broker freezes", allActivities: true, dead: true, causeWords: wordsFrozen, atBroker: true, silent: true, acknowledged: true,
-			begin: freezeBroker, end: thawBroker},
+			begin: lab.FreezeServer, end: lab.ThawServer},
 		{name: "zero-window", about: "the broker's process is stopped while clients publish; its kernel's buffers are full", when: "its broker freezes while many messages are published", dead: true, causeWords: wordsFrozen, atBroker: true, silent: true, acknowledged: true,
-			onlyActivity: Publishing, begin: freezeBroker, end: thawBroker},
+			onlyActivity: Publishing, begin: lab.FreezeServer, end: lab.ThawServer},
 		{name: "cut", about: "no packet passes in either direction", when: "no packet passes any more", dead: true, causeWords: wordsSilence, silent: true,
 			begin: dropPackets(fault.Both), end: stopDropping},
 		{name: "cut-to-broker", about: "no packet passes to the broker", when: "no packet passes to its broker", allActivities: true, dead: true, causeWords: append(wordsSilence, "receives nothing from us"), silent: true, acknowledgedAtFirst: true,
@@ -106,41 +105,41 @@ func faultKinds() []faultKind {
 		{name: "cut-from-broker", about: "no packet passes from the broker", when: "no packet passes from its broker", allActivities: true, dead: true, causeWords: wordsSilence, silent: true,
 			begin: dropPackets(fault.ToHost), end: stopDropping},
 		{name: "nat-evicted", about: "a NAT forgets the connections", when: "a NAT forgets its connection", allActivities: true, dead: true, causeWords: wordsSilence, silent: true, routed: true,
-			begin: evictFromNAT, end: noRepair},
+			begin: evictFromNAT},
 		{name: "unreachable", about: "a router answers that the host cannot be reached (ICMP)", when: "a router says that its broker is unreachable", dead: true, causeWords: wordsSilence, silent: true, routed: true,
 			begin: rejectAtRouter, end: admitAtRouter},
 		{name: "cut-300ms", about: "no packet passes for 0.3 s",
-			begin: dropPacketsFor(300 * time.Millisecond), end: noRepair},
+			begin: dropPacketsFor(300 * time.Millisecond)},
 		{name: "congested", about: "4 Mbit/s of messages for a link of 1 Mbit/s", feedSize: congestedSize,
-			begin: impairLinks(fault.ToHost, fault.Impairment{Rate: congestedRate, Queue: congestedQueue}), end: endImpairment(fault.ToHost, fault.Impairment{})},
+			begin: lab.ImpairLinks(fault.ToHost, fault.Impairment{Rate: congestedRate, Queue: congestedQueue}), end: lab.ImpairLinks(fault.ToHost, fault.Impairment{})},
 		{name: "congested-deep", about: "as congested, with a queue of half a second", feedSize: congestedSize,
-			begin: impairLinks(fault.ToHost, fault.Impairment{Rate: congestedRate, Queue: fault.DefaultQueue}), end: endImpairment(fault.ToHost, fault.Impairment{})},
+			begin: lab.ImpairLinks(fault.ToHost, fault.Impairment{Rate: congestedRate, Queue: fault.DefaultQueue}), end: lab.ImpairLinks(fault.ToHost, fault.Impairment{})},
 		{name: "slow-uplink", about: "4 Mbit/s are published to a link of 1 Mbit/s", onlyActivity: Publishing, lowRate: true,
-			begin: impairLinks(fault.FromHost, fault.Impairment{Rate: congestedRate, Queue: congestedQueue}), end: endImpairment(fault.FromHost, fault.Impairment{})},
+			begin: lab.ImpairLinks(fault.FromHost, fault.Impairment{Rate: congestedRate, Queue: congestedQueue}), end: lab.ImpairLinks(fault.FromHost, fault.Impairment{})},
 		{name: "slow-uplink-deep", about: "as slow-uplink, with a queue of half a second", onlyActivity: Publishing, lowRate: true,
-			begin: impairLinks(fault.FromHost, fault.Impairment{Rate: congestedRate, Queue: fault.DefaultQueue}), end: endImpairment(fault.FromHost, fault.Impairment{})},
+			begin: lab.ImpairLinks(fault.FromHost, fault.Impairment{Rate: congestedRate, Queue: fault.DefaultQueue}), end: lab.ImpairLinks(fault.FromHost, fault.Impairment{})},
 		{name: "delay", about: "packets take 100 ms in each direction, ± 80 ms",
 			relayed: true,
-			begin:   impairLinks(fault.Both, fault.Impairment{Delay: 100 * time.Millisecond, Jitter: 80 * time.Millisecond}), end: endImpairment(fault.Both, lab.RelayedLink)},
+			begin:   lab.ImpairLinks(fault.Both, fault.Impairment{Delay: 100 * time.Millisecond, Jitter: 80 * time.Millisecond}), end: lab.ImpairLinks(fault.Both, lab.RelayedLink)},
 		{name: "slow-reader", about: "the client is stopped for 1.5 s while 2 MB arrive: its window is zero",
-			begin: stopReading, end: noRepair},
+			begin: lab.Steps(freezeClients, flood, lab.Wait(1500*time.Millisecond), thawClients)},
 		{name: "local-pause", about: "the client is stopped for 3 s",
-			begin: pauseClients(3 * time.Second), end: noRepair},
+			begin: pauseClients},
 		{name: "starved", about: "the client has 2 % of a CPU", unavoidable: true,
-			begin: starveClients, end: endStarving},
+			begin: lab.EachClient(starve), end: endStarving},
 	}
 	for _, d := range []time.Duration{time.Second, 2500 * time.Millisecond, 4 * time.Second, 8 * time.Second} {
 		all = append(all, faultKind{name: "pause-" + d.String(), about: "the broker's process is stopped for " + d.String(), atBroker: true, queued: true,
-			begin: freezeBrokerFor(d), end: noRepair})
+			begin: lab.Steps(lab.FreezeServer, lab.Wait(d), lab.ThawServer)})
 	}
-	all = append(all, faultKind{name: "cut-4s", about: "no packet passes for 4 s", queued: true, begin: dropPacketsFor(4 * time.Second), end: noRepair})
+	all = append(all, faultKind{name: "cut-4s", about: "no packet passes for 4 s", queued: true, begin: dropPacketsFor(4 * time.Second)})
 	for _, f := range []struct {
 		name        string
 		loss        float64
 		unavoidable bool
 	}{{"loss-1", 0.01, false}, {"loss-5", 0.05, false}, {"loss-10", 0.10, true}, {"loss-20", 0.20, true}} {
 		all = append(all, faultKind{name: f.name, about: f.name[len("loss-"):] + " % of the frames are lost in each direction", unavoidable: f.unavoidable,
-			begin: impairLinks(fault.Both, fault.Impairment{Loss: f.loss}), end: endImpairment(fault.Both, fault.Impairment{})})
+			begin: lab.ImpairLinks(fault.Both, fault.Impairment{Loss: f.loss}), end: lab.ImpairLinks(fault.Both, fault.Impairment{})})
 	}
 	return all
 }
@@ -172,124 +171,83 @@ func (k faultKind) canHappen(broker string, activity Activity) bool {
 	return true
 }
 
-func noFault(_ context.Context, t *trial) error {
-	t.MarkFault()
-	return nil
-}
-
-// noRepair ends a fault that needs no repair, or that cannot be repaired.
-func noRepair(context.Context, *trial) error { return nil }
-
 // Faults of the broker. MarkFault records the beginning of a fault: the earliest time at which clients can detect it.
 //
 // If a signal ends the broker's process, MarkFault comes first, because the kernel closes the connections at once. If a call
 // drops packets or stops the process, MarkFault comes after the call: on a busy machine the call takes some time, and
 // clients notice nothing before its end.
 
-func terminateBroker(_ context.Context, t *trial) error {
-	t.LeaveServer()
-	t.MarkFault()
-	return t.Servers[0].Proc.Terminate()
+func terminateBroker(_ context.Context, s *lab.Stage) error {
+	s.LeaveServer()
+	s.MarkFault()
+	return s.Servers[0].Proc.Terminate()
 }
 
-func killBroker(_ context.Context, t *trial) error {
-	t.LeaveServer()
-	t.MarkFault()
-	t.Servers[0].Host.Kill()
+func killBroker(_ context.Context, s *lab.Stage) error {
+	s.LeaveServer()
+	s.MarkFault()
+	s.Servers[0].Host.Kill()
 	return nil
 }
 
 // killAndDrop kills the broker's process, and drops the packets with these TCP flags that its kernel sends.
-func killAndDrop(flags fault.Flags) func(context.Context, *trial) error {
-	return func(ctx context.Context, t *trial) error {
-		if err := t.Servers[0].Host.DropFlags(fault.FromHost, flags); err != nil {
+func killAndDrop(flags fault.Flags) lab.Step {
+	return func(ctx context.Context, s *lab.Stage) error {
+		if err := s.Servers[0].Host.DropFlags(fault.FromHost, flags); err != nil {
 			return err
 		}
-		return killBroker(ctx, t)
+		return killBroker(ctx, s)
 	}
-}
-
-func powerOff(ctx context.Context, t *trial) error { return t.PowerOff(ctx) }
-
-func rebootHost(ctx context.Context, t *trial) error {
-	if err := powerOff(ctx, t); err != nil {
-		return err
-	}
-	return t.PowerOn()
 }
 
 // resetConnections resets the connections of the clients under test, and not those of the feed and the receiver.
-func resetConnections(_ context.Context, t *trial) error {
+func resetConnections(_ context.Context, s *lab.Stage) error {
 	clients := make(map[netip.Addr]bool)
-	for _, c := range t.Members {
+	for _, c := range s.Members {
 		clients[c.Host.Addr()] = true
 	}
-	t.MarkFault()
-	_, err := t.Servers[0].Host.Reset(func(_, remote netip.AddrPort) bool { return clients[remote.Addr()] })
+	s.MarkFault()
+	_, err := s.Servers[0].Host.Reset(func(_, remote netip.AddrPort) bool { return clients[remote.Addr()] })
 	return err
 }
 
-func freezeBroker(_ context.Context, t *trial) error {
-	if err := t.Servers[0].Proc.Freeze(); err != nil {
-		return err
-	}
-	t.MarkFault()
-	return nil
-}
-
-func freezeBrokerFor(d time.Duration) func(context.Context, *trial) error {
-	return func(ctx context.Context, t *trial) error {
-		if err := freezeBroker(ctx, t); err != nil {
-			return err
-		}
-		return errors.Join(fault.Wait(ctx, d), thawBroker(ctx, t))
-	}
-}
-
-func thawBroker(_ context.Context, t *trial) error { return t.Servers[0].Proc.Thaw() }
-
 // restartBroker waits until the broker's process has ended, ends all packet drops on its host, and starts a new broker.
-func restartBroker(ctx context.Context, t *trial) error {
+func restartBroker(ctx context.Context, s *lab.Stage) error {
 	select {
-	case <-t.Servers[0].Proc.Done(): // lame duck mode takes some seconds
+	case <-s.Servers[0].Proc.Done(): // lame duck mode takes some seconds
 	case <-time.After(lab.StartTimeout):
-		t.Servers[0].Host.Kill()
+		s.Servers[0].Host.Kill()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	if err := t.Servers[0].Host.Heal(); err != nil {
+	if err := s.Servers[0].Host.Heal(); err != nil {
 		return err
 	}
-	return t.StartServer(ctx)
-}
-
-// powerOn ends powerOff: the host is back, with a new broker.
-func powerOn(ctx context.Context, t *trial) error {
-	if err := t.PowerOn(); err != nil {
-		return err
-	}
-	return t.StartServer(ctx)
+	return lab.StartServer(ctx, s)
 }
 
 // Faults of each client. A fault that drops packets begins when the call has dropped them (FaultEach). Other faults begin
-// before the call (MarkFault).
+// before the call.
+var (
+	stopDropping   = lab.EachClient(func(x *lab.ClientProcess) error { return x.Host.Heal() })
+	evictFromNAT   = lab.FaultEach(func(x *lab.ClientProcess) error { return x.Host.Router().Evict() })
+	rejectAtRouter = lab.FaultEach(func(x *lab.ClientProcess) error { return x.Host.Router().Reject(fault.Both) })
+	admitAtRouter  = lab.EachClient(func(x *lab.ClientProcess) error { return x.Host.Router().Reject(0) })
+	pauseClients   = lab.EachClient(func(x *lab.ClientProcess) error { return x.Proc.Pause(3 * time.Second) })
+	freezeClients  = lab.EachClient(func(x *lab.ClientProcess) error { return x.Proc.Freeze() })
+	thawClients    = lab.EachClient(func(x *lab.ClientProcess) error { return x.Proc.Thaw() })
+	endStarving    = lab.EachClient(func(x *lab.ClientProcess) error { return x.Repair() })
+)
 
-func dropPackets(dir fault.Direction) func(context.Context, *trial) error {
-	return func(_ context.Context, t *trial) error {
-		return t.FaultEach(func(x *lab.ClientProcess) error { return x.Host.Drop(dir) })
-	}
-}
-
-func stopDropping(_ context.Context, t *trial) error {
-	return t.Each(func(x *lab.ClientProcess) error { return x.Host.Heal() })
+func dropPackets(dir fault.Direction) lab.Step {
+	return lab.FaultEach(func(x *lab.ClientProcess) error { return x.Host.Drop(dir) })
 }
 
 // dropPacketsFor drops all packets of each client for d. On a busy machine this may take longer. If it takes more than twice
 // as long, the results are invalid (errDisturbed).
-func dropPacketsFor(d time.Duration) func(context.Context, *trial) error {
-	return func(ctx context.Context, t *trial) error {
-		t.MarkFault()
-		return t.Each(func(x *lab.ClientProcess) error {
+func dropPacketsFor(d time.Duration) lab.Step {
+	return func(ctx context.Context, s *lab.Stage) error {
+		return s.Each(func(x *lab.ClientProcess) error {
 			began := time.Now()
 			if err := x.Host.Drop(fault.Both); err != nil {
 				return err
@@ -308,63 +266,16 @@ func dropPacketsFor(d time.Duration) func(context.Context, *trial) error {
 	}
 }
 
-func impairLinks(dir fault.Direction, im fault.Impairment) func(context.Context, *trial) error {
-	return func(_ context.Context, t *trial) error {
-		t.MarkFault()
-		return t.Each(func(x *lab.ClientProcess) error { return x.Host.Impair(dir, im) })
+// flood publishes 2 MB without a pause.
+func flood(_ context.Context, s *lab.Stage) error {
+	s.Feed.Flood(2<<20, 20<<10)
+	return nil
+}
+
+func starve(x *lab.ClientProcess) error {
+	s, err := x.Proc.Starve(0.02)
+	if err == nil {
+		x.Repair = s.End
 	}
-}
-
-// endImpairment returns the function that ends a fault of impairLinks. normal is the impairment that the links had before.
-func endImpairment(dir fault.Direction, normal fault.Impairment) func(context.Context, *trial) error {
-	return func(_ context.Context, t *trial) error {
-		return t.Each(func(x *lab.ClientProcess) error { return x.Host.Impair(dir, normal) })
-	}
-}
-
-func evictFromNAT(_ context.Context, t *trial) error {
-	return t.FaultEach(func(x *lab.ClientProcess) error { return x.Host.Router().Evict() })
-}
-
-func rejectAtRouter(_ context.Context, t *trial) error {
-	return t.FaultEach(func(x *lab.ClientProcess) error { return x.Host.Router().Reject(fault.Both) })
-}
-
-func admitAtRouter(_ context.Context, t *trial) error {
-	return t.Each(func(x *lab.ClientProcess) error { return x.Host.Router().Reject(0) })
-}
-
-func pauseClients(d time.Duration) func(context.Context, *trial) error {
-	return func(_ context.Context, t *trial) error {
-		t.MarkFault()
-		return t.Each(func(x *lab.ClientProcess) error { return x.Proc.Pause(d) })
-	}
-}
-
-// stopReading stops the clients' processes while the feed publishes 2 MB without a pause.
-func stopReading(ctx context.Context, t *trial) error {
-	t.MarkFault()
-	if err := t.Each(func(x *lab.ClientProcess) error { return x.Proc.Freeze() }); err != nil {
-		return err
-	}
-	t.Feed.Flood(2<<20, 20<<10)
-	if err := fault.Wait(ctx, 1500*time.Millisecond); err != nil {
-		return err
-	}
-	return t.Each(func(x *lab.ClientProcess) error { return x.Proc.Thaw() })
-}
-
-func starveClients(_ context.Context, t *trial) error {
-	t.MarkFault()
-	return t.Each(func(x *lab.ClientProcess) error {
-		s, err := x.Proc.Starve(0.02)
-		if err == nil {
-			x.Repair = s.End
-		}
-		return err
-	})
-}
-
-func endStarving(_ context.Context, t *trial) error {
-	return t.Each(func(x *lab.ClientProcess) error { return x.Repair() })
+	return err
 }

@@ -89,15 +89,11 @@ func WriteHTML(w io.Writer, found Findings, now time.Time) error {
 
 // pageOf returns the data for the page.
 func pageOf(found Findings, now time.Time) findingsPage {
+	checked, broken := found.promises()
 	r := findingsPage{
 		Headline: headlineOf(found.Cells), When: now.UTC().Format("2 January 2006, 15:04 UTC"), Machine: machine(),
 		ECDF: template.HTML(ecdfPicture(found.Cells, "")), Clients: contendersExplained(found.Cells), Notes: notes(found), Limits: limits,
-		Broken: brokenIn(found.Cells), Cells: found.Cells,
-	}
-	for _, c := range found.Cells {
-		if c.Contender == "vigil" {
-			r.Checked++
-		}
+		Checked: checked, Broken: len(broken), Cells: found.Cells,
 	}
 	if cells := mainCells(found.Cells); len(cells) > 0 {
 		r.MainPicture = &reportPicture{cells[0].Fault, kindNamed(cells[0].Fault).about + ", at " + cells[0].Broker, template.HTML(timelinePicture(cells, ""))}

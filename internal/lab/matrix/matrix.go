@@ -219,7 +219,9 @@ func (m Matrix) isTriedAt(broker string, k faultKind, a Activity) bool {
 // not included, because they have no certificates.
 func clientsOf(broker string, all []lab.Contender) []lab.Contender {
 	_, secured := lab.Plain(broker)
-	return slices.DeleteFunc(lab.TestedWith(broker, all), func(c lab.Contender) bool { return secured && c.Command != "" })
+	return slices.DeleteFunc(slices.Clone(all), func(c lab.Contender) bool {
+		return c.Only != "" && c.Only != broker || secured && c.Command != ""
+	})
 }
 
 // isTriedIn reports whether a fault is tried in an activity. If a fault makes sense in only one activity, it is tried in
@@ -318,7 +320,7 @@ func (m Matrix) Run(ctx context.Context) (found Findings, err error) {
 	}
 	d := newDispatcher(m, trials)
 	d.found.Skipped = slices.Clone(m.Absent)
-	d.run(ctx, func(p Progress) { m.OnProgress(p) })
+	d.run(ctx, m.OnProgress)
 	if d.fatalErr != nil {
 		return Findings{}, fmt.Errorf("lab: matrix: %w", d.fatalErr)
 	}
@@ -327,55 +329,44 @@ func (m Matrix) Run(ctx context.Context) (found Findings, err error) {
 	for k := range d.found.Cells {
 		d.found.Cells[k].RunID = id
 	}
-	if err := context.Cause(ctx); err != nil {
-		return d.found, err
-	}
-	return d.found, nil
+	return d.found, context.Cause(ctx)
 }
 
 // sort sorts the cells for the report.
 func (f *Findings) sort() {
-	// order returns the index of name in names. Unknown names, such as those of tests, come last.
-	order := func(names []string, name string) int {
-		if k := slices.Index(names, name); k >= 0 {
-			return k
-		}
-		return len(names)
-	}
 	faults, brokers := FaultNames(), Brokers()
 	slices.SortStableFunc(f.Cells, func(a, b Cell) int {
-		for _, d := range []int{
-			order(brokers, a.Broker) - order(brokers, b.Broker),
-			slices.Index(Activities(), a.Activity) - slices.Index(Activities(), b.Activity),
-			order(faults, a.Fault) - order(faults, b.Fault),
-			a.Run - b.Run,
-		} {
-			if d != 0 {
-				return d
-			}
-		}
-		return 0
+		return cmp.Or(
+			slices.Index(brokers, a.Broker)-slices.Index(brokers, b.Broker),
+			slices.Index(Activities(), a.Activity)-slices.Index(Activities(), b.Activity),
+			slices.Index(faults, a.Fault)-slices.Index(faults, b.Fault),
+			a.Run-b.Run,
+		)
 	})
 }
 
 // Verdict returns nil if every trial worked, and Vigil's subscriber with its defaults kept its promises in all of
 // them.
 func (f Findings) Verdict() error {
-	var broken []string
-	judged := 0
+	checked, broken := f.promises()
+	switch {
+	case len(broken) > 0:
+		return fmt.Errorf("lab: vigil's promise was broken %d times in %d cells: %s", len(broken), checked, strings.Join(broken, "; "))
+	case len(f.Failed) > 0:
+		return fmt.Errorf("lab: %d trials failed: %s", len(f.Failed), strings.Join(f.Failed, "; "))
+	}
+	return nil
+}
+
+// promises returns the number of cells in which Vigil's promises were checked, and describes each broken promise.
+func (f Findings) promises() (checked int, broken []string) {
 	for _, c := range f.Cells {
 		if c.Contender == "vigil" {
-			judged++
+			checked++
 		}
 		if c.Broken != "" {
 			broken = append(broken, fmt.Sprintf("%s on %s, %s: %s", c.Fault, c.Broker, c.Activity, c.Broken))
 		}
 	}
-	switch {
-	case len(broken) > 0:
-		return fmt.Errorf("lab: vigil's promise was broken %d times in %d cells: %s", len(broken), judged, strings.Join(broken, "; "))
-	case len(f.Failed) > 0:
-		return fmt.Errorf("lab: %d trials failed: %s", len(f.Failed), strings.Join(f.Failed, "; "))
-	}
-	return nil
+	return checked, broken
 }

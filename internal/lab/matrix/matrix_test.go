@@ -51,7 +51,7 @@ func TestPlan(t *testing.T) {
 func TestFaultKinds(t *testing.T) {
 	seen := make(map[string]bool)
 	for _, w := range faultKinds() {
-		if w.name == "" || w.about == "" || w.begin == nil || w.end == nil || seen[w.name] {
+		if w.name == "" || w.about == "" || w.begin == nil && w.name != healthyKind || seen[w.name] {
 			t.Errorf("fault %q is not whole", w.name)
 		}
 		seen[w.name] = true

@@ -1,8 +1,6 @@
 package matrix
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -123,13 +121,12 @@ func Watch(ctx context.Context, addr string, stdout, stderr io.Writer) error {
 			}
 			connected = true
 		case connected:
-			lost, made := seen.changes(now)
-			for range lost {
+			for range seen.notIn(now) {
 				// SelfDetected means that the client detected the loss itself. The table does not show whether it did, so
 				// this is an assumption.
 				reports.Report(lab.Event{Kind: lab.EventLost, SelfDetected: true})
 			}
-			for range made {
+			for range now.notIn(seen) {
 				reports.Report(lab.Event{Kind: lab.EventConnected})
 			}
 		}
@@ -140,19 +137,14 @@ func Watch(ctx context.Context, addr string, stdout, stderr io.Writer) error {
 // connections is a set of established connections, by inode.
 type connections map[uint64]bool
 
-// changes returns how many connections were lost and how many are new.
-func (c connections) changes(now connections) (lost, made int) {
+// notIn returns how many connections of c are not in other.
+func (c connections) notIn(other connections) (n int) {
 	for inode := range c {
-		if !now[inode] {
-			lost++
+		if !other[inode] {
+			n++
 		}
 	}
-	for inode := range now {
-		if !c[inode] {
-			made++
-		}
-	}
-	return lost, made
+	return n
 }
 
 // readConnections returns the established connections to a port in this network namespace. A connection that its
@@ -181,11 +173,10 @@ func parseConnections(table []byte, port uint16, found connections) error {
 		remote, state, inode = 2, 3, 9 // columns of the table
 		established          = "01"
 	)
-	lines := bufio.NewScanner(bytes.NewReader(table))
-	for lines.Scan() {
-		fields := strings.Fields(lines.Text())
+	for line := range strings.Lines(string(table)) {
+		fields := strings.Fields(line)
 		if len(fields) <= inode {
-			return fmt.Errorf("line %q: want %d fields", lines.Text(), inode+1)
+			return fmt.Errorf("line %q: want %d fields", strings.TrimSuffix(line, "\n"), inode+1)
 		}
 		if fields[state] != established {
 			continue
@@ -203,5 +194,5 @@ func parseConnections(table []byte, port uint16, found connections) error {
 			found[n] = true
 		}
 	}
-	return lines.Err()
+	return nil
 }

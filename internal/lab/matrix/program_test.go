@@ -33,7 +33,7 @@ func TestParseConnections(t *testing.T) {
 
 func TestConnectionsChange(t *testing.T) {
 	before, now := connections{1: true, 2: true}, connections{2: true, 3: true}
-	if lost, made := before.changes(now); lost != 1 || made != 1 {
+	if lost, made := before.notIn(now), now.notIn(before); lost != 1 || made != 1 {
 		t.Errorf("lost %d, made %d", lost, made)
 	}
 }

@@ -25,10 +25,7 @@ var csvColumns = []string{
 
 // WriteCSV writes the cells as a table with the keys of the JSON as its header. Null becomes an empty field.
 func WriteCSV(w io.Writer, cells []Cell) error {
-	out := csv.NewWriter(w)
-	if err := out.Write(csvColumns); err != nil {
-		return fmt.Errorf("lab: write cells: %w", err)
-	}
+	rows := [][]string{csvColumns}
 	for _, c := range cells {
 		object, err := json.Marshal(c)
 		if err != nil {
@@ -42,12 +39,9 @@ func WriteCSV(w io.Writer, cells []Cell) error {
 		for k, column := range csvColumns {
 			row[k] = csvField(values[column])
 		}
-		if err := out.Write(row); err != nil {
-			return fmt.Errorf("lab: write cells: %w", err)
-		}
+		rows = append(rows, row)
 	}
-	out.Flush()
-	if err := out.Error(); err != nil {
+	if err := csv.NewWriter(w).WriteAll(rows); err != nil {
 		return fmt.Errorf("lab: write cells: %w", err)
 	}
 	return nil
@@ -69,6 +63,8 @@ func csvField(value json.RawMessage) string {
 type summary struct {
 	Cell  // the first repeat
 	cells []Cell
+	// alarms counts the false alarms of all repeats, and closures the connections that the broker closed.
+	alarms, closures int
 	// detected has the detection times of the repeats in which the client detected the fault itself, in ascending order.
 	detected []time.Duration
 	// connected has the times of these repeats until the client had another connection, in ascending order.
@@ -93,6 +89,8 @@ func summarise(cells []Cell) []summary {
 		}
 		s := &all[n]
 		s.cells = append(s.cells, c)
+		s.alarms += c.FalseAlarms
+		s.closures += c.Closed
 		if c.DetectedMS != nil && c.ComputedText == "" {
 			s.detected = append(s.detected, time.Duration(*c.DetectedMS)*time.Millisecond)
 			if c.ReconnectedMS != nil {
@@ -113,24 +111,6 @@ func quantile(sorted []time.Duration, q float64) time.Duration {
 	return sorted[min(max(k, 0), len(sorted)-1)]
 }
 
-// alarms returns the false alarms of all repeats.
-func (s summary) alarms() int {
-	n := 0
-	for _, c := range s.cells {
-		n += c.FalseAlarms
-	}
-	return n
-}
-
-// closures returns how many connections the broker closed in all repeats.
-func (s summary) closures() int {
-	n := 0
-	for _, c := range s.cells {
-		n += c.Closed
-	}
-	return n
-}
-
 // grade is the rating of a result. It determines the colour in the tables.
 type grade int
 
@@ -144,7 +124,7 @@ const (
 // grade returns the rating of the client in all repeats.
 func (s summary) grade() grade {
 	switch {
-	case s.alarms() > 0:
+	case s.alarms > 0:
 		return gradeFalse
 	case !s.Dead:
 		return gradeGood
@@ -159,10 +139,10 @@ func (s summary) grade() grade {
 // tableText returns the text for a table: the median detection time, or a word such as "quiet".
 func (s summary) tableText() string {
 	switch {
-	case s.alarms() > 0:
-		return strconv.Itoa(s.alarms()) + " false"
-	case !s.Dead && s.closures() > 0:
-		return strconv.Itoa(s.closures()) + " closed"
+	case s.alarms > 0:
+		return strconv.Itoa(s.alarms) + " false"
+	case !s.Dead && s.closures > 0:
+		return strconv.Itoa(s.closures) + " closed"
 	case !s.Dead:
 		return "quiet"
 	case len(s.detected) == 0 && s.ComputedMS != nil:
@@ -332,24 +312,9 @@ func notes(found Findings) []string {
 	for _, s := range found.Failed {
 		all = append(all, "Failed: "+s)
 	}
-	if n := brokenIn(found.Cells); n > 0 {
-		all = append(all, fmt.Sprintf("Vigil's promises were broken in %d cells:", n))
-		for _, c := range found.Cells {
-			if c.Broken != "" {
-				all = append(all, fmt.Sprintf("%s on %s, %s: %s", c.Fault, c.Broker, c.Activity, c.Broken))
-			}
-		}
+	if _, broken := found.promises(); len(broken) > 0 {
+		all = append(all, fmt.Sprintf("Vigil's promises were broken in %d cells:", len(broken)))
+		all = append(all, broken...)
 	}
 	return all
-}
-
-// brokenIn returns the number of cells in which Vigil's subscriber broke a promise.
-func brokenIn(cells []Cell) int {
-	n := 0
-	for _, c := range cells {
-		if c.Broken != "" {
-			n++
-		}
-	}
-	return n
 }

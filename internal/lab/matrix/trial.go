@@ -20,12 +20,7 @@ type trial struct {
 }
 
 // hosts returns the number of hosts (network namespaces) that the trial needs.
-func (t *trial) hosts() int {
-	if t.Broker == lab.NATSCluster {
-		return lab.ClusterSize + len(t.Clients)
-	}
-	return 1 + len(t.Clients)
-}
+func (t *trial) hosts() int { return t.NumServers() + len(t.Clients) }
 
 // isHeavy reports whether the trial keeps the machine busy.
 func (t *trial) isHeavy() bool { return t.activity == Publishing && !t.kind.lowRate }
@@ -116,21 +111,18 @@ func (t *trial) maxDetection(c lab.Contender) (d time.Duration, ok bool) {
 // perform runs the trial and returns a cell for each client.
 func (t *trial) perform(ctx context.Context) (cells []Cell, err error) {
 	defer func() { err = errors.Join(err, t.Close()) }()
+	t.Fault = lab.Fault{
+		Healthy: timeBefore,
+		Begin:   t.kind.begin,
+		During:  t.observe,
+		End:     t.kind.end,
+		After:   timeAfter,
+		Idle:    t.activity == IdleActivity,
+	}
 	if err := t.Start(ctx); err != nil {
 		return nil, err
 	}
-	t.Feed.SetQuiet(t.activity == IdleActivity)
-	err = t.Play(ctx, lab.Fault{
-		Healthy: timeBefore,
-		Begin:   func(ctx context.Context) error { return t.kind.begin(ctx, t) },
-		During:  t.observe,
-		End: func(ctx context.Context) error {
-			defer t.Feed.SetQuiet(false)
-			return t.kind.end(ctx, t)
-		},
-		After: timeAfter,
-	})
-	if err != nil {
+	if err := t.Play(ctx); err != nil {
 		return nil, err
 	}
 	for _, c := range t.Members {
@@ -141,7 +133,7 @@ func (t *trial) perform(ctx context.Context) (cells []Cell, err error) {
 
 // observe waits while the fault is in effect. If the broker is dead, observe returns soon after all clients have detected
 // the fault, and after maxOutage at the latest. If the broker is not dead, observe waits for Matrix.Watch.
-func (t *trial) observe(ctx context.Context) error {
+func (t *trial) observe(ctx context.Context, _ *lab.Stage) error {
 	if !t.kind.dead {
 		if !t.countsIdle() {
 			return fault.Wait(ctx, t.maxOutage())

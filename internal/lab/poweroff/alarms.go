@@ -16,12 +16,10 @@ import (
 // Alarms measures the disadvantages of a short detection time. There are two tests with a living server.
 // In the first one, the network link to the client is overloaded, so PONGs arrive late: how often do
 // clients close a working connection? In the second one, the server's process pauses: how many messages
-// do clients miss because they have closed their connection? Zero fields have defaults.
+// do clients miss because they have closed their connection?
 type Alarms struct {
 	// Window is how long the link is overloaded. 0 means a minute.
 	Window time.Duration
-	// Pause is how long the server's process is stopped. 0 means 3 s.
-	Pause time.Duration
 }
 
 // The overloaded link. The publisher sends four times as much data as the link can carry.
@@ -32,12 +30,10 @@ const (
 	linkSize     = 4 * linkRate / 8 / int(time.Second/linkInterval) // of a message, in bytes
 )
 
-func (a Alarms) withDefaults() Alarms {
-	return Alarms{cmp.Or(a.Window, time.Minute), cmp.Or(a.Pause, 3*time.Second)}
-}
+func (a Alarms) window() time.Duration { return cmp.Or(a.Window, time.Minute) }
 
 // Length returns how long the run takes after its processes have started.
-func (a Alarms) Length() time.Duration { return a.withDefaults().Window + 2*time.Second }
+func (a Alarms) Length() time.Duration { return a.window() + 2*time.Second }
 
 // AlarmResult is the result of one client with one broker.
 type AlarmResult struct {
@@ -53,21 +49,25 @@ type AlarmResult struct {
 // Run runs both tests with all brokers at the same time. This process must have been started by
 // fault.RunIsolated.
 func (a Alarms) Run(ctx context.Context) ([]AlarmResult, error) {
-	a = a.withDefaults()
-	hosts := &lab.Hosts{Mode: fault.PacketsDropped}
+	fullLink := lab.Fault{
+		Begin:  lab.ImpairLinks(fault.ToHost, fault.Impairment{Rate: linkRate, Queue: linkQueue}),
+		During: lab.Wait(a.window()),
+		End:    lab.ImpairLinks(fault.ToHost, fault.Impairment{}),
+	}
+	pause := lab.Fault{
+		Healthy: time.Second,
+		Begin:   lab.FreezeServer,
+		During:  lab.Wait(3 * time.Second),
+		End:     lab.ThawServer,
+		After:   5 * time.Second, // nats.go waits 2 s before it reconnects to the same server
+	}
 	var stages []*lab.Stage
 	for _, broker := range lab.Brokers() { // a stage for each of the two tests
 		stages = append(stages,
-			&lab.Stage{Hosts: hosts, Broker: broker, Clients: lab.ForAlarms(), Interval: linkInterval, Size: linkSize},
-			&lab.Stage{Hosts: hosts, Broker: broker, Clients: lab.ForAlarms(), Interval: 5 * time.Millisecond})
+			&lab.Stage{Broker: broker, Clients: lab.ForAlarms(), Interval: linkInterval, Size: linkSize, Fault: fullLink},
+			&lab.Stage{Broker: broker, Clients: lab.ForAlarms(), Interval: 5 * time.Millisecond, Fault: pause})
 	}
-	err := lab.PlayTogether(ctx, stages, func(s *lab.Stage) lab.Fault {
-		if s.Size > 0 {
-			return a.fullLink(s)
-		}
-		return a.pause(s)
-	})
-	if err != nil {
+	if err := lab.PlayTogether(ctx, fault.PacketsDropped, stages); err != nil {
 		return nil, err
 	}
 	var all []AlarmResult
@@ -75,36 +75,10 @@ func (a Alarms) Run(ctx context.Context) ([]AlarmResult, error) {
 		for n, c := range stages[2*k].Members {
 			_, link := c.Trace.Measure()
 			paused, _ := stages[2*k+1].Members[n].Trace.Measure()
-			all = append(all, AlarmResult{broker, c.Name, float64(link.FalseAlarms) / a.Window.Minutes(), paused.Missed})
+			all = append(all, AlarmResult{broker, c.Name, float64(link.FalseAlarms) / a.window().Minutes(), paused.Missed})
 		}
 	}
 	return all, nil
-}
-
-// fullLink returns the fault of the first test: the links to all clients are overloaded.
-func (a Alarms) fullLink(s *lab.Stage) lab.Fault {
-	impair := func(im fault.Impairment) func(context.Context) error {
-		return func(context.Context) error {
-			return s.Each(func(c *lab.ClientProcess) error { return c.Host.Impair(fault.ToHost, im) })
-		}
-	}
-	begin := impair(fault.Impairment{Rate: linkRate, Queue: linkQueue})
-	return lab.Fault{
-		Begin:  func(ctx context.Context) error { s.MarkFault(); return begin(ctx) },
-		During: func(ctx context.Context) error { return fault.Wait(ctx, a.Window) },
-		End:    impair(fault.Impairment{}),
-	}
-}
-
-// pause returns the fault of the second test: the server's process is stopped.
-func (a Alarms) pause(s *lab.Stage) lab.Fault {
-	return lab.Fault{
-		Healthy: time.Second,
-		Begin:   func(context.Context) error { s.MarkFault(); return s.Servers[0].Proc.Freeze() },
-		During:  func(ctx context.Context) error { return fault.Wait(ctx, a.Pause) },
-		End:     func(context.Context) error { return s.Servers[0].Proc.Thaw() },
-		After:   5 * time.Second, // nats.go waits 2 s before it reconnects to the same server
-	}
 }
 
 // WriteAlarms writes a table for each broker.

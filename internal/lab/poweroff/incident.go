@@ -88,21 +88,26 @@ func (r Result) undetected() bool {
 // client, in order.
 func (i Incident) Run(ctx context.Context) ([]Result, error) {
 	i = i.withDefaults()
-	hosts := &lab.Hosts{Mode: i.Mode}
+	powerLoss := lab.Fault{
+		Healthy: i.Healthy,
+		Begin:   lab.PowerOff,
+		During:  lab.Wait(i.Outage),
+		End:     lab.Steps(lab.PowerOn, lab.StartServer),
+		After:   i.After,
+	}
 	var stages []*lab.Stage
 	// Each broker has two stages: one with a pair of servers, and one for the clients that read a stream.
 	for _, broker := range lab.Brokers() {
-		clients, streamClients := lab.ForIncident(), lab.ForIncident()
-		clients = slices.DeleteFunc(clients, func(c lab.Contender) bool { return c.Streams })
-		streamClients = slices.DeleteFunc(streamClients, func(c lab.Contender) bool { return !c.Streams })
+		clients := slices.DeleteFunc(lab.ForIncident(), func(c lab.Contender) bool { return c.Streams })
+		streamClients := slices.DeleteFunc(lab.ForIncident(), func(c lab.Contender) bool { return !c.Streams })
 		streamBroker := broker
 		if broker == lab.NATSServer { // its clients read the stream from the other servers of a cluster
 			streamBroker = lab.NATSCluster
 		}
-		stages = append(stages, &lab.Stage{Hosts: hosts, Broker: broker, Pair: true, Clients: clients, Interval: i.Interval},
-			&lab.Stage{Hosts: hosts, Broker: streamBroker, Clients: streamClients, Interval: i.Interval})
+		stages = append(stages, &lab.Stage{Broker: broker, Pair: true, Clients: clients, Interval: i.Interval, Fault: powerLoss},
+			&lab.Stage{Broker: streamBroker, Clients: streamClients, Interval: i.Interval, Fault: powerLoss})
 	}
-	if err := lab.PlayTogether(ctx, stages, i.fault); err != nil {
+	if err := lab.PlayTogether(ctx, i.Mode, stages); err != nil {
 		return nil, err
 	}
 	var all []Result
@@ -117,22 +122,6 @@ func (i Incident) Run(ctx context.Context) ([]Result, error) {
 		}
 	}
 	return all, nil
-}
-
-// fault returns the power loss of a stage, with the times before, during and after it.
-func (i Incident) fault(s *lab.Stage) lab.Fault {
-	return lab.Fault{
-		Healthy: i.Healthy,
-		Begin:   s.PowerOff,
-		During:  func(ctx context.Context) error { return fault.Wait(ctx, i.Outage) },
-		End: func(ctx context.Context) error {
-			if err := s.PowerOn(); err != nil {
-				return err
-			}
-			return s.StartServer(ctx)
-		},
-		After: i.After,
-	}
 }
 
 // measure returns a client's result. It ignores messages that were published after the host was on again.

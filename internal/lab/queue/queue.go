@@ -5,7 +5,6 @@ package queue
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
@@ -15,10 +14,6 @@ import (
 
 // Queue simulates a power loss of the host of one member of a queue group. A zero field has its default.
 type Queue struct {
-	// Members is the number of members of the group. 0 means 4.
-	Members int
-	// Healthy is how long the run lasts before the power loss. 0 means 5 s.
-	Healthy time.Duration
 	// Window is how long the run lasts after the power loss. 0 means 60 s.
 	Window time.Duration
 	// Interval is the time between two messages. 0 means 50 ms. With a shorter interval, the broker's socket to the dead
@@ -26,37 +21,31 @@ type Queue struct {
 	Interval time.Duration
 }
 
-// maxMembers is the maximum of Queue.Members. Each member is a process.
-const maxMembers = 100
+const (
+	groupSize = 4               // members of the group
+	healthy   = 5 * time.Second // how long the run lasts before the power loss
+)
 
 func (q Queue) withDefaults() Queue {
-	q.Members = cmp.Or(q.Members, 4)
-	q.Healthy = cmp.Or(q.Healthy, 5*time.Second)
 	q.Window = cmp.Or(q.Window, time.Minute)
 	q.Interval = cmp.Or(q.Interval, 50*time.Millisecond)
 	return q
 }
 
 // Length returns how long the run takes once its processes have started.
-func (q Queue) Length() time.Duration {
-	q = q.withDefaults()
-	return q.Healthy + q.Window
-}
+func (q Queue) Length() time.Duration { return healthy + q.withDefaults().Window }
 
 // Run measures all brokers at the same time and returns a result for each. The process must be
 // isolated (fault.RunIsolated).
 func (q Queue) Run(ctx context.Context) ([]Loss, error) {
 	q = q.withDefaults()
-	if q.Members < 2 || q.Members > maxMembers {
-		return nil, fmt.Errorf("lab: queue: %d members: want 2 to %d", q.Members, maxMembers)
-	}
-	hosts := &lab.Hosts{Mode: fault.PacketsDropped}
+	powerLoss := lab.Fault{Healthy: healthy, Begin: powerOffMember, During: lab.Wait(q.Window)}
 	var stages []*lab.Stage
 	for _, broker := range lab.Brokers() {
-		group := slices.Repeat([]lab.Contender{lab.QueueMember()}, q.Members)
-		stages = append(stages, &lab.Stage{Hosts: hosts, Broker: broker, Clients: group, Interval: q.Interval})
+		group := slices.Repeat([]lab.Contender{lab.QueueMember()}, groupSize)
+		stages = append(stages, &lab.Stage{Broker: broker, Clients: group, Interval: q.Interval, Fault: powerLoss})
 	}
-	if err := lab.PlayTogether(ctx, stages, q.fault); err != nil {
+	if err := lab.PlayTogether(ctx, fault.PacketsDropped, stages); err != nil {
 		return nil, err
 	}
 	var losses []Loss
@@ -66,22 +55,15 @@ func (q Queue) Run(ctx context.Context) ([]Loss, error) {
 	return losses, nil
 }
 
-// fault returns the power loss of the first member's host: all packets are dropped, and then its processes are killed.
-func (q Queue) fault(s *lab.Stage) lab.Fault {
-	return lab.Fault{
-		Healthy: q.Healthy,
-		Begin: func(context.Context) error {
-			host := s.Members[0].Host
-			if err := host.Drop(fault.Both); err != nil {
-				return err
-			}
-			s.MarkFault()
-			host.Kill()
-			return nil
-		},
-		During: func(ctx context.Context) error { return fault.Wait(ctx, q.Window) },
-		End:    func(context.Context) error { return nil },
+// powerOffMember simulates a power loss of the first member's host: all packets are dropped, and then its processes are killed.
+func powerOffMember(_ context.Context, s *lab.Stage) error {
+	host := s.Members[0].Host
+	if err := host.Drop(fault.Both); err != nil {
+		return err
 	}
+	s.MarkFault()
+	host.Kill()
+	return nil
 }
 
 // measure compares the messages that the broker confirmed with those that the members received.
@@ -96,12 +78,12 @@ func (q Queue) measure(broker string, members []*lab.ClientProcess) Loss {
 	}
 	began := members[0].Trace.Began
 	l := Loss{
-		Broker: broker, Mode: fault.PacketsDropped, Members: q.Members,
+		Broker: broker, Mode: fault.PacketsDropped, Members: len(members),
 		WindowS: q.Window.Seconds(), PerS: float64(time.Second) / float64(q.Interval),
 	}
 	var last time.Time // when the last lost message was published
 	for _, n := range members[0].Trace.Taken {
-		if n.At.Before(began.Add(-q.Healthy)) {
+		if n.At.Before(began.Add(-healthy)) {
 			continue
 		}
 		l.Taken++
@@ -118,13 +100,13 @@ func (q Queue) measure(broker string, members []*lab.ClientProcess) Loss {
 		return l
 	}
 	l.LastLostMS = new(last.Sub(began).Round(time.Millisecond).Milliseconds())
-	if members[0].Trace.End.Sub(last) > time.Duration(minDueAtEnd*q.Members)*q.Interval {
+	if members[0].Trace.End.Sub(last) > time.Duration(minDueAtEnd*len(members))*q.Interval {
 		return l // nothing was lost in the last part of the run
 	}
 	l.StillLosing = true
 	latest := maxLosing(broker)
 	l.ComputedMS = new(latest.Milliseconds())
-	l.ComputedLost = new(int(latest.Seconds() * l.PerS / float64(q.Members)))
+	l.ComputedLost = new(int(latest.Seconds() * l.PerS / float64(len(members))))
 	return l
 }
 

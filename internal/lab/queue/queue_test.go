@@ -13,7 +13,7 @@ import (
 // A message is lost if the broker has confirmed it and no member has received it.
 func TestMeasure(t *testing.T) {
 	began := time.Now()
-	// Ten messages a second are published, starting 100 ms before the run. The members receive some of them.
+	// Ten messages a second are published, from the power loss on. Message 0 is older than the run. The members receive some of them.
 	measure := func(taken int, received ...int) Loss {
 		members := []*lab.ClientProcess{{}, {}}
 		for k, n := range received {
@@ -23,8 +23,9 @@ func TestMeasure(t *testing.T) {
 		for n := range taken {
 			members[0].Trace.Taken = append(members[0].Trace.Taken, lab.Number{N: n, At: began.Add(time.Duration(n-1) * 100 * time.Millisecond)})
 		}
+		members[0].Trace.Taken[0].At = began.Add(-healthy - time.Millisecond)
 		members[0].Trace.Began, members[0].Trace.End = began, began.Add(10*time.Second)
-		return Queue{Members: 2, Window: 10 * time.Second, Interval: 100 * time.Millisecond}.measure(lab.NATSServer, members)
+		return Queue{Window: 10 * time.Second, Interval: 100 * time.Millisecond}.measure(lab.NATSServer, members)
 	}
 	l := measure(8, 1, 2, 3, 4, 4, 6, 7)
 	if l.Taken != 7 || l.Lost != 1 || l.Twice != 1 || l.LastLostMS == nil || *l.LastLostMS != 400 || l.StillLosing || l.ComputedMS != nil {

@@ -24,7 +24,7 @@ type Loss struct {
 	// PerS is how many messages were published a second.
 	PerS float64 `json:"per_s"`
 	// Taken counts the messages that the broker confirmed: those after the power loss, and those that were published up to
-	// [Queue.Healthy] earlier.
+	// 5 s earlier.
 	Taken int `json:"taken"`
 	// Lost counts the confirmed messages that no member received.
 	Lost int `json:"lost"`
