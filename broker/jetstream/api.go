@@ -3,7 +3,6 @@ package jetstream
 import (
 	"bytes"
 	"encoding/json"
-	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -16,6 +15,7 @@ import (
 // apiRequest is a request to the JetStream API.
 type apiRequest struct {
 	names   []string // tokens of the subject after the verb, for example the names of a stream and a consumer
+	kind    string   // see newHead
 	reply   []byte
 	payload []byte
 }
@@ -61,13 +61,9 @@ var apiHandlers = []struct {
 
 const apiPrefix = "$JS.API."
 
-// A handler returns answersLater in place of an answer if it will send the answer itself, after a
-// long operation. No answer is equal to this pointer.
+// A handler returns answersLater in place of an answer if a job will send the answer, see
+// answerAfter. No answer is equal to this pointer.
 var answersLater any = new(byte)
-
-// A handler returns repeatLater in place of an answer if it has done only a part of its work. Then it is
-// called again with the same request, after other work of the engine.
-var repeatLater any = new(byte)
 
 // apiLevel is the API level of nats-server 2.15. Clients check the level before they use a newer
 // feature. Vigil does not have all features of this level: a request for a missing one gets an
@@ -128,25 +124,13 @@ func (e *engine) handleRequest(op *wire.Op) {
 		if len(r.names) < api.minNames || tooManyNames {
 			break
 		}
+		r.kind = api.kind
 		var answer any
 		err := errUnavailable
 		if e.suspended == nil { // otherwise, the store has failed and is not open again yet
 			answer, err = api.do(e, r)
 		}
-		if err != nil {
-			e.errors++
-			h := newHead(api.kind)
-			h.Error = err
-			answer = h
-		}
-		switch answer {
-		case answersLater:
-		case repeatLater:
-			e.requests-- // it counts when it is complete
-			e.repeat(op)
-		default:
-			e.out.json(op.Reply, answer)
-		}
+		e.answer(r, answer, err)
 		return
 	}
 	if clusterRequests.MatchString(subject) {
@@ -168,14 +152,23 @@ func (e *engine) publishThroughDomain(subj string, op *wire.Op) {
 	}
 }
 
-// repeat handles a request again after other work of the engine.
-func (e *engine) repeat(op *wire.Op) {
-	request := &wire.Op{Kind: op.Kind, Subject: bytes.Clone(op.Subject), Reply: bytes.Clone(op.Reply), Content: bytes.Clone(op.Content), HeaderLen: op.HeaderLen}
-	e.timers.add(&timer{at: e.now + 1, run: func() int64 {
-		e.handleRequest(request)
-		return math.MaxInt64
-	}})
+// answer sends the result of a handler.
+func (e *engine) answer(r *apiRequest, answer any, err *apiError) {
+	if err != nil {
+		e.errors++
+		h := newHead(r.kind)
+		h.Error = err
+		answer = h
+	}
+	if text, ok := answer.(encodedJSON); ok {
+		e.out.respond(r.reply, nil, text)
+	} else if answer != answersLater {
+		e.out.json(r.reply, answer)
+	}
 }
+
+// encodedJSON is an answer that is sent as it is. Package json would read all of it again.
+type encodedJSON []byte
 
 // Refuse implements [service.Refuser]. For an API request from an account without JetStream, it
 // returns an answer with an error. For all other subjects and accounts, it returns nil.

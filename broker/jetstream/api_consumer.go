@@ -1,7 +1,6 @@
 package jetstream
 
 import (
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -119,23 +118,24 @@ func (e *engine) consumerCreate(r *apiRequest) (any, *apiError) {
 	if err := s.checkNewConsumer(&config, c); err != nil {
 		return nil, err
 	}
-	counted := true // false while the pending messages are being counted, which can take several calls
-	switch {
-	case c == nil:
-		counted = s.prepareStart(&config)
-	case !slices.Equal(c.filter, config.filter()):
-		counted = s.stored.PrepareCount(c.nextSeq, config.filter(), countStep)
+	count := func() bool { return s.prepareStart(&config) }
+	if c != nil {
+		count = func() bool {
+			return slices.Equal(c.filter, config.filter()) || s.stored.PrepareCount(c.nextSeq, config.filter(), countStep)
+		}
 	}
-	if !counted {
-		return repeatLater, nil
+	if !count() { // other requests run between the steps, so this one is checked again after them
+		return s.answerLater(r, count, func() (any, *apiError) { return e.consumerCreate(r) })
 	}
 	if c == nil {
 		c = e.makeConsumer(s, config)
 		e.adviseConsumer(c, "CREATED", "create")
-	} else if err := e.updateConsumer(c, config); err != nil {
+		return consumerResponse{newHead("consumer_create"), c.info()}, nil
+	}
+	if err := e.updateConsumer(c, config); err != nil {
 		return nil, err
 	}
-	return consumerResponse{newHead("consumer_create"), c.info()}, nil
+	return s.answerAfterSweep(r, func() any { return consumerResponse{newHead("consumer_create"), c.info()} })
 }
 
 // checkNewConsumer returns an error if the stream cannot have a consumer with that configuration.
@@ -277,18 +277,18 @@ func (s *stream) countPending(c *consumer) uint64 {
 // other work of the engine in between. c.pending is too low until the last step.
 func (e *engine) countPendingInSteps(c *streamConsumer) {
 	s := c.stream
-	count := func() int64 {
-		switch {
-		case s.consumers.byName[c.name] != c || e.streams[s.config.Name] != s: // the consumer or its stream was removed
-			return math.MaxInt64
-		case !s.stored.PrepareCount(c.nextSeq, c.filter, countStep):
-			return e.now + 1
+	count := func() bool {
+		if s.consumers.byName[c.name] != c { // the consumer was removed
+			return true
+		}
+		if !s.stored.PrepareCount(c.nextSeq, c.filter, countStep) {
+			return false
 		}
 		c.pending = s.countPending(&c.consumer)
-		return math.MaxInt64
+		return true
 	}
-	if at := count(); at != math.MaxInt64 {
-		e.timers.add(&timer{at: at, run: count})
+	if !count() {
+		e.queueJob(job{stream: s, step: count})
 	}
 }
 
@@ -342,7 +342,7 @@ func (e *engine) consumerDelete(r *apiRequest) (any, *apiError) {
 		return nil, err
 	}
 	e.removeConsumer(c, "409 Consumer Deleted")
-	return success{newHead("consumer_delete"), true}, nil
+	return c.stream.answerAfterSweep(r, func() any { return success{newHead("consumer_delete"), true} })
 }
 
 // removeConsumer removes a consumer and ends its pull requests with a status.

@@ -1,9 +1,10 @@
 package jetstream
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
-	"math"
 	"strings"
 	"time"
 
@@ -50,20 +51,39 @@ func (r *getRequest) invalidSelection() bool {
 	return starts > 1 || selectsNothing || lastAndNext
 }
 
-// find returns the requested message.
-func (s *stream) find(r *getRequest) (m store.Message, found bool) {
-	if r.LastFor != "" {
-		return s.last(r.LastFor)
-	}
+// search looks for the message that a request selects.
+type search struct {
+	stream  *stream
+	request *getRequest
+	seq     uint64 // the next step begins here
+	// The result, after the last step.
+	message store.Message
+	found   bool
+}
+
+func (s *stream) newSearch(r *getRequest) *search {
 	seq := r.Seq
 	if r.StartTime != nil {
 		seq = s.stored.SeqAt(nanoseconds(*r.StartTime))
 	}
-	if r.NextFor == "" {
-		return s.stored.Get(seq)
+	return &search{stream: s, request: r, seq: seq}
+}
+
+// step reports whether the search is complete.
+func (q *search) step() bool {
+	stored, r := q.stream.stored, q.request
+	switch {
+	case !stored.PrepareLast(cmp.Or(r.LastFor, r.NextFor), searchStep):
+		return false
+	case r.LastFor != "":
+		q.message, q.found = q.stream.last(r.LastFor)
+	case r.NextFor == "":
+		q.message, q.found = stored.Get(q.seq)
+	default:
+		q.message, q.found, q.seq = stored.Next(q.seq, filter{r.NextFor}, searchStep)
+		return q.found || q.seq > stored.State().Last
 	}
-	m, found, _ = s.stored.Next(seq, filter{r.NextFor}, math.MaxInt)
-	return m, found
+	return true
 }
 
 // last returns the last message whose subject matches pattern.
@@ -90,11 +110,17 @@ func (e *engine) messageGet(r *apiRequest) (any, *apiError) {
 	if err != nil {
 		return nil, err
 	}
-	m, found := s.find(&request)
-	if !found {
+	q := s.newSearch(&request)
+	return s.answerAfter(r, q.step, q.answer)
+}
+
+// answer returns the result as a JSON object.
+func (q *search) answer() (any, *apiError) {
+	if !q.found {
 		return nil, errNoMessage
 	}
-	if request.NoHeader {
+	m := q.message
+	if q.request.NoHeader {
 		m.Header = nil
 	}
 	type message struct {
@@ -168,15 +194,38 @@ func (e *engine) directGet(r *apiRequest) {
 	case request.invalidSelection(), request.wantsLastOfSeveral(), request.Batch < 0, request.Batch > 0 && request.LastFor != "":
 		e.out.status(r.reply, "408 Bad Request", "")
 	case request.Batch > 0:
-		s.directBatch(&request, r.reply)
-	default:
-		m, found := s.find(&request)
-		if !found {
-			e.out.status(r.reply, "404 Message Not Found", "")
-			return
+		b := &directBatch{search: s.newSearch(&request), reply: bytes.Clone(r.reply)}
+		if !b.step() {
+			s.startDirectJob(b.step, b.reply)
 		}
-		e.out.respond(r.reply, append(s.directHeader(&m, request.NoHeader), "\r\n"...), m.Payload)
+	default:
+		if q := s.newSearch(&request); !q.sendDirect(r.reply) {
+			reply := bytes.Clone(r.reply)
+			s.startDirectJob(func() bool { return q.sendDirect(reply) }, reply)
+		}
 	}
+}
+
+// startDirectJob starts a job whose steps answer a direct get.
+func (s *stream) startDirectJob(step func() bool, reply []byte) {
+	s.startJob(step, func(err *apiError) {
+		if err != nil {
+			s.engine.noResponders(reply)
+		}
+	})
+}
+
+// sendDirect does a step. If the search is then complete, it sends the result and returns true.
+func (q *search) sendDirect(reply []byte) bool {
+	switch out := &q.stream.engine.out; {
+	case !q.step():
+		return false
+	case q.found:
+		out.respond(reply, append(q.stream.directHeader(&q.message, q.request.NoHeader), "\r\n"...), q.message.Payload)
+	default:
+		out.status(reply, "404 Message Not Found", "")
+	}
+	return true
 }
 
 // directHeader returns the header block of a message in a direct get, without the empty line at its
@@ -195,32 +244,51 @@ func (s *stream) directHeader(m *store.Message, withoutOwn bool) []byte {
 const maxDirectBytes = 64 << 20
 
 // directBatch sends several messages, one after the other, and then the status 204.
-func (s *stream) directBatch(r *getRequest, reply []byte) {
-	out, seq, selected := &s.engine.out, r.Seq, filter(nil)
-	if r.StartTime != nil {
-		seq = s.stored.SeqAt(nanoseconds(*r.StartTime))
-	}
+type directBatch struct {
+	search *search
+	reply  []byte
+	// pending is the number of selected messages that are not sent yet. It is valid if counted is set.
+	pending uint64
+	counted bool
+	// sent and sentBytes are totals. last is the sequence of the last message that was sent.
+	sent, sentBytes int
+	last            uint64
+}
+
+// step sends the next messages. It reports whether the batch is complete.
+func (b *directBatch) step() bool {
+	q, s, r := b.search, b.search.stream, b.search.request
+	var selected filter
 	if r.NextFor != "" {
 		selected = filter{r.NextFor}
 	}
-	maxBytes := maxDirectBytes
-	if r.MaxBytes > 0 {
-		maxBytes = min(maxBytes, r.MaxBytes)
-	}
-	pending, last := s.stored.Count(seq, selected), uint64(0)
-	for n, sent := 0, 0; n < r.Batch && sent < maxBytes; n++ {
-		m, found, next := s.stored.Next(seq, selected, math.MaxInt)
-		if !found {
-			if n == 0 {
-				out.status(reply, "404 Message Not Found", "")
-				return
-			}
-			break
+	if !b.counted {
+		if !s.stored.PrepareCount(q.seq, selected, countStep) {
+			return false
 		}
-		seq, pending = next, pending-1
-		header := fmt.Appendf(s.directHeader(&m, r.NoHeader), "Nats-Num-Pending: %d\r\nNats-Last-Sequence: %d\r\n\r\n", pending, last)
-		out.respond(reply, header, m.Payload)
-		last, sent = m.Seq, sent+len(m.Subject)+len(m.Header)+len(m.Payload)
+		b.pending, b.counted = s.stored.Count(q.seq, selected), true
 	}
-	out.status(reply, "204 EOB", fmt.Sprintf("Nats-Num-Pending: %d\r\nNats-Last-Sequence: %d\r\n", pending, last))
+	out, maxBytes := &s.engine.out, lowestLimit(maxDirectBytes, r.MaxBytes)
+	for steps := purgeStep; b.sent < r.Batch && b.sentBytes < maxBytes && b.pending > 0 && q.seq <= s.stored.State().Last; {
+		if steps <= 0 {
+			return false
+		}
+		q.seq = max(q.seq, s.stored.State().First)
+		m, found, next := s.stored.Next(q.seq, selected, searchStep)
+		steps -= m.Steps() + int(min(next-q.seq, searchStep))/8 // skipping a message costs less than sending it
+		if q.seq = next; !found {
+			steps = 0
+			continue
+		}
+		b.pending--
+		header := fmt.Appendf(s.directHeader(&m, r.NoHeader), "Nats-Num-Pending: %d\r\nNats-Last-Sequence: %d\r\n\r\n", b.pending, b.last)
+		out.respond(b.reply, header, m.Payload)
+		b.last, b.sent, b.sentBytes = m.Seq, b.sent+1, b.sentBytes+len(m.Subject)+len(m.Header)+len(m.Payload)
+	}
+	if b.sent == 0 {
+		out.status(b.reply, "404 Message Not Found", "")
+	} else {
+		out.status(b.reply, "204 EOB", fmt.Sprintf("Nats-Num-Pending: %d\r\nNats-Last-Sequence: %d\r\n", b.pending, b.last))
+	}
+	return true
 }

@@ -147,9 +147,26 @@ func (e *engine) streamUpdate(r *apiRequest) (any, *apiError) {
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(config.checkReplicas(), config.checkUpdate(&s.config), e.checkOverlap(&config), e.checkReservation(&config)); err != nil {
+	check := func() *apiError {
+		return cmp.Or(config.checkReplicas(), config.checkUpdate(&s.config), e.checkOverlap(&config), e.checkReservation(&config))
+	}
+	if err := check(); err != nil {
 		return nil, err
 	}
+	// The new limits are stored last. So a stream never has more messages than its limits allow, not
+	// even after a crash.
+	return s.answerAfter(r, s.stored.Trimmer(config.storeLimits(), searchStep/2), func() (any, *apiError) {
+		if err := check(); err != nil { // there may have been other requests between the steps
+			return nil, err
+		}
+		s.update(config)
+		return s.answerAfterSweep(r, func() any { return streamResponse{responseHead: newHead("stream_update"), streamInfo: s.info()} })
+	})
+}
+
+// update sets a new configuration.
+func (s *stream) update(config streamConfig) {
+	e := s.engine
 	subjectsChanged, oldRetention := !slices.Equal(s.config.Subjects, config.Subjects), s.config.Retention
 	s.config = config
 	if subjectsChanged {
@@ -165,52 +182,7 @@ func (e *engine) streamUpdate(r *apiRequest) (any, *apiError) {
 	}
 	e.timers.set(&s.expiry, e.now)
 	e.adviseStream(s, "UPDATED", "modify")
-	return streamResponse{responseHead: newHead("stream_update"), streamInfo: s.info()}, nil
 }
-
-func (e *engine) streamInfo(r *apiRequest) (any, *apiError) {
-	var request struct {
-		Deleted bool   `json:"deleted_details"`
-		Filter  string `json:"subjects_filter"`
-		Offset  int    `json:"offset"`
-	}
-	if err := r.parse(&request); err != nil {
-		return nil, err
-	}
-	s, err := e.stream(r)
-	if err != nil {
-		return nil, err
-	}
-	answer := struct {
-		streamResponse
-		page
-	}{streamResponse: streamResponse{responseHead: newHead("stream_info"), streamInfo: s.info()}}
-	if request.Deleted {
-		answer.State.Deleted = s.stored.Missing()
-	}
-	if request.Filter != "" {
-		var all []subjectCount // sorted by subject
-		for name, info := range s.stored.Subjects(filter{request.Filter}) {
-			all = append(all, subjectCount{name, info.Messages})
-		}
-		if len(all) > 0 {
-			all, answer.page = pageOf(all, request.Offset, subjectsLimit)
-			answer.State.Subjects = make(map[string]uint64, len(all))
-			for _, c := range all {
-				answer.State.Subjects[c.subject] = c.messages
-			}
-		}
-	}
-	return answer, nil
-}
-
-type subjectCount struct {
-	subject  string
-	messages uint64
-}
-
-// subjectsLimit is the maximum number of subjects in an answer.
-const subjectsLimit = 100_000
 
 // success is the answer to a request that returns no data.
 type success struct {
@@ -223,7 +195,7 @@ func (e *engine) streamDelete(r *apiRequest) (any, *apiError) {
 	if err != nil {
 		return nil, err
 	}
-	s.config.Retention = retentionLimits // removeConsumer need not look for messages that no consumer needs
+	s.config.Retention, s.sweep = retentionLimits, sweep{} // removeConsumer need not look for messages that no consumer needs
 	for _, c := range sorted(s.consumers.byName) {
 		e.removeConsumer(c, "409 Consumer Deleted")
 	}
@@ -271,20 +243,15 @@ func (e *engine) streamPurge(r *apiRequest) (any, *apiError) {
 		f = filter{request.Filter}
 	}
 	p := s.newPurge(f, end, request.Keep)
-	finish := func() any { // called after the last step; returns the answer
+	return s.answerAfter(r, p.step, func() (any, *apiError) {
 		if f == nil && request.Seq > 0 {
 			s.stored.Skip(request.Seq - 1) // so that the next message has at least the sequence request.Seq
 		}
 		return struct {
 			success
 			Purged uint64 `json:"purged"`
-		}{success{newHead("stream_purge"), true}, p.purged}
-	}
-	if !p.step() {
-		p.continueLater(r.reply, finish)
-		return answersLater, nil
-	}
-	return finish(), nil
+		}{success{newHead("stream_purge"), true}, p.purged}, nil
+	})
 }
 
 // listStreams returns the streams for a list request, sorted by name, and the offset at which the

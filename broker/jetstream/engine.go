@@ -61,6 +61,9 @@ type engine struct {
 	// consumer then calls streamsOf again, see pushState.streams.
 	subjectChanges uint64
 	timers         timers
+	// jobs has the work that needs further steps. jobTimer runs while there is some.
+	jobs     []job
+	jobTimer timer
 	// After the store on disk has failed, the streams on disk are in the map suspended until the
 	// store is open again. Their publishers get suspendErr. See suspend.
 	suspended  map[string]*stream
@@ -78,6 +81,8 @@ func (s *sharedState) newEngine(account Account, domain string, subscriber func(
 	e := &engine{sharedState: s, account: account, domain: domain, quotedDomain: quote(domain), findSubscriber: subscriber, now: now,
 		randomName: func() string { return rand.Text()[:12] }, streams: make(map[string]*stream), streamBySID: make(map[string]*stream)}
 	e.findListener = func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) }
+	e.jobTimer = timer{at: math.MaxInt64, run: e.runJob}
+	e.timers.add(&e.jobTimer)
 	s.engines = append(s.engines, e)
 	return e
 }
@@ -152,7 +157,7 @@ func (e *engine) restore(from *store.Store) error {
 		if account, _ := splitStoredName(name); account != e.account.Name {
 			continue
 		}
-		var saved storedConfig[streamConfig]
+		var saved storedStream
 		if err := json.Unmarshal(st.Config(), &saved); err != nil {
 			return fmt.Errorf("stream %s: %w", name, err)
 		}
@@ -175,6 +180,9 @@ func (e *engine) restore(from *store.Store) error {
 			c.restore(state, changes, e.now, e.clockOffset)
 			e.countPendingInSteps(c)
 			e.wake(c)
+		}
+		if saved.Sweeping {
+			s.resumeSweep()
 		}
 		for s.expire() <= e.now { // not in steps: many may have expired, and no client must get them
 		}

@@ -22,11 +22,16 @@ func (e *engine) publish(s *stream, op *wire.Op) {
 		msg.reply = nil
 	}
 	seq, duplicate, err := e.storeMessage(s, &msg)
-	if len(msg.reply) == 0 {
+	e.acknowledge(s, msg.reply, seq, duplicate, err)
+}
+
+// acknowledge sends the result of storeMessage to the publisher.
+func (e *engine) acknowledge(s *stream, reply []byte, seq uint64, duplicate bool, err *apiError) {
+	if len(reply) == 0 {
 		return
 	}
 	if err != nil {
-		e.publishError(msg.reply, s.config.Name, err)
+		e.publishError(reply, s.config.Name, err)
 		return
 	}
 	b := append(e.scratch[:0], `{"stream":`...) // json.Marshal would be slower
@@ -40,7 +45,7 @@ func (e *engine) publish(s *stream, op *wire.Op) {
 		b = append(b, `,"duplicate":true`...)
 	}
 	e.scratch = append(b, '}')
-	e.out.respond(msg.reply, nil, e.scratch)
+	e.out.respond(reply, nil, e.scratch)
 }
 
 // publishError sends the error for a message that was not stored.
@@ -262,15 +267,22 @@ const (
 )
 
 // rollUp handles the header Nats-Rollup. It removes all earlier messages of the stream, or those
-// with the same subject.
+// with the same subject. If that needs a job, the job sends the ack, and rollUp clears msg.reply.
 func (s *stream) rollUp(msg *newMessage, seq uint64) {
 	if len(msg.header) == 0 {
 		return
 	}
+	var f filter
 	switch value, _ := wire.FindHeader(msg.header, headerRollup); string(value) {
 	case rollupAll:
-		s.newPurge(nil, seq, 0).finish()
 	case rollupSubject:
-		s.newPurge(filter{string(msg.subject)}, seq, 0).finish()
+		f = filter{string(msg.subject)}
+	default:
+		return
+	}
+	if p := s.newPurge(f, seq, 0); !p.step() {
+		reply := bytes.Clone(msg.reply)
+		msg.reply = nil
+		s.startJob(p.step, func(err *apiError) { s.engine.acknowledge(s, reply, seq, false, err) })
 	}
 }

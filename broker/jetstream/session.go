@@ -144,6 +144,10 @@ func (s *session) openStore() error {
 // storeConfig returns the configuration of the store. Its files are smaller on a small disk.
 func (s *session) storeConfig() store.Config {
 	cfg := store.Config{FS: s.dir, Damaged: s.service.damaged, JournalSize: s.service.journalSize}
+	cfg.CompactionFailed = func(storedName string, err error) {
+		account, stream := splitStoredName(storedName)
+		s.service.log.Warn("cannot compact a file of a stream: its deleted messages still use disk space", "error", err, "stream", stream, "account", account)
+	}
 	if size := s.service.diskGuard.space(s.service.path()).Size; size > 0 && cfg.JournalSize == 0 {
 		cfg.JournalSize = int(journalSize(size))
 		cfg.SegmentSize = cfg.JournalSize / segmentPart

@@ -26,6 +26,7 @@ type stream struct {
 	usage byteUsage
 	// lastMsgID is the message ID of the last message, "" if it had none.
 	lastMsgID string
+	sweep     sweep
 }
 
 // streamConsumer is a consumer with its stream and its timer.
@@ -45,7 +46,16 @@ type storedConfig[T any] struct {
 	Created time.Time `json:"created"`
 }
 
-func (c storedConfig[T]) encode() []byte {
+// storedStream is the configuration of a stream in the store.
+type storedStream struct {
+	storedConfig[streamConfig]
+	Sweeping bool `json:"sweeping,omitempty"` // see sweep.running
+}
+
+func (c storedConfig[T]) encode() []byte { return encodeConfig(c) }
+func (c storedStream) encode() []byte    { return encodeConfig(c) }
+
+func encodeConfig(c any) []byte {
 	text, err := json.Marshal(c)
 	if err != nil {
 		panic(err) // the configuration was decoded from JSON
@@ -54,7 +64,7 @@ func (c storedConfig[T]) encode() []byte {
 }
 
 func (s *stream) saveConfig() {
-	s.stored.Configure(s.config.storeLimits(), storedConfig[streamConfig]{s.config, s.created}.encode())
+	s.stored.Configure(s.config.storeLimits(), storedStream{storedConfig[streamConfig]{s.config, s.created}, s.sweep.running}.encode())
 }
 
 // expire removes messages that are older than max_age. It returns the time at which it must be
@@ -80,24 +90,6 @@ func (s *stream) notifyPurged(empty bool) {
 	for _, c := range s.consumers.byName {
 		c.streamPurged(s.stored.State().First, empty)
 		s.engine.wake(c)
-	}
-}
-
-// startOfLast finds the latest messages that match the filter, and returns the sequence of the first of
-// them. count is their number: with the messages 1 to 10 and a count of 3, the result is 8. It is 0 if
-// no more than count messages match.
-func (s *stream) startOfLast(f filter, count uint64) uint64 {
-	total := s.stored.Count(0, f)
-	if total <= count {
-		return 0
-	}
-	toSkip := total - count // messages before the result
-	for seq := uint64(0); ; toSkip-- {
-		m, found, next := s.stored.Next(seq, f, math.MaxInt)
-		if !found || toSkip == 0 {
-			return m.Seq
-		}
-		seq = next
 	}
 }
 
@@ -131,22 +123,4 @@ func (s *stream) needed(m *store.Message) bool {
 func (c *consumer) needs(seq uint64, subject []byte) bool {
 	_, selected := slices.BinarySearch(c.selected, seq)
 	return selected || c.unacked.get(seq) != nil || c.exhausted[seq] || seq >= c.nextSeq && c.filter.Matches(subject)
-}
-
-// deleteUnneeded deletes the messages that no consumer needs, if the stream's retention
-// is "interest". Call it after a consumer was removed, or its filter or the retention was changed.
-func (s *stream) deleteUnneeded() {
-	if s.config.Retention != retentionInterest {
-		return
-	}
-	for seq := uint64(0); ; {
-		m, found, next := s.stored.Next(seq, nil, math.MaxInt)
-		if !found {
-			return
-		}
-		if !s.needed(&m) {
-			s.stored.Delete(m.Seq)
-		}
-		seq = next
-	}
 }

@@ -15,17 +15,20 @@ type checkpoint struct {
 	removedStreams []uint32      // IDs of streams whose files must be removed
 	garbage        []garbage     // other files to remove
 	journals       []uint64      // start positions of the journal files to remove, oldest first
+	// unencoded has the blocks of subjects that encodeSubjects has not reached yet.
+	unencoded []*blockSnapshot
 }
 
 // savedStream is what a checkpoint writes for one stream.
 type savedStream struct {
 	id    uint32
 	files []uint32 // numbers of the segment files to sync
-	state []byte   // the content of the state file
+	state stateSnapshot
 }
 
 // newCheckpoint returns a checkpoint for all changes up to the current batch, and starts the next
-// journal file. Call the checkpoint's run method after that batch is committed.
+// journal file. Call the checkpoint's run method after that batch is committed and encodeSubjects
+// has returned true.
 func (s *Store) newCheckpoint() *checkpoint {
 	s.checkpointing.Store(true)
 	cp := &checkpoint{store: s, removedStreams: s.removedStreams, garbage: s.garbage, journals: append(s.olderFiles, s.fileStart)}
@@ -34,7 +37,8 @@ func (s *Store) newCheckpoint() *checkpoint {
 			continue
 		}
 		st.endChunk()
-		saved := savedStream{id: st.id, state: st.encode(s.position)}
+		saved := savedStream{id: st.id, state: st.snapshot(s.position)}
+		cp.unencoded = append(cp.unencoded, saved.state.blocks...)
 		for number := range st.unsynced {
 			saved.files = append(saved.files, number)
 		}
@@ -46,6 +50,17 @@ func (s *Store) newCheckpoint() *checkpoint {
 	s.olderFiles, s.fileStart = nil, s.position
 	s.position += fileHead
 	return cp
+}
+
+// encodeSubjects encodes the next blocks of subjects, at most limit. It reports whether all are
+// encoded.
+func (cp *checkpoint) encodeSubjects(limit int) bool {
+	n := min(limit, len(cp.unencoded))
+	for _, block := range cp.unencoded[:n] {
+		block.encode()
+	}
+	cp.unencoded = cp.unencoded[n:]
+	return len(cp.unencoded) == 0
 }
 
 // run runs the checkpoint. After an error the store is broken, see ErrBroken.
@@ -60,6 +75,9 @@ func (cp *checkpoint) run() {
 func (cp *checkpoint) save() error {
 	fs := cp.store.cfg.FS
 	for _, st := range cp.streams {
+		if err := st.state.markDeletedSeqs(cp.store, st.id); err != nil {
+			return err
+		}
 		if err := st.save(fs); err != nil {
 			return err
 		}
@@ -81,15 +99,16 @@ func (st *savedStream) save(fs FS) error {
 		return err
 	}
 	for _, number := range st.files {
-		if err := syncFile(fs, fmt.Sprintf("%s/%d", dir, number)); err != nil {
+		if err := syncInPieces(fs, fmt.Sprintf("%s/%d", dir, number)); err != nil {
 			return err
 		}
 	}
 	if err := fs.SyncDir(dir); err != nil {
 		return err
 	}
+	state := st.state.content()
 	for _, name := range stateCopies {
-		if err := replace(fs, dir+"/"+name, st.state); err != nil {
+		if err := replace(fs, dir+"/"+name, state); err != nil {
 			return err
 		}
 	}

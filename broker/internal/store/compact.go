@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -38,12 +39,12 @@ func (st *Stream) compactIfSparse(seg *segment) {
 	}
 }
 
-// compacts reports whether compactSome has work to do.
-func (s *Store) compacts() bool { return s.compaction != nil || len(s.sparse) > 0 }
+// hasCompactionWork reports whether advanceCompaction has work to do.
+func (s *Store) hasCompactionWork() bool { return s.compaction != nil || len(s.sparse) > 0 }
 
-// compactSome does the next steps of the queued compactions. It does more if many messages were
+// advanceCompaction does the next steps of the queued compactions. It does more if many messages were
 // appended, so that compactions keep up with the publishers.
-func (s *Store) compactSome() {
+func (s *Store) advanceCompaction() {
 	chunks := max(1, (s.cfg.SegmentSize/compactSteps+4*s.appendedBytes)/s.cfg.ChunkSize)
 	s.appendedBytes = 0
 	if s.reclaimAtOnce {
@@ -56,14 +57,24 @@ func (s *Store) compactSome() {
 		switch {
 		case err != nil: // for example, the disk is full; the next deletion in a segment queues it again
 			s.cancelCompaction()
+			s.reportCompactionError(c.stream, err)
 		case c.n == len(c.old):
-			s.compaction = nil
+			s.compaction, s.compactionFailed = nil, false
 			c.finish()
 			s.queueCleanup(c.stream) // causes a commit, whose checkpoint may remove the old files
 			if s.reclaimAtOnce && c.fresh.count > 0 {
 				return // there may be no space for another copy before that checkpoint
 			}
 		}
+	}
+}
+
+// reportCompactionError reports only the first of several errors in a row, because each deletion can
+// cause another attempt. Damage is reported by repair.
+func (s *Store) reportCompactionError(st *Stream, err error) {
+	if !errors.Is(err, errDamaged) && !s.compactionFailed && s.cfg.CompactionFailed != nil {
+		s.compactionFailed = true
+		s.cfg.CompactionFailed(st.name, err)
 	}
 }
 

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"math/rand/v2"
 	"strings"
@@ -168,5 +169,45 @@ func TestCompactionKeepsUp(t *testing.T) {
 	}
 	if held > 4*st.bytes {
 		t.Errorf("the files have %d bytes, the messages %d", held, st.bytes)
+	}
+}
+
+// failingWrites is a file system in which no file can be created while full is set.
+type failingWrites struct {
+	FS
+	full bool
+}
+
+func (f *failingWrites) Open(name string, create bool) (File, error) {
+	if f.full && create {
+		return nil, io.ErrShortWrite
+	}
+	return f.FS.Open(name, create)
+}
+
+// A compaction that cannot write is reported once, however often it is tried.
+func TestFailedCompactionIsReported(t *testing.T) {
+	fs := &failingWrites{FS: Memory()}
+	cfg, reports := small(fs), 0
+	cfg.Volatile = true
+	cfg.CompactionFailed = func(stream string, err error) {
+		if reports++; stream != "A" || !errors.Is(err, io.ErrShortWrite) {
+			t.Errorf("stream %s: %v", stream, err)
+		}
+	}
+	s := mustOpen(t, cfg)
+	st := s.Create("A", Limits{}, nil)
+	for range 500 {
+		st.Append(1, []byte("a"), nil, nil)
+	}
+	fs.full = true
+	for seq := range uint64(400) {
+		if seq%4 != 1 {
+			st.Delete(seq)
+			s.Take()
+		}
+	}
+	if reports != 1 || s.Err() != nil {
+		t.Errorf("%d reports, error %v", reports, s.Err())
 	}
 }

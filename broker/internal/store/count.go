@@ -14,6 +14,10 @@ import (
 // all of them.
 const maxCountedFilters = 32
 
+// After maxCountWaits calls of PrepareCount in a row have found no place, the unfinished counts are
+// dropped: their callers have given up.
+const maxCountWaits = 1 << 16
+
 // filterCounts has the numbers of messages that a filter selects.
 type filterCounts struct {
 	filter   Filter
@@ -49,8 +53,14 @@ func (st *Stream) Count(seq uint64, f Filter) uint64 {
 func (st *Stream) PrepareCount(seq uint64, f Filter, chunks int) (ready bool) {
 	hasPlace := slices.ContainsFunc(st.counted, func(c *filterCounts) bool { return !c.unfinished || slices.Equal(c.filter, f) })
 	if len(st.counted) == maxCountedFilters && !hasPlace {
-		chunks = math.MaxInt // in steps, so many counts would replace each other's results, and none would end
+		// If so many counts replaced each other's results, none would end. So this one waits for a place.
+		if st.countWaits++; st.countWaits < maxCountWaits {
+			_, ready = st.count(seq, f, 0)
+			return ready
+		}
+		st.counted = nil
 	}
+	st.countWaits = 0
 	_, ready = st.count(seq, f, chunks)
 	for _, c := range st.counted {
 		if slices.Equal(c.filter, f) {
@@ -109,6 +119,9 @@ func (st *Stream) countBetween(first, end uint64, f Filter, chunks int) (n uint6
 			if len(f) == 0 && len(seg.deletedSeqs) == 0 {
 				n += uint64(seg.liveInChunk(k))
 				continue
+			}
+			if chunks == 0 && st.countsOf(seg, f) == nil { // countedIn would take the place of another filter
+				return 0, false
 			}
 			counts := st.countedIn(seg, f)
 			if counts.chunks[k] == notCounted {

@@ -18,7 +18,7 @@ func TestCountWhileChanging(t *testing.T) {
 			p.step()
 			st, want := p.stream()
 			p.compareReads(st, want)
-			if have := st.Missing(); !slices.Equal(have, want.missing(st.State())) {
+			if have := allMissing(st, 1+p.rand.IntN(300)); !slices.Equal(have, want.missing(st.State())) {
 				t.Errorf("missing are %v, want %v", have, want.missing(st.State()))
 			}
 			if st.PrepareCount(uint64(p.rand.IntN(int(want.last)+1)), Filter{"orders.*"}, p.rand.IntN(3)) && p.rand.IntN(3) == 0 {
@@ -88,6 +88,21 @@ func TestManyCountsAtOnce(t *testing.T) {
 		if round == 100 {
 			t.Fatalf("%d counts do not end", len(filters))
 		}
-		filters = slices.DeleteFunc(filters, func(f Filter) bool { return st.PrepareCount(1000, f, 8) })
+		filters = slices.DeleteFunc(filters, func(f Filter) bool {
+			ready := st.PrepareCount(1000, f, 8)
+			if ready && round == 0 {
+				t.Errorf("%v was counted at once", f)
+			}
+			return ready
+		})
 	}
+}
+
+func allMissing(st *Stream, steps int) (all []uint64) {
+	for seq := st.first; seq <= st.last; {
+		var list []uint64
+		list, seq = st.Missing(seq, steps)
+		all = append(all, list...)
+	}
+	return all
 }

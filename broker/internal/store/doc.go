@@ -22,8 +22,8 @@
 // each changed stream: everything except the messages. It also removes the segments that no stream
 // uses any more. A checkpoint runs when the journal file is full, when the unused segments are as
 // large as a journal file, or after many changes of keys. Meanwhile, commits write to the next
-// journal file. To open a store, Open reads the states, and then applies the changes in the journal
-// to them.
+// journal file. Most of a checkpoint's work runs in another goroutine, see snapshot.go. To open a
+// store, Open reads the states, and then applies the changes in the journal to them.
 //
 // If more than half of a segment is deleted, a compaction copies the rest to a new segment. Each
 // call of [Store.Take] does a short step of it.

@@ -192,6 +192,15 @@ func syncFile(fs FS, name string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
+// syncInPieces does the same as syncFile. It takes longer, but hardly delays commits, see flush.
+func syncInPieces(fs FS, name string) error {
+	f, err := fs.Open(name, false)
+	if err != nil {
+		return err
+	}
+	return errors.Join(flush(f), f.Sync(), f.Close())
+}
+
 // replace replaces the content of a file with p, atomically. The caller must sync the directory.
 func replace(fs FS, name string, p []byte) error {
 	newName := name + ".new"
@@ -206,7 +215,7 @@ func replace(fs FS, name string, p []byte) error {
 	}
 	_, err = f.WriteAt(p, 0)
 	if err == nil {
-		err = f.Sync()
+		err = errors.Join(flush(f), f.Sync())
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err

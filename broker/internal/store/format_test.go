@@ -83,7 +83,7 @@ func TestFieldsOfLaterPrograms(t *testing.T) {
 		if err := st.decode(b); err != nil {
 			t.Fatal(err)
 		}
-		version, body, err := decodeFile(st.encode(st.savedPosition))
+		version, body, err := decodeFile(encodeState(st))
 		if err != nil {
 			t.Fatal(err)
 		}

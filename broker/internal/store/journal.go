@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"sync/atomic"
 )
 
@@ -92,9 +93,9 @@ type Batch struct {
 	// files and dirs must be synced before the frame is written.
 	files, dirs []string
 	version     string // version of the store after this batch
-	// checkpoint must run after the commit. It is nil in most batches. If it is set, Commit also
-	// starts the next journal file, at the position nextFileStart.
-	checkpoint    *checkpoint
+	// checkpoint must run after the commit. It is nil in most batches.
+	checkpoint *checkpoint
+	// nextFileStart is the position at which Commit must start the next journal file, or 0.
 	nextFileStart uint64
 	// waitForCheckpoint is set if Commit must return only after the checkpoint. See ReclaimAtOnce.
 	waitForCheckpoint bool
@@ -110,13 +111,14 @@ const maxReusedFrame = 4 * manyStaged
 
 // Urgent reports whether there are changes that should be committed now, or other work for Take.
 func (s *Store) Urgent() bool {
-	return s.urgent || s.StagedBytes() >= manyStaged || len(s.cleanupQueue) > 0 || s.compacts() || s.err != nil || s.mustReclaim()
+	return s.urgent || s.StagedBytes() >= manyStaged || len(s.cleanupQueue) > 0 || s.hasCompactionWork() || s.preparing != nil || s.err != nil || s.mustReclaim()
 }
 
 // Take returns the changes since its last call, or nil if there are none. Commit must be called for
-// the batches in the same order. Take also does a step of a compaction, if one is queued.
+// the batches in the same order. Take also does a step of a compaction, if one is queued, and
+// prepares a checkpoint in steps.
 func (s *Store) Take() *Batch {
-	s.compactSome()
+	s.advanceCompaction()
 	if s.err == nil {
 		s.cleanUp()
 	}
@@ -124,7 +126,7 @@ func (s *Store) Take() *Batch {
 		return &Batch{store: s, err: s.err}
 	}
 	mustReclaim := s.mustReclaim()
-	if len(s.staged.b) == 0 && !mustReclaim {
+	if len(s.staged.b) == 0 && !mustReclaim && s.preparing == nil {
 		return nil
 	}
 	if mustReclaim {
@@ -139,8 +141,17 @@ func (s *Store) Take() *Batch {
 	journalFull := int(s.position-s.fileStart) >= s.cfg.JournalSize
 	needsCheckpoint := journalFull || s.wantsCheckpoint || s.garbageSize >= s.cfg.JournalSize || mustReclaim
 	if needsCheckpoint && !s.checkpointing.Load() {
-		b.checkpoint, b.waitForCheckpoint = s.newCheckpoint(), mustReclaim
+		s.preparing = s.newCheckpoint()
 		b.nextFileStart = s.fileStart
+	}
+	// With the default sizes, a step takes about a millisecond. It does more with a large batch, so
+	// that the checkpoint starts before the next journal file is full.
+	blocks := 1 + (s.cfg.ChunkSize+len(b.frame))>>10
+	if mustReclaim {
+		blocks = math.MaxInt
+	}
+	if s.preparing != nil && s.preparing.encodeSubjects(blocks) {
+		b.checkpoint, b.waitForCheckpoint, s.preparing = s.preparing, mustReclaim, nil
 	}
 	b.err = s.err
 	return b
@@ -243,10 +254,12 @@ func (b *Batch) Commit() error {
 		default:
 		}
 	}
-	if b.checkpoint != nil {
+	if b.nextFileStart != 0 {
 		if err := s.journal.open(s.cfg.FS, journalFile(b.nextFileStart)); err != nil {
 			return s.fail(err)
 		}
+	}
+	if b.checkpoint != nil {
 		s.checkpoints.Add(1)
 		if !b.waitForCheckpoint {
 			s.cfg.Background(b.checkpoint.run)

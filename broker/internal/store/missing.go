@@ -1,45 +1,58 @@
 package store
 
-// Missing returns the gaps in a stream: the sequences from State.First to State.Last that have no
-// message. It reads only the chunks whose entries do not have consecutive sequences.
-func (st *Stream) Missing() (list []uint64) {
-	next := st.first
-	addUntil := func(seq uint64) {
-		for ; next < seq; next++ {
+// Missing returns gaps in a stream: sequences from seq on that have no message, between State.First
+// and State.Last. It examines at most steps sequences, and fewer if it must read chunks. It reads
+// only those whose entries do not have consecutive sequences. next is the sequence at which to
+// continue.
+func (st *Stream) Missing(seq uint64, steps int) (list []uint64, next uint64) {
+	next = max(seq, st.first)
+	end := min(next+uint64(steps), st.last+1)
+	// found adds the gap before a range of messages, and continues after the range.
+	found := func(from, to uint64) {
+		for ; next < min(from, end); next++ {
 			list = append(list, next)
 		}
+		if from <= next {
+			next = max(next, to)
+		}
 	}
-	for _, seg := range st.segments {
+	for _, seg := range st.segments[st.segmentAt(next):] {
+		if seg.first >= end {
+			break
+		}
 		if seg.first >= st.first && uint64(seg.live) == seg.last-seg.first+1 { // no message is missing
-			addUntil(seg.first)
-			next = seg.last + 1
+			found(seg.first, seg.last+1)
 			continue
 		}
 		st.loadIndex(seg)
-		for k, chunks := 0, len(seg.index); k < chunks; k++ {
+		for k, chunks := seg.chunkOf(next), len(seg.index); k < chunks; k++ {
 			st.loadIndex(seg) // load may have dropped the index from the cache
 			from := seg.index[k].seq
+			if from >= end {
+				break
+			}
 			_, count, to := seg.chunkExtent(k)
 			consecutive := from >= st.first && uint64(count) == to-from
 			if consecutive {
 				for i := range count {
 					seq := from + uint64(i)
 					if _, deleted := seg.deletedSeqs[seq]; !deleted && !seg.hasDeletedBit(seg.index[k].firstNumber+i) {
-						addUntil(seq)
-						next = seq + 1
+						found(seq, seq+1)
 					}
 				}
 				continue
 			}
 			c := st.load(seg, k)
-			for i := c.indexFrom(st.first); i < len(c.starts); i++ {
+			for i := c.indexFrom(next); i < len(c.starts); i++ {
 				if !seg.isDeleted(c, i) {
-					addUntil(c.seq(i))
-					next = c.seq(i) + 1
+					found(c.seq(i), c.seq(i)+1)
 				}
+			}
+			if steps -= readSteps; steps <= 0 {
+				end = min(end, max(to, next))
 			}
 		}
 	}
-	addUntil(st.last + 1)
-	return list
+	found(end, end)
+	return list, next
 }

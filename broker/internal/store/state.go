@@ -30,31 +30,24 @@ func decodeConfig(d *decoder) (name string, limits Limits, config []byte) {
 	return name, limits, slices.Clone(d.bytes())
 }
 
-// encode returns the content of the state file. The state includes all changes before a position in
-// the journal.
-func (st *Stream) encode(position uint64) []byte {
+// snapshot returns the current state. It includes all changes before a position in the journal.
+func (st *Stream) snapshot(position uint64) stateSnapshot {
 	e := &encoder{binary.LittleEndian.AppendUint64(nil, position)}
 	st.encodeConfig(e)
 	for _, v := range []uint64{st.first, st.last, uint64(st.firstTime), uint64(st.lastTime), st.messages, st.bytes, uint64(st.nextFile)} {
 		e.uvarint(v)
 	}
 	e.uvarint(uint64(len(st.segments)))
+	state := stateSnapshot{version: st.store.version, head: e.b}
 	for _, seg := range st.segments {
-		st.markDeletedSeqs(seg)
-		seg.encode(e)
+		if !seg.full { // its file still changes, so the checkpoint cannot read it
+			st.markDeletedSeqs(seg)
+		}
+		state.segments = append(state.segments, seg.clone())
 	}
 	st.findLastMessages()
-	e.uvarint(uint64(st.subjects.count))
-	for info := range st.subjects.all() {
-		e.string(info.name)
-		e.uvarint(info.last)
-		e.uvarint(info.count)
-		next := info.last
-		for _, seq := range slices.Backward(st.olderSeqs[info.name]) {
-			e.uvarint(next - seq) // differences are shorter than sequences
-			next = seq
-		}
-	}
+	state.subjects, state.blocks = st.subjects.count, st.subjects.snapshot(st.olderSeqs)
+	e = new(encoder)
 	e.uvarint(uint64(len(st.consumers)))
 	for _, name := range st.Consumers() {
 		c := st.consumers[name]
@@ -71,8 +64,8 @@ func (st *Stream) encode(position uint64) []byte {
 		}
 	}
 	st.clock.encode(e)
-	st.subjects.encodeExtents(e)
-	return encodeFile(st.store.version, e.b)
+	state.middle = e.b
+	return state
 }
 
 // The kinds of segments in a state file.

@@ -16,6 +16,9 @@ type Config struct {
 	// Damaged is called for each file that cannot be read completely. If it is nil, damage is not
 	// reported.
 	Damaged func(Damage)
+	// CompactionFailed is called if a compaction cannot write its file. The store still works. It is
+	// not called again until a compaction has succeeded. It can be nil.
+	CompactionFailed func(stream string, err error)
 	// Key is the key for the checksums of a new store, see docs/stream-format.md. 0 selects a
 	// random key.
 	Key uint32
@@ -79,6 +82,8 @@ type Store struct {
 	// sparse has the segments that wait for a compaction. compaction is the one that runs, or nil.
 	sparse     []sparseSegment
 	compaction *compaction
+	// compactionFailed is set from a call of Config.CompactionFailed until a compaction succeeds.
+	compactionFailed bool
 	// appendedBytes is the size of the messages that were added since the last call of Take.
 	appendedBytes int
 
@@ -101,6 +106,8 @@ type Store struct {
 	reclaimAtOnce bool // set by ReclaimAtOnce
 	// wantsCheckpoint is set if a checkpoint should run before the journal file is full.
 	wantsCheckpoint bool
+	// preparing is the checkpoint whose subjects are still being encoded, or nil.
+	preparing *checkpoint
 	// Both err and broken mean that the store is broken. err is the first error of a write to a
 	// segment. broken is the first error of a commit or checkpoint, which can run in another
 	// goroutine.

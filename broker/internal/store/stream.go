@@ -54,6 +54,8 @@ type Stream struct {
 
 	// counted has the numbers of messages that match the last few filters, see count.go.
 	counted []*filterCounts
+	// countWaits is the number of calls of PrepareCount in a row that found no place in counted.
+	countWaits int
 
 	consumers map[string]*Consumer
 	// onRemoved is the function set by OnRemoved, or nil.
@@ -462,7 +464,9 @@ func (st *Stream) clear() {
 	st.messages, st.bytes, st.first = 0, 0, st.last+1
 	st.clock = clockHistory{}
 	st.subjects, st.counted = subjectIndex{}, nil
-	clear(st.olderSeqs)
+	if st.olderSeqs != nil {
+		st.olderSeqs = make(map[string][]uint64) // a snapshot may still need the old map
+	}
 	for _, seg := range st.segments {
 		seg.live, seg.liveSize = 0, 0
 	}
@@ -508,12 +512,20 @@ func (st *Stream) dropEmptySegments() {
 // enforceLimits removes the first messages until the stream is within Limits.Messages and
 // Limits.Bytes.
 func (st *Stream) enforceLimits() {
-	l := &st.limits
-	over := func() bool { return l.Messages > 0 && st.messages > l.Messages || l.Bytes > 0 && st.bytes > l.Bytes }
-	if over() {
-		st.dropWhile(func(uint64, int64) bool { return over() })
+	if st.exceeds(&st.limits) {
+		st.dropWhile(func(uint64, int64) bool { return st.exceeds(&st.limits) })
 		st.store.queueCleanup(st)
 	}
+}
+
+// exceeds reports whether the stream has more messages or bytes than the limits allow.
+func (st *Stream) exceeds(l *Limits) bool {
+	return l.Messages > 0 && st.messages > l.Messages || l.Bytes > 0 && st.bytes > l.Bytes
+}
+
+// lowersPerSubject reports whether subjects may have more messages than new limits allow.
+func (st *Stream) lowersPerSubject(l *Limits) bool {
+	return l.PerSubject > 0 && (st.limits.PerSubject == 0 || st.limits.PerSubject > l.PerSubject)
 }
 
 // expireStep is the maximum number of messages that one call of Expire removes. That takes about a
@@ -554,11 +566,11 @@ func (st *Stream) Expire(now, monotonic int64) (next int64) {
 // Configure sets the limits and removes messages that exceed them. It also stores config for the
 // caller. The store does not interpret config.
 func (st *Stream) Configure(limits Limits, config []byte) {
-	oldLimit := st.limits.PerSubject
+	lowered := st.lowersPerSubject(&limits)
 	st.setConfig(limits, slices.Clone(config))
 	st.encodeConfig(st.store.beginRecord(recordStream, st.id))
 	st.store.endRecord(true)
-	if limits.PerSubject > 0 && (oldLimit == 0 || oldLimit > limits.PerSubject) {
+	if lowered {
 		surplus := st.surplus()
 		slices.Sort(surplus)
 		for _, seq := range surplus {
@@ -586,6 +598,9 @@ func (st *Stream) setConfig(limits Limits, config []byte) {
 // surplus returns the sequences of the messages to remove after Limits.PerSubject was lowered.
 // These are the oldest messages of each subject that has too many.
 func (st *Stream) surplus() (list []uint64) {
+	if st.messages == uint64(st.subjects.count) { // each subject has one message
+		return nil
+	}
 	if st.olderSeqs == nil { // the limit is 1
 		for loc := range st.messagesFrom(st.first) {
 			if m := loc.message(); st.lastOf(infoOf(&st.subjects, m.Subject)) != m.Seq {

@@ -56,14 +56,17 @@ type subjectBlock struct {
 	// this limit.
 	from  string
 	infos []subjectInfo
+	// snapshot shares infos with this block, or is nil. See snapshot.go.
+	snapshot *blockSnapshot
 }
 
 const blockSize = 128
 
 // findSubject returns the index of the block with a subject, and the index of the subject in that
-// block. If found is false, the subject must be inserted there.
+// block. If found is false, the subject must be inserted there. The caller may change the block.
 func findSubject[T subject.Text](x *subjectIndex, name T) (block, i int, found bool) {
 	if block, i := x.lastBlock, x.lastIndex; block < len(x.blocks) && i < len(x.blocks[block].infos) && x.blocks[block].infos[i].name == string(name) {
+		x.blocks[block].detachSnapshot()
 		return block, i, true
 	}
 	low, high := 0, len(x.blocks)
@@ -77,6 +80,7 @@ func findSubject[T subject.Text](x *subjectIndex, name T) (block, i int, found b
 	if block = max(low-1, 0); block == len(x.blocks) {
 		return block, 0, false
 	}
+	x.blocks[block].detachSnapshot()
 	infos := x.blocks[block].infos
 	low, high = 0, len(infos)
 	for low < high {
@@ -159,6 +163,7 @@ func (x *subjectIndex) remove(name string) {
 	b.infos = slices.Delete(b.infos, i, i+1)
 	if block+1 < len(x.blocks) { // merge this block and the next one if both are small
 		if next := &x.blocks[block+1]; len(b.infos)+len(next.infos) <= blockSize/2 {
+			next.detachSnapshot()
 			b.infos = append(b.infos, next.infos...)
 			x.blocks = slices.Delete(x.blocks, block+1, block+2)
 		}
@@ -177,12 +182,13 @@ func (x *subjectIndex) setLastUnknown(info *subjectInfo) {
 }
 
 // all returns all subjects, sorted by name. The index must not be changed during the loop.
-func (x *subjectIndex) all() iter.Seq[*subjectInfo] { return x.withPrefix("") }
+func (x *subjectIndex) all() iter.Seq[*subjectInfo] { return x.withPrefix("", "") }
 
-// withPrefix returns the subjects that begin with prefix, sorted by name.
-func (x *subjectIndex) withPrefix(prefix string) iter.Seq[*subjectInfo] {
+// withPrefix returns the subjects that begin with prefix, sorted by name. It leaves out the names
+// below from.
+func (x *subjectIndex) withPrefix(prefix, from string) iter.Seq[*subjectInfo] {
 	return func(yield func(*subjectInfo) bool) {
-		block, i, _ := findSubject(x, prefix)
+		block, i, _ := findSubject(x, max(prefix, from))
 		for ; block < len(x.blocks); block, i = block+1, 0 {
 			for infos := x.blocks[block].infos; i < len(infos); i++ {
 				if !strings.HasPrefix(infos[i].name, prefix) || !yield(&infos[i]) {
@@ -241,7 +247,7 @@ func (x *subjectIndex) matchingPattern(pattern string) iter.Seq[*subjectInfo] {
 			}
 			return
 		}
-		for info := range x.withPrefix(subject.LiteralPrefix(pattern)) {
+		for info := range x.withPrefix(subject.LiteralPrefix(pattern), "") {
 			if subject.Match(pattern, info.name) && !yield(info) {
 				return
 			}
@@ -249,17 +255,8 @@ func (x *subjectIndex) matchingPattern(pattern string) iter.Seq[*subjectInfo] {
 	}
 }
 
-// encodeExtents encodes two numbers for each subject: the distance from first to last, and the size
-// of the last message.
-func (x *subjectIndex) encodeExtents(e *encoder) {
-	for info := range x.all() {
-		e.uvarint(info.last - min(info.first, info.last))
-		e.uvarint(info.lastSize.encode())
-	}
-}
-
 // decode fills an empty index with the subjects in infos. It completes them with the numbers from
-// encodeExtents. States from older versions of Vigil do not have these numbers.
+// blockSnapshot.extents. States from older versions of Vigil do not have these numbers.
 func (x *subjectIndex) decode(d *decoder, infos []subjectInfo) {
 	if len(d.b) > 0 {
 		for i := range infos {

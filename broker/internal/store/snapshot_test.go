@@ -1,0 +1,62 @@
+package store
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+)
+
+func encodeState(st *Stream) []byte { return contentOf(st.snapshot(st.savedPosition)) }
+
+func contentOf(s stateSnapshot) []byte {
+	for _, block := range s.blocks {
+		block.encode()
+	}
+	return s.content()
+}
+
+// A snapshot does not see the changes that the stream makes before the snapshot is encoded.
+func TestSnapshotWhileChanging(t *testing.T) {
+	for seed := range uint64(12) {
+		random := rand.New(rand.NewPCG(seed, 1))
+		st := mustOpen(t, small(Memory())).Create("A", Limits{PerSubject: seed % 4}, nil)
+		add := func() { st.Append(1, fmt.Append(nil, "s.", random.IntN(800)), nil, nil) }
+		for range 1000 {
+			add()
+		}
+		want, snapshot := encodeState(st), st.snapshot(0)
+		for range 1 + random.IntN(10) {
+			add()
+			st.Delete(random.Uint64N(st.last))
+		}
+		st.DropBefore([]uint64{0, 900, 5000}[seed%3])
+		if !bytes.Equal(contentOf(snapshot), want) {
+			t.Errorf("seed %d: the snapshot has changed", seed)
+		}
+	}
+}
+
+// A checkpoint encodes many subjects in several calls of Take. Changes between these calls survive.
+func TestCheckpointInSteps(t *testing.T) {
+	cfg := small(newDisk(rand.New(rand.NewPCG(1, 1))))
+	cfg.JournalSize, cfg.Background = 1<<20, func(f func()) { f() }
+	s := mustOpen(t, cfg)
+	st := s.Create("A", Limits{PerSubject: 2}, nil)
+	for i := range 20 * blockSize {
+		st.Append(1, fmt.Append(nil, "s.", i), nil, nil)
+	}
+	mustCommit(t, s)
+	s.wantsCheckpoint = true
+	steps := 0
+	for ; steps == 0 || s.preparing != nil; steps++ {
+		st.Append(1, fmt.Append(nil, "s.", 100*steps), nil, nil)
+		mustCommit(t, s)
+	}
+	if steps < 10 {
+		t.Errorf("%d steps are enough", steps)
+	}
+	if have := mustOpen(t, cfg).Streams()["A"]; have.savedPosition == 0 || have.State() != st.State() {
+		t.Errorf("%+v saved at %d, want %+v", have.State(), have.savedPosition, st.State())
+	}
+}

@@ -1,0 +1,103 @@
+package store
+
+import (
+	"iter"
+
+	"vigil/internal/subject"
+)
+
+// The methods in this file do a part of some long work. Their argument steps limits it, as in
+// [Stream.Next]. The stream may change between two calls.
+
+// Steps returns the work to examine the message, in the steps of [Stream.Next].
+func (m *Message) Steps() int { return 1 + len(m.Payload)>>10 }
+
+// CountBack passes the last n messages before end that a filter selects, from the newest on. It
+// returns the arguments for the next call. If remaining is 0, next is the sequence of the oldest of
+// these messages. If next is 0, the stream has fewer than n.
+func (st *Stream) CountBack(f Filter, end, n uint64, steps int) (next, remaining uint64) {
+	var wanted subjectHashes
+	if len(f) == 1 && !subject.HasWildcard(f[0]) {
+		wanted = subjectHashes{hashSubject(f[0])}
+	}
+	for loc := range st.messagesBefore(end, wanted) {
+		m := loc.message()
+		if f.Matches(m.Subject) {
+			n--
+		}
+		if steps -= m.Steps(); n == 0 || steps <= 0 {
+			return m.Seq, n
+		}
+	}
+	return 0, n
+}
+
+// PrepareLast does a part of the search that [Stream.LastOf] needs after the last message of a
+// subject was deleted. It returns true if LastOf then needs no search.
+func (st *Stream) PrepareLast(name string, steps int) (ready bool) {
+	if _, unknown := st.subjects.lastUnknown[name]; !unknown || subject.HasWildcard(name) {
+		return true
+	}
+	info := infoOf(&st.subjects, name)
+	if info.count == 1 && st.has(info.first, name) {
+		return true
+	}
+	next, remaining := st.CountBack(Filter{name}, info.last+1, 1, steps)
+	if remaining == 0 || next == 0 {
+		info.last = next
+		delete(st.subjects.lastUnknown, name)
+		return true
+	}
+	info.last = next - 1
+	return false
+}
+
+// SubjectsFrom returns the subjects that begin with prefix, with the numbers of their messages. They
+// are sorted by name, and names below from are left out. The stream must not be changed during the
+// loop.
+func (st *Stream) SubjectsFrom(prefix, from string) iter.Seq2[string, uint64] {
+	return func(yield func(string, uint64) bool) {
+		for info := range st.subjects.withPrefix(prefix, from) {
+			if !yield(info.name, info.count) {
+				return
+			}
+		}
+	}
+}
+
+// Trimmer returns a function that removes some of the messages that [Stream.Configure] would remove
+// for new limits. The function returns true when it is done. It leaves messages that are stored
+// later to Configure, so that fast publishers cannot keep it from ending.
+func (st *Stream) Trimmer(l Limits, steps int) func() (done bool) {
+	seq, end := st.first, st.last+1
+	if !st.lowersPerSubject(&l) {
+		seq = end
+	}
+	return func() bool {
+		steps := steps
+		for seq < end && st.messages > uint64(st.subjects.count) { // otherwise, each subject has one message
+			if steps <= 0 {
+				return false
+			}
+			m, found, next := st.next(seq, nil, &steps)
+			seq, steps = next, steps-m.Steps()
+			if info := infoOf(&st.subjects, m.Subject); found && info != nil && info.count > l.PerSubject {
+				st.Delete(m.Seq)
+				steps -= deleteSteps
+			}
+		}
+		for st.exceeds(&l) && st.first < end {
+			if steps <= 0 {
+				return false
+			}
+			before := st.bytes
+			st.dropWhile(func(seq uint64, _ int64) bool {
+				steps--
+				return seq < end && st.exceeds(&l) && steps >= int((before-st.bytes)>>10)
+			})
+			steps -= int((before - st.bytes) >> 10)
+			st.store.queueCleanup(st)
+		}
+		return true
+	}
+}

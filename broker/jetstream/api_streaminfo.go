@@ -1,0 +1,110 @@
+package jetstream
+
+import (
+	"bytes"
+	"encoding/json"
+	"slices"
+	"strconv"
+
+	"vigil/internal/subject"
+)
+
+// streamInfoRequest is the payload of a request for a stream's configuration and state.
+type streamInfoRequest struct {
+	Deleted bool   `json:"deleted_details"`
+	Filter  string `json:"subjects_filter"`
+	Offset  int    `json:"offset"`
+}
+
+// subjectsLimit is the maximum number of subjects in an answer.
+const subjectsLimit = 100_000
+
+func (e *engine) streamInfo(r *apiRequest) (any, *apiError) {
+	var request streamInfoRequest
+	if err := r.parse(&request); err != nil {
+		return nil, err
+	}
+	s, err := e.stream(r)
+	if err != nil {
+		return nil, err
+	}
+	l := &stateLists{stream: s, pattern: request.Filter, offset: max(request.Offset, 0)}
+	if request.Deleted {
+		l.endSeq = s.stored.State().Last + 1
+	}
+	return s.answerAfter(r, func() bool { return l.listDeleted() && l.listSubjects() }, l.answer)
+}
+
+// stateLists collects the deleted messages and the subjects of a stream in steps. It encodes them
+// in these steps, too, because that takes most of the time.
+type stateLists struct {
+	stream *stream
+	// deleted and subjects are JSON without the brackets. Each element has a comma before it.
+	deleted, subjects []byte
+	// The sequences from nextSeq to before endSeq are not examined yet.
+	nextSeq, endSeq uint64
+	// pattern selects the subjects. The next step begins with nextSubject.
+	pattern, nextSubject string
+	// total is the number of selected subjects so far. The answer leaves out the first offset.
+	total, offset int
+}
+
+// listDeleted does one step. It reports whether the list is complete.
+func (l *stateLists) listDeleted() bool {
+	if l.nextSeq < l.endSeq {
+		var list []uint64
+		list, l.nextSeq = l.stream.stored.Missing(l.nextSeq, 2*searchStep)
+		for _, seq := range list {
+			l.deleted = strconv.AppendUint(append(l.deleted, ','), seq, 10)
+		}
+	}
+	return l.nextSeq >= l.endSeq
+}
+
+// listSubjects does one step. It reports whether the list is complete.
+func (l *stateLists) listSubjects() bool {
+	if l.pattern == "" {
+		return true
+	}
+	steps, literal := searchStep/2, !subject.HasWildcard(l.pattern)
+	for name, messages := range l.stream.stored.SubjectsFrom(subject.LiteralPrefix(l.pattern), l.nextSubject) {
+		if steps--; steps < 0 {
+			l.nextSubject = name
+			return false
+		}
+		if name == l.pattern || subject.Match(l.pattern, name) {
+			if l.total >= l.offset && l.total-l.offset < subjectsLimit {
+				l.subjects = append(append(l.subjects, ','), quote(name)...)
+				l.subjects = strconv.AppendUint(append(l.subjects, ':'), messages, 10)
+			}
+			l.total++
+		}
+		if literal {
+			break
+		}
+	}
+	return true
+}
+
+// answer returns the stream's configuration and state, with the lists.
+func (l *stateLists) answer() (any, *apiError) {
+	var p page
+	if l.total > 0 {
+		p = page{Total: l.total, Offset: min(l.offset, l.total), Limit: subjectsLimit}
+	}
+	text, _ := json.Marshal(struct { // can always be encoded
+		streamResponse
+		page
+	}{streamResponse{responseHead: newHead("stream_info"), streamInfo: l.stream.info()}, p})
+	// This is the last field of the state. Only the configuration, which is before the state, can have
+	// a key with the same name.
+	i := bytes.LastIndex(text, []byte(`"consumer_count":`))
+	parts := [][]byte{text[:i]}
+	if len(l.subjects) > 0 {
+		parts = append(parts, []byte(`"subjects":{`), l.subjects[1:], []byte("},"))
+	}
+	if len(l.deleted) > 0 {
+		parts = append(parts, []byte(`"deleted":[`), l.deleted[1:], []byte("],"))
+	}
+	return encodedJSON(slices.Concat(append(parts, text[i:])...)), nil
+}

@@ -1,0 +1,98 @@
+package jetstream
+
+import (
+	"bytes"
+	"math"
+)
+
+// One goroutine serves all streams, so long work is done in steps of about a millisecond. The first
+// step runs at once, and for most requests it is the only one. Otherwise the work becomes a job. The
+// engine runs one step of one job at a time, and handles its input in between. So a step must expect
+// that the stream has changed since the previous one.
+
+// job is work for a stream that needs further steps.
+type job struct {
+	stream *stream
+	step   func() (done bool)
+	// end is called after the last step, with nil. It is called with an error if the stream was
+	// deleted or its store has failed. It can be nil.
+	end func(*apiError)
+}
+
+const (
+	// searchStep is the work of one step, in the unit of [store.Stream.Next].
+	searchStep = 4000
+	// maxJobs limits the jobs of an account. Further work is done at once, which slows the clients down.
+	maxJobs = 1024
+)
+
+// startJob makes the engine call step until it returns true, and then end. See job.
+func (s *stream) startJob(step func() (done bool), end func(*apiError)) {
+	e, j := s.engine, job{s, step, end}
+	if len(e.jobs) >= maxJobs {
+		for !j.advance() {
+		}
+		return
+	}
+	e.queueJob(j)
+}
+
+// queueJob adds a job, even above maxJobs.
+func (e *engine) queueJob(j job) {
+	e.jobs = append(e.jobs, j)
+	e.timers.set(&e.jobTimer, e.now+1)
+}
+
+// advance runs the next step. It reports whether the job has ended.
+func (j job) advance() (ended bool) {
+	var err *apiError
+	switch e, name := j.stream.engine, j.stream.config.Name; {
+	case e.streams[name] == j.stream:
+		if !j.step() {
+			return false
+		}
+	case e.streams[name] != nil || e.suspended[name] != nil: // the store has failed, and may be open again
+		err = errUnavailable
+	default:
+		err = errNoStream
+	}
+	if j.end != nil {
+		j.end(err)
+	}
+	return true
+}
+
+// runJob runs one step. The jobs take turns. It returns the time of its next call.
+func (e *engine) runJob() (next int64) {
+	j := e.jobs[0]
+	e.jobs[0] = job{} // the array must not keep an ended job in memory
+	if e.jobs = e.jobs[1:]; !j.advance() {
+		e.jobs = append(e.jobs, j)
+	}
+	if len(e.jobs) == 0 {
+		return math.MaxInt64
+	}
+	return e.now + 1
+}
+
+// answerAfter is for the handler of a request. It calls step until that returns true, and then
+// answer. The handler must return the result of answerAfter.
+func (s *stream) answerAfter(r *apiRequest, step func() (done bool), answer func() (any, *apiError)) (any, *apiError) {
+	if step() {
+		return answer()
+	}
+	return s.answerLater(r, step, answer)
+}
+
+// answerLater is like answerAfter, but the caller has done the first step.
+func (s *stream) answerLater(r *apiRequest, step func() (done bool), answer func() (any, *apiError)) (any, *apiError) {
+	r.reply, r.payload = bytes.Clone(r.reply), bytes.Clone(r.payload) // they are in a read buffer
+	s.startJob(step, func(err *apiError) {
+		var result any
+		if err == nil {
+			result, err = answer()
+		}
+		s.engine.answer(r, result, err)
+	})
+	return answersLater, nil
+}
