@@ -114,6 +114,7 @@ func listen(t *testing.T, h *host, cfg subscriber.Config) *listener {
 	t.Helper()
 	l := new(listener)
 	cfg.OnEvent = l.events.add
+	cfg.KeepTrying = true
 	h.addLog(&l.events)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
@@ -210,6 +211,7 @@ func startFeed(t *testing.T, h *host, cfg publisher.Config, subject string, spee
 	t.Helper()
 	f := &feed{done: make(chan error, 1)}
 	cfg.OnEvent = f.events.add
+	cfg.KeepTrying = true
 	h.addLog(&f.events)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

@@ -29,7 +29,7 @@ func TestConsumerHoldsTheConnection(t *testing.T) {
 		must(t, err)
 		must(t, l.Flush(t.Context()))
 
-		pub, err := publisher.Connect(t.Context(), h.url(), publisher.Config{})
+		pub, err := publisher.Connect(t.Context(), h.url(), publisher.Config{KeepTrying: true})
 		must(t, err)
 		defer pub.Close() // its error because of the vanished host does not matter
 		const total = 200 // more than one read
@@ -88,7 +88,7 @@ func TestConsumerLagsBehind(t *testing.T) {
 		}, subscriber.MaxPending(2, -1), subscriber.Block(patience))
 		must(t, err)
 		must(t, l.Flush(t.Context()))
-		pub, err := publisher.Connect(t.Context(), h.url(), publisher.Config{})
+		pub, err := publisher.Connect(t.Context(), h.url(), publisher.Config{KeepTrying: true})
 		must(t, err)
 		defer pub.Close() // its error because of the vanished host does not matter
 		for range 100 {

@@ -132,7 +132,7 @@ func TestCrashAtFullSpeed(t *testing.T) {
 	each(t, bothModes, func(t *testing.T, mode fault.Mode, broker string) {
 		h := newHost(t, mode, broker)
 		// This publisher does not detect the loss. So its calls wait for space, however late they begin.
-		waiting, err := publisher.Connect(t.Context(), h.url(), publisher.Config{Heartbeat: heartbeat.Within(2 * patience), CloseTimeout: -1})
+		waiting, err := publisher.Connect(t.Context(), h.url(), publisher.Config{KeepTrying: true, Heartbeat: heartbeat.Within(2 * patience), CloseTimeout: -1})
 		must(t, err)
 		defer waiting.Close() // its error because of the vanished host does not matter
 		p := startFlood(t, h, publisher.Config{})

@@ -65,7 +65,7 @@ func TestReplayMissesNothing(t *testing.T) {
 				}
 				numbers, err := l.Subscribe(lab.Subject, subscriber.Replay(opts...))
 				must(t, err)
-				pub, err := publisher.Connect(t.Context(), h.url(), publisher.Config{})
+				pub, err := publisher.Connect(t.Context(), h.url(), publisher.Config{KeepTrying: true})
 				must(t, err)
 				defer pub.Close()
 
@@ -123,7 +123,7 @@ func TestConfirmedIsStored(t *testing.T) {
 	l := listen(t, h, subscriber.Config{})
 	numbers, err := l.Subscribe(lab.Subject, subscriber.Replay())
 	must(t, err)
-	pub, err := publisher.Connect(t.Context(), h.url(), publisher.Config{Confirmed: true, NeedReceiver: true})
+	pub, err := publisher.Connect(t.Context(), h.url(), publisher.Config{KeepTrying: true, Confirmed: true, NeedReceiver: true})
 	must(t, err)
 	defer pub.Close()
 	must(t, pub.PublishSync(t.Context(), lab.Subject, []byte("0")))
@@ -239,7 +239,7 @@ func TestReplayOutlivesTheProgram(t *testing.T) {
 		return strings.Fields(string(text))
 	}
 	p := start()
-	pub, err := publisher.Connect(t.Context(), h.url(), publisher.Config{})
+	pub, err := publisher.Connect(t.Context(), h.url(), publisher.Config{KeepTrying: true})
 	must(t, err)
 	defer pub.Close()
 	total := 0

@@ -21,7 +21,7 @@ func TestNewMessagesWaitForLostOnes(t *testing.T) {
 		g := new(gate)
 		l := listen(t, h, subscriber.Config{Dial: g.dial})
 		got := l.collect(t, "numbers", "")
-		p, err := publisher.Connect(t.Context(), h.url(), publisher.Config{Heartbeat: heartbeat.Within(patience)})
+		p, err := publisher.Connect(t.Context(), h.url(), publisher.Config{KeepTrying: true, Heartbeat: heartbeat.Within(patience)})
 		must(t, err)
 		defer p.Close()
 

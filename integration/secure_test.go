@@ -97,7 +97,7 @@ func TestCrashUnderTLS(t *testing.T) {
 	if version := idle.Status().TLS; version == "" {
 		t.Error("it reconnected in plain text")
 	}
-	pub, err := publisher.Connect(t.Context(), h.url(), publisher.Config{TLS: trust})
+	pub, err := publisher.Connect(t.Context(), h.url(), publisher.Config{KeepTrying: true, TLS: trust})
 	must(t, err)
 	defer func() { must(t, pub.Close()) }()
 	must(t, pub.Publish(t.Context(), "numbers", []byte("7")))

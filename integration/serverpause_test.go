@@ -61,7 +61,7 @@ func TestReplayOverAServerPause(t *testing.T) {
 	l := listen(t, h, subscriber.Config{})
 	messages, err := l.Subscribe(lab.Subject, subscriber.Replay())
 	must(t, err)
-	pub, err := publisher.Connect(t.Context(), h.url(), publisher.Config{})
+	pub, err := publisher.Connect(t.Context(), h.url(), publisher.Config{KeepTrying: true})
 	must(t, err)
 	defer pub.Close()
 	const all = 600

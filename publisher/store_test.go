@@ -239,7 +239,8 @@ func TestNoReceiverUntilClose(t *testing.T) {
 			t.Fatal(err)
 		}
 		left, ok := errors.AsType[*publisher.UnsentError](pub.Close())
-		if !ok || left.Unconfirmed.Messages != 1 {
+		// The message is queued again while the publisher repeats it.
+		if !ok || left.Unconfirmed.Messages+left.Queued.Messages != 1 {
 			t.Errorf("left %v, want one message", left)
 		}
 	})

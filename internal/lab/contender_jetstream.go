@@ -23,7 +23,7 @@ func jetStreamContender() Contender {
 	const name = "jetstream-ordered"
 	join := func(ctx context.Context, p JoinConfig) (Client, error) {
 		t := &lossOnce{JoinConfig: p}
-		nc, err := nats.Connect("nats://"+p.Addr, nats.Name(name), reportDisconnects(t.reportLost))
+		nc, err := connectNATS("nats://"+p.Addr, nats.Name(name), reportDisconnects(t.reportLost))
 		if err != nil {
 			return nil, fmt.Errorf("lab: %s: connect: %w", name, err)
 		}

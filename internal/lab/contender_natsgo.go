@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -48,6 +49,17 @@ func guardedContender() Contender {
 	return Contender{Name: name, About: "nats.go with its defaults and Vigil's guard", MaxDetection: maxDetection, MaxDetectionText: fmt.Sprintf("%g s", maxDetection.Seconds()), Join: join}
 }
 
+// connectNATS is nats.Connect, but tries again for StartTimeout: many processes start at the same time, and the broker
+// may answer late. A longer nats.Timeout would also change how the client reconnects, which the lab measures.
+func connectNATS(url string, options ...nats.Option) (*nats.Conn, error) {
+	for deadline := time.Now().Add(StartTimeout); ; {
+		nc, err := nats.Connect(url, options...)
+		if !errors.Is(err, os.ErrDeadlineExceeded) || time.Now().After(deadline) {
+			return nc, err
+		}
+	}
+}
+
 // joinNATS connects with nats.go and subscribes.
 func joinNATS(name string, p JoinConfig, options ...nats.Option) (Client, error) {
 	tlsConfig, err := p.Security.clientTLS()
@@ -58,7 +70,7 @@ func joinNATS(name string, p JoinConfig, options ...nats.Option) (Client, error)
 		options = append(options, nats.Secure(tlsConfig))
 	}
 	// All clients connect to the first server, which is the one that fails.
-	nc, err := nats.Connect(p.Security.url(p.Addr), append([]nats.Option{nats.Name(name), nats.DontRandomize()}, options...)...)
+	nc, err := connectNATS(p.Security.url(p.Addr), append([]nats.Option{nats.Name(name), nats.DontRandomize()}, options...)...)
 	if err != nil {
 		return nil, fmt.Errorf("lab: %s: connect: %w", name, err)
 	}
