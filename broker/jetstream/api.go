@@ -161,14 +161,15 @@ func (e *engine) answer(r *apiRequest, answer any, err *apiError) {
 		answer = h
 	}
 	if text, ok := answer.(encodedJSON); ok {
-		e.out.respond(r.reply, nil, text)
+		e.out.respondInParts(r.reply, text)
 	} else if answer != answersLater {
 		e.out.json(r.reply, answer)
 	}
 }
 
-// encodedJSON is an answer that is sent as it is. Package json would read all of it again.
-type encodedJSON []byte
+// encodedJSON is a long answer in parts, which is sent as it is. Package json would read all of it
+// again.
+type encodedJSON [][]byte
 
 // Refuse implements [service.Refuser]. For an API request from an account without JetStream, it
 // returns an answer with an error. For all other subjects and accounts, it returns nil.

@@ -3,7 +3,6 @@ package jetstream
 import (
 	"bytes"
 	"encoding/json"
-	"slices"
 	"strconv"
 
 	"vigil/internal/subject"
@@ -38,9 +37,8 @@ func (e *engine) streamInfo(r *apiRequest) (any, *apiError) {
 // stateLists collects the deleted messages and the subjects of a stream in steps. It encodes them
 // in these steps, too, because that takes most of the time.
 type stateLists struct {
-	stream *stream
-	// deleted and subjects are JSON without the brackets. Each element has a comma before it.
-	deleted, subjects []byte
+	stream            *stream
+	deleted, subjects jsonList
 	// The sequences from nextSeq to before endSeq are not examined yet.
 	nextSeq, endSeq uint64
 	// pattern selects the subjects. The next step begins with nextSubject.
@@ -55,7 +53,8 @@ func (l *stateLists) listDeleted() bool {
 		var list []uint64
 		list, l.nextSeq = l.stream.stored.Missing(l.nextSeq, 2*searchStep)
 		for _, seq := range list {
-			l.deleted = strconv.AppendUint(append(l.deleted, ','), seq, 10)
+			part := l.deleted.next()
+			*part = strconv.AppendUint(*part, seq, 10)
 		}
 	}
 	return l.nextSeq >= l.endSeq
@@ -74,8 +73,8 @@ func (l *stateLists) listSubjects() bool {
 		}
 		if name == l.pattern || subject.Match(l.pattern, name) {
 			if l.total >= l.offset && l.total-l.offset < subjectsLimit {
-				l.subjects = append(append(l.subjects, ','), quote(name)...)
-				l.subjects = strconv.AppendUint(append(l.subjects, ':'), messages, 10)
+				part := l.subjects.next()
+				*part = strconv.AppendUint(append(append(*part, quote(name)...), ':'), messages, 10)
 			}
 			l.total++
 		}
@@ -99,12 +98,36 @@ func (l *stateLists) answer() (any, *apiError) {
 	// This is the last field of the state. Only the configuration, which is before the state, can have
 	// a key with the same name.
 	i := bytes.LastIndex(text, []byte(`"consumer_count":`))
-	parts := [][]byte{text[:i]}
-	if len(l.subjects) > 0 {
-		parts = append(parts, []byte(`"subjects":{`), l.subjects[1:], []byte("},"))
+	parts := encodedJSON{text[:i]}
+	parts = l.subjects.appendTo(parts, `"subjects":{`, "},")
+	parts = l.deleted.appendTo(parts, `"deleted":[`, "],")
+	return append(parts, text[i:]), nil
+}
+
+// jsonList has the elements of an array or object. It is in parts, so that it grows without a copy.
+type jsonList [][]byte
+
+// jsonPart is the approximate length of a part, in bytes.
+const jsonPart = 32 << 10
+
+// next starts an element, and returns the part to which the caller must append it.
+func (l *jsonList) next() *[]byte {
+	if len(*l) == 0 {
+		*l = jsonList{nil}
+		return &(*l)[0]
 	}
-	if len(l.deleted) > 0 {
-		parts = append(parts, []byte(`"deleted":[`), l.deleted[1:], []byte("],"))
+	if len((*l)[len(*l)-1]) >= jsonPart {
+		*l = append(*l, make([]byte, 0, jsonPart+jsonPart/8))
 	}
-	return encodedJSON(slices.Concat(append(parts, text[i:])...)), nil
+	part := &(*l)[len(*l)-1]
+	*part = append(*part, ',')
+	return part
+}
+
+// appendTo appends the list between two texts, unless it is empty.
+func (l jsonList) appendTo(parts encodedJSON, before, after string) encodedJSON {
+	if len(l) == 0 {
+		return parts
+	}
+	return append(append(append(parts, []byte(before)), l...), []byte(after))
 }

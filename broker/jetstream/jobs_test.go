@@ -46,6 +46,7 @@ func TestLongWorkInSteps(t *testing.T) {
 		"batch":             {"", 0, opOf("DIRECT.GET.S", `{"seq":1,"next_by_subj":"*.rare","batch":5}`), "204 EOB", longStream},
 		"deleted messages":  {"", longStream - 1, opOf("STREAM.INFO.S", `{"deleted_details":true}`), fmt.Sprintf(`"deleted":[%d],`, longStream-1), longStream - 1},
 		"subjects":          {"", 0, opOf("STREAM.INFO.S", fmt.Sprintf(`{"subjects_filter":"s.*","offset":%d}`, longStream/2-1)), `"subjects":{"s.rare":2},`, longStream},
+		"all subjects":      {"", 0, opOf("STREAM.INFO.S", `{"subjects_filter":">"}`), `"subjects":{"s.0":2,"s.1":2,`, longStream},
 		"keep":              {"", 0, opOf("STREAM.PURGE.S", fmt.Sprintf(`{"keep":%d}`, longStream-1)), `"purged":1}`, longStream - 1},
 		"max_msgs":          {"", 0, opOf("STREAM.UPDATE.S", longConfig(`,"max_msgs":7`)), `"messages":7,`, 7},
 		"max_bytes":         {"", 0, opOf("STREAM.UPDATE.S", longConfig(`,"max_bytes":30`)), `"messages":1,`, 1},

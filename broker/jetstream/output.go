@@ -3,6 +3,7 @@ package jetstream
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strconv"
 )
@@ -45,6 +46,20 @@ func (o *output) respond(reply, header, payload []byte) {
 	if len(reply) > 0 {
 		o.message(reply, reply, nil, header, payload)
 	}
+}
+
+// respondInParts is like respond, for a long payload. It copies each part only once.
+func (o *output) respondInParts(reply []byte, parts [][]byte) {
+	size := 0
+	for _, part := range parts {
+		size += len(part)
+	}
+	o.b = fmt.Appendf(o.b, "MSG %s %s %d\r\n", reply, reply, size)
+	o.b = slices.Grow(o.b, size+len("\r\n"))
+	for _, part := range parts {
+		o.b = append(o.b, part...)
+	}
+	o.b = append(o.b, "\r\n"...)
 }
 
 // status appends an answer without a payload. It has a status such as "404 No Messages", and

@@ -241,6 +241,10 @@ func (p *player) step() {
 		}
 	case n < 85:
 		limits, config := p.limits(), fmt.Sprint("config ", p.rand.IntN(10))
+		if config < "config 5" {
+			for step := st.Trimmer(limits, 10); !step(); {
+			}
+		}
 		st.Configure(limits, []byte(config))
 		want.limits, want.config = limits, config
 		want.enforce()

@@ -2,7 +2,6 @@ package store
 
 import (
 	"iter"
-	"math"
 	"slices"
 	"time"
 )
@@ -51,6 +50,8 @@ type Stream struct {
 	// oldest message of a subject is found without a search. It is nil unless Limits.PerSubject is
 	// above 1.
 	olderSeqs map[string][]uint64
+	// trimmer collects olderSeqs for a stream that is about to get Limits.PerSubject, or is nil.
+	trimmer *trimmer
 
 	// counted has the numbers of messages that match the last few filters, see count.go.
 	counted []*filterCounts
@@ -169,6 +170,10 @@ func (st *Stream) indexSubject(m *Message, size messageSize) *subjectInfo {
 			} else {
 				st.replaced = replacedMessage{st.lastOf(info), append(st.replaced.subject[:0], m.Subject...), info.lastSize}
 			}
+		}
+	} else if st.trimmer != nil {
+		if info := infoOf(&st.subjects, m.Subject); info != nil {
+			st.trimmer.beforeAppend(info)
 		}
 	}
 	info := st.subjects.add(m.Subject, m.Seq)
@@ -398,6 +403,9 @@ func (st *Stream) uncountMessage(seg *segment, seq uint64, subject []byte, size 
 	if info == nil {
 		return
 	}
+	if st.trimmer != nil {
+		st.trimmer.beforeRemove(info, seq)
+	}
 	if info.count == 1 {
 		delete(st.olderSeqs, info.name)
 		st.subjects.remove(info.name)
@@ -463,7 +471,7 @@ func (st *Stream) DropBefore(seq uint64) (dropped uint64) {
 func (st *Stream) clear() {
 	st.messages, st.bytes, st.first = 0, 0, st.last+1
 	st.clock = clockHistory{}
-	st.subjects, st.counted = subjectIndex{}, nil
+	st.subjects, st.counted, st.trimmer = subjectIndex{}, nil, nil
 	if st.olderSeqs != nil {
 		st.olderSeqs = make(map[string][]uint64) // a snapshot may still need the old map
 	}
@@ -507,132 +515,4 @@ func (st *Stream) dropEmptySegments() {
 	}
 	clear(st.segments[len(remaining):])
 	st.segments = remaining
-}
-
-// enforceLimits removes the first messages until the stream is within Limits.Messages and
-// Limits.Bytes.
-func (st *Stream) enforceLimits() {
-	if st.exceeds(&st.limits) {
-		st.dropWhile(func(uint64, int64) bool { return st.exceeds(&st.limits) })
-		st.store.queueCleanup(st)
-	}
-}
-
-// exceeds reports whether the stream has more messages or bytes than the limits allow.
-func (st *Stream) exceeds(l *Limits) bool {
-	return l.Messages > 0 && st.messages > l.Messages || l.Bytes > 0 && st.bytes > l.Bytes
-}
-
-// lowersPerSubject reports whether subjects may have more messages than new limits allow.
-func (st *Stream) lowersPerSubject(l *Limits) bool {
-	return l.PerSubject > 0 && (st.limits.PerSubject == 0 || st.limits.PerSubject > l.PerSubject)
-}
-
-// expireStep is the maximum number of messages that one call of Expire removes. That takes about a
-// millisecond.
-const expireStep = 2000
-
-// Expire removes the messages that have reached Limits.Age. It returns the time at which the next
-// message will reach this age, or 0 for never. If it has left some for the next call, it returns
-// now. now and the result are on the wall clock, which can
-// be wrong and corrected later. monotonic is the time on a clock that is never set. All times are
-// in nanoseconds.
-func (st *Stream) Expire(now, monotonic int64) (next int64) {
-	age := int64(st.limits.Age)
-	if age <= 0 {
-		return 0
-	}
-	steps := expireStep
-	for st.messages > 0 && st.first <= st.last { // the count may still include damaged messages
-		if steps <= 0 {
-			return now
-		}
-		stored, end := st.storedBefore(now, monotonic)
-		if now-age < stored {
-			if age > math.MaxInt64-stored {
-				return 0
-			}
-			return stored + age
-		}
-		st.dropWhile(func(seq uint64, time int64) bool {
-			steps--
-			return steps >= 0 && (seq < end || time <= now-age && isPossible(time, now))
-		})
-		st.store.queueCleanup(st)
-	}
-	return 0
-}
-
-// Configure sets the limits and removes messages that exceed them. It also stores config for the
-// caller. The store does not interpret config.
-func (st *Stream) Configure(limits Limits, config []byte) {
-	lowered := st.lowersPerSubject(&limits)
-	st.setConfig(limits, slices.Clone(config))
-	st.encodeConfig(st.store.beginRecord(recordStream, st.id))
-	st.store.endRecord(true)
-	if lowered {
-		surplus := st.surplus()
-		slices.Sort(surplus)
-		for _, seq := range surplus {
-			st.Delete(seq)
-		}
-	}
-	st.enforceLimits()
-}
-
-// setConfig sets the limits and the configuration. It removes no messages.
-func (st *Stream) setConfig(limits Limits, config []byte) {
-	oldLimit := st.limits.PerSubject
-	st.limits, st.config, st.changed = limits, config, true
-	switch {
-	case limits.PerSubject <= 1:
-		st.olderSeqs = nil
-	case st.olderSeqs == nil:
-		st.olderSeqs = make(map[string][]uint64)
-		if oldLimit != 1 { // with 1, each subject has only one message
-			st.rebuildCounts()
-		}
-	}
-}
-
-// surplus returns the sequences of the messages to remove after Limits.PerSubject was lowered.
-// These are the oldest messages of each subject that has too many.
-func (st *Stream) surplus() (list []uint64) {
-	if st.messages == uint64(st.subjects.count) { // each subject has one message
-		return nil
-	}
-	if st.olderSeqs == nil { // the limit is 1
-		for loc := range st.messagesFrom(st.first) {
-			if m := loc.message(); st.lastOf(infoOf(&st.subjects, m.Subject)) != m.Seq {
-				list = append(list, m.Seq)
-			}
-		}
-		return list
-	}
-	for info := range st.subjects.all() {
-		if excess := int64(info.count - st.limits.PerSubject); excess > 0 {
-			list = append(list, st.olderSeqs[info.name][:excess]...)
-		}
-	}
-	return list
-}
-
-// rebuildCounts reads all messages to build the counts and the index of subjects again.
-func (st *Stream) rebuildCounts() {
-	if st.olderSeqs != nil {
-		st.olderSeqs = make(map[string][]uint64)
-	}
-	st.subjects, st.counted = subjectIndex{}, nil
-	st.messages, st.bytes = 1, 0 // not 0, because messagesFrom returns nothing for an empty stream
-	messages, first := uint64(0), st.last+1
-	for loc := range st.messagesFrom(0) {
-		m := loc.message()
-		if messages == 0 {
-			first, st.firstTime = m.Seq, m.Time
-		}
-		messages++
-		st.bytes += st.Size(&m)
-		st.indexSubject(&m, sizeOf(&m))
-	}
-	st.messages, st.first, st.changed = messages, first, true
 }

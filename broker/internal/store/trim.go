@@ -1,0 +1,124 @@
+package store
+
+import "slices"
+
+// Trimmer returns a function that does a part of the work of [Stream.Configure] for new limits: it
+// removes messages that exceed them. steps limits the work of each call, as in [Stream.Next]. The
+// function returns true when it is done. It leaves messages that are stored later to Configure, so
+// that fast publishers cannot keep it from ending.
+func (st *Stream) Trimmer(l Limits, steps int) func() (done bool) {
+	t := &trimmer{stream: st, limits: l, next: st.first, end: st.last + 1}
+	if !st.lowersPerSubject(&l) {
+		t.next = t.end
+	} else if st.limits.PerSubject == 0 {
+		t.olderSeqs = make(map[string][]uint64)
+		st.trimmer = t
+	}
+	return func() bool { return t.trimSubjects(steps) && t.trimStart(steps) }
+}
+
+// trimmer prepares a stream for new limits.
+type trimmer struct {
+	stream *Stream
+	limits Limits
+	// trimSubjects has not examined the sequences from next to before end yet.
+	next, end uint64
+	// olderSeqs is like Stream.olderSeqs, but has only the sequences below next. It is valid while
+	// this is the stream's trimmer.
+	olderSeqs map[string][]uint64
+}
+
+// trimSubjects removes the oldest messages of subjects that have too many. It reports whether it is
+// done.
+func (t *trimmer) trimSubjects(steps int) bool {
+	st := t.stream
+	older := st.olderSeqs
+	if st.trimmer == t {
+		older = t.olderSeqs
+	}
+	for t.next < t.end && older != nil { // nil after another change of the limits, or a purge of all messages
+		if st.messages == uint64(st.subjects.count) { // each subject has one message
+			t.next = st.last + 1
+			break
+		}
+		if steps <= 0 {
+			return false
+		}
+		m, found, next := st.next(t.next, nil, &steps)
+		steps -= m.Steps()
+		if info := infoOf(&st.subjects, m.Subject); found && info != nil {
+			oldest := uint64(0)
+			if info.count > t.limits.PerSubject {
+				// An earlier message can remain: it was within the limit until others were stored.
+				if oldest = m.Seq; len(older[info.name]) > 0 {
+					oldest = older[info.name][0]
+				}
+				st.Delete(oldest)
+				steps -= deleteSteps
+			}
+			if st.trimmer == t && oldest != m.Seq {
+				t.collect(info, m.Seq)
+			}
+		}
+		t.next = next
+	}
+	return true
+}
+
+// trimStart removes the first messages of a stream that has too many. It reports whether it is done.
+func (t *trimmer) trimStart(steps int) bool {
+	st := t.stream
+	mustDrop := func(seq uint64) bool { return seq < t.end && st.exceeds(&t.limits) }
+	if mustDrop(st.first) {
+		before := st.bytes
+		st.dropWhile(func(seq uint64, _ int64) bool {
+			steps--
+			return mustDrop(seq) && steps >= int((before-st.bytes)>>10)
+		})
+		st.store.queueCleanup(st)
+	}
+	return !mustDrop(st.first)
+}
+
+// collect adds a message to olderSeqs, unless it is the last one of its subject.
+func (t *trimmer) collect(info *subjectInfo, seq uint64) {
+	if seq != t.stream.lastOf(info) {
+		t.olderSeqs[info.name] = append(t.olderSeqs[info.name], seq)
+	}
+}
+
+// beforeAppend must be called before a subject gets another message.
+func (t *trimmer) beforeAppend(info *subjectInfo) {
+	if last := t.stream.lastOf(info); last < t.next {
+		t.olderSeqs[info.name] = append(t.olderSeqs[info.name], last)
+	}
+}
+
+// beforeRemove must be called before a message is subtracted from the count of its subject.
+func (t *trimmer) beforeRemove(info *subjectInfo, seq uint64) {
+	older := t.olderSeqs[info.name]
+	switch i, found := slices.BinarySearch(older, seq); {
+	case found && i == 0:
+		older = older[1:]
+	case found:
+		older = slices.Delete(older, i, i+1)
+	case len(older) > 0 && uint64(len(older)) == info.count-1: // seq is the last one, and the previous message takes its place
+		older = older[:len(older)-1]
+	}
+	if t.olderSeqs[info.name] = older; len(older) == 0 {
+		delete(t.olderSeqs, info.name)
+	}
+}
+
+// finish completes olderSeqs and returns it.
+func (t *trimmer) finish() map[string][]uint64 {
+	st := t.stream
+	st.findLastMessages()
+	for loc := range st.messagesFrom(t.next) {
+		m := loc.message()
+		if info := infoOf(&st.subjects, m.Subject); info != nil {
+			t.collect(info, m.Seq)
+		}
+	}
+	return t.olderSeqs
+}
