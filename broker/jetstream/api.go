@@ -31,16 +31,18 @@ func newHead(kind string) responseHead {
 	return responseHead{Type: "io.nats.jetstream.api.v1." + kind + "_response"}
 }
 
-// apiHandlers has the functions for the API requests. For example,
+// apiHandler is the function for a request to the API. For example,
 // $JS.API.CONSUMER.INFO.ORDERS.billing requests information about a consumer. Its verb is
 // "CONSUMER.INFO.". minNames is the minimum number of tokens after the verb, here 2 for the stream
 // and the consumer. kind is a part of the answer's type, see newHead.
-var apiHandlers = []struct {
+type apiHandler struct {
 	verb     string
 	minNames int
 	kind     string
 	do       func(*engine, *apiRequest) (any, *apiError)
-}{
+}
+
+var apiHandlers = append([]apiHandler{
 	{"INFO", 0, "account_info", (*engine).accountInfo},
 	{"STREAM.CREATE.", 1, "stream_create", (*engine).streamCreate},
 	{"STREAM.UPDATE.", 1, "stream_update", (*engine).streamUpdate},
@@ -51,13 +53,7 @@ var apiHandlers = []struct {
 	{"STREAM.LIST", 0, "stream_list", (*engine).streamList},
 	{"STREAM.MSG.GET.", 1, "stream_msg_get", (*engine).messageGet},
 	{"STREAM.MSG.DELETE.", 1, "stream_msg_delete", (*engine).messageDelete},
-	{"CONSUMER.CREATE.", 1, "consumer_create", (*engine).consumerCreate},
-	{"CONSUMER.DURABLE.CREATE.", 2, "consumer_create", (*engine).consumerCreate},
-	{"CONSUMER.INFO.", 2, "consumer_info", (*engine).consumerInfo},
-	{"CONSUMER.DELETE.", 2, "consumer_delete", (*engine).consumerDelete},
-	{"CONSUMER.NAMES.", 1, "consumer_names", (*engine).consumerNames},
-	{"CONSUMER.LIST.", 1, "consumer_list", (*engine).consumerList},
-}
+}, consumerHandlers...)
 
 const apiPrefix = "$JS.API."
 

@@ -9,6 +9,15 @@ import (
 	"vigil/internal/subject"
 )
 
+var consumerHandlers = []apiHandler{
+	{"CONSUMER.CREATE.", 1, "consumer_create", (*engine).consumerCreate},
+	{"CONSUMER.DURABLE.CREATE.", 2, "consumer_create", (*engine).consumerCreate},
+	{"CONSUMER.INFO.", 2, "consumer_info", (*engine).consumerInfo},
+	{"CONSUMER.DELETE.", 2, "consumer_delete", (*engine).consumerDelete},
+	{"CONSUMER.NAMES.", 1, "consumer_names", (*engine).consumerNames},
+	{"CONSUMER.LIST.", 1, "consumer_list", (*engine).consumerList},
+}
+
 type (
 	consumerInfo = service.ConsumerInfo
 	sequenceInfo = service.SequenceInfo

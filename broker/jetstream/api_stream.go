@@ -63,7 +63,7 @@ func (e *engine) parseStreamConfig(r *apiRequest) (streamConfig, *apiError) {
 		return config, errNameMismatch
 	}
 	config = config.withDefaults(&e.limits)
-	return config, cmp.Or(config.check(&e.limits), e.account.checkMaxBytes(&config))
+	return config, cmp.Or(config.check(&e.limits), e.checkSources(&config), e.account.checkMaxBytes(&config))
 }
 
 // checkReplicas returns an error if the client wants several replicas of the stream. Vigil has no
@@ -164,26 +164,6 @@ func (e *engine) streamUpdate(r *apiRequest) (any, *apiError) {
 	})
 }
 
-// update sets a new configuration.
-func (s *stream) update(config streamConfig) {
-	e := s.engine
-	subjectsChanged, oldRetention := !slices.Equal(s.config.Subjects, config.Subjects), s.config.Retention
-	s.config = config
-	if subjectsChanged {
-		e.unsubscribe(s, config.Subjects)
-		e.subscribe(s)
-	}
-	s.saveConfig()
-	if oldRetention != config.Retention {
-		for _, c := range s.consumers.byName {
-			c.keepExhausted = config.Retention != retentionLimits
-		}
-		s.deleteUnneeded()
-	}
-	e.timers.set(&s.expiry, e.now)
-	e.adviseStream(s, "UPDATED", "modify")
-}
-
 // success is the answer to a request that returns no data.
 type success struct {
 	responseHead
@@ -195,20 +175,7 @@ func (e *engine) streamDelete(r *apiRequest) (any, *apiError) {
 	if err != nil {
 		return nil, err
 	}
-	s.config.Retention, s.sweep = retentionLimits, sweep{} // removeConsumer need not look for messages that no consumer needs
-	for _, c := range sorted(s.consumers.byName) {
-		e.removeConsumer(c, "409 Consumer Deleted")
-	}
-	e.unsubscribe(s, nil)
-	e.timers.remove(&s.expiry)
-	delete(e.streams, s.config.Name)
-	e.usage.add(s.usage, -1)
-	e.accountUsage.add(s.usage, -1)
-	if s.config.Storage == storageMemory {
-		e.memory.Remove(s.stored)
-	} else {
-		e.disk.Remove(s.stored)
-	}
+	e.removeStream(s)
 	e.adviseStream(s, "DELETED", "delete")
 	return success{newHead("stream_delete"), true}, nil
 }

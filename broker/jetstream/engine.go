@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -55,7 +54,8 @@ type engine struct {
 	clockOffset int64 // wall clock minus monotonic clock, in nanoseconds
 	out         output
 	streams     map[string]*stream
-	streamBySID map[string]*stream // by subscription ID
+	streamBySID map[string]*stream        // by subscription ID
+	listeners   map[string]func(*wire.Op) // by subscription ID, see listen
 	lastSID     int
 	// subjectChanges is incremented whenever the subjects of a stream may have changed. A push
 	// consumer then calls streamsOf again, see pushState.streams.
@@ -79,7 +79,8 @@ type engine struct {
 // newEngine returns an engine without streams.
 func (s *sharedState) newEngine(account Account, domain string, subscriber func([]byte, bool) uint64, now int64) *engine {
 	e := &engine{sharedState: s, account: account, domain: domain, quotedDomain: quote(domain), findSubscriber: subscriber, now: now,
-		randomName: func() string { return rand.Text()[:12] }, streams: make(map[string]*stream), streamBySID: make(map[string]*stream)}
+		randomName: func() string { return rand.Text()[:12] }, streams: make(map[string]*stream), streamBySID: make(map[string]*stream),
+		listeners: make(map[string]func(*wire.Op))}
 	e.findListener = func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) }
 	e.jobTimer = timer{at: math.MaxInt64, run: e.runJob}
 	e.timers.add(&e.jobTimer)
@@ -196,55 +197,16 @@ func quote(s string) string {
 	return string(quoted)
 }
 
-// addStream adds a stream and subscribes to its subjects.
-func (e *engine) addStream(config streamConfig, created time.Time, stored *store.Stream) *stream {
-	s := &stream{engine: e, config: config, created: created, stored: stored, quotedName: quote(config.Name), sids: make(map[string]string), consumers: newConsumerIndex()}
-	if old := e.suspended[config.Name]; old != nil { // the store was opened again: the stream still has its subscriptions
-		s.sids = old.sids
-		for _, sid := range s.sids {
-			e.streamBySID[sid] = s
-		}
-	}
-	stored.OnRemoved(s.messageRemoved)
-	s.duplicates = newDuplicates(stored, config.Storage == storageMemory, e.now, e.clockOffset)
-	s.lastMsgID = s.duplicates.idOf(stored.State().Last)
-	s.expiry.run = s.expire
-	s.expiry.at = math.MaxInt64
-	if config.MaxAge > 0 {
-		s.expiry.at = e.now
-	}
-	e.timers.add(&s.expiry)
-	e.streams[config.Name] = s
-	e.subscribe(s)
-	return s
-}
-
-// subscribe subscribes to the stream's subjects. It skips subjects that have a subscription
-// already.
-func (e *engine) subscribe(s *stream) {
-	e.subjectChanges++
-	for _, subject := range s.config.Subjects {
-		if s.sids[subject] != "" {
-			continue
-		}
-		e.lastSID++
-		sid := strconv.Itoa(e.lastSID) + ":" + s.config.Name
-		s.sids[subject] = sid
-		e.streamBySID[sid] = s
-		e.out.b = wire.AppendSub(e.out.b, subject, "", sid)
-	}
-}
-
-// unsubscribe ends a stream's subscriptions, except those to the subjects in kept. Those stay open,
-// so that no message is missed.
-func (e *engine) unsubscribe(s *stream, kept []string) {
-	e.subjectChanges++
-	for subject, sid := range s.sids {
-		if !slices.Contains(kept, subject) {
-			delete(s.sids, subject)
-			delete(e.streamBySID, sid)
-			e.out.b = wire.AppendUnsub(e.out.b, sid, 0)
-		}
+// listen subscribes to a subject, and calls handle for each message until stop is called. The
+// message is valid only during the call.
+func (e *engine) listen(subject string, handle func(*wire.Op)) (stop func()) {
+	e.lastSID++
+	sid := strconv.Itoa(e.lastSID)
+	e.listeners[sid] = handle
+	e.out.b = wire.AppendSub(e.out.b, subject, "", sid)
+	return func() {
+		delete(e.listeners, sid)
+		e.out.b = wire.AppendUnsub(e.out.b, sid, 0)
 	}
 }
 
@@ -285,6 +247,8 @@ func (e *engine) handleOp(op *wire.Op) {
 	default:
 		if s := e.streamBySID[string(op.SID)]; s != nil {
 			e.publish(s, op)
+		} else if handle := e.listeners[string(op.SID)]; handle != nil {
+			handle(op)
 		}
 	}
 }

@@ -100,12 +100,19 @@ func (e *engine) storeMessage(s *stream, msg *newMessage) (seq uint64, duplicate
 	if err := s.checkLimits(msg, &state); err != nil {
 		return 0, false, err
 	}
+	return s.add(msg, id, e.wallTime(e.now)), false, nil
+}
+
+// add stores a message that has passed all checks, and returns its sequence. id is its message ID
+// or "". stored is its time on the wall clock.
+func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
+	e := s.engine
 	if s.config.Retention == retentionInterest && !s.hasInterest(msg.subject) {
 		// No consumer needs the message, so it is not stored. The publisher still gets a sequence.
-		s.stored.Skip(state.Last + 1)
-		seq = state.Last + 1
+		seq = s.stored.State().Last + 1
+		s.stored.Skip(seq)
 	} else {
-		seq = s.stored.Append(e.wallTime(e.now), msg.subject, msg.header, msg.payload)
+		seq = s.stored.Append(stored, msg.subject, msg.header, msg.payload)
 		for c := range s.consumers.candidates(msg.subject) {
 			if c.messageStored(seq, msg.subject) {
 				e.wake(c)
@@ -120,7 +127,7 @@ func (e *engine) storeMessage(s *stream, msg *newMessage) (seq uint64, duplicate
 		e.timers.set(&s.expiry, after(e.now, s.config.MaxAge))
 	}
 	s.rollUp(msg, seq)
-	return seq, false, nil
+	return seq
 }
 
 // hasInterest reports whether any consumer selects messages with that subject.

@@ -26,6 +26,7 @@ type stream struct {
 	usage byteUsage
 	// lastMsgID is the message ID of the last message, "" if it had none.
 	lastMsgID string
+	sources   streamSources
 	sweep     sweep
 }
 

@@ -42,6 +42,7 @@ type streamConfig struct {
 	ConsumerLimits       consumerLimits    `json:"consumer_limits"`
 	Metadata             map[string]string `json:"metadata,omitempty"`
 
+	sourcesConfig
 	unsupportedStream
 }
 
@@ -54,8 +55,6 @@ type consumerLimits struct {
 // the request is refused. Clients may send the fields with empty values, see isEmpty.
 type unsupportedStream struct {
 	Placement         json.RawMessage `json:"placement,omitempty"`
-	Mirror            json.RawMessage `json:"mirror,omitempty"`
-	Sources           json.RawMessage `json:"sources,omitempty"`
 	SubjectTransform  json.RawMessage `json:"subject_transform,omitempty"`
 	RePublish         json.RawMessage `json:"republish,omitempty"`
 	AllowMsgTTL       json.RawMessage `json:"allow_msg_ttl,omitempty"`
@@ -75,7 +74,7 @@ func (u *unsupportedStream) unsupportedField() string {
 		name  string
 		value json.RawMessage
 	}{
-		{"placement", u.Placement}, {"mirror", u.Mirror}, {"sources", u.Sources}, {"subject_transform", u.SubjectTransform},
+		{"placement", u.Placement}, {"subject_transform", u.SubjectTransform},
 		{"republish", u.RePublish}, {"allow_msg_ttl", u.AllowMsgTTL}, {"subject_delete_marker_ttl", u.DeleteMarkerTTL},
 		{"allow_msg_counter", u.AllowMsgCounter}, {"allow_atomic", u.AllowAtomic}, {"allow_msg_schedules", u.AllowMsgSchedules},
 		{"persist_mode", u.PersistMode}, {"allow_batched", u.AllowBatched}, {"pedantic", u.Pedantic},
@@ -152,7 +151,7 @@ func (c streamConfig) withDefaults(limits *Limits) streamConfig {
 	if c.Duplicates == 0 {
 		c.Duplicates = lowestLimit(duplicateWindow, limits.DuplicateWindow, c.MaxAge)
 	}
-	if len(c.Subjects) == 0 {
+	if len(c.Subjects) == 0 && !c.hasSources() {
 		c.Subjects = []string{c.Name}
 	}
 	if c.Sealed { // the messages of a sealed stream cannot change

@@ -1,0 +1,104 @@
+package jetstream
+
+import (
+	"math"
+	"slices"
+	"strconv"
+	"time"
+
+	"vigil/broker/internal/store"
+	"vigil/internal/wire"
+)
+
+// addStream adds a stream and subscribes to its subjects.
+func (e *engine) addStream(config streamConfig, created time.Time, stored *store.Stream) *stream {
+	s := &stream{engine: e, config: config, created: created, stored: stored, quotedName: quote(config.Name), sids: make(map[string]string), consumers: newConsumerIndex()}
+	if old := e.suspended[config.Name]; old != nil { // the store was opened again: the stream still has its subscriptions
+		s.sids = old.sids
+		for _, sid := range s.sids {
+			e.streamBySID[sid] = s
+		}
+	}
+	stored.OnRemoved(s.messageRemoved)
+	s.duplicates = newDuplicates(stored, config.Storage == storageMemory, e.now, e.clockOffset)
+	s.lastMsgID = s.duplicates.idOf(stored.State().Last)
+	s.expiry.run = s.expire
+	s.expiry.at = math.MaxInt64
+	if config.MaxAge > 0 {
+		s.expiry.at = e.now
+	}
+	e.timers.add(&s.expiry)
+	e.streams[config.Name] = s
+	e.subscribe(s)
+	s.updateSources()
+	return s
+}
+
+// update sets a new configuration.
+func (s *stream) update(config streamConfig) {
+	e := s.engine
+	subjectsChanged, oldRetention := !slices.Equal(s.config.Subjects, config.Subjects), s.config.Retention
+	s.config = config
+	if subjectsChanged {
+		e.unsubscribe(s, config.Subjects)
+		e.subscribe(s)
+	}
+	s.saveConfig()
+	if oldRetention != config.Retention {
+		for _, c := range s.consumers.byName {
+			c.keepExhausted = config.Retention != retentionLimits
+		}
+		s.deleteUnneeded()
+	}
+	e.timers.set(&s.expiry, e.now)
+	s.updateSources()
+	e.adviseStream(s, "UPDATED", "modify")
+}
+
+// removeStream removes a stream with its messages and consumers.
+func (e *engine) removeStream(s *stream) {
+	s.stopSources()
+	s.config.Retention, s.sweep = retentionLimits, sweep{} // removeConsumer need not look for messages that no consumer needs
+	for _, c := range sorted(s.consumers.byName) {
+		e.removeConsumer(c, "409 Consumer Deleted")
+	}
+	e.unsubscribe(s, nil)
+	e.timers.remove(&s.expiry)
+	delete(e.streams, s.config.Name)
+	e.usage.add(s.usage, -1)
+	e.accountUsage.add(s.usage, -1)
+	if s.config.Storage == storageMemory {
+		e.memory.Remove(s.stored)
+	} else {
+		e.disk.Remove(s.stored)
+	}
+}
+
+// subscribe subscribes to the stream's subjects. It skips subjects that have a subscription
+// already.
+func (e *engine) subscribe(s *stream) {
+	e.subjectChanges++
+	for _, subject := range s.config.Subjects {
+		if s.sids[subject] != "" {
+			continue
+		}
+		e.lastSID++
+		sid := strconv.Itoa(e.lastSID) + ":" + s.config.Name
+		s.sids[subject] = sid
+		e.streamBySID[sid] = s
+		e.out.b = wire.AppendSub(e.out.b, subject, "", sid)
+	}
+}
+
+// unsubscribe ends a stream's subscriptions, except those to the subjects in kept. Those stay open,
+// so that no message is missed.
+func (e *engine) unsubscribe(s *stream, kept []string) {
+	e.subjectChanges++
+	for subject, sid := range s.sids {
+		if !slices.Contains(kept, subject) {
+			delete(s.sids, subject)
+			delete(e.streamBySID, sid)
+			e.out.b = wire.AppendUnsub(e.out.b, sid, 0)
+		}
+	}
+}
