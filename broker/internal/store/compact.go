@@ -28,7 +28,7 @@ type sparseSegment struct {
 
 // compactSteps is the maximum number of steps to read one segment. With the default sizes, a step
 // takes about a millisecond.
-const compactSteps = 32
+const compactSteps = 128
 
 // compactIfSparse queues the compaction of a full segment if more than half of its bytes belong to
 // deleted messages.
