@@ -58,18 +58,25 @@ func (e *engine) adviseConsumer(c *streamConsumer, event, action string) {
 	e.advise(advisoryPrefix+"CONSUMER."+event+"."+stream+"."+c.name, "advisory.v1.consumer_action", map[string]any{"stream": stream, "consumer": c.name, "action": action})
 }
 
-// consumerEvents has the events about a consumer's messages. Each value has the start of the
+// consumerEvents has the events about a consumer and its messages. Each value has the start of the
 // event's subject, and the kind for advise.
 var consumerEvents = map[string][2]string{
 	"max_deliver": {advisoryPrefix + "CONSUMER.MAX_DELIVERIES", "advisory.v1.max_deliver"},
 	"terminated":  {advisoryPrefix + "CONSUMER.MSG_TERMINATED", "advisory.v1.terminated"},
+	"nak":         {advisoryPrefix + "CONSUMER.MSG_NAKED", "advisory.v1.nak"},
+	"pause":       {advisoryPrefix + "CONSUMER.PAUSE", "advisory.v1.consumer_pause"},
+	"pinned":      {advisoryPrefix + "CONSUMER.PINNED", "advisory.v1.consumer_group_pinned"},
+	"unpinned":    {advisoryPrefix + "CONSUMER.UNPINNED", "advisory.v1.consumer_group_unpinned"},
 	"acked":       {"$JS.EVENT.METRIC.CONSUMER.ACK", "metric.v1.consumer_ack"},
 }
 
-// publishAdvisory publishes an event about a message of a consumer. event is a key of consumerEvents. more has
+// publishAdvisory publishes an event about a consumer. event is a key of consumerEvents. more has
 // further fields for the JSON object.
 func (e *engine) publishAdvisory(c *consumer, event string, more map[string]any) {
 	stream, _, _ := strings.Cut(string(c.ackPrefix[len("$JS.ACK."):]), ".")
 	more["stream"], more["consumer"] = stream, c.name
+	if event == "pinned" || event == "unpinned" {
+		more["account"] = e.account.Name
+	}
 	e.advise(consumerEvents[event][0]+"."+stream+"."+c.name, consumerEvents[event][1], more)
 }

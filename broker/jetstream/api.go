@@ -17,7 +17,10 @@ type apiRequest struct {
 	names   []string // tokens of the subject after the verb, for example the names of a stream and a consumer
 	kind    string   // see newHead
 	reply   []byte
+	header  []byte
 	payload []byte
+	// answerHeader is the header block of the answer. A handler can set it.
+	answerHeader []byte
 }
 
 // responseHead has the first fields of all answers.
@@ -86,7 +89,7 @@ func (e *engine) handleRequest(op *wire.Op) {
 			return
 		}
 	}
-	r := &apiRequest{reply: op.Reply, payload: op.Payload()}
+	r := &apiRequest{reply: op.Reply, header: op.Header(), payload: op.Payload()}
 	// These two requests are answered with messages, not with a JSON object.
 	for _, api := range []struct {
 		verb string
@@ -159,7 +162,7 @@ func (e *engine) answer(r *apiRequest, answer any, err *apiError) {
 	if text, ok := answer.(encodedJSON); ok {
 		e.out.respondInParts(r.reply, text)
 	} else if answer != answersLater {
-		e.out.json(r.reply, answer)
+		e.out.jsonWithHeader(r.reply, r.answerHeader, answer)
 	}
 }
 

@@ -86,7 +86,7 @@ func (s *stream) answerAfter(r *apiRequest, step func() (done bool), answer func
 
 // answerLater is like answerAfter, but the caller has done the first step.
 func (s *stream) answerLater(r *apiRequest, step func() (done bool), answer func() (any, *apiError)) (any, *apiError) {
-	r.reply, r.payload = bytes.Clone(r.reply), bytes.Clone(r.payload) // they are in a read buffer
+	r.reply, r.header, r.payload = bytes.Clone(r.reply), bytes.Clone(r.header), bytes.Clone(r.payload) // they are in a read buffer
 	s.startJob(step, func(err *apiError) {
 		var result any
 		if err == nil {

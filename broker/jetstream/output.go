@@ -78,10 +78,12 @@ func openHeader(header []byte) []byte {
 }
 
 // json appends an answer with a JSON object.
-func (o *output) json(reply []byte, v any) {
+func (o *output) json(reply []byte, v any) { o.jsonWithHeader(reply, nil, v) }
+
+func (o *output) jsonWithHeader(reply, header []byte, v any) {
 	text, err := json.Marshal(v)
 	if err != nil {
 		panic(err) // cannot happen: all objects can be encoded
 	}
-	o.respond(reply, nil, text)
+	o.respond(reply, header, text)
 }

@@ -94,9 +94,9 @@ func (s *stream) notifyPurged(empty bool) {
 	}
 }
 
-// deleteFinished deletes the messages that a consumer has finished. It deletes all of them with
-// retention "workqueue", those that no other consumer needs with "interest", and none with
-// "limits".
+// deleteFinished deletes the messages that a consumer has finished. It keeps those that another
+// consumer needs: even in a work queue, a mirror can need them. With retention "limits", it keeps
+// all.
 func (s *stream) deleteFinished(c *streamConsumer) {
 	done := c.finished
 	c.finished = c.finished[:0]
@@ -104,7 +104,7 @@ func (s *stream) deleteFinished(c *streamConsumer) {
 		return
 	}
 	for _, seq := range done {
-		if message, ok := s.stored.Get(seq); ok && (s.config.Retention == retentionWorkQueue || !s.needed(&message)) {
+		if message, ok := s.stored.Get(seq); ok && !s.needed(&message) {
 			s.stored.Delete(seq)
 		}
 	}
