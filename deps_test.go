@@ -94,6 +94,7 @@ var allowed = map[string]struct {
 	},
 	"vigil/broker/jetstream": {
 		ours:   []string{"vigil/broker", "vigil/broker/internal/service", "vigil/broker/internal/store", "vigil/internal/subject", "vigil/internal/wire"},
+		others: []string{"github.com/robfig/cron"},
 		reason: "streams use the broker, but the broker does not import them; programs without streams do not link them",
 	},
 	"vigil/broker/login": {

@@ -70,7 +70,14 @@ func (r *reader) streamLimits(i item) {
 		}},
 		{names: "duplicate_window", read: func(r *reader, i item) { l.DuplicateWindow = max(r.durationOrNone(i), 0) }},
 		{names: "max_ha_assets", unsupported: "streams have no replicas"},
-		{names: "batch", unsupported: "batches are refused"},
+		{names: "batch", read: func(r *reader, i item) {
+			r.readMap(i, keys{
+				{names: "max_inflight_per_stream", read: func(r *reader, i item) { l.MaxBatchesPerStream = r.limit(i) }},
+				{names: "max_inflight_total", read: func(r *reader, i item) { l.MaxBatches = r.limit(i) }},
+				{names: "max_msgs", read: func(r *reader, i item) { l.MaxBatchMessages = r.limit(i) }},
+				{names: "timeout", read: func(r *reader, i item) { l.BatchTimeout = max(r.durationOrNone(i), 0) }},
+			})
+		}},
 	})
 }
 

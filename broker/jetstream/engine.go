@@ -95,8 +95,8 @@ func (e *engine) setTime(t time.Time) {
 }
 
 // setClockOffset sets the difference between the wall clock and the monotonic clock. If it changes
-// by more than a second, the wall clock was set. Then the engine checks at once which messages have
-// reached max_age.
+// by more than a second, the wall clock was set. Then the engine checks at once which messages and
+// schedules are due.
 func (e *engine) setClockOffset(offset int64) {
 	jumped := time.Duration(offset-e.clockOffset).Abs() > time.Second
 	e.clockOffset = offset
@@ -104,9 +104,7 @@ func (e *engine) setClockOffset(offset int64) {
 		return
 	}
 	for _, s := range e.streams {
-		if s.config.MaxAge > 0 {
-			e.timers.set(&s.expiry, e.now)
-		}
+		e.timers.set(&s.expiry, e.now)
 	}
 }
 
@@ -166,7 +164,7 @@ func (e *engine) restore(from *store.Store) error {
 		saved.Config.Duplicates = lowestLimit(saved.Config.Duplicates, e.limits.DuplicateWindow)
 		s := e.addStream(saved.Config, saved.Created, st)
 		for _, name := range st.Consumers() {
-			if name == duplicatesName { // the stream's message IDs, not a consumer
+			if strings.HasPrefix(name, "*") { // data of the stream itself, see duplicatesName
 				continue
 			}
 			var saved storedConfig[consumerConfig]

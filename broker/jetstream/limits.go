@@ -14,6 +14,11 @@ type Limits struct {
 	MaxConsumers int
 	// DuplicateWindow limits duplicate_window of each stream.
 	DuplicateWindow time.Duration
+	// MaxBatchesPerStream and MaxBatches limit the unfinished batches of publishers, in each stream
+	// and in all streams. MaxBatchMessages limits the messages of an atomic batch. A batch ends
+	// after BatchTimeout without a message. For these fields, 0 selects nats-server's default.
+	MaxBatchesPerStream, MaxBatches, MaxBatchMessages int
+	BatchTimeout                                      time.Duration
 }
 
 // lowestLimit returns the lowest of the limits that are set. Limits of 0 and below are not set. If

@@ -123,6 +123,10 @@ func (e *engine) undo(op *wire.Op) bool {
 		// later.
 	case bytes.HasPrefix(header, []byte("NATS/1.0 ")), bytes.HasPrefix(op.SID, []byte("$JS.EVENT.")): // a status, or an event
 		return false
+	case bytes.Contains(header, []byte("\r\nNats-Last-Sequence: ")) && !bytes.Contains(header, []byte("\r\nNats-Num-Pending: ")):
+		// A republished message. It is dropped if its stream may have lost it.
+		stream, _ := wire.FindHeader(header, "Nats-Stream")
+		return e.suspended[string(stream)] != nil
 	default:
 		return e.undoAnswer(op.SID, payload)
 	}
