@@ -1,7 +1,9 @@
 package subject
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -19,6 +21,8 @@ type Mapping struct {
 type mappedToken struct {
 	text   string
 	number int
+	// function computes the token, if it is not nil. number is then 0.
+	function *function
 }
 
 // rest is the number of the wildcard >.
@@ -26,10 +30,10 @@ const rest = -1
 
 // NewMapping returns the mapping of the subjects that match from. In to, $1 is the token for the first
 // wildcard * of from; a wildcard * in to is the next one that was not used before. If from ends with >,
-// to must end with it, too. As in nats-server, {{wildcard(1)}} is the same as $1.
+// to must end with it, too. A token of to can also be one of nats-server's functions, such as
+// {{wildcard(1)}} or {{partition(10,1)}}.
 func NewMapping(from, to string) (*Mapping, error) {
-	to = shorten(to)
-	for _, pattern := range []string{from, to} {
+	for _, pattern := range []string{from, withoutCalls(to)} {
 		if err := CheckPattern(pattern); err != nil {
 			return nil, err
 		}
@@ -45,11 +49,12 @@ func NewMapping(from, to string) (*Mapping, error) {
 		case ">":
 			number, hasRest = rest, true
 		}
-		m.wanted = append(m.wanted, mappedToken{token, number})
+		m.wanted = append(m.wanted, mappedToken{text: token, number: number})
 	}
 	next, endsWithRest := 0, false
 	for token := range strings.SplitSeq(to, ".") {
 		number := 0
+		var f *function
 		switch {
 		case token == "*":
 			next++
@@ -63,12 +68,18 @@ func NewMapping(from, to string) (*Mapping, error) {
 				}
 			}
 		case strings.Contains(token, "{{"):
-			return nil, fmt.Errorf("mapping to %q: only {{wildcard(N)}} is supported", to)
+			var err error
+			if f, err = parseFunction(token, count); err != nil {
+				return nil, fmt.Errorf("mapping to %q: %s: %w", to, token, err)
+			}
+			if f.name == "wildcard" {
+				number, f = f.wildcards[0], nil
+			}
 		}
 		if number > count {
 			return nil, fmt.Errorf("mapping to %q: %s is not one of the %d wildcards * of %q", to, token, count, from)
 		}
-		m.made = append(m.made, mappedToken{token, number})
+		m.made = append(m.made, mappedToken{token, number, f})
 	}
 	if hasRest != endsWithRest {
 		return nil, fmt.Errorf("mapping from %q to %q: want the wildcard > at the end of both, or of none", from, to)
@@ -76,25 +87,26 @@ func NewMapping(from, to string) (*Mapping, error) {
 	return m, nil
 }
 
-// shorten replaces {{wildcard(1)}} by $1.
-func shorten(to string) string {
-	before, rest, found := strings.Cut(to, "{{")
-	call, after, closed := strings.Cut(rest, "}}")
-	if !found || !closed {
-		return to
+// NewTransform is like NewMapping, with the rules for the subject transforms of streams: an empty from
+// matches all subjects, and to must not have the wildcard *.
+func NewTransform(from, to string) (*Mapping, error) {
+	if slices.Contains(strings.Split(to, "."), "*") {
+		return nil, fmt.Errorf("mapping to %q: want {{wildcard(N)}} in place of *", to)
 	}
-	name, number, _ := strings.Cut(strings.ReplaceAll(call, " ", ""), "(")
-	if number, ok := strings.CutSuffix(number, ")"); ok && strings.EqualFold(name, "wildcard") {
-		return before + "$" + number + shorten(after)
-	}
-	return before + "{{" + call + "}}" + shorten(after)
+	return NewMapping(cmp.Or(from, ">"), to)
 }
+
+// Matches reports whether m converts a subject.
+func (m *Mapping) Matches(subject []byte) bool { return Match(m.from, subject) }
 
 // Reverse returns the mapping that undoes m. Each wildcard of m must be used exactly once.
 func (m *Mapping) Reverse() (*Mapping, error) {
 	numbers := make(map[int]int) // the new number by the old one
 	r := &Mapping{from: m.Pattern(), to: m.from}
 	for _, t := range m.made {
+		if t.function != nil {
+			return nil, fmt.Errorf("mapping to %q: only the function wildcard can be undone", m.to)
+		}
 		if t.number > 0 {
 			if numbers[t.number] != 0 {
 				return nil, fmt.Errorf("mapping to %q: a wildcard of %q is used twice", m.to, m.from)
@@ -119,7 +131,10 @@ func (m *Mapping) Reverse() (*Mapping, error) {
 func (m *Mapping) Pattern() string {
 	tokens := make([]string, len(m.made))
 	for i, t := range m.made {
-		if tokens[i] = t.text; t.number > 0 {
+		if t.function != nil && t.function.splits() {
+			return strings.Join(append(tokens[:i], ">"), ".")
+		}
+		if tokens[i] = t.text; t.number > 0 || t.function != nil {
 			tokens[i] = "*"
 		}
 	}
@@ -132,7 +147,7 @@ func (m *Mapping) Append(b, subject []byte) []byte {
 		return append(b, subject...)
 	}
 	var few [8][]byte
-	values := few[:0] // the tokens for the wildcards
+	whole, values := subject, few[:0] // values has the tokens for the wildcards
 	for _, t := range m.wanted {
 		if t.number == rest {
 			break // subject has the rest now
@@ -146,10 +161,12 @@ func (m *Mapping) Append(b, subject []byte) []byte {
 		if i > 0 {
 			b = append(b, '.')
 		}
-		switch t.number {
-		case 0:
+		switch {
+		case t.function != nil:
+			b = t.function.append(b, whole, values)
+		case t.number == 0:
 			b = append(b, t.text...)
-		case rest:
+		case t.number == rest:
 			b = append(b, subject...)
 		default:
 			b = append(b, values[t.number-1]...)

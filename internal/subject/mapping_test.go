@@ -36,7 +36,11 @@ func TestMapping(t *testing.T) {
 		{"a", "b.*", "not one of the 0 wildcards"},
 		{"a.>", "b", "wildcard > at the end of both"},
 		{"a", "b.>", "wildcard > at the end of both"},
-		{"a.*", "{{partition(3,1)}}", "only {{wildcard(N)}}"},
+		{"a.*", "{{other(1)}}", "unknown function"},
+		{"a.*", "x{{wildcard(1)}}", "want a whole token"},
+		{"a.*", "{{left(1)}}", "want 2 arguments"},
+		{"a.*", "{{partition(3,2)}}", "not one of the 1 wildcards"},
+		{"a.*", "{{random(-1)}}", "not a number"},
 		{"a..b", "c", "empty token"},
 		{"a", "", "is empty"},
 	} {
@@ -44,7 +48,7 @@ func TestMapping(t *testing.T) {
 			t.Errorf("from %q to %q: %v, want %s", c.from, c.to, err, c.want)
 		}
 	}
-	for to, want := range map[string]string{"$1": "not every wildcard", "$1.$1": "used twice"} {
+	for to, want := range map[string]string{"$1": "not every wildcard", "$1.$1": "used twice", "$1.{{left(2,1)}}": "can be undone"} {
 		m, err := NewMapping("*.*", to)
 		if err == nil {
 			_, err = m.Reverse()
