@@ -347,7 +347,7 @@ var pure = []string{
 	"broker/router.go", "broker/session.go", "broker/permissions.go", "broker/certificate.go",
 	"broker/jetstream/ack.go", "broker/jetstream/api*.go", "broker/jetstream/consumer*.go", "broker/jetstream/duplicates.go",
 	"broker/jetstream/engine.go", "broker/jetstream/consumerstate.go", "broker/jetstream/publish.go", "broker/jetstream/pull.go",
-	"broker/jetstream/push.go", "broker/jetstream/usage.go", "broker/jetstream/stream*.go", "broker/jetstream/timers.go",
+	"broker/jetstream/push.go", "broker/jetstream/source*.go", "broker/jetstream/usage.go", "broker/jetstream/stream*.go", "broker/jetstream/timers.go",
 	"internal/testbroker/faultproxy/activefaults.go", "internal/testbroker/faultproxy/lostconn.go", "internal/testbroker/faultproxy/dataqueue.go", "internal/testbroker/faultproxy/tap.go", "internal/testbroker/faultproxy/messages.go",
 	"internal/lab/detectorsim/congestion.go", "internal/lab/detectorsim/datagram.go", "internal/lab/detectorsim/detector.go", "internal/lab/detectorsim/distribution.go", "internal/lab/detectorsim/episodes.go",
 	"internal/lab/detectorsim/flow.go", "internal/lab/detectorsim/frontier.go", "internal/lab/detectorsim/measure.go", "internal/lab/detectorsim/model.go", "internal/lab/detectorsim/network.go",

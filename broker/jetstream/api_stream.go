@@ -16,7 +16,8 @@ type streamInfo struct {
 	State   streamState      `json:"state"`
 	Domain  string           `json:"domain,omitempty"`
 	Cluster *service.Cluster `json:"cluster,omitempty"`
-	Now     time.Time        `json:"ts"`
+	sourcesInfo
+	Now time.Time `json:"ts"`
 }
 
 type streamState = service.StreamState
@@ -46,6 +47,7 @@ func (s *stream) info() streamInfo {
 		NumSubjects: state.Subjects, Consumers: len(s.consumers.byName),
 		NumDeleted: state.Last + 1 - state.First - state.Messages,
 	}}
+	info.sourcesInfo = s.sourcesInfo()
 	if state.Last == 0 {
 		info.State.FirstSeq = 0 // the stream never had a message
 	}
@@ -148,7 +150,8 @@ func (e *engine) streamUpdate(r *apiRequest) (any, *apiError) {
 		return nil, err
 	}
 	check := func() *apiError {
-		return cmp.Or(config.checkReplicas(), config.checkUpdate(&s.config), e.checkOverlap(&config), e.checkReservation(&config))
+		return cmp.Or(config.checkReplicas(), config.checkUpdate(&s.config), config.checkMirrorUpdate(&s.config.sourcesConfig),
+			e.checkOverlap(&config), e.checkReservation(&config))
 	}
 	if err := check(); err != nil {
 		return nil, err

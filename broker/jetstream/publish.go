@@ -118,6 +118,7 @@ func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
 				e.wake(c)
 			}
 		}
+		s.wakeReaders()
 	}
 	s.lastMsgID = id
 	if id != "" {

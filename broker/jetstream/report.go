@@ -99,7 +99,8 @@ func (e *engine) report(q service.StreamQuery, info accountInfo) service.Account
 		return r
 	}
 	for _, s := range sorted(e.streams) {
-		detail := service.StreamDetail{Name: s.config.Name, Created: s.created, State: s.info().State, Cluster: e.cluster()}
+		stream := s.info()
+		detail := service.StreamDetail{Name: s.config.Name, Created: s.created, State: stream.State, Cluster: e.cluster(), Mirror: stream.Mirror, Sources: stream.Sources}
 		if q.Config {
 			config := s.config // a copy: it is encoded in another goroutine
 			detail.Config = &config

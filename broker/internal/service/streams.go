@@ -79,6 +79,8 @@ type StreamDetail struct {
 	State     StreamState    `json:"state"`
 	Cluster   *Cluster       `json:"cluster,omitempty"`
 	Consumers []ConsumerInfo `json:"consumer_detail,omitempty"`
+	Mirror    *SourceInfo    `json:"mirror,omitempty"`
+	Sources   []SourceInfo   `json:"sources,omitempty"`
 }
 
 // Cluster names the leader of a stream or consumer, as in nats-server's clusters. Vigil has no
