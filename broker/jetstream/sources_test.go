@@ -1,0 +1,302 @@
+package jetstream
+
+import (
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"vigil/broker/internal/service"
+	"vigil/broker/internal/store"
+	"vigil/internal/testenv"
+	"vigil/internal/wire"
+)
+
+// put creates or updates a stream in memory. more has further fields of its configuration.
+func (r *testEngine) put(name, more string) {
+	r.t.Helper()
+	verb := "STREAM.CREATE."
+	if r.engine.streams[name] != nil {
+		verb = "STREAM.UPDATE."
+	}
+	if got := r.send(sidAPI, apiPrefix+verb+name, "api", `{"name":"`+name+`","storage":"memory",`+more+`}`); r.engine.streams[name] == nil || strings.Contains(got[0], `"description"`) && !strings.Contains(got[0], `"config"`) {
+		r.t.Fatalf("%s%s: %v", verb, name, got)
+	}
+}
+
+// store publishes messages to the subject s.a.
+func (r *testEngine) store(payloads ...string) {
+	r.t.Helper()
+	for _, p := range payloads {
+		r.send(r.engine.streams["S"].sids["s.>"], "s.a", "", p)
+	}
+}
+
+// contentOf returns the messages of a stream as "<sequence>:<payload> ...".
+func contentOf(s *store.Stream) string {
+	var list []string
+	for m, ok, next := s.Next(0, nil, 1<<20); ok; m, ok, next = s.Next(next, nil, 1<<20) {
+		list = append(list, fmt.Sprintf("%d:%s", m.Seq, m.Payload))
+	}
+	return strings.Join(list, " ")
+}
+
+// expectCopy checks the messages of a stream, and the error code of its first origin.
+func (r *testEngine) expectCopy(name, content string, errCode int) {
+	r.t.Helper()
+	s, got := r.engine.streams[name], 0
+	if len(s.sources.copiers) > 0 && s.sources.copiers[0].problem != nil {
+		got = s.sources.copiers[0].problem.ErrCode
+	}
+	if contentOf(s.stored) != content || got != errCode {
+		r.t.Fatalf("%s has %q and the error %d, want %q and %d", name, contentOf(s.stored), got, content, errCode)
+	}
+}
+
+func TestOriginIsDeletedAndCreatedAgain(t *testing.T) {
+	r := newTestEngine(t)
+	var warnings []string
+	r.engine.warn = func(text string, args ...any) { warnings = append(warnings, fmt.Sprintln(text, args)) }
+	r.put("S", `"subjects":["s.>"],"allow_direct":true`)
+	r.put("M", `"mirror":{"name":"S"}`)
+	r.put("A", `"sources":[{"name":"S"}]`)
+	r.store("a", "b")
+	r.api("STREAM.DELETE.S", "")
+	r.advance(time.Hour)
+	r.expectCopy("M", "1:a 2:b", 10059)
+	r.expectCopy("A", "1:a 2:b", 10059)
+	if len(warnings) != 2 || !strings.Contains(warnings[0], "stream not found") {
+		t.Errorf("warnings: %q", warnings)
+	}
+	r.expect("mirror_direct", r.send(sidAPI, apiPrefix+"DIRECT.GET.S", "inbox", `{"seq":2,"no_hdr":true}`), "inbox: b")
+
+	r.put("S", `"subjects":["s.>"]`)
+	r.store("c", "d")
+	r.expectCopy("M", "1:a 2:b", 10029)
+	r.expectCopy("A", "1:a 2:b 3:c 4:d", 0)
+	r.store("e")
+	r.expectCopy("M", "1:a 2:b 3:e", 0)
+}
+
+func TestFullStreamCopiesLater(t *testing.T) {
+	r := newTestEngine(t)
+	r.put("S", `"subjects":["s.>"],"retention":"interest"`)
+	r.put("M", `"mirror":{"name":"S"},"max_msgs":2,"discard":"new"`)
+	r.store("a", "b", "c")
+	r.expectCopy("M", "1:a 2:b", 10077)
+	r.expectCopy("S", "3:c", 0)
+	if lag := r.engine.streams["M"].info().Mirror.Lag; lag != 1 {
+		t.Errorf("the lag is %d", lag)
+	}
+	r.api("STREAM.PURGE.M", "")
+	r.advance(localRetryDelay)
+	r.expectCopy("M", "3:c", 0)
+	r.expectCopy("S", "", 0)
+
+	r.put("M", `"subjects":["m"]`)
+	if n := len(r.engine.streams["S"].consumers.byName); n != 0 {
+		t.Errorf("without the mirror, the origin has %d consumers", n)
+	}
+}
+
+func TestSourceIsRemovedAndAddedAgain(t *testing.T) {
+	r := newTestEngine(t)
+	r.put("A", `"sources":[{"name":"S"}]`)
+	r.store("a")
+	r.put("A", `"subjects":["own"]`)
+	r.store("b")
+	r.expectCopy("A", "1:a", 0)
+	r.put("A", `"sources":[{"name":"S"}]`)
+	r.expectCopy("A", "1:a 2:b", 0)
+}
+
+func TestCopyingTakesSteps(t *testing.T) {
+	r := newTestEngine(t)
+	for range 3 * purgeStep {
+		r.engine.streams["S"].stored.Append(1, []byte("s.a"), nil, nil)
+	}
+	r.engine.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(sidAPI), Subject: []byte(apiPrefix + "STREAM.CREATE.A"), Reply: []byte("api"),
+		Content: []byte(`{"name":"A","storage":"memory","sources":[{"name":"S"}]}` + "\r\n")})
+	r.engine.runTimers()
+	s := r.engine.streams["A"]
+	if lag := s.info().Sources[0].Lag; lag != 2*purgeStep {
+		t.Errorf("after one step, the lag is %d", lag)
+	}
+	r.run()
+	m := store.Message{Seq: 3 * purgeStep, Subject: []byte("s.a"), Header: []byte("NATS/1.0\r\nA: b\r\n\r\n")}
+	if n := testing.AllocsPerRun(100, func() { m.Seq++; _ = s.sources.copiers[0].store(&m) }); n > 0 {
+		t.Errorf("a copy needs %v allocations", n)
+	}
+}
+
+// awaitCopies waits until a stream has n messages.
+func awaitCopies(t *testing.T, nc *nats.Conn, stream string, n int) {
+	t.Helper()
+	for end := time.Now().Add(testenv.Patience); ; time.Sleep(5 * time.Millisecond) {
+		info := ask(t, nc, "$JS.API.STREAM.INFO."+stream)
+		if info["state"].(map[string]any)["messages"] == float64(n) {
+			return
+		}
+		if time.Now().After(end) {
+			t.Fatalf("want %d messages: %v", n, info)
+		}
+	}
+}
+
+// The position does not depend on the copies: they may be gone at the restart.
+func TestCopyingContinuesAfterRestart(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for round := range 3 {
+		b := start(t, dir)
+		nc := connect(t, b.URL())
+		ask(t, nc, `$JS.API.STREAM.CREATE.S {"name":"S","subjects":["s"]}`)
+		ask(t, nc, `$JS.API.STREAM.CREATE.A {"name":"A","sources":[{"name":"S"}]}`)
+		ask(t, nc, `$JS.API.STREAM.CREATE.M {"name":"M","mirror":{"name":"A"}}`)
+		ask(t, nc, "s new")
+		awaitCopies(t, nc, "M", round+1)
+		if got := ask(t, nc, "$JS.API.STREAM.PURGE.A"); got["purged"] != 1.0 {
+			t.Fatalf("round %d: %v", round, got)
+		}
+		nc.Close()
+		stop(t, b)
+	}
+}
+
+func TestSourcesLikeStock(t *testing.T) {
+	t.Parallel()
+	p := brokerPair{t: t, dirs: [2]string{t.TempDir(), t.TempDir()}}
+	p.start()
+	defer p.stop()
+	// same sends a request to both brokers, and compares a part of the answers.
+	same := func(request string, part func(map[string]any) any) {
+		t.Helper()
+		ours, _ := json.Marshal(part(ask(t, p.sides[0].conn, request)))
+		if stock, _ := json.Marshal(part(ask(t, p.sides[1].conn, request))); string(ours) != string(stock) {
+			t.Errorf("%s:\nVigil       %s\nnats-server %s", request, ours, stock)
+		}
+	}
+	failure := func(answer map[string]any) any { return answer["error"] }
+	create := func(verb, name, more string) {
+		t.Helper()
+		same(fmt.Sprintf(`$JS.API.STREAM.%s.%s {"name":%[2]q,"storage":"memory",%s}`, verb, name, more), failure)
+	}
+	create("CREATE", "S", `"subjects":["s.>"],"max_msg_size":500,"allow_direct":true`)
+	for _, subject := range []string{"s.a", "s.b", "s.a", "s.c", "s.a", "s.b"} {
+		same(subject+" text", failure)
+	}
+	same(`$JS.API.STREAM.MSG.DELETE.S {"seq":3}`, failure)
+	same(`$JS.API.STREAM.MSG.DELETE.S {}`, failure)
+	same(`$JS.API.STREAM.MSG.GET.S {"seq":1,"max_bytes":5}`, failure)
+	for _, request := range []string{`{}`, `{"seq":1,"no_hdr":true}`, `{"multi_last":["s.*"]}`, `{"multi_last":["s.a","s.b"],"up_to_seq":4}`,
+		`{"multi_last":["s.*"],"seq":5}`, `{"multi_last":["s.*"],"batch":2}`, `{"multi_last":["x"]}`, `{"multi_last":["s.a"],"next_by_subj":"s.a"}`} {
+		if ours, stock := directAnswers(t, p.sides[0].conn, request), directAnswers(t, p.sides[1].conn, request); ours != stock {
+			t.Errorf("direct get %s:\nVigil       %s\nnats-server %s", request, ours, stock)
+		}
+	}
+
+	create("CREATE", "M", `"mirror":{"name":"S","opt_start_seq":2,"subject_transforms":[{"src":"s.a","dest":"m.a"},{"src":"s.b"}]}`)
+	create("CREATE", "A", `"sources":[{"name":"S","subject_transforms":[{"src":"s.*","dest":"a.{{wildcard(1)}}"}]}]`)
+	for _, side := range p.sides {
+		awaitCopies(t, side.conn, "M", 3)
+		awaitCopies(t, side.conn, "A", 5)
+	}
+	for seq := range 6 {
+		for _, stream := range []string{"M", "A"} {
+			same(fmt.Sprintf(`$JS.API.STREAM.MSG.GET.%s {"seq":%d}`, stream, seq+1), func(answer map[string]any) any {
+				var m struct {
+					Subject string
+					Hdrs    []byte
+				}
+				_ = json.Unmarshal(encodeConfig(answer["message"]), &m)
+				return m.Subject + string(m.Hdrs[:max(len(m.Hdrs)-len("identity\r\n\r\n"), 0)])
+			})
+		}
+	}
+	for _, stream := range []string{"M", "A"} {
+		same("$JS.API.STREAM.INFO."+stream, func(answer map[string]any) any {
+			var info struct {
+				Config struct {
+					MirrorDirect any `json:"mirror_direct"`
+				}
+				Mirror  service.SourceInfo
+				Sources [1]service.SourceInfo
+			}
+			_ = json.Unmarshal(encodeConfig(answer), &info)
+			info.Mirror.Active, info.Sources[0].Active = 0, 0
+			return info
+		})
+	}
+
+	for _, source := range []string{`"name":"a.b"`, `"name":"X"`, `"name":"S","filter_subject":"a","subject_transforms":[{"src":"b"}]`,
+		`"name":"S","subject_transforms":[{"src":"s.*"},{"src":"s.a"}]`, `"name":"S","subject_transforms":[{"src":"a..b"}]`,
+		`"name":"S","consumer":{"name":"c"}`, `"name":"S","external":{"api":"$JS.API"}`, `"name":"S","external":{"api":"a.*"}`,
+		`"name":"S","external":{"api":"a","deliver":"d.>"}`} {
+		create("CREATE", "X", `"mirror":{`+source+`}`)
+		create("CREATE", "X", `"sources":[{`+source+`}]`)
+	}
+	for _, more := range []string{`"subjects":["x"]`, `"first_seq":2`, `"sources":[{"name":"A"}]`, `"max_msg_size":10`} {
+		create("CREATE", "X", `"mirror":{"name":"S"},`+more)
+	}
+	create("CREATE", "X", `"sources":[{"name":"S"},{"name":"S"}]`)
+	create("UPDATE", "S", `"subjects":["s.>"],"sources":[{"name":"M"}]`)
+	create("UPDATE", "M", `"mirror":{"name":"A"}`)
+	create("UPDATE", "M", `"subjects":["m.>"]`)
+	same("m.a own", func(ack map[string]any) any { return ack["seq"] })
+}
+
+// directAnswers returns the answers to a direct get from the stream S, without their times.
+func directAnswers(t *testing.T, nc *nats.Conn, request string) (answers string) {
+	t.Helper()
+	sub, err := nc.SubscribeSync(nc.NewInbox())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := nc.PublishRequest("$JS.API.DIRECT.GET.S", sub.Subject, []byte(request)); err != nil {
+		t.Fatal(err)
+	}
+	for {
+		m, err := sub.NextMsg(testenv.Patience)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.Header.Del("Nats-Time-Stamp")
+		answers += fmt.Sprintln(m.Header, string(m.Data))
+		if m.Header.Get("Status") != "" || len(m.Header) == 0 {
+			return answers
+		}
+	}
+}
+
+func TestSourceParsers(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 200 {
+		want := remoteDelivery{random.Uint64() >> 1, random.Uint64N(1000), random.Uint64N(1000), random.Int64()}
+		names := pick(random, "S.c", "hub.account.S.c")
+		if got, ok := parseDelivery(fmt.Appendf(nil, "$JS.ACK.%s.1.%d.%d.%d.%d", names, want.streamSeq, want.consumerSeq, want.time, want.pending)); !ok || got != want {
+			t.Fatalf("%s: %v, want %v", names, got, want)
+		}
+		key, id := sourceKey{"S", pick(random, ">", "a\fb"), ">"}, pick(random, "", "identity")
+		line := appendSourceHeader(nil, key, &store.Message{Seq: want.streamSeq, Subject: []byte("a")}, id)
+		if k, seq, gotID := parseSourceHeader(string(line[len(headerStreamSource)+2 : len(line)-2])); k != key || seq != want.streamSeq || gotID != id {
+			t.Fatalf("%q: %v %d %q", line, k, seq, gotID)
+		}
+	}
+}
+
+func FuzzSourceParsers(f *testing.F) {
+	f.Add("$JS.ACK.S.c.1.2.3.4.5")
+	f.Add("S 7 > > a identity")
+	f.Fuzz(func(t *testing.T, text string) {
+		if d, ok := parseDelivery([]byte(text)); ok && (d.time < 0 || strings.Count(text, ".") < 8) {
+			t.Errorf("accepted as %v", d)
+		}
+		if key, _, _ := parseSourceHeader(text); !strings.HasPrefix(text, key.origin) {
+			t.Errorf("the origin is %q", key.origin)
+		}
+	})
+}
