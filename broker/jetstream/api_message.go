@@ -25,30 +25,26 @@ type getRequest struct {
 	Batch    int `json:"batch"`
 	MaxBytes int `json:"max_bytes"`
 
-	// Requests for the last messages of several subjects are refused.
-	MultiLast json.RawMessage `json:"multi_last"`
-	UpToSeq   json.RawMessage `json:"up_to_seq"`
-	UpToTime  json.RawMessage `json:"up_to_time"`
+	// MultiLast makes a direct get return the last message of each matching subject. Messages after
+	// UpToSeq or from UpToTime on do not count.
+	MultiLast filter     `json:"multi_last"`
+	UpToSeq   uint64     `json:"up_to_seq"`
+	UpToTime  *time.Time `json:"up_to_time"`
 }
 
-// wantsLastOfSeveral reports whether the client wants the last messages of several subjects, which is not
-// supported.
-func (r *getRequest) wantsLastOfSeveral() bool {
-	return !isEmpty(r.MultiLast) || !isEmpty(r.UpToSeq) || !isEmpty(r.UpToTime)
+// selectsNothing reports whether the request has no field that selects a message.
+func (r *getRequest) selectsNothing() bool {
+	return r.Seq == 0 && r.StartTime == nil && r.LastFor == "" && r.NextFor == "" && len(r.MultiLast) == 0
 }
 
-// invalidSelection reports whether the request selects no message, or has fields that exclude each
-// other, such as a sequence and a start time.
-func (r *getRequest) invalidSelection() bool {
-	starts := 0
-	for _, set := range []bool{r.Seq > 0, r.StartTime != nil, r.LastFor != ""} {
-		if set {
-			starts++
-		}
-	}
-	selectsNothing := starts == 0 && r.NextFor == ""
-	lastAndNext := r.LastFor != "" && r.NextFor != ""
-	return starts > 1 || selectsNothing || lastAndNext
+// hasConflict reports whether the request has fields that exclude each other, such as a sequence and
+// a start time.
+func (r *getRequest) hasConflict() bool {
+	severalMessages := r.Batch > 0 || len(r.MultiLast) > 0
+	return r.Seq > 0 && r.StartTime != nil ||
+		r.LastFor != "" && (r.Seq > 0 || r.StartTime != nil || r.NextFor != "" || severalMessages) ||
+		r.NextFor != "" && len(r.MultiLast) > 0 ||
+		r.UpToSeq > 0 && r.UpToTime != nil
 }
 
 // search looks for the message that a request selects.
@@ -103,7 +99,7 @@ func (e *engine) messageGet(r *apiRequest) (any, *apiError) {
 	if err := r.parse(&request); err != nil {
 		return nil, err
 	}
-	if request.invalidSelection() || request.wantsLastOfSeveral() || request.Batch != 0 {
+	if request.selectsNothing() || request.hasConflict() || len(request.MultiLast) > 0 || request.Batch > 0 || request.MaxBytes > 0 {
 		return nil, errBadRequest
 	}
 	s, err := e.stream(r)
@@ -141,7 +137,7 @@ func (e *engine) messageDelete(r *apiRequest) (any, *apiError) {
 		Seq     uint64 `json:"seq"`
 		NoErase bool   `json:"no_erase"` // ignored: the data stays on disk until its file is written again
 	}
-	if len(r.payload) == 0 {
+	if text := string(bytes.Join(bytes.Fields(r.payload), nil)); text == "" || text == "{}" {
 		return nil, errBadRequest
 	}
 	if err := r.parse(&request); err != nil {
@@ -170,29 +166,31 @@ func (e *engine) messageDelete(r *apiRequest) (any, *apiError) {
 func (e *engine) directGet(r *apiRequest) {
 	s := e.streams[r.names[0]]
 	if s == nil || !s.config.AllowDirect {
+		s = e.directMirror(r.names[0])
+	}
+	if s == nil || len(r.reply) == 0 {
 		e.noResponders(r.reply)
 		return
 	}
 	var request getRequest
-	inSubject := len(r.names) > 1 // the request's subject ends with the subject of the wanted message
-	if !inSubject && len(r.payload) == 0 {
-		e.out.status(r.reply, "408 Empty Request", "")
-		return
-	}
 	malformed := len(r.payload) > 0 && json.Unmarshal(r.payload, &request) != nil // unknown fields are ignored, as in nats-server
+	inSubject := len(r.names) > 1                                                 // the request's subject ends with the subject of the wanted message
 	// Permissions can allow only certain subjects. So the payload must not select another message.
-	payloadSelects := request.Seq > 0 || request.StartTime != nil || request.LastFor != "" || request.NextFor != "" || request.Batch != 0
-	selectsTwice := inSubject && payloadSelects
+	selectsTwice := inSubject && (!request.selectsNothing() || request.UpToSeq > 0 || request.UpToTime != nil)
 	if inSubject {
 		request.LastFor = strings.Join(r.names[1:], ".")
 	}
 	switch {
 	case malformed:
 		e.out.status(r.reply, "408 Malformed Request", "")
-	case selectsTwice:
+	case request.selectsNothing():
+		e.out.status(r.reply, "408 Empty Request", "")
+	case selectsTwice, request.hasConflict(), request.Batch < 0:
 		e.out.status(r.reply, "408 Bad Request", "")
-	case request.invalidSelection(), request.wantsLastOfSeveral(), request.Batch < 0, request.Batch > 0 && request.LastFor != "":
-		e.out.status(r.reply, "408 Bad Request", "")
+	case len(request.MultiLast) > 0:
+		if q := s.newMultiLast(&request, bytes.Clone(r.reply)); !q.step() {
+			s.startDirectJob(q.step, q.reply)
+		}
 	case request.Batch > 0:
 		b := &directBatch{search: s.newSearch(&request), reply: bytes.Clone(r.reply)}
 		if !b.step() {
@@ -220,8 +218,10 @@ func (q *search) sendDirect(reply []byte) bool {
 	switch out := &q.stream.engine.out; {
 	case !q.step():
 		return false
+	case q.found && q.request.NoHeader:
+		out.respond(reply, nil, q.message.Payload)
 	case q.found:
-		out.respond(reply, append(q.stream.directHeader(&q.message, q.request.NoHeader), "\r\n"...), q.message.Payload)
+		out.respond(reply, append(q.stream.directHeader(&q.message), "\r\n"...), q.message.Payload)
 	default:
 		out.status(reply, "404 Message Not Found", "")
 	}
@@ -229,15 +229,22 @@ func (q *search) sendDirect(reply []byte) bool {
 }
 
 // directHeader returns the header block of a message in a direct get, without the empty line at its
-// end. If withoutOwn is set, the block does not have the message's own headers.
-func (s *stream) directHeader(m *store.Message, withoutOwn bool) []byte {
-	header := m.Header
-	if withoutOwn {
-		header = nil
-	}
-	return fmt.Appendf(openHeader(header),
+// end.
+func (s *stream) directHeader(m *store.Message) []byte {
+	return fmt.Appendf(openHeader(m.Header),
 		"Nats-Stream: %s\r\nNats-Subject: %s\r\nNats-Sequence: %d\r\nNats-Time-Stamp: %s\r\n",
 		s.config.Name, m.Subject, m.Seq, unixTime(m.Time).Format(time.RFC3339Nano))
+}
+
+// batchHeader returns the header block of one of several messages in a direct get.
+func (s *stream) batchHeader(m *store.Message, pending, previous uint64) []byte {
+	return append(s.directHeader(m), batchPosition(pending, previous)+"\r\n"...)
+}
+
+// batchPosition returns the headers with the number of further messages and the sequence of the
+// previous one.
+func batchPosition(pending, previous uint64) string {
+	return fmt.Sprintf("Nats-Num-Pending: %d\r\nNats-Last-Sequence: %d\r\n", pending, previous)
 }
 
 // maxDirectBytes limits the total size of the messages of one direct get, in bytes.
@@ -281,14 +288,17 @@ func (b *directBatch) step() bool {
 			continue
 		}
 		b.pending--
-		header := fmt.Appendf(s.directHeader(&m, r.NoHeader), "Nats-Num-Pending: %d\r\nNats-Last-Sequence: %d\r\n\r\n", b.pending, b.last)
+		var header []byte
+		if !r.NoHeader {
+			header = s.batchHeader(&m, b.pending, b.last)
+		}
 		out.respond(b.reply, header, m.Payload)
 		b.last, b.sent, b.sentBytes = m.Seq, b.sent+1, b.sentBytes+len(m.Subject)+len(m.Header)+len(m.Payload)
 	}
 	if b.sent == 0 {
 		out.status(b.reply, "404 Message Not Found", "")
 	} else {
-		out.status(b.reply, "204 EOB", fmt.Sprintf("Nats-Num-Pending: %d\r\nNats-Last-Sequence: %d\r\n", b.pending, b.last))
+		out.status(b.reply, "204 EOB", batchPosition(b.pending, b.last))
 	}
 	return true
 }

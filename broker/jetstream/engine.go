@@ -57,6 +57,10 @@ type engine struct {
 	streamBySID map[string]*stream        // by subscription ID
 	listeners   map[string]func(*wire.Op) // by subscription ID, see listen
 	lastSID     int
+	// localReaders has the readers of mirrors and sources by the name of their origin, which need not
+	// exist.
+	localReaders map[string]map[*localReader]bool
+	copyBuffer   []byte // for reuse, see copier.convert
 	// subjectChanges is incremented whenever the subjects of a stream may have changed. A push
 	// consumer then calls streamsOf again, see pushState.streams.
 	subjectChanges uint64
@@ -80,7 +84,7 @@ type engine struct {
 func (s *sharedState) newEngine(account Account, domain string, subscriber func([]byte, bool) uint64, now int64) *engine {
 	e := &engine{sharedState: s, account: account, domain: domain, quotedDomain: quote(domain), findSubscriber: subscriber, now: now,
 		randomName: func() string { return rand.Text()[:12] }, streams: make(map[string]*stream), streamBySID: make(map[string]*stream),
-		listeners: make(map[string]func(*wire.Op))}
+		listeners: make(map[string]func(*wire.Op)), localReaders: make(map[string]map[*localReader]bool)}
 	e.findListener = func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) }
 	e.jobTimer = timer{at: math.MaxInt64, run: e.runJob}
 	e.timers.add(&e.jobTimer)
@@ -161,7 +165,9 @@ func (e *engine) restore(from *store.Store) error {
 			return fmt.Errorf("stream %s: %w", name, err)
 		}
 		// The limit may have been lowered since the stream was created.
-		saved.Config.Duplicates = lowestLimit(saved.Config.Duplicates, e.limits.DuplicateWindow)
+		if exceeds(saved.Config.Duplicates, e.limits.DuplicateWindow) {
+			saved.Config.Duplicates = e.limits.DuplicateWindow
+		}
 		s := e.addStream(saved.Config, saved.Created, st)
 		for _, name := range st.Consumers() {
 			if strings.HasPrefix(name, "*") { // data of the stream itself, see duplicatesName
@@ -333,6 +339,10 @@ func (e *engine) saveChanges(c *streamConsumer) {
 // runConsumer delivers messages, or removes the consumer if it was inactive for too long. It
 // returns the time at which it must be called again.
 func (e *engine) runConsumer(c *streamConsumer) (next int64) {
+	if r := c.stream.readerOf(c); r != nil { // a mirror or source takes the messages
+		r.wake()
+		return math.MaxInt64
+	}
 	env := e.newEnv(c.stream)
 	if c.isInactive(env) {
 		e.removeConsumer(c, "409 Consumer Deleted")

@@ -73,6 +73,7 @@ func (e *engine) suspend(out []byte, cause error) {
 		e.usage.add(s.usage, -1)
 		e.accountUsage.add(s.usage, -1)
 		e.timers.remove(&s.expiry)
+		s.suspendSources()
 		for _, c := range s.consumers.byName {
 			e.timers.remove(&c.timer)
 		}
@@ -121,6 +122,10 @@ func (e *engine) undo(op *wire.Op) bool {
 	case bytes.HasPrefix(header, []byte("NATS/1.0 100")):
 		// A heartbeat, or a request for flow control. It is dropped, and the consumer sends others
 		// later.
+	case bytes.HasPrefix(op.SID, []byte("$JS.FC.")):
+		// The answer of a mirror or source to flow control. It would ack messages whose copies are lost.
+	case bytes.HasPrefix(op.Reply, []byte(sourceReplyPrefix)): // a request to an origin
+		return false
 	case bytes.HasPrefix(header, []byte("NATS/1.0 ")), bytes.HasPrefix(op.SID, []byte("$JS.EVENT.")): // a status, or an event
 		return false
 	case bytes.Contains(header, []byte("\r\nNats-Last-Sequence: ")) && !bytes.Contains(header, []byte("\r\nNats-Num-Pending: ")):

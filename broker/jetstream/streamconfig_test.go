@@ -19,8 +19,8 @@ func TestUnsupportedFields(t *testing.T) {
 	}
 	r := newTestEngine(t)
 	r.api("CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{"name":"c","durable_name":"c","pause_until":"0001-01-01T00:00:00Z","priority_groups":null}}`)
-	if got := strings.Join(r.send(sidAPI, apiPrefix+"STREAM.CREATE.T", "api", `{"name":"T","storage":"memory","mirror":{"name":"S"}}`), ""); !strings.Contains(got, "10052") {
-		t.Errorf("a mirror: %s", got)
+	if got := strings.Join(r.send(sidAPI, apiPrefix+"STREAM.CREATE.T", "api", `{"name":"T","storage":"memory","placement":{"cluster":"east"}}`), ""); !strings.Contains(got, "10052") {
+		t.Errorf("a placement: %s", got)
 	}
 }
 

@@ -1,0 +1,141 @@
+package jetstream
+
+import (
+	"bytes"
+
+	"vigil/broker/internal/store"
+	"vigil/internal/subject"
+	"vigil/internal/wire"
+)
+
+// store stores a message of the origin. It skips a message that was copied before. After an error,
+// the reader must pass the same message again.
+func (c *copier) store(m *store.Message) *apiError {
+	if m.Seq <= c.copied() {
+		return nil
+	}
+	msg := c.convert(m)
+	if c.isMirror() {
+		if err := c.storeInMirror(&msg, m); err != nil {
+			return err
+		}
+		c.position.set(c.originID, 0)
+	} else {
+		if err := c.storeInSource(&msg); err != nil {
+			return err
+		}
+		c.position.set(c.originID, m.Seq)
+	}
+	c.retryDelay = 0
+	return nil
+}
+
+// storeInMirror stores a message with the sequence and time of its original.
+func (c *copier) storeInMirror(msg *newMessage, original *store.Message) *apiError {
+	s := c.stream
+	id := s.copiedID(msg)
+	if err := s.checkCopy(msg, id); err != nil {
+		return err
+	}
+	s.stored.Skip(original.Seq - 1)
+	s.add(msg, id, original.Time)
+	if s.config.MaxAge > 0 && s.stored.State().Messages == 1 { // add has assumed that the message is new
+		s.engine.timers.set(&s.expiry, s.engine.now)
+	}
+	return nil
+}
+
+// storeInSource stores a message, unless its message ID shows that it is a duplicate.
+func (c *copier) storeInSource(msg *newMessage) *apiError {
+	s, e := c.stream, c.stream.engine
+	id := s.copiedID(msg)
+	if id != "" {
+		s.duplicates.forget(e.now - int64(s.config.Duplicates))
+		if _, seen := s.duplicates.seqs[id]; seen {
+			return nil
+		}
+	}
+	if err := s.checkCopy(msg, id); err != nil {
+		return err
+	}
+	s.add(msg, id, e.wallTime(e.now))
+	return nil
+}
+
+// copiedID returns the message ID that the stream must remember, or "".
+func (s *stream) copiedID(msg *newMessage) string {
+	if s.config.Duplicates == 0 {
+		return ""
+	}
+	id, _ := wire.FindHeader(msg.header, headerMsgID)
+	return string(id)
+}
+
+// checkCopy returns an error if the stream cannot take a message now. The origin has checked the
+// message's headers.
+func (s *stream) checkCopy(msg *newMessage, id string) *apiError {
+	switch {
+	case s.config.Sealed:
+		return errSealed
+	case exceeds(int64(len(msg.header)+len(msg.payload)), s.config.MaxMsgSize):
+		return apiErrorf(400, 10054, "message size exceeds maximum allowed")
+	}
+	if err := s.engine.checkUsage(s, msg, id); err != nil {
+		return err
+	}
+	state := s.stored.State()
+	return s.checkLimits(msg, &state)
+}
+
+// maxCopyBuffer limits the buffer that an engine keeps for the next copy, in bytes.
+const maxCopyBuffer = 2 << 20
+
+// convert returns the message to store for a message of the origin. The result is valid until the
+// next call. It shares no memory with m, which a change of the store can make invalid.
+func (c *copier) convert(m *store.Message) newMessage {
+	e := c.stream.engine
+	b := c.appendSubject(e.copyBuffer[:0], m.Subject)
+	headerAt := len(b)
+	b = c.appendHeader(b, m)
+	payloadAt := len(b)
+	b = append(b, m.Payload...)
+	if cap(b) <= maxCopyBuffer {
+		e.copyBuffer = b
+	}
+	return newMessage{subject: b[:headerAt:headerAt], header: b[headerAt:payloadAt:payloadAt], payload: b[payloadAt:]}
+}
+
+// appendSubject appends a subject, as the first matching transform changes it.
+func (c *copier) appendSubject(b, original []byte) []byte {
+	for _, r := range c.renamings {
+		if subject.Match(r.pattern, original) {
+			return r.mapping.Append(b, original)
+		}
+	}
+	return append(b, original...)
+}
+
+// appendHeader appends the header block of a copy, if it needs one. Headers that were instructions
+// for the origin are left out.
+func (c *copier) appendHeader(b []byte, m *store.Message) []byte {
+	const firstLine = "NATS/1.0\r\n"
+	start := len(b)
+	b = append(b, firstLine...)
+	_, lines, _ := bytes.Cut(m.Header, []byte("\n"))
+	for line := range bytes.Lines(lines) {
+		line = bytes.TrimRight(line, "\r\n")
+		switch {
+		case len(line) == 0, bytes.HasPrefix(line, []byte("Nats-Expected-")), bytes.HasPrefix(line, []byte("Nats-Batch-")):
+		case !c.isMirror() && bytes.HasPrefix(line, []byte(headerStreamSource+":")): // the origin has sources, too
+		default:
+			b = append(append(b, line...), "\r\n"...)
+		}
+	}
+	if !c.isMirror() {
+		b = appendSourceHeader(b, c.key, m, c.originID)
+	}
+	if len(b) == start+len(firstLine) {
+		return b[:start]
+	}
+	return append(b, "\r\n"...)
+}

@@ -1,0 +1,251 @@
+package jetstream
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"time"
+)
+
+// localReader reads an origin of the same engine from the store. It uses a consumer only if the
+// user has given one, or if the origin's retention depends on consumers.
+type localReader struct {
+	*copier
+	origin   *stream         // nil while there is none
+	consumer *streamConsumer // nil without one
+	filter   filter
+	// next is the first sequence of the origin that is not examined yet. It is not used with a consumer.
+	next uint64
+}
+
+const (
+	// localRetryDelay is the longest wait after a problem. It is also the interval at which a reader
+	// checks that its consumer still exists.
+	localRetryDelay = time.Second
+	// ackByFlowControl is the ack policy of a consumer that a mirror or source reads.
+	ackByFlowControl = "flow_control"
+)
+
+func newLocalReader(c *copier) *localReader {
+	r := &localReader{copier: c, filter: c.config.filter()}
+	readers := c.stream.engine.localReaders
+	if readers[c.config.Name] == nil {
+		readers[c.config.Name] = make(map[*localReader]bool)
+	}
+	readers[c.config.Name][r] = true
+	return r
+}
+
+func (r *localReader) close() {
+	r.detach()
+	readers := r.stream.engine.localReaders
+	if delete(readers[r.config.Name], r); len(readers[r.config.Name]) == 0 {
+		delete(readers, r.config.Name)
+	}
+}
+
+func (r *localReader) deleteConsumer() {
+	e := r.stream.engine
+	if origin := e.streams[r.config.Name]; origin != nil && origin.consumers.byName[r.consumerName] != nil {
+		e.removeConsumer(origin.consumers.byName[r.consumerName], "409 Consumer Deleted")
+	}
+}
+
+func (r *localReader) run() (next int64) {
+	e := r.stream.engine
+	more, err := r.step()
+	if err == nil && r.isMirror() && (r.originReplaced() || r.aheadOfOrigin()) {
+		err = r.errSequencesUsed()
+	}
+	r.setProblem(err)
+	switch {
+	case more:
+		return e.now
+	case err != nil:
+		return r.retryLater(localRetryDelay)
+	}
+	r.caughtUp = true
+	if r.consumer != nil {
+		return after(e.now, localRetryDelay)
+	}
+	return math.MaxInt64
+}
+
+// step copies the next messages. more is set if there may be further ones.
+func (r *localReader) step() (more bool, err *apiError) {
+	if err := r.findOrigin(); err != nil {
+		return false, err
+	}
+	if err := r.findConsumer(); err != nil {
+		return false, err
+	}
+	if r.consumer != nil {
+		return r.readConsumer()
+	}
+	return r.readStore()
+}
+
+// findOrigin sets r.origin. The origin may have been deleted or replaced since the last step.
+func (r *localReader) findOrigin() *apiError {
+	e := r.stream.engine
+	if origin := e.streams[r.config.Name]; origin != r.origin {
+		if r.detach(); origin != nil {
+			r.attach(origin)
+		}
+	}
+	switch {
+	case r.origin != nil:
+		return nil
+	case e.suspended[r.config.Name] != nil:
+		return errUnavailable
+	}
+	return errNoStream
+}
+
+func (r *localReader) attach(origin *stream) {
+	r.origin, r.lastContact = origin, r.stream.engine.now
+	origin.sources.readers = append(origin.sources.readers, r)
+	r.originFound(origin.identity())
+	state := origin.stored.State()
+	if !r.isMirror() && r.aheadOfOrigin() { // the origin may be from an older backup
+		r.log("the origin of a source has lost messages: copying continues after its last one", "copied", r.copied(), "last", state.Last)
+		r.position.set(r.originID, state.Last)
+	}
+	start := r.consumerConfig()
+	r.next = max(start.OptStartSeq, state.First)
+	if start.OptStartTime != nil {
+		r.next = origin.stored.SeqAt(nanoseconds(*start.OptStartTime))
+	}
+	if r.isMirror() && r.next > 0 {
+		r.stream.stored.Skip(r.next - 1)
+	}
+}
+
+func (r *localReader) detach() {
+	if r.origin == nil {
+		return
+	}
+	e := r.stream.engine
+	r.origin.sources.readers = slices.DeleteFunc(r.origin.sources.readers, func(other *localReader) bool { return other == r })
+	if c := r.consumer; c != nil && e.streams[r.config.Name] == r.origin && r.origin.consumers.byName[c.name] == c {
+		e.wake(c) // it serves clients again
+	}
+	r.origin, r.consumer, r.lastContact = nil, nil, e.now
+}
+
+// aheadOfOrigin reports whether the stream has copied sequences that the origin has not reached.
+func (r *localReader) aheadOfOrigin() bool {
+	return r.copied() > r.origin.stored.State().Last && r.copied() >= r.config.OptStartSeq
+}
+
+// findConsumer sets r.consumer. It creates the consumer if the origin needs one.
+func (r *localReader) findConsumer() *apiError {
+	c, given := r.origin.consumers.byName[r.consumerName], r.config.Consumer != nil
+	if c != nil && c == r.consumer {
+		return nil
+	}
+	r.consumer = nil
+	switch {
+	case c == nil && given:
+		return errNoConsumer
+	case c == nil && r.origin.config.Retention == retentionLimits:
+		return nil
+	case c == nil:
+		c = r.stream.engine.makeConsumer(r.origin, r.durableConfig())
+	case c.config.AckPolicy != ackByFlowControl:
+		return r.errors.ackPolicy
+	case r.origin.readerOf(c) != nil:
+		return r.errCannotCopy("another stream already copies from the consumer %s", c.name)
+	case !given: // the source's filter may have changed
+		config, wanted := c.config, r.consumerConfig()
+		config.FilterSubject, config.FilterSubjects = wanted.FilterSubject, wanted.FilterSubjects
+		if err := r.stream.engine.updateConsumer(c, config); err != nil {
+			return err
+		}
+	}
+	r.consumer, c.redeliveries = c, nil
+	for _, seq := range slices.Sorted(maps.Keys(c.unacked.bySeq)) { // a client has not acked them: they come first, in their order
+		c.unacked.get(seq).queued = false
+		c.undelivered(seq)
+	}
+	return nil
+}
+
+// durableConfig returns the configuration of a consumer that keeps messages in the origin until
+// they are copied. Its deliver subject is never used.
+func (r *localReader) durableConfig() consumerConfig {
+	config := r.consumerConfig()
+	config.Durable, config.DeliverSubject = config.Name, "$JS.S."+config.Name
+	config.AckPolicy, config.MaxDeliver, config.MaxAckPending = ackByFlowControl, -1, defaultMaxAckPending
+	return config
+}
+
+// readerOf returns the reader that takes the messages of one of the stream's consumers, or nil.
+func (s *stream) readerOf(c *streamConsumer) *localReader {
+	for _, r := range s.sources.readers {
+		if r.consumer == c {
+			return r
+		}
+	}
+	return nil
+}
+
+// readStore does a step without a consumer.
+func (r *localReader) readStore() (more bool, err *apiError) {
+	origin := r.origin.stored
+	for steps := purgeStep; r.next <= origin.State().Last; {
+		if steps <= 0 {
+			return true, nil
+		}
+		r.next = max(r.next, origin.State().First)
+		m, found, next := origin.Next(r.next, r.filter, searchStep)
+		steps -= m.Steps() + int(min(next-r.next, searchStep))/8 // skipping a message costs less than copying it
+		if !found {
+			steps = 0
+		} else if err := r.store(&m); err != nil {
+			return false, err
+		}
+		r.next = next
+	}
+	return false, nil
+}
+
+// readConsumer does a step with a consumer. It acks each message together with its copy.
+func (r *localReader) readConsumer() (more bool, err *apiError) {
+	e, c := r.stream.engine, r.consumer
+	env := e.newEnv(r.origin)
+	defer e.saveChanges(c)
+	c.lastActive = e.now
+	for steps := purgeStep; steps > 0; {
+		m, result := c.nextMessage(env)
+		if result != messageFound {
+			return result == notYet && m.Seq == 0, nil // a message that is not due yet waits for the next check
+		}
+		if err := r.store(&m); err != nil {
+			return false, err
+		}
+		c.delivered = sequencePair{c.delivered.consumer + 1, max(c.delivered.stream, m.Seq)}
+		c.deliveredAt, c.ackedAt = e.now, e.now
+		c.recordDelivery(&m, c.unacked.get(m.Seq), 0, e.now)
+		c.ack(m.Seq)
+		steps -= m.Steps()
+	}
+	return true, nil
+}
+
+func (r *localReader) lag() uint64 {
+	switch {
+	case r.origin == nil || r.stream.engine.streams[r.config.Name] != r.origin:
+		return 0
+	case r.consumer != nil:
+		return r.consumer.pending + uint64(len(r.consumer.unacked.bySeq))
+	}
+	origin := r.origin.stored
+	switch state := origin.State(); {
+	case r.next > state.Last:
+		return 0
+	case !origin.PrepareCount(r.next, r.filter, countStep): // the exact number would take too long
+		return min(state.Last+1-r.next, state.Messages)
+	}
+	return origin.Count(r.next, r.filter)
+}

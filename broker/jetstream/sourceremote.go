@@ -1,0 +1,313 @@
+package jetstream
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"time"
+
+	"vigil/broker/internal/store"
+	"vigil/internal/subject"
+	"vigil/internal/wire"
+)
+
+// remoteReader reads an origin in another account or domain. It is a client of the origin's API, and
+// gets the messages from a push consumer. It uses the same subjects as nats-server, so the same
+// exports and imports work. After any problem, it requests the consumer again.
+type remoteReader struct {
+	*copier
+	state remoteState
+	// unsubscribe ends the subscription for the answer or for the messages. It is nil in remoteWaiting.
+	unsubscribe    func()
+	deliverSubject string
+	// deadline is the time at which the state ends.
+	deadline int64
+	// withoutSourcing is set for an attempt with an older nats-server, which has no sourcing consumers.
+	withoutSourcing bool
+	// delivered is the number of the consumer's last delivery, and pending its number of further
+	// messages.
+	delivered, pending uint64
+	// stalls counts the heartbeats in a row that show a flow control request without an answer.
+	stalls int
+}
+
+type remoteState uint8
+
+const (
+	remoteWaiting   remoteState = iota // for the next attempt
+	remoteRequested                    // the consumer
+	remoteReceiving
+)
+
+const (
+	// remoteTimeout limits the wait for an answer, and for the next message or heartbeat. The origin
+	// sends a heartbeat every second.
+	remoteTimeout = 5 * time.Second
+	// remoteRetryDelay is the longest wait after a problem. Each attempt can make the origin send
+	// megabytes.
+	remoteRetryDelay = 8 * time.Second
+	// maxStalls is the number of stalls from which the answers to flow control count as lost.
+	maxStalls = 3
+	// sourceReplyPrefix begins the reply subject of a request to an origin.
+	sourceReplyPrefix = "$JSC.R."
+	// headerOriginID has the expected identity of the origin in a request, and its identity in the answer.
+	headerOriginID = "Nats-Stream-Identity"
+)
+
+func (r *remoteReader) lag() uint64 { return r.pending }
+
+func (r *remoteReader) close() {
+	if r.unsubscribe != nil {
+		r.unsubscribe()
+	}
+	r.state, r.unsubscribe = remoteWaiting, nil
+}
+
+func (r *remoteReader) run() (next int64) {
+	switch {
+	case r.stream.engine.now < r.deadline:
+	case r.state == remoteWaiting:
+		r.requestConsumer()
+	case r.state == remoteRequested:
+		r.fail(r.errCannotCopy("no answer from %s within %v", r.config.External.API, remoteTimeout))
+	default:
+		r.fail(r.errCannotCopy("no message or heartbeat from the origin on %s.* for %v", r.deliverPrefix(), remoteTimeout))
+	}
+	return r.deadline
+}
+
+// enter changes to a state with a subscription.
+func (r *remoteReader) enter(state remoteState, subject string, handle func(*wire.Op)) {
+	e := r.stream.engine
+	r.close()
+	r.state, r.unsubscribe, r.deadline = state, e.listen(subject, handle), after(e.now, remoteTimeout)
+	e.timers.set(&r.timer, r.deadline)
+}
+
+// fail reports a problem, and ends the attempt.
+func (r *remoteReader) fail(err *apiError) {
+	r.setProblem(err)
+	r.retry()
+}
+
+// retry ends the attempt, and schedules the next one.
+func (r *remoteReader) retry() {
+	r.close()
+	r.deadline, r.withoutSourcing = r.retryLater(remoteRetryDelay), false
+	r.stream.engine.timers.set(&r.timer, r.deadline)
+}
+
+// apiSubject returns the subject of a request to the origin's API, such as CONSUMER.DELETE.
+func (r *remoteReader) apiSubject(verb string) string {
+	return r.config.External.API + "." + verb + "." + r.config.Name
+}
+
+// deliverPrefix returns the deliver subject without its last token.
+func (r *remoteReader) deliverPrefix() string {
+	prefix := cmp.Or(r.config.External.Deliver, "$JS")
+	if r.isMirror() {
+		return prefix + ".M"
+	}
+	return prefix + ".S"
+}
+
+// requestConsumer creates a consumer on the origin, or resets the given one to its first unacked
+// message.
+func (r *remoteReader) requestConsumer() {
+	e := r.stream.engine
+	var target string
+	var header, payload []byte
+	if given := r.config.Consumer; given != nil {
+		target, r.deliverSubject = r.apiSubject("CONSUMER.RESET")+"."+given.Name, given.DeliverSubject
+	} else {
+		r.deliverSubject = r.deliverPrefix() + "." + e.randomName()
+		target, payload = r.createRequest()
+	}
+	if !r.withoutSourcing { // a mirror expects no identity: it continues with a new origin, if it can
+		expected := r.position.originID
+		if r.isMirror() {
+			expected = ""
+		}
+		header = fmt.Appendf(nil, "NATS/1.0\r\nNats-Required-Api-Level: 4\r\n%s: %s\r\n\r\n", headerOriginID, expected)
+	}
+	reply := sourceReplyPrefix + e.randomName()
+	r.enter(remoteRequested, reply, r.handleAnswer)
+	e.out.message([]byte(target), []byte(target), []byte(reply), header, payload)
+}
+
+// createRequest returns the request for a consumer. With "sourcing", the origin chooses its kind: a
+// durable consumer if the origin's retention depends on acks, and otherwise a temporary one.
+func (r *remoteReader) createRequest() (target string, payload []byte) {
+	config := r.consumerConfig()
+	config.DeliverSubject, config.InactiveThreshold = r.deliverSubject, 2*remoteTimeout
+	config.AckPolicy, config.MaxDeliver = ackNone, 1
+	if r.withoutSourcing {
+		config.Name += "_" + r.stream.engine.randomName()
+	}
+	target = r.apiSubject("CONSUMER.CREATE")
+	if config.FilterSubject != "" { // the origin's account may export only this filter
+		target += "." + config.Name + "." + config.FilterSubject
+	}
+	type sourcingConfig struct {
+		consumerConfig
+		Direct   bool `json:"direct"`
+		Sourcing bool `json:"sourcing,omitempty"`
+	}
+	return target, encodeConfig(map[string]any{"stream_name": r.config.Name, "config": sourcingConfig{config, true, !r.withoutSourcing}})
+}
+
+// deleteConsumer makes one attempt. A temporary consumer also ends by itself.
+func (r *remoteReader) deleteConsumer() {
+	e := r.stream.engine
+	target := []byte(r.apiSubject("CONSUMER.DELETE") + "." + r.consumerName)
+	e.out.message(target, target, []byte(sourceReplyPrefix+e.randomName()), nil, nil) // the API ignores a request without a reply subject
+}
+
+// handleAnswer handles the answer to requestConsumer.
+func (r *remoteReader) handleAnswer(op *wire.Op) {
+	var answer struct {
+		Error  *apiError `json:"error"`
+		Config *struct {
+			AckPolicy string `json:"ack_policy"`
+		} `json:"config"`
+		Delivered sequenceInfo `json:"delivered"`
+		Pending   uint64       `json:"num_pending"`
+	}
+	originID, _ := wire.FindHeader(op.Header(), headerOriginID)
+	invalid := json.Unmarshal(op.Payload(), &answer) != nil || answer.Error == nil && answer.Config == nil
+	given := r.config.Consumer != nil
+	switch {
+	case isNoResponders(op) && given:
+		r.fail(r.errCannotCopy("no responders on %s, or the consumer %s does not exist", r.config.External.API, r.consumerName))
+	case isNoResponders(op):
+		r.fail(r.errCannotCopy("no responders on %s", r.config.External.API))
+	case invalid:
+		r.fail(r.errCannotCopy("invalid consumer create response"))
+	case answer.Error != nil:
+		r.handleRefusal(answer.Error)
+	case given && answer.Config.AckPolicy != ackByFlowControl:
+		r.fail(r.errors.ackPolicy)
+	case r.originFound(string(originID)) && !given: // the consumer starts at a sequence of the earlier origin
+		r.deleteConsumer()
+		r.retry()
+	default:
+		if r.isMirror() && answer.Delivered.Consumer == 0 {
+			r.stream.stored.Skip(answer.Delivered.Stream)
+		}
+		r.delivered, r.pending, r.stalls = 0, answer.Pending, 0
+		r.enter(remoteReceiving, r.deliverSubject, r.handleDelivery)
+	}
+}
+
+// handleRefusal handles an error in the answer to requestConsumer.
+func (r *remoteReader) handleRefusal(err *apiError) {
+	const invalidJSON, levelTooLow, otherIdentity = 10025, 10185, 10225
+	switch {
+	case (err.ErrCode == invalidJSON || err.ErrCode == levelTooLow) && !r.withoutSourcing:
+		r.withoutSourcing = true
+		r.requestConsumer()
+	case err.ErrCode == otherIdentity && !r.isMirror():
+		r.startAgain()
+		r.retry()
+	default:
+		r.fail(err)
+	}
+}
+
+// handleDelivery handles a message to the deliver subject.
+func (r *remoteReader) handleDelivery(op *wire.Op) {
+	now := r.stream.engine.now
+	r.lastContact, r.deadline = now, after(now, remoteTimeout) // the timer is set again when it fires
+	if bytes.HasPrefix(op.Header(), []byte("NATS/1.0 100")) {
+		r.handleControl(op)
+		return
+	}
+	d, ok := parseDelivery(op.Reply)
+	switch {
+	case !ok: // not from a consumer
+	case d.consumerSeq != r.delivered+1: // a message was lost on the way
+		r.fail(r.errMissed())
+	default:
+		r.delivered, r.pending, r.stalls = d.consumerSeq, d.pending, 0
+		if err := r.store(&store.Message{Seq: d.streamSeq, Time: d.time, Subject: op.Subject, Header: op.Header(), Payload: op.Payload()}); err != nil {
+			r.pending++
+			r.fail(err)
+			return
+		}
+		r.working()
+	}
+}
+
+func (r *remoteReader) errMissed() *apiError {
+	return r.errCannotCopy("messages from the origin did not arrive; they are requested again")
+}
+
+// handleControl handles a heartbeat or a flow control request.
+func (r *remoteReader) handleControl(op *wire.Op) {
+	if len(op.Reply) > 0 {
+		r.confirm(op.Reply)
+		return
+	}
+	text, _ := wire.FindHeader(op.Header(), "Nats-Last-Consumer")
+	last, _ := strconv.ParseUint(string(text), 10, 64)
+	stalled, _ := wire.FindHeader(op.Header(), "Nats-Consumer-Stalled")
+	switch {
+	case last > 0 && last != r.delivered:
+		r.fail(r.errMissed())
+	case subject.ValidPublish(stalled):
+		r.confirm(stalled)
+		if r.stalls++; r.stalls >= maxStalls {
+			r.setProblem(apiErrorf(500, 10228, "stream source consumer stalled on flow control"))
+		}
+	default:
+		r.stalls, r.retryDelay = 0, 0
+		r.working()
+	}
+}
+
+// confirm answers a flow control request. For a durable consumer, the answer acks all copied
+// messages. Like all output, it is sent after their commit.
+func (r *remoteReader) confirm(reply []byte) {
+	header := fmt.Appendf(nil, "NATS/1.0\r\nNats-Last-Consumer: %d\r\nNats-Last-Stream: %d\r\n\r\n", r.delivered, r.copied())
+	r.stream.engine.out.respond(reply, header, nil)
+}
+
+// working must be called when the consumer has shown that it works.
+func (r *remoteReader) working() {
+	if r.originReplaced() {
+		r.setProblem(r.errSequencesUsed())
+		return
+	}
+	r.problem, r.caughtUp = nil, r.caughtUp || r.pending < caughtUpLag
+}
+
+// remoteDelivery has the values in the ack subject of a delivered message.
+type remoteDelivery struct {
+	streamSeq, consumerSeq, pending uint64
+	time                            int64
+}
+
+// parseDelivery parses an ack subject, see parseAck. It also accepts the longer form of
+// nats-server, which has a domain and an account before the stream.
+func parseDelivery(s []byte) (d remoteDelivery, ok bool) {
+	const shortForm, longForm = 9, 11 // tokens; the long form can have more
+	var tokens [longForm][]byte
+	n := 0
+	for more := bytes.HasPrefix(s, []byte("$JS.ACK.")); more && n < longForm; n++ {
+		tokens[n], s, more = subject.Cut(s)
+	}
+	if n != shortForm && n != longForm {
+		return d, false
+	}
+	var values [4]uint64
+	for i, token := range tokens[n-len(values) : n] {
+		v, err := strconv.ParseUint(string(token), 10, 63)
+		if err != nil {
+			return d, false
+		}
+		values[i] = v
+	}
+	return remoteDelivery{streamSeq: values[0], consumerSeq: values[1], time: int64(values[2]), pending: values[3]}, true
+}
