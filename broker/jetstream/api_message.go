@@ -10,6 +10,7 @@ import (
 
 	"vigil/broker/internal/store"
 	"vigil/internal/subject"
+	"vigil/internal/wire"
 )
 
 // getRequest is a request for one message: the message with a sequence, the last message of a
@@ -172,11 +173,15 @@ func (e *engine) directGet(r *apiRequest) {
 		e.noResponders(r.reply)
 		return
 	}
+	if level, ok := wire.FindHeader(r.header, "Nats-Required-Api-Level"); ok && !hasLevel(string(level)) {
+		e.out.status(r.reply, "412 Required Api Level", "")
+		return
+	}
 	var request getRequest
 	malformed := len(r.payload) > 0 && json.Unmarshal(r.payload, &request) != nil // unknown fields are ignored, as in nats-server
 	inSubject := len(r.names) > 1                                                 // the request's subject ends with the subject of the wanted message
 	// Permissions can allow only certain subjects. So the payload must not select another message.
-	selectsTwice := inSubject && (!request.selectsNothing() || request.UpToSeq > 0 || request.UpToTime != nil)
+	selectsTwice := inSubject && (!request.selectsNothing() || request.Batch != 0 || request.UpToSeq > 0 || request.UpToTime != nil)
 	if inSubject {
 		request.LastFor = strings.Join(r.names[1:], ".")
 	}
