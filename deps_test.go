@@ -92,8 +92,12 @@ var allowed = map[string]struct {
 		ours:   []string{"vigil/internal/subject"},
 		reason: "the store only writes and reads messages, and does not depend on the broker",
 	},
+	"vigil/broker/internal/archive": {
+		others: []string{"github.com/klauspost/compress", "github.com/minio/highwayhash"},
+		reason: "the formats of backups are nats-server's, with its compression and checksums, and do not depend on the store",
+	},
 	"vigil/broker/jetstream": {
-		ours:   []string{"vigil/broker", "vigil/broker/internal/service", "vigil/broker/internal/store", "vigil/internal/subject", "vigil/internal/wire"},
+		ours:   []string{"vigil/broker", "vigil/broker/internal/archive", "vigil/broker/internal/service", "vigil/broker/internal/store", "vigil/internal/subject", "vigil/internal/wire"},
 		others: []string{"github.com/robfig/cron"},
 		reason: "streams use the broker, but the broker does not import them; programs without streams do not link them",
 	},

@@ -26,7 +26,8 @@ const participantPending = 1 << 30
 
 // joinParticipants starts the participants.
 func (b *Broker) joinParticipants() error {
-	access := service.Access{In: b.accountOf, MemoryBudget: b.cfg().MemoryBudget, ServerName: b.info.ServerName}
+	access := service.Access{In: b.accountOf, MemoryBudget: b.cfg().MemoryBudget, ServerName: b.info.ServerName,
+		MaxPayload: func() int { return b.cfg().MaxPayload }, SystemAccount: func() string { return b.cfg().SystemAccount }}
 	for _, p := range b.cfg().Participants {
 		if err := p.Join(access); err != nil {
 			_ = b.Shutdown(context.Background()) // does not block: there are no clients yet

@@ -56,6 +56,15 @@ var apiHandlers = append([]apiHandler{
 	{"STREAM.LIST", 0, "stream_list", (*engine).streamList},
 	{"STREAM.MSG.GET.", 1, "stream_msg_get", (*engine).messageGet},
 	{"STREAM.MSG.DELETE.", 1, "stream_msg_delete", (*engine).messageDelete},
+	{"STREAM.SNAPSHOT.", 1, "stream_snapshot", (*engine).streamSnapshot},
+	{"STREAM.RESTORE.", 1, "stream_restore", (*engine).streamRestore},
+	{"STREAM.LEADER.STEPDOWN.", 1, "stream_leader_stepdown", needsCluster},
+	{"STREAM.PEER.REMOVE.", 1, "stream_remove_peer", needsCluster},
+	{"STREAM.PEER.EVACUATE.", 1, "stream_evacuate_peer", needsCluster},
+	{"STREAM.CANCEL_MOVE.", 1, "stream_cancel_move", needsCluster},
+	{"CONSUMER.LEADER.STEPDOWN.", 2, "consumer_leader_stepdown", needsCluster},
+	{"CONSUMER.PEER.REMOVE.", 2, "consumer_remove_peer", needsCluster},
+	{"CONSUMER.PEER.EVACUATE.", 2, "consumer_evacuate_peer", needsCluster},
 }, consumerHandlers...)
 
 const apiPrefix = "$JS.API."
@@ -132,12 +141,18 @@ func (e *engine) handleRequest(op *wire.Op) {
 		e.answer(r, answer, err)
 		return
 	}
-	if clusterRequests.MatchString(subject) {
-		e.refuse(op, apiErrorf(503, 10010, "JetStream clustering support required"))
-		return
+	switch {
+	case clusterRequests.MatchString(subject):
+		e.refuse(op, errNoCluster)
+	case strings.HasPrefix(subject, purgeVerb):
+		e.refuse(op, apiErrorf(400, errBadRequest.ErrCode, "%s is only for the system account", subject))
+	default:
+		e.refuse(op, apiErrorf(400, errBadRequest.ErrCode, "%s is not supported", subject))
 	}
-	e.refuse(op, apiErrorf(400, errBadRequest.ErrCode, "%s is not supported", subject))
 }
+
+// needsCluster is the handler for requests about the replicas of a stream or consumer.
+func needsCluster(*engine, *apiRequest) (any, *apiError) { return nil, errNoCluster }
 
 // publishThroughDomain stores a message for a key-value or object bucket that a client has sent
 // with the prefix of the domain. For example, the subject $JS.hub.API.$KV.B.key means $KV.B.key.
@@ -171,10 +186,14 @@ func (e *engine) answer(r *apiRequest, answer any, err *apiError) {
 type encodedJSON [][]byte
 
 // Refuse implements [service.Refuser]. For an API request from an account without JetStream, it
-// returns an answer with an error. For all other subjects and accounts, it returns nil.
+// returns an answer with an error. It also answers the system account's requests to purge an account.
+// For all other subjects and accounts, it returns nil.
 func (s *streamService) Refuse(account string, subject []byte) []byte {
 	if !bytes.HasPrefix(subject, []byte(apiPrefix)) || slices.ContainsFunc(s.accounts, func(a Account) bool { return a.Name == account }) {
 		return nil
+	}
+	if name, ok := strings.CutPrefix(string(subject), apiPrefix+purgeVerb); ok && account == s.access.SystemAccount() {
+		return s.startPurge(name)
 	}
 	for _, api := range apiHandlers {
 		if strings.HasPrefix(string(subject[len(apiPrefix):]), api.verb) {
@@ -187,13 +206,13 @@ func (s *streamService) Refuse(account string, subject []byte) []byte {
 	return nil
 }
 
-// clusterRequests matches requests that only a cluster can handle.
-var clusterRequests = regexp.MustCompile(`^(META|SERVER)\.|\.(PEER|LEADER|CANCEL_MOVE|MOVE)\.`)
+// clusterRequests matches the requests about a whole cluster.
+var clusterRequests = regexp.MustCompile(`^(META|SERVER|ACCOUNT\.STREAM)\.`)
 
 // refuse sends an error as the answer to a request. It is for requests that have no handler.
 func (e *engine) refuse(op *wire.Op, err *apiError) {
 	e.errors++
-	h := newHead("error")
+	h := newHead("system")
 	h.Error = err
 	e.out.json(op.Reply, h)
 }

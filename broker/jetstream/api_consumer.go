@@ -121,9 +121,6 @@ func (e *engine) consumerCreate(r *apiRequest) (any, *apiError) {
 	case c == nil && action == "update":
 		return nil, apiErrorf(400, 10149, "consumer does not exist")
 	}
-	if config.DeliverSubject != "" && slices.ContainsFunc(s.config.Subjects, func(own string) bool { return subject.Overlap(own, config.DeliverSubject) }) {
-		return nil, apiErrorf(400, 10081, "consumer deliver subject forms a cycle")
-	}
 	if err := s.checkNewConsumer(&config, c); err != nil {
 		return nil, err
 	}
@@ -150,6 +147,9 @@ func (e *engine) consumerCreate(r *apiRequest) (any, *apiError) {
 // checkNewConsumer returns an error if the stream cannot have a consumer with that configuration.
 // existing is the consumer to update, or nil for a new one.
 func (s *stream) checkNewConsumer(config *consumerConfig, existing *streamConsumer) *apiError {
+	if config.DeliverSubject != "" && slices.ContainsFunc(s.config.Subjects, func(own string) bool { return subject.Overlap(own, config.DeliverSubject) }) {
+		return apiErrorf(400, 10081, "consumer deliver subject forms a cycle")
+	}
 	if existing == nil && s.atConsumerLimit() {
 		return apiErrorf(400, 10026, "maximum consumers limit reached")
 	}

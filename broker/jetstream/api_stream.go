@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/service"
+	"vigil/broker/internal/store"
 	"vigil/internal/subject"
 )
 
@@ -94,6 +95,28 @@ func (e *engine) checkOverlap(config *streamConfig) *apiError {
 	return nil
 }
 
+// storeFor returns the store for a stream. It returns nil if there is no directory for streams on disk.
+func (e *engine) storeFor(config *streamConfig) *store.Store {
+	if config.Storage == storageMemory {
+		return e.memory
+	}
+	return e.disk
+}
+
+// checkNewStream returns an error if the account cannot have another stream with that configuration.
+func (e *engine) checkNewStream(config *streamConfig) *apiError {
+	if err := e.checkOverlap(config); err != nil {
+		return err
+	}
+	if e.storeFor(config) == nil {
+		return errStorage
+	}
+	if limit := e.account.MaxStreams; limit > 0 && len(e.streams) >= limit {
+		return apiErrorf(400, 10027, "maximum number of streams reached")
+	}
+	return e.checkReservation(config)
+}
+
 func (e *engine) streamCreate(r *apiRequest) (any, *apiError) {
 	config, err := e.parseStreamConfig(r)
 	if err != nil {
@@ -111,24 +134,14 @@ func (e *engine) streamCreate(r *apiRequest) (any, *apiError) {
 		}
 		return streamResponse{responseHead: newHead("stream_create"), streamInfo: s.info()}, nil
 	}
-	if err := e.checkOverlap(&config); err != nil {
-		return nil, err
+	if e.isBeingRestored(config.Name) {
+		return nil, apiErrorf(400, 10058, "stream name already in use by a restore")
 	}
-	target := e.disk
-	if config.Storage == storageMemory {
-		target = e.memory
-	}
-	if target == nil { // there is no directory for streams on disk
-		return nil, errStorage
-	}
-	if limit := e.account.MaxStreams; limit > 0 && len(e.streams) >= limit {
-		return nil, apiErrorf(400, 10027, "maximum number of streams reached")
-	}
-	if err := e.checkReservation(&config); err != nil {
+	if err := e.checkNewStream(&config); err != nil {
 		return nil, err
 	}
 	created := unixTime(e.wallTime(e.now))
-	stored := target.Create(e.account.storedName(config.Name), config.storeLimits(), storedConfig[streamConfig]{config, created}.encode())
+	stored := e.storeFor(&config).Create(e.account.storedName(config.Name), config.storeLimits(), storedConfig[streamConfig]{config, created}.encode())
 	if config.FirstSeq > 1 {
 		stored.Skip(config.FirstSeq - 1)
 	}

@@ -22,6 +22,8 @@ type sharedState struct {
 	// full. nil means no limit.
 	takeSpace func(size int) bool
 	engines   []*engine
+	// maxPayload returns the broker's max_payload, in bytes.
+	maxPayload func() int
 	// warn logs a warning. It can be nil.
 	warn func(text string, args ...any)
 	// lastWarned is the time of the last log line from warnOfLimit, on the monotonic clock.
@@ -68,6 +70,8 @@ type engine struct {
 	// jobs has the work that needs further steps. jobTimer runs while there is some.
 	jobs     []job
 	jobTimer timer
+	// transfers has the backups and restores that are in progress.
+	transfers map[*transfer]struct{}
 	// After the store on disk has failed, the streams on disk are in the map suspended until the
 	// store is open again. Their publishers get suspendErr. See suspend.
 	suspended  map[string]*stream
@@ -84,7 +88,7 @@ type engine struct {
 func (s *sharedState) newEngine(account Account, domain string, subscriber func([]byte, bool) uint64, now int64) *engine {
 	e := &engine{sharedState: s, account: account, domain: domain, quotedDomain: quote(domain), findSubscriber: subscriber, now: now,
 		randomName: func() string { return rand.Text()[:12] }, streams: make(map[string]*stream), streamBySID: make(map[string]*stream),
-		listeners: make(map[string]func(*wire.Op)), localReaders: make(map[string]map[*localReader]bool)}
+		listeners: make(map[string]func(*wire.Op)), localReaders: make(map[string]map[*localReader]bool), transfers: make(map[*transfer]struct{})}
 	e.findListener = func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) }
 	e.jobTimer = timer{at: math.MaxInt64, run: e.runJob}
 	e.timers.add(&e.jobTimer)
@@ -163,6 +167,10 @@ func (e *engine) restore(from *store.Store) error {
 		var saved storedStream
 		if err := json.Unmarshal(st.Config(), &saved); err != nil {
 			return fmt.Errorf("stream %s: %w", name, err)
+		}
+		if saved.Restoring { // the restore was interrupted
+			from.Remove(st)
+			continue
 		}
 		// The limit may have been lowered since the stream was created.
 		if exceeds(saved.Config.Duplicates, e.limits.DuplicateWindow) {

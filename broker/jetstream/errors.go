@@ -33,6 +33,7 @@ var (
 	errNameMismatch     = apiErrorf(400, 10056, "stream name in subject does not match request")
 	errNotEnabled       = apiErrorf(503, 10039, "JetStream not enabled for account")
 	errReplicas         = apiErrorf(500, 10074, "replicas > 1 not supported in non-clustered mode")
+	errNoCluster        = apiErrorf(503, 10010, "JetStream clustering support required")
 	errNegativeReplicas = apiErrorf(400, 10133, "replicas count cannot be negative")
 )
 

@@ -72,6 +72,7 @@ type streamService struct {
 	// staleClients has the IDs of clients whose connections were closed because they were stale.
 	staleClients chan uint64
 	reports      chan reportRequest
+	purges       chan string   // accounts whose streams must be deleted
 	stop         chan struct{} // closed by Leave
 	stopOnce     sync.Once
 	goroutines   sync.WaitGroup
@@ -90,7 +91,8 @@ func NewFor(cfg Config, accounts []Account) broker.Participant {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	s := &streamService{cfg: cfg, accounts: accounts, log: log, staleClients: make(chan uint64, maxStaleClients), reports: make(chan reportRequest), stop: make(chan struct{})}
+	s := &streamService{cfg: cfg, accounts: accounts, log: log, staleClients: make(chan uint64, maxStaleClients), reports: make(chan reportRequest),
+		purges: make(chan string, maxPurges), stop: make(chan struct{})}
 	s.diskGuard = diskGuard{path: s.path(), reserve: cfg.DiskReserve, space: store.SpaceOf, log: log}
 	return s
 }

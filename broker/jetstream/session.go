@@ -98,7 +98,7 @@ const (
 // newSession opens the store and connects to the broker. When it returns, all subscriptions are in
 // effect.
 func (s *streamService) newSession() (*session, error) {
-	sess := &session{service: s, shared: sharedState{memory: s.memory, usageLimit: s.usageLimit(), warn: s.log.Warn}, maxStaged: defaultMaxStaged, inputs: make(chan input, 1),
+	sess := &session{service: s, shared: sharedState{memory: s.memory, usageLimit: s.usageLimit(), warn: s.log.Warn, maxPayload: s.access.MaxPayload}, maxStaged: defaultMaxStaged, inputs: make(chan input, 1),
 		commitJobs: make(chan commitJob, 1), commitResults: make(chan commitResult, 1), done: make(chan struct{}), lastCommit: time.Now()}
 	err := sess.open()
 	for _, account := range s.accounts {
@@ -247,6 +247,7 @@ func (c *accountConn) awaitPong() error {
 func (s *session) close() error {
 	var errs []error
 	for _, c := range s.conns {
+		c.engine.endTransfers()
 		_ = c.conn.Close()
 	}
 	if s.shared.disk != nil {
@@ -302,6 +303,8 @@ func (s *session) run() (err error) {
 				c.engine.setTime(time.Now())
 				c.engine.clientDied(client)
 			}
+		case account := <-s.service.purges:
+			s.purgeAccount(account)
 		case r := <-s.service.reports:
 			r.answer <- s.report(r.query)
 		case <-stop:

@@ -50,7 +50,8 @@ type storedConfig[T any] struct {
 // storedStream is the configuration of a stream in the store.
 type storedStream struct {
 	storedConfig[streamConfig]
-	Sweeping bool `json:"sweeping,omitempty"` // see sweep.running
+	Sweeping  bool `json:"sweeping,omitempty"`  // see sweep.running
+	Restoring bool `json:"restoring,omitempty"` // see draft
 }
 
 func (c storedConfig[T]) encode() []byte { return encodeConfig(c) }
@@ -65,7 +66,7 @@ func encodeConfig(c any) []byte {
 }
 
 func (s *stream) saveConfig() {
-	s.stored.Configure(s.config.storeLimits(), storedStream{storedConfig[streamConfig]{s.config, s.created}, s.sweep.running}.encode())
+	s.stored.Configure(s.config.storeLimits(), storedStream{storedConfig: storedConfig[streamConfig]{s.config, s.created}, Sweeping: s.sweep.running}.encode())
 }
 
 // expire removes messages that are older than max_age. It returns the time at which it must be

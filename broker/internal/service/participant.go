@@ -58,6 +58,9 @@ type Access struct {
 	MemoryBudget int
 	// ServerName is the name of the broker.
 	ServerName string
+	// MaxPayload and SystemAccount return the broker's current settings with these names.
+	MaxPayload    func() int
+	SystemAccount func() string
 }
 
 // Account gives a participant access to one account of the broker. Each account has its own

@@ -212,7 +212,7 @@ func (st *Stream) discard(seg *segment, keepFile bool) {
 	delete(st.unsynced, seg.fileNumber)
 	st.forgetChunks(seg)
 	st.store.cache.lastStream = nil // lastLocation may be in this segment
-	st.store.discard(garbage{st.file(seg.fileNumber), keepFile}, int(seg.size))
+	st.discardFile(keptFile{garbage{st.file(seg.fileNumber), keepFile}, seg.fileNumber, int(seg.size)})
 }
 
 // forgetChunks removes what searches and counts have remembered about the chunks of a segment.

@@ -43,6 +43,8 @@ type Stream struct {
 	unsynced map[uint32]bool
 	// damagedSegments has the segments that could not be read in full.
 	damagedSegments []damage
+	// views has the open views, see view.go.
+	views []*View
 
 	subjects subjectIndex
 	replaced replacedMessage // only used if Limits.PerSubject is 1

@@ -1,0 +1,85 @@
+package store
+
+import (
+	"errors"
+	"slices"
+)
+
+// View has the messages that a stream had at one moment. The stream may change while a view is read.
+// It then keeps the files that the view needs, even if all their messages are deleted.
+type View struct {
+	stream *Stream
+	// reader has copies of the stream's segments, and a store of its own for its cache.
+	reader *Stream
+	// kept has the files that the stream has discarded, and that the view may need.
+	kept []keptFile
+}
+
+// keptFile is the file of a discarded segment.
+type keptFile struct {
+	garbage
+	number uint32
+	size   int
+}
+
+// View returns a view of the stream's current messages. The caller must close it.
+func (st *Stream) View() *View {
+	r := (&Store{cfg: st.store.cfg, key: st.store.key}).newStream(st.id)
+	r.first, r.last, r.messages, r.nextFile = st.first, st.last, st.messages, st.nextFile
+	for _, seg := range st.segments {
+		r.segments = append(r.segments, seg.clone())
+	}
+	if st.openChunk != nil {
+		r.openChunk = new(*st.openChunk) // the stream only appends to its slices
+	}
+	v := &View{stream: st, reader: r}
+	st.views = append(st.views, v)
+	return v
+}
+
+// Next is like [Stream.Next] without a filter. It returns an error if messages cannot be read. It
+// must not be called after the stream was removed.
+func (v *View) Next(seq uint64, steps int) (m Message, found bool, next uint64, err error) {
+	r := v.reader
+	m, found, next = r.Next(seq, nil, steps)
+	if chunks := r.store.cache.chunks; len(chunks) > 1 { // a view is read only once
+		clear(chunks)
+	}
+	if len(r.damagedSegments) == 0 {
+		return m, found, next, nil
+	}
+	d := r.damagedSegments[0]
+	if r.store.err == nil { // otherwise the file could not be opened, and may be undamaged
+		for _, seg := range v.stream.segments {
+			if seg.fileNumber == d.segment.fileNumber {
+				v.stream.addDamage(seg, d.text) // the stream repairs the file, so that the next view can be read
+			}
+		}
+	}
+	return Message{}, false, next, errors.New(v.stream.file(d.segment.fileNumber) + ": " + d.text)
+}
+
+// Close frees the files that were kept for the view.
+func (v *View) Close() {
+	st := v.stream
+	st.views = slices.DeleteFunc(st.views, func(other *View) bool { return other == v })
+	if st.store.byID[st.id] != st { // the stream was removed with all its files
+		return
+	}
+	for _, f := range v.kept {
+		st.discardFile(f)
+	}
+	v.kept = nil
+}
+
+// discardFile passes a file to Store.discard as soon as no view needs it. After a crash, Open removes
+// the files that were kept.
+func (st *Stream) discardFile(f keptFile) {
+	for _, v := range st.views {
+		if f.number < v.reader.nextFile {
+			v.kept = append(v.kept, f)
+			return
+		}
+	}
+	st.store.discard(f.garbage, f.size)
+}

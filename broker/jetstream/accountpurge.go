@@ -1,0 +1,64 @@
+package jetstream
+
+import (
+	"strings"
+	"time"
+)
+
+// A user of the system account can delete all streams of an account, with a request to purgeVerb and
+// the account's name. The system account has no engine, so the service answers.
+const purgeVerb = "ACCOUNT.PURGE."
+
+// maxPurges is the capacity of streamService.purges.
+const maxPurges = 64
+
+// startPurge passes the request to the session, and returns the answer. It must not block, so the
+// answer only confirms that the purge was initiated.
+func (s *streamService) startPurge(account string) []byte {
+	answer := struct {
+		responseHead
+		Initiated bool `json:"initiated,omitempty"`
+	}{responseHead: newHead("account_purge")}
+	switch {
+	case strings.Contains(account, "."):
+		answer.Error = errBadRequest
+	case strings.ContainsAny(account, `/\`):
+		answer.Error = apiErrorf(500, 10051, "account name can not contain path separators")
+	case s.broken.Load():
+		answer.Error = errUnavailable
+	default:
+		select {
+		case s.purges <- account:
+			answer.Initiated = true
+		default:
+			answer.Error = errUnavailable
+		}
+	}
+	return encodeConfig(answer)
+}
+
+// purgeAccount removes the streams of an account, even if the account no longer has JetStream.
+func (s *session) purgeAccount(account string) {
+	if s.dir != nil && s.shared.disk == nil {
+		s.service.log.Error("cannot purge an account: the store of the streams has failed", "account", account)
+		return
+	}
+	s.service.log.Info("deleting all streams of an account, as the system account has requested", "account", account)
+	for _, e := range s.shared.engines {
+		if e.account.Name == account {
+			e.setTime(time.Now())
+			e.endTransfers()
+			for _, stream := range sorted(e.streams) {
+				e.removeStream(stream)
+				e.adviseStream(stream, "DELETED", "delete")
+			}
+		}
+	}
+	if disk := s.shared.disk; disk != nil {
+		for name, stored := range disk.Streams() {
+			if owner, _ := splitStoredName(name); owner == account {
+				disk.Remove(stored)
+			}
+		}
+	}
+}

@@ -1,0 +1,173 @@
+package jetstream
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"vigil/broker/internal/archive"
+	"vigil/broker/internal/store"
+	"vigil/internal/subject"
+	"vigil/internal/wire"
+)
+
+// backup sends the archive of a stream to a client, in chunks. The archive has the messages and
+// consumers as they were at the time of the request.
+type backup struct {
+	transfer
+	stream *stream
+	// The archive does not have these consumers yet, nor the view's messages from nextSeq to lastSeq.
+	consumers        []*archive.Consumer
+	view             *store.View
+	nextSeq, lastSeq uint64
+	writer           *archive.Writer
+	complete         bool // the writer has the end of the archive
+
+	target    []byte // the client's subject
+	ackPrefix string
+	chunkSize int
+	// At most window chunks may be unacked.
+	window, unacked, sent int
+	// deadline is the time at which the backup stops waiting for a subscriber or an ack.
+	deadline int64
+}
+
+const (
+	// The defaults and limits for the sizes of chunks and of the window are nats-server's.
+	minChunk, defaultChunk, maxChunk   = 1 << 10, 128 << 10, 1 << 20
+	defaultChunkWindow, maxChunkWindow = 8 << 20, 32 << 20
+	// A client may subscribe after it has the answer. The backup waits for subscriberTimeout, and looks
+	// for the subscription every subscriberInterval.
+	subscriberTimeout, subscriberInterval = 2 * time.Second, 5 * time.Millisecond
+	// backupStep is the work of one step, in the unit of [store.Stream.Next].
+	backupStep = 500
+)
+
+func (e *engine) streamSnapshot(r *apiRequest) (any, *apiError) {
+	var request struct {
+		Target      string `json:"deliver_subject"`
+		NoConsumers bool   `json:"no_consumers"`
+		ChunkSize   int    `json:"chunk_size"`
+		WindowSize  int    `json:"window_size"`
+		Check       bool   `json:"jsck"` // the store always checks the messages that it reads
+	}
+	if err := r.parseTransfer(&request); err != nil {
+		return nil, err
+	}
+	s, err := e.stream(r)
+	switch {
+	case err != nil:
+		return nil, err
+	case !subject.ValidPublish(request.Target) || len(request.Target) > wire.DefaultMaxControlLine:
+		return nil, apiErrorf(400, 10015, "deliver subject not valid")
+	case len(e.transfers) >= maxTransfers:
+		return nil, apiErrorf(500, 10064, "snapshot failed: %d backups and restores are in progress", maxTransfers)
+	}
+	state := s.info().State
+	b := &backup{stream: s, view: s.stored.View(), nextSeq: max(state.FirstSeq, 1), lastSeq: state.LastSeq,
+		target: []byte(request.Target), ackPrefix: "$JS.SNAPSHOT.ACK." + s.config.Name + "." + e.randomName(), deadline: after(e.now, subscriberTimeout)}
+	b.chunkSize = min(max(cmp.Or(request.ChunkSize, defaultChunk), minChunk), maxChunk)
+	b.window = max(min(cmp.Or(request.WindowSize, defaultChunkWindow), maxChunkWindow)/b.chunkSize, 1)
+	if !request.NoConsumers {
+		for _, c := range sorted(s.consumers.byName) {
+			b.consumers = append(b.consumers, c.archived())
+		}
+	}
+	archived := state
+	archived.Consumers = len(b.consumers)
+	b.writer = archive.NewWriter(encodeConfig(archived), e.wallTime(e.now))
+	b.transfer = transfer{engine: e, event: "SNAPSHOT", streamName: s.config.Name, unsubscribe: e.listen(b.ackPrefix+".>", b.handleAck), release: b.view.Close}
+	b.start(b.step)
+	b.advise("CREATE", "snapshot_create", map[string]any{"state": state})
+	return struct {
+		responseHead
+		Config streamConfig `json:"config"`
+		State  streamState  `json:"state"`
+	}{newHead(r.kind), s.config, state}, nil
+}
+
+func (b *backup) handleAck(*wire.Op) {
+	b.unacked = max(b.unacked-1, 0)
+	b.wake()
+}
+
+// step adds to the archive, or sends some chunks. It returns the time of its next call.
+func (b *backup) step() (next int64) {
+	e := b.engine
+	switch hasSubscriber := e.findSubscriber(b.target, false) != 0; {
+	case e.streams[b.streamName] != b.stream:
+		return b.fail(500, "the stream was deleted, or its store has failed")
+	case !hasSubscriber && b.sent == 0 && e.now < b.deadline:
+		return after(e.now, subscriberInterval)
+	case !hasSubscriber:
+		return b.fail(408, "No Interest")
+	case b.unacked >= b.window && e.now < b.deadline:
+		return b.deadline
+	case b.unacked >= b.window:
+		return b.fail(408, "No Flow Response")
+	case b.writer.Len() >= b.chunkSize:
+		b.sendChunks()
+	case b.complete:
+		if b.writer.Len() > 0 {
+			e.out.respond(b.target, nil, b.writer.Take(b.chunkSize))
+		}
+		return b.finish("204", nil)
+	default:
+		if err := b.write(); err != nil {
+			return b.fail(500, err.Error())
+		}
+	}
+	return e.now
+}
+
+// sendChunks sends the complete chunks that fit into the window.
+func (b *backup) sendChunks() {
+	e := b.engine
+	for size := 0; size < maxStepOutput && b.writer.Len() >= b.chunkSize && b.unacked < b.window; size += b.chunkSize {
+		b.sent++
+		b.unacked++
+		e.out.message(b.target, b.target, fmt.Appendf(nil, "%s.%d.%d", b.ackPrefix, b.chunkSize, b.sent), nil, b.writer.Take(b.chunkSize))
+	}
+	b.deadline = after(e.now, transferTimeout)
+}
+
+// write adds a consumer or some messages to the archive.
+func (b *backup) write() error {
+	if len(b.consumers) > 0 {
+		b.writer.Consumer(b.consumers[0])
+		b.consumers[0], b.consumers = nil, b.consumers[1:]
+		return nil
+	}
+	for steps := backupStep; b.nextSeq <= b.lastSeq; {
+		m, found, next, err := b.view.Next(b.nextSeq, steps)
+		if b.nextSeq = next; !found {
+			return err
+		}
+		b.writer.Message((*archive.Message)(&m))
+		if steps -= m.Steps(); steps <= 0 {
+			return nil
+		}
+	}
+	b.writer.End()
+	b.complete = true
+	return nil
+}
+
+// fail ends the backup with an error status.
+func (b *backup) fail(code int, cause string) (never int64) {
+	b.logFailure("the backup of a stream has failed", cause)
+	if code == 408 {
+		return b.finish("408 "+cause, map[string]any{"error": strings.ToLower(cause)})
+	}
+	return b.finish(fmt.Sprint(code, " ", cause), map[string]any{"error": cause})
+}
+
+// finish sends the empty message that ends a backup. more has further fields for the advisory.
+func (b *backup) finish(status string, more map[string]any) (never int64) {
+	b.engine.out.status(b.target, status, "")
+	b.end()
+	b.advise("COMPLETE", "snapshot_complete", more)
+	return math.MaxInt64
+}

@@ -1,0 +1,160 @@
+package jetstream
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+
+	"vigil/broker/internal/archive"
+	"vigil/broker/internal/store"
+	"vigil/internal/wire"
+)
+
+// draft is a stream that is being restored. It implements [archive.Target].
+//
+// The store has the draft, but the engine does not serve it. Its stored configuration has the field
+// "restoring", so a restart removes it. One commit clears that field and adds the consumers.
+type draft struct {
+	// stream has no subscriptions and no timers. Its consumers only serve to check further ones.
+	stream    *stream
+	store     *store.Store
+	consumers []draftConsumer
+	// trim removes some of the messages that exceed the stream's limits, and reports whether it is
+	// done. The limits apply only at the end, because an archive can delete its own messages.
+	trim func() bool
+}
+
+type draftConsumer struct {
+	config   consumerConfig
+	archived *archive.Consumer
+}
+
+// isBeingRestored reports whether the account has a draft with that name.
+func (e *engine) isBeingRestored(name string) bool {
+	for _, from := range []*store.Store{e.disk, e.memory} {
+		if from != nil && from.Streams()[e.account.storedName(name)] != nil {
+			return e.streams[name] == nil
+		}
+	}
+	return false
+}
+
+func (e *engine) newDraft(config streamConfig) (*draft, error) {
+	target := e.storeFor(&config)
+	switch {
+	case e.suspended != nil:
+		return nil, errUnavailable
+	case e.streams[config.Name] != nil || e.isBeingRestored(config.Name): // since the request
+		return nil, errRestoreExists
+	}
+	s := &stream{engine: e, config: config, created: unixTime(e.wallTime(e.now)), consumers: newConsumerIndex()}
+	saved := storedStream{storedConfig: storedConfig[streamConfig]{config, s.created}, Restoring: true}
+	s.stored = target.Create(e.account.storedName(config.Name), store.Limits{}, saved.encode())
+	s.duplicates = newDuplicates(s.stored, config.Storage == storageMemory, e.now, e.clockOffset)
+	return &draft{stream: s, store: target}, nil
+}
+
+// isLost reports whether the draft's store has failed.
+func (d *draft) isLost() bool { return d.stream.engine.storeFor(&d.stream.config) != d.store }
+
+// errNoSpace returns the error for messages that exceed a limit of the account or the broker.
+func (d *draft) errNoSpace() *apiError {
+	if d.stream.config.Storage == storageMemory {
+		return errMemory
+	}
+	return errStorage
+}
+
+// Reserve refuses an archive that cannot fit, before it fills the disk.
+func (d *draft) Reserve(bytes uint64) error {
+	config := d.stream.config
+	config.MaxBytes = max(config.MaxBytes, int64(min(bytes, math.MaxInt64)))
+	if err := d.stream.engine.checkReservation(&config); err != nil {
+		return err
+	}
+	return nil
+}
+
+func (d *draft) Message(m *archive.Message) error {
+	s, e := d.stream, d.stream.engine
+	if exceeds(int64(len(m.Header)+len(m.Payload)), s.config.MaxMsgSize) {
+		return fmt.Errorf("message sequence %d exceeds maximum message size", m.Seq)
+	}
+	id, received := "", min(m.Time-e.clockOffset, e.now)
+	if e.now-received < int64(s.config.Duplicates) {
+		value, _ := wire.FindHeader(m.Header, headerMsgID)
+		id = string(value)
+	}
+	msg := newMessage{subject: m.Subject, header: withoutStatus(m.Header), payload: m.Payload}
+	if e.checkUsage(s, &msg, id) != nil {
+		return d.errNoSpace()
+	}
+	s.stored.Skip(m.Seq - 1)
+	s.stored.Append(m.Time, msg.subject, msg.header, msg.payload)
+	if id != "" {
+		s.duplicates.add(id, m.Seq, received, m.Time, s.config.Storage == storageMemory)
+	}
+	return nil
+}
+
+func (d *draft) Delete(from, end uint64) (next uint64) {
+	_, next = d.stream.stored.DeleteMatching(nil, from, end, 16)
+	return next
+}
+
+func (d *draft) Consumer(a *archive.Consumer) error {
+	s := d.stream
+	config, err := s.checkArchived(a)
+	if err != nil {
+		return err
+	}
+	s.consumers.add(&streamConsumer{consumer: *newConsumer(s.config.Name, config, s.engine.now)})
+	d.consumers = append(d.consumers, draftConsumer{config, a})
+	return nil
+}
+
+// endMessages must be called at the end of the archive, before trim.
+func (d *draft) endMessages(summary archive.Summary) {
+	s := d.stream
+	s.created = cmp.Or(summary.Created, s.created)
+	s.stored.Skip(max(summary.LastSeq, max(s.config.FirstSeq, 1)-1))
+	d.trim = s.stored.Trimmer(s.config.storeLimits(), searchStep/2)
+}
+
+// publish makes the engine serve the stream. The draft must not be used after that.
+func (d *draft) publish() *stream {
+	e, ids := d.stream.engine, d.stream.duplicates
+	d.uncount()
+	d.stream.saveConfig()
+	s := e.addStream(d.stream.config, d.stream.created, d.stream.stored)
+	if s.duplicates = ids; ids.stored != nil {
+		ids.stored.Restore(ids.state) // addStream has replaced this function
+	}
+	if m, ok := s.stored.Get(s.stored.State().Last); ok {
+		id, _ := wire.FindHeader(m.Header, headerMsgID)
+		s.lastMsgID = string(id)
+	}
+	for _, c := range d.consumers {
+		s.addArchived(c.config, c.archived)
+	}
+	if len(d.consumers) > 0 { // a backup without consumers must keep its messages for new ones
+		s.deleteUnneeded()
+	}
+	e.updateUsage(s)
+	return s
+}
+
+// remove removes the draft with its messages.
+func (d *draft) remove() {
+	d.uncount()
+	if !d.isLost() { // otherwise the engine removes it when the store is open again
+		d.store.Remove(d.stream.stored)
+	}
+}
+
+// uncount subtracts the draft's space from the totals.
+func (d *draft) uncount() {
+	s := d.stream
+	s.engine.usage.add(s.usage, -1)
+	s.engine.accountUsage.add(s.usage, -1)
+}
