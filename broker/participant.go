@@ -109,14 +109,14 @@ func (b *Broker) subscriber(routes *routingTable, subject []byte, needsAck bool,
 		in.match(subject, &m)
 		m.each(func(s *subscription) {
 			switch c := s.owner; {
-			case c.participant || c.id == id || !accept(s, subject):
+			case c.participant && in == routes || c.id == id || !accept(s, subject): // in another account, it can be a mirror
 				return
 			case id != 0:
 				id = service.Several
 			default:
 				id = c.id
 			}
-			if needsAck && !s.owner.attended.Load() {
+			if needsAck && !s.owner.participant && !s.owner.attended.Load() {
 				b.liveness.markAttended(s.owner, time.Now())
 			}
 		})
