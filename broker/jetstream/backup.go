@@ -25,9 +25,12 @@ type backup struct {
 	writer           *archive.Writer
 	complete         bool // the writer has the end of the archive
 
-	target    []byte // the client's subject
-	ackPrefix string
-	chunkSize int
+	target []byte // the client's subject
+	// hadListener is set once target had a subscription without wildcards. One with wildcards does not
+	// show that the client is ready: the nats tool has one for all its inboxes.
+	hadListener bool
+	ackPrefix   string
+	chunkSize   int
 	// At most window chunks may be unacked.
 	window, unacked, sent int
 	// deadline is the time at which the backup stops waiting for a subscriber or an ack.
@@ -96,12 +99,14 @@ func (b *backup) handleAck(*wire.Op) {
 // step adds to the archive, or sends some chunks. It returns the time of its next call.
 func (b *backup) step() (next int64) {
 	e := b.engine
-	switch hasSubscriber := e.findSubscriber(b.target, false) != 0; {
+	listens := e.findListener(b.target, "", false) != 0
+	b.hadListener = b.hadListener || listens
+	switch {
 	case e.streams[b.streamName] != b.stream:
 		return b.fail(500, "the stream was deleted, or its store has failed")
-	case !hasSubscriber && b.sent == 0 && e.now < b.deadline:
+	case !b.hadListener && b.sent == 0 && e.now < b.deadline:
 		return after(e.now, subscriberInterval)
-	case !hasSubscriber:
+	case !listens && (b.hadListener || e.findSubscriber(b.target, false) == 0):
 		return b.fail(408, "No Interest")
 	case b.unacked >= b.window && e.now < b.deadline:
 		return b.deadline
