@@ -91,15 +91,15 @@ func (f *fileReader) readBlockIndex(r io.Reader, number string, size int64) erro
 		return err
 	}
 	file := fields{b: slices.Clone(b)}
-	version, _, _ := file.version(fileMagic, 2), file.unsigned(), file.unsigned()
-	x := file.blockRange()
-	if deleted, _ := file.unsigned(), file.bytes(sumSize); deleted > 0 && version == 1 {
+	version, messages, _ := file.version(fileMagic, 2), file.unsigned(), file.unsigned()
+	x, deleted, _ := file.blockRange(), file.unsigned(), file.bytes(sumSize)
+	if deleted > 0 && version == 1 {
 		x.offsets = file.b
 	} else if deleted > 0 {
 		x.deleted = file.seqSet()
 	}
 	switch {
-	case file.damaged:
+	case file.damaged, messages+deleted != x.last+1-x.first: // the file has no checksum of its own
 	case number == f.lastBlock:
 		return f.applyIndex(&x, f.blockStart)
 	default:
