@@ -1,0 +1,232 @@
+package jetstream
+
+import (
+	"math"
+	"slices"
+	"strconv"
+
+	"vigil/broker/internal/store"
+)
+
+// This file selects the next message of a consumer and sends it.
+
+// When deliverPending has reached one of these limits, it returns, so that other consumers can run.
+const (
+	maxStepOutput = 1 << 20 // bytes
+	maxSkipped    = 5000    // messages that do not match the filter
+)
+
+// deliverPending delivers messages while clients can receive some, up to the limits above. It
+// returns the time of its next call.
+func (c *consumer) deliverPending(env *consumerEnv) (next int64) {
+	c.requeueExpired(env)
+	next = math.MaxInt64
+	result := endOfStream
+	for maxLen := len(env.out.b) + maxStepOutput; c.hasDemand(env); {
+		if len(env.out.b) >= maxLen {
+			next = env.now
+			break
+		}
+		var m store.Message
+		if m, result = c.nextMessage(env); result == notYet {
+			next = c.retryTime(env, &m)
+		}
+		if result != messageFound || !c.deliver(env, &m) {
+			break
+		}
+	}
+	if c.config.AckPolicy == ackNone && c.recordedSeq != c.delivered.consumer {
+		c.recordedSeq = c.delivered.consumer
+		c.recordChange(changePosition, c.nextSeq, c.delivered.consumer, c.delivered.stream)
+	}
+	if c.config.DeliverSubject == "" {
+		next = min(next, c.pull.expireRequests(env, c, result == endOfStream))
+	} else {
+		next = min(next, c.push.sendHeartbeat(env, c))
+	}
+	return min(next, c.deadlines.next(), c.inactiveAt())
+}
+
+// hasDemand reports whether a client can receive a message now: a subscriber of the deliver
+// subject, or a client with a pull request.
+func (c *consumer) hasDemand(env *consumerEnv) bool {
+	if c.config.DeliverSubject != "" {
+		return c.push.canSend(env, c)
+	}
+	return len(c.pull.requests) > 0
+}
+
+// nextResult is the result of nextMessage.
+type nextResult uint8
+
+const (
+	endOfStream nextResult = iota
+	messageFound
+	notYet          // deliverPending must try again later, see retryTime
+	ackLimitReached // max_ack_pending is reached
+)
+
+// nextMessage returns the next message to deliver: from redeliveries, then from selected, then from
+// nextSeq on. The message stays there until recordDelivery removes it.
+func (c *consumer) nextMessage(env *consumerEnv) (store.Message, nextResult) {
+	for len(c.redeliveries) > 0 {
+		seq := c.redeliveries[0]
+		d := c.unacked.get(seq)
+		isQueued := d != nil && d.queued
+		if isQueued {
+			if m, ok := env.source.Get(seq); ok {
+				return m, messageFound
+			}
+		}
+		c.redeliveries = c.redeliveries[1:] // the message was acked or removed
+		if isQueued {
+			c.removeUnacked(seq) // may clear redeliveries
+		}
+	}
+	if limit := c.config.MaxAckPending; limit > 0 && len(c.unacked.bySeq) >= limit {
+		return store.Message{}, ackLimitReached
+	}
+	for len(c.selected) > 0 {
+		if m, ok := env.source.Get(c.selected[0]); ok {
+			return c.applyReplayPolicy(env, m)
+		}
+		c.selected = c.selected[1:]
+	}
+	c.skipToUpcoming()
+	m, ok, next := env.source.Next(c.nextSeq, c.filter, maxSkipped)
+	if !ok && next > c.nextSeq {
+		// No message before next matches. Look at one more message, to find out whether next is the
+		// end of the stream.
+		c.nextSeq = next
+		m, ok, next = env.source.Next(c.nextSeq, c.filter, 1)
+	}
+	switch {
+	case ok:
+		c.nextSeq = m.Seq
+		return c.applyReplayPolicy(env, m)
+	case next > c.nextSeq:
+		c.nextSeq = next
+		return store.Message{}, notYet
+	}
+	c.hasAllUpcoming = len(c.filter) > 0 // without a filter, there is nothing to skip
+	return store.Message{}, endOfStream
+}
+
+// skipToUpcoming moves nextSeq to the next message in upcoming, if there is one.
+func (c *consumer) skipToUpcoming() {
+	passed, _ := slices.BinarySearch(c.upcoming, c.nextSeq)
+	if c.upcoming = slices.Delete(c.upcoming, 0, passed); len(c.upcoming) > 0 {
+		c.nextSeq = c.upcoming[0]
+	}
+}
+
+// applyReplayPolicy returns notYet if the replay policy is original and the message is not due yet.
+func (c *consumer) applyReplayPolicy(env *consumerEnv, m store.Message) (store.Message, nextResult) {
+	if c.config.ReplayPolicy == replayOriginal && env.now < c.replayTime(&m) {
+		return m, notYet
+	}
+	return m, messageFound
+}
+
+// replayTime returns the time at which a message is due with the replay policy original. The
+// interval between two deliveries is the interval at which the messages were stored.
+func (c *consumer) replayTime(m *store.Message) int64 {
+	if c.lastMsgTime == 0 {
+		return 0
+	}
+	return c.deliveredAt + m.Time - c.lastMsgTime
+}
+
+// retryTime returns the time of the next attempt after nextMessage has returned notYet. If
+// nextMessage has returned a message, too, the result is that message's replayTime. Otherwise
+// nextMessage has skipped maxSkipped messages, and can continue at once.
+func (c *consumer) retryTime(env *consumerEnv, m *store.Message) int64 {
+	if m.Seq == 0 {
+		return env.now
+	}
+	return c.replayTime(m)
+}
+
+// deliver sends a message to the subscriber or to the next pull request. It returns false if all
+// pull requests have ended.
+func (c *consumer) deliver(env *consumerEnv, m *store.Message) bool {
+	d, deliveries, consumerSeq := c.unacked.get(m.Seq), 1, c.delivered.consumer+1
+	pending := c.pending
+	if d != nil {
+		deliveries = d.deliveries + 1
+	} else if pending > 0 {
+		pending--
+	}
+	reply := append(make([]byte, 0, 128), c.ackPrefix...) // the ack subject, see parseAck
+	for i, n := range [...]uint64{uint64(deliveries), m.Seq, consumerSeq, uint64(m.Time), pending} {
+		if i > 0 {
+			reply = append(reply, '.')
+		}
+		reply = strconv.AppendUint(reply, n, 10)
+	}
+	header, payload := m.Header, m.Payload
+	if c.config.HeadersOnly {
+		header, payload = withPayloadSize(header, len(payload)), nil
+	}
+	size := len(m.Subject) + len(reply) + len(header) + len(payload)
+	target, client := []byte(c.config.DeliverSubject), c.push.client
+	if len(target) == 0 {
+		if target, client = c.pull.nextReceiver(env, size, c.config.AckPolicy != ackNone); target == nil {
+			return false
+		}
+	}
+	env.out.message(target, m.Subject, reply, header, payload)
+	c.delivered = sequencePair{consumerSeq, max(c.delivered.stream, m.Seq)}
+	c.deliveredAt, c.lastActive = env.now, env.now
+	c.recordDelivery(m, d, client, env.now)
+	if c.config.DeliverSubject == "" {
+		c.pull.messageSent(env)
+	} else {
+		c.push.messageSent(env, c, size)
+	}
+	if len(c.push.streams) > 0 { // must be last: a stream can remove old messages to store this one
+		env.capture(c.push.streams, &newMessage{subject: m.Subject, header: header, payload: payload})
+	}
+	return true
+}
+
+// recordDelivery updates the state after a delivery. d describes the earlier deliveries of the
+// message, or is nil if this was the first one.
+func (c *consumer) recordDelivery(m *store.Message, d *delivery, client uint64, now int64) {
+	switch {
+	case d != nil:
+		c.redeliveries = c.redeliveries[1:]
+		c.unacked.setDeliveries(d, d.deliveries+1)
+		d.queued = false
+	case len(c.selected) > 0: // m was the first message in selected
+		c.selected = c.selected[1:]
+		c.decrementPending()
+		c.lastMsgTime = m.Time
+	default:
+		c.nextSeq = m.Seq + 1
+		c.decrementPending()
+		c.lastMsgTime = m.Time
+	}
+	if c.config.AckPolicy == ackNone {
+		if d != nil { // the first delivery reached no subscriber, see undelivered
+			c.removeUnacked(m.Seq)
+		}
+		c.finished = append(c.finished, m.Seq)
+		return
+	}
+	if d == nil {
+		d = &delivery{consumerSeq: c.delivered.consumer, deliveries: 1}
+		c.unacked.add(m.Seq, d)
+	}
+	d.client = client
+	c.setDeadline(m.Seq, d, after(now, c.ackWait(d.deliveries)))
+	c.recordChange(changeDelivered, m.Seq, c.delivered.consumer, c.nextSeq)
+}
+
+// withPayloadSize returns a header block with the header Nats-Msg-Size, for a message whose payload
+// of that length is not sent.
+func withPayloadSize(header []byte, payload int) []byte {
+	b := append(openHeader(header), "Nats-Msg-Size: "...)
+	b = strconv.AppendInt(b, int64(payload), 10)
+	return append(b, "\r\n\r\n"...)
+}

@@ -1,0 +1,128 @@
+package jetstream
+
+import (
+	"container/heap"
+	"math"
+	"slices"
+	"time"
+)
+
+// This file decides when an unacked message is delivered again.
+
+// undelivered must be called if a delivered message reached no subscriber. The message is delivered
+// again, and this delivery does not count.
+func (c *consumer) undelivered(seq uint64) {
+	d := c.unacked.get(seq)
+	if d == nil {
+		if c.config.AckPolicy != ackNone || seq >= c.nextSeq {
+			return // already acked, or never delivered
+		}
+		// With the ack policy none, a delivered message is not in unacked. It is added for the
+		// redelivery.
+		d = &delivery{consumerSeq: c.delivered.consumer, deliveries: 1}
+		c.unacked.add(seq, d)
+	}
+	c.unacked.setDeliveries(d, max(d.deliveries-1, 0))
+	c.recordChange(changeUnacked, seq, d.consumerSeq, uint64(d.deliveries))
+	if !d.queued {
+		d.queued = true
+		c.redeliveries = append(c.redeliveries, seq)
+	}
+}
+
+// redeliverUnackedOf delivers the unacked messages of a client with a stale connection again,
+// without waiting for ack_wait. It returns false if the client had none.
+func (c *consumer) redeliverUnackedOf(env *consumerEnv, client uint64) bool {
+	var seqs []uint64
+	for seq, d := range c.unacked.bySeq {
+		if d.client == client && !d.queued && d.delayedUntil == 0 {
+			seqs = append(seqs, seq)
+		}
+	}
+	slices.Sort(seqs)
+	for _, seq := range seqs {
+		if d := c.unacked.get(seq); d != nil { // requeue can publish an advisory, and a stream that stores it can drop messages
+			c.requeue(env, seq, d)
+		}
+	}
+	return len(seqs) > 0
+}
+
+// ackWait returns how long the consumer waits for an ack. deliveries is the number of deliveries of
+// the message so far: with backoff, the wait depends on it.
+func (c *consumer) ackWait(deliveries int) time.Duration {
+	if n := len(c.config.BackOff); n > 0 {
+		return c.config.BackOff[min(deliveries, n)-1]
+	}
+	return c.config.AckWait
+}
+
+// setDeadline sets the time at which a message is delivered again if no ack arrives.
+func (c *consumer) setDeadline(seq uint64, d *delivery, at int64) {
+	d.redeliverAt, d.delayedUntil = at, 0
+	heap.Push(&c.deadlines, deadline{at, seq})
+}
+
+// requeueExpired calls requeue for the messages whose ack is overdue.
+func (c *consumer) requeueExpired(env *consumerEnv) {
+	for len(c.deadlines) > 0 && c.deadlines[0].at <= env.now {
+		at, seq := c.deadlines[0].at, c.deadlines[0].seq
+		heap.Pop(&c.deadlines)
+		if d := c.unacked.get(seq); d != nil && !d.queued && d.redeliverAt == at {
+			c.requeue(env, seq, d)
+		}
+	}
+}
+
+// requeue adds a message to redeliveries. If the message has reached max_deliver, requeue publishes
+// an advisory instead and the message is not delivered again.
+func (c *consumer) requeue(env *consumerEnv, seq uint64, d *delivery) {
+	if limit := c.config.MaxDeliver; limit > 0 && d.deliveries >= limit {
+		c.removeUnacked(seq)
+		if c.keepExhausted {
+			c.exhausted[seq] = true
+			c.recordChange(changeExhausted, seq)
+		}
+		env.publishAdvisory(c, "max_deliver", map[string]any{"stream_seq": seq, "deliveries": d.deliveries})
+		return
+	}
+	if !d.queued {
+		d.queued = true
+		c.redeliveries = append(c.redeliveries, seq)
+	}
+}
+
+// deadline is the time at which a message is delivered again. If setDeadline is called again for
+// the message, the old deadline stays in the heap. So a deadline is ignored unless it is equal to
+// delivery.redeliverAt.
+type deadline struct {
+	at  int64
+	seq uint64
+}
+
+// deadlineHeap is ordered by time, then by sequence. The earliest deadline is at index 0.
+type deadlineHeap []deadline
+
+func (d deadlineHeap) next() int64 {
+	if len(d) == 0 {
+		return math.MaxInt64
+	}
+	return d[0].at
+}
+
+func (d deadlineHeap) Len() int { return len(d) }
+func (d deadlineHeap) Less(i, j int) bool {
+	return d[i].at < d[j].at || d[i].at == d[j].at && d[i].seq < d[j].seq
+}
+func (d deadlineHeap) Swap(i, j int) { d[i], d[j] = d[j], d[i] }
+
+// Push implements heap.Interface.
+func (d *deadlineHeap) Push(x any) { *d = append(*d, x.(deadline)) }
+
+// Pop implements heap.Interface.
+func (d *deadlineHeap) Pop() any {
+	last := len(*d) - 1
+	x := (*d)[last]
+	*d = (*d)[:last]
+	return x
+}
