@@ -49,39 +49,63 @@ func parseAck(s []byte) (a ackSubject, ok bool) {
 // "-NAK" if it must be delivered again, and "+WPI" if the client needs more time.
 func (c *consumer) handleAck(env *consumerEnv, a *ackSubject, reply, payload []byte) {
 	text := bytes.TrimSpace(payload)
-	staysUnacked := bytes.HasPrefix(text, []byte("-NAK")) || string(text) == "+WPI"
-	if a.streamSeq == 0 || a.streamSeq >= c.nextSeq && !staysUnacked {
-		return // the message was never delivered, so there is nothing to ack
-	}
-	c.lastActive, c.ackedAt = env.now, env.now
+	c.lastActive = env.now
 	switch {
 	case len(text) == 0, string(text) == "+ACK", string(text) == "+OK":
+		if !c.wasDelivered(a.streamSeq) {
+			return
+		}
 		c.sampleAck(env, a)
 		c.ack(a.streamSeq)
+		c.ackedAt = env.now
 	case bytes.HasPrefix(text, []byte("+NXT")):
-		c.sampleAck(env, a)
-		c.ack(a.streamSeq)
+		if c.wasDelivered(a.streamSeq) {
+			c.sampleAck(env, a)
+			c.ack(a.streamSeq)
+			c.ackedAt = env.now
+		}
 		c.handlePullRequest(env, reply, text[len("+NXT"):])
 		return
 	case bytes.HasPrefix(text, []byte("+TERM")):
-		reason := string(bytes.TrimSpace(text[len("+TERM"):]))
-		env.publishAdvisory(c, "terminated", map[string]any{"stream_seq": a.streamSeq, "consumer_seq": a.consumerSeq, "deliveries": a.deliveries, "reason": reason})
+		if !c.wasDelivered(a.streamSeq) {
+			return
+		}
 		c.ack(a.streamSeq)
+		c.ackedAt = env.now
+		c.adviseTerminated(env, a, string(bytes.TrimSpace(text[len("+TERM"):])))
 	case bytes.HasPrefix(text, []byte("-NAK")):
-		if d := c.unacked.get(a.streamSeq); d != nil {
+		if c.unacked.get(a.streamSeq) != nil {
+			env.publishAdvisory(c, "nak", a.fields())
+		}
+		if d := c.unacked.get(a.streamSeq); d != nil { // a stream can drop the message to store the advisory
 			c.nak(env, a.streamSeq, d, text[len("-NAK"):])
 		}
 	case string(text) == "+WPI":
 		if d := c.unacked.get(a.streamSeq); d != nil && !d.queued {
 			c.setDeadline(a.streamSeq, d, after(env.now, c.ackWait(max(d.deliveries, 1))))
 		}
-	default:
-		return
 	}
 	if len(reply) > 0 {
 		c.urgent = true // the client waits for the commit
 		env.out.respond(reply, nil, nil)
 	}
+}
+
+// wasDelivered reports whether the consumer has passed a sequence. If not, there is nothing to ack.
+func (c *consumer) wasDelivered(seq uint64) bool { return seq > 0 && seq < c.nextSeq }
+
+// fields returns the fields that name the delivery in an advisory.
+func (a *ackSubject) fields() map[string]any {
+	return map[string]any{"stream_seq": a.streamSeq, "consumer_seq": a.consumerSeq, "deliveries": a.deliveries}
+}
+
+// adviseTerminated publishes the advisory that a message is not delivered again. reason can be "".
+func (c *consumer) adviseTerminated(env *consumerEnv, a *ackSubject, reason string) {
+	fields := a.fields()
+	if reason != "" {
+		fields["reason"] = reason
+	}
+	env.publishAdvisory(c, "terminated", fields)
 }
 
 // sampleAck publishes a metric about an ack, for a random sample of the acks. sample_freq sets
@@ -93,15 +117,17 @@ func (c *consumer) sampleAck(env *consumerEnv, a *ackSubject) {
 	if d := c.unacked.get(a.streamSeq); d != nil {
 		// The time of the delivery is not stored: it is redeliverAt minus the wait for the ack.
 		took := time.Duration(env.now-d.redeliverAt) + c.ackWait(max(d.deliveries, 1))
-		env.publishAdvisory(c, "acked", map[string]any{"stream_seq": a.streamSeq, "consumer_seq": a.consumerSeq, "deliveries": a.deliveries, "ack_time": max(took, 0)})
+		fields := a.fields()
+		fields["ack_time"] = max(took, 0)
+		env.publishAdvisory(c, "acked", fields)
 	}
 }
 
-// ack removes a message from unacked or exhausted. With ack_policy all, it also removes all
-// messages before it.
+// ack removes a message from unacked or exhausted. With ack_policy all or flow_control, it also
+// removes all messages before it.
 func (c *consumer) ack(seq uint64) {
 	finished := []uint64{seq}
-	if c.config.AckPolicy == ackAll {
+	if c.config.AckPolicy == ackAll || c.config.AckPolicy == ackFlowControl {
 		finished = finished[:0]
 		for s := range c.unacked.bySeq {
 			if s <= seq {

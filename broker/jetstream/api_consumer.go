@@ -4,13 +4,17 @@ import (
 	"time"
 
 	"vigil/broker/internal/service"
+	"vigil/internal/wire"
 )
 
 var consumerHandlers = []apiHandler{
 	{"CONSUMER.CREATE.", 1, "consumer_create", (*engine).consumerCreate},
-	{"CONSUMER.DURABLE.CREATE.", 2, "consumer_create", (*engine).consumerCreate},
+	{"CONSUMER.DURABLE.CREATE.", 2, "consumer_create", (*engine).durableCreate},
 	{"CONSUMER.INFO.", 2, "consumer_info", (*engine).consumerInfo},
 	{"CONSUMER.DELETE.", 2, "consumer_delete", (*engine).consumerDelete},
+	{"CONSUMER.PAUSE.", 2, "consumer_pause", (*engine).consumerPause},
+	{"CONSUMER.RESET.", 2, "consumer_reset", (*engine).consumerReset},
+	{"CONSUMER.UNPIN.", 2, "consumer_unpin", (*engine).consumerUnpin},
 	{"CONSUMER.NAMES.", 1, "consumer_names", (*engine).consumerNames},
 	{"CONSUMER.LIST.", 1, "consumer_list", (*engine).consumerList},
 }
@@ -30,13 +34,14 @@ func (c *streamConsumer) info() consumerInfo {
 	e := c.stream.engine
 	env := e.newEnv(c.stream)
 	c.pull.removeUnsubscribed(env)
-	floor := c.ackFloor()
+	floor, pause := c.ackFloor(), c.config.pauseRemaining(e.wallTime(e.now))
 	return consumerInfo{
 		Stream: c.stream.config.Name, Name: c.name, Created: c.created, Config: &c.config,
 		Delivered:  sequenceInfo{Consumer: c.delivered.consumer, Stream: c.delivered.stream, Last: timeOrNil(e.wallTime(c.deliveredAt))},
 		AckFloor:   sequenceInfo{Consumer: floor.consumer, Stream: floor.stream, Last: timeOrNil(e.wallTime(c.ackedAt))},
 		AckPending: len(c.unacked.bySeq), Redelivered: c.redelivered(), WaitingPulls: len(c.pull.requests), Pending: c.pending,
 		PushBound: c.config.DeliverSubject != "" && c.push.hasSubscriber(env, &c.consumer), Now: unixTime(e.wallTime(e.now)), Cluster: e.cluster(),
+		Paused: pause > 0, PauseRemaining: pause, PriorityGroups: c.priorityGroupsInfo(),
 	}
 }
 
@@ -59,8 +64,16 @@ func (e *engine) consumer(r *apiRequest) (*streamConsumer, *apiError) {
 	return nil, errNoConsumer
 }
 
+// consumerOfEmptyRequest is like consumer, for a request that must have no payload other than {}.
+func (e *engine) consumerOfEmptyRequest(r *apiRequest) (*streamConsumer, *apiError) {
+	if r.parse(&struct{}{}) != nil {
+		return nil, apiErrorf(400, 10038, "expected an empty request payload")
+	}
+	return e.consumer(r)
+}
+
 func (e *engine) consumerInfo(r *apiRequest) (any, *apiError) {
-	c, err := e.consumer(r)
+	c, err := e.consumerOfEmptyRequest(r)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +81,7 @@ func (e *engine) consumerInfo(r *apiRequest) (any, *apiError) {
 }
 
 func (e *engine) consumerDelete(r *apiRequest) (any, *apiError) {
-	c, err := e.consumer(r)
+	c, err := e.consumerOfEmptyRequest(r)
 	if err != nil {
 		return nil, err
 	}
@@ -135,7 +148,7 @@ func (e *engine) listConsumers(r *apiRequest) (list []*streamConsumer, offset in
 	if err != nil {
 		return nil, 0, err
 	}
-	return sorted(s.consumers.byName), request.Offset, nil
+	return s.consumers.listed(), request.Offset, nil
 }
 
 // pullNext handles a pull request.
@@ -149,6 +162,10 @@ func (e *engine) pullNext(r *apiRequest) {
 	}
 	if s != nil && len(r.names) == 2 && s.consumers.byName[r.names[1]] != nil {
 		c := s.consumers.byName[r.names[1]]
+		if level, ok := wire.FindHeader(r.header, "Nats-Required-Api-Level"); ok && !hasLevel(string(level)) {
+			e.out.status(r.reply, "412 Required Api Level", "")
+			return
+		}
 		c.handlePullRequest(e.newEnv(s), r.reply, r.payload)
 		if e.suspended[r.names[0]] != s { // the timers of suspended consumers must stay stopped
 			e.wake(c)

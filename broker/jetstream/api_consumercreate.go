@@ -1,6 +1,8 @@
 package jetstream
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -8,75 +10,80 @@ import (
 	"vigil/internal/subject"
 )
 
-// parseConsumerConfig parses a request to create or update a consumer. The request's subject ends
-// with <stream>, <stream>.<consumer> or <stream>.<consumer>.<filter>. action is "update" if the
-// consumer must exist, and "create" if there must be no consumer with the same name and another
-// configuration. It is "" if the request can create or update the consumer.
-func (r *apiRequest) parseConsumerConfig(streamLimits consumerLimits, limits *Limits) (config consumerConfig, action string, err *apiError) {
-	var request struct {
-		Stream string          `json:"stream_name"`
-		Config *consumerConfig `json:"config"`
-		Action string          `json:"action"`
-		// With Pedantic, the client wants an error instead of defaults.
-		Pedantic bool `json:"pedantic"`
+// consumerRequest is a request to create or update a consumer.
+type consumerRequest struct {
+	Stream string         `json:"stream_name"`
+	Config consumerConfig `json:"config"`
+	// Action is "update" if the consumer must exist, and "create" if there must be no consumer with
+	// the same name and another configuration. It is "" if the request can create or update the
+	// consumer.
+	Action   string `json:"action"`
+	Pedantic bool   `json:"pedantic"` // see checkPedantic
+}
+
+// parseConsumerRequest parses a request whose subject ends with <stream>, <stream>.<consumer> or
+// <stream>.<consumer>.<filter>.
+func (r *apiRequest) parseConsumerRequest() (request consumerRequest, err *apiError) {
+	config := &request.Config
+	if err = r.parse(&request); err == nil {
+		config.PauseUntil, err = inUTC(config.PauseUntil)
 	}
-	if err := r.parse(&request); err != nil {
-		return config, "", err
+	if err = cmp.Or(err, config.checkPolicyNames()); err != nil {
+		return request, err
 	}
-	switch {
-	case request.Stream != r.names[0]:
-		return config, "", errNameMismatch
-	case request.Pedantic:
-		return config, "", errConsumerCreate("pedantic is not supported")
-	case request.Config != nil && request.Config.Replicas > 1:
-		return config, "", errReplicas
-	case request.Config == nil:
-		return config, "", apiErrorf(400, 10078, "consumer config required")
+	if a := request.Action; a != "" && a != "create" && a != "update" {
+		return request, errJSON(fmt.Errorf("unknown consumer action: %q", a))
 	}
-	config = *request.Config
-	if len(r.names) > 1 {
-		if config.Durable != "" && config.Durable != r.names[1] {
-			return config, "", apiErrorf(400, 10017, "consumer name in subject does not match durable name in request")
-		}
-		config.Name = r.names[1]
-	} else if config.Durable != "" {
-		return config, "", apiErrorf(400, 10020, "consumer expected to be ephemeral but a durable name was set in request")
+	named, subjectFilter := len(r.names) > 1, ""
+	if named {
+		config.Name, subjectFilter = r.names[1], strings.Join(r.names[2:], ".")
 	}
-	if len(r.names) > 2 {
-		switch subjectFilter := strings.Join(r.names[2:], "."); {
-		case len(config.FilterSubjects) > 0:
-			return config, "", apiErrorf(400, 10137, "consumer with multiple subject filters cannot use subject based API")
-		case config.FilterSubject != subjectFilter:
-			return config, "", apiErrorf(400, 10131, "Consumer create request did not match filtered subject from create subject")
-		}
+	err = firstBroken(
+		rule{request.Stream != r.names[0], errNameMismatch.ErrCode, errNameMismatch.Description},
+		rule{strings.ContainsAny(config.Name, `\/`), 10127, "Consumer name can not contain path separators"},
+		rule{named && config.Durable != "" && config.Durable != config.Name, 10017, "consumer name in subject does not match durable name in request"},
+		rule{!named && config.Durable != "", 10020, "consumer expected to be ephemeral but a durable name was set in request"},
+		rule{subjectFilter != "" && len(config.FilterSubjects) > 0, 10137, "consumer with multiple subject filters cannot use subject based API"},
+		rule{subjectFilter != "" && config.FilterSubject != subjectFilter, 10131, "Consumer create request did not match filtered subject from create subject"},
+	)
+	if err == nil && config.Replicas > 1 {
+		err = errReplicas
 	}
-	return config.withDefaults(streamLimits, limits), request.Action, nil
+	return request, err
+}
+
+// durableCreate is consumerCreate for the subject that older clients use for durable consumers.
+func (e *engine) durableCreate(r *apiRequest) (any, *apiError) {
+	if request, err := r.parseConsumerRequest(); err == nil && request.Config.Durable == "" {
+		return nil, apiErrorf(400, 10018, "consumer expected to be durable but a durable name was not set")
+	}
+	return e.consumerCreate(r)
 }
 
 func (e *engine) consumerCreate(r *apiRequest) (any, *apiError) {
-	var streamLimits consumerLimits
-	s, streamErr := e.stream(r) // checked later: an error in the configuration is reported first
-	if s != nil {
-		streamLimits = s.config.ConsumerLimits
-	}
-	config, action, err := r.parseConsumerConfig(streamLimits, &e.limits)
-	if err == nil {
-		err = streamErr
-	}
+	request, err := r.parseConsumerRequest()
 	if err != nil {
 		return nil, err
 	}
-	if config.Name == "" {
-		config.Name = e.randomName()
+	s, err := e.stream(r)
+	if err != nil {
+		return nil, err
 	}
-	if err := config.check(&s.config, &e.limits); err != nil {
+	if request.Config.isForSourcing() {
+		if err := s.checkIdentity(r.header); err != nil {
+			return nil, err
+		}
+		r.answerHeader = s.identityHeader()
+	}
+	config, err := s.completeConsumerConfig(&request)
+	if err != nil {
 		return nil, err
 	}
 	c := s.consumers.byName[config.Name]
 	switch {
-	case c != nil && action == "create" && !c.config.equal(&config):
+	case c != nil && request.Action == "create" && !c.config.equal(&config):
 		return nil, apiErrorf(400, 10148, "consumer already exists")
-	case c == nil && action == "update":
+	case c == nil && request.Action == "update":
 		return nil, apiErrorf(400, 10149, "consumer does not exist")
 	}
 	if err := s.checkNewConsumer(&config, c); err != nil {
@@ -94,34 +101,58 @@ func (e *engine) consumerCreate(r *apiRequest) (any, *apiError) {
 	if c == nil {
 		c = e.makeConsumer(s, config)
 		e.adviseConsumer(c, "CREATED", "create")
-		return consumerResponse{newHead("consumer_create"), c.info()}, nil
+		if config.pauseRemaining(e.wallTime(e.now)) > 0 {
+			c.advisePause(e.newEnv(s))
+		}
+		return consumerResponse{newHead(r.kind), c.info()}, nil
 	}
 	if err := e.updateConsumer(c, config); err != nil {
 		return nil, err
 	}
-	return s.answerAfterSweep(r, func() any { return consumerResponse{newHead("consumer_create"), c.info()} })
+	if config.Sourcing { // the mirror or source starts again, and may have lost messages
+		e.resetConsumer(c, c.ackFloor().stream+1)
+		return consumerResponse{newHead(r.kind), c.info()}, nil
+	}
+	return s.answerAfterSweep(r, func() any { return consumerResponse{newHead(r.kind), c.info()} })
+}
+
+// completeConsumerConfig returns the checked configuration for a request, with a name and defaults.
+func (s *stream) completeConsumerConfig(request *consumerRequest) (consumerConfig, *apiError) {
+	e, config := s.engine, request.Config
+	s.adaptSourcing(&config)
+	if old := s.consumers.byName[config.Name]; old != nil {
+		config.PauseUntil = old.config.PauseUntil    // only consumerPause changes it
+		if config.Sourcing && config.Durable != "" { // the consumer knows its position
+			config.DeliverPolicy, config.OptStartSeq, config.OptStartTime = old.config.DeliverPolicy, old.config.OptStartSeq, old.config.OptStartTime
+		}
+	}
+	if request.Pedantic {
+		if err := config.checkPedantic(s.config.ConsumerLimits, &e.limits); err != nil {
+			return config, err
+		}
+	}
+	config = config.withDefaults(s.config.ConsumerLimits, &e.limits)
+	if config.Name == "" {
+		config.Name = e.randomName()
+	}
+	return config, config.check(&s.config, &e.limits)
 }
 
 // checkNewConsumer returns an error if the stream cannot have a consumer with that configuration.
 // existing is the consumer to update, or nil for a new one.
 func (s *stream) checkNewConsumer(config *consumerConfig, existing *streamConsumer) *apiError {
-	if config.DeliverSubject != "" && slices.ContainsFunc(s.config.Subjects, func(own string) bool { return subject.Overlap(own, config.DeliverSubject) }) {
-		return apiErrorf(400, 10081, "consumer deliver subject forms a cycle")
-	}
-	if existing == nil && s.atConsumerLimit() {
+	switch isNew := existing == nil; {
+	case isNew && s.atConsumerLimit(config):
 		return apiErrorf(400, 10026, "maximum consumers limit reached")
-	}
-	if s.config.Retention != retentionWorkQueue {
+	case s.config.Retention != retentionWorkQueue || config.isForSourcing():
 		return nil
-	}
-	if config.AckPolicy != ackExplicit {
+	case isNew && config.AckPolicy != ackExplicit && config.AckPolicy != ackFlowControl:
 		return apiErrorf(400, 10098, "workqueue stream requires explicit ack")
-	}
-	if config.DeliverPolicy != deliverAll {
+	case isNew && config.DeliverPolicy != deliverAll:
 		return apiErrorf(400, 10101, "consumer must be deliver all on workqueue stream")
 	}
 	for _, other := range s.consumers.byName {
-		if other == existing {
+		if other == existing || other.config.isForSourcing() {
 			continue
 		}
 		if len(config.filter()) == 0 {
@@ -136,13 +167,16 @@ func (s *stream) checkNewConsumer(config *consumerConfig, existing *streamConsum
 	return nil
 }
 
-// atConsumerLimit reports whether the stream has the maximum number of consumers.
-func (s *stream) atConsumerLimit() bool {
+// atConsumerLimit reports whether the stream has the maximum number of consumers of that kind.
+func (s *stream) atConsumerLimit(config *consumerConfig) bool {
+	if config.isForSourcing() {
+		return s.consumers.forSourcing >= maxSourcingConsumers
+	}
 	limit := lowestLimit(s.config.MaxConsumers, s.engine.account.MaxConsumers)
 	if limit == 0 {
 		limit = s.engine.limits.MaxConsumers
 	}
-	return limit > 0 && len(s.consumers.byName) >= limit
+	return limit > 0 && len(s.consumers.byName)-s.consumers.forSourcing >= limit
 }
 
 // addConsumer adds a consumer to the stream, but not to the store. The consumer can be a new one,
@@ -151,6 +185,8 @@ func (s *stream) addConsumer(config consumerConfig, created time.Time) *streamCo
 	e := s.engine
 	c := &streamConsumer{consumer: *newConsumer(s.config.Name, config, e.now), stream: s, created: created}
 	c.keepExhausted = s.config.Retention != retentionLimits
+	c.replayEnd = s.stored.State().Last
+	c.push.rate = newRateLimit(config.RateLimit, s.config.MaxMsgSize)
 	c.timer = timer{at: e.now, run: func() int64 { return e.runConsumer(c) }}
 	s.consumers.add(c)
 	e.timers.add(&c.timer)
@@ -161,11 +197,10 @@ func (s *stream) addConsumer(config consumerConfig, created time.Time) *streamCo
 func (e *engine) makeConsumer(s *stream, config consumerConfig) *streamConsumer {
 	c := s.addConsumer(config, unixTime(e.wallTime(e.now)))
 	s.setStart(&c.consumer)
-	if !config.MemoryStorage && s.config.Storage == storageFile {
+	if !config.MemoryStorage && !config.Direct && s.config.Storage == storageFile {
 		c.stored = s.stored.PutConsumer(config.Name, storedConfig[consumerConfig]{config, c.created}.encode())
 		c.stored.Restore(c.state) // from now on, the store calls c.state to save the consumer
-		c.recordChange(changePosition, c.nextSeq, 0, c.delivered.stream)
-		c.recordChange(changeSelected, append([]uint64{uint64(len(c.selected))}, c.selected...)...)
+		c.recordStart()
 		e.saveChanges(c)
 	}
 	return c
@@ -178,7 +213,8 @@ func (e *engine) updateConsumer(c *streamConsumer, config consumerConfig) *apiEr
 	if err := config.checkUpdate(&c.config); err != nil {
 		return err
 	}
-	if config.DeliverSubject != c.config.DeliverSubject && c.push.hasSubscriber(e.newEnv(c.stream), &c.consumer) {
+	env, old := e.newEnv(c.stream), c.config
+	if config.DeliverSubject != old.DeliverSubject && c.push.hasSubscriber(env, &c.consumer) {
 		return apiErrorf(400, 10013, "consumer name already in use")
 	}
 	if slices.Equal(c.filter, config.filter()) {
@@ -188,9 +224,25 @@ func (e *engine) updateConsumer(c *streamConsumer, config consumerConfig) *apiEr
 		c.pending = c.stream.countPending(&c.consumer)
 		c.stream.deleteUnneeded()
 	}
-	if c.stored != nil {
-		c.stream.stored.PutConsumer(config.Name, storedConfig[consumerConfig]{config, c.created}.encode())
+	c.saveConfig()
+	c.moveDeadlines(&old)
+	if config.DeliverSubject != old.DeliverSubject { // the unacked messages were sent to another subscriber
+		c.push.restartFlowControl()
+		c.redeliverIf(env, func(*delivery) bool { return true })
+	}
+	if config.RateLimit != old.RateLimit {
+		c.push.rate = newRateLimit(config.RateLimit, c.stream.config.MaxMsgSize)
+	}
+	if config.PriorityPolicy != old.PriorityPolicy {
+		c.pull.changePriorityPolicy()
 	}
 	e.wake(c)
 	return nil
+}
+
+// saveConfig stores a changed configuration, unless the consumer is only in memory.
+func (c *streamConsumer) saveConfig() {
+	if c.stored != nil {
+		c.stream.stored.PutConsumer(c.name, storedConfig[consumerConfig]{c.config, c.created}.encode())
+	}
 }

@@ -51,7 +51,14 @@ type consumer struct {
 	// lastActive is the last time at which a client used the consumer.
 	lastActive int64
 	// lastMsgTime is the time of the last delivered message, for replay_policy original.
+	// replayEnd is the last sequence that the stream had when the consumer started. Later messages
+	// are not delayed.
 	lastMsgTime int64
+	replayEnd   uint64
+	// paused is set from the start of a pause until the advisory about its end, see checkPause.
+	paused bool
+	// lost has unacked messages that were removed from the stream, until adviseLost reports them.
+	lost []ackSubject
 
 	// recordedSeq is the number of the last delivery that was recorded in changes. It is only used
 	// with the ack policy none: deliverPending then records only the last of several deliveries.
@@ -135,7 +142,7 @@ const maxUpcoming = 64
 // messageStored must be called after a message was stored in the stream. It reports whether the
 // consumer will deliver the message.
 func (c *consumer) messageStored(seq uint64, subject []byte) (wanted bool) {
-	if !c.filter.Matches(subject) {
+	if seq < c.nextSeq || !c.filter.Matches(subject) { // a consumer can start after the end of the stream
 		return false
 	}
 	c.pending++
@@ -145,19 +152,32 @@ func (c *consumer) messageStored(seq uint64, subject []byte) (wanted bool) {
 	return true
 }
 
-// messageRemoved must be called after a message was removed from the stream.
-func (c *consumer) messageRemoved(seq uint64, subject []byte) {
-	if c.unacked.get(seq) != nil {
+// messageRemoved must be called after a message was removed from the stream. If the message was
+// unacked, the caller must wake the consumer.
+func (c *consumer) messageRemoved(seq uint64, subject []byte) (wasUnacked bool) {
+	if d := c.unacked.get(seq); d != nil {
+		c.lost = append(c.lost, ackSubject{streamSeq: seq, consumerSeq: d.consumerSeq, deliveries: uint64(d.deliveries)})
 		c.removeUnacked(seq)
-		return
+		return true
 	}
 	if c.exhausted[seq] {
 		c.removeExhausted(seq)
-		return
+		return false
 	}
 	_, selected := slices.BinarySearch(c.selected, seq)
 	if selected || seq >= c.nextSeq && c.filter.Matches(subject) {
 		c.decrementPending()
+	}
+	return false
+}
+
+// adviseLost publishes an advisory for each unacked message that was removed from the stream.
+// messageRemoved cannot do that: the store calls it, and a stream may store the advisory.
+func (c *consumer) adviseLost(env *consumerEnv) {
+	lost := c.lost
+	c.lost = nil
+	for i := range lost {
+		c.adviseTerminated(env, &lost[i], "Unacknowledged message was deleted")
 	}
 }
 
@@ -170,13 +190,9 @@ func (c *consumer) decrementPending() {
 // streamPurged must be called after a purge. first is the first sequence that the stream now has.
 // empty is set if the purge has removed all messages: messageRemoved was not called for them.
 func (c *consumer) streamPurged(first uint64, empty bool) {
+	c.lost = nil // like nats-server, publish no advisories for purged messages
 	if empty {
-		for seq := range c.unacked.bySeq {
-			c.removeUnacked(seq)
-		}
-		for seq := range c.exhausted {
-			c.removeExhausted(seq)
-		}
+		c.removeAllUnacked()
 		c.selected, c.pending = nil, 0
 	}
 	if first > c.nextSeq {
@@ -198,6 +214,21 @@ func (c *consumer) removeUnacked(seq uint64) {
 func (c *consumer) removeExhausted(seq uint64) {
 	delete(c.exhausted, seq)
 	c.recordChange(changeFinished, seq)
+}
+
+// removeAllUnacked empties unacked and exhausted.
+func (c *consumer) removeAllUnacked() {
+	for seq := range c.unacked.bySeq {
+		c.removeUnacked(seq)
+	}
+	for seq := range c.exhausted {
+		c.removeExhausted(seq)
+	}
+}
+
+// atAckLimit reports whether the consumer has reached max_ack_pending.
+func (c *consumer) atAckLimit() bool {
+	return c.config.MaxAckPending > 0 && len(c.unacked.bySeq) >= c.config.MaxAckPending
 }
 
 // ackFloor returns the position up to which all messages are acked.

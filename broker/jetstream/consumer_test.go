@@ -134,12 +134,17 @@ func (r *testEngine) run() (sent []string) {
 	return sent
 }
 
-// expect compares messages without their reply subjects.
+// expect compares messages without their reply subjects. An advisory about the consumer is shortened
+// to its kind, such as "advisory PAUSE".
 func (r *testEngine) expect(why string, sent []string, want ...string) {
 	r.t.Helper()
 	var short []string
 	for _, s := range sent {
 		s, _, _ = strings.Cut(s, " reply ")
+		if event, ok := strings.CutPrefix(s, advisoryPrefix+"CONSUMER."); ok {
+			kind, _, _ := strings.Cut(event, ".")
+			s = "advisory " + kind
+		}
 		short = append(short, s)
 	}
 	if !slices.Equal(short, want) {
@@ -170,13 +175,14 @@ func TestRedelivery(t *testing.T) {
 }
 
 func TestNak(t *testing.T) {
+	const naked = "advisory MSG_NAKED"
 	r := newTestEngine(t)
 	r.consumer(`"ack_policy":"explicit","backoff":[1000000000,5000000000]`)
 	r.publish("one", "two")
 	got := r.pull("A", "2")
 	r.pull("B", `{"batch":10,"expires":60000000000}`)
-	r.expect("nak without delay", r.ack(got[0], "-NAK"), "B: one")
-	r.expect("nak with delay", r.ack(got[1], `-NAK {"delay": 3000000000}`))
+	r.expect("nak without delay", r.ack(got[0], "-NAK"), naked, "B: one")
+	r.expect("nak with delay", r.ack(got[1], `-NAK {"delay": 3000000000}`), naked)
 	r.expect("after 2 s of 3 s", r.advance(2*time.Second))
 	r.expect("after 3.1 s", r.advance(1100*time.Millisecond), "B: two")
 	r.expect("message 1 after the second backoff, 5 s", r.advance(4800*time.Millisecond), "B: one")

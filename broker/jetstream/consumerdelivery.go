@@ -1,7 +1,6 @@
 package jetstream
 
 import (
-	"math"
 	"slices"
 	"strconv"
 
@@ -20,9 +19,11 @@ const (
 // returns the time of its next call.
 func (c *consumer) deliverPending(env *consumerEnv) (next int64) {
 	c.requeueExpired(env)
-	next = math.MaxInt64
+	c.adviseLost(env)
+	c.expirePin(env)
+	next = c.checkPause(env)
 	result := endOfStream
-	for maxLen := len(env.out.b) + maxStepOutput; c.hasDemand(env); {
+	for maxLen := len(env.out.b) + maxStepOutput; !c.paused && c.hasDemand(env); {
 		if len(env.out.b) >= maxLen {
 			next = env.now
 			break
@@ -31,7 +32,11 @@ func (c *consumer) deliverPending(env *consumerEnv) (next int64) {
 		if m, result = c.nextMessage(env); result == notYet {
 			next = c.retryTime(env, &m)
 		}
-		if result != messageFound || !c.deliver(env, &m) {
+		if result != messageFound {
+			break
+		}
+		if !c.deliver(env, &m) {
+			result = endOfStream // for the requests that are left, there is no message
 			break
 		}
 	}
@@ -40,9 +45,9 @@ func (c *consumer) deliverPending(env *consumerEnv) (next int64) {
 		c.recordChange(changePosition, c.nextSeq, c.delivered.consumer, c.delivered.stream)
 	}
 	if c.config.DeliverSubject == "" {
-		next = min(next, c.pull.expireRequests(env, c, result == endOfStream))
+		next = min(next, c.pull.expireRequests(env, c, result == endOfStream), c.pull.pin.deadline())
 	} else {
-		next = min(next, c.push.sendHeartbeat(env, c))
+		next = min(next, c.push.sendHeartbeat(env, c), c.push.rate.deadline(env.now))
 	}
 	return min(next, c.deadlines.next(), c.inactiveAt())
 }
@@ -83,7 +88,7 @@ func (c *consumer) nextMessage(env *consumerEnv) (store.Message, nextResult) {
 			c.removeUnacked(seq) // may clear redeliveries
 		}
 	}
-	if limit := c.config.MaxAckPending; limit > 0 && len(c.unacked.bySeq) >= limit {
+	if c.atAckLimit() {
 		return store.Message{}, ackLimitReached
 	}
 	for len(c.selected) > 0 {
@@ -122,7 +127,7 @@ func (c *consumer) skipToUpcoming() {
 
 // applyReplayPolicy returns notYet if the replay policy is original and the message is not due yet.
 func (c *consumer) applyReplayPolicy(env *consumerEnv, m store.Message) (store.Message, nextResult) {
-	if c.config.ReplayPolicy == replayOriginal && env.now < c.replayTime(&m) {
+	if c.config.ReplayPolicy == replayOriginal && m.Seq <= c.replayEnd && env.now < c.replayTime(&m) {
 		return m, notYet
 	}
 	return m, messageFound
@@ -147,8 +152,8 @@ func (c *consumer) retryTime(env *consumerEnv, m *store.Message) int64 {
 	return c.replayTime(m)
 }
 
-// deliver sends a message to the subscriber or to the next pull request. It returns false if all
-// pull requests have ended.
+// deliver sends a message to the subscriber or to the next pull request. It returns false if no
+// pull request can get the message.
 func (c *consumer) deliver(env *consumerEnv, m *store.Message) bool {
 	d, deliveries, consumerSeq := c.unacked.get(m.Seq), 1, c.delivered.consumer+1
 	pending := c.pending
@@ -170,9 +175,16 @@ func (c *consumer) deliver(env *consumerEnv, m *store.Message) bool {
 	}
 	size := len(m.Subject) + len(reply) + len(header) + len(payload)
 	target, client := []byte(c.config.DeliverSubject), c.push.client
+	newPin := false
 	if len(target) == 0 {
-		if target, client = c.pull.nextReceiver(env, size, c.config.AckPolicy != ackNone); target == nil {
+		r := c.nextReceiver(env, size, pending+1)
+		if r == nil {
 			return false
+		}
+		target, client = r.reply, r.client
+		if c.config.PriorityPolicy == priorityPinned {
+			newPin = c.pinIfFree(env, r)
+			header = c.pull.pin.addTo(header)
 		}
 	}
 	env.out.message(target, m.Subject, reply, header, payload)
@@ -184,7 +196,11 @@ func (c *consumer) deliver(env *consumerEnv, m *store.Message) bool {
 	} else {
 		c.push.messageSent(env, c, size)
 	}
-	if len(c.push.streams) > 0 { // must be last: a stream can remove old messages to store this one
+	// The following steps must be last: a stream can remove old messages to store a new one.
+	if newPin {
+		env.publishAdvisory(c, "pinned", map[string]any{"group": c.pull.pin.group, "pinned_id": c.pull.pin.id})
+	}
+	if len(c.push.streams) > 0 {
 		env.capture(c.push.streams, &newMessage{subject: m.Subject, header: header, payload: payload})
 	}
 	return true

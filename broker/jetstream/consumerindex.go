@@ -15,6 +15,9 @@ type consumerIndex struct {
 	// byPrefix has the filters of all consumers, by the part before the first wildcard: orders.* is
 	// under "orders.", and orders.new under "orders.new". A consumer without filters is under "".
 	byPrefix map[string][]selection
+	// direct is the number of direct consumers. forSourcing also counts the durable consumers of
+	// mirrors and sources.
+	direct, forSourcing int
 }
 
 // selection is one filter of a consumer. pattern is "" if the consumer selects all subjects.
@@ -43,13 +46,32 @@ func newConsumerIndex() consumerIndex {
 
 func (x *consumerIndex) add(c *streamConsumer) {
 	x.byName[c.name] = c
+	x.count(c, 1)
 	x.index(c)
 }
 
 func (x *consumerIndex) remove(c *streamConsumer) {
 	delete(x.byName, c.name)
+	x.count(c, -1)
 	x.unindex(c)
 }
+
+func (x *consumerIndex) count(c *streamConsumer, n int) {
+	if c.config.Direct {
+		x.direct += n
+	}
+	if c.config.isForSourcing() {
+		x.forSourcing += n
+	}
+}
+
+// listed returns the consumers that clients can list, sorted by name. These are all but the direct ones.
+func (x *consumerIndex) listed() []*streamConsumer {
+	return slices.DeleteFunc(sorted(x.byName), func(c *streamConsumer) bool { return c.config.Direct })
+}
+
+// numListed returns the length of listed.
+func (x *consumerIndex) numListed() int { return len(x.byName) - x.direct }
 
 func (x *consumerIndex) index(c *streamConsumer) {
 	for _, pattern := range c.selections() {

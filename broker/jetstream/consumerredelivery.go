@@ -30,12 +30,27 @@ func (c *consumer) undelivered(seq uint64) {
 	}
 }
 
+// clientDied gives the work of a client with a stale connection to other clients. It returns false
+// if the client had none.
+func (c *consumer) clientDied(env *consumerEnv, client uint64) bool {
+	wasPinned := c.pull.pin.client == client
+	if wasPinned {
+		c.unpin(env, c.pull.pin.group, unpinTimeout)
+	}
+	return c.redeliverUnackedOf(env, client) || wasPinned
+}
+
 // redeliverUnackedOf delivers the unacked messages of a client with a stale connection again,
 // without waiting for ack_wait. It returns false if the client had none.
 func (c *consumer) redeliverUnackedOf(env *consumerEnv, client uint64) bool {
+	return c.redeliverIf(env, func(d *delivery) bool { return d.client == client && d.delayedUntil == 0 })
+}
+
+// redeliverIf calls requeue for the unacked messages that match. It returns false if none does.
+func (c *consumer) redeliverIf(env *consumerEnv, match func(*delivery) bool) bool {
 	var seqs []uint64
 	for seq, d := range c.unacked.bySeq {
-		if d.client == client && !d.queued && d.delayedUntil == 0 {
+		if !d.queued && match(d) {
 			seqs = append(seqs, seq)
 		}
 	}
@@ -50,15 +65,39 @@ func (c *consumer) redeliverUnackedOf(env *consumerEnv, client uint64) bool {
 
 // ackWait returns how long the consumer waits for an ack. deliveries is the number of deliveries of
 // the message so far: with backoff, the wait depends on it.
-func (c *consumer) ackWait(deliveries int) time.Duration {
-	if n := len(c.config.BackOff); n > 0 {
-		return c.config.BackOff[min(deliveries, n)-1]
+func (c *consumer) ackWait(deliveries int) time.Duration { return c.config.ackWait(deliveries) }
+
+func (c *consumerConfig) ackWait(deliveries int) time.Duration {
+	if n := len(c.BackOff); n > 0 {
+		return c.BackOff[min(deliveries, n)-1]
 	}
-	return c.config.AckWait
+	return c.AckWait
+}
+
+// moveDeadlines applies a changed ack_wait or backoff to the unacked messages. old is the previous
+// configuration.
+func (c *consumer) moveDeadlines(old *consumerConfig) {
+	if c.config.AckWait == old.AckWait && slices.Equal(c.config.BackOff, old.BackOff) {
+		return
+	}
+	c.deadlines = nil
+	for seq, d := range c.unacked.bySeq {
+		switch {
+		case d.queued:
+		case d.delayedUntil > 0: // a client has chosen this time
+			heap.Push(&c.deadlines, deadline{d.redeliverAt, seq})
+		default:
+			since := max(d.redeliverAt-int64(old.ackWait(d.deliveries)), 0)
+			c.setDeadline(seq, d, after(since, c.ackWait(d.deliveries)))
+		}
+	}
 }
 
 // setDeadline sets the time at which a message is delivered again if no ack arrives.
 func (c *consumer) setDeadline(seq uint64, d *delivery, at int64) {
+	if c.config.AckPolicy == ackFlowControl { // it has no ack_wait: the client resets the consumer after a loss
+		return
+	}
 	d.redeliverAt, d.delayedUntil = at, 0
 	heap.Push(&c.deadlines, deadline{at, seq})
 }

@@ -29,6 +29,12 @@ func (c *consumer) recordChange(kind byte, numbers ...uint64) {
 	c.changes = appendChange(c.changes, kind, numbers...)
 }
 
+// recordStart records the position of a consumer that has not delivered anything yet.
+func (c *consumer) recordStart() {
+	c.recordChange(changePosition, c.nextSeq, 0, c.delivered.stream)
+	c.recordChange(changeSelected, append([]uint64{uint64(len(c.selected))}, c.selected...)...)
+}
+
 // state returns the current state, as a series of changes. Applied to a new consumer, they result
 // in this state.
 func (c *consumer) state() []byte {

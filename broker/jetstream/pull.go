@@ -2,16 +2,39 @@ package jetstream
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"time"
 )
 
 // pullQueue has the pull requests that a consumer has not completed. If there are several, each
 // gets one message in turn.
-type pullQueue struct{ requests []*pullRequest }
+type pullQueue struct {
+	requests []*pullRequest // sorted by rank
+	pin      pin
+}
+
+// add inserts a request after all others of the same or a lower rank.
+func (p *pullQueue) add(r *pullRequest) {
+	i := len(p.requests)
+	for i > 0 && p.requests[i-1].rank > r.rank {
+		i--
+	}
+	p.requests = slices.Insert(p.requests, i, r)
+}
+
+// rotate moves the first request after all others of its rank.
+func (p *pullQueue) rotate() {
+	if len(p.requests) > 1 {
+		r := p.requests[0]
+		p.requests = p.requests[1:]
+		p.add(r)
+	}
+}
 
 // pullRequest is a client's request for messages.
 type pullRequest struct {
@@ -34,6 +57,10 @@ type pullRequest struct {
 	// without a subscriber.
 	client          uint64
 	clientCheckedAt int64
+	// priority is nil if the request names no priority group. rank is only used with the priority
+	// policy prioritized: requests with a lower rank get the messages first.
+	priority *priorityOptions
+	rank     int
 }
 
 // pullOptions is the payload of a pull request.
@@ -43,17 +70,8 @@ type pullOptions struct {
 	MaxBytes  int           `json:"max_bytes"`
 	NoWait    bool          `json:"no_wait"`
 	Heartbeat time.Duration `json:"idle_heartbeat"`
-
-	// The following fields are for priority groups, which are not supported.
-	Group    json.RawMessage `json:"group"`
-	MinAck   json.RawMessage `json:"min_ack_pending"`
-	MinNew   json.RawMessage `json:"min_pending"`
-	Pin      json.RawMessage `json:"id"`
-	Priority json.RawMessage `json:"priority"`
-}
-
-func (r *pullOptions) usesPriorityGroups() bool {
-	return !isEmpty(r.Group) || !isEmpty(r.MinAck) || !isEmpty(r.MinNew) || !isEmpty(r.Pin) || !isEmpty(r.Priority)
+	priorityOptions
+	isJSON bool
 }
 
 // parsePullOptions parses the payload of a pull request: a JSON object, a number of messages, or
@@ -74,57 +92,91 @@ func parsePullOptions(payload []byte) (r pullOptions, problem string) {
 	if err := json.Unmarshal(payload, &r); err != nil {
 		return r, err.Error()
 	}
-	r.Batch = max(r.Batch, 1)
-	switch {
-	case r.Heartbeat > 0 && r.Heartbeat > r.Expires/2:
+	r.Batch, r.isJSON = max(r.Batch, 1), true
+	if r.Heartbeat > 0 && r.Heartbeat > r.Expires/2 {
 		return r, "heartbeat value too large"
-	case r.usesPriorityGroups():
-		return r, "priority groups are not supported"
 	}
 	return r, ""
 }
 
 // handlePullRequest adds a pull request to the queue, or answers it with an error.
 func (c *consumer) handlePullRequest(env *consumerEnv, reply, payload []byte) {
-	refuse := func(status string, args ...any) { env.out.status(reply, fmt.Sprintf(status, args...), "") }
 	if c.config.DeliverSubject != "" {
-		refuse("409 Consumer is push based")
+		env.out.status(reply, "409 Consumer is push based", "")
 		return
 	}
 	r, problem := parsePullOptions(payload)
 	c.lastActive = env.now
-	switch limits := &c.config; { // a request within the limits is added below
-	case problem != "":
-		refuse("400 Bad Request - %s", problem)
+	if problem != "" {
+		env.out.status(reply, "400 Bad Request - "+problem, "")
 		return
-	case limits.MaxRequestBatch > 0 && r.Batch > limits.MaxRequestBatch:
-		refuse("409 Exceeded MaxRequestBatch of %d", limits.MaxRequestBatch)
+	}
+	if status := cmp.Or(c.config.checkRequestLimits(&r), c.checkPriorityOptions(&r)); status != "" {
+		env.out.status(reply, status, "")
 		return
-	case exceeds(r.Expires, limits.MaxRequestExpires):
-		refuse("409 Exceeded MaxRequestExpires of %v", limits.MaxRequestExpires)
+	}
+	c.renewPin(env, r.PinID, reply)
+	if len(c.pull.requests) >= c.config.MaxWaiting {
+		c.pull.removeUnsubscribed(env)
+	}
+	full := len(c.pull.requests) >= c.config.MaxWaiting
+	if status := c.checkNoWait(env, &r, full); status != "" {
+		env.out.status(reply, status, "")
 		return
-	case exceeds(r.MaxBytes, limits.MaxRequestMaxBytes):
-		refuse("409 Exceeded MaxRequestMaxBytes of %v", limits.MaxRequestMaxBytes)
-		return
-	case len(c.pull.requests) >= limits.MaxWaiting:
-		if c.pull.removeUnsubscribed(env); len(c.pull.requests) < limits.MaxWaiting {
-			break // the request is accepted
-		}
+	}
+	if full {
 		// A client that expects heartbeats gets no error: it would send the next request at once.
 		// Without an answer, it first waits for heartbeats.
 		if r.Heartbeat == 0 {
-			refuse("409 Exceeded MaxWaiting")
+			env.out.status(reply, "409 Exceeded MaxWaiting", "")
 		}
 		return
 	}
 	added := &pullRequest{reply: bytes.Clone(reply), remaining: r.Batch, remainingBytes: r.MaxBytes, limitBytes: r.MaxBytes > 0, noWait: r.NoWait, heartbeat: r.Heartbeat}
-	if r.Expires > 0 {
-		added.expires = after(env.now, r.Expires)
+	if r.Expires != 0 {
+		added.expires = after(env.now, max(r.Expires, 0))
 	}
 	if r.Heartbeat > 0 {
 		added.nextHeartbeat = after(env.now, r.Heartbeat)
 	}
-	c.pull.requests = append(c.pull.requests, added)
+	added.setPriority(c.config.PriorityPolicy, r.priorityOptions)
+	c.pull.add(added)
+}
+
+// checkRequestLimits returns the status for a pull request that exceeds a limit, or "".
+func (c *consumerConfig) checkRequestLimits(r *pullOptions) (status string) {
+	switch {
+	case exceeds(r.Batch, c.MaxRequestBatch):
+		return fmt.Sprintf("409 Exceeded MaxRequestBatch of %d", c.MaxRequestBatch)
+	case exceeds(r.Expires, c.MaxRequestExpires):
+		return fmt.Sprintf("409 Exceeded MaxRequestExpires of %v", c.MaxRequestExpires)
+	case exceeds(r.MaxBytes, c.MaxRequestMaxBytes):
+		return fmt.Sprintf("409 Exceeded MaxRequestMaxBytes of %d", c.MaxRequestMaxBytes)
+	}
+	return ""
+}
+
+// checkNoWait returns the status that ends a request with no_wait at once, or "". full is set if
+// max_waiting is reached. In other cases, deliverPending finds out whether there are messages.
+func (c *consumer) checkNoWait(env *consumerEnv, r *pullOptions, full bool) (status string) {
+	if !r.NoWait {
+		return ""
+	}
+	available := c.pending + uint64(len(c.redeliveries))
+	if available == 0 {
+		if r.Expires == 0 && (full || c.atAckLimit()) {
+			return "404 No Messages"
+		}
+		return ""
+	}
+	c.pull.removeUnsubscribed(env)
+	for _, earlier := range c.pull.requests {
+		if uint64(earlier.remaining) > available {
+			return "408 Requests Pending"
+		}
+		available -= uint64(earlier.remaining)
+	}
+	return ""
 }
 
 // pendingHeaders returns headers with the number of messages and bytes that the request could still
@@ -133,34 +185,45 @@ func (r *pullRequest) pendingHeaders() string {
 	return fmt.Sprintf("Nats-Pending-Messages: %d\r\nNats-Pending-Bytes: %d\r\n", r.remaining, r.remainingBytes)
 }
 
-// nextReceiver returns the reply subject and the client of the first request that can get a message
-// of size bytes. It removes the requests before this one: they are expired, have no subscriber, or
-// accept fewer bytes. reply is nil if no request is left.
-func (p *pullQueue) nextReceiver(env *consumerEnv, size int, needsAck bool) (reply []byte, client uint64) {
-	for len(p.requests) > 0 {
+// nextReceiver returns the next request that can get a message of size bytes, or nil. This request
+// is then the first in the queue. nextReceiver removes requests that are expired, have no subscriber,
+// or accept fewer bytes. pending is the number of messages to deliver, including this one.
+func (c *consumer) nextReceiver(env *consumerEnv, size int, pending uint64) *pullRequest {
+	p := &c.pull
+	policy := c.config.PriorityPolicy
+	// A pinned client keeps the others waiting, so it is watched like one that must ack.
+	watch := c.config.hasAcks() || policy == priorityPinned
+	for range len(p.requests) {
 		r := p.requests[0]
+		expired := r.expires > 0 && r.expires <= env.now
+		if policy != "" && !expired && c.mustStandBy(r, pending) {
+			p.rotate()
+			continue
+		}
 		if r.clientCheckedAt != env.now {
-			r.client, r.clientCheckedAt = env.findSubscriber(r.reply, needsAck), env.now
+			r.client, r.clientCheckedAt = env.findSubscriber(r.reply, watch), env.now
 		}
 		switch {
 		case r.client == 0: // the client has disconnected or unsubscribed
-		case r.expires > 0 && r.expires <= env.now:
+		case expired:
 			env.out.status(r.reply, "408 Request Timeout", r.pendingHeaders())
+		case policy == priorityPinned && r.pinID() != p.pin.id:
+			env.out.status(r.reply, "423 Nats-Wrong-Pin-Id", r.pendingHeaders())
 		case r.limitBytes && size > r.remainingBytes:
 			env.out.status(r.reply, "409 Message Size Exceeds MaxBytes", r.pendingHeaders())
 		default:
 			if r.limitBytes {
 				r.remainingBytes -= size
 			}
-			return r.reply, r.client
+			return r
 		}
 		p.requests = p.requests[1:]
 	}
-	return nil, 0
+	return nil
 }
 
 // messageSent must be called after a message was sent to the first request. It removes a complete
-// request, and moves an incomplete one to the end of the queue.
+// request, and lets the next request take its turn.
 func (p *pullQueue) messageSent(env *consumerEnv) {
 	r := p.requests[0]
 	r.remaining--
@@ -170,9 +233,7 @@ func (p *pullQueue) messageSent(env *consumerEnv) {
 	}
 	switch {
 	case r.remaining > 0 && (!r.limitBytes || r.remainingBytes > 0):
-		if len(p.requests) > 1 {
-			p.requests = append(p.requests[1:], r)
-		}
+		p.rotate()
 		return
 	case r.remaining == 0 && r.limitBytes && r.remainingBytes > 0: // the client may wait for more bytes
 		env.out.status(r.reply, "409 Batch Completed", r.pendingHeaders())
@@ -217,7 +278,11 @@ func (p *pullQueue) expireRequests(env *consumerEnv, c *consumer, atEnd bool) (n
 // heartbeatHeaders returns headers with the sequences of the last delivery. A client that has not
 // received this delivery knows that it has missed messages.
 func (c *consumer) heartbeatHeaders() string {
-	return fmt.Sprintf("Nats-Last-Consumer: %d\r\nNats-Last-Stream: %d\r\n", c.delivered.consumer, c.delivered.stream)
+	last := c.delivered.stream
+	if len(c.selected) == 0 {
+		last = c.nextSeq - 1 // includes messages that the filter has skipped
+	}
+	return fmt.Sprintf("Nats-Last-Consumer: %d\r\nNats-Last-Stream: %d\r\n", c.delivered.consumer, last)
 }
 
 // removeUnsubscribed removes the requests whose reply subject has no subscriber any more.

@@ -19,6 +19,7 @@ type pushState struct {
 	subjectChanges uint64
 	// nextHeartbeat is the time of the next heartbeat.
 	nextHeartbeat int64
+	rate          rateLimit
 
 	// The following fields are for flow control. unconfirmed is the number of bytes that were sent
 	// and not confirmed by the client. If it is above window, the consumer pauses. window is 0 if
@@ -57,9 +58,8 @@ func (p *pushState) hasSubscriber(env *consumerEnv, c *consumer) bool {
 		p.subjectChanges, p.streams = env.subjectChanges, env.streamsOf([]byte(c.config.DeliverSubject))
 	}
 	if p.clientCheckedAt != env.now {
-		needsAck := c.config.AckPolicy != ackNone
 		p.clientCheckedAt = env.now
-		p.client = env.findListener([]byte(c.config.DeliverSubject), c.config.DeliverGroup, needsAck)
+		p.client = env.findListener([]byte(c.config.DeliverSubject), c.config.DeliverGroup, c.config.hasAcks())
 		if p.client != 0 {
 			c.lastActive = env.now
 		}
@@ -67,39 +67,55 @@ func (p *pushState) hasSubscriber(env *consumerEnv, c *consumer) bool {
 	return p.client != 0 || len(p.streams) > 0
 }
 
-// canSend reports whether there is a subscriber and flow control allows another message. Flow
-// control does not apply if only a stream receives the messages, because a stream does not confirm
-// them.
+// canSend reports whether there is a subscriber and flow control and the rate limit allow another
+// message. Flow control does not apply if only a stream receives the messages, because a stream does
+// not confirm them.
 func (p *pushState) canSend(env *consumerEnv, c *consumer) bool {
-	return p.hasSubscriber(env, c) && (p.window == 0 || p.client == 0 || p.unconfirmed <= p.window)
+	return p.hasSubscriber(env, c) && (p.window == 0 || p.client == 0 || p.unconfirmed <= p.window) && p.rate.allows(env.now)
 }
 
 // messageSent must be called after a delivery. When half of the window is used, it sends a flow
 // control request.
 func (p *pushState) messageSent(env *consumerEnv, c *consumer, size int) {
 	p.nextHeartbeat = after(env.now, c.config.Heartbeat)
+	p.rate.spend(env.now, size)
 	if p.window == 0 || p.client == 0 {
 		return
 	}
 	p.unconfirmed += size
-	if p.flowControlSubject == "" && p.unconfirmed > p.window/2 {
-		p.flowControlCount++
-		p.flowControlSubject = "$JS.FC." + string(c.ackPrefix[len("$JS.ACK."):]) + strconv.FormatUint(p.flowControlCount, 36)
-		p.requestedBytes = p.unconfirmed
-		target := []byte(c.config.DeliverSubject)
-		env.out.message(target, target, []byte(p.flowControlSubject), []byte("NATS/1.0 100 FlowControl Request\r\n\r\n"), nil)
+	if p.unconfirmed > p.window/2 || c.config.AckPolicy == ackFlowControl && c.atAckLimit() {
+		p.requestFlowControl(env, c)
 	}
 }
 
-// handleFlowControl handles the client's answer to a flow control request. The answer shows that
-// the client keeps up, so the window is doubled, up to maxWindow.
-func (p *pushState) handleFlowControl(subject string) {
-	if subject != p.flowControlSubject { // an answer to an earlier request
+// requestFlowControl sends a flow control request, unless one is open.
+func (p *pushState) requestFlowControl(env *consumerEnv, c *consumer) {
+	if p.flowControlSubject != "" {
 		return
+	}
+	p.flowControlCount++
+	p.flowControlSubject = "$JS.FC." + string(c.ackPrefix[len("$JS.ACK."):]) + strconv.FormatUint(p.flowControlCount, 36)
+	p.requestedBytes = p.unconfirmed
+	target := []byte(c.config.DeliverSubject)
+	env.out.message(target, target, []byte(p.flowControlSubject), []byte("NATS/1.0 100 FlowControl Request\r\n\r\n"), nil)
+}
+
+// handleFlowControl handles the client's answer to a flow control request. The answer shows that
+// the client keeps up, so the window is doubled, up to maxWindow. It returns false for an answer to
+// an earlier request.
+func (p *pushState) handleFlowControl(subject string) bool {
+	if subject != p.flowControlSubject {
+		return false
 	}
 	p.window = min(2*p.window, maxWindow)
 	p.unconfirmed = max(p.unconfirmed-p.requestedBytes, 0)
 	p.flowControlSubject, p.requestedBytes = "", 0
+	return true
+}
+
+// restartFlowControl forgets what was sent, because the next subscriber cannot confirm it.
+func (p *pushState) restartFlowControl() {
+	p.unconfirmed, p.requestedBytes, p.flowControlSubject = 0, 0, ""
 }
 
 // sendHeartbeat sends a heartbeat if one is due. It returns the time of its next call. Without a
@@ -123,6 +139,9 @@ func (p *pushState) sendHeartbeat(env *consumerEnv, c *consumer) int64 {
 			headers += fmt.Sprintf("Nats-Consumer-Stalled: %s\r\n", p.flowControlSubject)
 		}
 		env.out.status([]byte(c.config.DeliverSubject), "100 Idle Heartbeat", headers)
+		if c.config.AckPolicy == ackFlowControl && len(c.unacked.bySeq) > 0 {
+			p.requestFlowControl(env, c) // the answer acks the last messages
+		}
 		p.nextHeartbeat = after(env.now, c.config.Heartbeat)
 	}
 	return p.nextHeartbeat

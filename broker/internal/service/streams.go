@@ -119,6 +119,17 @@ type ConsumerInfo struct {
 	PushBound    bool         `json:"push_bound,omitempty"`
 	Cluster      *Cluster     `json:"cluster,omitempty"`
 	Now          time.Time    `json:"ts"`
+
+	Paused         bool            `json:"paused,omitempty"`
+	PauseRemaining time.Duration   `json:"pause_remaining,omitempty"`
+	PriorityGroups []PriorityGroup `json:"priority_groups,omitempty"`
+}
+
+// PriorityGroup describes a priority group of a consumer, and its pinned client if it has one.
+type PriorityGroup struct {
+	Group    string    `json:"group"`
+	PinID    string    `json:"pinned_client_id,omitempty"`
+	PinnedAt time.Time `json:"pinned_ts"`
 }
 
 // SequenceInfo is a position of a consumer: the number of a delivery, and the sequence of its message.

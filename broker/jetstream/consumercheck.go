@@ -1,0 +1,261 @@
+package jetstream
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"vigil/internal/subject"
+)
+
+// check returns the first error in c. The order of the checks is that of nats-server. Call
+// withDefaults first.
+func (c *consumerConfig) check(stream *streamConfig, limits *Limits) *apiError {
+	if len(c.Durable) > maxName {
+		return apiErrorf(400, 10102, "consumer name is too long, maximum allowed is %d", maxName)
+	}
+	if !validName(c.Name) {
+		return errStreamConfig("consumer name %q: at most %d bytes, and no spaces, '.', '*', '>', '\\' or '/'", c.Name, maxName)
+	}
+	for _, check := range []func() *apiError{
+		c.checkPolicyNames, c.checkNegative, c.checkAckFlowControl, c.checkDelivery,
+		func() *apiError { return c.checkPull(stream) },
+		func() *apiError { return c.checkPush(stream) },
+		func() *apiError { return c.checkLimits(stream, limits) },
+		c.checkFilters, c.checkStart, c.checkRest, c.checkPriority,
+	} {
+		if err := check(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// rule is a rule for configurations. broken is set if the configuration does not follow it. errCode
+// and text are the error for that case.
+type rule struct {
+	broken  bool
+	errCode int
+	text    string
+}
+
+// firstBroken returns the error of the first broken rule.
+func firstBroken(rules ...rule) *apiError {
+	for _, r := range rules {
+		if r.broken {
+			return apiErrorf(400, r.errCode, "%s", r.text)
+		}
+	}
+	return nil
+}
+
+func (c *consumerConfig) checkNegative() *apiError {
+	return firstBroken(
+		rule{c.Replicas < 0, 10133, "replicas count cannot be negative"},
+		rule{slices.ContainsFunc(c.BackOff, func(d time.Duration) bool { return d < 0 }), 10184, "consumer backoff needs to be positive"},
+		rule{c.AckWait < 0, 10183, "consumer ack wait needs to be positive"},
+	)
+}
+
+func (c *consumerConfig) checkDelivery() *apiError {
+	return firstBroken(
+		rule{c.MaxDeliver > 0 && len(c.BackOff) > c.MaxDeliver, 10116, "max deliver is required to be > length of backoff values"},
+		rule{len(c.Description) > maxDescription, 10107, "consumer description is too long, maximum allowed is 4096"},
+	)
+}
+
+func (c *consumerConfig) checkLimits(stream *streamConfig, limits *Limits) *apiError {
+	return firstBroken(
+		rule{c.DeliverSubject == "" && exceeds(c.MaxRequestBatch, limits.MaxRequestBatch), 10125,
+			fmt.Sprintf("consumer max request batch exceeds server limit of %d", limits.MaxRequestBatch)},
+		rule{exceeds(c.MaxAckPending, limits.MaxAckPending), 10121,
+			fmt.Sprintf("consumer max ack pending exceeds system limit of %d", limits.MaxAckPending)},
+		rule{exceeds(c.MaxAckPending, stream.ConsumerLimits.MaxAckPending), 10121,
+			fmt.Sprintf("consumer max ack pending exceeds system limit of %d", stream.ConsumerLimits.MaxAckPending)},
+		rule{exceeds(c.InactiveThreshold, stream.ConsumerLimits.InactiveThreshold), 10153,
+			fmt.Sprintf("consumer inactive threshold exceeds system limit of %v", stream.ConsumerLimits.InactiveThreshold)},
+		rule{c.Direct && c.DeliverSubject == "", 10090, "consumer direct requires a push based consumer"},
+		rule{c.Direct && c.Durable != "", 10091, "consumer direct requires an ephemeral consumer"},
+		rule{c.FilterSubject != "" && len(c.FilterSubjects) > 0, 10136, "consumer cannot have both FilterSubject and FilterSubjects specified"},
+		rule{slices.Contains(c.FilterSubjects, ""), 10139, "consumer filter in FilterSubjects cannot be empty"},
+	)
+}
+
+func (c *consumerConfig) checkRest() *apiError {
+	return firstBroken(
+		rule{badSampling(c.SampleFrequency), 10095, "failed to parse consumer sampling configuration"},
+		rule{c.FlowControl && c.Heartbeat <= 0, 10108, "consumer with flow control also needs heartbeats"},
+		rule{c.Durable != "" && c.Durable != c.Name, 10132, "Consumer Durable and Name have to be equal if both are provided"},
+		rule{metadataSize(c.Metadata) > maxMetadata, 10135, "consumer metadata exceeds maximum size of 128KB"},
+	)
+}
+
+// badSampling reports whether a sampling frequency is invalid. Valid are "", "30" and "30%".
+func badSampling(text string) bool {
+	n, err := strconv.Atoi(strings.TrimSuffix(text, "%"))
+	return text != "" && (err != nil || n < 0)
+}
+
+// checkFilters returns an error if a filter is invalid, or if one filter covers another.
+func (c *consumerConfig) checkFilters() *apiError {
+	for i, f := range c.filter() {
+		if !subject.ValidSubscribe(f) {
+			return errStreamConfig("invalid filter subject %q", f)
+		}
+		for _, other := range c.filter()[:i] {
+			if subject.Covers(f, other) || subject.Covers(other, f) {
+				return apiErrorf(400, 10138, "consumer subject filters cannot overlap")
+			}
+		}
+	}
+	return nil
+}
+
+// checkStart returns an error if the deliver policy needs a start sequence or start time that is
+// missing, or does not allow the one that is set.
+func (c *consumerConfig) checkStart() *apiError {
+	switch c.DeliverPolicy {
+	case deliverFromSeq:
+		if c.OptStartSeq == 0 {
+			return errStartPolicy("consumer delivery policy is deliver by start sequence, but optional start sequence is not set")
+		}
+	case deliverFromTime:
+		if c.OptStartTime == nil {
+			return errStartPolicy("consumer delivery policy is deliver by start time, but optional start time is not set")
+		}
+	case deliverLastPerSubject:
+		if len(c.filter()) == 0 {
+			return errStartPolicy("consumer delivery policy is deliver last per subject, but optional filter subject is not set")
+		}
+	}
+	policy := strings.ReplaceAll(c.DeliverPolicy, "_", " ")
+	if c.OptStartSeq > 0 && c.DeliverPolicy != deliverFromSeq {
+		return errStartPolicy("consumer delivery policy is deliver %s, but optional start sequence is also set", policy)
+	}
+	if c.OptStartTime != nil && c.DeliverPolicy != deliverFromTime {
+		return errStartPolicy("consumer delivery policy is deliver %s, but optional start time is also set", policy)
+	}
+	return nil
+}
+
+func (c *consumerConfig) checkPull(stream *streamConfig) *apiError {
+	if c.DeliverSubject != "" {
+		return nil
+	}
+	switch {
+	case c.AckPolicy == ackNone && stream.Retention == retentionWorkQueue:
+		return apiErrorf(400, 10084, "consumer in pull mode requires explicit ack policy on workqueue stream")
+	case c.RateLimit > 0:
+		return apiErrorf(400, 10086, "consumer in pull mode can not have rate limit set")
+	case c.Heartbeat > 0:
+		return apiErrorf(400, 10088, "consumer idle heartbeat requires a push based consumer")
+	case c.FlowControl:
+		return apiErrorf(400, 10089, "consumer flow control requires a push based consumer")
+	case c.MaxRequestExpires > 0 && c.MaxRequestExpires < time.Millisecond:
+		return apiErrorf(400, 10115, "consumer max request expires needs to be >= 1ms")
+	}
+	return nil
+}
+
+func (c *consumerConfig) checkPush(stream *streamConfig) *apiError {
+	if c.DeliverSubject == "" {
+		return nil
+	}
+	switch {
+	case subject.HasWildcard(c.DeliverSubject):
+		return apiErrorf(400, 10079, "consumer deliver subject has wildcards")
+	case !subject.ValidPublish(c.DeliverSubject):
+		return apiErrorf(400, 10112, "invalid push consumer deliver subject")
+	case slices.ContainsFunc(stream.Subjects, func(own string) bool { return subject.Overlap(own, c.DeliverSubject) }):
+		return apiErrorf(400, 10081, "consumer deliver subject forms a cycle")
+	case c.MaxWaiting != 0:
+		return apiErrorf(400, 10080, "consumer in push mode can not set max waiting")
+	case c.MaxAckPending > 0 && c.AckPolicy == ackNone:
+		return apiErrorf(400, 10082, "consumer requires ack policy for max ack pending")
+	case c.Heartbeat > 0 && c.Heartbeat < minDuration:
+		return apiErrorf(400, 10083, "consumer idle heartbeat needs to be >= 100ms")
+	}
+	return nil
+}
+
+// checkUpdate returns an error if c changes a field of old that cannot be changed.
+func (c *consumerConfig) checkUpdate(old *consumerConfig) *apiError {
+	sameTime := c.OptStartTime == old.OptStartTime ||
+		c.OptStartTime != nil && old.OptStartTime != nil && c.OptStartTime.Equal(*old.OptStartTime)
+	for _, rule := range []struct {
+		same bool
+		what string
+	}{
+		{c.DeliverPolicy == old.DeliverPolicy, "deliver policy"},
+		{c.MemoryStorage == old.MemoryStorage, "storage type"},
+		{c.Direct == old.Direct, "direct"},
+		{c.Sourcing == old.Sourcing, "sourcing"},
+		{c.OptStartSeq == old.OptStartSeq, "start sequence"},
+		{sameTime, "start time"},
+		{c.AckPolicy == old.AckPolicy, "ack policy"},
+		{c.ReplayPolicy == old.ReplayPolicy, "replay policy"},
+		{c.Heartbeat == old.Heartbeat, "heart beats"},
+		{c.FlowControl == old.FlowControl, "flow control"},
+		{c.MaxWaiting == old.MaxWaiting || (c.DeliverSubject == "") != (old.DeliverSubject == ""), "max waiting"},
+	} {
+		if !rule.same {
+			return errConsumerCreate("%s can not be updated", rule.what)
+		}
+	}
+	switch {
+	case old.DeliverSubject == "" && c.DeliverSubject != "":
+		return errConsumerCreate("can not update pull consumer to push based")
+	case old.DeliverSubject != "" && c.DeliverSubject == "":
+		return errConsumerCreate("can not update push consumer to pull based")
+	}
+	return nil
+}
+
+// checkPedantic is for a client that wants an error instead of a changed configuration. It returns
+// one if withDefaults would replace a value, or apply a limit.
+func (c *consumerConfig) checkPedantic(streamLimits consumerLimits, limits *Limits) *apiError {
+	ackWait := c.AckWait
+	if ackWait == 0 && c.hasAcks() {
+		ackWait = defaultAckWait
+	}
+	refuse := func(broken bool, text string) rule { return rule{broken, 10157, "pedantic mode: " + text} }
+	err := firstBroken(
+		refuse(c.MaxDeliver < -1, "max_deliver must be set to -1"),
+		refuse(c.MaxWaiting < 0, "max_waiting must not be negative"),
+		refuse(c.MaxAckPending < -1, "max_ack_pending must be set to -1"),
+		refuse(c.MaxRequestBatch < 0, "max_batch must not be negative"),
+		refuse(c.MaxRequestExpires < 0, "max_expires must not be negative"),
+		refuse(c.MaxRequestMaxBytes < 0, "max_bytes must not be negative"),
+		refuse(c.Heartbeat < 0, "idle_heartbeat must not be negative"),
+		refuse(c.InactiveThreshold < 0, "inactive_threshold must not be negative"),
+		refuse(c.PriorityTimeout < 0, "priority_timeout must not be negative"),
+		refuse(len(c.BackOff) > 0 && c.BackOff[0] != ackWait, "first backoff value has to equal batch AckWait"),
+		refuse(c.MaxAckPending == 0 && streamLimits.MaxAckPending > 0, "max_ack_pending must be set if it's configured in stream limits"),
+		refuse(c.InactiveThreshold == 0 && streamLimits.InactiveThreshold > 0, "inactive_threshold must be set if it's configured in stream limits"),
+		refuse(c.DeliverSubject == "" && c.MaxRequestBatch == 0 && limits.MaxRequestBatch > 0, "max_request_batch must be set if it's JetStream limits are set"),
+	)
+	if err == nil && (!c.FlowControl || c.Heartbeat != sourcingHeartbeat) {
+		return c.checkAckFlowControl()
+	}
+	return err
+}
+
+// checkPolicyNames returns an error if a policy is unknown. For nats-server, that is invalid JSON.
+func (c *consumerConfig) checkPolicyNames() *apiError {
+	for _, policy := range []struct {
+		field, value string
+		known        []string
+	}{
+		{"deliver_policy", c.DeliverPolicy, []string{deliverAll, deliverLast, deliverNew, deliverFromSeq, deliverFromTime, deliverLastPerSubject, "undefined"}},
+		{"ack_policy", c.AckPolicy, []string{ackNone, ackAll, ackExplicit, ackFlowControl}},
+		{"replay_policy", c.ReplayPolicy, []string{replayInstant, replayOriginal}},
+		{"priority_policy", c.PriorityPolicy, []string{"none", priorityOverflow, priorityPinned, priorityRanked}},
+	} {
+		if policy.value != "" && !slices.Contains(policy.known, policy.value) {
+			return errJSON(fmt.Errorf("unknown %s %q", policy.field, policy.value))
+		}
+	}
+	return nil
+}

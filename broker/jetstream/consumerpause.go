@@ -1,0 +1,75 @@
+package jetstream
+
+import (
+	"math"
+	"time"
+)
+
+// pauseRemaining returns how long the consumer is still paused, or 0. wallNow is in nanoseconds
+// since 1970.
+func (c *consumerConfig) pauseRemaining(wallNow int64) time.Duration {
+	if c.PauseUntil.IsZero() {
+		return 0
+	}
+	return max(c.PauseUntil.Sub(time.Unix(0, wallNow)), 0)
+}
+
+// checkPause sets c.paused, and publishes an advisory if a pause has ended. It returns the time of
+// its next call.
+func (c *consumer) checkPause(env *consumerEnv) (next int64) {
+	if remaining := c.config.pauseRemaining(env.now + env.clockOffset); remaining > 0 {
+		c.paused = true
+		return after(env.now, remaining)
+	}
+	if c.paused {
+		c.advisePause(env)
+	}
+	return math.MaxInt64
+}
+
+// advisePause sets c.paused, and publishes an advisory with this state.
+func (c *consumer) advisePause(env *consumerEnv) {
+	c.paused = c.config.pauseRemaining(env.now+env.clockOffset) > 0
+	env.publishAdvisory(c, "pause", map[string]any{"paused": c.paused, "pause_until": c.config.PauseUntil})
+}
+
+// consumerPause pauses a consumer until a time. Without a time, or with one in the past, the
+// consumer continues.
+func (e *engine) consumerPause(r *apiRequest) (any, *apiError) {
+	var request struct {
+		PauseUntil time.Time `json:"pause_until"`
+	}
+	if err := r.parse(&request); err != nil {
+		return nil, err
+	}
+	until, err := inUTC(request.PauseUntil)
+	if err != nil {
+		return nil, err
+	}
+	c, err := e.consumer(r)
+	if err != nil {
+		return nil, err
+	}
+	if !until.Equal(c.config.PauseUntil) {
+		c.config.PauseUntil = until
+		c.saveConfig()
+		c.advisePause(e.newEnv(c.stream))
+		e.wake(c)
+	}
+	remaining := c.config.pauseRemaining(e.wallTime(e.now))
+	return struct {
+		responseHead
+		Paused     bool          `json:"paused"`
+		PauseUntil time.Time     `json:"pause_until"`
+		Remaining  time.Duration `json:"pause_remaining,omitempty"`
+	}{newHead(r.kind), remaining > 0, until, remaining}, nil
+}
+
+// inUTC converts a time from a client. The conversion can result in a year that JSON does not allow.
+func inUTC(t time.Time) (time.Time, *apiError) {
+	t = t.UTC()
+	if _, err := t.MarshalJSON(); err != nil {
+		return t, errJSON(err)
+	}
+	return t, nil
+}

@@ -1,0 +1,234 @@
+package jetstream
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"regexp"
+	"slices"
+	"time"
+
+	"vigil/broker/internal/service"
+)
+
+// A priority policy decides which pull request gets a message. Without one, the requests take turns.
+const (
+	// priorityOverflow lets a request wait until the consumer has a backlog.
+	priorityOverflow = "overflow"
+	// priorityPinned sends all messages to one client. The others stand by.
+	priorityPinned = "pinned_client"
+	// priorityRanked sends each message to a request with the lowest priority number.
+	priorityRanked = "prioritized"
+)
+
+const (
+	defaultPriorityTimeout = 2 * time.Minute
+	maxPriority            = 9
+)
+
+var (
+	validGroupName = regexp.MustCompile(`^[a-zA-Z0-9/_=-]{1,16}$`)
+	errGroupName   = apiErrorf(400, 10162, "Valid priority group name must match A-Z, a-z, 0-9, -_/=)+ and may not exceed 16 characters")
+)
+
+func (c *consumerConfig) checkPriority() *apiError {
+	if c.PriorityPolicy == "" {
+		return firstBroken(
+			rule{len(c.PriorityGroups) > 0, 10196, "consumer can not have priority groups when policy is none"},
+			rule{c.PriorityTimeout > 0, 10197, "PinnedTTL cannot be set when PriorityPolicy is none"},
+		)
+	}
+	return firstBroken(
+		rule{c.DeliverSubject != "", 10178, "priority groups can not be used with push consumers"},
+		rule{len(c.PriorityGroups) == 0, 10159, "Setting PriorityPolicy requires at least one PriorityGroup to be set"},
+		rule{slices.Contains(c.PriorityGroups, ""), 10161, "Group name cannot be an empty string"},
+		rule{slices.ContainsFunc(c.PriorityGroups, func(g string) bool { return !validGroupName.MatchString(g) }),
+			errGroupName.ErrCode, errGroupName.Description},
+	)
+}
+
+// priorityOptions has the fields of a pull request for priority groups.
+type priorityOptions struct {
+	Group string `json:"group"`
+	// With the policy overflow, the request gets messages only while the consumer has reached one
+	// of these numbers.
+	MinPending    int64 `json:"min_pending"`
+	MinAckPending int64 `json:"min_ack_pending"`
+	// PinID is the ID that the client has received when it was pinned.
+	PinID    string `json:"id"`
+	Priority int    `json:"priority"`
+}
+
+// checkPriorityOptions returns the status for a pull request that does not fit the priority policy,
+// or "". As in nats-server, a request that is only a number needs no group.
+func (c *consumer) checkPriorityOptions(r *pullOptions) (status string) {
+	switch policy := c.config.PriorityPolicy; {
+	case (r.MinPending != 0 || r.MinAckPending != 0) && policy != priorityOverflow:
+		return "400 Bad Request - Not a Overflow Priority consumer"
+	case r.PinID != "" && policy != priorityPinned:
+		return "400 Bad Request - Not a Pinned Client Priority consumer"
+	case r.Priority < 0 || r.Priority > maxPriority:
+		return "400 Bad Request - Priority must be between 0 and 9"
+	case policy == "" || !r.isJSON:
+		return ""
+	case r.Group == "":
+		return "400 Bad Request - Priority Group missing"
+	case !slices.Contains(c.config.PriorityGroups, r.Group):
+		return "400 Bad Request - Invalid Priority Group"
+	case r.PinID != "" && c.pull.pin.id != "" && r.PinID != c.pull.pin.id:
+		return "423 Nats-Pin-Id mismatch"
+	}
+	return ""
+}
+
+// setPriority sets the fields of a new request that the policy needs.
+func (r *pullRequest) setPriority(policy string, options priorityOptions) {
+	if policy != "" && options.Group != "" {
+		r.priority = new(options)
+	}
+	switch {
+	case policy != priorityRanked:
+	case r.priority == nil:
+		r.rank = maxPriority + 1
+	default:
+		r.rank = options.Priority
+	}
+}
+
+func (r *pullRequest) pinID() string {
+	if r.priority == nil {
+		return ""
+	}
+	return r.priority.PinID
+}
+
+// mustStandBy reports whether the priority policy keeps the next message from a request. pending is
+// the number of messages to deliver, including this one.
+func (c *consumer) mustStandBy(r *pullRequest, pending uint64) bool {
+	if c.config.PriorityPolicy == priorityPinned {
+		return c.pull.pin.id != "" && r.pinID() == ""
+	}
+	o := r.priority
+	if o == nil || o.MinPending <= 0 && o.MinAckPending <= 0 {
+		return false
+	}
+	manyPending := o.MinPending > 0 && pending >= uint64(o.MinPending)
+	manyUnacked := o.MinAckPending > 0 && int64(len(c.unacked.bySeq)) >= o.MinAckPending
+	return !manyPending && !manyUnacked
+}
+
+// changePriorityPolicy must be called after an update has changed the policy. The waiting requests
+// stay, but lose their conditions.
+func (p *pullQueue) changePriorityPolicy() {
+	p.pin = pin{}
+	for _, r := range p.requests {
+		r.rank = 0
+		if r.priority != nil {
+			r.priority = &priorityOptions{Group: r.priority.Group}
+		}
+	}
+}
+
+// pin names the client that gets all messages with the policy pinned_client. The zero value means
+// that no client is pinned. A pin is not stored: after a restart, the consumer selects a client again.
+type pin struct {
+	id, group string
+	client    uint64 // see Subscriber of [service.Account]
+	// since is the time at which the client was pinned. The pin ends at expires, unless the client
+	// sends another request before.
+	since, expires int64
+}
+
+// The reasons in the advisory about the end of a pin.
+const (
+	unpinAdmin   = "admin"
+	unpinTimeout = "timeout"
+)
+
+// deadline returns the time at which expirePin must be called.
+func (p *pin) deadline() int64 {
+	if p.id == "" {
+		return math.MaxInt64
+	}
+	return p.expires
+}
+
+// addTo returns the header block of a message for the pinned client.
+func (p *pin) addTo(header []byte) []byte {
+	if p.id == "" {
+		return header
+	}
+	b := append(openHeader(header), "Nats-Pin-Id: "...)
+	return append(append(b, p.id...), "\r\n\r\n"...)
+}
+
+// pinIfFree pins the client of a request, unless a client is pinned or the request has no group. It
+// reports whether it has done so.
+func (c *consumer) pinIfFree(env *consumerEnv, r *pullRequest) bool {
+	if c.pull.pin.id != "" || r.priority == nil {
+		return false
+	}
+	// The ID is no secret, it only has to be new. Each pin begins with another delivery.
+	r.priority.PinID = fmt.Sprintf("%016X%06X", env.now+env.clockOffset, c.delivered.consumer)
+	c.pull.pin = pin{id: r.priority.PinID, group: r.priority.Group, client: r.client,
+		since: env.now, expires: after(env.now, c.config.PriorityTimeout)}
+	return true
+}
+
+// renewPin must be called for each valid pull request. It restarts priority_timeout if the request
+// has the ID of the pinned client.
+func (c *consumer) renewPin(env *consumerEnv, id string, reply []byte) {
+	if p := &c.pull.pin; id != "" && id == p.id {
+		p.expires = after(env.now, c.config.PriorityTimeout)
+		if client := env.findSubscriber(reply, true); client != 0 { // the client may have reconnected
+			p.client = client
+		}
+	}
+}
+
+// expirePin ends the pin if its client has sent no request for priority_timeout.
+func (c *consumer) expirePin(env *consumerEnv) {
+	if env.now >= c.pull.pin.deadline() {
+		c.unpin(env, c.pull.pin.group, unpinTimeout)
+	}
+}
+
+func (c *consumer) unpin(env *consumerEnv, group, reason string) {
+	c.pull.pin = pin{}
+	env.publishAdvisory(c, "unpinned", map[string]any{"group": group, "reason": reason})
+}
+
+// consumerUnpin ends the pin, so that the next message selects a client again.
+func (e *engine) consumerUnpin(r *apiRequest) (any, *apiError) {
+	var request struct {
+		Group string `json:"group"`
+	}
+	switch err := json.Unmarshal(r.payload, &request); {
+	case err != nil:
+		return nil, errJSON(err)
+	case request.Group == "":
+		return nil, errJSON(errors.New("consumer group not specified"))
+	case !validGroupName.MatchString(request.Group):
+		return nil, errGroupName
+	}
+	c, err := e.consumer(r)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.Contains(c.config.PriorityGroups, request.Group) {
+		return nil, apiErrorf(400, 10160, "Provided priority group does not exist for this consumer")
+	}
+	c.unpin(e.newEnv(c.stream), request.Group, unpinAdmin)
+	e.wake(c)
+	return newHead(r.kind), nil
+}
+
+// priorityGroupsInfo describes the first group. As in nats-server, all groups share one pin.
+func (c *streamConsumer) priorityGroupsInfo() []service.PriorityGroup {
+	if len(c.config.PriorityGroups) == 0 {
+		return nil
+	}
+	since := unixTime(c.stream.engine.wallTime(c.pull.pin.since))
+	return []service.PriorityGroup{{Group: c.config.PriorityGroups[0], PinID: c.pull.pin.id, PinnedAt: since}}
+}

@@ -1,0 +1,97 @@
+package jetstream
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"vigil/internal/wire"
+)
+
+// consumerReset makes a consumer start again: at a sequence, or after its ack floor.
+func (e *engine) consumerReset(r *apiRequest) (any, *apiError) {
+	c, err := e.consumer(r)
+	if err != nil { // in nats-server, the consumer itself subscribes to this subject
+		e.noResponders(r.reply)
+		return answersLater, nil
+	}
+	var request struct {
+		Seq uint64 `json:"seq"`
+	}
+	if err := r.parse(&request); err != nil {
+		return nil, err
+	}
+	if err := c.checkReset(request.Seq); err != nil {
+		return nil, err
+	}
+	s, seq := c.stream, cmp.Or(request.Seq, c.ackFloor().stream+1)
+	count := func() bool { return s.stored.PrepareCount(seq, c.filter, countStep) }
+	if !count() { // other requests run between the steps, so this one is checked again after them
+		return s.answerLater(r, count, func() (any, *apiError) { return e.consumerReset(r) })
+	}
+	e.resetConsumer(c, seq)
+	if _, ok := wire.FindHeader(r.header, headerOriginID); ok {
+		r.answerHeader = s.identityHeader()
+	}
+	info := c.info() // before the first delivery: a mirror continues after the position in it
+	return s.answerAfterSweep(r, func() any {
+		return struct {
+			consumerResponse
+			ResetSeq uint64 `json:"reset_seq"`
+		}{consumerResponse{newHead(r.kind), info}, seq}
+	})
+}
+
+// checkReset returns an error if the deliver policy does not allow a reset to seq. 0 means the ack
+// floor.
+func (c *streamConsumer) checkReset(seq uint64) *apiError {
+	problem := ""
+	switch policy := c.config.DeliverPolicy; {
+	case seq == 0, policy == deliverAll:
+	case policy == deliverFromSeq:
+		if seq < c.config.OptStartSeq {
+			problem = "below start seq"
+		}
+	case policy == deliverFromTime:
+		if seq < c.stream.stored.SeqAt(nanoseconds(*c.config.OptStartTime)) {
+			problem = "below start time"
+		}
+	default:
+		problem = "not allowed"
+	}
+	if problem != "" {
+		return apiErrorf(400, 10204, "invalid reset: %s", problem)
+	}
+	return nil
+}
+
+// resetConsumer makes a consumer start again at seq.
+func (e *engine) resetConsumer(c *streamConsumer, seq uint64) {
+	skipsMessages := seq > c.ackFloor().stream+1 || len(c.exhausted) > 0
+	c.reset(seq)
+	c.lastActive = e.now
+	e.countPendingInSteps(c)
+	e.saveChanges(c)
+	if skipsMessages {
+		c.stream.deleteUnneeded()
+	}
+	e.wake(c)
+}
+
+// reset forgets all deliveries. The next one has the number 1, and is the first message from seq on.
+// The caller must set c.pending.
+func (c *consumer) reset(seq uint64) {
+	if len(c.selected) > 0 && seq == c.ackFloor().stream+1 { // the messages between the selected ones must still be skipped
+		c.selected = slices.AppendSeq(c.selected, maps.Keys(c.unacked.bySeq))
+		slices.Sort(c.selected)
+	} else {
+		c.nextSeq, c.selected = seq, nil
+	}
+	c.removeAllUnacked()
+	c.upcoming, c.hasAllUpcoming = nil, false
+	c.delivered, c.recordedSeq = sequencePair{0, seq - 1}, 0
+	c.deliveredAt, c.ackedAt, c.lastMsgTime = 0, 0, 0
+	c.push.restartFlowControl()
+	c.recordStart()
+	c.urgent = true // the client waits for the commit
+}

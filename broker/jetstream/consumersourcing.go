@@ -1,0 +1,84 @@
+package jetstream
+
+import (
+	"strconv"
+	"time"
+
+	"vigil/internal/wire"
+)
+
+// A server that mirrors or sources a stream reads it through a push consumer:
+//
+//   - From a stream with retention "limits", it uses a direct consumer. Such a consumer is not
+//     stored, is not listed and needs no acks. After a loss, the server creates another one.
+//   - From other streams, it uses a durable consumer with the ack policy flow_control. The answers
+//     to flow control requests ack the messages. After a loss, the server resets the consumer.
+
+const (
+	// sourcingHeartbeat is the only idle_heartbeat that the ack policy flow_control allows.
+	sourcingHeartbeat = time.Second
+	// maxSourcingConsumers limits the direct and sourcing consumers of a stream, because
+	// max_consumers does not count them.
+	maxSourcingConsumers = 10_000
+)
+
+// isForSourcing reports whether the consumer serves a mirror or a source.
+func (c *consumerConfig) isForSourcing() bool { return c.Direct || c.Sourcing }
+
+// adaptSourcing changes the configuration that a mirror or source has requested, so that it fits the
+// stream. The server that sends the request does not know the stream's retention.
+func (s *stream) adaptSourcing(c *consumerConfig) {
+	switch {
+	case !c.Direct || !c.Sourcing || c.Name == "":
+	case s.config.Retention == retentionLimits:
+		c.Name += "-" + s.engine.randomName() // the server always sends the same name, and its last consumer may still exist
+	default:
+		c.Direct, c.Durable, c.AckPolicy = false, c.Name, ackFlowControl
+		c.AckWait, c.MaxDeliver, c.InactiveThreshold = 0, 0, 0
+	}
+}
+
+func (c *consumerConfig) checkAckFlowControl() *apiError {
+	switch {
+	case c.AckPolicy != ackFlowControl:
+		return nil
+	case c.DeliverSubject == "":
+		return apiErrorf(400, 10218, "flow control ack policy requires a push based consumer")
+	case !c.FlowControl:
+		return apiErrorf(400, 10219, "flow control ack policy requires flow control")
+	case c.Heartbeat != sourcingHeartbeat:
+		return errStreamConfig("flow control ack policy heartbeat needs to be 1s")
+	}
+	return firstBroken(
+		rule{c.MaxAckPending <= 0, 10220, "flow control ack policy requires max ack pending"},
+		rule{c.AckWait != 0 || len(c.BackOff) > 0, 10221, "flow control ack policy requires unset ack wait"},
+		rule{c.MaxDeliver > 0, 10222, "flow control ack policy requires unset max deliver"},
+	)
+}
+
+// handleFlowControl handles the client's answer to a flow control request. With the ack policy
+// flow_control, a header of the answer has the last sequence that the client has stored.
+func (c *consumer) handleFlowControl(subject string, header []byte, now int64) {
+	if !c.push.handleFlowControl(subject) || c.config.AckPolicy != ackFlowControl {
+		return
+	}
+	text, _ := wire.FindHeader(header, "Nats-Last-Stream")
+	if seq, err := strconv.ParseUint(string(text), 10, 64); err == nil && seq > 0 {
+		c.ack(seq)
+		c.ackedAt = now
+	}
+}
+
+// identityHeader returns a header block with the stream's identity. With it, a source detects that the
+// stream was deleted and created again.
+func (s *stream) identityHeader() []byte {
+	return []byte("NATS/1.0\r\n" + headerOriginID + ": " + s.identity() + "\r\n\r\n")
+}
+
+// checkIdentity returns an error if the header of a request names another stream of this name.
+func (s *stream) checkIdentity(header []byte) *apiError {
+	if want, _ := wire.FindHeader(header, headerOriginID); len(want) > 0 && string(want) != s.identity() {
+		return apiErrorf(400, 10225, "consumer's stream identity does not match: %s", s.identity())
+	}
+	return nil
+}
