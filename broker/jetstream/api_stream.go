@@ -45,7 +45,7 @@ func (s *stream) info() streamInfo {
 		Messages: state.Messages, Bytes: state.Bytes,
 		FirstSeq: state.First, FirstTime: unixTime(state.FirstTime),
 		LastSeq: state.Last, LastTime: unixTime(state.LastTime),
-		NumSubjects: state.Subjects, Consumers: len(s.consumers.byName),
+		NumSubjects: state.Subjects, Consumers: s.consumers.numListed(),
 		NumDeleted: state.Last + 1 - state.First - state.Messages,
 	}}
 	info.sourcesInfo = s.sourcesInfo()

@@ -74,7 +74,7 @@ func (e *engine) streamSnapshot(r *apiRequest) (any, *apiError) {
 	b.chunkSize = min(max(cmp.Or(request.ChunkSize, defaultChunk), minChunk), maxChunk)
 	b.window = max(min(cmp.Or(request.WindowSize, defaultChunkWindow), maxChunkWindow)/b.chunkSize, 1)
 	if !request.NoConsumers {
-		for _, c := range sorted(s.consumers.byName) {
+		for _, c := range s.consumers.listed() {
 			b.consumers = append(b.consumers, c.archived())
 		}
 	}

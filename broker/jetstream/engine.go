@@ -253,7 +253,7 @@ func (e *engine) handleOp(op *wire.Op) {
 		e.handleAck(op)
 	case sidFlowControl:
 		if c := e.consumerBySubject(string(op.Subject), "$JS.FC."); c != nil && !isNoResponders(op) {
-			c.push.handleFlowControl(string(op.Subject))
+			c.handleFlowControl(string(op.Subject), op.Header(), e.now)
 			e.wake(c)
 		}
 	default:
@@ -292,7 +292,7 @@ func (e *engine) handleAck(op *wire.Op) {
 		if len(c.push.streams) == 0 { // otherwise a stream has stored the message
 			c.undelivered(a.streamSeq)
 		}
-	case c == nil || c.config.AckPolicy == ackNone:
+	case c == nil || !c.config.hasAcks():
 		e.noResponders(op.Reply)
 		return
 	default:
@@ -316,11 +316,11 @@ func (e *engine) newEnv(s *stream) *consumerEnv {
 		clockOffset: e.clockOffset, subjectChanges: e.subjectChanges, streamsOf: e.streamsOf, capture: e.capture}
 }
 
-// clientDied redelivers the unacked messages of a client whose connection was stale.
+// clientDied gives the work of a client whose connection was stale to other clients.
 func (e *engine) clientDied(client uint64) {
 	for _, s := range e.streams {
 		for _, c := range s.consumers.byName {
-			if c.redeliverUnackedOf(e.newEnv(s), client) {
+			if c.clientDied(e.newEnv(s), client) {
 				e.saveChanges(c)
 				e.wake(c)
 			}

@@ -232,6 +232,6 @@ func (c *consumer) rewind(last uint64, now int64) {
 	}
 	c.nextSeq = min(c.nextSeq, last+1)
 	c.upcoming, c.hasAllUpcoming = nil, false // the sequences after last will be used again
-	c.push.unconfirmed, c.push.requestedBytes, c.push.flowControlSubject = 0, 0, ""
+	c.push.restartFlowControl()
 	c.lastActive = now
 }

@@ -106,7 +106,7 @@ func (e *engine) report(q service.StreamQuery, info accountInfo) service.Account
 			detail.Config = &config
 		}
 		if q.Consumers {
-			for _, c := range sorted(s.consumers.byName) {
+			for _, c := range s.consumers.listed() {
 				consumer := c.info()
 				consumer.Config = nil
 				if q.Config {

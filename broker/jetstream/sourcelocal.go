@@ -18,13 +18,9 @@ type localReader struct {
 	next uint64
 }
 
-const (
-	// localRetryDelay is the longest wait after a problem. It is also the interval at which a reader
-	// checks that its consumer still exists.
-	localRetryDelay = time.Second
-	// ackByFlowControl is the ack policy of a consumer that a mirror or source reads.
-	ackByFlowControl = "flow_control"
-)
+// localRetryDelay is the longest wait after a problem. It is also the interval at which a reader
+// checks that its consumer still exists.
+const localRetryDelay = time.Second
 
 func newLocalReader(c *copier) *localReader {
 	r := &localReader{copier: c, filter: c.config.filter()}
@@ -152,7 +148,7 @@ func (r *localReader) findConsumer() *apiError {
 		return nil
 	case c == nil:
 		c = r.stream.engine.makeConsumer(r.origin, r.durableConfig())
-	case c.config.AckPolicy != ackByFlowControl:
+	case c.config.AckPolicy != ackFlowControl:
 		return r.errors.ackPolicy
 	case r.origin.readerOf(c) != nil:
 		return r.errCannotCopy("another stream already copies from the consumer %s", c.name)
@@ -176,7 +172,8 @@ func (r *localReader) findConsumer() *apiError {
 func (r *localReader) durableConfig() consumerConfig {
 	config := r.consumerConfig()
 	config.Durable, config.DeliverSubject = config.Name, "$JS.S."+config.Name
-	config.AckPolicy, config.MaxDeliver, config.MaxAckPending = ackByFlowControl, -1, defaultMaxAckPending
+	config.AckPolicy, config.MaxDeliver, config.MaxAckPending = ackFlowControl, -1, defaultMaxAckPending
+	config.Sourcing = true
 	return config
 }
 
@@ -216,6 +213,9 @@ func (r *localReader) readConsumer() (more bool, err *apiError) {
 	env := e.newEnv(r.origin)
 	defer e.saveChanges(c)
 	c.lastActive = e.now
+	if c.checkPause(env); c.paused {
+		return false, nil
+	}
 	for steps := purgeStep; steps > 0; {
 		m, result := c.nextMessage(env)
 		if result != messageFound {

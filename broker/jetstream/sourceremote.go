@@ -150,12 +150,8 @@ func (r *remoteReader) createRequest() (target string, payload []byte) {
 	if config.FilterSubject != "" { // the origin's account may export only this filter
 		target += "." + config.Name + "." + config.FilterSubject
 	}
-	type sourcingConfig struct {
-		consumerConfig
-		Direct   bool `json:"direct"`
-		Sourcing bool `json:"sourcing,omitempty"`
-	}
-	return target, encodeConfig(map[string]any{"stream_name": r.config.Name, "config": sourcingConfig{config, true, !r.withoutSourcing}})
+	config.Direct, config.Sourcing = true, !r.withoutSourcing
+	return target, encodeConfig(map[string]any{"stream_name": r.config.Name, "config": config})
 }
 
 // deleteConsumer makes one attempt. A temporary consumer also ends by itself.
@@ -187,7 +183,7 @@ func (r *remoteReader) handleAnswer(op *wire.Op) {
 		r.fail(r.errCannotCopy("invalid consumer create response"))
 	case answer.Error != nil:
 		r.handleRefusal(answer.Error)
-	case given && answer.Config.AckPolicy != ackByFlowControl:
+	case given && answer.Config.AckPolicy != ackFlowControl:
 		r.fail(r.errors.ackPolicy)
 	case r.originFound(string(originID)) && !given: // the consumer starts at a sequence of the earlier origin
 		r.deleteConsumer()

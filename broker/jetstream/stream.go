@@ -82,7 +82,9 @@ func (s *stream) expire() int64 {
 // messageRemoved updates the consumers after a message was removed.
 func (s *stream) messageRemoved(seq uint64, subject []byte) {
 	for c := range s.consumers.candidates(subject) {
-		c.messageRemoved(seq, subject)
+		if c.messageRemoved(seq, subject) {
+			s.engine.wake(c)
+		}
 	}
 }
 
