@@ -87,7 +87,10 @@ var allowed = map[string]struct {
 		ours:   []string{"vigil/broker/internal/service", "vigil/internal/doctor", "vigil/internal/doctor/status", "vigil/internal/subject"},
 		reason: "monitoring uses snapshots and does not depend on how the broker works",
 	},
-	"vigil/broker/internal/service": {reason: "it is the interface between the broker and the services in its process, and depends on neither"},
+	"vigil/broker/internal/service": {
+		ours:   []string{"vigil/internal/wire"},
+		reason: "it is the interface between the broker and the services in its process, and depends on neither",
+	},
 	"vigil/broker/internal/store": {
 		ours:   []string{"vigil/internal/subject"},
 		reason: "the store only writes and reads messages, and does not depend on the broker",

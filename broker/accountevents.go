@@ -1,14 +1,13 @@
 package broker
 
 import (
-	"bufio"
 	"fmt"
-	"io"
 	"strings"
 	"sync"
 	"time"
 
 	"vigil/broker/internal/monitor"
+	"vigil/broker/internal/service"
 )
 
 // accountEvents publishes an event in the system account when a client connects, disconnects or
@@ -48,19 +47,13 @@ func (b *Broker) publishClientEvent(subject string, describe func() *monitor.Con
 		e.running = true
 		// The broker owns this goroutine. It ends when the queue is empty, and Shutdown
 		// waits for it.
-		b.wg.Go(func() { e.run(func() (io.ReadWriteCloser, error) { return b.dialParticipant(routes) }) })
+		b.wg.Go(func() { e.run(b.connectParticipant(routes.account, func() {})) })
 	}
 }
 
-// run publishes the queued events in order, over a connection from dial. It returns when
-// the queue is empty. It sends all queued events together, and waits for a PONG before it
-// sends the next ones.
-func (e *accountEvents) run(dial func() (io.ReadWriteCloser, error)) {
-	conn, err := dial()
-	if err == nil {
-		defer conn.Close()
-	}
-	in := bufio.NewReader(conn)
+// run publishes the queued events in order. It closes conn and returns when the queue is empty.
+func (e *accountEvents) run(conn service.Account) {
+	defer conn.Close()
 	for {
 		e.mu.Lock()
 		next := e.queue
@@ -70,13 +63,7 @@ func (e *accountEvents) run(dial func() (io.ReadWriteCloser, error)) {
 		if len(next) == 0 {
 			return
 		}
-		// An error means that the broker is stopping. The events are then dropped.
-		if err == nil {
-			_, err = io.WriteString(conn, strings.Join(next, "")+"PING\r\n")
-		}
-		for line := ""; err == nil && line != "PONG\r\n"; {
-			line, err = in.ReadString('\n')
-		}
+		_ = conn.Send([]byte(strings.Join(next, ""))) // fails only for an invalid MSG
 	}
 }
 
@@ -89,7 +76,7 @@ func (t *routingTable) hasSubscribers(subject string) bool {
 
 // publishConnected publishes the CONNECT event of a client after its first login.
 func (c *client) publishConnected() {
-	if c.connectEventSent || c.participant {
+	if c.connectEventSent {
 		return
 	}
 	c.connectEventSent = true

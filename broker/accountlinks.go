@@ -60,7 +60,24 @@ func (l *accountLink) subject(published []byte) []byte {
 	if l.reply != nil {
 		return l.reply
 	}
-	return l.mapping.Append(nil, published)
+	mapped := l.mapping.Append(nil, published)
+	// For a request, the subject mappings of the exporting account apply, too.
+	if m := l.to.mappings.Load(); m != nil && l.service {
+		return m.apply(new([]byte), mapped)
+	}
+	return mapped
+}
+
+// continuesWith reports whether a message that has followed l goes on over next, a link in the account
+// l.to. path has the accounts that the message has passed before l.to.
+//
+// Only requests and replies follow more than one link. A request goes on only to services, not to
+// accounts that import the subject as messages. It never returns to an account that it has passed.
+func (l *accountLink) continuesWith(next *accountLink, path []*routingTable) bool {
+	if !l.service && l.reply == nil || len(path) > maxLinks {
+		return false
+	}
+	return next.reply != nil || next.service && !slices.Contains(path, next.to)
 }
 
 // A request to another account gets the reply subject _R_.<code>.<number>.<reply>. <number> identifies
@@ -101,6 +118,17 @@ func (a *accounts) replyLink(responder *routingTable, published []byte) (l accou
 	return accountLink{to: to, reply: bytes.Clone(reply)}, true
 }
 
+// firstReply returns the reply subject that a request had in the first account of path. reply is its
+// reply subject in the last one.
+func (a *accounts) firstReply(reply []byte, path []*routingTable) []byte {
+	for i := len(path) - 1; i > 0 && bytes.HasPrefix(reply, []byte(linkReplyPrefix)); i-- {
+		if l, ok := a.replyLink(path[i], reply); ok {
+			reply = l.reply
+		}
+	}
+	return reply
+}
+
 func (t *routingTable) importsServiceOf(other *routingTable) bool {
 	links := t.links.Load()
 	return links != nil && slices.ContainsFunc(*links, func(l accountLink) bool { return l.service && l.to == other })
@@ -133,16 +161,11 @@ func (p *publisher) followLinks(links []accountLink, target []byte, op *wire.Op,
 func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, op *wire.Op, sender *client) (delivered bool) {
 	b, from := p.client.broker, path[len(path)-1]
 	mapped := l.subject(target)
-	// For a request, the subject mappings of the exporting account apply, too.
-	if m := l.to.mappings.Load(); m != nil && l.service {
-		mapped = m.apply(new([]byte), mapped) // a new buffer: target may be in p.mapped
-	}
-	// The imported service may be a request to the broker itself. p.answer replies directly to the client,
-	// so this works only on the first link, where op still has the client's reply subject.
-	if l.service && len(path) == 1 {
+	// The imported service may be a request to the broker itself. p.answer replies directly to the client.
+	if l.service {
 		if r := b.systemRequest(mapped, l.to.account); r != nil {
 			request := *op
-			request.Subject = mapped
+			request.Subject, request.Reply = mapped, b.accounts.firstReply(op.Reply, path)
 			p.answer(r, &request, l.to.account)
 			return true
 		}
@@ -178,17 +201,11 @@ func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, 
 			delivered = true
 		}
 	}
-	isRequestOrReply := l.service || l.reply != nil // other messages follow only one link
-	if !isRequestOrReply || len(path) > maxLinks {
-		return delivered
+	if !l.service && l.reply == nil {
+		return delivered // saves the search for links
 	}
 	for _, next := range b.accounts.linksOf(l.to, mapped) {
-		// A request goes on only to services, not to accounts that import the subject as messages.
-		// It never returns to an account that it has passed.
-		if next.reply == nil && (!next.service || slices.Contains(path, next.to)) {
-			continue
-		}
-		if p.follow(&next, append(path, l.to), mapped, &forwarded, sender) {
+		if l.continuesWith(&next, path) && p.follow(&next, append(path, l.to), mapped, &forwarded, sender) {
 			delivered = true
 		}
 	}

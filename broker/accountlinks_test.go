@@ -23,7 +23,7 @@ accounts {
 			inner: deep
 		}
 		exports: [
-			{service: inner}, {stream: silent}
+			{service: inner}, {stream: silent}, {stream: "for.*", account_token_position: 2}
 			{stream: "news.>"}, {stream: "private.*", accounts: [B]}
 			{service: echo}, {service: "calc.*.*"}, {service: many, response_type: stream}, {service: silent}, {service: deep}
 		]
@@ -34,6 +34,7 @@ accounts {
 			{stream: {account: A, subject: "news.>"}}
 			{stream: {account: A, subject: "private.*"}, prefix: "from.a"}
 			{stream: {account: A, subject: "news.*.local"}, to: "local.$1"}
+			{stream: {account: A, subject: for.B}}
 			{service: {account: A, subject: echo}}
 			{service: {account: A, subject: "calc.*.*"}, to: "c.$2.$1"}
 			{service: {account: A, subject: many}}
@@ -79,7 +80,7 @@ func TestAccountLinks(t *testing.T) {
 		check(t, a.Flush())
 
 		subs := make(map[string]*nats.Subscription)
-		for _, s := range []string{"a >", "b news.>", "b news.today", "b local.*", "b from.a.private.x", "b private.*", "c >", "c silent"} {
+		for _, s := range []string{"a >", "b news.>", "b news.today", "b local.*", "b from.a.private.x", "b private.*", "b for.*", "c >", "c silent"} {
 			user, subject, _ := strings.Cut(s, " ")
 			subs[s], err = conns[user].SubscribeSync(subject)
 			check(t, err)
@@ -108,6 +109,8 @@ func TestAccountLinks(t *testing.T) {
 		publish("a", "news.today")
 		publish("a", "news.x.local")
 		publish("a", "private.x")
+		publish("a", "for.B")
+		publish("a", "for.C")
 		publish("a", "other")
 		publish("a", "old.a.b")
 		publish("a", "lost")
@@ -184,5 +187,27 @@ func TestRemovedLink(t *testing.T) {
 	cfg.Accounts = []broker.Account{{Name: "B", Rules: &broker.AccountRules{Imports: []broker.Import{{Account: "B", Subject: "news"}}}}}
 	if err := b.Reload(cfg); err == nil || !strings.Contains(err.Error(), "want the name of another account") {
 		t.Errorf("import from the same account: %v", err)
+	}
+}
+
+// A request reaches the broker's own services over several imports, and the answer returns.
+func TestSystemRequestOverTwoLinks(t *testing.T) {
+	t.Parallel()
+	const conf = `
+system_account: SYS
+accounts {
+	SYS: { exports: [ {service: "$SYS.REQ.SERVER.PING.VARZ"} ] }
+	B: { imports: [ {service: {account: SYS, subject: "$SYS.REQ.SERVER.PING.VARZ"}, to: middle} ], exports: [ {service: middle} ] }
+	C: { imports: [ {service: {account: B, subject: middle}, to: top} ], users: [ {user: c, password: c} ] }
+}`
+	for _, r := range []*rival{startStockWith(t, conf), startVigilWith(t, conf)} {
+		nc, err := connectNATS("nats://"+r.addr, nats.UserInfo("c", "c"))
+		check(t, err)
+		defer nc.Close()
+		m, err := nc.Request("top", nil, patience)
+		check(t, err)
+		if !strings.Contains(string(m.Data), "max_payload") {
+			t.Errorf("got %s", m.Data)
+		}
 	}
 }

@@ -25,8 +25,8 @@ type importedLink struct {
 	accountLink
 }
 
-// compileRules returns the rules of an account. It leaves out each invalid import, and all mappings if
-// one of them is invalid. errs has the reasons.
+// compileRules returns the rules of an account. It leaves out invalid imports and mappings. errs has
+// the reasons.
 func compileRules(name string, rules *AccountRules) (r compiledRules, errs []error) {
 	if rules == nil {
 		return r, nil

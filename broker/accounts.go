@@ -14,6 +14,8 @@ type accounts struct {
 	secret [32]byte // for replyCode
 	log    *slog.Logger
 
+	found foundAccounts // has its own lock
+
 	mu       sync.Mutex
 	byName   map[string]*routingTable
 	byNumber map[int]*routingTable
@@ -49,14 +51,21 @@ func (a *accounts) find(name string) *routingTable {
 	return a.byName[name]
 }
 
-// keep is like table, but removeUnused never removes this table. It is for participants, which
-// stay in their account after a reload.
+// keep is like table, but removeUnused does not remove this table until release is called. It is for
+// participants, which stay in their account after a reload.
 func (a *accounts) keep(name string) *routingTable {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	t := a.tableLocked(name)
 	t.kept = true
 	return t
+}
+
+// release undoes keep.
+func (a *accounts) release(t *routingTable) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	t.kept = false
 }
 
 // removeUnused removes the accounts that s does not name, and returns their names. With a Login,

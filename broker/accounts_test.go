@@ -17,7 +17,7 @@ func TestReloadForgetsAccounts(t *testing.T) {
 		}
 	}
 	b := startTest(t, config("A"))
-	b.accountOf("STREAMS") // as a participant does
+	b.accounts.keep("STREAMS") // as a participant does
 	for i := range 3 {
 		if err := b.Reload(config(fmt.Sprint("B", i))); err != nil {
 			t.Fatal(err)

@@ -332,10 +332,6 @@ func (b *Broker) admit(c *client) bool {
 // remove removes a client whose connection has ended, and adds the connection to the history of
 // closed connections.
 func (b *Broker) remove(c *client) {
-	if c.participant { // it is not in b.clients
-		b.clientWG.Done()
-		return
-	}
 	record := c.record()
 	describe := func() *monitor.Conn { return record }
 	if c.connectEventSent {

@@ -167,11 +167,8 @@ func loginRefused(cause error) *violation {
 
 // login authenticates the client and sets its identity. The read loop calls it after a CONNECT. If
 // the login needs a slow check, login returns the special value pending, and must be called again
-// later. Participants need no login.
+// later.
 func (c *client) login() *violation {
-	if c.participant {
-		return nil
-	}
 	b := c.broker
 	for { // usually once, but again if a Reload has replaced the settings in the meantime
 		s := b.settings.Load()
@@ -191,6 +188,7 @@ func (c *client) login() *violation {
 			}
 			c.loginCredentials.Store(creds)
 			id = s.identityFor(u, &b.accounts)
+			c.loadAccount(s, id.routes.account)
 		}
 		if id.maxSubscriptions == 0 {
 			return &violation{textMaxSubscriptions, errors.New("the account or the user may have no subscriptions")}

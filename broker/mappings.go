@@ -24,30 +24,14 @@ type mappedShare struct {
 	mapping *subject.Mapping
 }
 
-// newSubjectMappings checks and converts the mappings of an account.
-func newSubjectMappings(list []Mapping) (subjectMappings, error) {
-	var mappings subjectMappings
+// newSubjectMappings checks and converts the mappings of an account. It leaves out invalid mappings, and
+// returns an error for them.
+func newSubjectMappings(list []Mapping) (mappings subjectMappings, err error) {
 	for _, m := range list {
-		converted, sum, ownHasShare := subjectMapping{pattern: m.Subject}, 0, false
-		for _, to := range m.To {
-			share, err := subject.NewMapping(m.Subject, to.Subject)
-			if sum += to.Percent; err == nil && (to.Percent < 0 || sum > 100) {
-				err = errors.New("want at most 100 percent for all new subjects together")
-			}
-			if err != nil {
-				return nil, fmt.Errorf("mapping of %q: %w", m.Subject, err)
-			}
-			ownHasShare = ownHasShare || to.Subject == m.Subject
-			converted.to = append(converted.to, mappedShare{sum, share})
-		}
-		// The remaining messages keep their subject. But if that subject has a share of its own, they
-		// are dropped, see Mapping.To.
-		if sum < 100 && !ownHasShare {
-			own, err := subject.NewMapping(m.Subject, m.Subject)
-			if err != nil {
-				return nil, fmt.Errorf("mapping of %q: %w", m.Subject, err)
-			}
-			converted.to = append(converted.to, mappedShare{100, own})
+		converted, invalid := newSubjectMapping(m)
+		if invalid != nil {
+			err = errors.Join(err, fmt.Errorf("mapping of %q: %w", m.Subject, invalid))
+			continue
 		}
 		mappings = append(mappings, converted)
 	}
@@ -61,7 +45,32 @@ func newSubjectMappings(list []Mapping) (subjectMappings, error) {
 		}
 		return 1
 	})
-	return mappings, nil
+	return mappings, err
+}
+
+func newSubjectMapping(m Mapping) (subjectMapping, error) {
+	converted, sum, seen := subjectMapping{pattern: m.Subject}, 0, make(map[string]bool)
+	for _, to := range m.To {
+		share, err := subject.NewMapping(m.Subject, to.Subject)
+		switch sum += to.Percent; {
+		case err != nil:
+			return converted, err
+		case to.Percent < 0 || sum > 100:
+			return converted, errors.New("want at most 100 percent for all new subjects together")
+		case seen[to.Subject]:
+			return converted, fmt.Errorf("the new subject %q is listed twice", to.Subject)
+		}
+		seen[to.Subject] = true
+		converted.to = append(converted.to, mappedShare{sum, share})
+	}
+	// The remaining messages keep their subject. But if that subject has a share of its own, they
+	// are dropped, see Mapping.To.
+	if sum == 100 || seen[m.Subject] {
+		return converted, nil
+	}
+	own, err := subject.NewMapping(m.Subject, m.Subject)
+	converted.to = append(converted.to, mappedShare{100, own})
+	return converted, err
 }
 
 // apply returns the new subject of a published message, which it writes to buf. If no mapping matches,

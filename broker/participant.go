@@ -3,8 +3,6 @@ package broker
 import (
 	"context"
 	"fmt"
-	"math"
-	"net"
 	"time"
 
 	"vigil/broker/internal/service"
@@ -19,14 +17,10 @@ type Participant interface{ service.Participant }
 // Service is the same type as [Participant], under a clearer name. Use either.
 type Service = Participant
 
-// participantPending is the maximum number of bytes queued for a participant, and the maximum size
-// of its messages. It is high because a participant serves all clients, and its answers may contain
-// long lists.
-const participantPending = 1 << 30
-
 // joinParticipants starts the participants.
 func (b *Broker) joinParticipants() error {
-	access := service.Access{In: b.accountOf, MemoryBudget: b.cfg().MemoryBudget, ServerName: b.info.ServerName,
+	_, findsAccounts := b.cfg().Login.(AccountFinder)
+	access := service.Access{Connect: b.connectParticipant, FindsAccounts: findsAccounts, MemoryBudget: b.cfg().MemoryBudget, ServerName: b.info.ServerName,
 		MaxPayload: func() int { return b.cfg().MaxPayload }, SystemAccount: func() string { return b.cfg().SystemAccount }}
 	for _, p := range b.cfg().Participants {
 		if err := p.Join(access); err != nil {
@@ -34,6 +28,9 @@ func (b *Broker) joinParticipants() error {
 			return fmt.Errorf("broker: %w", err)
 		}
 		b.joined = append(b.joined, p)
+	}
+	if findsAccounts {
+		b.loadStoredAccounts()
 	}
 	return nil
 }
@@ -47,50 +44,12 @@ func (b *Broker) stopParticipants(ctx context.Context) {
 		for _, p := range b.joined {
 			p.Leave()
 		}
+		b.accounts.found.stopTimers()
 	})
 	select {
 	case <-stopped:
 	case <-ctx.Done():
 	}
-}
-
-// accountOf gives a participant access to one of the broker's accounts, see service.Access.In.
-func (b *Broker) accountOf(account string) service.Account {
-	routes := b.accounts.keep(account)
-	return service.Account{
-		Dial: func() (net.Conn, error) { return b.dialParticipant(routes) },
-		Subscriber: func(subject []byte, needsAck bool) uint64 {
-			return b.subscriber(routes, subject, needsAck, func(*subscription, []byte) bool { return true })
-		},
-		Listener: func(subject []byte, queue string, needsAck bool) uint64 {
-			return b.subscriber(routes, subject, needsAck, func(s *subscription, subject []byte) bool {
-				return s.subject() == string(subject) && s.queue() == queue
-			})
-		},
-	}
-}
-
-// dialParticipant connects a participant to an account, as a client that may do everything.
-func (b *Broker) dialParticipant(routes *routingTable) (net.Conn, error) {
-	theirs, ours := net.Pipe()
-	c := newClient(b, b.lastID.Add(1), ours, typeInProcess)
-	c.participant = true
-	c.setIdentity(&identity{routes: routes, maxPayload: participantPending, maxSubscriptions: math.MaxInt})
-	c.parser.Side = wire.FromParticipant
-	c.memory.limiter = nil // the memory budget is only for clients
-	c.out.limit = participantPending
-	b.mu.Lock()
-	closing := b.closing
-	if !closing {
-		b.clientWG.Add(1)
-	}
-	b.mu.Unlock()
-	if closing {
-		_ = ours.Close()
-		return nil, errNotReady
-	}
-	c.start()
-	return theirs, nil
 }
 
 // subscriber returns the ID of the client that is subscribed to a subject. It returns 0 without a
@@ -103,8 +62,9 @@ func (b *Broker) dialParticipant(routes *routingTable) (net.Conn, error) {
 // Set needsAck if the subscriber will get a message that must be delivered again if the subscriber
 // fails. The subscriber is then attended, see attendedHeartbeat.
 func (b *Broker) subscriber(routes *routingTable, subject []byte, needsAck bool, accept func(*subscription, []byte) bool) (id uint64) {
-	var find func(in *routingTable, subject []byte, hops int)
-	find = func(in *routingTable, subject []byte, hops int) {
+	// via is the link to the account in, and path has the accounts before it. Both are nil at first.
+	var find func(in *routingTable, subject []byte, via *accountLink, path []*routingTable)
+	find = func(in *routingTable, subject []byte, via *accountLink, path []*routingTable) {
 		var m match
 		in.match(subject, &m)
 		m.each(func(s *subscription) {
@@ -120,15 +80,14 @@ func (b *Broker) subscriber(routes *routingTable, subject []byte, needsAck bool,
 				b.liveness.markAttended(s.owner, time.Now())
 			}
 		})
-		for _, l := range b.accounts.linksOf(in, subject) {
-			// A reply returns through all accounts that its request has passed. Other links are
-			// followed only from the first account.
-			if hops == 0 || l.reply != nil && hops < maxLinks {
-				find(l.to, l.subject(subject), hops+1)
+		links := b.accounts.linksOf(in, subject)
+		for i := range links {
+			if l := &links[i]; via == nil || via.continuesWith(l, path) {
+				find(l.to, l.subject(subject), l, append(path, in))
 			}
 		}
 	}
-	find(routes, subject, 0)
+	find(routes, subject, nil, nil)
 	return id
 }
 

@@ -16,7 +16,7 @@ import (
 //
 //   - clients whose user no longer exists, is in another account, or has another password
 //   - clients with more subscriptions than they may have now
-//   - the newest clients, if there are more than MaxConnections
+//   - the newest clients, if the broker or an account has more than its MaxConnections
 //   - the clients that use most memory, if all clients together exceed MemoryBudget
 //
 // If a subscription is no longer permitted, the broker ends it and sends an -ERR to the client.
@@ -79,20 +79,15 @@ func (b *Broker) reauthorizeAll() {
 
 // reauthorizeLocked authenticates all clients with the logins of s. The caller holds b.reloading.
 func (b *Broker) reauthorizeLocked(s *settings) {
-	clients := b.snapshot()
-	for _, c := range clients {
-		if !c.rejected {
-			c.reauthorize(s)
-		}
-	}
+	clients := slices.DeleteFunc(b.snapshot(), func(c *client) bool { return c.rejected || !c.reauthorize(s) })
 	for _, t := range b.accounts.all() {
 		t.globalVersion.Add(1) // cached routes depend on the old permissions
 	}
 	for _, c := range clients {
-		if !c.rejected {
-			c.removeForbiddenSubs()
-		}
+		c.removeForbiddenSubs()
 	}
+	closeAccountSurplus(clients)
+	b.reloadAccounts()
 }
 
 // checkUnchanged returns an error if cfg changes a field that cannot change while the broker runs.
@@ -122,13 +117,13 @@ func (s *settings) checkUnchanged(cfg *Config) error {
 // reauthorize authenticates the client by new settings, and closes its connection if it is no
 // longer allowed. If the client logs in at the same time, its read loop detects that the settings
 // have changed, and authenticates it again.
-func (c *client) reauthorize(s *settings) {
+func (c *client) reauthorize(s *settings) (stays bool) {
 	old, creds := c.identity.Load(), c.loginCredentials.Load()
 	id := s.initialIdentity // the client's new identity
 	if stream := c.connForTLS(); stream != nil && s.TLS != nil {
 		if state := stream.tlsState(); state != nil && !s.TLS.allowsCert(state) {
 			c.closeAfterOutput(tlsFailed)
-			return
+			return false
 		}
 	}
 	switch {
@@ -136,12 +131,12 @@ func (c *client) reauthorize(s *settings) {
 		// There are no logins, or the client has not logged in yet.
 	case creds == nil: // the client connected when there were no logins
 		c.closeWithErr(textAuthorization, unauthorized)
-		return
+		return false
 	default:
 		u := s.logins.users[old.name()]
 		if u == nil && old.name() != "" && s.logins.login == nil { // the user was removed
 			c.closeAfterOutput(clientClosed) // without an -ERR, as in nats-server
-			return
+			return false
 		}
 		// If the user has the same password or key as before, it need not be checked again.
 		sameProof := u != nil && old.user != nil && !creds.empty() && !s.logins.mapUsers && sameLogin(old.user, u)
@@ -149,22 +144,24 @@ func (c *client) reauthorize(s *settings) {
 			var err error
 			if u, err = s.logins.authenticate(context.Background(), creds); err != nil {
 				c.closeWithErr(rejectionText(err), unauthorized)
-				return
+				return false
 			}
 		}
 		id = s.identityFor(u, &c.broker.accounts)
 	}
 	if id.routes != old.routes {
 		c.closeAfterOutput(clientClosed) // the client will reconnect, and then be in the other account
-		return
+		return false
 	}
 	if !c.identity.CompareAndSwap(old, id) {
-		return // the client has just logged in
+		return true // the client has just logged in
 	}
 	c.broker.liveness.setExpiry(c, id)
 	if id.maxSubscriptions < old.maxSubscriptions && c.countSubs() > id.maxSubscriptions {
 		c.closeWithErr(textMaxSubscriptions, tooManySubs)
+		return false
 	}
+	return true
 }
 
 // rejectionText returns the -ERR text for a client that the new configuration no longer allows.
@@ -217,5 +214,20 @@ func (b *Broker) closeSurplus(limit int) {
 	slices.SortFunc(clients, func(x, y *client) int { return cmp.Compare(x.id, y.id) })
 	for _, c := range clients[limit:] {
 		c.closeWithErr(textMaxConnections, tooManyClients)
+	}
+}
+
+// closeAccountSurplus closes the newest of the clients in each account that has more than its limit.
+func closeAccountSurplus(clients []*client) {
+	slices.SortFunc(clients, func(x, y *client) int { return cmp.Compare(x.id, y.id) })
+	counts := make(map[*routingTable]int)
+	for _, c := range clients {
+		id := c.identity.Load()
+		if id.maxAccountConns == 0 || id.mustLogIn {
+			continue
+		}
+		if counts[id.routes]++; counts[id.routes] > id.maxAccountConns {
+			c.closeWithErr(textAccountConnections, accountFull)
+		}
 	}
 }

@@ -90,7 +90,7 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trac
 		delivered = delivered || ok
 		event := monitor.TraceEvent{Type: monitor.TraceDelivered, Time: time.Now().UTC()}
 		if s.owner.participant {
-			_, stream, _ := strings.Cut(s.sid(), ":") // the sid of a stream ends with ":<name>", see service.Account.Dial
+			_, stream, _ := strings.Cut(s.sid(), ":") // the sid of a stream ends with ":<name>", see service.Account.Send
 			if stream == "" {
 				return // a participant's subscription that belongs to no stream
 			}

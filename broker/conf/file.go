@@ -26,7 +26,8 @@ type File struct {
 	// StoreDir is the store_dir of the file, or "". It is for programs that enable streams even if
 	// JetStream is nil.
 	StoreDir string
-	// StreamAccounts are the accounts that have streams.
+	// StreamAccounts are the accounts that have streams, except those that JWTs define. After a reload,
+	// pass them to jetstream.SetAccounts.
 	StreamAccounts []jetstream.Account
 	// Log, PidFile and PortsFileDir are for the program that runs the broker. "" means no such
 	// file.

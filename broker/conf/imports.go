@@ -1,6 +1,7 @@
 package conf
 
 import (
+	"math"
 	"slices"
 	"strings"
 
@@ -13,6 +14,35 @@ type export struct {
 	account, subject string
 	service          bool
 	importers        []string // the accounts that may import it; empty for all
+	// position is account_token_position: the token, counted from 1, in which an importing account must have
+	// its own name. 0 means none.
+	position int
+}
+
+// isPublic reports whether every account may import the subject.
+func (e export) isPublic() bool { return e.position == 0 && len(e.importers) == 0 }
+
+// allows reports whether an export that covers the subject of an import is for the importing account.
+func (e export) allows(i importEntry) bool {
+	if e.position > 0 { // has priority over importers, as in nats-server
+		tokens := strings.Split(i.Subject, ".")
+		return e.position <= len(tokens) && tokens[e.position-1] == i.importer
+	}
+	return e.isPublic() || slices.Contains(e.importers, i.importer)
+}
+
+// isExported reports whether the exports allow an import. If exactly its subject is exported, exports with
+// wildcards do not count. If a subject is exported twice, a restriction has priority.
+func isExported(exports []export, i importEntry) bool {
+	covering := slices.DeleteFunc(slices.Clone(exports), func(e export) bool {
+		return e.account != i.Account || e.service != i.Service || !subject.Covers(e.subject, i.Subject)
+	})
+	hasExact := slices.ContainsFunc(covering, func(e export) bool { return e.subject == i.Subject })
+	return slices.ContainsFunc(covering, func(e export) bool {
+		restricts := func(other export) bool { return other.subject == e.subject && !other.isPublic() }
+		overruled := hasExact && e.subject != i.Subject || e.isPublic() && slices.ContainsFunc(covering, restricts)
+		return !overruled && e.allows(i)
+	})
 }
 
 // importEntry is an entry of an account's imports.
@@ -25,28 +55,52 @@ type importEntry struct {
 func (r *reader) exports(i item, account string) {
 	r.eachMap(i, "want a list such as [{stream: SUBJECT}, {service: SUBJECT}]", func(i item) {
 		e := export{account: account}
+		var stream, response item
 		r.readMap(i, keys{
-			{names: "stream", read: func(r *reader, i item) { e.subject = r.text(i) }},
+			{names: "stream", read: func(r *reader, i item) { e.subject, stream = r.text(i), i }},
 			{names: "service", read: func(r *reader, i item) { e.subject, e.service = r.text(i), true }},
 			{names: "accounts", read: func(r *reader, i item) { e.importers = r.texts(i) }},
-			{names: "response response_type", read: func(r *reader, i item) { r.text(i) }}, // checked, but not used: every service may reply several times
+			{names: "response response_type", read: func(r *reader, i item) { response = i }},
 			{names: "threshold response_threshold response_max_time response_time", unsupported: "replies are possible at any time"},
 			{names: "latency", unsupported: "latencies are not measured"},
-			{names: "account_token_position", fatal: true, unsupported: "every account could import the subjects of others"},
+			{names: "account_token_position", read: func(r *reader, i item) { e.position = r.number(i, 0, math.MaxInt32) }},
 			{names: "allow_trace", unsupported: "traces do not follow a message to other accounts"},
 		})
-		if err := subject.CheckPattern(e.subject); err != nil {
+		tokens := strings.Split(e.subject, ".")
+		switch err := subject.CheckPattern(e.subject); {
+		case err != nil:
 			r.errorf(i, "want stream or service with a subject: %v", err)
+		case stream.node != nil && e.service:
+			r.errorf(i, "want either stream or service")
+		case e.position > len(tokens) || e.position > 0 && tokens[e.position-1] != "*":
+			r.errorf(i, "account_token_position: token %d of %s must be *", e.position, e.subject)
+		case response.node != nil && !e.service:
+			r.errorf(response, "is only for a service")
+		case response.node != nil:
+			r.responseType(response)
 		}
 		r.logins.exports = append(r.logins.exports, e)
 	})
 }
 
+// responseType checks response_type of an export. The broker does not count the replies to a request, so
+// every service may reply several times.
+func (r *reader) responseType(i item) {
+	switch strings.ToLower(r.text(i)) {
+	case "single", "singleton":
+		r.warnf(i, "has no effect: every service may reply several times")
+	case "stream", "chunk", "chunked":
+	default:
+		r.errorf(i, "want singleton, stream or chunked")
+	}
+}
+
 func (r *reader) imports(i item, account string) {
 	r.eachMap(i, "want a list such as [{stream: {account: NAME, subject: SUBJECT}}]", func(i item) {
 		e := importEntry{item: i, importer: account}
-		prefix := ""
+		prefix, sources := "", 0
 		source := func(r *reader, i item) {
+			sources++
 			r.readMap(i, keys{
 				{names: "account", read: func(r *reader, i item) { e.Account = r.text(i) }},
 				{names: "subject", read: func(r *reader, i item) { e.Subject = r.text(i) }},
@@ -60,7 +114,15 @@ func (r *reader) imports(i item, account string) {
 			{names: "share", unsupported: "the service learns only the client's account and round-trip time"},
 			{names: "allow_trace", unsupported: "traces do not follow a message to other accounts"},
 		})
-		if prefix != "" {
+		switch {
+		case sources > 1:
+			r.errorf(i, "want either stream or service")
+		case prefix == "":
+		case e.Service:
+			r.warnf(i, "prefix has no effect: it is only for a stream; use to")
+		case e.To != "":
+			r.errorf(i, "want either prefix or to")
+		default:
 			e.To = strings.TrimSuffix(prefix, ".") + "." + e.Subject
 		}
 		r.logins.imports = append(r.logins.imports, e)
@@ -87,18 +149,15 @@ func (r *reader) finishImports() {
 		if i.Service {
 			kind = "service"
 		}
-		allowsImport := func(e export) bool {
-			matches := e.account == i.Account && e.service == i.Service && subject.Covers(e.subject, i.Subject)
-			return matches && (len(e.importers) == 0 || slices.Contains(e.importers, i.importer))
-		}
 		switch {
 		case r.logins.accounts[i.Account].node == nil:
 			r.errorf(i.item, "there is no account %q", i.Account)
 			continue
-		case !slices.ContainsFunc(r.logins.exports, allowsImport):
+		case !isExported(r.logins.exports, i):
 			r.errorf(i.item, "account %s does not export the %s %q to this account", i.Account, kind, i.Subject)
 			continue
 		}
+		r.checkRules(i.item, i.importer, broker.AccountRules{Imports: []broker.Import{i.Import}})
 		accounts := r.file.Broker.Accounts
 		n := slices.IndexFunc(accounts, func(a broker.Account) bool { return a.Name == i.importer })
 		if accounts[n].Rules == nil {

@@ -1,6 +1,7 @@
 package conf
 
 import (
+	"fmt"
 	"strconv"
 	"strings"
 
@@ -15,9 +16,6 @@ func (r *reader) mappings(i item) (mappings []broker.Mapping) {
 		r.errorf(i, "want { SUBJECT: NEW_SUBJECT }")
 		return nil
 	}
-	// Config.Validate checks the subjects later. Its error is about the field Accounts, which holds the
-	// mappings. With this entry, File.Explain gives that error the line of this key.
-	r.fieldKeys["Accounts"] = i
 	for _, subject := range t.names {
 		m := broker.Mapping{Subject: subject}
 		entry := i.entry(subject, t.values[subject])
@@ -31,9 +29,22 @@ func (r *reader) mappings(i item) (mappings []broker.Mapping) {
 		default:
 			m.To = []broker.MappedTo{{Subject: r.text(entry), Percent: 100}}
 		}
+		r.checkRules(entry, broker.GlobalAccount, broker.AccountRules{Mappings: []broker.Mapping{m}})
 		mappings = append(mappings, m)
 	}
 	return mappings
+}
+
+// checkRules reports the error of Config.Validate for an import or a mapping, with the line of its item. It
+// reports nothing after another error, which may be the cause.
+func (r *reader) checkRules(i item, account string, rules broker.AccountRules) {
+	if len(r.problems) > 0 {
+		return
+	}
+	cfg := broker.Config{Accounts: []broker.Account{{Name: account, Rules: &rules}}}
+	if err := cfg.Validate(); err != nil {
+		r.errorf(i, "%s", strings.TrimPrefix(err.Error(), fmt.Sprintf("broker: Accounts: %q: ", account)))
+	}
 }
 
 // mappedTo reads a destination, and appends it to list. A destination with the key cluster is checked

@@ -214,6 +214,12 @@ func startVigil(t *testing.T, path string) (addr string, f *File) {
 // startStock starts nats-server in the same way.
 func startStock(t *testing.T, path string) (addr string, read *stock.Options) {
 	t.Helper()
+	srv, read := runStock(t, path)
+	return srv.Addr().String(), read
+}
+
+func runStock(t *testing.T, path string) (_ *stock.Server, read *stock.Options) {
+	t.Helper()
 	o, err := stock.ProcessConfigFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -233,7 +239,7 @@ func startStock(t *testing.T, path string) (addr string, read *stock.Options) {
 	if !srv.ReadyForConnections(testTimeout) {
 		t.Fatal("nats-server does not start")
 	}
-	return srv.Addr().String(), read
+	return srv, read
 }
 
 // settingsOf returns the numbers and names of a configuration as one string.

@@ -138,8 +138,7 @@ func (r *reader) accountsWithStreams() []jetstream.Account {
 		}
 	}
 	if r.trust.operatorKey.node != nil {
-		r.warnAboutJetStream("has no effect: accounts from JWTs have no streams")
-		return nil
+		return nil // the JWTs of the accounts enable their streams
 	}
 	return []jetstream.Account{{Name: broker.GlobalAccount}}
 }

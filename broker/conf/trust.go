@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/nats-io/jwt/v2"
 	"github.com/nats-io/nkeys"
@@ -147,15 +149,13 @@ func (r *reader) finishTrust() bool {
 	case c.SystemAccount != "" && hasSystem && !slices.Contains(t.systemAccounts, c.SystemAccount):
 		r.errorf(l.systemKey, "want the system account that the operator's JWT names, %s", strings.Join(t.systemAccounts, " "))
 	}
-	accounts := t.accounts
-	if len(t.preload) > 0 {
-		accounts = withPreloaded{t.preload, accounts}
-	}
+	preloaded := &withPreloaded{resolver: t.accounts, jwts: t.preload}
+	var accounts login.Accounts = preloaded
 	if len(t.pinned) > 0 {
 		accounts = pinned{accounts, append(t.pinned, c.SystemAccount)}
 	}
 	if kept, ok := t.accounts.(login.Kept); ok {
-		accounts = updatable{accounts, kept}
+		accounts = updatable{accounts, kept, preloaded}
 	}
 	operator, err := login.NewOperator(accounts, t.jwts...)
 	if err != nil {
@@ -167,32 +167,55 @@ func (r *reader) finishTrust() bool {
 	return true
 }
 
-// withPreloaded looks up accounts in resolver, which may have newer JWTs, and then in preloaded.
-type withPreloaded struct{ preloaded, resolver login.Accounts }
+// withPreloaded looks up accounts in resolver, which may have newer JWTs, and then in jwts.
+type withPreloaded struct {
+	resolver login.Accounts
+
+	mu   sync.Mutex
+	jwts login.Memory // from resolver_preload, without the accounts that were deleted since
+}
 
 // Account returns an account's JWT.
-func (e withPreloaded) Account(ctx context.Context, key string) (string, error) {
-	text, err := e.resolver.Account(ctx, key)
-	if errors.Is(err, broker.ErrAccountExpired) { // resolver does not have the account
-		return e.preloaded.Account(ctx, key)
+func (p *withPreloaded) Account(ctx context.Context, key string) (string, error) {
+	text, err := p.resolver.Account(ctx, key)
+	if !errors.Is(err, broker.ErrAccountExpired) { // otherwise, resolver does not have the account
+		return text, err
 	}
-	return text, err
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.jwts.Account(ctx, key)
 }
 
 // updatable looks up accounts in Accounts, and stores changes in kept. The nsc tool sends these changes.
 type updatable struct {
 	login.Accounts
-	kept login.Kept
+	kept      login.Kept
+	preloaded *withPreloaded
 }
 
 // Keep stores the JWT of an account.
 func (r updatable) Keep(key, text string) error { return r.kept.Keep(key, text) }
 
-// Forget removes an account.
-func (r updatable) Forget(key string) error { return r.kept.Forget(key) }
+// Forget removes an account. A preloaded account exists again when the file is read again.
+func (r updatable) Forget(key string) error {
+	if err := r.kept.Forget(key); err != nil {
+		return err
+	}
+	r.preloaded.mu.Lock()
+	defer r.preloaded.mu.Unlock()
+	delete(r.preloaded.jwts, key)
+	return nil
+}
 
-// Keys returns the public keys of all stored accounts.
-func (r updatable) Keys() ([]string, error) { return r.kept.Keys() }
+// Keys returns the public keys of all stored and preloaded accounts.
+func (r updatable) Keys() ([]string, error) {
+	keys, err := r.kept.Keys()
+	r.preloaded.mu.Lock()
+	defer r.preloaded.mu.Unlock()
+	keys = slices.AppendSeq(keys, maps.Keys(r.preloaded.jwts))
+	slices.Sort(keys)
+	return slices.Compact(keys), err
+}
 
 // pinned allows only the accounts in keys.
 type pinned struct {

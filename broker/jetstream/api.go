@@ -189,7 +189,7 @@ type encodedJSON [][]byte
 // returns an answer with an error. It also answers the system account's requests to purge an account.
 // For all other subjects and accounts, it returns nil.
 func (s *streamService) Refuse(account string, subject []byte) []byte {
-	if !bytes.HasPrefix(subject, []byte(apiPrefix)) || slices.ContainsFunc(s.accounts, func(a Account) bool { return a.Name == account }) {
+	if !bytes.HasPrefix(subject, []byte(apiPrefix)) || s.accounts.Load().has(account) {
 		return nil
 	}
 	if name, ok := strings.CutPrefix(string(subject), apiPrefix+purgeVerb); ok && account == s.access.SystemAccount() {
@@ -253,15 +253,10 @@ func pageOf[T any](list []T, offset, limit int) ([]T, page) {
 
 type accountInfo struct {
 	responseHead
-	Memory          uint64        `json:"memory"`
-	Storage         uint64        `json:"storage"`
-	ReservedMemory  uint64        `json:"reserved_memory"`
-	ReservedStorage uint64        `json:"reserved_storage"`
-	Streams         int           `json:"streams"`
-	Consumers       int           `json:"consumers"`
-	Limits          accountLimits `json:"limits"`
-	Domain          string        `json:"domain,omitempty"`
-	API             apiStats      `json:"api"`
+	tierInfo
+	Domain string              `json:"domain,omitempty"`
+	API    apiStats            `json:"api"`
+	Tiers  map[string]tierInfo `json:"tiers,omitempty"`
 }
 
 type accountLimits struct {
@@ -295,11 +290,13 @@ func (a *Account) limits() accountLimits {
 		orUnlimited(a.MaxAckPending), orUnlimited(a.MaxStreamMemory), orUnlimited(a.MaxStreamDisk), a.MaxBytesRequired}
 }
 
-func (e *engine) accountInfo(*apiRequest) (any, *apiError) { return e.info(), nil }
+func (e *engine) accountInfo(*apiRequest) (any, *apiError) {
+	return e.account.withTier(e.info()), nil
+}
 
 // info returns how much the streams of the account use, and their limits.
 func (e *engine) info() accountInfo {
-	info := accountInfo{responseHead: newHead("account_info"), Limits: e.account.limits(),
+	info := accountInfo{responseHead: newHead("account_info"), tierInfo: tierInfo{Limits: e.account.limits()},
 		Domain: e.domain, API: apiStats{Level: apiLevel, Total: e.requests, Errors: e.errors}}
 	for _, s := range e.streams {
 		bytes := s.stored.State().Bytes

@@ -1,6 +1,10 @@
 package jetstream
 
-import "time"
+import (
+	"time"
+
+	"vigil/broker"
+)
 
 // Limits limit what clients can request. 0 means no limit.
 type Limits struct {
@@ -42,6 +46,8 @@ func (a *Account) checkMaxBytes(c *streamConfig) *apiError {
 		limit = a.MaxStreamMemory
 	}
 	switch {
+	case a.tier != "" && a.tier != broker.SingleTier:
+		return apiErrorf(400, 10120, "no JetStream default or applicable tiered limit present")
 	case a.MaxBytesRequired && c.MaxBytes <= 0:
 		return apiErrorf(400, 10113, "account requires a stream config to have max bytes set")
 	case exceeds(c.MaxBytes, limit):
@@ -59,4 +65,23 @@ func (c *consumerConfig) applyLimits(limits *Limits) {
 	if c.MaxAckPending > 0 { // 0 and -1 mean no limit, and stay
 		c.MaxAckPending = lowestLimit(c.MaxAckPending, limits.MaxAckPending)
 	}
+}
+
+// tierInfo is the usage of the streams with one number of replicas, and their limits.
+type tierInfo struct {
+	Memory          uint64        `json:"memory"`
+	Storage         uint64        `json:"storage"`
+	ReservedMemory  uint64        `json:"reserved_memory"`
+	ReservedStorage uint64        `json:"reserved_storage"`
+	Streams         int           `json:"streams"`
+	Consumers       int           `json:"consumers"`
+	Limits          accountLimits `json:"limits"`
+}
+
+// withTier moves the limits in info to the account's tier, if it has one.
+func (a *Account) withTier(info accountInfo) accountInfo {
+	if a.tier != "" {
+		info.Tiers, info.Limits = map[string]tierInfo{a.tier: info.tierInfo}, accountLimits{}
+	}
+	return info
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // output collects protocol operations for the broker. Messages are sent with MSG, which has a
-// second subject, the target, in place of the subscription ID. See Dial in [service.Account].
+// second subject, the target, in place of the subscription ID. See Send in [service.Account].
 type output struct{ b []byte }
 
 // message appends a message with a subject. The broker sends it to the subscribers of another

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -53,22 +52,31 @@ type Account struct {
 	MaxBytesRequired               bool
 	// MaxAckPending is the limit for each consumer, as in [Limits].
 	MaxAckPending int
+
+	tier string // see Tier of [broker.StreamLimits]
 }
 
 // streamService serves streams to the clients of one broker.
 type streamService struct {
-	cfg      Config
-	accounts []Account
-	log      *slog.Logger
-	access   service.Access
-	memory   *store.Store
+	cfg    Config
+	log    *slog.Logger
+	access service.Access
+	memory *store.Store
 	// journalSize is JournalSize of [store.Config]. 0 selects a size that fits the disk.
 	journalSize int
 	diskGuard   diskGuard
 
+	// accounts are the accounts that must have streams. changing is held while they are replaced.
+	accounts atomic.Pointer[accountSet]
+	changing sync.Mutex
+	// unserved are the accounts that had stored streams at the start, but no JetStream.
+	unserved []string
+
 	served atomic.Bool // set once a broker has used these streams
 	broken atomic.Bool // streams do not work: the store or the session has failed, and is being restarted
 
+	// ready wakes the session, which then looks for input and for changed accounts. See wake.
+	ready chan struct{}
 	// staleClients has the IDs of clients whose connections were closed because they were stale.
 	staleClients chan uint64
 	reports      chan reportRequest
@@ -81,18 +89,22 @@ type streamService struct {
 // New returns a Participant that serves streams. Add it to the Participants of a [broker.Config].
 // The streams belong to [broker.GlobalAccount], the account of all users without another one. A
 // Participant works for only one broker: call New again for another broker, even after a restart.
+//
+// If the broker's Login is a [broker.AccountFinder], its accounts can have streams, too.
 func New(cfg Config) broker.Participant {
 	return NewFor(cfg, []Account{{Name: broker.GlobalAccount}})
 }
 
 // NewFor does the same as New, but for several accounts. Each account has its own streams.
+// [SetAccounts] changes the accounts later.
 func NewFor(cfg Config, accounts []Account) broker.Participant {
 	log := cfg.Logger
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	s := &streamService{cfg: cfg, accounts: accounts, log: log, staleClients: make(chan uint64, maxStaleClients), reports: make(chan reportRequest),
-		purges: make(chan string, maxPurges), stop: make(chan struct{})}
+	s := &streamService{cfg: cfg, log: log, ready: make(chan struct{}, 1), staleClients: make(chan uint64, maxStaleClients),
+		reports: make(chan reportRequest), purges: make(chan string, maxPurges), stop: make(chan struct{})}
+	s.accounts.Store(newAccountSet(accounts, nil))
 	s.diskGuard = diskGuard{path: s.path(), reserve: cfg.DiskReserve, space: store.SpaceOf, log: log}
 	return s
 }
@@ -115,10 +127,8 @@ func (s *streamService) Join(access service.Access) error {
 	if s.cfg.Domain != "" && !validName(s.cfg.Domain) {
 		return fmt.Errorf("jetstream: invalid domain %q: use the same characters as in a stream name", s.cfg.Domain)
 	}
-	for i, a := range s.accounts {
-		if slices.ContainsFunc(s.accounts[:i], func(other Account) bool { return other.Name == a.Name }) {
-			return fmt.Errorf("jetstream: the account %q is configured twice", a.Name)
-		}
+	if err := checkAccounts(s.accounts.Load().configured); err != nil {
+		return err
 	}
 	if err := s.checkNATSServerStreams(); err != nil {
 		return err
@@ -131,6 +141,7 @@ func (s *streamService) Join(access service.Access) error {
 	if err != nil {
 		return fmt.Errorf("jetstream: %w", err)
 	}
+	s.findUnserved(first.shared.disk)
 	s.served.Store(true)
 	// Leave stops this goroutine and waits for it.
 	s.goroutines.Go(func() { s.serve(first) })
@@ -142,6 +153,14 @@ func (s *streamService) Join(access service.Access) error {
 func (s *streamService) Leave() {
 	s.stopOnce.Do(func() { close(s.stop) })
 	s.goroutines.Wait()
+}
+
+// wake makes the session look for input and for changed accounts. It does not block.
+func (s *streamService) wake() {
+	select {
+	case s.ready <- struct{}{}:
+	default:
+	}
 }
 
 // maxStaleClients is the capacity of staleClients. If the channel is full, the unacked messages of

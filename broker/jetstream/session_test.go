@@ -1,26 +1,50 @@
 package jetstream
 
 import (
-	"net"
-	"strings"
+	"fmt"
+	"sync"
 	"testing"
 
-	"vigil/internal/wire"
+	"github.com/nats-io/nats.go"
+
+	"vigil/internal/testenv"
 )
 
-// Messages that arrive before the broker has confirmed the subscriptions are handled later, whatever their size.
-func TestMessagesBeforePong(t *testing.T) {
-	client, server := net.Pipe()
-	defer client.Close()
-	defer server.Close()
-	large := "MSG s 1 100000\r\n" + strings.Repeat("x", 100_000) + "\r\n"
-	go server.Write([]byte("INFO {}\r\n" + large + wire.PongLine + "MSG s 1 2\r\nhi\r\n"))
-	c := &accountConn{conn: client, parser: wire.Parser{Side: wire.FromBroker, MaxPayload: 1 << 20}}
-	if err := c.awaitPong(); err != nil {
-		t.Fatal(err)
+// BenchmarkSession stores messages through a broker. Each publisher waits for an ack after every
+// window of messages.
+func BenchmarkSession(b *testing.B) {
+	for _, c := range []struct {
+		storage            string
+		publishers, window int
+	}{{"memory", 1, 1}, {"memory", 1, 1000}, {"file", 16, 1}, {"file", 1, 1000}} {
+		b.Run(fmt.Sprintf("%s/publishers=%d/window=%d", c.storage, c.publishers, c.window), func(b *testing.B) {
+			url := start(b, b.TempDir()).URL()
+			if _, err := connect(b, url).Request("$JS.API.STREAM.CREATE.S", fmt.Appendf(nil, `{"name":"S","storage":%q,"max_msgs":10000}`, c.storage), testenv.Patience); err != nil {
+				b.Fatal(err)
+			}
+			var publishers sync.WaitGroup
+			b.ResetTimer()
+			for range c.publishers {
+				nc := connect(b, url)
+				publishers.Go(func() {
+					if err := publishInWindows(nc, b.N/c.publishers, c.window); err != nil {
+						b.Error(err)
+					}
+				})
+			}
+			publishers.Wait()
+		})
 	}
-	rest := string(c.partial)
-	if !strings.HasPrefix(rest, large) {
-		t.Errorf("%d bytes are left to handle, want the large message first", len(rest))
+}
+
+func publishInWindows(nc *nats.Conn, messages, window int) (err error) {
+	payload := make([]byte, 128)
+	for i := 1; i <= messages && err == nil; i++ {
+		if i%window == 0 {
+			_, err = nc.Request("S", payload, testenv.Patience)
+		} else {
+			err = nc.Publish("S", payload)
+		}
 	}
+	return err
 }

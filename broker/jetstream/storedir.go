@@ -74,14 +74,24 @@ func displayName(storedName string) string {
 	return strings.TrimPrefix(storedName, broker.GlobalAccount+"/")
 }
 
-// logIgnoredStreams logs a warning for each stored stream whose account has no JetStream.
-func (s *streamService) logIgnoredStreams(from *store.Store) {
-	for name := range from.Streams() {
+// findUnserved records the accounts that have stored streams, but no JetStream. It logs a warning for
+// each of their streams, unless the broker's login may still define the account. disk can be nil.
+func (s *streamService) findUnserved(disk *store.Store) {
+	if disk == nil {
+		return
+	}
+	for name := range disk.Streams() {
 		account, stream := splitStoredName(name)
-		if !slices.ContainsFunc(s.accounts, func(a Account) bool { return a.Name == account }) {
+		if s.accounts.Load().has(account) {
+			continue
+		}
+		s.unserved = append(s.unserved, account)
+		if !s.access.FindsAccounts {
 			s.log.Warn("a stream is stored but not served: JetStream is not enabled for its account", "stream", stream, "account", account)
 		}
 	}
+	slices.Sort(s.unserved)
+	s.unserved = slices.Compact(s.unserved)
 }
 
 // TemporaryDir returns the directory that nats-server uses by default. The operating system may

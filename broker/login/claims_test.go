@@ -22,6 +22,7 @@ import (
 //
 //   - "enforced", as by nats-server
 //   - "refused": if it is set, the login is refused, or the broker does not start
+//   - "logged": it has no effect, and the broker logs its name
 //   - otherwise why it restricts no user
 //
 // Fields that are refused have a case in TestJWT or TestOperatorOfNewerServer.
@@ -42,7 +43,7 @@ var rules = map[string]string{
 	"Account.Mappings":           "enforced",
 	"Account.Revocations":        "enforced",
 	"Account.SigningKeys":        "enforced",
-	"Account.Trace":              "only messages with Nats-Trace-Dest are traced",
+	"Account.Trace":              "logged",
 
 	"AccountLimits.Conn":            "enforced",
 	"AccountLimits.DisallowBearer":  "enforced",
@@ -55,15 +56,42 @@ var rules = map[string]string{
 	"ExternalAuthorization.AuthUsers":       "refused",
 	"ExternalAuthorization.XKey":            "for the auth callout, whose account is refused",
 
-	"OperatorLimits.JetStreamTieredLimits": "accounts in JWTs have no streams",
-	"JetStreamLimits.Consumer":             "accounts in JWTs have no streams",
-	"JetStreamLimits.DiskMaxStreamBytes":   "accounts in JWTs have no streams",
-	"JetStreamLimits.DiskStorage":          "accounts in JWTs have no streams",
-	"JetStreamLimits.MaxAckPending":        "accounts in JWTs have no streams",
-	"JetStreamLimits.MaxBytesRequired":     "accounts in JWTs have no streams",
-	"JetStreamLimits.MemoryMaxStreamBytes": "accounts in JWTs have no streams",
-	"JetStreamLimits.MemoryStorage":        "accounts in JWTs have no streams",
-	"JetStreamLimits.Streams":              "accounts in JWTs have no streams",
+	"OperatorLimits.JetStreamTieredLimits": "enforced",
+	"JetStreamLimits.Consumer":             "enforced",
+	"JetStreamLimits.DiskMaxStreamBytes":   "enforced",
+	"JetStreamLimits.DiskStorage":          "enforced",
+	"JetStreamLimits.MaxAckPending":        "enforced",
+	"JetStreamLimits.MaxBytesRequired":     "enforced",
+	"JetStreamLimits.MemoryMaxStreamBytes": "enforced",
+	"JetStreamLimits.MemoryStorage":        "enforced",
+	"JetStreamLimits.Streams":              "enforced",
+
+	"Export.AccountTokenPosition": "enforced",
+	"Export.Advertise":            "for tools",
+	"Export.AllowTrace":           "logged",
+	"Export.Latency":              "logged",
+	"Export.Name":                 "for people",
+	"Export.ResponseThreshold":    "logged",
+	"Export.ResponseType":         "every service may reply several times",
+	"Export.Revocations":          "enforced",
+	"Export.Subject":              "enforced",
+	"Export.TokenReq":             "enforced",
+	"Export.Type":                 "enforced",
+	"Import.Account":              "enforced",
+	"Import.AllowTrace":           "logged",
+	"Import.LocalSubject":         "enforced",
+	"Import.Name":                 "for people",
+	"Import.Share":                "logged",
+	"Import.Subject":              "enforced",
+	"Import.To":                   "enforced",
+	"Import.Token":                "enforced",
+	"Import.Type":                 "enforced",
+	"WeightedMapping.Cluster":     "there is no cluster",
+	"WeightedMapping.Subject":     "enforced",
+	"WeightedMapping.Weight":      "enforced",
+	"Activation.ImportSubject":    "enforced",
+	"Activation.ImportType":       "enforced",
+	"Activation.IssuerAccount":    "enforced",
 
 	"User.IssuerAccount": "enforced",
 	"UserLimits.Locale":  "enforced",
@@ -110,7 +138,8 @@ var rules = map[string]string{
 // a rule about who may log in, or about the permissions of a user, must be enforced or refused.
 func TestEveryClaimHasARule(t *testing.T) {
 	fields := make(map[string]bool)
-	for _, claims := range []any{jwt.OperatorClaims{}, jwt.AccountClaims{}, jwt.UserClaims{}, jwt.UserScope{}} {
+	for _, claims := range []any{jwt.OperatorClaims{}, jwt.AccountClaims{}, jwt.UserClaims{}, jwt.UserScope{},
+		jwt.Export{}, jwt.Import{}, jwt.WeightedMapping{}, jwt.ActivationClaims{}} {
 		collect(reflect.TypeOf(claims), fields)
 	}
 	for _, field := range slices.Sorted(maps.Keys(fields)) {
@@ -135,8 +164,7 @@ func collect(t reflect.Type, fields map[string]bool) {
 	default:
 		return
 	}
-	switch t {
-	case reflect.TypeFor[jwt.Export](), reflect.TypeFor[jwt.Import](), reflect.TypeFor[jwt.WeightedMapping](), reflect.TypeFor[jwt.MsgTrace]():
+	if t == reflect.TypeFor[jwt.MsgTrace]() || t == reflect.TypeFor[jwt.ServiceLatency]() {
 		return // one rule covers the whole type
 	}
 	for f := range t.Fields() {

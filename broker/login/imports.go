@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/nats-io/jwt/v2"
 
@@ -14,22 +15,24 @@ import (
 	"vigil/internal/subject"
 )
 
-// imports returns the imports in the JWT of an account. If the exporting account does not allow an
-// import, the reason is in Import.Problem.
-func (o *Operator) imports(ctx context.Context, account *jwt.AccountClaims) []broker.Import {
-	list := make([]broker.Import, 0, len(account.Imports))
+// rules returns the imports and mappings in the JWT of an account. If the exporting account does not allow
+// an import, the reason is in Import.Problem. changes is when the first activation token expires, or the
+// zero time.
+func (o *Operator) rules(ctx context.Context, account *jwt.AccountClaims) (rules *broker.AccountRules, changes time.Time) {
+	rules = &broker.AccountRules{Mappings: mappings(account)}
 	for _, i := range account.Imports {
 		exporter, err := o.account(ctx, i.Account)
 		converted := convertImport(i)
+		var until time.Time
 		if err == nil {
-			err = checkExport(exporter, account.Subject, i, converted.Subject)
+			until, err = checkExport(exporter, account.Subject, i, converted.Subject, time.Now())
 		}
 		if err != nil {
 			converted.Problem = err.Error()
 		}
-		list = append(list, converted)
+		rules.Imports, changes = append(rules.Imports, converted), firstTime(changes, until)
 	}
-	return list
+	return rules, changes
 }
 
 // convertImport converts an import of a JWT. Older JWTs have the field To in place of LocalSubject:
@@ -53,32 +56,42 @@ var (
 	errNoActivation = errors.New("the import needs a valid activation token of the other account")
 )
 
-// checkExport returns an error if exporter does not allow the importer to import a subject.
-func checkExport(exporter *jwt.AccountClaims, importer string, i *jwt.Import, imported string) error {
-	n := slices.IndexFunc(exporter.Exports, func(e *jwt.Export) bool {
-		return e.Type == i.Type && subject.Covers(string(e.Subject), imported)
-	})
-	if n < 0 {
-		return errNotExported
+// checkExport returns an error if exporter does not allow the importer to import a subject. until is when
+// the permission ends; the zero time means never. An export of exactly this subject has priority. Otherwise,
+// any export that covers the subject can allow the import.
+func checkExport(exporter *jwt.AccountClaims, importer string, i *jwt.Import, imported string, now time.Time) (until time.Time, err error) {
+	exports := exporter.Exports
+	if n := slices.IndexFunc(exports, func(e *jwt.Export) bool { return e.Type == i.Type && string(e.Subject) == imported }); n >= 0 {
+		exports = exports[n : n+1]
 	}
-	export := exporter.Exports[n]
-	if position := int(export.AccountTokenPosition); position > 0 {
-		if tokens := strings.Split(imported, "."); position > len(tokens) || tokens[position-1] != importer {
-			return fmt.Errorf("%w: token %d must be the key of the importing account", errNotExported, position)
+	err = errNotExported
+	for _, export := range exports {
+		switch position := int(export.AccountTokenPosition); {
+		case export.Type != i.Type || !subject.Covers(string(export.Subject), imported):
+		case position > 0: // an activation token is then not needed, even with token_req
+			if tokens := strings.Split(imported, "."); position <= len(tokens) && tokens[position-1] == importer {
+				return time.Time{}, nil
+			}
+			err = fmt.Errorf("%w: token %d must be the key of the importing account", errNotExported, position)
+		case !export.TokenReq:
+			return time.Time{}, nil
+		default:
+			token, invalid := jwt.DecodeActivationClaims(i.Token)
+			if invalid == nil && validate(token) == nil && exporter.DidSign(token) && !export.IsClaimRevoked(token) &&
+				activates(token, importer, i.Type, imported, now) {
+				return expiry(token.Expires), nil
+			}
+			err = errNoActivation
 		}
 	}
-	if !export.TokenReq {
-		return nil
-	}
-	token, err := jwt.DecodeActivationClaims(i.Token)
-	if err != nil || validate(token) != nil || !exporter.DidSign(token) {
-		return errNoActivation
-	}
-	forThisImport := token.Subject == importer && token.ImportType == i.Type && subject.Covers(string(token.ImportSubject), imported)
-	if !forThisImport || export.IsClaimRevoked(token) {
-		return errNoActivation
-	}
-	return nil
+	return time.Time{}, err
+}
+
+// activates reports whether an activation token is for this import, and has not expired. validate still
+// accepts a token in the second in which it expires.
+func activates(token *jwt.ActivationClaims, importer string, kind jwt.ExportType, imported string, now time.Time) bool {
+	expired := token.Expires != 0 && token.Expires <= now.Unix()
+	return !expired && token.Subject == importer && token.ImportType == kind && subject.Covers(string(token.ImportSubject), imported)
 }
 
 // mappings returns the mappings in the JWT of an account, without those for certain clusters.

@@ -181,11 +181,12 @@ func (o *Operator) Login(ctx context.Context, c *broker.Credentials) (*broker.Us
 	case account.HasExternalAuthorization() && !account.Authorization.AuthUsers.Contains(user.Subject):
 		return nil, errCallout
 	}
+	rules, _ := o.rules(ctx, account)
 	return &broker.User{
 		Name: user.Subject, Account: account.Subject,
 		Permissions: permissions(account, user), ConnectionTypes: connectionTypes(user),
 		Limits:        limits(user.NatsLimits, jwt.NoLimit),
-		AccountLimits: limits(account.Limits.NatsLimits, account.Limits.Conn), AccountRules: &broker.AccountRules{Imports: o.imports(ctx, account), Mappings: mappings(account)},
+		AccountLimits: limits(account.Limits.NatsLimits, account.Limits.Conn), AccountRules: rules,
 		Expires: firstTime(until, expiry(user.Expires), expiry(account.Expires)),
 	}, nil
 }

@@ -119,6 +119,7 @@ type service struct {
 	flags     *brokerFlags
 	config    *brokerConfig
 	websocket *websocket.Listener // nil without WebSocket
+	streams   broker.Participant  // nil without JetStream
 	log       *brokerLog
 	reloading sync.Mutex // held during a reload, and until the broker has started
 }
@@ -182,7 +183,8 @@ func (s *service) start() error {
 	if s.config.streams != nil {
 		streams := *s.config.streams
 		streams.Logger = s.log.streamLog()
-		cfg.Participants = append(cfg.Participants, jetstream.NewFor(streams, s.config.streamAccounts()))
+		s.streams = jetstream.NewFor(streams, s.config.streamAccounts())
+		cfg.Participants = append(cfg.Participants, s.streams)
 	}
 	b, err := broker.Start(cfg)
 	s.Broker = b

@@ -2,7 +2,8 @@ package main
 
 import (
 	"errors"
-	"slices"
+
+	"vigil/broker/jetstream"
 )
 
 // reload applies the configuration file again. If the file is wrong, or changes a setting that needs a
@@ -36,7 +37,7 @@ func (s *service) reload() error {
 func (s *service) apply(next *brokerConfig) error {
 	old := s.config
 	if !sameStreams(old, next) {
-		return errors.New("jetstream cannot change while the broker runs; restart the broker")
+		return errors.New("jetstream cannot change while the broker runs, except in accounts; restart the broker")
 	}
 	if (old.websocket == nil) != (next.websocket == nil) {
 		return errors.New("websocket cannot be turned on or off while the broker runs; restart the broker")
@@ -65,8 +66,8 @@ func (s *service) apply(next *brokerConfig) error {
 	return old.files.removeExcept(&next.files)
 }
 
-// reloadBroker applies the configuration to the WebSocket listener and the broker. If the broker refuses
-// it, the listener gets its old configuration back.
+// reloadBroker applies the configuration to the WebSocket listener, the broker and the streams. If the broker
+// refuses it, the listener gets its old configuration back.
 func (s *service) reloadBroker(next *brokerConfig) error {
 	if s.websocket != nil {
 		if err := s.websocket.Reload(*next.websocket); err != nil {
@@ -77,13 +78,16 @@ func (s *service) reloadBroker(next *brokerConfig) error {
 	if err != nil && s.websocket != nil {
 		err = errors.Join(err, s.websocket.Reload(*s.config.websocket))
 	}
+	if err == nil && s.streams != nil {
+		return jetstream.SetAccounts(s.streams, next.streamAccounts()) // cannot fail: a file has no account twice
+	}
 	return next.explain(err)
 }
 
-// sameStreams reports whether a and b have the same settings for JetStream.
+// sameStreams reports whether a and b have the same settings for JetStream, apart from those of accounts.
 func sameStreams(a, b *brokerConfig) bool {
 	if a.streams == nil || b.streams == nil {
 		return a.streams == b.streams
 	}
-	return *a.streams == *b.streams && slices.Equal(a.streamAccounts(), b.streamAccounts())
+	return *a.streams == *b.streams
 }

@@ -63,6 +63,26 @@ func TestReload(t *testing.T) {
 	}
 }
 
+// A reload can give JetStream to an account, and take it from another one.
+func TestReloadStreamsOfAccounts(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	text := func(a, b string) string {
+		return "host: 127.0.0.1\nport: -1\njetstream {store_dir: '" + dir + "'}\naccounts {\n" +
+			"A {jetstream: " + a + ", users: [{user: a, password: sesame}]}\nB {jetstream: " + b + ", users: [{user: b, password: sesame}]}\n}\n"
+	}
+	path := writeConf(t, filepath.Join(dir, "nats.conf"), text("enabled", "disabled"))
+	r := runBroker(t, "-c", path)
+	writeConf(t, path, text("disabled", "{max_streams: 7}"))
+	if err := r.cmd.Process.Signal(syscall.SIGHUP); err != nil {
+		t.Fatal(err)
+	}
+	r.errors.awaitText(t, "Reloaded server configuration")
+	for user, want := range map[string]string{"a": "not enabled for account", "b": `"max_streams":7`} {
+		r.dial(t).exchange(t, `CONNECT {"user":"`+user+`","pass":"sesame"}`+"\r\nSUB reply 1\r\nPUB $JS.API.INFO reply 0\r\n\r\n", want)
+	}
+}
+
 // A reload can change the paths of the log, the pid file and the ports file. SIGUSR1 opens the log
 // file again after logrotate has renamed it.
 func TestReloadFiles(t *testing.T) {

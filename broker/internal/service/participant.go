@@ -5,7 +5,8 @@ package service
 
 import (
 	"math"
-	"net"
+
+	"vigil/internal/wire"
 )
 
 // Participant is a service that runs inside a broker.
@@ -50,8 +51,12 @@ type Refuser interface {
 
 // Access gives a participant access to the broker.
 type Access struct {
-	// In returns the access to one of the broker's accounts.
-	In func(account string) Account
+	// Connect connects the participant to one of the broker's accounts. The broker calls ready when
+	// the participant must call Receive. ready must not block, and may be called from any goroutine.
+	Connect func(account string, ready func()) Account
+	// FindsAccounts is set if the broker's login defines accounts, too. The broker reports them to the
+	// participant after Join.
+	FindsAccounts bool
 	// MemoryBudget is the broker's limit for the memory of all clients, in bytes. A negative value
 	// means no limit. A participant should use the same limit for its own memory that clients can
 	// fill, for example with messages.
@@ -63,11 +68,14 @@ type Access struct {
 	SystemAccount func() string
 }
 
-// Account gives a participant access to one account of the broker. Each account has its own
-// subjects.
-type Account struct {
-	// Dial connects the participant to the broker, as a client. The participant sends CONNECT and
-	// SUB like any client. But it publishes with these operations, not with PUB and HPUB:
+// Account is the connection of a participant to one account of the broker. Each account has its own
+// subjects. The connection has no goroutine: the participant's goroutines do all work.
+type Account interface {
+	// Send carries out complete protocol operations, and returns when they are in effect. Only one
+	// goroutine at a time may call Send or Close. Send may wait for slow subscribers.
+	//
+	// The participant sends SUB, UNSUB and PING like any client, but no CONNECT. It publishes with
+	// these operations, not with PUB and HPUB:
 	//
 	//	MSG <subject> <target> [reply] <size>
 	//	HMSG <subject> <target> [reply] <header size> <size>
@@ -79,18 +87,25 @@ type Account struct {
 	// A SID may end with a colon and the name of a stream. Traces then name the stream.
 	//
 	// If a message with a reply subject has no subscribers, the broker sends a message with the
-	// status 503 to that reply subject. The participant gets it if it has requested no_responders
-	// in CONNECT and subscribes to the reply subject.
-	Dial func() (net.Conn, error)
+	// status 503 to that reply subject. The participant does not receive its own messages.
+	Send(ops []byte) error
+	// Receive calls handle for the operations that are queued for the participant, in their order.
+	// An operation is valid only during the call. Receive returns after about 64 KiB; if more is
+	// queued, the broker calls ready again. While the queue is long, the broker delays publishers.
+	// Receive returns an error if the broker has closed the connection.
+	Receive(handle func(*wire.Op)) error
+	// Close ends the subscriptions, and drops the queued operations.
+	Close()
+
 	// Subscriber returns the ID of the client that subscribes to a subject. It returns 0 if no
 	// client does, and Several if more than one does. Set needsAck if the client will get a message
 	// that must be delivered again if this client fails. The broker then detects within 2 s if the
 	// client's connection is stale, and calls ClientDied of the [DeathWatcher].
-	Subscriber func(subject []byte, needsAck bool) (client uint64)
+	Subscriber(subject []byte, needsAck bool) (client uint64)
 	// Listener does the same as Subscriber, but ignores subscriptions with wildcards, and
 	// subscriptions that are not in the given queue group. queue is "" for subscriptions without a
 	// group.
-	Listener func(subject []byte, queue string, needsAck bool) (client uint64)
+	Listener(subject []byte, queue string, needsAck bool) (client uint64)
 }
 
 // Several is the result of Account.Subscriber if more than one client subscribes to the subject.

@@ -31,9 +31,13 @@ func (c *Consumer) Config() []byte { return c.config }
 
 // Restore returns the last saved state, or nil, and the changes since then. After this call, the
 // store calls snapshot to get the current state when it saves the stream. The result must include
-// all changes that were passed to AddChange.
+// all changes that were passed to AddChange. If Restore is called again, it returns the result of the
+// earlier snapshot.
 func (c *Consumer) Restore(snapshot func() []byte) (state []byte, changes [][]byte) {
 	state, changes = c.state, c.changes
+	if c.snapshot != nil {
+		state = c.snapshot()
+	}
 	c.state, c.changes, c.snapshot = nil, nil, snapshot
 	return state, changes
 }

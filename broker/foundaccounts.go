@@ -1,0 +1,207 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+)
+
+// AccountFinder is a [Login] that also defines accounts, for example by their JWTs. The broker loads an
+// account when a user of it logs in, when another account imports from it, and at the start if it has
+// stored streams. From then on, its rules and streams work even while it has no clients. The broker
+// loads all these accounts again after [Broker.Reload], and when a [Registrar] has changed accounts.
+type AccountFinder interface {
+	Login
+	// FindAccount returns an account. If the account no longer exists, the error must wrap
+	// [ErrAccountExpired]: the broker then removes its rules, and stops its streams. After another
+	// error, the account stays as it is.
+	FindAccount(ctx context.Context, name string) (*FoundAccount, error)
+}
+
+// FoundAccount is an account of an [AccountFinder].
+type FoundAccount struct {
+	// Rules are the account's imports and mappings.
+	Rules AccountRules
+	// Streams are the limits for the account's streams. Nil means that it has no JetStream.
+	Streams *StreamLimits
+	// Changes is when the broker must load the account again, for example because an import ends. The
+	// zero time means never.
+	Changes time.Time
+	// Ignored names the settings of the account that have no effect. The broker logs them.
+	Ignored []string
+}
+
+// StreamLimits limit the streams of an account. 0 means no limit. Account of package
+// vigil/broker/jetstream describes the fields with the same names.
+type StreamLimits struct {
+	MaxDisk, MaxMemory             int64
+	MaxStreams, MaxConsumers       int
+	MaxStreamDisk, MaxStreamMemory int64
+	MaxBytesRequired               bool
+	MaxAckPending                  int
+	// Tier is set if the limits are only for streams with a certain number of replicas, such as "R3".
+	// The account can create streams only if it is "" or [SingleTier].
+	Tier string
+}
+
+// SingleTier is the tier of streams with one replica, the only ones that this broker has.
+const SingleTier = "R1"
+
+// accountServer is a Participant that serves the streams of found accounts.
+type accountServer interface {
+	// ServeAccount starts the streams of an account, or changes their limits. It stops them if limits
+	// is nil. It returns when the change is in effect.
+	ServeAccount(name string, limits *StreamLimits)
+	// UnservedAccounts returns the accounts that had stored streams at the start, but no JetStream.
+	UnservedAccounts() []string
+}
+
+// foundAccounts are the accounts that the broker has loaded from an [AccountFinder].
+type foundAccounts struct {
+	// loadedAt has the time.Time of the last load, by name. Logins read it without waiting for a load.
+	loadedAt sync.Map
+
+	// loading is held while accounts are loaded. Like Broker.reloading, it is held during I/O, and
+	// taken before other locks. It guards the following fields.
+	loading sync.Mutex
+	byName  map[string]loadedAccount
+	stopped bool // set by stopTimers
+}
+
+// loadedAccount is what the broker remembers of a [FoundAccount].
+type loadedAccount struct {
+	hasStreams bool
+	ignored    []string
+	timer      *time.Timer // for FoundAccount.Changes, or nil
+}
+
+// maxAccountAge is how long logins use a loaded account. A later login loads the account again, because
+// its definition may have changed without a [Registrar], for example in a file.
+const maxAccountAge = time.Second
+
+// loadAccount loads the account of a client that logs in, so that its streams are ready for the client's
+// first request.
+func (c *client) loadAccount(s *settings, name string) {
+	if _, ok := s.Login.(AccountFinder); !ok {
+		return
+	}
+	found := &c.broker.accounts.found
+	if at, ok := found.loadedAt.Load(name); ok && time.Since(at.(time.Time)) < maxAccountAge {
+		return
+	}
+	c.publish.sendStaged() // a read loop must not wait with staged output
+	c.runBlocking(func() { c.broker.loadAccounts(name) })
+}
+
+// reloadAccounts loads all known accounts again.
+func (b *Broker) reloadAccounts() {
+	found := &b.accounts.found
+	found.loading.Lock()
+	names := slices.Sorted(maps.Keys(found.byName))
+	found.loading.Unlock()
+	b.loadAccounts(names...)
+}
+
+// loadStoredAccounts loads the accounts that have stored streams.
+func (b *Broker) loadStoredAccounts() {
+	for _, p := range b.joined {
+		server, ok := p.(accountServer)
+		if !ok {
+			continue
+		}
+		b.loadAccounts(server.UnservedAccounts()...)
+		found := &b.accounts.found
+		found.loading.Lock()
+		for _, name := range server.UnservedAccounts() {
+			if !found.byName[name].hasStreams {
+				b.log.Warn("streams are stored but not served: JetStream is not enabled for their account", "account", name)
+			}
+		}
+		found.loading.Unlock()
+	}
+}
+
+// loadAccounts loads accounts, and those that they import from.
+func (b *Broker) loadAccounts(names ...string) {
+	found := &b.accounts.found
+	found.loading.Lock()
+	defer found.loading.Unlock()
+	seen := make(map[string]bool)
+	for queue := slices.Clone(names); len(queue) > 0 && !found.stopped; queue = queue[1:] {
+		name := queue[0]
+		if seen[name] {
+			continue
+		}
+		seen[name] = true
+		for _, i := range b.loadLocked(name) {
+			if _, known := found.byName[i.Account]; !known && i.Problem == "" {
+				queue = append(queue, i.Account)
+			}
+		}
+	}
+}
+
+// loadLocked loads one account, and returns its imports.
+func (b *Broker) loadLocked(name string) []Import {
+	cfg, found := b.cfg(), &b.accounts.found
+	account := new(FoundAccount) // without rules and streams, if the account no longer exists
+	finder, ok := cfg.Login.(AccountFinder)
+	if ok {
+		switch current, err := finder.FindAccount(b.lifetime, name); {
+		case err == nil:
+			account = current
+		case !errors.Is(err, ErrAccountExpired):
+			b.log.Warn("cannot load an account: its rules and streams stay as they are", "account", name, "error", err)
+			return nil
+		}
+	}
+	if ok && !slices.ContainsFunc(cfg.Accounts, func(a Account) bool { return a.Name == name }) {
+		b.accounts.setRules(name, &account.Rules)
+	}
+	streams, ignored := account.Streams, account.Ignored
+	if streams != nil && name == cfg.SystemAccount {
+		streams, ignored = nil, append(slices.Clip(ignored), "limits for JetStream: the system account cannot have streams")
+	}
+	for _, p := range b.joined {
+		if server, ok := p.(accountServer); ok {
+			server.ServeAccount(name, streams)
+		}
+	}
+	old := found.byName[name]
+	for _, setting := range ignored {
+		if !slices.Contains(old.ignored, setting) {
+			b.log.Warn("a setting of an account has no effect", "account", name, "setting", setting)
+		}
+	}
+	old.stopTimer()
+	loaded := loadedAccount{hasStreams: streams != nil, ignored: ignored}
+	if !account.Changes.IsZero() {
+		// The timer's goroutine ends after the load. stopTimers waits for that load.
+		loaded.timer = time.AfterFunc(time.Until(account.Changes), func() { b.loadAccounts(name) })
+	}
+	if found.byName == nil {
+		found.byName = make(map[string]loadedAccount)
+	}
+	found.byName[name] = loaded
+	found.loadedAt.Store(name, time.Now())
+	return account.Rules.Imports
+}
+
+func (a loadedAccount) stopTimer() {
+	if a.timer != nil {
+		a.timer.Stop()
+	}
+}
+
+// stopTimers waits for a load in progress, and prevents further ones.
+func (f *foundAccounts) stopTimers() {
+	f.loading.Lock()
+	defer f.loading.Unlock()
+	f.stopped = true
+	for _, a := range f.byName {
+		a.stopTimer()
+	}
+}

@@ -1,0 +1,76 @@
+package jetstream
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"time"
+
+	"vigil/broker/internal/store"
+)
+
+// open opens the store on disk. It does nothing if there are only streams in memory.
+func (s *session) open() error {
+	path := s.service.path()
+	if path == "" {
+		return nil
+	}
+	if _, err := os.Stat(path); s.service.cfg.MaxDisk < 0 && errors.Is(err, fs.ErrNotExist) {
+		return nil // there are no streams on disk, and none can be created
+	}
+	dir, err := store.Dir(path)
+	if err != nil {
+		return err
+	}
+	s.dir = dir
+	s.shared.takeSpace = s.takeSpace
+	return s.openStore()
+}
+
+func (s *session) openStore() error {
+	disk, err := store.Open(s.storeConfig())
+	if err == nil {
+		s.shared.disk = disk
+	}
+	return err
+}
+
+// storeConfig returns the configuration of the store. Its files are smaller on a small disk.
+func (s *session) storeConfig() store.Config {
+	cfg := store.Config{FS: s.dir, Damaged: s.service.damaged, JournalSize: s.service.journalSize}
+	cfg.CompactionFailed = func(storedName string, err error) {
+		account, stream := splitStoredName(storedName)
+		s.service.log.Warn("cannot compact a file of a stream: its deleted messages still use disk space", "error", err, "stream", stream, "account", account)
+	}
+	if size := s.service.diskGuard.space(s.service.path()).Size; size > 0 && cfg.JournalSize == 0 {
+		cfg.JournalSize = int(journalSize(size))
+		cfg.SegmentSize = cfg.JournalSize / segmentPart
+		s.maxStaged = min(defaultMaxStaged, cfg.JournalSize)
+	}
+	return cfg
+}
+
+// measureDisk measures the free space of the disk, if there is a store on it. On a full disk, the
+// store then removes unused files at once.
+func (s *session) measureDisk(now time.Time) {
+	if disk, guard := s.shared.disk, &s.service.diskGuard; disk != nil {
+		guard.measure(now, s.committingBytes+disk.StagedBytes())
+		disk.ReclaimAtOnce(guard.full())
+	}
+}
+
+// takeSpace reserves disk space for a message of size bytes. It returns false if there is too
+// little.
+func (s *session) takeSpace(size int) bool {
+	guard, needed := &s.service.diskGuard, writesPerMessage*int64(size+messageOverhead)
+	if guard.usable < needed {
+		s.measureDisk(time.Now()) // there may be more free space than at the last measurement
+	}
+	if guard.usable < needed {
+		guard.reportFull(needed)
+		s.shared.disk.ReclaimAtOnce(true)
+		return false
+	}
+	guard.usable -= needed
+	return true
+}

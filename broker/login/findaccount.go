@@ -1,0 +1,77 @@
+package login
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/nats-io/jwt/v2"
+
+	"vigil/broker"
+)
+
+// FindAccount returns the imports, the mappings and the limits for streams in the JWT of an account. It
+// makes Operator a [broker.AccountFinder].
+func (o *Operator) FindAccount(ctx context.Context, key string) (*broker.FoundAccount, error) {
+	account, err := o.account(ctx, key)
+	if errors.Is(err, errNotTrusted) { // for this broker, the account does not exist
+		return nil, fmt.Errorf("%w: %w", err, broker.ErrAccountExpired)
+	}
+	if err != nil {
+		return nil, err
+	}
+	rules, changes := o.rules(ctx, account)
+	return &broker.FoundAccount{Rules: *rules, Changes: changes, Streams: streamLimits(&account.Limits), Ignored: ignoredClaims(account)}, nil
+}
+
+// streamLimits converts the limits for JetStream in the JWT of an account. It returns nil if the account
+// has no JetStream.
+func streamLimits(limits *jwt.OperatorLimits) *broker.StreamLimits {
+	if !limits.IsJSEnabled() {
+		return nil
+	}
+	l, tier := limits.JetStreamLimits, ""
+	if tiers := limits.JetStreamTieredLimits; len(tiers) > 0 { // a valid JWT has either tiers or other limits
+		tier = broker.SingleTier
+		if _, ok := tiers[tier]; !ok { // the account has JetStream, but can create no streams here
+			tier = slices.Min(slices.Collect(maps.Keys(tiers)))
+		}
+		l = tiers[tier]
+	}
+	// For storage, 0 in a JWT allows nothing. For the other limits, it means no limit, like -1.
+	storage := func(n int64) int64 {
+		if n == 0 {
+			return -1
+		}
+		return max(n, 0)
+	}
+	return &broker.StreamLimits{
+		MaxDisk: storage(l.DiskStorage), MaxMemory: storage(l.MemoryStorage),
+		MaxStreams: int(max(l.Streams, 0)), MaxConsumers: int(max(l.Consumer, 0)), MaxAckPending: int(max(l.MaxAckPending, 0)),
+		MaxStreamDisk: max(l.DiskMaxStreamBytes, 0), MaxStreamMemory: max(l.MemoryMaxStreamBytes, 0), MaxBytesRequired: l.MaxBytesRequired,
+		Tier: tier,
+	}
+}
+
+// ignoredClaims names the claims in the JWT of an account that have an effect in a single nats-server, but
+// none in this broker.
+func ignoredClaims(account *jwt.AccountClaims) (claims []string) {
+	ignore := func(isSet bool, format string, args ...any) {
+		if isSet {
+			claims = append(claims, fmt.Sprintf(format, args...))
+		}
+	}
+	ignore(account.Trace != nil, "trace: only messages with the header Nats-Trace-Dest are traced")
+	for _, e := range account.Exports {
+		ignore(e.Latency != nil, "service_latency of the export %s: latencies are not measured", e.Subject)
+		ignore(e.ResponseThreshold != 0, "response_threshold of the export %s: replies are possible at any time", e.Subject)
+		ignore(e.AllowTrace, "allow_trace of the export %s: traces do not follow a message to other accounts", e.Subject)
+	}
+	for _, i := range account.Imports {
+		ignore(i.Share, "share of the import %s: the service gets only the client's account and round-trip time", i.Subject)
+		ignore(i.AllowTrace, "allow_trace of the import %s: traces do not follow a message to other accounts", i.Subject)
+	}
+	return claims
+}

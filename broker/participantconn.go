@@ -1,0 +1,135 @@
+package broker
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"vigil/broker/internal/service"
+	"vigil/internal/wire"
+)
+
+// participantConn is the connection of a participant to an account. For the participant it is a
+// [service.Account], and for the client that represents the participant it is the transport.
+//
+// The caller of Send is the client's read loop. Messages for the participant stay in the client's
+// outbox until Receive handles them there, so they are not copied again.
+type participantConn struct {
+	// Fixed after construction.
+	client *client
+	routes *routingTable
+	ready  func()
+
+	closed atomic.Bool // set if the broker has closed the client
+
+	// Owned by the caller of Receive.
+	parser wire.Parser
+	op     wire.Op
+}
+
+const (
+	// participantPending is the maximum number of bytes queued for a participant, and the maximum size
+	// of its messages. It is high because a participant serves all clients, and its answers may contain
+	// long lists.
+	participantPending = 1 << 30
+	// receiveSize is the number of bytes after which Receive returns.
+	receiveSize = 64 << 10
+)
+
+// connectParticipant connects a participant to an account, as a client that may do everything.
+func (b *Broker) connectParticipant(account string, ready func()) service.Account {
+	c := blankClient(b, b.lastID.Add(1), &net.UnixAddr{Name: "participant"}, typeInProcess)
+	p := &participantConn{client: c, routes: b.accounts.keep(account), ready: ready, parser: wire.Parser{Side: wire.FromBroker, MaxPayload: math.MaxInt32}}
+	c.conn, c.participant = p, true
+	c.prepare()
+	c.setIdentity(&identity{routes: p.routes, maxPayload: participantPending, maxSubscriptions: math.MaxInt})
+	c.parser.Side = wire.FromParticipant
+	c.session = session{options: wire.ConnectLine{Headers: true, NoResponders: true}, headers: true, connected: true, quiet: true}
+	c.headers.Store(true)
+	c.memory.limiter = nil // the memory budget is only for clients
+	c.out.limit = participantPending
+	return p
+}
+
+// Send implements [service.Account]. It divides ops into batches like the reads from a socket, so
+// that slow subscribers delay a participant as much as any publisher.
+func (p *participantConn) Send(ops []byte) error {
+	c := p.client
+	defer c.in.release()
+	for len(ops) > 0 {
+		n := copy(c.in.space(readBuffer), ops)
+		ops = ops[n:]
+		c.in.received(n)
+		if protocolErr := c.parse(); protocolErr != nil {
+			return protocolErr
+		}
+	}
+	return nil
+}
+
+var errIncomplete = errors.New("a queued buffer ends within an operation")
+
+// Receive implements [service.Account].
+func (p *participantConn) Receive(handle func(*wire.Op)) error {
+	var err error
+	left := receiveSize
+	p.client.out.resumeWriting(func(b []byte) (taken int, _ error) {
+		for taken < len(b) && left > 0 {
+			var n int
+			if n, err = p.parser.Next(b[taken:], &p.op); err == nil && n == 0 {
+				err = errIncomplete
+			}
+			if err != nil {
+				return 0, err
+			}
+			handle(&p.op)
+			taken, left = taken+n, left-n
+		}
+		return taken, nil
+	})
+	p.op = wire.Op{} // must not keep a large buffer in memory
+	if p.closed.Load() {
+		return errors.Join(fmt.Errorf("the broker has closed the connection: %s", p.client.reason), err)
+	}
+	return nil
+}
+
+// Close implements [service.Account].
+func (p *participantConn) Close() {
+	c := p.client
+	c.publish.forget()
+	c.publish.flush()
+	p.routes.removeClient(c)
+	c.out.discard()
+	c.broker.accounts.release(p.routes)
+}
+
+// Subscriber implements [service.Account].
+func (p *participantConn) Subscriber(subject []byte, needsAck bool) uint64 {
+	return p.client.broker.subscriber(p.routes, subject, needsAck, func(*subscription, []byte) bool { return true })
+}
+
+// Listener implements [service.Account].
+func (p *participantConn) Listener(subject []byte, queue string, needsAck bool) uint64 {
+	return p.client.broker.subscriber(p.routes, subject, needsAck, func(s *subscription, subject []byte) bool {
+		return s.subject() == string(subject) && s.queue() == queue
+	})
+}
+
+// The remaining methods implement transport. tryWrite takes nothing, because a publisher must not run
+// the participant's code. The outbox then calls callWritable, and the participant calls Receive.
+
+func (p *participantConn) tryWrite([]byte) (int, error) { return 0, nil }
+func (p *participantConn) callWritable(bool)            { p.ready() }
+func (p *participantConn) interrupt()                   { _ = p.close() }
+func (p *participantConn) drain(time.Time)              {}
+func (p *participantConn) closeWrite() error            { return p.close() }
+
+func (p *participantConn) close() error {
+	p.closed.Store(true)
+	p.ready()
+	return nil
+}
