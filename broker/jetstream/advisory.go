@@ -2,10 +2,7 @@ package jetstream
 
 import (
 	"encoding/json"
-	"slices"
 	"strings"
-
-	"vigil/internal/subject"
 )
 
 // Advisories tell clients and streams that something has happened, such as the deletion of a stream.
@@ -32,7 +29,7 @@ func (e *engine) advise(eventSubject, kind string, fields map[string]any) {
 // streamsOf returns the streams that store messages to a subject.
 func (e *engine) streamsOf(target []byte) (streams []*stream) {
 	for _, s := range e.streams {
-		if slices.ContainsFunc(s.config.Subjects, func(pattern string) bool { return subject.Match(pattern, target) }) {
+		if s.config.stores(target) {
 			streams = append(streams, s)
 		}
 	}
@@ -43,7 +40,8 @@ func (e *engine) streamsOf(target []byte) (streams []*stream) {
 // back to the engine.
 func (e *engine) capture(streams []*stream, m *newMessage) {
 	for _, s := range streams {
-		_, _, _ = e.storeMessage(s, m) // there is no publisher that could get the error
+		own := *m                         // storeMessage can change the message
+		_, _, _ = e.storeMessage(s, &own) // there is no publisher that could get the error
 	}
 }
 

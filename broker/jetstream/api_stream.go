@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
-	"vigil/internal/subject"
 )
 
 type streamInfo struct {
@@ -41,7 +41,7 @@ func (e *engine) cluster() *service.Cluster {
 // info returns the stream's configuration and state for the API.
 func (s *stream) info() streamInfo {
 	state := s.stored.State()
-	info := streamInfo{Config: s.config, Created: s.created, Domain: s.engine.domain, Cluster: s.engine.cluster(), Now: unixTime(s.engine.wallTime(s.engine.now)), State: streamState{
+	info := streamInfo{Config: s.config.withLevels(), Created: s.created, Domain: s.engine.domain, Cluster: s.engine.cluster(), Now: unixTime(s.engine.wallTime(s.engine.now)), State: streamState{
 		Messages: state.Messages, Bytes: state.Bytes,
 		FirstSeq: state.First, FirstTime: unixTime(state.FirstTime),
 		LastSeq: state.Last, LastTime: unixTime(state.LastTime),
@@ -55,18 +55,38 @@ func (s *stream) info() streamInfo {
 	return info
 }
 
-// parseStreamConfig parses and checks the configuration in a request to create or update a stream.
-// The name in the configuration must be the name in the request's subject.
-func (e *engine) parseStreamConfig(r *apiRequest) (streamConfig, *apiError) {
-	var config streamConfig
-	if err := r.parse(&config); err != nil {
-		return config, err
+// streamRequest is a request to create or update a stream.
+type streamRequest struct {
+	streamConfig
+	// Pedantic refuses a configuration that the defaults would change in unexpected ways.
+	Pedantic bool `json:"pedantic"`
+}
+
+// parseStreamRequest parses a request. The name in the configuration must be the name in the
+// request's subject.
+func parseStreamRequest(r *apiRequest) (request streamRequest, err *apiError) {
+	if err := r.parse(&request); err != nil {
+		return request, err
 	}
-	if config.Name != r.names[0] || len(r.names) > 1 {
-		return config, errNameMismatch
+	if err := request.checkNamedValues(); err != nil {
+		return request, err
 	}
-	config = config.withDefaults(&e.limits)
-	return config, cmp.Or(config.check(&e.limits), e.checkSources(&config), e.account.checkMaxBytes(&config))
+	if request.Name != r.names[0] || len(r.names) > 1 {
+		return request, errNameMismatch
+	}
+	return request, nil
+}
+
+// checkedConfig returns the configuration of a request with all defaults, or its first error.
+func (e *engine) checkedConfig(request *streamRequest) (streamConfig, *apiError) {
+	config := request.withDefaults(&e.limits)
+	if request.Pedantic {
+		if err := request.checkPedantic(&config); err != nil {
+			return config, err
+		}
+	}
+	err := cmp.Or(config.check(&e.limits), e.checkSources(&config), e.account.checkMaxBytes(&config), config.checkReplicas())
+	return config, err
 }
 
 // checkReplicas returns an error if the client wants several replicas of the stream. Vigil has no
@@ -81,15 +101,8 @@ func (c *streamConfig) checkReplicas() *apiError {
 // checkOverlap returns an error if another stream has some of the same subjects.
 func (e *engine) checkOverlap(config *streamConfig) *apiError {
 	for _, s := range e.streams {
-		if s.config.Name == config.Name {
-			continue
-		}
-		for _, a := range s.config.Subjects {
-			for _, b := range config.Subjects {
-				if subject.Overlap(a, b) {
-					return apiErrorf(400, 10065, "subjects overlap with an existing stream")
-				}
-			}
+		if s.config.Name != config.Name && slices.ContainsFunc(config.Subjects, s.config.overlaps) {
+			return apiErrorf(400, 10065, "subjects overlap with an existing stream")
 		}
 	}
 	return nil
@@ -117,22 +130,44 @@ func (e *engine) checkNewStream(config *streamConfig) *apiError {
 	return e.checkReservation(config)
 }
 
+// checkConsumerLimits returns an error if consumers exceed limits that an update has changed.
+func (s *stream) checkConsumerLimits(limits consumerLimits) *apiError {
+	if limits == s.config.ConsumerLimits {
+		return nil
+	}
+	var names []string
+	for _, c := range sorted(s.consumers.byName) {
+		if exceeds(c.config.InactiveThreshold, limits.InactiveThreshold) || exceeds(c.config.MaxAckPending, limits.MaxAckPending) {
+			names = append(names, c.name)
+		}
+	}
+	if len(names) > 0 {
+		return apiErrorf(500, 10069, "change to limits violates consumers: %s", strings.Join(names, ", "))
+	}
+	return nil
+}
+
 func (e *engine) streamCreate(r *apiRequest) (any, *apiError) {
-	config, err := e.parseStreamConfig(r)
+	request, err := parseStreamRequest(r)
+	switch {
+	case err != nil:
+		return nil, err
+	case strings.ContainsAny(request.Name, `\/`):
+		return nil, apiErrorf(400, 10128, "Stream name can not contain path separators")
+	case request.Sealed:
+		return nil, errStreamConfig("stream configuration for create can not be sealed")
+	case request.MirrorDirect && request.Mirror == nil:
+		return nil, errStreamConfig("stream has no mirror but does have mirror direct")
+	}
+	config, err := e.checkedConfig(&request)
 	if err != nil {
 		return nil, err
-	}
-	if err := config.checkReplicas(); err != nil {
-		return nil, err
-	}
-	if config.Sealed {
-		return nil, errStreamConfig("stream configuration for create can not be sealed")
 	}
 	if s := e.streams[config.Name]; s != nil {
 		if !s.config.equal(&config) {
 			return nil, apiErrorf(400, 10058, "stream name already in use with a different configuration")
 		}
-		return streamResponse{responseHead: newHead("stream_create"), streamInfo: s.info()}, nil
+		return streamResponse{newHead("stream_create"), s.info(), true}, nil
 	}
 	if e.isBeingRestored(config.Name) {
 		return nil, apiErrorf(400, 10058, "stream name already in use by a restore")
@@ -154,7 +189,7 @@ func (e *engine) streamCreate(r *apiRequest) (any, *apiError) {
 }
 
 func (e *engine) streamUpdate(r *apiRequest) (any, *apiError) {
-	config, err := e.parseStreamConfig(r)
+	request, err := parseStreamRequest(r)
 	if err != nil {
 		return nil, err
 	}
@@ -162,8 +197,12 @@ func (e *engine) streamUpdate(r *apiRequest) (any, *apiError) {
 	if err != nil {
 		return nil, err
 	}
+	config, err := e.checkedConfig(&request)
+	if err != nil {
+		return nil, err
+	}
 	check := func() *apiError {
-		return cmp.Or(config.checkReplicas(), config.checkUpdate(&s.config), config.checkMirrorUpdate(&s.config.sourcesConfig),
+		return cmp.Or(config.checkUpdate(&s.config), config.checkMirrorUpdate(&s.config.sourcesConfig), s.checkConsumerLimits(config.ConsumerLimits),
 			e.checkOverlap(&config), e.checkReservation(&config))
 	}
 	if err := check(); err != nil {
@@ -249,7 +288,7 @@ func (e *engine) listStreams(r *apiRequest) (list []*stream, offset int, err *ap
 		return nil, 0, err
 	}
 	for _, s := range e.streams {
-		if request.Subject == "" || slices.ContainsFunc(s.config.Subjects, func(other string) bool { return subject.Overlap(other, request.Subject) }) {
+		if request.Subject == "" || s.config.overlaps(request.Subject) {
 			list = append(list, s)
 		}
 	}

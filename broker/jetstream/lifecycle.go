@@ -1,7 +1,6 @@
 package jetstream
 
 import (
-	"math"
 	"slices"
 	"strconv"
 	"time"
@@ -22,11 +21,10 @@ func (e *engine) addStream(config streamConfig, created time.Time, stored *store
 	stored.OnRemoved(s.messageRemoved)
 	s.duplicates = newDuplicates(stored, config.Storage == storageMemory, e.now, e.clockOffset)
 	s.lastMsgID = s.duplicates.idOf(stored.State().Last)
-	s.expiry.run = s.expire
-	s.expiry.at = math.MaxInt64
-	if config.MaxAge > 0 {
-		s.expiry.at = e.now
-	}
+	s.loadDueTimes()
+	s.batches = batches{make(map[string]*atomicBatch), make(map[string]*fastBatch)}
+	s.transforms, _ = config.newTransforms() // the configuration was checked
+	s.expiry = timer{at: e.now, run: s.runDue}
 	e.timers.add(&s.expiry)
 	e.streams[config.Name] = s
 	e.subscribe(s)
@@ -39,6 +37,13 @@ func (s *stream) update(config streamConfig) {
 	e := s.engine
 	subjectsChanged, oldRetention := !slices.Equal(s.config.Subjects, config.Subjects), s.config.Retention
 	s.config = config
+	s.transforms, _ = config.newTransforms() // the configuration was checked
+	if !config.AllowAtomic {
+		clear(s.batches.atomic)
+	}
+	if !config.AllowBatched {
+		clear(s.batches.fast)
+	}
 	if subjectsChanged {
 		e.unsubscribe(s, config.Subjects)
 		e.subscribe(s)

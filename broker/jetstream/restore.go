@@ -2,7 +2,6 @@ package jetstream
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"math"
@@ -73,8 +72,11 @@ func (e *engine) parseRestore(r *apiRequest) (streamConfig, *apiError) {
 	if isEmpty(request.Config["name"]) {
 		request.Config["name"] = json.RawMessage(quote(r.names[0]))
 	}
-	config, err := e.parseStreamConfig(&apiRequest{names: r.names, payload: encodeConfig(request.Config)})
-	return config, cmp.Or(err, config.checkReplicas())
+	stream, err := parseStreamRequest(&apiRequest{names: r.names, payload: encodeConfig(request.Config)})
+	if err != nil {
+		return streamConfig{}, err
+	}
+	return e.checkedConfig(&stream)
 }
 
 func (e *engine) streamRestore(r *apiRequest) (any, *apiError) {

@@ -51,6 +51,7 @@ func (e *engine) newDraft(config streamConfig) (*draft, error) {
 	saved := storedStream{storedConfig: storedConfig[streamConfig]{config, s.created}, Restoring: true}
 	s.stored = target.Create(e.account.storedName(config.Name), store.Limits{}, saved.encode())
 	s.duplicates = newDuplicates(s.stored, config.Storage == storageMemory, e.now, e.clockOffset)
+	s.loadDueTimes()
 	return &draft{stream: s, store: target}, nil
 }
 
@@ -91,6 +92,7 @@ func (d *draft) Message(m *archive.Message) error {
 	}
 	s.stored.Skip(m.Seq - 1)
 	s.stored.Append(m.Time, msg.subject, msg.header, msg.payload)
+	s.restored(&store.Message{Seq: m.Seq, Time: m.Time, Header: msg.header})
 	if id != "" {
 		s.duplicates.add(id, m.Seq, received, m.Time, s.config.Storage == storageMemory)
 	}

@@ -2,10 +2,10 @@ package jetstream
 
 import (
 	"bytes"
+	"cmp"
 
 	"vigil/broker/internal/store"
 	"vigil/internal/subject"
-	"vigil/internal/wire"
 )
 
 // store stores a message of the origin. It skips a message that was copied before. After an error,
@@ -21,7 +21,7 @@ func (c *copier) store(m *store.Message) *apiError {
 		}
 		c.position.set(c.originID, 0)
 	} else {
-		if err := c.storeInSource(&msg); err != nil {
+		if _, _, err := c.stream.engine.storeMessage(c.stream, &msg); err != nil {
 			return err
 		}
 		c.position.set(c.originID, m.Seq)
@@ -30,61 +30,20 @@ func (c *copier) store(m *store.Message) *apiError {
 	return nil
 }
 
-// storeInMirror stores a message with the sequence and time of its original.
+// storeInMirror stores a message with the sequence and time of its original. The origin has checked
+// the message's headers.
 func (c *copier) storeInMirror(msg *newMessage, original *store.Message) *apiError {
-	s := c.stream
-	id := s.copiedID(msg)
-	if err := s.checkCopy(msg, id); err != nil {
+	s, id := c.stream, string(headers(msg.header).get(headerMsgID))
+	s.transformSubject(msg)
+	if err := s.checkAccepts(msg); err != nil {
+		return err
+	}
+	if err := cmp.Or(s.engine.checkUsage(s, msg, id), s.checkLimits(msg)); err != nil {
 		return err
 	}
 	s.stored.Skip(original.Seq - 1)
 	s.add(msg, id, original.Time)
-	if s.config.MaxAge > 0 && s.stored.State().Messages == 1 { // add has assumed that the message is new
-		s.engine.timers.set(&s.expiry, s.engine.now)
-	}
 	return nil
-}
-
-// storeInSource stores a message, unless its message ID shows that it is a duplicate.
-func (c *copier) storeInSource(msg *newMessage) *apiError {
-	s, e := c.stream, c.stream.engine
-	id := s.copiedID(msg)
-	if id != "" {
-		s.duplicates.forget(e.now - int64(s.config.Duplicates))
-		if _, seen := s.duplicates.seqs[id]; seen {
-			return nil
-		}
-	}
-	if err := s.checkCopy(msg, id); err != nil {
-		return err
-	}
-	s.add(msg, id, e.wallTime(e.now))
-	return nil
-}
-
-// copiedID returns the message ID that the stream must remember, or "".
-func (s *stream) copiedID(msg *newMessage) string {
-	if s.config.Duplicates == 0 {
-		return ""
-	}
-	id, _ := wire.FindHeader(msg.header, headerMsgID)
-	return string(id)
-}
-
-// checkCopy returns an error if the stream cannot take a message now. The origin has checked the
-// message's headers.
-func (s *stream) checkCopy(msg *newMessage, id string) *apiError {
-	switch {
-	case s.config.Sealed:
-		return errSealed
-	case exceeds(int64(len(msg.header)+len(msg.payload)), s.config.MaxMsgSize):
-		return apiErrorf(400, 10054, "message size exceeds maximum allowed")
-	}
-	if err := s.engine.checkUsage(s, msg, id); err != nil {
-		return err
-	}
-	state := s.stored.State()
-	return s.checkLimits(msg, &state)
 }
 
 // maxCopyBuffer limits the buffer that an engine keeps for the next copy, in bytes.
@@ -102,7 +61,7 @@ func (c *copier) convert(m *store.Message) newMessage {
 	if cap(b) <= maxCopyBuffer {
 		e.copyBuffer = b
 	}
-	return newMessage{subject: b[:headerAt:headerAt], header: b[headerAt:payloadAt:payloadAt], payload: b[payloadAt:]}
+	return newMessage{subject: b[:headerAt:headerAt], header: b[headerAt:payloadAt:payloadAt], payload: b[payloadAt:], copied: true}
 }
 
 // appendSubject appends a subject, as the first matching transform changes it.

@@ -19,8 +19,14 @@ type stream struct {
 	// sids has the subscription ID for each subject.
 	sids      map[string]string
 	consumers consumerIndex
-	// expiry removes messages that are older than max_age.
-	expiry     timer
+	// expiry removes expired messages and idle batches, and runs schedules, see runDue.
+	expiry timer
+	// ttls has the times at which messages expire, schedules the times at which schedules run.
+	ttls, schedules *dueTimes
+	// agedBefore is the sequence at which expireByAge continues. Earlier messages never expire.
+	agedBefore uint64
+	transforms transforms
+	batches    batches
 	duplicates *duplicates
 	// usage is the space that the stream used at the last call of updateUsage.
 	usage byteUsage
@@ -69,18 +75,34 @@ func (s *stream) saveConfig() {
 	s.stored.Configure(s.config.storeLimits(), storedStream{storedConfig: storedConfig[streamConfig]{s.config, s.created}, Sweeping: s.sweep.running}.encode())
 }
 
-// expire removes messages that are older than max_age. It returns the time at which it must be
-// called again.
-func (s *stream) expire() int64 {
-	e := s.engine
-	if next := s.stored.Expire(e.wallTime(e.now), e.now); next > 0 {
-		return after(next, time.Duration(-e.clockOffset)) // converts next from the wall clock to the monotonic clock
+// runDue does the work of the timer expiry. It returns the time at which it must be called again.
+func (s *stream) runDue() int64 { return min(s.expire(), s.runSchedules(), s.endIdleBatches()) }
+
+// wakeAt makes the engine call runDue at a time on the monotonic clock, or earlier.
+func (s *stream) wakeAt(at int64) {
+	if at < s.expiry.at {
+		s.engine.timers.set(&s.expiry, at)
 	}
-	return math.MaxInt64
 }
 
-// messageRemoved updates the consumers after a message was removed.
+// monotonicTime converts a time on the wall clock to the monotonic clock. math.MaxInt64 means never,
+// and stays.
+func (e *engine) monotonicTime(wall int64) int64 {
+	if wall == math.MaxInt64 {
+		return wall
+	}
+	return after(wall, time.Duration(-e.clockOffset))
+}
+
+// indexMemory returns the approximate memory that the stream needs apart from its messages, in bytes.
+func (s *stream) indexMemory() int {
+	return s.stored.IndexMemory() + s.duplicates.memory() + dueTimeMemory*(s.ttls.Len()+s.schedules.Len()) + s.batches.memory()
+}
+
+// messageRemoved updates the consumers and due times after a message was removed.
 func (s *stream) messageRemoved(seq uint64, subject []byte) {
+	s.ttls.remove(seq)
+	s.schedules.remove(seq)
 	for c := range s.consumers.candidates(subject) {
 		if c.messageRemoved(seq, subject) {
 			s.engine.wake(c)
@@ -91,6 +113,10 @@ func (s *stream) messageRemoved(seq uint64, subject []byte) {
 // notifyPurged updates the consumers after a purge. empty is set if the stream has no messages
 // left.
 func (s *stream) notifyPurged(empty bool) {
+	if empty { // the store has not called messageRemoved
+		s.ttls.clear()
+		s.schedules.clear()
+	}
 	for _, c := range s.consumers.byName {
 		c.streamPurged(s.stored.State().First, empty)
 		s.engine.wake(c)

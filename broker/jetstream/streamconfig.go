@@ -2,12 +2,13 @@ package jetstream
 
 import (
 	"encoding/json"
-	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
+	"vigil/broker"
 	"vigil/broker/internal/store"
 	"vigil/internal/subject"
 )
@@ -40,10 +41,19 @@ type streamConfig struct {
 	DenyPurge            bool              `json:"deny_purge"`
 	AllowRollup          bool              `json:"allow_rollup_hdrs"`
 	ConsumerLimits       consumerLimits    `json:"consumer_limits"`
+	Placement            *placement        `json:"placement,omitempty"`
+	SubjectTransform     *transformConfig  `json:"subject_transform,omitempty"`
+	Republish            *republishConfig  `json:"republish,omitempty"`
+	AllowMsgTTL          bool              `json:"allow_msg_ttl"`
+	DeleteMarkerTTL      time.Duration     `json:"subject_delete_marker_ttl,omitempty"`
+	AllowMsgCounter      bool              `json:"allow_msg_counter,omitempty"`
+	AllowAtomic          bool              `json:"allow_atomic,omitempty"`
+	AllowMsgSchedules    bool              `json:"allow_msg_schedules,omitempty"`
+	PersistMode          string            `json:"persist_mode,omitempty"`
+	AllowBatched         bool              `json:"allow_batched,omitempty"`
 	Metadata             map[string]string `json:"metadata,omitempty"`
 
 	sourcesConfig
-	unsupportedStream
 }
 
 type consumerLimits struct {
@@ -51,40 +61,11 @@ type consumerLimits struct {
 	MaxAckPending     int           `json:"max_ack_pending,omitempty"`
 }
 
-// unsupportedStream has the fields for features that Vigil does not have. If one of them is set,
-// the request is refused. Clients may send the fields with empty values, see isEmpty.
-type unsupportedStream struct {
-	Placement         json.RawMessage `json:"placement,omitempty"`
-	SubjectTransform  json.RawMessage `json:"subject_transform,omitempty"`
-	RePublish         json.RawMessage `json:"republish,omitempty"`
-	AllowMsgTTL       json.RawMessage `json:"allow_msg_ttl,omitempty"`
-	DeleteMarkerTTL   json.RawMessage `json:"subject_delete_marker_ttl,omitempty"`
-	AllowMsgCounter   json.RawMessage `json:"allow_msg_counter,omitempty"`
-	AllowAtomic       json.RawMessage `json:"allow_atomic,omitempty"`
-	AllowMsgSchedules json.RawMessage `json:"allow_msg_schedules,omitempty"`
-	PersistMode       json.RawMessage `json:"persist_mode,omitempty"`
-	AllowBatched      json.RawMessage `json:"allow_batched,omitempty"`
-	Pedantic          json.RawMessage `json:"pedantic,omitempty"`
-}
-
-// unsupportedField returns the name of the first field that is set. If no field is set, it returns
-// "" and also removes empty values such as [], so that answers do not include them.
-func (u *unsupportedStream) unsupportedField() string {
-	for _, field := range []struct {
-		name  string
-		value json.RawMessage
-	}{
-		{"placement", u.Placement}, {"subject_transform", u.SubjectTransform},
-		{"republish", u.RePublish}, {"allow_msg_ttl", u.AllowMsgTTL}, {"subject_delete_marker_ttl", u.DeleteMarkerTTL},
-		{"allow_msg_counter", u.AllowMsgCounter}, {"allow_atomic", u.AllowAtomic}, {"allow_msg_schedules", u.AllowMsgSchedules},
-		{"persist_mode", u.PersistMode}, {"allow_batched", u.AllowBatched}, {"pedantic", u.Pedantic},
-	} {
-		if !isEmpty(field.value) {
-			return field.name
-		}
-	}
-	*u = unsupportedStream{AllowMsgTTL: json.RawMessage("false")} // nats-server always includes this field
-	return ""
+// placement selects servers of a cluster. Like a single nats-server, Vigil only stores it.
+type placement struct {
+	Cluster   string   `json:"cluster,omitempty"`
+	Tags      []string `json:"tags,omitempty"`
+	Preferred string   `json:"preferred,omitempty"`
 }
 
 // isEmpty reports whether a JSON value means that a field is not set. Some clients send such
@@ -117,6 +98,9 @@ const (
 	storageFile   = "file"
 	storageMemory = "memory"
 
+	// persistAsync allows an ack before the message is on disk. Vigil sends acks after the commit all the same.
+	persistAsync = "async"
+
 	// duplicateWindow is the default of duplicate_window: the time in which a stream detects a
 	// message with the same ID.
 	duplicateWindow = 2 * time.Minute
@@ -148,11 +132,22 @@ func (c streamConfig) withDefaults(limits *Limits) streamConfig {
 	if c.Replicas == 0 {
 		c.Replicas = 1
 	}
-	if c.Duplicates == 0 {
+	if c.Duplicates == 0 && !c.hasSources() {
 		c.Duplicates = lowestLimit(duplicateWindow, limits.DuplicateWindow, c.MaxAge)
 	}
 	if len(c.Subjects) == 0 && !c.hasSources() {
 		c.Subjects = []string{c.Name}
+	}
+	if c.PersistMode == "default" {
+		c.PersistMode = ""
+	}
+	if p := c.Placement; p != nil && p.Cluster == "" && len(p.Tags) == 0 && p.Preferred == "" {
+		c.Placement = nil
+	}
+	c.Republish, c.Metadata = c.republishWithDefaults(), userMetadata(c.Metadata)
+	c.AllowMsgTTL = c.AllowMsgTTL || c.DeleteMarkerTTL > 0
+	if c.needsRollup() && !c.AllowRollup {
+		c.AllowRollup, c.DenyPurge = true, false
 	}
 	if c.Sealed { // the messages of a sealed stream cannot change
 		c.MaxAge, c.Discard, c.DenyDelete, c.DenyPurge, c.AllowRollup = 0, discardNew, true, true, false
@@ -160,42 +155,17 @@ func (c streamConfig) withDefaults(limits *Limits) streamConfig {
 	return c
 }
 
-// check returns the first error in c. Call withDefaults first.
-func (c *streamConfig) check(limits *Limits) *apiError {
-	if !validName(c.Name) {
-		return errStreamConfig("stream name is required, has at most %d bytes, and can not contain spaces, '.', '*', '>', '\\' or '/'", maxName)
-	}
-	if field := c.unsupportedField(); field != "" {
-		return errStreamConfig("%s is not supported", field)
-	}
-	if c.Replicas < 0 {
-		return errNegativeReplicas
-	}
-	for _, rule := range []struct {
-		broken bool
-		text   string
-	}{
-		{len(c.Description) > maxDescription, "the description is too long"},
-		{metadataSize(c.Metadata) > maxMetadata, "the metadata is too long"},
-		{!slices.Contains([]string{retentionLimits, retentionInterest, retentionWorkQueue}, c.Retention), "invalid retention"},
-		{c.Discard != discardOld && c.Discard != discardNew, "invalid discard policy"},
-		{c.Storage != storageFile && c.Storage != storageMemory, "invalid storage type"},
-		{c.Compression != "none" && c.Compression != "s2", "invalid compression"},
-		{c.MaxAge < 0, "max age can not be negative"},
-		{c.MaxAge > 0 && c.MaxAge < minDuration, "max age needs to be >= 100ms"},
-		{c.Duplicates < 0, "duplicates window can not be negative"},
-		{c.Duplicates < minDuration, "duplicates window needs to be >= 100ms"},
-		{c.MaxAge > 0 && c.Duplicates > c.MaxAge, "duplicates window can not be larger than max age"},
-		{exceeds(c.Duplicates, limits.DuplicateWindow), fmt.Sprintf("duplicates window can not be larger than server limit of %v", limits.DuplicateWindow)},
-		{c.DenyPurge && c.AllowRollup, "roll-ups require the purge permission"},
-		{c.DiscardNewPerSubject && c.Discard != discardNew, "discard new per subject requires discard new policy to be set"},
-		{c.DiscardNewPerSubject && c.MaxMsgsPerSubject <= 0, "discard new per subject requires max msgs per subject > 0"},
-	} {
-		if rule.broken {
-			return errStreamConfig("%s", rule.text)
-		}
-	}
-	return c.checkSubjects()
+// needsRollup reports whether the stream itself stores messages with a rollup.
+func (c *streamConfig) needsRollup() bool { return c.DeleteMarkerTTL > 0 || c.AllowMsgSchedules }
+
+// stores reports whether one of the stream's subjects matches a subject.
+func (c *streamConfig) stores(s []byte) bool {
+	return slices.ContainsFunc(c.Subjects, func(pattern string) bool { return subject.Match(pattern, s) })
+}
+
+// overlaps reports whether the stream stores some of the subjects that match a pattern.
+func (c *streamConfig) overlaps(pattern string) bool {
+	return slices.ContainsFunc(c.Subjects, func(own string) bool { return subject.Overlap(own, pattern) })
 }
 
 // metadataSize returns the length of all keys and values.
@@ -206,56 +176,22 @@ func metadataSize(m map[string]string) (n int) {
 	return n
 }
 
-// reservedSubjects are the subjects of the API and of the system. Only a stream with no_ack may
-// store them. Other streams send an ack for each message, and a client would take this ack for the
-// answer to its API request. Events are an exception: any stream may store subjects that start with
-// $JS.EVENT or $SYS.ACCOUNT.
-var reservedSubjects = []string{"$JS.>", "$JSC.>", "$NRG.>", "$SYS.>"}
-
-func (c *streamConfig) checkSubjects() *apiError {
-	for i, s := range c.Subjects {
-		if !subject.ValidSubscribe(s) {
-			return errStreamConfig("invalid subject %q", s)
-		}
-		if s == ">" && !c.NoAck {
-			return errStreamConfig("capturing all subjects requires no-ack to be true")
-		}
-		onlyEvents := subject.Covers("$JS.EVENT.>", s) || subject.Covers("$SYS.ACCOUNT.>", s)
-		for _, reserved := range reservedSubjects {
-			if !c.NoAck && !onlyEvents && subject.Overlap(s, reserved) {
-				return errStreamConfig("subject %q overlaps with the API's: that requires no-ack to be true", s)
-			}
-		}
-		for _, other := range c.Subjects[:i] {
-			if other == s {
-				return errStreamConfig("duplicate subjects detected")
-			}
-			if subject.Overlap(s, other) {
-				return errStreamConfig("subject %q overlaps with %q", other, s)
-			}
-		}
+// withLevels returns c with the metadata that tools show: the version and API level of the broker, and
+// the level that the stream's features need.
+func (c streamConfig) withLevels() streamConfig {
+	required := 0
+	switch {
+	case c.AllowBatched:
+		required = 4
+	case c.AllowMsgCounter, c.AllowAtomic, c.AllowMsgSchedules, c.PersistMode == persistAsync:
+		required = 2
+	case c.AllowMsgTTL:
+		required = 1
 	}
-	return nil
-}
-
-// checkUpdate returns an error if c changes a field of old that cannot be changed.
-func (c *streamConfig) checkUpdate(old *streamConfig) *apiError {
-	for _, rule := range []struct {
-		broken bool
-		text   string
-	}{
-		{c.Storage != old.Storage, "can not change storage type"},
-		{c.Retention != old.Retention && (c.Retention == retentionWorkQueue || old.Retention == retentionWorkQueue),
-			"can not change retention policy to/from workqueue"},
-		{old.Sealed && !c.Sealed, "can not unseal a sealed stream"},
-		{old.DenyDelete && !c.DenyDelete, "can not cancel deny message deletes"},
-		{old.DenyPurge && !c.DenyPurge, "can not cancel deny purge"},
-	} {
-		if rule.broken {
-			return errStreamConfig("stream configuration update %s", rule.text)
-		}
-	}
-	return nil
+	metadata := map[string]string{"_nats.ver": broker.Version, "_nats.level": strconv.Itoa(apiLevel), "_nats.req.level": strconv.Itoa(required)}
+	maps.Copy(metadata, userMetadata(c.Metadata))
+	c.Metadata = metadata
+	return c
 }
 
 // equal reports whether two configurations are equal. It ignores metadata that servers add.

@@ -2,7 +2,6 @@ package jetstream
 
 import (
 	"encoding/json"
-	"strings"
 	"testing"
 )
 
@@ -19,9 +18,6 @@ func TestUnsupportedFields(t *testing.T) {
 	}
 	r := newTestEngine(t)
 	r.api("CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{"name":"c","durable_name":"c","pause_until":"0001-01-01T00:00:00Z","priority_groups":null}}`)
-	if got := strings.Join(r.send(sidAPI, apiPrefix+"STREAM.CREATE.T", "api", `{"name":"T","storage":"memory","placement":{"cluster":"east"}}`), ""); !strings.Contains(got, "10052") {
-		t.Errorf("a placement: %s", got)
-	}
 }
 
 // Clients use the longest duration for "never".

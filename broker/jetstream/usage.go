@@ -11,7 +11,7 @@ import (
 type byteUsage struct {
 	// disk and memory are for the messages of streams with that storage.
 	disk, memory int64
-	// index is the memory for other data of all streams: their subjects and message IDs.
+	// index is the memory for other data of all streams: their subjects, message IDs, TTLs and batches.
 	index int64
 }
 
@@ -46,7 +46,7 @@ func limitOr(configured, fallback int64) int64 {
 
 // currentUsage returns the space that the stream uses.
 func (s *stream) currentUsage() byteUsage {
-	u := byteUsage{index: int64(s.stored.IndexMemory() + s.duplicates.memory())}
+	u := byteUsage{index: int64(s.indexMemory())}
 	if bytes := int64(s.stored.State().Bytes); s.config.Storage == storageMemory {
 		u.memory = bytes
 	} else {
@@ -106,8 +106,8 @@ func (e *engine) usageExceeded(s *stream, msg *newMessage, id string) *apiError 
 	accountLimit, storage := e.account.usageLimit(), s.config.Storage
 	switch {
 	case e.usage.forStorage(storage) >= e.usageLimit.forStorage(storage),
-		// Only a message with an ID or a new subject needs more memory for the index.
-		e.usage.index >= e.usageLimit.index && (id != "" || s.stored.GrowsIndex(msg.subject)):
+		// Only some messages, such as those with an ID or a new subject, need more memory for the index.
+		e.usage.index >= e.usageLimit.index && (id != "" || msg.needsMemory() || s.stored.GrowsIndex(msg.subject)):
 		return errNoResources
 	case accountLimit.forStorage(storage) < math.MaxInt64 && e.accountUsage.forStorage(storage)+s.sizeOf(msg) > accountLimit.forStorage(storage):
 		return errAccountLimit

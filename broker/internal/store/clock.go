@@ -64,20 +64,27 @@ func isPossible(time, now int64) bool {
 	return time <= now && (time >= firstStream || now < firstStream)
 }
 
-// storedBefore returns a time at which the first message was certainly stored already. Usually,
-// this is the message's own time. If its own time is impossible, storedBefore returns the time of
+// StoredAt returns the time from which the age of a message counts, even if the clock was wrong. It is
+// for callers that do the work of [Stream.Expire] themselves, and has the same arguments.
+func (st *Stream) StoredAt(m *Message, now, monotonic int64) int64 {
+	time, _ := st.storedBefore(m.Seq, m.Time, now, monotonic)
+	return time
+}
+
+// storedBefore returns a time at which the first message that can expire was certainly stored already.
+// first is its sequence, and own its time. Usually, the result is this time. If its own time is impossible, storedBefore returns the time of
 // the next message with a possible time. Without such a message, it returns the time at which
 // Expire found the problem. In these two cases, the result applies to all messages with sequences
 // below end. Otherwise, end is 0. now and the result are on the wall clock.
-func (st *Stream) storedBefore(now, monotonic int64) (time int64, end uint64) {
+func (st *Stream) storedBefore(first uint64, own, now, monotonic int64) (time int64, end uint64) {
 	h := &st.clock
-	if isPossible(st.firstTime, now) {
+	if isPossible(own, now) {
 		h.impossibleEnd = 0
-		return st.firstTime, 0
+		return own, 0
 	}
-	if h.impossibleEnd <= st.first { // the problem is a new one
+	if h.impossibleEnd <= first { // the problem is a new one
 		for low, end := range st.orderedParts() {
-			if seq, ok := st.search(low, end, firstStream); ok {
+			if seq, ok := st.search(max(low, first), end, firstStream); ok {
 				if m, _ := st.Get(seq); m.Time <= now {
 					return m.Time, seq
 				}

@@ -225,7 +225,7 @@ func writeSample(t *testing.T, sample string, content func(*testing.T, *Store) m
 // remove files that look like leftovers of a crash. The same holds for a store whose key is lost.
 func TestLaterVersion(t *testing.T) {
 	later := func(b []byte) []byte {
-		copy(b, "vigil-store 003\n")
+		copy(b, "vigil-store 999\n")
 		return binary.LittleEndian.AppendUint32(b[:len(b)-4], checksum(0).sum(b[:len(b)-4]))
 	}
 	for _, tc := range []struct {

@@ -24,7 +24,7 @@ func (st *Stream) isLarge(m *Message) bool {
 // appendLarge writes a large message, and a reference to it in the journal.
 func (st *Stream) appendLarge(m *Message) {
 	s := st.store
-	s.version = version2
+	s.version = max(s.version, version2)
 	if n := len(st.segments); n > 0 && !st.segments[n-1].full && !st.segments[n-1].referenced {
 		st.endChunk()
 		st.endSegment(st.segments[n-1])

@@ -43,7 +43,7 @@ func (st *Stream) Expire(now, monotonic int64) (next int64) {
 		if steps <= 0 {
 			return now
 		}
-		stored, end := st.storedBefore(now, monotonic)
+		stored, end := st.storedBefore(st.first, st.firstTime, now, monotonic)
 		if now-age < stored {
 			if age > math.MaxInt64-stored {
 				return 0

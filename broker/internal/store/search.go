@@ -133,6 +133,17 @@ func (st *Stream) LastOf(subject []byte) (Message, bool) {
 	return st.Get(st.lastOf(info))
 }
 
+// LastSeqOf returns the sequence of the last message of a subject, or 0.
+func (st *Stream) LastSeqOf(subject []byte) uint64 {
+	if info := infoOf(&st.subjects, subject); info != nil {
+		return st.lastOf(info)
+	}
+	return 0
+}
+
+// HasSubject reports whether the stream has a message with this subject.
+func (st *Stream) HasSubject(subject []byte) bool { return infoOf(&st.subjects, subject) != nil }
+
 // lastOf returns the sequence of a subject's last message. If that is unknown because the last
 // message was deleted, lastOf searches for the previous one.
 func (st *Stream) lastOf(info *subjectInfo) uint64 {

@@ -175,6 +175,7 @@ const (
 	fileHead = 16
 	version1 = "vigil-store 001\n"
 	version2 = "vigil-store 002\n" // the journal can have references to large messages, see large.go
+	version3 = "vigil-store 003\n" // streams can have TTLs and schedules, see RequireVersion3
 )
 
 var (
@@ -183,6 +184,10 @@ var (
 	// because a later version has written it. Open has changed nothing in it.
 	ErrVersion = errors.New("written by a later version of Vigil: use that version or a newer one")
 )
+
+// RequireVersion3 makes programs that know only earlier versions of the format refuse the store. Call
+// it when a stream stores TTLs or schedules, which these programs would not apply.
+func (st *Stream) RequireVersion3() { st.store.version = max(st.store.version, version3) }
 
 // encodeFile returns the content of a state or key file: the version line, body and a checksum.
 func encodeFile(version string, body []byte) []byte {
@@ -196,7 +201,7 @@ func decodeFile(b []byte) (version string, body []byte, err error) {
 	switch {
 	case n < fileHead || binary.LittleEndian.Uint32(b[n:]) != checksum(0).sum(b[:n]):
 		return "", nil, errDamaged
-	case string(b[:fileHead]) != version1 && string(b[:fileHead]) != version2:
+	case string(b[:fileHead]) != version1 && string(b[:fileHead]) != version2 && string(b[:fileHead]) != version3:
 		return "", nil, ErrVersion
 	}
 	return string(b[:fileHead]), b[fileHead:n], nil

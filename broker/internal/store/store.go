@@ -57,8 +57,8 @@ type Store struct {
 	cache cache
 	// summaries let searches skip chunks, see summary.go.
 	summaries summaries
-	// version is the highest version of all files: version1 or version2. A store gets version2 with
-	// its first large message.
+	// version is the highest version of all files. A store gets version2 with its first large
+	// message, and version3 from RequireVersion3.
 	version string
 
 	streams map[string]*Stream

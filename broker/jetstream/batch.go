@@ -1,0 +1,209 @@
+package jetstream
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"math"
+	"strconv"
+	"time"
+)
+
+// The messages of an atomic batch wait in memory until the last one commits it. The engine then checks
+// all of them, and stores them in one call. So they are in one frame of the journal, and a power loss
+// keeps all or none.
+
+const (
+	headerBatchID     = "Nats-Batch-Id"
+	headerBatchCommit = "Nats-Batch-Commit"
+	headerAPILevel    = "Nats-Required-Api-Level"
+
+	// The limits of nats-server. [Limits] can change all except maxBatchID, which is in bytes.
+	maxBatchID                                  = 64
+	batchTimeout                                = 10 * time.Second
+	maxBatchMessages                            = 1000
+	maxAtomicBatchesPerStream, maxAtomicBatches = 50, 1000
+	maxFastBatchesPerStream, maxFastBatches     = 1000, 50_000
+	// maxBatchBytes limits an atomic batch, because all streams wait while it is stored.
+	maxBatchBytes = 64 << 20
+)
+
+var (
+	errIncompleteBatch = apiErrorf(400, 10176, "atomic publish batch is incomplete")
+	errBatchLevel      = apiErrorf(412, 10185, "JetStream minimum api level required")
+)
+
+// batches has the unfinished batches of a stream, by ID.
+type batches struct {
+	atomic map[string]*atomicBatch
+	fast   map[string]*fastBatch
+}
+
+type atomicBatch struct {
+	messages []*newMessage
+	bytes    int   // total length of the messages
+	timeout  int64 // on the monotonic clock
+}
+
+// memory returns the memory for the messages that wait, in bytes.
+func (b *batches) memory() (n int) {
+	for _, batch := range b.atomic {
+		n += batch.bytes
+	}
+	return n
+}
+
+// mayStartBatch reports whether the limits allow another batch. count returns the number of a stream's
+// batches of that kind. perStream and total are the default limits.
+func (s *stream) mayStartBatch(count func(*stream) int, perStream, total int) bool {
+	e, all := s.engine, 0
+	for _, other := range e.engines {
+		for _, s := range other.streams {
+			all += count(s)
+		}
+	}
+	return count(s) < cmp.Or(e.limits.MaxBatchesPerStream, perStream) && all < cmp.Or(e.limits.MaxBatches, total)
+}
+
+// nextBatchTimeout returns the time at which a batch ends if it gets no further message.
+func (s *stream) nextBatchTimeout() int64 {
+	at := after(s.engine.now, cmp.Or(s.engine.limits.BatchTimeout, batchTimeout))
+	s.wakeAt(at)
+	return at
+}
+
+// endIdleBatches drops the batches whose timeout has passed. It returns the time of the next timeout.
+func (s *stream) endIdleBatches() (next int64) {
+	now, next := s.engine.now, int64(math.MaxInt64)
+	for id, b := range s.batches.atomic {
+		if b.timeout <= now {
+			s.abandonBatch(id, "timeout")
+		} else {
+			next = min(next, b.timeout)
+		}
+	}
+	for id, b := range s.batches.fast {
+		if b.timeout <= now {
+			delete(s.batches.fast, id)
+		} else {
+			next = min(next, b.timeout)
+		}
+	}
+	return next
+}
+
+// abandonBatch drops an atomic batch, and publishes an advisory.
+func (s *stream) abandonBatch(id, reason string) {
+	delete(s.batches.atomic, id)
+	s.engine.advise(advisoryPrefix+"STREAM.BATCH_ABANDONED."+s.config.Name, "advisory.v1.stream_batch_abandoned",
+		map[string]any{"stream": s.config.Name, "batch": id, "reason": reason})
+}
+
+// takeAPILevel removes the header with which a batch requires an API level. It reports whether the
+// API has that level.
+func takeAPILevel(msg *newMessage) bool {
+	level := headers(msg.header).get(headerAPILevel)
+	if len(level) == 0 {
+		return true
+	}
+	msg.header = headers(msg.header).without(headerAPILevel + ":")
+	return hasLevel(string(level))
+}
+
+// acknowledgeBatch sends the ack for a whole batch. seq is the sequence of its last message.
+func (s *stream) acknowledgeBatch(reply []byte, seq uint64, duplicate bool, id string, count uint64) {
+	s.engine.acknowledge(s, reply, seq, duplicate, fmt.Appendf(nil, `"batch":%s,"count":%d`, quote(id), count))
+}
+
+// publishAtomic handles a message of an atomic batch. It sends the answer, unless it returns an error.
+func (s *stream) publishAtomic(id string, msg *newMessage) *apiError {
+	e, h := s.engine, headers(msg.header)
+	if err := s.checkAccepts(msg); err != nil {
+		return err
+	}
+	number, err := strconv.ParseUint(string(h.get("Nats-Batch-Sequence")), 10, 64)
+	switch {
+	case !s.config.AllowAtomic:
+		return apiErrorf(400, 10174, "atomic publish is disabled")
+	case len(id) > maxBatchID:
+		return apiErrorf(400, 10179, "atomic publish batch ID is invalid")
+	case err != nil:
+		return apiErrorf(400, 10175, "atomic publish sequence is missing")
+	}
+	if err := e.checkUsage(s, msg, ""); err != nil {
+		return err
+	}
+	commit := h.get(headerBatchCommit)
+	onlyEnds := string(commit) == "eob" // the message commits the batch, and is not stored
+	if err := s.stage(id, number, commit, onlyEnds, msg); err != nil {
+		return err
+	}
+	if commit == nil {
+		e.out.respond(msg.reply, nil, nil)
+		return nil
+	}
+	messages := s.batches.atomic[id].messages
+	delete(s.batches.atomic, id)
+	if last := messages[len(messages)-1]; onlyEnds {
+		last.header = headers(last.header).with(headerBatchCommit, "1")
+	}
+	if err := s.checkBatch(messages); err != nil {
+		return err
+	}
+	var seq uint64
+	for _, m := range messages {
+		seq = s.add(m, string(headers(m.header).get(headerMsgID)), e.wallTime(e.now))
+	}
+	s.acknowledgeBatch(msg.reply, seq, false, id, uint64(len(messages)))
+	return nil
+}
+
+// stage adds a message to an atomic batch. number is its position there, from 1. After an error, the
+// batch does not exist.
+func (s *stream) stage(id string, number uint64, commit []byte, onlyEnds bool, msg *newMessage) *apiError {
+	limit, count := cmp.Or(s.engine.limits.MaxBatchMessages, maxBatchMessages), number
+	if onlyEnds {
+		count--
+	}
+	tooMany := count > uint64(limit)
+	b := s.batches.atomic[id]
+	switch {
+	case b != nil:
+	case tooMany:
+		return errLargeBatch(limit)
+	case number != 1:
+		return errIncompleteBatch
+	case !s.mayStartBatch(func(s *stream) int { return len(s.batches.atomic) }, maxAtomicBatchesPerStream, maxAtomicBatches):
+		return apiErrorf(429, 10210, "atomic publish too many inflight")
+	default:
+		b = new(atomicBatch)
+		s.batches.atomic[id] = b
+	}
+	b.bytes += len(msg.subject) + len(msg.header) + len(msg.payload)
+	switch {
+	case commit != nil && !onlyEnds && string(commit) != "1":
+		delete(s.batches.atomic, id)
+		return apiErrorf(400, 10200, "atomic publish batch commit is invalid")
+	case !takeAPILevel(msg):
+		s.abandonBatch(id, "unsupported")
+		return errBatchLevel
+	case number != uint64(len(b.messages))+1 || count == 0:
+		s.abandonBatch(id, "incomplete")
+		return errIncompleteBatch
+	case tooMany:
+		s.abandonBatch(id, "large")
+		return errLargeBatch(limit)
+	case b.bytes > maxBatchBytes:
+		s.abandonBatch(id, "large")
+		return errLargeBatch(sizeText(maxBatchBytes))
+	case !onlyEnds:
+		s.transformSubject(msg)
+		b.messages = append(b.messages, &newMessage{subject: bytes.Clone(msg.subject), header: bytes.Clone(msg.header), payload: bytes.Clone(msg.payload)})
+		b.timeout = s.nextBatchTimeout()
+	}
+	return nil
+}
+
+func errLargeBatch(limit any) *apiError {
+	return apiErrorf(400, 10199, "atomic publish batch is too large: %v", limit)
+}

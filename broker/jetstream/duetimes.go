@@ -1,0 +1,164 @@
+package jetstream
+
+import (
+	"container/heap"
+	"encoding/binary"
+	"math"
+
+	"vigil/broker/internal/store"
+)
+
+// dueTimes has a time for some messages of a stream, and finds the earliest one. It is stored like
+// the state of a consumer, so a start does not have to read the messages.
+type dueTimes struct {
+	dueHeap
+	stream *store.Stream
+	name   string          // in the store; no real consumer has a name with *
+	stored *store.Consumer // nil until there is something to store
+	change []byte          // buffer, for reuse
+}
+
+// dueTime is a time on the wall clock for the message with a sequence. In a stored change, the time
+// 0 removes the due time.
+type dueTime struct {
+	seq uint64
+	at  int64
+}
+
+// dueTimeSize is the length of a stored due time. dueTimeMemory is its approximate memory. Both are
+// in bytes.
+const dueTimeSize, dueTimeMemory = 16, 60
+
+func (d dueTime) append(b []byte) []byte {
+	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, d.seq), uint64(d.at))
+}
+
+// loadDueTimes loads the TTLs and schedules from the store.
+func (s *stream) loadDueTimes() {
+	s.ttls, s.schedules = newDueTimes(s.stored, ttlsName), newDueTimes(s.stored, schedulesName)
+	if s.ttls.stored != nil {
+		s.agedBefore, _ = binary.Uvarint(s.ttls.stored.Config())
+	}
+}
+
+// newDueTimes returns the due times that a stream has stored under a name.
+func newDueTimes(st *store.Stream, name string) *dueTimes {
+	d := &dueTimes{stream: st, name: name, stored: st.Consumer(name)}
+	if d.stored == nil {
+		return d
+	}
+	state, changes := d.stored.Restore(d.state)
+	for _, b := range append([][]byte{state}, changes...) {
+		for ; len(b) >= dueTimeSize; b = b[dueTimeSize:] {
+			d.apply(dueTime{binary.LittleEndian.Uint64(b), int64(binary.LittleEndian.Uint64(b[8:]))})
+		}
+	}
+	return d
+}
+
+// state returns all due times, encoded for the store.
+func (d *dueTimes) state() []byte {
+	b := make([]byte, 0, dueTimeSize*len(d.list))
+	for _, x := range d.list {
+		b = x.append(b)
+	}
+	return b
+}
+
+// configure stores further data with the due times.
+func (d *dueTimes) configure(config []byte) {
+	created := d.stored == nil
+	if d.stored = d.stream.PutConsumer(d.name, config); created {
+		d.stream.RequireVersion3()
+		d.stored.Restore(d.state)
+	}
+}
+
+// set adds or changes the due time of a message.
+func (d *dueTimes) set(seq uint64, at int64) { d.save(dueTime{seq, max(at, 1)}) }
+
+// remove removes the due time of a message, if it has one.
+func (d *dueTimes) remove(seq uint64) {
+	if d.has(seq) {
+		d.save(dueTime{seq, 0})
+	}
+}
+
+func (d *dueTimes) has(seq uint64) bool {
+	_, ok := d.positions[seq]
+	return ok
+}
+
+// save applies a change and stages it. The change is not urgent: it is committed together with the
+// message that has caused it.
+func (d *dueTimes) save(change dueTime) {
+	if d.stored == nil {
+		d.configure(nil)
+	}
+	d.apply(change)
+	d.change = change.append(d.change[:0])
+	d.stream.AddChange(d.stored, d.change, false)
+}
+
+// clear removes all due times.
+func (d *dueTimes) clear() {
+	d.stream.RemoveConsumer(d.name)
+	d.dueHeap, d.stored = dueHeap{}, nil
+}
+
+// dueHeap is a heap with the earliest due time first. Equal times are in the order of their
+// sequences.
+type dueHeap struct {
+	list      []dueTime
+	positions map[uint64]int // in list, by sequence
+}
+
+// first returns the earliest due time. Without one, its time is math.MaxInt64.
+func (h *dueHeap) first() dueTime {
+	if len(h.list) == 0 {
+		return dueTime{at: math.MaxInt64}
+	}
+	return h.list[0]
+}
+
+func (h *dueHeap) apply(change dueTime) {
+	switch i, found := h.positions[change.seq]; {
+	case found && change.at == 0:
+		heap.Remove(h, i)
+	case found:
+		h.list[i] = change
+		heap.Fix(h, i)
+	case change.at != 0:
+		h.Push(change) // heap.Push would allocate
+		heap.Fix(h, len(h.list)-1)
+	}
+}
+
+func (h *dueHeap) Len() int { return len(h.list) }
+
+func (h *dueHeap) Less(i, j int) bool {
+	a, b := h.list[i], h.list[j]
+	return a.at < b.at || a.at == b.at && a.seq < b.seq
+}
+
+func (h *dueHeap) Swap(i, j int) {
+	h.list[i], h.list[j] = h.list[j], h.list[i]
+	h.positions[h.list[i].seq], h.positions[h.list[j].seq] = i, j
+}
+
+// Push implements heap.Interface.
+func (h *dueHeap) Push(v any) {
+	if h.positions == nil {
+		h.positions = make(map[uint64]int)
+	}
+	h.positions[v.(dueTime).seq] = len(h.list)
+	h.list = append(h.list, v.(dueTime))
+}
+
+// Pop implements heap.Interface. It returns nil, because no caller needs the element.
+func (h *dueHeap) Pop() any {
+	last := len(h.list) - 1
+	delete(h.positions, h.list[last].seq)
+	h.list = h.list[:last]
+	return nil
+}

@@ -1,0 +1,62 @@
+package jetstream
+
+import (
+	"bytes"
+	"slices"
+)
+
+// headers is the header block of a message. As in nats-server, the case of a name matters, and a
+// header with an empty value usually counts as missing.
+type headers []byte
+
+// hasReserved reports whether there may be a header that streams interpret.
+func (h headers) hasReserved() bool { return bytes.Contains(h, []byte("\nNats-")) }
+
+// get returns the first value of a header, as a part of h. It returns nil if the header is missing.
+func (h headers) get(name string) []byte {
+	for from := 0; ; {
+		i := bytes.Index(h[from:], []byte(name))
+		if i < 0 {
+			return nil
+		}
+		start := from + i
+		from = start + len(name)
+		if start > 0 && h[start-1] == '\n' && from < len(h) && h[from] == ':' {
+			value, _, _ := bytes.Cut(h[from+1:], []byte("\r\n"))
+			for len(value) > 0 && (value[0] == ' ' || value[0] == '\t') {
+				value = value[1:]
+			}
+			return value
+		}
+	}
+}
+
+func (h headers) has(name string) bool { return len(h.get(name)) > 0 }
+
+// without returns a copy of h without the lines that start with one of the prefixes.
+func (h headers) without(prefixes ...string) headers {
+	var kept []byte
+	for line := range bytes.Lines(openHeader(h)) {
+		if !slices.ContainsFunc(prefixes, func(prefix string) bool { return bytes.HasPrefix(line, []byte(prefix)) }) {
+			kept = append(kept, line...)
+		}
+	}
+	return append(kept, "\r\n"...)
+}
+
+// with returns a copy of h in which a header has the given value.
+func (h headers) with(name, value string) headers {
+	kept := h.without(name + ":")
+	return append(kept[:len(kept)-len("\r\n")], name+": "+value+"\r\n\r\n"...)
+}
+
+// withoutStatus removes a status from the first line of a header block, such as 503 in "NATS/1.0
+// 503". With a status, clients would take the stored message for an error.
+func withoutStatus(header []byte) []byte {
+	const version = "NATS/1.0"
+	line := bytes.IndexByte(header, '\r')
+	if line <= len(version) {
+		return header
+	}
+	return append([]byte(version), header[line:]...)
+}

@@ -1,0 +1,200 @@
+package jetstream
+
+import (
+	"bytes"
+	"cmp"
+	"math"
+	"strconv"
+)
+
+// The headers with which a publisher stores a message only if the stream is in a certain state.
+const (
+	expectedStream     = "Nats-Expected-Stream"
+	expectedLastSeq    = "Nats-Expected-Last-Sequence"
+	expectedLastMsgID  = "Nats-Expected-Last-Msg-Id"
+	expectedSubjectSeq = "Nats-Expected-Last-Subject-Sequence"
+	expectedSubject    = "Nats-Expected-Last-Subject-Sequence-Subject"
+)
+
+var (
+	errMessageSize   = apiErrorf(400, 10054, "message size exceeds maximum allowed")
+	errMaxBytes      = apiErrorf(503, 10077, "maximum bytes exceeded")
+	errMaxMessages   = apiErrorf(503, 10077, "maximum messages exceeded")
+	errMaxPerSubject = apiErrorf(503, 10077, "maximum messages per subject exceeded")
+)
+
+// checkMessage returns an error if a message cannot be stored. The checks have the order of those in
+// nats-server. It completes schedules and counters. id is the message ID, or "". If the stream has
+// that ID already, first is the sequence of its message.
+func (s *stream) checkMessage(msg *newMessage) (id string, first uint64, err *apiError) {
+	if err := s.checkAccepts(msg); err != nil {
+		return "", 0, err
+	}
+	if headers(msg.header).hasReserved() {
+		if id, first, err = s.checkHeaders(msg); err != nil || first > 0 {
+			return id, first, err
+		}
+	}
+	if s.config.AllowMsgCounter {
+		err = s.count(msg)
+	}
+	if err = cmp.Or(err, s.checkSize(msg)); err != nil { // the message may have grown
+		return id, 0, err
+	}
+	if err = s.engine.checkUsage(s, msg, id); err == nil && s.keeps(msg.subject) {
+		err = s.checkLimits(msg)
+	}
+	return id, 0, err
+}
+
+// checkAccepts returns an error if the stream accepts no messages, or none of this size.
+func (s *stream) checkAccepts(msg *newMessage) *apiError {
+	switch e := s.engine; {
+	case e.suspended[s.config.Name] == s: // the store has failed and is not open again yet
+		return e.suspendErr
+	case s.config.Sealed:
+		return errSealed
+	}
+	return s.checkSize(msg)
+}
+
+func (s *stream) checkSize(msg *newMessage) *apiError {
+	switch {
+	case exceeds(int64(len(msg.header)+len(msg.payload)), s.config.MaxMsgSize):
+		return errMessageSize
+	case len(msg.header) > math.MaxUint16:
+		return apiErrorf(400, 10097, "header size exceeds maximum allowed of 64k")
+	}
+	return nil
+}
+
+// checkHeaders checks the headers that can prevent a message from being stored. It has the results of
+// checkMessage.
+func (s *stream) checkHeaders(msg *newMessage) (id string, first uint64, err *apiError) {
+	h := headers(msg.header)
+	ttl, validTTL := parseTTL(h.get(headerTTL))
+	hasTTL := ttl != 0 || !validTTL && msg.batch != nil // only in a batch, an invalid TTL counts as one
+	expects := bytes.Contains(h, []byte("Nats-Expected-"))
+	err = s.checkIncrement(msg)
+	switch {
+	case err != nil:
+	case expects && h.has(expectedStream) && string(h.get(expectedStream)) != s.config.Name:
+		err = apiErrorf(400, 10060, "expected stream does not match")
+	case hasTTL && !s.config.AllowMsgTTL && !msg.copied:
+		err = errTTLDisabled
+	case expects:
+		err = s.checkExpectedSeqs(msg)
+	}
+	if err == nil && !msg.copied {
+		err = s.checkOwnHeaders(msg)
+	}
+	if err != nil {
+		return "", 0, err
+	}
+	if id = string(h.get(headerMsgID)); id != "" {
+		s.duplicates.forget(s.engine.now - int64(s.config.Duplicates))
+		if first = s.duplicates.seqs[id]; first > 0 {
+			return id, first, nil
+		}
+	}
+	switch rollup := h.get(headerRollup); {
+	case expects && h.has(expectedLastMsgID) && string(h.get(expectedLastMsgID)) != s.lastMsgID:
+		err = apiErrorf(400, 10070, "wrong last msg ID: %s", s.lastMsgID)
+	case len(rollup) > 0 && !s.config.AllowRollup && !msg.copied:
+		err = apiErrorf(500, 10111, "rollup not permitted")
+	case len(rollup) > 0 && h.rollup() == "":
+		err = apiErrorf(500, 10111, "rollup value invalid: %q", bytes.ToLower(rollup))
+	case !validTTL && (!s.config.AllowMsgCounter || h.has(headerIncrement)): // count reports a missing increment
+		err = apiErrorf(400, 10165, "invalid per-message TTL")
+	}
+	return id, 0, err
+}
+
+// checkOwnHeaders checks the headers that are only checked in the first stream that stores a message.
+func (s *stream) checkOwnHeaders(msg *newMessage) *apiError {
+	if bytes.Contains(msg.header, []byte(headerSchedule)) { // the start of all headers for schedules
+		if err := cmp.Or(s.checkSchedule(msg), s.checkScheduler(msg)); err != nil {
+			return err
+		}
+	}
+	if headers(msg.header).has(headerStreamSource) {
+		return apiErrorf(400, 10227, "message stream source header is not allowed")
+	}
+	return nil
+}
+
+func errWrongLast(last uint64) *apiError {
+	return apiErrorf(400, 10071, "wrong last sequence: %d", last)
+}
+
+// checkExpectedSeqs returns an error if the last message of the stream or of a subject does not have
+// the sequence that the publisher expects. A publisher that expects no message sends 0. It can also
+// name another subject than that of its message, which can have wildcards.
+func (s *stream) checkExpectedSeqs(msg *newMessage) *apiError {
+	h := headers(msg.header)
+	expect := func(name string, last uint64) *apiError {
+		if want, err := strconv.ParseUint(string(h.get(name)), 10, 64); err != nil || want != last {
+			return errWrongLast(last)
+		}
+		return nil
+	}
+	var err *apiError
+	switch pattern, hasSeq := h.get(expectedSubject), h.has(expectedSubjectSeq); {
+	case hasSeq && len(pattern) > 0:
+		last := uint64(0)
+		for _, info := range s.stored.Subjects(filter{string(pattern)}) {
+			last = max(last, info.Last)
+		}
+		err = expect(expectedSubjectSeq, last)
+	case hasSeq:
+		err = expect(expectedSubjectSeq, s.stored.LastSeqOf(msg.subject))
+	case len(pattern) > 0:
+		err = apiErrorf(400, 10193, "missing sequence for expected last sequence per subject")
+	}
+	if err == nil && h.has(expectedLastSeq) {
+		err = expect(expectedLastSeq, s.stored.State().Last)
+	}
+	return err
+}
+
+// needsMemory reports whether a message needs memory apart from the store, for its TTL or while it
+// waits in a batch.
+func (msg *newMessage) needsMemory() bool {
+	return headers(msg.header).has(headerTTL) || headers(msg.header).has(headerBatchID)
+}
+
+// checkLimits returns an error if a message would exceed the stream's limits and the stream may not
+// remove older messages to make space.
+func (s *stream) checkLimits(msg *newMessage) *apiError {
+	c := &s.config
+	size := uint64(s.sizeOf(msg))
+	if c.MaxBytes > 0 && size > uint64(c.MaxBytes) {
+		return errMaxBytes
+	}
+	if c.Discard != discardNew {
+		return nil
+	}
+	subjectFilter, replaces := filter{string(msg.subject)}, false // replaces: the store removes the subject's oldest message
+	if c.MaxMsgsPerSubject > 0 {
+		for _, info := range s.stored.Subjects(subjectFilter) {
+			replaces = info.Messages >= uint64(c.MaxMsgsPerSubject)
+		}
+	}
+	if replaces && c.DiscardNewPerSubject && !headers(msg.header).has(headerRollup) { // a rollup removes the earlier messages
+		return errMaxPerSubject
+	}
+	state := s.stored.State()
+	if c.MaxMsgs > 0 && state.Messages >= uint64(c.MaxMsgs) && !replaces {
+		return errMaxMessages
+	}
+	if c.MaxBytes > 0 && state.Bytes+size > uint64(c.MaxBytes) {
+		if !replaces {
+			return errMaxBytes
+		}
+		// The message is accepted only if it is not larger than the message that it replaces.
+		if oldest, _, _ := s.stored.Next(0, subjectFilter, math.MaxInt); s.stored.Size(&oldest) < size {
+			return errMaxBytes
+		}
+	}
+	return nil
+}

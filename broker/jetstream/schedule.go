@@ -1,0 +1,178 @@
+package jetstream
+
+import (
+	"bytes"
+	"cmp"
+	"time"
+
+	"vigil/broker/internal/store"
+	"vigil/internal/subject"
+)
+
+// A schedule is a stored message with the header Nats-Schedule. At the times of its pattern, the
+// stream stores a copy of it under another subject. A subject has at most one schedule.
+
+const (
+	headerSchedule       = "Nats-Schedule"
+	headerScheduleTarget = "Nats-Schedule-Target"
+	headerScheduleSource = "Nats-Schedule-Source"
+	headerScheduleTTL    = "Nats-Schedule-TTL"
+	headerScheduleRollup = "Nats-Schedule-Rollup"
+	// In a copy, headerScheduler has the subject of the schedule. headerScheduleNext has the time of
+	// the next copy, or schedulePurge, which removes the schedule.
+	headerScheduler    = "Nats-Scheduler"
+	headerScheduleNext = "Nats-Schedule-Next"
+	schedulePurge      = "purge"
+
+	// schedulesName is the name under which stream.schedules is stored.
+	schedulesName = "*schedules"
+)
+
+var (
+	errSchedulesDisabled = apiErrorf(400, 10188, "message schedules is disabled")
+	errScheduleTarget    = apiErrorf(400, 10190, "message schedules target is invalid")
+	errScheduleSource    = apiErrorf(400, 10203, "message schedules source is invalid")
+	errScheduleRollup    = apiErrorf(400, 10192, "message schedules invalid rollup")
+	errScheduler         = apiErrorf(400, 10212, "message schedules invalid scheduler")
+)
+
+// checkSchedule checks the headers of a published schedule. It adds a rollup, so that the schedule
+// replaces the previous one. It does nothing for other messages.
+func (s *stream) checkSchedule(msg *newMessage) *apiError {
+	h, now := headers(msg.header), s.engine.wallTime(s.engine.now)
+	pattern, err := h.schedulePattern()
+	switch {
+	case pattern == nil && err == nil:
+		return nil
+	case !s.config.AllowMsgSchedules:
+		return errSchedulesDisabled
+	case err != nil:
+		return err
+	}
+	_, hasTime := pattern.next(now, now)
+	ttl, validTTL := parseTTL(h.get(headerScheduleTTL))
+	target, source := h.get(headerScheduleTarget), h.get(headerScheduleSource)
+	usable := func(other []byte) bool {
+		return isLiteral(other) && !bytes.Equal(other, msg.subject) && s.config.stores(other)
+	}
+	switch {
+	case !hasTime:
+		return errSchedulePattern
+	case !validTTL:
+		return apiErrorf(400, 10191, "message schedules invalid per-message TTL")
+	case h.has(headerScheduleRollup) && string(h.get(headerScheduleRollup)) != rollupSubject:
+		return errScheduleRollup
+	case ttl != 0 && !s.config.AllowMsgTTL:
+		return errTTLDisabled
+	case !usable(target):
+		return errScheduleTarget
+	case len(source) > 0 && (!usable(source) || bytes.Equal(source, target)):
+		return errScheduleSource
+	case !h.has(headerRollup):
+		msg.header = h.with(headerRollup, rollupSubject)
+	case h.rollup() != rollupSubject:
+		return errScheduleRollup
+	}
+	return nil
+}
+
+// isLiteral reports whether s is a valid subject without wildcards.
+func isLiteral(s []byte) bool { return subject.ValidSubscribe(s) && !subject.HasWildcard(s) }
+
+// checkScheduler checks the headers with which a publisher removes a schedule.
+func (s *stream) checkScheduler(msg *newMessage) *apiError {
+	h := headers(msg.header)
+	scheduler, next := h.get(headerScheduler), h.get(headerScheduleNext)
+	switch {
+	case len(scheduler) == 0 && len(next) == 0:
+		return nil
+	case string(next) != schedulePurge, !isLiteral(scheduler), bytes.Equal(scheduler, msg.subject):
+		return errScheduler
+	case !s.config.AllowMsgSchedules:
+		return errSchedulesDisabled
+	}
+	// The headers must not remove other messages than schedules.
+	if last, found := s.lastBefore(msg, scheduler); found && !headers(last.Header).has(headerSchedule) {
+		return errScheduler
+	}
+	return nil
+}
+
+// trackSchedule sets the first time of a stored message, if it is a schedule.
+func (s *stream) trackSchedule(m *store.Message) {
+	if !s.config.AllowMsgSchedules {
+		return
+	}
+	if pattern, _ := headers(m.Header).schedulePattern(); pattern != nil {
+		if at, ok := pattern.next(m.Time, s.engine.wallTime(s.engine.now)); ok {
+			s.schedules.set(m.Seq, at)
+		}
+	}
+}
+
+// resumeSchedule is for a copy that a backup has restored. The copy has the next time of its schedule.
+func (s *stream) resumeSchedule(h headers) {
+	next, err := time.Parse(time.RFC3339Nano, string(h.get(headerScheduleNext)))
+	if seq := s.stored.LastSeqOf(h.get(headerScheduler)); err == nil && s.schedules.has(seq) {
+		s.schedules.set(seq, nanoseconds(next))
+	}
+}
+
+// scheduleStep limits the work of runSchedules, in the unit of [store.Message.Steps].
+const scheduleStep = 50
+
+// runSchedules stores the copies of some schedules that are due. It returns the time at which it must
+// be called again.
+func (s *stream) runSchedules() int64 {
+	now := s.engine.wallTime(s.engine.now)
+	for steps := scheduleStep; steps > 0 && s.schedules.first().at <= now; {
+		steps -= s.runSchedule(s.schedules.first(), now)
+	}
+	return s.engine.monotonicTime(s.schedules.first().at)
+}
+
+// runSchedule stores one copy, and returns the work that it has done.
+func (s *stream) runSchedule(due dueTime, now int64) (steps int) {
+	e := s.engine
+	s.schedules.remove(due.seq)
+	m, _ := s.stored.Get(due.seq)
+	pattern, err := headers(m.Header).schedulePattern()
+	if pattern != nil {
+		next := schedulePurge
+		if at, ok := pattern.next(due.at, now); ok && pattern.repeats() {
+			s.schedules.set(due.seq, at)
+			next = unixTime(at).In(cmp.Or(pattern.zone, time.UTC)).Format(time.RFC3339Nano)
+		}
+		msg := s.scheduledCopy(&m, next)
+		steps = len(msg.payload) >> 10
+		_, _, err = e.storeMessage(s, msg)
+	}
+	switch {
+	case err == errNoResources, err == errAccountLimit: // there may be space later
+		s.schedules.set(due.seq, after(now, time.Second))
+	case err != nil:
+		s.schedules.remove(due.seq)
+		if e.warn != nil {
+			e.warn("a schedule has ended, because its message cannot be stored", "error", err, "seq", due.seq, "stream", s.config.Name, "account", e.account.Name)
+		}
+	}
+	return steps + 1
+}
+
+// scheduledCopy returns the message that a schedule publishes. next is its headerScheduleNext.
+func (s *stream) scheduledCopy(schedule *store.Message, next string) *newMessage {
+	own, scheduler := headers(bytes.Clone(schedule.Header)), string(schedule.Subject)
+	content, found := s.stored.LastOf(own.get(headerScheduleSource))
+	if !found {
+		content = *schedule
+	}
+	h := headers(content.Header).without(headerSchedule, "Nats-Expected-", headerMsgID+":", headerTTL+":", headerRollup+":")
+	h = h.with(headerScheduler, scheduler).with(headerScheduleNext, next)
+	if ttl := own.get(headerScheduleTTL); len(ttl) > 0 {
+		h = h.with(headerTTL, string(ttl))
+	}
+	if own.has(headerScheduleRollup) {
+		h = h.with(headerRollup, rollupSubject)
+	}
+	return &newMessage{subject: own.get(headerScheduleTarget), header: h, payload: bytes.Clone(content.Payload), copied: true}
+}

@@ -1,0 +1,165 @@
+package jetstream
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"vigil/internal/subject"
+)
+
+// streamRule is a rule for the configuration of a stream. The rules have the texts and the order of
+// those in nats-server.
+type streamRule struct {
+	broken bool
+	text   string
+}
+
+// checkStreamRules returns the error for the first rule that is broken, or nil.
+func checkStreamRules(rules []streamRule) *apiError {
+	for _, rule := range rules {
+		if rule.broken {
+			return errStreamConfig("%s", rule.text)
+		}
+	}
+	return nil
+}
+
+// checkNamedValues checks the fields whose value is one of a few names. For nats-server, another name
+// is invalid JSON.
+func (c *streamConfig) checkNamedValues() *apiError {
+	for _, field := range []struct {
+		value string
+		names []string
+	}{
+		{c.Retention, []string{retentionLimits, retentionInterest, retentionWorkQueue}},
+		{c.Discard, []string{discardOld, discardNew}},
+		{c.Storage, []string{storageFile, storageMemory}},
+		{c.Compression, []string{"none", "s2"}},
+		{c.PersistMode, []string{"default", persistAsync}},
+	} {
+		if field.value != "" && !slices.Contains(field.names, field.value) {
+			return errJSON(fmt.Errorf("can not unmarshal %q", field.value))
+		}
+	}
+	return nil
+}
+
+// check returns the first error in c. Call withDefaults first.
+func (c *streamConfig) check(limits *Limits) *apiError {
+	if c.Replicas < 0 {
+		return errNegativeReplicas
+	}
+	const maxReplicas = 5
+	discardsNew, async := c.Discard == discardNew && !c.Sealed, c.PersistMode == persistAsync
+	_, errTransform := c.newTransforms()
+	return cmp.Or(c.checkNamedValues(), checkStreamRules([]streamRule{
+		{len(c.Name) > maxName, fmt.Sprintf("stream name is too long, maximum allowed is %d", maxName)},
+		{!validName(c.Name), `stream name is required and can not contain '.', '*', '>', '\', '/'`},
+		{len(c.Description) > maxDescription, fmt.Sprintf("stream description is too long, maximum allowed is %d", maxDescription)},
+		{metadataSize(c.Metadata) > maxMetadata, fmt.Sprintf("stream metadata exceeds maximum size of %d bytes", maxMetadata)},
+		{c.Replicas > maxReplicas, fmt.Sprintf("maximum replicas is %d", maxReplicas)},
+		{c.MaxAge < 0, "max age can not be negative"},
+		{c.MaxAge > 0 && c.MaxAge < minDuration, "max age needs to be >= 100ms"},
+		{c.Duplicates < 0, "duplicates window can not be negative"},
+		{exceeds(c.Duplicates, c.MaxAge), "duplicates window can not be larger then max age"},
+		{exceeds(c.Duplicates, limits.DuplicateWindow), fmt.Sprintf("duplicates window can not be larger then server limit of %v", limits.DuplicateWindow)},
+		{c.Duplicates > 0 && c.Duplicates < minDuration, "duplicates window needs to be >= 100ms"},
+		{c.DenyPurge && c.AllowRollup, "roll-ups require the purge permission"},
+		{c.AllowMsgCounter && discardsNew, "counter stream cannot use discard new"},
+		{c.AllowMsgCounter && c.AllowMsgTTL, "counter stream cannot use message TTLs"},
+		{c.AllowMsgCounter && c.AllowMsgSchedules, "counter stream cannot use message schedules"},
+		{c.AllowMsgCounter && c.Retention != retentionLimits, "counter stream can only use limits retention"},
+		{c.DiscardNewPerSubject && c.Discard != discardNew, "discard new per subject requires discard new policy to be set"},
+		{c.DiscardNewPerSubject && c.MaxMsgsPerSubject <= 0, "discard new per subject requires max msgs per subject > 0"},
+		{c.DeleteMarkerTTL > 0 && c.DeleteMarkerTTL < time.Second, "subject delete marker TTL must be at least 1 second"},
+		{c.DeleteMarkerTTL < 0, "subject delete marker TTL must not be negative"},
+		{c.AllowMsgSchedules && discardsNew, "message scheduling cannot use discard new"},
+		{async && c.Storage != storageFile, "async persist mode is only supported on file storage"},
+		{async && c.Replicas > 1, "async persist mode is not supported on replicated streams"},
+		{async && c.AllowAtomic, "async persist mode is not supported with atomic batch publish"},
+		{c.Placement != nil && c.Placement.Preferred != "", "preferred server not permitted in placement"},
+	}), c.checkCopying(), c.checkSubjects(), errTransform)
+}
+
+// checkCopying returns an error if a stream that copies others has a feature that adds or changes messages.
+func (c *streamConfig) checkCopying() *apiError {
+	switch mirror := c.Mirror != nil; {
+	case mirror && c.AllowMsgCounter:
+		return apiErrorf(400, 10173, "stream mirrors can not also calculate counters")
+	case mirror && c.AllowAtomic:
+		return apiErrorf(400, 10198, "stream mirrors can not also use atomic publishing")
+	case mirror && c.AllowBatched:
+		return apiErrorf(400, 10209, "stream mirrors can not also use batch publishing")
+	case mirror && c.AllowMsgSchedules:
+		return apiErrorf(400, 10186, "stream mirrors can not also schedule messages")
+	case mirror && c.DeleteMarkerTTL > 0:
+		return errStreamConfig("subject delete markers forbidden on mirrors")
+	case c.hasSources() && c.AllowMsgSchedules:
+		return apiErrorf(400, 10187, "stream source can not also schedule messages")
+	}
+	return nil
+}
+
+// checkSubjects checks the stream's subjects. Only a stream with no_ack may store those of the API and
+// of the system. Other streams send an ack for each message, and a client would take this ack for the
+// answer to its request. Events are an exception: any stream may store them.
+func (c *streamConfig) checkSubjects() *apiError {
+	for i, s := range c.Subjects {
+		overlaps := func(pattern string) bool { return subject.Overlap(s, pattern) }
+		isAPI := slices.ContainsFunc([]string{"$JS.>", "$JSC.>", "$NRG.>"}, overlaps) && !subject.Covers("$JS.EVENT.>", s)
+		if err := checkStreamRules([]streamRule{
+			{!subject.ValidSubscribe(s), "invalid subject"},
+			{s == ">" && !c.NoAck, "capturing all subjects requires no-ack to be true"},
+			{isAPI && !c.NoAck, "subjects that overlap with jetstream api require no-ack to be true"},
+			{overlaps("$SYS.>") && !subject.Covers("$SYS.ACCOUNT.>", s) && !c.NoAck, "subjects that overlap with system api require no-ack to be true"},
+		}); err != nil {
+			return err
+		}
+		if j := slices.IndexFunc(c.Subjects[i+1:], overlaps); j >= 0 {
+			return errStreamConfig("subject %q overlaps with %q", s, c.Subjects[i+1+j])
+		}
+	}
+	return nil
+}
+
+// checkPedantic returns an error if withDefaults has replaced a value of c by another one than its usual
+// default. completed is the result of withDefaults.
+func (c *streamConfig) checkPedantic(completed *streamConfig) *apiError {
+	shortened := c.Duplicates == 0 && completed.Duplicates > 0 && completed.Duplicates < duplicateWindow
+	if err := checkStreamRules([]streamRule{
+		{c.MaxMsgs < -1, "max_msgs must be set to -1"},
+		{c.MaxMsgsPerSubject < -1, "max_msgs_per_subject must be set to -1"},
+		{c.MaxBytes < -1, "max_bytes must be set to -1"},
+		{c.MaxMsgSize < -1, "max_msg_size must be set to -1"},
+		{c.MaxConsumers < -1, "max_consumers must be set to -1"},
+		{shortened && completed.Duplicates != c.MaxAge, "duplicate window limits are higher than current limits"},
+		{shortened, "duplicate window cannot be bigger than max age"},
+		{c.Republish != nil && c.Republish.Source == "", "republish source can not be empty"},
+		{c.republishesTransformed(), "implicit republish based on subject transform"},
+	}); err != nil {
+		return apiErrorf(400, 10157, "pedantic mode: %v", err)
+	}
+	return checkStreamRules([]streamRule{
+		{c.DeleteMarkerTTL >= time.Second && !c.AllowMsgTTL, "subject delete marker cannot be set if message TTLs are disabled"},
+		{c.DeleteMarkerTTL >= time.Second && !c.AllowRollup, "subject delete marker cannot be set if roll-ups are disabled"},
+		{c.AllowMsgSchedules && !c.AllowRollup, "message scheduling cannot be set if roll-ups are disabled"},
+	})
+}
+
+// checkUpdate returns an error if c changes a field of old that cannot be changed.
+func (c *streamConfig) checkUpdate(old *streamConfig) *apiError {
+	const cannot = "stream configuration update can not "
+	return checkStreamRules([]streamRule{
+		{c.Storage != old.Storage, cannot + "change storage type"},
+		{(c.Retention == retentionWorkQueue) != (old.Retention == retentionWorkQueue), cannot + "change retention policy to/from workqueue"},
+		{old.Sealed && !c.Sealed, cannot + "unseal a sealed stream"},
+		{old.DenyDelete && !c.DenyDelete, cannot + "cancel deny message deletes"},
+		{old.DenyPurge && !c.DenyPurge, cannot + "cancel deny purge"},
+		{old.AllowMsgTTL && !c.AllowMsgTTL, "message TTL status can not be disabled"},
+		{c.AllowMsgCounter != old.AllowMsgCounter, cannot + "change message counter setting"},
+		{old.AllowMsgSchedules && !c.AllowMsgSchedules, "message schedules can not be disabled"},
+		{c.PersistMode != old.PersistMode, cannot + "change persist mode"},
+	})
+}

@@ -1,0 +1,153 @@
+package jetstream
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"strconv"
+	"time"
+
+	"vigil/broker/internal/store"
+	"vigil/internal/subject"
+)
+
+// transformConfig changes the subjects of messages before a stream stores them.
+type transformConfig struct {
+	Source      string `json:"src"`
+	Destination string `json:"dest"`
+}
+
+// republishConfig makes a stream publish the messages that it has stored, under other subjects.
+type republishConfig struct {
+	Source      string `json:"src,omitempty"`
+	Destination string `json:"dest"`
+	HeadersOnly bool   `json:"headers_only,omitempty"`
+}
+
+// transforms has the state for subject_transform and republish.
+type transforms struct {
+	// input and republish are nil if the stream does not use them.
+	input, republish *subject.Mapping
+	// receivers has the other streams that may store republished messages. It is valid until
+	// engine.subjectChanges differs from subjectChanges.
+	receivers      []*stream
+	subjectChanges uint64
+	warned         bool // the log has a line about a cycle
+	// Buffers, for reuse.
+	subject, target, header []byte
+}
+
+// newTransforms returns the mappings of a configuration. A mapping without a destination does nothing.
+func (c *streamConfig) newTransforms() (transforms, *apiError) {
+	var t transforms
+	var err error
+	switch in := c.SubjectTransform; {
+	case in == nil:
+	case in.Source != "" && !subject.ValidSubscribe(in.Source):
+		return t, apiErrorf(400, 10155, "stream transform source: invalid subject %s", in.Source)
+	case in.Destination != "":
+		if t.input, err = subject.NewTransform(in.Source, in.Destination); err != nil {
+			return t, apiErrorf(400, 10156, "stream transform: %v", err)
+		}
+	}
+	out := c.Republish
+	if out == nil || out.Destination == "" {
+		return t, nil
+	}
+	if c.overlaps(out.Destination) {
+		return t, errStreamConfig("stream configuration for republish destination forms a cycle")
+	}
+	if t.republish, err = subject.NewTransform(out.Source, out.Destination); err != nil {
+		return t, errStreamConfig("stream configuration for republish with transform from '%s' to '%s' not valid", out.Source, out.Destination)
+	}
+	return t, nil
+}
+
+// republishesTransformed reports whether the stream republishes all messages with the subjects that
+// subject_transform has given them.
+func (c *streamConfig) republishesTransformed() bool {
+	in, out := c.SubjectTransform, c.Republish
+	return in != nil && out != nil && cmp.Or(out.Source, ">") == ">" && out.Destination == ">" && slices.Equal(c.Subjects, []string{in.Source})
+}
+
+// republishWithDefaults returns the value for the field Republish.
+func (c *streamConfig) republishWithDefaults() *republishConfig {
+	if c.Republish == nil {
+		return nil
+	}
+	out := *c.Republish
+	if out.Source = cmp.Or(out.Source, ">"); c.republishesTransformed() {
+		out.Source, out.Destination = c.SubjectTransform.Destination, c.SubjectTransform.Destination
+	}
+	return &out
+}
+
+// transformSubject applies subject_transform. The new subject is valid until the next call.
+func (s *stream) transformSubject(msg *newMessage) {
+	if t := &s.transforms; t.input != nil && t.input.Matches(msg.subject) {
+		t.subject = t.input.Append(t.subject[:0], msg.subject)
+		msg.subject = t.subject
+	}
+}
+
+// maxRepublishes limits the number of streams that republish a message one after the other. Without
+// it, two streams could pass a message to each other without end.
+const maxRepublishes = 16
+
+// republish publishes a stored message. previous is the sequence of the previous message with its
+// subject, or 0. republishes is the number of streams that have republished it before.
+func (s *stream) republish(m *store.Message, previous uint64, republishes int) {
+	e, t := s.engine, &s.transforms
+	if !t.republish.Matches(m.Subject) {
+		return
+	}
+	t.target = t.republish.Append(t.target[:0], m.Subject)
+	header, payload := s.republishHeader(m, previous), m.Payload
+	if s.config.Republish.HeadersOnly {
+		payload = nil
+	}
+	e.out.message(t.target, t.target, nil, header, payload)
+	// The broker does not send the engine's own messages back to it.
+	receivers := s.republishReceivers()
+	switch i := slices.IndexFunc(receivers, func(other *stream) bool { return other.config.stores(t.target) }); {
+	case i < 0:
+	case republishes < maxRepublishes:
+		// The message can return to this stream, which then uses its buffers again.
+		e.capture(receivers[i:i+1], &newMessage{subject: bytes.Clone(t.target), header: bytes.Clone(header), payload: payload, republishes: republishes + 1})
+	case e.warn != nil && !t.warned:
+		t.warned = true
+		e.warn("streams republish to each other in a cycle: a message is not stored again", "stream", s.config.Name, "account", e.account.Name)
+	}
+}
+
+// republishHeader returns the headers of a message, and those that name its place in the stream.
+func (s *stream) republishHeader(m *store.Message, previous uint64) []byte {
+	b := append(s.transforms.header[:0], "NATS/1.0\r\n"...)
+	if bytes.HasPrefix(m.Header, b) && bytes.HasSuffix(m.Header, []byte("\r\n\r\n")) {
+		b = append(b[:0], m.Header[:len(m.Header)-len("\r\n")]...)
+	}
+	b = append(append(b, "Nats-Stream: "...), s.config.Name...)
+	b = append(append(b, "\r\nNats-Subject: "...), m.Subject...)
+	b = strconv.AppendUint(append(b, "\r\nNats-Sequence: "...), m.Seq, 10)
+	b = unixTime(m.Time).AppendFormat(append(b, "\r\nNats-Time-Stamp: "...), time.RFC3339Nano)
+	b = strconv.AppendUint(append(b, "\r\nNats-Last-Sequence: "...), previous, 10)
+	if s.config.Republish.HeadersOnly {
+		b = strconv.AppendInt(append(b, "\r\nNats-Msg-Size: "...), int64(len(m.Payload)), 10)
+	}
+	s.transforms.header = append(b, "\r\n\r\n"...)
+	return s.transforms.header
+}
+
+func (s *stream) republishReceivers() []*stream {
+	e, t := s.engine, &s.transforms
+	if t.subjectChanges != e.subjectChanges {
+		t.subjectChanges, t.receivers = e.subjectChanges, nil
+		pattern := t.republish.Pattern()
+		for _, other := range e.streams {
+			if other != s && other.config.overlaps(pattern) {
+				t.receivers = append(t.receivers, other)
+			}
+		}
+	}
+	return t.receivers
+}

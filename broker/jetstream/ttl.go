@@ -1,0 +1,159 @@
+package jetstream
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"math"
+	"strconv"
+	"time"
+
+	"vigil/broker/internal/store"
+)
+
+// A message expires when it reaches the stream's max_age, or the TTL in its own header. If it was
+// the last message of its subject, the stream can store a marker, so that watchers of the key get
+// an update.
+
+const (
+	headerTTL          = "Nats-TTL"
+	headerMarkerReason = "Nats-Marker-Reason"
+
+	// ttlsName is the name under which stream.ttls is stored, together with stream.agedBefore.
+	ttlsName = "*ttl"
+	// never is the TTL of a message that not even max_age removes.
+	never time.Duration = -1
+)
+
+var errTTLDisabled = apiErrorf(400, 10166, "per-message TTL is disabled")
+
+// parseTTL parses "never", a duration such as "1m30s", or a number of seconds. The result is in
+// whole seconds. It is 0 for an empty text.
+func parseTTL(text []byte) (ttl time.Duration, ok bool) {
+	switch {
+	case len(text) == 0:
+		return 0, true
+	case bytes.EqualFold(text, []byte("never")):
+		return never, true
+	case text[len(text)-1] > '9': // a unit
+		ttl, err := time.ParseDuration(string(text))
+		if err != nil || ttl < time.Second {
+			return 0, false
+		}
+		return ttl.Truncate(time.Second), true
+	}
+	seconds, err := strconv.ParseUint(string(text), 10, 63)
+	if err != nil || seconds == 0 {
+		return 0, false
+	}
+	return time.Duration(min(seconds, math.MaxInt64/1_000_000_000)) * time.Second, true
+}
+
+// ttl returns the TTL of a message, or 0 if it has no valid one.
+func (h headers) ttl() time.Duration {
+	ttl, _ := parseTTL(h.get(headerTTL))
+	return ttl
+}
+
+// markerTTL returns the TTL of markers, or 0 if the stream stores none.
+func (c *streamConfig) markerTTL() time.Duration { return c.DeleteMarkerTTL.Truncate(time.Second) }
+
+// raiseTTL makes a message live at least as long as a marker. Otherwise an older marker could outlive
+// it, and the subject would get no new marker.
+func (s *stream) raiseTTL(msg *newMessage) {
+	least := s.config.markerTTL()
+	if least == 0 || s.config.MaxMsgsPerSubject == 1 { // with a limit of 1, the message replaces the marker
+		return
+	}
+	if ttl := headers(msg.header).ttl(); 0 < ttl && ttl < least {
+		msg.header = headers(msg.header).with(headerTTL, strconv.Itoa(int(least/time.Second)))
+	}
+}
+
+// trackTTL sets the due time of a stored message. A copied message can have a TTL although the stream
+// allows none. Its due time takes effect if that setting is changed.
+func (s *stream) trackTTL(m *store.Message) {
+	if ttl := headers(m.Header).ttl(); ttl > 0 {
+		s.ttls.set(m.Seq, after(m.Time, ttl))
+	}
+}
+
+// expire removes some of the messages that have expired. It returns the time at which it must be
+// called again.
+func (s *stream) expire() int64 {
+	e := s.engine
+	now := e.wallTime(e.now)
+	switch {
+	case !s.config.AllowMsgTTL:
+		if next := s.stored.Expire(now, e.now); next > 0 {
+			return e.monotonicTime(next)
+		}
+		return math.MaxInt64
+	case s.config.markerTTL() > 0 && e.suspended[s.config.Name] != nil:
+		return e.now + 1 // markers must wait for the consumers in memory, see takeOver
+	}
+	return e.monotonicTime(min(s.expireByAge(now), s.expireByTTL(now)))
+}
+
+// expiryStep limits the work of expireByAge and of expireByTTL, in the unit of [store.Message.Steps].
+const expiryStep = purgeStep / 2
+
+// expireByTTL removes messages whose TTL has ended. now and the result are on the wall clock.
+func (s *stream) expireByTTL(now int64) (next int64) {
+	for steps := expiryStep; steps > 0 && s.ttls.first().at <= now; {
+		seq := s.ttls.first().seq
+		s.ttls.remove(seq)
+		m, found := s.stored.Get(seq)
+		if steps -= m.Steps(); found {
+			s.removeExpired(&m)
+		}
+	}
+	return s.ttls.first().at
+}
+
+// expireByAge is like [store.Stream.Expire], but it keeps the messages with the TTL "never", and
+// stores markers. now and the result are on the wall clock.
+func (s *stream) expireByAge(now int64) (next int64) {
+	if s.config.MaxAge <= 0 {
+		return math.MaxInt64
+	}
+	next, kept := now, false
+	for steps := expiryStep; steps > 0; {
+		if s.agedBefore > s.stored.State().Last {
+			next = math.MaxInt64
+			break
+		}
+		m, found, following := s.stored.Next(s.agedBefore, nil, searchStep)
+		if steps -= m.Steps(); found && headers(m.Header).ttl() == never {
+			kept = true
+		} else if found {
+			if at := after(s.stored.StoredAt(&m, now, s.engine.now), s.config.MaxAge); at > now {
+				s.agedBefore, next = m.Seq, at
+				break
+			}
+			s.removeExpired(&m)
+		}
+		s.agedBefore = following
+	}
+	if kept {
+		s.ttls.configure(binary.AppendUvarint(nil, s.agedBefore))
+	}
+	return next
+}
+
+// removeExpired removes a message, and stores a marker if its subject has no other message. A marker
+// that expires gets no further one.
+func (s *stream) removeExpired(m *store.Message) {
+	h, ttl := headers(m.Header), s.config.markerTTL()
+	if ttl == 0 || s.config.Sealed || h.has(headerMarkerReason) || string(h.get("KV-Operation")) == "PURGE" {
+		s.stored.Delete(m.Seq)
+		return
+	}
+	subject := bytes.Clone(m.Subject)
+	if s.stored.Delete(m.Seq); s.stored.HasSubject(subject) {
+		return
+	}
+	header := fmt.Appendf(nil, "NATS/1.0\r\n%s: MaxAge\r\n%s: %v\r\n%s: %s\r\n\r\n", headerMarkerReason, headerTTL, ttl, headerRollup, rollupSubject)
+	// The limits are not checked: the marker takes the place of the message.
+	s.add(&newMessage{subject: subject, header: header, copied: true}, "", s.engine.wallTime(s.engine.now))
+}
