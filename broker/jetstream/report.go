@@ -43,7 +43,7 @@ func (s *session) report(q service.StreamQuery) *service.StreamReport {
 	cfg, limit := &s.service.cfg, s.shared.usageLimit
 	r := &service.StreamReport{Total: len(s.conns), Config: service.StreamsConfig{
 		MaxMemory: limit.memory, MaxDisk: limit.disk, Dir: cfg.Dir, SyncAlways: true, Domain: cfg.Domain}}
-	r.DiskFree = -1
+	r.DiskFree, r.API.Level = -1, apiLevel
 	s.measureDisk(time.Now())
 	if g := &s.service.diskGuard; s.shared.disk != nil && g.disk.Size > 0 {
 		if r.DiskFree = max(g.usable, 0); g.full() { // new messages are refused
@@ -92,8 +92,9 @@ func (s *session) report(q service.StreamQuery) *service.StreamReport {
 
 // report describes the streams of the account.
 func (e *engine) report(q service.StreamQuery, info accountInfo) service.AccountReport {
+	// For an account, nats-server reports the limits as reserved. No limit is -1, converted to uint64.
 	r := service.AccountReport{Name: e.account.Name, ID: e.account.Name, StreamUsage: service.StreamUsage{
-		Memory: info.Memory, Disk: info.Storage, ReservedMemory: info.ReservedMemory, ReservedDisk: info.ReservedStorage}}
+		Memory: info.Memory, Disk: info.Storage, ReservedMemory: uint64(info.Limits.MaxMemory), ReservedDisk: uint64(info.Limits.MaxStorage)}}
 	r.API.Total, r.API.Errors = e.requests, e.errors
 	if !q.Streams {
 		return r

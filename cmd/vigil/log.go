@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"os"
@@ -73,9 +74,12 @@ func (b *brokerLog) reopen() {
 }
 
 // notice writes a line for the operator, whatever the log level is.
-func (b *brokerLog) notice(text string) {
+func (b *brokerLog) notice(text string) { b.write(slog.LevelInfo, text) }
+
+// write writes a line, whatever the log level is. Only a log file shows the line's level.
+func (b *brokerLog) write(level slog.Level, text string) {
 	if b.out.isOpen() {
-		b.notices.Info(text)
+		b.notices.Log(context.Background(), level, text)
 		return
 	}
 	fmt.Fprintf(os.Stderr, "%s: %s\n", b.program, text)
@@ -96,10 +100,10 @@ func (b *brokerLog) warn(config *brokerConfig) {
 	}
 }
 
-// noticeLines writes each line of an error as a notice, with prefix in front.
-func (b *brokerLog) noticeLines(prefix string, err error) {
+// errorLines writes each line of an error with the level Error, with prefix in front.
+func (b *brokerLog) errorLines(prefix string, err error) {
 	for line := range strings.Lines(err.Error()) {
-		b.notice(prefix + strings.TrimSuffix(line, "\n"))
+		b.write(slog.LevelError, prefix+strings.TrimSuffix(line, "\n"))
 	}
 }
 

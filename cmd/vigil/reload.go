@@ -21,7 +21,7 @@ func (s *service) reload() error {
 		err = s.apply(next)
 	}
 	if err != nil {
-		s.log.noticeLines("reload refused, the old configuration stays in effect: ", err)
+		s.log.errorLines("error: reload refused, the old configuration stays in effect: ", err)
 		return err
 	}
 	s.config = next
