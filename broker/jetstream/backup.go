@@ -45,7 +45,7 @@ const (
 	// for the subscription every subscriberInterval.
 	subscriberTimeout, subscriberInterval = 2 * time.Second, 5 * time.Millisecond
 	// backupStep is the work of one step, in the unit of [store.Stream.Next].
-	backupStep = 500
+	backupStep = 250
 )
 
 func (e *engine) streamSnapshot(r *apiRequest) (any, *apiError) {

@@ -41,9 +41,12 @@ func fillForBackup(t *testing.T, nc *nats.Conn) {
 	t.Helper()
 	mustAsk(t, nc, "$JS.API.STREAM.CREATE.B "+backupConfig)
 	for seq := 1; seq <= backupMessages; seq++ {
-		if seq%2 == 0 {
+		switch {
+		case seq <= 3:
+			mustAsk(t, nc, "b.early")
+		case seq%2 == 0:
 			mustAsk(t, nc, fmt.Sprintf("b.even id:%d", seq))
-		} else {
+		default:
 			mustAsk(t, nc, "b.odd "+strings.Repeat(fmt.Sprint(seq%10), 4000))
 		}
 	}
@@ -51,6 +54,9 @@ func fillForBackup(t *testing.T, nc *nats.Conn) {
 	for _, seq := range []int{11, 20, backupMessages} {
 		mustAsk(t, nc, fmt.Sprintf(`$JS.API.STREAM.MSG.DELETE.B {"seq":%d,"no_erase":%t}`, seq, seq != 20))
 	}
+	// This removes the messages 4 and 5. In the files of nats-server, only the index shows that.
+	mustAsk(t, nc, `$JS.API.STREAM.UPDATE.B {"max_msgs_per_subject":8,`+backupConfig[1:])
+	mustAsk(t, nc, "$JS.API.STREAM.UPDATE.B "+backupConfig)
 	for name, config := range map[string]string{"all": `"ack_wait":3600000000000`, "odd": `"filter_subject":"b.odd"`} {
 		mustAsk(t, nc, fmt.Sprintf(`$JS.API.CONSUMER.CREATE.B.%s {"stream_name":"B","config":{"durable_name":%[1]q,"ack_policy":"explicit",%s}}`, name, config))
 	}
@@ -208,7 +214,7 @@ func TestBackupBetweenBrokers(t *testing.T) {
 	if have := describeBackup(t, nc); !slices.Equal(have, wants["Vigil"]) {
 		t.Errorf("after a restart:\n have %.200q\n want %.200q", have, wants["Vigil"])
 	}
-	if ack := mustAsk(t, nc, "b.even id:4"); ack["duplicate"] != true {
+	if ack := mustAsk(t, nc, "b.even id:6"); ack["duplicate"] != true {
 		t.Errorf("a message with a restored ID: %v", ack)
 	}
 }

@@ -112,6 +112,8 @@ func (x *restore) handleChunk(op *wire.Op) {
 	}
 	if x.queued > maxQueuedChunks {
 		x.fail(errors.New("too many chunks at a time: wait for the answers"))
+		x.refuse(op.Reply)
+		return
 	}
 	c := restoreChunk{bytes.Clone(op.Payload()), bytes.Clone(op.Reply)}
 	x.chunks = append(x.chunks, c)
@@ -148,7 +150,7 @@ func (x *restore) step() (next int64) {
 		x.complete(c.reply)
 	}
 	if x.err != nil {
-		e.answer(&apiRequest{kind: "stream_create", reply: c.reply}, nil, x.err)
+		x.refuse(c.reply)
 	} else if len(c.data) > 0 {
 		e.out.respond(c.reply, nil, nil)
 	}
@@ -207,6 +209,11 @@ func (x *restore) fail(err error) {
 		x.logFailure("the restore of a stream has failed", err.Error())
 		x.discard()
 	}
+}
+
+// refuse answers a chunk with x.err.
+func (x *restore) refuse(reply []byte) {
+	x.engine.answer(&apiRequest{kind: "stream_create", reply: reply}, nil, x.err)
 }
 
 func (x *restore) discard() {

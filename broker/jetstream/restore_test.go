@@ -276,3 +276,15 @@ func TestBackupFlowControl(t *testing.T) {
 		}
 	}
 }
+
+// A client that does not wait for the answers cannot fill the memory.
+func TestRestoreLimitsQueuedChunks(t *testing.T) {
+	r := newTransferEngine(t)
+	op := &wire.Op{Kind: wire.Msg, SID: []byte(r.beginRestore("")), Reply: []byte("chunk"), Content: make([]byte, maxQueuedChunks/2+2)}
+	for range 3 {
+		r.engine.handleOp(op)
+	}
+	if out := string(r.engine.out.b); strings.Count(out, "too many chunks") != 1 {
+		t.Errorf("%q, want an error for the third chunk", out)
+	}
+}
