@@ -69,7 +69,7 @@ func (s *stream) addArchived(config consumerConfig, a *archive.Consumer) {
 	c := s.addConsumer(config, cmp.Or(a.Extra.Created, unixTime(e.wallTime(e.now))))
 	state := c.archivedState(a, s.stored.State())
 	c.restore(state, nil, e.now, e.clockOffset)
-	if !config.MemoryStorage && s.config.Storage == storageFile {
+	if !config.MemoryStorage && !config.Direct && s.config.Storage == storageFile {
 		c.stored = s.stored.PutConsumer(c.name, storedConfig[consumerConfig]{config, c.created}.encode())
 		c.stored.Restore(c.state)
 		s.stored.AddChange(c.stored, state, true)

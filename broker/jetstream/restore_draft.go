@@ -129,8 +129,8 @@ func (d *draft) publish() *stream {
 	d.uncount()
 	d.stream.saveConfig()
 	s := e.addStream(d.stream.config, d.stream.created, d.stream.stored)
-	if s.duplicates = ids; ids.stored != nil {
-		ids.stored.Restore(ids.state) // addStream has replaced this function
+	if s.config.Storage == storageMemory { // otherwise addStream has loaded them from the store
+		s.duplicates = ids
 	}
 	if m, ok := s.stored.Get(s.stored.State().Last); ok {
 		id, _ := wire.FindHeader(m.Header, headerMsgID)
