@@ -40,7 +40,7 @@ type consumerConfig struct {
 	RateLimit          uint64            `json:"rate_limit_bps,omitempty"`
 	PauseUntil         time.Time         `json:"pause_until,omitzero"`
 	PriorityGroups     []string          `json:"priority_groups,omitempty"`
-	PriorityPolicy     string            `json:"priority_policy,omitempty"` // "" for none
+	PriorityPolicy     string            `json:"priority_policy,omitempty"` // empty if there is no policy
 	PriorityTimeout    time.Duration     `json:"priority_timeout,omitempty"`
 	Direct             bool              `json:"direct,omitempty"`
 	Sourcing           bool              `json:"sourcing,omitempty"`

@@ -11,9 +11,8 @@ import (
 // consumerReset makes a consumer start again: at a sequence, or after its ack floor.
 func (e *engine) consumerReset(r *apiRequest) (any, *apiError) {
 	c, err := e.consumer(r)
-	if err != nil { // in nats-server, the consumer itself subscribes to this subject
-		e.noResponders(r.reply)
-		return answersLater, nil
+	if err != nil {
+		return nil, err // nats-server does not answer
 	}
 	var request struct {
 		Seq uint64 `json:"seq"`
