@@ -230,7 +230,7 @@ func (c *client) cleansUpFast() bool {
 func (c *client) parse() *violation {
 	var op wire.Op
 	parsed := 0
-	c.publish.stallLeft = maxPublisherStall                // the new batch may wait for slow subscribers
+	c.publish.stallLeft = maxPublisherStall
 	if id := c.identity.Load(); id != c.publish.identity { // a reload has changed it
 		c.useIdentity(id)
 	}
@@ -277,7 +277,7 @@ func (c *client) parse() *violation {
 	c.publish.flush()
 	c.memory.check()
 	if c.memory.mustPause() {
-		c.runBlocking(c.memory.pause)
+		c.publish.stall(c.memory.pause)
 	}
 	return nil
 }
@@ -366,8 +366,8 @@ var dot = []byte(".")
 // leaves a queue group, none of the group's messages is lost.
 //
 // settle thus waits for the read loops of other clients, but it cannot deadlock. A read loop waits
-// in three places: in settle, in publisher.waitForCongested and in memoryAccount.pause. In all of
-// them it holds no ticket for an outbox (see sendTicket), so no settle waits for it.
+// in two places: in settle and in publisher.stall. In both it holds no ticket for an outbox (see
+// sendTicket), so no settle waits for it.
 func (c *client) settle() {
 	if !c.out.hasTickets() {
 		return

@@ -2,9 +2,58 @@ package broker
 
 import "time"
 
-// A subscriber is congested if a lot of output is queued for it. Publishers then wait for
-// it: after each read from a publisher, for up to 10 ms (see publisher.waitForCongested).
-// But they do not wait for a stuck subscriber, whose connection takes no output at all.
+// The broker has one rule for publishers that are too fast: a read loop waits for memory that is
+// about to become free, for at most maxPublisherStall per batch. Memory is about to become free in
+// two cases:
+//
+//   - A subscriber is congested: much output is queued for it, and it is not stuck.
+//   - Evicted clients have not returned their memory yet, see memoryAccount.mustPause.
+
+const (
+	// maxPublisherStall is the longest time that one batch may wait. It is nats-server's value. With
+	// full reads, it slows a publisher down to about 11 MB/s.
+	maxPublisherStall = 10 * time.Millisecond
+	// A subscriber is stuck if its connection has taken no output for stuckAfter. A slow connection
+	// takes output in steps, because its kernel opens the TCP window only when there is space for
+	// many segments. A subscriber with longer pauses is so slow that the waits would not save it.
+	stuckAfter = 250 * time.Millisecond
+	// A subscriber is congested if more than congestedBytes are queued for it, or more than half of
+	// MaxPending. So queued messages do not get too old. A client that keeps up never has such a long
+	// queue.
+	congestedBytes = 4 << 20
+	// congestedLowMemory replaces congestedBytes while more than half of the memory budget
+	// is in use. The messages of one full read from a publisher still fit, see maxRead.
+	congestedLowMemory = 128 << 10
+)
+
+// stall calls wait, which must return at the deadline or earlier. It does nothing if the batch has
+// no time left. The publisher must hold no tickets, see sendTicket.
+func (p *publisher) stall(wait func(deadline time.Time)) {
+	if p.stallLeft <= 0 {
+		return
+	}
+	p.client.runBlocking(func() {
+		deadline := time.Now().Add(p.stallLeft)
+		wait(deadline)
+		p.stallLeft = time.Until(deadline)
+	})
+}
+
+// waitForCongested waits until the queues of these clients are short enough.
+func (p *publisher) waitForCongested(congested []*client) {
+	p.stall(func(deadline time.Time) {
+		p.client.stats.stalls.Add(1)
+		timer := time.NewTimer(time.Until(deadline))
+		defer timer.Stop()
+		for _, c := range congested {
+			select {
+			case <-c.out.drainedOrClosed():
+			case <-timer.C:
+				return
+			}
+		}
+	})
+}
 
 // highWaterLocked returns the number of queued bytes above which the subscriber is
 // congested. It is lower while more than half of the memory budget is in use.
@@ -15,24 +64,13 @@ func (o *outbox) highWaterLocked() int {
 	return o.highWater
 }
 
-// progressing reports whether output is queued, and the connection has taken some of it
-// within the last stuckAfter.
-func (o *outbox) progressing(now time.Time) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.pending > 0 && !o.lastProgress.IsZero() && now.Sub(o.lastProgress) < stuckAfter
-}
-
-// stuckLocked reports whether the connection has taken no output for a long time. A slow
-// connection takes output in steps, because its kernel opens the TCP window only when
-// there is space for many segments. So the limit is twice the longest recent pause
-// between two steps, but at least stuckAfter and at most maxStuckAfter.
+// stuckLocked reports whether the connection has taken no output for stuckAfter.
 func (o *outbox) stuckLocked() bool {
 	now := time.Now()
 	if o.lastProgress.IsZero() { // nothing was queued until now: measure from here
 		o.lastProgress = now
 	}
-	return now.Sub(o.lastProgress) > min(max(2*o.longestPause, stuckAfter), maxStuckAfter)
+	return now.Sub(o.lastProgress) > stuckAfter
 }
 
 // drainedOrClosed returns a channel that is closed when the client is no longer
@@ -41,13 +79,25 @@ func (o *outbox) stuckLocked() bool {
 func (o *outbox) drainedOrClosed() <-chan struct{} {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	resume := o.highWaterLocked() / 2
-	if o.closed || o.pending < resume {
+	return o.belowLocked(o.highWaterLocked() / 2)
+}
+
+// writtenOrClosed returns a channel that is closed when all queued output is written, or when the
+// outbox is closed. It is for clients without subscriptions, for which no publisher waits.
+func (o *outbox) writtenOrClosed() <-chan struct{} {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.belowLocked(1)
+}
+
+// belowLocked returns a channel that is closed when less than lowWater bytes are queued. If another
+// goroutine waits already, its value of lowWater applies.
+func (o *outbox) belowLocked(lowWater int) <-chan struct{} {
+	if o.closed || o.pending < lowWater {
 		return closedChannel
 	}
 	if o.drained == nil {
-		o.drained = make(chan struct{})
-		o.lowWater = resume
+		o.drained, o.lowWater = make(chan struct{}), lowWater
 	}
 	return o.drained
 }

@@ -47,12 +47,11 @@
 //
 // # Where a read loop waits
 //
-// Apart from reading, a read loop waits in three places:
+// Apart from reading, a read loop waits in two places:
 //
-//   - for slow subscribers, up to 10 ms per batch
+//   - for up to 10 ms per batch, for memory that is about to become free: that of slow subscribers,
+//     and that of evicted clients (those that are closed because of MemoryBudget)
 //   - after an UNSUB, for messages that other read loops have already staged for the client
-//   - for the memory of evicted clients (those that are closed because of MemoryBudget): up to
-//     10 ms, and only if its own client uses more memory than before
 //
 // A read loop that waits holds no staged output. So no read loop waits for another one that waits.
 // If a worker of the poller waits, another worker continues in its place.

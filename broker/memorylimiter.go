@@ -134,10 +134,6 @@ func (a *memoryAccount) freed() {
 	a.freeing = 0
 }
 
-// maxPauses is how many times a read loop sleeps for a millisecond, until evicted clients have
-// freed their memory.
-const maxPauses = 10
-
 // mustPause reports whether the read loop must call pause before it reads on. It must pause if both
 // of these are true: much memory of evicted clients is not free yet, and its own client uses more
 // memory than at the last call. Without the pause, clients could take memory faster than it becomes
@@ -152,14 +148,10 @@ func (a *memoryAccount) mustPause() bool {
 // muchFreeing reports whether evicted clients still use more than a sixteenth of the budget.
 func (l *memoryLimiter) muchFreeing() bool { return l.freeing.Load() > l.budget.Load()/16 }
 
-// pause waits until evicted clients have freed most of their memory, but no longer than maxPauses
-// milliseconds. While pause waits, the client's publisher must not hold tickets for outboxes (see
-// sendTicket).
-func (a *memoryAccount) pause() {
-	for range maxPauses {
-		if a.isEvicted() || !a.limiter.muchFreeing() {
-			return
-		}
+// pause waits until evicted clients have freed most of their memory, or until the deadline. If its own
+// client is evicted, pause returns, so that the read loop can free the client's memory.
+func (a *memoryAccount) pause(deadline time.Time) {
+	for !a.isEvicted() && a.limiter.muchFreeing() && time.Now().Before(deadline) {
 		time.Sleep(time.Millisecond)
 	}
 }
@@ -205,10 +197,21 @@ func (l *memoryLimiter) evict() []*client {
 	return closing
 }
 
-// active reports whether the client has sent or received data within the last stuckAfter.
+// activeFor is how long a client counts as active after it has sent or received data.
+const activeFor = 50 * time.Millisecond
+
+// active reports whether the client has sent or received data within the last activeFor.
 func (c *client) active(now time.Time) bool {
 	lastRead := c.broker.started.Add(time.Duration(c.lastRead.Load()))
-	return now.Sub(lastRead) < stuckAfter || c.out.progressing(now)
+	return now.Sub(lastRead) < activeFor || c.out.progressing(now)
+}
+
+// progressing reports whether output is queued, and the connection has taken some of it
+// within the last activeFor.
+func (o *outbox) progressing(now time.Time) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.pending > 0 && !o.lastProgress.IsZero() && now.Sub(o.lastProgress) < activeFor
 }
 
 // clientMemory is the memory in use for one client.

@@ -63,9 +63,6 @@ type outbox struct {
 	// client's kernel has acknowledged earlier output: otherwise the connection would still
 	// have no space.
 	drainedAt time.Time
-	// longestPause is about the longest recent time between two writes that made
-	// progress. It shows how slow the connection is when it works.
-	longestPause time.Duration
 	// drained is closed when pending falls below lowWater. It is nil if no publisher
 	// waits for that.
 	drained  chan struct{}
@@ -87,22 +84,8 @@ type outbox struct {
 	settled chan struct{}
 }
 
-const (
-	// Publishers to a client are delayed if more than congestedBytes are queued for it, or more
-	// than half of MaxPending. So queued messages do not get too old. A client that keeps up
-	// never has such a long queue.
-	congestedBytes = 4 << 20
-	// If a connection has taken no output for stuckAfter, publishers no longer wait for
-	// it. Slow connections get more time: twice longestPause, up to maxStuckAfter.
-	stuckAfter    = 50 * time.Millisecond
-	maxStuckAfter = time.Second
-	// congestedLowMemory replaces congestedBytes while more than half of the memory budget
-	// is in use. The messages of one full read from a publisher still fit, see maxRead.
-	congestedLowMemory = 128 << 10
-	// writesPerTurn is how many queued buffers are written before other clients get a
-	// turn.
-	writesPerTurn = 8
-)
+// writesPerTurn is how many queued buffers are written before other clients get a turn.
+const writesPerTurn = 8
 
 // send writes or queues b, a pooled buffer that now belongs to the outbox. congested is
 // true if a lot of output is queued and the connection still takes some: the sender

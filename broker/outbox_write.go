@@ -186,10 +186,8 @@ func (o *outbox) wrote(n int) {
 }
 
 // recordProgressLocked is called when the connection has taken output and more is queued.
-// It updates longestPause, which slowly falls if the pauses get shorter.
 func (o *outbox) recordProgressLocked(now time.Time) {
 	if !o.lastProgress.IsZero() {
-		o.longestPause = max(now.Sub(o.lastProgress), o.longestPause-o.longestPause/8)
 		o.drainedAt = now
 	}
 	o.lastProgress = now

@@ -43,7 +43,7 @@ type publisher struct {
 	mapped []byte // buffer for a subject that subjectMappings have changed
 	// large is set if the batch has at least largeBatch bytes.
 	large bool
-	// stallLeft is how long this batch may still wait for slow subscribers.
+	// stallLeft is how long this batch may still wait, see stall.
 	stallLeft time.Duration
 }
 
@@ -92,8 +92,6 @@ const (
 	// Meanwhile another worker of the poller waits for new input, see client.keepPolling.
 	largeBatch       = 8 << 10
 	manyDestinations = 16
-	// maxPublisherStall is the longest time that one batch may wait for slow subscribers.
-	maxPublisherStall = 10 * time.Millisecond
 )
 
 func (p *publisher) init(c *client) {
@@ -323,8 +321,7 @@ func (p *publisher) grow(b []byte, n, size int) []byte {
 	return grown
 }
 
-// flush sends all staged output, the client's own replies last. Then it waits for slow subscribers,
-// for up to stallLeft.
+// flush sends all staged output, the client's own replies last. Then it waits for slow subscribers.
 func (p *publisher) flush() {
 	p.published.moveTo(&p.client.stats.inMsgs, &p.client.stats.inBytes)
 	if p.noSubscribers > 0 {
@@ -343,8 +340,8 @@ func (p *publisher) flush() {
 		s.to.out.send(b)
 	}
 	p.staged = 0
-	if len(congested) > 0 && p.stallLeft > 0 {
-		p.client.runBlocking(func() { p.waitForCongested(congested) })
+	if len(congested) > 0 {
+		p.waitForCongested(congested)
 	}
 }
 
@@ -375,22 +372,4 @@ func (p *publisher) sendStaged() (congested []*client) {
 	p.endMemberStages()
 	p.dirty, p.staged = p.dirty[:0], cap(p.ownStage.buf)
 	return congested
-}
-
-// waitForCongested waits until the queues of these clients are short enough. For all of them
-// together it waits for up to stallLeft.
-func (p *publisher) waitForCongested(congested []*client) {
-	p.client.stats.stalls.Add(1)
-	begun := time.Now()
-	timer := time.NewTimer(p.stallLeft)
-	defer timer.Stop()
-	for _, c := range congested {
-		select {
-		case <-c.out.drainedOrClosed():
-		case <-timer.C:
-			p.stallLeft = 0
-			return
-		}
-	}
-	p.stallLeft -= time.Since(begun)
 }
