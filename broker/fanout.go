@@ -31,7 +31,8 @@ type sharedCopy struct {
 	size int
 }
 
-// newFanOut returns a fanOut for the subscribers of r, or nil if they cannot share a copy
+// newFanOut returns a fanOut for the subscribers of r. It returns nil if no two of them have the
+// same sid, because then a fanOut saves nothing. It also returns nil if they cannot share a copy
 // of a message. They cannot share one if there are:
 //
 //   - queue groups, because only one member gets a message
@@ -40,7 +41,7 @@ type sharedCopy struct {
 //   - users with allow_responses, because the reply subjects that they receive are
 //     recorded
 func newFanOut(publisher *client, r *route) *fanOut {
-	if len(r.plain) == 0 || len(r.groups)+len(r.links) > 0 {
+	if len(r.plain) < 2 || len(r.groups)+len(r.links) > 0 {
 		return nil
 	}
 	f := new(fanOut)
@@ -60,6 +61,9 @@ func newFanOut(publisher *client, r *route) *fanOut {
 		}
 		c := &f.copies[i]
 		c.targets = append(c.targets, t)
+	}
+	if len(f.copies) == len(r.plain) {
+		return nil
 	}
 	return f
 }

@@ -39,8 +39,8 @@ type route struct {
 	plain         []target
 	groups        []groupRoute
 	links         []accountLink // to other accounts
-	// fan writes one copy of a message for several subscribers, see fanOut. It is nil if the
-	// subscribers cannot share a copy, and until repeated is set. repeated is set when two
+	// fan writes one copy of a message for several subscribers, see fanOut. It is nil if no
+	// subscribers share a copy, and until repeated is set. repeated is set when two
 	// consecutive messages have this route.
 	fan      *fanOut
 	repeated bool
@@ -66,6 +66,8 @@ type target struct {
 	// tracksReplies is set if the subscriber's user has allow_responses. The reply subjects of its
 	// messages are then recorded, see allowedReplies.
 	tracksReplies bool
+	// checkOnce is set if only the first message in the stage needs the checks of deliver, see appendNext.
+	checkOnce bool
 }
 
 // verdict is the result of the check whether a client may publish to a subject.
@@ -177,6 +179,7 @@ func (p *publisher) lookupAndCache(subject []byte) *route {
 		t := &r.plain[i]
 		p.scratch = wire.AppendMsgStart(p.scratch[:0], subject, t.sub.sid())
 		t.start = string(p.scratch)
+		t.checkOnce = t.sub.owner != p.client && !t.tracksReplies
 	}
 	if len(r.groups) > 0 {
 		kept := bytes.Clone(subject) // subject is a part of the read buffer, which is used again

@@ -163,7 +163,7 @@ func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *client) {
 func (p *publisher) deliverAll(r *route, op *wire.Op, sender *client) {
 	delivered := false
 	for i := range r.plain {
-		if p.deliver(&r.plain[i], op, sender) {
+		if t := &r.plain[i]; t.appendNext(op) || p.deliver(t, op, sender) {
 			delivered = true
 		}
 	}
@@ -272,6 +272,28 @@ func (p *publisher) deliver(t *target, op *wire.Op, sender *client) bool {
 	if len(s.buf) >= stageFull || p.staged >= maxStaged {
 		p.flush()
 	}
+	return true
+}
+
+// appendNext is a shortcut for deliver. If the stage already has a message for t, deliver has checked
+// the subscription, and the publisher holds a ticket, for which an UNSUB waits. So further messages are
+// only appended. appendNext returns false if the caller must call deliver.
+func (t *target) appendNext(op *wire.Op) bool {
+	s := t.stage
+	if t.uncounted == 0 || !t.checkOnce || op.Tail == nil {
+		return false
+	}
+	at := len(s.buf)
+	tail := at + len(t.start)
+	end := tail + len(op.Tail)
+	if end > cap(s.buf) || end >= stageFull {
+		return false
+	}
+	t.uncounted++
+	s.delivered.addMessage(op.Content)
+	s.buf = s.buf[:end]
+	copy(s.buf[at:], t.start)
+	copy(s.buf[tail:], op.Tail)
 	return true
 }
 
