@@ -40,6 +40,7 @@ type Broker struct {
 	loginSlots, tlsSlots *authLimiter
 	handshakes           rate          // counts TLS handshakes for TLS.MaxRate
 	refusedLogins        rate          // counts log records about refused logins
+	failedHandshakes     rate          // counts warnings about TLS handshakes
 	deniedSubjects       rate          // counts log records about subjects that a client may not use
 	participants         []Participant // Config.Participants
 	onReload             func() error  // Config.OnReload

@@ -33,8 +33,11 @@ type securable interface {
 // wastedHandshake reports whether the CPU time for a handshake that ended with err counts as
 // wasted. After wasted time, authLimiter delays the next handshakes. If the client disconnected,
 // the time does not count: the client may have had to wait too long.
-func wastedHandshake(err error) bool {
-	return err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) && !errors.Is(err, net.ErrClosed)
+func wastedHandshake(err error) bool { return err != nil && !isDisconnect(err) }
+
+// isDisconnect reports whether err means that the connection was closed.
+func isDisconnect(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, net.ErrClosed)
 }
 
 // tlsHandshake is the first byte that a TLS client sends. No NATS operation begins with
@@ -153,6 +156,9 @@ func (c *client) negotiateTLS(conn *securableConn) error {
 			if !c.allowHandshake(n) {
 				return errHandshakeRate
 			}
+			if err := c.awaitInfoWritten(n.deadline); err != nil {
+				return err
+			}
 			return c.handshake(conn, n)
 		case stepPlain:
 			return nil
@@ -161,6 +167,19 @@ func (c *client) negotiateTLS(conn *securableConn) error {
 		case stepTimeout:
 			return os.ErrDeadlineExceeded
 		}
+	}
+}
+
+// awaitInfoWritten waits until a queued INFO is written. Another goroutine writes it, and would encrypt
+// it after the handshake. Then a client that begins with TLS could connect without HandshakeFirst.
+func (c *client) awaitInfoWritten(deadline time.Time) error {
+	timer := time.NewTimer(time.Until(deadline))
+	defer timer.Stop()
+	select {
+	case <-c.out.writtenOrClosed():
+		return nil
+	case <-timer.C:
+		return os.ErrDeadlineExceeded
 	}
 }
 
@@ -194,10 +213,20 @@ func (c *client) tlsNegotiated(err error) bool {
 		return true
 	}
 	c.setReason(tlsFailed)
-	if log := c.broker.log; log.Enabled(context.Background(), slog.LevelInfo) {
-		log.Info("TLS handshake failed", "client", c.id, "remote", c.remote, "error", err)
-	}
+	c.logTLSFailure(err)
 	return false
+}
+
+// logTLSFailure logs a warning, unless there were too many in this second. If the client has only
+// disconnected, as the health check of a load balancer does, the record has the level Info.
+func (c *client) logTLSFailure(err error) {
+	b, level := c.broker, slog.LevelInfo
+	if !isDisconnect(err) && b.failedHandshakes.allow(maxRefusedLogs, time.Now()) {
+		level = slog.LevelWarn
+	}
+	if b.log.Enabled(context.Background(), level) {
+		b.log.Log(context.Background(), level, "TLS handshake failed", "client", c.id, "remote", c.remote, "error", err)
+	}
 }
 
 // allowsCert reports whether PinnedCerts allows the client's certificate. Without PinnedCerts, it

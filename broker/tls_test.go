@@ -72,10 +72,6 @@ func TestTLS(t *testing.T) {
 						continue // the client would only wait for the INFO
 					case tlsFirst && strings.Contains(conf.name, "or else INFO"):
 						continue // its handshake would race with the INFO, so it is tested with a late INFO
-					case tlsFirst && vigil == plain && !strings.HasPrefix(conf.name, "first"):
-						// On a plain net.Conn, another goroutine writes the INFO. If the handshake ends
-						// before that, the client gets the INFO with TLS and is not refused.
-						continue
 					}
 					want, got := connectOutcome(stock, c.options, within), connectOutcome(vigil, c.options, within)
 					if want == refusal && got == unauthorized {
