@@ -10,14 +10,15 @@ import (
 	"vigil/broker/internal/service"
 )
 
-// accountEvents publishes an event in the system account when a client connects, disconnects or
-// fails to log in, like nats-server. If the event has no subscribers, it is not even created.
+// accountEvents publishes events in the system account, like nats-server: for example when a client
+// connects, disconnects or fails to log in. If the event has no subscribers, it is not even created.
 // The events go through an in-process connection, like the messages of a Participant.
 // This connection is open only while there are events to send.
 type accountEvents struct {
-	mu      sync.Mutex
-	queue   []string // MSG lines with their payloads
-	running bool     // a goroutine runs the method run
+	mu    sync.Mutex
+	queue []string // MSG lines with their payloads
+	// running is closed when the goroutine of the method run has sent all events. It is nil if there is none.
+	running chan struct{}
 }
 
 // maxQueuedEvents limits the queue. More events are dropped.
@@ -26,6 +27,12 @@ const maxQueuedEvents = 1 << 12
 // publishClientEvent queues an event about a client. describe returns the description of the
 // client. It is called only if the event has subscribers.
 func (b *Broker) publishClientEvent(subject string, describe func() *monitor.Conn) {
+	b.publishEvent(subject, func() []byte { return b.monitor.Event(describe()) })
+}
+
+// publishEvent queues an event. It calls create only if the event has subscribers. If create returns
+// nil, there is no event.
+func (b *Broker) publishEvent(subject string, create func() []byte) {
 	routes := b.accounts.find(b.cfg().SystemAccount)
 	if routes == nil {
 		return
@@ -33,18 +40,18 @@ func (b *Broker) publishClientEvent(subject string, describe func() *monitor.Con
 	if !routes.hasSubscribers(subject) && len(b.accounts.linksOf(routes, []byte(subject))) == 0 {
 		return // the subject has no subscriber in the system account, and no other account imports it
 	}
-	text := b.monitor.Event(describe())
+	text := create()
 	e := &b.events
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if len(e.queue) >= maxQueuedEvents {
+	if text == nil || len(e.queue) >= maxQueuedEvents {
 		return
 	}
 	// A participant's MSG has a second subject in place of the sid. That subject selects
 	// the subscribers, see publishForParticipant.
 	e.queue = append(e.queue, fmt.Sprintf("MSG %s %s %d\r\n%s\r\n", subject, subject, len(text), text))
-	if !e.running {
-		e.running = true
+	if e.running == nil {
+		e.running = make(chan struct{})
 		// The broker owns this goroutine. It ends when the queue is empty, and Shutdown
 		// waits for it.
 		b.wg.Go(func() { e.run(b.connectParticipant(routes.account, func() {})) })
@@ -58,13 +65,26 @@ func (e *accountEvents) run(conn service.Account) {
 		e.mu.Lock()
 		next := e.queue
 		e.queue = nil
-		e.running = len(next) > 0
+		if len(next) == 0 {
+			close(e.running)
+			e.running = nil
+		}
 		e.mu.Unlock()
 		if len(next) == 0 {
 			return
 		}
 		_ = conn.Send([]byte(strings.Join(next, ""))) // fails only for an invalid MSG
 	}
+}
+
+// sent returns a channel that is closed when all queued events are sent.
+func (e *accountEvents) sent() <-chan struct{} {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.running == nil {
+		return closedChannel
+	}
+	return e.running
 }
 
 // hasSubscribers reports whether a message to the subject would have a subscriber.

@@ -23,6 +23,9 @@ import (
 // features the server has. So it is the version of the nats-server with the same core protocol.
 const Version = "2.15.2"
 
+// apiLevel is the level of that version's JetStream API.
+const apiLevel = 5
+
 // Broker is a running broker. Its methods may be called concurrently.
 type Broker struct {
 	// Fixed after Start.
@@ -61,6 +64,7 @@ type Broker struct {
 	// goroutines have ended.
 	acceptDone, stopped chan struct{}
 	closeListener       sync.Once
+	announceShutdown    sync.Once
 	lastID              atomic.Uint64 // the last client ID
 	// noSubscribers counts the published messages that had no subscriber. suspected counts how
 	// often a client became suspect (the answer to a PING was overdue). recovered counts how often
@@ -96,8 +100,12 @@ func Start(cfg Config) (*Broker, error) {
 	b.listener, b.listeners, b.participants = listener, cfg.Listeners, cfg.Participants
 	b.memory = newMemoryLimiter(cfg.MemoryBudget, b.snapshot)
 	b.info = b.newInfo()
-	b.monitor = monitor.New(monitor.Server{ID: b.info.ServerID, Name: b.info.ServerName, Host: b.info.Host, Version: Version, Base: cfg.MonitorPath, JetStream: b.info.JetStream}, snapshots{b})
+	b.monitor = monitor.New(monitor.Server{
+		ID: b.info.ServerID, Name: b.info.ServerName, Host: b.info.Host, Version: Version,
+		Base: cfg.MonitorPath, JetStream: b.info.JetStream, Domain: b.info.Domain,
+	}, snapshots{b})
 	b.wg.Go(b.liveness.sweep)
+	b.wg.Go(b.publishStatistics)
 	if monitoring != nil {
 		if cfg.MonitorTLS {
 			monitoring = tls.NewListener(monitoring, &tls.Config{GetConfigForClient: b.monitorTLS})
@@ -201,6 +209,7 @@ func (b *Broker) newInfo() wire.InfoLine {
 		ServerName:     orDefault(b.cfg().Name, id),
 		Version:        Version,
 		Proto:          1,
+		APILevel:       apiLevel,
 		Go:             runtime.Version(),
 		Host:           b.cfg().Host,
 		Port:           b.cfg().Port,
@@ -403,6 +412,7 @@ func (b *Broker) isClosing() bool {
 // that, Shutdown returns its error, and the broker continues to stop. Shutdown may be called more
 // than once.
 func (b *Broker) Shutdown(ctx context.Context) error {
+	b.announceShutdown.Do(func() { b.publishShutdown(ctx) })
 	b.mu.Lock()
 	first := !b.closing
 	b.closing = true

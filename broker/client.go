@@ -3,6 +3,7 @@ package broker
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -190,7 +191,8 @@ func (c *client) cleanUp(protocolErr *violation) {
 	c.broker.liveness.remove(c)
 	c.finalSubs = c.identity.Load().routes.removeClient(c)
 	c.broker.reportStale(c)
-	c.flushAndClose(protocolErr != nil) // after a protocol error, wait until the client has read the -ERR
+	// After a protocol error, the broker waits until the client has read the -ERR.
+	c.flushAndClose(protocolErr != nil && !errors.Is(protocolErr, errPayloadNotDrained))
 	c.memory.freed()
 	log := c.broker.log
 	if log.Enabled(context.Background(), slog.LevelInfo) {
@@ -246,10 +248,7 @@ func (c *client) parse() *violation {
 		}
 		n, err := c.parser.Next(c.in.buf[parsed:], &op)
 		if err != nil {
-			if op.Kind == wire.HPub && !c.session.headers {
-				err = errNoHeaders // more important than an error in the arguments
-			}
-			return violationOf(err)
+			return c.session.violationIn(&op, err)
 		}
 		if n == 0 { // the next operation has not arrived completely
 			break

@@ -48,6 +48,7 @@ func (b *Broker) LameDuck(ctx context.Context) error {
 	}
 	started := time.Now()
 	b.log.Info("lame duck", "grace", max(b.cfg().LameDuckGrace, 0), "duration", b.cfg().LameDuckDuration)
+	b.publishServerEvent("LAMEDUCK", b.monitor.ServerEvent)
 	b.stopListening()
 	<-b.acceptDone
 	b.mu.Lock()

@@ -385,7 +385,12 @@ func (w *watch) check(now, heard time.Time, firstOpDone bool) (r checkResult) {
 		}
 	}
 	r.suspect = w.detector.State() == heartbeat.StateSuspect
-	if !w.firstPing.IsZero() && !now.Before(w.firstPing) {
+	switch {
+	case w.firstPing.IsZero() || now.Before(w.firstPing):
+	case w.detector.Next().Sub(now) < w.firstPingWait/2:
+		// The detector's next PING is enough. With both, a silent client would get more than PingMax.
+		w.firstPing = w.detector.Next()
+	default:
 		r.action = max(r.action, heartbeat.Probe)
 	}
 	if firstOpDone {

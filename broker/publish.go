@@ -146,6 +146,9 @@ func (p *publisher) route(op *wire.Op) {
 // deliverRoute delivers a message to the subscribers of its route. sender is the client that has
 // published it, or nil for a message of the broker itself.
 func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *client) {
+	if len(r.plain) == 1 && len(r.groups)+len(r.links) == 0 && r.plain[0].appendNext(op) { // the usual case
+		return
+	}
 	canShare := r.fan != nil && op.Tail != nil // stageShared builds the shared copy from Tail
 	// The batch already shares copies for this route, or fanOutTo begins the sharing now.
 	if canShare && (p.fan == r.fan || (p.fan == nil && p.fanOutTo(r.fan))) {

@@ -3,6 +3,7 @@ package broker
 import (
 	"errors"
 	"fmt"
+	"strconv"
 
 	"vigil/internal/subject"
 	"vigil/internal/wire"
@@ -87,7 +88,21 @@ const (
 var (
 	errNoHeaders = errors.New("HPUB from a client that announced no headers")
 	errPeerError = errors.New("the client sent -ERR")
+	// errPayloadNotDrained is for a payload that is larger than maxDrained, too. The connection would be
+	// reset in any case. So the broker closes it at once, and the client's write of the payload fails.
+	errPayloadNotDrained = fmt.Errorf("%w, and too large to skip", wire.ErrMaxPayload)
 )
+
+// violationIn returns the protocol error for an operation that the parser has refused with err.
+func (s *session) violationIn(op *wire.Op, err error) *violation {
+	if op.Kind == wire.HPub && !s.headers {
+		return violationOf(errNoHeaders) // more important than an error in the arguments
+	}
+	if size, _ := strconv.Atoi(string(op.SizeText)); errors.Is(err, wire.ErrMaxPayload) && size > maxDrained {
+		err = errPayloadNotDrained
+	}
+	return violationOf(err)
+}
 
 // violationOf returns the protocol error for an error of the parser. For an error without a
 // text below, such as wrong arguments, the client gets no -ERR.

@@ -204,12 +204,36 @@ func (b snapshots) Accounts() []*monitor.Account {
 		stat, count := stats[t.account], t.counts()
 		stat.TotalConns, stat.NumSubs = stat.Conns, uint32(count.now)
 		stat.Inserts, stat.Removes, stat.Lookups = count.inserts, count.removes, t.lookups.Load()
+		stat.Rules = func() monitor.Rules { return b.accounts.describeRules(t.account) }
 		if login != nil {
 			stat.Issuer = func() string { return login.Issuer(t.account) }
 		}
 		list = append(list, stat)
 	}
 	return list
+}
+
+// describeRules returns the imports and mappings of an account.
+func (a *accounts) describeRules(name string) monitor.Rules {
+	a.mu.Lock()
+	rules := a.rules[name].AccountRules
+	a.mu.Unlock()
+	described := monitor.Rules{Mappings: make(map[string][]monitor.MappedTo)}
+	for _, i := range rules.Imports {
+		kind := "stream"
+		if i.Service {
+			kind = "service"
+		}
+		described.Imports = append(described.Imports, monitor.Import{
+			Subject: i.Subject, Account: i.Account, To: orDefault(i.To, i.Subject), Type: kind, Invalid: i.Problem != "",
+		})
+	}
+	for _, m := range rules.Mappings {
+		for _, to := range m.To {
+			described.Mappings[m.Subject] = append(described.Mappings[m.Subject], monitor.MappedTo{Subject: to.Subject, Weight: to.Percent})
+		}
+	}
+	return described
 }
 
 // Match finds the subscriptions that match a subject, and returns their total number. It skips offset of

@@ -46,6 +46,10 @@ func init() {
 		{byPingOrID("LEAFZ"), systemAccount, query("LEAFZ")},
 		{byPingOrID("JSZ"), systemAccount, query("JSZ")},
 		{byPingOrID("HEALTHZ"), systemAccount, query("HEALTHZ")},
+		{byPingOrID("IPQUEUESZ"), systemAccount, query("IPQUEUESZ")},
+		{byPingOrID("RAFTZ"), systemAccount, query(monitor.RaftRequest)},
+		{byPingOrID("EXPVARZ"), systemAccount, query(monitor.ExpvarRequest)},
+		{byPingOrID("PROFILEZ"), systemAccount, query(monitor.ProfileRequest)},
 
 		{byID("KICK"), systemAccount, clientCommand(kick)},
 		{byID("LDM"), systemAccount, clientCommand(sendLameDuckInfo)},
@@ -55,8 +59,9 @@ func init() {
 		{(*Broker).isForRegistrar, systemAccount, command((*publisher).register)},
 
 		{byAccount("CONNZ"), systemAccount, accountQuery("CONNZ")},
-		{byAccount("SUBSZ"), systemAccount, accountQuery("SUBSZ")},
-		{byAccount("JSZ"), systemAccount, accountQuery("JSZ")},
+		{byAccount("SUBSZ"), systemAccount, accountQuery(monitor.AccountSubsRequest)},
+		{byAccount("LEAFZ"), systemAccount, accountQuery("LEAFZ")},
+		{byAccount("JSZ"), systemAccount, accountQuery(monitor.AccountStreamsRequest)},
 		{byAccount("INFO"), systemAccount, accountQuery(monitor.InfoRequest)},
 		{byAccount("STATZ"), systemAccount, accountQuery(monitor.StatzRequest)},
 	}
@@ -144,7 +149,7 @@ func cutTarget(subject, prefix, name string) (target string, ok bool) {
 
 // requestHandler answers a request.
 type requestHandler struct {
-	// run returns the answers. account is the account in which the request was sent.
+	// run returns the answers; nil ones are not sent. account is the account in which the request was sent.
 	run func(p *publisher, op *wire.Op, account string) [][]byte
 	// acts is set if the request has an effect even without a reply subject.
 	acts bool
@@ -189,7 +194,7 @@ func (p *publisher) answer(r *systemRequest, op *wire.Op, account string) {
 	}
 	p.sendStaged() // the handler may wait, and a read loop must not wait with staged output
 	for _, text := range r.handler.run(p, op, account) {
-		if op.Reply != nil {
+		if op.Reply != nil && text != nil {
 			p.sendFromBroker(op.Reply, text)
 		}
 	}

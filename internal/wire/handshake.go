@@ -22,6 +22,8 @@ type InfoLine struct {
 	// JetStream is set if the broker serves streams.
 	JetStream bool   `json:"jetstream,omitempty"`
 	Domain    string `json:"domain,omitempty"` // the JetStream domain
+	// APILevel is the level of the JetStream API. Clients check it before they use newer features.
+	APILevel int `json:"api_lvl,omitempty"`
 	// MaxPayload is the maximum size of a published message with its headers, in bytes.
 	MaxPayload int64 `json:"max_payload"`
 	// ClientID is the number of the connection. It is unique until the broker is restarted.

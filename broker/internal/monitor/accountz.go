@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/url"
 	"time"
+
+	"vigil/broker/internal/service"
 )
 
 // accountz is the answer to /accountz, with nats-server's fields: the names of all accounts, or
@@ -27,6 +29,7 @@ type accountInfo struct {
 	Leafs     int       `json:"leafnode_connections"`
 	Clients   int       `json:"client_connections"`
 	Subs      uint32    `json:"subscriptions"`
+	Rules
 }
 
 // accountz returns the answer to /accountz: details of the account name, or the names of all
@@ -40,6 +43,12 @@ func (m *Monitor) accountz(name string) (*accountz, error) {
 			answer.Account = &accountInfo{
 				Name: name, Updated: v.ConfigLoadTime, IsSystem: name == v.SystemAccount, Complete: true,
 				Clients: a.Conns, Subs: a.NumSubs,
+			}
+			if a.Rules != nil {
+				answer.Account.Rules = a.Rules()
+			}
+			if r := m.source.Streams(service.StreamQuery{Account: name, Limit: 1}); r != nil {
+				answer.Account.JetStream = len(r.Accounts) > 0
 			}
 			if a.Issuer != nil {
 				answer.Account.Issuer = a.Issuer()

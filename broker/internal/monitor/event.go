@@ -48,3 +48,27 @@ func (m *Monitor) Event(c *Conn) []byte {
 	text, _ := json.Marshal(event) // cannot fail with these types
 	return text
 }
+
+// ServerEvent returns an event that only describes the server, such as the one before a shutdown.
+func (m *Monitor) ServerEvent() []byte {
+	text, _ := json.Marshal(m.describe()) // cannot fail with this type
+	return text
+}
+
+// StatisticsEvent returns the event with the statistics of the server.
+func (m *Monitor) StatisticsEvent() []byte { return m.Wrap(Wrapped{Stats: m.statsz()}) }
+
+// AccountEvents returns an event with the statistics of each account that has clients, by its name.
+func (m *Monitor) AccountEvents() map[string][]byte {
+	events := make(map[string][]byte)
+	for _, a := range m.accounts(false) {
+		events[a.Account], _ = json.Marshal(struct { // cannot fail with these types
+			Type   string     `json:"type"`
+			ID     string     `json:"id"`
+			Time   time.Time  `json:"timestamp"`
+			Server serverInfo `json:"server"`
+			*Account
+		}{"io.nats.server.advisory.v1.account_connections", rand.Text(), now(), m.describe(), a})
+	}
+	return events
+}

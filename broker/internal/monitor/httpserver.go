@@ -159,7 +159,7 @@ func (h *HTTPServer) answer(w http.ResponseWriter, r *http.Request, count *atomi
 		http.Error(w, "too many answers are being sent; try again later", http.StatusServiceUnavailable)
 		return
 	}
-	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Content-Type", "application/json") // also for a plainText, as in nats-server
 	w.Header().Set("Access-Control-Allow-Origin", "*")
 	w.Header().Set("Server", software) // the answers themselves look like nats-server's
 	w.Header().Set("Content-Length", strconv.Itoa(len(text)))
@@ -167,13 +167,16 @@ func (h *HTTPServer) answer(w http.ResponseWriter, r *http.Request, count *atomi
 	_, _ = w.Write(text) // an error only means that the client has disconnected
 }
 
-// text returns the HTTP status and the JSON text of an answer.
+// text returns the HTTP status and the text of an answer.
 func (h *HTTPServer) text(q url.Values, answer answerer) (int, []byte, error) {
 	h.answerMu.Lock()
 	defer h.answerMu.Unlock()
 	status, value, err := answer(q)
 	if err != nil {
 		return 0, nil, err
+	}
+	if text, ok := value.(plainText); ok {
+		return status, text, nil
 	}
 	text, err := json.MarshalIndent(value, "", "  ")
 	return status, text, err

@@ -2,7 +2,10 @@ package monitor
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"net/url"
+	"slices"
 	"time"
 
 	"vigil/broker/internal/service"
@@ -31,6 +34,24 @@ func (m *Monitor) jsz(q url.Values) (jszAnswer, error) {
 	report := m.source.Streams(o)
 	answer := jszAnswer{ID: m.server.ID, Now: now(), Disabled: report == nil, StreamReport: cmp.Or(report, new(service.StreamReport))}
 	return answer, p.err
+}
+
+// accountStreams returns the answer to AccountStreamsRequest: the part of /jsz about one account.
+func (m *Monitor) accountStreams(q url.Values) (*service.AccountReport, error) {
+	name := q.Get("acc")
+	q.Del("offset")
+	answer, err := m.jsz(q)
+	switch {
+	case err != nil:
+		return nil, err
+	case answer.Disabled:
+		return nil, errors.New("jetstream not enabled")
+	case name != "" && len(answer.Accounts) > 0:
+		return &answer.Accounts[0], nil
+	case slices.ContainsFunc(m.accounts(true), func(a *Account) bool { return a.Account == name }):
+		return nil, fmt.Errorf("account %q not jetstream enabled", name)
+	}
+	return nil, fmt.Errorf("account %q not found", name)
 }
 
 // jetStreamVarz describes the streams in the answers to /varz and STATSZ. It is empty without streams.

@@ -2,11 +2,9 @@ package monitor
 
 import (
 	"encoding/json"
-	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -19,6 +17,13 @@ const (
 	StatzRequest    = "STATZ"  // statistics of the client's account
 	IDRequest       = "IDZ"    // name, host and ID of the server
 	InfoRequest     = "INFO"   // details of one account
+
+	AccountSubsRequest    = "ACCOUNT.SUBSZ" // subscriptions of one account
+	AccountStreamsRequest = "ACCOUNT.JSZ"   // streams of one account
+
+	RaftRequest    = "RAFTZ"    // Raft groups; there are none
+	ExpvarRequest  = "EXPVARZ"  // memory statistics of the Go runtime
+	ProfileRequest = "PROFILEZ" // a profile of the Go runtime; not supported
 )
 
 // Requester is the client that has sent a request as a message.
@@ -37,6 +42,7 @@ type serverInfo struct {
 	Name      string    `json:"name"`
 	Host      string    `json:"host"`
 	ID        string    `json:"id"`
+	Domain    string    `json:"domain,omitempty"`
 	Version   string    `json:"ver"`
 	JetStream bool      `json:"jetstream"`
 	Flags     uint64    `json:"flags"`
@@ -46,13 +52,27 @@ type serverInfo struct {
 }
 
 // Reply returns the answer to a request that was sent as a message, as JSON. name is the name of
-// the request, such as VARZ. payload has its options as JSON, or is empty.
+// the request, such as VARZ. payload has its options as JSON, or is empty. Reply returns nil if the
+// broker must not answer: the request is for other servers, or there is nothing to report.
 func (m *Monitor) Reply(name, payload string, from Requester) []byte {
+	var o options
+	q, err := queryOf(payload, &o)
+	if err != nil {
+		return m.Refusal(http.StatusBadRequest, err)
+	}
+	if name != UserInfoRequest && name != IDRequest && !o.selects(&m.server) {
+		return nil
+	}
+	if from.Account != "" {
+		q.Set("acc", from.Account)
+	}
 	var answer Wrapped
-	data, err := m.data(name, payload, from)
+	data, err := m.data(name, q, &o, from)
 	switch {
 	case err != nil:
-		return m.Refusal(http.StatusBadRequest, err)
+		return m.Refusal(http.StatusInternalServerError, err)
+	case data == nil:
+		return nil
 	case name == IDRequest:
 		text, _ := json.Marshal(data)
 		return text
@@ -92,7 +112,7 @@ func (m *Monitor) Wrap(w Wrapped) []byte {
 func (m *Monitor) describe() serverInfo {
 	info := serverInfo{
 		Name: m.server.Name, Host: m.server.Host, ID: m.server.ID, Version: m.server.Version, JetStream: m.server.JetStream,
-		Seq: m.messages.Add(1), Time: now(), Software: software,
+		Domain: m.server.Domain, Seq: m.messages.Add(1), Time: now(), Software: software,
 	}
 	if info.JetStream {
 		info.Flags = 1 // nats-server's flag for JetStream
@@ -100,15 +120,9 @@ func (m *Monitor) describe() serverInfo {
 	return info
 }
 
-// data returns the content of the answer to a request. name must be a valid request.
-func (m *Monitor) data(name, payload string, from Requester) (any, error) {
-	q, err := queryOf(payload)
-	if err != nil {
-		return nil, err
-	}
-	if from.Account != "" {
-		q.Set("acc", from.Account)
-	}
+// data returns the content of the answer to a request, or nil for no answer. name must be a valid
+// request.
+func (m *Monitor) data(name string, q url.Values, o *options, from Requester) (any, error) {
 	switch name {
 	case UserInfoRequest:
 		return from.Info(), nil
@@ -121,11 +135,28 @@ func (m *Monitor) data(name, payload string, from Requester) (any, error) {
 		}
 		return answer.Account, nil
 	case StatzRequest:
+		if name := q.Get("acc"); name != "" {
+			o.Accounts = []string{name}
+		}
 		answer, err := m.accstatz(q)
-		if name := q.Get("acc"); name != "" && err == nil {
-			answer.Accounts = slices.DeleteFunc(answer.Accounts, func(a *Account) bool { return a.Account != name })
+		if len(o.Accounts) > 0 {
+			answer.Accounts = slices.DeleteFunc(answer.Accounts, func(a *Account) bool { return !slices.Contains(o.Accounts, a.Account) })
+		}
+		if err == nil && len(answer.Accounts) == 0 && q.Get("unused") != "true" {
+			return nil, nil
 		}
 		return answer, err
+	case AccountSubsRequest:
+		q.Set("subs", "true")
+		return m.Subsz(q)
+	case AccountStreamsRequest:
+		return m.accountStreams(q)
+	case RaftRequest:
+		return struct{}{}, nil
+	case ExpvarRequest:
+		return newExpvarz(), nil
+	case ProfileRequest:
+		return map[string]any{"profile": nil, "error": "profiles are not supported"}, nil
 	case IDRequest:
 		return map[string]string{"name": m.server.Name, "host": m.server.Host, "id": m.server.ID}, nil
 	}
@@ -135,48 +166,6 @@ func (m *Monitor) data(name, payload string, from Requester) (any, error) {
 		answer = h
 	}
 	return answer, err
-}
-
-// queryOf converts the options of a request to the query parameters of the HTTP path that gives the
-// same answer. payload is a JSON object with the options, or empty.
-func queryOf(payload string) (url.Values, error) {
-	q := make(url.Values)
-	var options map[string]any
-	if strings.TrimSpace(payload) == "" {
-		return q, nil
-	}
-	if err := json.Unmarshal([]byte(payload), &options); err != nil {
-		return nil, err
-	}
-	for name, value := range options {
-		text := fmt.Sprint(value)
-		if number, ok := value.(float64); ok {
-			text = strconv.FormatFloat(number, 'f', -1, 64)
-		}
-		switch name {
-		case "subscriptions":
-			name = "subs"
-		case "subscriptions_detail":
-			if value != true {
-				continue
-			}
-			name, text = "subs", "detail"
-		case "account":
-			name = "acc"
-		case "include_unused":
-			name = "unused"
-		case "consumer":
-			name = "consumers"
-		case "direct_consumer", "leader_only", "stream_leader_only":
-			name = strings.ReplaceAll(name, "_", "-")
-		case "state": // a number in a message: 0 for open connections, 1 for closed ones, 2 for all
-			text = map[string]string{"1": "closed", "2": "all"}[text]
-		}
-		if q.Get(name) != "detail" { // subscriptions_detail takes precedence over subscriptions
-			q.Set(name, text)
-		}
-	}
-	return q, nil
 }
 
 // UserInfo describes the requesting client. The nats tool displays it.
@@ -209,19 +198,25 @@ type Answers struct {
 
 // statsz has the statistics of the server, for StatszRequest.
 type statsz struct {
-	Start            time.Time      `json:"start"`
-	Mem              int64          `json:"mem"`
-	Cores            int            `json:"cores"`
-	CPU              float64        `json:"cpu"`
-	Connections      int            `json:"connections"`
-	TotalConnections uint64         `json:"total_connections"`
-	ActiveAccounts   int            `json:"active_accounts"`
-	Subscriptions    uint32         `json:"subscriptions"`
-	Sent             MsgBytes       `json:"sent"`
-	Received         MsgBytes       `json:"received"`
-	SlowConsumers    int64          `json:"slow_consumers"`
-	ActiveServers    int            `json:"active_servers"`
-	JetStream        *jetStreamVarz `json:"jetstream,omitempty"`
+	Start               time.Time      `json:"start"`
+	Mem                 int64          `json:"mem"`
+	Cores               int            `json:"cores"`
+	CPU                 float64        `json:"cpu"`
+	Connections         int            `json:"connections"`
+	TotalConnections    uint64         `json:"total_connections"`
+	ActiveAccounts      int            `json:"active_accounts"`
+	Subscriptions       uint32         `json:"subscriptions"`
+	Sent                MsgBytes       `json:"sent"`
+	Received            MsgBytes       `json:"received"`
+	SentToClients       MsgBytes       `json:"sent_to_clients"`
+	ReceivedFromClients MsgBytes       `json:"received_from_clients"`
+	SlowConsumers       int64          `json:"slow_consumers"`
+	StaleConnections    int64          `json:"stale_connections,omitempty"`
+	StalledClients      int64          `json:"stalled_clients,omitempty"`
+	MemLimit            int64          `json:"gomemlimit,omitempty"`
+	MaxProcs            int            `json:"gomaxprocs"`
+	ActiveServers       int            `json:"active_servers"`
+	JetStream           *jetStreamVarz `json:"jetstream,omitempty"`
 }
 
 func (m *Monitor) statsz() *statsz {
@@ -231,8 +226,10 @@ func (m *Monitor) statsz() *statsz {
 		Connections: v.Connections, TotalConnections: v.TotalConnections,
 		ActiveAccounts: len(m.accounts(false)), Subscriptions: v.Subscriptions,
 		Sent: MsgBytes{v.OutMsgs, v.OutBytes}, Received: MsgBytes{v.InMsgs, v.InBytes},
-		SlowConsumers: v.SlowConsumers, ActiveServers: 1,
+		SlowConsumers: v.SlowConsumers, StaleConnections: v.StaleConnections, StalledClients: v.StalledClients,
+		ActiveServers: 1, MemLimit: v.MemLimit, MaxProcs: v.MaxProcs,
 	}
+	stats.SentToClients, stats.ReceivedFromClients = stats.Sent, stats.Received
 	if m.server.JetStream {
 		stats.JetStream = &v.JetStream
 	}

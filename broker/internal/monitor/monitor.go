@@ -42,7 +42,7 @@ func New(server Server, source Source) *Monitor {
 }
 
 // answerer handles a request with the query q. It returns the HTTP status, and the answer, which is
-// sent as JSON. An error means that the query is invalid.
+// sent as JSON unless it is a plainText. An error means that the query is invalid.
 type answerer func(q url.Values) (status int, answer any, err error)
 
 // answerers returns the functions that answer requests, by path.
@@ -59,6 +59,10 @@ func (m *Monitor) answerers() map[string]answerer {
 		"/gatewayz": func(url.Values) (int, any, error) { return ok(m.gatewayz(), nil) },
 		"/jsz":      func(q url.Values) (int, any, error) { return ok(m.jsz(q)) },
 		"/leafz":    func(url.Values) (int, any, error) { return ok(m.leafz(), nil) },
+
+		"/stacksz":    func(url.Values) (int, any, error) { return ok(stacksz(), nil) },
+		"/ipqueuesz":  func(q url.Values) (int, any, error) { return ok(ipqueuesz(q)) },
+		"/debug/vars": func(url.Values) (int, any, error) { return ok(newExpvarz(), nil) },
 	}
 }
 

@@ -37,6 +37,8 @@ type Server struct {
 	Base string
 	// JetStream is set if the broker serves streams.
 	JetStream bool
+	// Domain is the JetStream domain, or "".
+	Domain string
 }
 
 // Sub is a subscription in the answers to /subsz and /connz?subs=detail. Max is the number of
@@ -70,6 +72,29 @@ type Account struct {
 	Lookups uint64 `json:"-"`
 	// Issuer returns the key that has signed the account. It is nil if accounts are not signed.
 	Issuer func() string `json:"-"`
+	// Rules returns the account's imports and mappings.
+	Rules func() Rules `json:"-"`
+}
+
+// Rules are the imports and mappings in the details of an account.
+type Rules struct {
+	Mappings map[string][]MappedTo `json:"mappings,omitempty"` // by the published subject
+	Imports  []Import              `json:"imports,omitempty"`
+}
+
+// MappedTo is a new subject of a mapping. Weight is its share of the messages, in percent.
+type MappedTo struct {
+	Subject string `json:"subject"`
+	Weight  int    `json:"weight"`
+}
+
+// Import is a subject of another account. Type is "stream" or "service".
+type Import struct {
+	Subject string `json:"subject"`
+	Account string `json:"account"`
+	To      string `json:"local_subject"`
+	Type    string `json:"type"`
+	Invalid bool   `json:"invalid"`
 }
 
 // MsgBytes counts messages, and the bytes of their headers and payloads.
