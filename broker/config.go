@@ -167,7 +167,7 @@ func (c Config) WithDefaults() Config {
 	c.PingMax = orDefault(c.PingMax, 2)
 	if c.TLS != nil {
 		t := *c.TLS
-		t.Timeout = orDefault(t.Timeout, 2*time.Second)
+		t.Timeout = orDefault(t.Timeout, defaultTLSTimeout)
 		c.TLS = &t
 		c.AuthTimeout = orDefault(c.AuthTimeout, t.Timeout+time.Second)
 	}

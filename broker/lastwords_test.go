@@ -41,6 +41,20 @@ func TestErrorReachesWhoIsStillSending(t *testing.T) {
 	}
 }
 
+// After a payload that is too large to skip, the broker does not wait for the client.
+func TestLargePayloadClosesAtOnce(t *testing.T) {
+	lingerLong(t)
+	b := startTest(t, Config{})
+	conn := rawConn(t, b)
+	if _, err := io.WriteString(conn, "PUB a 4000000\r\n"); err != nil {
+		t.Fatal(err)
+	}
+	awaitCount(t, b, 0)
+	if err := readUntil(conn, textMaxPayload); err != nil {
+		t.Error(err)
+	}
+}
+
 // await waits until holds returns true.
 func await(t *testing.T, what string, holds func() bool) {
 	t.Helper()

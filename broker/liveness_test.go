@@ -250,3 +250,19 @@ func TestSlowSubscriberDelaysPublisher(t *testing.T) {
 		}
 	})
 }
+
+// The first PING is due at a random time near PingInterval. It must not come in addition to the others.
+func TestSilentClientGetsPingMaxPings(t *testing.T) {
+	t.Parallel()
+	bubble(t, broker.Config{PingInterval: 50 * time.Millisecond, PingMax: 2}, func(t *testing.T, n *memnet.Network) {
+		for range 20 {
+			c := dialMem(t, n)
+			_, err := io.WriteString(c.conn, "CONNECT {\"verbose\":false}\r\n")
+			check(t, err)
+			got, _ := io.ReadAll(c.in)
+			if want := "PING\r\nPING\r\n-ERR 'Stale Connection'\r\n"; string(got) != want {
+				t.Fatalf("got %q, want %q", got, want)
+			}
+		}
+	})
+}

@@ -117,14 +117,14 @@ func (p *publisher) replyBuffer() *stage {
 // it.
 func (p *publisher) route(op *wire.Op) {
 	p.published.addMessage(op.Content)
+	if op.HeaderLen > 0 && isTraced(op.Header()) {
+		p.routeTraced(op)
+		return
+	}
 	if m := p.routes.mappings.Load(); m != nil {
 		op.Subject = m.apply(&p.mapped, op.Subject)
 	}
 	r := p.lookup(op.Subject)
-	if op.HeaderLen > 0 && isTraced(op.Header()) {
-		p.routeTraced(r, op)
-		return
-	}
 	// A message that causes no output is only counted. But if the batch shares copies (p.fan), the message
 	// goes on to deliverRoute, which ends the sharing.
 	nothingToSend := r.noSubscribers && op.Reply == nil && p.client.session.quiet // no MSG, 503 or +OK

@@ -40,6 +40,9 @@ func isDisconnect(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, net.ErrClosed)
 }
 
+// defaultTLSTimeout is the default of TLS.Timeout.
+const defaultTLSTimeout = 2 * time.Second
+
 // tlsHandshake is the first byte that a TLS client sends. No NATS operation begins with
 // it.
 const tlsHandshake = 0x16

@@ -42,6 +42,7 @@ func (b snapshots) Varz() *monitor.Varz {
 		WriteDeadline: s.WriteDeadline,
 		Start:         b.started.UTC(), ConfigLoadTime: s.loaded, SystemAccount: s.SystemAccount,
 		AuthRequired: s.logins != nil,
+		TLSTimeout:   defaultTLSTimeout.Seconds(), // nats-server shows it without TLS, too
 	}
 	if login, ok := s.Login.(operatorLogin); ok {
 		v.Operators, v.OperatorClaims = login.Operators()

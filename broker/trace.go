@@ -28,7 +28,12 @@ func isTraced(header []byte) bool { return bytes.Contains(header, []byte("Nats-T
 // routeTraced is the rest of publisher.route for a message with tracing headers. It delivers the
 // message, and publishes a trace if the header traceDest has a valid subject. If the client may not
 // publish to that subject, it gets an -ERR, and the message is not delivered.
-func (p *publisher) routeTraced(r *route, op *wire.Op) {
+func (p *publisher) routeTraced(op *wire.Op) {
+	published := string(op.Subject)
+	if m := p.routes.mappings.Load(); m != nil {
+		op.Subject = m.apply(&p.mapped, op.Subject)
+	}
+	r := p.lookup(op.Subject)
 	if !p.shouldDeliver(r, op) {
 		return
 	}
@@ -59,24 +64,29 @@ func (p *publisher) routeTraced(r *route, op *wire.Op) {
 		replies.buf = wire.AppendErr(replies.buf, fmt.Sprintf(textNoPublish, dest))
 		return
 	}
-	trace := p.newTrace(op)
+	trace := p.newTrace(op, published)
 	p.deliverTraced(r, op, skipDelivery, trace)
 	p.sendFromBroker([]byte(dest), p.client.broker.monitor.Trace(trace))
 }
 
-// newTrace returns a trace whose first event is the arrival of the message.
-func (p *publisher) newTrace(op *wire.Op) *monitor.Trace {
+// newTrace returns a trace whose first event is the arrival of the message. published is the
+// subject before the account's mappings.
+func (p *publisher) newTrace(op *wire.Op, published string) *monitor.Trace {
 	headers := make(map[string][]string)
 	for line := range strings.Lines(string(op.Header())) {
 		if key, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
 			headers[key] = append(headers[key], strings.TrimSpace(value))
 		}
 	}
-	return &monitor.Trace{
+	trace := &monitor.Trace{
 		Request: monitor.TraceRequest{Header: headers, Size: len(op.Header()) + len(op.Payload())},
 		Events: []monitor.TraceEvent{{Type: monitor.TraceArrived, Time: time.Now().UTC(), TracedClient: &monitor.TracedClient{
-			CID: p.client.id, Name: p.client.name(), Account: p.routes.account, Subject: string(op.Subject)}}},
+			CID: p.client.id, Name: p.client.name(), Account: p.routes.account, Subject: published}}},
 	}
+	if to := string(op.Subject); to != published {
+		trace.Events = append(trace.Events, monitor.TraceEvent{Type: monitor.TraceMapped, Time: time.Now().UTC(), MappedTo: to})
+	}
+	return trace
 }
 
 // deliverTraced delivers a message, unless skipDelivery is set, and adds its receivers to the trace.

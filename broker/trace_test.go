@@ -10,6 +10,7 @@ import (
 // Both brokers answer a traced message in the same way.
 func TestTrace(t *testing.T) {
 	t.Parallel()
+	const conf = `mappings: {"old.*": "orders.$1"}`
 	for _, c := range []struct {
 		name, subject, only string
 	}{
@@ -17,11 +18,12 @@ func TestTrace(t *testing.T) {
 		{"traced only", "orders.new", "true"},
 		{"to a queue group", "jobs", "0"},
 		{"without subscribers", "nobody", "1"},
+		{"mapped", "old.new", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			var said [2][]any
-			for i, r := range []*rival{startStockWith(t, "max_payload: 1MB"), startVigilWith(t, "max_payload: 1MB")} {
+			for i, r := range []*rival{startStockWith(t, conf), startVigilWith(t, conf)} {
 				nc, err := connectNATS("nats://"+r.addr, nats.Name("tracer"))
 				check(t, err)
 				defer nc.Close()

@@ -39,7 +39,7 @@ func (m *Monitor) streamMetrics(out *strings.Builder) {
 			table.add("jetstream_account_", labels, metric)
 		}
 		for _, s := range a.Streams {
-			table.addStream(labels, &s)
+			table.addStream(labels, m.server.Name, &s)
 		}
 	}
 	table.write()
@@ -79,8 +79,8 @@ func (t *metricTable) write() {
 	}
 }
 
-func (t *metricTable) addStream(account string, s *service.StreamDetail) {
-	labels := account + ",stream_name=" + label(s.Name) + `,stream_leader="",is_stream_leader="true",stream_raft_group=""`
+func (t *metricTable) addStream(account, leader string, s *service.StreamDetail) {
+	labels := account + ",stream_name=" + label(s.Name) + ",stream_leader=" + label(leader) + `,is_stream_leader="true",stream_raft_group=""`
 	for _, metric := range []metric{
 		{"total_messages", float64(s.State.Messages)}, {"total_bytes", float64(s.State.Bytes)},
 		{"first_seq", float64(s.State.FirstSeq)}, {"last_seq", float64(s.State.LastSeq)},

@@ -18,13 +18,14 @@ type TraceRequest struct {
 	Size   int                 `json:"msgsize,omitempty"`
 }
 
-// TraceEvent is a part of a [Trace]. It describes the publisher, a subscriber or a stream.
+// TraceEvent is a part of a [Trace]. It describes the publisher, a mapping, a subscriber or a stream.
 type TraceEvent struct {
 	Type TraceType `json:"type"`
 	Time time.Time `json:"ts"`
 	*TracedClient
 	*TracedStream
-	Error string `json:"error,omitempty"` // why the message was not delivered
+	MappedTo string `json:"to,omitempty"`    // the new subject, for TraceMapped
+	Error    string `json:"error,omitempty"` // why the message was not delivered
 }
 
 // TraceType is the type of a [TraceEvent].
@@ -32,6 +33,7 @@ type TraceType string
 
 const (
 	TraceArrived   TraceType = "in"
+	TraceMapped    TraceType = "sm"
 	TraceDelivered TraceType = "eg"
 	TraceStored    TraceType = "js"
 )
