@@ -238,7 +238,7 @@ func (c *sourceConfig) check(errs *sourceErrors) *apiError {
 			return apiErrorf(400, errs.filterCode, "%s transform source: invalid subject %s", errs.kind, pattern)
 		}
 	}
-	if _, err := c.renamings(); err != nil {
+	if _, err := c.mappings(); err != nil {
 		return apiErrorf(400, errs.destinationCode, "%s transform: %v", errs.kind, err)
 	}
 	for i, a := range f {
@@ -251,23 +251,17 @@ func (c *sourceConfig) check(errs *sourceErrors) *apiError {
 	return nil
 }
 
-// renaming changes the subjects that match a pattern.
-type renaming struct {
-	pattern string
-	mapping *subject.Mapping
-}
-
-// renamings returns the transforms that have a destination.
-func (c *sourceConfig) renamings() (list []renaming, err error) {
+// mappings returns the transforms that have a destination.
+func (c *sourceConfig) mappings() (list []*subject.Mapping, err error) {
 	for _, t := range c.Transforms {
 		if t.Destination == "" {
 			continue
 		}
-		r := renaming{pattern: cmp.Or(t.Source, ">")}
-		if r.mapping, err = subject.NewMapping(r.pattern, t.Destination); err != nil {
+		m, err := subject.NewTransform(t.Source, t.Destination)
+		if err != nil {
 			return nil, err
 		}
-		list = append(list, r)
+		list = append(list, m)
 	}
 	return list, nil
 }

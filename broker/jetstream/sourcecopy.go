@@ -5,7 +5,6 @@ import (
 	"cmp"
 
 	"vigil/broker/internal/store"
-	"vigil/internal/subject"
 )
 
 // store stores a message of the origin. It skips a message that was copied before. After an error,
@@ -66,9 +65,9 @@ func (c *copier) convert(m *store.Message) newMessage {
 
 // appendSubject appends a subject, as the first matching transform changes it.
 func (c *copier) appendSubject(b, original []byte) []byte {
-	for _, r := range c.renamings {
-		if subject.Match(r.pattern, original) {
-			return r.mapping.Append(b, original)
+	for _, m := range c.mappings {
+		if m.Matches(original) {
+			return m.Append(b, original)
 		}
 	}
 	return append(b, original...)

@@ -11,7 +11,7 @@ import (
 // user has given one, or if the origin's retention depends on consumers.
 type localReader struct {
 	*copier
-	origin   *stream         // nil while there is none
+	origin   *stream         // nil while it does not exist
 	consumer *streamConsumer // nil without one
 	filter   filter
 	// next is the first sequence of the origin that is not examined yet. It is not used with a consumer.
@@ -112,9 +112,7 @@ func (r *localReader) attach(origin *stream) {
 	if start.OptStartTime != nil {
 		r.next = origin.stored.SeqAt(nanoseconds(*start.OptStartTime))
 	}
-	if r.isMirror() && r.next > 0 {
-		r.stream.stored.Skip(r.next - 1)
-	}
+	r.skipTo(max(r.next, 1) - 1)
 }
 
 func (r *localReader) detach() {

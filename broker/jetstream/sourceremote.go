@@ -189,8 +189,8 @@ func (r *remoteReader) handleAnswer(op *wire.Op) {
 		r.deleteConsumer()
 		r.retry()
 	default:
-		if r.isMirror() && answer.Delivered.Consumer == 0 {
-			r.stream.stored.Skip(answer.Delivered.Stream)
+		if answer.Delivered.Consumer == 0 { // otherwise Delivered.Stream includes messages that did not arrive
+			r.skipTo(answer.Delivered.Stream)
 		}
 		r.delivered, r.pending, r.stalls = 0, answer.Pending, 0
 		r.enter(remoteReceiving, r.deliverSubject, r.handleDelivery)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/service"
+	"vigil/internal/subject"
 )
 
 // A stream with a mirror or with sources copies the messages of other streams, its origins. It has a
@@ -20,11 +21,11 @@ type streamSources struct {
 
 // copier copies the messages of one origin.
 type copier struct {
-	stream    *stream
-	config    *sourceConfig
-	key       sourceKey
-	errors    *sourceErrors
-	renamings []renaming
+	stream   *stream
+	config   *sourceConfig
+	key      sourceKey
+	errors   *sourceErrors
+	mappings []*subject.Mapping
 	// consumerName is the name of the consumer on the origin, if the reader needs one.
 	consumerName string
 	reader       originReader
@@ -95,8 +96,8 @@ func (s *stream) newCopiers() (copiers []*copier) {
 	}
 	for _, config := range s.config.origins() {
 		c := &copier{stream: s, config: config, key: config.key(), errors: s.config.sourceErrors()}
-		c.renamings, _ = config.renamings() // checkSources has refused invalid ones
-		switch {                            // the names are those of nats-server
+		c.mappings, _ = config.mappings() // checkSources has refused invalid ones
+		switch {                          // the names are those of nats-server
 		case config.Consumer != nil:
 			c.consumerName = config.Consumer.Name
 		case c.isMirror():
@@ -211,6 +212,13 @@ func (c *copier) copied() uint64 {
 		return c.stream.stored.State().Last
 	}
 	return c.position.seq
+}
+
+// skipTo makes a mirror pass the sequences up to last, which it will not get from the origin.
+func (c *copier) skipTo(last uint64) {
+	if c.isMirror() && !c.stream.config.Sealed {
+		c.stream.stored.Skip(last)
+	}
 }
 
 // consumerConfig returns the part of a consumer's configuration that local and remote origins share.

@@ -11,7 +11,7 @@ type SourceInfo struct {
 	Lag uint64 `json:"lag"`
 	// Seq is the sequence that the last copied message has in the origin. It is 0 for a mirror.
 	Seq uint64 `json:"seq,omitempty"`
-	// Active is the time since the last contact with the origin, or -1 if there was none.
+	// Active is the time since the last contact with the origin, or -1 before the first one.
 	Active time.Duration `json:"active"`
 	// Error is the reason why no messages are copied, or nil.
 	Error         error  `json:"error,omitempty"`
