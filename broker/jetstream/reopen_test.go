@@ -53,6 +53,7 @@ func storeFails(t *testing.T, later bool) {
 		t.Fatal(err)
 	}
 	received := receivers(t, ctx, js, kv)
+	checkCopies := startCopies(t, js.Conn(), "KV_B")
 	consumers := func() (names []string) {
 		stream, err := js.Stream(ctx, "KV_B")
 		if err != nil {
@@ -129,6 +130,7 @@ func storeFails(t *testing.T, later bool) {
 			}
 		}
 	}
+	checkCopies(len(stored))
 	// An ordered consumer that misses heartbeats is created again, with another name.
 	if now := consumers(); len(now) != len(received) || !slices.Equal(now, atFirst) {
 		t.Errorf("the consumers are %v, at first they were %v", now, atFirst)

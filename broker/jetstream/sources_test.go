@@ -147,6 +147,18 @@ func awaitCopies(t *testing.T, nc *nats.Conn, stream string, n int) {
 	}
 }
 
+// startCopies creates a mirror and a stream with a source, both on disk. The result waits until both
+// have n messages.
+func startCopies(t *testing.T, nc *nats.Conn, origin string) (await func(n int)) {
+	ask(t, nc, `$JS.API.STREAM.CREATE.MIRROR {"name":"MIRROR","mirror":{"name":"`+origin+`"}}`)
+	ask(t, nc, `$JS.API.STREAM.CREATE.SOURCED {"name":"SOURCED","sources":[{"name":"`+origin+`"}]}`)
+	return func(n int) {
+		t.Helper()
+		awaitCopies(t, nc, "MIRROR", n)
+		awaitCopies(t, nc, "SOURCED", n)
+	}
+}
+
 // The position does not depend on the copies: they may be gone at the restart.
 func TestCopyingContinuesAfterRestart(t *testing.T) {
 	t.Parallel()
