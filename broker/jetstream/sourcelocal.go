@@ -138,6 +138,9 @@ func (r *localReader) findConsumer() *apiError {
 	if c != nil && c == r.consumer {
 		return nil
 	}
+	if r.consumer != nil && !given {
+		r.log("the consumer of a "+r.errors.kind+" was deleted: the origin may have dropped messages that were not copied", "consumer", r.consumerName)
+	}
 	r.consumer = nil
 	switch {
 	case c == nil && given:
