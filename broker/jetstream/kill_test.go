@@ -82,6 +82,7 @@ func TestKilledBroker(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	awaitCopied := startCopies(t, nc, "ORDERS")
 	consumer, err := stream.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: "billing", AckPolicy: jetstream.AckExplicitPolicy, AckWait: time.Second})
 	if err != nil {
 		t.Fatal(err)
@@ -140,6 +141,7 @@ func TestKilledBroker(t *testing.T) {
 			t.Fatalf("%d of %d messages were not received", len(missing), len(acknowledged))
 		}
 	}
+	awaitCopied(int(ask(t, nc, "$JS.API.STREAM.INFO.ORDERS")["state"].(map[string]any)["messages"].(float64)))
 	consuming.Stop()
 	<-consuming.Closed()
 	_ = child.Process.Kill()
