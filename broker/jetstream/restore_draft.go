@@ -52,6 +52,7 @@ func (e *engine) newDraft(config streamConfig) (*draft, error) {
 	s.stored = target.Create(e.account.storedName(config.Name), store.Limits{}, saved.encode())
 	s.duplicates = newDuplicates(s.stored, config.Storage == storageMemory, e.now, e.clockOffset)
 	s.loadDueTimes()
+	s.stored.OnRemoved(s.messageRemoved) // a deleted message must lose its TTL and schedule
 	return &draft{stream: s, store: target}, nil
 }
 

@@ -288,3 +288,16 @@ func TestRestoreLimitsQueuedChunks(t *testing.T) {
 		t.Errorf("%q, want an error for the third chunk", out)
 	}
 }
+
+// The TTL of a restored message counts from the time at which it was first stored.
+func TestRestoredTTL(t *testing.T) {
+	r := newTransferEngine(t)
+	r.restore(`,"allow_msg_ttl":true`, compress(entriesOf(t, `{"first_seq":1,"last_seq":1}`, func(w *archive.Writer) {
+		w.Message(&archive.Message{Seq: 1, Time: r.engine.now - int64(time.Minute), Subject: []byte("B"), Header: []byte("NATS/1.0\r\nNats-TTL: 2m\r\n\r\n")})
+	})), 1000)
+	for _, want := range []uint64{1, 0} {
+		if r.advance(40 * time.Second); r.engine.streams["B"].stored.State().Messages != want {
+			t.Errorf("%+v, want %d messages", r.engine.streams["B"].stored.State(), want)
+		}
+	}
+}
