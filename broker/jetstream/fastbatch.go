@@ -112,10 +112,7 @@ func (s *stream) publishFast(description []byte, msg *newMessage) *apiError {
 	msg.reply = nil // a long rollup must not send an ack
 	switch {
 	case r.operation == fastPing:
-		if r.number <= b.last || b.skipTo(r.number+1, reply) {
-			b.advance()
-			b.sendAck(reply)
-		}
+		b.handlePing(r.number, reply)
 	case r.number != b.last+1 && !b.skipTo(r.number, reply):
 	case r.operation == fastEnd:
 		b.end(reply, false)
@@ -123,6 +120,17 @@ func (s *stream) publishFast(description []byte, msg *newMessage) *apiError {
 		return b.store(msg, reply, r.operation == fastCommit)
 	}
 	return nil
+}
+
+// handlePing repeats the last ack. number is that of the last message that the publisher has sent.
+func (b *fastBatch) handlePing(number uint64, reply []byte) {
+	if number > b.last {
+		if !b.skipTo(number+1, reply) {
+			return
+		}
+		b.advance()
+	}
+	b.sendAck(reply)
 }
 
 // skipTo reports a gap before the message with a number. It ends the batch and returns false, unless
