@@ -193,12 +193,12 @@ func (e *engine) streamUpdate(r *apiRequest) (any, *apiError) {
 	if err != nil {
 		return nil, err
 	}
-	s, err := e.stream(r)
-	if err != nil {
+	config, err := e.checkedConfig(&request)
+	if err != nil && err != errReplicas { // nats-server reports a missing stream before the replicas
 		return nil, err
 	}
-	config, err := e.checkedConfig(&request)
-	if err != nil {
+	s, errStream := e.stream(r)
+	if err := cmp.Or(errStream, err); err != nil {
 		return nil, err
 	}
 	check := func() *apiError {

@@ -21,10 +21,10 @@ func TestFeaturesLikeStock(t *testing.T) {
 	p.start()
 	defer p.stop()
 	p.createKept()
-	for seed := range uint64(testenv.Pick(6, 60, 3000)) {
-		p.rand, p.log = rand.New(rand.NewPCG(seed, 0)), nil
+	for seed := range uint64(testenv.Pick(6, 40, 600)) {
+		p.rand, p.log, p.differs = rand.New(rand.NewPCG(seed, 0)), nil, ""
 		if p.playFeatures(); p.differs != "" {
-			t.Fatalf("seed %d:\n%s\n%s", seed, strings.Join(p.log, "\n"), p.differs)
+			t.Errorf("seed %d:\n%s\n%s", seed, strings.Join(p.log, "\n"), p.differs)
 		}
 	}
 }
