@@ -81,7 +81,7 @@ func parseStreamRequest(r *apiRequest) (request streamRequest, err *apiError) {
 func (e *engine) checkedConfig(request *streamRequest) (streamConfig, *apiError) {
 	config := request.withDefaults(&e.limits)
 	if request.Pedantic {
-		if err := request.checkPedantic(&config); err != nil {
+		if err := request.checkPedantic(&config, &e.limits); err != nil {
 			return config, err
 		}
 	}

@@ -18,6 +18,7 @@ const (
 )
 
 var (
+	errNoIncrement   = apiErrorf(400, 10169, "message counter increment is missing")
 	errIncrement     = apiErrorf(400, 10171, "message counter increment is invalid")
 	errCounterBroken = apiErrorf(400, 10172, "message counter is broken")
 )
@@ -52,7 +53,7 @@ func (s *stream) count(msg *newMessage) *apiError {
 	h := headers(msg.header)
 	increment, ok := h.increment()
 	if !ok {
-		return apiErrorf(400, 10169, "message counter increment is missing")
+		return errNoIncrement
 	}
 	total, sources := new(big.Int), counterSources{}
 	if last, found := s.lastBefore(msg, msg.subject); found {

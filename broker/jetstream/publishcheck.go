@@ -82,6 +82,8 @@ func (s *stream) checkHeaders(msg *newMessage) (id string, first uint64, err *ap
 		err = apiErrorf(400, 10060, "expected stream does not match")
 	case hasTTL && !s.config.AllowMsgTTL && !msg.copied:
 		err = errTTLDisabled
+	case msg.batch != nil && s.config.AllowMsgCounter && !h.has(headerIncrement): // earlier than without a batch
+		err = errNoIncrement
 	case expects:
 		err = s.checkExpectedSeqs(msg)
 	}

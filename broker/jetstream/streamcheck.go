@@ -79,8 +79,14 @@ func (c *streamConfig) check(limits *Limits) *apiError {
 		{async && c.Storage != storageFile, "async persist mode is only supported on file storage"},
 		{async && c.Replicas > 1, "async persist mode is not supported on replicated streams"},
 		{async && c.AllowAtomic, "async persist mode is not supported with atomic batch publish"},
-		{c.Placement != nil && c.Placement.Preferred != "", "preferred server not permitted in placement"},
-	}), c.checkCopying(), c.checkSubjects(), errTransform)
+	}), c.checkCopying(), c.checkSubjects(), errTransform, c.Placement.check())
+}
+
+func (p *placement) check() *apiError {
+	if p != nil && p.Preferred != "" {
+		return errStreamConfig("preferred server not permitted in placement")
+	}
+	return nil
 }
 
 // checkCopying returns an error if a stream that copies others has a feature that adds or changes messages.
@@ -126,7 +132,7 @@ func (c *streamConfig) checkSubjects() *apiError {
 
 // checkPedantic returns an error if withDefaults has replaced a value of c by another one than its usual
 // default. completed is the result of withDefaults.
-func (c *streamConfig) checkPedantic(completed *streamConfig) *apiError {
+func (c *streamConfig) checkPedantic(completed *streamConfig, limits *Limits) *apiError {
 	shortened := c.Duplicates == 0 && completed.Duplicates > 0 && completed.Duplicates < duplicateWindow
 	if err := checkStreamRules([]streamRule{
 		{c.MaxMsgs < -1, "max_msgs must be set to -1"},
@@ -136,16 +142,28 @@ func (c *streamConfig) checkPedantic(completed *streamConfig) *apiError {
 		{c.MaxConsumers < -1, "max_consumers must be set to -1"},
 		{shortened && completed.Duplicates != c.MaxAge, "duplicate window limits are higher than current limits"},
 		{shortened, "duplicate window cannot be bigger than max age"},
-		{c.Republish != nil && c.Republish.Source == "", "republish source can not be empty"},
-		{c.republishesTransformed(), "implicit republish based on subject transform"},
 	}); err != nil {
-		return apiErrorf(400, 10157, "pedantic mode: %v", err)
+		return errPedanticStream(err.Description)
 	}
-	return checkStreamRules([]streamRule{
+	if err := checkStreamRules([]streamRule{
 		{c.DeleteMarkerTTL >= time.Second && !c.AllowMsgTTL, "subject delete marker cannot be set if message TTLs are disabled"},
 		{c.DeleteMarkerTTL >= time.Second && !c.AllowRollup, "subject delete marker cannot be set if roll-ups are disabled"},
 		{c.AllowMsgSchedules && !c.AllowRollup, "message scheduling cannot be set if roll-ups are disabled"},
-	})
+	}); err != nil {
+		return err
+	}
+	switch {
+	case completed.check(limits) != nil: // nats-server reports these errors first
+	case c.Republish != nil && c.Republish.Source == "":
+		return errPedanticStream("republish source can not be empty")
+	case c.republishesTransformed():
+		return errPedanticStream("implicit republish based on subject transform")
+	}
+	return nil
+}
+
+func errPedanticStream(text string) *apiError {
+	return apiErrorf(400, 10157, "pedantic mode: %s", text)
 }
 
 // checkUpdate returns an error if c changes a field of old that cannot be changed.
