@@ -14,6 +14,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
+	"vigil/internal/testenv"
 )
 
 func must[T any](value T, err error) T {
@@ -34,6 +35,7 @@ type jwtSetup struct {
 // Accounts from JWTs have the same streams and limits as in nats-server: if they are preloaded, pushed,
 // changed or deleted, and after a restart.
 func TestStreamsOfJWTAccounts(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	ours, theirs := useJWTStreams(t, serveVigil), useJWTStreams(t, serveStock)
 	if !slices.Equal(ours, theirs) {
