@@ -93,10 +93,14 @@ func (e *engine) handleRequest(op *wire.Op) {
 	subject, ok := strings.CutPrefix(string(op.Subject), apiPrefix)
 	if !ok {
 		subject = strings.TrimPrefix(subject, e.domainPrefix())
-		if strings.HasPrefix(subject, "$KV.") || strings.HasPrefix(subject, "$O.") {
+	}
+	if strings.HasPrefix(subject, "$KV.") || strings.HasPrefix(subject, "$O.") {
+		// An account can import $JS.API.> as a.> and $KV.> as a.$KV.>. A message for a bucket then
+		// follows both imports, and only the stream must answer.
+		if !ok {
 			e.publishThroughDomain(subject, op)
-			return
 		}
+		return
 	}
 	r := &apiRequest{reply: op.Reply, header: op.Header(), payload: op.Payload()}
 	// These two requests are answered with messages, not with a JSON object.
