@@ -59,24 +59,20 @@ func errRestore(err error) *apiError {
 
 // parseRestore returns the configuration in a request for a restore.
 func (e *engine) parseRestore(r *apiRequest) (streamConfig, *apiError) {
-	request := struct {
-		Config map[string]json.RawMessage `json:"config"`
-		State  json.RawMessage            `json:"state"` // the archive has it, too
-	}{}
+	var request struct {
+		Config streamRequest   `json:"config"`
+		State  json.RawMessage `json:"state"` // the archive has it, too
+	}
 	if err := r.parseTransfer(&request); err != nil {
 		return streamConfig{}, err
 	}
-	if request.Config == nil {
-		request.Config = make(map[string]json.RawMessage)
+	if request.Config.Name == "" {
+		request.Config.Name = r.names[0]
 	}
-	if isEmpty(request.Config["name"]) {
-		request.Config["name"] = json.RawMessage(quote(r.names[0]))
+	if request.Config.Name != r.names[0] || len(r.names) > 1 {
+		return streamConfig{}, errNameMismatch
 	}
-	stream, err := parseStreamRequest(&apiRequest{names: r.names, payload: encodeConfig(request.Config)})
-	if err != nil {
-		return streamConfig{}, err
-	}
-	return e.checkedConfig(&stream)
+	return e.checkedConfig(&request.Config)
 }
 
 func (e *engine) streamRestore(r *apiRequest) (any, *apiError) {

@@ -68,25 +68,6 @@ type placement struct {
 	Preferred string   `json:"preferred,omitempty"`
 }
 
-// isEmpty reports whether a JSON value means that a field is not set. Some clients send such
-// fields, too: as objects with only empty fields, or as the zero time.
-func isEmpty(value json.RawMessage) bool {
-	switch string(value) {
-	case "", "null", "false", "0", `""`, "[]", `"default"`, `"0001-01-01T00:00:00Z"`:
-		return true
-	}
-	var fields map[string]json.RawMessage
-	if json.Unmarshal(value, &fields) != nil {
-		return false
-	}
-	for _, field := range fields {
-		if !isEmpty(field) {
-			return false
-		}
-	}
-	return true
-}
-
 const (
 	retentionLimits    = "limits"
 	retentionInterest  = "interest"

@@ -1,21 +1,9 @@
 package jetstream
 
-import (
-	"encoding/json"
-	"testing"
-)
+import "testing"
 
-// Unsupported fields are allowed if they have a default value: the nats tool always sends all
-// fields.
-func TestUnsupportedFields(t *testing.T) {
-	for value, want := range map[string]bool{
-		"": true, "null": true, "false": true, `{"cluster":"","tags":null}`: true, `"0001-01-01T00:00:00Z"`: true,
-		"true": false, "1": false, `{"cluster":"east"}`: false, `[{}]`: false, `"2030-01-01T00:00:00Z"`: false,
-	} {
-		if got := isEmpty(json.RawMessage(value)); got != want {
-			t.Errorf("%s: %v, want %v", value, got, want)
-		}
-	}
+// The nats tool always sends all fields, also with zero values.
+func TestZeroFields(t *testing.T) {
 	r := newTestEngine(t)
 	r.api("CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{"name":"c","durable_name":"c","pause_until":"0001-01-01T00:00:00Z","priority_groups":null}}`)
 }
