@@ -47,6 +47,9 @@ type atomicBatch struct {
 
 // memory returns the memory for the messages that wait, in bytes.
 func (b *batches) memory() (n int) {
+	if len(b.atomic) == 0 { // faster than the loop, and each message causes a call
+		return 0
+	}
 	for _, batch := range b.atomic {
 		n += batch.bytes
 	}

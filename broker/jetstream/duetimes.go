@@ -85,6 +85,9 @@ func (d *dueTimes) remove(seq uint64) {
 }
 
 func (d *dueTimes) has(seq uint64) bool {
+	if len(d.list) == 0 { // faster than the map, and each message causes calls
+		return false
+	}
 	_, ok := d.positions[seq]
 	return ok
 }

@@ -10,7 +10,7 @@ import (
 type headers []byte
 
 // hasReserved reports whether there may be a header that streams interpret.
-func (h headers) hasReserved() bool { return bytes.Contains(h, []byte("\nNats-")) }
+func (h headers) hasReserved() bool { return len(h) > 0 && bytes.Contains(h, []byte("\nNats-")) }
 
 // get returns the first value of a header, as a part of h. It returns nil if the header is missing.
 func (h headers) get(name string) []byte {

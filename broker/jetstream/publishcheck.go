@@ -30,7 +30,8 @@ func (s *stream) checkMessage(msg *newMessage) (id string, first uint64, err *ap
 	if err := s.checkAccepts(msg); err != nil {
 		return "", 0, err
 	}
-	if headers(msg.header).hasReserved() {
+	reserved := headers(msg.header).hasReserved()
+	if reserved {
 		if id, first, err = s.checkHeaders(msg); err != nil || first > 0 {
 			return id, first, err
 		}
@@ -38,7 +39,10 @@ func (s *stream) checkMessage(msg *newMessage) (id string, first uint64, err *ap
 	if s.config.AllowMsgCounter {
 		err = s.count(msg)
 	}
-	if err = cmp.Or(err, s.checkSize(msg)); err != nil { // the message may have grown
+	if err == nil && reserved { // a schedule or counter has grown
+		err = s.checkSize(msg)
+	}
+	if err != nil {
 		return id, 0, err
 	}
 	if err = s.engine.checkUsage(s, msg, id); err == nil && s.keeps(msg.subject) {
