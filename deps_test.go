@@ -354,6 +354,8 @@ var pure = []string{
 	"broker/router.go", "broker/session.go", "broker/permissions.go", "broker/certificate.go",
 	"broker/jetstream/ack.go", "broker/jetstream/api*.go", "broker/jetstream/consumer*.go", "broker/jetstream/duplicates.go",
 	"broker/jetstream/engine.go", "broker/jetstream/consumerstate.go", "broker/jetstream/publish.go", "broker/jetstream/pull.go",
+	"broker/jetstream/ttl.go", "broker/jetstream/duetimes.go", "broker/jetstream/schedule.go", "broker/jetstream/transform.go", "broker/jetstream/counter.go",
+	"broker/jetstream/batch*.go", "broker/jetstream/fastbatch.go", "broker/jetstream/headers.go", "broker/jetstream/publishcheck.go", "broker/jetstream/lifecycle.go",
 	"broker/jetstream/push.go", "broker/jetstream/source*.go", "broker/jetstream/usage.go", "broker/jetstream/stream*.go", "broker/jetstream/timers.go",
 	"internal/testbroker/faultproxy/activefaults.go", "internal/testbroker/faultproxy/lostconn.go", "internal/testbroker/faultproxy/dataqueue.go", "internal/testbroker/faultproxy/tap.go", "internal/testbroker/faultproxy/messages.go",
 	"internal/lab/detectorsim/congestion.go", "internal/lab/detectorsim/datagram.go", "internal/lab/detectorsim/detector.go", "internal/lab/detectorsim/distribution.go", "internal/lab/detectorsim/episodes.go",

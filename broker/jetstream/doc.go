@@ -1,8 +1,8 @@
 // Package jetstream serves streams to NATS clients. It has the same subjects, JSON objects and
 // error codes as nats-server's JetStream.
 //
-//	broker ═══ in-memory ═══► session ─► engine ─► stream ─► store
-//	           connection                   │         └─► consumer
+//	broker ═════════════════► session ─► engine ─► stream ─► store
+//	                                        │         └─► consumer
 //	broker ◄═══ commit to disk ◄═══ output ◄┘
 //
 // The service is a client of the broker. It subscribes to the subjects of all streams and to the
@@ -23,7 +23,6 @@
 // If a write to the store fails, the session opens the store again and continues with the same
 // consumers.
 //
-// Requests for unsupported features are refused with nats-server's error code for an invalid
-// configuration. There are two exceptions: compression and secure deletion are accepted, but have
-// no effect on the disk.
+// Requests for replicas are refused. Compression, secure deletion and persist_mode "async" are
+// accepted, but have no effect on the disk.
 package jetstream

@@ -17,6 +17,7 @@ package main
 
 import (
 	"os"
+	_ "time/tzdata" // schedules of streams need time zones, and the image has none
 
 	"github.com/spf13/cobra"
 
