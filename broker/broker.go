@@ -55,6 +55,7 @@ type Broker struct {
 
 	settings  atomic.Pointer[settings] // the current configuration; Reload replaces it
 	reloading sync.Mutex               // held by Reload, so that only one runs at a time
+	leaves    atomic.Pointer[[]*leaf]  // one for each of Config.LeafRemotes
 	accounts  accounts                 // the routing tables of all accounts
 
 	// clientWG counts the clients, wg the goroutines. Shutdown waits for both.
@@ -116,6 +117,7 @@ func Start(cfg Config) (*Broker, error) {
 	if err := b.joinParticipants(); err != nil {
 		return nil, err // joinParticipants has already shut the broker down
 	}
+	b.updateLeaves(cfg.LeafRemotes)
 	// On Linux, the poller accepts the connections to Host and Port. A goroutine accepts them on
 	// other systems, and from a Config.Listener.
 	if cfg.Listener != nil || !b.startAcceptor() {

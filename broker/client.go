@@ -38,6 +38,8 @@ type client struct {
 	// participant is set if the client is a service within the broker, such as JetStream. See
 	// Participant.
 	participant bool
+	// isHub is set if the client is the hub of a leaf node, see hub.
+	isHub bool
 
 	// Owned by the read loop.
 	in      inputBuffer

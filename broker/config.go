@@ -115,6 +115,9 @@ type Config struct {
 	// Participants are services that run inside the broker, such as streams: see package
 	// vigil/broker/jetstream. They start before clients can connect.
 	Participants []Participant
+	// LeafRemotes make the broker a leaf node of other servers. The broker connects to them in the
+	// background, and serves its own clients while they cannot be reached.
+	LeafRemotes []LeafRemote
 
 	// MonitorHost is the address that monitoring listens on. "" is 127.0.0.1. Everyone who can
 	// reach it sees the clients and their subjects.
@@ -180,7 +183,7 @@ func (c Config) WithDefaults() Config {
 	if c.MonitorPath = path.Join("/", c.MonitorPath); c.MonitorPath == "/" {
 		c.MonitorPath = ""
 	}
-	c.ConnectURLs = slices.Clone(c.ConnectURLs)
+	c.ConnectURLs, c.LeafRemotes = slices.Clone(c.ConnectURLs), slices.Clone(c.LeafRemotes)
 	c.Logger = orDefault(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
@@ -253,7 +256,7 @@ func (c Config) validate() error {
 	if c.WriteDeadline < 0 {
 		return fmt.Errorf("broker: WriteDeadline %v: want more than 0, or 0 for the default", c.WriteDeadline)
 	}
-	if err := errors.Join(c.TLS.validate(), c.validateLogins()); err != nil {
+	if err := errors.Join(c.TLS.validate(), c.validateLogins(), c.validateLeafRemotes()); err != nil {
 		return err
 	}
 	if err := c.heartbeat().Validate(); err != nil {

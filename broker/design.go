@@ -43,6 +43,9 @@
 // reload, and after a lock of package broker/internal/monitor while it creates an answer. These
 // three locks are always taken first.
 //
+// In addition, the outbox.mu of a hub is taken after routingTable.mu. So the hub learns of subscriptions
+// in the order in which they begin and end.
+//
 // No lock is held during a read or write on a connection.
 //
 // # Where a read loop waits

@@ -35,10 +35,13 @@ type route struct {
 	subject       string
 	verdict       verdict
 	noSubscribers bool           // the publisher may publish, but there are no subscribers
+	single        bool           // the only receiver is plain[0]
+	acrossLeaf    bool           // deliverAcrossLeaf must serve groups and hubs
 	request       *systemRequest // nil unless the message is a request to the broker
 	plain         []target
 	groups        []groupRoute
 	links         []accountLink // to other accounts
+	hubs          []hubRoute
 	// fan writes one copy of a message for several subscribers, see fanOut. It is nil if no
 	// subscribers share a copy, and until repeated is set. repeated is set when two
 	// consecutive messages have this route.
@@ -165,7 +168,7 @@ func (p *publisher) lookupAndCache(subject []byte) *route {
 	for _, s := range m.plain {
 		r.cost += targetCost + len(subject) + len(s.sid())
 	}
-	r.cost += len(m.groups) * (groupRouteCost + len(subject))
+	r.cost += (len(m.groups) + len(m.hubs)) * (groupRouteCost + len(subject))
 	if p.cacheBytes += r.cost; p.cacheBytes > maxCached {
 		p.emptyFullCache()
 		p.cacheBytes = r.cost
@@ -200,7 +203,12 @@ func (p *publisher) resolve(r *route, subject []byte, m *match) {
 		r.groups = append(r.groups, groupRoute{matchedGroup: g, subject: subject})
 	}
 	r.links = p.client.broker.accounts.linksOf(p.routes, subject)
-	r.noSubscribers = r.verdict == allowed && len(r.plain)+len(r.groups)+len(r.links) == 0 && !p.client.participant
+	if r.hubs = m.hubs; p.client.isHub { // a message does not return to its hub
+		r.hubs = slices.DeleteFunc(r.hubs, func(to hubRoute) bool { return to.hub.client == p.client })
+	}
+	others := len(r.groups) + len(r.links) + len(r.hubs)
+	r.single, r.acrossLeaf = len(r.plain) == 1 && others == 0, len(r.hubs) > 0 || p.client.isHub
+	r.noSubscribers = r.verdict == allowed && len(r.plain)+others == 0 && !p.client.participant
 }
 
 // publishVerdict returns whether the client may publish to a subject. If the broker itself answers

@@ -67,7 +67,7 @@ func (b *Broker) subscriber(routes *routingTable, subject []byte, needsAck bool,
 	find = func(in *routingTable, subject []byte, via *accountLink, path []*routingTable) {
 		var m match
 		in.match(subject, &m)
-		m.each(func(s *subscription) {
+		count := func(s *subscription) {
 			switch c := s.owner; {
 			case c.participant && in == routes || c.id == id || !accept(s, subject): // in another account, it can be a mirror
 				return
@@ -76,10 +76,14 @@ func (b *Broker) subscriber(routes *routingTable, subject []byte, needsAck bool,
 			default:
 				id = c.id
 			}
-			if needsAck && !s.owner.participant && !s.owner.attended.Load() {
+			if needsAck && !s.owner.participant && !s.owner.isHub && !s.owner.attended.Load() {
 				b.liveness.markAttended(s.owner, time.Now())
 			}
-		})
+		}
+		m.each(count)
+		if len(m.hubs) > 0 {
+			in.eachOfHubs(subject, count)
+		}
 		links := b.accounts.linksOf(in, subject)
 		for i := range links {
 			if l := &links[i]; via == nil || via.continuesWith(l, path) {

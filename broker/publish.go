@@ -39,8 +39,9 @@ type publisher struct {
 	noSubscribers uint64
 	// fan is set while all messages of the batch have the same route, and its subscribers can share
 	// one copy, see fanOut. Otherwise it is nil.
-	fan    *fanOut
-	mapped []byte // buffer for a subject that subjectMappings have changed
+	fan          *fanOut
+	mapped       []byte   // buffer for a subject that subjectMappings have changed
+	servedQueues []string // buffer for deliverAcrossLeaf
 	// large is set if the batch has at least largeBatch bytes.
 	large bool
 	// stallLeft is how long this batch may still wait, see stall.
@@ -146,7 +147,7 @@ func (p *publisher) route(op *wire.Op) {
 // deliverRoute delivers a message to the subscribers of its route. sender is the client that has
 // published it, or nil for a message of the broker itself.
 func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *client) {
-	if len(r.plain) == 1 && len(r.groups)+len(r.links) == 0 && r.plain[0].appendNext(op) { // the usual case
+	if r.single && r.plain[0].appendNext(op) { // the usual case
 		return
 	}
 	canShare := r.fan != nil && op.Tail != nil // stageShared builds the shared copy from Tail
@@ -170,19 +171,21 @@ func (p *publisher) deliverAll(r *route, op *wire.Op, sender *client) {
 			delivered = true
 		}
 	}
-	for i := range r.groups {
-		if p.deliverToGroup(&r.groups[i], op, sender) {
-			delivered = true
+	if r.acrossLeaf {
+		var only []byte
+		if p.client.isHub { // the hub has chosen the queue groups
+			only = op.Queue
+		}
+		delivered = p.deliverAcrossLeaf(r.groups, r.hubs, destination(op), only, op, sender) || delivered
+	} else {
+		for i := range r.groups {
+			if p.deliverToGroup(&r.groups[i], op, sender) {
+				delivered = true
+			}
 		}
 	}
-	if len(r.links) > 0 {
-		routeSubject := op.Subject
-		if sender != nil && sender.participant {
-			routeSubject = op.SID // a participant puts the destination there, see publishForParticipant
-		}
-		if p.followLinks(r.links, routeSubject, op, sender) {
-			delivered = true
-		}
+	if len(r.links) > 0 && p.followLinks(r.links, destination(op), op, sender) {
+		delivered = true
 	}
 	if !delivered {
 		p.undelivered(op, sender)

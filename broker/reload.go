@@ -21,6 +21,9 @@ import (
 //
 // If a subscription is no longer permitted, the broker ends it and sends an -ERR to the client.
 //
+// The broker connects to new LeafRemotes, and disconnects from those that were removed. It reconnects if the
+// settings or the login of a remote have changed. New certificates apply to the next connection.
+//
 // PingInterval, PingMax, MaxPending and WriteDeadline apply only to new connections. Host, Port, Name
 // and the fields for monitoring cannot change. If one of them does, or if cfg is invalid, Reload
 // returns a [*ConfigError], and the old configuration stays in effect. Reload ignores Listener,
@@ -50,6 +53,7 @@ func (b *Broker) Reload(cfg Config) error {
 	b.settings.Store(s)
 	b.liveness.configure(cfg)
 	b.reauthorizeLocked(s)
+	b.updateLeaves(cfg.LeafRemotes)
 	b.forgetUnusedAccounts(s)
 	b.closeSurplus(s.MaxConnections)
 	b.memory.setBudget(s.MemoryBudget)
@@ -88,6 +92,9 @@ func (b *Broker) reauthorizeLocked(s *settings) {
 	}
 	closeAccountSurplus(clients)
 	b.reloadAccounts()
+	for _, h := range b.hubs() {
+		h.announceLinks()
+	}
 }
 
 // checkUnchanged returns an error if cfg changes a field that cannot change while the broker runs.

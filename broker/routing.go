@@ -39,6 +39,7 @@ type routingTable struct {
 
 	mu     sync.RWMutex
 	router router
+	hubs   []*hub // empty unless the account has a LeafRemote
 	// inserts and removes count the subscriptions that were added and removed.
 	inserts, removes uint64
 }
@@ -89,6 +90,7 @@ func (t *routingTable) subscribe(c *client, op *wire.Op, limit int) (refusal str
 		t.invalidateRoutes(s.subject())
 	}
 	t.inserts++
+	t.announceLocked(s, 1)
 	c.memory.charge(s.cost())
 	return ""
 }
@@ -149,6 +151,7 @@ func (t *routingTable) endLocked(s *subscription) {
 	}
 	s.owner.memory.charge(-s.cost())
 	t.removes++
+	t.announceLocked(s, -1)
 }
 
 // removeBatch is the number of subscriptions that removeAll removes before it releases the lock for
@@ -180,6 +183,9 @@ func (t *routingTable) removeAll(c *client) {
 // match finds the subscriptions for a subject. m must be empty.
 func (t *routingTable) match(published []byte, m *match) {
 	t.mu.RLock()
+	if len(t.hubs) > 0 {
+		t.matchHubsLocked(published, m)
+	}
 	t.router.match(published, m)
 	t.mu.RUnlock()
 }

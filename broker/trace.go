@@ -125,19 +125,24 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trac
 			add(t.sub, p.deliver(t, op, p.client))
 		}
 	}
+	var served []string // queue groups
 	for i := range r.groups {
 		g := &r.groups[i]
 		s := g.choose(p.client.broker)
 		if s == nil {
 			continue
 		}
+		served = append(served, g.name)
 		if skipDelivery || p.deliverToMember(s, op, p.client) {
 			add(s, true)
 		} else if p.deliverToGroup(g, op, p.client) { // s has just unsubscribed; the trace does not name the other member
 			delivered = true
 		}
 	}
-	// Other accounts get the message, too, but the trace does not list their subscribers.
+	// Hubs and other accounts get the message, too, but the trace does not list their subscribers.
+	if len(r.hubs) > 0 && (skipDelivery || p.deliverToHubs(r.hubs, served, op.Subject, nil, op)) {
+		delivered = true
+	}
 	if len(r.links) > 0 && (skipDelivery || p.followLinks(r.links, op.Subject, op, p.client)) {
 		delivered = true
 	}

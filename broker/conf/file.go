@@ -154,6 +154,7 @@ var keyOf = strings.NewReplacer(
 	"AuthTimeout", "authorization.timeout",
 	"PinnedCerts", "pinned_certs",
 	"ConnectionTypes", "allowed_connection_types",
+	"LeafRemotes", "leafnodes.remotes",
 	"Users", "users",
 	"Accounts", "accounts",
 	"Host", "host",

@@ -80,7 +80,7 @@ var topKeys = keys{
 	{names: "default_js_domain", unsupported: "set domain in jetstream"},
 	{names: "cluster", fatal: true, unsupported: "the broker runs as a single server, and clients of other servers would miss its messages"},
 	{names: "gateway", fatal: true, unsupported: "the broker runs as a single server, and clients of other servers would miss its messages"},
-	{names: "leafnodes leaf", fatal: true, unsupported: "leaf nodes could not connect, and their messages would be missing"},
+	{names: "leafnodes leaf", read: (*reader).leafNodes},
 	{names: "mqtt", fatal: true, unsupported: "MQTT clients could not connect"},
 	{names: "mappings maps", read: func(r *reader, i item) {
 		r.file.Broker.Accounts = append(r.file.Broker.Accounts, broker.Account{Name: broker.GlobalAccount, Rules: &broker.AccountRules{Mappings: r.mappings(i)}})

@@ -89,7 +89,7 @@ func TestWrongFiles(t *testing.T) {
 		{"* websocket { port: 8080, no_tls: true, no_auth_user: a }", "websocket.no_auth_user: not supported"},
 		{"* tls { cert_file: x, key_file: y, ocsp_peer: true }", "tls.ocsp_peer: not supported"},
 		{"* cluster {\n port: 6222 }", ":1: cluster: not supported: the broker runs as a single server"},
-		{"* leafnodes { port: 7422 }", "leafnodes: not supported"},
+		{"* leafnodes { port: 7422 }", "leafnodes.port: not supported"},
 		{"* jetstream {store_dir: x}\naccounts: {SYS: {jetstream: enabled}}, system_account: SYS", ":2: accounts.SYS.jetstream: the system account cannot have streams"},
 		{"* jetstream {\n key: " + secret + " }", ":2: jetstream.key: not supported: messages would be stored unencrypted"},
 		{"* jetstream { tpm { keys_file: k } }", ":1: jetstream.tpm: not supported: messages would be stored unencrypted"},

@@ -1,0 +1,14 @@
+//go:build !linux
+
+package broker
+
+import "net"
+
+// limitUnsent limits the kernel's send buffer to the data of one second at 1 Mbit/s. A completed write then
+// shows that the peer's TCP has acknowledged recent output.
+func limitUnsent(conn *net.TCPConn) {
+	_ = conn.SetWriteBuffer(128 << 10) // if that fails, the buffer has its default size
+}
+
+// unacknowledged returns 0, because only Linux reports the bytes that the peer's TCP has not acknowledged.
+func unacknowledged(*net.TCPConn) int64 { return 0 }

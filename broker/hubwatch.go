@@ -1,0 +1,112 @@
+package broker
+
+import (
+	"net"
+	"sync/atomic"
+	"time"
+
+	"vigil/heartbeat"
+	"vigil/internal/wire"
+)
+
+// hubSocket counts the data on the connection to a hub. It is below TLS and WebSocket, so each byte is a sign
+// of life, even if its record or frame is not complete.
+type hubSocket struct {
+	net.Conn
+	tcp      *net.TCPConn // the same as Conn
+	opened   time.Time
+	lastRead atomic.Int64 // nanoseconds since opened
+	written  atomic.Int64 // bytes
+}
+
+func newHubSocket(conn *net.TCPConn) *hubSocket {
+	limitUnsent(conn)
+	return &hubSocket{Conn: conn, tcp: conn, opened: time.Now()}
+}
+
+func (s *hubSocket) Read(b []byte) (int, error) {
+	n, err := s.Conn.Read(b)
+	if n > 0 {
+		s.lastRead.Store(int64(time.Since(s.opened)))
+	}
+	return n, err
+}
+
+func (s *hubSocket) Write(b []byte) (int, error) {
+	n, err := s.Conn.Write(b)
+	s.written.Add(int64(n))
+	return n, err
+}
+
+// hubActivity is what the broker knows about the connection to a hub at one time.
+type hubActivity struct {
+	lastRead time.Time
+	// acked is the number of bytes that the hub's TCP has acknowledged. queued also includes the bytes that
+	// wait in the kernel and in the outbox.
+	acked, queued int64
+}
+
+// hubCheck decides when a hub gets a PING, and when it is stale. Received data is a sign of life. So is TCP's
+// progress with the output before an unanswered PING: the hub cannot have answered that PING yet. Progress
+// with later output does not count, because the kernel of a stopped hub acknowledges it, too.
+type hubCheck struct {
+	detector heartbeat.Schedule
+	// pinged is when the first PING after the last received data was sent, or zero. beforePing is the amount
+	// of output before it, in bytes.
+	pinged     time.Time
+	beforePing int64
+	acked      int64 // at the last step
+}
+
+// progressInterval is how often TCP's progress is read while a PING waits behind other output.
+const progressInterval = 100 * time.Millisecond
+
+// step returns what to do now, and when to call it again.
+func (c *hubCheck) step(now time.Time, a hubActivity) (action heartbeat.Action, next time.Time) {
+	c.detector.Heard(a.lastRead)
+	if a.lastRead.After(c.pinged) {
+		c.pinged, c.beforePing = time.Time{}, 0
+	}
+	if c.acked < a.acked && a.acked < c.beforePing {
+		c.detector.Heard(now)
+	}
+	c.acked = a.acked
+	if action = c.detector.Step(now); action == heartbeat.Probe && c.pinged.IsZero() {
+		c.pinged, c.beforePing = now, a.queued
+	}
+	next = c.detector.Next()
+	if soon := now.Add(progressInterval); a.acked < c.beforePing && soon.Before(next) {
+		next = soon
+	}
+	return action, next
+}
+
+// watchUntil sends PINGs to a silent hub, and closes the connection if the hub is stale. It returns after that,
+// or when ended is closed.
+func (h *hub) watchUntil(ended <-chan struct{}) {
+	check := hubCheck{detector: heartbeat.NewSchedule(heartbeat.Within(h.settings.detectionTime()), time.Now())}
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for s := h.raw; ; {
+		select {
+		case <-ended:
+			return
+		case <-timer.C:
+		}
+		written := s.written.Load()
+		action, next := check.step(time.Now(), hubActivity{
+			lastRead: s.opened.Add(time.Duration(s.lastRead.Load())),
+			acked:    written - unacknowledged(s.tcp),
+			queued:   written + int64(h.out.pendingBytes()),
+		})
+		switch action {
+		case heartbeat.Dead:
+			h.close(staleConnection)
+			return
+		case heartbeat.Probe:
+			h.rtt.pingSent()
+			h.out.sendFirst(append(getBuffer(minBuffer), wire.PingLine...))
+		}
+		timer.Reset(time.Until(next))
+	}
+}

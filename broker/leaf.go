@@ -1,0 +1,176 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"vigil/auth"
+)
+
+// leaf keeps the broker connected to the hub of one LeafRemote. The parts are:
+//
+//	leafconfig.go     LeafRemote and its checks
+//	leaf.go           chooses the next server, and applies a reload
+//	leafdial.go       connects and logs in
+//	hub.go            one connection: reads and handles the hub's operations
+//	hubinterest.go    the subscriptions of both sides
+//	hubroute.go       sends messages to the hub
+//	hubwatch.go       detects that the hub is stale
+type leaf struct {
+	// Fixed after construction.
+	broker *Broker
+	stop   context.CancelFunc
+	done   chan struct{} // closed when run has returned
+
+	remote atomic.Pointer[LeafRemote] // a reload may replace its login and certificates
+	// hub is the current connection. It is nil until both sides know each other's subscriptions.
+	hub atomic.Pointer[hub]
+
+	// Owned by run.
+	configured, announced []hubAddress
+}
+
+const (
+	// When all addresses have failed, the leaf waits before it tries them again: for about
+	// leafRetryFirst, and twice as long after each further round, up to leafRetryLast.
+	leafRetryFirst = 100 * time.Millisecond
+	leafRetryLast  = time.Second
+	// leafRetryRefused is the wait after a loop or a permissions violation, as in nats-server. The next
+	// connection would probably end in the same way, and could duplicate messages until then.
+	leafRetryRefused = 30 * time.Second
+	// maxAnnounced limits the addresses that the leaf learns from the hub.
+	maxAnnounced = 64
+)
+
+// updateLeaves starts and stops leaves, so that there is one for each remote. Only Start and Reload call it.
+func (b *Broker) updateLeaves(remotes []LeafRemote) {
+	next := make([]*leaf, len(remotes))
+	for _, l := range b.allLeaves() {
+		i := slices.IndexFunc(remotes, func(r LeafRemote) bool { return r.sameSettings(l.remote.Load()) })
+		if i >= 0 && l.keepsLogin(remotes[i].Auth) {
+			l.remote.Store(&remotes[i])
+			next[i] = l
+			continue
+		}
+		l.stop()
+		<-l.done // two connections to the same hub would be a loop
+	}
+	for i := range remotes {
+		if next[i] == nil {
+			next[i] = b.startLeaf(&remotes[i])
+		}
+	}
+	b.leaves.Store(&next)
+}
+
+func (b *Broker) allLeaves() []*leaf {
+	if leaves := b.leaves.Load(); leaves != nil {
+		return *leaves
+	}
+	return nil
+}
+
+// hubs returns the connections to hubs.
+func (b *Broker) hubs() (hubs []*hub) {
+	for _, l := range b.allLeaves() {
+		if h := l.hub.Load(); h != nil {
+			hubs = append(hubs, h)
+		}
+	}
+	return hubs
+}
+
+// keepsLogin reports whether method gives the login of the current connection. It also returns true if
+// there is no connection, or if method fails: the leaf could not connect again.
+func (l *leaf) keepsLogin(method auth.Method) bool {
+	h := l.hub.Load()
+	if h == nil {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(l.broker.lifetime, l.remote.Load().detectionTime())
+	defer cancel()
+	login, err := hubLogin(ctx, method, h.addr.url.User, h.info.Nonce)
+	return err != nil || login == h.sentLogin
+}
+
+func (b *Broker) startLeaf(remote *LeafRemote) *leaf {
+	ctx, stop := context.WithCancel(b.lifetime)
+	l := &leaf{broker: b, stop: stop, done: make(chan struct{})}
+	l.remote.Store(remote)
+	l.configured, _ = remote.addresses() // the configuration was checked
+	// This goroutine ends with ctx. Shutdown and updateLeaves wait for it.
+	b.wg.Go(func() {
+		defer close(l.done)
+		l.run(ctx)
+	})
+	return l
+}
+
+// run connects to one address after the other, until ctx is done.
+func (l *leaf) run(ctx context.Context) {
+	address, failures, retry := l.configured[0], 0, leafRetryFirst
+	logged := make(map[string]bool) // the kinds of failure since the last connection
+	for ctx.Err() == nil {
+		h, err := l.connect(ctx, address)
+		if err == nil {
+			err = h.serve(ctx)
+		}
+		if h != nil && h.ready {
+			clear(logged)
+			if time.Since(h.connectedAt) > leafRetryLast { // otherwise the hub may close each connection at once
+				failures, retry = -1, leafRetryFirst
+			}
+		} else if kind := failureKind(address, err); ctx.Err() == nil && !logged[kind] && len(logged) < maxAnnounced {
+			logged[kind] = true
+			l.broker.log.Warn("cannot connect to the hub", "account", l.remote.Load().account(), "hub", address.url.Host, "error", err)
+		}
+		all := slices.Concat(l.configured, l.announced)
+		address = all[(slices.IndexFunc(all, func(a hubAddress) bool { return a.url.Host == address.url.Host })+1)%len(all)]
+		var wait time.Duration
+		if failures++; errors.Is(err, errLoop) || errors.Is(err, errHubPermissions) {
+			wait = leafRetryRefused
+		} else if failures >= len(all) {
+			wait, failures, retry = retry/2+rand.N(retry), 0, min(2*retry, leafRetryLast)
+		}
+		select {
+		case <-time.After(wait):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// failureKind returns a string that is the same for repeated failures. So it omits the local port.
+func failureKind(address hubAddress, err error) string {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
+		err = op.Err
+	}
+	return address.url.Host + " " + err.Error()
+}
+
+// learn records the servers of the hub's cluster. They get the login of the address from, and TLS if
+// encrypted is set. The hub announces no addresses for WebSocket.
+func (l *leaf) learn(hosts []string, from hubAddress, encrypted bool) {
+	if len(hosts) == 0 || from.isWebSocket() {
+		return
+	}
+	l.announced = nil
+	for _, host := range hosts[:min(len(hosts), maxAnnounced)] {
+		name, _, err := net.SplitHostPort(host)
+		if err != nil || slices.ContainsFunc(slices.Concat(l.configured, l.announced), func(a hubAddress) bool { return a.url.Host == host }) {
+			continue
+		}
+		u := *from.url
+		if u.Host = host; encrypted {
+			u.Scheme = "tls"
+		}
+		if net.ParseIP(name) != nil && net.ParseIP(from.tlsName) == nil { // few certificates have IP addresses
+			name = from.tlsName
+		}
+		l.announced = append(l.announced, hubAddress{&u, name})
+	}
+}

@@ -1,0 +1,235 @@
+package broker
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/url"
+	"strings"
+	"time"
+
+	"vigil/auth"
+	"vigil/internal/wire"
+)
+
+// hubInfo is the INFO of a hub.
+type hubInfo struct {
+	Name         string   `json:"server_name"`
+	Domain       string   `json:"domain"`
+	JetStream    bool     `json:"jetstream"`
+	Nonce        string   `json:"nonce"`
+	Headers      bool     `json:"headers"`
+	MaxPayload   int      `json:"max_payload"`
+	TLSRequired  bool     `json:"tls_required"`
+	TLSAvailable bool     `json:"tls_available"`
+	LeafURLs     []string `json:"leafnode_urls"`
+	// A hub with InfoOnConnect sets ConnectInfo in the INFO that confirms the login.
+	InfoOnConnect bool `json:"info_on_connect"`
+	ConnectInfo   bool `json:"connect_info"`
+	// Import has the subjects that the leaf may receive, and Export those that it may send.
+	Import Subjects `json:"import"`
+	Export Subjects `json:"export"`
+}
+
+// leafConnect is the CONNECT of a leaf node. It must have no "lang": the hub would take the leaf for a client.
+type leafConnect struct {
+	leafLogin
+	Version  string `json:"version"`
+	ServerID string `json:"server_id"`
+	Name     string `json:"name"`
+	// The hub marks the leaf's subscriptions with Cluster, so that none of its servers sends them back.
+	Cluster     string   `json:"cluster"`
+	Account     string   `json:"remote_account"`
+	Headers     bool     `json:"headers"`
+	JetStream   bool     `json:"jetstream,omitempty"`
+	Domain      string   `json:"domain,omitempty"`
+	DenyImports []string `json:"deny_pub,omitempty"`
+}
+
+type leafLogin struct {
+	User      string `json:"user,omitempty"`
+	Password  string `json:"pass,omitempty"`
+	Token     string `json:"auth_token,omitempty"`
+	NKey      string `json:"nkey,omitempty"`
+	JWT       string `json:"jwt,omitempty"`
+	Signature string `json:"sig,omitempty"`
+}
+
+// hubLogin returns the login from method and from the user of a URL. Both may be nil.
+func hubLogin(ctx context.Context, method auth.Method, user *url.Userinfo, nonce string) (login leafLogin, err error) {
+	if method != nil {
+		id, err := method(ctx, nonce)
+		if err != nil {
+			return login, err
+		}
+		login = leafLogin{id.User, id.Password, id.Token, id.NKey, id.JWT, id.Signature}
+	}
+	if user != nil {
+		var hasPassword bool
+		login.User = user.Username()
+		if login.Password, hasPassword = user.Password(); !hasPassword {
+			login.Token = login.User
+		}
+	}
+	return login, nil
+}
+
+// hubHandshake is a connection to a hub until the login is confirmed.
+type hubHandshake struct {
+	addr      hubAddress
+	raw       *hubSocket
+	stream    net.Conn // raw, or TLS and WebSocket on top of it
+	encrypted bool
+	info      hubInfo
+	sentLogin leafLogin
+	unread    []byte // received after the last INFO
+}
+
+// connect connects to a hub and logs in.
+func (l *leaf) connect(ctx context.Context, address hubAddress) (*hub, error) {
+	remote := l.remote.Load()
+	dialer := net.Dialer{Timeout: remote.detectionTime(), KeepAlive: -1}
+	conn, err := dialer.DialContext(ctx, "tcp", address.url.Host)
+	if err != nil {
+		return nil, err
+	}
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	socket := newHubSocket(conn.(*net.TCPConn))
+	s := &hubHandshake{addr: address, raw: socket, stream: socket}
+	if err = s.open(remote); err == nil {
+		err = s.logIn(ctx, remote, &l.broker.info)
+	}
+	if err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	_ = conn.SetDeadline(time.Time{}) // if the connection is closed, the first read fails
+	l.learn(s.info.LeafURLs, address, s.encrypted)
+	return newHub(l, remote, s), nil
+}
+
+// beginStep sets the deadline for the next step of the handshake.
+func (s *hubHandshake) beginStep(remote *LeafRemote) {
+	_ = s.raw.SetDeadline(time.Now().Add(remote.detectionTime())) // fails only if the step fails, too
+}
+
+// open reads the first INFO, and sets up TLS and WebSocket before or after it.
+func (s *hubHandshake) open(remote *LeafRemote) (err error) {
+	scheme, webSocket := s.addr.url.Scheme, s.addr.isWebSocket()
+	wantsTLS := remote.TLS != nil || scheme == "tls" || scheme == "wss"
+	if remote.HandshakeFirst || webSocket && wantsTLS {
+		if err := s.encrypt(remote); err != nil {
+			return err
+		}
+	}
+	s.beginStep(remote)
+	if webSocket {
+		if s.stream, err = remote.WebSocket(s.stream, s.addr.url); err != nil {
+			return err
+		}
+	}
+	switch err := s.readInfo(); {
+	case err != nil:
+		return fmt.Errorf("no INFO: %w", err)
+	case !s.info.Headers:
+		return errors.New("not supported: a hub without headers")
+	case s.encrypted || webSocket || !wantsTLS && !s.info.TLSRequired:
+		return nil
+	case !s.info.TLSRequired && !s.info.TLSAvailable:
+		return errors.New("the remote requires TLS, and the hub does not offer it")
+	}
+	return s.encrypt(remote)
+}
+
+func (s *hubHandshake) encrypt(remote *LeafRemote) error {
+	cfg := new(tls.Config)
+	if remote.TLS != nil {
+		cfg = remote.TLS.Clone()
+	}
+	cfg.ServerName = orDefault(cfg.ServerName, s.addr.tlsName)
+	if verify := cfg.VerifyConnection; verify != nil { // crypto/tls passes no name for an IP address
+		cfg.VerifyConnection = func(state tls.ConnectionState) error {
+			state.ServerName = cfg.ServerName
+			return verify(state)
+		}
+	}
+	conn := tls.Client(s.raw, cfg)
+	s.stream, s.encrypted = conn, true
+	// What has arrived in plain text could be forged. The hub repeats its addresses after the login.
+	s.unread, s.info.LeafURLs = nil, nil
+	s.beginStep(remote)
+	if err := conn.Handshake(); err != nil {
+		return fmt.Errorf("TLS handshake: %w", err)
+	}
+	return nil
+}
+
+// logIn sends CONNECT, and waits for the INFO that confirms it.
+func (s *hubHandshake) logIn(ctx context.Context, remote *LeafRemote, own *wire.InfoLine) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, remote.detectionTime())
+	defer cancel()
+	nonce := s.info.Nonce
+	if s.sentLogin, err = hubLogin(ctx, remote.Auth, s.addr.url.User, nonce); err != nil {
+		return fmt.Errorf("login: %w", err)
+	}
+	connect, _ := json.Marshal(leafConnect{ // cannot fail with these types
+		leafLogin: s.sentLogin, Version: Version, ServerID: own.ServerID, Name: own.ServerName, Cluster: own.ServerName,
+		Account: remote.account(), Headers: true, JetStream: own.JetStream, Domain: own.Domain, DenyImports: remote.DenyImports,
+	})
+	s.beginStep(remote)
+	_, err = fmt.Fprintf(s.stream, "CONNECT %s\r\n", connect)
+	for confirmed := false; err == nil && !confirmed; confirmed = s.info.ConnectInfo || !s.info.InfoOnConnect {
+		err = s.readInfo()
+	}
+	if err != nil {
+		return fmt.Errorf("login: %w", err)
+	}
+	s.info.Nonce = nonce
+	return nil
+}
+
+// readInfo reads up to the next INFO, and adds its fields to s.info.
+func (s *hubHandshake) readInfo() error {
+	parser := wire.NewHubParser(-1)
+	var op wire.Op
+	for buf := make([]byte, minBuffer); ; {
+		n, err := parser.Next(s.unread, &op)
+		s.unread = s.unread[n:]
+		switch {
+		case err != nil:
+			return err
+		case n == 0:
+			if n, err = io.ReadAtLeast(s.stream, buf, 1); err != nil {
+				return err
+			}
+			s.unread = append(s.unread, buf[:n]...)
+		case op.Kind == wire.Info:
+			return json.Unmarshal(op.Arg, &s.info)
+		case op.Kind == wire.Err:
+			return hubError(op.Arg)
+		case op.Kind == wire.OK:
+			return errors.New("this is a port for clients, not for leaf nodes")
+		}
+	}
+}
+
+var (
+	errLoop           = errors.New("the leaf nodes form a loop")
+	errHubPermissions = errors.New("the hub does not permit a subject")
+)
+
+// hubError returns the error for a hub's -ERR.
+func hubError(arg []byte) error {
+	text := fmt.Sprintf("%.200s", arg)
+	switch {
+	case strings.Contains(text, "Loop detected"):
+		return fmt.Errorf("%w: %s", errLoop, text)
+	case strings.Contains(text, "Permissions Violation"):
+		return fmt.Errorf("%w: %s", errHubPermissions, text)
+	}
+	return fmt.Errorf("the hub sent -ERR %s", text)
+}
