@@ -49,7 +49,7 @@ func (l *Log) level(e connection.Event) slog.Level {
 	case connection.EventPromise:
 		bad = e.Promise.Broken
 	case connection.EventSlowConsumer, connection.EventDropped, connection.EventNoReceiver,
-		connection.EventServerError, connection.EventReplayFailed:
+		connection.EventServerError, connection.EventReplayFailed, connection.EventStoreDelayed:
 		bad = true
 	case connection.EventClosed:
 		if gaveUpError(e) != nil {
