@@ -78,9 +78,7 @@ func newConn(cl *Client, nc net.Conn, s server) *conn {
 	c.unconfirmed.limit = cl.cfg.KeepUnconfirmed
 	c.stream = &liveness.Socket{Conn: nc, Activity: c.Activity}
 	c.tls, _ = nc.(*tls.Conn) // Config.Dial may return a TLS connection
-	if cl.cfg.resolves {
-		liveness.LimitSendBuffer(nc, c.Activity)
-	}
+	liveness.LimitSendBuffer(nc, c.Activity)
 	c.in.init()
 	return c
 }

@@ -195,7 +195,7 @@ func (cl *Client) dialAddress(ctx context.Context, a *attempt, address string) r
 	if a.connected != nil {
 		a.connected()
 	}
-	if a.progressTimeout > DefaultAttemptTimeout && cl.cfg.resolves {
+	if a.progressTimeout > DefaultAttemptTimeout {
 		// The client may wait long for INFO, and sends nothing before it. Without keep-alive, it would not detect that
 		// the host was restarted meanwhile.
 		defer keepAlive(nc)()
