@@ -67,6 +67,9 @@ const (
 	// Config.NeedReceiver emit it. Sets Subject (of the first message), Unconfirmed, AtRisk and Err (most often
 	// publisher.ErrNoReceiver).
 	EventNoReceiver
+	// EventStoreDelayed: JetStream is not available, and Store sends a message again. Only publishers emit it, at most
+	// once a second. Sets Subject and Err.
+	EventStoreDelayed
 )
 
 var eventNames = [...]string{
@@ -75,6 +78,7 @@ var eventNames = [...]string{
 	EventLameDuck: "lame duck", EventSlowConsumer: "slow consumer",
 	EventServerError: "server error", EventPromise: "promise", EventDropped: "dropped", EventClosed: "closed",
 	EventCaughtUp: "caught up", EventReplayFailed: "replay failed", EventNoReceiver: "no receiver",
+	EventStoreDelayed: "store delayed",
 }
 
 // String returns the kind in lower case: "connected".
@@ -229,7 +233,7 @@ func (e Event) String() string {
 			fmt.Fprintf(&b, "; but: %s", strings.ReplaceAll(e.Err.Error(), "\n", "; "))
 		}
 		e.writeUnconfirmed(&b)
-	case EventSlowConsumer, EventReplayFailed:
+	case EventSlowConsumer, EventReplayFailed, EventStoreDelayed:
 		fmt.Fprintf(&b, ": %s: %v", e.Subject, e.Err)
 	case EventNoReceiver:
 		fmt.Fprintf(&b, ": %s: %v: %v", e.Subject, e.Unconfirmed, e.Err)

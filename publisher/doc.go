@@ -12,7 +12,7 @@
 //	reply, err := pub.Request(ctx, "price.of", []byte("apples"))
 //
 // It works with Vigil's broker and with every other NATS server or cluster. To receive messages, use package
-// subscriber.
+// subscriber. [From] returns a Publisher that sends on the connection of a subscriber.
 //
 // # Has the message arrived?
 //

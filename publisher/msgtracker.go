@@ -165,16 +165,16 @@ func (t *msgTracker) markFailed(m *trackedMsg, why error, now time.Time) {
 // is too large, or its subject is not allowed.
 func isPermanent(err error) bool {
 	answer, isAnswer := errors.AsType[*jsapi.Error](err)
-	refused := isAnswer && !isTemporary(answer)
+	refused := isAnswer && !mayBeStoredLater(answer)
 	_, large := errors.AsType[*connection.PayloadError](err)
 	_, notAllowed := errors.AsType[*connection.PermissionError](err)
 	return refused || large || notAllowed
 }
 
-// isTemporary reports whether a message may be stored in a later attempt: JetStream is not available at the moment, or
-// the stream is still storing an earlier copy of the message.
-func isTemporary(e *jsapi.Error) bool {
-	return e.Code == wire.StatusNoResponders || e.ErrCode == jsapi.ErrUnderWay
+// mayBeStoredLater reports whether a message may be stored in a later attempt. That includes a full stream: Publish has
+// returned already, so the message would be lost if the tracker did not keep it.
+func mayBeStoredLater(e *jsapi.Error) bool {
+	return e.Code == wire.StatusNoResponders || jsapi.IsTemporary(e)
 }
 
 // noResponders handles the broker's status 503 for a message: there are no subscribers.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"iter"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"vigil/connection"
@@ -36,12 +37,17 @@ type Publisher struct {
 	requests      openRequests
 	ids           ids
 	receiverCheck *receiverCheck // nil without Config.NeedReceiver
+	subscriber    Subscriber     // owns client; nil unless From has made the Publisher
+
+	hasStored     atomic.Bool  // a stream has stored a message for Store
+	storeReported atomic.Int64 // time of the last EventStoreDelayed, in Unix seconds
 
 	headers sync.Pool // buffers (*[]byte) in which header blocks are encoded
 }
 
 // Msg is a message to publish, a received reply, or one of Event.AtRisk. It has the fields Subject, Reply (the
-// subject for a reply, empty if none is expected), Header (may be nil) and Data.
+// subject for a reply, empty if none is expected), Header (may be nil) and Data. The method Message of a
+// subscriber.Msg returns it as a Msg.
 type Msg = connection.Message
 
 // Connect connects to a broker and returns when the connection is established. After that, the Publisher reconnects
@@ -209,7 +215,11 @@ func (p *Publisher) Status() Status { return p.client.Status() }
 func (p *Publisher) Stats() ConnectionStats { return p.client.Stats() }
 
 // Report returns Status and Stats in the form that package health uses. It does not wait.
-func (p *Publisher) Report() connection.Report { return p.client.Report() }
+func (p *Publisher) Report() connection.Report {
+	r := p.client.Report()
+	r.Client = "publisher" // with From, two reports with the same labels would make the metrics invalid
+	return r
+}
 
 // Events returns an iterator over the events from now on. It ends after EventClosed, or when ctx ends. For a second
 // range loop, call Events again.
@@ -219,8 +229,12 @@ func (p *Publisher) Events(ctx context.Context) iter.Seq[Event] { return p.clien
 func (p *Publisher) Done() <-chan struct{} { return p.client.Done() }
 
 // Drain waits until the broker has processed everything published, and then closes the Publisher. If ctx ends first,
-// Drain closes the Publisher at once and returns an *UnsentError with the number of messages left.
+// Drain closes the Publisher at once and returns an *UnsentError with the number of messages left. For a Publisher
+// from [From], it is the same as the subscriber's Drain.
 func (p *Publisher) Drain(ctx context.Context) error {
+	if p.subscriber != nil {
+		return p.subscriber.Drain(ctx)
+	}
 	err := p.client.Settle(ctx) // waits until the broker has received everything
 	if err == nil {
 		err = p.client.Refused() // messages that the broker did not allow
@@ -237,8 +251,11 @@ func (p *Publisher) Drain(ctx context.Context) error {
 
 // Close waits until the broker has processed everything published, but not longer than Config.CloseTimeout, and then
 // closes the Publisher. Without a connection it does not wait. It returns an *UnsentError if messages are left. A
-// second Close returns nil.
+// second Close returns nil. For a Publisher from [From], it is the same as the subscriber's Close.
 func (p *Publisher) Close() error {
+	if p.subscriber != nil {
+		return p.subscriber.Close()
+	}
 	s := p.client.Status()
 	unfinished := s.Queued.Messages > 0 || s.Unconfirmed.Messages > 0 || p.receiverCheck != nil
 	connected := s.State == StateConnected || s.State == StateSuspect

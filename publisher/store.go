@@ -34,8 +34,14 @@ const (
 // deadline. Many goroutines may call it at the same time.
 //
 // If no answer arrives, for example because the connection is lost, the message is sent again. It has a Nats-Msg-Id
-// header, so the stream keeps only one copy if both arrive within its duplicate window, usually 2 min. Store returns
-// an error that wraps ErrNoStream if there is no stream.
+// header, so the stream keeps only one copy if both arrive within its duplicate window, usually 2 min.
+//
+// If the stream refuses the message, for example because it is full, Store returns an error that wraps a
+// *JetStreamError at once. If there is no stream, the error wraps ErrNoStream.
+//
+// While JetStream is not available, Store tries again until ctx ends, and an EventStoreDelayed has the reason. A
+// cluster may be electing a leader, or the hub of a leaf node may be down. A leaf node that cannot reach the JetStream
+// API answers in the same way if there is no stream, so Store waits in that case, too.
 func (p *Publisher) Store(ctx context.Context, subject string, data []byte) (Stored, error) {
 	return p.StoreMsg(ctx, &Msg{Subject: subject, Data: data})
 }
@@ -49,26 +55,34 @@ func (p *Publisher) StoreMsg(ctx context.Context, m *Msg) (Stored, error) {
 		}
 		withID.Header.Set(idHeader, p.ids.text())
 	}
-	var last error              // the last error that a stream or JetStream has sent
+	var last error              // why JetStream was not available
 	noStreamSince := time.Now() // since then, the broker has reported only "no responders"
 	for {
 		s, err := p.tryStore(ctx, withID)
 		answer, isAnswer := errors.AsType[*jsapi.Error](err)
-		if isAnswer {
-			last = err
-		}
 		switch {
 		case err == nil:
+			p.hasStored.Store(true)
 			return s, nil
+		case isAnswer && !jsapi.IsTemporary(answer):
+			return Stored{}, clienterr.Doing("publisher", "store "+m.Subject, err)
+		case isAnswer && ctx.Err() == nil:
+			last, noStreamSince = err, time.Now()
+			p.reportDelay(m.Subject, last)
 		case ctx.Err() != nil && last != nil:
 			return Stored{}, fmt.Errorf("publisher: store %s: %w; the last answer was: %w", m.Subject, ctx.Err(), last)
 		case ctx.Err() != nil:
 			return Stored{}, fmt.Errorf("publisher: store %s: %w", m.Subject, ctx.Err())
 		case errors.Is(err, ErrNoResponders):
-			if time.Since(noStreamSince) >= p.noStreamTimeout(ctx, m.Subject) {
+			timeout, why := p.noStreamTimeout(ctx, m.Subject)
+			if why != nil {
+				last = why
+				p.reportDelay(m.Subject, last)
+			}
+			if time.Since(noStreamSince) >= timeout {
 				return Stored{}, fmt.Errorf("publisher: store %s: %w; add one, for example: nats stream add NAME --subjects '%s'", m.Subject, ErrNoStream, m.Subject)
 			}
-		case errors.Is(err, context.DeadlineExceeded), isAnswer && isTemporary(answer):
+		case errors.Is(err, context.DeadlineExceeded):
 			// There may be a stream after all, so the wait for ErrNoStream starts again.
 			noStreamSince = time.Now()
 		default:
@@ -81,21 +95,35 @@ func (p *Publisher) StoreMsg(ctx context.Context, m *Msg) (Stored, error) {
 	}
 }
 
+// reportDelay emits an EventStoreDelayed, unless there was one in this second. Thousands of calls may wait together.
+func (p *Publisher) reportDelay(subject string, why error) {
+	if now := time.Now(); p.storeReported.Swap(now.Unix()) != now.Unix() {
+		p.client.EmitOpen(Event{Kind: EventStoreDelayed, At: now, Subject: subject, Err: why})
+	}
+}
+
+// noLimit is the result of noStreamTimeout if Store must try until its context ends.
+const noLimit = time.Duration(math.MaxInt64)
+
 // noStreamTimeout returns how long the broker must report "no responders" before Store returns ErrNoStream. It asks
-// the JetStream API which stream holds the subject. If there is no such stream, the result is 0.
-func (p *Publisher) noStreamTimeout(ctx context.Context, subject string) time.Duration {
+// the JetStream API which stream holds the subject. If there is no such stream, the result is 0. why is
+// the reason if JetStream is not available.
+func (p *Publisher) noStreamTimeout(ctx context.Context, subject string) (timeout time.Duration, why error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	request, err := json.Marshal(map[string]string{"subject": subject})
 	if err != nil {
-		return noStreamAfter
+		return noStreamAfter, nil
 	}
 	reply, err := p.Request(ctx, jsapi.StreamNames, request)
 	if _, refused := errors.AsType[*PermissionError](err); refused {
-		return electionTime
+		return electionTime, jsapi.ErrAway
 	}
 	if errors.Is(err, ErrNoResponders) {
-		return noStreamAfter
+		if p.hasStored.Load() || p.client.HasPeers() {
+			return noLimit, jsapi.ErrAway
+		}
+		return noStreamAfter, nil
 	}
 	var names jsapi.Names
 	if err == nil {
@@ -103,9 +131,12 @@ func (p *Publisher) noStreamTimeout(ctx context.Context, subject string) time.Du
 	}
 	noStream := err == nil && len(names.Streams) == 0
 	if noStream || jsapi.Is(err, jsapi.ErrNotEnabled, jsapi.ErrDisabled) {
-		return 0
+		return 0, nil
 	}
-	return math.MaxInt64 // a stream exists, or the cluster is electing a leader: try until ctx ends
+	if answer, ok := errors.AsType[*jsapi.Error](err); ok {
+		return noLimit, answer // for example, the cluster is electing a leader
+	}
+	return noLimit, jsapi.ErrAway // the stream exists, or the API does not answer
 }
 
 // tryStore publishes the message once, and waits for the answer of the stream.

@@ -4,6 +4,7 @@ import (
 	"vigil/connection"
 	"vigil/heartbeat"
 	"vigil/internal/client/clienterr"
+	"vigil/internal/client/jsapi"
 	"vigil/internal/wire"
 )
 
@@ -31,6 +32,7 @@ const (
 	EventPromise      = connection.EventPromise      // the network became too slow or lossy to detect a dead broker in time, or recovered
 	EventDropped      = connection.EventDropped      // messages that Publish accepted will not be sent
 	EventNoReceiver   = connection.EventNoReceiver   // there was no subscriber to the subject of messages
+	EventStoreDelayed = connection.EventStoreDelayed // JetStream is not available, and Store tries again
 	EventClosed       = connection.EventClosed       // the last event
 )
 
@@ -138,6 +140,10 @@ type PermissionError = connection.PermissionError
 // UnsentError has the number of messages that were not confirmed when the Publisher was closed. See
 // [connection.UnsentError].
 type UnsentError = connection.UnsentError
+
+// JetStreamError is an error in an answer of JetStream, for example that a stream is full. It has the fields Code
+// (like an HTTP status), ErrCode (nats-server's number for this error) and Description.
+type JetStreamError = jsapi.Error
 
 // Errors to compare with errors.Is. Package connection explains them, under the same names.
 var (

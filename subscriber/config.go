@@ -111,14 +111,21 @@ type Config struct {
 	// Connect.
 	IgnoreAnnounced bool
 
-	// NoEcho keeps the messages that this Subscriber sends with Respond away from its own subscriptions.
+	// NoEcho keeps the messages that this Subscriber sends with Respond, or through publisher.From, away from its
+	// own subscriptions.
 	NoEcho bool
 
 	// Dial opens the connection to the broker. It must return when its context ends. It may be called again while an
 	// earlier call has not returned. Nil is TCP.
 	//
-	// The address is the host and port of the URL. If the host name has several addresses, Dial must choose one that
-	// works. Without a Dial, the client tries them all.
+	// The address is the host and port of a URL, or of a discovered server. The client does not look up the host name,
+	// since a proxy may need it. If the name has several IP addresses, Dial must choose one that works. Dial has 2 s
+	// or more to return, or AttemptTimeout if that is set.
+	//
+	// The client treats a *net.TCPConn from Dial like one of its own: it limits the data that the kernel queues, and
+	// reads the state of TCP. If you wrap the connection, give the wrapper a method NetConn() net.Conn, as *tls.Conn
+	// has. Otherwise Status().TCP.Known is false: the client then cannot distinguish a paused broker from a lost
+	// host, and on a slow network its PINGs may wait too long in the kernel.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 

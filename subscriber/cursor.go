@@ -17,6 +17,7 @@ import (
 type cursor struct {
 	// Fixed after construction.
 	durable bool // the consumer is durable: the broker keeps the position, and delivers unacked messages again
+	start   startPosition
 
 	unacked unackedMsgs // of a durable consumer
 
@@ -25,7 +26,9 @@ type cursor struct {
 	lastSeq       uint64    // sequence of the last message received, or 0
 	lastStored    int64     // when the broker stored that message, in Unix ns; before the first one, when we started
 	checkedSeq    uint64    // up to this sequence, the stream has no more messages for us
+	historyEnd    uint64    // the last sequence when we started; gaps before it may be from messages that were deleted earlier
 	gapUnknown    bool      // it is unknown how many messages after checkedSeq were lost: do not count them
+	byTime        bool      // only lastStored is valid until the next message: after FromTime, or if the stream has lost its end
 	wholeStream   bool      // the subscription covers all subjects of the stream
 	keepsAcked    bool      // the stream keeps messages after they were acked
 	noStream      bool      // the stream did not exist when we started, so all its messages are new
@@ -50,7 +53,6 @@ type cursor struct {
 	late           int64  // messages of the backlog that have arrived
 	dropped        uint64 // maximum number of messages that the stream dropped before we received them
 	recreated      bool   // the stream was deleted and created again
-	truncated      bool   // the broker has lost the end of the stream, and no new message has arrived since
 }
 
 // addRequest counts a pull request.
@@ -100,25 +102,19 @@ func (c *cursor) consumerConfig(s *jsapi.Stream, existing *jsapi.Consumer) jsapi
 		}
 		c.countDropped(s)
 		return config
-	case !c.reportsCatchUp && c.noStream: // the stream is newer than the subscription, and so are all its messages
+	case !c.reportsCatchUp && c.noStream && c.start.kind == atEnd: // the stream is newer than the subscription, and so are all its messages
 		c.gapUnknown = true
 		config.DeliverPolicy = jsapi.DeliverAll
 		return config
-	case !c.reportsCatchUp: // start with new messages, and take the end of the stream as the position
-		c.checkedSeq, c.lastStored = s.State.LastSeq, s.Timestamp.UnixNano()
-		config.StartSeq = c.checkedSeq + 1
-		return config
+	case !c.reportsCatchUp:
+		return c.moveToStart(s)
 	case isNewStream:
 		c.recreated, c.gapUnknown = true, true
-		c.lastSeq, c.lastStored, c.checkedSeq = 0, 0, 0
+		c.lastSeq, c.lastStored, c.checkedSeq, c.historyEnd = 0, 0, 0, 0
 		config.DeliverPolicy = jsapi.DeliverAll // all its messages are newer than our last one
 		return config
-	case c.truncated || s.State.LastSeq < c.checkedSeq: // sequences are used again, so start at a time
-		c.truncated, c.gapUnknown = true, true
-		c.lastSeq, c.checkedSeq = 0, 0
-		startTime := time.Unix(0, c.lastStored+1).UTC()
-		config.DeliverPolicy, config.StartTime = jsapi.DeliverTime, &startTime
-		return config
+	case c.byTime || s.State.LastSeq < c.checkedSeq: // the stream may have lost its end, and use sequences again
+		return c.startByTime()
 	}
 	c.countDropped(s)
 	config.StartSeq = c.checkedSeq + 1
@@ -126,6 +122,21 @@ func (c *cursor) consumerConfig(s *jsapi.Stream, existing *jsapi.Consumer) jsapi
 		c.expectsLast, config.StartSeq = true, c.lastSeq
 	}
 	return config
+}
+
+// startByTime returns the start of a consumer that delivers the messages stored after lastStored.
+func (c *cursor) startByTime() jsapi.ConsumerConfig {
+	c.byTime, c.gapUnknown = true, true
+	c.lastSeq, c.checkedSeq = 0, 0
+	startTime := time.Unix(0, c.lastStored+1).UTC()
+	return jsapi.ConsumerConfig{DeliverPolicy: jsapi.DeliverTime, StartTime: &startTime}
+}
+
+// wouldSkip reports whether an existing durable consumer would skip messages of a stream that was deleted and created
+// again. We may have created it with a position in the old stream, and lost the connection before we detected that.
+func (c *cursor) wouldSkip(s *jsapi.Stream, existing *jsapi.Consumer) bool {
+	isNewStream := !c.streamCreated.IsZero() && !c.streamCreated.Equal(s.Created)
+	return isNewStream && existing.Delivered.Consumer == 0 && existing.Config.DeliverPolicy != jsapi.DeliverAll
 }
 
 // countDropped counts the messages after checkedSeq that the stream has dropped.
@@ -178,7 +189,7 @@ func (c *cursor) handleDelivery(d *jsapi.Delivery, reply string) deliveryKind {
 		c.expectsLast = false
 		if d.StreamSeq == c.lastSeq {
 			if d.Stored != c.lastStored {
-				c.truncated = true
+				c.byTime = true
 				return outOfSync
 			}
 			c.countBacklog(d)
@@ -202,7 +213,7 @@ func (c *cursor) countSkipped(d *jsapi.Delivery) {
 	}
 	n := d.StreamSeq - c.checkedSeq - 1
 	switch {
-	case c.wholeStream:
+	case c.wholeStream && c.checkedSeq >= c.historyEnd:
 		c.dropped += n
 	case c.mayHavePending:
 		if c.skipped == 0 {
@@ -224,7 +235,7 @@ func (c *cursor) resolveSkipped(first uint64) {
 // advance moves the position to a new message.
 func (c *cursor) advance(d *jsapi.Delivery) {
 	c.lastSeq, c.lastStored, c.checkedSeq = d.StreamSeq, d.Stored, d.StreamSeq
-	c.truncated, c.gapUnknown = false, false
+	c.byTime, c.gapUnknown = false, false
 	c.hasPending = d.Pending > 0
 	c.mayHavePending = c.hasPending || c.durable || c.awaited == 0
 	if c.backlog > 0 {
@@ -264,7 +275,7 @@ func (c *cursor) handleStatus(s *jsapi.Status) bool {
 			return false // its last delivery was lost
 		}
 		if s.ConsumerSeq == c.nextDelivery-1 && s.StreamSeq > c.checkedSeq {
-			c.checkedSeq, c.truncated, c.gapUnknown = s.StreamSeq, false, false
+			c.checkedSeq, c.byTime, c.gapUnknown = s.StreamSeq, false, false
 		}
 		return true
 	case jsapi.Over, jsapi.TooBig:

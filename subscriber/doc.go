@@ -13,7 +13,7 @@
 //	})
 //
 // It works with Vigil's broker and with every other NATS server or cluster. To send messages and
-// requests use package publisher.
+// requests use package publisher. publisher.From(sub) sends them on the same connection.
 //
 // # Receive
 //

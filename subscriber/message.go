@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"vigil/connection"
 	"vigil/internal/client"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
@@ -47,6 +48,17 @@ func (m *Msg) Clone() *Msg {
 		c.Header[k] = slices.Clone(v)
 	}
 	return &c
+}
+
+// Message returns m as a publisher.Msg, for PublishMsg, StoreMsg and RequestMsg of a publisher:
+//
+//	m.Subject = "orders.checked"
+//	err := pub.PublishMsg(ctx, m.Message())
+//
+// The result shares Header and Data with m. It keeps the reply subject, so its receiver can respond to the original
+// sender. It also keeps a Nats-Msg-Id header: a stream that has stored this ID does not store the message again.
+func (m *Msg) Message() *connection.Message {
+	return &connection.Message{Subject: m.Subject, Reply: m.Reply, Header: m.Header, Data: m.Data}
 }
 
 // Respond sends data to the reply subject of the message. It returns ErrNoReply without one. If the send queue

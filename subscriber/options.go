@@ -80,7 +80,7 @@ func DropOldest() Option { return Option{func(o *options) { o.overflow = dropOld
 //
 // During a pause no subscription of this Subscriber receives messages, and a dead broker is detected up to d later.
 // Brokers limit the wait: nats-server closes the connection of a client that reads nothing for 10 s, or that has 64
-// MiB queued.
+// MiB queued. Block is not available on a connection that publisher.From uses.
 func Block(d time.Duration) Option {
 	return Option{func(o *options) { o.overflow, o.maxPause = pauseUpTo, d }}
 }

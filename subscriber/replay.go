@@ -3,13 +3,11 @@ package subscriber
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"sync"
 	"time"
 
 	"vigil/internal/client"
 	"vigil/internal/client/jsapi"
-	"vigil/internal/wire"
 )
 
 // Limits and times of a subscription with Replay.
@@ -46,10 +44,6 @@ const (
 	// The waits between attempts to create a consumer grow from minReplayWait to maxReplayWait.
 	minReplayWait = 50 * time.Millisecond
 	maxReplayWait = 2 * time.Second
-	// reportErrorAfter is how long an error must last before it is reported. electionTime is the same if the API does
-	// not answer: a cluster takes up to 9 s to elect a leader.
-	reportErrorAfter = 3 * time.Second
-	electionTime     = 15 * time.Second
 )
 
 // replay reads a stream for a subscription with the option Replay. It creates a consumer that delivers to an inbox of
@@ -113,7 +107,7 @@ func newReplay(sub *Subscription, s *Subscriber) *replay {
 		inbox:       s.cfg.InboxPrefix + "." + rand.Text() + ".",
 		defaultPull: jsapi.Pull{Batch: sub.opts.maxPending, MaxBytes: sub.opts.maxBytes / 2, Expires: pullExpiry},
 		wake:        make(chan struct{}, 1),
-		cursor:      cursor{durable: sub.opts.replay.isDurable},
+		cursor:      cursor{durable: sub.opts.replay.isDurable, start: sub.opts.replay.start},
 	}
 	if r.opts.isDurable {
 		r.defaultPull.Expires = durablePullExpiry
@@ -140,6 +134,7 @@ func (r *replay) start() error {
 		case <-ctx.Done():
 		}
 	}
+	var errs errorFilter
 	for {
 		err := r.startConsumer(ctx, lost)
 		switch {
@@ -148,14 +143,9 @@ func (r *replay) start() error {
 		case !isTemporary(err) || ctx.Err() != nil:
 			return err
 		}
+		r.report(err, &errs)
 		r.pause(maxReplayWait/8, lost)
 	}
-}
-
-// isTemporary reports whether err may mean that a cluster is electing a leader.
-func isTemporary(err error) bool {
-	e, ok := errors.AsType[*jsapi.Error](err)
-	return errors.Is(err, errNoAnswer) || ok && e.Code == wire.StatusNoResponders
 }
 
 // run is the goroutine of the subscription. It creates consumers and reads from them until the subscription ends.
@@ -186,7 +176,7 @@ func (r *replay) run() {
 		if err == nil {
 			err = r.read(lost)
 			if r.hasWorked() {
-				errs.since = time.Time{}
+				errs.restart()
 				lasted = time.Since(began) >= reportErrorAfter
 			}
 		}
@@ -201,11 +191,7 @@ func (r *replay) run() {
 		case err == nil && r.takeServerStopping():
 			r.pause(serverStopTime, lost)
 			continue
-		case err != nil && errs.shouldReport(err, r.hasPosition(), time.Now()):
-			if !isTemporary(err) {
-				r.sub.queue.setLoopErr(err)
-			}
-			r.client.Emit(Event{Kind: EventReplayFailed, At: time.Now(), Subject: r.sub.subject, Err: err})
+		case err != nil && r.report(err, &errs):
 		case lasted:
 			continue
 		}
@@ -214,31 +200,17 @@ func (r *replay) run() {
 	}
 }
 
-// errorFilter decides when an error is reported. Most errors are reported only if they last. A refused permission is
-// reported at once, and so is a missing stream if the subscription had no position yet. With a position, the stream
-// existed before, and may have been deleted to be created again. An error with the same text as the last
-// reported one is not reported again.
-type errorFilter struct {
-	since    time.Time // when the first error occurred, zero without an error
-	reported string    // text of the last reported error
-}
-
-// shouldReport reports whether to report err now. hadPosition is false if the subscription had no position yet.
-func (f *errorFilter) shouldReport(err error, hadPosition bool, now time.Time) bool {
-	if f.since.IsZero() {
-		f.since = now
+// report emits an event for err and passes it to the loops, as far as errs allows. It reports whether it did either.
+func (r *replay) report(err error, errs *errorFilter) bool {
+	now := time.Now()
+	emit, passOn := errs.filter(err, r.hasPosition(), now)
+	if passOn {
+		r.sub.queue.setLoopErr(err)
 	}
-	delay := reportErrorAfter
-	if _, refused := errors.AsType[*PermissionError](err); refused || !hadPosition && errors.Is(err, ErrNoStream) {
-		delay = 0
-	} else if isTemporary(err) {
-		delay = electionTime
+	if emit {
+		r.client.Emit(Event{Kind: EventReplayFailed, At: now, Subject: r.sub.subject, Err: err})
 	}
-	if text := err.Error(); text != f.reported && now.Sub(f.since) >= delay {
-		f.reported = text
-		return true
-	}
-	return false
+	return emit || passOn
 }
 
 // pause waits before the next attempt, or until the connection is lost.

@@ -61,7 +61,12 @@ func (r *replay) tryStartConsumer(ctx context.Context, lost <-chan struct{}) err
 	r.mu.Unlock()
 	var existing *jsapi.Consumer
 	if r.opts.isDurable {
-		if existing, err = r.existingConsumer(ctx, lost, stream.Config.Name); err != nil {
+		if existing, err = r.existingConsumer(ctx, lost, stream); err != nil {
+			return err
+		}
+	}
+	if existing == nil && !r.hasPosition() {
+		if err := r.opts.start.check(stream); err != nil {
 			return err
 		}
 	}
@@ -93,10 +98,12 @@ func (r *replay) tryStartConsumer(ctx context.Context, lost <-chan struct{}) err
 		if consumer, err = r.createConsumer(ctx, lost, stream, config); err != nil {
 			return err
 		}
-		if r.isReplaced(ctx, lost, stream) {
-			// The consumer is on the new stream, with a position in the old one. It would skip messages.
-			err := r.request(ctx, lost, jsapi.DeleteConsumer(stream.Config.Name, consumer.Name), nil, new(jsapi.Consumer))
-			if err != nil && !jsapi.Is(err, jsapi.ErrNoConsumer) && !jsapi.Is(err, jsapi.ErrNoStream) {
+		// If the stream was replaced meanwhile, the consumer is on the new stream, with a position in the old one.
+		if replaced, err := r.isReplaced(ctx, lost, stream); replaced || err != nil {
+			if !r.opts.isDurable { // existingConsumer deletes a durable one in the next attempt
+				r.deleteConsumer(stream.Config.Name, consumer.Name)
+			}
+			if err != nil {
 				return err
 			}
 			return r.tryStartConsumer(ctx, lost)
@@ -132,11 +139,14 @@ func (r *replay) tryStartConsumer(ctx context.Context, lost <-chan struct{}) err
 	return nil
 }
 
-// isReplaced reports whether the stream was deleted and created again since findStream returned it. It returns false
-// if the request fails: read detects a lost connection or a missing stream.
-func (r *replay) isReplaced(ctx context.Context, lost <-chan struct{}, stream *jsapi.Stream) bool {
+// isReplaced reports whether the stream was deleted since findStream returned it. It may have been created again.
+func (r *replay) isReplaced(ctx context.Context, lost <-chan struct{}, stream *jsapi.Stream) (bool, error) {
 	var now jsapi.Stream
-	return r.request(ctx, lost, jsapi.StreamInfoOf(stream.Config.Name), nil, &now) == nil && !now.Created.Equal(stream.Created)
+	err := r.request(ctx, lost, jsapi.StreamInfoOf(stream.Config.Name), nil, &now)
+	if jsapi.Is(err, jsapi.ErrNoStream) {
+		return true, nil
+	}
+	return err == nil && !now.Created.Equal(stream.Created), err
 }
 
 // coversAll reports whether a wildcard subject matches all messages of a stream with these subjects.
@@ -209,9 +219,10 @@ func (r *replay) checkStream(stream *jsapi.Stream) error {
 	return nil
 }
 
-// existingConsumer returns the durable consumer with the name of this subscription, or nil.
-func (r *replay) existingConsumer(ctx context.Context, lost <-chan struct{}, stream string) (*jsapi.Consumer, error) {
-	c := new(jsapi.Consumer)
+// existingConsumer returns the durable consumer with the name of this subscription, or nil. It deletes a consumer
+// that would skip messages, and then returns nil.
+func (r *replay) existingConsumer(ctx context.Context, lost <-chan struct{}, s *jsapi.Stream) (*jsapi.Consumer, error) {
+	stream, c := s.Config.Name, new(jsapi.Consumer)
 	err := r.request(ctx, lost, jsapi.ConsumerInfoOf(stream, r.opts.durable), nil, c)
 	if jsapi.Is(err, jsapi.ErrNoConsumer) {
 		return nil, nil
@@ -222,7 +233,17 @@ func (r *replay) existingConsumer(ctx context.Context, lost <-chan struct{}, str
 	if setting := r.mismatch(&c.Config); setting != "" {
 		return nil, fmt.Errorf("stream %s already has a consumer %s with other settings: %s; choose another name for Durable, or delete that consumer", stream, r.opts.durable, setting)
 	}
-	return c, nil
+	r.mu.Lock()
+	wouldSkip := r.cursor.wouldSkip(s, c)
+	r.mu.Unlock()
+	if !wouldSkip {
+		return c, nil
+	}
+	err = r.request(ctx, lost, jsapi.DeleteConsumer(stream, r.opts.durable), nil, new(jsapi.Consumer))
+	if jsapi.Is(err, jsapi.ErrNoConsumer) {
+		return nil, nil
+	}
+	return nil, err
 }
 
 // mismatch describes the first setting of a consumer that this subscription cannot use, or returns an empty string.

@@ -12,14 +12,16 @@ import (
 //	...
 //	for msg, err := range orders.Messages(ctx) {
 //
-// The subscription starts with the messages that are stored from now on. They arrive in the order of the stream, each
-// once. After a lost connection it continues after the last message received, and an EventCaughtUp has the number of
-// messages that arrived late. With [Durable] it also continues after a restart of the program.
+// The subscription starts with the messages that are stored from now on, or earlier with [FromBeginning], [FromSequence]
+// or [FromTime]. They arrive in the order of the stream, each once. After a lost connection it continues after the
+// last message received, and an EventCaughtUp has the number of messages that arrived late. With [Durable] it also
+// continues after a restart of the program.
 //
 // With Replay, Subscribe waits for the broker, for up to 10 s. It returns an error if the stream cannot be read. If
 // there is no stream, the error wraps ErrNoStream. While there is no connection, Subscribe returns at once, and the
 // subscription starts when the client connects. If the stream is deleted later, the loop gets an error. If you
-// continue the loop, it waits until the stream exists again.
+// continue the loop, it waits until the stream exists again. If JetStream refuses a request, the error wraps a
+// *JetStreamError. If JetStream becomes unavailable, the loop only waits, and an EventReplayFailed has the reason.
 //
 // If a loop is slow, its messages stay in the stream and arrive later. The Subscriber drops none of them, and other
 // subscriptions do not wait. But the stream may have limits, such as a maximum age. An EventCaughtUp reports the
@@ -48,10 +50,14 @@ type replayOptions struct {
 	isStream  bool
 	domain    string
 	isDomain  bool
+	start     startPosition
+	starts    int // number of options that have set start
 }
 
 // Durable gives the subscription a name under which the broker stores its position. A program that is started again
-// continues at that position. The first time, the subscription starts with the messages that are stored from then on.
+// continues at that position. The first time, the subscription starts with the messages that are stored from then on,
+// unless an option such as FromBeginning sets another start.
+//
 // The broker keeps the position in a consumer of that name until you delete it, for example with nats consumer rm.
 // But if the consumer_limits of the stream have an inactive_threshold, the broker deletes a consumer that was not
 // used for that long.
@@ -96,6 +102,10 @@ func (r *replayOptions) check(o *options) error {
 		return fmt.Errorf("%w: FromStream %q: want a name without spaces, dots, wildcards and slashes", ErrBadOption, r.stream)
 	case r.isDomain && !isName(r.domain):
 		return fmt.Errorf("%w: InDomain %q: want a name without spaces, dots, wildcards and slashes", ErrBadOption, r.domain)
+	case r.starts > 1:
+		return fmt.Errorf("%w: FromBeginning, FromSequence and FromTime exclude each other", ErrBadOption)
+	case r.start.kind == atSequence && r.start.seq == 0:
+		return fmt.Errorf("%w: FromSequence is 0, the least is 1", ErrBadOption)
 	case o.isQueue:
 		return fmt.Errorf("%w: Replay and Queue exclude each other; to share messages, use Replay(Durable(name)) in each member", ErrBadOption)
 	case o.overflow != pauseBriefly:

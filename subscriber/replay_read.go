@@ -30,8 +30,11 @@ func (r *replay) receive(op *wire.Op) {
 			return
 		}
 		a := apiAnswer{data: bytes.Clone(op.Payload())}
-		if len(a.data) == 0 { // "no responders" has no payload: the server has no JetStream
+		if len(a.data) == 0 { // "no responders" has no payload
 			a.err = errNoJetStream
+			if r.hasPosition() { // JetStream has answered before
+				a.err = jsapi.ErrAway
+			}
 		}
 		r.answerRequest(number, a)
 		return

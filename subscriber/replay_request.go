@@ -16,7 +16,7 @@ import (
 var (
 	errLost        = errors.New("the connection was lost")
 	errNoAnswer    = errors.New("JetStream does not answer; a cluster may have no leader at the moment")
-	errNoJetStream = fmt.Errorf("%w: the broker has no JetStream; start it with JetStream, or subscribe without Replay", ErrNoStream)
+	errNoJetStream = fmt.Errorf("%w: the broker has no JetStream, or cannot reach it; start it with JetStream, or subscribe without Replay", ErrNoStream)
 )
 
 // request sends a request to the JetStream API and decodes the answer into v. It returns an error if lost is closed
@@ -58,7 +58,7 @@ func (r *replay) request(ctx context.Context, lost <-chan struct{}, subject stri
 		}
 		err := jsapi.Decode(a.data, v)
 		if jsapi.Is(err, jsapi.ErrNotEnabled, jsapi.ErrDisabled) {
-			return errNoJetStream
+			return fmt.Errorf("%w (%w)", errNoJetStream, err)
 		}
 		return err
 	case <-lost:

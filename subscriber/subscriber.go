@@ -27,6 +27,7 @@ type Subscriber struct {
 	client *client.Client
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
+	sharer // for publisher.From
 
 	// Owned by the connection's reader.
 	pauseBudget pauseBudget
@@ -46,6 +47,8 @@ type Subscriber struct {
 	closed        bool
 	connSignal    *connSignal // nil before the first subscription with Replay
 	removedCounts counts      // of subscriptions that are no longer in subs
+
+	publisherRefused func(*PermissionError, int64) // of the publisher on this connection; nil without one
 }
 
 // Connect connects to a broker and returns when the connection is established. After that, the Subscriber reconnects
@@ -63,6 +66,7 @@ func Connect(ctx context.Context, url string, cfg Config) (*Subscriber, error) {
 	}
 	s := &Subscriber{cfg: cfg, pauseBudget: newPauseBudget(cfg.Heartbeat.Bound()), subs: make(map[*Subscription]struct{}), starting: make(map[*replay]struct{})}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.sharer = s.share
 	config := cfg.clientConfig()
 	config.AfterRead, config.OnEnd, config.OnRefused = s.queueRead, s.handleClientEnd, s.handleRefused
 	var err error
@@ -111,6 +115,9 @@ func (s *Subscriber) subscribe(pattern string, handler func(*Msg), opts []Option
 	defer s.mu.Unlock()
 	if s.closed {
 		return nil, ErrClosed
+	}
+	if o.overflow == pauseUpTo && s.publisherRefused != nil {
+		return nil, fmt.Errorf("subscriber: subscribe: %w", errBlockShared)
 	}
 	if sub.replay != nil {
 		// Owned by the subscription. Ends when the subscription has ended and its messages were handled, or when
@@ -257,6 +264,9 @@ func (s *Subscriber) Report() connection.Report {
 // Drain closes the Subscriber without losing a message: it waits until everything that the broker had sent has
 // arrived and was handled. If ctx ends first, it closes at once and returns an *UnhandledError with the number of
 // messages left. Do not call it from a handler.
+//
+// After publisher.From, Drain then waits until the broker has confirmed all published messages. It also returns an
+// error if messages are left, or if the broker has refused some.
 func (s *Subscriber) Drain(ctx context.Context) error {
 	subs := s.allSubs()
 	for _, sub := range subs {
@@ -273,10 +283,14 @@ func (s *Subscriber) Drain(ctx context.Context) error {
 	if unhandled > 0 {
 		err = &UnhandledError{Messages: unhandled, Err: ctx.Err()}
 	}
-	if closeErr := s.close(ctx); err == nil {
-		err = closeErr
+	closeErr := s.close(ctx)
+	if s.hasPublisher() {
+		if unsent, ok := errors.AsType[*connection.UnsentError](closeErr); ok {
+			err = errors.Join(err, unsent)
+		}
+		return cmp.Or(err, s.client.Refused(), closeErr)
 	}
-	return err
+	return cmp.Or(err, closeErr)
 }
 
 // awaitArrival waits until all messages that the broker has sent have arrived. Without a connection it returns at
@@ -295,6 +309,7 @@ func (s *Subscriber) awaitArrival(ctx context.Context) error {
 // handleRefused is called when the broker has refused a message or a subscription. The loops over a refused
 // subscription get the error. connNumber is the number of the connection, as ConnectionStats.Connections counts.
 func (s *Subscriber) handleRefused(e *PermissionError, connNumber int64) {
+	s.passRefused(e, connNumber)
 	for _, r := range s.allReplays() {
 		r.handleRefused(e, connNumber)
 	}
@@ -333,8 +348,15 @@ func (s *Subscriber) handleClientEnd(why error) {
 // Close closes the connection and ends every loop with ErrClosed. Queued messages are dropped, and an *UnhandledError
 // has their number. Use Drain to handle them first. Close may be called from a handler. It does not wait for handlers
 // that are running. It waits for OnEvent for at most 1 s. A second Close returns nil.
+//
+// After publisher.From, Close first waits up to 1 s until the broker has confirmed all published messages. If some are
+// left, the error wraps a *publisher.UnsentError.
 func (s *Subscriber) Close() error {
-	ctx, cancel := context.WithTimeout(context.Background(), eventTimeout)
+	timeout := eventTimeout
+	if s.hasPublisher() {
+		timeout += confirmTimeout
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	return s.close(ctx)
 }
@@ -367,10 +389,13 @@ func (s *Subscriber) close(ctx context.Context) error {
 	if !running { // a running handler may have called Close: to wait for it would be a deadlock
 		s.handlers.Wait()
 	}
-	if unhandled > 0 {
-		return &UnhandledError{Messages: unhandled}
+	switch {
+	case unhandled == 0:
+		return err
+	case err != nil && s.hasPublisher():
+		return errors.Join(&UnhandledError{Messages: unhandled}, err)
 	}
-	return err
+	return &UnhandledError{Messages: unhandled}
 }
 
 // ackTimeout limits how long Close waits until the broker has the last acks, and the requests to delete consumers.
@@ -380,6 +405,9 @@ const ackTimeout = 250 * time.Millisecond
 // lost, it returns no *UnsentError: that is for messages of the user.
 func (s *Subscriber) closeClient(ctx context.Context) error {
 	s.replays.Wait()
+	if s.hasPublisher() {
+		return s.closeShared(ctx)
+	}
 	s.mu.Lock()
 	hasReplay := s.connSignal != nil
 	s.mu.Unlock()

@@ -4,6 +4,7 @@ import (
 	"vigil/connection"
 	"vigil/heartbeat"
 	"vigil/internal/client/clienterr"
+	"vigil/internal/client/jsapi"
 	"vigil/internal/wire"
 )
 
@@ -134,6 +135,10 @@ type PayloadError = connection.PayloadError
 // PermissionError is returned if the broker does not allow a message or a subscription. See
 // [connection.PermissionError].
 type PermissionError = connection.PermissionError
+
+// JetStreamError is an error in an answer of JetStream, for example that a stream is full. It has the fields Code
+// (like an HTTP status), ErrCode (nats-server's number for this error) and Description.
+type JetStreamError = jsapi.Error
 
 // Errors to compare with errors.Is. Package connection explains them, under the same names.
 var (

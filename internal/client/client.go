@@ -59,6 +59,7 @@ type serverLimits struct {
 	maxPayload int64 // 0 for unlimited
 	headers    bool  // messages may have headers
 	maxLine    int   // the server refuses control lines of this size and more; 0 if unknown
+	hasPeers   bool  // the server is in a cluster, or is a leaf node
 }
 
 // lossHistory describes the connections that were lost.
@@ -363,6 +364,14 @@ func (cl *Client) status() (s connection.Status, c *conn) {
 		s.Unconfirmed = c.tracker.unconfirmed()
 	}
 	return s, c
+}
+
+// HasPeers reports whether the server that was used last is in a cluster, or is a leaf node. "No responders" may then
+// mean that another server is down.
+func (cl *Client) HasPeers() bool {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	return cl.hasPeers
 }
 
 // Stats returns the counts since Connect.

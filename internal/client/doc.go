@@ -49,6 +49,7 @@
 //	watched        connects package liveness, which detects a stale connection
 //	lameduck       moves to another server when this one is about to stop; heldmessages avoids duplicates meanwhile
 //	echoprobe      checks that the server delivers messages: Config.RoutedProbe
+//	share          lets a publisher use the client of a subscriber
 //	unheard        Vigil's broker and the client report to each other when they last received data
 //
 // # Goroutines

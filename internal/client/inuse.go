@@ -24,7 +24,7 @@ func (cl *Client) putIntoUse(c *conn, e connection.Event) (subs []refusedSub, me
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	cl.applyInfo(c, c.info)
-	cl.maxLine = cl.lineLimits[c.info.ServerID]
+	cl.maxLine, cl.hasPeers = cl.lineLimits[c.info.ServerID], c.info.Cluster != ""
 	cl.dropExpired(c.confirmedAt)
 	cl.dropUnsupported(c.confirmedAt)
 	messages = cl.dropLongLines(c.confirmedAt)

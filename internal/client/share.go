@@ -1,0 +1,25 @@
+package client
+
+import "vigil/connection"
+
+// ShareFunc lets a publisher send on the connection of a subscriber. onRefused is the publisher's Config.OnRefused.
+//
+// Package publisher does not import package subscriber, and the Client must not be part of their API. So a subscriber
+// embeds a ShareFunc, which makes it a Sharer without an exported method.
+type ShareFunc func(onRefused func(*connection.PermissionError, int64)) (Shared, error)
+
+func (f ShareFunc) shareFunc() ShareFunc { return f }
+
+// Sharer is a type that embeds a ShareFunc.
+type Sharer interface{ shareFunc() ShareFunc }
+
+// Share calls the ShareFunc of s.
+func Share(s Sharer, onRefused func(*connection.PermissionError, int64)) (Shared, error) {
+	return s.shareFunc()(onRefused)
+}
+
+// Shared is the result of a ShareFunc.
+type Shared struct {
+	Client      *Client
+	InboxPrefix string
+}

@@ -1,0 +1,81 @@
+package subscriber
+
+import (
+	"errors"
+	"time"
+
+	"vigil/internal/client/jsapi"
+)
+
+const (
+	// reportErrorAfter is how long an error must last before it is reported, if the next attempt may succeed.
+	reportErrorAfter = 3 * time.Second
+	// electionTime is the same if the API does not answer: a cluster takes up to 9 s to elect a leader.
+	electionTime = 15 * time.Second
+)
+
+// isTemporary reports whether err will probably end by itself: a cluster elects a leader, or the server with the
+// stream is restarted.
+func isTemporary(err error) bool {
+	e, ok := errors.AsType[*jsapi.Error](err)
+	return ok && jsapi.IsTemporary(e) || errors.Is(err, errNoAnswer) || errors.Is(err, jsapi.ErrAway)
+}
+
+// errorFilter decides when the errors of a subscription with Replay are reported, and how:
+//
+//	error                           EventReplayFailed   error for the loop
+//	a refused permission or option  at once             at once
+//	a temporary answer              at once             never
+//	any other answer of JetStream   at once             at once without a position, otherwise after 3 s
+//	no answer                       after 15 s          never
+//	others                          after 3 s           after 3 s
+//
+// Most loops end at their first error. A subscription that has a position has worked before, so its loop gets the
+// error only if it lasts: the stream may have been deleted to be created again. An error with the same text as the
+// last reported one is not reported again.
+type errorFilter struct {
+	event, loop lastingError
+}
+
+// filter reports whether to emit an event for err now, and whether to pass err to the loops.
+func (f *errorFilter) filter(err error, hasPosition bool, now time.Time) (emit, passOn bool) {
+	_, isRefused := errors.AsType[*PermissionError](err)
+	_, isAnswer := errors.AsType[*jsapi.Error](err)
+	isAnswer = isAnswer || errors.Is(err, ErrNoStream) || errors.Is(err, jsapi.ErrAway)
+	eventDelay, loopDelay := reportErrorAfter, reportErrorAfter
+	switch {
+	case isRefused, errors.Is(err, ErrBadOption), isAnswer && !hasPosition:
+		eventDelay, loopDelay = 0, 0
+	case isAnswer:
+		eventDelay = 0
+	case errors.Is(err, errNoAnswer):
+		eventDelay = electionTime
+	}
+	emit = f.event.isDue(err, eventDelay, now)
+	if isTemporary(err) {
+		f.loop.since = time.Time{} // this time does not count for a later error
+		return emit, false
+	}
+	return emit, f.loop.isDue(err, loopDelay, now)
+}
+
+// restart is called when a consumer has worked. The time for which errors have lasted starts again.
+func (f *errorFilter) restart() { f.event.since, f.loop.since = time.Time{}, time.Time{} }
+
+// lastingError is the state of errorFilter for one way to report errors.
+type lastingError struct {
+	since    time.Time // when the first error occurred, zero without an error
+	reported string    // text of the last reported error
+}
+
+// isDue reports whether errors have lasted for delay, and err was not reported yet.
+func (l *lastingError) isDue(err error, delay time.Duration, now time.Time) bool {
+	if l.since.IsZero() {
+		l.since = now
+	}
+	if text := err.Error(); text != l.reported && now.Sub(l.since) >= delay {
+		l.reported = text
+		return true
+	}
+	return false
+}
