@@ -2,6 +2,8 @@ package vigil
 
 import (
 	"bufio"
+	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -9,112 +11,111 @@ import (
 	"testing"
 
 	"vigil/broker/brokertest"
-)
-
-// programs are the complete programs that the pages show, by the page.
-var programs = map[string]string{
-	"README.md": `
-package main
-
-import (
-	"context"
-	"fmt"
-	"log"
-	"os"
-	"os/signal"
-
+	"vigil/heartbeat"
+	"vigil/internal/testenv"
 	"vigil/subscriber"
 )
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	defer stop()
-	if err := receive(ctx, "nats://127.0.0.1:4222"); err != nil && ctx.Err() == nil {
-		log.Fatal(err)
-	}
-}
+// isComplete reports whether a Go block of a page is a complete file.
+func isComplete(block string) bool { return strings.HasPrefix(block, "package ") }
 
-func receive(ctx context.Context, url string) error {
-	sub, err := subscriber.Connect(ctx, url, subscriber.Config{
-		OnEvent: func(e subscriber.Event) { log.Print(e) }, // connected, lost, resumed …
-	})
-	if err != nil {
-		return err
-	}
-	defer sub.Close()
-	orders, err := sub.Subscribe("orders.>")
-	if err != nil {
-		return err
-	}
-	for msg, err := range orders.Messages(ctx) {
-		if err != nil {
-			return err
-		}
-		fmt.Printf("%s: %s\n", msg.Subject, msg.Data)
-	}
-	return nil
-}
-`,
-	"docs/keep-nats-go.md": `
-package main
-
-import (
-	"fmt"
-	"log"
-
-	"github.com/nats-io/nats.go"
-
-	"vigil/connection"
-	"vigil/guard"
-)
-
-func main() {
-	nc, err := nats.Connect("nats://127.0.0.1:4222",
-		nats.MaxReconnects(-1), // by default, nats.go stops reconnecting after 60 attempts
-		guard.Option(guard.Config{ // must be the last option
-			OnEvent: func(e connection.Event) { log.Print(e) }, // connected, lost, resumed …
-		}),
-	)
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer nc.Close()
-	if _, err := nc.Subscribe("orders.>", func(m *nats.Msg) { fmt.Printf("%s: %s\n", m.Subject, m.Data) }); err != nil {
-		log.Fatal(err)
-	}
-	select {}
-}
-`,
-}
-
-// The complete programs of the pages receive a message.
+// Each complete file on a page can be copied, and runs.
 func TestProgramsOfThePages(t *testing.T) {
-	for page, text := range programs {
-		t.Run(page, func(t *testing.T) {
-			t.Parallel()
-			b := brokertest.Start(t)
-			dir := t.TempDir()
-			source, binary := filepath.Join(dir, "main.go"), filepath.Join(dir, "orders.exe")
-			if err := os.WriteFile(source, []byte(strings.ReplaceAll(text, "nats://127.0.0.1:4222", b.URL())), 0o644); err != nil {
-				t.Fatal(err)
+	for _, page := range pages(t) {
+		for i, block := range blocks(readFile(t, page), "go") {
+			if !isComplete(block) {
+				continue
 			}
-			if out, err := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s -w", "-o", binary, source).CombinedOutput(); err != nil {
-				t.Fatalf("%v\n%s", err, out)
-			}
-			program := exec.CommandContext(t.Context(), binary)
-			stdout, err := program.StdoutPipe()
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := program.Start(); err != nil {
-				t.Fatal(err)
-			}
-			defer func() { _, _ = program.Process.Kill(), program.Wait() }()
-			b.AwaitSubscribers(t, "orders.>", 1)
-			b.Publish(t, "orders.new", []byte("3 apples"))
-			if line, err := bufio.NewReader(stdout).ReadString('\n'); line != "orders.new: 3 apples\n" {
-				t.Errorf("the program prints %q, %v", line, err)
-			}
-		})
+			t.Run(fmt.Sprint(page, "#", i), func(t *testing.T) {
+				if page != "README.md" {
+					testenv.NeedAll(t) // linking takes seconds
+				}
+				t.Parallel()
+				if strings.Contains(block, "\nfunc Test") {
+					runGo(t, "test", "-vet=off", "-ldflags=-s -w", save(t, "orders_test.go", block))
+				} else {
+					checkProgram(t, block)
+				}
+			})
+		}
+	}
+}
+
+// checkProgram builds and runs a program. A program that subscribes to "orders.>" must print an order, and any other
+// one must exit without an error. A program that imports package publisher must publish the order.
+func checkProgram(t *testing.T, text string) {
+	b := brokertest.Start(t)
+	source := save(t, "main.go", strings.ReplaceAll(text, "nats://127.0.0.1:4222", b.URL()))
+	binary := filepath.Join(filepath.Dir(source), "orders.exe")
+	runGo(t, "build", "-ldflags=-s -w", "-o", binary, source)
+
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
+	defer cancel()
+	receives, publishes := strings.Contains(text, `"orders.>"`), strings.Contains(text, `"vigil/publisher"`)
+	var published <-chan *subscriber.Msg
+	switch {
+	case publishes && receives:
+		published = listen(ctx, t, b.URL(), "bills.new")
+	case publishes:
+		published = listen(ctx, t, b.URL(), "orders.new")
+	}
+
+	program := exec.CommandContext(ctx, binary)
+	if receives {
+		stdout, err := program.StdoutPipe()
+		if err == nil {
+			err = program.Start()
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _, _ = program.Process.Kill(), program.Wait() }()
+		b.AwaitSubscribers(t, "orders.>", 1)
+		b.Publish(t, "orders.new", []byte("3 apples"))
+		if line, err := bufio.NewReader(stdout).ReadString('\n'); line != "orders.new: 3 apples\n" {
+			t.Errorf("the program prints %q, %v", line, err)
+		}
+	} else if out, err := program.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	if publishes {
+		if m := <-published; m == nil || string(m.Data) != "3 apples" {
+			t.Errorf("the program publishes %v", m)
+		}
+	}
+}
+
+// listen returns the messages to a subject. The channel is closed when ctx ends.
+func listen(ctx context.Context, t *testing.T, url, subject string) <-chan *subscriber.Msg {
+	t.Helper()
+	sub, err := subscriber.Connect(ctx, url, subscriber.Config{Context: ctx, Heartbeat: heartbeat.Relaxed(), AttemptTimeout: testenv.Patience})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { sub.Close() })
+	s, err := sub.Subscribe(subject)
+	if err == nil {
+		err = sub.Flush(ctx)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s.Channel()
+}
+
+// save writes a file into a new directory, and returns its path.
+func save(t *testing.T, name, text string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), name)
+	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func runGo(t *testing.T, args ...string) {
+	t.Helper()
+	if out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput(); err != nil {
+		t.Fatalf("go %s: %v\n%s", args[0], err, out)
 	}
 }

@@ -63,6 +63,7 @@ func unindented(text string) string {
 }
 
 // Each Go block of a page is part of a test or an example, except for indentation. So code that users copy compiles.
+// TestProgramsOfThePages checks the blocks that are complete files.
 func TestGoOfThePages(t *testing.T) {
 	var tests []string
 	err := filepath.WalkDir(".", func(name string, _ fs.DirEntry, err error) error {
@@ -76,7 +77,7 @@ func TestGoOfThePages(t *testing.T) {
 	}
 	for _, page := range pages(t) {
 		for _, block := range blocks(readFile(t, page), "go") {
-			if !slices.ContainsFunc(tests, func(test string) bool { return strings.Contains(test, unindented(block)) }) {
+			if !isComplete(block) && !slices.ContainsFunc(tests, func(test string) bool { return strings.Contains(test, unindented(block)) }) {
 				t.Errorf("%s: this block is not in any test:\n%s", page, block)
 			}
 		}
