@@ -139,9 +139,21 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trac
 			delivered = true
 		}
 	}
-	// Hubs and other accounts get the message, too, but the trace does not list their subscribers.
+	// Hubs get the message, too, but the trace does not list their subscribers.
 	if len(r.hubs) > 0 && (skipDelivery || p.deliverToHubs(r.hubs, served, op.Subject, nil, op)) {
 		delivered = true
+	}
+	// Other accounts get the message, too. The trace names these accounts, but not their subscribers.
+	for i := range r.links {
+		l := &r.links[i]
+		event := monitor.TraceEvent{Type: monitor.TraceExported, Time: time.Now().UTC(),
+			TracedClient: &monitor.TracedClient{Account: l.to.account}, MappedTo: string(l.subject(op.Subject))}
+		if l.service {
+			event.Type = monitor.TraceImported
+		}
+		if l.reply == nil {
+			trace.Events = append(trace.Events, event)
+		}
 	}
 	if len(r.links) > 0 && (skipDelivery || p.followLinks(r.links, op.Subject, op, p.client)) {
 		delivered = true

@@ -24,7 +24,7 @@ type TraceEvent struct {
 	Time time.Time `json:"ts"`
 	*TracedClient
 	*TracedStream
-	MappedTo string `json:"to,omitempty"`    // the new subject, for TraceMapped
+	MappedTo string `json:"to,omitempty"`    // the new subject, after a mapping or in another account
 	Error    string `json:"error,omitempty"` // why the message was not delivered
 }
 
@@ -36,6 +36,8 @@ const (
 	TraceMapped    TraceType = "sm"
 	TraceDelivered TraceType = "eg"
 	TraceStored    TraceType = "js"
+	TraceExported  TraceType = "se" // another account imports the message
+	TraceImported  TraceType = "si" // the message is a request to a service of another account
 )
 
 // TracedClient is the publisher, or the client that got the message.
@@ -43,7 +45,7 @@ type TracedClient struct {
 	Kind    int    `json:"kind"` // always 0: a client
 	CID     uint64 `json:"cid"`
 	Name    string `json:"name,omitempty"`
-	Account string `json:"acc,omitempty"`  // of the publisher
+	Account string `json:"acc,omitempty"`  // of the publisher, or the other account of an import
 	Subject string `json:"subj,omitempty"` // of the message
 	Pattern string `json:"sub,omitempty"`  // subject of the subscription
 	Queue   string `json:"queue,omitempty"`
