@@ -101,7 +101,7 @@ func (s *session) finishCommit(result commitResult) {
 		if cap(o.b) <= maxStepOutput { // larger buffers are left to the garbage collector
 			o.conn.spareOutput = o.b[:0]
 		}
-		result.out[i].b = nil
+		result.out[i] = connOutput{} // must not keep the engine of a removed account in memory
 	}
 }
 
