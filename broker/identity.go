@@ -81,7 +81,8 @@ func (s *settings) identityFor(u *User, accounts *accounts) *identity {
 		accountLimits = u.AccountLimits
 	}
 	id.routes = accounts.table(account)
-	if u != nil && u.AccountRules != nil {
+	// An AccountFinder's rules come from loadAccounts. Those of a slow login could replace newer ones.
+	if _, finds := s.Login.(AccountFinder); u != nil && u.AccountRules != nil && !finds {
 		accounts.setRules(account, u.AccountRules)
 	}
 	id.maxPayload = lowestLimit(s.MaxPayload, userLimits.MaxPayload, accountLimits.MaxPayload)
