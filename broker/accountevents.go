@@ -33,15 +33,17 @@ func (b *Broker) publishClientEvent(subject string, describe func() *monitor.Con
 // publishEvent queues an event. It calls create only if the event has subscribers. If create returns
 // nil, there is no event.
 func (b *Broker) publishEvent(subject string, create func() []byte) {
-	routes := b.accounts.find(b.cfg().SystemAccount)
-	if routes == nil {
-		return
+	if routes := b.accounts.find(b.cfg().SystemAccount); routes != nil {
+		b.events.publish(b, routes, subject, create)
 	}
+}
+
+// publish is like publishEvent, for any account. All calls for e should name the same account.
+func (e *accountEvents) publish(b *Broker, routes *routingTable, subject string, create func() []byte) {
 	if !routes.hasSubscribers(subject) && len(b.accounts.linksOf(routes, []byte(subject))) == 0 {
-		return // the subject has no subscriber in the system account, and no other account imports it
+		return // the subject has no subscriber in the account, and no other account imports it
 	}
 	text := create()
-	e := &b.events
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if text == nil || len(e.queue) >= maxQueuedEvents {

@@ -5,10 +5,8 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
-	"encoding/json"
 	"slices"
 	"strconv"
-	"time"
 
 	"vigil/internal/subject"
 	"vigil/internal/wire"
@@ -23,10 +21,14 @@ type accountLink struct {
 	to      *routingTable
 	pattern string // of the messages to forward
 	mapping *subject.Mapping
-	service bool // the messages are requests to an imported service
+	service bool     // the messages are requests to an imported service
+	share   bool     // see Import.Share
+	replies *Replies // nil if the broker tracks no request to the service
 	// reply is set in a temporary link, which returns one reply to the requesting account. It is
 	// the request's original reply subject. pattern and mapping are then not used.
 	reply []byte
+	// request is the ID of the trackedRequest that such a reply is for, or 0.
+	request uint64
 }
 
 // maxLinks is how many links a request can follow, if each account imports the service from the next one.
@@ -34,9 +36,6 @@ const maxLinks = 8
 
 // linkReplyPrefix begins the reply subject of a request from another account, see appendReply.
 const linkReplyPrefix = "_R_."
-
-// requestInfo is a header that tells a service which account has sent a request.
-const requestInfo = "Nats-Request-Info"
 
 // linksOf returns the links for a published subject.
 func (a *accounts) linksOf(t *routingTable, published []byte) (links []accountLink) {
@@ -83,12 +82,15 @@ func (l *accountLink) continuesWith(next *accountLink, path []*routingTable) boo
 // A request to another account gets the reply subject _R_.<code>.<number>.<reply>. <number> identifies
 // the requesting account, and <reply> is the original reply subject. So the broker need not remember open
 // requests. <code> is an HMAC, so clients cannot forge such a subject. The code is valid only in the
-// account that gets the request.
+// account that gets the request. For a trackedRequest, <number> is followed by "-" and the request's ID.
 
 // appendReply appends such a reply subject for a request from requester to responder.
-func (a *accounts) appendReply(b []byte, responder, requester *routingTable, reply []byte) []byte {
-	text := append(strconv.AppendInt(nil, int64(requester.number), 10), '.')
-	text = append(text, reply...)
+func (a *accounts) appendReply(b []byte, responder, requester *routingTable, request uint64, reply []byte) []byte {
+	text := strconv.AppendInt(nil, int64(requester.number), 10)
+	if request != 0 {
+		text = strconv.AppendUint(append(text, '-'), request, 10)
+	}
+	text = append(append(text, '.'), reply...)
 	b = append(b, linkReplyPrefix...)
 	b = base64.RawURLEncoding.AppendEncode(b, a.replyCode(responder, text))
 	return append(append(b, '.'), text...)
@@ -103,6 +105,12 @@ func (a *accounts) replyLink(responder *routingTable, published []byte) (l accou
 	if !hmac.Equal(code, want) {
 		return accountLink{}, false
 	}
+	number, request, tracked := bytes.Cut(number, []byte("-"))
+	if tracked {
+		if l.request, _ = strconv.ParseUint(string(request), 10, 64); !a.requests.isOpen(l.request) {
+			return accountLink{}, false
+		}
+	}
 	n, err := strconv.Atoi(string(number))
 	if err != nil {
 		return accountLink{}, false
@@ -115,7 +123,8 @@ func (a *accounts) replyLink(responder *routingTable, published []byte) (l accou
 	if to == nil || !to.importsServiceOf(responder) && !responder.importsServiceOf(to) {
 		return accountLink{}, false // a reload has removed the account or the import
 	}
-	return accountLink{to: to, reply: bytes.Clone(reply)}, true
+	l.to, l.reply = to, bytes.Clone(reply)
+	return l, true
 }
 
 // firstReply returns the reply subject that a request had in the first account of path. reply is its
@@ -160,6 +169,9 @@ func (p *publisher) followLinks(links []accountLink, target []byte, op *wire.Op,
 // itself if a request or a reply must go on to a further account.
 func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, op *wire.Op, sender *client) (delivered bool) {
 	b, from := p.client.broker, path[len(path)-1]
+	if l.request != 0 && !p.acceptReply(l.request, op) {
+		return false
+	}
 	mapped := l.subject(target)
 	// The imported service may be a request to the broker itself. p.answer replies directly to the client.
 	if l.service {
@@ -172,7 +184,16 @@ func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, 
 	}
 	forwarded := *op
 	if l.service {
-		forwarded = p.identifyRequest(op, path)
+		forwarded = p.identifyRequest(op, path, l.share)
+	}
+	var request uint64
+	if l.replies != nil {
+		request = p.trackRequest(l, from, op)
+		defer func() {
+			if request != 0 && !delivered {
+				b.failRequest(request, noService)
+			}
+		}()
 	}
 	forwarded.Tail = nil // Tail contains the old reply subject, so deliver must not copy it
 	// Usually op.Subject is target, and subscribers get the mapped subject. But a stream sends a message to
@@ -184,7 +205,7 @@ func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, 
 	// subject of its own, unless that is the subject for a JetStream ack.
 	needsWayBack := l.service || (l.reply != nil && !bytes.HasPrefix(op.Reply, []byte("$JS.ACK.")))
 	if len(op.Reply) > 0 && needsWayBack {
-		forwarded.Reply = b.accounts.appendReply(nil, l.to, from, op.Reply)
+		forwarded.Reply = b.accounts.appendReply(nil, l.to, from, request, op.Reply)
 		if len(forwarded.Reply) > b.cfg().MaxControlLine/2 {
 			return false // a client could not answer: its PUB would be longer than MaxControlLine
 		}
@@ -205,25 +226,10 @@ func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, 
 		return delivered // saves the search for links
 	}
 	for _, next := range b.accounts.linksOf(l.to, mapped) {
+		next.share = l.share // the client's own account decides about its details
 		if l.continuesWith(&next, path) && p.follow(&next, append(path, l.to), mapped, &forwarded, sender) {
 			delivered = true
 		}
 	}
 	return delivered
-}
-
-// identifyRequest returns the request with the header requestInfo, as in nats-server. The header names the
-// client's account. If the request has passed further accounts, the header also names the last of them. If the
-// client has sent such a header itself, that one is replaced.
-func (p *publisher) identifyRequest(op *wire.Op, path []*routingTable) wire.Op {
-	service := ""
-	if len(path) > 1 {
-		service = path[len(path)-1].account
-	}
-	info, _ := json.Marshal(struct { // cannot fail with these types
-		Account string        `json:"acc"`
-		Service string        `json:"svc,omitempty"`
-		RTT     time.Duration `json:"rtt,omitempty"`
-	}{path[0].account, service, time.Duration(p.client.rtt.last.Load())})
-	return op.WithHeader(requestInfo, string(info))
 }

@@ -188,6 +188,15 @@ func TestRemovedLink(t *testing.T) {
 	if err := b.Reload(cfg); err == nil || !strings.Contains(err.Error(), "want the name of another account") {
 		t.Errorf("import from the same account: %v", err)
 	}
+	importing := func(name, exporter, subject string) broker.Account {
+		return broker.Account{Name: name, Rules: &broker.AccountRules{Imports: []broker.Import{{Account: exporter, Subject: subject, Service: true}}}}
+	}
+	cfg.Accounts = []broker.Account{importing("A", "B", "help.*"), importing("B", "C", "help.>"), importing("C", "A", "other")}
+	check(t, cfg.Validate())
+	cfg.Accounts[2] = importing("C", "A", "help.me")
+	if err := cfg.Validate(); err == nil || !strings.Contains(err.Error(), "import forms a cycle") {
+		t.Errorf("three accounts that import a service from each other: %v", err)
+	}
 }
 
 // A request reaches the broker's own services over several imports, and the answer returns.

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -22,6 +23,7 @@ type compiledRules struct {
 // in a copy.
 type importedLink struct {
 	exporter string // name of the other account
+	exported string // the subject there
 	accountLink
 }
 
@@ -44,7 +46,7 @@ func compileRules(name string, rules *AccountRules) (r compiledRules, errs []err
 			errs = append(errs, fmt.Errorf("import of %q from account %q: %w", i.Subject, i.Account, err))
 			continue
 		}
-		r.links = append(r.links, importedLink{i.Account, l})
+		r.links = append(r.links, importedLink{i.Account, i.Subject, l})
 	}
 	var err error
 	if r.mapped, err = newSubjectMappings(rules.Mappings); err != nil {
@@ -60,7 +62,49 @@ func newLink(i *Import) (accountLink, error) {
 		return accountLink{pattern: i.Subject, mapping: m}, err
 	}
 	requests, err := m.Reverse() // requests go from the importing account to the exporting one
-	return accountLink{pattern: m.Pattern(), mapping: requests, service: true}, err
+	l := accountLink{pattern: m.Pattern(), mapping: requests, service: true, share: i.Share}
+	if replies := i.Replies; replies.Timeout != 0 || replies.LatencySubject != "" {
+		l.replies = &replies
+	}
+	return l, cmp.Or(err, i.Replies.validate())
+}
+
+// removeCycles removes the account's service imports that form a cycle with those of other accounts, and
+// returns an error for each.
+func (r *compiledRules) removeCycles(name string, others map[string]compiledRules) (errs []error) {
+	r.links = slices.DeleteFunc(r.links, func(l importedLink) bool {
+		cycle := l.service && leadsBack(name, l, others)
+		if cycle {
+			errs = append(errs, fmt.Errorf("import of %q from account %q: import forms a cycle", l.exported, l.exporter))
+		}
+		return cycle
+	})
+	return errs
+}
+
+// leadsBack reports whether a chain of service imports leads from the exporter of first back to the importer.
+// Like nats-server, it compares the subject in the importing account with the subjects that the others import.
+func leadsBack(importer string, first importedLink, rules map[string]compiledRules) bool {
+	type step struct{ account, pattern string }
+	seen := make(map[step]bool)
+	for queue := []step{{first.exporter, first.pattern}}; len(queue) > 0; queue = queue[1:] {
+		for _, l := range rules[queue[0].account].links {
+			next := step{l.exporter, queue[0].pattern}
+			if !l.service || !subject.Overlap(next.pattern, l.exported) {
+				continue
+			}
+			if l.exporter == importer {
+				return true
+			}
+			if subject.Covers(next.pattern, l.pattern) {
+				next.pattern = l.pattern
+			}
+			if !seen[next] {
+				seen[next], queue = true, append(queue, next)
+			}
+		}
+	}
+	return false
 }
 
 // equal reports whether the rules are the same.
@@ -72,10 +116,13 @@ func (r *AccountRules) equal(other *AccountRules) bool {
 
 // validateAccounts returns the first error in the imports and mappings of all accounts.
 func (c *Config) validateAccounts() error {
+	earlier := make(map[string]compiledRules)
 	for _, a := range c.Accounts {
-		if _, errs := compileRules(a.Name, a.Rules); len(errs) > 0 {
+		r, errs := compileRules(a.Name, a.Rules)
+		if errs = append(errs, r.removeCycles(a.Name, earlier)...); len(errs) > 0 {
 			return fmt.Errorf("broker: Accounts: %q: %w", a.Name, errs[0])
 		}
+		earlier[a.Name] = r
 	}
 	return nil
 }
@@ -111,6 +158,7 @@ func (a *accounts) setRules(name string, rules *AccountRules) {
 	}
 	r, errs := compileRules(name, rules)
 	a.mu.Lock()
+	errs = append(errs, r.removeCycles(name, a.rules)...)
 	a.replaceLocked(name, r)
 	a.mu.Unlock()
 	for _, err := range errs {

@@ -14,7 +14,9 @@ type accounts struct {
 	secret [32]byte // for replyCode
 	log    *slog.Logger
 
-	found foundAccounts // has its own lock
+	// These have their own locks.
+	found    foundAccounts
+	requests trackedRequests
 
 	mu       sync.Mutex
 	byName   map[string]*routingTable
@@ -57,7 +59,7 @@ func (a *accounts) keep(name string) *routingTable {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	t := a.tableLocked(name)
-	t.kept = true
+	t.kept++
 	return t
 }
 
@@ -65,7 +67,7 @@ func (a *accounts) keep(name string) *routingTable {
 func (a *accounts) release(t *routingTable) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	t.kept = false
+	t.kept--
 }
 
 // removeUnused removes the accounts that s does not name, and returns their names. With a Login,
@@ -87,7 +89,7 @@ func (a *accounts) removeUnused(s *settings) (removed []string) {
 		}
 	}
 	for name, t := range a.byName {
-		if !used[name] && !t.kept && len(t.linksFrom) == 0 {
+		if !used[name] && t.kept == 0 && len(t.linksFrom) == 0 {
 			delete(a.byName, name)
 			delete(a.byNumber, t.number)
 			delete(a.rules, name)

@@ -423,6 +423,7 @@ func (b *Broker) Shutdown(ctx context.Context) error {
 		b.stopListening()
 		b.stopParticipants(ctx)
 		b.cancelLifetime()
+		b.accounts.requests.stop()
 		b.liveness.stop()
 		if b.monitorServer != nil {
 			b.monitorServer.Stop()

@@ -24,6 +24,7 @@ const (
 	unauthorized    closeReason = "Authentication Failure"
 	tlsFailed       closeReason = "TLS Handshake Failure"
 	userExpired     closeReason = "Authentication Expired"
+	userRevoked     closeReason = "Credentials Revoked"
 	accountFull     closeReason = "Maximum Account Connections Exceeded"
 	tooManySubs     closeReason = "Maximum Subscriptions Exceeded"
 	staleConnection closeReason = "Stale Connection"
@@ -68,7 +69,7 @@ func (r closeReason) ending() ending {
 		return endedMemory
 	case readError, writeError:
 		return endedBroken
-	case unauthorized, tlsFailed, userExpired, accountFull, tooManySubs, authTimeout, tooManyClients, kicked:
+	case unauthorized, tlsFailed, userExpired, userRevoked, accountFull, tooManySubs, authTimeout, tooManyClients, kicked:
 		return endedRefused
 	case serverShutdown:
 		return endedShutdown

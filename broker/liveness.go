@@ -218,7 +218,7 @@ func (l *liveness) setExpiry(c *client, id *identity) {
 	if id.user == nil {
 		return
 	}
-	l.update(c, func(w *watch) { w.expires = id.user.Expires })
+	l.update(c, func(w *watch) { w.expires, _ = id.user.expiry() })
 }
 
 // update calls change, which may set an earlier time for the client's next check. It does nothing
@@ -301,7 +301,8 @@ func (l *liveness) checkDue(now time.Time) time.Duration {
 			c.closeOverdue()
 		case r.expired:
 			l.remove(c)
-			c.closeWithErr(textUserExpired, userExpired)
+			_, text := c.identity.Load().user.expiry()
+			c.closeWithErr(text, userExpired)
 		case r.action == heartbeat.Dead && attended && c.out.ackedLately(now):
 			// The client's kernel still acknowledges data, so the PING may only be waiting behind
 			// other output. markAttended gives the client a new failure detector.

@@ -39,7 +39,7 @@ type User struct {
 	// are for a [Login] that gets users and their accounts from another source.
 	AccountLimits Limits
 	// AccountRules, if not nil, replace the account's rules in Config.Accounts. Like AccountLimits,
-	// they are for a [Login].
+	// they are for a [Login]. The broker ignores them if the Login is an [AccountFinder].
 	AccountRules *AccountRules
 	// ConnectionTypes are the allowed types of connections, such as [TypeStandard] and
 	// [TypeWebSocket]. If it is empty, all types are allowed.
@@ -47,6 +47,21 @@ type User struct {
 	// Expires is when the user expires. Its connections are then closed with "User
 	// Authentication Expired", and it cannot log in again. The zero time means never.
 	Expires time.Time
+	// AccountExpires is like Expires, for the user's account. The text is then "Account
+	// Authentication Expired".
+	AccountExpires time.Time
+}
+
+// expiry returns when the user or its account expires, and the -ERR text for that. The zero time
+// means never. u may be nil.
+func (u *User) expiry() (at time.Time, text string) {
+	switch {
+	case u == nil:
+		return time.Time{}, textUserExpired
+	case !u.AccountExpires.IsZero() && (u.Expires.IsZero() || u.AccountExpires.Before(u.Expires)):
+		return u.AccountExpires, textAccountExpired
+	}
+	return u.Expires, textUserExpired
 }
 
 // GlobalAccount is the account of users whose Account is "". If a broker has no users,
@@ -111,6 +126,11 @@ type Import struct {
 	// delivered in the other account, and the replies come back. Otherwise, the importing account
 	// receives what is published to Subject in the other account.
 	Service bool
+	// Share gives the service details of the client that sends a request, such as its address and
+	// user name. Otherwise, the service gets only the client's account and round-trip time.
+	Share bool
+	// Replies has the other account's settings for the service.
+	Replies Replies
 	// Problem, if set, is why the import has no effect. The broker logs it. A [Login] sets it, for
 	// example if the other account does not export the subject.
 	Problem string

@@ -35,26 +35,31 @@ func TestLoginDeadline(t *testing.T) {
 	}
 }
 
-// A user's connections are closed exactly when the user expires.
+// A user's connections are closed exactly when the user or its account expires.
 func TestUserExpires(t *testing.T) {
 	const lives = 90 * time.Second
 	expires := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC).Add(lives) // virtual time begins there
-	users := []broker.User{{Name: "a", Proof: broker.Password("a"), Expires: expires}}
-	bubble(t, broker.Config{Users: users, PingInterval: time.Hour}, func(t *testing.T, n *memnet.Network) {
-		c := dialMem(t, n)
-		defer c.conn.Close()
-		c.write("CONNECT {\"verbose\":false,\"user\":\"a\",\"pass\":\"a\"}\r\n")
-		c.flush()
-		began := time.Now()
-		_ = c.conn.SetReadDeadline(began.Add(time.Hour))
-		got, err := io.ReadAll(c.in)
-		if !time.Now().Equal(expires) {
-			t.Errorf("closed after %v (%v), want %v", time.Since(began), err, lives)
-		}
-		if want := "-ERR 'User Authentication Expired'\r\n"; !strings.HasSuffix(string(got), want) {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	})
+	for want, user := range map[string]broker.User{
+		"-ERR 'User Authentication Expired'\r\n":    {Expires: expires, AccountExpires: expires.Add(time.Second)},
+		"-ERR 'Account Authentication Expired'\r\n": {AccountExpires: expires},
+	} {
+		user.Name, user.Proof = "a", broker.Password("a")
+		bubble(t, broker.Config{Users: []broker.User{user}, PingInterval: time.Hour}, func(t *testing.T, n *memnet.Network) {
+			c := dialMem(t, n)
+			defer c.conn.Close()
+			c.write("CONNECT {\"verbose\":false,\"user\":\"a\",\"pass\":\"a\"}\r\n")
+			c.flush()
+			began := time.Now()
+			_ = c.conn.SetReadDeadline(began.Add(time.Hour))
+			got, err := io.ReadAll(c.in)
+			if !time.Now().Equal(expires) {
+				t.Errorf("closed after %v (%v), want %v", time.Since(began), err, lives)
+			}
+			if !strings.HasSuffix(string(got), want) {
+				t.Errorf("got %q, want %q", got, want)
+			}
+		})
+	}
 }
 
 // Printing a user or credentials never shows a secret.

@@ -147,7 +147,10 @@ func (u *User) allowsType(kind string) bool {
 }
 
 // expired reports whether the user has expired.
-func (u *User) expired() bool { return !u.Expires.IsZero() && !time.Now().Before(u.Expires) }
+func (u *User) expired() bool {
+	at, _ := u.expiry()
+	return !at.IsZero() && !time.Now().Before(at)
+}
 
 // find returns the user for whom the credentials c are valid. It does not check whether
 // the user may use this connection type, or has expired.

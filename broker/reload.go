@@ -150,7 +150,7 @@ func (c *client) reauthorize(s *settings) (stays bool) {
 		if !sameProof || u.expired() {
 			var err error
 			if u, err = s.logins.authenticate(context.Background(), creds); err != nil {
-				c.closeWithErr(rejectionText(err), unauthorized)
+				c.closeWithErr(rejection(err))
 				return false
 			}
 		}
@@ -171,15 +171,15 @@ func (c *client) reauthorize(s *settings) (stays bool) {
 	return true
 }
 
-// rejectionText returns the -ERR text for a client that the new configuration no longer allows.
-func rejectionText(err error) string {
+// rejection returns the -ERR text and the close reason for a client that the new configuration no longer allows.
+func rejection(err error) (string, closeReason) {
 	switch {
 	case errors.Is(err, ErrRevoked):
-		return textRevoked
+		return textRevoked, userRevoked
 	case errors.Is(err, ErrAccountExpired):
-		return textAccountExpired
+		return textAccountExpired, userExpired
 	}
-	return textAuthorization
+	return textAuthorization, unauthorized
 }
 
 // removeForbiddenSubs ends the subscriptions that the client may no longer have, and sends an -ERR

@@ -33,9 +33,12 @@ type routingTable struct {
 	// lookups counts the subjects that publishers have looked up and cached.
 	lookups atomic.Uint64
 
+	// latencies publishes the results of latency measurements for the account's services.
+	latencies accountEvents
+
 	// Guarded by accounts.mu.
 	linksFrom map[string][]accountLink // by the importing account
-	kept      bool                     // see accounts.keep
+	kept      int                      // see accounts.keep
 
 	mu     sync.RWMutex
 	router router

@@ -3,6 +3,7 @@ package conf
 import (
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 
 	"vigil/broker"
@@ -17,6 +18,8 @@ type export struct {
 	// position is account_token_position: the token, counted from 1, in which an importing account must have
 	// its own name. 0 means none.
 	position int
+	replies  broker.Replies
+	latency  item // the key latency, if there is one
 }
 
 // isPublic reports whether every account may import the subject.
@@ -55,14 +58,14 @@ type importEntry struct {
 func (r *reader) exports(i item, account string) {
 	r.eachMap(i, "want a list such as [{stream: SUBJECT}, {service: SUBJECT}]", func(i item) {
 		e := export{account: account}
-		var stream, response item
+		var stream, response, threshold item
 		r.readMap(i, keys{
 			{names: "stream", read: func(r *reader, i item) { e.subject, stream = r.text(i), i }},
 			{names: "service", read: func(r *reader, i item) { e.subject, e.service = r.text(i), true }},
 			{names: "accounts", read: func(r *reader, i item) { e.importers = r.texts(i) }},
 			{names: "response response_type", read: func(r *reader, i item) { response = i }},
-			{names: "threshold response_threshold response_max_time response_time", unsupported: "replies are possible at any time"},
-			{names: "latency", unsupported: "latencies are not measured"},
+			{names: "threshold response_threshold response_max_time response_time", read: func(r *reader, i item) { e.replies.Timeout, threshold = r.duration(i), i }},
+			{names: "latency", read: func(r *reader, i item) { r.latency(i, &e) }},
 			{names: "account_token_position", read: func(r *reader, i item) { e.position = r.number(i, 0, math.MaxInt32) }},
 			{names: "allow_trace", unsupported: "traces do not follow a message to other accounts"},
 		})
@@ -76,23 +79,85 @@ func (r *reader) exports(i item, account string) {
 			r.errorf(i, "account_token_position: token %d of %s must be *", e.position, e.subject)
 		case response.node != nil && !e.service:
 			r.errorf(response, "is only for a service")
+		case threshold.node != nil && !e.service:
+			r.errorf(threshold, "is only for a service")
+		case e.latency.node != nil && !e.service:
+			r.errorf(e.latency, "is only for a service")
 		case response.node != nil:
-			r.responseType(response)
+			r.responseType(response, &e.replies)
 		}
 		r.logins.exports = append(r.logins.exports, e)
 	})
 }
 
-// responseType checks response_type of an export. The broker does not count the replies to a request, so
-// every service may reply several times.
-func (r *reader) responseType(i item) {
+// responseType reads response_type of an export. The broker counts the replies to a request only if it must
+// remember the request for another reason.
+func (r *reader) responseType(i item, replies *broker.Replies) {
 	switch strings.ToLower(r.text(i)) {
 	case "single", "singleton":
-		r.warnf(i, "has no effect: every service may reply several times")
+		if replies.Timeout == 0 {
+			r.warnf(i, "has no effect: without response_threshold, a service may reply several times")
+		}
 	case "stream", "chunk", "chunked":
+		replies.Several = true
 	default:
 		r.errorf(i, "want singleton, stream or chunked")
 	}
+}
+
+// latency reads latency of an export: a subject, or a map with subject and sampling.
+func (r *reader) latency(i item, e *export) {
+	e.latency, e.replies.LatencyPercent = i, 100
+	if text, ok := i.value.(string); ok {
+		e.replies.LatencySubject = text
+		return
+	}
+	r.readMap(i, keys{
+		{names: "subject", read: func(r *reader, i item) { e.replies.LatencySubject = r.text(i) }},
+		{names: "sampling", read: func(r *reader, i item) { e.replies.LatencyPercent = r.sampling(i) }},
+	})
+}
+
+// sampling reads a share in percent, such as 50 or 50%. It returns 0 for the word headers.
+func (r *reader) sampling(i item) int {
+	text, ok := i.value.(string)
+	if !ok {
+		return r.number(i, 1, 100)
+	}
+	if strings.EqualFold(strings.TrimSpace(text), "headers") {
+		return 0
+	}
+	n, err := strconv.Atoi(strings.TrimSuffix(text, "%"))
+	if err != nil || n < 1 || n > 100 {
+		r.errorf(i, "want 1%% to 100%%, or headers")
+	}
+	return n
+}
+
+// checkLatency checks latency of an export, after the whole file was read. earlier are the exports up to this one.
+func (r *reader) checkLatency(e export, earlier []export) {
+	results := e.replies.LatencySubject
+	switch err := subject.Check(results); {
+	case err != nil:
+		r.errorf(e.latency, "want a subject for the results: %v", err)
+	case e.replies.Several:
+		r.errorf(e.latency, "is only for a service with a single reply")
+	case r.logins.noSystem:
+		r.errorf(e.latency, "needs a system account")
+	case serviceExport(earlier, e.account, results) != nil:
+		r.errorf(e.latency, "the subject %s must not be an exported service", results)
+	}
+}
+
+// serviceExport returns the account's service export that covers a subject, or nil. An export of exactly this
+// subject has priority.
+func serviceExport(exports []export, account, covered string) (found *export) {
+	for n, e := range exports {
+		if e.service && e.account == account && subject.Covers(e.subject, covered) && (found == nil || e.subject == covered) {
+			found = &exports[n]
+		}
+	}
+	return found
 }
 
 func (r *reader) imports(i item, account string) {
@@ -111,7 +176,7 @@ func (r *reader) imports(i item, account string) {
 			{names: "service", read: func(r *reader, i item) { e.Service = true; source(r, i) }},
 			{names: "to", read: func(r *reader, i item) { e.To = r.text(i) }},
 			{names: "prefix", read: func(r *reader, i item) { prefix = r.text(i) }},
-			{names: "share", unsupported: "the service learns only the client's account and round-trip time"},
+			{names: "share", read: func(r *reader, i item) { e.Share = r.boolean(i) }},
 			{names: "allow_trace", unsupported: "traces do not follow a message to other accounts"},
 		})
 		switch {
@@ -144,6 +209,11 @@ func (r *reader) eachMap(i item, wanted string, read func(item)) {
 // finishImports adds the imports to the accounts, after the whole file was read. It reports an
 // error for an import without a matching export.
 func (r *reader) finishImports() {
+	for n, e := range r.logins.exports {
+		if e.service && e.latency.node != nil {
+			r.checkLatency(e, r.logins.exports[:n+1])
+		}
+	}
 	for _, i := range r.logins.imports {
 		kind := "stream"
 		if i.Service {
@@ -156,6 +226,9 @@ func (r *reader) finishImports() {
 		case !isExported(r.logins.exports, i):
 			r.errorf(i.item, "account %s does not export the %s %q to this account", i.Account, kind, i.Subject)
 			continue
+		}
+		if i.Service {
+			i.Replies = serviceExport(r.logins.exports, i.Account, i.Subject).replies
 		}
 		r.checkRules(i.item, i.importer, broker.AccountRules{Imports: []broker.Import{i.Import}})
 		accounts := r.file.Broker.Accounts

@@ -65,12 +65,15 @@ func ignoredClaims(account *jwt.AccountClaims) (claims []string) {
 	}
 	ignore(account.Trace != nil, "trace: only messages with the header Nats-Trace-Dest are traced")
 	for _, e := range account.Exports {
-		ignore(e.Latency != nil, "service_latency of the export %s: latencies are not measured", e.Subject)
-		ignore(e.ResponseThreshold != 0, "response_threshold of the export %s: replies are possible at any time", e.Subject)
+		if e.Latency != nil {
+			problem := latencyProblem(account, e)
+			ignore(problem != "", "service_latency of the export %s: %s", e.Subject, problem)
+		}
+		ignore(e.ResponseType == jwt.ResponseTypeSingleton && e.ResponseThreshold == 0,
+			"response_type of the export %s: without response_threshold, the service may reply several times", e.Subject)
 		ignore(e.AllowTrace, "allow_trace of the export %s: traces do not follow a message to other accounts", e.Subject)
 	}
 	for _, i := range account.Imports {
-		ignore(i.Share, "share of the import %s: the service gets only the client's account and round-trip time", i.Subject)
 		ignore(i.AllowTrace, "allow_trace of the import %s: traces do not follow a message to other accounts", i.Subject)
 	}
 	return claims

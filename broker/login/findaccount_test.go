@@ -21,6 +21,7 @@ func TestFindAccount(t *testing.T) {
 		c.Exports.Add( // both cover a.b.c
 			&jwt.Export{Subject: "a.*.c", Type: jwt.Service, TokenReq: true},
 			&jwt.Export{Subject: "a.b.*", Type: jwt.Service})
+		c.Exports[0].ResponseThreshold, c.Exports[0].Latency = time.Minute, &jwt.ServiceLatency{Sampling: 5, Results: "results"}
 	})
 	expires := time.Now().Add(time.Hour).Truncate(time.Second)
 	importer := a.add(func(c *jwt.AccountClaims) {
@@ -32,7 +33,10 @@ func TestFindAccount(t *testing.T) {
 		add("a.b.c", time.Now())
 		add("a.valid.c", expires)
 		add("a.was.c", time.Now())
-		c.Imports[1].Share = true
+		for _, i := range c.Imports {
+			i.Share = true
+		}
+		c.Exports.Add(&jwt.Export{Subject: "once", Type: jwt.Service, ResponseType: jwt.ResponseTypeSingleton})
 	})
 	operator := must[*login.Operator](t)(login.NewOperator(a.accounts, a.operatorJWT))
 	found := must[*broker.FoundAccount](t)(operator.FindAccount(t.Context(), text(importer.PublicKey())))
@@ -40,8 +44,11 @@ func TestFindAccount(t *testing.T) {
 		if (i.Problem != "") != (i.Subject == "a.was.c") {
 			t.Errorf("%s has the problem %q", i.Subject, i.Problem)
 		}
+		if want := (broker.Replies{Timeout: time.Minute, LatencySubject: "results", LatencyPercent: 5}); i.Subject == "a.valid.c" && (!i.Share || i.Replies != want) {
+			t.Errorf("got the import %+v", i)
+		}
 	}
-	if !found.Changes.Equal(expires) || found.Streams != nil || len(found.Ignored) != 1 || !strings.HasPrefix(found.Ignored[0], "share of the import a.valid.c") {
+	if !found.Changes.Equal(expires) || found.Streams != nil || len(found.Ignored) != 1 || !strings.HasPrefix(found.Ignored[0], "response_type of the export once") {
 		t.Errorf("found %+v", found)
 	}
 	if _, err := operator.FindAccount(t.Context(), text(a.stranger.PublicKey())); !errors.Is(err, broker.ErrAccountExpired) {

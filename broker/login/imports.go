@@ -27,6 +27,9 @@ func (o *Operator) rules(ctx context.Context, account *jwt.AccountClaims) (rules
 		if err == nil {
 			until, err = checkExport(exporter, account.Subject, i, converted.Subject, time.Now())
 		}
+		if err == nil && converted.Service {
+			converted.Replies = replies(exporter, converted.Subject)
+		}
 		if err != nil {
 			converted.Problem = err.Error()
 		}
@@ -40,7 +43,7 @@ func (o *Operator) rules(ctx context.Context, account *jwt.AccountClaims) (rules
 //   - For messages, To is a prefix for the subject in the importing account.
 //   - For a service, To is the subject in the exporting account, and Subject the one in the importing account.
 func convertImport(i *jwt.Import) broker.Import {
-	converted := broker.Import{Account: i.Account, Subject: string(i.Subject), To: string(i.LocalSubject), Service: i.Type == jwt.Service}
+	converted := broker.Import{Account: i.Account, Subject: string(i.Subject), To: string(i.LocalSubject), Service: i.Type == jwt.Service, Share: i.Share}
 	switch {
 	case i.LocalSubject != "" || i.GetTo() == "": // To is not used
 	case converted.Service:
@@ -49,6 +52,38 @@ func convertImport(i *jwt.Import) broker.Import {
 		converted.To = strings.TrimSuffix(i.GetTo(), ".") + "." + string(i.Subject)
 	}
 	return converted
+}
+
+// replies returns the settings of the service export that covers an imported subject. An export of exactly
+// this subject has priority.
+func replies(exporter *jwt.AccountClaims, imported string) (r broker.Replies) {
+	var export *jwt.Export
+	for _, e := range exporter.Exports {
+		if e.IsService() && subject.Covers(string(e.Subject), imported) && (export == nil || string(e.Subject) == imported) {
+			export = e
+		}
+	}
+	if export == nil {
+		return r
+	}
+	r.Timeout, r.Several = export.ResponseThreshold, !export.IsSingleResponse()
+	if export.Latency != nil && latencyProblem(exporter, export) == "" {
+		r.LatencySubject, r.LatencyPercent = string(export.Latency.Results), int(export.Latency.Sampling) // jwt.Headers is 0
+	}
+	return r
+}
+
+// latencyProblem returns the reason if service_latency of an export can have no effect. Otherwise it returns "".
+func latencyProblem(account *jwt.AccountClaims, export *jwt.Export) string {
+	switch {
+	case !export.IsSingleResponse():
+		return "the service must have a single reply"
+	case slices.ContainsFunc(account.Exports, func(e *jwt.Export) bool {
+		return e.IsService() && subject.Covers(string(e.Subject), string(export.Latency.Results))
+	}):
+		return "the subject for the results must not be an exported service"
+	}
+	return ""
 }
 
 var (

@@ -187,7 +187,7 @@ func (o *Operator) Login(ctx context.Context, c *broker.Credentials) (*broker.Us
 		Permissions: permissions(account, user), ConnectionTypes: connectionTypes(user),
 		Limits:        limits(user.NatsLimits, jwt.NoLimit),
 		AccountLimits: limits(account.Limits.NatsLimits, account.Limits.Conn), AccountRules: rules,
-		Expires: firstTime(until, expiry(user.Expires), expiry(account.Expires)),
+		Expires: firstTime(until, expiry(user.Expires)), AccountExpires: expiry(account.Expires),
 	}, nil
 }
 

@@ -100,9 +100,10 @@ func TestPush(t *testing.T) {
 		for _, end := range []struct {
 			subject, payload string
 			why              error
+			reason           string // in /connz
 		}{
-			{"$SYS.REQ.CLAIMS.UPDATE", claims(account, revoke), nats.ErrAuthRevoked},
-			{"$SYS.REQ.CLAIMS.DELETE", removal(name), nats.ErrAccountAuthExpired},
+			{"$SYS.REQ.CLAIMS.UPDATE", claims(account, revoke), nats.ErrAuthRevoked, "Credentials Revoked"},
+			{"$SYS.REQ.CLAIMS.DELETE", removal(name), nats.ErrAccountAuthExpired, "Authentication Expired"},
 		} {
 			ask("$SYS.REQ.CLAIMS.UPDATE", claims(account, nil))
 			if _, err := as(user, account, ended); err != nil {
@@ -116,6 +117,16 @@ func TestPush(t *testing.T) {
 				}
 			case <-time.After(testTimeout):
 				t.Fatalf("%s: the connection did not end after %s", broker, end.subject)
+			}
+			// A broker lists a closed connection a moment after the -ERR.
+			for deadline := time.Now().Add(testTimeout); ; time.Sleep(time.Millisecond) {
+				m := must[*nats.Msg](t)(admin.Request("$SYS.REQ.SERVER.PING.CONNZ", []byte(`{"state": 1}`), testTimeout))
+				if strings.Contains(string(m.Data), end.reason) {
+					break
+				}
+				if time.Now().After(deadline) {
+					t.Fatalf("%s: no connection with the reason %q in %s", broker, end.reason, m.Data)
+				}
 			}
 		}
 		ask("$SYS.REQ.CLAIMS.LIST", "")

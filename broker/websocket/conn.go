@@ -188,6 +188,7 @@ var closeCodes = map[string]ws.StatusCode{
 	"Authentication Expired":               ws.StatusPolicyViolation,
 	"Authentication Failure":               ws.StatusPolicyViolation,
 	"Authentication Timeout":               ws.StatusPolicyViolation,
+	"Credentials Revoked":                  ws.StatusPolicyViolation,
 	"Maximum Account Connections Exceeded": ws.StatusPolicyViolation,
 	"Maximum Connections Exceeded":         ws.StatusPolicyViolation,
 	"Maximum Control Line Exceeded":        ws.StatusPolicyViolation,
