@@ -118,7 +118,7 @@ var allowed = map[string]struct {
 		ours: []string{
 			"vigil/auth", "vigil/broker", "vigil/broker/conf", "vigil/broker/jetstream", "vigil/broker/websocket", "vigil/heartbeat",
 			"vigil/internal/cli", "vigil/internal/client/eventfilter", "vigil/internal/doctor", "vigil/internal/doctor/status",
-			"vigil/internal/subject", "vigil/internal/testbroker/control", "vigil/internal/testbroker/embedded",
+			"vigil/internal/move", "vigil/internal/subject", "vigil/internal/testbroker/control", "vigil/internal/testbroker/embedded",
 			"vigil/internal/testbroker/faultproxy", "vigil/publisher", "vigil/subscriber",
 		},
 		others: []string{"github.com/spf13/cobra", "github.com/spf13/pflag", "github.com/google/uuid"},
@@ -264,6 +264,10 @@ var allowed = map[string]struct {
 		others: []string{"github.com/jedib0t/go-pretty"},
 		reason: "it writes tables and drawings, whatever they contain",
 	},
+	"vigil/internal/move": {
+		ours:   []string{"vigil/internal/client/jsapi", "vigil/internal/subject", "vigil/publisher"},
+		reason: "a move uses only the JetStream API, and does not depend on the broker",
+	},
 	"vigil/internal/nkey": {reason: "it only encodes and decodes keys"},
 	"vigil/internal/renamemodule": {
 		others: []string{"golang.org/x/mod/module"},
@@ -365,6 +369,7 @@ var pure = []string{
 	"internal/client/plan.go", "internal/client/backoff.go", "internal/client/eventfilter/*.go", "health/check.go", "health/metrics.go", "internal/client/liveness/check.go", "internal/client/liveness/replacement.go", "internal/client/liveness/pongs.go",
 	"subscriber/readpause.go", "subscriber/dedup.go", "subscriber/options.go", "subscriber/cursor.go", "subscriber/replay_options.go", "internal/client/jsapi/*.go",
 	"publisher/msgtracker.go",
+	"internal/move/compare.go", "internal/move/consumer.go", "internal/move/phase.go", "internal/move/stream.go",
 	"internal/lab/fault/impairment.go", "internal/lab/fault/delayqueue.go",
 	"broker/internal/store/chunk.go", "broker/internal/store/codec.go", "broker/internal/store/compact.go", "broker/internal/store/consumer.go",
 	"broker/internal/store/message.go", "broker/internal/store/stream.go",

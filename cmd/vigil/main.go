@@ -8,6 +8,7 @@
 //	vigil ping                   measure round-trip times, show the connection's state
 //	vigil check connection       check a connection, for Nagios or Prometheus
 //	vigil doctor orders.new      find out why a subscriber receives nothing
+//	vigil move --to URL ORDERS   move a stream to a NATS cluster
 //	vigil context                manage named servers and logins
 //	vigil test-broker            start a broker for tests; HTTP requests make it fail
 //
@@ -56,6 +57,6 @@ statuses of Nagios plugins instead.`,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	root.AddCommand(brokerCommand(), subCommand(), pubCommand(), reqCommand(), replyCommand(), pingCommand(),
-		checkCommand(), doctorCommand(), contextCommand(), testBrokerCommand(), versionCommand(), cli.ManCommand(root))
+		checkCommand(), doctorCommand(), moveCommand(), contextCommand(), testBrokerCommand(), versionCommand(), cli.ManCommand(root))
 	return root
 }

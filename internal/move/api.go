@@ -1,0 +1,151 @@
+package move
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"vigil/internal/client/jsapi"
+	"vigil/publisher"
+)
+
+// Requester sends requests to a server. A *publisher.Publisher is one.
+type Requester interface {
+	Request(ctx context.Context, subject string, data []byte) (*publisher.Msg, error)
+}
+
+const (
+	// attemptTimeout is the time after which a request is sent again. A cluster drops requests during an election.
+	attemptTimeout = 5 * time.Second
+	// retryInterval is the time between two attempts, and between two looks at a state that changes slowly.
+	retryInterval = 50 * time.Millisecond
+)
+
+// Values of jsapi.Error.ErrCode.
+const (
+	errNoPeers      = 10005
+	errUnavailable  = 10008 // the cluster has no leader
+	errNoMessage    = 10037
+	errNotClustered = 10074 // a single server was asked for replicas
+)
+
+// api is the JetStream API of the broker or the cluster.
+type api struct {
+	conn    Requester
+	name    string // for errors
+	prefix  string // of the subjects
+	timeout time.Duration
+}
+
+// call sends a request, and parses the answer into response. Both may be nil. It repeats a request without an answer
+// until a.timeout has passed, so the request must be idempotent.
+func (a api) call(ctx context.Context, subject string, request, response any) error {
+	ctx, cancel := context.WithTimeout(ctx, a.timeout)
+	defer cancel()
+	for {
+		err := a.callOnce(ctx, subject, request, response)
+		if !temporary(err) || sleep(ctx, retryInterval) != nil {
+			return err
+		}
+	}
+}
+
+// callOnce is like call, but sends the request only once.
+func (a api) callOnce(ctx context.Context, subject string, request, response any) (err error) {
+	var data []byte
+	if request != nil {
+		if data, err = json.Marshal(request); err != nil {
+			return err
+		}
+	}
+	if response == nil {
+		response = &struct{}{}
+	}
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	answer, err := a.conn.Request(ctx, a.prefix+subject, data)
+	if err == nil {
+		err = jsapi.Decode(answer.Data, response)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %s: %w", a.name, subject, err)
+	}
+	return nil
+}
+
+// temporary reports whether a request may succeed if it is sent again.
+func temporary(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || hasCode(err, errUnavailable)
+}
+
+// hasCode reports whether err is an answer with one of these error codes.
+func hasCode(err error, codes ...int) bool {
+	refusal, ok := errors.AsType[*jsapi.Error](err)
+	return ok && jsapi.Is(refusal, codes...)
+}
+
+// sleep waits for d. It returns the error of ctx if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (a api) account(ctx context.Context) (account Account, err error) {
+	err = a.call(ctx, "INFO", nil, &account)
+	if errors.Is(err, publisher.ErrNoResponders) || hasCode(err, jsapi.ErrNotEnabled, jsapi.ErrDisabled) {
+		err = fmt.Errorf("%s has no JetStream for this login; enable it for the server and the account, or use another login", a.name)
+	}
+	return account, err
+}
+
+func (a api) stream(ctx context.Context, name string) (s *Stream, err error) {
+	s = new(Stream)
+	return s, a.call(ctx, "STREAM.INFO."+name, nil, s)
+}
+
+// findStream is like stream, but returns nil if the stream does not exist.
+func (a api) findStream(ctx context.Context, name string) (*Stream, error) {
+	s, err := a.stream(ctx, name)
+	if hasCode(err, jsapi.ErrNoStream) {
+		return nil, nil
+	}
+	return s, err
+}
+
+// newest returns the sequence of the last message that is not deleted, or 0 if the stream is empty.
+func (a api) newest(ctx context.Context, stream string) (uint64, error) {
+	var response struct{ Message struct{ Seq uint64 } }
+	err := a.call(ctx, "STREAM.MSG.GET."+stream, fields{"last_by_subj": ">"}, &response)
+	if hasCode(err, errNoMessage) {
+		return 0, nil
+	}
+	return response.Message.Seq, err
+}
+
+// listing is the response to STREAM.LIST or CONSUMER.LIST.
+type listing struct {
+	Total     int
+	Streams   []Stream
+	Consumers []Consumer
+}
+
+// list returns all pages of a list.
+func (a api) list(ctx context.Context, subject string) (all listing, err error) {
+	for {
+		var page listing
+		offset := len(all.Streams) + len(all.Consumers)
+		if err := a.call(ctx, subject, fields{"offset": offset}, &page); err != nil {
+			return all, err
+		}
+		all.Streams, all.Consumers = append(all.Streams, page.Streams...), append(all.Consumers, page.Consumers...)
+		if n := len(page.Streams) + len(page.Consumers); n == 0 || offset+n >= page.Total {
+			return all, nil
+		}
+	}
+}

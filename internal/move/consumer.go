@@ -1,0 +1,90 @@
+package move
+
+import (
+	"encoding/json"
+	"time"
+
+	"vigil/internal/client/jsapi"
+)
+
+// movePause is the end of the pauses that a move sets. The date distinguishes them from the pauses of users.
+var movePause = time.Date(2222, 2, 22, 22, 22, 22, 0, time.UTC)
+
+// Consumer is the response to CONSUMER.INFO.
+type Consumer struct {
+	Name      string         `json:"name"`
+	Config    ConsumerConfig `json:"config"`
+	Delivered jsapi.Position `json:"delivered"`
+	AckFloor  jsapi.Position `json:"ack_floor"`
+	Unacked   int            `json:"num_ack_pending"`
+	Paused    bool           `json:"paused"`
+}
+
+// ConsumerConfig is the configuration of a consumer, with the fields that a move reads.
+type ConsumerConfig struct {
+	Durable       string        `json:"durable_name"`
+	DeliverPolicy string        `json:"deliver_policy"`
+	StartSeq      uint64        `json:"opt_start_seq"`
+	Inactive      time.Duration `json:"inactive_threshold"`
+	PauseUntil    time.Time     `json:"pause_until"`
+	Sourcing      bool          `json:"sourcing"`
+
+	all fields
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (c *ConsumerConfig) UnmarshalJSON(data []byte) (err error) {
+	type plain ConsumerConfig // has no UnmarshalJSON, so that this method does not call itself
+	if err := json.Unmarshal(data, (*plain)(c)); err != nil {
+		return err
+	}
+	c.all, err = parseFields(data)
+	return err
+}
+
+// durable reports whether the consumer is meant to outlive its clients.
+func (c *Consumer) durable() bool {
+	return !c.Config.Sourcing && (c.Config.Durable != "" || c.Config.Inactive == 0)
+}
+
+// pausedByMove reports whether a move has paused the consumer.
+func (c *Consumer) pausedByMove() bool { return c.Config.PauseUntil.Equal(movePause) }
+
+// Next returns the sequence at which the consumer continues in the cluster: that of its first message without an ack.
+// newest is as in Compare: the cluster may use the sequences after it for new messages.
+func (c *Consumer) Next(newest uint64) uint64 {
+	if c.Unacked > 0 {
+		return min(c.AckFloor.Stream, newest) + 1
+	}
+	return min(c.Delivered.Stream, newest) + 1
+}
+
+// keepsPolicy reports whether the consumer can have its deliver policy in the cluster. The other policies depend on
+// the time at which the consumer is created, and do not allow a reset.
+func (c *Consumer) keepsPolicy() bool {
+	p := c.Config.DeliverPolicy
+	return p == jsapi.DeliverAll || p == jsapi.DeliverSeq || p == jsapi.DeliverTime
+}
+
+// needsReset reports whether the consumer of forCluster would start before next.
+func (c *Consumer) needsReset(next uint64) bool {
+	return c.keepsPolicy() && next > max(c.Config.StartSeq, 1)
+}
+
+// forCluster returns the configuration of the consumer in the cluster. It is paused until it has its position.
+func (c *Consumer) forCluster(next uint64) fields {
+	f := c.Config.all.without("num_replicas") // as many as the stream has
+	f["pause_until"] = movePause
+	if !c.keepsPolicy() {
+		f["deliver_policy"], f["opt_start_seq"] = jsapi.DeliverSeq, next
+	}
+	return f
+}
+
+// finalPause returns the request that ends the move's pause in the cluster. A user's pause continues there.
+func (c *Consumer) finalPause() fields {
+	if c.Paused && !c.pausedByMove() {
+		return fields{"pause_until": c.Config.PauseUntil}
+	}
+	return fields{}
+}

@@ -1,0 +1,18 @@
+// Package move moves streams from a broker to a NATS cluster while they are written to. The broker must be a leaf
+// node of the cluster. It is the logic of the command vigil move.
+//
+// A move has these steps:
+//
+//  1. The cluster creates a mirror of the broker's stream, the origin, under the same name.
+//  2. The mirror catches up.
+//  3. The origin gives up its subjects. From now on, publishers get no acknowledgements.
+//  4. The mirror gets the last messages, and both streams are compared.
+//  5. The mirror becomes an ordinary stream with the origin's subjects. Publishers continue.
+//  6. The durable consumers are created in the cluster, and deleted in the broker.
+//  7. The origin is sealed.
+//
+// The two streams never have the subjects at the same time, so no message is stored twice. A move has no state of
+// its own: each step changes a stream or a consumer with one request, and [PhaseOf] finds the next step from them.
+//
+// The files stream.go, phase.go, compare.go and consumer.go make the decisions, and do no I/O.
+package move

@@ -1,0 +1,252 @@
+package move
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"vigil/internal/client/jsapi"
+	"vigil/publisher"
+)
+
+// Options are the settings of Run. All fields must be set.
+type Options struct {
+	Broker, Cluster Requester
+	// Replicas is the number of replicas of a new stream in the cluster.
+	Replicas int
+	// Timeout is how long a server may not answer, or the mirror may get no message.
+	Timeout time.Duration
+	// MaxPause is how long the publishers may wait for the mirror. After it, the origin gets its subjects back.
+	MaxPause time.Duration
+	// AckWait is how long the clients of a stream's consumers have to ack the messages that they have received.
+	AckWait time.Duration
+	// Print is called with a line for each step.
+	Print func(stream, line string)
+}
+
+// leafWait is how long a move waits for the leaf connection. The broker may have just started.
+const leafWait = 3 * time.Second
+
+// Run moves the named streams, one after the other. It checks all of them before it changes the first. After an error,
+// call it again to continue. Only one Run at a time may move a stream.
+func Run(ctx context.Context, o Options, streams []string) error {
+	base := mover{
+		Options: o,
+		broker:  api{conn: o.Broker, name: "the broker", prefix: jsapi.Prefix, timeout: o.Timeout},
+		cluster: api{conn: o.Cluster, name: "the cluster", prefix: jsapi.Prefix, timeout: o.Timeout},
+	}
+	brokerAccount, err := base.broker.account(ctx)
+	if err != nil {
+		return err
+	}
+	clusterAccount, err := base.cluster.account(ctx)
+	if err != nil {
+		return err
+	}
+	if err := CheckAccounts(brokerAccount, clusterAccount); err != nil {
+		return err
+	}
+	base.domain = brokerAccount.Domain
+	for _, step := range []func(*mover, context.Context) error{(*mover).check, (*mover).move} {
+		for _, name := range streams {
+			m := base
+			m.name = name
+			if err := step(&m, ctx); err != nil {
+				return fmt.Errorf("%s: %w", name, err)
+			}
+		}
+	}
+	return nil
+}
+
+// mover moves one stream.
+type mover struct {
+	Options
+	broker, cluster api
+	domain          string // the broker's
+	name            string // the stream's
+
+	// Set by read.
+	origin, target *Stream // nil if there is none
+	phase          Phase
+	config         Config // of the origin before the move
+}
+
+func (m *mover) printf(format string, args ...any) { m.Print(m.name, fmt.Sprintf(format, args...)) }
+
+// read finds out how far the move has come.
+func (m *mover) read(ctx context.Context) (err error) {
+	if m.origin, err = m.broker.findStream(ctx, m.name); err != nil {
+		return err
+	}
+	if m.target, err = m.cluster.findStream(ctx, m.name); err != nil {
+		return err
+	}
+	if m.phase, err = PhaseOf(m.origin, m.target); err != nil || m.phase == Done {
+		return err
+	}
+	m.config, err = m.origin.original()
+	return err
+}
+
+// check returns an error if the stream cannot be moved. It changes nothing.
+func (m *mover) check(ctx context.Context) error {
+	if err := m.read(ctx); err != nil || m.phase >= Switching {
+		return err
+	}
+	if err := CheckMovable(&m.config); err != nil {
+		return err
+	}
+	others, err := m.cluster.list(ctx, "STREAM.LIST")
+	if err != nil {
+		return err
+	}
+	if err := checkSubjects(&m.config, others.Streams); err != nil {
+		return err
+	}
+	return m.checkLeaf(ctx)
+}
+
+// checkLeaf returns an error if the cluster does not reach the origin over the leaf connection.
+func (m *mover) checkLeaf(ctx context.Context) error {
+	const remedy = "The remote in the broker's leafnodes must connect the account of the stream with the account of the login for --to"
+	overLeaf := api{conn: m.Cluster, name: "the broker, over the leaf connection", prefix: domainAPI(m.domain) + ".", timeout: m.Timeout}
+	for start := time.Now(); ; {
+		seen, err := overLeaf.findStream(ctx, m.name)
+		switch {
+		case errors.Is(err, publisher.ErrNoResponders) && time.Since(start) < min(leafWait, m.Timeout):
+			if err := sleep(ctx, retryInterval); err != nil {
+				return err
+			}
+		case errors.Is(err, publisher.ErrNoResponders), temporary(err):
+			return fmt.Errorf("the cluster does not reach the broker's domain %s; see the broker's log for the state of its leaf connection. %s, and allow $JS.>", m.domain, remedy)
+		case err != nil:
+			return err
+		case seen == nil || seen.id() != m.origin.id():
+			return fmt.Errorf("the cluster reaches another broker or account in the domain %s. %s, and no other leaf node may have this domain", m.domain, remedy)
+		default:
+			return nil
+		}
+	}
+}
+
+// move takes the steps that remain.
+func (m *mover) move(ctx context.Context) error {
+	if err := m.read(ctx); err != nil {
+		return err
+	}
+	if m.phase == Done {
+		m.printf("already moved")
+		return nil
+	}
+	if m.phase != NotStarted {
+		m.printf("continuing an earlier move")
+	}
+	for _, step := range []struct {
+		until Phase // the last phase that needs the step
+		take  func(context.Context) error
+	}{
+		{NotStarted, m.createMirror}, {Copying, m.catchUp}, {Switching, m.switchSubjects},
+		{Switched, m.moveConsumers}, {Switched, m.finish},
+	} {
+		if m.phase <= step.until {
+			if err := step.take(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (m *mover) createMirror(ctx context.Context) error {
+	m.target = new(Stream)
+	err := m.cluster.call(ctx, "STREAM.CREATE."+m.name, m.config.forMirror(m.origin.id(), m.Replicas, m.domain), m.target)
+	if hasCode(err, errNoPeers, errNotClustered) {
+		return fmt.Errorf("%w; start more servers, give them more storage, or use a lower --replicas than %d", err, m.Replicas)
+	} else if err != nil {
+		return fmt.Errorf("%w; change the stream's configuration in the broker, or the limits of the cluster's account", err)
+	}
+	m.printf("created a mirror in the cluster, replicas: %d", m.Replicas)
+	return nil
+}
+
+// catchUp waits until the mirror gets new messages soon after they are stored.
+func (m *mover) catchUp(ctx context.Context) error {
+	m.printf("copying %d messages", m.origin.State.Messages)
+	for rounds := (CatchUp{MaxPause: m.MaxPause}); ; {
+		start := time.Now()
+		if err := m.copyRound(ctx); err != nil {
+			return err
+		}
+		if ready, err := rounds.Round(time.Since(start)); ready || err != nil {
+			return err
+		}
+	}
+}
+
+// progressInterval is the time between two lines about the progress of the mirror.
+const progressInterval = 5 * time.Second
+
+// copyRound waits until the mirror has the messages that the origin has now.
+func (m *mover) copyRound(ctx context.Context) error {
+	var reached uint64
+	advanced, printed := time.Now(), time.Now()
+	for goal := ^uint64(0); ; {
+		newest, err := m.broker.newest(ctx, m.name)
+		if err != nil {
+			return err
+		}
+		goal = min(goal, newest) // the message may be deleted before the mirror has it
+		mirror, err := m.cluster.stream(ctx, m.name)
+		switch {
+		case err != nil || mirror.State.LastSeq >= goal:
+			return err
+		case mirror.State.LastSeq > reached:
+			reached, advanced = mirror.State.LastSeq, time.Now()
+		case time.Since(advanced) > m.Timeout:
+			return stalled(mirror, goal, m.Timeout)
+		}
+		if time.Since(printed) > progressInterval {
+			m.printf("the mirror is at sequence %d of %d", reached, newest)
+			printed = time.Now()
+		}
+		if err := sleep(ctx, retryInterval); err != nil {
+			return err
+		}
+	}
+}
+
+// stalled returns the error for a mirror that has got no message for the time d.
+func stalled(mirror *Stream, goal uint64, d time.Duration) error {
+	reason := ""
+	if e := mirror.Mirror.Error; e != nil {
+		reason = " (" + e.Description + ")"
+	}
+	return fmt.Errorf("the mirror has stayed at sequence %d of %d for %v%s; check the leaf connection, its permissions for $JS.>, "+
+		"and the cluster's storage and max_payload. Then run the command again: %w", mirror.State.LastSeq, goal, d, reason, context.DeadlineExceeded)
+}
+
+// finish seals the origin, and prints the report.
+func (m *mover) finish(ctx context.Context) error {
+	origin, err := m.broker.stream(ctx, m.name)
+	if err != nil {
+		return err
+	}
+	local, err := m.broker.list(ctx, "STREAM.LIST")
+	if err != nil {
+		return err
+	}
+	for _, name := range copiesOf(m.name, local.Streams) {
+		m.printf("warning: the broker's stream %s copies this one, and gets no new messages; create it again in the cluster", name)
+	}
+	if strings.HasPrefix(m.name, "KV_") || strings.HasPrefix(m.name, "OBJ_") {
+		m.printf("warning: connect the clients of this bucket to the cluster now; in the broker, they find only old values")
+	}
+	if err := m.broker.call(ctx, "STREAM.UPDATE."+m.name, origin.Config.forSealed(), nil); err != nil {
+		return err
+	}
+	m.printf("moved; the broker keeps a sealed copy up to sequence %d, which you can delete", origin.State.LastSeq)
+	return nil
+}

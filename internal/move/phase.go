@@ -1,0 +1,126 @@
+package move
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"vigil/internal/client/jsapi"
+	"vigil/internal/subject"
+)
+
+// Phase is how far the move of a stream has come.
+type Phase int
+
+// The phases, in their order.
+const (
+	NotStarted Phase = iota // the cluster has no such stream
+	Copying                 // the cluster has a mirror, and the origin has its subjects
+	Switching               // no stream has the subjects
+	Switched                // the cluster's stream has the subjects
+	Done                    // the consumers are moved, and the origin is sealed or deleted
+)
+
+// PhaseOf returns the phase of a move. origin is the stream in the broker, and target the one in the cluster; nil
+// means that there is none. It returns an error if the streams are in no phase of a move.
+func PhaseOf(origin, target *Stream) (Phase, error) {
+	switch {
+	case origin == nil && target != nil && target.Config.Metadata[originKey] != "" && target.Config.Mirror == nil:
+		return Done, nil
+	case origin == nil:
+		return 0, errors.New("the broker has no such stream; 'nats stream ls --all' lists the streams. The stream of a key-value bucket is KV_BUCKET, that of an object store OBJ_BUCKET")
+	case origin.closed() && origin.Config.Sealed && target == nil:
+		return 0, errors.New("the stream was moved earlier, but this cluster and account do not have it; check --to and its login")
+	case origin.closed() && origin.Config.Sealed:
+		return Done, nil
+	case origin.closed() && target == nil:
+		// The stream may have been switched to another cluster or account, so the origin must stay closed.
+		return 0, fmt.Errorf("a move has taken the stream's subjects, but this cluster and account do not have the stream; check --to and its login. "+
+			"If you have deleted it there, restore the stream's configuration in the broker from its metadata %s", configKey)
+	case target == nil:
+		return NotStarted, nil
+	case target.Config.Metadata[originKey] != origin.id():
+		return 0, errors.New("the cluster has another stream with this name; delete it there, or move to another account")
+	case target.Config.Mirror != nil && origin.closed():
+		return Switching, nil
+	case target.Config.Mirror != nil:
+		return Copying, nil
+	case origin.closed():
+		return Switched, nil
+	}
+	return 0, errors.New("the stream was switched to the cluster, but has subjects in the broker again, so both store messages; " +
+		"stop the program that updates the stream in the broker, and delete the stream there")
+}
+
+// CheckMovable returns an error if a stream with this configuration cannot be moved while it is written to.
+func CheckMovable(c *Config) error {
+	const backup = "stop its clients, and use 'nats stream backup' and 'nats stream restore'"
+	switch {
+	case c.Retention == jsapi.WorkQueue:
+		return errors.New("a work queue cannot be moved, because its mirror would consume the messages; " + backup)
+	case c.Retention == jsapi.Interest:
+		return errors.New("a stream with the retention interest cannot be moved, because its mirror would drop the messages; " +
+			"change the retention to limits, move the stream, and change it back in the cluster")
+	case c.Mirror != nil || len(c.Sources) > 0:
+		return errors.New("a stream with a mirror or sources cannot be moved; move the streams that it copies, and create it again in the cluster")
+	case c.Counters:
+		return errors.New("a stream with allow_msg_counter cannot be moved, because a mirror cannot get this setting; " + backup)
+	case c.Schedules:
+		return errors.New("a stream with allow_msg_schedules cannot be moved, because both sides would run its schedules; " + backup)
+	case c.Sealed:
+		return errors.New("a sealed stream cannot be moved; use 'nats stream backup' and 'nats stream restore'")
+	case c.NoAck:
+		return errors.New("a stream with no_ack cannot be moved, because its publishers cannot detect the pause; " + backup)
+	}
+	return nil
+}
+
+// checkSubjects returns an error if another stream of the cluster has subjects of c. The cluster itself would refuse
+// them only at the switch, while the publishers wait.
+func checkSubjects(c *Config, cluster []Stream) error {
+	for _, other := range cluster {
+		for _, theirs := range other.Config.Subjects {
+			if slices.ContainsFunc(c.Subjects, func(ours string) bool { return subject.Overlap(ours, theirs) }) {
+				return fmt.Errorf("the cluster's stream %s stores %s already; change its subjects, or delete it", other.Config.Name, theirs)
+			}
+		}
+	}
+	return nil
+}
+
+// copiesOf returns the names of the streams that mirror or source the named one.
+func copiesOf(name string, streams []Stream) (names []string) {
+	copies := func(s Source) bool { return s.Name == name && s.External == nil }
+	for _, s := range streams {
+		if c := s.Config; c.Mirror != nil && copies(*c.Mirror) || slices.ContainsFunc(c.Sources, copies) {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+// Account is the response to $JS.API.INFO.
+type Account struct {
+	Domain string `json:"domain"`
+	API    struct {
+		Level int `json:"level"`
+	} `json:"api"`
+}
+
+// minAPILevel is that of nats-server 2.14, the first version that can reset a consumer to a sequence.
+const minAPILevel = 4
+
+// CheckAccounts returns an error if the cluster cannot take over the broker's streams. The cluster needs no domain.
+func CheckAccounts(broker, cluster Account) error {
+	switch {
+	case broker.Domain == "":
+		return errors.New("the broker has no JetStream domain, so the cluster cannot address its streams; " +
+			"add 'domain: vigil' to jetstream { … } in the broker's configuration, and restart the broker")
+	case broker.Domain == cluster.Domain:
+		return fmt.Errorf("the broker and the cluster have the same JetStream domain, %s; check that --server is the broker and --to the cluster, "+
+			"or give the broker another domain and restart it", broker.Domain)
+	case cluster.API.Level < minAPILevel:
+		return fmt.Errorf("the cluster has the JetStream API level %d, and a move needs %d; upgrade it to nats-server 2.14 or later", cluster.API.Level, minAPILevel)
+	}
+	return nil
+}

@@ -1,0 +1,153 @@
+package move
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+)
+
+// Keys in the metadata of streams.
+const (
+	// originKey is in the cluster's stream. It identifies the origin, so that a move never changes another stream
+	// with the same name.
+	originKey = "vigil.move.origin"
+	// configKey is in an origin that has given up its subjects. It has the configuration from before, as JSON.
+	configKey = "vigil.move.config"
+)
+
+// Stream is the response to STREAM.INFO.
+type Stream struct {
+	Config  Config    `json:"config"`
+	Created time.Time `json:"created"`
+	State   State     `json:"state"`
+	Mirror  struct {
+		Error *struct{ Description string }
+	} `json:"mirror"`
+}
+
+// State describes the messages of a stream.
+type State struct {
+	Messages uint64 `json:"messages"`
+	FirstSeq uint64 `json:"first_seq"`
+	LastSeq  uint64 `json:"last_seq"`
+}
+
+// Config is the configuration of a stream, with the fields that a move reads.
+type Config struct {
+	Name      string            `json:"name"`
+	Subjects  []string          `json:"subjects"`
+	Retention string            `json:"retention"`
+	Replicas  int               `json:"num_replicas"`
+	MaxAge    time.Duration     `json:"max_age"`
+	NoAck     bool              `json:"no_ack"`
+	Sealed    bool              `json:"sealed"`
+	Counters  bool              `json:"allow_msg_counter"`
+	Schedules bool              `json:"allow_msg_schedules"`
+	Mirror    *Source           `json:"mirror"`
+	Sources   []Source          `json:"sources"`
+	Metadata  map[string]string `json:"metadata"`
+
+	all fields
+}
+
+// Source names a stream that another one copies.
+type Source struct {
+	Name     string    `json:"name"`
+	External *struct{} `json:"external"` // nil for a stream in the same account and domain
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (c *Config) UnmarshalJSON(data []byte) (err error) {
+	type plain Config // has no UnmarshalJSON, so that this method does not call itself
+	if err := json.Unmarshal(data, (*plain)(c)); err != nil {
+		return err
+	}
+	c.all, err = parseFields(data)
+	return err
+}
+
+// fields is a JSON object. A configuration is passed on in this form, so that it keeps the fields that this package
+// does not read.
+type fields map[string]any
+
+func parseFields(data []byte) (f fields, err error) {
+	d := json.NewDecoder(strings.NewReader(string(data)))
+	d.UseNumber() // a float64 would round large limits
+	err = d.Decode(&f)
+	return f, err
+}
+
+// without returns a copy of f without these keys.
+func (f fields) without(keys ...string) fields {
+	f = maps.Clone(f)
+	for _, key := range keys {
+		delete(f, key)
+	}
+	return f
+}
+
+// metadataWith returns the stream's metadata with one more entry.
+func (c *Config) metadataWith(key, value string) map[string]string {
+	metadata := map[string]string{}
+	maps.Copy(metadata, c.Metadata)
+	metadata[key] = value
+	return metadata
+}
+
+// id distinguishes s from all other streams with its name, also from one that was deleted.
+func (s *Stream) id() string { return s.Created.UTC().Format(time.RFC3339Nano) }
+
+// closed reports whether the stream has given up its subjects.
+func (s *Stream) closed() bool { return s.Config.Metadata[configKey] != "" }
+
+// original returns the configuration that the stream had before the move.
+func (s *Stream) original() (c Config, err error) {
+	if !s.closed() {
+		return s.Config, nil
+	}
+	if err := json.Unmarshal([]byte(s.Config.Metadata[configKey]), &c); err != nil {
+		return c, fmt.Errorf("the stream's metadata %s is damaged; remove it, and give the stream its subjects again: %w", configKey, err)
+	}
+	return c, nil
+}
+
+// forCluster returns the configuration of the cluster's stream after the move. id is that of the origin.
+func (c *Config) forCluster(id string, replicas int) fields {
+	// The first sequence comes with the messages. Vigil ignores persist_mode, and a stream with replicas refuses it.
+	f := c.all.without("first_seq", "persist_mode")
+	f["num_replicas"], f["metadata"] = replicas, c.metadataWith(originKey, id)
+	return f
+}
+
+// forMirror returns the configuration of the cluster's stream during the move. It keeps duplicate_window: so the
+// cluster detects a message that a publisher sends again after the switch.
+func (c *Config) forMirror(id string, replicas int, domain string) fields {
+	// A mirror would apply the first two to each message a second time. It may not have the others.
+	f := c.forCluster(id, replicas).without("republish", "subject_transform",
+		"subjects", "subject_delete_marker_ttl", "allow_atomic", "allow_batched")
+	f["mirror"] = fields{"name": c.Name, "external": fields{"api": domainAPI(domain)}}
+	return f
+}
+
+// forClosed returns the configuration with which the origin stores no more messages.
+func (c *Config) forClosed() (fields, error) {
+	original, err := json.Marshal(c.all)
+	f := c.all.without("republish", "subject_transform", "subject_delete_marker_ttl")
+	f["subjects"] = []string{"_VIGIL.moved." + c.Name} // without subjects, a stream would get its name as a subject
+	f["metadata"] = c.metadataWith(configKey, string(original))
+	return f, err
+}
+
+// forSealed returns the last configuration of a closed origin. A program that updates its streams at each start
+// cannot give a sealed stream its subjects again. Without allow_direct, a client that has opened a bucket gets errors
+// instead of old values.
+func (c *Config) forSealed() fields {
+	f := c.all.without("allow_direct")
+	f["sealed"] = true
+	return f
+}
+
+// domainAPI returns the prefix of the JetStream API in a domain, without the last dot.
+func domainAPI(domain string) string { return "$JS." + domain + ".API" }
