@@ -34,6 +34,9 @@ const requireEnv = "VIGIL_REQUIRE_NAMESPACES"
 
 func TestMain(m *testing.M) {
 	testenv.Play(lab.Commands())
+	if file := os.Getenv(hubEnv); file != "" {
+		os.Exit(serveHub(file))
+	}
 	if name := os.Getenv(brokerEnv); name != "" {
 		os.Exit(serve(name))
 	}

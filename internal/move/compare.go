@@ -14,6 +14,8 @@ var ErrCounts = errors.New("the numbers of messages differ")
 func Compare(origin *Stream, newest uint64, mirror State) error {
 	o := origin.State
 	switch {
+	case !origin.closed():
+		return errors.New("another program has given the broker's stream its subjects again")
 	case mirror.LastSeq < newest:
 		return fmt.Errorf("the mirror is at sequence %d of %d", mirror.LastSeq, newest)
 	case mirror.LastSeq > o.LastSeq:

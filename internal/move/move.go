@@ -234,6 +234,9 @@ func (m *mover) finish(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if !origin.closed() || origin.State.LastSeq != m.origin.State.LastSeq {
+		return errBothStore
+	}
 	local, err := m.broker.list(ctx, "STREAM.LIST")
 	if err != nil {
 		return err

@@ -48,9 +48,11 @@ func PhaseOf(origin, target *Stream) (Phase, error) {
 	case origin.closed():
 		return Switched, nil
 	}
-	return 0, errors.New("the stream was switched to the cluster, but has subjects in the broker again, so both store messages; " +
-		"stop the program that updates the stream in the broker, and delete the stream there")
+	return 0, errBothStore
 }
+
+var errBothStore = errors.New("the stream was switched to the cluster, but the broker stores its messages, too; " +
+	"stop the program that updates the stream in the broker, compare both streams, and delete the one in the broker")
 
 // CheckMovable returns an error if a stream with this configuration cannot be moved while it is written to.
 func CheckMovable(c *Config) error {

@@ -1,0 +1,187 @@
+package integration_test
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/nats-io/nkeys"
+
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/pki"
+)
+
+// growth is a cluster with JetStream and TLS, and a broker with streams that is its leaf node.
+type growth struct {
+	hubs            hubCluster
+	leaf            *leafNode
+	caFile          string
+	seed            string // of a user in the cluster
+	broker, cluster jetstream.JetStream
+}
+
+func newGrowth(t *testing.T) *growth {
+	t.Helper()
+	user, err := nkeys.CreateUser()
+	must(t, err)
+	key, err := user.PublicKey()
+	must(t, err)
+	seed, err := user.Seed()
+	must(t, err)
+	ca := pki.New(t)
+	certFile, keyFile := ca.Write(ca.Issue("127.0.0.1"))
+	g := &growth{caFile: ca.WriteCA(), seed: string(seed)}
+	g.hubs = newHubs(t, onLoopback, hubConfig{jetStream: true, users: "{ nkey: " + key + " }",
+		tls: fmt.Sprintf("tls { cert_file: %q, key_file: %q, timeout: 60 }", certFile, keyFile)})
+	g.leaf = newLeaf(t, "leaf", streamsIn(t, "vigil")+remote(g.hubs.leafURLs("tls://app:secret@"), g.trust()))
+	g.broker, err = jetstream.New(connectTo(t, g.leaf.url), jetstream.WithDefaultTimeout(patience))
+	must(t, err)
+	g.cluster, err = jetstream.New(connectTo(t, withPassword+g.hubs[0].addr, nats.RootCAs(g.caFile)), jetstream.WithDefaultTimeout(patience))
+	must(t, err)
+	g.hubs.awaitLeaf(t, "leaf")
+	eventually(t, "the cluster has a leader and three members", func() bool {
+		for _, h := range g.hubs {
+			var page struct {
+				Meta struct{ Replicas []struct{ Current bool } } `json:"meta_cluster"` // only the leader lists them
+			}
+			if h.monitor("/jsz", &page) && len(page.Meta.Replicas) == 2 && page.Meta.Replicas[0].Current && page.Meta.Replicas[1].Current {
+				return true
+			}
+		}
+		return false
+	})
+	return g
+}
+
+// trust returns the key tls of a remote.
+func (g *growth) trust() string { return fmt.Sprintf("tls { ca_file: %q }", g.caFile) }
+
+// streamsIn returns the configuration of a broker with streams in this domain.
+func streamsIn(t *testing.T, domain string) string {
+	return fmt.Sprintf("jetstream { store_dir: %q, domain: %s }\n", t.TempDir(), domain)
+}
+
+// The subtests share the cluster, because its start costs more than most of them.
+func TestGrowing(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	g := newGrowth(t)
+	t.Run("TLS and password", func(t *testing.T) { newBothWays(t, g.broker.Conn(), g.cluster.Conn()).await(t) })
+	t.Run("TLS and nkey", func(t *testing.T) {
+		leaf := newLeaf(t, "nkey", remote(g.hubs.leafURLs("tls://"), g.trust(), "nkey: "+g.seed))
+		newBothWays(t, connectTo(t, leaf.url), g.cluster.Conn()).await(t)
+	})
+	for run := range testenv.Pick(0, 1, 5) {
+		t.Run("move", func(t *testing.T) { g.testMove(t, fmt.Sprint("ORDERS", run)) })
+	}
+	t.Run("move killed", g.testMoveKilled)
+	t.Run("move interrupted after each change", g.testMoveInterrupted)
+	t.Run("move undone", g.testMoveUndone)
+	t.Run("move buckets", g.testMoveBuckets)
+	t.Run("move special streams", g.testMoveSpecialStreams)
+	t.Run("move refused", g.testMoveRefused)
+}
+
+// writer publishes the numbers from 1 to a stream of the broker, each until it is acknowledged. So the message with the
+// number n must get the sequence n.
+type writer struct {
+	stream string
+	stop   context.CancelFunc
+	ended  chan struct{}
+
+	state
+	acked uint64        // guarded by mu
+	pause time.Duration // guarded by mu; the longest time between two acknowledgements
+}
+
+// newWriter creates a stream in the broker with some messages, and continues to write to it.
+func (g *growth) newWriter(t *testing.T, stream string, messages uint64) *writer {
+	t.Helper()
+	g.addStream(t, jetstream.StreamConfig{Name: stream, Duplicates: time.Hour}, messages)
+	ctx, stop := context.WithCancel(t.Context())
+	w := &writer{stream: stream, stop: stop, ended: make(chan struct{}), acked: messages}
+	// Ends with ctx; check and the cleanup wait for it.
+	go func() {
+		defer close(w.ended)
+		for n, last := messages+1, time.Now(); ctx.Err() == nil; time.Sleep(numberInterval) {
+			attempt, cancel := context.WithTimeout(ctx, time.Second)
+			ack, err := g.broker.PublishMsg(attempt, numbered(stream, n), jetstream.WithRetryAttempts(0))
+			cancel()
+			if err != nil {
+				continue
+			}
+			if ack.Sequence != n {
+				t.Errorf("message %d has got the sequence %d", n, ack.Sequence)
+				return
+			}
+			w.update(func() { w.acked, w.pause = n, max(w.pause, time.Since(last)) })
+			n, last = n+1, time.Now()
+		}
+	}()
+	t.Cleanup(func() { <-w.ended })
+	return w
+}
+
+// numbered returns the message with the number n for a stream of addStream.
+func numbered(stream string, n uint64) *nats.Msg {
+	number := strconv.FormatUint(n, 10)
+	return &nats.Msg{Subject: stream + ".new", Data: []byte(number), Header: nats.Header{jetstream.MsgIDHeader: {number}}}
+}
+
+// addStream creates a stream in the broker, and stores the numbers from 1 to messages in it.
+func (g *growth) addStream(t *testing.T, config jetstream.StreamConfig, messages uint64) jetstream.Stream {
+	t.Helper()
+	config.Subjects = []string{config.Name + ".*"}
+	s, err := g.broker.CreateStream(t.Context(), config)
+	must(t, err)
+	for n := range messages {
+		_, err := g.broker.PublishMsgAsync(numbered(config.Name, n+1), jetstream.WithStallWait(patience))
+		must(t, err)
+	}
+	await(t, "the acknowledgements", g.broker.PublishAsyncComplete())
+	return s
+}
+
+// awaitMore waits until more messages are acknowledged, and returns the number of the last one.
+func (w *writer) awaitMore(t *testing.T) (acked uint64) {
+	t.Helper()
+	w.read(func() { acked = w.acked + 10 })
+	if !w.reached(t, func() bool { return w.acked >= acked }) {
+		t.Fatal("the publisher gets no acknowledgements")
+	}
+	return acked
+}
+
+// check stops the writer after a move. The cluster must have each acknowledged message once, and in order.
+func (w *writer) check(t *testing.T, g *growth) {
+	t.Helper()
+	w.awaitMore(t)
+	w.stop()
+	await(t, "the end of the publisher", w.ended)
+	s, err := g.cluster.Stream(t.Context(), w.stream)
+	must(t, err)
+	if c := s.CachedInfo().Config; c.Replicas != 3 || c.Mirror != nil {
+		t.Errorf("the cluster's stream has %d replicas and the mirror %v", c.Replicas, c.Mirror)
+	}
+	sub, err := g.cluster.Conn().SubscribeSync(nats.NewInbox())
+	must(t, err)
+	must(t, sub.SetPendingLimits(-1, -1))
+	_, err = s.CreatePushConsumer(t.Context(), jetstream.ConsumerConfig{DeliverSubject: sub.Subject, AckPolicy: jetstream.AckNonePolicy})
+	must(t, err)
+	for n := uint64(1); n <= w.acked; n++ {
+		m, err := sub.NextMsg(patience)
+		must(t, err)
+		if meta, err := m.Metadata(); err != nil || meta.Sequence.Stream != n || string(m.Data) != strconv.FormatUint(n, 10) {
+			t.Fatalf("message %d is %q, with the reply subject %s", n, m.Data, m.Reply)
+		}
+	}
+	ack, err := g.broker.PublishMsg(t.Context(), numbered(w.stream, 1))
+	if err != nil || !ack.Duplicate || ack.Domain != "hub" {
+		t.Errorf("a message from before the move was sent again: %+v, %v; want a duplicate in the cluster", ack, err)
+	}
+	t.Logf("%d messages are complete and in order; the publisher's longest pause was %.2f s", w.acked, w.pause.Seconds())
+}

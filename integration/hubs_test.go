@@ -1,0 +1,245 @@
+package integration_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+
+	"vigil/internal/lab"
+	"vigil/internal/lab/fault"
+	"vigil/internal/testenv"
+)
+
+// hubEnv makes this binary run a nats-server with this configuration file.
+const hubEnv = "VIGIL_INTEGRATION_HUB"
+
+// serveHub runs the process of a hub.
+func serveHub(file string) int {
+	fault.ExitWithParent()
+	o, err := server.ProcessConfigFile(file)
+	var s *server.Server
+	if err == nil {
+		o.NoSigs = true
+		s, err = server.NewServer(o)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	s.Start()
+	if !s.ReadyForConnections(patience) {
+		fmt.Fprintln(os.Stderr, "nats-server did not start")
+		return 1
+	}
+	fmt.Printf("nats://%v\n", s.Addr())
+	s.WaitForShutdown()
+	return 0
+}
+
+// hub is a member of a cluster that accepts leaf nodes.
+type hub struct {
+	*host
+	routeAddr, leafAddr, httpAddr string
+}
+
+// hubCluster is three nats-servers, each in its own process.
+type hubCluster []*hub
+
+// hubConfig has the parts of the hubs' configuration that differ between tests.
+type hubConfig struct {
+	users     string // of the account APP, in addition to app with the password secret
+	tls       string // for clients and leaf nodes
+	jetStream bool
+}
+
+// newHubs starts a cluster. mode is onLoopback, or fault.PacketsDropped for a host for each member.
+func newHubs(t *testing.T, mode fault.Mode, config hubConfig) hubCluster {
+	t.Helper()
+	c := make(hubCluster, 3)
+	var routes []string
+	for i := range c {
+		h := &hub{host: &host{broker: lab.NATSServer, mode: mode}}
+		ip := "127.0.0.1"
+		newAddr := func() string { return net.JoinHostPort(ip, strconv.Itoa(testenv.Port(t))) }
+		h.addr = newAddr()
+		if mode != onLoopback {
+			needPackets(t)
+			site, err := fault.NewSite(mode)
+			must(t, err)
+			t.Cleanup(func() { must(t, site.Close()) })
+			h.site, h.addr = site, site.Addr()
+			ip, _, err = net.SplitHostPort(h.addr)
+			must(t, err)
+		}
+		h.routeAddr, h.leafAddr, h.httpAddr = newAddr(), newAddr(), newAddr()
+		c[i], routes = h, append(routes, `"nats://`+h.routeAddr+`"`)
+	}
+	for i, h := range c {
+		text := fmt.Sprintf(`server_name: hub%d, listen: %q, http: %q
+			cluster { name: hubs, listen: %q, routes: [%s], pool_size: -1 }
+			leafnodes { listen: %q, authorization { timeout: 60 }, %s }
+			authorization { timeout: 60 }
+			accounts { APP { jetstream: enabled, users: [ { user: app, password: secret }, %s ] } }
+			%[7]s
+			`, i, h.addr, h.httpAddr, h.routeAddr, strings.Join(routes, ", "), h.leafAddr, config.tls, config.users)
+		if config.jetStream {
+			text += fmt.Sprintf("jetstream { store_dir: %q, domain: hub }\n", t.TempDir())
+		}
+		h.env = []string{hubEnv + "=" + writeConfig(t, text)}
+		h.start(t)
+	}
+	c.awaitRoutes(t)
+	return c
+}
+
+// writeConfig writes a configuration file and returns its path.
+func writeConfig(t *testing.T, text string) string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "server.conf")
+	must(t, os.WriteFile(file, []byte(text), 0o600))
+	return file
+}
+
+// monitor reads a page of the hub's monitoring, and reports whether that has succeeded.
+func (h *hub) monitor(path string, page any) bool {
+	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	response, err := client.Get("http://" + h.httpAddr + path)
+	if err != nil {
+		return false
+	}
+	defer response.Body.Close()
+	return json.NewDecoder(response.Body).Decode(page) == nil
+}
+
+// awaitRoutes waits until each member is connected to the others.
+func (c hubCluster) awaitRoutes(t *testing.T) {
+	t.Helper()
+	for _, h := range c {
+		eventually(t, "the routes of "+h.addr, func() bool {
+			var page server.Routez
+			return h.monitor("/routez", &page) && page.NumRoutes == len(c)-1
+		})
+	}
+}
+
+// awaitLeaf waits until exactly one hub has a connection from the named leaf node. It returns the index of this hub,
+// and the ID of the connection.
+func (c hubCluster) awaitLeaf(t *testing.T, name string) (index int, id uint64) {
+	t.Helper()
+	eventually(t, "the leaf connection of "+name, func() bool {
+		found := 0
+		for i, h := range c {
+			var page server.Leafz
+			if !h.monitor("/leafz", &page) {
+				return false
+			}
+			for _, leaf := range page.Leafs {
+				if leaf.Name == name {
+					index, id, found = i, leaf.ID, found+1
+				}
+			}
+		}
+		return found == 1
+	})
+	return index, id
+}
+
+// leafURLs returns the key urls of a remote. prefix is the part of each URL before the address.
+func (c hubCluster) leafURLs(prefix string) string {
+	var urls []string
+	for _, h := range c {
+		urls = append(urls, strconv.Quote(prefix+h.leafAddr))
+	}
+	return "urls: [" + strings.Join(urls, ", ") + "]"
+}
+
+// withPassword is the prefix of URLs for the user app.
+const withPassword = "nats://app:secret@"
+
+// leafNode is a process of vigil broker.
+type leafNode struct {
+	*program
+	file, url string
+}
+
+// newLeaf starts a broker with this name. more is the rest of its configuration.
+func newLeaf(t *testing.T, name, more string) *leafNode {
+	t.Helper()
+	l := &leafNode{file: writeConfig(t, fmt.Sprintf("server_name: %s, listen: 127.0.0.1:%d\n%s\n", name, testenv.Port(t), more))}
+	l.start(t)
+	return l
+}
+
+// remote returns the configuration of a leaf node with one remote.
+func remote(keys ...string) string {
+	return "leafnodes { remotes: [ { " + strings.Join(keys, ", ") + " } ] }\n"
+}
+
+func (l *leafNode) start(t *testing.T) {
+	t.Helper()
+	l.program = start(t, nil, "vigil", "broker", "-c", l.file)
+	l.url, _ = l.out.awaitLine(t, 0, "nats://")
+}
+
+// restart kills the broker, and starts it again.
+func (l *leafNode) restart(t *testing.T) {
+	t.Helper()
+	must(t, l.cmd.Process.Kill())
+	<-l.ended
+	l.start(t)
+}
+
+// connectTo connects nats.go to one server. The client reconnects only to this server.
+func connectTo(t *testing.T, url string, options ...nats.Option) *nats.Conn {
+	t.Helper()
+	conn, err := nats.Connect(url, append(options, nats.IgnoreDiscoveredServers(), nats.Timeout(patience),
+		nats.MaxReconnects(-1), nats.ReconnectWait(50*time.Millisecond), nats.ReconnectJitter(0, 0))...)
+	must(t, err)
+	t.Cleanup(conn.Close)
+	return conn
+}
+
+// bothWays has a client of the leaf node and a client of a hub. Each answers the requests of the other.
+type bothWays struct {
+	conns    [2]*nats.Conn
+	subjects [2]string
+}
+
+func newBothWays(t *testing.T, atLeaf, atHub *nats.Conn) bothWays {
+	t.Helper()
+	b := bothWays{conns: [2]*nats.Conn{atLeaf, atHub}}
+	for i, conn := range b.conns {
+		b.subjects[i] = nats.NewInbox()
+		_, err := conn.Subscribe(b.subjects[i], func(m *nats.Msg) { _ = m.Respond(nil) }) // await sends another request
+		must(t, err)
+	}
+	return b
+}
+
+// await waits until a request in each direction is answered. It does not wait for one answer before the next request,
+// so a lost request does not make the measured time longer.
+func (b bothWays) await(t *testing.T) {
+	t.Helper()
+	for i, conn := range b.conns {
+		replies, err := conn.SubscribeSync(nats.NewInbox())
+		must(t, err)
+		eventually(t, "an answer over the leaf connection", func() bool {
+			if _, err := replies.NextMsg(time.Millisecond); err == nil {
+				return true
+			}
+			must(t, conn.PublishRequest(b.subjects[1-i], replies.Subject, nil))
+			return false
+		})
+		must(t, replies.Unsubscribe())
+	}
+}

@@ -1,0 +1,74 @@
+package integration_test
+
+import (
+	"encoding/binary"
+	"testing"
+	"time"
+
+	"vigil/internal/lab/fault"
+	"vigil/internal/testenv"
+)
+
+// The hub of a leaf node fails. Requests work again in both directions over another hub, with the subscriptions from
+// before the fault.
+func TestLeafLosesItsHub(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	hubs := newHubs(t, fault.PacketsDropped, hubConfig{})
+	leaf := newLeaf(t, "leaf", remote(hubs.leafURLs(withPassword)))
+	atLeaf := connectTo(t, leaf.url)
+	for _, tc := range []struct {
+		name       string
+		begin, end func(h *hub) error
+	}{
+		{"hub killed", func(h *hub) error { h.kill(); return nil }, func(h *hub) error { h.start(t); return nil }},
+		{"hub stopped", func(h *hub) error { return h.proc.Freeze() }, func(h *hub) error { return h.proc.Thaw() }},
+		{"line cut", func(h *hub) error { return h.site.Cut(fault.Both) }, func(h *hub) error { return h.site.Mend() }},
+		{"leaf restarted", func(*hub) error { leaf.restart(t); return nil }, func(*hub) error { return nil }},
+	} {
+		current, _ := hubs.awaitLeaf(t, "leaf")
+		clients := newBothWays(t, atLeaf, connectTo(t, withPassword+hubs[(current+1)%len(hubs)].addr))
+		clients.await(t)
+		must(t, tc.begin(hubs[current]))
+		began := time.Now()
+		t.Log(tc.name)
+		clients.await(t)
+		t.Logf("requests work again after %.2f s", time.Since(began).Seconds())
+		must(t, tc.end(hubs[current]))
+		hubs.awaitRoutes(t)
+	}
+}
+
+// 3 MB wait for a line of 100 kB/s, and each PING of the leaf node waits after them. That must not look like a dead hub.
+func TestLeafOnASlowLine(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	const messages, size = 300, 10_000
+	hubs := newHubs(t, fault.PacketsDropped, hubConfig{})
+	// Compression is off, because it would make the messages small.
+	leaf := newLeaf(t, "leaf", remote(hubs.leafURLs(withPassword), "compression: off"))
+	current, id := hubs.awaitLeaf(t, "leaf")
+	atLeaf, atHub := connectTo(t, leaf.url), connectTo(t, withPassword+hubs[current].addr)
+	received, err := atHub.SubscribeSync("bulk")
+	must(t, err)
+	newBothWays(t, atLeaf, atHub).await(t) // its subscriptions follow the one above
+
+	host, err := hubs[current].site.Host()
+	must(t, err)
+	must(t, host.Impair(fault.ToHost, fault.Impairment{Rate: 800_000, Queue: 30_000}))
+	began, data := time.Now(), make([]byte, size)
+	for n := range uint32(messages) {
+		binary.BigEndian.PutUint32(data, n)
+		must(t, atLeaf.Publish("bulk", data))
+	}
+	for n := range uint32(messages) {
+		m, err := received.NextMsg(patience)
+		if err != nil || binary.BigEndian.Uint32(m.Data) != n {
+			t.Fatalf("message %d is missing (%v)", n, err)
+		}
+	}
+	t.Logf("%d bytes arrived in %.1f s", messages*size, time.Since(began).Seconds())
+	if now, nowID := hubs.awaitLeaf(t, "leaf"); now != current || nowID != id {
+		t.Errorf("the leaf node has reconnected: from connection %d at hub %d to %d at hub %d", id, current, nowID, now)
+	}
+}
