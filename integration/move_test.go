@@ -11,6 +11,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"vigil/auth"
 	"vigil/heartbeat"
 	"vigil/internal/move"
 	"vigil/internal/testenv"
@@ -71,7 +72,7 @@ func (f requestFunc) Request(ctx context.Context, subject string, data []byte) (
 // moveOptions returns the options for a move in this process.
 func (g *growth) moveOptions(t *testing.T) move.Options {
 	t.Helper()
-	trust, err := trustFile(g.caFile)
+	trust, err := auth.TLS(auth.TLSFiles{CAs: []string{g.caFile}})
 	must(t, err)
 	connect := func(url string, config publisher.Config) move.Requester {
 		config.Heartbeat, config.AttemptTimeout = heartbeat.Within(patience), patience

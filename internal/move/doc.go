@@ -11,8 +11,10 @@
 //  6. The durable consumers are created in the cluster, and deleted in the broker.
 //  7. The origin is sealed.
 //
-// The two streams never have the subjects at the same time, so no message is stored twice. A move has no state of
-// its own: each step changes a stream or a consumer with one request, and [PhaseOf] finds the next step from them.
+// The two streams never have the subjects at the same time, so only one of them stores a message. A move has no state
+// of its own: each step changes a stream or a consumer with one request, and [PhaseOf] finds the next step from them.
+//
+// Message IDs are not moved, because nats-server removes the duplicate window from a mirror in a cluster.
 //
 // The files stream.go, phase.go, compare.go and consumer.go make the decisions, and do no I/O.
 package move

@@ -201,8 +201,10 @@ func (m *mover) copyRound(ctx context.Context) error {
 		goal = min(goal, newest) // the message may be deleted before the mirror has it
 		mirror, err := m.cluster.stream(ctx, m.name)
 		switch {
-		case err != nil || mirror.State.LastSeq >= goal:
+		case err != nil:
 			return err
+		case mirror.State.LastSeq >= goal && mirror.Mirror.Active > 0: // the first contact sets the sequence of an empty stream
+			return nil
 		case mirror.State.LastSeq > reached:
 			reached, advanced = mirror.State.LastSeq, time.Now()
 		case time.Since(advanced) > m.Timeout:

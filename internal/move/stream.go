@@ -23,7 +23,8 @@ type Stream struct {
 	Created time.Time `json:"created"`
 	State   State     `json:"state"`
 	Mirror  struct {
-		Error *struct{ Description string }
+		Active time.Duration // since the last contact with the origin; negative before the first
+		Error  *struct{ Description string }
 	} `json:"mirror"`
 }
 
@@ -121,8 +122,7 @@ func (c *Config) forCluster(id string, replicas int) fields {
 	return f
 }
 
-// forMirror returns the configuration of the cluster's stream during the move. It keeps duplicate_window: so the
-// cluster detects a message that a publisher sends again after the switch.
+// forMirror returns the configuration of the cluster's stream during the move.
 func (c *Config) forMirror(id string, replicas int, domain string) fields {
 	// A mirror would apply the first two to each message a second time. It may not have the others.
 	f := c.forCluster(id, replicas).without("republish", "subject_transform",
