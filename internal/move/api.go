@@ -28,7 +28,7 @@ const (
 	errNoPeers      = 10005
 	errUnavailable  = 10008 // the cluster has no leader
 	errNoMessage    = 10037
-	errNotClustered = 10074 // a single server was asked for replicas
+	errNotClustered = 10074 // a single server cannot have replicas
 )
 
 // api is the JetStream API of the broker or the cluster.

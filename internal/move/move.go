@@ -69,7 +69,7 @@ type mover struct {
 	name            string // the stream's
 
 	// Set by read.
-	origin, target *Stream // nil if there is none
+	origin, target *Stream // nil if the stream does not exist
 	phase          Phase
 	config         Config // of the origin before the move
 }

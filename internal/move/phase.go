@@ -22,7 +22,7 @@ const (
 )
 
 // PhaseOf returns the phase of a move. origin is the stream in the broker, and target the one in the cluster; nil
-// means that there is none. It returns an error if the streams are in no phase of a move.
+// means no stream. It returns an error if the streams are in no phase of a move.
 func PhaseOf(origin, target *Stream) (Phase, error) {
 	switch {
 	case origin == nil && target != nil && target.Config.Metadata[originKey] != "" && target.Config.Mirror == nil:
