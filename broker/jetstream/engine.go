@@ -261,7 +261,18 @@ func (e *engine) handleOp(op *wire.Op) {
 			e.publish(s, op)
 		} else if handle := e.listeners[string(op.SID)]; handle != nil {
 			handle(op)
+		} else {
+			e.refuseLateMessage(op)
 		}
+	}
+}
+
+// refuseLateMessage answers a message that the broker had routed before an update removed its subject from the
+// stream. Without an answer, the publisher would wait for its timeout.
+func (e *engine) refuseLateMessage(op *wire.Op) {
+	_, name, _ := strings.Cut(string(op.SID), ":")
+	if s := e.streams[name]; s != nil && !s.config.NoAck {
+		e.noResponders(op.Reply)
 	}
 }
 
