@@ -373,6 +373,7 @@ var pure = []string{
 	"internal/lab/fault/impairment.go", "internal/lab/fault/delayqueue.go",
 	"broker/internal/store/chunk.go", "broker/internal/store/codec.go", "broker/internal/store/compact.go", "broker/internal/store/consumer.go",
 	"broker/internal/store/message.go", "broker/internal/store/stream.go",
+	"subscriber/replay_start.go", "subscriber/replay_errors.go",
 	"internal/doctor/diagnose.go", "internal/doctor/similar.go", "internal/doctor/overview.go", "internal/doctor/rates.go",
 	"internal/doctor/absence.go", "internal/doctor/clientstate.go", "internal/doctor/consumers.go", "internal/doctor/disconnects.go",
 	"internal/doctor/permissions.go", "internal/doctor/probe.go", "internal/doctor/streams.go", "internal/doctor/subscribers.go",
