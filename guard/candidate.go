@@ -14,8 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/nats-io/nats.go"
-
 	"vigil/connection"
 	"vigil/internal/client/liveness"
 )
@@ -26,7 +24,7 @@ type candidate struct {
 	target
 	id       liveness.ServerID
 	answered time.Time // zero if the guard has not tried the server: see preferOtherServer
-	chosen   bool      // chooseServer has returned this server, and nats.go dials it now
+	chosen   bool      // the guard has made nats.go dial now: see choice.go
 
 	conn net.Conn // connection to the server, for nats.go; nil if nats.go has to dial
 	info []byte   // what the server has sent on conn
@@ -181,7 +179,10 @@ func (g *guard) clientSpeaksFirst(u *url.URL) bool {
 // server's ID. Then it closes the connection.
 func (g *guard) logIn(ctx context.Context, t target) (*candidate, error) {
 	o := *g.hooks.options
-	o.Url, o.Servers, o.SkipHostLookup, o.IgnoreDiscoveredServers = t.url.String(), nil, true, true
+	o.Url, o.Servers, o.SkipHostLookup = g.loginURL(t.url), nil, true
+	if ignore := optionField(&o, "IgnoreDiscoveredServers"); ignore.IsValid() { // since nats.go 1.49
+		ignore.SetBool(true)
+	}
 	o.AllowReconnect, o.RetryOnFailedConnect = false, false
 	o.ConnectedCB, o.ClosedCB, o.DisconnectedCB, o.DisconnectedErrCB, o.AsyncErrorCB = nil, nil, nil, nil, nil
 	o.ReconnectedCB, o.ReconnectErrCB, o.DiscoveredServersCB, o.LameDuckModeHandler = nil, nil, nil, nil
@@ -259,9 +260,9 @@ func (g *guard) setNextServer(next *candidate) {
 	g.nextServer = next
 }
 
-// takeCandidate is called when nats.go dials. It returns the candidate, if the guard has already connected to it and
+// takeCandidate is called when nats.go dials address. It returns the candidate, if the guard has already connected to it and
 // that connection can still be used. If it returns nil, the guard must make a new connection.
-func (g *guard) takeCandidate() *candidate {
+func (g *guard) takeCandidate(address string) *candidate {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	next := g.nextServer
@@ -269,23 +270,13 @@ func (g *guard) takeCandidate() *candidate {
 	if next == nil || next.conn == nil {
 		return nil
 	}
-	if !next.chosen || !next.isFresh(time.Now()) { // not chosen: nats.go dials another server
+	dialsIt := next.chosen
+	if !canChooseServer {
+		dialsIt = address == next.address
+	}
+	if !dialsIt || !next.isFresh(time.Now()) {
 		next.close()
 		return nil
 	}
 	return next
-}
-
-// chooseServer returns the candidate from nats.go's list of servers, for nats.go to dial it without a delay. If it
-// returns nil, nats.go chooses a server itself.
-func (g *guard) chooseServer(servers []nats.Server) (*nats.Server, time.Duration) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for i, s := range servers {
-		if g.nextServer != nil && !g.nextServer.chosen && s.URL.String() == g.nextServer.url.String() {
-			g.nextServer.chosen = true
-			return &servers[i], 0
-		}
-	}
-	return nil, 0
 }

@@ -68,6 +68,8 @@ type conn struct {
 	answers   []liveness.Answer // PONGs since the last call of Facts
 	promise   heartbeat.Promise
 	evidence  heartbeat.Evidence
+
+	receivedAtPongs [2]int64 // Activity.Received at the last two PONGs, the older first
 }
 
 // ping is an unanswered PING.
@@ -306,7 +308,7 @@ func (c *conn) watch() {
 	if !c.watched.CompareAndSwap(false, true) {
 		return
 	}
-	w := liveness.Watcher{Conn: c, Transport: c.Conn, Activity: c.Activity, Heartbeat: c.guard.cfg.Heartbeat, Bound: c.guard.cfg.Heartbeat.Bound()}
+	w := liveness.Watcher{Conn: c, Transport: c.Conn, Activity: c.Activity, Heartbeat: c.guard.cfg.Heartbeat, Bound: c.guard.cfg.Heartbeat.Bound(), Align: true}
 	// Owned by the connection. Ends when the connection has ended.
 	go func() {
 		for {

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"reflect"
-	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -91,6 +91,19 @@ func (g *guard) checkLogin(o *nats.Options) {
 	}
 }
 
+// checkLogin sets UserJWT, so nats.go refuses a later nats.Nkey. It does that before it calls any code of the guard,
+// and its error names a callback that the program has never set. Only the error itself can carry the remedy.
+// Comparisons with nats.ErrNkeyAndUser work as before.
+func init() {
+	nats.ErrNkeyAndUser = fmt.Errorf("%w; if nats.Nkey comes after guard.Option, make guard.Option the last option", nats.ErrNkeyAndUser)
+}
+
+// optionField returns a field of nats.Options that older releases of nats.go do not have. With those, the result is not
+// valid.
+func optionField(o *nats.Options, name string) reflect.Value {
+	return reflect.ValueOf(o).Elem().FieldByName(name)
+}
+
 // checkHooks returns an error if an option after guard.Option has replaced a callback of the guard, or a setting that
 // it needs.
 func (g *guard) checkHooks() error {
@@ -103,23 +116,6 @@ func (g *guard) checkHooks() error {
 		return errors.New("guard: remove nats.PingInterval after guard.Option: it would close slow connections, and the guard sends PINGs sooner anyway")
 	}
 	return nil
-}
-
-// hookServerChoice sets ReconnectToServerCB, which nats.go calls to get the next server. If the program has set this
-// callback, too, its choice comes before the guard's.
-func (g *guard) hookServerChoice(o *nats.Options) {
-	if o.MaxReconnect == 0 { // nats.go then tries each server once; setting the callback would change that
-		return
-	}
-	own := o.ReconnectToServerCB
-	o.ReconnectToServerCB = func(servers []nats.Server, info nats.ServerInfo) (*nats.Server, time.Duration) {
-		if own != nil {
-			if s, delay := own(servers, info); s != nil {
-				return s, delay
-			}
-		}
-		return g.chooseServer(servers)
-	}
 }
 
 // inProcess is the address of nats.InProcessServer, and its name in events.
@@ -162,7 +158,7 @@ func (g *guard) dial(network, address string) (net.Conn, error) {
 	if g.isUsedTwice() {
 		return nil, errors.New("guard: these nats.Options already guard another connection; make new ones, with another guard.Option, for each Connect")
 	}
-	if next := g.takeCandidate(); next != nil { // the guard has already connected to this server
+	if next := g.takeCandidate(address); next != nil { // the guard has already connected to this server
 		c := newConn(g, next.conn, eventName(next.address))
 		c.readAhead = next.info
 		g.onDialled(c)
@@ -195,8 +191,8 @@ func (g *guard) open(ctx context.Context, network, address string) (net.Conn, er
 	if o.Dialer != nil {
 		d = *o.Dialer
 	}
-	if o.AllowMultipathTCP != nil {
-		d.SetMultipathTCP(*o.AllowMultipathTCP)
+	if allow := optionField(o, "AllowMultipathTCP"); allow.IsValid() && !allow.IsNil() { // since nats.go 1.54
+		d.SetMultipathTCP(allow.Elem().Bool())
 	}
 	d.Timeout = g.dialTimeout(address, d.Timeout)
 	return d.DialContext(ctx, network, address)

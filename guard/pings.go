@@ -24,10 +24,21 @@ func (c *conn) sendPing() {
 		err := c.guard.nc.FlushWithContext(&pingContext{c, p})
 		answered := err == nil && !c.hasEnded()
 		c.pingAnswered(p, answered)
-		if answered {
+		if answered && c.mayHaveNewServers() {
 			c.guard.learnServers(c)
 		}
 	}()
+}
+
+// mayHaveNewServers is called after each PONG. It reports whether an INFO may have changed nats.go's list of servers:
+// that takes more bytes than a PONG has. It looks back two PONGs, because nats.go may not have parsed an INFO yet that
+// it has read together with the last one.
+func (c *conn) mayHaveNewServers() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	received, before := c.Activity.Received.Load(), c.receivedAtPongs[0]
+	c.receivedAtPongs = [2]int64{c.receivedAtPongs[1], received}
+	return received-before > 2*maxPingSize
 }
 
 // pingContext is the context for FlushWithContext, which sends one PING and waits for the PONG. FlushWithContext

@@ -7,9 +7,8 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
-
-	"github.com/nats-io/nats.go"
 
 	"vigil/internal/client/liveness"
 )
@@ -17,7 +16,7 @@ import (
 // serverList is the guard's copy of nats.go's list of servers. The guard needs this copy while a write is blocked: the
 // write holds nats.go's lock, so methods such as nats.Conn.Servers would wait.
 type serverList struct {
-	servers   []nats.Server
+	servers   []*url.URL          // only scheme, host and port
 	inUse     string              // URL of the connected server
 	id        string              // server_id of the connected server, empty if it is not known yet
 	addresses map[string][]string // IP addresses of each host name, from the last DNS lookup that worked
@@ -32,12 +31,45 @@ type target struct {
 
 // learnServers copies the list of servers from nats.go. If a write is blocked, it waits until the write ends.
 func (g *guard) learnServers(c *conn) {
-	servers, inUse, id := g.nc.ServerPool(), g.nc.ConnectedUrl(), g.nc.ConnectedServerId()
+	var servers []*url.URL
+	for _, s := range g.nc.Servers() {
+		scheme, host, _ := strings.Cut(s, "://")
+		servers = append(servers, &url.URL{Scheme: scheme, Host: host})
+	}
+	inUse, id := g.nc.ConnectedUrl(), g.nc.ConnectedServerId()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.inUse == c && id != "" {
 		g.known.servers, g.known.inUse, g.known.id = servers, inUse, id
 	}
+}
+
+// loginURL returns the URL with which nats.go logs in to a server of the list. It may have a password or a token.
+func (g *guard) loginURL(server *url.URL) string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	o := g.hooks.options
+	return completeURL(server, g.known.inUse, slices.Concat(o.Servers, []string{o.Url}))
+}
+
+// completeURL returns the URL for server that the program has given. A server that nats.go has discovered has none. It
+// gets the login of the URL in use, as in nats.go.
+func completeURL(server *url.URL, inUse string, given []string) string {
+	hasDefaultPort := slices.Contains([]string{"4222", "80", "443"}, server.Port())
+	for _, text := range given {
+		if !strings.Contains(text, "://") {
+			text = server.Scheme + "://" + text
+		}
+		u, err := url.Parse(text)
+		if err == nil && (u.Host == server.Host || hasDefaultPort && u.Port() == "" && u.Hostname() == server.Hostname()) {
+			return text
+		}
+	}
+	discovered := *server
+	if u, err := url.Parse(inUse); err == nil {
+		discovered.User = u.User
+	}
+	return discovered.String()
 }
 
 // idOf returns the ID of the server to which c is connected.
@@ -52,9 +84,10 @@ func (g *guard) idOf(c *conn) liveness.ServerID {
 func (g *guard) preferOtherServer() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	inUse, err := url.Parse(g.known.inUse)
 	for _, s := range g.known.servers {
-		g.nextServer = &candidate{target: target{url: s.URL}}
-		if s.URL.String() != g.known.inUse { // else continue: there may be another one
+		g.nextServer = &candidate{target: target{url: s}}
+		if err != nil || s.Host != inUse.Host { // else continue: there may be another one
 			return
 		}
 	}
@@ -68,10 +101,10 @@ func (g *guard) targets(ctx context.Context, old *conn) (all []target) {
 	g.mu.Unlock()
 	for _, s := range servers {
 		if old.address == inProcess {
-			return []target{{s.URL, inProcess}}
+			return []target{{s, inProcess}}
 		}
-		for _, a := range g.lookUp(ctx, s.URL) {
-			all = append(all, target{s.URL, a})
+		for _, a := range g.lookUp(ctx, s) {
+			all = append(all, target{s, a})
 		}
 	}
 	isOld := func(t target) bool { return eventName(t.address) == old.address }

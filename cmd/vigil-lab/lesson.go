@@ -151,7 +151,7 @@ about the second and later clients begin with the client's number.`,
 	}
 	cmd.Flags().Var(&sleepFlag{&server.Sleep}, "sleep", "how long to sleep before a PING is answered, in seconds or as 5s")
 	cmd.Flags().IntVar(&port, "port", heartbeatdemo.DefaultPort, "port to listen on; 0 is any free one")
-	cmd.Flags().StringVar(&host, "host", "", "address to listen on (default all)")
+	cmd.Flags().StringVar(&host, "host", "127.0.0.1", "address to listen on; 0.0.0.0 accepts clients from other machines")
 	registerScale(cmd, &server.Scale)
 	return cmd
 }

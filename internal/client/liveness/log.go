@@ -2,7 +2,9 @@ package liveness
 
 import (
 	"context"
+	"io"
 	"log/slog"
+	"math"
 
 	"vigil/connection"
 	"vigil/internal/client/eventfilter"
@@ -18,7 +20,7 @@ type Log struct {
 // NewLog returns the log of a client. If logger is nil, it writes nothing.
 func NewLog(logger *slog.Logger, client, name string) *Log {
 	if logger == nil {
-		logger = slog.New(slog.DiscardHandler)
+		logger = slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{Level: slog.Level(math.MaxInt)})) // Go 1.23 has no DiscardHandler
 	}
 	l := &Log{logger: logger}
 	if client != "" {

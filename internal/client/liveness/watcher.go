@@ -28,6 +28,7 @@ type Watcher struct {
 	Activity  *Activity
 	Heartbeat heartbeat.Method
 	Bound     time.Duration // the time without a sign of life after which Heartbeat finds a connection stale
+	Align     bool          // check a healthy connection at the same moments as others, to save CPU time: see aligned
 
 	check check
 }
@@ -61,6 +62,9 @@ func (w *Watcher) Run(gone <-chan struct{}) *connection.Loss {
 		wakeOnData := eager || d.State == heartbeat.StateSuspect
 		if w.Activity.wakeOnData.Swap(wakeOnData) != wakeOnData && w.Activity.LastHeard().After(f.LastByte) {
 			w.Activity.WakeWatcher() // the data arrived before wakeOnData was set
+		}
+		if w.Align && ok {
+			d.Next = aligned(d.Next, d.Evidence.LastHeard, cfg.WithDefaults())
 		}
 		timer.Reset(time.Until(d.Next))
 	}

@@ -1,0 +1,89 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"go/parser"
+	"go/token"
+	"path"
+	"slices"
+	"strings"
+)
+
+// The oldest releases with which the guard works. This nats.go needs this Go.
+const oldestGo, oldestNATS = "1.23.0", "v1.44.0"
+
+// guardModule returns the files of a module that has only the guard and the packages that it imports, without tests.
+// Their texts still have the module path oldPath.
+func guardModule(all []file, oldPath string) ([]file, error) {
+	files := []file{
+		{"go.mod", 0o644, fmt.Appendf(nil, "module %s\n\ngo %s\n\nrequire github.com/nats-io/nats.go %s\n", oldPath, oldestGo, oldestNATS)},
+		{"README.md", 0o644, fmt.Appendf(nil, guardReadme, oldPath, oldestGo, oldestNATS)},
+		{"internal/errors/errors.go", 0o644, []byte(errorsPackage)},
+	}
+	if i := slices.IndexFunc(all, func(f file) bool { return f.name == "LICENSE" }); i >= 0 {
+		files = append(files, all[i])
+	}
+	packages := []string{"guard"}
+	for i := 0; i < len(packages); i++ {
+		for _, f := range all {
+			if path.Dir(f.name) != packages[i] || path.Ext(f.name) != ".go" || strings.HasSuffix(f.name, "_test.go") {
+				continue
+			}
+			parsed, err := parser.ParseFile(token.NewFileSet(), f.name, f.text, parser.ImportsOnly)
+			if err != nil {
+				return nil, err
+			}
+			for _, imported := range parsed.Imports {
+				dir, ours := strings.CutPrefix(strings.Trim(imported.Path.Value, `"`), oldPath+"/")
+				if ours && !slices.Contains(packages, dir) {
+					packages = append(packages, dir)
+				}
+			}
+			if bytes.Contains(f.text, []byte("errors.AsType")) {
+				f.text = bytes.Replace(f.text, []byte(`"errors"`), []byte(`"`+oldPath+`/internal/errors"`), 1)
+			}
+			files = append(files, f)
+		}
+	}
+	return files, nil
+}
+
+// errorsPackage replaces package errors in the files that call errors.AsType.
+const errorsPackage = `// Package errors is the standard package errors with AsType, which Go has only since 1.26.
+package errors
+
+import "errors"
+
+// These are the same as in the standard package.
+var (
+	As             = errors.As
+	Is             = errors.Is
+	Join           = errors.Join
+	New            = errors.New
+	Unwrap         = errors.Unwrap
+	ErrUnsupported = errors.ErrUnsupported
+)
+
+// AsType returns the first error in err's tree that has the type E.
+func AsType[E error](err error) (found E, ok bool) {
+	ok = errors.As(err, &found)
+	return found, ok
+}
+`
+
+const guardReadme = `# The guard for nats.go
+
+With one more option, nats.go detects a dead server within 2 s and reconnects at once:
+
+	nc, err := nats.Connect(url, nats.MaxReconnects(-1), guard.Option(guard.Config{}))
+
+To add it to a program, and to read the manual:
+
+	go get %[1]s/guard
+	go doc %[1]s/guard
+
+It needs Go %[2]s and nats.go %[3]s, or later ones.
+
+This module is generated from a part of Vigil, which has the tests. Make changes there.
+`
