@@ -52,12 +52,16 @@
 //
 // Put guard.Option after all other options. nats.Connect returns an error if a later one replaces a hook of the guard:
 // nats.SetCustomDialer, nats.InProcessServer or nats.ConnectHandler. With a later nats.Nkey the error is
-// nats.ErrNkeyAndUser. All these options work as usual before guard.Option.
+// nats.ErrNkeyAndUser; importing this package adds the remedy to its text. All these options work as usual before
+// guard.Option.
 //
 // With nats.TLSHandshakeFirst or WebSockets, the guard logs in to a server to get its ID, closes that connection, and
 // lets nats.go connect again. So your functions for credentials are called twice.
 //
 // # Limits
+//
+// The guard needs nats.go 1.44 or later. Before 1.49, it cannot choose the next server: nats.go tries its servers in
+// order, which takes longer if several are dead.
 //
 // Core NATS delivers at most once. Without a connection a subscriber misses messages, and data that nats.go had
 // written when the server died may be lost. On systems without TCP_INFO, such as macOS or gVisor, the guard does not

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest/natstest"
@@ -30,6 +31,8 @@ func TestMisuse(t *testing.T) {
 			"InProcessServer after guard.Option"},
 		"a handler after it": {[]nats.Option{guard.Option(guard.Config{}), nats.ConnectHandler(func(*nats.Conn) {})},
 			"nats.ConnectHandler after guard.Option"},
+		"an NKey after it": {[]nats.Option{guard.Option(guard.Config{}), nats.Nkey("U", func([]byte) ([]byte, error) { return nil, nil })},
+			"nats.Nkey comes after guard.Option"},
 		"its PINGs after it":      {[]nats.Option{guard.Option(guard.Config{}), nats.PingInterval(time.Second)}, "nats.PingInterval after guard.Option"},
 		"an impossible heartbeat": {[]nats.Option{guard.Option(guard.Config{Heartbeat: heartbeat.Within(time.Millisecond)})}, "guard: heartbeat: config: Idle"},
 	} {
@@ -60,6 +63,30 @@ func TestMisuseAfterLogin(t *testing.T) {
 	}
 	if _, deaf := guard.Status(nc).Deaf(); !deaf {
 		t.Error("the health check sees nothing")
+	}
+}
+
+// A password or a token after guard.Option reaches the server.
+func TestLoginAfterTheGuard(t *testing.T) {
+	withUser, withToken := server.Options{Username: "ann", Password: "secret"}, server.Options{Authorization: "secret"}
+	for _, tc := range []struct {
+		server *server.Options
+		logins []nats.Option
+	}{
+		{&withUser, []nats.Option{nats.UserInfo("ann", "secret"), nats.UserInfoHandler(func() (string, string) { return "ann", "secret" })}},
+		{&withToken, []nats.Option{nats.Token("secret"), nats.TokenHandler(func() string { return "secret" })}},
+	} {
+		tc.server.DontListen, tc.server.NoSigs, tc.server.NoLog = true, true, true
+		s := must[*server.Server](t)(server.NewServer(tc.server))
+		s.Start()
+		t.Cleanup(s.Shutdown)
+		for _, login := range tc.logins {
+			r := newRecord(t)
+			nc := must[*nats.Conn](t)(natsConnect("", nats.InProcessServer(s), guard.Option(guard.Config{OnEvent: r.add, Heartbeat: never}), login))
+			r.await(connection.EventConnected, 1)
+			nc.Close()
+			r.await(connection.EventClosed, 1)
+		}
 	}
 }
 

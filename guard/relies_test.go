@@ -137,7 +137,8 @@ func TestReliesOnNATSGo(t *testing.T) {
 	}
 }
 
-// The guard works with the two newest releases of nats.go. The test gets them from the module proxy.
+// The guard works with the oldest release of nats.go that it supports, the first that lets it choose the server, and
+// the two newest. The test gets them from the module proxy.
 func TestNATSGoVersions(t *testing.T) {
 	testenv.NeedLong(t)
 	const module = "github.com/nats-io/nats.go"
@@ -155,7 +156,7 @@ func TestNATSGoVersions(t *testing.T) {
 	if len(releases) < 2 {
 		t.Fatalf("releases of nats.go: %s", out)
 	}
-	for _, version := range releases[len(releases)-2:] {
+	for _, version := range append([]string{"v1.44.0", "v1.49.0"}, releases[len(releases)-2:]...) {
 		t.Run(version, func(t *testing.T) {
 			if version == "v"+nats.Version {
 				t.Skip("SKIP: all other tests run with this one")

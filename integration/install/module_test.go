@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
 )
 
@@ -131,4 +132,51 @@ func TestPublished(t *testing.T) {
 	// All packages can be built, and the tests of names and pages accept the new module path.
 	published.run(t, "go", "vet", "./...")
 	published.run(t, "go", "test", ".", "./internal/testenv/compat", "./internal/renamemodule", "./cmd/vigil", "-run", "Pages|Imports|Pure|Baseline|Renaming|Program")
+}
+
+// guardedProgram is the text of a program that imports the small module. PATH is replaced by the module path.
+const guardedProgram = `package main
+
+import (
+	"fmt"
+	"log"
+	"os"
+
+	"github.com/nats-io/nats.go"
+
+	"PATH/connection"
+	"PATH/guard"
+)
+
+func main() {
+	events := make(chan connection.Event, 1)
+	nc, err := nats.Connect(os.Args[1], guard.Option(guard.Config{OnEvent: func(e connection.Event) { events <- e }}))
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer nc.Close()
+	fmt.Println(nats.Version, (<-events).Kind == connection.EventConnected)
+}
+`
+
+// A program that imports the small module with the guard keeps its old Go and nats.go.
+func TestOnlyTheGuard(t *testing.T) {
+	testenv.NeedLong(t) // it downloads and compiles an old nats.go
+	t.Parallel()
+	const address = "example.com/me/natsguard"
+	small := shell{dir: filepath.Join(t.TempDir(), "new")}
+	repository(t).run(t, "go", "run", "./internal/renamemodule", "-guard", address, small.dir)
+	small.run(t, "go", "vet", "-stdversion", "./...") // finds API that the Go of go.mod does not have
+
+	app := shell{t.TempDir(), []string{"GOWORK=off"}}
+	app.write(t, "go.mod", "module app\n\ngo 1.23.0\n\nrequire github.com/nats-io/nats.go v1.44.0\n")
+	app.write(t, "main.go", strings.ReplaceAll(guardedProgram, "PATH", address))
+	app.run(t, "go", "mod", "edit", "-require="+address+"@v0.1.0", "-replace="+address+"="+small.dir)
+	app.run(t, "go", "mod", "tidy")
+	if got := app.run(t, "go", "list", "-m", "-f", "{{.GoVersion}}"); got != "1.23.0\n" {
+		t.Errorf("the program now needs Go %s", got)
+	}
+	if got := app.run(t, "go", "run", ".", brokertest.Start(t).URL()); got != "1.44.0 true\n" {
+		t.Errorf("the program prints %q", got)
+	}
 }

@@ -1,6 +1,10 @@
 package main
 
-import "testing"
+import (
+	"bytes"
+	"slices"
+	"testing"
+)
 
 func TestRenaming(t *testing.T) {
 	const there = "example.com/me/beacon"
@@ -26,5 +30,36 @@ func TestRenaming(t *testing.T) {
 				t.Errorf("%v\n%q, want\n%q", err, got, tc.want)
 			}
 		})
+	}
+}
+
+// The small module has the packages that the guard imports on any system, and no tests.
+func TestGuardModule(t *testing.T) {
+	var all []file
+	for name, text := range map[string]string{
+		"guard/a.go":      `package guard; import "beacon/b"`,
+		"guard/a_test.go": `package guard; import "beacon/broker"`,
+		"b/b_darwin.go":   `package b; import ("errors"; "beacon/c"); var _ = errors.AsType[error]`,
+		"b/below/d.go":    `package below`,
+		"c/c.go":          `package c; import "errors"`,
+		"broker/e.go":     `package broker`,
+		"go.mod":          "module beacon",
+		"LICENSE":         "",
+	} {
+		all = append(all, file{name: name, text: []byte(text)})
+	}
+	files, err := guardModule(all, "beacon")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var names []string
+	for _, f := range files {
+		names = append(names, f.name)
+		if replaced := bytes.Contains(f.text, []byte(`"beacon/internal/errors"`)); replaced != (f.name == "b/b_darwin.go") {
+			t.Errorf("%s: %s", f.name, f.text)
+		}
+	}
+	if want := []string{"go.mod", "README.md", "internal/errors/errors.go", "LICENSE", "guard/a.go", "b/b_darwin.go", "c/c.go"}; !slices.Equal(names, want) {
+		t.Errorf("%q, want %q", names, want)
 	}
 }

@@ -1,0 +1,35 @@
+package guard
+
+import (
+	"net/url"
+	"testing"
+)
+
+func TestCompleteURL(t *testing.T) {
+	const inUse = "wss://ann:one@a:443/nats"
+	given := []string{"", "wss://ann:one@a/nats", "bob:two@b:8443", "wss://c:443"}
+	for host, want := range map[string]string{
+		"a:443":  "wss://ann:one@a/nats",
+		"b:8443": "wss://bob:two@b:8443",
+		"c:443":  "wss://c:443",
+		"a:8443": "wss://ann:one@a:8443", // discovered
+	} {
+		if got := completeURL(&url.URL{Scheme: "wss", Host: host}, inUse, given); got != want {
+			t.Errorf("%s: %s, want %s", host, got, want)
+		}
+	}
+}
+
+// The guard copies nats.go's list of servers at the two PONGs after other data, and not on an idle connection.
+func TestMayHaveNewServers(t *testing.T) {
+	c := newConn(&guard{}, endless{}, "nats://127.0.0.1:4222")
+	for i, step := range []struct {
+		received int64
+		want     bool
+	}{{300, true}, {6, true}, {6, false}, {maxPingSize, false}, {maxPingSize, false}, {200, true}, {6, true}, {6, false}} {
+		c.Activity.Received.Add(step.received)
+		if got := c.mayHaveNewServers(); got != step.want {
+			t.Errorf("PONG %d: %v", i, got)
+		}
+	}
+}
