@@ -82,7 +82,7 @@ func (c *consumer) handleAck(env *consumerEnv, a *ackSubject, reply, payload []b
 		}
 	case string(text) == "+WPI":
 		if d := c.unacked.get(a.streamSeq); d != nil && !d.queued {
-			c.setDeadline(a.streamSeq, d, after(env.now, c.ackWait(max(d.deliveries, 1))))
+			c.setDeadline(a.streamSeq, d, after(env.now, c.ackWait(d.deliveries)))
 		}
 	}
 	if len(reply) > 0 {
@@ -116,7 +116,7 @@ func (c *consumer) sampleAck(env *consumerEnv, a *ackSubject) {
 	}
 	if d := c.unacked.get(a.streamSeq); d != nil {
 		// The time of the delivery is not stored: it is redeliverAt minus the wait for the ack.
-		took := time.Duration(env.now-d.redeliverAt) + c.ackWait(max(d.deliveries, 1))
+		took := time.Duration(env.now-d.redeliverAt) + c.ackWait(d.deliveries)
 		fields := a.fields()
 		fields["ack_time"] = max(took, 0)
 		env.publishAdvisory(c, "acked", fields)

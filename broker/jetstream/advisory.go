@@ -1,7 +1,6 @@
 package jetstream
 
 import (
-	"encoding/json"
 	"strings"
 )
 
@@ -13,17 +12,18 @@ const advisoryPrefix = "$JS.EVENT.ADVISORY."
 // that store the subject get the event, too: for example, a dead-letter stream stores the events
 // about max_deliver.
 func (e *engine) advise(eventSubject, kind string, fields map[string]any) {
+	target := []byte(eventSubject)
+	streams := e.streamsOf(target)
+	if len(streams) == 0 && e.findSubscriber(target, false) == 0 { // encoding is slow, and each nak causes an event
+		return
+	}
 	fields["type"], fields["id"], fields["timestamp"] = "io.nats.jetstream."+kind, e.randomName(), unixTime(e.wallTime(e.now))
 	if e.domain != "" {
 		fields["domain"] = e.domain
 	}
-	text, err := json.Marshal(fields)
-	if err != nil {
-		panic(err) // cannot happen: all values can be encoded
-	}
-	target := []byte(eventSubject)
+	text := encodeConfig(fields)
 	e.out.message(target, target, nil, nil, text)
-	e.capture(e.streamsOf(target), &newMessage{subject: target, payload: text})
+	e.capture(streams, &newMessage{subject: target, payload: text})
 }
 
 // streamsOf returns the streams that store messages to a subject.

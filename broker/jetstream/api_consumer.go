@@ -162,7 +162,7 @@ func (e *engine) pullNext(r *apiRequest) {
 	}
 	if s != nil && len(r.names) == 2 && s.consumers.byName[r.names[1]] != nil {
 		c := s.consumers.byName[r.names[1]]
-		if level, ok := wire.FindHeader(r.header, "Nats-Required-Api-Level"); ok && !hasLevel(string(level)) {
+		if level, ok := wire.FindHeader(r.header, headerAPILevel); ok && !hasLevel(string(level)) {
 			e.out.status(r.reply, "412 Required Api Level", "")
 			return
 		}

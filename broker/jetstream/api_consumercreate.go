@@ -197,13 +197,22 @@ func (s *stream) addConsumer(config consumerConfig, created time.Time) *streamCo
 func (e *engine) makeConsumer(s *stream, config consumerConfig) *streamConsumer {
 	c := s.addConsumer(config, unixTime(e.wallTime(e.now)))
 	s.setStart(&c.consumer)
-	if !config.MemoryStorage && !config.Direct && s.config.Storage == storageFile {
-		c.stored = s.stored.PutConsumer(config.Name, storedConfig[consumerConfig]{config, c.created}.encode())
-		c.stored.Restore(c.state) // from now on, the store calls c.state to save the consumer
+	if c.addToStore() {
 		c.recordStart()
 		e.saveChanges(c)
 	}
 	return c
+}
+
+// addToStore stores the configuration of a new consumer. It returns false if the consumer is only in
+// memory.
+func (c *streamConsumer) addToStore() bool {
+	if c.config.MemoryStorage || c.config.Direct || c.stream.config.Storage != storageFile {
+		return false
+	}
+	c.stored = c.stream.stored.PutConsumer(c.name, storedConfig[consumerConfig]{c.config, c.created}.encode())
+	c.stored.Restore(c.state) // from now on, the store calls c.state to save the consumer
+	return true
 }
 
 func (e *engine) updateConsumer(c *streamConsumer, config consumerConfig) *apiError {

@@ -88,11 +88,15 @@ func (s *stream) last(pattern string) (store.Message, bool) {
 	if !subject.HasWildcard(pattern) {
 		return s.stored.LastOf([]byte(pattern))
 	}
-	last := uint64(0) // no message has this sequence
+	return s.stored.Get(s.lastSeq(pattern))
+}
+
+// lastSeq returns the sequence of the last message whose subject matches pattern, or 0.
+func (s *stream) lastSeq(pattern string) (last uint64) {
 	for _, info := range s.stored.Subjects(filter{pattern}) {
 		last = max(last, info.Last)
 	}
-	return s.stored.Get(last)
+	return last
 }
 
 func (e *engine) messageGet(r *apiRequest) (any, *apiError) {
@@ -173,7 +177,7 @@ func (e *engine) directGet(r *apiRequest) {
 		e.noResponders(r.reply)
 		return
 	}
-	if level, ok := wire.FindHeader(r.header, "Nats-Required-Api-Level"); ok && !hasLevel(string(level)) {
+	if level, ok := wire.FindHeader(r.header, headerAPILevel); ok && !hasLevel(string(level)) {
 		e.out.status(r.reply, "412 Required Api Level", "")
 		return
 	}
@@ -262,9 +266,17 @@ type directBatch struct {
 	// pending is the number of selected messages that are not sent yet. It is valid if counted is set.
 	pending uint64
 	counted bool
-	// sent and sentBytes are totals. last is the sequence of the last message that was sent.
+	directProgress
+}
+
+// directProgress describes the messages that a direct get has sent so far.
+type directProgress struct {
 	sent, sentBytes int
-	last            uint64
+	last            uint64 // sequence of the last one
+}
+
+func (p *directProgress) add(m *store.Message) {
+	p.last, p.sent, p.sentBytes = m.Seq, p.sent+1, p.sentBytes+len(m.Subject)+len(m.Header)+len(m.Payload)
 }
 
 // step sends the next messages. It reports whether the batch is complete.
@@ -298,7 +310,7 @@ func (b *directBatch) step() bool {
 			header = s.batchHeader(&m, b.pending, b.last)
 		}
 		out.respond(b.reply, header, m.Payload)
-		b.last, b.sent, b.sentBytes = m.Seq, b.sent+1, b.sentBytes+len(m.Subject)+len(m.Header)+len(m.Payload)
+		b.add(&m)
 	}
 	if b.sent == 0 {
 		out.status(b.reply, "404 Message Not Found", "")

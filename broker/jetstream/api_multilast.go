@@ -19,6 +19,7 @@ type multiLast struct {
 	// later[0] continues before the sequence end.
 	later []string
 	end   uint64
+	directProgress
 }
 
 func (s *stream) newMultiLast(r *getRequest, reply []byte) *multiLast {
@@ -40,12 +41,11 @@ func (s *stream) newMultiLast(r *getRequest, reply []byte) *multiLast {
 	return q
 }
 
-// step searches for the message of one subject, or sends the answer. It reports whether it has sent
-// the answer.
+// step searches for the message of one subject, or sends a part of the answer. It reports whether the
+// answer is complete.
 func (q *multiLast) step() bool {
 	if len(q.later) == 0 || len(q.seqs) > maxMultiLast {
-		q.send()
-		return true
+		return q.send()
 	}
 	next, remaining := q.stream.stored.CountBack(filter{q.later[0]}, q.end, 1, searchStep)
 	if remaining == 0 {
@@ -57,29 +57,34 @@ func (q *multiLast) step() bool {
 	return false
 }
 
-// send sends the messages, and then the status 204.
-func (q *multiLast) send() {
+// send sends the next messages, and after the last one the status 204. It reports whether the answer
+// is complete.
+func (q *multiLast) send() bool {
 	s, r, out := q.stream, q.request, &q.stream.engine.out
 	switch {
 	case len(q.seqs) == 0:
 		out.status(q.reply, "404 No Results", "")
-		return
+		return true
 	case len(q.seqs) > maxMultiLast:
 		out.status(q.reply, "413 Too Many Results", "")
-		return
+		return true
 	}
 	slices.Sort(q.seqs)
 	first, _ := slices.BinarySearch(q.seqs, r.Seq)
-	seqs, last := q.seqs[first:], uint64(0)
-	for sent, room := 0, lowestLimit(maxDirectBytes, r.MaxBytes); len(seqs) > 0 && room > 0 && !exceeds(sent+1, r.Batch); sent++ {
+	seqs, maxBytes := q.seqs[first+q.sent:], lowestLimit(maxDirectBytes, r.MaxBytes)
+	for steps := purgeStep; len(seqs) > 0 && q.sentBytes < maxBytes && !exceeds(q.sent+1, r.Batch); {
+		if steps <= 0 {
+			return false
+		}
 		m, ok := s.stored.Get(seqs[0])
 		if !ok { // it was removed between the steps
 			out.status(q.reply, "404 Message Not Found", "")
-			return
+			return true
 		}
-		seqs = seqs[1:]
-		out.respond(q.reply, s.batchHeader(&m, uint64(len(seqs)), last), m.Payload)
-		last, room = m.Seq, room-len(m.Subject)-len(m.Header)-len(m.Payload)
+		seqs, steps = seqs[1:], steps-len(m.Payload)>>10 // small messages need only one step, so that none is removed meanwhile
+		out.respond(q.reply, s.batchHeader(&m, uint64(len(seqs)), q.last), m.Payload)
+		q.add(&m)
 	}
-	out.status(q.reply, "204 EOB", batchPosition(uint64(len(seqs)), last)+fmt.Sprintf("Nats-UpTo-Sequence: %d\r\n", q.upTo))
+	out.status(q.reply, "204 EOB", batchPosition(uint64(len(seqs)), q.last)+fmt.Sprintf("Nats-UpTo-Sequence: %d\r\n", q.upTo))
+	return true
 }

@@ -46,7 +46,7 @@ func (s *stream) info() streamInfo {
 		FirstSeq: state.First, FirstTime: unixTime(state.FirstTime),
 		LastSeq: state.Last, LastTime: unixTime(state.LastTime),
 		NumSubjects: state.Subjects, Consumers: s.consumers.numListed(),
-		NumDeleted: state.Last + 1 - state.First - state.Messages,
+		NumDeleted: numDeleted(state),
 	}}
 	info.sourcesInfo = s.sourcesInfo()
 	if state.Last == 0 {
@@ -54,6 +54,9 @@ func (s *stream) info() streamInfo {
 	}
 	return info
 }
+
+// numDeleted returns the number of sequences between the first and the last one that have no message.
+func numDeleted(state store.State) uint64 { return state.Last + 1 - state.First - state.Messages }
 
 // streamRequest is a request to create or update a stream.
 type streamRequest struct {

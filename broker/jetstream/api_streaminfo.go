@@ -18,6 +18,10 @@ type streamInfoRequest struct {
 // subjectsLimit is the maximum number of subjects in an answer.
 const subjectsLimit = 100_000
 
+// maxDeleted limits the list of deleted messages, which has no pages. A gap in a mirror or in a
+// restored stream can have any length.
+const maxDeleted = 2_000_000
+
 func (e *engine) streamInfo(r *apiRequest) (any, *apiError) {
 	var request streamInfoRequest
 	if err := r.parse(&request); err != nil {
@@ -29,7 +33,11 @@ func (e *engine) streamInfo(r *apiRequest) (any, *apiError) {
 	}
 	l := &stateLists{stream: s, pattern: request.Filter, offset: max(request.Offset, 0)}
 	if request.Deleted {
-		l.endSeq = s.stored.State().Last + 1
+		state := s.stored.State()
+		if n := numDeleted(state); n > maxDeleted {
+			return nil, apiErrorf(400, errBadRequest.ErrCode, "deleted_details: the stream has %d deleted messages, maximum allowed is %d", n, maxDeleted)
+		}
+		l.endSeq = state.Last + 1
 	}
 	return s.answerAfter(r, func() bool { return l.listDeleted() && l.listSubjects() }, l.answer)
 }

@@ -26,7 +26,7 @@ func (c *streamConsumer) archived() *archive.Consumer {
 		if d.queued {
 			due = e.now
 		}
-		waitsSince := after(due, time.Duration(e.clockOffset)) - int64(c.ackWait(max(d.deliveries, 1)))
+		waitsSince := after(due, time.Duration(e.clockOffset)) - int64(c.ackWait(d.deliveries))
 		state.Pending[seq] = archive.Pending{Sequence: d.consumerSeq, Timestamp: waitsSince}
 		if d.deliveries > 1 {
 			state.Redelivered[seq] = uint64(d.deliveries - 1)
@@ -66,12 +66,10 @@ func (s *stream) checkArchived(a *archive.Consumer) (config consumerConfig, err 
 // addArchived adds a consumer from a backup.
 func (s *stream) addArchived(config consumerConfig, a *archive.Consumer) {
 	e := s.engine
-	c := s.addConsumer(config, cmp.Or(a.Extra.Created, unixTime(e.wallTime(e.now))))
+	c := s.addConsumer(config, unixTime(cmp.Or(nanoseconds(a.Extra.Created), e.wallTime(e.now))))
 	state := c.archivedState(a, s.stored.State())
 	c.restore(state, nil, e.now, e.clockOffset)
-	if !config.MemoryStorage && !config.Direct && s.config.Storage == storageFile {
-		c.stored = s.stored.PutConsumer(c.name, storedConfig[consumerConfig]{config, c.created}.encode())
-		c.stored.Restore(c.state)
+	if c.addToStore() {
 		s.stored.AddChange(c.stored, state, true)
 	}
 	e.countPendingInSteps(c)

@@ -175,6 +175,7 @@ func storeFiles(t *testing.T, dir string) (files []tarFile) {
 
 // Both brokers restore the backups of both, and those in the format of older nats-servers.
 func TestBackupBetweenBrokers(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	p := brokerPair{t: t, dirs: [2]string{t.TempDir(), t.TempDir()}}
 	p.start()

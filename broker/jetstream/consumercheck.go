@@ -1,6 +1,7 @@
 package jetstream
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -137,7 +138,7 @@ func (c *consumerConfig) checkStart() *apiError {
 	if c.OptStartTime != nil && c.DeliverPolicy != deliverFromTime {
 		return errStartPolicy("consumer delivery policy is deliver %s, but optional start time is also set", policy)
 	}
-	return nil
+	return cmp.Or(checkTime(c.OptStartTime), checkTime(&c.PauseUntil))
 }
 
 func (c *consumerConfig) checkPull(stream *streamConfig) *apiError {
@@ -168,6 +169,8 @@ func (c *consumerConfig) checkPush(stream *streamConfig) *apiError {
 		return apiErrorf(400, 10079, "consumer deliver subject has wildcards")
 	case !subject.ValidPublish(c.DeliverSubject):
 		return apiErrorf(400, 10112, "invalid push consumer deliver subject")
+	case len(c.DeliverSubject) > maxSubject:
+		return apiErrorf(400, 10112, "consumer deliver subject is too long, maximum allowed is %d", maxSubject)
 	case slices.ContainsFunc(stream.Subjects, func(own string) bool { return subject.Overlap(own, c.DeliverSubject) }):
 		return apiErrorf(400, 10081, "consumer deliver subject forms a cycle")
 	case c.MaxWaiting != 0:

@@ -11,7 +11,7 @@ import (
 // request sends a request about the consumer c, and returns all output as one string.
 func (r *testEngine) request(verb, payload string) string {
 	r.t.Helper()
-	return strings.Join(r.send(sidAPI, apiPrefix+"CONSUMER."+verb+".S.c", "api", payload), "\n")
+	return r.answerTo("CONSUMER."+verb+".S.c", payload)
 }
 
 func (r *testEngine) expectParts(why, output string, parts ...string) {
@@ -186,4 +186,18 @@ func TestOriginalPaceEnds(t *testing.T) {
 	r.consumer(`"ack_policy":"none","replay_policy":"original"`)
 	r.pull("A", "2")
 	r.expect("a new message is not delayed", r.send("1:S", "s.a", "", "new"), "A: new")
+}
+
+func TestAdvisoryWithoutSubscribers(t *testing.T) {
+	const event = advisoryPrefix + "CONSUMER.MSG_NAKED.S.c"
+	r := newTestEngine(t)
+	r.unsubscribed[event] = true
+	r.consumer(`"ack_policy":"explicit"`)
+	r.publish("a")
+	r.expect("without a stream", r.ack(r.pull("inbox", "1")[0], "-NAK"))
+	r.put("EVENTS", `"subjects":["`+event+`"]`)
+	r.ack(r.pull("inbox", "1")[0], "-NAK")
+	if n := r.engine.streams["EVENTS"].stored.State().Messages; n != 1 {
+		t.Errorf("a stream has stored %d advisories", n)
+	}
 }

@@ -68,8 +68,17 @@ func (e *engine) consumerPause(r *apiRequest) (any, *apiError) {
 // inUTC converts a time from a client. The conversion can result in a year that JSON does not allow.
 func inUTC(t time.Time) (time.Time, *apiError) {
 	t = t.UTC()
-	if _, err := t.MarshalJSON(); err != nil {
-		return t, errJSON(err)
+	return t, checkTime(&t)
+}
+
+// checkTime returns an error if a time from a client cannot be encoded again. Package time accepts
+// the offset +24:00, for example, but does not write it. t can be nil.
+func checkTime(t *time.Time) *apiError {
+	if t == nil {
+		return nil
 	}
-	return t, nil
+	if _, err := t.MarshalJSON(); err != nil {
+		return errJSON(err)
+	}
+	return nil
 }

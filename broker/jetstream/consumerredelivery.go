@@ -69,7 +69,7 @@ func (c *consumer) ackWait(deliveries int) time.Duration { return c.config.ackWa
 
 func (c *consumerConfig) ackWait(deliveries int) time.Duration {
 	if n := len(c.BackOff); n > 0 {
-		return c.BackOff[min(deliveries, n)-1]
+		return c.BackOff[min(max(deliveries, 1), n)-1] // deliveries is 0 after undelivered
 	}
 	return c.AckWait
 }

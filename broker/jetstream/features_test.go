@@ -228,6 +228,49 @@ func TestStoredByVersion3(t *testing.T) {
 	check(openFeatureTest(t, dir))
 }
 
+// The sample has the positions of a mirror and a source, an interrupted sweep and an interrupted
+// restore. This data needs no new version.
+func TestStoredPositionsAndInterruptedWork(t *testing.T) {
+	const sample = "testdata/version1-copies"
+	write := func(r *featureTest) {
+		r.api("STREAM.CREATE.F", `{"name":"F","subjects":["f.>"]}`)
+		r.api("STREAM.CREATE.M", `{"name":"M","mirror":{"name":"F"}}`)
+		r.api("STREAM.CREATE.A", `{"name":"A","sources":[{"name":"F"}]}`)
+		r.api("STREAM.CREATE.I", `{"name":"I","retention":"interest"}`)
+		r.api("CONSUMER.CREATE.I.c", `{"stream_name":"I","config":{"durable_name":"c","ack_policy":"explicit"}}`)
+		r.put("I", "unneeded")
+		r.put("f.a", "1", "Filler: "+strings.Repeat("x", 2000)) // causes a checkpoint
+		r.commit()
+		r.put("f.a", "2")
+		r.api("STREAM.PURGE.A", "") // so that no header has the position
+		swept := r.engine.streams["I"]
+		swept.stored.RemoveConsumer("c")
+		swept.sweep.running = true
+		swept.saveConfig()
+		_, err := r.engine.newDraft(streamConfig{Name: "B"}.withDefaults(&r.engine.limits))
+		r.must(err)
+		r.commit()
+	}
+	if _, err := os.Stat(sample); *writeFormat && err != nil { // an existing sample never changes
+		t.Run("write", func(t *testing.T) { write(openFeatureTest(t, sample)) })
+	}
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS(sample)); err != nil {
+		t.Fatal(err)
+	}
+	r := openFeatureTest(t, dir)
+	if r.engine.streams["B"] != nil || r.engine.isBeingRestored("B") {
+		t.Error("the interrupted restore has left a stream")
+	}
+	r.expectCopy("I", "", 0)
+	if id := r.engine.streams["M"].sources.copiers[0].position.originID; id != r.engine.streams["F"].identity() {
+		t.Errorf("the mirror's origin has the identity %q", id)
+	}
+	r.put("f.a", "3")
+	r.expectCopy("M", "1:1 2:2 3:3", 0)
+	r.expectCopy("A", "3:3", 0)
+}
+
 // Streams store what others republish, and a cycle ends.
 func TestRepublish(t *testing.T) {
 	r := newFeatureTest(t, `"subject_transform":{"src":"f.*","dest":"f.{{left(1,1)}}"},"republish":{"dest":"out.>","headers_only":true}`)

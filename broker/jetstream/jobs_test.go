@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 
@@ -33,6 +34,7 @@ func longConfig(more string) string {
 
 // Long work needs several steps, no step removes many messages, and the answer follows the last one.
 func TestLongWorkInSteps(t *testing.T) {
+	testenv.NeedAll(t)
 	const interest, rollUp = `,"retention":"interest"`, "NATS/1.0\r\nNats-Rollup: all\r\n\r\n"
 	for name, c := range map[string]struct {
 		config    string

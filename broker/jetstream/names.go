@@ -3,6 +3,7 @@ package jetstream
 import (
 	"strings"
 
+	"vigil/broker/internal/archive"
 	"vigil/broker/internal/store"
 )
 
@@ -14,6 +15,11 @@ const maxName = 255
 func validName(name string) bool {
 	return name != "" && len(name) <= maxName && !strings.ContainsAny(name, " \t\r\n\f.*>/\\\x00")
 }
+
+// maxSubject limits the subjects that do not come from a protocol line, in bytes: those in
+// configurations and headers, and the results of transforms. The broker closes the connection of all
+// streams if a line is too long.
+const maxSubject = archive.MaxSubject
 
 // filter has subjects, which can have wildcards. It selects the messages that match any of them. An
 // empty filter selects all messages.

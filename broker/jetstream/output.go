@@ -2,7 +2,6 @@ package jetstream
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
@@ -81,9 +80,5 @@ func openHeader(header []byte) []byte {
 func (o *output) json(reply []byte, v any) { o.jsonWithHeader(reply, nil, v) }
 
 func (o *output) jsonWithHeader(reply, header []byte, v any) {
-	text, err := json.Marshal(v)
-	if err != nil {
-		panic(err) // cannot happen: all objects can be encoded
-	}
-	o.respond(reply, header, text)
+	o.respond(reply, header, encodeConfig(v))
 }

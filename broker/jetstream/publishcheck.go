@@ -51,6 +51,10 @@ func (s *stream) checkMessage(msg *newMessage) (id string, first uint64, err *ap
 	return id, 0, err
 }
 
+// maxSeq keeps sequences from wrapping around to 0. A client can skip to any sequence with first_seq
+// or a purge.
+const maxSeq = math.MaxInt64
+
 // checkAccepts returns an error if the stream accepts no messages, or none of this size.
 func (s *stream) checkAccepts(msg *newMessage) *apiError {
 	switch e := s.engine; {
@@ -58,6 +62,10 @@ func (s *stream) checkAccepts(msg *newMessage) *apiError {
 		return e.suspendErr
 	case s.config.Sealed:
 		return errSealed
+	case s.stored.State().Last >= maxSeq:
+		return apiErrorf(503, 10077, "maximum sequence exceeded")
+	case len(msg.subject) > maxSubject:
+		return apiErrorf(400, errBadRequest.ErrCode, "subject is too long, maximum allowed is %d", maxSubject)
 	}
 	return s.checkSize(msg)
 }
@@ -147,11 +155,7 @@ func (s *stream) checkExpectedSeqs(msg *newMessage) *apiError {
 	var err *apiError
 	switch pattern, hasSeq := h.get(expectedSubject), h.has(expectedSubjectSeq); {
 	case hasSeq && len(pattern) > 0:
-		last := uint64(0)
-		for _, info := range s.stored.Subjects(filter{string(pattern)}) {
-			last = max(last, info.Last)
-		}
-		err = expect(expectedSubjectSeq, last)
+		err = expect(expectedSubjectSeq, s.lastSeq(string(pattern)))
 	case hasSeq:
 		err = expect(expectedSubjectSeq, s.stored.LastSeqOf(msg.subject))
 	case len(pattern) > 0:

@@ -119,7 +119,7 @@ func (d *draft) Consumer(a *archive.Consumer) error {
 // endMessages must be called at the end of the archive, before trim.
 func (d *draft) endMessages(summary archive.Summary) {
 	s := d.stream
-	s.created = cmp.Or(summary.Created, s.created)
+	s.created = cmp.Or(unixTime(nanoseconds(summary.Created)), s.created) // the conversion gives a time that can be encoded
 	s.stored.Skip(max(summary.LastSeq, max(s.config.FirstSeq, 1)-1))
 	d.trim = s.stored.Trimmer(s.config.storeLimits(), searchStep/2)
 }

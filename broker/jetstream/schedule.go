@@ -53,7 +53,7 @@ func (s *stream) checkSchedule(msg *newMessage) *apiError {
 	ttl, validTTL := parseTTL(h.get(headerScheduleTTL))
 	target, source := h.get(headerScheduleTarget), h.get(headerScheduleSource)
 	usable := func(other []byte) bool {
-		return isLiteral(other) && !bytes.Equal(other, msg.subject) && s.config.stores(other)
+		return len(other) <= maxSubject && isLiteral(other) && !bytes.Equal(other, msg.subject) && s.config.stores(other)
 	}
 	switch {
 	case !hasTime:

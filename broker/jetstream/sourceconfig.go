@@ -85,7 +85,8 @@ func (k sourceKey) String() string { return k.origin + " " + k.filters + " " + k
 func (c *sourceConfig) key() sourceKey {
 	var destinations []string
 	for _, t := range c.Transforms {
-		destinations = append(destinations, cmp.Or(t.Destination, ">"))
+		// A function can have spaces, but these separate the fields of the header.
+		destinations = append(destinations, cmp.Or(strings.Join(strings.Fields(t.Destination), ""), ">"))
 	}
 	k := sourceKey{c.originName(), cmp.Or(strings.Join(c.filter(), "\f"), ">"), cmp.Or(strings.Join(destinations, "\f"), ">")}
 	if c.Consumer != nil {
@@ -231,6 +232,8 @@ func (c *sourceConfig) check(errs *sourceErrors) *apiError {
 		return errs.consumer
 	case c.FilterSubject != "" && len(c.Transforms) > 0:
 		return errs.twoFilters
+	case c.subjectsLength() > maxSubject:
+		return errStreamConfig("the subjects of a %s are too long, maximum allowed is %d", errs.kind, maxSubject)
 	}
 	f := c.filter()
 	for _, pattern := range f {
@@ -248,7 +251,21 @@ func (c *sourceConfig) check(errs *sourceErrors) *apiError {
 			}
 		}
 	}
-	return nil
+	return checkTime(c.OptStartTime)
+}
+
+// subjectsLength returns the total length of the fields that a remoteReader uses in subjects.
+func (c *sourceConfig) subjectsLength() (n int) {
+	if f := c.filter(); len(f) == 1 {
+		n += len(f[0])
+	}
+	if c.External != nil {
+		n += len(c.External.API) + len(c.External.Deliver)
+	}
+	if c.Consumer != nil {
+		n += len(c.Consumer.DeliverSubject)
+	}
+	return n
 }
 
 // mappings returns the transforms that have a destination.

@@ -252,7 +252,7 @@ func (r *remoteReader) handleControl(op *wire.Op) {
 	switch {
 	case last > 0 && last != r.delivered:
 		r.fail(r.errMissed())
-	case subject.ValidPublish(stalled):
+	case len(stalled) <= maxSubject && subject.ValidPublish(stalled):
 		r.confirm(stalled)
 		if r.stalls++; r.stalls >= maxStalls {
 			r.setProblem(apiErrorf(500, 10228, "stream source consumer stalled on flow control"))

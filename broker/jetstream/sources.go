@@ -217,7 +217,7 @@ func (c *copier) copied() uint64 {
 // skipTo makes a mirror pass the sequences up to last, which it will not get from the origin.
 func (c *copier) skipTo(last uint64) {
 	if c.isMirror() && !c.stream.config.Sealed {
-		c.stream.stored.Skip(last)
+		c.stream.stored.Skip(min(last, maxSeq))
 	}
 }
 

@@ -312,3 +312,25 @@ func FuzzSourceParsers(f *testing.F) {
 		}
 	})
 }
+
+// The arguments of a function can have spaces, which also separate the fields of Nats-Stream-Source.
+func TestPositionOfATransformWithSpaces(t *testing.T) {
+	const source = `"sources":[{"name":"S","subject_transforms":[{"src":"s.*","dest":"a.{{partition(3, 1)}}"}]}]`
+	r := newTestEngine(t)
+	r.put("A", source)
+	r.store("a")
+	r.put("A", `"subjects":["own"]`)
+	r.put("A", source)
+	r.expectCopy("A", "1:a", 0)
+}
+
+// A restore refuses a consumer that exceeds the limits of its stream.
+func TestConsumerOfAMirrorKeepsTheLimits(t *testing.T) {
+	r := newTestEngine(t)
+	r.put("S", `"subjects":["s.>"],"retention":"interest","consumer_limits":{"max_ack_pending":10}`)
+	r.put("M", `"mirror":{"name":"S"}`)
+	s := r.engine.streams["S"]
+	if err := s.consumers.listed()[0].config.check(&s.config, &r.engine.limits); err != nil {
+		t.Error(err)
+	}
+}

@@ -63,10 +63,11 @@ type storedStream struct {
 func (c storedConfig[T]) encode() []byte { return encodeConfig(c) }
 func (c storedStream) encode() []byte    { return encodeConfig(c) }
 
+// encodeConfig returns a value as JSON. The caller must have checked the times of clients, see checkTime.
 func encodeConfig(c any) []byte {
 	text, err := json.Marshal(c)
 	if err != nil {
-		panic(err) // the configuration was decoded from JSON
+		panic(err)
 	}
 	return text
 }
@@ -132,8 +133,11 @@ func (s *stream) deleteFinished(c *streamConsumer) {
 	if s.config.Retention == retentionLimits {
 		return
 	}
+	exclusive := s.config.Retention == retentionWorkQueue && s.consumers.forSourcing == 0 // the filters do not overlap
 	for _, seq := range done {
-		if message, ok := s.stored.Get(seq); ok && !s.needed(&message) {
+		if exclusive {
+			s.stored.Delete(seq)
+		} else if message, ok := s.stored.Get(seq); ok && !s.needed(&message) {
 			s.stored.Delete(seq)
 		}
 	}

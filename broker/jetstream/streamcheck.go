@@ -117,6 +117,7 @@ func (c *streamConfig) checkSubjects() *apiError {
 		isAPI := slices.ContainsFunc([]string{"$JS.>", "$JSC.>", "$NRG.>"}, overlaps) && !subject.Covers("$JS.EVENT.>", s)
 		if err := checkStreamRules([]streamRule{
 			{!subject.ValidSubscribe(s), "invalid subject"},
+			{len(s) > maxSubject, fmt.Sprintf("subject is too long, maximum allowed is %d", maxSubject)},
 			{s == ">" && !c.NoAck, "capturing all subjects requires no-ack to be true"},
 			{isAPI && !c.NoAck, "subjects that overlap with jetstream api require no-ack to be true"},
 			{overlaps("$SYS.>") && !subject.Covers("$SYS.ACCOUNT.>", s) && !c.NoAck, "subjects that overlap with system api require no-ack to be true"},

@@ -32,7 +32,7 @@ type transforms struct {
 	// engine.subjectChanges differs from subjectChanges.
 	receivers      []*stream
 	subjectChanges uint64
-	warned         bool // the log has a line about a cycle
+	warned         bool // see warnOfRepublish
 	// Buffers, for reuse.
 	subject, target, header []byte
 }
@@ -101,7 +101,10 @@ func (s *stream) republish(m *store.Message, previous uint64, republishes int) {
 	if !t.republish.Matches(m.Subject) {
 		return
 	}
-	t.target = t.republish.Append(t.target[:0], m.Subject)
+	if t.target = t.republish.Append(t.target[:0], m.Subject); len(t.target) > maxSubject {
+		s.warnOfRepublish("a message is not republished, because its new subject is too long")
+		return
+	}
 	header, payload := s.republishHeader(m, previous), m.Payload
 	if s.config.Republish.HeadersOnly {
 		payload = nil
@@ -114,9 +117,16 @@ func (s *stream) republish(m *store.Message, previous uint64, republishes int) {
 	case republishes < maxRepublishes:
 		// The message can return to this stream, which then uses its buffers again.
 		e.capture(receivers[i:i+1], &newMessage{subject: bytes.Clone(t.target), header: bytes.Clone(header), payload: payload, republishes: republishes + 1})
-	case e.warn != nil && !t.warned:
-		t.warned = true
-		e.warn("streams republish to each other in a cycle: a message is not stored again", "stream", s.config.Name, "account", e.account.Name)
+	default:
+		s.warnOfRepublish("streams republish to each other in a cycle: a message is not stored again")
+	}
+}
+
+// warnOfRepublish logs only the first problem of a configuration, because each message can have it.
+func (s *stream) warnOfRepublish(text string) {
+	if e := s.engine; e.warn != nil && !s.transforms.warned {
+		s.transforms.warned = true
+		e.warn(text, "stream", s.config.Name, "account", e.account.Name)
 	}
 }
 

@@ -14,8 +14,8 @@ import "time"
 const (
 	// MaxSeq is the highest sequence. nats-server uses the two highest bits for flags.
 	MaxSeq = 1<<62 - 1
-	// maxSubject leaves space for two more subjects in a protocol line of 64 KiB.
-	maxSubject = 16 << 10
+	// MaxSubject leaves space for two more subjects in a protocol line of 64 KiB.
+	MaxSubject = 16 << 10
 	// maxHeader is twice what a publisher may send, because servers add headers.
 	maxHeader = 128 << 10
 	// maxConsumer limits the data of one consumer, maxConsumers that of all together. 64 MiB are

@@ -197,7 +197,7 @@ func (d *Decoder) readConsumerFile(r io.Reader, name string, size int64) ([]byte
 // checkSizes returns an error if a part of a message is too long.
 func (d *Decoder) checkSizes(seq, subject, header, payload uint64) error {
 	switch {
-	case subject > maxSubject:
+	case subject > MaxSubject:
 		return fmt.Errorf("message sequence %d exceeds maximum subject size", seq)
 	case header > maxHeader:
 		return fmt.Errorf("message sequence %d exceeds maximum header size", seq)

@@ -101,7 +101,7 @@ func (d *Decoder) readEntryName(r *bufio.Reader) (name string, size int64, err e
 	if err != nil {
 		return "", 0, err
 	}
-	if h.name > maxSubject || h.header > 0 || h.payload > math.MaxInt64 {
+	if h.name > MaxSubject || h.header > 0 || h.payload > math.MaxInt64 {
 		return "", 0, errors.New("unexpected content: expected the state or a consumer")
 	}
 	b, err := d.read(r, int64(h.name))
