@@ -173,8 +173,8 @@ func (r *localReader) findConsumer() *apiError {
 func (r *localReader) durableConfig() consumerConfig {
 	config := r.consumerConfig()
 	config.Durable, config.DeliverSubject = config.Name, "$JS.S."+config.Name
-	config.AckPolicy, config.MaxDeliver, config.MaxAckPending = ackFlowControl, -1, defaultMaxAckPending
-	config.Sourcing = true
+	config.AckPolicy, config.MaxDeliver, config.Sourcing = ackFlowControl, -1, true
+	config.MaxAckPending = lowestLimit(defaultMaxAckPending, r.origin.config.ConsumerLimits.MaxAckPending, r.stream.engine.limits.MaxAckPending)
 	return config
 }
 
