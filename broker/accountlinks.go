@@ -217,10 +217,12 @@ func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, 
 			delivered = true
 		}
 	}
+	groups := make([]groupRoute, 0, 2) // usually on the stack
 	for _, g := range m.groups {
-		if p.deliverToGroup(&groupRoute{matchedGroup: g, subject: mapped}, &forwarded, sender) {
-			delivered = true
-		}
+		groups = append(groups, groupRoute{matchedGroup: g, subject: mapped})
+	}
+	if p.deliverAcrossLeaf(groups, m.hubs, mapped, nil, &forwarded, sender) {
+		delivered = true
 	}
 	if !l.service && l.reply == nil {
 		return delivered // saves the search for links

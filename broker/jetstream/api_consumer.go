@@ -94,6 +94,7 @@ func (e *engine) removeConsumer(c *streamConsumer, status string) {
 	c.pull.endRequests(e.newEnv(c.stream), status)
 	e.timers.remove(&c.timer)
 	c.stream.consumers.remove(c)
+	e.unsubscribeAcks(c)
 	if c.stored != nil {
 		c.stream.stored.RemoveConsumer(c.name)
 	}

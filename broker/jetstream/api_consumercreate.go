@@ -189,6 +189,7 @@ func (s *stream) addConsumer(config consumerConfig, created time.Time) *streamCo
 	c.push.rate = newRateLimit(config.RateLimit, s.config.MaxMsgSize)
 	c.timer = timer{at: e.now, run: func() int64 { return e.runConsumer(c) }}
 	s.consumers.add(c)
+	e.subscribeAcks(c)
 	e.timers.add(&c.timer)
 	return c
 }

@@ -1,6 +1,7 @@
 package jetstream
 
 import (
+	"bytes"
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
@@ -149,8 +150,9 @@ func (e *engine) stop() {
 
 // The IDs of the subscriptions that do not belong to a stream.
 const (
-	sidAPI         = "api"
-	sidDomain      = "domain" // for the API under the domain's name
+	sidAPI    = "api"
+	sidDomain = "domain" // for the API under the domain's name
+	// These two are prefixes, see subscribeAcks.
 	sidAck         = "ack"
 	sidFlowControl = "fc"
 )
@@ -222,14 +224,11 @@ func (e *engine) listen(subject string, handle func(*wire.Op)) (stop func()) {
 	}
 }
 
-// subscribeAPI subscribes to the subjects for API requests, acks and flow control.
+// subscribeAPI subscribes to the subjects for API requests.
 func (e *engine) subscribeAPI() {
-	subscriptions := [][2]string{{apiPrefix + ">", sidAPI}, {"$JS.ACK.>", sidAck}, {"$JS.FC.>", sidFlowControl}}
+	e.out.b = wire.AppendSub(e.out.b, apiPrefix+">", "", sidAPI)
 	if e.domain != "" {
-		subscriptions = append(subscriptions, [2]string{e.domainPrefix() + ">", sidDomain})
-	}
-	for _, s := range subscriptions {
-		e.out.b = wire.AppendSub(e.out.b, s[0], "", s[1])
+		e.out.b = wire.AppendSub(e.out.b, e.domainPrefix()+">", "", sidDomain)
 	}
 }
 
@@ -246,12 +245,12 @@ func (e *engine) handleOp(op *wire.Op) {
 		}
 		return
 	}
-	switch string(op.SID) {
-	case sidAPI, sidDomain:
+	switch sid := op.SID; {
+	case string(sid) == sidAPI, string(sid) == sidDomain:
 		e.handleRequest(op)
-	case sidAck:
+	case bytes.HasPrefix(sid, []byte(sidAck)):
 		e.handleAck(op)
-	case sidFlowControl:
+	case bytes.HasPrefix(sid, []byte(sidFlowControl)):
 		if c := e.consumerBySubject(string(op.Subject), "$JS.FC."); c != nil && !isNoResponders(op) {
 			c.handleFlowControl(string(op.Subject), op.Header(), e.now)
 			e.wake(c)

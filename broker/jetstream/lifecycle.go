@@ -3,6 +3,7 @@ package jetstream
 import (
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"vigil/broker/internal/store"
@@ -106,4 +107,28 @@ func (e *engine) unsubscribe(s *stream, kept []string) {
 			e.out.b = wire.AppendUnsub(e.out.b, sid, 0)
 		}
 	}
+}
+
+// subscribeAcks subscribes to a consumer's subjects for acks and flow control. One subscription to $JS.ACK.>
+// would not do for a leaf node: it would receive the acks for the hub's consumers, too.
+func (e *engine) subscribeAcks(c *streamConsumer) {
+	names := c.stream.config.Name + "." + c.name
+	e.out.b = wire.AppendSub(e.out.b, "$JS.ACK."+names+".>", "", consumerSID(sidAck, c))
+	if c.config.FlowControl {
+		e.out.b = wire.AppendSub(e.out.b, "$JS.FC."+names+".>", "", consumerSID(sidFlowControl, c))
+	}
+}
+
+// unsubscribeAcks undoes subscribeAcks.
+func (e *engine) unsubscribeAcks(c *streamConsumer) {
+	e.out.b = wire.AppendUnsub(e.out.b, consumerSID(sidAck, c), 0)
+	if c.config.FlowControl {
+		e.out.b = wire.AppendUnsub(e.out.b, consumerSID(sidFlowControl, c), 0)
+	}
+}
+
+// consumerSID returns the ID of a consumer's subscription. It has no colon, which marks the subscription of a
+// stream. A slash replaces it, because names contain none.
+func consumerSID(prefix string, c *streamConsumer) string {
+	return strings.ReplaceAll(prefix+"."+c.stream.config.Name+"."+c.name, ":", "/")
 }
