@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 
@@ -220,4 +221,32 @@ func TestCrashDuringAHandshake(t *testing.T) {
 // connectNATS is nats.Connect with a long timeout. A busy machine can miss the default of 2 s.
 func connectNATS(url string, options ...nats.Option) (*nats.Conn, error) {
 	return nats.Connect(url, append([]nats.Option{nats.Timeout(testenv.Patience)}, options...)...)
+}
+
+// A client cannot decrypt a part of a TLS record. Missed must name exactly the messages that it did not get.
+func TestCutAtOfTLS(t *testing.T) {
+	secured(t, brokertest.Config{TLS: true}, func(t *testing.T, b *brokertest.Broker) {
+		roots := x509.NewCertPool()
+		roots.AddCert(b.CA())
+		closed := make(chan struct{})
+		nc, err := connectNATS(b.URL(), nats.Secure(&tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}), nats.Name("safe"),
+			nats.NoReconnect(), nats.ClosedHandler(func(*nats.Conn) { close(closed) }))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer nc.Close()
+		received := make(chan *nats.Msg, 3)
+		if _, err := nc.ChanSubscribe("a", received); err != nil {
+			t.Fatal(err)
+		}
+		b.AwaitSubscribers(t, "a", 1)
+		b.Client("safe").CutAt(t, 9500) // near the end of the second message
+		for _, letter := range []string{"x", "y", "z"} {
+			b.Publish(t, "a", []byte(strings.Repeat(letter, 5000)))
+		}
+		<-closed
+		if missed := b.Missed("a"); len(received) != 1 || !slices.Equal(missed, []int{2, 3}) {
+			t.Errorf("received %d messages, missed %v; want 1 and [2 3]", len(received), missed)
+		}
+	})
 }

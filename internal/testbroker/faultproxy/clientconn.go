@@ -1,9 +1,6 @@
 package faultproxy
 
-import (
-	"net"
-	"sync/atomic"
-)
+import "net"
 
 // ClientConn is the connection that Config.Serve passes to the broker. Data that the broker writes goes
 // to the client, and the broker reads what the client has sent. As with net.Pipe, a write returns only
@@ -14,7 +11,10 @@ import (
 type ClientConn struct {
 	net.Conn // the broker's end of a pipe
 	conn     *conn
-	sent     atomic.Int64 // bytes that the broker has written
+
+	// Guarded by Proxy.mu.
+	written    int64       // bytes that the broker has written
+	nextRecord []operation // operations that end in the TLS record that is being encrypted
 }
 
 // RemoteAddr returns the client's address.
@@ -22,8 +22,22 @@ func (v *ClientConn) RemoteAddr() net.Addr { return v.conn.client.RemoteAddr() }
 
 // Write sends data to the client.
 func (v *ClientConn) Write(p []byte) (int, error) {
-	v.sent.Add(int64(len(p)))
+	c := v.conn
+	c.proxy.mu.Lock()
+	v.written += int64(len(p))
+	if len(v.nextRecord) > 0 {
+		c.encrypted = append(c.encrypted, encryptedOps{end: v.written, ops: v.nextRecord})
+		v.nextRecord = nil
+	}
+	c.proxy.mu.Unlock()
 	return v.Conn.Write(p)
+}
+
+// setNextRecord sets the operations that end in the next write.
+func (v *ClientConn) setNextRecord(ops []operation) {
+	v.conn.proxy.mu.Lock()
+	defer v.conn.proxy.mu.Unlock()
+	v.nextRecord = ops
 }
 
 // Go runs f in a goroutine. An implementation of Config.Serve can use it, because Serve must return at
@@ -58,31 +72,55 @@ func (w *decryptedConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Write writes data for the client. Its operations count as delivered later, when the proxy has forwarded
-// the encrypted bytes: see takeEncrypted.
-func (w *decryptedConn) Write(p []byte) (int, error) {
-	c := w.client.conn
-	if ops := c.fromTap.feed(p); len(ops) > 0 {
-		c.proxy.mu.Lock()
-		c.encrypted = append(c.encrypted, encryptedOps{offset: w.client.sent.Load(), ops: ops})
-		c.proxy.mu.Unlock()
+// oneRecord is a number of bytes that crypto/tls always puts into one record, which it sends with one
+// write. It splits longer data into records of sizes that the caller cannot know.
+const oneRecord = 1024
+
+// Write writes data for the client. A client can decrypt only complete TLS records. So an operation counts
+// as delivered when the proxy has forwarded the whole record in which it ends: see takeEncrypted. To know
+// that record, Write encrypts the ends of operations in pieces of at most oneRecord bytes.
+func (w *decryptedConn) Write(p []byte) (written int, err error) {
+	for start := 0; start < len(p); start += oneRecord {
+		end := min(start+oneRecord, len(p))
+		ops := w.client.conn.fromTap.feed(p[start:end])
+		if len(ops) == 0 && end < len(p) {
+			continue // the inside of a large message keeps its large records
+		}
+		n, err := w.encrypt(p[written:start], nil)
+		if written += n; err != nil {
+			return written, err
+		}
+		n, err = w.encrypt(p[start:end], ops)
+		if written += n; err != nil {
+			return written, err
+		}
 	}
+	return written, nil
+}
+
+// encrypt writes p, in which ops end.
+func (w *decryptedConn) encrypt(p []byte, ops []operation) (int, error) {
+	if len(p) == 0 {
+		return 0, nil
+	}
+	w.client.setNextRecord(ops)
+	defer w.client.setNextRecord(nil) // after a failure, the next write is an alert
 	return w.Conn.Write(p)
 }
 
 // encryptedOps are operations that the broker has encrypted, but that were not sent to the client yet.
 type encryptedOps struct {
-	offset int64 // number of encrypted bytes before them
-	ops    []operation
+	end int64 // number of encrypted bytes up to the end of their record
+	ops []operation
 }
 
 // takeEncrypted must be called before the next n encrypted bytes are sent to the client. It returns the
-// operations that begin in them, and removes these from c.encrypted.
+// operations whose records end in them, and removes these from c.encrypted.
 func (c *conn) takeEncrypted(n int) (all []operation) {
 	c.proxy.mu.Lock()
 	defer c.proxy.mu.Unlock()
 	c.sent += int64(n)
-	for len(c.encrypted) > 0 && c.encrypted[0].offset < c.sent {
+	for len(c.encrypted) > 0 && c.encrypted[0].end <= c.sent {
 		all = append(all, c.encrypted[0].ops...)
 		c.encrypted = c.encrypted[1:]
 	}

@@ -15,8 +15,8 @@
 //
 // With TLS, the proxy forwards the encrypted data unchanged. The code that decrypts it (the broker, or a
 // TLS server in front of it) passes the decrypted stream to [ClientConn.Within], where the taps parse
-// it. An operation, such as MSG or PING, counts as delivered when the encrypted bytes that contain it
-// were forwarded. So with or without TLS, data that a fault holds back is not delivered.
+// it. An operation, such as MSG or PING, counts as delivered when the TLS record in which it ends
+// was forwarded. So with or without TLS, data that a fault holds back is not delivered.
 //
 // # Locks
 //
