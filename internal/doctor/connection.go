@@ -1,83 +1,218 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
-	"strconv"
+	"strings"
+	"sync"
 	"time"
 )
 
-// Ask sends a request and returns all replies. It returns none if there are no responders or the
-// user has no permission.
-type Ask func(ctx context.Context, subject string, data string) [][]byte
+// Ask sends a request and returns all replies. It returns no replies and no error if there are no responders. It
+// returns an error if the user has no permission, or if no reply arrived in time. Goroutines can use it at the
+// same time.
+type Ask func(ctx context.Context, subject string, data string) ([][]byte, error)
 
 // QueryNATS takes a snapshot with NATS requests to the servers. Its contents depend on the user:
 //
-//   - For a user of the system account, it has all clients of all servers, and the streams that JSZ lists.
-//   - For other users, it has only the clients of their own account, and the streams of that account that
-//     store subject. If subject is "", it has no streams.
-func QueryNATS(ctx context.Context, ask Ask, subject string) *Snapshot {
-	s := &Snapshot{At: time.Now(), User: CurrentUser(ctx, ask)}
-	streams, inSystemAccount := systemStreams(ctx, ask)
-	for _, answer := range askConnz(ctx, ask, 0) {
-		server := answer.Data
-		for added := true; added && server.hasMore(); {
-			added = false
-			// Request the next page of this server's connections. All servers answer, but only this server's page
-			// is used.
-			for _, next := range askConnz(ctx, ask, len(server.Clients)) {
-				if !added && next.Server.ID == answer.Server.ID {
-					added = server.addPage(next.Data)
-				}
-			}
-		}
-		server.ID, server.Name, server.Vigil = answer.Server.ID, answer.Server.Name, answer.Server.Software == vigilSoftware
-		server.Streams = streams[server.ID]
-		s.add(server)
-		if server.Vigil && !inSystemAccount {
-			// Earlier versions of Vigil's broker do not answer JSZ, so systemStreams returned false even for a user of
-			// the system account. Find out with VARZ: the broker answers it only to these users.
-			inSystemAccount = len(ask(ctx, "$SYS.REQ.SERVER.PING.VARZ", "")) > 0
-		}
+//   - For a user of the system account, it has all clients and streams of all servers.
+//   - For other users, it has only the clients of their own account. [Snapshot.AskStreams] adds streams.
+func QueryNATS(ctx context.Context, ask Ask) *Snapshot {
+	s := &Snapshot{At: time.Now()}
+	var user *User
+	var answers []answer
+	briefly(ctx, func(ctx context.Context) { user = CurrentUser(ctx, ask) })
+	// Servers answer VARZ only to users of the system account.
+	briefly(ctx, func(ctx context.Context) { answers = askAll(ctx, ask, request{name: "varz"}) })
+	if len(answers) > 0 {
+		s.querySystem(ctx, ask, answers)
 	}
+	if len(s.Servers) == 0 { // a user of the system account may lack the permission for requests to one server
+		s.Unreachable, s.Gaps = nil, nil
+		s.queryOwnAccount(ctx, ask)
+	}
+	s.SetUser(user)
+	others := s.accountsInUse()
+	delete(others, cmp.Or(s.Account, globalAccount))
 	switch {
 	case len(s.Servers) == 0:
 		s.Unseen = append(s.Unseen, subscribersUnknown)
-	case !inSystemAccount:
-		s.Account = globalAccount
-		if s.User != nil {
-			s.Account = s.User.Account
-		}
-		s.AskStreams(ctx, ask, subject)
-		s.Unseen = append(s.Unseen, "accounts other than "+printable(s.Account)+"; log in as a user of the system account, or pass --monitor http://HOST:8222")
+	case s.Servers[0].query == nil && s.SystemAccount == "" && len(others) == 0:
+		s.OwnAccountOnly, s.Account = true, cmp.Or(s.Account, globalAccount)
+		s.Unseen = append(s.Unseen, "accounts other than "+printable(s.Account)+"; "+seeAllAccounts)
+	case s.Servers[0].query == nil:
+		s.addGap("the streams and accounts", "check that this user may publish to $SYS.REQ.SERVER.>, or try again with a longer --timeout")
+		fallthrough
+	default:
+		s.SystemAccount, s.Account = cmp.Or(s.SystemAccount, s.Account), ""
 	}
 	return s
 }
 
-// connzAnswer is a server's answer to CONNZ, the request for its connections.
-type connzAnswer struct {
-	Server serverInfo `json:"server"`
-	Data   Server     `json:"data"`
+// briefly runs f with a third of the time that ctx has left. It is for requests that the server may not serve. If a
+// client has subscribed to >, such a request gets neither a reply nor "no responders".
+func briefly(ctx context.Context, f func(context.Context)) {
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/3)
+		defer cancel()
+	}
+	f(ctx)
 }
 
-// askConnz requests a page of connections from all servers. offset is the number of connections to skip.
-func askConnz(ctx context.Context, ask Ask, offset int) (answers []connzAnswer) {
-	// State 2 selects open and closed connections.
-	request := fmt.Sprintf(`{"subscriptions_detail":true,"auth":true,"state":2,"limit":%d,"offset":%d}`, maxClients, offset)
-	for _, text := range ask(ctx, "$SYS.REQ.SERVER.PING.CONNZ", request) {
-		var answer connzAnswer
-		if json.Unmarshal(text, &answer) == nil && answer.Server.ID != "" {
-			answers = append(answers, answer)
+// subscribersUnknown is the text in Snapshot.Unseen if no server lists its clients for this user.
+const subscribersUnknown = "the subscribers: this server does not list them for this user; pass --monitor http://HOST:8222, or log in as a user of the system account"
+
+// answer is a server's answer to a monitoring request over NATS.
+type answer struct {
+	Server struct {
+		ID       string `json:"id"`
+		Name     string `json:"name"`
+		Cluster  string `json:"cluster"`
+		Software string `json:"software"` // "" for nats-server
+	} `json:"server"`
+	Data  json.RawMessage `json:"data"`
+	Error *apiError       `json:"error"`
+}
+
+// apiError is an error in an answer of a server.
+type apiError struct {
+	Code int    `json:"err_code"` // only from JetStream
+	Text string `json:"description"`
+}
+
+func (e *apiError) Error() string { return "the server answered: " + printableUpTo(e.Text, maxLabel) }
+
+// decode decodes the data of the answer, or returns its error.
+func (a *answer) decode(data any) error {
+	if a.Error != nil {
+		return a.Error
+	}
+	return json.Unmarshal(a.Data, data)
+}
+
+// askServer sends a monitoring request to the server with the ID id. The ID "PING" addresses all servers.
+func askServer(ctx context.Context, ask Ask, id string, r request) (answers []answer, err error) {
+	var options []byte
+	if r.options != nil {
+		if options, err = json.Marshal(r.options); err != nil {
+			return nil, err
 		}
 	}
+	replies, err := ask(ctx, "$SYS.REQ.SERVER."+id+"."+strings.ToUpper(r.name), string(options))
+	for _, text := range replies {
+		var a answer
+		if json.Unmarshal(text, &a) == nil && a.Server.ID != "" {
+			answers = append(answers, a)
+		}
+	}
+	return answers, err
+}
+
+// askAll sends a monitoring request to all servers. A server that is slow may be missing from the result.
+func askAll(ctx context.Context, ask Ask, r request) []answer {
+	answers, _ := askServer(ctx, ask, "PING", r) // for callers, an error is the same as no answer
 	return answers
+}
+
+// querierFor returns the querier for the server with the ID id.
+func querierFor(ask Ask, id string) querier {
+	return func(ctx context.Context, r request, data any) (string, error) {
+		answers, err := askServer(ctx, ask, id, r)
+		if len(answers) == 0 {
+			return "", cmp.Or(err, errUnsupported)
+		}
+		return answers[0].Server.Software, answers[0].decode(data)
+	}
+}
+
+// querySystem queries the servers that have answered, and all servers to which their routes and gateways lead.
+// So it also finds servers that were too slow for askAll.
+func (s *Snapshot) querySystem(ctx context.Context, ask Ask, answers []answer) {
+	var (
+		queries sync.WaitGroup
+		mu      sync.Mutex
+		servers = make(map[string]*Server) // by ID; nil until it has answered
+		failed  []error
+	)
+	var visit func(id, name string) // the caller must hold mu
+	visit = func(id, name string) {
+		if _, known := servers[id]; known {
+			return
+		}
+		servers[id] = nil
+		// Ends when the answers have arrived or ctx is done; querySystem waits for it below.
+		queries.Go(func() {
+			server, err := queryServer(ctx, querierFor(ask, id))
+			mu.Lock()
+			defer mu.Unlock()
+			if errors.Is(err, errUnsupported) { // there are no responders
+				err = errors.New("it is not connected to this system account")
+			}
+			if err != nil {
+				failed = append(failed, fmt.Errorf("%s does not answer: %w", name, err))
+				return
+			}
+			servers[id] = server
+			for _, peer := range server.Peers {
+				visit(peer.ID, "server "+shortServerName(cmp.Or(peer.Name, peer.ID)))
+			}
+			for cluster, id := range server.gateways {
+				visit(id, "a server of cluster "+printable(cluster))
+			}
+		})
+	}
+	mu.Lock()
+	for _, a := range answers {
+		visit(a.Server.ID, "server "+shortServerName(a.Server.Name))
+	}
+	mu.Unlock()
+	queries.Wait()
+	for _, id := range slices.Sorted(maps.Keys(servers)) {
+		if servers[id] != nil {
+			s.add(*servers[id])
+		}
+	}
+	slices.SortStableFunc(s.Servers, func(a, b Server) int { return cmp.Compare(a.Name, b.Name) })
+	for _, err := range failed {
+		s.addUnreachable(err)
+	}
+}
+
+// queryOwnAccount queries the clients of the user's account. Such a user can only ask all servers at once.
+func (s *Snapshot) queryOwnAccount(ctx context.Context, ask Ask) {
+	for _, first := range askAll(ctx, ask, connzRequest(0)) {
+		var server Server
+		err := first.decode(&server)
+		for added := true; err == nil && added && server.hasMore(); {
+			pages := askAll(ctx, ask, connzRequest(len(server.Clients)))
+			i := slices.IndexFunc(pages, func(a answer) bool { return a.Server.ID == first.Server.ID })
+			if i < 0 {
+				err = errors.New("the list is incomplete")
+				break
+			}
+			var next Server
+			err = pages[i].decode(&next)
+			added = server.addPage(next)
+		}
+		if err != nil {
+			s.addGap(fmt.Sprintf("all clients of %s (%v)", shortServerName(first.Server.Name), err), tryAgain)
+		}
+		server.ID, server.Name, server.Vigil = first.Server.ID, first.Server.Name, first.Server.Software == vigilSoftware
+		s.InCluster = s.InCluster || first.Server.Cluster != ""
+		s.add(server)
+	}
 }
 
 // CurrentUser returns the user of the connection, nil if the server does not answer.
 func CurrentUser(ctx context.Context, ask Ask) *User {
-	for _, text := range ask(ctx, "$SYS.REQ.USER.INFO", "") {
+	replies, _ := ask(ctx, "$SYS.REQ.USER.INFO", "") // an error is the same as no answer
+	for _, text := range replies {
 		var answer struct {
 			Data *User `json:"data"`
 		}
@@ -86,108 +221,4 @@ func CurrentUser(ctx context.Context, ask Ask) *User {
 		}
 	}
 	return nil
-}
-
-// subscribersUnknown is the text in Snapshot.Unseen if no server lists its clients for this user.
-const subscribersUnknown = "the subscribers: this server does not list them for this user; pass --monitor http://HOST:8222, or log in as a user of the system account"
-
-// serverInfo identifies the server that sent an answer.
-type serverInfo struct {
-	ID       string `json:"id"`
-	Name     string `json:"name"`
-	Software string `json:"software"` // "" for nats-server
-}
-
-// systemStreams returns the streams of each server, by server ID. Only users of the system account get an
-// answer, so inSystemAccount is true if a server answered.
-func systemStreams(ctx context.Context, ask Ask) (streams map[string][]Stream, inSystemAccount bool) {
-	streams = make(map[string][]Stream)
-	for _, text := range ask(ctx, "$SYS.REQ.SERVER.PING.JSZ", `{"accounts":true,"streams":true,"consumer":true,"config":true}`) {
-		var answer struct {
-			Server serverInfo `json:"server"`
-			Data   jsz        `json:"data"`
-		}
-		if json.Unmarshal(text, &answer) == nil && answer.Server.ID != "" {
-			inSystemAccount = true
-			streams[answer.Server.ID] = answer.Data.all()
-		}
-	}
-	return streams, inSystemAccount
-}
-
-// AskStreams adds the streams of the user's account that store subject, unless the snapshot has
-// streams already. It is needed if JSZ gave no answer: for a user outside the system account, and with
-// earlier versions of Vigil's broker. It does nothing if subject is "".
-func (s *Snapshot) AskStreams(ctx context.Context, ask Ask, subject string) {
-	hasStreams := slices.ContainsFunc(s.Servers, func(server Server) bool { return len(server.Streams) > 0 })
-	if subject != "" && len(s.Servers) > 0 && !hasStreams {
-		streams, errorText := ownStreams(ctx, ask, subject, s.Account)
-		s.Servers[0].Streams = streams // the choice of server does not matter: checkStreams reads the streams of all servers
-		if errorText != "" {
-			s.Unseen = append(s.Unseen, "streams: the server answered "+strconv.Quote(errorText)+"; too few servers of its cluster may be running")
-		}
-	}
-}
-
-// codeUnavailable is JetStream's error code "system temporarily unavailable". It means that most of the
-// cluster's servers are down.
-const codeUnavailable = 10008
-
-// listPage is a page of a list from JetStream's API.
-type listPage struct {
-	Total     int        `json:"total"`
-	Streams   []Stream   `json:"streams"`
-	Consumers []Consumer `json:"consumers"`
-	Error     struct {
-		Code int    `json:"err_code"`
-		Text string `json:"description"`
-	} `json:"error"`
-}
-
-// askList returns all elements of a list. Servers send a list in pages; the function elements returns the
-// elements of one page. If JetStream is unavailable, errorText is its error.
-func askList[T any](ctx context.Context, ask Ask, api, subject string, elements func(listPage) []T) (all []T, errorText string) {
-	for {
-		request, err := json.Marshal(struct {
-			Offset  int    `json:"offset"`
-			Subject string `json:"subject,omitempty"`
-		}{len(all), subject})
-		if err != nil {
-			panic(err) // strings can always be encoded
-		}
-		var page listPage
-		for _, text := range ask(ctx, api, string(request)) {
-			_ = json.Unmarshal(text, &page) // an invalid answer has no elements
-		}
-		if page.Error.Code == codeUnavailable {
-			errorText = page.Error.Text
-		}
-		more := elements(page)
-		if all = append(all, more...); len(more) == 0 || len(all) >= page.Total {
-			return all, errorText
-		}
-	}
-}
-
-// ownStreams returns the streams of the user's account that store subject. If JetStream is unavailable,
-// errorText is its error.
-func ownStreams(ctx context.Context, ask Ask, subject, account string) (streams []Stream, errorText string) {
-	streams, errorText = askList(ctx, ask, "$JS.API.STREAM.LIST", subject, func(p listPage) []Stream { return p.Streams })
-	for i := range streams {
-		stream := &streams[i]
-		stream.Account = account
-		stream.Consumers = consumersOf(ctx, ask, stream.Config.Name)
-	}
-	return streams, errorText
-}
-
-// consumersOf returns all consumers of a stream.
-func consumersOf(ctx context.Context, ask Ask, stream string) []Consumer {
-	consumers, _ := askList(ctx, ask, "$JS.API.CONSUMER.LIST."+stream, "", func(p listPage) []Consumer { return p.Consumers })
-	for i := range consumers {
-		// checkConsumer skips a consumer if Cluster names another server as its leader, because only the leader has
-		// current data. This answer is always from the leader, so the consumer must not be skipped.
-		consumers[i].Cluster = nil
-	}
-	return consumers
 }

@@ -45,6 +45,9 @@ func checkReport(t *testing.T, r Report, status Level, want string) {
 	t.Helper()
 	var found []string
 	for _, f := range r.Findings {
+		if f.Remedy == "" {
+			t.Errorf("%q does not say what to do", f.Text)
+		}
 		found = append(found, levelNames[f.Level]+" "+f.Kind+": "+f.Text)
 	}
 	if got := strings.Join(found, "\n"); r.Status != status || got != strings.TrimSpace(want) {
@@ -170,7 +173,7 @@ func TestVigil(t *testing.T) {
 // finding.
 func TestStreamWithoutLeader(t *testing.T) {
 	stream := func(leader string) (s Stream) {
-		s.Name, s.Cluster, s.Config.Subjects = "ORDERS", &Group{leader}, []string{"orders.>"}
+		s.Account, s.Name, s.Cluster, s.Config.Subjects = globalAccount, "ORDERS", &Group{leader}, []string{"orders.>"}
 		s.Consumers = []Consumer{{Name: "reports", Pending: 5}}
 		return s
 	}

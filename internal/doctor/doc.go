@@ -8,6 +8,11 @@
 // tests use recorded answers of nats-server. [Report.Text] formats the report for one screen.
 // [NewSurvey] determines the state of all clients, for the web page of package status.
 //
+// # What the doctor cannot see
+//
+// "There are no subscribers" is true only if the doctor has seen every place that the messages reach. Each
+// query that fails or is incomplete records a [Gap]. With a gap, the result is [Unknown] and not [Critical].
+//
 // # How a dead client is detected
 //
 // If the queue for a client does not shrink from one snapshot to the next, the client reads nothing. This

@@ -11,7 +11,7 @@ import (
 // An account can have more streams, and a stream more consumers, than a server sends in one answer.
 func TestListsAreReadCompletely(t *testing.T) {
 	const streams, consumers, page = 300, 600, 256
-	ask := func(_ context.Context, subject, data string) [][]byte {
+	ask := func(_ context.Context, subject, data string) ([][]byte, error) {
 		var request struct {
 			Offset  int
 			Subject string
@@ -19,15 +19,16 @@ func TestListsAreReadCompletely(t *testing.T) {
 		if err := json.Unmarshal([]byte(data), &request); err != nil {
 			t.Fatalf("%s %s: %v", subject, data, err)
 		}
-		if subject == "$JS.API.STREAM.LIST" && request.Subject == "orders.>" {
+		if subject == "$JS.API.STREAM.LIST" {
 			list := make([]Stream, min(page, streams-request.Offset))
 			for i := range list {
-				if list[i].Config.Name = "small"; request.Offset+i == streams-1 {
+				list[i].Config.Subjects = []string{"orders.new"}
+				if list[i].Config.Name = fmt.Sprint("small", request.Offset+i); request.Offset+i == streams-1 {
 					list[i].Config.Name = "large"
 				}
 			}
 			text, _ := json.Marshal(list)
-			return [][]byte{fmt.Appendf(nil, `{"total":%d,"streams":%s}`, streams, text)}
+			return [][]byte{fmt.Appendf(nil, `{"total":%d,"streams":%s}`, streams, text)}, nil
 		}
 		if !strings.HasPrefix(subject, "$JS.API.CONSUMER.LIST.") {
 			t.Fatalf("%s %s", subject, data)
@@ -37,11 +38,11 @@ func TestListsAreReadCompletely(t *testing.T) {
 			total = consumers
 		}
 		text, _ := json.Marshal(make([]Consumer, min(page, total-request.Offset)))
-		return [][]byte{fmt.Appendf(nil, `{"total":%d,"consumers":%s}`, total, text)}
+		return [][]byte{fmt.Appendf(nil, `{"total":%d,"consumers":%s}`, total, text)}, nil
 	}
-	got, errorText := ownStreams(t.Context(), ask, "orders.>", "$G")
-	if len(got) != streams || errorText != "" {
-		t.Fatalf("%d streams, %q", len(got), errorText)
+	got, err := ownStreams(t.Context(), ask, "orders.>", "$G")
+	if len(got) != streams || err != nil {
+		t.Fatalf("%d streams, %v", len(got), err)
 	}
 	if n := len(got[streams-1].Consumers); n != consumers {
 		t.Errorf("%d consumers, want %d", n, consumers)

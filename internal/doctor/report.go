@@ -16,6 +16,9 @@ const (
 	Unknown               // not enough data for a result
 )
 
+// rank orders the levels for a report. A known problem is more important than an open question.
+func (l Level) rank() int { return [...]int{Note: 0, Unknown: 1, Warning: 2, Critical: 3}[l] }
+
 var levelNames = [...]string{"ok", "warning", "critical", "unknown"} // by Level
 
 // MarshalText implements encoding.TextMarshaler: ok, warning, critical or unknown.
@@ -36,7 +39,7 @@ func (l *Level) UnmarshalText(text []byte) error {
 type Report struct {
 	Time    time.Time `json:"time"`
 	Subject string    `json:"subject"`
-	Status  Level     `json:"status"`  // the highest level of all findings, or unknown
+	Status  Level     `json:"status"`  // the level of the first finding
 	Summary string    `json:"summary"` // the worst finding in one line
 	// Findings are sorted, the worst first.
 	Findings []Finding `json:"findings"`
@@ -58,6 +61,8 @@ type Finding struct {
 // Kinds of findings.
 const (
 	kindNobody    = "nobody"    // no subscription matches
+	kindUnknown   = "unknown"   // no subscriber was found, but the doctor could not see everything
+	kindMapping   = "mapping"   // a mapping or an import changes the subject or the account of the messages
 	kindDeaf      = "deaf"      // a subscriber's host does not answer
 	kindStuck     = "stuck"     // a subscriber reads nothing
 	kindSlow      = "slow"      // a subscriber reads slower than messages arrive

@@ -180,3 +180,58 @@ func editDistance(a, b string) int {
 	}
 	return previous[len(b)]
 }
+
+// maxSimilar limits the number of similar subscriptions in a report.
+const maxSimilar = 20
+
+// checkSimilar reports subscriptions that nearly match the subject, for example because of a typo. If
+// several clients have the same subscription, it is reported once.
+func (d *diagnosis) checkSimilar() {
+	type subscription struct {
+		f    Finding
+		more int // number of further subscriptions to the same subject
+	}
+	similar := make(map[string]*subscription) // by subject
+	var order []string                        // the keys of similar, in the order in which they were found
+	for s := range d.current.Servers {
+		server := &d.current.Servers[s]
+		for c := range server.Clients {
+			client := &server.Clients[c]
+			if client.Stop != nil {
+				continue
+			}
+			for _, sub := range client.Subs {
+				if known := similar[sub.Subject]; known != nil {
+					known.more++
+					continue
+				}
+				if overlap(sub.Subject, d.subject) || isInternal(sub.Subject) || d.arrivesAs(client.account(), sub.Subject) != "" {
+					continue
+				}
+				if why := explainMiss(sub.Subject, d.subject); why != "" {
+					subscribed := newSubscriber(server, client, sub)
+					similar[sub.Subject] = &subscription{f: Finding{Kind: kindNear, Client: &subscribed, Text: why,
+						Remedy: "if it should get these messages, correct its subject or that of the publishers"}}
+					order = append(order, sub.Subject)
+				}
+			}
+		}
+	}
+	for _, pattern := range order[:min(len(order), maxSimilar)] {
+		s := similar[pattern]
+		name := (&Client{Name: s.f.Client.Name, User: s.f.Client.User}).name()
+		if s.f.Client.Name == "" && s.f.Client.User == "" {
+			name = s.f.Client.Address
+		}
+		if s.more > 0 {
+			name += fmt.Sprintf(" (and %d more)", s.more)
+		}
+		s.f.Text = fmt.Sprintf("%s is subscribed to %s, not %s: %s", name, printable(pattern), printable(d.subject), s.f.Text)
+		d.add(s.f)
+	}
+}
+
+// isInternal reports whether a subject belongs to NATS itself, such as $JS.API, or is an inbox.
+func isInternal(pattern string) bool {
+	return strings.HasPrefix(pattern, "$") || strings.HasPrefix(pattern, "_")
+}

@@ -20,12 +20,24 @@ type Snapshot struct {
 	ConnectionLoss string
 	// Account is the account of the current user; "" if it is unknown or the system account.
 	Account string
-	User    *User // the current user, nil if unknown
+	// SystemAccount is the name of the system account if the current user is in it, otherwise "".
+	SystemAccount string
+	User          *User // the current user, nil if unknown
+	// OwnAccountOnly means that the servers have listed only the clients of Account. Such a user cannot find
+	// out how many servers there are, nor the imports and mappings. InCluster means that a
+	// server which answered such a user is in a cluster.
+	OwnAccountOnly, InCluster bool
+	// Accounts are the imports and mappings, by account. It is nil if they were not queried.
+	Accounts map[string]Account
+	Trace    *Trace // nil without one
 	// Refused is the server's error for a subscription to the subject, "" if it is allowed.
 	Refused string
 	Probe   *Probe // the result of --probe, nil without it
 	// Unseen lists what the doctor could not see, and the flags that would show it.
 	Unseen []string
+	Gaps   []Gap
+
+	doctorAccounts []string // the accounts of the open connections that have the doctor's name
 }
 
 // Server is the state of one server. The fields with JSON keys are from its answer to connz, the
@@ -40,7 +52,15 @@ type Server struct {
 	Vigil      bool        `json:"-"` // Vigil's broker, which sends PINGs early and reports unanswered ones
 	Streams    []Stream    `json:"-"`
 	Peers      []Peer      `json:"-"`
+	Leafs      []Leaf      `json:"-"`
 	Statistics *Statistics `json:"-"` // nil if unknown
+
+	answeredJSZ   bool
+	systemAccount string
+	cluster       string            // the name of its gateway
+	gateways      map[string]string // by the name of another cluster: the ID of the server to which it is connected
+	query         querier           // nil if the server answers no monitoring requests
+	gaps          []Gap             // questions that it did not answer
 }
 
 // Client is an open or closed connection.
@@ -87,43 +107,11 @@ type Peer struct {
 	IP   string `json:"ip"`
 }
 
-// Stream is a JetStream stream.
-type Stream struct {
-	Account string `json:"-"`
-	Name    string `json:"name"`
-	Config  struct {
-		Name     string   `json:"name"`
-		Subjects []string `json:"subjects"`
-	} `json:"config"`
-	State struct {
-		Messages uint64    `json:"messages"`
-		Bytes    uint64    `json:"bytes"`
-		Last     time.Time `json:"last_ts"`
-	} `json:"state"`
-	Consumers []Consumer `json:"consumer_detail"`
-	Cluster   *Group     `json:"cluster"` // nil without a cluster
-}
-
-// Group is the state of the servers that have the replicas of a stream or consumer.
-type Group struct {
-	Leader string `json:"leader"` // "" without a leader, for example if most of the servers are down
-}
-
-// Consumer is a consumer of a stream.
-type Consumer struct {
-	Name   string `json:"name"`
-	Config struct {
-		Filter     string   `json:"filter_subject"`
-		Filters    []string `json:"filter_subjects"`
-		Deliver    string   `json:"deliver_subject"` // for a push consumer; "" for a pull consumer
-		MaxUnacked int      `json:"max_ack_pending"`
-	} `json:"config"`
-	Unacked int    `json:"num_ack_pending"` // messages that were delivered and not acknowledged
-	Waiting int    `json:"num_waiting"`     // open pull requests
-	Pending uint64 `json:"num_pending"`     // messages that were not delivered yet
-	Bound   bool   `json:"push_bound"`      // the delivery subject has a subscriber
-	Paused  bool   `json:"paused"`
-	Cluster *Group `json:"cluster"`
+// Leaf is a connection to a leaf node, or from a leaf node to its hub.
+type Leaf struct {
+	Name     string   `json:"name"` // of the other server
+	Account  string   `json:"account"`
+	Subjects []string `json:"subscriptions_list"` // to which the other server has subscribed
 }
 
 // User is the current user, as the server reports it.
@@ -145,19 +133,23 @@ type Subjects struct {
 	Deny  []string `json:"deny"`
 }
 
-// Probe is the result of the message that --probe publishes.
-type Probe struct {
-	Nobody  bool   // there were no responders
-	Replies int    // number of replies
-	Stream  string // stream that stored the message
-	Error   string
-}
-
-// SetUser sets the current user and its account. u is nil if the server does not report it.
+// SetUser sets the current user and its account. u is nil if the server does not report the user, as
+// nats-server before 2.10. The account is then that of the doctor's connection.
 func (s *Snapshot) SetUser(u *User) {
 	s.User = u
-	if u != nil && u.Account != "$SYS" {
-		s.Account = u.Account
+	account := ""
+	if u != nil {
+		account = u.Account
+	} else if len(s.doctorAccounts) == 1 { // with more, other doctors are connected, too
+		account = s.doctorAccounts[0]
+	}
+	if account == "" {
+		return
+	}
+	if account == "$SYS" || slices.ContainsFunc(s.Servers, func(server Server) bool { return server.systemAccount == account }) {
+		s.SystemAccount = account
+	} else {
+		s.Account = account
 	}
 }
 
@@ -190,7 +182,7 @@ func (c *Client) address() string {
 	return ip + ":" + strconv.Itoa(c.Port)
 }
 
-// displayName returns the client's name or, if it has none, its user or address. The result is safe
+// name returns the client's name or, if it has none, its user or address. The result is safe
 // to print.
 func (c *Client) name() string {
 	for _, name := range []string{c.Name, c.User} {

@@ -1,0 +1,142 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// This file decides whether "there are no subscribers" is true. The doctor may say so only if it has seen
+// every place that the messages can reach. Otherwise the result is Unknown.
+
+// Gap is a place where the messages may have subscribers that the doctor could not see.
+type Gap struct {
+	What   string // completes "the doctor could not see …"
+	Remedy string
+}
+
+// addGap records a gap, and lists it in Unseen.
+func (s *Snapshot) addGap(what, remedy string) {
+	s.Gaps = append(s.Gaps, Gap{what, remedy})
+	s.Unseen = append(s.Unseen, what+"; "+remedy)
+}
+
+// Remedies that several findings have.
+const (
+	startSubscriber = "start the program that should subscribe; if it runs, check its subject, its account and its server"
+	seeAllAccounts  = "log in as a user of the system account, or pass --monitor http://HOST:8222"
+	seeAllServers   = "pass the monitoring URL of each server: --monitor http://HOST:8222,http://HOST:8222; or leave out --monitor and log in as a user of the system account"
+	tryAgain        = "check that the server runs, and try again with a longer --timeout"
+)
+
+// checkAbsence reports that the messages have no receiver, or that this is unknown.
+func (d *diagnosis) checkAbsence() {
+	probe := cmp.Or(d.probe(), &Probe{Nobody: true})
+	if len(d.current.Servers) == 0 || d.matched > 0 || d.readers > 0 || probe.Replies > 0 {
+		return
+	}
+	where := printable(d.subject) + accountSuffix(d.account)
+	switch gaps := d.findGaps(); {
+	case len(gaps) > 0:
+		d.add(Finding{Level: Unknown, Kind: kindUnknown, Remedy: gaps[0].Remedy,
+			Text: fmt.Sprintf("no subscriber to %s was found, but the doctor could not see %s", where, gaps[0].What)})
+	case len(d.streams) > 0: // not critical, because the messages are not lost
+		name := printable(d.streams[0])
+		d.add(Finding{Level: Warning, Kind: kindNobody, Remedy: "start the program that should read the messages, or check the filter of its consumer: nats consumer report " + name,
+			Text: fmt.Sprintf("there are no subscribers to %s, and the stream %s has no consumer for this subject", where, name)})
+	default:
+		d.add(Finding{Level: Critical, Kind: kindNobody, Text: "there are no subscribers to " + where, Remedy: startSubscriber})
+	}
+	d.reportIdle()
+}
+
+// findGaps returns the places that the messages can reach, and that the doctor could not see.
+func (d *diagnosis) findGaps() []Gap {
+	s, probe := d.current, d.probe()
+	if s.OwnAccountOnly && d.account != s.Account {
+		return []Gap{{"the clients of that account", seeAllAccounts}}
+	}
+	if probe != nil && probe.Nobody || s.Trace != nil && len(s.Trace.Receivers) == 0 {
+		return nil // the server itself has found no receiver
+	}
+	gaps := slices.Concat(s.Gaps, d.gaps, d.leafGaps(), d.subscriptionGaps())
+	if len(d.streams) == 0 && (probe != nil || s.Trace != nil) {
+		receiver := "the receiver of the probe message"
+		if s.Trace != nil {
+			receiver = s.Trace.Receivers[0]
+		}
+		return append(gaps, Gap{receiver, seeAllAccounts})
+	}
+	if s.OwnAccountOnly && s.Trace == nil {
+		if s.Account != globalAccount { // the global account has no imports or exports
+			gaps = append(gaps, Gap{"whether the messages pass to another account", seeAllAccounts + "; or use --probe"})
+		}
+		if s.InCluster {
+			gaps = append(gaps, Gap{"whether all servers have answered", seeAllAccounts + "; or use --probe"})
+		}
+	}
+	return gaps
+}
+
+// leafGaps returns the leaf nodes that have subscribed to the messages, and are not in the snapshot.
+func (d *diagnosis) leafGaps() (gaps []Gap) {
+	for _, server := range d.current.Servers {
+		for _, leaf := range server.Leafs {
+			isSeen := slices.ContainsFunc(d.current.Servers, func(s Server) bool { return s.Name == leaf.Name })
+			if !isSeen && slices.ContainsFunc(leaf.Subjects, func(subject string) bool { return d.arrivesAs(leaf.Account, subject) != "" }) {
+				gaps = append(gaps, Gap{"the clients of the leaf node " + shortServerName(leaf.Name) + ", which has subscribed to it",
+					"run this command with that server, or add it to --monitor"})
+			}
+		}
+	}
+	return gaps
+}
+
+// subscriptionGaps returns a gap if a server has listed only some subscriptions of a client.
+func (d *diagnosis) subscriptionGaps() []Gap {
+	for _, server := range d.current.Servers {
+		for i := range server.Clients {
+			if c := &server.Clients[i]; c.Stop == nil && len(c.Subs) < c.NumSubs && len(d.targets[c.account()]) > 0 {
+				return []Gap{{"all subscriptions of " + c.name(), "use --probe"}}
+			}
+		}
+	}
+	return nil
+}
+
+// LacksReceiver reports whether the diagnosis of the snapshot would depend on a client that is not in it: there
+// is no subscriber, or one has not reconnected. The caller should then look closer.
+func (s *Snapshot) LacksReceiver(subject, account string) bool {
+	return slices.ContainsFunc(Diagnose(subject, account, s, nil).Findings, func(f Finding) bool {
+		return f.Kind == kindNobody || f.Kind == kindUnknown || f.Kind == kindGone && f.Level > Note
+	})
+}
+
+// maxIdle is the maximum number of names in the finding of reportIdle.
+const maxIdle = 3
+
+// reportIdle reports clients that have no subscription and have published nothing. Perhaps the server has
+// refused their subscription.
+func (d *diagnosis) reportIdle() {
+	var names []string
+	for s := range d.current.Servers {
+		for c := range d.current.Servers[s].Clients {
+			client := &d.current.Servers[s].Clients[c]
+			isOpenClient := client.Stop == nil && client.Kind == "Client"
+			isIdle := len(client.Subs) == 0 && client.InMsgs == 0
+			if isOpenClient && isIdle && d.inAccount(client) {
+				names = append(names, client.name())
+			}
+		}
+	}
+	if len(names) == 0 {
+		return
+	}
+	more := ""
+	if n := len(names) - maxIdle; n > 0 {
+		names, more = names[:maxIdle], fmt.Sprintf(" and %d more", n)
+	}
+	d.add(Finding{Kind: kindIdle, Text: fmt.Sprintf("connected, but without any subscription: %s%s", strings.Join(names, ", "), more),
+		Remedy: "if it should have one, the server may have refused it: look for \"Permissions Violation\" in the logs, or run this command with the client's credentials"})
+}

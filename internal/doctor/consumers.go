@@ -1,0 +1,133 @@
+package doctor
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+)
+
+// Consumer is a consumer of a stream.
+type Consumer struct {
+	Name   string `json:"name"`
+	Config struct {
+		Filter     string        `json:"filter_subject"`
+		Filters    []string      `json:"filter_subjects"`
+		Deliver    string        `json:"deliver_subject"` // for a push consumer; "" for a pull consumer
+		MaxUnacked int           `json:"max_ack_pending"`
+		AckWait    time.Duration `json:"ack_wait"`
+		Priority   string        `json:"priority_policy"`
+	} `json:"config"`
+	Delivered      position        `json:"delivered"`
+	Acked          position        `json:"ack_floor"`
+	Unacked        int             `json:"num_ack_pending"` // messages that were delivered and not acknowledged
+	Redelivered    int             `json:"num_redelivered"` // unacknowledged messages that were delivered again
+	Waiting        int             `json:"num_waiting"`     // open pull requests
+	Pending        uint64          `json:"num_pending"`     // messages that were not delivered yet
+	Bound          bool            `json:"push_bound"`      // the delivery subject has a subscriber
+	Paused         bool            `json:"paused"`
+	PauseRemaining time.Duration   `json:"pause_remaining"`
+	Groups         []priorityGroup `json:"priority_groups"`
+	Cluster        *Group          `json:"cluster"`
+}
+
+// position is how far a consumer has delivered its stream, or how far it is acknowledged.
+type position struct {
+	Sequence uint64    `json:"stream_seq"`
+	Time     time.Time `json:"last_active"`
+}
+
+// priorityGroup is a priority group of a consumer.
+type priorityGroup struct {
+	Name   string `json:"group"`
+	Pinned string `json:"pinned_client_id"` // "" without a pinned client
+}
+
+// reportedConsumer is a consumer as one server has reported it.
+type reportedConsumer struct {
+	*Consumer
+	server *Server
+}
+
+func (c reportedConsumer) standing() int { return c.Cluster.standing(c.server) }
+
+// consumersOf returns the consumers of a stream by name, each from the server with the most current data.
+func consumersOf(replicas []replica) map[string]reportedConsumer {
+	consumers := make(map[string]reportedConsumer)
+	for _, r := range replicas {
+		for i := range r.stream.Consumers {
+			c := reportedConsumer{&r.stream.Consumers[i], r.server}
+			if known, ok := consumers[c.Name]; !ok || c.standing() > known.standing() {
+				consumers[c.Name] = c
+			}
+		}
+	}
+	return consumers
+}
+
+// reads reports whether the filters of the consumer allow subject.
+func (c *Consumer) reads(subject string) bool {
+	if c.Config.Filter != "" {
+		return overlap(c.Config.Filter, subject)
+	}
+	return len(c.Config.Filters) == 0 || slices.ContainsFunc(c.Config.Filters, func(p string) bool { return overlap(p, subject) })
+}
+
+// checkConsumers counts the consumers for subject, and reports those that do not deliver. previous has the
+// consumers of the previous snapshot.
+func (d *diagnosis) checkConsumers(stream, subject string, current, previous map[string]reportedConsumer) {
+	for _, name := range slices.Sorted(maps.Keys(current)) {
+		c, title := current[name], fmt.Sprintf("consumer %s of stream %s", printable(name), stream)
+		if !c.reads(subject) {
+			continue
+		}
+		if c.standing() == follower { // only the leader knows the requests and the pending messages
+			d.gaps = append(d.gaps, Gap{fmt.Sprintf("the state of %s, whose leader is %s", title, shortServerName(c.Cluster.Leader)), seeAllServers})
+			continue
+		}
+		d.readers++
+		if f := c.finding(stream+" "+printable(name), previous[name].Consumer); f.Text != "" {
+			f.Kind, f.Text = kindConsumer, title+" "+f.Text
+			d.add(f)
+		}
+	}
+}
+
+// finding explains why the consumer does not deliver. Its Text is "" if it does. names are the arguments of a
+// nats command: stream and consumer. previous is the consumer in the previous snapshot, or nil.
+func (c reportedConsumer) finding(names string, previous *Consumer) Finding {
+	const startReader = "start the program that reads from it"
+	pending := "has " + count(c.Pending, "message") + " to deliver"
+	pinned := slices.IndexFunc(c.Groups, func(g priorityGroup) bool { return g.Pinned != "" })
+	switch {
+	case c.standing() == leaderless:
+		return Finding{Level: Warning, Text: "has no leader, so it delivers nothing", Remedy: "check that the servers with its replicas run"}
+	case c.Paused:
+		return Finding{Level: Warning, Text: "is paused for another " + formatDuration(c.PauseRemaining), Remedy: "wait, or resume it: nats consumer resume " + names}
+	case previous != nil && (c.Delivered.Sequence > previous.Delivered.Sequence || c.Acked.Sequence > previous.Acked.Sequence):
+		// It works. Between two requests of a reader, a consumer looks like one without readers.
+	case c.Config.MaxUnacked > 0 && c.Unacked >= c.Config.MaxUnacked && (c.Pending > 0 || !c.isBusy()):
+		return Finding{Level: Warning, Remedy: "check why its readers do not acknowledge, or raise max_ack_pending",
+			Text: "delivers nothing until its reader acknowledges a message: it has " + count(c.Unacked, "unacknowledged message") + ", as many as max_ack_pending allows"}
+	case c.Pending == 0:
+	case c.Config.Deliver != "" && !c.Bound:
+		return Finding{Level: Warning, Text: pending + ", but its delivery subject has no subscriber", Remedy: startReader}
+	case c.Config.Deliver != "":
+	case c.isBusy():
+		return Finding{Text: pending + "; its readers have not yet acknowledged " + count(c.Unacked, "message"), Remedy: "if the messages arrive too late, make the readers faster or add some"}
+	case c.Waiting == 0:
+		return Finding{Level: Warning, Text: pending + ", but no program requests them", Remedy: startReader}
+	case pinned >= 0:
+		return Finding{Level: Warning, Text: pending + ", but its pinned client does not request them; the other readers get none",
+			Remedy: "check that client, or let another one take over: nats consumer unpin " + names + " " + printable(c.Groups[pinned].Name)}
+	case c.Config.Priority == "overflow":
+		return Finding{Level: Warning, Text: pending + ", but its readers request them only if there are more",
+			Remedy: "start a reader without min_pending and min_ack_pending"}
+	}
+	return Finding{}
+}
+
+// isBusy reports whether a reader has got messages, and still has time to acknowledge them.
+func (c reportedConsumer) isBusy() bool {
+	return c.Unacked > 0 && c.Redelivered == 0 && c.server.Now.Sub(c.Delivered.Time) < c.Config.AckWait
+}

@@ -1,0 +1,131 @@
+package doctor
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// maxDisconnectAge is how long after a disconnect the doctor still reports it.
+const maxDisconnectAge = time.Hour
+
+// disconnectReasons explains the reasons that servers report for closed connections. reason is the
+// beginning of the server's text, why is the explanation, and level is the level of the finding.
+var disconnectReasons = []struct {
+	reason, why string
+	level       Level
+}{
+	{"Stale Connection", "stale connection, it answered no PING", Critical},
+	{"Slow Consumer", "slow consumer, too much was queued for it or it read nothing for too long", Critical},
+	{"Memory Budget", "it used too much of the broker's memory", Critical},
+	{"Maximum", "it exceeded a limit of the server", Critical},
+	{"Authentication Expired", "its login expired", Critical},
+	{"Credentials Revoked", "its credentials were revoked", Critical},
+	{"Write Error", "the connection broke while the server wrote to it", Warning},
+	{"Read Error", "the connection broke", Warning},
+	{"Kicked", "an operator disconnected it", Warning},
+	{"Server Shutdown", "its server stopped", Warning},
+	{"Client Closed", "it closed the connection itself", Note},
+}
+
+// checkDisconnected reports clients that disconnected in the last hour: for each, only the latest
+// disconnect. It does not add failed logins to the report, but returns them.
+func (d *diagnosis) checkDisconnected() (failedLogins []Finding) {
+	latest := make(map[string]Finding) // by kind, client and subject
+	var order []string                 // the keys of latest, in the order in which they were found
+	for s := range d.current.Servers {
+		server := &d.current.Servers[s]
+		for c := range server.Clients {
+			client := &server.Clients[c]
+			if client.Stop == nil || server.Now.Sub(*client.Stop) > maxDisconnectAge {
+				continue
+			}
+			f, ok := d.disconnectFinding(server, client)
+			if !ok {
+				continue
+			}
+			key := f.Kind + "\n" + identity(client) + "\n" + f.Client.Subject
+			previous, found := latest[key]
+			if !found {
+				order = append(order, key)
+			}
+			if !found || previous.Client.Ended.Before(*client.Stop) {
+				latest[key] = f
+			}
+		}
+	}
+	for _, key := range order {
+		if f := latest[key]; f.Kind == kindLogin {
+			failedLogins = append(failedLogins, f)
+		} else {
+			d.add(f)
+		}
+	}
+	return failedLogins
+}
+
+// disconnectFinding returns the finding about a closed connection. ok is false if there is nothing
+// to report.
+func (d *diagnosis) disconnectFinding(server *Server, c *Client) (_ Finding, ok bool) {
+	ago := formatDuration(server.Now.Sub(*c.Stop)) + " ago"
+	if strings.HasPrefix(c.Reason, "Authentication") && len(c.Subs) == 0 {
+		client := newSubscriber(server, c, Subscription{})
+		client.State = disconnected
+		failed := Finding{Kind: kindLogin, Client: &client, Remedy: "check its credentials",
+			Text: fmt.Sprintf("%s from %s could not log in %s: %s", c.name(), c.address(), ago, c.Reason)}
+		return failed, d.inAccount(c) && d.newConnectionOf(c, "") == nil // nothing to report if the client has logged in since
+	}
+	for _, sub := range c.Subs {
+		if d.arrivesAs(c.account(), sub.Subject) == "" {
+			continue
+		}
+		for _, r := range disconnectReasons {
+			if !strings.HasPrefix(c.Reason, r.reason) {
+				continue
+			}
+			client := newSubscriber(server, c, sub)
+			client.State = disconnected
+			f := Finding{Level: r.level, Kind: kindGone, Client: &client,
+				Text:   fmt.Sprintf("%s disconnected %s and has not reconnected: %s", c.name(), ago, r.why),
+				Remedy: "check that its program runs and can reach a server"}
+			if newConnection := d.newConnectionOf(c, sub.Subject); newConnection != nil {
+				f.Level, f.Kind, f.Remedy = Note, kindBack, "if it must get every message, store the subject in a stream and read from there"
+				f.Text = fmt.Sprintf("%s disconnected %s and has reconnected; it missed the messages in between: %s", c.name(), ago, r.why)
+			} else if len(d.current.Gaps) > 0 && f.Level > Note {
+				gap := d.current.Gaps[0]
+				f.Level, f.Remedy = Unknown, gap.Remedy
+				f.Text = fmt.Sprintf("%s disconnected %s: %s; it may have reconnected, because the doctor could not see %s", c.name(), ago, r.why, gap.What)
+			}
+			// A client that closed its connection itself and has reconnected needs no finding.
+			return f, f.Kind == kindGone || r.level > Note
+		}
+	}
+	return Finding{}, false
+}
+
+// identity returns a key that stays the same when a client reconnects.
+func identity(c *Client) string {
+	if c.Name != "" {
+		return c.account() + "\n" + c.User + "\n" + c.Name
+	}
+	return c.account() + "\n" + c.User + "\n" + c.IP
+}
+
+// newConnectionOf returns a newer, open connection of the same client that is subscribed to subject. If
+// subject is "", the subscriptions do not matter. It returns nil if the client has not reconnected.
+func (d *diagnosis) newConnectionOf(old *Client, subject string) *Client {
+	for s := range d.current.Servers {
+		for c := range d.current.Servers[s].Clients {
+			client := &d.current.Servers[s].Clients[c]
+			isSuccessor := client.Stop == nil && client.Start.After(old.Start) && identity(client) == identity(old)
+			if !isSuccessor {
+				continue
+			}
+			if subject == "" || slices.ContainsFunc(client.Subs, func(sub Subscription) bool { return sub.Subject == subject }) {
+				return client
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,250 @@
+package doctor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+)
+
+// This file has the monitoring requests. They are the same over HTTP and for a user of the system account.
+
+// request is a monitoring request.
+type request struct {
+	name    string         // as in the URL, such as "connz"
+	options map[string]any // as in a request over NATS
+}
+
+// querier sends a request to one server, and decodes the JSON into answer. software is the name that the
+// server reports, "" for nats-server. Goroutines can use it at the same time.
+type querier func(ctx context.Context, r request, answer any) (software string, err error)
+
+// errUnsupported is the error of a querier if the server does not know the request.
+var errUnsupported = errors.New("the server does not know this request")
+
+const (
+	// maxClients is the maximum number of connections that one request to a server asks for.
+	maxClients = 1 << 16
+	// maxStreamAccounts is the number of accounts that jsz asks for. The doctor does not request pages,
+	// because nats-server 2.9 sorts the accounts only from the second page on.
+	maxStreamAccounts = 1 << 20
+	// maxAccounts is the maximum number of accounts whose imports and mappings the doctor reads. Each
+	// needs a request, of which accountRequests run at a time.
+	maxAccounts     = 256
+	accountRequests = 8
+)
+
+// connzRequest asks for open and closed connections. offset is the number of connections to skip. A server sends
+// several pages if there are many connections or subscriptions.
+func connzRequest(offset int) request {
+	const openAndClosed = 2
+	return request{"connz", map[string]any{"subscriptions_detail": true, "auth": true, "state": openAndClosed, "limit": maxClients, "offset": offset}}
+}
+
+// queryServer queries the monitoring of one server.
+func queryServer(ctx context.Context, query querier) (*Server, error) {
+	server := &Server{query: query}
+	software, err := query(ctx, connzRequest(0), server)
+	if err != nil {
+		return nil, err
+	}
+	for added := true; added && server.hasMore(); {
+		var next Server
+		if _, err := query(ctx, connzRequest(len(server.Clients)), &next); err != nil {
+			return nil, err
+		}
+		added = server.addPage(next)
+	}
+	var varz struct {
+		Name          string `json:"server_name"`
+		SystemAccount string `json:"system_account"`
+		Leafs         int    `json:"leafnodes"`
+		Gateway       struct {
+			Name string `json:"name"`
+		} `json:"gateway"`
+		Statistics
+	}
+	if _, err := query(ctx, request{name: "varz"}, &varz); err != nil {
+		return nil, err
+	}
+	server.Vigil, server.Name, server.Statistics = software == vigilSoftware, varz.Name, &varz.Statistics
+	server.systemAccount, server.cluster = varz.SystemAccount, varz.Gateway.Name
+	server.queryLinks(ctx, varz.Leafs > 0)
+	server.queryStreams(ctx)
+	return server, nil
+}
+
+// queryPart sends a request whose answer is only a part of the server's state. If there is no answer, it records
+// a gap. what names the part.
+func (s *Server) queryPart(ctx context.Context, what string, r request, answer any) {
+	// Earlier versions of Vigil's broker do not know some requests, such as jsz.
+	if _, err := s.query(ctx, r, answer); err != nil && !errors.Is(err, errUnsupported) {
+		s.gaps = append(s.gaps, Gap{fmt.Sprintf("the %s of %s (%v)", what, shortServerName(s.Name), err), tryAgain})
+	}
+}
+
+// queryLinks queries the connections to other servers.
+func (s *Server) queryLinks(ctx context.Context, hasLeafs bool) {
+	var links struct {
+		Routes   []Peer `json:"routes"`
+		Leafs    []Leaf `json:"leafs"`
+		Gateways map[string]struct {
+			Connection struct {
+				ServerID string `json:"name"`
+			} `json:"connection"`
+		} `json:"outbound_gateways"`
+	}
+	s.queryPart(ctx, "routes", request{name: "routez"}, &links)
+	if s.cluster != "" {
+		s.queryPart(ctx, "gateways", request{name: "gatewayz"}, &links)
+	}
+	if hasLeafs {
+		s.queryPart(ctx, "leaf nodes", request{"leafz", map[string]any{"subscriptions": true}}, &links)
+	}
+	s.Peers, s.Leafs, s.gateways = links.Routes, links.Leafs, make(map[string]string)
+	for cluster, gateway := range links.Gateways {
+		s.gateways[cluster] = gateway.Connection.ServerID
+	}
+}
+
+// queryStreams queries the streams of all accounts.
+func (s *Server) queryStreams(ctx context.Context) {
+	var jsz struct {
+		ServerID string `json:"server_id"`
+		Accounts []struct {
+			ID      string   `json:"id"`
+			Streams []Stream `json:"stream_detail"`
+		} `json:"account_details"`
+		Total int `json:"total"` // number of accounts; older servers do not report it
+	}
+	s.queryPart(ctx, "streams", request{"jsz", map[string]any{"accounts": true, "streams": true, "consumer": true, "config": true, "limit": maxStreamAccounts}}, &jsz)
+	s.answeredJSZ = jsz.ServerID != ""
+	for _, account := range jsz.Accounts {
+		for _, stream := range account.Streams {
+			stream.Account = account.ID
+			s.Streams = append(s.Streams, stream)
+		}
+	}
+	if missing := jsz.Total - len(jsz.Accounts); missing > 0 {
+		s.gaps = append(s.gaps, Gap{fmt.Sprintf("the streams of %s on %s", count(missing, "account"), shortServerName(s.Name)),
+			"leave out --monitor, and log in as a user of the publishers' account"})
+	}
+}
+
+// QueryAccounts adds the imports and mappings of the accounts. account is the one in which the messages are
+// published, or "". It does nothing if the servers answer no monitoring requests.
+func (s *Snapshot) QueryAccounts(ctx context.Context, account string) {
+	account = cmp.Or(account, s.Account)
+	servers := s.listAccounts(ctx)
+	if len(servers) == 0 {
+		return
+	}
+	// The accounts that matter most come first.
+	inUse := s.accountsInUse()
+	rank := func(name string) int { return slices.Index([]bool{name == account, inUse[name], true}, true) }
+	names := slices.SortedFunc(maps.Keys(servers), func(a, b string) int { return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a, b)) })
+	answers := make([]struct {
+		Detail *Account `json:"account_detail"`
+	}, len(names))
+	var queries sync.WaitGroup
+	for first := range accountRequests {
+		// Ends when its answers have arrived or ctx is done; QueryAccounts waits for it below.
+		queries.Go(func() {
+			for i := first; i < min(len(names), maxAccounts); i += accountRequests {
+				// After an error, Detail is nil. The loop below counts these accounts.
+				_, _ = servers[names[i]].query(ctx, request{"accountz", map[string]any{"account": names[i]}}, &answers[i])
+			}
+		})
+	}
+	queries.Wait()
+	s.Accounts = make(map[string]Account)
+	missing := 0
+	for i, name := range names {
+		if detail := answers[i].Detail; detail != nil {
+			s.Accounts[name] = *detail
+		} else if account == "" || name == account || inUse[name] {
+			missing++
+		}
+	}
+	if missing > 0 {
+		s.addGap("the imports and mappings of "+count(missing, "account"), "pass the account in which the messages are published: --account NAME; or use --probe")
+	}
+	if account != "" && servers[account] == nil {
+		s.addGap("account "+printable(account)+", which the servers do not list", "check the name; for an account with a JWT, pass its public key")
+	}
+}
+
+// listAccounts returns the names of the accounts, each with a server that knows it. A server loads an account
+// with a JWT only when it needs it.
+func (s *Snapshot) listAccounts(ctx context.Context) map[string]*Server {
+	servers := make(map[string]*Server)
+	for i := range s.Servers {
+		server := &s.Servers[i]
+		if server.query == nil {
+			continue
+		}
+		var list struct {
+			Names []string `json:"accounts"`
+		}
+		if _, err := server.query(ctx, request{name: "accountz"}, &list); err != nil && !errors.Is(err, errUnsupported) {
+			s.addGap(fmt.Sprintf("the accounts of %s (%v)", shortServerName(server.Name), err), tryAgain)
+		}
+		for _, name := range list.Names {
+			servers[name] = server
+		}
+	}
+	return servers
+}
+
+// hasMore reports whether the server has connections that are not in Clients yet.
+func (s *Server) hasMore() bool { return len(s.Clients) > 0 && len(s.Clients) < s.Total }
+
+// addPage adds the connections of the next page. It returns false if s already had all of them.
+func (s *Server) addPage(next Server) bool {
+	known := make(map[uint64]bool, len(s.Clients))
+	for _, c := range s.Clients {
+		known[c.CID] = true
+	}
+	next.Clients = slices.DeleteFunc(next.Clients, func(c Client) bool { return known[c.CID] })
+	s.Clients = append(s.Clients, next.Clients...)
+	return len(next.Clients) > 0
+}
+
+// SnapshotOf returns a snapshot of one server.
+func SnapshotOf(server Server) *Snapshot {
+	s := &Snapshot{At: server.Now}
+	s.add(server)
+	return s
+}
+
+// add adds a server, unless the snapshot contains it. It leaves out the doctor's own connections.
+func (s *Snapshot) add(server Server) {
+	if slices.ContainsFunc(s.Servers, func(known Server) bool { return known.ID == server.ID }) {
+		return
+	}
+	for _, gap := range server.gaps {
+		s.addGap(gap.What, gap.Remedy)
+	}
+	for i := range server.Clients {
+		if c := &server.Clients[i]; c.Name == Name && c.Stop == nil && !slices.Contains(s.doctorAccounts, c.account()) {
+			s.doctorAccounts = append(s.doctorAccounts, c.account())
+		}
+	}
+	server.Clients = slices.DeleteFunc(server.Clients, func(c Client) bool { return c.Name == Name })
+	slices.SortFunc(server.Clients, func(a, b Client) int { return cmp.Compare(a.CID, b.CID) })
+	// Total also counts the doctor's own connections, which were just removed. So report missing connections
+	// only if the server has more than fit into one page.
+	if n := len(server.Clients); server.Total > n && server.Total > maxClients {
+		s.addGap(fmt.Sprintf("%d of the %d connections of %s", server.Total-n, server.Total, printable(server.Name)), "'nats server report connections' lists all")
+	}
+	s.Servers = append(s.Servers, server)
+}
+
+// addUnreachable records a server that did not answer.
+func (s *Snapshot) addUnreachable(err error) {
+	s.Unreachable = append(s.Unreachable, err.Error())
+	s.Gaps = append(s.Gaps, Gap{"the clients of a server that did not answer", tryAgain})
+}

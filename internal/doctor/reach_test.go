@@ -1,0 +1,160 @@
+package doctor
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestRename(t *testing.T) {
+	for _, tc := range []struct {
+		subject, from, to, want string
+		exact                   bool
+	}{
+		{"a.b", "a.b", "c", "c", true},
+		{"a.b.c", "a.>", "x.a.>", "x.a.b.c", true},
+		{"a.b.c", "a.*.*", "", "a.b.c", true},
+		{"a.b.c", "a.*.*", "x.$2.{{ Wildcard(1) }}", "x.c.b", true},
+		{"a.b", "a.*", "x.*", "x.b", true},
+		{"a.>", "a.*.>", "x.$1.>", "x.*.>", true},
+		{"a.*", "a.b", "", "a.b", true},
+		{"a.b.c", "a.*.*", "x.*.*", "x.b.c", false},
+		{"a.b", "a.*", "x.{{partition(3,1)}}", "x.>", false},
+	} {
+		if got, exact := rename(tc.subject, tc.from, tc.to); got != tc.want || exact != tc.exact {
+			t.Errorf("%+v: got %s, %t", tc, got, exact)
+		}
+	}
+}
+
+// withStreams returns a snapshot of a server without clients. streams is a list in JSON.
+func withStreams(t *testing.T, streams string) *Snapshot {
+	t.Helper()
+	server := Server{ID: "N", Name: "n1", Now: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)}
+	if err := json.Unmarshal([]byte(streams), &server.Streams); err != nil {
+		t.Fatal(err)
+	}
+	for i := range server.Streams {
+		server.Streams[i].Account = globalAccount
+	}
+	return SnapshotOf(server)
+}
+
+func TestConsumers(t *testing.T) {
+	for _, tc := range []struct {
+		consumer, was string // JSON keys; was is the previous snapshot, if that differs
+		status        Level
+		want          string // in the first line
+	}{
+		{`"num_waiting":1`, "", Note, "stream S stores the messages, and no problem was found"},
+		{`"config":{"filter_subject":"other"}`, "", Warning, "has no consumer for this subject"},
+		{`"num_pending":5`, "", Warning, "no program requests them"},
+		{`"num_pending":5,"delivered":{"stream_seq":9}`, `"delivered":{"stream_seq":8}`, Note, "no problem"},
+		{`"num_pending":5,"num_ack_pending":1,"delivered":{"last_active":"2026-01-02T03:04:00Z"},"config":{"ack_wait":30000000000}`, "", Note, "no problem"},
+		{`"num_pending":5,"num_ack_pending":1,"config":{"max_ack_pending":1}`, "", Warning, "max_ack_pending"},
+		{`"paused":true,"pause_remaining":90000000000,"num_waiting":1`, "", Warning, "is paused for another 1 min 30 s"},
+		{`"num_waiting":2,"priority_groups":[{"group":"g","pinned_client_id":"x"}]`, "", Note, "no problem"},
+		{`"num_pending":5,"num_waiting":1,"priority_groups":[{"group":"g","pinned_client_id":"x"}]`, "", Warning, "its pinned client does not request them"},
+		{`"num_pending":5,"num_waiting":1,"config":{"priority_policy":"overflow"}`, "", Warning, "only if there are more"},
+		{`"num_pending":5,"cluster":{"leader":"n2"}`, "", Unknown, "whose leader is n2"},
+		{`"cluster":{}`, "", Warning, "has no leader"},
+	} {
+		snapshot := func(keys string) *Snapshot {
+			return withStreams(t, `[{"name":"S","config":{"subjects":["orders"]},"consumer_detail":[{"name":"c",`+keys+`}]}]`)
+		}
+		previous := snapshot(tc.consumer)
+		if tc.was != "" {
+			previous = snapshot(tc.was)
+		}
+		if r := Diagnose("orders", "", snapshot(tc.consumer), previous); r.Status != tc.status || !strings.Contains(r.Summary, tc.want) {
+			t.Errorf("%s: want %s and %q in:\n%s", tc.consumer, levelNames[tc.status], tc.want, r.Text())
+		}
+	}
+}
+
+// The doctor follows the messages through the transforms, mirrors and sources of streams.
+func TestCopies(t *testing.T) {
+	checkReport(t, Diagnose("orders.new", "", withStreams(t, `[
+		{"name":"ALL","config":{"sources":[{"name":"M","subject_transforms":[{"src":"eu.>","dest":"all.>"}]}]},
+			"consumer_detail":[{"name":"c","num_pending":2,"config":{"filter_subject":"all.new"}}]},
+		{"name":"M","config":{"mirror":{"name":"S"}}},
+		{"name":"OLD","config":{"mirror":{"name":"S","filter_subject":"eu.old"}}},
+		{"name":"FAR","config":{"mirror":{"name":"S","external":{"api":"x"}}}},
+		{"name":"FULL","config":{"mirror":{"name":"S"}},"mirror":{"name":"S","error":{"description":"no space"}}},
+		{"name":"S","config":{"subjects":["orders.*"],"subject_transform":{"src":"orders.>","dest":"eu.>"}}}]`), nil), Warning, `
+warning stream: stream FULL cannot copy the messages from stream S: no space
+warning consumer: consumer c of stream ALL has 2 messages to deliver, but no program requests them
+ok stream: stream S stores the messages: it has 0 messages
+ok stream: stream M copies the messages from stream S: it has 0 messages
+ok stream: stream ALL copies the messages from stream M: it has 0 messages`)
+}
+
+// Whatever a server leaves unanswered, the doctor does not conclude that there are no subscribers.
+func TestUnansweredQuestions(t *testing.T) {
+	const peer = `{"routes":[{"remote_id":"FAR","remote_name":"far"}]}`
+	for _, tc := range []struct {
+		failing, routez string // failing is the end of the request that gets no answer
+		status          Level
+	}{
+		{"nothing", "{}", Critical},
+		{"N.JSZ", "{}", Unknown},
+		{"N.ROUTEZ", "{}", Unknown},
+		{"N.GATEWAYZ", "{}", Unknown},
+		{"N.LEAFZ", "{}", Unknown},
+		{"N.ACCOUNTZ", "{}", Unknown},
+		{"CONNZ", "{}", Unknown},
+		{"FAR.CONNZ", peer, Warning},
+	} {
+		ask := func(_ context.Context, subject, _ string) ([][]byte, error) {
+			data := `{"server_id":"N","server_name":"n1","leafnodes":1,"gateway":{"name":"A"}}`
+			switch {
+			case strings.HasSuffix(subject, tc.failing):
+				return nil, errors.New("no answer")
+			case strings.HasSuffix(subject, "ROUTEZ"):
+				data = tc.routez
+			}
+			return [][]byte{[]byte(`{"server":{"id":"N"},"data":` + data + `}`)}, nil
+		}
+		s := QueryNATS(t.Context(), ask)
+		s.QueryAccounts(t.Context(), "")
+		if r := Diagnose("orders", "", s, nil); r.Status != tc.status {
+			t.Errorf("%s fails: want %s, got:\n%s", tc.failing, levelNames[tc.status], r.Text())
+		}
+	}
+}
+
+// nats-server 2.9 reports neither the user nor traces.
+func TestAccountOfOldServer(t *testing.T) {
+	ask := func(_ context.Context, subject, _ string) ([][]byte, error) {
+		if subject != "$SYS.REQ.SERVER.PING.CONNZ" {
+			return nil, nil
+		}
+		return [][]byte{[]byte(`{"server":{"id":"N"},"data":{"connections":[{"cid":1,"name":"vigil doctor","account":"APP"},
+			{"cid":2,"account":"APP","subscriptions_list_detail":[{"subject":"orders"}]}]}}`)}, nil
+	}
+	s := QueryNATS(t.Context(), ask)
+	checkReport(t, Diagnose("orders", "", s, nil), Note, "")
+	checkReport(t, Diagnose("prices", "", s, nil), Unknown,
+		"unknown unknown: no subscriber to prices in account APP was found, but the doctor could not see whether the messages pass to another account")
+}
+
+// A client may have reconnected to a server that was not queried.
+func TestDisconnectWithMissingServer(t *testing.T) {
+	r := Diagnose("orders.new", "APP", snapshotOf(t, "later", "n3"), nil)
+	if r.Status == Critical || !strings.Contains(r.Text(), "it may have reconnected") {
+		t.Error(r.Text())
+	}
+}
+
+// A leaf node hides its clients, but reports their subjects.
+func TestLeafNode(t *testing.T) {
+	s := SnapshotOf(Server{ID: "N", Leafs: []Leaf{{Name: "shop", Account: globalAccount, Subjects: []string{"orders.*"}}}})
+	for subject, want := range map[string]Level{"orders.new": Unknown, "prices": Critical} {
+		if r := Diagnose(subject, "", s, nil); r.Status != want {
+			t.Error(r.Text())
+		}
+	}
+}

@@ -1,0 +1,223 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Stream is a JetStream stream.
+type Stream struct {
+	Account string `json:"-"`
+	Name    string `json:"name"`
+	Config  struct {
+		Name      string     `json:"name"`
+		Subjects  []string   `json:"subjects"`
+		Transform *transform `json:"subject_transform"`
+		Republish *transform `json:"republish"`
+		Mirror    *origin    `json:"mirror"`
+		Sources   []origin   `json:"sources"`
+	} `json:"config"`
+	State struct {
+		Messages uint64    `json:"messages"`
+		Bytes    uint64    `json:"bytes"`
+		Last     time.Time `json:"last_ts"`
+	} `json:"state"`
+	Mirror    *origin    `json:"mirror"`
+	Sources   []origin   `json:"sources"`
+	Consumers []Consumer `json:"consumer_detail"`
+	Cluster   *Group     `json:"cluster"` // nil without a cluster
+}
+
+// Group is the state of the servers that have the replicas of a stream or consumer.
+type Group struct {
+	Leader string `json:"leader"` // "" without a leader, for example if most of the servers are down
+}
+
+// transform changes the subjects that match From.
+type transform struct {
+	From string `json:"src"` // "" matches all
+	To   string `json:"dest"`
+}
+
+// origin is a stream from which a mirror or a source copies messages. The configuration of a stream has the
+// settings, its state has Error.
+type origin struct {
+	Name       string      `json:"name"`
+	Filter     string      `json:"filter_subject"`
+	Transforms []transform `json:"subject_transforms"`
+	External   *struct{}   `json:"external"` // set if the origin is in another account or domain
+	Error      *struct {
+		Text string `json:"description"`
+	} `json:"error"`
+}
+
+// origins returns the mirror, which may be nil, and the sources in one list.
+func origins(mirror *origin, sources []origin) []origin {
+	if mirror != nil {
+		return []origin{*mirror}
+	}
+	return sources
+}
+
+// copies returns the subject with which a message of the origin is copied, or "" if it is not.
+func (o *origin) copies(subject string) string {
+	if len(o.Transforms) == 0 {
+		return transform{From: o.Filter}.apply(subject)
+	}
+	for _, t := range o.Transforms {
+		if changed := t.apply(subject); changed != "" {
+			return changed
+		}
+	}
+	return ""
+}
+
+// apply returns the new subject, or "" if subject does not match From.
+func (t transform) apply(subject string) string {
+	from := cmp.Or(t.From, ">")
+	if !overlap(from, subject) {
+		return ""
+	}
+	changed, _ := rename(subject, from, t.To)
+	return changed
+}
+
+// streamKey identifies a stream. In a cluster, several servers have a replica of it.
+type streamKey struct{ account, name string }
+
+func (s *Stream) key() streamKey { return streamKey{s.Account, s.name()} }
+
+// holder is a stream that has the messages.
+type holder struct {
+	stream  *Stream
+	subject string // of the messages in the stream
+	origin  string // the stream from which it copies them; "" if it gets them from the publishers
+}
+
+// findHolders returns the streams that store the messages, and then those that copy them. targets has the
+// subjects of the messages, by account.
+func findHolders(streams []*Stream, targets map[string][]string) (holders []holder) {
+	found := make(map[streamKey]bool)
+	add := func(s *Stream, subject, origin string) {
+		if subject == "" || found[s.key()] {
+			return
+		}
+		if t := s.Config.Transform; t != nil {
+			subject = cmp.Or(t.apply(subject), subject)
+		}
+		found[s.key()] = true
+		holders = append(holders, holder{s, subject, origin})
+	}
+	for _, s := range streams {
+		for _, subject := range targets[s.Account] {
+			if slices.ContainsFunc(s.Config.Subjects, func(p string) bool { return overlap(p, subject) }) {
+				add(s, subject, "")
+			}
+		}
+	}
+	for i := 0; i < len(holders); i++ { // holders grows
+		h := holders[i]
+		for _, s := range streams {
+			for _, o := range origins(s.Config.Mirror, s.Config.Sources) {
+				if o.External == nil && h.stream.key() == (streamKey{s.Account, o.Name}) {
+					add(s, o.copies(h.subject), o.Name)
+				}
+			}
+		}
+	}
+	return holders
+}
+
+// replica is a stream as one server has reported it.
+type replica struct {
+	server *Server
+	stream *Stream
+}
+
+// replicas returns the replicas of each stream, and one replica of each stream in a list.
+func (s *Snapshot) replicas() (byKey map[streamKey][]replica, streams []*Stream) {
+	byKey = make(map[streamKey][]replica)
+	for i := range s.Servers {
+		server := &s.Servers[i]
+		for k := range server.Streams {
+			stream := &server.Streams[k]
+			if byKey[stream.key()] == nil {
+				streams = append(streams, stream)
+			}
+			byKey[stream.key()] = append(byKey[stream.key()], replica{server, stream})
+		}
+	}
+	return byKey, streams
+}
+
+// standing ranks what server reports about a member of g. The server with the highest standing has the most
+// current data.
+func (g *Group) standing(server *Server) int {
+	switch {
+	case g == nil, g.Leader != "" && (g.Leader == server.Name || server.Name == ""):
+		return leader
+	case g.Leader != "":
+		return follower
+	}
+	return leaderless
+}
+
+// Results of standing.
+const (
+	leaderless = iota
+	follower
+	leader // or there is no cluster
+)
+
+// checkStreams reports the streams that have the messages, and their consumers that do not deliver.
+func (d *diagnosis) checkStreams() {
+	replicas, streams := d.current.replicas()
+	var previous map[streamKey][]replica
+	if d.previous != nil && d.previous != d.current {
+		previous, _ = d.previous.replicas()
+	}
+	for _, h := range findHolders(streams, d.targets) {
+		key, name := h.stream.key(), printable(h.stream.name())
+		d.streams = append(d.streams, key.name)
+		best := slices.MaxFunc(replicas[key], func(a, b replica) int {
+			return cmp.Compare(a.stream.Cluster.standing(a.server), b.stream.Cluster.standing(b.server))
+		})
+		if best.stream.Cluster.standing(best.server) == leaderless {
+			d.add(Finding{Level: Critical, Kind: kindStream, Text: fmt.Sprintf("stream %s has no leader, so it stores and delivers nothing", name),
+				Remedy: "most of the servers with its replicas are down: check which ones run"})
+			continue
+		}
+		d.reportStream(best, h.origin)
+		if t := h.stream.Config.Republish; t != nil && t.apply(h.subject) != "" {
+			d.readers++
+			subject := printable(t.apply(h.subject))
+			d.add(Finding{Kind: kindMapping, Text: fmt.Sprintf("stream %s publishes the messages again as %s", name, subject),
+				Remedy: "to check the subscribers to that subject, run vigil doctor " + subject})
+		}
+		d.checkConsumers(name, h.subject, consumersOf(replicas[key]), consumersOf(previous[key]))
+	}
+}
+
+// reportStream reports a stream that has the messages. from is the stream from which it copies them, or "".
+func (d *diagnosis) reportStream(r replica, from string) {
+	s, name := r.stream, printable(r.stream.name())
+	for _, o := range origins(s.Mirror, s.Sources) {
+		if o.Name == from && o.Error != nil {
+			d.add(Finding{Level: Warning, Kind: kindStream,
+				Text:   fmt.Sprintf("stream %s cannot copy the messages from stream %s: %s", name, printable(from), printableUpTo(o.Error.Text, maxLabel)),
+				Remedy: "correct the reason; the server tries again by itself: see nats stream info " + name})
+			return
+		}
+	}
+	does, last := "stores the messages", ""
+	if from != "" {
+		does = "copies the messages from stream " + printable(from)
+	}
+	if s.State.Messages > 0 {
+		last = ", the last " + formatDuration(r.server.Now.Sub(s.State.Last)) + " ago"
+	}
+	d.add(Finding{Kind: kindStream, Text: fmt.Sprintf("stream %s %s: it has %s%s", name, does, count(s.State.Messages, "message"), last),
+		Remedy: "programs that read through a JetStream consumer do not count as subscribers here; see nats consumer report " + name})
+}
