@@ -17,7 +17,7 @@ func (src *sources) trace(ctx context.Context) *doctor.Trace {
 		return nil
 	}
 	// A server that does not know traces would deliver the message. So the first one goes to the doctor's own
-	// inbox. The errors need no report: without a trace, the diagnosis says what is unknown.
+	// inbox. The errors need no report: without a trace, the diagnosis reports a gap.
 	inbox := func() string { return cmp.Or(src.conn.inboxPrefix, "_INBOX") + "." + rand.Text() }
 	own := inbox()
 	if _, err := src.traceMessage(ctx, own, own); err != nil {

@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// This file decides whether "there are no subscribers" is true. The doctor may say so only if it has seen
+// This file decides whether "there are no subscribers" is true. The doctor may report that only if it has seen
 // every place that the messages can reach. Otherwise the result is Unknown.
 
 // Gap is a place where the messages may have subscribers that the doctor could not see.

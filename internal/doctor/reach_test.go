@@ -158,3 +158,31 @@ func TestLeafNode(t *testing.T) {
 		}
 	}
 }
+
+// A mapping takes the messages away from a subscriber, and imports that form a cycle end.
+func TestMappingsAndImports(t *testing.T) {
+	s := oneClient(Client{Name: "a", Account: "A"})
+	s.Accounts = map[string]Account{
+		"A": {Mappings: map[string][]Destination{"orders.*": {{Subject: "new.$1", Weight: 100}}},
+			Imports: []Import{{Type: "service", Account: "B", Local: "new.>", Remote: "b.>"}}},
+		"B": {Mappings: map[string][]Destination{"b.tea": {{Subject: "back", Weight: 100}}},
+			Imports: []Import{{Type: "service", Account: "A", Local: "back", Remote: "new.tea"}}},
+	}
+	checkReport(t, Diagnose("orders.tea", "A", s, nil), Critical, `
+critical nobody: there are no subscribers to orders.tea in account A
+warning mapping: a is subscribed to orders.*, but a mapping gives the messages another subject
+ok mapping: a mapping in account A changes the subject to new.tea
+ok mapping: a mapping in account B changes the subject to back
+ok mapping: the messages arrive in account B as back: A imports the service
+ok mapping: the messages arrive in account A as new.tea: B imports the service`)
+}
+
+// Whatever a server sends, ParseTrace does not panic.
+func FuzzParseTrace(f *testing.F) {
+	f.Add([]byte(`{"events":[{"type":"in"},{"type":"sm","to":"b"},{"type":"si","acc":"B"},{"type":"eg","kind":1,"name":"n2"}]}`))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		if trace, err := ParseTrace(data); trace != nil && err != nil {
+			t.Errorf("both a trace and an error: %+v, %v", trace, err)
+		}
+	})
+}

@@ -43,7 +43,7 @@ const maxTargets = 64
 func (d *diagnosis) findTargets() {
 	d.targets = make(map[string][]string)
 	for _, account := range d.publishingAccounts() {
-		for _, subject := range d.mapped(account) {
+		for _, subject := range d.mapped(account, d.subject) {
 			d.follow(account, subject)
 		}
 	}
@@ -89,32 +89,32 @@ func (s *Snapshot) accountsInUse() map[string]bool {
 	return accounts
 }
 
-// mapped returns the subjects that the messages have after the mappings of account.
-func (d *diagnosis) mapped(account string) (subjects []string) {
+// mapped returns the subjects that messages to published have after the mappings of account.
+func (d *diagnosis) mapped(account, published string) (subjects []string) {
 	mappings, replaced := d.current.Accounts[account].Mappings, false
 	if t := d.current.Trace; t != nil && t.MappedTo != "" {
 		// The trace shows one destination. Other messages may keep their subject.
-		mappings = map[string][]Destination{d.subject: {{Subject: t.MappedTo}}}
+		mappings = map[string][]Destination{published: {{Subject: t.MappedTo}}}
 	}
 	for _, from := range slices.Sorted(maps.Keys(mappings)) {
-		if !overlap(from, d.subject) {
+		if !overlap(from, published) {
 			continue
 		}
-		share := 0 // of the messages that get a new subject in every cluster
+		share := 0 // of the messages that this mapping handles in every cluster
 		for _, to := range mappings[from] {
 			if to.Cluster == "" {
 				share += to.Weight
 			}
-			subject := d.rename(d.subject, from, to.Subject)
-			if subjects = append(subjects, subject); subject != d.subject {
-				d.add(Finding{Kind: kindMapping, Text: fmt.Sprintf("a mapping%s changes the subject to %s", accountSuffix(account), printable(subject)),
+			subject := d.rename(published, from, to.Subject)
+			if subjects = append(subjects, subject); subject != published {
+				d.addOnce(Finding{Kind: kindMapping, Text: fmt.Sprintf("a mapping%s changes the subject to %s", accountSuffix(account), printable(subject)),
 					Remedy: "subscribers and streams need the new subject"})
 			}
 		}
-		replaced = replaced || share >= 100 && covers(from, d.subject)
+		replaced = replaced || share >= 100 && covers(from, published)
 	}
 	if !replaced {
-		subjects = append(subjects, d.subject)
+		subjects = append(subjects, published)
 	}
 	return subjects
 }
@@ -128,7 +128,10 @@ func (d *diagnosis) follow(account, subject string) {
 	for _, i := range d.current.Accounts[account].Imports {
 		// The server itself adds imports for its own services, such as $JS.API.
 		if i.Type == "service" && !i.Invalid && !isInternal(i.Local) && overlap(cmp.Or(i.Local, i.Remote), subject) {
-			d.pass(i.Account, d.rename(subject, cmp.Or(i.Local, i.Remote), i.Remote), account+" imports the service")
+			// The mappings of the exporting account apply to a request, too.
+			for _, request := range d.mapped(i.Account, d.rename(subject, cmp.Or(i.Local, i.Remote), i.Remote)) {
+				d.pass(i.Account, request, account+" imports the service")
+			}
 		}
 	}
 	for _, importer := range slices.Sorted(maps.Keys(d.current.Accounts)) {
@@ -142,12 +145,16 @@ func (d *diagnosis) follow(account, subject string) {
 
 // pass reports that an import passes the messages to account, and follows them there.
 func (d *diagnosis) pass(account, subject, why string) {
-	f := Finding{Kind: kindMapping, Remedy: "subscribers in that account need this subject",
-		Text: fmt.Sprintf("the messages arrive in account %s as %s: %s", printable(account), printable(subject), printableUpTo(why, maxLabel))}
+	d.addOnce(Finding{Kind: kindMapping, Remedy: "subscribers in that account need this subject",
+		Text: fmt.Sprintf("the messages arrive in account %s as %s: %s", printable(account), printable(subject), printableUpTo(why, maxLabel))})
+	d.follow(account, subject)
+}
+
+// addOnce adds a finding, unless the report has it. The messages may reach an account in several ways.
+func (d *diagnosis) addOnce(f Finding) {
 	if !slices.Contains(d.report.Findings, f) {
 		d.add(f)
 	}
-	d.follow(account, subject)
 }
 
 // rename is like the function rename. It records a gap if the result is not exact.
