@@ -38,6 +38,9 @@ func (d *diagnosis) checkAbsence() {
 	}
 	where := printable(d.subject) + accountSuffix(d.account)
 	switch gaps := d.findGaps(); {
+	case len(gaps) > 0 && len(d.streams) > 0:
+		d.add(Finding{Level: Unknown, Kind: kindUnknown, Remedy: gaps[0].Remedy,
+			Text: fmt.Sprintf("the stream %s stores the messages; no reader was found, but the doctor could not see %s", printable(d.streams[0]), gaps[0].What)})
 	case len(gaps) > 0:
 		d.add(Finding{Level: Unknown, Kind: kindUnknown, Remedy: gaps[0].Remedy,
 			Text: fmt.Sprintf("no subscriber to %s was found, but the doctor could not see %s", where, gaps[0].What)})

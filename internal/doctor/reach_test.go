@@ -59,7 +59,7 @@ func TestConsumers(t *testing.T) {
 		{`"num_waiting":2,"priority_groups":[{"group":"g","pinned_client_id":"x"}]`, "", Note, "no problem"},
 		{`"num_pending":5,"num_waiting":1,"priority_groups":[{"group":"g","pinned_client_id":"x"}]`, "", Warning, "its pinned client does not request them"},
 		{`"num_pending":5,"num_waiting":1,"config":{"priority_policy":"overflow"}`, "", Warning, "only if there are more"},
-		{`"num_pending":5,"cluster":{"leader":"n2"}`, "", Unknown, "whose leader is n2"},
+		{`"num_pending":5,"cluster":{"leader":"n2"}`, "", Unknown, "the stream S stores the messages; no reader was found"},
 		{`"cluster":{}`, "", Warning, "has no leader"},
 	} {
 		snapshot := func(keys string) *Snapshot {
