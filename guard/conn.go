@@ -48,6 +48,8 @@ type conn struct {
 
 	previous *conn // a previous connection whose held messages must still be sent, or nil; guarded by nats.go's lock
 
+	watcher *liveness.Watcher // set by watch, before the first PING
+
 	closeOnce   sync.Once // for closeWith
 	allowReport func()    // closes mayReport; further calls do nothing
 
@@ -308,7 +310,8 @@ func (c *conn) watch() {
 	if !c.watched.CompareAndSwap(false, true) {
 		return
 	}
-	w := liveness.Watcher{Conn: c, Transport: c.Conn, Activity: c.Activity, Heartbeat: c.guard.cfg.Heartbeat, Bound: c.guard.cfg.Heartbeat.Bound(), Align: true}
+	w := &liveness.Watcher{Conn: c, Transport: c.Conn, Activity: c.Activity, Heartbeat: c.guard.cfg.Heartbeat, Bound: c.guard.cfg.Heartbeat.Bound(), Align: true}
+	c.watcher = w
 	// Owned by the connection. Ends when the connection has ended.
 	go func() {
 		for {

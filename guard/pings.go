@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/heartbeat"
 	"vigil/internal/client/liveness"
 )
 
@@ -24,8 +25,11 @@ func (c *conn) sendPing() {
 		err := c.guard.nc.FlushWithContext(&pingContext{c, p})
 		answered := err == nil && !c.hasEnded()
 		c.pingAnswered(p, answered)
-		if answered && c.mayHaveNewServers() {
+		switch {
+		case answered && c.mayHaveNewServers():
 			c.guard.learnServers(c)
+		case answered:
+			c.postponeCheck()
 		}
 	}()
 }
@@ -39,6 +43,16 @@ func (c *conn) mayHaveNewServers() bool {
 	received, before := c.Activity.Received.Load(), c.receivedAtPongs[0]
 	c.receivedAtPongs = [2]int64{c.receivedAtPongs[1], received}
 	return received-before > 2*maxPingSize
+}
+
+// postponeCheck is called after a PONG on an idle connection. If no other PING is unanswered, the watcher has nothing
+// to do until the next one is due.
+func (c *conn) postponeCheck() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.pings) == 0 && c.watcher.Postpone() {
+		c.evidence = heartbeat.Evidence{LastHeard: c.Activity.LastHeard()} // Status must not show an unanswered PING
+	}
 }
 
 // pingContext is the context for FlushWithContext, which sends one PING and waits for the PONG. FlushWithContext

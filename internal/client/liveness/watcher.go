@@ -2,6 +2,7 @@ package liveness
 
 import (
 	"net"
+	"sync/atomic"
 	"time"
 
 	"vigil/connection"
@@ -31,6 +32,7 @@ type Watcher struct {
 	Align     bool          // check a healthy connection at the same moments as others, to save CPU time: see aligned
 
 	check check
+	timer atomic.Pointer[time.Timer] // for the next check of Run; nil before the first Run
 }
 
 // Run returns the reason as soon as the connection is stale, or nil when the channel gone is closed. If data arrives
@@ -43,6 +45,7 @@ func (w *Watcher) Run(gone <-chan struct{}) *connection.Loss {
 	w.Activity.wakeOnData.Store(eager)
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+	w.timer.Store(timer)
 	for {
 		select {
 		case <-gone:
@@ -68,4 +71,20 @@ func (w *Watcher) Run(gone <-chan struct{}) *connection.Loss {
 		}
 		timer.Reset(time.Until(d.Next))
 	}
+}
+
+// Postpone moves the next check to the time of the next PING. Call it if all PINGs are answered and nothing but PONGs
+// arrives. It saves the check that would only find that the PONG has arrived: half of all checks of an idle connection.
+// It returns false if the heartbeat has no fixed times. It may be called from any goroutine: even a late call does not
+// move a check beyond the first PING of a silence.
+func (w *Watcher) Postpone() bool {
+	cfg, ok := w.Heartbeat.(heartbeat.Config)
+	timer := w.timer.Load()
+	if !ok || timer == nil {
+		return false
+	}
+	cfg = cfg.WithDefaults()
+	heard := w.Activity.LastHeard()
+	timer.Reset(time.Until(aligned(heard.Add(cfg.Idle), heard, cfg)))
+	return true
 }
