@@ -81,6 +81,7 @@ func TestGrowing(t *testing.T) {
 	}
 	t.Run("move killed", g.testMoveKilled)
 	t.Run("move interrupted after each change", g.testMoveInterrupted)
+	t.Run("move loses the cluster", g.testMoveLosesCluster)
 	t.Run("move undone", g.testMoveUndone)
 	t.Run("move buckets", g.testMoveBuckets)
 	t.Run("move special streams", g.testMoveSpecialStreams)
@@ -95,8 +96,12 @@ type writer struct {
 	ended  chan struct{}
 
 	state
-	acked uint64        // guarded by mu
-	pause time.Duration // guarded by mu; the longest time between two acknowledgements
+	acked uint64 // guarded by mu
+
+	// Read after ended.
+	pause    time.Duration // the longest time between two acknowledgements
+	pausedAt uint64        // the message after this pause
+	timeouts []uint64      // messages that got no answer in time
 }
 
 // newWriter creates a stream in the broker with some messages, and continues to write to it.
@@ -113,6 +118,7 @@ func (g *growth) newWriter(t *testing.T, stream string, messages uint64) *writer
 			ack, err := g.broker.PublishMsg(attempt, numbered(stream, n), jetstream.WithRetryAttempts(0))
 			cancel()
 			if errors.Is(err, context.DeadlineExceeded) {
+				w.timeouts = append(w.timeouts, n)
 				// On a slow machine, the broker's acknowledgement may only be late. The cluster would not detect the repeat.
 				if _, missing := origin.GetMsg(ctx, n); missing == nil {
 					ack, err = &jetstream.PubAck{Sequence: n}, nil
@@ -125,7 +131,10 @@ func (g *growth) newWriter(t *testing.T, stream string, messages uint64) *writer
 				t.Errorf("message %d has got the sequence %d", n, ack.Sequence)
 				return
 			}
-			w.update(func() { w.acked, w.pause = n, max(w.pause, time.Since(last)) })
+			if pause := time.Since(last); pause > w.pause {
+				w.pause, w.pausedAt = pause, n
+			}
+			w.update(func() { w.acked = n })
 			n, last = n+1, time.Now()
 		}
 	}()
@@ -190,5 +199,6 @@ func (w *writer) check(t *testing.T, g *growth) {
 	if err != nil || !ack.Duplicate || ack.Domain != "hub" {
 		t.Errorf("the last message was sent again: %+v, %v; want a duplicate in the cluster", ack, err)
 	}
-	t.Logf("%d messages are complete and in order; the publisher's longest pause was %.2f s", w.acked, w.pause.Seconds())
+	t.Logf("%d messages are complete and in order; the publisher's longest pause was %.2f s, before message %d; timeouts: %d",
+		w.acked, w.pause.Seconds(), w.pausedAt, w.timeouts)
 }

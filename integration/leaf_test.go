@@ -45,8 +45,7 @@ func TestLeafOnASlowLine(t *testing.T) {
 	t.Parallel()
 	const messages, size = 300, 10_000
 	hubs := newHubs(t, fault.PacketsDropped, hubConfig{})
-	// Compression is off, because it would make the messages small.
-	leaf := newLeaf(t, "leaf", remote(hubs.leafURLs(withPassword), "compression: off"))
+	leaf := newLeaf(t, "leaf", remote(hubs.leafURLs(withPassword)))
 	current, id := hubs.awaitLeaf(t, "leaf")
 	atLeaf, atHub := connectTo(t, leaf.url), connectTo(t, withPassword+hubs[current].addr)
 	received, err := atHub.SubscribeSync("bulk")

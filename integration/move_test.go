@@ -172,6 +172,29 @@ func sequenceOf(t *testing.T, m jetstream.Msg) uint64 {
 	return meta.Sequence.Stream
 }
 
+// The cluster stops answering when the publisher begins to wait. The broker stores messages again.
+func (g *growth) testMoveLosesCluster(t *testing.T) {
+	const stream = "LOST"
+	w := g.newWriter(t, stream, 20)
+	o, silent := g.moveOptions(t), false
+	cluster := o.Cluster
+	o.Print = func(_, line string) { silent = silent || strings.HasPrefix(line, "switching") }
+	o.Cluster = requestFunc(func(ctx context.Context, subject string, data []byte) (*publisher.Msg, error) {
+		if silent {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		return cluster.Request(ctx, subject, data)
+	})
+	o.MaxPause = 300 * time.Millisecond
+	eventually(t, "the error for the pause", func() bool { // on a slow machine, the mirror can be too late for a switch
+		return errors.Is(move.Run(t.Context(), o, []string{stream}), context.DeadlineExceeded)
+	})
+	w.awaitMore(t)
+	g.move(t, stream)
+	w.check(t, g)
+}
+
 // A message is deleted that the mirror already has. The broker keeps the stream, and the error's remedy works.
 func (g *growth) testMoveUndone(t *testing.T) {
 	const stream = "UNDONE"
