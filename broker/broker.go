@@ -78,9 +78,10 @@ type Broker struct {
 	// clients holds all connections by client ID, also the rejected ones that are still open.
 	clients map[uint64]*client
 	// rejects counts the rejected connections in clients.
-	rejects int
-	closed  closedClients
-	closing bool // Shutdown was called
+	rejects    int
+	closed     closedClients
+	closedHubs hubTotals
+	closing    bool // Shutdown was called
 	// connCounts counts the connections of logged-in clients, by account and by user.
 	connCounts map[connCountKey]int
 	// allClosed is made by LameDuck, and closed when the last client has left. It is nil before

@@ -32,7 +32,8 @@ type hub struct {
 	// Owned by the read loop.
 	hubParser *wire.HubParser
 	// ready is set by the first PONG. Each side then has the other's subscriptions.
-	ready bool
+	ready   bool
+	overlap overlapCheck
 }
 
 // localSubjects never cross the connection, because each side has its own JetStream.
@@ -54,6 +55,9 @@ func newHub(l *leaf, remote *LeafRemote, s *hubHandshake) *hub {
 
 	c := blankClient(b, b.lastID.Add(1), s.raw.RemoteAddr(), TypeStandard)
 	h.client, c.isHub = c, true
+	if s.addr.isWebSocket() {
+		c.connType = TypeWebSocket
+	}
 	c.conn = &plainTransport{Conn: hubStream{s.stream, s.raw}, client: c}
 	c.identity.Store(&identity{routes: h.routes, permissions: newPermissions(&Permissions{Publish: Subjects(h.imports)})})
 	c.prepare()
@@ -72,12 +76,14 @@ type hubStream struct {
 func (s hubStream) Close() error      { return s.socket.Close() }
 func (s hubStream) CloseWrite() error { return s.socket.tcp.CloseWrite() }
 
-// serve exchanges subscriptions and messages until the connection ends or ctx is done. It returns the cause.
+// serve exchanges subscriptions and messages until the connection ends or ctx is done. It returns the cause,
+// or nil if ctx is done.
 func (h *hub) serve(ctx context.Context) error {
 	defer context.AfterFunc(ctx, h.conn.interrupt)()
 	h.routes.addHub(h)
 	h.announceLinks()
-	h.ping()
+	h.rtt.pingSent()
+	h.sendNow(append(getBuffer(minBuffer), wire.PingLine...)) // its PONG makes the connection ready
 
 	var watcher sync.WaitGroup
 	ended := make(chan struct{})
@@ -86,28 +92,25 @@ func (h *hub) serve(ctx context.Context) error {
 	close(ended)
 	watcher.Wait()
 
-	h.leaf.hub.Store(nil)
+	cause := err
+	if ctx.Err() != nil {
+		h.setReason(serverShutdown)
+		cause = nil
+	} else if h.setReason(readReason(err)); errors.Is(err, net.ErrClosed) { // the watcher or the outbox has closed it
+		cause = errors.New(string(h.reason))
+	}
 	h.routes.removeHub(h)
 	h.publish.forget()
 	h.publish.flush()
-	stopped := ctx.Err() != nil
-	if stopped {
-		h.setReason(serverShutdown)
-	} else if h.setReason(readReason(err)); h.reason == staleConnection || h.reason == slowPending || h.reason == slowDeadline {
-		err = errors.New(string(h.reason)) // the read has only failed because the broker closed the connection
+	if h.ready {
+		h.reportClosed(cause)
 	}
-	dropped := h.out.pendingBytes()
-	linger := stopped || errors.Is(err, errLoop) // the hub must get the last messages, or the -ERR
+	linger := cause == nil || errors.Is(cause, errLoop) // the hub must get the last messages, or the -ERR
 	if !linger {
 		h.out.discard()
 	}
 	h.flushAndClose(linger)
-	if h.ready && stopped {
-		h.broker.log.Info("disconnected from the hub", h.logAttrs()...)
-	} else if h.ready {
-		h.broker.log.Warn("lost the hub", append(h.logAttrs(), "error", err, "unsent_bytes", dropped)...)
-	}
-	return err
+	return cause
 }
 
 func (h *hub) logAttrs() []any {
@@ -155,7 +158,9 @@ func (h *hub) parse() error {
 func (h *hub) handleOp(op *wire.Op) error {
 	switch op.Kind {
 	case wire.Msg, wire.HMsg:
-		h.publish.publishForHub(op)
+		if !h.handleOverlapAnswer(op) {
+			h.publish.publishForHub(op)
+		}
 	case wire.Sub:
 		return h.addInterest(op)
 	case wire.Unsub:
@@ -179,14 +184,12 @@ func (h *hub) handleOp(op *wire.Op) error {
 	return nil
 }
 
-// ping sends a PING after the queued output.
-func (h *hub) ping() {
-	h.rtt.pingSent()
-	h.sendNow(append(getBuffer(minBuffer), wire.PingLine...))
-}
-
 func (h *hub) becomeReady() {
 	h.ready = true
-	h.leaf.hub.Store(h)
-	h.broker.log.Info("connected to the hub", h.logAttrs()...)
+	h.reportConnected()
+	h.announceLinks() // again, because a reload may have missed this connection
+	if !h.leaf.overlapChecked {
+		h.leaf.overlapChecked = true
+		h.checkOverlap()
+	}
 }

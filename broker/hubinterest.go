@@ -125,7 +125,6 @@ func (h *hub) announce(key interest, n int) {
 		h.changes = getBuffer(minBuffer)
 	}
 	if h.changes = wire.AppendInterest(h.changes, key.subject, key.queue, old+n); len(h.changes) >= writeChunk {
-		h.changes = append(h.changes, wire.PingLine...) // see pingEveryBytes
 		h.sendChanges()
 	}
 }

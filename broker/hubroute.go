@@ -66,25 +66,27 @@ func (p *publisher) deliverAcrossLeaf(groups []groupRoute, hubs []hubRoute, to, 
 			served, delivered = append(served, g.name), true
 		}
 	}
-	return p.deliverToHubs(hubs, served, to, only, op) || delivered
-}
-
-// deliverToHubs stages one copy of a message for each hub that needs it. served has the queue groups that
-// have already got the message.
-func (p *publisher) deliverToHubs(hubs []hubRoute, served []string, to, only []byte, op *wire.Op) (delivered bool) {
 	for i := range hubs {
 		r, first := &hubs[i], len(served)
-		for _, name := range r.queues {
-			if !slices.Contains(served[:first], name) && (only == nil || wire.HasQueue(only, name)) {
-				served = append(served, name)
-			}
-		}
+		served = r.addQueues(served, only)
 		if queues := served[first:]; (r.plain || len(queues) > 0) && p.deliverToHub(r.hub, op, to, queues) {
 			delivered = true
 		}
 	}
 	p.servedQueues = served
 	return delivered
+}
+
+// addQueues appends the queue groups that the hub must serve. served has those that already get the message. For
+// only, see deliverAcrossLeaf.
+func (r *hubRoute) addQueues(served []string, only []byte) []string {
+	earlier := served
+	for _, name := range r.queues {
+		if !slices.Contains(earlier, name) && (only == nil || wire.HasQueue(only, name)) {
+			served = append(served, name)
+		}
+	}
+	return served
 }
 
 // deliverToHub stages a message for a hub. It returns false if the message is too large for the hub, which

@@ -32,6 +32,8 @@ func (s *hubSocket) Read(b []byte) (int, error) {
 	return n, err
 }
 
+func (s *hubSocket) lastReadTime() time.Time { return s.opened.Add(time.Duration(s.lastRead.Load())) }
+
 func (s *hubSocket) Write(b []byte) (int, error) {
 	n, err := s.Conn.Write(b)
 	s.written.Add(int64(n))
@@ -95,7 +97,7 @@ func (h *hub) watchUntil(ended <-chan struct{}) {
 		}
 		written := s.written.Load()
 		action, next := check.step(time.Now(), hubActivity{
-			lastRead: s.opened.Add(time.Duration(s.lastRead.Load())),
+			lastRead: s.lastReadTime(),
 			acked:    written - unacknowledged(s.tcp),
 			queued:   written + int64(h.out.pendingBytes()),
 		})

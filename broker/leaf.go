@@ -21,18 +21,24 @@ import (
 //	hubinterest.go    the subscriptions of both sides
 //	hubroute.go       sends messages to the hub
 //	hubwatch.go       detects that the hub is stale
+//	huboverlap.go     warns of subjects that both sides store
+//	leafmonitor.go    monitoring, log and events
 type leaf struct {
 	// Fixed after construction.
-	broker *Broker
-	stop   context.CancelFunc
-	done   chan struct{} // closed when run has returned
+	broker     *Broker
+	configured []hubAddress
+	stop       context.CancelFunc
+	done       chan struct{} // closed when run has returned
 
 	remote atomic.Pointer[LeafRemote] // a reload may replace its login and certificates
-	// hub is the current connection. It is nil until both sides know each other's subscriptions.
-	hub atomic.Pointer[hub]
+	// hub is the current connection. It is nil until both sides have each other's subscriptions. It changes
+	// under Broker.mu, so that monitoring counts a connection either as open or as closed.
+	hub     atomic.Pointer[hub]
+	problem atomic.Pointer[string] // the last failure; nil while the leaf is connected
 
 	// Owned by run.
-	configured, announced []hubAddress
+	announced      []hubAddress
+	overlapChecked bool
 }
 
 const (
@@ -45,6 +51,8 @@ const (
 	leafRetryRefused = 30 * time.Second
 	// maxAnnounced limits the addresses that the leaf learns from the hub.
 	maxAnnounced = 64
+	// maxLoggedFailures limits the different failures that are logged between two connections.
+	maxLoggedFailures = 100
 )
 
 // updateLeaves starts and stops leaves, so that there is one for each remote. Only Start and Reload call it.
@@ -125,9 +133,12 @@ func (l *leaf) run(ctx context.Context) {
 			if time.Since(h.connectedAt) > leafRetryLast { // otherwise the hub may close each connection at once
 				failures, retry = -1, leafRetryFirst
 			}
-		} else if kind := failureKind(address, err); ctx.Err() == nil && !logged[kind] && len(logged) < maxAnnounced {
-			logged[kind] = true
-			l.broker.log.Warn("cannot connect to the hub", "account", l.remote.Load().account(), "hub", address.url.Host, "error", err)
+		} else if ctx.Err() == nil {
+			l.setProblem(address, err)
+			if kind := failureKind(address, err); !logged[kind] && len(logged) < maxLoggedFailures {
+				logged[kind] = true
+				l.broker.log.Warn("cannot connect to the hub", "account", l.remote.Load().account(), "hub", address.url.Host, "error", err)
+			}
 		}
 		all := slices.Concat(l.configured, l.announced)
 		address = all[(slices.IndexFunc(all, func(a hubAddress) bool { return a.url.Host == address.url.Host })+1)%len(all)]

@@ -83,6 +83,7 @@ func (b snapshots) Varz() *monitor.Varz {
 	v.Suspected, v.NoSubscribers = b.suspected.Load(), b.noSubscribers.Load()
 	v.InMsgs, v.InBytes, v.OutMsgs, v.OutBytes = total.inMsgs, total.inBytes, total.outMsgs, total.outBytes
 	v.StalledClients, v.SlowConsumers, v.StaleConnections = total.stalls, int64(slow), int64(stale)
+	b.addHubCounters(v)
 	for _, t := range b.accounts.all() {
 		v.Subscriptions += uint32(min(uint64(t.counts().now), math.MaxUint32))
 	}
@@ -199,11 +200,16 @@ func (b snapshots) Accounts() []*monitor.Account {
 		stat.Received.Bytes += t.inBytes
 	}
 	b.mu.Unlock()
+	for _, h := range b.hubs() {
+		if stat := stats[h.routes.account]; stat != nil {
+			stat.Leafs++
+		}
+	}
 	login, _ := b.cfg().Login.(operatorLogin)
 	list := make([]*monitor.Account, 0, len(tables))
 	for _, t := range tables {
 		stat, count := stats[t.account], t.counts()
-		stat.TotalConns, stat.NumSubs = stat.Conns, uint32(count.now)
+		stat.TotalConns, stat.NumSubs = stat.Conns+stat.Leafs, uint32(count.now)
 		stat.Inserts, stat.Removes, stat.Lookups = count.inserts, count.removes, t.lookups.Load()
 		stat.Rules = func() monitor.Rules { return b.accounts.describeRules(t.account) }
 		if login != nil {

@@ -139,9 +139,14 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trac
 			delivered = true
 		}
 	}
-	// Hubs get the message, too, but the trace does not list their subscribers.
-	if len(r.hubs) > 0 && (skipDelivery || p.deliverToHubs(r.hubs, served, op.Subject, nil, op)) {
-		delivered = true
+	for _, to := range r.hubs {
+		first := len(served)
+		served = to.addQueues(served, nil)
+		if queues := served[first:]; (to.plain || len(queues) > 0) && (skipDelivery || p.deliverToHub(to.hub, op, op.Subject, queues)) {
+			delivered = true
+			trace.Events = append(trace.Events, monitor.TraceEvent{Type: monitor.TraceDelivered, Time: time.Now().UTC(),
+				TracedClient: &monitor.TracedClient{Kind: monitor.TracedLeaf, CID: to.hub.id, Name: to.hub.name()}})
+		}
 	}
 	// Other accounts get the message, too. The trace names these accounts, but not their subscribers.
 	for i := range r.links {

@@ -42,7 +42,7 @@ func (m *Monitor) accountz(name string) (*accountz, error) {
 		if name != "" && a.Account == name {
 			answer.Account = &accountInfo{
 				Name: name, Updated: v.ConfigLoadTime, IsSystem: name == v.SystemAccount, Complete: true,
-				Clients: a.Conns, Subs: a.NumSubs,
+				Clients: a.Conns, Leafs: a.Leafs, Subs: a.NumSubs,
 			}
 			if a.Rules != nil {
 				answer.Account.Rules = a.Rules()

@@ -229,7 +229,7 @@ func (m *Monitor) statsz() *statsz {
 		SlowConsumers: v.SlowConsumers, StaleConnections: v.StaleConnections, StalledClients: v.StalledClients,
 		ActiveServers: 1, MemLimit: v.MemLimit, MaxProcs: v.MaxProcs,
 	}
-	stats.SentToClients, stats.ReceivedFromClients = stats.Sent, stats.Received
+	stats.SentToClients, stats.ReceivedFromClients = MsgBytes{v.OutClientMsgs, v.OutClientBytes}, MsgBytes{v.InClientMsgs, v.InClientBytes}
 	if m.server.JetStream {
 		stats.JetStream = &v.JetStream
 	}

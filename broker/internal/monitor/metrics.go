@@ -87,8 +87,8 @@ func (m *Monitor) ownMetrics(out *strings.Builder, v *Varz) {
 		{"vigil_broker_clients", "gauge", "Connected clients.", uint64(v.Connections)},
 		{"vigil_broker_clients_suspect", "gauge", "Clients that have not answered a PING in time. Their connections may be stale.", uint64(v.Suspect)},
 		{"vigil_broker_clients_suspected_total", "counter", "How often a client did not answer a PING in time.", v.Suspected},
-		{"vigil_broker_messages_received_total", "counter", "Messages published by clients.", uint64(v.InMsgs)},
-		{"vigil_broker_messages_sent_total", "counter", "Messages sent to clients. Each copy is counted.", uint64(v.OutMsgs)},
+		{"vigil_broker_messages_received_total", "counter", "Messages published by clients.", uint64(v.InClientMsgs)},
+		{"vigil_broker_messages_sent_total", "counter", "Messages sent to clients. Each copy is counted.", uint64(v.OutClientMsgs)},
 		{"vigil_broker_messages_to_nobody_total", "counter", "Messages published by clients that had no subscriber.", v.NoSubscribers},
 	} {
 		writeOwn(out, metric.name, metric.kind, metric.help, metric.value)

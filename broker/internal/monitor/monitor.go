@@ -58,7 +58,7 @@ func (m *Monitor) answerers() map[string]answerer {
 		"/routez":   func(url.Values) (int, any, error) { return ok(m.routez(), nil) },
 		"/gatewayz": func(url.Values) (int, any, error) { return ok(m.gatewayz(), nil) },
 		"/jsz":      func(q url.Values) (int, any, error) { return ok(m.jsz(q)) },
-		"/leafz":    func(url.Values) (int, any, error) { return ok(m.leafz(), nil) },
+		"/leafz":    func(q url.Values) (int, any, error) { return ok(m.leafz(q)) },
 
 		"/stacksz":   func(url.Values) (int, any, error) { return ok(stacksz(), nil) },
 		"/ipqueuesz": func(q url.Values) (int, any, error) { return ok(ipqueuesz(q)) },
@@ -78,7 +78,7 @@ func (m *Monitor) requests() requests {
 
 // accounts returns the accounts that have clients, or all accounts if unused is set.
 func (m *Monitor) accounts(unused bool) []*Account {
-	return slices.DeleteFunc(m.source.Accounts(), func(a *Account) bool { return !unused && a.Conns == 0 })
+	return slices.DeleteFunc(m.source.Accounts(), func(a *Account) bool { return !unused && a.TotalConns == 0 })
 }
 
 // health is the answer to /healthz.

@@ -73,6 +73,15 @@ func (h *HTTPServer) snapshot(context.Context) (*doctor.Snapshot, error) {
 	statistics := m.statistics()
 	server := doctor.Server{ID: m.server.ID, Name: m.server.Name, Vigil: true, Statistics: &statistics}
 	conns := m.source.Conns("", true, true)
+	var unreachable []string
+	for _, l := range m.source.Leaves() {
+		if l.Conn == nil {
+			unreachable = append(unreachable, l.describeProblem())
+			continue
+		}
+		l.Conn.Name = "hub " + l.Conn.Name
+		conns = append(conns, l.Conn)
+	}
 	server.Now, server.Total = now(), len(conns)
 	for _, c := range conns {
 		client := doctor.Client{
@@ -90,7 +99,9 @@ func (h *HTTPServer) snapshot(context.Context) (*doctor.Snapshot, error) {
 		server.Clients = append(server.Clients, client)
 	}
 	server.Streams = m.streams()
-	return doctor.SnapshotOf(server), nil
+	snapshot := doctor.SnapshotOf(server)
+	snapshot.Unreachable = unreachable
+	return snapshot, nil
 }
 
 // streams returns the streams for the status page.

@@ -22,6 +22,8 @@ type Source interface {
 	// Conns returns the connections of an account, or of all accounts if account is "". open
 	// selects the open connections, closed those that were closed recently.
 	Conns(account string, open, closed bool) []*Conn
+	// Leaves returns the remotes of which the broker is a leaf node.
+	Leaves() []Leaf
 	// Accounts returns all accounts, sorted by name.
 	Accounts() []*Account
 	// Match returns the subscriptions that would receive a message with that subject: at most limit

@@ -42,7 +42,7 @@ const (
 
 // TracedClient is the publisher, or the client that got the message.
 type TracedClient struct {
-	Kind    int    `json:"kind"` // always 0: a client
+	Kind    int    `json:"kind"` // 0 for a client, or TracedLeaf
 	CID     uint64 `json:"cid"`
 	Name    string `json:"name,omitempty"`
 	Account string `json:"acc,omitempty"`  // of the publisher, or the other account of an import
@@ -65,3 +65,6 @@ func (m *Monitor) Trace(t *Trace) []byte {
 	}{m.describe(), t})
 	return text
 }
+
+// TracedLeaf is the Kind of a TracedClient that is a hub.
+const TracedLeaf = 4

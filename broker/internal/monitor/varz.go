@@ -38,7 +38,7 @@ type Varz struct {
 	MaxPending        int64         `json:"max_pending"`
 	Cluster           struct{}      `json:"cluster"`
 	Gateway           struct{}      `json:"gateway"`
-	Leaf              struct{}      `json:"leaf"`
+	Leaf              leafVarz      `json:"leaf"`
 	MQTT              struct{}      `json:"mqtt"`
 	Websocket         struct{}      `json:"websocket"`
 	JetStream         jetStreamVarz `json:"jetstream"`
@@ -99,7 +99,7 @@ type Ended struct {
 // requests counts HTTP requests by path.
 type requests map[string]uint64
 
-// byKind counts connections by kind. Vigil's broker has only clients.
+// byKind counts connections by kind. Vigil's broker has only clients and hubs (Leafs).
 type byKind struct {
 	Clients  uint64 `json:"clients"`
 	Routes   uint64 `json:"routes"`
@@ -129,8 +129,7 @@ func (m *Monitor) Varz() *Varz {
 	v.Mem, v.CPU = m.usage.measure()
 	v.Requests = m.requests()
 	v.JetStream = m.jetStream()
-	v.InClientMsgs, v.InClientBytes, v.OutClientMsgs, v.OutClientBytes = v.InMsgs, v.InBytes, v.OutMsgs, v.OutBytes
-	v.SlowConsumerStats.Clients, v.StaleStats.Clients = uint64(v.SlowConsumers), uint64(v.StaleConnections)
+	v.Leaf = m.leafVarz()
 	return v
 }
 
@@ -153,8 +152,7 @@ func Uptime(d time.Duration) string {
 	return text.String()
 }
 
-// Vigil's broker has no routes, gateways and leaf nodes. These answers are empty, but tools ask for
-// them.
+// Vigil's broker has no routes and gateways. These answers are empty, but tools ask for them.
 type (
 	routez struct {
 		ID        string     `json:"server_id"`
@@ -169,12 +167,6 @@ type (
 		Outbound map[string]struct{} `json:"outbound_gateways"`
 		Inbound  map[string]struct{} `json:"inbound_gateways"`
 	}
-	leafz struct {
-		ID       string     `json:"server_id"`
-		Now      time.Time  `json:"now"`
-		NumLeafs int        `json:"leafnodes"`
-		Leafs    []struct{} `json:"leafs"`
-	}
 )
 
 func (m *Monitor) routez() *routez {
@@ -183,8 +175,4 @@ func (m *Monitor) routez() *routez {
 
 func (m *Monitor) gatewayz() *gatewayz {
 	return &gatewayz{m.server.ID, now(), map[string]struct{}{}, map[string]struct{}{}}
-}
-
-func (m *Monitor) leafz() *leafz {
-	return &leafz{ID: m.server.ID, Now: now(), Leafs: []struct{}{}}
 }
