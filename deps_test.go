@@ -64,8 +64,8 @@ var allowed = map[string]struct {
 	},
 	"vigil/broker": {
 		ours: []string{
-			"vigil/auth", "vigil/broker/internal/monitor", "vigil/broker/internal/service", "vigil/heartbeat", "vigil/internal/nkey",
-			"vigil/internal/subject", "vigil/internal/wire",
+			"vigil/broker/internal/monitor", "vigil/broker/internal/service", "vigil/heartbeat", "vigil/internal/nkey", "vigil/internal/subject",
+			"vigil/internal/wire",
 		},
 		reason: "programs embed the broker, so it must not link the clients or modules of others",
 	},
@@ -448,7 +448,7 @@ func TestEmbeddedBroker(t *testing.T) {
 	all := list(t, "-deps", "./broker")
 	served := all["net/http"].Deps
 	for _, dep := range all["vigil/broker"].Deps {
-		own := dep == "vigil/auth" || dep == "vigil/heartbeat" || strings.HasPrefix(dep, "vigil/internal/") || strings.HasPrefix(dep, "vigil/broker/internal/")
+		own := dep == "vigil/heartbeat" || strings.HasPrefix(dep, "vigil/internal/") || strings.HasPrefix(dep, "vigil/broker/internal/")
 		if !own && dep != "net/http" && !slices.Contains(served, dep) && !slices.Contains(allowed, dep) {
 			t.Errorf("vigil/broker links %s", dep)
 		}

@@ -96,7 +96,7 @@ func isLoopSubject(pattern string) bool { return strings.HasPrefix(pattern, loop
 
 // announceLocked informs the hubs that a subscription has begun (n is 1) or ended (-1). So an LS+ is queued
 // before the messages that the subscriber publishes next, and the reply to its request cannot come too early.
-// Of a hub's subscriptions, the other hubs get only those that detect loops.
+// The other hubs get a hub's subscription only if it detects loops.
 func (t *routingTable) announceLocked(s *subscription, n int) {
 	if s.owner.isHub && !isLoopSubject(s.subject()) {
 		return

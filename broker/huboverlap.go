@@ -19,8 +19,8 @@ type overlapCheck struct {
 // storedSubject is a subject of a local stream.
 type storedSubject struct{ stream, subject string }
 
-// checkOverlap asks the hub's JetStream which of its streams have the subjects of local streams. If it cannot be
-// asked, checkOverlap reports the subjects that the hub subscribes to.
+// checkOverlap asks the hub's JetStream which of its streams have the subjects of local streams. If that is
+// not possible, checkOverlap reports the subjects that the hub subscribes to.
 func (h *hub) checkOverlap() {
 	inbox := "_INBOX." + h.broker.info.ServerID + "."
 	api := []byte("$JS." + h.info.Domain + ".API.STREAM.NAMES")

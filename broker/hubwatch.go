@@ -63,7 +63,7 @@ type hubCheck struct {
 // progressInterval is how often TCP's progress is read while a PING waits behind other output.
 const progressInterval = 100 * time.Millisecond
 
-// step returns what to do now, and when to call it again.
+// step returns the action for now, and the time of the next step.
 func (c *hubCheck) step(now time.Time, a hubActivity) (action heartbeat.Action, next time.Time) {
 	c.detector.Heard(a.lastRead)
 	if a.lastRead.After(c.pinged) {

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
-
-	"vigil/auth"
 )
 
 // leaf keeps the broker connected to the hub of one LeafRemote. The parts are:
@@ -60,7 +58,7 @@ func (b *Broker) updateLeaves(remotes []LeafRemote) {
 	next := make([]*leaf, len(remotes))
 	for _, l := range b.allLeaves() {
 		i := slices.IndexFunc(remotes, func(r LeafRemote) bool { return r.sameSettings(l.remote.Load()) })
-		if i >= 0 && l.keepsLogin(remotes[i].Auth) {
+		if i >= 0 && l.keepsLogin(&remotes[i]) {
 			l.remote.Store(&remotes[i])
 			next[i] = l
 			continue
@@ -93,16 +91,14 @@ func (b *Broker) hubs() (hubs []*hub) {
 	return hubs
 }
 
-// keepsLogin reports whether method gives the login of the current connection. It also returns true if
-// there is no connection, or if method fails: the leaf could not connect again.
-func (l *leaf) keepsLogin(method auth.Method) bool {
+// keepsLogin reports whether remote gives the login of the current connection. It also returns true if
+// there is no connection, or if remote.Login fails: the leaf could not connect again.
+func (l *leaf) keepsLogin(remote *LeafRemote) bool {
 	h := l.hub.Load()
 	if h == nil {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(l.broker.lifetime, l.remote.Load().detectionTime())
-	defer cancel()
-	login, err := hubLogin(ctx, method, h.addr.url.User, h.info.Nonce)
+	login, err := remote.login(l.broker.lifetime, h.addr.url.User, h.info.Nonce)
 	return err != nil || login == h.sentLogin
 }
 
@@ -141,7 +137,7 @@ func (l *leaf) run(ctx context.Context) {
 			}
 		}
 		all := slices.Concat(l.configured, l.announced)
-		address = all[(slices.IndexFunc(all, func(a hubAddress) bool { return a.url.Host == address.url.Host })+1)%len(all)]
+		address = all[(slices.IndexFunc(all, address.equal)+1)%len(all)]
 		var wait time.Duration
 		if failures++; errors.Is(err, errLoop) || errors.Is(err, errHubPermissions) {
 			wait = leafRetryRefused

@@ -276,7 +276,7 @@ func TestLeafAccounts(t *testing.T) {
 func TestLeafQueueGroupWithSuspectMembers(t *testing.T) {
 	hub := startHub(t, "", "")
 	cfg := leafConfig(t, hub.remote("", ""))
-	cfg.PingInterval, cfg.PingMax = 20*time.Millisecond, int(patience/(20*time.Millisecond))
+	cfg.PingInterval, cfg.PingMax = 50*time.Millisecond, 1000
 	b, _ := startLeaf(t, cfg)
 	p := newLeafPair(t, b.URL(), hub.ClientURL())
 	silent := dialRaw(t, b.Addr().String())

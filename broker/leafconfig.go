@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -9,7 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"vigil/auth"
 	"vigil/heartbeat"
 	"vigil/internal/subject"
 )
@@ -23,8 +23,9 @@ type LeafRemote struct {
 	URLs []string
 	// Account is the broker's own account. "" is [GlobalAccount]. It cannot be the system account.
 	Account string
-	// Auth, if set, returns the login for each attempt, for example [auth.Credentials].
-	Auth auth.Method
+	// Login, if set, returns the login for each attempt, like a Method of package vigil/auth. nonce is the
+	// string to sign. Its errors are logged. It may be called concurrently.
+	Login func(ctx context.Context, nonce string) (LeafLogin, error)
 	// TLS, if set, requires TLS. Without it, the broker uses TLS if the hub or the URL requires it, and
 	// trusts the CAs of the system.
 	TLS *tls.Config
@@ -41,6 +42,16 @@ type LeafRemote struct {
 	DetectionTime time.Duration
 }
 
+// LeafLogin is the login of a leaf node at its hub. Set only the fields that the hub needs.
+type LeafLogin struct {
+	User      string `json:"user,omitempty"`
+	Password  string `json:"pass,omitempty"`
+	Token     string `json:"auth_token,omitempty"`
+	NKey      string `json:"nkey,omitempty"` // the public key
+	JWT       string `json:"jwt,omitempty"`
+	Signature string `json:"sig,omitempty"` // of the nonce, base64url without padding
+}
+
 // leafPorts has the default port for each scheme of LeafRemote.URLs.
 var leafPorts = map[string]string{"nats-leaf": "7422", "leaf": "7422", "nats": "7422", "tls": "7422", "ws": "80", "wss": "443"}
 
@@ -49,6 +60,8 @@ type hubAddress struct {
 	url     *url.URL // with a port
 	tlsName string   // the name that the hub's certificate must have
 }
+
+func (a hubAddress) equal(other hubAddress) bool { return a.url.String() == other.url.String() }
 
 func (a hubAddress) isWebSocket() bool { return a.url.Scheme == "ws" || a.url.Scheme == "wss" }
 
@@ -68,7 +81,9 @@ func (r *LeafRemote) addresses() ([]hubAddress, error) {
 		if a.isWebSocket() && r.WebSocket == nil {
 			return nil, fmt.Errorf("URL %d: the scheme %s needs the field WebSocket", i+1, u.Scheme)
 		}
-		list = append(list, a)
+		if !slices.ContainsFunc(list, a.equal) {
+			list = append(list, a)
+		}
 	}
 	return list, nil
 }

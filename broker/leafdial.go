@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"vigil/auth"
 	"vigil/internal/wire"
 )
 
@@ -37,7 +36,7 @@ type hubInfo struct {
 
 // leafConnect is the CONNECT of a leaf node. It must have no "lang": the hub would take the leaf for a client.
 type leafConnect struct {
-	leafLogin
+	LeafLogin
 	Version  string `json:"version"`
 	ServerID string `json:"server_id"`
 	Name     string `json:"name"`
@@ -50,23 +49,14 @@ type leafConnect struct {
 	DenyImports []string `json:"deny_pub,omitempty"`
 }
 
-type leafLogin struct {
-	User      string `json:"user,omitempty"`
-	Password  string `json:"pass,omitempty"`
-	Token     string `json:"auth_token,omitempty"`
-	NKey      string `json:"nkey,omitempty"`
-	JWT       string `json:"jwt,omitempty"`
-	Signature string `json:"sig,omitempty"`
-}
-
-// hubLogin returns the login from method and from the user of a URL. Both may be nil.
-func hubLogin(ctx context.Context, method auth.Method, user *url.Userinfo, nonce string) (login leafLogin, err error) {
-	if method != nil {
-		id, err := method(ctx, nonce)
-		if err != nil {
+// login returns the login from r.Login and from the user of a URL, which may be nil.
+func (r *LeafRemote) login(ctx context.Context, user *url.Userinfo, nonce string) (login LeafLogin, err error) {
+	ctx, cancel := context.WithTimeout(ctx, r.detectionTime())
+	defer cancel()
+	if r.Login != nil {
+		if login, err = r.Login(ctx, nonce); err != nil {
 			return login, err
 		}
-		login = leafLogin{id.User, id.Password, id.Token, id.NKey, id.JWT, id.Signature}
 	}
 	if user != nil {
 		var hasPassword bool
@@ -85,7 +75,7 @@ type hubHandshake struct {
 	stream    net.Conn // raw, or TLS and WebSocket on top of it
 	encrypted bool
 	info      hubInfo
-	sentLogin leafLogin
+	sentLogin LeafLogin
 	unread    []byte // received after the last INFO
 }
 
@@ -159,7 +149,7 @@ func (s *hubHandshake) encrypt(remote *LeafRemote) error {
 	}
 	conn := tls.Client(s.raw, cfg)
 	s.stream, s.encrypted = conn, true
-	// What has arrived in plain text could be forged. The hub repeats its addresses after the login.
+	// The data before the handshake could be forged. The hub repeats its addresses after the login.
 	s.unread, s.info.LeafURLs = nil, nil
 	s.beginStep(remote)
 	if err := conn.Handshake(); err != nil {
@@ -170,14 +160,12 @@ func (s *hubHandshake) encrypt(remote *LeafRemote) error {
 
 // logIn sends CONNECT, and waits for the INFO that confirms it.
 func (s *hubHandshake) logIn(ctx context.Context, remote *LeafRemote, own *wire.InfoLine) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, remote.detectionTime())
-	defer cancel()
 	nonce := s.info.Nonce
-	if s.sentLogin, err = hubLogin(ctx, remote.Auth, s.addr.url.User, nonce); err != nil {
+	if s.sentLogin, err = remote.login(ctx, s.addr.url.User, nonce); err != nil {
 		return fmt.Errorf("login: %w", err)
 	}
 	connect, _ := json.Marshal(leafConnect{ // cannot fail with these types
-		leafLogin: s.sentLogin, Version: Version, ServerID: own.ServerID, Name: own.ServerName, Cluster: own.ServerName,
+		LeafLogin: s.sentLogin, Version: Version, ServerID: own.ServerID, Name: own.ServerName, Cluster: own.ServerName,
 		Account: remote.account(), Headers: true, JetStream: own.JetStream, Domain: own.Domain, DenyImports: remote.DenyImports,
 	})
 	s.beginStep(remote)

@@ -2,6 +2,7 @@ package broker_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -73,17 +74,12 @@ func TestLeafStreams(t *testing.T) {
 	}
 
 	p.sync()
+	leafz, err := p.server.Leafz(&server.LeafzOptions{Subscriptions: true})
+	check(t, err)
 	for subject, want := range map[string]bool{
 		"$JS.ACK.EDGE.worker.1.1.1.1.0": true, "$JS.ACK.EDGE.other.1.1.1.1.0": false, "$JS.FC.OTHER.c.1": false, "$JS.API.STREAM.INFO.X": false,
 	} {
-		subsz, err := p.server.Subsz(&server.SubszOptions{Subscriptions: true, Account: broker.GlobalAccount, Test: subject})
-		check(t, err)
-		leafz, err := p.server.Leafz(nil)
-		check(t, err)
-		announced := false
-		for _, sub := range subsz.Subs {
-			announced = announced || sub.Cid == leafz.Leafs[0].ID
-		}
+		announced := slices.ContainsFunc(leafz.Leafs[0].Subs, func(pattern string) bool { return server.SubjectsCollide(pattern, subject) })
 		if announced != want {
 			t.Errorf("the leaf has announced %s: %v, want %v", subject, announced, want)
 		}

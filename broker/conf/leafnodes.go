@@ -42,13 +42,16 @@ func (r *reader) leafRemote(in item) broker.LeafRemote {
 	remote := broker.LeafRemote{WebSocket: websocket.Upgrade}
 	// login sets the method, after a first use of it has shown that it can sign.
 	login := func(i item, method auth.Method) {
-		if remote.Auth != nil {
+		if remote.Login != nil {
 			r.errorf(i, "want either credentials or nkey")
 		}
 		if _, err := method(context.Background(), "nonce"); err != nil {
 			r.errorf(i, "%v", err)
 		}
-		remote.Auth = method
+		remote.Login = func(ctx context.Context, nonce string) (broker.LeafLogin, error) {
+			id, err := method(ctx, nonce)
+			return broker.LeafLogin{NKey: id.NKey, JWT: id.JWT, Signature: id.Signature}, err
+		}
 	}
 	r.readMap(in, keys{
 		{names: "urls url", read: func(r *reader, i item) { remote.URLs = append(remote.URLs, r.texts(i)...) }},
