@@ -429,14 +429,13 @@ func (b *Broker) Shutdown(ctx context.Context) error {
 		if b.monitorServer != nil {
 			b.monitorServer.Stop()
 		}
-		for _, c := range b.snapshot() {
-			c.close(serverShutdown)
-		}
+		closeLate := b.closeClients()
 		b.log.Info("broker stopped")
 		// This goroutine ends when all clients and the other goroutines have ended. They will
 		// end, because their connections are closed.
 		go func() {
 			b.clientWG.Wait()
+			closeLate.Stop()
 			b.stopPolling()
 			b.wg.Wait()
 			b.closePoller()
@@ -449,6 +448,26 @@ func (b *Broker) Shutdown(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("broker: shutdown: %w", ctx.Err())
 	}
+}
+
+// lastEventTime is how long Shutdown lets a client of the system account read the last events.
+const lastEventTime = 500 * time.Millisecond
+
+// closeClients closes all connections. Those of the system account first get their queued output,
+// which has the SHUTDOWN event. The returned timer closes them if that takes too long.
+func (b *Broker) closeClients() *time.Timer {
+	for _, c := range b.snapshot() {
+		if !c.rejected && c.identity.Load().routes.account == b.cfg().SystemAccount {
+			c.closeAfterOutput(serverShutdown)
+		} else {
+			c.close(serverShutdown)
+		}
+	}
+	return time.AfterFunc(lastEventTime, func() {
+		for _, c := range b.snapshot() {
+			c.close(serverShutdown)
+		}
+	})
 }
 
 // stopListening closes the listeners for clients. Calls after the first one do nothing.

@@ -82,6 +82,9 @@ type loadedAccount struct {
 // its definition may have changed without a [Registrar], for example in a file.
 const maxAccountAge = time.Second
 
+// retryLoadAfter is the time after which the broker tries again to load an account that will change.
+const retryLoadAfter = 5 * time.Second
+
 // loadAccount loads the account of a client that logs in, so that its streams are ready for the client's
 // first request.
 func (c *client) loadAccount(s *settings, name string) {
@@ -155,6 +158,9 @@ func (b *Broker) loadLocked(name string) []Import {
 			account = current
 		case !errors.Is(err, ErrAccountExpired):
 			b.log.Warn("cannot load an account: its rules and streams stay as they are", "account", name, "error", err)
+			if timer := found.byName[name].timer; timer != nil { // an import must still end
+				timer.Reset(retryLoadAfter)
+			}
 			return nil
 		}
 	}

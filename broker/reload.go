@@ -78,7 +78,10 @@ func (c Config) isEmpty() bool {
 func (b *Broker) reauthorizeAll() {
 	b.reloading.Lock()
 	defer b.reloading.Unlock()
-	b.reauthorizeLocked(b.settings.Load())
+	// A client that is logging in repeats its login if the pointer has changed, see client.login.
+	s := *b.settings.Load()
+	b.settings.Store(&s)
+	b.reauthorizeLocked(&s)
 }
 
 // reauthorizeLocked authenticates all clients with the logins of s. The caller holds b.reloading.
