@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"math"
 	"strings"
+	"sync"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
@@ -16,12 +17,16 @@ const flagsOffset = 13
 
 // filter is one nftables chain in a namespace. Its rules drop or reject packets, and count them. Each rule
 // has a tag, by which it can be found again. A tag is a path such as "p2-/drop/all": a call for "p2-/drop"
-// also affects the rules below it. Rules with the same tag must not be changed concurrently.
+// also affects the rules below it.
 type filter struct {
 	// Fixed after construction.
 	ns    netns.NsHandle // not closed by the filter
 	table *nftables.Table
 	chain *nftables.Chain
+
+	// mu is held while rules are listed or changed. The kernel sends a long list in parts, and skips rules if earlier
+	// ones are removed meanwhile.
+	mu sync.Mutex
 }
 
 // newFilter returns a filter that accepts packets by default. Call create to create it in the
@@ -75,6 +80,8 @@ func (f *filter) create(examples ...*nftables.Rule) error {
 // replace removes the rules at and below tag, and adds others, in one transaction. It returns the packet
 // count of the removed rules.
 func (f *filter) replace(tag string, add ...*nftables.Rule) (packets uint64, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	c, removed, err := f.rules(tag)
 	if err != nil || len(removed)+len(add) == 0 {
 		return 0, err
@@ -95,11 +102,14 @@ func (f *filter) replace(tag string, add ...*nftables.Rule) (packets uint64, err
 
 // count returns the packet count of the rules at and below tag.
 func (f *filter) count(tag string) (packets uint64, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	_, rules, err := f.rules(tag)
 	return sum(rules), err
 }
 
-// rules returns the rules at and below tag, with their counters, and a connection to change them.
+// rules returns the rules at and below tag, with their counters, and a connection to change them. The caller
+// must hold f.mu.
 func (f *filter) rules(tag string) (*nftables.Conn, []*nftables.Rule, error) {
 	c, err := f.conn()
 	if err != nil {
