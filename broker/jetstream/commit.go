@@ -98,7 +98,7 @@ func (s *session) handleResult(result commitResult) error {
 func (s *session) finishCommit(result commitResult) {
 	s.committing, s.committingBytes, s.freeOutputs = false, 0, result.out
 	for i, o := range result.out {
-		if cap(o.b) <= maxStepOutput { // larger buffers are left to the garbage collector
+		if cap(o.b) <= 2*maxOutput { // larger buffers are left to the garbage collector
 			o.conn.spareOutput = o.b[:0]
 		}
 		result.out[i] = connOutput{} // must not keep the engine of a removed account in memory

@@ -11,8 +11,8 @@ import (
 
 // When deliverPending has reached one of these limits, it returns, so that other consumers can run.
 const (
-	maxStepOutput = 1 << 20 // bytes
-	maxSkipped    = 5000    // messages that do not match the filter
+	maxStepOutput = 256 << 10 // bytes
+	maxSkipped    = 5000      // messages that do not match the filter
 )
 
 // deliverPending delivers messages while clients can receive some, up to the limits above. It

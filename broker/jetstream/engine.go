@@ -371,8 +371,9 @@ func (e *engine) runConsumer(c *streamConsumer) (next int64) {
 	return next
 }
 
-// maxOutput limits the output that is collected before it is sent, in bytes.
-const maxOutput = 4 << 20
+// maxOutput limits the output that is collected before it is sent, in bytes. The acks of publishers
+// wait behind it.
+const maxOutput = 512 << 10
 
 // runTimers runs the timers that are due, and returns the time of the next one.
 func (e *engine) runTimers() (next int64) {
