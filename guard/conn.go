@@ -71,6 +71,7 @@ type conn struct {
 	promise   heartbeat.Promise
 	evidence  heartbeat.Evidence
 
+	numPongs        int
 	receivedAtPongs [2]int64 // Activity.Received at the last two PONGs, the older first
 }
 

@@ -93,7 +93,7 @@ func (g *guard) checkLogin(o *nats.Options) {
 
 // checkLogin sets UserJWT, so nats.go refuses a later nats.Nkey. It does that before it calls any code of the guard,
 // and its error names a callback that the program has never set. Only the error itself can carry the remedy.
-// Comparisons with nats.ErrNkeyAndUser work as before.
+// errors.Is still finds the original error.
 func init() {
 	nats.ErrNkeyAndUser = fmt.Errorf("%w; if nats.Nkey comes after guard.Option, make guard.Option the last option", nats.ErrNkeyAndUser)
 }

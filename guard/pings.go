@@ -36,13 +36,15 @@ func (c *conn) sendPing() {
 
 // mayHaveNewServers is called after each PONG. It reports whether an INFO may have changed nats.go's list of servers:
 // that takes more bytes than a PONG has. It looks back two PONGs, because nats.go may not have parsed an INFO yet that
-// it has read together with the last one.
+// it has read together with the last one. The program can also change the list, with SetServerPool, so every fourth
+// PONG counts.
 func (c *conn) mayHaveNewServers() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	received, before := c.Activity.Received.Load(), c.receivedAtPongs[0]
 	c.receivedAtPongs = [2]int64{c.receivedAtPongs[1], received}
-	return received-before > 2*maxPingSize
+	c.numPongs++
+	return received-before > 2*maxPingSize || c.numPongs%4 == 0
 }
 
 // postponeCheck is called after a PONG on an idle connection. If no other PING is unanswered, the watcher has nothing

@@ -23,9 +23,9 @@ type Subscriber interface {
 //   - The subscriptions of sub receive the Publisher's messages, unless its Config has NoEcho.
 //
 // Replies do not wait for handlers, so a handler may call Request and Store. If the queue of a subscription is full,
-// replies are delayed by up to 200 ms. With the option Block they could be delayed for much longer. So From returns
-// an error if a subscription has this option, and later subscriptions cannot have it. From also returns an error if it
-// was called for sub before.
+// replies are delayed by up to 150 ms, with the default heartbeat. With the option Block they could be delayed for much
+// longer. So From returns an error if a subscription has this option, and later subscriptions cannot have it. From also
+// returns an error if it was called for sub before.
 //
 // The Publisher has the default Config. For other settings, such as Confirmed or NeedReceiver, use Connect.
 func From(sub Subscriber) (*Publisher, error) {

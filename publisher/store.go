@@ -41,7 +41,8 @@ const (
 //
 // While JetStream is not available, Store tries again until ctx ends, and an EventStoreDelayed has the reason. A
 // cluster may be electing a leader, or the hub of a leaf node may be down. A leaf node that cannot reach the JetStream
-// API answers in the same way if there is no stream, so Store waits in that case, too.
+// API answers in the same way if there is no stream, so a Publisher that has stored nothing yet returns ErrNoStream
+// there after 15 s.
 func (p *Publisher) Store(ctx context.Context, subject string, data []byte) (Stored, error) {
 	return p.StoreMsg(ctx, &Msg{Subject: subject, Data: data})
 }
@@ -120,8 +121,11 @@ func (p *Publisher) noStreamTimeout(ctx context.Context, subject string) (timeou
 		return electionTime, jsapi.ErrAway
 	}
 	if errors.Is(err, ErrNoResponders) {
-		if p.hasStored.Load() || p.client.HasPeers() {
+		switch {
+		case p.hasStored.Load():
 			return noLimit, jsapi.ErrAway
+		case p.client.HasPeers(): // JetStream may be on another server, or on none
+			return electionTime, jsapi.ErrAway
 		}
 		return noStreamAfter, nil
 	}

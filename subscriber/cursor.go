@@ -97,7 +97,7 @@ func (c *cursor) consumerConfig(s *jsapi.Stream, existing *jsapi.Consumer) jsapi
 	c.streamCreated, c.gapUnknown = s.Created, false
 	switch {
 	case existing != nil:
-		if c.nextDelivery == 0 || c.nextDelivery != existing.Delivered.Consumer+1 {
+		if c.byTime || c.nextDelivery == 0 || c.nextDelivery != existing.Delivered.Consumer+1 {
 			c.checkedSeq = existing.Delivered.Stream // other programs have received messages meanwhile
 		}
 		c.countDropped(s)

@@ -53,6 +53,7 @@ func (m *Msg) Clone() *Msg {
 // Message returns m as a publisher.Msg, for PublishMsg, StoreMsg and RequestMsg of a publisher:
 //
 //	m.Subject = "orders.checked"
+//	delete(m.Header, "Nats-Msg-Id") // if the same stream stores both subjects
 //	err := pub.PublishMsg(ctx, m.Message())
 //
 // The result shares Header and Data with m. It keeps the reply subject, so its receiver can respond to the original

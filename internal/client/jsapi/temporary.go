@@ -11,17 +11,19 @@ var ErrAway = errors.New("JetStream has no responders; the server with the strea
 
 // More values of Error.ErrCode.
 const (
-	errIncomplete   = 10004 // not all servers of a cluster have answered
-	errNotAvailable = 10008 // a cluster has no leader
-	errStoreFailed  = 10077 // the description has the reason, for example a limit of the stream
-	errNotReady     = 10163 // the last sequence of a subject is not known yet
+	errIncomplete      = 10004 // not all servers of a cluster have answered
+	errNotAvailable    = 10008 // a cluster has no leader
+	errStoreFailed     = 10077 // the description has the reason, for example a limit of the stream
+	errStreamOffline   = 10118 // the server with the stream is down
+	errConsumerOffline = 10119
+	errNotReady        = 10163 // the last sequence of a subject is not known yet
 )
 
 // IsTemporary reports whether the cause of e will probably end by itself within seconds. The status 503 does not show
 // that: a full stream and a full disk have it, too.
 func IsTemporary(e *Error) bool {
 	switch e.ErrCode {
-	case errIncomplete, errNotAvailable, errNotReady, ErrUnderWay:
+	case errIncomplete, errNotAvailable, errStreamOffline, errConsumerOffline, errNotReady, ErrUnderWay:
 		return true
 	case errStoreFailed:
 		return e.Description == "store is closed" // the server shuts down
