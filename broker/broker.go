@@ -240,6 +240,9 @@ func (b *Broker) infoFor(c *client) *wire.InfoLine {
 			info.Port = port
 		}
 	}
+	if len(s.LeafRemotes) > 0 { // as in nats-server; clients then expect that a stream may be on another server
+		info.Cluster = info.ServerName
+	}
 	s.addLoginInfo(&info, c)
 	if c.connType == TypeWebSocket {
 		info.ConnectURLs = nil // these addresses do not accept WebSocket

@@ -10,9 +10,10 @@ import (
 )
 
 // AccountFinder is a [Login] that also defines accounts, for example by their JWTs. The broker loads an
-// account when a user of it logs in, when another account imports from it, and at the start if it has
-// stored streams. From then on, its rules and streams work even while it has no clients. The broker
-// loads all these accounts again after [Broker.Reload], and when a [Registrar] has changed accounts.
+// account when a user of it logs in, when another account imports from it, when its [LeafRemote]
+// connects, and at the start if it has stored streams. From then on, its rules and streams work even
+// while it has no clients. The broker loads all these accounts again after [Broker.Reload], and when
+// a [Registrar] has changed accounts.
 type AccountFinder interface {
 	Login
 	// FindAccount returns an account. If the account no longer exists, the error must wrap
@@ -145,6 +146,7 @@ func (b *Broker) loadAccounts(names ...string) {
 			}
 		}
 	}
+	b.announceLinks()
 }
 
 // loadLocked loads one account, and returns its imports.

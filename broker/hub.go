@@ -26,6 +26,8 @@ type hub struct {
 	imports, exports hubSubjects
 
 	hubInterest // guarded by routes.mu
+	// linking is held by announceLinks, so that old rules cannot replace newer ones. It is taken before routes.mu.
+	linking sync.Mutex
 	// sinceLastPing counts the bytes of messages to the hub, see pingEveryBytes.
 	sinceLastPing atomic.Int64
 
@@ -187,9 +189,6 @@ func (h *hub) handleOp(op *wire.Op) error {
 func (h *hub) becomeReady() {
 	h.ready = true
 	h.reportConnected()
-	h.announceLinks() // again, because a reload may have missed this connection
-	if !h.leaf.overlapChecked {
-		h.leaf.overlapChecked = true
-		h.checkOverlap()
-	}
+	h.announceLinks() // again, because a change of the rules may have missed this connection
+	h.checkOverlap()
 }

@@ -109,9 +109,19 @@ func (t *routingTable) announceLocked(s *subscription, n int) {
 	}
 }
 
+// mayAnnounce reports whether the hub may get a subscription. The hub closes the connection for a literal subject
+// that its user may not subscribe to, even if all users may receive messages with that subject.
+func (h *hub) mayAnnounce(pattern string) bool {
+	if isLoopSubject(pattern) {
+		return true
+	}
+	permitted := newHubSubjects(h.info.Import, nil)
+	return h.imports.allowsSome(pattern) && (subject.HasWildcard(pattern) || permitted.allowsSome(pattern))
+}
+
 // announce adds n to the number of local subscriptions. The caller holds routes.mu, and calls sendChanges afterwards.
 func (h *hub) announce(key interest, n int) {
-	if !h.imports.allowsSome(key.subject) && !isLoopSubject(key.subject) {
+	if !h.mayAnnounce(key.subject) {
 		return
 	}
 	old := h.announced[key]
@@ -136,9 +146,18 @@ func (h *hub) sendChanges() {
 	}
 }
 
+// announceLinks informs all hubs after the rules of accounts have changed.
+func (b *Broker) announceLinks() {
+	for _, h := range b.hubs() {
+		h.announceLinks()
+	}
+}
+
 // announceLinks announces the subjects that have receivers without a subscription in the account: those of its
 // mappings, those that lead to other accounts, and the replies to requests from other accounts.
 func (h *hub) announceLinks() {
+	h.linking.Lock()
+	defer h.linking.Unlock()
 	t := h.routes
 	var patterns []string
 	if links := t.links.Load(); links != nil {

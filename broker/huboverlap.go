@@ -10,7 +10,7 @@ import (
 )
 
 // overlapCheck finds subjects that streams on both sides store. Each message to such a subject is stored and
-// acknowledged twice. The check runs once for each leaf, when it has first connected.
+// acknowledged twice. The check runs for each connection, because a cluster without a leader cannot answer.
 type overlapCheck struct {
 	inbox []byte                   // the start of the reply subjects
 	asked map[string]storedSubject // by reply subject; the requests without an answer

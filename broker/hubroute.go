@@ -89,15 +89,16 @@ func (r *hubRoute) addQueues(served []string, only []byte) []string {
 	return served
 }
 
-// deliverToHub stages a message for a hub. It returns false if the message is too large for the hub, which
-// would close the connection.
+// deliverToHub stages a message for a hub. It drops a message that is too large for the hub, which would close
+// the connection. It then returns false, except for a participant: after "no responders", a consumer would send
+// the message again at once, without end.
 func (p *publisher) deliverToHub(h *hub, op *wire.Op, to []byte, queues []string) bool {
 	if size := len(op.Content) - len("\r\n"); size > h.info.MaxPayload && h.info.MaxPayload > 0 {
 		if b := h.broker; b.deniedSubjects.allow(maxRefusedLogs, time.Now()) {
 			b.log.Warn("a message is too large for the hub", append(h.logAttrs(),
 				"subject", string(to[:min(len(to), maxInfoText)]), "size", size, "max_payload", h.info.MaxPayload)...)
 		}
-		return false
+		return p.client.participant
 	}
 	s, size := p.memberStage(h.client), wire.LeafMsgSize(op, to, queues)
 	p.reserve(s, size+len(wire.PingLine))

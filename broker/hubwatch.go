@@ -44,7 +44,7 @@ func (s *hubSocket) Write(b []byte) (int, error) {
 type hubActivity struct {
 	lastRead time.Time
 	// acked is the number of bytes that the hub's TCP has acknowledged. queued also includes the bytes that
-	// wait in the kernel and in the outbox.
+	// a new PING cannot overtake: those in the kernel, and the first buffer of the outbox.
 	acked, queued int64
 }
 
@@ -95,11 +95,11 @@ func (h *hub) watchUntil(ended <-chan struct{}) {
 			return
 		case <-timer.C:
 		}
-		written := s.written.Load()
+		first, written := h.out.firstBytes(), s.written.Load()
 		action, next := check.step(time.Now(), hubActivity{
 			lastRead: s.lastReadTime(),
 			acked:    written - unacknowledged(s.tcp),
-			queued:   written + int64(h.out.pendingBytes()),
+			queued:   written + int64(first),
 		})
 		switch action {
 		case heartbeat.Dead:

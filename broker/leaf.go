@@ -35,8 +35,7 @@ type leaf struct {
 	problem atomic.Pointer[string] // the last failure; nil while the leaf is connected
 
 	// Owned by run.
-	announced      []hubAddress
-	overlapChecked bool
+	announced []hubAddress
 }
 
 const (
@@ -137,7 +136,10 @@ func (l *leaf) run(ctx context.Context) {
 			}
 		}
 		all := slices.Concat(l.configured, l.announced)
-		address = all[(slices.IndexFunc(all, address.equal)+1)%len(all)]
+		address = address.next(all)
+		if h != nil && address.url.Host == h.raw.RemoteAddr().String() { // the lost hub, which was reached by its name
+			address = address.next(all)
+		}
 		var wait time.Duration
 		if failures++; errors.Is(err, errLoop) || errors.Is(err, errHubPermissions) {
 			wait = leafRetryRefused

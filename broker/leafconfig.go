@@ -21,7 +21,8 @@ type LeafRemote struct {
 	// without a password is a token. The scheme tls requires TLS, and ws and wss are WebSocket. The
 	// broker tries the URLs in their order, and then the other servers that the hub has announced.
 	URLs []string
-	// Account is the broker's own account. "" is [GlobalAccount]. It cannot be the system account.
+	// Account is the broker's own account. "" is [GlobalAccount]. It cannot be the system account. It
+	// must be set if Config.Login is an [AccountFinder].
 	Account string
 	// Login, if set, returns the login for each attempt, like a Method of package vigil/auth. nonce is the
 	// string to sign. Its errors are logged. It may be called concurrently.
@@ -62,6 +63,11 @@ type hubAddress struct {
 }
 
 func (a hubAddress) equal(other hubAddress) bool { return a.url.String() == other.url.String() }
+
+// next returns the address after a in list, or the first one.
+func (a hubAddress) next(list []hubAddress) hubAddress {
+	return list[(slices.IndexFunc(list, a.equal)+1)%len(list)]
+}
 
 func (a hubAddress) isWebSocket() bool { return a.url.Scheme == "ws" || a.url.Scheme == "wss" }
 
@@ -131,7 +137,10 @@ func (c *Config) validateLeafRemote(r *LeafRemote, earlier []LeafRemote) error {
 	known := name == GlobalAccount || c.Login != nil ||
 		slices.ContainsFunc(c.Accounts, func(a Account) bool { return a.Name == name }) ||
 		slices.ContainsFunc(c.Users, func(u User) bool { return u.Account == name })
+	_, findsAccounts := c.Login.(AccountFinder)
 	switch {
+	case findsAccounts && r.Account == "":
+		return errors.New("want an account: with an operator, it is the account's public key")
 	case name == c.SystemAccount:
 		return fmt.Errorf("not supported: a remote for the system account, %q", name)
 	case !known:

@@ -99,6 +99,9 @@ func (l *leaf) connect(ctx context.Context, address hubAddress) (*hub, error) {
 	}
 	_ = conn.SetDeadline(time.Time{}) // if the connection is closed, the first read fails
 	l.learn(s.info.LeafURLs, address, s.encrypted)
+	if _, ok := l.broker.cfg().Login.(AccountFinder); ok { // the account may have no clients here
+		l.broker.loadAccounts(remote.account())
+	}
 	return newHub(l, remote, s), nil
 }
 

@@ -118,6 +118,16 @@ func (o *outbox) sendFirst(b []byte) {
 	o.queuedLocked()
 }
 
+// firstBytes returns the number of unwritten bytes that sendFirst does not overtake.
+func (o *outbox) firstBytes() int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.queue) == 0 {
+		return 0
+	}
+	return len(o.queue[0]) - o.sent
+}
+
 // prepareLocked must be called before b is queued. If the outbox accepts no more output,
 // prepareLocked frees b, unlocks mu and returns false.
 func (o *outbox) prepareLocked(b []byte) bool {

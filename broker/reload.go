@@ -95,9 +95,7 @@ func (b *Broker) reauthorizeLocked(s *settings) {
 	}
 	closeAccountSurplus(clients)
 	b.reloadAccounts()
-	for _, h := range b.hubs() {
-		h.announceLinks()
-	}
+	b.announceLinks()
 }
 
 // checkUnchanged returns an error if cfg changes a field that cannot change while the broker runs.

@@ -101,8 +101,9 @@ func (r *reader) leafTLS(in item, remote *broker.LeafRemote) {
 				r.warnf(i, "the hub's certificate is not checked, so any server can get the login and the messages")
 			}
 		}},
-		{names: "timeout", unsupported: "the handshake may take 2 s"},
-		{names: "verify verify_and_map verify_cert_and_check_known_urls connection_rate_limit", unsupported: "it is for servers that accept connections"},
+		{names: "timeout", fatal: true, unsupported: "the handshake may take 2 s"},
+		{names: "verify verify_and_map verify_cert_and_check_known_urls connection_rate_limit", fatal: true,
+			unsupported: "it is for servers that accept connections"},
 		{names: "pinned_certs ocsp_peer", fatal: true, unsupported: "the hub's certificate is only checked with ca_file"},
 		{names: "allow_insecure_cipher_suites", fatal: true, unsupported: "the connection to the hub uses only secure cipher suites"},
 		{names: "certs certificates cert_store cert_match cert_match_by cert_match_skip_invalid ca_certs_match", fatal: true,

@@ -97,6 +97,8 @@ func TestWrongFiles(t *testing.T) {
 		{"* leafnodes { port: 7422 }", "leafnodes.port: not supported"},
 		{`* leafnodes { remotes [{url: "leaf://h", hub: true}] }`, "leafnodes.remotes.hub: not supported"},
 		{`* leafnodes { remotes [{url: "http://a:` + secret + `@h"}] }`, ":1: leafnodes.remotes: remote 1: URL 1: want a URL such as"},
+		{`* leafnodes { remotes [{url: "leaf://h", tls {timeout: 5}}] }`, "leafnodes.remotes.tls.timeout: not supported"},
+		{`* leafnodes { remotes [{url: "leaf://h", tls {verify: true}}] }`, "leafnodes.remotes.tls.verify: not supported"},
 		{`* leafnodes { remotes [{url: "leaf://h", account: A}] }`, `remote 1: there is no account "A"`},
 		{`* leafnodes { remotes [{url: "leaf://h", account: "$SYS"}] }`, "not supported: a remote for the system account"},
 		{`* leafnodes { remotes [{url: "leaf://h", nkey: "` + secret + `"}] }`, ":1: leafnodes.remotes.nkey: "},

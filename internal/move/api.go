@@ -29,6 +29,7 @@ const (
 	errUnavailable  = 10008 // the cluster has no leader
 	errNoMessage    = 10037
 	errNotClustered = 10074 // a single server cannot have replicas
+	errInvalidReset = 10204
 )
 
 // api is the JetStream API of the broker or the cluster.

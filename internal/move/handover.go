@@ -90,7 +90,11 @@ func (m *mover) moveConsumer(ctx context.Context, c *Consumer, next uint64) erro
 // startConsumer gives the cluster's paused copy of c its position, and ends the pause.
 func (m *mover) startConsumer(ctx context.Context, c *Consumer, next uint64) error {
 	if c.needsReset(next) {
-		if err := m.cluster.call(ctx, m.consumerSubject("RESET", c.Name), fields{"seq": next}, nil); err != nil {
+		err := m.cluster.call(ctx, m.consumerSubject("RESET", c.Name), fields{"seq": next}, nil)
+		// The cluster refuses a sequence before the first message since the start time. That happens if the message
+		// at next has expired. The new consumer then already starts at the right message.
+		startsLater := c.Config.DeliverPolicy == jsapi.DeliverTime && hasCode(err, errInvalidReset)
+		if err != nil && !startsLater {
 			return err
 		}
 	}

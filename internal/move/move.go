@@ -174,6 +174,8 @@ func (m *mover) createMirror(ctx context.Context) error {
 
 // catchUp waits until the mirror gets new messages soon after they are stored.
 func (m *mover) catchUp(ctx context.Context) error {
+	m.printf("not checked: deny_exports and the remote's login must allow %s, or publishers at the broker fail after the move",
+		strings.Join(m.config.Subjects, ", "))
 	m.printf("copying %d messages", m.origin.State.Messages)
 	for rounds := (CatchUp{MaxPause: m.MaxPause}); ; {
 		start := time.Now()

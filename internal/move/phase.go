@@ -29,7 +29,7 @@ func PhaseOf(origin, target *Stream) (Phase, error) {
 		return Done, nil
 	case origin == nil:
 		return 0, errors.New("the broker has no such stream; 'nats stream ls --all' lists the streams. The stream of a key-value bucket is KV_BUCKET, that of an object store OBJ_BUCKET")
-	case origin.closed() && origin.Config.Sealed && target == nil:
+	case origin.closed() && origin.Config.Sealed && (target == nil || target.Config.Metadata[originKey] != origin.id()):
 		return 0, errors.New("the stream was moved earlier, but this cluster and account do not have it; check --to and its login")
 	case origin.closed() && origin.Config.Sealed:
 		return Done, nil

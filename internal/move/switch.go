@@ -30,7 +30,9 @@ func (m *mover) switchSubjects(ctx context.Context) error {
 	}
 	mirror, differed, err := m.awaitLastMessages(ctx)
 	switch {
-	case err != nil && earlierRun && !differed: // if they had differed, the earlier run would have sent no request
+	case err != nil && earlierRun && (!differed || !m.isMirror(ctx)):
+		// The earlier run sent no request if the mirror differed. But the streams also differ if that request has
+		// just taken effect, and the cluster stores new messages.
 		return stillClosed(err)
 	case errors.Is(err, ErrCounts):
 		return m.reopen(ctx, fmt.Errorf("%w. A mirror keeps messages that are deleted or purged during the move; delete the mirror in the cluster", err))
