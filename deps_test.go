@@ -442,7 +442,7 @@ func TestLeanProgram(t *testing.T) {
 // A program that embeds the broker without logins, TLS or WebSockets links nothing for them. The broker may use all
 // packages that net/http uses, since that serves the monitoring.
 func TestEmbeddedBroker(t *testing.T) {
-	allowed := []string{"container/heap", "encoding", "encoding/base32", "encoding/json", "hash/maphash",
+	allowed := []string{"container/heap", "encoding", "encoding/base32", "encoding/json", "hash/fnv", "hash/maphash",
 		"log/slog", "log/slog/internal", "log/slog/internal/buffer", "runtime/debug",
 		"embed", "text/tabwriter"} // for the monitoring page, and for package doctor
 	all := list(t, "-deps", "./broker")

@@ -102,8 +102,11 @@ func (r *testEngine) advance(d time.Duration) (sent []string) {
 // run runs the engine and returns the messages that it sends: "<receiver>: <text> reply <subject>".
 func (r *testEngine) run() (sent []string) {
 	r.t.Helper()
+	var out []byte
 	for turns := 0; ; turns++ {
-		if r.next = r.engine.runTimers(); r.next > r.engine.now+1 {
+		r.next = r.engine.runTimers()
+		out, r.engine.out.b = append(out, r.engine.out.b...), nil // timers wait while there is much output
+		if r.next > r.engine.now+1 {
 			break
 		}
 		if r.engine.now++; turns > 1000 {
@@ -111,7 +114,7 @@ func (r *testEngine) run() (sent []string) {
 		}
 	}
 	parser := wire.Parser{Side: wire.FromParticipant}
-	for b := r.engine.out.b; len(b) > 0; {
+	for b := out; len(b) > 0; {
 		var op wire.Op
 		n, err := parser.Next(b, &op)
 		if err != nil || n == 0 {
@@ -130,7 +133,6 @@ func (r *testEngine) run() (sent []string) {
 		}
 		sent = append(sent, string(op.SID)+": "+text)
 	}
-	r.engine.out.b = nil
 	return sent
 }
 

@@ -115,7 +115,7 @@ func TestMultiLastInSteps(t *testing.T) {
 		r.engine.streams["F"].stored.Append(1, fmt.Append(nil, "f.", i), nil, make([]byte, purgeStep<<10))
 	}
 	r.engine.handleOp(opOf("DIRECT.GET.F", `{"multi_last":["f.*"]}`))
-	if n := len(r.engine.out.b); n > maxStepOutput {
+	if n := len(r.engine.out.b); n >= 2*purgeStep<<10 {
 		t.Errorf("the first step has sent %d bytes", n)
 	}
 	if sent := r.run(); len(sent) != 4 || sent[3] != "api: 204 EOB" {

@@ -49,6 +49,7 @@ func TestMovePhases(t *testing.T) {
 		{"closed", "mirror", move.Switching, ""},
 		{"closed", "switched", move.Switched, ""},
 		{"sealed", "switched", move.Done, ""},
+		{"sealed", "foreign", 0, "check --to"},
 		{"none", "switched", move.Done, ""},
 		{"none", "mirror", 0, "no such stream"},
 		{"none", "none", 0, "no such stream"},
