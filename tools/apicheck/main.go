@@ -32,6 +32,8 @@ var commits = []string{"0c96b1b", "d021b59"}
 
 // accepted has the changes that apidiff reports although they break no program. Give the reason for each in a comment.
 var accepted = []string{
+	// Access is the parameter of Participant.Join. Its package is internal, so programs cannot declare that method.
+	"internal Access.In: removed",
 	// Tail is now an alias of its function type. As before, values of the two types can be assigned to each other.
 	"Heartbeat.Tail: changed from Heartbeat.Tail to func(time.Duration) float64",
 	"Heartbeat.Cantelli: changed from func(float64, time.Duration, time.Duration) Heartbeat.Tail to func(float64, time.Duration, time.Duration) func(time.Duration) float64",
