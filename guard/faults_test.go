@@ -372,11 +372,23 @@ func TestGivesUp(t *testing.T) {
 // continues to reconnect.
 func TestUserMissing(t *testing.T) {
 	t.Parallel()
+	t.Run("MaxReconnects before the guard", func(t *testing.T) { testUserMissing(t, nats.MaxReconnects(-1), nil) })
+	t.Run("MaxReconnects after the guard", func(t *testing.T) { testUserMissing(t, nil, nats.MaxReconnects(-1)) })
+}
+
+// testUserMissing puts one option before guard.Option and one after it. nats.go ignores nil.
+func testUserMissing(t *testing.T, before, after nats.Option) {
+	t.Parallel()
 	all := broker.Config{Port: broker.RandomPort, Users: []broker.User{
 		{Name: "ops", Proof: broker.Password("p")}, {Name: "app", Proof: broker.Password("p")}}}
 	b := must[*broker.Broker](t)(broker.Start(all))
 	defer b.Shutdown(context.Background())
-	_, r := connectWith(t, b.URL(), guard.Config{Heartbeat: never}, nats.UserInfo("app", "p"), nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
+	r := newRecord(t)
+	nc := must[*nats.Conn](t)(natsConnect(b.URL(), nats.UserInfo("app", "p"), nats.ReconnectWait(50*time.Millisecond),
+		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}),
+		before, guard.Option(guard.Config{Heartbeat: never, OnEvent: r.add}), after))
+	defer r.await(connection.EventClosed, 1)
+	defer nc.Close()
 	r.await(connection.EventConnected, 1)
 	without := all
 	without.Users = all.Users[:1]

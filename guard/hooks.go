@@ -48,9 +48,7 @@ func (g *guard) hook(o *nats.Options) error {
 		}
 	}).call
 	g.checkLogin(o)
-	if o.MaxReconnect < 0 { // no limit: also try again if the server does not know the user for a while
-		o.IgnoreAuthErrorAbort = true
-	}
+	continueAfterRefusals(o)
 	// The guard sends PINGs sooner. With a short interval, nats.go itself would close slow connections as stale.
 	if o.PingInterval > 0 {
 		o.PingInterval = max(o.PingInterval, nats.DefaultPingInterval)
@@ -118,6 +116,14 @@ func (g *guard) checkHooks() error {
 	return nil
 }
 
+// continueAfterRefusals makes a connection without a limit of reconnects also try again if the server refuses its
+// login. The server may not know the user for a while.
+func continueAfterRefusals(o *nats.Options) {
+	if o.MaxReconnect < 0 && !o.IgnoreAuthErrorAbort {
+		o.IgnoreAuthErrorAbort = true
+	}
+}
+
 // inProcess is the address of nats.InProcessServer, and its name in events.
 const inProcess = "in process"
 
@@ -158,6 +164,11 @@ func (g *guard) dial(network, address string) (net.Conn, error) {
 	if g.isUsedTwice() {
 		return nil, errors.New("guard: these nats.Options already guard another connection; make new ones, with another guard.Option, for each Connect")
 	}
+	g.mu.Lock()
+	if g.nc != nil { // nats.MaxReconnects may come after guard.Option. nats.go holds its lock while it dials.
+		continueAfterRefusals(&g.nc.Opts)
+	}
+	g.mu.Unlock()
 	if next := g.takeCandidate(address); next != nil { // the guard has already connected to this server
 		c := newConn(g, next.conn, eventName(next.address))
 		c.readAhead = next.info
