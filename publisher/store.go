@@ -81,7 +81,7 @@ func (p *Publisher) StoreMsg(ctx context.Context, m *Msg) (Stored, error) {
 				p.reportDelay(m.Subject, last)
 			}
 			if time.Since(noStreamSince) >= timeout {
-				return Stored{}, fmt.Errorf("publisher: store %s: %w; add one, for example: nats stream add NAME --subjects '%s'", m.Subject, ErrNoStream, m.Subject)
+				return Stored{}, errNoStreamFor(m.Subject, why)
 			}
 		case errors.Is(err, context.DeadlineExceeded):
 			// There may be a stream after all, so the wait for ErrNoStream starts again.
@@ -94,6 +94,16 @@ func (p *Publisher) StoreMsg(ctx context.Context, m *Msg) (Stored, error) {
 		case <-ctx.Done():
 		}
 	}
+}
+
+// errNoStreamFor returns the error of Store for a subject without a stream. If why is set, JetStream did not answer, so
+// a stream may exist after all.
+func errNoStreamFor(subject string, why error) error {
+	err := fmt.Errorf("publisher: store %s: %w; add one, for example: nats stream add NAME --subjects '%s'", subject, ErrNoStream, subject)
+	if why != nil {
+		return fmt.Errorf("%w. If the stream exists: %w", err, why)
+	}
+	return err
 }
 
 // reportDelay emits an EventStoreDelayed, unless there was one in this second. Thousands of calls may wait together.
