@@ -16,15 +16,13 @@ import (
 	"time"
 
 	"vigil/broker/internal/monitor"
+	"vigil/broker/internal/service"
 	"vigil/internal/wire"
 )
 
 // Version is the version that the broker reports to clients in INFO. Clients derive from it which
 // features the server has. So it is the version of the nats-server with the same core protocol.
 const Version = "2.15.2"
-
-// apiLevel is the level of that version's JetStream API.
-const apiLevel = 5
 
 // Broker is a running broker. Its methods may be called concurrently.
 type Broker struct {
@@ -212,7 +210,7 @@ func (b *Broker) newInfo() wire.InfoLine {
 		ServerName:     orDefault(b.cfg().Name, id),
 		Version:        Version,
 		Proto:          1,
-		APILevel:       apiLevel,
+		APILevel:       service.APILevel,
 		Go:             runtime.Version(),
 		Host:           b.cfg().Host,
 		Port:           b.cfg().Port,

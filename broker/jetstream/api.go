@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"vigil/broker/internal/service"
 	"vigil/internal/wire"
 )
 
@@ -73,15 +74,10 @@ const apiPrefix = "$JS.API."
 // answerAfter. No answer is equal to this pointer.
 var answersLater any = new(byte)
 
-// apiLevel is the API level of nats-server 2.15. Clients check the level before they use a newer
-// feature. Vigil does not have all features of this level: a request for a missing one gets an
-// error that names it.
-const apiLevel = 5
-
 // hasLevel reports whether the API has the level that a client requires.
 func hasLevel(text string) bool {
 	level, err := strconv.Atoi(text)
-	return err == nil && level <= apiLevel
+	return err == nil && level <= service.APILevel
 }
 
 // domainPrefix returns the prefix that replaces apiPrefix if a client names the domain, such as
@@ -301,7 +297,7 @@ func (e *engine) accountInfo(*apiRequest) (any, *apiError) {
 // info returns how much the streams of the account use, and their limits.
 func (e *engine) info() accountInfo {
 	info := accountInfo{responseHead: newHead("account_info"), tierInfo: tierInfo{Limits: e.account.limits()},
-		Domain: e.domain, API: apiStats{Level: apiLevel, Total: e.requests, Errors: e.errors}}
+		Domain: e.domain, API: apiStats{Level: service.APILevel, Total: e.requests, Errors: e.errors}}
 	for _, s := range e.streams {
 		bytes := s.stored.State().Bytes
 		reserved := uint64(max(s.config.MaxBytes, 0))

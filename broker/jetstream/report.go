@@ -43,7 +43,7 @@ func (s *session) report(q service.StreamQuery) *service.StreamReport {
 	cfg, limit := &s.service.cfg, s.shared.usageLimit
 	r := &service.StreamReport{Total: len(s.conns), Config: service.StreamsConfig{
 		MaxMemory: limit.memory, MaxDisk: limit.disk, Dir: cfg.Dir, SyncAlways: true, Domain: cfg.Domain}}
-	r.DiskFree, r.API.Level = -1, apiLevel
+	r.DiskFree, r.API.Level = -1, service.APILevel
 	s.measureDisk(time.Now())
 	if g := &s.service.diskGuard; s.shared.disk != nil && g.disk.Size > 0 {
 		if r.DiskFree = max(g.usable, 0); g.full() { // new messages are refused

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"vigil/broker"
+	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
 	"vigil/internal/subject"
 )
@@ -169,7 +170,7 @@ func (c streamConfig) withLevels() streamConfig {
 	case c.AllowMsgTTL:
 		required = 1
 	}
-	metadata := map[string]string{"_nats.ver": broker.Version, "_nats.level": strconv.Itoa(apiLevel), "_nats.req.level": strconv.Itoa(required)}
+	metadata := map[string]string{"_nats.ver": broker.Version, "_nats.level": strconv.Itoa(service.APILevel), "_nats.req.level": strconv.Itoa(required)}
 	maps.Copy(metadata, userMetadata(c.Metadata))
 	c.Metadata = metadata
 	return c

@@ -2,6 +2,10 @@ package service
 
 import "time"
 
+// APILevel is the level of nats-server 2.15's JetStream API. Clients check the level before they use a
+// newer feature.
+const APILevel = 5
+
 // StreamReporter is a Participant that serves streams, and reports their state for monitoring.
 type StreamReporter interface {
 	// ReportStreams returns the current state. It returns nil while streams do not work. The broker
