@@ -43,8 +43,12 @@
 // reload, and after a lock of package broker/internal/monitor while it creates an answer. These
 // three locks are always taken first.
 //
-// In addition, the outbox.mu of a hub is taken after routingTable.mu. So the hub learns of subscriptions
-// in the order in which they begin and end.
+// Accounts and leaf remotes add these exceptions:
+//
+//   - The outbox.mu of a hub is taken after routingTable.mu. So the hub learns of subscriptions in the
+//     order in which they begin and end.
+//   - foundAccounts.loading, hub.linking and trackedRequests.mu are taken before the locks of accounts
+//     and routing tables.
 //
 // No lock is held during a read or write on a connection.
 //
