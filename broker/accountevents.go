@@ -17,7 +17,8 @@ import (
 type accountEvents struct {
 	mu    sync.Mutex
 	queue []string // MSG lines with their payloads
-	// running is closed when the goroutine of the method run has sent all events. It is nil if there is none.
+	// running is closed when the goroutine of the method run has sent all events. It is nil while
+	// no such goroutine runs.
 	running chan struct{}
 }
 

@@ -25,7 +25,7 @@ type accounts struct {
 	rules    map[string]compiledRules
 }
 
-// table returns the routing table of an account. If there is none yet, table creates it.
+// table returns the routing table of an account. It creates the table if it does not exist.
 func (a *accounts) table(name string) *routingTable {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -18,7 +18,7 @@ func checkStale(t *testing.T, who string, lost loggedEvent) time.Duration {
 	t.Helper()
 	beat := heartbeat.Default()
 	silence := lost.Loss.Evidence.Silence
-	// If TCP repeats a PING in vain, the time counts from that PING. It can be older than the last read.
+	// If TCP repeats a PING without success, the time counts from that PING. It can be older than the last read.
 	early := silence < beat.Bound() && lost.Loss.TCP.Backoff == 0
 	if !lost.Loss.Cause.Stale() || early {
 		t.Errorf("%s: closed after %v of silence, the bound is %v: %v; %+v", who, silence, beat.Bound(), lost.Loss, lost.Loss.Evidence)

@@ -134,7 +134,7 @@ func TestTTLOfRemovedMessages(t *testing.T) {
 	ttls := r.engine.streams["F"].ttls
 	replaced := ttls.Len()
 	if r.api("STREAM.PURGE.F", ""); replaced != 1 || ttls.Len() != 0 {
-		t.Errorf("%d TTLs for one message, %d for none", replaced, ttls.Len())
+		t.Errorf("%d TTLs for one message, %d without messages", replaced, ttls.Len())
 	}
 }
 

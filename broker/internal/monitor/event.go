@@ -49,7 +49,7 @@ func (m *Monitor) Event(c *Conn) []byte {
 	return text
 }
 
-// ServerEvent returns an event that only describes the server, such as the one before a shutdown.
+// ServerEvent returns an event that only describes the server, such as SHUTDOWN.
 func (m *Monitor) ServerEvent() []byte {
 	text, _ := json.Marshal(m.describe()) // cannot fail with this type
 	return text

@@ -9,7 +9,7 @@ import (
 )
 
 // The hosts of a switch share a filter. A host that mends its cut must find its rules, even while
-// other hosts change theirs. Otherwise its packets are dropped for ever.
+// other hosts change theirs. Otherwise its packets are dropped forever.
 func TestConcurrentRules(t *testing.T) {
 	testenv.NeedAll(t)
 	f := needSwitch(t).filter
