@@ -55,6 +55,8 @@ func checkAccounts(accounts []Account) error {
 //   - New limits apply to further requests and messages. Existing streams, consumers and messages stay.
 //   - If an account is no longer in the list, its streams stop. Those in memory are deleted. Those on disk
 //     stay there, and continue when the account is in the list again.
+//   - If the stored streams of a new account cannot be restored, the error is logged, and only this account
+//     has no streams. Each later change of the accounts tries again.
 //
 // SetAccounts returns when the change is in effect. If the store has failed, it returns earlier, and the
 // change takes effect when the store is open again. After an error, nothing has changed.
@@ -142,6 +144,7 @@ func (s *session) updateAccounts() error {
 		switch account, stays := set.byName[e.account.Name]; {
 		case e.flushed && len(e.out.b) == 0 && !s.committing:
 			s.removeAccount(c)
+			s.service.log.Info("JetStream is no longer enabled for an account", "account", e.account.Name)
 			return true
 		case e.stopping:
 			complete = false
@@ -154,6 +157,9 @@ func (s *session) updateAccounts() error {
 		connected[e.account.Name] = true
 		return false
 	})
+	if !complete { // accounts are added last, so that one that fails is tried only once
+		return nil
+	}
 	for _, account := range sorted(set.byName) {
 		if connected[account.Name] {
 			continue
@@ -162,14 +168,13 @@ func (s *session) updateAccounts() error {
 			return err
 		}
 	}
-	if complete {
-		s.accounts = set
-		set.markServed()
-	}
+	s.accounts = set
+	set.markServed()
 	return nil
 }
 
-// addAccount restores an account's streams, and subscribes to their subjects and to the API.
+// addAccount restores an account's streams, and subscribes to their subjects and to the API. If they
+// cannot be restored, the broker does not start. If it runs already, only this account has no streams.
 func (s *session) addAccount(account Account) error {
 	now := time.Now()
 	c := &accountConn{Account: s.service.access.Connect(account.Name, s.service.wake)}
@@ -179,7 +184,13 @@ func (s *session) addAccount(account Account) error {
 	e.setTime(now)
 	s.setLimits(e, account)
 	if err := errors.Join(e.restore(e.disk), e.restore(e.memory)); err != nil {
-		return err
+		if !s.service.served.Load() {
+			return err
+		}
+		s.service.log.Error("cannot restore the streams of an account: they are not available", "account", account.Name, "error", err)
+		s.conns = s.conns[:len(s.conns)-1]
+		s.removeAccount(c)
+		return nil
 	}
 	e.subscribeAPI()
 	subscriptions := e.out.b
@@ -193,7 +204,7 @@ func (s *session) setLimits(e *engine, account Account) {
 	e.limits.MaxAckPending = lowestLimit(e.limits.MaxAckPending, account.MaxAckPending)
 }
 
-// removeAccount closes the connection of an engine that has stopped. As in nats-server, its streams in
+// removeAccount closes the connection of an engine that does not run. As in nats-server, its streams in
 // memory are lost, and those on disk stay in the store.
 func (s *session) removeAccount(c *accountConn) {
 	c.close()
@@ -205,5 +216,4 @@ func (s *session) removeAccount(c *accountConn) {
 		}
 	}
 	s.shared.engines = slices.DeleteFunc(s.shared.engines, func(other *engine) bool { return other == e })
-	s.service.log.Info("JetStream is no longer enabled for an account", "account", e.account.Name)
 }

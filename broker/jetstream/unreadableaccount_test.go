@@ -1,0 +1,58 @@
+package jetstream
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/nats-io/nats.go"
+
+	"vigil/broker/internal/store"
+	"vigil/internal/testenv"
+)
+
+// If the streams of an added account cannot be restored, the other accounts keep theirs.
+func TestAddAccountWithUnreadableStream(t *testing.T) {
+	t.Parallel()
+	path := t.TempDir()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	dir, err := store.Dir(filepath.Join(path, storeDirName))
+	check(err)
+	disk, err := store.Open(store.Config{FS: dir})
+	check(err)
+	disk.Create("A/BAD", store.Limits{}, []byte("not JSON"))
+	check(errors.Join(disk.Take().Commit(), disk.Close(), dir.Close()))
+	log, err := os.Create(filepath.Join(path, "log"))
+	check(err)
+	t.Cleanup(func() { check(log.Close()) })
+
+	streams := NewFor(Config{Dir: path, Logger: slog.New(slog.NewTextHandler(log, nil))}, []Account{{Name: "B"}})
+	_, clients := startWithAccounts(t, streams, nil, "A", "B", "C")
+	want := func(account, request, text string) {
+		t.Helper()
+		if got := fmt.Sprint(ask(t, clients[account], request)); !strings.Contains(got, text) {
+			t.Errorf("%s in account %s: %s, want %s", request, account, got, text)
+		}
+	}
+	want("B", `$JS.API.STREAM.CREATE.S {"name":"S","storage":"memory"}`, "did_create:true")
+	check(SetAccounts(streams, []Account{{Name: "A"}, {Name: "B"}, {Name: "C"}}))
+	want("B", "S", "seq:1")
+	want("C", "$JS.API.INFO", "streams:0")
+	if _, err := clients["A"].Request("$JS.API.INFO", nil, testenv.Patience); err != nats.ErrNoResponders {
+		t.Errorf("a request in the account A: %v", err)
+	}
+	logged, err := os.ReadFile(log.Name())
+	check(err)
+	if text := string(logged); strings.Count(text, "level=ERROR") != 1 || !strings.Contains(text, `account=A error="stream A/BAD`) {
+		t.Errorf("the log has:\n%s", text)
+	}
+}
