@@ -97,12 +97,12 @@ func (a *accounts) appendReply(b []byte, responder, requester *routingTable, req
 }
 
 // replyLink returns the link for a reply subject from appendReply. responder is the account in
-// which the reply was published. ok is false if the subject is not valid there.
+// which the reply was published. ok is false if the subject is not valid there, or if that account has expired.
 func (a *accounts) replyLink(responder *routingTable, published []byte) (l accountLink, ok bool) {
 	code, text, _ := subject.Cut(published[len(linkReplyPrefix):])
 	number, reply, _ := subject.Cut(text)
 	want := base64.RawURLEncoding.AppendEncode(nil, a.replyCode(responder, text))
-	if !hmac.Equal(code, want) {
+	if !hmac.Equal(code, want) || a.found.hasExpired(responder.account) {
 		return accountLink{}, false
 	}
 	number, request, tracked := bytes.Cut(number, []byte("-"))

@@ -28,6 +28,9 @@ type FoundAccount struct {
 	Rules AccountRules
 	// Streams are the limits for the account's streams. Nil means that it has no JetStream.
 	Streams *StreamLimits
+	// Expired is set if the account still exists, but has expired. As in nats-server, its rules and streams
+	// stay in effect, but its replies no longer reach other accounts.
+	Expired bool
 	// Changes is when the broker must load the account again, for example because an import ends. The
 	// zero time means never.
 	Changes time.Time
@@ -64,6 +67,8 @@ type accountServer interface {
 type foundAccounts struct {
 	// loadedAt has the time.Time of the last load, by name. Logins read it without waiting for a load.
 	loadedAt sync.Map
+	// expired has the names of the accounts with FoundAccount.Expired as keys.
+	expired sync.Map
 
 	// loading is held while accounts are loaded. Like Broker.reloading, it is held during I/O, and
 	// taken before other locks. It guards the following fields.
@@ -93,7 +98,7 @@ func (c *client) loadAccount(s *settings, name string) {
 		return
 	}
 	found := &c.broker.accounts.found
-	if at, ok := found.loadedAt.Load(name); ok && time.Since(at.(time.Time)) < maxAccountAge {
+	if at, ok := found.loadedAt.Load(name); ok && time.Since(at.(time.Time)) < maxAccountAge && !found.hasExpired(name) {
 		return
 	}
 	c.publish.sendStaged() // a read loop must not wait with staged output
@@ -169,6 +174,7 @@ func (b *Broker) loadLocked(name string) []Import {
 	if ok && !slices.ContainsFunc(cfg.Accounts, func(a Account) bool { return a.Name == name }) {
 		b.accounts.setRules(name, &account.Rules)
 	}
+	b.accounts.setExpired(name, account.Expired)
 	streams, ignored := account.Streams, account.Ignored
 	if streams != nil && name == cfg.SystemAccount {
 		streams, ignored = nil, append(slices.Clip(ignored), "limits for JetStream: the system account cannot have streams")
@@ -196,6 +202,24 @@ func (b *Broker) loadLocked(name string) []Import {
 	found.byName[name] = loaded
 	found.loadedAt.Store(name, time.Now())
 	return account.Rules.Imports
+}
+
+func (f *foundAccounts) hasExpired(name string) bool {
+	_, ok := f.expired.Load(name)
+	return ok
+}
+
+// setExpired records whether an account has expired. The caller must hold foundAccounts.loading.
+func (a *accounts) setExpired(name string, expired bool) {
+	if expired == a.found.hasExpired(name) {
+		return
+	}
+	if expired {
+		a.found.expired.Store(name, nil)
+	} else {
+		a.found.expired.Delete(name)
+	}
+	a.table(name).globalVersion.Add(1) // cached routes have the links for replies
 }
 
 func (a loadedAccount) stopTimer() {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/nats-io/jwt/v2"
 
@@ -15,7 +16,7 @@ import (
 // FindAccount returns the imports, the mappings and the limits for streams in the JWT of an account. It
 // makes Operator a [broker.AccountFinder].
 func (o *Operator) FindAccount(ctx context.Context, key string) (*broker.FoundAccount, error) {
-	account, err := o.account(ctx, key)
+	account, err := o.knownAccount(ctx, key)
 	if errors.Is(err, errNotTrusted) { // for this broker, the account does not exist
 		return nil, fmt.Errorf("%w: %w", err, broker.ErrAccountExpired)
 	}
@@ -23,7 +24,11 @@ func (o *Operator) FindAccount(ctx context.Context, key string) (*broker.FoundAc
 		return nil, err
 	}
 	rules, changes := o.rules(ctx, account)
-	return &broker.FoundAccount{Rules: *rules, Changes: changes, Streams: streamLimits(&account.Limits), Ignored: ignoredClaims(account)}, nil
+	expired := account.Expires != 0 && account.Expires <= time.Now().Unix()
+	if !expired {
+		changes = firstTime(changes, expiry(account.Expires))
+	}
+	return &broker.FoundAccount{Rules: *rules, Expired: expired, Changes: changes, Streams: streamLimits(&account.Limits), Ignored: ignoredClaims(account)}, nil
 }
 
 // streamLimits converts the limits for JetStream in the JWT of an account. It returns nil if the account

@@ -21,7 +21,7 @@ import (
 func (o *Operator) rules(ctx context.Context, account *jwt.AccountClaims) (rules *broker.AccountRules, changes time.Time) {
 	rules = &broker.AccountRules{Mappings: mappings(account)}
 	for _, i := range account.Imports {
-		exporter, err := o.account(ctx, i.Account)
+		exporter, err := o.knownAccount(ctx, i.Account)
 		converted := convertImport(i)
 		var until time.Time
 		if err == nil {

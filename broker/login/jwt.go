@@ -192,11 +192,25 @@ func (o *Operator) Login(ctx context.Context, c *broker.Credentials) (*broker.Us
 }
 
 // account returns the decoded JWT of an account. It returns an error if no trusted operator has
-// signed the account.
+// signed the account, or if it has expired.
 func (o *Operator) account(ctx context.Context, key string) (*jwt.AccountClaims, error) {
+	account, err := o.knownAccount(ctx, key)
+	if err != nil {
+		return nil, err
+	}
+	if err := validate(account); err != nil {
+		return nil, fmt.Errorf("account %s: %w", key, err)
+	}
+	return account, nil
+}
+
+// knownAccount is like account, but also returns a JWT that has expired since it was first read. In
+// nats-server, such an account keeps its imports and exports.
+func (o *Operator) knownAccount(ctx context.Context, key string) (*jwt.AccountClaims, error) {
 	o.mu.Lock()
 	cached := o.cache[key]
 	o.mu.Unlock()
+	known := cached.claims
 	text, err := o.accounts.Account(ctx, key)
 	switch {
 	case errors.Is(err, errNoAccount) && key == o.System: // this account needs no JWT
@@ -217,6 +231,9 @@ func (o *Operator) account(ctx context.Context, key string) (*jwt.AccountClaims,
 	}
 	if cached.claims.Subject != key || !slices.Contains(o.trusted, cached.claims.Issuer) {
 		return nil, fmt.Errorf("account %s: %w", key, errNotTrusted)
+	}
+	if cached.claims == known {
+		return known, nil
 	}
 	if err := validate(cached.claims); err != nil {
 		return nil, fmt.Errorf("account %s: %w", key, err)
