@@ -69,6 +69,9 @@ func (e *engine) consumerCreate(r *apiRequest) (any, *apiError) {
 	if err != nil {
 		return nil, err
 	}
+	if s.nextConfig().ConsumerLimits != s.config.ConsumerLimits {
+		return s.answerAfterUpdate(r, e.consumerCreate)
+	}
 	if request.Config.isForSourcing() {
 		if err := s.checkIdentity(r.header); err != nil {
 			return nil, err

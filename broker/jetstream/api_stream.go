@@ -101,10 +101,13 @@ func (c *streamConfig) checkReplicas() *apiError {
 	return nil
 }
 
-// checkOverlap returns an error if another stream has some of the same subjects.
+// checkOverlap returns an error if another stream has some of the same subjects, or gets them by a
+// pending update.
 func (e *engine) checkOverlap(config *streamConfig) *apiError {
 	for _, s := range e.streams {
-		if s.config.Name != config.Name && slices.ContainsFunc(config.Subjects, s.config.overlaps) {
+		overlaps := slices.ContainsFunc(config.Subjects, s.config.overlaps) ||
+			s.updating != nil && slices.ContainsFunc(config.Subjects, s.updating.config.overlaps)
+		if overlaps && s.config.Name != config.Name {
 			return apiErrorf(400, 10065, "subjects overlap with an existing stream")
 		}
 	}
@@ -204,20 +207,14 @@ func (e *engine) streamUpdate(r *apiRequest) (any, *apiError) {
 	if err := cmp.Or(errStream, err); err != nil {
 		return nil, err
 	}
-	check := func() *apiError {
-		return cmp.Or(config.checkUpdate(&s.config), config.checkMirrorUpdate(&s.config.sourcesConfig), s.checkConsumerLimits(config.ConsumerLimits),
-			e.checkOverlap(&config), e.checkReservation(&config))
+	if s.updating != nil {
+		return s.answerAfterUpdate(r, e.streamUpdate)
 	}
-	if err := check(); err != nil {
+	if err := cmp.Or(config.checkUpdate(&s.config), config.checkMirrorUpdate(&s.config.sourcesConfig), s.checkConsumerLimits(config.ConsumerLimits),
+		e.checkOverlap(&config), e.checkReservation(&config)); err != nil {
 		return nil, err
 	}
-	// The new limits are stored last. So a stream never has more messages than its limits allow, not
-	// even after a crash.
-	return s.answerAfter(r, s.stored.Trimmer(config.storeLimits(), searchStep/2), func() (any, *apiError) {
-		if err := check(); err != nil { // there may have been other requests between the steps
-			return nil, err
-		}
-		s.update(config)
+	return s.answerAfter(r, s.startUpdate(config), func() (any, *apiError) {
 		return s.answerAfterSweep(r, func() any { return streamResponse{responseHead: newHead("stream_update"), streamInfo: s.info()} })
 	})
 }

@@ -34,6 +34,7 @@ type stream struct {
 	lastMsgID string
 	sources   streamSources
 	sweep     sweep
+	updating  *pendingUpdate // or nil
 }
 
 // streamConsumer is a consumer with its stream and its timer.

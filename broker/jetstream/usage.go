@@ -130,9 +130,10 @@ func (e *engine) checkReservation(c *streamConfig) *apiError {
 			if sameStream || s.config.Storage != c.Storage {
 				continue
 			}
-			inAll += max(s.config.MaxBytes, 0)
+			reserved := max(s.config.MaxBytes, s.nextConfig().MaxBytes, 0)
+			inAll += reserved
 			if other == e {
-				inAccount += max(s.config.MaxBytes, 0)
+				inAccount += reserved
 			}
 		}
 	}
