@@ -30,6 +30,7 @@ type Broker struct {
 	info          wire.InfoLine // INFO fields that are the same for all clients
 	listener      net.Listener
 	listeners     []net.Listener // Config.Listeners
+	leafListener  net.Listener   // nil without Config.LeafPort
 	started       time.Time
 	log           *slog.Logger
 	routes        *routingTable // of the global account
@@ -51,10 +52,11 @@ type Broker struct {
 	lifetime       context.Context
 	cancelLifetime context.CancelFunc
 
-	settings  atomic.Pointer[settings] // the current configuration; Reload replaces it
-	reloading sync.Mutex               // held by Reload, so that only one runs at a time
-	leaves    atomic.Pointer[[]*leaf]  // one for each of Config.LeafRemotes
-	accounts  accounts                 // the routing tables of all accounts
+	settings  atomic.Pointer[settings]    // the current configuration; Reload replaces it
+	reloading sync.Mutex                  // held by Reload, so that only one runs at a time
+	leaves    atomic.Pointer[[]*leaf]     // one for each of Config.LeafRemotes
+	accepted  atomic.Pointer[[]*leafNode] // see leafNodes; changes under mu
+	accounts  accounts                    // the routing tables of all accounts
 
 	// clientWG counts the clients, wg the goroutines. Shutdown waits for both.
 	clientWG, wg sync.WaitGroup
@@ -76,10 +78,10 @@ type Broker struct {
 	// clients holds all connections by client ID, also the rejected ones that are still open.
 	clients map[uint64]*client
 	// rejects counts the rejected connections in clients.
-	rejects    int
-	closed     closedClients
-	closedHubs hubTotals
-	closing    bool // Shutdown was called
+	rejects         int
+	closed          closedClients
+	closedLeafConns leafTotals
+	closing         bool // Shutdown was called
 	// connCounts counts the connections of logged-in clients, by account and by user.
 	connCounts map[connCountKey]int
 	// allClosed is made by LameDuck, and closed when the last client has left. It is nil before
@@ -92,12 +94,13 @@ type Broker struct {
 // the listeners in cfg are closed.
 func Start(cfg Config) (*Broker, error) {
 	cfg = cfg.WithDefaults()
-	listener, monitoring, err := openListeners(cfg)
+	listener, monitoring, leafListener, err := openListeners(cfg)
 	if err != nil {
 		return nil, err
 	}
 	b := newBroker(cfg)
 	b.listener, b.listeners, b.participants = listener, cfg.Listeners, cfg.Participants
+	b.leafListener = leafListener
 	b.memory = newMemoryLimiter(cfg.MemoryBudget, b.snapshot)
 	b.info = b.newInfo()
 	b.monitor = monitor.New(monitor.Server{
@@ -122,11 +125,15 @@ func Start(cfg Config) (*Broker, error) {
 	if cfg.Listener != nil || !b.startAcceptor() {
 		b.wg.Go(func() {
 			defer close(b.acceptDone)
-			b.accept(listener)
+			b.accept(listener, b.startClient)
 		})
 	}
 	for _, l := range cfg.Listeners {
-		b.wg.Go(func() { b.accept(l) })
+		b.wg.Go(func() { b.accept(l, b.startClient) })
+	}
+	if leafListener != nil {
+		b.wg.Go(b.acceptLeafNodes)
+		b.log.Info("listening for leaf nodes", "address", b.LeafAddr().String())
 	}
 	b.log.Info("broker listening", "url", b.URL(), "id", b.info.ServerID)
 	return b, nil
@@ -163,36 +170,39 @@ func newBroker(cfg Config) *Broker {
 // cfg returns the current configuration.
 func (b *Broker) cfg() *Config { return &b.settings.Load().Config }
 
-// openListeners validates cfg, and returns the listeners for clients and for monitoring. Without
-// monitoring, the second one is nil. After an error, all listeners are closed, also those in cfg.
-func openListeners(cfg Config) (listener, monitoring net.Listener, err error) {
+// openListeners validates cfg, and returns the listeners for clients, monitoring and leaf nodes. The last
+// two are nil if they are off. After an error, all listeners are closed, also those in cfg.
+func openListeners(cfg Config) (listener, monitoring, leafNodes net.Listener, err error) {
 	listener = cfg.Listener
 	if err = cfg.validate(); err != nil {
 		err = &ConfigError{err}
 	}
 	if err == nil && listener == nil {
-		listener, err = listen(cfg)
+		listener, err = listen(cfg.Host, cfg.Port)
+	}
+	if p := cfg.LeafPort; err == nil && p != nil {
+		leafNodes, err = listen(p.Host, p.Port)
 	}
 	if err == nil {
 		monitoring, err = monitorListener(cfg)
 	}
 	if err == nil {
-		return listener, monitoring, nil
+		return listener, monitoring, leafNodes, nil
 	}
-	for _, l := range append([]net.Listener{listener}, cfg.Listeners...) {
+	for _, l := range append([]net.Listener{listener, leafNodes}, cfg.Listeners...) {
 		if l != nil {
 			_ = l.Close()
 		}
 	}
-	return nil, nil, err
+	return nil, nil, nil, err
 }
 
-// listen returns a TCP listener for Config.Host and Config.Port.
-func listen(cfg Config) (net.Listener, error) {
-	port := max(cfg.Port, 0) // for RandomPort the system expects 0
+// listen returns a TCP listener.
+func listen(host string, port int) (net.Listener, error) {
+	port = max(port, 0) // for RandomPort the system expects 0
 	// The broker sends PINGs to clients. TCP keep-alive would only add packets.
 	lc := net.ListenConfig{KeepAlive: -1}
-	l, err := lc.Listen(context.Background(), "tcp", net.JoinHostPort(cfg.Host, strconv.Itoa(port)))
+	l, err := lc.Listen(context.Background(), "tcp", net.JoinHostPort(host, strconv.Itoa(port)))
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return nil, fmt.Errorf("broker: listen: %w; is another broker running? choose another port, or %d for any free one", err, RandomPort)
 	}
@@ -288,15 +298,15 @@ const (
 	acceptRetryLast  = time.Second
 )
 
-// accept accepts connections on a listener that the poller does not watch. It returns when the
-// listener is closed. Shutdown waits for it.
-func (b *Broker) accept(l net.Listener) {
+// accept accepts connections on a listener that the poller does not watch, and passes them to start.
+// It returns when the listener is closed. Shutdown waits for it.
+func (b *Broker) accept(l net.Listener, start func(net.Conn)) {
 	retry := acceptRetryFirst
 	for {
 		conn, err := l.Accept()
 		if err == nil {
 			retry = acceptRetryFirst
-			b.startOrReject(newClient(b, b.lastID.Add(1), conn, TypeStandard))
+			start(conn)
 			continue
 		}
 		if errors.Is(err, net.ErrClosed) || b.lameDuck.Load() || b.isClosing() {
@@ -310,6 +320,10 @@ func (b *Broker) accept(l net.Listener) {
 		}
 		retry = min(2*retry, acceptRetryLast)
 	}
+}
+
+func (b *Broker) startClient(conn net.Conn) {
+	b.startOrReject(newClient(b, b.lastID.Add(1), conn, TypeStandard))
 }
 
 // startOrReject starts a new client. If the broker already has MaxConnections clients, the new one
@@ -471,12 +485,15 @@ func (b *Broker) closeClients() *time.Timer {
 	})
 }
 
-// stopListening closes the listeners for clients. Calls after the first one do nothing.
+// stopListening closes the listeners for clients and leaf nodes. Calls after the first one do nothing.
 func (b *Broker) stopListening() {
 	b.closeListener.Do(func() {
 		_ = b.listener.Close()
 		for _, l := range b.listeners {
 			_ = l.Close()
+		}
+		if b.leafListener != nil {
+			_ = b.leafListener.Close()
 		}
 		b.stopAcceptor()
 	})

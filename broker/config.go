@@ -118,6 +118,8 @@ type Config struct {
 	// LeafRemotes make the broker a leaf node of other servers. The broker connects to them in the
 	// background, and serves its own clients while they cannot be reached.
 	LeafRemotes []LeafRemote
+	// LeafPort, if set, lets other servers connect to the broker as leaf nodes.
+	LeafPort *LeafPort
 
 	// MonitorHost is the address that monitoring listens on. "" is 127.0.0.1. Everyone who can
 	// reach it sees the clients and their subjects.
@@ -184,6 +186,7 @@ func (c Config) WithDefaults() Config {
 		c.MonitorPath = ""
 	}
 	c.ConnectURLs, c.LeafRemotes = slices.Clone(c.ConnectURLs), slices.Clone(c.LeafRemotes)
+	c.LeafPort = c.LeafPort.withDefaults()
 	c.Logger = orDefault(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
@@ -256,7 +259,7 @@ func (c Config) validate() error {
 	if c.WriteDeadline < 0 {
 		return fmt.Errorf("broker: WriteDeadline %v: want more than 0, or 0 for the default", c.WriteDeadline)
 	}
-	if err := errors.Join(c.TLS.validate(), c.validateLogins(), c.validateLeafRemotes()); err != nil {
+	if err := errors.Join(c.TLS.validate(), c.validateLogins(), c.validateLeafRemotes(), c.validateLeafPort()); err != nil {
 		return err
 	}
 	if err := c.heartbeat().Validate(); err != nil {

@@ -43,11 +43,11 @@
 // reload, and after a lock of package broker/internal/monitor while it creates an answer. These
 // three locks are always taken first.
 //
-// Accounts and leaf remotes add these exceptions:
+// Accounts and leaf nodes add these exceptions:
 //
-//   - The outbox.mu of a hub is taken after routingTable.mu. So the hub learns of subscriptions in the
+//   - The outbox.mu of a leafConn is taken after routingTable.mu. So its peer learns of subscriptions in the
 //     order in which they begin and end.
-//   - foundAccounts.loading, hub.linking and trackedRequests.mu are taken before the locks of accounts
+//   - foundAccounts.loading, leafConn.linking and trackedRequests.mu are taken before the locks of accounts
 //     and routing tables.
 //
 // No lock is held during a read or write on a connection.

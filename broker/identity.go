@@ -2,7 +2,6 @@ package broker
 
 import (
 	"crypto/rand"
-	"crypto/tls"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -42,9 +41,12 @@ func (id *identity) name() string {
 type settings struct {
 	Config
 	logins *logins // nil if clients need no login
+	// leafLogins are the logins of Config.LeafPort. If leaf nodes need none, they all are leafGuest.
+	leafLogins *logins
+	leafGuest  *User
 	// initialIdentity is the identity of new clients. If clients need no login, they keep it.
 	initialIdentity *identity
-	identities      map[*User]*identity // of Config.Users
+	identities      map[*User]*identity // of Config.Users and LeafPort.Users
 	loaded          time.Time           // for monitoring
 	limits          map[string]Limits   // of accounts, by name
 }
@@ -62,6 +64,7 @@ func newSettings(cfg Config, accounts *accounts) *settings {
 			s.identities[u] = s.identityFor(u, accounts)
 		}
 	}
+	s.addLeafLogins(accounts)
 	return s
 }
 
@@ -332,6 +335,6 @@ func (s *settings) addLoginInfo(info *wire.InfoLine, c *client) {
 		// With HandshakeFirst and no InfoAfter, a client gets INFO only after the TLS handshake.
 		info.TLSRequired = !s.TLS.AllowPlain || s.TLS.HandshakeFirst && s.TLS.InfoAfter == 0
 		info.TLSAvailable = !info.TLSRequired
-		info.TLSVerify = s.TLS.Config.ClientAuth == tls.RequireAndVerifyClientCert
+		info.TLSVerify = s.TLS.verifiesClients()
 	}
 }

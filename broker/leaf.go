@@ -15,11 +15,20 @@ import (
 //	leafconfig.go     LeafRemote and its checks
 //	leaf.go           chooses the next server, and applies a reload
 //	leafdial.go       connects and logs in
-//	hub.go            one connection: reads and handles the hub's operations
-//	hubinterest.go    the subscriptions of both sides
-//	hubroute.go       sends messages to the hub
-//	hubwatch.go       detects that the hub is stale
-//	huboverlap.go     warns of subjects that both sides store
+//	leafoverlap.go    warns of subjects that both sides store
+//
+// The broker can also be the hub:
+//
+//	leafport.go       LeafPort and its checks
+//	leafaccept.go     accepts leaf nodes, and checks their logins
+//	leafnodes.go      the connected leaf nodes
+//
+// Both roles use these parts:
+//
+//	leafconn.go       one connection: reads and handles the peer's operations
+//	leafinterest.go   the subscriptions of both sides
+//	leafroute.go      sends messages to the peer
+//	leafwatch.go      detects that the peer is stale
 //	leafmonitor.go    monitoring, log and events
 type leaf struct {
 	// Fixed after construction.
@@ -31,7 +40,7 @@ type leaf struct {
 	remote atomic.Pointer[LeafRemote] // a reload may replace its login and certificates
 	// hub is the current connection. It is nil until both sides have each other's subscriptions. It changes
 	// under Broker.mu, so that monitoring counts a connection either as open or as closed.
-	hub     atomic.Pointer[hub]
+	hub     atomic.Pointer[leafConn]
 	problem atomic.Pointer[string] // the last failure; nil while the leaf is connected
 
 	// Owned by run.
@@ -80,25 +89,28 @@ func (b *Broker) allLeaves() []*leaf {
 	return nil
 }
 
-// hubs returns the connections to hubs.
-func (b *Broker) hubs() (hubs []*hub) {
+// leafConns returns the connections to hubs and to leaf nodes.
+func (b *Broker) leafConns() (conns []*leafConn) {
 	for _, l := range b.allLeaves() {
-		if h := l.hub.Load(); h != nil {
-			hubs = append(hubs, h)
+		if lc := l.hub.Load(); lc != nil {
+			conns = append(conns, lc)
 		}
 	}
-	return hubs
+	for _, n := range b.leafNodes() {
+		conns = append(conns, n.leafConn)
+	}
+	return conns
 }
 
 // keepsLogin reports whether remote gives the login of the current connection. It also returns true if
 // there is no connection, or if remote.Login fails: the leaf could not connect again.
 func (l *leaf) keepsLogin(remote *LeafRemote) bool {
-	h := l.hub.Load()
-	if h == nil {
+	lc := l.hub.Load()
+	if lc == nil {
 		return true
 	}
-	login, err := remote.login(l.broker.lifetime, h.addr.url.User, h.info.Nonce)
-	return err != nil || login == h.sentLogin
+	login, err := remote.login(l.broker.lifetime, lc.addr.url.User, lc.info.Nonce)
+	return err != nil || login == lc.sentLogin
 }
 
 func (b *Broker) startLeaf(remote *LeafRemote) *leaf {
@@ -119,13 +131,13 @@ func (l *leaf) run(ctx context.Context) {
 	address, failures, retry := l.configured[0], 0, leafRetryFirst
 	logged := make(map[string]bool) // the kinds of failure since the last connection
 	for ctx.Err() == nil {
-		h, err := l.connect(ctx, address)
+		lc, err := l.connect(ctx, address)
 		if err == nil {
-			err = h.serve(ctx)
+			err = lc.serve(ctx)
 		}
-		if h != nil && h.ready {
+		if lc != nil && lc.ready {
 			clear(logged)
-			if time.Since(h.connectedAt) > leafRetryLast { // otherwise the hub may close each connection at once
+			if time.Since(lc.connectedAt) > leafRetryLast { // otherwise the hub may close each connection at once
 				failures, retry = -1, leafRetryFirst
 			}
 		} else if ctx.Err() == nil {
@@ -137,7 +149,7 @@ func (l *leaf) run(ctx context.Context) {
 		}
 		all := slices.Concat(l.configured, l.announced)
 		address = address.next(all)
-		if h != nil && address.url.Host == h.raw.RemoteAddr().String() { // the lost hub, which was reached by its name
+		if lc != nil && address.url.Host == lc.raw.RemoteAddr().String() { // the lost hub, which was reached by its name
 			address = address.next(all)
 		}
 		var wait time.Duration

@@ -53,6 +53,8 @@ type LeafLogin struct {
 	Signature string `json:"sig,omitempty"` // of the nonce, base64url without padding
 }
 
+const defaultLeafDetection = 2 * time.Second
+
 // leafPorts has the default port for each scheme of LeafRemote.URLs.
 var leafPorts = map[string]string{"nats-leaf": "7422", "leaf": "7422", "nats": "7422", "tls": "7422", "ws": "80", "wss": "443"}
 
@@ -96,7 +98,9 @@ func (r *LeafRemote) addresses() ([]hubAddress, error) {
 
 func (r *LeafRemote) account() string { return orDefault(r.Account, GlobalAccount) }
 
-func (r *LeafRemote) detectionTime() time.Duration { return orDefault(r.DetectionTime, 2*time.Second) }
+func (r *LeafRemote) detectionTime() time.Duration {
+	return orDefault(r.DetectionTime, defaultLeafDetection)
+}
 
 // sameHub reports whether two remotes connect the same account to the same addresses.
 func (r *LeafRemote) sameHub(other *LeafRemote) bool {
@@ -121,6 +125,13 @@ func (c *Config) validateLeafRemotes() error {
 	return nil
 }
 
+// mayHaveAccount reports whether c defines an account, or has a Login that can define it.
+func (c *Config) mayHaveAccount(name string) bool {
+	return name == GlobalAccount || c.Login != nil ||
+		slices.ContainsFunc(c.Accounts, func(a Account) bool { return a.Name == name }) ||
+		slices.ContainsFunc(c.Users, func(u User) bool { return u.Account == name })
+}
+
 func (c *Config) validateLeafRemote(r *LeafRemote, earlier []LeafRemote) error {
 	if _, err := r.addresses(); err != nil {
 		return err
@@ -134,16 +145,13 @@ func (c *Config) validateLeafRemote(r *LeafRemote, earlier []LeafRemote) error {
 		return fmt.Errorf("DetectionTime %v: %w", r.DetectionTime, err)
 	}
 	name := r.account()
-	known := name == GlobalAccount || c.Login != nil ||
-		slices.ContainsFunc(c.Accounts, func(a Account) bool { return a.Name == name }) ||
-		slices.ContainsFunc(c.Users, func(u User) bool { return u.Account == name })
 	_, findsAccounts := c.Login.(AccountFinder)
 	switch {
 	case findsAccounts && r.Account == "":
 		return errors.New("want an account: with an operator, it is the account's public key")
 	case name == c.SystemAccount:
 		return fmt.Errorf("not supported: a remote for the system account, %q", name)
-	case !known:
+	case !c.mayHaveAccount(name):
 		return fmt.Errorf("there is no account %q", name)
 	case slices.ContainsFunc(earlier, func(e LeafRemote) bool { return r.sameHub(&e) }):
 		return errors.New("an earlier remote has the same account and URLs")

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -25,13 +26,13 @@ type hubInfo struct {
 	MaxPayload   int      `json:"max_payload"`
 	TLSRequired  bool     `json:"tls_required"`
 	TLSAvailable bool     `json:"tls_available"`
-	LeafURLs     []string `json:"leafnode_urls"`
+	LeafURLs     []string `json:"leafnode_urls,omitempty"`
 	// A hub with InfoOnConnect sets ConnectInfo in the INFO that confirms the login.
 	InfoOnConnect bool `json:"info_on_connect"`
 	ConnectInfo   bool `json:"connect_info"`
 	// Import has the subjects that the leaf may receive, and Export those that it may send.
-	Import Subjects `json:"import"`
-	Export Subjects `json:"export"`
+	Import leafSubjects `json:"import,omitzero"`
+	Export leafSubjects `json:"export,omitzero"`
 }
 
 // leafConnect is the CONNECT of a leaf node. It must have no "lang": the hub would take the leaf for a client.
@@ -47,6 +48,10 @@ type leafConnect struct {
 	JetStream   bool     `json:"jetstream,omitempty"`
 	Domain      string   `json:"domain,omitempty"`
 	DenyImports []string `json:"deny_pub,omitempty"`
+	// The broker only reads the following fields. With Isolate, a leaf node does not get the subscriptions of others.
+	Isolate bool   `json:"isolate,omitempty"`
+	IsHub   bool   `json:"is_hub,omitempty"`
+	Lang    string `json:"lang,omitempty"`
 }
 
 // login returns the login from r.Login and from the user of a URL, which may be nil.
@@ -68,19 +73,19 @@ func (r *LeafRemote) login(ctx context.Context, user *url.Userinfo, nonce string
 	return login, nil
 }
 
-// hubHandshake is a connection to a hub until the login is confirmed.
-type hubHandshake struct {
-	addr      hubAddress
-	raw       *hubSocket
+// leafHandshake is a leafConn until the login is confirmed.
+type leafHandshake struct {
+	addr      hubAddress // zero if the peer is the leaf node
+	raw       *leafSocket
 	stream    net.Conn // raw, or TLS and WebSocket on top of it
 	encrypted bool
-	info      hubInfo
+	info      hubInfo // of a leaf node, only Name is set
 	sentLogin LeafLogin
-	unread    []byte // received after the last INFO
+	unread    []byte // received after the last INFO, or after CONNECT
 }
 
 // connect connects to a hub and logs in.
-func (l *leaf) connect(ctx context.Context, address hubAddress) (*hub, error) {
+func (l *leaf) connect(ctx context.Context, address hubAddress) (*leafConn, error) {
 	remote := l.remote.Load()
 	dialer := net.Dialer{Timeout: remote.detectionTime(), KeepAlive: -1}
 	conn, err := dialer.DialContext(ctx, "tcp", address.url.Host)
@@ -88,8 +93,8 @@ func (l *leaf) connect(ctx context.Context, address hubAddress) (*hub, error) {
 		return nil, err
 	}
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	socket := newHubSocket(conn.(*net.TCPConn))
-	s := &hubHandshake{addr: address, raw: socket, stream: socket}
+	socket := newLeafSocket(conn.(*net.TCPConn))
+	s := &leafHandshake{addr: address, raw: socket, stream: socket}
 	if err = s.open(remote); err == nil {
 		err = s.logIn(ctx, remote, &l.broker.info)
 	}
@@ -102,16 +107,38 @@ func (l *leaf) connect(ctx context.Context, address hubAddress) (*hub, error) {
 	if _, ok := l.broker.cfg().Login.(AccountFinder); ok { // the account may have no clients here
 		l.broker.loadAccounts(remote.account())
 	}
-	return newHub(l, remote, s), nil
+	return l.newConn(remote, s), nil
+}
+
+// hubPayloadSlack is how much larger than its max_payload a message from the hub may be. The hub adds
+// headers to some messages.
+const hubPayloadSlack = 64 << 10
+
+func (l *leaf) newConn(remote *LeafRemote, s *leafHandshake) *leafConn {
+	b := l.broker
+	lc := newLeafConn(b, b.lastID.Add(1), s, leafTerms{
+		routes:           b.accounts.table(remote.account()),
+		imports:          s.info.Import.with(slices.Concat(remote.DenyImports, localSubjects), linkReplyPrefix+">", "$JS.ACK.>"),
+		exports:          s.info.Export.with(slices.Concat(remote.DenyExports, localSubjects), linkReplyPrefix+">"),
+		permittedImports: s.info.Import.with(nil),
+		maxPayload:       max(min(s.info.MaxPayload, maxMaxPayload), b.cfg().MaxPayload) + hubPayloadSlack,
+		maxSubscriptions: maxLeafSubscriptions,
+		detectionTime:    remote.detectionTime(),
+	})
+	lc.leaf = l
+	if s.addr.isWebSocket() {
+		lc.connType = TypeWebSocket
+	}
+	return lc
 }
 
 // beginStep sets the deadline for the next step of the handshake.
-func (s *hubHandshake) beginStep(remote *LeafRemote) {
+func (s *leafHandshake) beginStep(remote *LeafRemote) {
 	_ = s.raw.SetDeadline(time.Now().Add(remote.detectionTime())) // fails only if the step fails, too
 }
 
 // open reads the first INFO, and sets up TLS and WebSocket before or after it.
-func (s *hubHandshake) open(remote *LeafRemote) (err error) {
+func (s *leafHandshake) open(remote *LeafRemote) (err error) {
 	scheme, webSocket := s.addr.url.Scheme, s.addr.isWebSocket()
 	wantsTLS := remote.TLS != nil || scheme == "tls" || scheme == "wss"
 	if remote.HandshakeFirst || webSocket && wantsTLS {
@@ -138,7 +165,7 @@ func (s *hubHandshake) open(remote *LeafRemote) (err error) {
 	return s.encrypt(remote)
 }
 
-func (s *hubHandshake) encrypt(remote *LeafRemote) error {
+func (s *leafHandshake) encrypt(remote *LeafRemote) error {
 	cfg := new(tls.Config)
 	if remote.TLS != nil {
 		cfg = remote.TLS.Clone()
@@ -162,7 +189,7 @@ func (s *hubHandshake) encrypt(remote *LeafRemote) error {
 }
 
 // logIn sends CONNECT, and waits for the INFO that confirms it.
-func (s *hubHandshake) logIn(ctx context.Context, remote *LeafRemote, own *wire.InfoLine) (err error) {
+func (s *leafHandshake) logIn(ctx context.Context, remote *LeafRemote, own *wire.InfoLine) (err error) {
 	nonce := s.info.Nonce
 	if s.sentLogin, err = remote.login(ctx, s.addr.url.User, nonce); err != nil {
 		return fmt.Errorf("login: %w", err)
@@ -184,7 +211,7 @@ func (s *hubHandshake) logIn(ctx context.Context, remote *LeafRemote, own *wire.
 }
 
 // readInfo reads up to the next INFO, and adds its fields to s.info.
-func (s *hubHandshake) readInfo() error {
+func (s *leafHandshake) readInfo() error {
 	parser := wire.NewHubParser(-1)
 	var op wire.Op
 	for buf := make([]byte, minBuffer); ; {
@@ -213,7 +240,7 @@ var (
 	errHubPermissions = errors.New("the hub does not permit a subject")
 )
 
-// hubError returns the error for a hub's -ERR.
+// hubError returns the error for the -ERR of a hub or a leaf node.
 func hubError(arg []byte) error {
 	text := fmt.Sprintf("%.200s", arg)
 	switch {
@@ -222,5 +249,5 @@ func hubError(arg []byte) error {
 	case strings.Contains(text, "Permissions Violation"):
 		return fmt.Errorf("%w: %s", errHubPermissions, text)
 	}
-	return fmt.Errorf("the hub sent -ERR %s", text)
+	return fmt.Errorf("received -ERR %s", text)
 }

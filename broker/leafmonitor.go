@@ -2,12 +2,13 @@ package broker
 
 import (
 	"math"
+	"net"
 	"time"
 
 	"vigil/broker/internal/monitor"
 )
 
-// Leaves returns the state of each LeafRemote.
+// Leaves returns the state of each LeafRemote, and the connected leaf nodes.
 func (b snapshots) Leaves() []monitor.Leaf {
 	var list []monitor.Leaf
 	for _, l := range b.allLeaves() {
@@ -16,54 +17,68 @@ func (b snapshots) Leaves() []monitor.Leaf {
 		for _, a := range l.configured {
 			state.Hosts = append(state.Hosts, a.url.Host)
 		}
-		if h := l.hub.Load(); h != nil {
-			state.Conn = h.describeHub()
-			state.Conn.SomeSubs = h.someSubs
+		if lc := l.hub.Load(); lc != nil {
+			state.Conn = lc.describeLeafConn()
+			state.Conn.SomeSubs = lc.someSubs
 		} else if problem := l.problem.Load(); problem != nil {
 			state.Problem = *problem
 		}
 		list = append(list, state)
 	}
+	for _, n := range b.leafNodes() {
+		state := monitor.Leaf{Account: n.routes.account, Accepted: true, Isolated: n.isolated, Conn: n.describeLeafConn()}
+		state.Conn.SomeSubs = n.someSubs
+		list = append(list, state)
+	}
 	return list
 }
 
-func (h *hub) describeHub() *monitor.Conn {
-	info := h.describe(time.Now())
-	info.Kind, info.LastActivity = "Leafnode", h.raw.lastReadTime().UTC()
-	info.NumSubs = uint32(min(uint64(h.countSubs()), math.MaxUint32))
+func (lc *leafConn) describeLeafConn() *monitor.Conn {
+	info := lc.describe(time.Now())
+	info.Kind, info.LastActivity = "Leafnode", lc.raw.lastReadTime().UTC()
+	info.NumSubs = uint32(min(uint64(lc.countSubs()), math.MaxUint32))
 	return info
 }
 
-// reportConnected shows a new connection in the monitoring, the log and the system account.
-func (h *hub) reportConnected() {
-	b := h.broker
+// reportConnected shows a new connection to a hub in the monitoring, the log and the system account.
+func (lc *leafConn) reportConnected() {
+	b := lc.broker
 	b.mu.Lock()
-	h.leaf.hub.Store(h)
+	lc.leaf.hub.Store(lc)
 	b.mu.Unlock()
-	if h.leaf.problem.Swap(nil) != nil { // every log that has the failure must have its end, too
-		b.log.Warn("reached the hub again", h.logAttrs()...)
+	if lc.leaf.problem.Swap(nil) != nil { // every log that has the failure must have its end, too
+		b.log.Warn("reached the hub again", lc.logAttrs()...)
 	} else {
-		b.log.Info("connected to the hub", h.logAttrs()...)
+		b.log.Info("connected to the hub", lc.logAttrs()...)
 	}
-	b.publishClientEvent("$SYS.ACCOUNT."+h.routes.account+".CONNECT", h.describeHub)
+	b.publishClientEvent("$SYS.ACCOUNT."+lc.routes.account+".CONNECT", lc.describeLeafConn)
 }
 
-// reportClosed undoes reportConnected. cause is nil if the broker has stopped the leaf.
-func (h *hub) reportClosed(cause error) {
-	b, record := h.broker, h.describeHub()
+// reportClosed undoes reportConnected or addLeafNode. cause is nil if the broker has stopped the connection.
+func (lc *leafConn) reportClosed(cause error) {
+	b, record := lc.broker, lc.describeLeafConn()
 	now := time.Now().UTC()
-	record.Stop, record.Reason = &now, string(h.reason)
-	if cause == nil {
-		b.log.Info("disconnected from the hub", h.logAttrs()...)
-	} else {
-		h.leaf.setProblem(h.addr, cause)
-		b.log.Warn("lost the hub", append(h.logAttrs(), "error", cause)...)
+	record.Stop, record.Reason = &now, string(lc.reason)
+	switch {
+	case lc.isLeafNode && cause == nil:
+		b.log.Info("disconnected from a leaf node", lc.logAttrs()...)
+	case lc.isLeafNode:
+		b.log.Warn("lost a leaf node", append(lc.logAttrs(), "error", cause)...)
+	case cause == nil:
+		b.log.Info("disconnected from the hub", lc.logAttrs()...)
+	default:
+		lc.leaf.setProblem(lc.addr, cause)
+		b.log.Warn("lost the hub", append(lc.logAttrs(), "error", cause)...)
 	}
 	b.mu.Lock()
-	h.leaf.hub.Store(nil)
-	b.closedHubs.add(h.traffic(), h.reason)
+	if lc.isLeafNode {
+		b.removeLeafNodeLocked(lc)
+	} else {
+		lc.leaf.hub.Store(nil)
+	}
+	b.closedLeafConns.add(lc.traffic(), lc.reason)
 	b.mu.Unlock()
-	b.publishClientEvent("$SYS.ACCOUNT."+h.routes.account+".DISCONNECT", func() *monitor.Conn { return record })
+	b.publishClientEvent("$SYS.ACCOUNT."+lc.routes.account+".DISCONNECT", func() *monitor.Conn { return record })
 }
 
 func (l *leaf) setProblem(address hubAddress, cause error) {
@@ -71,13 +86,13 @@ func (l *leaf) setProblem(address hubAddress, cause error) {
 	l.problem.Store(&problem)
 }
 
-// hubTotals are counters for connections to hubs.
-type hubTotals struct {
+// leafTotals are counters for connections to hubs and leaf nodes.
+type leafTotals struct {
 	traffic
 	slow, stale uint64 // connections that were closed for these reasons
 }
 
-func (t *hubTotals) add(counters traffic, reason closeReason) {
+func (t *leafTotals) add(counters traffic, reason closeReason) {
 	t.traffic.add(counters)
 	switch reason.ending() {
 	case endedSlow:
@@ -87,17 +102,23 @@ func (t *hubTotals) add(counters traffic, reason closeReason) {
 	}
 }
 
-// addHubCounters adds the connections to hubs to v, which has the counters of clients.
-func (b *Broker) addHubCounters(v *monitor.Varz) {
+// addLeafCounters adds the connections to hubs and leaf nodes to v, which has the counters of clients.
+func (b *Broker) addLeafCounters(v *monitor.Varz) {
 	b.mu.Lock()
-	total, hubs := b.closedHubs, b.hubs()
+	total, conns := b.closedLeafConns, b.leafConns()
 	b.mu.Unlock()
-	for _, h := range hubs {
-		total.traffic.add(h.traffic())
+	for _, lc := range conns {
+		total.traffic.add(lc.traffic())
 	}
 	v.InClientMsgs, v.InClientBytes, v.OutClientMsgs, v.OutClientBytes = v.InMsgs, v.InBytes, v.OutMsgs, v.OutBytes
 	v.SlowConsumerStats.Clients, v.StaleStats.Clients = uint64(v.SlowConsumers), uint64(v.StaleConnections)
-	v.SlowConsumerStats.Leafs, v.StaleStats.Leafs, v.Leafs = total.slow, total.stale, len(hubs)
+	v.SlowConsumerStats.Leafs, v.StaleStats.Leafs, v.Leafs = total.slow, total.stale, len(conns)
+	if p := b.cfg().LeafPort; p != nil {
+		v.Leaf.Host, v.Leaf.Port, v.Leaf.AuthTimeout = p.Host, b.leafListener.Addr().(*net.TCPAddr).Port, p.AuthTimeout.Seconds()
+		if p.TLS != nil {
+			v.Leaf.TLSRequired, v.Leaf.TLSVerify, v.Leaf.TLSTimeout = true, p.TLS.verifiesClients(), p.TLS.Timeout.Seconds()
+		}
+	}
 	v.InMsgs += total.inMsgs
 	v.InBytes += total.inBytes
 	v.OutMsgs += total.outMsgs

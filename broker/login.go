@@ -75,6 +75,7 @@ const DefaultSystemAccount = "$SYS"
 const (
 	TypeStandard  = "STANDARD"
 	TypeWebSocket = "WEBSOCKET"
+	TypeLeafNode  = "LEAFNODE"
 	typeInProcess = "IN_PROCESS"
 )
 

@@ -250,7 +250,7 @@ func sameLogin(before, after *User) bool {
 // connectionTypes are all types that nats-server has. This broker supports only some of
 // them. A configuration may contain the others, but a user with only such types cannot
 // connect.
-var connectionTypes = []string{TypeStandard, TypeWebSocket, "LEAFNODE", "LEAFNODE_WS", "MQTT", "MQTT_WS", typeInProcess}
+var connectionTypes = []string{TypeStandard, TypeWebSocket, TypeLeafNode, "LEAFNODE_WS", "MQTT", "MQTT_WS", typeInProcess}
 
 // validateLogins returns the first error in c's users and accounts.
 func (c *Config) validateLogins() error {

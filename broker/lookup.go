@@ -41,7 +41,7 @@ type route struct {
 	plain         []target
 	groups        []groupRoute
 	links         []accountLink // to other accounts
-	hubs          []hubRoute
+	hubs          []leafRoute
 	// fan writes one copy of a message for several subscribers, see fanOut. It is nil if no
 	// subscribers share a copy, and until repeated is set. repeated is set when two
 	// consecutive messages have this route.
@@ -203,8 +203,8 @@ func (p *publisher) resolve(r *route, subject []byte, m *match) {
 		r.groups = append(r.groups, groupRoute{matchedGroup: g, subject: subject})
 	}
 	r.links = p.client.broker.accounts.linksOf(p.routes, subject)
-	if r.hubs = m.hubs; p.client.isHub { // a message does not return to its hub
-		r.hubs = slices.DeleteFunc(r.hubs, func(to hubRoute) bool { return to.hub.client == p.client })
+	if r.hubs = m.hubs; p.client.isHub { // a message does not return to its server
+		r.hubs = slices.DeleteFunc(r.hubs, func(to leafRoute) bool { return to.conn.sameSide(p.client) })
 	}
 	others := len(r.groups) + len(r.links) + len(r.hubs)
 	r.single, r.acrossLeaf = len(r.plain) == 1 && others == 0, len(r.hubs) > 0 || p.client.isHub

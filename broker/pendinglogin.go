@@ -49,14 +49,19 @@ func (c *client) authenticate(l *logins, creds *Credentials) (*User, error) {
 	c.firstOpDone.Store(true) // from now on, the slot's deadline enforces AuthTimeout, and liveness does not
 	c.publish.sendStaged()
 	c.in.shrink() // thousands of clients may wait here, each with a read buffer
+	return c.broker.checkInTurn(l, creds, how, time.Now().Add(c.broker.cfg().AuthTimeout))
+}
+
+// checkInTurn waits for a slot until the deadline, and then does a slow check.
+func (b *Broker) checkInTurn(l *logins, creds *Credentials, how effort, deadline time.Time) (*User, error) {
 	var slot *authSlot
 	if how != knownWrong {
-		slot = &authSlot{limiter: c.broker.loginSlots, preferred: how == slowHash, deadline: time.Now().Add(c.broker.cfg().AuthTimeout)}
+		slot = &authSlot{limiter: b.loginSlots, preferred: how == slowHash, deadline: deadline}
 		if err := slot.begin(); err != nil {
 			return nil, err
 		}
 	}
-	return c.broker.check(l, creds, slot)
+	return b.check(l, creds, slot)
 }
 
 // check authenticates a client with creds, and then frees its slot. slot is nil for a password

@@ -173,7 +173,7 @@ func (p *publisher) deliverAll(r *route, op *wire.Op, sender *client) {
 	}
 	if r.acrossLeaf {
 		var only []byte
-		if p.client.isHub { // the hub has chosen the queue groups
+		if p.client.isHub { // the other server has chosen the queue groups
 			only = op.Queue
 		}
 		delivered = p.deliverAcrossLeaf(r.groups, r.hubs, destination(op), only, op, sender) || delivered

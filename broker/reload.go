@@ -23,6 +23,8 @@ import (
 //
 // The broker connects to new LeafRemotes, and disconnects from those that were removed. It reconnects if the
 // settings or the login of a remote have changed. New certificates apply to the next connection.
+// The broker closes the connection of a leaf node if its user has changed in any way. The address of LeafPort
+// cannot change.
 //
 // PingInterval, PingMax, MaxPending and WriteDeadline apply only to new connections. Host, Port, Name
 // and the fields for monitoring cannot change. If one of them does, or if cfg is invalid, Reload
@@ -53,6 +55,7 @@ func (b *Broker) Reload(cfg Config) error {
 	b.settings.Store(s)
 	b.liveness.configure(cfg)
 	b.reauthorizeLocked(s)
+	b.reauthorizeLeafNodes(s)
 	b.updateLeaves(cfg.LeafRemotes)
 	b.forgetUnusedAccounts(s)
 	b.closeSurplus(s.MaxConnections)
@@ -111,6 +114,7 @@ func (s *settings) checkUnchanged(cfg *Config) error {
 		{"MonitorPort", s.MonitorPort, cfg.MonitorPort},
 		{"MonitorTLS", s.MonitorTLS, cfg.MonitorTLS},
 		{"MonitorPath", s.MonitorPath, cfg.MonitorPath},
+		{"LeafPort", s.LeafPort.address(), cfg.LeafPort.address()},
 	} {
 		if s.Listener != nil && (field.name == "Host" || field.name == "Port") {
 			continue // not used with a Listener

@@ -51,7 +51,7 @@ type match struct {
 	groups []matchedGroup
 	// byName maps names to indexes of groups. It is nil while there are few groups.
 	byName map[string]int
-	hubs   []hubRoute // set by routingTable.match
+	hubs   []leafRoute // set by routingTable.match
 }
 
 // matchedGroup is a queue group that matches a subject. Its members may be subscribed to different

@@ -40,9 +40,9 @@ type routingTable struct {
 	linksFrom map[string][]accountLink // by the importing account
 	kept      int                      // see accounts.keep
 
-	mu     sync.RWMutex
-	router router
-	hubs   []*hub // empty unless the account has a LeafRemote
+	mu        sync.RWMutex
+	router    router
+	leafConns []*leafConn // to the hubs and leaf nodes of the account
 	// inserts and removes count the subscriptions that were added and removed.
 	inserts, removes uint64
 }
@@ -186,8 +186,8 @@ func (t *routingTable) removeAll(c *client) {
 // match finds the subscriptions for a subject. m must be empty.
 func (t *routingTable) match(published []byte, m *match) {
 	t.mu.RLock()
-	if len(t.hubs) > 0 {
-		t.matchHubsLocked(published, m)
+	if len(t.leafConns) > 0 {
+		t.matchLeafConnsLocked(published, m)
 	}
 	t.router.match(published, m)
 	t.mu.RUnlock()

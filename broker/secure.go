@@ -232,6 +232,9 @@ func (c *client) logTLSFailure(err error) {
 	}
 }
 
+// verifiesClients reports whether clients need a certificate.
+func (t *TLS) verifiesClients() bool { return t.Config.ClientAuth == tls.RequireAndVerifyClientCert }
+
 // allowsCert reports whether PinnedCerts allows the client's certificate. Without PinnedCerts, it
 // allows any.
 func (t *TLS) allowsCert(state *tls.ConnectionState) bool {

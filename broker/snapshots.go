@@ -83,7 +83,7 @@ func (b snapshots) Varz() *monitor.Varz {
 	v.Suspected, v.NoSubscribers = b.suspected.Load(), b.noSubscribers.Load()
 	v.InMsgs, v.InBytes, v.OutMsgs, v.OutBytes = total.inMsgs, total.inBytes, total.outMsgs, total.outBytes
 	v.StalledClients, v.SlowConsumers, v.StaleConnections = total.stalls, int64(slow), int64(stale)
-	b.addHubCounters(v)
+	b.addLeafCounters(v)
 	for _, t := range b.accounts.all() {
 		v.Subscriptions += uint32(min(uint64(t.counts().now), math.MaxUint32))
 	}
@@ -200,7 +200,7 @@ func (b snapshots) Accounts() []*monitor.Account {
 		stat.Received.Bytes += t.inBytes
 	}
 	b.mu.Unlock()
-	for _, h := range b.hubs() {
+	for _, h := range b.leafConns() {
 		if stat := stats[h.routes.account]; stat != nil {
 			stat.Leafs++
 		}

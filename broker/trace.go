@@ -142,10 +142,10 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trac
 	for _, to := range r.hubs {
 		first := len(served)
 		served = to.addQueues(served, nil)
-		if queues := served[first:]; (to.plain || len(queues) > 0) && (skipDelivery || p.deliverToHub(to.hub, op, op.Subject, queues)) {
+		if queues := served[first:]; (to.plain || len(queues) > 0) && (skipDelivery || p.deliverToLeafConn(to.conn, op, op.Subject, queues)) {
 			delivered = true
 			trace.Events = append(trace.Events, monitor.TraceEvent{Type: monitor.TraceDelivered, Time: time.Now().UTC(),
-				TracedClient: &monitor.TracedClient{Kind: monitor.TracedLeaf, CID: to.hub.id, Name: to.hub.name()}})
+				TracedClient: &monitor.TracedClient{Kind: monitor.TracedLeaf, CID: to.conn.id, Name: to.conn.name()}})
 		}
 	}
 	// Other accounts get the message, too. The trace names these accounts, but not their subscribers.

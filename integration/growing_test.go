@@ -44,8 +44,15 @@ func newGrowth(t *testing.T) *growth {
 	g.cluster, err = jetstream.New(connectTo(t, withPassword+g.hubs[0].addr, nats.RootCAs(g.caFile)), jetstream.WithDefaultTimeout(patience))
 	must(t, err)
 	g.hubs.awaitLeaf(t, "leaf")
+	g.hubs.awaitStreams(t)
+	return g
+}
+
+// awaitStreams waits until the cluster can create streams with three replicas.
+func (c hubCluster) awaitStreams(t *testing.T) {
+	t.Helper()
 	eventually(t, "the cluster has a leader and three members", func() bool {
-		for _, h := range g.hubs {
+		for _, h := range c {
 			var page struct {
 				Meta struct{ Replicas []struct{ Current bool } } `json:"meta_cluster"` // only the leader lists them
 			}
@@ -55,7 +62,6 @@ func newGrowth(t *testing.T) *growth {
 		}
 		return false
 	})
-	return g
 }
 
 // trust returns the key tls of a remote.

@@ -93,6 +93,7 @@ func (r *reader) finish() {
 	r.finishTLS()
 	r.finishLogins()
 	r.finishWebSocket()
+	r.finishLeafPort()
 	r.finishStreams()
 }
 
@@ -155,6 +156,8 @@ var keyOf = strings.NewReplacer(
 	"PinnedCerts", "pinned_certs",
 	"ConnectionTypes", "allowed_connection_types",
 	"LeafRemotes", "leafnodes.remotes",
+	"LeafPort", "leafnodes",
+	"MapUsers", "verify_and_map",
 	"Users", "users",
 	"Accounts", "accounts",
 	"Host", "host",

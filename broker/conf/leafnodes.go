@@ -9,15 +9,13 @@ import (
 	"vigil/broker/websocket"
 )
 
-// noLeafPort is the reason for refusing the keys that concern a port for leaf nodes.
-const noLeafPort = "the broker can be a leaf node, but other leaf nodes cannot connect to it"
-
 // leafNodes reads the leafnodes map.
 func (r *reader) leafNodes(in item) {
 	if in.isOff() {
 		return
 	}
-	r.fieldKeys["LeafRemotes"] = in
+	r.fieldKeys["LeafRemotes"], r.fieldKeys["LeafPort"] = in, in
+	port := &r.leafPort
 	r.readMap(in, keys{
 		{names: "remotes", read: func(r *reader, i item) {
 			list, ok := i.value.([]*node)
@@ -28,12 +26,19 @@ func (r *reader) leafNodes(in item) {
 				r.file.Broker.LeafRemotes = append(r.file.Broker.LeafRemotes, r.leafRemote(item{i.key, n}))
 			}
 		}},
-		{names: "listen port host net authorization tls advertise leafnode_advertise no_advertise min_version minimum_version " +
-			"isolate_leafnode_interest isolate", fatal: true, unsupported: noLeafPort},
+		{names: "listen", read: func(r *reader, i item) { port.Host, port.Port = r.address(i) }},
+		{names: "host net", read: func(r *reader, i item) { port.Host = r.text(i) }},
+		{names: "port", read: func(r *reader, i item) { port.Port = r.port(i) }},
+		{names: "tls", read: func(r *reader, i item) { port.TLS = r.tlsConfig(i) }},
+		{names: "authorization", read: func(r *reader, i item) { r.leafAuthorization(i, port) }},
+		{names: "no_advertise", read: func(r *reader, i item) { r.boolean(i) }}, // the broker never announces an address
+		{names: "advertise leafnode_advertise", fatal: true, unsupported: "leaf nodes use only the URLs in their configuration"},
+		{names: "min_version minimum_version", fatal: true, unsupported: "older leaf nodes could connect"},
+		{names: "isolate_leafnode_interest isolate", fatal: true, unsupported: "set request_isolation in the remotes of the leaf nodes"},
 		{names: "reconnect reconnect_delay reconnect_interval", fatal: true, unsupported: "the broker tries the next server at once"},
 		{names: "dial_timeout", fatal: true, unsupported: "each step of an attempt to connect may take 2 s"},
-		{names: "compression", fatal: true, unsupported: "the connection to the hub is not compressed"},
-		{names: "write_deadline write_timeout", fatal: true, unsupported: "write_deadline at the top level applies to the hub, too"},
+		{names: "compression", fatal: true, unsupported: "connections to hubs and leaf nodes are not compressed"},
+		{names: "write_deadline write_timeout", fatal: true, unsupported: "write_deadline at the top level applies to hubs and leaf nodes, too"},
 	})
 }
 
@@ -62,7 +67,7 @@ func (r *reader) leafRemote(in item) broker.LeafRemote {
 		{names: "deny_imports deny_import", read: func(r *reader, i item) { remote.DenyImports = r.texts(i) }},
 		{names: "deny_exports deny_export", read: func(r *reader, i item) { remote.DenyExports = r.texts(i) }},
 
-		{names: "hub", fatal: true, unsupported: "the broker is always the leaf node"},
+		{names: "hub", fatal: true, unsupported: "the server that connects is always the leaf node"},
 		{names: "no_randomize dont_randomize", fatal: true, unsupported: "the broker always tries the URLs in their order"},
 		{names: "ignore_discovered_servers", fatal: true, unsupported: "the broker also tries the servers that the hub announces"},
 		{names: "isolate_leafnode_interest isolate request_isolation", fatal: true, unsupported: "the broker does not ask for isolation; set it at the hub"},

@@ -19,13 +19,14 @@ type logins struct {
 	userKey, passwordKey, tokenKey item
 	userName, password, tokenText  string
 
-	users         []userEntry // of authorization and of all accounts
-	systemKey     item        // system_account
-	noSystem      bool        // no_system_account
-	noAuthUserKey item
-	accounts      map[string]item // by name
-	exports       []export
-	imports       []importEntry
+	users           []userEntry // of authorization and of all accounts
+	systemKey       item        // system_account
+	noSystem        bool        // no_system_account
+	noAuthUserKey   item
+	maxLeafNodesKey item            // of any account
+	accounts        map[string]item // by name
+	exports         []export
+	imports         []importEntry
 }
 
 // userEntry is an entry of a users list. Its Proof is set after the whole file was read.
@@ -241,7 +242,11 @@ func (r *reader) limits(i item) (l broker.Limits) {
 		{names: "max_connections max_conn", read: limit(&l.MaxConnections)},
 		{names: "max_subscriptions max_subs", read: limit(&l.MaxSubscriptions)},
 		{names: "max_payload max_pay", read: limit(&l.MaxPayload)},
-		{names: "max_leafnodes max_leafs", read: func(r *reader, i item) { r.limit(i) }}, // there are no leaf nodes
+		{names: "max_leafnodes max_leafs", read: func(r *reader, i item) {
+			if r.limit(i) > 0 || i.value == int64(0) {
+				r.logins.maxLeafNodesKey = i
+			}
+		}},
 	})
 	return l
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"vigil/broker"
 	"vigil/broker/jetstream"
 )
 
@@ -52,6 +53,7 @@ type reader struct {
 	trust       trust
 	tlsSettings tlsSettings
 	ws          websocketConfig
+	leafPort    broker.LeafPort
 	// jetstreamKey is the key that enables streams, storeDirKey the one that sets their directory.
 	jetstreamKey, storeDirKey item
 	jetstreamConfig           jetstream.Config

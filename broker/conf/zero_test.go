@@ -89,9 +89,16 @@ var settings = map[string]struct {
 		func(o *stock.Options) int64 {
 			return orLess(int(o.Users[0].Permissions.Response.Expires), int(2*time.Minute))
 		}},
-	"cluster.port":   {noPort, func(o *stock.Options) int64 { return int64(o.Cluster.Port) }},
-	"leafnodes.port": {noPort, func(o *stock.Options) int64 { return int64(o.LeafNode.Port) }},
-	"mqtt.port":      {noPort, func(o *stock.Options) int64 { return int64(o.MQTT.Port) }},
+	"cluster.port": {noPort, func(o *stock.Options) int64 { return int64(o.Cluster.Port) }},
+	"leafnodes.port": {
+		func(f *File) int64 {
+			if f.Broker.LeafPort == nil {
+				return nothing
+			}
+			return int64(f.Broker.LeafPort.Port)
+		},
+		func(o *stock.Options) int64 { return int64(o.LeafNode.Port) }},
+	"mqtt.port": {noPort, func(o *stock.Options) int64 { return int64(o.MQTT.Port) }},
 	"websocket.port": {
 		func(f *File) int64 {
 			if f.WebSocket == nil {
@@ -161,7 +168,7 @@ func TestZeros(t *testing.T) {
 		"allow_responses.max":         {"default", "unlimited"},
 		"allow_responses.expires":     {"default", "unlimited"},
 		"cluster.port":                {"default", "* refused"},
-		"leafnodes.port":              {"default", "* refused"},
+		"leafnodes.port":              {"default", "-1"},
 		"mqtt.port":                   {"default", "* refused"},
 		"websocket.port":              {"default", "-1"},
 		"websocket.handshake_timeout": {"default", "unlimited"},

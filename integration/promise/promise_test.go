@@ -35,6 +35,8 @@ const (
 	patience = testenv.Patience
 	// serverEnv makes the test binary run the server that it names, with TLS if " TLS" follows.
 	serverEnv = "VIGIL_PROMISE_SERVER"
+	// leafPort is nats-server's port for leaf nodes. Each server has a host of its own.
+	leafPort = 7422
 )
 
 func TestMain(m *testing.M) {
@@ -76,7 +78,10 @@ func serve(name, addr string) error {
 			return err
 		}
 	} else {
-		s, err := server.NewServer(&server.Options{Host: host, Port: port, NoLog: true, NoSigs: true, TLS: withTLS, TLSConfig: secure})
+		s, err := server.NewServer(&server.Options{
+			Host: host, Port: port, NoLog: true, NoSigs: true, TLS: withTLS, TLSConfig: secure,
+			LeafNode: server.LeafNodeOpts{Host: host, Port: leafPort, TLSConfig: secure},
+		})
 		if err != nil {
 			return err
 		}
@@ -144,11 +149,22 @@ func TestDeadServerIsDetectedInTime(t *testing.T) {
 			check(t, clients, "lost power", time.Now())
 			must(t, site.Restore())
 			process := start()
+			var leaf leafLog
+			if strings.HasPrefix(name, "nats-server") {
+				leaf = startLeaf(t, site.Addr(), secure)
+			}
 			for _, c := range clients {
 				c.await(t, connection.EventResumed)
 			}
+			if leaf != nil {
+				leaf.await(t, "connected to the hub")
+			}
 			must(t, process.Freeze())
-			check(t, clients, "hangs", time.Now())
+			stopped := time.Now()
+			check(t, clients, "hangs", stopped)
+			if leaf != nil {
+				leaf.check(t, stopped)
+			}
 		})
 	}
 }

@@ -16,7 +16,7 @@ import (
 // HMSG has the forms of LMSG, with the size of the header before the total size. A message from a stream
 // is sent to a subject such as an inbox. Its own subject then follows the ack subject, after an @.
 
-// HubParser splits the stream from a hub into operations. It is not safe for concurrent use.
+// HubParser splits the stream from a hub or a leaf node into operations. It is not safe for concurrent use.
 //
 //   - LS+ is a Sub and LS- an Unsub. SID is the subject, with the queue group if there is one.
 //   - LMSG is a Msg and HMSG an HMsg. SID is the subject to deliver to, and Subject the one that

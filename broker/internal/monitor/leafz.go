@@ -7,9 +7,11 @@ import (
 	"time"
 )
 
-// Leaf is the state of a remote: the broker is a leaf node of its hub.
+// Leaf is the state of a remote: the broker is a leaf node of its hub. With Accepted, it is
+// a leaf node that has connected to the broker.
 type Leaf struct {
 	Account                  string
+	Accepted, Isolated       bool
 	Hosts                    []string // the configured addresses, each "host:port"
 	DenyImports, DenyExports []string
 	Conn                     *Conn  // nil while the broker is not connected
@@ -33,6 +35,7 @@ type leafInfo struct {
 	ID          uint64   `json:"id"`
 	Name        string   `json:"name"`
 	IsSpoke     bool     `json:"is_spoke"`
+	IsIsolated  bool     `json:"is_isolated,omitempty"`
 	Account     string   `json:"account"`
 	IP          string   `json:"ip"`
 	Port        int      `json:"port"`
@@ -47,7 +50,7 @@ type leafInfo struct {
 	WebSocket   bool     `json:"websocket,omitempty"`
 }
 
-// maxLeafSubs limits the subscriptions that /leafz lists for each hub.
+// maxLeafSubs limits the subscriptions that /leafz lists for each connection.
 const maxLeafSubs = 100_000
 
 func (m *Monitor) leafz(q url.Values) (*leafz, error) {
@@ -60,7 +63,7 @@ func (m *Monitor) leafz(q url.Values) (*leafz, error) {
 			continue
 		}
 		info := leafInfo{
-			ID: c.CID, Name: c.Name, IsSpoke: true, Account: l.Account, IP: c.IP, Port: c.Port, RTT: c.RTT,
+			ID: c.CID, Name: c.Name, IsSpoke: !l.Accepted, IsIsolated: l.Isolated, Account: l.Account, IP: c.IP, Port: c.Port, RTT: c.RTT,
 			InMsgs: c.InMsgs, OutMsgs: c.OutMsgs, InBytes: c.InBytes, OutBytes: c.OutBytes,
 			NumSubs: c.NumSubs, Compression: "off", WebSocket: c.Type == "websocket",
 		}
@@ -75,9 +78,15 @@ func (m *Monitor) leafz(q url.Values) (*leafz, error) {
 	return answer, p.err
 }
 
-// leafVarz has the configured remotes, for /varz.
+// leafVarz has the port for leaf nodes and the configured remotes, for /varz.
 type leafVarz struct {
-	Remotes []remoteVarz `json:"remotes,omitempty"`
+	Host        string       `json:"host,omitempty"`
+	Port        int          `json:"port,omitempty"`
+	AuthTimeout float64      `json:"auth_timeout,omitempty"`
+	TLSTimeout  float64      `json:"tls_timeout,omitempty"`
+	TLSRequired bool         `json:"tls_required,omitempty"`
+	TLSVerify   bool         `json:"tls_verify,omitempty"`
+	Remotes     []remoteVarz `json:"remotes,omitempty"`
 }
 
 type remoteVarz struct {
@@ -89,11 +98,14 @@ type remoteVarz struct {
 	} `json:"deny,omitzero"`
 }
 
-func (m *Monitor) leafVarz() (v leafVarz) {
+func (m *Monitor) remotes() (list []remoteVarz) {
 	for _, l := range m.source.Leaves() {
+		if l.Accepted {
+			continue
+		}
 		remote := remoteVarz{Account: l.Account, Hosts: l.Hosts}
 		remote.Deny.Exports, remote.Deny.Imports = l.DenyExports, l.DenyImports
-		v.Remotes = append(v.Remotes, remote)
+		list = append(list, remote)
 	}
-	return v
+	return list
 }

@@ -79,7 +79,11 @@ func (h *HTTPServer) snapshot(context.Context) (*doctor.Snapshot, error) {
 			unreachable = append(unreachable, l.describeProblem())
 			continue
 		}
-		l.Conn.Name = "hub " + l.Conn.Name
+		role := "hub "
+		if l.Accepted {
+			role = "leaf node "
+		}
+		l.Conn.Name = role + l.Conn.Name
 		conns = append(conns, l.Conn)
 	}
 	server.Now, server.Total = now(), len(conns)

@@ -22,7 +22,7 @@ type Source interface {
 	// Conns returns the connections of an account, or of all accounts if account is "". open
 	// selects the open connections, closed those that were closed recently.
 	Conns(account string, open, closed bool) []*Conn
-	// Leaves returns the remotes of which the broker is a leaf node.
+	// Leaves returns the remotes of which the broker is a leaf node, and its own leaf nodes.
 	Leaves() []Leaf
 	// Accounts returns all accounts, sorted by name.
 	Accounts() []*Account

@@ -66,5 +66,5 @@ func (m *Monitor) Trace(t *Trace) []byte {
 	return text
 }
 
-// TracedLeaf is the Kind of a TracedClient that is a hub.
+// TracedLeaf is the Kind of a TracedClient that is a hub or a leaf node.
 const TracedLeaf = 4

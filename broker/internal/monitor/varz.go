@@ -99,7 +99,7 @@ type Ended struct {
 // requests counts HTTP requests by path.
 type requests map[string]uint64
 
-// byKind counts connections by kind. Vigil's broker has only clients and hubs (Leafs).
+// byKind counts connections by kind. Vigil's broker has only clients, and hubs and leaf nodes (Leafs).
 type byKind struct {
 	Clients  uint64 `json:"clients"`
 	Routes   uint64 `json:"routes"`
@@ -129,7 +129,7 @@ func (m *Monitor) Varz() *Varz {
 	v.Mem, v.CPU = m.usage.measure()
 	v.Requests = m.requests()
 	v.JetStream = m.jetStream()
-	v.Leaf = m.leafVarz()
+	v.Leaf.Remotes = m.remotes()
 	return v
 }
 

@@ -9,9 +9,9 @@ import (
 	"vigil/internal/wire"
 )
 
-// hubSocket counts the data on the connection to a hub. It is below TLS and WebSocket, so each byte is a sign
+// leafSocket counts the data on the connection to a peer. It is below TLS and WebSocket, so each byte is a sign
 // of life, even if its record or frame is not complete.
-type hubSocket struct {
+type leafSocket struct {
 	net.Conn
 	tcp      *net.TCPConn // the same as Conn
 	opened   time.Time
@@ -19,12 +19,12 @@ type hubSocket struct {
 	written  atomic.Int64 // bytes
 }
 
-func newHubSocket(conn *net.TCPConn) *hubSocket {
+func newLeafSocket(conn *net.TCPConn) *leafSocket {
 	limitUnsent(conn)
-	return &hubSocket{Conn: conn, tcp: conn, opened: time.Now()}
+	return &leafSocket{Conn: conn, tcp: conn, opened: time.Now()}
 }
 
-func (s *hubSocket) Read(b []byte) (int, error) {
+func (s *leafSocket) Read(b []byte) (int, error) {
 	n, err := s.Conn.Read(b)
 	if n > 0 {
 		s.lastRead.Store(int64(time.Since(s.opened)))
@@ -32,26 +32,26 @@ func (s *hubSocket) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func (s *hubSocket) lastReadTime() time.Time { return s.opened.Add(time.Duration(s.lastRead.Load())) }
+func (s *leafSocket) lastReadTime() time.Time { return s.opened.Add(time.Duration(s.lastRead.Load())) }
 
-func (s *hubSocket) Write(b []byte) (int, error) {
+func (s *leafSocket) Write(b []byte) (int, error) {
 	n, err := s.Conn.Write(b)
 	s.written.Add(int64(n))
 	return n, err
 }
 
-// hubActivity is what the broker knows about the connection to a hub at one time.
-type hubActivity struct {
+// leafActivity is what the broker knows about the connection to a peer at one time.
+type leafActivity struct {
 	lastRead time.Time
-	// acked is the number of bytes that the hub's TCP has acknowledged. queued also includes the bytes that
+	// acked is the number of bytes that the peer's TCP has acknowledged. queued also includes the bytes that
 	// a new PING cannot overtake: those in the kernel, and the first buffer of the outbox.
 	acked, queued int64
 }
 
-// hubCheck decides when a hub gets a PING, and when it is stale. Received data is a sign of life. So is TCP's
-// progress with the output before an unanswered PING: the hub cannot have answered that PING yet. Progress
-// with later output does not count, because the kernel of a stopped hub acknowledges it, too.
-type hubCheck struct {
+// leafCheck decides when a peer gets a PING, and when it is stale. Received data is a sign of life. So is TCP's
+// progress with the output before an unanswered PING: the peer cannot have answered that PING yet. Progress
+// with later output does not count, because the kernel of a stopped peer acknowledges it, too.
+type leafCheck struct {
 	detector heartbeat.Schedule
 	// pinged is when the first PING after the last received data was sent, or zero. beforePing is the amount
 	// of output before it, in bytes.
@@ -64,7 +64,7 @@ type hubCheck struct {
 const progressInterval = 100 * time.Millisecond
 
 // step returns the action for now, and the time of the next step.
-func (c *hubCheck) step(now time.Time, a hubActivity) (action heartbeat.Action, next time.Time) {
+func (c *leafCheck) step(now time.Time, a leafActivity) (action heartbeat.Action, next time.Time) {
 	c.detector.Heard(a.lastRead)
 	if a.lastRead.After(c.pinged) {
 		c.pinged, c.beforePing = time.Time{}, 0
@@ -83,31 +83,31 @@ func (c *hubCheck) step(now time.Time, a hubActivity) (action heartbeat.Action, 
 	return action, next
 }
 
-// watchUntil sends PINGs to a silent hub, and closes the connection if the hub is stale. It returns after that,
+// watchUntil sends PINGs to a silent peer, and closes the connection if the peer is stale. It returns after that,
 // or when ended is closed.
-func (h *hub) watchUntil(ended <-chan struct{}) {
-	check := hubCheck{detector: heartbeat.NewSchedule(heartbeat.Within(h.settings.detectionTime()), time.Now())}
+func (lc *leafConn) watchUntil(ended <-chan struct{}) {
+	check := leafCheck{detector: heartbeat.NewSchedule(heartbeat.Within(lc.detectionTime), time.Now())}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	for s := h.raw; ; {
+	for s := lc.raw; ; {
 		select {
 		case <-ended:
 			return
 		case <-timer.C:
 		}
-		first, written := h.out.firstBytes(), s.written.Load()
-		action, next := check.step(time.Now(), hubActivity{
+		first, written := lc.out.firstBytes(), s.written.Load()
+		action, next := check.step(time.Now(), leafActivity{
 			lastRead: s.lastReadTime(),
 			acked:    written - unacknowledged(s.tcp),
 			queued:   written + int64(first),
 		})
 		switch action {
 		case heartbeat.Dead:
-			h.close(staleConnection)
+			lc.close(staleConnection)
 			return
 		case heartbeat.Probe:
-			h.rtt.pingSent()
-			h.out.sendFirst(append(getBuffer(minBuffer), wire.PingLine...))
+			lc.rtt.pingSent()
+			lc.out.sendFirst(append(getBuffer(minBuffer), wire.PingLine...))
 		}
 		timer.Reset(time.Until(next))
 	}

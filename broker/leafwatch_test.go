@@ -7,7 +7,7 @@ import (
 	"vigil/heartbeat"
 )
 
-func TestHubCheck(t *testing.T) {
+func TestLeafCheck(t *testing.T) {
 	const second, rate = time.Second, 100_000 // bytes per second
 	bytesAt := func(d time.Duration) int64 { return int64(d.Seconds() * rate) }
 	for _, c := range []struct {
@@ -23,10 +23,10 @@ func TestHubCheck(t *testing.T) {
 		{"slow connection that is cut", func(d time.Duration) (int64, int64) { return bytesAt(min(d, 10*second)), 3e6 }, 10 * second},
 	} {
 		start := time.Unix(1e9, 0)
-		check := hubCheck{detector: heartbeat.NewSchedule(heartbeat.Within(2*second), start)}
+		check := leafCheck{detector: heartbeat.NewSchedule(heartbeat.Within(2*second), start)}
 		now := start
 		for now.Sub(start) < time.Minute {
-			a := hubActivity{lastRead: start}
+			a := leafActivity{lastRead: start}
 			a.acked, a.queued = c.activity(now.Sub(start))
 			action, next := check.step(now, a)
 			if action == heartbeat.Dead {

@@ -1,0 +1,242 @@
+package broker
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"time"
+
+	"vigil/broker/internal/service"
+	"vigil/internal/subject"
+	"vigil/internal/wire"
+)
+
+const (
+	// maxLeafHandshakes limits the connections to the leaf port that have not logged in. Each has a
+	// goroutine, and may send up to maxLeafConnect bytes.
+	maxLeafHandshakes = 256
+	maxLeafConnect    = 64 << 10
+)
+
+// leafPortInfo is the INFO that the broker sends to leaf nodes.
+type leafPortInfo struct {
+	hubInfo
+	ServerID     string `json:"server_id"`
+	Version      string `json:"version"`
+	Proto        int    `json:"proto"`
+	APILevel     int    `json:"api_lvl"`
+	ClientID     uint64 `json:"client_id"`
+	AuthRequired bool   `json:"auth_required"`
+	Compression  string `json:"compression"`
+	Account      string `json:"remote_account,omitempty"`
+}
+
+func (i *leafPortInfo) appendTo(b []byte) []byte {
+	text, _ := json.Marshal(i) // cannot fail with these types
+	return fmt.Appendf(b, "INFO %s\r\n", text)
+}
+
+// acceptLeafNodes serves the leaf port until it is closed.
+func (b *Broker) acceptLeafNodes() {
+	handshakes := make(chan struct{}, maxLeafHandshakes)
+	b.accept(b.leafListener, func(conn net.Conn) {
+		select {
+		case handshakes <- struct{}{}:
+		default:
+			b.refuseLeafNode(conn, fmt.Errorf("%d other handshakes are in progress", maxLeafHandshakes))
+			return
+		}
+		// This goroutine ends with the connection, or with b.lifetime. Shutdown waits for it.
+		b.wg.Go(func() {
+			n, err := b.admitLeafNode(conn.(*net.TCPConn))
+			if <-handshakes; err != nil {
+				b.refuseLeafNode(conn, err)
+				return
+			}
+			if at, text := n.user.expiry(); !at.IsZero() {
+				defer time.AfterFunc(time.Until(at), func() { n.closeWithErr(text, userExpired) }).Stop()
+			}
+			_ = n.serve(b.lifetime) // it has logged the cause
+		})
+	})
+}
+
+// refuseLeafNode closes a connection and logs the cause. A health check that only connects is not logged.
+func (b *Broker) refuseLeafNode(conn net.Conn, cause error) {
+	_ = conn.Close()
+	if !isDisconnect(cause) && b.refusedLogins.allow(maxRefusedLogs, time.Now()) {
+		b.log.Warn("leaf node refused", "remote", conn.RemoteAddr().String(), "error", fmt.Sprintf("%.300v", cause))
+	}
+}
+
+// leafAdmission is the hub's side of a handshake.
+type leafAdmission struct {
+	leafHandshake
+	broker   *Broker
+	settings *settings
+	own      leafPortInfo
+	creds    Credentials
+	deadline time.Time // of the login
+}
+
+// admitLeafNode runs the handshake, and adds the leaf node to the broker. The caller must then call serve.
+func (b *Broker) admitLeafNode(conn *net.TCPConn) (*leafNode, error) {
+	defer context.AfterFunc(b.lifetime, func() { _ = conn.Close() })()
+	s, socket := b.settings.Load(), newLeafSocket(conn)
+	a := &leafAdmission{leafHandshake: leafHandshake{raw: socket, stream: socket}, broker: b, settings: s, own: leafPortInfo{
+		hubInfo: hubInfo{
+			Name: b.info.ServerName, Domain: b.info.Domain, JetStream: b.info.JetStream, Nonce: newNonce(), Headers: true,
+			MaxPayload: s.MaxPayload, TLSRequired: s.LeafPort.TLS != nil, InfoOnConnect: true,
+		},
+		ServerID: b.info.ServerID, Version: Version, Proto: 1, APILevel: service.APILevel, ClientID: b.lastID.Add(1),
+		AuthRequired: true, Compression: "off",
+	}}
+	if err := a.sendInfo(); err != nil {
+		return nil, err
+	}
+	n, refusal := a.admit()
+	if refusal != nil {
+		_ = conn.SetWriteDeadline(time.Now().Add(lingerFor))
+		_, _ = a.stream.Write(wire.AppendErr(nil, refusal.text)) // the connection is closed in any case
+		return nil, refusal.cause
+	}
+	return n, nil
+}
+
+// sendInfo sends the first INFO, with the TLS handshake before or after it. Then the time for the login begins.
+func (a *leafAdmission) sendInfo() error {
+	port := a.settings.LeafPort
+	if port.TLS != nil && port.TLS.HandshakeFirst {
+		if err := a.acceptTLS(port.TLS); err != nil {
+			return err
+		}
+	}
+	a.beginLogin()
+	if _, err := a.stream.Write(a.own.appendTo(nil)); err != nil || port.TLS == nil || port.TLS.HandshakeFirst {
+		return err
+	}
+	defer a.beginLogin()
+	return a.acceptTLS(port.TLS)
+}
+
+func (a *leafAdmission) beginLogin() {
+	a.deadline = time.Now().Add(a.settings.LeafPort.AuthTimeout)
+	_ = a.raw.SetDeadline(a.deadline) // fails only if the next step fails, too
+}
+
+func (a *leafAdmission) acceptTLS(t *TLS) error {
+	if !a.broker.handshakes.allow(t.MaxRate, time.Now()) {
+		return errHandshakeRate
+	}
+	conn := &securableConn{Conn: a.raw, slots: a.broker.tlsSlots}
+	if err := conn.handshake(t.Config, time.Now().Add(t.Timeout)); err != nil {
+		return fmt.Errorf("TLS handshake: %w", err)
+	}
+	if a.stream, a.creds.TLS = conn, conn.tlsState(); !t.allowsCert(a.creds.TLS) {
+		return errNotPinned
+	}
+	return nil
+}
+
+// admit reads CONNECT, checks it, and confirms it with the second INFO.
+func (a *leafAdmission) admit() (*leafNode, *violation) {
+	connect, err := a.readConnect()
+	if err != nil {
+		return nil, loginRefused(err)
+	}
+	if err := connect.check(); err != nil {
+		return nil, &violation{err.Error(), err}
+	}
+	u, err := a.authenticate(&connect.LeafLogin)
+	if err != nil {
+		return nil, loginRefused(fmt.Errorf("%.80s: %w", a.creds.String(), err))
+	}
+	if err := a.settings.checkLeafUser(u); err != nil {
+		return nil, &violation{err.Error(), err}
+	}
+	_ = a.raw.SetDeadline(time.Time{}) // if the connection is closed, the first read fails
+	n := a.newLeafNode(connect, a.settings.identities[u])
+	if refusal := a.broker.addLeafNode(n); refusal != nil {
+		return nil, refusal
+	}
+	n.sendNow(a.own.appendTo(getBuffer(minBuffer)))
+	return n, nil
+}
+
+func (a *leafAdmission) readConnect() (*leafConnect, error) {
+	in := bufio.NewReader(io.LimitReader(a.stream, maxLeafConnect))
+	line, err := in.ReadBytes('\n')
+	if len(line) == maxLeafConnect && err != nil {
+		return nil, fmt.Errorf("the first line has more than %d bytes", maxLeafConnect)
+	} else if err != nil {
+		return nil, err
+	}
+	a.unread, _ = in.Peek(in.Buffered()) // cannot fail
+	name, arg, _ := bytes.Cut(line, []byte(" "))
+	connect := new(leafConnect)
+	if !bytes.EqualFold(name, []byte("CONNECT")) || json.Unmarshal(arg, connect) != nil {
+		return nil, errors.New("the first line is not a valid CONNECT") // the error of json could quote a secret
+	}
+	return connect, nil
+}
+
+// check returns an error if the broker cannot serve the sender of c. The sender gets its text.
+func (c *leafConnect) check() error {
+	switch {
+	case c.Lang != "":
+		return errors.New("attempted to connect to leaf node port") // as in nats-server
+	case c.IsHub:
+		return errors.New("not supported: a remote with hub: true")
+	case !c.Headers:
+		return errors.New("not supported: a leaf node without headers")
+	case slices.ContainsFunc(c.DenyImports, func(pattern string) bool { return subject.CheckPattern(pattern) != nil }):
+		return errors.New("invalid subject in deny_pub")
+	}
+	return nil
+}
+
+// authenticate returns the user for a login, and records the login in a.creds.
+func (a *leafAdmission) authenticate(login *LeafLogin) (*User, error) {
+	ip, _, _ := net.SplitHostPort(a.raw.RemoteAddr().String())
+	a.creds = Credentials{
+		User: login.User, Password: login.Password, Token: login.Token, NKey: login.NKey, JWT: login.JWT, Signature: login.Signature,
+		Nonce: a.own.Nonce, Type: TypeLeafNode, IP: ip, TLS: a.creds.TLS,
+	}
+	l := a.settings.leafLogins
+	if l == nil {
+		return a.settings.leafGuest, nil
+	}
+	if how := l.effort(&a.creds); how != quick {
+		return a.broker.checkInTurn(l, &a.creds, how, a.deadline)
+	}
+	return l.authenticate(a.broker.lifetime, &a.creds)
+}
+
+// newLeafNode returns the leaf node for a login, and adds its account and permissions to a.own.
+func (a *leafAdmission) newLeafNode(connect *leafConnect, id *identity) *leafNode {
+	own := &a.own
+	own.ConnectInfo, own.Account, own.MaxPayload = true, id.routes.account, id.maxPayload
+	if p := id.user.Permissions; p != nil {
+		own.Import, own.Export = leafSubjects(p.Subscribe), leafSubjects(p.Publish)
+	}
+	a.info.Name = connect.Name
+	lc := newLeafConn(a.broker, own.ClientID, &a.leafHandshake, leafTerms{
+		routes:           id.routes,
+		user:             id.user,
+		imports:          own.Export.with(localSubjects, linkReplyPrefix+">", "$JS.ACK.>"),
+		exports:          own.Import.with(slices.Concat(connect.DenyImports, localSubjects)),
+		permittedImports: own.Export.with(nil),
+		maxPayload:       orDefault(id.maxPayload, -1), // see client.useIdentity
+		maxSubscriptions: min(id.maxSubscriptions, maxLeafSubscriptions),
+		isolated:         connect.Isolate,
+		detectionTime:    a.settings.LeafPort.DetectionTime,
+	})
+	lc.isLeafNode, lc.leafCluster, lc.ready = true, orDefault(connect.Cluster, connect.Name), true
+	return &leafNode{leafConn: lc, creds: &a.creds, admittedAs: id, ownAccount: connect.Account}
+}

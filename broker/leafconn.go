@@ -1,0 +1,201 @@
+package broker
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"vigil/internal/wire"
+)
+
+// leafConn is a connection between a leaf node and its hub. The broker can be either of them, and the other
+// server is the peer. A leafConn has a client for its outbox, publisher and statistics. That client is not in
+// Broker.clients, and the memory budget does not apply to it.
+type leafConn struct {
+	// Fixed after construction.
+	*client
+	*leafHandshake
+	leafTerms
+	leaf *leaf // nil if the peer is the leaf node
+
+	leafInterest // guarded by routes.mu
+	// linking is held by announceLinks, so that old rules cannot replace newer ones. It is taken before routes.mu.
+	linking sync.Mutex
+	// sinceLastPing counts the bytes of messages to the peer, see pingEveryBytes.
+	sinceLastPing atomic.Int64
+
+	// Owned by the read loop.
+	leafParser *wire.HubParser
+	// ready is set when monitoring shows the connection. With a hub, that is after the first PONG: each side
+	// then has the other's subscriptions.
+	ready   bool
+	overlap overlapCheck
+}
+
+// leafTerms are the account, the permissions and the limits of a leafConn.
+type leafTerms struct {
+	routes *routingTable
+	user   *User // of a leaf node that has logged in here, or nil
+	// imports are the subjects that the broker receives, and exports those that it sends. permittedImports
+	// has only the permissions of the user at the hub, see mayAnnounce.
+	imports, exports, permittedImports leafSubjects
+	maxPayload, maxSubscriptions       int  // of the peer
+	isolated                           bool // see leafConnect.Isolate
+	detectionTime                      time.Duration
+}
+
+// localSubjects never cross the connection, because each side has its own JetStream.
+var localSubjects = []string{"$JS.API.>", "$KV.>", "$OBJ.>"}
+
+// newLeafConn returns the connection for a completed handshake. id is its client ID.
+func newLeafConn(b *Broker, id uint64, s *leafHandshake, terms leafTerms) *leafConn {
+	lc := &leafConn{leafHandshake: s, leafTerms: terms, leafParser: wire.NewHubParser(terms.maxPayload)}
+	if domain := b.info.Domain; domain != "" {
+		lc.exports.Deny = append(lc.exports.Deny, "$JS."+domain+".API.>")
+	}
+	c := blankClient(b, id, s.raw.RemoteAddr(), TypeStandard)
+	lc.client, c.isHub = c, true
+	c.conn = &plainTransport{Conn: leafStream{s.stream, s.raw}, client: c}
+	c.identity.Store(&identity{user: lc.user, routes: lc.routes, permissions: newPermissions(&Permissions{Publish: Subjects(lc.imports)})})
+	c.prepare()
+	c.memory.limiter = nil // the memory budget is only for clients
+	c.session = session{headers: true, connected: true, quiet: true}
+	c.connectInfo.Store(&connectInfo{name: s.info.Name})
+	return lc
+}
+
+// leafStream closes the socket directly. TLS and WebSocket would first write to it, and that can block.
+type leafStream struct {
+	net.Conn
+	socket *leafSocket
+}
+
+func (s leafStream) Close() error      { return s.socket.Close() }
+func (s leafStream) CloseWrite() error { return s.socket.tcp.CloseWrite() }
+
+// serve exchanges subscriptions and messages until the connection ends or ctx is done. It returns the cause,
+// or nil if ctx is done.
+func (lc *leafConn) serve(ctx context.Context) error {
+	defer context.AfterFunc(ctx, lc.conn.interrupt)()
+	lc.routes.addLeafConn(lc)
+	lc.announceLinks()
+	lc.rtt.pingSent()
+	lc.sendNow(append(getBuffer(minBuffer), wire.PingLine...)) // its PONG makes the connection ready
+
+	var watcher sync.WaitGroup
+	ended := make(chan struct{})
+	watcher.Go(func() { lc.watchUntil(ended) }) // ends, and is waited for, a few lines below
+	err := lc.readLoop()
+	close(ended)
+	watcher.Wait()
+
+	cause := err
+	if ctx.Err() != nil {
+		lc.setReason(serverShutdown)
+		cause = nil
+	} else if lc.setReason(readReason(err)); errors.Is(err, net.ErrClosed) || isTimeout(err) { // the broker has closed it
+		cause = errors.New(string(lc.reason))
+	}
+	lc.routes.removeLeafConn(lc)
+	lc.publish.forget()
+	lc.publish.flush()
+	if lc.ready {
+		lc.reportClosed(cause)
+	}
+	linger := cause == nil || errors.Is(cause, errLoop) || isTimeout(err) // the peer must get the last messages, or the -ERR
+	if !linger {
+		lc.out.discard()
+	}
+	lc.flushAndClose(linger)
+	return cause
+}
+
+func (lc *leafConn) logAttrs() []any {
+	name := fmt.Sprintf("%.*s", maxInfoText, lc.info.Name)
+	if lc.isLeafNode {
+		return []any{"account", lc.routes.account, "remote", lc.remote, "name", name}
+	}
+	return []any{"account", lc.routes.account, "hub", lc.addr.url.Host, "name", name}
+}
+
+func (lc *leafConn) readLoop() error {
+	transport := lc.conn.(*plainTransport)
+	lc.in.received(copy(lc.in.space(max(len(lc.unread), minBuffer)), lc.unread))
+	for {
+		if err := lc.parse(); err != nil {
+			lc.setReason(protocolError)
+			return err
+		}
+		n, err := transport.read(&lc.in)
+		if err != nil {
+			return err
+		}
+		lc.in.received(n)
+	}
+}
+
+// parse handles the complete operations in the read buffer, a batch, like client.parse.
+func (lc *leafConn) parse() error {
+	var op wire.Op
+	lc.publish.stallLeft = maxPublisherStall
+	for parsed := 0; ; {
+		n, err := lc.leafParser.Next(lc.in.buf[parsed:], &op)
+		if err != nil {
+			return err
+		}
+		if n == 0 {
+			lc.in.consumed(parsed)
+			lc.publish.dropStale()
+			lc.publish.flush()
+			return nil
+		}
+		parsed += n
+		if err := lc.handleOp(&op); err != nil {
+			return err
+		}
+	}
+}
+
+func (lc *leafConn) handleOp(op *wire.Op) error {
+	switch op.Kind {
+	case wire.Msg, wire.HMsg:
+		if !lc.handleOverlapAnswer(op) {
+			lc.publish.publishForLeafConn(lc, op)
+		}
+	case wire.Sub:
+		return lc.addInterest(op)
+	case wire.Unsub:
+		lc.removeInterest(op)
+	case wire.Ping:
+		lc.out.sendFirst(append(getBuffer(minBuffer), wire.PongLine...))
+	case wire.Pong:
+		lc.rtt.pongReceived()
+		if !lc.ready {
+			lc.becomeReady()
+		}
+	case wire.Info:
+		if lc.isLeafNode {
+			break // only a hub announces servers
+		}
+		var info hubInfo
+		if err := json.Unmarshal(op.Arg, &info); err != nil {
+			return fmt.Errorf("INFO: %w", err)
+		}
+		lc.leaf.learn(info.LeafURLs, lc.addr, lc.encrypted)
+	case wire.Err:
+		return hubError(op.Arg)
+	}
+	return nil
+}
+
+func (lc *leafConn) becomeReady() {
+	lc.ready = true
+	lc.reportConnected()
+	lc.announceLinks() // again, because a change of the rules may have missed this connection
+	lc.checkOverlap()
+}

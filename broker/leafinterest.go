@@ -1,0 +1,291 @@
+package broker
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"vigil/internal/subject"
+	"vigil/internal/wire"
+)
+
+// leafInterest has the subscriptions that a peer and the broker have announced to each other.
+//
+// The peer's subscriptions have a router of their own. So the peer gets one copy of a message however many of
+// them match, and its queue groups do not compete with local members.
+type leafInterest struct {
+	router    router
+	announced map[interest]int // the number of local subscriptions
+	linked    []string         // the subjects that announceLinks has announced
+	changes   []byte           // LS+ and LS- that are not sent yet; a pooled buffer, or nil
+}
+
+// interest is a subject and a queue group, which is "" for plain subscriptions.
+type interest struct{ subject, queue string }
+
+const (
+	// Each server subscribes to a subject with loopPrefix, and the others pass this subscription on. If it
+	// comes back, the connections form a loop.
+	loopPrefix = "$LDS."
+	// maxLeafSubscriptions limits the subscriptions of a peer. They need about 1 GB.
+	maxLeafSubscriptions = 4 << 20
+)
+
+// leafSubjects are the subjects that may cross the connection in one direction.
+type leafSubjects struct {
+	Allow []string `json:"allow,omitempty"`
+	Deny  []string `json:"deny,omitempty"`
+}
+
+// with adds deny to the permissions of a user at the hub. The hub permits the subjects in exempt to all users.
+func (s *leafSubjects) with(deny []string, exempt ...string) leafSubjects {
+	result := leafSubjects{Deny: slices.Concat(s.Deny, deny)}
+	if len(s.Allow) > 0 {
+		result.Allow = slices.Concat(s.Allow, exempt)
+	}
+	return result
+}
+
+// allows reports whether a published subject may cross.
+func (s *leafSubjects) allows(published []byte) bool {
+	matches := func(pattern string) bool { return subject.Match(pattern, published) }
+	return (s.Allow == nil || slices.ContainsFunc(s.Allow, matches)) && !slices.ContainsFunc(s.Deny, matches)
+}
+
+// allowsSome reports whether some of the subjects that match a pattern may cross.
+func (s *leafSubjects) allowsSome(pattern string) bool {
+	allowed := s.Allow == nil || slices.ContainsFunc(s.Allow, func(allow string) bool { return subject.Overlap(allow, pattern) })
+	return allowed && !slices.ContainsFunc(s.Deny, func(deny string) bool { return subject.Covers(deny, pattern) })
+}
+
+// loopSubject returns the account's subject for detecting loops.
+func (lc *leafConn) loopSubject() string {
+	return fmt.Sprintf("%s%.22s-%d", loopPrefix, lc.broker.info.ServerID, lc.routes.number)
+}
+
+// addLeafConn announces all subscriptions of the account to a new peer, and from then on each change.
+func (t *routingTable) addLeafConn(lc *leafConn) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	lc.announced = make(map[interest]int)
+	lc.announce(interest{subject: lc.loopSubject()}, 1)
+	t.router.each(func(s *subscription) { lc.announce(interest{s.subject(), s.queue()}, 1) })
+	for _, other := range t.leafConns {
+		for s := range other.subs.values() {
+			if lc.gets(s) {
+				lc.announce(interest{s.subject(), s.queue()}, 1)
+			}
+		}
+	}
+	lc.sendChanges()
+	t.leafConns = append(t.leafConns, lc)
+}
+
+// removeLeafConn removes a peer with its subscriptions.
+func (t *routingTable) removeLeafConn(lc *leafConn) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.leafConns = slices.DeleteFunc(t.leafConns, func(other *leafConn) bool { return other == lc })
+	if len(t.leafConns) > 0 {
+		for s := range lc.subs.values() {
+			t.announceLocked(s, -1)
+		}
+	}
+	lc.subs, lc.leafInterest = stringMap[*subscription]{}, leafInterest{}
+	t.globalVersion.Add(1)
+}
+
+func isLoopSubject(pattern string) bool { return strings.HasPrefix(pattern, loopPrefix) }
+
+// announceLocked informs the peers that a subscription has begun (n is 1) or ended (-1). So an LS+ is queued
+// before the messages that the subscriber publishes next, and the reply to its request cannot come too early.
+func (t *routingTable) announceLocked(s *subscription, n int) {
+	for _, lc := range t.leafConns {
+		if lc.gets(s) {
+			lc.announce(interest{s.subject(), s.queue()}, n)
+			lc.sendChanges()
+		}
+	}
+}
+
+// gets reports whether the broker passes a subscription on to the peer.
+func (lc *leafConn) gets(s *subscription) bool {
+	switch from := s.owner; {
+	case !from.isHub:
+		return true
+	case lc.sameSide(from):
+		return false
+	case isLoopSubject(s.subject()):
+		return true
+	}
+	return !lc.isolated && (lc.isLeafNode || s.owner.isLeafNode) // the broker does not connect two hubs
+}
+
+// sameSide reports whether c is the peer, or a leaf node in the peer's cluster. The servers of a cluster
+// already have each other's messages.
+func (lc *leafConn) sameSide(c *client) bool {
+	return c == lc.client || c.leafCluster != "" && c.leafCluster == lc.leafCluster
+}
+
+// mayAnnounce reports whether the peer may get a subscription. A hub closes the connection for a literal subject
+// that its user may not subscribe to, even if all users may receive messages with that subject.
+func (lc *leafConn) mayAnnounce(pattern string) bool {
+	return isLoopSubject(pattern) ||
+		lc.imports.allowsSome(pattern) && (subject.HasWildcard(pattern) || lc.permittedImports.allowsSome(pattern))
+}
+
+// announce adds n to the number of local subscriptions. The caller holds routes.mu, and calls sendChanges afterwards.
+func (lc *leafConn) announce(key interest, n int) {
+	if !lc.mayAnnounce(key.subject) {
+		return
+	}
+	old := lc.announced[key]
+	if lc.announced[key] = old + n; old+n == 0 {
+		delete(lc.announced, key)
+	}
+	if key.queue == "" && old > 0 && old+n > 0 { // the peer needs the number only for queue groups
+		return
+	}
+	if lc.changes == nil {
+		lc.changes = getBuffer(minBuffer)
+	}
+	if lc.changes = wire.AppendInterest(lc.changes, key.subject, key.queue, old+n); len(lc.changes) >= writeChunk {
+		lc.sendChanges()
+	}
+}
+
+func (lc *leafConn) sendChanges() {
+	if lc.changes != nil {
+		lc.sendNow(lc.changes) // does not write: a plainTransport has a goroutine for that
+		lc.changes = nil
+	}
+}
+
+// announceLinks informs all peers after the rules of accounts have changed.
+func (b *Broker) announceLinks() {
+	for _, lc := range b.leafConns() {
+		lc.announceLinks()
+	}
+}
+
+// announceLinks announces the subjects that have receivers without a subscription in the account: those of its
+// mappings, those that lead to other accounts, and the replies to requests from other accounts.
+func (lc *leafConn) announceLinks() {
+	lc.linking.Lock()
+	defer lc.linking.Unlock()
+	t := lc.routes
+	var patterns []string
+	if links := t.links.Load(); links != nil {
+		for _, l := range *links {
+			patterns = append(patterns, l.pattern)
+		}
+	}
+	if mappings := t.mappings.Load(); mappings != nil {
+		for _, m := range *mappings {
+			patterns = append(patterns, m.pattern)
+		}
+	}
+	for _, other := range lc.broker.accounts.all() {
+		if other.importsServiceOf(t) {
+			patterns = append(patterns, fmt.Sprintf("%s*.%d.>", linkReplyPrefix, other.number)) // see appendReply
+		}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if lc.announced == nil { // the connection has ended
+		return
+	}
+	for _, pattern := range patterns {
+		lc.announce(interest{subject: pattern}, 1)
+	}
+	for _, pattern := range lc.linked {
+		lc.announce(interest{subject: pattern}, -1)
+	}
+	lc.linked = patterns
+	lc.sendChanges()
+}
+
+// addInterest handles an LS+.
+func (lc *leafConn) addInterest(op *wire.Op) error {
+	pattern := string(op.Subject)
+	if isLoopSubject(pattern) && pattern == lc.loopSubject() {
+		lc.sendNow(wire.AppendErr(getBuffer(minBuffer), fmt.Sprintf("Loop detected for leafnode account=%q", lc.routes.account)))
+		return errLoop
+	}
+	t := lc.routes
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case lc.subs.get(op.SID) != nil: // a queue group has another number of members
+		return nil
+	case !subject.ValidSubscribe(op.Subject):
+		return fmt.Errorf("LS+ with the invalid subject %.80q", op.Subject)
+	case lc.isLeafNode && !isLoopSubject(pattern) && !lc.exports.allowsSome(pattern):
+		return nil // other servers must not send messages for it, or choose its queue group
+	case lc.subs.len() >= lc.maxSubscriptions:
+		return fmt.Errorf("more than %d subscriptions", lc.maxSubscriptions)
+	}
+	s := newSubscription(lc.client, op)
+	lc.subs.set(s.sid(), s)
+	lc.router.insert(s)
+	t.invalidateRoutes(s.subject())
+	t.announceLocked(s, 1)
+	return nil
+}
+
+// removeInterest handles an LS-.
+func (lc *leafConn) removeInterest(op *wire.Op) {
+	t := lc.routes
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s := lc.subs.get(op.SID); s != nil {
+		lc.subs.remove(s.sid())
+		lc.router.remove(s)
+		t.invalidateRoutes(s.subject())
+		t.announceLocked(s, -1)
+	}
+}
+
+// eachOfHubs calls f for the subscriptions of peers that may get a subject. f must not use the table.
+func (t *routingTable) eachOfHubs(published []byte, f func(*subscription)) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for _, lc := range t.leafConns {
+		if lc.exports.allows(published) {
+			var m match
+			lc.router.match(published, &m)
+			m.each(f)
+		}
+	}
+}
+
+// each calls f for every subscription in the router.
+func (r *router) each(f func(*subscription)) {
+	eachPlain := func(first *subscription) {
+		for s := first; s != nil; s = s.next {
+			if s.queue() == "" {
+				f(s)
+			}
+		}
+	}
+	for first := range r.literal.values() {
+		eachPlain(first)
+	}
+	branch{node: &r.root}.eachList(eachPlain)
+	for g := range r.groups.values() {
+		g.each(f)
+	}
+}
+
+// eachList calls f with the first subscription to each subject in the branch, and sometimes with nil.
+func (b branch) eachList(f func(first *subscription)) {
+	f(b.only)
+	if n := b.node; n != nil {
+		f(n.exact)
+		f(n.fullWildcard)
+		n.star.eachList(f)
+		for child := range n.children.values() {
+			child.eachList(f)
+		}
+	}
+}

@@ -1,0 +1,102 @@
+package broker
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+)
+
+// leafNode is a server that has connected to the leaf port. Its fields never change.
+type leafNode struct {
+	*leafConn
+	creds      *Credentials
+	admittedAs *identity
+	ownAccount string // the name of the account in the leaf node
+}
+
+// maxLeafNodes limits the connected leaf nodes. Each of them gets every change of its account's subscriptions,
+// and may have MaxPending bytes of output.
+const maxLeafNodes = 1024
+
+// replacedByNewer is also the text of the -ERR, as in nats-server.
+const replacedByNewer closeReason = "Duplicate Remote LeafNode Connection"
+
+// leafNodes returns the connected leaf nodes. The caller must not change the slice.
+func (b *Broker) leafNodes() []*leafNode {
+	if list := b.accepted.Load(); list != nil {
+		return *list
+	}
+	return nil
+}
+
+// addLeafNode adds a leaf node that has logged in, and closes its earlier connection.
+func (b *Broker) addLeafNode(n *leafNode) *violation {
+	b.mu.Lock()
+	others := b.leafNodes()
+	var refusal *violation
+	switch {
+	case len(others) >= maxLeafNodes:
+		refusal = &violation{textMaxConnections, fmt.Errorf("%d leaf nodes are connected", maxLeafNodes)}
+	case !n.allowedBy(b.settings.Load()): // a later reload finds n in the list
+		refusal = loginRefused(errors.New("a reload has changed the user during the login"))
+	default:
+		list := append(slices.Clip(others), n)
+		b.accepted.Store(&list)
+	}
+	b.mu.Unlock()
+	if refusal != nil {
+		return refusal
+	}
+	for _, old := range others {
+		if n.replaces(old) {
+			old.closeWithErr(string(replacedByNewer), replacedByNewer)
+		}
+	}
+	b.log.Info("a leaf node has connected", n.logAttrs()...)
+	b.publishClientEvent("$SYS.ACCOUNT."+n.routes.account+".CONNECT", n.describeLeafConn)
+	return nil
+}
+
+func (b *Broker) removeLeafNodeLocked(lc *leafConn) {
+	list := slices.DeleteFunc(slices.Clone(b.leafNodes()), func(n *leafNode) bool { return n.leafConn == lc })
+	b.accepted.Store(&list)
+}
+
+// replaces reports whether two connections come from the same server, and connect the same accounts.
+func (n *leafNode) replaces(old *leafNode) bool {
+	return n.info.Name != "" && n.info.Name == old.info.Name && n.leafCluster == old.leafCluster &&
+		n.routes == old.routes && n.ownAccount != "" && n.ownAccount == old.ownAccount
+}
+
+// reauthorizeLeafNodes closes the connections that new settings do not allow.
+func (b *Broker) reauthorizeLeafNodes(s *settings) {
+	b.mu.Lock() // see addLeafNode
+	nodes := b.leafNodes()
+	b.mu.Unlock()
+	for _, n := range nodes {
+		if !n.allowedBy(s) {
+			n.closeWithErr(textAuthorization, unauthorized)
+		}
+	}
+}
+
+// allowedBy reports whether the leaf node's login gives the same user and limits with s. It needs no password
+// check, because the Proof must be the same, too.
+func (n *leafNode) allowedBy(s *settings) bool {
+	if t := s.LeafPort.TLS; t != nil {
+		state := n.creds.TLS
+		if state == nil || !t.allowsCert(state) || t.verifiesClients() && len(state.VerifiedChains) == 0 {
+			return false
+		}
+	}
+	u := s.leafGuest
+	if l := s.leafLogins; l != nil && l.isNoAuthUser(n.creds) {
+		u = l.noAuthUser
+	} else if l != nil {
+		u = l.claimedUser(n.creds)
+	}
+	old, id := n.admittedAs, s.identities[u]
+	return id != nil && reflect.DeepEqual(u, old.user) && s.checkLeafUser(u) == nil &&
+		id.routes == old.routes && id.maxPayload == old.maxPayload && id.maxSubscriptions == old.maxSubscriptions
+}

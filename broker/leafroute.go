@@ -1,0 +1,163 @@
+package broker
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"vigil/internal/wire"
+)
+
+// leafRoute is a peer that has subscribers for a subject.
+type leafRoute struct {
+	conn   *leafConn
+	plain  bool     // some subscribers have no queue group
+	queues []string // the queue groups
+}
+
+// pingEveryBytes is the amount of messages after which the peer gets a PING. On a slow connection, much output
+// can wait in the buffers of kernels and proxies. The PONGs then show that the peer still reads: at 100 kB/s,
+// there is one every 0.65 s.
+const pingEveryBytes = 64 << 10
+
+// matchLeafConnsLocked sets m.peers. m must be empty.
+func (t *routingTable) matchLeafConnsLocked(published []byte, m *match) {
+	hubs := m.hubs
+	for _, lc := range t.leafConns {
+		lc.router.match(published, m)
+		if len(m.plain)+len(m.groups) > 0 && lc.exports.allows(published) {
+			r := leafRoute{conn: lc, plain: len(m.plain) > 0}
+			for _, g := range m.groups {
+				r.queues = append(r.queues, g.name)
+			}
+			hubs = append(hubs, r)
+		}
+		m.reset()
+	}
+	m.hubs = hubs
+}
+
+// destination returns the subject whose subscribers get a message. Participants and peers put it into SID,
+// because the subscribers may see another subject, see publishForParticipant.
+func destination(op *wire.Op) []byte {
+	if op.Kind == wire.Msg || op.Kind == wire.HMsg {
+		return op.SID
+	}
+	return op.Subject
+}
+
+// deliverAcrossLeaf stages a message for queue groups and peers. to is its destination. If only is not nil, it
+// has the queue groups that may get the message, see wire.HasQueue.
+//
+// Each queue group gets the message once. A local member has priority, unless all of them are suspect.
+func (p *publisher) deliverAcrossLeaf(groups []groupRoute, hubs []leafRoute, to, only []byte, op *wire.Op, sender *client) (delivered bool) {
+	served := p.servedQueues[:0]
+	for i := range groups {
+		g := &groups[i]
+		if only != nil && !wire.HasQueue(only, g.name) {
+			continue
+		}
+		if slices.ContainsFunc(hubs, func(r leafRoute) bool { return slices.Contains(r.queues, g.name) }) {
+			if s := g.choose(p.client.broker); s == nil || s.owner.suspect.Load() {
+				continue
+			}
+		}
+		if p.deliverToGroup(g, op, sender) {
+			served, delivered = append(served, g.name), true
+		}
+	}
+	if len(hubs) > 1 && slices.ContainsFunc(hubs, func(r leafRoute) bool { return len(r.queues) > 0 }) {
+		// The first peer with members gets a group's message.
+		rand.Shuffle(len(hubs), func(i, j int) { hubs[i], hubs[j] = hubs[j], hubs[i] })
+	}
+	for i := range hubs {
+		r, first := &hubs[i], len(served)
+		served = r.addQueues(served, only)
+		if queues := served[first:]; (r.plain || len(queues) > 0) && p.deliverToLeafConn(r.conn, op, to, queues) {
+			delivered = true
+		}
+	}
+	p.servedQueues = served
+	return delivered
+}
+
+// addQueues appends the queue groups that the peer must serve. served has those that already get the message. For
+// only, see deliverAcrossLeaf.
+func (r *leafRoute) addQueues(served []string, only []byte) []string {
+	earlier := served
+	for _, name := range r.queues {
+		if !slices.Contains(earlier, name) && (only == nil || wire.HasQueue(only, name)) {
+			served = append(served, name)
+		}
+	}
+	return served
+}
+
+// deliverToLeafConn stages a message for a peer. It drops a message that is too large for the peer, which would close
+// the connection. It then returns false, except for a participant: after "no responders", a consumer would send
+// the message again at once, without end.
+func (p *publisher) deliverToLeafConn(lc *leafConn, op *wire.Op, to []byte, queues []string) bool {
+	if size := len(op.Content) - len("\r\n"); size > lc.info.MaxPayload && lc.info.MaxPayload > 0 {
+		if b := lc.broker; b.deniedSubjects.allow(maxRefusedLogs, time.Now()) {
+			b.log.Warn("a message is too large for the hub", append(lc.logAttrs(),
+				"subject", string(to[:min(len(to), maxInfoText)]), "size", size, "max_payload", lc.info.MaxPayload)...)
+		}
+		return p.client.participant
+	}
+	s, size := p.memberStage(lc.client), wire.LeafMsgSize(op, to, queues)
+	p.reserve(s, size+len(wire.PingLine))
+	s.buf = wire.AppendLeafMsg(s.buf, op, to, queues)
+	s.delivered.addMessage(op.Content)
+	if lc.sinceLastPing.Add(int64(size)) >= pingEveryBytes {
+		lc.sinceLastPing.Store(0)
+		s.buf = append(s.buf, wire.PingLine...)
+	}
+	if len(s.buf) >= stageFull || p.staged >= maxStaged {
+		p.flush()
+	}
+	return true
+}
+
+// A cluster with gateways puts this prefix and two hashes before reply subjects. Clients must not see them.
+const (
+	gatewayReplyPrefix = "_GR_."
+	gatewayReplyLength = len("_GR_.123456.123456.")
+)
+
+// publishForLeafConn delivers a message from a peer. It drops the message if the broker does not import its
+// subject. A hub sends such messages if a wildcard subscription matches them.
+func (p *publisher) publishForLeafConn(lc *leafConn, op *wire.Op) {
+	p.published.addMessage(op.Content)
+	if len(op.Reply) > gatewayReplyLength && bytes.HasPrefix(op.Reply, []byte(gatewayReplyPrefix)) {
+		op.Reply, op.Tail = op.Reply[gatewayReplyLength:], nil
+	}
+	r := p.lookup(op.SID)
+	if r.verdict == denied {
+		if lc.isLeafNode { // it has got the permissions in INFO
+			p.client.logDenied("publish", op.SID)
+		}
+		return
+	}
+	if m := p.routes.mappings.Load(); m != nil {
+		if mapped := m.apply(&p.mapped, op.SID); !bytes.Equal(mapped, op.SID) {
+			if bytes.Equal(op.Subject, op.SID) {
+				op.Subject = mapped
+			}
+			op.SID, op.Queue = mapped, nil // the peer does not know the queue groups of the new subject
+			r = p.lookup(mapped)
+		}
+	}
+	if op.Tail == nil && lc.isLeafNode && !lc.mayShowSubject(r, op) {
+		p.client.logDenied("publish", op.Subject)
+		return
+	}
+	p.deliverRoute(r, op, p.client)
+}
+
+// mayShowSubject checks the subject that a message from a stream has in addition to its destination. JetStream
+// acts on this subject. So a leaf node needs the permission for it if the message can reach a participant.
+func (lc *leafConn) mayShowSubject(r *route, op *wire.Op) bool {
+	return bytes.Equal(op.Subject, op.SID) || lc.permittedImports.allows(op.Subject) ||
+		len(r.links) == 0 && !slices.ContainsFunc(r.plain, func(t target) bool { return t.sub.owner.participant })
+}
