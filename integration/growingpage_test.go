@@ -2,6 +2,7 @@ package integration_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -66,7 +67,10 @@ func TestGrowingPage(t *testing.T) {
 		cmd := exec.CommandContext(ctx, filepath.Join(built, "vigil"), strings.Fields(command+" "+line)...)
 		cmd.Dir, cmd.Env = dir, append(withoutOurs(), "XDG_CONFIG_HOME="+dir, "NATS_URL="+url)
 		if !background {
-			out, err := cmd.CombinedOutput()
+			out, err := cmd.Output()
+			if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+				out = append(out, exit.Stderr...)
+			}
 			return string(out), err
 		}
 		t.Cleanup(func() { _ = cmd.Wait() }) // ctx has killed it, if it still ran

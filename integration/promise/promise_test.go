@@ -149,14 +149,12 @@ func TestDeadServerIsDetectedInTime(t *testing.T) {
 			check(t, clients, "lost power", time.Now())
 			must(t, site.Restore())
 			process := start()
-			var leaf leafLog
-			if strings.HasPrefix(name, "nats-server") {
-				leaf = startLeaf(t, site.Addr(), secure)
-			}
 			for _, c := range clients {
 				c.await(t, connection.EventResumed)
 			}
-			if leaf != nil {
+			var leaf leafLog
+			if strings.HasPrefix(name, "nats-server") { // last, because detection takes longest right after a sign of life
+				leaf = startLeaf(t, site.Addr(), secure)
 				leaf.await(t, "connected to the hub")
 			}
 			must(t, process.Freeze())
