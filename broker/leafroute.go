@@ -21,7 +21,7 @@ type leafRoute struct {
 // there is one every 0.65 s.
 const pingEveryBytes = 64 << 10
 
-// matchLeafConnsLocked sets m.peers. m must be empty.
+// matchLeafConnsLocked sets m.hubs. m must be empty.
 func (t *routingTable) matchLeafConnsLocked(published []byte, m *match) {
 	hubs := m.hubs
 	for _, lc := range t.leafConns {
