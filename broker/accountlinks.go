@@ -221,7 +221,7 @@ func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, 
 	for _, g := range m.groups {
 		groups = append(groups, groupRoute{matchedGroup: g, subject: mapped})
 	}
-	if p.deliverAcrossLeaf(groups, m.hubs, mapped, nil, &forwarded, sender) {
+	if p.deliverAcrossLeaf(groups, m.peers, mapped, nil, &forwarded, sender) {
 		delivered = true
 	}
 	if !l.service && l.reply == nil {

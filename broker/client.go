@@ -38,10 +38,10 @@ type client struct {
 	// participant is set if the client is a service within the broker, such as JetStream. See
 	// Participant.
 	participant bool
-	// isHub is set if the client belongs to a leafConn. isLeafNode is set if its peer is the leaf node, and
+	// isLeafConn is set if the client belongs to a leafConn. isLeafNode is set if its peer is the leaf node, and
 	// leafCluster is then the name of the peer's cluster.
-	isHub, isLeafNode bool
-	leafCluster       string
+	isLeafConn, isLeafNode bool
+	leafCluster            string
 
 	// Owned by the read loop.
 	in      inputBuffer

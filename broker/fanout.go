@@ -41,7 +41,7 @@ type sharedCopy struct {
 //   - users with allow_responses, because the reply subjects that they receive are
 //     recorded
 func newFanOut(publisher *client, r *route) *fanOut {
-	if len(r.plain) < 2 || len(r.groups)+len(r.links)+len(r.hubs) > 0 {
+	if len(r.plain) < 2 || len(r.groups)+len(r.links)+len(r.peers) > 0 {
 		return nil
 	}
 	f := new(fanOut)

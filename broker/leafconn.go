@@ -59,7 +59,7 @@ func newLeafConn(b *Broker, id uint64, s *leafHandshake, terms leafTerms) *leafC
 		lc.exports.Deny = append(lc.exports.Deny, "$JS."+domain+".API.>")
 	}
 	c := blankClient(b, id, s.raw.RemoteAddr(), TypeStandard)
-	lc.client, c.isHub = c, true
+	lc.client, c.isLeafConn = c, true
 	c.conn = &plainTransport{Conn: leafStream{s.stream, s.raw}, client: c}
 	c.identity.Store(&identity{user: lc.user, routes: lc.routes, permissions: newPermissions(&Permissions{Publish: Subjects(lc.imports)})})
 	c.prepare()

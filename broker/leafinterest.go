@@ -111,7 +111,7 @@ func (t *routingTable) announceLocked(s *subscription, n int) {
 // gets reports whether the broker passes a subscription on to the peer.
 func (lc *leafConn) gets(s *subscription) bool {
 	switch from := s.owner; {
-	case !from.isHub:
+	case !from.isLeafConn:
 		return true
 	case lc.sameSide(from):
 		return false
@@ -246,8 +246,8 @@ func (lc *leafConn) removeInterest(op *wire.Op) {
 	}
 }
 
-// eachOfHubs calls f for the subscriptions of peers that may get a subject. f must not use the table.
-func (t *routingTable) eachOfHubs(published []byte, f func(*subscription)) {
+// eachOfPeers calls f for the subscriptions of peers that may get a subject. f must not use the table.
+func (t *routingTable) eachOfPeers(published []byte, f func(*subscription)) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	for _, lc := range t.leafConns {

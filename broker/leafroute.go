@@ -21,9 +21,9 @@ type leafRoute struct {
 // there is one every 0.65 s.
 const pingEveryBytes = 64 << 10
 
-// matchLeafConnsLocked sets m.hubs. m must be empty.
+// matchLeafConnsLocked sets m.peers. m must be empty.
 func (t *routingTable) matchLeafConnsLocked(published []byte, m *match) {
-	hubs := m.hubs
+	peers := m.peers
 	for _, lc := range t.leafConns {
 		lc.router.match(published, m)
 		if len(m.plain)+len(m.groups) > 0 && lc.exports.allows(published) {
@@ -31,11 +31,11 @@ func (t *routingTable) matchLeafConnsLocked(published []byte, m *match) {
 			for _, g := range m.groups {
 				r.queues = append(r.queues, g.name)
 			}
-			hubs = append(hubs, r)
+			peers = append(peers, r)
 		}
 		m.reset()
 	}
-	m.hubs = hubs
+	m.peers = peers
 }
 
 // destination returns the subject whose subscribers get a message. Participants and peers put it into SID,
@@ -51,14 +51,14 @@ func destination(op *wire.Op) []byte {
 // has the queue groups that may get the message, see wire.HasQueue.
 //
 // Each queue group gets the message once. A local member has priority, unless all of them are suspect.
-func (p *publisher) deliverAcrossLeaf(groups []groupRoute, hubs []leafRoute, to, only []byte, op *wire.Op, sender *client) (delivered bool) {
+func (p *publisher) deliverAcrossLeaf(groups []groupRoute, peers []leafRoute, to, only []byte, op *wire.Op, sender *client) (delivered bool) {
 	served := p.servedQueues[:0]
 	for i := range groups {
 		g := &groups[i]
 		if only != nil && !wire.HasQueue(only, g.name) {
 			continue
 		}
-		if slices.ContainsFunc(hubs, func(r leafRoute) bool { return slices.Contains(r.queues, g.name) }) {
+		if slices.ContainsFunc(peers, func(r leafRoute) bool { return slices.Contains(r.queues, g.name) }) {
 			if s := g.choose(p.client.broker); s == nil || s.owner.suspect.Load() {
 				continue
 			}
@@ -67,12 +67,12 @@ func (p *publisher) deliverAcrossLeaf(groups []groupRoute, hubs []leafRoute, to,
 			served, delivered = append(served, g.name), true
 		}
 	}
-	if len(hubs) > 1 && slices.ContainsFunc(hubs, func(r leafRoute) bool { return len(r.queues) > 0 }) {
+	if len(peers) > 1 && slices.ContainsFunc(peers, func(r leafRoute) bool { return len(r.queues) > 0 }) {
 		// The first peer with members gets a group's message.
-		rand.Shuffle(len(hubs), func(i, j int) { hubs[i], hubs[j] = hubs[j], hubs[i] })
+		rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
 	}
-	for i := range hubs {
-		r, first := &hubs[i], len(served)
+	for i := range peers {
+		r, first := &peers[i], len(served)
 		served = r.addQueues(served, only)
 		if queues := served[first:]; (r.plain || len(queues) > 0) && p.deliverToLeafConn(r.conn, op, to, queues) {
 			delivered = true

@@ -41,7 +41,7 @@ type route struct {
 	plain         []target
 	groups        []groupRoute
 	links         []accountLink // to other accounts
-	hubs          []leafRoute
+	peers         []leafRoute
 	// fan writes one copy of a message for several subscribers, see fanOut. It is nil if no
 	// subscribers share a copy, and until repeated is set. repeated is set when two
 	// consecutive messages have this route.
@@ -168,7 +168,7 @@ func (p *publisher) lookupAndCache(subject []byte) *route {
 	for _, s := range m.plain {
 		r.cost += targetCost + len(subject) + len(s.sid())
 	}
-	r.cost += (len(m.groups) + len(m.hubs)) * (groupRouteCost + len(subject))
+	r.cost += (len(m.groups) + len(m.peers)) * (groupRouteCost + len(subject))
 	if p.cacheBytes += r.cost; p.cacheBytes > maxCached {
 		p.emptyFullCache()
 		p.cacheBytes = r.cost
@@ -203,11 +203,11 @@ func (p *publisher) resolve(r *route, subject []byte, m *match) {
 		r.groups = append(r.groups, groupRoute{matchedGroup: g, subject: subject})
 	}
 	r.links = p.client.broker.accounts.linksOf(p.routes, subject)
-	if r.hubs = m.hubs; p.client.isHub { // a message does not return to its server
-		r.hubs = slices.DeleteFunc(r.hubs, func(to leafRoute) bool { return to.conn.sameSide(p.client) })
+	if r.peers = m.peers; p.client.isLeafConn { // a message does not return to its server
+		r.peers = slices.DeleteFunc(r.peers, func(to leafRoute) bool { return to.conn.sameSide(p.client) })
 	}
-	others := len(r.groups) + len(r.links) + len(r.hubs)
-	r.single, r.acrossLeaf = len(r.plain) == 1 && others == 0, len(r.hubs) > 0 || p.client.isHub
+	others := len(r.groups) + len(r.links) + len(r.peers)
+	r.single, r.acrossLeaf = len(r.plain) == 1 && others == 0, len(r.peers) > 0 || p.client.isLeafConn
 	r.noSubscribers = r.verdict == allowed && len(r.plain)+others == 0 && !p.client.participant
 }
 

@@ -76,13 +76,13 @@ func (b *Broker) subscriber(routes *routingTable, subject []byte, needsAck bool,
 			default:
 				id = c.id
 			}
-			if needsAck && !s.owner.participant && !s.owner.isHub && !s.owner.attended.Load() {
+			if needsAck && !s.owner.participant && !s.owner.isLeafConn && !s.owner.attended.Load() {
 				b.liveness.markAttended(s.owner, time.Now())
 			}
 		}
 		m.each(count)
-		if len(m.hubs) > 0 {
-			in.eachOfHubs(subject, count)
+		if len(m.peers) > 0 {
+			in.eachOfPeers(subject, count)
 		}
 		links := b.accounts.linksOf(in, subject)
 		for i := range links {

@@ -173,10 +173,10 @@ func (p *publisher) deliverAll(r *route, op *wire.Op, sender *client) {
 	}
 	if r.acrossLeaf {
 		var only []byte
-		if p.client.isHub { // the other server has chosen the queue groups
+		if p.client.isLeafConn { // the other server has chosen the queue groups
 			only = op.Queue
 		}
-		delivered = p.deliverAcrossLeaf(r.groups, r.hubs, destination(op), only, op, sender) || delivered
+		delivered = p.deliverAcrossLeaf(r.groups, r.peers, destination(op), only, op, sender) || delivered
 	} else {
 		for i := range r.groups {
 			if p.deliverToGroup(&r.groups[i], op, sender) {

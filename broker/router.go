@@ -51,7 +51,7 @@ type match struct {
 	groups []matchedGroup
 	// byName maps names to indexes of groups. It is nil while there are few groups.
 	byName map[string]int
-	hubs   []leafRoute // set by routingTable.match
+	peers  []leafRoute // set by routingTable.match
 }
 
 // matchedGroup is a queue group that matches a subject. Its members may be subscribed to different
@@ -346,7 +346,7 @@ func (r *router) match(published []byte, m *match) {
 func (m *match) reset() {
 	clear(m.plain)
 	clear(m.groups)
-	m.plain, m.groups, m.byName, m.hubs = m.plain[:0], m.groups[:0], nil, m.hubs[:0]
+	m.plain, m.groups, m.byName, m.peers = m.plain[:0], m.groups[:0], nil, m.peers[:0]
 }
 
 // collect collects the subscriptions below n that match. rest is the part of the published subject

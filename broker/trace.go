@@ -139,7 +139,7 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trac
 			delivered = true
 		}
 	}
-	for _, to := range r.hubs {
+	for _, to := range r.peers {
 		first := len(served)
 		served = to.addQueues(served, nil)
 		if queues := served[first:]; (to.plain || len(queues) > 0) && (skipDelivery || p.deliverToLeafConn(to.conn, op, op.Subject, queues)) {
