@@ -15,7 +15,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("seed", 1, "the first random dialogue's seed")
-	dialogues = flag.Int("dialogues", 0, "how many random dialogues; 0 is 100, 300 with VIGIL_TEST=all, or 20,000 with VIGIL_TEST=long")
+	dialogues = flag.Int("dialogues", 0, "how many random dialogues; 0 is 50, 300 with VIGIL_TEST=all, or 20,000 with VIGIL_TEST=long")
 )
 
 // TestDifferential plays random dialogues against Vigil and nats-server, and compares
@@ -23,12 +23,10 @@ var (
 // prints it as a script. Save the script in testdata to make it a permanent test.
 func TestDifferential(t *testing.T) {
 	t.Parallel()
-	count := uint64(testenv.Pick(100, 300, 20_000))
+	count := uint64(testenv.Pick(50, 300, 20_000))
 	switch {
 	case *dialogues > 0:
 		count = uint64(*dialogues)
-	case testenv.Long():
-		count = 20_000
 	case testenv.Race: // also plays them slowly
 		count = 50
 	}

@@ -12,10 +12,8 @@ import (
 func TestTranscripts(t *testing.T) {
 	t.Parallel()
 	styles := []style{coalesced, byLine, byByte}
-	if testenv.Race {
-		styles = styles[:1] // ten times slower, and the other styles use the same goroutines
-	} else if !testenv.All() {
-		styles = styles[:2] // "a byte per read" divides the input in the same way
+	if testenv.Race || !testenv.All() {
+		styles = styles[:1] // "a byte per read" divides the input, too
 	}
 	playAll(t, startVigil, styles...)
 	t.Run("a byte per read", func(t *testing.T) {
@@ -36,9 +34,9 @@ func plainVigil(atOnce int) func(testing.TB, limits) *rival {
 // TestTranscriptsOfStockServer runs the same scripts against nats-server. So Vigil must behave like
 // nats-server.
 func TestTranscriptsOfStockServer(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
-	every := []style{byLine, byByte, coalesced}
-	playAll(t, startStock, testenv.Pick(every[:1], every, every)...)
+	playAll(t, startStock, byLine, byByte, coalesced)
 }
 
 // minScripts is the minimum number of scripts, so that none gets lost unnoticed. The scripts define

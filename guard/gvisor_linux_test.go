@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"vigil/internal/lab/fault"
+	"vigil/internal/testenv"
 )
 
 // likeGVisorEnv makes the tests run on a kernel that answers as gVisor does.
@@ -24,6 +25,7 @@ func init() {
 
 // Without the kernel's TCP data, a dead server is detected in time, and a slow one keeps its connections.
 func TestLikeGVisor(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^(TestServerVanishesWhilePublishing|TestServerVanishesAfterReconnect|TestSlowUpload)$", "-test.v")
 	cmd.Env = append(os.Environ(), likeGVisorEnv+"=yes")

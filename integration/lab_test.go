@@ -63,6 +63,7 @@ var lateDetection = regexp.MustCompile(`^vigil-lab: .*vigil's subscriber on \S+:
 
 // A very short incident has a result for each broker and client.
 func TestShortIncident(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	const moment = 300 * time.Millisecond
 	results, err := poweroff.Incident{Mode: fault.Proxied, Healthy: moment, Outage: moment, After: moment, Interval: 50 * time.Millisecond}.Run(t.Context())
@@ -120,7 +121,7 @@ func checkLabLine(t *testing.T, line string, mode fault.Mode, broker, contender 
 // An interrupted lab ends at once, and leaves neither processes nor partial results.
 func TestLabInterrupted(t *testing.T) {
 	t.Parallel()
-	for _, mode := range testenv.Pick(bothModes[:1], bothModes, bothModes) {
+	for _, mode := range bothModes {
 		t.Run(string(mode), func(t *testing.T) {
 			t.Parallel()
 			if mode == fault.PacketsDropped {

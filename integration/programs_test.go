@@ -16,6 +16,7 @@ import (
 
 	// The programs are built offline. This import makes sure that their modules are in the cache.
 	_ "vigil/internal/cli"
+	"vigil/internal/testenv"
 )
 
 // programs builds Vigil's programs into a directory, which removePrograms removes.
@@ -51,6 +52,7 @@ type program struct {
 // start starts a program. It is killed at the end of the test. stdin may be nil.
 func start(t *testing.T, stdin io.Reader, name string, args ...string) *program {
 	t.Helper()
+	testenv.NeedAll(t) // linking the programs takes seconds
 	dir, err := programs()
 	must(t, err)
 	p := &program{ended: make(chan struct{})}

@@ -71,7 +71,7 @@ func TestJavaScriptTest(t *testing.T) {
 	vigil := filepath.Join(t.TempDir(), "vigil")
 	ctx, cancel := context.WithTimeout(t.Context(), programTimeout)
 	defer cancel()
-	build := exec.CommandContext(ctx, "go", "build", "-o", vigil, "vigil/cmd/vigil")
+	build := exec.CommandContext(ctx, "go", "build", "-ldflags=-s -w", "-o", vigil, "vigil/cmd/vigil")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)
 	}

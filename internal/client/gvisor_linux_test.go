@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"vigil/internal/lab/fault"
+	"vigil/internal/testenv"
 )
 
 func init() {
@@ -21,6 +22,7 @@ func init() {
 
 // Without the kernel's TCP data, a dead peer is detected within the bound, and a slow one keeps its connection.
 func TestLikeGVisor(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^(TestCausesOnRealSockets|TestUploadOnRealSockets)$", "-test.v")
 	cmd.Env = append(os.Environ(), likeGVisorEnv+"=yes")

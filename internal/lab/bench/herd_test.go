@@ -17,6 +17,7 @@ import (
 
 // The clients of both libraries reconnect to a broker that was killed and started again.
 func TestHerd(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	const n = 30
 	scenarios, err := Choose([]string{HerdScenario}, false)

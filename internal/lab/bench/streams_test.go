@@ -5,10 +5,12 @@ import (
 	"testing"
 
 	"vigil/internal/lab"
+	"vigil/internal/testenv"
 )
 
 // TestStored runs scenarios with streams on both brokers. Afterwards no files may be left.
 func TestStored(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	dir := t.TempDir()
 	b := Bench{

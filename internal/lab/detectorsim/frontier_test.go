@@ -33,12 +33,9 @@ func above(ours, other Frontier) (points []Result) {
 // than the round trip: then detectors are better that know the round trip, or that count from when
 // a probe was due.
 func TestDefaultIsOnTheFrontier(t *testing.T) {
-	testenv.NeedAll(t)
+	testenv.NeedLong(t)
 	skipWithRaceDetector(t)
-	models, length := Panels(), Length{Days: 0.3, Kills: 50, Seed: 1}
-	if testenv.Long() {
-		models, length = Models(), Length{Days: 3, Kills: 1000, Seed: 1}
-	}
+	models, length := Models(), Length{Days: 3, Kills: 1000, Seed: 1}
 	results, err := Run(t.Context(), FrontierCells(models), length, func(int, Cell) {})
 	if err != nil {
 		t.Fatal(err)

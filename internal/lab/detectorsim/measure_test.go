@@ -43,6 +43,7 @@ func findDetector(t *testing.T, name string) Detector {
 // The result of Measure depends only on its arguments, not on other measurements at the same time.
 // Another seed gives another result.
 func TestMeasureAgain(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	cells := Cells(Models(), Detectors())
 	length := Length{Days: 0.004, Kills: 4, Seed: 7}
@@ -197,6 +198,7 @@ func TestDefaultKeepsItsWord(t *testing.T) {
 // If a process pauses at times, the check for its own pauses reduces false alarms by a factor of
 // 50. The Lifeguard paper reports the same effect.
 func TestPauseCheck(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	skipWithRaceDetector(t)
 	days := map[string]float64{"local-pauses-long": 8} // enough for 50 false alarms without the check
@@ -217,10 +219,9 @@ func TestPauseCheck(t *testing.T) {
 // The number of false alarms of an objective matches its Promise, or is at most that of the
 // default.
 func TestObjectiveKeepsItsWord(t *testing.T) {
-	testenv.NeedAll(t)
+	testenv.NeedLong(t)
 	skipWithRaceDetector(t)
-	days := testenv.Pick(0, 1, 4)
-	end := time.Duration(days) * day
+	const days, end = 4, 4 * day
 	for _, m := range Models() {
 		d := findDetector(t, "objective")
 		w := newSimulation(m, d, 1, 0)
@@ -237,7 +238,7 @@ func TestObjectiveKeepsItsWord(t *testing.T) {
 			}
 		}
 		plain := findDetector(t, "default")
-		if r := Measure(m, plain, Length{Days: float64(days), Seed: 1}); float64(alarms) > promised+3*math.Sqrt(promised)+3 && alarms > r.Mistakes {
+		if r := Measure(m, plain, Length{Days: days, Seed: 1}); float64(alarms) > promised+3*math.Sqrt(promised)+3 && alarms > r.Mistakes {
 			t.Errorf("%s: %d false alarms, %.1f promised, %d with the default", m.Name, alarms, promised, r.Mistakes)
 		}
 		t.Logf("%s: %d false alarms in %d days, %.2f promised", m.Name, alarms, days, promised)

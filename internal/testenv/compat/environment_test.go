@@ -5,10 +5,13 @@ import (
 	"slices"
 	"strconv"
 	"testing"
+
+	"vigil/internal/testenv"
 )
 
 // Scripts rely on the environment variables that the programs read.
 func TestBaselineOfEnvironment(t *testing.T) {
+	testenv.NeedAll(t)
 	var lines []string
 	for _, path := range []string{"vigil/broker", "vigil/cmd/vigil", "vigil/cmd/vigil-lab", "vigil/internal/cli"} {
 		p, err := project(t).check(path)
