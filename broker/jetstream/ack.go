@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"math/rand/v2"
-	"slices"
 	"strconv"
 	"time"
 
@@ -86,8 +85,7 @@ func (c *consumer) handleAck(env *consumerEnv, a *ackSubject, reply, payload []b
 		}
 	}
 	if len(reply) > 0 {
-		c.urgent = true // the client waits for the commit
-		env.out.respond(reply, nil, nil)
+		c.confirmAck(env, reply)
 	}
 }
 
@@ -126,32 +124,24 @@ func (c *consumer) sampleAck(env *consumerEnv, a *ackSubject) {
 // ack removes a message from unacked or exhausted. With ack_policy all or flow_control, it also
 // removes all messages before it.
 func (c *consumer) ack(seq uint64) {
-	finished := []uint64{seq}
 	if c.config.AckPolicy == ackAll || c.config.AckPolicy == ackFlowControl {
-		finished = finished[:0]
-		for s := range c.unacked.bySeq {
-			if s <= seq {
-				finished = append(finished, s)
-			}
-		}
-		for s := range c.exhausted {
-			if s <= seq {
-				finished = append(finished, s)
-			}
-		}
-		slices.Sort(finished)
+		c.ackUpTo(seq)
+	} else {
+		c.finish(seq)
 	}
-	for _, s := range finished {
-		switch {
-		case c.unacked.get(s) != nil:
-			c.removeUnacked(s)
-		case c.exhausted[s]:
-			c.removeExhausted(s)
-		default: // already acked
-			continue
-		}
-		c.finished = append(c.finished, s)
+}
+
+// finish removes one message from unacked or exhausted.
+func (c *consumer) finish(seq uint64) {
+	switch {
+	case c.unacked.get(seq) != nil:
+		c.removeUnacked(seq)
+	case c.exhausted[seq]:
+		c.removeExhausted(seq)
+	default: // already acked
+		return
 	}
+	c.finished = append(c.finished, seq)
 }
 
 // nak delivers a message again: at once, or after the delay that follows "-NAK" in the payload.

@@ -60,7 +60,12 @@ func (e *engine) durableCreate(r *apiRequest) (any, *apiError) {
 	return e.consumerCreate(r)
 }
 
-func (e *engine) consumerCreate(r *apiRequest) (any, *apiError) {
+func (e *engine) consumerCreate(r *apiRequest) (any, *apiError) { return e.putConsumer(r, nil) }
+
+// putConsumer creates or updates a consumer. If that needs steps, other requests run between them. So
+// putConsumer is called again after the last one, and repeats its checks. prepared is then the start
+// of a new consumer, and otherwise nil.
+func (e *engine) putConsumer(r *apiRequest, prepared *consumerStart) (any, *apiError) {
 	request, err := r.parseConsumerRequest()
 	if err != nil {
 		return nil, err
@@ -92,17 +97,21 @@ func (e *engine) consumerCreate(r *apiRequest) (any, *apiError) {
 	if err := s.checkNewConsumer(&config, c); err != nil {
 		return nil, err
 	}
-	count := func() bool { return s.prepareStart(&config) }
-	if c != nil {
-		count = func() bool {
-			return slices.Equal(c.filter, config.filter()) || s.stored.PrepareCount(c.nextSeq, config.filter(), countStep)
-		}
+	step := func() bool { return true }
+	again := func() (any, *apiError) { return e.putConsumer(r, prepared) }
+	switch {
+	case c == nil && prepared == nil:
+		prepared = s.newStart(&config)
+		step = prepared.step
+	case c != nil && !slices.Equal(c.filter, config.filter()):
+		prepared = nil // it would be out of date after further steps
+		step = func() bool { return s.stored.PrepareCount(c.nextSeq, config.filter(), countStep) }
 	}
-	if !count() { // other requests run between the steps, so this one is checked again after them
-		return s.answerLater(r, count, func() (any, *apiError) { return e.consumerCreate(r) })
+	if !step() {
+		return s.answerLater(r, step, again)
 	}
 	if c == nil {
-		c = e.makeConsumer(s, config)
+		c = e.startConsumer(config, prepared)
 		e.adviseConsumer(c, "CREATED", "create")
 		if config.pauseRemaining(e.wallTime(e.now)) > 0 {
 			c.advisePause(e.newEnv(s))
@@ -197,10 +206,18 @@ func (s *stream) addConsumer(config consumerConfig, created time.Time) *streamCo
 	return c
 }
 
-// makeConsumer creates a new consumer, and stores it unless it is only in memory.
+// makeConsumer is like startConsumer, but does all steps at once.
 func (e *engine) makeConsumer(s *stream, config consumerConfig) *streamConsumer {
-	c := s.addConsumer(config, unixTime(e.wallTime(e.now)))
-	s.setStart(&c.consumer)
+	p := s.newStart(&config)
+	for !p.step() {
+	}
+	return e.startConsumer(config, p)
+}
+
+// startConsumer creates a new consumer, and stores it unless it is only in memory.
+func (e *engine) startConsumer(config consumerConfig, p *consumerStart) *streamConsumer {
+	c := p.stream.addConsumer(config, unixTime(e.wallTime(e.now)))
+	p.apply(&c.consumer)
 	if c.addToStore() {
 		c.recordStart()
 		e.saveChanges(c)
@@ -215,8 +232,15 @@ func (c *streamConsumer) addToStore() bool {
 		return false
 	}
 	c.stored = c.stream.stored.PutConsumer(c.name, storedConfig[consumerConfig]{c.config, c.created}.encode())
-	c.stored.Restore(c.state) // from now on, the store calls c.state to save the consumer
+	c.attach()
 	return true
+}
+
+// attach makes the store ask the consumer for its state from now on. It returns what the store had.
+func (c *streamConsumer) attach() (state []byte, changes [][]byte) {
+	state, changes = c.stored.Restore(c.state)
+	c.stored.SaveInSteps(c.freeze)
+	return state, changes
 }
 
 func (e *engine) updateConsumer(c *streamConsumer, config consumerConfig) *apiError {
@@ -238,7 +262,7 @@ func (e *engine) updateConsumer(c *streamConsumer, config consumerConfig) *apiEr
 		c.stream.deleteUnneeded()
 	}
 	c.saveConfig()
-	c.moveDeadlines(&old)
+	c.moveDeadlines(env, &old)
 	if config.DeliverSubject != old.DeliverSubject { // the unacked messages were sent to another subscriber
 		c.push.restartFlowControl()
 		c.redeliverIf(env, func(*delivery) bool { return true })

@@ -2,14 +2,12 @@ package jetstream
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"strings"
 	"time"
 
 	"vigil/broker/internal/store"
-	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
 
@@ -70,10 +68,11 @@ func (s *stream) newSearch(r *getRequest) *search {
 func (q *search) step() bool {
 	stored, r := q.stream.stored, q.request
 	switch {
-	case !stored.PrepareLast(cmp.Or(r.LastFor, r.NextFor), searchStep):
-		return false
 	case r.LastFor != "":
-		q.message, q.found = q.stream.last(r.LastFor)
+		if !stored.PrepareLast(filter{r.LastFor}, searchStep) {
+			return false
+		}
+		q.message, q.found = stored.Get(stored.LastSeq(filter{r.LastFor}))
 	case r.NextFor == "":
 		q.message, q.found = stored.Get(q.seq)
 	default:
@@ -81,22 +80,6 @@ func (q *search) step() bool {
 		return q.found || q.seq > stored.State().Last
 	}
 	return true
-}
-
-// last returns the last message whose subject matches pattern.
-func (s *stream) last(pattern string) (store.Message, bool) {
-	if !subject.HasWildcard(pattern) {
-		return s.stored.LastOf([]byte(pattern))
-	}
-	return s.stored.Get(s.lastSeq(pattern))
-}
-
-// lastSeq returns the sequence of the last message whose subject matches pattern, or 0.
-func (s *stream) lastSeq(pattern string) (last uint64) {
-	for _, info := range s.stored.Subjects(filter{pattern}) {
-		last = max(last, info.Last)
-	}
-	return last
 }
 
 func (e *engine) messageGet(r *apiRequest) (any, *apiError) {

@@ -3,6 +3,8 @@ package jetstream
 import (
 	"fmt"
 	"slices"
+
+	"vigil/broker/internal/store"
 )
 
 // maxMultiLast limits the subjects of a direct get with multi_last, as in nats-server.
@@ -15,6 +17,7 @@ type multiLast struct {
 	reply   []byte
 	upTo    uint64   // later messages do not count
 	seqs    []uint64 // of the messages found so far
+	walk    store.SubjectWalk
 	// later has the subjects whose last message is after upTo. The search for an earlier message of
 	// later[0] continues before the sequence end.
 	later []string
@@ -23,36 +26,49 @@ type multiLast struct {
 }
 
 func (s *stream) newMultiLast(r *getRequest, reply []byte) *multiLast {
-	q := &multiLast{stream: s, request: r, reply: reply, upTo: s.stored.State().Last}
+	q := &multiLast{stream: s, request: r, reply: reply, upTo: s.stored.State().Last, walk: store.NewSubjectWalk(r.MultiLast)}
 	switch {
 	case r.UpToTime != nil:
 		q.upTo = s.stored.SeqAt(nanoseconds(*r.UpToTime)) - 1
 	case r.UpToSeq > 0:
 		q.upTo = r.UpToSeq
 	}
-	q.end = min(q.upTo, s.stored.State().Last) + 1
-	for name, info := range s.stored.Subjects(r.MultiLast) {
-		if info.Last > q.upTo {
-			q.later = append(q.later, name)
-		} else if q.seqs = append(q.seqs, info.Last); len(q.seqs) > maxMultiLast {
-			break
-		}
-	}
+	q.end = q.limit()
 	return q
 }
 
-// step searches for the message of one subject, or sends a part of the answer. It reports whether the
-// answer is complete.
+// limit returns the first sequence that does not count.
+func (q *multiLast) limit() uint64 { return min(q.upTo, q.stream.stored.State().Last) + 1 }
+
+// visit adds a subject, unless the search has enough to do.
+func (q *multiLast) visit(name string, info store.Subject) bool {
+	switch {
+	case len(q.seqs) > maxMultiLast, len(q.later) > maxMultiLast:
+		return false
+	case info.Last > q.upTo:
+		q.later = append(q.later, name)
+	default:
+		q.seqs = append(q.seqs, info.Last)
+	}
+	return true
+}
+
+// step visits some subjects, searches for the message of one subject, or sends a part of the answer. It
+// reports whether the answer is complete.
 func (q *multiLast) step() bool {
-	if len(q.later) == 0 || len(q.seqs) > maxMultiLast {
+	visitedAll := len(q.later) == 0 && q.stream.stored.Walk(&q.walk, searchStep, q.visit)
+	if visitedAll && len(q.later) == 0 || len(q.seqs) > maxMultiLast {
 		return q.send()
+	}
+	if len(q.later) == 0 {
+		return false
 	}
 	next, remaining := q.stream.stored.CountBack(filter{q.later[0]}, q.end, 1, searchStep)
 	if remaining == 0 {
 		q.seqs = append(q.seqs, next)
 	}
 	if q.end = next; remaining == 0 || next == 0 {
-		q.later, q.end = q.later[1:], q.upTo+1
+		q.later, q.end = q.later[1:], q.limit()
 	}
 	return false
 }

@@ -19,7 +19,7 @@ type consumer struct {
 	// nextSeq is the first sequence in the stream that the consumer has not examined yet. selected
 	// has the sequences of messages that must be delivered before the messages from nextSeq on. For
 	// example, with the deliver policy last_per_subject, these are the last messages of all
-	// subjects when the consumer was created.
+	// subjects when the consumer was created. Its elements are never overwritten, see freeze.
 	nextSeq  uint64
 	selected []uint64
 	// pending is the number of messages that match the filter and were never delivered
@@ -45,6 +45,7 @@ type consumer struct {
 	// deadlines has the times at which the other unacked messages must be delivered again.
 	redeliveries []uint64
 	deadlines    deadlineHeap
+	backlog      backlog
 
 	pull pullQueue
 	push pushState
@@ -73,6 +74,8 @@ type consumer struct {
 	changes []byte
 	delays  []byte // changes of kind changeDelayed, which are stored after the others
 	urgent  bool
+	// cleared is set if saveChanges must store the whole state, see removeAllUnacked.
+	cleared bool
 	// finished has the messages that this consumer does not need any more. The stream may delete
 	// them, see deleteFinished.
 	finished []uint64
@@ -90,6 +93,7 @@ type delivery struct {
 	redeliverAt int64  // time of the next delivery, if no ack arrives before
 	client      uint64 // ID of the client that received the message, see Subscriber of [service.Account]
 	queued      bool   // the message is in redeliveries
+	generation  uint32 // of the last snapshot that has the message, or began before its delivery
 	// delayedUntil is redeliverAt on the wall clock if a client has chosen this time, see nak. Otherwise
 	// it is 0.
 	delayedUntil int64
@@ -206,7 +210,7 @@ func (c *consumer) removeUnacked(seq uint64) {
 	c.unacked.remove(seq)
 	c.recordChange(changeFinished, seq)
 	if len(c.unacked.bySeq) == 0 {
-		c.deadlines, c.redeliveries = nil, nil
+		c.deadlines, c.redeliveries = deadlineHeap{}, nil
 	}
 }
 
@@ -218,12 +222,10 @@ func (c *consumer) removeExhausted(seq uint64) {
 
 // removeAllUnacked empties unacked and exhausted.
 func (c *consumer) removeAllUnacked() {
-	for seq := range c.unacked.bySeq {
-		c.removeUnacked(seq)
-	}
-	for seq := range c.exhausted {
-		c.removeExhausted(seq)
-	}
+	c.cleared = c.cleared || len(c.unacked.bySeq)+len(c.exhausted) > 0
+	c.unacked.clear()
+	c.exhausted, c.deadlines, c.redeliveries = make(map[uint64]bool), deadlineHeap{}, nil
+	c.backlog.ackedUpTo, c.backlog.passes = 0, nil
 }
 
 // atAckLimit reports whether the consumer has reached max_ack_pending.

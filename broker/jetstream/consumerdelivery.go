@@ -9,7 +9,8 @@ import (
 
 // This file selects the next message of a consumer and sends it.
 
-// When deliverPending has reached one of these limits, it returns, so that other consumers can run.
+// When deliverPending has reached one of these limits, or has delivered more than unackedStep
+// messages that need an ack, it returns, so that other consumers can run.
 const (
 	maxStepOutput = 256 << 10 // bytes
 	maxSkipped    = 5000      // messages that do not match the filter
@@ -18,13 +19,15 @@ const (
 // deliverPending delivers messages while clients can receive some, up to the limits above. It
 // returns the time of its next call.
 func (c *consumer) deliverPending(env *consumerEnv) (next int64) {
-	c.requeueExpired(env)
+	if !c.requeueExpired(env) {
+		return env.now
+	}
 	c.adviseLost(env)
 	c.expirePin(env)
 	next = c.checkPause(env)
 	result := endOfStream
-	for maxLen := len(env.out.b) + maxStepOutput; !c.paused && c.hasDemand(env); {
-		if len(env.out.b) >= maxLen {
+	for maxLen, before := len(env.out.b)+maxStepOutput, c.deadlines.Len(); !c.paused && c.hasDemand(env); {
+		if len(env.out.b) >= maxLen || c.deadlines.Len()-before > unackedStep {
 			next = env.now
 			break
 		}
@@ -74,7 +77,10 @@ const (
 // nextMessage returns the next message to deliver: from redeliveries, then from selected, then from
 // nextSeq on. The message stays there until recordDelivery removes it.
 func (c *consumer) nextMessage(env *consumerEnv) (store.Message, nextResult) {
-	for len(c.redeliveries) > 0 {
+	for skipped := 0; len(c.redeliveries) > 0; skipped++ {
+		if skipped == maxSkipped {
+			return store.Message{}, notYet
+		}
 		seq := c.redeliveries[0]
 		d := c.unacked.get(seq)
 		isQueued := d != nil && d.queued
@@ -91,7 +97,10 @@ func (c *consumer) nextMessage(env *consumerEnv) (store.Message, nextResult) {
 	if c.atAckLimit() {
 		return store.Message{}, ackLimitReached
 	}
-	for len(c.selected) > 0 {
+	for skipped := 0; len(c.selected) > 0; skipped++ {
+		if skipped == unackedStep {
+			return store.Message{}, notYet
+		}
 		if m, ok := env.source.Get(c.selected[0]); ok {
 			return c.applyReplayPolicy(env, m)
 		}

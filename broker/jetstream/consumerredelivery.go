@@ -46,23 +46,6 @@ func (c *consumer) redeliverUnackedOf(env *consumerEnv, client uint64) bool {
 	return c.redeliverIf(env, func(d *delivery) bool { return d.client == client && d.delayedUntil == 0 })
 }
 
-// redeliverIf calls requeue for the unacked messages that match. It returns false if none does.
-func (c *consumer) redeliverIf(env *consumerEnv, match func(*delivery) bool) bool {
-	var seqs []uint64
-	for seq, d := range c.unacked.bySeq {
-		if !d.queued && match(d) {
-			seqs = append(seqs, seq)
-		}
-	}
-	slices.Sort(seqs)
-	for _, seq := range seqs {
-		if d := c.unacked.get(seq); d != nil { // requeue can publish an advisory, and a stream that stores it can drop messages
-			c.requeue(env, seq, d)
-		}
-	}
-	return len(seqs) > 0
-}
-
 // ackWait returns how long the consumer waits for an ack. deliveries is the number of deliveries of
 // the message so far: with backoff, the wait depends on it.
 func (c *consumer) ackWait(deliveries int) time.Duration { return c.config.ackWait(deliveries) }
@@ -76,21 +59,36 @@ func (c *consumerConfig) ackWait(deliveries int) time.Duration {
 
 // moveDeadlines applies a changed ack_wait or backoff to the unacked messages. old is the previous
 // configuration.
-func (c *consumer) moveDeadlines(old *consumerConfig) {
+func (c *consumer) moveDeadlines(env *consumerEnv, old *consumerConfig) {
 	if c.config.AckWait == old.AckWait && slices.Equal(c.config.BackOff, old.BackOff) {
 		return
 	}
-	c.deadlines = nil
-	for seq, d := range c.unacked.bySeq {
-		switch {
-		case d.queued:
-		case d.delayedUntil > 0: // a client has chosen this time
-			heap.Push(&c.deadlines, deadline{d.redeliverAt, seq})
-		default:
-			since := max(d.redeliverAt-int64(old.ackWait(d.deliveries)), 0)
-			c.setDeadline(seq, d, after(since, c.ackWait(d.deliveries)))
+	unmoved := c.deadlines
+	c.deadlines = deadlineHeap{}
+	c.startPass(env, func(*consumerEnv) bool {
+		for range min(unackedStep, unmoved.Len()) {
+			switch seq, d := c.popDeadline(&unmoved); {
+			case d == nil:
+			case d.delayedUntil > 0: // a client has chosen this time
+				c.deadlines.add(deadline{d.redeliverAt, seq})
+			default:
+				since := max(d.redeliverAt-int64(old.ackWait(d.deliveries)), 0)
+				c.setDeadline(seq, d, after(since, c.ackWait(d.deliveries)))
+			}
 		}
+		return unmoved.Len() == 0
+	})
+}
+
+// popDeadline removes the earliest deadline from a heap, and returns its message. d is nil if the
+// deadline is not valid any more.
+func (c *consumer) popDeadline(h *deadlineHeap) (seq uint64, d *delivery) {
+	first := h.at(0)
+	heap.Pop(h)
+	if d = c.unacked.get(first.seq); d == nil || d.queued || d.redeliverAt != first.at {
+		return 0, nil
 	}
+	return first.seq, d
 }
 
 // setDeadline sets the time at which a message is delivered again if no ack arrives.
@@ -99,24 +97,32 @@ func (c *consumer) setDeadline(seq uint64, d *delivery, at int64) {
 		return
 	}
 	d.redeliverAt, d.delayedUntil = at, 0
-	heap.Push(&c.deadlines, deadline{at, seq})
+	c.deadlines.add(deadline{at, seq})
 }
 
-// requeueExpired calls requeue for the messages whose ack is overdue.
-func (c *consumer) requeueExpired(env *consumerEnv) {
-	for len(c.deadlines) > 0 && c.deadlines[0].at <= env.now {
-		at, seq := c.deadlines[0].at, c.deadlines[0].seq
-		heap.Pop(&c.deadlines)
-		if d := c.unacked.get(seq); d != nil && !d.queued && d.redeliverAt == at {
+// requeueExpired calls requeue for the messages whose ack is overdue. It returns false if it has left
+// some for the next call.
+func (c *consumer) requeueExpired(env *consumerEnv) (done bool) {
+	for steps := unackedStep; c.deadlines.next() <= env.now; steps-- {
+		if steps <= 0 {
+			return false
+		}
+		if seq, d := c.popDeadline(&c.deadlines); d != nil {
+			steps -= c.requeueSteps(d)
 			c.requeue(env, seq, d)
 		}
 	}
+	return true
+}
+
+func (c *consumer) reachedMaxDeliver(d *delivery) bool {
+	return c.config.MaxDeliver > 0 && d.deliveries >= c.config.MaxDeliver
 }
 
 // requeue adds a message to redeliveries. If the message has reached max_deliver, requeue publishes
 // an advisory instead and the message is not delivered again.
 func (c *consumer) requeue(env *consumerEnv, seq uint64, d *delivery) {
-	if limit := c.config.MaxDeliver; limit > 0 && d.deliveries >= limit {
+	if c.reachedMaxDeliver(d) {
 		c.removeUnacked(seq)
 		if c.keepExhausted {
 			c.exhausted[seq] = true
@@ -140,28 +146,32 @@ type deadline struct {
 }
 
 // deadlineHeap is ordered by time, then by sequence. The earliest deadline is at index 0.
-type deadlineHeap []deadline
+type deadlineHeap struct{ blockList[deadline] }
 
-func (d deadlineHeap) next() int64 {
-	if len(d) == 0 {
+func (d *deadlineHeap) next() int64 {
+	if d.len() == 0 {
 		return math.MaxInt64
 	}
-	return d[0].at
+	return d.at(0).at
 }
 
-func (d deadlineHeap) Len() int { return len(d) }
-func (d deadlineHeap) Less(i, j int) bool {
-	return d[i].at < d[j].at || d[i].at == d[j].at && d[i].seq < d[j].seq
+func (d *deadlineHeap) add(x deadline) {
+	d.push(x) // heap.Push would allocate
+	heap.Fix(d, d.len()-1)
 }
-func (d deadlineHeap) Swap(i, j int) { d[i], d[j] = d[j], d[i] }
+
+func (d *deadlineHeap) Len() int { return d.len() }
+func (d *deadlineHeap) Less(i, j int) bool {
+	a, b := d.at(i), d.at(j)
+	return a.at < b.at || a.at == b.at && a.seq < b.seq
+}
+func (d *deadlineHeap) Swap(i, j int) { d.swap(i, j) }
 
 // Push implements heap.Interface.
-func (d *deadlineHeap) Push(x any) { *d = append(*d, x.(deadline)) }
+func (d *deadlineHeap) Push(x any) { d.push(x.(deadline)) }
 
-// Pop implements heap.Interface.
+// Pop implements heap.Interface. It returns nil, because no caller needs the element.
 func (d *deadlineHeap) Pop() any {
-	last := len(*d) - 1
-	x := (*d)[last]
-	*d = (*d)[:last]
-	return x
+	d.dropLast()
+	return nil
 }

@@ -81,7 +81,7 @@ func (e *engine) resetConsumer(c *streamConsumer, seq uint64) {
 // The caller must set c.pending.
 func (c *consumer) reset(seq uint64) {
 	if len(c.selected) > 0 && seq == c.ackFloor().stream+1 { // the messages between the selected ones must still be skipped
-		c.selected = slices.AppendSeq(c.selected, maps.Keys(c.unacked.bySeq))
+		c.selected = slices.AppendSeq(slices.Clone(c.selected), maps.Keys(c.unacked.bySeq))
 		slices.Sort(c.selected)
 	} else {
 		c.nextSeq, c.selected = seq, nil

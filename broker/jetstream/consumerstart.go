@@ -1,6 +1,6 @@
 package jetstream
 
-import "slices"
+import "vigil/broker/internal/store"
 
 // This file finds the first message of a consumer, and counts the messages after it.
 
@@ -8,64 +8,75 @@ import "slices"
 // about 512 KiB, and takes about a millisecond.
 const countStep = 16
 
-// prepareStart counts a part of the messages that a new consumer will deliver. It returns true when
-// the count is complete; until then, call it again. Only a consumer that begins in the middle of a
-// stream needs this count.
-func (s *stream) prepareStart(config *consumerConfig) bool {
-	switch config.DeliverPolicy {
-	case deliverFromSeq:
-		return s.stored.PrepareCount(config.OptStartSeq, config.filter(), countStep)
-	case deliverFromTime:
-		return s.stored.PrepareCount(s.stored.SeqAt(nanoseconds(*config.OptStartTime)), config.filter(), countStep)
+// consumerStart prepares the start of a new consumer, in steps.
+type consumerStart struct {
+	stream *stream
+	config *consumerConfig
+	// lasts has the messages that are delivered first with the policy last_per_subject, or is nil.
+	lasts *store.LastMessages
+}
+
+// newStart returns a consumerStart. The caller must call step until it returns true.
+func (s *stream) newStart(config *consumerConfig) *consumerStart {
+	p := &consumerStart{stream: s, config: config}
+	if config.DeliverPolicy == deliverLastPerSubject && s.config.MaxMsgsPerSubject != 1 { // with 1, every message is a last one
+		p.lasts = s.stored.LastMessages(config.filter())
+	}
+	return p
+}
+
+// step reports whether apply needs little time now. apply must then follow before the stream changes.
+func (p *consumerStart) step() bool {
+	stored, f := p.stream.stored, p.config.filter()
+	switch {
+	case p.lasts != nil && !p.lasts.Step(searchStep/2):
+		return false
+	case p.config.DeliverPolicy == deliverLast && len(f) > 0 && !stored.PrepareLast(f, searchStep):
+		return false
+	}
+	if _, next := p.position(); !stored.PrepareCount(next, f, countStep) {
+		return false
+	}
+	if p.lasts != nil {
+		p.lasts.Close()
 	}
 	return true
 }
 
-// setStart sets the first message that a new consumer delivers, according to its deliver policy.
-func (s *stream) setStart(c *consumer) {
-	state := s.stored.State()
-	policy := c.config.DeliverPolicy
-	if policy == deliverLastPerSubject && s.config.MaxMsgsPerSubject == 1 {
-		policy = deliverAll // every message is the last one of its subject
+// position returns the sequence at which the consumer starts, according to its deliver policy, and its
+// nextSeq.
+func (p *consumerStart) position() (first, next uint64) {
+	stored, config := p.stream.stored, p.config
+	state := stored.State()
+	switch policy := config.DeliverPolicy; {
+	case p.lasts != nil && len(p.lasts.Seqs) > 0: // after these messages, only new ones are delivered
+		return max(p.lasts.Seqs[0], state.First), max(p.lasts.End, state.First)
+	case p.lasts != nil:
+		first = p.lasts.End - 1
+	case policy == deliverNew:
+		first = state.Last + 1
+	case policy == deliverFromSeq:
+		first = config.OptStartSeq
+	case policy == deliverFromTime:
+		first = stored.SeqAt(nanoseconds(*config.OptStartTime))
+	case policy == deliverLast && len(config.filter()) == 0:
+		first = state.Last
+	case policy == deliverLast:
+		first = stored.LastSeq(config.filter())
 	}
-	var start uint64
-	switch policy {
-	case deliverNew:
-		start = state.Last + 1
-	case deliverFromSeq:
-		start = c.config.OptStartSeq
-	case deliverFromTime:
-		start = s.stored.SeqAt(nanoseconds(*c.config.OptStartTime))
-	case deliverLast, deliverLastPerSubject:
-		start = s.startAtLast(c, policy == deliverLastPerSubject)
-	}
-	start = max(start, state.First)
-	c.nextSeq = start
-	if len(c.selected) > 0 { // after the selected messages, only new ones are delivered
-		c.nextSeq = state.Last + 1
-	}
-	c.delivered.stream = start - 1
-	c.pending = s.countPending(c)
+	first = max(first, state.First)
+	return first, first
 }
 
-// startAtLast returns the first sequence for a consumer with the deliver policy last. perSubject is
-// set for the policy last_per_subject. startAtLast then also adds the last message of each subject
-// to c.selected.
-func (s *stream) startAtLast(c *consumer, perSubject bool) (start uint64) {
-	for _, info := range s.stored.Subjects(c.filter) {
-		start = max(start, info.Last)
-		if perSubject {
-			c.selected = append(c.selected, info.Last)
-		}
+// apply sets the position of the new consumer.
+func (p *consumerStart) apply(c *consumer) {
+	first, next := p.position()
+	c.delivered.stream, c.nextSeq = first-1, next
+	c.pending = p.stream.countPending(c)
+	if p.lasts != nil {
+		c.selected = p.lasts.Seqs
+		c.pending += uint64(len(c.selected) - p.lasts.Removed)
 	}
-	slices.Sort(c.selected)
-	switch {
-	case len(c.selected) > 0:
-		return c.selected[0]
-	case perSubject || len(c.filter) == 0: // at the end of the stream
-		return s.stored.State().Last
-	}
-	return start
 }
 
 // countPending counts the messages that match a consumer's filter and were never delivered.

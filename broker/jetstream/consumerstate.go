@@ -3,6 +3,8 @@ package jetstream
 import (
 	"encoding/binary"
 	"slices"
+
+	"vigil/broker/internal/store"
 )
 
 // The store has the saved state of a consumer, and the changes since it was saved. The state is
@@ -32,29 +34,57 @@ func (c *consumer) recordChange(kind byte, numbers ...uint64) {
 // recordStart records the position of a consumer that has not delivered anything yet.
 func (c *consumer) recordStart() {
 	c.recordChange(changePosition, c.nextSeq, 0, c.delivered.stream)
-	c.recordChange(changeSelected, append([]uint64{uint64(len(c.selected))}, c.selected...)...)
+	if !c.config.MemoryStorage {
+		c.changes = appendSelected(c.changes, c.selected)
+	}
 }
 
 // state returns the current state, as a series of changes. Applied to a new consumer, they result
 // in this state.
 func (c *consumer) state() []byte {
-	b := appendChange(nil, changePosition, c.nextSeq, c.delivered.consumer, c.delivered.stream)
-	if len(c.selected) > 0 {
-		b = appendChange(b, changeSelected, uint64(len(c.selected)))
-		for _, seq := range c.selected {
-			b = binary.AppendUvarint(b, seq)
-		}
-	}
+	var unacked, delays []byte
 	for seq, d := range c.unacked.bySeq {
-		b = appendChange(b, changeUnacked, seq, d.consumerSeq, uint64(d.deliveries))
+		unacked, delays = d.appendState(seq, unacked, delays)
 	}
+	return c.stateWith()([][]byte{unacked}, delays)
+}
+
+// freeze is like state, for a checkpoint. It leaves the long work to later steps, and to the
+// checkpoint's goroutine.
+func (c *consumer) freeze() store.Frozen {
+	unacked, parts, encodePart := c.unacked.snapshot()
+	state := c.stateWith()
+	return store.Frozen{Parts: parts, EncodePart: encodePart, State: func() []byte { return state(unacked.parts, unacked.delays) }}
+}
+
+// stateWith returns a function that completes the current state with the results of appendState. Any
+// goroutine may call that function, at any time.
+func (c *consumer) stateWith() func(unacked [][]byte, delays []byte) []byte {
+	b, selected := appendChange(nil, changePosition, c.nextSeq, c.delivered.consumer, c.delivered.stream), c.selected
+	var exhausted []byte
 	for seq := range c.exhausted {
-		b = appendChange(b, changeExhausted, seq)
+		exhausted = appendChange(exhausted, changeExhausted, seq)
 	}
-	for seq, d := range c.unacked.bySeq {
-		if d.delayedUntil > 0 {
-			b = appendChange(b, changeDelayed, seq, uint64(d.delayedUntil))
+	return func(unacked [][]byte, delays []byte) []byte {
+		if len(selected) > 0 {
+			b = appendSelected(b, selected)
 		}
+		return slices.Concat(b, slices.Concat(unacked...), exhausted, delays)
+	}
+}
+
+// appendState appends the changes that describe an unacked message. A changeDelayed goes to delays.
+func (d *delivery) appendState(seq uint64, changes, delays []byte) (_, _ []byte) {
+	if d.delayedUntil > 0 {
+		delays = appendChange(delays, changeDelayed, seq, uint64(d.delayedUntil))
+	}
+	return appendChange(changes, changeUnacked, seq, d.consumerSeq, uint64(d.deliveries)), delays
+}
+
+func appendSelected(b []byte, selected []uint64) []byte {
+	b = slices.Grow(appendChange(b, changeSelected, uint64(len(selected))), 3*len(selected))
+	for _, seq := range selected {
+		b = binary.AppendUvarint(b, seq)
 	}
 	return b
 }
@@ -95,6 +125,7 @@ func (c *consumer) restore(state []byte, changes [][]byte, now, clockOffset int6
 		seqs = append(seqs, seq)
 	}
 	slices.Sort(seqs)
+	c.unacked.seqList, c.unacked.unsorted = seqList{seqs: seqs}, false
 	for _, seq := range seqs {
 		d := c.unacked.get(seq)
 		if d.deliveries == 0 {

@@ -47,7 +47,7 @@ func newDueTimes(st *store.Stream, name string) *dueTimes {
 	if d.stored == nil {
 		return d
 	}
-	state, changes := d.stored.Restore(d.state)
+	state, changes := d.attach()
 	for _, b := range append([][]byte{state}, changes...) {
 		for ; len(b) >= dueTimeSize; b = b[dueTimeSize:] {
 			d.apply(dueTime{binary.LittleEndian.Uint64(b), int64(binary.LittleEndian.Uint64(b[8:]))})
@@ -56,13 +56,23 @@ func newDueTimes(st *store.Stream, name string) *dueTimes {
 	return d
 }
 
-// state returns all due times, encoded for the store.
-func (d *dueTimes) state() []byte {
-	b := make([]byte, 0, dueTimeSize*len(d.list))
-	for _, x := range d.list {
-		b = x.append(b)
-	}
-	return b
+// attach makes the store ask for the due times from now on. It returns what the store had.
+func (d *dueTimes) attach() (state []byte, changes [][]byte) {
+	state, changes = d.stored.Restore(func() []byte { return d.freeze().State() })
+	d.stored.SaveInSteps(d.freeze)
+	return state, changes
+}
+
+// freeze returns all due times. The checkpoint's goroutine encodes them.
+func (d *dueTimes) freeze() store.Frozen {
+	list := d.list.snapshot()
+	return store.Frozen{State: func() []byte {
+		b := make([]byte, 0, dueTimeSize*list.len())
+		for i := range list.len() {
+			b = list.at(i).append(b)
+		}
+		return b
+	}}
 }
 
 // configure stores further data with the due times.
@@ -70,7 +80,7 @@ func (d *dueTimes) configure(config []byte) {
 	created := d.stored == nil
 	if d.stored = d.stream.PutConsumer(d.name, config); created {
 		d.stream.RequireVersion3()
-		d.stored.Restore(d.state)
+		d.attach()
 	}
 }
 
@@ -85,7 +95,7 @@ func (d *dueTimes) remove(seq uint64) {
 }
 
 func (d *dueTimes) has(seq uint64) bool {
-	if len(d.list) == 0 { // faster than the map, and each message causes calls
+	if d.list.len() == 0 { // faster than the map, and each message causes calls
 		return false
 	}
 	_, ok := d.positions[seq]
@@ -112,16 +122,16 @@ func (d *dueTimes) clear() {
 // dueHeap is a heap with the earliest due time first. Equal times are in the order of their
 // sequences.
 type dueHeap struct {
-	list      []dueTime
+	list      blockList[dueTime]
 	positions map[uint64]int // in list, by sequence
 }
 
 // first returns the earliest due time. Without one, its time is math.MaxInt64.
 func (h *dueHeap) first() dueTime {
-	if len(h.list) == 0 {
+	if h.list.len() == 0 {
 		return dueTime{at: math.MaxInt64}
 	}
-	return h.list[0]
+	return h.list.at(0)
 }
 
 func (h *dueHeap) apply(change dueTime) {
@@ -129,24 +139,24 @@ func (h *dueHeap) apply(change dueTime) {
 	case found && change.at == 0:
 		heap.Remove(h, i)
 	case found:
-		h.list[i] = change
+		h.list.set(i, change)
 		heap.Fix(h, i)
 	case change.at != 0:
 		h.Push(change) // heap.Push would allocate
-		heap.Fix(h, len(h.list)-1)
+		heap.Fix(h, h.list.len()-1)
 	}
 }
 
-func (h *dueHeap) Len() int { return len(h.list) }
+func (h *dueHeap) Len() int { return h.list.len() }
 
 func (h *dueHeap) Less(i, j int) bool {
-	a, b := h.list[i], h.list[j]
+	a, b := h.list.at(i), h.list.at(j)
 	return a.at < b.at || a.at == b.at && a.seq < b.seq
 }
 
 func (h *dueHeap) Swap(i, j int) {
-	h.list[i], h.list[j] = h.list[j], h.list[i]
-	h.positions[h.list[i].seq], h.positions[h.list[j].seq] = i, j
+	h.list.swap(i, j)
+	h.positions[h.list.at(i).seq], h.positions[h.list.at(j).seq] = i, j
 }
 
 // Push implements heap.Interface.
@@ -154,14 +164,14 @@ func (h *dueHeap) Push(v any) {
 	if h.positions == nil {
 		h.positions = make(map[uint64]int)
 	}
-	h.positions[v.(dueTime).seq] = len(h.list)
-	h.list = append(h.list, v.(dueTime))
+	h.positions[v.(dueTime).seq] = h.list.len()
+	h.list.push(v.(dueTime))
 }
 
 // Pop implements heap.Interface. It returns nil, because no caller needs the element.
 func (h *dueHeap) Pop() any {
-	last := len(h.list) - 1
-	delete(h.positions, h.list[last].seq)
-	h.list = h.list[:last]
+	last := h.list.len() - 1
+	delete(h.positions, h.list.at(last).seq)
+	h.list.dropLast()
 	return nil
 }

@@ -3,6 +3,7 @@ package jetstream
 import (
 	"cmp"
 	"encoding/binary"
+	"math"
 	"slices"
 
 	"vigil/broker/internal/store"
@@ -13,13 +14,15 @@ const headerMsgID = "Nats-Msg-Id"
 // duplicates has the message IDs that a stream has received within its duplicate window. An ID
 // stays for that time even if its message is removed or the broker is restarted.
 type duplicates struct {
-	// seqs has the sequence of the message for each ID.
-	seqs map[string]uint64
-	// order has the IDs in the order in which they arrived, so the first one expires first. The
-	// elements before index first have expired.
-	order   []receivedID
-	first   int
-	idBytes int // total length of all IDs
+	// order has the IDs in the order in which they arrived, so the first one expires first. They are
+	// numbered, and order starts with the number first.
+	order blockList[receivedID]
+	first int
+	// seqs has the number of the latest element of order for each ID.
+	seqs map[string]int
+	// expiredBefore is the highest argument of forget. order may still have earlier IDs.
+	expiredBefore int64
+	idBytes       int // total length of all IDs
 
 	stream *store.Stream
 	stored *store.Consumer // see duplicatesName; nil if the stream is in memory, or has no IDs yet
@@ -41,35 +44,64 @@ const duplicatesName = "*"
 // a stream in memory, whose IDs are not stored. clockOffset is the wall clock minus the monotonic
 // clock.
 func newDuplicates(st *store.Stream, volatile bool, now, clockOffset int64) *duplicates {
-	d := &duplicates{seqs: make(map[string]uint64), stream: st}
+	d := &duplicates{seqs: make(map[string]int), expiredBefore: math.MinInt64, stream: st}
 	if volatile {
 		return d
 	}
 	if d.stored = st.Consumer(duplicatesName); d.stored == nil {
 		return d // add creates it
 	}
-	state, changes := d.stored.Restore(d.state)
+	state, changes := d.attach()
+	var ids []receivedID
 	for _, b := range append([][]byte{state}, changes...) {
 		for n := varintReader(b); len(n) > 0; {
 			seq, receivedWall := n.next(), int64(n.next())
 			size := min(n.next(), uint64(len(n)))
 			// If the time is in the future, the wall clock was wrong. The window of the ID then
 			// starts now.
-			d.remember(string(n[:size]), seq, min(receivedWall-clockOffset, now), receivedWall)
+			ids = append(ids, receivedID{string(n[:size]), seq, min(receivedWall-clockOffset, now), receivedWall})
 			n = n[size:]
 		}
 	}
 	// If the wall clock was set back, the IDs are not in the order of their times.
-	slices.SortFunc(d.order, func(a, b receivedID) int { return cmp.Compare(a.received, b.received) })
+	slices.SortFunc(ids, func(a, b receivedID) int { return cmp.Compare(a.received, b.received) })
+	for _, id := range ids {
+		d.remember(id)
+	}
 	return d
 }
 
+// attach makes the store ask for the IDs from now on. It returns what the store had.
+func (d *duplicates) attach() (state []byte, changes [][]byte) {
+	state, changes = d.stored.Restore(d.state)
+	d.stored.SaveInSteps(d.freeze)
+	return state, changes
+}
+
 // state returns all IDs, encoded for the store.
-func (d *duplicates) state() (b []byte) {
-	for _, s := range d.order[d.first:] {
-		b = s.append(b)
+func (d *duplicates) state() []byte { return d.freeze().State() }
+
+// freeze is like state, but leaves the encoding to the checkpoint's goroutine.
+func (d *duplicates) freeze() store.Frozen {
+	order, expiredBefore := d.order.snapshot(), d.expiredBefore
+	return store.Frozen{State: func() (b []byte) {
+		for i := range order.len() {
+			if s := order.at(i); s.received >= expiredBefore {
+				b = s.append(b)
+			}
+		}
+		return b
+	}}
+}
+
+// seqOf returns the sequence of the message with an ID, or 0 if the ID is unknown or has expired.
+func (d *duplicates) seqOf(id string) uint64 {
+	if number, ok := d.seqs[id]; ok {
+		if s := d.order.at(number - d.first); s.received >= d.expiredBefore {
+			return s.seq
+		}
 	}
-	return b
+	return 0
 }
 
 func (s *receivedID) append(b []byte) []byte {
@@ -82,52 +114,58 @@ func (s *receivedID) append(b []byte) []byte {
 // add adds the ID of a message that was stored. now is on the monotonic clock, wall on the wall
 // clock. volatile is set for a stream in memory.
 func (d *duplicates) add(id string, seq uint64, now, wall int64, volatile bool) {
-	d.remember(id, seq, now, wall)
+	r := receivedID{id, seq, now, wall}
+	d.remember(r)
 	if volatile {
 		return
 	}
 	if d.stored == nil {
 		d.stored = d.stream.PutConsumer(duplicatesName, nil)
-		d.stored.Restore(d.state)
+		d.attach()
 	}
-	d.stream.AddChange(d.stored, d.order[len(d.order)-1].append(nil), false)
+	d.stream.AddChange(d.stored, r.append(nil), false)
 }
 
 // idMemory is the approximate memory for an ID in addition to its text, in bytes.
 const idMemory = 100
 
 // memory returns the approximate memory for all IDs, in bytes.
-func (d *duplicates) memory() int { return d.idBytes + idMemory*(len(d.order)-d.first) }
+func (d *duplicates) memory() int { return d.idBytes + idMemory*d.order.len() }
 
 // remember does the same as add, but does not change the store.
-func (d *duplicates) remember(id string, seq uint64, received, receivedWall int64) {
-	d.idBytes += len(id)
-	d.seqs[id] = max(d.seqs[id], seq) // of two messages with the same ID, newDuplicates can add the older one last
-	d.order = append(d.order, receivedID{id, seq, received, receivedWall})
+func (d *duplicates) remember(r receivedID) {
+	if d.seqOf(r.id) < r.seq { // of two messages with the same ID, newDuplicates can add the older one last
+		d.seqs[r.id] = d.first + d.order.len()
+	}
+	d.order.push(r)
+	d.idBytes += len(r.id)
 }
 
 // idOf returns the ID of the message with the sequence seq, or "" if it has none.
 func (d *duplicates) idOf(seq uint64) string {
-	for _, s := range d.order[d.first:] {
-		if s.seq == seq {
+	for i := range d.order.len() {
+		if s := d.order.at(i); s.seq == seq {
 			return s.id
 		}
 	}
 	return ""
 }
 
-// forget removes the IDs that arrived before a time on the monotonic clock.
+// forgetStep is the number of IDs whose memory one call of forget frees, unless all have expired.
+const forgetStep = 500
+
+// forget makes the IDs expire that arrived before a time on the monotonic clock.
 func (d *duplicates) forget(before int64) {
-	for d.first < len(d.order) && d.order[d.first].received < before {
-		if old := d.order[d.first]; d.seqs[old.id] == old.seq { // no later message has the same ID
-			delete(d.seqs, old.id)
-		}
-		d.idBytes -= len(d.order[d.first].id)
-		d.order[d.first] = receivedID{}
-		d.first++
+	d.expiredBefore = max(d.expiredBefore, before)
+	if n := d.order.len(); n > forgetStep && d.order.at(n-1).received < d.expiredBefore {
+		d.seqs, d.order, d.idBytes = make(map[string]int), blockList[receivedID]{}, 0
 	}
-	if d.first > len(d.order)/2 {
-		d.order = append([]receivedID(nil), d.order[d.first:]...)
-		d.first = 0
+	for end := d.first + min(d.order.len(), forgetStep); d.first < end && d.order.at(0).received < d.expiredBefore; d.first++ {
+		id := d.order.at(0).id
+		if d.seqs[id] == d.first { // no later message has the same ID
+			delete(d.seqs, id)
+		}
+		d.idBytes -= len(id)
+		d.order.dropFirst()
 	}
 }

@@ -191,7 +191,7 @@ func (e *engine) restore(from *store.Store) error {
 			saved.Config.applyLimits(&e.limits)
 			c := s.addConsumer(saved.Config, saved.Created)
 			c.stored = stored
-			state, changes := stored.Restore(c.state)
+			state, changes := c.attach()
 			c.restore(state, changes, e.now, e.clockOffset)
 			e.countPendingInSteps(c)
 			e.wake(c)
@@ -345,10 +345,15 @@ func (e *engine) wake(c *streamConsumer) { e.timers.set(&c.timer, e.now) }
 // longer needed after these changes.
 func (e *engine) saveChanges(c *streamConsumer) {
 	c.changes = append(c.changes, c.delays...)
+	if c.cleared && c.stored != nil { // no kind of change removes all unacked messages
+		c.stream.stored.RemoveConsumer(c.name)
+		c.addToStore()
+		c.changes = c.state()
+	}
 	if len(c.changes) > 0 && c.stored != nil {
 		c.stream.stored.AddChange(c.stored, c.changes, c.urgent)
 	}
-	c.changes, c.delays, c.urgent = c.changes[:0], c.delays[:0], false
+	c.changes, c.delays, c.urgent, c.cleared = c.changes[:0], c.delays[:0], false, false
 	if len(c.finished) > 0 {
 		c.stream.deleteFinished(c)
 	}
@@ -357,11 +362,15 @@ func (e *engine) saveChanges(c *streamConsumer) {
 // runConsumer delivers messages, or removes the consumer if it was inactive for too long. It
 // returns the time at which it must be called again.
 func (e *engine) runConsumer(c *streamConsumer) (next int64) {
+	env := e.newEnv(c.stream)
+	if !c.catchUp(env) {
+		e.saveChanges(c)
+		return e.now
+	}
 	if r := c.stream.readerOf(c); r != nil { // a mirror or source takes the messages
 		r.wake()
 		return math.MaxInt64
 	}
-	env := e.newEnv(c.stream)
 	if c.isInactive(env) {
 		e.removeConsumer(c, "409 Consumer Deleted")
 		return math.MaxInt64

@@ -20,8 +20,8 @@ type newMessage struct {
 	batch *checkedBatch
 }
 
-// publish stores a published message and sends the ack.
-func (e *engine) publish(s *stream, op *wire.Op) {
+// publishNow stores a published message and sends the ack.
+func (e *engine) publishNow(s *stream, op *wire.Op) {
 	// The broker adds the header Nats-Request-Info to messages from other accounts.
 	msg := newMessage{subject: op.Subject, reply: op.Reply, header: wire.RemoveHeader(withoutStatus(op.Header()), "Nats-Request-Info"), payload: op.Payload()}
 	if s.config.NoAck {

@@ -107,7 +107,7 @@ func (s *stream) checkHeaders(msg *newMessage) (id string, first uint64, err *ap
 	}
 	if id = string(h.get(headerMsgID)); id != "" {
 		s.duplicates.forget(s.engine.now - int64(s.config.Duplicates))
-		if first = s.duplicates.seqs[id]; first > 0 {
+		if first = s.duplicates.seqOf(id); first > 0 {
 			return id, first, nil
 		}
 	}
@@ -155,7 +155,7 @@ func (s *stream) checkExpectedSeqs(msg *newMessage) *apiError {
 	var err *apiError
 	switch pattern, hasSeq := h.get(expectedSubject), h.has(expectedSubjectSeq); {
 	case hasSeq && len(pattern) > 0:
-		err = expect(expectedSubjectSeq, s.lastSeq(string(pattern)))
+		err = expect(expectedSubjectSeq, s.stored.LastSeq(filter{string(pattern)}))
 	case hasSeq:
 		err = expect(expectedSubjectSeq, s.stored.LastSeqOf(msg.subject))
 	case len(pattern) > 0:

@@ -12,6 +12,8 @@ type purge struct {
 	// keep is the number of messages before end that the purge must keep, too. The first steps move
 	// end back until keep is 0.
 	keep uint64
+	// narrowed is set after narrow has succeeded.
+	narrowed bool
 }
 
 // purgeStep is the maximum number of messages that one step removes. That takes about a millisecond.
@@ -21,16 +23,30 @@ const purgeStep = 500
 // matching messages. If keep is above 0, the purge keeps the last of these messages, and keep is
 // their number. With a filter, only matching messages count.
 func (s *stream) newPurge(f filter, end, keep uint64) *purge {
-	first, last, count := s.stored.Extent(f)
-	if keep > 0 && keep >= count {
-		end, keep = 0, 0
+	return &purge{stream: s, filter: f, end: min(end, s.stored.State().Last+1), keep: keep}
+}
+
+// narrow limits the purge to the sequences that the filter may select. It returns false if it needs
+// further steps.
+func (p *purge) narrow() bool {
+	stored := p.stream.stored
+	if !stored.PrepareExtent(p.filter, searchStep) {
+		return false
 	}
-	return &purge{stream: s, filter: f, next: first, end: min(end, last+1), keep: keep}
+	first, last, count := stored.Extent(p.filter)
+	p.next, p.end, p.narrowed = first, min(p.end, last+1), true
+	if p.keep > 0 && p.keep >= count {
+		p.end, p.keep = 0, 0
+	}
+	return true
 }
 
 // step removes up to purgeStep messages. It reports whether the purge is complete.
 func (p *purge) step() bool {
 	stored := p.stream.stored
+	if !p.narrowed && !p.narrow() {
+		return false
+	}
 	if p.keep > 0 {
 		if p.end, p.keep = stored.CountBack(p.filter, p.end, p.keep, searchStep); p.keep > 0 && p.end > 0 {
 			return false

@@ -35,6 +35,7 @@ type stream struct {
 	sources   streamSources
 	sweep     sweep
 	updating  *pendingUpdate // or nil
+	held      heldMessages
 }
 
 // streamConsumer is a consumer with its stream and its timer.

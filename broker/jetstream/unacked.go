@@ -1,25 +1,63 @@
 package jetstream
 
-import "slices"
+import (
+	"slices"
+
+	"vigil/broker/internal/store"
+)
 
 // unackedMessages has the delivered messages without an ack. It also keeps their first sequence and
 // the number of redelivered messages, because CONSUMER.INFO needs both. So a request does not have
 // to read all messages.
 type unackedMessages struct {
+	// bySeq has the messages. A caller that changes one must get it from the method get.
 	bySeq map[uint64]*delivery
 	// redelivered is the number of messages that were delivered more than once.
 	redelivered int
-	// seqs has the keys of bySeq, and also some sequences that were removed from bySeq. It is
+	// seqList has the keys of bySeq, and also some sequences that were removed from bySeq. It is
 	// sorted, unless unsorted is set.
-	seqs     []uint64
+	seqList
 	unsorted bool
+	// saving is the snapshot that is being encoded, or nil. generation counts the snapshots.
+	saving     *unackedSnapshot
+	generation uint32
 }
 
-func (u *unackedMessages) get(seq uint64) *delivery { return u.bySeq[seq] }
+// seqList has the sequences in kept, and then those in seqs. Its elements are never overwritten, so
+// a copy of the struct stays valid.
+type seqList struct {
+	// kept is nil, except while unackedMessages.compact moves the elements of seqs to it.
+	kept, seqs []uint64
+}
+
+func (l *seqList) len() int { return len(l.kept) + len(l.seqs) }
+
+// front returns the slice with the first element.
+func (l *seqList) front() *[]uint64 {
+	if len(l.kept) > 0 {
+		return &l.kept
+	}
+	return &l.seqs
+}
+
+func (l *seqList) pop() uint64 {
+	front := l.front()
+	seq := (*front)[0]
+	*front = (*front)[1:]
+	return seq
+}
+
+func (u *unackedMessages) get(seq uint64) *delivery {
+	d := u.bySeq[seq]
+	if u.saving != nil {
+		u.saving.encode(seq, d)
+	}
+	return d
+}
 
 func (u *unackedMessages) add(seq uint64, d *delivery) {
 	u.remove(seq)
-	u.bySeq[seq] = d
+	u.bySeq[seq], d.generation = d, u.generation
 	if d.deliveries > 1 {
 		u.redelivered++
 	}
@@ -30,7 +68,7 @@ func (u *unackedMessages) add(seq uint64, d *delivery) {
 }
 
 func (u *unackedMessages) remove(seq uint64) {
-	d := u.bySeq[seq]
+	d := u.get(seq)
 	if d == nil {
 		return
 	}
@@ -38,10 +76,33 @@ func (u *unackedMessages) remove(seq uint64) {
 		u.redelivered--
 	}
 	delete(u.bySeq, seq)
-	if len(u.seqs) > 2*len(u.bySeq)+64 { // more than half of seqs was removed
-		u.seqs = slices.DeleteFunc(u.seqs, func(seq uint64) bool { return u.bySeq[seq] == nil })
+	if u.kept != nil || len(u.seqs) > 2*len(u.bySeq)+64 { // more than half of seqs was removed
+		u.compact()
 	}
 }
+
+// compactStep is the number of sequences that one call of compact examines. Each removal causes a
+// call, and one step of the engine can remove hundreds of messages.
+const compactStep = 8
+
+// compact does a part of the work to drop the removed sequences from seqList.
+func (u *unackedMessages) compact() {
+	if u.kept == nil {
+		u.kept = make([]uint64, 0, len(u.seqs))
+	}
+	n := min(compactStep, len(u.seqs))
+	for _, seq := range u.seqs[:n] {
+		if u.bySeq[seq] != nil {
+			u.kept = append(u.kept, seq)
+		}
+	}
+	if u.seqs = u.seqs[n:]; len(u.seqs) == 0 {
+		u.seqList = seqList{seqs: u.kept}
+	}
+}
+
+// clear removes all messages. It leaves the old map to the snapshot that may need it.
+func (u *unackedMessages) clear() { *u = unackedMessages{bySeq: make(map[uint64]*delivery)} }
 
 // setDeliveries sets the number of deliveries of a message.
 func (u *unackedMessages) setDeliveries(d *delivery, n int) {
@@ -54,14 +115,61 @@ func (u *unackedMessages) setDeliveries(d *delivery, n int) {
 	}
 }
 
+// sorted returns seqList, sorted. It can have a sequence twice.
+func (u *unackedMessages) sorted() seqList {
+	if u.unsorted {
+		u.seqList, u.unsorted = seqList{seqs: slices.Concat(u.kept, u.seqs)}, false
+		slices.Sort(u.seqs)
+	}
+	return u.seqList
+}
+
 // first returns the message with the lowest sequence. There must be at least one message.
 func (u *unackedMessages) first() (seq uint64, d *delivery) {
-	if u.unsorted {
-		slices.Sort(u.seqs)
-		u.unsorted = false
+	for u.sorted(); ; u.pop() {
+		if seq = (*u.front())[0]; u.bySeq[seq] != nil {
+			return seq, u.bySeq[seq]
+		}
 	}
-	for u.bySeq[u.seqs[0]] == nil {
-		u.seqs = u.seqs[1:]
+}
+
+// unackedSnapshot has the unacked messages of one moment, for a checkpoint. They are encoded in steps.
+// If the consumer needs a message earlier, it encodes that message first.
+type unackedSnapshot struct {
+	bySeq      map[uint64]*delivery // shared with the consumer
+	unencoded  seqList
+	generation uint32
+	// parts has the changes of kind changeUnacked. The last part still grows. delays has those of kind
+	// changeDelayed.
+	parts  [][]byte
+	delays []byte
+}
+
+// snapshot starts a snapshot. The previous one must be complete. The caller must call encodePart as
+// often as the result parts says.
+func (u *unackedMessages) snapshot() (s *unackedSnapshot, parts int, encodePart func()) {
+	u.generation++
+	s = &unackedSnapshot{bySeq: u.bySeq, unencoded: u.seqList, generation: u.generation}
+	u.saving = s
+	encodePart = func() {
+		s.parts = append(s.parts, nil)
+		for range min(store.PartSize, s.unencoded.len()) {
+			seq := s.unencoded.pop()
+			s.encode(seq, s.bySeq[seq])
+		}
+		if s.unencoded.len() == 0 && u.saving == s {
+			u.saving = nil
+		}
 	}
-	return u.seqs[0], u.bySeq[u.seqs[0]]
+	encodePart() // for most consumers, this is the only one
+	return s, (s.unencoded.len() + store.PartSize - 1) / store.PartSize, encodePart
+}
+
+// encode adds a message, unless it is nil, was added before, or is newer than the snapshot.
+func (s *unackedSnapshot) encode(seq uint64, d *delivery) {
+	if d != nil && d.generation != s.generation {
+		d.generation = s.generation
+		last := &s.parts[len(s.parts)-1]
+		*last, s.delays = d.appendState(seq, *last, s.delays)
+	}
 }

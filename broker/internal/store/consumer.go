@@ -11,6 +11,57 @@ type Consumer struct {
 	changes [][]byte
 	// snapshot returns the current state. Restore sets it. Until then, it is nil.
 	snapshot func() []byte
+	// frozen is the function from SaveInSteps, or nil.
+	frozen func() Frozen
+}
+
+// Frozen is the state of a consumer at one moment. It is not encoded yet.
+type Frozen struct {
+	// The store calls EncodePart Parts times, with other work in between. A call should encode about
+	// PartSize elements.
+	Parts      int
+	EncodePart func()
+	// State returns the encoded state. The store calls it last, from another goroutine.
+	State func() []byte
+}
+
+// PartSize is the number of elements for a call of Frozen.EncodePart.
+const PartSize = blockSize
+
+// SaveInSteps makes checkpoints call freeze instead of the function from Restore. It is for a state
+// that can be large.
+func (c *Consumer) SaveInSteps(freeze func() Frozen) { c.frozen = freeze }
+
+// consumerSnapshot is a consumer in a stateSnapshot.
+type consumerSnapshot struct {
+	name    string
+	config  []byte
+	changes [][]byte
+	Frozen
+}
+
+func (c *Consumer) freeze() consumerSnapshot {
+	s := consumerSnapshot{name: c.name, config: c.config, changes: c.changes}
+	if c.frozen != nil {
+		s.Frozen = c.frozen()
+		return s
+	}
+	state := c.state
+	if c.snapshot != nil {
+		state = c.snapshot()
+	}
+	s.State = func() []byte { return state }
+	return s
+}
+
+func (c *consumerSnapshot) encode(e *encoder) {
+	e.string(c.name)
+	e.bytes(c.config)
+	e.bytes(c.State())
+	e.uvarint(uint64(len(c.changes)))
+	for _, change := range c.changes {
+		e.bytes(change)
+	}
 }
 
 // Consumers returns the names of the stream's consumers, sorted.
@@ -38,7 +89,7 @@ func (c *Consumer) Restore(snapshot func() []byte) (state []byte, changes [][]by
 	if c.snapshot != nil {
 		state = c.snapshot()
 	}
-	c.state, c.changes, c.snapshot = nil, nil, snapshot
+	c.state, c.changes, c.snapshot, c.frozen = nil, nil, snapshot, nil
 	return state, changes
 }
 

@@ -51,6 +51,12 @@ func (st *Stream) Count(seq uint64, f Filter) uint64 {
 // chunks, and remembers the results. It returns true if Count then has to read no more than two
 // chunks.
 func (st *Stream) PrepareCount(seq uint64, f Filter, chunks int) (ready bool) {
+	if seq > st.last {
+		return true
+	}
+	if !st.PrepareExtent(f, extentStep) {
+		return false
+	}
 	hasPlace := slices.ContainsFunc(st.counted, func(c *filterCounts) bool { return !c.unfinished || slices.Equal(c.filter, f) })
 	if len(st.counted) == maxCountedFilters && !hasPlace {
 		// If so many counts replaced each other's results, none would end. So this one waits for a place.
@@ -72,9 +78,12 @@ func (st *Stream) PrepareCount(seq uint64, f Filter, chunks int) (ready bool) {
 
 // count does the same as Count. It returns ok = false after it has read the given number of chunks.
 func (st *Stream) count(seq uint64, f Filter, chunks int) (n uint64, ok bool) {
+	if seq > st.last {
+		return 0, true
+	}
 	first, last, total := st.Extent(f)
 	switch {
-	case seq <= first:
+	case seq <= max(first, st.first):
 		return total, true
 	case seq > last:
 		return 0, true

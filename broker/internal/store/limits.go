@@ -1,6 +1,8 @@
 package store
 
 import (
+	"iter"
+	"maps"
 	"math"
 	"slices"
 )
@@ -113,7 +115,7 @@ func (st *Stream) surplus(olderSeqs map[string][]uint64) (list []uint64) {
 		}
 		return list
 	}
-	for info := range st.subjects.all() {
+	for info := range st.untrimmedSubjects() {
 		if excess := int64(info.count - st.limits.PerSubject); excess > 0 {
 			older := olderSeqs[info.name]
 			list = append(list, older[:min(int(excess), len(older))]...) // the count may include damaged messages
@@ -122,12 +124,27 @@ func (st *Stream) surplus(olderSeqs map[string][]uint64) (list []uint64) {
 	return list
 }
 
+// untrimmedSubjects returns at least the subjects that have more messages than Limits.PerSubject.
+func (st *Stream) untrimmedSubjects() iter.Seq[*subjectInfo] {
+	t := st.trimmed
+	if t.perSubject != st.limits.PerSubject || st.last+1-t.end > uint64(st.subjects.count) {
+		return st.subjects.all()
+	}
+	infos := make(map[*subjectInfo]bool)
+	for loc := range st.messagesFrom(t.end) {
+		if info := infoOf(&st.subjects, loc.message().Subject); info != nil {
+			infos[info] = true
+		}
+	}
+	return maps.Keys(infos)
+}
+
 // rebuildCounts reads all messages to build the counts and the index of subjects again.
 func (st *Stream) rebuildCounts() {
 	if st.olderSeqs != nil {
 		st.olderSeqs = make(map[string][]uint64)
 	}
-	st.subjects, st.counted, st.trimmer = subjectIndex{}, nil, nil
+	st.subjects, st.counted, st.extents, st.trimmer = subjectIndex{}, nil, nil, nil
 	st.messages, st.bytes = 1, 0 // not 0, because messagesFrom returns nothing for an empty stream
 	messages, first := uint64(0), st.last+1
 	for loc := range st.messagesFrom(0) {

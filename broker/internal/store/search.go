@@ -3,8 +3,6 @@ package store
 import (
 	"iter"
 	"slices"
-
-	"vigil/internal/subject"
 )
 
 // Next returns the first message from seq on that the filter selects. steps limits the work: each
@@ -29,7 +27,7 @@ func (st *Stream) next(seq uint64, f Filter, steps *int) (m Message, found bool,
 	seq = max(seq, st.first)
 	var wanted subjectHashes // nil if any chunk may have a selected message
 	narrowed := len(f) == 0
-	if len(f) == 1 && !subject.HasWildcard(f[0]) {
+	if f.isLiteral() {
 		seq, wanted = st.narrow(seq, f)
 		narrowed = true
 	}
@@ -102,6 +100,7 @@ func (st *Stream) skipTo(info *subjectInfo, seq uint64) uint64 {
 			return older[i]
 		}
 		return info.last
+	case st.subjects.isLastUnknown(info.name) && !st.hasOnlyFirst(info): // the search for it would be no shorter
 	case info.count == 1, info.count == 2 && info.first < seq && st.has(info.first, info.name): // only the last one is left
 		return max(seq, st.lastOf(info))
 	}
@@ -144,58 +143,10 @@ func (st *Stream) LastSeqOf(subject []byte) uint64 {
 // HasSubject reports whether the stream has a message with this subject.
 func (st *Stream) HasSubject(subject []byte) bool { return infoOf(&st.subjects, subject) != nil }
 
-// lastOf returns the sequence of a subject's last message. If that is unknown because the last
-// message was deleted, lastOf searches for the previous one.
-func (st *Stream) lastOf(info *subjectInfo) uint64 {
-	if _, unknown := st.subjects.lastUnknown[info.name]; unknown {
-		delete(st.subjects.lastUnknown, info.name)
-		if info.count == 1 && st.has(info.first, info.name) { // no search is needed
-			info.last = info.first
-		} else {
-			info.last = st.lastBefore(info.last+1, info.name)
-		}
-	}
-	return info.last
-}
-
-// findLastMessages finds the last message of each subject in subjects.lastUnknown. It reads the
-// stream only once, from the end.
-func (st *Stream) findLastMessages() {
-	unknown := st.subjects.lastUnknown
-	for name := range unknown {
-		if info := infoOf(&st.subjects, name); info.count == 1 && st.has(info.first, name) {
-			info.last = info.first
-			delete(unknown, name)
-		}
-	}
-	if len(unknown) == 0 {
-		return
-	}
-	for loc := range st.messagesBefore(st.last+1, nil) {
-		m := loc.message()
-		if _, ok := unknown[string(m.Subject)]; ok {
-			infoOf(&st.subjects, m.Subject).last = m.Seq
-			if delete(unknown, string(m.Subject)); len(unknown) == 0 {
-				return
-			}
-		}
-	}
-}
-
 // has reports whether there is a message with this sequence and subject.
 func (st *Stream) has(seq uint64, subject string) bool {
 	m, ok := st.Get(seq)
 	return ok && string(m.Subject) == subject
-}
-
-// lastBefore returns the sequence of the last message of a subject before seq, or 0.
-func (st *Stream) lastBefore(seq uint64, subject string) uint64 {
-	for loc := range st.messagesBefore(seq, subjectHashes{hashSubject(subject)}) {
-		if m := loc.message(); string(m.Subject) == subject {
-			return m.Seq
-		}
-	}
-	return 0
 }
 
 // messagesBefore returns the messages before seq, from the last to the first. If wanted is not nil,

@@ -12,12 +12,15 @@ import (
 // stateSnapshot is the state of a stream at one position in the journal.
 type stateSnapshot struct {
 	version string
-	// The file has head, the segments, the number of subjects, the subjects of all blocks, middle,
-	// and the extents of all blocks.
-	head, middle []byte
-	segments     []*segment // copies
-	subjects     int
-	blocks       []*blockSnapshot
+	// The file has head, the segments, the number of subjects, the subjects of all blocks, the
+	// consumers, clock, and the extents of all blocks.
+	head      []byte
+	reader    *Stream // has copies of the segments
+	subjects  int
+	blocks    []*blockSnapshot
+	consumers []consumerSnapshot
+	clock     encoder
+	lastFound *map[string]foundLast // Stream.lastFound
 }
 
 // clone returns a copy of a segment that shares nothing with it that may change.
@@ -30,22 +33,50 @@ func (seg *segment) clone() *segment {
 	return &c
 }
 
-// markDeletedSeqs calls Stream.markDeletedSeqs for the copies of the segments, which may read their
-// whole files. Any goroutine may call it, because it reads through a store of its own. It ignores
-// damage: the stream reports that when it reads the same chunk.
-func (s *stateSnapshot) markDeletedSeqs(store *Store, id uint32) error {
-	reader := (&Store{cfg: store.cfg, key: store.key}).newStream(id)
-	for _, seg := range s.segments {
-		reader.markDeletedSeqs(seg)
+// markDeletedSeqs does the work that may read whole files: it calls Stream.markDeletedSeqs for the
+// copies of the segments, and findLastMessages. Any goroutine may call it after all blocks are
+// encoded. It ignores damage: the stream reports that when it reads the same chunk.
+func (s *stateSnapshot) markDeletedSeqs(*Store, uint32) error {
+	for _, seg := range s.reader.segments {
+		s.reader.markDeletedSeqs(seg)
 	}
-	return reader.store.err
+	s.findLastMessages()
+	return s.reader.store.err
 }
 
-// content returns the content of the state file. Call markDeletedSeqs and encode all blocks first.
+// foundLast is the result of a search: a subject has no message after last, up to the sequence limit.
+type foundLast struct{ last, limit uint64 }
+
+// findLastMessages encodes the blocks that have subjects whose last message is unknown. It remembers
+// the results, so that the next checkpoint does not repeat a long search.
+func (s *stateSnapshot) findLastMessages() {
+	var unknown []*subjectInfo
+	found := make(map[string]foundLast)
+	for _, block := range s.blocks {
+		for _, info := range block.unknown {
+			unknown, found[info.name] = append(unknown, info), foundLast{limit: info.last}
+			if earlier, ok := (*s.lastFound)[info.name]; ok && info.last <= earlier.limit {
+				info.last = min(info.last, earlier.last)
+			}
+		}
+	}
+	s.reader.findLastMessages(unknown)
+	for _, info := range unknown {
+		found[info.name] = foundLast{info.last, found[info.name].limit}
+	}
+	*s.lastFound = found
+	for _, block := range s.blocks {
+		if len(block.unknown) > 0 {
+			block.encodeSubjects()
+		}
+	}
+}
+
+// content returns the content of the state file. Encode all blocks and call markDeletedSeqs first.
 // Any goroutine may call it.
 func (s *stateSnapshot) content() []byte {
 	e := &encoder{s.head}
-	for _, seg := range s.segments {
+	for _, seg := range s.reader.segments {
 		seg.encode(e)
 	}
 	e.uvarint(uint64(s.subjects))
@@ -53,7 +84,12 @@ func (s *stateSnapshot) content() []byte {
 	for _, block := range s.blocks {
 		parts = append(parts, block.subjects.b)
 	}
-	parts = append(parts, s.middle)
+	e = new(encoder)
+	e.uvarint(uint64(len(s.consumers)))
+	for _, c := range s.consumers {
+		c.encode(e)
+	}
+	parts = append(parts, e.b, s.clock.b)
 	for _, block := range s.blocks {
 		parts = append(parts, block.extents.b)
 	}
@@ -62,9 +98,16 @@ func (s *stateSnapshot) content() []byte {
 
 // blockSnapshot is a block of subjects in a stateSnapshot.
 type blockSnapshot struct {
-	// infos and olderSeqs are shared with the stream. They are nil after encode.
-	infos     []subjectInfo
-	olderSeqs map[string][]uint64
+	// infos, olderSeqs and lastUnknown are shared with the stream, until encode is called.
+	infos       []subjectInfo
+	olderSeqs   map[string][]uint64
+	lastUnknown map[string]struct{}
+	detached    bool // encode was called
+	// unknown has the elements of infos whose last message the checkpoint must find. If there are any,
+	// infos is a copy.
+	unknown []*subjectInfo
+	// other is set in a block without subjects. It encodes a part of a consumer's state.
+	other func()
 	// subjects has the name, the count and the sequences of each subject. extents has the distance
 	// from first to last, and the size of the last message.
 	subjects, extents encoder
@@ -74,7 +117,7 @@ type blockSnapshot struct {
 func (x *subjectIndex) snapshot(olderSeqs map[string][]uint64) []*blockSnapshot {
 	list := make([]*blockSnapshot, len(x.blocks))
 	for i := range x.blocks {
-		list[i] = &blockSnapshot{infos: x.blocks[i].infos, olderSeqs: olderSeqs}
+		list[i] = &blockSnapshot{infos: x.blocks[i].infos, olderSeqs: olderSeqs, lastUnknown: x.lastUnknown}
 		x.blocks[i].snapshot = list[i]
 	}
 	return list
@@ -88,11 +131,34 @@ func (b *subjectBlock) detachSnapshot() {
 	}
 }
 
-// encode fills subjects and extents. Further calls do nothing.
+// encode fills subjects and extents, unless a last message is unknown. Further calls do nothing.
 func (b *blockSnapshot) encode() {
-	if b.infos == nil {
-		return
+	if !b.detached {
+		b.detached = true
+		if b.other != nil {
+			b.other()
+		} else if !b.copyIfUnknown() {
+			b.encodeSubjects()
+		}
+		b.olderSeqs, b.lastUnknown, b.other = nil, nil, nil
 	}
+}
+
+// copyIfUnknown fills unknown. It reports whether there are such subjects.
+func (b *blockSnapshot) copyIfUnknown() bool {
+	if len(b.lastUnknown) == 0 || b.olderSeqs != nil { // olderSeqs has the previous message of each subject
+		return false
+	}
+	b.infos = slices.Clone(b.infos)
+	for i := range b.infos {
+		if _, unknown := b.lastUnknown[b.infos[i].name]; unknown {
+			b.unknown = append(b.unknown, &b.infos[i])
+		}
+	}
+	return len(b.unknown) > 0
+}
+
+func (b *blockSnapshot) encodeSubjects() {
 	for _, info := range b.infos {
 		b.subjects.string(info.name)
 		b.subjects.uvarint(info.last)
@@ -105,5 +171,5 @@ func (b *blockSnapshot) encode() {
 		b.extents.uvarint(info.last - min(info.first, info.last))
 		b.extents.uvarint(info.lastSize.encode())
 	}
-	b.infos, b.olderSeqs = nil, nil
+	b.infos, b.unknown = nil, nil
 }

@@ -38,33 +38,21 @@ func (st *Stream) snapshot(position uint64) stateSnapshot {
 		e.uvarint(v)
 	}
 	e.uvarint(uint64(len(st.segments)))
-	state := stateSnapshot{version: st.store.version, head: e.b}
 	for _, seg := range st.segments {
 		if !seg.full { // its file still changes, so the checkpoint cannot read it
 			st.markDeletedSeqs(seg)
 		}
-		state.segments = append(state.segments, seg.clone())
 	}
-	st.findLastMessages()
+	state := stateSnapshot{version: st.store.version, head: e.b, reader: st.newReader(), lastFound: &st.lastFound}
 	state.subjects, state.blocks = st.subjects.count, st.subjects.snapshot(st.olderSeqs)
-	e = new(encoder)
-	e.uvarint(uint64(len(st.consumers)))
 	for _, name := range st.Consumers() {
-		c := st.consumers[name]
-		state := c.state
-		if c.snapshot != nil {
-			state = c.snapshot()
+		c := st.consumers[name].freeze()
+		for range c.Parts {
+			state.blocks = append(state.blocks, &blockSnapshot{other: c.EncodePart})
 		}
-		e.string(name)
-		e.bytes(c.config)
-		e.bytes(state)
-		e.uvarint(uint64(len(c.changes)))
-		for _, change := range c.changes {
-			e.bytes(change)
-		}
+		state.consumers = append(state.consumers, c)
 	}
-	st.clock.encode(e)
-	state.middle = e.b
+	st.clock.encode(&state.clock)
 	return state
 }
 

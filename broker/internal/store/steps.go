@@ -1,10 +1,6 @@
 package store
 
-import (
-	"iter"
-
-	"vigil/internal/subject"
-)
+import "iter"
 
 // The methods in this file do a part of some long work. Their argument steps limits it, as in
 // [Stream.Next]. The stream may change between two calls.
@@ -16,8 +12,13 @@ func (m *Message) Steps() int { return 1 + len(m.Payload)>>10 }
 // returns the arguments for the next call. If remaining is 0, next is the sequence of the oldest of
 // these messages. If next is 0, the stream has fewer than n.
 func (st *Stream) CountBack(f Filter, end, n uint64, steps int) (next, remaining uint64) {
+	return st.countBack(f, end, n, &steps)
+}
+
+// countBack does the same as CountBack, and subtracts its work from steps.
+func (st *Stream) countBack(f Filter, end, n uint64, steps *int) (next, remaining uint64) {
 	var wanted subjectHashes
-	if len(f) == 1 && !subject.HasWildcard(f[0]) {
+	if f.isLiteral() {
 		wanted = subjectHashes{hashSubject(f[0])}
 	}
 	for loc := range st.messagesBefore(end, wanted) {
@@ -25,31 +26,11 @@ func (st *Stream) CountBack(f Filter, end, n uint64, steps int) (next, remaining
 		if f.Matches(m.Subject) {
 			n--
 		}
-		if steps -= m.Steps(); n == 0 || steps <= 0 {
+		if *steps -= m.Steps(); n == 0 || *steps <= 0 {
 			return m.Seq, n
 		}
 	}
 	return 0, n
-}
-
-// PrepareLast does a part of the search that [Stream.LastOf] needs after the last message of a
-// subject was deleted. It returns true if LastOf then needs no search.
-func (st *Stream) PrepareLast(name string, steps int) (ready bool) {
-	if _, unknown := st.subjects.lastUnknown[name]; !unknown || subject.HasWildcard(name) {
-		return true
-	}
-	info := infoOf(&st.subjects, name)
-	if info.count == 1 && st.has(info.first, name) {
-		return true
-	}
-	next, remaining := st.CountBack(Filter{name}, info.last+1, 1, steps)
-	if remaining == 0 || next == 0 {
-		info.last = next
-		delete(st.subjects.lastUnknown, name)
-		return true
-	}
-	info.last = next - 1
-	return false
 }
 
 // SubjectsFrom returns the subjects that begin with prefix, with the numbers of their messages. They

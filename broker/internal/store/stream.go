@@ -54,11 +54,19 @@ type Stream struct {
 	olderSeqs map[string][]uint64
 	// trimmer collects olderSeqs for a stream that is about to get Limits.PerSubject, or is nil.
 	trimmer *trimmer
+	trimmed trimmedPart // the result of the last trimmer
 
 	// counted has the numbers of messages that match the last few filters, see count.go.
 	counted []*filterCounts
 	// countWaits is the number of calls of PrepareCount in a row that found no place in counted.
 	countWaits int
+	// extents has the sums over the subjects of the last few filters, see extent.go.
+	extents []*extent
+	// lastSearches has the searches that are not closed, see lastmessages.go.
+	lastSearches []*LastMessages
+	// lastFound has the results of the last checkpoint, see stateSnapshot.findLastMessages. Only
+	// checkpoints use it.
+	lastFound map[string]foundLast
 
 	consumers map[string]*Consumer
 	// onRemoved is the function set by OnRemoved, or nil.
@@ -150,6 +158,12 @@ func (st *Stream) size(size messageSize) uint64 {
 // countMessage updates the counts and the index of subjects after a message was added to a segment.
 // m needs no header and no payload, because replayReference does not read them.
 func (st *Stream) countMessage(m *Message, size messageSize) *subjectInfo {
+	for _, l := range st.lastSearches {
+		l.beforeAppend(m.Subject)
+	}
+	if len(st.extents) > 0 {
+		st.updateExtents(m.Seq, m.Subject, true)
+	}
 	if st.messages == 0 {
 		st.first, st.firstTime = m.Seq, m.Time
 	} else if m.Time < st.lastTime {
@@ -255,21 +269,6 @@ func (st *Stream) Subjects(f Filter) iter.Seq2[string, Subject] {
 			}
 		}
 	}
-}
-
-// Extent returns the number of messages that a filter selects, and limits for their sequences:
-// first <= sequence <= last. The limits need not be exact: first and last can be sequences that the
-// filter does not select.
-func (st *Stream) Extent(f Filter) (first, last, count uint64) {
-	if len(f) == 0 {
-		return st.first, st.last, st.messages
-	}
-	first = st.last + 1
-	for info := range st.subjects.matching(f) {
-		first, last = min(first, info.first), max(last, info.last)
-		count += info.count
-	}
-	return first, last, count
 }
 
 // subjectMemory is the approximate memory for a subject in addition to its text. sequenceMemory is
@@ -395,6 +394,12 @@ func (st *Stream) uncountMessage(seg *segment, seq uint64, subject []byte, size 
 	seg.live--
 	seg.liveSize -= size.bytes
 	st.uncountMatches(seg, seq, subject)
+	if len(st.extents) > 0 {
+		st.updateExtents(seq, subject, false)
+	}
+	for _, l := range st.lastSearches {
+		l.messageRemoved(seq)
+	}
 	if c := st.store.compaction; c != nil {
 		c.messageRemoved(seg, seq, size)
 	}
@@ -405,8 +410,9 @@ func (st *Stream) uncountMessage(seg *segment, seq uint64, subject []byte, size 
 	if info == nil {
 		return
 	}
+	var previous uint64 // the new last message, if the trimmer knows it
 	if st.trimmer != nil {
-		st.trimmer.beforeRemove(info, seq)
+		previous = st.trimmer.beforeRemove(info, seq)
 	}
 	if info.count == 1 {
 		delete(st.olderSeqs, info.name)
@@ -419,6 +425,9 @@ func (st *Stream) uncountMessage(seg *segment, seq uint64, subject []byte, size 
 	}
 	older := st.olderSeqs[info.name]
 	switch {
+	case previous > 0:
+		info.lastSize = messageSize{}
+		st.subjects.setLast(info, previous)
 	case info.last == seq && len(older) > 0:
 		info.last = older[len(older)-1]
 		info.lastSize = messageSize{}
@@ -473,7 +482,10 @@ func (st *Stream) DropBefore(seq uint64) (dropped uint64) {
 func (st *Stream) clear() {
 	st.messages, st.bytes, st.first = 0, 0, st.last+1
 	st.clock = clockHistory{}
-	st.subjects, st.counted, st.trimmer = subjectIndex{}, nil, nil
+	st.subjects, st.counted, st.extents, st.trimmer = subjectIndex{}, nil, nil, nil
+	for _, l := range st.lastSearches {
+		l.streamCleared()
+	}
 	if st.olderSeqs != nil {
 		st.olderSeqs = make(map[string][]uint64) // a snapshot may still need the old map
 	}

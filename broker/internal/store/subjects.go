@@ -181,6 +181,17 @@ func (x *subjectIndex) setLastUnknown(info *subjectInfo) {
 	x.lastUnknown[info.name] = struct{}{}
 }
 
+func (x *subjectIndex) isLastUnknown(name string) bool {
+	_, unknown := x.lastUnknown[name]
+	return unknown
+}
+
+// setLast sets the exact sequence of a subject's last message.
+func (x *subjectIndex) setLast(info *subjectInfo, seq uint64) {
+	info.last = seq
+	delete(x.lastUnknown, info.name)
+}
+
 // all returns all subjects, sorted by name. The index must not be changed during the loop.
 func (x *subjectIndex) all() iter.Seq[*subjectInfo] { return x.withPrefix("", "") }
 

@@ -4,23 +4,41 @@ import "slices"
 
 // Trimmer returns a function that does a part of the work of [Stream.Configure] for new limits: it
 // removes messages that exceed them. steps limits the work of each call, as in [Stream.Next]. The
-// function returns true when it is done. It leaves messages that are stored later to Configure, so
-// that fast publishers cannot keep it from ending.
+// function returns true when it is done. Messages that are stored meanwhile get a few further
+// rounds. The rest is left to Configure, so that fast publishers cannot keep it from ending.
 func (st *Stream) Trimmer(l Limits, steps int) func() (done bool) {
 	t := &trimmer{stream: st, limits: l, next: st.first, end: st.last + 1}
-	if !st.lowersPerSubject(&l) {
-		t.next = t.end
-	} else if st.limits.PerSubject == 0 {
+	if t.lowers = st.lowersPerSubject(&l); t.lowers && st.limits.PerSubject == 0 {
 		t.olderSeqs = make(map[string][]uint64)
 		st.trimmer = t
 	}
-	return func() bool { return t.trimSubjects(steps) && t.trimStart(steps) }
+	rounds := 1
+	return func() bool {
+		if !t.trimSubjects(steps) || !t.trimStart(steps) {
+			return false
+		}
+		if rounds++; rounds > maxTrimRounds || st.last+1-t.end <= uint64(steps/lookupSteps) {
+			return true
+		}
+		t.end = st.last + 1
+		return false
+	}
 }
+
+const (
+	maxTrimRounds = 8
+	// lookupSteps is the work to find a subject in a large index, in the steps of Next.
+	lookupSteps = 4
+)
+
+// trimmedPart describes the messages before end: no subject has more than perSubject of them.
+type trimmedPart struct{ end, perSubject uint64 }
 
 // trimmer prepares a stream for new limits.
 type trimmer struct {
 	stream *Stream
 	limits Limits
+	lowers bool // trimSubjects has work
 	// trimSubjects has not examined the sequences from next to before end yet.
 	next, end uint64
 	// olderSeqs is like Stream.olderSeqs, but has only the sequences below next. It is valid while
@@ -32,12 +50,19 @@ type trimmer struct {
 // done.
 func (t *trimmer) trimSubjects(steps int) bool {
 	st := t.stream
+	if !t.lowers {
+		return true
+	}
 	older := st.olderSeqs
 	if st.trimmer == t {
 		older = t.olderSeqs
 	}
-	for t.next < t.end && older != nil { // nil after another change of the limits, or a purge of all messages
-		if st.messages == uint64(st.subjects.count) { // each subject has one message
+	if older == nil { // after another change of the limits, or a purge of all messages
+		t.lowers = false
+		return true
+	}
+	for t.next < t.end {
+		if st.messages == uint64(st.subjects.count) && st.KnowsAllLast() { // each subject has one message
 			t.next = st.last + 1
 			break
 		}
@@ -45,7 +70,7 @@ func (t *trimmer) trimSubjects(steps int) bool {
 			return false
 		}
 		m, found, next := st.next(t.next, nil, &steps)
-		steps -= m.Steps()
+		steps -= m.Steps() + lookupSteps
 		if info := infoOf(&st.subjects, m.Subject); found && info != nil {
 			oldest := uint64(0)
 			if info.count > t.limits.PerSubject {
@@ -62,6 +87,7 @@ func (t *trimmer) trimSubjects(steps int) bool {
 		}
 		t.next = next
 	}
+	st.trimmed = trimmedPart{t.next, t.limits.PerSubject}
 	return true
 }
 
@@ -80,22 +106,26 @@ func (t *trimmer) trimStart(steps int) bool {
 	return !mustDrop(st.first)
 }
 
-// collect adds a message to olderSeqs, unless it is the last one of its subject.
+// collect adds a message to olderSeqs, unless it is the last one of its subject. So a subject's last
+// message is never unknown if its sequence is below next.
 func (t *trimmer) collect(info *subjectInfo, seq uint64) {
-	if seq != t.stream.lastOf(info) {
-		t.olderSeqs[info.name] = append(t.olderSeqs[info.name], seq)
+	if older := t.olderSeqs[info.name]; seq == info.last || uint64(len(older)) == info.count-1 {
+		t.stream.subjects.setLast(info, seq)
+	} else {
+		t.olderSeqs[info.name] = append(older, seq)
 	}
 }
 
 // beforeAppend must be called before a subject gets another message.
 func (t *trimmer) beforeAppend(info *subjectInfo) {
-	if last := t.stream.lastOf(info); last < t.next {
-		t.olderSeqs[info.name] = append(t.olderSeqs[info.name], last)
+	if info.last < t.next {
+		t.olderSeqs[info.name] = append(t.olderSeqs[info.name], info.last)
 	}
 }
 
-// beforeRemove must be called before a message is subtracted from the count of its subject.
-func (t *trimmer) beforeRemove(info *subjectInfo, seq uint64) {
+// beforeRemove must be called before a message is subtracted from the count of its subject. If a
+// message in olderSeqs becomes the last one, beforeRemove returns its sequence.
+func (t *trimmer) beforeRemove(info *subjectInfo, seq uint64) (last uint64) {
 	older := t.olderSeqs[info.name]
 	switch i, found := slices.BinarySearch(older, seq); {
 	case found && i == 0:
@@ -103,17 +133,17 @@ func (t *trimmer) beforeRemove(info *subjectInfo, seq uint64) {
 	case found:
 		older = slices.Delete(older, i, i+1)
 	case len(older) > 0 && uint64(len(older)) == info.count-1: // seq is the last one, and the previous message takes its place
-		older = older[:len(older)-1]
+		last, older = older[len(older)-1], older[:len(older)-1]
 	}
 	if t.olderSeqs[info.name] = older; len(older) == 0 {
 		delete(t.olderSeqs, info.name)
 	}
+	return last
 }
 
 // finish completes olderSeqs and returns it.
 func (t *trimmer) finish() map[string][]uint64 {
 	st := t.stream
-	st.findLastMessages()
 	for loc := range st.messagesFrom(t.next) {
 		m := loc.message()
 		if info := infoOf(&st.subjects, m.Subject); info != nil {

@@ -24,6 +24,14 @@ type keptFile struct {
 
 // View returns a view of the stream's current messages. The caller must close it.
 func (st *Stream) View() *View {
+	v := &View{stream: st, reader: st.newReader()}
+	st.views = append(st.views, v)
+	return v
+}
+
+// newReader returns a stream that has copies of the segments, and a store of its own. It has no index
+// of subjects. Another goroutine may read it.
+func (st *Stream) newReader() *Stream {
 	r := (&Store{cfg: st.store.cfg, key: st.store.key}).newStream(st.id)
 	r.first, r.last, r.messages, r.nextFile = st.first, st.last, st.messages, st.nextFile
 	for _, seg := range st.segments {
@@ -32,9 +40,7 @@ func (st *Stream) View() *View {
 	if st.openChunk != nil {
 		r.openChunk = new(*st.openChunk) // the stream only appends to its slices
 	}
-	v := &View{stream: st, reader: r}
-	st.views = append(st.views, v)
-	return v
+	return r
 }
 
 // Next is like [Stream.Next] without a filter. It returns an error if messages cannot be read. It

@@ -1,0 +1,84 @@
+package store
+
+import (
+	"cmp"
+	"math"
+	"slices"
+)
+
+// After the last message of a subject was deleted, the index has only an upper limit for the previous
+// one. The functions in this file search for it.
+
+// lastOf returns the sequence of a subject's last message. If that is unknown because the last
+// message was deleted, lastOf searches for the previous one.
+func (st *Stream) lastOf(info *subjectInfo) uint64 {
+	steps := math.MaxInt
+	st.searchLast(info, &steps)
+	return info.last
+}
+
+// KnowsAllLast reports whether the last message of every subject is known without a search.
+func (st *Stream) KnowsAllLast() bool { return len(st.subjects.lastUnknown) == 0 }
+
+// searchLast does a part of the search of lastOf, and subtracts its work from steps. It reports
+// whether info.last is then exact.
+func (st *Stream) searchLast(info *subjectInfo, steps *int) (found bool) {
+	if !st.subjects.isLastUnknown(info.name) {
+		return true
+	}
+	last := info.first
+	*steps -= readSteps / 4 // a chunk may have to be read
+	if found = st.hasOnlyFirst(info); !found {
+		last, found = st.searchBack(Filter{info.name}, info.last, steps)
+	}
+	if info.last = last; found {
+		delete(st.subjects.lastUnknown, info.name)
+	}
+	return found
+}
+
+// hasOnlyFirst reports whether info.first is the only message of a subject.
+func (st *Stream) hasOnlyFirst(info *subjectInfo) bool {
+	return info.count == 1 && st.has(info.first, info.name)
+}
+
+// searchBack searches for the last message up to the sequence last that a filter selects. If done is
+// set, seq is its sequence, or 0 without such a message. Otherwise seq is the argument last for the
+// next call.
+func (st *Stream) searchBack(f Filter, last uint64, steps *int) (seq uint64, done bool) {
+	next, remaining := st.countBack(f, last+1, 1, steps)
+	if remaining == 0 || next == 0 {
+		return next, true
+	}
+	return next - 1, false
+}
+
+// findLastMessages makes the field last of several subjects exact. It reads no message twice.
+func (st *Stream) findLastMessages(infos []*subjectInfo) {
+	infos = slices.DeleteFunc(slices.Clone(infos), func(info *subjectInfo) bool {
+		only := st.hasOnlyFirst(info)
+		if only {
+			info.last = info.first
+		}
+		return only
+	})
+	slices.SortFunc(infos, func(a, b *subjectInfo) int { return cmp.Compare(b.last, a.last) })
+	wanted := make(map[string]*subjectInfo) // the subjects whose limit the search has reached
+	for len(infos) > 0 {
+		wanted[infos[0].name] = infos[0]
+		end := infos[0].last + 1
+		infos = infos[1:]
+		for loc := range st.messagesBefore(end, nil) {
+			m := loc.message()
+			for ; len(infos) > 0 && infos[0].last >= m.Seq; infos = infos[1:] {
+				wanted[infos[0].name] = infos[0]
+			}
+			if info := wanted[string(m.Subject)]; info != nil {
+				info.last = m.Seq
+				if delete(wanted, info.name); len(wanted) == 0 {
+					break
+				}
+			}
+		}
+	}
+}

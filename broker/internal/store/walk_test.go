@@ -1,0 +1,189 @@
+package store
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"vigil/internal/testenv"
+)
+
+// changingStream is a stream with many subjects, and the subject of each of its messages.
+type changingStream struct {
+	*Stream
+	rand     *rand.Rand
+	subjects map[uint64]string
+}
+
+func newChangingStream(t *testing.T, seed uint64, cfg Config) *changingStream {
+	c := &changingStream{mustOpen(t, cfg).Create("A", Limits{}, nil), rand.New(rand.NewPCG(seed, 3)), make(map[uint64]string)}
+	c.OnRemoved(func(seq uint64, _ []byte) { delete(c.subjects, seq) })
+	for range 200 {
+		c.add()
+	}
+	return c
+}
+
+func (c *changingStream) add() {
+	name := fmt.Sprintf("s.%d.%c", c.rand.IntN(30), 'a'+c.rand.IntN(3))
+	c.subjects[c.Append(1, []byte(name), nil, nil)] = name
+}
+
+// change makes a few changes. It often deletes the last message of a subject.
+func (c *changingStream) change() {
+	for range c.rand.IntN(3) {
+		switch n := c.rand.IntN(1000); {
+		case n == 0:
+			c.DropBefore(math.MaxUint64)
+			clear(c.subjects)
+		case n < 550:
+			c.add()
+		default:
+			c.Delete(c.last - c.rand.Uint64N(min(c.last, 150)))
+		}
+	}
+}
+
+// selected returns the sequences of the messages that a filter selects, and the last one of each subject.
+func (c *changingStream) selected(f Filter) (seqs []uint64, last map[string]uint64) {
+	last = make(map[string]uint64)
+	for seq, name := range c.subjects {
+		if f.Matches([]byte(name)) {
+			seqs, last[name] = append(seqs, seq), max(last[name], seq)
+		}
+	}
+	slices.Sort(seqs)
+	return seqs, last
+}
+
+var walkFilters = []Filter{{"s.>"}, {"s.*.a"}, {"*.7.*", "s.*.b", "s.1.c"}, {"s.3.a"}, {"*.none"}}
+
+func TestExtentAndLastWhileChanging(t *testing.T) {
+	for seed := range uint64(testenv.Pick(4, 20, 500)) {
+		c := newChangingStream(t, seed, small(Memory()))
+		for round := range 20 {
+			f := walkFilters[round%len(walkFilters)]
+			for c.change(); !c.PrepareLast(f, 7); {
+				c.change()
+			}
+			seqs, _ := c.selected(f)
+			first, last, count := c.Extent(f)
+			if int(count) != len(seqs) || count > 0 && (first > seqs[0] || last < seqs[count-1]) {
+				t.Fatalf("seed %d, %v: %d messages from %d to %d, want %v", seed, f, count, first, last, seqs)
+			}
+			if have, want := c.LastSeq(f), slices.Max(append(seqs, 0)); have != want {
+				t.Fatalf("seed %d, %v: the last message is %d, want %d", seed, f, have, want)
+			}
+		}
+		for range 200 {
+			c.add()
+		}
+		if len(c.extents) > 0 {
+			t.Errorf("seed %d: %d unused extents are still updated", seed, len(c.extents))
+		}
+	}
+}
+
+// More callers than maxExtents all get their results, even if some give up.
+func TestManyExtents(t *testing.T) {
+	c := newChangingStream(t, 1, small(Memory()))
+	var waiting []Filter
+	for i := range 3 * maxExtents {
+		f := Filter{fmt.Sprintf("*.%d.*", i)}
+		if c.PrepareLast(f, 1); i >= maxExtents {
+			waiting = append(waiting, f)
+		}
+	}
+	for round := 0; len(waiting) > 0; round++ {
+		if waiting = slices.DeleteFunc(waiting, func(f Filter) bool { return c.PrepareLast(f, 30) }); round > 1000 {
+			t.Fatalf("%d callers still wait", len(waiting))
+		}
+	}
+}
+
+func TestLastMessagesWhileChanging(t *testing.T) {
+	for seed := range uint64(testenv.Pick(4, 20, 500)) {
+		c := newChangingStream(t, seed, small(Memory()))
+		for _, f := range append(walkFilters, nil) {
+			_, before := c.selected(f)
+			l := c.LastMessages(f)
+			for !l.Step(7) {
+				c.change()
+			}
+			l.Close()
+			have := make(map[string]uint64)
+			for _, seq := range l.Seqs {
+				if name, ok := c.subjects[seq]; ok {
+					have[name] = seq
+				}
+			}
+			if !slices.IsSorted(l.Seqs) || len(have) != len(l.Seqs)-l.Removed {
+				t.Fatalf("seed %d, %v: %v with %d removed, for %d subjects", seed, f, l.Seqs, l.Removed, len(have))
+			}
+			for name, seq := range before {
+				if c.subjects[seq] != "" && have[name] != seq || have[name] > seq {
+					t.Fatalf("seed %d, %v: message %d for %s, want %d", seed, f, have[name], name, seq)
+				}
+			}
+		}
+	}
+}
+
+// The checkpoint finds the last messages that the stream does not know, and the stream does not search.
+func TestCheckpointFindsLastMessages(t *testing.T) {
+	for seed := range uint64(testenv.Pick(3, 10, 300)) {
+		c := newChangingStream(t, seed, small(Memory()))
+		for range 5 {
+			for range 20 {
+				c.change()
+			}
+			_, want := c.selected(nil)
+			unknown := len(c.Stream.subjects.lastUnknown)
+			snapshot := c.snapshot(0)
+			if len(c.Stream.subjects.lastUnknown) != unknown {
+				t.Fatal("the stream has searched")
+			}
+			for range 20 {
+				c.change()
+			}
+			for _, block := range snapshot.blocks {
+				block.encode()
+			}
+			saved := c.store.newStream(c.id)
+			if err := snapshot.markDeletedSeqs(c.store, c.id); err != nil {
+				t.Fatal(err)
+			}
+			if err := saved.decode(snapshot.content()); err != nil {
+				t.Fatal(err)
+			}
+			for name, s := range saved.Subjects(nil) {
+				if s.Last != want[name] || saved.subjects.count != len(want) {
+					t.Fatalf("seed %d: message %d for %s, want %d", seed, s.Last, name, want[name])
+				}
+			}
+		}
+	}
+}
+
+// A limit per subject is prepared without a search, while last messages are deleted.
+func TestTrimmerWithUnknownLastMessages(t *testing.T) {
+	for seed := range uint64(testenv.Pick(6, 30, 1000)) {
+		c, limits := newChangingStream(t, seed, small(Memory())), Limits{PerSubject: 1 + seed%3}
+		for range 50 {
+			c.change()
+		}
+		for step := c.Trimmer(limits, 5); !step(); {
+			c.change()
+		}
+		c.change()
+		c.Configure(limits, nil)
+		for info := range c.Stream.subjects.all() {
+			want, _ := c.selected(Filter{info.name})
+			if have := append(slices.Clone(c.olderSeqs[info.name]), c.lastOf(info)); !slices.Equal(have, want) || len(want) > int(limits.PerSubject) {
+				t.Fatalf("seed %d: %s has %v, want %v", seed, info.name, have, want)
+			}
+		}
+	}
+}

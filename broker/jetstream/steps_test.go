@@ -1,0 +1,169 @@
+package jetstream
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"vigil/internal/testenv"
+	"vigil/internal/wire"
+)
+
+func publishOp(subject, reply, headerLines string) *wire.Op {
+	header := "NATS/1.0\r\n" + headerLines + "\r\n"
+	return &wire.Op{Kind: wire.HMsg, SID: []byte("1:S"), Subject: []byte(subject), Reply: []byte(reply), Content: []byte(header + "\r\n"), HeaderLen: len(header)}
+}
+
+// A filter that covers many subjects needs steps. The answers are right although the stream changes
+// after the first step.
+func TestManySubjectsInSteps(t *testing.T) {
+	testenv.NeedAll(t)
+	create := func(more string) *wire.Op {
+		return opOf("CONSUMER.CREATE.S.d", `{"stream_name":"S","config":{"name":"d","filter_subject":"s.*"`+more+`}}`)
+	}
+	for name, c := range map[string]struct {
+		request *wire.Op
+		answer  string
+	}{
+		"all":              {create(""), fmt.Sprintf(`"num_pending":%d,`, longStream)},
+		"last":             {create(`,"deliver_policy":"last"`), `"num_pending":1,`},
+		"last per subject": {create(`,"deliver_policy":"last_per_subject"`), fmt.Sprintf(`"num_pending":%d,`, longStream/2+1)},
+		"changed filter":   {opOf("CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{"durable_name":"c","ack_policy":"explicit","filter_subject":"*.rare"}}`), `"num_pending":3,`},
+		"purge":            {opOf("STREAM.PURGE.S", `{"filter":"*.rare","keep":1}`), `"purged":1}`},
+		"get":              {opOf("STREAM.MSG.GET.S", `{"last_by_subj":"*.rare"}`), fmt.Sprint(`"seq":`, longStream+1)},
+		"multi-last":       {opOf("DIRECT.GET.S", `{"multi_last":["*.rare"]}`), fmt.Sprint("Nats-Sequence: ", longStream)},
+		"publish":          {publishOp("s.a", "api", fmt.Sprintf("%s: %d\r\n%s: *.rare\r\n", expectedSubjectSeq, longStream+1, expectedSubject)), fmt.Sprint(`"seq":`, longStream+2)},
+	} {
+		r, s := newLongStream(t, "")
+		if r.engine.handleOp(c.request); len(r.engine.jobs) == 0 {
+			t.Errorf("%s: the work was done at once", name)
+		}
+		s.stored.Delete(2) // the first message of s.0
+		s.stored.Append(1, []byte("s.rare"), nil, nil)
+		for len(r.engine.jobs) > 0 {
+			r.engine.runJob()
+		}
+		if out := string(r.engine.out.b); !strings.Contains(out, c.answer) {
+			t.Errorf("%s: %q, want %s", name, out, c.answer)
+		}
+	}
+}
+
+// A message that needs a search waits, and later messages do not overtake it.
+func TestHeldMessagesKeepTheirOrder(t *testing.T) {
+	r, s := newLongStream(t, "")
+	s.stored.Delete(s.stored.Append(1, []byte("s.0"), nil, nil))
+	for _, op := range []*wire.Op{publishOp("s.0", "first", expectedSubjectSeq+": 3\r\n"), publishOp("s.0", "second", "")} {
+		r.engine.handleOp(op)
+		clear(op.Content) // the session reuses its read buffers
+	}
+	if len(r.engine.out.b) > 0 {
+		t.Error("the search was done at once")
+	}
+	r.expect("acks", r.run(), fmt.Sprintf(`first: {"stream":"S","seq":%d}`, longStream+2), fmt.Sprintf(`second: {"stream":"S","seq":%d}`, longStream+3))
+}
+
+// Events that concern many unacked messages need steps.
+func TestManyUnackedInSteps(t *testing.T) {
+	const n = 3 * unackedStep
+	r := newTestEngine(t)
+	for range n {
+		r.engine.streams["S"].stored.Append(1, []byte("s.a"), nil, nil)
+	}
+	r.consumer(`"ack_policy":"all","max_ack_pending":-1`)
+	r.pull("inbox", fmt.Sprint(n))
+	c := r.engine.streams["S"].consumers.byName["c"]
+
+	r.consumer(`"ack_policy":"all","max_ack_pending":-1,"ack_wait":3600000000000`)
+	if r.advance(time.Hour - time.Second); len(c.redeliveries) > 0 || c.deadlines.Len() != n {
+		t.Errorf("with a longer ack_wait, %d messages are queued and %d wait", len(c.redeliveries), c.deadlines.Len())
+	}
+
+	if r.engine.clientDied(1); len(c.redeliveries) > unackedStep {
+		t.Errorf("one step has queued %d messages", len(c.redeliveries))
+	}
+	if r.run(); len(c.redeliveries) != n || !slices.IsSorted(c.redeliveries) {
+		t.Errorf("%d messages are queued, want %d in order", len(c.redeliveries), n)
+	}
+
+	r.engine.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(sidAck), Subject: fmt.Appendf(nil, "$JS.ACK.S.c.1.%d.1.1.0", n-1), Reply: []byte("done"), Content: []byte("\r\n")})
+	if len(r.engine.out.b) > 0 {
+		t.Error("the ack was confirmed after one step")
+	}
+	sent := r.pull("inbox", "5")
+	if len(sent) != 2 || sent[0] != "done: " || !strings.Contains(sent[1], fmt.Sprintf(".c.2.%d.", n)) {
+		t.Errorf("%.300q, want the confirmation and the last message", sent)
+	}
+}
+
+// A checkpoint gets the state of one moment, although the consumer changes while it is encoded.
+func TestFrozenConsumerWhileChanging(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 4))
+	c, next := newConsumer("S", consumerConfig{}, 0), uint64(1)
+	change := func() {
+		seq := next - random.Uint64N(min(next, 1500))
+		switch d := c.unacked.get(seq); {
+		case random.IntN(3) == 0:
+			c.unacked.add(next, &delivery{consumerSeq: next, deliveries: 1})
+			next++
+		case d != nil && random.IntN(4) == 0:
+			c.unacked.setDeliveries(d, d.deliveries+1)
+			d.delayedUntil = random.Int64N(3)
+		default:
+			c.unacked.remove(seq)
+		}
+	}
+	describe := func(state []byte) (lines []string) {
+		restored := newConsumer("S", consumerConfig{}, 0)
+		restored.applyChanges(state)
+		for seq, d := range restored.unacked.bySeq {
+			lines = append(lines, fmt.Sprint(seq, *d))
+		}
+		slices.Sort(lines)
+		return lines
+	}
+	for round := range 12 {
+		for range 2000 {
+			change()
+		}
+		want, frozen := c.state(), c.freeze()
+		for range frozen.Parts {
+			for range 200 {
+				change()
+			}
+			if round == 9 {
+				c.removeAllUnacked()
+			}
+			frozen.EncodePart()
+		}
+		if change(); !slices.Equal(describe(frozen.State()), describe(want)) {
+			t.Errorf("round %d: the frozen state has changed", round)
+		}
+	}
+}
+
+// An ID expires on time even if its memory is freed later. A frozen state keeps it.
+func TestManyMessageIDsExpire(t *testing.T) {
+	const n = 4 * forgetStep
+	d := newDuplicates(nil, true, 0, 0)
+	for i := range n {
+		d.add(fmt.Sprint(i), uint64(i+1), int64(i), int64(time.Hour), true)
+	}
+	want, frozen := d.state(), d.freeze()
+	if d.forget(n - 1); len(d.seqs) != n-forgetStep || d.seqOf(fmt.Sprint(n-2)) != 0 || d.seqOf(fmt.Sprint(n-1)) != n {
+		t.Errorf("%d IDs; the last two have the messages %d and %d", len(d.seqs), d.seqOf(fmt.Sprint(n-2)), d.seqOf(fmt.Sprint(n-1)))
+	}
+	d.add(fmt.Sprint(n-2), n+1, n, int64(time.Hour), true)
+	for range 4 {
+		d.forget(n - 1)
+	}
+	if len(d.seqs) != 2 || d.seqOf(fmt.Sprint(n-2)) != n+1 {
+		t.Errorf("the IDs are %v, want two", d.seqs)
+	}
+	if !slices.Equal(frozen.State(), want) {
+		t.Error("the frozen state has changed")
+	}
+}
