@@ -236,7 +236,7 @@ func (c *streamConsumer) addToStore() bool {
 	return true
 }
 
-// attach makes the store ask the consumer for its state from now on. It returns what the store had.
+// attach makes the store ask the consumer for its state from now on. It returns the stored data.
 func (c *streamConsumer) attach() (state []byte, changes [][]byte) {
 	state, changes = c.stored.Restore(c.state)
 	c.stored.SaveInSteps(c.freeze)

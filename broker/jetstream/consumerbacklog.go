@@ -25,7 +25,7 @@ type pass func(*consumerEnv) (done bool)
 // unackedStep is the number of unacked messages that one step examines.
 const unackedStep = 1000
 
-// catchUp does a step of the backlog. It returns true if there was none.
+// catchUp does a step of the backlog. It returns true if the backlog was empty.
 func (c *consumer) catchUp(env *consumerEnv) bool {
 	b := &c.backlog
 	switch {

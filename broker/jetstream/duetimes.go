@@ -56,7 +56,7 @@ func newDueTimes(st *store.Stream, name string) *dueTimes {
 	return d
 }
 
-// attach makes the store ask for the due times from now on. It returns what the store had.
+// attach makes the store ask for the due times from now on. It returns the stored data.
 func (d *dueTimes) attach() (state []byte, changes [][]byte) {
 	state, changes = d.stored.Restore(func() []byte { return d.freeze().State() })
 	d.stored.SaveInSteps(d.freeze)

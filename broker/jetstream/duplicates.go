@@ -71,7 +71,7 @@ func newDuplicates(st *store.Stream, volatile bool, now, clockOffset int64) *dup
 	return d
 }
 
-// attach makes the store ask for the IDs from now on. It returns what the store had.
+// attach makes the store ask for the IDs from now on. It returns the stored data.
 func (d *duplicates) attach() (state []byte, changes [][]byte) {
 	state, changes = d.stored.Restore(d.state)
 	d.stored.SaveInSteps(d.freeze)
