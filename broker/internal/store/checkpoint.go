@@ -75,7 +75,7 @@ func (cp *checkpoint) run() {
 func (cp *checkpoint) save() error {
 	fs := cp.store.cfg.FS
 	for _, st := range cp.streams {
-		if err := st.state.markDeletedSeqs(cp.store, st.id); err != nil {
+		if err := st.state.complete(); err != nil {
 			return err
 		}
 		if err := st.save(fs); err != nil {

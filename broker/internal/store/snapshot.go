@@ -33,10 +33,10 @@ func (seg *segment) clone() *segment {
 	return &c
 }
 
-// markDeletedSeqs does the work that may read whole files: it calls Stream.markDeletedSeqs for the
+// complete does the work that may read whole files: it calls Stream.markDeletedSeqs for the
 // copies of the segments, and findLastMessages. Any goroutine may call it after all blocks are
 // encoded. It ignores damage: the stream reports that when it reads the same chunk.
-func (s *stateSnapshot) markDeletedSeqs(*Store, uint32) error {
+func (s *stateSnapshot) complete() error {
 	for _, seg := range s.reader.segments {
 		s.reader.markDeletedSeqs(seg)
 	}
@@ -72,7 +72,7 @@ func (s *stateSnapshot) findLastMessages() {
 	}
 }
 
-// content returns the content of the state file. Encode all blocks and call markDeletedSeqs first.
+// content returns the content of the state file. Encode all blocks and call complete first.
 // Any goroutine may call it.
 func (s *stateSnapshot) content() []byte {
 	e := &encoder{s.head}
