@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"vigil/broker/internal/store"
 	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
@@ -165,5 +166,35 @@ func TestManyMessageIDsExpire(t *testing.T) {
 	}
 	if !slices.Equal(frozen.State(), want) {
 		t.Error("the frozen state has changed")
+	}
+}
+
+// A reset replaces the stored state of a consumer. Its unacked messages are not back after a crash.
+func TestResetIsStored(t *testing.T) {
+	r, fs := newTestEngine(t), store.Memory()
+	r.api("STREAM.DELETE.S", "")
+	open := func() {
+		disk, err := store.Open(store.Config{FS: fs})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.engine = r.engine.newEngine(r.engine.account, "", r.engine.findSubscriber, r.engine.now)
+		if r.engine.disk = disk; r.engine.restore(disk) != nil {
+			t.Fatal("the streams cannot be restored")
+		}
+	}
+	open()
+	r.api("STREAM.CREATE.S", `{"name":"S","subjects":["s.>"]}`)
+	r.publish("a", "b", "c")
+	r.consumer(`"ack_policy":"explicit"`)
+	r.pull("inbox", "3")
+	r.api("CONSUMER.RESET.S.c", `{"seq":2}`)
+	r.pull("inbox", "1")
+	if err := r.engine.disk.Take().Commit(); err != nil {
+		t.Fatal(err)
+	}
+	open()
+	if c := r.state(); len(c.unacked.bySeq) != 1 || c.unacked.get(2) == nil || c.nextSeq != 3 || c.pending != 1 {
+		t.Errorf("unacked are %v, the next message is %d, and %d are pending; want 2, 3 and 1", c.unacked.bySeq, c.nextSeq, c.pending)
 	}
 }
