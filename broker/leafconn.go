@@ -21,7 +21,8 @@ type leafConn struct {
 	*client
 	*leafHandshake
 	leafTerms
-	leaf *leaf // nil if the peer is the leaf node
+	leaf  *leaf          // nil if the peer is the leaf node
+	plain plainTransport // reads; it also writes if there is TLS or WebSocket
 
 	leafInterest // guarded by routes.mu
 	// linking is held by announceLinks, so that old rules cannot replace newer ones. It is taken before routes.mu.
@@ -60,7 +61,10 @@ func newLeafConn(b *Broker, id uint64, s *leafHandshake, terms leafTerms) *leafC
 	}
 	c := blankClient(b, id, s.raw.RemoteAddr(), TypeStandard)
 	lc.client, c.isLeafConn = c, true
-	c.conn = &plainTransport{Conn: leafStream{s.stream, s.raw}, client: c}
+	lc.plain = plainTransport{Conn: leafStream{s.stream, s.raw}, client: c}
+	if c.conn = &lc.plain; s.stream == s.raw {
+		c.conn = s.raw.transport(&lc.plain)
+	}
 	c.identity.Store(&identity{user: lc.user, routes: lc.routes, permissions: newPermissions(&Permissions{Publish: Subjects(lc.imports)})})
 	c.prepare()
 	c.memory.limiter = nil // the memory budget is only for clients
@@ -124,14 +128,13 @@ func (lc *leafConn) logAttrs() []any {
 }
 
 func (lc *leafConn) readLoop() error {
-	transport := lc.conn.(*plainTransport)
 	lc.in.received(copy(lc.in.space(max(len(lc.unread), minBuffer)), lc.unread))
 	for {
 		if err := lc.parse(); err != nil {
 			lc.setReason(protocolError)
 			return err
 		}
-		n, err := transport.read(&lc.in)
+		n, err := lc.plain.read(&lc.in)
 		if err != nil {
 			return err
 		}

@@ -156,7 +156,7 @@ func (lc *leafConn) announce(key interest, n int) {
 
 func (lc *leafConn) sendChanges() {
 	if lc.changes != nil {
-		lc.sendNow(lc.changes) // does not write: a plainTransport has a goroutine for that
+		lc.out.sendLater(lc.changes) // the caller holds routes.mu
 		lc.changes = nil
 	}
 }

@@ -101,7 +101,16 @@ func (o *outbox) sendLocked(b []byte) (congested bool) {
 		return false
 	}
 	o.push(b)
-	return o.queuedLocked()
+	return o.queuedLocked(o.conn.tryWrite)
+}
+
+// sendLater is like send, but the caller never writes to the connection. So it may hold a lock.
+func (o *outbox) sendLater(b []byte) {
+	o.mu.Lock()
+	if o.prepareLocked(b) {
+		o.push(b)
+		o.queuedLocked(func([]byte) (int, error) { return 0, nil })
+	}
 }
 
 // sendFirst is like send, but b overtakes queued messages. It is for output such as a PING. b
@@ -115,7 +124,7 @@ func (o *outbox) sendFirst(b []byte) {
 	o.pending += len(b)
 	o.queuedCap += cap(b)
 	o.queue = slices.Insert(o.queue, min(1, len(o.queue)), b)
-	o.queuedLocked()
+	o.queuedLocked(o.conn.tryWrite)
 }
 
 // firstBytes returns the number of unwritten bytes that sendFirst does not overtake.
@@ -145,9 +154,9 @@ func (o *outbox) prepareLocked(b []byte) bool {
 	return true
 }
 
-// queuedLocked is called after output was queued. It writes, unless another goroutine
-// does, and unlocks mu.
-func (o *outbox) queuedLocked() (congested bool) {
+// queuedLocked is called after output was queued. It calls write, unless another goroutine
+// is writing, and unlocks mu.
+func (o *outbox) queuedLocked(write func([]byte) (int, error)) (congested bool) {
 	if o.pending > o.limit {
 		o.discardLocked()
 		o.mu.Unlock()
@@ -163,7 +172,7 @@ func (o *outbox) queuedLocked() (congested bool) {
 	}
 	o.writing = true
 	o.mu.Unlock()
-	o.writeNow()
+	o.writeBy(write)
 	return false
 }
 
