@@ -56,7 +56,7 @@ func (t *directTransport) callWritable(bool) {
 func (t *directTransport) writeOnce(p []byte, wait bool) (n int, err error) {
 	var errno error
 	err = t.raw.Write(func(fd uintptr) (done bool) {
-		n, errno = retryEINTR(syscall.Write, int(fd), p)
+		n, errno = retryEINTR(writeSocket, int(fd), p)
 		return errno != syscall.EAGAIN || !wait
 	})
 	if t.socket.written.Add(int64(n)); err == nil && errno != syscall.EAGAIN {

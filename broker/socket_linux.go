@@ -182,7 +182,7 @@ func (s *socket) readRaw(p []byte) (int, error) {
 		return 0, net.ErrClosed
 	}
 	defer s.release()
-	switch n, err := retryEINTR(syscall.Read, s.fd, p); {
+	switch n, err := retryEINTR(readSocket, s.fd, p); {
 	case err == syscall.EAGAIN:
 		return 0, nil
 	case err != nil:
@@ -205,7 +205,7 @@ func (s *socket) tryWrite(p []byte) (n int, err error) {
 }
 
 // writeRaw writes p as it is, without TLS or frames.
-func (s *socket) writeRaw(p []byte) (n int, err error) { return s.writeWith(syscall.Write, p) }
+func (s *socket) writeRaw(p []byte) (n int, err error) { return s.writeWith(writeSocket, p) }
 
 // writeMore is like writeRaw, for a few bytes before more data, such as a frame header. The
 // kernel sends both together.
