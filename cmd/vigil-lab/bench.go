@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -83,6 +84,7 @@ type benchFlags struct {
 	json, quick bool
 	svg         string // path of the file
 	profile     string // directory
+	compare     string // path of another vigil-lab
 	scenarios   []string
 	rounds      int // 0 is the default
 
@@ -118,6 +120,7 @@ func (f *benchFlags) command() *cobra.Command {
 	cmd.Flags().IntVar(&f.subscriptions, "subscriptions", 0, "number of subscriptions in the scenario 'subscriptions' (default 1000000)")
 	cmd.Flags().StringVar(&f.store, "store_dir", "", "directory for the brokers' streams (default: the system's directory for temporary files)")
 	cmd.Flags().StringVar(&f.profile, "profile", "", "write a CPU profile of Vigil's broker, or client, for each scenario into this directory")
+	cmd.Flags().StringVar(&f.compare, "compare", "", "path of vigil-lab from another commit: its broker is measured too, as '"+otherVigil+"'")
 	return cmd
 }
 
@@ -170,6 +173,13 @@ func (f *benchFlags) toBench(cmd *cobra.Command) (bench.Bench, error) {
 		if f.disk, err = bench.DiskFileSystem(store); err != nil {
 			return bench.Bench{}, &cli.UsageError{Err: fmt.Errorf("store_dir: %w", err)}
 		}
+	}
+	if f.compare != "" {
+		path, err := exec.LookPath(f.compare)
+		if err != nil {
+			return bench.Bench{}, cli.Usagef("compare: %w", err)
+		}
+		candidates = withOtherVigil(candidates, path)
 	}
 	return bench.Bench{
 		Contenders: candidates, Scenarios: scenarios, Rounds: f.rounds, Quick: f.quick,
@@ -250,13 +260,31 @@ func contenders(quick bool) []bench.Contender {
 	}
 }
 
+// otherVigil is the name of the broker of --compare.
+const otherVigil = "other vigil"
+
+// withOtherVigil adds the broker of another vigil-lab program after each of Vigil's brokers.
+func withOtherVigil(contenders []bench.Contender, program string) (all []bench.Contender) {
+	for _, c := range contenders {
+		if all = append(all, c); c.Name == lab.Vigil && (c.Kind == bench.NATS || c.Kind == bench.Streams) {
+			all = append(all, bench.Contender{Name: otherVigil, Kind: c.Kind, Command: func(o bench.Options) fault.Command {
+				command := c.Command(o)
+				command.Path = program
+				return command
+			}})
+		}
+	}
+	return all
+}
+
 // ratios makes these comparisons:
 //
-//   - Vigil's broker with nats-server, and Vigil's clients with nats.go;
+//   - Vigil's broker with nats-server and with that of --compare, and Vigil's clients with nats.go;
 //   - nats.go that has Vigil's guard with nats.go that does not;
 //   - Vigil's publisher that resends messages with the one that does not.
 func ratios(results []bench.Result) []bench.Ratio {
 	return slices.Concat(bench.Ratios(results, lab.Vigil, lab.NATSServer), bench.Ratios(results, lab.Vigil, syncedServer),
+		bench.Ratios(results, lab.Vigil, otherVigil),
 		bench.Ratios(results, lab.Vigil, client.NATSGo), bench.Ratios(results, client.VigilReuse, client.NATSGo),
 		bench.Ratios(results, client.NATSGuarded, client.NATSGo),
 		bench.Ratios(results, client.VigilResend, client.NATSGo), bench.Ratios(results, client.VigilResend, lab.Vigil),

@@ -9,6 +9,7 @@
 //	vigil-lab matrix         try many faults with many clients
 //	vigil-lab bench          measure the CPU time, rate and latency of brokers and clients
 //	vigil-lab growth         measure whether operations cost more if the broker stores more
+//	vigil-lab delays         measure whether long work in one stream delays the others
 //	vigil-lab detectors      compare failure detectors in simulated networks
 //	vigil-lab lesson         show a simple heartbeat, and experiments with it
 //	vigil-lab --help         list all commands
@@ -32,7 +33,7 @@ func rootCommand() *cobra.Command {
 	root := incidentCommand() // vigil-lab without a command runs the incident
 	root.Use, root.Version = "vigil-lab", cli.Version()
 	root.Short = "Measure what clients miss when a server's host loses power"
-	root.AddCommand(incidentCommand(), alarmsCommand(), idleCommand(), queueCommand(), matrixCommand(), benchCommand(), growthCommand(),
+	root.AddCommand(incidentCommand(), alarmsCommand(), idleCommand(), queueCommand(), matrixCommand(), benchCommand(), growthCommand(), delaysCommand(),
 		detectorsCommand(), lessonCommand(), cli.ManCommand(root))
 	// Hidden: the commands above start these as processes.
 	root.AddCommand(serveCommand(), clientCommand(), contendCommand(), watchCommand(), relayCommand(), redisCommand(), companionCommand())

@@ -171,46 +171,54 @@ func (s *session) cpu() (time.Duration, error) {
 
 // measure returns the CPU time for one operation at one size.
 func (g Growth) measure(ctx context.Context, op Operation, broker string, size int) (cost time.Duration, err error) {
-	dir, err := os.MkdirTemp(g.StoreDir, "vigil-growth-")
+	err = inSession(ctx, g.StoreDir, op, broker, size, func(s *session) error {
+		var before time.Duration
+		if op.run != nil {
+			if before, err = s.cpu(); err != nil {
+				return err
+			}
+			if err := op.run(s, size); err != nil {
+				return err
+			}
+		}
+		after, err := s.cpu()
+		cost = after - before
+		return err
+	})
+	return cost, err
+}
+
+// inSession fills and prepares a broker for an operation, and calls f. The streams are in a new directory in storeDir.
+func inSession(ctx context.Context, storeDir string, op Operation, broker string, size int, f func(*session) error) (err error) {
+	dir, err := os.MkdirTemp(storeDir, "vigil-growth-")
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	if op.store != nil {
 		s, err := start(ctx, broker, dir, false)
 		if err != nil {
-			return 0, err
+			return err
 		}
 		if err := op.store(s, size); err != nil {
 			s.kill()
-			return 0, fmt.Errorf("store: %w", err)
+			return fmt.Errorf("store: %w", err)
 		}
 		if op.run == nil {
 			s.kill()
 		} else if err := s.stop(); err != nil {
-			return 0, err
+			return err
 		}
 	}
 	s, err := start(ctx, broker, dir, true)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer s.kill()
-	if op.run == nil {
-		return s.cpu()
-	}
 	if op.prepare != nil {
 		if err := op.prepare(s, size); err != nil {
-			return 0, fmt.Errorf("prepare: %w", err)
+			return fmt.Errorf("prepare: %w", err)
 		}
 	}
-	before, err := s.cpu()
-	if err != nil {
-		return 0, err
-	}
-	if err := op.run(s, size); err != nil {
-		return 0, err
-	}
-	after, err := s.cpu()
-	return after - before, err
+	return f(s)
 }

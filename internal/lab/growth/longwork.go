@@ -1,0 +1,137 @@
+package growth
+
+import (
+	"bytes"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// longStream is a stream with many messages, and the work that is done in it, in this order.
+type longStream struct {
+	store func(*session, int) error
+	work  []longWork
+}
+
+type longWork struct {
+	name string
+	do   func(*session) error
+}
+
+// longStreams returns the work for streams of n messages.
+func longStreams(n int) []longStream {
+	return []longStream{
+		{storeMixed, []longWork{
+			{"no work", func(*session) error { return nil }},
+			{"search for a rare subject", request("STREAM.MSG.GET.S", `{"seq":10,"next_by_subj":"s.rare"}`)},
+			{"new consumer in the middle", newConsumer(`"deliver_policy":"by_start_sequence","opt_start_seq":%d,"filter_subject":"s.m.*"`, n/2)},
+			{"purge of one subject", request("STREAM.PURGE.S", `{"filter":"s.m.7"}`)},
+			{"list of few deleted messages", request("STREAM.INFO.S", `{"deleted_details":true}`)},
+			{"purge that keeps most", request("STREAM.PURGE.S", `{"filter":"s.m.*","keep":%d}`, n*8/10)},
+			{"purge of most messages", request("STREAM.PURGE.S", `{"filter":"s.m.*"}`)},
+			{"list of many deleted messages", request("STREAM.INFO.S", `{"deleted_details":true}`)},
+			{"expiry", update(func(c *jetstream.StreamConfig) { c.MaxAge, c.Duplicates = time.Second, time.Second })},
+		}},
+		{storeMixed, []longWork{
+			{"lower max_msgs", update(func(c *jetstream.StreamConfig) { c.MaxMsgs, c.AllowRollup = int64(n*7/10), true })},
+			{"first limit per subject", update(func(c *jetstream.StreamConfig) { c.MaxMsgsPerSubject = int64(n / 100) })},
+			{"lower limit per subject", update(func(c *jetstream.StreamConfig) { c.MaxMsgsPerSubject = int64(n / 300) })},
+			{"roll-up", func(s *session) error {
+				_, err := s.js.PublishMsg(s.ctx, &nats.Msg{Subject: "s.all", Header: nats.Header{"Nats-Rollup": {"all"}}})
+				return err
+			}},
+		}},
+		{storeForConsumer, []longWork{
+			{"interest: new filter", newConsumer(`"durable_name":"c","ack_policy":"explicit","filter_subject":"s.m.*"`)},
+			{"interest: deleted consumer", request("CONSUMER.DELETE.S.c", "")},
+		}},
+		{storeSubjects, []longWork{
+			{"subjects: list", request("STREAM.INFO.S", `{"subjects_filter":">"}`)},
+			{"subjects: last message", request("STREAM.MSG.GET.S", `{"last_by_subj":"s.*.7"}`)},
+			{"subjects: new watcher", newConsumer(`"deliver_policy":"last_per_subject","filter_subject":"s.*.*","mem_storage":true`)},
+			{"subjects: checkpoint", func(s *session) error { return s.fillJournal(n) }},
+			{"subjects: deleted stream", request("STREAM.DELETE.S", "")},
+		}},
+	}
+}
+
+// storeMixed stores messages on about 100 subjects. A tenth of them does not match s.m.*.
+func storeMixed(s *session, n int) error {
+	if err := s.create(jetstream.LimitsPolicy, 0); err != nil {
+		return err
+	}
+	return s.publishMixed(n)
+}
+
+// storeForConsumer is like storeMixed, for a stream that keeps messages only while a consumer needs them.
+func storeForConsumer(s *session, n int) error {
+	if err := s.create(jetstream.InterestPolicy, 0); err != nil {
+		return err
+	}
+	if err := newConsumer(`"durable_name":"c","ack_policy":"explicit"`)(s); err != nil {
+		return err
+	}
+	return s.publishMixed(n)
+}
+
+func (s *session) publishMixed(n int) error {
+	return s.publish(n, 100, func(i int) string {
+		switch {
+		case i == 1, i == 2, i == n-9, i == n-8:
+			return "s.rare"
+		case i%10 == 0:
+			return "s.kept"
+		}
+		return "s.m." + strconv.Itoa(i%100)
+	})
+}
+
+// storeSubjects stores each message with a subject of its own.
+func storeSubjects(s *session, n int) error {
+	if err := s.create(jetstream.LimitsPolicy, 0); err != nil {
+		return err
+	}
+	return s.publish(n, 100, key)
+}
+
+// fillJournal stores 70 bytes for each of n messages, in pieces of 32 KiB. With a million, Vigil's broker then saves
+// the index of subjects.
+func (s *session) fillJournal(n int) (err error) {
+	data := make([]byte, 32<<10)
+	for left := 70 * n; left > 0 && err == nil; left -= len(data) {
+		_, err = s.js.Publish(s.ctx, key(1), data)
+	}
+	return err
+}
+
+// request returns work that is one request to the JetStream API. It does not decode the answer: a long one would
+// keep this process busy, and delay the measured publisher.
+func request(verb, format string, args ...any) func(*session) error {
+	return func(s *session) error {
+		m, err := s.nc.RequestWithContext(s.ctx, "$JS.API."+verb, fmt.Appendf(nil, format, args...))
+		if err == nil && bytes.Contains(m.Data[:min(len(m.Data), 200)], []byte(`"error"`)) {
+			err = fmt.Errorf("%s", m.Data)
+		}
+		return err
+	}
+}
+
+// newConsumer returns work that creates or changes the consumer c. format has the fields of its configuration.
+func newConsumer(format string, args ...any) func(*session) error {
+	return request("CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{`+format+`}}`, args...)
+}
+
+// update returns work that changes the stream's configuration.
+func update(change func(*jetstream.StreamConfig)) func(*session) error {
+	return func(s *session) error {
+		st, err := s.stream()
+		if err == nil {
+			change(&st.CachedInfo().Config)
+			_, err = s.js.UpdateStream(s.ctx, st.CachedInfo().Config)
+		}
+		return err
+	}
+}
