@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -58,19 +59,28 @@ func (b *Broker) connectParticipant(account string, ready func()) service.Accoun
 // that slow subscribers delay a participant as much as any publisher.
 func (p *participantConn) Send(ops []byte) error {
 	c := p.client
-	defer c.in.release()
+	var op wire.Op
 	for len(ops) > 0 {
-		n := copy(c.in.space(readBuffer), ops)
-		ops = ops[n:]
-		c.in.received(n)
-		if protocolErr := c.parse(); protocolErr != nil {
-			return protocolErr
+		c.publish.stallLeft = maxPublisherStall
+		for rest := max(len(ops)-maxRead, 0); len(ops) > rest; {
+			n, err := c.parser.Next(ops, &op)
+			if err != nil || n == 0 {
+				return cmp.Or(err, errIncomplete)
+			}
+			if ops = ops[n:]; op.Kind == wire.None {
+				continue
+			}
+			if protocolErr := c.handleOp(&op); protocolErr != nil {
+				return protocolErr
+			}
 		}
+		c.publish.dropStale()
+		c.publish.flush()
 	}
 	return nil
 }
 
-var errIncomplete = errors.New("a queued buffer ends within an operation")
+var errIncomplete = errors.New("a buffer ends within an operation")
 
 // Receive implements [service.Account].
 func (p *participantConn) Receive(handle func(*wire.Op)) error {

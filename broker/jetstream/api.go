@@ -174,9 +174,12 @@ func (e *engine) answer(r *apiRequest, answer any, err *apiError) {
 		h.Error = err
 		answer = h
 	}
-	if text, ok := answer.(encodedJSON); ok {
+	switch text, inParts := answer.(encodedJSON); {
+	case len(text) > longAnswerParts:
+		e.longAnswers = append(e.longAnswers, longAnswer{e.account.Name, bytes.Clone(r.reply), text})
+	case inParts:
 		e.out.respondInParts(r.reply, text)
-	} else if answer != answersLater {
+	case answer != answersLater:
 		e.out.jsonWithHeader(r.reply, r.answerHeader, answer)
 	}
 }

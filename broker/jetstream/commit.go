@@ -2,6 +2,7 @@ package jetstream
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"vigil/broker/internal/store"
@@ -10,8 +11,9 @@ import (
 // commitJob is a batch of changes to commit, and the output to send after the commit. The batch is
 // nil if there is only output.
 type commitJob struct {
-	batch *store.Batch
-	out   []connOutput
+	batch       *store.Batch
+	out         []connOutput
+	longAnswers []longAnswer
 }
 
 // connOutput is output that must be sent on a connection.
@@ -37,7 +39,7 @@ const defaultMaxStaged = 16 << 20
 // outputSize returns the length of the output that no commitJob includes yet, in bytes.
 func (s *session) outputSize() (n int) {
 	for _, c := range s.conns {
-		n += len(c.engine.out.b)
+		n += len(c.engine.out.b) + len(c.engine.longAnswers)*maxOutput // so that one pauses the input
 	}
 	return n
 }
@@ -60,22 +62,34 @@ func (s *session) hasPending() bool {
 // isIdle reports whether all changes are committed and all output is sent.
 func (s *session) isIdle() bool { return !s.committing && !s.hasPending() }
 
+// maxJobChanges is the amount of changes that jobsMayCollect allows, in bytes.
+const maxJobChanges = 128 << 10
+
+// jobsMayCollect reports whether the changes of jobs can wait for a later commit, because no output depends on them.
+// With a commit after each step, an ack would always wait for two syncs: the one in progress, and its own.
+func (s *session) jobsMayCollect() bool {
+	hasJob := func(c *accountConn) bool { return len(c.engine.jobs) > 0 && !c.engine.stopping }
+	return slices.ContainsFunc(s.conns, hasJob) && s.outputSize() == 0 && s.shared.disk.StagedBytes() < maxJobChanges
+}
+
 // startCommit sends the collected changes and output to commitLoop. Changes that are not urgent can
 // wait for up to maxCommitDelay, see [store.Store.Urgent].
 func (s *session) startCommit(now time.Time) {
 	_ = s.shared.memory.Take() // drops the changes: a store in memory needs no commit
 	job := commitJob{out: s.freeOutputs[:0]}
-	if disk := s.shared.disk; disk != nil && (disk.Urgent() || disk.Staged() && now.Sub(s.lastCommit) >= maxCommitDelay) {
+	if disk := s.shared.disk; disk != nil && (disk.Urgent() && !s.jobsMayCollect() || disk.Staged() && now.Sub(s.lastCommit) >= maxCommitDelay) {
 		s.committingBytes = disk.StagedBytes()
 		job.batch, s.lastCommit = disk.Take(), now
 	}
 	for _, c := range s.conns {
-		if e := c.engine; len(e.out.b) > 0 {
+		e := c.engine
+		job.longAnswers, e.longAnswers = append(job.longAnswers, e.longAnswers...), nil
+		if len(e.out.b) > 0 {
 			job.out = append(job.out, connOutput{c, e.out.b})
 			e.out.b, c.spareOutput = c.spareOutput, nil
 		}
 	}
-	if job.batch != nil || len(job.out) > 0 {
+	if job.batch != nil || len(job.out) > 0 || len(job.longAnswers) > 0 {
 		s.committing = true
 		s.commitJobs <- job
 	}
@@ -131,6 +145,11 @@ func (s *session) commitLoop() {
 			if err == nil {
 				err = o.conn.Send(o.b)
 				sent += len(o.b)
+			}
+		}
+		for _, a := range job.longAnswers {
+			if err == nil {
+				s.longAnswers <- a
 			}
 		}
 		if job.batch != nil && sent > severalAcks {

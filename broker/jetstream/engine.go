@@ -56,6 +56,7 @@ type engine struct {
 	now         int64 // time on the monotonic clock, see monotonic
 	clockOffset int64 // wall clock minus monotonic clock, in nanoseconds
 	out         output
+	longAnswers []longAnswer // output that is not in out
 	streams     map[string]*stream
 	streamBySID map[string]*stream        // by subscription ID
 	listeners   map[string]func(*wire.Op) // by subscription ID, see listen

@@ -49,6 +49,9 @@ func (o *output) respond(reply, header, payload []byte) {
 
 // respondInParts is like respond, for a long payload. It copies each part only once.
 func (o *output) respondInParts(reply []byte, parts [][]byte) {
+	if len(reply) == 0 {
+		return
+	}
 	size := 0
 	for _, part := range parts {
 		size += len(part)

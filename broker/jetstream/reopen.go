@@ -62,7 +62,7 @@ var errUnavailable = apiErrorf(503, 10008, "JetStream system temporarily unavail
 // cause is the error for publishers.
 func (e *engine) suspend(out []byte, cause error) {
 	e.suspended, e.suspendErr = make(map[string]*stream), apiErrorf(503, 10077, "%v", cause)
-	e.out.b = nil
+	e.out.b, e.longAnswers = nil, nil
 	e.subjectChanges++
 	for name, s := range e.streams {
 		if s.config.Storage == storageMemory {

@@ -11,10 +11,11 @@ import (
 )
 
 // session is one run of the service: an open store, and a connection to the broker for each
-// account. It has two goroutines:
+// account. It has three goroutines:
 //
 //   - run passes the messages from the broker to the engines, and collects their changes and output.
 //   - commitLoop commits the changes, and then sends the output. It handles one job at a time.
+//   - answerLoop sends long answers after their commit.
 type session struct {
 	service *streamService
 	shared  sharedState
@@ -24,6 +25,7 @@ type session struct {
 	// commitResults.
 	commitJobs    chan commitJob
 	commitResults chan commitResult
+	longAnswers   chan longAnswer // from commitLoop to answerLoop
 
 	// Only run uses the following fields.
 	conns []*accountConn
@@ -45,7 +47,8 @@ type session struct {
 // effect.
 func (s *streamService) newSession() (*session, error) {
 	sess := &session{service: s, shared: sharedState{memory: s.memory, usageLimit: s.usageLimit(), warn: s.log.Warn, maxPayload: s.access.MaxPayload},
-		maxStaged: defaultMaxStaged, commitJobs: make(chan commitJob, 1), commitResults: make(chan commitResult, 1), lastCommit: time.Now()}
+		maxStaged: defaultMaxStaged, commitJobs: make(chan commitJob, 1), commitResults: make(chan commitResult, 1),
+		longAnswers: make(chan longAnswer, maxLongAnswers), lastCommit: time.Now()}
 	err := sess.open()
 	if err == nil {
 		err = sess.updateAccounts()
@@ -74,11 +77,14 @@ func (s *session) close() error {
 // run runs the engines until the service stops, a connection is closed or a commit fails. It
 // handles a broken store itself.
 func (s *session) run() (err error) {
-	var committer sync.WaitGroup
+	var committer, answerer sync.WaitGroup
 	committer.Go(s.commitLoop) // ends when commitJobs is closed
+	answerer.Go(s.answerLoop)  // ends when longAnswers is closed
 	defer func() {
 		close(s.commitJobs)
 		committer.Wait()
+		close(s.longAnswers)
+		answerer.Wait()
 		err = errors.Join(err, s.close())
 	}()
 	timer := time.NewTimer(0)

@@ -105,10 +105,14 @@ func (d *Directory) Open(name string, create bool) (File, error) {
 }
 
 // Rename implements [FS].
-func (d *Directory) Rename(from, to string) error { return os.Rename(d.pathOf(from), d.pathOf(to)) }
+func (d *Directory) Rename(from, to string) error {
+	return unlinkInPieces(d.pathOf(to), func() error { return os.Rename(d.pathOf(from), d.pathOf(to)) })
+}
 
 // Remove implements [FS].
-func (d *Directory) Remove(name string) error { return os.Remove(d.pathOf(name)) }
+func (d *Directory) Remove(name string) error {
+	return unlinkInPieces(d.pathOf(name), func() error { return os.Remove(d.pathOf(name)) })
+}
 
 // Mkdir implements [FS].
 func (d *Directory) Mkdir(name string) error { return os.MkdirAll(d.pathOf(name), 0o700) }

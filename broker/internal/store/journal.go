@@ -145,8 +145,8 @@ func (s *Store) Take() *Batch {
 		b.nextFileStart = s.fileStart
 	}
 	// With the default sizes, a step takes about a millisecond. It does more with a large batch, so
-	// that the checkpoint starts before the next journal file is full.
-	blocks := 1 + (s.cfg.ChunkSize+len(b.frame))>>10
+	// that the checkpoint starts sooner, but at most about 4 ms of work.
+	blocks := min(1+(s.cfg.ChunkSize+len(b.frame))>>10, 128)
 	if mustReclaim {
 		blocks = math.MaxInt
 	}

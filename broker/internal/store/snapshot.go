@@ -93,7 +93,7 @@ func (s *stateSnapshot) content() []byte {
 	for _, block := range s.blocks {
 		parts = append(parts, block.extents.b)
 	}
-	return encodeFile(s.version, slices.Concat(parts...))
+	return encodeFile(s.version, parts...)
 }
 
 // blockSnapshot is a block of subjects in a stateSnapshot.

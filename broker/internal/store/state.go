@@ -177,9 +177,16 @@ var (
 // it when a stream stores TTLs or schedules, which these programs would not apply.
 func (st *Stream) RequireVersion3() { st.store.version = max(st.store.version, version3) }
 
-// encodeFile returns the content of a state or key file: the version line, body and a checksum.
-func encodeFile(version string, body []byte) []byte {
-	b := append([]byte(version), body...)
+// encodeFile returns the content of a state or key file: the version line, the parts of body and a checksum.
+func encodeFile(version string, body ...[]byte) []byte {
+	size := len(version) + 4
+	for _, part := range body {
+		size += len(part)
+	}
+	b := append(make([]byte, 0, size), version...)
+	for _, part := range body {
+		b = append(b, part...)
+	}
 	return binary.LittleEndian.AppendUint32(b, checksum(0).sum(b))
 }
 
