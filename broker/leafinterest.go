@@ -17,6 +17,7 @@ type leafInterest struct {
 	router    router
 	announced map[interest]int // the number of local subscriptions
 	linked    []string         // the subjects that announceLinks has announced
+	subBytes  int              // length of the peer's subjects and queue groups
 	changes   []byte           // LS+ and LS- that are not sent yet; a pooled buffer, or nil
 }
 
@@ -29,6 +30,8 @@ const (
 	loopPrefix = "$LDS."
 	// maxLeafSubscriptions limits the subscriptions of a peer. They need about 1 GB.
 	maxLeafSubscriptions = 4 << 20
+	// maxLeafSubBytes limits leafInterest.subBytes.
+	maxLeafSubBytes = 256 << 20
 )
 
 // leafSubjects are the subjects that may cross the connection in one direction.
@@ -224,7 +227,10 @@ func (lc *leafConn) addInterest(op *wire.Op) error {
 		return nil // other servers must not send messages for it, or choose its queue group
 	case lc.subs.len() >= lc.maxSubscriptions:
 		return fmt.Errorf("more than %d subscriptions", lc.maxSubscriptions)
+	case lc.subBytes+len(op.SID) > maxLeafSubBytes:
+		return fmt.Errorf("the subjects of the subscriptions have more than %d MiB", maxLeafSubBytes>>20)
 	}
+	lc.subBytes += len(op.SID)
 	s := newSubscription(lc.client, op)
 	lc.subs.set(s.sid(), s)
 	lc.router.insert(s)
@@ -239,6 +245,7 @@ func (lc *leafConn) removeInterest(op *wire.Op) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if s := lc.subs.get(op.SID); s != nil {
+		lc.subBytes -= len(op.SID)
 		lc.subs.remove(s.sid())
 		lc.router.remove(s)
 		t.invalidateRoutes(s.subject())

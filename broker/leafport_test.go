@@ -65,8 +65,12 @@ func TestLeafPortMessages(t *testing.T) {
 		top := startHub(t, "", "")
 		hub, log := startLeaf(t, hubConfig(t, "", fmt.Sprintf(`remotes [{url: "leaf://%s"}]`, top.leafAddr)))
 		first, second := startNode(t, "server_name: first\n"+remoteOf(hub, "", "")), startNode(t, remoteOf(hub, "", ""))
+		lost := -1
 		for _, other := range []string{hub.URL(), second, top.ClientURL()} {
 			p := newLeafPair(t, first, other)
+			if other == second { // both are connected; a nats-server connects again if its login takes 2 s
+				lost = strings.Count(log.String(), "lost")
+			}
 			for from, to := range map[*nats.Conn]*nats.Conn{p.leaf: p.hub, p.hub: p.leaf} {
 				subs := []*nats.Subscription{
 					p.subscribe(to, "a.b", ""), p.subscribe(to, "a.>", ""), p.subscribe(from, "a.b", ""),
@@ -105,7 +109,7 @@ func TestLeafPortMessages(t *testing.T) {
 		if v := m.varz(); !found || v.Leafs != 3 || len(v.LeafNode.Remotes) != 1 || v.LeafNode.Port != hub.LeafAddr().(*net.TCPAddr).Port {
 			t.Errorf("/leafz: %+v\n/varz: %d, %+v", leafz, v.Leafs, v.LeafNode)
 		}
-		if strings.Contains(log.String(), "lost") {
+		if strings.Count(log.String(), "lost") != lost {
 			t.Errorf("a connection was lost:\n%s", log)
 		}
 	})
@@ -183,11 +187,12 @@ func TestLeafPortPermissions(t *testing.T) {
 		t.Errorf("no permissions in %s", info)
 	}
 	leaf.write("LS+ >\r\nLMSG up.no 0\r\n\r\nLMSG other.a 0\r\n\r\n" +
-		"LMSG $JS.hub.API.INFO $JS.ACK.s.c.1.1.1.1.0@$JS.hub.API.STREAM.DELETE.A 0\r\n\r\nLMSG up.yes 0\r\n\r\n")
+		"LMSG $JS.hub.API.INFO $JS.ACK.s.c.1.1.1.1.0@$JS.hub.API.STREAM.DELETE.A 0\r\n\r\n" +
+		"LMSG $JS.hub.API.INFO $JS.ACK.s.c.1.1.1.1.0@up.yes 0\r\n\r\nLMSG up.yes 0\r\n\r\n")
 	if m, err := sub.NextMsg(patience); err != nil || m.Subject != "up.yes" {
 		t.Fatalf("got %+v, %v", m, err)
 	}
-	log.await(t, "not allowed to publish", 3)
+	log.await(t, "not allowed to publish", 4)
 	for subject := range strings.FieldsSeq("down.no down.own other.a _R_.a down.yes") {
 		check(t, nc.Publish(subject, nil))
 	}
@@ -231,7 +236,7 @@ func TestLeafPortClosesConnections(t *testing.T) {
 	for _, c := range [][3]string{
 		{"sys", "", "system account"}, {"replies", "", "allow_responses"}, {"queues", "", "queue groups"},
 		{"kept", `,"lang":"go"`, "leaf node port"}, {"kept", `,"is_hub":true`, "hub: true"}, {"kept", `,"deny_pub":["a..b"]`, "deny_pub"},
-		{"kept", `,"headers":1`, "Authorization Violation"},
+		{"kept", `,"headers":1`, "Authorization Violation"}, {"s3cret", `,"auth_token":"s3cret","name":"edge"`, "Authorization Violation"},
 	} {
 		if _, answer := dial(c[0], c[1]); !strings.HasPrefix(answer, "-ERR") || !strings.Contains(answer, c[2]) {
 			t.Errorf("%q: got %s", c, answer)
@@ -253,7 +258,9 @@ func TestLeafPortClosesConnections(t *testing.T) {
 		c.linesUntil(t, "Authorization Violation")
 		_ = c.conn.Close()
 	}
-	log.await(t, "lost a leaf node", 4)
+	if log.await(t, "lost a leaf node", 4); strings.Contains(log.String(), "s3cret") {
+		t.Errorf("the log has a token:\n%s", log)
+	}
 	if next.LeafPort = nil; hub.Reload(next) == nil {
 		t.Error("a reload has removed the port")
 	}

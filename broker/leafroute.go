@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
 
@@ -151,8 +152,15 @@ func (p *publisher) publishForLeafConn(lc *leafConn, op *wire.Op) {
 }
 
 // mayShowSubject checks the subject that a message from a stream has in addition to its destination. JetStream
-// acts on this subject. So a leaf node needs the permission for it if the message can reach a participant.
+// acts on this subject. So a leaf node needs the permission for it if the message can reach a participant,
+// here or in another server.
 func (lc *leafConn) mayShowSubject(r *route, op *wire.Op) bool {
-	return bytes.Equal(op.Subject, op.SID) || lc.permittedImports.allows(op.Subject) ||
-		len(r.links) == 0 && !slices.ContainsFunc(r.plain, func(t target) bool { return t.sub.owner.participant })
+	switch {
+	case bytes.Equal(op.Subject, op.SID):
+		return true
+	case subject.Match("$JS.*.API.>", op.SID), slices.ContainsFunc(r.links, func(l accountLink) bool { return l.service }):
+		return false // a request has no second subject
+	}
+	return lc.permittedImports.allows(op.Subject) ||
+		len(r.links)+len(r.peers) == 0 && !slices.ContainsFunc(r.plain, func(t target) bool { return t.sub.owner.participant })
 }

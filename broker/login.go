@@ -205,7 +205,7 @@ func (c Credentials) String() string {
 	switch {
 	case c.NKey != "":
 		return "nkey " + c.NKey
-	case c.User != "":
+	case c.User != "" && c.User != c.Token: // a leaf node sends a token as the user, too
 		return "user " + c.User
 	case c.Token != "":
 		return "a token"

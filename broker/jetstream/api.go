@@ -88,7 +88,10 @@ func (e *engine) domainPrefix() string { return "$JS." + e.domain + ".API." }
 func (e *engine) handleRequest(op *wire.Op) {
 	subject, ok := strings.CutPrefix(string(op.Subject), apiPrefix)
 	if !ok {
-		subject = strings.TrimPrefix(subject, e.domainPrefix())
+		var inDomain bool
+		if subject, inDomain = strings.CutPrefix(subject, e.domainPrefix()); !inDomain {
+			return // a consumer has delivered a stored message to the API
+		}
 	}
 	if strings.HasPrefix(subject, "$KV.") || strings.HasPrefix(subject, "$O.") {
 		// An account can import $JS.API.> as a.> and $KV.> as a.$KV.>. A message for a bucket then

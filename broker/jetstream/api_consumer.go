@@ -85,12 +85,17 @@ func (e *engine) consumerDelete(r *apiRequest) (any, *apiError) {
 	if err != nil {
 		return nil, err
 	}
+	if !c.finishAcks() {
+		return c.stream.answerLater(r, c.finishAcks, func() (any, *apiError) { return e.consumerDelete(r) })
+	}
 	e.removeConsumer(c, "409 Consumer Deleted")
 	return c.stream.answerAfterSweep(r, func() any { return success{newHead("consumer_delete"), true} })
 }
 
 // removeConsumer removes a consumer and ends its pull requests with a status.
 func (e *engine) removeConsumer(c *streamConsumer, status string) {
+	for !c.finishAcks() {
+	}
 	c.pull.endRequests(e.newEnv(c.stream), status)
 	e.timers.remove(&c.timer)
 	c.stream.consumers.remove(c)

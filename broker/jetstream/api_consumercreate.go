@@ -103,6 +103,8 @@ func (e *engine) putConsumer(r *apiRequest, prepared *consumerStart) (any, *apiE
 	case c == nil && prepared == nil:
 		prepared = s.newStart(&config)
 		step = prepared.step
+	case c != nil && !c.finishAcks():
+		return s.answerLater(r, c.finishAcks, again)
 	case c != nil && !slices.Equal(c.filter, config.filter()):
 		prepared = nil // it would be out of date after further steps
 		step = func() bool { return s.stored.PrepareCount(c.nextSeq, config.filter(), countStep) }

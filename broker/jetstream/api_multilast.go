@@ -2,9 +2,11 @@ package jetstream
 
 import (
 	"fmt"
+	"math"
 	"slices"
 
 	"vigil/broker/internal/store"
+	"vigil/internal/subject"
 )
 
 // maxMultiLast limits the subjects of a direct get with multi_last, as in nats-server.
@@ -45,6 +47,8 @@ func (q *multiLast) visit(name string, info store.Subject) bool {
 	switch {
 	case len(q.seqs) > maxMultiLast, len(q.later) > maxMultiLast:
 		return false
+	case info.Last > q.upTo && q.request.UpToTime == nil && q.request.UpToSeq == 0: // stored between the steps
+		q.upTo, q.seqs = info.Last, append(q.seqs, info.Last)
 	case info.Last > q.upTo:
 		q.later = append(q.later, name)
 	default:
@@ -56,7 +60,11 @@ func (q *multiLast) visit(name string, info store.Subject) bool {
 // step visits some subjects, searches for the message of one subject, or sends a part of the answer. It
 // reports whether the answer is complete.
 func (q *multiLast) step() bool {
-	visitedAll := len(q.later) == 0 && q.stream.stored.Walk(&q.walk, searchStep, q.visit)
+	steps := searchStep
+	if f := q.request.MultiLast; len(f) <= maxMultiLast && !slices.ContainsFunc(f, subject.HasWildcard) && q.stream.stored.KnowsAllLast() {
+		steps = math.MaxInt // so the messages are those of one moment
+	}
+	visitedAll := len(q.later) == 0 && q.stream.stored.Walk(&q.walk, steps, q.visit)
 	if visitedAll && len(q.later) == 0 || len(q.seqs) > maxMultiLast {
 		return q.send()
 	}

@@ -46,6 +46,18 @@ func (c *consumer) catchUp(env *consumerEnv) bool {
 	return false
 }
 
+// finishAcks does a step of the acks in the backlog. It returns true if there are none. A consumer must
+// finish them before it is reset or removed.
+func (c *streamConsumer) finishAcks() bool {
+	if c.backlog.ackedUpTo == 0 && len(c.backlog.replies) == 0 {
+		return true
+	}
+	e := c.stream.engine
+	c.catchUp(e.newEnv(c.stream))
+	e.saveChanges(c)
+	return false
+}
+
 // ackUpTo finishes the messages up to seq. If there are many, it leaves the others to catchUp.
 func (c *consumer) ackUpTo(seq uint64) {
 	seq, c.backlog.ackedUpTo = max(seq, c.backlog.ackedUpTo), 0

@@ -23,10 +23,14 @@ func (e *engine) consumerReset(r *apiRequest) (any, *apiError) {
 	if err := c.checkReset(request.Seq); err != nil {
 		return nil, err
 	}
+	again := func() (any, *apiError) { return e.consumerReset(r) }
+	if !c.finishAcks() {
+		return c.stream.answerLater(r, c.finishAcks, again)
+	}
 	s, seq := c.stream, cmp.Or(request.Seq, c.ackFloor().stream+1)
 	count := func() bool { return s.stored.PrepareCount(seq, c.filter, countStep) }
 	if !count() { // other requests run between the steps, so this one is checked again after them
-		return s.answerLater(r, count, func() (any, *apiError) { return e.consumerReset(r) })
+		return s.answerLater(r, count, again)
 	}
 	e.resetConsumer(c, seq)
 	if _, ok := wire.FindHeader(r.header, headerOriginID); ok {

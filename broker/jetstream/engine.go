@@ -140,6 +140,7 @@ func splitStoredName(storedName string) (account, stream string) {
 // stop ends all pull requests, because the broker stops. It also sends a PING. The broker's PONG
 // shows that the broker has read all output before it.
 func (e *engine) stop() {
+	e.finishInput()
 	for _, s := range e.streams {
 		for _, c := range s.consumers.byName {
 			c.pull.endRequests(e.newEnv(s), "409 Server Shutdown")
@@ -147,6 +148,18 @@ func (e *engine) stop() {
 	}
 	e.out.b = append(e.out.b, wire.PingLine...)
 	e.stopping = true
+}
+
+// finishInput completes the published messages and the acks that need further steps.
+func (e *engine) finishInput() {
+	for _, s := range e.streams {
+		for !s.publishHeld() {
+		}
+		for _, c := range s.consumers.byName {
+			for !c.finishAcks() {
+			}
+		}
+	}
 }
 
 // The IDs of the subscriptions that do not belong to a stream.
@@ -242,6 +255,7 @@ func (e *engine) handleOp(op *wire.Op) {
 	case wire.Msg, wire.HMsg:
 	default:
 		if e.stopping && op.Kind == wire.Pong { // the answer to the PING of stop
+			e.finishInput()
 			e.flushed = true
 		}
 		return
@@ -351,7 +365,7 @@ func (e *engine) saveChanges(c *streamConsumer) {
 		c.addToStore()
 		c.changes = c.state()
 	}
-	if len(c.changes) > 0 && c.stored != nil {
+	if (len(c.changes) > 0 || c.urgent) && c.stored != nil { // earlier changes may still wait for a commit
 		c.stream.stored.AddChange(c.stored, c.changes, c.urgent)
 	}
 	c.changes, c.delays, c.urgent, c.cleared = c.changes[:0], c.delays[:0], false, false

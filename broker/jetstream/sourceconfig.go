@@ -321,7 +321,8 @@ func (e *engine) copiesFrom(c *streamConfig, name string, visited map[string]boo
 			if c.Mirror != nil || source.FilterSubject == "" || slices.ContainsFunc(c.Subjects, selected) {
 				return true
 			}
-		case origin != nil && !visited[source.Name] && e.copiesFrom(origin.nextConfig(), name, visited):
+		case origin == nil, visited[source.Name]:
+		case e.copiesFrom(&origin.config, name, visited), origin.updating != nil && e.copiesFrom(origin.nextConfig(), name, visited):
 			return true
 		}
 	}

@@ -198,3 +198,47 @@ func TestResetIsStored(t *testing.T) {
 		t.Errorf("unacked are %v, the next message is %d, and %d are pending; want 2, 3 and 1", c.unacked.bySeq, c.nextSeq, c.pending)
 	}
 }
+
+// An ack for many messages is complete and on disk when it is confirmed, whatever follows it.
+func TestAckOfManyIsFinished(t *testing.T) {
+	const n = 3 * purgeStep
+	for name, follow := range map[string]func(*engine){
+		"nothing": func(*engine) {},
+		"reset":   func(e *engine) { e.handleOp(opOf("CONSUMER.RESET.S.c", "")) },
+		"delete":  func(e *engine) { e.handleOp(opOf("CONSUMER.DELETE.S.c", "")) },
+		"stop":    (*engine).stop,
+	} {
+		r := newTestEngine(t)
+		r.api("STREAM.DELETE.S", "")
+		disk, err := store.Open(store.Config{FS: store.Memory()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.engine.disk = disk
+		r.api("STREAM.CREATE.S", `{"name":"S","subjects":["s.>"]}`)
+		for range n {
+			r.engine.streams["S"].stored.Append(1, []byte("s.a"), nil, nil)
+		}
+		r.consumer(`"ack_policy":"all","max_ack_pending":-1`)
+		r.pull("inbox", fmt.Sprint(n))
+		c := r.engine.streams["S"].consumers.byName["c"]
+		if err := disk.Take().Commit(); err != nil {
+			t.Fatal(err)
+		}
+		r.engine.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(sidAck), Subject: fmt.Appendf(nil, "$JS.ACK.S.c.1.%d.1.1.0", n), Reply: []byte("done"), Content: []byte("\r\n")})
+		follow(r.engine)
+		if sent := r.run(); !slices.Contains(sent, "done: ") || !disk.Urgent() || c.ackFloor().stream != n {
+			t.Errorf("%s: sent %.200q, urgent: %v, ack floor %d", name, sent, disk.Urgent(), c.ackFloor().stream)
+		}
+	}
+}
+
+// A broker that stops stores the messages that wait for a search.
+func TestStopStoresHeldMessages(t *testing.T) {
+	r, s := newLongStream(t, "")
+	s.stored.Delete(s.stored.Append(1, []byte("s.0"), nil, nil))
+	r.engine.handleOp(publishOp("s.0", "first", expectedSubjectSeq+": 3\r\n"))
+	if r.engine.stop(); s.stored.State().Last != longStream+2 {
+		t.Errorf("the last message is %d, want %d", s.stored.State().Last, longStream+2)
+	}
+}

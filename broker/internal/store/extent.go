@@ -121,16 +121,29 @@ func (st *Stream) LastSeq(f Filter) uint64 {
 	if f.isLiteral() {
 		return st.LastSeqOf([]byte(f[0]))
 	}
+	if st.indexHasLast(f) {
+		var last uint64
+		for info := range st.subjects.matching(f) {
+			last = max(last, info.last)
+		}
+		return last
+	}
 	for !st.PrepareLast(f, math.MaxInt) {
 	}
 	return st.extentOf(f).last
 }
+
+// indexHasLast reports whether a short look at the index finds the last message that a filter selects.
+func (st *Stream) indexHasLast(f Filter) bool { return st.KnowsAllLast() && st.subjects.selectsFew(f) }
 
 // PrepareLast does a part of the work of LastSeq, and for a single subject also that of LastOf. It
 // returns true if these then need no search.
 func (st *Stream) PrepareLast(f Filter, steps int) (ready bool) {
 	if f.isLiteral() {
 		return !st.subjects.isLastUnknown(f[0]) || st.searchLast(infoOf(&st.subjects, f[0]), &steps)
+	}
+	if st.indexHasLast(f) {
+		return true
 	}
 	x := st.advanceExtent(f, steps)
 	if x == nil {

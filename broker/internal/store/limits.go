@@ -94,7 +94,7 @@ func (st *Stream) setConfig(limits Limits, config []byte) {
 		st.olderSeqs = nil
 	case st.olderSeqs == nil:
 		st.olderSeqs = make(map[string][]uint64)
-		if oldLimit != 1 { // with 1, each subject has only one message
+		if oldLimit != 1 || !st.KnowsAllLast() { // with 1, each subject has only one message
 			st.rebuildCounts()
 		}
 	}

@@ -41,7 +41,9 @@ func (s *stateSnapshot) complete() error {
 		s.reader.markDeletedSeqs(seg)
 	}
 	s.findLastMessages()
-	return s.reader.store.err
+	err := s.reader.store.err
+	s.reader = &Stream{segments: s.reader.segments} // frees the cache of chunks
+	return err
 }
 
 // foundLast is the result of a search: a subject has no message after last, up to the sequence limit.
