@@ -53,7 +53,7 @@ func startLeafProcess(b *testing.B, kind, text string) (addr string, stop func()
 // and the CPU time of the leaf node, with that of its start.
 func BenchmarkLeaf(b *testing.B) {
 	for _, direction := range []string{"to_hub", "from_hub"} {
-		for _, size := range []int{16, 128, 4096} {
+		for _, size := range []int{16, 128, 1024, 4096} {
 			for _, kind := range []string{"vigil", "stock"} {
 				b.Run(fmt.Sprintf("%s/size=%d/%s", direction, size, kind), func(b *testing.B) {
 					hub := startHub(b, "", "compression: off")

@@ -59,7 +59,7 @@ func (d Delays) Run(ctx context.Context) (delays []Delay, err error) {
 		for _, stream := range longStreams(d.Size) {
 			err := inSession(ctx, d.StoreDir, Operation{store: stream.store, run: nothing}, broker, d.Size, func(s *session) error {
 				for _, w := range stream.work {
-					acks, longest, err := s.publishDuring(w.do)
+					acks, longest, err := s.publishDuring(w.do, time.Duration(d.Size)*time.Microsecond)
 					if err != nil {
 						return fmt.Errorf("%s: %w", w.name, err)
 					}
@@ -77,12 +77,10 @@ func (d Delays) Run(ctx context.Context) (delays []Delay, err error) {
 
 func nothing(*session, int) error { return nil }
 
-// aftermath is how long publishDuring continues after the work. A broker may remove files after its answer.
-const aftermath = time.Second
-
-// publishDuring stores one message after the other in a second stream, while work runs. It returns the number of
-// messages, and the longest wait for an acknowledgement.
-func (s *session) publishDuring(work func(*session) error) (acks int, longest time.Duration, err error) {
+// publishDuring stores one message after the other in a second stream, while work runs, and for the time
+// aftermath: a broker may remove files after its answer. It returns the number of messages, and the longest wait for an
+// acknowledgement.
+func (s *session) publishDuring(work func(*session) error, aftermath time.Duration) (acks int, longest time.Duration, err error) {
 	if _, err := s.js.CreateStream(s.ctx, jetstream.StreamConfig{Name: "OTHER", Subjects: []string{"other"}}); err != nil {
 		return 0, 0, err
 	}
@@ -101,7 +99,7 @@ func (s *session) publishDuring(work func(*session) error) (acks int, longest ti
 		time.Sleep(aftermath)
 		ended <- err
 	}()
-	for ; len(ended) == 0; acks++ {
+	for ; acks == 0 || len(ended) == 0; acks++ {
 		sent := time.Now()
 		if _, err := js.Publish(s.ctx, "other", nil); err != nil {
 			return acks, longest, err

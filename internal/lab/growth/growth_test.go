@@ -3,6 +3,8 @@ package growth
 import (
 	"fmt"
 	"os"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -59,5 +61,26 @@ func TestVerdict(t *testing.T) {
 		if tc.want == "" && err != nil || tc.want != "" && (err == nil || !strings.Contains(err.Error(), tc.want)) {
 			t.Errorf("%v, %v: %v, want %q", tc.vigil, tc.nats, err, tc.want)
 		}
+	}
+}
+
+// Each kind of long work succeeds with both brokers. The stream is short, so the waits mean nothing.
+func TestDelays(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	delays, err := Delays{Size: 600, StoreDir: t.TempDir()}.Run(t.Context())
+	if err != nil || len(delays) != 2*20 || slices.ContainsFunc(delays, func(d Delay) bool { return d.Acks == 0 || d.LongestMS <= 0 }) {
+		t.Errorf("%v, %v", delays, err)
+	}
+}
+
+func TestDelayVerdict(t *testing.T) {
+	delays := []Delay{{"purge", lab.Vigil, 1, 20}, {"list", lab.Vigil, 1, 31}, {"purge", lab.NATSServer, 1, 50}, {"list", lab.NATSServer, 1, 2}}
+	if err := DelayVerdict(delays); err == nil || !strings.Contains(err.Error(), "waited for 31 ms during list;") {
+		t.Error(err)
+	}
+	var text strings.Builder
+	if WriteDelays(&text, delays); !regexp.MustCompile(`vigil.*nats-server.*\n.*\n purge.*20.0.*50.0.*\n list.*31.0.*2.0`).MatchString(text.String()) {
+		t.Error(text.String())
 	}
 }
