@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -25,6 +26,9 @@ const programEnv = "VIGIL_TEST_PROGRAM"
 
 func TestMain(m *testing.M) {
 	if os.Getenv(programEnv) != "" {
+		if slices.Contains(os.Args, "lesson") { // see withLongHeartbeat
+			attemptTimeout = patience
+		}
 		main()
 	}
 	testenv.SideBySide(16)

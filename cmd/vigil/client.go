@@ -133,12 +133,15 @@ func (s settings) tlsConfig() (*tls.Config, error) {
 	return auth.TLS(files)
 }
 
+// attemptTimeout is 0, the clients' default. Tests set a long one, because a slow machine could look like a broker that hangs.
+var attemptTimeout time.Duration
+
 // subscriber connects a subscriber. The broker's monitoring shows it as name, unless the user gave
 // --connection-name.
 func (c connector) subscriber(ctx context.Context, name string) (s *subscriber.Subscriber, err error) {
 	err = c.connectAndReport(ctx, func(onEvent func(subscriber.Event)) error {
 		s, err = subscriber.Connect(ctx, c.url, subscriber.Config{Name: cmp.Or(c.name, name), Heartbeat: c.heartbeat, OnEvent: onEvent,
-			Auth: c.auth, TLS: c.tls, TLSFirst: c.tlsFirst, InboxPrefix: c.inboxPrefix})
+			Auth: c.auth, TLS: c.tls, TLSFirst: c.tlsFirst, InboxPrefix: c.inboxPrefix, AttemptTimeout: attemptTimeout})
 		return err
 	})
 	return s, err
@@ -148,7 +151,7 @@ func (c connector) subscriber(ctx context.Context, name string) (s *subscriber.S
 func (c connector) publisher(ctx context.Context, name string) (p *publisher.Publisher, err error) {
 	err = c.connectAndReport(ctx, func(onEvent func(publisher.Event)) error {
 		p, err = publisher.Connect(ctx, c.url, publisher.Config{Name: cmp.Or(c.name, name), Heartbeat: c.heartbeat, OnEvent: onEvent,
-			Auth: c.auth, TLS: c.tls, TLSFirst: c.tlsFirst, InboxPrefix: c.inboxPrefix})
+			Auth: c.auth, TLS: c.tls, TLSFirst: c.tlsFirst, InboxPrefix: c.inboxPrefix, AttemptTimeout: attemptTimeout})
 		return err
 	})
 	return p, err

@@ -519,7 +519,7 @@ func TestSecureVerbs(t *testing.T) {
 	} {
 		t.Run(tc.why, func(t *testing.T) {
 			t.Parallel()
-			c := start(t, tc.env, "", tc.args...)
+			c := start(t, tc.env, "", append(slices.Clip(tc.args), "--within", "lesson")...)
 			c.wantStatus(t, tc.status)
 			if !strings.Contains(c.stderr.String(), tc.want) {
 				t.Errorf("%s\nwant %s", c.stderr, tc.want)
