@@ -27,8 +27,8 @@ type leafConn struct {
 	leafInterest // guarded by routes.mu
 	// linking is held by announceLinks, so that old rules cannot replace newer ones. It is taken before routes.mu.
 	linking sync.Mutex
-	// sinceLastPing counts the bytes of messages to the peer. When it reaches pingSpacing, the peer gets a PING.
-	sinceLastPing, pingSpacing atomic.Int64
+	// sinceLastPing counts the bytes of messages to the peer, see pingEveryBytes.
+	sinceLastPing atomic.Int64
 
 	// Owned by the read loop.
 	leafParser *wire.HubParser
@@ -61,7 +61,6 @@ func newLeafConn(b *Broker, id uint64, s *leafHandshake, terms leafTerms) *leafC
 	}
 	c := blankClient(b, id, s.raw.RemoteAddr(), TypeStandard)
 	lc.client, c.isLeafConn = c, true
-	lc.pingSpacing.Store(minPingSpacing)
 	lc.plain = plainTransport{Conn: leafStream{s.stream, s.raw}, client: c}
 	if c.conn = &lc.plain; s.stream == s.raw {
 		c.conn = s.raw.transport(&lc.plain)

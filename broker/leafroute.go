@@ -17,6 +17,11 @@ type leafRoute struct {
 	queues []string // the queue groups
 }
 
+// pingEveryBytes is the amount of messages after which the peer gets a PING. On a slow connection, much output
+// can wait in the buffers of kernels and proxies. The PONGs then show that the peer still reads: at 100 kB/s,
+// there is one every 0.65 s.
+const pingEveryBytes = 64 << 10
+
 // matchLeafConnsLocked sets m.peers. m must be empty.
 func (t *routingTable) matchLeafConnsLocked(published []byte, m *match) {
 	peers := m.peers
@@ -105,7 +110,7 @@ func (p *publisher) deliverToLeafConn(lc *leafConn, op *wire.Op, to []byte, queu
 	p.reserve(s, size+len(wire.PingLine))
 	s.buf = wire.AppendLeafMsg(s.buf, op, to, queues)
 	s.delivered.addMessage(op.Content)
-	if lc.sinceLastPing.Add(int64(size)) >= lc.pingSpacing.Load() {
+	if lc.sinceLastPing.Add(int64(size)) >= pingEveryBytes {
 		lc.sinceLastPing.Store(0)
 		s.buf = append(s.buf, wire.PingLine...)
 	}

@@ -83,31 +83,10 @@ func (c *leafCheck) step(now time.Time, a leafActivity) (action heartbeat.Action
 	return action, next
 }
 
-// On a slow connection, much output can wait in the buffers of kernels and proxies. So there are PINGs between
-// the messages, whose PONGs show that the peer still reads: at 100 kB/s, there is one every 0.65 s. On a fast
-// connection, so many PONGs would cost a fifth of the CPU time. There the PINGs are about 10 ms apart.
-const minPingSpacing, maxPingSpacing = 64 << 10, 1 << 20
-
-// sendRate measures how fast the peer's TCP acknowledges output.
-type sendRate struct {
-	since       time.Time
-	ackedBefore int64
-	perSecond   int64 // bytes
-}
-
-// pingSpacing returns the number of bytes between two PINGs. acked is as in leafActivity.
-func (r *sendRate) pingSpacing(now time.Time, acked int64) int64 {
-	if elapsed := now.Sub(r.since); elapsed >= time.Second/2 { // in a shorter time, buffers alone can take much
-		*r = sendRate{now, acked, int64(float64(acked-r.ackedBefore) / elapsed.Seconds())}
-	}
-	return min(max(r.perSecond/100, minPingSpacing), maxPingSpacing)
-}
-
 // watchUntil sends PINGs to a silent peer, and closes the connection if the peer is stale. It returns after that,
 // or when ended is closed.
 func (lc *leafConn) watchUntil(ended <-chan struct{}) {
 	check := leafCheck{detector: heartbeat.NewSchedule(heartbeat.Within(lc.detectionTime), time.Now())}
-	rate := sendRate{since: time.Now()}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for s := lc.raw; ; {
@@ -117,9 +96,11 @@ func (lc *leafConn) watchUntil(ended <-chan struct{}) {
 		case <-timer.C:
 		}
 		first, written := lc.out.firstBytes(), s.written.Load()
-		now, acked := time.Now(), written-unacknowledged(s.tcp)
-		lc.pingSpacing.Store(rate.pingSpacing(now, acked))
-		action, next := check.step(now, leafActivity{lastRead: s.lastReadTime(), acked: acked, queued: written + int64(first)})
+		action, next := check.step(time.Now(), leafActivity{
+			lastRead: s.lastReadTime(),
+			acked:    written - unacknowledged(s.tcp),
+			queued:   written + int64(first),
+		})
 		switch action {
 		case heartbeat.Dead:
 			lc.close(staleConnection)

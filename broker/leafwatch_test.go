@@ -39,24 +39,3 @@ func TestLeafCheck(t *testing.T) {
 		}
 	}
 }
-
-func TestPingSpacing(t *testing.T) {
-	now, acked := time.Unix(1e9, 0), int64(0)
-	rate := sendRate{since: now}
-	for _, c := range []struct {
-		name       string
-		elapsed    time.Duration
-		sent, want int64
-	}{
-		{"a proxy fills its buffer", 100 * time.Millisecond, 3e6, minPingSpacing},
-		{"then the connection is slow", 900 * time.Millisecond, 90_000, minPingSpacing},
-		{"20 MB/s", time.Second, 20e6, 200_000},
-		{"1 GB/s", time.Second, 1e9, maxPingSpacing},
-		{"idle", time.Second, 0, minPingSpacing},
-	} {
-		now, acked = now.Add(c.elapsed), acked+c.sent
-		if got := rate.pingSpacing(now, acked); got != c.want {
-			t.Errorf("%s: a PING after %d bytes, want %d", c.name, got, c.want)
-		}
-	}
-}
