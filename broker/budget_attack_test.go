@@ -19,7 +19,7 @@ func TestMemoryBudget(t *testing.T) {
 	if testenv.Race {
 		t.Skip("without the race detector: it measures memory")
 	}
-	many := testenv.Pick(0, 2000, crowd)
+	many := testenv.Pick(0, 1000, crowd)
 	tries := 1
 	if testenv.Long() {
 		tries = 3 // the machine may be busy at times

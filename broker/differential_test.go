@@ -111,11 +111,11 @@ func (j *judge) explain(d *dialogue) (difference, script string) {
 // TestDifferentialFindsFaults checks that a bug in Vigil would be found, shortened, and
 // printed as a script that nats-server passes.
 func TestDifferentialFindsFaults(t *testing.T) {
-	testenv.NeedAll(t)
+	testenv.NeedLong(t)
 	replace := func(from, to string) func(string) string {
 		return func(text string) string { return regexp.MustCompile(from).ReplaceAllString(text, to) }
 	}
-	for i, fault := range []struct {
+	for _, fault := range []struct {
 		name           string
 		sent, received func(string) string
 	}{
@@ -130,9 +130,6 @@ func TestDifferentialFindsFaults(t *testing.T) {
 		{name: "no status when there are no responders", sent: replace(`"no_responders":true`, `"no_responders":null`)},
 		{name: "a limit not kept", sent: replace("PUB a 41\r\n", "PUB a 5\r\nabcde\r\nPUB a 5\r\n")},
 	} {
-		if i%3 != 0 && !testenv.Long() { // shortening a dialogue takes much CPU time
-			continue
-		}
 		t.Run(fault.name, func(t *testing.T) {
 			t.Parallel()
 			j := newJudge(t, func(t testing.TB, l limits) *rival {

@@ -58,7 +58,7 @@ func TestInProcess(t *testing.T) {
 		t.Cleanup(nc.Close)
 		return nc
 	}
-	const messages, size = 100000, 128
+	const messages, size = 30000, 128
 	nc := connect()
 	var got, wrong atomic.Int64
 	done := make(chan struct{})

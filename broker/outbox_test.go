@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"vigil/internal/testenv"
 )
 
 // Several goroutines send at the same time, and the stream accepts random parts. The output of each
@@ -19,7 +21,7 @@ func TestOutboxOrder(t *testing.T) {
 }
 
 func checkOutboxOrder(t *testing.T, calls bool) {
-	const senders, each = 8, 2000
+	senders, each := 8, testenv.Pick(500, 2000, 2000)
 	r := newOutboxRig(calls, -1, 64<<20)
 	r.stream.moody = true
 	var wg sync.WaitGroup

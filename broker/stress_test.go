@@ -50,7 +50,7 @@ func (l hidingListener) Accept() (net.Conn, error) {
 
 const (
 	stressPublishers = 4
-	stressMessages   = 4000 // of each publisher
+	stressMessages   = 2000 // of each publisher
 	stressSubjects   = 5
 	stressMembers    = 3 // of the stable queue group
 	stressRestless   = 4

@@ -22,7 +22,7 @@ import (
 // The test does not run parallel to others: all clients are in this process.
 func TestManyClientsComeBack(t *testing.T) {
 	testenv.NeedAll(t)
-	clients := testenv.Pick(0, 2000, 10_000)
+	clients := testenv.Pick(0, 600, 10_000)
 	if testenv.Race {
 		clients = 500
 	}

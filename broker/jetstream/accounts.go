@@ -142,7 +142,7 @@ func (s *session) updateAccounts() error {
 	s.conns = slices.DeleteFunc(s.conns, func(c *accountConn) (removed bool) {
 		e := c.engine
 		switch account, stays := set.byName[e.account.Name]; {
-		case e.flushed && len(e.out.b) == 0 && !s.committing:
+		case e.flushed && len(e.out.b)+len(e.longAnswers) == 0 && !s.committing:
 			s.removeAccount(c)
 			s.service.log.Info("JetStream is no longer enabled for an account", "account", e.account.Name)
 			return true

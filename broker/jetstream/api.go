@@ -178,7 +178,7 @@ func (e *engine) answer(r *apiRequest, answer any, err *apiError) {
 		answer = h
 	}
 	switch text, inParts := answer.(encodedJSON); {
-	case len(text) > longAnswerParts:
+	case len(text) > longAnswerParts && !e.subscribesTo(r.reply):
 		e.longAnswers = append(e.longAnswers, longAnswer{e.account.Name, bytes.Clone(r.reply), text})
 	case inParts:
 		e.out.respondInParts(r.reply, text)

@@ -25,8 +25,9 @@ type connOutput struct {
 // commitResult is the result of a job. err is the error of the commit or of sending the output. out
 // returns the job's output buffers for reuse.
 type commitResult struct {
-	err error
-	out []connOutput
+	err         error
+	out         []connOutput
+	longAnswers []longAnswer // not sent if err is set
 }
 
 // maxCommitDelay is the longest time that changes wait for a commit if they are not urgent.
@@ -157,6 +158,6 @@ func (s *session) commitLoop() {
 				sleepBriefly(pause)
 			}
 		}
-		s.commitResults <- commitResult{err, job.out}
+		s.commitResults <- commitResult{err, job.out, job.longAnswers}
 	}
 }

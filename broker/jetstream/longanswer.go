@@ -1,5 +1,7 @@
 package jetstream
 
+import "bytes"
+
 // longAnswer is an answer of many megabytes, such as a list of a million deleted messages. Copying it takes tens of
 // milliseconds. So it is not part of the engine's output, where acks would wait behind it.
 type longAnswer struct {
@@ -14,6 +16,12 @@ const (
 	// maxLongAnswers limits the answers that wait for answerLoop. With more, commitLoop waits.
 	maxLongAnswers = 4
 )
+
+// subscribesTo reports whether the engine may have a subscription for a reply subject. It would then receive an answer
+// from answerLoop, and store it although the client may not publish to that subject.
+func (e *engine) subscribesTo(reply []byte) bool {
+	return bytes.HasPrefix(reply, []byte("$JS.")) || len(e.streamsOf(reply)) > 0
+}
 
 // answerLoop sends long answers, each on a connection of its own: commitLoop uses that of the account.
 func (s *session) answerLoop() {

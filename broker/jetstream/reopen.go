@@ -26,6 +26,11 @@ func (s *session) storeFailed(result commitResult) {
 				out = append(out, o.b...)
 			}
 		}
+		for _, a := range slices.Concat(result.longAnswers, c.engine.longAnswers) {
+			if a.account == c.engine.account.Name {
+				c.engine.out.json(a.reply, newHead("stream_info")) // suspend replaces it with an error
+			}
+		}
 		out = append(out, c.engine.out.b...)
 		c.engine.suspend(out, result.err)
 	}

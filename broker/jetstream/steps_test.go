@@ -35,7 +35,7 @@ func TestManySubjectsInSteps(t *testing.T) {
 		"changed filter":   {opOf("CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{"durable_name":"c","ack_policy":"explicit","filter_subject":"*.rare"}}`), `"num_pending":3,`},
 		"purge":            {opOf("STREAM.PURGE.S", `{"filter":"*.rare","keep":1}`), `"purged":1}`},
 		"get":              {opOf("STREAM.MSG.GET.S", `{"last_by_subj":"*.rare"}`), fmt.Sprint(`"seq":`, longStream+1)},
-		"multi-last":       {opOf("DIRECT.GET.S", `{"multi_last":["*.rare"]}`), fmt.Sprint("Nats-Sequence: ", longStream)},
+		"multi-last":       {opOf("DIRECT.GET.S", `{"multi_last":["*.rare"]}`), fmt.Sprint("Nats-Sequence: ", longStream+1)},
 		"publish":          {publishOp("s.a", "api", fmt.Sprintf("%s: %d\r\n%s: *.rare\r\n", expectedSubjectSeq, longStream+1, expectedSubject)), fmt.Sprint(`"seq":`, longStream+2)},
 	} {
 		r, s := newLongStream(t, "")
@@ -240,5 +240,21 @@ func TestStopStoresHeldMessages(t *testing.T) {
 	r.engine.handleOp(publishOp("s.0", "first", expectedSubjectSeq+": 3\r\n"))
 	if r.engine.stop(); s.stored.State().Last != longStream+2 {
 		t.Errorf("the last message is %d, want %d", s.stored.State().Last, longStream+2)
+	}
+}
+
+// A long answer is not part of the output, unless a stream would then store it.
+func TestLongAnswer(t *testing.T) {
+	r := newTestEngine(t)
+	stored := r.engine.streams["S"].stored
+	stored.Append(1, []byte("s.a"), nil, nil)
+	stored.Skip(100_000)
+	for reply, want := range map[string]int{"inbox": 1, "s.a": 0} {
+		op := opOf("STREAM.INFO.S", `{"deleted_details":true}`)
+		op.Reply, r.engine.longAnswers = []byte(reply), nil
+		r.engine.handleOp(op)
+		if sent := r.run(); len(r.engine.longAnswers) != want || len(sent) != 1-want {
+			t.Errorf("%s: %d long answers and %d others", reply, len(r.engine.longAnswers), len(sent))
+		}
 	}
 }

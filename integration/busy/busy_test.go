@@ -130,6 +130,9 @@ func each(t *testing.T, f func(t *testing.T, site *fault.Site, start func() *fau
 	testenv.NeedHosts(t, fault.IsolationError())
 	for _, name := range lab.Brokers() {
 		t.Run(name, func(t *testing.T) {
+			if name != lab.Vigil {
+				testenv.NeedLong(t)
+			}
 			site, err := fault.NewSite(fault.PacketsDropped)
 			must(t, err)
 			defer func() { must(t, site.Close()) }()

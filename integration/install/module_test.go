@@ -78,7 +78,7 @@ func (s shell) checkProgram(t *testing.T) {
 
 // A program gets Vigil from any git server with the commands in docs/install.md.
 func TestModuleFromGit(t *testing.T) {
-	testenv.NeedAll(t)
+	testenv.NeedLong(t)
 	t.Parallel()
 	page, err := os.ReadFile(filepath.Join(root, "docs", "install.md"))
 	if err != nil {

@@ -24,7 +24,12 @@ func TestJavaScriptReconnects(t *testing.T) {
 		"defaults": {Start: jsClient(dir, `{}`)},
 		"tuned":    {Start: jsClient(dir, `{"pingInterval": 400, "maxPingOut": 2, "reconnectTimeWait": 50, "timeout": 2000}`), Notice: 10 * time.Second},
 	} {
-		t.Run(name, func(t *testing.T) { brokertest.Suite(t, c) })
+		t.Run(name, func(t *testing.T) {
+			if name == "defaults" {
+				testenv.NeedLong(t)
+			}
+			brokertest.Suite(t, c)
+		})
 	}
 }
 

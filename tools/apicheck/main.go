@@ -8,7 +8,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"go/types"
 	"log"
@@ -19,6 +18,8 @@ import (
 
 	"golang.org/x/exp/apidiff"
 	"golang.org/x/tools/go/packages"
+
+	"vigil/tools/source"
 )
 
 const (
@@ -105,19 +106,8 @@ func load(dir string) (*types.Package, error) {
 			paths = append(paths, p.PkgPath)
 		}
 	}
-	// LoadAllSyntax gets the types from the source. The alternative is the compiler's export data, but it takes longer
-	// to compile an earlier commit than to read its source.
-	public, err := packages.Load(&packages.Config{Dir: dir, Mode: packages.LoadAllSyntax}, paths...)
+	public, err := source.Load(dir, nil, paths...)
 	if err != nil {
-		return nil, err
-	}
-	var errs []error
-	for _, p := range public {
-		for _, err := range p.Errors {
-			errs = append(errs, err)
-		}
-	}
-	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
 	return flat(public), nil

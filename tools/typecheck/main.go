@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/tools/go/packages"
+	"vigil/tools/source"
 )
 
 func main() {
@@ -23,19 +23,10 @@ func main() {
 	failed := false
 	for _, system := range os.Args[1:end] {
 		goos, goarch, _ := strings.Cut(system, "/")
-		loaded, err := packages.Load(&packages.Config{
-			Dir: "..", Mode: packages.LoadAllSyntax,
-			Env: append(os.Environ(), "GOOS="+goos, "GOARCH="+goarch, "CGO_ENABLED=0"),
-		}, os.Args[end+1:]...)
-		if err != nil {
-			log.Fatal(err)
+		if _, err := source.Load("..", []string{"GOOS=" + goos, "GOARCH=" + goarch, "CGO_ENABLED=0"}, os.Args[end+1:]...); err != nil {
+			failed = true
+			fmt.Printf("%s: %v\n", system, err)
 		}
-		packages.Visit(loaded, nil, func(p *packages.Package) {
-			for _, err := range p.Errors {
-				failed = true
-				fmt.Printf("%s: %v\n", system, err)
-			}
-		})
 	}
 	if failed {
 		os.Exit(1)

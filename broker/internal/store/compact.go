@@ -57,6 +57,7 @@ func (s *Store) advanceCompaction() {
 		switch {
 		case err != nil: // for example, the disk is full; the next deletion in a segment queues it again
 			s.cancelCompaction()
+			_ = s.cfg.FS.Remove(c.stream.file(c.fresh.fileNumber)) // a checkpoint may need the space
 			s.reportCompactionError(c.stream, err)
 		case c.n == len(c.old):
 			s.compaction, s.compactionFailed = nil, false
@@ -182,11 +183,9 @@ func (c *compaction) finish() {
 	st.compactIfSparse(c.fresh)
 }
 
-// removeFile removes the new file. No state and no checkpoint refers to it.
+// removeFile makes the next checkpoint remove the new file, which may not exist.
 func (c *compaction) removeFile() {
-	s := c.stream.store
-	s.closeLastFile()
-	_ = s.cfg.FS.Remove(c.stream.file(c.fresh.fileNumber)) // it may not exist; otherwise, the next Open removes it
+	c.stream.store.discard(garbage{file: c.stream.file(c.fresh.fileNumber)}, int(c.fresh.size)-fileHead)
 }
 
 // cancelCompaction ends the running compaction.

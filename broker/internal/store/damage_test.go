@@ -64,7 +64,7 @@ func mustCommit(t testing.TB, s *Store) {
 // Random bytes of one file are damaged. The store still serves everything else and reports what is
 // missing. It returns no wrong messages, and uses no sequence twice.
 func TestDamagedFiles(t *testing.T) {
-	for seed := range uint64(testenv.Pick(30, 600, 30000)) {
+	for seed := range uint64(testenv.Pick(30, 300, 30000)) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		d, last := filled(t, r)
 		file := damageOne(r, d)

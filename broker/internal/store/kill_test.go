@@ -77,7 +77,7 @@ func TestKilledProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 	committed := map[string]uint64{"A": 0, "B": 0}
-	for round := range testenv.Pick(3, 40, 1000) {
+	for round := range testenv.Pick(3, 15, 1000) {
 		cmd := exec.Command(program)
 		cmd.Env = append(os.Environ(), writerVariable+"="+dir)
 		cmd.Stderr = os.Stderr

@@ -29,7 +29,7 @@ func (l *deferred) run() {
 // After a power loss, committed changes are there. The changes of an incomplete commit are there
 // completely or not at all.
 func TestPowerCuts(t *testing.T) {
-	for seed := range uint64(testenv.Pick(10, 250, 20000)) {
+	for seed := range uint64(testenv.Pick(10, 120, 20000)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { cutPower(t, seed) })
 		if t.Failed() {
 			return

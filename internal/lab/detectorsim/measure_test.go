@@ -100,7 +100,7 @@ func TestDetectionTime(t *testing.T) {
 // For datagrams, the number of false alarms matches the Recurrence that Objective.Configure
 // computes.
 func TestRecurrenceAsComputed(t *testing.T) {
-	testenv.NeedAll(t)
+	testenv.NeedLong(t)
 	skipWithRaceDetector(t)
 	for _, loss := range []float64{.1, .2, .3} {
 		o := heartbeat.Objective{Within: time.Second, Recurrence: 10 * time.Minute, Datagrams: true}

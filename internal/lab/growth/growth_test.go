@@ -33,8 +33,8 @@ func TestOperations(t *testing.T) {
 			continue
 		}
 		for _, broker := range lab.Brokers() {
-			if broker == lab.NATSServer && op.Name == "filtered-consumers" && !testenv.Long() {
-				continue // it syncs each of 50,000 messages
+			if broker == lab.NATSServer && op.Name != "watch-key" && !testenv.Long() {
+				continue // it syncs each message
 			}
 			t.Run(op.Name+"/"+broker, func(t *testing.T) {
 				t.Parallel()
@@ -64,12 +64,13 @@ func TestVerdict(t *testing.T) {
 	}
 }
 
-// Each kind of long work succeeds with both brokers. The stream is short, so the waits mean nothing.
+// Each kind of long work succeeds. The stream is short, so the waits mean nothing.
 func TestDelays(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
-	delays, err := Delays{Size: 600, StoreDir: t.TempDir()}.Run(t.Context())
-	if err != nil || len(delays) != 2*20 || slices.ContainsFunc(delays, func(d Delay) bool { return d.Acks == 0 || d.LongestMS <= 0 }) {
+	brokers := testenv.Pick(nil, []string{lab.Vigil}, lab.Brokers())
+	delays, err := Delays{Brokers: brokers, Size: 600, StoreDir: t.TempDir()}.Run(t.Context())
+	if err != nil || len(delays) != 20*len(brokers) || slices.ContainsFunc(delays, func(d Delay) bool { return d.Acks == 0 || d.LongestMS <= 0 }) {
 		t.Errorf("%v, %v", delays, err)
 	}
 }

@@ -33,6 +33,7 @@ var objects = []struct{ use, pkg, name string }{
 	{"vigil-lab bench --json", "internal/lab/bench", "Ratio"},
 	{"vigil-lab detectors --json", "internal/lab/detectorsim", "jsonResult"},
 	{"vigil-lab growth --json", "internal/lab/growth", "Cost"},
+	{"vigil-lab delays --json", "internal/lab/growth", "Delay"},
 	{"vigil-lab lesson --json", "internal/lab/heartbeatdemo", "Outcome"},
 	{"vigil-lab lesson keepalive --json", "internal/lab/heartbeatdemo", "KeepAliveCase"},
 	{"vigil-lab lesson udp --json", "internal/lab/heartbeatdemo", "DatagramCase"},
