@@ -21,7 +21,8 @@ func TestOutboxOrder(t *testing.T) {
 }
 
 func checkOutboxOrder(t *testing.T, calls bool) {
-	senders, each := 8, testenv.Pick(500, 2000, 2000)
+	const senders = 8
+	each := testenv.Pick(500, 2000, 2000)
 	r := newOutboxRig(calls, -1, 64<<20)
 	r.stream.moody = true
 	var wg sync.WaitGroup

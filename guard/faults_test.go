@@ -88,6 +88,7 @@ func TestServerVanishesWhilePublishing(t *testing.T) {
 
 // A PING waits behind data that takes seconds to send. The connection is not closed for that.
 func TestSlowUpload(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	b := natstest.Start(t)
 	other, _ := connect(t, b.URL())

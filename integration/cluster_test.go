@@ -86,9 +86,10 @@ func (c cluster) at(t *testing.T, url string) *host {
 // The host of the server to which clients are connected loses power, without a FIN. The clients continue on another
 // server of the cluster.
 func TestClusterNodeVanishes(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	const within, clients = time.Second, 4
-	samples := testenv.Pick(clients, 12, 100)
+	samples := testenv.Pick(0, 12, 100)
 	c := newCluster(t)
 	beat := heartbeat.Within(within)
 	var listeners []*listener

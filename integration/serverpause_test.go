@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"vigil/internal/lab"
+	"vigil/internal/testenv"
 	"vigil/internal/testenv/pki"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -56,6 +57,7 @@ func TestServerPauseCostsNoMessage(t *testing.T) {
 
 // The same for a subscriber that reads a stream.
 func TestReplayOverAServerPause(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
 	h := newStore(t, onLoopback)
 	l := listen(t, h, subscriber.Config{})

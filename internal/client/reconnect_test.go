@@ -37,7 +37,7 @@ func TestResubscribesBeforeResumed(t *testing.T) {
 			time.Sleep(time.Second)
 			r.client.Publish(r.t.Context(), "a", "", nil, []byte("x"))
 		}
-		c := r.peer.conn(1)
+		c := r.peer.inUse() // an attempt that began before the start may have connected, too
 		want := []string{"CONNECT", "SUB a 1", "SUB b q 2", "SUB d 4"}
 		if told := c.told()[:4]; !slices.Equal(told, want) {
 			t.Errorf("the new connection got %q, want %q", told, want)
