@@ -429,16 +429,16 @@ func TestLeafTrace(t *testing.T) {
 	p.sync()
 	for only, want := range map[string]int{"true": 0, "false": 1} {
 		check(t, p.leaf.PublishMsg(&nats.Msg{Subject: "a", Header: nats.Header{"Nats-Trace-Dest": {"trace"}, "Nats-Trace-Only": {only}}}))
-		m, err := traces.NextMsg(patience)
-		check(t, err)
 		var trace server.MsgTraceEvent
-		check(t, json.Unmarshal(m.Data, &trace))
+		for trace.Server.Name == "" || trace.Server.Name == "far" { // the hub may add a trace of its own
+			m, err := traces.NextMsg(patience)
+			check(t, err)
+			trace = server.MsgTraceEvent{}
+			check(t, json.Unmarshal(m.Data, &trace))
+		}
 		if e := trace.Egresses(); len(e) != 1 || e[0].Kind != server.LEAF || e[0].Name != "far" {
-			t.Errorf("trace: %s", m.Data)
+			t.Errorf("trace: %+v", trace)
 		}
 		p.expect(p.leaf, "", subs, want, want)
-		for n, _, _ := traces.Pending(); n > 0; n-- { // the hub may add a trace of its own
-			_, _ = traces.NextMsg(patience)
-		}
 	}
 }

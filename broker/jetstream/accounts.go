@@ -168,6 +168,7 @@ func (s *session) updateAccounts() error {
 			return err
 		}
 	}
+	s.service.unrestored.Store(len(s.conns) < len(set.byName))
 	s.accounts = set
 	set.markServed()
 	return nil

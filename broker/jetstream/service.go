@@ -74,6 +74,8 @@ type streamService struct {
 
 	served atomic.Bool // set once a broker has used these streams
 	broken atomic.Bool // streams do not work: the store or the session has failed, and is being restarted
+	// unrestored is set while an account has no streams because they cannot be restored.
+	unrestored atomic.Bool
 
 	// ready wakes the session, which then looks for input and for changed accounts. See wake.
 	ready chan struct{}
@@ -183,6 +185,9 @@ const retryAfter = time.Second
 func (s *streamService) Health() service.Health {
 	if s.broken.Load() {
 		return service.Health{Problem: "the store is being opened again after an error", Down: true}
+	}
+	if s.unrestored.Load() {
+		return service.Health{Problem: "the streams of an account cannot be restored: see the log"}
 	}
 	return service.Health{Problem: s.diskGuard.problem()}
 }

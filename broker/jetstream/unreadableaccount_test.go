@@ -55,4 +55,9 @@ func TestAddAccountWithUnreadableStream(t *testing.T) {
 	if text := string(logged); strings.Count(text, "level=ERROR") != 1 || !strings.Contains(text, `account=A error="stream A/BAD`) {
 		t.Errorf("the log has:\n%s", text)
 	}
+	failed := streams.(*streamService).Health()
+	check(SetAccounts(streams, []Account{{Name: "B"}}))
+	if removed := streams.(*streamService).Health(); failed.Problem == "" || removed.Problem != "" {
+		t.Errorf("health with the account: %+v, without it: %+v", failed, removed)
+	}
 }
