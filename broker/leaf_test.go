@@ -160,6 +160,7 @@ func (p leafPair) expect(from *nats.Conn, subjects string, subs []*nats.Subscrip
 		check(p.t, from.Publish(subject, []byte("payload")))
 	}
 	p.sync()
+	check(p.t, from.FlushTimeout(patience)) // the other server's reply can overtake a client's messages to itself
 	got := make([]int, len(subs))
 	for i, sub := range subs {
 		got[i], _, _ = sub.Pending()
