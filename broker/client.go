@@ -77,7 +77,7 @@ type client struct {
 	closeOnce sync.Once
 	reason    closeReason // set before conn is closed
 	// finalSubs are the subscriptions that the client had when it disconnected, for monitoring.
-	finalSubs closedSubs
+	finalSubs *closedSubs
 }
 
 // lingerFor is how long a client has to read its last output. After a protocol error, the broker
@@ -193,7 +193,7 @@ func (c *client) cleanUp(protocolErr *violation) {
 	c.publish.forget()
 	c.publish.flush()
 	c.broker.liveness.remove(c)
-	c.finalSubs = c.identity.Load().routes.removeClient(c)
+	c.finalSubs = new(c.identity.Load().routes.removeClient(c))
 	c.broker.reportStale(c)
 	// After a protocol error, the broker waits until the client has read the -ERR.
 	c.flushAndClose(protocolErr != nil && !errors.Is(protocolErr, errPayloadNotDrained))

@@ -92,8 +92,9 @@ func (c *client) record() *monitor.Conn {
 	info := c.describe(now)
 	info.Pending, info.Unanswered = 0, 0
 	info.Stop, info.Reason = &now, string(c.reason)
-	info.ClosedSubs = c.finalSubs.subs
-	info.NumSubs = uint32(min(uint64(c.finalSubs.total), math.MaxUint32))
+	if final := c.finalSubs; final != nil {
+		info.ClosedSubs, info.NumSubs = final.subs, uint32(min(uint64(final.total), math.MaxUint32))
+	}
 	for _, text := range []*string{&info.Name, &info.Lang, &info.Version, &info.Auth.User} {
 		// Without the clone, a short text could keep a long one in memory.
 		*text = strings.Clone((*text)[:min(len(*text), maxInfoText)])

@@ -23,6 +23,7 @@ type groupRoute struct {
 	// sampledAt is the result of the method changes at the time of the samples, or 0 without samples.
 	healthy, suspect []*subscription
 	sampledAt        uint64
+	random           uint64 // the last random number of choose, or 0
 }
 
 const (
@@ -53,12 +54,14 @@ func (g *groupRoute) choose(b *Broker) *subscription {
 	if allSuspect && len(g.suspect) == 0 { // no member may receive the subject
 		return nil
 	}
-	random := rand.Uint64()
+	if g.random == 0 {
+		g.random = rand.Uint64()
+	}
 	for range quickChoices {
-		if s := g.memberAt(uint32(random >> 32)); s != nil && (allSuspect || !s.owner.suspect.Load()) && g.permits(s) {
+		g.random = g.random*6364136223846793005 + 1442695040888963407 // the next random number: faster than package rand
+		if s := g.memberAt(uint32(g.random >> 32)); s != nil && (allSuspect || !s.owner.suspect.Load()) && g.permits(s) {
 			return s
 		}
-		random = random*6364136223846793005 + 1442695040888963407 // the next random number: faster than package rand
 	}
 	if g.sampledAt != g.changes(b) { // the samples are out of date
 		g.findMembers(b)
@@ -176,6 +179,9 @@ func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *client) b
 func (p *publisher) deliverToMember(s *subscription, op *wire.Op, sender *client) bool {
 	stage := p.memberStage(s.owner)
 	stage.pingSoon = true
+	if t := stage.member; t != nil && t.sub == s && t.appendAgain(op) {
+		return true
+	}
 	return p.deliverOnce(stage, s, op, sender)
 }
 
@@ -193,5 +199,6 @@ func (p *publisher) deliverOnce(stage *stage, s *subscription, op *wire.Op, send
 	}
 	perms := s.owner.identity.Load().permissions
 	t.tracksReplies = perms != nil && perms.responses != nil
+	t.checkOnce = s.owner != p.client && !t.tracksReplies
 	return p.deliver(t, op, sender)
 }

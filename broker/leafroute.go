@@ -53,7 +53,7 @@ func destination(op *wire.Op) []byte {
 //
 // Each queue group gets the message once. A local member has priority, unless all of them are suspect.
 func (p *publisher) deliverAcrossLeaf(groups []groupRoute, peers []leafRoute, to, only []byte, op *wire.Op, sender *client) (delivered bool) {
-	served := p.servedQueues[:0]
+	served := make([]string, 0, 8) // on the stack, unless there are more groups
 	for i := range groups {
 		g := &groups[i]
 		if only != nil && !wire.HasQueue(only, g.name) {
@@ -79,7 +79,6 @@ func (p *publisher) deliverAcrossLeaf(groups []groupRoute, peers []leafRoute, to
 			delivered = true
 		}
 	}
-	p.servedQueues = served
 	return delivered
 }
 

@@ -22,12 +22,16 @@ type routeCache struct {
 	lastRoute *route
 	// hits and misses count lookups since the cache was last emptied because it was full. If most
 	// of them were misses, caching is not worth its cost, and pauses: the next uncachedLeft lookups
-	// of new subjects use uncachedMatch and uncachedRoute instead. For uncachedFactor, see
+	// of new subjects use uncached instead. For uncachedFactor, see
 	// minUncachedFactor.
 	hits, misses, uncachedLeft, uncachedFactor int
-	uncachedMatch                              match
-	uncachedRoute                              route
-	scratch                                    []byte // buffer for target.start
+	uncached                                   *uncachedRoute // nil until it is needed, so that idle clients are small
+}
+
+// uncachedRoute has the buffers of lookupUncached.
+type uncachedRoute struct {
+	match match
+	route route
 }
 
 // route has the subscribers of a published subject, and whether the publisher may publish there.
@@ -180,8 +184,7 @@ func (p *publisher) lookupAndCache(subject []byte) *route {
 	p.cache[r.subject] = r
 	for i := range r.plain {
 		t := &r.plain[i]
-		p.scratch = wire.AppendMsgStart(p.scratch[:0], subject, t.sub.sid())
-		t.start = string(p.scratch)
+		t.start = string(wire.AppendMsgStart(make([]byte, 0, 128), subject, t.sub.sid()))
 		t.checkOnce = t.sub.owner != p.client && !t.tracksReplies
 	}
 	if len(r.groups) > 0 {
@@ -245,7 +248,10 @@ func (p *publisher) emptyFullCache() {
 // lookupUncached looks up a subject without caching the route. That takes a third of the time, and
 // makes no garbage.
 func (p *publisher) lookupUncached(subject []byte) *route {
-	m, r := &p.uncachedMatch, &p.uncachedRoute
+	if p.uncached == nil {
+		p.uncached = new(uncachedRoute)
+	}
+	m, r := &p.uncached.match, &p.uncached.route
 	m.reset()
 	p.routes.match(subject, m)
 	p.resolve(r, subject, m)
@@ -260,7 +266,7 @@ func (p *publisher) lookupUncached(subject []byte) *route {
 // sent yet.
 func (p *publisher) forget() {
 	p.cache, p.lastRoute, p.stages, p.cacheBytes = nil, nil, nil, 0
-	p.uncachedMatch, p.uncachedRoute = match{}, route{}
+	p.uncached = nil
 }
 
 // targets appends a target for each subscription whose user may receive the subject.

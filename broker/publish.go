@@ -39,9 +39,8 @@ type publisher struct {
 	noSubscribers uint64
 	// fan is set while all messages of the batch have the same route, and its subscribers can share
 	// one copy, see fanOut. Otherwise it is nil.
-	fan          *fanOut
-	mapped       []byte   // buffer for a subject that subjectMappings have changed
-	servedQueues []string // buffer for deliverAcrossLeaf
+	fan    *fanOut
+	mapped []byte // buffer for a subject that subjectMappings have changed
 	// large is set if the batch has at least largeBatch bytes.
 	large bool
 	// stallLeft is how long this batch may still wait, see stall.
@@ -147,7 +146,7 @@ func (p *publisher) route(op *wire.Op) {
 // deliverRoute delivers a message to the subscribers of its route. sender is the client that has
 // published it, or nil for a message of the broker itself.
 func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *client) {
-	if r.single && r.plain[0].appendNext(op) { // the usual case
+	if r.single && (r.plain[0].appendNext(op) || r.plain[0].appendAgain(op)) { // the usual cases
 		return
 	}
 	canShare := r.fan != nil && op.Tail != nil // stageShared builds the shared copy from Tail
@@ -167,7 +166,7 @@ func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *client) {
 func (p *publisher) deliverAll(r *route, op *wire.Op, sender *client) {
 	delivered := false
 	for i := range r.plain {
-		if t := &r.plain[i]; t.appendNext(op) || p.deliver(t, op, sender) {
+		if t := &r.plain[i]; t.appendNext(op) || t.appendAgain(op) || p.deliver(t, op, sender) {
 			delivered = true
 		}
 	}
@@ -300,6 +299,23 @@ func (t *target) appendNext(op *wire.Op) bool {
 	s.buf = s.buf[:end]
 	copy(s.buf[at:], t.start)
 	copy(s.buf[tail:], op.Tail)
+	return true
+}
+
+// appendAgain is like appendNext, for a target without start or a message without Tail.
+func (t *target) appendAgain(op *wire.Op) bool {
+	s, sid := t.stage, t.sub.sid()
+	end := len(s.buf) + len(op.Subject) + len(sid) + len(op.Reply) + len(op.Content) + wire.MsgOverhead
+	if t.uncounted == 0 || !t.checkOnce || end > cap(s.buf) || end >= stageFull {
+		return false
+	}
+	t.uncounted++
+	s.delivered.addMessage(op.Content)
+	if op.Tail == nil {
+		s.buf = wire.AppendMsg(s.buf, op, sid, t.sub.owner.headers.Load())
+	} else {
+		s.buf = append(wire.AppendMsgStart(s.buf, op.Subject, sid), op.Tail...)
+	}
 	return true
 }
 

@@ -122,7 +122,7 @@ func violationOf(err error) *violation {
 // isPlainPub reports whether op is a message for which handle would only return
 // doPublish. Nearly all messages are.
 func (s *session) isPlainPub(op *wire.Op) bool {
-	return s.quiet && op.Kind == wire.Pub
+	return s.quiet && (op.Kind == wire.Pub || op.Kind == wire.HPub && s.headers)
 }
 
 // handle handles one operation. It appends the client's reply, such as PONG, to reply and
