@@ -17,6 +17,9 @@ func TestUnsubMaxIsExactWithManyPublishers(t *testing.T) {
 	rounds := testenv.Pick(60, 200, 200)
 	exact := 0
 	for round := 0; round < rounds || exact == 0; round++ { // on a busy machine, most UNSUBs come too late
+		if round == 5000 {
+			t.Fatal("every UNSUB came too late for this test")
+		}
 		b := benchBroker()
 		sub := discardClient(t, b, 1, quietConnect+"SUB a 1\r\n")
 		var all sync.WaitGroup

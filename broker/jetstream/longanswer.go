@@ -20,7 +20,7 @@ const (
 // subscribesTo reports whether the engine may have a subscription for a reply subject. It would then receive an answer
 // from answerLoop, and store it although the client may not publish to that subject.
 func (e *engine) subscribesTo(reply []byte) bool {
-	return bytes.HasPrefix(reply, []byte("$JS.")) || len(e.streamsOf(reply)) > 0
+	return e.suspended != nil || bytes.HasPrefix(reply, []byte("$JS.")) || len(e.streamsOf(reply)) > 0
 }
 
 // answerLoop sends long answers, each on a connection of its own: commitLoop uses that of the account.
