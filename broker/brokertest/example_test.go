@@ -60,13 +60,16 @@ func ExampleBroker_Missed() {
 		b := brokertest.Start(t)
 		nc := connect(b.URL(), nats.Name("app"))
 		defer nc.Close()
-		if _, err := nc.SubscribeSync("orders.>"); err != nil {
+		sub, err := nc.SubscribeSync("orders.>")
+		if err != nil {
 			t.Fatalf("%v", err)
 		}
 		b.AwaitSubscribers(t, "orders.>", 1, brokertest.By("app"))
 
 		b.Publish(t, "orders.1", []byte("one"))
-		b.AwaitIdle(t, 10*time.Millisecond)
+		if _, err := sub.NextMsg(time.Minute); err != nil {
+			t.Fatalf("%v", err)
+		}
 		b.Client("app").Crash(t) // the broker has lost this client
 		b.Publish(t, "orders.1", []byte("two"))
 		b.Publish(t, "orders.1", []byte("three"))
