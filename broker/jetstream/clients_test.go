@@ -450,6 +450,9 @@ func acknowledges(d *recorder) {
 			}
 		}
 		info, err := sub.ConsumerInfo()
+		for until := time.Now().Add(testenv.Patience); err == nil && info.NumAckPending > 0 && time.Now().Before(until); {
+			info, err = sub.ConsumerInfo() // nats-server handles acks and requests in different goroutines
+		}
 		d.record("info", err, info.Delivered.Consumer, info.Delivered.Stream, info.AckFloor.Consumer, info.AckFloor.Stream, info.NumAckPending, info.NumRedelivered, info.NumPending)
 	}
 	none, err := d.old.SubscribeSync("A.>", nats.AckNone())
