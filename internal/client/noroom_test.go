@@ -58,13 +58,17 @@ func TestNoRoom(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer cl.Close()
-				for waitFor(t, events, connection.EventRetrying).Err == nil {
+				result := infoLate // on a slow machine, attempts may fail in this way first
+				for result.isBusy() {
+					for waitFor(t, events, connection.EventRetrying).Err == nil {
+					}
+					cl.mu.Lock()
+					result = cl.plan.entries[0].lastResult
+					cl.mu.Unlock()
 				}
-				cl.mu.Lock()
-				if e := cl.plan.entries[0]; e.lastResult != noRoom {
-					t.Errorf("outcome %d", e.lastResult)
+				if result != noRoom {
+					t.Errorf("outcome %d", result)
 				}
-				cl.mu.Unlock()
 				first.Close()
 				began := time.Now()
 				waitFor(t, events, connection.EventConnected)
