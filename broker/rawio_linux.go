@@ -8,7 +8,7 @@ import (
 )
 
 // readSocket and writeSocket are syscall.Read and syscall.Write for sockets that never block. They do not inform the
-// Go scheduler. After 20 µs, it would take a long copy for a wait, and wake another thread.
+// Go scheduler, which assumes that a system call blocks when it lasts 20 µs. A large copy would then wake another thread.
 
 func readSocket(fd int, p []byte) (int, error)  { return rawTransfer(syscall.SYS_READ, fd, p) }
 func writeSocket(fd int, p []byte) (int, error) { return rawTransfer(syscall.SYS_WRITE, fd, p) }
