@@ -58,7 +58,8 @@ type Broker struct {
 	accepted  atomic.Pointer[[]*leafNode] // see leafNodes; changes under mu
 	accounts  accounts                    // the routing tables of all accounts
 
-	// clientWG counts the clients, wg the goroutines. Shutdown waits for both.
+	// clientWG counts everything that may need the poller: the clients, the acceptor, and the goroutines of leaf
+	// connections. wg counts the other goroutines. Shutdown waits for both.
 	clientWG, wg sync.WaitGroup
 	pollers      // reads from sockets, only on Linux
 	// acceptDone is closed when the broker accepts no more connections. stopped is closed when all
@@ -132,7 +133,7 @@ func Start(cfg Config) (*Broker, error) {
 		b.wg.Go(func() { b.accept(l, b.startClient) })
 	}
 	if leafListener != nil {
-		b.wg.Go(b.acceptLeafNodes)
+		b.clientWG.Go(b.acceptLeafNodes)
 		b.log.Info("listening for leaf nodes", "address", b.LeafAddr().String())
 	}
 	b.log.Info("broker listening", "url", b.URL(), "id", b.info.ServerID)

@@ -46,7 +46,7 @@
 // Accounts and leaf nodes add these exceptions:
 //
 //   - The outbox.mu of a leafConn is taken after routingTable.mu. So its peer learns of subscriptions in the
-//     order in which they begin and end.
+//     order in which they begin and end. To schedule the write, poller.mu is taken there, too.
 //   - foundAccounts.loading, leafConn.linking and trackedRequests.mu are taken before the locks of accounts
 //     and routing tables.
 //

@@ -119,7 +119,7 @@ func (b *Broker) startLeaf(remote *LeafRemote) *leaf {
 	l.remote.Store(remote)
 	l.configured, _ = remote.addresses() // the configuration was checked
 	// This goroutine ends with ctx. Shutdown and updateLeaves wait for it.
-	b.wg.Go(func() {
+	b.clientWG.Go(func() {
 		defer close(l.done)
 		l.run(ctx)
 	})

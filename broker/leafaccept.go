@@ -53,7 +53,7 @@ func (b *Broker) acceptLeafNodes() {
 			return
 		}
 		// This goroutine ends with the connection, or with b.lifetime. Shutdown waits for it.
-		b.wg.Go(func() {
+		b.clientWG.Go(func() {
 			n, err := b.admitLeafNode(conn.(*net.TCPConn))
 			if <-handshakes; err != nil {
 				b.refuseLeafNode(conn, err)
@@ -102,11 +102,21 @@ func (b *Broker) admitLeafNode(conn *net.TCPConn) (*leafNode, error) {
 	}
 	n, refusal := a.admit()
 	if refusal != nil {
-		_ = conn.SetWriteDeadline(time.Now().Add(lingerFor))
-		_, _ = a.stream.Write(wire.AppendErr(nil, refusal.text)) // the connection is closed in any case
-		return nil, refusal.cause
+		return nil, a.refuse(refusal)
 	}
+	if refusal := b.addLeafNode(n); refusal != nil {
+		defer n.conn.close() // it may have a duplicate of the socket
+		return nil, a.refuse(refusal)
+	}
+	n.sendNow(a.own.appendTo(getBuffer(minBuffer)))
 	return n, nil
+}
+
+// refuse sends an -ERR, and returns its cause.
+func (a *leafAdmission) refuse(refusal *violation) error {
+	_ = a.raw.SetWriteDeadline(time.Now().Add(lingerFor))
+	_, _ = a.stream.Write(wire.AppendErr(nil, refusal.text)) // the connection is closed in any case
+	return refusal.cause
 }
 
 // sendInfo sends the first INFO, with the TLS handshake before or after it. Then the time for the login begins.
@@ -144,7 +154,7 @@ func (a *leafAdmission) acceptTLS(t *TLS) error {
 	return nil
 }
 
-// admit reads CONNECT, checks it, and confirms it with the second INFO.
+// admit reads CONNECT and checks it.
 func (a *leafAdmission) admit() (*leafNode, *violation) {
 	connect, err := a.readConnect()
 	if err != nil {
@@ -161,12 +171,7 @@ func (a *leafAdmission) admit() (*leafNode, *violation) {
 		return nil, &violation{err.Error(), err}
 	}
 	_ = a.raw.SetDeadline(time.Time{}) // if the connection is closed, the first read fails
-	n := a.newLeafNode(connect, a.settings.identities[u])
-	if refusal := a.broker.addLeafNode(n); refusal != nil {
-		return nil, refusal
-	}
-	n.sendNow(a.own.appendTo(getBuffer(minBuffer)))
-	return n, nil
+	return a.newLeafNode(connect, a.settings.identities[u]), nil
 }
 
 func (a *leafAdmission) readConnect() (*leafConnect, error) {

@@ -21,8 +21,8 @@ type leafConn struct {
 	*client
 	*leafHandshake
 	leafTerms
-	leaf  *leaf          // nil if the peer is the leaf node
-	plain plainTransport // reads; it also writes if there is TLS or WebSocket
+	leaf      *leaf         // nil if the peer is the leaf node
+	transport leafTransport // the same as client.conn
 
 	leafInterest // guarded by routes.mu
 	// linking is held by announceLinks, so that old rules cannot replace newer ones. It is taken before routes.mu.
@@ -61,16 +61,45 @@ func newLeafConn(b *Broker, id uint64, s *leafHandshake, terms leafTerms) *leafC
 	}
 	c := blankClient(b, id, s.raw.RemoteAddr(), TypeStandard)
 	lc.client, c.isLeafConn = c, true
-	lc.plain = plainTransport{Conn: leafStream{s.stream, s.raw}, client: c}
-	if c.conn = &lc.plain; s.stream == s.raw {
-		c.conn = s.raw.transport(&lc.plain)
+	if s.stream == s.raw {
+		lc.transport = lc.polledTransport()
 	}
+	if lc.transport == nil {
+		lc.transport = &plainLeaf{plainTransport{Conn: leafStream{s.stream, s.raw}, client: c}, lc}
+	}
+	c.conn = lc.transport
 	c.identity.Store(&identity{user: lc.user, routes: lc.routes, permissions: newPermissions(&Permissions{Publish: Subjects(lc.imports)})})
 	c.prepare()
 	c.memory.limiter = nil // the memory budget is only for clients
 	c.session = session{headers: true, connected: true, quiet: true}
 	c.connectInfo.Store(&connectInfo{name: s.info.Name})
 	return lc
+}
+
+// leafTransport is the transport of a leafConn.
+type leafTransport interface {
+	transport
+	// readLoop handles the input, first that in the read buffer. It returns the first error.
+	readLoop() error
+}
+
+// plainLeaf is a leafTransport for any connection. The caller of readLoop reads from it.
+type plainLeaf struct {
+	plainTransport
+	lc *leafConn
+}
+
+func (t *plainLeaf) readLoop() error {
+	for {
+		if err := t.lc.parse(); err != nil {
+			return err
+		}
+		n, err := t.read(&t.lc.in)
+		if err != nil {
+			return err
+		}
+		t.lc.in.received(n)
+	}
 }
 
 // leafStream closes the socket directly. TLS and WebSocket would first write to it, and that can block.
@@ -94,7 +123,8 @@ func (lc *leafConn) serve(ctx context.Context) error {
 	var watcher sync.WaitGroup
 	ended := make(chan struct{})
 	watcher.Go(func() { lc.watchUntil(ended) }) // ends, and is waited for, a few lines below
-	err := lc.readLoop()
+	lc.in.received(copy(lc.in.space(max(len(lc.unread), minBuffer)), lc.unread))
+	err := lc.transport.readLoop()
 	close(ended)
 	watcher.Wait()
 
@@ -127,38 +157,23 @@ func (lc *leafConn) logAttrs() []any {
 	return []any{"account", lc.routes.account, "hub", lc.addr.url.Host, "name", name}
 }
 
-func (lc *leafConn) readLoop() error {
-	lc.in.received(copy(lc.in.space(max(len(lc.unread), minBuffer)), lc.unread))
-	for {
-		if err := lc.parse(); err != nil {
-			lc.setReason(protocolError)
-			return err
-		}
-		n, err := lc.plain.read(&lc.in)
-		if err != nil {
-			return err
-		}
-		lc.in.received(n)
-	}
-}
-
 // parse handles the complete operations in the read buffer, a batch, like client.parse.
 func (lc *leafConn) parse() error {
 	var op wire.Op
 	lc.publish.stallLeft = maxPublisherStall
 	for parsed := 0; ; {
 		n, err := lc.leafParser.Next(lc.in.buf[parsed:], &op)
-		if err != nil {
-			return err
-		}
-		if n == 0 {
+		if err == nil && n == 0 {
 			lc.in.consumed(parsed)
 			lc.publish.dropStale()
 			lc.publish.flush()
 			return nil
 		}
-		parsed += n
-		if err := lc.handleOp(&op); err != nil {
+		if parsed += n; err == nil {
+			err = lc.handleOp(&op)
+		}
+		if err != nil {
+			lc.setReason(protocolError)
 			return err
 		}
 	}

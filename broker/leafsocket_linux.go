@@ -1,8 +1,8 @@
 package broker
 
 import (
+	"cmp"
 	"net"
-	"os"
 	"syscall"
 	"unsafe"
 )
@@ -16,51 +16,86 @@ func limitUnsent(conn *net.TCPConn) {
 
 // unacknowledged returns the number of written bytes that the peer's TCP has not acknowledged (SIOCOUTQ in
 // tcp(7)). It returns 0 if the kernel does not report it.
-func unacknowledged(conn *net.TCPConn) int64 {
+func (lc *leafConn) unacknowledged() int64 {
 	var n int32
-	if raw, err := conn.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) {
-			_, _, _ = syscall.Syscall(syscall.SYS_IOCTL, fd, syscall.TIOCOUTQ, uintptr(unsafe.Pointer(&n)))
-		})
+	query := func(fd uintptr) {
+		_, _, _ = syscall.Syscall(syscall.SYS_IOCTL, fd, syscall.TIOCOUTQ, uintptr(unsafe.Pointer(&n)))
+	}
+	if s := lc.socket; s == nil {
+		if raw, err := lc.raw.tcp.SyscallConn(); err == nil {
+			_ = raw.Control(query)
+		}
+	} else if s.acquire() {
+		query(uintptr(s.fd))
+		s.release()
 	}
 	return int64(n)
 }
 
-// directTransport is the transport of a leafConn without TLS and WebSocket. Publishers write to its socket
-// themselves, as to that of a client. A goroutine writes only while the socket is full.
-type directTransport struct {
-	*plainTransport
-	socket *leafSocket
-	raw    syscall.RawConn
+// polledLeaf is the transport of a leafConn without TLS and WebSocket. The poller watches its socket, like that of
+// a client. A goroutine of its own would have to be woken for each PONG, and each time that the socket is full.
+type polledLeaf struct {
+	*socket
+	lc    *leafConn
+	ended chan error // gets the error that ends the reading
 }
 
-// transport returns the transport for writing to s itself.
-func (s *leafSocket) transport(plain *plainTransport) transport {
-	raw, err := s.tcp.SyscallConn()
-	if err != nil {
-		return plain
+// polledTransport returns a transport with a duplicate of the connection's socket. It returns nil if there is
+// no poller or no free descriptor.
+func (lc *leafConn) polledTransport() leafTransport {
+	p := lc.broker.sharedPoller()
+	if p == nil {
+		return nil
 	}
-	return &directTransport{plain, s, raw}
-}
-
-func (t *directTransport) tryWrite(p []byte) (int, error) { return t.writeOnce(p, false) }
-
-// callWritable starts a goroutine, like that of plainTransport.
-func (t *directTransport) callWritable(bool) {
-	t.client.broker.wg.Go(func() {
-		t.client.out.resumeWriting(func(p []byte) (int, error) { return t.writeOnce(p, true) })
-	})
-}
-
-// writeOnce writes as much of p as the socket takes. If wait is set, it waits until that is at least a byte.
-func (t *directTransport) writeOnce(p []byte, wait bool) (n int, err error) {
-	var errno error
-	err = t.raw.Write(func(fd uintptr) (done bool) {
-		n, errno = retryEINTR(writeSocket, int(fd), p)
-		return errno != syscall.EAGAIN || !wait
-	})
-	if t.socket.written.Add(int64(n)); err == nil && errno != syscall.EAGAIN {
-		err = os.NewSyscallError("write", errno)
+	fd, ok := dupSocket(lc.raw.tcp)
+	if !ok {
+		return nil
 	}
+	lc.socket = &socket{fd: fd, poller: p, task: &lc.task, client: lc.client}
+	t := &polledLeaf{lc.socket, lc, make(chan error, 1)}
+	lc.task = task{handler: t, queued: true} // queued prevents worker turns until poller.start
+	return t
+}
+
+func (t *polledLeaf) readLoop() error {
+	_ = t.lc.raw.Close() // the duplicate stays open
+	t.lc.wakeUp()        // the read buffer may have input
+	t.lc.startPolling()
+	return <-t.ended
+}
+
+func (t *polledLeaf) tryWrite(p []byte) (int, error) {
+	n, err := t.writeRaw(p)
+	t.lc.raw.written.Add(int64(n))
 	return n, err
+}
+
+// turn is like socket.turn.
+func (t *polledLeaf) turn(events uint32) (left uint32) {
+	lc := t.lc
+	if events&syscall.EPOLLOUT != 0 {
+		lc.out.onWritable()
+	}
+	if events &^= syscall.EPOLLOUT; events == 0 {
+		return 0
+	}
+	if t.readEnded {
+		return t.drainSome()
+	}
+	n, readErr := t.tryRead(&lc.in)
+	if n > 0 {
+		lc.raw.markRead()
+		lc.in.received(n)
+	}
+	lc.publish.large = n >= largeBatch
+	if err := cmp.Or(lc.parse(), readErr); err != nil {
+		t.readEnded = true
+		t.ended <- err
+		return 0
+	}
+	lc.in.shrink()
+	if n == 0 {
+		return 0
+	}
+	return t.eventsLeft(events)
 }

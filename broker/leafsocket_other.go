@@ -11,7 +11,7 @@ func limitUnsent(conn *net.TCPConn) {
 }
 
 // unacknowledged returns 0, because only Linux reports the bytes that the peer's TCP has not acknowledged.
-func unacknowledged(*net.TCPConn) int64 { return 0 }
+func (lc *leafConn) unacknowledged() int64 { return 0 }
 
-// transport returns the transport for writing to s itself.
-func (s *leafSocket) transport(plain *plainTransport) transport { return plain }
+// polledTransport returns nil, because the poller needs Linux.
+func (lc *leafConn) polledTransport() leafTransport { return nil }

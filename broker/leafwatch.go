@@ -27,10 +27,12 @@ func newLeafSocket(conn *net.TCPConn) *leafSocket {
 func (s *leafSocket) Read(b []byte) (int, error) {
 	n, err := s.Conn.Read(b)
 	if n > 0 {
-		s.lastRead.Store(int64(time.Since(s.opened)))
+		s.markRead()
 	}
 	return n, err
 }
+
+func (s *leafSocket) markRead() { s.lastRead.Store(int64(time.Since(s.opened))) }
 
 func (s *leafSocket) lastReadTime() time.Time { return s.opened.Add(time.Duration(s.lastRead.Load())) }
 
@@ -98,7 +100,7 @@ func (lc *leafConn) watchUntil(ended <-chan struct{}) {
 		first, written := lc.out.firstBytes(), s.written.Load()
 		action, next := check.step(time.Now(), leafActivity{
 			lastRead: s.lastReadTime(),
-			acked:    written - unacknowledged(s.tcp),
+			acked:    written - lc.unacknowledged(),
 			queued:   written + int64(first),
 		})
 		switch action {

@@ -101,7 +101,7 @@ func (o *outbox) sendLocked(b []byte) (congested bool) {
 		return false
 	}
 	o.push(b)
-	return o.queuedLocked(o.conn.tryWrite)
+	return o.queuedLocked(o.writeNow)
 }
 
 // sendLater is like send, but the caller never writes to the connection. So it may hold a lock.
@@ -109,7 +109,7 @@ func (o *outbox) sendLater(b []byte) {
 	o.mu.Lock()
 	if o.prepareLocked(b) {
 		o.push(b)
-		o.queuedLocked(func([]byte) (int, error) { return 0, nil })
+		o.queuedLocked(o.writeLater)
 	}
 }
 
@@ -124,7 +124,7 @@ func (o *outbox) sendFirst(b []byte) {
 	o.pending += len(b)
 	o.queuedCap += cap(b)
 	o.queue = slices.Insert(o.queue, min(1, len(o.queue)), b)
-	o.queuedLocked(o.conn.tryWrite)
+	o.queuedLocked(o.writeNow)
 }
 
 // firstBytes returns the number of unwritten bytes that sendFirst does not overtake.
@@ -156,7 +156,7 @@ func (o *outbox) prepareLocked(b []byte) bool {
 
 // queuedLocked is called after output was queued. It calls write, unless another goroutine
 // is writing, and unlocks mu.
-func (o *outbox) queuedLocked(write func([]byte) (int, error)) (congested bool) {
+func (o *outbox) queuedLocked(write func()) (congested bool) {
 	if o.pending > o.limit {
 		o.discardLocked()
 		o.mu.Unlock()
@@ -172,7 +172,7 @@ func (o *outbox) queuedLocked(write func([]byte) (int, error)) (congested bool) 
 	}
 	o.writing = true
 	o.mu.Unlock()
-	o.writeBy(write)
+	write()
 	return false
 }
 

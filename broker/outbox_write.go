@@ -7,6 +7,13 @@ import "time"
 // writeNow writes the queued output without waiting. The caller must have set writing.
 func (o *outbox) writeNow() { o.writeBy(o.conn.tryWrite) }
 
+// writeLater is like writeNow, but another goroutine writes.
+func (o *outbox) writeLater() {
+	if !o.park(true) { // the outbox is closed, so nothing is written
+		o.writeNow()
+	}
+}
+
 // writeBy calls write for one queued buffer after the other, until the queue is empty or
 // the connection takes no more. After writesPerTurn buffers it parks the outbox for a
 // moment, so that other clients get a turn.

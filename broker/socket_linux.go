@@ -276,6 +276,11 @@ func (s *socket) turn(events uint32) (left uint32) {
 		return s.endReading(broken)
 	}
 	c.in.shrink() // so that other clients can use the buffer
+	return s.eventsLeft(events)
+}
+
+// eventsLeft returns the events for the turn after one that has read data, or 0 if no turn is needed.
+func (s *socket) eventsLeft(events uint32) uint32 {
 	if s.full || events&endEvents != 0 {
 		// There is more data, or the next read returns the end of the input.
 		return events | syscall.EPOLLIN
