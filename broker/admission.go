@@ -1,0 +1,141 @@
+package broker
+
+import (
+	"errors"
+	"net"
+	"time"
+
+	"vigil/broker/internal/monitor"
+	"vigil/internal/wire"
+)
+
+// This file accepts connections, and adds and removes their clients.
+
+// If accept fails, the process may have no free file descriptors, and the next attempt would fail
+// at once, too. So the broker waits before it tries again: for acceptRetryFirst, and twice as long
+// after each further failure, up to acceptRetryLast.
+const (
+	acceptRetryFirst = 5 * time.Millisecond
+	acceptRetryLast  = time.Second
+)
+
+// accept accepts connections on a listener that the poller does not watch, and passes them to start.
+// It returns when the listener is closed. Shutdown waits for it.
+func (b *Broker) accept(l net.Listener, start func(net.Conn)) {
+	retry := acceptRetryFirst
+	for {
+		conn, err := l.Accept()
+		if err == nil {
+			retry = acceptRetryFirst
+			start(conn)
+			continue
+		}
+		if errors.Is(err, net.ErrClosed) || b.lameDuck.Load() || b.isClosing() {
+			return
+		}
+		b.log.Warn("accept failed", "error", err, "retry", retry)
+		select {
+		case <-time.After(retry):
+		case <-b.liveness.done:
+			return
+		}
+		retry = min(2*retry, acceptRetryLast)
+	}
+}
+
+func (b *Broker) startClient(conn net.Conn) {
+	b.startOrReject(newClient(b, b.lastID.Add(1), conn, TypeStandard))
+}
+
+// startOrReject starts a new client. If the broker already has MaxConnections clients, the new one
+// gets an -ERR, and its connection is closed. If admit returns false, the connection is closed
+// without an -ERR.
+func (b *Broker) startOrReject(c *client) {
+	if !b.admit(c) {
+		_ = c.conn.close()
+		return
+	}
+	c.start()
+}
+
+// admit adds c to the clients of the broker. If MaxConnections is reached, it marks c as rejected.
+// It returns false if there are already maxRejects rejected clients, or if the broker is stopping.
+func (b *Broker) admit(c *client) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.closing || b.lameDuck.Load() {
+		return false
+	}
+	if len(b.clients)-b.rejects >= b.cfg().MaxConnections {
+		if b.rejects >= maxRejects {
+			return false
+		}
+		c.rejected = true
+		b.rejects++
+	}
+	b.clients[c.id] = c
+	b.clientWG.Add(1) // under the lock: Shutdown sets closing before it waits
+	return true
+}
+
+// remove removes a client whose connection has ended, and adds the connection to the history of
+// closed connections.
+func (b *Broker) remove(c *client) {
+	record := c.record()
+	describe := func() *monitor.Conn { return record }
+	if c.connectEventSent {
+		b.publishClientEvent("$SYS.ACCOUNT."+record.Auth.Account+".DISCONNECT", describe)
+	} else if c.reason == unauthorized {
+		b.publishClientEvent("$SYS.SERVER."+b.info.ServerID+".CLIENT.AUTH.ERR", describe)
+	}
+	b.mu.Lock()
+	delete(b.clients, c.id)
+	b.uncountConnLocked(c)
+	if c.rejected {
+		b.rejects--
+	}
+	b.closed.add(record, c.traffic())
+	b.signalAllClosedLocked()
+	b.mu.Unlock()
+	b.clientWG.Done()
+}
+
+// maxRejects is how many rejected clients may be connected at a time. Each of them keeps a file
+// descriptor until it has read its -ERR. Above the limit, the broker closes new connections without
+// an -ERR.
+const maxRejects = 256
+
+// start starts to serve the client. If this needs a goroutine, the goroutine ends with the
+// connection, and Shutdown waits for it.
+func (c *client) start() {
+	plain, isPlain := c.conn.(*plainTransport)
+	switch {
+	case c.rejected:
+		c.broker.wg.Go(c.sendRejection)
+	case isPlain: // the poller cannot read from this connection
+		secured, _ := plain.Conn.(*securableConn)
+		// For a client that may use TLS, openTLS sends INFO, perhaps only after the handshake.
+		if secured == nil {
+			c.begin()
+		}
+		c.broker.wg.Go(func() {
+			if secured != nil && !c.openTLS(secured) {
+				c.cleanUp(nil)
+				return
+			}
+			c.readLoop(plain)
+		})
+	case !c.startPolledTLS(): // the client cannot use TLS
+		c.begin()
+	}
+	c.startPolling() // does nothing for a plainTransport
+}
+
+// sendRejection sends an -ERR to a rejected client, and closes its connection.
+func (c *client) sendRejection() {
+	c.setReason(tooManyClients)
+	b := wire.AppendInfo(getBuffer(minBuffer), c.broker.infoFor(c))
+	c.sendNow(wire.AppendErr(b, textMaxConnections))
+	c.flushAndClose(true)
+	c.broker.remove(c)
+}
