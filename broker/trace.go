@@ -25,8 +25,13 @@ const (
 // isTraced reports whether the header block may have one of the headers for tracing.
 func isTraced(header []byte) bool {
 	// bytes.Contains would take a fifth of the time for a message.
-	for i := 0; i >= 0 && i < len(header); i = bytes.IndexByte(header, 'N') {
-		if header = header[i+1:]; bytes.HasPrefix(header, []byte("ats-Trace-")) {
+	for len(header) > 0 {
+		header = header[1:] // skips the N of NATS/1.0, or the last one that was found
+		i := bytes.IndexByte(header, 'N')
+		if i < 0 {
+			break
+		}
+		if header = header[i:]; bytes.HasPrefix(header, []byte("Nats-Trace-")) {
 			return true
 		}
 	}

@@ -18,8 +18,8 @@ type duplicates struct {
 	// numbered, and order starts with the number first.
 	order blockList[receivedID]
 	first int
-	// seqs has the number of the latest element of order for each ID.
-	seqs map[string]int
+	// numbers has the number of the latest element of order for each ID.
+	numbers map[string]int
 	// expiredBefore is the highest argument of forget. order may still have earlier IDs.
 	expiredBefore int64
 	idBytes       int // total length of all IDs
@@ -44,7 +44,7 @@ const duplicatesName = "*"
 // a stream in memory, whose IDs are not stored. clockOffset is the wall clock minus the monotonic
 // clock.
 func newDuplicates(st *store.Stream, volatile bool, now, clockOffset int64) *duplicates {
-	d := &duplicates{seqs: make(map[string]int), expiredBefore: math.MinInt64, stream: st}
+	d := &duplicates{numbers: make(map[string]int), expiredBefore: math.MinInt64, stream: st}
 	if volatile {
 		return d
 	}
@@ -96,7 +96,7 @@ func (d *duplicates) freeze() store.Frozen {
 
 // seqOf returns the sequence of the message with an ID, or 0 if the ID is unknown or has expired.
 func (d *duplicates) seqOf(id string) uint64 {
-	if number, ok := d.seqs[id]; ok {
+	if number, ok := d.numbers[id]; ok {
 		if s := d.order.at(number - d.first); s.received >= d.expiredBefore {
 			return s.seq
 		}
@@ -135,7 +135,7 @@ func (d *duplicates) memory() int { return d.idBytes + idMemory*d.order.len() }
 // remember does the same as add, but does not change the store.
 func (d *duplicates) remember(r receivedID) {
 	if d.seqOf(r.id) < r.seq { // of two messages with the same ID, newDuplicates can add the older one last
-		d.seqs[r.id] = d.first + d.order.len()
+		d.numbers[r.id] = d.first + d.order.len()
 	}
 	d.order.push(r)
 	d.idBytes += len(r.id)
@@ -158,12 +158,12 @@ const forgetStep = 500
 func (d *duplicates) forget(before int64) {
 	d.expiredBefore = max(d.expiredBefore, before)
 	if n := d.order.len(); n > forgetStep && d.order.at(n-1).received < d.expiredBefore {
-		d.seqs, d.order, d.idBytes = make(map[string]int), blockList[receivedID]{}, 0
+		d.numbers, d.order, d.idBytes = make(map[string]int), blockList[receivedID]{}, 0
 	}
 	for end := d.first + min(d.order.len(), forgetStep); d.first < end && d.order.at(0).received < d.expiredBefore; d.first++ {
 		id := d.order.at(0).id
-		if d.seqs[id] == d.first { // no later message has the same ID
-			delete(d.seqs, id)
+		if d.numbers[id] == d.first { // no later message has the same ID
+			delete(d.numbers, id)
 		}
 		d.idBytes -= len(id)
 		d.order.dropFirst()

@@ -46,8 +46,8 @@ func TestMessageIDsAfterClockWasSetBack(t *testing.T) {
 		before int64
 		ids    int
 	}{{hour, 3}, {hour + 1, 2}, {hour + second + 1, 1}, {hour + 10*second, 1}, {hour + 10*second + 1, 0}} {
-		if d.forget(step.before); len(d.seqs) != step.ids {
-			t.Errorf("without IDs from before %v: %v, want %d", time.Duration(step.before), d.seqs, step.ids)
+		if d.forget(step.before); len(d.numbers) != step.ids {
+			t.Errorf("without IDs from before %v: %v, want %d", time.Duration(step.before), d.numbers, step.ids)
 		}
 	}
 	if d.idBytes != 0 {

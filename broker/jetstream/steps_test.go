@@ -154,15 +154,15 @@ func TestManyMessageIDsExpire(t *testing.T) {
 		d.add(fmt.Sprint(i), uint64(i+1), int64(i), int64(time.Hour), true)
 	}
 	want, frozen := d.state(), d.freeze()
-	if d.forget(n - 1); len(d.seqs) != n-forgetStep || d.seqOf(fmt.Sprint(n-2)) != 0 || d.seqOf(fmt.Sprint(n-1)) != n {
-		t.Errorf("%d IDs; the last two have the messages %d and %d", len(d.seqs), d.seqOf(fmt.Sprint(n-2)), d.seqOf(fmt.Sprint(n-1)))
+	if d.forget(n - 1); len(d.numbers) != n-forgetStep || d.seqOf(fmt.Sprint(n-2)) != 0 || d.seqOf(fmt.Sprint(n-1)) != n {
+		t.Errorf("%d IDs; the last two have the messages %d and %d", len(d.numbers), d.seqOf(fmt.Sprint(n-2)), d.seqOf(fmt.Sprint(n-1)))
 	}
 	d.add(fmt.Sprint(n-2), n+1, n, int64(time.Hour), true)
 	for range 4 {
 		d.forget(n - 1)
 	}
-	if len(d.seqs) != 2 || d.seqOf(fmt.Sprint(n-2)) != n+1 {
-		t.Errorf("the IDs are %v, want two", d.seqs)
+	if len(d.numbers) != 2 || d.seqOf(fmt.Sprint(n-2)) != n+1 {
+		t.Errorf("the IDs are %v, want two", d.numbers)
 	}
 	if !slices.Equal(frozen.State(), want) {
 		t.Error("the frozen state has changed")
