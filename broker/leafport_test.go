@@ -297,6 +297,34 @@ func TestLeafPortLimitsHandshakes(t *testing.T) {
 	check(t, hub.Shutdown(t.Context()))
 }
 
+// A leaf node above the limit gets an -ERR, and its connection is closed. The next one gets a place that is free again.
+func TestLeafPortLimitsLeafNodes(t *testing.T) {
+	testenv.NeedAll(t)
+	hub, log := startLeaf(t, hubConfig(t, "", ""))
+	dial := func(n int) (*rawClient, string) {
+		return dialLeafPort(t, hub.LeafAddr().String(), fmt.Sprintf(`"name":"n%d"`, n))
+	}
+	var nodes []*rawClient
+	for n := range 1024 {
+		c, answer := dial(n)
+		if nodes = append(nodes, c); !strings.HasPrefix(answer, "INFO") {
+			t.Fatalf("leaf node %d gets %s", n, answer)
+		}
+	}
+	refused, answer := dial(1024)
+	if _, err := refused.line(); !strings.Contains(answer, "maximum connections exceeded") || err != io.EOF {
+		t.Errorf("got %s and then %v; want an -ERR and EOF", answer, err)
+	}
+	_ = nodes[0].conn.Close()
+	log.await(t, "lost a leaf node", 1)
+	if !poll(func() bool { _, answer := dial(1024); return strings.HasPrefix(answer, "INFO") }) {
+		t.Error("the broker still refuses leaf nodes")
+	}
+	for _, c := range nodes {
+		_ = c.conn.Close()
+	}
+}
+
 // Each side mirrors a stream of the other.
 func TestLeafPortStreams(t *testing.T) {
 	testenv.NeedAll(t)
