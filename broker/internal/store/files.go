@@ -205,8 +205,35 @@ func syncInPieces(fs FS, name string) error {
 	return errors.Join(flush(f), f.Sync(), f.Close())
 }
 
-// replace replaces the content of a file with p, atomically. The caller must sync the directory.
-func replace(fs FS, name string, p []byte) error {
+// syncPiece is the number of bytes that a checkpoint syncs at a time. The sync of a commit may have to wait for them.
+const syncPiece = 512 << 10
+
+// writeInPieces writes the parts to the start of a file, and syncs each piece.
+func writeInPieces(f File, parts [][]byte) error {
+	var piece []byte
+	var offset int64
+	write := func() error {
+		if _, err := f.WriteAt(piece, offset); err != nil {
+			return err
+		}
+		offset, piece = offset+int64(len(piece)), piece[:0]
+		return f.Sync()
+	}
+	for _, part := range parts {
+		for len(piece)+len(part) > syncPiece {
+			n := syncPiece - len(piece)
+			piece, part = append(piece, part[:n]...), part[n:]
+			if err := write(); err != nil {
+				return err
+			}
+		}
+		piece = append(piece, part...)
+	}
+	return write()
+}
+
+// replace replaces the content of a file with the parts, atomically. The caller must sync the directory.
+func replace(fs FS, name string, parts [][]byte) error {
 	newName := name + ".new"
 	// After a power loss during the rename below, both names can refer to the same file. So the
 	// file must not be overwritten, only removed.
@@ -217,11 +244,7 @@ func replace(fs FS, name string, p []byte) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteAt(p, 0)
-	if err == nil {
-		err = errors.Join(flush(f), f.Sync())
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
+	if err := errors.Join(writeInPieces(f, parts), f.Close()); err != nil {
 		return err
 	}
 	return fs.Rename(newName, name)

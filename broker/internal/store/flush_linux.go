@@ -1,28 +1,32 @@
-//go:build !arm
-
 package store
 
-import "syscall"
+import (
+	"os"
+	"syscall"
+	"unsafe"
+)
 
-// flushPiece is the number of bytes that flush passes to the disk at a time.
-const flushPiece = 512 << 10
-
-// flush writes a file's data to the disk, piece by piece, so that the next Sync has little to do.
-// Sync alone would queue the whole file at the disk, and the sync of a commit would wait for all of
-// it.
+// flush syncs a file piece by piece, so that the next Sync has little to do. Sync alone would queue the whole file at
+// the disk, and the sync of a commit would wait for all of it.
+//
+// Only msync syncs a part of a file. sync_file_range would leave the pieces in the disk's cache, which the next commit
+// would then have to flush.
 func flush(file File) error {
 	f, ok := file.(systemFile)
 	if !ok {
 		return nil
 	}
-	const writeAndWait = 1 | 2 | 4 // SYNC_FILE_RANGE_WAIT_BEFORE, _WRITE and _WAIT_AFTER
 	size, err := f.Size()
-	for offset := int64(0); offset < size && err == nil; offset += flushPiece {
-		err = syscall.SyncFileRange(int(f.Fd()), offset, flushPiece, writeAndWait)
+	for offset := int64(0); offset+syncPiece < size && err == nil; offset += syncPiece {
+		piece, mapErr := syscall.Mmap(int(f.Fd()), offset, syncPiece, syscall.PROT_READ, syscall.MAP_SHARED)
+		if mapErr != nil { // Sync does the work
+			break
+		}
+		// The caller must get this error: Linux reports a failed write only once, so Sync would succeed.
+		if _, _, errno := syscall.Syscall(syscall.SYS_MSYNC, uintptr(unsafe.Pointer(&piece[0])), syncPiece, syscall.MS_SYNC); errno != 0 {
+			err = os.NewSyscallError("msync", errno)
+		}
+		_ = syscall.Munmap(piece) // cannot fail for a mapped piece
 	}
-	switch err {
-	case syscall.ENOSYS, syscall.EPERM, syscall.EOPNOTSUPP, syscall.EINVAL, syscall.EINTR: // Sync does the work
-		return nil
-	}
-	return err // Linux reports a failed write only once, so Sync would succeed
+	return err
 }

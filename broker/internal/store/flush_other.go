@@ -1,6 +1,6 @@
-//go:build !linux || arm
+//go:build !linux
 
 package store
 
-// flush does nothing: package syscall cannot write a part of a file to the disk on this system.
+// flush does nothing on this system: Sync writes the whole file at once.
 func flush(File) error { return nil }

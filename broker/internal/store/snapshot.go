@@ -74,9 +74,9 @@ func (s *stateSnapshot) findLastMessages() {
 	}
 }
 
-// content returns the content of the state file. Encode all blocks and call complete first.
+// content returns the parts of the state file. Encode all blocks and call complete first.
 // Any goroutine may call it.
-func (s *stateSnapshot) content() []byte {
+func (s *stateSnapshot) content() [][]byte {
 	e := &encoder{s.head}
 	for _, seg := range s.reader.segments {
 		seg.encode(e)
@@ -161,6 +161,11 @@ func (b *blockSnapshot) copyIfUnknown() bool {
 }
 
 func (b *blockSnapshot) encodeSubjects() {
+	size := 0
+	for i := range b.infos {
+		size += len(b.infos[i].name) + 6 // the usual length of the numbers
+	}
+	b.subjects.b, b.extents.b = make([]byte, 0, size), make([]byte, 0, 4*len(b.infos))
 	for _, info := range b.infos {
 		b.subjects.string(info.name)
 		b.subjects.uvarint(info.last)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 )
 
@@ -13,7 +14,7 @@ func contentOf(s stateSnapshot) []byte {
 	for _, block := range s.blocks {
 		block.encode()
 	}
-	return s.content()
+	return slices.Concat(s.content()...)
 }
 
 // A snapshot does not see the changes that the stream makes before the snapshot is encoded.

@@ -177,17 +177,15 @@ var (
 // it when a stream stores TTLs or schedules, which these programs would not apply.
 func (st *Stream) RequireVersion3() { st.store.version = max(st.store.version, version3) }
 
-// encodeFile returns the content of a state or key file: the version line, the parts of body and a checksum.
-func encodeFile(version string, body ...[]byte) []byte {
-	size := len(version) + 4
-	for _, part := range body {
-		size += len(part)
+// encodeFile returns the content of a state or key file, in parts: the version line, those of body and a checksum.
+// It does not join them, because a state can have many megabytes.
+func encodeFile(version string, body ...[]byte) [][]byte {
+	parts := append([][]byte{[]byte(version)}, body...)
+	var sum uint32
+	for _, part := range parts {
+		sum = checksum(sum).sum(part)
 	}
-	b := append(make([]byte, 0, size), version...)
-	for _, part := range body {
-		b = append(b, part...)
-	}
-	return binary.LittleEndian.AppendUint32(b, checksum(0).sum(b))
+	return append(parts, binary.LittleEndian.AppendUint32(nil, sum))
 }
 
 // decodeFile checks the content of a state or key file, and returns its version and its body.

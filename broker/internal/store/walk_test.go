@@ -155,7 +155,7 @@ func TestCheckpointFindsLastMessages(t *testing.T) {
 			if err := snapshot.complete(); err != nil {
 				t.Fatal(err)
 			}
-			if err := saved.decode(snapshot.content()); err != nil {
+			if err := saved.decode(slices.Concat(snapshot.content()...)); err != nil {
 				t.Fatal(err)
 			}
 			for name, s := range saved.Subjects(nil) {
