@@ -69,8 +69,12 @@ const maxJobChanges = 128 << 10
 // jobsMayCollect reports whether the changes of jobs can wait for a later commit, because no output depends on them.
 // With a commit after each step, an ack would always wait for two syncs: the one in progress, and its own.
 func (s *session) jobsMayCollect() bool {
-	hasJob := func(c *accountConn) bool { return len(c.engine.jobs) > 0 && !c.engine.stopping }
-	return slices.ContainsFunc(s.conns, hasJob) && s.outputSize() == 0 && s.shared.disk.StagedBytes() < maxJobChanges
+	return s.hasJobs() && s.outputSize() == 0 && s.shared.disk.StagedBytes() < maxJobChanges
+}
+
+// hasJobs reports whether an engine has long work to do.
+func (s *session) hasJobs() bool {
+	return slices.ContainsFunc(s.conns, func(c *accountConn) bool { return len(c.engine.jobs) > 0 && !c.engine.stopping })
 }
 
 // startCommit sends the collected changes and output to commitLoop. Changes that are not urgent can

@@ -138,6 +138,10 @@ func (s *session) run() (err error) {
 		if err := s.reopen(now); err != nil {
 			return err
 		}
+		if !s.committing && s.hasJobs() && s.outputSize() > 0 { // acks must not wait for the next step of a job
+			s.startCommit(now)
+			runtime.Gosched() // commitLoop may need this CPU
+		}
 		next, allFlushed := int64(math.MaxInt64), true
 		for _, c := range s.conns {
 			c.engine.setTime(now)
