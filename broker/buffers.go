@@ -45,7 +45,7 @@ type pooled struct{ buffer []byte }
 func getBuffer(size int) []byte {
 	class := bufferClass(size)
 	if class >= len(bufferPools) {
-		return make([]byte, 0, size)
+		return newLargeBuffer(size)
 	}
 	p, ok := bufferPools[class].Get().(*pooled)
 	if !ok {
@@ -55,6 +55,16 @@ func getBuffer(size int) []byte {
 	p.buffer = nil
 	emptyPooled.Put(p)
 	return b
+}
+
+// newLargeBuffer returns an empty buffer whose memory is mapped. The Go runtime cannot interrupt a copy, so a garbage
+// collection stops all goroutines until it ends. With a page fault for every 4 KiB, that would take ten times as long.
+func newLargeBuffer(size int) []byte {
+	b := make([]byte, size)
+	for i := 0; i < size; i += 4 << 10 {
+		b[i] = 1
+	}
+	return b[:0]
 }
 
 // putBuffer returns a buffer to its pool. The caller must not use the buffer afterwards.
