@@ -21,7 +21,7 @@ import (
 // 2 KiB of other memory, even for idle clients. Also, while all CPUs are busy, the Go runtime
 // checks for received data only every 10 ms.
 //
-// At most GOMAXPROCS workers are active. One of them at a time calls epoll_wait, and
+// At most one worker for each CPU is active. One of them at a time calls epoll_wait, and
 // blocks there if no task is ready. A worker that must wait for something else calls
 // runBlocking, and another worker takes its place.
 type poller struct {
@@ -29,7 +29,7 @@ type poller struct {
 	epoll int // descriptor
 	// wake is a pipe. Closing its write end makes every epoll_wait return.
 	wake      [2]int
-	maxActive int          // GOMAXPROCS
+	maxActive int          // the number of CPUs that the process may use
 	spawn     func(func()) // starts a goroutine
 
 	// events belongs to the worker that calls epoll_wait.
@@ -83,7 +83,7 @@ const (
 
 // newPoller starts a poller. spawn starts its goroutines.
 func newPoller(spawn func(func())) (*poller, error) {
-	p := &poller{maxActive: runtime.GOMAXPROCS(0), spawn: spawn}
+	p := &poller{maxActive: min(runtime.GOMAXPROCS(0), runtime.NumCPU()), spawn: spawn}
 	p.idle.L = &p.mu
 	var err error
 	if p.epoll, err = syscall.EpollCreate1(syscall.EPOLL_CLOEXEC); err != nil {

@@ -183,6 +183,7 @@ func (s *service) start() error {
 	if s.config.streams != nil {
 		streams := *s.config.streams
 		streams.Logger = s.log.streamLog()
+		jetstream.RaiseMaxProcs()
 		s.streams = jetstream.NewFor(streams, s.config.streamAccounts())
 		cfg.Participants = append(cfg.Participants, s.streams)
 	}

@@ -189,6 +189,7 @@ func serveVigil(host string, port int, secure *tls.Config, o ServeOptions) (url 
 		cfg.Users = []broker.User{{Name: loginUser, Proof: broker.Password(loginPassword)}}
 	}
 	if o.Store != "" {
+		streams.RaiseMaxProcs()
 		cfg.Participants = []broker.Participant{streams.New(streams.Config{Dir: o.Store})}
 	}
 	if o.WebSocket {

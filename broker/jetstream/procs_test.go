@@ -1,0 +1,22 @@
+package jetstream_test
+
+import (
+	"runtime"
+	"testing"
+
+	"vigil/broker/jetstream"
+)
+
+func TestRaiseMaxProcs(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(0))
+	for _, c := range []struct {
+		env          string
+		before, want int
+	}{{"", 1, 3}, {"", 2, 3}, {"", 4, 4}, {"2", 2, 2}} {
+		t.Setenv("GOMAXPROCS", c.env)
+		runtime.GOMAXPROCS(c.before)
+		if jetstream.RaiseMaxProcs(); runtime.GOMAXPROCS(0) != c.want {
+			t.Errorf("%+v: got %d", c, runtime.GOMAXPROCS(0))
+		}
+	}
+}
