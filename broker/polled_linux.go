@@ -149,6 +149,13 @@ func (c *client) keepPolling() {
 	}
 }
 
+// beginLargeBatch must be called in a client's worker turn before much input is delivered, see poller.beginLargeBatch.
+func (c *client) beginLargeBatch() {
+	if s := c.socket; s != nil && !s.readEnded {
+		s.poller.beginLargeBatch()
+	}
+}
+
 // stopPolling ends the poller's workers. There must be no clients left.
 func (b *Broker) stopPolling() {
 	b.pollerMu.Lock()

@@ -24,3 +24,4 @@ func (c *client) wakeUp()               {}
 func (c *client) startPolling()         {}
 func (c *client) runBlocking(f func())  { f() }
 func (c *client) keepPolling()          {}
+func (c *client) beginLargeBatch()      {}

@@ -5,6 +5,7 @@ import (
 	"os"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"syscall"
 )
 
@@ -34,6 +35,9 @@ type poller struct {
 
 	// events belongs to the worker that calls epoll_wait.
 	events [64]syscall.EpollEvent
+
+	// largeBatches counts the calls of beginLargeBatch since the last call of countSmallBatch.
+	largeBatches atomic.Int64
 
 	mu    sync.Mutex
 	tasks []*task // by descriptor
@@ -79,6 +83,8 @@ const (
 	// A worker that takes a task from the queue wakes another worker if manyReady tasks are
 	// left there. Waking one costs more than a few short turns.
 	manyReady = 8
+	// recentBatches large batches take some milliseconds, see beginLargeBatch.
+	recentBatches = 32
 )
 
 // newPoller starts a poller. spawn starts its goroutines.
@@ -219,6 +225,26 @@ func (p *poller) keepPolling() {
 		p.wakeLocked()
 	}
 	p.mu.Unlock()
+}
+
+// beginLargeBatch is like keepPolling, for a turn with much input. Waking a worker for each such turn would cost a fifth
+// more CPU time. So beginLargeBatch does that only if a task is ready, or if clients have recently sent single
+// messages: they probably wait for answers. Otherwise new events are handled after this turn.
+func (p *poller) beginLargeBatch() {
+	p.mu.Lock()
+	p.turnsSincePoll = turnsPerPoll
+	interactive := p.largeBatches.Add(1) <= recentBatches
+	if p.ready.first != nil || interactive && !p.polling {
+		p.wakeLocked()
+	}
+	p.mu.Unlock()
+}
+
+// countSmallBatch is called in the turn of a client that sends little at a time, see beginLargeBatch.
+func (p *poller) countSmallBatch() {
+	if p.largeBatches.Load() != 0 { // a store would take the cache line from other CPUs
+		p.largeBatches.Store(0)
+	}
 }
 
 // runBlocking calls f, which may wait. It must be called in a turn. Until f returns, another

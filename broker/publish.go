@@ -89,7 +89,7 @@ const (
 	// subscribers is sent in parts.
 	maxStaged = 16 << 20
 	// It takes long to deliver a batch of largeBatch bytes, or a batch for manyDestinations clients.
-	// Meanwhile another worker of the poller waits for new input, see client.keepPolling.
+	// Meanwhile another worker of the poller can wait for new input, see takeTicket.
 	largeBatch       = 8 << 10
 	manyDestinations = 16
 )
@@ -346,8 +346,11 @@ func (p *publisher) takeTicket(s *stage) {
 	}
 	s.ticket = s.to.out.takeTicket()
 	p.dirty = append(p.dirty, s)
-	if n := len(p.dirty); n == manyDestinations || n == 1 && p.large { // this batch takes long
+	switch n := len(p.dirty); {
+	case n == manyDestinations:
 		p.client.keepPolling()
+	case n == 1 && p.large:
+		p.client.beginLargeBatch()
 	}
 }
 

@@ -271,6 +271,9 @@ func (s *socket) turn(events uint32) (left uint32) {
 	if n == 0 && err == nil {
 		return 0
 	}
+	if !c.publish.large && n < largeBatch { // not only the rest of a large write
+		s.poller.countSmallBatch()
+	}
 	c.publish.large = n >= largeBatch
 	if broken, ended := c.handleRead(n, err); ended {
 		return s.endReading(broken)
