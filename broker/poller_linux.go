@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 )
 
 // poller waits with epoll until sockets are ready, and runs the tasks that use them on a
@@ -85,6 +86,9 @@ const (
 	manyReady = 8
 	// recentBatches large batches take some milliseconds, see beginLargeBatch.
 	recentBatches = 32
+	// A worker calls runtime.Gosched every yieldInterval. The Go runtime takes the P from a goroutine that has had it for
+	// 10 ms, and then checks all goroutines every 20 µs for a while. That would cost a tenth more CPU time.
+	yieldInterval = 4 * time.Millisecond
 )
 
 // newPoller starts a poller. spawn starts its goroutines.
@@ -268,11 +272,14 @@ func (p *poller) runBlocking(f func()) {
 func (p *poller) work() {
 	var t *task
 	var events uint32
-	for {
+	for yielded := time.Now(); ; {
 		if t, events = p.next(t, events); t == nil {
 			return
 		}
-		events = t.handler.turn(events)
+		if events = t.handler.turn(events); time.Since(yielded) > yieldInterval {
+			runtime.Gosched()
+			yielded = time.Now()
+		}
 	}
 }
 
