@@ -1,4 +1,4 @@
-//go:build !race
+//go:build !race && !386 && !s390x
 
 package broker
 
@@ -9,12 +9,13 @@ import (
 
 // readSocket and writeSocket are syscall.Read and syscall.Write for sockets that never block. They do not inform the
 // Go scheduler, which assumes that a system call blocks when it lasts 20 µs. A large copy would then wake another thread.
+// recvfrom and sendto skip the checks that the kernel makes for files.
 
-func readSocket(fd int, p []byte) (int, error)  { return rawTransfer(syscall.SYS_READ, fd, p) }
-func writeSocket(fd int, p []byte) (int, error) { return rawTransfer(syscall.SYS_WRITE, fd, p) }
+func readSocket(fd int, p []byte) (int, error)  { return rawTransfer(syscall.SYS_RECVFROM, fd, p) }
+func writeSocket(fd int, p []byte) (int, error) { return rawTransfer(syscall.SYS_SENDTO, fd, p) }
 
 func rawTransfer(call uintptr, fd int, p []byte) (int, error) {
-	n, _, errno := syscall.RawSyscall(call, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(p))), uintptr(len(p)))
+	n, _, errno := syscall.RawSyscall6(call, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(p))), uintptr(len(p)), 0, 0, 0)
 	if errno != 0 {
 		return 0, errno
 	}
