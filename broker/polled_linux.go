@@ -2,6 +2,7 @@ package broker
 
 import (
 	"net"
+	"runtime"
 	"sync"
 	"syscall"
 )
@@ -27,7 +28,7 @@ func (b *Broker) sharedPoller() *poller {
 	defer b.pollerMu.Unlock()
 	if b.poller == nil && !b.pollerStopped {
 		var err error
-		if b.poller, err = newPoller(b.wg.Go); err != nil {
+		if b.poller, err = newPoller(min(runtime.GOMAXPROCS(0), runtime.NumCPU()), b.wg.Go); err != nil {
 			b.log.Warn("no poller: a goroutine reads from the client", "error", err)
 		}
 	}

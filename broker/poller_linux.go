@@ -91,9 +91,9 @@ const (
 	yieldInterval = 4 * time.Millisecond
 )
 
-// newPoller starts a poller. spawn starts its goroutines.
-func newPoller(spawn func(func())) (*poller, error) {
-	p := &poller{maxActive: min(runtime.GOMAXPROCS(0), runtime.NumCPU()), spawn: spawn}
+// newPoller starts a poller for a number of CPUs. spawn starts its goroutines.
+func newPoller(cpus int, spawn func(func())) (*poller, error) {
+	p := &poller{maxActive: cpus, spawn: spawn}
 	p.idle.L = &p.mu
 	var err error
 	if p.epoll, err = syscall.EpollCreate1(syscall.EPOLL_CLOEXEC); err != nil {

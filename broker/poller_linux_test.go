@@ -23,10 +23,9 @@ type pollerRig struct {
 
 // newPollerRig starts a poller as on a machine with a number of CPUs.
 func newPollerRig(t *testing.T, processors int) *pollerRig {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(processors))
 	r := &pollerRig{t: t, release: make(chan struct{})}
 	var err error
-	if r.poller, err = newPoller(r.spawn); err != nil {
+	if r.poller, err = newPoller(processors, r.spawn); err != nil {
 		t.Fatal(err)
 	}
 	return r
@@ -137,9 +136,6 @@ func TestPollerGoesOnWhileTurnsWait(t *testing.T) {
 		for _, from := range []string{"posted", "from the kernel"} {
 			t.Run(fmt.Sprintf("%d, %s", processors, from), func(t *testing.T) {
 				r := newPollerRig(t, processors)
-				if r.maxActive != processors {
-					t.Fatalf("%d workers are at work at a time, want %d", r.maxActive, processors)
-				}
 				defer r.end()
 				var waiting atomic.Int64
 				for range 3 * processors {
@@ -178,6 +174,33 @@ func TestPollerChecksEventsDuringALongRead(t *testing.T) {
 	done := make(chan struct{})
 	r.client(func() { close(done) }).ready()
 	awaitDone(t, done, "a turn during a long one")
+}
+
+// A large batch wakes another worker only if clients have recently sent single messages.
+func TestPollerDuringLargeBatches(t *testing.T) {
+	for _, interactive := range []bool{false, true} {
+		r := newPollerRig(t, 2)
+		r.largeBatches.Store(recentBatches)
+		if interactive {
+			r.countSmallBatch()
+		}
+		busy, next, done := make(chan struct{}), make(chan struct{}), make(chan struct{})
+		r.client(func() {
+			r.beginLargeBatch()
+			close(busy)
+			<-next
+		}).ready()
+		awaitDone(t, busy, "the large batch")
+		r.client(func() { close(done) }).ready()
+		if interactive {
+			awaitDone(t, done, "a turn during the large batch")
+		} else if r.alive.Load() != 1 {
+			t.Errorf("%d workers, want one", r.alive.Load())
+		}
+		close(next)
+		awaitDone(t, done, "a turn after the large batch")
+		r.end()
+	}
 }
 
 // At most as many turns run at a time as there are CPUs, and a client has only one at a time.
