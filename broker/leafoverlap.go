@@ -28,7 +28,7 @@ func (lc *leafConn) checkOverlap() {
 	lc.overlap = overlapCheck{[]byte(inbox), make(map[string]storedSubject)}
 	for i, s := range lc.storedSubjects() {
 		if !canAsk {
-			if lc.subs.get([]byte(s.subject)) != nil { // only this goroutine changes subs
+			if lc.subs.get([]byte(s.subject)) != nil { // only the read loop changes subs
 				lc.warnOfOverlap("the hub subscribes to a subject of a stream: if a stream there has it, messages are stored twice", s)
 			}
 			continue

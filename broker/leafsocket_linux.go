@@ -14,12 +14,13 @@ func limitUnsent(conn *net.TCPConn) {
 	}
 }
 
-// unacknowledged returns the number of written bytes that the peer's TCP has not acknowledged (SIOCOUTQ in
-// tcp(7)). It returns 0 if the kernel does not report it.
-func (lc *leafConn) unacknowledged() int64 {
-	var n int32
+// kernelQueues returns the number of received bytes that are not read yet, and of written bytes that the peer's TCP has
+// not acknowledged (SIOCINQ and SIOCOUTQ in tcp(7)). A number is 0 if the kernel does not report it.
+func (lc *leafConn) kernelQueues() (unread, unacknowledged int64) {
+	var in, out int32
 	query := func(fd uintptr) {
-		_, _, _ = syscall.Syscall(syscall.SYS_IOCTL, fd, syscall.TIOCOUTQ, uintptr(unsafe.Pointer(&n)))
+		_, _, _ = syscall.Syscall(syscall.SYS_IOCTL, fd, syscall.TIOCINQ, uintptr(unsafe.Pointer(&in)))
+		_, _, _ = syscall.Syscall(syscall.SYS_IOCTL, fd, syscall.TIOCOUTQ, uintptr(unsafe.Pointer(&out)))
 	}
 	if s := lc.socket; s == nil {
 		if raw, err := lc.raw.tcp.SyscallConn(); err == nil {
@@ -29,7 +30,7 @@ func (lc *leafConn) unacknowledged() int64 {
 		query(uintptr(s.fd))
 		s.release()
 	}
-	return int64(n)
+	return int64(in), int64(out)
 }
 
 // polledLeaf is the transport of a leafConn without TLS and WebSocket. The poller watches its socket, like that of
@@ -87,11 +88,15 @@ func (t *polledLeaf) turn(events uint32) (left uint32) {
 		lc.raw.markRead()
 		lc.in.received(n)
 	}
+	wasLarge, messages := lc.publish.large, lc.stats.inMsgs.Load()
 	lc.publish.large = n >= largeBatch
 	if err := cmp.Or(lc.parse(), readErr); err != nil {
 		t.readEnded = true
 		t.ended <- err
 		return 0
+	}
+	if !wasLarge && !lc.publish.large && lc.stats.inMsgs.Load() != messages { // PONGs also arrive during large writes
+		t.poller.countSmallBatch()
 	}
 	lc.in.shrink()
 	if n == 0 {

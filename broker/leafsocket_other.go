@@ -10,8 +10,8 @@ func limitUnsent(conn *net.TCPConn) {
 	_ = conn.SetWriteBuffer(128 << 10) // if that fails, the buffer has its default size
 }
 
-// unacknowledged returns 0, because only Linux reports the bytes that the peer's TCP has not acknowledged.
-func (lc *leafConn) unacknowledged() int64 { return 0 }
+// kernelQueues returns zeros: the broker asks only Linux for these numbers.
+func (lc *leafConn) kernelQueues() (unread, unacknowledged int64) { return 0, 0 }
 
 // polledTransport returns nil, because the poller needs Linux.
 func (lc *leafConn) polledTransport() leafTransport { return nil }

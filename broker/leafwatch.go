@@ -45,6 +45,7 @@ func (s *leafSocket) Write(b []byte) (int, error) {
 // leafActivity is what the broker knows about the connection to a peer at one time.
 type leafActivity struct {
 	lastRead time.Time
+	unread   bool // data has arrived, but the broker was too busy to read it
 	// acked is the number of bytes that the peer's TCP has acknowledged. queued also includes the bytes that
 	// a new PING cannot overtake: those in the kernel, and the first buffer of the outbox.
 	acked, queued int64
@@ -67,6 +68,9 @@ const progressInterval = 100 * time.Millisecond
 
 // step returns the action for now, and the time of the next step.
 func (c *leafCheck) step(now time.Time, a leafActivity) (action heartbeat.Action, next time.Time) {
+	if a.unread {
+		a.lastRead = now
+	}
 	c.detector.Heard(a.lastRead)
 	if a.lastRead.After(c.pinged) {
 		c.pinged, c.beforePing = time.Time{}, 0
@@ -98,9 +102,11 @@ func (lc *leafConn) watchUntil(ended <-chan struct{}) {
 		case <-timer.C:
 		}
 		first, written := lc.out.firstBytes(), s.written.Load()
+		unread, unacknowledged := lc.kernelQueues() // before lastReadTime, so that a read in between is not missed
 		action, next := check.step(time.Now(), leafActivity{
 			lastRead: s.lastReadTime(),
-			acked:    written - lc.unacknowledged(),
+			unread:   unread > 0,
+			acked:    written - unacknowledged,
 			queued:   written + int64(first),
 		})
 		switch action {

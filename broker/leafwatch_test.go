@@ -39,3 +39,14 @@ func TestLeafCheck(t *testing.T) {
 		}
 	}
 }
+
+// A peer is not stale while its data waits for a busy broker.
+func TestLeafCheckWithUnreadData(t *testing.T) {
+	start := time.Unix(1e9, 0)
+	check := leafCheck{detector: heartbeat.NewSchedule(heartbeat.Within(2*time.Second), start)}
+	for now, action := start, heartbeat.Action(0); now.Sub(start) < time.Minute; {
+		if action, now = check.step(now, leafActivity{lastRead: start, unread: true}); action == heartbeat.Dead {
+			t.Fatalf("stale after %v", now.Sub(start))
+		}
+	}
+}

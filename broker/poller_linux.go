@@ -86,9 +86,9 @@ const (
 	manyReady = 8
 	// recentBatches large batches take some milliseconds, see beginLargeBatch.
 	recentBatches = 32
-	// A worker calls runtime.Gosched every yieldInterval. The Go runtime takes the P from a goroutine that has had it for
+	// A busy worker calls runtime.Gosched every yieldInterval. The Go runtime takes the P from a goroutine that has had it for
 	// 10 ms, and then checks all goroutines every 20 µs for a while. That would cost a tenth more CPU time.
-	yieldInterval = 4 * time.Millisecond
+	yieldInterval = 8 * time.Millisecond
 )
 
 // newPoller starts a poller for a number of CPUs. spawn starts its goroutines.
@@ -272,14 +272,21 @@ func (p *poller) runBlocking(f func()) {
 func (p *poller) work() {
 	var t *task
 	var events uint32
-	for yielded := time.Now(); ; {
+	started := time.Now()
+	var lastTurn, yielded time.Duration // since started
+	for {
 		if t, events = p.next(t, events); t == nil {
 			return
 		}
-		if events = t.handler.turn(events); time.Since(yielded) > yieldInterval {
+		events = t.handler.turn(events)
+		now := time.Since(started)
+		if now-lastTurn > yieldInterval { // the worker was idle
+			yielded = now
+		} else if now-yielded > yieldInterval {
 			runtime.Gosched()
-			yielded = time.Now()
+			yielded = now
 		}
+		lastTurn = now
 	}
 }
 

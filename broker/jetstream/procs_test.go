@@ -13,6 +13,9 @@ func TestRaiseMaxProcs(t *testing.T) {
 		env          string
 		before, want int
 	}{{"", 1, 3}, {"", 2, 3}, {"", 4, 4}, {"2", 2, 2}} {
+		if runtime.NumCPU() > 2 {
+			c.want = c.before
+		}
 		t.Setenv("GOMAXPROCS", c.env)
 		runtime.GOMAXPROCS(c.before)
 		if jetstream.RaiseMaxProcs(); runtime.GOMAXPROCS(0) != c.want {

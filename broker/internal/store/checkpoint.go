@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 )
 
@@ -22,7 +23,7 @@ type checkpoint struct {
 // savedStream is what a checkpoint writes for one stream.
 type savedStream struct {
 	id    uint32
-	files []uint32 // numbers of the segment files to sync
+	files map[uint32]uint32 // the segment files to sync, see Stream.unsynced
 	state stateSnapshot
 }
 
@@ -37,11 +38,8 @@ func (s *Store) newCheckpoint() *checkpoint {
 			continue
 		}
 		st.endChunk()
-		saved := savedStream{id: st.id, state: st.snapshot(s.position)}
+		saved := savedStream{id: st.id, files: maps.Clone(st.unsynced), state: st.snapshot(s.position)}
 		cp.unencoded = append(cp.unencoded, saved.state.blocks...)
-		for number := range st.unsynced {
-			saved.files = append(saved.files, number)
-		}
 		cp.streams = append(cp.streams, saved)
 		clear(st.unsynced)
 		st.changed, st.replacements = false, 0
@@ -98,8 +96,8 @@ func (st *savedStream) save(fs FS) error {
 	if err := fs.Mkdir(dir); err != nil { // without messages, there may be no directory yet
 		return err
 	}
-	for _, number := range st.files {
-		if err := syncInPieces(fs, fmt.Sprintf("%s/%d", dir, number)); err != nil {
+	for number, offset := range st.files {
+		if err := syncInPieces(fs, fmt.Sprintf("%s/%d", dir, number), int64(offset)); err != nil {
 			return err
 		}
 	}

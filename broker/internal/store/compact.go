@@ -177,7 +177,7 @@ func (c *compaction) finish() {
 		c.removeFile()
 		return
 	}
-	st.unsynced[c.fresh.fileNumber] = true
+	st.unsynced[c.fresh.fileNumber] = 0
 	st.markFull(c.fresh)
 	st.segments = slices.Insert(st.segments, i, c.fresh)
 	st.compactIfSparse(c.fresh)

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"io"
@@ -197,39 +198,24 @@ func syncFile(fs FS, name string) error {
 }
 
 // syncInPieces does the same as syncFile. It takes longer, but hardly delays commits, see flush.
-func syncInPieces(fs FS, name string) error {
+func syncInPieces(fs FS, name string, from int64) error {
 	f, err := fs.Open(name, false)
 	if err != nil {
 		return err
 	}
-	return errors.Join(flush(f), f.Sync(), f.Close())
+	return errors.Join(flush(f, from), f.Sync(), f.Close())
 }
 
-// syncPiece is the number of bytes that a checkpoint syncs at a time. The sync of a commit may have to wait for them.
-const syncPiece = 512 << 10
-
-// writeInPieces writes the parts to the start of a file, and syncs each piece.
-func writeInPieces(f File, parts [][]byte) error {
-	var piece []byte
-	var offset int64
-	write := func() error {
-		if _, err := f.WriteAt(piece, offset); err != nil {
-			return err
-		}
-		offset, piece = offset+int64(len(piece)), piece[:0]
-		return f.Sync()
-	}
+// writeAndSync writes the parts to the start of a file, and syncs it like syncInPieces.
+func writeAndSync(f File, parts [][]byte) error {
+	w := bufio.NewWriterSize(io.NewOffsetWriter(f, 0), 32<<10)
 	for _, part := range parts {
-		for len(piece)+len(part) > syncPiece {
-			n := syncPiece - len(piece)
-			piece, part = append(piece, part[:n]...), part[n:]
-			if err := write(); err != nil {
-				return err
-			}
-		}
-		piece = append(piece, part...)
+		_, _ = w.Write(part) // Flush returns the error
 	}
-	return write()
+	if err := w.Flush(); err != nil {
+		return err
+	}
+	return errors.Join(flush(f, 0), f.Sync())
 }
 
 // replace replaces the content of a file with the parts, atomically. The caller must sync the directory.
@@ -244,7 +230,7 @@ func replace(fs FS, name string, parts [][]byte) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(writeInPieces(f, parts), f.Close()); err != nil {
+	if err := errors.Join(writeAndSync(f, parts), f.Close()); err != nil {
 		return err
 	}
 	return fs.Rename(newName, name)

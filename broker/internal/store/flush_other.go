@@ -3,4 +3,4 @@
 package store
 
 // flush does nothing on this system: Sync writes the whole file at once.
-func flush(File) error { return nil }
+func flush(File, int64) error { return nil }

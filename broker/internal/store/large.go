@@ -81,7 +81,7 @@ func (st *Stream) segmentOfFile(number uint32) *segment {
 	st.nextFile = max(st.nextFile, number+1)
 	seg := &segment{fileNumber: number, size: fileHead, referenced: true}
 	st.segments = append(st.segments, seg)
-	st.unsynced[number] = true
+	st.unsynced[number] = 0
 	// While the journal is applied, the order in which messages are removed can differ from the
 	// order before the restart. So an earlier segment of this file may have been discarded. The file is in use again
 	// now, and must not be removed.

@@ -223,7 +223,9 @@ func (key checksum) appendIndexAndSum(b []byte, index []indexEntry) []byte {
 
 // write writes to the file of a segment, which the next checkpoint syncs. An error breaks the store.
 func (st *Stream) write(seg *segment, p []byte, offset uint32) {
-	st.unsynced[seg.fileNumber] = true
+	if _, ok := st.unsynced[seg.fileNumber]; !ok {
+		st.unsynced[seg.fileNumber] = offset
+	}
 	st.store.setErr(st.writeFile(seg, p, offset))
 }
 

@@ -39,8 +39,8 @@ type Stream struct {
 	// nextChunk is the initial capacity of the next chunk. It is zero if the last chunk was written
 	// before it was full: the next one may stay small, too.
 	nextChunk chunkCapacity
-	// unsynced has the numbers of the files written since the last checkpoint.
-	unsynced map[uint32]bool
+	// unsynced has the numbers of the files written since the last checkpoint, with the offset of the first such write.
+	unsynced map[uint32]uint32
 	// damagedSegments has the segments that could not be read in full.
 	damagedSegments []damage
 	// views has the open views, see view.go.
