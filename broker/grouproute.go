@@ -179,7 +179,7 @@ func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *client) b
 func (p *publisher) deliverToMember(s *subscription, op *wire.Op, sender *client) bool {
 	stage := p.memberStage(s.owner)
 	stage.pingSoon = true
-	if t := stage.member; t != nil && t.sub == s && t.appendAgain(op) {
+	if t := stage.member; t != nil && t.sub == s && t.appendNext(op) {
 		return true
 	}
 	return p.deliverOnce(stage, s, op, sender)

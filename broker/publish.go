@@ -146,7 +146,10 @@ func (p *publisher) route(op *wire.Op) {
 // deliverRoute delivers a message to the subscribers of its route. sender is the client that has
 // published it, or nil for a message of the broker itself.
 func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *client) {
-	if r.single && (r.plain[0].appendNext(op) || r.plain[0].appendAgain(op)) { // the usual cases
+	if r.single && p.fan == nil { // the usual case
+		if t := &r.plain[0]; !t.appendNext(op) && !p.deliver(t, op, sender) {
+			p.undelivered(op, sender)
+		}
 		return
 	}
 	canShare := r.fan != nil && op.Tail != nil // stageShared builds the shared copy from Tail
@@ -166,7 +169,7 @@ func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *client) {
 func (p *publisher) deliverAll(r *route, op *wire.Op, sender *client) {
 	delivered := false
 	for i := range r.plain {
-		if t := &r.plain[i]; t.appendNext(op) || t.appendAgain(op) || p.deliver(t, op, sender) {
+		if t := &r.plain[i]; t.appendNext(op) || p.deliver(t, op, sender) {
 			delivered = true
 		}
 	}
@@ -247,11 +250,10 @@ func (p *publisher) deliver(t *target, op *wire.Op, sender *client) bool {
 	if len(op.Content) >= stageFull && t.sub.owner.memory.isEvicted() {
 		return false // the subscriber is being closed, so do not copy a large message for it
 	}
-	need := len(op.Subject) + len(t.sub.sid()) + len(op.Reply) + len(op.Content) + wire.MsgOverhead
 	// The order matters: reserve takes a ticket first, and then countDelivery checks whether the
 	// subscription has ended. For an UNSUB, the subscriber's read loop ends the subscription first, and
 	// then waits for all tickets (client.settle). So no message follows the PONG after the UNSUB.
-	p.reserve(s, need)
+	p.reserve(s, t.maxSize(op))
 	ok, last := t.countDelivery()
 	if last {
 		t.sub.owner.identity.Load().routes.remove(t.sub)
@@ -265,14 +267,7 @@ func (p *publisher) deliver(t *target, op *wire.Op, sender *client) bool {
 	if t.uncounted == 1 { // the target's first message in buf
 		s.uncounted = append(s.uncounted, t)
 	}
-	switch {
-	case op.Tail == nil:
-		s.buf = wire.AppendMsg(s.buf, op, t.sub.sid(), t.sub.owner.headers.Load())
-	case t.start != "": // only in cached routes
-		s.buf = append(append(s.buf, t.start...), op.Tail...)
-	default:
-		s.buf = append(wire.AppendMsgStart(s.buf, op.Subject, t.sub.sid()), op.Tail...)
-	}
+	s.buf = t.appendMsg(s.buf, op)
 	s.delivered.addMessage(op.Content)
 	if len(s.buf) >= stageFull || p.staged >= maxStaged {
 		p.flush()
@@ -284,39 +279,45 @@ func (p *publisher) deliver(t *target, op *wire.Op, sender *client) bool {
 // the subscription, and the publisher holds a ticket, for which an UNSUB waits. So further messages are
 // only appended. appendNext returns false if the caller must call deliver.
 func (t *target) appendNext(op *wire.Op) bool {
+	return t.uncounted > 0 && t.checkOnce && t.appendIfFits(op) // the compiler inlines this part
+}
+
+func (t *target) appendIfFits(op *wire.Op) bool {
 	s := t.stage
-	if t.uncounted == 0 || !t.checkOnce || op.Tail == nil {
-		return false
-	}
-	at := len(s.buf)
-	tail := at + len(t.start)
-	end := tail + len(op.Tail)
-	if end > cap(s.buf) || end >= stageFull {
-		return false
+	at, limit := len(s.buf), min(cap(s.buf), stageFull-1)
+	if t.start != "" && op.Tail != nil { // the usual case
+		tail := at + len(t.start)
+		if tail+len(op.Tail) > limit {
+			return false
+		}
+		s.buf = s.buf[:tail+len(op.Tail)]
+		copy(s.buf[at:], t.start)
+		copy(s.buf[tail:], op.Tail)
+	} else {
+		if at+t.maxSize(op) > limit {
+			return false
+		}
+		s.buf = t.appendMsg(s.buf, op)
 	}
 	t.uncounted++
 	s.delivered.addMessage(op.Content)
-	s.buf = s.buf[:end]
-	copy(s.buf[at:], t.start)
-	copy(s.buf[tail:], op.Tail)
 	return true
 }
 
-// appendAgain is like appendNext, for a target without start or a message without Tail.
-func (t *target) appendAgain(op *wire.Op) bool {
-	s, sid := t.stage, t.sub.sid()
-	end := len(s.buf) + len(op.Subject) + len(sid) + len(op.Reply) + len(op.Content) + wire.MsgOverhead
-	if t.uncounted == 0 || !t.checkOnce || end > cap(s.buf) || end >= stageFull {
-		return false
+// maxSize returns an upper limit for the bytes that appendMsg appends.
+func (t *target) maxSize(op *wire.Op) int {
+	return len(op.Subject) + len(t.sub.sid()) + len(op.Reply) + len(op.Content) + wire.MsgOverhead
+}
+
+// appendMsg appends a message as the MSG or HMSG for the subscription.
+func (t *target) appendMsg(b []byte, op *wire.Op) []byte {
+	switch {
+	case op.Tail == nil:
+		return wire.AppendMsg(b, op, t.sub.sid(), t.sub.owner.headers.Load())
+	case t.start != "": // only in cached routes
+		return append(append(b, t.start...), op.Tail...)
 	}
-	t.uncounted++
-	s.delivered.addMessage(op.Content)
-	if op.Tail == nil {
-		s.buf = wire.AppendMsg(s.buf, op, sid, t.sub.owner.headers.Load())
-	} else {
-		s.buf = append(wire.AppendMsgStart(s.buf, op.Subject, sid), op.Tail...)
-	}
-	return true
+	return append(wire.AppendMsgStart(b, op.Subject, t.sub.sid()), op.Tail...)
 }
 
 // noResponders sends status 503 to the client, whose request had no subscriber. It sends nothing if the
