@@ -36,7 +36,7 @@ func (c *streamConsumer) info() consumerInfo {
 	c.pull.removeUnsubscribed(env)
 	floor, pause := c.ackFloor(), c.config.pauseRemaining(e.wallTime(e.now))
 	return consumerInfo{
-		Stream: c.stream.config.Name, Name: c.name, Created: c.created, Config: &c.config,
+		Stream: c.stream.config.Name, Name: c.name, Created: c.created, Config: new(c.config.withLevels()),
 		Delivered:  sequenceInfo{Consumer: c.delivered.consumer, Stream: c.delivered.stream, Last: timeOrNil(e.wallTime(c.deliveredAt))},
 		AckFloor:   sequenceInfo{Consumer: floor.consumer, Stream: floor.stream, Last: timeOrNil(e.wallTime(c.ackedAt))},
 		AckPending: len(c.unacked.bySeq), Redelivered: c.redelivered(), WaitingPulls: len(c.pull.requests), Pending: c.pending,

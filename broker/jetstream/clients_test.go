@@ -473,7 +473,6 @@ func managesConsumers(d *recorder) {
 		c, err := d.js.CreateConsumer(d.ctx, "C", config)
 		if d.record(fmt.Sprint("create ", i), err); err == nil {
 			info := c.CachedInfo()
-			info.Config.Metadata = nil
 			d.record("config", info.Config, info.NumPending)
 		}
 		c, err = d.js.UpdateConsumer(d.ctx, "C", config)

@@ -151,6 +151,19 @@ func (c *consumerConfig) sampledPercent() int {
 	return n
 }
 
+// withLevels is like streamConfig.withLevels.
+func (c consumerConfig) withLevels() consumerConfig {
+	required := 0
+	switch {
+	case c.AckPolicy == ackFlowControl:
+		required = 4
+	case !c.PauseUntil.IsZero(), c.PriorityPolicy != "", len(c.PriorityGroups) > 0, c.PriorityTimeout != 0:
+		required = 1
+	}
+	c.Metadata = addLevels(c.Metadata, required)
+	return c
+}
+
 // equal reports whether two configurations are equal. It ignores metadata that servers add.
 func (c *consumerConfig) equal(other *consumerConfig) bool {
 	a, b := *c, *other

@@ -103,16 +103,13 @@ func (e *engine) report(q service.StreamQuery, info accountInfo) service.Account
 		stream := s.info()
 		detail := service.StreamDetail{Name: s.config.Name, Created: s.created, State: stream.State, Cluster: e.cluster(), Mirror: stream.Mirror, Sources: stream.Sources}
 		if q.Config {
-			config := s.config // a copy: it is encoded in another goroutine
-			detail.Config = &config
+			detail.Config = &stream.Config
 		}
 		if q.Consumers {
 			for _, c := range s.consumers.listed() {
 				consumer := c.info()
-				consumer.Config = nil
-				if q.Config {
-					config := c.config
-					consumer.Config = &config
+				if !q.Config {
+					consumer.Config = nil
 				}
 				detail.Consumers = append(detail.Consumers, consumer)
 			}

@@ -170,10 +170,16 @@ func (c streamConfig) withLevels() streamConfig {
 	case c.AllowMsgTTL:
 		required = 1
 	}
-	metadata := map[string]string{"_nats.ver": broker.Version, "_nats.level": strconv.Itoa(service.APILevel), "_nats.req.level": strconv.Itoa(required)}
-	maps.Copy(metadata, userMetadata(c.Metadata))
-	c.Metadata = metadata
+	c.Metadata = addLevels(userMetadata(c.Metadata), required)
 	return c
+}
+
+// addLevels returns a copy of the metadata, with the broker's version and API level, and the required level.
+func addLevels(metadata map[string]string, required int) map[string]string {
+	m := make(map[string]string, len(metadata)+3)
+	maps.Copy(m, metadata)
+	m["_nats.ver"], m["_nats.level"], m["_nats.req.level"] = broker.Version, strconv.Itoa(service.APILevel), strconv.Itoa(required)
+	return m
 }
 
 // equal reports whether two configurations are equal. It ignores metadata that servers add.
