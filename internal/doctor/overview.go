@@ -88,6 +88,9 @@ type ServerState struct {
 	Start         time.Time `json:"start,omitzero"`
 	Connections   int       `json:"connections"`
 	Subscriptions int       `json:"subscriptions"`
+	CertExpires   time.Time `json:"certificate_expires,omitzero"`
+	Refused       *uint64   `json:"refused,omitempty"`
+	DiskFree      *int64    `json:"disk_free_bytes,omitempty"`
 }
 
 // Limits of an Overview.
@@ -350,7 +353,7 @@ func (c *surveyedClient) toClientState() ClientState {
 
 // toServerState converts the server for the JSON of the page.
 func (s *Server) toServerState() ServerState {
-	state := ServerState{Name: shortServerName(cmp.Or(s.Name, s.ID)), ID: s.ID}
+	state := ServerState{Name: shortServerName(cmp.Or(s.Name, s.ID)), ID: s.ID, Refused: s.Refused, DiskFree: s.DiskFree}
 	for i := range s.Clients {
 		if c := &s.Clients[i]; c.Stop == nil {
 			state.Connections++
@@ -358,7 +361,7 @@ func (s *Server) toServerState() ServerState {
 		}
 	}
 	if f := s.Statistics; f != nil {
-		state.Version, state.Start = printableUpTo(f.Version, maxLabel), f.Start
+		state.Version, state.Start, state.CertExpires = printableUpTo(f.Version, maxLabel), f.Start, f.CertExpires
 	}
 	return state
 }

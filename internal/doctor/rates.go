@@ -11,6 +11,7 @@ type Statistics struct {
 	OutMsgs     int64     `json:"out_msgs"`
 	InBytes     int64     `json:"in_bytes"`
 	OutBytes    int64     `json:"out_bytes"`
+	CertExpires time.Time `json:"tls_cert_not_after,omitzero"`
 }
 
 // Rate is the traffic per second of all servers at one time.

@@ -54,6 +54,10 @@ type Server struct {
 	Peers      []Peer      `json:"-"`
 	Leafs      []Leaf      `json:"-"`
 	Statistics *Statistics `json:"-"` // nil if unknown
+	// Refused counts the refused connections. DiskFree is the space that streams may still use, in bytes. Only the
+	// broker's own page has them.
+	Refused  *uint64 `json:"-"`
+	DiskFree *int64  `json:"-"`
 
 	answeredJSZ   bool
 	systemAccount string

@@ -43,7 +43,7 @@ func (h *HTTPServer) recordCharts(stopped <-chan struct{}) {
 	ticker := time.NewTicker(doctor.RateEvery)
 	defer ticker.Stop()
 	for {
-		h.board.AddStatistics(time.Now(), map[string]doctor.Statistics{h.monitor.server.ID: h.monitor.statistics()})
+		h.board.AddStatistics(time.Now(), map[string]doctor.Statistics{h.monitor.server.ID: h.monitor.statistics(h.monitor.source.Varz())})
 		select {
 		case <-ticker.C:
 		case <-stopped:
@@ -52,11 +52,10 @@ func (h *HTTPServer) recordCharts(stopped <-chan struct{}) {
 	}
 }
 
-// statistics returns the current statistics of the server.
-func (m *Monitor) statistics() doctor.Statistics {
-	v := m.source.Varz()
+// statistics returns the part of v that the status page shows.
+func (m *Monitor) statistics(v *Varz) doctor.Statistics {
 	return doctor.Statistics{
-		Version: m.server.Version, Start: v.Start, Connections: v.Connections,
+		Version: m.server.Version, Start: v.Start, Connections: v.Connections, CertExpires: v.TLSCertNotAfter,
 		InMsgs: v.InMsgs, OutMsgs: v.OutMsgs, InBytes: v.InBytes, OutBytes: v.OutBytes,
 	}
 }
@@ -70,8 +69,14 @@ func (h *HTTPServer) snapshot(context.Context) (*doctor.Snapshot, error) {
 	h.answerMu.Lock()
 	defer h.answerMu.Unlock()
 	m := h.monitor
-	statistics := m.statistics()
+	v := m.source.Varz()
+	statistics := m.statistics(v)
 	server := doctor.Server{ID: m.server.ID, Name: m.server.Name, Vigil: true, Statistics: &statistics}
+	for _, e := range v.Ended {
+		if e.Reason == "refused" {
+			server.Refused = new(uint64(e.Clients))
+		}
+	}
 	conns := m.source.Conns("", true, true)
 	var unreachable []string
 	for _, l := range m.source.Leaves() {
@@ -102,17 +107,20 @@ func (h *HTTPServer) snapshot(context.Context) (*doctor.Snapshot, error) {
 		}
 		server.Clients = append(server.Clients, client)
 	}
-	server.Streams = m.streams()
+	server.Streams, server.DiskFree = m.streams()
 	snapshot := doctor.SnapshotOf(server)
 	snapshot.Unreachable = unreachable
 	return snapshot, nil
 }
 
-// streams returns the streams for the status page.
-func (m *Monitor) streams() (list []doctor.Stream) {
+// streams returns the streams for the status page, and their free disk space if it is known.
+func (m *Monitor) streams() (list []doctor.Stream, diskFree *int64) {
 	r := m.source.Streams(service.StreamQuery{Accounts: true, Streams: true, Consumers: true, Limit: maxListed})
 	if r == nil {
-		return nil
+		return nil, nil
+	}
+	if r.DiskFree >= 0 {
+		diskFree = new(r.DiskFree)
 	}
 	for _, a := range r.Accounts {
 		for _, s := range a.Streams {
@@ -124,5 +132,5 @@ func (m *Monitor) streams() (list []doctor.Stream) {
 			list = append(list, stream)
 		}
 	}
-	return list
+	return list, diskFree
 }

@@ -1,6 +1,7 @@
 package status_test
 
 import (
+	"crypto/tls"
 	"flag"
 	"fmt"
 	"net/http"
@@ -16,8 +17,10 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
+	"vigil/broker/jetstream"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/pki"
 )
 
 var pictures = flag.String("pictures", "", "write pictures of the page into this directory")
@@ -158,4 +161,32 @@ func TestInBrowser(t *testing.T) {
 	tab.Await(`document.querySelector("h1").textContent === "No clients are connected" && document.querySelector("#notice").hidden`)
 	tab.Await(`document.querySelector("#timeline").innerText.includes("The server did not answer this page")`)
 	picture(t, tab, "back")
+}
+
+// The broker's page shows the refused logins, the free disk space and when the certificate expires.
+func TestFactsInBrowser(t *testing.T) {
+	testenv.NeedAll(t)
+	ca, err := pki.NewCA()
+	if err != nil {
+		t.Fatal(err)
+	}
+	secure, err := ca.Server("127.0.0.1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	b, err := broker.Start(broker.Config{
+		Port: broker.RandomPort, MonitorPort: broker.RandomPort, TLS: &broker.TLS{Config: secure, Timeout: testenv.Patience},
+		Users:        []broker.User{{Name: "ann", Proof: broker.Password("right")}},
+		Participants: []broker.Participant{jetstream.New(jetstream.Config{Dir: t.TempDir()})},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = b.Shutdown(t.Context()) }()
+	if _, err := nats.Connect(b.URL(), nats.UserInfo("ann", "wrong"), nats.Secure(&tls.Config{InsecureSkipVerify: true}), nats.Timeout(testenv.Patience)); err == nil {
+		t.Fatal("the wrong password was accepted")
+	}
+	tab := testenv.OpenTab(t, "http://"+b.MonitorAddr().String(), 1280, 900)
+	tab.Await(`/since the start: 1\. Free disk space for streams: [\d.]+ [MG]iB\. The certificate expires in \d/.test(document.querySelector("#facts")?.innerText)`)
+	picture(t, tab, "facts")
 }
