@@ -1,6 +1,7 @@
 package integration_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -60,6 +61,7 @@ type hubConfig struct {
 	users     string // of the account APP, in addition to app with the password secret
 	tls       string // for clients and leaf nodes
 	jetStream bool
+	operator  string // the keys for accounts from JWTs, in place of the account APP
 }
 
 // newHubs starts a cluster. mode is onLoopback, or fault.PacketsDropped for a host for each member.
@@ -84,14 +86,15 @@ func newHubs(t *testing.T, mode fault.Mode, config hubConfig) hubCluster {
 		h.routeAddr, h.leafAddr, h.httpAddr = newAddr(), newAddr(), newAddr()
 		c[i], routes = h, append(routes, `"nats://`+h.routeAddr+`"`)
 	}
+	accounts := cmp.Or(config.operator, "accounts { APP { jetstream: enabled, users: [ { user: app, password: secret }, "+config.users+" ] } }")
 	for i, h := range c {
 		text := fmt.Sprintf(`server_name: hub%d, listen: %q, http: %q
 			cluster { name: hubs, listen: %q, routes: [%s], pool_size: -1 }
 			leafnodes { listen: %q, authorization { timeout: 60 }, %s }
 			authorization { timeout: 60 }
-			accounts { APP { jetstream: enabled, users: [ { user: app, password: secret }, %s ] } }
+			%s
 			%[7]s
-			`, i, h.addr, h.httpAddr, h.routeAddr, strings.Join(routes, ", "), h.leafAddr, config.tls, config.users)
+			`, i, h.addr, h.httpAddr, h.routeAddr, strings.Join(routes, ", "), h.leafAddr, config.tls, accounts)
 		if config.jetStream {
 			text += fmt.Sprintf("jetstream { store_dir: %q, domain: hub }\n", t.TempDir())
 		}

@@ -2,8 +2,13 @@ package integration_test
 
 import (
 	"encoding/binary"
+	"fmt"
 	"testing"
 	"time"
+
+	"github.com/nats-io/jwt/v2"
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nkeys"
 
 	"vigil/internal/lab/fault"
 	"vigil/internal/testenv"
@@ -36,6 +41,38 @@ func TestLeafLosesItsHub(t *testing.T) {
 		t.Logf("requests work again after %.2f s", time.Since(began).Seconds())
 		must(t, tc.end(hubs[current]))
 		hubs.awaitRoutes(t)
+	}
+}
+
+// The leaf node logs in to a cluster with an operator, with a credentials file.
+func TestLeafWithCredentials(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	newKey := func(pair nkeys.KeyPair, err error) (nkeys.KeyPair, string) {
+		must(t, err)
+		public, err := pair.PublicKey()
+		must(t, err)
+		return pair, public
+	}
+	encode := func(claims jwt.Claims, issuer nkeys.KeyPair) string {
+		text, err := claims.Encode(issuer)
+		must(t, err)
+		return text
+	}
+	operator, operatorName := newKey(nkeys.CreateOperator())
+	account, accountName := newKey(nkeys.CreateAccount())
+	user, userName := newKey(nkeys.CreateUser())
+	seed, err := user.Seed()
+	must(t, err)
+	text, err := jwt.FormatUserConfig(encode(jwt.NewUserClaims(userName), account), seed)
+	must(t, err)
+	creds := writeConfig(t, string(text))
+
+	hubs := newHubs(t, onLoopback, hubConfig{operator: fmt.Sprintf("operator: %s, resolver: MEMORY, resolver_preload: {%s: %s}",
+		encode(jwt.NewOperatorClaims(operatorName), operator), accountName, encode(jwt.NewAccountClaims(accountName), operator))})
+	leaf := newLeaf(t, "leaf", remote(hubs.leafURLs("nats://"), fmt.Sprintf("credentials: %q", creds)))
+	for _, h := range hubs {
+		newBothWays(t, connectTo(t, leaf.url), connectTo(t, h.addr, nats.UserCredentials(creds))).await(t)
 	}
 }
 

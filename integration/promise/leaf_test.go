@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"vigil/broker"
+	"vigil/internal/testenv/pki"
 )
 
 // leafLog receives the log of a broker that is a leaf node.
@@ -26,18 +27,41 @@ func (l leafLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// startLeaf starts a broker that is a leaf node of the nats-server with the address addr for clients.
+// nextHubTime is the longest time from the loss of a hub to the connection with the next one.
+const nextHubTime = 500 * time.Millisecond
+
+// startNextHub starts a broker with a leaf port, and returns its URL.
+func startNextHub(t *testing.T, withTLS bool) string {
+	t.Helper()
+	port := &broker.LeafPort{Host: "127.0.0.1", Port: broker.RandomPort}
+	if withTLS {
+		ca, err := pki.NewCA()
+		must(t, err)
+		port.TLS = new(broker.TLS)
+		port.TLS.Config, err = ca.Server(port.Host)
+		must(t, err)
+	}
+	b, err := broker.Start(broker.Config{Port: broker.RandomPort, LeafPort: port})
+	must(t, err)
+	t.Cleanup(func() { must(t, b.Shutdown(context.Background())) })
+	return "nats-leaf://" + b.LeafAddr().String()
+}
+
+// startLeaf starts a broker that is a leaf node of the nats-server with the address addr for clients. It also has the
+// address of another hub.
 func startLeaf(t *testing.T, addr string, secure *tls.Config) leafLog {
 	t.Helper()
 	host, _, err := net.SplitHostPort(addr)
 	must(t, err)
 	log := make(leafLog, 1000) // the broker logs repeated failures only once
+	urls := []string{fmt.Sprintf("nats-leaf://%s:%d", host, leafPort), startNextHub(t, secure != nil)}
 	b, err := broker.Start(broker.Config{
 		Port: broker.RandomPort, Logger: slog.New(slog.NewTextHandler(log, nil)),
-		LeafRemotes: []broker.LeafRemote{{URLs: []string{fmt.Sprintf("nats-leaf://%s:%d", host, leafPort)}, TLS: secure}},
+		LeafRemotes: []broker.LeafRemote{{URLs: urls, TLS: secure}},
 	})
 	must(t, err)
 	t.Cleanup(func() { must(t, b.Shutdown(context.Background())) })
+	log.await(t, "connected to the hub")
 	return log
 }
 
@@ -56,13 +80,21 @@ func (l leafLog) await(t *testing.T, text string) logLine {
 	}
 }
 
-// check waits until the leaf node has reported the loss of its hub, and judges how long it took.
-func (l leafLog) check(t *testing.T, stopped time.Time) {
+// check waits until the leaf node has lost its hub and reached the next one, and judges how long it took. It does
+// nothing if l is nil.
+func (l leafLog) check(t *testing.T, fault string, stopped time.Time) {
 	t.Helper()
+	if l == nil {
+		return
+	}
 	lost := l.await(t, "lost the hub")
 	took := lost.reported.Sub(stopped)
 	if took < 0 || took > promised || !strings.Contains(lost.text, "Stale Connection") {
-		t.Errorf("hub hangs: the leaf node reported it after %v, promised are %v: %s", took, promised, lost.text)
+		t.Errorf("hub %s: the leaf node reported it after %v, promised are %v: %s", fault, took, promised, lost.text)
 	}
-	t.Logf("hub hangs: the leaf node reported it within %v", took.Round(time.Millisecond))
+	next := l.await(t, "reached the hub again").reported.Sub(lost.reported)
+	if next > nextHubTime {
+		t.Errorf("hub %s: the leaf node reached the next hub after %v, want at most %v", fault, next, nextHubTime)
+	}
+	t.Logf("hub %s: the leaf node reported it within %v, and reached the next hub %v later", fault, took.Round(time.Millisecond), next.Round(time.Millisecond))
 }

@@ -144,25 +144,29 @@ func TestDeadServerIsDetectedInTime(t *testing.T) {
 				secure = &tls.Config{InsecureSkipVerify: true} // the server makes its certificate itself
 			}
 			clients := connect(t, "nats://"+site.Addr(), secure)
+			// A leaf node connects last, because detection takes longest right after a sign of life.
+			newLeaf := func() leafLog {
+				if !strings.HasPrefix(name, "nats-server") {
+					return nil
+				}
+				return startLeaf(t, site.Addr(), secure)
+			}
 
+			leaf := newLeaf()
 			must(t, site.Vanish())
-			check(t, clients, "lost power", time.Now())
+			vanished := time.Now()
+			check(t, clients, "lost power", vanished)
+			leaf.check(t, "lost power", vanished)
 			must(t, site.Restore())
 			process := start()
 			for _, c := range clients {
 				c.await(t, connection.EventResumed)
 			}
-			var leaf leafLog
-			if strings.HasPrefix(name, "nats-server") { // last, because detection takes longest right after a sign of life
-				leaf = startLeaf(t, site.Addr(), secure)
-				leaf.await(t, "connected to the hub")
-			}
+			leaf = newLeaf()
 			must(t, process.Freeze())
 			stopped := time.Now()
 			check(t, clients, "hangs", stopped)
-			if leaf != nil {
-				leaf.check(t, stopped)
-			}
+			leaf.check(t, "hangs", stopped)
 		})
 	}
 }
