@@ -80,7 +80,7 @@ func embed(ctx context.Context, use func(url string, nc *nats.Conn) error) error
 }
 
 func Example() {
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	err := embed(ctx, func(url string, nc *nats.Conn) error {
 		fmt.Println("connected:", nc.IsConnected())

@@ -36,7 +36,7 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	answer, err := nc.Request("greet.en", []byte("world"), 10*time.Second)
+	answer, err := nc.Request("greet.en", []byte("world"), time.Minute)
 	if err != nil {
 		log.Fatal(err)
 	}

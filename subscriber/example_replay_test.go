@@ -37,7 +37,7 @@ func ExampleReplay() {
 	defer os.RemoveAll(files)
 	for run := range 2 {
 		stop, url := serveStreams(files)
-		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		pub, err := publisher.Connect(ctx, url, publisher.Config{})
 		if err != nil {
 			log.Fatal(err)

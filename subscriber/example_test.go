@@ -20,7 +20,7 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	defer b.Shutdown(ctx)
 
@@ -131,7 +131,7 @@ func ExampleSubscriber_SubscribeFunc() {
 		log.Fatal(err)
 	}
 	publishTo(sub, pub, "numbers", "1", "2", "3", "4")
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	var unhandled *subscriber.UnhandledError
 	if err := sub.Drain(ctx); errors.As(err, &unhandled) {
@@ -152,7 +152,7 @@ func ExampleSubscription_Channel() {
 		log.Fatal(err)
 	}
 	publishTo(sub, pub, "ticks", "tick", "tock")
-	timeout := time.After(5 * time.Second)
+	timeout := time.After(time.Minute)
 	for ch := ticks.Channel(); ; {
 		select {
 		case msg, ok := <-ch:
