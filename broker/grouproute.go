@@ -23,7 +23,7 @@ type groupRoute struct {
 	// sampledAt is the result of the method changes at the time of the samples, or 0 without samples.
 	healthy, suspect []*subscription
 	sampledAt        uint64
-	random           uint64 // the last random number of choose, or 0
+	random           uint64 // the state of nextRandom, or 0
 }
 
 const (
@@ -54,12 +54,8 @@ func (g *groupRoute) choose(b *Broker) *subscription {
 	if allSuspect && len(g.suspect) == 0 { // no member may receive the subject
 		return nil
 	}
-	if g.random == 0 {
-		g.random = rand.Uint64()
-	}
 	for range quickChoices {
-		g.random = g.random*6364136223846793005 + 1442695040888963407 // the next random number: faster than package rand
-		if s := g.memberAt(uint32(g.random >> 32)); s != nil && (allSuspect || !s.owner.suspect.Load()) && g.permits(s) {
+		if s := g.memberAt(g.nextRandom()); s != nil && (allSuspect || !s.owner.suspect.Load()) && g.permits(s) {
 			return s
 		}
 	}
@@ -79,6 +75,15 @@ func (g *groupRoute) choose(b *Broker) *subscription {
 		}
 	}
 	return nil
+}
+
+// nextRandom returns a random number. It is faster than package rand.
+func (g *groupRoute) nextRandom() uint32 {
+	if g.random == 0 {
+		g.random = rand.Uint64()
+	}
+	g.random = g.random*6364136223846793005 + 1442695040888963407
+	return uint32(g.random >> 32)
 }
 
 // changes returns a number that grows when a member is added, or when a client of the broker is no

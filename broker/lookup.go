@@ -44,6 +44,7 @@ type route struct {
 	request       *systemRequest // nil unless the message is a request to the broker
 	plain         []target
 	groups        []groupRoute
+	small         *smallGroup   // nil unless the route is cached, and its only receiver is groups[0]
 	links         []accountLink // to other accounts
 	peers         []leafRoute
 	// fan writes one copy of a message for several subscribers, see fanOut. It is nil if no
@@ -182,10 +183,9 @@ func (p *publisher) lookupAndCache(subject []byte) *route {
 	}
 	p.resolve(r, subject, &m)
 	p.cache[r.subject] = r
-	for i := range r.plain {
-		t := &r.plain[i]
-		t.start = string(wire.AppendMsgStart(make([]byte, 0, 128), subject, t.sub.sid()))
-		t.checkOnce = t.sub.owner != p.client && !t.tracksReplies
+	p.completeTargets(r.plain, subject)
+	if len(r.groups) == 1 && len(r.groups[0].parts) == 1 && len(r.plain)+len(r.links) == 0 && !r.acrossLeaf {
+		r.small = new(smallGroup)
 	}
 	if len(r.groups) > 0 {
 		kept := bytes.Clone(subject) // subject is a part of the read buffer, which is used again
@@ -194,6 +194,15 @@ func (p *publisher) lookupAndCache(subject []byte) *route {
 		}
 	}
 	return r
+}
+
+// completeTargets sets the fields that only the targets of cached routes have.
+func (p *publisher) completeTargets(targets []target, subject []byte) {
+	for i := range targets {
+		t := &targets[i]
+		t.start = string(wire.AppendMsgStart(make([]byte, 0, 128), subject, t.sub.sid()))
+		t.checkOnce = t.sub.owner != p.client && !t.tracksReplies
+	}
 }
 
 // resolve sets the subscribers of a route from m, and whether the client may publish to the

@@ -161,7 +161,9 @@ func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *client) {
 	if p.fan != nil {
 		p.splitFanOut()
 	}
-	p.deliverAll(r, op, sender)
+	if r.small == nil || !p.deliverToSmallGroup(r, op, sender) {
+		p.deliverAll(r, op, sender)
+	}
 }
 
 // deliverAll stages a message for each subscription of a route, and for one member of each queue
