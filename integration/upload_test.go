@@ -118,7 +118,7 @@ type upload struct {
 func (u uplink) connect(t *testing.T) *upload {
 	t.Helper()
 	up := &upload{uplink: u, done: make(chan error, 1), cancel: func() {}}
-	name, cfg := u.broker, publisher.Config{Confirmed: u.confirmed, OnEvent: up.events.add}
+	name, cfg := u.broker, publisher.Config{Confirmed: u.confirmed, KeepTrying: true, OnEvent: up.events.add}
 	if u.broker == secureBroker {
 		ca := pki.New(t)
 		cert, key := ca.Write(ca.Issue(secureName))

@@ -43,7 +43,7 @@ func measureStuck(ctx context.Context, t *target, _ timing) (sample, error) {
 // measureStuckFor runs the round with these lengths, in whole seconds: calm before the subscriber stops, disturbed
 // afterwards.
 func measureStuckFor(ctx context.Context, t *target, calm, disturbed time.Duration) (sample, error) {
-	r := &stuckRound{target: t, began: time.Now().Add(stuckWarm), calm: calm, disturbed: disturbed}
+	r := &stuckRound{target: t, calm: calm, disturbed: disturbed}
 	r.ctx, r.cancel = context.WithCancelCause(ctx)
 	defer r.end()
 	if err := r.connect(); err != nil {
@@ -67,7 +67,7 @@ func measureStuckFor(ctx context.Context, t *target, calm, disturbed time.Durati
 
 // stuckRound has the state of one round of measureStuck.
 type stuckRound struct {
-	// Fixed after construction.
+	// Fixed before the readers start.
 	target          *target
 	began           time.Time     // when the measured part begins; times count from here
 	calm, disturbed time.Duration // lengths before and after the subscriber stops reading
@@ -89,6 +89,7 @@ func (r *stuckRound) connect() error {
 	d := r.target.dialect
 	flow := message{subject: "bench.stuck", sid: 1, payload: worker.Payload(stuckSize)}
 	bulk := message{subject: "bench.stuckbulk", sid: 2, payload: worker.Payload(stuckBulkSize)}
+	var readers []*conn
 	for i := range stuckSubscribers + 1 {
 		c, err := dial(r.ctx, d, r.target.addr, i < stuckSubscribers)
 		if err != nil {
@@ -107,10 +108,14 @@ func (r *stuckRound) connect() error {
 			if err := c.subscribe(d, d.appendSubscribe(nil, flow.subject, "", flow.sid), 1); err != nil {
 				return err
 			}
-			if err := r.read(c, d.appendDelivery(nil, flow)); err != nil {
-				return err
-			}
+			readers = append(readers, c)
 		default:
+			r.began = time.Now().Add(stuckWarm) // only now, because a slow machine needs seconds for the connections
+			for _, reader := range readers {
+				if err := r.read(reader, d.appendDelivery(nil, flow)); err != nil {
+					return err
+				}
+			}
 			// This goroutine ends with the connection. end waits for it.
 			r.goroutines.Go(func() { r.publish(c, flow, bulk) })
 		}
