@@ -58,7 +58,7 @@ func getBuffer(size int) []byte {
 }
 
 // newLargeBuffer returns an empty buffer whose memory is mapped. The Go runtime cannot interrupt a copy, so a garbage
-// collection stops all goroutines until it ends. With a page fault for every 4 KiB, that would take ten times as long.
+// collection stops all goroutines until it ends. With a page fault for every 4 KiB, that would take much longer.
 func newLargeBuffer(size int) []byte {
 	b := make([]byte, size)
 	for i := 0; i < size; i += 4 << 10 {

@@ -84,7 +84,7 @@ const (
 	// A worker that takes a task from the queue wakes another worker if manyReady tasks are
 	// left there. Waking one costs more than a few short turns.
 	manyReady = 8
-	// recentBatches large batches take some milliseconds, see beginLargeBatch.
+	// A small batch counts as recent until recentBatches large ones have followed it: for some milliseconds.
 	recentBatches = 32
 	// A busy worker calls runtime.Gosched every yieldInterval. The Go runtime takes the P from a goroutine that has had it for
 	// 10 ms, and then checks all goroutines every 20 µs for a while. That would cost a tenth more CPU time.
@@ -231,7 +231,7 @@ func (p *poller) keepPolling() {
 	p.mu.Unlock()
 }
 
-// beginLargeBatch is like keepPolling, for a turn with much input. Waking a worker for each such turn would cost a fifth
+// beginLargeBatch is like keepPolling, for a turn with much input. Waking a worker for each such turn would cost
 // more CPU time. So beginLargeBatch does that only if a task is ready, or if clients have recently sent single
 // messages: they probably wait for answers. Otherwise new events are handled after this turn.
 func (p *poller) beginLargeBatch() {
