@@ -2,7 +2,6 @@ package guard
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/url"
@@ -83,11 +82,7 @@ func (g *guard) emitConnected(c *conn) {
 // its own goroutine, because the methods of nats.go may wait for a blocked write.
 func (g *guard) queryServer(c *conn) {
 	nc := g.nc
-	name, version := nc.ConnectedServerName(), nc.ConnectedServerVersion()
-	secure := ""
-	if state, err := nc.TLSConnectionState(); err == nil {
-		secure = tls.VersionName(state.Version)
-	}
+	name, version, secure := nc.ConnectedServerName(), nc.ConnectedServerVersion(), tlsVersion(nc)
 	u, err := url.Parse(nc.ConnectedUrl())
 	if err == nil && u.Host != "" && c.address != inProcess {
 		c.rename(u.Scheme + "://" + u.Host) // without user, password and token

@@ -1,0 +1,30 @@
+package guard
+
+import (
+	"crypto/tls"
+	"reflect"
+	"sync"
+
+	"github.com/nats-io/nats.go"
+)
+
+// tlsVersion returns the version of TLS that nc uses, such as "TLS 1.3". It returns "" for plain text, and if a
+// release of nats.go has other fields.
+//
+// nats.Conn.TLSConnectionState reads the connection's status without the lock. That is a data race if the connection
+// is lost or closed at the same time. So tlsVersion takes the lock and reads the field itself.
+func tlsVersion(nc *nats.Conn) string {
+	fields := reflect.ValueOf(nc).Elem()
+	lock, transport := fields.FieldByName("mu"), fields.FieldByName("conn")
+	if !lock.IsValid() || lock.Type() != reflect.TypeFor[sync.RWMutex]() || transport.Kind() != reflect.Interface {
+		return ""
+	}
+	mu := (*sync.RWMutex)(lock.Addr().UnsafePointer())
+	mu.RLock()
+	transport = transport.Elem()
+	mu.RUnlock()
+	if !transport.IsValid() || transport.Type() != reflect.TypeFor[*tls.Conn]() {
+		return ""
+	}
+	return tls.VersionName((*tls.Conn)(transport.UnsafePointer()).ConnectionState().Version)
+}
