@@ -136,7 +136,7 @@ func (c *consumer) finish(seq uint64) {
 	switch {
 	case c.unacked.get(seq) != nil:
 		c.removeUnacked(seq)
-	case c.exhausted[seq]:
+	case c.exhausted.has(seq):
 		c.removeExhausted(seq)
 	default: // already acked
 		return

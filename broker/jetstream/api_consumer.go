@@ -94,6 +94,9 @@ func (e *engine) consumerDelete(r *apiRequest) (any, *apiError) {
 
 // removeConsumer removes a consumer and ends its pull requests with a status.
 func (e *engine) removeConsumer(c *streamConsumer, status string) {
+	if c.stream.config.Retention == retentionLimits { // no message is deleted because of an ack
+		c.backlog.ackedUpTo = 0
+	}
 	for !c.finishAcks() {
 	}
 	c.pull.endRequests(e.newEnv(c.stream), status)

@@ -196,16 +196,22 @@ func (s *stream) atConsumerLimit(config *consumerConfig) bool {
 // addConsumer adds a consumer to the stream, but not to the store. The consumer can be a new one,
 // or one that is restored from the store.
 func (s *stream) addConsumer(config consumerConfig, created time.Time) *streamConsumer {
+	c := &streamConsumer{consumer: *newConsumer(s.config.Name, config, s.engine.now), created: created}
+	s.serveConsumer(c)
+	return c
+}
+
+// serveConsumer is addConsumer for a consumer that already has its state.
+func (s *stream) serveConsumer(c *streamConsumer) {
 	e := s.engine
-	c := &streamConsumer{consumer: *newConsumer(s.config.Name, config, e.now), stream: s, created: created}
+	c.stream, c.lastActive = s, e.now
 	c.keepExhausted = s.config.Retention != retentionLimits
 	c.replayEnd = s.stored.State().Last
-	c.push.rate = newRateLimit(config.RateLimit, s.config.MaxMsgSize)
+	c.push.rate = newRateLimit(c.config.RateLimit, s.config.MaxMsgSize)
 	c.timer = timer{at: e.now, run: func() int64 { return e.runConsumer(c) }}
 	s.consumers.add(c)
 	e.subscribeAcks(c)
 	e.timers.add(&c.timer)
-	return c
 }
 
 // makeConsumer is like startConsumer, but does all steps at once.

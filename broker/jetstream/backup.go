@@ -19,7 +19,7 @@ type backup struct {
 	transfer
 	stream *stream
 	// The archive does not have these consumers yet, nor the view's messages from nextSeq to lastSeq.
-	consumers        []*archive.Consumer
+	consumers        []*consumerBackup
 	view             *store.View
 	nextSeq, lastSeq uint64
 	writer           *archive.Writer
@@ -74,8 +74,10 @@ func (e *engine) streamSnapshot(r *apiRequest) (any, *apiError) {
 	b.chunkSize = min(max(cmp.Or(request.ChunkSize, defaultChunk), minChunk), maxChunk)
 	b.window = max(min(cmp.Or(request.WindowSize, defaultChunkWindow), maxChunkWindow)/b.chunkSize, 1)
 	if !request.NoConsumers {
+		steps := unackedStep
 		for _, c := range s.consumers.listed() {
-			b.consumers = append(b.consumers, c.archived())
+			b.consumers = append(b.consumers, c.newBackup())
+			b.consumers[len(b.consumers)-1].collect(&steps)
 		}
 	}
 	archived := state
@@ -138,11 +140,12 @@ func (b *backup) sendChunks() {
 	b.deadline = after(e.now, transferTimeout)
 }
 
-// write adds a consumer or some messages to the archive.
+// write adds a part of a consumer, or some messages, to the archive.
 func (b *backup) write() error {
 	if len(b.consumers) > 0 {
-		b.writer.Consumer(b.consumers[0])
-		b.consumers[0], b.consumers = nil, b.consumers[1:]
+		if c, steps := b.consumers[0], unackedStep; c.collect(&steps) && b.writer.Consumer(c.entry) {
+			b.consumers[0], b.consumers = nil, b.consumers[1:]
+		}
 		return nil
 	}
 	for steps := backupStep; b.nextSeq <= b.lastSeq; {

@@ -39,7 +39,7 @@ type consumer struct {
 	// exhausted has the unacked messages that reached max_deliver. They are not delivered again.
 	// But a stream with the retention policy workqueue or interest must keep them, so keepExhausted
 	// is set for its consumers. Consumers of other streams forget them.
-	exhausted     map[uint64]bool
+	exhausted     seqSet
 	keepExhausted bool
 	// redeliveries has the unacked messages that must be delivered again now, in this order.
 	// deadlines has the times at which the other unacked messages must be delivered again.
@@ -127,7 +127,7 @@ type source interface {
 }
 
 func newConsumer(stream string, config consumerConfig, now int64) *consumer {
-	c := &consumer{name: config.Name, unacked: unackedMessages{bySeq: make(map[uint64]*delivery)}, exhausted: make(map[uint64]bool), lastActive: now, nextSeq: 1}
+	c := &consumer{name: config.Name, unacked: unackedMessages{bySeq: make(map[uint64]*delivery)}, lastActive: now, nextSeq: 1}
 	c.ackPrefix = []byte("$JS.ACK." + stream + "." + config.Name + ".")
 	c.configure(config)
 	return c
@@ -164,7 +164,7 @@ func (c *consumer) messageRemoved(seq uint64, subject []byte) (wasUnacked bool) 
 		c.removeUnacked(seq)
 		return true
 	}
-	if c.exhausted[seq] {
+	if c.exhausted.has(seq) {
 		c.removeExhausted(seq)
 		return false
 	}
@@ -216,15 +216,15 @@ func (c *consumer) removeUnacked(seq uint64) {
 
 // removeExhausted removes a message from exhausted.
 func (c *consumer) removeExhausted(seq uint64) {
-	delete(c.exhausted, seq)
+	c.exhausted.remove(seq)
 	c.recordChange(changeFinished, seq)
 }
 
 // removeAllUnacked empties unacked and exhausted.
 func (c *consumer) removeAllUnacked() {
-	c.cleared = c.cleared || len(c.unacked.bySeq)+len(c.exhausted) > 0
+	c.cleared = c.cleared || len(c.unacked.bySeq)+c.exhausted.len() > 0
 	c.unacked.clear()
-	c.exhausted, c.deadlines, c.redeliveries = make(map[uint64]bool), deadlineHeap{}, nil
+	c.exhausted, c.deadlines, c.redeliveries = seqSet{}, deadlineHeap{}, nil
 	c.backlog.ackedUpTo, c.backlog.passes = 0, nil
 }
 
@@ -247,7 +247,7 @@ func (c *consumer) redelivered() int {
 	if c.config.MaxDeliver == 1 { // the messages in exhausted were delivered only once
 		return c.unacked.redelivered
 	}
-	return len(c.exhausted) + c.unacked.redelivered
+	return c.exhausted.len() + c.unacked.redelivered
 }
 
 // inactiveAt returns the time at which the consumer reaches inactive_threshold, if no client uses

@@ -61,21 +61,16 @@ func (c *streamConsumer) finishAcks() bool {
 // ackUpTo finishes the messages up to seq. If there are many, it leaves the others to catchUp.
 func (c *consumer) ackUpTo(seq uint64) {
 	seq, c.backlog.ackedUpTo = max(seq, c.backlog.ackedUpTo), 0
-	for n := 0; len(c.unacked.bySeq) > 0; n++ {
-		first, _ := c.unacked.first()
-		if first > seq {
-			break
-		}
-		if n == purgeStep { // the stream may have to delete them
+	for n := 0; ; n++ {
+		first := min(c.unacked.seqs.first(), c.exhausted.first())
+		switch {
+		case first > seq, first == noSeq:
+			return
+		case n == purgeStep: // the stream may have to delete them
 			c.backlog.ackedUpTo = seq
 			return
 		}
 		c.finish(first)
-	}
-	for s := range c.exhausted {
-		if s <= seq {
-			c.finish(s)
-		}
 	}
 }
 
@@ -102,7 +97,7 @@ func (c *consumer) startPass(env *consumerEnv, p pass) (done bool) {
 // redeliverIf calls requeue for the unacked messages that match. It returns false if it is certain
 // that none does.
 func (c *consumer) redeliverIf(env *consumerEnv, match func(*delivery) bool) bool {
-	seqs, found := c.unacked.sorted(), false
+	seqs, found := c.unacked.seqs.clone(), false
 	done := c.startPass(env, func(env *consumerEnv) bool {
 		for steps := unackedStep; steps > 0 && seqs.len() > 0; steps-- {
 			seq := seqs.pop()

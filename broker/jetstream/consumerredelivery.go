@@ -125,7 +125,7 @@ func (c *consumer) requeue(env *consumerEnv, seq uint64, d *delivery) {
 	if c.reachedMaxDeliver(d) {
 		c.removeUnacked(seq)
 		if c.keepExhausted {
-			c.exhausted[seq] = true
+			c.exhausted.add(seq)
 			c.recordChange(changeExhausted, seq)
 		}
 		env.publishAdvisory(c, "max_deliver", map[string]any{"stream_seq": seq, "deliveries": d.deliveries})

@@ -2,7 +2,6 @@ package jetstream
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 
 	"vigil/internal/wire"
@@ -70,7 +69,7 @@ func (c *streamConsumer) checkReset(seq uint64) *apiError {
 
 // resetConsumer makes a consumer start again at seq.
 func (e *engine) resetConsumer(c *streamConsumer, seq uint64) {
-	skipsMessages := seq > c.ackFloor().stream+1 || len(c.exhausted) > 0
+	skipsMessages := seq > c.ackFloor().stream+1 || c.exhausted.len() > 0
 	c.reset(seq)
 	c.lastActive = e.now
 	e.countPendingInSteps(c)
@@ -85,8 +84,8 @@ func (e *engine) resetConsumer(c *streamConsumer, seq uint64) {
 // The caller must set c.pending.
 func (c *consumer) reset(seq uint64) {
 	if len(c.selected) > 0 && seq == c.ackFloor().stream+1 { // the messages between the selected ones must still be skipped
-		c.selected = slices.AppendSeq(slices.Clone(c.selected), maps.Keys(c.unacked.bySeq))
-		slices.Sort(c.selected)
+		again := slices.AppendSeq(make([]uint64, 0, c.unacked.seqs.len()+len(c.selected)), c.unacked.seqs.all())
+		c.selected = append(again, c.selected...)
 	} else {
 		c.nextSeq, c.selected = seq, nil
 	}
@@ -95,6 +94,8 @@ func (c *consumer) reset(seq uint64) {
 	c.delivered, c.recordedSeq = sequencePair{0, seq - 1}, 0
 	c.deliveredAt, c.ackedAt, c.lastMsgTime = 0, 0, 0
 	c.push.restartFlowControl()
-	c.recordStart()
+	if !c.cleared { // otherwise saveChanges stores the whole state
+		c.recordStart()
+	}
 	c.urgent = true // the client waits for the commit
 }

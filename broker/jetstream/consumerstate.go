@@ -43,8 +43,8 @@ func (c *consumer) recordStart() {
 // in this state.
 func (c *consumer) state() []byte {
 	var unacked, delays []byte
-	for seq, d := range c.unacked.bySeq {
-		unacked, delays = d.appendState(seq, unacked, delays)
+	for seq := range c.unacked.seqs.all() {
+		unacked, delays = c.unacked.bySeq[seq].appendState(seq, unacked, delays)
 	}
 	return c.stateWith()([][]byte{unacked}, delays)
 }
@@ -60,16 +60,17 @@ func (c *consumer) freeze() store.Frozen {
 // stateWith returns a function that completes the current state with the results of appendState. Any
 // goroutine may call that function, at any time.
 func (c *consumer) stateWith() func(unacked [][]byte, delays []byte) []byte {
-	b, selected := appendChange(nil, changePosition, c.nextSeq, c.delivered.consumer, c.delivered.stream), c.selected
-	var exhausted []byte
-	for seq := range c.exhausted {
-		exhausted = appendChange(exhausted, changeExhausted, seq)
-	}
+	b := appendChange(nil, changePosition, c.nextSeq, c.delivered.consumer, c.delivered.stream)
+	selected, exhausted := c.selected, c.exhausted.clone()
 	return func(unacked [][]byte, delays []byte) []byte {
 		if len(selected) > 0 {
 			b = appendSelected(b, selected)
 		}
-		return slices.Concat(b, slices.Concat(unacked...), exhausted, delays)
+		var changes []byte
+		for seq := range exhausted.all() {
+			changes = appendChange(changes, changeExhausted, seq)
+		}
+		return slices.Concat(b, slices.Concat(unacked...), changes, delays)
 	}
 }
 
@@ -120,24 +121,22 @@ func (c *consumer) restore(state []byte, changes [][]byte, now, clockOffset int6
 		c.applyChanges(b)
 	}
 	c.recordedSeq = c.delivered.consumer
-	seqs := make([]uint64, 0, len(c.unacked.bySeq))
-	for seq := range c.unacked.bySeq {
-		seqs = append(seqs, seq)
+	for seq := range c.unacked.seqs.all() {
+		c.scheduleRestored(seq, now, clockOffset)
 	}
-	slices.Sort(seqs)
-	c.unacked.seqList, c.unacked.unsorted = seqList{seqs: seqs}, false
-	for _, seq := range seqs {
-		d := c.unacked.get(seq)
-		if d.deliveries == 0 {
-			d.queued = true
-			c.redeliveries = append(c.redeliveries, seq)
-			continue
-		}
-		if until := d.delayedUntil; until > 0 {
-			c.setDeadline(seq, d, max(until-clockOffset, now)) // until is on the wall clock
-			d.delayedUntil = until                             // setDeadline has cleared it
-			continue
-		}
+}
+
+// scheduleRestored decides when a restored message is delivered again, see restore.
+func (c *consumer) scheduleRestored(seq uint64, now, clockOffset int64) {
+	switch d := c.unacked.get(seq); {
+	case d.deliveries == 0:
+		d.queued = true
+		c.redeliveries = append(c.redeliveries, seq)
+	case d.delayedUntil > 0:
+		until := d.delayedUntil // on the wall clock
+		c.setDeadline(seq, d, max(until-clockOffset, now))
+		d.delayedUntil = until // setDeadline has cleared it
+	default:
 		c.setDeadline(seq, d, after(now, c.ackWait(d.deliveries)))
 	}
 }
@@ -161,7 +160,7 @@ func (c *consumer) applyChanges(changes []byte) {
 		case changeFinished:
 			seq := b.next()
 			c.unacked.remove(seq)
-			delete(c.exhausted, seq)
+			c.exhausted.remove(seq)
 		case changePosition:
 			c.nextSeq, c.delivered.consumer, c.delivered.stream = b.next(), b.next(), b.next()
 			c.deselect(c.delivered.stream)
@@ -175,7 +174,7 @@ func (c *consumer) applyChanges(changes []byte) {
 		case changeExhausted:
 			seq := b.next()
 			c.unacked.remove(seq)
-			c.exhausted[seq] = true
+			c.exhausted.add(seq)
 		case changeDelayed:
 			seq, at := b.next(), b.next()
 			if d := c.unacked.get(seq); d != nil {

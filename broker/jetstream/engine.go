@@ -153,7 +153,7 @@ func (e *engine) stop() {
 // finishInput completes the published messages and the acks that need further steps.
 func (e *engine) finishInput() {
 	for _, s := range e.streams {
-		for !s.publishHeld() {
+		for !s.storeHeld() {
 		}
 		for _, c := range s.consumers.byName {
 			for !c.finishAcks() {

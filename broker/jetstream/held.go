@@ -6,75 +6,121 @@ import (
 	"vigil/internal/wire"
 )
 
-// A published message can depend on the last message of a subject, and finding that can need several
-// steps. The stream then holds the message back. It also holds the later ones, to keep their order.
+// A new message can depend on the last message of a subject, and finding that can need several steps.
+// The stream then holds the message back. It also holds the later ones, to keep their order.
 
-// heldMessages has the published messages that wait, oldest first.
+// heldMessages has the messages that wait, oldest first.
 type heldMessages struct {
-	ops   []*wire.Op
+	queue []heldMessage
 	bytes int
 }
 
-// maxHeldBytes limits heldMessages.bytes. Above it, the steps are done at once, which slows the
-// publishers down.
-const maxHeldBytes = 8 << 20
+func (h *heldMessages) isEmpty() bool { return len(h.queue) == 0 }
 
-// heldSize returns the approximate memory for a held message, in bytes.
-func heldSize(op *wire.Op) int { return 256 + len(op.Subject) + len(op.Reply) + len(op.Content) }
+// heldMessage is a message from a publisher, from a remote origin, or from the engine itself.
+type heldMessage struct {
+	// prepare does a step of the searches. When it returns true, store is called.
+	prepare func() bool
+	store   func()
+	reply   []byte // of a publisher, or nil
+	size    int    // approximate memory, in bytes
+}
+
+const (
+	// maxHeldBytes limits heldMessages.bytes. Above it, the steps are done at once, which slows the
+	// publishers down.
+	maxHeldBytes = 8 << 20
+	// heldOverhead is the approximate memory for a held message without its texts, in bytes.
+	heldOverhead = 384
+)
+
+func heldSize(op *wire.Op) int {
+	return heldOverhead + len(op.Subject) + len(op.Reply) + len(op.Content)
+}
+
+// cloneOp copies a message out of the read buffer.
+func cloneOp(op *wire.Op) *wire.Op {
+	return &wire.Op{Kind: op.Kind, Subject: bytes.Clone(op.Subject), Reply: bytes.Clone(op.Reply), Content: bytes.Clone(op.Content), HeaderLen: op.HeaderLen}
+}
 
 // publish stores a published message and sends the ack, now or in a job.
 func (e *engine) publish(s *stream, op *wire.Op) {
-	h := &s.held
-	if len(h.ops) == 0 && s.preparePublish(op) {
+	if s.held.isEmpty() && s.preparePublish(op) {
 		e.publishNow(s, op)
 		return
 	}
-	h.ops = append(h.ops, &wire.Op{Kind: op.Kind, Subject: bytes.Clone(op.Subject), Reply: bytes.Clone(op.Reply), Content: bytes.Clone(op.Content), HeaderLen: op.HeaderLen})
-	if h.bytes += heldSize(op); len(h.ops) == 1 {
-		s.startJob(s.publishHeld, s.refuseHeld)
+	held := cloneOp(op)
+	s.hold(heldMessage{reply: held.Reply, size: heldSize(held),
+		prepare: func() bool { return s.preparePublish(held) }, store: func() { e.publishNow(s, held) }})
+}
+
+func (s *stream) hold(m heldMessage) {
+	h := &s.held
+	if h.isEmpty() {
+		s.engine.queueJob(job{s, s.storeHeld, s.refuseHeld})
 	}
+	h.queue, h.bytes = append(h.queue, m), h.bytes+m.size
 	for h.bytes > maxHeldBytes {
-		s.publishHeld()
+		s.storeHeld()
 	}
 }
 
-// preparePublish does a step of the searches that a message needs. It returns true if they are done.
+// preparePublish does a step of the searches that a published message needs. It returns true if they are done.
 func (s *stream) preparePublish(op *wire.Op) bool {
 	h := headers(op.Header())
 	expects := bytes.Contains(h, []byte(expectedSubjectSeq))
-	if expects && h.has(expectedSubject) && !s.stored.PrepareLast(filter{string(h.get(expectedSubject))}, searchStep) {
+	switch {
+	case expects && h.has(expectedSubject) && !s.stored.PrepareLast(filter{string(h.get(expectedSubject))}, searchStep):
 		return false
+	case s.config.AllowMsgSchedules && !s.stored.PrepareLastOf(h.get(headerScheduler), searchStep):
+		return false
+	case expects:
+		return s.preparePrevious(op.Subject)
 	}
-	needsLast := expects || s.config.AllowMsgCounter || s.transforms.republish != nil || s.schedules.Len() > 0
-	if !needsLast || s.stored.KnowsAllLast() {
-		return true
-	}
-	msg := newMessage{subject: op.Subject}
-	s.transformSubject(&msg)
-	return s.stored.PrepareLast(filter{string(msg.subject)}, searchStep)
+	return s.prepareStore(op.Subject)
 }
 
-// publishHeld stores some of the held messages. It returns true if none is left.
-func (s *stream) publishHeld() bool {
+// maySearchPrevious reports whether storing any message may need a search for the previous one of its subject.
+func (s *stream) maySearchPrevious() bool {
+	return !s.stored.KnowsAllLast() && (s.config.AllowMsgCounter || s.transforms.republish != nil || s.schedules.Len() > 0 || s.stored.FindsLastMessages())
+}
+
+// prepareStore does a step of the search that storeMessage needs for a subject. It returns true if the search is done.
+func (s *stream) prepareStore(subject []byte) bool {
+	return !s.maySearchPrevious() || s.preparePrevious(subject)
+}
+
+// preparePrevious does a step of the search for the previous message of a subject, after the stream's transform.
+func (s *stream) preparePrevious(subject []byte) bool {
+	if s.stored.KnowsAllLast() {
+		return true
+	}
+	msg := newMessage{subject: subject}
+	s.transformSubject(&msg)
+	return s.stored.PrepareLastOf(msg.subject, searchStep)
+}
+
+// storeHeld stores some of the held messages. It returns true if none is left.
+func (s *stream) storeHeld() bool {
 	h := &s.held
-	for steps := purgeStep; len(h.ops) > 0; {
-		op := h.ops[0]
-		if steps <= 0 || !s.preparePublish(op) {
+	for steps := purgeStep; !h.isEmpty(); {
+		m := h.queue[0]
+		if steps <= 0 || !m.prepare() {
 			return false
 		}
-		h.ops[0] = nil
-		h.ops, h.bytes = h.ops[1:], h.bytes-heldSize(op)
-		s.engine.publishNow(s, op)
-		steps -= 1 + len(op.Content)>>10
+		h.queue[0] = heldMessage{}
+		h.queue, h.bytes = h.queue[1:], h.bytes-m.size
+		m.store()
+		steps -= 1 + m.size>>10
 	}
 	return true
 }
 
-// refuseHeld sends an error for each held message.
+// refuseHeld sends an error to the publisher of each held message.
 func (s *stream) refuseHeld(err *apiError) {
-	for _, op := range s.held.ops {
+	for _, m := range s.held.queue {
 		if !s.config.NoAck {
-			s.engine.publishError(op.Reply, s.config.Name, err)
+			s.engine.publishError(m.reply, s.config.Name, err)
 		}
 	}
 	s.held = heldMessages{}

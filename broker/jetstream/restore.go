@@ -169,7 +169,7 @@ func (x *restore) process(chunk []byte) (done bool, err error) {
 	case x.draft.isLost():
 		return false, errUnavailable
 	case x.decoded: // the rest of the input has no meaning
-		return len(chunk) > 0 || x.draft.trim(), nil
+		return len(chunk) > 0 || x.draft.finish(), nil
 	case !x.decoding:
 		x.decoder.Feed(chunk)
 		x.decoding = true

@@ -13,20 +13,16 @@ import (
 // draft is a stream that is being restored. It implements [archive.Target].
 //
 // The store has the draft, but the engine does not serve it. Its stored configuration has the field
-// "restoring", so a restart removes it. One commit clears that field and adds the consumers.
+// "restoring", so a restart removes it. The last commit clears that field.
 type draft struct {
-	// stream has no subscriptions and no timers. Its consumers only serve to check further ones.
+	// stream has no subscriptions and no timers. Its consumers deliver nothing.
 	stream    *stream
 	store     *store.Store
-	consumers []draftConsumer
+	consumers []*draftConsumer
+	loaded    int // number of consumers that have their state
 	// trim removes some of the messages that exceed the stream's limits, and reports whether it is
 	// done. The limits apply only at the end, because an archive can delete its own messages.
 	trim func() bool
-}
-
-type draftConsumer struct {
-	config   consumerConfig
-	archived *archive.Consumer
 }
 
 // isBeingRestored reports whether the account has a draft with that name.
@@ -111,17 +107,31 @@ func (d *draft) Consumer(a *archive.Consumer) error {
 	if err != nil {
 		return err
 	}
-	s.consumers.add(&streamConsumer{consumer: *newConsumer(s.config.Name, config, s.engine.now)})
-	d.consumers = append(d.consumers, draftConsumer{config, a})
+	created := unixTime(cmp.Or(nanoseconds(a.Extra.Created), s.engine.wallTime(s.engine.now)))
+	c := &streamConsumer{consumer: *newConsumer(s.config.Name, config, s.engine.now), stream: s, created: created}
+	s.consumers.add(c)
+	d.consumers = append(d.consumers, &draftConsumer{streamConsumer: c, archived: a})
 	return nil
 }
 
-// endMessages must be called at the end of the archive, before trim.
+// endMessages must be called at the end of the archive, before finish.
 func (d *draft) endMessages(summary archive.Summary) {
 	s := d.stream
 	s.created = cmp.Or(unixTime(nanoseconds(summary.Created)), s.created) // the conversion gives a time that can be encoded
 	s.stored.Skip(max(summary.LastSeq, max(s.config.FirstSeq, 1)-1))
 	d.trim = s.stored.Trimmer(s.config.storeLimits(), searchStep/2)
+}
+
+// finish does a step of the work after the archive has ended. It returns true if publish may follow.
+func (d *draft) finish() bool {
+	if d.trim != nil && !d.trim() {
+		return false
+	}
+	d.trim = nil
+	if d.loaded < len(d.consumers) && d.consumers[d.loaded].load() {
+		d.loaded++
+	}
+	return d.loaded == len(d.consumers)
 }
 
 // publish makes the engine serve the stream. The draft must not be used after that.
@@ -138,7 +148,8 @@ func (d *draft) publish() *stream {
 		s.lastMsgID = string(id)
 	}
 	for _, c := range d.consumers {
-		s.addArchived(c.config, c.archived)
+		s.serveConsumer(c.streamConsumer)
+		e.countPendingInSteps(c.streamConsumer)
 	}
 	if len(d.consumers) > 0 { // a backup without consumers must keep its messages for new ones
 		s.deleteUnneeded()

@@ -81,8 +81,8 @@ func entriesOf(t testing.TB, state string, write func(*archive.Writer)) []byte {
 // sampleEntries returns an archive with the messages 2 and 5 and a consumer, not compressed.
 func sampleEntries(t testing.TB) []byte {
 	return entriesOf(t, `{"messages":2,"bytes":100,"first_seq":2,"last_seq":7,"consumer_count":1}`, func(w *archive.Writer) {
-		w.Consumer(&archive.Consumer{Name: "c", Config: []byte(`{"durable_name":"c","ack_policy":"explicit"}`), State: &archive.ConsumerState{
-			Delivered: archive.SequencePair{Consumer: 2, Stream: 2}, Pending: map[uint64]archive.Pending{2: {Sequence: 1}}, Redelivered: map[uint64]uint64{2: 1}}})
+		w.Message(&archive.Message{Subject: []byte("consumers/c"), Payload: []byte(`{"config":{"durable_name":"c","ack_policy":"explicit"},"state":{` +
+			`"delivered":{"consumer_seq":2,"stream_seq":2},"pending":{"2":{"Sequence":1,"Timestamp":0}},"redelivered":{"2":1}}}`)})
 		w.Message(&archive.Message{Seq: 2, Time: 1, Subject: []byte("b.a"), Header: []byte("NATS/1.0\r\nA: b\r\n\r\n")})
 		w.Message(&archive.Message{Seq: 5, Time: 2, Subject: []byte("b.b"), Payload: []byte("five")})
 	})

@@ -126,9 +126,22 @@ const scheduleStep = 50
 func (s *stream) runSchedules() int64 {
 	now := s.engine.wallTime(s.engine.now)
 	for steps := scheduleStep; steps > 0 && s.schedules.first().at <= now; {
+		if !s.prepareSchedule(s.schedules.first().seq) {
+			break
+		}
 		steps -= s.runSchedule(s.schedules.first(), now)
 	}
 	return s.engine.monotonicTime(s.schedules.first().at)
+}
+
+// prepareSchedule does a step of the searches that runSchedule needs. It returns true if they are done.
+func (s *stream) prepareSchedule(seq uint64) bool {
+	if s.stored.KnowsAllLast() {
+		return true
+	}
+	m, _ := s.stored.Get(seq)
+	h := headers(m.Header)
+	return s.stored.PrepareLastOf(h.get(headerScheduleSource), searchStep) && s.prepareStore(h.get(headerScheduleTarget))
 }
 
 // runSchedule stores one copy, and returns the work that it has done.

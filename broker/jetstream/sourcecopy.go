@@ -7,6 +7,11 @@ import (
 	"vigil/broker/internal/store"
 )
 
+// prepare is like stream.prepareStore, for the copy of a message with that subject.
+func (c *copier) prepare(subject []byte) bool {
+	return !c.stream.maySearchPrevious() || c.stream.prepareStore(c.appendSubject(nil, subject))
+}
+
 // store stores a message of the origin. It skips a message that was copied before. After an error,
 // the reader must pass the same message again.
 func (c *copier) store(m *store.Message) *apiError {

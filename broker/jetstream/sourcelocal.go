@@ -1,7 +1,6 @@
 package jetstream
 
 import (
-	"maps"
 	"math"
 	"slices"
 	"time"
@@ -161,7 +160,7 @@ func (r *localReader) findConsumer() *apiError {
 		}
 	}
 	r.consumer, c.redeliveries = c, nil
-	for _, seq := range slices.Sorted(maps.Keys(c.unacked.bySeq)) { // a client has not acked them: they come first, in their order
+	for seq := range c.unacked.seqs.all() { // a client has not acked them: they come first, in their order
 		c.unacked.get(seq).queued = false
 		c.undelivered(seq)
 	}
@@ -200,6 +199,8 @@ func (r *localReader) readStore() (more bool, err *apiError) {
 		steps -= m.Steps() + int(min(next-r.next, searchStep))/8 // skipping a message costs less than copying it
 		if !found {
 			steps = 0
+		} else if !r.prepare(m.Subject) {
+			return true, nil
 		} else if err := r.store(&m); err != nil {
 			return false, err
 		}
@@ -221,6 +222,9 @@ func (r *localReader) readConsumer() (more bool, err *apiError) {
 		m, result := c.nextMessage(env)
 		if result != messageFound {
 			return result == notYet && m.Seq == 0, nil // a message that is not due yet waits for the next check
+		}
+		if !r.prepare(m.Subject) {
+			return true, nil
 		}
 		if err := r.store(&m); err != nil {
 			return false, err

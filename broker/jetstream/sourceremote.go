@@ -31,6 +31,8 @@ type remoteReader struct {
 	delivered, pending uint64
 	// stalls counts the heartbeats in a row that show a flow control request without an answer.
 	stalls int
+	// attempt counts the calls of close. Held messages of an earlier attempt are dropped.
+	attempt int
 }
 
 type remoteState uint8
@@ -63,6 +65,7 @@ func (r *remoteReader) close() {
 		r.unsubscribe()
 	}
 	r.state, r.unsubscribe = remoteWaiting, nil
+	r.attempt++
 }
 
 func (r *remoteReader) run() (next int64) {
@@ -193,7 +196,7 @@ func (r *remoteReader) handleAnswer(op *wire.Op) {
 			r.skipTo(answer.Delivered.Stream)
 		}
 		r.delivered, r.pending, r.stalls = 0, answer.Pending, 0
-		r.enter(remoteReceiving, r.deliverSubject, r.handleDelivery)
+		r.enter(remoteReceiving, r.deliverSubject, r.receive)
 	}
 }
 
@@ -210,6 +213,20 @@ func (r *remoteReader) handleRefusal(err *apiError) {
 	default:
 		r.fail(err)
 	}
+}
+
+// receive calls handleDelivery, now or in a job. Flow control waits, too: its answer acks the messages before it.
+func (r *remoteReader) receive(op *wire.Op) {
+	if r.stream.held.isEmpty() && r.prepare(op.Subject) {
+		r.handleDelivery(op)
+		return
+	}
+	held, attempt := cloneOp(op), r.attempt
+	r.stream.hold(heldMessage{size: heldSize(held), prepare: func() bool { return r.prepare(held.Subject) }, store: func() {
+		if r.attempt == attempt {
+			r.handleDelivery(held)
+		}
+	}})
 }
 
 // handleDelivery handles a message to the deliver subject.

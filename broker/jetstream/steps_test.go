@@ -67,6 +67,122 @@ func TestHeldMessagesKeepTheirOrder(t *testing.T) {
 	r.expect("acks", r.run(), fmt.Sprintf(`first: {"stream":"S","seq":%d}`, longStream+2), fmt.Sprintf(`second: {"stream":"S","seq":%d}`, longStream+3))
 }
 
+// Other streams and the engine itself wait in the same way as publishers.
+func TestCopiesWaitForASearch(t *testing.T) {
+	const republishes, schedules = `,"republish":{"dest":"out.>","src":"s.>"}`, `,"allow_msg_schedules":true`
+	for name, c := range map[string]struct {
+		config string
+		start  func(*testEngine, *stream)
+	}{
+		"captured": {republishes, func(r *testEngine, s *stream) {
+			r.engine.capture([]*stream{s}, &newMessage{subject: []byte("s.0")})
+		}},
+		"local source": {republishes + `,"sources":[{"name":"O","subject_transforms":[{"src":"o","dest":"s.0"}]}]`, func(r *testEngine, s *stream) {
+			r.engine.streams["O"].stored.Append(1, []byte("o"), nil, nil)
+			r.engine.streams["O"].wakeReaders()
+		}},
+		"remote source": {republishes + `,"sources":[{"name":"O","external":{"api":"$JS.hub.API"}}]`, func(r *testEngine, s *stream) {
+			s.sources.copiers[0].reader.(*remoteReader).receive(&wire.Op{Subject: []byte("s.0"), Reply: []byte("$JS.ACK.O.c.1.1.1.1.0"), Content: []byte("\r\n")})
+		}},
+		"schedule": {schedules, func(r *testEngine, s *stream) {
+			header := "NATS/1.0\r\nNats-Schedule: @at 1970-01-01T00:00:01Z\r\nNats-Schedule-Target: s.copy\r\nNats-Schedule-Source: s.0\r\n\r\n"
+			s.schedules.set(s.stored.Append(1, []byte("s.schedule"), []byte(header), nil), 1)
+			s.wakeAt(r.engine.now)
+		}},
+		"start of a consumer": {"", func(r *testEngine, s *stream) {
+			s.stored.LastMessages(nil)
+			r.engine.handleOp(publishOp("s.0", "", ""))
+		}},
+	} {
+		r, s := newLongStream(t, "")
+		r.put("O", `"subjects":["o"]`)
+		r.api("STREAM.UPDATE.S", longConfig(c.config))
+		s.stored.Delete(s.stored.Append(1, []byte("s.0"), nil, nil))
+		c.start(r, s)
+		r.engine.runTimers()
+		last := s.stored.State().Last
+		if s.stored.KnowsAllLast() {
+			t.Errorf("%s: the search was done at once", name)
+		}
+		if r.run(); s.stored.State().Last != last+1 {
+			t.Errorf("%s: %d messages were stored after the search, want 1", name, s.stored.State().Last-last)
+		}
+	}
+}
+
+// newExhaustedConsumer returns an engine whose consumer c has delivered 2n messages. The first n have reached max_deliver.
+func newExhaustedConsumer(t *testing.T, n int) (*testEngine, *streamConsumer) {
+	r := newTransferEngine(t)
+	r.put("S", `"subjects":["s.>"],"retention":"interest"`)
+	r.consumer(`"ack_policy":"all","max_ack_pending":-1,"max_deliver":1,"ack_wait":1000000000`)
+	for range 2 * n {
+		r.engine.streams["S"].stored.Append(1, []byte("s.a"), nil, nil)
+	}
+	r.pull("inbox", fmt.Sprint(n))
+	r.advance(2 * time.Second)
+	r.pull("inbox", fmt.Sprint(n))
+	c := r.engine.streams["S"].consumers.byName["c"]
+	if c.exhausted.len() != n || c.unacked.seqs.len() != n {
+		t.Fatalf("%d messages are exhausted and %d unacked, want %d of each", c.exhausted.len(), c.unacked.seqs.len(), n)
+	}
+	return r, c
+}
+
+func ackAllOp(seq int) *wire.Op {
+	return &wire.Op{Kind: wire.Msg, SID: []byte(sidAck), Subject: fmt.Appendf(nil, "$JS.ACK.S.c.1.%d.1.1.0", seq), Reply: []byte("done"), Content: []byte("\r\n")}
+}
+
+func TestAckOfExhaustedMessagesInSteps(t *testing.T) {
+	const n = 3 * unackedStep
+	r, c := newExhaustedConsumer(t, n)
+	if r.engine.handleOp(ackAllOp(n + 1)); c.exhausted.len() < n-2*purgeStep {
+		t.Errorf("one step has left only %d messages", c.exhausted.len())
+	}
+	if r.expect("ack", r.run(), "done: "); c.stream.stored.State().Messages != n-1 {
+		t.Errorf("the stream has %d messages, want %d", c.stream.stored.State().Messages, n-1)
+	}
+}
+
+func TestDeletedStreamDoesNotFinishAnAck(t *testing.T) {
+	const n = 3 * unackedStep
+	r, c := newExhaustedConsumer(t, n)
+	r.engine.handleOp(ackAllOp(2 * n))
+	sent := r.send(sidAPI, apiPrefix+"STREAM.DELETE.S", "api", "")
+	if c.unacked.seqs.len() != n || len(sentTo("done", sent)) != 1 {
+		t.Errorf("%d messages are unacked, want %d; sent %.300q, want the confirmation", c.unacked.seqs.len(), n, sent)
+	}
+}
+
+// The archive has the unacked messages of the moment of the request, although a client acks them during the backup.
+func TestBackupOfManyUnackedInSteps(t *testing.T) {
+	const n = 3 * unackedStep
+	r, _ := newExhaustedConsumer(t, n)
+	r.engine.handleOp(opOf("STREAM.SNAPSHOT.S", `{"deliver_subject":"backup"}`))
+	r.engine.handleOp(ackAllOp(2 * n))
+	var archive []byte
+	for _, chunk := range sentTo("backup", r.run()) {
+		if chunk, _, _ = strings.Cut(chunk, " reply $JS.SNAPSHOT"); chunk != "204" {
+			archive = append(archive, chunk...)
+		}
+	}
+
+	sid := r.beginRestore(`,"retention":"interest"`)
+	r.send(sid, "chunks", "chunk", string(archive))
+	r.engine.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(sid), Reply: []byte("last"), Content: []byte("\r\n")})
+	steps := 0
+	for ; len(r.engine.transfers) > 0 && steps < 1000; steps++ {
+		r.engine.now++
+		r.engine.runTimers()
+	}
+	s := r.engine.streams["B"]
+	if s == nil || steps < 2*n/unackedStep {
+		t.Fatalf("after %d steps: %q", steps, r.run())
+	}
+	if c := s.consumers.byName["c"]; c.exhausted.len()+c.unacked.seqs.len() != 2*n || c.exhausted.first() != 1 || s.stored.State().Messages != 2*n {
+		t.Errorf("%d messages are exhausted, %d unacked and %d stored, want %d in all", c.exhausted.len(), c.unacked.seqs.len(), s.stored.State().Messages, 2*n)
+	}
+}
+
 // Events that concern many unacked messages need steps.
 func TestManyUnackedInSteps(t *testing.T) {
 	const n = 3 * unackedStep

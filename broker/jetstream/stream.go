@@ -158,5 +158,5 @@ func (s *stream) needed(m *store.Message) bool {
 // needs reports whether the consumer must still deliver a message, or waits for its ack.
 func (c *consumer) needs(seq uint64, subject []byte) bool {
 	_, selected := slices.BinarySearch(c.selected, seq)
-	return selected || c.unacked.get(seq) != nil || c.exhausted[seq] || seq >= c.nextSeq && c.filter.Matches(subject)
+	return selected || c.unacked.get(seq) != nil || c.exhausted.has(seq) || seq >= c.nextSeq && c.filter.Matches(subject)
 }

@@ -1,10 +1,6 @@
 package jetstream
 
-import (
-	"slices"
-
-	"vigil/broker/internal/store"
-)
+import "vigil/broker/internal/store"
 
 // unackedMessages has the delivered messages without an ack. It also keeps their first sequence and
 // the number of redelivered messages, because CONSUMER.INFO needs both. So a request does not have
@@ -14,37 +10,11 @@ type unackedMessages struct {
 	bySeq map[uint64]*delivery
 	// redelivered is the number of messages that were delivered more than once.
 	redelivered int
-	// seqList has the keys of bySeq, and also some sequences that were removed from bySeq. It is
-	// sorted, unless unsorted is set.
-	seqList
-	unsorted bool
+	// seqs has the keys of bySeq.
+	seqs seqSet
 	// saving is the snapshot that is being encoded, or nil. generation counts the snapshots.
 	saving     *unackedSnapshot
 	generation uint32
-}
-
-// seqList has the sequences in kept, and then those in seqs. Its elements are never overwritten, so
-// a copy of the struct stays valid.
-type seqList struct {
-	// kept is nil, except while unackedMessages.compact moves the elements of seqs to it.
-	kept, seqs []uint64
-}
-
-func (l *seqList) len() int { return len(l.kept) + len(l.seqs) }
-
-// front returns the slice with the first element.
-func (l *seqList) front() *[]uint64 {
-	if len(l.kept) > 0 {
-		return &l.kept
-	}
-	return &l.seqs
-}
-
-func (l *seqList) pop() uint64 {
-	front := l.front()
-	seq := (*front)[0]
-	*front = (*front)[1:]
-	return seq
 }
 
 func (u *unackedMessages) get(seq uint64) *delivery {
@@ -61,10 +31,7 @@ func (u *unackedMessages) add(seq uint64, d *delivery) {
 	if d.deliveries > 1 {
 		u.redelivered++
 	}
-	if n := len(u.seqs); n > 0 && seq < u.seqs[n-1] {
-		u.unsorted = true // happens after a restart, otherwise rarely
-	}
-	u.seqs = append(u.seqs, seq)
+	u.seqs.add(seq)
 }
 
 func (u *unackedMessages) remove(seq uint64) {
@@ -76,29 +43,7 @@ func (u *unackedMessages) remove(seq uint64) {
 		u.redelivered--
 	}
 	delete(u.bySeq, seq)
-	if u.kept != nil || len(u.seqs) > 2*len(u.bySeq)+64 { // more than half of seqs was removed
-		u.compact()
-	}
-}
-
-// compactStep is the number of sequences that one call of compact examines. Each removal causes a
-// call, and one step of the engine can remove hundreds of messages.
-const compactStep = 8
-
-// compact does a part of the work to drop the removed sequences from seqList.
-func (u *unackedMessages) compact() {
-	if u.kept == nil {
-		u.kept = make([]uint64, 0, len(u.seqs))
-	}
-	n := min(compactStep, len(u.seqs))
-	for _, seq := range u.seqs[:n] {
-		if u.bySeq[seq] != nil {
-			u.kept = append(u.kept, seq)
-		}
-	}
-	if u.seqs = u.seqs[n:]; len(u.seqs) == 0 {
-		u.seqList = seqList{seqs: u.kept}
-	}
+	u.seqs.remove(seq)
 }
 
 // clear removes all messages. It leaves the old map to the snapshot that may need it.
@@ -115,29 +60,17 @@ func (u *unackedMessages) setDeliveries(d *delivery, n int) {
 	}
 }
 
-// sorted returns seqList, sorted. It can have a sequence twice.
-func (u *unackedMessages) sorted() seqList {
-	if u.unsorted {
-		u.seqList, u.unsorted = seqList{seqs: slices.Concat(u.kept, u.seqs)}, false
-		slices.Sort(u.seqs)
-	}
-	return u.seqList
-}
-
 // first returns the message with the lowest sequence. There must be at least one message.
 func (u *unackedMessages) first() (seq uint64, d *delivery) {
-	for u.sorted(); ; u.pop() {
-		if seq = (*u.front())[0]; u.bySeq[seq] != nil {
-			return seq, u.bySeq[seq]
-		}
-	}
+	seq = u.seqs.first()
+	return seq, u.bySeq[seq]
 }
 
 // unackedSnapshot has the unacked messages of one moment, for a checkpoint. They are encoded in steps.
 // If the consumer needs a message earlier, it encodes that message first.
 type unackedSnapshot struct {
 	bySeq      map[uint64]*delivery // shared with the consumer
-	unencoded  seqList
+	unencoded  seqSet
 	generation uint32
 	// parts has the changes of kind changeUnacked. The last part still grows. delays has those of kind
 	// changeDelayed.
@@ -149,7 +82,7 @@ type unackedSnapshot struct {
 // often as the result parts says.
 func (u *unackedMessages) snapshot() (s *unackedSnapshot, parts int, encodePart func()) {
 	u.generation++
-	s = &unackedSnapshot{bySeq: u.bySeq, unencoded: u.seqList, generation: u.generation}
+	s = &unackedSnapshot{bySeq: u.bySeq, unencoded: u.seqs.clone(), generation: u.generation}
 	u.saving = s
 	encodePart = func() {
 		s.parts = append(s.parts, nil)

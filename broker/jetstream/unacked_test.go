@@ -37,8 +37,8 @@ func TestUnackedMessages(t *testing.T) {
 		if got, d := u.first(); got != first || d != u.get(first) || u.redelivered != redelivered {
 			t.Fatalf("round %d: first %d, %d redelivered, want %d and %d", round, got, u.redelivered, first, redelivered)
 		}
-		if len(u.seqs) > 2*len(u.bySeq)+65 {
-			t.Fatalf("round %d: %d sequences for %d messages", round, len(u.seqs), len(u.bySeq))
+		if u.seqs.len() != len(u.bySeq) {
+			t.Fatalf("round %d: %d sequences for %d messages", round, u.seqs.len(), len(u.bySeq))
 		}
 	}
 }

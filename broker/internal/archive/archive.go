@@ -5,7 +5,7 @@
 //   - A tar file with the files of nats-server's store, see files.go. Older nats-servers write it.
 //
 // [Writer] writes the first format, and [Decoder] reads both. Neither keeps more than one message in
-// memory. The tests are in package jetstream.
+// memory. Most tests are in package jetstream.
 package archive
 
 import "time"

@@ -73,7 +73,7 @@ func (c *Consumer) parseConfigFile(text []byte) error {
 //	number of redelivered messages; for each: sequence, number of redeliveries
 //
 // The sequences of messages are counted from the ack floor.
-func (c *Consumer) parseStateFile(b []byte) error {
+func (c *Consumer) parseStateFile(b []byte, spend func(work int) error) error {
 	f := fields{b: b}
 	version := f.version(fileMagic, 2)
 	floor := SequencePair{f.unsigned(), f.unsigned()}
@@ -85,6 +85,9 @@ func (c *Consumer) parseStateFile(b []byte) error {
 	}
 	if n := f.count(); n > 0 {
 		for base := f.signed(); n > 0; n-- {
+			if err := spend(elementWork); err != nil {
+				return err
+			}
 			if seq := floor.Stream + f.unsigned(); version == 1 {
 				s.Pending[seq] = Pending{floor.Consumer + 1, (base + f.signed()) * int64(time.Second)}
 			} else {
@@ -94,6 +97,9 @@ func (c *Consumer) parseStateFile(b []byte) error {
 	}
 	if len(f.b) > 0 {
 		for range f.count() {
+			if err := spend(elementWork); err != nil {
+				return err
+			}
 			seq := floor.Stream + f.unsigned()
 			s.Redelivered[seq] = f.unsigned()
 		}

@@ -48,6 +48,8 @@ const (
 	// stepWork is the work of one step. Each decoded byte counts as 1, and each call of the target as
 	// callWork.
 	stepWork, callWork = 256 << 10, 512
+	// elementWork is the work for one message in the state of a consumer.
+	elementWork = 256
 	// maxFirstBlock is the longest start of an S2 stream up to the end of its first block, in bytes.
 	maxFirstBlock = 5 << 20
 )
@@ -180,18 +182,24 @@ func (d *Decoder) read(r io.Reader, size int64) ([]byte, error) {
 // readFile is like read, for a file with a limit for its size.
 func (d *Decoder) readFile(r io.Reader, name string, size, limit int64) ([]byte, error) {
 	if size > limit {
-		return nil, fmt.Errorf("%.300q has %d bytes, the limit is %d", name, size, limit)
+		return nil, errTooLarge(name, size, limit)
 	}
 	return d.read(r, size)
 }
 
-// readConsumerFile is like readFile, for data of a consumer.
-func (d *Decoder) readConsumerFile(r io.Reader, name string, size int64) ([]byte, error) {
-	b, err := d.readFile(r, name, size, maxConsumer)
-	if d.consumerBytes += size; err == nil && d.consumerBytes > maxConsumers {
-		return nil, fmt.Errorf("the consumers have more than %d bytes", maxConsumers)
+func errTooLarge(name string, size, limit int64) error {
+	return fmt.Errorf("%.300q has %d bytes, the limit is %d", name, size, limit)
+}
+
+// countConsumerFile returns an error if the data of a consumer exceeds a limit.
+func (d *Decoder) countConsumerFile(name string, size int64) error {
+	if size > maxConsumer {
+		return errTooLarge(name, size, maxConsumer)
 	}
-	return b, err
+	if d.consumerBytes += size; d.consumerBytes > maxConsumers {
+		return fmt.Errorf("the consumers have more than %d bytes", maxConsumers)
+	}
+	return nil
 }
 
 // checkSizes returns an error if a part of a message is too long.

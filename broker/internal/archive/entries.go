@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"strings"
 
@@ -45,20 +46,38 @@ func NewWriter(state []byte, now int64) *Writer {
 	return w
 }
 
-// Consumer adds a consumer.
-func (w *Writer) Consumer(c *Consumer) {
-	text, _ := json.Marshal(c) // can always be encoded
-	w.Message(&Message{Time: w.now, Subject: []byte(consumerPrefix + c.Name), Payload: text})
+// Consumer adds the next part of a consumer. It returns true after the last one. Until then, the caller
+// must not add anything else, nor change the entry.
+func (w *Writer) Consumer(c *ConsumerEntry) (done bool) {
+	if c.unwritten == nil {
+		size := 0
+		c.unwritten = c.text()
+		for _, part := range c.unwritten {
+			size += len(part)
+		}
+		w.beginEntry(&Message{Time: w.now, Subject: []byte(consumerPrefix + c.name)}, size)
+	}
+	for work := 0; len(c.unwritten) > 0 && work < stepWork; c.unwritten = c.unwritten[1:] {
+		n, _ := w.s2.Write(c.unwritten[0])
+		work += n
+	}
+	return len(c.unwritten) == 0
 }
 
 // Message adds a message.
 func (w *Writer) Message(m *Message) {
+	w.beginEntry(m, len(m.Payload))
+	_, _ = w.s2.Write(m.Payload)
+}
+
+// beginEntry writes an entry up to its payload.
+func (w *Writer) beginEntry(m *Message, payloadLen int) {
 	b := binary.AppendUvarint(w.head[:0], uint64(len(m.Subject)))
 	b = binary.AppendVarint(b, m.Time)
 	b = binary.AppendUvarint(b, m.Seq)
 	b = binary.AppendUvarint(b, uint64(len(m.Header)))
-	w.head = binary.AppendUvarint(b, uint64(len(m.Payload)))
-	for _, part := range [...][]byte{w.head, m.Subject, m.Header, m.Payload} {
+	w.head = binary.AppendUvarint(b, uint64(payloadLen))
+	for _, part := range [...][]byte{w.head, m.Subject, m.Header} {
 		_, _ = w.s2.Write(part)
 	}
 }
@@ -189,12 +208,14 @@ func (d *Decoder) readConsumer(r *bufio.Reader) error {
 	if !ok {
 		return fmt.Errorf("expected consumer, found %.300q", entry)
 	}
-	text, err := d.readConsumerFile(r, entry, size)
-	if err != nil {
+	if err := d.countConsumerFile(entry, size); err != nil {
 		return err
 	}
-	c := &Consumer{Name: name}
-	switch err := json.Unmarshal(text, c); {
+	c, text := &Consumer{Name: name}, &io.LimitedReader{R: r, N: size}
+	err = consumerDecoder{json.NewDecoder(text), d.spend}.decode(c)
+	switch {
+	case text.N > 0 && (err == nil || errors.Is(err, errEndOfJSON)):
+		return errTruncated
 	case err != nil:
 		return fmt.Errorf("failed to decode consumer %.300q state: %w", name, err)
 	case c.Config == nil || string(c.Config) == "null":

@@ -140,14 +140,17 @@ func (f *fileReader) readConsumerPart(r io.Reader, name, file string, size int64
 		}
 		f.current = &Consumer{Name: name, State: new(ConsumerState)}
 	}
-	b, err := f.readConsumerFile(r, name+"/"+file, size)
+	if err := f.countConsumerFile(name+"/"+file, size); err != nil {
+		return err
+	}
+	b, err := f.read(r, size)
 	switch {
 	case err != nil:
 		return err
 	case file == "meta.inf":
 		err = f.current.parseConfigFile(b)
 	case size > 0: // the state of a new consumer can be empty
-		err = f.current.parseStateFile(b)
+		err = f.current.parseStateFile(b, f.spend)
 	}
 	if err != nil {
 		return fmt.Errorf("error restoring consumer %.300q: %w", name, err)

@@ -136,11 +136,10 @@ func (st *Stream) LastSeq(f Filter) uint64 {
 // indexHasLast reports whether a short look at the index finds the last message that a filter selects.
 func (st *Stream) indexHasLast(f Filter) bool { return st.KnowsAllLast() && st.subjects.selectsFew(f) }
 
-// PrepareLast does a part of the work of LastSeq, and for a single subject also that of LastOf. It
-// returns true if these then need no search.
+// PrepareLast does a part of the work of LastSeq. It returns true if LastSeq then needs no search.
 func (st *Stream) PrepareLast(f Filter, steps int) (ready bool) {
 	if f.isLiteral() {
-		return !st.subjects.isLastUnknown(f[0]) || st.searchLast(infoOf(&st.subjects, f[0]), &steps)
+		return st.PrepareLastOf([]byte(f[0]), steps)
 	}
 	if st.indexHasLast(f) {
 		return true

@@ -20,6 +20,11 @@ func (st *Stream) lastOf(info *subjectInfo) uint64 {
 // KnowsAllLast reports whether the last message of every subject is known without a search.
 func (st *Stream) KnowsAllLast() bool { return len(st.subjects.lastUnknown) == 0 }
 
+// PrepareLastOf does a part of the work of LastOf and LastSeqOf. It returns true if these then need no search.
+func (st *Stream) PrepareLastOf(subject []byte, steps int) (ready bool) {
+	return !st.subjects.isLastUnknown(string(subject)) || st.searchLast(infoOf(&st.subjects, subject), &steps)
+}
+
 // searchLast does a part of the search of lastOf, and subtracts its work from steps. It reports
 // whether info.last is then exact.
 func (st *Stream) searchLast(info *subjectInfo, steps *int) (found bool) {

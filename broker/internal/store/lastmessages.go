@@ -31,6 +31,9 @@ func (st *Stream) LastMessages(f Filter) *LastMessages {
 	return l
 }
 
+// FindsLastMessages reports whether a LastMessages is open. Append then needs the last message of its subject.
+func (st *Stream) FindsLastMessages() bool { return len(st.lastSearches) > 0 }
+
 // Close ends the updates of Removed.
 func (l *LastMessages) Close() {
 	l.stream.lastSearches = slices.DeleteFunc(l.stream.lastSearches, func(other *LastMessages) bool { return other == l })

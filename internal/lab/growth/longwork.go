@@ -1,7 +1,6 @@
 package growth
 
 import (
-	"bytes"
 	"fmt"
 	"strconv"
 	"time"
@@ -23,6 +22,7 @@ type longWork struct {
 
 // longStreams returns the work for streams of n messages.
 func longStreams(n int) []longStream {
+	var saved backup
 	return []longStream{
 		{storeMixed, []longWork{
 			{"no work", func(*session) error { return nil }},
@@ -52,8 +52,15 @@ func longStreams(n int) []longStream {
 			{"subjects: list", request("STREAM.INFO.S", `{"subjects_filter":">"}`)},
 			{"subjects: last message", request("STREAM.MSG.GET.S", `{"last_by_subj":"s.*.7"}`)},
 			{"subjects: new watcher", newConsumer(`"deliver_policy":"last_per_subject","filter_subject":"s.*.*","mem_storage":true`)},
+			{"subjects: reset of a watcher", resetWatcher},
 			{"subjects: checkpoint", func(s *session) error { return s.fillJournal(n) }},
 			{"subjects: deleted stream", request("STREAM.DELETE.S", "")},
+		}},
+		{storeUnacked, []longWork{
+			{"unacked: checkpoint", func(s *session) error { return s.fillJournal(n) }},
+			{"unacked: backup", saved.take},
+			{"unacked: deleted stream", request("STREAM.DELETE.S", "")},
+			{"unacked: restore", saved.restore},
 		}},
 	}
 }
@@ -107,16 +114,21 @@ func (s *session) fillJournal(n int) (err error) {
 	return err
 }
 
-// request returns work that is one request to the JetStream API. It does not decode the answer: a long one would
-// keep this process busy, and delay the measured publisher.
-func request(verb, format string, args ...any) func(*session) error {
-	return func(s *session) error {
-		m, err := s.nc.RequestWithContext(s.ctx, "$JS.API."+verb, fmt.Appendf(nil, format, args...))
-		if err == nil && bytes.Contains(m.Data[:min(len(m.Data), 200)], []byte(`"error"`)) {
-			err = fmt.Errorf("%s", m.Data)
-		}
+// resetWatcher creates a durable consumer for the last message of each subject, and resets it after a few deliveries.
+func resetWatcher(s *session) error {
+	c, err := s.js.CreateConsumer(s.ctx, streamName, jetstream.ConsumerConfig{Durable: "d", DeliverPolicy: jetstream.DeliverLastPerSubjectPolicy, FilterSubject: "s.*.*"})
+	if err != nil {
 		return err
 	}
+	if _, err := fetch(c, 10); err != nil {
+		return err
+	}
+	return request("CONSUMER.RESET.S.d", "")(s)
+}
+
+// request returns work that is one request to the JetStream API.
+func request(verb, format string, args ...any) func(*session) error {
+	return func(s *session) error { return s.ask("$JS.API."+verb, fmt.Appendf(nil, format, args...), nil) }
 }
 
 // newConsumer returns work that creates or changes the consumer c. format has the fields of its configuration.
