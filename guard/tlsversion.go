@@ -26,5 +26,9 @@ func tlsVersion(nc *nats.Conn) string {
 	if !transport.IsValid() || transport.Type() != reflect.TypeFor[*tls.Conn]() {
 		return ""
 	}
-	return tls.VersionName((*tls.Conn)(transport.UnsafePointer()).ConnectionState().Version)
+	state := (*tls.Conn)(transport.UnsafePointer()).ConnectionState()
+	if !state.HandshakeComplete {
+		return ""
+	}
+	return tls.VersionName(state.Version)
 }

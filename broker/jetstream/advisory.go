@@ -1,7 +1,6 @@
 package jetstream
 
 import (
-	"bytes"
 	"strings"
 )
 
@@ -41,19 +40,9 @@ func (e *engine) streamsOf(target []byte) (streams []*stream) {
 // back to the engine.
 func (e *engine) capture(streams []*stream, m *newMessage) {
 	for _, s := range streams {
-		if s.held.isEmpty() && s.prepareStore(m.subject) {
-			s.storeCaptured(*m)
-			continue
-		}
-		held := newMessage{subject: bytes.Clone(m.subject), header: bytes.Clone(m.header), payload: bytes.Clone(m.payload), republishes: m.republishes}
-		s.hold(heldMessage{size: heldOverhead + len(held.subject) + len(held.header) + len(held.payload),
-			prepare: func() bool { return s.prepareStore(held.subject) }, store: func() { s.storeCaptured(held) }})
+		own := *m                         // storeMessage can change the message
+		_, _, _ = e.storeMessage(s, &own) // there is no publisher that could get the error
 	}
-}
-
-// storeCaptured takes a copy of the struct, because storeMessage can change it.
-func (s *stream) storeCaptured(m newMessage) {
-	_, _, _ = s.engine.storeMessage(s, &m) // there is no publisher that could get the error
 }
 
 // adviseStream publishes the advisory that a stream was created, updated or deleted.

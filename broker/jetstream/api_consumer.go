@@ -39,7 +39,7 @@ func (c *streamConsumer) info() consumerInfo {
 		Stream: c.stream.config.Name, Name: c.name, Created: c.created, Config: new(c.config.withLevels()),
 		Delivered:  sequenceInfo{Consumer: c.delivered.consumer, Stream: c.delivered.stream, Last: timeOrNil(e.wallTime(c.deliveredAt))},
 		AckFloor:   sequenceInfo{Consumer: floor.consumer, Stream: floor.stream, Last: timeOrNil(e.wallTime(c.ackedAt))},
-		AckPending: len(c.unacked.bySeq), Redelivered: c.redelivered(), WaitingPulls: len(c.pull.requests), Pending: c.pending,
+		AckPending: c.unacked.len(), Redelivered: c.redelivered(), WaitingPulls: len(c.pull.requests), Pending: c.pending,
 		PushBound: c.config.DeliverSubject != "" && c.push.hasSubscriber(env, &c.consumer), Now: unixTime(e.wallTime(e.now)), Cluster: e.cluster(),
 		Paused: pause > 0, PauseRemaining: pause, PriorityGroups: c.priorityGroupsInfo(),
 	}

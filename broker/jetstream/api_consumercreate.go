@@ -201,7 +201,7 @@ func (s *stream) addConsumer(config consumerConfig, created time.Time) *streamCo
 	return c
 }
 
-// serveConsumer is addConsumer for a consumer that already has its state.
+// serveConsumer makes the stream deliver messages to a consumer, and handle its acks.
 func (s *stream) serveConsumer(c *streamConsumer) {
 	e := s.engine
 	c.stream, c.lastActive = s, e.now
@@ -266,7 +266,7 @@ func (e *engine) updateConsumer(c *streamConsumer, config consumerConfig) *apiEr
 		c.configure(config)
 	} else {
 		c.stream.consumers.refilter(c, config)
-		c.pending = c.stream.countPending(&c.consumer)
+		e.countPendingInSteps(c)
 		c.stream.deleteUnneeded()
 	}
 	c.saveConfig()

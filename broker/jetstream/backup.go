@@ -14,7 +14,7 @@ import (
 )
 
 // backup sends the archive of a stream to a client, in chunks. The archive has the messages and
-// consumers as they were at the time of the request.
+// consumers as they were at the time of the request, see consumerBackup.
 type backup struct {
 	transfer
 	stream *stream

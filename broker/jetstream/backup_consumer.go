@@ -7,7 +7,7 @@ import (
 )
 
 // consumerBackup makes the entry of a consumer in an archive, in steps. The entry has the position and the
-// unacked messages of the moment at which the backup began.
+// unacked messages of the moment at which the backup began. Their deliveries and deadlines can be later ones.
 type consumerBackup struct {
 	consumer *streamConsumer
 	entry    *archive.ConsumerEntry
@@ -48,8 +48,12 @@ func (b *consumerBackup) collect(steps *int) bool {
 
 func (b *consumerBackup) addUnacked(seq uint64) {
 	c, e := b.consumer, b.consumer.stream.engine
-	d := c.unacked.bySeq[seq]
-	if d == nil { // acked since the backup began, but a work queue's archive still has the message
+	d := c.unacked.bySeq.get(seq)
+	if c.exhausted.has(seq) { // since the backup began
+		b.exhausted.add(seq)
+		return
+	}
+	if d == nil || d.consumerSeq <= b.floor.consumer { // acked or reset since then; the archive still has the message
 		d = &delivery{consumerSeq: b.floor.consumer + 1, deliveries: 1, queued: true}
 	}
 	due := d.redeliverAt

@@ -127,7 +127,7 @@ type source interface {
 }
 
 func newConsumer(stream string, config consumerConfig, now int64) *consumer {
-	c := &consumer{name: config.Name, unacked: unackedMessages{bySeq: make(map[uint64]*delivery)}, lastActive: now, nextSeq: 1}
+	c := &consumer{name: config.Name, unacked: newUnackedMessages(), lastActive: now, nextSeq: 1}
 	c.ackPrefix = []byte("$JS.ACK." + stream + "." + config.Name + ".")
 	c.configure(config)
 	return c
@@ -209,7 +209,7 @@ func (c *consumer) streamPurged(first uint64, empty bool) {
 func (c *consumer) removeUnacked(seq uint64) {
 	c.unacked.remove(seq)
 	c.recordChange(changeFinished, seq)
-	if len(c.unacked.bySeq) == 0 {
+	if c.unacked.len() == 0 {
 		c.deadlines, c.redeliveries = deadlineHeap{}, nil
 	}
 }
@@ -222,7 +222,7 @@ func (c *consumer) removeExhausted(seq uint64) {
 
 // removeAllUnacked empties unacked and exhausted.
 func (c *consumer) removeAllUnacked() {
-	c.cleared = c.cleared || len(c.unacked.bySeq)+c.exhausted.len() > 0
+	c.cleared = c.cleared || c.unacked.len()+c.exhausted.len() > 0
 	c.unacked.clear()
 	c.exhausted, c.deadlines, c.redeliveries = seqSet{}, deadlineHeap{}, nil
 	c.backlog.ackedUpTo, c.backlog.passes = 0, nil
@@ -230,12 +230,12 @@ func (c *consumer) removeAllUnacked() {
 
 // atAckLimit reports whether the consumer has reached max_ack_pending.
 func (c *consumer) atAckLimit() bool {
-	return c.config.MaxAckPending > 0 && len(c.unacked.bySeq) >= c.config.MaxAckPending
+	return c.config.MaxAckPending > 0 && c.unacked.len() >= c.config.MaxAckPending
 }
 
 // ackFloor returns the position up to which all messages are acked.
 func (c *consumer) ackFloor() sequencePair {
-	if len(c.unacked.bySeq) == 0 {
+	if c.unacked.len() == 0 {
 		return c.delivered
 	}
 	seq, d := c.unacked.first()
@@ -257,7 +257,7 @@ func (c *consumer) inactiveAt() int64 {
 		return math.MaxInt64
 	}
 	last := c.lastActive
-	if len(c.unacked.bySeq) > 0 { // a client may still be working on the last message
+	if c.unacked.len() > 0 { // a client may still be working on the last message
 		last = max(last, after(c.deliveredAt, c.ackWait(1)))
 	}
 	return after(last, c.config.InactiveThreshold)

@@ -326,7 +326,7 @@ func TestConsumerRestored(t *testing.T) {
 		"state":             restoredFrom(c, c.state(), nil),
 		"state and changes": restoredFrom(c, before, [][]byte{{changeFinished, 2}}),
 	} {
-		if have, want := fmt.Sprint(restored.nextSeq, restored.delivered, restored.ackFloor(), len(restored.unacked.bySeq)), fmt.Sprint(c.nextSeq, c.delivered, c.ackFloor(), 2); have != want {
+		if have, want := fmt.Sprint(restored.nextSeq, restored.delivered, restored.ackFloor(), restored.unacked.len()), fmt.Sprint(c.nextSeq, c.delivered, c.ackFloor(), 2); have != want {
 			t.Errorf("from its %s: %s, want %s", name, have, want)
 		}
 		if restored.deadlines.next() != r.engine.now+int64(10*time.Second) {
@@ -376,7 +376,7 @@ func TestRedeliveryOfRemovedMessage(t *testing.T) {
 	*c = *restoredFrom(c, state, nil)
 	r.publish("two")
 	r.expect("the next pull request", r.pull("B", "1"), "B: two")
-	if n := len(c.unacked.bySeq); n != 1 {
+	if n := c.unacked.len(); n != 1 {
 		t.Errorf("%d messages are unacked, want 1", n)
 	}
 }

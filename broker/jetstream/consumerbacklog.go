@@ -112,6 +112,22 @@ func (c *consumer) redeliverIf(env *consumerEnv, match func(*delivery) bool) boo
 	return found || !done
 }
 
+// redeliverInOrder queues all unacked messages, sorted by sequence. Their last deliveries do not count.
+func (c *consumer) redeliverInOrder(env *consumerEnv) {
+	seqs := c.unacked.seqs.clone()
+	c.redeliveries = nil
+	c.startPass(env, func(*consumerEnv) bool {
+		for range min(unackedStep, seqs.len()) {
+			seq := seqs.pop()
+			if d := c.unacked.get(seq); d != nil {
+				d.queued = false
+				c.undelivered(seq)
+			}
+		}
+		return seqs.len() == 0
+	})
+}
+
 // requeueSteps returns the additional work of requeue, in the unit of unackedStep.
 func (c *consumer) requeueSteps(d *delivery) int {
 	if c.reachedMaxDeliver(d) {

@@ -38,6 +38,10 @@ func (c *consumer) deliverPending(env *consumerEnv) (next int64) {
 		if result != messageFound {
 			break
 		}
+		if !c.push.prepareStreams(m.Subject) {
+			next, result = env.now, notYet
+			break
+		}
 		if !c.deliver(env, &m) {
 			result = endOfStream // for the requests that are left, there is no message
 			break
@@ -240,8 +244,7 @@ func (c *consumer) recordDelivery(m *store.Message, d *delivery, client uint64, 
 		return
 	}
 	if d == nil {
-		d = &delivery{consumerSeq: c.delivered.consumer, deliveries: 1}
-		c.unacked.add(m.Seq, d)
+		d = c.unacked.add(m.Seq, delivery{consumerSeq: c.delivered.consumer, deliveries: 1})
 	}
 	d.client = client
 	c.setDeadline(m.Seq, d, after(now, c.ackWait(d.deliveries)))

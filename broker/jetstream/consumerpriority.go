@@ -114,7 +114,7 @@ func (c *consumer) mustStandBy(r *pullRequest, pending uint64) bool {
 		return false
 	}
 	manyPending := o.MinPending > 0 && pending >= uint64(o.MinPending)
-	manyUnacked := o.MinAckPending > 0 && int64(len(c.unacked.bySeq)) >= o.MinAckPending
+	manyUnacked := o.MinAckPending > 0 && int64(c.unacked.len()) >= o.MinAckPending
 	return !manyPending && !manyUnacked
 }
 

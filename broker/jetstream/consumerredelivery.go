@@ -19,8 +19,7 @@ func (c *consumer) undelivered(seq uint64) {
 		}
 		// With the ack policy none, a delivered message is not in unacked. It is added for the
 		// redelivery.
-		d = &delivery{consumerSeq: c.delivered.consumer, deliveries: 1}
-		c.unacked.add(seq, d)
+		d = c.unacked.add(seq, delivery{consumerSeq: c.delivered.consumer, deliveries: 1})
 	}
 	c.unacked.setDeliveries(d, max(d.deliveries-1, 0))
 	c.recordChange(changeUnacked, seq, d.consumerSeq, uint64(d.deliveries))

@@ -84,8 +84,9 @@ func (e *engine) resetConsumer(c *streamConsumer, seq uint64) {
 // The caller must set c.pending.
 func (c *consumer) reset(seq uint64) {
 	if len(c.selected) > 0 && seq == c.ackFloor().stream+1 { // the messages between the selected ones must still be skipped
-		again := slices.AppendSeq(make([]uint64, 0, c.unacked.seqs.len()+len(c.selected)), c.unacked.seqs.all())
+		again := slices.AppendSeq(make([]uint64, 0, c.unacked.len()+len(c.selected)), c.unacked.seqs.all())
 		c.selected = append(again, c.selected...)
+		slices.Sort(c.selected) // they are sorted already, except after rewind
 	} else {
 		c.nextSeq, c.selected = seq, nil
 	}

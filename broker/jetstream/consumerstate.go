@@ -44,33 +44,34 @@ func (c *consumer) recordStart() {
 func (c *consumer) state() []byte {
 	var unacked, delays []byte
 	for seq := range c.unacked.seqs.all() {
-		unacked, delays = c.unacked.bySeq[seq].appendState(seq, unacked, delays)
+		unacked, delays = c.unacked.bySeq.get(seq).appendState(seq, unacked, delays)
 	}
-	return c.stateWith()([][]byte{unacked}, delays)
+	return c.stateWith()(store.Parts{unacked}, store.Parts{delays}).Join()
 }
 
 // freeze is like state, for a checkpoint. It leaves the long work to later steps, and to the
 // checkpoint's goroutine.
 func (c *consumer) freeze() store.Frozen {
-	unacked, parts, encodePart := c.unacked.snapshot()
+	unacked, steps, encodePart := c.unacked.snapshot()
 	state := c.stateWith()
-	return store.Frozen{Parts: parts, EncodePart: encodePart, State: func() []byte { return state(unacked.parts, unacked.delays) }}
+	return store.Frozen{Steps: steps, EncodePart: encodePart, State: func() store.Parts { return state(unacked.changes, unacked.delays) }}
 }
 
 // stateWith returns a function that completes the current state with the results of appendState. Any
 // goroutine may call that function, at any time.
-func (c *consumer) stateWith() func(unacked [][]byte, delays []byte) []byte {
+func (c *consumer) stateWith() func(unacked, delays store.Parts) store.Parts {
 	b := appendChange(nil, changePosition, c.nextSeq, c.delivered.consumer, c.delivered.stream)
 	selected, exhausted := c.selected, c.exhausted.clone()
-	return func(unacked [][]byte, delays []byte) []byte {
+	return func(unacked, delays store.Parts) store.Parts {
 		if len(selected) > 0 {
 			b = appendSelected(b, selected)
 		}
-		var changes []byte
+		var changes store.Parts
 		for seq := range exhausted.all() {
-			changes = appendChange(changes, changeExhausted, seq)
+			tail := changes.Tail()
+			*tail = appendChange(*tail, changeExhausted, seq)
 		}
-		return slices.Concat(b, slices.Concat(unacked...), changes, delays)
+		return slices.Concat(store.Parts{b}, unacked, changes, delays)
 	}
 }
 
@@ -149,7 +150,7 @@ func (c *consumer) applyChanges(changes []byte) {
 		case changeDelivered:
 			seq, number, next := b.next(), b.next(), b.next()
 			if c.unacked.get(seq) == nil {
-				c.unacked.add(seq, &delivery{consumerSeq: number})
+				c.unacked.add(seq, delivery{consumerSeq: number})
 			}
 			d := c.unacked.get(seq)
 			c.unacked.setDeliveries(d, d.deliveries+1)
@@ -170,7 +171,7 @@ func (c *consumer) applyChanges(changes []byte) {
 				c.selected = append(c.selected, b.next())
 			}
 		case changeUnacked:
-			c.unacked.add(b.next(), &delivery{consumerSeq: b.next(), deliveries: int(b.next())})
+			c.unacked.add(b.next(), delivery{consumerSeq: b.next(), deliveries: int(b.next())})
 		case changeExhausted:
 			seq := b.next()
 			c.unacked.remove(seq)

@@ -58,7 +58,7 @@ func newDueTimes(st *store.Stream, name string) *dueTimes {
 
 // attach makes the store ask for the due times from now on. It returns the stored data.
 func (d *dueTimes) attach() (state []byte, changes [][]byte) {
-	state, changes = d.stored.Restore(func() []byte { return d.freeze().State() })
+	state, changes = d.stored.Restore(func() []byte { return d.freeze().State().Join() })
 	d.stored.SaveInSteps(d.freeze)
 	return state, changes
 }
@@ -66,12 +66,12 @@ func (d *dueTimes) attach() (state []byte, changes [][]byte) {
 // freeze returns all due times. The checkpoint's goroutine encodes them.
 func (d *dueTimes) freeze() store.Frozen {
 	list := d.list.snapshot()
-	return store.Frozen{State: func() []byte {
-		b := make([]byte, 0, dueTimeSize*list.len())
+	return store.Frozen{State: func() (state store.Parts) {
 		for i := range list.len() {
-			b = list.at(i).append(b)
+			b := state.Tail()
+			*b = list.at(i).append(*b)
 		}
-		return b
+		return state
 	}}
 }
 

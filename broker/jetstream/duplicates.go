@@ -79,18 +79,19 @@ func (d *duplicates) attach() (state []byte, changes [][]byte) {
 }
 
 // state returns all IDs, encoded for the store.
-func (d *duplicates) state() []byte { return d.freeze().State() }
+func (d *duplicates) state() []byte { return d.freeze().State().Join() }
 
 // freeze is like state, but leaves the encoding to the checkpoint's goroutine.
 func (d *duplicates) freeze() store.Frozen {
 	order, expiredBefore := d.order.snapshot(), d.expiredBefore
-	return store.Frozen{State: func() (b []byte) {
+	return store.Frozen{State: func() (state store.Parts) {
 		for i := range order.len() {
 			if s := order.at(i); s.received >= expiredBefore {
-				b = s.append(b)
+				b := state.Tail()
+				*b = s.append(*b)
 			}
 		}
-		return b
+		return state
 	}}
 }
 

@@ -17,7 +17,8 @@ type heldMessages struct {
 
 func (h *heldMessages) isEmpty() bool { return len(h.queue) == 0 }
 
-// heldMessage is a message from a publisher, from a remote origin, or from the engine itself.
+// heldMessage is a message from a publisher or from a remote origin. They send it again if it is lost. The engine
+// must not hold a message of its own: that one belongs in the same commit as its cause, which waits instead.
 type heldMessage struct {
 	// prepare does a step of the searches. When it returns true, store is called.
 	prepare func() bool
@@ -30,7 +31,7 @@ const (
 	// maxHeldBytes limits heldMessages.bytes. Above it, the steps are done at once, which slows the
 	// publishers down.
 	maxHeldBytes = 8 << 20
-	// heldOverhead is the approximate memory for a held message without its texts, in bytes.
+	// heldOverhead is the approximate memory for a held message without its subjects and content, in bytes.
 	heldOverhead = 384
 )
 
@@ -74,30 +75,27 @@ func (s *stream) preparePublish(op *wire.Op) bool {
 		return false
 	case s.config.AllowMsgSchedules && !s.stored.PrepareLastOf(h.get(headerScheduler), searchStep):
 		return false
-	case expects:
-		return s.preparePrevious(op.Subject)
+	case expects && !s.stored.PrepareLastOf(s.storedSubject(op.Subject), searchStep):
+		return false
 	}
 	return s.prepareStore(op.Subject)
 }
 
-// maySearchPrevious reports whether storing any message may need a search for the previous one of its subject.
-func (s *stream) maySearchPrevious() bool {
-	return !s.stored.KnowsAllLast() && (s.config.AllowMsgCounter || s.transforms.republish != nil || s.schedules.Len() > 0 || s.stored.FindsLastMessages())
+// needsPrevious reports whether storing any message needs the previous one of its subject.
+func (s *stream) needsPrevious() bool {
+	return s.config.AllowMsgCounter || s.transforms.republish != nil || s.schedules.Len() > 0 || s.stored.FindsLastMessages()
 }
 
-// prepareStore does a step of the search that storeMessage needs for a subject. It returns true if the search is done.
+// prepareStore does a step of the searches that storeMessage needs for a subject, also in the streams
+// that store the message again when it is republished. It returns true if they are done.
 func (s *stream) prepareStore(subject []byte) bool {
-	return !s.maySearchPrevious() || s.preparePrevious(subject)
-}
-
-// preparePrevious does a step of the search for the previous message of a subject, after the stream's transform.
-func (s *stream) preparePrevious(subject []byte) bool {
-	if s.stored.KnowsAllLast() {
-		return true
+	for hops := 0; s != nil && s.needsPrevious() && hops <= maxRepublishes; hops++ {
+		if subject = s.storedSubject(subject); !s.stored.PrepareLastOf(subject, searchStep) {
+			return false
+		}
+		s, subject = s.republishedTo(subject)
 	}
-	msg := newMessage{subject: subject}
-	s.transformSubject(&msg)
-	return s.stored.PrepareLastOf(msg.subject, searchStep)
+	return true
 }
 
 // storeHeld stores some of the held messages. It returns true if none is left.

@@ -139,10 +139,20 @@ func (p *pushState) sendHeartbeat(env *consumerEnv, c *consumer) int64 {
 			headers += fmt.Sprintf("Nats-Consumer-Stalled: %s\r\n", p.flowControlSubject)
 		}
 		env.out.status([]byte(c.config.DeliverSubject), "100 Idle Heartbeat", headers)
-		if c.config.AckPolicy == ackFlowControl && len(c.unacked.bySeq) > 0 {
+		if c.config.AckPolicy == ackFlowControl && c.unacked.len() > 0 {
 			p.requestFlowControl(env, c) // the answer acks the last messages
 		}
 		p.nextHeartbeat = after(env.now, c.config.Heartbeat)
 	}
 	return p.nextHeartbeat
+}
+
+// prepareStreams calls prepareStore for the streams that store the deliveries.
+func (p *pushState) prepareStreams(subject []byte) bool {
+	for _, s := range p.streams {
+		if !s.prepareStore(subject) {
+			return false
+		}
+	}
+	return true
 }

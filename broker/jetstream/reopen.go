@@ -230,7 +230,7 @@ func (c *consumer) rewind(last uint64, now int64) {
 	c.unsent = nil
 	lost := func(seq uint64) bool { return seq > last }
 	c.selected = slices.DeleteFunc(append(again, c.selected...), lost)
-	for seq := range c.unacked.bySeq {
+	for _, seq := range slices.Collect(c.unacked.seqs.all()) {
 		if lost(seq) {
 			c.removeUnacked(seq)
 		}

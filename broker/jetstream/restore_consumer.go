@@ -97,7 +97,7 @@ func (c *draftConsumer) loadUnacked(seq uint64, p archive.Pending) {
 	if !c.fits(seq) {
 		return
 	}
-	d := &delivery{consumerSeq: max(min(p.Sequence, c.delivered.consumer), 1)}
+	d := delivery{consumerSeq: max(min(p.Sequence, c.delivered.consumer), 1)}
 	if _, unreceived := slices.BinarySearch(c.archived.Extra.Unreceived, seq); !unreceived {
 		d.deliveries = int(min(c.archived.State.Redelivered[seq], math.MaxInt32-1) + 1)
 		d.delayedUntil = after(max(p.Timestamp, 1), c.ackWait(d.deliveries))

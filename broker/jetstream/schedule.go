@@ -136,9 +136,6 @@ func (s *stream) runSchedules() int64 {
 
 // prepareSchedule does a step of the searches that runSchedule needs. It returns true if they are done.
 func (s *stream) prepareSchedule(seq uint64) bool {
-	if s.stored.KnowsAllLast() {
-		return true
-	}
 	m, _ := s.stored.Get(seq)
 	h := headers(m.Header)
 	return s.stored.PrepareLastOf(h.get(headerScheduleSource), searchStep) && s.prepareStore(h.get(headerScheduleTarget))

@@ -9,7 +9,12 @@ import (
 
 // prepare is like stream.prepareStore, for the copy of a message with that subject.
 func (c *copier) prepare(subject []byte) bool {
-	return !c.stream.maySearchPrevious() || c.stream.prepareStore(c.appendSubject(nil, subject))
+	if !c.stream.needsPrevious() {
+		return true
+	}
+	e := c.stream.engine
+	e.copyBuffer = c.appendSubject(e.copyBuffer[:0], subject)
+	return c.stream.prepareStore(e.copyBuffer)
 }
 
 // store stores a message of the origin. It skips a message that was copied before. After an error,

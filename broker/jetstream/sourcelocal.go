@@ -159,11 +159,8 @@ func (r *localReader) findConsumer() *apiError {
 			return err
 		}
 	}
-	r.consumer, c.redeliveries = c, nil
-	for seq := range c.unacked.seqs.all() { // a client has not acked them: they come first, in their order
-		c.unacked.get(seq).queued = false
-		c.undelivered(seq)
-	}
+	r.consumer = c
+	c.redeliverInOrder(r.stream.engine.newEnv(r.origin)) // a client has not acked them
 	return nil
 }
 
@@ -215,6 +212,9 @@ func (r *localReader) readConsumer() (more bool, err *apiError) {
 	env := e.newEnv(r.origin)
 	defer e.saveChanges(c)
 	c.lastActive = e.now
+	if !c.catchUp(env) {
+		return true, nil
+	}
 	if c.checkPause(env); c.paused {
 		return false, nil
 	}
@@ -243,7 +243,7 @@ func (r *localReader) lag() uint64 {
 	case r.origin == nil || r.stream.engine.streams[r.config.Name] != r.origin:
 		return 0
 	case r.consumer != nil:
-		return r.consumer.pending + uint64(len(r.consumer.unacked.bySeq))
+		return r.consumer.pending + uint64(r.consumer.unacked.len())
 	}
 	origin := r.origin.stored
 	switch state := origin.State(); {

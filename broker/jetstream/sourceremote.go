@@ -31,7 +31,7 @@ type remoteReader struct {
 	delivered, pending uint64
 	// stalls counts the heartbeats in a row that show a flow control request without an answer.
 	stalls int
-	// attempt counts the calls of close. Held messages of an earlier attempt are dropped.
+	// attempt identifies the current attempt. Held messages of an earlier attempt are dropped.
 	attempt int
 }
 
@@ -217,6 +217,8 @@ func (r *remoteReader) handleRefusal(err *apiError) {
 
 // receive calls handleDelivery, now or in a job. Flow control waits, too: its answer acks the messages before it.
 func (r *remoteReader) receive(op *wire.Op) {
+	now := r.stream.engine.now
+	r.lastContact, r.deadline = now, after(now, remoteTimeout) // the timer is set again when it fires
 	if r.stream.held.isEmpty() && r.prepare(op.Subject) {
 		r.handleDelivery(op)
 		return
@@ -231,8 +233,6 @@ func (r *remoteReader) receive(op *wire.Op) {
 
 // handleDelivery handles a message to the deliver subject.
 func (r *remoteReader) handleDelivery(op *wire.Op) {
-	now := r.stream.engine.now
-	r.lastContact, r.deadline = now, after(now, remoteTimeout) // the timer is set again when it fires
 	if bytes.HasPrefix(op.Header(), []byte("NATS/1.0 100")) {
 		r.handleControl(op)
 		return

@@ -67,15 +67,21 @@ func TestHeldMessagesKeepTheirOrder(t *testing.T) {
 	r.expect("acks", r.run(), fmt.Sprintf(`first: {"stream":"S","seq":%d}`, longStream+2), fmt.Sprintf(`second: {"stream":"S","seq":%d}`, longStream+3))
 }
 
-// Other streams and the engine itself wait in the same way as publishers.
+// Other streams and the engine itself wait for a search, as publishers do.
 func TestCopiesWaitForASearch(t *testing.T) {
 	const republishes, schedules = `,"republish":{"dest":"out.>","src":"s.>"}`, `,"allow_msg_schedules":true`
 	for name, c := range map[string]struct {
 		config string
 		start  func(*testEngine, *stream)
 	}{
-		"captured": {republishes, func(r *testEngine, s *stream) {
-			r.engine.capture([]*stream{s}, &newMessage{subject: []byte("s.0")})
+		"republished": {republishes, func(r *testEngine, s *stream) {
+			r.put("O", `"subjects":["o"],"republish":{"src":"o","dest":"s.0"}`)
+			r.engine.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(r.engine.streams["O"].sids["o"]), Subject: []byte("o"), Content: []byte("\r\n")})
+		}},
+		"delivered": {`,"subject_transform":{"src":"s.in","dest":"s.0"}` + republishes, func(r *testEngine, s *stream) {
+			r.put("O", `"subjects":["o"]`)
+			r.engine.streams["O"].stored.Append(1, []byte("s.in"), nil, nil)
+			r.engine.handleOp(opOf("CONSUMER.CREATE.O.p", `{"stream_name":"O","config":{"name":"p","deliver_subject":"s.in"}}`))
 		}},
 		"local source": {republishes + `,"sources":[{"name":"O","subject_transforms":[{"src":"o","dest":"s.0"}]}]`, func(r *testEngine, s *stream) {
 			r.engine.streams["O"].stored.Append(1, []byte("o"), nil, nil)
@@ -122,8 +128,8 @@ func newExhaustedConsumer(t *testing.T, n int) (*testEngine, *streamConsumer) {
 	r.advance(2 * time.Second)
 	r.pull("inbox", fmt.Sprint(n))
 	c := r.engine.streams["S"].consumers.byName["c"]
-	if c.exhausted.len() != n || c.unacked.seqs.len() != n {
-		t.Fatalf("%d messages are exhausted and %d unacked, want %d of each", c.exhausted.len(), c.unacked.seqs.len(), n)
+	if c.exhausted.len() != n || c.unacked.len() != n {
+		t.Fatalf("%d messages are exhausted and %d unacked, want %d of each", c.exhausted.len(), c.unacked.len(), n)
 	}
 	return r, c
 }
@@ -148,8 +154,8 @@ func TestDeletedStreamDoesNotFinishAnAck(t *testing.T) {
 	r, c := newExhaustedConsumer(t, n)
 	r.engine.handleOp(ackAllOp(2 * n))
 	sent := r.send(sidAPI, apiPrefix+"STREAM.DELETE.S", "api", "")
-	if c.unacked.seqs.len() != n || len(sentTo("done", sent)) != 1 {
-		t.Errorf("%d messages are unacked, want %d; sent %.300q, want the confirmation", c.unacked.seqs.len(), n, sent)
+	if c.unacked.len() != n || len(sentTo("done", sent)) != 1 {
+		t.Errorf("%d messages are unacked, want %d; sent %.300q, want the confirmation", c.unacked.len(), n, sent)
 	}
 }
 
@@ -178,8 +184,8 @@ func TestBackupOfManyUnackedInSteps(t *testing.T) {
 	if s == nil || steps < 2*n/unackedStep {
 		t.Fatalf("after %d steps: %q", steps, r.run())
 	}
-	if c := s.consumers.byName["c"]; c.exhausted.len()+c.unacked.seqs.len() != 2*n || c.exhausted.first() != 1 || s.stored.State().Messages != 2*n {
-		t.Errorf("%d messages are exhausted, %d unacked and %d stored, want %d in all", c.exhausted.len(), c.unacked.seqs.len(), s.stored.State().Messages, 2*n)
+	if c := s.consumers.byName["c"]; c.exhausted.len()+c.unacked.len() != 2*n || c.exhausted.first() != 1 || s.stored.State().Messages != 2*n {
+		t.Errorf("%d messages are exhausted, %d unacked and %d stored, want %d in all", c.exhausted.len(), c.unacked.len(), s.stored.State().Messages, 2*n)
 	}
 }
 
@@ -224,7 +230,7 @@ func TestFrozenConsumerWhileChanging(t *testing.T) {
 		seq := next - random.Uint64N(min(next, 1500))
 		switch d := c.unacked.get(seq); {
 		case random.IntN(3) == 0:
-			c.unacked.add(next, &delivery{consumerSeq: next, deliveries: 1})
+			c.unacked.add(next, delivery{consumerSeq: next, deliveries: 1})
 			next++
 		case d != nil && random.IntN(4) == 0:
 			c.unacked.setDeliveries(d, d.deliveries+1)
@@ -236,8 +242,8 @@ func TestFrozenConsumerWhileChanging(t *testing.T) {
 	describe := func(state []byte) (lines []string) {
 		restored := newConsumer("S", consumerConfig{}, 0)
 		restored.applyChanges(state)
-		for seq, d := range restored.unacked.bySeq {
-			lines = append(lines, fmt.Sprint(seq, *d))
+		for seq := range restored.unacked.seqs.all() {
+			lines = append(lines, fmt.Sprint(seq, *restored.unacked.get(seq)))
 		}
 		slices.Sort(lines)
 		return lines
@@ -247,7 +253,7 @@ func TestFrozenConsumerWhileChanging(t *testing.T) {
 			change()
 		}
 		want, frozen := c.state(), c.freeze()
-		for range frozen.Parts {
+		for range frozen.Steps {
 			for range 200 {
 				change()
 			}
@@ -256,7 +262,7 @@ func TestFrozenConsumerWhileChanging(t *testing.T) {
 			}
 			frozen.EncodePart()
 		}
-		if change(); !slices.Equal(describe(frozen.State()), describe(want)) {
+		if change(); !slices.Equal(describe(frozen.State().Join()), describe(want)) {
 			t.Errorf("round %d: the frozen state has changed", round)
 		}
 	}
@@ -280,7 +286,7 @@ func TestManyMessageIDsExpire(t *testing.T) {
 	if len(d.numbers) != 2 || d.seqOf(fmt.Sprint(n-2)) != n+1 {
 		t.Errorf("the IDs are %v, want two", d.numbers)
 	}
-	if !slices.Equal(frozen.State(), want) {
+	if !slices.Equal(frozen.State().Join(), want) {
 		t.Error("the frozen state has changed")
 	}
 }
@@ -310,8 +316,8 @@ func TestResetIsStored(t *testing.T) {
 		t.Fatal(err)
 	}
 	open()
-	if c := r.state(); len(c.unacked.bySeq) != 1 || c.unacked.get(2) == nil || c.nextSeq != 3 || c.pending != 1 {
-		t.Errorf("unacked are %v, the next message is %d, and %d are pending; want 2, 3 and 1", c.unacked.bySeq, c.nextSeq, c.pending)
+	if c := r.state(); c.unacked.len() != 1 || c.unacked.get(2) == nil || c.nextSeq != 3 || c.pending != 1 {
+		t.Errorf("unacked are %v, the next message is %d, and %d are pending; want 2, 3 and 1", c.unacked.seqs, c.nextSeq, c.pending)
 	}
 }
 

@@ -83,11 +83,16 @@ func (c *streamConfig) republishWithDefaults() *republishConfig {
 }
 
 // transformSubject applies subject_transform. The new subject is valid until the next call.
-func (s *stream) transformSubject(msg *newMessage) {
-	if t := &s.transforms; t.input != nil && t.input.Matches(msg.subject) {
-		t.subject = t.input.Append(t.subject[:0], msg.subject)
-		msg.subject = t.subject
+func (s *stream) transformSubject(msg *newMessage) { msg.subject = s.storedSubject(msg.subject) }
+
+// storedSubject returns the subject under which the stream stores a message. The result is valid until the next call.
+func (s *stream) storedSubject(subject []byte) []byte {
+	t := &s.transforms
+	if t.input == nil || !t.input.Matches(subject) {
+		return subject
 	}
+	t.subject = t.input.Append(t.subject[:0], subject)
+	return t.subject
 }
 
 // maxRepublishes limits the number of streams that republish a message one after the other. Without
@@ -111,15 +116,35 @@ func (s *stream) republish(m *store.Message, previous uint64, republishes int) {
 	}
 	e.out.message(t.target, t.target, nil, header, payload)
 	// The broker does not send the engine's own messages back to it.
-	receivers := s.republishReceivers()
-	switch i := slices.IndexFunc(receivers, func(other *stream) bool { return other.config.stores(t.target) }); {
-	case i < 0:
+	switch receiver := s.receiverOf(t.target); {
+	case receiver == nil:
 	case republishes < maxRepublishes:
 		// The message can return to this stream, which then uses its buffers again.
-		e.capture(receivers[i:i+1], &newMessage{subject: bytes.Clone(t.target), header: bytes.Clone(header), payload: payload, republishes: republishes + 1})
+		e.capture([]*stream{receiver}, &newMessage{subject: bytes.Clone(t.target), header: bytes.Clone(header), payload: payload, republishes: republishes + 1})
 	default:
 		s.warnOfRepublish("streams republish to each other in a cycle: a message is not stored again")
 	}
+}
+
+// republishedTo returns the stream that stores a message again when it is republished, or nil. target is the new
+// subject, which is valid until the next message.
+func (s *stream) republishedTo(subject []byte) (receiver *stream, target []byte) {
+	t := &s.transforms
+	if t.republish == nil || len(s.republishReceivers()) == 0 || !t.republish.Matches(subject) {
+		return nil, nil
+	}
+	t.target = t.republish.Append(t.target[:0], subject)
+	return s.receiverOf(t.target), t.target
+}
+
+// receiverOf returns the stream that stores the republished messages with a subject, or nil.
+func (s *stream) receiverOf(target []byte) *stream {
+	for _, other := range s.republishReceivers() {
+		if other.config.stores(target) {
+			return other
+		}
+	}
+	return nil
 }
 
 // warnOfRepublish logs only the first problem of a configuration, because each message can have it.

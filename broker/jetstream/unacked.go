@@ -7,7 +7,7 @@ import "vigil/broker/internal/store"
 // to read all messages.
 type unackedMessages struct {
 	// bySeq has the messages. A caller that changes one must get it from the method get.
-	bySeq map[uint64]*delivery
+	bySeq *deliveryTable
 	// redelivered is the number of messages that were delivered more than once.
 	redelivered int
 	// seqs has the keys of bySeq.
@@ -17,21 +17,26 @@ type unackedMessages struct {
 	generation uint32
 }
 
+func newUnackedMessages() unackedMessages { return unackedMessages{bySeq: new(deliveryTable)} }
+
+func (u *unackedMessages) len() int { return u.seqs.len() }
+
 func (u *unackedMessages) get(seq uint64) *delivery {
-	d := u.bySeq[seq]
+	d := u.bySeq.get(seq)
 	if u.saving != nil {
 		u.saving.encode(seq, d)
 	}
 	return d
 }
 
-func (u *unackedMessages) add(seq uint64, d *delivery) {
+func (u *unackedMessages) add(seq uint64, d delivery) *delivery {
 	u.remove(seq)
-	u.bySeq[seq], d.generation = d, u.generation
+	d.generation = u.generation
 	if d.deliveries > 1 {
 		u.redelivered++
 	}
 	u.seqs.add(seq)
+	return u.bySeq.add(seq, d)
 }
 
 func (u *unackedMessages) remove(seq uint64) {
@@ -42,12 +47,12 @@ func (u *unackedMessages) remove(seq uint64) {
 	if d.deliveries > 1 {
 		u.redelivered--
 	}
-	delete(u.bySeq, seq)
+	u.bySeq.remove(seq)
 	u.seqs.remove(seq)
 }
 
-// clear removes all messages. It leaves the old map to the snapshot that may need it.
-func (u *unackedMessages) clear() { *u = unackedMessages{bySeq: make(map[uint64]*delivery)} }
+// clear removes all messages. It leaves the old table to the snapshot that may need it.
+func (u *unackedMessages) clear() { *u = newUnackedMessages() }
 
 // setDeliveries sets the number of deliveries of a message.
 func (u *unackedMessages) setDeliveries(d *delivery, n int) {
@@ -63,32 +68,29 @@ func (u *unackedMessages) setDeliveries(d *delivery, n int) {
 // first returns the message with the lowest sequence. There must be at least one message.
 func (u *unackedMessages) first() (seq uint64, d *delivery) {
 	seq = u.seqs.first()
-	return seq, u.bySeq[seq]
+	return seq, u.bySeq.get(seq)
 }
 
 // unackedSnapshot has the unacked messages of one moment, for a checkpoint. They are encoded in steps.
 // If the consumer needs a message earlier, it encodes that message first.
 type unackedSnapshot struct {
-	bySeq      map[uint64]*delivery // shared with the consumer
+	bySeq      *deliveryTable // shared with the consumer
 	unencoded  seqSet
 	generation uint32
-	// parts has the changes of kind changeUnacked. The last part still grows. delays has those of kind
-	// changeDelayed.
-	parts  [][]byte
-	delays []byte
+	// changes has the changes of kind changeUnacked, delays those of kind changeDelayed.
+	changes, delays store.Parts
 }
 
 // snapshot starts a snapshot. The previous one must be complete. The caller must call encodePart as
-// often as the result parts says.
-func (u *unackedMessages) snapshot() (s *unackedSnapshot, parts int, encodePart func()) {
+// often as the result steps says.
+func (u *unackedMessages) snapshot() (s *unackedSnapshot, steps int, encodePart func()) {
 	u.generation++
 	s = &unackedSnapshot{bySeq: u.bySeq, unencoded: u.seqs.clone(), generation: u.generation}
 	u.saving = s
 	encodePart = func() {
-		s.parts = append(s.parts, nil)
 		for range min(store.PartSize, s.unencoded.len()) {
 			seq := s.unencoded.pop()
-			s.encode(seq, s.bySeq[seq])
+			s.encode(seq, s.bySeq.get(seq))
 		}
 		if s.unencoded.len() == 0 && u.saving == s {
 			u.saving = nil
@@ -102,7 +104,7 @@ func (u *unackedMessages) snapshot() (s *unackedSnapshot, parts int, encodePart 
 func (s *unackedSnapshot) encode(seq uint64, d *delivery) {
 	if d != nil && d.generation != s.generation {
 		d.generation = s.generation
-		last := &s.parts[len(s.parts)-1]
-		*last, s.delays = d.appendState(seq, *last, s.delays)
+		changes, delays := s.changes.Tail(), s.delays.Tail()
+		*changes, *delays = d.appendState(seq, *changes, *delays)
 	}
 }

@@ -8,37 +8,41 @@ import (
 func TestUnackedMessages(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(1, 2))
-	u := unackedMessages{bySeq: make(map[uint64]*delivery)}
-	for round := range 20_000 {
-		seq := uint64(round/2 + rng.IntN(50) + 1)
-		switch d := u.get(seq); {
+	u, want := newUnackedMessages(), make(map[uint64]delivery)
+	for round := range 60_000 {
+		seq := 1 + rng.Uint64N(2*maxKeptBlocks*deliveryBlockLen)
+		d, emptying := u.get(seq), round/5000%2 == 1
+		switch model, ok := want[seq]; {
+		case ok != (d != nil) || ok && *d != model:
+			t.Fatalf("round %d: message %d is %v, want %v", round, seq, d, model)
+		case emptying && len(want) > 0:
+			seq, _ = u.first()
+			u.remove(seq)
+			delete(want, seq)
 		case d == nil:
-			u.add(seq, &delivery{deliveries: rng.IntN(3)})
-		case rng.IntN(2) == 0:
+			want[seq] = *u.add(seq, delivery{consumerSeq: uint64(round), deliveries: rng.IntN(3)})
+		case rng.IntN(4) > 0:
 			u.setDeliveries(d, rng.IntN(4))
+			want[seq] = *d
 		default:
 			u.remove(seq)
+			delete(want, seq)
 		}
-		for seq := range u.bySeq { // old ones go
-			if seq+200 < uint64(round/2) {
-				u.remove(seq)
-			}
+		if round%100 > 0 {
+			continue
 		}
-		first, redelivered := ^uint64(0), 0
-		for seq, d := range u.bySeq {
+		first, redelivered := uint64(noSeq), 0
+		for seq, d := range want {
 			first = min(first, seq)
 			if d.deliveries > 1 {
 				redelivered++
 			}
 		}
-		if len(u.bySeq) == 0 {
-			continue
+		if u.len() != len(want) || u.seqs.first() != first || u.redelivered != redelivered {
+			t.Fatalf("round %d: %d messages from %d on, %d redelivered, want %d, %d and %d", round, u.len(), u.seqs.first(), u.redelivered, len(want), first, redelivered)
 		}
-		if got, d := u.first(); got != first || d != u.get(first) || u.redelivered != redelivered {
-			t.Fatalf("round %d: first %d, %d redelivered, want %d and %d", round, got, u.redelivered, first, redelivered)
-		}
-		if u.seqs.len() != len(u.bySeq) {
-			t.Fatalf("round %d: %d sequences for %d messages", round, u.seqs.len(), len(u.bySeq))
+		if len(want) == 0 && len(u.bySeq.blocks) > maxKeptBlocks {
+			t.Fatalf("round %d: an empty table has %d blocks", round, len(u.bySeq.blocks))
 		}
 	}
 }

@@ -67,7 +67,7 @@ func (e *elements) add(format string, args ...any) {
 	*last = fmt.Appendf(append(*last, ','), format, args...)
 }
 
-// between returns the parts with a text before and after them, or nothing for an empty list.
+// between returns the parts between two strings, or nothing for an empty list.
 func (e elements) between(before, after string) [][]byte {
 	if len(e) == 0 {
 		return nil
@@ -75,7 +75,7 @@ func (e elements) between(before, after string) [][]byte {
 	return slices.Concat([][]byte{[]byte(before)}, e, [][]byte{[]byte(after)})
 }
 
-// consumerDecoder has the same results as json.Unmarshal. It calls spend for each element.
+// consumerDecoder accepts the same input as json.Unmarshal. It calls spend for each element.
 type consumerDecoder struct {
 	*json.Decoder
 	spend func(work int) error

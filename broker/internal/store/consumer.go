@@ -17,12 +17,12 @@ type Consumer struct {
 
 // Frozen is the state of a consumer at one moment. It is not encoded yet.
 type Frozen struct {
-	// The store calls EncodePart Parts times, with other work in between. A call should encode about
+	// The store calls EncodePart Steps times, with other work in between. A call should encode about
 	// PartSize elements.
-	Parts      int
+	Steps      int
 	EncodePart func()
 	// State returns the encoded state. The store calls it last, from another goroutine.
-	State func() []byte
+	State func() Parts
 }
 
 // PartSize is the number of elements for a call of Frozen.EncodePart.
@@ -50,18 +50,21 @@ func (c *Consumer) freeze() consumerSnapshot {
 	if c.snapshot != nil {
 		state = c.snapshot()
 	}
-	s.State = func() []byte { return state }
+	s.State = func() Parts { return Parts{state} }
 	return s
 }
 
-func (c *consumerSnapshot) encode(e *encoder) {
-	e.string(c.name)
-	e.bytes(c.config)
-	e.bytes(c.State())
-	e.uvarint(uint64(len(c.changes)))
+func (c *consumerSnapshot) encode() Parts {
+	var head, changes encoder
+	state := c.State()
+	head.string(c.name)
+	head.bytes(c.config)
+	head.uvarint(uint64(state.size()))
+	changes.uvarint(uint64(len(c.changes)))
 	for _, change := range c.changes {
-		e.bytes(change)
+		changes.bytes(change)
 	}
+	return slices.Concat(Parts{head.b}, state, Parts{changes.b})
 }
 
 // Consumers returns the names of the stream's consumers, sorted.

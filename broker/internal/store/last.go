@@ -22,7 +22,11 @@ func (st *Stream) KnowsAllLast() bool { return len(st.subjects.lastUnknown) == 0
 
 // PrepareLastOf does a part of the work of LastOf and LastSeqOf. It returns true if these then need no search.
 func (st *Stream) PrepareLastOf(subject []byte, steps int) (ready bool) {
-	return !st.subjects.isLastUnknown(string(subject)) || st.searchLast(infoOf(&st.subjects, subject), &steps)
+	if st.KnowsAllLast() {
+		return true
+	}
+	info := infoOf(&st.subjects, subject)
+	return info == nil || st.searchLast(info, &steps)
 }
 
 // searchLast does a part of the search of lastOf, and subtracts its work from steps. It reports

@@ -88,10 +88,11 @@ func (s *stateSnapshot) content() [][]byte {
 	}
 	e = new(encoder)
 	e.uvarint(uint64(len(s.consumers)))
+	parts = append(parts, e.b)
 	for _, c := range s.consumers {
-		c.encode(e)
+		parts = append(parts, c.encode()...)
 	}
-	parts = append(parts, e.b, s.clock.b)
+	parts = append(parts, s.clock.b)
 	for _, block := range s.blocks {
 		parts = append(parts, block.extents.b)
 	}

@@ -47,7 +47,7 @@ func (st *Stream) snapshot(position uint64) stateSnapshot {
 	state.subjects, state.blocks = st.subjects.count, st.subjects.snapshot(st.olderSeqs)
 	for _, name := range st.Consumers() {
 		c := st.consumers[name].freeze()
-		for range c.Parts {
+		for range c.Steps {
 			state.blocks = append(state.blocks, &blockSnapshot{other: c.EncodePart})
 		}
 		state.consumers = append(state.consumers, c)
