@@ -115,14 +115,17 @@ func (c *consumer) redeliverIf(env *consumerEnv, match func(*delivery) bool) boo
 // redeliverInOrder queues all unacked messages, sorted by sequence. Their last deliveries do not count.
 func (c *consumer) redeliverInOrder(env *consumerEnv) {
 	seqs := c.unacked.seqs.clone()
-	c.redeliveries = nil
+	var sorted []uint64 // not in c.redeliveries yet: a nak or another pass can add to that between the steps
 	c.startPass(env, func(*consumerEnv) bool {
 		for range min(unackedStep, seqs.len()) {
 			seq := seqs.pop()
 			if d := c.unacked.get(seq); d != nil {
-				d.queued = false
+				d.queued, sorted = true, append(sorted, seq)
 				c.undelivered(seq)
 			}
+		}
+		if seqs.len() == 0 {
+			c.redeliveries = sorted
 		}
 		return seqs.len() == 0
 	})

@@ -85,7 +85,7 @@ func (s *stream) countPending(c *consumer) uint64 {
 }
 
 // countPendingInSteps sets c.pending. If it must read much of the stream, it counts in steps, with
-// other work of the engine in between. c.pending is too low until the last step.
+// other work of the engine in between. c.pending is not exact until the last step.
 func (e *engine) countPendingInSteps(c *streamConsumer) {
 	s := c.stream
 	count := func() bool {

@@ -17,8 +17,8 @@ type heldMessages struct {
 
 func (h *heldMessages) isEmpty() bool { return len(h.queue) == 0 }
 
-// heldMessage is a message from a publisher or from a remote origin. They send it again if it is lost. The engine
-// must not hold a message of its own: that one belongs in the same commit as its cause, which waits instead.
+// heldMessage is a message from a publisher or from a remote origin. The sender repeats a lost message. The engine
+// never holds its own messages: each must be in the same commit as the operation that caused it, so that operation waits.
 type heldMessage struct {
 	// prepare does a step of the searches. When it returns true, store is called.
 	prepare func() bool

@@ -116,6 +116,22 @@ func TestCopiesWaitForASearch(t *testing.T) {
 	}
 }
 
+// A mirror skips a message that is older than the last one it has copied, so a nak must not change the order.
+func TestRedeliveryInOrderIgnoresANak(t *testing.T) {
+	const n = 3 * unackedStep
+	r := newTestEngine(t)
+	s := r.engine.streams["S"]
+	for range n {
+		s.stored.Append(1, []byte("s.a"), nil, nil)
+	}
+	r.consumer(`"ack_policy":"all","max_ack_pending":-1`)
+	last, c := r.pull("inbox", fmt.Sprint(n))[n-1], s.consumers.byName["c"]
+	c.redeliverInOrder(r.engine.newEnv(s))
+	if r.ack(last, "-NAK"); len(c.redeliveries) != n || !slices.IsSorted(c.redeliveries) {
+		t.Errorf("%d messages are queued, want %d in order", len(c.redeliveries), n)
+	}
+}
+
 // newExhaustedConsumer returns an engine whose consumer c has delivered 2n messages. The first n have reached max_deliver.
 func newExhaustedConsumer(t *testing.T, n int) (*testEngine, *streamConsumer) {
 	r := newTransferEngine(t)

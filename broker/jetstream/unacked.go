@@ -81,8 +81,8 @@ type unackedSnapshot struct {
 	changes, delays store.Parts
 }
 
-// snapshot starts a snapshot. The previous one must be complete. The caller must call encodePart as
-// often as the result steps says.
+// snapshot starts a snapshot. The previous one must be complete. The caller must call encodePart
+// steps times.
 func (u *unackedMessages) snapshot() (s *unackedSnapshot, steps int, encodePart func()) {
 	u.generation++
 	s = &unackedSnapshot{bySeq: u.bySeq, unencoded: u.seqs.clone(), generation: u.generation}

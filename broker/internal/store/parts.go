@@ -2,14 +2,14 @@ package store
 
 import "slices"
 
-// Parts is a long text in pieces. The Go runtime cannot interrupt a copy, so while one slice of many
+// Parts is a long sequence of bytes, split into slices. The Go runtime cannot interrupt a copy, so while one slice of many
 // megabytes grows, a garbage collection stops all goroutines.
 type Parts [][]byte
 
-// partBytes is the length at which a piece is full.
+// partBytes is the length at which a part is full.
 const partBytes = 64 << 10
 
-// Tail returns the piece to which the caller must append the next element.
+// Tail returns the part to which the caller must append the next element.
 func (p *Parts) Tail() *[]byte {
 	switch n := len(*p); {
 	case n == 0:
@@ -20,7 +20,7 @@ func (p *Parts) Tail() *[]byte {
 	return &(*p)[len(*p)-1]
 }
 
-// Join returns the whole text.
+// Join returns all parts as one slice.
 func (p Parts) Join() []byte { return slices.Concat(p...) }
 
 func (p Parts) size() (n int) {
