@@ -41,8 +41,8 @@ func (s *streamService) StreamDomain() string { return s.cfg.Domain }
 // report describes the streams of all accounts.
 func (s *session) report(q service.StreamQuery) *service.StreamReport {
 	cfg, limit := &s.service.cfg, s.shared.usageLimit
-	r := &service.StreamReport{Total: len(s.conns), Config: service.StreamsConfig{
-		MaxMemory: limit.memory, MaxDisk: limit.disk, Dir: cfg.Dir, SyncAlways: true, Domain: cfg.Domain}}
+	r := &service.StreamReport{Total: len(s.conns), Limits: service.StreamLimits(cfg.Limits), Config: service.StreamsConfig{
+		MaxMemory: limit.memory, MaxDisk: limit.disk, Dir: cfg.Dir, SyncAlways: true, Strict: true, Domain: cfg.Domain}}
 	r.DiskFree, r.API.Level = -1, service.APILevel
 	s.measureDisk(time.Now())
 	if g := &s.service.diskGuard; s.shared.disk != nil && g.disk.Size > 0 {

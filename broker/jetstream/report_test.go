@@ -14,7 +14,7 @@ import (
 
 // Tools for nats-server read the streams from /jsz, and find out from the other answers that there are streams.
 func TestReport(t *testing.T) {
-	b, err := broker.Start(broker.Config{Port: broker.RandomPort, MonitorPort: broker.RandomPort, Participants: []broker.Participant{New(Config{Dir: t.TempDir(), Domain: "hub"})}})
+	b, err := broker.Start(broker.Config{Port: broker.RandomPort, MonitorPort: broker.RandomPort, Participants: []broker.Participant{New(Config{Dir: t.TempDir(), Domain: "hub", Limits: Limits{MaxAckPending: 5000}})}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,7 +77,7 @@ func TestReport(t *testing.T) {
 	}
 	var varz stock.Varz
 	get("/varz", &varz)
-	if varz.JetStream.Config == nil || varz.JetStream.Stats.Store == 0 {
+	if varz.JetStream.Config == nil || varz.JetStream.Stats.Store == 0 || varz.JetStream.Limits.MaxAckPending != 5000 || !varz.JetStream.Config.Strict {
 		t.Errorf("/varz: %+v", varz.JetStream)
 	}
 }

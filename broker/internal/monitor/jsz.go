@@ -58,11 +58,12 @@ func (m *Monitor) accountStreams(q url.Values) (*service.AccountReport, error) {
 type jetStreamVarz struct {
 	Config *service.StreamsConfig `json:"config,omitempty"`
 	Stats  *service.StreamUsage   `json:"stats,omitempty"`
+	Limits *service.StreamLimits  `json:"limits,omitempty"`
 }
 
 func (m *Monitor) jetStream() (v jetStreamVarz) {
 	if r := m.source.Streams(service.StreamQuery{}); r != nil {
-		v.Config, v.Stats = &r.Config, &r.StreamUsage
+		v.Config, v.Stats, v.Limits = &r.Config, &r.StreamUsage, &r.Limits
 	}
 	return v
 }

@@ -31,6 +31,7 @@ type StreamQuery struct {
 type StreamReport struct {
 	StreamUsage
 	Config    StreamsConfig   `json:"config"`
+	Limits    StreamLimits    `json:"limits"`
 	Streams   int             `json:"streams"`
 	Consumers int             `json:"consumers"`
 	Messages  uint64          `json:"messages"`
@@ -65,6 +66,19 @@ type StreamsConfig struct {
 	Dir        string `json:"store_dir,omitempty"`
 	SyncAlways bool   `json:"sync_always,omitempty"`
 	Domain     string `json:"domain,omitempty"`
+	Strict     bool   `json:"strict,omitempty"` // requests with unknown fields are refused
+}
+
+// StreamLimits has the fields of jetstream.Limits, with the JSON keys of nats-server.
+type StreamLimits struct {
+	MaxAckPending       int           `json:"max_ack_pending,omitempty"`
+	MaxRequestBatch     int           `json:"max_request_batch,omitempty"`
+	MaxConsumers        int           `json:"default_max_consumers,omitempty"`
+	DuplicateWindow     time.Duration `json:"max_duplicate_window,omitempty"`
+	MaxBatchesPerStream int           `json:"max_batch_inflight_per_stream,omitempty"`
+	MaxBatches          int           `json:"max_batch_inflight_total,omitempty"`
+	MaxBatchMessages    int           `json:"max_batch_size,omitempty"`
+	BatchTimeout        time.Duration `json:"max_batch_timeout,omitempty"`
 }
 
 // AccountReport describes the streams of an account.
