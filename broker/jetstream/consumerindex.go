@@ -113,6 +113,9 @@ func (x *consumerIndex) refilter(c *streamConsumer, config consumerConfig) {
 // match.
 func (x *consumerIndex) candidates(s []byte) iter.Seq[*streamConsumer] {
 	return func(yield func(*streamConsumer) bool) {
+		if len(x.byName) == 0 { // faster than a loop over the empty map
+			return
+		}
 		if len(x.byName) <= fewConsumers {
 			for _, c := range x.byName {
 				if !yield(c) {

@@ -58,9 +58,11 @@ type engine struct {
 	out         output
 	longAnswers []longAnswer // output that is not in out
 	streams     map[string]*stream
-	streamBySID map[string]*stream        // by subscription ID
-	listeners   map[string]func(*wire.Op) // by subscription ID, see listen
+	streamBySID map[string]streamSubscription // by subscription ID
+	listeners   map[string]func(*wire.Op)     // by subscription ID, see listen
 	lastSID     int
+	// recent is the last result of streamOfSID. It must be reset when streamBySID changes.
+	recent streamSubscription
 	// localReaders has the readers of mirrors and sources by the name of their origin, which need not
 	// exist.
 	localReaders map[string]map[*localReader]bool
@@ -89,7 +91,7 @@ type engine struct {
 // newEngine returns an engine without streams.
 func (s *sharedState) newEngine(account Account, domain string, subscriber func([]byte, bool) uint64, now int64) *engine {
 	e := &engine{sharedState: s, account: account, domain: domain, quotedDomain: quote(domain), findSubscriber: subscriber, now: now,
-		randomName: func() string { return rand.Text()[:12] }, streams: make(map[string]*stream), streamBySID: make(map[string]*stream),
+		randomName: func() string { return rand.Text()[:12] }, streams: make(map[string]*stream), streamBySID: make(map[string]streamSubscription),
 		listeners: make(map[string]func(*wire.Op)), localReaders: make(map[string]map[*localReader]bool), transfers: make(map[*transfer]struct{})}
 	e.findListener = func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) }
 	e.jobTimer = timer{at: math.MaxInt64, run: e.runJob}
@@ -271,7 +273,7 @@ func (e *engine) handleOp(op *wire.Op) {
 			e.wake(c)
 		}
 	default:
-		if s := e.streamBySID[string(op.SID)]; s != nil {
+		if s := e.streamOfSID(op.SID); s != nil {
 			e.publish(s, op)
 		} else if handle := e.listeners[string(op.SID)]; handle != nil {
 			handle(op)
@@ -279,6 +281,23 @@ func (e *engine) handleOp(op *wire.Op) {
 			e.refuseLateMessage(op)
 		}
 	}
+}
+
+type streamSubscription struct {
+	sid    string
+	stream *stream
+}
+
+// streamOfSID returns the stream that has a subscription, or nil. Most messages have the ID of the previous one.
+func (e *engine) streamOfSID(sid []byte) *stream {
+	if e.recent.sid == string(sid) {
+		return e.recent.stream
+	}
+	sub := e.streamBySID[string(sid)]
+	if sub.stream != nil {
+		e.recent = sub
+	}
+	return sub.stream
 }
 
 // refuseLateMessage answers a message that the broker had routed before an update removed its subject from the

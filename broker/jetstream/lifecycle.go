@@ -16,7 +16,7 @@ func (e *engine) addStream(config streamConfig, created time.Time, stored *store
 	if old := e.suspended[config.Name]; old != nil { // the store was opened again: the stream still has its subscriptions
 		s.sids = old.sids
 		for _, sid := range s.sids {
-			e.streamBySID[sid] = s
+			e.streamBySID[sid] = streamSubscription{sid, s}
 		}
 	}
 	stored.OnRemoved(s.messageRemoved)
@@ -84,6 +84,7 @@ func (e *engine) removeStream(s *stream) {
 // already.
 func (e *engine) subscribe(s *stream) {
 	e.subjectChanges++
+	e.recent = streamSubscription{}
 	for _, subject := range s.config.Subjects {
 		if s.sids[subject] != "" {
 			continue
@@ -91,7 +92,7 @@ func (e *engine) subscribe(s *stream) {
 		e.lastSID++
 		sid := strconv.Itoa(e.lastSID) + ":" + s.config.Name
 		s.sids[subject] = sid
-		e.streamBySID[sid] = s
+		e.streamBySID[sid] = streamSubscription{sid, s}
 		e.out.b = wire.AppendSub(e.out.b, subject, "", sid)
 	}
 }
@@ -100,6 +101,7 @@ func (e *engine) subscribe(s *stream) {
 // so that no message is missed.
 func (e *engine) unsubscribe(s *stream, kept []string) {
 	e.subjectChanges++
+	e.recent = streamSubscription{}
 	for subject, sid := range s.sids {
 		if !slices.Contains(kept, subject) {
 			delete(s.sids, subject)

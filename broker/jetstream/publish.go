@@ -22,8 +22,11 @@ type newMessage struct {
 
 // publishNow stores a published message and sends the ack.
 func (e *engine) publishNow(s *stream, op *wire.Op) {
-	// The broker adds the header Nats-Request-Info to messages from other accounts.
-	msg := newMessage{subject: op.Subject, reply: op.Reply, header: wire.RemoveHeader(withoutStatus(op.Header()), "Nats-Request-Info"), payload: op.Payload()}
+	var msg newMessage
+	msg.subject, msg.reply, msg.payload = op.Subject, op.Reply, op.Payload()
+	if op.HeaderLen > 0 { // the broker adds Nats-Request-Info to messages from other accounts
+		msg.header = wire.RemoveHeader(withoutStatus(op.Header()), "Nats-Request-Info")
+	}
 	if s.config.NoAck {
 		msg.reply = nil
 	}
@@ -114,7 +117,7 @@ func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
 	if reserved {
 		s.raiseTTL(msg)
 	}
-	m := store.Message{Seq: s.stored.State().Last + 1, Time: stored, Subject: msg.subject, Header: msg.header, Payload: msg.payload}
+	m := store.Message{Seq: s.stored.NextSeq(), Time: stored, Subject: msg.subject, Header: msg.header, Payload: msg.payload}
 	var previous uint64 // the last message with the same subject
 	if s.transforms.republish != nil || s.schedules.Len() > 0 {
 		previous = s.stored.LastSeqOf(msg.subject)

@@ -62,7 +62,7 @@ func (s *stream) checkAccepts(msg *newMessage) *apiError {
 		return e.suspendErr
 	case s.config.Sealed:
 		return errSealed
-	case s.stored.State().Last >= maxSeq:
+	case s.stored.NextSeq() > maxSeq:
 		return apiErrorf(503, 10077, "maximum sequence exceeded")
 	case len(msg.subject) > maxSubject:
 		return apiErrorf(400, errBadRequest.ErrCode, "subject is too long, maximum allowed is %d", maxSubject)

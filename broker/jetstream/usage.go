@@ -47,7 +47,7 @@ func limitOr(configured, fallback int64) int64 {
 // currentUsage returns the space that the stream uses.
 func (s *stream) currentUsage() byteUsage {
 	u := byteUsage{index: int64(s.indexMemory())}
-	if bytes := int64(s.stored.State().Bytes); s.config.Storage == storageMemory {
+	if bytes := int64(s.stored.Bytes()); s.config.Storage == storageMemory {
 		u.memory = bytes
 	} else {
 		u.disk = bytes

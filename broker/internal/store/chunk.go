@@ -12,6 +12,9 @@ type chunk struct {
 	// segment: a segment numbers its entries 0, 1, 2 and so on.
 	first       uint64
 	firstNumber uint32
+	// unread is set while only the writer has used the chunk. No Message refers to its memory then, so
+	// another chunk may take it, see cache.spare.
+	unread bool
 	// The following fields are for a damaged chunk. lost is the number of entries that cannot be
 	// read. The store assumes that they were all before the entry with the index gap. consecutive
 	// is set if the undamaged chunk had an entry for each sequence: the place of each lost entry is

@@ -155,7 +155,8 @@ func (st *Stream) newSegment() *segment {
 func (st *Stream) writeMessage(m *Message) (entry []byte) {
 	seg := st.writableSegment()
 	if st.openChunk == nil {
-		st.openChunk = &chunk{first: m.Seq, firstNumber: seg.count, data: make([]byte, 0, max(st.nextChunk.bytes, int(sizeOf(m).bytes))), starts: make([]uint32, 0, st.nextChunk.entries)}
+		st.openChunk = st.store.cache.newChunk(chunkCapacity{max(st.nextChunk.bytes, int(sizeOf(m).bytes)), st.nextChunk.entries})
+		st.openChunk.first, st.openChunk.firstNumber = m.Seq, seg.count
 		seg.index = append(seg.index, indexEntry{m.Seq, seg.size, seg.count})
 	}
 	c := st.openChunk
@@ -317,9 +318,11 @@ func (st *Stream) scan(seg *segment) []indexEntry {
 // be in memory.
 func (st *Stream) load(seg *segment, k int) *chunk {
 	if st.isOpen(seg, k) {
+		st.openChunk.unread = false
 		return st.openChunk
 	}
 	if c := st.store.cache.get(seg, k); c != nil {
+		c.unread = false
 		return c
 	}
 	size, count, end := seg.chunkExtent(k)
@@ -336,63 +339,4 @@ func (st *Stream) load(seg *segment, k int) *chunk {
 	}
 	st.store.cache.put(seg, k, c)
 	return c
-}
-
-// cache has the chunks that were read or written last, and the full segments whose indexes are in
-// memory.
-type cache struct {
-	chunks map[chunkID]*chunk
-	// ring has the IDs of the chunks, in the order in which they were added. The chunk at the index
-	// next is the oldest, and the next new chunk replaces it.
-	ring [cachedChunks]chunkID
-	next int
-
-	// segments has the segments whose indexes are in memory, in the same way. nextSegment is the
-	// position of the oldest.
-	segments    [cachedIndexes]*segment
-	nextSegment int
-
-	// lastStream and lastLocation are the stream and the place of the message that Next found last.
-	// lastStream is nil if the place is not valid any more.
-	lastStream   *Stream
-	lastLocation location
-}
-
-// chunkID identifies a chunk: the one with the index k in a segment.
-type chunkID struct {
-	segment *segment
-	k       int
-}
-
-const (
-	cachedChunks  = 64
-	cachedIndexes = 64
-	// maxCachedChunk is the maximum size of a chunk in the cache, in bytes. A larger one has a single message.
-	maxCachedChunk = 1 << 20
-)
-
-// get returns a chunk, or nil if it is not in the cache.
-func (c *cache) get(seg *segment, k int) *chunk { return c.chunks[chunkID{seg, k}] }
-
-func (c *cache) put(seg *segment, k int, ch *chunk) {
-	if len(ch.data) > maxCachedChunk {
-		return
-	}
-	if c.chunks == nil {
-		c.chunks = make(map[chunkID]*chunk, cachedChunks)
-	}
-	delete(c.chunks, c.ring[c.next])
-	id := chunkID{seg, k}
-	c.ring[c.next] = id
-	c.next = (c.next + 1) % cachedChunks
-	c.chunks[id] = ch
-}
-
-// putIndex keeps the index of a full segment in memory. It drops the index that was added first.
-func (c *cache) putIndex(seg *segment) {
-	if old := c.segments[c.nextSegment]; old != nil && old != seg {
-		old.index = nil
-	}
-	c.segments[c.nextSegment] = seg
-	c.nextSegment = (c.nextSegment + 1) % cachedIndexes
 }

@@ -115,6 +115,10 @@ func (st *Stream) State() State {
 	return s
 }
 
+// NextSeq returns the sequence that Append uses next. Bytes returns State.Bytes. Both are faster than State.
+func (st *Stream) NextSeq() uint64 { return st.last + 1 }
+func (st *Stream) Bytes() uint64   { return st.bytes }
+
 // Append stores a message and returns its sequence. now is the wall clock, in nanoseconds since
 // 1970. Append may remove older messages, see [Limits].
 func (st *Stream) Append(now int64, subject, header, payload []byte) uint64 {

@@ -38,6 +38,7 @@ func (st *Stream) newReader() *Stream {
 		r.segments = append(r.segments, seg.clone())
 	}
 	if st.openChunk != nil {
+		st.openChunk.unread = false
 		r.openChunk = new(*st.openChunk) // the stream only appends to its slices
 	}
 	return r

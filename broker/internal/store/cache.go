@@ -1,0 +1,75 @@
+package store
+
+// cache has the chunks that were read or written last, and the full segments whose indexes are in
+// memory.
+type cache struct {
+	chunks map[chunkID]*chunk
+	// ring has the IDs of the chunks, in the order in which they were added. The chunk at the index
+	// next is the oldest, and the next new chunk replaces it.
+	ring [cachedChunks]chunkID
+	next int
+	// spare is an unread chunk that has left the cache, or nil.
+	spare *chunk
+
+	// segments has the segments whose indexes are in memory, in the same way. nextSegment is the
+	// position of the oldest.
+	segments    [cachedIndexes]*segment
+	nextSegment int
+
+	// lastStream and lastLocation are the stream and the place of the message that Next found last.
+	// lastStream is nil if the place is not valid any more.
+	lastStream   *Stream
+	lastLocation location
+}
+
+// chunkID identifies a chunk: the one with the index k in a segment.
+type chunkID struct {
+	segment *segment
+	k       int
+}
+
+const (
+	cachedChunks  = 64
+	cachedIndexes = 64
+	// maxCachedChunk is the maximum size of a chunk in the cache, in bytes. A larger one has a single message.
+	maxCachedChunk = 1 << 20
+)
+
+// get returns a chunk, or nil if it is not in the cache.
+func (c *cache) get(seg *segment, k int) *chunk { return c.chunks[chunkID{seg, k}] }
+
+func (c *cache) put(seg *segment, k int, ch *chunk) {
+	if len(ch.data) > maxCachedChunk {
+		return
+	}
+	if c.chunks == nil {
+		c.chunks = make(map[chunkID]*chunk, cachedChunks)
+	}
+	if oldest := c.chunks[c.ring[c.next]]; oldest != nil && oldest.unread {
+		c.spare = oldest
+	}
+	delete(c.chunks, c.ring[c.next])
+	id := chunkID{seg, k}
+	c.ring[c.next] = id
+	c.next = (c.next + 1) % cachedChunks
+	c.chunks[id] = ch
+}
+
+// newChunk returns an empty chunk for writing. It takes the memory of the spare one if that has about the right size.
+func (c *cache) newChunk(want chunkCapacity) *chunk {
+	ch := c.spare
+	if ch == nil || cap(ch.data) < want.bytes-want.bytes/32 || cap(ch.data) > 2*want.bytes {
+		return &chunk{data: make([]byte, 0, want.bytes), starts: make([]uint32, 0, want.entries), unread: true}
+	}
+	c.spare, *ch = nil, chunk{data: ch.data[:0], starts: ch.starts[:0], unread: true}
+	return ch
+}
+
+// putIndex keeps the index of a full segment in memory. It drops the index that was added first.
+func (c *cache) putIndex(seg *segment) {
+	if old := c.segments[c.nextSegment]; old != nil && old != seg {
+		old.index = nil
+	}
+	c.segments[c.nextSegment] = seg
+	c.nextSegment = (c.nextSegment + 1) % cachedIndexes
+}

@@ -1,0 +1,34 @@
+package store
+
+import (
+	"bytes"
+	"testing"
+)
+
+// New chunks take the memory of old ones, but not while a message or a view may refer to it.
+func TestReadChunksAreNotReused(t *testing.T) {
+	s, err := Open(Config{FS: Memory(), Volatile: true, ChunkSize: 1 << 10})
+	if err != nil {
+		t.Fatal(err)
+	}
+	st := s.Create("S", Limits{}, nil)
+	fill := func(b byte, n int) (last uint64) {
+		for range n {
+			last = st.Append(1, []byte("a"), nil, bytes.Repeat([]byte{b}, 100))
+		}
+		return last
+	}
+	const many = 30 * cachedChunks
+	cached, _ := st.Get(fill('c', many) - 20)
+	open, _ := st.Get(fill('o', 20))
+	inView := fill('v', 21)
+	view := st.View()
+	defer view.Close()
+	fill('x', many)
+	viewed, _, _, err := view.Next(inView, 1)
+	for b, m := range map[byte]Message{'c': cached, 'o': open, 'v': viewed} {
+		if err != nil || bytes.Count(m.Payload, []byte{b}) != 100 {
+			t.Errorf("%c: %q, %v", b, m.Payload, err)
+		}
+	}
+}
