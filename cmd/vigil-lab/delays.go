@@ -22,6 +22,7 @@ With --json, standard output has one object a line for each kind of work and bro
   work, broker
   acks         the number of acknowledgements
   longest_ms   the longest wait for one, in milliseconds
+  error        only if nats-server could not do the work: the cause
 
 Exit status: 0 if no wait at Vigil's broker is above 20 ms; 1 if one is, or if the lab
 failed; 2 for a wrong command line, 130 if interrupted.`

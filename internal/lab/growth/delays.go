@@ -22,6 +22,8 @@ type Delay struct {
 	Broker    string  `json:"broker"`
 	Acks      int     `json:"acks"`
 	LongestMS float64 `json:"longest_ms"`
+	// Error is set if nats-server could not do the work. At Vigil's broker, such an error ends the run.
+	Error string `json:"error,omitempty"`
 }
 
 // maxDelayMS is the longest wait that Vigil's broker may cause.
@@ -60,10 +62,13 @@ func (d Delays) Run(ctx context.Context) (delays []Delay, err error) {
 			err := inSession(ctx, d.StoreDir, Operation{store: stream.store, run: nothing}, broker, d.Size, func(s *session) error {
 				for _, w := range stream.work {
 					acks, longest, err := s.publishDuring(w.do, time.Duration(d.Size)*time.Microsecond)
-					if err != nil {
+					delay := Delay{Work: w.name, Broker: broker, Acks: acks, LongestMS: float64(longest.Microseconds()) / 1000}
+					if err != nil && (broker == lab.Vigil || ctx.Err() != nil) {
 						return fmt.Errorf("%s: %w", w.name, err)
+					} else if err != nil {
+						delay.Error = err.Error()
 					}
-					delays = append(delays, Delay{w.name, broker, acks, float64(longest.Microseconds()) / 1000})
+					delays = append(delays, delay)
 				}
 				return nil
 			})
@@ -121,11 +126,20 @@ func WriteDelays(w io.Writer, delays []Delay) {
 		if i < 0 {
 			i, rows = len(rows), append(rows, table.Row{d.Work})
 		}
-		rows[i] = append(rows[i], fmt.Sprintf("%.1f", d.LongestMS))
+		cell := fmt.Sprintf("%.1f", d.LongestMS)
+		if d.Error != "" {
+			cell = "failed"
+		}
+		rows[i] = append(rows[i], cell)
 	}
 	t := report.NewNumberTable(header...)
 	t.AppendRows(rows)
 	report.WriteNumberTable(w, t)
+	for _, d := range delays {
+		if d.Error != "" {
+			fmt.Fprintf(w, "%s, %s: %s\n", d.Broker, d.Work, d.Error)
+		}
+	}
 }
 
 // DelayVerdict returns an error if a publisher has waited for more than maxDelayMS at Vigil's broker.

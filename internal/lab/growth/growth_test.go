@@ -70,18 +70,18 @@ func TestDelays(t *testing.T) {
 	t.Parallel()
 	brokers := testenv.Pick(nil, []string{lab.Vigil}, lab.Brokers())
 	delays, err := Delays{Brokers: brokers, Size: 600, StoreDir: t.TempDir()}.Run(t.Context())
-	if err != nil || len(delays) != 25*len(brokers) || slices.ContainsFunc(delays, func(d Delay) bool { return d.Acks == 0 || d.LongestMS <= 0 }) {
+	if err != nil || len(delays) != 25*len(brokers) || slices.ContainsFunc(delays, func(d Delay) bool { return d.Acks == 0 || d.LongestMS <= 0 || d.Error != "" }) {
 		t.Errorf("%v, %v", delays, err)
 	}
 }
 
 func TestDelayVerdict(t *testing.T) {
-	delays := []Delay{{"purge", lab.Vigil, 1, 20}, {"list", lab.Vigil, 1, 31}, {"purge", lab.NATSServer, 1, 50}, {"list", lab.NATSServer, 1, 2}}
+	delays := []Delay{{"purge", lab.Vigil, 1, 20, ""}, {"list", lab.Vigil, 1, 31, ""}, {"purge", lab.NATSServer, 1, 50, ""}, {"list", lab.NATSServer, 1, 2, "timeout"}}
 	if err := DelayVerdict(delays); err == nil || !strings.Contains(err.Error(), "waited for 31 ms during list;") {
 		t.Error(err)
 	}
 	var text strings.Builder
-	if WriteDelays(&text, delays); !regexp.MustCompile(`vigil.*nats-server.*\n.*\n purge.*20.0.*50.0.*\n list.*31.0.*2.0`).MatchString(text.String()) {
+	if WriteDelays(&text, delays); !regexp.MustCompile(`vigil.*nats-server.*\n.*\n purge.*20.0.*50.0.*\n list.*31.0.*failed\s+nats-server, list: timeout`).MatchString(text.String()) {
 		t.Error(text.String())
 	}
 }
