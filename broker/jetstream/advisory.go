@@ -28,6 +28,9 @@ func (e *engine) advise(eventSubject, kind string, fields map[string]any) {
 
 // streamsOf returns the streams that store messages to a subject.
 func (e *engine) streamsOf(target []byte) (streams []*stream) {
+	if !mayOverlap(e.subjects, target) {
+		return nil
+	}
 	for _, s := range e.streams {
 		if s.config.stores(target) {
 			streams = append(streams, s)

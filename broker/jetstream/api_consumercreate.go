@@ -125,6 +125,8 @@ func (e *engine) putConsumer(r *apiRequest, prepared *consumerStart) (any, *apiE
 	}
 	if config.Sourcing { // the mirror or source starts again, and may have lost messages
 		e.resetConsumer(c, c.ackFloor().stream+1)
+		e.saveChanges(c)
+		e.wake(c)
 		return consumerResponse{newHead(r.kind), c.info()}, nil
 	}
 	return s.answerAfterSweep(r, func() any { return consumerResponse{newHead(r.kind), c.info()} })

@@ -32,6 +32,21 @@ func (e *engine) consumerReset(r *apiRequest) (any, *apiError) {
 		return s.answerLater(r, count, again)
 	}
 	e.resetConsumer(c, seq)
+	answer := func() (any, *apiError) { return e.answerReset(r, c, seq) }
+	if len(c.selected) > unackedStep { // storing them takes as long as the reset
+		return s.answerLater(r, func() bool { return true }, answer)
+	}
+	return answer()
+}
+
+// answerReset stores the new state of a consumer, and lets it deliver again.
+func (e *engine) answerReset(r *apiRequest, c *streamConsumer, seq uint64) (any, *apiError) {
+	s := c.stream
+	if s.consumers.byName[c.name] != c {
+		return nil, errNoConsumer
+	}
+	e.saveChanges(c)
+	e.wake(c)
 	if _, ok := wire.FindHeader(r.header, headerOriginID); ok {
 		r.answerHeader = s.identityHeader()
 	}
@@ -67,17 +82,16 @@ func (c *streamConsumer) checkReset(seq uint64) *apiError {
 	return nil
 }
 
-// resetConsumer makes a consumer start again at seq.
+// resetConsumer makes a consumer start again at seq. The caller must save and wake it.
 func (e *engine) resetConsumer(c *streamConsumer, seq uint64) {
 	skipsMessages := seq > c.ackFloor().stream+1 || c.exhausted.len() > 0
 	c.reset(seq)
 	c.lastActive = e.now
 	e.countPendingInSteps(c)
-	e.saveChanges(c)
 	if skipsMessages {
+		e.saveChanges(c) // in the same commit as the deletions
 		c.stream.deleteUnneeded()
 	}
-	e.wake(c)
 }
 
 // reset forgets all deliveries. The next one has the number 1, and is the first message from seq on.
@@ -85,8 +99,10 @@ func (e *engine) resetConsumer(c *streamConsumer, seq uint64) {
 func (c *consumer) reset(seq uint64) {
 	if len(c.selected) > 0 && seq == c.ackFloor().stream+1 { // the messages between the selected ones must still be skipped
 		again := slices.AppendSeq(make([]uint64, 0, c.unacked.len()+len(c.selected)), c.unacked.seqs.all())
-		c.selected = append(again, c.selected...)
-		slices.Sort(c.selected) // they are sorted already, except after rewind
+		overlaps := len(again) > 0 && again[len(again)-1] > c.selected[0] // only after rewind
+		if c.selected = append(again, c.selected...); overlaps {
+			slices.Sort(c.selected)
+		}
 	} else {
 		c.nextSeq, c.selected = seq, nil
 	}
@@ -95,8 +111,5 @@ func (c *consumer) reset(seq uint64) {
 	c.delivered, c.recordedSeq = sequencePair{0, seq - 1}, 0
 	c.deliveredAt, c.ackedAt, c.lastMsgTime = 0, 0, 0
 	c.push.restartFlowControl()
-	if !c.cleared { // otherwise saveChanges stores the whole state
-		c.recordStart()
-	}
-	c.urgent = true // the client waits for the commit
+	c.cleared, c.urgent = true, true // the client waits for the commit
 }

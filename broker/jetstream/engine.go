@@ -61,6 +61,8 @@ type engine struct {
 	streamBySID map[string]streamSubscription // by subscription ID
 	listeners   map[string]func(*wire.Op)     // by subscription ID, see listen
 	lastSID     int
+	// subjects has the subjects to which streams are subscribed.
+	subjects subjectPrefixes
 	// recent is the last result of streamOfSID. It must be reset when streamBySID changes.
 	recent streamSubscription
 	// localReaders has the readers of mirrors and sources by the name of their origin, which need not
@@ -92,7 +94,7 @@ type engine struct {
 func (s *sharedState) newEngine(account Account, domain string, subscriber func([]byte, bool) uint64, now int64) *engine {
 	e := &engine{sharedState: s, account: account, domain: domain, quotedDomain: quote(domain), findSubscriber: subscriber, now: now,
 		randomName: func() string { return rand.Text()[:12] }, streams: make(map[string]*stream), streamBySID: make(map[string]streamSubscription),
-		listeners: make(map[string]func(*wire.Op)), localReaders: make(map[string]map[*localReader]bool), transfers: make(map[*transfer]struct{})}
+		subjects: make(subjectPrefixes), listeners: make(map[string]func(*wire.Op)), localReaders: make(map[string]map[*localReader]bool), transfers: make(map[*transfer]struct{})}
 	e.findListener = func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) }
 	e.jobTimer = timer{at: math.MaxInt64, run: e.runJob}
 	e.timers.add(&e.jobTimer)

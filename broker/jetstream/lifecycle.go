@@ -92,6 +92,7 @@ func (e *engine) subscribe(s *stream) {
 		e.lastSID++
 		sid := strconv.Itoa(e.lastSID) + ":" + s.config.Name
 		s.sids[subject] = sid
+		e.subjects.add(subject, 1)
 		e.streamBySID[sid] = streamSubscription{sid, s}
 		e.out.b = wire.AppendSub(e.out.b, subject, "", sid)
 	}
@@ -105,6 +106,7 @@ func (e *engine) unsubscribe(s *stream, kept []string) {
 	for subject, sid := range s.sids {
 		if !slices.Contains(kept, subject) {
 			delete(s.sids, subject)
+			e.subjects.add(subject, -1)
 			delete(e.streamBySID, sid)
 			e.out.b = wire.AppendUnsub(e.out.b, sid, 0)
 		}

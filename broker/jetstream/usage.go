@@ -123,6 +123,9 @@ func (e *engine) checkReservation(c *streamConfig) *apiError {
 	if c.Storage == storageMemory {
 		err = errMemory
 	}
+	if min(e.usageLimit.forStorage(c.Storage), accountLimit.forStorage(c.Storage)) == math.MaxInt64 {
+		return nil
+	}
 	var inAccount, inAll int64 // reserved by other streams of the account, and of all accounts
 	for _, other := range e.engines {
 		for _, s := range other.streams {
