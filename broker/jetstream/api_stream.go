@@ -104,8 +104,8 @@ func (c *streamConfig) checkReplicas() *apiError {
 // checkOverlap returns an error if another stream has some of the same subjects, or gets them by a
 // pending update.
 func (e *engine) checkOverlap(config *streamConfig) *apiError {
-	noUpdates := len(e.jobs) == 0 // a pending update has a job, and no subscriptions yet
-	if noUpdates && !slices.ContainsFunc(config.Subjects, func(s string) bool { return mayOverlap(e.subjects, s) }) {
+	noJobs := len(e.jobs) == 0 // a pending update has a job, and no subscriptions yet
+	if noJobs && !slices.ContainsFunc(config.Subjects, func(s string) bool { return mayOverlap(e.subjects, s) }) {
 		return nil
 	}
 	for _, s := range e.streams {

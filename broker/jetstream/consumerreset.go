@@ -32,15 +32,17 @@ func (e *engine) consumerReset(r *apiRequest) (any, *apiError) {
 		return s.answerLater(r, count, again)
 	}
 	e.resetConsumer(c, seq)
-	answer := func() (any, *apiError) { return e.answerReset(r, c, seq) }
-	if len(c.selected) > unackedStep { // storing them takes as long as the reset
+	info := c.info() // before the first delivery: a mirror continues after the position in it
+	answer := func() (any, *apiError) { return e.answerReset(r, c, seq, info) }
+	// Storing many selected sequences is a step of its own. A mirror must get the answer before any delivery.
+	if len(c.selected) > unackedStep && c.config.AckPolicy != ackFlowControl {
 		return s.answerLater(r, func() bool { return true }, answer)
 	}
 	return answer()
 }
 
 // answerReset stores the new state of a consumer, and lets it deliver again.
-func (e *engine) answerReset(r *apiRequest, c *streamConsumer, seq uint64) (any, *apiError) {
+func (e *engine) answerReset(r *apiRequest, c *streamConsumer, seq uint64, info consumerInfo) (any, *apiError) {
 	s := c.stream
 	if s.consumers.byName[c.name] != c {
 		return nil, errNoConsumer
@@ -50,7 +52,6 @@ func (e *engine) answerReset(r *apiRequest, c *streamConsumer, seq uint64) (any,
 	if _, ok := wire.FindHeader(r.header, headerOriginID); ok {
 		r.answerHeader = s.identityHeader()
 	}
-	info := c.info() // before the first delivery: a mirror continues after the position in it
 	return s.answerAfterSweep(r, func() any {
 		return struct {
 			consumerResponse
@@ -88,7 +89,7 @@ func (e *engine) resetConsumer(c *streamConsumer, seq uint64) {
 	c.reset(seq)
 	c.lastActive = e.now
 	e.countPendingInSteps(c)
-	if skipsMessages {
+	if skipsMessages && c.stream.config.Retention == retentionInterest {
 		e.saveChanges(c) // in the same commit as the deletions
 		c.stream.deleteUnneeded()
 	}

@@ -63,7 +63,7 @@ type engine struct {
 	lastSID     int
 	// subjects has the subjects to which streams are subscribed.
 	subjects subjectPrefixes
-	// recent is the last result of streamOfSID. It must be reset when streamBySID changes.
+	// recent is the last subscription that streamOfSID has found. It must be reset when streamBySID changes.
 	recent streamSubscription
 	// localReaders has the readers of mirrors and sources by the name of their origin, which need not
 	// exist.

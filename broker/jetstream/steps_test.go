@@ -205,6 +205,27 @@ func TestBackupOfManyUnackedInSteps(t *testing.T) {
 	}
 }
 
+// The answer shows the consumer before its first delivery, although a pull request arrives between the steps.
+func TestResetOfManySelectedInSteps(t *testing.T) {
+	r, s := newLongStream(t, "")
+	r.api("CONSUMER.DELETE.S.c", "")
+	r.consumer(`"ack_policy":"explicit","deliver_policy":"last_per_subject","filter_subject":"s.*"`)
+	r.pull("inbox", "2")
+	r.engine.handleOp(opOf("CONSUMER.RESET.S.c", ""))
+	for s.consumers.byName["c"].delivered.consumer > 0 { // the first steps count the messages
+		r.engine.runJob()
+	}
+	if len(r.engine.out.b) > 0 {
+		t.Error("the reset was done at once")
+	}
+	sent := r.pull("inbox", "3")
+	answer, again := sentTo("api", sent), sentTo("inbox", sent)
+	if len(answer) != 1 || !strings.Contains(answer[0], `"delivered":{"consumer_seq":0,`) || len(again) != 3 ||
+		!strings.Contains(again[0], "$JS.ACK.S.c.1.3.1.") || !strings.Contains(again[2], "$JS.ACK.S.c.1.7.3.") {
+		t.Errorf("%.900q, want the answer and the messages 3, 5 and 7", sent)
+	}
+}
+
 // Events that concern many unacked messages need steps.
 func TestManyUnackedInSteps(t *testing.T) {
 	const n = 3 * unackedStep

@@ -11,7 +11,7 @@ import (
 type subjectPrefixes map[string]prefixCount
 
 // prefixCount is the number of subjects that have exactly this prefix, and of those that have it or a longer one.
-type prefixCount struct{ exact, below int }
+type prefixCount struct{ exact, total int }
 
 // maxPrefixTokens limits the work for a subject with very many tokens.
 const maxPrefixTokens = 8
@@ -39,10 +39,10 @@ func prefixesOf[T subject.Text](s T) iter.Seq2[T, bool] {
 func (p subjectPrefixes) add(pattern string, n int) {
 	for prefix, last := range prefixesOf(pattern) {
 		count := p[prefix]
-		if count.below += n; last {
+		if count.total += n; last {
 			count.exact += n
 		}
-		if p[prefix] = count; count.below == 0 {
+		if p[prefix] = count; count.total == 0 {
 			delete(p, prefix)
 		}
 	}
@@ -51,7 +51,7 @@ func (p subjectPrefixes) add(pattern string, n int) {
 // mayOverlap returns false if it is certain that no subject in p overlaps with s.
 func mayOverlap[T subject.Text](p subjectPrefixes, s T) bool {
 	for prefix, last := range prefixesOf(s) {
-		if count := p[string(prefix)]; count.exact > 0 || last && count.below > 0 {
+		if count := p[string(prefix)]; count.exact > 0 || last && count.total > 0 {
 			return true
 		}
 	}

@@ -55,7 +55,7 @@ func (c *cache) put(seg *segment, k int, ch *chunk) {
 	c.chunks[id] = ch
 }
 
-// newChunk returns an empty chunk for writing. It takes the memory of the spare one if that has about the right size.
+// newChunk returns an empty chunk for writing. It reuses the memory of the spare one if that has about the right size.
 func (c *cache) newChunk(want chunkCapacity) *chunk {
 	ch := c.spare
 	if ch == nil || cap(ch.data) < want.bytes-want.bytes/32 || cap(ch.data) > 2*want.bytes {

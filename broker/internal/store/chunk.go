@@ -13,7 +13,7 @@ type chunk struct {
 	first       uint64
 	firstNumber uint32
 	// unread is set while only the writer has used the chunk. No Message refers to its memory then, so
-	// another chunk may take it, see cache.spare.
+	// another chunk may reuse it, see cache.spare.
 	unread bool
 	// The following fields are for a damaged chunk. lost is the number of entries that cannot be
 	// read. The store assumes that they were all before the entry with the index gap. consecutive
