@@ -86,7 +86,7 @@ type Directory struct {
 }
 
 // Close unlocks the directory for other processes.
-func (d *Directory) Close() error { return d.lock.Close() }
+func (d *Directory) Close() error { return unlockFile(d.lock) }
 
 func (d *Directory) pathOf(name string) string {
 	return filepath.Join(d.path, filepath.FromSlash(name))

@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// lockFile opens and locks a file. It fails if another process has locked it. The lock ends when
-// the file is closed or the process ends.
+// lockFile opens and locks a file. It fails if another process has locked it. The lock ends with
+// unlockFile, or when the process ends.
 func lockFile(name string) (*os.File, error) {
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -19,6 +19,12 @@ func lockFile(name string) (*os.File, error) {
 		return nil, errors.Join(err, f.Close())
 	}
 	return f, nil
+}
+
+// unlockFile unlocks and closes a file. Closing is not enough: while the program starts another process,
+// that process has a copy of the descriptor, which would keep the lock.
+func unlockFile(f *os.File) error {
+	return errors.Join(syscall.Flock(int(f.Fd()), syscall.LOCK_UN), f.Close())
 }
 
 func syncDir(name string) error {

@@ -22,3 +22,5 @@ func lockFile(name string) (*os.File, error) {
 
 // syncDir does nothing: NTFS journals changes of names.
 func syncDir(string) error { return nil }
+
+func unlockFile(f *os.File) error { return f.Close() }
