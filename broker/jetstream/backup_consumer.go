@@ -48,20 +48,21 @@ func (b *consumerBackup) collect(steps *int) bool {
 
 func (b *consumerBackup) addUnacked(seq uint64) {
 	c, e := b.consumer, b.consumer.stream.engine
-	d := c.unacked.bySeq.get(seq)
-	if c.exhausted.has(seq) { // since the backup began
+	if c.exhausted.has(seq) { // it has reached max_deliver during the backup
 		b.exhausted.add(seq)
 		return
 	}
-	if d == nil || d.consumerSeq <= b.floor.consumer { // acked or reset since then; the archive still has the message
-		d = &delivery{consumerSeq: b.floor.consumer + 1, deliveries: 1, queued: true}
+	d := c.unacked.bySeq.get(seq)
+	if d == nil { // it was acked during the backup, but the archive has the message
+		d = &delivery{deliveries: 1, queued: true}
 	}
+	number := max(d.consumerSeq, b.floor.consumer+1) // a reset during the backup lowers consumerSeq
 	due := d.redeliverAt
 	if d.queued {
 		due = e.now
 	}
 	waitsSince := after(due, time.Duration(e.clockOffset)) - int64(c.ackWait(d.deliveries))
-	b.entry.AddPending(seq, archive.Pending{Sequence: d.consumerSeq, Timestamp: waitsSince})
+	b.entry.AddPending(seq, archive.Pending{Sequence: number, Timestamp: waitsSince})
 	if d.deliveries > 1 {
 		b.entry.AddRedelivered(seq, uint64(d.deliveries-1))
 	} else if d.deliveries == 0 {

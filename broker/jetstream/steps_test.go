@@ -1,13 +1,18 @@
 package jetstream
 
 import (
+	"bytes"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/klauspost/compress/s2"
+
+	"vigil/broker/internal/archive"
 	"vigil/broker/internal/store"
 	"vigil/internal/testenv"
 	"vigil/internal/wire"
@@ -202,6 +207,20 @@ func TestBackupOfManyUnackedInSteps(t *testing.T) {
 	}
 	if c := s.consumers.byName["c"]; c.exhausted.len()+c.unacked.len() != 2*n || c.exhausted.first() != 1 || s.stored.State().Messages != 2*n {
 		t.Errorf("%d messages are exhausted, %d unacked and %d stored, want %d in all", c.exhausted.len(), c.unacked.len(), s.stored.State().Messages, 2*n)
+	}
+}
+
+// After a restore, a later message can have the lower number of a delivery.
+func TestBackupKeepsDeliveriesInAnyOrder(t *testing.T) {
+	r, c := newExhaustedConsumer(t, 2)
+	c.unacked.add(4, delivery{consumerSeq: 1, deliveries: 7})
+	b, steps, w := c.newBackup(), unackedStep, archive.NewWriter([]byte("{}"), r.engine.now)
+	if !b.collect(&steps) || !w.Consumer(b.entry) {
+		t.Fatal("a small consumer needs several steps")
+	}
+	w.End()
+	if content, err := io.ReadAll(s2.NewReader(bytes.NewReader(w.Take(w.Len())))); err != nil || !bytes.Contains(content, []byte(`"4":6`)) {
+		t.Errorf("%q, %v; want 6 redeliveries of message 4", content, err)
 	}
 }
 
