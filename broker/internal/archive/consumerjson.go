@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// The entry of a consumer is a [Consumer] as JSON. With a million unacked messages it has 60 MB, and
-// json.Marshal or json.Unmarshal would take a second. So it is written and read element by element.
+// The entry of a consumer is a [Consumer] as JSON. It can have tens of megabytes, and all streams
+// would wait for json.Marshal or json.Unmarshal. So it is written and read element by element.
 
 // ConsumerEntry collects the JSON text of a consumer for [Writer.Consumer].
 type ConsumerEntry struct {
