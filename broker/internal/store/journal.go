@@ -224,9 +224,6 @@ type journal struct {
 	// spare is set if the file spareJournal exists. Each checkpoint creates it. open and dropSpare
 	// use it, and run only while there is no checkpoint.
 	spare atomic.Bool
-	// lastFrame is the last complete frame in the current file. It is only used while the store is
-	// opened, see continueJournal.
-	lastFrame []byte
 }
 
 func journalFile(start uint64) string { return fmt.Sprintf("journal/%016x", start) }

@@ -214,7 +214,6 @@ func (s *Store) removeLeftovers(st *Stream) error {
 
 // replay applies the changes in all journal files, from the oldest file on.
 func (s *Store) replay() error {
-	defer func() { s.journal.lastFrame = nil }()
 	names, err := s.cfg.FS.List("journal")
 	if err != nil {
 		return err
@@ -233,12 +232,13 @@ func (s *Store) replay() error {
 		}
 	}
 	slices.Sort(starts)
+	var lastFrame frameExtent
 	for i, start := range starts {
 		if i > 0 && start != s.position {
 			s.reportLost(s.fileStart, s.position, start)
 		}
 		s.fileStart, s.position = start, start+fileHead
-		if err := s.replayFile(); err != nil {
+		if lastFrame, err = s.replayFile(); err != nil {
 			return err
 		}
 	}
@@ -253,46 +253,40 @@ func (s *Store) replay() error {
 		s.olderFiles, s.fileStart, s.position = starts, end, end+fileHead
 		return nil
 	}
-	return s.continueJournal(starts)
+	return s.continueJournal(starts, lastFrame)
 }
 
-// replayFile applies the changes in one journal file. The last file may end with an incomplete
-// frame.
-func (s *Store) replayFile() error {
-	s.journal.lastFrame = nil
-	data, err := readFile(s.cfg.FS, journalFile(s.fileStart))
-	if err != nil || len(data) < fileHead {
-		return err
+// frameExtent is the place of a frame in the journal.
+type frameExtent struct {
+	position uint64
+	size     int
+}
+
+// replayFile applies the changes in one journal file, and returns its last complete frame. The last
+// file may end with an incomplete one.
+func (s *Store) replayFile() (last frameExtent, err error) {
+	r, err := s.openJournal(s.fileStart)
+	if err != nil {
+		return last, err
 	}
+	defer r.file.Close()
 	for {
-		rest := data[s.position-s.fileStart:]
-		records, size := s.key.frameAt(rest, s.position)
+		records, size := r.frame(s.position)
 		if records != nil {
 			if err := s.replayRecords(records, s.position); err != nil {
-				return fmt.Errorf("%s: %w", journalFile(s.fileStart), err)
+				return last, fmt.Errorf("%s: %w", journalFile(s.fileStart), err)
 			}
-			s.journal.lastFrame = rest[:size]
+			last = frameExtent{s.position, size}
 			s.position += uint64(size)
 			continue
 		}
-		next := s.key.nextFrame(rest, s.position, size)
+		next := r.nextFrame(s.position + uint64(max(size, frameAlign)))
 		if next == 0 { // the end of the file
-			return nil
+			return last, r.err
 		}
-		s.reportLost(s.fileStart, s.position, s.position+uint64(next))
-		s.position += uint64(next)
+		s.reportLost(s.fileStart, s.position, next)
+		s.position = next
 	}
-}
-
-// nextFrame returns the offset in b of the next frame after a damaged one, or 0 if no frame
-// follows. The damaged frame is at the start of b. size is its length, or 0 if that is unknown.
-func (key checksum) nextFrame(b []byte, position uint64, size int) int {
-	for offset := max(size, frameAlign); offset+frameHead <= len(b); offset += frameAlign {
-		if _, size := key.frameAt(b[offset:], position+uint64(offset)); size > 0 {
-			return offset
-		}
-	}
-	return 0
 }
 
 // reportLost reports that the journal is damaged between two positions. This part may have
@@ -421,8 +415,9 @@ func (s *Store) skipLostSequences() {
 }
 
 // continueJournal opens the last journal file, so that the next frame is written after the existing
-// ones. starts has the positions at which the journal files start.
-func (s *Store) continueJournal(starts []uint64) error {
+// ones. starts has the positions at which the journal files start. lastFrame is the last complete
+// frame in the last file, or the zero value.
+func (s *Store) continueJournal(starts []uint64, lastFrame frameExtent) error {
 	if len(starts) == 0 {
 		s.fileStart = s.position
 		s.position += fileHead
@@ -441,8 +436,18 @@ func (s *Store) continueJournal(starts []uint64) error {
 	// or the sync failed. After a failed sync, Linux does not write the data again by itself, and
 	// the next sync succeeds. So the frame is written again here.
 	_, err = f.WriteAt([]byte(s.version), 0)
-	if last := s.journal.lastFrame; err == nil && last != nil {
-		_, err = f.WriteAt(last, int64(s.position-s.fileStart)-int64(len(last)))
+	if err == nil && lastFrame.size > 0 {
+		err = rewrite(f, int64(lastFrame.position-s.fileStart), lastFrame.size)
 	}
 	return errors.Join(err, f.Sync(), s.cfg.FS.SyncDir("journal"))
+}
+
+// rewrite writes a part of a file again, unchanged.
+func rewrite(f File, offset int64, size int) error {
+	b := make([]byte, size)
+	if n, err := f.ReadAt(b, offset); n < size {
+		return err
+	}
+	_, err := f.WriteAt(b, offset)
+	return err
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -127,10 +128,9 @@ func (st *Stream) decode(b []byte) error {
 	if st.limits.PerSubject > 1 {
 		st.olderSeqs = make(map[string][]uint64)
 	}
-	infos := make([]subjectInfo, subjects)
-	for i := range infos {
-		info := &infos[i]
-		*info = subjectInfo{name: d.string(), first: st.first, last: d.uvarint(), count: d.uvarint()}
+	for remaining := subjects; remaining > 0; remaining-- {
+		info := subjectInfo{name: d.string(), first: st.first, last: d.uvarint(), count: d.uvarint()}
+		st.subjects.load(info, remaining)
 		if st.olderSeqs != nil && info.count > 1 {
 			if info.count > uint64(len(d.b)) { // each sequence takes at least one byte
 				return errShort
@@ -152,7 +152,7 @@ func (st *Stream) decode(b []byte) error {
 		st.consumers[c.name] = c
 	}
 	st.clock.decode(d)
-	st.subjects.decode(d, infos)
+	st.subjects.finishLoading(d)
 	return d.err
 }
 
@@ -205,6 +205,7 @@ func decodeFile(b []byte) (version string, body []byte, err error) {
 // damaged.
 func (s *Store) readState(id uint32) (best *Stream, found bool, err error) {
 	copies := 0 // number of copies with the position of best
+	var bestContent []byte
 	for _, name := range stateCopies {
 		name = fmt.Sprintf("%s/%s", streamDir(id), name)
 		b, err := readFile(s.cfg.FS, name)
@@ -212,6 +213,10 @@ func (s *Store) readState(id uint32) (best *Stream, found bool, err error) {
 			continue
 		}
 		found = true
+		if err == nil && best != nil && bytes.Equal(b, bestContent) {
+			copies++
+			continue
+		}
 		st := s.newStream(id)
 		if err == nil {
 			err = st.decode(b)
@@ -222,7 +227,7 @@ func (s *Store) readState(id uint32) (best *Stream, found bool, err error) {
 		case err != nil:
 			s.report(Damage{File: name, Text: err.Error()})
 		case best == nil || st.savedPosition > best.savedPosition:
-			best, copies = st, 1
+			best, bestContent, copies = st, b, 1
 		case st.savedPosition == best.savedPosition:
 			copies++
 		}

@@ -266,20 +266,43 @@ func (x *subjectIndex) matchingPattern(pattern string) iter.Seq[*subjectInfo] {
 	}
 }
 
-// decode fills an empty index with the subjects in infos. It completes them with the numbers from
-// blockSnapshot.extents. States from older versions of Vigil do not have these numbers.
-func (x *subjectIndex) decode(d *decoder, infos []subjectInfo) {
-	if len(d.b) > 0 {
-		for i := range infos {
-			infos[i].first = infos[i].last - min(d.uvarint(), infos[i].last)
-			infos[i].lastSize = decodeSize(d.uvarint())
+// load adds a subject of a saved state at the end of the index. remaining is the number of subjects
+// that are not loaded yet, including this one. Call finishLoading after the last one.
+func (x *subjectIndex) load(info subjectInfo, remaining int) {
+	if x.count%blockSize == 0 {
+		x.blocks = append(x.blocks, subjectBlock{from: info.name, infos: make([]subjectInfo, 0, min(remaining, blockSize))})
+	}
+	b := &x.blocks[len(x.blocks)-1]
+	b.infos = append(b.infos, info)
+	x.count++
+	x.nameBytes += len(info.name)
+}
+
+// finishLoading completes the subjects with the numbers from blockSnapshot.extents. States from older
+// versions of Vigil do not have these numbers, and their subjects are not sorted.
+func (x *subjectIndex) finishLoading(d *decoder) {
+	hasExtents, sorted := len(d.b) > 0, true
+	var previous *subjectInfo
+	for _, b := range x.blocks {
+		for i := range b.infos {
+			info := &b.infos[i]
+			if hasExtents {
+				info.first = info.last - min(d.uvarint(), info.last)
+				info.lastSize = decodeSize(d.uvarint())
+			}
+			sorted, previous = sorted && (previous == nil || previous.name < info.name), info
 		}
 	}
-	slices.SortFunc(infos, func(a, b subjectInfo) int { return strings.Compare(a.name, b.name) })
-	for _, info := range infos {
-		block, i, found := findSubject(x, info.name)
-		if !found {
-			x.insert(block, i, info)
+	if sorted {
+		return
+	}
+	unsorted := x.blocks
+	*x = subjectIndex{}
+	for _, b := range unsorted {
+		for _, info := range b.infos {
+			if block, i, found := findSubject(x, info.name); !found {
+				x.insert(block, i, info)
+			}
 		}
 	}
 }
