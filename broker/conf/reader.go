@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"net"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -28,9 +27,12 @@ type key struct {
 type keys []key
 
 func (k keys) find(name string) *key {
+	name = strings.ToLower(name)
 	for i := range k {
-		if slices.Contains(strings.Fields(k[i].names), strings.ToLower(name)) {
-			return &k[i]
+		for known := range strings.SplitSeq(k[i].names, " ") {
+			if known == name {
+				return &k[i]
+			}
 		}
 	}
 	return nil

@@ -3,7 +3,6 @@ package conf
 import (
 	"crypto/sha256"
 	"fmt"
-	"maps"
 	"strings"
 	"time"
 
@@ -24,10 +23,20 @@ func newFilesRead() *filesRead {
 // read reads a file with auth.ReadFile, and records its checksum.
 func (c *filesRead) read(path string) ([]byte, error) {
 	text, err := auth.ReadFile(path)
-	if err == nil {
+	if _, again := c.sums[path]; err == nil && !again { // with the first checksum, unchanged sees any later change
 		c.sums[path] = sha256.Sum256(text)
 	}
 	return text, err
+}
+
+// unchanged reports whether all files still have the content that was read.
+func (c *filesRead) unchanged() bool {
+	for path, sum := range c.sums {
+		if text, err := auth.ReadFile(path); err != nil || sha256.Sum256(text) != sum {
+			return false
+		}
+	}
+	return true
 }
 
 // Reread reads the files every settleTime until they no longer change, but not more than maxRereads
@@ -42,15 +51,14 @@ const (
 // names, have not changed for 100 ms. It returns an error if a file has become empty, or was cut off
 // in the middle of a line. Otherwise the broker could lose its logins.
 func (f *File) Reread() (*File, error) {
-	next, err := Read(f.path)
+	var errBefore error
 	for range maxRereads {
-		prev, errBefore := next, err
-		time.Sleep(settleTime)
-		next, err = Read(f.path)
-		switch {
-		case err != nil && errBefore != nil && err.Error() == errBefore.Error():
+		next, err := Read(f.path)
+		if err != nil && errBefore != nil && err.Error() == errBefore.Error() {
 			return nil, err
-		case err == nil && errBefore == nil && maps.Equal(next.files.sums, prev.files.sums):
+		}
+		time.Sleep(settleTime)
+		if errBefore = err; err == nil && next.files.unchanged() {
 			if err := next.files.checkNotTruncated(f.files); err != nil {
 				return nil, err
 			}

@@ -134,14 +134,14 @@ var escapes = map[byte]string{'t': "\t", 'n': "\n", 'r': "\r", '"': `"`, '\\': `
 // scanText parses text up to the closing quote or, without quotes, up to a space or another character
 // that ends a word. plain is true if it had no backslash.
 func (p *parser) scanText(key string, inQuotes bool) (text string, plain bool, err error) {
-	ends := " \t\r\n,;]}'"
+	ends := " \t\r\n,;]}'\\"
 	if inQuotes {
-		ends = `"`
+		ends = `"\`
 	}
 	opened := p.line
 	var b strings.Builder
 	for plain = true; ; {
-		end := strings.IndexAny(p.rest, ends+`\`)
+		end := strings.IndexAny(p.rest, ends)
 		if end < 0 && inQuotes {
 			return "", false, p.errorAt(opened, key, `" is not closed`)
 		}
@@ -207,6 +207,12 @@ func parseWord(text string) (any, error) {
 	case "false", "no", "off":
 		return false, nil
 	}
+	if !utf8.ValidString(text) {
+		return nil, errors.New("want text in UTF-8")
+	}
+	if text == "" || !strings.Contains("0123456789-.", text[:1]) { // most words: the patterns below are slow
+		return text, nil
+	}
 	if m := integer.FindStringSubmatch(text); m != nil {
 		return parseSize(m[1], strings.ToLower(m[2]), strings.ToLower(m[3]))
 	}
@@ -225,8 +231,6 @@ func parseWord(text string) (any, error) {
 		return t, nil
 	case looksNumeric.MatchString(text) && !address.MatchString(text):
 		return nil, errLooksNumeric
-	case !utf8.ValidString(text):
-		return nil, errors.New("want text in UTF-8")
 	}
 	return text, nil
 }
