@@ -26,19 +26,6 @@ func (e *engine) advise(eventSubject, kind string, fields map[string]any) {
 	e.capture(streams, &newMessage{subject: target, payload: text})
 }
 
-// streamsOf returns the streams that store messages to a subject.
-func (e *engine) streamsOf(target []byte) (streams []*stream) {
-	if !mayOverlap(e.subjects, target) {
-		return nil
-	}
-	for _, s := range e.streams {
-		if s.config.stores(target) {
-			streams = append(streams, s)
-		}
-	}
-	return streams
-}
-
 // capture stores a message that the engine itself has sent. The broker does not send such messages
 // back to the engine.
 func (e *engine) capture(streams []*stream, m *newMessage) {

@@ -104,14 +104,14 @@ func (c *streamConfig) checkReplicas() *apiError {
 // checkOverlap returns an error if another stream has some of the same subjects, or gets them by a
 // pending update.
 func (e *engine) checkOverlap(config *streamConfig) *apiError {
-	noJobs := len(e.jobs) == 0 // a pending update has a job, and no subscriptions yet
-	if noJobs && !slices.ContainsFunc(config.Subjects, func(s string) bool { return mayOverlap(e.subjects, s) }) {
-		return nil
-	}
-	for _, s := range e.streams {
-		overlaps := slices.ContainsFunc(config.Subjects, s.config.overlaps) ||
-			s.updating != nil && slices.ContainsFunc(config.Subjects, s.updating.config.overlaps)
-		if overlaps && s.config.Name != config.Name {
+	for _, pattern := range config.Subjects {
+		others := e.streamsOverlapping(pattern)
+		for _, j := range e.jobs { // a pending update has a job, and no subscriptions yet
+			if s := j.stream; s.updating != nil && e.streams[s.config.Name] == s && s.updating.config.overlaps(pattern) {
+				others = append(others, s)
+			}
+		}
+		if slices.ContainsFunc(others, func(s *stream) bool { return s.config.Name != config.Name }) {
 			return apiErrorf(400, 10065, "subjects overlap with an existing stream")
 		}
 	}
@@ -291,13 +291,10 @@ func (e *engine) listStreams(r *apiRequest) (list []*stream, offset int, err *ap
 	if err := r.parse(&request); err != nil {
 		return nil, 0, err
 	}
-	for _, s := range e.streams {
-		if request.Subject == "" || s.config.overlaps(request.Subject) {
-			list = append(list, s)
-		}
+	if request.Subject == "" {
+		return sorted(e.streams), request.Offset, nil
 	}
-	slices.SortFunc(list, func(a, b *stream) int { return cmp.Compare(a.config.Name, b.config.Name) })
-	return list, request.Offset, nil
+	return e.streamsOverlapping(request.Subject), request.Offset, nil
 }
 
 func (e *engine) streamNames(r *apiRequest) (any, *apiError) {

@@ -42,6 +42,8 @@ type engine struct {
 	limits Limits
 	// accountUsage is the space that the account's streams use.
 	accountUsage byteUsage
+	// reserved is the sum of stream.reserved for the account's streams.
+	reserved     byteUsage
 	domain       string
 	quotedDomain string // as a JSON string
 	// findSubscriber returns the ID of the client that subscribes to a subject, or 0. Set needsAck
@@ -62,7 +64,7 @@ type engine struct {
 	listeners   map[string]func(*wire.Op)     // by subscription ID, see listen
 	lastSID     int
 	// subjects has the subjects to which streams are subscribed.
-	subjects subjectPrefixes
+	subjects subjectTree
 	// recent is the last subscription that streamOfSID has found. It must be reset when streamBySID changes.
 	recent streamSubscription
 	// localReaders has the readers of mirrors and sources by the name of their origin, which need not
@@ -94,7 +96,7 @@ type engine struct {
 func (s *sharedState) newEngine(account Account, domain string, subscriber func([]byte, bool) uint64, now int64) *engine {
 	e := &engine{sharedState: s, account: account, domain: domain, quotedDomain: quote(domain), findSubscriber: subscriber, now: now,
 		randomName: func() string { return rand.Text()[:12] }, streams: make(map[string]*stream), streamBySID: make(map[string]streamSubscription),
-		subjects: make(subjectPrefixes), listeners: make(map[string]func(*wire.Op)), localReaders: make(map[string]map[*localReader]bool), transfers: make(map[*transfer]struct{})}
+		listeners: make(map[string]func(*wire.Op)), localReaders: make(map[string]map[*localReader]bool), transfers: make(map[*transfer]struct{})}
 	e.findListener = func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) }
 	e.jobTimer = timer{at: math.MaxInt64, run: e.runJob}
 	e.timers.add(&e.jobTimer)

@@ -28,6 +28,7 @@ func (e *engine) addStream(config streamConfig, created time.Time, stored *store
 	s.expiry = timer{at: e.now, run: s.runDue}
 	e.timers.add(&s.expiry)
 	e.streams[config.Name] = s
+	s.reserve(config.MaxBytes)
 	e.subscribe(s)
 	s.updateSources()
 	return s
@@ -38,6 +39,7 @@ func (s *stream) update(config streamConfig) {
 	e := s.engine
 	subjectsChanged, oldRetention := !slices.Equal(s.config.Subjects, config.Subjects), s.config.Retention
 	s.config = config
+	s.reserve(config.MaxBytes)
 	s.transforms, _ = config.newTransforms() // the configuration was checked
 	if !config.AllowAtomic {
 		clear(s.batches.atomic)
@@ -71,8 +73,7 @@ func (e *engine) removeStream(s *stream) {
 	e.unsubscribe(s, nil)
 	e.timers.remove(&s.expiry)
 	delete(e.streams, s.config.Name)
-	e.usage.add(s.usage, -1)
-	e.accountUsage.add(s.usage, -1)
+	s.releaseSpace()
 	if s.config.Storage == storageMemory {
 		e.memory.Remove(s.stored)
 	} else {
@@ -92,7 +93,7 @@ func (e *engine) subscribe(s *stream) {
 		e.lastSID++
 		sid := strconv.Itoa(e.lastSID) + ":" + s.config.Name
 		s.sids[subject] = sid
-		e.subjects.add(subject, 1)
+		e.subjects.add(subject, s.config.Name)
 		e.streamBySID[sid] = streamSubscription{sid, s}
 		e.out.b = wire.AppendSub(e.out.b, subject, "", sid)
 	}
@@ -106,7 +107,7 @@ func (e *engine) unsubscribe(s *stream, kept []string) {
 	for subject, sid := range s.sids {
 		if !slices.Contains(kept, subject) {
 			delete(s.sids, subject)
-			e.subjects.add(subject, -1)
+			e.subjects.remove(subject, s.config.Name)
 			delete(e.streamBySID, sid)
 			e.out.b = wire.AppendUnsub(e.out.b, sid, 0)
 		}

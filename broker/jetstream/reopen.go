@@ -75,8 +75,7 @@ func (e *engine) suspend(out []byte, cause error) {
 		}
 		delete(e.streams, name)
 		e.suspended[name] = s
-		e.usage.add(s.usage, -1)
-		e.accountUsage.add(s.usage, -1)
+		s.releaseSpace()
 		e.timers.remove(&s.expiry)
 		s.suspendSources()
 		for _, c := range s.consumers.byName {

@@ -137,7 +137,7 @@ func (d *draft) finish() bool {
 // publish makes the engine serve the stream. The draft must not be used after that.
 func (d *draft) publish() *stream {
 	e, ids := d.stream.engine, d.stream.duplicates
-	d.uncount()
+	d.stream.releaseSpace()
 	d.stream.saveConfig()
 	s := e.addStream(d.stream.config, d.stream.created, d.stream.stored)
 	if s.config.Storage == storageMemory { // otherwise addStream has loaded them from the store
@@ -160,15 +160,8 @@ func (d *draft) publish() *stream {
 
 // remove removes the draft with its messages.
 func (d *draft) remove() {
-	d.uncount()
+	d.stream.releaseSpace()
 	if !d.isLost() { // otherwise the engine removes it when the store is open again
 		d.store.Remove(d.stream.stored)
 	}
-}
-
-// uncount subtracts the draft's space from the totals.
-func (d *draft) uncount() {
-	s := d.stream
-	s.engine.usage.add(s.usage, -1)
-	s.engine.accountUsage.add(s.usage, -1)
 }

@@ -30,6 +30,8 @@ type stream struct {
 	duplicates *duplicates
 	// usage is the space that the stream used at the last call of updateUsage.
 	usage byteUsage
+	// reserved is the space that max_bytes reserves, also that of a pending update.
+	reserved byteUsage
 	// lastMsgID is the message ID of the last message, "" if it had none.
 	lastMsgID string
 	sources   streamSources

@@ -15,6 +15,7 @@ type pendingUpdate struct {
 func (s *stream) startUpdate(config streamConfig) (step func() (done bool)) {
 	u := &pendingUpdate{config, s.stored.Trimmer(config.storeLimits(), searchStep/2)}
 	s.updating = u
+	s.reserve(max(s.config.MaxBytes, config.MaxBytes))
 	return func() bool { return s.advanceUpdate(u) }
 }
 

@@ -46,13 +46,31 @@ func limitOr(configured, fallback int64) int64 {
 
 // currentUsage returns the space that the stream uses.
 func (s *stream) currentUsage() byteUsage {
-	u := byteUsage{index: int64(s.indexMemory())}
-	if bytes := int64(s.stored.Bytes()); s.config.Storage == storageMemory {
-		u.memory = bytes
-	} else {
-		u.disk = bytes
-	}
+	u := s.inStorage(int64(s.stored.Bytes()))
+	u.index = int64(s.indexMemory())
 	return u
+}
+
+// inStorage returns a number of bytes as space in the stream's storage.
+func (s *stream) inStorage(bytes int64) byteUsage {
+	if s.config.Storage == storageMemory {
+		return byteUsage{memory: bytes}
+	}
+	return byteUsage{disk: bytes}
+}
+
+// reserve sets the space that the stream reserves. maxBytes can be -1, for no limit.
+func (s *stream) reserve(maxBytes int64) {
+	s.engine.reserved.add(s.reserved, -1)
+	s.reserved = s.inStorage(max(maxBytes, 0))
+	s.engine.reserved.add(s.reserved, 1)
+}
+
+// releaseSpace subtracts the space that the stream uses and reserves from the totals.
+func (s *stream) releaseSpace() {
+	s.engine.usage.add(s.usage, -1)
+	s.engine.accountUsage.add(s.usage, -1)
+	s.reserve(0)
 }
 
 // updateUsage measures the space of a stream again, and corrects the totals of its account and of
@@ -126,20 +144,14 @@ func (e *engine) checkReservation(c *streamConfig) *apiError {
 	if min(e.usageLimit.forStorage(c.Storage), accountLimit.forStorage(c.Storage)) == math.MaxInt64 {
 		return nil
 	}
-	var inAccount, inAll int64 // reserved by other streams of the account, and of all accounts
-	for _, other := range e.engines {
-		for _, s := range other.streams {
-			sameStream := other == e && s.config.Name == c.Name
-			if sameStream || s.config.Storage != c.Storage {
-				continue
-			}
-			reserved := max(s.config.MaxBytes, s.nextConfig().MaxBytes, 0)
-			inAll += reserved
-			if other == e {
-				inAccount += reserved
-			}
-		}
+	var own, inAll int64
+	if s := e.streams[c.Name]; s != nil {
+		own = s.reserved.forStorage(c.Storage)
 	}
+	for _, other := range e.engines {
+		inAll += other.reserved.forStorage(c.Storage)
+	}
+	inAll, inAccount := inAll-own, e.reserved.forStorage(c.Storage)-own // reserved by other streams
 	bytes := max(c.MaxBytes, 0)
 	if e.streams[c.Name] == nil {
 		bytes = max(bytes, 1)
