@@ -122,7 +122,9 @@ func (c *Config) validateAccounts() error {
 		if errs = append(errs, r.removeCycles(a.Name, earlier)...); len(errs) > 0 {
 			return fmt.Errorf("broker: Accounts: %q: %w", a.Name, errs[0])
 		}
-		earlier[a.Name] = r
+		if len(r.links) > 0 {
+			earlier[a.Name] = r
+		}
 	}
 	return nil
 }
@@ -130,7 +132,7 @@ func (c *Config) validateAccounts() error {
 // configure sets the rules of all accounts. Rules that came from a Login stay for now. They are
 // updated when the Login authenticates its clients again.
 func (a *accounts) configure(cfg *Config) {
-	next := make(map[string]compiledRules)
+	next := make(map[string]compiledRules, len(cfg.Accounts))
 	for _, account := range cfg.Accounts {
 		r, _ := compileRules(account.Name, account.Rules) // validateAccounts has reported errors
 		r.fromConfig = true

@@ -76,7 +76,8 @@ func (a *accounts) removeUnused(s *settings) (removed []string) {
 	if s.Login != nil {
 		return nil
 	}
-	used := map[string]bool{GlobalAccount: true, s.SystemAccount: true}
+	used := make(map[string]bool, len(s.Accounts))
+	used[GlobalAccount], used[s.SystemAccount] = true, true
 	for _, id := range s.identities {
 		used[id.routes.account] = true
 	}
@@ -108,4 +109,13 @@ func (a *accounts) all() []*routingTable {
 		list = append(list, a.byName[name])
 	}
 	return list
+}
+
+// invalidateRoutes makes the cached routes of all accounts invalid.
+func (a *accounts) invalidateRoutes() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, t := range a.byName {
+		t.globalVersion.Add(1)
+	}
 }

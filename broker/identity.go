@@ -53,9 +53,11 @@ type settings struct {
 
 // newSettings computes the settings for a Config. It adds the accounts of its users to accounts.
 func newSettings(cfg Config, accounts *accounts) *settings {
-	s := &settings{Config: cfg, loaded: time.Now().UTC(), identities: make(map[*User]*identity), limits: make(map[string]Limits)}
+	s := &settings{Config: cfg, loaded: time.Now().UTC(), identities: make(map[*User]*identity, len(cfg.Users)), limits: make(map[string]Limits)}
 	for _, a := range cfg.Accounts {
-		s.limits[a.Name] = a.Limits
+		if a.Limits != (Limits{}) {
+			s.limits[a.Name] = a.Limits
+		}
 	}
 	s.initialIdentity = s.identityFor(nil, accounts)
 	if s.logins = newLogins(&s.Config); s.logins != nil {

@@ -90,9 +90,7 @@ func (b *Broker) reauthorizeAll() {
 // reauthorizeLocked authenticates all clients with the logins of s. The caller holds b.reloading.
 func (b *Broker) reauthorizeLocked(s *settings) {
 	clients := slices.DeleteFunc(b.snapshot(), func(c *client) bool { return c.rejected || !c.reauthorize(s) })
-	for _, t := range b.accounts.all() {
-		t.globalVersion.Add(1) // cached routes depend on the old permissions
-	}
+	b.accounts.invalidateRoutes() // they depend on the old permissions
 	for _, c := range clients {
 		c.removeForbiddenSubs()
 	}

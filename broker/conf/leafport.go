@@ -65,7 +65,7 @@ func (r *reader) leafUsers(in item) (users []broker.User) {
 }
 
 func (r *reader) leafUser(u userEntry) broker.User {
-	u.Proof = r.passwordOf(u)
+	u.Proof = r.passwordOf(&u)
 	return u.User
 }
 

@@ -19,7 +19,7 @@ type logins struct {
 	userKey, passwordKey, tokenKey item
 	userName, password, tokenText  string
 
-	users           []userEntry // of authorization and of all accounts
+	users           []*userEntry // of authorization and of all accounts
 	systemKey       item        // system_account
 	noSystem        bool        // no_system_account
 	noAuthUserKey   item
@@ -93,8 +93,8 @@ func (r *reader) users(i item) {
 	}
 }
 
-func (r *reader) user(i item) userEntry {
-	u := userEntry{item: i}
+func (r *reader) user(i item) *userEntry {
+	u := &userEntry{item: i}
 	var nkey item
 	r.readMap(i, keys{
 		{names: "user username", read: func(r *reader, i item) { u.Name = r.text(i) }},
@@ -271,9 +271,10 @@ func (r *reader) finishLogins() {
 	case l.tokenKey.node != nil:
 		c.Users = []broker.User{{Proof: login.Token(l.tokenText)}}
 	case l.userKey.node != nil:
-		l.users = []userEntry{{User: broker.User{Name: l.userName}, item: l.userKey, password: l.password, passwordKey: l.passwordKey}}
+		l.users = []*userEntry{{User: broker.User{Name: l.userName}, item: l.userKey, password: l.password, passwordKey: l.passwordKey}}
 	}
-	seen := make(map[string]bool)
+	seen := make(map[string]bool, len(l.users))
+	c.Users = slices.Grow(c.Users, len(l.users))
 	for _, u := range l.users {
 		if seen[u.Name] {
 			r.errorf(u.item, "%s is defined twice", u.Name)
@@ -296,7 +297,7 @@ func (r *reader) finishLogins() {
 }
 
 // passwordOf returns the Proof of a user without an NKey or a certificate.
-func (r *reader) passwordOf(u userEntry) broker.Proof {
+func (r *reader) passwordOf(u *userEntry) broker.Proof {
 	switch {
 	case u.password != "":
 		return login.Password(u.password)

@@ -233,18 +233,19 @@ func (p *parser) entry(t *table, inBraces bool) error {
 		return err
 	}
 	value.line = start
-	if t.values[key] != nil {
+	if t.set(key, value) {
 		p.warnings = append(p.warnings, Problem{p.file, start, key, "set twice; this value is used"})
 	}
-	t.set(key, value)
 	return p.endOfEntry(key, inBraces)
 }
 
-func (t *table) set(key string, value *node) {
-	if t.values[key] == nil {
+// set sets the value of a key. It reports whether the key had one already.
+func (t *table) set(key string, value *node) (replaced bool) {
+	t.values[key] = value
+	if replaced = len(t.values) == len(t.names); !replaced {
 		t.names = append(t.names, key)
 	}
-	t.values[key] = value
+	return replaced
 }
 
 // key parses a key, with or without quotes.
@@ -315,10 +316,9 @@ func (p *parser) include(t *table) error {
 		return p.errorAt(line, "include", "%v", err)
 	}
 	for _, key := range included.names {
-		if t.values[key] != nil {
+		if t.set(key, included.values[key]) {
 			p.warnings = append(p.warnings, Problem{p.file, line, "include", key + " is set twice; the value in " + path + " is used"})
 		}
-		t.set(key, included.values[key])
 	}
 	return nil
 }

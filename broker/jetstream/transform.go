@@ -176,13 +176,8 @@ func (s *stream) republishHeader(m *store.Message, previous uint64) []byte {
 func (s *stream) republishReceivers() []*stream {
 	e, t := s.engine, &s.transforms
 	if t.subjectChanges != e.subjectChanges {
-		t.subjectChanges, t.receivers = e.subjectChanges, nil
-		pattern := t.republish.Pattern()
-		for _, other := range e.streams {
-			if other != s && other.config.overlaps(pattern) {
-				t.receivers = append(t.receivers, other)
-			}
-		}
+		t.subjectChanges = e.subjectChanges
+		t.receivers = slices.DeleteFunc(e.streamsOverlapping(t.republish.Pattern()), func(other *stream) bool { return other == s })
 	}
 	return t.receivers
 }
