@@ -102,7 +102,9 @@ func (e *engine) putConsumer(r *apiRequest, prepared *consumerStart) (any, *apiE
 	switch {
 	case c == nil && prepared == nil:
 		prepared = s.newStart(&config)
-		step = prepared.step
+		if !e.firstStep(prepared.step) {
+			return s.answerLater(r, prepared.step, again)
+		}
 	case c != nil && !c.finishAcks():
 		return s.answerLater(r, c.finishAcks, again)
 	case c != nil && !slices.Equal(c.filter, config.filter()):
@@ -229,16 +231,20 @@ func (e *engine) startConsumer(config consumerConfig, p *consumerStart) *streamC
 	c := p.stream.addConsumer(config, unixTime(e.wallTime(e.now)))
 	p.apply(&c.consumer)
 	if c.addToStore() {
-		c.recordStart()
-		e.saveChanges(c)
+		c.saveState()
 	}
 	return c
+}
+
+// storesConsumer reports whether a consumer with that configuration is on disk.
+func (s *stream) storesConsumer(config *consumerConfig) bool {
+	return !config.MemoryStorage && !config.Direct && s.config.Storage == storageFile
 }
 
 // addToStore stores the configuration of a new consumer. It returns false if the consumer is only in
 // memory.
 func (c *streamConsumer) addToStore() bool {
-	if c.config.MemoryStorage || c.config.Direct || c.stream.config.Storage != storageFile {
+	if !c.stream.storesConsumer(&c.config) {
 		return false
 	}
 	c.stored = c.stream.stored.PutConsumer(c.name, storedConfig[consumerConfig]{c.config, c.created}.encode())

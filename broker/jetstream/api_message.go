@@ -180,16 +180,16 @@ func (e *engine) directGet(r *apiRequest) {
 	case selectsTwice, request.hasConflict(), request.Batch < 0:
 		e.out.status(r.reply, "408 Bad Request", "")
 	case len(request.MultiLast) > 0:
-		if q := s.newMultiLast(&request, bytes.Clone(r.reply)); !q.step() {
+		if q := s.newMultiLast(&request, bytes.Clone(r.reply)); !e.firstStep(q.step) {
 			s.startDirectJob(q.step, q.reply)
 		}
 	case request.Batch > 0:
 		b := &directBatch{search: s.newSearch(&request), reply: bytes.Clone(r.reply)}
-		if !b.step() {
+		if !e.firstStep(b.step) {
 			s.startDirectJob(b.step, b.reply)
 		}
 	default:
-		if q := s.newSearch(&request); !q.sendDirect(r.reply) {
+		if q := s.newSearch(&request); !e.firstStep(func() bool { return q.sendDirect(r.reply) }) {
 			reply := bytes.Clone(r.reply)
 			s.startDirectJob(func() bool { return q.sendDirect(reply) }, reply)
 		}

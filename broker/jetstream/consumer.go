@@ -22,6 +22,8 @@ type consumer struct {
 	// subjects when the consumer was created. Its elements are never overwritten, see freeze.
 	nextSeq  uint64
 	selected []uint64
+	// encodedSelected prepares selected for the store, after the creation or a reset of the consumer.
+	encodedSelected encodedSelection
 	// pending is the number of messages that match the filter and were never delivered
 	// (num_pending).
 	pending uint64

@@ -34,9 +34,9 @@ func (e *engine) consumerReset(r *apiRequest) (any, *apiError) {
 	e.resetConsumer(c, seq)
 	info := c.info() // before the first delivery: a mirror continues after the position in it
 	answer := func() (any, *apiError) { return e.answerReset(r, c, seq, info) }
-	// Storing many selected sequences is a step of its own. A mirror must get the answer before any delivery.
+	// Encoding many selected sequences needs further steps. A mirror must get the answer before any delivery.
 	if len(c.selected) > unackedStep && c.config.AckPolicy != ackFlowControl {
-		return s.answerLater(r, func() bool { return true }, answer)
+		return s.answerLater(r, c.prepareSave, answer)
 	}
 	return answer()
 }

@@ -14,6 +14,8 @@ type consumerStart struct {
 	config *consumerConfig
 	// lasts has the messages that are delivered first with the policy last_per_subject, or is nil.
 	lasts *store.LastMessages
+	// encodedLasts has them for the store, unless the consumer is only in memory.
+	encodedLasts encodedSelection
 }
 
 // newStart returns a consumerStart. The caller must call step until it returns true.
@@ -30,6 +32,8 @@ func (p *consumerStart) step() bool {
 	stored, f := p.stream.stored, p.config.filter()
 	switch {
 	case p.lasts != nil && !p.lasts.Step(searchStep/2):
+		return false
+	case p.lasts != nil && p.stream.storesConsumer(p.config) && !p.encodedLasts.step(p.lasts.Seqs):
 		return false
 	case p.config.DeliverPolicy == deliverLast && len(f) > 0 && !stored.PrepareLast(f, searchStep):
 		return false
@@ -74,7 +78,7 @@ func (p *consumerStart) apply(c *consumer) {
 	c.delivered.stream, c.nextSeq = first-1, next
 	c.pending = p.stream.countPending(c)
 	if p.lasts != nil {
-		c.selected = p.lasts.Seqs
+		c.selected, c.encodedSelected = p.lasts.Seqs, p.encodedLasts
 		c.pending += uint64(len(c.selected) - p.lasts.Removed)
 	}
 }

@@ -31,22 +31,17 @@ func (c *consumer) recordChange(kind byte, numbers ...uint64) {
 	c.changes = appendChange(c.changes, kind, numbers...)
 }
 
-// recordStart records the position of a consumer that has not delivered anything yet.
-func (c *consumer) recordStart() {
-	c.recordChange(changePosition, c.nextSeq, 0, c.delivered.stream)
-	if !c.config.MemoryStorage {
-		c.changes = appendSelected(c.changes, c.selected)
-	}
-}
-
 // state returns the current state, as a series of changes. Applied to a new consumer, they result
 // in this state.
-func (c *consumer) state() []byte {
+func (c *consumer) state() []byte { return c.stateParts().Join() }
+
+// stateParts is like state. No change is split between two parts.
+func (c *consumer) stateParts() store.Parts {
 	var unacked, delays []byte
 	for seq := range c.unacked.seqs.all() {
 		unacked, delays = c.unacked.bySeq.get(seq).appendState(seq, unacked, delays)
 	}
-	return c.stateWith()(store.Parts{unacked}, store.Parts{delays}).Join()
+	return c.stateWith()(store.Parts{unacked}, store.Parts{delays})
 }
 
 // freeze is like state, for a checkpoint. It leaves the long work to later steps, and to the
@@ -61,17 +56,19 @@ func (c *consumer) freeze() store.Frozen {
 // goroutine may call that function, at any time.
 func (c *consumer) stateWith() func(unacked, delays store.Parts) store.Parts {
 	b := appendChange(nil, changePosition, c.nextSeq, c.delivered.consumer, c.delivered.stream)
-	selected, exhausted := c.selected, c.exhausted.clone()
+	selected, encoded, exhausted := c.selected, c.encodedSelected, c.exhausted.clone()
+	if !encoded.isComplete(selected) { // its buffer may still change
+		encoded = encodedSelection{}
+	}
 	return func(unacked, delays store.Parts) store.Parts {
-		if len(selected) > 0 {
-			b = appendSelected(b, selected)
+		for !encoded.step(selected) {
 		}
 		var changes store.Parts
 		for seq := range exhausted.all() {
 			tail := changes.Tail()
 			*tail = appendChange(*tail, changeExhausted, seq)
 		}
-		return slices.Concat(store.Parts{b}, unacked, changes, delays)
+		return slices.Concat(store.Parts{b, encoded.change}, unacked, changes, delays)
 	}
 }
 
@@ -83,12 +80,36 @@ func (d *delivery) appendState(seq uint64, changes, delays []byte) (_, _ []byte)
 	return appendChange(changes, changeUnacked, seq, d.consumerSeq, uint64(d.deliveries)), delays
 }
 
-func appendSelected(b []byte, selected []uint64) []byte {
-	b = slices.Grow(appendChange(b, changeSelected, uint64(len(selected))), 3*len(selected))
-	for _, seq := range selected {
-		b = binary.AppendUvarint(b, seq)
+// encodedSelection is the changeSelected for a list of sequences. Encoding a million of them needs several steps.
+type encodedSelection struct {
+	seqs   []uint64
+	done   int    // number of the sequences in change
+	change []byte // empty if there are no sequences
+}
+
+// selectionStep is the number of sequences that one step encodes.
+const selectionStep = 64 << 10
+
+// step encodes the next sequences, and reports whether all are encoded. With another list, it begins again.
+func (x *encodedSelection) step(seqs []uint64) (done bool) {
+	if !x.isFor(seqs) {
+		if *x = (encodedSelection{seqs: seqs}); len(seqs) > 0 {
+			longest := len(binary.AppendUvarint(nil, seqs[len(seqs)-1]))
+			x.change = appendChange(make([]byte, 0, 1+binary.MaxVarintLen64+longest*len(seqs)), changeSelected, uint64(len(seqs)))
+		}
 	}
-	return b
+	for end := min(x.done+selectionStep, len(seqs)); x.done < end; x.done++ {
+		x.change = binary.AppendUvarint(x.change, seqs[x.done])
+	}
+	return x.done == len(seqs)
+}
+
+func (x *encodedSelection) isFor(seqs []uint64) bool {
+	return len(seqs) == len(x.seqs) && (len(seqs) == 0 || &seqs[0] == &x.seqs[0])
+}
+
+func (x *encodedSelection) isComplete(seqs []uint64) bool {
+	return x.isFor(seqs) && x.done == len(seqs)
 }
 
 func appendChange(b []byte, kind byte, numbers ...uint64) []byte {

@@ -78,6 +78,8 @@ type engine struct {
 	// jobs has the work that needs further steps. jobTimer runs while there is some.
 	jobs     []job
 	jobTimer timer
+	// longSteps counts the requests since the last call of runTimers whose first step was not enough.
+	longSteps int
 	// transfers has the backups and restores that are in progress.
 	transfers map[*transfer]struct{}
 	// After the store on disk has failed, the streams on disk are in the map suspended until the
@@ -386,7 +388,7 @@ func (e *engine) saveChanges(c *streamConsumer) {
 	if c.cleared && c.stored != nil { // no kind of change removes all unacked messages
 		c.stream.stored.RemoveConsumer(c.name)
 		c.addToStore()
-		c.changes = c.state()
+		c.saveState()
 	}
 	if (len(c.changes) > 0 || c.urgent) && c.stored != nil { // earlier changes may still wait for a commit
 		c.stream.stored.AddChange(c.stored, c.changes, c.urgent)
@@ -397,9 +399,27 @@ func (e *engine) saveChanges(c *streamConsumer) {
 	}
 }
 
+// prepareSave does a step of the long work that saveChanges has after a reset. It returns true if none is left.
+func (c *streamConsumer) prepareSave() (done bool) {
+	return !c.cleared || c.stored == nil || c.encodedSelected.step(c.selected)
+}
+
+// saveState stages the whole state of a consumer that was just added to the store. It replaces c.changes.
+func (c *streamConsumer) saveState() {
+	for _, part := range c.stateParts() {
+		if len(part) > 0 {
+			c.stream.stored.AddChange(c.stored, part, true)
+		}
+	}
+	c.changes, c.encodedSelected = c.changes[:0], encodedSelection{}
+}
+
 // runConsumer delivers messages, or removes the consumer if it was inactive for too long. It
 // returns the time at which it must be called again.
 func (e *engine) runConsumer(c *streamConsumer) (next int64) {
+	if !c.prepareSave() {
+		return e.now
+	}
 	env := e.newEnv(c.stream)
 	if !c.catchUp(env) {
 		e.saveChanges(c)
@@ -422,17 +442,20 @@ func (e *engine) runConsumer(c *streamConsumer) (next int64) {
 // wait behind it.
 const maxOutput = 512 << 10
 
-// runTimers runs the timers that are due, and returns the time of the next one.
+// runTimers runs the timers that are due, and returns the time of the next one. It leaves some for its next call if
+// they have much work.
 func (e *engine) runTimers() (next int64) {
 	if e.stopping {
 		return math.MaxInt64
 	}
-	for len(e.out.b) < maxOutput && e.timers.next() <= e.now {
+	e.longSteps = 0
+	for unfinished := 0; unfinished < maxLongSteps && len(e.out.b) < maxOutput && e.timers.next() <= e.now; {
 		t := e.timers[0]
 		e.timers.set(t, math.MaxInt64) // stopped while it runs
 		at := t.run()
 		if at <= e.now { // the timer is due again, but the other timers run first
 			at = e.now + 1
+			unfinished++
 		}
 		e.timers.set(t, min(at, t.at)) // run may have set an earlier time, for example with wake
 	}

@@ -24,7 +24,21 @@ const (
 	searchStep = 4000
 	// maxJobs limits the jobs of an account. Further work is done at once, which slows the clients down.
 	maxJobs = 1024
+	// maxLongSteps limits the steps that run in a row, if each of them leaves more work to do.
+	maxLongSteps = 3
 )
+
+// firstStep runs the first step for a request, and reports whether that was the only one. After a burst of long
+// requests, it does not run the step: the caller's job then does, so that other streams are served in between.
+func (e *engine) firstStep(step func() (done bool)) (done bool) {
+	if e.longSteps >= maxLongSteps {
+		return false
+	}
+	if done = step(); !done {
+		e.longSteps++
+	}
+	return done
+}
 
 // startJob makes the engine call step until it returns true, and then end. See job.
 func (s *stream) startJob(step func() (done bool), end func(*apiError)) {
@@ -78,13 +92,13 @@ func (e *engine) runJob() (next int64) {
 // answerAfter is for the handler of a request. It calls step until that returns true, and then
 // answer. The handler must return the result of answerAfter.
 func (s *stream) answerAfter(r *apiRequest, step func() (done bool), answer func() (any, *apiError)) (any, *apiError) {
-	if step() {
+	if s.engine.firstStep(step) {
 		return answer()
 	}
 	return s.answerLater(r, step, answer)
 }
 
-// answerLater is like answerAfter, but the caller has done the first step.
+// answerLater is like answerAfter, but it leaves all steps to a job.
 func (s *stream) answerLater(r *apiRequest, step func() (done bool), answer func() (any, *apiError)) (any, *apiError) {
 	r.reply, r.header, r.payload = bytes.Clone(r.reply), bytes.Clone(r.header), bytes.Clone(r.payload) // they are in a read buffer
 	s.startJob(step, func(err *apiError) {

@@ -84,7 +84,7 @@ func (c *draftConsumer) begin() {
 	c.selected = slices.Compact(selected)
 	slices.Sort(a.Extra.Unreceived)
 	if c.addToStore() {
-		c.changes, c.urgent = c.state(), true
+		c.saveState()
 	}
 	c.begun = true
 }

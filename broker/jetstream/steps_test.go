@@ -347,8 +347,8 @@ func TestManyMessageIDsExpire(t *testing.T) {
 	}
 }
 
-// A reset replaces the stored state of a consumer. Its unacked messages are not back after a crash.
-func TestResetIsStored(t *testing.T) {
+// newDiskEngine returns an engine whose stream S is on disk. crash commits the staged changes, and replaces the engine.
+func newDiskEngine(t *testing.T) (r *testEngine, crash func()) {
 	r, fs := newTestEngine(t), store.Memory()
 	r.api("STREAM.DELETE.S", "")
 	open := func() {
@@ -363,15 +363,83 @@ func TestResetIsStored(t *testing.T) {
 	}
 	open()
 	r.api("STREAM.CREATE.S", `{"name":"S","subjects":["s.>"]}`)
+	return r, func() {
+		if err := r.engine.disk.Close(); err != nil {
+			t.Fatal(err)
+		}
+		open()
+		r.run()
+	}
+}
+
+// A long list of selected messages is stored in steps. A crash between the steps of a reset leaves the old state.
+func TestManySelectedAreStored(t *testing.T) {
+	const n = selectionStep + 100
+	r, crash := newDiskEngine(t)
+	for i := range n {
+		r.engine.streams["S"].stored.Append(1, fmt.Append(nil, "s.", i), nil, nil)
+	}
+	expect := func(when string, unacked int) {
+		t.Helper()
+		crash()
+		if c := r.state(); c.unacked.len() != unacked || len(c.selected) != n-unacked || c.selected[0] != uint64(unacked+1) || c.selected[n-unacked-1] != n {
+			t.Fatalf("%s: %d messages are unacked and %d selected, want %d and %d", when, c.unacked.len(), len(c.selected), unacked, n-unacked)
+		}
+	}
+	r.consumer(`"ack_policy":"explicit","deliver_policy":"last_per_subject","filter_subject":"s.*"`)
+	r.pull("inbox", "2")
+	expect("after the creation", 2)
+
+	for r.engine.handleOp(opOf("CONSUMER.RESET.S.c", "")); r.state().encodedSelected.done == 0; {
+		r.engine.runJob()
+	}
+	expect("during the reset", 2)
+
+	r.engine.handleOp(opOf("CONSUMER.RESET.S.c", ""))
+	r.run()
+	r.pull("inbox", "1")
+	expect("after the reset", 1)
+}
+
+// In a burst of long requests, only the first few do a step before other input is handled. All are answered.
+func TestBurstOfLongRequests(t *testing.T) {
+	r, s := newLongStream(t, "")
+	for range maxLongSteps {
+		r.engine.handleOp(opOf("STREAM.MSG.GET.S", `{"seq":2,"next_by_subj":"*.rare"}`))
+	}
+	r.engine.handleOp(opOf("STREAM.PURGE.S", `{"filter":"s.1"}`))
+	if n := s.stored.State().Messages; n != longStream {
+		t.Errorf("the purge has removed %d messages at once", longStream-n)
+	}
+	if answers := strings.Join(r.run(), "\n"); strings.Count(answers, fmt.Sprint(`"seq":`, longStream)) != maxLongSteps || !strings.Contains(answers, `"purged":2}`) {
+		t.Error(answers)
+	}
+}
+
+// Timers that have more work take turns with the input.
+func TestBusyTimersTakeTurns(t *testing.T) {
+	e := newTestEngine(t).engine
+	calls := make([]int, 2*maxLongSteps)
+	for i := range calls {
+		e.timers.add(&timer{at: e.now, run: func() int64 { calls[i]++; return e.now }})
+	}
+	for _, want := range []int{maxLongSteps, 2 * maxLongSteps} {
+		e.runTimers()
+		if e.now++; slices.Max(calls) != 1 || len(slices.DeleteFunc(slices.Clone(calls), func(n int) bool { return n == 0 })) != want {
+			t.Fatalf("calls of the timers: %v, want one for %d of them", calls, want)
+		}
+	}
+}
+
+// A reset replaces the stored state of a consumer. Its unacked messages are not back after a crash.
+func TestResetIsStored(t *testing.T) {
+	r, crash := newDiskEngine(t)
 	r.publish("a", "b", "c")
 	r.consumer(`"ack_policy":"explicit"`)
 	r.pull("inbox", "3")
 	r.api("CONSUMER.RESET.S.c", `{"seq":2}`)
 	r.pull("inbox", "1")
-	if err := r.engine.disk.Take().Commit(); err != nil {
-		t.Fatal(err)
-	}
-	open()
+	crash()
 	if c := r.state(); c.unacked.len() != 1 || c.unacked.get(2) == nil || c.nextSeq != 3 || c.pending != 1 {
 		t.Errorf("unacked are %v, the next message is %d, and %d are pending; want 2, 3 and 1", c.unacked.seqs, c.nextSeq, c.pending)
 	}
