@@ -1,8 +1,10 @@
 package growth
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -52,6 +54,7 @@ func longStreams(n int) []longStream {
 			{"subjects: list", request("STREAM.INFO.S", `{"subjects_filter":">"}`)},
 			{"subjects: last message", request("STREAM.MSG.GET.S", `{"last_by_subj":"s.*.7"}`)},
 			{"subjects: new watcher", newConsumer(`"deliver_policy":"last_per_subject","filter_subject":"s.*.*","mem_storage":true`)},
+			{"subjects: 50 requests at once", burst(50, "STREAM.MSG.GET.S", func(i int) string { return fmt.Sprintf(`{"last_by_subj":"*.%d.7"}`, i) })},
 			{"subjects: reset of a watcher", resetWatcher},
 			{"subjects: checkpoint", func(s *session) error { return s.fillJournal(n) }},
 			{"subjects: deleted stream", request("STREAM.DELETE.S", "")},
@@ -129,6 +132,19 @@ func resetWatcher(s *session) error {
 // request returns work that is one request to the JetStream API.
 func request(verb, format string, args ...any) func(*session) error {
 	return func(s *session) error { return s.ask("$JS.API."+verb, fmt.Appendf(nil, format, args...), nil) }
+}
+
+// burst returns work that sends n requests without waiting for their answers.
+func burst(n int, verb string, payload func(int) string) func(*session) error {
+	return func(s *session) error {
+		errs := make([]error, n)
+		var requests sync.WaitGroup
+		for i := range n {
+			requests.Go(func() { errs[i] = s.ask("$JS.API."+verb, []byte(payload(i)), nil) })
+		}
+		requests.Wait()
+		return errors.Join(errs...)
+	}
 }
 
 // newConsumer returns work that creates or changes the consumer c. format has the fields of its configuration.

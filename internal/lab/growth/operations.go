@@ -38,11 +38,20 @@ func Operations() []Operation {
 			store: storeConsumers, run: func(s *session, n int) error {
 				return s.publish(50_000, 100, func(i int) string { return key(i % n) })
 			}},
+		{Name: "push-consumers", About: "10,000 messages that push consumers deliver, each from a subject of its own", Size: 100,
+			prepare: (*session).addPushConsumers, run: func(s *session, n int) error {
+				return s.publish(10_000, 100, func(i int) string { return key(i % n) })
+			}},
+		{Name: "rare-subject", About: "100 searches for the next message of a rare subject", Size: 100_000,
+			store: storePairs, run: (*session).findRare},
 		{Name: "consumer-info", About: "1,000 times the state of a consumer with unacknowledged messages", Size: 10_000,
 			store: storeUnacked, run: (*session).consumerInfo},
 		{Name: "middle", About: "50 new consumers that begin in the middle of a stream", Size: 100_000,
 			store: storeMessages, run: (*session).beginInMiddle},
 		{Name: "start", About: "start after the broker was killed, with a bucket of keys", Size: 10_000, store: storeKeys},
+		{Name: "start-changes", About: "the same with 100,000 keys, after many of them were changed in mixed order", Size: 20_000, store: storeChangedKeys},
+		{Name: "streams", About: "create streams that reserve space", Size: 100, run: (*session).createStreams},
+		{Name: "object-put", About: "store an object; the size is in MiB", Size: 10, run: (*session).putObject},
 		{Name: "group-join", About: "2,000 messages to a queue group; a member joins before each", Size: 1_000,
 			prepare: (*session).joinGroup, run: func(s *session, _ int) error { return s.publishToGroup("work.jobs") }},
 		{Name: "group-others", About: "2,000 messages to a queue group; before each another subject below the same first token is subscribed to", Size: 1_000,
@@ -100,6 +109,15 @@ func storeKeys(s *session, n int) error {
 	return s.publish(n, 100, key)
 }
 
+// storeChangedKeys stores keys, and then n changes. The number of keys is the same at both sizes.
+func storeChangedKeys(s *session, n int) error {
+	keys := min(5*n, 100_000)
+	if err := storeKeys(s, keys); err != nil {
+		return err
+	}
+	return s.publish(n, 100, func(i int) string { return key(mixed(i, keys)) })
+}
+
 func storeHistory(s *session, n int) error {
 	if err := s.create(jetstream.LimitsPolicy, 5); err != nil {
 		return err
@@ -143,6 +161,13 @@ func (s *session) deleteLast(int) error {
 		}
 	}
 	return nil
+}
+
+func (s *session) findRare(int) (err error) {
+	for i := 0; i < 100 && err == nil; i++ {
+		err = request("STREAM.MSG.GET.S", `{"seq":101,"next_by_subj":%q}`, pair(i))(s)
+	}
+	return err
 }
 
 func (s *session) purgeSubjects(int) error {
@@ -283,6 +308,34 @@ func storeConsumers(s *session, n int) error {
 		}
 	}
 	return nil
+}
+
+func (s *session) addPushConsumers(n int) error {
+	err := s.create(jetstream.LimitsPolicy, 0)
+	for i := 0; i < n && err == nil; i++ {
+		inbox := s.nc.NewInbox()
+		if _, err = s.nc.Subscribe(inbox, func(*nats.Msg) {}); err == nil {
+			err = request("CONSUMER.CREATE.S", `{"stream_name":"S","config":{"deliver_subject":%q,"filter_subject":%q}}`, inbox, key(i))(s)
+		}
+	}
+	return err
+}
+
+// createStreams creates streams whose subjects differ only after a wildcard.
+func (s *session) createStreams(n int) (err error) {
+	for i := 0; i < n && err == nil; i++ {
+		name := "N" + strconv.Itoa(i)
+		_, err = s.js.CreateStream(s.ctx, jetstream.StreamConfig{Name: name, Subjects: []string{"s.*." + name}, MaxBytes: 1 << 10})
+	}
+	return err
+}
+
+func (s *session) putObject(mebibytes int) error {
+	bucket, err := s.js.CreateObjectStore(s.ctx, jetstream.ObjectStoreConfig{Bucket: "O"})
+	if err == nil {
+		_, err = bucket.PutBytes(s.ctx, "object", make([]byte, mebibytes<<20))
+	}
+	return err
 }
 
 func storeUnacked(s *session, n int) error {
