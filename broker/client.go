@@ -50,7 +50,7 @@ type client struct {
 	publish publisher
 
 	// subs are the client's subscriptions by sid. They are guarded by routingTable.mu.
-	subs stringMap[*subscription]
+	subs subsBySID
 	// subscribed is set after the client's first SUB. From then on, publishers may have cached
 	// routes to the client. It is guarded by routingTable.mu.
 	subscribed bool
@@ -258,6 +258,10 @@ func (c *client) parse() *violation {
 			break
 		}
 		parsed += n
+		if c.session.isPlainPub(&op) { // nearly all operations
+			c.publish.route(&op)
+			continue
+		}
 		if op.Kind == wire.None {
 			continue
 		}
@@ -288,10 +292,6 @@ func (c *client) parse() *violation {
 // handleOp carries out one protocol operation. It returns the client's protocol error, or nil.
 // While a login is being checked, it returns pending.
 func (c *client) handleOp(op *wire.Op) *violation {
-	if c.session.isPlainPub(op) { // nearly all operations
-		c.publish.route(op)
-		return nil
-	}
 	if op.Kind == wire.Msg || op.Kind == wire.HMsg { // only participants send these
 		c.publish.publishForParticipant(op)
 		return nil

@@ -94,7 +94,7 @@ func (t *routingTable) removeLeafConn(lc *leafConn) {
 			t.announceLocked(s, -1)
 		}
 	}
-	lc.subs, lc.leafInterest = stringMap[*subscription]{}, leafInterest{}
+	lc.subs, lc.leafInterest = subsBySID{}, leafInterest{}
 	t.globalVersion.Add(1)
 }
 
@@ -232,7 +232,7 @@ func (lc *leafConn) addInterest(op *wire.Op) error {
 	}
 	lc.subBytes += len(op.SID)
 	s := newSubscription(lc.client, op)
-	lc.subs.set(s.sid(), s)
+	lc.subs.put(s)
 	lc.router.insert(s)
 	t.invalidateRoutes(s.subject())
 	t.announceLocked(s, 1)

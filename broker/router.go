@@ -20,21 +20,27 @@ import (
 // A message to b.1.z leads to b, and there match compares the other tokens with *.z. So a look-up
 // takes few steps. That matters because each step can miss the CPU's cache. It also saves memory.
 type router struct {
-	literal stringMap[*subscription] // without wildcards: the first subscription by subject
+	literal keyedSet[*subscription, subjectKey] // without wildcards: the first subscription by subject
 	root    node
 	count   int // subscriptions
 	// groups are the queue groups, by subject and name, see appendGroupKey. Each has a single entry in
 	// literal or root.
-	groups stringMap[*queueGroup]
+	groups keyedSet[*queueGroup, groupKey]
 }
 
 // node is a place in the tree for subjects that begin with the same tokens and then differ. Several
 // subscriptions can have the same subject. They are a linked list, and the tree has the first one.
 type node struct {
-	children     stringMap[branch] // by the next token, unless it is a wildcard
-	star         branch            // the next token is *
-	exact        *subscription     // the subject ends here
-	fullWildcard *subscription     // the next token is >, which is always the last one
+	children     keyedSet[child, tokenKey] // by the next token, unless it is a wildcard
+	star         branch                    // the next token is *
+	exact        *subscription             // the subject ends here
+	fullWildcard *subscription             // the next token is >, which is always the last one
+}
+
+// child is the branch for a token.
+type child struct {
+	token string
+	branch
 }
 
 // branch is the part of the tree below one more token. It is empty, or has a single subject, or a
@@ -74,7 +80,7 @@ func (r *router) insert(s *subscription) (changed bool) {
 	g := r.groups.get(key)
 	if g == nil {
 		g = newQueueGroup(string(key), len(s.subject()))
-		r.groups.set(g.entry.text, g)
+		r.groups.put(g)
 		r.insertEntry(&g.entry)
 		changed = true
 	}
@@ -92,7 +98,7 @@ func (r *router) insertEntry(s *subscription) {
 			s.link(first)
 			return
 		}
-		r.literal.set(s.subject(), s)
+		r.literal.put(s)
 		return
 	}
 	r.root.insert(s, 0)
@@ -132,7 +138,7 @@ func (r *router) removeEntry(s *subscription) bool {
 		case newFirst == nil:
 			r.literal.remove(s.subject())
 		case newFirst != first:
-			r.literal.set(newFirst.subject(), newFirst)
+			r.literal.put(newFirst)
 		}
 		return true
 	}
@@ -233,7 +239,7 @@ func (n *node) branch(token string) branch {
 	if token == "*" {
 		return n.star
 	}
-	return n.children.get([]byte(token))
+	return n.children.get([]byte(token)).branch
 }
 
 // set makes b the part of the tree below a token.
@@ -244,7 +250,7 @@ func (n *node) set(token string, b branch) {
 	case b == branch{}:
 		n.children.remove(token)
 	default:
-		n.children.set(token, b)
+		n.children.put(child{token, b})
 	}
 }
 

@@ -88,7 +88,7 @@ func (t *routingTable) subscribe(c *client, op *wire.Op, limit int) (refusal str
 	}
 	s := newSubscription(c, op)
 	c.subscribed = true
-	c.subs.set(s.sid(), s)
+	c.subs.put(s)
 	if t.router.insert(s) {
 		t.invalidateRoutes(s.subject())
 	}
@@ -168,7 +168,7 @@ func (t *routingTable) removeAll(c *client) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	subs := c.subs
-	c.subs = stringMap[*subscription]{}
+	c.subs = subsBySID{}
 	n := 0
 	for s := range subs.values() {
 		t.endLocked(s)

@@ -30,6 +30,22 @@ type subscription struct {
 	max atomic.Int64
 }
 
+// subsBySID has the subscriptions of one client.
+type subsBySID = keyedSet[*subscription, sidKey]
+
+// These types select the key of a keyedSet.
+type (
+	sidKey     struct{}
+	subjectKey struct{}
+	groupKey   struct{} // see appendGroupKey
+	tokenKey   struct{}
+)
+
+func (sidKey) key(s *subscription) string     { return s.sid() }
+func (subjectKey) key(s *subscription) string { return s.subject() }
+func (groupKey) key(g *queueGroup) string     { return g.entry.text }
+func (tokenKey) key(c child) string           { return c.token }
+
 // newSubscription returns a subscription for a SUB.
 func newSubscription(owner *client, op *wire.Op) *subscription {
 	text := string(op.Subject) + string(op.Queue) + string(op.SID)
