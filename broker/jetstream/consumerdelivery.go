@@ -180,7 +180,7 @@ func (c *consumer) deliver(env *consumerEnv, m *store.Message) bool {
 		if i > 0 {
 			reply = append(reply, '.')
 		}
-		reply = strconv.AppendUint(reply, n, 10)
+		reply = env.out.ackNumbers[i].append(reply, n)
 	}
 	header, payload := m.Header, m.Payload
 	if c.config.HeadersOnly {

@@ -9,7 +9,11 @@ import (
 
 // output collects protocol operations for the broker. Messages are sent with MSG, which has a
 // second subject, the target, in place of the subscription ID. See Send in [service.Account].
-type output struct{ b []byte }
+type output struct {
+	b []byte
+	// ackNumbers formats the numbers in the ack subject of a delivery.
+	ackNumbers [5]decimalWriter
+}
 
 // message appends a message with a subject. The broker sends it to the subscribers of another
 // subject, target. For example, the target of a message with the subject orders.new is a client's

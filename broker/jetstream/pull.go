@@ -29,12 +29,20 @@ func (p *pullQueue) add(r *pullRequest) {
 
 // rotate moves the first request after all others of its rank.
 func (p *pullQueue) rotate() {
-	if len(p.requests) > 1 {
-		r := p.requests[0]
+	r := p.requests[0]
+	switch n := len(p.requests); {
+	case n == 1:
+		return
+	case n <= fewRequests:
+		p.requests = p.requests[:copy(p.requests, p.requests[1:])]
+	default:
 		p.requests = p.requests[1:]
-		p.add(r)
 	}
+	p.add(r)
 }
+
+// fewRequests is the length up to which rotate moves the other requests. Otherwise add would often allocate a new array.
+const fewRequests = 64
 
 // pullRequest is a client's request for messages.
 type pullRequest struct {
