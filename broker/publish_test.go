@@ -54,7 +54,7 @@ func (c *client) feed(t testing.TB, input string) {
 
 const quietConnect = "CONNECT {\"verbose\":false,\"pedantic\":false,\"headers\":true}\r\n"
 
-// Delivering a message allocates no memory.
+// A batch of messages allocates no memory. With requests, each batch has only one.
 func TestPublishAllocatesNothing(t *testing.T) {
 	const batch = 100
 	for _, shape := range []struct {
@@ -82,9 +82,8 @@ func TestPublishAllocatesNothing(t *testing.T) {
 			}
 			const runs = 200
 			per := testing.AllocsPerRun(runs, func() { pub.feed(t, load) })
-			// The garbage collector sometimes empties the buffer pools. Then a batch allocates a
-			// few buffers.
-			if !testenv.Race && per > batch/50 {
+			// The garbage collector sometimes empties the buffer pools, but the average is rounded down.
+			if !testenv.Race && per > 0 {
 				t.Errorf("%.1f allocations per %d messages", per, batch)
 			}
 			taken := before

@@ -193,7 +193,8 @@ func (p *publisher) answer(r *systemRequest, op *wire.Op, account string) {
 		return
 	}
 	p.sendStaged() // the handler may wait, and a read loop must not wait with staged output
-	for _, text := range r.handler.run(p, op, account) {
+	request := *op // without this copy, the op of every read would be on the heap
+	for _, text := range r.handler.run(p, &request, account) {
 		if op.Reply != nil && text != nil {
 			p.sendFromBroker(op.Reply, text)
 		}

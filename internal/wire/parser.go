@@ -218,7 +218,7 @@ func (p *Parser) skipLine(buf []byte, pos int, kind Kind, op *Op) (int, error) {
 		return len(buf), nil
 	}
 	op.Arg = nil
-	if atStart && kind == Ping && pos+length < maxPing {
+	if atStart && kind == Ping && pos+length < maxPing && string(buf[pos:pos+length]) != "\r" {
 		op.Arg = bytes.Trim(buf[pos:pos+length], " \t\r")
 	}
 	p.skipping, op.Kind = None, kind
