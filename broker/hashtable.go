@@ -20,7 +20,7 @@ const (
 	minSlots, maxSlots = 16, 16 << 10
 )
 
-// part returns the part for a hash, and the hash there. That does not depend on the bit usedSlot.
+// part returns the part for a hash, and the hash there. The result ignores the bit usedSlot.
 func (t *hashTable[V]) part(hash uint64) (*hashTable[V], uint64) {
 	return &t.parts[byte(hash)], hash &^ usedSlot >> 8
 }

@@ -20,8 +20,8 @@ type logins struct {
 	userName, password, tokenText  string
 
 	users           []*userEntry // of authorization and of all accounts
-	systemKey       item        // system_account
-	noSystem        bool        // no_system_account
+	systemKey       item         // system_account
+	noSystem        bool         // no_system_account
 	noAuthUserKey   item
 	maxLeafNodesKey item            // of any account
 	accounts        map[string]item // by name

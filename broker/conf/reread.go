@@ -23,7 +23,7 @@ func newFilesRead() *filesRead {
 // read reads a file with auth.ReadFile, and records its checksum.
 func (c *filesRead) read(path string) ([]byte, error) {
 	text, err := auth.ReadFile(path)
-	if _, again := c.sums[path]; err == nil && !again { // with the first checksum, unchanged sees any later change
+	if _, again := c.sums[path]; err == nil && !again { // keep the first checksum, so that unchanged detects a change between two reads
 		c.sums[path] = sha256.Sum256(text)
 	}
 	return text, err
@@ -32,7 +32,9 @@ func (c *filesRead) read(path string) ([]byte, error) {
 // unchanged reports whether all files still have the content that was read.
 func (c *filesRead) unchanged() bool {
 	for path, sum := range c.sums {
-		if text, err := auth.ReadFile(path); err != nil || sha256.Sum256(text) != sum {
+		text, err := auth.ReadFile(path)
+		same := err == nil && sha256.Sum256(text) == sum
+		if clear(text); !same { // it may be a private key
 			return false
 		}
 	}

@@ -102,7 +102,10 @@ func (e *engine) putConsumer(r *apiRequest, prepared *consumerStart) (any, *apiE
 	switch {
 	case c == nil && prepared == nil:
 		prepared = s.newStart(&config)
-		if !e.firstStep(prepared.step) {
+		// A consumer for new messages needs no search. It must get those that follow the request.
+		if config.DeliverPolicy == deliverNew {
+			step = prepared.step
+		} else if !s.firstStep(prepared.step) {
 			return s.answerLater(r, prepared.step, again)
 		}
 	case c != nil && !c.finishAcks():

@@ -95,7 +95,7 @@ func (e *engine) messageGet(r *apiRequest) (any, *apiError) {
 		return nil, err
 	}
 	q := s.newSearch(&request)
-	return s.answerAfter(r, q.step, q.answer)
+	return s.answerAfterSearch(r, q.step, q.answer)
 }
 
 // answer returns the result as a JSON object.
@@ -180,16 +180,16 @@ func (e *engine) directGet(r *apiRequest) {
 	case selectsTwice, request.hasConflict(), request.Batch < 0:
 		e.out.status(r.reply, "408 Bad Request", "")
 	case len(request.MultiLast) > 0:
-		if q := s.newMultiLast(&request, bytes.Clone(r.reply)); !e.firstStep(q.step) {
+		if q := s.newMultiLast(&request, bytes.Clone(r.reply)); !s.firstStep(q.step) {
 			s.startDirectJob(q.step, q.reply)
 		}
 	case request.Batch > 0:
 		b := &directBatch{search: s.newSearch(&request), reply: bytes.Clone(r.reply)}
-		if !e.firstStep(b.step) {
+		if !s.firstStep(b.step) {
 			s.startDirectJob(b.step, b.reply)
 		}
 	default:
-		if q := s.newSearch(&request); !e.firstStep(func() bool { return q.sendDirect(r.reply) }) {
+		if q := s.newSearch(&request); !s.firstStep(func() bool { return q.sendDirect(r.reply) }) {
 			reply := bytes.Clone(r.reply)
 			s.startDirectJob(func() bool { return q.sendDirect(reply) }, reply)
 		}

@@ -39,7 +39,10 @@ func (e *engine) streamInfo(r *apiRequest) (any, *apiError) {
 		}
 		l.endSeq = state.Last + 1
 	}
-	return s.answerAfter(r, func() bool { return l.listDeleted() && l.listSubjects() }, l.answer)
+	if !request.Deleted && request.Filter == "" {
+		return l.answer()
+	}
+	return s.answerAfterSearch(r, func() bool { return l.listDeleted() && l.listSubjects() }, l.answer)
 }
 
 // stateLists collects the deleted messages and the subjects of a stream in steps. It encodes them

@@ -14,7 +14,7 @@ type consumerStart struct {
 	config *consumerConfig
 	// lasts has the messages that are delivered first with the policy last_per_subject, or is nil.
 	lasts *store.LastMessages
-	// encodedLasts has them for the store, unless the consumer is only in memory.
+	// encodedLasts is lasts.Seqs, encoded for the store. It is empty if the consumer is only in memory.
 	encodedLasts encodedSelection
 }
 

@@ -379,7 +379,7 @@ func (e *engine) clientDied(client uint64) {
 }
 
 // wake makes the next call of runTimers run a consumer.
-func (e *engine) wake(c *streamConsumer) { e.timers.set(&c.timer, e.now) }
+func (e *engine) wake(c *streamConsumer) { e.timers.setBy(&c.timer, e.now) }
 
 // saveChanges stages a consumer's changes in the store. It also deletes the messages that are no
 // longer needed after these changes.
@@ -399,7 +399,7 @@ func (e *engine) saveChanges(c *streamConsumer) {
 	}
 }
 
-// prepareSave does a step of the long work that saveChanges has after a reset. It returns true if none is left.
+// prepareSave encodes the next part of selected after a reset. It returns true if saveChanges then needs little time.
 func (c *streamConsumer) prepareSave() (done bool) {
 	return !c.cleared || c.stored == nil || c.encodedSelected.step(c.selected)
 }
@@ -442,14 +442,16 @@ func (e *engine) runConsumer(c *streamConsumer) (next int64) {
 // wait behind it.
 const maxOutput = 512 << 10
 
+// maxTimerCalls is the number of timers with little work that need about a millisecond.
+const maxTimerCalls = 500
+
 // runTimers runs the timers that are due, and returns the time of the next one. It leaves some for its next call if
 // they have much work.
 func (e *engine) runTimers() (next int64) {
-	if e.stopping {
+	if e.longSteps = 0; e.stopping {
 		return math.MaxInt64
 	}
-	e.longSteps = 0
-	for unfinished := 0; unfinished < maxLongSteps && len(e.out.b) < maxOutput && e.timers.next() <= e.now; {
+	for calls, unfinished := 0, 0; calls < maxTimerCalls && unfinished < maxLongSteps && len(e.out.b) < maxOutput && e.timers.next() <= e.now; calls++ {
 		t := e.timers[0]
 		e.timers.set(t, math.MaxInt64) // stopped while it runs
 		at := t.run()

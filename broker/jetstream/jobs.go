@@ -6,7 +6,7 @@ import (
 )
 
 // One goroutine serves all streams, so long work is done in steps of about a millisecond. The first
-// step runs at once, and for most requests it is the only one. Otherwise the work becomes a job. The
+// step usually runs at once, and for most requests it is the only one. Otherwise the work becomes a job. The
 // engine runs one step of one job at a time, and handles its input in between. So a step must expect
 // that the stream has changed since the previous one.
 
@@ -24,14 +24,15 @@ const (
 	searchStep = 4000
 	// maxJobs limits the jobs of an account. Further work is done at once, which slows the clients down.
 	maxJobs = 1024
-	// maxLongSteps limits the steps that run in a row, if each of them leaves more work to do.
+	// maxLongSteps limits the steps in a row that leave more work to do, for requests and for timers.
 	maxLongSteps = 3
 )
 
-// firstStep runs the first step for a request, and reports whether that was the only one. After a burst of long
-// requests, it does not run the step: the caller's job then does, so that other streams are served in between.
-func (e *engine) firstStep(step func() (done bool)) (done bool) {
-	if e.longSteps >= maxLongSteps {
+// firstStep runs the first step of a search, and reports whether that was the only one. After a burst of long
+// requests, it runs no step in a long stream: the caller's job then does, so that other streams are served in between.
+func (s *stream) firstStep(step func() (done bool)) (done bool) {
+	e := s.engine
+	if e.longSteps >= maxLongSteps && s.stored.State().Messages > searchStep {
 		return false
 	}
 	if done = step(); !done {
@@ -54,7 +55,7 @@ func (s *stream) startJob(step func() (done bool), end func(*apiError)) {
 // queueJob adds a job, even above maxJobs.
 func (e *engine) queueJob(j job) {
 	e.jobs = append(e.jobs, j)
-	e.timers.set(&e.jobTimer, e.now+1)
+	e.timers.setBy(&e.jobTimer, e.now+1)
 }
 
 // advance runs the next step. It reports whether the job has ended.
@@ -92,7 +93,15 @@ func (e *engine) runJob() (next int64) {
 // answerAfter is for the handler of a request. It calls step until that returns true, and then
 // answer. The handler must return the result of answerAfter.
 func (s *stream) answerAfter(r *apiRequest, step func() (done bool), answer func() (any, *apiError)) (any, *apiError) {
-	if s.engine.firstStep(step) {
+	if step() {
+		return answer()
+	}
+	return s.answerLater(r, step, answer)
+}
+
+// answerAfterSearch is like answerAfter, for a request that changes nothing. See firstStep.
+func (s *stream) answerAfterSearch(r *apiRequest, step func() (done bool), answer func() (any, *apiError)) (any, *apiError) {
+	if s.firstStep(step) {
 		return answer()
 	}
 	return s.answerLater(r, step, answer)

@@ -202,7 +202,7 @@ func (c *copier) run() (next int64) {
 	return c.reader.run()
 }
 
-func (c *copier) wake() { c.stream.engine.timers.set(&c.timer, c.stream.engine.now) }
+func (c *copier) wake() { c.stream.engine.timers.setBy(&c.timer, c.stream.engine.now) }
 
 func (c *copier) isMirror() bool { return c.errors == errorsOfMirror }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -401,17 +402,21 @@ func TestManySelectedAreStored(t *testing.T) {
 	expect("after the reset", 1)
 }
 
-// In a burst of long requests, only the first few do a step before other input is handled. All are answered.
+// In a burst of long requests, only the first few searches do a step before other input is handled. All are answered.
 func TestBurstOfLongRequests(t *testing.T) {
 	r, s := newLongStream(t, "")
 	for range maxLongSteps {
 		r.engine.handleOp(opOf("STREAM.MSG.GET.S", `{"seq":2,"next_by_subj":"*.rare"}`))
 	}
-	r.engine.handleOp(opOf("STREAM.PURGE.S", `{"filter":"s.1"}`))
-	if n := s.stored.State().Messages; n != longStream {
-		t.Errorf("the purge has removed %d messages at once", longStream-n)
+	if r.engine.handleOp(opOf("STREAM.MSG.GET.S", `{"seq":7}`)); len(r.engine.out.b) > 0 {
+		t.Error("a further search was done at once")
 	}
-	if answers := strings.Join(r.run(), "\n"); strings.Count(answers, fmt.Sprint(`"seq":`, longStream)) != maxLongSteps || !strings.Contains(answers, `"purged":2}`) {
+	r.engine.handleOp(opOf("STREAM.PURGE.S", `{"filter":"s.1"}`))
+	r.engine.handleOp(opOf("CONSUMER.CREATE.S.d", `{"stream_name":"S","config":{"name":"d","deliver_policy":"new"}}`))
+	if n := s.stored.State().Messages; n != longStream-2 || s.consumers.byName["d"] == nil {
+		t.Errorf("the purge or the new consumer must wait; the stream has %d messages", n)
+	}
+	if answers := strings.Join(r.run(), "\n"); strings.Count(answers, fmt.Sprint(`"seq":`, longStream)) != maxLongSteps || !strings.Contains(answers, `"seq":7,`) {
 		t.Error(answers)
 	}
 }
@@ -428,6 +433,16 @@ func TestBusyTimersTakeTurns(t *testing.T) {
 		if e.now++; slices.Max(calls) != 1 || len(slices.DeleteFunc(slices.Clone(calls), func(n int) bool { return n == 0 })) != want {
 			t.Fatalf("calls of the timers: %v, want one for %d of them", calls, want)
 		}
+	}
+	ran := false
+	woken := &streamConsumer{timer: timer{index: -1, run: func() int64 { ran = true; return math.MaxInt64 }}}
+	for range 4 {
+		e.now += 10
+		e.wake(woken)
+		e.runTimers()
+	}
+	if !ran {
+		t.Error("a consumer that is woken again and again never runs")
 	}
 }
 

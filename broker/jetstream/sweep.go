@@ -49,8 +49,5 @@ func (s *stream) sweepStep() bool {
 // answerAfterSweep is like answerAfter. It waits until the stream has no unneeded messages, so that
 // the client's next consumer does not get them.
 func (s *stream) answerAfterSweep(r *apiRequest, answer func() any) (any, *apiError) {
-	if !s.sweep.running {
-		return answer(), nil
-	}
 	return s.answerAfter(r, func() bool { return !s.sweep.running || s.sweepStep() }, func() (any, *apiError) { return answer(), nil })
 }

@@ -56,6 +56,13 @@ func (t *timers) set(x *timer, at int64) {
 	}
 }
 
+// setBy makes a timer run at a time or earlier. An overdue timer keeps its place before those that are due later.
+func (t *timers) setBy(x *timer, at int64) {
+	if at < x.at || x.index < 0 {
+		t.set(x, at)
+	}
+}
+
 func (t *timers) remove(x *timer) {
 	if x.index >= 0 {
 		heap.Remove(t, x.index)

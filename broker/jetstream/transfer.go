@@ -44,7 +44,7 @@ func (t *transfer) start(step func() (next int64)) {
 }
 
 // wake makes the engine run the next step at once.
-func (t *transfer) wake() { t.engine.timers.set(&t.timer, t.engine.now) }
+func (t *transfer) wake() { t.engine.timers.setBy(&t.timer, t.engine.now) }
 
 // end ends the transfer. The client gets no message.
 func (t *transfer) end() {

@@ -437,16 +437,19 @@ func (s *Store) continueJournal(starts []uint64, lastFrame frameExtent) error {
 	// the next sync succeeds. So the frame is written again here.
 	_, err = f.WriteAt([]byte(s.version), 0)
 	if err == nil && lastFrame.size > 0 {
-		err = rewrite(f, int64(lastFrame.position-s.fileStart), lastFrame.size)
+		err = s.rewriteFrame(f, lastFrame)
 	}
 	return errors.Join(err, f.Sync(), s.cfg.FS.SyncDir("journal"))
 }
 
-// rewrite writes a part of a file again, unchanged.
-func rewrite(f File, offset int64, size int) error {
-	b := make([]byte, size)
-	if n, err := f.ReadAt(b, offset); n < size {
+// rewriteFrame writes a frame of the current journal file again, unchanged.
+func (s *Store) rewriteFrame(f File, frame frameExtent) error {
+	b, offset := make([]byte, frame.size), int64(frame.position-s.fileStart)
+	if n, err := f.ReadAt(b, offset); n < len(b) {
 		return err
+	}
+	if records, _ := s.key.frameAt(b, frame.position); records == nil { // the frame has left the page cache since the replay
+		return fmt.Errorf("%s: the last changes are not readable any more: start again", journalFile(s.fileStart))
 	}
 	_, err := f.WriteAt(b, offset)
 	return err

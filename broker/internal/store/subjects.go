@@ -279,7 +279,7 @@ func (x *subjectIndex) load(info subjectInfo, remaining int) {
 }
 
 // finishLoading completes the subjects with the numbers from blockSnapshot.extents. States from older
-// versions of Vigil do not have these numbers, and their subjects are not sorted.
+// versions of Vigil do not have these numbers, and their subjects may be unsorted.
 func (x *subjectIndex) finishLoading(d *decoder) {
 	hasExtents, sorted := len(d.b) > 0, true
 	var previous *subjectInfo
