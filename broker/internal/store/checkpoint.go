@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"slices"
 )
 
 // checkpoint makes the changes in the current and older journal files durable in other files, so
@@ -16,7 +17,9 @@ type checkpoint struct {
 	removedStreams []uint32      // IDs of streams whose files must be removed
 	garbage        []garbage     // other files to remove
 	journals       []uint64      // start positions of the journal files to remove, oldest first
-	// unencoded has the blocks of subjects that encodeSubjects has not reached yet.
+	// waiting has the changed streams of which prepare has no snapshot yet. unencoded has the blocks of
+	// subjects that it has not reached yet.
+	waiting   []*Stream
 	unencoded []*blockSnapshot
 }
 
@@ -28,21 +31,15 @@ type savedStream struct {
 }
 
 // newCheckpoint returns a checkpoint for all changes up to the current batch, and starts the next
-// journal file. Call the checkpoint's run method after that batch is committed and encodeSubjects
-// has returned true.
+// journal file. Call the checkpoint's run method after that batch is committed and prepare has
+// returned true.
 func (s *Store) newCheckpoint() *checkpoint {
 	s.checkpointing.Store(true)
 	cp := &checkpoint{store: s, removedStreams: s.removedStreams, garbage: s.garbage, journals: append(s.olderFiles, s.fileStart)}
 	for _, st := range s.byID {
-		if !st.changed {
-			continue
+		if st.changed {
+			cp.waiting = append(cp.waiting, st)
 		}
-		st.endChunk()
-		saved := savedStream{id: st.id, files: maps.Clone(st.unsynced), state: st.snapshot(s.position)}
-		cp.unencoded = append(cp.unencoded, saved.state.blocks...)
-		cp.streams = append(cp.streams, saved)
-		clear(st.unsynced)
-		st.changed, st.replacements = false, 0
 	}
 	s.removedStreams, s.garbage, s.garbageSize, s.wantsCheckpoint = nil, nil, 0, false
 	s.olderFiles, s.fileStart = nil, s.position
@@ -50,15 +47,41 @@ func (s *Store) newCheckpoint() *checkpoint {
 	return cp
 }
 
-// encodeSubjects encodes the next blocks of subjects, at most limit. It reports whether all are
-// encoded.
-func (cp *checkpoint) encodeSubjects(limit int) bool {
+// prepare takes snapshots of the next streams, and encodes the next blocks of subjects: at most limit
+// of both together. It reports whether all are done. No changes may be staged.
+//
+// Each state has its own position in the journal, so a later snapshot is as good as an early one.
+func (cp *checkpoint) prepare(limit int) bool {
+	for ; limit > 0 && len(cp.waiting) > 0; limit-- {
+		cp.snapshot(cp.waiting[0])
+		cp.waiting = cp.waiting[1:]
+	}
 	n := min(limit, len(cp.unencoded))
 	for _, block := range cp.unencoded[:n] {
 		block.encode()
 	}
 	cp.unencoded = cp.unencoded[n:]
-	return len(cp.unencoded) == 0
+	return len(cp.waiting) == 0 && len(cp.unencoded) == 0
+}
+
+// snapshot adds the current state of a stream.
+func (cp *checkpoint) snapshot(st *Stream) {
+	s := cp.store
+	if i := slices.Index(s.removedStreams, st.id); i >= 0 { // its old state must not outlast the journal files
+		s.removedStreams = slices.Delete(s.removedStreams, i, i+1)
+		cp.removedStreams = append(cp.removedStreams, st.id)
+		return
+	}
+	position := s.position
+	if position == s.fileStart+fileHead { // a file without frames may be gone after a power loss
+		position = s.fileStart
+	}
+	st.endChunk()
+	saved := savedStream{id: st.id, files: maps.Clone(st.unsynced), state: st.snapshot(position)}
+	cp.unencoded = append(cp.unencoded, saved.state.blocks...)
+	cp.streams = append(cp.streams, saved)
+	clear(st.unsynced)
+	st.changed, st.replacements = false, 0
 }
 
 // run runs the checkpoint. After an error the store is broken, see ErrBroken.

@@ -150,7 +150,7 @@ func (s *Store) Take() *Batch {
 	if mustReclaim {
 		blocks = math.MaxInt
 	}
-	if s.preparing != nil && s.preparing.encodeSubjects(blocks) {
+	if s.preparing != nil && s.preparing.prepare(blocks) {
 		b.checkpoint, b.waitForCheckpoint, s.preparing = s.preparing, mustReclaim, nil
 	}
 	b.err = s.err

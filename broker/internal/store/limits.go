@@ -26,8 +26,7 @@ func (st *Stream) lowersPerSubject(l *Limits) bool {
 	return l.PerSubject > 0 && (st.limits.PerSubject == 0 || st.limits.PerSubject > l.PerSubject)
 }
 
-// expireStep is the maximum number of messages that one call of Expire removes. That takes about a
-// millisecond.
+// expireStep limits the work of one call of Expire, as in [Stream.Next]. That takes about a millisecond.
 const expireStep = 2000
 
 // Expire removes the messages that have reached Limits.Age. It returns the time at which the next
@@ -52,11 +51,7 @@ func (st *Stream) Expire(now, monotonic int64) (next int64) {
 			}
 			return stored + age
 		}
-		st.dropWhile(func(seq uint64, time int64) bool {
-			steps--
-			return steps >= 0 && (seq < end || time <= now-age && isPossible(time, now))
-		})
-		st.store.queueCleanup(st)
+		st.dropInSteps(&steps, func(seq uint64, time int64) bool { return seq < end || time <= now-age && isPossible(time, now) })
 	}
 	return 0
 }

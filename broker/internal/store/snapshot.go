@@ -3,6 +3,7 @@ package store
 import (
 	"maps"
 	"slices"
+	"strings"
 )
 
 // Encoding a million subjects takes too long for one step. So a checkpoint takes a snapshot that
@@ -89,6 +90,7 @@ func (s *stateSnapshot) content() [][]byte {
 	e = new(encoder)
 	e.uvarint(uint64(len(s.consumers)))
 	parts = append(parts, e.b)
+	slices.SortFunc(s.consumers, func(a, b consumerSnapshot) int { return strings.Compare(a.name, b.name) })
 	for _, c := range s.consumers {
 		parts = append(parts, c.encode()...)
 	}

@@ -61,3 +61,49 @@ func TestCheckpointInSteps(t *testing.T) {
 		t.Errorf("%+v saved at %d, want %+v", have.State(), have.savedPosition, st.State())
 	}
 }
+
+// A checkpoint takes the snapshots of many streams in several calls of Take. Meanwhile, streams change or are removed.
+func TestCheckpointOfManyStreams(t *testing.T) {
+	d := newDisk(rand.New(rand.NewPCG(1, 1)))
+	cfg := small(d)
+	cfg.JournalSize, cfg.Damaged = 1<<20, func(d Damage) { t.Error(d) }
+	s := mustOpen(t, cfg)
+	for i := range 40 {
+		s.Create(fmt.Sprint(i), Limits{}, nil).Append(1, []byte("a"), nil, nil)
+	}
+	mustCommit(t, s)
+	s.wantsCheckpoint = true
+	steps := 0
+	for ; steps == 0 || s.preparing != nil; steps++ {
+		if st := s.Streams()[fmt.Sprint(steps)]; st != nil && steps%2 == 0 {
+			st.Append(1, []byte("b"), nil, nil)
+		} else if st != nil {
+			s.Remove(st)
+		}
+		mustCommit(t, s)
+	}
+	cfg.FS = d.restart()
+	have := mustOpen(t, cfg).Streams()
+	if steps < 20 || len(have) != 20 {
+		t.Errorf("%d streams after %d steps, want 20 after more", len(have), steps)
+	}
+	for name, st := range s.Streams() {
+		if have[name] == nil || have[name].State() != st.State() {
+			t.Errorf("stream %s is missing or differs", name)
+		}
+	}
+}
+
+// Large messages make the steps shorter that remove the first messages.
+func TestLargeMessagesInSteps(t *testing.T) {
+	st := mustOpen(t, Config{FS: Memory(), Volatile: true}).Create("A", Limits{Age: 1}, nil)
+	for range 100 {
+		st.Append(1, []byte("a"), nil, make([]byte, 128<<10))
+	}
+	if n := st.DropSome(90, 500); n != 4 {
+		t.Errorf("one step has removed %d messages of 128 KiB, want 4", n)
+	}
+	if next := st.Expire(10, 10); next != 10 || st.State().Messages != 80 {
+		t.Errorf("%d messages are left after one step of Expire, want 80", st.State().Messages)
+	}
+}

@@ -46,8 +46,9 @@ func (st *Stream) snapshot(position uint64) stateSnapshot {
 	}
 	state := stateSnapshot{version: st.store.version, head: e.b, reader: st.newReader(), lastFound: &st.lastFound}
 	state.subjects, state.blocks = st.subjects.count, st.subjects.snapshot(st.olderSeqs)
-	for _, name := range st.Consumers() {
-		c := st.consumers[name].freeze()
+	state.consumers = make([]consumerSnapshot, 0, len(st.consumers))
+	for _, c := range st.consumers {
+		c := c.freeze()
 		for range c.Steps {
 			state.blocks = append(state.blocks, &blockSnapshot{other: c.EncodePart})
 		}

@@ -482,6 +482,28 @@ func (st *Stream) DropBefore(seq uint64) (dropped uint64) {
 	return before - st.messages
 }
 
+// DropSome removes some of the messages before seq, at least one, and returns their number. steps
+// limits the work, as in [Stream.Next].
+func (st *Stream) DropSome(seq uint64, steps int) (dropped uint64) {
+	before := st.messages
+	st.dropInSteps(&steps, func(other uint64, _ int64) bool { return other < seq })
+	return before - st.messages
+}
+
+// dropInSteps is like dropWhile, but subtracts its work from steps, and ends when none are left.
+func (st *Stream) dropInSteps(steps *int, remove func(seq uint64, time int64) bool) {
+	bytes := st.bytes
+	st.dropWhile(func(seq uint64, time int64) bool {
+		*steps -= int((bytes - st.bytes) >> 10) // for the previous message
+		if bytes = st.bytes; *steps <= 0 || !remove(seq, time) {
+			return false
+		}
+		*steps--
+		return true
+	})
+	st.store.queueCleanup(st)
+}
+
 // clear removes all messages, without reading them.
 func (st *Stream) clear() {
 	st.messages, st.bytes, st.first = 0, 0, st.last+1

@@ -96,12 +96,7 @@ func (t *trimmer) trimStart(steps int) bool {
 	st := t.stream
 	mustDrop := func(seq uint64) bool { return seq < t.end && st.exceeds(&t.limits) }
 	if mustDrop(st.first) {
-		before := st.bytes
-		st.dropWhile(func(seq uint64, _ int64) bool {
-			steps--
-			return mustDrop(seq) && steps >= int((before-st.bytes)>>10)
-		})
-		st.store.queueCleanup(st)
+		st.dropInSteps(&steps, func(seq uint64, _ int64) bool { return mustDrop(seq) })
 	}
 	return !mustDrop(st.first)
 }
