@@ -211,7 +211,7 @@ func (s *session) removeAccount(c *accountConn) {
 	c.close()
 	e := c.engine
 	for _, st := range e.streams {
-		e.usage.add(st.usage, -1)
+		st.releaseSpace()
 		if st.config.Storage == storageMemory {
 			e.memory.Remove(st.stored)
 		}

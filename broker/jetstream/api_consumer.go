@@ -31,12 +31,18 @@ type consumerResponse struct {
 
 // info returns the consumer's configuration and state for the API.
 func (c *streamConsumer) info() consumerInfo {
+	info := c.infoWithoutConfig()
+	info.Config = new(c.config.withLevels())
+	return info
+}
+
+func (c *streamConsumer) infoWithoutConfig() consumerInfo {
 	e := c.stream.engine
 	env := e.newEnv(c.stream)
 	c.pull.removeUnsubscribed(env)
 	floor, pause := c.ackFloor(), c.config.pauseRemaining(e.wallTime(e.now))
 	return consumerInfo{
-		Stream: c.stream.config.Name, Name: c.name, Created: c.created, Config: new(c.config.withLevels()),
+		Stream: c.stream.config.Name, Name: c.name, Created: c.created,
 		Delivered:  sequenceInfo{Consumer: c.delivered.consumer, Stream: c.delivered.stream, Last: timeOrNil(e.wallTime(c.deliveredAt))},
 		AckFloor:   sequenceInfo{Consumer: floor.consumer, Stream: floor.stream, Last: timeOrNil(e.wallTime(c.ackedAt))},
 		AckPending: c.unacked.len(), Redelivered: c.redelivered(), WaitingPulls: len(c.pull.requests), Pending: c.pending,
@@ -88,12 +94,21 @@ func (e *engine) consumerDelete(r *apiRequest) (any, *apiError) {
 	if !c.finishAcks() {
 		return c.stream.answerLater(r, c.finishAcks, func() (any, *apiError) { return e.consumerDelete(r) })
 	}
-	e.removeConsumer(c, "409 Consumer Deleted")
+	e.removeConsumer(c, consumerDeleted)
 	return c.stream.answerAfterSweep(r, func() any { return success{newHead("consumer_delete"), true} })
 }
 
-// removeConsumer removes a consumer and ends its pull requests with a status.
+const consumerDeleted = "409 Consumer Deleted"
+
+// removeConsumer removes a consumer, and the messages that were kept only for it. It ends its pull requests with a status.
 func (e *engine) removeConsumer(c *streamConsumer, status string) {
+	needed := c.neededMessages()
+	e.closeConsumer(c, status)
+	c.stream.deleteUnneeded(needed)
+}
+
+// closeConsumer is like removeConsumer, for a stream that is being removed.
+func (e *engine) closeConsumer(c *streamConsumer, status string) {
 	if c.stream.config.Retention == retentionLimits { // no message is deleted because of an ack
 		c.backlog.ackedUpTo = 0
 	}
@@ -106,7 +121,6 @@ func (e *engine) removeConsumer(c *streamConsumer, status string) {
 	if c.stored != nil {
 		c.stream.stored.RemoveConsumer(c.name)
 	}
-	c.stream.deleteUnneeded()
 	e.adviseConsumer(c, "DELETED", "delete")
 }
 

@@ -163,6 +163,8 @@ func (s *stream) completeConsumerConfig(request *consumerRequest) (consumerConfi
 // existing is the consumer to update, or nil for a new one.
 func (s *stream) checkNewConsumer(config *consumerConfig, existing *streamConsumer) *apiError {
 	switch isNew := existing == nil; {
+	case s.closing:
+		return errNoStream
 	case isNew && s.atConsumerLimit(config):
 		return apiErrorf(400, 10026, "maximum consumers limit reached")
 	case s.config.Retention != retentionWorkQueue || config.isForSourcing():
@@ -172,16 +174,15 @@ func (s *stream) checkNewConsumer(config *consumerConfig, existing *streamConsum
 	case isNew && config.DeliverPolicy != deliverAll:
 		return apiErrorf(400, 10101, "consumer must be deliver all on workqueue stream")
 	}
-	for _, other := range s.consumers.byName {
-		if other == existing || other.config.isForSourcing() {
-			continue
-		}
-		if len(config.filter()) == 0 {
-			return apiErrorf(400, 10099, "multiple non-filtered consumers not allowed on workqueue stream")
-		}
-		for _, f := range config.filter() {
-			if len(other.filter) == 0 || slices.ContainsFunc(other.filter, func(o string) bool { return subject.Overlap(o, f) }) {
-				return apiErrorf(400, 10100, "filtered consumer not unique on workqueue stream")
+	patterns, err := config.filter(), apiErrorf(400, 10100, "filtered consumer not unique on workqueue stream")
+	if len(patterns) == 0 {
+		patterns, err = filter{">"}, apiErrorf(400, 10099, "multiple non-filtered consumers not allowed on workqueue stream")
+	}
+	for _, f := range patterns {
+		for other := range s.consumers.overlapping(f) {
+			overlaps := len(other.filter) == 0 || slices.ContainsFunc(other.filter, func(o string) bool { return subject.Overlap(o, f) })
+			if overlaps && other != existing && !other.config.isForSourcing() {
+				return err
 			}
 		}
 	}
@@ -219,6 +220,12 @@ func (s *stream) serveConsumer(c *streamConsumer) {
 	s.consumers.add(c)
 	e.subscribeAcks(c)
 	e.timers.add(&c.timer)
+}
+
+// isServed reports whether the consumer and its stream still exist.
+func (c *streamConsumer) isServed() bool {
+	s := c.stream
+	return s.engine.streams[s.config.Name] == s && s.consumers.byName[c.name] == c
 }
 
 // makeConsumer is like startConsumer, but does all steps at once.
@@ -276,9 +283,10 @@ func (e *engine) updateConsumer(c *streamConsumer, config consumerConfig) *apiEr
 	if slices.Equal(c.filter, config.filter()) {
 		c.configure(config)
 	} else {
+		needed := c.neededMessages()
 		c.stream.consumers.refilter(c, config)
 		e.countPendingInSteps(c)
-		c.stream.deleteUnneeded()
+		c.stream.deleteUnneeded(needed)
 	}
 	c.saveConfig()
 	c.moveDeadlines(env, &old)

@@ -234,9 +234,11 @@ func (e *engine) streamDelete(r *apiRequest) (any, *apiError) {
 	if err != nil {
 		return nil, err
 	}
-	e.removeStream(s)
-	e.adviseStream(s, "DELETED", "delete")
-	return success{newHead("stream_delete"), true}, nil
+	return s.answerAfter(r, s.closeSomeConsumers, func() (any, *apiError) {
+		e.removeStream(s)
+		e.adviseStream(s, "DELETED", "delete")
+		return success{newHead("stream_delete"), true}, nil
+	})
 }
 
 func (e *engine) streamPurge(r *apiRequest) (any, *apiError) {

@@ -60,11 +60,17 @@ func (b *batches) memory() (n int) {
 // batches of that kind. perStream and total are the default limits.
 func (s *stream) mayStartBatch(count func(*stream) int, perStream, total int) bool {
 	e, all := s.engine, 0
-	for _, other := range e.engines {
-		for _, s := range other.streams {
-			all += count(s)
+	for other := range e.batchStreams {
+		if b := other.batches; len(b.atomic)+len(b.fast) == 0 {
+			delete(e.batchStreams, other)
+		} else {
+			all += count(other)
 		}
 	}
+	if e.batchStreams == nil {
+		e.batchStreams = make(map[*stream]bool)
+	}
+	e.batchStreams[s] = true
 	return count(s) < cmp.Or(e.limits.MaxBatchesPerStream, perStream) && all < cmp.Or(e.limits.MaxBatches, total)
 }
 

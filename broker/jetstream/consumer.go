@@ -27,6 +27,8 @@ type consumer struct {
 	// pending is the number of messages that match the filter and were never delivered
 	// (num_pending).
 	pending uint64
+	// recount is set if pending lacks the messages that it has not reached yet. It can be nil.
+	recount *recount
 	// upcoming has the sequences of the next messages that match the filter, so that the consumer
 	// need not search for them. It may have only some of them, but none is left out before the last
 	// one. hasAllUpcoming is set if it has all, up to the end of the stream.
@@ -171,7 +173,7 @@ func (c *consumer) messageRemoved(seq uint64, subject []byte) (wasUnacked bool) 
 		return false
 	}
 	_, selected := slices.BinarySearch(c.selected, seq)
-	if selected || seq >= c.nextSeq && c.filter.Matches(subject) {
+	if selected || seq >= c.nextSeq && !c.recount.lacks(seq) && c.filter.Matches(subject) {
 		c.decrementPending()
 	}
 	return false

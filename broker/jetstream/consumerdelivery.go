@@ -232,8 +232,9 @@ func (c *consumer) recordDelivery(m *store.Message, d *delivery, client uint64, 
 		c.decrementPending()
 		c.lastMsgTime = m.Time
 	default:
-		c.nextSeq = m.Seq + 1
-		c.decrementPending()
+		if c.nextSeq = m.Seq + 1; !c.recount.lacks(m.Seq) {
+			c.decrementPending()
+		}
 		c.lastMsgTime = m.Time
 	}
 	if c.config.AckPolicy == ackNone {

@@ -109,6 +109,7 @@ func TestPinnedClient(t *testing.T) {
 	r.advance(9 * time.Second)
 	r.pull("D", `{"group":"g","expires":1000,"id":"`+r.state().pull.pin.id+`"}`) // A has reconnected as D
 	r.engine.clientDied('A')
+	r.run()
 	r.expect("the request has renewed the pin", r.advance(9*time.Second), "D: 408 Request Timeout")
 	r.expect("priority_timeout", r.advance(2*time.Second), unpinned)
 	r.expect("the next client", publish(), "B"+message, pinned)

@@ -1,7 +1,6 @@
 package jetstream
 
 import (
-	"bytes"
 	"iter"
 	"slices"
 
@@ -11,16 +10,14 @@ import (
 // consumerIndex has the consumers of a stream. It finds them by name, and by the subject of a
 // message that they select.
 type consumerIndex struct {
-	byName map[string]*streamConsumer
-	// byPrefix has the filters of all consumers, by the part before the first wildcard: orders.* is
-	// under "orders.", and orders.new under "orders.new". A consumer without filters is under "".
-	byPrefix map[string][]selection
+	byName   map[string]*streamConsumer
+	byFilter subjectTree[selection]
 	// direct is the number of direct consumers. forSourcing also counts the durable consumers of
 	// mirrors and sources.
 	direct, forSourcing int
 }
 
-// selection is one filter of a consumer. pattern is "" if the consumer selects all subjects.
+// selection is one filter of a consumer. pattern is ">" if the consumer selects all subjects.
 type selection struct {
 	pattern  string
 	consumer *streamConsumer
@@ -29,19 +26,19 @@ type selection struct {
 // isFirst reports whether this is the first filter of its consumer that matches a subject. If
 // several filters match, candidates uses only the first one, so that it returns the consumer once.
 func (f selection) isFirst(s []byte) bool {
-	if f.pattern == "" {
+	if f.pattern == ">" && (len(f.consumer.filter) == 0 || f.consumer.refiltered) {
 		return true
 	}
-	i := slices.IndexFunc(f.consumer.filter, func(pattern string) bool { return filter{pattern}.Matches(s) })
+	i := slices.IndexFunc(f.consumer.filter, func(pattern string) bool { return pattern == string(s) || subject.Match(pattern, s) })
 	return i >= 0 && f.consumer.filter[i] == f.pattern
 }
 
 // fewConsumers is the number of consumers up to which a loop over all of them is faster than a
-// search in byPrefix.
+// search in byFilter.
 const fewConsumers = 8
 
 func newConsumerIndex() consumerIndex {
-	return consumerIndex{byName: make(map[string]*streamConsumer), byPrefix: make(map[string][]selection)}
+	return consumerIndex{byName: make(map[string]*streamConsumer)}
 }
 
 func (x *consumerIndex) add(c *streamConsumer) {
@@ -75,27 +72,22 @@ func (x *consumerIndex) numListed() int { return len(x.byName) - x.direct }
 
 func (x *consumerIndex) index(c *streamConsumer) {
 	for _, pattern := range c.selections() {
-		prefix := subject.LiteralPrefix(pattern)
-		x.byPrefix[prefix] = append(x.byPrefix[prefix], selection{pattern, c})
+		x.byFilter.add(pattern, selection{pattern, c})
 	}
 }
 
 func (x *consumerIndex) unindex(c *streamConsumer) {
 	for _, pattern := range c.selections() {
-		prefix := subject.LiteralPrefix(pattern)
-		x.byPrefix[prefix] = slices.DeleteFunc(x.byPrefix[prefix], func(s selection) bool { return s.consumer == c })
-		if len(x.byPrefix[prefix]) == 0 {
-			delete(x.byPrefix, prefix)
-		}
+		x.byFilter.remove(pattern, selection{pattern, c})
 	}
 }
 
-// selections returns the filters under which the consumer is in byPrefix. A consumer whose filters
+// selections returns the filters under which the consumer is in byFilter. A consumer whose filters
 // were changed can still have unacked messages that match only the old ones. So it is indexed like
 // a consumer without filters, and candidates finds it for every subject.
 func (c *streamConsumer) selections() []string {
 	if len(c.filter) == 0 || c.refiltered {
-		return []string{""}
+		return []string{">"}
 	}
 	return c.filter
 }
@@ -106,6 +98,22 @@ func (x *consumerIndex) refilter(c *streamConsumer, config consumerConfig) {
 	c.configure(config)
 	c.refiltered = true
 	x.index(c)
+}
+
+// narrow indexes a consumer by its changed filters, as soon as it has no messages from before the change.
+func (x *consumerIndex) narrow(c *streamConsumer) {
+	if c.refiltered && c.unacked.len()+c.exhausted.len()+len(c.selected) == 0 {
+		x.unindex(c)
+		c.refiltered = false
+		x.index(c)
+	}
+}
+
+// overlapping returns at least the consumers with a filter that overlaps with a pattern. It can return one several times.
+func (x *consumerIndex) overlapping(pattern string) iter.Seq[*streamConsumer] {
+	return func(yield func(*streamConsumer) bool) {
+		visitOverlapping(&x.byFilter, pattern, func(f selection) bool { return yield(f.consumer) })
+	}
 }
 
 // candidates returns the consumers that may select messages with the subject s, or may have such
@@ -124,20 +132,6 @@ func (x *consumerIndex) candidates(s []byte) iter.Seq[*streamConsumer] {
 			}
 			return
 		}
-		for end := 0; ; { // for orders.new, the prefixes are "", "orders." and "orders.new"
-			for _, f := range x.byPrefix[string(s[:end])] {
-				if f.isFirst(s) && !yield(f.consumer) {
-					return
-				}
-			}
-			if end == len(s) {
-				return
-			}
-			if dot := bytes.IndexByte(s[end:], '.'); dot >= 0 {
-				end += dot + 1
-			} else {
-				end = len(s)
-			}
-		}
+		visitOverlapping(&x.byFilter, s, func(f selection) bool { return !f.isFirst(s) || yield(f.consumer) })
 	}
 }

@@ -28,6 +28,8 @@ func TestConsumersOfASubject(t *testing.T) {
 			all.add(&streamConsumer{consumer: *newConsumer("S", config(name), 0)})
 		case rng.IntN(2) == 0:
 			all.remove(m)
+		case m.refiltered:
+			all.narrow(m)
 		default:
 			all.refilter(m, config(name))
 		}
@@ -46,7 +48,7 @@ func TestConsumersOfASubject(t *testing.T) {
 		all.remove(m)
 		delete(all.byName, name)
 	}
-	if len(all.byPrefix) > 0 {
-		t.Errorf("%d prefixes are left", len(all.byPrefix))
+	if !all.byFilter.isEmpty() {
+		t.Errorf("filters are left: %v", all.byFilter)
 	}
 }

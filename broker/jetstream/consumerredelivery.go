@@ -29,22 +29,6 @@ func (c *consumer) undelivered(seq uint64) {
 	}
 }
 
-// clientDied gives the work of a client with a stale connection to other clients. It returns false
-// if the client had none.
-func (c *consumer) clientDied(env *consumerEnv, client uint64) bool {
-	wasPinned := c.pull.pin.client == client
-	if wasPinned {
-		c.unpin(env, c.pull.pin.group, unpinTimeout)
-	}
-	return c.redeliverUnackedOf(env, client) || wasPinned
-}
-
-// redeliverUnackedOf delivers the unacked messages of a client with a stale connection again,
-// without waiting for ack_wait. It returns false if the client had none.
-func (c *consumer) redeliverUnackedOf(env *consumerEnv, client uint64) bool {
-	return c.redeliverIf(env, func(d *delivery) bool { return d.client == client && d.delayedUntil == 0 })
-}
-
 // ackWait returns how long the consumer waits for an ack. deliveries is the number of deliveries of
 // the message so far: with backoff, the wait depends on it.
 func (c *consumer) ackWait(deliveries int) time.Duration { return c.config.ackWait(deliveries) }

@@ -86,12 +86,13 @@ func (c *streamConsumer) checkReset(seq uint64) *apiError {
 // resetConsumer makes a consumer start again at seq. The caller must save and wake it.
 func (e *engine) resetConsumer(c *streamConsumer, seq uint64) {
 	skipsMessages := seq > c.ackFloor().stream+1 || c.exhausted.len() > 0
+	needed := c.neededMessages()
 	c.reset(seq)
 	c.lastActive = e.now
 	e.countPendingInSteps(c)
 	if skipsMessages && c.stream.config.Retention == retentionInterest {
 		e.saveChanges(c) // in the same commit as the deletions
-		c.stream.deleteUnneeded()
+		c.stream.deleteUnneeded(needed)
 	}
 }
 

@@ -92,6 +92,7 @@ func (s *stream) countPending(c *consumer) uint64 {
 // other work of the engine in between. c.pending is not exact until the last step.
 func (e *engine) countPendingInSteps(c *streamConsumer) {
 	s := c.stream
+	c.recount = nil
 	count := func() bool {
 		if s.consumers.byName[c.name] != c { // the consumer was removed
 			return true

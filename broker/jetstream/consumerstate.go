@@ -47,8 +47,11 @@ func (c *consumer) stateParts() store.Parts {
 // freeze is like state, for a checkpoint. It leaves the long work to later steps, and to the
 // checkpoint's goroutine.
 func (c *consumer) freeze() store.Frozen {
-	unacked, steps, encodePart := c.unacked.snapshot()
 	state := c.stateWith()
+	if c.unacked.len() == 0 { // most of thousands of consumers
+		return store.Frozen{State: func() store.Parts { return state(nil, nil) }}
+	}
+	unacked, steps, encodePart := c.unacked.snapshot()
 	return store.Frozen{Steps: steps, EncodePart: encodePart, State: func() store.Parts { return state(unacked.changes, unacked.delays) }}
 }
 

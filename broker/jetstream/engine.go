@@ -27,6 +27,10 @@ type sharedState struct {
 	maxPayload func() int
 	// warn logs a warning. It can be nil.
 	warn func(text string, args ...any)
+	// measuredAt is the time at which the usage of all streams was measured. It is 0 if messages were removed since then.
+	measuredAt int64
+	// batchStreams has at least the streams with unfinished batches.
+	batchStreams map[*stream]bool
 	// lastWarned is the time of the last log line from warnOfLimit, on the monotonic clock.
 	lastWarned int64
 }
@@ -64,7 +68,7 @@ type engine struct {
 	listeners   map[string]func(*wire.Op)     // by subscription ID, see listen
 	lastSID     int
 	// subjects has the subjects to which streams are subscribed.
-	subjects subjectTree
+	subjects subjectTree[string] // with the names of the streams
 	// recent is the last subscription that streamOfSID has found. It must be reset when streamBySID changes.
 	recent streamSubscription
 	// localReaders has the readers of mirrors and sources by the name of their origin, which need not
@@ -80,6 +84,7 @@ type engine struct {
 	jobTimer timer
 	// longSteps counts the requests since the last call of runTimers whose first step was not enough.
 	longSteps int
+	stale     staleClients
 	// transfers has the backups and restores that are in progress.
 	transfers map[*transfer]struct{}
 	// After the store on disk has failed, the streams on disk are in the map suspended until the
@@ -102,6 +107,8 @@ func (s *sharedState) newEngine(account Account, domain string, subscriber func(
 	e.findListener = func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) }
 	e.jobTimer = timer{at: math.MaxInt64, run: e.runJob}
 	e.timers.add(&e.jobTimer)
+	e.stale.timer = timer{at: math.MaxInt64, run: e.runStaleClients}
+	e.timers.add(&e.stale.timer)
 	s.engines = append(s.engines, e)
 	return e
 }
@@ -215,9 +222,9 @@ func (e *engine) restore(from *store.Store) error {
 			c.stored = stored
 			state, changes := c.attach()
 			c.restore(state, changes, e.now, e.clockOffset)
-			e.countPendingInSteps(c)
 			e.wake(c)
 		}
+		s.countRestored()
 		if saved.Sweeping {
 			s.resumeSweep()
 		}
@@ -366,18 +373,6 @@ func (e *engine) newEnv(s *stream) *consumerEnv {
 		clockOffset: e.clockOffset, subjectChanges: e.subjectChanges, streamsOf: e.streamsOf, capture: e.capture}
 }
 
-// clientDied gives the work of a client whose connection was stale to other clients.
-func (e *engine) clientDied(client uint64) {
-	for _, s := range e.streams {
-		for _, c := range s.consumers.byName {
-			if c.clientDied(e.newEnv(s), client) {
-				e.saveChanges(c)
-				e.wake(c)
-			}
-		}
-	}
-}
-
 // wake makes the next call of runTimers run a consumer.
 func (e *engine) wake(c *streamConsumer) { e.timers.setBy(&c.timer, e.now) }
 
@@ -430,9 +425,10 @@ func (e *engine) runConsumer(c *streamConsumer) (next int64) {
 		return math.MaxInt64
 	}
 	if c.isInactive(env) {
-		e.removeConsumer(c, "409 Consumer Deleted")
+		e.removeConsumer(c, consumerDeleted)
 		return math.MaxInt64
 	}
+	c.stream.consumers.narrow(c)
 	next = c.deliverPending(env)
 	e.saveChanges(c)
 	return next

@@ -56,19 +56,38 @@ func (s *stream) update(config streamConfig) {
 		for _, c := range s.consumers.byName {
 			c.keepExhausted = config.Retention != retentionLimits
 		}
-		s.deleteUnneeded()
+		s.deleteUnneeded(s.wholeStream())
 	}
 	e.timers.set(&s.expiry, e.now)
 	s.updateSources()
 	e.adviseStream(s, "UPDATED", "modify")
 }
 
+// consumersPerStep is the number of consumers that one step removes, or describes for a report.
+const consumersPerStep = 200
+
+// closeSomeConsumers does a part of the work of removeStream. It returns true if that then needs little time.
+func (s *stream) closeSomeConsumers() (done bool) {
+	if len(s.consumers.byName) <= consumersPerStep {
+		return true
+	}
+	s.closing = true
+	n := 0
+	for _, c := range s.consumers.byName {
+		if n++; n > consumersPerStep {
+			break
+		}
+		s.engine.closeConsumer(c, consumerDeleted)
+	}
+	return false
+}
+
 // removeStream removes a stream with its messages and consumers.
 func (e *engine) removeStream(s *stream) {
 	s.stopSources()
-	s.config.Retention, s.sweep = retentionLimits, sweep{} // removeConsumer need not look for messages that no consumer needs
+	s.config.Retention, s.sweep = retentionLimits, sweep{} // closeConsumer need not finish the acks
 	for _, c := range sorted(s.consumers.byName) {
-		e.removeConsumer(c, "409 Consumer Deleted")
+		e.closeConsumer(c, consumerDeleted)
 	}
 	e.unsubscribe(s, nil)
 	e.timers.remove(&s.expiry)

@@ -55,12 +55,13 @@ func (p *purge) step() bool {
 	if len(p.filter) == 0 {
 		state := stored.State()
 		// A purge of the whole stream needs no steps: the store does not read the messages then.
-		if stepEnd := state.First + purgeStep; stepEnd < p.end && p.end <= state.Last {
-			p.purged += stored.DropBefore(stepEnd)
-			return false
+		if p.end <= state.Last {
+			if p.purged += stored.DropSome(p.end, purgeStep); stored.State().First < p.end {
+				return false
+			}
 		}
 		p.purged += stored.DropBefore(p.end)
-		p.stream.notifyPurged(p.end > state.Last)
+		p.stream.notifyPurged(">", p.end > state.Last)
 		return true
 	}
 	deleted, next := stored.DeleteMatching(p.filter, p.next, p.end, purgeStep)
@@ -69,6 +70,6 @@ func (p *purge) step() bool {
 	if next < p.end {
 		return false
 	}
-	p.stream.notifyPurged(false)
+	p.stream.notifyPurged(p.filter[0], false)
 	return true
 }

@@ -193,7 +193,7 @@ func (s *stream) takeOver(old *streamConsumer) {
 	if old.stored == nil { // the consumer is only in memory
 		old.stream = s
 		old.rewind(s.stored.State().Last, e.now)
-		old.pending = s.countPending(&old.consumer)
+		old.pending, old.recount = s.countPending(&old.consumer), nil
 		s.consumers.add(old)
 		old.timer.at = e.now
 		e.timers.add(&old.timer)

@@ -8,12 +8,6 @@ import (
 	"vigil/broker/internal/service"
 )
 
-// reportRequest asks session.run for a report.
-type reportRequest struct {
-	query  service.StreamQuery
-	answer chan<- *service.StreamReport
-}
-
 // reportTimeout limits how long ReportStreams waits for session.run. Usually run is ready within
 // milliseconds, but a broken store can keep it busy.
 const reportTimeout = 2 * time.Second
@@ -23,25 +17,66 @@ func (s *streamService) ReportStreams(q service.StreamQuery) *service.StreamRepo
 	if s.broken.Load() {
 		return nil
 	}
-	answer := make(chan *service.StreamReport, 1)
+	r := &report{query: q}
+	for step := r.begin; step != nil; {
+		if !s.call(step) {
+			return nil
+		}
+		if step = nil; len(r.parts) > 0 {
+			step = r.fill
+		}
+	}
+	for _, account := range r.Accounts {
+		slices.SortFunc(account.Streams, func(a, b service.StreamDetail) int { return cmp.Compare(a.Name, b.Name) })
+		for _, stream := range account.Streams {
+			slices.SortFunc(stream.Consumers, func(a, b consumerInfo) int { return cmp.Compare(a.Name, b.Name) })
+		}
+	}
+	return r.StreamReport
+}
+
+// call makes session.run call f. It returns false if the session is not ready in time.
+func (s *streamService) call(f func(*session)) bool {
+	done := make(chan struct{})
 	timer := time.NewTimer(reportTimeout)
 	defer timer.Stop()
 	select {
-	case s.reports <- reportRequest{q, answer}:
-		return <-answer
+	case s.calls <- func(sess *session) { f(sess); close(done) }:
+		<-done
+		return true
 	case <-s.stop:
 	case <-timer.C:
 	}
-	return nil
+	return false
 }
 
 // StreamDomain implements [service.StreamReporter].
 func (s *streamService) StreamDomain() string { return s.cfg.Domain }
 
-// report describes the streams of all accounts.
-func (s *session) report(q service.StreamQuery) *service.StreamReport {
-	cfg, limit := &s.service.cfg, s.shared.usageLimit
-	r := &service.StreamReport{Total: len(s.conns), Limits: service.StreamLimits(cfg.Limits), Config: service.StreamsConfig{
+// report describes the streams of all accounts. With thousands of streams or consumers, it needs several steps.
+type report struct {
+	*service.StreamReport
+	query service.StreamQuery
+	// parts has a function for each stream and consumer that is not described yet.
+	parts []func()
+}
+
+// fill describes the next streams and consumers.
+func (r *report) fill(s *session) {
+	for _, c := range s.conns {
+		c.engine.setTime(time.Now())
+	}
+	for n := 0; n < consumersPerStep && len(r.parts) > 0; n++ {
+		part := r.parts[0]
+		r.parts = r.parts[1:]
+		part()
+	}
+}
+
+// begin sets the totals, and does the first step.
+func (r *report) begin(s *session) {
+	q, cfg, limit := r.query, &s.service.cfg, s.shared.usageLimit
+	r.StreamReport = &service.StreamReport{Total: len(s.conns), Limits: service.StreamLimits(cfg.Limits), Config: service.StreamsConfig{
 		MaxMemory: limit.memory, MaxDisk: limit.disk, Dir: cfg.Dir, SyncAlways: true, Strict: true, Domain: cfg.Domain}}
 	r.DiskFree, r.API.Level = -1, service.APILevel
 	s.measureDisk(time.Now())
@@ -53,7 +88,6 @@ func (s *session) report(q service.StreamQuery) *service.StreamReport {
 	engines := make([]*engine, len(s.conns))
 	for i, c := range s.conns {
 		engines[i] = c.engine
-		c.engine.setTime(time.Now())
 	}
 	slices.SortFunc(engines, func(a, b *engine) int { return cmp.Compare(a.account.Name, b.account.Name) })
 	index := 0 // of the account among the selected ones
@@ -83,38 +117,42 @@ func (s *session) report(q service.StreamQuery) *service.StreamReport {
 			continue
 		}
 		if index >= q.Offset && len(r.Accounts) < q.Limit {
-			r.Accounts = append(r.Accounts, e.report(q, info))
+			r.Accounts = append(r.Accounts, r.account(e, info))
 		}
 		index++
 	}
-	return r
+	r.fill(s)
 }
 
-// report describes the streams of the account.
-func (e *engine) report(q service.StreamQuery, info accountInfo) service.AccountReport {
+// account describes an account, and adds a part for each of its streams.
+func (r *report) account(e *engine, info accountInfo) service.AccountReport {
 	// For an account, nats-server reports the limits as reserved. No limit is -1, converted to uint64.
-	r := service.AccountReport{Name: e.account.Name, ID: e.account.Name, StreamUsage: service.StreamUsage{
+	a := service.AccountReport{Name: e.account.Name, ID: e.account.Name, StreamUsage: service.StreamUsage{
 		Memory: info.Memory, Disk: info.Storage, ReservedMemory: uint64(info.Limits.MaxMemory), ReservedDisk: uint64(info.Limits.MaxStorage)}}
-	r.API.Total, r.API.Errors = e.requests, e.errors
-	if !q.Streams {
-		return r
+	a.API.Total, a.API.Errors = e.requests, e.errors
+	if !r.query.Streams || len(e.streams) == 0 {
+		return a
 	}
-	for _, s := range sorted(e.streams) {
-		stream := s.info()
-		detail := service.StreamDetail{Name: s.config.Name, Created: s.created, State: stream.State, Cluster: e.cluster(), Mirror: stream.Mirror, Sources: stream.Sources}
-		if q.Config {
-			detail.Config = &stream.Config
-		}
-		if q.Consumers {
-			for _, c := range s.consumers.listed() {
-				consumer := c.info()
-				if !q.Config {
-					consumer.Config = nil
-				}
-				detail.Consumers = append(detail.Consumers, consumer)
-			}
-		}
-		r.Streams = append(r.Streams, detail)
+	a.Streams = make([]service.StreamDetail, 0, len(e.streams))
+	for _, s := range e.streams {
+		a.Streams = append(a.Streams, service.StreamDetail{})
+		detail := &a.Streams[len(a.Streams)-1]
+		r.parts = append(r.parts, func() { r.stream(s, detail) })
 	}
-	return r
+	return a
+}
+
+// stream describes a stream, and adds a part for each of its consumers.
+func (r *report) stream(s *stream, detail *service.StreamDetail) {
+	info := s.info()
+	*detail = service.StreamDetail{Name: s.config.Name, Created: s.created, State: info.State, Cluster: info.Cluster, Mirror: info.Mirror, Sources: info.Sources}
+	describe := (*streamConsumer).infoWithoutConfig
+	if r.query.Config {
+		detail.Config, describe = &info.Config, (*streamConsumer).info
+	}
+	for _, c := range s.consumers.byName {
+		if r.query.Consumers && !c.config.Direct {
+			r.parts = append(r.parts, func() { detail.Consumers = append(detail.Consumers, describe(c)) })
+		}
+	}
 }

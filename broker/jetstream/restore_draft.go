@@ -149,10 +149,10 @@ func (d *draft) publish() *stream {
 	}
 	for _, c := range d.consumers {
 		s.serveConsumer(c.streamConsumer)
-		e.countPendingInSteps(c.streamConsumer)
 	}
+	s.countRestored()
 	if len(d.consumers) > 0 { // a backup without consumers must keep its messages for new ones
-		s.deleteUnneeded()
+		s.deleteUnneeded(s.wholeStream())
 	}
 	e.updateUsage(s)
 	return s

@@ -79,11 +79,13 @@ type streamService struct {
 
 	// ready wakes the session, which then looks for input and for changed accounts. See wake.
 	ready chan struct{}
-	// staleClients has the IDs of clients whose connections were closed because they were stale.
-	staleClients chan uint64
-	reports      chan reportRequest
-	purges       chan string   // accounts whose streams must be deleted
-	stop         chan struct{} // closed by Leave
+	// staleClients has the IDs of clients whose connections were closed because they were stale, until the
+	// session takes them. It is guarded by staleMu.
+	staleMu      sync.Mutex
+	staleClients []uint64
+	calls        chan func(*session) // session.run calls these functions
+	purges       chan string         // accounts whose streams must be deleted
+	stop         chan struct{}       // closed by Leave
 	stopOnce     sync.Once
 	goroutines   sync.WaitGroup
 }
@@ -104,8 +106,8 @@ func NewFor(cfg Config, accounts []Account) broker.Participant {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	s := &streamService{cfg: cfg, log: log, ready: make(chan struct{}, 1), staleClients: make(chan uint64, maxStaleClients),
-		reports: make(chan reportRequest), purges: make(chan string, maxPurges), stop: make(chan struct{})}
+	s := &streamService{cfg: cfg, log: log, ready: make(chan struct{}, 1),
+		calls: make(chan func(*session)), purges: make(chan string, maxPurges), stop: make(chan struct{})}
 	s.accounts.Store(newAccountSet(accounts, nil))
 	s.diskGuard = diskGuard{path: s.path(), reserve: cfg.DiskReserve, space: store.SpaceOf, log: log}
 	return s
@@ -165,17 +167,20 @@ func (s *streamService) wake() {
 	}
 }
 
-// maxStaleClients is the capacity of staleClients. If the channel is full, the unacked messages of
-// further clients are redelivered after ack_wait.
-const maxStaleClients = 1024
-
 // ClientDied implements [service.DeathWatcher]. The client's unacked messages are redelivered
 // without waiting for ack_wait.
 func (s *streamService) ClientDied(client uint64) {
-	select {
-	case s.staleClients <- client:
-	default:
-	}
+	s.staleMu.Lock()
+	s.staleClients = append(s.staleClients, client)
+	s.staleMu.Unlock()
+	s.wake()
+}
+
+func (s *streamService) takeStaleClients() (clients []uint64) {
+	s.staleMu.Lock()
+	defer s.staleMu.Unlock()
+	clients, s.staleClients = s.staleClients, nil
+	return clients
 }
 
 // retryAfter is the time between two attempts to open a store again, or to start a session.

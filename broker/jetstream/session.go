@@ -104,15 +104,10 @@ func (s *session) run() (err error) {
 			if s.service.diskGuard.full() {
 				s.measureDisk(now) // there may be free space again
 			}
-		case client := <-s.service.staleClients:
-			for _, c := range s.conns {
-				c.engine.setTime(time.Now())
-				c.engine.clientDied(client)
-			}
 		case account := <-s.service.purges:
 			s.purgeAccount(account)
-		case r := <-s.service.reports:
-			r.answer <- s.report(r.query)
+		case call := <-s.service.calls:
+			call(s)
 		case <-stop:
 			stop, stopping = nil, true
 			for _, c := range s.conns {
@@ -168,11 +163,15 @@ func (s *session) receive() error {
 	if now.Sub(s.service.diskGuard.measured) >= maxMeasurementAge {
 		s.measureDisk(now)
 	}
+	stale := s.service.takeStaleClients()
 	for _, c := range s.conns {
 		if c.engine.flushed { // the engine has stopped; further input would delay its last commit
 			continue
 		}
 		c.engine.setTime(now)
+		for _, client := range stale {
+			c.engine.clientDied(client)
+		}
 		if err := c.Receive(c.engine.handleOp); err != nil {
 			return err
 		}

@@ -262,7 +262,8 @@ func TestManyUnackedInSteps(t *testing.T) {
 		t.Errorf("with a longer ack_wait, %d messages are queued and %d wait", len(c.redeliveries), c.deadlines.Len())
 	}
 
-	if r.engine.clientDied(1); len(c.redeliveries) > unackedStep {
+	r.engine.clientDied(1)
+	if r.engine.runStaleClients(); len(c.redeliveries) > unackedStep {
 		t.Errorf("one step has queued %d messages", len(c.redeliveries))
 	}
 	if r.run(); len(c.redeliveries) != n || !slices.IsSorted(c.redeliveries) {
@@ -369,7 +370,6 @@ func newDiskEngine(t *testing.T) (r *testEngine, crash func()) {
 			t.Fatal(err)
 		}
 		open()
-		r.run()
 	}
 }
 
@@ -383,6 +383,7 @@ func TestManySelectedAreStored(t *testing.T) {
 	expect := func(when string, unacked int) {
 		t.Helper()
 		crash()
+		r.run()
 		if c := r.state(); c.unacked.len() != unacked || len(c.selected) != n-unacked || c.selected[0] != uint64(unacked+1) || c.selected[n-unacked-1] != n {
 			t.Fatalf("%s: %d messages are unacked and %d selected, want %d and %d", when, c.unacked.len(), len(c.selected), unacked, n-unacked)
 		}

@@ -38,6 +38,8 @@ type stream struct {
 	sweep     sweep
 	updating  *pendingUpdate // or nil
 	held      heldMessages
+	// closing is set while the consumers are removed in steps. Their clients must not create them again.
+	closing bool
 }
 
 // streamConsumer is a consumer with its stream and its timer.
@@ -47,7 +49,7 @@ type streamConsumer struct {
 	created time.Time
 	stored  *store.Consumer // nil if the consumer is only in memory
 	timer   timer
-	// refiltered is set if the consumer's filters were changed after its creation, see selections.
+	// refiltered is set if the consumer may have messages that match only its earlier filters, see selections.
 	refiltered bool
 }
 
@@ -106,6 +108,7 @@ func (s *stream) indexMemory() int {
 
 // messageRemoved updates the consumers and due times after a message was removed.
 func (s *stream) messageRemoved(seq uint64, subject []byte) {
+	s.engine.measuredAt = 0
 	s.ttls.remove(seq)
 	s.schedules.remove(seq)
 	for c := range s.consumers.candidates(subject) {
@@ -115,15 +118,17 @@ func (s *stream) messageRemoved(seq uint64, subject []byte) {
 	}
 }
 
-// notifyPurged updates the consumers after a purge. empty is set if the stream has no messages
-// left.
-func (s *stream) notifyPurged(empty bool) {
+// notifyPurged updates the consumers that a purge of a pattern concerns. empty is set if the stream
+// has no messages left.
+func (s *stream) notifyPurged(pattern string, empty bool) {
 	if empty { // the store has not called messageRemoved
+		s.engine.measuredAt = 0
 		s.ttls.clear()
 		s.schedules.clear()
 	}
-	for _, c := range s.consumers.byName {
-		c.streamPurged(s.stored.State().First, empty)
+	first := s.stored.State().First
+	for c := range s.consumers.overlapping(pattern) {
+		c.streamPurged(first, empty)
 		s.engine.wake(c)
 	}
 }

@@ -6,45 +6,16 @@ import (
 	"vigil/internal/subject"
 )
 
-// subjectTree has the subjects of all streams, by their tokens. So a search for a subject need not visit all streams.
-// The zero value is an empty tree.
-type subjectTree struct {
-	children map[string]*subjectTree
-	// streams has the name of a stream for each subject that ends at this node.
-	streams []string
+// subjectTree has values for subjects that can have wildcards, by their tokens: the subjects of streams, or the filters
+// of consumers. So a search need not visit all of them. The zero value is an empty tree.
+type subjectTree[V comparable] struct {
+	children   map[string]*subjectTree[V] // by the next token, unless it is a wildcard
+	star, rest *subjectTree[V]            // the next token is * or >
+	values     []V                        // of the subjects that end at this node
 }
 
 // maxTreeTokens limits the memory for a subject with very many tokens. The tree treats further tokens like ">".
 const maxTreeTokens = 16
-
-// add adds a subject of a stream.
-func (t *subjectTree) add(pattern, stream string) {
-	for _, token := range treeTokens(pattern) {
-		if t.children == nil {
-			t.children = make(map[string]*subjectTree)
-		}
-		if t.children[token] == nil {
-			t.children[token] = new(subjectTree)
-		}
-		t = t.children[token]
-	}
-	t.streams = append(t.streams, stream)
-}
-
-// remove undoes add.
-func (t *subjectTree) remove(pattern, stream string) { t.removeAt(treeTokens(pattern), stream) }
-
-func (t *subjectTree) removeAt(tokens []string, stream string) {
-	if len(tokens) == 0 {
-		i := slices.Index(t.streams, stream)
-		t.streams = slices.Delete(t.streams, i, i+1)
-		return
-	}
-	child := t.children[tokens[0]]
-	if child.removeAt(tokens[1:], stream); len(child.children) == 0 && len(child.streams) == 0 {
-		delete(t.children, tokens[0])
-	}
-}
 
 // treeTokens returns the path of a subject in the tree.
 func treeTokens(pattern string) (tokens []string) {
@@ -59,55 +30,96 @@ func treeTokens(pattern string) (tokens []string) {
 	return tokens
 }
 
-// appendOverlapping appends the stream of each subject in t that overlaps with a pattern. Subjects with more than
-// maxTreeTokens tokens can add further streams.
-func appendOverlapping[T subject.Text](streams []string, t *subjectTree, pattern T) []string {
+func (t *subjectTree[V]) child(token string) *subjectTree[V] {
+	switch token {
+	case "*":
+		return t.star
+	case ">":
+		return t.rest
+	}
+	return t.children[token]
+}
+
+// setChild sets the node for a token. nil removes it.
+func (t *subjectTree[V]) setChild(token string, child *subjectTree[V]) {
+	switch {
+	case token == "*":
+		t.star = child
+	case token == ">":
+		t.rest = child
+	case child == nil:
+		delete(t.children, token)
+	case t.children == nil:
+		t.children = map[string]*subjectTree[V]{token: child}
+	default:
+		t.children[token] = child
+	}
+}
+
+func (t *subjectTree[V]) isEmpty() bool {
+	return len(t.children) == 0 && t.star == nil && t.rest == nil && len(t.values) == 0
+}
+
+func (t *subjectTree[V]) add(pattern string, v V) {
+	for _, token := range treeTokens(pattern) {
+		if t.child(token) == nil {
+			t.setChild(token, new(subjectTree[V]))
+		}
+		t = t.child(token)
+	}
+	t.values = append(t.values, v)
+}
+
+// remove undoes add.
+func (t *subjectTree[V]) remove(pattern string, v V) { t.removeAt(treeTokens(pattern), v) }
+
+func (t *subjectTree[V]) removeAt(tokens []string, v V) {
+	if len(tokens) == 0 {
+		last := len(t.values) - 1
+		t.values[slices.Index(t.values, v)] = t.values[last]
+		t.values = slices.Delete(t.values, last, last+1)
+		return
+	}
+	child := t.child(tokens[0])
+	if child.removeAt(tokens[1:], v); child.isEmpty() {
+		t.setChild(tokens[0], nil)
+	}
+}
+
+// visitOverlapping calls visit with the value of each subject in t that overlaps with a pattern. Subjects with more than
+// maxTreeTokens tokens can cause further calls. If visit returns false, visitOverlapping returns false at once.
+func visitOverlapping[V comparable, T subject.Text](t *subjectTree[V], pattern T, visit func(V) bool) bool {
 	token, rest, more := subject.Cut(pattern)
-	visit := func(child *subjectTree) {
+	below := func(child *subjectTree[V]) bool {
 		switch {
 		case child == nil:
+			return true
 		case string(token) == ">":
-			streams = appendOverlapping(append(streams, child.streams...), child, token)
+			return child.visitValues(visit) && visitOverlapping(child, token, visit)
 		case more:
-			streams = appendOverlapping(streams, child, rest)
-		default:
-			streams = append(streams, child.streams...)
+			return visitOverlapping(child, rest, visit)
 		}
+		return child.visitValues(visit)
 	}
-	if all := t.children[">"]; all != nil {
-		streams = append(streams, all.streams...)
+	if t.rest != nil && !t.rest.visitValues(visit) || !below(t.star) {
+		return false
 	}
 	if string(token) != "*" && string(token) != ">" {
-		visit(t.children[string(token)])
-		visit(t.children["*"])
-		return streams
+		return below(t.children[string(token)])
 	}
-	for name, child := range t.children {
-		if name != ">" {
-			visit(child)
+	for _, child := range t.children {
+		if !below(child) {
+			return false
 		}
 	}
-	return streams
+	return true
 }
 
-// streamsNear returns at least the streams that have a subject which overlaps with a pattern, sorted by name.
-func streamsNear[T subject.Text](e *engine, pattern T) (streams []*stream) {
-	names := appendOverlapping(nil, &e.subjects, pattern)
-	slices.Sort(names)
-	for _, name := range slices.Compact(names) {
-		if s := e.streams[name]; s != nil { // otherwise it is suspended
-			streams = append(streams, s)
+func (t *subjectTree[V]) visitValues(visit func(V) bool) bool {
+	for _, v := range t.values {
+		if !visit(v) {
+			return false
 		}
 	}
-	return streams
-}
-
-// streamsOf returns the streams that store messages to a subject.
-func (e *engine) streamsOf(target []byte) []*stream {
-	return slices.DeleteFunc(streamsNear(e, target), func(s *stream) bool { return !s.config.stores(target) })
-}
-
-// streamsOverlapping returns the streams that store some of the subjects that match a pattern, sorted by name.
-func (e *engine) streamsOverlapping(pattern string) []*stream {
-	return slices.DeleteFunc(streamsNear(e, pattern), func(s *stream) bool { return !s.config.overlaps(pattern) })
+	return true
 }

@@ -21,7 +21,7 @@ func TestSubjectTree(t *testing.T) {
 		return strings.Join(tokens, ".") + []string{"", "", ".>"}[random.IntN(3)]
 	}
 	for _, maxTokens := range []int{4, maxTreeTokens + 3} {
-		var tree subjectTree
+		var tree subjectTree[string]
 		patterns := []string{">"}
 		for range 200 {
 			patterns = append(patterns, pattern(maxTokens))
@@ -31,7 +31,8 @@ func TestSubjectTree(t *testing.T) {
 		}
 		for n, p := range patterns {
 			for _, wanted := range []string{pattern(maxTokens), pattern(2), ">"} {
-				names := appendOverlapping(nil, &tree, []byte(wanted))
+				var names []string
+				visitOverlapping(&tree, []byte(wanted), func(name string) bool { names = append(names, name); return true })
 				for i := range patterns {
 					overlaps, found := i >= n && subject.Overlap(patterns[i], wanted), slices.Contains(names, strconv.Itoa(i))
 					if overlaps != found && (overlaps || maxTokens < maxTreeTokens) {
@@ -41,8 +42,8 @@ func TestSubjectTree(t *testing.T) {
 			}
 			tree.remove(p, strconv.Itoa(n))
 		}
-		if len(tree.children) > 0 {
-			t.Errorf("the empty tree has %v", tree.children)
+		if !tree.isEmpty() {
+			t.Errorf("the empty tree has %v", tree)
 		}
 	}
 }

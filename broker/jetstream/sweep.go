@@ -1,20 +1,47 @@
 package jetstream
 
+import "vigil/broker/internal/store"
+
 // sweep is the search for messages that no consumer needs, in a stream with retention "interest".
 type sweep struct {
-	// The sequences from next to before end are not examined yet.
-	next, end uint64
-	// running is set while the sweep needs further steps. It is stored, so that the sweep starts
-	// again after a restart.
+	parts []sweepPart // that are not examined yet
+	// running is set while the sweep needs further steps. It is stored, so that a sweep of the whole
+	// stream starts after a restart.
 	running bool
+	// begun is set by the first sweep, which examines the whole stream: before a restart, consumers in
+	// memory may have needed further messages.
+	begun bool
 }
 
-// deleteUnneeded deletes the messages that no consumer needs, if the stream's retention is
-// "interest". Call it after a consumer was removed, or its filter or the retention was changed. In a
-// long stream, a job does most of the work.
-func (s *stream) deleteUnneeded() {
-	s.sweep.next, s.sweep.end = 0, s.stored.State().Last+1
-	if !s.sweepStep() && !s.sweep.running {
+// sweepPart has the messages in seqs, and those from next to before end that filter selects.
+type sweepPart struct {
+	seqs      seqSet
+	next, end uint64
+	filter    filter
+}
+
+// wholeStream returns all messages.
+func (s *stream) wholeStream() []sweepPart { return []sweepPart{{end: s.stored.NextSeq()}} }
+
+// neededMessages returns at least the messages that the stream keeps for the consumer. It returns
+// none unless the retention is "interest".
+func (c *streamConsumer) neededMessages() []sweepPart {
+	s := c.stream
+	switch {
+	case s.config.Retention != retentionInterest:
+		return nil
+	case !s.sweep.begun, len(s.consumers.byName) == 1, len(c.selected) > 0: // selected messages may match an earlier filter
+		return s.wholeStream()
+	}
+	return []sweepPart{{seqs: c.exhausted.clone()}, {c.unacked.seqs.clone(), c.nextSeq, s.stored.NextSeq(), c.filter}}
+}
+
+// deleteUnneeded deletes those of the messages that no consumer needs, if the stream's retention is
+// "interest". Call it after a consumer was removed, or its filter or the retention was changed. If
+// there are many, a job does most of the work.
+func (s *stream) deleteUnneeded(messages []sweepPart) {
+	s.sweep.parts, s.sweep.begun = append(s.sweep.parts, messages...), s.sweep.begun || len(messages) > 0
+	if !s.sweep.running && !s.sweepStep() {
 		s.sweep.running = true
 		s.saveConfig()
 		s.startJob(s.sweepStep, nil)
@@ -23,23 +50,34 @@ func (s *stream) deleteUnneeded() {
 
 // resumeSweep starts a sweep again that a restart has interrupted.
 func (s *stream) resumeSweep() {
-	s.sweep = sweep{end: s.stored.State().Last + 1, running: true}
+	s.sweep = sweep{parts: s.wholeStream(), running: true, begun: true}
 	s.engine.queueJob(job{stream: s, step: s.sweepStep}) // not at once: consumers in memory may still be missing, see takeOver
 }
 
 // sweepStep examines the next messages. It reports whether the sweep is complete.
 func (s *stream) sweepStep() bool {
-	for steps := purgeStep; s.sweep.next < s.sweep.end && s.config.Retention == retentionInterest; {
+	for steps := purgeStep; len(s.sweep.parts) > 0 && s.config.Retention == retentionInterest; {
 		if steps <= 0 {
 			return false
 		}
-		m, found, next := s.stored.Next(s.sweep.next, nil, searchStep)
-		s.sweep.next, steps = next, steps-m.Steps()
-		if found && !s.needed(&m) {
+		var m store.Message
+		var found bool
+		switch p := &s.sweep.parts[0]; {
+		case p.seqs.len() > 0:
+			m, found = s.stored.Get(p.seqs.pop())
+		case p.next < p.end:
+			from := p.next
+			if m, found, p.next = s.stored.Next(from, p.filter, searchStep); p.next < p.end {
+				steps -= int(min(p.next-from, searchStep)) * purgeStep / searchStep // for the skipped messages
+			}
+		default:
+			s.sweep.parts = s.sweep.parts[1:]
+		}
+		if steps -= m.Steps(); found && !s.needed(&m) {
 			s.stored.Delete(m.Seq)
 		}
 	}
-	if s.sweep.running {
+	if s.sweep.parts = nil; s.sweep.running {
 		s.sweep.running = false
 		s.saveConfig()
 	}

@@ -96,7 +96,6 @@ func (u *unackedMessages) snapshot() (s *unackedSnapshot, steps int, encodePart 
 			u.saving = nil
 		}
 	}
-	encodePart() // for most consumers, this is the only one
 	return s, (s.unencoded.len() + store.PartSize - 1) / store.PartSize, encodePart
 }
 

@@ -71,6 +71,7 @@ func (s *stream) releaseSpace() {
 	s.engine.usage.add(s.usage, -1)
 	s.engine.accountUsage.add(s.usage, -1)
 	s.reserve(0)
+	delete(s.engine.batchStreams, s)
 }
 
 // updateUsage measures the space of a stream again, and corrects the totals of its account and of
@@ -85,15 +86,24 @@ func (e *engine) updateUsage(s *stream) {
 	s.usage = now
 }
 
+// updateAllUsage measures all streams again, because they may have removed messages since their last update.
+func (e *engine) updateAllUsage() {
+	if e.measuredAt == e.now {
+		return
+	}
+	e.measuredAt = e.now
+	for _, other := range e.engines {
+		for _, s := range other.streams {
+			other.updateUsage(s)
+		}
+	}
+}
+
 // checkUsage returns an error if there is no space for a message, because of a limit or because the
 // disk is full. id is the message ID, or "".
 func (e *engine) checkUsage(s *stream, msg *newMessage, id string) *apiError {
 	if e.updateUsage(s); e.usageExceeded(s, msg, id) != nil {
-		for _, other := range e.engines { // other streams may have removed messages since their last update
-			for _, s := range other.streams {
-				other.updateUsage(s)
-			}
-		}
+		e.updateAllUsage()
 		if err := e.usageExceeded(s, msg, id); err != nil {
 			e.warnOfLimit(s, err)
 			return err

@@ -1,0 +1,151 @@
+package jetstream
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"vigil/internal/testenv"
+)
+
+// addConsumers creates the consumers c0, c1 and so on. In config, %d is the consumer's number.
+func (r *testEngine) addConsumers(n int, config string) {
+	r.t.Helper()
+	for i := range n {
+		r.api(fmt.Sprint("CONSUMER.CREATE.S.c", i), fmt.Sprintf(`{"stream_name":"S","config":{"durable_name":"c%d","ack_policy":"explicit",%s}}`, i,
+			strings.ReplaceAll(config, "%d", fmt.Sprint(i))))
+	}
+}
+
+func (r *testEngine) pullFrom(consumer, messages int) []string {
+	r.t.Helper()
+	return r.send(sidAPI, fmt.Sprint(apiPrefix, "CONSUMER.MSG.NEXT.S.c", consumer), fmt.Sprint("inbox", consumer), fmt.Sprint(messages))
+}
+
+// A message visits only the consumers that select it, even if their filters differ only after a wildcard.
+func TestFiltersThatBeginAlike(t *testing.T) {
+	r := newTestEngine(t)
+	r.addConsumers(3*fewConsumers, `"filter_subject":"s.*.old%d"`)
+	r.addConsumers(3*fewConsumers, `"filter_subject":"s.*.%d"`)
+	subject, visited := []byte("s.a.7"), 0
+	allocs := testing.AllocsPerRun(10, func() {
+		visited = 0
+		for range r.engine.streams["S"].consumers.candidates(subject) {
+			visited++
+		}
+	})
+	if visited != 1 || allocs > 0 {
+		t.Errorf("%d consumers were visited with %v allocations, want 1 and none", visited, allocs)
+	}
+}
+
+// After a restart, one search counts the pending messages of all consumers. The counts are exact, although messages are
+// stored, deleted and delivered between its steps.
+func TestRecountWhileChanging(t *testing.T) {
+	testenv.NeedAll(t)
+	const consumers, messages = 2 * fewConsumers, 2 * stepsAtStart * searchStep
+	random := rand.New(rand.NewPCG(1, 2))
+	r, crash := newDiskEngine(t)
+	for range messages {
+		r.engine.streams["S"].stored.Append(1, fmt.Append(nil, "s.", random.IntN(consumers)), nil, nil)
+	}
+	r.addConsumers(consumers, fmt.Sprintf(`"filter_subject":"s.%%d","deliver_policy":"by_start_sequence","opt_start_seq":%d`, messages/3))
+	crash()
+	s := r.engine.streams["S"]
+	count := s.consumers.byName["c0"].recount
+	if !count.lacks(messages) {
+		t.Fatal("the consumers were not counted together in steps")
+	}
+	// One consumer is ahead of the search.
+	s.consumers.byName["c0"].nextSeq, s.consumers.byName["c0"].pending = messages-1000, 0
+	for count.lacks(messages) {
+		for range 50 {
+			s.stored.Delete(1 + random.Uint64N(messages))
+			s.add(&newMessage{subject: fmt.Append(nil, "s.", random.IntN(consumers))}, "", 1)
+		}
+		for i := range 2 {
+			r.engine.handleOp(opOf(fmt.Sprint("CONSUMER.MSG.NEXT.S.c", i), "1"))
+			r.engine.runConsumer(s.consumers.byName[fmt.Sprint("c", i)])
+		}
+		r.engine.runJob()
+	}
+	for name, c := range s.consumers.byName {
+		if want := s.countPending(&c.consumer); c.pending != want {
+			t.Errorf("%s has %d pending messages, want %d", name, c.pending, want)
+		}
+	}
+}
+
+// The work of any number of stale clients goes to other clients, in steps.
+func TestManyStaleClients(t *testing.T) {
+	const consumers = 2 * unackedStep
+	r := newTestEngine(t)
+	r.engine.findSubscriber = func(subject []byte, _ bool) (id uint64) {
+		_, _ = fmt.Sscanf(string(subject), "inbox%d", &id)
+		return id + 1
+	}
+	r.addConsumers(consumers, `"filter_subject":"s.%d"`)
+	for i := range consumers {
+		r.send("1:S", fmt.Sprint("s.", i), "", "")
+		r.pullFrom(i, 1)
+	}
+	queued := func() (n int) {
+		for _, c := range r.engine.streams["S"].consumers.byName {
+			n += len(c.redeliveries)
+		}
+		return n
+	}
+	for client := range uint64(consumers - 1) {
+		if r.engine.clientDied(client + 1); client == consumers/2 {
+			if r.engine.runStaleClients(); queued() == 0 || queued() > unackedStep/2 {
+				t.Errorf("one step has queued %d messages", queued())
+			}
+		}
+	}
+	if r.run(); queued() != consumers-1 {
+		t.Errorf("%d messages are queued, want %d", queued(), consumers-1)
+	}
+}
+
+// The removal of a consumer examines only the messages that it needed.
+func TestSweepOfOneConsumer(t *testing.T) {
+	r := newTestEngine(t)
+	r.api("STREAM.UPDATE.S", longConfig(`,"retention":"interest"`))
+	r.addConsumers(3, `"filter_subject":"s.%d"`)
+	r.api("CONSUMER.DELETE.S.c2", "") // the first sweep examines all messages
+	s := r.engine.streams["S"]
+	for i := range longStream {
+		s.add(&newMessage{subject: fmt.Append(nil, "s.", min(1, i/3))}, "", 1)
+	}
+	r.pullFrom(0, 1)
+	if r.engine.handleOp(opOf("CONSUMER.DELETE.S.c0", "")); len(r.engine.jobs) > 0 || s.stored.State().Messages != longStream-3 {
+		t.Errorf("%d jobs and %d messages are left, want none and %d", len(r.engine.jobs), s.stored.State().Messages, longStream-3)
+	}
+}
+
+// A purge does not wake the consumers of other subjects.
+func TestPurgeBesideOtherConsumers(t *testing.T) {
+	r := newTestEngine(t)
+	r.addConsumers(2, `"filter_subject":"s.%d"`)
+	r.send("1:S", "s.0", "", "")
+	r.engine.handleOp(opOf("STREAM.PURGE.S", `{"filter":"s.0"}`))
+	if c := r.engine.streams["S"].consumers.byName; c["c0"].timer.index < 0 || c["c1"].timer.index >= 0 {
+		t.Error("want only the consumer of s.0 to be woken")
+	}
+}
+
+// A stream with many consumers is deleted in steps. Its clients cannot create their consumers again meanwhile.
+func TestDeleteManyConsumers(t *testing.T) {
+	r := newTestEngine(t)
+	r.addConsumers(2*consumersPerStep+1, `"filter_subject":"s.a"`)
+	r.engine.handleOp(opOf("STREAM.DELETE.S", ""))
+	if s := r.engine.streams["S"]; s == nil || len(s.consumers.byName) != consumersPerStep+1 {
+		t.Fatal("want one step")
+	}
+	r.engine.handleOp(opOf("CONSUMER.CREATE.S.d", `{"stream_name":"S","config":{"name":"d"}}`))
+	answers := sentTo("api", r.run())
+	if len(answers) != 2 || !strings.Contains(answers[0], "stream not found") || !strings.Contains(answers[1], `"success":true`) || len(r.engine.streams) > 0 {
+		t.Errorf("%q", answers)
+	}
+}

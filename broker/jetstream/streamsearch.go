@@ -1,0 +1,33 @@
+package jetstream
+
+import (
+	"slices"
+
+	"vigil/internal/subject"
+)
+
+// candidateStreams returns at least the streams that have a subject which overlaps with a pattern, sorted by name.
+func candidateStreams[T subject.Text](e *engine, pattern T) (streams []*stream) {
+	var names []string
+	visitOverlapping(&e.subjects, pattern, func(name string) bool {
+		names = append(names, name)
+		return true
+	})
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		if s := e.streams[name]; s != nil { // otherwise it is suspended
+			streams = append(streams, s)
+		}
+	}
+	return streams
+}
+
+// streamsOf returns the streams that store messages to a subject.
+func (e *engine) streamsOf(target []byte) []*stream {
+	return slices.DeleteFunc(candidateStreams(e, target), func(s *stream) bool { return !s.config.stores(target) })
+}
+
+// streamsOverlapping returns the streams that store some of the subjects that match a pattern, sorted by name.
+func (e *engine) streamsOverlapping(pattern string) []*stream {
+	return slices.DeleteFunc(candidateStreams(e, pattern), func(s *stream) bool { return !s.config.overlaps(pattern) })
+}
