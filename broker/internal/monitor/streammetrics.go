@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"encoding/json"
 	"fmt"
 	"strconv"
 	"strings"
@@ -15,7 +16,7 @@ func (m *Monitor) streamMetrics(out *strings.Builder) {
 	if !m.server.JetStream {
 		return
 	}
-	r := m.source.Streams(service.StreamQuery{Accounts: true, Streams: true, Consumers: true, Limit: maxListed})
+	r := m.source.Streams(service.StreamQuery{Accounts: true, Streams: true, Consumers: true, Config: true, Limit: maxListed})
 	disabled := 0.0
 	if r == nil {
 		r, disabled = new(service.StreamReport), 1
@@ -81,15 +82,25 @@ func (t *metricTable) write() {
 
 func (t *metricTable) addStream(account, leader string, s *service.StreamDetail) {
 	labels := account + ",stream_name=" + label(s.Name) + ",stream_leader=" + label(leader) + `,is_stream_leader="true",stream_raft_group=""`
+	limits := fieldsOf[struct {
+		Bytes    int64 `json:"max_bytes"`
+		Messages int64 `json:"max_msgs"`
+	}](s.Config)
 	for _, metric := range []metric{
 		{"total_messages", float64(s.State.Messages)}, {"total_bytes", float64(s.State.Bytes)},
 		{"first_seq", float64(s.State.FirstSeq)}, {"last_seq", float64(s.State.LastSeq)},
 		{"consumer_count", float64(s.State.Consumers)}, {"subject_count", float64(s.State.NumSubjects)},
+		{"limit_bytes", float64(limits.Bytes)}, {"limit_messages", float64(limits.Messages)},
 	} {
 		t.add("jetstream_stream_", labels, metric)
 	}
+	if s.Mirror != nil {
+		t.addOrigins("mirror", labels, []service.SourceInfo{*s.Mirror})
+	}
+	t.addOrigins("source", labels, s.Sources)
 	for _, c := range s.Consumers {
-		labels := labels + ",consumer_name=" + label(c.Name) + `,consumer_leader="",is_consumer_leader="true",consumer_desc=""`
+		config := fieldsOf[struct{ Description string }](c.Config)
+		labels := labels + ",consumer_name=" + label(c.Name) + `,consumer_leader="",is_consumer_leader="true",consumer_desc=` + label(config.Description)
 		for _, metric := range []metric{
 			{"delivered_consumer_seq", float64(c.Delivered.Consumer)}, {"delivered_stream_seq", float64(c.Delivered.Stream)},
 			{"ack_floor_consumer_seq", float64(c.AckFloor.Consumer)}, {"ack_floor_stream_seq", float64(c.AckFloor.Stream)},
@@ -107,4 +118,39 @@ func (t *metricTable) addStream(account, leader string, s *service.StreamDetail)
 			}
 		}
 	}
+}
+
+// addOrigins adds the metrics of a stream's mirror or sources. kind is "mirror" or "source".
+//
+// Sources that differ only in their filters have the same labels, and Prometheus refuses duplicates.
+// So they share one line, with the sum of their lags and the longest time without contact.
+func (t *metricTable) addOrigins(kind, stream string, origins []service.SourceInfo) {
+	var order []string
+	merged := make(map[string]service.SourceInfo) // by labels
+	for _, o := range origins {
+		external := fieldsOf[struct{ API, Deliver string }](o.External)
+		labels := fmt.Sprintf("%s,%[2]s_name=%[3]s,%[2]s_api=%[4]s,%[2]s_deliver=%[5]s", stream, kind, label(o.Name), label(external.API), label(external.Deliver))
+		other, ok := merged[labels]
+		if !ok {
+			order = append(order, labels)
+		}
+		o.Lag += other.Lag
+		if other.Active < 0 || o.Active >= 0 && other.Active > o.Active { // -1 means never, which is longest
+			o.Active = other.Active
+		}
+		merged[labels] = o
+	}
+	for _, labels := range order {
+		t.add("jetstream_stream_", labels, metric{kind + "_lag", float64(merged[labels].Lag)})
+		t.add("jetstream_stream_", labels, metric{kind + "_active_duration_ns", float64(merged[labels].Active)})
+	}
+}
+
+// fieldsOf copies the fields of T from a configuration in a report. The types of configurations are
+// private to package jetstream, so only their JSON keys are known here. Missing fields are zero.
+func fieldsOf[T any](config any) (fields T) {
+	if text, err := json.Marshal(config); err == nil {
+		_ = json.Unmarshal(text, &fields)
+	}
+	return fields
 }
