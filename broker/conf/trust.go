@@ -78,13 +78,13 @@ func (r *reader) resolver(i item) {
 		r.trust.accounts = login.Memory{}
 		return
 	}
-	var kind, dir item
-	removable := false
+	var kind, dir, hardKey item
+	var removable, hard bool
 	r.readMap(i, keys{
 		{names: "type", read: func(r *reader, i item) { kind = i }},
 		{names: "dir", read: func(r *reader, i item) { dir = i }},
 		{names: "allow_delete", read: func(r *reader, i item) { removable = r.boolean(i) }},
-		{names: "hard_delete", unsupported: "the files of deleted accounts are always removed"},
+		{names: "hard_delete", read: func(r *reader, i item) { hardKey, hard = i, r.boolean(i) }},
 		{names: "limit ttl interval timeout", unsupported: "only this broker uses the directory"},
 	})
 	text := ""
@@ -98,8 +98,11 @@ func (r *reader) resolver(i item) {
 		r.errorf(i, "want type: full, cache or memory")
 	case dir.node == nil:
 		r.errorf(i, "want dir, the directory of the accounts' JWTs")
+	case hardKey.node != nil && (text == "cache" || !removable):
+		r.errorf(hardKey, "needs type: full and allow_delete: true; set them, or remove this key")
 	default:
-		r.trust.accounts = login.Kept{Directory: login.Directory(r.text(dir)), Removable: removable || text == "cache"}
+		cache := text == "cache"
+		r.trust.accounts = login.Kept{Directory: login.Directory(r.text(dir)), Removable: removable || cache, HardDelete: hard || cache}
 	}
 }
 

@@ -8,6 +8,8 @@ import (
 	"github.com/nats-io/jwt/v2"
 	stock "github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nkeys"
+
+	"vigil/broker/login"
 )
 
 // The system account must be the one in the operator's JWT, as in nats-server.
@@ -44,6 +46,35 @@ func TestSystemAccountOfOperator(t *testing.T) {
 		o.NoLog, o.NoSigs, o.DontListen = true, true, true
 		if _, err := stock.NewServer(o); (err == nil) != ok {
 			t.Errorf("%q: nats-server: %v", named, err)
+		}
+	}
+}
+
+// hard_delete has nats-server's default, and is valid in the same resolvers.
+func TestHardDelete(t *testing.T) {
+	for settings, want := range map[string]string{
+		"type: full, allow_delete: true":                     "renames",
+		"type: full, allow_delete: true, hard_delete: false": "renames",
+		"type: full, allow_delete: true, hard_delete: true":  "deletes",
+		"type: cache":                    "deletes",
+		"type: full, hard_delete: false": "error",
+		"type: cache, hard_delete: true": "error",
+	} {
+		text := fmt.Sprintf("resolver {dir: %q, %s}", t.TempDir(), settings)
+		top, err := newSources().load(write(t, "nats.conf", text), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := &reader{file: new(File)}
+		r.readMap(item{node: &node{value: top}}, topKeys)
+		got := "renames"
+		if len(r.problems) > 0 {
+			got = "error"
+		} else if r.trust.accounts.(login.Kept).HardDelete {
+			got = "deletes"
+		}
+		if got != want || len(r.file.Warnings) > 0 {
+			t.Errorf("%s: %s, want %s; warnings %v", settings, got, want, r.file.Warnings)
 		}
 	}
 }

@@ -35,6 +35,9 @@ type Kept struct {
 	Directory
 	// Removable allows operators to remove accounts.
 	Removable bool
+	// HardDelete deletes the file of a removed account. Otherwise the file is renamed to KEY.jwt.deleted,
+	// as in nats-server, so that the account can be restored.
+	HardDelete bool
 }
 
 var errNotRemovable = errors.New("delete must be enabled in server config")
@@ -70,7 +73,13 @@ func (k Kept) Forget(key string) error {
 	if !nkeys.IsValidPublicAccountKey(key) {
 		return errNoAccount
 	}
-	if err := os.Remove(k.path(key)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	var err error
+	if path := k.path(key); k.HardDelete {
+		err = os.Remove(path)
+	} else {
+		err = os.Rename(path, path+".deleted")
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w", err)
 	}
 	return nil

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -204,5 +206,24 @@ func TestOperatorsAreTold(t *testing.T) {
 	}
 	if accountz.Account == nil || accountz.Account.IssuerKey != signer {
 		t.Errorf("/accountz shows %+v", accountz.Account)
+	}
+}
+
+// The JWT of a removed account stays in a file that the broker does not read, unless HardDelete is set.
+func TestForgetKeepsFile(t *testing.T) {
+	key := newAuthority(t, "x").system
+	for _, hard := range []bool{false, true} {
+		dir := t.TempDir()
+		kept := login.Kept{Directory: login.Directory(dir), Removable: true, HardDelete: hard}
+		if err := errors.Join(kept.Keep(key, "text"), kept.Forget(key), kept.Forget(key)); err != nil {
+			t.Fatal(err)
+		}
+		if text, _ := os.ReadFile(filepath.Join(dir, key+".jwt.deleted")); (string(text) == "text") == hard {
+			t.Errorf("HardDelete %v: the renamed file has %q", hard, text)
+		}
+		keys, _ := kept.Keys()
+		if _, err := kept.Account(t.Context(), key); err == nil || len(keys) > 0 {
+			t.Errorf("HardDelete %v: the account still exists; keys %v", hard, keys)
+		}
 	}
 }
