@@ -66,9 +66,9 @@ func (r *reader) leafRemote(in item) broker.LeafRemote {
 		{names: "tls", read: func(r *reader, i item) { r.leafTLS(i, &remote) }},
 		{names: "deny_imports deny_import", read: func(r *reader, i item) { remote.DenyImports = r.texts(i) }},
 		{names: "deny_exports deny_export", read: func(r *reader, i item) { remote.DenyExports = r.texts(i) }},
+		{names: "no_randomize dont_randomize", read: onlyTrue("the broker always tries the URLs in their order")},
 
 		{names: "hub", fatal: true, unsupported: "the server that connects is always the leaf node"},
-		{names: "no_randomize dont_randomize", fatal: true, unsupported: "the broker always tries the URLs in their order"},
 		{names: "ignore_discovered_servers", fatal: true, unsupported: "the broker also tries the servers that the hub announces"},
 		{names: "isolate_leafnode_interest isolate request_isolation", fatal: true, unsupported: "the broker does not ask for isolation; set it at the hub"},
 		{names: "compression ws_compress ws_compression websocket_compress websocket_compression", fatal: true,

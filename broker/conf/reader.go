@@ -23,6 +23,18 @@ type key struct {
 	fatal bool
 }
 
+// onlyTrue returns the read function of a boolean key if the broker always behaves as for true. Such a
+// key cannot use key.unsupported, which accepts false without a warning.
+func onlyTrue(reason string) func(*reader, item) {
+	return func(r *reader, i item) {
+		if on, ok := i.value.(bool); !ok {
+			r.errorf(i, "want true or false")
+		} else if !on {
+			r.warnf(i, "false has no effect: %s", reason)
+		}
+	}
+}
+
 // keys are the keys that a map may have.
 type keys []key
 
@@ -104,10 +116,20 @@ func (i item) isOff() bool {
 		return len(v) == 0
 	case *table:
 		// A cluster, leaf nodes or MQTT with port 0 are off, unless there are remotes to connect to.
-		port := v.values["port"]
-		return len(v.names) == 0 || port != nil && port.value == int64(0) && v.values["listen"] == nil && v.values["remotes"] == nil
+		port := v.find("port")
+		return len(v.names) == 0 || port != nil && port.value == int64(0) && v.find("listen") == nil && v.find("remotes") == nil
 	}
 	return false
+}
+
+// find returns the value of a key in any case of letters, or nil.
+func (t *table) find(key string) (value *node) {
+	for _, name := range t.names {
+		if strings.EqualFold(name, key) {
+			value = t.values[name]
+		}
+	}
+	return value
 }
 
 // readMap reads a map. It calls the read function of each key that is in known, and reports the other

@@ -2,6 +2,7 @@ package conf
 
 import (
 	"cmp"
+	"strings"
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
@@ -9,7 +10,7 @@ import (
 
 // jetstream reads the top-level key jetstream.
 func (r *reader) jetstream(i item) {
-	if !jetstreamEnabled(i) {
+	if !r.jetstreamEnabled(i) || r.disabledInMap(i) {
 		return
 	}
 	r.jetstreamKey = i
@@ -17,15 +18,16 @@ func (r *reader) jetstream(i item) {
 		return
 	}
 	r.readMap(i, keys{
-		{names: "enabled enable", read: func(*reader, item) {}}, // jetstreamEnabled has read it
+		{names: "enabled enable", read: func(*reader, item) {}}, // disabledInMap has read it
 		{names: "store_dir storedir store", read: (*reader).storeDir},
 		{names: "domain", read: func(r *reader, i item) { r.jetstreamConfig.Domain = r.text(i) }},
 		{names: "sync sync_interval", read: func(*reader, item) {}}, // not needed: the broker syncs each message before it acks it
 		{names: "max_memory_store max_mem_store max_mem", read: func(r *reader, i item) { r.jetstreamConfig.MaxMemory = r.storageLimit(i) }},
 		{names: "max_file_store max_file", read: func(r *reader, i item) { r.jetstreamConfig.MaxDisk = r.storageLimit(i) }},
 		{names: "limits", read: (*reader).streamLimits},
+		{names: "strict", read: onlyTrue("the broker always refuses requests with unknown fields")},
 		{names: "max_buffered_size max_buffered_msgs request_queue_limit info_queue_limit max_outstanding_catchup max_concurrent_io " +
-			"meta_compact meta_compact_size meta_compact_sync unique_tag strict extension_hint",
+			"meta_compact meta_compact_size meta_compact_sync unique_tag extension_hint",
 			unsupported: "the broker does not use it"},
 		{names: "encryption_key key ek tpm prev_encryption_key prev_key prev_ek cipher", fatal: true, unsupported: "messages would be stored unencrypted"},
 	})
@@ -33,7 +35,7 @@ func (r *reader) jetstream(i item) {
 
 // accountStreams reads the key jetstream of an account. The account then has its own streams.
 func (r *reader) accountStreams(i item, account string) {
-	if !jetstreamEnabled(i) {
+	if !r.jetstreamEnabled(i) {
 		return
 	}
 	a := jetstream.Account{Name: account}
@@ -84,20 +86,34 @@ func (r *reader) streamLimits(i item) {
 func (r *reader) storeDir(i item) { r.jetstreamConfig.Dir, r.storeDirKey = r.text(i), i }
 
 // jetstreamEnabled reports whether the value of a jetstream key enables streams.
-func jetstreamEnabled(i item) bool {
+func (r *reader) jetstreamEnabled(i item) bool {
 	switch v := i.value.(type) {
 	case bool:
 		return v
-	case string:
-		return v != "disabled" && v != "disable" && v != "false"
 	case *table:
-		for _, name := range []string{"enabled", "enable"} {
-			if n := v.values[name]; n != nil {
-				return !(item{node: n}).isOff()
+		return true
+	case string:
+		switch strings.ToLower(v) {
+		case "enabled", "enable":
+			return true
+		case "disabled", "disable":
+			return false
+		}
+	}
+	r.errorf(i, "want enabled, disabled, or settings in { … }; true and false must not have quotes")
+	return false
+}
+
+// disabledInMap reports whether a map has enabled: false. The map of an account cannot have this key.
+func (r *reader) disabledInMap(i item) (disabled bool) {
+	if t, ok := i.value.(*table); ok {
+		for _, name := range t.names {
+			if strings.EqualFold(name, "enabled") || strings.EqualFold(name, "enable") {
+				disabled = !r.boolean(i.entry(name, t.values[name]))
 			}
 		}
 	}
-	return true
+	return disabled
 }
 
 // finishStreams sets the JetStream fields of File, after the whole file was read.

@@ -2,7 +2,10 @@ package conf
 
 import (
 	"reflect"
+	"strings"
 	"testing"
+
+	stock "github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker/jetstream"
 )
@@ -14,6 +17,7 @@ func TestAccountsWithStreams(t *testing.T) {
 		"accounts {$SYS {users: [{user: a, password: b}]}}":     {{Name: "$G"}},
 		"accounts {A {jetstream: enabled}, B {}}":               {{Name: "A"}},
 		"accounts {A {jetstream: true}, B {jetstream {}}}":      {{Name: "A"}, {Name: "B"}},
+		"accounts {A {jetstream: DISABLED}, B {}}":              nil,
 		"accounts {A {jetstream: disabled}, B {}}":              nil,
 		"accounts {A {jetstream {max_file: 1GB, max_mem: -1}}}": {{Name: "A", MaxDisk: 1 << 30}},
 		"accounts {A {jetstream {streams: 3, consumers: 4}}}":   {{Name: "A", MaxStreams: 3, MaxConsumers: 4}},
@@ -52,6 +56,28 @@ func TestDefaultStoreDir(t *testing.T) {
 		}
 		if f.JetStream.Dir != want || len(f.Warnings) > 0 {
 			t.Errorf("%s: streams are in %s, warnings %v; want %s", text, f.JetStream.Dir, f.Warnings, want)
+		}
+	}
+}
+
+// Both brokers accept the same values of the key jetstream, and enable streams for the same ones.
+func TestValuesOfJetStream(t *testing.T) {
+	for _, value := range []string{
+		"DISABLED", "Disable", "ENABLED", "enable", "off", "true", `"false"`, `"true"`, "disabeld", `""`, "0", "1", "[]",
+		"{}", "{ENABLED: false}", "{enable: true}", "{enabled: false}", "{enabled: 0}", `{enabled: "no"}`, "{strict: 0}",
+	} {
+		for _, text := range []string{"jetstream: " + value, "accounts {A {jetstream: " + value + "}}"} {
+			path := write(t, "test.conf", text)
+			f, err := Read(path)
+			o, stockErr := stock.ProcessConfigFile(path)
+			switch {
+			case (err == nil) != (stockErr == nil):
+				t.Errorf("%s: %v; nats-server: %v", text, err, stockErr)
+			case err != nil && !strings.Contains(err.Error(), "want "):
+				t.Errorf("%s: the error has no remedy: %v", text, err)
+			case err == nil && (f.JetStream != nil) != o.JetStream:
+				t.Errorf("%s: nats-server has streams: %v", text, o.JetStream)
+			}
 		}
 	}
 }
