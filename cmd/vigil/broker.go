@@ -95,6 +95,7 @@ are powers of 1024.`,
 		},
 	}
 	cmd.Flags().AddFlagSet(flags.flags)
+	cmd.SetFlagErrorFunc(explainFlagError)
 	cmd.SetUsageFunc(func(cmd *cobra.Command) error { return writeUsage(cmd, flags.limits) })
 	return cmd
 }

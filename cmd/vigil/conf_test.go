@@ -124,9 +124,14 @@ func TestFlagsWithOneDash(t *testing.T) {
 	for line, want := range map[string]string{
 		"broker -config a.conf -js -sd /data":  "broker --config a.conf --jetstream --store_dir /data",
 		"broker -config=a.conf -http_port=1":   "broker --config=a.conf --http_port=1",
-		"broker --js -DV -sd=/data -sl=reload": "broker --jetstream -DV --store_dir=/data --signal=reload",
+		"broker --js -DV -sd=/data -sl=reload": "broker --jetstream -D -V --store_dir=/data --signal=reload",
 		"broker -p 1 -p4222 -D --port -1":      "broker -p 1 -p4222 -D --port -1",
-		"broker -log x -nothing - --":          "broker -log x -nothing - --",
+		"broker -log x -nothing - --":          "broker --log_file x -nothing - --",
+		"broker --log x --log=y -log=z":        "broker --log_file x --log_file=y --log_file=z",
+		"broker --log --log=false --log":       "broker --log --log=false --log",
+		"broker -logtime --p 1 --DVV=false":    "broker --logtime -p 1 -D=false -V=false",
+		"broker --pass -js -Dn -tls -nx -js":   "broker --pass -js -Dn -tls -nx --jetstream",
+		"broker -tc a.conf -- -js":             "broker -tc a.conf -- -js",
 		"sub -config x":                        "sub -config x",
 	} {
 		if got := strings.Join(withLongFlags(strings.Fields(line)), " "); got != want {

@@ -1,8 +1,12 @@
 package main
 
 import (
+	"errors"
+	"net"
+	"strconv"
 	"strings"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"vigil/broker"
@@ -43,29 +47,131 @@ func (n *natsFlags) addLogin(c *broker.Config) error {
 	return nil
 }
 
-// shortFlags are nats-server's flags with two letters, without the dashes.
-var shortFlags = map[string]string{"js": "--jetstream", "sd": "--store_dir", "sl": "--signal"}
+// negatedBool is the value of a boolean flag that sets a field with the opposite meaning.
+type negatedBool struct{ field *bool }
+
+func (b negatedBool) Type() string   { return "bool" }
+func (b negatedBool) String() string { return strconv.FormatBool(!*b.field) }
+
+func (b negatedBool) Set(text string) error {
+	on, err := strconv.ParseBool(text)
+	*b.field = !on
+	return err
+}
+
+// advertised is the value of --client_advertise. Its port is optional, unlike in broker.Config.
+type advertised struct{ field *string }
+
+func (a advertised) Type() string   { return "string" }
+func (a advertised) String() string { return *a.field }
+
+func (a advertised) Set(address string) error {
+	if _, _, err := net.SplitHostPort(address); err != nil && address != "" {
+		address = net.JoinHostPort(address, "0") // 0 means the broker's port
+	}
+	*a.field = address
+	return nil
+}
+
+// natsAliases are flags of nats-server that vigil broker has under other names.
+var natsAliases = map[string][]string{
+	"js": {"--jetstream"}, "sd": {"--store_dir"}, "sl": {"--signal"}, "log": {"--log_file"}, "help": {"--help"}, "h": {"-h"},
+	"VV": {"-V"}, "DV": {"-D", "-V"}, "DVV": {"-D", "-V"},
+}
+
+// whyUnsupported returns the reason why a flag of nats-server is refused, or "" for all other names.
+func whyUnsupported(name string) string {
+	switch name {
+	case "tls", "tlsverify", "tlscert", "tlskey", "tlscacert", "help_tls":
+		return "set tls { cert_file: FILE, key_file: FILE } in a configuration file; ca_file and verify are for client certificates"
+	case "ms", "https_port":
+		return "set https_port and tls in a configuration file"
+	case "cluster", "cluster_listen", "cluster_name", "cluster_advertise", "routes", "no_advertise", "connect_retries":
+		return "the broker runs as a single server"
+	case "s", "syslog", "r", "remote_syslog":
+		return "the log goes to standard error or to --log_file"
+	case "log_size_limit":
+		return "the broker does not rotate its log file; use logrotate, and let it send SIGUSR1"
+	case "max_traced_msg_len":
+		return "messages are never logged"
+	case "profile":
+		return "there is no profiling port"
+	case "v", "version":
+		return "run vigil --version"
+	}
+	return ""
+}
+
+// explainFlagError is the FlagErrorFunc of vigil broker. It adds the reason if a flag of nats-server is unknown.
+func explainFlagError(cmd *cobra.Command, err error) error {
+	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
+		name := unknown.GetSpecifiedName()
+		if why := whyUnsupported(name); why != "" && len(unknown.GetSpecifiedShortnames()) <= 1 { // not a letter of a longer word
+			return cli.Usagef("nats-server's flag -%s is not supported: %s", name, why)
+		}
+	}
+	return cmd.Parent().FlagErrorFunc()(cmd, err)
+}
 
 // withLongFlags rewrites the arguments of vigil broker, so that flags can be written as for nats-server:
-// with one dash, as in -config nats.conf. pflag accepts long flags only with two.
+// each with one or two dashes, as in -config nats.conf. pflag would read that as -c onfig.
 func withLongFlags(args []string) []string {
 	if len(args) == 0 || args[0] != "broker" {
 		return args
 	}
 	known := newBrokerFlags().flags
-	long := make([]string, len(args))
-	for i, arg := range args {
-		long[i] = arg
-		withoutDash, dashed := strings.CutPrefix(arg, "-") // --config becomes -config, which Lookup does not find
-		name, _, _ := strings.Cut(withoutDash, "=")
-		short := strings.TrimPrefix(name, "-")
-		switch {
-		case dashed && shortFlags[short] != "":
-			long[i] = shortFlags[short] + strings.TrimPrefix(withoutDash, name)
-		case name == "log": // stays invalid: nats-server's -log names the log file, but vigil's --log is a boolean
-		case dashed && len(name) > 1 && known.Lookup(name) != nil:
-			long[i] = "-" + arg
+	long, rest := []string{args[0]}, args[1:]
+	for len(rest) > 0 && rest[0] != "--" {
+		long, rest = append(long, rewriteFlag(known, rest)...), rest[1:]
+		if len(rest) > 0 && needsValue(known, long[len(long)-1]) { // a value may look like a flag: --pass -js
+			long, rest = append(long, rest[0]), rest[1:]
 		}
 	}
-	return long
+	return append(long, rest...)
+}
+
+// rewriteFlag returns args[0] in the form that pflag needs.
+func rewriteFlag(known *pflag.FlagSet, args []string) []string {
+	flag, dashed := strings.CutPrefix(args[0], "-")
+	flag = strings.TrimPrefix(flag, "-")
+	name, _, _ := strings.Cut(flag, "=")
+	switch {
+	case !dashed || isBooleanLog(args):
+	case natsAliases[name] != nil:
+		var flags []string
+		for _, alias := range natsAliases[name] {
+			flags = append(flags, alias+flag[len(name):])
+		}
+		return flags
+	case len(name) == 1 && known.ShorthandLookup(name) != nil:
+		return []string{"-" + flag}
+	case known.Lookup(name) != nil || whyUnsupported(name) != "":
+		return []string{"--" + flag}
+	}
+	return args[:1]
+}
+
+// isBooleanLog reports whether args begins with Vigil's own --log, which is a boolean. With a file name
+// after it, it is nats-server's --log.
+func isBooleanLog(args []string) bool {
+	if value, ok := strings.CutPrefix(args[0], "--log="); ok {
+		_, err := strconv.ParseBool(value)
+		return err == nil
+	}
+	return args[0] == "--log" && (len(args) == 1 || strings.HasPrefix(args[1], "-"))
+}
+
+// needsValue reports whether pflag takes the argument after arg as the value of a flag.
+func needsValue(known *pflag.FlagSet, arg string) bool {
+	if name, ok := strings.CutPrefix(arg, "--"); ok {
+		f := known.Lookup(name)
+		return f != nil && f.NoOptDefVal == ""
+	}
+	letters, dashed := strings.CutPrefix(arg, "-")
+	for i := 0; dashed && i < len(letters); i++ {
+		if f := known.ShorthandLookup(letters[i : i+1]); f == nil || f.NoOptDefVal == "" {
+			return f != nil && i == len(letters)-1 // otherwise the value is the rest of arg
+		}
+	}
+	return false
 }
