@@ -64,6 +64,7 @@ func init() {
 		{byAccount("JSZ"), systemAccount, accountQuery(monitor.AccountStreamsRequest)},
 		{byAccount("INFO"), systemAccount, accountQuery(monitor.InfoRequest)},
 		{byAccount("STATZ"), systemAccount, accountQuery(monitor.StatzRequest)},
+		{byAccount("CONNS"), systemAccount, requestHandler{run: accountConns}},
 	}
 }
 
@@ -171,6 +172,15 @@ func accountQuery(name string) requestHandler {
 		}
 		return [][]byte{p.monitorAnswer(name, string(op.Payload()), account, about)}
 	}}
+}
+
+// accountConns answers with the event SERVER.CONNS of the account in the subject. As in nats-server,
+// there is no answer for an account without clients.
+func accountConns(p *publisher, op *wire.Op, _ string) [][]byte {
+	about, _ := cutTarget(string(op.Subject), accountRequests, "CONNS")
+	var text []byte
+	p.client.runBlocking(func() { text = p.client.broker.monitor.AccountEvent(about) })
+	return [][]byte{text}
 }
 
 // command calls run even if the request has no reply subject.

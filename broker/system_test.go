@@ -49,6 +49,8 @@ func TestQuestions(t *testing.T) {
 		{"s", "$SYS.REQ.ACCOUNT.A.SUBSZ", "", false},
 		{"s", "$SYS.REQ.ACCOUNT.A.INFO", "", false},
 		{"s", "$SYS.REQ.ACCOUNT.A.STATZ", `{"include_unused":true}`, false},
+		{"s", "$SYS.REQ.ACCOUNT.$SYS.CONNS", "", false},
+		{"a", "$SYS.REQ.ACCOUNT.A.CONNS", "", false},
 		{"s", "$SYS.REQ.ACCOUNT.missing.INFO", "", false},
 		{"s", "$SYS.REQ.ACCOUNT.A.UNKNOWN", "", false},
 		{"a", "$SYS.REQ.ACCOUNT.A.CONNZ", "", false},

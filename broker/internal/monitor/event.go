@@ -62,13 +62,28 @@ func (m *Monitor) StatisticsEvent() []byte { return m.Wrap(Wrapped{Stats: m.stat
 func (m *Monitor) AccountEvents() map[string][]byte {
 	events := make(map[string][]byte)
 	for _, a := range m.accounts(false) {
-		events[a.Account], _ = json.Marshal(struct { // cannot fail with these types
-			Type   string     `json:"type"`
-			ID     string     `json:"id"`
-			Time   time.Time  `json:"timestamp"`
-			Server serverInfo `json:"server"`
-			*Account
-		}{"io.nats.server.advisory.v1.account_connections", rand.Text(), now(), m.describe(), a})
+		events[a.Account] = m.accountEvent(a)
 	}
 	return events
+}
+
+// AccountEvent is like AccountEvents, for one account. It returns nil if the account has no clients.
+func (m *Monitor) AccountEvent(name string) []byte {
+	for _, a := range m.accounts(false) {
+		if a.Account == name {
+			return m.accountEvent(a)
+		}
+	}
+	return nil
+}
+
+func (m *Monitor) accountEvent(a *Account) []byte {
+	text, _ := json.Marshal(struct { // cannot fail with these types
+		Type   string     `json:"type"`
+		ID     string     `json:"id"`
+		Time   time.Time  `json:"timestamp"`
+		Server serverInfo `json:"server"`
+		*Account
+	}{"io.nats.server.advisory.v1.account_connections", rand.Text(), now(), m.describe(), a})
+	return text
 }

@@ -19,8 +19,8 @@ type jszAnswer struct {
 	*service.StreamReport
 }
 
-// jsz reports the streams and their consumers. The other options of nats-server's /jsz are for
-// clusters. They must be valid, and have no effect.
+// jsz reports the streams and their consumers. Four options of nats-server's /jsz must be valid, and
+// have no effect: three are for clusters, and direct-consumers needs data that the report does not have.
 func (m *Monitor) jsz(q url.Values) (jszAnswer, error) {
 	p := query{values: q}
 	for _, name := range []string{"direct-consumers", "leader-only", "raft", "stream-leader-only"} {

@@ -60,8 +60,9 @@ func (m *Monitor) answerers() map[string]answerer {
 		"/jsz":      func(q url.Values) (int, any, error) { return ok(m.jsz(q)) },
 		"/leafz":    func(q url.Values) (int, any, error) { return ok(m.leafz(q)) },
 
-		"/stacksz":   func(url.Values) (int, any, error) { return ok(stacksz(), nil) },
-		"/ipqueuesz": func(q url.Values) (int, any, error) { return ok(ipqueuesz(q)) },
+		"/stacksz":    func(url.Values) (int, any, error) { return ok(stacksz(), nil) },
+		"/ipqueuesz":  func(q url.Values) (int, any, error) { return ok(ipqueuesz(q)) },
+		"/debug/vars": func(url.Values) (int, any, error) { return ok(newExpvarz(), nil) },
 	}
 }
 

@@ -28,8 +28,8 @@ func ipqueuesz(q url.Values) (struct{}, error) {
 	return struct{}{}, p.err
 }
 
-// expvarz is the answer to ExpvarRequest. The command line is always empty, because it can have
-// passwords.
+// expvarz is the answer to ExpvarRequest and /debug/vars. The command line is always empty, because it
+// can have passwords.
 type expvarz struct {
 	Memory      runtime.MemStats `json:"memstats"`
 	CommandLine [0]string        `json:"cmdline"`
