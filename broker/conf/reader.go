@@ -27,10 +27,8 @@ type key struct {
 // key cannot use key.unsupported, which accepts false without a warning.
 func onlyTrue(reason string) func(*reader, item) {
 	return func(r *reader, i item) {
-		if on, ok := i.value.(bool); !ok {
-			r.errorf(i, "want true or false")
-		} else if !on {
-			r.warnf(i, "false has no effect: %s", reason)
+		if i.value != true {
+			r.warnf(i, "has no effect: %s", reason)
 		}
 	}
 }

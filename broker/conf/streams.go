@@ -10,7 +10,7 @@ import (
 
 // jetstream reads the top-level key jetstream.
 func (r *reader) jetstream(i item) {
-	if !r.jetstreamEnabled(i) || r.disabledInMap(i) {
+	if !r.jetstreamEnabled(i) {
 		return
 	}
 	r.jetstreamKey = i
@@ -18,7 +18,7 @@ func (r *reader) jetstream(i item) {
 		return
 	}
 	r.readMap(i, keys{
-		{names: "enabled enable", read: func(*reader, item) {}}, // disabledInMap has read it
+		{names: "enabled enable", read: func(*reader, item) {}}, // jetstreamEnabled has read it
 		{names: "store_dir storedir store", read: (*reader).storeDir},
 		{names: "domain", read: func(r *reader, i item) { r.jetstreamConfig.Domain = r.text(i) }},
 		{names: "sync sync_interval", read: func(*reader, item) {}}, // not needed: the broker syncs each message before it acks it
@@ -85,35 +85,25 @@ func (r *reader) streamLimits(i item) {
 
 func (r *reader) storeDir(i item) { r.jetstreamConfig.Dir, r.storeDirKey = r.text(i), i }
 
-// jetstreamEnabled reports whether the value of a jetstream key enables streams.
+// jetstreamEnabled reports whether the value of a jetstream key enables streams. A value that
+// nats-server refuses is only a warning, because files with it are in use.
 func (r *reader) jetstreamEnabled(i item) bool {
 	switch v := i.value.(type) {
 	case bool:
 		return v
 	case *table:
-		return true
+		n := cmp.Or(v.find("enabled"), v.find("enable"))
+		return n == nil || !(item{node: n}).isOff()
 	case string:
 		switch strings.ToLower(v) {
 		case "enabled", "enable":
 			return true
-		case "disabled", "disable":
+		case "disabled", "disable", "false":
 			return false
 		}
 	}
-	r.errorf(i, "want enabled, disabled, or settings in { … }; true and false must not have quotes")
-	return false
-}
-
-// disabledInMap reports whether a map has enabled: false. The map of an account cannot have this key.
-func (r *reader) disabledInMap(i item) (disabled bool) {
-	if t, ok := i.value.(*table); ok {
-		for _, name := range t.names {
-			if strings.EqualFold(name, "enabled") || strings.EqualFold(name, "enable") {
-				disabled = !r.boolean(i.entry(name, t.values[name]))
-			}
-		}
-	}
-	return disabled
+	r.warnf(i, "this value enables streams; want enabled, disabled, or settings in { … }")
+	return true
 }
 
 // finishStreams sets the JetStream fields of File, after the whole file was read.

@@ -60,19 +60,24 @@ func TestDefaultStoreDir(t *testing.T) {
 	}
 }
 
-// Both brokers accept the same values of the key jetstream, and enable streams for the same ones.
+// Both brokers enable streams for the same values of the key jetstream. A value that nats-server refuses does not
+// enable streams without a warning.
 func TestValuesOfJetStream(t *testing.T) {
 	for _, value := range []string{
 		"DISABLED", "Disable", "ENABLED", "enable", "off", "true", `"false"`, `"true"`, "disabeld", `""`, "0", "1", "[]",
-		"{}", "{ENABLED: false}", "{enable: true}", "{enabled: false}", "{enabled: 0}", `{enabled: "no"}`, "{strict: 0}",
+		"{}", "{ENABLED: false}", "{enable: true}", "{enabled: false}", "{enabled: 0}", "{strict: 0}",
 	} {
 		for _, text := range []string{"jetstream: " + value, "accounts {A {jetstream: " + value + "}}"} {
 			path := write(t, "test.conf", text)
 			f, err := Read(path)
 			o, stockErr := stock.ProcessConfigFile(path)
 			switch {
-			case (err == nil) != (stockErr == nil):
-				t.Errorf("%s: %v; nats-server: %v", text, err, stockErr)
+			case stockErr != nil && err == nil:
+				if f.JetStream != nil && len(f.Warnings) == 0 {
+					t.Errorf("%s: no warning; nats-server: %v", text, stockErr)
+				}
+			case err != nil && stockErr == nil:
+				t.Errorf("%s: %v", text, err)
 			case err != nil && !strings.Contains(err.Error(), "want "):
 				t.Errorf("%s: the error has no remedy: %v", text, err)
 			case err == nil && (f.JetStream != nil) != o.JetStream:

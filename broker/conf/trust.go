@@ -98,10 +98,11 @@ func (r *reader) resolver(i item) {
 		r.errorf(i, "want type: full, cache or memory")
 	case dir.node == nil:
 		r.errorf(i, "want dir, the directory of the accounts' JWTs")
-	case hardKey.node != nil && (text == "cache" || !removable):
-		r.errorf(hardKey, "needs type: full and allow_delete: true; set them, or remove this key")
 	default:
 		cache := text == "cache"
+		if hardKey.node != nil && (cache || !removable) {
+			r.warnf(hardKey, "has no effect: it needs type: full and allow_delete: true")
+		}
 		r.trust.accounts = login.Kept{Directory: login.Directory(r.text(dir)), Removable: removable || cache, HardDelete: hard || cache}
 	}
 }

@@ -57,8 +57,8 @@ func TestHardDelete(t *testing.T) {
 		"type: full, allow_delete: true, hard_delete: false": "renames",
 		"type: full, allow_delete: true, hard_delete: true":  "deletes",
 		"type: cache":                    "deletes",
-		"type: full, hard_delete: false": "error",
-		"type: cache, hard_delete: true": "error",
+		"type: full, hard_delete: false": "warns",
+		"type: cache, hard_delete: true": "warns",
 	} {
 		text := fmt.Sprintf("resolver {dir: %q, %s}", t.TempDir(), settings)
 		top, err := newSources().load(write(t, "nats.conf", text), nil)
@@ -68,13 +68,13 @@ func TestHardDelete(t *testing.T) {
 		r := &reader{file: new(File)}
 		r.readMap(item{node: &node{value: top}}, topKeys)
 		got := "renames"
-		if len(r.problems) > 0 {
-			got = "error"
+		if len(r.file.Warnings) > 0 {
+			got = "warns"
 		} else if r.trust.accounts.(login.Kept).HardDelete {
 			got = "deletes"
 		}
-		if got != want || len(r.file.Warnings) > 0 {
-			t.Errorf("%s: %s, want %s; warnings %v", settings, got, want, r.file.Warnings)
+		if got != want || len(r.problems) > 0 {
+			t.Errorf("%s: %s, want %s; errors %v", settings, got, want, r.problems)
 		}
 	}
 }

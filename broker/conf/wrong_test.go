@@ -179,9 +179,9 @@ func TestWarnings(t *testing.T) {
 		"authorization {token: a, permissions: {publish: x}}":                         "a single user or a token may do everything",
 		// For these keys, the broker always behaves as for true.
 		"jetstream {store_dir: x, strict: true}":                          "",
-		"jetstream {store_dir: x, strict: false}":                         "jetstream.strict: false has no effect",
+		"jetstream {store_dir: x, strict: false}":                         "jetstream.strict: has no effect",
 		`leafnodes {remotes: [{url: "nats://hub", no_randomize: true}]}`:  "",
-		`leafnodes {remotes: [{url: "nats://hub", no_randomize: false}]}`: "no_randomize: false has no effect",
+		`leafnodes {remotes: [{url: "nats://hub", no_randomize: false}]}`: "no_randomize: has no effect",
 		// Unsupported settings that are off cause no warning.
 		"jetstream: false\ntrace: false\nsyslog: false\ncluster {}\nserver_tags: []\nocsp: false": "",
 		"cluster {PORT: 0}":                      "",
