@@ -382,7 +382,8 @@ func (e *engine) saveChanges(c *streamConsumer) {
 	c.changes = append(c.changes, c.delays...)
 	if c.cleared && c.stored != nil { // no kind of change removes all unacked messages
 		c.stream.stored.RemoveConsumer(c.name)
-		c.addToStore()
+		c.stored = c.stream.stored.PutConsumer(c.name, c.stored.Config())
+		c.attach()
 		c.saveState()
 	}
 	if (len(c.changes) > 0 || c.urgent) && c.stored != nil { // earlier changes may still wait for a commit
@@ -439,7 +440,7 @@ func (e *engine) runConsumer(c *streamConsumer) (next int64) {
 const maxOutput = 512 << 10
 
 // maxTimerCalls is the number of timers with little work that need about a millisecond.
-const maxTimerCalls = 500
+const maxTimerCalls = 200
 
 // runTimers runs the timers that are due, and returns the time of the next one. It leaves some for its next call if
 // they have much work.

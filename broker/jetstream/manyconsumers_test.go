@@ -3,9 +3,11 @@ package jetstream
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
+	"vigil/broker/internal/service"
 	"vigil/internal/testenv"
 )
 
@@ -147,5 +149,29 @@ func TestDeleteManyConsumers(t *testing.T) {
 	answers := sentTo("api", r.run())
 	if len(answers) != 2 || !strings.Contains(answers[0], "stream not found") || !strings.Contains(answers[1], `"success":true`) || len(r.engine.streams) > 0 {
 		t.Errorf("%q", answers)
+	}
+}
+
+// A report about many consumers needs several calls of the session, and has all of them, sorted by name.
+func TestReportInSteps(t *testing.T) {
+	r := newTestEngine(t)
+	r.addConsumers(2*consumersPerStep, `"filter_subject":"s.a"`)
+	streams := New(Config{}).(*streamService)
+	sess := &session{service: streams, conns: []*accountConn{{engine: r.engine}}}
+	result := make(chan *service.StreamReport)
+	go func() { // ends when the test receives the result
+		result <- streams.ReportStreams(service.StreamQuery{Accounts: true, Limit: 1, Streams: true, Consumers: true})
+	}()
+	for calls := 0; ; calls++ {
+		select {
+		case call := <-streams.calls:
+			call(sess)
+		case report := <-result:
+			list := report.Accounts[0].Streams[0].Consumers
+			if calls != 3 || len(list) != 2*consumersPerStep || !slices.IsSortedFunc(list, func(a, b consumerInfo) int { return strings.Compare(a.Name, b.Name) }) {
+				t.Errorf("%d consumers after %d calls, want all in order after 3", len(list), calls)
+			}
+			return
+		}
 	}
 }

@@ -65,6 +65,18 @@ func longStreams(n int) []longStream {
 			{"unacked: deleted stream", request("STREAM.DELETE.S", "")},
 			{"unacked: restore", saved.restore},
 		}},
+		{storeBusyConsumers, []longWork{
+			{"consumers: checkpoint", func(s *session) error { return s.fillJournal(n) }},
+			{"consumers: purge", request("STREAM.PURGE.S", "")},
+			{"consumers: deleted stream", request("STREAM.DELETE.S", "")},
+		}},
+		{storeStreams, []longWork{
+			{"streams: checkpoint", func(s *session) error { return errors.Join(s.publishToStreams(n), s.fillJournal(n)) }},
+		}},
+		{storeLarge, []longWork{
+			{"large: purge of half", request("STREAM.PURGE.S", `{"keep":%d}`, largeMessages(n)/2)},
+			{"large: expiry", update(func(c *jetstream.StreamConfig) { c.MaxAge, c.Duplicates = time.Second, time.Second })},
+		}},
 	}
 }
 
@@ -105,6 +117,48 @@ func storeSubjects(s *session, n int) error {
 		return err
 	}
 	return s.publish(n, 100, key)
+}
+
+// For a million messages in the other streams, these are 5,000 consumers, 2,000 streams, and 2,000 large messages.
+func manyConsumers(n int) int { return n / 200 }
+func manyStreams(n int) int   { return n / 500 }
+func largeMessages(n int) int { return max(2, n/500) }
+
+// storeBusyConsumers creates consumers with 10 unacknowledged messages each.
+func storeBusyConsumers(s *session, n int) error {
+	consumers := manyConsumers(n)
+	if _, err := s.js.CreateStream(s.ctx, jetstream.StreamConfig{Name: streamName, Subjects: []string{"s.>"}, MaxConsumers: consumers}); err != nil {
+		return err
+	}
+	err := s.publish(10*consumers, 100, key)
+	for i := 0; i < consumers && err == nil; i++ {
+		var c jetstream.Consumer
+		if c, err = s.js.CreateConsumer(s.ctx, streamName, jetstream.ConsumerConfig{Durable: "c" + strconv.Itoa(i), FilterSubject: group(i), AckWait: time.Hour}); err == nil {
+			_, err = fetch(c, 10)
+		}
+	}
+	return err
+}
+
+func storeStreams(s *session, n int) error {
+	return errors.Join(s.create(jetstream.LimitsPolicy, 0), s.createStreams(manyStreams(n)))
+}
+
+// publishToStreams stores a message in each stream of storeStreams.
+func (s *session) publishToStreams(n int) (err error) {
+	for i := 0; i < manyStreams(n) && err == nil; i++ {
+		_, err = s.js.Publish(s.ctx, "n.a.N"+strconv.Itoa(i), nil)
+	}
+	return err
+}
+
+// storeLarge stores messages of 128 KiB, as an object bucket does.
+func storeLarge(s *session, n int) error {
+	err := s.create(jetstream.LimitsPolicy, 0)
+	for i := 0; i < largeMessages(n) && err == nil; i++ {
+		_, err = s.js.Publish(s.ctx, "s.m", make([]byte, 128<<10))
+	}
+	return err
 }
 
 // fillJournal stores 70 bytes for each of n messages, in pieces of 32 KiB. With a million, Vigil's broker then saves

@@ -38,6 +38,13 @@ func Operations() []Operation {
 			store: storeConsumers, run: func(s *session, n int) error {
 				return s.publish(50_000, 100, func(i int) string { return key(i % n) })
 			}},
+		{Name: "wildcard-consumers", About: "10,000 such messages, with filters that differ only after a wildcard", Size: 100,
+			store: func(s *session, n int) error {
+				return s.addConsumers(n, func(i int) string { return "s.*." + strconv.Itoa(i) })
+			},
+			run: func(s *session, n int) error {
+				return s.publish(10_000, 100, func(i int) string { return "s.a." + strconv.Itoa(i%n) })
+			}},
 		{Name: "push-consumers", About: "10,000 messages that push consumers deliver, each from a subject of its own", Size: 100,
 			prepare: (*session).addPushConsumers, run: func(s *session, n int) error {
 				return s.publish(10_000, 100, func(i int) string { return key(i % n) })
@@ -297,13 +304,16 @@ func (s *session) work(jobs int) error {
 	return nil
 }
 
-func storeConsumers(s *session, n int) error {
+func storeConsumers(s *session, n int) error { return s.addConsumers(n, key) }
+
+// addConsumers creates the stream, and n consumers with a filter each.
+func (s *session) addConsumers(n int, filter func(int) string) error {
 	if err := s.create(jetstream.LimitsPolicy, 0); err != nil {
 		return err
 	}
 	for i := range n {
 		if _, err := s.js.CreateConsumer(s.ctx, streamName, jetstream.ConsumerConfig{Durable: "c" + strconv.Itoa(i), AckPolicy: jetstream.AckExplicitPolicy,
-			FilterSubject: key(i)}); err != nil {
+			FilterSubject: filter(i)}); err != nil {
 			return err
 		}
 	}
@@ -325,7 +335,7 @@ func (s *session) addPushConsumers(n int) error {
 func (s *session) createStreams(n int) (err error) {
 	for i := 0; i < n && err == nil; i++ {
 		name := "N" + strconv.Itoa(i)
-		_, err = s.js.CreateStream(s.ctx, jetstream.StreamConfig{Name: name, Subjects: []string{"s.*." + name}, MaxBytes: 1 << 10})
+		_, err = s.js.CreateStream(s.ctx, jetstream.StreamConfig{Name: name, Subjects: []string{"n.*." + name}, MaxBytes: 1 << 10})
 	}
 	return err
 }
