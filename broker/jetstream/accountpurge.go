@@ -49,8 +49,7 @@ func (s *session) purgeAccount(account string) {
 			e.setTime(time.Now())
 			e.endTransfers()
 			for _, stream := range sorted(e.streams) {
-				e.removeStream(stream)
-				e.adviseStream(stream, "DELETED", "delete")
+				e.removeStream(stream, nil)
 			}
 		}
 	}

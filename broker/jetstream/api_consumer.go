@@ -104,10 +104,15 @@ const consumerDeleted = "409 Consumer Deleted"
 func (e *engine) removeConsumer(c *streamConsumer, status string) {
 	needed := c.neededMessages()
 	e.closeConsumer(c, status)
+	c.stream.consumers.remove(c)
+	if c.stored != nil {
+		c.stream.stored.RemoveConsumer(c.name)
+	}
 	c.stream.deleteUnneeded(needed)
+	e.adviseConsumer(c, "DELETED", "delete")
 }
 
-// closeConsumer is like removeConsumer, for a stream that is being removed.
+// closeConsumer ends a consumer's pull requests with a status, and stops its timer and its subscriptions.
 func (e *engine) closeConsumer(c *streamConsumer, status string) {
 	if c.stream.config.Retention == retentionLimits { // no message is deleted because of an ack
 		c.backlog.ackedUpTo = 0
@@ -116,12 +121,7 @@ func (e *engine) closeConsumer(c *streamConsumer, status string) {
 	}
 	c.pull.endRequests(e.newEnv(c.stream), status)
 	e.timers.remove(&c.timer)
-	c.stream.consumers.remove(c)
 	e.unsubscribeAcks(c)
-	if c.stored != nil {
-		c.stream.stored.RemoveConsumer(c.name)
-	}
-	e.adviseConsumer(c, "DELETED", "delete")
 }
 
 func (e *engine) consumerNames(r *apiRequest) (any, *apiError) {

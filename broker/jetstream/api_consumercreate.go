@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"vigil/internal/subject"
 )
@@ -163,8 +162,6 @@ func (s *stream) completeConsumerConfig(request *consumerRequest) (consumerConfi
 // existing is the consumer to update, or nil for a new one.
 func (s *stream) checkNewConsumer(config *consumerConfig, existing *streamConsumer) *apiError {
 	switch isNew := existing == nil; {
-	case s.closing:
-		return errNoStream
 	case isNew && s.atConsumerLimit(config):
 		return apiErrorf(400, 10026, "maximum consumers limit reached")
 	case s.config.Retention != retentionWorkQueue || config.isForSourcing():
@@ -203,8 +200,8 @@ func (s *stream) atConsumerLimit(config *consumerConfig) bool {
 
 // addConsumer adds a consumer to the stream, but not to the store. The consumer can be a new one,
 // or one that is restored from the store.
-func (s *stream) addConsumer(config consumerConfig, created time.Time) *streamConsumer {
-	c := &streamConsumer{consumer: *newConsumer(s.config.Name, config, s.engine.now), created: created}
+func (s *stream) addConsumer(saved storedConsumer) *streamConsumer {
+	c := &streamConsumer{consumer: *newConsumer(s.config.Name, saved.Config, s.engine.now), created: saved.Created, refiltered: saved.Refiltered}
 	s.serveConsumer(c)
 	return c
 }
@@ -238,7 +235,7 @@ func (e *engine) makeConsumer(s *stream, config consumerConfig) *streamConsumer 
 
 // startConsumer creates a new consumer, and stores it unless it is only in memory.
 func (e *engine) startConsumer(config consumerConfig, p *consumerStart) *streamConsumer {
-	c := p.stream.addConsumer(config, unixTime(e.wallTime(e.now)))
+	c := p.stream.addConsumer(storedConsumer{storedConfig: storedConfig[consumerConfig]{config, unixTime(e.wallTime(e.now))}})
 	p.apply(&c.consumer)
 	if c.addToStore() {
 		c.saveState()
@@ -257,7 +254,7 @@ func (c *streamConsumer) addToStore() bool {
 	if !c.stream.storesConsumer(&c.config) {
 		return false
 	}
-	c.stored = c.stream.stored.PutConsumer(c.name, storedConfig[consumerConfig]{c.config, c.created}.encode())
+	c.stored = c.stream.stored.PutConsumer(c.name, c.encodeConfig())
 	c.attach()
 	return true
 }
@@ -307,6 +304,6 @@ func (e *engine) updateConsumer(c *streamConsumer, config consumerConfig) *apiEr
 // saveConfig stores a changed configuration, unless the consumer is only in memory.
 func (c *streamConsumer) saveConfig() {
 	if c.stored != nil {
-		c.stream.stored.PutConsumer(c.name, storedConfig[consumerConfig]{c.config, c.created}.encode())
+		c.stream.stored.PutConsumer(c.name, c.encodeConfig())
 	}
 }

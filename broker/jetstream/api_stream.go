@@ -1,6 +1,7 @@
 package jetstream
 
 import (
+	"bytes"
 	"cmp"
 	"math"
 	"slices"
@@ -107,7 +108,7 @@ func (e *engine) checkOverlap(config *streamConfig) *apiError {
 	for _, pattern := range config.Subjects {
 		others := e.streamsOverlapping(pattern)
 		for _, j := range e.jobs { // a pending update has a job, and no subscriptions yet
-			if s := j.stream; s.updating != nil && e.streams[s.config.Name] == s && s.updating.config.overlaps(pattern) {
+			if s := j.stream; s != nil && s.updating != nil && e.streams[s.config.Name] == s && s.updating.config.overlaps(pattern) {
 				others = append(others, s)
 			}
 		}
@@ -234,11 +235,15 @@ func (e *engine) streamDelete(r *apiRequest) (any, *apiError) {
 	if err != nil {
 		return nil, err
 	}
-	return s.answerAfter(r, s.closeSomeConsumers, func() (any, *apiError) {
-		e.removeStream(s)
-		e.adviseStream(s, "DELETED", "delete")
-		return success{newHead("stream_delete"), true}, nil
+	disk := e.disk
+	r.reply = bytes.Clone(r.reply) // it is in a read buffer
+	e.removeStream(s, func() {
+		if e.disk != disk || e.suspended != nil { // the store has failed, so the stream may be back
+			err = errUnavailable
+		}
+		e.answer(r, success{newHead("stream_delete"), true}, err)
 	})
+	return answersLater, nil
 }
 
 func (e *engine) streamPurge(r *apiRequest) (any, *apiError) {

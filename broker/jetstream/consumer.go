@@ -27,7 +27,7 @@ type consumer struct {
 	// pending is the number of messages that match the filter and were never delivered
 	// (num_pending).
 	pending uint64
-	// recount is set if pending lacks the messages that it has not reached yet. It can be nil.
+	// recount is the count after the last restart, or nil. pending lacks the messages that it has not reached yet.
 	recount *recount
 	// upcoming has the sequences of the next messages that match the filter, so that the consumer
 	// need not search for them. It may have only some of them, but none is left out before the last

@@ -2,6 +2,7 @@ package jetstream
 
 import (
 	"bytes"
+	"maps"
 	"slices"
 )
 
@@ -17,6 +18,8 @@ type backlog struct {
 	replies [][]byte
 	// passes has the unfinished passes, oldest first.
 	passes []pass
+	// staleClients has the IDs of clients that have failed during these passes.
+	staleClients []map[uint64]bool
 }
 
 // pass examines the next unacked messages. It returns true if none is left.
@@ -40,6 +43,13 @@ func (c *consumer) catchUp(env *consumerEnv) bool {
 		if b.passes[0](env) && len(b.passes) > 0 { // an advisory can cause a purge, which ends all passes
 			b.passes = slices.Delete(b.passes, 0, 1)
 		}
+	case len(b.staleClients) > 0:
+		all := make(map[uint64]bool)
+		for _, clients := range b.staleClients {
+			maps.Copy(all, clients)
+		}
+		b.staleClients = nil
+		c.redeliverUnackedOf(env, all)
 	default:
 		return true
 	}

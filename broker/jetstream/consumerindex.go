@@ -96,20 +96,26 @@ func (c *streamConsumer) selections() []string {
 func (x *consumerIndex) refilter(c *streamConsumer, config consumerConfig) {
 	x.unindex(c)
 	c.configure(config)
-	c.refiltered = true
+	c.refiltered = c.holdsMessages()
 	x.index(c)
 }
 
-// narrow indexes a consumer by its changed filters, as soon as it has no messages from before the change.
-func (x *consumerIndex) narrow(c *streamConsumer) {
-	if c.refiltered && c.unacked.len()+c.exhausted.len()+len(c.selected) == 0 {
-		x.unindex(c)
-		c.refiltered = false
-		x.index(c)
+// narrow indexes a consumer by its changed filters, as soon as it has no messages from before the change. It returns
+// true at that moment.
+func (x *consumerIndex) narrow(c *streamConsumer) bool {
+	if !c.refiltered || c.holdsMessages() {
+		return false
 	}
+	x.unindex(c)
+	c.refiltered = false
+	x.index(c)
+	return true
 }
 
-// overlapping returns at least the consumers with a filter that overlaps with a pattern. It can return one several times.
+// holdsMessages reports whether the consumer needs messages before nextSeq.
+func (c *consumer) holdsMessages() bool { return c.unacked.len()+c.exhausted.len()+len(c.selected) > 0 }
+
+// overlapping returns at least the consumers with a filter that overlaps with a pattern. It may return one more than once.
 func (x *consumerIndex) overlapping(pattern string) iter.Seq[*streamConsumer] {
 	return func(yield func(*streamConsumer) bool) {
 		visitOverlapping(&x.byFilter, pattern, func(f selection) bool { return yield(f.consumer) })

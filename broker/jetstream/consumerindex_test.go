@@ -29,8 +29,10 @@ func TestConsumersOfASubject(t *testing.T) {
 		case rng.IntN(2) == 0:
 			all.remove(m)
 		case m.refiltered:
+			m.selected = nil
 			all.narrow(m)
 		default:
+			m.selected = make([]uint64, rng.IntN(2))
 			all.refilter(m, config(name))
 		}
 		subject := []byte(token("a", "b") + "." + token("a", "b") + token("", ".c"))

@@ -85,7 +85,7 @@ func (c *streamConsumer) checkReset(seq uint64) *apiError {
 
 // resetConsumer makes a consumer start again at seq. The caller must save and wake it.
 func (e *engine) resetConsumer(c *streamConsumer, seq uint64) {
-	skipsMessages := seq > c.ackFloor().stream+1 || c.exhausted.len() > 0
+	skipsMessages := seq > c.ackFloor().stream+1 || c.exhausted.len() > 0 || c.refiltered
 	needed := c.neededMessages()
 	c.reset(seq)
 	c.lastActive = e.now

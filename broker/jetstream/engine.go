@@ -85,6 +85,7 @@ type engine struct {
 	// longSteps counts the requests since the last call of runTimers whose first step was not enough.
 	longSteps int
 	stale     staleClients
+	removals  map[string]*removal // by the name of the stream
 	// transfers has the backups and restores that are in progress.
 	transfers map[*transfer]struct{}
 	// After the store on disk has failed, the streams on disk are in the map suspended until the
@@ -103,7 +104,8 @@ type engine struct {
 func (s *sharedState) newEngine(account Account, domain string, subscriber func([]byte, bool) uint64, now int64) *engine {
 	e := &engine{sharedState: s, account: account, domain: domain, quotedDomain: quote(domain), findSubscriber: subscriber, now: now,
 		randomName: func() string { return rand.Text()[:12] }, streams: make(map[string]*stream), streamBySID: make(map[string]streamSubscription),
-		listeners: make(map[string]func(*wire.Op)), localReaders: make(map[string]map[*localReader]bool), transfers: make(map[*transfer]struct{})}
+		listeners: make(map[string]func(*wire.Op)), localReaders: make(map[string]map[*localReader]bool), transfers: make(map[*transfer]struct{}),
+		removals: make(map[string]*removal)}
 	e.findListener = func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) }
 	e.jobTimer = timer{at: math.MaxInt64, run: e.runJob}
 	e.timers.add(&e.jobTimer)
@@ -212,13 +214,13 @@ func (e *engine) restore(from *store.Store) error {
 			if strings.HasPrefix(name, "*") { // data of the stream itself, see duplicatesName
 				continue
 			}
-			var saved storedConfig[consumerConfig]
+			var saved storedConsumer
 			stored := st.Consumer(name)
 			if err := json.Unmarshal(stored.Config(), &saved); err != nil {
 				return fmt.Errorf("stream %s, consumer %s: %w", st.Name(), name, err)
 			}
 			saved.Config.applyLimits(&e.limits)
-			c := s.addConsumer(saved.Config, saved.Created)
+			c := s.addConsumer(saved)
 			c.stored = stored
 			state, changes := c.attach()
 			c.restore(state, changes, e.now, e.clockOffset)
@@ -429,7 +431,9 @@ func (e *engine) runConsumer(c *streamConsumer) (next int64) {
 		e.removeConsumer(c, consumerDeleted)
 		return math.MaxInt64
 	}
-	c.stream.consumers.narrow(c)
+	if c.stream.consumers.narrow(c) {
+		c.saveConfig()
+	}
 	next = c.deliverPending(env)
 	e.saveChanges(c)
 	return next
@@ -439,7 +443,7 @@ func (e *engine) runConsumer(c *streamConsumer) (next int64) {
 // wait behind it.
 const maxOutput = 512 << 10
 
-// maxTimerCalls is the number of timers with little work that need about a millisecond.
+// maxTimerCalls limits the timers for each call of runTimers, to about a millisecond.
 const maxTimerCalls = 200
 
 // runTimers runs the timers that are due, and returns the time of the next one. It leaves some for its next call if

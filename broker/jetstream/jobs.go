@@ -12,7 +12,7 @@ import (
 
 // job is work for a stream that needs further steps.
 type job struct {
-	stream *stream
+	stream *stream // or nil, for work that needs no stream
 	step   func() (done bool)
 	// end is called after the last step, with nil. It is called with an error if the stream was
 	// deleted or its store has failed. It can be nil.
@@ -60,6 +60,9 @@ func (e *engine) queueJob(j job) {
 
 // advance runs the next step. It reports whether the job has ended.
 func (j job) advance() (ended bool) {
+	if j.stream == nil {
+		return j.step()
+	}
 	var err *apiError
 	switch e, name := j.stream.engine, j.stream.config.Name; {
 	case e.streams[name] == j.stream:

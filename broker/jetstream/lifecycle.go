@@ -12,6 +12,9 @@ import (
 
 // addStream adds a stream and subscribes to its subjects.
 func (e *engine) addStream(config streamConfig, created time.Time, stored *store.Stream) *stream {
+	for e.removals[config.Name] != nil { // the new stream's consumers may need the same subscriptions
+		e.advanceRemoval(config.Name)
+	}
 	s := &stream{engine: e, config: config, created: created, stored: stored, quotedName: quote(config.Name), sids: make(map[string]string), consumers: newConsumerIndex()}
 	if old := e.suspended[config.Name]; old != nil { // the store was opened again: the stream still has its subscriptions
 		s.sids = old.sids
@@ -61,43 +64,6 @@ func (s *stream) update(config streamConfig) {
 	e.timers.set(&s.expiry, e.now)
 	s.updateSources()
 	e.adviseStream(s, "UPDATED", "modify")
-}
-
-// consumersPerStep is the number of consumers that one step removes, or describes for a report.
-const consumersPerStep = 200
-
-// closeSomeConsumers does a part of the work of removeStream. It returns true if that then needs little time.
-func (s *stream) closeSomeConsumers() (done bool) {
-	if len(s.consumers.byName) <= consumersPerStep {
-		return true
-	}
-	s.closing = true
-	n := 0
-	for _, c := range s.consumers.byName {
-		if n++; n > consumersPerStep {
-			break
-		}
-		s.engine.closeConsumer(c, consumerDeleted)
-	}
-	return false
-}
-
-// removeStream removes a stream with its messages and consumers.
-func (e *engine) removeStream(s *stream) {
-	s.stopSources()
-	s.config.Retention, s.sweep = retentionLimits, sweep{} // closeConsumer need not finish the acks
-	for _, c := range sorted(s.consumers.byName) {
-		e.closeConsumer(c, consumerDeleted)
-	}
-	e.unsubscribe(s, nil)
-	e.timers.remove(&s.expiry)
-	delete(e.streams, s.config.Name)
-	s.releaseSpace()
-	if s.config.Storage == storageMemory {
-		e.memory.Remove(s.stored)
-	} else {
-		e.disk.Remove(s.stored)
-	}
 }
 
 // subscribe subscribes to the stream's subjects. It skips subjects that have a subscription

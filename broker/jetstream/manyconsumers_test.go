@@ -2,6 +2,7 @@ package jetstream
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -127,7 +128,7 @@ func TestSweepOfOneConsumer(t *testing.T) {
 }
 
 // A purge does not wake the consumers of other subjects.
-func TestPurgeBesideOtherConsumers(t *testing.T) {
+func TestPurgeOfOneSubject(t *testing.T) {
 	r := newTestEngine(t)
 	r.addConsumers(2, `"filter_subject":"s.%d"`)
 	r.send("1:S", "s.0", "", "")
@@ -137,18 +138,72 @@ func TestPurgeBesideOtherConsumers(t *testing.T) {
 	}
 }
 
-// A stream with many consumers is deleted in steps. Its clients cannot create their consumers again meanwhile.
+// A stream is gone at once, and its many consumers are closed in steps. A new stream with its name waits for them.
 func TestDeleteManyConsumers(t *testing.T) {
-	r := newTestEngine(t)
-	r.addConsumers(2*consumersPerStep+1, `"filter_subject":"s.a"`)
-	r.engine.handleOp(opOf("STREAM.DELETE.S", ""))
-	if s := r.engine.streams["S"]; s == nil || len(s.consumers.byName) != consumersPerStep+1 {
-		t.Fatal("want one step")
+	const consumers = 2*consumersPerStep + 1
+	for _, again := range []bool{false, true} {
+		r := newTestEngine(t)
+		r.addConsumers(consumers, `"filter_subject":"s.a"`)
+		for i := range consumers {
+			r.pullFrom(i, 1)
+		}
+		r.engine.handleOp(opOf("STREAM.DELETE.S", ""))
+		if n := strings.Count(string(r.engine.out.b), consumerDeleted); len(r.engine.streams) > 0 || n != consumersPerStep {
+			t.Fatalf("after one step, %d streams exist and %d pull requests have ended", len(r.engine.streams), n)
+		}
+		if again {
+			r.engine.handleOp(opOf("STREAM.CREATE.S", longConfig("")))
+			if len(r.engine.removals) > 0 {
+				t.Error("the old consumers still have their subscriptions")
+			}
+		}
+		sent := r.run()
+		if answers := sentTo("api", sent); !strings.Contains(answers[0], `"success":true`) || strings.Count(fmt.Sprint(sent), consumerDeleted) != consumers {
+			t.Errorf("%q, want success after all pull requests have ended", answers)
+		}
 	}
-	r.engine.handleOp(opOf("CONSUMER.CREATE.S.d", `{"stream_name":"S","config":{"name":"d"}}`))
-	answers := sentTo("api", r.run())
-	if len(answers) != 2 || !strings.Contains(answers[0], "stream not found") || !strings.Contains(answers[1], `"success":true`) || len(r.engine.streams) > 0 {
-		t.Errorf("%q", answers)
+}
+
+// An interest stream keeps an unacked message that matches only the earlier filter of its consumer, also after a restart.
+// A reset of the consumer releases it.
+func TestChangedFilterAfterRestart(t *testing.T) {
+	r, crash := newDiskEngine(t)
+	r.api("STREAM.UPDATE.S", `{"name":"S","subjects":["s.>"],"retention":"interest"}`)
+	r.addConsumers(2*fewConsumers, `"filter_subject":"s.%d"`)
+	r.consumer(`"ack_policy":"explicit","filter_subject":"s.0"`)
+	r.send("1:S", "s.0", "", "m")
+	r.pull("inbox", "1")
+	r.consumer(`"ack_policy":"explicit","filter_subject":"s.other"`)
+	crash()
+	stored := r.engine.streams["S"].stored
+	if r.ack(r.pullFrom(0, 1)[0], "+ACK"); stored.State().Messages != 1 {
+		t.Error("the unacked message was deleted")
+	}
+	if r.api("CONSUMER.RESET.S.c", ""); stored.State().Messages != 0 {
+		t.Error("the message remains after the reset")
+	}
+}
+
+// Clients that fail while a consumer works through its unacked messages share one further pass.
+func TestStaleClientsShareAPass(t *testing.T) {
+	const clients = 4
+	r, client := newTestEngine(t), uint64(0)
+	r.engine.findSubscriber = func([]byte, bool) uint64 { return client }
+	r.consumer(`"ack_policy":"explicit","max_ack_pending":-1`)
+	for client = 1; client <= clients; client++ {
+		for range unackedStep {
+			r.engine.streams["S"].stored.Append(1, []byte("s.a"), nil, nil)
+		}
+		r.pull("inbox", fmt.Sprint(unackedStep))
+	}
+	for id := range uint64(clients - 1) {
+		r.engine.clientDied(id + 1)
+		if next := r.engine.runStaleClients(); next != math.MaxInt64 || len(r.state().backlog.passes) != 1 {
+			t.Errorf("client %d: the round waits, or there are %d passes", id+1, len(r.state().backlog.passes))
+		}
+	}
+	if r.run(); len(r.state().redeliveries) != (clients-1)*unackedStep {
+		t.Errorf("%d messages are queued, want those of %d clients", len(r.state().redeliveries), clients-1)
 	}
 }
 

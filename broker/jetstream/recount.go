@@ -28,6 +28,7 @@ func (s *stream) countRestored() {
 			byFilter[key] = append(byFilter[key], c)
 		}
 	}
+	s.stored.AbandonExtents()
 	r := &recount{stream: s, consumers: newConsumerIndex(), next: math.MaxUint64, end: s.stored.NextSeq()}
 	for _, list := range byFilter {
 		for _, c := range list {

@@ -148,6 +148,10 @@ func (d *draft) publish() *stream {
 		s.lastMsgID = string(id)
 	}
 	for _, c := range d.consumers {
+		// The archive does not show whether the filters were changed. Only an interest stream would delete a needed message.
+		if c.refiltered = s.config.Retention == retentionInterest && c.holdsMessages(); c.refiltered {
+			c.saveConfig()
+		}
 		s.serveConsumer(c.streamConsumer)
 	}
 	s.countRestored()

@@ -6,7 +6,7 @@ import "math"
 // that have work, in steps. Clients that fail meanwhile share the next round, because a partition can hit thousands.
 type staleClients struct {
 	current, next map[uint64]bool   // the IDs of the clients
-	consumers     []*streamConsumer // that the current round has not visited yet
+	consumers     []*streamConsumer // the current round has not visited these yet
 	timer         timer
 }
 
@@ -37,7 +37,7 @@ func (e *engine) runStaleClients() (next int64) {
 		if !c.isServed() {
 			continue
 		}
-		if steps <= 0 || len(c.backlog.passes) > 0 { // otherwise each round would add a pass
+		if steps <= 0 {
 			return e.now
 		}
 		steps -= 1 + c.unacked.len()
@@ -59,5 +59,14 @@ func (c *consumer) clientsDied(env *consumerEnv, clients map[uint64]bool) bool {
 	if wasPinned {
 		c.unpin(env, c.pull.pin.group, unpinTimeout)
 	}
-	return c.redeliverIf(env, func(d *delivery) bool { return clients[d.client] && d.delayedUntil == 0 }) || wasPinned
+	if len(c.backlog.passes) > 0 { // the clients of all rounds until then share one pass
+		c.backlog.staleClients = append(c.backlog.staleClients, clients)
+		return true
+	}
+	return c.redeliverUnackedOf(env, clients) || wasPinned
+}
+
+// redeliverUnackedOf delivers the unacked messages of some clients again. It returns false if they had none.
+func (c *consumer) redeliverUnackedOf(env *consumerEnv, clients map[uint64]bool) bool {
+	return c.redeliverIf(env, func(d *delivery) bool { return clients[d.client] && d.delayedUntil == 0 })
 }

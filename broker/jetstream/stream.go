@@ -38,8 +38,6 @@ type stream struct {
 	sweep     sweep
 	updating  *pendingUpdate // or nil
 	held      heldMessages
-	// closing is set while the consumers are removed in steps. Their clients must not create them again.
-	closing bool
 }
 
 // streamConsumer is a consumer with its stream and its timer.
@@ -64,6 +62,16 @@ type storedStream struct {
 	storedConfig[streamConfig]
 	Sweeping  bool `json:"sweeping,omitempty"`  // see sweep.running
 	Restoring bool `json:"restoring,omitempty"` // see draft
+}
+
+// storedConsumer is the configuration of a consumer in the store.
+type storedConsumer struct {
+	storedConfig[consumerConfig]
+	Refiltered bool `json:"refiltered,omitempty"` // see streamConsumer
+}
+
+func (c *streamConsumer) encodeConfig() []byte {
+	return encodeConfig(storedConsumer{storedConfig[consumerConfig]{c.config, c.created}, c.refiltered})
 }
 
 func (c storedConfig[T]) encode() []byte { return encodeConfig(c) }

@@ -4,7 +4,7 @@ import "vigil/broker/internal/store"
 
 // sweep is the search for messages that no consumer needs, in a stream with retention "interest".
 type sweep struct {
-	parts []sweepPart // that are not examined yet
+	parts []sweepPart // the sweep has not examined these yet
 	// running is set while the sweep needs further steps. It is stored, so that a sweep of the whole
 	// stream starts after a restart.
 	running bool
@@ -36,7 +36,7 @@ func (c *streamConsumer) neededMessages() []sweepPart {
 	return []sweepPart{{seqs: c.exhausted.clone()}, {c.unacked.seqs.clone(), c.nextSeq, s.stored.NextSeq(), c.filter}}
 }
 
-// deleteUnneeded deletes those of the messages that no consumer needs, if the stream's retention is
+// deleteUnneeded examines messages, and deletes each one that no consumer needs, if the retention is
 // "interest". Call it after a consumer was removed, or its filter or the retention was changed. If
 // there are many, a job does most of the work.
 func (s *stream) deleteUnneeded(messages []sweepPart) {

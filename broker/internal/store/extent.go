@@ -85,6 +85,11 @@ func (st *Stream) advanceExtent(f Filter, steps int) *extent {
 	return x
 }
 
+// AbandonExtents drops the results of all calls of PrepareExtent that need further steps.
+func (st *Stream) AbandonExtents() {
+	st.extents = slices.DeleteFunc(st.extents, func(x *extent) bool { return x.unfinished })
+}
+
 func (st *Stream) extentOf(f Filter) *extent {
 	for _, x := range st.extents {
 		if slices.Equal(x.walk.filter, f) {

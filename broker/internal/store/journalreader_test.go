@@ -45,6 +45,22 @@ func TestDamageAcrossWindows(t *testing.T) {
 	}
 }
 
+// Damage can begin before the position of a saved state, and end after it. The lost sequences are not used again.
+func TestDamageAroundASavedState(t *testing.T) {
+	for _, c := range []struct {
+		saved uint64
+		skips bool
+	}{{100, true}, {200, true}, {300, false}} {
+		s := mustOpen(t, small(Memory()))
+		st := s.Create("A", Limits{}, nil)
+		st.savedPosition = c.saved
+		s.reportLost(0, 100, 300)
+		if s.skipLostSequences(); (st.NextSeq() > 1) != c.skips {
+			t.Errorf("state saved at %d: the next sequence is %d", c.saved, st.NextSeq())
+		}
+	}
+}
+
 // A read error is not the end of the journal.
 func TestUnreadableJournal(t *testing.T) {
 	cfg, _, starts := newLongJournal(t)

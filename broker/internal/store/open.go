@@ -296,7 +296,7 @@ func (s *Store) replayFile() (last frameExtent, err error) {
 func (s *Store) reportLost(file, from, to uint64) {
 	s.report(Damage{File: journalFile(file), Text: fmt.Sprintf("%d bytes at %d are damaged: the changes in this part are lost", to-from, from-file)})
 	for _, st := range s.byID {
-		if from >= st.savedPosition {
+		if to > st.savedPosition {
 			st.maxLost += (to-from)/(recordHead+entryHead) + 1
 		}
 	}
@@ -449,7 +449,7 @@ func (s *Store) rewriteFrame(f File, frame frameExtent) error {
 		return err
 	}
 	if records, _ := s.key.frameAt(b, frame.position); records == nil { // the frame has left the page cache since the replay
-		return fmt.Errorf("%s: the last changes are not readable any more: start again", journalFile(s.fileStart))
+		return fmt.Errorf("%s: the last changes are not readable any more: restart the broker", journalFile(s.fileStart))
 	}
 	_, err := f.WriteAt(b, offset)
 	return err

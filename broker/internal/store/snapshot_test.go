@@ -62,39 +62,52 @@ func TestCheckpointInSteps(t *testing.T) {
 	}
 }
 
-// A checkpoint takes the snapshots of many streams in several calls of Take. Meanwhile, streams change or are removed.
+// A checkpoint takes the snapshots of many streams in several calls of Take. Meanwhile, streams get small and large
+// messages or are removed. The power fails after one of these calls.
 func TestCheckpointOfManyStreams(t *testing.T) {
-	d := newDisk(rand.New(rand.NewPCG(1, 1)))
-	cfg := small(d)
-	cfg.JournalSize, cfg.Damaged = 1<<20, func(d Damage) { t.Error(d) }
-	s := mustOpen(t, cfg)
-	for i := range 40 {
-		s.Create(fmt.Sprint(i), Limits{}, nil).Append(1, []byte("a"), nil, nil)
-	}
-	mustCommit(t, s)
-	s.wantsCheckpoint = true
-	steps := 0
-	for ; steps == 0 || s.preparing != nil; steps++ {
-		if st := s.Streams()[fmt.Sprint(steps)]; st != nil && steps%2 == 0 {
-			st.Append(1, []byte("b"), nil, nil)
-		} else if st != nil {
-			s.Remove(st)
+	const streams = 12
+	for cut := 1; cut <= 3*streams; cut++ {
+		d := newDisk(rand.New(rand.NewPCG(1, uint64(cut))))
+		cfg := small(d)
+		cfg.JournalSize, cfg.Damaged = 1<<20, func(d Damage) { t.Error(d) }
+		s := mustOpen(t, cfg)
+		for i := range streams {
+			s.Create(fmt.Sprint(i), Limits{Messages: 2}, nil)
 		}
-		mustCommit(t, s)
-	}
-	cfg.FS = d.restart()
-	have := mustOpen(t, cfg).Streams()
-	if steps < 20 || len(have) != 20 {
-		t.Errorf("%d streams after %d steps, want 20 after more", len(have), steps)
-	}
-	for name, st := range s.Streams() {
-		if have[name] == nil || have[name].State() != st.State() {
-			t.Errorf("stream %s is missing or differs", name)
+		for round := range 2 { // the first checkpoint saves earlier states
+			for _, st := range s.Streams() {
+				st.Append(1, []byte("a"), nil, nil)
+			}
+			s.wantsCheckpoint = true
+			for mustCommit(t, s); round == 0 && s.preparing != nil; {
+				mustCommit(t, s)
+			}
+		}
+		for step := range cut {
+			if step == streams/2 && s.preparing == nil {
+				t.Fatal("the checkpoint has too few steps")
+			}
+			if st := s.Streams()[fmt.Sprint(step%streams)]; st != nil && step%3 < 2 {
+				st.Append(1, []byte("b"), nil, make([]byte, step%3*2*cfg.ChunkSize))
+			} else if st != nil {
+				s.Remove(st)
+			}
+			mustCommit(t, s)
+		}
+		cfg.FS = d.restart()
+		have := mustOpen(t, cfg).Streams()
+		for name, st := range s.Streams() {
+			if have[name] == nil || have[name].State() != st.State() || len(have) != len(s.Streams()) {
+				t.Fatalf("after %d steps: stream %s differs, or there are %d streams instead of %d", cut, name, len(have), len(s.Streams()))
+			}
+			if _, ok := have[name].Get(st.last); !ok {
+				t.Fatalf("after %d steps: the last message of stream %s is missing", cut, name)
+			}
 		}
 	}
 }
 
-// Large messages make the steps shorter that remove the first messages.
+// A step removes fewer messages if they are large.
 func TestLargeMessagesInSteps(t *testing.T) {
 	st := mustOpen(t, Config{FS: Memory(), Volatile: true}).Create("A", Limits{Age: 1}, nil)
 	for range 100 {

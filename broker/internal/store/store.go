@@ -106,7 +106,7 @@ type Store struct {
 	reclaimAtOnce bool // set by ReclaimAtOnce
 	// wantsCheckpoint is set if a checkpoint should run before the journal file is full.
 	wantsCheckpoint bool
-	// preparing is the checkpoint whose subjects are still being encoded, or nil.
+	// preparing is the checkpoint that still takes snapshots or encodes them, or nil.
 	preparing *checkpoint
 	// Both err and broken mean that the store is broken. err is the first error of a write to a
 	// segment. broken is the first error of a commit or checkpoint, which can run in another

@@ -482,7 +482,7 @@ func (st *Stream) DropBefore(seq uint64) (dropped uint64) {
 	return before - st.messages
 }
 
-// DropSome removes some of the messages before seq, at least one, and returns their number. steps
+// DropSome removes some of the messages before seq, and returns their number. steps
 // limits the work, as in [Stream.Next].
 func (st *Stream) DropSome(seq uint64, steps int) (dropped uint64) {
 	before := st.messages
