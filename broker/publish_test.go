@@ -54,7 +54,7 @@ func (c *client) feed(t testing.TB, input string) {
 
 const quietConnect = "CONNECT {\"verbose\":false,\"pedantic\":false,\"headers\":true}\r\n"
 
-// A batch of messages allocates no memory, because a batch is often a single message.
+// Publishing must not even allocate once for each batch: a batch is often one message.
 func TestPublishAllocatesNothing(t *testing.T) {
 	const batch = 100
 	for _, shape := range []struct {

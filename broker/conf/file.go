@@ -87,7 +87,7 @@ func (r *reader) finish() {
 	c := &r.file.Broker
 	c.Host = cmp.Or(c.Host, "0.0.0.0")
 	if _, _, err := net.SplitHostPort(c.Advertise); c.Advertise != "" && err != nil {
-		c.Advertise = net.JoinHostPort(c.Advertise, "0") // client_advertise has no port; 0 stands for the broker's port
+		c.Advertise = net.JoinHostPort(strings.Trim(c.Advertise, "[]"), "0") // client_advertise has no port; 0 stands for the broker's port
 	}
 	r.finishMonitoring()
 	r.finishTLS()

@@ -86,14 +86,19 @@ func (r *reader) streamLimits(i item) {
 func (r *reader) storeDir(i item) { r.jetstreamConfig.Dir, r.storeDirKey = r.text(i), i }
 
 // jetstreamEnabled reports whether the value of a jetstream key enables streams. A value that
-// nats-server refuses is only a warning, because files with it are in use.
+// nats-server refuses is only a warning, because earlier versions of Vigil accepted it.
 func (r *reader) jetstreamEnabled(i item) bool {
 	switch v := i.value.(type) {
 	case bool:
 		return v
 	case *table:
 		n := cmp.Or(v.find("enabled"), v.find("enable"))
-		return n == nil || !(item{node: n}).isOff()
+		if n == nil || n.value == true {
+			return true
+		}
+		if (item{node: n}).isOff() {
+			return false
+		}
 	case string:
 		switch strings.ToLower(v) {
 		case "enabled", "enable":
@@ -102,7 +107,7 @@ func (r *reader) jetstreamEnabled(i item) bool {
 			return false
 		}
 	}
-	r.warnf(i, "this value enables streams; want enabled, disabled, or settings in { … }")
+	r.warnf(i, "this value enables streams; want enabled, disabled, or settings in { … } with enabled: true or false")
 	return true
 }
 

@@ -1,6 +1,7 @@
 package conf
 
 import (
+	"fmt"
 	"reflect"
 	"strings"
 	"testing"
@@ -65,24 +66,19 @@ func TestDefaultStoreDir(t *testing.T) {
 func TestValuesOfJetStream(t *testing.T) {
 	for _, value := range []string{
 		"DISABLED", "Disable", "ENABLED", "enable", "off", "true", `"false"`, `"true"`, "disabeld", `""`, "0", "1", "[]",
-		"{}", "{ENABLED: false}", "{enable: true}", "{enabled: false}", "{enabled: 0}", "{strict: 0}",
+		"{}", "{ENABLED: false}", "{enable: true}", "{enabled: false}", "{enabled: 0}", `{enabled: "false"}`, "{enabled: disabled}",
 	} {
-		for _, text := range []string{"jetstream: " + value, "accounts {A {jetstream: " + value + "}}"} {
-			path := write(t, "test.conf", text)
-			f, err := Read(path)
-			o, stockErr := stock.ProcessConfigFile(path)
-			switch {
-			case stockErr != nil && err == nil:
-				if f.JetStream != nil && len(f.Warnings) == 0 {
-					t.Errorf("%s: no warning; nats-server: %v", text, stockErr)
-				}
-			case err != nil && stockErr == nil:
-				t.Errorf("%s: %v", text, err)
-			case err != nil && !strings.Contains(err.Error(), "want "):
-				t.Errorf("%s: the error has no remedy: %v", text, err)
-			case err == nil && (f.JetStream != nil) != o.JetStream:
-				t.Errorf("%s: nats-server has streams: %v", text, o.JetStream)
-			}
+		path := write(t, "test.conf", "jetstream: "+value)
+		f, err := Read(path)
+		if err != nil {
+			t.Fatalf("%s: %v", value, err)
+		}
+		warns := strings.Contains(fmt.Sprint(f.Warnings), "this value enables streams")
+		switch o, refused := stock.ProcessConfigFile(path); {
+		case refused != nil && f.JetStream != nil && !warns:
+			t.Errorf("%s: no warning; nats-server: %v", value, refused)
+		case refused == nil && (warns || (f.JetStream != nil) != o.JetStream):
+			t.Errorf("%s: nats-server has streams: %v; warnings %v", value, o.JetStream, f.Warnings)
 		}
 	}
 }

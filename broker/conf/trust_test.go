@@ -50,7 +50,7 @@ func TestSystemAccountOfOperator(t *testing.T) {
 	}
 }
 
-// hard_delete has nats-server's default, and is valid in the same resolvers.
+// hard_delete has nats-server's default, and causes a warning where nats-server refuses it.
 func TestHardDelete(t *testing.T) {
 	for settings, want := range map[string]string{
 		"type: full, allow_delete: true":                     "renames",

@@ -73,25 +73,32 @@ func (k Kept) Forget(key string) error {
 	if !nkeys.IsValidPublicAccountKey(key) {
 		return errNoAccount
 	}
-	var err error
-	if path := k.path(key); k.HardDelete {
-		err = os.Remove(path)
-	} else {
-		err = os.Rename(path, path+".deleted")
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w", err)
+	for _, path := range k.paths(key) {
+		var err error
+		if k.HardDelete {
+			err = os.Remove(path)
+		} else {
+			err = os.Rename(path, path+".deleted")
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("%w", err)
+		}
 	}
 	return nil
 }
 
+// paths returns the places of an account's file, in the order in which Account reads them.
+func (d Directory) paths(key string) [2]string {
+	return [2]string{filepath.Join(string(d), key+".jwt"), filepath.Join(string(d), key[len(key)-2:], key+".jwt")}
+}
+
 // path returns the path of an account's file, which may not exist yet.
 func (k Kept) path(key string) string {
-	// An existing file may be in a subdirectory named after the last two characters of the key.
-	if inSubdirectory := filepath.Join(string(k.Directory), key[len(key)-2:], key+".jwt"); exists(inSubdirectory) {
-		return inSubdirectory
+	paths := k.paths(key)
+	if !exists(paths[0]) && exists(paths[1]) {
+		return paths[1]
 	}
-	return filepath.Join(string(k.Directory), key+".jwt")
+	return paths[0]
 }
 
 func exists(path string) bool {

@@ -215,7 +215,14 @@ func TestForgetKeepsFile(t *testing.T) {
 	for _, hard := range []bool{false, true} {
 		dir := t.TempDir()
 		kept := login.Kept{Directory: login.Directory(dir), Removable: true, HardDelete: hard}
-		if err := errors.Join(kept.Keep(key, "text"), kept.Forget(key), kept.Forget(key)); err != nil {
+		sub := login.Kept{Directory: login.Directory(filepath.Join(dir, key[len(key)-2:]))} // the other place of the file
+		if err := errors.Join(kept.Keep(key, "text"), sub.Keep(key, "older"), kept.Forget(key)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := kept.Account(t.Context(), key); err == nil {
+			t.Errorf("HardDelete %v: one of the two files remains", hard)
+		}
+		if err := kept.Forget(key); err != nil {
 			t.Fatal(err)
 		}
 		if text, _ := os.ReadFile(filepath.Join(dir, key+".jwt.deleted")); (string(text) == "text") == hard {

@@ -47,7 +47,7 @@ func newBrokerFlags() *brokerFlags {
 	flags.IntVarP(&values.MonitorPort, "http_port", "m", 0, "port for monitoring over HTTP, -1 for any free one; by default there is no monitoring")
 	flags.StringVar(&values.MonitorHost, "http_host", "127.0.0.1", "address for monitoring; with -c the default is the broker's address")
 	flags.StringSliceVar(&values.ConnectURLs, "connect_urls", nil, "`host:port`,... of other servers that clients can use, sent to clients in INFO")
-	flags.Var(advertised{&values.Advertise}, "client_advertise", "`host[:port]` of this broker that clients are sent in INFO")
+	flags.Var(advertised{&values.Advertise}, "client_advertise", "`host[:port]` that the broker sends to clients in INFO")
 	flags.StringVarP(&values.files.pid, "pid", "P", "", "`file` for the process ID; removed when the broker stops")
 	flags.StringVar(&values.files.ports, "ports_file_dir", "", "`directory` for the file <program>_<pid>.ports with the URLs; removed when the broker stops")
 	flags.BoolVarP(&values.log.Debug, "log", "D", false, "log connects and disconnects of clients")

@@ -131,6 +131,7 @@ func TestFlagsWithOneDash(t *testing.T) {
 		"broker --log --log=false --log":       "broker --log --log=false --log",
 		"broker -logtime --p 1 --DVV=false":    "broker --logtime -p 1 -D=false -V=false",
 		"broker --pass -js -Dn -tls -nx -js":   "broker --pass -js -Dn -tls -nx --jetstream",
+		"broker --log false --log=off":         "broker --log false --log=off",
 		"broker -tc a.conf -- -js":             "broker -tc a.conf -- -js",
 		"sub -config x":                        "sub -config x",
 	} {

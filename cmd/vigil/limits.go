@@ -65,6 +65,7 @@ const (
 // flags.
 var fieldsToFlags = strings.NewReplacer(
 	"broker: ", "",
+	"Advertise", "--client_advertise",
 	"MaxPayload", "--max_payload",
 	"MaxPending", "--max_pending",
 	"MemoryBudget", "--memory_budget",

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -67,7 +68,7 @@ func (a advertised) String() string { return *a.field }
 
 func (a advertised) Set(address string) error {
 	if _, _, err := net.SplitHostPort(address); err != nil && address != "" {
-		address = net.JoinHostPort(address, "0") // 0 means the broker's port
+		address = net.JoinHostPort(strings.Trim(address, "[]"), "0") // 0 means the broker's port
 	}
 	*a.field = address
 	return nil
@@ -155,10 +156,14 @@ func rewriteFlag(known *pflag.FlagSet, args []string) []string {
 // after it, it is nats-server's --log.
 func isBooleanLog(args []string) bool {
 	if value, ok := strings.CutPrefix(args[0], "--log="); ok {
-		_, err := strconv.ParseBool(value)
-		return err == nil
+		return isBooleanWord(value)
 	}
-	return args[0] == "--log" && (len(args) == 1 || strings.HasPrefix(args[1], "-"))
+	return args[0] == "--log" && (len(args) == 1 || strings.HasPrefix(args[1], "-") || isBooleanWord(args[1]))
+}
+
+func isBooleanWord(word string) bool {
+	_, err := strconv.ParseBool(word)
+	return err == nil || slices.Contains([]string{"on", "off", "yes", "no"}, strings.ToLower(word))
 }
 
 // needsValue reports whether pflag takes the argument after arg as the value of a flag.

@@ -84,6 +84,7 @@ func TestFlagsOverrideLogTime(t *testing.T) {
 	}
 	for line, want := range map[string]string{
 		"":                                   "true false a:0",
+		"-client_advertise [::1]":            "true false [::1]:0",
 		"-T -logtime_utc":                    "false true a:0",
 		"-logtime=false -client_advertise b": "true false b:0",
 	} {

@@ -119,7 +119,7 @@ func storeSubjects(s *session, n int) error {
 	return s.publish(n, 100, key)
 }
 
-// For a million messages in the other streams, these are 5,000 consumers, 2,000 streams, and 2,000 large messages.
+// If n is a million, these return 5,000, 2,000 and 2,000.
 func manyConsumers(n int) int { return n / 200 }
 func manyStreams(n int) int   { return n / 500 }
 func largeMessages(n int) int { return max(2, n/500) }

@@ -38,7 +38,7 @@ func Operations() []Operation {
 			store: storeConsumers, run: func(s *session, n int) error {
 				return s.publish(50_000, 100, func(i int) string { return key(i % n) })
 			}},
-		{Name: "wildcard-consumers", About: "10,000 such messages, with filters that differ only after a wildcard", Size: 100,
+		{Name: "wildcard-consumers", About: "10,000 messages for consumers whose filters differ only after a wildcard", Size: 100,
 			store: func(s *session, n int) error {
 				return s.addConsumers(n, func(i int) string { return "s.*." + strconv.Itoa(i) })
 			},
