@@ -42,7 +42,8 @@ func TestQueueMemberVanishes(t *testing.T) {
 		must(t, json.Unmarshal([]byte(line), &losses[k]))
 	}
 	vigil, nats := losses[0], losses[1]
-	if vigil.Broker != lab.Vigil || vigil.Lost == 0 || vigil.StillLosing || vigil.Twice != 0 || vigil.Mode != fault.PacketsDropped {
+	// Vigil may lose none: if a PING was due just then, it suspects the member after about 10 messages to the group.
+	if vigil.Broker != lab.Vigil || vigil.Taken < 300 || vigil.StillLosing || vigil.Twice != 0 || vigil.Mode != fault.PacketsDropped {
 		t.Errorf("vigil: %+v", vigil)
 	}
 	// Its share is 75 messages. Fewer than 35 are practically impossible by chance.
