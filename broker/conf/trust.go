@@ -84,7 +84,11 @@ func (r *reader) resolver(i item) {
 		{names: "type", read: func(r *reader, i item) { kind = i }},
 		{names: "dir", read: func(r *reader, i item) { dir = i }},
 		{names: "allow_delete", read: func(r *reader, i item) { removable = r.boolean(i) }},
-		{names: "hard_delete", read: func(r *reader, i item) { hardKey, hard = i, !i.isOff() }},
+		{names: "hard_delete", read: func(r *reader, i item) {
+			if hardKey, hard = i, i.value == true; !hard && !i.isOff() {
+				r.warnf(i, "has no effect: want true or false, without quotes")
+			}
+		}},
 		{names: "limit ttl interval timeout", unsupported: "only this broker uses the directory"},
 	})
 	text := ""

@@ -56,9 +56,10 @@ func TestHardDelete(t *testing.T) {
 		"type: full, allow_delete: true":                     "renames",
 		"type: full, allow_delete: true, hard_delete: false": "renames",
 		"type: full, allow_delete: true, hard_delete: true":  "deletes",
-		"type: cache":                    "deletes",
-		"type: full, hard_delete: false": "warns",
-		"type: cache, hard_delete: true": "warns",
+		"type: cache":                                          "deletes",
+		"type: full, hard_delete: false":                       "warns",
+		"type: cache, hard_delete: true":                       "warns",
+		`type: full, allow_delete: true, hard_delete: "false"`: "warns",
 	} {
 		text := fmt.Sprintf("resolver {dir: %q, %s}", t.TempDir(), settings)
 		top, err := newSources().load(write(t, "nats.conf", text), nil)

@@ -238,7 +238,7 @@ func (e *engine) streamDelete(r *apiRequest) (any, *apiError) {
 	disk := e.disk
 	r.reply = bytes.Clone(r.reply) // it is in a read buffer
 	e.removeStream(s, func() {
-		if e.disk != disk || e.suspended != nil { // the store has failed, so the stream may be back
+		if s.config.Storage == storageFile && (e.disk != disk || e.suspended != nil) { // the store has failed, so the stream may be back
 			err = errUnavailable
 		}
 		e.answer(r, success{newHead("stream_delete"), true}, err)

@@ -103,7 +103,7 @@ func (x *consumerIndex) refilter(c *streamConsumer, config consumerConfig) {
 // narrow indexes a consumer by its changed filters, as soon as it has no messages from before the change. It returns
 // true at that moment.
 func (x *consumerIndex) narrow(c *streamConsumer) bool {
-	if !c.refiltered || c.holdsMessages() {
+	if !c.refiltered || c.holdsMessages() || c.recount.isRunning() { // recount has an index of its own
 		return false
 	}
 	x.unindex(c)

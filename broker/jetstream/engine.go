@@ -167,8 +167,12 @@ func (e *engine) stop() {
 	e.stopping = true
 }
 
-// finishInput completes the published messages and the acks that need further steps.
+// finishInput completes the published messages, the acks and the removals that need further steps.
 func (e *engine) finishInput() {
+	for name := range e.removals {
+		for !e.advanceRemoval(name) {
+		}
+	}
 	for _, s := range e.streams {
 		for !s.storeHeld() {
 		}

@@ -54,6 +54,9 @@ func TestRecountWhileChanging(t *testing.T) {
 		r.engine.streams["S"].stored.Append(1, fmt.Append(nil, "s.", random.IntN(consumers)), nil, nil)
 	}
 	r.addConsumers(consumers, fmt.Sprintf(`"filter_subject":"s.%%d","deliver_policy":"by_start_sequence","opt_start_seq":%d`, messages/3))
+	changed := r.engine.streams["S"].consumers.byName["c1"] // as if its filter was changed while it had unacked messages
+	changed.refiltered = true
+	changed.saveConfig()
 	crash()
 	s := r.engine.streams["S"]
 	count := s.consumers.byName["c0"].recount
@@ -67,8 +70,10 @@ func TestRecountWhileChanging(t *testing.T) {
 			s.stored.Delete(1 + random.Uint64N(messages))
 			s.add(&newMessage{subject: fmt.Append(nil, "s.", random.IntN(consumers))}, "", 1)
 		}
-		for i := range 2 {
-			r.engine.handleOp(opOf(fmt.Sprint("CONSUMER.MSG.NEXT.S.c", i), "1"))
+		for i := range 3 {
+			if i != 1 {
+				r.engine.handleOp(opOf(fmt.Sprint("CONSUMER.MSG.NEXT.S.c", i), "1"))
+			}
 			r.engine.runConsumer(s.consumers.byName[fmt.Sprint("c", i)])
 		}
 		r.engine.runJob()
@@ -138,10 +143,10 @@ func TestPurgeOfOneSubject(t *testing.T) {
 	}
 }
 
-// A stream is gone at once, and its many consumers are closed in steps. A new stream with its name waits for them.
+// A stream is gone at once, and its many consumers are closed in steps. A new stream with its name, or a stop, closes them at once.
 func TestDeleteManyConsumers(t *testing.T) {
 	const consumers = 2*consumersPerStep + 1
-	for _, again := range []bool{false, true} {
+	for _, then := range []string{"", "create", "stop"} {
 		r := newTestEngine(t)
 		r.addConsumers(consumers, `"filter_subject":"s.a"`)
 		for i := range consumers {
@@ -151,11 +156,14 @@ func TestDeleteManyConsumers(t *testing.T) {
 		if n := strings.Count(string(r.engine.out.b), consumerDeleted); len(r.engine.streams) > 0 || n != consumersPerStep {
 			t.Fatalf("after one step, %d streams exist and %d pull requests have ended", len(r.engine.streams), n)
 		}
-		if again {
+		switch then {
+		case "create":
 			r.engine.handleOp(opOf("STREAM.CREATE.S", longConfig("")))
-			if len(r.engine.removals) > 0 {
-				t.Error("the old consumers still have their subscriptions")
-			}
+		case "stop":
+			r.engine.stop()
+		}
+		if then != "" && len(r.engine.removals) > 0 {
+			t.Errorf("%s: the old consumers still have their subscriptions", then)
 		}
 		sent := r.run()
 		if answers := sentTo("api", sent); !strings.Contains(answers[0], `"success":true`) || strings.Count(fmt.Sprint(sent), consumerDeleted) != consumers {

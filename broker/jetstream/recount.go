@@ -17,6 +17,9 @@ type recount struct {
 // lacks reports whether a message is still to be counted. r can be nil.
 func (r *recount) lacks(seq uint64) bool { return r != nil && r.next <= seq && seq < r.end }
 
+// isRunning reports whether the count needs further steps. r can be nil.
+func (r *recount) isRunning() bool { return r != nil && r.next < r.end }
+
 // countRestored sets pending for the consumers of a stream that was just restored.
 func (s *stream) countRestored() {
 	byFilter := make(map[string][]*streamConsumer) // the consumers whose count must read many messages
@@ -54,7 +57,7 @@ const stepsAtStart = 32
 
 // step counts the next messages. It reports whether all are counted.
 func (r *recount) step() (done bool) {
-	for steps := searchStep; r.next < r.end; {
+	for steps := searchStep; r.isRunning(); {
 		if steps <= 0 {
 			return false
 		}

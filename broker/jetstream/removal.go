@@ -16,8 +16,8 @@ type removal struct {
 // consumersPerStep is the number of consumers that one step removes, or describes for a report.
 const consumersPerStep = 200
 
-// removeStream removes a stream with its messages and consumers. It calls done, unless that is nil, when their clients
-// are informed.
+// removeStream removes a stream with its messages and consumers. It calls done, unless that is nil, after the last
+// consumer is closed.
 func (e *engine) removeStream(s *stream, done func()) {
 	name := s.config.Name
 	s.stopSources()

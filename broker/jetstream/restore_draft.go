@@ -148,8 +148,8 @@ func (d *draft) publish() *stream {
 		s.lastMsgID = string(id)
 	}
 	for _, c := range d.consumers {
-		// The archive does not show whether the filters were changed. Only an interest stream would delete a needed message.
-		if c.refiltered = s.config.Retention == retentionInterest && c.holdsMessages(); c.refiltered {
+		// The archive does not show whether the filters were changed.
+		if c.refiltered = len(c.filter) > 0 && c.holdsMessages(); c.refiltered {
 			c.saveConfig()
 		}
 		s.serveConsumer(c.streamConsumer)
