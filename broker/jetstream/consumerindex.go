@@ -115,7 +115,8 @@ func (x *consumerIndex) narrow(c *streamConsumer) bool {
 // holdsMessages reports whether the consumer needs messages before nextSeq.
 func (c *consumer) holdsMessages() bool { return c.unacked.len()+c.exhausted.len()+len(c.selected) > 0 }
 
-// overlapping returns at least the consumers with a filter that overlaps with a pattern. It may return one more than once.
+// overlapping returns at least the consumers with a filter that overlaps with a pattern.
+// It may return a consumer more than once.
 func (x *consumerIndex) overlapping(pattern string) iter.Seq[*streamConsumer] {
 	return func(yield func(*streamConsumer) bool) {
 		visitOverlapping(&x.byFilter, pattern, func(f selection) bool { return yield(f.consumer) })

@@ -61,7 +61,8 @@ func (r *journalReader) frame(position uint64) (records []byte, size int) {
 	return records, size
 }
 
-// nextFrame returns the position of the first frame from a position on, or 0 if there is none. That frame may be damaged.
+// nextFrame returns the position of the first frame from a position on, or 0 if no frame follows.
+// The frame may be damaged.
 func (r *journalReader) nextFrame(position uint64) uint64 {
 	for {
 		b := r.from(position, frameHead)
