@@ -27,7 +27,7 @@ type sharedState struct {
 	maxPayload func() int
 	// warn logs a warning. It can be nil.
 	warn func(text string, args ...any)
-	// measuredAt is the time at which the usage of all streams was measured. It is 0 if messages were removed since then.
+	// measuredAt is the time of the last run of updateAllUsage. Removing a message sets it to 0.
 	measuredAt int64
 	// batchStreams has at least the streams with unfinished batches.
 	batchStreams map[*stream]bool

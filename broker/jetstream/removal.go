@@ -21,7 +21,7 @@ const consumersPerStep = 200
 func (e *engine) removeStream(s *stream, done func()) {
 	name := s.config.Name
 	s.stopSources()
-	s.config.Retention, s.sweep = retentionLimits, sweep{} // no message must be deleted any more
+	s.config.Retention, s.sweep = retentionLimits, sweep{} // closing the consumers then deletes no messages
 	x := &removal{stream: s, done: done}
 	if len(s.consumers.byName) <= consumersPerStep {
 		x.consumers = sorted(s.consumers.byName)
