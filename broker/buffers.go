@@ -3,6 +3,7 @@ package broker
 import (
 	"math/bits"
 	"sync"
+	"unsafe"
 )
 
 // Buffer sizes are powers of two, so that a returned buffer fits the next request for its
@@ -29,17 +30,9 @@ const (
 	maxRead    = 112 << 10
 )
 
-var (
-	// bufferPools has a pool for each buffer size. Its elements are *pooled with a
-	// buffer.
-	bufferPools [maxBufferBits - minBufferBits + 1]sync.Pool
-	// emptyPooled keeps *pooled without a buffer, for the next putBuffer.
-	emptyPooled sync.Pool
-)
-
-// pooled holds a buffer in a sync.Pool. A slice would need an allocation at every Put; a
-// pointer needs none.
-type pooled struct{ buffer []byte }
+// bufferPools has a pool for each buffer size. An element is the *byte with which a buffer begins. A slice
+// would need an allocation at every Put.
+var bufferPools [maxBufferBits - minBufferBits + 1]sync.Pool
 
 // getBuffer returns an empty buffer with a capacity of at least size.
 func getBuffer(size int) []byte {
@@ -47,14 +40,11 @@ func getBuffer(size int) []byte {
 	if class >= len(bufferPools) {
 		return newLargeBuffer(size)
 	}
-	p, ok := bufferPools[class].Get().(*pooled)
+	start, ok := bufferPools[class].Get().(*byte)
 	if !ok {
 		return make([]byte, 0, minBuffer<<class)
 	}
-	b := p.buffer
-	p.buffer = nil
-	emptyPooled.Put(p)
-	return b
+	return unsafe.Slice(start, minBuffer<<class)[:0]
 }
 
 // newLargeBuffer returns an empty buffer whose memory is mapped. The Go runtime cannot interrupt a copy, so a garbage
@@ -74,12 +64,7 @@ func putBuffer(b []byte) {
 	if size < minBuffer || size > maxBuffer || size&(size-1) != 0 { // no pool has buffers of this size
 		return
 	}
-	p, ok := emptyPooled.Get().(*pooled)
-	if !ok {
-		p = new(pooled)
-	}
-	p.buffer = b[:0]
-	bufferPools[bufferClass(size)].Put(p)
+	bufferPools[bufferClass(size)].Put(unsafe.SliceData(b))
 }
 
 // bufferClass returns the index of the pool with the smallest buffers of at least size

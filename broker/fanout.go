@@ -120,25 +120,21 @@ func (p *publisher) sendStagedShared(congested []*client) []*client {
 	p.fan = nil
 	for i := range f.copies {
 		c := &f.copies[i]
-		buf := c.buf
-		c.buf, c.size = nil, len(buf)
-		for k, t := range c.targets {
+		shared := newSharedOutput(c.buf, len(c.targets))
+		c.buf, c.size = nil, len(c.buf)
+		for _, t := range c.targets {
 			s := t.stage
 			s.dirty = false
 			t.uncounted = f.tally.messages
 			t.count() // must come before the ticket is used, see routingTable.countEach
 			s.delivered = f.tally
 			s.count()
-			send := (*outbox).sendShared
-			if k == len(c.targets)-1 {
-				// The last subscriber's outbox takes over the buffer. The other ones copy
-				// output that they cannot write at once.
-				send = (*outbox).sendWithTicket
-			}
-			if send(&s.to.out, buf, s.ticket) {
+			if s.to.out.sendShared(&shared, s.ticket) {
 				congested = append(congested, s.to)
 			}
 		}
+		shared.close()
+		putBuffer(shared.buf)
 	}
 	f.tally = tally{}
 	return congested

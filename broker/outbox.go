@@ -100,8 +100,23 @@ func (o *outbox) sendLocked(b []byte) (congested bool) {
 	if !o.prepareLocked(b) {
 		return false
 	}
-	o.push(b)
-	return o.queuedLocked(o.writeNow)
+	if o.writing || len(b) > o.limit {
+		o.push(b)
+		return o.queuedLocked(o.writeNow)
+	}
+	o.writing = true // nothing is queued
+	o.mu.Unlock()
+	n, err := o.conn.tryWrite(b)
+	switch {
+	case err != nil:
+		o.fail(writeError)
+	case n < len(b):
+		o.queueFirst(b, n, n > 0)
+	default:
+		putBuffer(b)
+	}
+	o.writeNow() // other goroutines may have queued output
+	return false
 }
 
 // sendLater is like send, but the caller never writes to the connection. So it may hold a lock.
@@ -227,10 +242,9 @@ func (o *outbox) push(b []byte) {
 	o.queuedCap += cap(b)
 }
 
-// queueFirst queues b before everything else. The caller has tried to write a buffer, and b
-// is the part that the connection did not take. progress is true if the connection took the part
-// before b.
-func (o *outbox) queueFirst(b []byte, progress bool) {
+// queueFirst queues b before everything else. The caller has tried to write output that was not queued, and
+// b[sent:] is the part that the connection did not take. progress is true if the connection took a part.
+func (o *outbox) queueFirst(b []byte, sent int, progress bool) {
 	o.mu.Lock()
 	if o.closed {
 		o.mu.Unlock()
@@ -244,9 +258,9 @@ func (o *outbox) queueFirst(b []byte, progress bool) {
 	if progress {
 		o.lastProgress = time.Now()
 	}
-	o.pending += len(b)
+	o.pending += len(b) - sent
 	o.queuedCap += cap(b)
-	o.queue = slices.Insert(o.queue, 0, b)
+	o.queue, o.sent = slices.Insert(o.queue, 0, b), sent
 	exceeded := o.pending > o.limit
 	if exceeded {
 		o.discardLocked()

@@ -36,7 +36,7 @@ func checkOutboxOrder(t *testing.T, calls bool) {
 					continue
 				}
 				shared = append(shared[:0], text...)
-				r.sendShared(shared, r.takeTicket())
+				r.sendShared(&sharedOutput{buf: shared}, r.takeTicket())
 			}
 		})
 	}
@@ -294,7 +294,7 @@ func TestOutboxSendShared(t *testing.T) {
 		r := newOutboxRig(calls, 3, 20)
 		r.outbox.conn = &hookedStream{r.stream, func() { r.put("world ") }}
 		shared := []byte("hello ")
-		r.sendShared(shared, r.takeTicket())
+		r.sendShared(&sharedOutput{buf: shared}, r.takeTicket())
 		copy(shared, "xxxxxx")
 		synctest.Wait()
 		r.mu.Lock()
@@ -303,7 +303,7 @@ func TestOutboxSendShared(t *testing.T) {
 		if got := r.stream.text(); got != "hel" || pending != len("lo world ") {
 			t.Errorf("%q is written and %d bytes wait", got, pending)
 		}
-		r.sendShared([]byte("again "), r.takeTicket()) // goes to the end of the queue
+		r.sendShared(&sharedOutput{buf: []byte("again ")}, r.takeTicket()) // goes to the end of the queue
 		r.stream.allow(100)
 		synctest.Wait()
 		if got := r.stream.text(); got != "hello world again " {
@@ -316,7 +316,7 @@ func TestOutboxSendShared(t *testing.T) {
 		// Together, both exceed the limit of 20 bytes.
 		r.outbox.conn = &hookedStream{r.stream, func() { r.put("fourteen bytes") }}
 		r.stream.allow(1 - r.stream.room)
-		r.sendShared([]byte("eight   "), r.takeTicket())
+		r.sendShared(&sharedOutput{buf: []byte("eight   ")}, r.takeTicket())
 		if got := <-r.ended; got != slowPending {
 			t.Errorf("over the limit: %q, want %q", got, slowPending)
 		}
@@ -324,7 +324,7 @@ func TestOutboxSendShared(t *testing.T) {
 		if !r.empty() {
 			t.Error("what was queued is not given back")
 		}
-		r.sendShared([]byte("more"), r.takeTicket())
+		r.sendShared(&sharedOutput{buf: []byte("more")}, r.takeTicket())
 	})
 }
 

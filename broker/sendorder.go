@@ -62,9 +62,10 @@ func (o *outbox) useTicketLocked(t sendTicket) (settled chan struct{}) {
 	return settled
 }
 
-// sendShared is like sendWithTicket, for a buffer that the caller sends to other clients, too. It
+// sendShared is like sendWithTicket, for output that the caller sends to other clients, too. It
 // copies only the bytes that the connection does not take at once.
-func (o *outbox) sendShared(b []byte, t sendTicket) (congested bool) {
+func (o *outbox) sendShared(shared *sharedOutput, t sendTicket) (congested bool) {
+	b := shared.buf
 	o.mu.Lock()
 	if settled := o.useTicketLocked(t); settled != nil {
 		defer close(settled)
@@ -74,11 +75,11 @@ func (o *outbox) sendShared(b []byte, t sendTicket) (congested bool) {
 	}
 	o.writing = true // nothing is queued
 	o.mu.Unlock()
-	n, err := o.conn.tryWrite(b)
+	n, err := shared.tryWrite(o.conn)
 	if err != nil {
 		o.fail(writeError)
 	} else if n < len(b) {
-		o.queueFirst(append(getBuffer(len(b)-n), b[n:]...), n > 0)
+		o.queueFirst(append(getBuffer(len(b)-n), b[n:]...), 0, n > 0)
 	}
 	o.writeNow() // even if the outbox is closed: next may have to call endFunc
 	return false

@@ -204,6 +204,9 @@ func (s *socket) tryWrite(p []byte) (n int, err error) {
 	return s.writeRaw(p)
 }
 
+// isPlain reports whether the socket has neither TLS nor WebSocket frames.
+func (s *socket) isPlain() bool { return s.framed == nil && (s.tls == nil || s.tls.conn.Load() == nil) }
+
 // writeRaw writes p as it is, without TLS or frames.
 func (s *socket) writeRaw(p []byte) (n int, err error) { return s.writeWith(writeSocket, p) }
 

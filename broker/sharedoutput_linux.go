@@ -1,0 +1,88 @@
+package broker
+
+import (
+	"runtime"
+	"syscall"
+	"unsafe"
+)
+
+// sharedOutput is output that several clients get. A write to each socket would copy it into new pages
+// of the kernel each time, which takes most of the CPU time of a large fan-out. So large output is copied
+// once, into a file in memory. sendfile then gives the pages of this file to each socket.
+//
+// A socket uses the pages until its data is acknowledged. So the file is never changed or used again.
+type sharedOutput struct {
+	buf []byte
+	// wantsFile is set while a file would save time, and there was no attempt to create one.
+	wantsFile bool
+	hasFile   bool
+	file      int // descriptor
+}
+
+// The file costs CPU time, too. With full batches it saves some from 8 clients on, and not with 4.
+const (
+	minSharingClients = 8
+	minSharedBytes    = 32 << 10
+)
+
+// newSharedOutput returns the output b for a number of clients. The caller must call close.
+func newSharedOutput(b []byte, clients int) sharedOutput {
+	return sharedOutput{buf: b, wantsFile: clients >= minSharingClients && len(b) >= minSharedBytes}
+}
+
+// tryWrite is like conn.tryWrite(o.buf).
+func (o *sharedOutput) tryWrite(conn transport) (int, error) {
+	s, ok := conn.(*socket)
+	if !ok || !s.isPlain() {
+		return conn.tryWrite(o.buf)
+	}
+	if o.wantsFile {
+		o.wantsFile = false
+		o.file, o.hasFile = newMemoryFile(o.buf)
+	}
+	if !o.hasFile {
+		return s.writeRaw(o.buf)
+	}
+	n, err := s.writeWith(o.sendRest, o.buf)
+	if err != nil { // a sandbox may forbid sendfile; if the connection is broken, this write fails, too
+		var more int
+		more, err = s.writeRaw(o.buf[n:])
+		n += more
+	}
+	return n, err
+}
+
+// sendRest sends the end of the file, which has the same bytes as rest.
+func (o *sharedOutput) sendRest(socket int, rest []byte) (int, error) {
+	offset := int64(len(o.buf) - len(rest))
+	return syscall.Sendfile(socket, o.file, &offset, len(rest))
+}
+
+func (o *sharedOutput) close() {
+	if o.hasFile {
+		_ = syscall.Close(o.file)
+	}
+}
+
+// sysMemfdCreate is the number of the system call memfd_create, or 0. Package syscall lacks it on amd64.
+var sysMemfdCreate = map[string]uintptr{"amd64": 319, "arm64": 279, "loong64": 279, "riscv64": 279}[runtime.GOARCH]
+
+var memoryFileName = []byte("vigil-fan-out\x00")
+
+// newMemoryFile returns a file without a path that contains b. It fails, for example, if there is no free descriptor.
+func newMemoryFile(b []byte) (fd int, ok bool) {
+	if sysMemfdCreate == 0 {
+		return -1, false
+	}
+	const closeOnExec = 1
+	result, _, errno := syscall.RawSyscall(sysMemfdCreate, uintptr(unsafe.Pointer(&memoryFileName[0])), closeOnExec, 0)
+	if errno != 0 {
+		return -1, false
+	}
+	fd = int(result)
+	if n, _ := syscall.Write(fd, b); n != len(b) {
+		_ = syscall.Close(fd)
+		return -1, false
+	}
+	return fd, true
+}

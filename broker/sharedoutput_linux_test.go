@@ -1,0 +1,136 @@
+package broker
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// The subscribers begin to read only after the last message. So their sockets fill up in the middle of a batch, and
+// still refer to files that the broker has closed. One subscriber leaves without reading.
+func TestLargeFanOutToLateReaders(t *testing.T) {
+	b := startTest(t, Config{})
+	subscribers := make([]net.Conn, minSharingClients+1)
+	for i := range subscribers {
+		subscribers[i] = rawConn(t, b)
+		rawFlush(t, subscribers[i], "SUB f 1\r\n")
+	}
+	pub := rawConn(t, b)
+	var want bytes.Buffer
+	for half := range 2 {
+		var input strings.Builder
+		for i := range 500 {
+			tail := fmt.Sprintf("1000\r\n%s\r\n", strings.Repeat(fmt.Sprintf("%d.%07d ", half, i), 100))
+			input.WriteString("PUB f " + tail)
+			want.WriteString("MSG f 1 " + tail)
+		}
+		rawFlush(t, pub, input.String())
+		_ = subscribers[0].Close()
+	}
+	for i, conn := range subscribers[1:] {
+		_ = conn.SetReadDeadline(time.Now().Add(testPatience))
+		got := make([]byte, want.Len())
+		if _, err := io.ReadFull(conn, got); err != nil || !bytes.Equal(got, want.Bytes()) {
+			t.Errorf("subscriber %d has not received the published bytes (error %v)", i, err)
+		}
+	}
+	await(t, "all files in memory are closed", func() bool { return memoryFiles() == 0 })
+}
+
+// memoryFiles returns the number of open files from newMemoryFile.
+func memoryFiles() (n int) {
+	links, _ := filepath.Glob("/proc/self/fd/*")
+	for _, link := range links {
+		if target, _ := os.Readlink(link); strings.Contains(target, strings.TrimRight(string(memoryFileName), "\x00")) {
+			n++
+		}
+	}
+	return n
+}
+
+// socketPair returns a socket with a small buffer, and the descriptor of its other end.
+func socketPair(t *testing.T) (s *socket, peer int) {
+	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = syscall.Close(fds[0])
+		_ = syscall.Close(fds[1])
+	})
+	if err := syscall.SetsockoptInt(fds[0], syscall.SOL_SOCKET, syscall.SO_SNDBUF, 64<<10); err != nil {
+		t.Fatal(err)
+	}
+	return &socket{fd: fds[0]}, fds[1]
+}
+
+// tryWrite reports exactly the bytes that the socket has taken, with and without a file.
+func TestSharedOutputWritesAPart(t *testing.T) {
+	if sysMemfdCreate == 0 {
+		t.Skip("no files in memory on this architecture")
+	}
+	output := make([]byte, 1<<20)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(output)
+	for _, c := range []struct {
+		name      string
+		shared    sharedOutput
+		wantFiles int
+	}{
+		{"many clients", newSharedOutput(output, minSharingClients), 1},
+		{"few clients", newSharedOutput(output, minSharingClients-1), 0},
+		{"sendfile fails", sharedOutput{buf: output, hasFile: true, file: -1}, 0},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s, peer := socketPair(t)
+			n, err := c.shared.tryWrite(s)
+			if err != nil || n == 0 || n == len(output) {
+				t.Fatalf("tryWrite returns %d and %v, want a part of %d bytes", n, err, len(output))
+			}
+			if files := memoryFiles(); files != c.wantFiles {
+				t.Errorf("%d files in memory, want %d", files, c.wantFiles)
+			}
+			c.shared.close()
+			got := make([]byte, len(output))
+			if m, err := syscall.Read(peer, got); m != n || !bytes.Equal(got[:n], output[:n]) {
+				t.Errorf("the peer has read %d bytes (error %v), want the first %d of the output", m, err, n)
+			}
+			if files := memoryFiles(); files != 0 {
+				t.Errorf("%d files in memory after close", files)
+			}
+		})
+	}
+}
+
+func TestSharedOutputToAClosedPeer(t *testing.T) {
+	s, peer := socketPair(t)
+	if err := syscall.Shutdown(peer, syscall.SHUT_RDWR); err != nil {
+		t.Fatal(err)
+	}
+	shared := newSharedOutput(make([]byte, minSharedBytes), minSharingClients)
+	defer shared.close()
+	if _, err := shared.tryWrite(s); err == nil {
+		t.Error("tryWrite returns no error")
+	}
+}
+
+func TestSharedOutputAllocatesNothing(t *testing.T) {
+	s, peer := socketPair(t)
+	output, got := make([]byte, minSharedBytes), make([]byte, minSharedBytes)
+	allocations := testing.AllocsPerRun(20, func() {
+		shared := newSharedOutput(output, minSharingClients)
+		_, _ = shared.tryWrite(s)
+		shared.close()
+		_, _ = syscall.Read(peer, got)
+	})
+	if allocations > 0 {
+		t.Errorf("%v allocations, want 0", allocations)
+	}
+}
