@@ -108,7 +108,9 @@ type delivery struct {
 type consumerEnv struct {
 	now    int64
 	source source
-	out    *output
+	// message is the space for the result of nextMessage.
+	message *store.Message
+	out     *output
 	// clockOffset is the wall clock minus the monotonic clock, in nanoseconds.
 	clockOffset int64
 	// findSubscriber and findListener return the ID of the client that subscribes to a subject, see
@@ -127,7 +129,7 @@ type consumerEnv struct {
 // source reads the messages of the consumer's stream. [store.Stream] implements it.
 type source interface {
 	Get(seq uint64) (store.Message, bool)
-	Next(seq uint64, f store.Filter, steps int) (m store.Message, found bool, next uint64)
+	ReadNext(m *store.Message, seq uint64, f store.Filter, steps int) (found bool, next uint64)
 }
 
 func newConsumer(stream string, config consumerConfig, now int64) *consumer {

@@ -31,9 +31,9 @@ func (c *consumer) deliverPending(env *consumerEnv) (next int64) {
 			next = env.now
 			break
 		}
-		var m store.Message
+		var m *store.Message
 		if m, result = c.nextMessage(env); result == notYet {
-			next = c.retryTime(env, &m)
+			next = c.retryTime(env, m)
 		}
 		if result != messageFound {
 			break
@@ -42,7 +42,7 @@ func (c *consumer) deliverPending(env *consumerEnv) (next int64) {
 			next, result = env.now, notYet
 			break
 		}
-		if !c.deliver(env, &m) {
+		if !c.deliver(env, m) {
 			result = endOfStream // for the requests that are left, there is no message
 			break
 		}
@@ -79,17 +79,18 @@ const (
 )
 
 // nextMessage returns the next message to deliver: from redeliveries, then from selected, then from
-// nextSeq on. The message stays there until recordDelivery removes it.
-func (c *consumer) nextMessage(env *consumerEnv) (store.Message, nextResult) {
+// nextSeq on. The message stays there until recordDelivery removes it. The result is valid until the next call.
+func (c *consumer) nextMessage(env *consumerEnv) (*store.Message, nextResult) {
+	m, ok := env.message, false
 	for skipped := 0; len(c.redeliveries) > 0; skipped++ {
 		if skipped == maxSkipped {
-			return store.Message{}, notYet
+			return nil, notYet
 		}
 		seq := c.redeliveries[0]
 		d := c.unacked.get(seq)
 		isQueued := d != nil && d.queued
 		if isQueued {
-			if m, ok := env.source.Get(seq); ok {
+			if *m, ok = env.source.Get(seq); ok {
 				return m, messageFound
 			}
 		}
@@ -99,24 +100,24 @@ func (c *consumer) nextMessage(env *consumerEnv) (store.Message, nextResult) {
 		}
 	}
 	if c.atAckLimit() {
-		return store.Message{}, ackLimitReached
+		return nil, ackLimitReached
 	}
 	for skipped := 0; len(c.selected) > 0; skipped++ {
 		if skipped == unackedStep {
-			return store.Message{}, notYet
+			return nil, notYet
 		}
-		if m, ok := env.source.Get(c.selected[0]); ok {
+		if *m, ok = env.source.Get(c.selected[0]); ok {
 			return c.applyReplayPolicy(env, m)
 		}
 		c.selected = c.selected[1:]
 	}
 	c.skipToUpcoming()
-	m, ok, next := env.source.Next(c.nextSeq, c.filter, maxSkipped)
+	ok, next := env.source.ReadNext(m, c.nextSeq, c.filter, maxSkipped)
 	if !ok && next > c.nextSeq {
 		// No message before next matches. Look at one more message, to find out whether next is the
 		// end of the stream.
 		c.nextSeq = next
-		m, ok, next = env.source.Next(c.nextSeq, c.filter, 1)
+		ok, next = env.source.ReadNext(m, c.nextSeq, c.filter, 1)
 	}
 	switch {
 	case ok:
@@ -124,10 +125,10 @@ func (c *consumer) nextMessage(env *consumerEnv) (store.Message, nextResult) {
 		return c.applyReplayPolicy(env, m)
 	case next > c.nextSeq:
 		c.nextSeq = next
-		return store.Message{}, notYet
+		return nil, notYet
 	}
 	c.hasAllUpcoming = len(c.filter) > 0 // without a filter, there is nothing to skip
-	return store.Message{}, endOfStream
+	return nil, endOfStream
 }
 
 // skipToUpcoming moves nextSeq to the next message in upcoming, if there is one.
@@ -139,8 +140,8 @@ func (c *consumer) skipToUpcoming() {
 }
 
 // applyReplayPolicy returns notYet if the replay policy is original and the message is not due yet.
-func (c *consumer) applyReplayPolicy(env *consumerEnv, m store.Message) (store.Message, nextResult) {
-	if c.config.ReplayPolicy == replayOriginal && m.Seq <= c.replayEnd && env.now < c.replayTime(&m) {
+func (c *consumer) applyReplayPolicy(env *consumerEnv, m *store.Message) (*store.Message, nextResult) {
+	if c.config.ReplayPolicy == replayOriginal && m.Seq <= c.replayEnd && env.now < c.replayTime(m) {
 		return m, notYet
 	}
 	return m, messageFound
@@ -159,7 +160,7 @@ func (c *consumer) replayTime(m *store.Message) int64 {
 // nextMessage has returned a message, too, the result is that message's replayTime. Otherwise
 // nextMessage has skipped maxSkipped messages, and can continue at once.
 func (c *consumer) retryTime(env *consumerEnv, m *store.Message) int64 {
-	if m.Seq == 0 {
+	if m == nil {
 		return env.now
 	}
 	return c.replayTime(m)

@@ -92,7 +92,8 @@ type engine struct {
 	// store is open again. Their publishers get suspendErr. See suspend.
 	suspended  map[string]*stream
 	suspendErr *apiError
-	scratch    []byte // buffer for the ack of a publisher, for reuse
+	scratch    []byte        // buffer for the ack of a publisher, for reuse
+	message    store.Message // see consumerEnv.message
 	// requests and errors count the requests to the API, and those that failed.
 	requests, errors uint64
 	randomName       func() string
@@ -375,7 +376,7 @@ func isNoResponders(op *wire.Op) bool {
 
 // newEnv returns the consumerEnv for a call of one of the stream's consumers.
 func (e *engine) newEnv(s *stream) *consumerEnv {
-	return &consumerEnv{now: e.now, source: s.stored, out: &e.out, findSubscriber: e.findSubscriber, findListener: e.findListener, publishAdvisory: e.publishAdvisory,
+	return &consumerEnv{now: e.now, source: s.stored, message: &e.message, out: &e.out, findSubscriber: e.findSubscriber, findListener: e.findListener, publishAdvisory: e.publishAdvisory,
 		clockOffset: e.clockOffset, subjectChanges: e.subjectChanges, streamsOf: e.streamsOf, capture: e.capture}
 }
 
@@ -448,7 +449,7 @@ func (e *engine) runConsumer(c *streamConsumer) (next int64) {
 const maxOutput = 512 << 10
 
 // maxTimerCalls limits the timers for each call of runTimers, to about a millisecond.
-const maxTimerCalls = 200
+const maxTimerCalls = 100
 
 // runTimers runs the timers that are due, and returns the time of the next one. It leaves some for its next call if
 // they have much work.

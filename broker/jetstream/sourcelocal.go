@@ -221,17 +221,17 @@ func (r *localReader) readConsumer() (more bool, err *apiError) {
 	for steps := purgeStep; steps > 0; {
 		m, result := c.nextMessage(env)
 		if result != messageFound {
-			return result == notYet && m.Seq == 0, nil // a message that is not due yet waits for the next check
+			return result == notYet && m == nil, nil // a message that is not due yet waits for the next check
 		}
 		if !r.prepare(m.Subject) {
 			return true, nil
 		}
-		if err := r.store(&m); err != nil {
+		if err := r.store(m); err != nil {
 			return false, err
 		}
 		c.delivered = sequencePair{c.delivered.consumer + 1, max(c.delivered.stream, m.Seq)}
 		c.deliveredAt, c.ackedAt = e.now, e.now
-		c.recordDelivery(&m, c.unacked.get(m.Seq), 0, e.now)
+		c.recordDelivery(m, c.unacked.get(m.Seq), 0, e.now)
 		c.ack(m.Seq)
 		steps -= m.Steps()
 	}

@@ -82,14 +82,15 @@ func entryTime(b []byte) int64 { return int64(binary.LittleEndian.Uint64(b[16:])
 func entrySeq(b []byte) uint64 { return binary.LittleEndian.Uint64(b[8:]) }
 
 // parseEntry returns the message in an entry. The slices of the message are parts of b.
-func parseEntry(b []byte) Message {
+func parseEntry(b []byte) (m Message) {
+	m.parse(b)
+	return m
+}
+
+// parse does the same as parseEntry, in place.
+func (m *Message) parse(b []byte) {
 	subject := entryHead + int(binary.LittleEndian.Uint32(b[28:]))
 	header := subject + int(binary.LittleEndian.Uint32(b[24:]))
-	return Message{
-		Seq:     entrySeq(b),
-		Time:    entryTime(b),
-		Subject: b[entryHead:subject:subject],
-		Header:  b[subject:header:header],
-		Payload: b[header:],
-	}
+	m.Seq, m.Time = entrySeq(b), entryTime(b)
+	m.Subject, m.Header, m.Payload = b[entryHead:subject:subject], b[subject:header:header], b[header:]
 }

@@ -10,10 +10,17 @@ import (
 // takes steps, too. If the filter selects none of the examined messages, found is false. next is the
 // sequence at which the caller should continue.
 func (st *Stream) Next(seq uint64, f Filter, steps int) (m Message, found bool, next uint64) {
-	if m, ok := st.nextCached(seq); ok && f.Matches(m.Subject) {
-		return m, true, m.Seq + 1
+	found, next = st.ReadNext(&m, seq, f, steps)
+	return m, found, next
+}
+
+// ReadNext is like Next, but it stores the message in m. That saves CPU time in a loop over many messages.
+func (st *Stream) ReadNext(m *Message, seq uint64, f Filter, steps int) (found bool, next uint64) {
+	if st.nextCached(m, seq) && f.Matches(m.Subject) {
+		return true, m.Seq + 1
 	}
-	return st.next(seq, f, &steps)
+	*m, found, next = st.next(seq, f, &steps)
+	return found, next
 }
 
 // readSteps is the work to read a chunk from its file, in the steps of Next.
@@ -107,20 +114,21 @@ func (st *Stream) skipTo(info *subjectInfo, seq uint64) uint64 {
 	return max(seq, info.first)
 }
 
-// nextCached returns the message with the sequence seq if it directly follows the message that Next
+// nextCached stores the message with the sequence seq in m, if it directly follows the message that Next
 // returned last. So a consumer that reads messages in order needs no search.
-func (st *Stream) nextCached(seq uint64) (m Message, ok bool) {
+func (st *Stream) nextCached(m *Message, seq uint64) (ok bool) {
 	c := &st.store.cache
 	p := &c.lastLocation
 	if c.lastStream != st || seq < st.first {
-		return m, false
+		return false
 	}
 	follows := p.i+1 < len(p.chunk.starts) && p.chunk.seq(p.i+1) == seq
 	if !follows || p.segment.isDeleted(p.chunk, p.i+1) {
-		return m, false
+		return false
 	}
 	p.i++
-	return p.message(), true
+	m.parse(p.chunk.entry(p.i))
+	return true
 }
 
 // LastOf returns the last message of a subject, or false if the stream has no message with it.
