@@ -42,6 +42,9 @@ type draftConsumer struct {
 	unscheduled seqSet
 }
 
+// loadStep is the number of unacked messages that one step loads. That takes about a millisecond.
+const loadStep = unackedStep / 4
+
 // load does a step, and stages its changes. It returns true after the last one.
 func (c *draftConsumer) load() (done bool) {
 	e, state := c.stream.engine, c.archived.State
@@ -54,7 +57,7 @@ func (c *draftConsumer) load() (done bool) {
 	case len(state.Redelivered) > 0:
 		takeSome(state.Redelivered, c.loadExhausted)
 	default:
-		for range min(unackedStep, c.unscheduled.len()) {
+		for range min(loadStep, c.unscheduled.len()) {
 			c.scheduleRestored(c.unscheduled.pop(), e.now, e.clockOffset)
 		}
 		return c.unscheduled.len() == 0
@@ -62,9 +65,9 @@ func (c *draftConsumer) load() (done bool) {
 	return false
 }
 
-// takeSome removes up to unackedStep elements from a map, and calls f for each.
+// takeSome removes up to loadStep elements from a map, and calls f for each.
 func takeSome[V any](m map[uint64]V, f func(uint64, V)) {
-	steps := unackedStep
+	steps := loadStep
 	for seq, v := range m {
 		delete(m, seq)
 		f(seq, v)

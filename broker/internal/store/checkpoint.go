@@ -47,12 +47,15 @@ func (s *Store) newCheckpoint() *checkpoint {
 	return cp
 }
 
-// prepare takes snapshots of the next streams, and encodes the next blocks of subjects: at most limit
-// of both together. It reports whether all are done. No changes may be staged.
+// snapshotBlocks is the work for the snapshot of a stream, in blocks of subjects. A snapshot may write to a file.
+const snapshotBlocks = 4
+
+// prepare takes snapshots of the next streams, and encodes the next blocks of subjects. limit is the work
+// for both together, in blocks. It reports whether all are done. No changes may be staged.
 //
 // Each state has its own position in the journal, so a later snapshot is as good as an early one.
 func (cp *checkpoint) prepare(limit int) bool {
-	for ; limit > 0 && len(cp.waiting) > 0; limit-- {
+	for ; limit > 0 && len(cp.waiting) > 0; limit = max(0, limit-snapshotBlocks) {
 		cp.snapshot(cp.waiting[0])
 		cp.waiting = cp.waiting[1:]
 	}
