@@ -30,7 +30,7 @@ const (
 	maxRead    = 112 << 10
 )
 
-// bufferPools has a pool for each buffer size. An element is the *byte with which a buffer begins. A slice
+// bufferPools has a pool for each buffer size. An element is a pointer to a buffer's first byte. A slice
 // would need an allocation at every Put.
 var bufferPools [maxBufferBits - minBufferBits + 1]sync.Pool
 

@@ -122,19 +122,24 @@ func (p *publisher) sendStagedShared(congested []*client) []*client {
 		c := &f.copies[i]
 		shared := newSharedOutput(c.buf, len(c.targets))
 		c.buf, c.size = nil, len(c.buf)
-		for _, t := range c.targets {
+		for k, t := range c.targets {
 			s := t.stage
 			s.dirty = false
 			t.uncounted = f.tally.messages
 			t.count() // must come before the ticket is used, see routingTable.countEach
 			s.delivered = f.tally
 			s.count()
-			if s.to.out.sendShared(&shared, s.ticket) {
+			var slow bool
+			if k < len(c.targets)-1 {
+				slow = s.to.out.sendShared(&shared, s.ticket)
+			} else { // the last subscriber's outbox takes over the buffer
+				slow = s.to.out.sendWithTicket(shared.buf, s.ticket)
+			}
+			if slow {
 				congested = append(congested, s.to)
 			}
 		}
 		shared.close()
-		putBuffer(shared.buf)
 	}
 	f.tally = tally{}
 	return congested

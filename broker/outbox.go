@@ -87,6 +87,10 @@ type outbox struct {
 // writesPerTurn is how many queued buffers are written before other clients get a turn.
 const writesPerTurn = 8
 
+// maxDirectWrite is the size up to which send writes a buffer without queueing it, which makes requests faster.
+// It is small because firstBytes does not count such a buffer.
+const maxDirectWrite = minBuffer
+
 // send writes or queues b, a pooled buffer that now belongs to the outbox. congested is
 // true if a lot of output is queued and the connection still takes some: the sender
 // should wait.
@@ -100,7 +104,7 @@ func (o *outbox) sendLocked(b []byte) (congested bool) {
 	if !o.prepareLocked(b) {
 		return false
 	}
-	if o.writing || len(b) > o.limit {
+	if o.writing || len(b) > min(maxDirectWrite, o.limit) {
 		o.push(b)
 		return o.queuedLocked(o.writeNow)
 	}

@@ -10,16 +10,17 @@ import (
 // of the kernel each time, which takes most of the CPU time of a large fan-out. So large output is copied
 // once, into a file in memory. sendfile then gives the pages of this file to each socket.
 //
-// A socket uses the pages until its data is acknowledged. So the file is never changed or used again.
+// The kernel uses the pages until the data is acknowledged or, on the same host, until the client has read it.
+// So the file is never changed or used again.
 type sharedOutput struct {
 	buf []byte
-	// wantsFile is set while a file would save time, and there was no attempt to create one.
+	// wantsFile is set if tryWrite should create the file. It tries only once.
 	wantsFile bool
 	hasFile   bool
 	file      int // descriptor
 }
 
-// The file costs CPU time, too. With full batches it saves some from 8 clients on, and not with 4.
+// With full batches, the file saves CPU time for 8 clients, but not for 4.
 const (
 	minSharingClients = 8
 	minSharedBytes    = 32 << 10
@@ -53,9 +54,9 @@ func (o *sharedOutput) tryWrite(conn transport) (int, error) {
 }
 
 // sendRest sends the end of the file, which has the same bytes as rest.
-func (o *sharedOutput) sendRest(socket int, rest []byte) (int, error) {
+func (o *sharedOutput) sendRest(fd int, rest []byte) (int, error) {
 	offset := int64(len(o.buf) - len(rest))
-	return syscall.Sendfile(socket, o.file, &offset, len(rest))
+	return syscall.Sendfile(fd, o.file, &offset, len(rest))
 }
 
 func (o *sharedOutput) close() {

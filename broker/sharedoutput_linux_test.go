@@ -12,18 +12,35 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"vigil/internal/testenv/pki"
 )
 
 // The subscribers begin to read only after the last message. So their sockets fill up in the middle of a batch, and
 // still refer to files that the broker has closed. One subscriber leaves without reading.
 func TestLargeFanOutToLateReaders(t *testing.T) {
-	b := startTest(t, Config{})
+	t.Run("plain", func(t *testing.T) {
+		b := startTest(t, Config{})
+		fanOutToLateReaders(t, func() net.Conn { return rawConn(t, b) })
+	})
+	t.Run("TLS", func(t *testing.T) {
+		ca := pki.New(t)
+		b := startTest(t, Config{TLS: &TLS{Config: ca.Server("127.0.0.1"), HandshakeFirst: true}})
+		fanOutToLateReaders(t, func() net.Conn {
+			conn := dialTLS(t, b, ca.Client())
+			rawFlush(t, conn, quietConnect)
+			return conn
+		})
+	})
+}
+
+func fanOutToLateReaders(t *testing.T, connect func() net.Conn) {
 	subscribers := make([]net.Conn, minSharingClients+1)
 	for i := range subscribers {
-		subscribers[i] = rawConn(t, b)
+		subscribers[i] = connect()
 		rawFlush(t, subscribers[i], "SUB f 1\r\n")
 	}
-	pub := rawConn(t, b)
+	pub := connect()
 	var want bytes.Buffer
 	for half := range 2 {
 		var input strings.Builder
@@ -106,6 +123,24 @@ func TestSharedOutputWritesAPart(t *testing.T) {
 				t.Errorf("%d files in memory after close", files)
 			}
 		})
+	}
+}
+
+// The bytes come from the file, also when a write continues in the middle.
+func TestSharedOutputUsesTheFile(t *testing.T) {
+	file, ok := newMemoryFile([]byte("from the file"))
+	if !ok {
+		t.Skip("no files in memory on this system")
+	}
+	shared := sharedOutput{buf: []byte("FROM THE HEAP"), hasFile: true, file: file}
+	defer shared.close()
+	s, peer := socketPair(t)
+	_, _ = shared.tryWrite(s)
+	_, _ = shared.sendRest(s.fd, shared.buf[len("FROM"):])
+	got := make([]byte, 100)
+	n, err := syscall.Read(peer, got)
+	if got, want := string(got[:max(n, 0)]), "from the file the file"; got != want {
+		t.Errorf("the peer has read %q (error %v), want %q", got, err, want)
 	}
 }
 

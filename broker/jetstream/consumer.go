@@ -108,7 +108,7 @@ type delivery struct {
 type consumerEnv struct {
 	now    int64
 	source source
-	// message is the space for the result of nextMessage.
+	// message holds the result of nextMessage. All consumers of an engine share it.
 	message *store.Message
 	out     *output
 	// clockOffset is the wall clock minus the monotonic clock, in nanoseconds.

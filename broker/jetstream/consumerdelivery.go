@@ -79,7 +79,7 @@ const (
 )
 
 // nextMessage returns the next message to deliver: from redeliveries, then from selected, then from
-// nextSeq on. The message stays there until recordDelivery removes it. The result is valid until the next call.
+// nextSeq on. The message stays there until recordDelivery removes it. The result is nil or env.message.
 func (c *consumer) nextMessage(env *consumerEnv) (*store.Message, nextResult) {
 	m, ok := env.message, false
 	for skipped := 0; len(c.redeliveries) > 0; skipped++ {

@@ -467,5 +467,6 @@ func (e *engine) runTimers() (next int64) {
 		}
 		e.timers.set(t, min(at, t.at)) // run may have set an earlier time, for example with wake
 	}
+	e.message = store.Message{} // must not keep a chunk in memory
 	return e.timers.next()
 }

@@ -232,3 +232,38 @@ func TestControlFrames(t *testing.T) {
 func connectNATS(url string, options ...nats.Option) (*nats.Conn, error) {
 	return nats.Connect(url, append([]nats.Option{nats.Timeout(testenv.Patience)}, options...)...)
 }
+
+// Subscribers with the same sid share the output of a batch, but each one gets it in frames.
+func TestFanOut(t *testing.T) {
+	b, addr := start(t, broker.Config{}, websocket.Config{})
+	subs := make([]*nats.Subscription, 10)
+	for i := range subs {
+		browser, err := connectNATS("ws://" + addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer browser.Close()
+		if subs[i], err = browser.SubscribeSync("x"); err != nil {
+			t.Fatal(err)
+		}
+		if err := browser.Flush(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	publisher, err := connectNATS(b.URL())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer publisher.Close()
+	for i := range 4 {
+		want := bytes.Repeat([]byte{'a' + byte(i)}, 40<<10)
+		if err := publisher.Publish("x", want); err != nil {
+			t.Fatal(err)
+		}
+		for k, sub := range subs {
+			if m, err := sub.NextMsg(testTimeout); err != nil || !bytes.Equal(m.Data, want) {
+				t.Fatalf("subscriber %d has not received message %d (error %v)", k, i, err)
+			}
+		}
+	}
+}

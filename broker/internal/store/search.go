@@ -15,6 +15,7 @@ func (st *Stream) Next(seq uint64, f Filter, steps int) (m Message, found bool, 
 }
 
 // ReadNext is like Next, but it stores the message in m. That saves CPU time in a loop over many messages.
+// It overwrites m even if it finds nothing.
 func (st *Stream) ReadNext(m *Message, seq uint64, f Filter, steps int) (found bool, next uint64) {
 	if st.nextCached(m, seq) && f.Matches(m.Subject) {
 		return true, m.Seq + 1
