@@ -52,6 +52,10 @@ type route struct {
 	// consecutive messages have this route.
 	fan      *fanOut
 	repeated bool
+	// next is the cached route that has last followed this one, or nil. nextRepeats is set if it has followed twice
+	// in a row.
+	nextRepeats bool
+	next        *route
 	// tableVersion points to a version number of the routing table, which grows when subscriptions
 	// change. The route is valid as long as this number is equal to version.
 	tableVersion *atomic.Uint64
@@ -120,9 +124,13 @@ func (p *publisher) lookup(subject []byte) *route {
 // changes in the routing table.
 func (p *publisher) lookupCached(subject []byte) *route {
 	p.dropStale()
-	r := p.cache[string(subject)]
+	r := p.lastRoute.expectedNext(subject)
+	if r == nil {
+		r = p.cache[string(subject)]
+	}
 	if r != nil && r.tableVersion.Load() == r.version {
 		p.hits++
+		p.lastRoute.setNext(r)
 		p.lastRoute = r
 		return r
 	}
@@ -132,10 +140,30 @@ func (p *publisher) lookupCached(subject []byte) *route {
 	}
 	if r != nil {
 		p.cacheBytes -= r.cost
+		r.next = nil // replaced routes must not keep each other in memory
 	}
 	p.misses++
 	p.lastRoute = p.lookupAndCache(subject)
 	return p.lastRoute
+}
+
+// expectedNext returns the valid route of subject, if that has followed r twice in a row. Otherwise it returns nil.
+// Many publishers go through their subjects in a fixed order, and need no look-up in the map then. r may be nil.
+func (r *route) expectedNext(subject []byte) *route {
+	if r == nil || !r.nextRepeats || r.next == nil {
+		return nil
+	}
+	if next := r.next; next.subject == string(subject) && next.tableVersion.Load() == next.version {
+		return next
+	}
+	return nil
+}
+
+// setNext records that next has followed r. r may be nil.
+func (r *route) setNext(next *route) {
+	if r != nil {
+		r.next, r.nextRepeats = next, r.next == next
+	}
 }
 
 // makeFanOut sets the fan of a route to which two consecutive messages were published.

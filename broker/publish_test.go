@@ -213,3 +213,33 @@ func TestLookupsWithoutCache(t *testing.T) {
 		t.Error("the route was not cached")
 	}
 }
+
+// A publisher with a fixed order of subjects sees a new subscription, an UNSUB, and a change of the order.
+func TestSubjectsInAFixedOrder(t *testing.T) {
+	b := benchBroker()
+	sub := discardClient(t, b, 2, quietConnect+"SUB a 1\r\nSUB c 3\r\n")
+	pub := discardClient(t, b, 1, quietConnect)
+	for _, step := range []struct {
+		change, subjects string
+		delivered        int64
+	}{
+		{"", "abcabcabcabc", 8},
+		{"SUB b 2\r\n", "abcabcabcabc", 12},
+		{"UNSUB 3\r\n", "abcabcabcabc", 8},
+		{"", "acacacac", 4},
+	} {
+		if step.change != "" {
+			sub.feed(t, step.change)
+		}
+		before := sub.stats.outMsgs.Load()
+		for _, subject := range step.subjects {
+			pub.feed(t, fmt.Sprintf("PUB %c 0\r\n\r\n", subject))
+		}
+		if n := sub.stats.outMsgs.Load() - before; n != step.delivered {
+			t.Errorf("%q and then %s: %d messages, want %d", step.change, step.subjects, n, step.delivered)
+		}
+		if next := step.subjects[1:2]; pub.publish.cache["a"].expectedNext([]byte(next)) != pub.publish.cache[next] {
+			t.Errorf("%s: %s is not expected after a", step.subjects, next)
+		}
+	}
+}
