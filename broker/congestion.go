@@ -13,10 +13,12 @@ const (
 	// maxPublisherStall is the longest time that one batch may wait. It is nats-server's value. With
 	// full reads, it slows a publisher down to about 11 MB/s.
 	maxPublisherStall = 10 * time.Millisecond
-	// A subscriber is stuck if its connection has taken no output for stuckAfter. A slow connection
-	// takes output in steps, because its kernel opens the TCP window only when there is space for
-	// many segments. A subscriber with longer pauses is so slow that the waits would not save it.
-	stuckAfter = 250 * time.Millisecond
+	// A subscriber is stuck if its connection has taken no output for minStuckAfter to stuckAfter, see
+	// maxPause. A slow connection takes output in steps, because its kernel opens the TCP window only
+	// when there is space for many segments. A subscriber with longer pauses is so slow that the waits
+	// would not save it.
+	minStuckAfter = 50 * time.Millisecond
+	stuckAfter    = 250 * time.Millisecond
 	// A subscriber is congested if more than congestedBytes are queued for it, or more than half of
 	// MaxPending. So queued messages do not get too old. A client that keeps up never has such a long
 	// queue.
@@ -64,13 +66,23 @@ func (o *outbox) highWaterLocked() int {
 	return o.highWater
 }
 
-// stuckLocked reports whether the connection has taken no output for stuckAfter.
+// stuckLocked reports whether the connection has taken no output for too long.
 func (o *outbox) stuckLocked() bool {
 	now := time.Now()
 	if o.lastProgress.IsZero() { // nothing was queued until now: measure from here
 		o.lastProgress = now
 	}
-	return now.Sub(o.lastProgress) > stuckAfter
+	return now.Sub(o.lastProgress) > maxPause(o.pending, o.limit, o.account.halfFull())
+}
+
+// maxPause returns how long publishers wait for a connection that takes no output. The waits delay the other
+// subscribers, too. So they last longest only if the subscriber may soon be closed: its queue is half full, or
+// memory is low.
+func maxPause(pending, limit int, lowMemory bool) time.Duration {
+	if lowMemory || pending >= limit/2 {
+		return stuckAfter
+	}
+	return max(minStuckAfter, time.Duration(float64(stuckAfter)*float64(pending)/float64(limit/2)))
 }
 
 // drainedOrClosed returns a channel that is closed when the client is no longer

@@ -363,3 +363,22 @@ func TestOutboxWake(t *testing.T) {
 		t.Errorf("woken while idle: %q", got)
 	}
 }
+
+func TestMaxPause(t *testing.T) {
+	const limit = 64 << 20
+	for _, c := range []struct {
+		pending   int
+		lowMemory bool
+		want      time.Duration
+	}{
+		{congestedBytes, false, 50 * time.Millisecond},
+		{limit / 4, false, 125 * time.Millisecond},
+		{limit / 2, false, 250 * time.Millisecond},
+		{limit, false, 250 * time.Millisecond},
+		{congestedLowMemory, true, 250 * time.Millisecond},
+	} {
+		if got := maxPause(c.pending, limit, c.lowMemory); got != c.want {
+			t.Errorf("%d bytes, low memory %v: %v, want %v", c.pending, c.lowMemory, got, c.want)
+		}
+	}
+}
