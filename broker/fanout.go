@@ -120,7 +120,7 @@ func (p *publisher) sendStagedShared(congested []*client) []*client {
 	p.fan = nil
 	for i := range f.copies {
 		c := &f.copies[i]
-		shared := newSharedOutput(c.buf, len(c.targets))
+		shared := newSharedOutput(c.buf, len(c.targets)-1) // without the last one
 		c.buf, c.size = nil, len(c.buf)
 		for k, t := range c.targets {
 			s := t.stage

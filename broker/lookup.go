@@ -52,10 +52,10 @@ type route struct {
 	// consecutive messages have this route.
 	fan      *fanOut
 	repeated bool
-	// next is the cached route that has last followed this one, or nil. nextRepeats is set if it has followed twice
-	// in a row.
-	nextRepeats bool
+	// next is the route that was used after this one the last time, or nil. It may be stale. nextRepeats is set if
+	// the same route came next twice in a row.
 	next        *route
+	nextRepeats bool
 	// tableVersion points to a version number of the routing table, which grows when subscriptions
 	// change. The route is valid as long as this number is equal to version.
 	tableVersion *atomic.Uint64
@@ -147,8 +147,8 @@ func (p *publisher) lookupCached(subject []byte) *route {
 	return p.lastRoute
 }
 
-// expectedNext returns the valid route of subject, if that has followed r twice in a row. Otherwise it returns nil.
-// Many publishers go through their subjects in a fixed order, and need no look-up in the map then. r may be nil.
+// expectedNext returns r.next if it is the valid route of subject, and followed r twice in a row. Otherwise it returns
+// nil. This saves the look-up in the map for publishers that use their subjects in a fixed order. r may be nil.
 func (r *route) expectedNext(subject []byte) *route {
 	if r == nil || !r.nextRepeats || r.next == nil {
 		return nil
@@ -160,8 +160,10 @@ func (r *route) expectedNext(subject []byte) *route {
 }
 
 // setNext records that next has followed r. r may be nil.
+//
+// If next is replaced, r keeps it in memory, and cacheBytes does not count it. So setNext ignores large routes.
 func (r *route) setNext(next *route) {
-	if r != nil {
+	if r != nil && next.single && next.cost <= 2*r.cost {
 		r.next, r.nextRepeats = next, r.next == next
 	}
 }

@@ -87,8 +87,8 @@ type outbox struct {
 // writesPerTurn is how many queued buffers are written before other clients get a turn.
 const writesPerTurn = 8
 
-// maxDirectWrite is the size up to which send writes a buffer without queueing it, which makes requests faster.
-// It is small because firstBytes does not count such a buffer.
+// send writes buffers of up to maxDirectWrite bytes without queueing them. That makes requests faster. The limit
+// is small because firstBytes does not count these buffers.
 const maxDirectWrite = minBuffer
 
 // send writes or queues b, a pooled buffer that now belongs to the outbox. congested is

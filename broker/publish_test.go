@@ -238,8 +238,21 @@ func TestSubjectsInAFixedOrder(t *testing.T) {
 		if n := sub.stats.outMsgs.Load() - before; n != step.delivered {
 			t.Errorf("%q and then %s: %d messages, want %d", step.change, step.subjects, n, step.delivered)
 		}
-		if next := step.subjects[1:2]; pub.publish.cache["a"].expectedNext([]byte(next)) != pub.publish.cache[next] {
-			t.Errorf("%s: %s is not expected after a", step.subjects, next)
+		if last := step.subjects[len(step.subjects)-1:]; pub.publish.cache[last].expectedNext([]byte("a")) == nil {
+			t.Errorf("%s: a is not expected after %s", step.subjects, last)
 		}
+	}
+}
+
+// A small route must not keep a large one in memory after its replacement.
+func TestLargeRouteIsNotExpected(t *testing.T) {
+	b := benchBroker()
+	for i := range 10 {
+		discardClient(t, b, uint64(i+2), quietConnect+"SUB large 1\r\n")
+	}
+	pub := discardClient(t, b, 1, quietConnect)
+	pub.feed(t, strings.Repeat("PUB small 0\r\n\r\nPUB large 0\r\n\r\n", 4))
+	if pub.publish.cache["small"].next != nil {
+		t.Error("the small route refers to the large one")
 	}
 }

@@ -35,7 +35,7 @@ func TestLargeFanOutToLateReaders(t *testing.T) {
 }
 
 func fanOutToLateReaders(t *testing.T, connect func() net.Conn) {
-	subscribers := make([]net.Conn, minSharingClients+1)
+	subscribers := make([]net.Conn, minSharingClients+2)
 	for i := range subscribers {
 		subscribers[i] = connect()
 		rawFlush(t, subscribers[i], "SUB f 1\r\n")
@@ -126,7 +126,7 @@ func TestSharedOutputWritesAPart(t *testing.T) {
 	}
 }
 
-// The bytes come from the file, also when a write continues in the middle.
+// The bytes come from the file, even when a write continues in the middle.
 func TestSharedOutputUsesTheFile(t *testing.T) {
 	file, ok := newMemoryFile([]byte("from the file"))
 	if !ok {

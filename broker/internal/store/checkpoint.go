@@ -47,7 +47,7 @@ func (s *Store) newCheckpoint() *checkpoint {
 	return cp
 }
 
-// The snapshot of a stream counts as snapshotBlocks blocks of subjects, because it may write to a file.
+// snapshotBlocks is the cost of a stream's snapshot, in blocks of subjects. A snapshot may write to a file.
 const snapshotBlocks = 4
 
 // prepare takes snapshots of the next streams, and encodes the next blocks of subjects. limit is the work
