@@ -13,12 +13,12 @@ const (
 	// maxPublisherStall is the longest time that one batch may wait. It is nats-server's value. With
 	// full reads, it slows a publisher down to about 11 MB/s.
 	maxPublisherStall = 10 * time.Millisecond
-	// A subscriber is stuck if its connection has taken no output for minStuckAfter to stuckAfter, see
+	// A subscriber is stuck if its connection has taken no output for minStuckAfter to maxStuckAfter, see
 	// maxPause. A slow connection takes output in steps, because its kernel opens the TCP window only
 	// when there is space for many segments. A subscriber with longer pauses is so slow that the waits
 	// would not save it.
 	minStuckAfter = 50 * time.Millisecond
-	stuckAfter    = 250 * time.Millisecond
+	maxStuckAfter = 250 * time.Millisecond
 	// A subscriber is congested if more than congestedBytes are queued for it, or more than half of
 	// MaxPending. So queued messages do not get too old. A client that keeps up never has such a long
 	// queue.
@@ -80,9 +80,9 @@ func (o *outbox) stuckLocked() bool {
 // memory is low.
 func maxPause(pending, limit int, lowMemory bool) time.Duration {
 	if lowMemory || pending >= limit/2 {
-		return stuckAfter
+		return maxStuckAfter
 	}
-	return max(minStuckAfter, time.Duration(float64(stuckAfter)*float64(pending)/float64(limit/2)))
+	return max(minStuckAfter, time.Duration(float64(maxStuckAfter)*float64(pending)/float64(limit/2)))
 }
 
 // drainedOrClosed returns a channel that is closed when the client is no longer

@@ -194,7 +194,7 @@ func TestOutboxCongestion(t *testing.T) {
 		r.stream.allow(200)
 		<-drained
 		r.put(strings.Repeat("x", 400))
-		time.Sleep(2 * stuckAfter)
+		time.Sleep(2 * maxStuckAfter)
 		if r.put("x") {
 			t.Error("held back for a stream that has taken nothing for long")
 		}
