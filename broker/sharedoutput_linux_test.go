@@ -161,7 +161,9 @@ func TestSharedOutputAllocatesNothing(t *testing.T) {
 	output, got := make([]byte, minSharedBytes), make([]byte, minSharedBytes)
 	allocations := testing.AllocsPerRun(20, func() {
 		shared := newSharedOutput(output, minSharingClients)
-		_, _ = shared.tryWrite(s)
+		if n, err := shared.tryWrite(s); n != len(output) {
+			t.Errorf("tryWrite returns %d and %v, want %d", n, err, len(output))
+		}
 		shared.close()
 		_, _ = syscall.Read(peer, got)
 	})
