@@ -59,6 +59,7 @@ type engine struct {
 	findListener func(subject []byte, queue string, needsAck bool) uint64
 	serverName   string // the broker's name, see the method cluster
 
+	meter       *store.Meter
 	now         int64 // time on the monotonic clock, see monotonic
 	clockOffset int64 // wall clock minus monotonic clock, in nanoseconds
 	out         output
@@ -103,7 +104,7 @@ type engine struct {
 
 // newEngine returns an engine without streams.
 func (s *sharedState) newEngine(account Account, domain string, subscriber func([]byte, bool) uint64, now int64) *engine {
-	e := &engine{sharedState: s, account: account, domain: domain, quotedDomain: quote(domain), findSubscriber: subscriber, now: now,
+	e := &engine{sharedState: s, account: account, domain: domain, quotedDomain: quote(domain), findSubscriber: subscriber, now: now, meter: s.memory.Meter(),
 		randomName: func() string { return rand.Text()[:12] }, streams: make(map[string]*stream), streamBySID: make(map[string]streamSubscription),
 		listeners: make(map[string]func(*wire.Op)), localReaders: make(map[string]map[*localReader]bool), transfers: make(map[*transfer]struct{}),
 		removals: make(map[string]*removal)}

@@ -3,6 +3,8 @@ package jetstream
 import (
 	"bytes"
 	"math"
+
+	"vigil/broker/internal/store"
 )
 
 // One goroutine serves all streams, so long work is done in steps of about a millisecond. The first
@@ -21,12 +23,15 @@ type job struct {
 
 const (
 	// searchStep is the work of one step, in the unit of [store.Stream.Next].
-	searchStep = 4000
+	searchStep = store.Millisecond
 	// maxJobs limits the jobs of an account. Further work is done at once, which slows the clients down.
 	maxJobs = 1024
 	// maxLongSteps limits the steps in a row that leave more work to do, for requests and for timers.
 	maxLongSteps = 3
 )
+
+// newStep returns the budget for one step.
+func (e *engine) newStep() store.Budget { return e.meter.Budget(store.Millisecond) }
 
 // firstStep runs the first step of a search, and reports whether that was the only one. After a burst of long
 // requests, it runs no step in a long stream: the caller's job then does, so that other streams are served in between.

@@ -37,7 +37,7 @@ func (s *session) openStore() error {
 
 // storeConfig returns the configuration of the store. Its files are smaller on a small disk.
 func (s *session) storeConfig() store.Config {
-	cfg := store.Config{FS: s.dir, Damaged: s.service.damaged, JournalSize: s.service.journalSize}
+	cfg := store.Config{FS: s.dir, Damaged: s.service.damaged, JournalSize: s.service.journalSize, Meter: s.shared.memory.Meter()}
 	cfg.CompactionFailed = func(storedName string, err error) {
 		account, stream := splitStoredName(storedName)
 		s.service.log.Warn("cannot compact a file of a stream: its deleted messages still use disk space", "error", err, "stream", stream, "account", account)

@@ -62,6 +62,7 @@ func (st *Stream) next(seq uint64, f Filter, steps *int) (m Message, found bool,
 				st.store.cache.lastStream, st.store.cache.lastLocation = st, loc
 				return m, true, m.Seq + 1
 			}
+			st.store.cfg.Meter.Add(1)
 			if *steps -= m.Steps(); *steps <= 0 { // there may be a message after this one
 				return Message{}, false, m.Seq + 1
 			}

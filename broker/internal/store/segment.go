@@ -327,6 +327,7 @@ func (st *Stream) load(seg *segment, k int) *chunk {
 	}
 	size, count, end := seg.chunkExtent(k)
 	data := make([]byte, size)
+	st.store.cfg.Meter.Add(1 + len(data)*readSteps/defaultChunkSize)
 	err := st.read(seg, data, seg.index[k].offset)
 	c := st.store.key.parseChunk(data, int(count), seg.index[k].seq, end)
 	c.firstNumber = seg.index[k].firstNumber

@@ -116,7 +116,7 @@ func TestLargeMessagesInSteps(t *testing.T) {
 	if n := st.DropSome(90, 500); n != 4 {
 		t.Errorf("one step has removed %d messages of 128 KiB, want 4", n)
 	}
-	if next := st.Expire(10, 10); next != 10 || st.State().Messages != 80 {
-		t.Errorf("%d messages are left after one step of Expire, want 80", st.State().Messages)
+	if next := st.Expire(10, 10); next != 10 || st.State().Messages != 91 {
+		t.Errorf("%d messages are left after one step of Expire, want 91", st.State().Messages)
 	}
 }

@@ -32,19 +32,26 @@ type Config struct {
 	// Background runs a function that may wait for the disk for a long time. nil starts a
 	// goroutine.
 	Background func(func())
+	// Meter counts the store's work. Stores that one goroutine uses can share it. nil means a new one.
+	Meter *Meter
 }
+
+const defaultChunkSize = 32 << 10
 
 func (c Config) withDefaults() Config {
 	for _, size := range []struct {
 		value        *int
 		defaultValue int
-	}{{&c.JournalSize, 64 << 20}, {&c.SegmentSize, 16 << 20}, {&c.ChunkSize, 32 << 10}} {
+	}{{&c.JournalSize, 64 << 20}, {&c.SegmentSize, 16 << 20}, {&c.ChunkSize, defaultChunkSize}} {
 		if *size.value == 0 {
 			*size.value = size.defaultValue
 		}
 	}
 	if c.Background == nil {
 		c.Background = func(f func()) { go f() }
+	}
+	if c.Meter == nil {
+		c.Meter = new(Meter)
 	}
 	return c
 }

@@ -123,6 +123,7 @@ func (st *Stream) Bytes() uint64   { return st.bytes }
 // 1970. Append may remove older messages, see [Limits].
 func (st *Stream) Append(now int64, subject, header, payload []byte) uint64 {
 	m := Message{Seq: st.last + 1, Time: now, Subject: subject, Header: header, Payload: payload}
+	st.store.cfg.Meter.Add(m.Steps())
 	if st.isLarge(&m) {
 		st.appendLarge(&m)
 	} else {
@@ -337,6 +338,7 @@ func (st *Stream) Delete(seq uint64) bool {
 	if seq < st.first || !st.remove(seq) {
 		return false
 	}
+	st.store.cfg.Meter.Add(deleteSteps)
 	st.store.beginRecord(recordDeleted, st.id).uvarint(seq)
 	st.store.endRecord(true)
 	return true
@@ -349,7 +351,8 @@ const deleteSteps = 5
 // soon, it deletes at most limit messages, and fewer if it has to search for them. next is the
 // sequence at which to continue, or end if nothing is left to do.
 func (st *Stream) DeleteMatching(f Filter, seq, end uint64, limit int) (deleted int, next uint64) {
-	for steps := deleteSteps * limit; seq < end && steps > 0; steps -= deleteSteps {
+	budget := st.store.cfg.Meter.Budget(Millisecond)
+	for steps := deleteSteps * limit; seq < end && steps > 0 && !budget.Spent(); steps -= deleteSteps {
 		m, found, after := st.next(seq, f, &steps)
 		if seq = after; found && m.Seq < end {
 			steps -= len(m.Payload) >> 10
@@ -492,10 +495,12 @@ func (st *Stream) DropSome(seq uint64, steps int) (dropped uint64) {
 
 // dropInSteps is like dropWhile, but subtracts its work from steps, and ends when none are left.
 func (st *Stream) dropInSteps(steps *int, remove func(seq uint64, time int64) bool) {
-	bytes := st.bytes
+	before, budget := st.messages, st.store.cfg.Meter.Budget(Millisecond)
 	st.dropWhile(func(seq uint64, time int64) bool {
-		*steps -= int((bytes - st.bytes) >> 10) // for the previous message
-		if bytes = st.bytes; *steps <= 0 || !remove(seq, time) {
+		if budget.Spent() && st.messages < before { // reading the first message can spend all of it
+			*steps = 0
+		}
+		if *steps <= 0 || !remove(seq, time) {
 			return false
 		}
 		*steps--
@@ -532,6 +537,7 @@ func (st *Stream) dropWhile(remove func(seq uint64, time int64) bool) {
 			break
 		}
 		st.uncountAt(loc)
+		st.store.cfg.Meter.Add(1)
 	}
 	st.first = next
 	st.clock.forget(next)

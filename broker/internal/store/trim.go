@@ -61,12 +61,12 @@ func (t *trimmer) trimSubjects(steps int) bool {
 		t.lowers = false
 		return true
 	}
-	for t.next < t.end {
+	for budget := st.store.cfg.Meter.Budget(Millisecond); t.next < t.end; {
 		if st.messages == uint64(st.subjects.count) && st.KnowsAllLast() { // each subject has one message
 			t.next = st.last + 1
 			break
 		}
-		if steps <= 0 {
+		if steps <= 0 || budget.Spent() {
 			return false
 		}
 		m, found, next := st.next(t.next, nil, &steps)

@@ -32,7 +32,9 @@ func (st *Stream) View() *View {
 // newReader returns a stream that has copies of the segments, and a store of its own. It has no index
 // of subjects. Another goroutine may read it.
 func (st *Stream) newReader() *Stream {
-	r := (&Store{cfg: st.store.cfg, key: st.store.key}).newStream(st.id)
+	cfg := st.store.cfg
+	cfg.Meter = new(Meter) // another goroutine may use the reader
+	r := (&Store{cfg: cfg, key: st.store.key}).newStream(st.id)
 	r.first, r.last, r.messages, r.nextFile = st.first, st.last, st.messages, st.nextFile
 	for _, seg := range st.segments {
 		r.segments = append(r.segments, seg.clone())
