@@ -22,6 +22,7 @@ func (e *engine) advise(eventSubject, kind string, fields map[string]any) {
 		fields["domain"] = e.domain
 	}
 	text := encodeConfig(fields)
+	e.meter.Add(len(text) / 8) // a map is slow to encode
 	e.out.message(target, target, nil, nil, text)
 	e.capture(streams, &newMessage{subject: target, payload: text})
 }

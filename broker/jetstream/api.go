@@ -109,7 +109,7 @@ func (e *engine) handleRequest(op *wire.Op) {
 	}{{"CONSUMER.MSG.NEXT.", (*engine).pullNext}, {"DIRECT.GET.", (*engine).directGet}} {
 		if rest, ok := strings.CutPrefix(subject, api.verb); ok {
 			r.names = strings.Split(rest, ".")
-			api.do(e, r)
+			e.serve(r, api.do)
 			return
 		}
 	}
@@ -136,12 +136,7 @@ func (e *engine) handleRequest(op *wire.Op) {
 			break
 		}
 		r.kind = api.kind
-		var answer any
-		err := errUnavailable
-		if e.suspended == nil { // otherwise, the store has failed and is not open again yet
-			answer, err = api.do(e, r)
-		}
-		e.answer(r, answer, err)
+		e.serve(r, api.handle)
 		return
 	}
 	switch {
@@ -152,6 +147,37 @@ func (e *engine) handleRequest(op *wire.Op) {
 	default:
 		e.refuse(op, apiErrorf(400, errBadRequest.ErrCode, "%s is not supported", subject))
 	}
+}
+
+// serve calls the handler of a request, now or in a job.
+func (e *engine) serve(r *apiRequest, handle func(*engine, *apiRequest)) {
+	h := &e.held
+	if len(r.names) > 0 {
+		h = e.heldFor(e.streams[r.names[0]])
+	}
+	if h.isBusy() {
+		r.detach()
+		h.addRequest(heldOverhead+len(r.reply)+len(r.header)+len(r.payload), func() { handle(e, r) })
+		return
+	}
+	since := e.meter.Steps()
+	handle(e, r)
+	h.count(since)
+}
+
+// detach copies a request out of the read buffer.
+func (r *apiRequest) detach() {
+	r.reply, r.header, r.payload = bytes.Clone(r.reply), bytes.Clone(r.header), bytes.Clone(r.payload)
+}
+
+// handle calls the handler, and sends its answer.
+func (api apiHandler) handle(e *engine, r *apiRequest) {
+	var answer any
+	err := errUnavailable
+	if e.suspended == nil { // otherwise, the store has failed and is not open again yet
+		answer, err = api.do(e, r)
+	}
+	e.answer(r, answer, err)
 }
 
 // needsCluster is the handler for requests about the replicas of a stream or consumer.
@@ -183,9 +209,14 @@ func (e *engine) answer(r *apiRequest, answer any, err *apiError) {
 	case inParts:
 		e.out.respondInParts(r.reply, text)
 	case answer != answersLater:
+		before := len(e.out.b)
 		e.out.jsonWithHeader(r.reply, r.answerHeader, answer)
+		e.meter.Add((len(e.out.b) - before) / jsonBytesPerStep)
 	}
 }
+
+// jsonBytesPerStep is the length of the JSON that is encoded in one step of the meter.
+const jsonBytesPerStep = 32
 
 // encodedJSON is a long answer in parts, which is sent as it is. Package json would read all of it
 // again.
@@ -304,6 +335,7 @@ func (e *engine) accountInfo(*apiRequest) (any, *apiError) {
 func (e *engine) info() accountInfo {
 	info := accountInfo{responseHead: newHead("account_info"), tierInfo: tierInfo{Limits: e.account.limits()},
 		Domain: e.domain, API: apiStats{Level: service.APILevel, Total: e.requests, Errors: e.errors}}
+	e.meter.Add(len(e.streams))
 	for _, s := range e.streams {
 		bytes := s.stored.State().Bytes
 		reserved := uint64(max(s.config.MaxBytes, 0))

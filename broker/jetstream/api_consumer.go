@@ -129,16 +129,16 @@ func (e *engine) consumerNames(r *apiRequest) (any, *apiError) {
 	if err != nil {
 		return nil, err
 	}
-	names := []string{}
-	for _, c := range list {
-		names = append(names, c.name)
+	part, p := pageOf(list, offset, namesLimit)
+	names := make([]string, len(part))
+	for i, c := range part {
+		names[i] = c.name
 	}
-	part, p := pageOf(names, offset, namesLimit)
 	return struct {
 		responseHead
 		page
 		Consumers []string `json:"consumers"`
-	}{newHead("consumer_names"), p, part}, nil
+	}{newHead("consumer_names"), p, names}, nil
 }
 
 func (e *engine) consumerList(r *apiRequest) (any, *apiError) {
@@ -147,15 +147,20 @@ func (e *engine) consumerList(r *apiRequest) (any, *apiError) {
 		return nil, err
 	}
 	part, p := pageOf(list, offset, listLimit)
-	infos := make([]consumerInfo, len(part))
-	for i, c := range part {
-		infos[i] = c.info()
+	infos := make([]consumerInfo, 0, len(part))
+	describe := func() bool { // slow only if the consumers have thousands of pull requests
+		for budget := e.newStep(); len(part) > 0 && !budget.Spent(); part = part[1:] {
+			infos = append(infos, part[0].info())
+		}
+		return len(part) == 0
 	}
-	return struct {
-		responseHead
-		page
-		Consumers []consumerInfo `json:"consumers"`
-	}{newHead("consumer_list"), p, infos}, nil
+	return e.streams[r.names[0]].answerAfter(r, describe, func() (any, *apiError) {
+		return struct {
+			responseHead
+			page
+			Consumers []consumerInfo `json:"consumers"`
+		}{newHead("consumer_list"), p, infos}, nil
+	})
 }
 
 // listConsumers returns all consumers for a list request, sorted by name, and the offset at which

@@ -180,9 +180,7 @@ func (e *engine) directGet(r *apiRequest) {
 	case selectsTwice, request.hasConflict(), request.Batch < 0:
 		e.out.status(r.reply, "408 Bad Request", "")
 	case len(request.MultiLast) > 0:
-		if q := s.newMultiLast(&request, bytes.Clone(r.reply)); !s.firstStep(q.step) {
-			s.startDirectJob(q.step, q.reply)
-		}
+		s.newMultiLast(&request, bytes.Clone(r.reply)).start()
 	case request.Batch > 0:
 		b := &directBatch{search: s.newSearch(&request), reply: bytes.Clone(r.reply)}
 		if !s.firstStep(b.step) {
@@ -242,6 +240,9 @@ func batchPosition(pending, previous uint64) string {
 // maxDirectBytes limits the total size of the messages of one direct get, in bytes.
 const maxDirectBytes = 64 << 20
 
+// directSteps is the work to send a small message in a direct get.
+const directSteps = 8
+
 // directBatch sends several messages, one after the other, and then the status 204.
 type directBatch struct {
 	search *search
@@ -276,15 +277,14 @@ func (b *directBatch) step() bool {
 		b.pending, b.counted = s.stored.Count(q.seq, selected), true
 	}
 	out, maxBytes := &s.engine.out, lowestLimit(maxDirectBytes, r.MaxBytes)
-	for steps := purgeStep; b.sent < r.Batch && b.sentBytes < maxBytes && b.pending > 0 && q.seq <= s.stored.State().Last; {
-		if steps <= 0 {
+	for budget := s.engine.newStep(); b.sent < r.Batch && b.sentBytes < maxBytes && b.pending > 0 && q.seq <= s.stored.State().Last; {
+		if budget.Spent() {
 			return false
 		}
 		q.seq = max(q.seq, s.stored.State().First)
 		m, found, next := s.stored.Next(q.seq, selected, searchStep)
-		steps -= m.Steps() + int(min(next-q.seq, searchStep))/8 // skipping a message costs less than sending it
+		s.engine.meter.Add(directSteps * m.Steps())
 		if q.seq = next; !found {
-			steps = 0
 			continue
 		}
 		b.pending--

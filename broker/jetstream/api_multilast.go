@@ -39,6 +39,17 @@ func (s *stream) newMultiLast(r *getRequest, reply []byte) *multiLast {
 	return q
 }
 
+// start does the first step, and leaves the others to a job.
+func (q *multiLast) start() {
+	switch s := q.stream; {
+	case s.firstStep(q.step):
+	case q.sent > 0: // new messages must wait, because they could replace those that are not sent yet
+		s.held.insert(0, heldMessage{prepare: q.step, store: func() {}, refuse: func(*apiError) { s.engine.noResponders(q.reply) }})
+	default:
+		s.startDirectJob(q.step, q.reply)
+	}
+}
+
 // limit returns the first sequence that does not count.
 func (q *multiLast) limit() uint64 { return min(q.upTo, q.stream.stored.State().Last) + 1 }
 
@@ -96,8 +107,9 @@ func (q *multiLast) send() bool {
 	slices.Sort(q.seqs)
 	first, _ := slices.BinarySearch(q.seqs, r.Seq)
 	seqs, maxBytes := q.seqs[first+q.sent:], lowestLimit(maxDirectBytes, r.MaxBytes)
-	for steps := purgeStep; len(seqs) > 0 && q.sentBytes < maxBytes && !exceeds(q.sent+1, r.Batch); {
-		if steps <= 0 {
+	budget := s.engine.meter.Budget(3 * searchStep) // small messages in the cache need only one step, so that none is removed meanwhile
+	for before := q.sentBytes; len(seqs) > 0 && q.sentBytes < maxBytes && !exceeds(q.sent+1, r.Batch); {
+		if budget.Spent() || q.sentBytes-before >= maxOutput {
 			return false
 		}
 		m, ok := s.stored.Get(seqs[0])
@@ -105,7 +117,8 @@ func (q *multiLast) send() bool {
 			out.status(q.reply, "404 Message Not Found", "")
 			return true
 		}
-		seqs, steps = seqs[1:], steps-len(m.Payload)>>10 // small messages need only one step, so that none is removed meanwhile
+		seqs = seqs[1:]
+		s.engine.meter.Add(directSteps)
 		out.respond(q.reply, s.batchHeader(&m, uint64(len(seqs)), q.last), m.Payload)
 		q.add(&m)
 	}

@@ -147,7 +147,7 @@ func (s *stream) checkConsumerLimits(limits consumerLimits) *apiError {
 		return nil
 	}
 	var names []string
-	for _, c := range sorted(s.consumers.byName) {
+	for _, c := range s.consumers.inOrder {
 		if exceeds(c.config.InactiveThreshold, limits.InactiveThreshold) || exceeds(c.config.MaxAckPending, limits.MaxAckPending) {
 			names = append(names, c.name)
 		}
@@ -299,9 +299,12 @@ func (e *engine) listStreams(r *apiRequest) (list []*stream, offset int, err *ap
 		return nil, 0, err
 	}
 	if request.Subject == "" {
-		return sorted(e.streams), request.Offset, nil
+		list = sorted(e.streams)
+	} else {
+		list = e.streamsOverlapping(request.Subject)
 	}
-	return e.streamsOverlapping(request.Subject), request.Offset, nil
+	e.meter.Add(2 * len(list))
+	return list, request.Offset, nil
 }
 
 func (e *engine) streamNames(r *apiRequest) (any, *apiError) {

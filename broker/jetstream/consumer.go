@@ -108,6 +108,7 @@ type delivery struct {
 type consumerEnv struct {
 	now    int64
 	source source
+	meter  *store.Meter
 	// message holds the result of nextMessage. All consumers of an engine share it.
 	message *store.Message
 	out     *output

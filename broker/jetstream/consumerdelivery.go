@@ -9,8 +9,8 @@ import (
 
 // This file selects the next message of a consumer and sends it.
 
-// When deliverPending has reached one of these limits, or has delivered more than unackedStep
-// messages that need an ack, it returns, so that other consumers can run.
+// deliverPending returns when it has reached one of these limits, so that other consumers can run. It also returns
+// after more than unackedStep messages that need an ack, and after the work of a step.
 const (
 	maxStepOutput = 256 << 10 // bytes
 	maxSkipped    = 5000      // messages that do not match the filter
@@ -25,9 +25,9 @@ func (c *consumer) deliverPending(env *consumerEnv) (next int64) {
 	c.adviseLost(env)
 	c.expirePin(env)
 	next = c.checkPause(env)
-	result := endOfStream
+	result, budget := endOfStream, env.meter.Budget(searchStep)
 	for maxLen, before := len(env.out.b)+maxStepOutput, c.deadlines.Len(); !c.paused && c.hasDemand(env); {
-		if len(env.out.b) >= maxLen || c.deadlines.Len()-before > unackedStep {
+		if len(env.out.b) >= maxLen || c.deadlines.Len()-before > unackedStep || budget.Spent() {
 			next = env.now
 			break
 		}
@@ -81,9 +81,9 @@ const (
 // nextMessage returns the next message to deliver: from redeliveries, then from selected, then from
 // nextSeq on. The message stays there until recordDelivery removes it. The result is nil or env.message.
 func (c *consumer) nextMessage(env *consumerEnv) (*store.Message, nextResult) {
-	m, ok := env.message, false
+	m, ok, budget := env.message, false, env.meter.Budget(searchStep)
 	for skipped := 0; len(c.redeliveries) > 0; skipped++ {
-		if skipped == maxSkipped {
+		if skipped == maxSkipped || budget.Spent() {
 			return nil, notYet
 		}
 		seq := c.redeliveries[0]
@@ -103,7 +103,7 @@ func (c *consumer) nextMessage(env *consumerEnv) (*store.Message, nextResult) {
 		return nil, ackLimitReached
 	}
 	for skipped := 0; len(c.selected) > 0; skipped++ {
-		if skipped == unackedStep {
+		if skipped == unackedStep || budget.Spent() {
 			return nil, notYet
 		}
 		if *m, ok = env.source.Get(c.selected[0]); ok {
@@ -158,7 +158,7 @@ func (c *consumer) replayTime(m *store.Message) int64 {
 
 // retryTime returns the time of the next attempt after nextMessage has returned notYet. If
 // nextMessage has returned a message, too, the result is that message's replayTime. Otherwise
-// nextMessage has skipped maxSkipped messages, and can continue at once.
+// nextMessage has skipped many messages, and can continue at once.
 func (c *consumer) retryTime(env *consumerEnv, m *store.Message) int64 {
 	if m == nil {
 		return env.now

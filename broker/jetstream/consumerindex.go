@@ -3,14 +3,18 @@ package jetstream
 import (
 	"iter"
 	"slices"
+	"strings"
 
+	"vigil/broker/internal/store"
 	"vigil/internal/subject"
 )
 
 // consumerIndex has the consumers of a stream. It finds them by name, and by the subject of a
 // message that they select.
 type consumerIndex struct {
+	meter    *store.Meter // counts the visits of consumers
 	byName   map[string]*streamConsumer
+	inOrder  []*streamConsumer // sorted by name
 	byFilter subjectTree[selection]
 	// direct is the number of direct consumers. forSourcing also counts the durable consumers of
 	// mirrors and sources.
@@ -37,20 +41,32 @@ func (f selection) isFirst(s []byte) bool {
 // search in byFilter.
 const fewConsumers = 8
 
-func newConsumerIndex() consumerIndex {
-	return consumerIndex{byName: make(map[string]*streamConsumer)}
+// visitsPerStep is the number of consumers that a message visits in one step of the meter.
+const visitsPerStep = 3
+
+func newConsumerIndex(meter *store.Meter) consumerIndex {
+	return consumerIndex{meter: meter, byName: make(map[string]*streamConsumer)}
 }
 
 func (x *consumerIndex) add(c *streamConsumer) {
 	x.byName[c.name] = c
+	x.inOrder = slices.Insert(x.inOrder, x.position(c), c)
 	x.count(c, 1)
 	x.index(c)
 }
 
 func (x *consumerIndex) remove(c *streamConsumer) {
 	delete(x.byName, c.name)
+	i := x.position(c)
+	x.inOrder = slices.Delete(x.inOrder, i, i+1)
 	x.count(c, -1)
 	x.unindex(c)
+}
+
+// position returns the index at which a consumer is in inOrder, or must be inserted.
+func (x *consumerIndex) position(c *streamConsumer) int {
+	i, _ := slices.BinarySearchFunc(x.inOrder, c.name, func(other *streamConsumer, name string) int { return strings.Compare(other.name, name) })
+	return i
 }
 
 func (x *consumerIndex) count(c *streamConsumer, n int) {
@@ -64,7 +80,8 @@ func (x *consumerIndex) count(c *streamConsumer, n int) {
 
 // listed returns the consumers that clients can list, sorted by name. These are all but the direct ones.
 func (x *consumerIndex) listed() []*streamConsumer {
-	return slices.DeleteFunc(sorted(x.byName), func(c *streamConsumer) bool { return c.config.Direct })
+	x.meter.Add(len(x.inOrder) / visitsPerStep)
+	return slices.DeleteFunc(slices.Clone(x.inOrder), func(c *streamConsumer) bool { return c.config.Direct })
 }
 
 // numListed returns the length of listed.
@@ -128,17 +145,19 @@ func (x *consumerIndex) overlapping(pattern string) iter.Seq[*streamConsumer] {
 // match.
 func (x *consumerIndex) candidates(s []byte) iter.Seq[*streamConsumer] {
 	return func(yield func(*streamConsumer) bool) {
-		if len(x.byName) == 0 { // faster than a loop over the empty map
-			return
-		}
-		if len(x.byName) <= fewConsumers {
-			for _, c := range x.byName {
+		if len(x.inOrder) <= fewConsumers {
+			for _, c := range x.inOrder {
 				if !yield(c) {
 					return
 				}
 			}
 			return
 		}
-		visitOverlapping(&x.byFilter, s, func(f selection) bool { return !f.isFirst(s) || yield(f.consumer) })
+		visits := 0
+		visitOverlapping(&x.byFilter, s, func(f selection) bool {
+			visits++
+			return !f.isFirst(s) || yield(f.consumer)
+		})
+		x.meter.Add(visits / visitsPerStep)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"vigil/broker/internal/store"
 )
 
 // Each consumer that selects a subject is found once, even after its filters were changed.
@@ -20,7 +22,7 @@ func TestConsumersOfASubject(t *testing.T) {
 		c.FilterSubjects = slices.Compact(c.FilterSubjects)
 		return c
 	}
-	all := newConsumerIndex()
+	all := newConsumerIndex(new(store.Meter))
 	for round := range 2000 {
 		name := fmt.Sprint(rng.IntN(40))
 		switch m := all.byName[name]; {

@@ -90,6 +90,7 @@ func (c *consumer) requeueExpired(env *consumerEnv) (done bool) {
 		if steps <= 0 {
 			return false
 		}
+		env.meter.Add(searchStep / unackedStep)
 		if seq, d := c.popDeadline(&c.deadlines); d != nil {
 			steps -= c.requeueSteps(d)
 			c.requeue(env, seq, d)

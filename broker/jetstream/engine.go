@@ -85,8 +85,12 @@ type engine struct {
 	jobTimer timer
 	// longSteps counts the requests since the last call of runTimers whose first step was not enough.
 	longSteps int
-	stale     staleClients
-	removals  map[string]*removal // by the name of the stream
+	// round counts the calls of runTimers.
+	round uint64
+	// held has the waiting requests that concern no stream, such as STREAM.NAMES.
+	held     heldInput
+	stale    staleClients
+	removals map[string]*removal // by the name of the stream
 	// transfers has the backups and restores that are in progress.
 	transfers map[*transfer]struct{}
 	// After the store on disk has failed, the streams on disk are in the map suspended until the
@@ -109,6 +113,7 @@ func (s *sharedState) newEngine(account Account, domain string, subscriber func(
 		listeners: make(map[string]func(*wire.Op)), localReaders: make(map[string]map[*localReader]bool), transfers: make(map[*transfer]struct{}),
 		removals: make(map[string]*removal)}
 	e.findListener = func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) }
+	e.held.engine = e
 	e.jobTimer = timer{at: math.MaxInt64, run: e.runJob}
 	e.timers.add(&e.jobTimer)
 	e.stale.timer = timer{at: math.MaxInt64, run: e.runStaleClients}
@@ -169,18 +174,20 @@ func (e *engine) stop() {
 	e.stopping = true
 }
 
-// finishInput completes the published messages, the acks and the removals that need further steps.
+// finishInput completes the held input, and the acks and removals that need further steps.
 func (e *engine) finishInput() {
-	for name := range e.removals {
-		for !e.advanceRemoval(name) {
-		}
+	for !e.held.step() {
 	}
 	for _, s := range e.streams {
-		for !s.storeHeld() {
+		for !s.held.step() {
 		}
 		for _, c := range s.consumers.byName {
 			for !c.finishAcks() {
 			}
+		}
+	}
+	for name := range e.removals {
+		for !e.advanceRemoval(name) {
 		}
 	}
 }
@@ -348,6 +355,22 @@ func (e *engine) handleAck(op *wire.Op) {
 		return
 	}
 	s := e.streams[string(a.stream)]
+	h := e.heldFor(s)
+	if h.isBusy() {
+		held := cloneOp(op)
+		h.addRequest(heldSize(held), func() {
+			a, _ := parseAck(held.Subject)
+			e.applyAck(e.streams[string(a.stream)], &a, held)
+		})
+		return
+	}
+	since := e.meter.Steps()
+	e.applyAck(s, &a, op)
+	h.count(since)
+}
+
+// applyAck does the work of handleAck. s is nil if the stream does not exist.
+func (e *engine) applyAck(s *stream, a *ackSubject, op *wire.Op) {
 	var c *streamConsumer
 	if s != nil {
 		c = s.consumers.byName[string(a.consumer)]
@@ -361,7 +384,7 @@ func (e *engine) handleAck(op *wire.Op) {
 		e.noResponders(op.Reply)
 		return
 	default:
-		c.handleAck(e.newEnv(s), &a, op.Reply, op.Payload())
+		c.handleAck(e.newEnv(s), a, op.Reply, op.Payload())
 	}
 	e.saveChanges(c)
 	e.wake(c)
@@ -377,7 +400,7 @@ func isNoResponders(op *wire.Op) bool {
 
 // newEnv returns the consumerEnv for a call of one of the stream's consumers.
 func (e *engine) newEnv(s *stream) *consumerEnv {
-	return &consumerEnv{now: e.now, source: s.stored, message: &e.message, out: &e.out, findSubscriber: e.findSubscriber, findListener: e.findListener, publishAdvisory: e.publishAdvisory,
+	return &consumerEnv{now: e.now, meter: e.meter, source: s.stored, message: &e.message, out: &e.out, findSubscriber: e.findSubscriber, findListener: e.findListener, publishAdvisory: e.publishAdvisory,
 		clockOffset: e.clockOffset, subjectChanges: e.subjectChanges, streamsOf: e.streamsOf, capture: e.capture}
 }
 
@@ -421,6 +444,9 @@ func (c *streamConsumer) saveState() {
 // runConsumer delivers messages, or removes the consumer if it was inactive for too long. It
 // returns the time at which it must be called again.
 func (e *engine) runConsumer(c *streamConsumer) (next int64) {
+	if c.stream.removed { // advanceRemoval has not reached the consumer yet
+		return math.MaxInt64
+	}
 	if !c.prepareSave() {
 		return e.now
 	}
@@ -449,16 +475,22 @@ func (e *engine) runConsumer(c *streamConsumer) (next int64) {
 // wait behind it.
 const maxOutput = 512 << 10
 
-// maxTimerCalls limits the timers for each call of runTimers, to about a millisecond.
-const maxTimerCalls = 100
+const (
+	// maxTimerSteps limits the work of runTimers, apart from that of its last timer.
+	maxTimerSteps = 2 * store.Millisecond
+	// timerSteps is the work for a timer, apart from the work that the meter counts anyway.
+	timerSteps = 40
+)
 
 // runTimers runs the timers that are due, and returns the time of the next one. It leaves some for its next call if
 // they have much work.
 func (e *engine) runTimers() (next int64) {
-	if e.longSteps = 0; e.stopping {
+	if e.longSteps, e.round = 0, e.round+1; e.stopping {
 		return math.MaxInt64
 	}
-	for calls, unfinished := 0, 0; calls < maxTimerCalls && unfinished < maxLongSteps && len(e.out.b) < maxOutput && e.timers.next() <= e.now; calls++ {
+	budget := e.meter.Budget(maxTimerSteps)
+	for unfinished := 0; !budget.Spent() && unfinished < maxLongSteps && len(e.out.b) < maxOutput && e.timers.next() <= e.now; {
+		e.meter.Add(timerSteps)
 		t := e.timers[0]
 		e.timers.set(t, math.MaxInt64) // stopped while it runs
 		at := t.run()

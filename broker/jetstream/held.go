@@ -2,37 +2,54 @@ package jetstream
 
 import (
 	"bytes"
+	"slices"
 
 	"vigil/internal/wire"
 )
 
-// A new message can depend on the last message of a subject, and finding that can need several steps.
-// The stream then holds the message back. It also holds the later ones, to keep their order.
+// The input of all streams arrives in one queue. So that other streams need not wait, a stream holds its input back
+// in two cases, and a job handles it in steps:
+//
+//   - A new message depends on the last message of a subject, and finding that needs several steps. Later messages
+//     wait, too, to keep their order.
+//   - The stream's input has caused much work in a short time, for example because thousands of consumers select each
+//     message. Then its requests and acks wait, too.
 
-// heldMessages has the messages that wait, oldest first.
-type heldMessages struct {
-	queue []heldMessage
-	bytes int
+// heldInput has the input that waits, oldest first.
+type heldInput struct {
+	engine *engine
+	stream *stream // nil for the requests that concern no stream
+	queue  []heldMessage
+	bytes  int
+	// holdsRequests is set in the second case above, until the queue is empty.
+	holdsRequests bool
+	// steps is the work for the input that was handled at once, while engine.round was equal to round.
+	steps int64
+	round uint64
 }
 
-func (h *heldMessages) isEmpty() bool { return len(h.queue) == 0 }
-
-// heldMessage is a message from a publisher or from a remote origin. The sender repeats a lost message. The engine
-// never holds its own messages: each must be in the same commit as the operation that caused it, so that operation waits.
+// heldMessage is a request, an ack, or a message from a publisher or from a remote origin. The sender repeats a lost
+// message. The engine never holds its own messages: each must be in the same commit as the operation that caused it,
+// so that operation waits.
 type heldMessage struct {
-	// prepare does a step of the searches. When it returns true, store is called.
+	// prepare does a step of the searches. When it returns true, store is called. prepare can be nil.
 	prepare func() bool
 	store   func()
-	reply   []byte // of a publisher, or nil
-	size    int    // approximate memory, in bytes
+	// refuse is called instead if the stream was deleted or its store has failed. It can be nil.
+	refuse func(*apiError)
+	size   int // approximate memory, in bytes
 }
 
 const (
-	// maxHeldBytes limits heldMessages.bytes. Above it, the steps are done at once, which slows the
+	// maxInputSteps limits heldInput.steps. It is enough for one read of small messages, unless they are costly.
+	maxInputSteps = 4 * searchStep
+	// maxHeldBytes limits heldInput.bytes. Above it, the steps are done at once, which slows the
 	// publishers down.
 	maxHeldBytes = 8 << 20
 	// heldOverhead is the approximate memory for a held message without its subjects and content, in bytes.
 	heldOverhead = 384
+	// heldSteps is the work to handle a held message, apart from the work that the meter counts anyway.
+	heldSteps = 4
 )
 
 func heldSize(op *wire.Op) int {
@@ -44,82 +61,78 @@ func cloneOp(op *wire.Op) *wire.Op {
 	return &wire.Op{Kind: op.Kind, Subject: bytes.Clone(op.Subject), Reply: bytes.Clone(op.Reply), Content: bytes.Clone(op.Content), HeaderLen: op.HeaderLen}
 }
 
-// publish stores a published message and sends the ack, now or in a job.
-func (e *engine) publish(s *stream, op *wire.Op) {
-	if s.held.isEmpty() && s.preparePublish(op) {
-		e.publishNow(s, op)
-		return
+func (h *heldInput) isEmpty() bool { return len(h.queue) == 0 }
+
+// heldFor returns the held input of a stream. s can be nil.
+func (e *engine) heldFor(s *stream) *heldInput {
+	if s == nil {
+		return &e.held
 	}
-	held := cloneOp(op)
-	s.hold(heldMessage{reply: held.Reply, size: heldSize(held),
-		prepare: func() bool { return s.preparePublish(held) }, store: func() { e.publishNow(s, held) }})
+	return &s.held
 }
 
-func (s *stream) hold(m heldMessage) {
-	h := &s.held
-	if h.isEmpty() {
-		s.engine.queueJob(job{s, s.storeHeld, s.refuseHeld})
+// isBusy reports whether all further input must be held.
+func (h *heldInput) isBusy() bool {
+	return h.holdsRequests || h.round == h.engine.round && h.steps >= maxInputSteps
+}
+
+// count adds the work for input that was handled at once. since is the value of the meter before that.
+func (h *heldInput) count(since int64) {
+	e := h.engine
+	if h.round != e.round {
+		h.round, h.steps = e.round, 0
 	}
-	h.queue, h.bytes = append(h.queue, m), h.bytes+m.size
+	h.steps += e.meter.Steps() - since
+}
+
+// add holds a message after all others.
+func (h *heldInput) add(m heldMessage) {
+	h.holdsRequests = h.isBusy()
+	h.insert(len(h.queue), m)
 	for h.bytes > maxHeldBytes {
-		s.storeHeld()
+		h.step()
 	}
 }
 
-// preparePublish does a step of the searches that a published message needs. It returns true if they are done.
-func (s *stream) preparePublish(op *wire.Op) bool {
-	h := headers(op.Header())
-	expects := bytes.Contains(h, []byte(expectedSubjectSeq))
-	switch {
-	case expects && h.has(expectedSubject) && !s.stored.PrepareLast(filter{string(h.get(expectedSubject))}, searchStep):
-		return false
-	case s.config.AllowMsgSchedules && !s.stored.PrepareLastOf(h.get(headerScheduler), searchStep):
-		return false
-	case expects && !s.stored.PrepareLastOf(s.storedSubject(op.Subject), searchStep):
-		return false
+// addRequest holds a request or an ack. handle is also called if the stream is gone, and must then send the error.
+func (h *heldInput) addRequest(size int, handle func()) {
+	h.add(heldMessage{store: handle, refuse: func(*apiError) { handle() }, size: size})
+}
+
+func (h *heldInput) insert(i int, m heldMessage) {
+	if h.isEmpty() {
+		h.engine.queueJob(job{h.stream, h.step, h.refuseAll})
 	}
-	return s.prepareStore(op.Subject)
+	h.queue, h.bytes = slices.Insert(h.queue, i, m), h.bytes+m.size
 }
 
-// needsPrevious reports whether storing any message needs the previous one of its subject.
-func (s *stream) needsPrevious() bool {
-	return s.config.AllowMsgCounter || s.transforms.republish != nil || s.schedules.Len() > 0 || s.stored.FindsLastMessages()
-}
-
-// prepareStore does a step of the searches that storeMessage needs for a subject, also in the streams
-// that store the message again when it is republished. It returns true if they are done.
-func (s *stream) prepareStore(subject []byte) bool {
-	for hops := 0; s != nil && s.needsPrevious() && hops <= maxRepublishes; hops++ {
-		if subject = s.storedSubject(subject); !s.stored.PrepareLastOf(subject, searchStep) {
-			return false
+// step handles some of the held messages. It returns true if none is left.
+func (h *heldInput) step() bool {
+	for budget := h.engine.newStep(); !h.isEmpty(); {
+		if h.stream != nil && h.engine.streams[h.stream.config.Name] != h.stream { // a held request has deleted it
+			h.refuseAll(errNoStream)
+			break
 		}
-		s, subject = s.republishedTo(subject)
-	}
-	return true
-}
-
-// storeHeld stores some of the held messages. It returns true if none is left.
-func (s *stream) storeHeld() bool {
-	h := &s.held
-	for steps := purgeStep; !h.isEmpty(); {
 		m := h.queue[0]
-		if steps <= 0 || !m.prepare() {
+		if budget.Spent() || m.prepare != nil && !m.prepare() {
 			return false
 		}
 		h.queue[0] = heldMessage{}
 		h.queue, h.bytes = h.queue[1:], h.bytes-m.size
+		h.engine.meter.Add(heldSteps)
 		m.store()
-		steps -= 1 + m.size>>10
 	}
+	h.holdsRequests = false
 	return true
 }
 
-// refuseHeld sends an error to the publisher of each held message.
-func (s *stream) refuseHeld(err *apiError) {
-	for _, m := range s.held.queue {
-		if !s.config.NoAck {
-			s.engine.publishError(m.reply, s.config.Name, err)
+// refuseAll refuses each held message.
+func (h *heldInput) refuseAll(err *apiError) {
+	queue := h.queue
+	h.queue, h.bytes, h.holdsRequests = nil, 0, false
+	for _, m := range queue {
+		if m.refuse != nil {
+			m.refuse(err)
 		}
 	}
-	s.held = heldMessages{}
 }

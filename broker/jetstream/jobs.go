@@ -1,7 +1,6 @@
 package jetstream
 
 import (
-	"bytes"
 	"math"
 
 	"vigil/broker/internal/store"
@@ -117,7 +116,7 @@ func (s *stream) answerAfterSearch(r *apiRequest, step func() (done bool), answe
 
 // answerLater is like answerAfter, but it leaves all steps to a job.
 func (s *stream) answerLater(r *apiRequest, step func() (done bool), answer func() (any, *apiError)) (any, *apiError) {
-	r.reply, r.header, r.payload = bytes.Clone(r.reply), bytes.Clone(r.header), bytes.Clone(r.payload) // they are in a read buffer
+	r.detach()
 	s.startJob(step, func(err *apiError) {
 		var result any
 		if err == nil {

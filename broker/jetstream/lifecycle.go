@@ -15,7 +15,8 @@ func (e *engine) addStream(config streamConfig, created time.Time, stored *store
 	for e.removals[config.Name] != nil { // the new stream's consumers may need the same subscriptions
 		e.advanceRemoval(config.Name)
 	}
-	s := &stream{engine: e, config: config, created: created, stored: stored, quotedName: quote(config.Name), sids: make(map[string]string), consumers: newConsumerIndex()}
+	s := &stream{engine: e, config: config, created: created, stored: stored, quotedName: quote(config.Name), sids: make(map[string]string), consumers: newConsumerIndex(e.meter)}
+	s.held = heldInput{engine: e, stream: s}
 	if old := e.suspended[config.Name]; old != nil { // the store was opened again: the stream still has its subscriptions
 		s.sids = old.sids
 		for _, sid := range s.sids {

@@ -12,6 +12,9 @@ import (
 	"vigil/internal/testenv"
 )
 
+// consumersPerStep is the largest number of consumers that one step closes or describes.
+const consumersPerStep = searchStep / consumerSteps
+
 // addConsumers creates the consumers c0, c1 and so on. In config, %d is the consumer's number.
 func (r *testEngine) addConsumers(n int, config string) {
 	r.t.Helper()
@@ -153,7 +156,7 @@ func TestDeleteManyConsumers(t *testing.T) {
 			r.pullFrom(i, 1)
 		}
 		r.engine.handleOp(opOf("STREAM.DELETE.S", ""))
-		if n := strings.Count(string(r.engine.out.b), consumerDeleted); len(r.engine.streams) > 0 || n != consumersPerStep {
+		if n := strings.Count(string(r.engine.out.b), consumerDeleted); len(r.engine.streams) > 0 || n == 0 || n > consumersPerStep {
 			t.Fatalf("after one step, %d streams exist and %d pull requests have ended", len(r.engine.streams), n)
 		}
 		switch then {
@@ -220,7 +223,7 @@ func TestReportInSteps(t *testing.T) {
 	r := newTestEngine(t)
 	r.addConsumers(2*consumersPerStep, `"filter_subject":"s.a"`)
 	streams := New(Config{}).(*streamService)
-	sess := &session{service: streams, conns: []*accountConn{{engine: r.engine}}}
+	sess := &session{service: streams, shared: *r.engine.sharedState, conns: []*accountConn{{engine: r.engine}}}
 	result := make(chan *service.StreamReport)
 	go func() { // ends when the test receives the result
 		result <- streams.ReportStreams(service.StreamQuery{Accounts: true, Limit: 1, Streams: true, Consumers: true})

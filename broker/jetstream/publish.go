@@ -20,6 +20,26 @@ type newMessage struct {
 	batch *checkedBatch
 }
 
+// publish stores a published message and sends the ack, now or in a job.
+func (e *engine) publish(s *stream, op *wire.Op) {
+	if since := e.meter.Steps(); s.held.isEmpty() && !s.held.isBusy() && s.preparePublish(op) {
+		e.publishNow(s, op)
+		s.held.count(since)
+		return
+	}
+	held := cloneOp(op)
+	s.held.add(heldMessage{
+		size:    heldSize(held),
+		prepare: func() bool { return s.preparePublish(held) },
+		store:   func() { e.publishNow(s, held) },
+		refuse: func(err *apiError) {
+			if !s.config.NoAck {
+				e.publishError(held.Reply, s.config.Name, err)
+			}
+		},
+	})
+}
+
 // publishNow stores a published message and sends the ack.
 func (e *engine) publishNow(s *stream, op *wire.Op) {
 	var msg newMessage

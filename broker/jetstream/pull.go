@@ -295,6 +295,7 @@ func (c *consumer) heartbeatHeaders() string {
 
 // removeUnsubscribed removes the requests whose reply subject has no subscriber any more.
 func (p *pullQueue) removeUnsubscribed(env *consumerEnv) {
+	env.meter.Add(2 * len(p.requests))
 	remaining := p.requests[:0]
 	for _, r := range p.requests {
 		if env.findSubscriber(r.reply, false) != 0 {
@@ -307,6 +308,7 @@ func (p *pullQueue) removeUnsubscribed(env *consumerEnv) {
 
 // endRequests ends all requests. It sends a status such as "409 Consumer Deleted" to their clients.
 func (p *pullQueue) endRequests(env *consumerEnv, status string) {
+	env.meter.Add(2 * len(p.requests))
 	for _, r := range p.requests {
 		env.out.status(r.reply, status, r.pendingHeaders())
 	}

@@ -32,7 +32,7 @@ func (s *stream) countRestored() {
 		}
 	}
 	s.stored.AbandonExtents()
-	r := &recount{stream: s, consumers: newConsumerIndex(), next: math.MaxUint64, end: s.stored.NextSeq()}
+	r := &recount{stream: s, consumers: newConsumerIndex(s.engine.meter), next: math.MaxUint64, end: s.stored.NextSeq()}
 	for _, list := range byFilter {
 		for _, c := range list {
 			// The store remembers its counts for a few filters, so these consumers cost little.

@@ -1,10 +1,5 @@
 package jetstream
 
-import (
-	"maps"
-	"slices"
-)
-
 // removal has the consumers of a removed stream that still have subscriptions and pull requests. Thousands of them
 // need several steps.
 type removal struct {
@@ -13,8 +8,8 @@ type removal struct {
 	done      func() // can be nil
 }
 
-// consumersPerStep is the number of consumers that one step removes, or describes for a report.
-const consumersPerStep = 200
+// consumerSteps is the work to close a consumer, or to describe it, apart from its pull requests.
+const consumerSteps = 20
 
 // removeStream removes a stream with its messages and consumers. It calls done, unless that is nil, after the last
 // consumer is closed.
@@ -22,17 +17,8 @@ func (e *engine) removeStream(s *stream, done func()) {
 	name := s.config.Name
 	s.stopSources()
 	s.config.Retention, s.sweep = retentionLimits, sweep{} // closing the consumers then deletes no messages
-	x := &removal{stream: s, done: done}
-	if len(s.consumers.byName) <= consumersPerStep {
-		x.consumers = sorted(s.consumers.byName)
-	} else {
-		x.consumers = slices.Collect(maps.Values(s.consumers.byName))
-	}
-	for _, c := range x.consumers {
-		e.timers.remove(&c.timer)
-		c.stored = nil // the store removes it with the stream
-	}
-	s.consumers = newConsumerIndex()
+	x := &removal{stream: s, consumers: s.consumers.inOrder, done: done}
+	s.consumers, s.removed = newConsumerIndex(e.meter), true
 	e.unsubscribe(s, nil)
 	e.timers.remove(&s.expiry)
 	delete(e.streams, name)
@@ -46,13 +32,15 @@ func (e *engine) removeStream(s *stream, done func()) {
 // advanceRemoval closes the next consumers of a removed stream. It reports whether all are closed.
 func (e *engine) advanceRemoval(name string) (done bool) {
 	x := e.removals[name]
-	n := min(len(x.consumers), consumersPerStep)
-	for _, c := range x.consumers[:n] {
+	for budget := e.newStep(); len(x.consumers) > 0; x.consumers = x.consumers[1:] {
+		if budget.Spent() {
+			return false
+		}
+		c := x.consumers[0]
+		c.stored = nil // the store has removed it with the stream
 		e.closeConsumer(c, consumerDeleted)
 		e.adviseConsumer(c, "DELETED", "delete")
-	}
-	if x.consumers = x.consumers[n:]; len(x.consumers) > 0 {
-		return false
+		e.meter.Add(consumerSteps)
 	}
 	delete(e.removals, name)
 	e.adviseStream(x.stream, "DELETED", "delete")

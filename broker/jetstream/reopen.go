@@ -178,7 +178,7 @@ func (e *engine) resume() error {
 			continue
 		}
 		e.unsubscribe(s, s.config.Subjects)
-		for _, c := range sorted(old.consumers.byName) {
+		for _, c := range old.consumers.inOrder {
 			s.takeOver(c)
 		}
 	}

@@ -28,9 +28,6 @@ func (s *streamService) ReportStreams(q service.StreamQuery) *service.StreamRepo
 	}
 	for _, account := range r.Accounts {
 		slices.SortFunc(account.Streams, func(a, b service.StreamDetail) int { return cmp.Compare(a.Name, b.Name) })
-		for _, stream := range account.Streams {
-			slices.SortFunc(stream.Consumers, func(a, b consumerInfo) int { return cmp.Compare(a.Name, b.Name) })
-		}
 	}
 	return r.StreamReport
 }
@@ -66,7 +63,8 @@ func (r *report) fill(s *session) {
 	for _, c := range s.conns {
 		c.engine.setTime(time.Now())
 	}
-	for n := 0; n < consumersPerStep && len(r.parts) > 0; n++ {
+	meter := s.shared.memory.Meter()
+	for budget := meter.Budget(searchStep); !budget.Spent() && len(r.parts) > 0; meter.Add(consumerSteps) {
 		part := r.parts[0]
 		r.parts = r.parts[1:]
 		part()
@@ -150,7 +148,7 @@ func (r *report) stream(s *stream, detail *service.StreamDetail) {
 	if r.query.Config {
 		detail.Config, describe = &info.Config, (*streamConsumer).info
 	}
-	for _, c := range s.consumers.byName {
+	for _, c := range s.consumers.inOrder {
 		if r.query.Consumers && !c.config.Direct {
 			r.parts = append(r.parts, func() { detail.Consumers = append(detail.Consumers, describe(c)) })
 		}

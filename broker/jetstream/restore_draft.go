@@ -43,7 +43,7 @@ func (e *engine) newDraft(config streamConfig) (*draft, error) {
 	case e.streams[config.Name] != nil || e.isBeingRestored(config.Name): // since the request
 		return nil, errRestoreExists
 	}
-	s := &stream{engine: e, config: config, created: unixTime(e.wallTime(e.now)), consumers: newConsumerIndex()}
+	s := &stream{engine: e, config: config, created: unixTime(e.wallTime(e.now)), consumers: newConsumerIndex(e.meter)}
 	saved := storedStream{storedConfig: storedConfig[streamConfig]{config, s.created}, Restoring: true}
 	s.stored = target.Create(e.account.storedName(config.Name), store.Limits{}, saved.encode())
 	s.duplicates = newDuplicates(s.stored, config.Storage == storageMemory, e.now, e.clockOffset)

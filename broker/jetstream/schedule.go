@@ -125,7 +125,7 @@ const scheduleStep = 50
 // be called again.
 func (s *stream) runSchedules() int64 {
 	now := s.engine.wallTime(s.engine.now)
-	for steps := scheduleStep; steps > 0 && s.schedules.first().at <= now; {
+	for steps, budget := scheduleStep, s.engine.newStep(); steps > 0 && !budget.Spent() && s.schedules.first().at <= now; {
 		if !s.prepareSchedule(s.schedules.first().seq) {
 			break
 		}

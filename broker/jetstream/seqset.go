@@ -27,6 +27,13 @@ const (
 	noSeq = math.MaxUint64
 )
 
+func seqSetOf(seqs []uint64) (s seqSet) {
+	for _, seq := range seqs {
+		s.add(seq)
+	}
+	return s
+}
+
 func (s *seqSet) len() int { return s.n }
 
 func (s *seqSet) clone() seqSet {

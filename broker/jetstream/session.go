@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -29,6 +30,8 @@ type session struct {
 
 	// Only run uses the following fields.
 	conns []*accountConn
+	// lastRun is the index of the connection whose timers have run last.
+	lastRun int
 	// accounts is the last set of accounts for which conns was complete.
 	accounts *accountSet
 	// committing is set while commitLoop has a job.
@@ -137,13 +140,8 @@ func (s *session) run() (err error) {
 			s.startCommit(now)
 			runtime.Gosched() // commitLoop may need this CPU
 		}
-		next, allFlushed := int64(math.MaxInt64), true
-		for _, c := range s.conns {
-			c.engine.setTime(now)
-			next = min(next, c.engine.runTimers())
-			allFlushed = allFlushed && c.engine.flushed
-		}
-		if stopping && allFlushed && s.isIdle() {
+		next := s.runTimers(now)
+		if stopping && s.allFlushed() && s.isIdle() {
 			return nil
 		}
 		if !s.committing {
@@ -155,6 +153,26 @@ func (s *session) run() (err error) {
 		}
 		timer.Reset(wait)
 	}
+}
+
+// runTimers runs the timers of the engines, and returns the time of the next one. If they have much work, it leaves
+// some engines for its next call, which begins with these.
+func (s *session) runTimers(now time.Time) (next int64) {
+	next, budget := math.MaxInt64, s.shared.memory.Meter().Budget(maxTimerSteps)
+	for range s.conns {
+		if budget.Spent() {
+			return monotonic(now)
+		}
+		s.lastRun = (s.lastRun + 1) % len(s.conns)
+		e := s.conns[s.lastRun].engine
+		e.setTime(now)
+		next = min(next, e.runTimers())
+	}
+	return next
+}
+
+func (s *session) allFlushed() bool {
+	return !slices.ContainsFunc(s.conns, func(c *accountConn) bool { return !c.engine.flushed })
 }
 
 // receive passes the queued messages of all accounts to their engines.

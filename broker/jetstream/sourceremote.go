@@ -219,12 +219,13 @@ func (r *remoteReader) handleRefusal(err *apiError) {
 func (r *remoteReader) receive(op *wire.Op) {
 	now := r.stream.engine.now
 	r.lastContact, r.deadline = now, after(now, remoteTimeout) // the timer is set again when it fires
-	if r.stream.held.isEmpty() && r.prepare(op.Subject) {
+	if h, since := &r.stream.held, r.stream.engine.meter.Steps(); h.isEmpty() && !h.isBusy() && r.prepare(op.Subject) {
 		r.handleDelivery(op)
+		h.count(since)
 		return
 	}
 	held, attempt := cloneOp(op), r.attempt
-	r.stream.hold(heldMessage{size: heldSize(held), prepare: func() bool { return r.prepare(held.Subject) }, store: func() {
+	r.stream.held.add(heldMessage{size: heldSize(held), prepare: func() bool { return r.prepare(held.Subject) }, store: func() {
 		if r.attempt == attempt {
 			r.handleDelivery(held)
 		}

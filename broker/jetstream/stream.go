@@ -37,7 +37,8 @@ type stream struct {
 	sources   streamSources
 	sweep     sweep
 	updating  *pendingUpdate // or nil
-	held      heldMessages
+	held      heldInput
+	removed   bool // set by removeStream
 }
 
 // streamConsumer is a consumer with its stream and its timer.
@@ -151,7 +152,12 @@ func (s *stream) deleteFinished(c *streamConsumer) {
 		return
 	}
 	exclusive := s.config.Retention == retentionWorkQueue && s.consumers.forSourcing == 0 // the filters do not overlap
-	for _, seq := range done {
+	budget := s.engine.meter.Budget(2 * searchStep)
+	for i, seq := range done {
+		if budget.Spent() && s.config.Retention == retentionInterest {
+			s.addToSweep(sweepPart{seqs: seqSetOf(done[i:])})
+			return
+		}
 		if exclusive {
 			s.stored.Delete(seq)
 		} else if message, ok := s.stored.Get(seq); ok && !s.needed(&message) {

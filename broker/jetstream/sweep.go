@@ -40,7 +40,12 @@ func (c *streamConsumer) neededMessages() []sweepPart {
 // "interest". Call it after a consumer was removed, or its filter or the retention was changed. If
 // there are many, a job does most of the work.
 func (s *stream) deleteUnneeded(messages []sweepPart) {
-	s.sweep.parts, s.sweep.begun = append(s.sweep.parts, messages...), s.sweep.begun || len(messages) > 0
+	s.sweep.begun = s.sweep.begun || len(messages) > 0
+	s.addToSweep(messages...)
+}
+
+func (s *stream) addToSweep(messages ...sweepPart) {
+	s.sweep.parts = append(s.sweep.parts, messages...)
 	if !s.sweep.running && !s.sweepStep() {
 		s.sweep.running = true
 		s.saveConfig()
@@ -54,10 +59,14 @@ func (s *stream) resumeSweep() {
 	s.engine.queueJob(job{stream: s, step: s.sweepStep}) // not at once: consumers in memory may still be missing, see takeOver
 }
 
+// sweepSteps is the work to examine a message, apart from reading it, visiting its consumers and deleting it.
+const sweepSteps = 3
+
 // sweepStep examines the next messages. It reports whether the sweep is complete.
 func (s *stream) sweepStep() bool {
-	for steps := purgeStep; len(s.sweep.parts) > 0 && s.config.Retention == retentionInterest; {
-		if steps <= 0 {
+	e := s.engine
+	for budget := e.newStep(); len(s.sweep.parts) > 0 && s.config.Retention == retentionInterest; e.meter.Add(sweepSteps) {
+		if budget.Spent() {
 			return false
 		}
 		var m store.Message
@@ -66,14 +75,11 @@ func (s *stream) sweepStep() bool {
 		case p.seqs.len() > 0:
 			m, found = s.stored.Get(p.seqs.pop())
 		case p.next < p.end:
-			from := p.next
-			if m, found, p.next = s.stored.Next(from, p.filter, searchStep); p.next < p.end {
-				steps -= int(min(p.next-from, searchStep)) * purgeStep / searchStep // for the skipped messages
-			}
+			m, found, p.next = s.stored.Next(p.next, p.filter, searchStep)
 		default:
 			s.sweep.parts = s.sweep.parts[1:]
 		}
-		if steps -= m.Steps(); found && !s.needed(&m) {
+		if found && !s.needed(&m) {
 			s.stored.Delete(m.Seq)
 		}
 	}

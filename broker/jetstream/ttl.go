@@ -95,16 +95,15 @@ func (s *stream) expire() int64 {
 	return e.monotonicTime(min(s.expireByAge(now), s.expireByTTL(now)))
 }
 
-// expiryStep limits the work of expireByAge and of expireByTTL, in the unit of [store.Message.Steps].
-const expiryStep = purgeStep / 2
+// expirySteps is the work to examine a message for expiry, apart from reading and deleting it.
+const expirySteps = 8
 
 // expireByTTL removes messages whose TTL has ended. now and the result are on the wall clock.
 func (s *stream) expireByTTL(now int64) (next int64) {
-	for steps := expiryStep; steps > 0 && s.ttls.first().at <= now; {
+	for budget := s.engine.newStep(); !budget.Spent() && s.ttls.first().at <= now; s.engine.meter.Add(expirySteps) {
 		seq := s.ttls.first().seq
 		s.ttls.remove(seq)
-		m, found := s.stored.Get(seq)
-		if steps -= m.Steps(); found {
+		if m, found := s.stored.Get(seq); found {
 			s.removeExpired(&m)
 		}
 	}
@@ -118,13 +117,13 @@ func (s *stream) expireByAge(now int64) (next int64) {
 		return math.MaxInt64
 	}
 	next, kept := now, false
-	for steps := expiryStep; steps > 0; {
+	for budget := s.engine.newStep(); !budget.Spent(); s.engine.meter.Add(expirySteps) {
 		if s.agedBefore > s.stored.State().Last {
 			next = math.MaxInt64
 			break
 		}
 		m, found, following := s.stored.Next(s.agedBefore, nil, searchStep)
-		if steps -= m.Steps(); found && headers(m.Header).ttl() == never {
+		if found && headers(m.Header).ttl() == never {
 			kept = true
 		} else if found {
 			if at := after(s.stored.StoredAt(&m, now, s.engine.now), s.config.MaxAge); at > now {

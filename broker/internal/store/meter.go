@@ -13,6 +13,9 @@ const Millisecond = 4000
 // Add counts work.
 func (m *Meter) Add(steps int) { m.steps += int64(steps) }
 
+// Steps returns all work so far.
+func (m *Meter) Steps() int64 { return m.steps }
+
 // Budget returns a budget for the work from now on.
 func (m *Meter) Budget(steps int) Budget { return Budget{m, m.steps + int64(steps)} }
 

@@ -1,0 +1,213 @@
+package jetstream
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"vigil/internal/wire"
+)
+
+// crowd is a number of consumers for which some hundred messages need several steps.
+const crowd = 300
+
+// newCrowdedStream returns an engine whose stream S has messages to s.a, and crowd consumers without a filter.
+func newCrowdedStream(t *testing.T, config string, messages int) (*testEngine, *stream) {
+	r := newTestEngine(t)
+	r.api("STREAM.UPDATE.S", longConfig(config))
+	s := r.engine.streams["S"]
+	for range messages {
+		s.stored.Append(r.engine.now, []byte("s.a"), nil, nil)
+	}
+	r.addConsumers(crowd, `"max_ack_pending":-1`)
+	return r, s
+}
+
+func streamOp(sid, subject, reply string) *wire.Op {
+	return &wire.Op{Kind: wire.Msg, SID: []byte(sid), Subject: []byte(subject), Reply: []byte(reply), Content: []byte("m\r\n")}
+}
+
+// handleAndClear passes a message to the engine, and then overwrites it, as the next read does.
+func (r *testEngine) handleAndClear(op *wire.Op) {
+	r.engine.handleOp(op)
+	clear(op.Subject)
+	clear(op.Reply)
+	clear(op.Content)
+}
+
+// largestChange runs the timers until none is due. It returns the largest change of count in one call of runTimers.
+func (r *testEngine) largestChange(count func() uint64) (largest int) {
+	for e := r.engine; e.timers.next() <= e.now+1; e.now++ {
+		before := int(count())
+		e.runTimers()
+		largest = max(largest, int(count())-before, before-int(count()))
+	}
+	return largest
+}
+
+// A step removes few messages if each has many consumers.
+func TestRemovalBesideManyConsumers(t *testing.T) {
+	const messages, limit = 1000, 200
+	for name, c := range map[string]struct{ config, request, payload string }{
+		"purge of a subject": {"", "STREAM.PURGE.S", `{"filter":"s.a"}`},
+		"purge with keep":    {"", "STREAM.PURGE.S", `{"keep":1}`},
+		"max_msgs":           {"", "STREAM.UPDATE.S", longConfig(`,"max_msgs":1`)},
+		"per subject":        {"", "STREAM.UPDATE.S", longConfig(`,"max_msgs_per_subject":1`)},
+		"max_age":            {"", "STREAM.UPDATE.S", longConfig(`,"max_age":1000000000`)},
+		"max_age with TTLs":  {`,"allow_msg_ttl":true`, "STREAM.UPDATE.S", longConfig(`,"max_age":1000000000,"allow_msg_ttl":true`)},
+	} {
+		r, s := newCrowdedStream(t, c.config, messages)
+		removed := func() uint64 { return messages - s.stored.State().Messages }
+		r.engine.now += int64(2 * time.Second)
+		r.engine.handleOp(opOf(c.request, c.payload))
+		if largest := max(int(removed()), r.largestChange(removed)); largest > limit || removed() < messages-1 {
+			t.Errorf("%s: %d messages were removed, up to %d at once", name, removed(), largest)
+		}
+	}
+}
+
+// One ack for many messages of an interest stream leaves most deletions to a job.
+func TestAckBesideManyConsumers(t *testing.T) {
+	r, s := newCrowdedStream(t, `,"retention":"interest"`, 0)
+	for range purgeStep {
+		s.stored.Append(1, []byte("s.a"), nil, nil)
+	}
+	r.consumer(`"ack_policy":"all"`)
+	deliveries := r.pull("inbox", fmt.Sprint(purgeStep))
+	for _, c := range s.consumers.inOrder {
+		c.nextSeq = purgeStep + 1 // as if it had finished all
+	}
+	_, reply, _ := strings.Cut(deliveries[purgeStep-1], " reply ")
+	r.engine.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(sidAck), Subject: []byte(reply), Content: []byte("\r\n")})
+	if n := s.stored.State().Messages; n < purgeStep/2 {
+		t.Errorf("only %d messages are left after one step", n)
+	}
+	if r.run(); s.stored.State().Messages > 0 {
+		t.Errorf("%d messages are left", s.stored.State().Messages)
+	}
+}
+
+// A burst of costly messages waits, and so do the later requests and acks of its stream. Another stream does not wait.
+func TestCostlyInputIsHeld(t *testing.T) {
+	const messages = 1000
+	r, s := newCrowdedStream(t, "", 1)
+	r.api("STREAM.CREATE.T", `{"name":"T","subjects":["t"],"storage":"memory"}`)
+	_, ackSubject, _ := strings.Cut(r.pullFrom(0, 1)[0], " reply ")
+	for range messages {
+		r.handleAndClear(streamOp("1:S", "s.a", "stored"))
+	}
+	r.handleAndClear(&wire.Op{Kind: wire.Msg, SID: []byte(sidAck), Subject: []byte(ackSubject), Reply: []byte("acked"), Content: []byte("\r\n")})
+	r.handleAndClear(opOf("STREAM.PURGE.S", ""))
+	r.handleAndClear(streamOp("1:S", "s.a", "stored"))
+	r.handleAndClear(streamOp(r.engine.streams["T"].sids["t"], "t", "other"))
+	if n := s.stored.State().Messages; n > messages/4 || r.engine.streams["T"].stored.State().Messages != 1 {
+		t.Errorf("S has stored %d messages at once, or T must wait", n)
+	}
+	sent := r.run()
+	want := []string{"acked: ", fmt.Sprintf(`"purged":%d}`, messages+1), fmt.Sprintf(`stored: {"stream":"S","seq":%d}`, messages+2)}
+	if last := sent[len(sent)-len(want):]; !slices.EqualFunc(last, want, strings.Contains) || len(sentTo("stored", sent)) != messages+1 {
+		t.Errorf("the last answers are %q, want %q", last, want)
+	}
+	if r.engine.handleOp(streamOp("1:S", "s.a", "")); s.stored.State().Messages != 2 {
+		t.Error("a message after the burst must wait")
+	}
+}
+
+// Each held message gets an answer if a held request deletes the stream, also while the broker stops.
+func TestHeldRequestDeletesTheStream(t *testing.T) {
+	for _, stop := range []bool{false, true} {
+		r, _ := newCrowdedStream(t, "", 0)
+		for range 500 {
+			r.handleAndClear(streamOp("1:S", "s.a", ""))
+		}
+		r.handleAndClear(opOf("STREAM.DELETE.S", ""))
+		r.handleAndClear(streamOp("1:S", "s.a", "late"))
+		r.handleAndClear(opOf("STREAM.INFO.S", ""))
+		if len(r.engine.streams) == 0 {
+			t.Fatal("the request was not held")
+		}
+		if stop {
+			r.engine.finishInput()
+			r.engine.jobs, r.engine.timers = nil, nil
+		}
+		sent := r.run()
+		answers := strings.Join(append(sentTo("late", sent), sentTo("api", sent)...), "\n")
+		if strings.Count(answers, "stream not found") != 2 || !strings.Contains(answers, `"success":true`) {
+			t.Errorf("stop %v: %s", stop, answers)
+		}
+	}
+}
+
+// Requests that concern no stream have a queue of their own.
+func TestBurstOfLists(t *testing.T) {
+	const requests = 200
+	r := newTestEngine(t)
+	for i := range 100 {
+		r.api(fmt.Sprint("STREAM.CREATE.N", i), fmt.Sprintf(`{"name":"N%d","storage":"memory"}`, i))
+	}
+	for range requests {
+		r.handleAndClear(opOf("STREAM.NAMES", ""))
+	}
+	if r.handleAndClear(streamOp("1:S", "s.a", "")); r.engine.streams["S"].stored.State().Messages != 1 || len(r.engine.held.queue) < requests/2 {
+		t.Errorf("the message must wait, or only %d requests do", len(r.engine.held.queue))
+	}
+	if answers := sentTo("api", r.run()); len(answers) != requests {
+		t.Errorf("%d answers, want %d", len(answers), requests)
+	}
+}
+
+// The messages that a consumer skips count for its step, even if it finds one now and then.
+func TestSkippedMessagesEndAStep(t *testing.T) {
+	const matches, distance = 100, 500
+	r := newTestEngine(t)
+	stored := r.engine.streams["S"].stored
+	for i := range matches * distance {
+		stored.Append(1, fmt.Append(nil, "s.", i%distance), nil, nil)
+	}
+	r.consumer(`"ack_policy":"none","filter_subject":"s.7"`)
+	r.engine.handleOp(opOf("CONSUMER.MSG.NEXT.S.c", fmt.Sprint(matches)))
+	delivered := func() uint64 { return r.state().delivered.consumer }
+	if largest := r.largestChange(delivered); largest > matches/4 || delivered() != matches {
+		t.Errorf("%d deliveries, up to %d at once", delivered(), largest)
+	}
+}
+
+// New messages do not replace those that a direct get with multi_last has yet to send.
+func TestMultiLastHoldsNewMessages(t *testing.T) {
+	const keys = 100
+	r := newTestEngine(t)
+	r.api("STREAM.UPDATE.S", longConfig(`,"max_msgs_per_subject":1`))
+	for i := range keys {
+		r.engine.streams["S"].stored.Append(1, fmt.Append(nil, "s.", i), nil, make([]byte, 64<<10))
+	}
+	if r.engine.handleOp(opOf("DIRECT.GET.S", `{"multi_last":["s.*"]}`)); len(r.engine.out.b) > keys*64<<10 {
+		t.Error("all messages were read in one step")
+	}
+	r.engine.handleOp(streamOp("1:S", fmt.Sprint("s.", keys-1), "stored"))
+	sent := r.run()
+	if answers := sentTo("api", sent); len(answers) != keys+1 || !strings.Contains(answers[keys], "204 EOB") || len(sentTo("stored", sent)) != 1 {
+		t.Errorf("%d answers, the last one is %.60q", len(answers), answers[len(answers)-1])
+	}
+}
+
+// Timers share a budget, also those of different accounts. The accounts take turns.
+func TestTimersShareABudget(t *testing.T) {
+	first := newTestEngine(t).engine
+	second := first.newEngine(Account{Name: "B"}, "", first.findSubscriber, first.now)
+	sess := &session{shared: *first.sharedState, conns: []*accountConn{{engine: first}, {engine: second}}}
+	var calls [2]int
+	for i, c := range sess.conns {
+		for range 10 {
+			c.engine.timers.add(&timer{run: func() int64 { calls[i]++; first.meter.Add(searchStep); return math.MaxInt64 }})
+		}
+	}
+	now := time.Now()
+	for _, want := range [][2]int{{0, 2}, {2, 2}, {2, 4}} {
+		if next := sess.runTimers(now); calls != want || next > monotonic(now) {
+			t.Fatalf("calls of the timers: %v, want %v and more at once", calls, want)
+		}
+	}
+}
