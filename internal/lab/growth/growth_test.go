@@ -70,7 +70,7 @@ func TestDelays(t *testing.T) {
 	t.Parallel()
 	brokers := testenv.Pick(nil, []string{lab.Vigil}, lab.Brokers())
 	delays, err := Delays{Brokers: brokers, Size: 600, StoreDir: t.TempDir()}.Run(t.Context())
-	if err != nil || len(delays) != 32*len(brokers) || slices.ContainsFunc(delays, func(d Delay) bool { return d.Acks == 0 || d.LongestMS <= 0 || d.Error != "" }) {
+	if err != nil || len(delays) != 44*len(brokers) || slices.ContainsFunc(delays, func(d Delay) bool { return d.Acks == 0 || d.LongestMS <= 0 || d.Error != "" }) {
 		t.Errorf("%v, %v", delays, err)
 	}
 }

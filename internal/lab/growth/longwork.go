@@ -30,6 +30,7 @@ func longStreams(n int) []longStream {
 			{"no work", func(*session) error { return nil }},
 			{"search for a rare subject", request("STREAM.MSG.GET.S", `{"seq":10,"next_by_subj":"s.rare"}`)},
 			{"new consumer in the middle", newConsumer(`"deliver_policy":"by_start_sequence","opt_start_seq":%d,"filter_subject":"s.m.*"`, n/2)},
+			{"consumer reads one subject", readConsumer(jetstream.ConsumerConfig{FilterSubject: "s.m.7"}, n/100)},
 			{"purge of one subject", request("STREAM.PURGE.S", `{"filter":"s.m.7"}`)},
 			{"list of few deleted messages", request("STREAM.INFO.S", `{"deleted_details":true}`)},
 			{"purge that keeps most", request("STREAM.PURGE.S", `{"filter":"s.m.*","keep":%d}`, n*8/10)},
@@ -67,11 +68,28 @@ func longStreams(n int) []longStream {
 		}},
 		{storeBusyConsumers, []longWork{
 			{"consumers: checkpoint", func(s *session) error { return s.fillJournal(n) }},
+			{"consumers: 50 lists at once", burst(50, "CONSUMER.NAMES.S", func(int) string { return "" })},
+			{"consumers: backup", saved.take},
 			{"consumers: purge", request("STREAM.PURGE.S", "")},
 			{"consumers: deleted stream", request("STREAM.DELETE.S", "")},
 		}},
 		{storeStreams, []longWork{
 			{"streams: checkpoint", func(s *session) error { return errors.Join(s.publishToStreams(n), s.fillJournal(n)) }},
+			{"streams: 50 lists at once", burst(50, "STREAM.NAMES", func(int) string { return "" })},
+		}},
+		{storeUnfiltered, []longWork{
+			{"no filters: burst of messages", func(s *session) error { return s.publish(n/250, 100, key) }},
+			{"no filters: purge of one subject", request("STREAM.PURGE.S", `{"filter":"s.kept"}`)},
+			{"no filters: expiry", update(func(c *jetstream.StreamConfig) { c.MaxAge, c.Duplicates = time.Second, time.Second })},
+		}},
+		{storeLongHistory, []longWork{
+			{"history: checkpoint", func(s *session) error { return s.fillJournal(n) }},
+			{"history: watcher reads", readConsumer(jetstream.ConsumerConfig{DeliverPolicy: jetstream.DeliverLastPerSubjectPolicy, FilterSubject: "s.*.*"}, n/500)},
+		}},
+		{storeWithIDs, []longWork{
+			{"message IDs: backup", saved.take},
+			{"message IDs: deleted stream", request("STREAM.DELETE.S", "")},
+			{"message IDs: restore", saved.restore},
 		}},
 		{storeLarge, []longWork{
 			{"large: purge of half", request("STREAM.PURGE.S", `{"keep":%d}`, largeMessages(n)/2)},
@@ -140,6 +158,37 @@ func storeBusyConsumers(s *session, n int) error {
 	return err
 }
 
+// storeUnfiltered creates consumers that all select all messages: 2,000 and 20,000 if n is a million.
+func storeUnfiltered(s *session, n int) error {
+	consumers := max(1, n/500)
+	if _, err := s.js.CreateStream(s.ctx, jetstream.StreamConfig{Name: streamName, Subjects: []string{"s.>"}, MaxConsumers: consumers}); err != nil {
+		return err
+	}
+	err := s.publishMixed(n / 50)
+	for i := 0; i < consumers && err == nil; i++ {
+		_, err = s.js.CreateConsumer(s.ctx, streamName, jetstream.ConsumerConfig{Durable: "c" + strconv.Itoa(i)})
+	}
+	return err
+}
+
+// storeLongHistory stores 500 messages for each subject, one subject after the other. So their last messages are far apart.
+func storeLongHistory(s *session, n int) error {
+	const perSubject = 500
+	if err := s.create(jetstream.LimitsPolicy, perSubject); err != nil {
+		return err
+	}
+	return s.publish(n, 100, func(i int) string { return key(i / perSubject) })
+}
+
+// storeWithIDs stores n/5 messages with a Nats-Msg-Id each.
+func storeWithIDs(s *session, n int) error {
+	err := s.create(jetstream.LimitsPolicy, 0)
+	for i := 0; i < n/5 && err == nil; i++ {
+		_, err = s.js.PublishAsync("s.m", nil, jetstream.WithMsgID(strconv.Itoa(i)), jetstream.WithStallWait(startTimeout))
+	}
+	return errors.Join(err, s.awaitAcks())
+}
+
 func storeStreams(s *session, n int) error {
 	return errors.Join(s.create(jetstream.LimitsPolicy, 0), s.createStreams(manyStreams(n)))
 }
@@ -181,6 +230,18 @@ func resetWatcher(s *session) error {
 		return err
 	}
 	return request("CONSUMER.RESET.S.d", "")(s)
+}
+
+// readConsumer returns work that creates a consumer, and reads n messages.
+func readConsumer(config jetstream.ConsumerConfig, n int) func(*session) error {
+	config.AckPolicy = jetstream.AckNonePolicy
+	return func(s *session) error {
+		c, err := s.js.CreateConsumer(s.ctx, streamName, config)
+		if err == nil {
+			_, err = fetch(c, n)
+		}
+		return err
+	}
 }
 
 // request returns work that is one request to the JetStream API.

@@ -88,16 +88,23 @@ func (s *session) publish(count, size int, subject func(int) string) error {
 			return err
 		}
 	}
-	select {
-	case <-s.js.PublishAsyncComplete():
-	case <-s.ctx.Done():
-		return s.ctx.Err()
+	if err := s.awaitAcks(); err != nil {
+		return err
 	}
 	info, err := s.stream()
 	if err == nil && info.CachedInfo().State.LastSeq < uint64(count) {
 		err = fmt.Errorf("%d messages were stored, want %d", info.CachedInfo().State.LastSeq, count)
 	}
 	return err
+}
+
+func (s *session) awaitAcks() error {
+	select {
+	case <-s.js.PublishAsyncComplete():
+		return nil
+	case <-s.ctx.Done():
+		return s.ctx.Err()
+	}
 }
 
 func (s *session) stream() (jetstream.Stream, error) { return s.js.Stream(s.ctx, streamName) }
