@@ -109,7 +109,7 @@ func (q *multiLast) send() bool {
 	seqs, maxBytes := q.seqs[first+q.sent:], lowestLimit(maxDirectBytes, r.MaxBytes)
 	budget := s.engine.meter.Budget(3 * searchStep) // small messages in the cache need only one step, so that none is removed meanwhile
 	for before := q.sentBytes; len(seqs) > 0 && q.sentBytes < maxBytes && !exceeds(q.sent+1, r.Batch); {
-		if budget.Spent() || q.sentBytes-before >= maxOutput {
+		if budget.Spent() || q.sentBytes-before >= purgeStep<<10 {
 			return false
 		}
 		m, ok := s.stored.Get(seqs[0])

@@ -136,6 +136,10 @@ func (c *consumer) holdsMessages() bool { return c.unacked.len()+c.exhausted.len
 // It may return a consumer more than once.
 func (x *consumerIndex) overlapping(pattern string) iter.Seq[*streamConsumer] {
 	return func(yield func(*streamConsumer) bool) {
+		if pattern == ">" { // faster than a walk through the tree
+			slices.Values(x.inOrder)(yield)
+			return
+		}
 		visitOverlapping(&x.byFilter, pattern, func(f selection) bool { return yield(f.consumer) })
 	}
 }

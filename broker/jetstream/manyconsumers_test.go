@@ -146,6 +146,24 @@ func TestPurgeOfOneSubject(t *testing.T) {
 	}
 }
 
+// A purge changes all consumers at once, and wakes them in steps.
+func TestPurgeWakesInSteps(t *testing.T) {
+	r := newTestEngine(t)
+	r.addConsumers(unackedStep+2, `"filter_subject":"s.%d"`)
+	all := slices.Clone(r.engine.streams["S"].consumers.inOrder)
+	last := all[len(all)-1]
+	r.send("1:S", "s."+last.name[1:], "", "")
+	r.send(sidAPI, apiPrefix+"CONSUMER.MSG.NEXT.S."+last.name, "inbox", "1")
+	r.engine.handleOp(opOf("STREAM.PURGE.S", ""))
+	if last.unacked.len() > 0 || !last.cleared || last.timer.at <= r.engine.now {
+		t.Error("want the last consumer to have no unacked message, and not to be woken yet")
+	}
+	r.engine.handleOp(opOf("CONSUMER.DELETE.S."+all[len(all)-2].name, ""))
+	if r.run(); last.cleared || all[len(all)-2].timer.index >= 0 {
+		t.Error("the last consumer was not saved, or the deleted one has run")
+	}
+}
+
 // A stream is gone at once, and its many consumers are closed in steps. A new stream with its name, or a stop, closes them at once.
 func TestDeleteManyConsumers(t *testing.T) {
 	const consumers = 2*consumersPerStep + 1

@@ -25,7 +25,7 @@ func (e *engine) runStaleClients() (next int64) {
 	if len(x.consumers) == 0 {
 		x.current, x.next = x.next, nil
 		for _, s := range e.streams {
-			for _, c := range s.consumers.byName {
+			for _, c := range s.consumers.inOrder {
 				if c.unacked.len() > 0 || x.current[c.pull.pin.client] {
 					x.consumers = append(x.consumers, c)
 				}

@@ -135,10 +135,23 @@ func (s *stream) notifyPurged(pattern string, empty bool) {
 		s.ttls.clear()
 		s.schedules.clear()
 	}
-	first := s.stored.State().First
-	for c := range s.consumers.overlapping(pattern) {
+	first, consumers := s.stored.State().First, slices.Collect(s.consumers.overlapping(pattern))
+	for _, c := range consumers {
 		c.streamPurged(first, empty)
-		s.engine.wake(c)
+	}
+	s.engine.meter.Add(len(consumers))
+	wakeSome := func() (done bool) { // waking takes most of the time
+		n := min(len(consumers), unackedStep)
+		for _, c := range consumers[:n] {
+			if c.isServed() {
+				s.engine.wake(c)
+			}
+		}
+		consumers = consumers[n:]
+		return len(consumers) == 0
+	}
+	if !wakeSome() {
+		s.startJob(wakeSome, nil)
 	}
 }
 
