@@ -12,29 +12,41 @@ import (
 
 // addStream adds a stream and subscribes to its subjects.
 func (e *engine) addStream(config streamConfig, created time.Time, stored *store.Stream) *stream {
-	for e.removals[config.Name] != nil { // the new stream's consumers may need the same subscriptions
-		e.advanceRemoval(config.Name)
-	}
+	s := e.newStream(config, created, stored)
+	e.serveStream(s)
+	return s
+}
+
+// newStream returns a stream with its stored message IDs and due times. The engine does not serve it yet.
+func (e *engine) newStream(config streamConfig, created time.Time, stored *store.Stream) *stream {
 	s := &stream{engine: e, config: config, created: created, stored: stored, quotedName: quote(config.Name), sids: make(map[string]string), consumers: newConsumerIndex()}
-	if old := e.suspended[config.Name]; old != nil { // the store was opened again: the stream still has its subscriptions
-		s.sids = old.sids
-		for _, sid := range s.sids {
-			e.streamBySID[sid] = streamSubscription{sid, s}
-		}
-	}
 	stored.OnRemoved(s.messageRemoved)
 	s.duplicates = newDuplicates(stored, config.Storage == storageMemory, e.now, e.clockOffset)
 	s.lastMsgID = s.duplicates.idOf(stored.State().Last)
 	s.loadDueTimes()
 	s.batches = batches{make(map[string]*atomicBatch), make(map[string]*fastBatch)}
 	s.transforms, _ = config.newTransforms() // the configuration was checked
+	return s
+}
+
+// serveStream makes a result of newStream available to clients.
+func (e *engine) serveStream(s *stream) {
+	config := &s.config
+	for e.removals[config.Name] != nil { // the new stream's consumers may need the same subscriptions
+		e.advanceRemoval(config.Name)
+	}
+	if old := e.suspended[config.Name]; old != nil { // the store was opened again: the stream still has its subscriptions
+		s.sids = old.sids
+		for _, sid := range s.sids {
+			e.streamBySID[sid] = streamSubscription{sid, s}
+		}
+	}
 	s.expiry = timer{at: e.now, run: s.runDue}
 	e.timers.add(&s.expiry)
 	e.streams[config.Name] = s
 	s.reserve(config.MaxBytes)
 	e.subscribe(s)
 	s.updateSources()
-	return s
 }
 
 // update sets a new configuration.

@@ -92,6 +92,18 @@ func (c *draftConsumer) begin() {
 	c.begun = true
 }
 
+// subscribe prepares the consumer for its clients. It delivers nothing until the engine wakes it.
+func (c *draftConsumer) subscribe() {
+	s := c.stream
+	s.consumers.remove(c.streamConsumer) // its place in the index depends on refiltered
+	// The archive does not show whether the filters were changed.
+	if c.refiltered = len(c.filter) > 0 && c.holdsMessages(); c.refiltered {
+		c.saveConfig()
+	}
+	s.serveConsumer(c.streamConsumer)
+	s.engine.timers.set(&c.timer, math.MaxInt64)
+}
+
 func (c *draftConsumer) fits(seq uint64) bool {
 	return seq >= c.stream.stored.State().First && seq <= c.delivered.stream
 }

@@ -15,11 +15,14 @@ import (
 // The store has the draft, but the engine does not serve it. Its stored configuration has the field
 // "restoring", so a restart removes it. The last commit clears that field.
 type draft struct {
-	// stream has no subscriptions and no timers. Its consumers deliver nothing.
+	// stream has no subscriptions for its subjects, and no timers. Its consumers deliver nothing.
 	stream    *stream
 	store     *store.Store
 	consumers []*draftConsumer
-	loaded    int // number of consumers that have their state
+	// loaded is the number of consumers that have their state. subscribed is the number of those that have their
+	// subscriptions, too.
+	loaded, subscribed int
+	count              *firstCount
 	// trim removes some of the messages that exceed the stream's limits, and reports whether it is
 	// done. The limits apply only at the end, because an archive can delete its own messages.
 	trim func() bool
@@ -43,12 +46,9 @@ func (e *engine) newDraft(config streamConfig) (*draft, error) {
 	case e.streams[config.Name] != nil || e.isBeingRestored(config.Name): // since the request
 		return nil, errRestoreExists
 	}
-	s := &stream{engine: e, config: config, created: unixTime(e.wallTime(e.now)), consumers: newConsumerIndex()}
-	saved := storedStream{storedConfig: storedConfig[streamConfig]{config, s.created}, Restoring: true}
-	s.stored = target.Create(e.account.storedName(config.Name), store.Limits{}, saved.encode())
-	s.duplicates = newDuplicates(s.stored, config.Storage == storageMemory, e.now, e.clockOffset)
-	s.loadDueTimes()
-	s.stored.OnRemoved(s.messageRemoved) // a deleted message must lose its TTL and schedule
+	created := unixTime(e.wallTime(e.now))
+	saved := storedStream{storedConfig: storedConfig[streamConfig]{config, created}, Restoring: true}
+	s := e.newStream(config, created, target.Create(e.account.storedName(config.Name), store.Limits{}, saved.encode()))
 	return &draft{stream: s, store: target}, nil
 }
 
@@ -90,7 +90,7 @@ func (d *draft) Message(m *archive.Message) error {
 	s.stored.Skip(m.Seq - 1)
 	s.stored.Append(m.Time, msg.subject, msg.header, msg.payload)
 	s.restored(&store.Message{Seq: m.Seq, Time: m.Time, Header: msg.header})
-	if id != "" {
+	if s.lastMsgID = id; id != "" {
 		s.duplicates.add(id, m.Seq, received, m.Time, s.config.Storage == storageMemory)
 	}
 	return nil
@@ -118,43 +118,53 @@ func (d *draft) Consumer(a *archive.Consumer) error {
 func (d *draft) endMessages(summary archive.Summary) {
 	s := d.stream
 	s.created = cmp.Or(unixTime(nanoseconds(summary.Created)), s.created) // the conversion gives a time that can be encoded
-	s.stored.Skip(max(summary.LastSeq, max(s.config.FirstSeq, 1)-1))
+	if last := max(summary.LastSeq, max(s.config.FirstSeq, 1)-1); last >= s.stored.NextSeq() {
+		s.stored.Skip(last)
+		s.lastMsgID = ""
+	}
 	d.trim = s.stored.Trimmer(s.config.storeLimits(), searchStep/2)
 }
 
 // finish does a step of the work after the archive has ended. It returns true if publish may follow.
 func (d *draft) finish() bool {
-	if d.trim != nil && !d.trim() {
-		return false
+	s, e := d.stream, d.stream.engine
+	switch {
+	case d.trim != nil:
+		if d.trim() {
+			d.trim = nil
+		}
+	case d.loaded < len(d.consumers):
+		if d.consumers[d.loaded].load() {
+			d.loaded++
+		}
+	case d.count == nil:
+		d.count = s.newFirstCount((*streamConsumer).countSome)
+	case !d.count.prepare() || !d.count.shared.step():
+	case e.removals[s.config.Name] != nil: // the consumers of a deleted stream may have the same subscriptions
+		e.advanceRemoval(s.config.Name)
+	case d.subscribed < len(d.consumers):
+		for end := min(d.subscribed+consumersPerStep, len(d.consumers)); d.subscribed < end; d.subscribed++ {
+			d.consumers[d.subscribed].subscribe()
+		}
+	default:
+		return true
 	}
-	d.trim = nil
-	if d.loaded < len(d.consumers) && d.consumers[d.loaded].load() {
-		d.loaded++
-	}
-	return d.loaded == len(d.consumers)
+	return false
 }
 
 // publish makes the engine serve the stream. The draft must not be used after that.
 func (d *draft) publish() *stream {
-	e, ids := d.stream.engine, d.stream.duplicates
-	d.stream.releaseSpace()
-	d.stream.saveConfig()
-	s := e.addStream(d.stream.config, d.stream.created, d.stream.stored)
-	if s.config.Storage == storageMemory { // otherwise addStream has loaded them from the store
-		s.duplicates = ids
-	}
-	if m, ok := s.stored.Get(s.stored.State().Last); ok {
+	s, e := d.stream, d.stream.engine
+	s.saveConfig()
+	e.serveStream(s)
+	if m, ok := s.stored.Get(s.stored.State().Last); ok { // its ID may be older than the duplicate window
 		id, _ := wire.FindHeader(m.Header, headerMsgID)
 		s.lastMsgID = string(id)
 	}
 	for _, c := range d.consumers {
-		// The archive does not show whether the filters were changed.
-		if c.refiltered = len(c.filter) > 0 && c.holdsMessages(); c.refiltered {
-			c.saveConfig()
-		}
-		s.serveConsumer(c.streamConsumer)
+		c.lastActive = e.now
+		e.wake(c.streamConsumer)
 	}
-	s.countRestored()
 	if len(d.consumers) > 0 { // a backup without consumers must keep its messages for new ones
 		s.deleteUnneeded(s.wholeStream())
 	}
@@ -164,6 +174,9 @@ func (d *draft) publish() *stream {
 
 // remove removes the draft with its messages.
 func (d *draft) remove() {
+	for _, c := range d.consumers[:d.subscribed] {
+		d.stream.engine.unsubscribeAcks(c.streamConsumer)
+	}
 	d.stream.releaseSpace()
 	if !d.isLost() { // otherwise the engine removes it when the store is open again
 		d.store.Remove(d.stream.stored)
