@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,7 +20,7 @@ type backup struct {
 	transfer
 	stream *stream
 	// The archive does not have these consumers yet, nor the view's messages from nextSeq to lastSeq.
-	consumers        []*consumerBackup
+	consumers        []consumerBackup
 	view             *store.View
 	nextSeq, lastSeq uint64
 	writer           *archive.Writer
@@ -74,11 +75,7 @@ func (e *engine) streamSnapshot(r *apiRequest) (any, *apiError) {
 	b.chunkSize = min(max(cmp.Or(request.ChunkSize, defaultChunk), minChunk), maxChunk)
 	b.window = max(min(cmp.Or(request.WindowSize, defaultChunkWindow), maxChunkWindow)/b.chunkSize, 1)
 	if !request.NoConsumers {
-		steps := unackedStep
-		for _, c := range s.consumers.listed() {
-			b.consumers = append(b.consumers, c.newBackup())
-			b.consumers[len(b.consumers)-1].collect(&steps)
-		}
+		b.addConsumers()
 	}
 	archived := state
 	archived.Consumers = len(b.consumers)
@@ -91,6 +88,24 @@ func (e *engine) streamSnapshot(r *apiRequest) (any, *apiError) {
 		Config streamConfig `json:"config"`
 		State  streamState  `json:"state"`
 	}{newHead(r.kind), s.config, state}, nil
+}
+
+// addConsumers records the state of all consumers that clients can list. It encodes the first ones, so that a small
+// backup has the exact deliveries and deadlines.
+func (b *backup) addConsumers() {
+	index := &b.stream.consumers
+	b.consumers = make([]consumerBackup, 0, index.numListed())
+	for _, c := range index.byName {
+		if !c.config.Direct {
+			b.consumers = append(b.consumers, c.newBackup())
+		}
+	}
+	if len(b.consumers) <= consumersPerStep { // sorting thousands would take several milliseconds
+		slices.SortFunc(b.consumers, func(x, y consumerBackup) int { return cmp.Compare(x.consumer.name, y.consumer.name) })
+	}
+	for i, steps := 0, unackedStep; i < len(b.consumers) && steps > 0; i++ {
+		b.consumers[i].collect(&steps)
+	}
 }
 
 func (b *backup) handleAck(*wire.Op) {
@@ -143,8 +158,8 @@ func (b *backup) sendChunks() {
 // write adds a part of a consumer, or some messages, to the archive.
 func (b *backup) write() error {
 	if len(b.consumers) > 0 {
-		if c, steps := b.consumers[0], unackedStep; c.collect(&steps) && b.writer.Consumer(c.entry) {
-			b.consumers[0], b.consumers = nil, b.consumers[1:]
+		if c, steps := &b.consumers[0], unackedStep; c.collect(&steps) && b.writer.Consumer(c.entry) {
+			b.consumers[0], b.consumers = consumerBackup{}, b.consumers[1:]
 		}
 		return nil
 	}

@@ -10,26 +10,41 @@ import (
 // unacked messages of the moment at which the backup began. Their deliveries and deadlines can be later ones.
 type consumerBackup struct {
 	consumer *streamConsumer
-	entry    *archive.ConsumerEntry
-	floor    sequencePair
+	entry    *archive.ConsumerEntry // nil until collect has begun
+	// These are copies, because the consumer can change before it is encoded.
+	config           consumerConfig
+	delivered, floor sequencePair
+	nextSeq          uint64
+	lastSeq          uint64 // of the stream
 	// These messages are not in the entry yet.
 	unacked, exhausted seqSet
 	selected           []uint64
 }
 
-func (c *streamConsumer) newBackup() *consumerBackup {
-	last, floor := c.stream.stored.State().Last, c.ackFloor()
+// newBackup encodes nothing, because one request calls it for all consumers.
+func (c *streamConsumer) newBackup() consumerBackup {
+	return consumerBackup{consumer: c, config: c.config, delivered: c.delivered, floor: c.ackFloor(), nextSeq: c.nextSeq,
+		lastSeq: c.stream.stored.NextSeq() - 1, unacked: c.unacked.seqs.clone(), exhausted: c.exhausted.clone(), selected: c.selected}
+}
+
+// entrySteps is the work of newEntry, as a number of unacked messages.
+const entrySteps = 20
+
+func (b *consumerBackup) newEntry() *archive.ConsumerEntry {
 	state := &archive.ConsumerState{ // a new consumer can start after the end of the stream
-		Delivered: archive.SequencePair{Consumer: c.delivered.consumer, Stream: min(c.delivered.stream, last)},
-		AckFloor:  archive.SequencePair{Consumer: floor.consumer, Stream: min(floor.stream, last)},
+		Delivered: archive.SequencePair{Consumer: b.delivered.consumer, Stream: min(b.delivered.stream, b.lastSeq)},
+		AckFloor:  archive.SequencePair{Consumer: b.floor.consumer, Stream: min(b.floor.stream, b.lastSeq)},
 	}
-	entry := archive.NewConsumerEntry(&archive.Consumer{Name: c.name, Config: encodeConfig(&c.config), State: state,
-		Extra: archive.Extra{Created: c.created, NextSeq: c.nextSeq}})
-	return &consumerBackup{c, entry, floor, c.unacked.seqs.clone(), c.exhausted.clone(), c.selected}
+	return archive.NewConsumerEntry(&archive.Consumer{Name: b.consumer.name, Config: encodeConfig(&b.config), State: state,
+		Extra: archive.Extra{Created: b.consumer.created, NextSeq: b.nextSeq}})
 }
 
 // collect adds messages to the entry, and subtracts their number from steps. It returns true if the entry is complete.
 func (b *consumerBackup) collect(steps *int) bool {
+	if b.entry == nil {
+		b.entry = b.newEntry()
+		*steps -= entrySteps
+	}
 	for ; b.unacked.len()+b.exhausted.len()+len(b.selected) > 0; *steps-- {
 		switch {
 		case *steps <= 0:
