@@ -76,6 +76,13 @@ type engine struct {
 	// exist.
 	localReaders map[string]map[*localReader]bool
 	copyBuffer   []byte // for reuse, see copier.convert
+	// mirrors has the copiers of mirrors by the name of their origin, which can be in another account or domain.
+	mirrors map[string][]*copier
+	// lagSteps is the work that localReader.lag has done at the time lagAt.
+	lagSteps int
+	lagAt    int64
+	// purging has the streams that a purge of the account must still remove.
+	purging []*stream
 	// subjectChanges is incremented whenever the subjects of a stream may have changed. A push
 	// consumer then calls streamsOf again, see pushState.streams.
 	subjectChanges uint64
@@ -107,7 +114,7 @@ func (s *sharedState) newEngine(account Account, domain string, subscriber func(
 	e := &engine{sharedState: s, account: account, domain: domain, quotedDomain: quote(domain), findSubscriber: subscriber, now: now, meter: s.memory.Meter(),
 		randomName: func() string { return rand.Text()[:12] }, streams: make(map[string]*stream), streamBySID: make(map[string]streamSubscription),
 		listeners: make(map[string]func(*wire.Op)), localReaders: make(map[string]map[*localReader]bool), transfers: make(map[*transfer]struct{}),
-		removals: make(map[string]*removal)}
+		removals: make(map[string]*removal), mirrors: make(map[string][]*copier)}
 	e.findListener = func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) }
 	e.jobTimer = timer{at: math.MaxInt64, run: e.runJob}
 	e.timers.add(&e.jobTimer)
