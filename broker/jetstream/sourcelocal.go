@@ -4,6 +4,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"vigil/broker/internal/store"
 )
 
 // localReader reads an origin of the same engine from the store. It uses a consumer only if the
@@ -147,7 +149,7 @@ func (r *localReader) findConsumer() *apiError {
 	case c == nil && r.origin.config.Retention == retentionLimits:
 		return nil
 	case c == nil:
-		c = r.stream.engine.makeConsumer(r.origin, r.durableConfig())
+		c = r.createConsumer()
 	case c.config.AckPolicy != ackFlowControl:
 		return r.errors.ackPolicy
 	case r.origin.readerOf(c) != nil:
@@ -162,6 +164,25 @@ func (r *localReader) findConsumer() *apiError {
 	r.consumer = c
 	c.redeliverInOrder(r.stream.engine.newEnv(r.origin)) // a client has not acked them
 	return nil
+}
+
+// createConsumer creates the consumer at once, because an origin with retention "interest" would drop the messages
+// that arrive before. Only its count takes steps. Until the last one, the lag is an estimate.
+func (r *localReader) createConsumer() *streamConsumer {
+	e, config := r.stream.engine, r.durableConfig()
+	c := r.origin.addConsumer(storedConsumer{storedConfig: storedConfig[consumerConfig]{config, unixTime(e.wallTime(e.now))}})
+	first, next := r.origin.newStart(&config).position()
+	c.delivered.stream, c.nextSeq, c.pending = first-1, next, r.maxLag(next)
+	if c.addToStore() {
+		c.saveState()
+	}
+	e.countPendingInSteps(c)
+	return c
+}
+
+func (r *localReader) lacksConsumer() bool {
+	origin := r.stream.engine.streams[r.config.Name]
+	return origin != nil && origin.config.Retention == retentionInterest && (r.origin != origin || r.consumer == nil)
 }
 
 // durableConfig returns the configuration of a consumer that keeps messages in the origin until
@@ -187,18 +208,20 @@ func (s *stream) readerOf(c *streamConsumer) *localReader {
 // readStore does a step without a consumer.
 func (r *localReader) readStore() (more bool, err *apiError) {
 	origin := r.origin.stored
-	for steps := purgeStep; r.next <= origin.State().Last; {
-		if steps <= 0 {
+	for budget := r.stream.engine.newStep(); r.next <= origin.State().Last; {
+		if budget.Spent() {
 			return true, nil
 		}
 		r.next = max(r.next, origin.State().First)
 		m, found, next := origin.Next(r.next, r.filter, searchStep)
-		steps -= m.Steps() + int(min(next-r.next, searchStep))/8 // skipping a message costs less than copying it
-		if !found {
-			steps = 0
-		} else if !r.prepare(m.Subject) {
+		if !found { // the search has taken a whole step, or has reached the end
+			r.next = next
+			return next <= origin.State().Last, nil
+		}
+		if !r.prepare(m.Subject) {
 			return true, nil
-		} else if err := r.store(&m); err != nil {
+		}
+		if err := r.store(&m); err != nil {
 			return false, err
 		}
 		r.next = next
@@ -218,7 +241,7 @@ func (r *localReader) readConsumer() (more bool, err *apiError) {
 	if c.checkPause(env); c.paused {
 		return false, nil
 	}
-	for steps := purgeStep; steps > 0; {
+	for budget := e.newStep(); !budget.Spent(); {
 		m, result := c.nextMessage(env)
 		if result != messageFound {
 			return result == notYet && m == nil, nil // a message that is not due yet waits for the next check
@@ -233,7 +256,7 @@ func (r *localReader) readConsumer() (more bool, err *apiError) {
 		c.deliveredAt, c.ackedAt = e.now, e.now
 		c.recordDelivery(m, c.unacked.get(m.Seq), 0, e.now)
 		c.ack(m.Seq)
-		steps -= m.Steps()
+		r.origin.deleteFinished(c) // at once, so that the budget covers it
 	}
 	return true, nil
 }
@@ -245,12 +268,43 @@ func (r *localReader) lag() uint64 {
 	case r.consumer != nil:
 		return r.consumer.pending + uint64(r.consumer.unacked.len())
 	}
-	origin := r.origin.stored
-	switch state := origin.State(); {
-	case r.next > state.Last:
+	if r.next >= r.origin.stored.NextSeq() {
 		return 0
-	case !origin.PrepareCount(r.next, r.filter, countStep): // the exact number would take too long
-		return min(state.Last+1-r.next, state.Messages)
 	}
-	return origin.Count(r.next, r.filter)
+	if n, ok := r.countLag(); ok {
+		return n
+	}
+	return r.maxLag(r.next)
+}
+
+const (
+	// maxLagSteps limits the work of countLag for all readers together, because one answer can describe thousands.
+	maxLagSteps = 2 * store.Millisecond
+	// shortCountSteps is the work of a count that reads only the chunks at both ends.
+	shortCountSteps = store.Millisecond / 50
+)
+
+// countLag returns the exact lag of a reader without a consumer. ok is false if that would take too long.
+func (r *localReader) countLag() (n uint64, ok bool) {
+	e, origin := r.stream.engine, r.origin.stored
+	if e.lagAt != e.now {
+		e.lagAt, e.lagSteps = e.now, 0
+	}
+	if e.lagSteps >= maxLagSteps {
+		return 0, false
+	}
+	short := e.meter.Budget(store.Millisecond / 4)
+	if ok = origin.PrepareCount(r.next, r.filter, countStep); ok {
+		n = origin.Count(r.next, r.filter)
+	}
+	if e.lagSteps += shortCountSteps; !ok || short.Spent() {
+		e.lagSteps += store.Millisecond
+	}
+	return n, ok
+}
+
+// maxLag returns an upper limit for the number of the origin's messages from next on. It reads no message.
+func (r *localReader) maxLag(next uint64) uint64 {
+	state := r.origin.stored.State()
+	return min(max(state.Last+1, next)-next, state.Messages)
 }

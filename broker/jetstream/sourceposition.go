@@ -71,19 +71,22 @@ func (p *sourcePosition) set(originID string, seq uint64) {
 	}
 }
 
+func (p *sourcePosition) isKnown() bool { return p.searchEnd == 0 }
+
 // recover finds the position of a source that has no stored one, in the headers of the stream's
 // messages. The source may have been removed and added again, or the stream may be from a backup.
 // recover does one step, and reports whether the position is known.
-func (p *sourcePosition) recover(key sourceKey) (known bool) {
-	if p.searchEnd == 0 {
+func (p *sourcePosition) recover(e *engine, key sourceKey) (known bool) {
+	if p.isKnown() {
 		return true
 	}
-	for steps := searchStep / 2; p.searchNext < p.searchEnd; {
-		if steps <= 0 {
+	for budget := e.newStep(); p.searchNext < p.searchEnd; {
+		if budget.Spent() {
 			return false
 		}
 		m, _, next := p.stream.Next(p.searchNext, nil, searchStep)
-		p.searchNext, steps = next, steps-m.Steps()
+		p.searchNext = next
+		e.meter.Add(1 + m.Steps())
 		if value, ok := wire.FindHeader(m.Header, headerStreamSource); ok {
 			if from, seq, originID := parseSourceHeader(string(value)); from == key {
 				p.originID, p.seq = originID, seq

@@ -60,6 +60,8 @@ const (
 
 func (r *remoteReader) lag() uint64 { return r.pending }
 
+func (r *remoteReader) lacksConsumer() bool { return r.state == remoteWaiting }
+
 func (r *remoteReader) close() {
 	if r.unsubscribe != nil {
 		r.unsubscribe()

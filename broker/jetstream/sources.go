@@ -52,6 +52,8 @@ type originReader interface {
 	run() (next int64)
 	// lag returns the number of messages that are not copied yet.
 	lag() uint64
+	// lacksConsumer reports whether the origin may keep messages only for consumers, and has none for the reader.
+	lacksConsumer() bool
 	// close stops reading.
 	close()
 	// deleteConsumer deletes the consumer that the reader has created on the origin, if there is one.
@@ -118,21 +120,56 @@ func (s *stream) retire(retired []*copier) {
 	if len(retired) == 0 {
 		return
 	}
+	keys, origins := make(map[sourceKey]bool), make(map[string]bool)
+	for _, c := range s.sources.copiers {
+		keys[c.key] = true
+	}
 	for _, c := range retired {
 		c.close()
-	}
-	keys, consumers := make(map[sourceKey]bool), make(map[[2]string]bool)
-	for _, c := range s.sources.copiers {
-		keys[c.key], consumers[[2]string{c.config.originName(), c.consumerName}] = true, true
-		// New consumers are created first. An origin with retention "interest" would otherwise delete
-		// the messages that are not copied yet.
-		s.engine.timers.set(&c.timer, c.run())
-	}
-	for _, c := range retired {
+		origins[c.config.originName()] = true
 		if !keys[c.key] {
 			s.stored.RemoveConsumer(positionName(c.key))
 		}
-		if c.config.Consumer == nil && !consumers[[2]string{c.config.originName(), c.consumerName}] {
+	}
+	// New consumers are created first. An origin with retention "interest" would otherwise delete
+	// the messages that are not copied yet.
+	tried := make(map[*copier]bool)
+	step := func() (done bool) {
+		ran := false
+		for _, c := range s.sources.copiers {
+			if tried[c] || !origins[c.config.originName()] || !c.reader.lacksConsumer() {
+				continue
+			}
+			if ran {
+				return false
+			}
+			s.engine.timers.set(&c.timer, c.run())
+			if !c.position.isKnown() {
+				return false
+			}
+			tried[c], ran = true, true
+		}
+		return true
+	}
+	if step() {
+		s.deleteConsumersOf(retired)
+		return
+	}
+	s.startJob(step, func(err *apiError) {
+		if err != errUnavailable { // otherwise the stream may have these copiers again
+			s.deleteConsumersOf(retired)
+		}
+	})
+}
+
+// deleteConsumersOf deletes the consumers that retired copiers have created, except those that the stream still uses.
+func (s *stream) deleteConsumersOf(retired []*copier) {
+	used := make(map[[2]string]bool)
+	for _, c := range s.sources.copiers {
+		used[[2]string{c.config.originName(), c.consumerName}] = true
+	}
+	for _, c := range retired {
+		if c.config.Consumer == nil && !used[[2]string{c.config.originName(), c.consumerName}] {
 			c.reader.deleteConsumer()
 		}
 	}
@@ -186,17 +223,24 @@ func (c *copier) start(from *sourcePosition) {
 	} else {
 		c.reader = &remoteReader{copier: c}
 	}
+	if c.isMirror() {
+		e.mirrors[c.config.Name] = append(e.mirrors[c.config.Name], c)
+	}
 	c.timer = timer{at: e.now, run: c.run}
 	e.timers.add(&c.timer)
 }
 
 func (c *copier) close() {
+	e, origin := c.stream.engine, c.config.Name
 	c.reader.close()
-	c.stream.engine.timers.remove(&c.timer)
+	e.timers.remove(&c.timer)
+	if e.mirrors[origin] = slices.DeleteFunc(e.mirrors[origin], func(other *copier) bool { return other == c }); len(e.mirrors[origin]) == 0 {
+		delete(e.mirrors, origin)
+	}
 }
 
 func (c *copier) run() (next int64) {
-	if !c.position.recover(c.key) {
+	if !c.position.recover(c.stream.engine, c.key) {
 		return c.stream.engine.now
 	}
 	return c.reader.run()
@@ -319,9 +363,9 @@ const caughtUpLag = 10
 
 // directMirror returns a mirror that answers direct gets for an origin, or nil.
 func (e *engine) directMirror(origin string) (found *stream) {
-	for _, s := range e.streams {
-		answers := s.config.MirrorDirect && s.config.Mirror != nil && s.config.Mirror.Name == origin && s.sources.copiers[0].caughtUp
-		if answers && (found == nil || s.config.Name < found.config.Name) { // always the same one
+	e.meter.Add(len(e.mirrors[origin]))
+	for _, c := range e.mirrors[origin] {
+		if s := c.stream; s.config.MirrorDirect && c.caughtUp && (found == nil || s.config.Name < found.config.Name) { // always the same one
 			found = s
 		}
 	}
