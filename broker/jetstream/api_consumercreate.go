@@ -225,14 +225,6 @@ func (c *streamConsumer) isServed() bool {
 	return s.engine.streams[s.config.Name] == s && s.consumers.byName[c.name] == c
 }
 
-// makeConsumer is like startConsumer, but does all steps at once.
-func (e *engine) makeConsumer(s *stream, config consumerConfig) *streamConsumer {
-	p := s.newStart(&config)
-	for !p.step() {
-	}
-	return e.startConsumer(config, p)
-}
-
 // startConsumer creates a new consumer, and stores it unless it is only in memory.
 func (e *engine) startConsumer(config consumerConfig, p *consumerStart) *streamConsumer {
 	c := p.stream.addConsumer(storedConsumer{storedConfig: storedConfig[consumerConfig]{config, unixTime(e.wallTime(e.now))}})
