@@ -27,8 +27,11 @@ type sharedState struct {
 	maxPayload func() int
 	// warn logs a warning. It can be nil.
 	warn func(text string, args ...any)
-	// measuredAt is the time of the last run of updateAllUsage. Removing a message sets it to 0.
-	measuredAt int64
+	// changedStreams has the streams that may have stored or removed messages since updateAllUsage has measured them.
+	// expiringStreams has those of the others whose index can shrink with time. measuredAt is the last time at which
+	// updateAllUsage has measured these.
+	changedStreams, expiringStreams streamSet
+	measuredAt                      int64
 	// batchStreams has at least the streams with unfinished batches.
 	batchStreams map[*stream]bool
 	// lastWarned is the time of the last log line from warnOfLimit, on the monotonic clock.

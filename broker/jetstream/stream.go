@@ -30,6 +30,8 @@ type stream struct {
 	duplicates *duplicates
 	// usage is the space that the stream used at the last call of updateUsage.
 	usage byteUsage
+	// changed is set while the stream is in changedStreams, and after it has released its space.
+	changed bool
 	// reserved is the space that max_bytes reserves, also that of a pending update.
 	reserved byteUsage
 	// lastMsgID is the message ID of the last message, "" if it had none.
@@ -116,7 +118,7 @@ func (s *stream) indexMemory() int {
 
 // messageRemoved updates the consumers and due times after a message was removed.
 func (s *stream) messageRemoved(seq uint64, subject []byte) {
-	s.engine.measuredAt = 0
+	s.usageChanged()
 	s.ttls.remove(seq)
 	s.schedules.remove(seq)
 	for c := range s.consumers.candidates(subject) {
@@ -130,7 +132,7 @@ func (s *stream) messageRemoved(seq uint64, subject []byte) {
 // has no messages left.
 func (s *stream) notifyPurged(pattern string, empty bool) {
 	if empty { // the store has not called messageRemoved
-		s.engine.measuredAt = 0
+		s.usageChanged()
 		s.ttls.clear()
 		s.schedules.clear()
 	}

@@ -74,6 +74,24 @@ func (s *stream) releaseSpace() {
 	delete(s.engine.batchStreams, s)
 }
 
+// streamSet is a set of streams. The zero value is empty.
+type streamSet map[*stream]struct{}
+
+func (set *streamSet) add(s *stream) {
+	if *set == nil {
+		*set = make(streamSet)
+	}
+	(*set)[s] = struct{}{}
+}
+
+// usageChanged makes the next call of updateAllUsage measure the stream.
+func (s *stream) usageChanged() {
+	if !s.changed {
+		s.changed = true
+		s.engine.changedStreams.add(s)
+	}
+}
+
 // updateUsage measures the space of a stream again, and corrects the totals of its account and of
 // all accounts.
 func (e *engine) updateUsage(s *stream) {
