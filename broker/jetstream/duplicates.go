@@ -155,8 +155,9 @@ func (d *duplicates) idOf(seq uint64) string {
 // forgetStep is the number of IDs whose memory one call of forget frees, unless all have expired.
 const forgetStep = 500
 
-// forget makes the IDs expire that arrived before a time on the monotonic clock.
-func (d *duplicates) forget(before int64) {
+// forget makes the IDs expire that arrived before a time on the monotonic clock. It returns its work, in steps of
+// the meter.
+func (d *duplicates) forget(before int64) (steps int) {
 	d.expiredBefore = max(d.expiredBefore, before)
 	if n := d.order.len(); n > forgetStep && d.order.at(n-1).received < d.expiredBefore {
 		d.numbers, d.order, d.idBytes = make(map[string]int), blockList[receivedID]{}, 0
@@ -168,5 +169,7 @@ func (d *duplicates) forget(before int64) {
 		}
 		d.idBytes -= len(id)
 		d.order.dropFirst()
+		steps++
 	}
+	return steps
 }

@@ -45,6 +45,8 @@ func (e *engine) serveStream(s *stream) {
 	e.timers.add(&s.expiry)
 	e.streams[config.Name] = s
 	s.reserve(config.MaxBytes)
+	s.usageChanged()
+	e.measure(s)
 	e.subscribe(s)
 	s.updateSources()
 }
@@ -67,6 +69,7 @@ func (s *stream) update(config streamConfig) {
 		e.subscribe(s)
 	}
 	s.saveConfig()
+	s.usageChanged()
 	if oldRetention != config.Retention {
 		for _, c := range s.consumers.byName {
 			c.keepExhausted = config.Retention != retentionLimits

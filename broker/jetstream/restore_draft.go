@@ -168,7 +168,6 @@ func (d *draft) publish() *stream {
 	if len(d.consumers) > 0 { // a backup without consumers must keep its messages for new ones
 		s.deleteUnneeded(s.wholeStream())
 	}
-	e.updateUsage(s)
 	return s
 }
 

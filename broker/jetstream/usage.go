@@ -72,6 +72,9 @@ func (s *stream) releaseSpace() {
 	s.engine.accountUsage.add(s.usage, -1)
 	s.reserve(0)
 	delete(s.engine.batchStreams, s)
+	delete(s.engine.changedStreams, s)
+	delete(s.engine.expiringStreams, s)
+	s.changed = true // so that it is never measured again
 }
 
 // streamSet is a set of streams. The zero value is empty.
@@ -92,10 +95,14 @@ func (s *stream) usageChanged() {
 	}
 }
 
-// updateUsage measures the space of a stream again, and corrects the totals of its account and of
-// all accounts.
+// updateUsage forgets some expired message IDs of a stream, and then measures it.
 func (e *engine) updateUsage(s *stream) {
-	s.duplicates.forget(e.now - int64(s.config.Duplicates))
+	e.meter.Add(s.duplicates.forget(e.now - int64(s.config.Duplicates)))
+	e.measure(s)
+}
+
+// measure measures the space of a stream again, and corrects the totals of its account and of all accounts.
+func (e *engine) measure(s *stream) {
 	now := s.currentUsage()
 	for _, sum := range []*byteUsage{&e.usage, &e.accountUsage} {
 		sum.add(s.usage, -1)
@@ -104,17 +111,38 @@ func (e *engine) updateUsage(s *stream) {
 	s.usage = now
 }
 
-// updateAllUsage measures all streams again, because they may have removed messages since their last update.
+// measureSteps is the work to measure a stream that is not in the CPU's cache.
+const measureSteps = 2
+
+// updateAllUsage corrects the totals, because streams may have freed space since they were measured.
 func (e *engine) updateAllUsage() {
-	if e.measuredAt == e.now {
+	for s := range e.changedStreams {
+		e.meter.Add(measureSteps)
+		s.engine.measure(s)
+		s.changed = false
+		if delete(e.changedStreams, s); s.hasExpiringIndex() {
+			e.expiringStreams.add(s)
+		}
+	}
+	if e.usage.index < e.usageLimit.index || e.measuredAt == e.now {
 		return
 	}
 	e.measuredAt = e.now
-	for _, other := range e.engines {
-		for _, s := range other.streams {
-			other.updateUsage(s)
+	budget := e.newStep()
+	for s := range e.expiringStreams { // each loop over a map begins at another stream, so later calls reach the others
+		e.meter.Add(measureSteps)
+		if s.engine.updateUsage(s); !s.hasExpiringIndex() {
+			delete(e.expiringStreams, s)
+		}
+		if budget.Spent() {
+			return
 		}
 	}
+}
+
+// hasExpiringIndex reports whether the stream's index can shrink although no message is removed.
+func (s *stream) hasExpiringIndex() bool {
+	return s.duplicates.memory()+s.batches.memory()+s.schedules.Len() > 0
 }
 
 // checkUsage returns an error if there is no space for a message, because of a limit or because the
@@ -130,6 +158,7 @@ func (e *engine) checkUsage(s *stream, msg *newMessage, id string) *apiError {
 	if s.config.Storage == storageFile && e.takeSpace != nil && !e.takeSpace(len(msg.subject)+len(msg.header)+len(msg.payload)) {
 		return errNoResources
 	}
+	s.usageChanged() // the caller stores the message
 	return nil
 }
 

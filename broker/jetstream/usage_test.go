@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -50,6 +51,61 @@ func TestIndexLimit(t *testing.T) {
 	}
 	if got := strings.Join(r.send("1:S", "s.1", "ack", ""), ""); strings.Contains(got, "error") {
 		t.Errorf("a message with a known subject: %s", got)
+	}
+}
+
+// A refused message measures only the streams that have changed. Space that any of them has freed is available at once.
+func TestRefusalMeasuresChangedStreams(t *testing.T) {
+	r := newTestEngine(t)
+	e := r.engine
+	r.put("T", `"subjects":["t"]`)
+	r.put("U", `"subjects":["u"]`)
+	r.send(e.streams["T"].sids["t"], "t", "", strings.Repeat("x", 100))
+	e.usageLimit.memory = 100
+	e.updateAllUsage()
+	refused := func() bool { return strings.Contains(r.send("1:S", "s.a", "ack", "")[0], "10023") }
+	e.streams["U"].usage.disk = 1 // a measurement would correct it
+	if e.now++; !refused() || e.streams["U"].usage.disk != 1 {
+		t.Error("the message was stored, or an idle stream was measured")
+	}
+	if e.streams["T"].stored.Delete(1); refused() {
+		t.Error("the space of a deleted message is not available")
+	}
+	if r.api("STREAM.DELETE.S", ""); len(e.changedStreams) > 0 {
+		t.Error("a deleted stream is still to be measured")
+	}
+}
+
+// At the limit for the index, idle streams forget their expired IDs, in steps.
+func TestRefusalForgetsIDsInSteps(t *testing.T) {
+	const streams = 2 * searchStep / forgetStep
+	r := newTestEngine(t)
+	e := r.engine
+	for i := range streams {
+		r.put(fmt.Sprint("T", i), fmt.Sprintf(`"subjects":["t%d"]`, i))
+		ids := e.streams[fmt.Sprint("T", i)].duplicates
+		for id := range forgetStep {
+			ids.add(fmt.Sprint(id), uint64(id+1), e.now, e.now, true)
+		}
+	}
+	e.usageLimit.index = 1
+	e.updateAllUsage()
+	e.now += int64(time.Hour)
+	for i, wantRefused := range []bool{true, false} {
+		e.now++
+		if err := e.checkUsage(e.streams["S"], &newMessage{subject: []byte("s.a")}, ""); (err != nil) != wantRefused {
+			t.Errorf("message %d: %v, and the index has %d bytes", i, err, e.usage.index)
+		}
+	}
+}
+
+// The stored messages of an idle stream count towards the limits after a restart.
+func TestUsageAfterARestart(t *testing.T) {
+	r, crash := newDiskEngine(t)
+	r.publish("a")
+	r.engine.streams["S"].releaseSpace()
+	if crash(); r.engine.accountUsage.disk == 0 {
+		t.Error("the account uses no space")
 	}
 }
 
