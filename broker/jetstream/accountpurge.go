@@ -48,9 +48,11 @@ func (s *session) purgeAccount(account string) {
 		if e.account.Name == account {
 			e.setTime(time.Now())
 			e.endTransfers()
-			for _, stream := range sorted(e.streams) {
-				e.removeStream(stream, nil)
+			e.purging = sorted(e.streams)
+			if !e.advancePurge() {
+				e.queueJob(job{step: e.advancePurge})
 			}
+			return
 		}
 	}
 	if disk := s.shared.disk; disk != nil {
@@ -60,4 +62,20 @@ func (s *session) purgeAccount(account string) {
 			}
 		}
 	}
+}
+
+// removeSteps is the work to remove a stream, or to close one of its consumers.
+const removeSteps = 40
+
+// advancePurge removes the next streams of a purged account. It reports whether all are removed.
+func (e *engine) advancePurge() (done bool) {
+	for budget := e.newStep(); len(e.purging) > 0 && !budget.Spent(); e.purging = e.purging[1:] {
+		s := e.purging[0]
+		e.purging[0] = nil // the array must not keep a removed stream in memory
+		if e.streams[s.config.Name] == s {
+			e.meter.Add(removeSteps * (1 + min(len(s.consumers.byName), consumersPerStep)))
+			e.removeStream(s, nil)
+		}
+	}
+	return len(e.purging) == 0
 }
