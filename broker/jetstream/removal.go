@@ -8,7 +8,7 @@ type removal struct {
 	done      func() // can be nil
 }
 
-// consumerSteps is the work to close a consumer, or to describe it, apart from its pull requests.
+// consumerSteps is the work to subscribe, describe or close a consumer, apart from its pull requests.
 const consumerSteps = 20
 
 // removeStream removes a stream with its messages and consumers. It calls done, unless that is nil, after the last
