@@ -50,14 +50,22 @@ func (s *Store) newCheckpoint() *checkpoint {
 // snapshotBlocks is the cost of a stream's snapshot, in blocks of subjects. A snapshot may write to a file.
 const snapshotBlocks = 4
 
-// prepare takes snapshots of the next streams, and encodes the next blocks of subjects. limit is the work
-// for both together, in blocks. It reports whether all are done. No changes may be staged.
+// consumersPerBlock is the number of consumers that are frozen in the time for a block of subjects.
+const consumersPerBlock = 16
+
+// prepare freezes the next consumers, takes snapshots of the next streams, and encodes the next blocks of
+// subjects. limit is the work for all that, in blocks. It reports whether all are done. No changes may be staged.
 //
 // Each state has its own position in the journal, so a later snapshot is as good as an early one.
 func (cp *checkpoint) prepare(limit int) bool {
-	for ; limit > 0 && len(cp.waiting) > 0; limit = max(0, limit-snapshotBlocks) {
-		cp.snapshot(cp.waiting[0])
-		cp.waiting = cp.waiting[1:]
+	for limit > 0 && len(cp.waiting) > 0 {
+		st := cp.waiting[0]
+		if removed := cp.store.byID[st.id] != st; !removed && !st.freezeConsumers(consumersPerBlock) {
+			limit--
+			continue
+		}
+		cp.snapshot(st)
+		cp.waiting, limit = cp.waiting[1:], max(0, limit-snapshotBlocks)
 	}
 	n := min(limit, len(cp.unencoded))
 	for _, block := range cp.unencoded[:n] {

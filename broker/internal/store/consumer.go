@@ -1,6 +1,9 @@
 package store
 
-import "slices"
+import (
+	"maps"
+	"slices"
+)
 
 // Consumer has the stored data of a consumer, or other data that belongs to a stream: a
 // configuration, a saved state, and the changes since then. The store does not interpret them.
@@ -29,7 +32,7 @@ type Frozen struct {
 const PartSize = blockSize
 
 // SaveInSteps makes checkpoints call freeze instead of the function from Restore. It is for a state
-// that can be large.
+// that can be large. A checkpoint calls freeze at most once, after the previous state is encoded.
 func (c *Consumer) SaveInSteps(freeze func() Frozen) { c.frozen = freeze }
 
 // consumerSnapshot is a consumer in a stateSnapshot.
@@ -40,8 +43,50 @@ type consumerSnapshot struct {
 	Frozen
 }
 
-func (c *Consumer) freeze() consumerSnapshot {
-	s := consumerSnapshot{name: c.name, config: c.config, changes: c.changes}
+// frozenConsumers collects the consumers for the next snapshot of a stream. Thousands of consumers are
+// too many for one step, so they are frozen before the snapshot. Until then, each record for the journal
+// also updates the frozen copy. The saved consumer is then the same as after a replay of these records.
+type frozenConsumers struct {
+	waiting []*Consumer // not frozen yet, and possibly removed
+	byName  map[string]*consumerSnapshot
+	parts   []*blockSnapshot // the calls of Frozen.EncodePart
+}
+
+// freezeConsumers freezes the next n consumers. It reports whether all are frozen.
+func (st *Stream) freezeConsumers(n int) (done bool) {
+	if st.frozen == nil {
+		waiting := slices.AppendSeq(make([]*Consumer, 0, len(st.consumers)), maps.Values(st.consumers))
+		st.frozen = &frozenConsumers{waiting: waiting, byName: make(map[string]*consumerSnapshot)}
+	}
+	f := st.frozen
+	n = min(n, len(f.waiting))
+	for _, c := range f.waiting[:n] {
+		if st.consumers[c.name] == c {
+			f.add(c)
+		}
+	}
+	f.waiting = f.waiting[n:]
+	return len(f.waiting) == 0
+}
+
+func (f *frozenConsumers) add(c *Consumer) {
+	s := c.freeze()
+	f.byName[c.name] = s
+	for range s.Steps {
+		f.parts = append(f.parts, &blockSnapshot{other: s.EncodePart})
+	}
+}
+
+// get returns the frozen copy of a consumer, or nil. f can be nil.
+func (f *frozenConsumers) get(name string) *consumerSnapshot {
+	if f == nil {
+		return nil
+	}
+	return f.byName[name]
+}
+
+func (c *Consumer) freeze() *consumerSnapshot {
+	s := &consumerSnapshot{name: c.name, config: c.config, changes: slices.Clip(c.changes)} // addChange appends to both
 	if c.frozen != nil {
 		s.Frozen = c.frozen()
 		return s
@@ -113,6 +158,12 @@ func (st *Stream) putConsumer(name string, config []byte) *Consumer {
 	if c == nil {
 		c = &Consumer{name: name}
 		st.consumers[name] = c
+		if st.frozen != nil {
+			st.frozen.add(c)
+		}
+	}
+	if s := st.frozen.get(name); s != nil {
+		s.config = config
 	}
 	c.config, st.changed = config, true
 	return c
@@ -133,6 +184,9 @@ func (st *Stream) addChange(c *Consumer, change []byte) {
 	if c.snapshot == nil { // snapshot, if set, returns a state that includes the change
 		c.changes = append(c.changes, slices.Clone(change))
 	}
+	if s := st.frozen.get(c.name); s != nil {
+		s.changes = append(s.changes, slices.Clone(change))
+	}
 }
 
 // RemoveConsumer removes a consumer. It does nothing if the consumer does not exist.
@@ -146,5 +200,8 @@ func (st *Stream) RemoveConsumer(name string) {
 
 func (st *Stream) removeConsumer(name string) {
 	delete(st.consumers, name)
+	if st.frozen != nil {
+		delete(st.frozen.byName, name)
+	}
 	st.changed = true
 }

@@ -3,7 +3,6 @@ package store
 import (
 	"maps"
 	"slices"
-	"strings"
 )
 
 // Encoding a million subjects takes too long for one step. So a checkpoint takes a snapshot that
@@ -19,7 +18,7 @@ type stateSnapshot struct {
 	reader    *Stream // has copies of the segments
 	subjects  int
 	blocks    []*blockSnapshot
-	consumers []consumerSnapshot
+	consumers map[string]*consumerSnapshot
 	clock     encoder
 	lastFound *map[string]foundLast // Stream.lastFound
 }
@@ -90,9 +89,8 @@ func (s *stateSnapshot) content() [][]byte {
 	e = new(encoder)
 	e.uvarint(uint64(len(s.consumers)))
 	parts = append(parts, e.b)
-	slices.SortFunc(s.consumers, func(a, b consumerSnapshot) int { return strings.Compare(a.name, b.name) })
-	for _, c := range s.consumers {
-		parts = append(parts, c.encode()...)
+	for _, name := range slices.Sorted(maps.Keys(s.consumers)) {
+		parts = append(parts, s.consumers[name].encode()...)
 	}
 	parts = append(parts, s.clock.b)
 	for _, block := range s.blocks {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"slices"
 	"time"
 )
@@ -46,14 +47,9 @@ func (st *Stream) snapshot(position uint64) stateSnapshot {
 	}
 	state := stateSnapshot{version: st.store.version, head: e.b, reader: st.newReader(), lastFound: &st.lastFound}
 	state.subjects, state.blocks = st.subjects.count, st.subjects.snapshot(st.olderSeqs)
-	state.consumers = make([]consumerSnapshot, 0, len(st.consumers))
-	for _, c := range st.consumers {
-		c := c.freeze()
-		for range c.Steps {
-			state.blocks = append(state.blocks, &blockSnapshot{other: c.EncodePart})
-		}
-		state.consumers = append(state.consumers, c)
-	}
+	st.freezeConsumers(math.MaxInt)
+	state.consumers, state.blocks = st.frozen.byName, append(state.blocks, st.frozen.parts...)
+	st.frozen = nil
 	st.clock.encode(&state.clock)
 	return state
 }

@@ -69,6 +69,8 @@ type Stream struct {
 	lastFound map[string]foundLast
 
 	consumers map[string]*Consumer
+	// frozen is nil, except while a checkpoint freezes the consumers.
+	frozen *frozenConsumers
 	// onRemoved is the function set by OnRemoved, or nil.
 	onRemoved func(seq uint64, subject []byte)
 
