@@ -228,7 +228,7 @@ func (st *Stream) forgetCounts(seg *segment) {
 }
 
 // liveInChunk returns the number of entries in the chunk with the index k that are not deleted. The
-// segment must have no deletedSeqs. The chunk must have no message before the stream's first one.
+// result includes the entries in deletedSeqs, and those before the stream's first message.
 func (seg *segment) liveInChunk(k int) uint32 {
 	_, count, _ := seg.chunkExtent(k)
 	live := count

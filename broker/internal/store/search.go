@@ -42,7 +42,7 @@ func (st *Stream) next(seq uint64, f Filter, steps *int) (m Message, found bool,
 	for n := st.segmentAt(seq); n < len(st.segments) && seq <= st.last; n = st.segmentAt(seq) {
 		seg := st.segments[n]
 		st.loadIndex(seg)
-		k := st.store.summaries.skip(seg, seg.chunkOf(seq), wanted)
+		k := st.skipChunks(seg, seg.chunkOf(seq), wanted)
 		if k == len(seg.index) {
 			seq = seg.last + 1
 			continue
@@ -79,6 +79,19 @@ func (st *Stream) next(seq uint64, f Filter, steps *int) (m Message, found bool,
 		}
 	}
 	return Message{}, false, max(seq, st.last+1)
+}
+
+// skipChunks returns the index of the first chunk from k on that may have a wanted message. Without such
+// a chunk, it returns the number of chunks.
+func (st *Stream) skipChunks(seg *segment, k int, wanted subjectHashes) int {
+	var summary segmentSummary
+	if wanted != nil {
+		summary = st.store.summaries.of(seg)
+	}
+	for k < len(seg.index) && (seg.isEmpty(k) || summary.excludes(k, wanted)) {
+		k++
+	}
+	return k
 }
 
 // narrow uses the index of subjects to shorten a search from seq on. No message from seq to before
@@ -173,6 +186,9 @@ func (st *Stream) messagesBefore(seq uint64, wanted subjectHashes) iter.Seq[loca
 					continue
 				}
 				st.loadIndex(seg) // yield may have dropped the index from the cache
+				if seg.isEmpty(k) {
+					continue
+				}
 				c := st.load(seg, k)
 				for i := c.indexFrom(seq) - 1; i >= 0; i-- {
 					if c.seq(i) < st.first {

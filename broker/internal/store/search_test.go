@@ -66,3 +66,49 @@ func TestExpireInSteps(t *testing.T) {
 		}
 	}
 }
+
+// metered returns the work that the store's meter counts for f.
+func metered(st *Stream, f func()) int {
+	before := st.store.Meter().steps
+	f()
+	return int(st.store.Meter().steps - before)
+}
+
+// chunkPerMessage returns a stream in which a message with fullChunk as its payload ends a chunk.
+func chunkPerMessage(t *testing.T, limits Limits) *Stream {
+	return mustOpen(t, Config{FS: Memory(), Volatile: true}).Create("A", limits, nil)
+}
+
+var fullChunk = make([]byte, defaultChunkSize)
+
+// forgetCache makes the store read each chunk again.
+func forgetCache(st *Stream) { clear(st.store.cache.chunks) }
+
+// The store reads no chunk whose messages are all deleted.
+func TestEmptyChunksAreNotRead(t *testing.T) {
+	const last = 100
+	st := chunkPerMessage(t, Limits{})
+	for range last {
+		st.Append(1, []byte("a"), nil, fullChunk)
+	}
+	for seq := uint64(2); seq < last; seq++ {
+		st.Delete(seq)
+	}
+	for _, c := range []struct {
+		name       string
+		run        func() uint64
+		want       uint64
+		wantChunks int
+	}{
+		{"Get", func() uint64 { m, _ := st.Get(2); return m.Seq }, 0, 0},
+		{"Next", func() uint64 { m, _, _ := st.Next(2, nil, Millisecond); return m.Seq }, last, 1},
+		{"CountBack", func() uint64 { seq, _ := st.CountBack(nil, last-1, 1, Millisecond); return seq }, 1, 1},
+		{"Delete", func() uint64 { st.Delete(1); return st.State().First }, last, 2},
+	} {
+		forgetCache(st)
+		var seq uint64
+		if chunks := metered(st, func() { seq = c.run() }) / readSteps; seq != c.want || chunks != c.wantChunks {
+			t.Errorf("%s: sequence %d after reading %d chunks, want %d after %d", c.name, seq, chunks, c.want, c.wantChunks)
+		}
+	}
+}

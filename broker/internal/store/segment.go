@@ -53,6 +53,12 @@ func (seg *segment) isDeleted(c *chunk, i int) bool {
 	return deleted
 }
 
+// isEmpty reports whether all entries of the chunk k are deleted, without reading it. It can return false
+// for an empty chunk that has entries in deletedSeqs.
+func (seg *segment) isEmpty(k int) bool {
+	return seg.live == 0 || seg.hasDeletedBit(seg.index[k].firstNumber) && seg.liveInChunk(k) == 0
+}
+
 // hasDeletedBit reports whether the bit for the entry with that number is set.
 func (seg *segment) hasDeletedBit(number uint32) bool {
 	word := int(number / 64)

@@ -225,6 +225,9 @@ func (st *Stream) messagesFrom(seq uint64) iter.Seq[location] {
 			st.loadIndex(seg)
 			for k, chunks := seg.chunkOf(seq), len(seg.index); k < chunks; k++ {
 				st.loadIndex(seg) // yield may have dropped the index from the cache
+				if seg.isEmpty(k) {
+					continue
+				}
 				c := st.load(seg, k)
 				for i := c.indexFrom(seq); i < len(c.starts); i++ {
 					if !seg.isDeleted(c, i) && !yield(location{seg, c, i}) {
@@ -255,12 +258,26 @@ func (st *Stream) find(seq uint64) (location, bool) {
 	return location{}, false
 }
 
+// locate returns the place of the message with a sequence. It reads at most one chunk.
+func (st *Stream) locate(seq uint64) (location, bool) {
+	n := st.segmentAt(seq)
+	if seq < st.first || n == len(st.segments) || seq < st.segments[n].first {
+		return location{}, false
+	}
+	seg := st.segments[n]
+	st.loadIndex(seg)
+	k := seg.chunkOf(seq)
+	if seg.isEmpty(k) {
+		return location{}, false
+	}
+	c := st.load(seg, k)
+	i := c.indexFrom(seq)
+	return location{seg, c, i}, i < len(c.starts) && c.seq(i) == seq && !seg.isDeleted(c, i)
+}
+
 // Get returns the message with a sequence, or false if the stream does not have it.
 func (st *Stream) Get(seq uint64) (Message, bool) {
-	if seq < st.first || seq > st.last {
-		return Message{}, false
-	}
-	if loc, ok := st.find(seq); ok && loc.chunk.seq(loc.i) == seq {
+	if loc, ok := st.locate(seq); ok {
 		return loc.message(), true
 	}
 	return Message{}, false
@@ -373,8 +390,8 @@ func (st *Stream) remove(seq uint64) bool {
 		st.replaced.seq = 0
 	}
 	if seg == nil {
-		loc, ok := st.find(seq)
-		if !ok || loc.chunk.seq(loc.i) != seq {
+		loc, ok := st.locate(seq)
+		if !ok {
 			return false
 		}
 		seg = loc.segment

@@ -57,17 +57,6 @@ const (
 
 func (s *summaries) of(seg *segment) segmentSummary { return s.bySegment[seg] }
 
-// skip returns the index of the first chunk from k on that may have a wanted subject. Without such
-// a chunk, it returns the number of chunks.
-func (s *summaries) skip(seg *segment, k int, wanted subjectHashes) int {
-	if wanted != nil {
-		for summary := s.of(seg); summary.excludes(k, wanted); {
-			k++
-		}
-	}
-	return k
-}
-
 // summarize remembers the subjects of c, which is the chunk k of a segment.
 func (st *Stream) summarize(seg *segment, k int, c *chunk) {
 	s := &st.store.summaries
