@@ -38,8 +38,8 @@ func sizeOf(m *Message) messageSize {
 	return messageSize{uint32(entryHead + len(m.Subject) + len(m.Header) + len(m.Payload)), len(m.Header) > 0}
 }
 
-// maxDeletedSeqs is the maximum length of segment.deletedSeqs. markDeletedSeqs takes some
-// milliseconds for that many sequences.
+// maxDeletedSeqs is the length of segment.deletedSeqs from which on each replacement reads its chunk. With
+// that many sequences, one read moves several of them to segment.deleted.
 const maxDeletedSeqs = 4096
 
 // removeReplaced removes the message st.replaced without reading it, and returns its segment. It
@@ -64,7 +64,7 @@ func (st *Stream) removeReplaced() *segment {
 	}
 	st.uncountMessage(seg, r.seq, r.subject, r.messageSize)
 	if len(seg.deletedSeqs) >= maxDeletedSeqs {
-		st.markDeletedSeqs(seg)
+		st.markDeletedInChunk(seg, r.seq)
 	}
 	return seg
 }
@@ -72,23 +72,24 @@ func (st *Stream) removeReplaced() *segment {
 // markDeletedSeqs moves the sequences in seg.deletedSeqs to the bits in seg.deleted. For that, it
 // must read the chunks with these messages.
 func (st *Stream) markDeletedSeqs(seg *segment) {
-	if len(seg.deletedSeqs) == 0 {
-		return
-	}
-	seqs := slices.Sorted(maps.Keys(seg.deletedSeqs))
-	for len(seqs) > 0 {
-		st.loadIndex(seg)
-		k := seg.chunkOf(seqs[0])
-		_, _, end := seg.chunkExtent(k)
-		c := st.load(seg, k)
-		for len(seqs) > 0 && seqs[0] < end {
-			if i := c.indexFrom(seqs[0]); i < len(c.starts) && c.seq(i) == seqs[0] {
-				seg.markDeleted(c.entryNumber(i))
-			}
-			seqs = seqs[1:]
+	for _, seq := range slices.Sorted(maps.Keys(seg.deletedSeqs)) {
+		if _, unmarked := seg.deletedSeqs[seq]; unmarked {
+			st.markDeletedInChunk(seg, seq)
 		}
 	}
 	seg.deletedSeqs = nil
+}
+
+// markDeletedInChunk is like markDeletedSeqs, but only for the chunk with the sequence seq.
+func (st *Stream) markDeletedInChunk(seg *segment, seq uint64) {
+	st.loadIndex(seg)
+	c := st.load(seg, seg.chunkOf(seq))
+	for i := range c.starts {
+		if _, deleted := seg.deletedSeqs[c.seq(i)]; deleted {
+			seg.markDeleted(c.entryNumber(i))
+			delete(seg.deletedSeqs, c.seq(i))
+		}
+	}
 }
 
 // minReplacements is the lowest number of replaced messages that causes a checkpoint.

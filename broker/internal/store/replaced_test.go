@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"vigil/internal/testenv"
@@ -66,5 +67,39 @@ func TestReplacedMessages(t *testing.T) {
 		if n != len(want) {
 			t.Fatalf("round %d: %d messages, want %d", round, n, len(want))
 		}
+	}
+}
+
+// In a segment with gaps, neither a replacement nor a snapshot reads many chunks.
+func TestReplacementsReadFewChunks(t *testing.T) {
+	const keys = 3 * maxDeletedSeqs
+	rng := rand.New(rand.NewPCG(1, 1))
+	cfg := Config{FS: newDisk(rng), ChunkSize: 1000}
+	s := mustOpen(t, cfg)
+	st := s.Create("B", Limits{PerSubject: 1}, nil)
+	for i := range keys {
+		st.Append(1, fmt.Append(nil, "b.", i), nil, nil)
+		st.Skip(st.last + 1)
+	}
+	const maxWork = readSteps / 2 // more than ten of these chunks
+	for _, i := range rng.Perm(keys)[:keys/2] {
+		if steps := metered(st, func() { st.Append(1, fmt.Append(nil, "b.", i), nil, nil) }); steps > maxWork {
+			t.Fatalf("a replacement needs %d steps", steps)
+		}
+	}
+	unmarked := len(st.segments[0].deletedSeqs)
+	if unmarked < maxDeletedSeqs/2 || unmarked > maxDeletedSeqs {
+		t.Fatalf("%d deleted messages have no bit", unmarked)
+	}
+	s.wantsCheckpoint = true
+	for mustCommit(t, s); s.preparing != nil; {
+		mustCommit(t, s)
+	}
+	if len(st.segments[0].deletedSeqs) != unmarked {
+		t.Error("the snapshot has read chunks")
+	}
+	saved := mustOpen(t, cfg).Streams()["B"]
+	if have, want := allMissing(saved, 1000), allMissing(st, 1000); saved.savedPosition == 0 || !slices.Equal(have, want) {
+		t.Errorf("%d sequences are missing in the state at %d, want %d", len(have), saved.savedPosition, len(want))
 	}
 }

@@ -35,7 +35,8 @@ func (seg *segment) clone() *segment {
 
 // complete does the work that may read whole files: it calls Stream.markDeletedSeqs for the
 // copies of the segments, and findLastMessages. Any goroutine may call it after all blocks are
-// encoded. It ignores damage: the stream reports that when it reads the same chunk.
+// encoded. It ignores damage: the stream reports that when it reads the same chunk. The last file
+// may grow meanwhile, but the chunks of the copy do not change.
 func (s *stateSnapshot) complete() error {
 	for _, seg := range s.reader.segments {
 		s.reader.markDeletedSeqs(seg)

@@ -40,11 +40,6 @@ func (st *Stream) snapshot(position uint64) stateSnapshot {
 		e.uvarint(v)
 	}
 	e.uvarint(uint64(len(st.segments)))
-	for _, seg := range st.segments {
-		if !seg.full { // its file still changes, so the checkpoint cannot read it
-			st.markDeletedSeqs(seg)
-		}
-	}
 	state := stateSnapshot{version: st.store.version, head: e.b, reader: st.newReader(), lastFound: &st.lastFound}
 	state.subjects, state.blocks = st.subjects.count, st.subjects.snapshot(st.olderSeqs)
 	st.freezeConsumers(math.MaxInt)
