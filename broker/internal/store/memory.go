@@ -3,28 +3,32 @@ package store
 import (
 	"io"
 	"io/fs"
+	"maps"
+	"path"
+	"slices"
 	"sync"
 )
 
 // Memory returns an empty file system in memory.
-func Memory() FS { return &memory{files: make(map[string]*memoryFile)} }
+func Memory() FS { return &memory{dirs: make(map[string]map[string]*memoryFile)} }
 
-// memory is an [FS]. It has no directories: they are only a part of the file names.
+// memory is an [FS]. A directory exists only while it has files, and List returns only files.
 type memory struct {
-	mu    sync.Mutex
-	files map[string]*memoryFile
+	mu   sync.Mutex
+	dirs map[string]map[string]*memoryFile // by directory and base name
 }
 
 func (m *memory) Open(name string, create bool) (File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	f := m.files[name]
+	dir, base := path.Split(name)
+	f := m.dirs[dir][base]
 	if f == nil {
 		if !create {
 			return nil, fs.ErrNotExist
 		}
 		f = new(memoryFile)
-		m.files[name] = f
+		m.put(name, f)
 	}
 	return f, nil
 }
@@ -32,27 +36,39 @@ func (m *memory) Open(name string, create bool) (File, error) {
 func (m *memory) Rename(from, to string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.files[to] = m.files[from]
-	delete(m.files, from)
+	m.put(to, m.remove(from))
 	return nil
 }
 
 func (m *memory) Remove(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	delete(m.files, name)
+	m.remove(name)
 	return nil
 }
 
 func (m *memory) List(dir string) (names []string, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for name := range m.files {
-		if len(name) > len(dir) && name[:len(dir)] == dir && name[len(dir)] == '/' {
-			names = append(names, name[len(dir)+1:])
-		}
+	return slices.Collect(maps.Keys(m.dirs[dir+"/"])), nil
+}
+
+func (m *memory) put(name string, f *memoryFile) {
+	dir, base := path.Split(name)
+	if m.dirs[dir] == nil {
+		m.dirs[dir] = make(map[string]*memoryFile)
 	}
-	return names, nil
+	m.dirs[dir][base] = f
+}
+
+// remove returns the removed file, or nil.
+func (m *memory) remove(name string) *memoryFile {
+	dir, base := path.Split(name)
+	f := m.dirs[dir][base]
+	if delete(m.dirs[dir], base); len(m.dirs[dir]) == 0 {
+		delete(m.dirs, dir)
+	}
+	return f
 }
 
 func (m *memory) Mkdir(string) error   { return nil }

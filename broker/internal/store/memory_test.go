@@ -2,7 +2,9 @@ package store
 
 import (
 	"bytes"
+	"errors"
 	"math/rand/v2"
+	"slices"
 	"testing"
 )
 
@@ -36,5 +38,22 @@ func TestMemoryFile(t *testing.T) {
 	}
 	if n, err := f.ReadAt(make([]byte, 10), int64(len(want))-5); n != 5 && len(want) > 5 || err == nil {
 		t.Errorf("at the end: %d, %v", n, err)
+	}
+}
+
+// List looks only at its own directory, and a directory without files needs no memory.
+func TestMemoryDirectories(t *testing.T) {
+	m := Memory().(*memory)
+	for _, name := range []string{"s/1/a", "s/1/b", "s/10/c", "s/1/below/d"} {
+		if _, err := m.Open(name, true); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := errors.Join(m.Rename("s/10/c", "s/1/e"), m.Remove("s/1/a")); err != nil {
+		t.Fatal(err)
+	}
+	names, _ := m.List("s/1")
+	if slices.Sort(names); !slices.Equal(names, []string{"b", "e"}) || len(m.dirs) != 2 {
+		t.Errorf("the directory has %v, and there are %d directories", names, len(m.dirs))
 	}
 }
