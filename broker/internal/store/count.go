@@ -251,7 +251,11 @@ func (st *Stream) isOpen(seg *segment, k int) bool {
 
 // countInChunk counts the messages of one chunk.
 func (st *Stream) countInChunk(seg *segment, k int, first, end uint64, f Filter) (n uint64) {
+	if seg.isEmpty(k) {
+		return 0
+	}
 	c := st.load(seg, k)
+	st.store.cfg.Meter.Add(len(c.starts) / entriesPerStep)
 	for i := c.indexFrom(first); i < len(c.starts) && c.seq(i) < end; i++ {
 		if !seg.isDeleted(c, i) && (len(f) == 0 || f.Matches(parseEntry(c.entry(i)).Subject)) {
 			n++

@@ -35,9 +35,10 @@ func (st *Stream) searchLast(info *subjectInfo, steps *int) (found bool) {
 	if !st.subjects.isLastUnknown(info.name) {
 		return true
 	}
-	last := info.first
-	*steps -= readSteps / 4 // a chunk may have to be read
-	if found = st.hasOnlyFirst(info); !found {
+	last, start := info.first, st.store.cfg.Meter.steps
+	found = st.hasOnlyFirst(info)
+	*steps -= lookupSteps + st.store.cfg.Meter.since(start)
+	if !found {
 		last, found = st.searchBack(Filter{info.name}, info.last, steps)
 	}
 	if info.last = last; found {
@@ -77,7 +78,7 @@ func (st *Stream) findLastMessages(infos []*subjectInfo) {
 		wanted[infos[0].name] = infos[0]
 		end := infos[0].last + 1
 		infos = infos[1:]
-		for loc := range st.messagesBefore(end, nil) {
+		for loc := range st.messagesBefore(end) {
 			m := loc.message()
 			for ; len(infos) > 0 && infos[0].last >= m.Seq; infos = infos[1:] {
 				wanted[infos[0].name] = infos[0]

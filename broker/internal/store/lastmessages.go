@@ -58,6 +58,7 @@ func (l *LastMessages) Step(steps int) (done bool) {
 		l.Seqs = make([]uint64, 0, l.found)
 	}
 	for ; len(l.runs) > 0 && steps > 0; steps-- {
+		st.store.cfg.Meter.Add(1)
 		if seq := l.pop(); !l.gone[seq] && (len(l.Seqs) == 0 || l.Seqs[len(l.Seqs)-1] != seq) {
 			l.Seqs = append(l.Seqs, seq)
 		}

@@ -139,7 +139,8 @@ func (st *Stream) rebuildCounts() {
 	if st.olderSeqs != nil {
 		st.olderSeqs = make(map[string][]uint64)
 	}
-	st.subjects, st.counted, st.extents, st.trimmer = subjectIndex{}, nil, nil, nil
+	st.subjects.clear()
+	st.counted, st.extents, st.trimmer = nil, nil, nil
 	st.messages, st.bytes = 1, 0 // not 0, because messagesFrom returns nothing for an empty stream
 	messages, first := uint64(0), st.last+1
 	for loc := range st.messagesFrom(0) {

@@ -1,8 +1,8 @@
 package store
 
 // Meter counts the work of the goroutine that uses a store. The store adds the work for reading, storing and
-// removing messages, and its caller adds its own. So a loop can end in time even if its elements differ in cost: one
-// message is in the cache, the next one needs a read from the disk, or has a thousand consumers.
+// removing messages and for searches, and its caller adds its own. So a loop can end in time even if its elements differ
+// in cost: one message is in the cache, the next one needs a read from the disk, or has a thousand consumers.
 //
 // The unit is a step of [Stream.Next], about 0.25 µs. Unlike a clock, a meter gives the same result in each run.
 type Meter struct{ steps int64 }
@@ -12,6 +12,9 @@ const Millisecond = 4000
 
 // Add counts work.
 func (m *Meter) Add(steps int) { m.steps += int64(steps) }
+
+// since returns the work since m.steps had the value start.
+func (m *Meter) since(start int64) int { return int(m.steps - start) }
 
 // Budget returns a budget for the work from now on.
 func (m *Meter) Budget(steps int) Budget { return Budget{m, m.steps + int64(steps)} }

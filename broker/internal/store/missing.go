@@ -32,6 +32,7 @@ func (st *Stream) Missing(seq uint64, steps int) (list []uint64, next uint64) {
 				break
 			}
 			_, count, to := seg.chunkExtent(k)
+			st.store.cfg.Meter.Add(1 + int(count)/entriesPerStep)
 			consecutive := from >= st.first && uint64(count) == to-from
 			if consecutive {
 				for i := range count {
@@ -54,5 +55,6 @@ func (st *Stream) Missing(seq uint64, steps int) (list []uint64, next uint64) {
 		}
 	}
 	found(end, end)
+	st.store.cfg.Meter.Add(len(list) / entriesPerStep)
 	return list, next
 }

@@ -27,6 +27,9 @@ func (st *Stream) ReadNext(m *Message, seq uint64, f Filter, steps int) (found b
 // readSteps is the work to read a chunk from its file, in the steps of Next.
 const readSteps = 200
 
+// entriesPerStep is the number of elements that a simple loop handles in a step of Next.
+const entriesPerStep = 16
+
 // next does the same as Next, and subtracts its work from steps.
 //
 // Most filters select a message soon. So next asks the index of subjects only after it has examined
@@ -41,8 +44,7 @@ func (st *Stream) next(seq uint64, f Filter, steps *int) (m Message, found bool,
 	}
 	for n := st.segmentAt(seq); n < len(st.segments) && seq <= st.last; n = st.segmentAt(seq) {
 		seg := st.segments[n]
-		st.loadIndex(seg)
-		k := st.skipChunks(seg, seg.chunkOf(seq), wanted)
+		k := st.skipChunks(seg, seq, wanted, steps)
 		if k == len(seg.index) {
 			seq = seg.last + 1
 			continue
@@ -81,16 +83,21 @@ func (st *Stream) next(seq uint64, f Filter, steps *int) (m Message, found bool,
 	return Message{}, false, max(seq, st.last+1)
 }
 
-// skipChunks returns the index of the first chunk from k on that may have a wanted message. Without such
-// a chunk, it returns the number of chunks.
-func (st *Stream) skipChunks(seg *segment, k int, wanted subjectHashes) int {
+// skipChunks returns the index of the first chunk from seq on that may have a wanted message. Without such
+// a chunk, it returns the number of chunks. It subtracts its work from steps, and ends early if none are left.
+func (st *Stream) skipChunks(seg *segment, seq uint64, wanted subjectHashes, steps *int) int {
+	meter := st.store.cfg.Meter
+	start := meter.steps
+	st.loadIndex(seg)
 	var summary segmentSummary
 	if wanted != nil {
 		summary = st.store.summaries.of(seg)
 	}
-	for k < len(seg.index) && (seg.isEmpty(k) || summary.excludes(k, wanted)) {
-		k++
+	k := seg.chunkOf(seq)
+	for ; k < len(seg.index) && meter.since(start) < *steps && (seg.isEmpty(k) || summary.excludes(k, wanted)); k++ {
+		meter.Add(len(wanted) / entriesPerStep)
 	}
+	*steps -= meter.since(start)
 	return k
 }
 
@@ -102,9 +109,10 @@ func (st *Stream) narrow(seq uint64, f Filter) (start uint64, wanted subjectHash
 		return seq, nil
 	}
 	start, wanted = max(seq, st.last+1), st.store.summaries.wanted[:0]
+	budget := st.store.cfg.Meter.Budget(Millisecond)
 	for info := range st.subjects.matching(f) {
 		if info.last >= seq {
-			start = min(start, st.skipTo(info, seq))
+			start = min(start, st.skipTo(info, seq, budget))
 			wanted = append(wanted, hashSubject(info.name))
 		}
 	}
@@ -113,8 +121,8 @@ func (st *Stream) narrow(seq uint64, f Filter) (start uint64, wanted subjectHash
 }
 
 // skipTo returns the sequence at which a search for a subject can start: seq, or a higher one if no
-// message between the two has the subject.
-func (st *Stream) skipTo(info *subjectInfo, seq uint64) uint64 {
+// message between the two has the subject. It reads no messages if the budget is spent.
+func (st *Stream) skipTo(info *subjectInfo, seq uint64, budget Budget) uint64 {
 	switch {
 	case st.olderSeqs != nil:
 		older := st.olderSeqs[info.name]
@@ -122,6 +130,9 @@ func (st *Stream) skipTo(info *subjectInfo, seq uint64) uint64 {
 			return older[i]
 		}
 		return info.last
+	case info.count == 1 && !st.subjects.isLastUnknown(info.name):
+		return max(seq, info.last)
+	case budget.Spent():
 	case st.subjects.isLastUnknown(info.name) && !st.hasOnlyFirst(info): // the search for it would be no shorter
 	case info.count == 1, info.count == 2 && info.first < seq && st.has(info.first, info.name): // only the last one is left
 		return max(seq, st.lastOf(info))
@@ -172,35 +183,47 @@ func (st *Stream) has(seq uint64, subject string) bool {
 	return ok && string(m.Subject) == subject
 }
 
-// messagesBefore returns the messages before seq, from the last to the first. If wanted is not nil,
-// it may leave out messages with other subjects.
-func (st *Stream) messagesBefore(seq uint64, wanted subjectHashes) iter.Seq[location] {
+// messagesBefore returns the messages before seq, from the last to the first.
+func (st *Stream) messagesBefore(seq uint64) iter.Seq[location] {
 	return func(yield func(location) bool) {
 		for _, seg := range slices.Backward(st.segments) {
-			if seg.first >= seq {
+			for loc := range st.segmentBefore(seg, seq, nil) {
+				if !yield(loc) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// segmentBefore is like messagesBefore, for one segment. If wanted is not nil, it may leave out
+// messages with other subjects.
+func (st *Stream) segmentBefore(seg *segment, seq uint64, wanted subjectHashes) iter.Seq[location] {
+	return func(yield func(location) bool) {
+		if seg.first >= seq {
+			return
+		}
+		st.loadIndex(seg)
+		st.store.cfg.Meter.Add(len(seg.index) / entriesPerStep)
+		for k := seg.chunkOf(seq); k >= 0; k-- {
+			if st.store.summaries.of(seg).excludes(k, wanted) {
 				continue
 			}
-			st.loadIndex(seg)
-			for k := seg.chunkOf(seq); k >= 0; k-- {
-				if st.store.summaries.of(seg).excludes(k, wanted) {
-					continue
+			st.loadIndex(seg) // yield may have dropped the index from the cache
+			if seg.isEmpty(k) {
+				continue
+			}
+			c := st.load(seg, k)
+			for i := c.indexFrom(seq) - 1; i >= 0; i-- {
+				if c.seq(i) < st.first {
+					return
 				}
-				st.loadIndex(seg) // yield may have dropped the index from the cache
-				if seg.isEmpty(k) {
-					continue
+				if !seg.isDeleted(c, i) && !yield(location{seg, c, i}) {
+					return
 				}
-				c := st.load(seg, k)
-				for i := c.indexFrom(seq) - 1; i >= 0; i-- {
-					if c.seq(i) < st.first {
-						return
-					}
-					if !seg.isDeleted(c, i) && !yield(location{seg, c, i}) {
-						return
-					}
-				}
-				if wanted != nil {
-					st.summarize(seg, k, c)
-				}
+			}
+			if wanted != nil {
+				st.summarize(seg, k, c)
 			}
 		}
 	}

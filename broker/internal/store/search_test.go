@@ -71,14 +71,15 @@ func TestExpireInSteps(t *testing.T) {
 func metered(st *Stream, f func()) int {
 	before := st.store.Meter().steps
 	f()
-	return int(st.store.Meter().steps - before)
+	return st.store.Meter().since(before)
 }
 
-// chunkPerMessage returns a stream in which a message with fullChunk as its payload ends a chunk.
-func chunkPerMessage(t *testing.T, limits Limits) *Stream {
+// streamInMemory returns a stream of a volatile store with the default sizes.
+func streamInMemory(t *testing.T, limits Limits) *Stream {
 	return mustOpen(t, Config{FS: Memory(), Volatile: true}).Create("A", limits, nil)
 }
 
+// fullChunk is a payload that ends its chunk.
 var fullChunk = make([]byte, defaultChunkSize)
 
 // forgetCache makes the store read each chunk again.
@@ -87,7 +88,7 @@ func forgetCache(st *Stream) { clear(st.store.cache.chunks) }
 // The store reads no chunk whose messages are all deleted.
 func TestEmptyChunksAreNotRead(t *testing.T) {
 	const last = 100
-	st := chunkPerMessage(t, Limits{})
+	st := streamInMemory(t, Limits{})
 	for range last {
 		st.Append(1, []byte("a"), nil, fullChunk)
 	}

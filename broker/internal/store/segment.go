@@ -281,6 +281,7 @@ func (s *Store) closeLastFile() {
 // read reads a part of a segment's file. If the file exists but cannot be opened, read breaks the
 // store: the messages may still be good, so the file must not be repaired like a damaged one.
 func (st *Stream) read(seg *segment, p []byte, off uint32) error {
+	st.store.cfg.Meter.Add(1 + int(int64(len(p))*readSteps/defaultChunkSize))
 	err := readAt(st.store.cfg.FS, st.file(seg.fileNumber), p, int64(off))
 	if errors.As(err, new(openError)) {
 		st.store.setErr(err)
@@ -333,7 +334,6 @@ func (st *Stream) load(seg *segment, k int) *chunk {
 	}
 	size, count, end := seg.chunkExtent(k)
 	data := make([]byte, size)
-	st.store.cfg.Meter.Add(1 + len(data)*readSteps/defaultChunkSize)
 	err := st.read(seg, data, seg.index[k].offset)
 	c := st.store.key.parseChunk(data, int(count), seg.index[k].seq, end)
 	c.firstNumber = seg.index[k].firstNumber

@@ -1,6 +1,9 @@
 package store
 
-import "iter"
+import (
+	"iter"
+	"slices"
+)
 
 // The methods in this file do a part of some long work. Their argument steps limits it, as in
 // [Stream.Next]. The stream may change between two calls.
@@ -21,13 +24,21 @@ func (st *Stream) countBack(f Filter, end, n uint64, steps *int) (next, remainin
 	if f.isLiteral() {
 		wanted = subjectHashes{hashSubject(f[0])}
 	}
-	for loc := range st.messagesBefore(end, wanted) {
-		m := loc.message()
-		if f.Matches(m.Subject) {
-			n--
+	meter := st.store.cfg.Meter
+	start := meter.steps
+	defer func() { *steps -= meter.since(start) }()
+	for _, seg := range slices.Backward(st.segments) {
+		for loc := range st.segmentBefore(seg, end, wanted) {
+			m := loc.message()
+			if f.Matches(m.Subject) {
+				n--
+			}
+			if meter.Add(1); n == 0 || meter.since(start) >= *steps {
+				return m.Seq, n
+			}
 		}
-		if *steps -= m.Steps(); n == 0 || *steps <= 0 {
-			return m.Seq, n
+		if st.first < seg.first && seg.first < end && meter.since(start) >= *steps {
+			return seg.first, n
 		}
 	}
 	return 0, n

@@ -147,7 +147,7 @@ func (s *Store) Create(name string, limits Limits, config []byte) *Stream {
 
 func (s *Store) newStream(id uint32) *Stream {
 	return &Stream{store: s, id: id, first: 1, unsynced: make(map[uint32]uint32),
-		consumers: make(map[string]*Consumer)}
+		subjects: subjectIndex{meter: s.cfg.Meter}, consumers: make(map[string]*Consumer)}
 }
 
 func (s *Store) addStream(st *Stream) {

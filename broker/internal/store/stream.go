@@ -532,7 +532,8 @@ func (st *Stream) dropInSteps(steps *int, remove func(seq uint64, time int64) bo
 func (st *Stream) clear() {
 	st.messages, st.bytes, st.first = 0, 0, st.last+1
 	st.clock = clockHistory{}
-	st.subjects, st.counted, st.extents, st.trimmer = subjectIndex{}, nil, nil, nil
+	st.subjects.clear()
+	st.counted, st.extents, st.trimmer = nil, nil, nil
 	for _, l := range st.lastSearches {
 		l.streamCleared()
 	}

@@ -47,7 +47,11 @@ type subjectIndex struct {
 	// lastBlock and lastIndex are the last result of findSubject. To store one message, the store
 	// looks for its subject several times.
 	lastBlock, lastIndex int
+	meter                *Meter
 }
+
+// clear removes all subjects.
+func (x *subjectIndex) clear() { *x = subjectIndex{meter: x.meter} }
 
 // subjectBlock has consecutive subjects of the index, at most blockSize. With blocks, a new subject
 // moves only the other subjects of its block.
@@ -199,9 +203,11 @@ func (x *subjectIndex) all() iter.Seq[*subjectInfo] { return x.withPrefix("", ""
 // below from.
 func (x *subjectIndex) withPrefix(prefix, from string) iter.Seq[*subjectInfo] {
 	return func(yield func(*subjectInfo) bool) {
+		x.meter.Add(lookupSteps)
 		block, i, _ := findSubject(x, max(prefix, from))
 		for ; block < len(x.blocks); block, i = block+1, 0 {
 			for infos := x.blocks[block].infos; i < len(infos); i++ {
+				x.meter.Add(1)
 				if !strings.HasPrefix(infos[i].name, prefix) || !yield(&infos[i]) {
 					return
 				}
@@ -240,6 +246,7 @@ func (x *subjectIndex) selectsFew(f Filter) bool {
 		if !subject.HasWildcard(pattern) {
 			continue
 		}
+		x.meter.Add(lookupSteps)
 		prefix := subject.LiteralPrefix(pattern)
 		block, _, _ := findSubject(x, prefix)
 		if after := block + fewBlocks; after < len(x.blocks) && strings.HasPrefix(x.blocks[after].from, prefix) {
@@ -253,6 +260,7 @@ func (x *subjectIndex) selectsFew(f Filter) bool {
 func (x *subjectIndex) matchingPattern(pattern string) iter.Seq[*subjectInfo] {
 	return func(yield func(*subjectInfo) bool) {
 		if !subject.HasWildcard(pattern) {
+			x.meter.Add(1)
 			if info := infoOf(x, pattern); info != nil {
 				yield(info)
 			}
@@ -297,7 +305,7 @@ func (x *subjectIndex) finishLoading(d *decoder) {
 		return
 	}
 	unsorted := x.blocks
-	*x = subjectIndex{}
+	x.clear()
 	for _, b := range unsorted {
 		for _, info := range b.infos {
 			if block, i, found := findSubject(x, info.name); !found {

@@ -23,7 +23,7 @@ func TestSubjectIndex(t *testing.T) {
 			}
 			return strings.Join(tokens, ".")
 		}
-		var x subjectIndex
+		x := subjectIndex{meter: new(Meter)}
 		want := make(map[string]uint64) // name to last sequence
 		for seq := uint64(1); seq < 20_000; seq++ {
 			n := name()

@@ -49,6 +49,7 @@ func (w *SubjectWalk) advance(x *subjectIndex, steps *int, visit func(*subjectIn
 			}
 			if *steps--; selected {
 				*steps -= len(earlier) / 4
+				x.meter.Add(len(earlier) / 4)
 			}
 		}
 	}
