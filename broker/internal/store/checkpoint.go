@@ -67,11 +67,12 @@ func (cp *checkpoint) prepare(limit int) bool {
 		cp.snapshot(st)
 		cp.waiting, limit = cp.waiting[1:], max(0, limit-snapshotBlocks)
 	}
-	n := min(limit, len(cp.unencoded))
-	for _, block := range cp.unencoded[:n] {
-		block.encode()
+	meter := cp.store.cfg.Meter
+	for ; limit > 0 && len(cp.unencoded) > 0; cp.unencoded = cp.unencoded[1:] {
+		start := meter.steps
+		cp.unencoded[0].encode()
+		limit -= max(1, meter.since(start)/blockSize) // older sequences make a block cost more
 	}
-	cp.unencoded = cp.unencoded[n:]
 	return len(cp.waiting) == 0 && len(cp.unencoded) == 0
 }
 

@@ -79,7 +79,7 @@ func TestFieldsOfLaterPrograms(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		st := (&Store{version: version1}).newStream(1)
+		st := (&Store{cfg: Config{}.withDefaults(), version: version1}).newStream(1)
 		if err := st.decode(b); err != nil {
 			t.Fatal(err)
 		}

@@ -7,7 +7,11 @@ import (
 
 // Encoding a million subjects takes too long for one step. So a checkpoint takes a snapshot that
 // shares the blocks of the index, and encodes them in steps. If the stream needs to change a block
-// earlier, it encodes that block first.
+// earlier, it encodes that block first. One subject can have millions of sequences in Stream.olderSeqs.
+// So long lists stay shared, and the checkpoint's goroutine encodes them.
+
+// maxShortList is the length up to which a list in Stream.olderSeqs is encoded with its block.
+const maxShortList = 64
 
 // stateSnapshot is the state of a stream at one position in the journal.
 type stateSnapshot struct {
@@ -70,7 +74,7 @@ func (s *stateSnapshot) findLastMessages() {
 	*s.lastFound = found
 	for _, block := range s.blocks {
 		if len(block.unknown) > 0 {
-			block.encodeSubjects()
+			block.encodeSubjects(new(sharedIndex))
 		}
 	}
 }
@@ -85,7 +89,7 @@ func (s *stateSnapshot) content() [][]byte {
 	e.uvarint(uint64(s.subjects))
 	parts := [][]byte{e.b}
 	for _, block := range s.blocks {
-		parts = append(parts, block.subjects.b)
+		parts = block.appendSubjects(parts)
 	}
 	e = new(encoder)
 	e.uvarint(uint64(len(s.consumers)))
@@ -102,11 +106,10 @@ func (s *stateSnapshot) content() [][]byte {
 
 // blockSnapshot is a block of subjects in a stateSnapshot.
 type blockSnapshot struct {
-	// infos, olderSeqs and lastUnknown are shared with the stream, until encode is called.
-	infos       []subjectInfo
-	olderSeqs   map[string][]uint64
-	lastUnknown map[string]struct{}
-	detached    bool // encode was called
+	// infos and shared belong to the stream, until encode is called.
+	infos    []subjectInfo
+	shared   *sharedIndex
+	detached bool // encode was called
 	// unknown has the elements of infos whose last message the checkpoint must find. If there are any,
 	// infos is a copy.
 	unknown []*subjectInfo
@@ -115,17 +118,54 @@ type blockSnapshot struct {
 	// subjects has the name, the count and the sequences of each subject. extents has the distance
 	// from first to last, and the size of the last message.
 	subjects, extents encoder
+	// longLists has the sequences that are missing in subjects.
+	longLists []longList
 }
 
-// snapshot returns a snapshot of each block. The blocks of the previous snapshot must be encoded.
-func (x *subjectIndex) snapshot(olderSeqs map[string][]uint64) []*blockSnapshot {
+// sharedIndex has the fields of a stream that all blocks of its snapshot need.
+type sharedIndex struct {
+	olderSeqs   map[string][]uint64
+	lastUnknown map[string]struct{}
+	sharedSeqs  map[string]struct{}
+	meter       *Meter
+}
+
+// longList is a list from Stream.olderSeqs that belongs at an offset in blockSnapshot.subjects.
+type longList struct {
+	offset int
+	older  []uint64
+	last   uint64
+}
+
+// snapshotSubjects returns a snapshot of each block. The blocks of the previous snapshot must be encoded.
+func (st *Stream) snapshotSubjects() []*blockSnapshot {
+	x := &st.subjects
+	if st.sharedSeqs = nil; st.olderSeqs != nil {
+		st.sharedSeqs = make(map[string]struct{})
+	}
+	shared := &sharedIndex{st.olderSeqs, x.lastUnknown, st.sharedSeqs, x.meter}
 	list := make([]*blockSnapshot, len(x.blocks))
 	for i := range x.blocks {
-		list[i] = &blockSnapshot{infos: x.blocks[i].infos, olderSeqs: olderSeqs, lastUnknown: x.lastUnknown}
+		list[i] = &blockSnapshot{infos: x.blocks[i].infos, shared: shared}
 		x.blocks[i].snapshot = list[i]
 	}
 	return list
 }
+
+// unshare returns a subject's list in olderSeqs, or a copy if a checkpoint may still read the list. The
+// caller may overwrite elements of the result, and must store it in olderSeqs.
+func (st *Stream) unshare(name string) []uint64 {
+	older := st.olderSeqs[name]
+	if _, shared := st.sharedSeqs[name]; !shared || !st.store.checkpointing.Load() {
+		return older
+	}
+	delete(st.sharedSeqs, name)
+	st.store.cfg.Meter.Add(len(older) / copiesPerStep)
+	return slices.Clone(older)
+}
+
+// copiesPerStep is the number of sequences that are copied in a step of Next.
+const copiesPerStep = 128
 
 // detachSnapshot must be called before a block, or olderSeqs for one of its subjects, is changed.
 func (b *subjectBlock) detachSnapshot() {
@@ -137,32 +177,39 @@ func (b *subjectBlock) detachSnapshot() {
 
 // encode fills subjects and extents, unless a last message is unknown. Further calls do nothing.
 func (b *blockSnapshot) encode() {
-	if !b.detached {
-		b.detached = true
-		if b.other != nil {
-			b.other()
-		} else if !b.copyIfUnknown() {
-			b.encodeSubjects()
-		}
-		b.olderSeqs, b.lastUnknown, b.other = nil, nil, nil
+	if b.detached {
+		return
 	}
+	b.detached = true
+	if b.other != nil {
+		b.other()
+		b.other = nil
+		return
+	}
+	steps := len(b.infos)
+	if !b.copyIfUnknown() {
+		steps += b.encodeSubjects(b.shared) / entriesPerStep
+	}
+	b.shared.meter.Add(steps)
+	b.shared = nil
 }
 
 // copyIfUnknown fills unknown. It reports whether there are such subjects.
 func (b *blockSnapshot) copyIfUnknown() bool {
-	if len(b.lastUnknown) == 0 || b.olderSeqs != nil { // olderSeqs has the previous message of each subject
+	if len(b.shared.lastUnknown) == 0 || b.shared.olderSeqs != nil { // olderSeqs has the previous message of each subject
 		return false
 	}
 	b.infos = slices.Clone(b.infos)
 	for i := range b.infos {
-		if _, unknown := b.lastUnknown[b.infos[i].name]; unknown {
+		if _, unknown := b.shared.lastUnknown[b.infos[i].name]; unknown {
 			b.unknown = append(b.unknown, &b.infos[i])
 		}
 	}
 	return len(b.unknown) > 0
 }
 
-func (b *blockSnapshot) encodeSubjects() {
+// encodeSubjects returns the number of older sequences that it has encoded.
+func (b *blockSnapshot) encodeSubjects(x *sharedIndex) (seqs int) {
 	size := 0
 	for i := range b.infos {
 		size += len(b.infos[i].name) + 6 // the usual length of the numbers
@@ -172,13 +219,43 @@ func (b *blockSnapshot) encodeSubjects() {
 		b.subjects.string(info.name)
 		b.subjects.uvarint(info.last)
 		b.subjects.uvarint(info.count)
-		next := info.last
-		for _, seq := range slices.Backward(b.olderSeqs[info.name]) {
-			b.subjects.uvarint(next - seq) // differences are shorter than sequences
-			next = seq
+		if older := x.olderSeqs[info.name]; len(older) > maxShortList {
+			b.longLists = append(b.longLists, longList{len(b.subjects.b), older, info.last})
+			x.sharedSeqs[info.name] = struct{}{}
+		} else {
+			encodeOlderSeqs(&b.subjects, older, info.last)
+			seqs += len(older)
 		}
 		b.extents.uvarint(info.last - min(info.first, info.last))
 		b.extents.uvarint(info.lastSize.encode())
 	}
 	b.infos, b.unknown = nil, nil
+	return seqs
+}
+
+func encodeOlderSeqs(e *encoder, older []uint64, last uint64) {
+	for _, seq := range slices.Backward(older) {
+		e.uvarint(last - seq) // differences are shorter than sequences
+		last = seq
+	}
+}
+
+// appendSubjects appends b.subjects, with the long lists in their places.
+func (b *blockSnapshot) appendSubjects(parts [][]byte) [][]byte {
+	if len(b.longLists) == 0 {
+		return append(parts, b.subjects.b)
+	}
+	var encoded Parts
+	start := 0
+	for _, list := range b.longLists {
+		tail := encoded.Tail()
+		*tail, start = append(*tail, b.subjects.b[start:list.offset]...), list.offset
+		for older, last := list.older, list.last; len(older) > 0; {
+			i, tail := max(0, len(older)-PartSize), encoded.Tail()
+			e := encoder{*tail}
+			encodeOlderSeqs(&e, older[i:], last)
+			*tail, older, last = e.b, older[:i], older[i]
+		}
+	}
+	return append(append(parts, encoded...), b.subjects.b[start:])
 }

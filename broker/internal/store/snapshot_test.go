@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -118,5 +119,50 @@ func TestLargeMessagesInSteps(t *testing.T) {
 	}
 	if next := st.Expire(10, 10); next != 10 || st.State().Messages != 91 {
 		t.Errorf("%d messages are left after one step of Expire, want 91", st.State().Messages)
+	}
+}
+
+// A snapshot leaves long lists of sequences to the checkpoint's goroutine. Later changes of these lists do
+// not reach it.
+func TestSnapshotOfLongLists(t *testing.T) {
+	const subjects, messages = 3, 3000
+	for _, deleted := range []uint64{1 + subjects, messages / 2, messages} {
+		st := streamInMemory(t, Limits{PerSubject: messages})
+		for i := range messages {
+			st.Append(1, fmt.Append(nil, "s.", i%subjects), nil, nil)
+		}
+		st.Append(1, []byte("s.1.short"), nil, nil)
+		st.Append(1, []byte("s.1.short"), nil, nil)
+		want := make(map[string][]uint64)
+		for name, older := range st.olderSeqs {
+			want[name] = slices.Clone(older)
+		}
+		st.store.checkpointing.Store(true)
+		snapshot := st.snapshot(0)
+		st.Delete(deleted)
+		st.Delete(deleted - subjects)
+		for i := range subjects {
+			st.Append(1, fmt.Append(nil, "s.", i), nil, nil)
+		}
+		if n := len(snapshot.blocks[0].subjects.b); n == 0 || n > maxShortList {
+			t.Errorf("the stream has encoded %d bytes", n)
+		}
+		saved := st.store.newStream(st.id)
+		if err := saved.decode(contentOf(snapshot)); err != nil || !maps.EqualFunc(saved.olderSeqs, want, slices.Equal) {
+			t.Errorf("after the deletion of %d, the snapshot has other sequences; error: %v", deleted, err)
+		}
+	}
+}
+
+// A step of a checkpoint encodes fewer blocks if their subjects have many messages.
+func TestBlocksCostByTheirMessages(t *testing.T) {
+	const blocks = 4
+	st := mustOpen(t, Config{FS: Memory()}).Create("A", Limits{PerSubject: maxShortList}, nil)
+	for i := range blocks * blockSize * maxShortList {
+		st.Append(1, fmt.Appendf(nil, "s.%04d", i/maxShortList), nil, nil)
+	}
+	cp := &checkpoint{store: st.store, unencoded: st.snapshot(0).blocks}
+	if cp.prepare(blocks); len(cp.unencoded) != blocks-1 {
+		t.Errorf("%d of %d blocks are left after one step", len(cp.unencoded), blocks)
 	}
 }

@@ -52,6 +52,8 @@ type Stream struct {
 	// oldest message of a subject is found without a search. It is nil unless Limits.PerSubject is
 	// above 1.
 	olderSeqs map[string][]uint64
+	// sharedSeqs has the subjects whose lists in olderSeqs the last snapshot shares, see unshare.
+	sharedSeqs map[string]struct{}
 	// trimmer collects olderSeqs for a stream that is about to get Limits.PerSubject, or is nil.
 	trimmer *trimmer
 	trimmed trimmedPart // the result of the last trimmer
@@ -457,7 +459,7 @@ func (st *Stream) uncountMessage(seg *segment, seq uint64, subject []byte, size 
 	case info.last == seq && len(older) > 0:
 		info.last = older[len(older)-1]
 		info.lastSize = messageSize{}
-		st.olderSeqs[info.name] = older[:len(older)-1]
+		st.olderSeqs[info.name] = st.unshare(info.name)[:len(older)-1] // the next message overwrites the removed element
 	case info.last == seq:
 		info.last-- // the previous message of the subject is there or earlier
 		info.lastSize = messageSize{}
@@ -466,7 +468,8 @@ func (st *Stream) uncountMessage(seg *segment, seq uint64, subject []byte, size 
 		st.olderSeqs[info.name] = older[1:]
 	case len(older) > 0:
 		if i, found := slices.BinarySearch(older, seq); found {
-			st.olderSeqs[info.name] = slices.Delete(older, i, i+1)
+			st.olderSeqs[info.name] = slices.Delete(st.unshare(info.name), i, i+1)
+			st.store.cfg.Meter.Add((len(older) - i) / copiesPerStep)
 		}
 	}
 }
