@@ -87,11 +87,12 @@ func TestStepsCountIndexes(t *testing.T) {
 		}
 		st.Append(1, []byte("other"), nil, make([]byte, 100))
 	}
-	m, _, _ := st.Next(3, rare, math.MaxInt) // makes the summaries
-	if _, found, next := st.Next(3, rare, limit); found || next <= 3 {
+	const from = 4                              // the first message of the second file
+	m, _, _ := st.Next(from, rare, math.MaxInt) // makes the summaries
+	if _, found, next := st.Next(from, rare, limit); found || next <= from || next >= m.Seq {
 		t.Errorf("Next: found is %v, continue at %d", found, next)
 	}
-	if next, remaining := st.CountBack(rare, m.Seq, 1, limit); remaining == 0 || next == 0 || next >= m.Seq {
+	if next, remaining := st.CountBack(rare, m.Seq, 1, limit); remaining == 0 || next <= from || next >= m.Seq {
 		t.Errorf("CountBack: %d remain, continue at %d", remaining, next)
 	}
 }

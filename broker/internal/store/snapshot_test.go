@@ -141,8 +141,8 @@ func TestSnapshotOfLongLists(t *testing.T) {
 		snapshot := st.snapshot(0)
 		st.Delete(deleted)
 		st.Delete(deleted - subjects)
-		for i := range subjects {
-			st.Append(1, fmt.Append(nil, "s.", i), nil, nil)
+		for i := range 2 * subjects {
+			st.Append(1, fmt.Append(nil, "s.", i%subjects), nil, nil)
 		}
 		if n := len(snapshot.blocks[0].subjects.b); n == 0 || n > maxShortList {
 			t.Errorf("the stream has encoded %d bytes", n)
