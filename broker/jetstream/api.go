@@ -160,9 +160,9 @@ func (e *engine) serve(r *apiRequest, handle func(*engine, *apiRequest)) {
 		h.addRequest(heldOverhead+len(r.reply)+len(r.header)+len(r.payload), func() { handle(e, r) })
 		return
 	}
-	since := e.meter.Steps()
+	start := e.meter.Steps()
 	handle(e, r)
-	h.count(since)
+	h.count(start)
 }
 
 // detach copies a request out of the read buffer.

@@ -374,9 +374,9 @@ func (e *engine) handleAck(op *wire.Op) {
 		})
 		return
 	}
-	since := e.meter.Steps()
+	start := e.meter.Steps()
 	e.applyAck(s, &a, op)
-	h.count(since)
+	h.count(start)
 }
 
 // applyAck does the work of handleAck. s is nil if the stream does not exist.

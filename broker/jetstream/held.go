@@ -24,7 +24,7 @@ type heldInput struct {
 	// holdsRequests is set in the second case above, until the queue is empty.
 	holdsRequests bool
 	// steps is the work for the input that was handled at once, while engine.round was equal to round.
-	steps int64
+	steps int
 	round uint64
 }
 
@@ -76,13 +76,13 @@ func (h *heldInput) isBusy() bool {
 	return h.holdsRequests || h.round == h.engine.round && h.steps >= maxInputSteps
 }
 
-// count adds the work for input that was handled at once. since is the value of the meter before that.
-func (h *heldInput) count(since int64) {
+// count adds the work for input that was handled at once. start is the value of the meter before that.
+func (h *heldInput) count(start int64) {
 	e := h.engine
 	if h.round != e.round {
 		h.round, h.steps = e.round, 0
 	}
-	h.steps += e.meter.Steps() - since
+	h.steps += e.meter.Since(start)
 }
 
 // add holds a message after all others.

@@ -22,9 +22,9 @@ type newMessage struct {
 
 // publish stores a published message and sends the ack, now or in a job.
 func (e *engine) publish(s *stream, op *wire.Op) {
-	if since := e.meter.Steps(); s.held.isEmpty() && !s.held.isBusy() && s.preparePublish(op) {
+	if start := e.meter.Steps(); s.held.isEmpty() && !s.held.isBusy() && s.preparePublish(op) {
 		e.publishNow(s, op)
-		s.held.count(since)
+		s.held.count(start)
 		return
 	}
 	held := cloneOp(op)

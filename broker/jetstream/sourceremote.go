@@ -221,9 +221,9 @@ func (r *remoteReader) handleRefusal(err *apiError) {
 func (r *remoteReader) receive(op *wire.Op) {
 	now := r.stream.engine.now
 	r.lastContact, r.deadline = now, after(now, remoteTimeout) // the timer is set again when it fires
-	if h, since := &r.stream.held, r.stream.engine.meter.Steps(); h.isEmpty() && !h.isBusy() && r.prepare(op.Subject) {
+	if h, start := &r.stream.held, r.stream.engine.meter.Steps(); h.isEmpty() && !h.isBusy() && r.prepare(op.Subject) {
 		r.handleDelivery(op)
-		h.count(since)
+		h.count(start)
 		return
 	}
 	held, attempt := cloneOp(op), r.attempt

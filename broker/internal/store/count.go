@@ -228,7 +228,7 @@ func (st *Stream) forgetCounts(seg *segment) {
 }
 
 // liveInChunk returns the number of entries in the chunk with the index k that are not deleted. The
-// segment must have no deletedSeqs. The chunk must have no message before the stream's first one.
+// result includes the entries in deletedSeqs, and those before the stream's first message.
 func (seg *segment) liveInChunk(k int) uint32 {
 	_, count, _ := seg.chunkExtent(k)
 	live := count
@@ -251,7 +251,11 @@ func (st *Stream) isOpen(seg *segment, k int) bool {
 
 // countInChunk counts the messages of one chunk.
 func (st *Stream) countInChunk(seg *segment, k int, first, end uint64, f Filter) (n uint64) {
+	if seg.isEmpty(k) {
+		return 0
+	}
 	c := st.load(seg, k)
+	st.store.cfg.Meter.Add(len(c.starts) / entriesPerStep)
 	for i := c.indexFrom(first); i < len(c.starts) && c.seq(i) < end; i++ {
 		if !seg.isDeleted(c, i) && (len(f) == 0 || f.Matches(parseEntry(c.entry(i)).Subject)) {
 			n++

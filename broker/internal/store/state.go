@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"slices"
 	"time"
 )
@@ -39,21 +40,11 @@ func (st *Stream) snapshot(position uint64) stateSnapshot {
 		e.uvarint(v)
 	}
 	e.uvarint(uint64(len(st.segments)))
-	for _, seg := range st.segments {
-		if !seg.full { // its file still changes, so the checkpoint cannot read it
-			st.markDeletedSeqs(seg)
-		}
-	}
 	state := stateSnapshot{version: st.store.version, head: e.b, reader: st.newReader(), lastFound: &st.lastFound}
-	state.subjects, state.blocks = st.subjects.count, st.subjects.snapshot(st.olderSeqs)
-	state.consumers = make([]consumerSnapshot, 0, len(st.consumers))
-	for _, c := range st.consumers {
-		c := c.freeze()
-		for range c.Steps {
-			state.blocks = append(state.blocks, &blockSnapshot{other: c.EncodePart})
-		}
-		state.consumers = append(state.consumers, c)
-	}
+	state.subjects, state.blocks = st.subjects.count, st.snapshotSubjects()
+	st.freezeConsumers(math.MaxInt)
+	state.consumers, state.blocks = st.frozen.byName, append(state.blocks, st.frozen.parts...)
+	st.frozen = nil
 	st.clock.encode(&state.clock)
 	return state
 }

@@ -52,6 +52,8 @@ type Stream struct {
 	// oldest message of a subject is found without a search. It is nil unless Limits.PerSubject is
 	// above 1.
 	olderSeqs map[string][]uint64
+	// sharedSeqs has the subjects whose lists in olderSeqs the last snapshot shares, see unshare.
+	sharedSeqs map[string]struct{}
 	// trimmer collects olderSeqs for a stream that is about to get Limits.PerSubject, or is nil.
 	trimmer *trimmer
 	trimmed trimmedPart // the result of the last trimmer
@@ -69,6 +71,8 @@ type Stream struct {
 	lastFound map[string]foundLast
 
 	consumers map[string]*Consumer
+	// frozen is nil, except while a checkpoint freezes the consumers.
+	frozen *frozenConsumers
 	// onRemoved is the function set by OnRemoved, or nil.
 	onRemoved func(seq uint64, subject []byte)
 
@@ -223,6 +227,9 @@ func (st *Stream) messagesFrom(seq uint64) iter.Seq[location] {
 			st.loadIndex(seg)
 			for k, chunks := seg.chunkOf(seq), len(seg.index); k < chunks; k++ {
 				st.loadIndex(seg) // yield may have dropped the index from the cache
+				if seg.isEmpty(k) {
+					continue
+				}
 				c := st.load(seg, k)
 				for i := c.indexFrom(seq); i < len(c.starts); i++ {
 					if !seg.isDeleted(c, i) && !yield(location{seg, c, i}) {
@@ -253,12 +260,26 @@ func (st *Stream) find(seq uint64) (location, bool) {
 	return location{}, false
 }
 
+// locate returns the place of the message with a sequence. It reads at most one chunk.
+func (st *Stream) locate(seq uint64) (location, bool) {
+	n := st.segmentAt(seq)
+	if seq < st.first || n == len(st.segments) || seq < st.segments[n].first {
+		return location{}, false
+	}
+	seg := st.segments[n]
+	st.loadIndex(seg)
+	k := seg.chunkOf(seq)
+	if seg.isEmpty(k) {
+		return location{}, false
+	}
+	c := st.load(seg, k)
+	i := c.indexFrom(seq)
+	return location{seg, c, i}, i < len(c.starts) && c.seq(i) == seq && !seg.isDeleted(c, i)
+}
+
 // Get returns the message with a sequence, or false if the stream does not have it.
 func (st *Stream) Get(seq uint64) (Message, bool) {
-	if seq < st.first || seq > st.last {
-		return Message{}, false
-	}
-	if loc, ok := st.find(seq); ok && loc.chunk.seq(loc.i) == seq {
+	if loc, ok := st.locate(seq); ok {
 		return loc.message(), true
 	}
 	return Message{}, false
@@ -371,8 +392,8 @@ func (st *Stream) remove(seq uint64) bool {
 		st.replaced.seq = 0
 	}
 	if seg == nil {
-		loc, ok := st.find(seq)
-		if !ok || loc.chunk.seq(loc.i) != seq {
+		loc, ok := st.locate(seq)
+		if !ok {
 			return false
 		}
 		seg = loc.segment
@@ -438,7 +459,7 @@ func (st *Stream) uncountMessage(seg *segment, seq uint64, subject []byte, size 
 	case info.last == seq && len(older) > 0:
 		info.last = older[len(older)-1]
 		info.lastSize = messageSize{}
-		st.olderSeqs[info.name] = older[:len(older)-1]
+		st.olderSeqs[info.name] = st.unshare(info.name)[:len(older)-1] // the next message overwrites the removed element
 	case info.last == seq:
 		info.last-- // the previous message of the subject is there or earlier
 		info.lastSize = messageSize{}
@@ -447,7 +468,8 @@ func (st *Stream) uncountMessage(seg *segment, seq uint64, subject []byte, size 
 		st.olderSeqs[info.name] = older[1:]
 	case len(older) > 0:
 		if i, found := slices.BinarySearch(older, seq); found {
-			st.olderSeqs[info.name] = slices.Delete(older, i, i+1)
+			st.olderSeqs[info.name] = slices.Delete(st.unshare(info.name), i, i+1)
+			st.store.cfg.Meter.Add((len(older) - i) / copiesPerStep)
 		}
 	}
 }
@@ -513,7 +535,8 @@ func (st *Stream) dropInSteps(steps *int, remove func(seq uint64, time int64) bo
 func (st *Stream) clear() {
 	st.messages, st.bytes, st.first = 0, 0, st.last+1
 	st.clock = clockHistory{}
-	st.subjects, st.counted, st.extents, st.trimmer = subjectIndex{}, nil, nil, nil
+	st.subjects.clear()
+	st.counted, st.extents, st.trimmer = nil, nil, nil
 	for _, l := range st.lastSearches {
 		l.streamCleared()
 	}
