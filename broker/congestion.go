@@ -77,7 +77,7 @@ func (o *outbox) stuckLocked() bool {
 
 // maxPause returns how long publishers wait for a connection that takes no output. The waits delay the other
 // subscribers, too. So they last longest only if the subscriber may soon be closed: its queue is half full, or
-// memory is low.
+// memory is low. If the queue grows fast, publishers can therefore wait again for a connection that counted as stuck.
 func maxPause(pending, limit int, lowMemory bool) time.Duration {
 	if lowMemory || pending >= limit/2 {
 		return maxStuckAfter

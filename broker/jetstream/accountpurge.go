@@ -1,6 +1,8 @@
 package jetstream
 
 import (
+	"maps"
+	"slices"
 	"strings"
 	"time"
 )
@@ -48,7 +50,7 @@ func (s *session) purgeAccount(account string) {
 		if e.account.Name == account {
 			e.setTime(time.Now())
 			e.endTransfers()
-			e.purging = sorted(e.streams)
+			e.purging = slices.Sorted(maps.Keys(e.streams))
 			if !e.advancePurge() {
 				e.queueJob(job{step: e.advancePurge})
 			}
@@ -70,11 +72,11 @@ const removeSteps = 40
 // advancePurge removes the next streams of a purged account. It reports whether all are removed.
 func (e *engine) advancePurge() (done bool) {
 	for budget := e.newStep(); len(e.purging) > 0 && !budget.Spent(); e.purging = e.purging[1:] {
-		s := e.purging[0]
-		e.purging[0] = nil // the array must not keep a removed stream in memory
-		if e.streams[s.config.Name] == s {
-			e.meter.Add(removeSteps)
+		e.meter.Add(removeSteps)
+		if s := e.streams[e.purging[0]]; s != nil {
 			e.removeStream(s, nil)
+		} else if e.suspended[e.purging[0]] != nil && e.warn != nil {
+			e.warn("cannot remove a stream of a purged account, because the store has failed: repeat the purge", "account", e.account.Name, "stream", e.purging[0])
 		}
 	}
 	return len(e.purging) == 0

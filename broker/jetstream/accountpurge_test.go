@@ -3,10 +3,11 @@ package jetstream
 import (
 	"fmt"
 	"log/slog"
+	"strings"
 	"testing"
 )
 
-// A purge removes many streams in steps. It keeps a stream that a client creates in between.
+// A purge removes many streams in steps. A client cannot create a stream in between.
 func TestAccountPurgeInSteps(t *testing.T) {
 	const streams = 2 * searchStep / removeSteps
 	r := newTestEngine(t)
@@ -18,9 +19,9 @@ func TestAccountPurgeInSteps(t *testing.T) {
 	if s.purgeAccount("A"); len(e.streams) < streams/2 {
 		t.Fatalf("one step has left %d of %d streams", len(e.streams), streams)
 	}
-	e.handleOp(opOf("STREAM.DELETE.S", ""))
-	e.handleOp(opOf("STREAM.CREATE.S", `{"name":"S","storage":"memory"}`))
-	if r.run(); len(e.streams) != 1 || e.streams["S"] == nil || len(e.memory.Streams()) != 1 {
-		t.Errorf("%d streams are left, want only S", len(e.streams))
+	e.handleOp(opOf("STREAM.CREATE.S", `{"name":"S","subjects":["s.>"],"storage":"memory"}`))
+	if answers := sentTo("api", r.run()); len(e.streams)+len(e.memory.Streams()) > 0 || !strings.Contains(answers[0], "10008") {
+		t.Errorf("%d streams are left; the answer is %q", len(e.streams), answers)
 	}
+	r.api("STREAM.CREATE.S", `{"name":"S","storage":"memory"}`)
 }

@@ -43,8 +43,8 @@ func (s *stream) newMultiLast(r *getRequest, reply []byte) *multiLast {
 func (q *multiLast) start() {
 	switch s := q.stream; {
 	case s.firstStep(q.step):
-	case q.sent > 0: // new messages must wait, because they could replace those that are not sent yet
-		s.held.insert(0, heldMessage{prepare: q.step, store: func() {}, refuse: func(*apiError) { s.engine.noResponders(q.reply) }})
+	case q.sent > 0: // publishers must wait, because their messages could replace those that are not sent yet
+		s.held.insert(0, heldMessage{prepare: q.step, handle: func() {}, refuse: func(*apiError) { s.engine.noResponders(q.reply) }})
 	default:
 		s.startDirectJob(q.step, q.reply)
 	}

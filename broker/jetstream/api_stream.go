@@ -169,6 +169,8 @@ func (e *engine) streamCreate(r *apiRequest) (any, *apiError) {
 		return nil, errStreamConfig("stream configuration for create can not be sealed")
 	case request.MirrorDirect && request.Mirror == nil:
 		return nil, errStreamConfig("stream has no mirror but does have mirror direct")
+	case len(e.purging) > 0: // the answer could describe a stream that the purge is about to remove
+		return nil, errUnavailable
 	}
 	config, err := e.checkedConfig(&request)
 	if err != nil {

@@ -93,16 +93,7 @@ func (s *stream) countPending(c *consumer) uint64 {
 func (e *engine) countPendingInSteps(c *streamConsumer) {
 	s := c.stream
 	c.recount = nil
-	count := func() bool {
-		if s.consumers.byName[c.name] != c { // the consumer was removed
-			return true
-		}
-		if !s.stored.PrepareCount(c.nextSeq, c.filter, countStep) {
-			return false
-		}
-		c.pending = s.countPending(&c.consumer)
-		return true
-	}
+	count := func() bool { return s.consumers.byName[c.name] != c || c.countSome() } // the consumer can be removed meanwhile
 	if !count() {
 		e.queueJob(job{stream: s, step: count})
 	}

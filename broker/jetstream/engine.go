@@ -28,7 +28,7 @@ type sharedState struct {
 	// warn logs a warning. It can be nil.
 	warn func(text string, args ...any)
 	// changedStreams has the streams that may have stored or removed messages since updateAllUsage has measured them.
-	// expiringStreams has those of the others whose index can shrink with time. measuredAt is the last time at which
+	// expiringStreams has the streams whose index can shrink with time. measuredAt is the last time at which
 	// updateAllUsage has measured these.
 	changedStreams, expiringStreams streamSet
 	measuredAt                      int64
@@ -84,8 +84,8 @@ type engine struct {
 	// lagSteps is the work that localReader.lag has done at the time lagAt.
 	lagSteps int
 	lagAt    int64
-	// purging has the streams that a purge of the account must still remove.
-	purging []*stream
+	// purging has the names of the streams that a purge of the account must still remove.
+	purging []string
 	// subjectChanges is incremented whenever the subjects of a stream may have changed. A push
 	// consumer then calls streamsOf again, see pushState.streams.
 	subjectChanges uint64
@@ -184,13 +184,10 @@ func (e *engine) stop() {
 	e.stopping = true
 }
 
-// finishInput completes the held input, and the acks and removals that need further steps.
+// finishInput completes the essential jobs, and the acks and removals that need further steps.
 func (e *engine) finishInput() {
-	for !e.held.step() {
-	}
+	e.finishEssentialJobs()
 	for _, s := range e.streams {
-		for !s.held.step() {
-		}
 		for _, c := range s.consumers.byName {
 			for !c.finishAcks() {
 			}
@@ -468,6 +465,9 @@ func (e *engine) runConsumer(c *streamConsumer) (next int64) {
 	if r := c.stream.readerOf(c); r != nil { // a mirror or source takes the messages
 		r.wake()
 		return math.MaxInt64
+	}
+	if c.stream.held.holdsRequests { // a pull request may be among them
+		c.lastActive = e.now
 	}
 	if c.isInactive(env) {
 		e.removeConsumer(c, consumerDeleted)

@@ -4,16 +4,18 @@ import (
 	"bytes"
 	"slices"
 
+	"vigil/broker/internal/store"
 	"vigil/internal/wire"
 )
 
 // The input of all streams arrives in one queue. So that other streams need not wait, a stream holds its input back
-// in two cases, and a job handles it in steps:
+// in these cases, and a job handles it in steps:
 //
 //   - A new message depends on the last message of a subject, and finding that needs several steps. Later messages
 //     wait, too, to keep their order.
 //   - The stream's input has caused much work in a short time, for example because thousands of consumers select each
 //     message. Then its requests and acks wait, too.
+//   - A direct get with multi_last needs several steps to send its messages, and new ones could replace them.
 
 // heldInput has the input that waits, oldest first.
 type heldInput struct {
@@ -26,26 +28,30 @@ type heldInput struct {
 	// steps is the work for the input that was handled at once, while engine.round was equal to round.
 	steps int
 	round uint64
+	// stepsEach is the mean work for a message in the last step.
+	stepsEach int
 }
 
 // heldMessage is a request, an ack, or a message from a publisher or from a remote origin. The sender repeats a lost
 // message. The engine never holds its own messages: each must be in the same commit as the operation that caused it,
 // so that operation waits.
 type heldMessage struct {
-	// prepare does a step of the searches. When it returns true, store is called. prepare can be nil.
+	// prepare does a step of the searches. When it returns true, handle is called. prepare can be nil.
 	prepare func() bool
-	store   func()
+	handle  func()
 	// refuse is called instead if the stream was deleted or its store has failed. It can be nil.
 	refuse func(*apiError)
 	size   int // approximate memory, in bytes
 }
 
 const (
-	// maxInputSteps limits heldInput.steps. It is enough for one read of small messages, unless they are costly.
-	maxInputSteps = 4 * searchStep
-	// maxHeldBytes limits heldInput.bytes. Above it, the steps are done at once, which slows the
-	// publishers down.
+	// maxInputSteps limits heldInput.steps, and the work of one step. It is enough for one read of small messages,
+	// unless they are costly.
+	maxInputSteps = 4 * store.Millisecond
+	// Above these limits for the held input, the steps are done at once, which slows the publishers down. The
+	// limit for the work is low because timeouts, such as ack_wait, keep running while acks and requests wait.
 	maxHeldBytes = 8 << 20
+	maxHeldSteps = 1000 * store.Millisecond
 	// heldOverhead is the approximate memory for a held message without its subjects and content, in bytes.
 	heldOverhead = 384
 	// heldSteps is the work to handle a held message, apart from the work that the meter counts anyway.
@@ -89,28 +95,30 @@ func (h *heldInput) count(start int64) {
 func (h *heldInput) add(m heldMessage) {
 	h.holdsRequests = h.isBusy()
 	h.insert(len(h.queue), m)
-	for h.bytes > maxHeldBytes {
+	for h.bytes > maxHeldBytes || h.holdsRequests && len(h.queue) > maxHeldSteps/max(h.stepsEach, 1) {
 		h.step()
 	}
 }
 
 // addRequest holds a request or an ack. handle is also called if the stream is gone, and must then send the error.
 func (h *heldInput) addRequest(size int, handle func()) {
-	h.add(heldMessage{store: handle, refuse: func(*apiError) { handle() }, size: size})
+	h.add(heldMessage{handle: handle, refuse: func(*apiError) { handle() }, size: size})
 }
 
 func (h *heldInput) insert(i int, m heldMessage) {
 	if h.isEmpty() {
-		h.engine.queueJob(job{h.stream, h.step, h.refuseAll})
+		h.engine.queueJob(job{stream: h.stream, step: h.step, end: h.refuseAll, essential: true})
 	}
 	h.queue, h.bytes = slices.Insert(h.queue, i, m), h.bytes+m.size
 }
 
 // step handles some of the held messages. It returns true if none is left.
 func (h *heldInput) step() bool {
-	for budget := h.engine.newStep(); !h.isEmpty(); {
-		if h.stream != nil && h.engine.streams[h.stream.config.Name] != h.stream { // a held request has deleted it
-			h.refuseAll(errNoStream)
+	meter := h.engine.meter
+	start, budget := meter.Steps(), meter.Budget(maxInputSteps)
+	for handled := 1; !h.isEmpty(); handled++ {
+		if err := h.stream.goneError(); err != nil { // for example, a held request has deleted it
+			h.refuseAll(err)
 			break
 		}
 		m := h.queue[0]
@@ -119,20 +127,27 @@ func (h *heldInput) step() bool {
 		}
 		h.queue[0] = heldMessage{}
 		h.queue, h.bytes = h.queue[1:], h.bytes-m.size
-		h.engine.meter.Add(heldSteps)
-		m.store()
+		meter.Add(heldSteps)
+		m.handle()
+		h.stepsEach = meter.Since(start) / handled
 	}
-	h.holdsRequests = false
+	h.holdsRequests, h.stepsEach = false, 0
 	return true
 }
 
-// refuseAll refuses each held message.
+// refuseAll refuses each held message. If there are many, a job does most of the work.
 func (h *heldInput) refuseAll(err *apiError) {
-	queue := h.queue
+	e, queue := h.engine, h.queue
 	h.queue, h.bytes, h.holdsRequests = nil, 0, false
-	for _, m := range queue {
-		if m.refuse != nil {
-			m.refuse(err)
+	step := func() (done bool) {
+		for budget := e.newStep(); len(queue) > 0 && !budget.Spent(); queue = queue[1:] {
+			if e.meter.Add(2 * heldSteps); queue[0].refuse != nil {
+				queue[0].refuse(err)
+			}
 		}
+		return len(queue) == 0
+	}
+	if !step() {
+		e.queueJob(job{step: step, essential: true})
 	}
 }

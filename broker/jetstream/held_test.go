@@ -1,6 +1,7 @@
 package jetstream
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -209,5 +210,56 @@ func TestTimersShareABudget(t *testing.T) {
 		if next := sess.runTimers(now); calls != want || next > monotonic(now) {
 			t.Fatalf("calls of the timers: %v, want %v and more at once", calls, want)
 		}
+	}
+}
+
+// The held input is limited by its work, too. Meanwhile, a consumer whose pull request may wait is not inactive.
+func TestHeldWorkIsLimited(t *testing.T) {
+	r, s := newCrowdedStream(t, "", 0)
+	r.consumer(`"inactive_threshold":1000000000`)
+	for !s.held.isBusy() {
+		r.engine.handleOp(streamOp("1:S", "s.a", ""))
+	}
+	for i := range 100 {
+		if s.held.addRequest(0, func() { r.engine.meter.Add(maxHeldSteps / 11) }); i == 2 {
+			s.held.step() // shows what a request costs
+		}
+	}
+	if n := len(s.held.queue); n == 0 || n > 11 {
+		t.Errorf("%d requests wait, want 11 at most", n)
+	}
+	r.engine.now += int64(time.Minute)
+	if r.engine.runConsumer(s.consumers.byName["c"]); s.consumers.byName["c"] == nil {
+		t.Error("the consumer was removed")
+	}
+}
+
+// A message wakes no consumer that could not deliver it.
+func TestMessageWakesOnlyConsumersWithRequests(t *testing.T) {
+	r := newTestEngine(t)
+	r.addConsumers(2, `"filter_subject":"s.a"`)
+	r.pullFrom(1, 1)
+	r.engine.handleOp(streamOp("1:S", "s.a", ""))
+	if c := r.engine.streams["S"].consumers.byName; c["c0"].timer.index >= 0 || c["c1"].timer.index < 0 {
+		t.Error("want only the consumer with a pull request to be woken")
+	}
+}
+
+// After a failure of the store, all held messages get the error that makes clients repeat them.
+func TestHeldInputAfterAFailure(t *testing.T) {
+	const held = searchStep / heldSteps
+	r, _ := newDiskEngine(t)
+	s := r.engine.streams["S"]
+	s.held.holdsRequests = true
+	for range held {
+		r.engine.handleOp(streamOp(s.sids["s.>"], "s.a", "stored"))
+	}
+	r.engine.suspend(nil, errors.New("broken"))
+	s.held.step()
+	if n := strings.Count(string(r.engine.out.b), "10008"); n == 0 || n == held {
+		t.Errorf("one step has refused %d of %d messages", n, held)
+	}
+	if n := strings.Count(fmt.Sprint(r.run()), "10008"); n != held {
+		t.Errorf("%d messages were refused, want %d", n, held)
 	}
 }

@@ -18,6 +18,8 @@ type job struct {
 	// end is called after the last step, with nil. It is called with an error if the stream was
 	// deleted or its store has failed. It can be nil.
 	end func(*apiError)
+	// essential is set if the engine must complete the job before it stops.
+	essential bool
 }
 
 const (
@@ -47,7 +49,7 @@ func (s *stream) firstStep(step func() (done bool)) (done bool) {
 
 // startJob makes the engine call step until it returns true, and then end. See job.
 func (s *stream) startJob(step func() (done bool), end func(*apiError)) {
-	e, j := s.engine, job{s, step, end}
+	e, j := s.engine, job{stream: s, step: step, end: end}
 	if len(e.jobs) >= maxJobs {
 		for !j.advance() {
 		}
@@ -64,24 +66,40 @@ func (e *engine) queueJob(j job) {
 
 // advance runs the next step. It reports whether the job has ended.
 func (j job) advance() (ended bool) {
-	if j.stream == nil {
-		return j.step()
-	}
-	var err *apiError
-	switch e, name := j.stream.engine, j.stream.config.Name; {
-	case e.streams[name] == j.stream:
-		if !j.step() {
-			return false
-		}
-	case e.streams[name] != nil || e.suspended[name] != nil: // the store has failed, and may be open again
-		err = errUnavailable
-	default:
-		err = errNoStream
+	err := j.stream.goneError()
+	if err == nil && !j.step() {
+		return false
 	}
 	if j.end != nil {
 		j.end(err)
 	}
 	return true
+}
+
+// goneError returns the error for work on a stream that the engine does not serve any more. It returns nil for a
+// served stream, and if s is nil.
+func (s *stream) goneError() *apiError {
+	if s == nil {
+		return nil
+	}
+	switch e, name := s.engine, s.config.Name; {
+	case e.streams[name] == s:
+		return nil
+	case e.streams[name] != nil || e.suspended[name] != nil: // the store has failed, and may be open again
+		return errUnavailable
+	}
+	return errNoStream
+}
+
+// finishEssentialJobs completes the essential jobs, also those that they start.
+func (e *engine) finishEssentialJobs() {
+	for i := 0; i < len(e.jobs); i++ {
+		if j := e.jobs[i]; j.essential {
+			e.jobs[i] = job{step: func() bool { return true }}
+			for !j.advance() {
+			}
+		}
+	}
 }
 
 // runJob runs one step. The jobs take turns. It returns the time of its next call.

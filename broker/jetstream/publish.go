@@ -31,7 +31,7 @@ func (e *engine) publish(s *stream, op *wire.Op) {
 	s.held.add(heldMessage{
 		size:    heldSize(held),
 		prepare: func() bool { return s.preparePublish(held) },
-		store:   func() { e.publishNow(s, held) },
+		handle:  func() { e.publishNow(s, held) },
 		refuse: func(err *apiError) {
 			if !s.config.NoAck {
 				e.publishError(held.Reply, s.config.Name, err)
@@ -144,8 +144,9 @@ func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
 	}
 	if kept {
 		s.stored.Append(stored, msg.subject, msg.header, msg.payload)
+		s.usageChanged()
 		for c := range s.consumers.candidates(msg.subject) {
-			if c.messageStored(m.Seq, msg.subject) {
+			if c.messageStored(m.Seq, msg.subject) && (c.config.DeliverSubject != "" || len(c.pull.requests) > 0) {
 				e.wake(c)
 			}
 		}
@@ -185,7 +186,7 @@ func (s *stream) track(m *store.Message, reserved bool) {
 }
 
 // restored stores the TTL or schedule of a message from a backup. Call it after the message was
-// appended, and before addStream.
+// appended, and before serveStream.
 func (s *stream) restored(m *store.Message) {
 	if h := headers(m.Header); h.hasReserved() {
 		s.trackTTL(m)

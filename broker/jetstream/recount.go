@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// recount counts the pending messages of many consumers after a restart. It reads the stream once for all of them. A
-// count for each consumer would read it thousands of times.
+// recount counts the pending messages of many consumers after a restart or a restore. It reads the stream once for all of
+// them. A count for each consumer would read it thousands of times.
 type recount struct {
 	stream    *stream
 	consumers consumerIndex

@@ -191,6 +191,12 @@ func (e *engine) resume() error {
 func (s *stream) takeOver(old *streamConsumer) {
 	e := s.engine
 	if old.stored == nil { // the consumer is only in memory
+		if replaced := s.consumers.byName[old.name]; replaced != nil { // its deletion was not committed
+			e.closeConsumer(replaced, consumerDeleted)
+			e.subscribeAcks(old)
+			s.consumers.remove(replaced)
+			s.stored.RemoveConsumer(old.name)
+		}
 		old.stream = s
 		old.rewind(s.stored.State().Last, e.now)
 		old.pending, old.recount = s.countPending(&old.consumer), nil

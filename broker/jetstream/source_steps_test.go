@@ -153,3 +153,21 @@ func TestIndexOfMirrors(t *testing.T) {
 		t.Errorf("the index still has %v", e.mirrors)
 	}
 }
+
+// A stop during the search for a source's position leaves no old consumer on the origin.
+func TestStopWhileASourceIsReplaced(t *testing.T) {
+	r := newTestEngine(t)
+	r.put("O", `"subjects":["o.*"],"retention":"interest"`)
+	r.put("A", `"sources":[{"name":"O","filter_subject":"o.0"},{"name":"O","filter_subject":"o.1"}]`)
+	for range 2 * searchStep {
+		r.engine.streams["A"].stored.Append(1, []byte("a"), nil, nil)
+	}
+	r.engine.handleOp(opOf("STREAM.UPDATE.A", `{"name":"A","storage":"memory","sources":[{"name":"O","filter_subject":"o.*"}]}`))
+	consumers := r.engine.streams["O"].consumers.byName
+	if len(consumers) != 2 {
+		t.Fatalf("the origin has %d consumers during the search, want the 2 old ones", len(consumers))
+	}
+	if r.engine.stop(); len(consumers) != 1 {
+		t.Errorf("the origin has %d consumers, want 1", len(consumers))
+	}
+}

@@ -227,7 +227,7 @@ func (r *remoteReader) receive(op *wire.Op) {
 		return
 	}
 	held, attempt := cloneOp(op), r.attempt
-	r.stream.held.add(heldMessage{size: heldSize(held), prepare: func() bool { return r.prepare(held.Subject) }, store: func() {
+	r.stream.held.add(heldMessage{size: heldSize(held), prepare: func() bool { return r.prepare(held.Subject) }, handle: func() {
 		if r.attempt == attempt {
 			r.handleDelivery(held)
 		}

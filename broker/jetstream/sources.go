@@ -52,7 +52,7 @@ type originReader interface {
 	run() (next int64)
 	// lag returns the number of messages that are not copied yet.
 	lag() uint64
-	// lacksConsumer reports whether the origin may keep messages only for consumers, and has none for the reader.
+	// lacksConsumer reports whether the next call of run may create a consumer without which the origin drops messages.
 	lacksConsumer() bool
 	// close stops reading.
 	close()
@@ -135,19 +135,19 @@ func (s *stream) retire(retired []*copier) {
 	// the messages that are not copied yet.
 	tried := make(map[*copier]bool)
 	step := func() (done bool) {
-		ran := false
+		budget := s.engine.newStep()
 		for _, c := range s.sources.copiers {
 			if tried[c] || !origins[c.config.originName()] || !c.reader.lacksConsumer() {
 				continue
 			}
-			if ran {
+			if budget.Spent() {
 				return false
 			}
 			s.engine.timers.set(&c.timer, c.run())
 			if !c.position.isKnown() {
 				return false
 			}
-			tried[c], ran = true, true
+			tried[c] = true
 		}
 		return true
 	}
@@ -155,11 +155,11 @@ func (s *stream) retire(retired []*copier) {
 		s.deleteConsumersOf(retired)
 		return
 	}
-	s.startJob(step, func(err *apiError) {
-		if err != errUnavailable { // otherwise the stream may have these copiers again
+	s.engine.queueJob(job{stream: s, step: step, essential: true, end: func(err *apiError) {
+		if err == nil || s.removed { // after a failure of the store, the stream may have these copiers again
 			s.deleteConsumersOf(retired)
 		}
-	})
+	}})
 }
 
 // deleteConsumersOf deletes the consumers that retired copiers have created, except those that the stream still uses.

@@ -28,7 +28,7 @@ type stream struct {
 	transforms transforms
 	batches    batches
 	duplicates *duplicates
-	// usage is the space that the stream used at the last call of updateUsage.
+	// usage is the space that the stream used at the last call of measure.
 	usage byteUsage
 	// changed is set while the stream is in changedStreams, and after it has released its space.
 	changed bool

@@ -31,15 +31,17 @@ type chunkID struct {
 const (
 	cachedChunks  = 64
 	cachedIndexes = 64
-	// maxCachedChunk is the maximum size of a chunk in the cache, in bytes. A larger one has a single message.
+	// maxCachedChunk is the maximum size of a chunk in the cache, in bytes. A larger one ends with a large message.
 	maxCachedChunk = 1 << 20
 )
+
+func (ch *chunk) fitsCache() bool { return len(ch.data) <= maxCachedChunk }
 
 // get returns a chunk, or nil if it is not in the cache.
 func (c *cache) get(seg *segment, k int) *chunk { return c.chunks[chunkID{seg, k}] }
 
 func (c *cache) put(seg *segment, k int, ch *chunk) {
-	if len(ch.data) > maxCachedChunk {
+	if !ch.fitsCache() {
 		return
 	}
 	if c.chunks == nil {

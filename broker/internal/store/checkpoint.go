@@ -50,7 +50,7 @@ func (s *Store) newCheckpoint() *checkpoint {
 // snapshotBlocks is the cost of a stream's snapshot, in blocks of subjects. A snapshot may write to a file.
 const snapshotBlocks = 4
 
-// consumersPerBlock is the number of consumers that are frozen in the time for a block of subjects.
+// Freezing consumersPerBlock consumers takes about as long as encoding one block of subjects.
 const consumersPerBlock = 16
 
 // prepare freezes the next consumers, takes snapshots of the next streams, and encodes the next blocks of
@@ -108,8 +108,12 @@ func (cp *checkpoint) run() {
 func (cp *checkpoint) save() error {
 	fs := cp.store.cfg.FS
 	for _, st := range cp.streams {
-		if err := st.state.complete(); err != nil {
+		damages, err := st.state.complete()
+		if err != nil {
 			return err
+		}
+		if len(damages) > 0 {
+			cp.store.foundDamage.Store(st.id, damages)
 		}
 		if err := st.save(fs); err != nil {
 			return err
@@ -122,6 +126,19 @@ func (cp *checkpoint) save() error {
 		return err
 	}
 	return cp.dropJournals()
+}
+
+// takeFoundDamage passes the damage that checkpoints have found to the streams.
+func (s *Store) takeFoundDamage() {
+	for id := range s.foundDamage.Range {
+		damages, _ := s.foundDamage.LoadAndDelete(id)
+		if st := s.byID[id.(uint32)]; st != nil {
+			for _, d := range damages.([]damage) {
+				st.addDamageOfCopy(d)
+			}
+			s.wantsCheckpoint = true
+		}
+	}
 }
 
 // save syncs a stream's segments, and then the directory with their names. It writes the state

@@ -239,6 +239,15 @@ func (st *Stream) addDamage(seg *segment, text string) {
 	st.store.queueCleanup(st)
 }
 
+// addDamageOfCopy is like addDamage, for damage that a result of newReader has found.
+func (st *Stream) addDamageOfCopy(d damage) {
+	for _, seg := range st.segments {
+		if seg.fileNumber == d.segment.fileNumber {
+			st.addDamage(seg, d.text)
+		}
+	}
+}
+
 // repair rewrites damaged segments without the messages that cannot be read, and corrects the
 // stream's counts. The damaged files are kept under another name.
 func (st *Stream) repair() {

@@ -44,8 +44,8 @@ type consumerSnapshot struct {
 }
 
 // frozenConsumers collects the consumers for the next snapshot of a stream. Thousands of consumers are
-// too many for one step, so they are frozen before the snapshot. Until then, each record for the journal
-// also updates the frozen copy. The saved consumer is then the same as after a replay of these records.
+// too many for one step, so they are frozen before the snapshot. Between these two moments, each record for the
+// journal also updates the frozen copy. The saved consumer is then the same as after a replay of these records.
 type frozenConsumers struct {
 	waiting []*Consumer // not frozen yet, and possibly removed
 	byName  map[string]*consumerSnapshot
@@ -86,7 +86,7 @@ func (f *frozenConsumers) get(name string) *consumerSnapshot {
 }
 
 func (c *Consumer) freeze() *consumerSnapshot {
-	s := &consumerSnapshot{name: c.name, config: c.config, changes: slices.Clip(c.changes)} // addChange appends to both
+	s := &consumerSnapshot{name: c.name, config: c.config, changes: slices.Clip(c.changes)} // addChange appends to c.changes and to s.changes
 	if c.frozen != nil {
 		s.Frozen = c.frozen()
 		return s

@@ -118,6 +118,7 @@ func (s *Store) Urgent() bool {
 // the batches in the same order. Take also does a step of a compaction, if one is queued, and
 // prepares a checkpoint in steps.
 func (s *Store) Take() *Batch {
+	s.takeFoundDamage()
 	s.advanceCompaction()
 	if s.err == nil {
 		s.cleanUp()

@@ -37,8 +37,10 @@ func (st *Stream) searchLast(info *subjectInfo, steps *int) (found bool) {
 	}
 	last, start := info.first, st.store.cfg.Meter.steps
 	found = st.hasOnlyFirst(info)
-	*steps -= lookupSteps + st.store.cfg.Meter.Since(start)
-	if !found {
+	if work := lookupSteps + st.store.cfg.Meter.Since(start); found {
+		*steps -= work
+	} else {
+		*steps -= min(work, *steps/2) // each call reads a large chunk again, and must leave steps for the search
 		last, found = st.searchBack(Filter{info.name}, info.last, steps)
 	}
 	if info.last = last; found {

@@ -16,7 +16,7 @@ func (m *Meter) Add(steps int) { m.steps += int64(steps) }
 // Steps returns all work so far.
 func (m *Meter) Steps() int64 { return m.steps }
 
-// Since returns the work since Steps has returned start.
+// Since returns the work since Steps returned start.
 func (m *Meter) Since(start int64) int { return int(m.steps - start) }
 
 // Budget returns a budget for the work from now on.

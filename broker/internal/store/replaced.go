@@ -38,8 +38,8 @@ func sizeOf(m *Message) messageSize {
 	return messageSize{uint32(entryHead + len(m.Subject) + len(m.Header) + len(m.Payload)), len(m.Header) > 0}
 }
 
-// maxDeletedSeqs is the length of segment.deletedSeqs from which on each replacement reads its chunk. With
-// that many sequences, one read moves several of them to segment.deleted.
+// If segment.deletedSeqs has maxDeletedSeqs elements, each replacement reads its chunk. With that many
+// sequences, one read moves several of them to segment.deleted.
 const maxDeletedSeqs = 4096
 
 // removeReplaced removes the message st.replaced without reading it, and returns its segment. It
@@ -84,6 +84,7 @@ func (st *Stream) markDeletedSeqs(seg *segment) {
 func (st *Stream) markDeletedInChunk(seg *segment, seq uint64) {
 	st.loadIndex(seg)
 	c := st.load(seg, seg.chunkOf(seq))
+	st.store.cfg.Meter.Add(len(c.starts) / entriesPerStep)
 	for i := range c.starts {
 		if _, deleted := seg.deletedSeqs[c.seq(i)]; deleted {
 			seg.markDeleted(c.entryNumber(i))

@@ -5,6 +5,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"vigil/internal/testenv"
@@ -102,4 +103,50 @@ func TestReplacementsReadFewChunks(t *testing.T) {
 	if have, want := allMissing(saved, 1000), allMissing(st, 1000); saved.savedPosition == 0 || !slices.Equal(have, want) {
 		t.Errorf("%d sequences are missing in the state at %d, want %d", len(have), saved.savedPosition, len(want))
 	}
+}
+
+// A checkpoint that cannot read a chunk lacks the deletions in it. The stream is then repaired and saved again.
+func TestCheckpointCannotRead(t *testing.T) {
+	fs := &unreadableSegments{FS: newDisk(rand.New(rand.NewPCG(1, 1)))}
+	var damages []Damage
+	cfg := Config{FS: fs, ChunkSize: 100, Background: func(f func()) { f() }, Damaged: func(d Damage) { damages = append(damages, d) }}
+	s := mustOpen(t, cfg)
+	st := s.Create("B", Limits{PerSubject: 1}, nil)
+	for i := range 30 {
+		forgetCache(st)
+		st.Append(1, fmt.Append(nil, "b.", i-i/20*15), nil, nil) // not the first messages
+		st.Skip(st.last + 1)
+	}
+	if len(st.segments[0].deletedSeqs) == 0 {
+		t.Fatal("all deleted messages have their bit")
+	}
+	s.wantsCheckpoint, fs.failing = true, true
+	for mustCommit(t, s); s.preparing != nil; {
+		mustCommit(t, s)
+	}
+	fs.failing = false
+	for mustCommit(t, s); s.Urgent(); {
+		mustCommit(t, s)
+	}
+	n := 0
+	for range mustOpen(t, cfg).Streams()["B"].messagesFrom(0) {
+		n++
+	}
+	if n != 20 || len(damages) != 1 {
+		t.Errorf("%d messages after a restart, want 20; reports: %v", n, damages)
+	}
+}
+
+// unreadableSegments is a file system that cannot read the files of streams while failing is set.
+type unreadableSegments struct {
+	FS
+	failing bool
+}
+
+func (u *unreadableSegments) Open(name string, create bool) (File, error) {
+	f, err := u.FS.Open(name, create)
+	if err == nil && u.failing && strings.HasPrefix(name, "streams/") {
+		f = unreadableFile{f, 0}
+	}
+	return f, err
 }

@@ -84,7 +84,7 @@ func (st *Stream) next(seq uint64, f Filter, steps *int) (m Message, found bool,
 }
 
 // skipChunks returns the index of the first chunk from seq on that may have a wanted message. Without such
-// a chunk, it returns the number of chunks. It subtracts its work from steps, and ends early if none are left.
+// a chunk, it returns the number of chunks. It subtracts its work from steps, and returns an earlier chunk if none are left.
 func (st *Stream) skipChunks(seg *segment, seq uint64, wanted subjectHashes, steps *int) int {
 	meter := st.store.cfg.Meter
 	start := meter.steps
@@ -93,10 +93,12 @@ func (st *Stream) skipChunks(seg *segment, seq uint64, wanted subjectHashes, ste
 	if wanted != nil {
 		summary = st.store.summaries.of(seg)
 	}
-	k := seg.chunkOf(seq)
+	first := seg.chunkOf(seq)
+	k := first
 	for ; k < len(seg.index) && meter.Since(start) < *steps && (seg.isEmpty(k) || summary.excludes(k, wanted)); k++ {
 		meter.Add(len(wanted) / entriesPerStep)
 	}
+	meter.Add((k - first) / entriesPerStep)
 	*steps -= meter.Since(start)
 	return k
 }

@@ -39,16 +39,18 @@ func (seg *segment) clone() *segment {
 
 // complete does the work that may read whole files: it calls Stream.markDeletedSeqs for the
 // copies of the segments, and findLastMessages. Any goroutine may call it after all blocks are
-// encoded. It ignores damage: the stream reports that when it reads the same chunk. The last file
-// may grow meanwhile, but the chunks of the copy do not change.
-func (s *stateSnapshot) complete() error {
+// encoded. The last file may grow meanwhile, but the chunks of the copy do not change.
+//
+// It returns the segments that it could not read. The state can lack deletions in these, so the stream
+// must be repaired and saved again.
+func (s *stateSnapshot) complete() ([]damage, error) {
 	for _, seg := range s.reader.segments {
 		s.reader.markDeletedSeqs(seg)
 	}
 	s.findLastMessages()
-	err := s.reader.store.err
+	damages, err := s.reader.damagedSegments, s.reader.store.err
 	s.reader = &Stream{segments: s.reader.segments} // frees the cache of chunks
-	return err
+	return damages, err
 }
 
 // foundLast is the result of a search: a subject has no message after last, up to the sequence limit.
@@ -118,7 +120,7 @@ type blockSnapshot struct {
 	// subjects has the name, the count and the sequences of each subject. extents has the distance
 	// from first to last, and the size of the last message.
 	subjects, extents encoder
-	// longLists has the sequences that are missing in subjects.
+	// longLists has the lists that appendSubjects inserts into subjects.
 	longLists []longList
 }
 
@@ -175,7 +177,8 @@ func (b *subjectBlock) detachSnapshot() {
 	}
 }
 
-// encode fills subjects and extents, unless a last message is unknown. Further calls do nothing.
+// encode calls other, or fills subjects, extents and longLists. If a last message is unknown, it only copies infos.
+// Further calls do nothing.
 func (b *blockSnapshot) encode() {
 	if b.detached {
 		return

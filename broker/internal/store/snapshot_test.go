@@ -114,11 +114,11 @@ func TestLargeMessagesInSteps(t *testing.T) {
 	for range 100 {
 		st.Append(1, []byte("a"), nil, make([]byte, 128<<10))
 	}
-	if n := st.DropSome(90, 500); n != 4 {
-		t.Errorf("one step has removed %d messages of 128 KiB, want 4", n)
+	if n := st.DropSome(90, 500); n != 5 {
+		t.Errorf("one step has removed %d messages of 128 KiB, want 5", n)
 	}
-	if next := st.Expire(10, 10); next != 10 || st.State().Messages != 91 {
-		t.Errorf("%d messages are left after one step of Expire, want 91", st.State().Messages)
+	if next := st.Expire(10, 10); next != 10 || st.State().Messages != 90 {
+		t.Errorf("%d messages are left after one step of Expire, want 90", st.State().Messages)
 	}
 }
 
@@ -164,5 +164,22 @@ func TestBlocksCostByTheirMessages(t *testing.T) {
 	cp := &checkpoint{store: st.store, unencoded: st.snapshot(0).blocks}
 	if cp.prepare(blocks); len(cp.unencoded) != blocks-1 {
 		t.Errorf("%d of %d blocks are left after one step", len(cp.unencoded), blocks)
+	}
+}
+
+// A chunk that is too large for the cache is not read again for each of its small messages.
+func TestLargeChunkInSteps(t *testing.T) {
+	const small = 500
+	st := mustOpen(t, Config{FS: Memory(), Volatile: true}).Create("A", Limits{}, nil)
+	for range small {
+		st.Append(1, []byte("a"), nil, nil)
+	}
+	st.Append(1, []byte("a"), nil, make([]byte, maxCachedChunk))
+	st.Append(1, []byte("a"), nil, nil)
+	if _, remaining := st.CountBack(nil, small+1, small, Millisecond); remaining > 0 {
+		t.Errorf("one step has counted %d of %d messages", small-remaining, small)
+	}
+	if n := st.DropSome(small+1, Millisecond); n != small {
+		t.Errorf("one step has removed %d of %d messages", n, small)
 	}
 }

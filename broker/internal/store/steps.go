@@ -33,7 +33,8 @@ func (st *Stream) countBack(f Filter, end, n uint64, steps *int) (next, remainin
 			if f.Matches(m.Subject) {
 				n--
 			}
-			if meter.Add(1); n == 0 || meter.Since(start) >= *steps {
+			// A chunk that is too large for the cache must be finished: the next call would read it again.
+			if meter.Add(1); n == 0 || meter.Since(start) >= *steps && (loc.chunk.fitsCache() || loc.i == 0) {
 				return m.Seq, n
 			}
 		}

@@ -120,6 +120,8 @@ type Store struct {
 	// goroutine.
 	err    error
 	broken atomic.Pointer[error]
+	// foundDamage has a []damage by the ID of the stream. The goroutine of a checkpoint adds to it.
+	foundDamage sync.Map
 	// checkpointing is true from the creation of a checkpoint until it is done.
 	checkpointing atomic.Bool
 	checkpoints   sync.WaitGroup

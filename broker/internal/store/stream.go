@@ -517,9 +517,11 @@ func (st *Stream) DropSome(seq uint64, steps int) (dropped uint64) {
 
 // dropInSteps is like dropWhile, but subtracts its work from steps, and ends when none are left.
 func (st *Stream) dropInSteps(steps *int, remove func(seq uint64, time int64) bool) {
-	before, budget := st.messages, st.store.cfg.Meter.Budget(Millisecond)
+	var budget Budget
 	st.dropWhile(func(seq uint64, time int64) bool {
-		if budget.Spent() && st.messages < before { // reading the first message can spend all of it
+		if budget == (Budget{}) { // it begins after the first read, which could spend all of it
+			budget = st.store.cfg.Meter.Budget(Millisecond)
+		} else if budget.Spent() {
 			*steps = 0
 		}
 		if *steps <= 0 || !remove(seq, time) {

@@ -59,11 +59,7 @@ func (v *View) Next(seq uint64, steps int) (m Message, found bool, next uint64, 
 	}
 	d := r.damagedSegments[0]
 	if r.store.err == nil { // otherwise the file could not be opened, and may be undamaged
-		for _, seg := range v.stream.segments {
-			if seg.fileNumber == d.segment.fileNumber {
-				v.stream.addDamage(seg, d.text) // the stream repairs the file, so that the next view can be read
-			}
-		}
+		v.stream.addDamageOfCopy(d) // the stream repairs the file, so that the next view can be read
 	}
 	return Message{}, false, next, errors.New(v.stream.file(d.segment.fileNumber) + ": " + d.text)
 }

@@ -152,7 +152,7 @@ func TestCheckpointFindsLastMessages(t *testing.T) {
 				block.encode()
 			}
 			saved := c.store.newStream(c.id)
-			if err := snapshot.complete(); err != nil {
+			if _, err := snapshot.complete(); err != nil {
 				t.Fatal(err)
 			}
 			if err := saved.decode(slices.Concat(snapshot.content()...)); err != nil {
