@@ -38,7 +38,7 @@ func delaysCommand() *cobra.Command {
 			}
 			return measurement[[]growth.Delay]{
 				about:  "A publisher stores messages while the broker does long work in another stream.",
-				length: time.Duration(len(run.Brokers)) * 160 * time.Second,
+				length: time.Duration(len(run.Brokers)) * 200 * time.Second,
 				run:    run.Run, writeJSON: writeJSONLines[growth.Delay], writeText: growth.WriteDelays, verdict: growth.DelayVerdict,
 			}.measure(cmd.Context(), asJSON)
 		},
