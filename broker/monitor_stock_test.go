@@ -5,6 +5,7 @@ import (
 	"io"
 	"maps"
 	"net"
+	"net/http"
 	"reflect"
 	"slices"
 	"strings"
@@ -75,6 +76,12 @@ func runAndReadMonitor(t *testing.T, url, addr string, m monitorClient) map[stri
 		"/subsz?test=*", "/subsz?offset=1.5", "/healthz", "/healthz?js-enabled-only=1", "/healthz?js-server-only=x", "/nothing",
 	} {
 		answer, body := m.get(path)
+		eventually(t, "an answer to "+path, func() bool { // nats-server's health check fails if it needs more than 1 ms
+			if answer.StatusCode == http.StatusInternalServerError {
+				answer, body = m.get(path)
+			}
+			return answer.StatusCode != http.StatusInternalServerError
+		})
 		seen[path] = fmt.Sprint(answer.StatusCode, answer.Header.Get("Content-Type"), strings.Join(strings.Fields(string(body)), " "))
 		if path == "/healthz" || strings.Contains(path, "enabled") {
 			seen[path] = fmt.Sprint(answer.StatusCode, answer.Header.Get("Content-Type"))

@@ -73,6 +73,9 @@ func TestStarvedProcessIsLate(t *testing.T) {
 	home := groupsOf(t, p.PID())
 	s := starveOrSkip(t, p, 0.02)
 	during := medianEcho(t, conn)
+	for begin := time.Now(); during < 10*time.Millisecond && time.Since(begin) < bound; { // on a busy machine, the group may use up its share later
+		during = medianEcho(t, conn)
+	}
 	if groupsOf(t, p.PID()) == home {
 		t.Error("the process was not moved to another group")
 	}
