@@ -180,7 +180,9 @@ func (e *engine) directGet(r *apiRequest) {
 	case selectsTwice, request.hasConflict(), request.Batch < 0:
 		e.out.status(r.reply, "408 Bad Request", "")
 	case len(request.MultiLast) > 0:
-		s.newMultiLast(&request, bytes.Clone(r.reply)).start()
+		if q := s.newMultiLast(&request, bytes.Clone(r.reply)); !s.firstStep(q.step) {
+			s.startDirectJob(q.step, q.reply)
+		}
 	case request.Batch > 0:
 		b := &directBatch{search: s.newSearch(&request), reply: bytes.Clone(r.reply)}
 		if !s.firstStep(b.step) {

@@ -12,6 +12,12 @@ import (
 // maxMultiLast limits the subjects of a direct get with multi_last, as in nats-server.
 const maxMultiLast = 1024
 
+// The limits for one call of send. They are enough for maxMultiLast small messages that are in the cache.
+const (
+	maxSendSteps = 3 * store.Millisecond
+	maxSendBytes = 500 << 10
+)
+
 // multiLast answers a direct get for the last messages of several subjects.
 type multiLast struct {
 	stream  *stream
@@ -39,17 +45,6 @@ func (s *stream) newMultiLast(r *getRequest, reply []byte) *multiLast {
 	return q
 }
 
-// start does the first step, and leaves the others to a job.
-func (q *multiLast) start() {
-	switch s := q.stream; {
-	case s.firstStep(q.step):
-	case q.sent > 0: // publishers must wait, because their messages could replace those that are not sent yet
-		s.held.insert(0, heldMessage{prepare: q.step, handle: func() {}, refuse: func(*apiError) { s.engine.noResponders(q.reply) }})
-	default:
-		s.startDirectJob(q.step, q.reply)
-	}
-}
-
 // limit returns the first sequence that does not count.
 func (q *multiLast) limit() uint64 { return min(q.upTo, q.stream.stored.State().Last) + 1 }
 
@@ -68,8 +63,8 @@ func (q *multiLast) visit(name string, info store.Subject) bool {
 	return true
 }
 
-// step visits some subjects, searches for the message of one subject, or sends a part of the answer. It
-// reports whether the answer is complete.
+// step visits some subjects, or searches for the message of one subject. After the last search, it starts to
+// send the answer, and returns true.
 func (q *multiLast) step() bool {
 	steps := searchStep
 	if f := q.request.MultiLast; len(f) <= maxMultiLast && !slices.ContainsFunc(f, subject.HasWildcard) && q.stream.stored.KnowsAllLast() {
@@ -77,7 +72,10 @@ func (q *multiLast) step() bool {
 	}
 	visitedAll := len(q.later) == 0 && q.stream.stored.Walk(&q.walk, steps, q.visit)
 	if visitedAll && len(q.later) == 0 || len(q.seqs) > maxMultiLast {
-		return q.send()
+		if s := q.stream; !q.send() { // other input could remove the messages that are not sent yet
+			s.held.runAlone(q.send, func(*apiError) { s.engine.noResponders(q.reply) })
+		}
+		return true
 	}
 	if len(q.later) == 0 {
 		return false
@@ -107,9 +105,9 @@ func (q *multiLast) send() bool {
 	slices.Sort(q.seqs)
 	first, _ := slices.BinarySearch(q.seqs, r.Seq)
 	seqs, maxBytes := q.seqs[first+q.sent:], lowestLimit(maxDirectBytes, r.MaxBytes)
-	budget := s.engine.meter.Budget(3 * searchStep) // small messages in the cache need only one step, so that none is removed meanwhile
+	budget := s.engine.meter.Budget(maxSendSteps)
 	for before := q.sentBytes; len(seqs) > 0 && q.sentBytes < maxBytes && !exceeds(q.sent+1, r.Batch); {
-		if budget.Spent() || q.sentBytes-before >= purgeStep<<10 {
+		if budget.Spent() || q.sentBytes-before >= maxSendBytes {
 			return false
 		}
 		m, ok := s.stored.Get(seqs[0])

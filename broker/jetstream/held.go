@@ -15,7 +15,7 @@ import (
 //     wait, too, to keep their order.
 //   - The stream's input has caused much work in a short time, for example because thousands of consumers select each
 //     message. Then its requests and acks wait, too.
-//   - A direct get with multi_last needs several steps to send its messages, and new ones could replace them.
+//   - A direct get with multi_last needs several steps to send its messages, and other input could remove them.
 
 // heldInput has the input that waits, oldest first.
 type heldInput struct {
@@ -23,7 +23,7 @@ type heldInput struct {
 	stream *stream // nil for the requests that concern no stream
 	queue  []heldMessage
 	bytes  int
-	// holdsRequests is set in the second case above, until the queue is empty.
+	// holdsRequests is set in the last two cases above, until the queue is empty.
 	holdsRequests bool
 	// steps is the work for the input that was handled at once, while engine.round was equal to round.
 	steps int
@@ -41,7 +41,8 @@ type heldMessage struct {
 	handle  func()
 	// refuse is called instead if the stream was deleted or its store has failed. It can be nil.
 	refuse func(*apiError)
-	size   int // approximate memory, in bytes
+	size   int  // approximate memory, in bytes
+	alone  bool // see runAlone
 }
 
 const (
@@ -104,6 +105,14 @@ func (h *heldInput) add(m heldMessage) {
 func (h *heldInput) addRequest(size int, handle func()) {
 	h.add(heldMessage{handle: handle, refuse: func(*apiError) { handle() }, size: size})
 }
+
+// runAlone calls step until it returns true. Until then, all input waits, and so do the stream's mirror and sources.
+func (h *heldInput) runAlone(step func() (done bool), refuse func(*apiError)) {
+	h.holdsRequests = true
+	h.insert(0, heldMessage{prepare: step, handle: func() {}, refuse: refuse, alone: true})
+}
+
+func (h *heldInput) runsAlone() bool { return !h.isEmpty() && h.queue[0].alone }
 
 func (h *heldInput) insert(i int, m heldMessage) {
 	if h.isEmpty() {

@@ -263,3 +263,40 @@ func TestHeldInputAfterAFailure(t *testing.T) {
 		t.Errorf("%d messages were refused, want %d", n, held)
 	}
 }
+
+// A direct get with multi_last gets all its messages, although a copy or a request would remove the last one.
+func TestMultiLastHoldsCopiesAndRequests(t *testing.T) {
+	const keys = 100
+	for _, c := range []struct {
+		name      string
+		longSteps int // with maxLongSteps, a job does the first step
+		remove    func(*testEngine)
+	}{
+		{"copy", 0, func(r *testEngine) { r.engine.handleOp(streamOp("1:S", fmt.Sprint("s.", keys-1), "")) }},
+		{"request", 0, func(r *testEngine) { r.engine.handleOp(opOf("STREAM.PURGE.A", "")) }},
+		{"request after a job", maxLongSteps, func(r *testEngine) {
+			r.engine.runJob()
+			r.engine.handleOp(opOf("STREAM.PURGE.A", ""))
+		}},
+	} {
+		r := newTestEngine(t)
+		r.put("A", `"sources":[{"name":"S"}],"max_msgs_per_subject":1,"allow_direct":true`)
+		stored := r.engine.streams["A"].stored
+		for i := range searchStep {
+			stored.Append(1, fmt.Append(nil, "other.", i), nil, nil)
+		}
+		for i := range keys {
+			stored.Append(1, fmt.Append(nil, "s.", i), nil, make([]byte, 16<<10))
+		}
+		get := opOf("DIRECT.GET.A", `{"multi_last":["s.*"]}`)
+		get.Reply, r.engine.longSteps = []byte("get"), c.longSteps
+		r.engine.handleOp(get)
+		c.remove(r)
+		if answers := sentTo("get", r.run()); len(answers) != keys+1 || !strings.Contains(answers[keys], "204 EOB") {
+			t.Errorf("%s: %d answers, the last one is %.60q", c.name, len(answers), answers[len(answers)-1])
+		}
+		if _, kept := stored.Get(searchStep + keys); kept {
+			t.Errorf("%s: the last message was not removed afterwards", c.name)
+		}
+	}
+}
