@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -344,5 +345,33 @@ func TestConsumersContinue(t *testing.T) {
 		if t.Failed() {
 			return
 		}
+	}
+}
+
+// A commit fails that replaces a consumer on disk by one in memory. The stream then has only the new one.
+func TestConsumerReplacedInAFailedCommit(t *testing.T) {
+	r, fs := newTestEngine(t), store.Memory()
+	open := func() {
+		var err error
+		if r.engine.disk, err = store.Open(store.Config{FS: fs}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	open()
+	r.api("STREAM.CREATE.D", `{"name":"D"}`)
+	r.api("CONSUMER.CREATE.D.c", `{"stream_name":"D","config":{"durable_name":"c"}}`)
+	if err := r.engine.disk.Take().Commit(); err != nil {
+		t.Fatal(err)
+	}
+	r.api("CONSUMER.DELETE.D.c", "")
+	r.api("CONSUMER.CREATE.D.c", `{"stream_name":"D","config":{"durable_name":"c","mem_storage":true}}`)
+	r.engine.suspend(nil, io.ErrShortWrite)
+	open()
+	if err := r.engine.resume(); err != nil {
+		t.Fatal(err)
+	}
+	s := r.engine.streams["D"]
+	if list := s.consumers.listed(); len(list) != 1 || !list[0].config.MemoryStorage || s.stored.Consumer("c") != nil {
+		t.Errorf("%d consumers, want only the one in memory", len(list))
 	}
 }
