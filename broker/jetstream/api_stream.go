@@ -305,7 +305,7 @@ func (e *engine) listStreams(r *apiRequest) (list []*stream, offset int, err *ap
 	} else {
 		list = e.streamsOverlapping(request.Subject)
 	}
-	e.meter.Add(2 * len(list))
+	e.meter.Add(2 * len(list)) // for sorting
 	return list, request.Offset, nil
 }
 

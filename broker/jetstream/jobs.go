@@ -10,6 +10,9 @@ import (
 // step usually runs at once, and for most requests it is the only one. Otherwise the work becomes a job. The
 // engine runs one step of one job at a time, and handles its input in between. So a step must expect
 // that the stream has changed since the previous one.
+//
+// Work is counted on a [store.Meter]. Its unit is also called a step, but is far smaller: a step of a job
+// is about store.Millisecond steps of the meter. Constants such as timerSteps are in the meter's unit.
 
 // job is work for a stream that needs further steps.
 type job struct {

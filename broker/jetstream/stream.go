@@ -30,8 +30,8 @@ type stream struct {
 	duplicates *duplicates
 	// usage is the space that the stream used at the last call of measure.
 	usage byteUsage
-	// changed is set while the stream is in changedStreams, and after it has released its space.
-	changed bool
+	// usageQueued is set while the stream is in changedStreams, and after it has released its space.
+	usageQueued bool
 	// reserved is the space that max_bytes reserves, also that of a pending update.
 	reserved byteUsage
 	// lastMsgID is the message ID of the last message, "" if it had none.

@@ -74,7 +74,7 @@ func (s *stream) releaseSpace() {
 	delete(s.engine.batchStreams, s)
 	delete(s.engine.changedStreams, s)
 	delete(s.engine.expiringStreams, s)
-	s.changed = true // so that it is never measured again
+	s.usageQueued = true // so that it is never measured again
 }
 
 // streamSet is a set of streams. The zero value is empty.
@@ -89,8 +89,8 @@ func (set *streamSet) add(s *stream) {
 
 // usageChanged makes the next call of updateAllUsage measure the stream.
 func (s *stream) usageChanged() {
-	if !s.changed {
-		s.changed = true
+	if !s.usageQueued {
+		s.usageQueued = true
 		s.engine.changedStreams.add(s)
 	}
 }
@@ -119,7 +119,7 @@ func (e *engine) updateAllUsage() {
 	for s := range e.changedStreams {
 		e.meter.Add(measureSteps)
 		s.engine.measure(s)
-		s.changed = false
+		s.usageQueued = false
 		if delete(e.changedStreams, s); s.hasExpiringIndex() {
 			e.expiringStreams.add(s)
 		}
