@@ -167,6 +167,7 @@ func TestPurgeWakesInSteps(t *testing.T) {
 // A stream is gone at once, and its many consumers are closed in steps. A new stream with its name, or a stop, closes them at once.
 func TestDeleteManyConsumers(t *testing.T) {
 	const consumers = 2*consumersPerStep + 1
+	const closedInOneStep = 98 // fewer than consumersPerStep, because each has a pull request and an advisory
 	for _, then := range []string{"", "create", "stop"} {
 		r := newTestEngine(t)
 		r.addConsumers(consumers, `"filter_subject":"s.a"`)
@@ -174,7 +175,7 @@ func TestDeleteManyConsumers(t *testing.T) {
 			r.pullFrom(i, 1)
 		}
 		r.engine.handleOp(opOf("STREAM.DELETE.S", ""))
-		if n := strings.Count(string(r.engine.out.b), consumerDeleted); len(r.engine.streams) > 0 || n == 0 || n > consumersPerStep {
+		if n := strings.Count(string(r.engine.out.b), consumerDeleted); len(r.engine.streams) > 0 || n != closedInOneStep {
 			t.Fatalf("after one step, %d streams exist and %d pull requests have ended", len(r.engine.streams), n)
 		}
 		switch then {

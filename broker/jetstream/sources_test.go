@@ -123,7 +123,7 @@ func TestCopyingTakesSteps(t *testing.T) {
 		Content: []byte(`{"name":"A","storage":"memory","sources":[{"name":"S"}]}` + "\r\n")})
 	r.engine.runTimers()
 	s := r.engine.streams["A"]
-	if lag := s.info().Sources[0].Lag; lag < 2*purgeStep || lag >= 3*purgeStep {
+	if lag := s.info().Sources[0].Lag; lag != 2*purgeStep {
 		t.Errorf("after one step, the lag is %d", lag)
 	}
 	r.run()
