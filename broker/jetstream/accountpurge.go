@@ -66,13 +66,13 @@ func (s *session) purgeAccount(account string) {
 	}
 }
 
-// removeSteps is the work to remove a stream without consumers.
-const removeSteps = 40
+// removeWork is the work to remove a stream without consumers.
+const removeWork = 40
 
 // advancePurge removes the next streams of a purged account. It reports whether all are removed.
 func (e *engine) advancePurge() (done bool) {
 	for budget := e.newStep(); len(e.purging) > 0 && !budget.Spent(); e.purging = e.purging[1:] {
-		e.meter.Add(removeSteps)
+		e.meter.Add(removeWork)
 		if s := e.streams[e.purging[0]]; s != nil {
 			e.removeStream(s, nil)
 		} else if e.suspended[e.purging[0]] != nil && e.warn != nil {

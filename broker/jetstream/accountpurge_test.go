@@ -9,7 +9,7 @@ import (
 
 // A purge removes many streams in steps. A client cannot create a stream in between.
 func TestAccountPurgeInSteps(t *testing.T) {
-	const streams = 2 * searchStep / removeSteps
+	const streams = 2 * searchStep / removeWork
 	r := newTestEngine(t)
 	e := r.engine
 	for i := range streams {

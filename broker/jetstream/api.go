@@ -160,7 +160,7 @@ func (e *engine) serve(r *apiRequest, handle func(*engine, *apiRequest)) {
 		h.addRequest(heldOverhead+len(r.reply)+len(r.header)+len(r.payload), func() { handle(e, r) })
 		return
 	}
-	start := e.meter.Steps()
+	start := e.meter.Work()
 	handle(e, r)
 	h.count(start)
 }
@@ -211,12 +211,12 @@ func (e *engine) answer(r *apiRequest, answer any, err *apiError) {
 	case answer != answersLater:
 		before := len(e.out.b)
 		e.out.jsonWithHeader(r.reply, r.answerHeader, answer)
-		e.meter.Add((len(e.out.b) - before) / jsonBytesPerStep)
+		e.meter.Add((len(e.out.b) - before) / jsonBytesPerWork)
 	}
 }
 
-// jsonBytesPerStep is the length of the JSON that is encoded in one step of the meter.
-const jsonBytesPerStep = 32
+// jsonBytesPerWork is the length of the JSON that is encoded in one step of the meter.
+const jsonBytesPerWork = 32
 
 // encodedJSON is a long answer in parts, which is sent as it is. Package json would read all of it
 // again.

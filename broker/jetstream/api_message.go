@@ -242,8 +242,8 @@ func batchPosition(pending, previous uint64) string {
 // maxDirectBytes limits the total size of the messages of one direct get, in bytes.
 const maxDirectBytes = 64 << 20
 
-// directSteps is the work to send a small message in a direct get.
-const directSteps = 8
+// directWork is the work to send a small message in a direct get.
+const directWork = 8
 
 // directBatch sends several messages, one after the other, and then the status 204.
 type directBatch struct {
@@ -285,7 +285,7 @@ func (b *directBatch) step() bool {
 		}
 		q.seq = max(q.seq, s.stored.State().First)
 		m, found, next := s.stored.Next(q.seq, selected, searchStep)
-		s.engine.meter.Add(directSteps * m.Steps())
+		s.engine.meter.Add(directWork * m.Work())
 		if q.seq = next; !found {
 			continue
 		}

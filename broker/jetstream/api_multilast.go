@@ -14,7 +14,7 @@ const maxMultiLast = 1024
 
 // The limits for one call of send. They are enough for maxMultiLast small messages that are in the cache.
 const (
-	maxSendSteps = 3 * store.Millisecond
+	maxSendWork  = 3 * store.Millisecond
 	maxSendBytes = 500 << 10
 )
 
@@ -105,7 +105,7 @@ func (q *multiLast) send() bool {
 	slices.Sort(q.seqs)
 	first, _ := slices.BinarySearch(q.seqs, r.Seq)
 	seqs, maxBytes := q.seqs[first+q.sent:], lowestLimit(maxDirectBytes, r.MaxBytes)
-	budget := s.engine.meter.Budget(maxSendSteps)
+	budget := s.engine.meter.Budget(maxSendWork)
 	for before := q.sentBytes; len(seqs) > 0 && q.sentBytes < maxBytes && !exceeds(q.sent+1, r.Batch); {
 		if budget.Spent() || q.sentBytes-before >= maxSendBytes {
 			return false
@@ -116,7 +116,7 @@ func (q *multiLast) send() bool {
 			return true
 		}
 		seqs = seqs[1:]
-		s.engine.meter.Add(directSteps)
+		s.engine.meter.Add(directWork)
 		out.respond(q.reply, s.batchHeader(&m, uint64(len(seqs)), q.last), m.Payload)
 		q.add(&m)
 	}

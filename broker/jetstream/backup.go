@@ -163,7 +163,7 @@ func (b *backup) write() error {
 			return err
 		}
 		b.writer.Message((*archive.Message)(&m))
-		if steps -= m.Steps(); steps <= 0 {
+		if steps -= m.Work(); steps <= 0 {
 			return nil
 		}
 	}

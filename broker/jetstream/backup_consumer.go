@@ -27,8 +27,8 @@ func (c *streamConsumer) newBackup() consumerBackup {
 		lastSeq: c.stream.stored.NextSeq() - 1, unacked: c.unacked.seqs.clone(), exhausted: c.exhausted.clone(), selected: c.selected}
 }
 
-// entrySteps is the work of newEntry, as a number of unacked messages.
-const entrySteps = 20
+// entryWork is the work of newEntry, as a number of unacked messages.
+const entryWork = 20
 
 func (b *consumerBackup) newEntry() *archive.ConsumerEntry {
 	state := &archive.ConsumerState{ // a new consumer can start after the end of the stream
@@ -43,7 +43,7 @@ func (b *consumerBackup) newEntry() *archive.ConsumerEntry {
 func (b *consumerBackup) collect(steps *int) bool {
 	if b.entry == nil {
 		b.entry = b.newEntry()
-		*steps -= entrySteps
+		*steps -= entryWork
 	}
 	for ; b.unacked.len()+b.exhausted.len()+len(b.selected) > 0; *steps-- {
 		switch {

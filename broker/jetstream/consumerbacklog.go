@@ -112,7 +112,7 @@ func (c *consumer) redeliverIf(env *consumerEnv, match func(*delivery) bool) boo
 		for steps := unackedStep; steps > 0 && seqs.len() > 0; steps-- {
 			seq := seqs.pop()
 			if d := c.unacked.get(seq); d != nil && !d.queued && match(d) {
-				steps -= c.requeueSteps(d)
+				steps -= c.requeueWork(d)
 				c.requeue(env, seq, d)
 				found = true
 			}
@@ -141,8 +141,8 @@ func (c *consumer) redeliverInOrder(env *consumerEnv) {
 	})
 }
 
-// requeueSteps returns the additional work of requeue, in the unit of unackedStep.
-func (c *consumer) requeueSteps(d *delivery) int {
+// requeueWork returns the additional work of requeue, in the unit of unackedStep.
+func (c *consumer) requeueWork(d *delivery) int {
 	if c.reachedMaxDeliver(d) {
 		return 10 // for the advisory
 	}

@@ -41,8 +41,8 @@ func (f selection) isFirst(s []byte) bool {
 // search in byFilter.
 const fewConsumers = 8
 
-// visitsPerStep is the number of consumers that a message visits in one step of the meter.
-const visitsPerStep = 3
+// visitsPerWork is the number of consumers that a message visits in one step of the meter.
+const visitsPerWork = 3
 
 func newConsumerIndex(meter *store.Meter) consumerIndex {
 	return consumerIndex{meter: meter, byName: make(map[string]*streamConsumer)}
@@ -80,7 +80,7 @@ func (x *consumerIndex) count(c *streamConsumer, n int) {
 
 // listed returns the consumers that clients can list, sorted by name. These are all but the direct ones.
 func (x *consumerIndex) listed() []*streamConsumer {
-	x.meter.Add(len(x.inOrder) / visitsPerStep)
+	x.meter.Add(len(x.inOrder) / visitsPerWork)
 	return slices.DeleteFunc(slices.Clone(x.inOrder), func(c *streamConsumer) bool { return c.config.Direct })
 }
 
@@ -162,6 +162,6 @@ func (x *consumerIndex) candidates(s []byte) iter.Seq[*streamConsumer] {
 			visits++
 			return !f.isFirst(s) || yield(f.consumer)
 		})
-		x.meter.Add(visits / visitsPerStep)
+		x.meter.Add(visits / visitsPerWork)
 	}
 }

@@ -92,7 +92,7 @@ func (c *consumer) requeueExpired(env *consumerEnv) (done bool) {
 		}
 		env.meter.Add(searchStep / unackedStep)
 		if seq, d := c.popDeadline(&c.deadlines); d != nil {
-			steps -= c.requeueSteps(d)
+			steps -= c.requeueWork(d)
 			c.requeue(env, seq, d)
 		}
 	}

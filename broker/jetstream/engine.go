@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/rand"
 	"encoding/json"
-	"fmt"
 	"math"
 	"strconv"
 	"strings"
@@ -81,9 +80,9 @@ type engine struct {
 	copyBuffer   []byte // for reuse, see copier.convert
 	// mirrors has the copiers of mirrors by the name of their origin, which can be in another account or domain.
 	mirrors map[string][]*copier
-	// lagSteps is the work that localReader.lag has done at the time lagAt.
-	lagSteps int
-	lagAt    int64
+	// lagWork is the work that localReader.lag has done at the time lagAt.
+	lagWork int
+	lagAt   int64
 	// purging has the names of the streams that a purge of the account must still remove.
 	purging []string
 	// subjectChanges is incremented whenever the subjects of a stream may have changed. A push
@@ -208,54 +207,6 @@ const (
 	sidFlowControl = "fc"
 )
 
-// restore loads the account's streams and consumers from a store.
-func (e *engine) restore(from *store.Store) error {
-	if from == nil {
-		return nil
-	}
-	for name, st := range from.Streams() {
-		if account, _ := splitStoredName(name); account != e.account.Name {
-			continue
-		}
-		var saved storedStream
-		if err := json.Unmarshal(st.Config(), &saved); err != nil {
-			return fmt.Errorf("stream %s: %w", name, err)
-		}
-		if saved.Restoring { // the restore was interrupted
-			from.Remove(st)
-			continue
-		}
-		// The limit may have been lowered since the stream was created.
-		if exceeds(saved.Config.Duplicates, e.limits.DuplicateWindow) {
-			saved.Config.Duplicates = e.limits.DuplicateWindow
-		}
-		s := e.addStream(saved.Config, saved.Created, st)
-		for _, name := range st.Consumers() {
-			if strings.HasPrefix(name, "*") { // data of the stream itself, see duplicatesName
-				continue
-			}
-			var saved storedConsumer
-			stored := st.Consumer(name)
-			if err := json.Unmarshal(stored.Config(), &saved); err != nil {
-				return fmt.Errorf("stream %s, consumer %s: %w", st.Name(), name, err)
-			}
-			saved.Config.applyLimits(&e.limits)
-			c := s.addConsumer(saved)
-			c.stored = stored
-			state, changes := c.attach()
-			c.restore(state, changes, e.now, e.clockOffset)
-			e.wake(c)
-		}
-		s.countRestored()
-		if saved.Sweeping {
-			s.resumeSweep()
-		}
-		for s.expire() <= e.now { // not in steps: many may have expired, and no client must get them
-		}
-	}
-	return nil
-}
-
 // quote returns s as a JSON string.
 func quote(s string) string {
 	quoted, _ := json.Marshal(s) // a string can always be encoded
@@ -371,7 +322,7 @@ func (e *engine) handleAck(op *wire.Op) {
 		})
 		return
 	}
-	start := e.meter.Steps()
+	start := e.meter.Work()
 	e.applyAck(s, &a, op)
 	h.count(start)
 }
@@ -486,10 +437,10 @@ func (e *engine) runConsumer(c *streamConsumer) (next int64) {
 const maxOutput = 512 << 10
 
 const (
-	// maxTimerSteps limits the work of runTimers, apart from that of its last timer.
-	maxTimerSteps = 2 * store.Millisecond
-	// timerSteps is the work for a timer, apart from the work that the meter counts anyway.
-	timerSteps = 40
+	// maxTimerWork limits the work of runTimers, apart from that of its last timer.
+	maxTimerWork = 2 * store.Millisecond
+	// timerWork is the work for a timer, apart from the work that the meter counts anyway.
+	timerWork = 40
 )
 
 // runTimers runs the timers that are due, and returns the time of the next one. It leaves some for its next call if
@@ -498,9 +449,9 @@ func (e *engine) runTimers() (next int64) {
 	if e.longSteps, e.round = 0, e.round+1; e.stopping {
 		return math.MaxInt64
 	}
-	budget := e.meter.Budget(maxTimerSteps)
+	budget := e.meter.Budget(maxTimerWork)
 	for unfinished := 0; !budget.Spent() && unfinished < maxLongSteps && len(e.out.b) < maxOutput && e.timers.next() <= e.now; {
-		e.meter.Add(timerSteps)
+		e.meter.Add(timerWork)
 		t := e.timers[0]
 		e.timers.set(t, math.MaxInt64) // stopped while it runs
 		at := t.run()

@@ -46,17 +46,17 @@ type heldMessage struct {
 }
 
 const (
-	// maxInputSteps limits heldInput.steps, and the work of one step. It is enough for one read of small messages,
+	// maxInputWork limits heldInput.steps, and the work of one step. It is enough for one read of small messages,
 	// unless they are costly.
-	maxInputSteps = 4 * store.Millisecond
+	maxInputWork = 4 * store.Millisecond
 	// Above these limits for the held input, the steps are done at once, which slows the publishers down. The
 	// limit for the work is low because timeouts, such as ack_wait, keep running while acks and requests wait.
 	maxHeldBytes = 8 << 20
-	maxHeldSteps = 1000 * store.Millisecond
+	maxHeldWork  = 1000 * store.Millisecond
 	// heldOverhead is the approximate memory for a held message without its subjects and content, in bytes.
 	heldOverhead = 384
-	// heldSteps is the work to handle a held message, apart from the work that the meter counts anyway.
-	heldSteps = 4
+	// heldWork is the work to handle a held message, apart from the work that the meter counts anyway.
+	heldWork = 4
 )
 
 func heldSize(op *wire.Op) int {
@@ -80,7 +80,7 @@ func (e *engine) heldFor(s *stream) *heldInput {
 
 // isBusy reports whether all further input must be held.
 func (h *heldInput) isBusy() bool {
-	return h.holdsRequests || h.round == h.engine.round && h.steps >= maxInputSteps
+	return h.holdsRequests || h.round == h.engine.round && h.steps >= maxInputWork
 }
 
 // count adds the work for input that was handled at once. start is the value of the meter before that.
@@ -96,7 +96,7 @@ func (h *heldInput) count(start int64) {
 func (h *heldInput) add(m heldMessage) {
 	h.holdsRequests = h.isBusy()
 	h.insert(len(h.queue), m)
-	for h.bytes > maxHeldBytes || h.holdsRequests && len(h.queue) > maxHeldSteps/max(h.stepsEach, 1) {
+	for h.bytes > maxHeldBytes || h.holdsRequests && len(h.queue) > maxHeldWork/max(h.stepsEach, 1) {
 		h.step()
 	}
 }
@@ -124,7 +124,7 @@ func (h *heldInput) insert(i int, m heldMessage) {
 // step handles some of the held messages. It returns true if none is left.
 func (h *heldInput) step() bool {
 	meter := h.engine.meter
-	start, budget := meter.Steps(), meter.Budget(maxInputSteps)
+	start, budget := meter.Work(), meter.Budget(maxInputWork)
 	for handled := 1; !h.isEmpty(); handled++ {
 		if err := h.stream.goneError(); err != nil { // for example, a held request has deleted it
 			h.refuseAll(err)
@@ -136,7 +136,7 @@ func (h *heldInput) step() bool {
 		}
 		h.queue[0] = heldMessage{}
 		h.queue, h.bytes = h.queue[1:], h.bytes-m.size
-		meter.Add(heldSteps)
+		meter.Add(heldWork)
 		m.handle()
 		h.stepsEach = meter.Since(start) / handled
 	}
@@ -150,7 +150,7 @@ func (h *heldInput) refuseAll(err *apiError) {
 	h.queue, h.bytes, h.holdsRequests = nil, 0, false
 	step := func() (done bool) {
 		for budget := e.newStep(); len(queue) > 0 && !budget.Spent(); queue = queue[1:] {
-			if e.meter.Add(2 * heldSteps); queue[0].refuse != nil {
+			if e.meter.Add(2 * heldWork); queue[0].refuse != nil {
 				queue[0].refuse(err)
 			}
 		}

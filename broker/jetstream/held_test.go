@@ -221,7 +221,7 @@ func TestHeldWorkIsLimited(t *testing.T) {
 		r.engine.handleOp(streamOp("1:S", "s.a", ""))
 	}
 	for i := range 100 {
-		if s.held.addRequest(0, func() { r.engine.meter.Add(maxHeldSteps / 11) }); i == 2 {
+		if s.held.addRequest(0, func() { r.engine.meter.Add(maxHeldWork / 11) }); i == 2 {
 			s.held.step() // shows what a request costs
 		}
 	}
@@ -247,7 +247,7 @@ func TestMessageWakesOnlyConsumersWithRequests(t *testing.T) {
 
 // After a failure of the store, all held messages get the error that makes clients repeat them.
 func TestHeldInputAfterAFailure(t *testing.T) {
-	const held = searchStep / heldSteps
+	const held = searchStep / heldWork
 	r, _ := newDiskEngine(t)
 	s := r.engine.streams["S"]
 	s.held.holdsRequests = true

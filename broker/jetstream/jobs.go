@@ -12,7 +12,7 @@ import (
 // that the stream has changed since the previous one.
 //
 // Work is counted on a [store.Meter]. Its unit is also called a step, but is far smaller: a step of a job
-// is about store.Millisecond steps of the meter. Constants such as timerSteps are in the meter's unit.
+// is about store.Millisecond steps of the meter. Constants such as timerWork are in the meter's unit.
 
 // job is work for a stream that needs further steps.
 type job struct {

@@ -13,7 +13,7 @@ import (
 )
 
 // consumersPerStep is the largest number of consumers that one step closes or describes.
-const consumersPerStep = searchStep / consumerSteps
+const consumersPerStep = searchStep / consumerWork
 
 // addConsumers creates the consumers c0, c1 and so on. In config, %d is the consumer's number.
 func (r *testEngine) addConsumers(n int, config string) {

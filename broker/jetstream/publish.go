@@ -22,7 +22,7 @@ type newMessage struct {
 
 // publish stores a published message and sends the ack, now or in a job.
 func (e *engine) publish(s *stream, op *wire.Op) {
-	if start := e.meter.Steps(); s.held.isEmpty() && !s.held.isBusy() && s.preparePublish(op) {
+	if start := e.meter.Work(); s.held.isEmpty() && !s.held.isBusy() && s.preparePublish(op) {
 		e.publishNow(s, op)
 		s.held.count(start)
 		return

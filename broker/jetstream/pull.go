@@ -293,12 +293,12 @@ func (c *consumer) heartbeatHeaders() string {
 	return fmt.Sprintf("Nats-Last-Consumer: %d\r\nNats-Last-Stream: %d\r\n", c.delivered.consumer, last)
 }
 
-// pullSteps is the work to check or end one request.
-const pullSteps = 2
+// pullWork is the work to check or end one request.
+const pullWork = 2
 
 // removeUnsubscribed removes the requests whose reply subject has no subscriber any more.
 func (p *pullQueue) removeUnsubscribed(env *consumerEnv) {
-	env.meter.Add(pullSteps * len(p.requests))
+	env.meter.Add(pullWork * len(p.requests))
 	remaining := p.requests[:0]
 	for _, r := range p.requests {
 		if env.findSubscriber(r.reply, false) != 0 {
@@ -311,7 +311,7 @@ func (p *pullQueue) removeUnsubscribed(env *consumerEnv) {
 
 // endRequests ends all requests. It sends a status such as "409 Consumer Deleted" to their clients.
 func (p *pullQueue) endRequests(env *consumerEnv, status string) {
-	env.meter.Add(pullSteps * len(p.requests))
+	env.meter.Add(pullWork * len(p.requests))
 	for _, r := range p.requests {
 		env.out.status(r.reply, status, r.pendingHeaders())
 	}

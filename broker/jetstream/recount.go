@@ -103,7 +103,7 @@ func (r *recount) step() (done bool) {
 			return false
 		}
 		m, found, next := r.stream.stored.Next(r.next, nil, searchStep)
-		if r.next, steps = next, steps-m.Steps(); !found || m.Seq >= r.end {
+		if r.next, steps = next, steps-m.Work(); !found || m.Seq >= r.end {
 			continue
 		}
 		for c := range r.consumers.candidates(m.Subject) {

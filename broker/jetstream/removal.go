@@ -8,8 +8,8 @@ type removal struct {
 	done      func() // can be nil
 }
 
-// consumerSteps is the work to subscribe, describe or close a consumer, apart from its pull requests.
-const consumerSteps = 20
+// consumerWork is the work to subscribe, describe or close a consumer, apart from its pull requests.
+const consumerWork = 20
 
 // removeStream removes a stream with its messages and consumers. It calls done, unless that is nil, after the last
 // consumer is closed.
@@ -40,7 +40,7 @@ func (e *engine) advanceRemoval(name string) (done bool) {
 		c.stored = nil // the store has removed it with the stream
 		e.closeConsumer(c, consumerDeleted)
 		e.adviseConsumer(c, "DELETED", "delete")
-		e.meter.Add(consumerSteps)
+		e.meter.Add(consumerWork)
 	}
 	delete(e.removals, name)
 	e.adviseStream(x.stream, "DELETED", "delete")

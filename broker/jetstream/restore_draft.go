@@ -145,7 +145,7 @@ func (d *draft) finish() bool {
 	case d.subscribed < len(d.consumers):
 		for budget := e.newStep(); d.subscribed < len(d.consumers) && !budget.Spent(); d.subscribed++ {
 			d.consumers[d.subscribed].subscribe()
-			e.meter.Add(consumerSteps)
+			e.meter.Add(consumerWork)
 		}
 	default:
 		return true

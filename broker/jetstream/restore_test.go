@@ -222,7 +222,7 @@ func TestBackupInSteps(t *testing.T) {
 	e.maxPayload = func() int { return 100 }
 	r.pull("pull", "3")
 	e.handleOp(opOf("STREAM.SNAPSHOT.S", `{"deliver_subject":"chunks","chunk_size":1048576}`))
-	runSteps := func(between func()) {
+	runWork := func(between func()) {
 		t.Helper()
 		steps := 0
 		for ; len(e.transfers) > 0; steps++ {
@@ -234,7 +234,7 @@ func TestBackupInSteps(t *testing.T) {
 			t.Errorf("only %d steps", steps)
 		}
 	}
-	runSteps(func() {
+	runWork(func() {
 		s.stored.DropBefore(s.stored.State().First + 2*backupStep)
 		s.stored.Append(1, []byte("s.new"), nil, nil)
 	})
@@ -246,7 +246,7 @@ func TestBackupInSteps(t *testing.T) {
 	for _, chunk := range []string{chunks[0], ""} {
 		e.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(sid), Reply: []byte("chunk"), Content: []byte(chunk + "\r\n")})
 	}
-	runSteps(func() {})
+	runWork(func() {})
 	restored := e.streams["B"]
 	if state, c := restored.stored.State(), restored.consumers.byName["c"].info(); state.Messages != longStream || state.Last != longStream || c.AckPending != 3 {
 		t.Errorf("%+v, %+v", state, c)

@@ -158,7 +158,7 @@ func (s *session) run() (err error) {
 // runTimers runs the timers of the engines, and returns the time of the next one. If they have much work, it leaves
 // some engines for its next call, which begins with these.
 func (s *session) runTimers(now time.Time) (next int64) {
-	next, budget := math.MaxInt64, s.shared.memory.Meter().Budget(maxTimerSteps)
+	next, budget := math.MaxInt64, s.shared.memory.Meter().Budget(maxTimerWork)
 	for range s.conns {
 		if budget.Spent() {
 			return monotonic(now)

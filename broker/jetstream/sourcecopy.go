@@ -21,13 +21,13 @@ func (c *copier) prepare(subject []byte) bool {
 	return c.stream.prepareStore(e.copyBuffer)
 }
 
-// copySteps is the work to copy a message, in addition to the work that the store counts.
-const copySteps = 7
+// copyWork is the work to copy a message, in addition to the work that the store counts.
+const copyWork = 7
 
 // store stores a message of the origin. It skips a message that was copied before. After an error,
 // the reader must pass the same message again.
 func (c *copier) store(m *store.Message) *apiError {
-	c.stream.engine.meter.Add(copySteps)
+	c.stream.engine.meter.Add(copyWork)
 	if m.Seq <= c.copied() {
 		return nil
 	}

@@ -278,27 +278,27 @@ func (r *localReader) lag() uint64 {
 }
 
 const (
-	// maxLagSteps limits the work of countLag for all readers together, because one answer can describe thousands.
-	maxLagSteps = 2 * store.Millisecond
-	// shortCountSteps is the work of a count that reads only the chunks at both ends.
-	shortCountSteps = store.Millisecond / 50
+	// maxLagWork limits the work of countLag for all readers together, because one answer can describe thousands.
+	maxLagWork = 2 * store.Millisecond
+	// shortCountWork is the work of a count that reads only the chunks at both ends.
+	shortCountWork = store.Millisecond / 50
 )
 
 // countLag returns the exact lag of a reader without a consumer. ok is false if that would take too long.
 func (r *localReader) countLag() (n uint64, ok bool) {
 	e, origin := r.stream.engine, r.origin.stored
 	if e.lagAt != e.now {
-		e.lagAt, e.lagSteps = e.now, 0
+		e.lagAt, e.lagWork = e.now, 0
 	}
-	if e.lagSteps >= maxLagSteps {
+	if e.lagWork >= maxLagWork {
 		return 0, false
 	}
 	short := e.meter.Budget(store.Millisecond / 4)
 	if ok = origin.PrepareCount(r.next, r.filter, countStep); ok {
 		n = origin.Count(r.next, r.filter)
 	}
-	if e.lagSteps += shortCountSteps; !ok || short.Spent() {
-		e.lagSteps += store.Millisecond
+	if e.lagWork += shortCountWork; !ok || short.Spent() {
+		e.lagWork += store.Millisecond
 	}
 	return n, ok
 }

@@ -86,7 +86,7 @@ func (p *sourcePosition) recover(e *engine, key sourceKey) (known bool) {
 		}
 		m, _, next := p.stream.Next(p.searchNext, nil, searchStep)
 		p.searchNext = next
-		e.meter.Add(1 + m.Steps())
+		e.meter.Add(1 + m.Work())
 		if value, ok := wire.FindHeader(m.Header, headerStreamSource); ok {
 			if from, seq, originID := parseSourceHeader(string(value)); from == key {
 				p.originID, p.seq = originID, seq

@@ -221,7 +221,7 @@ func (r *remoteReader) handleRefusal(err *apiError) {
 func (r *remoteReader) receive(op *wire.Op) {
 	now := r.stream.engine.now
 	r.lastContact, r.deadline = now, after(now, remoteTimeout) // the timer is set again when it fires
-	if h, start := &r.stream.held, r.stream.engine.meter.Steps(); h.isEmpty() && !h.isBusy() && r.prepare(op.Subject) {
+	if h, start := &r.stream.held, r.stream.engine.meter.Work(); h.isEmpty() && !h.isBusy() && r.prepare(op.Subject) {
 		r.handleDelivery(op)
 		h.count(start)
 		return

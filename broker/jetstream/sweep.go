@@ -59,13 +59,13 @@ func (s *stream) resumeSweep() {
 	s.engine.queueJob(job{stream: s, step: s.sweepStep}) // not at once: consumers in memory may still be missing, see takeOver
 }
 
-// sweepSteps is the work to examine a message, apart from reading it, visiting its consumers and deleting it.
-const sweepSteps = 3
+// sweepWork is the work to examine a message, apart from reading it, visiting its consumers and deleting it.
+const sweepWork = 3
 
 // sweepStep examines the next messages. It reports whether the sweep is complete.
 func (s *stream) sweepStep() bool {
 	e := s.engine
-	for budget := e.newStep(); len(s.sweep.parts) > 0 && s.config.Retention == retentionInterest; e.meter.Add(sweepSteps) {
+	for budget := e.newStep(); len(s.sweep.parts) > 0 && s.config.Retention == retentionInterest; e.meter.Add(sweepWork) {
 		if budget.Spent() {
 			return false
 		}

@@ -95,12 +95,12 @@ func (s *stream) expire() int64 {
 	return e.monotonicTime(min(s.expireByAge(now), s.expireByTTL(now)))
 }
 
-// expirySteps is the work to examine a message for expiry, apart from reading and deleting it.
-const expirySteps = 8
+// expiryWork is the work to examine a message for expiry, apart from reading and deleting it.
+const expiryWork = 8
 
 // expireByTTL removes messages whose TTL has ended. now and the result are on the wall clock.
 func (s *stream) expireByTTL(now int64) (next int64) {
-	for budget := s.engine.newStep(); !budget.Spent() && s.ttls.first().at <= now; s.engine.meter.Add(expirySteps) {
+	for budget := s.engine.newStep(); !budget.Spent() && s.ttls.first().at <= now; s.engine.meter.Add(expiryWork) {
 		seq := s.ttls.first().seq
 		s.ttls.remove(seq)
 		if m, found := s.stored.Get(seq); found {
@@ -117,7 +117,7 @@ func (s *stream) expireByAge(now int64) (next int64) {
 		return math.MaxInt64
 	}
 	next, kept := now, false
-	for budget := s.engine.newStep(); !budget.Spent(); s.engine.meter.Add(expirySteps) {
+	for budget := s.engine.newStep(); !budget.Spent(); s.engine.meter.Add(expiryWork) {
 		if s.agedBefore > s.stored.State().Last {
 			next = math.MaxInt64
 			break

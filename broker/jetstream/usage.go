@@ -111,13 +111,13 @@ func (e *engine) measure(s *stream) {
 	s.usage = now
 }
 
-// measureSteps is the work to measure a stream that is not in the CPU's cache.
-const measureSteps = 2
+// measureWork is the work to measure a stream that is not in the CPU's cache.
+const measureWork = 2
 
 // updateAllUsage corrects the totals, because streams may have freed space since they were measured.
 func (e *engine) updateAllUsage() {
 	for s := range e.changedStreams {
-		e.meter.Add(measureSteps)
+		e.meter.Add(measureWork)
 		s.engine.measure(s)
 		s.usageQueued = false
 		if delete(e.changedStreams, s); s.hasExpiringIndex() {
@@ -130,7 +130,7 @@ func (e *engine) updateAllUsage() {
 	e.measuredAt = e.now
 	budget := e.newStep()
 	for s := range e.expiringStreams { // each loop over a map begins at another stream, so later calls reach the others
-		e.meter.Add(measureSteps)
+		e.meter.Add(measureWork)
 		if s.engine.updateUsage(s); !s.hasExpiringIndex() {
 			delete(e.expiringStreams, s)
 		}

@@ -69,7 +69,7 @@ func (cp *checkpoint) prepare(limit int) bool {
 	}
 	meter := cp.store.cfg.Meter
 	for ; limit > 0 && len(cp.unencoded) > 0; cp.unencoded = cp.unencoded[1:] {
-		start := meter.steps
+		start := meter.work
 		cp.unencoded[0].encode()
 		limit -= max(1, meter.Since(start)/blockSize) // older sequences make a block cost more
 	}

@@ -26,9 +26,9 @@ type sparseSegment struct {
 	segment *segment
 }
 
-// compactSteps is the maximum number of steps to read one segment. With the default sizes, a step
+// compactWork is the maximum number of steps to read one segment. With the default sizes, a step
 // takes about a millisecond.
-const compactSteps = 128
+const compactWork = 128
 
 // compactIfSparse queues the compaction of a full segment if more than half of its bytes belong to
 // deleted messages.
@@ -45,7 +45,7 @@ func (s *Store) hasCompactionWork() bool { return s.compaction != nil || len(s.s
 // advanceCompaction does the next steps of the queued compactions. It does more if many messages were
 // appended, so that compactions keep up with the publishers.
 func (s *Store) advanceCompaction() {
-	chunks := max(1, (s.cfg.SegmentSize/compactSteps+4*s.appendedBytes)/s.cfg.ChunkSize)
+	chunks := max(1, (s.cfg.SegmentSize/compactWork+4*s.appendedBytes)/s.cfg.ChunkSize)
 	s.appendedBytes = 0
 	if s.reclaimAtOnce {
 		chunks = math.MaxInt

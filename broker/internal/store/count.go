@@ -255,7 +255,7 @@ func (st *Stream) countInChunk(seg *segment, k int, first, end uint64, f Filter)
 		return 0
 	}
 	c := st.load(seg, k)
-	st.store.cfg.Meter.Add(len(c.starts) / entriesPerStep)
+	st.store.cfg.Meter.Add(len(c.starts) / entriesPerWork)
 	for i := c.indexFrom(first); i < len(c.starts) && c.seq(i) < end; i++ {
 		if !seg.isDeleted(c, i) && (len(f) == 0 || f.Matches(parseEntry(c.entry(i)).Subject)) {
 			n++

@@ -53,7 +53,7 @@ func (s *scheduler) Remove(name string) error     { s.wait(name); return s.disk.
 // background runs a checkpoint. It also waits before it starts.
 func (s *scheduler) background(f func()) {
 	begin := s.enter()
-	go func() { // ends before runSteps returns
+	go func() { // ends before runWork returns
 		<-begin
 		defer s.leave()
 		f()
@@ -66,10 +66,10 @@ func (s *scheduler) leave() {
 	defer s.mu.Unlock()
 }
 
-// runSteps commits messages while checkpoints run. Each message fills a journal file. choose
-// returns which of n waiting goroutines continues. runSteps returns the number of committed
+// runWork commits messages while checkpoints run. Each message fills a journal file. choose
+// returns which of n waiting goroutines continues. runWork returns the number of committed
 // messages and the first error.
-func runSteps(t *testing.T, d *disk, choose func(n int) int) (committed uint64, err error) {
+func runWork(t *testing.T, d *disk, choose func(n int) int) (committed uint64, err error) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &scheduler{disk: d}
 		cfg := small(s)
@@ -122,7 +122,7 @@ func TestJournalOrders(t *testing.T) {
 	for more := true; more; orders++ {
 		at := 0
 		d := newDisk(r)
-		committed, err := runSteps(t, d, func(n int) int {
+		committed, err := runWork(t, d, func(n int) int {
 			if at == len(order) {
 				order, options = append(order, 0), append(options, n)
 			}
@@ -154,7 +154,7 @@ func TestJournalFailures(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 9))
 			d := newDisk(r)
 			d.failing = failing
-			committed, err := runSteps(t, d, r.IntN)
+			committed, err := runWork(t, d, r.IntN)
 			if err != nil && !errors.Is(err, errSync) {
 				t.Errorf("%v, want %v", err, errSync)
 			}

@@ -35,9 +35,9 @@ func (st *Stream) searchLast(info *subjectInfo, steps *int) (found bool) {
 	if !st.subjects.isLastUnknown(info.name) {
 		return true
 	}
-	last, start := info.first, st.store.cfg.Meter.steps
+	last, start := info.first, st.store.cfg.Meter.work
 	found = st.hasOnlyFirst(info)
-	if work := lookupSteps + st.store.cfg.Meter.Since(start); found {
+	if work := lookupWork + st.store.cfg.Meter.Since(start); found {
 		*steps -= work
 	} else {
 		*steps -= min(work, *steps/2) // each call reads a large chunk again, and must leave steps for the search

@@ -1,35 +1,57 @@
 package store
 
+import "math"
+
 // Meter counts the work of the goroutine that uses a store. The store adds the work for reading, storing and
 // removing messages and for searches, and its caller adds its own. So a loop can end in time even if its elements differ
 // in cost: one message is in the cache, the next one needs a read from the disk, or has a thousand consumers.
 //
-// The unit is a step of [Stream.Next], about 0.25 µs. Unlike a clock, a meter gives the same result in each run.
-type Meter struct{ steps int64 }
+// One unit of work is about 0.25 µs: the time to examine a small message in the cache. Unlike a clock, a meter gives
+// the same result in each run.
+type Meter struct {
+	work int64
+	// FixedBudget replaces the size of every budget, unless it is 0. With [SmallestBudget] and [NoBudget], tests check
+	// that no result depends on where steps end.
+	FixedBudget int
+}
 
-// Millisecond is the number of steps that take about a millisecond.
-const Millisecond = 4000
+const (
+	// Millisecond is the work that takes about a millisecond.
+	Millisecond = 4000
+	// SmallestBudget and NoBudget are the extreme values of Meter.FixedBudget.
+	SmallestBudget, NoBudget = 1, math.MaxInt32
+)
 
 // Add counts work.
-func (m *Meter) Add(steps int) { m.steps += int64(steps) }
+func (m *Meter) Add(work int) { m.work += int64(work) }
 
-// Steps returns all work so far.
-func (m *Meter) Steps() int64 { return m.steps }
+// Work returns all work so far.
+func (m *Meter) Work() int64 { return m.work }
 
-// Since returns the work since Steps returned start.
-func (m *Meter) Since(start int64) int { return int(m.steps - start) }
+// Since returns the work since Work returned start.
+func (m *Meter) Since(start int64) int { return int(m.work - start) }
 
 // Budget returns a budget for the work from now on.
-func (m *Meter) Budget(steps int) Budget { return Budget{m, m.steps + int64(steps)} }
+func (m *Meter) Budget(work int) Budget {
+	if m.FixedBudget > 0 {
+		work = m.FixedBudget
+	}
+	return Budget{m, m.work + int64(work)}
+}
+
+// Step returns the budget for an ordinary step: about a millisecond from now on.
+func (m *Meter) Step() Budget { return m.Budget(Millisecond) }
 
 // Budget is a limit for the work that a meter counts. The zero value has no limit.
+//
+// A function that takes a budget does some of its work even if the budget is spent. So repeated calls always end.
 type Budget struct {
 	meter *Meter
 	end   int64
 }
 
 // Spent reports whether the work has reached the limit.
-func (b Budget) Spent() bool { return b.meter != nil && b.meter.steps >= b.end }
+func (b Budget) Spent() bool { return b.meter != nil && b.meter.work >= b.end }
 
 // Meter returns the meter that counts the store's work, see Config.Meter.
 func (s *Store) Meter() *Meter { return s.cfg.Meter }

@@ -24,9 +24,9 @@ func TestSearchesAreMetered(t *testing.T) {
 		{"PrepareLast", func() { st.PrepareLast(Filter{"*.*.d"}, Millisecond) }, n},
 		{"LastMessages", func() { st.LastMessages(nil).Step(math.MaxInt) }, 2*n - 2},
 		{"Extent", func() { st.Extent(Filter{"*.*.e"}) }, n},
-		{"Count", func() { st.Count(n/2, nil) }, 500 / entriesPerStep},
+		{"Count", func() { st.Count(n/2, nil) }, 500 / entriesPerWork},
 		{"CountBack", func() { st.CountBack(nil, n, n/2, Millisecond) }, n / 2},
-		{"Missing", func() { st.Missing(1, n) }, n / entriesPerStep},
+		{"Missing", func() { st.Missing(1, n) }, n / entriesPerWork},
 		{"SubjectsFrom", func() {
 			for range st.SubjectsFrom("a.", "") {
 			}
@@ -40,7 +40,7 @@ func TestSearchesAreMetered(t *testing.T) {
 
 // A step of a search ends in time even if each message needs a read from the file.
 func TestStepsCountReads(t *testing.T) {
-	const subjects, maxWork = 60, Millisecond + 4*readSteps
+	const subjects, maxWork = 60, Millisecond + 4*readWork
 	st := streamInMemory(t, Limits{})
 	for range 2 {
 		for i := range subjects {

@@ -32,7 +32,7 @@ func (st *Stream) Missing(seq uint64, steps int) (list []uint64, next uint64) {
 				break
 			}
 			_, count, to := seg.chunkExtent(k)
-			st.store.cfg.Meter.Add(1 + int(count)/entriesPerStep)
+			st.store.cfg.Meter.Add(1 + int(count)/entriesPerWork)
 			consecutive := from >= st.first && uint64(count) == to-from
 			if consecutive {
 				for i := range count {
@@ -49,12 +49,12 @@ func (st *Stream) Missing(seq uint64, steps int) (list []uint64, next uint64) {
 					found(c.seq(i), c.seq(i)+1)
 				}
 			}
-			if steps -= readSteps; steps <= 0 {
+			if steps -= readWork; steps <= 0 {
 				end = min(end, max(to, next))
 			}
 		}
 	}
 	found(end, end)
-	st.store.cfg.Meter.Add(len(list) / entriesPerStep)
+	st.store.cfg.Meter.Add(len(list) / entriesPerWork)
 	return list, next
 }

@@ -82,7 +82,7 @@ func TestReplacementsReadFewChunks(t *testing.T) {
 		st.Append(1, fmt.Append(nil, "b.", i), nil, nil)
 		st.Skip(st.last + 1)
 	}
-	const maxWork = readSteps / 2 // more than ten of these chunks
+	const maxWork = readWork / 2 // more than ten of these chunks
 	for _, i := range rng.Perm(keys)[:keys/2] {
 		if steps := metered(st, func() { st.Append(1, fmt.Append(nil, "b.", i), nil, nil) }); steps > maxWork {
 			t.Fatalf("a replacement needs %d steps", steps)

@@ -24,11 +24,11 @@ func (st *Stream) ReadNext(m *Message, seq uint64, f Filter, steps int) (found b
 	return found, next
 }
 
-// readSteps is the work to read a chunk from its file, in the steps of Next.
-const readSteps = 200
+// readWork is the work to read a chunk from its file, in the steps of Next.
+const readWork = 200
 
-// entriesPerStep is the number of elements that a simple loop handles in a step of Next.
-const entriesPerStep = 16
+// entriesPerWork is the number of elements that a simple loop handles in a step of Next.
+const entriesPerWork = 16
 
 // next does the same as Next, and subtracts its work from steps.
 //
@@ -51,7 +51,7 @@ func (st *Stream) next(seq uint64, f Filter, steps *int) (m Message, found bool,
 		}
 		_, _, end := seg.chunkExtent(k)
 		if !st.isOpen(seg, k) && st.store.cache.get(seg, k) == nil {
-			*steps -= readSteps
+			*steps -= readWork
 		}
 		c := st.load(seg, k)
 		for i := c.indexFrom(seq); i < len(c.starts); i++ {
@@ -65,7 +65,7 @@ func (st *Stream) next(seq uint64, f Filter, steps *int) (m Message, found bool,
 				return m, true, m.Seq + 1
 			}
 			st.store.cfg.Meter.Add(1)
-			if *steps -= m.Steps(); *steps <= 0 { // there may be a message after this one
+			if *steps -= m.Work(); *steps <= 0 { // there may be a message after this one
 				return Message{}, false, m.Seq + 1
 			}
 		}
@@ -87,7 +87,7 @@ func (st *Stream) next(seq uint64, f Filter, steps *int) (m Message, found bool,
 // a chunk, it returns the number of chunks. It subtracts its work from steps, and returns an earlier chunk if none are left.
 func (st *Stream) skipChunks(seg *segment, seq uint64, wanted subjectHashes, steps *int) int {
 	meter := st.store.cfg.Meter
-	start := meter.steps
+	start := meter.work
 	st.loadIndex(seg)
 	var summary segmentSummary
 	if wanted != nil {
@@ -96,9 +96,9 @@ func (st *Stream) skipChunks(seg *segment, seq uint64, wanted subjectHashes, ste
 	first := seg.chunkOf(seq)
 	k := first
 	for ; k < len(seg.index) && meter.Since(start) < *steps && (seg.isEmpty(k) || summary.excludes(k, wanted)); k++ {
-		meter.Add(len(wanted) / entriesPerStep)
+		meter.Add(len(wanted) / entriesPerWork)
 	}
-	meter.Add((k - first) / entriesPerStep)
+	meter.Add((k - first) / entriesPerWork)
 	*steps -= meter.Since(start)
 	return k
 }
@@ -206,7 +206,7 @@ func (st *Stream) segmentBefore(seg *segment, seq uint64, wanted subjectHashes) 
 			return
 		}
 		st.loadIndex(seg)
-		st.store.cfg.Meter.Add(len(seg.index) / entriesPerStep)
+		st.store.cfg.Meter.Add(len(seg.index) / entriesPerWork)
 		for k := seg.chunkOf(seq); k >= 0; k-- {
 			if st.store.summaries.of(seg).excludes(k, wanted) {
 				continue

@@ -14,7 +14,7 @@ func work(st *Stream, seq uint64, pattern string) (steps int, found uint64) {
 }
 
 // maxShortSearch is the work of a search that reads a few chunks.
-const maxShortSearch = 5 * readSteps
+const maxShortSearch = 5 * readWork
 
 // Only the first search for a rare subject reads the whole stream.
 func TestSearchForRareSubjects(t *testing.T) {
@@ -69,7 +69,7 @@ func TestExpireInSteps(t *testing.T) {
 
 // metered returns the work that the store's meter counts for f.
 func metered(st *Stream, f func()) int {
-	before := st.store.Meter().steps
+	before := st.store.Meter().work
 	f()
 	return st.store.Meter().Since(before)
 }
@@ -108,7 +108,7 @@ func TestEmptyChunksAreNotRead(t *testing.T) {
 	} {
 		forgetCache(st)
 		var seq uint64
-		if chunks := metered(st, func() { seq = c.run() }) / readSteps; seq != c.want || chunks != c.wantChunks {
+		if chunks := metered(st, func() { seq = c.run() }) / readWork; seq != c.want || chunks != c.wantChunks {
 			t.Errorf("%s: sequence %d after reading %d chunks, want %d after %d", c.name, seq, chunks, c.want, c.wantChunks)
 		}
 	}

@@ -281,7 +281,7 @@ func (s *Store) closeLastFile() {
 // read reads a part of a segment's file. If the file exists but cannot be opened, read breaks the
 // store: the messages may still be good, so the file must not be repaired like a damaged one.
 func (st *Stream) read(seg *segment, p []byte, off uint32) error {
-	st.store.cfg.Meter.Add(1 + int(int64(len(p))*readSteps/defaultChunkSize))
+	st.store.cfg.Meter.Add(1 + int(int64(len(p))*readWork/defaultChunkSize))
 	err := readAt(st.store.cfg.FS, st.file(seg.fileNumber), p, int64(off))
 	if errors.As(err, new(openError)) {
 		st.store.setErr(err)

@@ -162,12 +162,12 @@ func (st *Stream) unshare(name string) []uint64 {
 		return older
 	}
 	delete(st.sharedSeqs, name)
-	st.store.cfg.Meter.Add(len(older) / copiesPerStep)
+	st.store.cfg.Meter.Add(len(older) / copiesPerWork)
 	return slices.Clone(older)
 }
 
-// copiesPerStep is the number of sequences that are copied in a step of Next.
-const copiesPerStep = 128
+// copiesPerWork is the number of sequences that are copied in a step of Next.
+const copiesPerWork = 128
 
 // detachSnapshot must be called before a block, or olderSeqs for one of its subjects, is changed.
 func (b *subjectBlock) detachSnapshot() {
@@ -191,7 +191,7 @@ func (b *blockSnapshot) encode() {
 	}
 	steps := len(b.infos)
 	if !b.copyIfUnknown() {
-		steps += b.encodeSubjects(b.shared) / entriesPerStep
+		steps += b.encodeSubjects(b.shared) / entriesPerWork
 	}
 	b.shared.meter.Add(steps)
 	b.shared = nil

@@ -9,7 +9,7 @@ import (
 // [Stream.Next]. The stream may change between two calls.
 
 // Steps returns the work to examine the message, in the steps of [Stream.Next].
-func (m *Message) Steps() int { return 1 + len(m.Payload)>>10 }
+func (m *Message) Work() int { return 1 + len(m.Payload)>>10 }
 
 // CountBack passes the last n messages before end that a filter selects, from the newest on. It
 // returns the arguments for the next call. If remaining is 0, next is the sequence of the oldest of
@@ -25,7 +25,7 @@ func (st *Stream) countBack(f Filter, end, n uint64, steps *int) (next, remainin
 		wanted = subjectHashes{hashSubject(f[0])}
 	}
 	meter := st.store.cfg.Meter
-	start := meter.steps
+	start := meter.work
 	defer func() { *steps -= meter.Since(start) }()
 	for _, seg := range slices.Backward(st.segments) {
 		for loc := range st.segmentBefore(seg, end, wanted) {

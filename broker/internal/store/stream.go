@@ -127,7 +127,7 @@ func (st *Stream) Bytes() uint64   { return st.bytes }
 // 1970. Append may remove older messages, see [Limits].
 func (st *Stream) Append(now int64, subject, header, payload []byte) uint64 {
 	m := Message{Seq: st.last + 1, Time: now, Subject: subject, Header: header, Payload: payload}
-	st.store.cfg.Meter.Add(m.Steps())
+	st.store.cfg.Meter.Add(m.Work())
 	if st.isLarge(&m) {
 		st.appendLarge(&m)
 	} else {
@@ -359,21 +359,21 @@ func (st *Stream) Delete(seq uint64) bool {
 	if seq < st.first || !st.remove(seq) {
 		return false
 	}
-	st.store.cfg.Meter.Add(deleteSteps)
+	st.store.cfg.Meter.Add(deleteWork)
 	st.store.beginRecord(recordDeleted, st.id).uvarint(seq)
 	st.store.endRecord(true)
 	return true
 }
 
-// deleteSteps is the work to delete a message, in the steps of Next.
-const deleteSteps = 5
+// deleteWork is the work to delete a message, in the steps of Next.
+const deleteWork = 5
 
 // DeleteMatching deletes the messages with seq <= sequence < end that a filter selects. To return
 // soon, it deletes at most limit messages, and fewer if it has to search for them. next is the
 // sequence at which to continue, or end if nothing is left to do.
 func (st *Stream) DeleteMatching(f Filter, seq, end uint64, limit int) (deleted int, next uint64) {
 	budget := st.store.cfg.Meter.Budget(Millisecond)
-	for steps := deleteSteps * limit; seq < end && steps > 0 && !budget.Spent(); steps -= deleteSteps {
+	for steps := deleteWork * limit; seq < end && steps > 0 && !budget.Spent(); steps -= deleteWork {
 		m, found, after := st.next(seq, f, &steps)
 		if seq = after; found && m.Seq < end {
 			steps -= len(m.Payload) >> 10
@@ -469,7 +469,7 @@ func (st *Stream) uncountMessage(seg *segment, seq uint64, subject []byte, size 
 	case len(older) > 0:
 		if i, found := slices.BinarySearch(older, seq); found {
 			st.olderSeqs[info.name] = slices.Delete(st.unshare(info.name), i, i+1)
-			st.store.cfg.Meter.Add((len(older) - i) / copiesPerStep)
+			st.store.cfg.Meter.Add((len(older) - i) / copiesPerWork)
 		}
 	}
 }

@@ -203,7 +203,7 @@ func (x *subjectIndex) all() iter.Seq[*subjectInfo] { return x.withPrefix("", ""
 // below from.
 func (x *subjectIndex) withPrefix(prefix, from string) iter.Seq[*subjectInfo] {
 	return func(yield func(*subjectInfo) bool) {
-		x.meter.Add(lookupSteps)
+		x.meter.Add(lookupWork)
 		block, i, _ := findSubject(x, max(prefix, from))
 		for ; block < len(x.blocks); block, i = block+1, 0 {
 			for infos := x.blocks[block].infos; i < len(infos); i++ {
@@ -246,7 +246,7 @@ func (x *subjectIndex) selectsFew(f Filter) bool {
 		if !subject.HasWildcard(pattern) {
 			continue
 		}
-		x.meter.Add(lookupSteps)
+		x.meter.Add(lookupWork)
 		prefix := subject.LiteralPrefix(pattern)
 		block, _, _ := findSubject(x, prefix)
 		if after := block + fewBlocks; after < len(x.blocks) && strings.HasPrefix(x.blocks[after].from, prefix) {

@@ -17,7 +17,7 @@ func (st *Stream) Trimmer(l Limits, steps int) func() (done bool) {
 		if !t.trimSubjects(steps) || !t.trimStart(steps) {
 			return false
 		}
-		if rounds++; rounds > maxTrimRounds || st.last+1-t.end <= uint64(steps/lookupSteps) {
+		if rounds++; rounds > maxTrimRounds || st.last+1-t.end <= uint64(steps/lookupWork) {
 			return true
 		}
 		t.end = st.last + 1
@@ -27,8 +27,8 @@ func (st *Stream) Trimmer(l Limits, steps int) func() (done bool) {
 
 const (
 	maxTrimRounds = 8
-	// lookupSteps is the work to find a subject in a large index, in the steps of Next.
-	lookupSteps = 4
+	// lookupWork is the work to find a subject in a large index, in the steps of Next.
+	lookupWork = 4
 )
 
 // trimmedPart describes the messages before end: no subject has more than perSubject of them.
@@ -70,7 +70,7 @@ func (t *trimmer) trimSubjects(steps int) bool {
 			return false
 		}
 		m, found, next := st.next(t.next, nil, &steps)
-		steps -= m.Steps() + lookupSteps
+		steps -= m.Work() + lookupWork
 		if info := infoOf(&st.subjects, m.Subject); found && info != nil {
 			oldest := uint64(0)
 			if info.count > t.limits.PerSubject {
@@ -79,7 +79,7 @@ func (t *trimmer) trimSubjects(steps int) bool {
 					oldest = older[info.name][0]
 				}
 				st.Delete(oldest)
-				steps -= deleteSteps
+				steps -= deleteWork
 			}
 			if st.trimmer == t && oldest != m.Seq {
 				t.collect(info, m.Seq)

@@ -1,0 +1,57 @@
+package jetstream
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"vigil/broker/internal/store"
+)
+
+// restore loads the account's streams and consumers from a store.
+func (e *engine) restore(from *store.Store) error {
+	if from == nil {
+		return nil
+	}
+	for name, st := range from.Streams() {
+		if account, _ := splitStoredName(name); account != e.account.Name {
+			continue
+		}
+		var saved storedStream
+		if err := json.Unmarshal(st.Config(), &saved); err != nil {
+			return fmt.Errorf("stream %s: %w", name, err)
+		}
+		if saved.Restoring { // the restore was interrupted
+			from.Remove(st)
+			continue
+		}
+		// The limit may have been lowered since the stream was created.
+		if exceeds(saved.Config.Duplicates, e.limits.DuplicateWindow) {
+			saved.Config.Duplicates = e.limits.DuplicateWindow
+		}
+		s := e.addStream(saved.Config, saved.Created, st)
+		for _, name := range st.Consumers() {
+			if strings.HasPrefix(name, "*") { // data of the stream itself, see duplicatesName
+				continue
+			}
+			var saved storedConsumer
+			stored := st.Consumer(name)
+			if err := json.Unmarshal(stored.Config(), &saved); err != nil {
+				return fmt.Errorf("stream %s, consumer %s: %w", st.Name(), name, err)
+			}
+			saved.Config.applyLimits(&e.limits)
+			c := s.addConsumer(saved)
+			c.stored = stored
+			state, changes := c.attach()
+			c.restore(state, changes, e.now, e.clockOffset)
+			e.wake(c)
+		}
+		s.countRestored()
+		if saved.Sweeping {
+			s.resumeSweep()
+		}
+		for s.expire() <= e.now { // not in steps: many may have expired, and no client must get them
+		}
+	}
+	return nil
+}
