@@ -155,9 +155,9 @@ func (a *accounts) replyCode(responder *routingTable, text []byte) []byte {
 
 // followLinks delivers a message to the subscribers in other accounts. target is the published subject. It
 // returns false if there are no subscribers.
-func (p *publisher) followLinks(links []accountLink, target []byte, op *wire.Op, sender *client) (delivered bool) {
+func (p *publisher) followLinks(links []accountLink, target []byte, op *wire.Op, trust trust, sender *client) (delivered bool) {
 	for i := range links {
-		if p.follow(&links[i], []*routingTable{p.routes}, target, op, sender) {
+		if p.follow(&links[i], []*routingTable{p.routes}, target, op, trust, sender) {
 			delivered = true
 		}
 	}
@@ -167,8 +167,12 @@ func (p *publisher) followLinks(links []accountLink, target []byte, op *wire.Op,
 // follow delivers a message to the subscribers in the other account of a link. path has the accounts that the
 // message has passed. The link is in the last of them, and target is the subject in that account. follow calls
 // itself if a request or a reply must go on to a further account.
-func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, op *wire.Op, sender *client) (delivered bool) {
+func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, op *wire.Op, trust trust, sender *client) (delivered bool) {
 	b, from := p.client.broker, path[len(path)-1]
+	if l.service && trust == mayBeRead { // the service would act on a subject that was not exported
+		p.client.logDenied("publish", op.Subject)
+		return false
+	}
 	if l.request != 0 && !p.acceptReply(l.request, op) {
 		return false
 	}
@@ -210,10 +214,19 @@ func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, 
 			return false // a client could not answer: its PUB would be longer than MaxControlLine
 		}
 	}
+	if !needsWayBack && trustNeeded(op.Reply) == mayRequest {
+		forwarded.Reply = nil // a subscriber's reply would go to the API of its own account
+	}
 	var m match
 	l.to.match(mapped, &m)
+	// The log has nothing about the receivers that are left out: with an import of ">", that is usual for each request.
+	trust, needed := trust.after(l), trustNeeded(mapped)
+	if trust < needed {
+		m.peers = nil
+	}
 	for _, s := range m.plain {
-		if s.owner.identity.Load().permissions.mayReceive(mapped, "") && p.deliverOnce(p.memberStage(s.owner), s, &forwarded, sender) {
+		mayReceive := trust.reaches(s, needed) && s.owner.identity.Load().permissions.mayReceive(mapped, "")
+		if mayReceive && p.deliverOnce(p.memberStage(s.owner), s, &forwarded, sender) {
 			delivered = true
 		}
 	}
@@ -229,7 +242,7 @@ func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, 
 	}
 	for _, next := range b.accounts.linksOf(l.to, mapped) {
 		next.share = l.share // the client's own account decides about its details
-		if l.continuesWith(&next, path) && p.follow(&next, append(path, l.to), mapped, &forwarded, sender) {
+		if l.continuesWith(&next, path) && p.follow(&next, append(path, l.to), mapped, &forwarded, trust, sender) {
 			delivered = true
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"strconv"
-	"strings"
 
 	"vigil/internal/wire"
 )
@@ -48,8 +47,7 @@ func (lc *leafConn) storedSubjects() (list []storedSubject) {
 	lc.routes.mu.RLock()
 	defer lc.routes.mu.RUnlock()
 	lc.routes.router.each(func(s *subscription) {
-		_, stream, ofStream := strings.Cut(s.sid(), ":") // see service.Account.Send
-		if s.owner.participant && ofStream && (lc.imports.allowsSome(s.subject()) || lc.exports.allowsSome(s.subject())) {
+		if stream := s.stream(); stream != "" && (lc.imports.allowsSome(s.subject()) || lc.exports.allowsSome(s.subject())) {
 			list = append(list, storedSubject{stream, s.subject()})
 		}
 	})

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
 
@@ -148,23 +147,9 @@ func (p *publisher) publishForLeafConn(lc *leafConn, op *wire.Op) {
 			r = p.lookup(mapped)
 		}
 	}
-	if op.Tail == nil && lc.isLeafNode && !lc.mayShowSubject(r, op) {
-		p.client.logDenied("publish", op.Subject)
+	if trust := lc.trustOf(r, op); trust < mayRequest {
+		p.deliverAll(r, op, trust, p.client)
 		return
 	}
 	p.deliverRoute(r, op, p.client)
-}
-
-// mayShowSubject checks the subject that a message from a stream has in addition to its destination. JetStream
-// acts on this subject. So a leaf node needs the permission for it if the message can reach a participant,
-// here or in another server.
-func (lc *leafConn) mayShowSubject(r *route, op *wire.Op) bool {
-	switch {
-	case bytes.Equal(op.Subject, op.SID):
-		return true
-	case subject.Match("$JS.*.API.>", op.SID), slices.ContainsFunc(r.links, func(l accountLink) bool { return l.service }):
-		return false // a request has no second subject
-	}
-	return lc.permittedImports.allows(op.Subject) ||
-		len(r.links)+len(r.peers) == 0 && !slices.ContainsFunc(r.plain, func(t target) bool { return t.sub.owner.participant })
 }

@@ -38,6 +38,7 @@ type uncachedRoute struct {
 type route struct {
 	subject       string
 	verdict       verdict
+	trustNeeded   trust          // to reach all receivers
 	noSubscribers bool           // the publisher may publish, but there are no subscribers
 	single        bool           // the only receiver is plain[0]
 	acrossLeaf    bool           // deliverAcrossLeaf must serve groups and hubs
@@ -61,6 +62,11 @@ type route struct {
 	tableVersion *atomic.Uint64
 	version      uint64
 	cost         int // estimated size of the route in bytes
+}
+
+// leadsToService reports whether another account's service gets the messages.
+func (r *route) leadsToService() bool {
+	return slices.ContainsFunc(r.links, func(l accountLink) bool { return l.service })
 }
 
 // target is one subscription in a route.
@@ -238,7 +244,7 @@ func (p *publisher) completeTargets(targets []target, subject []byte) {
 // resolve sets the subscribers of a route from m, and whether the client may publish to the
 // subject.
 func (p *publisher) resolve(r *route, subject []byte, m *match) {
-	r.verdict = p.publishVerdict(subject, r)
+	r.verdict, r.trustNeeded = p.publishVerdict(subject, r), trustNeeded(subject)
 	r.plain = p.targets(r.plain[:0], subject, m.plain)
 	r.groups = r.groups[:0]
 	for _, g := range m.groups {

@@ -65,6 +65,9 @@ func (b *Broker) subscriber(routes *routingTable, subject []byte, needsAck bool,
 	// via is the link to the account in, and path has the accounts before it. Both are nil at first.
 	var find func(in *routingTable, subject []byte, via *accountLink, path []*routingTable)
 	find = func(in *routingTable, subject []byte, via *accountLink, path []*routingTable) {
+		if trustNeeded(subject) > mayBeStored {
+			return // JetStream's own subjects: after "no responders", a consumer would deliver again without end
+		}
 		var m match
 		in.match(subject, &m)
 		count := func(s *subscription) {
@@ -101,13 +104,10 @@ func (b *Broker) subscriber(routes *routingTable, subject []byte, needsAck bool,
 // published to orders.new to a consumer's inbox.
 func (p *publisher) publishForParticipant(op *wire.Op) {
 	r := p.lookup(op.SID)
-	if p.fan != nil {
-		p.splitFanOut()
-	}
 	// With a Tail, deliver would begin the MSG with target.start, which has the route's subject <to>.
 	// Without one, deliver builds the MSG from op, with <subject>.
 	op.Tail = nil
-	p.deliverAll(r, op, p.client)
+	p.deliverAll(r, op, trustOfParticipant(op), p.client)
 }
 
 // answerFromParticipant answers a request that has no subscribers, if a participant has an answer. For

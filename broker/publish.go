@@ -143,8 +143,8 @@ func (p *publisher) route(op *wire.Op) {
 	p.deliverRoute(r, op, p.client)
 }
 
-// deliverRoute delivers a message to the subscribers of its route. sender is the client that has
-// published it, or nil for a message of the broker itself.
+// deliverRoute delivers a message with the trust mayRequest to the subscribers of its route. sender is the client
+// that has published it.
 func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *client) {
 	if r.single && p.fan == nil { // the usual case
 		if t := &r.plain[0]; !t.appendNext(op) && !p.deliver(t, op, sender) {
@@ -162,16 +162,22 @@ func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *client) {
 		p.splitFanOut()
 	}
 	if r.small == nil || !p.deliverToSmallGroup(r, op, sender) {
-		p.deliverAll(r, op, sender)
+		p.deliverAll(r, op, mayRequest, sender)
 	}
 }
 
 // deliverAll stages a message for each subscription of a route, and for one member of each queue
-// group.
-func (p *publisher) deliverAll(r *route, op *wire.Op, sender *client) {
-	delivered := false
+// group. It leaves out the receivers that need more trust. sender is nil for a message of the broker itself.
+func (p *publisher) deliverAll(r *route, op *wire.Op, trust trust, sender *client) {
+	if p.fan != nil {
+		p.splitFanOut()
+	}
+	delivered, limited := false, trust < r.trustNeeded
 	for i := range r.plain {
-		if t := &r.plain[i]; t.appendNext(op) || p.deliver(t, op, sender) {
+		t := &r.plain[i]
+		if limited && !trust.reaches(t.sub, r.trustNeeded) {
+			p.client.logDenied("publish", op.Subject)
+		} else if t.appendNext(op) || p.deliver(t, op, sender) {
 			delivered = true
 		}
 	}
@@ -180,7 +186,12 @@ func (p *publisher) deliverAll(r *route, op *wire.Op, sender *client) {
 		if p.client.isLeafConn { // the other server has chosen the queue groups
 			only = op.Queue
 		}
-		delivered = p.deliverAcrossLeaf(r.groups, r.peers, destination(op), only, op, sender) || delivered
+		peers := r.peers
+		if limited && len(peers) > 0 {
+			peers = nil
+			p.client.logDenied("publish", op.Subject)
+		}
+		delivered = p.deliverAcrossLeaf(r.groups, peers, destination(op), only, op, sender) || delivered
 	} else {
 		for i := range r.groups {
 			if p.deliverToGroup(&r.groups[i], op, sender) {
@@ -188,7 +199,7 @@ func (p *publisher) deliverAll(r *route, op *wire.Op, sender *client) {
 			}
 		}
 	}
-	if len(r.links) > 0 && p.followLinks(r.links, destination(op), op, sender) {
+	if len(r.links) > 0 && p.followLinks(r.links, destination(op), op, trust, sender) {
 		delivered = true
 	}
 	if !delivered {

@@ -61,6 +61,16 @@ func (s *subscription) queue() string { return s.text[s.subjectEnd:s.queueEnd] }
 
 func (s *subscription) sid() string { return s.text[s.queueEnd:] }
 
+// stream returns the name of the stream that stores the subscription's messages, or "". A participant appends it
+// to the sid, see service.Account.Send.
+func (s *subscription) stream() string {
+	if !s.owner.participant {
+		return ""
+	}
+	_, name, _ := strings.Cut(s.sid(), ":")
+	return name
+}
+
 // These are the memory costs of a subscription, in bytes. They were measured with up to a million
 // subscriptions (TestSubscriptionCost).
 const (

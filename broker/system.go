@@ -214,7 +214,7 @@ func (p *publisher) answer(r *systemRequest, op *wire.Op, account string) {
 // sendFromBroker sends a message of the broker itself.
 func (p *publisher) sendFromBroker(subject, text []byte) {
 	message := wire.Op{Kind: wire.Pub, Subject: subject, SizeText: strconv.AppendInt(nil, int64(len(text)), 10), Content: append(text, "\r\n"...)}
-	p.deliverRoute(p.lookup(subject), &message, nil)
+	p.deliverAll(p.lookup(subject), &message, mayAnswer, nil)
 }
 
 // monitorAnswer returns the monitor's answer to a request. Clients of the system account get data of

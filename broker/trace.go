@@ -113,7 +113,7 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trac
 		delivered = delivered || ok
 		event := monitor.TraceEvent{Type: monitor.TraceDelivered, Time: time.Now().UTC()}
 		if s.owner.participant {
-			_, stream, _ := strings.Cut(s.sid(), ":") // the sid of a stream ends with ":<name>", see service.Account.Send
+			stream := s.stream()
 			if stream == "" {
 				return // a participant's subscription that belongs to no stream
 			}
@@ -173,7 +173,7 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trac
 			trace.Events = append(trace.Events, event)
 		}
 	}
-	if len(r.links) > 0 && (skipDelivery || p.followLinks(r.links, op.Subject, op, p.client)) {
+	if len(r.links) > 0 && (skipDelivery || p.followLinks(r.links, op.Subject, op, mayRequest, p.client)) {
 		delivered = true
 	}
 	if !delivered {

@@ -22,6 +22,9 @@ type remoteReader struct {
 	// unsubscribe ends the subscription for the answer or for the messages. It is nil in remoteWaiting.
 	unsubscribe    func()
 	deliverSubject string
+	// requested is the filter of the consumer that the reader has created. The broker does not check the subjects of
+	// its deliveries against the permissions of a leaf node.
+	requested filter
 	// deadline is the time at which the state ends.
 	deadline int64
 	// withoutSourcing is set for an attempt with an older nats-server, which has no sourcing consumers.
@@ -146,6 +149,7 @@ func (r *remoteReader) requestConsumer() {
 // durable consumer if the origin's retention depends on acks, and otherwise a temporary one.
 func (r *remoteReader) createRequest() (target string, payload []byte) {
 	config := r.consumerConfig()
+	r.requested = r.config.filter()
 	config.DeliverSubject, config.InactiveThreshold = r.deliverSubject, 2*remoteTimeout
 	config.AckPolicy, config.MaxDeliver = ackNone, 1
 	if r.withoutSourcing {
@@ -245,6 +249,8 @@ func (r *remoteReader) handleDelivery(op *wire.Op) {
 	case !ok: // not from a consumer
 	case d.consumerSeq != r.delivered+1: // a message was lost on the way
 		r.fail(r.errMissed())
+	case !r.requested.Matches(op.Subject):
+		r.fail(r.errCannotCopy("the origin has sent a message that the filter does not select"))
 	default:
 		r.delivered, r.pending, r.stalls = d.consumerSeq, d.pending, 0
 		if err := r.store(&store.Message{Seq: d.streamSeq, Time: d.time, Subject: op.Subject, Header: op.Header(), Payload: op.Payload()}); err != nil {

@@ -84,7 +84,9 @@ type Account interface {
 	// with the subject <subject>. For example, a stream can send a message with the subject
 	// orders.new to a client's inbox.
 	//
-	// A SID may end with a colon and the name of a stream. Traces then name the stream.
+	// The SID of a subscription that stores messages must end with a colon and the name of the stream, and no other
+	// SID may have a colon. Traces then name the stream. The broker also keeps requests to JetStream's subjects away
+	// from the other subscriptions, unless they come from the account's clients, its leaf nodes or a service import.
 	//
 	// If a message with a reply subject has no subscribers, the broker sends a message with the
 	// status 503 to that reply subject. The participant does not receive its own messages.

@@ -1,0 +1,98 @@
+package broker
+
+import (
+	"bytes"
+
+	"vigil/internal/subject"
+	"vigil/internal/wire"
+)
+
+// trust limits what JetStream may do with a message. It depends on the way that the message has taken. Each
+// subject needs some trust, see trustNeeded. A message with less does not reach JetStream here, nor any other
+// server, whose JetStream could not tell that way. Clients get every message.
+//
+// The messages of an account's own clients have mayRequest, so the usual path of a message has no check.
+type trust uint8
+
+const (
+	// mayBeRead is for a delivery from a leaf node with a subject that its user may not publish. Only the readers that
+	// have asked for it get it: clients, mirrors and sources.
+	mayBeRead trust = iota
+	// mayBeStored is for deliveries of consumers, chunks of backups, and messages from stream imports.
+	mayBeStored
+	// mayAnswer is for replies from other accounts, and for most messages of the broker and its streams. A client
+	// chooses their subjects, without a check of its permissions.
+	mayAnswer
+	// mayRequest is for the messages of clients, and the requests of mirrors and sources. A service import keeps it.
+	mayRequest
+)
+
+// sourceReplyPrefix begins the reply subject of a request from a mirror or source, here and in nats-server.
+const sourceReplyPrefix = "$JSC.R."
+
+// trustNeeded returns the trust that a message to a subject needs to reach all receivers.
+func trustNeeded(published []byte) trust {
+	switch {
+	case !hasPrefix(published, "$JS"):
+		return mayBeStored
+	case isConsumerReply(published), hasPrefix(published, sourceReplyPrefix):
+		return mayAnswer
+	case hasPrefix(published, "$JS.API."), subject.Match("$JS.*.API.>", published), hasPrefix(published, "$JS.SNAPSHOT.RESTORE."):
+		return mayRequest
+	}
+	return mayBeStored
+}
+
+// isConsumerReply reports whether s is the reply subject of a delivery, a flow control request or a chunk of a backup.
+func isConsumerReply(s []byte) bool {
+	return hasPrefix(s, "$JS.ACK.") || hasPrefix(s, "$JS.FC.") || hasPrefix(s, "$JS.SNAPSHOT.ACK.")
+}
+
+func hasPrefix(s []byte, prefix string) bool {
+	return len(s) >= len(prefix) && string(s[:len(prefix)]) == prefix
+}
+
+// trustOfParticipant returns the trust of a participant's message.
+func trustOfParticipant(op *wire.Op) trust {
+	switch {
+	case len(op.Reply) == 0:
+		return mayAnswer
+	case hasPrefix(op.Reply, sourceReplyPrefix):
+		return mayRequest
+	}
+	return mayBeStored
+}
+
+// trustOf returns the trust of a message from the peer, which has the route r. A delivery has two subjects: the peer's
+// permissions were checked for the destination, but streams and services act on the other one.
+func (lc *leafConn) trustOf(r *route, op *wire.Op) trust {
+	switch {
+	case !isConsumerReply(op.Reply):
+		return mayRequest
+	case lc.isLeafNode && !bytes.Equal(op.Subject, op.SID) && (r.leadsToService() || !lc.permittedImports.allows(op.Subject)):
+		return mayBeRead
+	}
+	return mayBeStored
+}
+
+// after returns the trust that remains when a message follows a link.
+func (t trust) after(l *accountLink) trust {
+	switch {
+	case l.service:
+		return t
+	case l.reply != nil:
+		return min(t, mayAnswer)
+	}
+	return min(t, mayBeStored)
+}
+
+// reaches reports whether a subscription may get a message. needed is the result of trustNeeded for its destination.
+func (t trust) reaches(s *subscription, needed trust) bool {
+	switch {
+	case t >= needed || !s.owner.participant:
+		return true
+	case s.stream() != "": // a stream may store requests, too: it does not carry them out
+		return t >= mayBeStored
+	}
+	return needed == mayBeStored // the subscription is that of a mirror or source
+}

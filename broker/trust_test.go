@@ -1,0 +1,229 @@
+package broker_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/nats-io/nats.go"
+
+	"vigil/broker"
+	"vigil/broker/jetstream"
+)
+
+// startWithStreams starts a broker whose accounts A and B have streams in the domain "here". Each has a user with its
+// name. a and b are further keys of the accounts.
+func startWithStreams(t *testing.T, a, b, more string) *broker.Broker {
+	cfg := hubConfig(t, fmt.Sprintf(`accounts {
+		A { users: [{user: A, password: secret}], %s }
+		B { users: [{user: B, password: secret}], %s } }
+		%s`, a, b, more), "")
+	cfg.Participants = []broker.Participant{jetstream.NewFor(jetstream.Config{Domain: "here"}, []jetstream.Account{{Name: "A"}, {Name: "B"}})}
+	return start(t, cfg)
+}
+
+// addStream creates a stream in memory.
+func addStream(t *testing.T, nc *nats.Conn, config nats.StreamConfig) nats.JetStreamContext {
+	t.Helper()
+	js := streamsOf(t, nc, "")
+	config.Storage = nats.MemoryStorage
+	_, err := js.AddStream(&config)
+	check(t, err)
+	return js
+}
+
+// wantStream fails if the stream KEPT does not exist. The streams answer after the input that they had before.
+func wantStream(t *testing.T, js nats.JetStreamContext) {
+	t.Helper()
+	if _, err := js.StreamInfo("KEPT"); err != nil {
+		t.Errorf("the stream: %v", err)
+	}
+}
+
+func TestStreamImportDoesNotReachTheAPI(t *testing.T) {
+	for _, c := range []struct{ name, imported, published string }{
+		{"everything", `{stream: {account: A, subject: ">"}}`, "$JS.API.STREAM.DELETE.KEPT"},
+		{"domain", `{stream: {account: A, subject: "$JS.>"}}`, "$JS.here.API.STREAM.DELETE.KEPT"},
+		{"renamed", `{stream: {account: A, subject: "x.>"}, to: "$JS.API.>"}`, "x.STREAM.DELETE.KEPT"},
+		{"mapped", `{stream: {account: A, subject: ">"}}`, "remove"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			b := startWithStreams(t, `exports: [{stream: ">"}], mappings: {remove: "$JS.API.STREAM.DELETE.KEPT"}`, "imports: ["+c.imported+"]", "")
+			exporter, importer := connectAs(t, b, "A"), connectAs(t, b, "B")
+			js := addStream(t, importer, nats.StreamConfig{Name: "KEPT"})
+			addStream(t, importer, nats.StreamConfig{Name: "AUDIT", NoAck: true, Subjects: []string{"$JS.API.STREAM.DELETE.*", "$JS.here.API.STREAM.DELETE.*"}})
+			watcher := leafPair{t: t}.subscribe(importer, "$JS.>", "")
+			check(t, importer.Flush())
+
+			check(t, exporter.PublishRequest(c.published, "inbox", nil))
+			check(t, exporter.Flush())
+			if m, err := watcher.NextMsg(patience); err != nil || !strings.HasSuffix(m.Subject, "DELETE.KEPT") {
+				t.Errorf("a subscriber got %+v, %v; want the imported request", m, err)
+			}
+			wantStream(t, js)
+			if _, err := js.GetMsg("AUDIT", 1); err != nil {
+				t.Errorf("a stream must store the imported request: %v", err)
+			}
+		})
+	}
+}
+
+// importOfEverything is a login like that with JWTs: it defines the accounts. B imports all messages of A.
+type importOfEverything struct{}
+
+func (importOfEverything) Login(_ context.Context, c *broker.Credentials) (*broker.User, error) {
+	return &broker.User{Name: c.User, Account: c.User}, nil
+}
+
+func (importOfEverything) FindAccount(_ context.Context, name string) (*broker.FoundAccount, error) {
+	account := new(broker.FoundAccount)
+	if name == "B" {
+		account.Rules.Imports = []broker.Import{{Account: "A", Subject: ">"}}
+	}
+	return account, nil
+}
+
+func TestStreamImportOfALoginReachesNoAcksOrRestores(t *testing.T) {
+	streams := jetstream.NewFor(jetstream.Config{}, []jetstream.Account{{Name: "B"}})
+	b := startFor(t, broker.Config{Login: importOfEverything{}, Participants: []broker.Participant{streams}})
+	exporter, importer := connectAs(t, b, "A"), connectAs(t, b, "B")
+	js := addStream(t, importer, nats.StreamConfig{Name: "KEPT"})
+	_, err := js.Publish("KEPT", nil)
+	check(t, err)
+	pull, err := js.PullSubscribe("KEPT", "c")
+	check(t, err)
+	batch, err := pull.Fetch(1, nats.MaxWait(patience))
+	check(t, err)
+	answer, err := importer.Request("$JS.API.STREAM.RESTORE.NEW", []byte(`{"config":{"storage":"memory"}}`), patience)
+	check(t, err)
+	_, chunks, _ := strings.Cut(strings.TrimSuffix(string(answer.Data), `"}`), `"deliver_subject":"`)
+
+	for _, subject := range []string{batch[0].Reply, chunks} {
+		if _, err := exporter.Request(subject, nil, patience); err != nats.ErrNoResponders {
+			t.Errorf("%s: %v, want no responders", subject, err)
+		}
+	}
+}
+
+// The other server cannot tell the messages of B's clients from those that B imports.
+func TestStreamImportDoesNotReachTheAPIOfALeafNode(t *testing.T) {
+	b := startWithStreams(t, `exports: [{stream: ">"}]`, `imports: [{stream: {account: A, subject: ">"}}]`, "")
+	leaf, _ := dialLeafPort(t, b.LeafAddr().String(), `"user":"B","pass":"secret"`)
+	leaf.write("LS+ >\r\nPING\r\n")
+	leaf.linesUntil(t, "PONG")
+	exporter := connectAs(t, b, "A")
+	for subject := range strings.FieldsSeq("$JS.edge.API.STREAM.DELETE.KEPT $JS.ACK.S.c.1.1.1.1.0 $JS.FC.S.c.1 $JS.SNAPSHOT.ACK.S.x.1.1 $JSC.R.x") {
+		check(t, exporter.Publish(subject, nil))
+	}
+	check(t, exporter.PublishRequest("orders", "$JS.here.API.STREAM.DELETE.KEPT", nil)) // a reply would be a request
+	if lines := leaf.linesUntil(t, "LMSG orders"); strings.Count(lines, "LMSG") != 1 || !strings.Contains(lines, "LMSG orders 0") {
+		t.Errorf("the leaf node got:\n%s", lines)
+	}
+}
+
+// A responder must not choose the request that goes to the reply subject.
+func TestReplyFromAnotherAccountDoesNotReachTheAPI(t *testing.T) {
+	b := startWithStreams(t, `exports: [{service: ask}]`, `imports: [{service: {account: A, subject: ask}}]`, "")
+	responder, requester := connectAs(t, b, "A"), connectAs(t, b, "B")
+	js := addStream(t, requester, nats.StreamConfig{Name: "KEPT"})
+	requests := leafPair{t: t}.subscribe(responder, "ask", "")
+	check(t, responder.Flush())
+	check(t, requester.PublishRequest("ask", "$JS.API.STREAM.DELETE.KEPT", nil))
+	m, err := requests.NextMsg(patience)
+	check(t, err)
+	check(t, responder.PublishRequest(m.Reply, "inbox", nil))
+	check(t, responder.Flush())
+	wantStream(t, js)
+}
+
+// A imports one harmless request of B's API. It stores a message with the subject of another request, and has it delivered there.
+func TestDeliveryDoesNotReachAnImportedAPI(t *testing.T) {
+	b := startWithStreams(t, `imports: [{service: {account: B, subject: "$JS.API.INFO"}, to: info}]`, `exports: [{service: "$JS.API.INFO"}]`, "")
+	importer, exporter := connectAs(t, b, "A"), connectAs(t, b, "B")
+	kept := addStream(t, exporter, nats.StreamConfig{Name: "KEPT"})
+	js := addStream(t, importer, nats.StreamConfig{Name: "S", SubjectTransform: &nats.SubjectTransformConfig{Source: "S", Destination: "$JS.API.STREAM.DELETE.KEPT"}})
+	_, err := js.Publish("S", nil)
+	check(t, err)
+	deliveries := leafPair{t: t}.subscribe(importer, "info", "") // so that the consumers deliver
+	_, err = js.AddConsumer("S", &nats.ConsumerConfig{Durable: "push", DeliverSubject: "info"})
+	check(t, err)
+	_, err = js.AddConsumer("S", &nats.ConsumerConfig{Durable: "pull", AckPolicy: nats.AckExplicitPolicy})
+	check(t, err)
+	check(t, importer.PublishRequest("$JS.API.CONSUMER.MSG.NEXT.S.pull", "info", nil))
+	for range 2 {
+		_, err = deliveries.NextMsg(patience)
+		check(t, err)
+	}
+	_, err = js.AccountInfo() // its answer is sent after all copies of the deliveries
+	check(t, err)
+	wantStream(t, kept)
+}
+
+// Republished messages, acks and the broker's answers go to subjects that a client chooses, whatever its permissions.
+func TestMessagesOfTheBrokerAreNoRequests(t *testing.T) {
+	const bucket = "$JS.here.API.$KV.b.key" // needs no reply subject
+	b := startWithStreams(t, `imports: [{service: {account: B, subject: "$JS.here.API.>"}, to: "other.>"}]`, `exports: [{service: "$JS.here.API.>"}]`, "")
+	a := connectAs(t, b, "A")
+	js := addStream(t, a, nats.StreamConfig{Name: "KV_b", Subjects: []string{"$KV.b.>"}})
+	other := addStream(t, connectAs(t, b, "B"), nats.StreamConfig{Name: "KV_b", Subjects: []string{"$KV.b.>"}})
+	addStream(t, a, nats.StreamConfig{Name: "S", RePublish: &nats.RePublish{Source: "S", Destination: "other.$KV.b.key"}})
+
+	check(t, a.PublishRequest("S", "other.$KV.b.key", nil))
+	check(t, a.PublishRequest("$SYS.REQ.USER.INFO", bucket, nil))
+	for _, js := range []nats.JetStreamContext{js, js, other} { // the first answer comes after the output for S
+		if info, err := js.StreamInfo("KV_b"); err != nil || info.State.Msgs != 0 {
+			t.Errorf("%+v, %v; want an empty bucket", info, err)
+		}
+	}
+	if _, err := a.Request("other.$KV.b.key", nil, patience); err != nil {
+		t.Errorf("a client's request: %v", err)
+	}
+}
+
+func TestDeliveryFromALeafNodeDoesNotReachTheAPI(t *testing.T) {
+	b := startWithStreams(t, "", `mappings: {m: "$JS.API.INFO"}`, "")
+	js := addStream(t, connectAs(t, b, "B"), nats.StreamConfig{Name: "KEPT"})
+	leaf, _ := dialLeafPort(t, b.LeafAddr().String(), `"user":"B","pass":"secret"`)
+	leaf.write("LMSG m $JS.ACK.s.c.1.1.1.1.0@$JS.API.STREAM.DELETE.KEPT 0\r\n\r\n" +
+		"LMSG $JS.here.API.STREAM.DELETE.KEPT $JS.ACK.s.c.1.1.1.1.0 0\r\n\r\n" +
+		"LMSG $JS.here.API.STREAM.DELETE.KEPT $JS.FC.s.c.1 0\r\n\r\n" +
+		"LS+ inbox\r\nLMSG $JS.here.API.STREAM.INFO.KEPT inbox 0\r\n\r\n")
+	leaf.linesUntil(t, "LMSG inbox")
+	wantStream(t, js)
+}
+
+// The leaf node may publish only to the subjects for deliveries and answers, not to those of its messages.
+func TestSourceAtALeafNodeWithNarrowPermissions(t *testing.T) {
+	cfg := hubConfig(t, `no_auth_user: app, authorization { users [ {user: app, password: x},
+		{user: edge, password: x, permissions { publish: ["copy.>", "$JSC.R.>"] }} ] }`, "")
+	cfg.Participants = []broker.Participant{jetstream.New(jetstream.Config{Domain: "hub"})}
+	hub, log := startLeaf(t, cfg)
+	leaf, _ := dialLeafPort(t, hub.LeafAddr().String(), `"user":"edge","pass":"x"`)
+	leaf.write("LS+ $JS.edge.API.>\r\nPING\r\n")
+	leaf.linesUntil(t, "PONG")
+	nc := dialURL(t, hub.URL())
+	js := addStream(t, nc, nats.StreamConfig{Name: "ALL", Sources: []*nats.StreamSource{
+		{Name: "READINGS", FilterSubject: "readings.>", External: &nats.ExternalStream{APIPrefix: "$JS.edge.API", DeliverPrefix: "copy"}}}})
+	addStream(t, nc, nats.StreamConfig{Name: "OTHER", Subjects: []string{"copy.>"}, NoAck: true})
+
+	wordWith := func(prefix string) string {
+		_, rest, _ := strings.Cut(leaf.linesUntil(t, prefix), prefix)
+		return prefix + strings.Fields(rest)[0]
+	}
+	const answer = `{"config":{}}`
+	leaf.write(fmt.Sprintf("LMSG %s %d\r\n%s\r\n", wordWith("$JSC.R."), len(answer), answer))
+	inbox := strings.TrimPrefix(wordWith("LS+ copy.S."), "LS+ ")
+	leaf.write("LMSG " + inbox + " $JS.ACK.READINGS.c.1.1.1.1.0@readings.pump 0\r\n\r\n" +
+		"LMSG " + inbox + " $JS.ACK.READINGS.c.1.2.2.1.0@orders.new 0\r\n\r\n")
+	var info *nats.StreamInfo
+	if !poll(func() bool { info, _ = js.StreamInfo("ALL"); return info.Sources[0].Error != nil }) {
+		t.Fatalf("the source has no error for the second message:\n%s", log)
+	}
+	if m, err := js.GetMsg("ALL", 1); err != nil || m.Subject != "readings.pump" || info.State.Msgs != 1 {
+		t.Errorf("the source has %d messages, the first is %+v, %v", info.State.Msgs, m, err)
+	}
+	if info, err := js.StreamInfo("OTHER"); err != nil || info.State.Msgs != 0 {
+		t.Errorf("a stream that has asked for nothing: %+v, %v", info, err)
+	}
+}
