@@ -353,7 +353,7 @@ func (c *client) handleOp(op *wire.Op) *violation {
 // subscribe handles a SUB. If the SUB is refused, it returns the text for the -ERR, and otherwise
 // "".
 func (c *client) subscribe(op *wire.Op) (refusal string) {
-	if tokens := c.broker.cfg().MaxSubTokens; tokens > 0 && 1+bytes.Count(op.Subject, dot) > tokens {
+	if tokens := c.broker.cfg().MaxSubTokens; tokens > 0 && !c.participant && 1+bytes.Count(op.Subject, dot) > tokens {
 		return fmt.Sprintf(textTooManyTokens, op.Subject)
 	}
 	refusal = c.publish.routes.subscribe(c, op, c.publish.identity.maxSubscriptions)

@@ -93,9 +93,12 @@ func (r *leafRoute) addQueues(served []string, only []byte) []string {
 	return served
 }
 
-// deliverToLeafConn stages a message for a peer. It drops a message that is too large for the peer, which would close
-// the connection. It then returns false, except for a participant: after "no responders", a consumer would send
-// the message again at once, without end.
+// maxLeafLine is the longest protocol line that a peer accepts, in bytes. It is nats-server's default, too.
+const maxLeafLine = wire.DefaultMaxBrokerLine
+
+// deliverToLeafConn stages a message for a peer. It drops a message whose payload or line is too large for the peer,
+// which would close the connection. It then returns false, except for a participant: after "no responders", a consumer
+// would send the message again at once, without end.
 func (p *publisher) deliverToLeafConn(lc *leafConn, op *wire.Op, to []byte, queues []string) bool {
 	if size := len(op.Content) - len("\r\n"); size > lc.info.MaxPayload && lc.info.MaxPayload > 0 {
 		if b := lc.broker; b.deniedSubjects.allow(maxRefusedLogs, time.Now()) {
@@ -104,7 +107,15 @@ func (p *publisher) deliverToLeafConn(lc *leafConn, op *wire.Op, to []byte, queu
 		}
 		return p.client.participant
 	}
-	s, size := p.memberStage(lc.client), wire.LeafMsgSize(op, to, queues)
+	size := wire.LeafMsgSize(op, to, queues)
+	if line := size - len(op.Content); line > maxLeafLine {
+		if b := lc.broker; b.deniedSubjects.allow(maxRefusedLogs, time.Now()) {
+			b.log.Warn("the subjects of a message are too long for a leaf connection", append(lc.logAttrs(),
+				"subject", string(to[:min(len(to), maxInfoText)]), "size", line, "limit", maxLeafLine)...)
+		}
+		return p.client.participant
+	}
+	s := p.memberStage(lc.client)
 	p.reserve(s, size+len(wire.PingLine))
 	s.buf = wire.AppendLeafMsg(s.buf, op, to, queues)
 	s.delivered.addMessage(op.Content)

@@ -23,6 +23,7 @@ type outbox struct {
 	deadline  time.Duration            // the client is closed if nothing could be written for this long
 	onClose   func(reason closeReason) // called when the outbox will write nothing more
 	account   *memoryAccount           // counts queued output against the memory budget
+	overload  *overload                // nil unless the client is a participant
 
 	mu sync.Mutex
 	// queue holds pooled buffers with unwritten output, oldest first. sent is how many bytes

@@ -32,26 +32,28 @@ type participantConn struct {
 }
 
 const (
-	// participantPending is the maximum number of bytes queued for a participant, and the maximum size
-	// of its messages. It is high because a participant serves all clients, and its answers may contain
-	// long lists.
+	// While more than participantPending bytes are queued for a participant, further messages for it are
+	// dropped. The limit is high because a participant serves all clients.
 	participantPending = 1 << 30
 	// receiveSize is the number of bytes after which Receive returns.
 	receiveSize = 64 << 10
 )
 
-// connectParticipant connects a participant to an account, as a client that may do everything.
+// connectParticipant connects a participant to an account, as a client that may do everything. No limit for
+// clients applies to it: the input of one client could exceed that limit, and stop the service for all accounts.
 func (b *Broker) connectParticipant(account string, ready func()) service.Account {
 	c := blankClient(b, b.lastID.Add(1), &net.UnixAddr{Name: "participant"}, typeInProcess)
-	p := &participantConn{client: c, routes: b.accounts.keep(account), ready: ready, parser: wire.Parser{Side: wire.FromBroker, MaxPayload: math.MaxInt32}}
+	p := &participantConn{client: c, routes: b.accounts.keep(account), ready: ready}
+	p.parser = wire.Parser{Side: wire.FromBroker, MaxControlLine: math.MaxInt, MaxPayload: math.MaxInt}
 	c.conn, c.participant = p, true
 	c.prepare()
-	c.setIdentity(&identity{routes: p.routes, maxPayload: participantPending, maxSubscriptions: math.MaxInt})
-	c.parser.Side = wire.FromParticipant
+	c.setIdentity(&identity{routes: p.routes, maxSubscriptions: math.MaxInt})
+	c.parser = wire.Parser{Side: wire.FromParticipant, MaxPayload: math.MaxInt}
 	c.session = session{options: wire.ConnectLine{Headers: true, NoResponders: true}, headers: true, connected: true, quiet: true}
 	c.headers.Store(true)
 	c.memory.limiter = nil // the memory budget is only for clients
-	c.out.limit = participantPending
+	c.out.limit, c.out.deadline = math.MaxInt, math.MaxInt64
+	c.out.overload = &overload{limit: participantPending, log: b.log, account: account}
 	return p
 }
 

@@ -48,7 +48,7 @@ func (o *outbox) sendWithTicket(b []byte, t sendTicket) (congested bool) {
 	if settled := o.useTicketLocked(t); settled != nil {
 		defer close(settled)
 	}
-	return o.sendLocked(b)
+	return o.sendPublishedLocked(b)
 }
 
 // useTicketLocked ends a ticket. If it was the last one that settle waits for, useTicketLocked
@@ -71,7 +71,7 @@ func (o *outbox) sendShared(shared *sharedOutput, t sendTicket) (congested bool)
 		defer close(settled)
 	}
 	if o.closed || o.ending || o.writing || len(b) == 0 {
-		return o.sendLocked(append(getBuffer(len(b)), b...))
+		return o.sendPublishedLocked(append(getBuffer(len(b)), b...))
 	}
 	o.writing = true // nothing is queued
 	o.mu.Unlock()

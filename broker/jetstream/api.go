@@ -197,6 +197,9 @@ func (e *engine) publishThroughDomain(subj string, op *wire.Op) {
 
 // answer sends the result of a handler.
 func (e *engine) answer(r *apiRequest, answer any, err *apiError) {
+	if text, inParts := answer.(encodedJSON); inParts && sizeOfParts(text) > maxMessage {
+		err = errAnswerTooLarge
+	}
 	if err != nil {
 		e.errors++
 		h := newHead(r.kind)

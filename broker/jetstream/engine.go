@@ -123,6 +123,7 @@ func (s *sharedState) newEngine(account Account, domain string, subscriber func(
 		removals: make(map[string]*removal), mirrors: make(map[string][]*copier)}
 	e.findListener = func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) }
 	e.held.engine = e
+	e.out.dropped = e.dropWarner()
 	e.jobTimer = timer{at: math.MaxInt64, run: e.runJob}
 	e.timers.add(&e.jobTimer)
 	e.stale.timer = timer{at: math.MaxInt64, run: e.runStaleClients}

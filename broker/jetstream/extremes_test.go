@@ -41,7 +41,7 @@ func TestArchivedTimeThatCannotBeEncoded(t *testing.T) {
 	}
 }
 
-// The broker closes the connection of all streams after an invalid protocol line. run checks the lines.
+// Clients and leaf nodes may close their connection after a line of more than 64 KiB.
 func TestSubjectsThatBreakAProtocolLine(t *testing.T) {
 	long := strings.Repeat("x", wire.DefaultMaxBrokerLine)
 	for name, c := range map[string]struct{ verb, payload string }{

@@ -17,8 +17,8 @@ func validName(name string) bool {
 }
 
 // maxSubject limits the subjects that do not come from a protocol line, in bytes: those in
-// configurations and headers, and the results of transforms. The broker closes the connection of all
-// streams if a line is too long.
+// configurations and headers, and the results of transforms. Clients and leaf nodes may refuse
+// lines of more than 64 KiB, and a delivery has up to three subjects.
 const maxSubject = archive.MaxSubject
 
 // filter has subjects, which can have wildcards. It selects the messages that match any of them. An

@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"time"
+
+	"vigil/internal/wire"
 )
 
 // output collects protocol operations for the broker. Messages are sent with MSG, which has a
@@ -13,12 +16,53 @@ type output struct {
 	b []byte
 	// ackNumbers formats the numbers in the ack subject of a delivery.
 	ackNumbers [5]decimalWriter
+	// dropped is called for each message that is not sent. It can be nil.
+	dropped func(target []byte, cause string)
+}
+
+// maxMessage limits a message with its headers, in bytes. Only answers with long lists can have more. The protocol allows
+// less than 1 GB, and the broker may add a header.
+const maxMessage = 512 << 20
+
+var errAnswerTooLarge = apiErrorf(400, errBadRequest.ErrCode, "the answer is too large, maximum allowed is %d bytes", maxMessage)
+
+// accepts reports whether the broker can parse a message. If it could not, the streams of all accounts would stop.
+// Not all subjects were checked before: a restored schedule, for example, can have any target.
+func (o *output) accepts(target, subject []byte, size int) bool {
+	var cause string
+	switch {
+	case !wire.IsArgument(target) || !wire.IsArgument(subject):
+		cause = "its subject is empty, or has a space or a line end"
+	case size > maxMessage:
+		cause = "it is too large"
+	default:
+		return true
+	}
+	if o.dropped != nil {
+		o.dropped(target, cause)
+	}
+	return false
+}
+
+// dropWarner returns a function for output.dropped. It logs at most one warning in 10 s.
+func (e *engine) dropWarner() func(target []byte, cause string) {
+	var count int
+	next := e.now
+	return func(target []byte, cause string) {
+		if count++; e.warn != nil && e.now >= next {
+			next = after(e.now, 10*time.Second)
+			e.warn("a message of the streams is not sent", "cause", cause, "to", fmt.Sprintf("%.200s", target), "dropped", count, "account", e.account.Name)
+		}
+	}
 }
 
 // message appends a message with a subject. The broker sends it to the subscribers of another
 // subject, target. For example, the target of a message with the subject orders.new is a client's
 // inbox.
 func (o *output) message(target, subject, reply, header, payload []byte) {
+	if !o.accepts(target, subject, len(header)+len(payload)) {
+		return
+	}
 	verb := "MSG "
 	if len(header) > 0 {
 		verb = "HMSG "
@@ -51,21 +95,25 @@ func (o *output) respond(reply, header, payload []byte) {
 	}
 }
 
-// respondInParts is like respond, for a long payload. It copies each part only once.
+// respondInParts is like respond, for a payload of up to maxMessage bytes. It copies each part only once.
 func (o *output) respondInParts(reply []byte, parts [][]byte) {
 	if len(reply) == 0 {
 		return
 	}
-	size := 0
-	for _, part := range parts {
-		size += len(part)
-	}
+	size := sizeOfParts(parts)
 	o.b = fmt.Appendf(o.b, "MSG %s %s %d\r\n", reply, reply, size)
 	o.b = slices.Grow(o.b, size+len("\r\n"))
 	for _, part := range parts {
 		o.b = append(o.b, part...)
 	}
 	o.b = append(o.b, "\r\n"...)
+}
+
+func sizeOfParts(parts [][]byte) (size int) {
+	for _, part := range parts {
+		size += len(part)
+	}
+	return size
 }
 
 // status appends an answer without a payload. It has a status such as "404 No Messages", and

@@ -60,6 +60,17 @@ func splitFields(arg []byte, fields *[maxArguments][]byte) int {
 	return n
 }
 
+// IsArgument reports whether text can be one argument of a control line: it is not empty, and has no space, tab or
+// line end.
+func IsArgument(text []byte) bool {
+	for i := endOfWord(text, 0); i < len(text); i = endOfWord(text, i+1) {
+		if c := text[i]; isSpace(c) || c == '\r' || c == '\n' {
+			return false
+		}
+	}
+	return len(text) > 0
+}
+
 // parseMessage parses the arguments of PUB, HPUB, MSG and HMSG, and returns the total size. Only
 // MSG and HMSG have a sid, and only HPUB and HMSG have a header size. reply is optional:
 //

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"math"
 )
 
 // Defaults for the limits of a [Parser].
@@ -56,8 +57,8 @@ type Parser struct {
 	// Side is the sender of the stream.
 	Side Side
 	// MaxControlLine is the maximum length of a control line's arguments, in bytes. It also limits
-	// the number of spaces before them. 0 means [DefaultMaxControlLine] for clients, and
-	// [DefaultMaxBrokerLine] for brokers.
+	// the number of spaces before them. 0 means [DefaultMaxControlLine] for clients,
+	// [DefaultMaxBrokerLine] for brokers, and no limit for participants.
 	MaxControlLine int
 	// MaxPayload is the maximum size of a message with its headers, in bytes. 0 means
 	// [DefaultMaxPayload], and a negative value allows only empty messages. The protocol itself
@@ -146,8 +147,10 @@ func (p *Parser) maxControlLine() int {
 	switch {
 	case p.MaxControlLine != 0:
 		return p.MaxControlLine
-	case p.Side != FromClient:
+	case p.Side == FromBroker:
 		return DefaultMaxBrokerLine
+	case p.Side == FromParticipant:
+		return math.MaxInt
 	}
 	return DefaultMaxControlLine
 }

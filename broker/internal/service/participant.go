@@ -88,12 +88,15 @@ type Account interface {
 	// SID may have a colon. Traces then name the stream. The broker also keeps requests to JetStream's subjects away
 	// from the other subscriptions, unless they come from the account's clients, its leaf nodes or a service import.
 	//
+	// Lines may have any length. Send returns an error only if ops is not valid protocol.
+	//
 	// If a message with a reply subject has no subscribers, the broker sends a message with the
 	// status 503 to that reply subject. The participant does not receive its own messages.
 	Send(ops []byte) error
 	// Receive calls handle for the operations that are queued for the participant, in their order.
 	// An operation is valid only during the call. Receive returns after about 64 KiB; if more is
 	// queued, the broker calls ready again. While the queue is long, the broker delays publishers.
+	// Above 1 GiB, it drops their messages.
 	// Receive returns an error if the broker has closed the connection.
 	Receive(handle func(*wire.Op)) error
 	// Close ends the subscriptions, and drops the queued operations.

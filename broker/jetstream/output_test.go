@@ -1,0 +1,42 @@
+package jetstream
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"vigil/broker/internal/archive"
+)
+
+// The broker cannot parse a line with such a subject. run checks the lines.
+func TestRestoredScheduleWithAnInvalidTarget(t *testing.T) {
+	for name, header := range map[string]string{"spaces": "Nats-Schedule-Target: a b c d\r\n", "none": ""} {
+		t.Run(name, func(t *testing.T) {
+			r, warnings := newTransferEngine(t), 0
+			r.engine.warn = func(string, ...any) { warnings++ }
+			entries := entriesOf(t, `{"messages":1,"first_seq":1,"last_seq":1}`, func(w *archive.Writer) {
+				w.Message(&archive.Message{Seq: 1, Time: r.engine.wallTime(r.engine.now), Subject: []byte("b"), Payload: []byte("text"),
+					Header: []byte("NATS/1.0\r\nNats-Schedule: @every 1s\r\n" + header + "\r\n")})
+			})
+			r.expectParts("restore", r.restore(`,"allow_msg_schedules":true`, compress(entries), 1000), `"messages":1`)
+			r.advance(time.Second)
+			r.api("CONSUMER.CREATE.B.c", `{"stream_name":"B","config":{"durable_name":"c","ack_policy":"explicit"}}`)
+			sent := sentTo("inbox", r.send(sidAPI, apiPrefix+"CONSUMER.MSG.NEXT.B.c", "inbox", "5"))
+			if len(sent) != 1 || warnings != 1 {
+				t.Errorf("got %q and %d warnings, want only the schedule, and one warning", sent, warnings)
+			}
+		})
+	}
+}
+
+func TestAnswerAboveTheLimitOfTheProtocol(t *testing.T) {
+	r, part := newTestEngine(t), make([]byte, 1<<20)
+	var text encodedJSON
+	for range 1000 {
+		text = append(text, part)
+	}
+	r.engine.answer(&apiRequest{reply: []byte("inbox"), kind: "stream_info"}, text, nil)
+	if got := string(r.engine.out.b); !strings.Contains(got, "the answer is too large") {
+		t.Errorf("got %.200q", got)
+	}
+}

@@ -1,0 +1,42 @@
+package broker
+
+import (
+	"log/slog"
+	"time"
+)
+
+// overload limits the queue of a participant by dropping messages. Any other client is closed if its queue is too
+// long, but a participant serves all accounts.
+type overload struct {
+	// Fixed after construction.
+	limit   int // queued bytes
+	log     *slog.Logger
+	account string
+
+	// Guarded by outbox.mu.
+	dropped int64 // bytes
+	warned  time.Time
+}
+
+// overloadWarningInterval is the shortest time between two warnings about one queue.
+const overloadWarningInterval = 10 * time.Second
+
+// sendPublishedLocked is like sendLocked, for the messages of another client. Only those may be dropped: a participant
+// waits for the answers to its own operations, such as a PONG.
+func (o *outbox) sendPublishedLocked(b []byte) (congested bool) {
+	v := o.overload
+	if v == nil || o.pending <= v.limit {
+		return o.sendLocked(b)
+	}
+	v.dropped += int64(len(b))
+	dropped, warn := v.dropped, time.Since(v.warned) >= overloadWarningInterval
+	if warn {
+		v.warned = time.Now()
+	}
+	o.mu.Unlock()
+	putBuffer(b)
+	if warn {
+		v.log.Warn("the streams cannot keep up: messages for them are dropped, and get no ack", "account", v.account, "dropped_bytes", dropped)
+	}
+	return true
+}
