@@ -154,14 +154,19 @@ func (h *HTTPServer) answer(w http.ResponseWriter, r *http.Request, count *atomi
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
+	w.Header().Set("Content-Type", "application/json") // also for a plainText, as in nats-server
+	w.Header().Set("Access-Control-Allow-Origin", "*")
+	w.Header().Set("Server", software) // the answers themselves look like nats-server's
+	h.send(w, status, text)
+}
+
+// send sends an answer, or an error if that would exceed maxUnsent.
+func (h *HTTPServer) send(w http.ResponseWriter, status int, text []byte) {
 	defer h.unsent.Add(-int64(len(text)))
 	if h.unsent.Add(int64(len(text))) > maxUnsent {
 		http.Error(w, "too many answers are being sent; try again later", http.StatusServiceUnavailable)
 		return
 	}
-	w.Header().Set("Content-Type", "application/json") // also for a plainText, as in nats-server
-	w.Header().Set("Access-Control-Allow-Origin", "*")
-	w.Header().Set("Server", software) // the answers themselves look like nats-server's
 	w.Header().Set("Content-Length", strconv.Itoa(len(text)))
 	w.WriteHeader(status)
 	_, _ = w.Write(text) // an error only means that the client has disconnected

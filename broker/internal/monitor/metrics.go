@@ -1,13 +1,14 @@
 package monitor
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
+	"unicode/utf8"
 
 	"vigil/internal/doctor/status"
 )
@@ -25,12 +26,13 @@ func (h *HTTPServer) metrics(w http.ResponseWriter, r *http.Request) {
 	text := h.monitor.metricsText()
 	h.answerMu.Unlock()
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-	_, _ = w.Write([]byte(text)) // an error only means that the client has disconnected
+	h.send(w, http.StatusOK, text)
 }
 
-// metricsText returns the answer to /metrics.
-func (m *Monitor) metricsText() string {
-	var out strings.Builder
+// metricsText returns the answer to /metrics. It has at most maxAnswer bytes. The metrics of the whole
+// broker are always complete, and those of accounts, streams and consumers get the remaining space.
+func (m *Monitor) metricsText() []byte {
+	var out bytes.Buffer
 	server := "server_id=" + label(m.server.ID)
 	write := func(name, labels string, value float64) {
 		fmt.Fprintf(&out, "%s{%s} %s\n", name, labels, strconv.FormatFloat(value, 'g', -1, 64))
@@ -48,38 +50,37 @@ func (m *Monitor) metricsText() string {
 		declare("gnatsd_varz_" + text.name)
 		write("gnatsd_varz_"+text.name, server+",value="+label(text.value), 1)
 	}
-
-	accounts := m.accounts(true)
-	for _, metric := range []struct {
-		name  string
-		value func(*Account) int64
-	}{
-		{"current_connections", func(a *Account) int64 { return int64(a.Conns) }},
-		{"total_connections", func(a *Account) int64 { return int64(a.TotalConns) }},
-		{"subscriptions", func(a *Account) int64 { return int64(a.NumSubs) }},
-		{"leaf_nodes", func(a *Account) int64 { return int64(a.Leafs) }},
-		{"sent_messages", func(a *Account) int64 { return a.Sent.Msgs }},
-		{"sent_bytes", func(a *Account) int64 { return a.Sent.Bytes }},
-		{"received_messages", func(a *Account) int64 { return a.Received.Msgs }},
-		{"received_bytes", func(a *Account) int64 { return a.Received.Bytes }},
-		{"slow_consumers", func(a *Account) int64 { return a.SlowConsumers }},
-	} {
-		name := "gnatsd_accstatz_" + metric.name
-		declare(name)
-		for _, a := range accounts {
-			account := label(a.Account)
-			write(name, server+",account="+account+",account_id="+account+",account_name="+label(a.Name), float64(metric.value(a)))
-		}
-	}
-	m.streamMetrics(&out)
 	m.ownMetrics(&out, v)
-	return out.String()
+
+	table := newMetricTable(maxAnswer - out.Len() - spaceForDeclarations)
+	streams := m.streamTotals(&out, table)
+	for _, a := range m.accounts(true) {
+		account := label(a.Account)
+		table.add("gnatsd_accstatz_", server+",account="+account+",account_id="+account+",account_name="+label(a.Name), []metric{
+			{"current_connections", float64(a.Conns)}, {"total_connections", float64(a.TotalConns)},
+			{"subscriptions", float64(a.NumSubs)}, {"leaf_nodes", float64(a.Leafs)},
+			{"sent_messages", float64(a.Sent.Msgs)}, {"sent_bytes", float64(a.Sent.Bytes)},
+			{"received_messages", float64(a.Received.Msgs)}, {"received_bytes", float64(a.Received.Bytes)},
+			{"slow_consumers", float64(a.SlowConsumers)},
+		})
+	}
+	if streams != nil {
+		table.addAccounts(m.streamLabels(streams), m.server.Name, streams.Accounts)
+	}
+	table.write(&out)
+	writeOwn(&out, "vigil_broker_metrics_omitted", "gauge",
+		"Accounts, streams, sources and consumers whose metrics are missing, because the answer has reached its size limit.", uint64(table.omitted))
+	return out.Bytes()
 }
+
+// spaceForDeclarations is enough for the lines with "# TYPE" in a metricTable, and for the two metrics
+// that metricsText writes after it has created the table. It is in bytes.
+const spaceForDeclarations = 16 << 10
 
 // ownMetrics writes the metrics for alerts. nats-server does not have these metrics, or does not
 // declare them as counters. Each counter exists from the start, with the value 0. If it appeared
 // later with the value 1, Prometheus would see no increase.
-func (m *Monitor) ownMetrics(out *strings.Builder, v *Varz) {
+func (m *Monitor) ownMetrics(out *bytes.Buffer, v *Varz) {
 	for _, metric := range []struct {
 		name, kind, help string
 		value            uint64
@@ -103,12 +104,12 @@ func (m *Monitor) ownMetrics(out *strings.Builder, v *Varz) {
 	}
 }
 
-func declareOwn(out *strings.Builder, name, kind, help string) {
+func declareOwn(out *bytes.Buffer, name, kind, help string) {
 	fmt.Fprintf(out, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, kind)
 }
 
 // writeOwn writes a metric that has only one value.
-func writeOwn(out *strings.Builder, name, kind, help string, value uint64) {
+func writeOwn(out *bytes.Buffer, name, kind, help string, value uint64) {
 	declareOwn(out, name, kind, help)
 	fmt.Fprintf(out, "%s %d\n", name, value)
 }
@@ -132,7 +133,24 @@ func numericFields(answer any) map[string]float64 {
 	return numbers
 }
 
-// label returns the value of a Prometheus label, in quotes.
+// label returns the value of a Prometheus label, in quotes. Prometheus drops a whole answer that is not
+// valid UTF-8. So an invalid byte becomes text such as \xe9. Names of streams and consumers contain no
+// backslash, so different names still have different labels.
 func label(value string) string {
-	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`).Replace(value) + `"`
+	b := append(make([]byte, 0, len(value)+2), '"')
+	for len(value) > 0 {
+		r, size := utf8.DecodeRuneInString(value)
+		switch {
+		case r == utf8.RuneError && size == 1:
+			b = fmt.Appendf(b, `\\x%02x`, value[0])
+		case r == '\n':
+			b = append(b, `\n`...)
+		case r == '\\', r == '"':
+			b = append(b, '\\', value[0])
+		default:
+			b = append(b, value[:size]...)
+		}
+		value = value[size:]
+	}
+	return string(append(b, '"'))
 }

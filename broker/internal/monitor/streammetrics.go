@@ -1,135 +1,135 @@
 package monitor
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
-	"strconv"
-	"strings"
+	"slices"
 	"time"
 
 	"vigil/broker/internal/service"
 )
 
-// streamMetrics writes the metrics of streams and consumers. They have the names and labels of
-// prometheus-nats-exporter with the option -jsz all. The labels about clusters are constant.
-func (m *Monitor) streamMetrics(out *strings.Builder) {
+// The metrics of streams and consumers have the names and labels of prometheus-nats-exporter with the
+// option -jsz all. The labels about clusters are constant.
+
+// streamTotals adds the metrics of all streams together. It returns the report for addAccounts, or nil
+// if the broker has no JetStream.
+func (m *Monitor) streamTotals(out *bytes.Buffer, table *metricTable) *service.StreamReport {
 	if !m.server.JetStream {
-		return
+		return nil
 	}
 	r := m.source.Streams(service.StreamQuery{Accounts: true, Streams: true, Consumers: true, Config: true, Limit: maxListed})
 	disabled := 0.0
 	if r == nil {
 		r, disabled = new(service.StreamReport), 1
 	}
-	server := "server_id=" + label(m.server.ID) + ",server_name=" + label(m.server.Name) + `,cluster="",domain=` + label(r.Config.Domain) + `,meta_leader="",is_meta_leader="true"`
-	table := metricTable{out: out}
-	for _, metric := range []metric{
+	table.add("jetstream_server_", m.streamLabels(r), []metric{
 		{"jetstream_disabled", disabled}, {"total_streams", float64(r.Streams)}, {"total_consumers", float64(r.Consumers)},
 		{"total_messages", float64(r.Messages)}, {"total_message_bytes", float64(r.Bytes)},
 		{"max_memory", float64(r.Config.MaxMemory)}, {"max_storage", float64(r.Config.MaxDisk)},
-	} {
-		table.add("jetstream_server_", server, metric)
-	}
-	for _, a := range r.Accounts {
-		account := label(a.Name)
-		labels := server + ",account=" + account + ",account_name=" + account + ",account_id=" + account
-		for _, metric := range []metric{
-			{"max_memory", float64(a.ReservedMemory)}, {"max_storage", float64(a.ReservedDisk)},
-			{"memory_used", float64(a.Memory)}, {"storage_used", float64(a.Disk)},
-		} {
-			table.add("jetstream_account_", labels, metric)
-		}
-		for _, s := range a.Streams {
-			table.addStream(labels, m.server.Name, &s)
-		}
-	}
-	table.write()
+	})
 	if r.DiskFree >= 0 && disabled == 0 {
 		writeOwn(out, "vigil_broker_disk_free_bytes", "gauge", "Free disk space that streams may use, in bytes.", uint64(r.DiskFree))
 	}
+	return r
 }
 
-type metric struct {
-	name  string
-	value float64
+// streamLabels returns the labels that all metrics of streams have.
+func (m *Monitor) streamLabels(r *service.StreamReport) string {
+	return "server_id=" + label(m.server.ID) + ",server_name=" + label(m.server.Name) + `,cluster="",domain=` + label(r.Config.Domain) + `,meta_leader="",is_meta_leader="true"`
 }
 
-// metricTable collects metrics and groups them by name: Prometheus requires all lines of one
-// metric to be consecutive.
-type metricTable struct {
-	out   *strings.Builder
-	names []string
-	lines map[string]*strings.Builder // by name
-}
-
-func (t *metricTable) add(prefix, labels string, m metric) {
-	name := prefix + m.name
-	if t.lines == nil {
-		t.lines = make(map[string]*strings.Builder)
+// addAccounts adds the metrics of accounts, with their streams and consumers. The accounts take turns.
+// So if the table gets full, an account with very many consumers does not displace the others.
+func (t *metricTable) addAccounts(server, leader string, accounts []service.AccountReport) {
+	queues := make([][]func(), len(accounts))
+	for i := range accounts {
+		queues[i] = t.partsOfAccount(server, leader, &accounts[i])
 	}
-	if t.lines[name] == nil {
-		t.names = append(t.names, name)
-		t.lines[name] = new(strings.Builder)
-	}
-	fmt.Fprintf(t.lines[name], "%s{%s} %s\n", name, labels, strconv.FormatFloat(m.value, 'g', -1, 64))
-}
-
-func (t *metricTable) write() {
-	for _, name := range t.names {
-		fmt.Fprintf(t.out, "# TYPE %s gauge\n%s", name, t.lines[name])
+	for len(queues) > 0 {
+		for i, queue := range queues {
+			if t.isFull() { // saves the time for the labels
+				t.omitted++
+			} else {
+				queue[0]()
+			}
+			queues[i] = queue[1:]
+		}
+		queues = slices.DeleteFunc(queues, func(queue []func()) bool { return len(queue) == 0 })
 	}
 }
 
-func (t *metricTable) addStream(account, leader string, s *service.StreamDetail) {
-	labels := account + ",stream_name=" + label(s.Name) + ",stream_leader=" + label(leader) + `,is_stream_leader="true",stream_raft_group=""`
+// partsOfAccount returns a function for each call of add that an account needs. The most important ones
+// are first: the account, all its streams, and then their sources and consumers.
+func (t *metricTable) partsOfAccount(server, leader string, a *service.AccountReport) []func() {
+	name := label(a.Name)
+	account := server + ",account=" + name + ",account_name=" + name + ",account_id=" + name
+	parts := []func(){func() {
+		t.add("jetstream_account_", account, []metric{
+			{"max_memory", float64(a.ReservedMemory)}, {"max_storage", float64(a.ReservedDisk)},
+			{"memory_used", float64(a.Memory)}, {"storage_used", float64(a.Disk)},
+		})
+	}}
+	var details []func()
+	for i := range a.Streams {
+		s := &a.Streams[i]
+		stream := account + ",stream_name=" + label(s.Name) + ",stream_leader=" + label(leader) + `,is_stream_leader="true",stream_raft_group=""`
+		parts = append(parts, func() { t.addStream(stream, s) })
+		if s.Mirror != nil {
+			details = append(details, t.partsOfOrigins("mirror", stream, []service.SourceInfo{*s.Mirror})...)
+		}
+		details = append(details, t.partsOfOrigins("source", stream, s.Sources)...)
+		for i := range s.Consumers {
+			details = append(details, func() { t.addConsumer(stream, &s.Consumers[i]) })
+		}
+	}
+	return append(parts, details...)
+}
+
+func (t *metricTable) addStream(labels string, s *service.StreamDetail) {
 	limits := fieldsOf[struct {
 		Bytes    int64 `json:"max_bytes"`
 		Messages int64 `json:"max_msgs"`
 	}](s.Config)
-	for _, metric := range []metric{
+	t.add("jetstream_stream_", labels, []metric{
 		{"total_messages", float64(s.State.Messages)}, {"total_bytes", float64(s.State.Bytes)},
 		{"first_seq", float64(s.State.FirstSeq)}, {"last_seq", float64(s.State.LastSeq)},
 		{"consumer_count", float64(s.State.Consumers)}, {"subject_count", float64(s.State.NumSubjects)},
 		{"limit_bytes", float64(limits.Bytes)}, {"limit_messages", float64(limits.Messages)},
-	} {
-		t.add("jetstream_stream_", labels, metric)
-	}
-	if s.Mirror != nil {
-		t.addOrigins("mirror", labels, []service.SourceInfo{*s.Mirror})
-	}
-	t.addOrigins("source", labels, s.Sources)
-	for _, c := range s.Consumers {
-		config := fieldsOf[struct{ Description string }](c.Config)
-		labels := labels + ",consumer_name=" + label(c.Name) + `,consumer_leader="",is_consumer_leader="true",consumer_desc=` + label(config.Description)
-		for _, metric := range []metric{
-			{"delivered_consumer_seq", float64(c.Delivered.Consumer)}, {"delivered_stream_seq", float64(c.Delivered.Stream)},
-			{"ack_floor_consumer_seq", float64(c.AckFloor.Consumer)}, {"ack_floor_stream_seq", float64(c.AckFloor.Stream)},
-			{"num_ack_pending", float64(c.AckPending)}, {"num_redelivered", float64(c.Redelivered)},
-			{"num_waiting", float64(c.WaitingPulls)}, {"num_pending", float64(c.Pending)},
-		} {
-			t.add("jetstream_consumer_", labels, metric)
-		}
-		for _, last := range []struct {
-			name string
-			at   *time.Time
-		}{{"last_delivery_seconds", c.Delivered.Last}, {"last_ack_seconds", c.AckFloor.Last}} {
-			if last.at != nil {
-				t.add("jetstream_consumer_", labels, metric{last.name, c.Now.Sub(*last.at).Seconds()})
-			}
-		}
-	}
+	})
 }
 
-// addOrigins adds the metrics of a stream's mirror or sources. kind is "mirror" or "source".
+func (t *metricTable) addConsumer(stream string, c *service.ConsumerInfo) {
+	config := fieldsOf[struct{ Description string }](c.Config)
+	labels := stream + ",consumer_name=" + label(c.Name) + `,consumer_leader="",is_consumer_leader="true",consumer_desc=` + label(config.Description)
+	metrics := []metric{
+		{"delivered_consumer_seq", float64(c.Delivered.Consumer)}, {"delivered_stream_seq", float64(c.Delivered.Stream)},
+		{"ack_floor_consumer_seq", float64(c.AckFloor.Consumer)}, {"ack_floor_stream_seq", float64(c.AckFloor.Stream)},
+		{"num_ack_pending", float64(c.AckPending)}, {"num_redelivered", float64(c.Redelivered)},
+		{"num_waiting", float64(c.WaitingPulls)}, {"num_pending", float64(c.Pending)},
+	}
+	for _, last := range []struct {
+		name string
+		at   *time.Time
+	}{{"last_delivery_seconds", c.Delivered.Last}, {"last_ack_seconds", c.AckFloor.Last}} {
+		if last.at != nil {
+			metrics = append(metrics, metric{last.name, c.Now.Sub(*last.at).Seconds()})
+		}
+	}
+	t.add("jetstream_consumer_", labels, metrics)
+}
+
+// partsOfOrigins is like partsOfAccount, for a stream's mirror or sources. kind is "mirror" or "source".
 //
 // Sources that differ only in their filters have the same labels, and Prometheus refuses duplicates.
 // So they share one line, with the sum of their lags and the longest time without contact.
-func (t *metricTable) addOrigins(kind, stream string, origins []service.SourceInfo) {
+func (t *metricTable) partsOfOrigins(kind, stream string, origins []service.SourceInfo) (parts []func()) {
 	var order []string
 	merged := make(map[string]service.SourceInfo) // by labels
 	for _, o := range origins {
 		external := fieldsOf[struct{ API, Deliver string }](o.External)
-		labels := fmt.Sprintf("%s,%[2]s_name=%[3]s,%[2]s_api=%[4]s,%[2]s_deliver=%[5]s", stream, kind, label(o.Name), label(external.API), label(external.Deliver))
+		labels := fmt.Sprintf(",%[1]s_name=%[2]s,%[1]s_api=%[3]s,%[1]s_deliver=%[4]s", kind, label(o.Name), label(external.API), label(external.Deliver))
 		other, ok := merged[labels]
 		if !ok {
 			order = append(order, labels)
@@ -141,9 +141,12 @@ func (t *metricTable) addOrigins(kind, stream string, origins []service.SourceIn
 		merged[labels] = o
 	}
 	for _, labels := range order {
-		t.add("jetstream_stream_", labels, metric{kind + "_lag", float64(merged[labels].Lag)})
-		t.add("jetstream_stream_", labels, metric{kind + "_active_duration_ns", float64(merged[labels].Active)})
+		parts = append(parts, func() {
+			o := merged[labels]
+			t.add("jetstream_stream_", stream+labels, []metric{{kind + "_lag", float64(o.Lag)}, {kind + "_active_duration_ns", float64(o.Active)}})
+		})
 	}
+	return parts
 }
 
 // fieldsOf copies the fields of T from a configuration in a report. The types of configurations are

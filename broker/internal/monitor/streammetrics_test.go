@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"bytes"
 	"strings"
 	"testing"
 
@@ -9,9 +10,9 @@ import (
 
 // The names and labels are those of prometheus-nats-exporter.
 func TestMetricsOfStream(t *testing.T) {
-	var out strings.Builder
-	table := metricTable{out: &out}
-	table.addStream(`account="A"`, "x", &service.StreamDetail{
+	var out bytes.Buffer
+	table := newMetricTable(maxAnswer)
+	table.addAccounts(`server_id="1"`, "x", []service.AccountReport{{Name: "A", Streams: []service.StreamDetail{{
 		Name:   "S",
 		Config: map[string]int{"max_bytes": 1000, "max_msgs": -1},
 		Mirror: &service.SourceInfo{Name: "M", Lag: 3, Active: 4},
@@ -23,9 +24,9 @@ func TestMetricsOfStream(t *testing.T) {
 			{Name: "P", Active: 2},
 		},
 		Consumers: []service.ConsumerInfo{{Name: "c", Config: map[string]string{"description": `the "d"`}}},
-	})
-	table.write()
-	got := strings.ReplaceAll(out.String(), `account="A",stream_name="S",stream_leader="x",is_stream_leader="true",stream_raft_group=""`, "…")
+	}}}})
+	table.write(&out)
+	got := strings.ReplaceAll(out.String(), `server_id="1",account="A",account_name="A",account_id="A",stream_name="S",stream_leader="x",is_stream_leader="true",stream_raft_group=""`, "…")
 	for _, want := range []string{
 		`stream_limit_bytes{…} 1000`,
 		`stream_limit_messages{…} -1`,
