@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"vigil/broker/internal/service"
 )
 
 // memoryLimiter limits the memory that the broker uses for all clients together
@@ -290,15 +292,24 @@ func (b *Broker) MemoryHeld() (now, peak int64) {
 // MemoryLimit returns a memory limit for the Go runtime (debug.SetMemoryLimit), in bytes. It is for
 // programs that do little besides running this broker. Without such a limit, garbage uses memory in
 // addition to the memory budget. The result depends on the number of clients, so it must be set
-// again a few times a second. [Broker.ManageMemory] does that. If the budget has no limit,
-// MemoryLimit returns math.MaxInt64.
+// again a few times a second. [Broker.ManageMemory] does that. The result includes the memory that
+// streams may use. If the budget has no limit, MemoryLimit returns math.MaxInt64.
 func (b *Broker) MemoryLimit() int64 {
-	// The limit is the sum of the budget, a fifth of it for garbage and pooled buffers, and 8 KiB
-	// for each client. Without space for garbage, the garbage collector would run all the time.
-	budget := int64(b.cfg().MemoryBudget)
-	if budget < 0 || budget > math.MaxInt64/2 {
+	// The limit is the sum of the budget and the participants' memory, a fifth of both for garbage
+	// and pooled buffers, and the connections. Without space for garbage, the garbage collector
+	// would run all the time.
+	const largest = math.MaxInt64 / 2
+	allowed := int64(b.cfg().MemoryBudget)
+	if allowed < 0 || allowed >= largest {
 		return math.MaxInt64
 	}
-	const perClient = 8 << 10
-	return budget + budget/5 + int64(b.NumClients())*perClient
+	for _, p := range b.joined {
+		if user, ok := p.(service.MemoryUser); ok {
+			allowed += min(user.MaxMemory(), largest-allowed)
+		}
+	}
+	if allowed == largest {
+		return math.MaxInt64
+	}
+	return allowed + allowed/5 + int64(b.NumClients())*connectionCost
 }
