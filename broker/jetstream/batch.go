@@ -43,6 +43,8 @@ type atomicBatch struct {
 	messages []*newMessage
 	bytes    int   // total length of the messages
 	timeout  int64 // on the monotonic clock
+	// refused is set if a message has found no space. The batch then has no messages, and only repeats this error.
+	refused *apiError
 }
 
 // memory returns the memory for the messages that wait, in bytes.
@@ -104,6 +106,7 @@ func (s *stream) endIdleBatches() (next int64) {
 // abandonBatch drops an atomic batch, and publishes an advisory.
 func (s *stream) abandonBatch(id, reason string) {
 	delete(s.batches.atomic, id)
+	s.usageChanged()
 	s.engine.advise(advisoryPrefix+"STREAM.BATCH_ABANDONED."+s.config.Name, "advisory.v1.stream_batch_abandoned",
 		map[string]any{"stream": s.config.Name, "batch": id, "reason": reason})
 }
@@ -139,7 +142,7 @@ func (s *stream) publishAtomic(id string, msg *newMessage) *apiError {
 	case err != nil:
 		return apiErrorf(400, 10175, "atomic publish sequence is missing")
 	}
-	if err := e.checkUsage(s, msg, ""); err != nil {
+	if err := s.checkSpaceToStage(id, msg); err != nil {
 		return err
 	}
 	commit := h.get(headerBatchCommit)
@@ -148,6 +151,7 @@ func (s *stream) publishAtomic(id string, msg *newMessage) *apiError {
 		return err
 	}
 	if commit == nil {
+		e.measure(s)
 		e.out.respond(msg.reply, nil, nil)
 		return nil
 	}
@@ -160,7 +164,7 @@ func (s *stream) publishAtomic(id string, msg *newMessage) *apiError {
 		return err
 	}
 	var seq uint64
-	for _, m := range messages {
+	for m := range s.withSpaceReserved(messages) {
 		seq = s.add(m, string(headers(m.header).get(headerMsgID)), e.wallTime(e.now))
 	}
 	s.acknowledgeBatch(msg.reply, seq, false, id, uint64(len(messages)))

@@ -1,6 +1,8 @@
 package jetstream
 
 import (
+	"cmp"
+	"iter"
 	"strconv"
 
 	"vigil/broker/internal/store"
@@ -28,6 +30,46 @@ func (s *stream) lastBefore(msg *newMessage, subject []byte) (store.Message, boo
 		}
 	}
 	return s.stored.LastOf(subject)
+}
+
+// checkSpaceToStage returns an error if there is no space for the next message of an atomic batch. The batch is then
+// lost, so its messages free their space at once. Its commit gets the same error, because publishers often wait only
+// for that answer.
+func (s *stream) checkSpaceToStage(id string, msg *newMessage) *apiError {
+	b, err := s.batches.atomic[id], s.engine.checkUsage(s, msg, "")
+	if b == nil {
+		return err
+	}
+	b.refused = cmp.Or(b.refused, err)
+	if b.refused == nil {
+		return nil
+	}
+	b.messages, b.bytes = nil, 0
+	s.usageChanged()
+	if headers(msg.header).has(headerBatchCommit) {
+		delete(s.batches.atomic, id)
+	}
+	return b.refused
+}
+
+// withSpaceReserved returns the checked messages of an atomic batch, for the loop that stores them. Until its turn,
+// each message counts towards the limits. Otherwise the republished copies of earlier messages could take its space.
+func (s *stream) withSpaceReserved(messages []*newMessage) iter.Seq[*newMessage] {
+	return func(yield func(*newMessage) bool) {
+		reserve := func(messages []*newMessage, sign int64) {
+			for _, msg := range messages {
+				s.engine.addUsage(s.inStorage(s.sizeOf(msg)), sign)
+			}
+		}
+		reserve(messages, 1)
+		for i, msg := range messages {
+			reserve(messages[i:i+1], -1)
+			if !yield(msg) {
+				reserve(messages[i+1:], -1)
+				return
+			}
+		}
+	}
 }
 
 // checkBatch returns an error if one of the messages of an atomic batch cannot be stored.
@@ -81,14 +123,11 @@ func (b *checkedBatch) checkExpected(msg *newMessage, last uint64) *apiError {
 	return nil
 }
 
-// checkBatchLimits returns an error if the checked messages together exceed a limit. msg is the last
-// of them.
+// checkBatchLimits returns an error if the checked messages together exceed a limit of the stream.
+// msg is the last of them.
 func (s *stream) checkBatchLimits(b *checkedBatch, msg *newMessage) *apiError {
-	e, c, state := s.engine, &s.config, s.stored.State()
-	limit := e.account.usageLimit()
+	c, state := &s.config, s.stored.State()
 	switch {
-	case int64(b.bytes) > limit.forStorage(c.Storage)-e.accountUsage.forStorage(c.Storage):
-		return errAccountLimit
 	case c.Discard != discardNew:
 		return nil
 	case exceeds(int64(state.Messages+b.messages), c.MaxMsgs):

@@ -162,6 +162,7 @@ func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
 	if id != "" && s.config.Duplicates > 0 {
 		s.duplicates.add(id, m.Seq, e.now, e.wallTime(e.now), s.config.Storage == storageMemory)
 	}
+	e.measure(s) // before the next message of any stream is checked, which can be the republished one
 	if reserved && s.config.AllowRollup {
 		s.rollUp(msg, m.Seq)
 	}

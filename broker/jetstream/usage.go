@@ -7,9 +7,12 @@ import (
 	"vigil/broker/internal/store"
 )
 
+// The totals of an account and of all accounts must never be too low. So code that makes a stream grow measures it at
+// once. Code that frees space only calls usageChanged: the stream is measured before a message would be refused.
+
 // byteUsage is the space that streams use or may use, in bytes.
 type byteUsage struct {
-	// disk and memory are for the messages of streams with that storage.
+	// disk and memory are for the messages of streams with that storage, also those that wait in atomic batches.
 	disk, memory int64
 	// index is the memory for other data of all streams: their subjects, message IDs, TTLs and batches.
 	index int64
@@ -46,7 +49,7 @@ func limitOr(configured, fallback int64) int64 {
 
 // currentUsage returns the space that the stream uses.
 func (s *stream) currentUsage() byteUsage {
-	u := s.inStorage(int64(s.stored.Bytes()))
+	u := s.inStorage(int64(s.stored.Bytes()) + int64(s.batches.memory()))
 	u.index = int64(s.indexMemory())
 	return u
 }
@@ -68,8 +71,7 @@ func (s *stream) reserve(maxBytes int64) {
 
 // releaseSpace subtracts the space that the stream uses and reserves from the totals.
 func (s *stream) releaseSpace() {
-	s.engine.usage.add(s.usage, -1)
-	s.engine.accountUsage.add(s.usage, -1)
+	s.engine.addUsage(s.usage, -1)
 	s.reserve(0)
 	delete(s.engine.batchStreams, s)
 	delete(s.engine.changedStreams, s)
@@ -104,11 +106,15 @@ func (e *engine) updateUsage(s *stream) {
 // measure measures the space of a stream again, and corrects the totals of its account and of all accounts.
 func (e *engine) measure(s *stream) {
 	now := s.currentUsage()
-	for _, sum := range []*byteUsage{&e.usage, &e.accountUsage} {
-		sum.add(s.usage, -1)
-		sum.add(now, 1)
-	}
+	e.addUsage(s.usage, -1)
+	e.addUsage(now, 1)
 	s.usage = now
+}
+
+// addUsage changes the totals of the account and of all accounts. sign is 1 or -1.
+func (e *engine) addUsage(u byteUsage, sign int64) {
+	e.usage.add(u, sign)
+	e.accountUsage.add(u, sign)
 }
 
 // measureWork is the work to measure a stream that is not in the CPU's cache.
@@ -128,7 +134,7 @@ func (e *engine) updateAllUsage() {
 		return
 	}
 	e.measuredAt = e.now
-	budget := e.newStep()
+	budget := e.meter.Step()
 	for s := range e.expiringStreams { // each loop over a map begins at another stream, so later calls reach the others
 		e.meter.Add(measureWork)
 		if s.engine.updateUsage(s); !s.hasExpiringIndex() {
@@ -176,15 +182,19 @@ func (s *stream) sizeOf(msg *newMessage) int64 {
 }
 
 // usageExceeded returns an error if a message would exceed a limit for all streams or for the
-// account.
+// account. As in nats-server, the last message may end above the limit for all streams.
 func (e *engine) usageExceeded(s *stream, msg *newMessage, id string) *apiError {
 	accountLimit, storage := e.account.usageLimit(), s.config.Storage
+	var earlier int64 // the messages of the same batch, which are not in the totals while they are checked
+	if msg.batch != nil {
+		earlier = int64(msg.batch.bytes)
+	}
 	switch {
-	case e.usage.forStorage(storage) >= e.usageLimit.forStorage(storage),
+	case e.usage.forStorage(storage)+earlier >= e.usageLimit.forStorage(storage),
 		// Only some messages, such as those with an ID or a new subject, need more memory for the index.
 		e.usage.index >= e.usageLimit.index && (id != "" || msg.needsMemory() || s.stored.GrowsIndex(msg.subject)):
 		return errNoResources
-	case accountLimit.forStorage(storage) < math.MaxInt64 && e.accountUsage.forStorage(storage)+s.sizeOf(msg) > accountLimit.forStorage(storage):
+	case accountLimit.forStorage(storage) < math.MaxInt64 && e.accountUsage.forStorage(storage)+earlier+s.sizeOf(msg) > accountLimit.forStorage(storage):
 		return errAccountLimit
 	}
 	return nil
