@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"vigil/internal/subject"
 )
 
 // consumerRequest is a request to create or update a consumer.
@@ -155,7 +153,7 @@ func (s *stream) completeConsumerConfig(request *consumerRequest) (consumerConfi
 	if config.Name == "" {
 		config.Name = e.randomName()
 	}
-	return config, config.check(&s.config, &e.limits)
+	return config, config.check(&s.config, &e.limits, e.meter)
 }
 
 // checkNewConsumer returns an error if the stream cannot have a consumer with that configuration.
@@ -171,19 +169,7 @@ func (s *stream) checkNewConsumer(config *consumerConfig, existing *streamConsum
 	case isNew && config.DeliverPolicy != deliverAll:
 		return apiErrorf(400, 10101, "consumer must be deliver all on workqueue stream")
 	}
-	patterns, err := config.filter(), apiErrorf(400, 10100, "filtered consumer not unique on workqueue stream")
-	if len(patterns) == 0 {
-		patterns, err = filter{">"}, apiErrorf(400, 10099, "multiple non-filtered consumers not allowed on workqueue stream")
-	}
-	for _, f := range patterns {
-		for other := range s.consumers.overlapping(f) {
-			overlaps := len(other.filter) == 0 || slices.ContainsFunc(other.filter, func(o string) bool { return subject.Overlap(o, f) })
-			if overlaps && other != existing && !other.config.isForSourcing() {
-				return err
-			}
-		}
-	}
-	return nil
+	return s.checkFiltersAreFree(config.filter(), existing)
 }
 
 // atConsumerLimit reports whether the stream has the maximum number of consumers of that kind.

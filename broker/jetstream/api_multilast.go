@@ -31,6 +31,8 @@ type multiLast struct {
 	later []string
 	end   uint64
 	directProgress
+	// refused is set for a long list with wildcards: each of them can need a walk through all subjects.
+	refused bool
 }
 
 func (s *stream) newMultiLast(r *getRequest, reply []byte) *multiLast {
@@ -42,6 +44,7 @@ func (s *stream) newMultiLast(r *getRequest, reply []byte) *multiLast {
 		q.upTo = r.UpToSeq
 	}
 	q.end = q.limit()
+	q.refused = len(r.MultiLast) > maxMultiLast && slices.ContainsFunc(r.MultiLast, subject.HasWildcard)
 	return q
 }
 
@@ -66,6 +69,10 @@ func (q *multiLast) visit(name string, info store.Subject) bool {
 // step visits some subjects, or searches for the message of one subject. After the last search, it starts to
 // send the answer, and returns true.
 func (q *multiLast) step() bool {
+	if q.refused {
+		q.stream.engine.out.status(q.reply, "413 Too Many Subjects With Wildcards", "")
+		return true
+	}
 	steps := searchStep
 	if f := q.request.MultiLast; len(f) <= maxMultiLast && !slices.ContainsFunc(f, subject.HasWildcard) && q.stream.stored.KnowsAllLast() {
 		steps = math.MaxInt // so the messages are those of one moment

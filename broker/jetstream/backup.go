@@ -97,8 +97,8 @@ func (b *backup) addConsumers() {
 	for i, c := range listed {
 		b.consumers[i] = c.newBackup()
 	}
-	for i, steps := 0, unackedStep; i < len(b.consumers) && steps > 0; i++ {
-		b.consumers[i].collect(&steps)
+	for i, budget := 0, b.stream.engine.meter.Step(); i < len(b.consumers) && !budget.Spent(); i++ {
+		b.consumers[i].collect(budget)
 	}
 }
 
@@ -152,7 +152,7 @@ func (b *backup) sendChunks() {
 // write adds a part of a consumer, or some messages, to the archive.
 func (b *backup) write() error {
 	if len(b.consumers) > 0 {
-		if c, steps := &b.consumers[0], unackedStep; c.collect(&steps) && b.writer.Consumer(c.entry) {
+		if b.consumers[0].write(b.writer, b.engine.meter.Step()) {
 			b.consumers[0], b.consumers = consumerBackup{}, b.consumers[1:]
 		}
 		return nil

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/archive"
+	"vigil/broker/internal/store"
 )
 
 // consumerBackup makes the entry of a consumer in an archive, in steps. The entry has the position and the
@@ -27,8 +28,8 @@ func (c *streamConsumer) newBackup() consumerBackup {
 		lastSeq: c.stream.stored.NextSeq() - 1, unacked: c.unacked.seqs.clone(), exhausted: c.exhausted.clone(), selected: c.selected}
 }
 
-// entryWork is the work of newEntry, as a number of unacked messages.
-const entryWork = 20
+// entryWork is the work of newEntry, and encodeWork the work to add a message to the entry.
+const entryWork, encodeWork = 80, 4
 
 func (b *consumerBackup) newEntry() *archive.ConsumerEntry {
 	state := &archive.ConsumerState{ // a new consumer can start after the end of the stream
@@ -39,16 +40,33 @@ func (b *consumerBackup) newEntry() *archive.ConsumerEntry {
 		Extra: archive.Extra{Created: b.consumer.created, NextSeq: b.nextSeq}})
 }
 
-// collect adds messages to the entry, and subtracts their number from steps. It returns true if the entry is complete.
-func (b *consumerBackup) collect(steps *int) bool {
+// write does a step of adding the consumer to an archive. It returns true after the last one.
+func (b *consumerBackup) write(w *archive.Writer, budget store.Budget) (done bool) {
+	if !b.collect(budget) {
+		return false
+	}
+	for {
+		work, done := w.Consumer(b.entry)
+		b.consumer.stream.engine.meter.Add(work)
+		if done || budget.Spent() {
+			return done
+		}
+	}
+}
+
+// collect adds messages to the entry until the budget is spent. It returns true if the entry is complete.
+func (b *consumerBackup) collect(budget store.Budget) bool {
+	meter := b.consumer.stream.engine.meter
 	if b.entry == nil {
 		b.entry = b.newEntry()
-		*steps -= entryWork
+		meter.Add(entryWork)
 	}
-	for ; b.unacked.len()+b.exhausted.len()+len(b.selected) > 0; *steps-- {
-		switch {
-		case *steps <= 0:
+	for first := true; b.unacked.len()+b.exhausted.len()+len(b.selected) > 0; first = false {
+		if !first && budget.Spent() {
 			return false
+		}
+		meter.Add(encodeWork)
+		switch {
 		case b.unacked.len() > 0:
 			b.addUnacked(b.unacked.pop())
 		case b.exhausted.len() > 0:

@@ -8,12 +8,16 @@ import (
 	"strings"
 	"time"
 
+	"vigil/broker/internal/store"
 	"vigil/internal/subject"
 )
 
 // check returns the first error in c. The order of the checks is that of nats-server. Call
 // withDefaults first.
-func (c *consumerConfig) check(stream *streamConfig, limits *Limits) *apiError {
+func (c *consumerConfig) check(stream *streamConfig, limits *Limits, meter *store.Meter) *apiError {
+	var count comparisons
+	defer count.addTo(meter)
+	meter.Add(len(stream.Subjects) / comparisonsPerWork) // for checkPush
 	if len(c.Durable) > maxName {
 		return apiErrorf(400, 10102, "consumer name is too long, maximum allowed is %d", maxName)
 	}
@@ -25,7 +29,8 @@ func (c *consumerConfig) check(stream *streamConfig, limits *Limits) *apiError {
 		func() *apiError { return c.checkPull(stream) },
 		func() *apiError { return c.checkPush(stream) },
 		func() *apiError { return c.checkLimits(stream, limits) },
-		c.checkFilters, c.checkStart, c.checkRest, c.checkPriority,
+		func() *apiError { return c.checkFilters(&count) },
+		c.checkStart, c.checkRest, c.checkPriority,
 	} {
 		if err := check(); err != nil {
 			return err
@@ -100,18 +105,19 @@ func badSampling(text string) bool {
 }
 
 // checkFilters returns an error if a filter is invalid, or if one filter covers another.
-func (c *consumerConfig) checkFilters() *apiError {
-	for i, f := range c.filter() {
-		if !subject.ValidSubscribe(f) {
-			return errStreamConfig("invalid filter subject %q", f)
-		}
-		for _, other := range c.filter()[:i] {
-			if subject.Covers(f, other) || subject.Covers(other, f) {
-				return apiErrorf(400, 10138, "consumer subject filters cannot overlap")
-			}
-		}
+func (c *consumerConfig) checkFilters(count *comparisons) *apiError {
+	f := c.filter()
+	valid := slices.IndexFunc(f, func(pattern string) bool { return !subject.ValidSubscribe(pattern) })
+	if valid < 0 {
+		valid = len(f)
 	}
-	return nil
+	switch {
+	case hasConflict(f[:valid], count, eitherCovers):
+		return apiErrorf(400, 10138, "consumer subject filters cannot overlap")
+	case valid < len(f):
+		return errStreamConfig("invalid filter subject %q", f[valid])
+	}
+	return count.err()
 }
 
 // checkStart returns an error if the deliver policy needs a start sequence or start time that is

@@ -165,11 +165,14 @@ func (x *restore) process(chunk []byte) (done bool, err error) {
 		}
 		x.decoder = archive.NewDecoder(x.draft, x.streamName, e.maxPayload())
 	}
+	x.draft.budget = e.meter.Step()
 	switch {
 	case x.draft.isLost():
 		return false, errUnavailable
-	case x.decoded: // the rest of the input has no meaning
-		return len(chunk) > 0 || x.draft.finish(), nil
+	case x.decoded && len(chunk) > 0: // data after the end of the archive is ignored
+		return true, nil
+	case x.decoded: // the empty last chunk is answered when the draft is complete
+		return x.draft.finish(), nil
 	case !x.decoding:
 		x.decoder.Feed(chunk)
 		x.decoding = true
@@ -189,6 +192,10 @@ func (x *restore) process(chunk []byte) (done bool, err error) {
 func (x *restore) complete(reply []byte) {
 	e := x.engine
 	if err := e.checkNewStream(&x.config); err != nil { // there may be other streams now
+		x.fail(err)
+		return
+	}
+	if err := x.draft.memory.checkAgain(); err != nil {
 		x.fail(err)
 		return
 	}

@@ -7,20 +7,24 @@ import (
 	"slices"
 
 	"vigil/broker/internal/archive"
+	"vigil/broker/internal/store"
 )
 
-// checkArchived returns the configuration of a consumer in a backup. It returns an error if the stream
-// cannot have the consumer.
-func (s *stream) checkArchived(a *archive.Consumer) (config consumerConfig, err error) {
-	limits := &s.engine.limits
+// checkArchived returns the configuration of a consumer in a backup, and counts its memory. It returns an
+// error if the stream cannot have the consumer.
+func (d *draft) checkArchived(a *archive.Consumer) (config consumerConfig, err error) {
+	s, limits := d.stream, &d.stream.engine.limits
 	if err := (&apiRequest{payload: a.Config}).parse(&config); err != nil {
+		return config, err
+	}
+	if err := d.memory.take(config.memory() + int64(len(a.Config))); err != nil { // the checks need memory for the filters, too
 		return config, err
 	}
 	config.Name = cmp.Or(config.Name, a.Name)
 	config.Replicas = min(config.Replicas, 1) // the client can change that only for the stream
 	config = config.withDefaults(s.config.ConsumerLimits, limits)
 	config.applyLimits(limits)
-	if err := cmp.Or(config.check(&s.config, limits), s.checkNewConsumer(&config, nil)); err != nil {
+	if err := cmp.Or(config.check(&s.config, limits, s.engine.meter), s.checkNewConsumer(&config, nil)); err != nil {
 		return config, err
 	}
 	switch state := a.State; {
@@ -42,22 +46,26 @@ type draftConsumer struct {
 	unscheduled seqSet
 }
 
-// loadStep is the number of unacked messages that one step loads. That takes about a millisecond.
-const loadStep = unackedStep / 4
+// loadWork is the work to load an unacked or exhausted message, or to set the time of its redelivery.
+const loadWork = 16
 
 // load does a step, and stages its changes. It returns true after the last one.
-func (c *draftConsumer) load() (done bool) {
+func (c *draftConsumer) load(budget store.Budget) (done bool) {
 	e, state := c.stream.engine, c.archived.State
 	defer e.saveChanges(c.streamConsumer)
+	mayContinue := func() bool {
+		e.meter.Add(loadWork)
+		return !budget.Spent()
+	}
 	switch {
 	case !c.begun:
 		c.begin()
 	case len(state.Pending) > 0:
-		takeSome(state.Pending, c.loadUnacked)
+		takeWhile(state.Pending, c.loadUnacked, mayContinue)
 	case len(state.Redelivered) > 0:
-		takeSome(state.Redelivered, c.loadExhausted)
+		takeWhile(state.Redelivered, c.loadExhausted, mayContinue)
 	default:
-		for range min(loadStep, c.unscheduled.len()) {
+		for more := true; more && c.unscheduled.len() > 0; more = mayContinue() {
 			c.scheduleRestored(c.unscheduled.pop(), e.now, e.clockOffset)
 		}
 		return c.unscheduled.len() == 0
@@ -65,13 +73,12 @@ func (c *draftConsumer) load() (done bool) {
 	return false
 }
 
-// takeSome removes up to loadStep elements from a map, and calls f for each.
-func takeSome[V any](m map[uint64]V, f func(uint64, V)) {
-	steps := loadStep
+// takeWhile removes elements from a map and calls f for each, until mayContinue returns false after one of them.
+func takeWhile[V any](m map[uint64]V, f func(uint64, V), mayContinue func() bool) {
 	for seq, v := range m {
 		delete(m, seq)
 		f(seq, v)
-		if steps--; steps == 0 {
+		if !mayContinue() {
 			return
 		}
 	}
@@ -82,9 +89,8 @@ func (c *draftConsumer) begin() {
 	a, stream := c.archived, c.stream.stored.State()
 	c.delivered = sequencePair{a.State.Delivered.Consumer, max(min(a.State.Delivered.Stream, stream.Last), stream.First-1)}
 	c.nextSeq, c.recordedSeq = max(a.Extra.NextSeq, c.delivered.stream+1), c.delivered.consumer
-	selected := slices.DeleteFunc(a.Extra.Selected, func(seq uint64) bool { return seq <= c.delivered.stream || seq >= min(c.nextSeq, stream.Last+1) })
-	slices.Sort(selected)
-	c.selected = slices.Compact(selected)
+	c.stream.engine.meter.Add(len(a.Extra.Selected)/16 + len(a.Extra.Unreceived))
+	c.selected = slices.DeleteFunc(a.Extra.Selected, func(seq uint64) bool { return seq <= c.delivered.stream || seq >= min(c.nextSeq, stream.Last+1) })
 	slices.Sort(a.Extra.Unreceived)
 	if c.addToStore() {
 		c.saveState()
@@ -92,10 +98,10 @@ func (c *draftConsumer) begin() {
 	c.begun = true
 }
 
-// subscribe prepares the consumer for its clients. It delivers nothing until the engine wakes it.
+// subscribe prepares the consumer for its clients. It delivers nothing until the engine wakes it. The stream's index
+// must not have the consumer, because its place there depends on refiltered.
 func (c *draftConsumer) subscribe() {
 	s := c.stream
-	s.consumers.remove(c.streamConsumer) // its place in the index depends on refiltered
 	// The archive does not show whether the filters were changed.
 	if c.refiltered = len(c.filter) > 0 && c.holdsMessages(); c.refiltered {
 		c.saveConfig()

@@ -18,6 +18,8 @@ type draft struct {
 	// stream has no subscriptions for its subjects, and no timers. Its consumers deliver nothing.
 	stream    *stream
 	store     *store.Store
+	memory    draftMemory
+	budget    store.Budget // of the current step
 	consumers []*draftConsumer
 	// loaded is the number of consumers that have their state. subscribed is the number of those that have their
 	// subscriptions, too.
@@ -49,7 +51,7 @@ func (e *engine) newDraft(config streamConfig) (*draft, error) {
 	created := unixTime(e.wallTime(e.now))
 	saved := storedStream{storedConfig: storedConfig[streamConfig]{config, created}, Restoring: true}
 	s := e.newStream(config, created, target.Create(e.account.storedName(config.Name), store.Limits{}, saved.encode()))
-	return &draft{stream: s, store: target}, nil
+	return &draft{stream: s, store: target, memory: draftMemory{engine: e}}, nil
 }
 
 // isLost reports whether the draft's store has failed.
@@ -63,14 +65,24 @@ func (d *draft) errNoSpace() *apiError {
 	return errStorage
 }
 
-// Reserve refuses an archive that cannot fit, before it fills the disk.
-func (d *draft) Reserve(bytes uint64) error {
+// Reserve refuses an archive that cannot fit, before it fills the disk or the memory.
+func (d *draft) Reserve(bytes uint64, consumers int) error {
 	config := d.stream.config
 	config.MaxBytes = max(config.MaxBytes, int64(min(bytes, math.MaxInt64)))
 	if err := d.stream.engine.checkReservation(&config); err != nil {
 		return err
 	}
-	return nil
+	if consumers == 0 {
+		return nil
+	}
+	return d.memory.check(int64(min(consumers, math.MaxInt32)) * consumerMemory)
+}
+
+func (d *draft) UseMemory(bytes int64) error { return d.memory.take(bytes) }
+
+func (d *draft) AddWork(work int) (endStep bool) {
+	d.stream.engine.meter.Add(work)
+	return d.budget.Spent()
 }
 
 func (d *draft) Message(m *archive.Message) error {
@@ -93,17 +105,18 @@ func (d *draft) Message(m *archive.Message) error {
 	if s.lastMsgID = id; id != "" {
 		s.duplicates.add(id, m.Seq, received, m.Time, s.config.Storage == storageMemory)
 	}
+	e.measure(s)
 	return nil
 }
 
 func (d *draft) Delete(from, end uint64) (next uint64) {
-	_, next = d.stream.stored.DeleteMatching(nil, from, end, 16)
+	_, next = d.stream.stored.DeleteMatching(nil, from, end, searchStep) // the meter ends it long before this limit
 	return next
 }
 
 func (d *draft) Consumer(a *archive.Consumer) error {
 	s := d.stream
-	config, err := s.checkArchived(a)
+	config, err := d.checkArchived(a)
 	if err != nil {
 		return err
 	}
@@ -127,6 +140,16 @@ func (d *draft) endMessages(summary archive.Summary) {
 
 // finish does a step of the work after the archive has ended. It returns true if publish may follow.
 func (d *draft) finish() bool {
+	for !d.finishPart() {
+		if d.AddWork(consumerWork) {
+			return false
+		}
+	}
+	return true
+}
+
+// finishPart does the next part of finish, such as the work for one consumer. It returns true if none was left.
+func (d *draft) finishPart() bool {
 	s, e := d.stream, d.stream.engine
 	switch {
 	case d.trim != nil:
@@ -134,7 +157,7 @@ func (d *draft) finish() bool {
 			d.trim = nil
 		}
 	case d.loaded < len(d.consumers):
-		if d.consumers[d.loaded].load() {
+		if d.consumers[d.loaded].load(d.budget) {
 			d.loaded++
 		}
 	case d.count == nil:
@@ -143,10 +166,11 @@ func (d *draft) finish() bool {
 	case e.removals[s.config.Name] != nil: // the consumers of a deleted stream may have the same subscriptions
 		e.advanceRemoval(s.config.Name)
 	case d.subscribed < len(d.consumers):
-		for budget := e.newStep(); d.subscribed < len(d.consumers) && !budget.Spent(); d.subscribed++ {
-			d.consumers[d.subscribed].subscribe()
-			e.meter.Add(consumerWork)
+		if d.subscribed == 0 { // subscribe adds each consumer again. Removing them one by one would take long.
+			s.consumers = newConsumerIndex(e.meter)
 		}
+		d.consumers[d.subscribed].subscribe()
+		d.subscribed++
 	default:
 		return true
 	}
@@ -156,6 +180,7 @@ func (d *draft) finish() bool {
 // publish makes the engine serve the stream. The draft must not be used after that.
 func (d *draft) publish() *stream {
 	s, e := d.stream, d.stream.engine
+	d.memory.release()
 	s.saveConfig()
 	e.serveStream(s)
 	if m, ok := s.stored.Get(s.stored.State().Last); ok { // its ID may be older than the duplicate window
@@ -177,6 +202,7 @@ func (d *draft) remove() {
 	for _, c := range d.consumers[:d.subscribed] {
 		d.stream.engine.unsubscribeAcks(c.streamConsumer)
 	}
+	d.memory.release()
 	d.stream.releaseSpace()
 	if !d.isLost() { // otherwise the engine removes it when the store is open again
 		d.store.Remove(d.stream.stored)

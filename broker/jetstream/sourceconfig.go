@@ -161,9 +161,12 @@ func (e *engine) checkSources(c *streamConfig) *apiError {
 	}
 	errs := c.sourceErrors()
 	keys, consumers := make(map[sourceKey]bool), make(map[[2]string]bool)
+	var count comparisons
+	defer count.addTo(e.meter)
 	var localSubjects []string
+	inLocalSubjects := make(map[*stream]bool)
 	for _, source := range c.origins() {
-		if err := source.check(errs); err != nil {
+		if err := source.check(errs, &count); err != nil {
 			return err
 		}
 		if keys[source.key()] {
@@ -187,17 +190,51 @@ func (e *engine) checkSources(c *streamConfig) *apiError {
 		if source == c.Mirror {
 			c.MirrorDirect = origin.config.AllowDirect
 		}
-		localSubjects = append(localSubjects, origin.config.Subjects...)
+		if !inLocalSubjects[origin] {
+			inLocalSubjects[origin] = true
+			localSubjects = append(localSubjects, origin.config.Subjects...)
+		}
 	}
+	// Only a subject that ends with > can overlap with itself after a prefix.
+	localSubjects = slices.DeleteFunc(localSubjects, func(s string) bool { return !strings.HasSuffix(s, ">") })
 	for _, source := range c.origins() {
-		if err := source.External.check(localSubjects); err != nil {
+		if err := source.External.check(localSubjects, &count); err != nil {
 			return err
 		}
 	}
-	if e.copiesFrom(c, c.Name, make(map[string]bool)) {
+	if e.copiesFrom(c, c.Name, make(map[string]bool), &count) {
 		return errStreamConfig("detected cycle")
 	}
+	return cmp.Or(count.err(), e.checkSourcesPerOrigin(c))
+}
+
+// maxSourcesPerOrigin limits the sources of a stream that have the same local origin. The origin has its readers in a
+// list, which it searches for each of them. One source with several transforms needs only one reader.
+const maxSourcesPerOrigin = 1024
+
+// checkSourcesPerOrigin returns an error if c exceeds maxSourcesPerOrigin. A stored stream may keep what it has.
+func (e *engine) checkSourcesPerOrigin(c *streamConfig) *apiError {
+	var before map[string]int
+	if s := e.streams[c.Name]; s != nil {
+		before = e.sourcesPerOrigin(&s.config)
+	}
+	for name, n := range e.sourcesPerOrigin(c) {
+		if n > max(maxSourcesPerOrigin, before[name]) {
+			return errStreamConfig("too many sources with the same name, maximum allowed is %d: use one source with several subject transforms", maxSourcesPerOrigin)
+		}
+	}
 	return nil
+}
+
+// sourcesPerOrigin returns the number of local sources, by the name of their origin.
+func (e *engine) sourcesPerOrigin(c *streamConfig) map[string]int {
+	counts := make(map[string]int)
+	for _, source := range c.Sources {
+		if e.isLocal(source) {
+			counts[source.Name]++
+		}
+	}
+	return counts
 }
 
 // checkCombinations returns an error if the stream has a feature that excludes its mirror or sources.
@@ -223,7 +260,7 @@ func (c *sourceConfig) equal(other *sourceConfig) bool {
 }
 
 // check returns the first error in c, which can be nil in a request.
-func (c *sourceConfig) check(errs *sourceErrors) *apiError {
+func (c *sourceConfig) check(errs *sourceErrors, count *comparisons) *apiError {
 	switch {
 	case c == nil || !validName(c.Name):
 		return errs.name
@@ -244,14 +281,14 @@ func (c *sourceConfig) check(errs *sourceErrors) *apiError {
 	if _, err := c.mappings(); err != nil {
 		return apiErrorf(400, errs.destinationCode, "%s transform: %v", errs.kind, err)
 	}
-	for i, a := range f {
-		for _, b := range f[:i] { // as in nats-server, only the filters of a source may overlap in part
-			if subject.Covers(a, b) || subject.Covers(b, a) || errs == errorsOfMirror && subject.Overlap(a, b) {
-				return errs.overlap
-			}
-		}
+	conflict := eitherCovers
+	if errs == errorsOfMirror { // as in nats-server, only the filters of a source may overlap in part
+		conflict = subject.Overlap
 	}
-	return checkTime(c.OptStartTime)
+	if hasConflict(f, count, conflict) {
+		return errs.overlap
+	}
+	return cmp.Or(count.err(), checkTime(c.OptStartTime))
 }
 
 // subjectsLength returns the total length of the fields that a remoteReader uses in subjects.
@@ -285,7 +322,7 @@ func (c *sourceConfig) mappings() (list []*subject.Mapping, err error) {
 
 // check returns the first error in x, which can be nil. localSubjects are the subjects of the
 // stream's other origins.
-func (x *externalOrigin) check(localSubjects []string) *apiError {
+func (x *externalOrigin) check(localSubjects []string, count *comparisons) *apiError {
 	if x == nil {
 		return nil
 	}
@@ -294,6 +331,9 @@ func (x *externalOrigin) check(localSubjects []string) *apiError {
 			return apiErrorf(400, 10024, "stream external delivery prefix %s must not contain wildcards", x.Deliver)
 		}
 		for _, s := range localSubjects {
+			if !count.addText(len(x.Deliver) + len(s)) {
+				return count.err()
+			}
 			if subject.Overlap(s, x.Deliver+"."+s) {
 				return apiErrorf(400, 10022, "stream external delivery prefix %s overlaps with stream subject %s", x.Deliver, s)
 			}
@@ -310,21 +350,22 @@ func (x *externalOrigin) check(localSubjects []string) *apiError {
 
 // copiesFrom reports whether the stream c gets its own messages back from the stream with that name,
 // directly or through others. A source does not count if its filter excludes all subjects of c.
-// visited has the streams that were examined already.
-func (e *engine) copiesFrom(c *streamConfig, name string, visited map[string]bool) bool {
+// visited has the streams that were examined already. The caller must check count.err.
+func (e *engine) copiesFrom(c *streamConfig, name string, visited map[string]bool, count *comparisons) bool {
 	visited[c.Name] = true
+	e.meter.Add(len(c.origins()) / comparisonsPerWork)
+	var filters []string // of the sources with that name
 	for _, source := range c.origins() {
 		switch origin := e.streams[source.Name]; {
 		case !e.isLocal(source):
+		case source.Name == name && (c.Mirror != nil || source.FilterSubject == ""):
+			return true
 		case source.Name == name:
-			selected := func(own string) bool { return subject.Overlap(own, source.FilterSubject) }
-			if c.Mirror != nil || source.FilterSubject == "" || slices.ContainsFunc(c.Subjects, selected) {
-				return true
-			}
+			filters = append(filters, source.FilterSubject)
 		case origin == nil, visited[source.Name]:
-		case e.copiesFrom(&origin.config, name, visited), origin.updating != nil && e.copiesFrom(origin.nextConfig(), name, visited):
+		case e.copiesFrom(&origin.config, name, visited, count), origin.updating != nil && e.copiesFrom(origin.nextConfig(), name, visited, count):
 			return true
 		}
 	}
-	return false
+	return len(filters) > 0 && newPatternList(filters, count).overlapsAny(c.Subjects)
 }

@@ -215,8 +215,8 @@ func TestBackupOfManyUnackedInSteps(t *testing.T) {
 func TestBackupKeepsDeliveriesInAnyOrder(t *testing.T) {
 	r, c := newExhaustedConsumer(t, 2)
 	c.unacked.add(4, delivery{consumerSeq: 1, deliveries: 7})
-	b, steps, w := c.newBackup(), unackedStep, archive.NewWriter([]byte("{}"), r.engine.now)
-	if !b.collect(&steps) || !w.Consumer(b.entry) {
+	b, w := c.newBackup(), archive.NewWriter([]byte("{}"), r.engine.now)
+	if !b.write(w, r.engine.meter.Step()) {
 		t.Fatal("a small consumer needs several steps")
 	}
 	w.End()

@@ -112,20 +112,27 @@ func (c *streamConfig) checkCopying() *apiError {
 // of the system. Other streams send an ack for each message, and a client would take this ack for the
 // answer to its request. Events are an exception: any stream may store them.
 func (c *streamConfig) checkSubjects() *apiError {
+	tooLong := fmt.Sprintf("subject is too long, maximum allowed is %d", maxSubject)
+	var count comparisons
+	list := newPatternList(c.Subjects, &count)
 	for i, s := range c.Subjects {
 		overlaps := func(pattern string) bool { return subject.Overlap(s, pattern) }
 		isAPI := slices.ContainsFunc([]string{"$JS.>", "$JSC.>", "$NRG.>"}, overlaps) && !subject.Covers("$JS.EVENT.>", s)
 		if err := checkStreamRules([]streamRule{
 			{!subject.ValidSubscribe(s), "invalid subject"},
-			{len(s) > maxSubject, fmt.Sprintf("subject is too long, maximum allowed is %d", maxSubject)},
+			{len(s) > maxSubject, tooLong},
 			{s == ">" && !c.NoAck, "capturing all subjects requires no-ack to be true"},
 			{isAPI && !c.NoAck, "subjects that overlap with jetstream api require no-ack to be true"},
 			{overlaps("$SYS.>") && !subject.Covers("$SYS.ACCOUNT.>", s) && !c.NoAck, "subjects that overlap with system api require no-ack to be true"},
 		}); err != nil {
 			return err
 		}
-		if j := slices.IndexFunc(c.Subjects[i+1:], overlaps); j >= 0 {
-			return errStreamConfig("subject %q overlaps with %q", s, c.Subjects[i+1+j])
+		later := list.first(s, i+1, subject.Overlap)
+		if err := count.err(); err != nil {
+			return err
+		}
+		if later >= 0 {
+			return errStreamConfig("subject %q overlaps with %q", s, c.Subjects[later])
 		}
 	}
 	return nil

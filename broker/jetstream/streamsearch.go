@@ -22,9 +22,15 @@ func candidateStreams[T subject.Text](e *engine, pattern T) (streams []*stream) 
 	return streams
 }
 
+// stores is like streamConfig.stores, and counts the work for a long list of subjects.
+func (s *stream) stores(target []byte) bool {
+	s.engine.meter.Add(len(s.config.Subjects) / comparisonsPerWork)
+	return s.config.stores(target)
+}
+
 // streamsOf returns the streams that store messages to a subject.
 func (e *engine) streamsOf(target []byte) []*stream {
-	return slices.DeleteFunc(candidateStreams(e, target), func(s *stream) bool { return !s.config.stores(target) })
+	return slices.DeleteFunc(candidateStreams(e, target), func(s *stream) bool { return !s.stores(target) })
 }
 
 // streamsOverlapping returns the streams that store some of the subjects that match a pattern, sorted by name.

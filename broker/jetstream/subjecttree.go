@@ -26,6 +26,7 @@ func treeTokens(pattern string) (tokens []string) {
 		var token string
 		token, pattern, more = subject.Cut(pattern)
 		tokens = append(tokens, token)
+		more = more && token != ">" // as in subject.Overlap, also for an invalid pattern
 	}
 	return tokens
 }
@@ -89,15 +90,32 @@ func (t *subjectTree[V]) removeAt(tokens []string, v V) {
 // visitOverlapping calls visit with the value of each subject in t that overlaps with a pattern. Subjects with more than
 // maxTreeTokens tokens can cause further calls. If visit returns false, visitOverlapping returns false at once.
 func visitOverlapping[V comparable, T subject.Text](t *subjectTree[V], pattern T, visit func(V) bool) bool {
+	return visitCounted(t, pattern, nil, visit)
+}
+
+// searchOverlapping is like visitOverlapping, but it counts its comparisons, and ends if they exceed their limit.
+func searchOverlapping[V comparable](t *subjectTree[V], pattern string, count *comparisons, visit func(V)) {
+	count.allowFor(pattern)
+	visitCounted(t, pattern, count, func(v V) bool {
+		visit(v)
+		return count.add(1)
+	})
+}
+
+// visitCounted does the work of visitOverlapping and searchOverlapping. count can be nil.
+func visitCounted[V comparable, T subject.Text](t *subjectTree[V], pattern T, count *comparisons, visit func(V) bool) bool {
 	token, rest, more := subject.Cut(pattern)
+	if !count.addText(len(token)) {
+		return false
+	}
 	below := func(child *subjectTree[V]) bool {
 		switch {
 		case child == nil:
 			return true
 		case string(token) == ">":
-			return child.visitValues(visit) && visitOverlapping(child, token, visit)
+			return child.visitValues(visit) && visitCounted(child, token, count, visit)
 		case more:
-			return visitOverlapping(child, rest, visit)
+			return visitCounted(child, rest, count, visit)
 		}
 		return child.visitValues(visit)
 	}
@@ -108,7 +126,7 @@ func visitOverlapping[V comparable, T subject.Text](t *subjectTree[V], pattern T
 		return below(t.children[string(token)])
 	}
 	for _, child := range t.children {
-		if !below(child) {
+		if !count.add(1) || !below(child) {
 			return false
 		}
 	}

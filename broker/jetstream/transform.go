@@ -140,7 +140,7 @@ func (s *stream) republishedTo(subject []byte) (receiver *stream, target []byte)
 // receiverOf returns the stream that stores the republished messages with a subject, or nil.
 func (s *stream) receiverOf(target []byte) *stream {
 	for _, other := range s.republishReceivers() {
-		if other.config.stores(target) {
+		if other.stores(target) {
 			return other
 		}
 	}

@@ -21,10 +21,19 @@ const (
 	// maxConsumer limits the data of one consumer, maxConsumers that of all together. 64 MiB are
 	// about a million unacked messages.
 	maxConsumer, maxConsumers = 64 << 20, 256 << 20
-	// maxSmallFile limits a stream's state or configuration, and the index of one block.
+	// maxSmallFile limits a stream's state or configuration, and the index of one block. The configuration
+	// of a consumer may be longer by max_payload, because it is from a request.
 	maxSmallFile = 4 << 20
 	// maxIndex limits the index of all blocks, which also lists the subjects.
 	maxIndex = 256 << 20
+)
+
+// The approximate memory for the state of a consumer while it is restored, in bytes.
+const (
+	// PendingMemory is for an unacked message.
+	PendingMemory = 200
+	// SeqMemory is for an element of the other lists and maps.
+	SeqMemory = 32
 )
 
 // Message is a message of a stream. It has the same fields as a message of package store.
@@ -44,8 +53,15 @@ type Summary struct {
 
 // Target receives the content of an archive. An error ends the decoding.
 type Target interface {
-	// Reserve is called first if the archive states the size of its messages, in bytes.
-	Reserve(bytes uint64) error
+	// Reserve is called first if the archive states the size of its messages, in bytes, and the
+	// number of its consumers.
+	Reserve(bytes uint64, consumers int) error
+	// UseMemory is called before the decoder keeps further bytes in memory, for the state of a
+	// consumer or for a large file.
+	UseMemory(bytes int64) error
+	// AddWork is called with the decoder's own work, in the unit of the store's meter. It returns
+	// true to end the step.
+	AddWork(work int) (endStep bool)
 	// Message is called for each message, with rising sequences. m is valid only during the call.
 	Message(m *Message) error
 	// Delete deletes some of the messages with from <= sequence < end, if there are any. It returns

@@ -73,7 +73,7 @@ func (c *Consumer) parseConfigFile(text []byte) error {
 //	number of redelivered messages; for each: sequence, number of redeliveries
 //
 // The sequences of messages are counted from the ack floor.
-func (c *Consumer) parseStateFile(b []byte, spend func(work int) error) error {
+func (c *Consumer) parseStateFile(b []byte, element func(memory int64) error) error {
 	f := fields{b: b}
 	version := f.version(fileMagic, 2)
 	floor := SequencePair{f.unsigned(), f.unsigned()}
@@ -85,7 +85,7 @@ func (c *Consumer) parseStateFile(b []byte, spend func(work int) error) error {
 	}
 	if n := f.count(); n > 0 {
 		for base := f.signed(); n > 0; n-- {
-			if err := spend(elementWork); err != nil {
+			if err := element(PendingMemory); err != nil {
 				return err
 			}
 			if seq := floor.Stream + f.unsigned(); version == 1 {
@@ -97,7 +97,7 @@ func (c *Consumer) parseStateFile(b []byte, spend func(work int) error) error {
 	}
 	if len(f.b) > 0 {
 		for range f.count() {
-			if err := spend(elementWork); err != nil {
+			if err := element(SeqMemory); err != nil {
 				return err
 			}
 			seq := floor.Stream + f.unsigned()

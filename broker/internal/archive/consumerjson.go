@@ -75,24 +75,49 @@ func (e elements) between(before, after string) [][]byte {
 	return slices.Concat([][]byte{[]byte(before)}, e, [][]byte{[]byte(after)})
 }
 
-// consumerDecoder accepts the same input as json.Unmarshal. It calls spend for each element.
+// consumerDecoder accepts the same input as json.Unmarshal, except for errImplausible.
 type consumerDecoder struct {
 	*json.Decoder
-	spend func(work int) error
+	// element is called before each element of a list or object is read, with its memory in bytes.
+	element func(memory int64) error
 }
 
-var errEndOfJSON = errors.New("unexpected end of JSON input")
+var (
+	errEndOfJSON = errors.New("unexpected end of JSON input")
+	// errImplausible is for text that no server writes. Such text can compress so well that a
+	// small archive takes much time and memory.
+	errImplausible = errors.New("unexpected content")
+)
+
+// newConsumerDecoder returns a decoder that reads at most maxValue bytes for one element, because
+// package json keeps all of them in memory.
+func newConsumerDecoder(r io.Reader, maxValue int64, element func(memory int64) error) consumerDecoder {
+	limited := &io.LimitedReader{R: r, N: maxValue}
+	read := func(p []byte) (int, error) {
+		if limited.N == 0 {
+			return 0, fmt.Errorf("%w: a value has more than %d bytes", errImplausible, maxValue)
+		}
+		return limited.Read(p)
+	}
+	return consumerDecoder{json.NewDecoder(readFunc(read)), func(memory int64) error {
+		limited.N = maxValue
+		return element(memory)
+	}}
+}
+
+// maxFields limits the fields of an object that is not a map. Servers write fewer than ten.
+const maxFields = 64
 
 // decode reads a consumer, and then the end of the input.
 func (d consumerDecoder) decode(c *Consumer) error {
-	_, err := d.object(func(key string) error {
+	_, err := d.fields(func(key string) error {
 		switch key {
 		case "config":
 			return d.Decode(&c.Config)
 		case "state":
 			return d.state(c)
 		case "vigil":
-			return d.extra(&c.Extra)
+			return d.extra(c)
 		}
 		return d.skip()
 	})
@@ -114,16 +139,16 @@ func (d consumerDecoder) decode(c *Consumer) error {
 
 func (d consumerDecoder) state(c *Consumer) error {
 	s := &ConsumerState{Pending: make(map[uint64]Pending), Redelivered: make(map[uint64]uint64)}
-	present, err := d.object(func(key string) error {
+	present, err := d.fields(func(key string) error {
 		switch key {
 		case "delivered":
 			return d.Decode(&s.Delivered)
 		case "ack_floor":
 			return d.Decode(&s.AckFloor)
 		case "pending":
-			return decodeMap(d, s.Pending)
+			return decodeMap(d, s.Pending, PendingMemory)
 		case "redelivered":
-			return decodeMap(d, s.Redelivered)
+			return decodeMap(d, s.Redelivered, SeqMemory)
 		}
 		return d.skip()
 	})
@@ -133,28 +158,33 @@ func (d consumerDecoder) state(c *Consumer) error {
 	return err
 }
 
-func (d consumerDecoder) extra(x *Extra) error {
-	_, err := d.object(func(key string) error {
+func (d consumerDecoder) extra(c *Consumer) error {
+	x := &c.Extra
+	_, err := d.fields(func(key string) error {
 		switch key {
 		case "created":
 			return d.Decode(&x.Created)
 		case "next_seq":
 			return d.Decode(&x.NextSeq)
 		case "selected":
-			return d.sequences(&x.Selected)
+			return d.sequences(&x.Selected, key, func(seq uint64) bool { return len(x.Selected) == 0 || seq > x.Selected[len(x.Selected)-1] })
 		case "unreceived":
-			return d.sequences(&x.Unreceived)
+			return d.sequences(&x.Unreceived, key, func(uint64) bool { return c.State != nil && len(x.Unreceived) < len(c.State.Pending) })
 		}
 		return d.skip()
 	})
 	return err
 }
 
-func decodeMap[V any](d consumerDecoder, m map[uint64]V) error {
-	_, err := d.object(func(key string) error {
+// decodeMap reads a map by sequences. memory is that of one element, in bytes.
+func decodeMap[V any](d consumerDecoder, m map[uint64]V, memory int64) error {
+	_, err := d.object(memory, func(key string) error {
 		seq, err := strconv.ParseUint(key, 10, 64)
 		if err != nil {
 			return fmt.Errorf("%.100q is not a sequence", key)
+		}
+		if _, exists := m[seq]; exists {
+			return fmt.Errorf("%w: sequence %d is repeated", errImplausible, seq)
 		}
 		var v V
 		err = d.Decode(&v)
@@ -164,19 +194,38 @@ func decodeMap[V any](d consumerDecoder, m map[uint64]V) error {
 	return err
 }
 
-func (d consumerDecoder) sequences(seqs *[]uint64) error {
-	_, err := d.list('[', func() error {
-		*seqs = append(*seqs, 0)
-		return d.Decode(&(*seqs)[len(*seqs)-1])
+// sequences reads the list with the given name. mayFollow reports whether a sequence can be its next element.
+func (d consumerDecoder) sequences(seqs *[]uint64, name string, mayFollow func(seq uint64) bool) error {
+	_, err := d.list('[', SeqMemory, func() error {
+		var seq uint64
+		if err := d.Decode(&seq); err != nil {
+			return err
+		}
+		if !mayFollow(seq) {
+			return fmt.Errorf("%w: sequence %d in %q", errImplausible, seq, name)
+		}
+		*seqs = append(*seqs, seq)
+		return nil
 	})
 	return err
 }
 
 func (d consumerDecoder) skip() error { return d.Decode(new(json.RawMessage)) }
 
+// fields is like object, for a struct.
+func (d consumerDecoder) fields(value func(key string) error) (present bool, err error) {
+	n := 0
+	return d.object(0, func(key string) error {
+		if n++; n > maxFields {
+			return fmt.Errorf("%w: an object has more than %d fields", errImplausible, maxFields)
+		}
+		return value(key)
+	})
+}
+
 // object reads an object, or null. value must read the value of each key, which is in lower case.
-func (d consumerDecoder) object(value func(key string) error) (present bool, err error) {
-	return d.list('{', func() error {
+func (d consumerDecoder) object(memory int64, value func(key string) error) (present bool, err error) {
+	return d.list('{', memory, func() error {
 		token, err := d.Token()
 		if err != nil {
 			return err
@@ -186,8 +235,8 @@ func (d consumerDecoder) object(value func(key string) error) (present bool, err
 	})
 }
 
-// list reads an object or an array, or null. element must read each element.
-func (d consumerDecoder) list(open json.Delim, element func() error) (present bool, err error) {
+// list reads an object or an array, or null. read must read each element, which needs memory bytes.
+func (d consumerDecoder) list(open json.Delim, memory int64, read func() error) (present bool, err error) {
 	switch token, err := d.Token(); {
 	case err != nil, token == nil:
 		return false, err
@@ -195,10 +244,10 @@ func (d consumerDecoder) list(open json.Delim, element func() error) (present bo
 		return false, fmt.Errorf("expected %v, found %.100q", open, fmt.Sprint(token))
 	}
 	for d.More() {
-		if err := element(); err != nil {
+		if err := d.element(memory); err != nil {
 			return true, err
 		}
-		if err := d.spend(elementWork); err != nil {
+		if err := read(); err != nil {
 			return true, err
 		}
 	}

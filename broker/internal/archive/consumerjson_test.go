@@ -3,6 +3,7 @@ package archive
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -23,9 +24,12 @@ func randomEntry(random *rand.Rand, n int) (*Consumer, []byte) {
 			c.State.Redelivered[seq] = random.Uint64()
 			entry.AddRedelivered(seq, c.State.Redelivered[seq])
 		case 2:
+			seq = uint64(len(c.Extra.Selected))<<32 | seq>>32 // they must rise
 			c.Extra.Selected = append(c.Extra.Selected, seq)
 			entry.AddSelected(seq)
 		default:
+			c.State.Pending[seq] = Pending{}
+			entry.AddPending(seq, Pending{})
 			c.Extra.Unreceived = append(c.Extra.Unreceived, seq)
 			entry.AddUnreceived(seq)
 		}
@@ -35,7 +39,7 @@ func randomEntry(random *rand.Rand, n int) (*Consumer, []byte) {
 
 func decodeConsumer(text []byte) (c *Consumer, err error) {
 	c = new(Consumer)
-	return c, consumerDecoder{json.NewDecoder(bytes.NewReader(text)), func(int) error { return nil }}.decode(c)
+	return c, newConsumerDecoder(bytes.NewReader(text), 4096, func(int64) error { return nil }).decode(c)
 }
 
 func TestConsumerEntryIsLikePackageJSON(t *testing.T) {
@@ -68,7 +72,7 @@ func FuzzConsumerDecoder(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text []byte) {
 		_, err := decodeConsumer(text)
 		want := json.Unmarshal(text, new(Consumer))
-		if err != nil && want == nil || err == nil && !json.Valid(text) {
+		if err != nil && !errors.Is(err, errImplausible) && want == nil || err == nil && !json.Valid(text) {
 			t.Errorf("%v; json.Unmarshal returns %v", err, want)
 		}
 	})

@@ -21,7 +21,7 @@ const (
 	Done                     // the archive has ended, or there was an error
 )
 
-// Decoder decodes an archive that arrives in chunks, in steps of about a millisecond. The readers
+// Decoder decodes an archive that arrives in chunks, in steps that its target ends. The readers
 // for S2 and tar cannot return in the middle of their input, so they run in a coroutine.
 type Decoder struct {
 	target     Target
@@ -35,21 +35,24 @@ type Decoder struct {
 	input   []byte
 	ended   bool // there is no input after input
 	closed  bool
-	work    int // since the last pause, see spend
 	summary Summary
 	err     error
 
 	lastMessage   uint64 // its sequence
 	consumerBytes int64
 	buffer        bytes.Buffer // see read
+	bufferMemory  int64        // the size of buffer for which UseMemory was called
 }
 
 const (
-	// stepWork is the work of one step. Each decoded byte counts as 1, and each call of the target as
-	// callWork.
-	stepWork, callWork = 256 << 10, 512
+	// bytesPerWork is the number of bytes that are decoded or encoded in one unit of work.
+	bytesPerWork = 64
+	// callWork is the work for a call of the target, apart from the work that the target counts itself.
+	callWork = 8
 	// elementWork is the work for one message in the state of a consumer.
-	elementWork = 256
+	elementWork = 4
+	// blockSize is the length of text that is compressed or read at once, in bytes.
+	blockSize = 256 << 10
 	// maxFirstBlock is the longest start of an S2 stream up to the end of its first block, in bytes.
 	maxFirstBlock = 5 << 20
 )
@@ -118,7 +121,7 @@ func explain(err error) error {
 
 // pause ends the current step. It returns when the next one begins.
 func (d *Decoder) pause(status Status) error {
-	if d.work = 0; d.closed || !d.yield(status) {
+	if d.closed || !d.yield(status) {
 		d.closed = true
 		return errClosed
 	}
@@ -127,11 +130,25 @@ func (d *Decoder) pause(status Status) error {
 
 // spend counts work, and pauses if the step has done enough.
 func (d *Decoder) spend(work int) error {
-	if d.work += work; d.work < stepWork && !d.closed {
-		return nil
+	if d.closed || d.target.AddWork(work) {
+		return d.pause(Working)
 	}
-	return d.pause(Working)
+	return nil
 }
+
+// workForBytes returns the work to decode or encode n bytes.
+func workForBytes(n int) int { return (n + bytesPerWork - 1) / bytesPerWork }
+
+// element must be called for each element in the state of a consumer, with its memory in bytes.
+func (d *Decoder) element(memory int64) error {
+	if err := d.spend(elementWork); err != nil {
+		return err
+	}
+	return d.target.UseMemory(memory)
+}
+
+// maxConfig returns the limit for the configuration of a consumer, in bytes.
+func (d *Decoder) maxConfig() int64 { return maxSmallFile + int64(d.maxPayload) }
 
 type readFunc func([]byte) (int, error)
 
@@ -148,7 +165,7 @@ func (d *Decoder) readInput(p []byte) (int, error) {
 	}
 	n := copy(p, d.input)
 	d.input = d.input[n:]
-	return n, d.spend(n)
+	return n, d.spend(workForBytes(n))
 }
 
 // metered returns a reader that counts its output as work. A short input can have a long output.
@@ -156,7 +173,7 @@ func (d *Decoder) metered(r io.Reader) io.Reader {
 	return readFunc(func(p []byte) (int, error) {
 		n, err := r.Read(p)
 		if err == nil {
-			err = d.spend(n)
+			err = d.spend(workForBytes(n))
 		}
 		return n, err
 	})
@@ -167,7 +184,7 @@ func (d *Decoder) metered(r io.Reader) io.Reader {
 func (d *Decoder) read(r io.Reader, size int64) ([]byte, error) {
 	d.buffer.Reset()
 	for size > 0 {
-		n := int(min(size, stepWork))
+		n := int(min(size, blockSize))
 		d.buffer.Grow(n)
 		part := d.buffer.AvailableBuffer()[:n]
 		if _, err := io.ReadFull(r, part); err != nil {
@@ -183,6 +200,12 @@ func (d *Decoder) read(r io.Reader, size int64) ([]byte, error) {
 func (d *Decoder) readFile(r io.Reader, name string, size, limit int64) ([]byte, error) {
 	if size > limit {
 		return nil, errTooLarge(name, size, limit)
+	}
+	if size > max(maxSmallFile, d.bufferMemory) {
+		if err := d.target.UseMemory(size - d.bufferMemory); err != nil {
+			return nil, err
+		}
+		d.bufferMemory = size
 	}
 	return d.read(r, size)
 }
@@ -248,7 +271,7 @@ func (d *Decoder) useSeq(seq uint64) error {
 func (d *Decoder) delete(from, end uint64) error {
 	for end = min(end, d.lastMessage+1); from < end; {
 		from = d.target.Delete(from, end)
-		if err := d.spend(16 * callWork); err != nil { // the target may have to read from the disk
+		if err := d.spend(callWork); err != nil {
 			return err
 		}
 	}
@@ -260,5 +283,5 @@ func (d *Decoder) consumer(c *Consumer) error {
 	if err := d.target.Consumer(c); err != nil {
 		return fmt.Errorf("failed to add consumer %.300q: %w", c.Name, err)
 	}
-	return d.spend(32 * callWork)
+	return d.spend(16*callWork + len(c.Config)/8) // the target decodes and checks the configuration
 }

@@ -40,15 +40,15 @@ type Writer struct {
 // add as many consumers as it states, and then the messages. now is in nanoseconds since 1970.
 func NewWriter(state []byte, now int64) *Writer {
 	w := &Writer{now: now}
-	w.s2 = s2.NewWriter(&w.out, s2.WriterConcurrency(1), s2.WriterBlockSize(stepWork)) // starts no goroutine
+	w.s2 = s2.NewWriter(&w.out, s2.WriterConcurrency(1), s2.WriterBlockSize(blockSize)) // starts no goroutine
 	_, _ = w.s2.Write([]byte(magic))
 	w.Message(&Message{Time: now, Subject: []byte(stateName), Payload: state})
 	return w
 }
 
-// Consumer adds the next part of a consumer. It returns true after the last one. Until then, the caller
-// must not add anything else, nor change the entry.
-func (w *Writer) Consumer(c *ConsumerEntry) (done bool) {
+// Consumer adds the next part of a consumer. work is in the unit of the store's meter. Until done is
+// true, the caller must not add anything else, nor change the entry.
+func (w *Writer) Consumer(c *ConsumerEntry) (work int, done bool) {
 	if c.unwritten == nil {
 		size := 0
 		c.unwritten = c.text()
@@ -57,11 +57,9 @@ func (w *Writer) Consumer(c *ConsumerEntry) (done bool) {
 		}
 		w.beginEntry(&Message{Time: w.now, Subject: []byte(consumerPrefix + c.name)}, size)
 	}
-	for work := 0; len(c.unwritten) > 0 && work < stepWork; c.unwritten = c.unwritten[1:] {
-		n, _ := w.s2.Write(c.unwritten[0])
-		work += n
-	}
-	return len(c.unwritten) == 0
+	n, _ := w.s2.Write(c.unwritten[0])
+	c.unwritten = c.unwritten[1:]
+	return workForBytes(n), len(c.unwritten) == 0
 }
 
 // Message adds a message.
@@ -196,7 +194,7 @@ func (d *Decoder) readState(r *bufio.Reader) (consumers int, err error) {
 	case state.Messages > state.Last-d.lastMessage:
 		return 0, errors.New("invalid stream state: message count exceeds sequence range")
 	}
-	return state.Consumers, d.target.Reserve(state.Bytes)
+	return state.Consumers, d.target.Reserve(state.Bytes, state.Consumers)
 }
 
 func (d *Decoder) readConsumer(r *bufio.Reader) error {
@@ -212,7 +210,7 @@ func (d *Decoder) readConsumer(r *bufio.Reader) error {
 		return err
 	}
 	c, text := &Consumer{Name: name}, &io.LimitedReader{R: r, N: size}
-	err = consumerDecoder{json.NewDecoder(text), d.spend}.decode(c)
+	err = newConsumerDecoder(text, d.maxConfig(), d.element).decode(c)
 	switch {
 	case text.N > 0 && (err == nil || errors.Is(err, errEndOfJSON)):
 		return errTruncated

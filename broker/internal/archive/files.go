@@ -143,14 +143,18 @@ func (f *fileReader) readConsumerPart(r io.Reader, name, file string, size int64
 	if err := f.countConsumerFile(name+"/"+file, size); err != nil {
 		return err
 	}
-	b, err := f.read(r, size)
+	limit := int64(maxConsumer)
+	if file == "meta.inf" {
+		limit = f.maxConfig()
+	}
+	b, err := f.readFile(r, name+"/"+file, size, limit)
 	switch {
 	case err != nil:
 		return err
 	case file == "meta.inf":
 		err = f.current.parseConfigFile(b)
 	case size > 0: // the state of a new consumer can be empty
-		err = f.current.parseStateFile(b, f.spend)
+		err = f.current.parseStateFile(b, f.element)
 	}
 	if err != nil {
 		return fmt.Errorf("error restoring consumer %.300q: %w", name, err)

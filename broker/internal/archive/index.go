@@ -167,7 +167,7 @@ func (f *fileReader) skipSubjects(file *fields, version byte) error {
 				file.unsigned()
 			}
 		}
-		if err := f.spend(16); err != nil {
+		if err := f.spend(1); err != nil {
 			return err
 		}
 	}

@@ -1,0 +1,75 @@
+package jetstream
+
+import (
+	"maps"
+	"slices"
+)
+
+// This file compares the subjects of a stream with those of other streams, and the filters of a consumer with those of
+// other consumers. It visits them in the order of their names, so that the work is the same in each run.
+
+// checkSubjectsAreFree returns an error if another stream has some of the same subjects, or gets them by a pending
+// update.
+func (e *engine) checkSubjectsAreFree(config *streamConfig) *apiError {
+	var count comparisons
+	defer count.addTo(e.meter)
+	candidates := make(map[string]bool)
+	for _, pattern := range config.Subjects {
+		searchOverlapping(&e.subjects, pattern, &count, func(name string) { candidates[name] = true })
+	}
+	if err := count.err(); err != nil {
+		return err
+	}
+	others := e.pendingConfigs()
+	for _, name := range slices.Sorted(maps.Keys(candidates)) {
+		if s := e.streams[name]; s != nil { // otherwise it is suspended
+			others = append(others, &s.config)
+		}
+	}
+	own := newPatternList(config.Subjects, &count)
+	for _, other := range others {
+		if other.Name != config.Name && own.overlapsAny(other.Subjects) {
+			return apiErrorf(400, 10065, "subjects overlap with an existing stream")
+		}
+	}
+	return count.err()
+}
+
+// pendingConfigs returns the configurations of the pending updates. Their subjects are not in e.subjects yet.
+func (e *engine) pendingConfigs() (configs []*streamConfig) {
+	for _, j := range e.jobs { // each pending update has a job
+		if s := j.stream; s != nil && s.updating != nil && e.streams[s.config.Name] == s && !slices.Contains(configs, &s.updating.config) {
+			configs = append(configs, &s.updating.config)
+		}
+	}
+	return configs
+}
+
+// checkFiltersAreFree returns an error if another consumer of a work queue selects some of the same subjects. existing is
+// the consumer to update, or nil.
+func (s *stream) checkFiltersAreFree(f filter, existing *streamConsumer) *apiError {
+	errOverlap := apiErrorf(400, 10100, "filtered consumer not unique on workqueue stream")
+	if len(f) == 0 {
+		f, errOverlap = filter{">"}, apiErrorf(400, 10099, "multiple non-filtered consumers not allowed on workqueue stream")
+	}
+	var count comparisons
+	defer count.addTo(s.engine.meter)
+	candidates := make(map[string]bool)
+	for _, pattern := range f {
+		searchOverlapping(&s.consumers.byFilter, pattern, &count, func(found selection) {
+			if c := found.consumer; c != existing && !c.config.isForSourcing() {
+				candidates[c.name] = true
+			}
+		})
+	}
+	if err := count.err(); err != nil {
+		return err
+	}
+	own := newPatternList(f, &count)
+	for _, name := range slices.Sorted(maps.Keys(candidates)) {
+		if other := s.consumers.byName[name].filter; len(other) == 0 || own.overlapsAny(other) {
+			return errOverlap
+		}
+	}
+	return count.err()
+}
