@@ -50,10 +50,7 @@ func (s *session) purgeAccount(account string) {
 		if e.account.Name == account {
 			e.setTime(time.Now())
 			e.endTransfers()
-			e.purging = slices.Sorted(maps.Keys(e.streams))
-			if !e.advancePurge() {
-				e.queueJob(job{step: e.advancePurge})
-			}
+			e.removeAllStreams()
 			return
 		}
 	}
@@ -69,15 +66,16 @@ func (s *session) purgeAccount(account string) {
 // removeWork is the work to remove a stream without consumers.
 const removeWork = 40
 
-// advancePurge removes the next streams of a purged account. It reports whether all are removed.
-func (e *engine) advancePurge() (done bool) {
-	for budget := e.newStep(); len(e.purging) > 0 && !budget.Spent(); e.purging = e.purging[1:] {
-		e.meter.Add(removeWork)
-		if s := e.streams[e.purging[0]]; s != nil {
-			e.removeStream(s, nil)
-		} else if e.suspended[e.purging[0]] != nil && e.warn != nil {
-			e.warn("cannot remove a stream of a purged account, because the store has failed: repeat the purge", "account", e.account.Name, "stream", e.purging[0])
-		}
+// removeAllStreams removes each stream after the operations that it already has.
+func (e *engine) removeAllStreams() {
+	for _, name := range slices.Sorted(maps.Keys(e.streams)) {
+		e.queueOf(name).wait(task{step: once(func() {
+			e.meter.Add(removeWork)
+			if s := e.streams[name]; s != nil {
+				e.removeStream(s)
+			} else if e.suspended[name] != nil && e.warn != nil {
+				e.warn("cannot remove a stream of a purged account, because the store has failed: repeat the purge", "account", e.account.Name, "stream", name)
+			}
+		})})
 	}
-	return len(e.purging) == 0
 }

@@ -125,11 +125,11 @@ type accountConn struct {
 	spareOutput []byte // buffer for the engine's next output
 }
 
-// close ends the engine's backups and restores, completes a purge of the account, and closes the connection.
+// close ends the engine's backups and restores, completes its operations, and closes the connection.
 func (c *accountConn) close() {
 	c.engine.endTransfers()
-	for !c.engine.advancePurge() {
-	}
+	c.engine.stopping = true
+	c.engine.finishOperations()
 	c.Close()
 }
 

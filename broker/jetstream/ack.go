@@ -55,21 +55,19 @@ func (c *consumer) handleAck(env *consumerEnv, a *ackSubject, reply, payload []b
 			return
 		}
 		c.sampleAck(env, a)
-		c.ack(a.streamSeq)
+		c.ack(env, a.streamSeq)
 		c.ackedAt = env.now
 	case bytes.HasPrefix(text, []byte("+NXT")):
 		if c.wasDelivered(a.streamSeq) {
 			c.sampleAck(env, a)
-			c.ack(a.streamSeq)
+			c.ack(env, a.streamSeq)
 			c.ackedAt = env.now
 		}
-		c.handlePullRequest(env, reply, text[len("+NXT"):])
-		return
 	case bytes.HasPrefix(text, []byte("+TERM")):
 		if !c.wasDelivered(a.streamSeq) {
 			return
 		}
-		c.ack(a.streamSeq)
+		c.ack(env, a.streamSeq)
 		c.ackedAt = env.now
 		c.adviseTerminated(env, a, string(bytes.TrimSpace(text[len("+TERM"):])))
 	case bytes.HasPrefix(text, []byte("-NAK")):
@@ -84,8 +82,24 @@ func (c *consumer) handleAck(env *consumerEnv, a *ackSubject, reply, payload []b
 			c.setDeadline(a.streamSeq, d, after(env.now, c.ackWait(d.deliveries)))
 		}
 	}
-	if len(reply) > 0 {
-		c.confirmAck(env, reply)
+	if !env.stream.queue.hasAdded() {
+		c.answerAck(env, reply, text)
+		return
+	}
+	target, request := bytes.Clone(reply), bytes.Clone(text)
+	c.then(env, func(c *consumer, env *consumerEnv) bool {
+		c.answerAck(env, target, request)
+		return true
+	})
+}
+
+// answerAck confirms an ack whose changes are all recorded, or handles its pull request.
+func (c *consumer) answerAck(env *consumerEnv, reply, text []byte) {
+	if request, pulls := bytes.CutPrefix(text, []byte("+NXT")); pulls {
+		c.handlePullRequest(env, reply, request)
+	} else if len(reply) > 0 {
+		c.urgent = true // the client waits for the commit
+		env.out.respond(reply, nil, nil)
 	}
 }
 
@@ -123,9 +137,9 @@ func (c *consumer) sampleAck(env *consumerEnv, a *ackSubject) {
 
 // ack removes a message from unacked or exhausted. With ack_policy all or flow_control, it also
 // removes all messages before it.
-func (c *consumer) ack(seq uint64) {
+func (c *consumer) ack(env *consumerEnv, seq uint64) {
 	if c.config.AckPolicy == ackAll || c.config.AckPolicy == ackFlowControl {
-		c.ackUpTo(seq)
+		c.ackUpTo(env, seq)
 	} else {
 		c.finish(seq)
 	}

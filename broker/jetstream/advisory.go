@@ -27,15 +27,6 @@ func (e *engine) advise(eventSubject, kind string, fields map[string]any) {
 	e.capture(streams, &newMessage{subject: target, payload: text})
 }
 
-// capture stores a message that the engine itself has sent. The broker does not send such messages
-// back to the engine.
-func (e *engine) capture(streams []*stream, m *newMessage) {
-	for _, s := range streams {
-		own := *m                         // storeMessage can change the message
-		_, _, _ = e.storeMessage(s, &own) // there is no publisher that could get the error
-	}
-}
-
 // adviseStream publishes the advisory that a stream was created, updated or deleted.
 func (e *engine) adviseStream(s *stream, event, action string) {
 	e.advise(advisoryPrefix+"STREAM."+event+"."+s.config.Name, "advisory.v1.stream_action", map[string]any{"stream": s.config.Name, "action": action})

@@ -70,7 +70,7 @@ var apiHandlers = append([]apiHandler{
 
 const apiPrefix = "$JS.API."
 
-// A handler returns answersLater in place of an answer if a job will send the answer, see
+// A handler returns answersLater in place of an answer if a task will send the answer, see
 // answerAfter. No answer is equal to this pointer.
 var answersLater any = new(byte)
 
@@ -149,20 +149,45 @@ func (e *engine) handleRequest(op *wire.Op) {
 	}
 }
 
-// serve calls the handler of a request, now or in a job.
+// serve calls the handler of a request, now or in its turn.
 func (e *engine) serve(r *apiRequest, handle func(*engine, *apiRequest)) {
-	h := &e.held
+	name := ""
 	if len(r.names) > 0 {
-		h = e.heldFor(e.streams[r.names[0]])
+		name = r.names[0]
 	}
-	if h.isBusy() {
-		r.detach()
-		h.addRequest(heldOverhead+len(r.reply)+len(r.header)+len(r.payload), func() { handle(e, r) })
+	q := e.queueOf(name)
+	if q.isOpen() {
+		q.begin()
+		handle(e, r)
+		q.end()
 		return
 	}
-	start := e.meter.Work()
-	handle(e, r)
-	h.count(start)
+	r.detach()
+	q.wait(task{size: taskOverhead + len(r.reply) + len(r.header) + len(r.payload), step: once(func() { handle(e, r) })})
+}
+
+// answerAfter is for the handler of a request, which must return its result. After the tasks that the handler has added, it
+// calls step until that returns true, and then answer. step must add no tasks.
+func (s *stream) answerAfter(r *apiRequest, step func() (done bool), answer func() (any, *apiError)) (any, *apiError) {
+	e := s.engine
+	if !s.queue.hasAdded() && e.firstStep(step) {
+		return answer()
+	}
+	r.detach()
+	s.queue.then(task{stream: s, fail: func(err *apiError) { e.answer(r, nil, err) }, step: func() bool {
+		if !step() {
+			return false
+		}
+		result, err := answer()
+		e.answer(r, result, err)
+		return true
+	}})
+	return answersLater, nil
+}
+
+// answerLast is like answerAfter, without further steps.
+func (s *stream) answerLast(r *apiRequest, answer func() any) (any, *apiError) {
+	return s.answerAfter(r, func() bool { return true }, func() (any, *apiError) { return answer(), nil })
 }
 
 // detach copies a request out of the read buffer.
@@ -189,6 +214,7 @@ func (e *engine) publishThroughDomain(subj string, op *wire.Op) {
 	message := *op
 	message.Subject = []byte(subj)
 	if streams := e.streamsOf(message.Subject); len(streams) > 0 {
+		message.SID = []byte(streams[0].sidOf(message.Subject))
 		e.publish(streams[0], &message)
 	} else if len(op.Reply) > 0 {
 		e.noResponders(op.Reply)
@@ -218,7 +244,7 @@ func (e *engine) answer(r *apiRequest, answer any, err *apiError) {
 	}
 }
 
-// jsonBytesPerWork is the length of the JSON that is encoded in one step of the meter.
+// jsonBytesPerWork is the length of the JSON that is encoded for one unit of work.
 const jsonBytesPerWork = 32
 
 // encodedJSON is a long answer in parts, which is sent as it is. Package json would read all of it

@@ -91,11 +91,8 @@ func (e *engine) consumerDelete(r *apiRequest) (any, *apiError) {
 	if err != nil {
 		return nil, err
 	}
-	if !c.finishAcks() {
-		return c.stream.answerLater(r, c.finishAcks, func() (any, *apiError) { return e.consumerDelete(r) })
-	}
 	e.removeConsumer(c, consumerDeleted)
-	return c.stream.answerAfterSweep(r, func() any { return success{newHead("consumer_delete"), true} })
+	return c.stream.answerLast(r, func() any { return success{newHead("consumer_delete"), true} })
 }
 
 const consumerDeleted = "409 Consumer Deleted"
@@ -114,11 +111,6 @@ func (e *engine) removeConsumer(c *streamConsumer, status string) {
 
 // closeConsumer ends a consumer's pull requests with a status, and stops its timer and its subscriptions.
 func (e *engine) closeConsumer(c *streamConsumer, status string) {
-	if c.stream.config.Retention == retentionLimits { // no message is deleted because of an ack
-		c.backlog.ackedUpTo = 0
-	}
-	for !c.finishAcks() {
-	}
 	c.pull.endRequests(e.newEnv(c.stream), status)
 	e.timers.remove(&c.timer)
 	e.unsubscribeAcks(c)
@@ -149,7 +141,7 @@ func (e *engine) consumerList(r *apiRequest) (any, *apiError) {
 	part, p := pageOf(list, offset, listLimit)
 	infos := make([]consumerInfo, 0, len(part))
 	describe := func() bool { // slow only if the consumers have thousands of pull requests
-		for budget := e.newStep(); len(part) > 0 && !budget.Spent(); part = part[1:] {
+		for budget := e.meter.Step(); len(part) > 0 && !budget.Spent(); part = part[1:] {
 			infos = append(infos, part[0].info())
 		}
 		return len(part) == 0

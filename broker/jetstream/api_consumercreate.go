@@ -57,12 +57,8 @@ func (e *engine) durableCreate(r *apiRequest) (any, *apiError) {
 	return e.consumerCreate(r)
 }
 
-func (e *engine) consumerCreate(r *apiRequest) (any, *apiError) { return e.putConsumer(r, nil) }
-
-// putConsumer creates or updates a consumer. If that needs steps, other requests run between them. So
-// putConsumer is called again after the last one, and repeats its checks. prepared is then the start
-// of a new consumer, and otherwise nil.
-func (e *engine) putConsumer(r *apiRequest, prepared *consumerStart) (any, *apiError) {
+// consumerCreate creates or updates a consumer.
+func (e *engine) consumerCreate(r *apiRequest) (any, *apiError) {
 	request, err := r.parseConsumerRequest()
 	if err != nil {
 		return nil, err
@@ -70,9 +66,6 @@ func (e *engine) putConsumer(r *apiRequest, prepared *consumerStart) (any, *apiE
 	s, err := e.stream(r)
 	if err != nil {
 		return nil, err
-	}
-	if s.nextConfig().ConsumerLimits != s.config.ConsumerLimits {
-		return s.answerAfterUpdate(r, e.consumerCreate)
 	}
 	if request.Config.isForSourcing() {
 		if err := s.checkIdentity(r.header); err != nil {
@@ -94,44 +87,16 @@ func (e *engine) putConsumer(r *apiRequest, prepared *consumerStart) (any, *apiE
 	if err := s.checkNewConsumer(&config, c); err != nil {
 		return nil, err
 	}
-	step := func() bool { return true }
-	again := func() (any, *apiError) { return e.putConsumer(r, prepared) }
-	switch {
-	case c == nil && prepared == nil:
-		prepared = s.newStart(&config)
-		// A consumer for new messages needs no search. It must get those that follow the request.
-		if config.DeliverPolicy == deliverNew {
-			step = prepared.step
-		} else if !s.firstStep(prepared.step) {
-			return s.answerLater(r, prepared.step, again)
-		}
-	case c != nil && !c.finishAcks():
-		return s.answerLater(r, c.finishAcks, again)
-	case c != nil && !slices.Equal(c.filter, config.filter()):
-		prepared = nil // it would be out of date after further steps
-		step = func() bool { return s.stored.PrepareCount(c.nextSeq, config.filter(), countStep) }
-	}
-	if !step() {
-		return s.answerLater(r, step, again)
-	}
 	if c == nil {
-		c = e.startConsumer(config, prepared)
-		e.adviseConsumer(c, "CREATED", "create")
-		if config.pauseRemaining(e.wallTime(e.now)) > 0 {
-			c.advisePause(e.newEnv(s))
-		}
-		return consumerResponse{newHead(r.kind), c.info()}, nil
-	}
-	if err := e.updateConsumer(c, config); err != nil {
+		start := s.newStart(&config)
+		s.then(start.step)
+		s.then(once(func() { c = e.startConsumer(config, start) }))
+	} else if err := e.updateConsumer(c, config); err != nil {
 		return nil, err
+	} else if config.Sourcing { // the mirror or source starts again, and may have lost messages
+		s.then(once(func() { c.resetTo(c.ackFloor().stream + 1) }))
 	}
-	if config.Sourcing { // the mirror or source starts again, and may have lost messages
-		e.resetConsumer(c, c.ackFloor().stream+1)
-		e.saveChanges(c)
-		e.wake(c)
-		return consumerResponse{newHead(r.kind), c.info()}, nil
-	}
-	return s.answerAfterSweep(r, func() any { return consumerResponse{newHead(r.kind), c.info()} })
+	return s.answerLast(r, func() any { return consumerResponse{newHead(r.kind), c.info()} })
 }
 
 // completeConsumerConfig returns the checked configuration for a request, with a name and defaults.
@@ -199,16 +164,10 @@ func (s *stream) serveConsumer(c *streamConsumer) {
 	c.keepExhausted = s.config.Retention != retentionLimits
 	c.replayEnd = s.stored.State().Last
 	c.push.rate = newRateLimit(c.config.RateLimit, s.config.MaxMsgSize)
-	c.timer = timer{at: e.now, run: func() int64 { return e.runConsumer(c) }}
+	c.timer = timer{at: e.now, run: func() int64 { return e.runConsumer(c) }, owner: s.config.Name}
 	s.consumers.add(c)
 	e.subscribeAcks(c)
 	e.timers.add(&c.timer)
-}
-
-// isServed reports whether the consumer and its stream still exist.
-func (c *streamConsumer) isServed() bool {
-	s := c.stream
-	return s.engine.streams[s.config.Name] == s && s.consumers.byName[c.name] == c
 }
 
 // startConsumer creates a new consumer, and stores it unless it is only in memory.
@@ -217,6 +176,11 @@ func (e *engine) startConsumer(config consumerConfig, p *consumerStart) *streamC
 	p.apply(&c.consumer)
 	if c.addToStore() {
 		c.saveState()
+	}
+	c.count()
+	e.adviseConsumer(c, "CREATED", "create")
+	if config.pauseRemaining(e.wallTime(e.now)) > 0 {
+		c.advisePause(e.newEnv(c.stream))
 	}
 	return c
 }
@@ -260,7 +224,7 @@ func (e *engine) updateConsumer(c *streamConsumer, config consumerConfig) *apiEr
 	} else {
 		needed := c.neededMessages()
 		c.stream.consumers.refilter(c, config)
-		e.countPendingInSteps(c)
+		c.count()
 		c.stream.deleteUnneeded(needed)
 	}
 	c.saveConfig()

@@ -66,17 +66,17 @@ func (s *stream) newSearch(r *getRequest) *search {
 
 // step reports whether the search is complete.
 func (q *search) step() bool {
-	stored, r := q.stream.stored, q.request
+	stored, r, budget := q.stream.stored, q.request, q.stream.engine.meter.Step()
 	switch {
 	case r.LastFor != "":
-		if !stored.PrepareLast(filter{r.LastFor}, searchStep) {
+		if !stored.PrepareLast(filter{r.LastFor}, budget) {
 			return false
 		}
 		q.message, q.found = stored.Get(stored.LastSeq(filter{r.LastFor}))
 	case r.NextFor == "":
 		q.message, q.found = stored.Get(q.seq)
 	default:
-		q.message, q.found, q.seq = stored.Next(q.seq, filter{r.NextFor}, searchStep)
+		q.message, q.found, q.seq = stored.Next(q.seq, filter{r.NextFor}, budget)
 		return q.found || q.seq > stored.State().Last
 	}
 	return true
@@ -95,7 +95,7 @@ func (e *engine) messageGet(r *apiRequest) (any, *apiError) {
 		return nil, err
 	}
 	q := s.newSearch(&request)
-	return s.answerAfterSearch(r, q.step, q.answer)
+	return s.answerAfter(r, q.step, q.answer)
 }
 
 // answer returns the result as a JSON object.
@@ -179,30 +179,30 @@ func (e *engine) directGet(r *apiRequest) {
 		e.out.status(r.reply, "408 Empty Request", "")
 	case selectsTwice, request.hasConflict(), request.Batch < 0:
 		e.out.status(r.reply, "408 Bad Request", "")
-	case len(request.MultiLast) > 0:
-		if q := s.newMultiLast(&request, bytes.Clone(r.reply)); !s.firstStep(q.step) {
-			s.startDirectJob(q.step, q.reply)
-		}
-	case request.Batch > 0:
-		b := &directBatch{search: s.newSearch(&request), reply: bytes.Clone(r.reply)}
-		if !s.firstStep(b.step) {
-			s.startDirectJob(b.step, b.reply)
-		}
+	case s.config.Name != r.names[0]: // a mirror answers, after its own operations
+		reply := bytes.Clone(r.reply)
+		s.queue.submit(task{stream: s, size: taskOverhead + len(r.payload), fail: func(*apiError) { e.noResponders(reply) },
+			step: once(func() { s.sendDirect(&request, reply) })})
 	default:
-		if q := s.newSearch(&request); !s.firstStep(func() bool { return q.sendDirect(r.reply) }) {
-			reply := bytes.Clone(r.reply)
-			s.startDirectJob(func() bool { return q.sendDirect(reply) }, reply)
-		}
+		s.sendDirect(&request, r.reply)
 	}
 }
 
-// startDirectJob starts a job whose steps answer a direct get.
-func (s *stream) startDirectJob(step func() bool, reply []byte) {
-	s.startJob(step, func(err *apiError) {
-		if err != nil {
-			s.engine.noResponders(reply)
-		}
-	})
+// sendDirect answers a valid direct get. If one step is not enough, a task does the others.
+func (s *stream) sendDirect(request *getRequest, reply []byte) {
+	var step func(reply []byte) (done bool)
+	switch {
+	case len(request.MultiLast) > 0:
+		step = s.newMultiLast(request).step
+	case request.Batch > 0:
+		step = (&directBatch{search: s.newSearch(request)}).step
+	default:
+		step = s.newSearch(request).sendDirect
+	}
+	if !s.engine.firstStep(func() bool { return step(reply) }) {
+		target := bytes.Clone(reply)
+		s.queue.then(task{stream: s, step: func() bool { return step(target) }, fail: func(*apiError) { s.engine.noResponders(target) }})
+	}
 }
 
 // sendDirect does a step. If the search is then complete, it sends the result and returns true.
@@ -248,7 +248,6 @@ const directWork = 8
 // directBatch sends several messages, one after the other, and then the status 204.
 type directBatch struct {
 	search *search
-	reply  []byte
 	// pending is the number of selected messages that are not sent yet. It is valid if counted is set.
 	pending uint64
 	counted bool
@@ -266,25 +265,25 @@ func (p *directProgress) add(m *store.Message) {
 }
 
 // step sends the next messages. It reports whether the batch is complete.
-func (b *directBatch) step() bool {
+func (b *directBatch) step(reply []byte) bool {
 	q, s, r := b.search, b.search.stream, b.search.request
 	var selected filter
 	if r.NextFor != "" {
 		selected = filter{r.NextFor}
 	}
 	if !b.counted {
-		if !s.stored.PrepareCount(q.seq, selected, countStep) {
+		if !s.stored.PrepareCount(q.seq, selected, s.engine.meter.Step()) {
 			return false
 		}
 		b.pending, b.counted = s.stored.Count(q.seq, selected), true
 	}
 	out, maxBytes := &s.engine.out, lowestLimit(maxDirectBytes, r.MaxBytes)
-	for budget := s.engine.newStep(); b.sent < r.Batch && b.sentBytes < maxBytes && b.pending > 0 && q.seq <= s.stored.State().Last; {
+	for budget := s.engine.meter.Step(); b.sent < r.Batch && b.sentBytes < maxBytes && b.pending > 0 && q.seq <= s.stored.State().Last; {
 		if budget.Spent() {
 			return false
 		}
 		q.seq = max(q.seq, s.stored.State().First)
-		m, found, next := s.stored.Next(q.seq, selected, searchStep)
+		m, found, next := s.stored.Next(q.seq, selected, budget)
 		s.engine.meter.Add(directWork * m.Work())
 		if q.seq = next; !found {
 			continue
@@ -294,13 +293,13 @@ func (b *directBatch) step() bool {
 		if !r.NoHeader {
 			header = s.batchHeader(&m, b.pending, b.last)
 		}
-		out.respond(b.reply, header, m.Payload)
+		out.respond(reply, header, m.Payload)
 		b.add(&m)
 	}
 	if b.sent == 0 {
-		out.status(b.reply, "404 Message Not Found", "")
+		out.status(reply, "404 Message Not Found", "")
 	} else {
-		out.status(b.reply, "204 EOB", batchPosition(b.pending, b.last))
+		out.status(reply, "204 EOB", batchPosition(b.pending, b.last))
 	}
 	return true
 }

@@ -2,7 +2,6 @@ package jetstream
 
 import (
 	"fmt"
-	"math"
 	"slices"
 
 	"vigil/broker/internal/store"
@@ -12,31 +11,25 @@ import (
 // maxMultiLast limits the subjects of a direct get with multi_last, as in nats-server.
 const maxMultiLast = 1024
 
-// The limits for one call of send. They are enough for maxMultiLast small messages that are in the cache.
-const (
-	maxSendWork  = 3 * store.Millisecond
-	maxSendBytes = 500 << 10
-)
-
 // multiLast answers a direct get for the last messages of several subjects.
 type multiLast struct {
 	stream  *stream
 	request *getRequest
-	reply   []byte
 	upTo    uint64   // later messages do not count
 	seqs    []uint64 // of the messages found so far
 	walk    store.SubjectWalk
 	// later has the subjects whose last message is after upTo. The search for an earlier message of
 	// later[0] continues before the sequence end.
-	later []string
-	end   uint64
+	later    []string
+	end      uint64
+	searched bool // seqs is complete, and sorted
 	directProgress
 	// refused is set for a long list with wildcards: each of them can need a walk through all subjects.
 	refused bool
 }
 
-func (s *stream) newMultiLast(r *getRequest, reply []byte) *multiLast {
-	q := &multiLast{stream: s, request: r, reply: reply, upTo: s.stored.State().Last, walk: store.NewSubjectWalk(r.MultiLast)}
+func (s *stream) newMultiLast(r *getRequest) *multiLast {
+	q := &multiLast{stream: s, request: r, upTo: s.stored.State().Last, walk: store.NewSubjectWalk(r.MultiLast)}
 	switch {
 	case r.UpToTime != nil:
 		q.upTo = s.stored.SeqAt(nanoseconds(*r.UpToTime)) - 1
@@ -56,8 +49,6 @@ func (q *multiLast) visit(name string, info store.Subject) bool {
 	switch {
 	case len(q.seqs) > maxMultiLast, len(q.later) > maxMultiLast:
 		return false
-	case info.Last > q.upTo && q.request.UpToTime == nil && q.request.UpToSeq == 0: // stored between the steps
-		q.upTo, q.seqs = info.Last, append(q.seqs, info.Last)
 	case info.Last > q.upTo:
 		q.later = append(q.later, name)
 	default:
@@ -66,67 +57,69 @@ func (q *multiLast) visit(name string, info store.Subject) bool {
 	return true
 }
 
-// step visits some subjects, or searches for the message of one subject. After the last search, it starts to
-// send the answer, and returns true.
-func (q *multiLast) step() bool {
+// step does a part of the search, or of the answer. It reports whether the answer is complete.
+func (q *multiLast) step(reply []byte) (done bool) {
 	if q.refused {
-		q.stream.engine.out.status(q.reply, "413 Too Many Subjects With Wildcards", "")
+		q.stream.engine.out.status(reply, "413 Too Many Subjects With Wildcards", "")
 		return true
 	}
-	steps := searchStep
-	if f := q.request.MultiLast; len(f) <= maxMultiLast && !slices.ContainsFunc(f, subject.HasWildcard) && q.stream.stored.KnowsAllLast() {
-		steps = math.MaxInt // so the messages are those of one moment
-	}
-	visitedAll := len(q.later) == 0 && q.stream.stored.Walk(&q.walk, steps, q.visit)
-	if visitedAll && len(q.later) == 0 || len(q.seqs) > maxMultiLast {
-		if s := q.stream; !q.send() { // other input could remove the messages that are not sent yet
-			s.held.runAlone(q.send, func(*apiError) { s.engine.noResponders(q.reply) })
+	for budget := q.stream.engine.meter.Step(); !q.searched; q.stream.engine.meter.Add(1) {
+		if budget.Spent() {
+			return false
 		}
-		return true
+		q.search(budget)
+	}
+	return q.send(reply)
+}
+
+// search visits some subjects, or searches for the message of one subject.
+func (q *multiLast) search(budget store.Budget) {
+	visitedAll := len(q.later) == 0 && q.stream.stored.Walk(&q.walk, budget, q.visit)
+	if visitedAll && len(q.later) == 0 || len(q.seqs) > maxMultiLast {
+		slices.Sort(q.seqs)
+		q.searched = true
+		return
 	}
 	if len(q.later) == 0 {
-		return false
+		return
 	}
-	next, remaining := q.stream.stored.CountBack(filter{q.later[0]}, q.end, 1, searchStep)
+	next, remaining := q.stream.stored.CountBack(filter{q.later[0]}, q.end, 1, budget)
 	if remaining == 0 {
 		q.seqs = append(q.seqs, next)
 	}
 	if q.end = next; remaining == 0 || next == 0 {
 		q.later, q.end = q.later[1:], q.limit()
 	}
-	return false
 }
 
 // send sends the next messages, and after the last one the status 204. It reports whether the answer
 // is complete.
-func (q *multiLast) send() bool {
+func (q *multiLast) send(reply []byte) bool {
 	s, r, out := q.stream, q.request, &q.stream.engine.out
 	switch {
 	case len(q.seqs) == 0:
-		out.status(q.reply, "404 No Results", "")
+		out.status(reply, "404 No Results", "")
 		return true
 	case len(q.seqs) > maxMultiLast:
-		out.status(q.reply, "413 Too Many Results", "")
+		out.status(reply, "413 Too Many Results", "")
 		return true
 	}
-	slices.Sort(q.seqs)
 	first, _ := slices.BinarySearch(q.seqs, r.Seq)
 	seqs, maxBytes := q.seqs[first+q.sent:], lowestLimit(maxDirectBytes, r.MaxBytes)
-	budget := s.engine.meter.Budget(maxSendWork)
-	for before := q.sentBytes; len(seqs) > 0 && q.sentBytes < maxBytes && !exceeds(q.sent+1, r.Batch); {
-		if budget.Spent() || q.sentBytes-before >= maxSendBytes {
+	for budget := s.engine.meter.Step(); len(seqs) > 0 && q.sentBytes < maxBytes && !exceeds(q.sent+1, r.Batch); {
+		if budget.Spent() {
 			return false
 		}
 		m, ok := s.stored.Get(seqs[0])
-		if !ok { // it was removed between the steps
-			out.status(q.reply, "404 Message Not Found", "")
+		if !ok { // its file is damaged
+			out.status(reply, "404 Message Not Found", "")
 			return true
 		}
 		seqs = seqs[1:]
-		s.engine.meter.Add(directWork)
-		out.respond(q.reply, s.batchHeader(&m, uint64(len(seqs)), q.last), m.Payload)
+		s.engine.meter.Add(directWork * m.Work())
+		out.respond(reply, s.batchHeader(&m, uint64(len(seqs)), q.last), m.Payload)
 		q.add(&m)
 	}
-	out.status(q.reply, "204 EOB", batchPosition(uint64(len(seqs)), q.last)+fmt.Sprintf("Nats-UpTo-Sequence: %d\r\n", q.upTo))
+	out.status(reply, "204 EOB", batchPosition(uint64(len(seqs)), q.last)+fmt.Sprintf("Nats-UpTo-Sequence: %d\r\n", q.upTo))
 	return true
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"math"
-	"slices"
 	"strings"
 	"time"
 
@@ -102,23 +101,6 @@ func (c *streamConfig) checkReplicas() *apiError {
 	return nil
 }
 
-// checkOverlap returns an error if another stream has some of the same subjects, or gets them by a
-// pending update.
-func (e *engine) checkOverlap(config *streamConfig) *apiError {
-	for _, pattern := range config.Subjects {
-		others := e.streamsOverlapping(pattern)
-		for _, j := range e.jobs { // a pending update has a job, and no subscriptions yet
-			if s := j.stream; s != nil && s.updating != nil && e.streams[s.config.Name] == s && s.updating.config.overlaps(pattern) {
-				others = append(others, s)
-			}
-		}
-		if slices.ContainsFunc(others, func(s *stream) bool { return s.config.Name != config.Name }) {
-			return apiErrorf(400, 10065, "subjects overlap with an existing stream")
-		}
-	}
-	return nil
-}
-
 // storeFor returns the store for a stream. It returns nil if there is no directory for streams on disk.
 func (e *engine) storeFor(config *streamConfig) *store.Store {
 	if config.Storage == storageMemory {
@@ -129,7 +111,7 @@ func (e *engine) storeFor(config *streamConfig) *store.Store {
 
 // checkNewStream returns an error if the account cannot have another stream with that configuration.
 func (e *engine) checkNewStream(config *streamConfig) *apiError {
-	if err := e.checkOverlap(config); err != nil {
+	if err := e.checkSubjectsAreFree(config); err != nil {
 		return err
 	}
 	if e.storeFor(config) == nil {
@@ -169,8 +151,6 @@ func (e *engine) streamCreate(r *apiRequest) (any, *apiError) {
 		return nil, errStreamConfig("stream configuration for create can not be sealed")
 	case request.MirrorDirect && request.Mirror == nil:
 		return nil, errStreamConfig("stream has no mirror but does have mirror direct")
-	case len(e.purging) > 0: // the answer could describe a stream that the purge is about to remove
-		return nil, errUnavailable
 	}
 	config, err := e.checkedConfig(&request)
 	if err != nil {
@@ -214,16 +194,12 @@ func (e *engine) streamUpdate(r *apiRequest) (any, *apiError) {
 	if err := cmp.Or(errStream, err); err != nil {
 		return nil, err
 	}
-	if s.updating != nil {
-		return s.answerAfterUpdate(r, e.streamUpdate)
-	}
 	if err := cmp.Or(config.checkUpdate(&s.config), config.checkMirrorUpdate(&s.config.sourcesConfig), s.checkConsumerLimits(config.ConsumerLimits),
-		e.checkOverlap(&config), e.checkReservation(&config)); err != nil {
+		e.checkSubjectsAreFree(&config), e.checkReservation(&config)); err != nil {
 		return nil, err
 	}
-	return s.answerAfter(r, s.startUpdate(config), func() (any, *apiError) {
-		return s.answerAfterSweep(r, func() any { return streamResponse{responseHead: newHead("stream_update"), streamInfo: s.info()} })
-	})
+	s.update(config)
+	return s.answerLast(r, func() any { return streamResponse{responseHead: newHead("stream_update"), streamInfo: s.info()} })
 }
 
 // success is the answer to a request that returns no data.
@@ -239,12 +215,13 @@ func (e *engine) streamDelete(r *apiRequest) (any, *apiError) {
 	}
 	disk := e.disk
 	r.reply = bytes.Clone(r.reply) // it is in a read buffer
-	e.removeStream(s, func() {
+	e.removeStream(s)
+	s.queue.then(task{step: once(func() {
 		if s.config.Storage == storageFile && (e.disk != disk || e.suspended != nil) { // the store has failed, so the stream may be back
 			err = errUnavailable
 		}
 		e.answer(r, success{newHead("stream_delete"), true}, err)
-	})
+	})})
 	return answersLater, nil
 }
 
@@ -269,23 +246,19 @@ func (e *engine) streamPurge(r *apiRequest) (any, *apiError) {
 	case s.config.DenyPurge:
 		return nil, apiErrorf(500, 10110, "stream purge not permitted")
 	}
-	end := request.Seq // the first sequence to keep
-	if end == 0 {
-		end = math.MaxUint64
-	}
-	var f filter
+	scope := purgeScope{end: cmp.Or(request.Seq, math.MaxUint64), keep: request.Keep}
 	if request.Filter != "" && request.Filter != ">" {
-		f = filter{request.Filter}
+		scope.pattern = request.Filter
+	} else if request.Seq > 0 {
+		scope.skipTo = request.Seq - 1 // so that the next message has at least the sequence request.Seq
 	}
-	p := s.newPurge(f, end, request.Keep)
-	return s.answerAfter(r, p.step, func() (any, *apiError) {
-		if f == nil && request.Seq > 0 {
-			s.stored.Skip(request.Seq - 1) // so that the next message has at least the sequence request.Seq
-		}
+	p := s.newPurge(scope)
+	s.queue.then(p.task())
+	return s.answerLast(r, func() any {
 		return struct {
 			success
 			Purged uint64 `json:"purged"`
-		}{success{newHead("stream_purge"), true}, p.purged}, nil
+		}{success{newHead("stream_purge"), true}, p.purged}
 	})
 }
 

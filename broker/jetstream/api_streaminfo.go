@@ -42,7 +42,7 @@ func (e *engine) streamInfo(r *apiRequest) (any, *apiError) {
 	if !request.Deleted && request.Filter == "" {
 		return l.answer()
 	}
-	return s.answerAfterSearch(r, func() bool { return l.listDeleted() && l.listSubjects() }, l.answer)
+	return s.answerAfter(r, func() bool { return l.listDeleted() && l.listSubjects() }, l.answer)
 }
 
 // stateLists collects the deleted messages and the subjects of a stream in steps. It encodes them
@@ -62,7 +62,8 @@ type stateLists struct {
 func (l *stateLists) listDeleted() bool {
 	if l.nextSeq < l.endSeq {
 		var list []uint64
-		list, l.nextSeq = l.stream.stored.Missing(l.nextSeq, 2*searchStep)
+		list, l.nextSeq = l.stream.stored.Missing(l.nextSeq, l.stream.engine.meter.Step())
+		l.stream.engine.meter.Add(len(list) / 2) // for encoding
 		for _, seq := range list {
 			part := l.deleted.next()
 			*part = strconv.AppendUint(*part, seq, 10)
@@ -76,12 +77,15 @@ func (l *stateLists) listSubjects() bool {
 	if l.pattern == "" {
 		return true
 	}
-	steps, literal := searchStep/2, !subject.HasWildcard(l.pattern)
+	meter, literal := l.stream.engine.meter, !subject.HasWildcard(l.pattern)
+	budget, begun := meter.Step(), false
 	for name, messages := range l.stream.stored.SubjectsFrom(subject.LiteralPrefix(l.pattern), l.nextSubject) {
-		if steps--; steps < 0 {
+		if begun && budget.Spent() {
 			l.nextSubject = name
 			return false
 		}
+		begun = true
+		meter.Add(1) // for matching and encoding
 		if name == l.pattern || subject.Match(l.pattern, name) {
 			if l.total >= l.offset && l.total-l.offset < subjectsLimit {
 				part := l.subjects.next()

@@ -44,8 +44,8 @@ const (
 	// A client may subscribe after it has the answer. The backup waits for subscriberTimeout, and looks
 	// for the subscription every subscriberInterval.
 	subscriberTimeout, subscriberInterval = 2 * time.Second, 5 * time.Millisecond
-	// backupStep is the work of one step, in the unit of [store.Stream.Next].
-	backupStep = 250
+	// compressWork is the work to compress a message, as a multiple of the work to examine it.
+	compressWork = 16
 )
 
 func (e *engine) streamSnapshot(r *apiRequest) (any, *apiError) {
@@ -141,7 +141,7 @@ func (b *backup) step() (next int64) {
 // sendChunks sends the complete chunks that fit into the window.
 func (b *backup) sendChunks() {
 	e := b.engine
-	for size := 0; size < maxStepOutput && b.writer.Len() >= b.chunkSize && b.unacked < b.window; size += b.chunkSize {
+	for budget := e.meter.Step(); !budget.Spent() && b.writer.Len() >= b.chunkSize && b.unacked < b.window; e.meter.Add(b.chunkSize / deliveredPerWork) {
 		b.sent++
 		b.unacked++
 		e.out.message(b.target, b.target, fmt.Appendf(nil, "%s.%d.%d", b.ackPrefix, b.chunkSize, b.sent), nil, b.writer.Take(b.chunkSize))
@@ -157,13 +157,14 @@ func (b *backup) write() error {
 		}
 		return nil
 	}
-	for steps := backupStep; b.nextSeq <= b.lastSeq; {
-		m, found, next, err := b.view.Next(b.nextSeq, steps)
+	for budget := b.engine.meter.Step(); b.nextSeq <= b.lastSeq; {
+		m, found, next, err := b.view.Next(b.nextSeq)
 		if b.nextSeq = next; !found {
 			return err
 		}
 		b.writer.Message((*archive.Message)(&m))
-		if steps -= m.Work(); steps <= 0 {
+		b.engine.meter.Add(compressWork * m.Work())
+		if budget.Spent() {
 			return nil
 		}
 	}

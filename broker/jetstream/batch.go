@@ -11,7 +11,7 @@ import (
 
 // The messages of an atomic batch wait in memory until the last one commits it. The engine then checks
 // all of them, and stores them in one call. So they are in one frame of the journal, and a power loss
-// keeps all or none.
+// keeps all or none. The messages after a long roll-up must wait for it. The frame then has the records of their tasks.
 
 const (
 	headerBatchID     = "Nats-Batch-Id"
@@ -163,12 +163,31 @@ func (s *stream) publishAtomic(id string, msg *newMessage) *apiError {
 	if err := s.checkBatch(messages); err != nil {
 		return err
 	}
-	var seq uint64
+	var last uint64
+	now := e.wallTime(e.now)
 	for m := range s.withSpaceReserved(messages) {
-		seq = s.add(m, string(headers(m.header).get(headerMsgID)), e.wallTime(e.now))
+		if s.queue.hasAdded() {
+			s.queue.then(s.batchTask(m, now, &last))
+		} else {
+			last = s.addFromBatch(m, now)
+		}
 	}
-	s.acknowledgeBatch(msg.reply, seq, false, id, uint64(len(messages)))
+	reply := bytes.Clone(msg.reply)
+	s.queue.then(task{stream: s, step: once(func() { s.acknowledgeBatch(reply, last, false, id, uint64(len(messages))) }),
+		fail: func(err *apiError) { e.publishError(reply, s.config.Name, err) }})
 	return nil
+}
+
+// addFromBatch stores a message of a committed batch. stored is its time on the wall clock.
+func (s *stream) addFromBatch(m *newMessage, stored int64) (seq uint64) {
+	return s.add(m, string(headers(m.header).get(headerMsgID)), stored)
+}
+
+// batchTask returns a task that calls addFromBatch, and stores the result in seq.
+func (s *stream) batchTask(m *newMessage, stored int64, seq *uint64) task {
+	return task{stream: s, step: once(func() { *seq = s.addFromBatch(m, stored) }), record: func() taskRecord {
+		return taskRecord{Kind: taskBatch, Subject: m.subject, Header: m.header, Payload: m.payload, Time: stored}
+	}}
 }
 
 // stage adds a message to an atomic batch. number is its position there, from 1. After an error, the

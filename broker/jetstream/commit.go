@@ -74,7 +74,7 @@ func (s *session) jobsMayCollect() bool {
 
 // hasJobs reports whether an engine has long work to do.
 func (s *session) hasJobs() bool {
-	return slices.ContainsFunc(s.conns, func(c *accountConn) bool { return len(c.engine.jobs) > 0 && !c.engine.stopping })
+	return slices.ContainsFunc(s.conns, func(c *accountConn) bool { return c.engine.hasLongWork() })
 }
 
 // startCommit sends the collected changes and output to commitLoop. Changes that are not urgent can

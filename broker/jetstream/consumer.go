@@ -27,8 +27,6 @@ type consumer struct {
 	// pending is the number of messages that match the filter and were never delivered
 	// (num_pending).
 	pending uint64
-	// recount is the count after the last restart, or nil. pending lacks the messages that it has not reached yet.
-	recount *recount
 	// upcoming has the sequences of the next messages that match the filter, so that the consumer
 	// need not search for them. It may have only some of them, but none is left out before the last
 	// one. hasAllUpcoming is set if it has all, up to the end of the stream.
@@ -49,7 +47,6 @@ type consumer struct {
 	// deadlines has the times at which the other unacked messages must be delivered again.
 	redeliveries []uint64
 	deadlines    deadlineHeap
-	backlog      backlog
 
 	pull pullQueue
 	push pushState
@@ -65,9 +62,8 @@ type consumer struct {
 	// lost has unacked messages that were removed from the stream, until adviseLost reports them.
 	lost []ackSubject
 
-	// recordedSeq is the number of the last delivery that was recorded in changes. It is only used
-	// with the ack policy none: deliverPending then records only the last of several deliveries.
-	recordedSeq uint64
+	// recorded is the position to which the recorded changes lead, see recordPosition.
+	recorded consumerPosition
 
 	// unsent is only used after the store has failed. It has the last deliveries, whose output was
 	// not sent, see rewind.
@@ -107,6 +103,7 @@ type delivery struct {
 // returns.
 type consumerEnv struct {
 	now    int64
+	stream *stream
 	source source
 	meter  *store.Meter
 	// message holds the result of nextMessage. All consumers of an engine share it.
@@ -127,10 +124,16 @@ type consumerEnv struct {
 	capture        func([]*stream, *newMessage)
 }
 
+// mayContinue reports whether a loop may handle another element, see queue.mayContinue.
+func (env *consumerEnv) mayContinue(budget store.Budget) bool {
+	return env.stream.queue.mayContinue(budget)
+}
+
 // source reads the messages of the consumer's stream. [store.Stream] implements it.
 type source interface {
 	Get(seq uint64) (store.Message, bool)
-	ReadNext(m *store.Message, seq uint64, f store.Filter, steps int) (found bool, next uint64)
+	NextSeq() uint64
+	ReadNext(m *store.Message, seq uint64, f store.Filter, budget store.Budget) (found bool, next uint64)
 }
 
 func newConsumer(stream string, config consumerConfig, now int64) *consumer {
@@ -176,7 +179,7 @@ func (c *consumer) messageRemoved(seq uint64, subject []byte) (wasUnacked bool) 
 		return false
 	}
 	_, selected := slices.BinarySearch(c.selected, seq)
-	if selected || seq >= c.nextSeq && !c.recount.lacks(seq) && c.filter.Matches(subject) {
+	if selected || seq >= c.nextSeq && c.filter.Matches(subject) {
 		c.decrementPending()
 	}
 	return false
@@ -232,7 +235,6 @@ func (c *consumer) removeAllUnacked() {
 	c.cleared = c.cleared || c.unacked.len()+c.exhausted.len() > 0
 	c.unacked.clear()
 	c.exhausted, c.deadlines, c.redeliveries = seqSet{}, deadlineHeap{}, nil
-	c.backlog.ackedUpTo, c.backlog.passes = 0, nil
 }
 
 // atAckLimit reports whether the consumer has reached max_ack_pending.

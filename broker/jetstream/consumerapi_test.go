@@ -3,12 +3,13 @@ package jetstream
 import (
 	"encoding/json"
 	"fmt"
-	"github.com/nats-io/nats-server/v2/server"
-	"github.com/nats-io/nats.go"
 	"reflect"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsserver"

@@ -9,15 +9,11 @@ import (
 
 // This file selects the next message of a consumer and sends it.
 
-// deliverPending returns when it has reached one of these limits, so that other consumers can run. It also returns
-// after more than unackedStep messages that need an ack, and after the work of a step.
-const (
-	maxStepOutput = 256 << 10 // bytes
-	maxSkipped    = 5000      // messages that do not match the filter
-)
+// A delivery is one unit of work, and another one for each deliveredPerWork bytes. So a step has less than maxOutput.
+const deliveredPerWork = 96
 
-// deliverPending delivers messages while clients can receive some, up to the limits above. It
-// returns the time of its next call.
+// deliverPending delivers messages while clients can receive some, for at most one step. It returns the time of its
+// next call.
 func (c *consumer) deliverPending(env *consumerEnv) (next int64) {
 	if !c.requeueExpired(env) {
 		return env.now
@@ -25,31 +21,23 @@ func (c *consumer) deliverPending(env *consumerEnv) (next int64) {
 	c.adviseLost(env)
 	c.expirePin(env)
 	next = c.checkPause(env)
-	result, budget := endOfStream, env.meter.Budget(searchStep)
-	for maxLen, before := len(env.out.b)+maxStepOutput, c.deadlines.Len(); !c.paused && c.hasDemand(env); {
-		if len(env.out.b) >= maxLen || c.deadlines.Len()-before > unackedStep || budget.Spent() {
+	result, budget := endOfStream, env.meter.Step()
+	for !c.paused && c.hasDemand(env) {
+		if !env.mayContinue(budget) {
 			next = env.now
 			break
 		}
 		var m *store.Message
-		if m, result = c.nextMessage(env); result == notYet {
+		if m, result = c.nextMessage(env, budget); result == notYet {
 			next = c.retryTime(env, m)
 		}
 		if result != messageFound {
-			break
-		}
-		if !c.push.prepareStreams(m.Subject) {
-			next, result = env.now, notYet
 			break
 		}
 		if !c.deliver(env, m) {
 			result = endOfStream // for the requests that are left, there is no message
 			break
 		}
-	}
-	if c.config.AckPolicy == ackNone && c.recordedSeq != c.delivered.consumer {
-		c.recordedSeq = c.delivered.consumer
-		c.recordChange(changePosition, c.nextSeq, c.delivered.consumer, c.delivered.stream)
 	}
 	if c.config.DeliverSubject == "" {
 		next = min(next, c.pull.expireRequests(env, c, result == endOfStream), c.pull.pin.deadline())
@@ -80,10 +68,10 @@ const (
 
 // nextMessage returns the next message to deliver: from redeliveries, then from selected, then from
 // nextSeq on. The message stays there until recordDelivery removes it. The result is nil or env.message.
-func (c *consumer) nextMessage(env *consumerEnv) (*store.Message, nextResult) {
-	m, ok, budget := env.message, false, env.meter.Budget(searchStep)
-	for skipped := 0; len(c.redeliveries) > 0; skipped++ {
-		if skipped == maxSkipped || budget.Spent() {
+func (c *consumer) nextMessage(env *consumerEnv, budget store.Budget) (*store.Message, nextResult) {
+	m, ok := env.message, false
+	for ; len(c.redeliveries) > 0; env.meter.Add(1) {
+		if budget.Spent() {
 			return nil, notYet
 		}
 		seq := c.redeliveries[0]
@@ -102,8 +90,8 @@ func (c *consumer) nextMessage(env *consumerEnv) (*store.Message, nextResult) {
 	if c.atAckLimit() {
 		return nil, ackLimitReached
 	}
-	for skipped := 0; len(c.selected) > 0; skipped++ {
-		if skipped == unackedStep || budget.Spent() {
+	for ; len(c.selected) > 0; env.meter.Add(unackedWork) {
+		if budget.Spent() {
 			return nil, notYet
 		}
 		if *m, ok = env.source.Get(c.selected[0]); ok {
@@ -112,19 +100,12 @@ func (c *consumer) nextMessage(env *consumerEnv) (*store.Message, nextResult) {
 		c.selected = c.selected[1:]
 	}
 	c.skipToUpcoming()
-	ok, next := env.source.ReadNext(m, c.nextSeq, c.filter, maxSkipped)
-	if !ok && next > c.nextSeq {
-		// No message before next matches. Look at one more message, to find out whether next is the
-		// end of the stream.
-		c.nextSeq = next
-		ok, next = env.source.ReadNext(m, c.nextSeq, c.filter, 1)
-	}
-	switch {
-	case ok:
+	ok, next := env.source.ReadNext(m, c.nextSeq, c.filter, budget)
+	if ok {
 		c.nextSeq = m.Seq
 		return c.applyReplayPolicy(env, m)
-	case next > c.nextSeq:
-		c.nextSeq = next
+	}
+	if c.nextSeq = next; next < env.source.NextSeq() {
 		return nil, notYet
 	}
 	c.hasAllUpcoming = len(c.filter) > 0 // without a filter, there is nothing to skip
@@ -201,6 +182,7 @@ func (c *consumer) deliver(env *consumerEnv, m *store.Message) bool {
 			header = c.pull.pin.addTo(header)
 		}
 	}
+	env.meter.Add(1 + size/deliveredPerWork)
 	env.out.message(target, m.Subject, reply, header, payload)
 	c.delivered = sequencePair{consumerSeq, max(c.delivered.stream, m.Seq)}
 	c.deliveredAt, c.lastActive = env.now, env.now
@@ -233,9 +215,8 @@ func (c *consumer) recordDelivery(m *store.Message, d *delivery, client uint64, 
 		c.decrementPending()
 		c.lastMsgTime = m.Time
 	default:
-		if c.nextSeq = m.Seq + 1; !c.recount.lacks(m.Seq) {
-			c.decrementPending()
-		}
+		c.nextSeq = m.Seq + 1
+		c.decrementPending()
 		c.lastMsgTime = m.Time
 	}
 	if c.config.AckPolicy == ackNone {
@@ -251,6 +232,7 @@ func (c *consumer) recordDelivery(m *store.Message, d *delivery, client uint64, 
 	d.client = client
 	c.setDeadline(m.Seq, d, after(now, c.ackWait(d.deliveries)))
 	c.recordChange(changeDelivered, m.Seq, c.delivered.consumer, c.nextSeq)
+	c.recorded = consumerPosition{c.nextSeq, sequencePair{c.delivered.consumer, max(c.recorded.delivered.stream, m.Seq)}}
 }
 
 // withPayloadSize returns a header block with the header Nats-Msg-Size, for a message whose payload

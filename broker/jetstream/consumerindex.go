@@ -41,7 +41,7 @@ func (f selection) isFirst(s []byte) bool {
 // search in byFilter.
 const fewConsumers = 8
 
-// visitsPerWork is the number of consumers that a message visits in one step of the meter.
+// visitsPerWork is the number of consumers that a message visits for one unit of work.
 const visitsPerWork = 3
 
 func newConsumerIndex(meter *store.Meter) consumerIndex {
@@ -120,7 +120,7 @@ func (x *consumerIndex) refilter(c *streamConsumer, config consumerConfig) {
 // narrow indexes a consumer by its changed filters, as soon as it has no messages from before the change. It returns
 // true at that moment.
 func (x *consumerIndex) narrow(c *streamConsumer) bool {
-	if !c.refiltered || c.holdsMessages() || c.recount.isRunning() { // recount has an index of its own
+	if !c.refiltered || c.holdsMessages() {
 		return false
 	}
 	x.unindex(c)

@@ -48,8 +48,8 @@ func (c *consumer) moveDeadlines(env *consumerEnv, old *consumerConfig) {
 	}
 	unmoved := c.deadlines
 	c.deadlines = deadlineHeap{}
-	c.startPass(env, func(*consumerEnv) bool {
-		for range min(unackedStep, unmoved.Len()) {
+	c.then(env, func(c *consumer, env *consumerEnv) bool {
+		for budget := env.meter.Step(); unmoved.Len() > 0 && !budget.Spent(); env.meter.Add(unackedWork) {
 			switch seq, d := c.popDeadline(&unmoved); {
 			case d == nil:
 			case d.delayedUntil > 0: // a client has chosen this time
@@ -86,13 +86,11 @@ func (c *consumer) setDeadline(seq uint64, d *delivery, at int64) {
 // requeueExpired calls requeue for the messages whose ack is overdue. It returns false if it has left
 // some for the next call.
 func (c *consumer) requeueExpired(env *consumerEnv) (done bool) {
-	for steps := unackedStep; c.deadlines.next() <= env.now; steps-- {
-		if steps <= 0 {
+	for budget := env.meter.Step(); c.deadlines.next() <= env.now; env.meter.Add(unackedWork) {
+		if !env.mayContinue(budget) {
 			return false
 		}
-		env.meter.Add(searchStep / unackedStep)
 		if seq, d := c.popDeadline(&c.deadlines); d != nil {
-			steps -= c.requeueWork(d)
 			c.requeue(env, seq, d)
 		}
 	}

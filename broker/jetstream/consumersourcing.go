@@ -58,14 +58,14 @@ func (c *consumerConfig) checkAckFlowControl() *apiError {
 
 // handleFlowControl handles the client's answer to a flow control request. With the ack policy
 // flow_control, a header of the answer has the last sequence that the client has stored.
-func (c *consumer) handleFlowControl(subject string, header []byte, now int64) {
+func (c *consumer) handleFlowControl(env *consumerEnv, subject string, header []byte) {
 	if !c.push.handleFlowControl(subject) || c.config.AckPolicy != ackFlowControl {
 		return
 	}
 	text, _ := wire.FindHeader(header, "Nats-Last-Stream")
 	if seq, err := strconv.ParseUint(string(text), 10, 64); err == nil && seq > 0 {
-		c.ack(seq)
-		c.ackedAt = now
+		c.ack(env, seq)
+		c.ackedAt = env.now
 	}
 }
 

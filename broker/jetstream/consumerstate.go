@@ -31,6 +31,23 @@ func (c *consumer) recordChange(kind byte, numbers ...uint64) {
 	c.changes = appendChange(c.changes, kind, numbers...)
 }
 
+// consumerPosition has the values of a changePosition.
+type consumerPosition struct {
+	nextSeq   uint64
+	delivered sequencePair
+}
+
+func (c *consumer) position() consumerPosition { return consumerPosition{c.nextSeq, c.delivered} }
+
+// recordPosition records the position, unless the recorded changes already lead to it. They do not after deliveries
+// without acks, after a purge, and after the consumer has skipped messages that its filter does not select.
+func (c *consumer) recordPosition() {
+	if p := c.position(); p != c.recorded {
+		c.recorded = p
+		c.recordChange(changePosition, p.nextSeq, p.delivered.consumer, p.delivered.stream)
+	}
+}
+
 // state returns the current state, as a series of changes. Applied to a new consumer, they result
 // in this state.
 func (c *consumer) state() []byte { return c.stateParts().Join() }
@@ -64,7 +81,7 @@ func (c *consumer) stateWith() func(unacked, delays store.Parts) store.Parts {
 		encoded = encodedSelection{}
 	}
 	return func(unacked, delays store.Parts) store.Parts {
-		for !encoded.step(selected) {
+		for meter := new(store.Meter); !encoded.step(selected, meter); { // this can be another goroutine
 		}
 		var changes store.Parts
 		for seq := range exhausted.all() {
@@ -90,19 +107,21 @@ type encodedSelection struct {
 	change []byte // empty if there are no sequences
 }
 
-// selectionStep is the number of sequences that one step encodes.
-const selectionStep = 64 << 10
+// seqsPerWork is the number of sequences that are encoded for one unit of work.
+const seqsPerWork = 16
 
 // step encodes the next sequences, and reports whether all are encoded. With another list, it begins again.
-func (x *encodedSelection) step(seqs []uint64) (done bool) {
+func (x *encodedSelection) step(seqs []uint64, meter *store.Meter) (done bool) {
 	if !x.isFor(seqs) {
 		if *x = (encodedSelection{seqs: seqs}); len(seqs) > 0 {
 			longest := len(binary.AppendUvarint(nil, seqs[len(seqs)-1]))
 			x.change = appendChange(make([]byte, 0, 1+binary.MaxVarintLen64+longest*len(seqs)), changeSelected, uint64(len(seqs)))
 		}
 	}
-	for end := min(x.done+selectionStep, len(seqs)); x.done < end; x.done++ {
-		x.change = binary.AppendUvarint(x.change, seqs[x.done])
+	for budget := meter.Step(); x.done < len(seqs) && !budget.Spent(); meter.Add(1) {
+		for end := min(x.done+seqsPerWork, len(seqs)); x.done < end; x.done++ {
+			x.change = binary.AppendUvarint(x.change, seqs[x.done])
+		}
 	}
 	return x.done == len(seqs)
 }
@@ -145,7 +164,7 @@ func (c *consumer) restore(state []byte, changes [][]byte, now, clockOffset int6
 	for _, b := range changes {
 		c.applyChanges(b)
 	}
-	c.recordedSeq = c.delivered.consumer
+	c.recorded = c.position()
 	for seq := range c.unacked.seqs.all() {
 		c.scheduleRestored(seq, now, clockOffset)
 	}
@@ -211,9 +230,8 @@ func (c *consumer) applyChanges(changes []byte) {
 	}
 }
 
-// deselect removes a delivered message, and all messages before it, from selected.
+// deselect removes the messages up to a delivered one from selected.
 func (c *consumer) deselect(seq uint64) {
-	if i, found := slices.BinarySearch(c.selected, seq); found {
-		c.selected = c.selected[i+1:]
-	}
+	i, _ := slices.BinarySearch(c.selected, seq+1)
+	c.selected = c.selected[i:]
 }

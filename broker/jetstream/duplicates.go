@@ -152,24 +152,22 @@ func (d *duplicates) idOf(seq uint64) string {
 	return ""
 }
 
-// forgetStep is the number of IDs whose memory one call of forget frees, unless all have expired.
-const forgetStep = 500
+// manyIDs is the number of IDs above which a new map is faster than deleting all of them. forgetWork is the work to delete one.
+const manyIDs, forgetWork = 500, 2
 
-// forget makes the IDs expire that arrived before a time on the monotonic clock. It returns its work, in steps of
-// the meter.
-func (d *duplicates) forget(before int64) (steps int) {
+// forget makes the IDs expire that arrived before a time on the monotonic clock. It frees their memory for at most a step.
+func (d *duplicates) forget(before int64, meter *store.Meter) {
 	d.expiredBefore = max(d.expiredBefore, before)
-	if n := d.order.len(); n > forgetStep && d.order.at(n-1).received < d.expiredBefore {
+	if n := d.order.len(); n > manyIDs && d.order.at(n-1).received < d.expiredBefore {
 		d.numbers, d.order, d.idBytes = make(map[string]int), blockList[receivedID]{}, 0
 	}
-	for end := d.first + min(d.order.len(), forgetStep); d.first < end && d.order.at(0).received < d.expiredBefore; d.first++ {
+	for budget := meter.Step(); d.order.len() > 0 && !budget.Spent() && d.order.at(0).received < d.expiredBefore; d.first++ {
 		id := d.order.at(0).id
 		if d.numbers[id] == d.first { // no later message has the same ID
 			delete(d.numbers, id)
 		}
 		d.idBytes -= len(id)
 		d.order.dropFirst()
-		steps++
+		meter.Add(forgetWork)
 	}
-	return steps
 }

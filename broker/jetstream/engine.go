@@ -83,23 +83,12 @@ type engine struct {
 	// lagWork is the work that localReader.lag has done at the time lagAt.
 	lagWork int
 	lagAt   int64
-	// purging has the names of the streams that a purge of the account must still remove.
-	purging []string
 	// subjectChanges is incremented whenever the subjects of a stream may have changed. A push
 	// consumer then calls streamsOf again, see pushState.streams.
 	subjectChanges uint64
 	timers         timers
-	// jobs has the work that needs further steps. jobTimer runs while there is some.
-	jobs     []job
-	jobTimer timer
-	// longSteps counts the requests since the last call of runTimers whose first step was not enough.
-	longSteps int
-	// round counts the calls of runTimers.
-	round uint64
-	// held has the waiting requests that concern no stream, such as STREAM.NAMES.
-	held     heldInput
-	stale    staleClients
-	removals map[string]*removal // by the name of the stream
+	queues         queues
+	stale          staleClients
 	// transfers has the backups and restores that are in progress.
 	transfers map[*transfer]struct{}
 	// After the store on disk has failed, the streams on disk are in the map suspended until the
@@ -120,12 +109,11 @@ func (s *sharedState) newEngine(account Account, domain string, subscriber func(
 	e := &engine{sharedState: s, account: account, domain: domain, quotedDomain: quote(domain), findSubscriber: subscriber, now: now, meter: s.memory.Meter(),
 		randomName: func() string { return rand.Text()[:12] }, streams: make(map[string]*stream), streamBySID: make(map[string]streamSubscription),
 		listeners: make(map[string]func(*wire.Op)), localReaders: make(map[string]map[*localReader]bool), transfers: make(map[*transfer]struct{}),
-		removals: make(map[string]*removal), mirrors: make(map[string][]*copier)}
+		mirrors: make(map[string][]*copier)}
 	e.findListener = func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) }
-	e.held.engine = e
+	e.queues = queues{byName: make(map[string]*queue)}
 	e.out.dropped = e.dropWarner()
-	e.jobTimer = timer{at: math.MaxInt64, run: e.runJob}
-	e.timers.add(&e.jobTimer)
+	e.stale.unhandled = make(map[*stream][]map[uint64]bool)
 	e.stale.timer = timer{at: math.MaxInt64, run: e.runStaleClients}
 	e.timers.add(&e.stale.timer)
 	s.engines = append(s.engines, e)
@@ -174,29 +162,14 @@ func splitStoredName(storedName string) (account, stream string) {
 // stop ends all pull requests, because the broker stops. It also sends a PING. The broker's PONG
 // shows that the broker has read all output before it.
 func (e *engine) stop() {
-	e.finishInput()
+	e.stopping = true // no further timer runs
+	e.finishOperations()
 	for _, s := range e.streams {
 		for _, c := range s.consumers.byName {
 			c.pull.endRequests(e.newEnv(s), "409 Server Shutdown")
 		}
 	}
 	e.out.b = append(e.out.b, wire.PingLine...)
-	e.stopping = true
-}
-
-// finishInput completes the essential jobs, and the acks and removals that need further steps.
-func (e *engine) finishInput() {
-	e.finishEssentialJobs()
-	for _, s := range e.streams {
-		for _, c := range s.consumers.byName {
-			for !c.finishAcks() {
-			}
-		}
-	}
-	for name := range e.removals {
-		for !e.advanceRemoval(name) {
-		}
-	}
 }
 
 // The IDs of the subscriptions that do not belong to a stream.
@@ -244,7 +217,7 @@ func (e *engine) handleOp(op *wire.Op) {
 	case wire.Msg, wire.HMsg:
 	default:
 		if e.stopping && op.Kind == wire.Pong { // the answer to the PING of stop
-			e.finishInput()
+			e.finishOperations()
 			e.flushed = true
 		}
 		return
@@ -255,10 +228,7 @@ func (e *engine) handleOp(op *wire.Op) {
 	case bytes.HasPrefix(sid, []byte(sidAck)):
 		e.handleAck(op)
 	case bytes.HasPrefix(sid, []byte(sidFlowControl)):
-		if c := e.consumerBySubject(string(op.Subject), "$JS.FC."); c != nil && !isNoResponders(op) {
-			c.handleFlowControl(string(op.Subject), op.Header(), e.now)
-			e.wake(c)
-		}
+		e.handleFlowControl(op)
 	default:
 		if s := e.streamOfSID(op.SID); s != nil {
 			e.publish(s, op)
@@ -268,6 +238,25 @@ func (e *engine) handleOp(op *wire.Op) {
 			e.refuseLateMessage(op)
 		}
 	}
+	e.relieve()
+}
+
+// cloneOp copies a message out of the read buffer. size is the approximate memory for a task that keeps it.
+func cloneOp(op *wire.Op) (clone *wire.Op, size int) {
+	clone = &wire.Op{Kind: op.Kind, SID: bytes.Clone(op.SID), Subject: bytes.Clone(op.Subject), Reply: bytes.Clone(op.Reply), Content: bytes.Clone(op.Content), HeaderLen: op.HeaderLen}
+	return clone, taskOverhead + len(op.Subject) + len(op.Reply) + len(op.Content)
+}
+
+// handleInTurn calls handle for a message, now or in its turn.
+func (q *queue) handleInTurn(op *wire.Op, handle func(*wire.Op)) {
+	if q.isOpen() {
+		q.begin()
+		handle(op)
+		q.end()
+		return
+	}
+	clone, size := cloneOp(op)
+	q.wait(task{size: size, step: once(func() { handle(clone) })})
 }
 
 type streamSubscription struct {
@@ -287,23 +276,29 @@ func (e *engine) streamOfSID(sid []byte) *stream {
 	return sub.stream
 }
 
-// refuseLateMessage answers a message that the broker had routed before an update removed its subject from the
-// stream. Without an answer, the publisher would wait for its timeout.
+// refuseLateMessage answers a message that the broker had routed before its stream was deleted, or lost the subject.
+// Without an answer, the publisher would wait for its timeout.
 func (e *engine) refuseLateMessage(op *wire.Op) {
-	_, name, _ := strings.Cut(string(op.SID), ":")
-	if s := e.streams[name]; s != nil && !s.config.NoAck {
+	_, name, forStream := strings.Cut(string(op.SID), ":")
+	if s := e.streams[name]; forStream && (s == nil || !s.config.NoAck) {
 		e.noResponders(op.Reply)
 	}
 }
 
-// consumerBySubject returns the consumer that a subject names after the prefix, for example ORDERS
-// and billing in $JS.FC.ORDERS.billing.1. It returns nil if the consumer does not exist.
-func (e *engine) consumerBySubject(subject, prefix string) *streamConsumer {
-	names := strings.SplitN(strings.TrimPrefix(subject, prefix), ".", 3)
-	if len(names) < 2 || e.streams[names[0]] == nil {
-		return nil
+// handleFlowControl handles an answer to flow control. Its subject is $JS.FC.<stream>.<consumer>.<number>.
+func (e *engine) handleFlowControl(op *wire.Op) {
+	names := strings.SplitN(strings.TrimPrefix(string(op.Subject), "$JS.FC."), ".", 3)
+	if len(names) < 2 || isNoResponders(op) {
+		return
 	}
-	return e.streams[names[0]].consumers.byName[names[1]]
+	e.queueOf(names[0]).handleInTurn(op, func(op *wire.Op) {
+		if s := e.streams[names[0]]; s != nil && s.consumers.byName[names[1]] != nil {
+			c := s.consumers.byName[names[1]]
+			c.handleFlowControl(e.newEnv(s), string(op.Subject), op.Header())
+			e.saveChanges(c)
+			e.wake(c)
+		}
+	})
 }
 
 // handleAck handles a message to an ack subject. That is an ack from a client, or a "no responders"
@@ -314,18 +309,16 @@ func (e *engine) handleAck(op *wire.Op) {
 		return
 	}
 	s := e.streams[string(a.stream)]
-	h := e.heldFor(s)
-	if h.isBusy() {
-		held := cloneOp(op)
-		h.addRequest(heldSize(held), func() {
-			a, _ := parseAck(held.Subject)
-			e.applyAck(e.streams[string(a.stream)], &a, held)
-		})
+	if s != nil && s.queue.isOpen() { // the usual case, which allocates nothing
+		s.queue.begin()
+		e.applyAck(s, &a, op)
+		s.queue.end()
 		return
 	}
-	start := e.meter.Work()
-	e.applyAck(s, &a, op)
-	h.count(start)
+	e.queueOf(string(a.stream)).handleInTurn(op, func(op *wire.Op) {
+		a, _ := parseAck(op.Subject)
+		e.applyAck(e.streams[string(a.stream)], &a, op)
+	})
 }
 
 // applyAck does the work of handleAck. s is nil if the stream does not exist.
@@ -359,7 +352,7 @@ func isNoResponders(op *wire.Op) bool {
 
 // newEnv returns the consumerEnv for a call of one of the stream's consumers.
 func (e *engine) newEnv(s *stream) *consumerEnv {
-	return &consumerEnv{now: e.now, meter: e.meter, source: s.stored, message: &e.message, out: &e.out, findSubscriber: e.findSubscriber, findListener: e.findListener, publishAdvisory: e.publishAdvisory,
+	return &consumerEnv{now: e.now, meter: e.meter, stream: s, source: s.stored, message: &e.message, out: &e.out, findSubscriber: e.findSubscriber, findListener: e.findListener, publishAdvisory: e.publishAdvisory,
 		clockOffset: e.clockOffset, subjectChanges: e.subjectChanges, streamsOf: e.streamsOf, capture: e.capture}
 }
 
@@ -369,6 +362,9 @@ func (e *engine) wake(c *streamConsumer) { e.timers.setBy(&c.timer, e.now) }
 // saveChanges stages a consumer's changes in the store. It also deletes the messages that are no
 // longer needed after these changes.
 func (e *engine) saveChanges(c *streamConsumer) {
+	if c.stored != nil {
+		c.recordPosition()
+	}
 	c.changes = append(c.changes, c.delays...)
 	if c.cleared && c.stored != nil { // no kind of change removes all unacked messages
 		c.stream.stored.RemoveConsumer(c.name)
@@ -385,11 +381,6 @@ func (e *engine) saveChanges(c *streamConsumer) {
 	}
 }
 
-// prepareSave encodes the next part of selected after a reset. It returns true if saveChanges then needs little time.
-func (c *streamConsumer) prepareSave() (done bool) {
-	return !c.cleared || c.stored == nil || c.encodedSelected.step(c.selected)
-}
-
 // saveState stages the whole state of a consumer that was just added to the store. It replaces c.changes.
 func (c *streamConsumer) saveState() {
 	for _, part := range c.stateParts() {
@@ -397,28 +388,18 @@ func (c *streamConsumer) saveState() {
 			c.stream.stored.AddChange(c.stored, part, true)
 		}
 	}
-	c.changes, c.encodedSelected = c.changes[:0], encodedSelection{}
+	c.changes, c.encodedSelected, c.recorded = c.changes[:0], encodedSelection{}, c.position()
 }
 
 // runConsumer delivers messages, or removes the consumer if it was inactive for too long. It
 // returns the time at which it must be called again.
 func (e *engine) runConsumer(c *streamConsumer) (next int64) {
-	if c.stream.removed { // advanceRemoval has not reached the consumer yet
-		return math.MaxInt64
-	}
-	if !c.prepareSave() {
-		return e.now
-	}
 	env := e.newEnv(c.stream)
-	if !c.catchUp(env) {
-		e.saveChanges(c)
-		return e.now
-	}
 	if r := c.stream.readerOf(c); r != nil { // a mirror or source takes the messages
 		r.wake()
 		return math.MaxInt64
 	}
-	if c.stream.held.holdsRequests { // a pull request may be among them
+	if c.stream.queue.inputs > 0 { // a pull request may be among them
 		c.lastActive = e.now
 	}
 	if c.isInactive(env) {
@@ -447,21 +428,46 @@ const (
 // runTimers runs the timers that are due, and returns the time of the next one. It leaves some for its next call if
 // they have much work.
 func (e *engine) runTimers() (next int64) {
-	if e.longSteps, e.round = 0, e.round+1; e.stopping {
+	if e.stopping {
 		return math.MaxInt64
 	}
-	budget := e.meter.Budget(maxTimerWork)
-	for unfinished := 0; !budget.Spent() && unfinished < maxLongSteps && len(e.out.b) < maxOutput && e.timers.next() <= e.now; {
+	for budget := e.meter.Budget(maxTimerWork); !budget.Spent() && len(e.out.b) < maxOutput && e.timers.next() <= e.now; {
 		e.meter.Add(timerWork)
-		t := e.timers[0]
-		e.timers.set(t, math.MaxInt64) // stopped while it runs
-		at := t.run()
-		if at <= e.now { // the timer is due again, but the other timers run first
-			at = e.now + 1
-			unfinished++
-		}
-		e.timers.set(t, min(at, t.at)) // run may have set an earlier time, for example with wake
+		e.runInTurn(e.timers[0])
+		e.relieve()
 	}
+	e.queues.round++
 	e.message = store.Message{} // must not keep a chunk in memory
 	return e.timers.next()
+}
+
+// runInTurn runs a timer that is due, now or after the operations that its owner already has.
+func (e *engine) runInTurn(t *timer) {
+	e.timers.set(t, math.MaxInt64)
+	var q *queue
+	if t.owner != "" {
+		q = e.queues.byName[t.owner]
+	}
+	switch {
+	case q == nil:
+		e.runTimer(t)
+	case q.isIdle():
+		q.begin()
+		e.runTimer(t)
+		q.end()
+	case !t.queued:
+		t.queued = true
+		q.wait(task{step: once(func() {
+			if t.queued && !e.stopping {
+				t.queued = false
+				e.runTimer(t)
+			}
+		})})
+	}
+}
+
+func (e *engine) runTimer(t *timer) {
+	e.timers.set(t, math.MaxInt64) // stopped while it runs
+	at := max(t.run(), e.now+1)    // if it is due again, the other timers run first
+	e.timers.set(t, min(at, t.at)) // run may have set an earlier time, for example with wake
 }

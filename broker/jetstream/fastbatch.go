@@ -109,7 +109,6 @@ func (s *stream) publishFast(description []byte, msg *newMessage) *apiError {
 	}
 	b.timeout = s.nextBatchTimeout()
 	reply := msg.reply
-	msg.reply = nil // a long rollup must not send an ack
 	switch {
 	case r.operation == fastPing:
 		b.handlePing(r.number, reply)

@@ -20,7 +20,6 @@ func (e *engine) addStream(config streamConfig, created time.Time, stored *store
 // newStream returns a stream with its stored message IDs and due times. The engine does not serve it yet.
 func (e *engine) newStream(config streamConfig, created time.Time, stored *store.Stream) *stream {
 	s := &stream{engine: e, config: config, created: created, stored: stored, quotedName: quote(config.Name), sids: make(map[string]string), consumers: newConsumerIndex(e.meter)}
-	s.held = heldInput{engine: e, stream: s}
 	stored.OnRemoved(s.messageRemoved)
 	s.duplicates = newDuplicates(stored, config.Storage == storageMemory, e.now, e.clockOffset)
 	s.lastMsgID = s.duplicates.idOf(stored.State().Last)
@@ -33,16 +32,15 @@ func (e *engine) newStream(config streamConfig, created time.Time, stored *store
 // serveStream makes a result of newStream available to clients.
 func (e *engine) serveStream(s *stream) {
 	config := &s.config
-	for e.removals[config.Name] != nil { // the new stream's consumers may need the same subscriptions
-		e.advanceRemoval(config.Name)
-	}
+	s.queue = e.queueOf(config.Name)
+	s.queue.inputWork = new(roundWork)
 	if old := e.suspended[config.Name]; old != nil { // the store was opened again: the stream still has its subscriptions
 		s.sids = old.sids
 		for _, sid := range s.sids {
 			e.streamBySID[sid] = streamSubscription{sid, s}
 		}
 	}
-	s.expiry = timer{at: e.now, run: s.runDue}
+	s.expiry = timer{at: e.now, run: s.runDue, owner: config.Name}
 	e.timers.add(&s.expiry)
 	e.streams[config.Name] = s
 	s.reserve(config.MaxBytes)
@@ -52,7 +50,7 @@ func (e *engine) serveStream(s *stream) {
 	s.updateSources()
 }
 
-// update sets a new configuration.
+// update sets a new configuration. Tasks remove the messages that it does not allow.
 func (s *stream) update(config streamConfig) {
 	e := s.engine
 	subjectsChanged, oldRetention := !slices.Equal(s.config.Subjects, config.Subjects), s.config.Retention
@@ -69,17 +67,35 @@ func (s *stream) update(config streamConfig) {
 		e.unsubscribe(s, config.Subjects)
 		e.subscribe(s)
 	}
-	s.saveConfig()
+	s.saveConfig(s.stored.Limits())
 	s.usageChanged()
+	s.queue.then(s.limitsTask())
 	if oldRetention != config.Retention {
 		for _, c := range s.consumers.byName {
 			c.keepExhausted = config.Retention != retentionLimits
 		}
 		s.deleteUnneeded(s.wholeStream())
 	}
-	e.timers.set(&s.expiry, e.now)
+	s.thenExpire()
 	s.updateSources()
-	e.adviseStream(s, "UPDATED", "modify")
+	s.then(once(func() { e.adviseStream(s, "UPDATED", "modify") }))
+}
+
+// limitsTask returns a task that removes the messages above the limits of the configuration, and then passes these limits
+// to the store.
+func (s *stream) limitsTask() task {
+	limits := s.config.storeLimits()
+	trim := s.stored.Trimmer(limits)
+	return task{stream: s, record: func() taskRecord { return taskRecord{Kind: taskLimits} }, step: func() bool {
+		if limits == s.stored.Limits() {
+			return true
+		}
+		if !trim(s.engine.meter.Step()) {
+			return false
+		}
+		s.saveConfig(limits)
+		return true
+	}}
 }
 
 // subscribe subscribes to the stream's subjects. It skips subjects that have a subscription
@@ -100,13 +116,24 @@ func (e *engine) subscribe(s *stream) {
 	}
 }
 
+// sidOf returns the ID of the subscription through which the stream gets the messages with a subject, or "".
+func (s *stream) sidOf(target []byte) string {
+	for pattern, sid := range s.sids {
+		if (filter{pattern}).Matches(target) {
+			return sid
+		}
+	}
+	return ""
+}
+
 // unsubscribe ends a stream's subscriptions, except those to the subjects in kept. Those stay open,
 // so that no message is missed.
 func (e *engine) unsubscribe(s *stream, kept []string) {
 	e.subjectChanges++
 	e.recent = streamSubscription{}
+	isKept := setOf(kept)
 	for subject, sid := range s.sids {
-		if !slices.Contains(kept, subject) {
+		if !isKept[subject] {
 			delete(s.sids, subject)
 			e.subjects.remove(subject, s.config.Name)
 			delete(e.streamBySID, sid)

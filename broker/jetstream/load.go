@@ -46,11 +46,17 @@ func (e *engine) restore(from *store.Store) error {
 			c.restore(state, changes, e.now, e.clockOffset)
 			e.wake(c)
 		}
-		s.countRestored()
-		if saved.Sweeping {
-			s.resumeSweep()
+		// These operations come before all input, so that no client sees a wrong count or an expired message.
+		s.countLoaded()
+		if err := s.resumeTasks(); err != nil {
+			return fmt.Errorf("stream %s: %w", st.Name(), err)
 		}
-		for s.expire() <= e.now { // not in steps: many may have expired, and no client must get them
+		if saved.Sweeping {
+			s.deleteUnneeded(s.wholeStream())
+			s.saveConfig(st.Limits())
+		}
+		if s.config.MaxAge > 0 || s.config.AllowMsgTTL {
+			s.thenExpire()
 		}
 	}
 	return nil

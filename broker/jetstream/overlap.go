@@ -20,7 +20,7 @@ func (e *engine) checkSubjectsAreFree(config *streamConfig) *apiError {
 	if err := count.err(); err != nil {
 		return err
 	}
-	others := e.pendingConfigs()
+	var others []*streamConfig
 	for _, name := range slices.Sorted(maps.Keys(candidates)) {
 		if s := e.streams[name]; s != nil { // otherwise it is suspended
 			others = append(others, &s.config)
@@ -33,16 +33,6 @@ func (e *engine) checkSubjectsAreFree(config *streamConfig) *apiError {
 		}
 	}
 	return count.err()
-}
-
-// pendingConfigs returns the configurations of the pending updates. Their subjects are not in e.subjects yet.
-func (e *engine) pendingConfigs() (configs []*streamConfig) {
-	for _, j := range e.jobs { // each pending update has a job
-		if s := j.stream; s != nil && s.updating != nil && e.streams[s.config.Name] == s && !slices.Contains(configs, &s.updating.config) {
-			configs = append(configs, &s.updating.config)
-		}
-	}
-	return configs
 }
 
 // checkFiltersAreFree returns an error if another consumer of a work queue selects some of the same subjects. existing is

@@ -20,24 +20,28 @@ type newMessage struct {
 	batch *checkedBatch
 }
 
-// publish stores a published message and sends the ack, now or in a job.
+// publish stores a published message and sends the ack, now or in its turn.
 func (e *engine) publish(s *stream, op *wire.Op) {
-	if start := e.meter.Work(); s.held.isEmpty() && !s.held.isBusy() && s.preparePublish(op) {
+	q := s.queue
+	if q.isOpen() && s.preparePublish(op) {
+		q.begin()
 		e.publishNow(s, op)
-		s.held.count(start)
+		q.end()
 		return
 	}
-	held := cloneOp(op)
-	s.held.add(heldMessage{
-		size:    heldSize(held),
-		prepare: func() bool { return s.preparePublish(held) },
-		handle:  func() { e.publishNow(s, held) },
-		refuse: func(err *apiError) {
-			if !s.config.NoAck {
-				e.publishError(held.Reply, s.config.Name, err)
-			}
-		},
-	})
+	clone, size := cloneOp(op)
+	q.wait(task{size: size, step: func() bool {
+		s := e.streamOfSID(clone.SID) // an earlier operation may have changed or deleted the stream
+		switch {
+		case s == nil:
+			e.refuseLateMessage(clone)
+		case !s.preparePublish(clone):
+			return false
+		default:
+			e.publishNow(s, clone)
+		}
+		return true
+	}})
 }
 
 // publishNow stores a published message and sends the ack.
@@ -88,7 +92,7 @@ func (s *stream) publishSingle(msg *newMessage) *apiError {
 }
 
 // acknowledge sends the sequence of a stored message to its publisher. more has further fields for
-// the JSON object.
+// the JSON object. If the message has added tasks, such as a roll-up, the ack follows them.
 func (e *engine) acknowledge(s *stream, reply []byte, seq uint64, duplicate bool, more []byte) {
 	if len(reply) == 0 {
 		return
@@ -107,7 +111,13 @@ func (e *engine) acknowledge(s *stream, reply []byte, seq uint64, duplicate bool
 		b = append(append(b, ','), more...)
 	}
 	e.scratch = append(b, '}')
-	e.out.respond(reply, nil, e.scratch)
+	if !s.queue.hasAdded() {
+		e.out.respond(reply, nil, e.scratch)
+		return
+	}
+	target, ack := bytes.Clone(reply), bytes.Clone(e.scratch)
+	s.queue.then(task{stream: s, step: once(func() { e.out.respond(target, nil, ack) }),
+		fail: func(err *apiError) { e.publishError(target, s.config.Name, err) }})
 }
 
 // publishError sends the error for a message that was not stored.
@@ -227,34 +237,18 @@ func (h headers) rollup() string {
 	return ""
 }
 
-// rollUp removes the earlier messages that the headers of a message select: those of the stream, of
-// its subject, or of a schedule. If that needs a job, the job sends the ack, and rollUp clears
-// msg.reply.
+// rollUp adds tasks that remove the earlier messages that the headers of a message select: those of the stream, of
+// its subject, or of a schedule.
 func (s *stream) rollUp(msg *newMessage, seq uint64) {
 	h := headers(msg.header)
+	purge := func(pattern []byte) { s.queue.then(s.newPurge(purgeScope{pattern: string(pattern), end: seq}).task()) }
 	if string(h.get(headerScheduleNext)) == schedulePurge && isLiteral(h.get(headerScheduler)) {
-		s.purgeBefore(seq, filter{string(h.get(headerScheduler))}, msg)
+		purge(h.get(headerScheduler))
 	}
 	switch h.rollup() {
 	case rollupAll:
-		s.purgeBefore(seq, nil, msg)
+		purge(nil)
 	case rollupSubject:
-		s.purgeBefore(seq, filter{string(msg.subject)}, msg)
+		purge(msg.subject)
 	}
-}
-
-func (s *stream) purgeBefore(seq uint64, f filter, msg *newMessage) {
-	p := s.newPurge(f, seq, 0)
-	if p.step() {
-		return
-	}
-	reply := bytes.Clone(msg.reply)
-	msg.reply = nil
-	s.startJob(p.step, func(err *apiError) {
-		if err != nil {
-			s.engine.publishError(reply, s.config.Name, err)
-		} else {
-			s.engine.acknowledge(s, reply, seq, false, nil)
-		}
-	})
 }

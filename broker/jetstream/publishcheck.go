@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"math"
 	"strconv"
+	"vigil/broker/internal/store"
 )
 
 // The headers with which a publisher stores a message only if the stream is in a certain state.
@@ -106,7 +107,7 @@ func (s *stream) checkHeaders(msg *newMessage) (id string, first uint64, err *ap
 		return "", 0, err
 	}
 	if id = string(h.get(headerMsgID)); id != "" {
-		s.duplicates.forget(s.engine.now - int64(s.config.Duplicates))
+		s.duplicates.forget(s.engine.now-int64(s.config.Duplicates), s.engine.meter)
 		if first = s.duplicates.seqOf(id); first > 0 {
 			return id, first, nil
 		}
@@ -202,7 +203,7 @@ func (s *stream) checkLimits(msg *newMessage) *apiError {
 			return errMaxBytes
 		}
 		// The message is accepted only if it is not larger than the message that it replaces.
-		if oldest, _, _ := s.stored.Next(0, subjectFilter, math.MaxInt); s.stored.Size(&oldest) < size {
+		if oldest, _, _ := s.stored.Next(0, subjectFilter, store.Budget{}); s.stored.Size(&oldest) < size {
 			return errMaxBytes
 		}
 	}

@@ -1,75 +1,138 @@
 package jetstream
 
-// purge removes the messages of a stream before a sequence. It works in steps, so that other
-// streams do not have to wait for a long purge.
+import (
+	"slices"
+
+	"vigil/broker/internal/store"
+)
+
+// purgeScope selects the messages of a purge. A purge that is repeated with the same scope removes only what is left.
+type purgeScope struct {
+	pattern string // "" for all subjects
+	end     uint64 // the first sequence that the purge keeps
+	// keep is the number of messages before end that the purge keeps, too. Only matching messages count.
+	keep uint64
+	// skipTo is the sequence that the stream passes after the purge, or 0.
+	skipTo uint64
+}
+
+// purge removes the messages of a stream before a sequence, in steps.
 type purge struct {
 	stream *stream
-	filter filter // at most one pattern
-	// next is the sequence at which the next step starts. end is the first sequence that the purge
-	// keeps.
-	next, end uint64
-	purged    uint64 // number of removed messages
-	// keep is the number of messages before end that the purge must keep, too. The first steps move
-	// end back until keep is 0.
-	keep uint64
-	// narrowed is set after narrow has succeeded.
-	narrowed bool
+	scope  purgeScope
+	filter filter
+	phase  purgePhase
+	// next is the sequence at which the next step starts. The first steps move end back until keep is 0.
+	next, end, keep uint64
+	purged          uint64 // number of removed messages
+	// unnotified has the consumers that the purge concerns, and has not updated yet.
+	unnotified []*streamConsumer
 }
 
-// purgeStep is the maximum number of messages that one step removes. That takes about a millisecond.
-const purgeStep = 500
+type purgePhase uint8
 
-// newPurge returns a purge of the messages with sequences below end. With a filter, it only removes
-// matching messages. If keep is above 0, the purge keeps the last of these messages, and keep is
-// their number. With a filter, only matching messages count.
-func (s *stream) newPurge(f filter, end, keep uint64) *purge {
-	return &purge{stream: s, filter: f, end: min(end, s.stored.State().Last+1), keep: keep}
+const (
+	purgeNarrowing purgePhase = iota
+	purgeKeeping
+	purgeRemoving
+	purgeNotifying
+	purgeDone
+)
+
+func (s *stream) newPurge(scope purgeScope) *purge {
+	scope.end = min(scope.end, s.stored.NextSeq())
+	p := &purge{stream: s, scope: scope, end: scope.end, keep: scope.keep}
+	if scope.pattern != "" {
+		p.filter = filter{scope.pattern}
+	}
+	return p
 }
 
-// narrow limits the purge to the sequences that the filter may select. It returns false if it needs
-// further steps.
-func (p *purge) narrow() bool {
+func (p *purge) task() task {
+	return task{stream: p.stream, step: p.step, record: func() taskRecord {
+		return taskRecord{Kind: taskPurge, Subject: []byte(p.scope.pattern), Seq: p.scope.end, Keep: p.scope.keep, SkipTo: p.scope.skipTo}
+	}}
+}
+
+// step reports whether the purge is complete.
+func (p *purge) step() (done bool) {
+	phases := [...]func(*purge, store.Budget) (done bool){(*purge).narrow, (*purge).countKept, (*purge).remove, (*purge).notify}
+	for budget := p.stream.engine.meter.Step(); p.phase < purgeDone; p.phase++ {
+		if !phases[p.phase](p, budget) {
+			return false
+		}
+	}
+	p.stream.stored.Skip(p.scope.skipTo)
+	return true
+}
+
+// narrow limits the purge to the sequences that the filter may select.
+func (p *purge) narrow(budget store.Budget) (done bool) {
 	stored := p.stream.stored
-	if !stored.PrepareExtent(p.filter, searchStep) {
+	if !stored.PrepareExtent(p.filter, budget) {
 		return false
 	}
 	first, last, count := stored.Extent(p.filter)
-	p.next, p.end, p.narrowed = first, min(p.end, last+1), true
+	p.next, p.end = first, min(p.end, last+1)
 	if p.keep > 0 && p.keep >= count {
 		p.end, p.keep = 0, 0
 	}
 	return true
 }
 
-// step removes up to purgeStep messages. It reports whether the purge is complete.
-func (p *purge) step() bool {
-	stored := p.stream.stored
-	if !p.narrowed && !p.narrow() {
-		return false
-	}
+// countKept moves end back over the messages to keep.
+func (p *purge) countKept(budget store.Budget) (done bool) {
 	if p.keep > 0 {
-		if p.end, p.keep = stored.CountBack(p.filter, p.end, p.keep, searchStep); p.keep > 0 && p.end > 0 {
+		p.end, p.keep = p.stream.stored.CountBack(p.filter, p.end, p.keep, budget)
+	}
+	return p.keep == 0 || p.end == 0
+}
+
+// clearsStream reports whether the purge removes all messages at once. The store does not read them then, and does not call
+// messageRemoved.
+func (p *purge) clearsStream() bool { return p.filter == nil && p.end >= p.stream.stored.NextSeq() }
+
+func (p *purge) remove(budget store.Budget) (done bool) {
+	s, pattern := p.stream, ">"
+	switch {
+	case p.clearsStream():
+		p.purged += s.stored.DropBefore(p.end)
+		s.usageChanged()
+		s.ttls.clear()
+		s.schedules.clear()
+	case p.filter == nil:
+		p.purged += s.stored.DropSome(p.end, budget)
+		if s.stored.State().First < p.end {
+			return false
+		}
+	default:
+		deleted, next := s.stored.DeleteMatching(p.filter, p.next, p.end, budget)
+		p.purged, p.next, pattern = p.purged+uint64(deleted), next, p.scope.pattern
+		if next < p.end {
 			return false
 		}
 	}
-	if len(p.filter) == 0 {
-		state := stored.State()
-		// A purge of the whole stream needs no steps: the store does not read the messages then.
-		if p.end <= state.Last {
-			if p.purged += stored.DropSome(p.end, purgeStep); stored.State().First < p.end {
-				return false
-			}
-		}
-		p.purged += stored.DropBefore(p.end)
-		p.stream.notifyPurged(">", p.end > state.Last)
-		return true
-	}
-	deleted, next := stored.DeleteMatching(p.filter, p.next, p.end, purgeStep)
-	p.purged += uint64(deleted)
-	p.next = next
-	if next < p.end {
-		return false
-	}
-	p.stream.notifyPurged(p.filter[0], false)
+	p.unnotified = slices.Collect(s.consumers.overlapping(pattern))
+	s.engine.meter.Add(len(p.unnotified) / visitsPerWork)
 	return true
+}
+
+// notifyWork is the work to update a consumer after a purge.
+const notifyWork = 4
+
+// notify updates the consumers.
+func (p *purge) notify(budget store.Budget) (done bool) {
+	e, first := p.stream.engine, p.stream.stored.State().First
+	for len(p.unnotified) > 0 {
+		c := p.unnotified[0]
+		p.unnotified = p.unnotified[1:]
+		c.streamPurged(first, p.clearsStream())
+		e.saveChanges(c)
+		e.wake(c)
+		e.meter.Add(notifyWork)
+		if budget.Spent() {
+			break
+		}
+	}
+	return len(p.unnotified) == 0
 }

@@ -146,13 +146,3 @@ func (p *pushState) sendHeartbeat(env *consumerEnv, c *consumer) int64 {
 	}
 	return p.nextHeartbeat
 }
-
-// prepareStreams calls prepareStore for the streams that store the deliveries.
-func (p *pushState) prepareStreams(subject []byte) bool {
-	for _, s := range p.streams {
-		if !s.prepareStore(subject) {
-			return false
-		}
-	}
-	return true
-}

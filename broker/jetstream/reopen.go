@@ -199,7 +199,7 @@ func (s *stream) takeOver(old *streamConsumer) {
 		}
 		old.stream = s
 		old.rewind(s.stored.State().Last, e.now)
-		old.pending, old.recount = s.countPending(&old.consumer), nil
+		old.count()
 		s.consumers.add(old)
 		old.timer.at = e.now
 		e.timers.add(&old.timer)

@@ -64,7 +64,7 @@ func (r *report) fill(s *session) {
 		c.engine.setTime(time.Now())
 	}
 	meter := s.shared.memory.Meter()
-	for budget := meter.Budget(searchStep); !budget.Spent() && len(r.parts) > 0; meter.Add(consumerWork) {
+	for budget := meter.Step(); !budget.Spent() && len(r.parts) > 0; meter.Add(consumerWork) {
 		part := r.parts[0]
 		r.parts = r.parts[1:]
 		part()

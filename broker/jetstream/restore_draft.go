@@ -27,7 +27,7 @@ type draft struct {
 	count              *firstCount
 	// trim removes some of the messages that exceed the stream's limits, and reports whether it is
 	// done. The limits apply only at the end, because an archive can delete its own messages.
-	trim func() bool
+	trim func(store.Budget) bool
 }
 
 // isBeingRestored reports whether the account has a draft with that name.
@@ -110,7 +110,7 @@ func (d *draft) Message(m *archive.Message) error {
 }
 
 func (d *draft) Delete(from, end uint64) (next uint64) {
-	_, next = d.stream.stored.DeleteMatching(nil, from, end, searchStep) // the meter ends it long before this limit
+	_, next = d.stream.stored.DeleteMatching(nil, from, end, d.budget)
 	return next
 }
 
@@ -135,7 +135,7 @@ func (d *draft) endMessages(summary archive.Summary) {
 		s.stored.Skip(last)
 		s.lastMsgID = ""
 	}
-	d.trim = s.stored.Trimmer(s.config.storeLimits(), searchStep/2)
+	d.trim = s.stored.Trimmer(s.config.storeLimits())
 }
 
 // finish does a step of the work after the archive has ended. It returns true if publish may follow.
@@ -153,7 +153,7 @@ func (d *draft) finishPart() bool {
 	s, e := d.stream, d.stream.engine
 	switch {
 	case d.trim != nil:
-		if d.trim() {
+		if d.trim(d.budget) {
 			d.trim = nil
 		}
 	case d.loaded < len(d.consumers):
@@ -161,10 +161,9 @@ func (d *draft) finishPart() bool {
 			d.loaded++
 		}
 	case d.count == nil:
-		d.count = s.newFirstCount((*streamConsumer).countSome)
-	case !d.count.prepare() || !d.count.shared.step():
-	case e.removals[s.config.Name] != nil: // the consumers of a deleted stream may have the same subscriptions
-		e.advanceRemoval(s.config.Name)
+		d.count = s.newFirstCount()
+	case !d.count.step():
+	case e.queues.byName[s.config.Name] != nil: // the consumers of a deleted stream may still have the same subscriptions
 	case d.subscribed < len(d.consumers):
 		if d.subscribed == 0 { // subscribe adds each consumer again. Removing them one by one would take long.
 			s.consumers = newConsumerIndex(e.meter)
@@ -181,7 +180,7 @@ func (d *draft) finishPart() bool {
 func (d *draft) publish() *stream {
 	s, e := d.stream, d.stream.engine
 	d.memory.release()
-	s.saveConfig()
+	s.saveConfig(s.config.storeLimits())
 	e.serveStream(s)
 	if m, ok := s.stored.Get(s.stored.State().Last); ok { // its ID may be older than the duplicate window
 		id, _ := wire.FindHeader(m.Header, headerMsgID)

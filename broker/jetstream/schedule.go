@@ -118,18 +118,18 @@ func (s *stream) resumeSchedule(h headers) {
 	}
 }
 
-// scheduleStep limits the work of runSchedules, in the unit of [store.Message.Steps].
-const scheduleStep = 50
+// scheduleWork is the work to run a schedule, apart from reading and storing its messages.
+const scheduleWork = 80
 
 // runSchedules stores the copies of some schedules that are due. It returns the time at which it must
 // be called again.
 func (s *stream) runSchedules() int64 {
 	now := s.engine.wallTime(s.engine.now)
-	for steps, budget := scheduleStep, s.engine.newStep(); steps > 0 && !budget.Spent() && s.schedules.first().at <= now; {
+	for budget := s.engine.meter.Step(); s.queue.mayContinue(budget) && s.schedules.first().at <= now; s.engine.meter.Add(scheduleWork) {
 		if !s.prepareSchedule(s.schedules.first().seq) {
 			break
 		}
-		steps -= s.runSchedule(s.schedules.first(), now)
+		s.runSchedule(s.schedules.first(), now)
 	}
 	return s.engine.monotonicTime(s.schedules.first().at)
 }
@@ -138,11 +138,11 @@ func (s *stream) runSchedules() int64 {
 func (s *stream) prepareSchedule(seq uint64) bool {
 	m, _ := s.stored.Get(seq)
 	h := headers(m.Header)
-	return s.stored.PrepareLastOf(h.get(headerScheduleSource), searchStep) && s.prepareStore(h.get(headerScheduleTarget))
+	return s.stored.PrepareLastOf(h.get(headerScheduleSource), s.engine.meter.Step()) && s.prepareStore(h.get(headerScheduleTarget))
 }
 
-// runSchedule stores one copy, and returns the work that it has done.
-func (s *stream) runSchedule(due dueTime, now int64) (steps int) {
+// runSchedule stores one copy.
+func (s *stream) runSchedule(due dueTime, now int64) {
 	e := s.engine
 	s.schedules.remove(due.seq)
 	m, _ := s.stored.Get(due.seq)
@@ -154,7 +154,6 @@ func (s *stream) runSchedule(due dueTime, now int64) (steps int) {
 			next = unixTime(at).In(cmp.Or(pattern.zone, time.UTC)).Format(time.RFC3339Nano)
 		}
 		msg := s.scheduledCopy(&m, next)
-		steps = len(msg.payload) >> 10
 		_, _, err = e.storeMessage(s, msg)
 	}
 	switch {
@@ -166,7 +165,6 @@ func (s *stream) runSchedule(due dueTime, now int64) (steps int) {
 			e.warn("a schedule has ended, because its message cannot be stored", "error", err, "seq", due.seq, "stream", s.config.Name, "account", e.account.Name)
 		}
 	}
-	return steps + 1
 }
 
 // scheduledCopy returns the message that a schedule publishes. next is its headerScheduleNext.

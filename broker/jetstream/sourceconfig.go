@@ -363,7 +363,7 @@ func (e *engine) copiesFrom(c *streamConfig, name string, visited map[string]boo
 		case source.Name == name:
 			filters = append(filters, source.FilterSubject)
 		case origin == nil, visited[source.Name]:
-		case e.copiesFrom(&origin.config, name, visited, count), origin.updating != nil && e.copiesFrom(origin.nextConfig(), name, visited, count):
+		case e.copiesFrom(&origin.config, name, visited, count):
 			return true
 		}
 	}

@@ -7,12 +7,8 @@ import (
 	"vigil/broker/internal/store"
 )
 
-// prepare is like stream.prepareStore, for the copy of a message with that subject. It also returns false while
-// the stream must not change.
+// prepare is like stream.prepareStore, for the copy of a message with that subject.
 func (c *copier) prepare(subject []byte) bool {
-	if c.stream.held.runsAlone() {
-		return false
-	}
 	if !c.stream.needsPrevious() {
 		return true
 	}

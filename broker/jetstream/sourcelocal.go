@@ -43,9 +43,28 @@ func (r *localReader) close() {
 
 func (r *localReader) deleteConsumer() {
 	e := r.stream.engine
-	if origin := e.streams[r.config.Name]; origin != nil && origin.consumers.byName[r.consumerName] != nil {
-		e.removeConsumer(origin.consumers.byName[r.consumerName], "409 Consumer Deleted")
+	if origin := e.streams[r.config.Name]; origin != nil {
+		origin.queue.submit(task{stream: origin, step: once(func() {
+			if c := origin.consumers.byName[r.consumerName]; c != nil && origin.readerOf(c) == nil {
+				e.removeConsumer(c, consumerDeleted)
+			}
+		})})
 	}
+}
+
+// claimMessages creates the reader's consumer, if the origin needs one and has none. It returns false if it needs another
+// step first. The origin's operation must be running.
+func (r *localReader) claimMessages() (done bool) {
+	if r.closed {
+		return true
+	}
+	if !r.position.recover(r.stream.engine, r.key) {
+		return false
+	}
+	if r.findOrigin() == nil {
+		_ = r.findConsumer() // run reports a problem
+	}
+	return true
 }
 
 func (r *localReader) run() (next int64) {
@@ -75,6 +94,9 @@ func (r *localReader) step() (more bool, err *apiError) {
 	}
 	if err := r.findConsumer(); err != nil {
 		return false, err
+	}
+	if r.origin.queue.hasAdded() { // the consumer is not ready
+		return true, nil
 	}
 	if r.consumer != nil {
 		return r.readConsumer()
@@ -167,7 +189,7 @@ func (r *localReader) findConsumer() *apiError {
 }
 
 // createConsumer creates the consumer at once, because an origin with retention "interest" would drop the messages
-// that arrive before. Only its count takes steps. Until the last one, the lag is an estimate.
+// that arrive before. Its count is a task. Until the last step, the lag is an estimate.
 func (r *localReader) createConsumer() *streamConsumer {
 	e, config := r.stream.engine, r.durableConfig()
 	c := r.origin.addConsumer(storedConsumer{storedConfig: storedConfig[consumerConfig]{config, unixTime(e.wallTime(e.now))}})
@@ -176,13 +198,8 @@ func (r *localReader) createConsumer() *streamConsumer {
 	if c.addToStore() {
 		c.saveState()
 	}
-	e.countPendingInSteps(c)
+	c.count()
 	return c
-}
-
-func (r *localReader) lacksConsumer() bool {
-	origin := r.stream.engine.streams[r.config.Name]
-	return origin != nil && origin.config.Retention == retentionInterest && (r.origin != origin || r.consumer == nil)
 }
 
 // durableConfig returns the configuration of a consumer that keeps messages in the origin until
@@ -205,15 +222,27 @@ func (s *stream) readerOf(c *streamConsumer) *localReader {
 	return nil
 }
 
+// mayContinue reports whether the reader may copy another message in this step.
+func (r *localReader) mayContinue(budget store.Budget) bool {
+	return r.origin.queue.mayContinue(budget) && !r.stream.queue.inProgress()
+}
+
+// copy stores a message of the origin, in an operation of the reader's stream.
+func (r *localReader) copy(m *store.Message) *apiError {
+	r.stream.queue.begin()
+	defer r.stream.queue.end()
+	return r.store(m)
+}
+
 // readStore does a step without a consumer.
 func (r *localReader) readStore() (more bool, err *apiError) {
 	origin := r.origin.stored
-	for budget := r.stream.engine.newStep(); r.next <= origin.State().Last; {
-		if budget.Spent() {
+	for budget := r.stream.engine.meter.Step(); r.next <= origin.State().Last; {
+		if !r.mayContinue(budget) {
 			return true, nil
 		}
 		r.next = max(r.next, origin.State().First)
-		m, found, next := origin.Next(r.next, r.filter, searchStep)
+		m, found, next := origin.Next(r.next, r.filter, budget)
 		if !found { // the search has taken a whole step, or has reached the end
 			r.next = next
 			return next <= origin.State().Last, nil
@@ -221,7 +250,7 @@ func (r *localReader) readStore() (more bool, err *apiError) {
 		if !r.prepare(m.Subject) {
 			return true, nil
 		}
-		if err := r.store(&m); err != nil {
+		if err := r.copy(&m); err != nil {
 			return false, err
 		}
 		r.next = next
@@ -235,27 +264,24 @@ func (r *localReader) readConsumer() (more bool, err *apiError) {
 	env := e.newEnv(r.origin)
 	defer e.saveChanges(c)
 	c.lastActive = e.now
-	if !c.catchUp(env) {
-		return true, nil
-	}
 	if c.checkPause(env); c.paused {
 		return false, nil
 	}
-	for budget := e.newStep(); !budget.Spent(); {
-		m, result := c.nextMessage(env)
+	for budget := e.meter.Step(); r.mayContinue(budget); {
+		m, result := c.nextMessage(env, budget)
 		if result != messageFound {
 			return result == notYet && m == nil, nil // a message that is not due yet waits for the next check
 		}
 		if !r.prepare(m.Subject) {
 			return true, nil
 		}
-		if err := r.store(m); err != nil {
+		if err := r.copy(m); err != nil {
 			return false, err
 		}
 		c.delivered = sequencePair{c.delivered.consumer + 1, max(c.delivered.stream, m.Seq)}
 		c.deliveredAt, c.ackedAt = e.now, e.now
 		c.recordDelivery(m, c.unacked.get(m.Seq), 0, e.now)
-		c.ack(m.Seq)
+		c.ack(env, m.Seq)
 		r.origin.deleteFinished(c) // at once, so that the budget covers it
 	}
 	return true, nil
@@ -277,12 +303,11 @@ func (r *localReader) lag() uint64 {
 	return r.maxLag(r.next)
 }
 
-const (
-	// maxLagWork limits the work of countLag for all readers together, because one answer can describe thousands.
-	maxLagWork = 2 * store.Millisecond
-	// shortCountWork is the work of a count that reads only the chunks at both ends.
-	shortCountWork = store.Millisecond / 50
-)
+// maxLagWork limits the work of countLag for all readers together, because one answer can describe thousands.
+const maxLagWork = 2 * store.Millisecond
+
+// shortCountWork is the work of a count, apart from the work that the meter counts anyway.
+const shortCountWork = store.Millisecond / 50
 
 // countLag returns the exact lag of a reader without a consumer. ok is false if that would take too long.
 func (r *localReader) countLag() (n uint64, ok bool) {
@@ -293,13 +318,12 @@ func (r *localReader) countLag() (n uint64, ok bool) {
 	if e.lagWork >= maxLagWork {
 		return 0, false
 	}
-	short := e.meter.Budget(store.Millisecond / 4)
-	if ok = origin.PrepareCount(r.next, r.filter, countStep); ok {
+	start := e.meter.Work()
+	if ok = origin.PrepareCount(r.next, r.filter, e.meter.Step()); ok {
 		n = origin.Count(r.next, r.filter)
 	}
-	if e.lagWork += shortCountWork; !ok || short.Spent() {
-		e.lagWork += store.Millisecond
-	}
+	e.meter.Add(shortCountWork)
+	e.lagWork += e.meter.Since(start)
 	return n, ok
 }
 

@@ -80,11 +80,11 @@ func (p *sourcePosition) recover(e *engine, key sourceKey) (known bool) {
 	if p.isKnown() {
 		return true
 	}
-	for budget := e.newStep(); p.searchNext < p.searchEnd; {
+	for budget := e.meter.Step(); p.searchNext < p.searchEnd; {
 		if budget.Spent() {
 			return false
 		}
-		m, _, next := p.stream.Next(p.searchNext, nil, searchStep)
+		m, _, next := p.stream.Next(p.searchNext, nil, budget)
 		p.searchNext = next
 		e.meter.Add(1 + m.Work())
 		if value, ok := wire.FindHeader(m.Header, headerStreamSource); ok {

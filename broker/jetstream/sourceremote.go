@@ -34,7 +34,7 @@ type remoteReader struct {
 	delivered, pending uint64
 	// stalls counts the heartbeats in a row that show a flow control request without an answer.
 	stalls int
-	// attempt identifies the current attempt. Held messages of an earlier attempt are dropped.
+	// attempt identifies the current attempt. Waiting messages of an earlier attempt are dropped.
 	attempt int
 }
 
@@ -62,8 +62,6 @@ const (
 )
 
 func (r *remoteReader) lag() uint64 { return r.pending }
-
-func (r *remoteReader) lacksConsumer() bool { return r.state == remoteWaiting }
 
 func (r *remoteReader) close() {
 	if r.unsubscribe != nil {
@@ -141,7 +139,7 @@ func (r *remoteReader) requestConsumer() {
 		header = fmt.Appendf(nil, "NATS/1.0\r\nNats-Required-Api-Level: 4\r\n%s: %s\r\n\r\n", headerOriginID, expected)
 	}
 	reply := sourceReplyPrefix + e.randomName()
-	r.enter(remoteRequested, reply, r.handleAnswer)
+	r.enter(remoteRequested, reply, r.receiveAnswer)
 	e.out.message([]byte(target), []byte(target), []byte(reply), header, payload)
 }
 
@@ -221,21 +219,38 @@ func (r *remoteReader) handleRefusal(err *apiError) {
 	}
 }
 
-// receive calls handleDelivery, now or in a job. Flow control waits, too: its answer acks the messages before it.
+// receive calls handleDelivery, now or in its turn. Flow control waits, too: its answer acks the messages before it.
 func (r *remoteReader) receive(op *wire.Op) {
 	now := r.stream.engine.now
 	r.lastContact, r.deadline = now, after(now, remoteTimeout) // the timer is set again when it fires
-	if h, start := &r.stream.held, r.stream.engine.meter.Work(); h.isEmpty() && !h.isBusy() && r.prepare(op.Subject) {
+	if q := r.stream.queue; q.isOpen() && r.prepare(op.Subject) {
+		q.begin()
 		r.handleDelivery(op)
-		h.count(start)
+		q.end()
 		return
 	}
-	held, attempt := cloneOp(op), r.attempt
-	r.stream.held.add(heldMessage{size: heldSize(held), prepare: func() bool { return r.prepare(held.Subject) }, handle: func() {
-		if r.attempt == attempt {
-			r.handleDelivery(held)
+	attempt := r.attempt
+	clone, size := cloneOp(op)
+	r.stream.queue.wait(task{size: size, step: func() bool {
+		if r.attempt != attempt {
+			return true
 		}
+		if !r.prepare(clone.Subject) {
+			return false
+		}
+		r.handleDelivery(clone)
+		return true
 	}})
+}
+
+// receiveAnswer calls handleAnswer, now or in its turn.
+func (r *remoteReader) receiveAnswer(op *wire.Op) {
+	attempt := r.attempt
+	r.stream.queue.handleInTurn(op, func(op *wire.Op) {
+		if r.attempt == attempt {
+			r.handleAnswer(op)
+		}
+	})
 }
 
 // handleDelivery handles a message to the deliver subject.

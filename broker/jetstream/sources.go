@@ -1,6 +1,7 @@
 package jetstream
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -31,6 +32,8 @@ type copier struct {
 	reader       originReader
 	position     sourcePosition
 	timer        timer
+	turn         copierTurn
+	closed       bool
 
 	// originID is the identity that the origin had at the last contact, see stream.identity.
 	originID string
@@ -52,8 +55,6 @@ type originReader interface {
 	run() (next int64)
 	// lag returns the number of messages that are not copied yet.
 	lag() uint64
-	// lacksConsumer reports whether the next call of run may create a consumer without which the origin drops messages.
-	lacksConsumer() bool
 	// close stops reading.
 	close()
 	// deleteConsumer deletes the consumer that the reader has created on the origin, if there is one.
@@ -131,13 +132,16 @@ func (s *stream) retire(retired []*copier) {
 			s.stored.RemoveConsumer(positionName(c.key))
 		}
 	}
-	// New consumers are created first. An origin with retention "interest" would otherwise delete
-	// the messages that are not copied yet.
-	tried := make(map[*copier]bool)
-	step := func() (done bool) {
-		budget := s.engine.newStep()
-		for _, c := range s.sources.copiers {
-			if tried[c] || !origins[c.config.originName()] || !c.reader.lacksConsumer() {
+	// New consumers are requested first. An origin with retention "interest" would otherwise delete the messages that
+	// are not copied yet. For a local origin, its sweep does that.
+	copiers := s.sources.copiers
+	s.queue.then(task{step: func() bool {
+		for budget := s.engine.meter.Step(); len(copiers) > 0; copiers = copiers[1:] {
+			c := copiers[0]
+			if s.goneError() != nil { // the store has failed, so the stream may have the retired copiers again
+				return true
+			}
+			if r, ok := c.reader.(*remoteReader); !ok || r.state != remoteWaiting || !origins[c.config.originName()] {
 				continue
 			}
 			if budget.Spent() {
@@ -147,18 +151,9 @@ func (s *stream) retire(retired []*copier) {
 			if !c.position.isKnown() {
 				return false
 			}
-			tried[c] = true
 		}
-		return true
-	}
-	if step() {
 		s.deleteConsumersOf(retired)
-		return
-	}
-	s.engine.queueJob(job{stream: s, step: step, essential: true, end: func(err *apiError) {
-		if err == nil || s.removed { // after a failure of the store, the stream may have these copiers again
-			s.deleteConsumersOf(retired)
-		}
+		return true
 	}})
 }
 
@@ -218,20 +213,21 @@ func (c *copier) start(from *sourcePosition) {
 	} else {
 		c.position.load(c.stream, c.key)
 	}
+	c.timer = timer{at: e.now, run: c.run, owner: c.stream.config.Name}
 	if e.isLocal(c.config) {
-		c.reader = newLocalReader(c)
+		c.reader, c.timer.owner = newLocalReader(c), c.config.Name
 	} else {
 		c.reader = &remoteReader{copier: c}
 	}
 	if c.isMirror() {
 		e.mirrors[c.config.Name] = append(e.mirrors[c.config.Name], c)
 	}
-	c.timer = timer{at: e.now, run: c.run}
 	e.timers.add(&c.timer)
 }
 
 func (c *copier) close() {
 	e, origin := c.stream.engine, c.config.Name
+	c.closed = true
 	c.reader.close()
 	e.timers.remove(&c.timer)
 	if e.mirrors[origin] = slices.DeleteFunc(e.mirrors[origin], func(other *copier) bool { return other == c }); len(e.mirrors[origin]) == 0 {
@@ -240,11 +236,43 @@ func (c *copier) close() {
 }
 
 func (c *copier) run() (next int64) {
+	if c.timer.owner != c.stream.config.Name && !c.awaitTurn() {
+		return math.MaxInt64
+	}
 	if !c.position.recover(c.stream.engine, c.key) {
 		return c.stream.engine.now
 	}
 	return c.reader.run()
 }
+
+// awaitTurn is for a copier that runs in the queue of its local origin. It reports whether the copier may change its own
+// stream, too. If not, it wakes the copier after the operations that this stream has now. Later ones do not count unless
+// they are in progress, or a busy stream would never get its copies.
+func (c *copier) awaitTurn() (ok bool) {
+	q := c.stream.queue
+	if q.isIdle() || c.turn == turnReached && !q.inProgress() {
+		c.turn = turnNone
+		return true
+	}
+	if c.turn != turnAwaited {
+		c.turn = turnAwaited
+		q.wait(task{stream: c.stream, step: once(func() {
+			if c.turn = turnReached; !c.closed {
+				c.wake()
+			}
+		})})
+	}
+	return false
+}
+
+// copierTurn is the place of a copier in the queue of its stream.
+type copierTurn uint8
+
+const (
+	turnNone copierTurn = iota
+	turnAwaited
+	turnReached
+)
 
 func (c *copier) wake() { c.stream.engine.timers.setBy(&c.timer, c.stream.engine.now) }
 

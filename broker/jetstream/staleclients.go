@@ -1,72 +1,65 @@
 package jetstream
 
-import "math"
+import (
+	"math"
+	"slices"
+)
 
-// staleClients gives the work of clients whose connections were stale to other clients. A round visits the consumers
-// that have work, in steps. Clients that fail meanwhile share the next round, because a partition can hit thousands.
+// staleClients gives the work of clients whose connections were stale to other clients. Each stream visits its consumers
+// in an operation. Clients that fail before it begins share this operation, because a partition can hit thousands.
 type staleClients struct {
-	current, next map[uint64]bool   // the IDs of the clients
-	consumers     []*streamConsumer // the current round has not visited these yet
-	timer         timer
+	// latest has the IDs of the clients that have failed since the timer has run.
+	latest map[uint64]bool
+	// unhandled has the earlier values of latest, for each stream whose operation has not begun.
+	unhandled map[*stream][]map[uint64]bool
+	timer     timer
 }
 
 // clientDied must be called after the connection of a client was closed because it was stale.
 func (e *engine) clientDied(client uint64) {
-	if e.stale.next == nil {
-		e.stale.next = make(map[uint64]bool)
+	if e.stale.latest == nil {
+		e.stale.latest = make(map[uint64]bool)
 	}
-	e.stale.next[client] = true
+	e.stale.latest[client] = true
 	e.timers.setBy(&e.stale.timer, e.now)
 }
 
-// runStaleClients does a step of a round. It returns the time of its next call.
+// runStaleClients passes the latest clients to the streams.
 func (e *engine) runStaleClients() (next int64) {
 	x := &e.stale
-	if len(x.consumers) == 0 {
-		x.current, x.next = x.next, nil
-		for _, s := range e.streams {
-			for _, c := range s.consumers.inOrder {
-				if c.unacked.len() > 0 || x.current[c.pull.pin.client] {
-					x.consumers = append(x.consumers, c)
-				}
-			}
-		}
-	}
-	for steps := unackedStep; len(x.consumers) > 0; x.consumers = x.consumers[1:] {
-		c := x.consumers[0]
-		if !c.isServed() {
+	for _, s := range e.streams {
+		if len(s.consumers.inOrder) == 0 {
 			continue
 		}
-		if steps <= 0 {
-			return e.now
+		if x.unhandled[s] == nil {
+			s.queue.wait(task{stream: s, fail: func(*apiError) { delete(x.unhandled, s) }, step: once(func() {
+				s.then(s.newTakeBack(x.unhandled[s]))
+				delete(x.unhandled, s)
+			})})
 		}
-		steps -= 1 + c.unacked.len()
-		if c.clientsDied(e.newEnv(c.stream), x.current) {
-			e.saveChanges(c)
-			e.wake(c)
-		}
+		x.unhandled[s] = append(x.unhandled[s], x.latest)
 	}
-	if x.consumers, x.current = nil, nil; len(x.next) > 0 {
-		return e.now
-	}
+	x.latest = nil
 	return math.MaxInt64
 }
 
-// clientsDied gives the work of clients with stale connections to other clients, without waiting for ack_wait. It
-// returns false if they had none.
-func (c *consumer) clientsDied(env *consumerEnv, clients map[uint64]bool) bool {
-	wasPinned := clients[c.pull.pin.client]
-	if wasPinned {
-		c.unpin(env, c.pull.pin.group, unpinTimeout)
+// newTakeBack returns the step of a task that gives the messages and pins of some clients to other clients, without
+// waiting for ack_wait.
+func (s *stream) newTakeBack(clients []map[uint64]bool) (step func() (done bool)) {
+	e, consumers := s.engine, s.consumers.inOrder
+	isStale := func(client uint64) bool {
+		return slices.ContainsFunc(clients, func(set map[uint64]bool) bool { return set[client] })
 	}
-	if len(c.backlog.passes) > 0 { // the clients of all rounds until then share one pass
-		c.backlog.staleClients = append(c.backlog.staleClients, clients)
-		return true
+	return func() bool {
+		env := e.newEnv(s)
+		for budget := e.meter.Step(); len(consumers) > 0 && env.mayContinue(budget); consumers = consumers[1:] {
+			c := consumers[0]
+			if e.meter.Add(1); isStale(c.pull.pin.client) {
+				c.unpin(env, c.pull.pin.group, unpinTimeout)
+				e.wake(c)
+			}
+			c.redeliverIf(env, func(d *delivery) bool { return d.delayedUntil == 0 && isStale(d.client) })
+		}
+		return len(consumers) == 0
 	}
-	return c.redeliverUnackedOf(env, clients) || wasPinned
-}
-
-// redeliverUnackedOf delivers the unacked messages of some clients again. It returns false if they had none.
-func (c *consumer) redeliverUnackedOf(env *consumerEnv, clients map[uint64]bool) bool {
-	return c.redeliverIf(env, func(d *delivery) bool { return clients[d.client] && d.delayedUntil == 0 })
 }

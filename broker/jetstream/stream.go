@@ -16,6 +16,10 @@ type stream struct {
 	quotedName string // the name as a JSON string
 	created    time.Time
 	stored     *store.Stream
+	// queue puts the operations in order. It is nil until the stream is served.
+	queue *queue
+	// lastTask is the number of the last task that has stored a record.
+	lastTask int
 	// sids has the subscription ID for each subject.
 	sids      map[string]string
 	consumers consumerIndex
@@ -37,10 +41,9 @@ type stream struct {
 	// lastMsgID is the message ID of the last message, "" if it had none.
 	lastMsgID string
 	sources   streamSources
-	sweep     sweep
-	updating  *pendingUpdate // or nil
-	held      heldInput
-	removed   bool // set by removeStream
+	// swept is set by the first sweep, which examines the whole stream: before a restart, consumers in memory may have
+	// needed further messages.
+	swept bool
 }
 
 // streamConsumer is a consumer with its stream and its timer.
@@ -63,7 +66,7 @@ type storedConfig[T any] struct {
 // storedStream is the configuration of a stream in the store.
 type storedStream struct {
 	storedConfig[streamConfig]
-	Sweeping  bool `json:"sweeping,omitempty"`  // see sweep.running
+	Sweeping  bool `json:"sweeping,omitempty"`  // only from older versions: a sweep was interrupted
 	Restoring bool `json:"restoring,omitempty"` // see draft
 }
 
@@ -89,12 +92,21 @@ func encodeConfig(c any) []byte {
 	return text
 }
 
-func (s *stream) saveConfig() {
-	s.stored.Configure(s.config.storeLimits(), storedStream{storedConfig: storedConfig[streamConfig]{s.config, s.created}, Sweeping: s.sweep.running}.encode())
+// saveConfig stores the configuration, with limits for the store. The store removes the messages above them at once.
+func (s *stream) saveConfig(limits store.Limits) {
+	s.stored.Configure(limits, storedConfig[streamConfig]{s.config, s.created}.encode())
 }
 
 // runDue does the work of the timer expiry. It returns the time at which it must be called again.
-func (s *stream) runDue() int64 { return min(s.expire(), s.runSchedules(), s.endIdleBatches()) }
+func (s *stream) runDue() int64 {
+	e := s.engine
+	next, done := s.expire(e.wallTime(e.now))
+	if !done {
+		s.thenExpire()
+		return math.MaxInt64
+	}
+	return min(e.monotonicTime(next), s.runSchedules(), s.endIdleBatches())
+}
 
 // wakeAt makes the engine call runDue at a time on the monotonic clock, or earlier.
 func (s *stream) wakeAt(at int64) {
@@ -129,34 +141,6 @@ func (s *stream) messageRemoved(seq uint64, subject []byte) {
 	}
 }
 
-// notifyPurged updates the consumers that a purge of a pattern concerns. empty is set if the stream
-// has no messages left.
-func (s *stream) notifyPurged(pattern string, empty bool) {
-	if empty { // the store has not called messageRemoved
-		s.usageChanged()
-		s.ttls.clear()
-		s.schedules.clear()
-	}
-	first, consumers := s.stored.State().First, slices.Collect(s.consumers.overlapping(pattern))
-	for _, c := range consumers {
-		c.streamPurged(first, empty)
-	}
-	s.engine.meter.Add(len(consumers))
-	wakeSome := func() (done bool) { // waking takes most of the time
-		n := min(len(consumers), unackedStep)
-		for _, c := range consumers[:n] {
-			if c.isServed() {
-				s.engine.wake(c)
-			}
-		}
-		consumers = consumers[n:]
-		return len(consumers) == 0
-	}
-	if !wakeSome() {
-		s.startJob(wakeSome, nil)
-	}
-}
-
 // deleteFinished deletes the messages that a consumer has finished. It keeps those that another
 // consumer needs: even in a work queue, a mirror can need them. With retention "limits", it keeps
 // all.
@@ -167,10 +151,10 @@ func (s *stream) deleteFinished(c *streamConsumer) {
 		return
 	}
 	exclusive := s.config.Retention == retentionWorkQueue && s.consumers.forSourcing == 0 // the filters do not overlap
-	budget := s.engine.meter.Budget(2 * searchStep)
+	budget := s.engine.meter.Step()
 	for i, seq := range done {
 		if budget.Spent() && s.config.Retention == retentionInterest {
-			s.addToSweep(sweepPart{seqs: seqSetOf(done[i:])})
+			s.queue.then(s.sweepTask([]sweepPart{{seqs: seqSetOf(done[i:])}}))
 			return
 		}
 		if exclusive {

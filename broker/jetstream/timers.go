@@ -11,6 +11,10 @@ type timer struct {
 	at    int64               // when run must be called, on the monotonic clock
 	index int                 // position in the heap, or -1 if the timer is stopped
 	run   func() (next int64) // returns the time of its next call
+	// owner is the name of the stream that run reads or changes, or "". Each call is an operation in its queue.
+	owner string
+	// queued is set while the timer is due, and waits in that queue.
+	queued bool
 }
 
 // after returns now+d, or math.MaxInt64 if that is too large. Some clients send the longest
@@ -48,7 +52,7 @@ func (t *timers) set(x *timer, at int64) {
 	x.at = at
 	switch {
 	case at == math.MaxInt64:
-		t.remove(x)
+		t.stop(x)
 	case x.index < 0:
 		heap.Push(t, x)
 	default:
@@ -63,7 +67,13 @@ func (t *timers) setBy(x *timer, at int64) {
 	}
 }
 
+// remove stops a timer, also if it waits in a queue.
 func (t *timers) remove(x *timer) {
+	x.queued = false
+	t.stop(x)
+}
+
+func (t *timers) stop(x *timer) {
 	if x.index >= 0 {
 		heap.Remove(t, x.index)
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// transfer is a backup or a restore in progress. It has a timer of its own and is not a job, because
+// transfer is a backup or a restore in progress. It has a timer of its own and is not an operation of its stream, because
 // it mostly waits for its client.
 type transfer struct {
 	engine *engine

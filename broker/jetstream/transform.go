@@ -126,17 +126,6 @@ func (s *stream) republish(m *store.Message, previous uint64, republishes int) {
 	}
 }
 
-// republishedTo returns the stream that stores a message again when it is republished, or nil. target is the new
-// subject, which is valid until the next message.
-func (s *stream) republishedTo(subject []byte) (receiver *stream, target []byte) {
-	t := &s.transforms
-	if t.republish == nil || len(s.republishReceivers()) == 0 || !t.republish.Matches(subject) {
-		return nil, nil
-	}
-	t.target = t.republish.Append(t.target[:0], subject)
-	return s.receiverOf(t.target), t.target
-}
-
 // receiverOf returns the stream that stores the republished messages with a subject, or nil.
 func (s *stream) receiverOf(target []byte) *stream {
 	for _, other := range s.republishReceivers() {

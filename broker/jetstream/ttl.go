@@ -2,6 +2,7 @@ package jetstream
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -78,21 +79,29 @@ func (s *stream) trackTTL(m *store.Message) {
 	}
 }
 
-// expire removes some of the messages that have expired. It returns the time at which it must be
-// called again.
-func (s *stream) expire() int64 {
+// expire does a step of removing the messages that have expired at now. If it is done, next is the time at which it
+// must be called again. Both times are on the wall clock.
+func (s *stream) expire(now int64) (next int64, done bool) {
+	e := s.engine
+	if !s.config.AllowMsgTTL {
+		next = cmp.Or(s.stored.Expire(now, now-e.clockOffset, e.meter.Step()), math.MaxInt64)
+	} else if next = s.expireByAge(now); next > now { // markers have the same order wherever steps end
+		next = min(next, s.expireByTTL(now))
+	}
+	return next, next > now && !s.queue.hasAdded()
+}
+
+// thenExpire adds a task that removes the messages that have expired by now. The timer expiry runs after it.
+func (s *stream) thenExpire() {
 	e := s.engine
 	now := e.wallTime(e.now)
-	switch {
-	case !s.config.AllowMsgTTL:
-		if next := s.stored.Expire(now, e.now); next > 0 {
-			return e.monotonicTime(next)
+	s.then(func() bool {
+		_, done := s.expire(now)
+		if done {
+			e.timers.set(&s.expiry, e.now)
 		}
-		return math.MaxInt64
-	case s.config.markerTTL() > 0 && e.suspended[s.config.Name] != nil:
-		return e.now + 1 // markers must wait for the consumers in memory, see takeOver
-	}
-	return e.monotonicTime(min(s.expireByAge(now), s.expireByTTL(now)))
+		return done
+	})
 }
 
 // expiryWork is the work to examine a message for expiry, apart from reading and deleting it.
@@ -100,7 +109,7 @@ const expiryWork = 8
 
 // expireByTTL removes messages whose TTL has ended. now and the result are on the wall clock.
 func (s *stream) expireByTTL(now int64) (next int64) {
-	for budget := s.engine.newStep(); !budget.Spent() && s.ttls.first().at <= now; s.engine.meter.Add(expiryWork) {
+	for budget := s.engine.meter.Step(); s.queue.mayContinue(budget) && s.ttls.first().at <= now; s.engine.meter.Add(expiryWork) {
 		seq := s.ttls.first().seq
 		s.ttls.remove(seq)
 		if m, found := s.stored.Get(seq); found {
@@ -117,16 +126,16 @@ func (s *stream) expireByAge(now int64) (next int64) {
 		return math.MaxInt64
 	}
 	next, kept := now, false
-	for budget := s.engine.newStep(); !budget.Spent(); s.engine.meter.Add(expiryWork) {
+	for budget := s.engine.meter.Step(); s.queue.mayContinue(budget); s.engine.meter.Add(expiryWork) {
 		if s.agedBefore > s.stored.State().Last {
 			next = math.MaxInt64
 			break
 		}
-		m, found, following := s.stored.Next(s.agedBefore, nil, searchStep)
+		m, found, following := s.stored.Next(s.agedBefore, nil, budget)
 		if found && headers(m.Header).ttl() == never {
 			kept = true
 		} else if found {
-			if at := after(s.stored.StoredAt(&m, now, s.engine.now), s.config.MaxAge); at > now {
+			if at := after(s.stored.StoredAt(&m, now, now-s.engine.clockOffset), s.config.MaxAge); at > now {
 				s.agedBefore, next = m.Seq, at
 				break
 			}

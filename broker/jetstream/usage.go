@@ -99,7 +99,7 @@ func (s *stream) usageChanged() {
 
 // updateUsage forgets some expired message IDs of a stream, and then measures it.
 func (e *engine) updateUsage(s *stream) {
-	e.meter.Add(s.duplicates.forget(e.now - int64(s.config.Duplicates)))
+	s.duplicates.forget(e.now-int64(s.config.Duplicates), e.meter)
 	e.measure(s)
 }
 

@@ -2,7 +2,6 @@ package store
 
 import (
 	"fmt"
-	"math"
 	"runtime"
 	"testing"
 	"time"
@@ -72,7 +71,7 @@ func BenchmarkNext(b *testing.B) {
 	at := uint64(0)
 	b.ReportAllocs()
 	for b.Loop() {
-		_, found, next := st.Next(at, nil, math.MaxInt)
+		_, found, next := st.Next(at, nil, Budget{})
 		if at = next; !found {
 			at = 0
 		}

@@ -25,7 +25,7 @@ func TestReadChunksAreNotReused(t *testing.T) {
 	view := st.View()
 	defer view.Close()
 	fill('x', many)
-	viewed, _, _, err := view.Next(inView, 1)
+	viewed, _, _, err := view.Next(inView)
 	for b, m := range map[byte]Message{'c': cached, 'o': open, 'v': viewed} {
 		if err != nil || bytes.Count(m.Payload, []byte{b}) != 100 {
 			t.Errorf("%c: %q, %v", b, m.Payload, err)

@@ -87,7 +87,7 @@ func TestExpireWithWrongClock(t *testing.T) {
 				if c.nextAfter > 0 {
 					want = int64(c.at + c.nextAfter)
 				}
-				if next := st.Expire(int64(c.at), monotonic); next != want || st.State().Messages != c.left {
+				if next := st.Expire(int64(c.at), monotonic, st.budget(Millisecond)); next != want || st.State().Messages != c.left {
 					t.Errorf("%s, opened again %v, check %d: %d messages are left, the next expires in %v; want %d, %v", tc.name, reopened, i,
 						st.State().Messages, time.Duration(next-int64(c.at)), c.left, c.nextAfter)
 				}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -36,7 +35,7 @@ func TestCompactionInSteps(t *testing.T) {
 				}
 			case n < 95:
 				f := Filter{[]string{"orders.>", "a", "*", "orders.*"}[p.rand.IntN(4)]}
-				deleted, next := st.DeleteMatching(f, seq, st.last+1, 1+p.rand.IntN(100))
+				deleted, next := st.DeleteMatching(f, seq, st.last+1, st.budget(1+p.rand.IntN(500)))
 				if n := want.remove(func(m modelMessage) bool { return m.seq >= seq && m.seq < next && f.Matches([]byte(m.subject)) }); n != deleted {
 					t.Errorf("%d messages were deleted, want %d", deleted, n)
 				}
@@ -137,7 +136,7 @@ func TestFileDisappears(t *testing.T) {
 		t.Fatal("no compaction is in progress")
 	}
 	for round := range 2 {
-		if m, _, _ := st.Next(4, Filter{"rare"}, math.MaxInt); m.Seq != 1198 {
+		if m, _, _ := st.Next(4, Filter{"rare"}, Budget{}); m.Seq != 1198 {
 			t.Errorf("found %d", m.Seq)
 		}
 		if round == 0 {

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"math"
 	"math/bits"
 	"slices"
 )
@@ -43,31 +42,43 @@ const notCounted = -1
 
 // Count returns the number of messages from seq on that a filter selects.
 func (st *Stream) Count(seq uint64, f Filter) uint64 {
-	n, _ := st.count(seq, f, math.MaxInt)
+	n, _ := st.count(seq, f, func() bool { return true })
 	return n
 }
 
-// PrepareCount does a part of the work of Count in advance: it counts at most the given number of
-// chunks, and remembers the results. It returns true if Count then has to read no more than two
-// chunks.
-func (st *Stream) PrepareCount(seq uint64, f Filter, chunks int) (ready bool) {
+// CountsQuickly reports whether Count has to read no more than two chunks. It may do a step of PrepareExtent.
+func (st *Stream) CountsQuickly(seq uint64, f Filter) bool {
+	return seq > st.last || st.PrepareExtent(f, st.store.cfg.Meter.Step()) && st.isCounted(seq, f)
+}
+
+func (st *Stream) isCounted(seq uint64, f Filter) bool {
+	_, ok := st.count(seq, f, func() bool { return false })
+	return ok
+}
+
+// PrepareCount does a part of the work of Count in advance: it counts chunks until the budget is spent, and remembers the
+// results. It returns true if Count then has to read no more than two chunks.
+func (st *Stream) PrepareCount(seq uint64, f Filter, budget Budget) (ready bool) {
 	if seq > st.last {
 		return true
 	}
-	if !st.PrepareExtent(f, extentStep) {
+	if !st.PrepareExtent(f, budget) {
 		return false
 	}
 	hasPlace := slices.ContainsFunc(st.counted, func(c *filterCounts) bool { return !c.unfinished || slices.Equal(c.filter, f) })
 	if len(st.counted) == maxCountedFilters && !hasPlace {
 		// If so many counts replaced each other's results, none would end. So this one waits for a place.
 		if st.countWaits++; st.countWaits < maxCountWaits {
-			_, ready = st.count(seq, f, 0)
-			return ready
+			return st.isCounted(seq, f)
 		}
 		st.counted = nil
 	}
 	st.countWaits = 0
-	_, ready = st.count(seq, f, chunks)
+	begun := false
+	_, ready = st.count(seq, f, func() (mayRead bool) {
+		mayRead, begun = !begun || !budget.Spent(), true
+		return mayRead
+	})
 	for _, c := range st.counted {
 		if slices.Equal(c.filter, f) {
 			c.unfinished = !ready
@@ -76,8 +87,8 @@ func (st *Stream) PrepareCount(seq uint64, f Filter, chunks int) (ready bool) {
 	return ready
 }
 
-// count does the same as Count. It returns ok = false after it has read the given number of chunks.
-func (st *Stream) count(seq uint64, f Filter, chunks int) (n uint64, ok bool) {
+// count does the same as Count. It calls mayRead before it counts a whole chunk, and gives up if that returns false.
+func (st *Stream) count(seq uint64, f Filter, mayRead func() bool) (n uint64, ok bool) {
 	if seq > st.last {
 		return 0, true
 	}
@@ -91,14 +102,14 @@ func (st *Stream) count(seq uint64, f Filter, chunks int) (n uint64, ok bool) {
 		f = nil // the filter selects all messages, and counting without a filter is faster
 	}
 	if seq-first < last-seq { // counting the messages before seq is faster
-		n, ok = st.countBetween(first, seq, f, chunks)
+		n, ok = st.countBetween(first, seq, f, mayRead)
 		return total - n, ok
 	}
-	return st.countBetween(seq, last+1, f, chunks)
+	return st.countBetween(seq, last+1, f, mayRead)
 }
 
 // countBetween returns the number of messages with first <= sequence < end that a filter selects.
-func (st *Stream) countBetween(first, end uint64, f Filter, chunks int) (n uint64, ok bool) {
+func (st *Stream) countBetween(first, end uint64, f Filter, mayRead func() bool) (n uint64, ok bool) {
 	first = max(first, st.first)
 	for i := st.segmentAt(first); i < len(st.segments) && st.segments[i].first < end; i++ {
 		seg := st.segments[i]
@@ -129,15 +140,15 @@ func (st *Stream) countBetween(first, end uint64, f Filter, chunks int) (n uint6
 				n += uint64(seg.liveInChunk(k))
 				continue
 			}
-			if chunks == 0 && st.countsOf(seg, f) == nil { // countedIn would take the place of another filter
+			hasCounts := st.countsOf(seg, f) != nil
+			if !hasCounts && !mayRead() { // countedIn would take the place of another filter
 				return 0, false
 			}
 			counts := st.countedIn(seg, f)
 			if counts.chunks[k] == notCounted {
-				if chunks == 0 {
+				if hasCounts && !mayRead() {
 					return 0, false
 				}
-				chunks--
 				counts.set(k, int32(st.countInChunk(seg, k, first, end, f)))
 				counts.complete = seg.full && counts.known == len(counts.chunks)
 			}

@@ -21,7 +21,7 @@ func TestCountWhileChanging(t *testing.T) {
 			if have := allMissing(st, 1+p.rand.IntN(300)); !slices.Equal(have, want.missing(st.State())) {
 				t.Errorf("missing are %v, want %v", have, want.missing(st.State()))
 			}
-			if st.PrepareCount(uint64(p.rand.IntN(int(want.last)+1)), Filter{"orders.*"}, p.rand.IntN(3)) && p.rand.IntN(3) == 0 {
+			if st.PrepareCount(uint64(p.rand.IntN(int(want.last)+1)), Filter{"orders.*"}, st.budget(p.rand.IntN(3))) && p.rand.IntN(3) == 0 {
 				p.compareReads(st, want)
 			}
 			if p.rand.IntN(50) == 0 {
@@ -58,18 +58,18 @@ func TestPrepareCount(t *testing.T) {
 		st.Append(1, []byte([]string{"a", "b"}[i%2]), nil, []byte("payload"))
 	}
 	steps := 1
-	for ; !st.PrepareCount(messages/2, Filter{"a"}, 10); steps++ {
+	for ; !st.PrepareCount(messages/2, Filter{"a"}, st.budget(10)); steps++ {
 	}
 	if steps < 10 {
 		t.Errorf("%d steps are enough", steps)
 	}
-	if !st.PrepareCount(messages/2, Filter{"a"}, 0) || !st.PrepareCount(messages/2+100, Filter{"a"}, 0) {
+	if !st.CountsQuickly(messages/2, Filter{"a"}) || !st.CountsQuickly(messages/2+100, Filter{"a"}) {
 		t.Error("the messages must be read again")
 	}
 	if n := st.Count(messages/2, Filter{"a"}); n != messages/4 {
 		t.Errorf("%d messages, want %d", n, messages/4)
 	}
-	if !st.PrepareCount(messages/2, nil, 0) {
+	if !st.CountsQuickly(messages/2, nil) {
 		t.Error("messages must be read, although all of them match")
 	}
 }
@@ -89,7 +89,7 @@ func TestManyCountsAtOnce(t *testing.T) {
 			t.Fatalf("%d counts do not end", len(filters))
 		}
 		filters = slices.DeleteFunc(filters, func(f Filter) bool {
-			ready := st.PrepareCount(1000, f, 8)
+			ready := st.PrepareCount(1000, f, st.budget(8))
 			if ready && round == 0 {
 				t.Errorf("%v was counted at once", f)
 			}
@@ -101,7 +101,7 @@ func TestManyCountsAtOnce(t *testing.T) {
 func allMissing(st *Stream, steps int) (all []uint64) {
 	for seq := st.first; seq <= st.last; {
 		var list []uint64
-		list, seq = st.Missing(seq, steps)
+		list, seq = st.Missing(seq, st.budget(steps))
 		all = append(all, list...)
 	}
 	return all

@@ -17,8 +17,8 @@ type extent struct {
 	first, last, count uint64
 	// unfinished is set if a caller needs further steps.
 	unfinished bool
-	// work is the number of steps that the walk has needed. idle is the number of steps that changes of
-	// the stream have needed since the last use.
+	// work is the work that the walk has needed. idle is the work that changes of the stream have needed since the
+	// last use.
 	work, idle int
 }
 
@@ -29,8 +29,6 @@ const (
 	maxIdle = 1 << 22
 	// idlePerWait is added to extent.idle when another caller waits for the place.
 	idlePerWait = maxIdle >> 12
-	// extentStep is the work of PrepareCount for the subjects, in the steps of Next.
-	extentStep = 4000
 )
 
 // Extent returns the number of messages that a filter selects, and limits for their sequences:
@@ -51,12 +49,12 @@ func (st *Stream) Extent(f Filter) (first, last, count uint64) {
 }
 
 // PrepareExtent does a part of the work of Extent. It returns true if Extent then needs little time.
-func (st *Stream) PrepareExtent(f Filter, steps int) (ready bool) {
-	return st.subjects.selectsFew(f) || st.advanceExtent(f, steps) != nil
+func (st *Stream) PrepareExtent(f Filter, budget Budget) (ready bool) {
+	return st.subjects.selectsFew(f) || st.advanceExtent(f, budget) != nil
 }
 
 // advanceExtent continues the extent of a filter. It returns nil if that needs further calls.
-func (st *Stream) advanceExtent(f Filter, steps int) *extent {
+func (st *Stream) advanceExtent(f Filter, budget Budget) *extent {
 	x := st.extentOf(f)
 	if x == nil {
 		if len(st.extents) == maxExtents {
@@ -73,12 +71,13 @@ func (st *Stream) advanceExtent(f Filter, steps int) *extent {
 		x = &extent{walk: NewSubjectWalk(slices.Clone(f)), first: math.MaxUint64}
 		st.extents = append(st.extents, x)
 	}
-	remaining := steps
-	done := x.walk.advance(&st.subjects, &remaining, func(info *subjectInfo) bool {
+	meter := st.store.cfg.Meter
+	start := meter.Work()
+	done := x.walk.advance(&st.subjects, budget, func(info *subjectInfo) bool {
 		x.add(info.first, info.last, info.count)
 		return true
 	})
-	x.work, x.idle, x.unfinished = x.work+(steps-remaining), 0, !done
+	x.work, x.idle, x.unfinished = x.work+meter.Since(start), 0, !done
 	if !done {
 		return nil
 	}
@@ -133,7 +132,7 @@ func (st *Stream) LastSeq(f Filter) uint64 {
 		}
 		return last
 	}
-	for !st.PrepareLast(f, math.MaxInt) {
+	for !st.PrepareLast(f, Budget{}) {
 	}
 	return st.extentOf(f).last
 }
@@ -142,14 +141,14 @@ func (st *Stream) LastSeq(f Filter) uint64 {
 func (st *Stream) indexHasLast(f Filter) bool { return st.KnowsAllLast() && st.subjects.selectsFew(f) }
 
 // PrepareLast does a part of the work of LastSeq. It returns true if LastSeq then needs no search.
-func (st *Stream) PrepareLast(f Filter, steps int) (ready bool) {
+func (st *Stream) PrepareLast(f Filter, budget Budget) (ready bool) {
 	if f.isLiteral() {
-		return st.PrepareLastOf([]byte(f[0]), steps)
+		return st.PrepareLastOf([]byte(f[0]), budget)
 	}
 	if st.indexHasLast(f) {
 		return true
 	}
-	x := st.advanceExtent(f, steps)
+	x := st.advanceExtent(f, budget)
 	if x == nil {
 		return false
 	}
@@ -157,7 +156,7 @@ func (st *Stream) PrepareLast(f Filter, steps int) (ready bool) {
 		x.last = 0
 		return true
 	}
-	x.last, ready = st.searchBack(f, x.last, &steps)
+	x.last, ready = st.searchBack(f, x.last, budget)
 	x.unfinished = !ready
 	return ready
 }

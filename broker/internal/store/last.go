@@ -2,7 +2,6 @@ package store
 
 import (
 	"cmp"
-	"math"
 	"slices"
 )
 
@@ -12,8 +11,7 @@ import (
 // lastOf returns the sequence of a subject's last message. If that is unknown because the last
 // message was deleted, lastOf searches for the previous one.
 func (st *Stream) lastOf(info *subjectInfo) uint64 {
-	steps := math.MaxInt
-	st.searchLast(info, &steps)
+	st.searchLast(info, Budget{})
 	return info.last
 }
 
@@ -21,27 +19,23 @@ func (st *Stream) lastOf(info *subjectInfo) uint64 {
 func (st *Stream) KnowsAllLast() bool { return len(st.subjects.lastUnknown) == 0 }
 
 // PrepareLastOf does a part of the work of LastOf and LastSeqOf. It returns true if these then need no search.
-func (st *Stream) PrepareLastOf(subject []byte, steps int) (ready bool) {
+func (st *Stream) PrepareLastOf(subject []byte, budget Budget) (ready bool) {
 	if st.KnowsAllLast() {
 		return true
 	}
 	info := infoOf(&st.subjects, subject)
-	return info == nil || st.searchLast(info, &steps)
+	return info == nil || st.searchLast(info, budget)
 }
 
-// searchLast does a part of the search of lastOf, and subtracts its work from steps. It reports
-// whether info.last is then exact.
-func (st *Stream) searchLast(info *subjectInfo, steps *int) (found bool) {
+// searchLast does a part of the search of lastOf. It reports whether info.last is then exact.
+func (st *Stream) searchLast(info *subjectInfo, budget Budget) (found bool) {
 	if !st.subjects.isLastUnknown(info.name) {
 		return true
 	}
-	last, start := info.first, st.store.cfg.Meter.work
-	found = st.hasOnlyFirst(info)
-	if work := lookupWork + st.store.cfg.Meter.Since(start); found {
-		*steps -= work
-	} else {
-		*steps -= min(work, *steps/2) // each call reads a large chunk again, and must leave steps for the search
-		last, found = st.searchBack(Filter{info.name}, info.last, steps)
+	st.store.cfg.Meter.Add(lookupWork)
+	last := info.first
+	if found = st.hasOnlyFirst(info); !found {
+		last, found = st.searchBack(Filter{info.name}, info.last, budget)
 	}
 	if info.last = last; found {
 		delete(st.subjects.lastUnknown, info.name)
@@ -57,8 +51,8 @@ func (st *Stream) hasOnlyFirst(info *subjectInfo) bool {
 // searchBack searches for the last message up to the sequence last that a filter selects. If done is
 // set, seq is its sequence, or 0 without such a message. Otherwise seq is the argument last for the
 // next call.
-func (st *Stream) searchBack(f Filter, last uint64, steps *int) (seq uint64, done bool) {
-	next, remaining := st.countBack(f, last+1, 1, steps)
+func (st *Stream) searchBack(f Filter, last uint64, budget Budget) (seq uint64, done bool) {
+	next, remaining := st.CountBack(f, last+1, 1, budget)
 	if remaining == 0 || next == 0 {
 		return next, true
 	}

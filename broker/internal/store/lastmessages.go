@@ -2,15 +2,11 @@ package store
 
 import "slices"
 
-// LastMessages finds the last message of each subject that a filter selects, in steps. Messages
-// that are stored between the steps do not count. The exported fields are valid after the last step,
-// until the stream changes.
+// LastMessages finds the last message of each subject that a filter selects, in steps. The stream must not change between
+// the steps.
 type LastMessages struct {
-	// Seqs has the sequences, sorted. Removed of these messages were removed between the steps.
-	Seqs    []uint64
-	Removed int
-	// End is the first sequence that was stored after the search began.
-	End uint64
+	// Seqs has the sequences, sorted. It is complete after the last step.
+	Seqs []uint64
 
 	stream *Stream
 	walk   SubjectWalk
@@ -20,34 +16,19 @@ type LastMessages struct {
 	found int
 	// unsorted has the sequences for the next run.
 	unsorted []uint64
-	// gone has the removed messages that may be in runs or unsorted.
-	gone map[uint64]bool
 }
 
-// LastMessages starts a search. The caller must call Step until it returns true, and then Close.
+// LastMessages starts a search. The caller must call Step until it returns true.
 func (st *Stream) LastMessages(f Filter) *LastMessages {
-	l := &LastMessages{End: st.last + 1, stream: st, walk: NewSubjectWalk(f)}
-	st.lastSearches = append(st.lastSearches, l)
-	return l
+	return &LastMessages{stream: st, walk: NewSubjectWalk(f)}
 }
 
-// FindsLastMessages reports whether a LastMessages is open. Append then needs the last message of its subject.
-func (st *Stream) FindsLastMessages() bool { return len(st.lastSearches) > 0 }
-
-// Close ends the updates of Removed.
-func (l *LastMessages) Close() {
-	l.stream.lastSearches = slices.DeleteFunc(l.stream.lastSearches, func(other *LastMessages) bool { return other == l })
-}
-
-// Step does a part of the search. steps limits the work, as in [Stream.Next]. It reports whether the
-// search is complete.
-func (l *LastMessages) Step(steps int) (done bool) {
-	st := l.stream
-	done = l.walk.advance(&st.subjects, &steps, func(info *subjectInfo) bool {
-		if !st.searchLast(info, &steps) {
-			return false
-		}
-		l.collect(info.last)
+// Step does a part of the search. It reports whether the search is complete.
+func (l *LastMessages) Step(budget Budget) (done bool) {
+	meter := l.stream.store.cfg.Meter
+	done = l.stream.Walk(&l.walk, budget, func(_ string, s Subject) bool {
+		meter.Add(1) // for sorting
+		l.unsorted, l.found = append(l.unsorted, s.Last), l.found+1
 		return true
 	})
 	l.endRun()
@@ -57,20 +38,13 @@ func (l *LastMessages) Step(steps int) (done bool) {
 	if l.Seqs == nil {
 		l.Seqs = make([]uint64, 0, l.found)
 	}
-	for ; len(l.runs) > 0 && steps > 0; steps-- {
-		st.store.cfg.Meter.Add(1)
-		if seq := l.pop(); !l.gone[seq] && (len(l.Seqs) == 0 || l.Seqs[len(l.Seqs)-1] != seq) {
-			l.Seqs = append(l.Seqs, seq)
+	for len(l.runs) > 0 {
+		l.Seqs = append(l.Seqs, l.pop())
+		if meter.Add(2); budget.Spent() {
+			break
 		}
 	}
 	return len(l.runs) == 0
-}
-
-func (l *LastMessages) collect(seq uint64) {
-	if seq < l.End {
-		l.unsorted = append(l.unsorted, seq)
-		l.found++
-	}
 }
 
 // endRun moves the sequences in unsorted to runs.
@@ -103,31 +77,4 @@ func (l *LastMessages) pop() uint64 {
 	}
 	l.runs = runs
 	return seq
-}
-
-// beforeAppend must be called before a subject gets another message. The walk would not find the
-// previous one any more.
-func (l *LastMessages) beforeAppend(name []byte) {
-	if selected, passed := l.walk.locate(name); selected && !passed {
-		if last := l.stream.LastSeqOf(name); last > 0 {
-			l.collect(last)
-		}
-	}
-}
-
-// streamCleared must be called if all messages are removed at once.
-func (l *LastMessages) streamCleared() {
-	*l = LastMessages{End: l.End, stream: l.stream, walk: l.walk}
-}
-
-// messageRemoved must be called for each message that is removed.
-func (l *LastMessages) messageRemoved(seq uint64) {
-	if _, found := slices.BinarySearch(l.Seqs, seq); found {
-		l.Removed++
-	} else if seq < l.End {
-		if l.gone == nil {
-			l.gone = make(map[uint64]bool)
-		}
-		l.gone[seq] = true
-	}
 }

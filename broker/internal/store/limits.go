@@ -26,24 +26,17 @@ func (st *Stream) lowersPerSubject(l *Limits) bool {
 	return l.PerSubject > 0 && (st.limits.PerSubject == 0 || st.limits.PerSubject > l.PerSubject)
 }
 
-// expireStep limits the work of one call of Expire, as in [Stream.Next]. That takes about a millisecond.
-const expireStep = 2000
-
 // Expire removes the messages that have reached Limits.Age. It returns the time at which the next
-// message will reach this age, or 0 for never. If it has left some for the next call, it returns
+// message will reach this age, or 0 for never. If the budget is spent before it is done, it returns
 // now. now and the result are on the wall clock, which can
 // be wrong and corrected later. monotonic is the time on a clock that is never set. All times are
 // in nanoseconds.
-func (st *Stream) Expire(now, monotonic int64) (next int64) {
+func (st *Stream) Expire(now, monotonic int64, budget Budget) (next int64) {
 	age := int64(st.limits.Age)
 	if age <= 0 {
 		return 0
 	}
-	steps := expireStep
-	for st.messages > 0 && st.first <= st.last { // the count may still include damaged messages
-		if steps <= 0 {
-			return now
-		}
+	for begun := false; st.messages > 0 && st.first <= st.last; begun = true { // the count may still include damaged messages
 		stored, end := st.storedBefore(st.first, st.firstTime, now, monotonic)
 		if now-age < stored {
 			if age > math.MaxInt64-stored {
@@ -51,7 +44,10 @@ func (st *Stream) Expire(now, monotonic int64) (next int64) {
 			}
 			return stored + age
 		}
-		st.dropInSteps(&steps, func(seq uint64, time int64) bool { return seq < end || time <= now-age && isPossible(time, now) })
+		if begun && budget.Spent() {
+			return now
+		}
+		st.dropSome(budget, func(seq uint64, time int64) bool { return seq < end || time <= now-age && isPossible(time, now) })
 	}
 	return 0
 }

@@ -31,13 +31,16 @@ func (m *Meter) Work() int64 { return m.work }
 // Since returns the work since Work returned start.
 func (m *Meter) Since(start int64) int { return int(m.work - start) }
 
-// Budget returns a budget for the work from now on.
-func (m *Meter) Budget(work int) Budget {
+// Limit returns the size of a budget: work, unless FixedBudget is set.
+func (m *Meter) Limit(work int) int {
 	if m.FixedBudget > 0 {
-		work = m.FixedBudget
+		return m.FixedBudget
 	}
-	return Budget{m, m.work + int64(work)}
+	return work
 }
+
+// Budget returns a budget for the work from now on.
+func (m *Meter) Budget(work int) Budget { return Budget{m, m.work + int64(m.Limit(work))} }
 
 // Step returns the budget for an ordinary step: about a millisecond from now on.
 func (m *Meter) Step() Budget { return m.Budget(Millisecond) }
@@ -52,6 +55,14 @@ type Budget struct {
 
 // Spent reports whether the work has reached the limit.
 func (b Budget) Spent() bool { return b.meter != nil && b.meter.work >= b.end }
+
+// left returns the work that the budget still allows.
+func (b Budget) left() int64 {
+	if b.meter == nil {
+		return math.MaxInt64
+	}
+	return b.end - b.meter.work
+}
 
 // Meter returns the meter that counts the store's work, see Config.Meter.
 func (s *Store) Meter() *Meter { return s.cfg.Meter }

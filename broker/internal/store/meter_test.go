@@ -2,7 +2,6 @@ package store
 
 import (
 	"fmt"
-	"math"
 	"testing"
 )
 
@@ -19,14 +18,14 @@ func TestSearchesAreMetered(t *testing.T) {
 		run  func()
 		want int
 	}{
-		{"PrepareExtent", func() { st.PrepareExtent(Filter{"*.*.b"}, Millisecond) }, n},
-		{"PrepareCount", func() { st.PrepareCount(5, Filter{"*.*.c"}, 1) }, n},
-		{"PrepareLast", func() { st.PrepareLast(Filter{"*.*.d"}, Millisecond) }, n},
-		{"LastMessages", func() { st.LastMessages(nil).Step(math.MaxInt) }, 2*n - 2},
+		{"PrepareExtent", func() { st.PrepareExtent(Filter{"*.*.b"}, st.budget(Millisecond)) }, n},
+		{"PrepareCount", func() { st.PrepareCount(5, Filter{"*.*.c"}, st.budget(Millisecond)) }, n},
+		{"PrepareLast", func() { st.PrepareLast(Filter{"*.*.d"}, st.budget(Millisecond)) }, n},
+		{"LastMessages", func() { st.LastMessages(nil).Step(Budget{}) }, 2*n - 2},
 		{"Extent", func() { st.Extent(Filter{"*.*.e"}) }, n},
 		{"Count", func() { st.Count(n/2, nil) }, 500 / entriesPerWork},
-		{"CountBack", func() { st.CountBack(nil, n, n/2, Millisecond) }, n / 2},
-		{"Missing", func() { st.Missing(1, n) }, n / entriesPerWork},
+		{"CountBack", func() { st.CountBack(nil, n, n/2, st.budget(Millisecond)) }, n / 2},
+		{"Missing", func() { st.Missing(1, st.budget(n)) }, n / entriesPerWork},
 		{"SubjectsFrom", func() {
 			for range st.SubjectsFrom("a.", "") {
 			}
@@ -61,7 +60,7 @@ func TestStepsCountReads(t *testing.T) {
 		return start <= second && len(wanted) == subjects
 	})
 	check("CountBack", func() bool {
-		next, remaining := st.CountBack(nil, st.last+1, 2*subjects, Millisecond)
+		next, remaining := st.CountBack(nil, st.last+1, 2*subjects, st.budget(Millisecond))
 		return remaining < 2*subjects && next == 2*remaining+1
 	})
 	for seq := uint64(second); seq <= st.last; seq++ {
@@ -69,7 +68,7 @@ func TestStepsCountReads(t *testing.T) {
 	}
 	check("Walk", func() bool {
 		w, visited := NewSubjectWalk(nil), 0
-		st.Walk(&w, Millisecond, func(string, Subject) bool { visited++; return true })
+		st.Walk(&w, st.budget(Millisecond), func(string, Subject) bool { visited++; return true })
 		return visited > 0
 	})
 }
@@ -87,12 +86,12 @@ func TestStepsCountIndexes(t *testing.T) {
 		}
 		st.Append(1, []byte("other"), nil, make([]byte, 100))
 	}
-	const from = 4                              // the first message of the second file
-	m, _, _ := st.Next(from, rare, math.MaxInt) // makes the summaries
-	if _, found, next := st.Next(from, rare, limit); found || next <= from || next >= m.Seq {
+	const from = 4                           // the first message of the second file
+	m, _, _ := st.Next(from, rare, Budget{}) // makes the summaries
+	if _, found, next := st.Next(from, rare, st.budget(limit)); found || next <= from || next >= m.Seq {
 		t.Errorf("Next: found is %v, continue at %d", found, next)
 	}
-	if next, remaining := st.CountBack(rare, m.Seq, 1, limit); remaining == 0 || next <= from || next >= m.Seq {
+	if next, remaining := st.CountBack(rare, m.Seq, 1, st.budget(limit)); remaining == 0 || next <= from || next >= m.Seq {
 		t.Errorf("CountBack: %d remain, continue at %d", remaining, next)
 	}
 }

@@ -1,12 +1,35 @@
 package store
 
+// Has reports whether the stream has the message with a sequence. It reads a chunk only if that has gaps.
+func (st *Stream) Has(seq uint64) bool {
+	st.store.cfg.Meter.Add(1)
+	n := st.segmentAt(seq)
+	if seq < st.first || n == len(st.segments) || seq < st.segments[n].first {
+		return false
+	}
+	seg := st.segments[n]
+	if seg.first >= st.first && uint64(seg.live) == seg.last-seg.first+1 { // no message is missing
+		return true
+	}
+	st.loadIndex(seg)
+	k := seg.chunkOf(seq)
+	if _, count, end := seg.chunkExtent(k); k < len(seg.index) && seq >= seg.index[k].seq && uint64(count) == end-seg.index[k].seq {
+		_, deleted := seg.deletedSeqs[seq]
+		return !deleted && !seg.hasDeletedBit(seg.index[k].firstNumber+uint32(seq-seg.index[k].seq))
+	}
+	_, ok := st.locate(seq)
+	return ok
+}
+
 // Missing returns gaps in a stream: sequences from seq on that have no message, between State.First
-// and State.Last. It examines at most steps sequences, and fewer if it must read chunks. It reads
-// only those whose entries do not have consecutive sequences. next is the sequence at which to
-// continue.
-func (st *Stream) Missing(seq uint64, steps int) (list []uint64, next uint64) {
+// and State.Last. It reads only the chunks whose entries do not have consecutive sequences. next is the sequence at
+// which to continue after the budget is spent.
+func (st *Stream) Missing(seq uint64, budget Budget) (list []uint64, next uint64) {
 	next = max(seq, st.first)
-	end := min(next+uint64(steps), st.last+1)
+	end := st.last + 1
+	if next < end { // a gap can have any length, and each of its sequences is work for the caller
+		end = next + min(end-next, uint64(max(budget.left(), 1)))
+	}
 	// found adds the gap before a range of messages, and continues after the range.
 	found := func(from, to uint64) {
 		for ; next < min(from, end); next++ {
@@ -49,8 +72,8 @@ func (st *Stream) Missing(seq uint64, steps int) (list []uint64, next uint64) {
 					found(c.seq(i), c.seq(i)+1)
 				}
 			}
-			if steps -= readWork; steps <= 0 {
-				end = min(end, max(to, next))
+			if budget.Spent() {
+				end = min(end, max(to, next, seq+1))
 			}
 		}
 	}

@@ -3,7 +3,6 @@ package store
 import (
 	"fmt"
 	"maps"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -114,7 +113,7 @@ func (st *modelStream) differs(real *Stream) string {
 	size, at := uint64(0), uint64(0)
 	subjects := make(map[string]Subject)
 	for _, want := range st.messages {
-		m, found, next := real.Next(at, nil, math.MaxInt)
+		m, found, next := real.Next(at, nil, Budget{})
 		if have := plain(m); !found || have != want {
 			return fmt.Sprintf("the next message from %d on is %+v, want %+v", at, have, want)
 		}
@@ -122,7 +121,7 @@ func (st *modelStream) differs(real *Stream) string {
 		size += want.size()
 		subjects[want.subject] = Subject{subjects[want.subject].Messages + 1, want.seq}
 	}
-	if m, found, _ := real.Next(at, nil, math.MaxInt); found {
+	if m, found, _ := real.Next(at, nil, Budget{}); found {
 		return fmt.Sprintf("has an additional message %+v", plain(m))
 	}
 	if state.Bytes != size {
@@ -242,14 +241,14 @@ func (p *player) step() {
 	case n < 85:
 		limits, config := p.limits(), fmt.Sprint("config ", p.rand.IntN(10))
 		if config < "config 5" {
-			for step := st.Trimmer(limits, 10); !step(); {
+			for step := st.Trimmer(limits); !step(st.budget(10)); {
 			}
 		}
 		st.Configure(limits, []byte(config))
 		want.limits, want.config = limits, config
 		want.enforce()
 	case n < 88:
-		st.Expire(p.now, p.monotonic)
+		st.Expire(p.now, p.monotonic, st.budget(Millisecond))
 		first, future := st.State().First, false // if one message has a time in the future, others may be removed with it
 		want.remove(func(m modelMessage) bool {
 			expired := want.limits.Age > 0 && m.time+int64(want.limits.Age) <= p.now
@@ -307,7 +306,7 @@ func (p *player) compareReads(st *Stream, want *modelStream) {
 	if have := st.Count(seq, Filter{pattern}); have != count {
 		p.errorf("%d messages of %s from %d on, want %d", have, pattern, seq, count)
 	}
-	if m, _, _ := st.Next(seq, Filter{pattern}, math.MaxInt); plain(m) != next {
+	if m, _, _ := st.Next(seq, Filter{pattern}, Budget{}); plain(m) != next {
 		p.errorf("next of %s from %d on is %+v, want %+v", pattern, seq, plain(m), next)
 	}
 	if have := st.SeqAt(p.now - 50); have != at {

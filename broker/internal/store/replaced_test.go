@@ -2,7 +2,6 @@ package store
 
 import (
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -59,7 +58,7 @@ func TestReplacedMessages(t *testing.T) {
 			t.Fatalf("round %d: %+v, want %d messages of %d bytes", round, state, len(want), size)
 		}
 		n := 0
-		for m, found, next := st.Next(0, nil, math.MaxInt); found; m, found, next = st.Next(next, nil, math.MaxInt) {
+		for m, found, next := st.Next(0, nil, Budget{}); found; m, found, next = st.Next(next, nil, Budget{}) {
 			if w := want[string(m.Subject)]; w.Seq != m.Seq || len(w.Payload) != len(m.Payload) {
 				t.Fatalf("round %d: message %d of %s, want %d", round, m.Seq, m.Subject, w.Seq)
 			}

@@ -5,36 +5,34 @@ import (
 	"slices"
 )
 
-// Next returns the first message from seq on that the filter selects. steps limits the work: each
-// examined message takes one step, and one more for each KiB of its payload. Reading from the disk
-// takes steps, too. If the filter selects none of the examined messages, found is false. next is the
-// sequence at which the caller should continue.
-func (st *Stream) Next(seq uint64, f Filter, steps int) (m Message, found bool, next uint64) {
-	found, next = st.ReadNext(&m, seq, f, steps)
+// Next returns the first message from seq on that the filter selects. If the budget is spent before it has found one,
+// or if there is none, found is false. next is the sequence at which the caller should continue.
+func (st *Stream) Next(seq uint64, f Filter, budget Budget) (m Message, found bool, next uint64) {
+	found, next = st.ReadNext(&m, seq, f, budget)
 	return m, found, next
 }
 
 // ReadNext is like Next, but it stores the message in m. That saves CPU time in a loop over many messages.
 // It overwrites m even if it finds nothing.
-func (st *Stream) ReadNext(m *Message, seq uint64, f Filter, steps int) (found bool, next uint64) {
+func (st *Stream) ReadNext(m *Message, seq uint64, f Filter, budget Budget) (found bool, next uint64) {
 	if st.nextCached(m, seq) && f.Matches(m.Subject) {
 		return true, m.Seq + 1
 	}
-	*m, found, next = st.next(seq, f, &steps)
+	*m, found, next = st.next(seq, f, budget)
 	return found, next
 }
 
-// readWork is the work to read a chunk from its file, in the steps of Next.
+// readWork is the work to read a chunk from its file.
 const readWork = 200
 
-// entriesPerWork is the number of elements that a simple loop handles in a step of Next.
+// entriesPerWork is the number of elements that a simple loop handles for one unit of work.
 const entriesPerWork = 16
 
-// next does the same as Next, and subtracts its work from steps.
+// next does the same as Next, without the shortcut for the following message.
 //
 // Most filters select a message soon. So next asks the index of subjects only after it has examined
 // one chunk without success, unless the filter is a single subject.
-func (st *Stream) next(seq uint64, f Filter, steps *int) (m Message, found bool, next uint64) {
+func (st *Stream) next(seq uint64, f Filter, budget Budget) (m Message, found bool, next uint64) {
 	seq = max(seq, st.first)
 	var wanted subjectHashes // nil if any chunk may have a selected message
 	narrowed := len(f) == 0
@@ -44,15 +42,12 @@ func (st *Stream) next(seq uint64, f Filter, steps *int) (m Message, found bool,
 	}
 	for n := st.segmentAt(seq); n < len(st.segments) && seq <= st.last; n = st.segmentAt(seq) {
 		seg := st.segments[n]
-		k := st.skipChunks(seg, seq, wanted, steps)
+		k := st.skipChunks(seg, seq, wanted, budget)
 		if k == len(seg.index) {
 			seq = seg.last + 1
 			continue
 		}
 		_, _, end := seg.chunkExtent(k)
-		if !st.isOpen(seg, k) && st.store.cache.get(seg, k) == nil {
-			*steps -= readWork
-		}
 		c := st.load(seg, k)
 		for i := c.indexFrom(seq); i < len(c.starts); i++ {
 			if seg.isDeleted(c, i) {
@@ -64,15 +59,15 @@ func (st *Stream) next(seq uint64, f Filter, steps *int) (m Message, found bool,
 				st.store.cache.lastStream, st.store.cache.lastLocation = st, loc
 				return m, true, m.Seq + 1
 			}
-			st.store.cfg.Meter.Add(1)
-			if *steps -= m.Work(); *steps <= 0 { // there may be a message after this one
+			st.store.cfg.Meter.Add(m.Work())
+			if budget.Spent() && c.fitsCache() { // the next call would read a larger chunk again
 				return Message{}, false, m.Seq + 1
 			}
 		}
 		if wanted != nil && seq <= c.first {
 			st.summarize(seg, k, c)
 		}
-		if seq = end; *steps <= 0 {
+		if seq = end; budget.Spent() {
 			return Message{}, false, seq
 		}
 		if !narrowed {
@@ -84,10 +79,9 @@ func (st *Stream) next(seq uint64, f Filter, steps *int) (m Message, found bool,
 }
 
 // skipChunks returns the index of the first chunk from seq on that may have a wanted message. Without such
-// a chunk, it returns the number of chunks. It subtracts its work from steps, and returns an earlier chunk if none are left.
-func (st *Stream) skipChunks(seg *segment, seq uint64, wanted subjectHashes, steps *int) int {
+// a chunk, it returns the number of chunks. It returns an earlier chunk if the budget is spent.
+func (st *Stream) skipChunks(seg *segment, seq uint64, wanted subjectHashes, budget Budget) int {
 	meter := st.store.cfg.Meter
-	start := meter.work
 	st.loadIndex(seg)
 	var summary segmentSummary
 	if wanted != nil {
@@ -95,11 +89,10 @@ func (st *Stream) skipChunks(seg *segment, seq uint64, wanted subjectHashes, ste
 	}
 	first := seg.chunkOf(seq)
 	k := first
-	for ; k < len(seg.index) && meter.Since(start) < *steps && (seg.isEmpty(k) || summary.excludes(k, wanted)); k++ {
+	for ; k < len(seg.index) && !budget.Spent() && (seg.isEmpty(k) || summary.excludes(k, wanted)); k++ {
 		meter.Add(len(wanted) / entriesPerWork)
 	}
 	meter.Add((k - first) / entriesPerWork)
-	*steps -= meter.Since(start)
 	return k
 }
 
@@ -111,7 +104,7 @@ func (st *Stream) narrow(seq uint64, f Filter) (start uint64, wanted subjectHash
 		return seq, nil
 	}
 	start, wanted = max(seq, st.last+1), st.store.summaries.wanted[:0]
-	budget := st.store.cfg.Meter.Budget(Millisecond)
+	budget := st.store.cfg.Meter.Step()
 	for info := range st.subjects.matching(f) {
 		if info.last >= seq {
 			start = min(start, st.skipTo(info, seq, budget))

@@ -2,15 +2,17 @@ package store
 
 import (
 	"fmt"
-	"math"
 	"testing"
 )
 
-// work returns the steps of a search, and the sequence that it has found.
-func work(st *Stream, seq uint64, pattern string) (steps int, found uint64) {
-	left := math.MaxInt
-	m, _, _ := st.next(seq, Filter{pattern}, &left)
-	return math.MaxInt - left, m.Seq
+// budget returns a budget for the work from now on.
+func (st *Stream) budget(work int) Budget { return st.store.Meter().Budget(work) }
+
+// work returns the work of a search, and the sequence that it has found.
+func work(st *Stream, seq uint64, pattern string) (work int, found uint64) {
+	var m Message
+	work = metered(st, func() { m, _, _ = st.next(seq, Filter{pattern}, Budget{}) })
+	return work, m.Seq
 }
 
 // maxShortSearch is the work of a search that reads a few chunks.
@@ -55,12 +57,12 @@ func TestSearchInABucket(t *testing.T) {
 // Expire returns soon, and asks to be called again.
 func TestExpireInSteps(t *testing.T) {
 	st := mustOpen(t, small(Memory())).Create("A", Limits{Age: 10}, nil)
-	const stored = 1e18
-	for range 2*expireStep + 1 {
+	const stored, messages = 1e18, Millisecond
+	for range messages {
 		st.Append(stored, []byte("a"), nil, nil)
 	}
-	for _, want := range []uint64{expireStep + 1, 1, 0} {
-		next := st.Expire(stored+20, 20)
+	for _, want := range []uint64{2206, 412, 0} {
+		next := st.Expire(stored+20, 20, st.budget(Millisecond))
 		if left := st.State().Messages; left != want || (next == stored+20) != (left > 0) {
 			t.Errorf("%d messages are left, want %d; the next call is due at %d", left, want, next)
 		}
@@ -102,8 +104,8 @@ func TestEmptyChunksAreNotRead(t *testing.T) {
 		wantChunks int
 	}{
 		{"Get", func() uint64 { m, _ := st.Get(2); return m.Seq }, 0, 0},
-		{"Next", func() uint64 { m, _, _ := st.Next(2, nil, Millisecond); return m.Seq }, last, 1},
-		{"CountBack", func() uint64 { seq, _ := st.CountBack(nil, last-1, 1, Millisecond); return seq }, 1, 1},
+		{"Next", func() uint64 { m, _, _ := st.Next(2, nil, st.budget(Millisecond)); return m.Seq }, last, 1},
+		{"CountBack", func() uint64 { seq, _ := st.CountBack(nil, last-1, 1, st.budget(Millisecond)); return seq }, 1, 1},
 		{"Delete", func() uint64 { st.Delete(1); return st.State().First }, last, 2},
 	} {
 		forgetCache(st)

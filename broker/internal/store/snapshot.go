@@ -166,7 +166,7 @@ func (st *Stream) unshare(name string) []uint64 {
 	return slices.Clone(older)
 }
 
-// copiesPerWork is the number of sequences that are copied in a step of Next.
+// copiesPerWork is the number of sequences that are copied for one unit of work.
 const copiesPerWork = 128
 
 // detachSnapshot must be called before a block, or olderSeqs for one of its subjects, is changed.
@@ -189,11 +189,11 @@ func (b *blockSnapshot) encode() {
 		b.other = nil
 		return
 	}
-	steps := len(b.infos)
+	work := len(b.infos)
 	if !b.copyIfUnknown() {
-		steps += b.encodeSubjects(b.shared) / entriesPerWork
+		work += b.encodeSubjects(b.shared) / entriesPerWork
 	}
-	b.shared.meter.Add(steps)
+	b.shared.meter.Add(work)
 	b.shared = nil
 }
 

@@ -114,10 +114,10 @@ func TestLargeMessagesInSteps(t *testing.T) {
 	for range 100 {
 		st.Append(1, []byte("a"), nil, make([]byte, 128<<10))
 	}
-	if n := st.DropSome(90, 500); n != 5 {
+	if n := st.DropSome(90, st.budget(Millisecond)); n != 5 {
 		t.Errorf("one step has removed %d messages of 128 KiB, want 5", n)
 	}
-	if next := st.Expire(10, 10); next != 10 || st.State().Messages != 90 {
+	if next := st.Expire(10, 10, st.budget(Millisecond)); next != 10 || st.State().Messages != 90 {
 		t.Errorf("%d messages are left after one step of Expire, want 90", st.State().Messages)
 	}
 }
@@ -176,10 +176,10 @@ func TestLargeChunkInSteps(t *testing.T) {
 	}
 	st.Append(1, []byte("a"), nil, make([]byte, maxCachedChunk))
 	st.Append(1, []byte("a"), nil, nil)
-	if _, remaining := st.CountBack(nil, small+1, small, Millisecond); remaining > 0 {
+	if _, remaining := st.CountBack(nil, small+1, small, st.budget(Millisecond)); remaining > 0 {
 		t.Errorf("one step has counted %d of %d messages", small-remaining, small)
 	}
-	if n := st.DropSome(small+1, Millisecond); n != small {
+	if n := st.DropSome(small+1, st.budget(Millisecond)); n != small {
 		t.Errorf("one step has removed %d of %d messages", n, small)
 	}
 }

@@ -5,28 +5,18 @@ import (
 	"slices"
 )
 
-// The methods in this file do a part of some long work. Their argument steps limits it, as in
-// [Stream.Next]. The stream may change between two calls.
-
-// Steps returns the work to examine the message, in the steps of [Stream.Next].
+// Work returns the work to examine the message, see [Meter].
 func (m *Message) Work() int { return 1 + len(m.Payload)>>10 }
 
 // CountBack passes the last n messages before end that a filter selects, from the newest on. It
 // returns the arguments for the next call. If remaining is 0, next is the sequence of the oldest of
 // these messages. If next is 0, the stream has fewer than n.
-func (st *Stream) CountBack(f Filter, end, n uint64, steps int) (next, remaining uint64) {
-	return st.countBack(f, end, n, &steps)
-}
-
-// countBack does the same as CountBack, and subtracts its work from steps.
-func (st *Stream) countBack(f Filter, end, n uint64, steps *int) (next, remaining uint64) {
+func (st *Stream) CountBack(f Filter, end, n uint64, budget Budget) (next, remaining uint64) {
 	var wanted subjectHashes
 	if f.isLiteral() {
 		wanted = subjectHashes{hashSubject(f[0])}
 	}
 	meter := st.store.cfg.Meter
-	start := meter.work
-	defer func() { *steps -= meter.Since(start) }()
 	for _, seg := range slices.Backward(st.segments) {
 		for loc := range st.segmentBefore(seg, end, wanted) {
 			m := loc.message()
@@ -34,11 +24,11 @@ func (st *Stream) countBack(f Filter, end, n uint64, steps *int) (next, remainin
 				n--
 			}
 			// A chunk that is too large for the cache must be finished: the next call would read it again.
-			if meter.Add(1); n == 0 || meter.Since(start) >= *steps && (loc.chunk.fitsCache() || loc.i == 0) {
+			if meter.Add(1); n == 0 || budget.Spent() && (loc.chunk.fitsCache() || loc.i == 0) {
 				return m.Seq, n
 			}
 		}
-		if st.first < seg.first && seg.first < end && meter.Since(start) >= *steps {
+		if st.first < seg.first && seg.first < end && budget.Spent() {
 			return seg.first, n
 		}
 	}

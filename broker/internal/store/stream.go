@@ -64,8 +64,6 @@ type Stream struct {
 	countWaits int
 	// extents has the sums over the subjects of the last few filters, see extent.go.
 	extents []*extent
-	// lastSearches has the searches that are not closed, see lastmessages.go.
-	lastSearches []*LastMessages
 	// lastFound has the results of the last checkpoint, see stateSnapshot.findLastMessages. Only
 	// checkpoints use it.
 	lastFound map[string]foundLast
@@ -105,6 +103,9 @@ func (st *Stream) Name() string { return st.name }
 
 // Config returns the configuration from the last call of [Stream.Configure].
 func (st *Stream) Config() []byte { return st.config }
+
+// Limits returns the limits from the last call of [Stream.Configure].
+func (st *Stream) Limits() Limits { return st.limits }
 
 // OnRemoved sets a function that is called for each message that is removed. If all messages are
 // removed at once, it is not called, see [Stream.DropBefore].
@@ -167,9 +168,6 @@ func (st *Stream) size(size messageSize) uint64 {
 // countMessage updates the counts and the index of subjects after a message was added to a segment.
 // m needs no header and no payload, because replayReference does not read them.
 func (st *Stream) countMessage(m *Message, size messageSize) *subjectInfo {
-	for _, l := range st.lastSearches {
-		l.beforeAppend(m.Subject)
-	}
 	if len(st.extents) > 0 {
 		st.updateExtents(m.Seq, m.Subject, true)
 	}
@@ -365,20 +363,21 @@ func (st *Stream) Delete(seq uint64) bool {
 	return true
 }
 
-// deleteWork is the work to delete a message, in the steps of Next.
+// deleteWork is the work to delete a message.
 const deleteWork = 5
 
-// DeleteMatching deletes the messages with seq <= sequence < end that a filter selects. To return
-// soon, it deletes at most limit messages, and fewer if it has to search for them. next is the
-// sequence at which to continue, or end if nothing is left to do.
-func (st *Stream) DeleteMatching(f Filter, seq, end uint64, limit int) (deleted int, next uint64) {
-	budget := st.store.cfg.Meter.Budget(Millisecond)
-	for steps := deleteWork * limit; seq < end && steps > 0 && !budget.Spent(); steps -= deleteWork {
-		m, found, after := st.next(seq, f, &steps)
+// DeleteMatching deletes the messages with seq <= sequence < end that a filter selects, until the budget is spent. next is
+// the sequence at which to continue, or end if nothing is left to do.
+func (st *Stream) DeleteMatching(f Filter, seq, end uint64, budget Budget) (deleted int, next uint64) {
+	for seq < end {
+		m, found, after := st.next(seq, f, budget)
 		if seq = after; found && m.Seq < end {
-			steps -= len(m.Payload) >> 10
+			st.store.cfg.Meter.Add(m.Work())
 			st.Delete(m.Seq)
 			deleted++
+		}
+		if budget.Spent() {
+			break
 		}
 	}
 	return deleted, min(seq, end)
@@ -424,9 +423,6 @@ func (st *Stream) uncountMessage(seg *segment, seq uint64, subject []byte, size 
 	st.uncountMatches(seg, seq, subject)
 	if len(st.extents) > 0 {
 		st.updateExtents(seq, subject, false)
-	}
-	for _, l := range st.lastSearches {
-		l.messageRemoved(seq)
 	}
 	if c := st.store.compaction; c != nil {
 		c.messageRemoved(seg, seq, size)
@@ -507,28 +503,25 @@ func (st *Stream) DropBefore(seq uint64) (dropped uint64) {
 	return before - st.messages
 }
 
-// DropSome removes some of the messages before seq, and returns their number. steps
-// limits the work, as in [Stream.Next].
-func (st *Stream) DropSome(seq uint64, steps int) (dropped uint64) {
+// DropSome removes messages before seq until the budget is spent, and returns their number.
+func (st *Stream) DropSome(seq uint64, budget Budget) (dropped uint64) {
 	before := st.messages
-	st.dropInSteps(&steps, func(other uint64, _ int64) bool { return other < seq })
+	st.dropSome(budget, func(other uint64, _ int64) bool { return other < seq })
 	return before - st.messages
 }
 
-// dropInSteps is like dropWhile, but subtracts its work from steps, and ends when none are left.
-func (st *Stream) dropInSteps(steps *int, remove func(seq uint64, time int64) bool) {
-	var budget Budget
+// dropSome is like dropWhile, but also ends when the budget is spent.
+func (st *Stream) dropSome(budget Budget, remove func(seq uint64, time int64) bool) {
+	meter := st.store.cfg.Meter
+	start, begun := meter.Work(), false
 	st.dropWhile(func(seq uint64, time int64) bool {
-		if budget == (Budget{}) { // it begins after the first read, which could spend all of it
-			budget = st.store.cfg.Meter.Budget(Millisecond)
+		if !begun { // the first read is free: it could spend all, and the next call would repeat it
+			budget.end, begun = budget.end+int64(meter.Since(start)), true
 		} else if budget.Spent() {
-			*steps = 0
-		}
-		if *steps <= 0 || !remove(seq, time) {
 			return false
 		}
-		*steps--
-		return true
+		meter.Add(1)
+		return remove(seq, time)
 	})
 	st.store.queueCleanup(st)
 }
@@ -539,9 +532,6 @@ func (st *Stream) clear() {
 	st.clock = clockHistory{}
 	st.subjects.clear()
 	st.counted, st.extents, st.trimmer = nil, nil, nil
-	for _, l := range st.lastSearches {
-		l.streamCleared()
-	}
 	if st.olderSeqs != nil {
 		st.olderSeqs = make(map[string][]uint64) // a snapshot may still need the old map
 	}

@@ -3,7 +3,6 @@ package store
 import (
 	"fmt"
 	"maps"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -96,7 +95,7 @@ func TestLastAfterDeletions(t *testing.T) {
 
 func sequencesOf(st *Stream, subject string) (list []uint64) {
 	for seq := uint64(0); ; {
-		m, found, next := st.Next(seq, Filter{subject}, math.MaxInt)
+		m, found, next := st.Next(seq, Filter{subject}, Budget{})
 		if !found {
 			return list
 		}

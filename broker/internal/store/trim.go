@@ -2,34 +2,20 @@ package store
 
 import "slices"
 
-// Trimmer returns a function that does a part of the work of [Stream.Configure] for new limits: it
-// removes messages that exceed them. steps limits the work of each call, as in [Stream.Next]. The
-// function returns true when it is done. Messages that are stored meanwhile get a few further
-// rounds. The rest is left to Configure, so that fast publishers cannot keep it from ending.
-func (st *Stream) Trimmer(l Limits, steps int) func() (done bool) {
+// Trimmer returns a function that does a part of the work of [Stream.Configure] for new limits: it removes messages that
+// exceed them, until a budget is spent. The function returns true when it is done. Messages that are stored meanwhile are
+// left to Configure.
+func (st *Stream) Trimmer(l Limits) func(Budget) (done bool) {
 	t := &trimmer{stream: st, limits: l, next: st.first, end: st.last + 1}
 	if t.lowers = st.lowersPerSubject(&l); t.lowers && st.limits.PerSubject == 0 {
 		t.olderSeqs = make(map[string][]uint64)
 		st.trimmer = t
 	}
-	rounds := 1
-	return func() bool {
-		if !t.trimSubjects(steps) || !t.trimStart(steps) {
-			return false
-		}
-		if rounds++; rounds > maxTrimRounds || st.last+1-t.end <= uint64(steps/lookupWork) {
-			return true
-		}
-		t.end = st.last + 1
-		return false
-	}
+	return func(budget Budget) bool { return t.trimSubjects(budget) && t.trimStart(budget) }
 }
 
-const (
-	maxTrimRounds = 8
-	// lookupWork is the work to find a subject in a large index, in the steps of Next.
-	lookupWork = 4
-)
+// lookupWork is the work to find a subject in a large index.
+const lookupWork = 4
 
 // trimmedPart describes the messages before end: no subject has more than perSubject of them.
 type trimmedPart struct{ end, perSubject uint64 }
@@ -48,7 +34,7 @@ type trimmer struct {
 
 // trimSubjects removes the oldest messages of subjects that have too many. It reports whether it is
 // done.
-func (t *trimmer) trimSubjects(steps int) bool {
+func (t *trimmer) trimSubjects(budget Budget) bool {
 	st := t.stream
 	if !t.lowers {
 		return true
@@ -61,16 +47,16 @@ func (t *trimmer) trimSubjects(steps int) bool {
 		t.lowers = false
 		return true
 	}
-	for budget := st.store.cfg.Meter.Budget(Millisecond); t.next < t.end; {
+	for begun := false; t.next < t.end; begun = true {
 		if st.messages == uint64(st.subjects.count) && st.KnowsAllLast() { // each subject has one message
 			t.next = st.last + 1
 			break
 		}
-		if steps <= 0 || budget.Spent() {
+		if begun && budget.Spent() {
 			return false
 		}
-		m, found, next := st.next(t.next, nil, &steps)
-		steps -= m.Work() + lookupWork
+		m, found, next := st.next(t.next, nil, budget)
+		st.store.cfg.Meter.Add(m.Work() + lookupWork)
 		if info := infoOf(&st.subjects, m.Subject); found && info != nil {
 			oldest := uint64(0)
 			if info.count > t.limits.PerSubject {
@@ -79,7 +65,6 @@ func (t *trimmer) trimSubjects(steps int) bool {
 					oldest = older[info.name][0]
 				}
 				st.Delete(oldest)
-				steps -= deleteWork
 			}
 			if st.trimmer == t && oldest != m.Seq {
 				t.collect(info, m.Seq)
@@ -92,11 +77,11 @@ func (t *trimmer) trimSubjects(steps int) bool {
 }
 
 // trimStart removes the first messages of a stream that has too many. It reports whether it is done.
-func (t *trimmer) trimStart(steps int) bool {
+func (t *trimmer) trimStart(budget Budget) bool {
 	st := t.stream
 	mustDrop := func(seq uint64) bool { return seq < t.end && st.exceeds(&t.limits) }
 	if mustDrop(st.first) {
-		st.dropInSteps(&steps, func(seq uint64, _ int64) bool { return mustDrop(seq) })
+		st.dropSome(budget, func(seq uint64, _ int64) bool { return mustDrop(seq) })
 	}
 	return !mustDrop(st.first)
 }

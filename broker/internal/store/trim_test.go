@@ -32,7 +32,7 @@ func TestTrimWhileChanging(t *testing.T) {
 			add()
 		}
 		limits := Limits{PerSubject: 1 + seed%5}
-		for step := st.Trimmer(limits, 3); !step(); {
+		for step := st.Trimmer(limits); !step(st.budget(3)); {
 			add()
 			trimming = false
 			st.Delete(st.last - random.Uint64N(6))

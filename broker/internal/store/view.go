@@ -48,9 +48,11 @@ func (st *Stream) newReader() *Stream {
 
 // Next is like [Stream.Next] without a filter. It returns an error if messages cannot be read. It
 // must not be called after the stream was removed.
-func (v *View) Next(seq uint64, steps int) (m Message, found bool, next uint64, err error) {
+func (v *View) Next(seq uint64) (m Message, found bool, next uint64, err error) {
 	r := v.reader
-	m, found, next = r.Next(seq, nil, steps)
+	start := r.store.cfg.Meter.Work()
+	m, found, next = r.Next(seq, nil, r.store.cfg.Meter.Step())
+	v.stream.store.cfg.Meter.Add(r.store.cfg.Meter.Since(start))
 	if chunks := r.store.cache.chunks; len(chunks) > 1 { // a view is read only once
 		clear(chunks)
 	}

@@ -33,7 +33,7 @@ func TestViewWhileChanging(t *testing.T) {
 			if change(3); len(have) == 20 {
 				st.DropBefore(st.last + 1)
 			}
-			m, found, next, err := v.Next(seq, 10)
+			m, found, next, err := v.Next(seq)
 			if err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}

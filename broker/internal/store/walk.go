@@ -24,18 +24,21 @@ func NewSubjectWalk(f Filter) SubjectWalk {
 	return SubjectWalk{filter: f}
 }
 
-// Walk calls visit for the next subjects, until that returns false. steps limits the work, as in
-// [Stream.Next]. Walk reports whether all subjects are visited. visit must not change the stream.
-func (st *Stream) Walk(w *SubjectWalk, steps int, visit func(name string, s Subject) bool) (done bool) {
-	return w.advance(&st.subjects, &steps, func(info *subjectInfo) bool {
-		return st.searchLast(info, &steps) && visit(info.name, Subject{info.count, info.last})
+// Walk calls visit for the next subjects, until that returns false. It also returns if the
+// budget is spent. Walk reports whether all subjects are visited. visit must not change the stream.
+func (st *Stream) Walk(w *SubjectWalk, budget Budget, visit func(name string, s Subject) bool) (done bool) {
+	return w.advance(&st.subjects, budget, func(info *subjectInfo) bool {
+		return st.searchLast(info, budget) && visit(info.name, Subject{info.count, info.last})
 	})
 }
 
-// advance calls visit for the next subjects, and subtracts its work from steps. If visit returns
+// advance calls visit for the next subjects, until the budget is spent. If visit returns
 // false, advance returns, and its next call begins with the same subject.
-func (w *SubjectWalk) advance(x *subjectIndex, steps *int, visit func(*subjectInfo) bool) (done bool) {
-	for ; !w.done(); w.pattern, w.from = w.pattern+1, "" {
+func (w *SubjectWalk) advance(x *subjectIndex, budget Budget, visit func(*subjectInfo) bool) (done bool) {
+	for begun := false; !w.done(); w.pattern, w.from, begun = w.pattern+1, "", true {
+		if begun && budget.Spent() {
+			return false
+		}
 		pattern, earlier := w.filter[w.pattern], w.filter[:w.pattern]
 		prefix, literal := subject.LiteralPrefix(pattern), !subject.HasWildcard(pattern)
 		for info := range x.withPrefix(prefix, w.from) {
@@ -43,12 +46,11 @@ func (w *SubjectWalk) advance(x *subjectIndex, steps *int, visit func(*subjectIn
 				break
 			}
 			selected := w.all || literal || subject.Match(pattern, info.name)
-			if *steps <= 0 || selected && !matchesAny(earlier, info.name) && !visit(info) {
+			if begun && budget.Spent() || selected && !matchesAny(earlier, info.name) && !visit(info) {
 				w.from = info.name
 				return false
 			}
-			if *steps--; selected {
-				*steps -= len(earlier) / 4
+			if begun = true; selected {
 				x.meter.Add(len(earlier) / 4)
 			}
 		}

@@ -2,6 +2,7 @@ package store
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -65,7 +66,7 @@ func TestExtentAndLastWhileChanging(t *testing.T) {
 		c := newChangingStream(t, seed, small(Memory()))
 		for round := range 20 {
 			f := walkFilters[round%len(walkFilters)]
-			for c.change(); !c.PrepareLast(f, 7); {
+			for c.change(); !c.PrepareLast(f, c.budget(7)); {
 				c.change()
 			}
 			seqs, _ := c.selected(f)
@@ -77,7 +78,7 @@ func TestExtentAndLastWhileChanging(t *testing.T) {
 				t.Fatalf("seed %d, %v: the last message is %d, want %d", seed, f, have, want)
 			}
 		}
-		for range 200 {
+		for range 1000 {
 			c.add()
 		}
 		if len(c.extents) > 0 {
@@ -92,39 +93,35 @@ func TestManyExtents(t *testing.T) {
 	var waiting []Filter
 	for i := range 3 * maxExtents {
 		f := Filter{fmt.Sprintf("*.%d.*", i)}
-		if c.PrepareLast(f, 1); i >= maxExtents {
+		if c.PrepareLast(f, c.budget(1)); i >= maxExtents {
 			waiting = append(waiting, f)
 		}
 	}
 	for round := 0; len(waiting) > 0; round++ {
-		if waiting = slices.DeleteFunc(waiting, func(f Filter) bool { return c.PrepareLast(f, 30) }); round > 1000 {
+		if waiting = slices.DeleteFunc(waiting, func(f Filter) bool { return c.PrepareLast(f, c.budget(30)) }); round > 1000 {
 			t.Fatalf("%d callers still wait", len(waiting))
 		}
 	}
 }
 
-func TestLastMessagesWhileChanging(t *testing.T) {
+func TestLastMessagesAndHas(t *testing.T) {
 	for seed := range uint64(testenv.Pick(4, 20, 500)) {
 		c := newChangingStream(t, seed, small(Memory()))
 		for _, f := range append(walkFilters, nil) {
-			_, before := c.selected(f)
-			l := c.LastMessages(f)
-			for !l.Step(7) {
+			for range 50 {
 				c.change()
 			}
-			l.Close()
-			have := make(map[string]uint64)
-			for _, seq := range l.Seqs {
-				if name, ok := c.subjects[seq]; ok {
-					have[name] = seq
-				}
+			_, want := c.selected(f)
+			l := c.LastMessages(f)
+			for !l.Step(c.budget(SmallestBudget)) {
 			}
-			if !slices.IsSorted(l.Seqs) || len(have) != len(l.Seqs)-l.Removed {
-				t.Fatalf("seed %d, %v: %v with %d removed, for %d subjects", seed, f, l.Seqs, l.Removed, len(have))
+			if !slices.Equal(l.Seqs, slices.Sorted(maps.Values(want))) {
+				t.Fatalf("seed %d, %v: %v, want %v", seed, f, l.Seqs, want)
 			}
-			for name, seq := range before {
-				if c.subjects[seq] != "" && have[name] != seq || have[name] > seq {
-					t.Fatalf("seed %d, %v: message %d for %s, want %d", seed, f, have[name], name, seq)
+			_ = c.store.Take().Commit() // compactions leave gaps in chunks
+			for seq := range c.last + 2 {
+				if _, want := c.subjects[seq]; c.Has(seq) != want {
+					t.Fatalf("seed %d: Has(%d) is not %v", seed, seq, want)
 				}
 			}
 		}
@@ -174,7 +171,7 @@ func TestTrimmerWithUnknownLastMessages(t *testing.T) {
 		for range 50 {
 			c.change()
 		}
-		for step := c.Trimmer(limits, 5); !step(); {
+		for step := c.Trimmer(limits); !step(c.budget(5)); {
 			c.change()
 		}
 		c.change()
