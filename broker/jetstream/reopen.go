@@ -3,9 +3,11 @@ package jetstream
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
+	"syscall"
 	"time"
 
 	"vigil/internal/wire"
@@ -63,10 +65,19 @@ func (s *session) reopen(now time.Time) error {
 // Clients repeat a request that gets errUnavailable.
 var errUnavailable = apiErrorf(503, 10008, "JetStream system temporarily unavailable")
 
+// errStoreFailed returns the error for publishers. It has only the system's error from cause, because the rest can
+// have paths, also those of other accounts.
+func errStoreFailed(cause error) *apiError {
+	if errno := syscall.Errno(0); errors.As(cause, &errno) {
+		return apiErrorf(503, 10077, "the store has failed: %v", errno)
+	}
+	return apiErrorf(503, 10077, "the store has failed")
+}
+
 // suspend stops all streams on disk until resume is called. out is the output that was not sent.
-// cause is the error for publishers.
+// Publishers get cause without its path.
 func (e *engine) suspend(out []byte, cause error) {
-	e.suspended, e.suspendErr = make(map[string]*stream), apiErrorf(503, 10077, "%v", cause)
+	e.suspended, e.suspendErr = make(map[string]*stream), errStoreFailed(cause)
 	e.out.b, e.longAnswers = nil, nil
 	e.subjectChanges++
 	for name, s := range e.streams {

@@ -125,6 +125,9 @@ func (cp *checkpoint) save() error {
 	if err := cp.clean(); err != nil {
 		return err
 	}
+	if err := cp.store.syncMark(); err != nil {
+		return err
+	}
 	return cp.dropJournals()
 }
 
@@ -213,11 +216,15 @@ func (s *Store) removeFiles(id uint32) error {
 func (cp *checkpoint) dropJournals() error {
 	fs, spare := cp.store.cfg.FS, &cp.store.journal.spare
 	for _, start := range cp.journals {
-		renamed := !spare.Load() && fs.Rename(journalFile(start), spareJournal) == nil
-		if !renamed {
-			if err := fs.Remove(journalFile(start)); err != nil && !errors.Is(err, os.ErrNotExist) {
-				return err
-			}
+		var err error
+		name, renamed := journalFile(start), false
+		if slices.Contains(cp.store.keptJournals, start) {
+			err = fs.Rename(name, name+damagedSuffix)
+		} else if renamed = !spare.Load() && fs.Rename(name, spareJournal) == nil; !renamed {
+			err = fs.Remove(name)
+		}
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
 		}
 		if err := fs.SyncDir("journal"); err != nil {
 			return err

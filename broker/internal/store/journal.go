@@ -11,7 +11,7 @@ import (
 // The journal is a sequence of frames in one or more files. Each commit writes one frame with its
 // changes. A frame is written only after the previous one is on disk. So if there are frames after
 // a damaged one, the file is damaged. But if the last frame is damaged, its write was not
-// completed, and Commit never confirmed it.
+// completed, and Commit never confirmed it, unless the mark in committed.go shows otherwise.
 //
 // A journal position is an offset in the whole journal: the number of bytes before it, in all files
 // since the store was created. The name of a journal file is the position at which the file starts.
@@ -37,7 +37,7 @@ const (
 	recordMessage         = 1 // an entry, see message.go
 	recordDeleted         = 2 // a sequence
 	recordFirstSeq        = 3 // a sequence: all messages before it are removed
-	recordStream          = 4 // name, limits, configuration; creates or changes a stream
+	recordStream          = 4 // name, limits, configuration; creates a stream, or changes it if one more byte follows
 	recordStreamRemoved   = 5
 	recordConsumer        = 6  // name, configuration; creates or changes a consumer
 	recordConsumerRemoved = 7  // name
@@ -93,6 +93,7 @@ type Batch struct {
 	// files and dirs must be synced before the frame is written.
 	files, dirs []string
 	version     string // version of the store after this batch
+	mark        commitMark
 	// checkpoint must run after the commit. It is nil in most batches.
 	checkpoint *checkpoint
 	// nextFileStart is the position at which Commit must start the next journal file, or 0.
@@ -139,6 +140,7 @@ func (s *Store) Take() *Batch {
 	s.staged.b, s.urgent = nil, false
 	s.unsyncedFiles, s.unsyncedDirs, s.unsyncedBytes = nil, nil, 0
 	s.position += uint64(len(b.frame))
+	b.mark = s.markAt(s.position)
 	journalFull := int(s.position-s.fileStart) >= s.cfg.JournalSize
 	needsCheckpoint := journalFull || s.wantsCheckpoint || s.garbageSize >= s.cfg.JournalSize || mustReclaim
 	if needsCheckpoint && !s.checkpointing.Load() {
@@ -242,6 +244,9 @@ func (b *Batch) Commit() error {
 	}
 	if err == nil && b.frame != nil {
 		err = s.journal.write(&s.cfg, b)
+	}
+	if err == nil && (b.frame != nil || b.nextFileStart != 0) {
+		err = s.mark.write(s.cfg.FS, b.mark)
 	}
 	if err != nil {
 		return s.fail(err)
@@ -381,14 +386,17 @@ func (j *journal) close() error {
 	return f.Close()
 }
 
-// Close commits the remaining changes and waits for a running checkpoint. Commit must not be called
-// at the same time.
+// Close commits the remaining changes and runs a checkpoint, unless many streams have changed. Commit
+// must not be called at the same time.
 func (s *Store) Close() error {
 	var err error
 	if b := s.Take(); b != nil {
 		err = b.Commit()
 	}
 	s.checkpoints.Wait()
+	if err == nil {
+		s.checkpointAtClose()
+	}
 	s.closeLastFile()
-	return errors.Join(err, s.journal.close())
+	return errors.Join(err, s.journal.close(), s.mark.close())
 }

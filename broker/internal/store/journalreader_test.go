@@ -36,7 +36,11 @@ func TestDamageAcrossWindows(t *testing.T) {
 		cfg, file, starts := newLongJournal(t)
 		clear(file.data[starts[5] : starts[last]+frameHead])
 		var damages []string
-		cfg.Damaged = func(d Damage) { damages = append(damages, d.Text) }
+		cfg.Damaged = func(d Damage) {
+			if d.Stream == "" { // the other reports name the kept message files
+				damages = append(damages, d.Text)
+			}
+		}
 		lost := (last+1)*(last+2)/2 - 15
 		got := mustOpen(t, cfg).Streams()["A"].State()
 		if got.Messages != uint64(465-lost) || got.Last != 465 || len(damages) != 1 || !strings.HasPrefix(damages[0], fmt.Sprint(starts[last+1]-starts[5], " bytes")) {

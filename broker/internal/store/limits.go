@@ -65,7 +65,9 @@ func (st *Stream) Configure(limits Limits, config []byte) {
 	}
 	olderSeqs := st.olderSeqs // setConfig drops it if the new limit is 1
 	st.setConfig(limits, slices.Clone(config))
-	st.encodeConfig(st.store.beginRecord(recordStream, st.id))
+	e := st.store.beginRecord(recordStream, st.id)
+	st.encodeConfig(e)
+	e.uvarint(1) // a change, so that Open does not take it for the creation of a stream whose states are missing
 	st.store.endRecord(true)
 	if lowered {
 		if st.olderSeqs != nil {

@@ -12,7 +12,7 @@ import (
 // Memory returns an empty file system in memory.
 func Memory() FS { return &memory{dirs: make(map[string]map[string]*memoryFile)} }
 
-// memory is an [FS]. A directory exists only while it has files, and List returns only files.
+// memory is an [FS]. A directory exists only while it has files.
 type memory struct {
 	mu   sync.Mutex
 	dirs map[string]map[string]*memoryFile // by directory and base name
@@ -50,7 +50,16 @@ func (m *memory) Remove(name string) error {
 func (m *memory) List(dir string) (names []string, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return slices.Collect(maps.Keys(m.dirs[dir+"/"])), nil
+	names = slices.Collect(maps.Keys(m.dirs[dir+"/"]))
+	if len(names) > 0 { // a store has no directory with both files and directories, except its root
+		return names, nil
+	}
+	for other := range m.dirs {
+		if parent, base := path.Split(path.Clean(other)); parent == dir+"/" {
+			names = append(names, base)
+		}
+	}
+	return names, nil
 }
 
 func (m *memory) put(name string, f *memoryFile) {

@@ -98,15 +98,26 @@ func (s *Store) writeKey(version string) error {
 // recover reads the states of the streams, and then applies the changes in the journal to them. It
 // also removes files that are no longer needed.
 func (s *Store) recover() error {
+	mark, hasMark, err := s.readMark()
+	if err != nil {
+		return err
+	}
 	hasState, err := s.readStates()
 	if err != nil {
 		return err
 	}
 	s.replaying = true
-	err = s.replay()
+	err = s.replay(mark.end)
 	s.replaying, s.appendedBytes = false, 0
 	if err != nil {
 		return err
+	}
+	// Only a mark within the journal counts. Otherwise an older program has run a checkpoint since.
+	intact := hasMark && !s.lostChanges && mark.end >= s.oldestJournal()
+	for _, st := range s.byID {
+		if !intact || st.lostChanges {
+			s.setErr(st.checkFiles())
+		}
 	}
 	s.markUnsaved()
 	s.skipLostSequences()
@@ -121,19 +132,32 @@ func (s *Store) recover() error {
 			}
 		}
 	}
+	unserved := 0
 	for id, stateExists := range hasState {
 		switch st := s.byID[id]; {
 		case st != nil:
 			err = s.removeLeftovers(st)
 		case slices.Contains(s.removedStreams, id): // the next checkpoint removes its files
 		case stateExists: // the state could not be read
-			s.report(Damage{File: streamDir(id), Text: "the stream's state is damaged: the stream is not served, and its files are kept"})
-		default: // a removed stream, or one whose creation was never committed
-			err = s.removeFiles(id)
+			unserved++
+			s.report(Damage{File: streamDir(id), Text: "the stream's state is damaged: the stream is not served, and its files are kept. Restore the store from a backup, or remove this directory"})
+		case intact && id > mark.lastID: // its creation was never committed
+			if err = s.removeFiles(id); err == nil {
+				err = s.cfg.FS.SyncDir("streams") // the next mark includes the ID
+			}
+		default:
+			unserved++
+			s.report(Damage{File: streamDir(id), Text: "the stream has no state, and the journal does not create it: it is not served, and its files are kept. Restore the store from a backup, or remove this directory"})
 		}
 		if err != nil {
 			return err
 		}
+	}
+	s.keepSkippedChanges()
+	s.lastID = max(s.lastID, mark.lastID)
+	complete := intact && s.checkStreamCount(mark, unserved)
+	if !complete && s.err == nil { // the new mark protects the kept directories
+		s.setErr(s.createMark())
 	}
 	if s.err == nil {
 		s.cleanUp()
@@ -192,8 +216,9 @@ func (s *Store) removeLeftovers(st *Stream) error {
 		return err
 	}
 	synced := false // st.dir() was synced
+	kept := 0
 	for _, n := range numbers {
-		inUse := slices.ContainsFunc(st.segments, func(seg *segment) bool { return seg.fileNumber == n })
+		inUse := st.segmentInFile(n) != nil
 		isGarbage := slices.ContainsFunc(s.garbage, func(g garbage) bool { return g.file == st.file(n) })
 		if !inUse && !isGarbage { // the next checkpoint removes garbage
 			// If the process was killed, the state that was just read may not be durable yet. After
@@ -204,16 +229,26 @@ func (s *Store) removeLeftovers(st *Stream) error {
 				}
 				synced = true
 			}
-			if err := s.cfg.FS.Remove(st.file(n)); err != nil {
+			if st.lostChanges {
+				kept++
+				err = s.cfg.FS.Rename(st.file(n), st.file(n)+damagedSuffix)
+			} else {
+				err = s.cfg.FS.Remove(st.file(n))
+			}
+			if err != nil {
 				return err
 			}
 		}
 	}
+	if kept > 0 {
+		s.report(Damage{Stream: st.name, File: st.dir(), Text: fmt.Sprintf("files that may have lost messages are kept with the suffix %s (%d of them). Remove them if you do not need the messages", damagedSuffix, kept)})
+	}
 	return nil
 }
 
-// replay applies the changes in all journal files, from the oldest file on.
-func (s *Store) replay() error {
+// replay applies the changes in all journal files, from the oldest file on. The journal must reach
+// the position committed.
+func (s *Store) replay(committed uint64) error {
 	names, err := s.cfg.FS.List("journal")
 	if err != nil {
 		return err
@@ -246,10 +281,11 @@ func (s *Store) replay() error {
 	for _, st := range s.byID {
 		end = max(end, st.savedPosition)
 	}
-	if end > s.position { // the journal files end before the saved states
-		if len(starts) > 0 {
-			s.reportLost(s.fileStart, s.position, end)
-		}
+	if len(starts) == 0 { // the file after a checkpoint may be missing if it had no frames
+		s.fileStart, s.position = end, end
+	}
+	if end = max(end, committed); end > s.position {
+		s.reportLost(s.fileStart, s.position, end)
 		s.olderFiles, s.fileStart, s.position = starts, end, end+fileHead
 		return nil
 	}
@@ -294,9 +330,11 @@ func (s *Store) replayFile() (last frameExtent, err error) {
 // many sequences as this part can have contained. A stream need not skip any if a later record
 // shows its last sequence.
 func (s *Store) reportLost(file, from, to uint64) {
-	s.report(Damage{File: journalFile(file), Text: fmt.Sprintf("%d bytes at %d are damaged: the changes in this part are lost", to-from, from-file)})
+	s.report(Damage{File: journalFile(file), Text: fmt.Sprintf("%d bytes at %d are damaged or missing: the changes in this part are lost. Restore the store from a backup if you need them. The file is kept, later with the suffix %s", to-from, from-file, damagedSuffix)})
+	s.lostChanges, s.keptJournals = true, append(s.keptJournals, file)
 	for _, st := range s.byID {
 		if to > st.savedPosition {
+			s.setErr(st.protectFiles())
 			st.maxLost += (to-from)/(recordHead+entryHead) + 1
 		}
 	}
@@ -330,7 +368,8 @@ func (s *Store) replayRecord(kind byte, id uint32, body []byte, position uint64)
 	d := &decoder{b: body}
 	if kind == recordStream {
 		name, limits, config := decodeConfig(d)
-		if st == nil && slices.Contains(s.unreadable, id) {
+		if isChange := len(d.b) > 0; st == nil && (isChange || slices.Contains(s.unreadable, id)) {
+			s.skipChange(id)
 			return // its files are kept, see recover
 		}
 		if st == nil {
@@ -342,7 +381,11 @@ func (s *Store) replayRecord(kind byte, id uint32, body []byte, position uint64)
 		st.setConfig(limits, config)
 		return
 	}
+	if st == nil && kind == recordStreamRemoved { // a checkpoint has removed only some of its files
+		s.removedStreams = append(s.removedStreams, id)
+	}
 	if st == nil {
+		s.skipChange(id)
 		return // the stream was removed later, or its state is damaged
 	}
 	st.changed = true
@@ -351,6 +394,7 @@ func (s *Store) replayRecord(kind byte, id uint32, body []byte, position uint64)
 		m := parseEntry(body)
 		st.maxLost = 0
 		if m.Seq > st.last { // otherwise, the stream has it already
+			st.checkFirstMessage(m.Seq)
 			st.writeMessage(&m)
 			st.countMessage(&m, sizeOf(&m))
 		}
@@ -390,15 +434,19 @@ func (st *Stream) replayFirst(first uint64) {
 // interrupted, the journal files that these states replace still exist. The next checkpoint saves
 // the states again.
 func (s *Store) markUnsaved() {
-	oldest := s.fileStart
-	if len(s.olderFiles) > 0 {
-		oldest = s.olderFiles[0]
-	}
 	for _, st := range s.byID {
-		if st.savedPosition > oldest {
+		if st.savedPosition > s.oldestJournal() {
 			st.changed = true
 		}
 	}
+}
+
+// oldestJournal returns the position at which the oldest journal file starts.
+func (s *Store) oldestJournal() uint64 {
+	if len(s.olderFiles) > 0 {
+		return s.olderFiles[0]
+	}
+	return s.fileStart
 }
 
 // skipLostSequences skips the sequences that messages in damaged parts of the journal can have had,

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 )
@@ -102,6 +103,14 @@ type Store struct {
 
 	replaying bool // set while Open applies the changes in the journal
 	journal   journal
+	mark      markWriter
+	// lostChanges is set if Open has found that a part of the journal is damaged or missing.
+	lostChanges bool
+	// keptJournals has the start positions of journal files with changes that Open could not apply. A checkpoint
+	// renames these files instead of removing them. Only Open changes the list.
+	keptJournals []uint64
+	// skipped has, by the ID of a stream without a state, the journal files with its changes. Only Open uses it.
+	skipped map[uint32][]uint64
 	// position is the journal position of the next frame. fileStart is the position at which the
 	// current journal file starts. olderFiles has the start positions of the files before it.
 	position, fileStart uint64
@@ -143,7 +152,9 @@ func (s *Store) Create(name string, limits Limits, config []byte) *Stream {
 	st := s.newStream(s.lastID)
 	st.name = name
 	s.addStream(st)
-	st.Configure(limits, config)
+	st.setConfig(limits, slices.Clone(config))
+	st.encodeConfig(s.beginRecord(recordStream, st.id))
+	s.endRecord(true)
 	return st
 }
 

@@ -85,6 +85,8 @@ type Stream struct {
 	// maxLost is an upper limit for the number of this stream's messages that were lost in damaged
 	// parts of the journal, see reportLost.
 	maxLost uint64
+	// lostChanges is set if Open has found that the journal lacks changes of this stream, see lost.go.
+	lostChanges bool
 	// cleanupQueued is set while the stream is in the store's cleanupQueue.
 	cleanupQueued bool
 }

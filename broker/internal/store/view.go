@@ -46,8 +46,8 @@ func (st *Stream) newReader() *Stream {
 	return r
 }
 
-// Next is like [Stream.Next] without a filter. It returns an error if messages cannot be read. It
-// must not be called after the stream was removed.
+// Next is like [Stream.Next] without a filter. It returns an error without a path if messages
+// cannot be read. It must not be called after the stream was removed.
 func (v *View) Next(seq uint64, steps int) (m Message, found bool, next uint64, err error) {
 	r := v.reader
 	m, found, next = r.Next(seq, nil, steps)
@@ -61,7 +61,7 @@ func (v *View) Next(seq uint64, steps int) (m Message, found bool, next uint64, 
 	if r.store.err == nil { // otherwise the file could not be opened, and may be undamaged
 		v.stream.addDamageOfCopy(d) // the stream repairs the file, so that the next view can be read
 	}
-	return Message{}, false, next, errors.New(v.stream.file(d.segment.fileNumber) + ": " + d.text)
+	return Message{}, false, next, errors.New("a file of the stream is damaged or cannot be read")
 }
 
 // Close frees the files that were kept for the view.

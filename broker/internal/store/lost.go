@@ -1,0 +1,123 @@
+package store
+
+import (
+	"fmt"
+	"math"
+	"slices"
+)
+
+// If the journal has lost changes, the segments may have the only copies of messages. Open keeps these files for the
+// operator, and does not use their sequences again.
+
+// protectFiles makes sure that the stream writes over no existing entries. Call it when changes are found to be lost.
+func (st *Stream) protectFiles() error {
+	st.endChunk()
+	st.lostChanges = true
+	numbers, err := st.store.segmentFiles(st.id)
+	for _, n := range numbers {
+		st.nextFile = max(st.nextFile, n+1)
+	}
+	if err != nil || len(st.segments) == 0 {
+		return err
+	}
+	seg := st.segments[len(st.segments)-1]
+	if seg.full || seg.referenced && st.store.replaying { // the journal may refer to more messages in this file
+		return nil
+	}
+	last, err := st.lastSeqInFile(seg.fileNumber)
+	if last > seg.last {
+		st.markFull(seg) // its index stays in memory until the repair
+		st.addDamage(seg, "it has messages that the journal has lost: the file is kept with the suffix "+damagedSuffix)
+	}
+	return err
+}
+
+// lastSeqInFile returns the highest sequence in a segment's file, or 0.
+func (st *Stream) lastSeqInFile(number uint32) (uint64, error) {
+	b, err := readFile(st.store.cfg.FS, st.file(number))
+	if _, unreadable := err.(openError); unreadable {
+		return 0, err
+	}
+	c := st.store.key.parseChunk(b[min(fileHead, len(b)):], 0, 1, math.MaxUint64)
+	if len(c.starts) == 0 {
+		return 0, nil
+	}
+	return c.seq(len(c.starts) - 1), nil
+}
+
+// checkFiles handles message files that have more than the journal. After a crash, these messages were never
+// committed. But only an intact journal and its mark prove that: Open calls checkFiles without this proof.
+func (st *Stream) checkFiles() error {
+	numbers, err := st.store.segmentFiles(st.id)
+	if err != nil {
+		return err
+	}
+	last := st.last
+	for _, n := range numbers {
+		if seg := st.segmentInFile(n); seg == nil || !seg.full {
+			seq, err := st.lastSeqInFile(n)
+			if err != nil {
+				return err
+			}
+			last = max(last, seq)
+		}
+	}
+	if last > st.last {
+		st.store.report(Damage{Stream: st.name, File: st.dir(), Text: "the files have messages that the journal lacks: these are not served, and their sequences are skipped. If they were acknowledged, restore the stream from a backup"})
+		st.maxLost, st.lostChanges = max(st.maxLost, last-st.last), true
+	}
+	if !st.lostChanges {
+		return nil
+	}
+	return st.protectFiles()
+}
+
+// checkFirstMessage finds a stream whose states are missing, and whose change the replay has taken for its creation:
+// older programs write the same record for both. seq is the sequence of the next message in the journal.
+func (st *Stream) checkFirstMessage(seq uint64) {
+	if st.last == 0 && seq > 1 && st.savedPosition == 0 && !st.lostChanges {
+		st.store.setErr(st.protectFiles())
+	}
+}
+
+// skipChange notes that the current journal file has a change of a stream that the replay does not know.
+func (s *Store) skipChange(id uint32) {
+	if s.skipped == nil {
+		s.skipped = make(map[uint32][]uint64)
+	}
+	if !slices.Contains(s.skipped[id], s.fileStart) {
+		s.skipped[id] = append(s.skipped[id], s.fileStart)
+	}
+}
+
+// keepSkippedChanges keeps the journal files with changes of streams that are neither served nor removed. They can
+// have the only copies of messages.
+func (s *Store) keepSkippedChanges() {
+	for id, files := range s.skipped {
+		if !slices.Contains(s.removedStreams, id) {
+			s.keptJournals = append(s.keptJournals, files...)
+		}
+	}
+	s.skipped = nil
+}
+
+// checkStreamCount reports whether the store has all streams that the mark counts, and reports the damage if not.
+// unserved is the number of directories without a usable state. If frames follow the mark, the count proves nothing.
+func (s *Store) checkStreamCount(mark commitMark, unserved int) bool {
+	missing := int(mark.streams) - len(s.byID) - unserved
+	if missing <= 0 || s.position > mark.end+fileHead {
+		return true
+	}
+	s.report(Damage{File: "streams", Text: fmt.Sprintf("the directories of %d of %d streams are missing. Restore the store from a backup if you need these streams", missing, mark.streams)})
+	return false
+}
+
+// segmentInFile returns the segment with a file number, or nil.
+func (st *Stream) segmentInFile(number uint32) *segment {
+	for _, seg := range st.segments {
+		if seg.fileNumber == number {
+			return seg
+		}
+	}
+	return nil
+}
