@@ -55,7 +55,7 @@ func (st *Stream) replayReference(d *decoder) {
 	if d.err != nil || entrySeq(head) <= st.last {
 		return
 	}
-	st.checkFirstMessage(entrySeq(head))
+	st.checkGap(entrySeq(head))
 	m := Message{Seq: entrySeq(head), Time: entryTime(head), Subject: d.b}
 	size := messageSize{binary.LittleEndian.Uint32(head[4:]), binary.LittleEndian.Uint32(head[24:]) > 0}
 	st.endChunk()

@@ -72,12 +72,16 @@ func (st *Stream) checkFiles() error {
 	return st.protectFiles()
 }
 
-// checkFirstMessage finds a stream whose states are missing, and whose change the replay has taken for its creation:
-// older programs write the same record for both. seq is the sequence of the next message in the journal.
-func (st *Stream) checkFirstMessage(seq uint64) {
-	if st.last == 0 && seq > 1 && st.savedPosition == 0 && !st.lostChanges {
-		st.store.setErr(st.protectFiles())
+// checkGap protects the files if messages are missing before seq, the next one in the journal. Either the oldest
+// journal file is missing, or the states are: older programs write the same record for a change as for a creation.
+func (st *Stream) checkGap(seq uint64) {
+	if seq == st.last+1 || st.lostChanges {
+		return
 	}
+	if st.savedPosition > 0 { // without a state, the stream may have been removed later
+		st.store.report(Damage{Stream: st.name, File: "journal", Text: fmt.Sprintf("the messages %d to %d are missing. Restore the store from a backup if you need them", st.last+1, seq-1)})
+	}
+	st.store.setErr(st.protectFiles())
 }
 
 // skipChange notes that the current journal file has a change of a stream that the replay does not know.

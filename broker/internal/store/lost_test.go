@@ -1,9 +1,12 @@
 package store
 
 import (
+	"bytes"
+	"encoding/hex"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -54,6 +57,137 @@ func TestEndOfJournalIsLost(t *testing.T) {
 			}
 		}
 	}
+}
+
+// runOnce opens the store in dir, calls use, and closes the store. It returns the reports of damage, one in each line.
+func runOnce(t *testing.T, dir string, use func(*Store)) string {
+	t.Helper()
+	d, err := Dir(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var reports []string
+	s := mustOpen(t, Config{FS: d, Damaged: func(d Damage) { reports = append(reports, d.Error()) }})
+	if use(s); s.Close() != nil || d.Close() != nil {
+		t.Fatal("cannot close the store")
+	}
+	return strings.Join(reports, "\n")
+}
+
+// appendNumbered appends and commits n messages. A message file has them, too.
+func appendNumbered(t *testing.T, st *Stream, n int) {
+	t.Helper()
+	for range n {
+		st.Append(1, []byte("a"), nil, numbered(st.name, st.NextSeq()))
+	}
+	st.endChunk()
+	mustCommit(t, st.store)
+}
+
+func removeAll(t *testing.T, pattern string) {
+	t.Helper()
+	for _, name := range glob(t, pattern) {
+		if err := os.RemoveAll(name); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// A change of the configuration does not create a stream whose states are missing. Its messages stay in the files.
+func TestStatesAreMissing(t *testing.T) {
+	for _, c := range []struct {
+		olderProgram bool
+		later        int // number of messages after the change
+	}{{false, 0}, {false, 5}, {true, 0}, {true, 5}} {
+		dir := t.TempDir()
+		runOnce(t, dir, func(s *Store) { appendNumbered(t, s.Create("A", Limits{}, nil), 20) })
+		runOnce(t, dir, func(s *Store) {
+			st := s.Streams()["A"]
+			if c.olderProgram {
+				st.encodeConfig(s.beginRecord(recordStream, st.id))
+				s.endRecord(true)
+			} else {
+				st.Configure(Limits{}, nil)
+			}
+			appendNumbered(t, st, c.later)
+			dir = copySample(t, dir) // as after a kill
+		})
+		if removeAll(t, dir+"/streams/1/state*"); c.olderProgram {
+			removeAll(t, dir+"/"+committedFile)
+		}
+		if reports := runOnce(t, dir, func(*Store) {}); !strings.Contains(reports, "kept") {
+			t.Errorf("%+v: %q", c, reports)
+		}
+		runOnce(t, dir, func(*Store) {})
+		files := contents(t, dir+"/streams")
+		for seq := range uint64(20 + c.later) {
+			if !bytes.Contains(files, hex.AppendEncode(nil, numbered("A", seq+1))) {
+				t.Errorf("%+v: no file has message %d", c, seq+1)
+			}
+		}
+		if !c.olderProgram {
+			glob(t, dir+"/journal/*"+damagedSuffix)
+		}
+	}
+}
+
+// A missing directory is reported once, and its number is not used again.
+func TestDirectoryIsMissing(t *testing.T) {
+	dir := t.TempDir()
+	runOnce(t, dir, func(s *Store) {
+		for _, name := range []string{"A", "B", "C"} {
+			appendNumbered(t, s.Create(name, Limits{}, nil), 3)
+		}
+		s.Remove(s.Streams()["A"])
+	})
+	removeAll(t, dir+"/streams/3")
+	if reports := runOnce(t, dir, func(*Store) {}); !strings.Contains(reports, "1 of 2 streams are missing") {
+		t.Errorf("%q", reports)
+	}
+	var id uint32
+	if reports := runOnce(t, dir, func(s *Store) { id = s.Create("D", Limits{}, nil).id }); reports != "" || id != 4 {
+		t.Errorf("ID %d, %q", id, reports)
+	}
+}
+
+const markSample = "testdata/committed"
+
+// The sample is the store of a killed program. Only its mark shows that the last frame was committed.
+func TestStoredWithMark(t *testing.T) {
+	if _, err := os.Stat(markSample); *writeFormat && err != nil {
+		dir := t.TempDir()
+		runOnce(t, dir, func(s *Store) { appendNumbered(t, s.Create("A", Limits{}, nil), 3) })
+		runOnce(t, dir, func(s *Store) {
+			s.cfg.JournalSize = 1000 // limits the zeros at the end of the file
+			s.Streams()["A"].Configure(Limits{}, []byte("changed"))
+			mustCommit(t, s)
+			if err := os.CopyFS(markSample, os.DirFS(dir)); err != nil {
+				t.Fatal(err)
+			}
+		})
+		removeAll(t, markSample+"/lock")
+	}
+	reports := runOnce(t, copySample(t, markSample), func(s *Store) {
+		mark, ok, err := s.readMark()
+		if !ok || err != nil || mark != (commitMark{s.position, 1, 1}) {
+			t.Errorf("%+v, %v, %v", mark, ok, err)
+		}
+		if checkNumbered(t, s, map[string]uint64{"A": 3}) > 0 || string(s.Streams()["A"].config) != "changed" {
+			t.Error("changes are missing")
+		}
+	})
+	if reports != "" {
+		t.Error(reports)
+	}
+	dir := copySample(t, markSample)
+	journal := glob(t, dir+"/journal/0*")[0]
+	if err := os.Truncate(journal, fileHead+frameHead); err != nil {
+		t.Fatal(err)
+	}
+	if reports := runOnce(t, dir, func(*Store) {}); !strings.Contains(reports, "are lost") {
+		t.Errorf("%q", reports)
+	}
+	glob(t, journal+damagedSuffix)
 }
 
 func FuzzMark(f *testing.F) {

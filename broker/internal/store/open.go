@@ -394,7 +394,7 @@ func (s *Store) replayRecord(kind byte, id uint32, body []byte, position uint64)
 		m := parseEntry(body)
 		st.maxLost = 0
 		if m.Seq > st.last { // otherwise, the stream has it already
-			st.checkFirstMessage(m.Seq)
+			st.checkGap(m.Seq)
 			st.writeMessage(&m)
 			st.countMessage(&m, sizeOf(&m))
 		}
