@@ -88,7 +88,7 @@ func takeWhile[V any](m map[uint64]V, f func(uint64, V), mayContinue func() bool
 func (c *draftConsumer) begin() {
 	a, stream := c.archived, c.stream.stored.State()
 	c.delivered = sequencePair{a.State.Delivered.Consumer, max(min(a.State.Delivered.Stream, stream.Last), stream.First-1)}
-	c.nextSeq, c.recordedSeq = max(a.Extra.NextSeq, c.delivered.stream+1), c.delivered.consumer
+	c.nextSeq = max(a.Extra.NextSeq, c.delivered.stream+1)
 	c.stream.engine.meter.Add(len(a.Extra.Selected)/16 + len(a.Extra.Unreceived))
 	c.selected = slices.DeleteFunc(a.Extra.Selected, func(seq uint64) bool { return seq <= c.delivered.stream || seq >= min(c.nextSeq, stream.Last+1) })
 	slices.Sort(a.Extra.Unreceived)
