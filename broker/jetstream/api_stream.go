@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"math"
-	"slices"
 	"strings"
 	"time"
 
@@ -105,18 +104,7 @@ func (c *streamConfig) checkReplicas() *apiError {
 // checkOverlap returns an error if another stream has some of the same subjects, or gets them by a
 // pending update.
 func (e *engine) checkOverlap(config *streamConfig) *apiError {
-	for _, pattern := range config.Subjects {
-		others := e.streamsOverlapping(pattern)
-		for _, j := range e.jobs { // a pending update has a job, and no subscriptions yet
-			if s := j.stream; s != nil && s.updating != nil && e.streams[s.config.Name] == s && s.updating.config.overlaps(pattern) {
-				others = append(others, s)
-			}
-		}
-		if slices.ContainsFunc(others, func(s *stream) bool { return s.config.Name != config.Name }) {
-			return apiErrorf(400, 10065, "subjects overlap with an existing stream")
-		}
-	}
-	return nil
+	return e.checkSubjectsAreFree(config)
 }
 
 // storeFor returns the store for a stream. It returns nil if there is no directory for streams on disk.

@@ -105,8 +105,9 @@ func (e *engine) subscribe(s *stream) {
 func (e *engine) unsubscribe(s *stream, kept []string) {
 	e.subjectChanges++
 	e.recent = streamSubscription{}
+	isKept := setOf(kept)
 	for subject, sid := range s.sids {
-		if !slices.Contains(kept, subject) {
+		if !isKept[subject] {
 			delete(s.sids, subject)
 			e.subjects.remove(subject, s.config.Name)
 			delete(e.streamBySID, sid)
