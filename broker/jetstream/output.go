@@ -27,7 +27,7 @@ const maxMessage = 512 << 20
 var errAnswerTooLarge = apiErrorf(400, errBadRequest.ErrCode, "the answer is too large, maximum allowed is %d bytes", maxMessage)
 
 // accepts reports whether the broker can parse a message. If it could not, the streams of all accounts would stop.
-// Not all subjects were checked before: a restored schedule, for example, can have any target.
+// A stream can have messages with such subjects from an earlier version, which did not refuse them.
 func (o *output) accepts(target, subject []byte, size int) bool {
 	var cause string
 	switch {

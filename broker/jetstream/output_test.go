@@ -8,7 +8,7 @@ import (
 	"vigil/broker/internal/archive"
 )
 
-// The broker cannot parse a line with such a subject. run checks the lines.
+// A stream stores no message with a subject that would break the protocol line of its delivery.
 func TestRestoredScheduleWithAnInvalidTarget(t *testing.T) {
 	for name, header := range map[string]string{"spaces": "Nats-Schedule-Target: a b c d\r\n", "none": ""} {
 		t.Run(name, func(t *testing.T) {
@@ -20,12 +20,26 @@ func TestRestoredScheduleWithAnInvalidTarget(t *testing.T) {
 			})
 			r.expectParts("restore", r.restore(`,"allow_msg_schedules":true`, compress(entries), 1000), `"messages":1`)
 			r.advance(time.Second)
+			r.expectParts("after the schedule", r.answerTo("STREAM.INFO.B", ""), `"last_seq":1,`)
 			r.api("CONSUMER.CREATE.B.c", `{"stream_name":"B","config":{"durable_name":"c","ack_policy":"explicit"}}`)
 			sent := sentTo("inbox", r.send(sidAPI, apiPrefix+"CONSUMER.MSG.NEXT.B.c", "inbox", "5"))
 			if len(sent) != 1 || warnings != 1 {
 				t.Errorf("got %q and %d warnings, want only the schedule, and one warning", sent, warnings)
 			}
 		})
+	}
+}
+
+func TestOutputDropsInvalidSubjects(t *testing.T) {
+	dropped := 0
+	out := output{dropped: func([]byte, string) { dropped++ }}
+	invalid := []string{"", "a b", "a\tb", "a\r\nPING"}
+	for _, s := range invalid {
+		out.message([]byte("inbox"), []byte(s), nil, nil, nil)
+		out.message([]byte(s), []byte("a"), nil, nil, nil)
+	}
+	if len(out.b) > 0 || dropped != 2*len(invalid) {
+		t.Errorf("%d messages were dropped, and the output is %q", dropped, out.b)
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"math"
 	"strconv"
+
+	"vigil/internal/wire"
 )
 
 // The headers with which a publisher stores a message only if the stream is in a certain state.
@@ -55,7 +57,7 @@ func (s *stream) checkMessage(msg *newMessage) (id string, first uint64, err *ap
 // or a purge.
 const maxSeq = math.MaxInt64
 
-// checkAccepts returns an error if the stream accepts no messages, or none of this size.
+// checkAccepts returns an error if the stream accepts no messages, or none with this subject or size.
 func (s *stream) checkAccepts(msg *newMessage) *apiError {
 	switch e := s.engine; {
 	case e.suspended[s.config.Name] == s: // the store has failed and is not open again yet
@@ -66,6 +68,10 @@ func (s *stream) checkAccepts(msg *newMessage) *apiError {
 		return apiErrorf(503, 10077, "maximum sequence exceeded")
 	case len(msg.subject) > maxSubject:
 		return apiErrorf(400, errBadRequest.ErrCode, "subject is too long, maximum allowed is %d", maxSubject)
+	// A restored schedule can have any target, and a transform can have an empty result. A publisher's subject
+	// was an argument of a protocol line, so it needs no search.
+	case len(msg.subject) == 0, msg.copied && !wire.IsArgument(msg.subject):
+		return apiErrorf(400, errBadRequest.ErrCode, "subject is empty, or has a space or a line end")
 	}
 	return s.checkSize(msg)
 }
