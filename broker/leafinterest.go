@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"vigil/internal/subject"
 	"vigil/internal/wire"
@@ -30,6 +31,9 @@ const (
 	loopPrefix = "$LDS."
 	// maxLeafSubscriptions limits the subscriptions of a peer. They need about 1 GB.
 	maxLeafSubscriptions = 4 << 20
+	// maxLeafInterest limits the subject and the queue group of a subscription together, in bytes. It leaves space for
+	// the rest of the LS+ line.
+	maxLeafInterest = maxLeafLine - len("LS+   9223372036854775807\r\n")
 	// maxLeafSubBytes limits leafInterest.subBytes.
 	maxLeafSubBytes = 256 << 20
 )
@@ -140,6 +144,13 @@ func (lc *leafConn) mayAnnounce(pattern string) bool {
 // announce adds n to the number of local subscriptions. The caller holds routes.mu, and calls sendChanges afterwards.
 func (lc *leafConn) announce(key interest, n int) {
 	if !lc.mayAnnounce(key.subject) {
+		return
+	}
+	if size := len(key.subject) + len(key.queue); size > maxLeafInterest { // the peer would close the connection
+		if b := lc.broker; n > 0 && b.deniedSubjects.allow(maxRefusedLogs, time.Now()) {
+			b.log.Warn("a subscription is too long for a leaf connection", append(lc.logAttrs(),
+				"subject", key.subject[:min(len(key.subject), maxInfoText)], "size", size, "limit", maxLeafInterest)...)
+		}
 		return
 	}
 	old := lc.announced[key]
