@@ -35,12 +35,24 @@ func trustNeeded(published []byte) trust {
 	switch {
 	case !hasPrefix(published, "$JS"):
 		return mayBeStored
-	case isConsumerReply(published), hasPrefix(published, sourceReplyPrefix):
+	case isConsumerReply(published), hasPrefix(published, sourceReplyPrefix), isForBucket(published):
 		return mayAnswer
-	case hasPrefix(published, "$JS.API."), subject.Match("$JS.*.API.>", published), hasPrefix(published, "$JS.SNAPSHOT.RESTORE."):
+	case isInAPI(published):
 		return mayRequest
 	}
 	return mayBeStored
+}
+
+// isInAPI reports whether s is a subject of JetStream's API, in any domain, or one for the chunks of a restore.
+func isInAPI(s []byte) bool {
+	return hasPrefix(s, "$JS.API.") || subject.Match("$JS.*.API.>", s) || hasPrefix(s, "$JS.SNAPSHOT.RESTORE.")
+}
+
+// isForBucket reports whether s is the subject of a key-value or object bucket in a domain. It has the prefix of the
+// API, but JetStream only stores the message. So a stream may republish to it.
+func isForBucket(s []byte) bool {
+	hasDomain := !hasPrefix(s, "$JS.API.")
+	return hasDomain && (subject.Match("$JS.*.API.$KV.>", s) || subject.Match("$JS.*.API.$O.>", s))
 }
 
 // isConsumerReply reports whether s is the reply subject of a delivery, a flow control request or a chunk of a backup.

@@ -161,23 +161,40 @@ func TestDeliveryDoesNotReachAnImportedAPI(t *testing.T) {
 }
 
 // Republished messages, acks and the broker's answers go to subjects that a client chooses, whatever its permissions.
+// So they do not leave for the API of another server.
 func TestMessagesOfTheBrokerAreNoRequests(t *testing.T) {
-	const bucket = "$JS.here.API.$KV.b.key" // needs no reply subject
-	b := startWithStreams(t, `imports: [{service: {account: B, subject: "$JS.here.API.>"}, to: "other.>"}]`, `exports: [{service: "$JS.here.API.>"}]`, "")
+	const request = "$JS.edge.API.STREAM.DELETE.KEPT"
+	b := startWithStreams(t, "", "", "")
+	leaf, _ := dialLeafPort(t, b.LeafAddr().String(), `"user":"A","pass":"secret"`)
+	leaf.write("LS+ $JS.edge.API.>\r\nPING\r\n")
+	leaf.linesUntil(t, "PONG")
 	a := connectAs(t, b, "A")
-	js := addStream(t, a, nats.StreamConfig{Name: "KV_b", Subjects: []string{"$KV.b.>"}})
-	other := addStream(t, connectAs(t, b, "B"), nats.StreamConfig{Name: "KV_b", Subjects: []string{"$KV.b.>"}})
-	addStream(t, a, nats.StreamConfig{Name: "S", RePublish: &nats.RePublish{Source: "S", Destination: "other.$KV.b.key"}})
+	addStream(t, a, nats.StreamConfig{Name: "S", RePublish: &nats.RePublish{Source: "S", Destination: request}})
+	js := addStream(t, a, nats.StreamConfig{Name: "T", RePublish: &nats.RePublish{Source: "T", Destination: "$JS.edge.API.$KV.b.key"}})
 
-	check(t, a.PublishRequest("S", "other.$KV.b.key", nil))
-	check(t, a.PublishRequest("$SYS.REQ.USER.INFO", bucket, nil))
-	for _, js := range []nats.JetStreamContext{js, js, other} { // the first answer comes after the output for S
-		if info, err := js.StreamInfo("KV_b"); err != nil || info.State.Msgs != 0 {
-			t.Errorf("%+v, %v; want an empty bucket", info, err)
-		}
+	check(t, a.PublishRequest("S", request, nil))
+	check(t, a.PublishRequest("$SYS.REQ.USER.INFO", request, nil))
+	_, err := js.Publish("T", nil)
+	check(t, err)
+	if lines := leaf.linesUntil(t, "MSG $JS.edge.API.$KV.b.key"); strings.Contains(lines, request) {
+		t.Errorf("the leaf node got:\n%s", lines)
 	}
-	if _, err := a.Request("other.$KV.b.key", nil, patience); err != nil {
-		t.Errorf("a client's request: %v", err)
+}
+
+// The subject of a bucket in a domain is no request. A stream import still does not reach it.
+func TestRepublishToABucketOfAnotherAccount(t *testing.T) {
+	b := startWithStreams(t, `imports: [{service: {account: B, subject: "$JS.here.API.>"}, to: "other.>"}], exports: [{stream: ">"}]`,
+		`exports: [{service: "$JS.here.API.>"}], imports: [{stream: {account: A, subject: "$JS.>"}}]`, "")
+	a := connectAs(t, b, "A")
+	other := addStream(t, connectAs(t, b, "B"), nats.StreamConfig{Name: "KV_b", Subjects: []string{"$KV.b.>"}})
+	js := addStream(t, a, nats.StreamConfig{Name: "S", RePublish: &nats.RePublish{Source: "S", Destination: "other.$KV.b.key"}})
+
+	check(t, a.Publish("$JS.here.API.$KV.b.imported", nil))
+	_, err := js.Publish("S", nil)
+	check(t, err)
+	var m *nats.RawStreamMsg
+	if !poll(func() bool { m, err = other.GetMsg("KV_b", 1); return err == nil }) || m.Subject != "$KV.b.key" {
+		t.Errorf("the first message of the bucket is %+v, %v; want the republished one", m, err)
 	}
 }
 
