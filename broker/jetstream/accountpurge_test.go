@@ -5,11 +5,13 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+
+	"vigil/broker/internal/store"
 )
 
 // A purge removes many streams in steps. A client cannot create a stream in between.
 func TestAccountPurgeInSteps(t *testing.T) {
-	const streams = 2 * searchStep / removeWork
+	const streams = 2 * store.Millisecond / removeWork
 	r := newTestEngine(t)
 	e := r.engine
 	for i := range streams {

@@ -151,8 +151,9 @@ func TestAckByFlowControl(t *testing.T) {
 	if got := r.advance(time.Minute); slices.ContainsFunc(got, func(s string) bool { return s != "D: 100 Idle Heartbeat" }) {
 		t.Errorf("without an answer: %q", got)
 	}
-	c := r.state()
-	c.handleFlowControl(c.push.flowControlSubject, []byte("NATS/1.0\r\nNats-Last-Stream: 2\r\n\r\n"), r.engine.now)
+	answer := publishOp(r.state().push.flowControlSubject, "", "Nats-Last-Stream: 2\r\n")
+	answer.SID = []byte(sidFlowControl)
+	r.engine.handleOp(answer)
 	r.expect("both are acked", r.advance(time.Second), "D: three")
 	r.expect("the last message", r.advance(time.Second), "D: 100 Idle Heartbeat", request)
 }

@@ -46,7 +46,7 @@ func TestMessageIDsAfterClockWasSetBack(t *testing.T) {
 		before int64
 		ids    int
 	}{{hour, 3}, {hour + 1, 2}, {hour + second + 1, 1}, {hour + 10*second, 1}, {hour + 10*second + 1, 0}} {
-		if d.forget(step.before); len(d.numbers) != step.ids {
+		if d.forget(step.before, new(store.Meter)); len(d.numbers) != step.ids {
 			t.Errorf("without IDs from before %v: %v, want %d", time.Duration(step.before), d.numbers, step.ids)
 		}
 	}

@@ -110,12 +110,13 @@ func TestBackOffWithoutADelivery(t *testing.T) {
 
 // One step must not answer a request with many large messages.
 func TestMultiLastInSteps(t *testing.T) {
+	const size = 500 << 10
 	r := newFeatureTest(t, `"allow_direct":true`)
 	for i := range 3 {
-		r.engine.streams["F"].stored.Append(1, fmt.Append(nil, "f.", i), nil, make([]byte, purgeStep<<10))
+		r.engine.streams["F"].stored.Append(1, fmt.Append(nil, "f.", i), nil, make([]byte, size))
 	}
 	r.engine.handleOp(opOf("DIRECT.GET.F", `{"multi_last":["f.*"]}`))
-	if n := len(r.engine.out.b); n >= 2*purgeStep<<10 {
+	if n := len(r.engine.out.b); n >= 2*size {
 		t.Errorf("the first step has sent %d bytes", n)
 	}
 	if sent := r.run(); len(sent) != 4 || sent[3] != "api: 204 EOB" {

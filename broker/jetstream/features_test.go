@@ -89,7 +89,7 @@ func (r *featureTest) has(want ...string) {
 	r.t.Helper()
 	var got []string
 	st := r.engine.streams["F"].stored
-	for m, found, next := st.Next(0, nil, searchStep); found; m, found, next = st.Next(next, nil, searchStep) {
+	for m, found, next := st.Next(0, nil, store.Budget{}); found; m, found, next = st.Next(next, nil, store.Budget{}) {
 		got = append(got, fmt.Sprintf("%s=%s%s", m.Subject, m.Payload, headers(m.Header).get(headerMarkerReason)))
 	}
 	if !slices.Equal(got, want) {
@@ -245,8 +245,7 @@ func TestStoredPositionsAndInterruptedWork(t *testing.T) {
 		r.api("STREAM.PURGE.A", "") // so that no header has the position
 		swept := r.engine.streams["I"]
 		swept.stored.RemoveConsumer("c")
-		swept.sweep.running = true
-		swept.saveConfig()
+		swept.deleteUnneeded(swept.wholeStream()) // stores its record, and waits
 		_, err := r.engine.newDraft(streamConfig{Name: "B"}.withDefaults(&r.engine.limits))
 		r.must(err)
 		r.commit()

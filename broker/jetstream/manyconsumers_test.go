@@ -9,11 +9,12 @@ import (
 	"testing"
 
 	"vigil/broker/internal/service"
+	"vigil/broker/internal/store"
 	"vigil/internal/testenv"
 )
 
 // consumersPerStep is the largest number of consumers that one step closes or describes.
-const consumersPerStep = searchStep / consumerWork
+const consumersPerStep = store.Millisecond / consumerWork
 
 // addConsumers creates the consumers c0, c1 and so on. In config, %d is the consumer's number.
 func (r *testEngine) addConsumers(n int, config string) {
@@ -46,11 +47,11 @@ func TestFiltersThatBeginAlike(t *testing.T) {
 	}
 }
 
-// After a restart, one search counts the pending messages of all consumers. The counts are exact, although messages are
-// stored, deleted and delivered between its steps.
-func TestRecountWhileChanging(t *testing.T) {
+// After a restart, one search counts the pending messages of all consumers. The counts are exact, although requests to
+// store, delete and deliver messages arrive between its steps.
+func TestFirstCountWithWaitingInput(t *testing.T) {
 	testenv.NeedAll(t)
-	const consumers, messages = 2 * fewConsumers, 2 * stepsAtStart * searchStep
+	const consumers, messages = 2 * fewConsumers, 2 * countWorkAtStart
 	random := rand.New(rand.NewPCG(1, 2))
 	r, crash := newDiskEngine(t)
 	for range messages {
@@ -62,27 +63,23 @@ func TestRecountWhileChanging(t *testing.T) {
 	changed.saveConfig()
 	crash()
 	s := r.engine.streams["S"]
-	count := s.consumers.byName["c0"].recount
-	if !count.lacks(messages) {
-		t.Fatal("the consumers were not counted together in steps")
+	if s.queue.isIdle() {
+		t.Fatal("the consumers were not counted in steps")
 	}
-	// One consumer is ahead of the search.
-	s.consumers.byName["c0"].nextSeq, s.consumers.byName["c0"].pending = messages-1000, 0
-	for count.lacks(messages) {
-		for range 50 {
-			s.stored.Delete(1 + random.Uint64N(messages))
-			s.add(&newMessage{subject: fmt.Append(nil, "s.", random.IntN(consumers))}, "", 1)
+	for steps := 0; r.engine.streams["S"].stored.State().Last == messages; steps++ {
+		if steps > 4*messages/store.Millisecond {
+			t.Fatal("the consumers were not counted together")
 		}
-		for i := range 3 {
-			if i != 1 {
-				r.engine.handleOp(opOf(fmt.Sprint("CONSUMER.MSG.NEXT.S.c", i), "1"))
-			}
-			r.engine.runConsumer(s.consumers.byName[fmt.Sprint("c", i)])
+		for range 5 {
+			r.engine.handleOp(opOf("STREAM.MSG.DELETE.S", fmt.Sprintf(`{"seq":%d,"no_erase":true}`, 1+random.Uint64N(messages))))
+			r.engine.handleOp(streamOp(s.sids["s.>"], fmt.Sprint("s.", random.IntN(consumers)), ""))
 		}
-		r.engine.runJob()
+		r.engine.handleOp(opOf(fmt.Sprint("CONSUMER.MSG.NEXT.S.c", random.IntN(3)), "1"))
+		r.stepQueue("S")
 	}
+	r.run()
 	for name, c := range s.consumers.byName {
-		if want := s.countPending(&c.consumer); c.pending != want {
+		if want := s.stored.Count(c.nextSeq, c.filter); c.pending != want {
 			t.Errorf("%s has %d pending messages, want %d", name, c.pending, want)
 		}
 	}
@@ -90,7 +87,7 @@ func TestRecountWhileChanging(t *testing.T) {
 
 // The work of any number of stale clients goes to other clients, in steps.
 func TestManyStaleClients(t *testing.T) {
-	const consumers = 2 * unackedStep
+	const consumers = 2 * unackedPerStep
 	r := newTestEngine(t)
 	r.engine.findSubscriber = func(subject []byte, _ bool) (id uint64) {
 		_, _ = fmt.Sscanf(string(subject), "inbox%d", &id)
@@ -109,7 +106,7 @@ func TestManyStaleClients(t *testing.T) {
 	}
 	for client := range uint64(consumers - 1) {
 		if r.engine.clientDied(client + 1); client == consumers/2 {
-			if r.engine.runStaleClients(); queued() == 0 || queued() > unackedStep/2 {
+			if r.engine.runStaleClients(); queued() == 0 || queued() > unackedPerStep/2 {
 				t.Errorf("one step has queued %d messages", queued())
 			}
 		}
@@ -130,8 +127,8 @@ func TestSweepOfOneConsumer(t *testing.T) {
 		s.add(&newMessage{subject: fmt.Append(nil, "s.", min(1, i/3))}, "", 1)
 	}
 	r.pullFrom(0, 1)
-	if r.engine.handleOp(opOf("CONSUMER.DELETE.S.c0", "")); len(r.engine.jobs) > 0 || s.stored.State().Messages != longStream-3 {
-		t.Errorf("%d jobs and %d messages are left, want none and %d", len(r.engine.jobs), s.stored.State().Messages, longStream-3)
+	if r.engine.handleOp(opOf("CONSUMER.DELETE.S.c0", "")); r.engine.hasLongWork() || s.stored.State().Messages != longStream-3 {
+		t.Errorf("after one step, the sweep continues or %d messages are left, want %d", s.stored.State().Messages, longStream-3)
 	}
 }
 
@@ -149,7 +146,7 @@ func TestPurgeOfOneSubject(t *testing.T) {
 // A purge changes all consumers at once, and wakes them in steps.
 func TestPurgeWakesInSteps(t *testing.T) {
 	r := newTestEngine(t)
-	r.addConsumers(unackedStep+2, `"filter_subject":"s.%d"`)
+	r.addConsumers(unackedPerStep+2, `"filter_subject":"s.%d"`)
 	all := slices.Clone(r.engine.streams["S"].consumers.inOrder)
 	last := all[len(all)-1]
 	r.send("1:S", "s."+last.name[1:], "", "")
@@ -164,7 +161,8 @@ func TestPurgeWakesInSteps(t *testing.T) {
 	}
 }
 
-// A stream is gone at once, and its many consumers are closed in steps. A new stream with its name, or a stop, closes them at once.
+// A stream is gone at once, and its many consumers are closed in steps. A new stream with its name waits for that.
+// A stop closes them at once.
 func TestDeleteManyConsumers(t *testing.T) {
 	const consumers = 2*consumersPerStep + 1
 	const closedInOneStep = 98 // fewer than consumersPerStep, because each has a pull request and an advisory
@@ -184,8 +182,11 @@ func TestDeleteManyConsumers(t *testing.T) {
 		case "stop":
 			r.engine.stop()
 		}
-		if then != "" && len(r.engine.removals) > 0 {
-			t.Errorf("%s: the old consumers still have their subscriptions", then)
+		if then == "create" && len(r.engine.streams) > 0 {
+			t.Error("the new stream exists while the old consumers still have their subscriptions")
+		}
+		if then == "stop" && strings.Count(string(r.engine.out.b), consumerDeleted) != consumers {
+			t.Error("the stop has not closed all consumers")
 		}
 		sent := r.run()
 		if answers := sentTo("api", sent); !strings.Contains(answers[0], `"success":true`) || strings.Count(fmt.Sprint(sent), consumerDeleted) != consumers {
@@ -221,18 +222,19 @@ func TestStaleClientsShareAPass(t *testing.T) {
 	r.engine.findSubscriber = func([]byte, bool) uint64 { return client }
 	r.consumer(`"ack_policy":"explicit","max_ack_pending":-1`)
 	for client = 1; client <= clients; client++ {
-		for range unackedStep {
+		for range unackedPerStep {
 			r.engine.streams["S"].stored.Append(1, []byte("s.a"), nil, nil)
 		}
-		r.pull("inbox", fmt.Sprint(unackedStep))
+		r.pull("inbox", fmt.Sprint(unackedPerStep))
 	}
+	q := r.engine.streams["S"].queue
 	for id := range uint64(clients - 1) {
 		r.engine.clientDied(id + 1)
-		if next := r.engine.runStaleClients(); next != math.MaxInt64 || len(r.state().backlog.passes) != 1 {
-			t.Errorf("client %d: the round waits, or there are %d passes", id+1, len(r.state().backlog.passes))
+		if next := r.engine.runStaleClients(); next != math.MaxInt64 || len(q.waiting) > 1 {
+			t.Errorf("client %d: the round waits, or there are %d further passes", id+1, len(q.waiting))
 		}
 	}
-	if r.run(); len(r.state().redeliveries) != (clients-1)*unackedStep {
+	if r.run(); len(r.state().redeliveries) != (clients-1)*unackedPerStep {
 		t.Errorf("%d messages are queued, want those of %d clients", len(r.state().redeliveries), clients-1)
 	}
 }

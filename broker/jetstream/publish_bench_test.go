@@ -1,22 +1,63 @@
 package jetstream
 
 import (
+	"fmt"
 	"testing"
 
 	"vigil/internal/wire"
 )
 
+// messagesPerRead is the number of messages that the engine gets between two calls of runTimers.
+const messagesPerRead = 256
+
+func plainPublishOp() *wire.Op {
+	return &wire.Op{Kind: wire.Msg, SID: []byte("1:S"), Subject: []byte("s.orders"), Reply: []byte("_INBOX.abcdefghijkl.mnopqr"), Content: make([]byte, 130)}
+}
+
 // BenchmarkPublish stores messages in memory and acks them, without a connection.
 func BenchmarkPublish(b *testing.B) {
 	r := newTestEngine(b)
-	op := &wire.Op{Kind: wire.Msg, SID: []byte("1:S"), Subject: []byte("s.orders"), Reply: []byte("_INBOX.abcdefghijkl.mnopqr"), Content: make([]byte, 130)}
+	e, op := r.engine, plainPublishOp()
 	r.api("STREAM.UPDATE.S", `{"name":"S","subjects":["s.>"],"storage":"memory","max_msgs":10000}`)
 	b.ReportAllocs()
-	for b.Loop() {
-		r.engine.handleOp(op)
-		if len(r.engine.out.b) > 1<<20 {
-			r.engine.out.b = r.engine.out.b[:0]
-			_ = r.engine.memory.Take()
+	for i := 1; b.Loop(); i++ {
+		e.handleOp(op)
+		if i%messagesPerRead == 0 { // as the session does after each read
+			e.now++
+			e.runTimers()
+			e.out.b = e.out.b[:0]
+			_ = e.memory.Take()
 		}
+	}
+	if stored := e.streams["S"].stored.State().Last; stored != uint64(b.N) {
+		b.Fatalf("the stream has stored %d of %d messages", stored, b.N)
+	}
+}
+
+// The usual input does not wait, so it needs no task and no copy. AllocsPerRun rounds down, which hides the rare growth of
+// a buffer.
+func TestPublishAndAckAllocateNothing(t *testing.T) {
+	const runs = messagesPerRead - 1 // AllocsPerRun adds one
+	r := newTestEngine(t)
+	e, op := r.engine, plainPublishOp()
+	r.consumer(`"ack_policy":"explicit"`)
+	if n := testing.AllocsPerRun(runs, func() { e.handleOp(op) }); n > 0 {
+		t.Errorf("a publish needs %v allocations", n)
+	}
+	r.pull("inbox", fmt.Sprint(messagesPerRead))
+	if n := r.state().unacked.len(); n != messagesPerRead {
+		t.Fatalf("%d messages were delivered, want %d", n, messagesPerRead)
+	}
+
+	var acks []*wire.Op
+	for seq := 1; seq <= messagesPerRead; seq++ {
+		acks = append(acks, &wire.Op{Kind: wire.Msg, SID: []byte(sidAck), Subject: fmt.Appendf(nil, "$JS.ACK.S.c.1.%d.%d.1.0", seq, seq), Content: []byte("+ACK\r\n")})
+	}
+	n := testing.AllocsPerRun(runs, func() {
+		e.handleOp(acks[0])
+		acks = acks[1:]
+	})
+	if n > 0 || r.state().unacked.len() > 0 {
+		t.Errorf("an ack needs %v allocations, and %d messages are unacked", n, r.state().unacked.len())
 	}
 }

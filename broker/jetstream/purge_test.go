@@ -2,15 +2,16 @@ package jetstream
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
 	"vigil/internal/wire"
 )
 
-// A long purge takes several steps. Messages that are stored meanwhile stay, and one answer reports the total.
+// A long purge takes several steps. A message that arrives meanwhile is stored afterwards, and one answer reports the total.
 func TestLongPurge(t *testing.T) {
-	const messages = 12*purgeStep + 10
+	const messages = 12*deletedPerStep + 10
 	for request, want := range map[string]struct{ purged, first uint64 }{
 		`{"filter":"s.*.a"}`:                             {messages / 2, 1},
 		`{"filter":"s.*.a","keep":5}`:                    {messages/2 - 5, 1},
@@ -25,7 +26,7 @@ func TestLongPurge(t *testing.T) {
 			s.stored.Append(1, fmt.Appendf(nil, "s.%d.%c", i, "ab"[i%2]), nil, nil)
 		}
 		r.engine.handleRequest(opOf("STREAM.PURGE.S", request))
-		s.stored.Append(1, []byte("s.new.a"), nil, nil)
+		r.engine.handleOp(streamOp("1:S", "s.new.a", ""))
 		sent := r.run()
 		if len(sent) != 1 || !strings.Contains(sent[0], fmt.Sprintf(`"purged":%d}`, want.purged)) {
 			t.Errorf("%s: %v, want %d purged", request, sent, want.purged)
@@ -36,16 +37,18 @@ func TestLongPurge(t *testing.T) {
 	}
 }
 
-// If the stream is deleted during a purge, the request gets an error.
-func TestPurgeOfADeletedStream(t *testing.T) {
+// The deletion of a stream waits for a purge. A purge after it gets an error.
+func TestPurgeAndDeletionOfAStream(t *testing.T) {
 	r := newTestEngine(t)
-	for range 2*purgeStep + 1 {
+	for range 2*deletedPerStep + 1 {
 		r.engine.streams["S"].stored.Append(1, []byte("s.a"), nil, nil)
 	}
 	r.engine.handleRequest(opOf("STREAM.PURGE.S", `{"filter":"s.a"}`))
 	r.engine.handleRequest(opOf("STREAM.DELETE.S", ""))
-	if sent := r.run(); len(sent) != 3 || !strings.Contains(strings.Join(sent, ""), "stream not found") {
-		t.Errorf("%v, want an error", sent)
+	r.engine.handleRequest(opOf("STREAM.PURGE.S", ""))
+	want := []string{fmt.Sprintf(`"purged":%d}`, 2*deletedPerStep+1), `"success":true`, "stream not found"}
+	if answers := sentTo("api", r.run()); !slices.EqualFunc(answers, want, strings.Contains) {
+		t.Errorf("%q, want %q", answers, want)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/minio/highwayhash"
 
 	"vigil/broker/internal/archive"
+	"vigil/broker/internal/store"
 	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
@@ -235,7 +236,7 @@ func TestBackupInSteps(t *testing.T) {
 		}
 	}
 	runWork(func() {
-		s.stored.DropBefore(s.stored.State().First + 2*backupStep)
+		s.stored.DropBefore(s.stored.State().First + 2*store.Millisecond/compressWork)
 		s.stored.Append(1, []byte("s.new"), nil, nil)
 	})
 	chunks := sentTo("chunks", r.run())

@@ -70,12 +70,10 @@ func TestConsumerOfASourceIsCountedInSteps(t *testing.T) {
 	r, messages := newLongOrigin(t, "workqueue")
 	r.engine.handleOp(opOf("STREAM.CREATE.A", sourcesOfO(1, messages)))
 	reader := r.engine.streams["A"].sources.copiers[0].reader.(*localReader)
-	if reader.run(); reader.consumer == nil || len(r.engine.jobs) == 0 || reader.lag() == 0 {
-		t.Fatalf("after one step, there are %d jobs, and the lag is %d; want a consumer that is still counted", len(r.engine.jobs), reader.lag())
+	if r.engine.runInTurn(&reader.timer); reader.consumer == nil || !r.engine.hasLongWork() || reader.lag() == 0 {
+		t.Fatalf("after one step, the lag is %d; want a consumer that is still counted", reader.lag())
 	}
-	for len(r.engine.jobs) > 0 {
-		r.engine.runJob()
-	}
+	r.engine.finishOperations()
 	if lag, copied := reader.lag(), reader.stream.stored.State().Messages; lag+copied != uint64(messages/20) {
 		t.Errorf("the lag is %d after %d messages, want %d in all", lag, copied, messages/20)
 	}
@@ -120,7 +118,7 @@ func TestRemovingASourceRunsNoOtherSource(t *testing.T) {
 
 // A source gets a consumer with another name, after a search for its position. The origin keeps its messages in between.
 func TestReplacingASourceKeepsMessagesOfAnInterestOrigin(t *testing.T) {
-	for _, older := range []uint64{0, searchStep} {
+	for _, older := range []uint64{0, searchedPerStep} {
 		r := newTestEngine(t)
 		r.put("O", `"subjects":["o.*"],"retention":"interest"`)
 		r.put("A", `"sources":[{"name":"O","filter_subject":"o.0"},{"name":"O","filter_subject":"o.1"}]`)
@@ -159,7 +157,7 @@ func TestStopWhileASourceIsReplaced(t *testing.T) {
 	r := newTestEngine(t)
 	r.put("O", `"subjects":["o.*"],"retention":"interest"`)
 	r.put("A", `"sources":[{"name":"O","filter_subject":"o.0"},{"name":"O","filter_subject":"o.1"}]`)
-	for range 2 * searchStep {
+	for range 2 * searchedPerStep {
 		r.engine.streams["A"].stored.Append(1, []byte("a"), nil, nil)
 	}
 	r.engine.handleOp(opOf("STREAM.UPDATE.A", `{"name":"A","storage":"memory","sources":[{"name":"O","filter_subject":"o.*"}]}`))

@@ -39,7 +39,7 @@ func (r *testEngine) store(payloads ...string) {
 // contentOf returns the messages of a stream as "<sequence>:<payload> ...".
 func contentOf(s *store.Stream) string {
 	var list []string
-	for m, ok, next := s.Next(0, nil, 1<<20); ok; m, ok, next = s.Next(next, nil, 1<<20) {
+	for m, ok, next := s.Next(0, nil, store.Budget{}); ok; m, ok, next = s.Next(next, nil, store.Budget{}) {
 		list = append(list, fmt.Sprintf("%d:%s", m.Seq, m.Payload))
 	}
 	return strings.Join(list, " ")
@@ -116,18 +116,18 @@ func TestSourceIsRemovedAndAddedAgain(t *testing.T) {
 
 func TestCopyingTakesSteps(t *testing.T) {
 	r := newTestEngine(t)
-	for range 3 * purgeStep {
+	for range 3 * deletedPerStep {
 		r.engine.streams["S"].stored.Append(1, []byte("s.a"), nil, nil)
 	}
 	r.engine.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(sidAPI), Subject: []byte(apiPrefix + "STREAM.CREATE.A"), Reply: []byte("api"),
 		Content: []byte(`{"name":"A","storage":"memory","sources":[{"name":"S"}]}` + "\r\n")})
 	r.engine.runTimers()
 	s := r.engine.streams["A"]
-	if lag := s.info().Sources[0].Lag; lag != 2*purgeStep {
+	if lag := s.info().Sources[0].Lag; lag < deletedPerStep || lag >= 3*deletedPerStep {
 		t.Errorf("after one step, the lag is %d", lag)
 	}
 	r.run()
-	m := store.Message{Seq: 3 * purgeStep, Subject: []byte("s.a"), Header: []byte("NATS/1.0\r\nA: b\r\n\r\n")}
+	m := store.Message{Seq: 3 * deletedPerStep, Subject: []byte("s.a"), Header: []byte("NATS/1.0\r\nA: b\r\n\r\n")}
 	if n := testing.AllocsPerRun(100, func() { m.Seq++; _ = s.sources.copiers[0].store(&m) }); n > 0 {
 		t.Errorf("a copy needs %v allocations", n)
 	}

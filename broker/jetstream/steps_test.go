@@ -24,8 +24,8 @@ func publishOp(subject, reply, headerLines string) *wire.Op {
 	return &wire.Op{Kind: wire.HMsg, SID: []byte("1:S"), Subject: []byte(subject), Reply: []byte(reply), Content: []byte(header + "\r\n"), HeaderLen: len(header)}
 }
 
-// A filter that covers many subjects needs steps. The answers are right although the stream changes
-// after the first step.
+// A filter that covers many subjects needs steps. A message that arrives after the first step waits, and does not change
+// the answer.
 func TestManySubjectsInSteps(t *testing.T) {
 	testenv.NeedAll(t)
 	create := func(more string) *wire.Op {
@@ -37,30 +37,31 @@ func TestManySubjectsInSteps(t *testing.T) {
 	}{
 		"all":              {create(""), fmt.Sprintf(`"num_pending":%d,`, longStream)},
 		"last":             {create(`,"deliver_policy":"last"`), `"num_pending":1,`},
-		"last per subject": {create(`,"deliver_policy":"last_per_subject"`), fmt.Sprintf(`"num_pending":%d,`, longStream/2+1)},
-		"changed filter":   {opOf("CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{"durable_name":"c","ack_policy":"explicit","filter_subject":"*.rare"}}`), `"num_pending":3,`},
+		"last per subject": {create(`,"deliver_policy":"last_per_subject"`), fmt.Sprintf(`"num_pending":%d,`, longStream/2)},
+		"changed filter":   {opOf("CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{"durable_name":"c","ack_policy":"explicit","filter_subject":"*.rare"}}`), `"num_pending":2,`},
 		"purge":            {opOf("STREAM.PURGE.S", `{"filter":"*.rare","keep":1}`), `"purged":1}`},
-		"get":              {opOf("STREAM.MSG.GET.S", `{"last_by_subj":"*.rare"}`), fmt.Sprint(`"seq":`, longStream+1)},
-		"multi-last":       {opOf("DIRECT.GET.S", `{"multi_last":["*.rare"]}`), fmt.Sprint("Nats-Sequence: ", longStream+1)},
-		"publish":          {publishOp("s.a", "api", fmt.Sprintf("%s: %d\r\n%s: *.rare\r\n", expectedSubjectSeq, longStream+1, expectedSubject)), fmt.Sprint(`"seq":`, longStream+2)},
+		"get":              {opOf("STREAM.MSG.GET.S", `{"last_by_subj":"*.rare"}`), fmt.Sprint(`"seq":`, longStream)},
+		"multi-last":       {opOf("DIRECT.GET.S", `{"multi_last":["*.rare"]}`), fmt.Sprint("Nats-Sequence: ", longStream)},
+		"publish":          {publishOp("s.a", "api", fmt.Sprintf("%s: %d\r\n%s: *.rare\r\n", expectedSubjectSeq, longStream, expectedSubject)), fmt.Sprint(`"seq":`, longStream+1)},
 	} {
 		r, s := newLongStream(t, "")
-		if r.engine.handleOp(c.request); len(r.engine.jobs) == 0 {
+		s.consumers.byName["c"].pending = longStream // newLongStream does not update the consumer
+		if r.engine.handleOp(c.request); !r.engine.hasLongWork() {
 			t.Errorf("%s: the work was done at once", name)
 		}
-		s.stored.Delete(2) // the first message of s.0
-		s.stored.Append(1, []byte("s.rare"), nil, nil)
-		for len(r.engine.jobs) > 0 {
-			r.engine.runJob()
+		if r.engine.handleOp(streamOp("1:S", "s.rare", "later")); s.stored.State().Last != longStream {
+			t.Errorf("%s: the later message did not wait", name)
 		}
-		if out := string(r.engine.out.b); !strings.Contains(out, c.answer) {
-			t.Errorf("%s: %q, want %s", name, out, c.answer)
+		r.engine.finishOperations()
+		before, after, _ := strings.Cut(string(r.engine.out.b), "later")
+		if !strings.Contains(before, c.answer) || !strings.Contains(after, fmt.Sprint(`"seq":`, s.stored.State().Last)) {
+			t.Errorf("%s: %q, want %s and then the ack of the later message", name, r.engine.out.b, c.answer)
 		}
 	}
 }
 
 // A message that needs a search waits, and later messages do not overtake it.
-func TestHeldMessagesKeepTheirOrder(t *testing.T) {
+func TestWaitingMessagesKeepTheirOrder(t *testing.T) {
 	r, s := newLongStream(t, "")
 	s.stored.Delete(s.stored.Append(1, []byte("s.0"), nil, nil))
 	for _, op := range []*wire.Op{publishOp("s.0", "first", expectedSubjectSeq+": 3\r\n"), publishOp("s.0", "second", "")} {
@@ -124,7 +125,7 @@ func TestCopiesWaitForASearch(t *testing.T) {
 
 // A mirror skips a message that is older than the last one it has copied, so a nak must not change the order.
 func TestRedeliveryInOrderIgnoresANak(t *testing.T) {
-	const n = 3 * unackedStep
+	const n = 3 * unackedPerStep
 	r := newTestEngine(t)
 	s := r.engine.streams["S"]
 	for range n {
@@ -132,7 +133,7 @@ func TestRedeliveryInOrderIgnoresANak(t *testing.T) {
 	}
 	r.consumer(`"ack_policy":"all","max_ack_pending":-1`)
 	last, c := r.pull("inbox", fmt.Sprint(n))[n-1], s.consumers.byName["c"]
-	c.redeliverInOrder(r.engine.newEnv(s))
+	s.queue.submit(task{stream: s, step: once(func() { c.redeliverInOrder(r.engine.newEnv(s)) })})
 	if r.ack(last, "-NAK"); len(c.redeliveries) != n || !slices.IsSorted(c.redeliveries) {
 		t.Errorf("%d messages are queued, want %d in order", len(c.redeliveries), n)
 	}
@@ -161,9 +162,9 @@ func ackAllOp(seq int) *wire.Op {
 }
 
 func TestAckOfExhaustedMessagesInSteps(t *testing.T) {
-	const n = 3 * unackedStep
+	const n = 3 * unackedPerStep
 	r, c := newExhaustedConsumer(t, n)
-	if r.engine.handleOp(ackAllOp(n + 1)); c.exhausted.len() < n-2*purgeStep {
+	if r.engine.handleOp(ackAllOp(n + 1)); c.exhausted.len() < n-2*deletedPerStep {
 		t.Errorf("one step has left only %d messages", c.exhausted.len())
 	}
 	if r.expect("ack", r.run(), "done: "); c.stream.stored.State().Messages != n-1 {
@@ -171,19 +172,19 @@ func TestAckOfExhaustedMessagesInSteps(t *testing.T) {
 	}
 }
 
-func TestDeletedStreamDoesNotFinishAnAck(t *testing.T) {
-	const n = 3 * unackedStep
+func TestDeletionOfAStreamWaitsForAnAck(t *testing.T) {
+	const n = 3 * unackedPerStep
 	r, c := newExhaustedConsumer(t, n)
 	r.engine.handleOp(ackAllOp(2 * n))
 	sent := r.send(sidAPI, apiPrefix+"STREAM.DELETE.S", "api", "")
-	if c.unacked.len() != n || len(sentTo("done", sent)) != 1 {
-		t.Errorf("%d messages are unacked, want %d; sent %.300q, want the confirmation", c.unacked.len(), n, sent)
+	if c.unacked.len() > 0 || len(sent) != 2 || sent[0] != "done: " || !strings.Contains(sent[1], `"success":true`) {
+		t.Errorf("%d messages are unacked; sent %.300q, want the confirmation and then the answer", c.unacked.len(), sent)
 	}
 }
 
 // The archive has the unacked messages of the moment of the request, although a client acks them during the backup.
 func TestBackupOfManyUnackedInSteps(t *testing.T) {
-	const n = 3 * unackedStep
+	const n = 3 * unackedPerStep
 	r, _ := newExhaustedConsumer(t, n)
 	r.engine.handleOp(opOf("STREAM.SNAPSHOT.S", `{"deliver_subject":"backup"}`))
 	r.engine.handleOp(ackAllOp(2 * n))
@@ -203,7 +204,7 @@ func TestBackupOfManyUnackedInSteps(t *testing.T) {
 		r.engine.runTimers()
 	}
 	s := r.engine.streams["B"]
-	if s == nil || steps < 2*n/unackedStep {
+	if s == nil || steps < 2*n/unackedPerStep {
 		t.Fatalf("after %d steps: %q", steps, r.run())
 	}
 	if c := s.consumers.byName["c"]; c.exhausted.len()+c.unacked.len() != 2*n || c.exhausted.first() != 1 || s.stored.State().Messages != 2*n {
@@ -232,8 +233,8 @@ func TestResetOfManySelectedInSteps(t *testing.T) {
 	r.consumer(`"ack_policy":"explicit","deliver_policy":"last_per_subject","filter_subject":"s.*"`)
 	r.pull("inbox", "2")
 	r.engine.handleOp(opOf("CONSUMER.RESET.S.c", ""))
-	for s.consumers.byName["c"].delivered.consumer > 0 { // the first steps count the messages
-		r.engine.runJob()
+	for s.consumers.byName["c"].delivered.consumer > 0 { // the first steps encode the new state
+		r.stepQueue("S")
 	}
 	if len(r.engine.out.b) > 0 {
 		t.Error("the reset was done at once")
@@ -248,7 +249,7 @@ func TestResetOfManySelectedInSteps(t *testing.T) {
 
 // Events that concern many unacked messages need steps.
 func TestManyUnackedInSteps(t *testing.T) {
-	const n = 3 * unackedStep
+	const n = 3 * unackedPerStep
 	r := newTestEngine(t)
 	for range n {
 		r.engine.streams["S"].stored.Append(1, []byte("s.a"), nil, nil)
@@ -263,7 +264,7 @@ func TestManyUnackedInSteps(t *testing.T) {
 	}
 
 	r.engine.clientDied(1)
-	if r.engine.runStaleClients(); len(c.redeliveries) > unackedStep {
+	if r.engine.runStaleClients(); len(c.redeliveries) > unackedPerStep {
 		t.Errorf("one step has queued %d messages", len(c.redeliveries))
 	}
 	if r.run(); len(c.redeliveries) != n || !slices.IsSorted(c.redeliveries) {
@@ -328,18 +329,18 @@ func TestFrozenConsumerWhileChanging(t *testing.T) {
 
 // An ID expires on time even if its memory is freed later. A frozen state keeps it.
 func TestManyMessageIDsExpire(t *testing.T) {
-	const n = 4 * forgetStep
+	const n = 4 * forgottenPerStep
 	d := newDuplicates(nil, true, 0, 0)
 	for i := range n {
 		d.add(fmt.Sprint(i), uint64(i+1), int64(i), int64(time.Hour), true)
 	}
 	want, frozen := d.state(), d.freeze()
-	if d.forget(n - 1); len(d.numbers) != n-forgetStep || d.seqOf(fmt.Sprint(n-2)) != 0 || d.seqOf(fmt.Sprint(n-1)) != n {
+	if d.forget(n-1, new(store.Meter)); len(d.numbers) != n-forgottenPerStep || d.seqOf(fmt.Sprint(n-2)) != 0 || d.seqOf(fmt.Sprint(n-1)) != n {
 		t.Errorf("%d IDs; the last two have the messages %d and %d", len(d.numbers), d.seqOf(fmt.Sprint(n-2)), d.seqOf(fmt.Sprint(n-1)))
 	}
 	d.add(fmt.Sprint(n-2), n+1, n, int64(time.Hour), true)
 	for range 4 {
-		d.forget(n - 1)
+		d.forget(n-1, new(store.Meter))
 	}
 	if len(d.numbers) != 2 || d.seqOf(fmt.Sprint(n-2)) != n+1 {
 		t.Errorf("the IDs are %v, want two", d.numbers)
@@ -375,7 +376,7 @@ func newDiskEngine(t *testing.T) (r *testEngine, crash func()) {
 
 // A long list of selected messages is stored in steps. A crash between the steps of a reset leaves the old state.
 func TestManySelectedAreStored(t *testing.T) {
-	const n = selectionStep + 100
+	const n = store.Millisecond*seqsPerWork + 100
 	r, crash := newDiskEngine(t)
 	for i := range n {
 		r.engine.streams["S"].stored.Append(1, fmt.Append(nil, "s.", i), nil, nil)
@@ -392,8 +393,8 @@ func TestManySelectedAreStored(t *testing.T) {
 	r.pull("inbox", "2")
 	expect("after the creation", 2)
 
-	for r.engine.handleOp(opOf("CONSUMER.RESET.S.c", "")); r.state().encodedSelected.done == 0; {
-		r.engine.runJob()
+	if r.engine.handleOp(opOf("CONSUMER.RESET.S.c", "")); r.state().unacked.len() == 0 {
+		t.Fatal("the reset was done at once")
 	}
 	expect("during the reset", 2)
 
@@ -403,21 +404,35 @@ func TestManySelectedAreStored(t *testing.T) {
 	expect("after the reset", 1)
 }
 
-// In a burst of long requests, only the first few searches do a step before other input is handled. All are answered.
+// In a burst of long requests for different streams, only the first few do a step before other input is handled. All
+// are answered.
 func TestBurstOfLongRequests(t *testing.T) {
-	r, s := newLongStream(t, "")
-	for range maxLongSteps {
-		r.engine.handleOp(opOf("STREAM.MSG.GET.S", `{"seq":2,"next_by_subj":"*.rare"}`))
+	const streams = 2 * maxInputWork / store.Millisecond
+	r := newTestEngine(t)
+	e := r.engine
+	for i := range streams {
+		name := fmt.Sprint("L", i)
+		r.put(name, `"subjects":["`+name+`.*"]`)
+		for n := range longStream - 1 {
+			e.streams[name].stored.Append(1, fmt.Append(nil, name, ".", n), nil, nil)
+		}
+		e.streams[name].stored.Append(1, []byte(name+".rare"), nil, nil)
 	}
-	if r.engine.handleOp(opOf("STREAM.MSG.GET.S", `{"seq":7}`)); len(r.engine.out.b) > 0 {
+	start := e.meter.Work()
+	for i := range streams {
+		e.handleOp(opOf(fmt.Sprint("STREAM.MSG.GET.L", i), `{"seq":2,"next_by_subj":"*.rare"}`))
+	}
+	if work := e.meter.Since(start); work > maxInputWork+2*store.Millisecond {
+		t.Errorf("the requests have caused %d units of work at once", work)
+	}
+	if e.handleOp(opOf("STREAM.MSG.GET.L0", `{"seq":7}`)); len(e.out.b) > 0 {
 		t.Error("a further search was done at once")
 	}
-	r.engine.handleOp(opOf("STREAM.PURGE.S", `{"filter":"s.1"}`))
-	r.engine.handleOp(opOf("CONSUMER.CREATE.S.d", `{"stream_name":"S","config":{"name":"d","deliver_policy":"new"}}`))
-	if n := s.stored.State().Messages; n != longStream-2 || s.consumers.byName["d"] == nil {
-		t.Errorf("the purge or the new consumer must wait; the stream has %d messages", n)
+	r.engine.handleOp(streamOp("1:S", "s.a", ""))
+	if e.streams["S"].stored.State().Messages != 1 {
+		t.Error("the message for another stream must wait")
 	}
-	if answers := strings.Join(r.run(), "\n"); strings.Count(answers, fmt.Sprint(`"seq":`, longStream)) != maxLongSteps || !strings.Contains(answers, `"seq":7,`) {
+	if answers := strings.Join(r.run(), "\n"); strings.Count(answers, fmt.Sprint(`"seq":`, longStream)) != streams || !strings.Contains(answers, `"seq":7,`) {
 		t.Error(answers)
 	}
 }
@@ -425,11 +440,12 @@ func TestBurstOfLongRequests(t *testing.T) {
 // Timers that have more work take turns with the input.
 func TestBusyTimersTakeTurns(t *testing.T) {
 	e := newTestEngine(t).engine
-	calls := make([]int, 2*maxLongSteps)
+	const perRound = maxTimerWork / store.Millisecond
+	calls := make([]int, 2*perRound)
 	for i := range calls {
-		e.timers.add(&timer{at: e.now, run: func() int64 { calls[i]++; return e.now }})
+		e.timers.add(&timer{at: e.now, run: func() int64 { calls[i]++; e.meter.Add(store.Millisecond); return e.now }})
 	}
-	for _, want := range []int{maxLongSteps, 2 * maxLongSteps} {
+	for _, want := range []int{perRound, 2 * perRound} {
 		e.runTimers()
 		if e.now++; slices.Max(calls) != 1 || len(slices.DeleteFunc(slices.Clone(calls), func(n int) bool { return n == 0 })) != want {
 			t.Fatalf("calls of the timers: %v, want one for %d of them", calls, want)
@@ -463,7 +479,7 @@ func TestResetIsStored(t *testing.T) {
 
 // An ack for many messages is complete and on disk when it is confirmed, whatever follows it.
 func TestAckOfManyIsFinished(t *testing.T) {
-	const n = 3 * purgeStep
+	const n = 3 * deletedPerStep
 	for name, follow := range map[string]func(*engine){
 		"nothing": func(*engine) {},
 		"reset":   func(e *engine) { e.handleOp(opOf("CONSUMER.RESET.S.c", "")) },
@@ -496,7 +512,7 @@ func TestAckOfManyIsFinished(t *testing.T) {
 }
 
 // A broker that stops stores the messages that wait for a search.
-func TestStopStoresHeldMessages(t *testing.T) {
+func TestStopStoresWaitingMessages(t *testing.T) {
 	r, s := newLongStream(t, "")
 	s.stored.Delete(s.stored.Append(1, []byte("s.0"), nil, nil))
 	r.engine.handleOp(publishOp("s.0", "first", expectedSubjectSeq+": 3\r\n"))

@@ -12,7 +12,7 @@ func TestRequestsDuringAnUpdate(t *testing.T) {
 	r.engine.account.MaxMemory = 1000 << 10
 	r.api("STREAM.CREATE.O", `{"name":"O","storage":"memory"}`)
 	s := r.engine.streams["S"]
-	for range 2 * searchStep {
+	for range 2 * searchedPerStep {
 		s.stored.Append(1, []byte("s.a"), nil, nil)
 	}
 	const update = `{"name":"S","subjects":["s.>","new"],"storage":"memory","max_msgs":7,"max_bytes":600000,` +

@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/broker"
+	"vigil/broker/internal/store"
 )
 
 // Messages above the memory limit are refused. After a purge, new ones are accepted.
@@ -78,14 +79,15 @@ func TestRefusalMeasuresChangedStreams(t *testing.T) {
 
 // At the limit for the index, idle streams forget their expired IDs, in steps.
 func TestRefusalForgetsIDsInSteps(t *testing.T) {
-	const streams = 2 * searchStep / forgetStep
+	const ids = forgottenPerStep / 4
+	const streams = 2 * store.Millisecond / (ids * forgetWork)
 	r := newTestEngine(t)
 	e := r.engine
 	for i := range streams {
 		r.put(fmt.Sprint("T", i), fmt.Sprintf(`"subjects":["t%d"]`, i))
-		ids := e.streams[fmt.Sprint("T", i)].duplicates
-		for id := range forgetStep {
-			ids.add(fmt.Sprint(id), uint64(id+1), e.now, e.now, true)
+		d := e.streams[fmt.Sprint("T", i)].duplicates
+		for id := range ids {
+			d.add(fmt.Sprint(id), uint64(id+1), e.now, e.now, true)
 		}
 	}
 	e.usageLimit.index = 1

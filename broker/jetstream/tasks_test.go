@@ -6,12 +6,31 @@ import (
 	"strings"
 	"testing"
 
+	"vigil/broker/internal/store"
 	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 
+// One step handles at most these numbers of elements.
+const (
+	searchedPerStep  = store.Millisecond
+	deletedPerStep   = store.Millisecond / 5 // the store counts 5 units of work for a deletion
+	unackedPerStep   = store.Millisecond / unackedWork
+	forgottenPerStep = store.Millisecond / forgetWork
+)
+
 // longStream is the number of messages in a stream for which requests need several steps.
-const longStream = 4*searchStep + 100
+const longStream = 4*searchedPerStep + 100
+
+// stepQueue does a step of a stream's queue, and runs no other timer.
+func (r *testEngine) stepQueue(name string) {
+	r.t.Helper()
+	q := r.engine.queues.byName[name]
+	if q == nil || q.isIdle() {
+		r.t.Fatalf("the queue of %s has no work", name)
+	}
+	q.step()
+}
 
 // newLongStream returns an engine whose stream S has longStream messages. The first and the last one
 // have the subject s.rare. Each other subject has two messages.
@@ -65,8 +84,8 @@ func TestLongWorkInSteps(t *testing.T) {
 		r.engine.handleOp(c.request)
 		clear(c.request.Reply) // the session reuses its read buffers
 		clear(c.request.Content)
-		for ; !strings.Contains(string(r.engine.out.b), c.answer) && len(r.engine.jobs) > 0; steps++ {
-			if removed := before - s.stored.State().Messages; removed > searchStep/2 {
+		for ; !strings.Contains(string(r.engine.out.b), c.answer) && r.engine.hasLongWork(); steps++ {
+			if removed := before - s.stored.State().Messages; removed > searchedPerStep/2 {
 				t.Errorf("%s: one step has removed %d messages", name, removed)
 			}
 			before = s.stored.State().Messages
@@ -102,15 +121,15 @@ func TestLastOfASubjectInSteps(t *testing.T) {
 func TestSweepAfterARestart(t *testing.T) {
 	r, s := newLongStream(t, `,"retention":"interest"`)
 	r.engine.handleRequest(opOf("CONSUMER.DELETE.S.c", ""))
-	if config := string(s.stored.Config()); !strings.HasSuffix(config, `,"sweeping":true}`) {
-		t.Fatalf("the stored configuration is %s", config)
+	if names := s.stored.Consumers(); len(names) != 1 || !strings.HasPrefix(names[0], taskPrefix) {
+		t.Fatalf("the store has %q, want only the record of the sweep", names)
 	}
 	r.engine = r.engine.newEngine(r.engine.account, "", r.engine.findSubscriber, r.engine.now)
 	if err := r.engine.restore(r.engine.memory); err != nil {
 		t.Fatal(err)
 	}
 	r.run()
-	if n, config := s.stored.State().Messages, string(s.stored.Config()); n > 0 || strings.Contains(config, "sweeping") {
-		t.Errorf("%d messages, and the configuration %s", n, config)
+	if n, names := s.stored.State().Messages, s.stored.Consumers(); n > 0 || len(names) > 0 {
+		t.Errorf("%d messages and the records %q are left", n, names)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"vigil/broker/internal/store"
 	"vigil/internal/wire"
 )
 
@@ -70,20 +71,20 @@ func TestRemovalBesideManyConsumers(t *testing.T) {
 	}
 }
 
-// One ack for many messages of an interest stream leaves most deletions to a job.
+// One ack for many messages of an interest stream leaves most deletions to later steps.
 func TestAckBesideManyConsumers(t *testing.T) {
 	r, s := newCrowdedStream(t, `,"retention":"interest"`, 0)
-	for range purgeStep {
+	for range deletedPerStep {
 		s.stored.Append(1, []byte("s.a"), nil, nil)
 	}
 	r.consumer(`"ack_policy":"all"`)
-	deliveries := r.pull("inbox", fmt.Sprint(purgeStep))
+	deliveries := r.pull("inbox", fmt.Sprint(deletedPerStep))
 	for _, c := range s.consumers.inOrder {
-		c.nextSeq = purgeStep + 1 // as if it had finished all
+		c.nextSeq = deletedPerStep + 1 // as if it had finished all
 	}
-	_, reply, _ := strings.Cut(deliveries[purgeStep-1], " reply ")
+	_, reply, _ := strings.Cut(deliveries[deletedPerStep-1], " reply ")
 	r.engine.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(sidAck), Subject: []byte(reply), Content: []byte("\r\n")})
-	if n := s.stored.State().Messages; n < purgeStep/2 {
+	if n := s.stored.State().Messages; n < deletedPerStep/2 {
 		t.Errorf("only %d messages are left after one step", n)
 	}
 	if r.run(); s.stored.State().Messages > 0 {
@@ -92,7 +93,7 @@ func TestAckBesideManyConsumers(t *testing.T) {
 }
 
 // A burst of costly messages waits, and so do the later requests and acks of its stream. Another stream does not wait.
-func TestCostlyInputIsHeld(t *testing.T) {
+func TestCostlyInputWaits(t *testing.T) {
 	const messages = 1000
 	r, s := newCrowdedStream(t, "", 1)
 	r.api("STREAM.CREATE.T", `{"name":"T","subjects":["t"],"storage":"memory"}`)
@@ -117,8 +118,8 @@ func TestCostlyInputIsHeld(t *testing.T) {
 	}
 }
 
-// Each held message gets an answer if a held request deletes the stream, also while the broker stops.
-func TestHeldRequestDeletesTheStream(t *testing.T) {
+// Each waiting message gets an answer if a waiting request deletes the stream, also while the broker stops.
+func TestWaitingRequestDeletesTheStream(t *testing.T) {
 	for _, stop := range []bool{false, true} {
 		r, _ := newCrowdedStream(t, "", 0)
 		for range 500 {
@@ -128,11 +129,10 @@ func TestHeldRequestDeletesTheStream(t *testing.T) {
 		r.handleAndClear(streamOp("1:S", "s.a", "late"))
 		r.handleAndClear(opOf("STREAM.INFO.S", ""))
 		if len(r.engine.streams) == 0 {
-			t.Fatal("the request was not held")
+			t.Fatal("the request did not wait")
 		}
 		if stop {
-			r.engine.finishInput()
-			r.engine.jobs, r.engine.timers = nil, nil
+			r.engine.stop()
 		}
 		sent := r.run()
 		answers := strings.Join(append(sentTo("late", sent), sentTo("api", sent)...), "\n")
@@ -152,8 +152,8 @@ func TestBurstOfLists(t *testing.T) {
 	for range requests {
 		r.handleAndClear(opOf("STREAM.NAMES", ""))
 	}
-	if r.handleAndClear(streamOp("1:S", "s.a", "")); r.engine.streams["S"].stored.State().Messages != 1 || len(r.engine.held.queue) < requests/2 {
-		t.Errorf("the message must wait, or only %d requests do", len(r.engine.held.queue))
+	if r.handleAndClear(streamOp("1:S", "s.a", "")); r.engine.streams["S"].stored.State().Messages != 1 || len(r.engine.queueOf("").waiting) < requests/2 {
+		t.Errorf("the message must wait, or only %d requests do", len(r.engine.queueOf("").waiting))
 	}
 	if answers := sentTo("api", r.run()); len(answers) != requests {
 		t.Errorf("%d answers, want %d", len(answers), requests)
@@ -177,7 +177,7 @@ func TestSkippedMessagesEndAStep(t *testing.T) {
 }
 
 // New messages do not replace those that a direct get with multi_last has yet to send.
-func TestMultiLastHoldsNewMessages(t *testing.T) {
+func TestNewMessagesWaitForMultiLast(t *testing.T) {
 	const keys = 100
 	r := newTestEngine(t)
 	r.api("STREAM.UPDATE.S", longConfig(`,"max_msgs_per_subject":1`))
@@ -202,7 +202,7 @@ func TestTimersShareABudget(t *testing.T) {
 	var calls [2]int
 	for i, c := range sess.conns {
 		for range 10 {
-			c.engine.timers.add(&timer{run: func() int64 { calls[i]++; first.meter.Add(searchStep); return math.MaxInt64 }})
+			c.engine.timers.add(&timer{run: func() int64 { calls[i]++; first.meter.Add(store.Millisecond); return math.MaxInt64 }})
 		}
 	}
 	now := time.Now()
@@ -213,19 +213,20 @@ func TestTimersShareABudget(t *testing.T) {
 	}
 }
 
-// The held input is limited by its work, too. Meanwhile, a consumer whose pull request may wait is not inactive.
-func TestHeldWorkIsLimited(t *testing.T) {
+// The waiting input is limited by its work, too. Meanwhile, a consumer whose pull request may wait is not inactive.
+func TestWaitingWorkIsLimited(t *testing.T) {
 	r, s := newCrowdedStream(t, "", 0)
 	r.consumer(`"inactive_threshold":1000000000`)
-	for !s.held.isBusy() {
+	for s.queue.isOpen() {
 		r.engine.handleOp(streamOp("1:S", "s.a", ""))
 	}
 	for i := range 100 {
-		if s.held.addRequest(0, func() { r.engine.meter.Add(maxHeldWork / 11) }); i == 2 {
-			s.held.step() // shows what a request costs
+		s.queue.wait(task{size: taskOverhead, step: once(func() { r.engine.meter.Add(maxWaitingWork / 11) })})
+		if r.engine.relieve(); i == 2 {
+			s.queue.step() // shows what a request costs
 		}
 	}
-	if n := len(s.held.queue); n == 0 || n > 11 {
+	if n := len(s.queue.waiting); n == 0 || n > 11 {
 		t.Errorf("%d requests wait, want 11 at most", n)
 	}
 	r.engine.now += int64(time.Minute)
@@ -245,57 +246,58 @@ func TestMessageWakesOnlyConsumersWithRequests(t *testing.T) {
 	}
 }
 
-// After a failure of the store, all held messages get the error that makes clients repeat them.
-func TestHeldInputAfterAFailure(t *testing.T) {
-	const held = searchStep / heldWork
+// After a failure of the store, all waiting messages get the error that makes clients repeat them.
+func TestWaitingInputAfterAFailure(t *testing.T) {
+	const messages = 2 * maxInputWork / taskWork
 	r, _ := newDiskEngine(t)
 	s := r.engine.streams["S"]
-	s.held.holdsRequests = true
-	for range held {
+	s.queue.wait(task{step: once(func() {})})
+	for range messages {
 		r.engine.handleOp(streamOp(s.sids["s.>"], "s.a", "stored"))
 	}
 	r.engine.suspend(nil, errors.New("broken"))
-	s.held.step()
-	if n := strings.Count(string(r.engine.out.b), "10008"); n == 0 || n == held {
-		t.Errorf("one step has refused %d of %d messages", n, held)
+	s.queue.step()
+	if n := strings.Count(string(r.engine.out.b), "10008"); n == 0 || n == messages {
+		t.Errorf("one step has refused %d of %d messages", n, messages)
 	}
-	if n := strings.Count(fmt.Sprint(r.run()), "10008"); n != held {
-		t.Errorf("%d messages were refused, want %d", n, held)
+	if n := strings.Count(fmt.Sprint(r.run()), "10008"); n != messages {
+		t.Errorf("%d messages were refused, want %d", n, messages)
 	}
 }
 
 // A direct get with multi_last gets all its messages, although a copy or a request would remove the last one.
-func TestMultiLastHoldsCopiesAndRequests(t *testing.T) {
+func TestCopiesAndRequestsWaitForMultiLast(t *testing.T) {
 	const keys = 100
 	for _, c := range []struct {
-		name      string
-		longSteps int // with maxLongSteps, a job does the first step
-		remove    func(*testEngine)
+		name        string
+		earlierWork int // with maxInputWork, even the first step waits
+		remove      func(*testEngine)
 	}{
 		{"copy", 0, func(r *testEngine) { r.engine.handleOp(streamOp("1:S", fmt.Sprint("s.", keys-1), "")) }},
 		{"request", 0, func(r *testEngine) { r.engine.handleOp(opOf("STREAM.PURGE.A", "")) }},
-		{"request after a job", maxLongSteps, func(r *testEngine) {
-			r.engine.runJob()
+		{"request after a late first step", maxInputWork, func(r *testEngine) {
+			r.stepQueue("A")
 			r.engine.handleOp(opOf("STREAM.PURGE.A", ""))
 		}},
 	} {
 		r := newTestEngine(t)
 		r.put("A", `"sources":[{"name":"S"}],"max_msgs_per_subject":1,"allow_direct":true`)
 		stored := r.engine.streams["A"].stored
-		for i := range searchStep {
+		for i := range searchedPerStep {
 			stored.Append(1, fmt.Append(nil, "other.", i), nil, nil)
 		}
 		for i := range keys {
 			stored.Append(1, fmt.Append(nil, "s.", i), nil, make([]byte, 16<<10))
 		}
 		get := opOf("DIRECT.GET.A", `{"multi_last":["s.*"]}`)
-		get.Reply, r.engine.longSteps = []byte("get"), c.longSteps
+		get.Reply = []byte("get")
+		r.engine.queues.firstSteps.add(r.engine, c.earlierWork)
 		r.engine.handleOp(get)
 		c.remove(r)
 		if answers := sentTo("get", r.run()); len(answers) != keys+1 || !strings.Contains(answers[keys], "204 EOB") {
 			t.Errorf("%s: %d answers, the last one is %.60q", c.name, len(answers), answers[len(answers)-1])
 		}
-		if _, kept := stored.Get(searchStep + keys); kept {
+		if _, kept := stored.Get(searchedPerStep + keys); kept {
 			t.Errorf("%s: the last message was not removed afterwards", c.name)
 		}
 	}
