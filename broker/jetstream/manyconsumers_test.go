@@ -106,7 +106,8 @@ func TestManyStaleClients(t *testing.T) {
 	}
 	for client := range uint64(consumers - 1) {
 		if r.engine.clientDied(client + 1); client == consumers/2 {
-			if r.engine.runStaleClients(); queued() == 0 || queued() > unackedPerStep/2 {
+			r.engine.runStaleClients()
+			if r.stepQueue("S"); queued() == 0 || queued() > consumers/2 {
 				t.Errorf("one step has queued %d messages", queued())
 			}
 		}
@@ -143,20 +144,25 @@ func TestPurgeOfOneSubject(t *testing.T) {
 	}
 }
 
-// A purge changes all consumers at once, and wakes them in steps.
+// A purge updates and wakes the consumers in steps. A request for one of them waits for that.
 func TestPurgeWakesInSteps(t *testing.T) {
 	r := newTestEngine(t)
-	r.addConsumers(unackedPerStep+2, `"filter_subject":"s.%d"`)
+	r.addConsumers(store.Millisecond/notifyWork+2, `"filter_subject":"s.%d"`)
 	all := slices.Clone(r.engine.streams["S"].consumers.inOrder)
 	last := all[len(all)-1]
 	r.send("1:S", "s."+last.name[1:], "", "")
 	r.send(sidAPI, apiPrefix+"CONSUMER.MSG.NEXT.S."+last.name, "inbox", "1")
 	r.engine.handleOp(opOf("STREAM.PURGE.S", ""))
-	if last.unacked.len() > 0 || !last.cleared || last.timer.at <= r.engine.now {
-		t.Error("want the last consumer to have no unacked message, and not to be woken yet")
+	if last.unacked.len() != 1 || last.timer.at <= r.engine.now {
+		t.Error("one step has updated or woken the last consumer")
 	}
 	r.engine.handleOp(opOf("CONSUMER.DELETE.S."+all[len(all)-2].name, ""))
-	if r.run(); last.cleared || all[len(all)-2].timer.index >= 0 {
+	r.engine.handleOp(opOf("CONSUMER.INFO.S."+last.name, ""))
+	answers := sentTo("api", r.run())
+	if len(answers) != 3 || !strings.Contains(answers[2], `"num_ack_pending":0,`) {
+		t.Errorf("%q, want a consumer without unacked messages in the last answer", answers)
+	}
+	if last.cleared || all[len(all)-2].timer.index >= 0 {
 		t.Error("the last consumer was not saved, or the deleted one has run")
 	}
 }

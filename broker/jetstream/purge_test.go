@@ -62,8 +62,8 @@ func TestBeginInTheMiddle(t *testing.T) {
 	}
 	request := fmt.Sprintf(`{"stream_name":"S","config":{"name":"c","ack_policy":"none","deliver_policy":"by_start_sequence","opt_start_seq":%d,"filter_subject":"s.b"}}`, messages/2)
 	r.engine.handleRequest(opOf("CONSUMER.CREATE.S.c", request))
-	if len(r.engine.out.b) > 0 {
-		t.Error("the consumer was created at once")
+	if strings.Contains(string(r.engine.out.b), "num_pending") {
+		t.Error("the messages were counted at once")
 	}
 	if sent := r.run(); !strings.Contains(strings.Join(sent, ""), fmt.Sprintf(`"num_pending":%d,`, messages/4+1)) {
 		t.Errorf("%.300q, want %d pending messages", sent, messages/4+1)

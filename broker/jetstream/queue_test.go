@@ -135,9 +135,9 @@ func TestWaitingRequestDeletesTheStream(t *testing.T) {
 			r.engine.stop()
 		}
 		sent := r.run()
-		answers := strings.Join(append(sentTo("late", sent), sentTo("api", sent)...), "\n")
-		if strings.Count(answers, "stream not found") != 2 || !strings.Contains(answers, `"success":true`) {
-			t.Errorf("stop %v: %s", stop, answers)
+		answers := append(sentTo("late", sent), sentTo("api", sent)...)
+		if want := []string{"503", `"success":true`, "stream not found"}; !slices.EqualFunc(answers, want, strings.Contains) {
+			t.Errorf("stop %v: %q, want %q", stop, answers, want)
 		}
 	}
 }
@@ -246,7 +246,7 @@ func TestMessageWakesOnlyConsumersWithRequests(t *testing.T) {
 	}
 }
 
-// After a failure of the store, all waiting messages get the error that makes clients repeat them.
+// After a failure of the store, all waiting messages get the same error as new ones, in steps.
 func TestWaitingInputAfterAFailure(t *testing.T) {
 	const messages = 2 * maxInputWork / taskWork
 	r, _ := newDiskEngine(t)
@@ -257,10 +257,10 @@ func TestWaitingInputAfterAFailure(t *testing.T) {
 	}
 	r.engine.suspend(nil, errors.New("broken"))
 	s.queue.step()
-	if n := strings.Count(string(r.engine.out.b), "10008"); n == 0 || n == messages {
+	if n := strings.Count(string(r.engine.out.b), "the store has failed"); n == 0 || n == messages {
 		t.Errorf("one step has refused %d of %d messages", n, messages)
 	}
-	if n := strings.Count(fmt.Sprint(r.run()), "10008"); n != messages {
+	if n := strings.Count(fmt.Sprint(r.run()), "the store has failed"); n != messages {
 		t.Errorf("%d messages were refused, want %d", n, messages)
 	}
 }

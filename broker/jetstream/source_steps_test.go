@@ -49,7 +49,7 @@ func TestPositionSearchEndsWithItsBudget(t *testing.T) {
 // newLongOrigin returns an engine with the stream O, in which a count for a filter needs several steps. Its messages have
 // the subjects o.0 to o.9 in turn.
 func newLongOrigin(t *testing.T, retention string) (r *testEngine, messages int) {
-	r, messages = newTestEngine(t), 4000
+	r, messages = newTestEngine(t), 16_000 // more than the cache holds
 	r.put("O", `"subjects":["o.*"],"retention":"`+retention+`"`)
 	for i := range messages {
 		r.engine.streams["O"].stored.Append(1, fmt.Append(nil, "o.", i%10), nil, make([]byte, 1000))
@@ -88,7 +88,7 @@ func TestLagOfManySources(t *testing.T) {
 	for _, c := range s.sources.copiers {
 		c.reader.(*localReader).findOrigin()
 	}
-	for range 8 { // enough for all counts, if each answer did a step of each
+	for range 16 { // enough for all counts, if each answer did a step of each
 		e.now++
 		s.info()
 	}
@@ -162,10 +162,11 @@ func TestStopWhileASourceIsReplaced(t *testing.T) {
 	}
 	r.engine.handleOp(opOf("STREAM.UPDATE.A", `{"name":"A","storage":"memory","sources":[{"name":"O","filter_subject":"o.*"}]}`))
 	consumers := r.engine.streams["O"].consumers.byName
-	if len(consumers) != 2 {
-		t.Fatalf("the origin has %d consumers during the search, want the 2 old ones", len(consumers))
+	name := r.engine.streams["A"].sources.copiers[0].consumerName
+	if len(consumers) == 0 || consumers[name] != nil {
+		t.Fatalf("the origin has %d consumers during the search, want only old ones", len(consumers))
 	}
-	if r.engine.stop(); len(consumers) != 1 {
-		t.Errorf("the origin has %d consumers, want 1", len(consumers))
+	if r.engine.stop(); len(consumers) != 1 || consumers[name] == nil {
+		t.Errorf("the origin has %d consumers, want only the new one", len(consumers))
 	}
 }

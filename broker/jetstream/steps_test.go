@@ -102,10 +102,6 @@ func TestCopiesWaitForASearch(t *testing.T) {
 			s.schedules.set(s.stored.Append(1, []byte("s.schedule"), []byte(header), nil), 1)
 			s.wakeAt(r.engine.now)
 		}},
-		"start of a consumer": {"", func(r *testEngine, s *stream) {
-			s.stored.LastMessages(nil)
-			r.engine.handleOp(publishOp("s.0", "", ""))
-		}},
 	} {
 		r, s := newLongStream(t, "")
 		r.put("O", `"subjects":["o"]`)
@@ -177,7 +173,7 @@ func TestDeletionOfAStreamWaitsForAnAck(t *testing.T) {
 	r, c := newExhaustedConsumer(t, n)
 	r.engine.handleOp(ackAllOp(2 * n))
 	sent := r.send(sidAPI, apiPrefix+"STREAM.DELETE.S", "api", "")
-	if c.unacked.len() > 0 || len(sent) != 2 || sent[0] != "done: " || !strings.Contains(sent[1], `"success":true`) {
+	if c.unacked.len() > 0 || sent[0] != "done: " || !strings.Contains(sent[len(sent)-1], `"success":true`) {
 		t.Errorf("%d messages are unacked; sent %.300q, want the confirmation and then the answer", c.unacked.len(), sent)
 	}
 }

@@ -29,8 +29,8 @@ func TestRequestsDuringAnUpdate(t *testing.T) {
 		op := opOf(request.verb, request.payload)
 		op.Reply = []byte(request.name)
 		r.engine.handleOp(op)
-		if s.config.MaxMsgs == 7 {
-			t.Fatalf("an update is in effect at once, after the request %q", request.name)
+		if s.stored.State().Messages == 7 {
+			t.Fatalf("the update is complete at once, after the request %q", request.name)
 		}
 	}
 	sent := r.run()
