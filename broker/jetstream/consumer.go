@@ -115,13 +115,17 @@ type consumerEnv struct {
 	// engine.
 	findSubscriber func(subject []byte, needsAck bool) uint64
 	findListener   func(subject []byte, queue string, needsAck bool) uint64
+	subjectChanges uint64 // the same as in engine
+	consumerHost
+}
+
+// consumerHost has the methods of the engine that a consumer calls. Method values would need an allocation for each call.
+type consumerHost interface {
 	// publishAdvisory publishes an event about the consumer, for example that a message has reached
 	// max_deliver. more has further fields of the event.
-	publishAdvisory func(c *consumer, event string, more map[string]any)
-	// subjectChanges, streamsOf and capture are the same as in engine.
-	subjectChanges uint64
-	streamsOf      func(subject []byte) []*stream
-	capture        func([]*stream, *newMessage)
+	publishAdvisory(c *consumer, event string, more map[string]any)
+	streamsOf(subject []byte) []*stream
+	capture([]*stream, *newMessage)
 }
 
 // mayContinue reports whether a loop may handle another element, see queue.mayContinue.

@@ -352,8 +352,8 @@ func isNoResponders(op *wire.Op) bool {
 
 // newEnv returns the consumerEnv for a call of one of the stream's consumers.
 func (e *engine) newEnv(s *stream) *consumerEnv {
-	return &consumerEnv{now: e.now, meter: e.meter, stream: s, source: s.stored, message: &e.message, out: &e.out, findSubscriber: e.findSubscriber, findListener: e.findListener, publishAdvisory: e.publishAdvisory,
-		clockOffset: e.clockOffset, subjectChanges: e.subjectChanges, streamsOf: e.streamsOf, capture: e.capture}
+	return &consumerEnv{now: e.now, meter: e.meter, stream: s, source: s.stored, message: &e.message, out: &e.out, findSubscriber: e.findSubscriber, findListener: e.findListener,
+		clockOffset: e.clockOffset, subjectChanges: e.subjectChanges, consumerHost: e}
 }
 
 // wake makes the next call of runTimers run a consumer.
