@@ -128,13 +128,15 @@ func (q *queue) mayContinue(budget store.Budget) bool { return !budget.Spent() &
 // work, and then calls end.
 func (q *queue) begin() { q.running, q.start = true, q.engine.meter.Work() }
 
-// end does the first step of the tasks that the caller of begin has added.
+// end does the first step of the tasks that the caller of begin has added, unless the caller has done the work of a step.
 func (q *queue) end() {
 	e := q.engine
 	q.running = false
 	if q.hasAdded() {
 		q.pushAdded()
-		e.firstStep(func() bool { return q.advance(e.meter.Step()) })
+		if e.meter.Since(q.start) < e.meter.Limit(store.Millisecond) {
+			e.firstStep(func() bool { return q.advance(e.meter.Step()) })
+		}
 		q.pause()
 	} else if q.inputWork == &e.queues.otherInput {
 		q.pause()
