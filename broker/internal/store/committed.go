@@ -137,7 +137,14 @@ func (s *Store) checkpointAtClose() {
 	}
 	for !cp.prepare(maxSavedAtClose) {
 	}
-	if s.err == nil {
-		_ = cp.save()
+	if s.err == nil && cp.save() == nil {
+		_ = s.commitEmptyFrame()
 	}
+}
+
+// commitEmptyFrame ends the journal with a frame without records. Otherwise Open could not tell a complete journal from
+// one that was emptied, and would not report that the disk has lost a file.
+func (s *Store) commitEmptyFrame() error {
+	s.staged.b = make([]byte, frameHead)
+	return s.Take().Commit()
 }
