@@ -204,7 +204,6 @@ func (c *consumer) decrementPending() {
 // streamPurged must be called after a purge. first is the first sequence that the stream now has.
 // empty is set if the purge has removed all messages: messageRemoved was not called for them.
 func (c *consumer) streamPurged(first uint64, empty bool) {
-	c.lost = nil // like nats-server, publish no advisories for purged messages
 	if empty {
 		c.removeAllUnacked()
 		c.selected, c.pending = nil, 0

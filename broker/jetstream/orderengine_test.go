@@ -202,8 +202,8 @@ func (d *diskEngine) describe() (lines []string) {
 			if c.pending != uint64(len(pending)) {
 				d.t.Errorf("%s/%s: num_pending is %d, but these messages are pending: %v", name, c.name, c.pending, pending)
 			}
-			lines = append(lines, fmt.Sprintf("%s/%s: filter %v, delivered %d, pending %v, unacked %v, exhausted %v", name, c.name, c.filter,
-				c.delivered.consumer, pending, slices.Collect(c.unacked.seqs.all()), slices.Collect(c.exhausted.all())))
+			lines = append(lines, fmt.Sprintf("%s/%s: filter %v, delivered %v, next %d, pending %v, unacked %v, exhausted %v", name, c.name, c.filter,
+				c.delivered, c.nextSeq, pending, slices.Collect(c.unacked.seqs.all()), slices.Collect(c.exhausted.all())))
 		}
 		for _, record := range s.stored.Consumers() {
 			if strings.HasPrefix(record, "*task ") {

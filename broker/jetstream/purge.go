@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"vigil/broker/internal/store"
+	"vigil/internal/subject"
 )
 
 // purgeScope selects the messages of a purge. A purge that is repeated with the same scope removes only what is left.
@@ -117,6 +118,12 @@ func (p *purge) remove(budget store.Budget) (done bool) {
 	return true
 }
 
+// overlaps reports whether the purge and a filter select some of the same subjects. The index of consumers can return
+// others, too, and which ones depends on when their timers have run.
+func (p *purge) overlaps(f filter) bool {
+	return p.filter == nil || len(f) == 0 || slices.ContainsFunc(f, func(pattern string) bool { return subject.Overlap(pattern, p.scope.pattern) })
+}
+
 // notifyWork is the work to update a consumer after a purge.
 const notifyWork = 4
 
@@ -126,7 +133,10 @@ func (p *purge) notify(budget store.Budget) (done bool) {
 	for len(p.unnotified) > 0 {
 		c := p.unnotified[0]
 		p.unnotified = p.unnotified[1:]
-		c.streamPurged(first, p.clearsStream())
+		c.lost = nil // like nats-server, publish no advisories for purged messages
+		if p.overlaps(c.filter) {
+			c.streamPurged(first, p.clearsStream())
+		}
 		e.saveChanges(c)
 		e.wake(c)
 		e.meter.Add(notifyWork)
