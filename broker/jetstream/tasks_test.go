@@ -65,7 +65,6 @@ func TestLongWorkInSteps(t *testing.T) {
 		"next of a subject": {"", 1, opOf("STREAM.MSG.GET.S", `{"seq":1,"next_by_subj":"*.rare"}`), fmt.Sprint(`"seq":`, longStream), longStream - 1},
 		"no such subject":   {"", 0, opOf("DIRECT.GET.S", `{"seq":1,"next_by_subj":"*.none"}`), "404", longStream},
 		"batch":             {"", 0, opOf("DIRECT.GET.S", `{"seq":1,"next_by_subj":"*.rare","batch":5}`), "204 EOB", longStream},
-		"deleted messages":  {"", longStream - 1, opOf("STREAM.INFO.S", `{"deleted_details":true}`), fmt.Sprintf(`"deleted":[%d],`, longStream-1), longStream - 1},
 		"subjects":          {"", 0, opOf("STREAM.INFO.S", fmt.Sprintf(`{"subjects_filter":"s.*","offset":%d}`, longStream/2-1)), `"subjects":{"s.rare":2},`, longStream},
 		"all subjects":      {"", 0, opOf("STREAM.INFO.S", `{"subjects_filter":">"}`), `"subjects":{"s.0":2,"s.1":2,`, longStream},
 		"keep":              {"", 0, opOf("STREAM.PURGE.S", fmt.Sprintf(`{"keep":%d}`, longStream-1)), `"purged":1}`, longStream - 1},
@@ -100,6 +99,24 @@ func TestLongWorkInSteps(t *testing.T) {
 		if !ok || !strings.Contains(answer, c.answer) || answer[0] == '{' && !json.Valid([]byte(answer)) {
 			t.Errorf("%s: %.600q, want %s", name, sent, c.answer)
 		}
+	}
+}
+
+// The search for deleted messages reads no message, so only a very long stream needs several steps.
+func TestDeletedMessagesInSteps(t *testing.T) {
+	const messages = 10 * longStream
+	r := newTestEngine(t)
+	stored := r.engine.streams["S"].stored
+	for range messages {
+		stored.Append(1, []byte("s.a"), nil, nil)
+	}
+	stored.Delete(messages - 1)
+	if r.handleAndClear(opOf("STREAM.INFO.S", `{"deleted_details":true}`)); len(r.engine.out.b) > 0 {
+		t.Error("the search was done at once")
+	}
+	sent := sentTo("api", r.run())
+	if len(sent) != 1 || !strings.Contains(sent[0], fmt.Sprintf(`"deleted":[%d],`, messages-1)) || !json.Valid([]byte(sent[0])) {
+		t.Errorf("%q, want the message %d", sent, messages-1)
 	}
 }
 
