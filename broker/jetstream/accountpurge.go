@@ -50,7 +50,7 @@ func (s *session) purgeAccount(account string) {
 		if e.account.Name == account {
 			e.setTime(time.Now())
 			e.endTransfers()
-			e.purging = slices.Sorted(maps.Keys(e.streams))
+			e.purging = slices.AppendSeq(slices.Sorted(maps.Keys(e.streams)), maps.Keys(e.unreadable))
 			if !e.advancePurge() {
 				e.queueJob(job{step: e.advancePurge})
 			}
@@ -77,6 +77,8 @@ func (e *engine) advancePurge() (done bool) {
 			e.removeStream(s, nil)
 		} else if e.suspended[e.purging[0]] != nil && e.warn != nil {
 			e.warn("cannot remove a stream of a purged account, because the store has failed: repeat the purge", "account", e.account.Name, "stream", e.purging[0])
+		} else if e.unreadable[e.purging[0]] != nil && e.warn != nil {
+			e.warn("cannot remove a stream of a purged account, because its data cannot be read: repeat the purge after a restart", "account", e.account.Name, "stream", e.purging[0])
 		}
 	}
 	return len(e.purging) == 0

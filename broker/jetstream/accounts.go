@@ -171,6 +171,7 @@ func (s *session) updateAccounts() error {
 		}
 	}
 	s.service.unrestored.Store(len(s.conns) < len(set.byName))
+	s.stopUnreadable()
 	s.accounts = set
 	set.markServed()
 	return nil

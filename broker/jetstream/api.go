@@ -174,7 +174,7 @@ func (r *apiRequest) detach() {
 func (api apiHandler) handle(e *engine, r *apiRequest) {
 	var answer any
 	err := errUnavailable
-	if e.suspended == nil { // otherwise, the store has failed and is not open again yet
+	if e.suspended == nil && !e.namesUnreadable(r) { // suspended is set until a failed store is open again
 		answer, err = api.do(e, r)
 	}
 	e.answer(r, answer, err)
@@ -199,6 +199,9 @@ func (e *engine) publishThroughDomain(subj string, op *wire.Op) {
 func (e *engine) answer(r *apiRequest, answer any, err *apiError) {
 	if text, inParts := answer.(encodedJSON); inParts && sizeOfParts(text) > maxMessage {
 		err = errAnswerTooLarge
+	}
+	if answer != answersLater && e.namesUnreadable(r) {
+		err = errUnreadable
 	}
 	if err != nil {
 		e.errors++

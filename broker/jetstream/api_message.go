@@ -215,7 +215,7 @@ func (q *search) sendDirect(reply []byte) bool {
 	case q.found:
 		out.respond(reply, append(q.stream.directHeader(&q.message), "\r\n"...), q.message.Payload)
 	default:
-		out.status(reply, "404 Message Not Found", "")
+		q.stream.endDirect(reply, "404 Message Not Found", "")
 	}
 	return true
 }
@@ -298,9 +298,9 @@ func (b *directBatch) step() bool {
 		b.add(&m)
 	}
 	if b.sent == 0 {
-		out.status(b.reply, "404 Message Not Found", "")
+		s.endDirect(b.reply, "404 Message Not Found", "")
 	} else {
-		out.status(b.reply, "204 EOB", batchPosition(b.pending, b.last))
+		s.endDirect(b.reply, "204 EOB", batchPosition(b.pending, b.last))
 	}
 	return true
 }

@@ -103,7 +103,7 @@ func (q *multiLast) send() bool {
 	s, r, out := q.stream, q.request, &q.stream.engine.out
 	switch {
 	case len(q.seqs) == 0:
-		out.status(q.reply, "404 No Results", "")
+		s.endDirect(q.reply, "404 No Results", "")
 		return true
 	case len(q.seqs) > maxMultiLast:
 		out.status(q.reply, "413 Too Many Results", "")
@@ -119,7 +119,7 @@ func (q *multiLast) send() bool {
 		}
 		m, ok := s.stored.Get(seqs[0])
 		if !ok { // it was removed between the steps
-			out.status(q.reply, "404 Message Not Found", "")
+			s.endDirect(q.reply, "404 Message Not Found", "")
 			return true
 		}
 		seqs = seqs[1:]
@@ -127,6 +127,6 @@ func (q *multiLast) send() bool {
 		out.respond(q.reply, s.batchHeader(&m, uint64(len(seqs)), q.last), m.Payload)
 		q.add(&m)
 	}
-	out.status(q.reply, "204 EOB", batchPosition(uint64(len(seqs)), q.last)+fmt.Sprintf("Nats-UpTo-Sequence: %d\r\n", q.upTo))
+	s.endDirect(q.reply, "204 EOB", batchPosition(uint64(len(seqs)), q.last)+fmt.Sprintf("Nats-UpTo-Sequence: %d\r\n", q.upTo))
 	return true
 }

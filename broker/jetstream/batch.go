@@ -164,8 +164,12 @@ func (s *stream) publishAtomic(id string, msg *newMessage) *apiError {
 		return err
 	}
 	var seq uint64
+	before := s.stored.Savepoint()
 	for m := range s.withSpaceReserved(messages) {
 		seq = s.add(m, string(headers(m.header).get(headerMsgID)), e.wallTime(e.now))
+	}
+	if err := s.checkStored(before); err != nil {
+		return err
 	}
 	s.acknowledgeBatch(msg.reply, seq, false, id, uint64(len(messages)))
 	return nil

@@ -86,6 +86,7 @@ func (s *session) startCommit(now time.Time) {
 		s.committingBytes = disk.StagedBytes()
 		job.batch, s.lastCommit = disk.Take(), now
 	}
+	s.stopUnreadable() // after Take, which reads files, too
 	for _, c := range s.conns {
 		e := c.engine
 		job.longAnswers, e.longAnswers = append(job.longAnswers, e.longAnswers...), nil

@@ -26,6 +26,8 @@ type sharedState struct {
 	maxPayload func() int
 	// warn logs a warning. It can be nil.
 	warn func(text string, args ...any)
+	// undecodable reports a stream whose stored configuration cannot be decoded.
+	undecodable func(storedName string, err error)
 	// changedStreams has the streams that may have stored or removed messages since updateAllUsage has measured them.
 	// expiringStreams has the streams whose index can shrink with time. measuredAt is the last time at which
 	// updateAllUsage has measured these.
@@ -106,8 +108,9 @@ type engine struct {
 	// store is open again. Their publishers get suspendErr. See suspend.
 	suspended  map[string]*stream
 	suspendErr *apiError
-	scratch    []byte        // buffer for the ack of a publisher, for reuse
-	message    store.Message // see consumerEnv.message
+	unreadable map[string]*stream // stopped until the broker is restarted, see unreadable.go
+	scratch    []byte             // buffer for the ack of a publisher, for reuse
+	message    store.Message      // see consumerEnv.message
 	// requests and errors count the requests to the API, and those that failed.
 	requests, errors uint64
 	randomName       func() string
@@ -120,7 +123,7 @@ func (s *sharedState) newEngine(account Account, domain string, subscriber func(
 	e := &engine{sharedState: s, account: account, domain: domain, quotedDomain: quote(domain), findSubscriber: subscriber, now: now, meter: s.memory.Meter(),
 		randomName: func() string { return rand.Text()[:12] }, streams: make(map[string]*stream), streamBySID: make(map[string]streamSubscription),
 		listeners: make(map[string]func(*wire.Op)), localReaders: make(map[string]map[*localReader]bool), transfers: make(map[*transfer]struct{}),
-		removals: make(map[string]*removal), mirrors: make(map[string][]*copier)}
+		removals: make(map[string]*removal), mirrors: make(map[string][]*copier), unreadable: make(map[string]*stream)}
 	e.findListener = func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) }
 	e.held.engine = e
 	e.out.dropped = e.dropWarner()
@@ -331,7 +334,7 @@ func (e *engine) handleAck(op *wire.Op) {
 // applyAck does the work of handleAck. s is nil if the stream does not exist.
 func (e *engine) applyAck(s *stream, a *ackSubject, op *wire.Op) {
 	var c *streamConsumer
-	if s != nil {
+	if s != nil && !s.isUnreadable() {
 		c = s.consumers.byName[string(a.consumer)]
 	}
 	switch {

@@ -86,6 +86,8 @@ func (s *stream) goneError() *apiError {
 		return nil
 	}
 	switch e, name := s.engine, s.config.Name; {
+	case s.isUnreadable():
+		return errUnreadable
 	case e.streams[name] == s:
 		return nil
 	case e.streams[name] != nil || e.suspended[name] != nil: // the store has failed, and may be open again

@@ -17,9 +17,9 @@ func (e *engine) restore(from *store.Store) error {
 		if account, _ := splitStoredName(name); account != e.account.Name {
 			continue
 		}
-		var saved storedStream
-		if err := json.Unmarshal(st.Config(), &saved); err != nil {
-			return fmt.Errorf("stream %s: %w", name, err)
+		saved, ok := e.decodeStream(st)
+		if !ok {
+			continue
 		}
 		if saved.Restoring { // the restore was interrupted
 			from.Remove(st)
@@ -37,7 +37,9 @@ func (e *engine) restore(from *store.Store) error {
 			var saved storedConsumer
 			stored := st.Consumer(name)
 			if err := json.Unmarshal(stored.Config(), &saved); err != nil {
-				return fmt.Errorf("stream %s, consumer %s: %w", st.Name(), name, err)
+				e.undecodable(st.Name(), fmt.Errorf("consumer %s: %w", name, err))
+				e.stopStream(s)
+				break
 			}
 			saved.Config.applyLimits(&e.limits)
 			c := s.addConsumer(saved)
@@ -46,11 +48,14 @@ func (e *engine) restore(from *store.Store) error {
 			c.restore(state, changes, e.now, e.clockOffset)
 			e.wake(c)
 		}
+		if s.stopped {
+			continue
+		}
 		s.countRestored()
 		if saved.Sweeping {
 			s.resumeSweep()
 		}
-		for s.expire() <= e.now { // not in steps: many may have expired, and no client must get them
+		for !s.isUnreadable() && s.expire() <= e.now { // not in steps: many may have expired, and no client must get them
 		}
 	}
 	return nil

@@ -22,7 +22,7 @@ func (e *engine) checkSubjectsAreFree(config *streamConfig) *apiError {
 	}
 	others := e.pendingConfigs()
 	for _, name := range slices.Sorted(maps.Keys(candidates)) {
-		if s := e.streams[name]; s != nil { // otherwise it is suspended
+		if s := e.subjectOwner(name); s != nil { // otherwise it is suspended
 			others = append(others, &s.config)
 		}
 	}

@@ -58,12 +58,17 @@ func (e *engine) publishNow(s *stream, op *wire.Op) {
 	}
 	var err *apiError
 	switch {
+	case s.isUnreadable():
+		err = errUnreadable
 	case bytes.HasSuffix(op.Reply, []byte(fastBatchSuffix)):
 		err = s.publishFast(op.Reply, &msg)
 	case len(batchID) > 0:
 		err = s.publishAtomic(string(batchID), &msg)
 	default:
 		err = s.publishSingle(&msg)
+	}
+	if err != nil && s.isUnreadable() { // a check may have failed because it could not read a message
+		err = errUnreadable
 	}
 	if err != nil {
 		e.publishError(reply, s.config.Name, err)
@@ -127,7 +132,9 @@ func (e *engine) storeMessage(s *stream, msg *newMessage) (seq uint64, duplicate
 	if err != nil || first > 0 {
 		return first, first > 0, err
 	}
-	return s.add(msg, id, e.wallTime(e.now)), false, nil
+	before := s.stored.Savepoint()
+	seq = s.add(msg, id, e.wallTime(e.now))
+	return seq, false, s.checkStored(before)
 }
 
 // add stores a message that has passed all checks, and returns its sequence. id is its message ID
@@ -166,7 +173,7 @@ func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
 	if reserved && s.config.AllowRollup {
 		s.rollUp(msg, m.Seq)
 	}
-	if kept && s.transforms.republish != nil {
+	if kept && s.transforms.republish != nil && !s.isUnreadable() {
 		s.republish(&m, previous, msg.republishes)
 	}
 	return m.Seq
@@ -251,6 +258,9 @@ func (s *stream) purgeBefore(seq uint64, f filter, msg *newMessage) {
 	reply := bytes.Clone(msg.reply)
 	msg.reply = nil
 	s.startJob(p.step, func(err *apiError) {
+		if s.isUnreadable() {
+			err = errUnreadable
+		}
 		if err != nil {
 			s.engine.publishError(reply, s.config.Name, err)
 		} else {

@@ -60,6 +60,8 @@ func (s *stream) checkAccepts(msg *newMessage) *apiError {
 	switch e := s.engine; {
 	case e.suspended[s.config.Name] == s: // the store has failed and is not open again yet
 		return e.suspendErr
+	case s.isUnreadable():
+		return errUnreadable
 	case s.config.Sealed:
 		return errSealed
 	case s.stored.NextSeq() > maxSeq:

@@ -21,6 +21,7 @@ import (
 // commit.
 func (s *session) storeFailed(result commitResult) {
 	s.service.log.Error("cannot write to the store of the streams; opening it again", "error", result.err)
+	s.stopUnreadable() // their consumers in memory may have skipped messages, and must not continue
 	for _, c := range s.conns {
 		var out []byte
 		for _, o := range result.out {
@@ -84,14 +85,8 @@ func (e *engine) suspend(out []byte, cause error) {
 		if s.config.Storage == storageMemory {
 			continue
 		}
-		delete(e.streams, name)
 		e.suspended[name] = s
-		s.releaseSpace()
-		e.timers.remove(&s.expiry)
-		s.suspendSources()
-		for _, c := range s.consumers.byName {
-			e.timers.remove(&c.timer)
-		}
+		e.suspendStream(s)
 	}
 	parser := wire.Parser{Side: wire.FromParticipant, MaxPayload: math.MaxInt32}
 	for len(out) > 0 {
@@ -112,6 +107,17 @@ func (e *engine) suspend(out []byte, cause error) {
 	}
 }
 
+// suspendStream ends all work on a stream, but keeps its subscriptions.
+func (e *engine) suspendStream(s *stream) {
+	delete(e.streams, s.config.Name)
+	s.releaseSpace()
+	e.timers.remove(&s.expiry)
+	s.suspendSources()
+	for _, c := range s.consumers.byName {
+		e.timers.remove(&c.timer)
+	}
+}
+
 // undo handles an operation in the output that was not sent. If the operation depends on changes
 // that were lost, it must not be sent any more: undo reverts it or sends an error instead, and
 // returns true. Otherwise undo returns false.
@@ -125,7 +131,7 @@ func (e *engine) undo(op *wire.Op) bool {
 	case isDelivery:
 		s := e.suspended[string(a.stream)]
 		if s == nil {
-			return false
+			return e.unreadable[string(a.stream)] != nil
 		}
 		if c := s.consumers.byName[string(a.consumer)]; c != nil {
 			c.unsent = append(c.unsent, sequencePair{a.consumerSeq, a.streamSeq})
@@ -146,7 +152,7 @@ func (e *engine) undo(op *wire.Op) bool {
 	case bytes.Contains(header, []byte("\r\nNats-Last-Sequence: ")) && !bytes.Contains(header, []byte("\r\nNats-Num-Pending: ")):
 		// A republished message. It is dropped if its stream may have lost it.
 		stream, _ := wire.FindHeader(header, "Nats-Stream")
-		return e.suspended[string(stream)] != nil
+		return e.suspended[string(stream)] != nil || e.unreadable[string(stream)] != nil
 	default:
 		return e.undoAnswer(op.SID, payload)
 	}
@@ -184,6 +190,9 @@ func (e *engine) resume() error {
 	e.suspended = nil
 	for name, old := range suspended {
 		s := e.streams[name]
+		if e.unreadable[name] != nil { // it has taken over the subscriptions
+			continue
+		}
 		if s == nil { // its creation was not committed
 			e.unsubscribe(old, nil)
 			continue

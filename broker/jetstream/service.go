@@ -76,6 +76,7 @@ type streamService struct {
 	broken atomic.Bool // streams do not work: the store or the session has failed, and is being restarted
 	// unrestored is set while an account has no streams because they cannot be restored.
 	unrestored atomic.Bool
+	unreadable atomic.Bool // a stream is stopped, see unreadable.go
 
 	// ready wakes the session, which then looks for input and for changed accounts. See wake.
 	ready chan struct{}
@@ -193,6 +194,9 @@ func (s *streamService) Health() service.Health {
 	}
 	if s.unrestored.Load() {
 		return service.Health{Problem: "the streams of an account cannot be restored: see the log"}
+	}
+	if s.unreadable.Load() {
+		return service.Health{Problem: "the data of a stream cannot be read: see the log"}
 	}
 	return service.Health{Problem: s.diskGuard.problem()}
 }

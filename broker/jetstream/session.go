@@ -44,6 +44,9 @@ type session struct {
 	maxStaged int
 	// reopenAt is the earliest time for the next attempt to open a broken store.
 	reopenAt time.Time
+	// These two keep stopUnreadable from repeating its log lines.
+	loggedUnreadable  map[*store.Stream]bool
+	loggedKeptJournal bool
 }
 
 // newSession opens the store and connects to the broker. When it returns, all subscriptions are in
@@ -52,6 +55,7 @@ func (s *streamService) newSession() (*session, error) {
 	sess := &session{service: s, shared: sharedState{memory: s.memory, usageLimit: s.usageLimit(), warn: s.log.Warn, maxPayload: s.access.MaxPayload},
 		maxStaged: defaultMaxStaged, commitJobs: make(chan commitJob, 1), commitResults: make(chan commitResult, 1),
 		longAnswers: make(chan longAnswer, maxLongAnswers), lastCommit: time.Now()}
+	sess.shared.undecodable, sess.loggedUnreadable = s.reportUndecodable, make(map[*store.Stream]bool)
 	err := sess.open()
 	if err == nil {
 		err = sess.updateAccounts()

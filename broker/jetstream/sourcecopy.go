@@ -28,6 +28,9 @@ const copyWork = 7
 // the reader must pass the same message again.
 func (c *copier) store(m *store.Message) *apiError {
 	c.stream.engine.meter.Add(copyWork)
+	if c.stream.isUnreadable() { // copied may include a message that was not stored
+		return errUnreadable
+	}
 	if m.Seq <= c.copied() {
 		return nil
 	}
@@ -59,8 +62,9 @@ func (c *copier) storeInMirror(msg *newMessage, original *store.Message) *apiErr
 		return err
 	}
 	s.stored.Skip(original.Seq - 1)
+	before := s.stored.Savepoint()
 	s.add(msg, id, original.Time)
-	return nil
+	return s.checkStored(before)
 }
 
 // maxCopyBuffer limits the buffer that an engine keeps for the next copy, in bytes.

@@ -86,11 +86,13 @@ func (r *localReader) step() (more bool, err *apiError) {
 func (r *localReader) findOrigin() *apiError {
 	e := r.stream.engine
 	if origin := e.streams[r.config.Name]; origin != r.origin {
-		if r.detach(); origin != nil {
+		if r.detach(); origin != nil && !origin.isUnreadable() {
 			r.attach(origin)
 		}
 	}
 	switch {
+	case e.isUnreadable(r.config.Name):
+		return errUnreadable
 	case r.origin != nil:
 		return nil
 	case e.suspended[r.config.Name] != nil:
@@ -113,7 +115,9 @@ func (r *localReader) attach(origin *stream) {
 	if start.OptStartTime != nil {
 		r.next = origin.stored.SeqAt(nanoseconds(*start.OptStartTime))
 	}
-	r.skipTo(max(r.next, 1) - 1)
+	if !origin.isUnreadable() { // otherwise, the search may have missed messages
+		r.skipTo(max(r.next, 1) - 1)
+	}
 }
 
 func (r *localReader) detach() {

@@ -41,6 +41,7 @@ type stream struct {
 	updating  *pendingUpdate // or nil
 	held      heldInput
 	removed   bool // set by removeStream
+	stopped   bool // the stream is in engine.unreadable
 }
 
 // streamConsumer is a consumer with its stream and its timer.

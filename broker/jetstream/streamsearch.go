@@ -15,7 +15,7 @@ func candidateStreams[T subject.Text](e *engine, pattern T) (streams []*stream) 
 	})
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
-		if s := e.streams[name]; s != nil { // otherwise it is suspended
+		if s := e.subjectOwner(name); s != nil { // otherwise it is suspended
 			streams = append(streams, s)
 		}
 	}

@@ -60,7 +60,7 @@ const consumersPerBlock = 16
 func (cp *checkpoint) prepare(limit int) bool {
 	for limit > 0 && len(cp.waiting) > 0 {
 		st := cp.waiting[0]
-		if removed := cp.store.byID[st.id] != st; !removed && !st.freezeConsumers(consumersPerBlock) {
+		if removed := cp.store.byID[st.id] != st; !removed && st.err == nil && !st.freezeConsumers(consumersPerBlock) {
 			limit--
 			continue
 		}
@@ -88,7 +88,12 @@ func (cp *checkpoint) snapshot(st *Stream) {
 	if position == s.fileStart+fileHead { // a file without frames may be gone after a power loss
 		position = s.fileStart
 	}
-	st.endChunk()
+	if st.endChunk(); st.err != nil {
+		if st.needsJournal {
+			s.keepsJournal.Store(true)
+		}
+		return
+	}
 	saved := savedStream{id: st.id, files: maps.Clone(st.unsynced), state: st.snapshot(position)}
 	cp.unencoded = append(cp.unencoded, saved.state.blocks...)
 	cp.streams = append(cp.streams, saved)
@@ -108,14 +113,7 @@ func (cp *checkpoint) run() {
 func (cp *checkpoint) save() error {
 	fs := cp.store.cfg.FS
 	for _, st := range cp.streams {
-		damages, err := st.state.complete()
-		if err != nil {
-			return err
-		}
-		if len(damages) > 0 {
-			cp.store.foundDamage.Store(st.id, damages)
-		}
-		if err := st.save(fs); err != nil {
+		if err := cp.saveStream(&st); err != nil {
 			return err
 		}
 	}
@@ -128,7 +126,35 @@ func (cp *checkpoint) save() error {
 	if err := cp.store.syncMark(); err != nil {
 		return err
 	}
+	if cp.store.keepsJournal.Load() {
+		return nil
+	}
 	return cp.dropJournals()
+}
+
+// saveStream saves a stream, unless it is unreadable.
+func (cp *checkpoint) saveStream(st *savedStream) error {
+	s := cp.store
+	if err, unreadable := s.unreadableIDs.Load(st.id); unreadable { // an earlier checkpoint may not have synced its files
+		s.skipStream(st.id, err.(error))
+		return nil
+	}
+	damages, err := st.state.complete()
+	if err != nil {
+		return err
+	}
+	if st.state.unreadable != nil {
+		s.skipStream(st.id, st.state.unreadable)
+		return nil
+	}
+	if len(damages) > 0 {
+		s.foundDamage.Store(st.id, damages)
+	}
+	if err = st.save(s.cfg.FS); isInaccessible(err) {
+		s.skipStream(st.id, err)
+		return nil
+	}
+	return err
 }
 
 // takeFoundDamage passes the damage that checkpoints have found to the streams.
@@ -172,6 +198,9 @@ func (st *savedStream) save(fs FS) error {
 func (cp *checkpoint) clean() error {
 	fs := cp.store.cfg.FS
 	for _, g := range cp.garbage {
+		if cp.store.isOfUnreadable(g.file) { // its saved state may still refer to the file
+			continue
+		}
 		var err error
 		if g.damaged {
 			err = fs.Rename(g.file, g.file+damagedSuffix)
@@ -180,12 +209,15 @@ func (cp *checkpoint) clean() error {
 		}
 		// The file may not exist. All messages of the segment may have been removed before the
 		// first chunk was written. Or the file was missing, and the stream was repaired.
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
+		// An inaccessible file stays until Open removes it.
+		if err != nil && !errors.Is(err, os.ErrNotExist) && !isUnremovable(err) {
 			return err
 		}
 	}
 	for _, id := range cp.removedStreams {
-		if err := cp.store.removeFiles(id); err != nil {
+		if err := cp.store.removeFiles(id); isUnremovable(err) {
+			cp.store.skipStream(id, err)
+		} else if err != nil {
 			return err
 		}
 	}

@@ -55,6 +55,8 @@ func (s *Store) advanceCompaction() {
 		read, err := c.step(chunks)
 		chunks -= read
 		switch {
+		case c.stream.err != nil: // the copy may lack messages
+			s.cancelCompaction()
 		case err != nil: // for example, the disk is full; the next deletion in a segment queues it again
 			s.cancelCompaction()
 			_ = s.cfg.FS.Remove(c.stream.file(c.fresh.fileNumber)) // a checkpoint may need the space
@@ -85,7 +87,7 @@ func (s *Store) startCompaction() bool {
 	for s.compaction == nil && len(s.sparse) > 0 {
 		st, seg := s.sparse[0].stream, s.sparse[0].segment
 		s.sparse = s.sparse[1:]
-		if i := slices.Index(st.segments, seg); i >= 0 && s.byID[st.id] == st { // both still exist
+		if i := slices.Index(st.segments, seg); i >= 0 && s.byID[st.id] == st && st.err == nil { // both still exist
 			s.compaction = st.newCompaction(i)
 		}
 	}
@@ -132,7 +134,7 @@ func (c *compaction) step(limit int) (read int, err error) {
 	if c.n == len(c.old) && c.fresh.count > 0 {
 		c.data = st.store.key.appendIndexAndSum(c.data, c.fresh.index)
 	}
-	if len(c.data) > 0 {
+	if len(c.data) > 0 && st.err == nil {
 		err = st.writeFile(c.fresh, c.data, offset)
 	}
 	return read, err
@@ -230,6 +232,9 @@ type damage struct {
 // does not do so itself, because it can run while Open applies the journal. A later change in the
 // journal may remove the stream.
 func (st *Stream) addDamage(seg *segment, text string) {
+	if st.err != nil { // the file may be good
+		return
+	}
 	for _, known := range st.damagedSegments {
 		if known.segment == seg {
 			return
@@ -264,7 +269,9 @@ func (st *Stream) repair() {
 			}
 			c := &compaction{stream: st, old: []*segment{d.segment}, fresh: st.newSegment(), keepFile: true}
 			_, err := c.step(math.MaxInt)
-			st.store.setErr(err)
+			if st.setWriteErr(err); st.err != nil {
+				return
+			}
 			c.finish()
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"path"
 	"slices"
+	"syscall"
 )
 
 // disk is a file system in memory that simulates power loss. Each sector that was written but not
@@ -54,7 +55,7 @@ var (
 	errPower = errors.New("the power is off")
 	errFull  = errors.New("no space left on device")
 	errSync  = errors.New("input/output error")
-	errOpen  = errors.New("too many open files")
+	errOpen  = syscall.EMFILE
 )
 
 func newDisk(r *rand.Rand) *disk {

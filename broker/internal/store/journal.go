@@ -71,6 +71,9 @@ func (s *Store) endRecord(urgent bool) {
 		s.staged.b = s.staged.b[:0]
 		return
 	}
+	if len(s.unreadableStreams) > 0 && s.dropUnreadableRecord() {
+		return
+	}
 	start := s.recordStart
 	binary.LittleEndian.PutUint32(s.staged.b[start+5:], uint32(len(s.staged.b)-start-recordHead))
 	s.urgent = s.urgent || urgent
@@ -112,13 +115,15 @@ const maxReusedFrame = 4 * manyStaged
 
 // Urgent reports whether there are changes that should be committed now, or other work for Take.
 func (s *Store) Urgent() bool {
-	return s.urgent || s.StagedBytes() >= manyStaged || len(s.cleanupQueue) > 0 || s.hasCompactionWork() || s.preparing != nil || s.err != nil || s.mustReclaim()
+	return s.urgent || s.StagedBytes() >= manyStaged || len(s.cleanupQueue) > 0 || s.hasCompactionWork() || s.preparing != nil || s.err != nil || s.mustReclaim() ||
+		s.foundUnreadable.Load()
 }
 
 // Take returns the changes since its last call, or nil if there are none. Commit must be called for
 // the batches in the same order. Take also does a step of a compaction, if one is queued, and
 // prepares a checkpoint in steps.
 func (s *Store) Take() *Batch {
+	s.takeFoundUnreadable()
 	s.takeFoundDamage()
 	s.advanceCompaction()
 	if s.err == nil {
@@ -168,8 +173,8 @@ func (s *Store) cleanUp() {
 		s.cleanupQueue = nil
 		for _, st := range list {
 			st.cleanupQueued = false
-			if s.byID[st.id] != st {
-				continue // the stream was removed
+			if s.byID[st.id] != st || st.err != nil {
+				continue // the stream was removed, or is unreadable
 			}
 			st.repair()
 			s.beginRecord(recordFirstSeq, st.id).uvarint(st.first)

@@ -30,12 +30,15 @@ func (st *Stream) appendLarge(m *Message) {
 		st.endSegment(st.segments[n-1])
 	}
 	seg := st.writableSegment()
-	if !seg.referenced {
-		seg.referenced = true
+	offset, isNew := seg.size, !seg.referenced
+	seg.referenced = true
+	entry := st.writeMessage(m)
+	if st.err != nil { // the commit must not fail because it cannot sync the file
+		return
+	}
+	if isNew {
 		s.unsyncedDirs = append(s.unsyncedDirs, "streams", st.dir())
 	}
-	offset := seg.size
-	entry := st.writeMessage(m)
 	if file := st.file(seg.fileNumber); !slices.Contains(s.unsyncedFiles, file) {
 		s.unsyncedFiles = append(s.unsyncedFiles, file)
 	}

@@ -35,7 +35,7 @@ func (st *Stream) protectFiles() error {
 // lastSeqInFile returns the highest sequence in a segment's file, or 0.
 func (st *Stream) lastSeqInFile(number uint32) (uint64, error) {
 	b, err := readFile(st.store.cfg.FS, st.file(number))
-	if _, unreadable := err.(openError); unreadable {
+	if isUnreadable(err) {
 		return 0, err
 	}
 	c := st.store.key.parseChunk(b[min(fileHead, len(b)):], 0, 1, math.MaxUint64)
@@ -76,7 +76,7 @@ func (st *Stream) checkFiles() error {
 // older programs write the same record for both. seq is the sequence of the next message in the journal.
 func (st *Stream) checkFirstMessage(seq uint64) {
 	if st.last == 0 && seq > 1 && st.savedPosition == 0 && !st.lostChanges {
-		st.store.setErr(st.protectFiles())
+		st.setReadErr(st.protectFiles())
 	}
 }
 

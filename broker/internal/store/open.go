@@ -115,8 +115,8 @@ func (s *Store) recover() error {
 	// Only a mark within the journal counts. Otherwise an older program has run a checkpoint since.
 	intact := hasMark && !s.lostChanges && mark.end >= s.oldestJournal()
 	for _, st := range s.byID {
-		if !intact || st.lostChanges {
-			s.setErr(st.checkFiles())
+		if st.err == nil && (!intact || st.lostChanges) {
+			st.setReadErr(st.checkFiles())
 		}
 	}
 	s.markUnsaved()
@@ -125,7 +125,12 @@ func (s *Store) recover() error {
 	// not have the newer one.
 	clear(s.streams)
 	for _, st := range s.byID {
-		s.streams[st.name] = st
+		if st.name != "" { // otherwise, its state cannot be read
+			s.streams[st.name] = st
+		}
+		if st.err != nil && (st.lostChanges || st.savedPosition > s.oldestJournal()) { // a later Open must find the loss, or the state may not be durable
+			st.keepJournal()
+		}
 		for _, seg := range st.segments {
 			if seg.first >= st.first { // the limits of the stream will probably remove the rest of an earlier one
 				st.compactIfSparse(seg)
@@ -135,8 +140,9 @@ func (s *Store) recover() error {
 	unserved := 0
 	for id, stateExists := range hasState {
 		switch st := s.byID[id]; {
+		case st != nil && st.err != nil: // it is unknown which files it needs
 		case st != nil:
-			err = s.removeLeftovers(st)
+			st.setWriteErr(s.removeLeftovers(st))
 		case slices.Contains(s.removedStreams, id): // the next checkpoint removes its files
 		case stateExists: // the state could not be read
 			unserved++
@@ -180,22 +186,21 @@ func (s *Store) readStates() (hasState map[uint32]bool, err error) {
 		}
 		id := uint32(n)
 		st, stateExists, err := s.readState(id)
-		if err != nil {
+		switch {
+		case errors.Is(err, ErrVersion), isStoreWide(err):
 			return nil, err
-		}
-		if st != nil {
+		case err != nil:
+			s.addUnreadable(id, st, err)
+		case st != nil:
 			s.addStream(st)
-			if err := st.skipExistingFiles(); err != nil {
-				return nil, err
-			}
-		}
-		if st == nil && stateExists {
+			st.setReadErr(st.skipExistingFiles())
+		case stateExists:
 			s.unreadable = append(s.unreadable, id)
 		}
 		hasState[id] = stateExists
 		s.lastID = max(s.lastID, id)
 	}
-	return hasState, nil
+	return hasState, s.err
 }
 
 // segmentFiles returns the numbers of the segment files of a stream.
@@ -334,7 +339,7 @@ func (s *Store) reportLost(file, from, to uint64) {
 	s.lostChanges, s.keptJournals = true, append(s.keptJournals, file)
 	for _, st := range s.byID {
 		if to > st.savedPosition {
-			s.setErr(st.protectFiles())
+			st.setReadErr(st.protectFiles())
 			st.maxLost += (to-from)/(recordHead+entryHead) + 1
 		}
 	}
@@ -366,6 +371,10 @@ func (s *Store) replayRecord(kind byte, id uint32, body []byte, position uint64)
 		return // the saved state includes this change
 	}
 	d := &decoder{b: body}
+	if st != nil && st.err != nil {
+		st.replayUnreadable(kind, d)
+		return
+	}
 	if kind == recordStream {
 		name, limits, config := decodeConfig(d)
 		if isChange := len(d.b) > 0; st == nil && (isChange || slices.Contains(s.unreadable, id)) {
@@ -376,7 +385,8 @@ func (s *Store) replayRecord(kind byte, id uint32, body []byte, position uint64)
 			st = s.newStream(id)
 			st.name = name
 			s.addStream(st)
-			s.setErr(st.skipExistingFiles())
+			st.changed = true
+			st.setReadErr(st.skipExistingFiles())
 		}
 		st.setConfig(limits, config)
 		return

@@ -105,7 +105,7 @@ func TestReplacementsReadFewChunks(t *testing.T) {
 	}
 }
 
-// A checkpoint that cannot read a chunk lacks the deletions in it. The stream is then repaired and saved again.
+// A checkpoint that cannot read a chunk lacks the deletions in it. It must not save that state, and must keep the journal.
 func TestCheckpointCannotRead(t *testing.T) {
 	fs := &unreadableSegments{FS: newDisk(rand.New(rand.NewPCG(1, 1)))}
 	var damages []Damage
@@ -132,8 +132,8 @@ func TestCheckpointCannotRead(t *testing.T) {
 	for range mustOpen(t, cfg).Streams()["B"].messagesFrom(0) {
 		n++
 	}
-	if n != 20 || len(damages) != 1 {
-		t.Errorf("%d messages after a restart, want 20; reports: %v", n, damages)
+	if n != 20 || len(damages) != 0 || st.Err() == nil {
+		t.Errorf("%d messages after a restart, want 20; reports: %v; error: %v", n, damages, st.Err())
 	}
 }
 

@@ -2,7 +2,6 @@ package store
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"sort"
 )
@@ -145,8 +144,8 @@ func (st *Stream) writableSegment() *segment {
 
 // makeDir creates the stream's directory before its first file.
 func (st *Stream) makeDir() {
-	if st.nextFile == 0 {
-		st.store.setErr(st.store.cfg.FS.Mkdir(st.dir()))
+	if st.nextFile == 0 && st.err == nil {
+		st.setWriteErr(st.store.cfg.FS.Mkdir(st.dir()))
 	}
 }
 
@@ -228,12 +227,15 @@ func (key checksum) appendIndexAndSum(b []byte, index []indexEntry) []byte {
 	return binary.LittleEndian.AppendUint32(b, key.sum(b[start:]))
 }
 
-// write writes to the file of a segment, which the next checkpoint syncs. An error breaks the store.
+// write writes to the file of a segment, which the next checkpoint syncs. An error breaks the store,
+// or makes the stream unreadable.
 func (st *Stream) write(seg *segment, p []byte, offset uint32) {
 	if _, ok := st.unsynced[seg.fileNumber]; !ok {
 		st.unsynced[seg.fileNumber] = offset
 	}
-	st.store.setErr(st.writeFile(seg, p, offset))
+	if st.err == nil {
+		st.setWriteErr(st.writeFile(seg, p, offset))
+	}
 }
 
 // writeFile writes to the file of a segment. With the first entries, it also writes the line with
@@ -278,13 +280,16 @@ func (s *Store) closeLastFile() {
 	s.lastFile = cachedFile{}
 }
 
-// read reads a part of a segment's file. If the file exists but cannot be opened, read breaks the
-// store: the messages may still be good, so the file must not be repaired like a damaged one.
+// read reads a part of a segment's file. If the file exists but cannot be read, the stream becomes
+// unreadable: the messages may still be good, so the file must not be repaired like a damaged one.
 func (st *Stream) read(seg *segment, p []byte, off uint32) error {
 	st.store.cfg.Meter.Add(1 + int(int64(len(p))*readWork/defaultChunkSize))
+	if st.err != nil {
+		return st.err
+	}
 	err := readAt(st.store.cfg.FS, st.file(seg.fileNumber), p, int64(off))
-	if errors.As(err, new(openError)) {
-		st.store.setErr(err)
+	if err != nil {
+		st.setReadErr(err)
 	}
 	return err
 }
@@ -308,10 +313,13 @@ func (st *Stream) loadIndex(seg *segment) {
 
 // scan builds the index of a segment from its entries, because the index in the file is damaged.
 func (st *Stream) scan(seg *segment) []indexEntry {
+	index := []indexEntry{{seq: seg.first, offset: fileHead}}
+	if st.err != nil {
+		return index
+	}
 	data := make([]byte, seg.size-fileHead)
 	_ = st.read(seg, data, fileHead) // parseChunk does not find entries in bytes that were not read
 	c := st.store.key.parseChunk(data, int(seg.count), seg.first, seg.last+1)
-	index := []indexEntry{{seq: seg.first, offset: fileHead}}
 	for i, start := range c.starts {
 		if start += fileHead; int(start-index[len(index)-1].offset) >= st.store.cfg.ChunkSize {
 			index = append(index, indexEntry{c.seq(i), start, c.entryNumber(i)})
@@ -324,6 +332,9 @@ func (st *Stream) scan(seg *segment) []indexEntry {
 // load returns the chunk with the index k, from memory or from the file. The segment's index must
 // be in memory.
 func (st *Stream) load(seg *segment, k int) *chunk {
+	if st.err != nil { // with later messages from memory, a reader would skip the unreadable ones
+		return seg.lostChunk(k)
+	}
 	if st.isOpen(seg, k) {
 		st.openChunk.unread = false
 		return st.openChunk
@@ -335,6 +346,9 @@ func (st *Stream) load(seg *segment, k int) *chunk {
 	size, count, end := seg.chunkExtent(k)
 	data := make([]byte, size)
 	err := st.read(seg, data, seg.index[k].offset)
+	if st.err != nil {
+		return seg.lostChunk(k)
+	}
 	c := st.store.key.parseChunk(data, int(count), seg.index[k].seq, end)
 	c.firstNumber = seg.index[k].firstNumber
 	if c.lost > 0 {
@@ -346,4 +360,10 @@ func (st *Stream) load(seg *segment, k int) *chunk {
 	}
 	st.store.cache.put(seg, k, c)
 	return c
+}
+
+// lostChunk returns the chunk with the index k, without any entries.
+func (seg *segment) lostChunk(k int) *chunk {
+	_, count, _ := seg.chunkExtent(k)
+	return &chunk{first: seg.index[k].seq, firstNumber: seg.index[k].firstNumber, lost: int(count)}
 }

@@ -18,13 +18,14 @@ type stateSnapshot struct {
 	version string
 	// The file has head, the segments, the number of subjects, the subjects of all blocks, the
 	// consumers, clock, and the extents of all blocks.
-	head      []byte
-	reader    *Stream // has copies of the segments
-	subjects  int
-	blocks    []*blockSnapshot
-	consumers map[string]*consumerSnapshot
-	clock     encoder
-	lastFound *map[string]foundLast // Stream.lastFound
+	head       []byte
+	reader     *Stream // has copies of the segments
+	subjects   int
+	blocks     []*blockSnapshot
+	consumers  map[string]*consumerSnapshot
+	clock      encoder
+	lastFound  *map[string]foundLast // Stream.lastFound
+	unreadable error                 // the error of a file that complete could not read
 }
 
 // clone returns a copy of a segment that shares nothing with it that may change.
@@ -42,13 +43,14 @@ func (seg *segment) clone() *segment {
 // encoded. The last file may grow meanwhile, but the chunks of the copy do not change.
 //
 // It returns the segments that it could not read. The state can lack deletions in these, so the stream
-// must be repaired and saved again.
+// must be repaired and saved again. If it sets s.unreadable, the state must not be saved.
 func (s *stateSnapshot) complete() ([]damage, error) {
 	for _, seg := range s.reader.segments {
 		s.reader.markDeletedSeqs(seg)
 	}
 	s.findLastMessages()
 	damages, err := s.reader.damagedSegments, s.reader.store.err
+	s.unreadable = s.reader.err
 	s.reader = &Stream{segments: s.reader.segments} // frees the cache of chunks
 	return damages, err
 }

@@ -194,8 +194,9 @@ func decodeFile(b []byte) (version string, body []byte, err error) {
 
 // readState reads both copies of a stream's state, and returns the stream from the newer one. best
 // is nil if both copies are damaged or missing. found reports whether one exists, even if it is
-// damaged.
+// damaged. With an error for a copy that cannot be read, best is from the other copy, or nil.
 func (s *Store) readState(id uint32) (best *Stream, found bool, err error) {
+	var openErr, readErr error
 	copies := 0 // number of copies with the position of best
 	var bestContent []byte
 	for _, name := range stateCopies {
@@ -205,6 +206,13 @@ func (s *Store) readState(id uint32) (best *Stream, found bool, err error) {
 			continue
 		}
 		found = true
+		if errors.As(err, new(openError)) {
+			openErr = err
+			continue
+		}
+		if isUnreadable(err) {
+			readErr = err
+		}
 		if err == nil && best != nil && bytes.Equal(b, bestContent) {
 			copies++
 			continue
@@ -214,7 +222,7 @@ func (s *Store) readState(id uint32) (best *Stream, found bool, err error) {
 			err = st.decode(b)
 		}
 		switch {
-		case errors.Is(err, ErrVersion), errors.As(err, new(openError)):
+		case errors.Is(err, ErrVersion):
 			return nil, true, fmt.Errorf("%s: %w", name, err)
 		case err != nil:
 			s.report(Damage{File: name, Text: err.Error()})
@@ -231,5 +239,8 @@ func (s *Store) readState(id uint32) (best *Stream, found bool, err error) {
 		// deleted messages would be back.
 		best.changed = copies < len(stateCopies)
 	}
-	return best, found, nil
+	if best == nil && openErr == nil { // otherwise, the next checkpoint replaces a copy with a read error
+		return nil, found, readErr
+	}
+	return best, found, openErr
 }

@@ -131,6 +131,13 @@ type Store struct {
 	broken atomic.Pointer[error]
 	// foundDamage has a []damage by the ID of the stream. The goroutine of a checkpoint adds to it.
 	foundDamage sync.Map
+	// unreadableStreams has the streams with an error, see unreadable.go. unreadableIDs has their errors by ID, for
+	// checkpoints. If a checkpoint adds one, it sets foundUnreadable.
+	unreadableStreams []*Stream
+	unreadableIDs     sync.Map
+	foundUnreadable   atomic.Bool
+	// keepsJournal is set once a checkpoint has left out a stream. No journal file is removed after that.
+	keepsJournal atomic.Bool
 	// checkpointing is true from the creation of a checkpoint until it is done.
 	checkpointing atomic.Bool
 	checkpoints   sync.WaitGroup
@@ -185,6 +192,7 @@ func (s *Store) dropStream(st *Stream) {
 		delete(s.streams, st.name)
 	}
 	delete(s.byID, st.id)
+	s.unreadableStreams = slices.DeleteFunc(s.unreadableStreams, func(other *Stream) bool { return other == st })
 	for _, seg := range st.segments {
 		s.garbageSize += int(seg.size)
 		delete(s.summaries.bySegment, seg)

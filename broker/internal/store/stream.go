@@ -89,6 +89,10 @@ type Stream struct {
 	lostChanges bool
 	// cleanupQueued is set while the stream is in the store's cleanupQueue.
 	cleanupQueued bool
+	// err is set if the stream is unreadable, see unreadable.go. needsJournal is set if it then has changes that are
+	// only in the journal.
+	err          error
+	needsJournal bool
 }
 
 // State describes the messages of a stream. Messages, Bytes and Subjects are totals.

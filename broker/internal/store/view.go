@@ -54,6 +54,12 @@ func (v *View) Next(seq uint64, steps int) (m Message, found bool, next uint64, 
 	if chunks := r.store.cache.chunks; len(chunks) > 1 { // a view is read only once
 		clear(chunks)
 	}
+	if r.err != nil {
+		v.stream.setUnreadable(r.err)
+	}
+	if v.stream.err != nil {
+		return Message{}, false, next, errors.New("a file of the stream cannot be read")
+	}
 	if len(r.damagedSegments) == 0 {
 		return m, found, next, nil
 	}
