@@ -55,8 +55,7 @@ func checkAccounts(accounts []Account) error {
 //   - New limits apply to further requests and messages. Existing streams, consumers and messages stay.
 //   - If an account is no longer in the list, its streams stop. Those in memory are deleted. Those on disk
 //     stay there, and continue when the account is in the list again.
-//   - If the stored streams of a new account cannot be restored, the error is logged, and only this account
-//     has no streams. Each later change of the accounts tries again.
+//   - If a stored stream of a new account cannot be read, the error is logged, and only this stream is stopped.
 //
 // SetAccounts returns when the change is in effect. If the store has failed, it returns earlier, and the
 // change takes effect when the store is open again. After an error, nothing has changed.

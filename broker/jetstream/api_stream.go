@@ -306,7 +306,7 @@ func (e *engine) listStreams(r *apiRequest) (list []*stream, offset int, err *ap
 	if request.Subject == "" {
 		list = sorted(e.streams)
 	} else {
-		list = e.streamsOverlapping(request.Subject)
+		list = slices.DeleteFunc(e.streamsOverlapping(request.Subject), (*stream).isUnreadable)
 	}
 	e.meter.Add(2 * len(list)) // for sorting
 	return list, request.Offset, nil

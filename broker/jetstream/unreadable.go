@@ -134,10 +134,10 @@ func (e *engine) decodeStream(st *store.Stream) (saved storedStream, ok bool) {
 	}
 	s := e.suspended[name]
 	delete(e.suspended, name)
-	if s == nil {
+	if s == nil { // not from newStream, which would decode more of the stream's data and save it again
 		config := streamConfig{Name: name, Storage: storageFile, Subjects: saved.Config.Subjects, NoAck: saved.Config.NoAck}
 		s = &stream{engine: e, config: config, stored: st, quotedName: quote(name), sids: make(map[string]string), consumers: newConsumerIndex(e.meter)}
-		s.held = heldInput{engine: e, stream: s}
+		s.held, s.ttls, s.schedules = heldInput{engine: e, stream: s}, new(dueTimes), new(dueTimes)
 		e.subscribe(s)
 	}
 	e.addUnreadable(s)

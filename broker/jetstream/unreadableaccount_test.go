@@ -9,13 +9,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/nats-io/nats.go"
-
 	"vigil/broker/internal/store"
-	"vigil/internal/testenv"
 )
 
-// If the streams of an added account cannot be restored, the other accounts keep theirs.
+// If the configuration of a stream in an added account cannot be decoded, only that stream is stopped.
 func TestAddAccountWithUnreadableStream(t *testing.T) {
 	t.Parallel()
 	path := t.TempDir()
@@ -47,12 +44,11 @@ func TestAddAccountWithUnreadableStream(t *testing.T) {
 	check(SetAccounts(streams, []Account{{Name: "A"}, {Name: "B"}, {Name: "C"}}))
 	want("B", "S", "seq:1")
 	want("C", "$JS.API.INFO", "streams:0")
-	if _, err := clients["A"].Request("$JS.API.INFO", nil, testenv.Patience); err != nats.ErrNoResponders {
-		t.Errorf("a request in the account A: %v", err)
-	}
+	want("A", `$JS.API.STREAM.CREATE.S {"name":"S"}`, "did_create:true")
+	want("A", `$JS.API.STREAM.CREATE.BAD {"name":"BAD"}`, errUnreadable.Description)
 	logged, err := os.ReadFile(log.Name())
 	check(err)
-	if text := string(logged); strings.Count(text, "level=ERROR") != 1 || !strings.Contains(text, `account=A error="stream A/BAD`) {
+	if text := string(logged); strings.Count(text, "level=ERROR") != 1 || !strings.Contains(text, "stream=BAD account=A") {
 		t.Errorf("the log has:\n%s", text)
 	}
 	failed := streams.(*streamService).Health()
