@@ -1,9 +1,14 @@
 package store
 
 import (
+	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
+
+	"vigil/internal/testenv"
 )
 
 // blockedStore is a store in a real directory. Its stream A has a state and several files, and so has B.
@@ -197,4 +202,53 @@ func TestUnreadableWithoutChanges(t *testing.T) {
 		t.Error("the journal is kept")
 	}
 	b.checkRecovery(unblock)
+}
+
+// Reads begin to fail at a random moment. After checkpoints and a restart, the stream is the same as before the
+// operation that has failed.
+func TestUnreadableAtRandom(t *testing.T) {
+	seqs := func(st *Stream) (list []uint64) {
+		for loc := range st.messagesFrom(0) {
+			list = append(list, loc.message().Seq)
+		}
+		return list
+	}
+	for seed := range uint64(testenv.Pick(20, 200, 5000)) {
+		r := rand.New(rand.NewPCG(seed, 9))
+		fs := &unreadableSegments{FS: Memory()}
+		cfg := small(fs)
+		cfg.Damaged = func(d Damage) { t.Error(seed, d) }
+		s := mustOpen(t, cfg)
+		limits := Limits{Messages: uint64(r.IntN(2) * 80), PerSubject: uint64(r.IntN(3))}
+		st, model := s.Create("A", limits, nil), streamInMemory(t, limits)
+		failAt := 100 + r.IntN(300)
+		for i := range failAt + 300 {
+			fs.failing = i >= failAt
+			kind, subject, seq := r.IntN(20), fmt.Append(nil, "a.", r.IntN(100)), model.first+uint64(r.IntN(10))
+			change := func(st *Stream) {
+				switch kind {
+				case 0:
+					st.DropBefore(seq)
+				case 1, 2:
+					st.DeleteMatching(Filter{string(subject)}, 0, st.NextSeq(), 1000)
+				default:
+					st.Append(1, subject, nil, make([]byte, 50))
+				}
+			}
+			forgetCache(st)
+			before := st.Savepoint()
+			change(st)
+			if st.RollBack(before); st.Err() == nil {
+				change(model)
+			}
+			mustCommit(t, s)
+		}
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+		fs.failing = false
+		if have, want := seqs(mustOpen(t, cfg).Streams()["A"]), seqs(model); !slices.Equal(have, want) {
+			t.Fatalf("seed %d: the stream has %v, want %v", seed, have, want)
+		}
+	}
 }
