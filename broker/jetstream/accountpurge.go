@@ -68,13 +68,15 @@ const removeWork = 40
 
 // removeAllStreams removes each stream after the operations that it already has.
 func (e *engine) removeAllStreams() {
-	for _, name := range slices.Sorted(maps.Keys(e.streams)) {
+	for _, name := range slices.AppendSeq(slices.Sorted(maps.Keys(e.streams)), maps.Keys(e.unreadable)) {
 		e.queueOf(name).wait(task{step: once(func() {
 			e.meter.Add(removeWork)
 			if s := e.streams[name]; s != nil {
 				e.removeStream(s)
 			} else if e.suspended[name] != nil && e.warn != nil {
 				e.warn("cannot remove a stream of a purged account, because the store has failed: repeat the purge", "account", e.account.Name, "stream", name)
+			} else if e.unreadable[name] != nil && e.warn != nil {
+				e.warn("cannot remove a stream of a purged account, because its data cannot be read: repeat the purge after a restart", "account", e.account.Name, "stream", name)
 			}
 		})})
 	}

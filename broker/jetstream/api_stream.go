@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -116,6 +117,9 @@ func (e *engine) checkNewStream(config *streamConfig) *apiError {
 	}
 	if e.storeFor(config) == nil {
 		return errStorage
+	}
+	if e.mayHideStream(config) {
+		return errUnknownName
 	}
 	if limit := e.account.MaxStreams; limit > 0 && len(e.streams) >= limit {
 		return apiErrorf(400, 10027, "maximum number of streams reached")
@@ -276,7 +280,7 @@ func (e *engine) listStreams(r *apiRequest) (list []*stream, offset int, err *ap
 	if request.Subject == "" {
 		list = sorted(e.streams)
 	} else {
-		list = e.streamsOverlapping(request.Subject)
+		list = slices.DeleteFunc(e.streamsOverlapping(request.Subject), (*stream).isUnreadable)
 	}
 	e.meter.Add(2 * len(list)) // for sorting
 	return list, request.Offset, nil

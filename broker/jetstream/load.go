@@ -17,9 +17,9 @@ func (e *engine) restore(from *store.Store) error {
 		if account, _ := splitStoredName(name); account != e.account.Name {
 			continue
 		}
-		var saved storedStream
-		if err := json.Unmarshal(st.Config(), &saved); err != nil {
-			return fmt.Errorf("stream %s: %w", name, err)
+		saved, ok := e.decodeStream(st)
+		if !ok {
+			continue
 		}
 		if saved.Restoring { // the restore was interrupted
 			from.Remove(st)
@@ -37,7 +37,9 @@ func (e *engine) restore(from *store.Store) error {
 			var saved storedConsumer
 			stored := st.Consumer(name)
 			if err := json.Unmarshal(stored.Config(), &saved); err != nil {
-				return fmt.Errorf("stream %s, consumer %s: %w", st.Name(), name, err)
+				e.undecodable(st.Name(), fmt.Errorf("consumer %s: %w", name, err))
+				e.stopStream(s)
+				break
 			}
 			saved.Config.applyLimits(&e.limits)
 			c := s.addConsumer(saved)
@@ -46,10 +48,15 @@ func (e *engine) restore(from *store.Store) error {
 			c.restore(state, changes, e.now, e.clockOffset)
 			e.wake(c)
 		}
+		if s.stopped {
+			continue
+		}
 		// These operations come before all input, so that no client sees a wrong count or an expired message.
 		s.countLoaded()
 		if err := s.resumeTasks(); err != nil {
-			return fmt.Errorf("stream %s: %w", st.Name(), err)
+			e.undecodable(st.Name(), err)
+			e.stopStream(s)
+			continue
 		}
 		if saved.Sweeping {
 			s.deleteUnneeded(s.wholeStream())

@@ -43,9 +43,9 @@ type task struct {
 	// If stream is not nil and is no longer served, the task ends with a call of fail, which can be nil.
 	stream *stream
 	fail   func(*apiError)
-	// record returns what a restart needs to complete the task. It is nil if the task changes nothing on disk, or
+	// record has what a restart needs to complete the task. It is nil if the task changes nothing on disk, or
 	// changes everything in its last step. storedAs is the name of the record, once it is stored.
-	record   func() taskRecord
+	record   *taskRecord
 	storedAs string
 	size     int // the approximate memory for a message that the task keeps, in bytes
 }
@@ -192,6 +192,7 @@ func (q *queue) schedule() {
 // then adds a task to the running operation. Without one, the task becomes an operation that waits.
 func (q *queue) then(t task) {
 	if q.running {
+		t.save()
 		q.added = append(q.added, t)
 	} else {
 		q.wait(t)
@@ -253,6 +254,8 @@ func (s *stream) goneError() *apiError {
 		return nil
 	}
 	switch e, name := s.engine, s.config.Name; {
+	case s.isUnreadable():
+		return errUnreadable
 	case e.streams[name] == s:
 		return nil
 	case e.streams[name] != nil || e.suspended[name] != nil: // the store has failed, and may be open again
@@ -283,13 +286,9 @@ func (q *queue) step() {
 	q.pause()
 }
 
-// pause must be called before the engine leaves the queue. A commit can follow, so it stores the records of the
-// unfinished tasks.
+// pause must be called before the engine leaves the queue. It schedules the next step, or drops a queue without a use.
 func (q *queue) pause() {
 	e := q.engine
-	for i := range slices.Backward(q.unfinished) {
-		q.unfinished[i].save()
-	}
 	if !q.isIdle() {
 		q.schedule()
 		return
@@ -299,7 +298,7 @@ func (q *queue) pause() {
 		e.queues.scheduled--
 		e.timers.set(&q.timer, math.MaxInt64)
 	}
-	if e.streams[q.name] == nil && e.suspended[q.name] == nil && e.queues.byName[q.name] == q {
+	if e.subjectOwner(q.name) == nil && e.suspended[q.name] == nil && e.queues.byName[q.name] == q {
 		delete(e.queues.byName, q.name)
 	}
 }

@@ -43,7 +43,8 @@ type stream struct {
 	sources   streamSources
 	// swept is set by the first sweep, which examines the whole stream: before a restart, consumers in memory may have
 	// needed further messages.
-	swept bool
+	swept   bool
+	stopped bool // the stream is in engine.unreadable
 }
 
 // streamConsumer is a consumer with its stream and its timer.

@@ -52,7 +52,7 @@ type sweep struct {
 // sweepTask returns a sweep. After a crash, it examines the whole stream.
 func (s *stream) sweepTask(messages []sweepPart) task {
 	w := &sweep{stream: s, parts: messages}
-	return task{stream: s, step: w.step, record: func() taskRecord { return taskRecord{Kind: taskSweep} }}
+	return task{stream: s, step: w.step, record: &taskRecord{Kind: taskSweep}}
 }
 
 // sweepWork is the work to examine a message, apart from reading it, visiting its consumers and deleting it.

@@ -35,7 +35,7 @@ func (st *Stream) protectFiles() error {
 // lastSeqInFile returns the highest sequence in a segment's file, or 0.
 func (st *Stream) lastSeqInFile(number uint32) (uint64, error) {
 	b, err := readFile(st.store.cfg.FS, st.file(number))
-	if _, unreadable := err.(openError); unreadable {
+	if isUnreadable(err) {
 		return 0, err
 	}
 	c := st.store.key.parseChunk(b[min(fileHead, len(b)):], 0, 1, math.MaxUint64)
@@ -81,7 +81,7 @@ func (st *Stream) checkGap(seq uint64) {
 	if st.savedPosition > 0 { // without a state, the stream may have been removed later
 		st.store.report(Damage{Stream: st.name, File: "journal", Text: fmt.Sprintf("the messages %d to %d are missing. Restore the store from a backup if you need them", st.last+1, seq-1)})
 	}
-	st.store.setErr(st.protectFiles())
+	st.setReadErr(st.protectFiles())
 }
 
 // skipChange notes that the current journal file has a change of a stream that the replay does not know.
