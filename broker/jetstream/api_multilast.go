@@ -98,7 +98,7 @@ func (q *multiLast) send(reply []byte) bool {
 	s, r, out := q.stream, q.request, &q.stream.engine.out
 	switch {
 	case len(q.seqs) == 0:
-		out.status(reply, "404 No Results", "")
+		s.endDirect(reply, "404 No Results", "")
 		return true
 	case len(q.seqs) > maxMultiLast:
 		out.status(reply, "413 Too Many Results", "")
@@ -112,7 +112,7 @@ func (q *multiLast) send(reply []byte) bool {
 		}
 		m, ok := s.stored.Get(seqs[0])
 		if !ok { // its file is damaged
-			out.status(reply, "404 Message Not Found", "")
+			s.endDirect(reply, "404 Message Not Found", "")
 			return true
 		}
 		seqs = seqs[1:]
@@ -120,6 +120,6 @@ func (q *multiLast) send(reply []byte) bool {
 		out.respond(reply, s.batchHeader(&m, uint64(len(seqs)), q.last), m.Payload)
 		q.add(&m)
 	}
-	out.status(reply, "204 EOB", batchPosition(uint64(len(seqs)), q.last)+fmt.Sprintf("Nats-UpTo-Sequence: %d\r\n", q.upTo))
+	s.endDirect(reply, "204 EOB", batchPosition(uint64(len(seqs)), q.last)+fmt.Sprintf("Nats-UpTo-Sequence: %d\r\n", q.upTo))
 	return true
 }

@@ -164,13 +164,16 @@ func (s *stream) publishAtomic(id string, msg *newMessage) *apiError {
 		return err
 	}
 	var last uint64
-	now := e.wallTime(e.now)
+	now, before := e.wallTime(e.now), s.stored.Savepoint()
 	for m := range s.withSpaceReserved(messages) {
 		if s.queue.hasAdded() {
 			s.queue.then(s.batchTask(m, now, &last))
 		} else {
 			last = s.addFromBatch(m, now)
 		}
+	}
+	if err := s.checkStored(before); err != nil {
+		return err
 	}
 	reply := bytes.Clone(msg.reply)
 	s.queue.then(task{stream: s, step: once(func() { s.acknowledgeBatch(reply, last, false, id, uint64(len(messages))) }),
@@ -185,9 +188,7 @@ func (s *stream) addFromBatch(m *newMessage, stored int64) (seq uint64) {
 
 // batchTask returns a task that calls addFromBatch, and stores the result in seq.
 func (s *stream) batchTask(m *newMessage, stored int64, seq *uint64) task {
-	return task{stream: s, step: once(func() { *seq = s.addFromBatch(m, stored) }), record: func() taskRecord {
-		return taskRecord{Kind: taskBatch, Subject: m.subject, Header: m.header, Payload: m.payload, Time: stored}
-	}}
+	return task{stream: s, step: once(func() { *seq = s.addFromBatch(m, stored) }), record: &taskRecord{Kind: taskBatch, Subject: m.subject, Header: m.header, Payload: m.payload, Time: stored}}
 }
 
 // stage adds a message to an atomic batch. number is its position there, from 1. After an error, the

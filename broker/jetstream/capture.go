@@ -23,9 +23,7 @@ func (e *engine) capture(streams []*stream, m *newMessage) {
 
 func (s *stream) captureTask(m *newMessage) task {
 	return task{stream: s, size: taskOverhead + len(m.subject) + len(m.header) + len(m.payload),
-		record: func() taskRecord {
-			return taskRecord{Kind: taskCaptured, Subject: m.subject, Header: m.header, Payload: m.payload, Republishes: m.republishes}
-		},
+		record: &taskRecord{Kind: taskCaptured, Subject: m.subject, Header: m.header, Payload: m.payload, Republishes: m.republishes},
 		step: func() bool {
 			if !s.prepareStore(m.subject) {
 				return false

@@ -33,7 +33,7 @@ func (c *consumer) ackUpTo(env *consumerEnv, seq uint64) {
 
 func (s *stream) ackTask(name string, seq uint64) task {
 	t := s.consumerTask(name, func(c *consumer, env *consumerEnv) bool { return c.ackSome(env, seq) })
-	t.record = func() taskRecord { return taskRecord{Kind: taskAck, Consumer: []byte(name), Seq: seq} }
+	t.record = &taskRecord{Kind: taskAck, Consumer: []byte(name), Seq: seq}
 	return t
 }
 

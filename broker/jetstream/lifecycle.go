@@ -86,7 +86,7 @@ func (s *stream) update(config streamConfig) {
 func (s *stream) limitsTask() task {
 	limits := s.config.storeLimits()
 	trim := s.stored.Trimmer(limits)
-	return task{stream: s, record: func() taskRecord { return taskRecord{Kind: taskLimits} }, step: func() bool {
+	return task{stream: s, record: &taskRecord{Kind: taskLimits}, step: func() bool {
 		if limits == s.stored.Limits() {
 			return true
 		}

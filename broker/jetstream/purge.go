@@ -50,9 +50,7 @@ func (s *stream) newPurge(scope purgeScope) *purge {
 }
 
 func (p *purge) task() task {
-	return task{stream: p.stream, step: p.step, record: func() taskRecord {
-		return taskRecord{Kind: taskPurge, Subject: []byte(p.scope.pattern), Seq: p.scope.end, Keep: p.scope.keep, SkipTo: p.scope.skipTo}
-	}}
+	return task{stream: p.stream, step: p.step, record: &taskRecord{Kind: taskPurge, Subject: []byte(p.scope.pattern), Seq: p.scope.end, Keep: p.scope.keep, SkipTo: p.scope.skipTo}}
 }
 
 // step reports whether the purge is complete.

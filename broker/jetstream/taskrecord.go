@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// A commit can follow any step. So a task that outlasts a step stores a record, in the same commit as its first changes,
-// and a restart completes it. Most tasks end in their first step, and store nothing.
+// A commit can follow any step, and a read can fail in any step. So a task that must not stay half done stores a record
+// when it is added, and removes it when it is done. A start completes the tasks whose records it finds.
 
 // taskPrefix and a number are the name of a record in the store. As with duplicatesName, no real consumer can have it.
 const taskPrefix = "*task "
@@ -48,10 +48,10 @@ type taskRecord struct {
 
 // save stores the task's record, unless it needs none or has done that.
 func (t *task) save() {
-	if s := t.stream; t.record != nil && t.storedAs == "" && s.goneError() == nil {
+	if s := t.stream; t.record != nil && t.storedAs == "" && s.config.Storage == storageFile && s.goneError() == nil {
 		s.lastTask++
 		t.storedAs = taskPrefix + strconv.Itoa(s.lastTask)
-		s.stored.PutConsumer(t.storedAs, encodeConfig(t.record()))
+		s.stored.PutConsumer(t.storedAs, encodeConfig(t.record))
 	}
 }
 
