@@ -47,31 +47,32 @@ func (s *Store) newCheckpoint() *checkpoint {
 	return cp
 }
 
-// snapshotBlocks is the cost of a stream's snapshot, in blocks of subjects. A snapshot may write to a file.
-const snapshotBlocks = 4
-
-// Freezing consumersPerBlock consumers takes about as long as encoding one block of subjects.
-const consumersPerBlock = 16
+const (
+	// snapshotWork is the work for a stream's snapshot, which may write to a file.
+	snapshotWork = 4 * blockSize
+	// freezeWork is the work to freeze a consumer.
+	freezeWork = 8
+)
 
 // prepare freezes the next consumers, takes snapshots of the next streams, and encodes the next blocks of
-// subjects. limit is the work for all that, in blocks. It reports whether all are done. No changes may be staged.
+// subjects, until the budget is spent. It reports whether all are done. No changes may be staged.
 //
 // Each state has its own position in the journal, so a later snapshot is as good as an early one.
-func (cp *checkpoint) prepare(limit int) bool {
-	for limit > 0 && len(cp.waiting) > 0 {
+func (cp *checkpoint) prepare(budget Budget) bool {
+	meter := cp.store.cfg.Meter
+	for !budget.Spent() && len(cp.waiting) > 0 {
 		st := cp.waiting[0]
-		if removed := cp.store.byID[st.id] != st; !removed && st.err == nil && !st.freezeConsumers(consumersPerBlock) {
-			limit--
-			continue
+		if removed := cp.store.byID[st.id] != st; !removed && st.err == nil && !st.freezeConsumers(budget) {
+			return false
 		}
 		cp.snapshot(st)
-		cp.waiting, limit = cp.waiting[1:], max(0, limit-snapshotBlocks)
+		cp.waiting = cp.waiting[1:]
+		meter.Add(snapshotWork)
 	}
-	meter := cp.store.cfg.Meter
-	for ; limit > 0 && len(cp.unencoded) > 0; cp.unencoded = cp.unencoded[1:] {
+	for ; !budget.Spent() && len(cp.unencoded) > 0; cp.unencoded = cp.unencoded[1:] {
 		start := meter.work
 		cp.unencoded[0].encode()
-		limit -= max(1, meter.Since(start)/blockSize) // older sequences make a block cost more
+		meter.Add(max(0, blockSize-meter.Since(start))) // a part of a consumer does not count its work
 	}
 	return len(cp.waiting) == 0 && len(cp.unencoded) == 0
 }

@@ -135,8 +135,7 @@ func (s *Store) checkpointAtClose() {
 	if s.preparing = nil; cp == nil {
 		return
 	}
-	for !cp.prepare(maxSavedAtClose) {
-	}
+	cp.prepare(Budget{})
 	if s.err == nil && cp.save() == nil {
 		_ = s.commitEmptyFrame()
 	}

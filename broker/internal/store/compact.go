@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 )
 
@@ -26,9 +25,13 @@ type sparseSegment struct {
 	segment *segment
 }
 
-// compactWork is the maximum number of steps to read one segment. With the default sizes, a step
-// takes about a millisecond.
-const compactWork = 128
+const (
+	// stepsPerSegment is the number of steps to compact a full segment. With the default sizes, a step takes about
+	// a millisecond.
+	stepsPerSegment = 128
+	// compactedPerWork is the number of bytes that a compaction copies for one unit of work.
+	compactedPerWork = 32
+)
 
 // compactIfSparse queues the compaction of a full segment if more than half of its bytes belong to
 // deleted messages.
@@ -45,15 +48,14 @@ func (s *Store) hasCompactionWork() bool { return s.compaction != nil || len(s.s
 // advanceCompaction does the next steps of the queued compactions. It does more if many messages were
 // appended, so that compactions keep up with the publishers.
 func (s *Store) advanceCompaction() {
-	chunks := max(1, (s.cfg.SegmentSize/compactWork+4*s.appendedBytes)/s.cfg.ChunkSize)
+	budget := s.cfg.Meter.Budget(1 + (s.cfg.SegmentSize/stepsPerSegment+4*s.appendedBytes)/compactedPerWork)
 	s.appendedBytes = 0
 	if s.reclaimAtOnce {
-		chunks = math.MaxInt
+		budget = Budget{}
 	}
-	for chunks > 0 && s.err == nil && s.startCompaction() {
+	for !budget.Spent() && s.err == nil && s.startCompaction() {
 		c := s.compaction
-		read, err := c.step(chunks)
-		chunks -= read
+		err := c.step(budget)
 		switch {
 		case c.stream.err != nil: // the copy may lack messages
 			s.cancelCompaction()
@@ -106,20 +108,19 @@ func (st *Stream) newCompaction(i int) *compaction {
 	return &compaction{stream: st, old: slices.Clone(st.segments[from : i+1]), fresh: st.newSegment()}
 }
 
-// step copies the messages of the next chunks, at most limit. After the last one it writes the index.
-// It returns the number of chunks that it has read.
-func (c *compaction) step(limit int) (read int, err error) {
+// step copies the messages of the next chunks, until the budget is spent. After the last one it writes the index.
+func (c *compaction) step(budget Budget) (err error) {
 	st, offset := c.stream, c.fresh.size
 	// Leave a damaged stream to repair. A rebuilt index can have other chunks, so that c.k is wrong.
 	meetsDamage := func() bool { return !c.keepFile && len(st.damagedSegments) > 0 }
 	c.data = c.data[:0]
-	for c.n < len(c.old) && read < limit {
+	for c.n < len(c.old) && !budget.Spent() {
 		seg := c.old[c.n]
 		if seg.live > 0 {
 			st.loadIndex(seg)
 		}
 		if meetsDamage() {
-			return read, errDamaged
+			return errDamaged
 		}
 		if seg.live == 0 || c.k == len(seg.index) {
 			c.n, c.k = c.n+1, 0
@@ -127,7 +128,7 @@ func (c *compaction) step(limit int) (read int, err error) {
 		}
 		if seg.liveInChunk(c.k) > 0 || c.keepFile { // the counts of a damaged segment may be wrong
 			c.copyChunk(seg, st.load(seg, c.k))
-			read++
+			st.store.cfg.Meter.Add(1 + st.store.cfg.ChunkSize/compactedPerWork)
 		}
 		c.k++
 	}
@@ -137,7 +138,7 @@ func (c *compaction) step(limit int) (read int, err error) {
 	if len(c.data) > 0 && st.err == nil {
 		err = st.writeFile(c.fresh, c.data, offset)
 	}
-	return read, err
+	return err
 }
 
 // copyChunk adds the remaining entries of a chunk to c.data and c.fresh.
@@ -268,7 +269,7 @@ func (st *Stream) repair() {
 				st.endChunk()
 			}
 			c := &compaction{stream: st, old: []*segment{d.segment}, fresh: st.newSegment(), keepFile: true}
-			_, err := c.step(math.MaxInt)
+			err := c.step(Budget{})
 			if st.setWriteErr(err); st.err != nil {
 				return
 			}

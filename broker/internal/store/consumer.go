@@ -52,20 +52,19 @@ type frozenConsumers struct {
 	parts   []*blockSnapshot // the calls of Frozen.EncodePart
 }
 
-// freezeConsumers freezes the next n consumers. It reports whether all are frozen.
-func (st *Stream) freezeConsumers(n int) (done bool) {
+// freezeConsumers freezes consumers until the budget is spent. It reports whether all are frozen.
+func (st *Stream) freezeConsumers(budget Budget) (done bool) {
 	if st.frozen == nil {
 		waiting := slices.AppendSeq(make([]*Consumer, 0, len(st.consumers)), maps.Values(st.consumers))
 		st.frozen = &frozenConsumers{waiting: waiting, byName: make(map[string]*consumerSnapshot)}
 	}
 	f := st.frozen
-	n = min(n, len(f.waiting))
-	for _, c := range f.waiting[:n] {
-		if st.consumers[c.name] == c {
+	for ; len(f.waiting) > 0 && !budget.Spent(); f.waiting = f.waiting[1:] {
+		st.store.cfg.Meter.Add(freezeWork)
+		if c := f.waiting[0]; st.consumers[c.name] == c {
 			f.add(c)
 		}
 	}
-	f.waiting = f.waiting[n:]
 	return len(f.waiting) == 0
 }
 

@@ -166,3 +166,6 @@ func TestConsumersChangeDuringCheckpoint(t *testing.T) {
 		}
 	}
 }
+
+// consumersPerBlock is the number of consumers that the smallest step of a checkpoint freezes.
+const consumersPerBlock = blockSize / freezeWork

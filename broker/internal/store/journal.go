@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 	"sync/atomic"
 )
 
@@ -154,11 +153,11 @@ func (s *Store) Take() *Batch {
 	}
 	// With the default sizes, a step takes about a millisecond. It does more with a large batch, so
 	// that the checkpoint starts sooner, but at most about 4 ms of work.
-	blocks := min(1+(s.cfg.ChunkSize+len(b.frame))>>10, 128)
+	budget := s.cfg.Meter.Budget(min(blockSize*(1+(s.cfg.ChunkSize+len(b.frame))>>10), 4*Millisecond))
 	if mustReclaim {
-		blocks = math.MaxInt
+		budget = Budget{}
 	}
-	if s.preparing != nil && s.preparing.prepare(blocks) {
+	if s.preparing != nil && s.preparing.prepare(budget) {
 		b.checkpoint, b.waitForCheckpoint, s.preparing = s.preparing, mustReclaim, nil
 	}
 	b.err = s.err

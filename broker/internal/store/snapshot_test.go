@@ -162,7 +162,7 @@ func TestBlocksCostByTheirMessages(t *testing.T) {
 		st.Append(1, fmt.Appendf(nil, "s.%04d", i/maxShortList), nil, nil)
 	}
 	cp := &checkpoint{store: st.store, unencoded: st.snapshot(0).blocks}
-	if cp.prepare(blocks); len(cp.unencoded) != blocks-1 {
+	if cp.prepare(st.budget(blocks * blockSize)); len(cp.unencoded) != blocks-1 {
 		t.Errorf("%d of %d blocks are left after one step", len(cp.unencoded), blocks)
 	}
 }

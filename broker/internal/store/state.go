@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
 	"slices"
 	"time"
 )
@@ -42,7 +41,7 @@ func (st *Stream) snapshot(position uint64) stateSnapshot {
 	e.uvarint(uint64(len(st.segments)))
 	state := stateSnapshot{version: st.store.version, head: e.b, reader: st.newReader(), lastFound: &st.lastFound}
 	state.subjects, state.blocks = st.subjects.count, st.snapshotSubjects()
-	st.freezeConsumers(math.MaxInt)
+	st.freezeConsumers(Budget{})
 	state.consumers, state.blocks = st.frozen.byName, append(state.blocks, st.frozen.parts...)
 	st.frozen = nil
 	st.clock.encode(&state.clock)

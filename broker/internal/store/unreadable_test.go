@@ -122,7 +122,7 @@ func TestUnreadableWhileRunning(t *testing.T) {
 	for name, run := range map[string]func(b *blockedStore, st *Stream) (unblock func()){
 		"read": func(b *blockedStore, st *Stream) func() {
 			unblock := b.block(firstFile)
-			if m, found, _ := st.Next(1, nil, Millisecond); found {
+			if m, found, _ := st.Next(1, nil, Budget{}); found {
 				b.t.Errorf("the search has skipped to message %d", m.Seq)
 			}
 			st.Append(1, []byte("a"), nil, nil)
@@ -230,7 +230,7 @@ func TestUnreadableAtRandom(t *testing.T) {
 				case 0:
 					st.DropBefore(seq)
 				case 1, 2:
-					st.DeleteMatching(Filter{string(subject)}, 0, st.NextSeq(), 1000)
+					st.DeleteMatching(Filter{string(subject)}, 0, st.NextSeq(), Budget{})
 				default:
 					st.Append(1, subject, nil, make([]byte, 50))
 				}
