@@ -39,7 +39,8 @@ func openDiskEngine(t *testing.T, files *copyableFS, budget int, now int64) *dis
 	if err != nil {
 		t.Fatal(err)
 	}
-	shared := &sharedState{memory: memory, disk: disk, usageLimit: byteUsage{math.MaxInt64, math.MaxInt64, math.MaxInt64}}
+	shared := &sharedState{memory: memory, disk: disk, undecodable: func(name string, err error) { t.Log(name, err) },
+		usageLimit: byteUsage{math.MaxInt64, math.MaxInt64, math.MaxInt64}}
 	d := &diskEngine{engine: shared.newEngine(Account{Name: "A"}, "", findClient, now), t: t, files: files, sent: make(map[string][]string)}
 	d.randomName = func() string { return "random" }
 	if err := d.restore(disk); err != nil {
