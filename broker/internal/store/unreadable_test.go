@@ -145,7 +145,7 @@ func TestUnreadableWhileRunning(t *testing.T) {
 		"backup": func(b *blockedStore, st *Stream) func() {
 			unblock, v := b.block(firstFile), st.View()
 			defer v.Close()
-			if _, _, _, err := v.Next(1, Millisecond); err == nil {
+			if _, _, _, err := v.Next(1); err == nil {
 				b.t.Error("the view has no error")
 			}
 			return unblock
