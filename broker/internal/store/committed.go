@@ -125,19 +125,30 @@ func (s *Store) checkpointAtClose() {
 	if s.cfg.Volatile || s.Err() != nil || changed > maxSavedAtClose {
 		return
 	}
-	if s.preparing == nil && s.hasJournalFile() {
-		s.preparing = s.newCheckpoint()
+	cp := s.preparing
+	if s.preparing = nil; cp == nil {
+		if !s.hasJournalFile() {
+			return
+		}
+		cp = s.newCheckpoint()
 		if s.mark.write(s.cfg.FS, s.markAt(s.fileStart)) != nil || s.journal.open(s.cfg.FS, journalFile(s.fileStart)) != nil {
+			s.removeEmptyJournal(cp)
 			return
 		}
 	}
-	cp := s.preparing
-	if s.preparing = nil; cp == nil {
+	if cp.prepare(Budget{}); s.err != nil || cp.save() != nil {
+		s.removeEmptyJournal(cp)
 		return
 	}
-	cp.prepare(Budget{})
-	if s.err == nil && cp.save() == nil {
-		_ = s.commitEmptyFrame()
+	_ = s.commitEmptyFrame()
+}
+
+// removeEmptyJournal removes the journal file that a failed checkpoint has started. On a full disk, Open could not write
+// to that file. It continues the previous file instead, which has space at its end.
+func (s *Store) removeEmptyJournal(cp *checkpoint) {
+	previous, err := s.cfg.FS.Open(journalFile(cp.journals[len(cp.journals)-1]), false)
+	if err == nil && previous.Close() == nil && !s.hasJournalFile() && s.journal.close() == nil {
+		_ = s.cfg.FS.Remove(journalFile(s.fileStart)) // if this fails, the store is still complete
 	}
 }
 

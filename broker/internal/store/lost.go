@@ -65,6 +65,7 @@ func (st *Stream) checkFiles() error {
 	if last > st.last {
 		st.store.report(Damage{Stream: st.name, File: st.dir(), Text: "the files have messages that the journal lacks: these are not served, and their sequences are skipped. If they were acknowledged, restore the stream from a backup"})
 		st.maxLost, st.lostChanges = max(st.maxLost, last-st.last), true
+		st.store.wantsCheckpoint = true // the next Open trusts the new mark, and would write over these messages
 	}
 	if !st.lostChanges {
 		return nil

@@ -150,6 +150,50 @@ func TestDirectoryIsMissing(t *testing.T) {
 	}
 }
 
+// The checkpoint of a stop fails on a full disk. The store must still open, so that messages can be deleted.
+func TestStopOnFullDisk(t *testing.T) {
+	for free := 0; free < 300; free += 10 {
+		d := newDisk(rand.New(rand.NewPCG(1, 16)))
+		cfg := small(d)
+		cfg.Damaged = func(d Damage) { t.Errorf("%d bytes are free: %v", free, d) }
+		s := mustOpen(t, cfg)
+		appendNumbered(t, s.Create("A", Limits{}, nil), 3)
+		d.freeSpace = free
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+		s = mustOpen(t, cfg)
+		if n := checkNumbered(t, s, map[string]uint64{"A": 3}); n > 0 {
+			t.Fatalf("%d bytes are free: %d messages are missing", free, n)
+		}
+		if free < 50 { // no state was saved
+			s.Remove(s.Streams()["A"])
+			mustCommit(t, s)
+		}
+	}
+}
+
+// Without the journal and its mark, only the first Open can detect the loss. The file must still be kept after a kill.
+func TestKilledAfterLossWithoutMark(t *testing.T) {
+	dir := t.TempDir()
+	runOnce(t, dir, func(s *Store) { appendNumbered(t, s.Create("A", Limits{}, nil), 5) })
+	runOnce(t, dir, func(s *Store) {
+		appendNumbered(t, s.Streams()["A"], 5)
+		dir = copySample(t, dir) // as after a kill
+	})
+	removeAll(t, dir+"/"+committedFile)
+	removeAll(t, dir+"/journal/0*")
+	runOnce(t, dir, func(s *Store) {
+		appendNumbered(t, s.Streams()["A"], 5)
+		s.checkpoints.Wait()
+		dir = copySample(t, dir)
+	})
+	runOnce(t, dir, func(*Store) {})
+	if !bytes.Contains(contents(t, dir+"/streams"), hex.AppendEncode(nil, numbered("A", 6))) {
+		t.Error("no file has message 6")
+	}
+}
+
 const markSample = "testdata/committed"
 
 // The sample is the store of a killed program. Only its mark shows that the last frame was committed.
