@@ -91,7 +91,7 @@ func (s *session) stopUnreadable() {
 	}
 	if !s.loggedKeptJournal && disk.KeepsJournal() {
 		s.loggedKeptJournal = true
-		s.service.log.Warn("the journal is kept for a stream whose files cannot be accessed: it grows with the changes of all streams until the broker is restarted", "directory", s.service.path())
+		s.service.log.Warn("the journal is kept for a stream whose files cannot be accessed: it grows with the changes of all streams until the broker is restarted. Do not remove its files: they have acknowledged messages", "directory", s.service.path())
 	}
 	hasStopped := slices.ContainsFunc(s.shared.engines, func(e *engine) bool { return len(e.unreadable) > 0 })
 	s.service.unreadable.Store(hasStopped || len(disk.Unreadable()) > 0 || disk.KeepsJournal())

@@ -16,9 +16,11 @@ type commitMark struct {
 	end     uint64 // journal position after the last committed frame
 	lastID  uint32 // highest ID that a stream has had
 	streams uint32 // number of streams, which shows that a whole directory is missing
+	// seqs is the sum of the streams' last sequences, modulo 2^64. It shows that a state is too old for the journal.
+	seqs uint64
 }
 
-const markSize = fileHead + 8 + 4 + 4 + 4
+const markSize = fileHead + 8 + 4 + 4 + 8 + 4
 
 // append appends what encodeFile would return for the mark, without allocating.
 func (m commitMark) append(b []byte) []byte {
@@ -26,6 +28,7 @@ func (m commitMark) append(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint64(append(b, version1...), m.end)
 	b = binary.LittleEndian.AppendUint32(b, m.lastID)
 	b = binary.LittleEndian.AppendUint32(b, m.streams)
+	b = binary.LittleEndian.AppendUint64(b, m.seqs)
 	return binary.LittleEndian.AppendUint32(b, checksum(0).sum(b[start:]))
 }
 
@@ -34,7 +37,8 @@ func parseMark(b []byte) (m commitMark, ok bool) {
 	if err != nil || len(b) != markSize {
 		return m, false
 	}
-	return commitMark{binary.LittleEndian.Uint64(body), binary.LittleEndian.Uint32(body[8:]), binary.LittleEndian.Uint32(body[12:])}, true
+	le := binary.LittleEndian
+	return commitMark{le.Uint64(body), le.Uint32(body[8:]), le.Uint32(body[12:]), le.Uint64(body[16:])}, true
 }
 
 // readMark returns false if the mark is damaged, or missing as in the store of an older program.
@@ -54,7 +58,20 @@ func (s *Store) readMark() (m commitMark, ok bool, err error) {
 
 // markAt returns the mark for the current streams and a position in the journal.
 func (s *Store) markAt(end uint64) commitMark {
-	return commitMark{end, s.lastID, uint32(len(s.byID))}
+	return commitMark{end, s.lastID, uint32(len(s.byID)), s.seqs + s.unreadableSeqs}
+}
+
+// setLast raises the last sequence. The mark does not count it for an unreadable stream, whose records are dropped.
+func (st *Stream) setLast(last uint64) {
+	if st.last = last; st.err == nil && !st.removed {
+		st.markLast(last)
+	}
+}
+
+// markLast sets the sequence that the mark counts for the stream.
+func (st *Stream) markLast(last uint64) {
+	st.store.seqs += last - st.markedLast
+	st.markedLast = last
 }
 
 // createMark writes the mark for the journal that Open has read. It replaces committedFile atomically, so that a power

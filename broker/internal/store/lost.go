@@ -117,6 +117,45 @@ func (s *Store) checkStreamCount(mark commitMark, unserved int) bool {
 	return false
 }
 
+// checkSeqs reports whether the streams have all sequences that the mark counts. If not, a state is older than the
+// journal: it was replaced, or the oldest journal file is missing. The sum does not show which stream has the loss. So
+// each stream that can have it keeps its files, and skips the missing number of sequences.
+func (s *Store) checkSeqs(mark commitMark) bool {
+	var counted uint32
+	for id := range s.byID {
+		if id <= mark.lastID {
+			counted++
+		}
+	}
+	// The sum proves nothing if one of its streams is gone, or if a later skip may have made it wrap around.
+	missing := mark.seqs - s.seqs
+	if int64(missing) <= 0 || counted < mark.streams || s.lastSkip >= mark.end {
+		return true
+	}
+	if len(s.unreadableStreams) > 0 { // a later Open checks these sequences
+		s.unreadableSeqs = missing
+		return true
+	}
+	s.report(Damage{File: "journal", Text: fmt.Sprintf("up to %d messages are missing: the oldest journal file was removed, or a stream's state was replaced by an older one. Streams that may have had them keep their files, and skip as many sequences. Restore the store from a backup if you need the messages", missing)})
+	for _, st := range s.byID {
+		if 0 < st.savedPosition && st.savedPosition < s.oldestJournal() && st.last == st.savedLast {
+			st.maxLost, st.lostChanges = missing, true
+		}
+	}
+	s.wantsCheckpoint = true // see checkFiles
+	return false
+}
+
+// lacksSavedFile reports whether a file with messages of the saved state is not among numbers. The state may then be
+// from before a compaction, which has moved these messages to a file that the state does not know.
+func (st *Stream) lacksSavedFile(numbers []uint32) bool {
+	slices.Sort(numbers)
+	return slices.ContainsFunc(st.segments, func(seg *segment) bool {
+		_, exists := slices.BinarySearch(numbers, seg.fileNumber)
+		return !exists && seg.live > 0 && seg.first <= st.savedLast
+	})
+}
+
 // segmentInFile returns the segment with a file number, or nil.
 func (st *Stream) segmentInFile(number uint32) *segment {
 	for _, seg := range st.segments {

@@ -131,6 +131,96 @@ func TestStatesAreMissing(t *testing.T) {
 	}
 }
 
+// checkLossIsReported checks that only the first Open reports a loss in stream A, whose last sequence was last. The
+// files must keep all messages.
+func checkLossIsReported(t *testing.T, dir string, last uint64) {
+	t.Helper()
+	for start := range 2 {
+		reports := runOnce(t, dir, func(s *Store) {
+			st := s.Streams()["A"]
+			if st.NextSeq() <= last {
+				t.Errorf("start %d: the next sequence is %d", start, st.NextSeq())
+			}
+			appendNumbered(t, st, 5)
+		})
+		if start == 0 && !strings.Contains(reports, "messages are missing") || start > 0 && reports != "" {
+			t.Errorf("start %d: %q", start, reports)
+		}
+	}
+	files := contents(t, dir+"/streams")
+	for seq := range last {
+		if !bytes.Contains(files, hex.AppendEncode(nil, numbered("A", seq+1))) {
+			t.Errorf("no file has message %d", seq+1)
+		}
+	}
+}
+
+// copyStates copies the states of the first stream to another store.
+func copyStates(t *testing.T, from, to string) {
+	t.Helper()
+	for _, name := range stateCopies {
+		b, err := os.ReadFile(from + "/streams/1/" + name)
+		if err != nil || os.WriteFile(to+"/streams/1/"+name, b, 0o600) != nil {
+			t.Fatal("cannot copy", name)
+		}
+	}
+}
+
+func TestStatesAreOlder(t *testing.T) {
+	dir := t.TempDir()
+	runOnce(t, dir, func(s *Store) { appendNumbered(t, s.Create("A", Limits{}, nil), 5) })
+	older := copySample(t, dir)
+	runOnce(t, dir, func(s *Store) {
+		s.cfg.SegmentSize = 500
+		for range 10 {
+			appendNumbered(t, s.Streams()["A"], 5)
+		}
+	})
+	copyStates(t, older, dir)
+	checkLossIsReported(t, dir, 55)
+}
+
+// After a compaction, the messages are in a file that an older state does not know. The last sequence is the same.
+func TestFileOfStateIsMissing(t *testing.T) {
+	dir := t.TempDir()
+	runOnce(t, dir, func(s *Store) { appendNumbered(t, s.Create("A", Limits{}, nil), 5) })
+	if err := os.Rename(dir+"/streams/1/0", dir+"/streams/1/7"); err != nil {
+		t.Fatal(err)
+	}
+	if reports := runOnce(t, dir, func(*Store) {}); !strings.Contains(reports, "are kept") {
+		t.Errorf("%q", reports)
+	}
+	glob(t, dir+"/streams/1/7"+damagedSuffix)
+}
+
+// The journal is kept for an unreadable stream. The mark still counts the stream's messages.
+func TestOldestJournalIsMissing(t *testing.T) {
+	dir := t.TempDir()
+	runOnce(t, dir, func(s *Store) {
+		appendNumbered(t, s.Create("A", Limits{}, nil), 5)
+		s.Create("B", Limits{}, nil)
+	})
+	runOnce(t, dir, func(s *Store) {
+		appendNumbered(t, s.Streams()["A"], 5)
+		dir = copySample(t, dir) // as after a kill
+	})
+	state := dir + "/streams/1/state"
+	if os.Remove(state) != nil || os.Mkdir(state, 0o700) != nil {
+		t.Fatal("cannot replace the state")
+	}
+	for range 2 {
+		if reports := runOnce(t, dir, func(s *Store) { appendNumbered(t, s.Streams()["B"], 1) }); reports != "" {
+			t.Errorf("with an unreadable stream: %q", reports)
+		}
+	}
+	removeAll(t, state)
+	if reports := runOnce(t, copySample(t, dir), func(*Store) {}); reports != "" {
+		t.Errorf("with the whole journal: %q", reports)
+	}
+	removeAll(t, glob(t, dir+"/journal/0*")[0])
+	checkLossIsReported(t, dir, 10)
+}
+
 // A missing directory is reported once, and its number is not used again.
 func TestDirectoryIsMissing(t *testing.T) {
 	dir := t.TempDir()
@@ -213,7 +303,7 @@ func TestStoredWithMark(t *testing.T) {
 	}
 	reports := runOnce(t, copySample(t, markSample), func(s *Store) {
 		mark, ok, err := s.readMark()
-		if !ok || err != nil || mark != (commitMark{s.position, 1, 1}) {
+		if !ok || err != nil || mark != (commitMark{s.position, 1, 1, 3}) {
 			t.Errorf("%+v, %v, %v", mark, ok, err)
 		}
 		if checkNumbered(t, s, map[string]uint64{"A": 3}) > 0 || string(s.Streams()["A"].config) != "changed" {
@@ -237,10 +327,10 @@ func TestStoredWithMark(t *testing.T) {
 func FuzzMark(f *testing.F) {
 	r := rand.New(rand.NewPCG(1, 15))
 	for range 20 {
-		f.Add(r.Uint64(), r.Uint32(), r.Uint32(), r.Uint())
+		f.Add(r.Uint64(), r.Uint32(), r.Uint32(), r.Uint64(), r.Uint())
 	}
-	f.Fuzz(func(t *testing.T, end uint64, lastID, streams uint32, bit uint) {
-		want := commitMark{end, lastID, streams}
+	f.Fuzz(func(t *testing.T, end uint64, lastID, streams uint32, seqs uint64, bit uint) {
+		want := commitMark{end, lastID, streams, seqs}
 		b := want.append(nil)
 		if got, ok := parseMark(b); !ok || got != want {
 			t.Errorf("%v is read as %v, %v", want, got, ok)

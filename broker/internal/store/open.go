@@ -114,6 +114,7 @@ func (s *Store) recover() error {
 	}
 	// Only a mark within the journal counts. Otherwise an older program has run a checkpoint since.
 	intact := hasMark && !s.lostChanges && mark.end >= s.oldestJournal()
+	hasSeqs := !intact || s.checkSeqs(mark)
 	for _, st := range s.byID {
 		if st.err == nil && (!intact || st.lostChanges) {
 			st.setReadErr(st.checkFiles())
@@ -161,7 +162,7 @@ func (s *Store) recover() error {
 	}
 	s.keepSkippedChanges()
 	s.lastID = max(s.lastID, mark.lastID)
-	complete := intact && s.checkStreamCount(mark, unserved)
+	complete := intact && s.checkStreamCount(mark, unserved) && hasSeqs
 	if !complete && s.err == nil { // the new mark protects the kept directories
 		s.setErr(s.createMark())
 	}
@@ -221,7 +222,7 @@ func (s *Store) removeLeftovers(st *Stream) error {
 		return err
 	}
 	synced := false // st.dir() was synced
-	kept := 0
+	keep, kept := st.lostChanges || st.lacksSavedFile(numbers), 0
 	for _, n := range numbers {
 		inUse := st.segmentInFile(n) != nil
 		isGarbage := slices.ContainsFunc(s.garbage, func(g garbage) bool { return g.file == st.file(n) })
@@ -234,7 +235,7 @@ func (s *Store) removeLeftovers(st *Stream) error {
 				}
 				synced = true
 			}
-			if st.lostChanges {
+			if keep {
 				kept++
 				err = s.cfg.FS.Rename(st.file(n), st.file(n)+damagedSuffix)
 			} else {
@@ -366,6 +367,9 @@ func (s *Store) replayRecords(records []byte, position uint64) error {
 // position the position of its frame.
 func (s *Store) replayRecord(kind byte, id uint32, body []byte, position uint64) {
 	s.lastID = max(s.lastID, id)
+	if kind == recordLastSeq {
+		s.lastSkip = position
+	}
 	st := s.byID[id]
 	if st != nil && position < st.savedPosition {
 		return // the saved state includes this change

@@ -110,6 +110,7 @@ func (st *Stream) decode(b []byte) error {
 	d := &decoder{b: b[8:]}
 	st.name, st.limits, st.config = decodeConfig(d)
 	st.first, st.last = d.uvarint(), d.uvarint()
+	st.savedLast = st.last
 	st.firstTime, st.lastTime = int64(d.uvarint()), int64(d.uvarint())
 	st.messages, st.bytes, st.nextFile = d.uvarint(), d.uvarint(), uint32(d.uvarint())
 	for range d.count(8) { // each argument of count is the minimum size of an element, in bytes

@@ -104,6 +104,11 @@ type Store struct {
 	replaying bool // set while Open applies the changes in the journal
 	journal   journal
 	mark      markWriter
+	// seqs is the sum of the streams' last sequences, for the mark. unreadableSeqs is the rest of the sum that Open has
+	// found in the mark, if it could not read all streams.
+	seqs, unreadableSeqs uint64
+	// lastSkip is the position of the last frame in which Open has found skipped sequences.
+	lastSkip uint64
 	// lostChanges is set if Open has found that a part of the journal is damaged or missing.
 	lostChanges bool
 	// keptJournals has the start positions of journal files with changes that Open could not apply. A checkpoint
@@ -173,6 +178,7 @@ func (s *Store) newStream(id uint32) *Stream {
 func (s *Store) addStream(st *Stream) {
 	s.streams[st.name], s.byID[st.id] = st, st
 	s.lastID = max(s.lastID, st.id)
+	st.markLast(st.last)
 }
 
 // Remove removes a stream with its messages and consumers.
@@ -192,6 +198,10 @@ func (s *Store) dropStream(st *Stream) {
 		delete(s.streams, st.name)
 	}
 	delete(s.byID, st.id)
+	st.removed = true
+	if st.markLast(0); st.err != nil {
+		s.unreadableSeqs = 0 // the stream's part is unknown, and the sum must never be too high
+	}
 	s.unreadableStreams = slices.DeleteFunc(s.unreadableStreams, func(other *Stream) bool { return other == st })
 	for _, seg := range st.segments {
 		s.garbageSize += int(seg.size)

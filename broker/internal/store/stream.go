@@ -76,6 +76,9 @@ type Stream struct {
 
 	// savedPosition is the journal position up to which the saved state includes all changes.
 	savedPosition uint64
+	// savedLast is the last sequence in the state that Open has read. markedLast is the stream's part of Store.seqs.
+	savedLast, markedLast uint64
+	removed               bool // the stream is no longer in the store
 	// changed is set if the stream has changed since its state was last saved.
 	changed bool
 	// replacements counts the messages that Limits.PerSubject has removed since the state was last saved.
@@ -182,7 +185,8 @@ func (st *Stream) countMessage(m *Message, size messageSize) *subjectInfo {
 	} else if m.Time < st.lastTime {
 		st.clock.setBack(m.Seq)
 	}
-	st.last, st.lastTime = m.Seq, m.Time
+	st.setLast(m.Seq)
+	st.lastTime = m.Time
 	st.messages++
 	st.bytes += st.size(size)
 	st.changed = true
@@ -489,7 +493,8 @@ func (st *Stream) Skip(last uint64) {
 // skip does the same as Skip, but writes no record to the journal.
 func (st *Stream) skip(last uint64) {
 	if last > st.last {
-		st.last, st.changed = last, true
+		st.setLast(last)
+		st.changed = true
 		if st.messages == 0 {
 			st.first = last + 1
 		}

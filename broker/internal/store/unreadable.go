@@ -130,14 +130,14 @@ func (s *Store) truncateStaged(length int) {
 
 // Savepoint is a place among the staged changes. It is valid until the next call of [Store.Take].
 type Savepoint struct {
-	offset   int
-	first    uint64
-	readable bool
+	offset      int
+	first, last uint64
+	readable    bool
 }
 
 // Savepoint returns the argument for [Stream.RollBack].
 func (st *Stream) Savepoint() Savepoint {
-	return Savepoint{len(st.store.staged.b), st.first, st.err == nil}
+	return Savepoint{len(st.store.staged.b), st.first, st.last, st.err == nil}
 }
 
 // RollBack drops an unreadable stream's changes since a savepoint, so that no part of a failed operation is stored.
@@ -155,6 +155,7 @@ func (st *Stream) RollBack(p Savepoint) {
 		rest = rest[size:]
 	}
 	s.truncateStaged(end)
+	st.markLast(p.last)
 	err := st.err
 	st.err = nil // this record replaces the one from setUnreadable, and must not be dropped
 	s.beginRecord(recordFirstSeq, st.id).uvarint(p.first)
