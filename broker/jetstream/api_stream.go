@@ -118,9 +118,6 @@ func (e *engine) checkNewStream(config *streamConfig) *apiError {
 	if e.storeFor(config) == nil {
 		return errStorage
 	}
-	if e.mayHideStream(config) {
-		return errUnknownName
-	}
 	if limit := e.account.MaxStreams; limit > 0 && len(e.streams) >= limit {
 		return apiErrorf(400, 10027, "maximum number of streams reached")
 	}

@@ -77,6 +77,7 @@ type streamService struct {
 	// unrestored is set while an account has no streams because they cannot be restored.
 	unrestored atomic.Bool
 	unreadable atomic.Bool // a stream is stopped, see unreadable.go
+	leftOut    atomic.Bool // the store has a stream that it does not serve, see [store.Store.Unserved]
 
 	// ready wakes the session, which then looks for input and for changed accounts. See wake.
 	ready chan struct{}
@@ -197,6 +198,9 @@ func (s *streamService) Health() service.Health {
 	}
 	if s.unreadable.Load() {
 		return service.Health{Problem: "the data of a stream cannot be read: see the log"}
+	}
+	if s.leftOut.Load() {
+		return service.Health{Problem: "a stored stream is not served: see the log"}
 	}
 	return service.Health{Problem: s.diskGuard.problem()}
 }

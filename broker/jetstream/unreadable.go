@@ -15,11 +15,8 @@ import (
 // its changes. So code that would confirm a change, or report that a message does not exist, checks isUnreadable first.
 // Before the next commit, the session stops the stream.
 
-// The errors for clients have no path: only the operator needs it.
-var (
-	errUnreadable  = apiErrorf(503, 10077, "the stream is stopped because its data cannot be read: see the broker's log")
-	errUnknownName = apiErrorf(503, 10077, "no stream on disk can be created while the name of a stored stream cannot be read: see the broker's log")
-)
+// errUnreadable has no path: only the operator needs it.
+var errUnreadable = apiErrorf(503, 10077, "the stream is stopped because its data cannot be read: see the broker's log")
 
 // isUnreadable reports whether the stream is stopped, or will be before the next commit.
 func (s *stream) isUnreadable() bool { return s.stopped || s.stored.Err() != nil }
@@ -59,13 +56,6 @@ func (s *stream) endDirect(reply []byte, status, headers string) {
 	}
 }
 
-// mayHideStream reports whether a new stream could get the name of a stream whose state cannot be read. After a
-// restart, only one of the two would be served.
-func (e *engine) mayHideStream(config *streamConfig) bool {
-	return config.Storage == storageFile && e.disk != nil &&
-		slices.ContainsFunc(e.disk.Unreadable(), func(st *store.Stream) bool { return st.Name() == "" })
-}
-
 // stopUnreadable stops the streams that have become unreadable, logs them, and updates the health.
 func (s *session) stopUnreadable() {
 	disk := s.shared.disk
@@ -84,7 +74,7 @@ func (s *session) stopUnreadable() {
 		}
 		s.loggedUnreadable[st] = true
 		if name == "" {
-			s.service.log.Error("cannot read the state of a stream: it is not served, and no stream on disk can be created. Make the file readable and restart the broker", "error", st.Err())
+			s.service.log.Error("cannot read the state of a stream: it is not served, and its messages are kept. Make the file readable and restart the broker", "error", st.Err())
 		} else {
 			s.service.log.Error("cannot read a file of a stream: the stream is stopped, and its messages are kept. Make the file readable and restart the broker", "stream", name, "account", account, "error", st.Err())
 		}
@@ -93,6 +83,7 @@ func (s *session) stopUnreadable() {
 		s.loggedKeptJournal = true
 		s.service.log.Warn("the journal is kept for a stream whose files cannot be accessed: it grows with the changes of all streams until the broker is restarted. Do not remove its files: they have acknowledged messages", "directory", s.service.path())
 	}
+	s.service.leftOut.Store(disk.Unserved() > 0)
 	hasStopped := slices.ContainsFunc(s.shared.engines, func(e *engine) bool { return len(e.unreadable) > 0 })
 	s.service.unreadable.Store(hasStopped || len(disk.Unreadable()) > 0 || disk.KeepsJournal())
 }

@@ -110,6 +110,18 @@ func (r *unreadableRig) checkOthersWork(logged string) {
 	}
 }
 
+// checkNotServed checks the health, stops the broker, and checks the log.
+func (r *unreadableRig) checkNotServed(logged string) {
+	r.t.Helper()
+	health := r.streams.Health()
+	r.stop()
+	log, err := os.ReadFile(filepath.Join(r.dir, "log"))
+	r.check(err)
+	if !strings.Contains(health.Problem, "not served") || health.Down || !strings.Contains(string(log), logged) {
+		r.t.Errorf("health: %+v; want %q in the log:\n%s", health, logged, log)
+	}
+}
+
 // checkAllAreBack starts the broker, and receives all messages of BAD from its consumer.
 func (r *unreadableRig) checkAllAreBack() {
 	r.t.Helper()
@@ -167,10 +179,19 @@ func TestUnreadableState(t *testing.T) {
 
 	unblock = r.block("state", "state.copy")
 	r.start()
-	r.want(`$JS.API.STREAM.CREATE.BAD {"name":"BAD"}`, errUnknownName.Description)
+	r.want(`$JS.API.STREAM.CREATE.BAD {"name":"BAD"}`, "did_create")
+	r.want("BAD y", `"seq":1`)
 	r.want("GOOD x", `"seq":11`)
 	r.stop()
 	unblock()
+
+	// The older stream is kept until the newer one with its name is deleted.
+	r.start()
+	r.want("BAD y", `"seq":2`)
+	r.checkNotServed("a newer stream has the same name")
+	r.start()
+	r.want("$JS.API.STREAM.DELETE.BAD", `"success":true`)
+	r.stop()
 	r.checkAllAreBack()
 }
 

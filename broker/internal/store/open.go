@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -122,13 +123,8 @@ func (s *Store) recover() error {
 	}
 	s.markUnsaved()
 	s.skipLostSequences()
-	// Two streams can have had the same name. If the replay has removed the older one, s.streams may
-	// not have the newer one.
-	clear(s.streams)
+	s.indexNames()
 	for _, st := range s.byID {
-		if st.name != "" { // otherwise, its state cannot be read
-			s.streams[st.name] = st
-		}
 		if st.err != nil && (st.lostChanges || st.savedPosition > s.oldestJournal()) { // a later Open must find the loss, or the state may not be durable
 			st.keepJournal()
 		}
@@ -170,6 +166,22 @@ func (s *Store) recover() error {
 		s.cleanUp()
 	}
 	return s.err
+}
+
+// indexNames fills s.streams again after the replay, in which two streams can have had the same name. Both still exist
+// if the newer one was created while the state of the older one could not be read. Only the newer one is then served.
+func (s *Store) indexNames() {
+	clear(s.streams)
+	for _, id := range slices.Backward(slices.Sorted(maps.Keys(s.byID))) {
+		switch st := s.byID[id]; {
+		case st.name == "": // its state cannot be read
+		case s.streams[st.name] == nil:
+			s.streams[st.name] = st
+		default:
+			s.unserved++
+			s.report(Damage{Stream: st.name, File: st.dir(), Text: "a newer stream has the same name: this older one is not served, and its files are kept. To serve it, delete the newer stream and restart the broker. To drop it, stop the broker and remove this directory"})
+		}
+	}
 }
 
 // readStates reads the states of all streams. hasState has the IDs of all streams with a directory.

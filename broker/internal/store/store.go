@@ -76,6 +76,7 @@ type Store struct {
 	removedStreams []uint32
 	// unreadable has the IDs of streams whose state is damaged. They are not served.
 	unreadable []uint32
+	unserved   int // see Unserved
 
 	// staged has the changes since the last call of Take, as a journal frame whose head is still
 	// empty. See journal.go.
@@ -156,6 +157,9 @@ type garbage struct {
 
 // Streams returns the streams by name. The caller must not change the map.
 func (s *Store) Streams() map[string]*Stream { return s.streams }
+
+// Unserved returns the number of stored streams that Open has left out of [Store.Streams], and has reported as damage.
+func (s *Store) Unserved() int { return s.unserved }
 
 // Create creates a stream. There must be no stream with that name. The store keeps config for the
 // caller, and does not interpret it.
