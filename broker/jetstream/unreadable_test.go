@@ -195,6 +195,28 @@ func TestUnreadableState(t *testing.T) {
 	r.checkAllAreBack()
 }
 
+func TestHealthWithDamagedStates(t *testing.T) {
+	t.Parallel()
+	for logged, damage := range map[string]func(string) error{
+		"state is damaged": func(file string) error { return os.Truncate(file, 20) },
+		"has no state":     os.Remove,
+	} {
+		r := newUnreadableRig(t)
+		dir := filepath.Join(r.dir, storeDirName, "streams", "1")
+		r.check(errors.Join(damage(filepath.Join(dir, "state")), damage(filepath.Join(dir, "state.copy"))))
+		for range 2 {
+			r.start()
+			r.want("GOOD x", `"seq":`)
+			r.checkNotServed(logged)
+		}
+		r.check(os.RemoveAll(dir))
+		r.start()
+		if health := r.streams.Health(); health.Problem != "" {
+			t.Errorf("health without the directory: %+v", health)
+		}
+	}
+}
+
 func TestUndecodableConsumer(t *testing.T) {
 	t.Parallel()
 	r := newUnreadableRig(t)

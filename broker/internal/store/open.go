@@ -156,6 +156,7 @@ func (s *Store) recover() error {
 			return err
 		}
 	}
+	s.unserved += unserved
 	s.keepSkippedChanges()
 	s.lastID = max(s.lastID, mark.lastID)
 	complete := intact && s.checkStreamCount(mark, unserved) && hasSeqs
