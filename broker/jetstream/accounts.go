@@ -158,7 +158,7 @@ func (s *session) updateAccounts() error {
 		connected[e.account.Name] = true
 		return false
 	})
-	if !complete { // accounts are added last, so that one that fails is tried only once
+	if !complete { // accounts are added last
 		return nil
 	}
 	for _, account := range sorted(set.byName) {
@@ -169,15 +169,13 @@ func (s *session) updateAccounts() error {
 			return err
 		}
 	}
-	s.service.unrestored.Store(len(s.conns) < len(set.byName))
 	s.stopUnreadable()
 	s.accounts = set
 	set.markServed()
 	return nil
 }
 
-// addAccount restores an account's streams, and subscribes to their subjects and to the API. If they
-// cannot be restored, the broker does not start. If it runs already, only this account has no streams.
+// addAccount restores an account's streams, and subscribes to their subjects and to the API.
 func (s *session) addAccount(account Account) error {
 	now := time.Now()
 	c := &accountConn{Account: s.service.access.Connect(account.Name, s.service.wake)}
@@ -186,15 +184,8 @@ func (s *session) addAccount(account Account) error {
 	e.findListener, e.serverName = c.Listener, s.service.access.ServerName
 	e.setTime(now)
 	s.setLimits(e, account)
-	if err := errors.Join(e.restore(e.disk), e.restore(e.memory)); err != nil {
-		if !s.service.served.Load() {
-			return err
-		}
-		s.service.log.Error("cannot restore the streams of an account: they are not available", "account", account.Name, "error", err)
-		s.conns = s.conns[:len(s.conns)-1]
-		s.removeAccount(c)
-		return nil
-	}
+	e.restore(e.disk)
+	e.restore(e.memory)
 	e.subscribeAPI()
 	subscriptions := e.out.b
 	e.out.b = nil

@@ -69,8 +69,8 @@ func (r *featureTest) restart(pause time.Duration) {
 	old.engines = nil
 	r.engine = old.newEngine(old.account, "", old.findSubscriber, old.now+int64(pause))
 	r.engine.clockOffset = old.clockOffset
-	r.must(r.engine.restore(r.engine.disk))
-	r.must(r.engine.restore(r.engine.memory))
+	r.engine.restore(r.engine.disk)
+	r.engine.restore(r.engine.memory)
 	r.run()
 }
 

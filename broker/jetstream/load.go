@@ -9,9 +9,9 @@ import (
 )
 
 // restore loads the account's streams and consumers from a store.
-func (e *engine) restore(from *store.Store) error {
+func (e *engine) restore(from *store.Store) {
 	if from == nil {
-		return nil
+		return
 	}
 	for name, st := range from.Streams() {
 		if account, _ := splitStoredName(name); account != e.account.Name {
@@ -66,5 +66,4 @@ func (e *engine) restore(from *store.Store) error {
 			s.thenExpire()
 		}
 	}
-	return nil
 }

@@ -43,9 +43,7 @@ func openDiskEngine(t *testing.T, files *copyableFS, budget int, now int64) *dis
 		usageLimit: byteUsage{math.MaxInt64, math.MaxInt64, math.MaxInt64}}
 	d := &diskEngine{engine: shared.newEngine(Account{Name: "A"}, "", findClient, now), t: t, files: files, sent: make(map[string][]string)}
 	d.randomName = func() string { return "random" }
-	if err := d.restore(disk); err != nil {
-		t.Fatal(err)
-	}
+	d.restore(disk)
 	return d
 }
 

@@ -44,23 +44,20 @@ func (s *session) storeFailed(result commitResult) {
 
 // reopen opens a broken store again. It does nothing if the store works. run calls it after every
 // event, but reopen makes only one attempt every retryAfter.
-func (s *session) reopen(now time.Time) error {
+func (s *session) reopen(now time.Time) {
 	if s.dir == nil || s.shared.disk != nil || now.Before(s.reopenAt) { // storeFailed sets disk to nil
-		return nil
+		return
 	}
 	s.reopenAt = now.Add(retryAfter)
 	if err := s.openStore(); err != nil {
 		s.service.log.Error("cannot open the store of the streams; trying again", "error", err)
-		return nil
+		return
 	}
 	for _, c := range s.conns {
-		if err := c.engine.resume(); err != nil {
-			return err
-		}
+		c.engine.resume()
 	}
 	s.service.broken.Store(false)
 	s.service.log.Info("the store of the streams is open again")
-	return nil
 }
 
 // Clients repeat a request that gets errUnavailable.
@@ -182,10 +179,8 @@ func (e *engine) undoAnswer(reply, payload []byte) bool {
 
 // resume restores the streams after the store was opened again. Consumers that existed before the
 // failure continue.
-func (e *engine) resume() error {
-	if err := e.restore(e.disk); err != nil {
-		return err
-	}
+func (e *engine) resume() {
+	e.restore(e.disk)
 	suspended := e.suspended
 	e.suspended = nil
 	for name, old := range suspended {
@@ -202,7 +197,6 @@ func (e *engine) resume() error {
 			s.takeOver(c)
 		}
 	}
-	return nil
 }
 
 // takeOver continues with a consumer from before the failure. If the consumer is on disk, restore

@@ -298,9 +298,7 @@ func TestConsumersContinue(t *testing.T) {
 					_ = r.engine.disk.Close()
 					disk.badWrite, disk.badSync = false, false
 					open()
-					if err := r.engine.resume(); err != nil {
-						t.Fatal(err)
-					}
+					r.engine.resume()
 					continue
 				}
 			}
@@ -367,9 +365,7 @@ func TestConsumerReplacedInAFailedCommit(t *testing.T) {
 	r.api("CONSUMER.CREATE.D.c", `{"stream_name":"D","config":{"durable_name":"c","mem_storage":true}}`)
 	r.engine.suspend(nil, io.ErrShortWrite)
 	open()
-	if err := r.engine.resume(); err != nil {
-		t.Fatal(err)
-	}
+	r.engine.resume()
 	s := r.engine.streams["D"]
 	if list := s.consumers.listed(); len(list) != 1 || !list[0].config.MemoryStorage || s.stored.Consumer("c") != nil {
 		t.Errorf("%d consumers, want only the one in memory", len(list))

@@ -72,10 +72,8 @@ type streamService struct {
 	// unserved are the accounts that had stored streams at the start, but no JetStream.
 	unserved []string
 
-	served atomic.Bool // set once a broker has used these streams
-	broken atomic.Bool // streams do not work: the store or the session has failed, and is being restarted
-	// unrestored is set while an account has no streams because they cannot be restored.
-	unrestored atomic.Bool
+	served     atomic.Bool // set once a broker has used these streams
+	broken     atomic.Bool // streams do not work: the store or the session has failed, and is being restarted
 	unreadable atomic.Bool // a stream is stopped, see unreadable.go
 	leftOut    atomic.Bool // the store has a stream that it does not serve, see [store.Store.Unserved]
 
@@ -193,9 +191,6 @@ func (s *streamService) Health() service.Health {
 	if s.broken.Load() {
 		return service.Health{Problem: "the store is being opened again after an error", Down: true}
 	}
-	if s.unrestored.Load() {
-		return service.Health{Problem: "the streams of an account cannot be restored: see the log"}
-	}
 	if s.unreadable.Load() {
 		return service.Health{Problem: "the data of a stream cannot be read: see the log"}
 	}
@@ -206,9 +201,8 @@ func (s *streamService) Health() service.Health {
 }
 
 // serve runs a session until the broker stops. A session opens a broken store again by itself. It
-// ends with an error if its connection to the broker was closed, or if the streams cannot be
-// restored. Then serve starts another session. Until the new session has started, requests get "no
-// responders".
+// ends with an error if its connection to the broker was closed. Then serve starts another
+// session. Until the new session has started, requests get "no responders".
 func (s *streamService) serve(current *session) {
 	for {
 		err := current.run()

@@ -137,9 +137,7 @@ func (s *session) run() (err error) {
 			return err
 		}
 		now := time.Now()
-		if err := s.reopen(now); err != nil {
-			return err
-		}
+		s.reopen(now)
 		if !s.committing && s.hasJobs() && s.outputSize() > 0 { // acks must not wait for the next step of a job
 			s.startCommit(now)
 			runtime.Gosched() // commitLoop may need this CPU

@@ -142,9 +142,7 @@ func TestSweepAfterARestart(t *testing.T) {
 		t.Fatalf("the store has %q, want only the record of the sweep", names)
 	}
 	r.engine = r.engine.newEngine(r.engine.account, "", r.engine.findSubscriber, r.engine.now)
-	if err := r.engine.restore(r.engine.memory); err != nil {
-		t.Fatal(err)
-	}
+	r.engine.restore(r.engine.memory)
 	r.run()
 	if n, names := s.stored.State().Messages, s.stored.Consumers(); n > 0 || len(names) > 0 {
 		t.Errorf("%d messages and the records %q are left", n, names)
