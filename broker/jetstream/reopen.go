@@ -105,6 +105,11 @@ func (e *engine) suspend(out []byte, cause error) {
 			c.pull.endRequests(e.newEnv(s), "408 Request Timeout") // the client sends another request
 		}
 	}
+	for _, q := range sorted(e.queues.byName) { // old operations must not run before those that resume adds
+		for e.streams[q.name] == nil && !q.isIdle() {
+			q.step()
+		}
+	}
 }
 
 // suspendStream ends all work on a stream, but keeps its subscriptions.
@@ -195,6 +200,7 @@ func (e *engine) resume() error {
 		}
 		if s == nil { // its creation was not committed
 			e.unsubscribe(old, nil)
+			old.queue.pause() // drops the queue
 			continue
 		}
 		e.unsubscribe(s, s.config.Subjects)
