@@ -339,6 +339,7 @@ func TestConsumersContinue(t *testing.T) {
 		if answers != requests {
 			t.Errorf("seed %d: %d of %d requests got an answer", seed, answers, requests)
 		}
+		disk.badWrite, disk.badSync = false, false // Close writes, too
 		if err := errors.Join(r.engine.disk.Close(), dir.Close()); err != nil {
 			t.Error(err)
 		}

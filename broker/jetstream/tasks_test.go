@@ -136,16 +136,20 @@ func TestLastOfASubjectInSteps(t *testing.T) {
 
 // A restart does not leave messages in the stream that only the deleted consumer needed.
 func TestSweepAfterARestart(t *testing.T) {
-	r, s := newLongStream(t, `,"retention":"interest"`)
+	r, crash := newDiskEngine(t)
+	r.api("STREAM.UPDATE.S", `{"name":"S","subjects":["s.>"],"retention":"interest"}`)
+	r.consumer(`"ack_policy":"explicit"`)
+	s := r.engine.streams["S"]
+	for range longStream {
+		s.stored.Append(1, []byte("s.a"), nil, nil)
+	}
 	r.engine.handleRequest(opOf("CONSUMER.DELETE.S.c", ""))
 	if names := s.stored.Consumers(); len(names) != 1 || !strings.HasPrefix(names[0], taskPrefix) {
 		t.Fatalf("the store has %q, want only the record of the sweep", names)
 	}
-	r.engine = r.engine.newEngine(r.engine.account, "", r.engine.findSubscriber, r.engine.now)
-	if err := r.engine.restore(r.engine.memory); err != nil {
-		t.Fatal(err)
-	}
+	crash()
 	r.run()
+	s = r.engine.streams["S"]
 	if n, names := s.stored.State().Messages, s.stored.Consumers(); n > 0 || len(names) > 0 {
 		t.Errorf("%d messages and the records %q are left", n, names)
 	}

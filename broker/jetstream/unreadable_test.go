@@ -113,9 +113,16 @@ func (r *unreadableRig) checkOthersWork(logged string) {
 // checkAllAreBack starts the broker, and receives all messages of BAD from its consumer.
 func (r *unreadableRig) checkAllAreBack() {
 	r.t.Helper()
+	r.checkAreBack(storedInBad)
+}
+
+// checkAreBack is like checkAllAreBack, if BAD has only its last n messages.
+func (r *unreadableRig) checkAreBack(n int) {
+	r.t.Helper()
 	r.start()
 	r.want("$JS.API.STREAM.INFO.BAD", fmt.Sprintf(`"last_seq":%d`, storedInBad))
-	for range storedInBad {
+	r.want("$JS.API.STREAM.INFO.BAD", fmt.Sprintf(`"messages":%d,`, n))
+	for range n {
 		r.want("$JS.API.CONSUMER.MSG.NEXT.BAD.C", "]x")
 	}
 	if health := r.streams.Health(); health.Problem != "" {
@@ -148,7 +155,11 @@ func TestUnreadableMessages(t *testing.T) {
 			r.want(`$JS.API.STREAM.CREATE.NEW {"name":"NEW","subjects":["bad"]}`, "overlap")
 			r.checkOthersWork(filepath.Join("streams", "1", "0"))
 			unblock()
-			r.checkAllAreBack()
+			if name == "purge" { // the start completes it, because it could be half done
+				r.checkAreBack(2)
+			} else {
+				r.checkAllAreBack()
+			}
 		})
 	}
 }
