@@ -214,7 +214,7 @@ func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, 
 			return false // a client could not answer: its PUB would be longer than MaxControlLine
 		}
 	}
-	if !needsWayBack && isInAPI(op.Reply) {
+	if !needsWayBack && l.to.leadsToAPI(op.Reply) {
 		forwarded.Reply = nil // a subscriber's reply would go to the API of its own account
 	}
 	var m match

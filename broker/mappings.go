@@ -73,15 +73,23 @@ func newSubjectMapping(m Mapping) (subjectMapping, error) {
 	return converted, err
 }
 
+// sharesOf returns the destinations of the first mapping that matches a subject, or nil.
+func (m subjectMappings) sharesOf(published []byte) []mappedShare {
+	if i := slices.IndexFunc(m, func(m subjectMapping) bool { return subject.Match(m.pattern, published) }); i >= 0 {
+		return m[i].to
+	}
+	return nil
+}
+
 // apply returns the new subject of a published message, which it writes to buf. If no mapping matches,
 // apply returns published. The result is empty if the mapping drops the message.
 func (m subjectMappings) apply(buf *[]byte, published []byte) []byte {
-	i := slices.IndexFunc(m, func(m subjectMapping) bool { return subject.Match(m.pattern, published) })
-	if i < 0 {
+	shares := m.sharesOf(published)
+	if shares == nil {
 		return published
 	}
 	random := rand.IntN(100)
-	for _, share := range m[i].to {
+	for _, share := range shares {
 		if random < share.below {
 			*buf = share.mapping.Append((*buf)[:0], published)
 			return *buf

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"bytes"
+	"slices"
 
 	"vigil/internal/subject"
 	"vigil/internal/wire"
@@ -46,6 +47,17 @@ func trustNeeded(published []byte) trust {
 // isInAPI reports whether s is a subject of JetStream's API, in any domain, or one for the chunks of a restore.
 func isInAPI(s []byte) bool {
 	return hasPrefix(s, "$JS.API.") || subject.Match("$JS.*.API.>", s) || hasPrefix(s, "$JS.SNAPSHOT.RESTORE.")
+}
+
+// leadsToAPI reports whether a client's message to a subject can become a request to the API of the client's account.
+func (t *routingTable) leadsToAPI(published []byte) bool {
+	if isInAPI(published) {
+		return true
+	}
+	mappings := t.mappings.Load()
+	return mappings != nil && len(published) > 0 && slices.ContainsFunc(mappings.sharesOf(published), func(share mappedShare) bool {
+		return isInAPI(share.mapping.Append(nil, published))
+	})
 }
 
 // isForBucket reports whether s is the subject of a key-value or object bucket in a domain. It has the prefix of the

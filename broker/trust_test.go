@@ -69,6 +69,20 @@ func TestStreamImportDoesNotReachTheAPI(t *testing.T) {
 	}
 }
 
+// A subscriber's reply to an imported message must not become a request, not even through a mapping.
+func TestImportedReplySubjectDoesNotLeadToTheAPI(t *testing.T) {
+	b := startWithStreams(t, `exports: [{stream: "news"}]`, `imports: [{stream: {account: A, subject: "news"}}], mappings: {"js.>": "$JS.API.>"}`, "")
+	exporter, importer := connectAs(t, b, "A"), connectAs(t, b, "B")
+	news := leafPair{t: t}.subscribe(importer, "news", "")
+	check(t, importer.Flush())
+	for reply, want := range map[string]string{"js.STREAM.DELETE.KEPT": "", "$JS.API.STREAM.DELETE.KEPT": "", "inbox": "inbox"} {
+		check(t, exporter.PublishRequest("news", reply, nil))
+		if m, err := news.NextMsg(patience); err != nil || m.Reply != want {
+			t.Errorf("%s: %+v, %v; want the reply subject %q", reply, m, err, want)
+		}
+	}
+}
+
 // importOfEverything is a login like that with JWTs: it defines the accounts. B imports all messages of A.
 type importOfEverything struct{}
 

@@ -63,17 +63,17 @@ func (s *session) hasPending() bool {
 // isIdle reports whether all changes are committed and all output is sent.
 func (s *session) isIdle() bool { return !s.committing && !s.hasPending() }
 
-// maxJobChanges is the amount of changes that jobsMayCollect allows, in bytes.
-const maxJobChanges = 128 << 10
+// maxTaskChanges is the amount of changes that tasksMayCollect allows, in bytes.
+const maxTaskChanges = 128 << 10
 
-// jobsMayCollect reports whether the changes of jobs can wait for a later commit, because no output depends on them.
+// tasksMayCollect reports whether the changes of tasks can wait for a later commit, because no output depends on them.
 // With a commit after each step, an ack would always wait for two syncs: the one in progress, and its own.
-func (s *session) jobsMayCollect() bool {
-	return s.hasJobs() && s.outputSize() == 0 && s.shared.disk.StagedBytes() < maxJobChanges
+func (s *session) tasksMayCollect() bool {
+	return s.hasLongWork() && s.outputSize() == 0 && s.shared.disk.StagedBytes() < maxTaskChanges
 }
 
-// hasJobs reports whether an engine has long work to do.
-func (s *session) hasJobs() bool {
+// hasLongWork reports whether an engine has long work to do.
+func (s *session) hasLongWork() bool {
 	return slices.ContainsFunc(s.conns, func(c *accountConn) bool { return c.engine.hasLongWork() })
 }
 
@@ -82,7 +82,7 @@ func (s *session) hasJobs() bool {
 func (s *session) startCommit(now time.Time) {
 	_ = s.shared.memory.Take() // drops the changes: a store in memory needs no commit
 	job := commitJob{out: s.freeOutputs[:0]}
-	if disk := s.shared.disk; disk != nil && (disk.Urgent() && !s.jobsMayCollect() || disk.Staged() && now.Sub(s.lastCommit) >= maxCommitDelay) {
+	if disk := s.shared.disk; disk != nil && (disk.Urgent() && !s.tasksMayCollect() || disk.Staged() && now.Sub(s.lastCommit) >= maxCommitDelay) {
 		s.committingBytes = disk.StagedBytes()
 		job.batch, s.lastCommit = disk.Take(), now
 	}

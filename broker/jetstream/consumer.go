@@ -190,13 +190,19 @@ func (c *consumer) messageRemoved(seq uint64, subject []byte) (wasUnacked bool) 
 }
 
 // adviseLost publishes an advisory for each unacked message that was removed from the stream.
-// messageRemoved cannot do that: the store calls it, and a stream may store the advisory.
-func (c *consumer) adviseLost(env *consumerEnv) {
-	lost := c.lost
-	c.lost = nil
-	for i := range lost {
-		c.adviseTerminated(env, &lost[i], "Unacknowledged message was deleted")
+// messageRemoved cannot do that: the store calls it, and a stream may store the advisory. It returns false if it has
+// left some for the next call.
+func (c *consumer) adviseLost(env *consumerEnv) (done bool) {
+	for budget := env.meter.Step(); len(c.lost) > 0; env.meter.Add(unackedWork) {
+		if !env.mayContinue(budget) {
+			return false
+		}
+		lost := c.lost[0]
+		c.lost = c.lost[1:]
+		c.adviseTerminated(env, &lost, "Unacknowledged message was deleted")
 	}
+	c.lost = nil
+	return true
 }
 
 func (c *consumer) decrementPending() {

@@ -18,7 +18,9 @@ func (c *consumer) deliverPending(env *consumerEnv) (next int64) {
 	if !c.requeueExpired(env) {
 		return env.now
 	}
-	c.adviseLost(env)
+	if !c.adviseLost(env) {
+		return env.now
+	}
 	c.expirePin(env)
 	next = c.checkPause(env)
 	result, budget := endOfStream, env.meter.Step()

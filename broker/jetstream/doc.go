@@ -25,7 +25,7 @@
 //   - An operation is all that one cause does to a stream. The cause is a message, a request, an ack or a timer.
 //   - A task is a part of an operation that may need several steps, such as the removal of messages for a roll-up.
 //   - A step is about a millisecond of work. The engine serves other streams between the steps.
-//   - Work is what a [store.Meter] counts. Only the meter ends a step.
+//   - Work is what a [store.Meter] counts. No other count limits a step.
 //
 // Each stream has a queue, which begins an operation only when the previous one is complete. A task that a crash
 // could leave half done stores a record, and the next start completes it.

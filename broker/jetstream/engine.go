@@ -402,13 +402,15 @@ func (e *engine) runConsumer(c *streamConsumer) (next int64) {
 		r.wake()
 		return math.MaxInt64
 	}
-	if c.stream.queue.inputs > 0 { // a pull request may be among them
-		c.lastActive = e.now
-	}
-	if c.isInactive(env) {
+	switch inactive := c.isInactive(env); {
+	case inactive && c.stream.queue.inputs > 0 && !c.spared: // a pull request may be among the waiting input
+		c.spared = true
+		return e.now + 2 // later than a timer that has more to do, so it waits for that input
+	case inactive:
 		e.removeConsumer(c, consumerDeleted)
 		return math.MaxInt64
 	}
+	c.spared = false
 	if c.stream.consumers.narrow(c) {
 		c.saveConfig()
 	}
@@ -459,13 +461,7 @@ func (e *engine) runInTurn(t *timer) {
 		e.runTimer(t)
 		q.end()
 	case !t.queued:
-		t.queued = true
-		q.wait(task{step: once(func() {
-			if t.queued && !e.stopping {
-				t.queued = false
-				e.runTimer(t)
-			}
-		})})
+		q.waitToRun(t)
 	}
 }
 

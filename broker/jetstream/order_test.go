@@ -145,6 +145,30 @@ func TestOperationsTakeEffectInOrder(t *testing.T) {
 	}
 }
 
+// After a failure of the store, each operation gets an answer, no task is left, and num_pending is right.
+func TestStoreFailsAtAnyStep(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(testenv.Pick(5, 20, 1000)) {
+		c := newComparison(t, seed, store.SmallestBudget)
+		for burst := range 25 {
+			c.shown = c.tested
+			ops := c.burst(false)
+			c.tested.receive(ops)
+			c.someRounds()
+			c.tested.runTimers()
+			c.tested.failStore()
+			c.tested.settle()
+			c.tested.describe()
+			unanswered := slices.DeleteFunc(ops, func(op clientOp) bool {
+				return len(c.tested.sent[op.reply]) > 0 || strings.HasPrefix(op.subject, "$JS.ACK.") // a wrong ack gets no answer
+			})
+			if len(unanswered) > 0 || t.Failed() {
+				t.Fatalf("seed %d, burst %d; without an answer:%s", seed, burst, listOps(unanswered))
+			}
+		}
+	}
+}
+
 // The comparison finds an engine in which messages overtake an unfinished roll-up.
 func TestComparisonFindsOvertaking(t *testing.T) {
 	c := newComparison(t, 1, store.SmallestBudget)

@@ -1,6 +1,7 @@
 package jetstream
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -33,12 +34,7 @@ func openDiskEngine(t *testing.T, files *copyableFS, budget int, now int64) *dis
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The files are small, so that compactions and checkpoints run between the steps.
-	disk, err := store.Open(store.Config{FS: files, Meter: meter, JournalSize: 16 << 10, SegmentSize: 2 << 10, ChunkSize: 256,
-		Background: func(f func()) { f() }, Damaged: func(d store.Damage) { t.Error(d) }})
-	if err != nil {
-		t.Fatal(err)
-	}
+	disk := openSmallStore(t, files, meter)
 	shared := &sharedState{memory: memory, disk: disk, undecodable: func(name string, err error) { t.Log(name, err) },
 		usageLimit: byteUsage{math.MaxInt64, math.MaxInt64, math.MaxInt64}}
 	d := &diskEngine{engine: shared.newEngine(Account{Name: "A"}, "", findClient, now), t: t, files: files, sent: make(map[string][]string)}
@@ -47,6 +43,16 @@ func openDiskEngine(t *testing.T, files *copyableFS, budget int, now int64) *dis
 		t.Fatal(err)
 	}
 	return d
+}
+
+// openSmallStore opens a store whose files are small, so that compactions and checkpoints run between the steps.
+func openSmallStore(t *testing.T, files *copyableFS, meter *store.Meter) *store.Store {
+	disk, err := store.Open(store.Config{FS: files, Meter: meter, JournalSize: 16 << 10, SegmentSize: 2 << 10, ChunkSize: 256,
+		Background: func(f func()) { f() }, Damaged: func(d store.Damage) { t.Error(d) }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return disk
 }
 
 // findClient returns the ID of a subscriber. No client subscribes to the deliver subject of a local mirror or source.
@@ -166,6 +172,16 @@ func (d *diskEngine) afterStop() *diskEngine {
 	next := openDiskEngine(d.t, d.files, d.meter.FixedBudget, d.now)
 	next.sent = d.sent
 	return next
+}
+
+// failStore loses the changes that are not committed, and opens the store again at once, as the session does.
+func (d *diskEngine) failStore() {
+	d.files = d.files.clone(d.t)
+	d.suspend(d.out.b, errors.New("write failed"))
+	d.disk = openSmallStore(d.t, d.files, d.meter)
+	if err := d.resume(); err != nil {
+		d.t.Fatal(err)
+	}
 }
 
 // messagesOf returns the messages of a stream.

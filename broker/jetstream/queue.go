@@ -33,6 +33,8 @@ type queue struct {
 	inputWork *roundWork
 	// inputs is the number of waiting tasks that have a size. workEach is their mean work in the last step.
 	inputs, workEach int
+	// inputsWork is the work for all such tasks so far.
+	inputsWork int
 }
 
 // task is a part of an operation.
@@ -191,7 +193,24 @@ func (q *queue) schedule() {
 	e.timers.setBy(&q.timer, e.now+1)
 }
 
-// then adds a task to the running operation. Without one, the task becomes an operation that waits.
+// waitToRun adds an operation that runs a timer. If the timer has more to do, it runs for as long as the input before it has
+// needed. With only one step for each pass through a long queue, deliveries and copies would fall ever further behind.
+func (q *queue) waitToRun(t *timer) {
+	e, before, used := q.engine, q.inputsWork, 0
+	t.queued = true
+	q.wait(task{step: func() bool {
+		if !t.queued || e.stopping {
+			return true
+		}
+		start := e.meter.Work()
+		e.runTimer(t)
+		used += timerWork + e.meter.Since(start)
+		t.queued = t.queued && t.at <= e.now+1 && used < q.inputsWork-before
+		return !t.queued
+	}})
+}
+
+// then adds a task to the running operation. If no operation is running, the task becomes an operation that waits.
 func (q *queue) then(t task) {
 	if q.running {
 		t.save()
@@ -275,9 +294,12 @@ func (q *queue) step() {
 		t, start := q.waiting[0], e.meter.Work()
 		q.waiting[0] = task{} // the array must not keep the task in memory
 		q.waiting, q.unfinished = q.waiting[1:], append(q.unfinished, t)
-		q.advance(e.meter.Step())
+		done := q.advance(e.meter.Step())
 		if t.size > 0 {
 			q.inputs, e.queues.waitingBytes = q.inputs-1, e.queues.waitingBytes-t.size
+			q.inputsWork += e.meter.Since(start)
+		}
+		if t.size > 0 && done { // a long operation shows nothing about the input after it
 			inputs, inputWork = inputs+1, inputWork+e.meter.Since(start)
 			q.workEach = inputWork / inputs
 		}
@@ -311,8 +333,11 @@ func (q *queue) runStep() (next int64) {
 	return math.MaxInt64
 }
 
+// isOverfull reports whether the waiting input is above a limit. The limit for the work does not apply during a long
+// operation: all streams would wait for its end.
 func (q *queue) isOverfull() bool {
-	return q.inputs > 0 && (q.engine.queues.waitingBytes > maxWaitingBytes || q.inputs > maxWaitingWork/max(q.workEach, 1))
+	tooMuchWork := !q.inProgress() && q.inputs > maxWaitingWork/max(q.workEach, 1)
+	return tooMuchWork || q.inputs > 0 && q.engine.queues.waitingBytes > maxWaitingBytes
 }
 
 // relieve does steps until no queue is above its limits. No operation may be running.

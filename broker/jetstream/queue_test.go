@@ -256,10 +256,6 @@ func TestWaitingInputAfterAFailure(t *testing.T) {
 		r.engine.handleOp(streamOp(s.sids["s.>"], "s.a", "stored"))
 	}
 	r.engine.suspend(nil, errors.New("broken"))
-	s.queue.step()
-	if n := strings.Count(string(r.engine.out.b), "the store has failed"); n == 0 || n == messages {
-		t.Errorf("one step has refused %d of %d messages", n, messages)
-	}
 	if n := strings.Count(fmt.Sprint(r.run()), "the store has failed"); n != messages {
 		t.Errorf("%d messages were refused, want %d", n, messages)
 	}

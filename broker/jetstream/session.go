@@ -140,7 +140,7 @@ func (s *session) run() (err error) {
 		if err := s.reopen(now); err != nil {
 			return err
 		}
-		if !s.committing && s.hasJobs() && s.outputSize() > 0 { // acks must not wait for the next step of a job
+		if !s.committing && s.hasLongWork() && s.outputSize() > 0 { // acks must not wait for the next step of a task
 			s.startCommit(now)
 			runtime.Gosched() // commitLoop may need this CPU
 		}

@@ -246,8 +246,8 @@ func (c *copier) run() (next int64) {
 }
 
 // awaitTurn is for a copier that runs in the queue of its local origin. It reports whether the copier may change its own
-// stream, too. If not, it wakes the copier after the operations that this stream has now. Later ones do not count unless
-// they are in progress, or a busy stream would never get its copies.
+// stream, too. If not, it wakes the copier after the operations that this stream has now. The copier then only waits for
+// an operation in progress. Otherwise a busy stream would never get its copies.
 func (c *copier) awaitTurn() (ok bool) {
 	q := c.stream.queue
 	if q.isIdle() || c.turn == turnReached && !q.inProgress() {

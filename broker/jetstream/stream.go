@@ -56,6 +56,8 @@ type streamConsumer struct {
 	timer   timer
 	// refiltered is set if the consumer may have messages that match only its earlier filters, see selections.
 	refiltered bool
+	// spared is set while an inactive consumer waits for the input that its stream already has.
+	spared bool
 }
 
 // storedConfig is the configuration of a stream or consumer in the store.
@@ -104,6 +106,7 @@ func (s *stream) runDue() int64 {
 	next, done := s.expire(e.wallTime(e.now))
 	if !done {
 		s.thenExpire()
+		s.then(once(func() { s.wakeAt(min(s.runSchedules(), s.endIdleBatches())) })) // even if messages expire all the time
 		return math.MaxInt64
 	}
 	return min(e.monotonicTime(next), s.runSchedules(), s.endIdleBatches())

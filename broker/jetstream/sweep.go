@@ -3,6 +3,7 @@ package jetstream
 import (
 	"maps"
 	"slices"
+
 	"vigil/broker/internal/store"
 )
 
