@@ -122,7 +122,10 @@ func TestOperationsTakeEffectInOrder(t *testing.T) {
 		c := newComparison(t, seed, []int{store.SmallestBudget, store.SmallestBudget, 30}[seed%3])
 		c.withRedeliveries = true
 		for burst := range 30 {
-			event := pickOne(c.opGenerator, "", "", "", "purge of a copy", "expiry", "stop", "kill", "kill")
+			event := pickOne(c.opGenerator, "", "", "", "", "purge of a copy", "expiry", "stop", "stop", "kill", "kill", "kill", "recreation")
+			if event == "recreation" && c.reference.streams["M"] != nil { // a mirror cannot follow a new origin
+				event = ""
+			}
 			switch event {
 			case "stop":
 				c.stopDuring(c.nextBurst(false))
@@ -132,6 +135,9 @@ func TestOperationsTakeEffectInOrder(t *testing.T) {
 				c.tested.startExpiry(time.Second)
 				c.reference.startExpiry(time.Second)
 				c.send(c.nextBurst(true))
+			case "recreation":
+				c.shown = c.reference
+				c.send(c.recreation())
 			case "purge of a copy":
 				c.send(slices.Concat(c.purgeOfCopy(), c.nextBurst(true)))
 			default:
@@ -172,7 +178,10 @@ func TestStoreFailsAtAnyStep(t *testing.T) {
 // The comparison finds an engine in which messages overtake an unfinished roll-up.
 func TestComparisonFindsOvertaking(t *testing.T) {
 	c := newComparison(t, 1, store.SmallestBudget)
-	c.request("STREAM.UPDATE.S", `{"name":"S","subjects":["s.>"],"allow_rollup_hdrs":true,"allow_msg_ttl":true,"max_msgs":21}`)
+	c.request("STREAM.DELETE.S", "")
+	c.request("STREAM.CREATE.S", `{"name":"S","subjects":["s.>"],"allow_rollup_hdrs":true,"max_msgs":21}`)
+	c.send(c.take())
+	c.compare()
 	for i := range 20 {
 		c.add(fmt.Sprint("s.0.", min(i/5, 1)), "", "")
 	}

@@ -207,6 +207,9 @@ func (d *diskEngine) describe() (lines []string) {
 		lines = append(lines, fmt.Sprintf("%s: %s", name, encodeConfig(s.config)),
 			fmt.Sprintf("%s: %d to %d, %d messages, %d bytes", name, state.First, state.Last, state.Messages, state.Bytes))
 		for _, m := range messages {
+			if s.config.Retention == retentionInterest && !s.needed(&m) {
+				d.t.Errorf("%s: no consumer needs message %d %s", name, m.Seq, m.Subject)
+			}
 			lines = append(lines, fmt.Sprintf("%s %d: %s %d %q %s", name, m.Seq, m.Subject, m.Time, m.Header, m.Payload))
 		}
 		for _, c := range s.consumers.inOrder {

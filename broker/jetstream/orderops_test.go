@@ -52,9 +52,13 @@ func (g *opGenerator) seq() uint64 {
 	return state.First + g.Uint64N(state.Last+3-state.First)
 }
 
+// startSeq returns a start for a consumer. It is not after the end of the stream: with retention by interest, the stream
+// would keep the messages before it until a sweep happens to examine them.
+func (g *opGenerator) startSeq() uint64 { return min(g.seq(), g.shown.streams["S"].stored.NextSeq()) }
+
 // setup returns the requests that create the streams.
 func (g *opGenerator) setup() []clientOp {
-	g.retention = pickOne(g, "limits", "limits", "interest")
+	g.retention = pickOne(g, "limits", "limits", "limits", "interest", "interest", "workqueue")
 	g.configure("CREATE")
 	g.request("STREAM.CREATE.R", `{"name":"R","subjects":["r.>"],"allow_rollup_hdrs":true,"max_msgs":40}`)
 	if g.IntN(2) == 0 {
@@ -88,6 +92,17 @@ func (g *opGenerator) burst(withFetches bool) []clientOp {
 			g.request("CONSUMER.MSG.NEXT.S."+g.consumer(), `{"batch":%d,"expires":1000000}`, pickOne(g, 1, 5, 100))
 		}
 	}
+	return g.take()
+}
+
+// recreation returns the deletion and creation of S between other operations.
+func (g *opGenerator) recreation() []clientOp {
+	g.publish()
+	g.change()
+	g.request("STREAM.DELETE.S", "")
+	g.read()
+	g.configure("CREATE")
+	g.request("CONSUMER.CREATE.S.c0", `{"stream_name":"S","config":{"durable_name":"c0","ack_policy":"explicit","ack_wait":1700000000}}`)
 	return g.take()
 }
 
@@ -129,7 +144,7 @@ func (g *opGenerator) change() {
 			pickOne(g, "", fmt.Sprintf(`,"keep":%d`, 1+g.IntN(20)), fmt.Sprintf(`,"seq":%d`, g.seq())))
 	case n < 12:
 		g.request("STREAM.MSG.DELETE.S", `{"seq":%d}`, g.seq())
-	case n < 14:
+	case n < 14 && g.retention != "workqueue":
 		g.retention = pickOne(g, "limits", "interest")
 		g.configure("UPDATE")
 	default:
@@ -163,7 +178,7 @@ func (g *opGenerator) useConsumer() {
 	case n < 5:
 		g.request("CONSUMER.DELETE.S."+name, "")
 	case n < 8:
-		g.request("CONSUMER.RESET.S."+name, `{"seq":%d}`, pickOne(g, 0, g.seq()))
+		g.request("CONSUMER.RESET.S."+name, `{"seq":%d}`, pickOne(g, 0, g.startSeq()))
 	default:
 		answer := "+ACK"
 		if g.withRedeliveries {
@@ -180,12 +195,15 @@ func (g *opGenerator) putConsumer(name string, existing *streamConsumer) {
 		DeliverPolicy: pickOne(g, deliverAll, deliverNew, deliverLast, deliverLastPerSubject, deliverLastPerSubject, deliverFromSeq, deliverFromTime)}
 	switch config.DeliverPolicy {
 	case deliverFromSeq:
-		config.OptStartSeq = max(min(g.seq(), g.shown.streams["S"].stored.NextSeq()), 1)
+		config.OptStartSeq = g.startSeq()
 	case deliverFromTime:
 		config.OptStartTime = new(unixTime(g.shown.now - g.Int64N(3e9)))
 	}
 	if g.withRedeliveries && config.AckPolicy != ackNone {
 		config.AckWait, config.MaxDeliver = 1700e6, pickOne(g, 0, 2)
+	}
+	if g.retention == "workqueue" {
+		config.AckPolicy, config.DeliverPolicy, config.OptStartSeq, config.OptStartTime = ackExplicit, deliverAll, 0, nil
 	}
 	if existing != nil {
 		config = existing.config

@@ -246,7 +246,7 @@ func TestMessageWakesOnlyConsumersWithRequests(t *testing.T) {
 	}
 }
 
-// After a failure of the store, all waiting messages get the same error as new ones, in steps.
+// After a failure of the store, all waiting messages get the same error as new ones.
 func TestWaitingInputAfterAFailure(t *testing.T) {
 	const messages = 2 * maxInputWork / taskWork
 	r, _ := newDiskEngine(t)

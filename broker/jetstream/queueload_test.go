@@ -140,7 +140,7 @@ func TestOverloadDoesNotStarveReaders(t *testing.T) {
 			copied = stored
 		}
 	}
-	if stored := s.stored.State().Last; d.waitingInputs() == 0 || min(delivered, copied) < stored/5 {
+	if stored := s.stored.State().Last; d.waitingInputs() == 0 || min(delivered, copied) < 5000 {
 		t.Errorf("%d messages wait and %d are stored; the consumer has caught up at %d, and the mirror at %d", d.waitingInputs(), stored, delivered, copied)
 	}
 }
