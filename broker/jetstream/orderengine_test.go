@@ -1,6 +1,7 @@
 package jetstream
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -33,18 +34,23 @@ func openDiskEngine(t *testing.T, files *copyableFS, budget int, now int64) *dis
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The files are small, so that compactions and checkpoints run between the steps.
-	disk, err := store.Open(store.Config{FS: files, Meter: meter, JournalSize: 16 << 10, SegmentSize: 2 << 10, ChunkSize: 256,
-		Background: func(f func()) { f() }, Damaged: func(d store.Damage) { t.Error(d) }})
-	if err != nil {
-		t.Fatal(err)
-	}
+	disk := openSmallStore(t, files, meter)
 	shared := &sharedState{memory: memory, disk: disk, undecodable: func(name string, err error) { t.Log(name, err) },
 		usageLimit: byteUsage{math.MaxInt64, math.MaxInt64, math.MaxInt64}}
 	d := &diskEngine{engine: shared.newEngine(Account{Name: "A"}, "", findClient, now), t: t, files: files, sent: make(map[string][]string)}
 	d.randomName = func() string { return "random" }
 	d.restore(disk)
 	return d
+}
+
+// openSmallStore opens a store whose files are small, so that compactions and checkpoints run between the steps.
+func openSmallStore(t *testing.T, files *copyableFS, meter *store.Meter) *store.Store {
+	disk, err := store.Open(store.Config{FS: files, Meter: meter, JournalSize: 16 << 10, SegmentSize: 2 << 10, ChunkSize: 256,
+		Background: func(f func()) { f() }, Damaged: func(d store.Damage) { t.Error(d) }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return disk
 }
 
 // findClient returns the ID of a subscriber. No client subscribes to the deliver subject of a local mirror or source.
@@ -166,6 +172,14 @@ func (d *diskEngine) afterStop() *diskEngine {
 	return next
 }
 
+// failStore loses the changes that are not committed, and opens the store again at once, as the session does.
+func (d *diskEngine) failStore() {
+	d.files = d.files.clone(d.t)
+	d.suspend(d.out.b, errors.New("write failed"))
+	d.disk = openSmallStore(d.t, d.files, d.meter)
+	d.resume()
+}
+
 // messagesOf returns the messages of a stream.
 func messagesOf(s *stream) (list []store.Message) {
 	state := s.stored.State()
@@ -189,6 +203,9 @@ func (d *diskEngine) describe() (lines []string) {
 		lines = append(lines, fmt.Sprintf("%s: %s", name, encodeConfig(s.config)),
 			fmt.Sprintf("%s: %d to %d, %d messages, %d bytes", name, state.First, state.Last, state.Messages, state.Bytes))
 		for _, m := range messages {
+			if s.config.Retention == retentionInterest && !s.needed(&m) {
+				d.t.Errorf("%s: no consumer needs message %d %s", name, m.Seq, m.Subject)
+			}
 			lines = append(lines, fmt.Sprintf("%s %d: %s %d %q %s", name, m.Seq, m.Subject, m.Time, m.Header, m.Payload))
 		}
 		for _, c := range s.consumers.inOrder {
