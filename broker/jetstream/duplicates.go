@@ -158,7 +158,11 @@ const manyIDs, forgetWork = 500, 2
 // forget makes the IDs expire that arrived before a time on the monotonic clock. It frees their memory for at most a step.
 func (d *duplicates) forget(before int64, meter *store.Meter) {
 	d.expiredBefore = max(d.expiredBefore, before)
-	if n := d.order.len(); n > manyIDs && d.order.at(n-1).received < d.expiredBefore {
+	n := d.order.len()
+	if n == 0 {
+		return
+	}
+	if n > manyIDs && d.order.at(n-1).received < d.expiredBefore {
 		d.numbers, d.order, d.idBytes = make(map[string]int), blockList[receivedID]{}, 0
 	}
 	for budget := meter.Step(); d.order.len() > 0 && !budget.Spent() && d.order.at(0).received < d.expiredBefore; d.first++ {

@@ -31,7 +31,7 @@ var errAnswerTooLarge = apiErrorf(400, errBadRequest.ErrCode, "the answer is too
 func (o *output) accepts(target, subject []byte, size int) bool {
 	var cause string
 	switch {
-	case !wire.IsArgument(target) || !wire.IsArgument(subject):
+	case !wire.IsArgument(target), !bytes.Equal(subject, target) && !wire.IsArgument(subject): // equal in an answer
 		cause = "its subject is empty, or has a space or a line end"
 	case size > maxMessage:
 		cause = "it is too large"

@@ -61,3 +61,31 @@ func TestPublishAndAckAllocateNothing(t *testing.T) {
 		t.Errorf("an ack needs %v allocations, and %d messages are unacked", n, r.state().unacked.len())
 	}
 }
+
+// BenchmarkDeliver reads a stream in memory with pull requests, without acks and without a connection.
+func BenchmarkDeliver(b *testing.B) {
+	const stored, batch = 100_000, 500
+	r := newTestEngine(b)
+	e := r.engine
+	for range stored {
+		e.streams["S"].stored.Append(1, []byte("s.orders"), nil, make([]byte, 128))
+	}
+	r.consumer(`"ack_policy":"none"`)
+	pull := opOf("CONSUMER.MSG.NEXT.S.c", fmt.Sprint(batch))
+	pull.Reply = []byte("_INBOX.abcdefghijkl.mnopqr")
+	b.ReportAllocs()
+	for i := 0; b.Loop(); i++ {
+		if i%stored == 0 {
+			r.api("CONSUMER.RESET.S.c", `{"seq":1}`)
+		}
+		if i%batch == 0 {
+			e.handleOp(pull)
+			e.now++
+			e.runTimers()
+			if n := r.state().delivered.consumer; n != uint64(i%stored+batch) {
+				b.Fatalf("%d messages were delivered, want %d", n, i%stored+batch)
+			}
+			e.out.b = e.out.b[:0]
+		}
+	}
+}

@@ -5,8 +5,8 @@ import (
 	"cmp"
 	"math"
 	"strconv"
-	"vigil/broker/internal/store"
 
+	"vigil/broker/internal/store"
 	"vigil/internal/wire"
 )
 

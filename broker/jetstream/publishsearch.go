@@ -11,6 +11,9 @@ import (
 
 // preparePublish does a step of the searches that a published message needs. It returns true if they are done.
 func (s *stream) preparePublish(op *wire.Op) bool {
+	if op.HeaderLen == 0 { // most messages
+		return s.prepareStore(op.Subject)
+	}
 	h, budget := headers(op.Header()), s.engine.meter.Step()
 	expects := bytes.Contains(h, []byte(expectedSubjectSeq))
 	switch {

@@ -106,8 +106,7 @@ func (e *engine) updateUsage(s *stream) {
 // measure measures the space of a stream again, and corrects the totals of its account and of all accounts.
 func (e *engine) measure(s *stream) {
 	now := s.currentUsage()
-	e.addUsage(s.usage, -1)
-	e.addUsage(now, 1)
+	e.addUsage(byteUsage{now.disk - s.usage.disk, now.memory - s.usage.memory, now.index - s.usage.index}, 1)
 	s.usage = now
 }
 
@@ -154,7 +153,9 @@ func (s *stream) hasExpiringIndex() bool {
 // checkUsage returns an error if there is no space for a message, because of a limit or because the
 // disk is full. id is the message ID, or "".
 func (e *engine) checkUsage(s *stream, msg *newMessage, id string) *apiError {
-	if e.updateUsage(s); e.usageExceeded(s, msg, id) != nil {
+	s.duplicates.forget(e.now-int64(s.config.Duplicates), e.meter)
+	if e.usageExceeded(s, msg, id) != nil {
+		e.measure(s)
 		e.updateAllUsage()
 		if err := e.usageExceeded(s, msg, id); err != nil {
 			e.warnOfLimit(s, err)
