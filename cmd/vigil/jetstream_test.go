@@ -78,7 +78,7 @@ func TestBrokerReportsDamage(t *testing.T) {
 		t.Fatalf("journals %v: %v", journals, err)
 	}
 	journal := []byte(read(t, journals[0]))
-	journal[40] ^= 1 // damages the first of several frames
+	journal[20] ^= 1 // damages the frame with which a stop ends the journal
 	if err := os.WriteFile(journals[0], journal, 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,7 @@ import (
 )
 
 // Next returns the first message from seq on that the filter selects. If the budget is spent before it has found one,
-// or if there is none, found is false. next is the sequence at which the caller should continue.
+// or if no message matches, found is false. next is the sequence at which the caller should continue.
 func (st *Stream) Next(seq uint64, f Filter, budget Budget) (m Message, found bool, next uint64) {
 	found, next = st.ReadNext(&m, seq, f, budget)
 	return m, found, next
