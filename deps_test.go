@@ -169,8 +169,8 @@ var allowed = map[string]struct {
 	},
 	"vigil/internal/client": {
 		ours: []string{
-			"vigil/auth", "vigil/connection", "vigil/heartbeat", "vigil/internal/client/liveness", "vigil/internal/client/sockerr",
-			"vigil/internal/humantime", "vigil/internal/wire",
+			"vigil/auth", "vigil/connection", "vigil/heartbeat", "vigil/internal/client/liveness", "vigil/internal/client/merge",
+			"vigil/internal/client/sockerr", "vigil/internal/humantime", "vigil/internal/subject", "vigil/internal/wire",
 		},
 		others: []string{"golang.org/x/net/publicsuffix"},
 		reason: "clients do not depend on the broker; x/net is for the public suffix list",
@@ -189,6 +189,7 @@ var allowed = map[string]struct {
 		others: []string{"golang.org/x/sys"},
 		reason: "the clients and the guard share the detection, which does not depend on the protocol; x/sys is for TCP_INFO",
 	},
+	"vigil/internal/client/merge":   {reason: "it only decides which copies of messages to deliver"},
 	"vigil/internal/client/sockerr": {reason: "it only classifies errors"},
 	"vigil/internal/doctor":         {reason: "it examines any server; its callers pass the connection"},
 	"vigil/internal/doctor/status": {
@@ -366,7 +367,7 @@ var pure = []string{
 	"internal/lab/detectorsim/flow.go", "internal/lab/detectorsim/frontier.go", "internal/lab/detectorsim/measure.go", "internal/lab/detectorsim/model.go", "internal/lab/detectorsim/network.go",
 	"internal/lab/detectorsim/stream.go", "internal/lab/detectorsim/simulation.go",
 	"connection/cause.go", "connection/event.go", "connection/message.go", "connection/report.go", "connection/status.go", "connection/tcp.go",
-	"internal/client/plan.go", "internal/client/backoff.go", "internal/client/eventfilter/*.go", "health/check.go", "health/metrics.go", "internal/client/liveness/check.go", "internal/client/liveness/replacement.go", "internal/client/liveness/pongs.go",
+	"internal/client/plan.go", "internal/client/backoff.go", "internal/client/eventfilter/*.go", "internal/client/merge/*.go", "health/check.go", "health/metrics.go", "internal/client/liveness/check.go", "internal/client/liveness/replacement.go", "internal/client/liveness/pongs.go",
 	"subscriber/readpause.go", "subscriber/dedup.go", "subscriber/options.go", "subscriber/cursor.go", "subscriber/replay_options.go", "internal/client/jsapi/*.go",
 	"publisher/msgtracker.go",
 	"internal/move/compare.go", "internal/move/consumer.go", "internal/move/phase.go", "internal/move/stream.go",

@@ -43,7 +43,7 @@ const (
 	// only on Linux.
 	CauseStalled
 	// CauseNotDelivering, stale: the broker answers PINGs, but does not deliver messages. Detected only with
-	// Config.RoutedProbe.
+	// Config.RoutedProbe or subscriber.Redundant.
 	CauseNotDelivering
 	// CauseStale, stale: the broker does not answer, and this operating system gives no details.
 	CauseStale

@@ -32,8 +32,9 @@ const (
 	// previous attempt failed. Before the first attempt, Err is nil.
 	EventRetrying
 	// EventResumed: there is a connection again, and the broker has confirmed all subscriptions, except those that it
-	// does not allow. Sets Server, DeafFrom, DeafTo, Loss, PeerHeard, Unconfirmed and Attempt. If the broker has
-	// refused subscriptions, it also sets Err, which wraps a *PermissionError for each of them.
+	// does not allow. Sets Server, DeafFrom, DeafTo, Loss, PeerHeard, Unconfirmed, Attempt, QueueGroupsAtRisk and
+	// ConfirmedAtRisk. If the broker has refused subscriptions, it also sets Err, which wraps a *PermissionError for
+	// each of them.
 	EventResumed
 	// EventLameDuck: the broker entered lame duck mode: it will stop soon. If the client knows another broker, it moves
 	// there. Sets Server.
@@ -70,6 +71,17 @@ const (
 	// EventStoreDelayed: JetStream is not available, and Store sends a message again. Only publishers emit it, at most
 	// once a second. Sets Subject and Err.
 	EventStoreDelayed
+	// EventProtected: a second server brings the messages of all subscriptions with Redundant, too. They miss nothing
+	// if one server fails. Only subscribers emit it. Sets Server to the second server.
+	EventProtected
+	// EventUnprotected: a subscription with Redundant depends on one server. It occurs once for each reason, until the
+	// next EventProtected. Only subscribers emit it. Sets Server to the server in use, and Err to the reason:
+	// ErrNoCluster, ErrNoSecondServer, or a *PermissionError of the second server. With the last, it sets Subject.
+	EventUnprotected
+	// EventLinesDiffer: both servers of a subscription with Redundant answer, but one of them lacks messages. The
+	// subscription is not protected. Only subscribers emit it. Sets Server to the server that lacks messages, Subject,
+	// and Err to ErrMainBehind or ErrSecondBehind.
+	EventLinesDiffer
 )
 
 var eventNames = [...]string{
@@ -78,7 +90,8 @@ var eventNames = [...]string{
 	EventLameDuck: "lame duck", EventSlowConsumer: "slow consumer",
 	EventServerError: "server error", EventPromise: "promise", EventDropped: "dropped", EventClosed: "closed",
 	EventCaughtUp: "caught up", EventReplayFailed: "replay failed", EventNoReceiver: "no receiver",
-	EventStoreDelayed: "store delayed",
+	EventStoreDelayed: "store delayed", EventProtected: "protected", EventUnprotected: "unprotected",
+	EventLinesDiffer: "lines differ",
 }
 
 // String returns the kind in lower case: "connected".
@@ -128,7 +141,7 @@ type Event struct {
 	Next time.Time
 
 	// Err is the reason. Set for Retrying, Resumed, SlowConsumer, ServerError, Dropped, CaughtUp, ReplayFailed,
-	// NoReceiver and Closed. The comment of each kind lists the possible errors.
+	// NoReceiver, Unprotected, LinesDiffer and Closed. The comment of each kind lists the possible errors.
 	Err error
 
 	// DeafFrom and DeafTo are the deaf window: messages published between these times may have been missed. Set for
@@ -138,7 +151,18 @@ type Event struct {
 	// messages published since then may have arrived. DeafTo is when the broker confirmed the subscriptions on the new
 	// connection. If no message was missed, both times are the same. In a cluster, the other servers learn of the
 	// subscriptions some milliseconds after DeafTo, so fetch a little more than the window.
+	//
+	// If the client had subscribed at a second server before the loss, the window ends there. It is empty if all
+	// subscriptions were protected.
 	DeafFrom, DeafTo time.Time
+	// QueueGroupsAtRisk is true if this client's members of queue groups may miss messages even after DeafTo. The other
+	// servers of a cluster go on sending a share to the silent server, until they close their routes to it. That takes
+	// from 10 s to more than a minute, or a few seconds with cluster { ping_interval: "1s", ping_max: 2 }. Set for
+	// Resumed.
+	QueueGroupsAtRisk bool
+	// ConfirmedAtRisk is true if a publisher with Config.Confirmed has lost a server of a cluster. A confirmation proves
+	// that this server had a message, not that it has passed it on. Set for Resumed.
+	ConfirmedAtRisk bool
 
 	// PeerHeard is when the broker last received data from this client on the lost connection, by this client's clock.
 	// Set for Resumed, if the broker is Vigil's own and still knows that connection. See CutFromBroker.
@@ -165,7 +189,7 @@ type Event struct {
 
 	// Subject is the subject of the subscription for SlowConsumer, CaughtUp and ReplayFailed. For NoReceiver it is that
 	// of the first message without a subscriber. For ServerError it is that of the refused message or subscription, if
-	// the broker names it.
+	// the broker names it. For Unprotected and LinesDiffer it is that of a subscription that is affected.
 	Subject string
 }
 
@@ -226,6 +250,12 @@ func (e Event) String() string {
 			fmt.Fprintf(&b, ": %s: messages published from %s to %s may be missing", e.Server,
 				e.DeafFrom.Format(timeOfDay), e.DeafTo.Format(timeOfDay))
 		}
+		if e.QueueGroupsAtRisk {
+			b.WriteString("; queue groups may miss more, until the cluster closes its routes to the old server (a short ping_interval in its cluster block makes that sooner)")
+		}
+		if e.ConfirmedAtRisk {
+			b.WriteString("; the old server may not have passed on all messages that it has confirmed")
+		}
 		if e.CutFromBroker() {
 			b.WriteString("; the server still received our data: the network was cut only in the other direction")
 		}
@@ -245,7 +275,11 @@ func (e Event) String() string {
 		if e.Err != nil {
 			fmt.Fprintf(&b, "; %v", e.Err)
 		}
-	case EventServerError:
+	case EventProtected:
+		fmt.Fprintf(&b, ": also subscribed at %s", e.Server)
+	case EventLinesDiffer:
+		fmt.Fprintf(&b, ": %s: %s: %v", e.Server, e.Subject, e.Err)
+	case EventServerError, EventUnprotected:
 		fmt.Fprintf(&b, ": %s: %v", e.Server, e.Err)
 	case EventDropped:
 		fmt.Fprintf(&b, ": %v: %v", e.Dropped, e.Err)

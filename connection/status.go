@@ -77,6 +77,14 @@ type Status struct {
 	Queued Tally
 	// Unconfirmed counts the messages that were sent on this connection and that the broker has not confirmed yet.
 	Unconfirmed Tally
+
+	// SecondLine is the URL of a second server at which the client is subscribed, without credentials. It is empty if
+	// there is none.
+	SecondLine string
+	// Protection shows whether the subscriptions with subscriber.Redundant would miss messages if their server failed.
+	// ProtectionErr is the reason for Unprotected, and otherwise nil.
+	Protection    Protection
+	ProtectionErr error
 }
 
 // Deaf reports whether messages may be missed at this moment, and since when. The reason is that there is no
@@ -100,6 +108,7 @@ type Stats struct {
 	Connections int64         // connections established, the first one included
 	Losses      int64         // connections lost
 	Reconnects  int64         // losses after which the client was connected again
+	SecondLines int64         // connections on which the client has subscribed while another one was still open
 	Deaf        time.Duration // total time in which messages may have been missed: the sum of Event.Deaf
 
 	Unconfirmed Tally // messages sent on connections that were lost, and never confirmed

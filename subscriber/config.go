@@ -50,6 +50,12 @@ type Config struct {
 	// everything that the server has queued still arrives.
 	NoStandby bool
 
+	// NoSecondLine turns off the second connection for subscriptions without Redundant. By default, if messages were
+	// flowing and a server of a cluster is 300 ms late with an answer, the client also subscribes at another server. If
+	// the first one is dead, only the messages of the first 0.4 s are missed, and not those of 1.8 s. If it answers
+	// again, the client closes the second connection after 2 s. NoStandby implies NoSecondLine.
+	NoSecondLine bool
+
 	// PausedWait is how long the client waits for a paused server if another server is ready. 0 is 5 s. With a
 	// negative value it does not wait. The client detects a paused server only on Linux: the process does not answer,
 	// but its kernel still acknowledges data.
@@ -151,7 +157,8 @@ func (c Config) clientConfig() client.Config {
 		Name:   c.Name, Heartbeat: c.Heartbeat, OnEvent: c.OnEvent, Logger: c.Logger, Dial: c.Dial,
 		AttemptTimeout: c.AttemptTimeout, RetryBase: c.RetryBase, RetryCap: c.RetryCap,
 		Auth: c.Auth, TLS: c.TLS, TLSFirst: c.TLSFirst, KeepTrying: c.KeepTrying, NoWait: c.NoWait, IgnoreAnnounced: c.IgnoreAnnounced,
-		Context: c.Context, GiveUpAfter: c.GiveUpAfter, NoStandby: c.NoStandby, PausedWait: c.PausedWait, RoutedProbe: c.RoutedProbe, InboxPrefix: c.InboxPrefix, NoEcho: c.NoEcho,
+		Context: c.Context, GiveUpAfter: c.GiveUpAfter, NoStandby: c.NoStandby, SecondLine: !c.NoSecondLine && !c.NoStandby,
+		PausedWait: c.PausedWait, RoutedProbe: c.RoutedProbe, InboxPrefix: c.InboxPrefix, NoEcho: c.NoEcho,
 	}
 }
 

@@ -24,6 +24,7 @@ type options struct {
 	maxIDs      int           // for dropRepeats
 	idWindow    time.Duration // for dropRepeats
 	reuse       bool
+	isRedundant bool
 	replay      *replayOptions // nil without Replay
 }
 
@@ -50,6 +51,19 @@ const (
 func Queue(group string) Option {
 	return Option{func(o *options) { o.queue, o.isQueue = group, true }}
 }
+
+// Redundant keeps the subscription at two servers of a cluster. If one of them fails, the subscription misses no message
+// that reaches the other one. Each message is delivered once, and each publisher's messages stay in order. The price is
+// a second connection, on which the messages of such subscriptions arrive a second time.
+//
+// The subscription is protected from EventProtected until EventUnprotected or EventLinesDiffer. Status.Protection has the
+// present state. With a server that is not in a cluster, the subscription works as it does without the option.
+//
+// Messages are compared by their content. If equal ones flow while a second connection begins, a failover can lose or
+// repeat as many as are on their way between the servers. A Nats-Msg-Id header makes them different.
+//
+// Redundant excludes Queue and Replay.
+func Redundant() Option { return Option{func(o *options) { o.isRedundant = true }} }
 
 // MaxMessages ends the subscription after n messages. n must be at least 1. Dropped messages count, too.
 func MaxMessages(n int64) Option { return Option{func(o *options) { o.maxMessages = n }} }
@@ -115,6 +129,10 @@ func optionsOf(cfg Config, handler bool, opts []Option) (options, error) {
 	case o.isQueue && (o.queue == "" || strings.ContainsAny(o.queue, " \t\r\n")):
 		// White space would break the SUB line of the protocol. The name of a group may have any other character.
 		return o, fmt.Errorf("%w: queue %q is empty or contains white space", ErrBadSubject, o.queue)
+	case o.isRedundant && o.isQueue:
+		return o, fmt.Errorf("%w: Redundant and Queue exclude each other: a message goes to only one member of a group, so a second server has no copy", ErrBadOption)
+	case o.isRedundant && o.replay != nil:
+		return o, fmt.Errorf("%w: Redundant and Replay exclude each other: Replay gets missed messages from its stream", ErrBadOption)
 	case o.maxMessages < 1:
 		return o, fmt.Errorf("%w: MaxMessages is %d, the least is 1", ErrBadOption, o.maxMessages)
 	case o.overflow == pauseUpTo && o.maxPause <= 0:

@@ -33,6 +33,9 @@ const (
 	EventDropped      = connection.EventDropped      // queued replies were dropped
 	EventCaughtUp     = connection.EventCaughtUp     // a subscription with Replay has received the messages that it had missed
 	EventReplayFailed = connection.EventReplayFailed // a subscription with Replay cannot read its stream
+	EventProtected    = connection.EventProtected    // a second server brings the messages of subscriptions with Redundant, too
+	EventUnprotected  = connection.EventUnprotected  // a subscription with Redundant depends on one server
+	EventLinesDiffer  = connection.EventLinesDiffer  // one of the two servers of a subscription with Redundant lacks messages
 	EventClosed       = connection.EventClosed       // the last event
 )
 
@@ -92,6 +95,26 @@ const (
 	StateSuspect      = connection.StateSuspect
 	StateReconnecting = connection.StateReconnecting
 	StateClosed       = connection.StateClosed
+)
+
+// Protection shows whether the subscriptions with Redundant would miss messages if their server failed. It is the type
+// of Status.Protection.
+type Protection = connection.Protection
+
+// The values of Protection. [connection.Protection] explains them.
+const (
+	ProtectionOff     = connection.ProtectionOff
+	ProtectionPending = connection.ProtectionPending
+	Protected         = connection.Protected
+	Unprotected       = connection.Unprotected
+)
+
+// The reasons why a subscription with Redundant is not protected. Package connection explains them.
+var (
+	ErrNoCluster      = connection.ErrNoCluster
+	ErrNoSecondServer = connection.ErrNoSecondServer
+	ErrMainBehind     = connection.ErrMainBehind
+	ErrSecondBehind   = connection.ErrSecondBehind
 )
 
 // Status describes the connection at one moment. See [connection.Status] for its fields.

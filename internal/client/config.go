@@ -141,6 +141,10 @@ type Config struct {
 	// messages that it has queued for this client are then lost.
 	NoStandby bool
 
+	// SecondLine makes the client subscribe at a second server of the cluster when the one in use is in doubt. Redundant
+	// subscriptions and lame duck mode use a second server without it.
+	SecondLine bool
+
 	// PausedWait is how long the client waits for a paused server process before it changes to another server that is
 	// ready. 0 is DefaultPausedWait. With a negative value, the client does not wait.
 	PausedWait time.Duration

@@ -51,7 +51,8 @@ func (l *Log) level(e connection.Event) slog.Level {
 	case connection.EventPromise:
 		bad = e.Promise.Broken
 	case connection.EventSlowConsumer, connection.EventDropped, connection.EventNoReceiver,
-		connection.EventServerError, connection.EventReplayFailed, connection.EventStoreDelayed:
+		connection.EventServerError, connection.EventReplayFailed, connection.EventStoreDelayed,
+		connection.EventUnprotected, connection.EventLinesDiffer:
 		bad = true
 	case connection.EventClosed:
 		if gaveUpError(e) != nil {

@@ -1,0 +1,171 @@
+package merge
+
+import "time"
+
+const (
+	// copyWait is the time in which a copy arrives on a line that answers. It is the length of a generation of counts.
+	copyWait = 2 * time.Second
+	// earlyWait is the same for messages from before the lines were in step. The main line may never have had those.
+	earlyWait = time.Second
+	// longLife is the number of generations for which an overdue copy is recognized: 2 minutes. nats-server closes a
+	// stalled route sooner, and drops what it has queued there.
+	longLife = 60
+	// maxPrompt is the longest time for a PONG that counts as prompt.
+	maxPrompt = time.Second
+)
+
+// Answers describes the PONGs of a line. The zero value is for a line without any.
+type Answers struct {
+	// Sent is when the last answered PING was sent. The line has brought all that its server had at that time.
+	Sent time.Time
+	// PromptSince is when the last late PONG arrived. The server was paused or overloaded then, so its routes may still
+	// have had older messages.
+	PromptSince time.Time
+	// MinRTT is the shortest time that a PONG has taken.
+	MinRTT time.Duration
+}
+
+// Add records the PONG for a PING that was sent at the time sent.
+func (a *Answers) Add(sent, now time.Time) {
+	rtt := now.Sub(sent)
+	if a.Sent.IsZero() || rtt < a.MinRTT {
+		a.MinRTT = rtt
+	}
+	if rtt > a.MinRTT+maxPrompt {
+		a.PromptSince = now
+	}
+	a.Sent = sent
+}
+
+// promptFor returns for how long after t the line has answered promptly.
+func (a Answers) promptFor(t time.Time) time.Duration {
+	if a.PromptSince.After(t) {
+		t = a.PromptSince
+	}
+	return a.Sent.Sub(t)
+}
+
+// Standing is the result of comparing the lines.
+type Standing struct {
+	// SubscribedAt is when the second line confirmed the subscription, zero if it has not.
+	SubscribedAt time.Time
+	// InStep is true if the main line has delivered all messages from before the second line's start.
+	InStep bool
+	// OldestHeld is when the oldest held message arrived, zero without one.
+	OldestHeld time.Time
+	// MainBehind and SecondBehind are true if that line answers, but lacks messages that the other one brought at least
+	// 2 s ago.
+	MainBehind, SecondBehind bool
+	// MainOwes and SecondOwes are the numbers of keys that are counted for each line.
+	MainOwes, SecondOwes int
+}
+
+// IsComplete reports whether the second line has all messages that the main line has not delivered.
+func (s Standing) IsComplete() bool { return s.InStep && !s.SecondBehind }
+
+// Compare draws the conclusions from the latest PONGs of both lines. Call it a few times a second. The lines get in step
+// only if the main line answers a PING that was sent at least Overlap after Standing.SubscribedAt.
+func (m *Merge[M]) Compare(main, second Answers) Standing {
+	if m.main.age(main, copyWait) {
+		m.main.owes.age()
+		m.main.echoes.age()
+	}
+	switch m.phase {
+	case expected: // only the latest messages can have a copy
+		if m.second.age(main, Overlap) {
+			m.second.owes.age()
+			m.second.echoes.age()
+		}
+	case joining:
+		m.join(main)
+	case inStep, open:
+		m.discardStrays(main)
+		m.ageSecond(main, second)
+	}
+	m.held.shrink()
+	m.mainIsBehind = !m.held.isEmpty() && main.promptFor(m.held.oldest().at) >= copyWait
+	return m.Standing()
+}
+
+// Standing returns the result of the last Compare, with the present counts.
+func (m *Merge[M]) Standing() Standing {
+	s := Standing{
+		SubscribedAt: m.subscribedAt, InStep: m.phase >= inStep, MainBehind: m.mainIsBehind, SecondBehind: m.secondIsBehind,
+		MainOwes:   m.main.owes.len() + m.main.echoes.len(),
+		SecondOwes: m.second.owes.len() + m.second.echoes.len() + len(m.strays.counts),
+	}
+	if !m.held.isEmpty() {
+		s.OldestHeld = m.held.oldest().at
+	}
+	return s
+}
+
+// age reports whether the line's next generation begins: a has been prompt for the length of one.
+func (l *line) age(a Answers, length time.Duration) bool {
+	isDue := !l.agedAt.IsZero() && a.promptFor(l.agedAt) >= length
+	if isDue || l.agedAt.IsZero() {
+		l.agedAt = a.Sent
+	}
+	return isDue
+}
+
+// join decides whether the lines are in step. They are not while the main line lags: it may then still have to bring
+// messages from before the second line's start.
+func (m *Merge[M]) join(main Answers) {
+	if main.Sent.Sub(m.subscribedAt) < Overlap {
+		return
+	}
+	m.discardStrays(main)
+	if overdue := main.Sent.Add(-Overlap / 2); m.holdsFromBefore(overdue) {
+		// A new line may begin with messages that the main line never had, or has delivered before Expect. These
+		// come only at the beginning. If later messages are overdue as well, the main line is behind.
+		newest := m.held.newestBefore(overdue)
+		isEarly := newest.Sub(m.subscribedAt) < copyWait && main.promptFor(newest) >= earlyWait
+		if !isEarly {
+			return
+		}
+		for m.holdsFromBefore(overdue) {
+			m.held.remove(m.held.oldest().key)
+		}
+	}
+	m.second.owes.age() // the old generation is empty since Subscribed
+	m.phase, m.owesFromStart, m.second.agedAt = inStep, true, main.Sent
+}
+
+// holdsFromBefore reports whether a held message has arrived before t.
+func (m *Merge[M]) holdsFromBefore(t time.Time) bool {
+	return !m.held.isEmpty() && m.held.oldest().at.Before(t)
+}
+
+// discardStrays discards held messages that are late copies: they are among the strays, and the main line has not
+// brought them again.
+func (m *Merge[M]) discardStrays(main Answers) {
+	for !m.held.isEmpty() && main.promptFor(m.held.oldest().at) >= Overlap {
+		key := m.held.oldest().key
+		if !m.strays.take(key) {
+			return
+		}
+		m.held.remove(key)
+	}
+}
+
+// ageSecond decides whether the second line is behind. Both lines must have answered: a paused main server does not
+// pass on the messages of its own publishers.
+func (m *Merge[M]) ageSecond(main, second Answers) {
+	if main.promptFor(m.second.agedAt) < copyWait || !m.second.age(second, copyWait) {
+		return
+	}
+	overdue := m.second.owes.age()
+	m.secondIsBehind = false
+	life := int32(shortLife)
+	if !m.owesFromStart { // at the start, some servers did not know of the subscription yet
+		life = longLife
+		for _, c := range overdue {
+			m.secondIsBehind = m.secondIsBehind || !c.isRepeated
+		}
+	}
+	m.owesFromStart = false
+	m.strays.age()
+	m.strays.add(overdue, life)
+	m.strays.add(m.second.echoes.age(), longLife)
+}

@@ -1,0 +1,30 @@
+// Package merge makes one flow of messages out of a subscription at two servers of a cluster. It does no I/O and reads
+// no clock.
+//
+// The main line is the connection in use. The second line is a connection to another server. Each message arrives on
+// both, and NATS does not number messages. So two messages are copies of each other if they have the same Key, a hash
+// of their content. Equal messages are counted, and so stay separate.
+//
+//	main line    ── a ──── b ──── ╳ (its server dies)
+//	second line  ──── a ─ b ── c ──── d ─────────── e ───►
+//	                      │    │      │  │ in doubt │
+//	                      held held  held│          │
+//	the program     a      b             c d        e
+//
+// The main line delivers at once. The second line drops the copies of delivered messages, and holds all others until
+// the main line brings them. So the program gets just what the main line brings, as long as that line answers. It would
+// be wrong to deliver the copy that arrives first: the lines begin at different messages, and a route between two
+// servers can stall for a long time. Both would cause duplicates while nothing has failed.
+//
+// # Words
+//
+//	owes      A line owes the copy of a message that the other line has delivered.
+//	in step   The main line has delivered all messages from before the second line's start. Only then can the second line
+//	          deliver without a change of order.
+//	in doubt  The main line has not answered a PING in time: see Doubt. That is much sooner than it is stale, and it
+//	          closes nothing.
+//	open      The second line delivers, too. That is so while the lines are in step and the main line is in doubt.
+//	behind    A line answers PINGs, but lacks messages that the other one has brought. A route between servers is down.
+//
+// Only PONGs make a Merge forget, never the clock. While a line is silent, its copies may still come.
+package merge

@@ -1,0 +1,106 @@
+package merge
+
+import "time"
+
+// How long the PONG may take before the main line is in doubt.
+const (
+	// DoubtWithSecond applies if the second line is subscribed already. A false doubt then costs nothing.
+	DoubtWithSecond = 30 * time.Millisecond
+	// DoubtWithoutSecond applies otherwise. A false doubt then costs another server a login.
+	DoubtWithoutSecond = 300 * time.Millisecond
+)
+
+const (
+	minSilence = 20 * time.Millisecond  // before a PING
+	maxSilence = 900 * time.Millisecond // from here on, the heartbeat sends the PINGs
+	// AheadSilence is the silence of the main line before a PING, if a message has arrived only on the second line.
+	AheadSilence = 10 * time.Millisecond
+	// flowEnd is the time after the last message at which messages no longer count as flowing.
+	flowEnd = 2 * time.Second
+)
+
+// Flow measures the gaps between the reads that bring messages. So a client can notice an unusual silence long before
+// its heartbeat does.
+type Flow struct {
+	Last     time.Time     // the last read with messages, or zero
+	UsualGap time.Duration // a moving average
+}
+
+// Add records a read with messages.
+func (f *Flow) Add(now time.Time) {
+	if f.Last.IsZero() {
+		f.UsualGap = maxSilence / 4
+	} else {
+		f.UsualGap += (min(now.Sub(f.Last), maxSilence/2) - f.UsualGap) / 8
+	}
+	f.Last = now
+}
+
+// Silence returns the silence after which a PING is due, if data last arrived at the time heard. It doubles while only
+// PONGs arrive. ok is false if the heartbeat's PING comes soon enough.
+func (f Flow) Silence(heard time.Time) (d time.Duration, ok bool) {
+	d = max(minSilence, 4*f.UsualGap, heard.Sub(f.Last))
+	return d, !f.Last.IsZero() && d < maxSilence
+}
+
+// Doubt describes the main line at one moment, to decide whether it is in doubt.
+type Doubt struct {
+	Flow
+	Heard      time.Time     // when data last arrived, whether it was read or not
+	Asked      time.Time     // when the oldest unanswered PING was requested, zero without one
+	AheadSince time.Time     // since when the second line has a message that the main line has not brought, or zero
+	MinRTT     time.Duration // the shortest time that a PONG has taken
+}
+
+// PingAt returns when to send a PING. It returns the zero time if none is needed.
+func (d Doubt) PingAt() time.Time {
+	silence, ok := d.Silence(d.Heard)
+	switch {
+	case !d.Asked.IsZero():
+		return time.Time{}
+	case d.AheadSince.After(d.Heard):
+		return d.AheadSince.Add(AheadSilence)
+	case ok:
+		return d.Heard.Add(silence)
+	}
+	return time.Time{}
+}
+
+// At returns from when the line is in doubt, if no data arrives. wait is the time that a PONG may take, but it always
+// has four round trips. At returns the zero time if all PINGs are answered.
+func (d Doubt) At(wait time.Duration) time.Time {
+	if d.Asked.IsZero() {
+		return time.Time{}
+	}
+	since := d.Asked
+	if d.Heard.After(since) {
+		since = d.Heard
+	}
+	return since.Add(max(wait, 4*d.MinRTT))
+}
+
+// WasFlowing reports whether messages were arriving when the silence began.
+func (d Doubt) WasFlowing() bool { return !d.Last.IsZero() && d.Heard.Sub(d.Last) < flowEnd }
+
+// FalseDoubts makes a client wait longer before it logs in at a second server, if it has often done so without need.
+// The zero value has none.
+type FalseDoubts struct{ until time.Time }
+
+const (
+	falseDoubtMemory = time.Minute // one false doubt is forgotten in this time
+	maxDoublings     = 2           // a longer wait would end after the connection is stale
+)
+
+// Add records a false doubt.
+func (f *FalseDoubts) Add(now time.Time) {
+	remembered := min(max(f.until.Sub(now), 0), (maxDoublings+1)*falseDoubtMemory)
+	f.until = now.Add(remembered + falseDoubtMemory)
+}
+
+// Wait returns DoubtWithoutSecond, doubled for each recent false doubt except the first.
+func (f FalseDoubts) Wait(now time.Time) time.Duration {
+	if !f.until.After(now) {
+		return DoubtWithoutSecond
+	}
+	return DoubtWithoutSecond << min(f.until.Sub(now)/falseDoubtMemory, maxDoublings)
+}
