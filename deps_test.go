@@ -367,7 +367,7 @@ var pure = []string{
 	"internal/lab/detectorsim/flow.go", "internal/lab/detectorsim/frontier.go", "internal/lab/detectorsim/measure.go", "internal/lab/detectorsim/model.go", "internal/lab/detectorsim/network.go",
 	"internal/lab/detectorsim/stream.go", "internal/lab/detectorsim/simulation.go",
 	"connection/cause.go", "connection/event.go", "connection/message.go", "connection/report.go", "connection/status.go", "connection/tcp.go",
-	"internal/client/plan.go", "internal/client/backoff.go", "internal/client/eventfilter/*.go", "internal/client/merge/*.go", "health/check.go", "health/metrics.go", "internal/client/liveness/check.go", "internal/client/liveness/replacement.go", "internal/client/liveness/pongs.go",
+	"internal/client/plan.go", "internal/client/linepolicy.go", "internal/client/protection.go", "internal/client/backoff.go", "internal/client/eventfilter/*.go", "internal/client/merge/*.go", "health/check.go", "health/metrics.go", "internal/client/liveness/check.go", "internal/client/liveness/replacement.go", "internal/client/liveness/pongs.go",
 	"subscriber/readpause.go", "subscriber/dedup.go", "subscriber/options.go", "subscriber/cursor.go", "subscriber/replay_options.go", "internal/client/jsapi/*.go",
 	"publisher/msgtracker.go",
 	"internal/move/compare.go", "internal/move/consumer.go", "internal/move/phase.go", "internal/move/stream.go",

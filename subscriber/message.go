@@ -83,5 +83,5 @@ func (m *Msg) RespondMsg(ctx context.Context, header Header, data []byte) error 
 		}
 		block = wire.AppendHeader(nil, header)
 	}
-	return m.client.Publish(ctx, m.Reply, "", block, data)
+	return m.client.Reply(ctx, m.Reply, block, data)
 }

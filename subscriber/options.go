@@ -5,6 +5,7 @@ import (
 	"math"
 	"strings"
 	"time"
+	"vigil/internal/client"
 )
 
 // Option changes one subscription: pass it to Subscribe or SubscribeFunc.
@@ -153,4 +154,12 @@ func optionsOf(cfg Config, handler bool, opts []Option) (options, error) {
 		return o, o.replay.check(&o)
 	}
 	return o, nil
+}
+
+// lines returns when the subscription is also made at a second server.
+func (o options) lines() client.Lines {
+	if o.isRedundant {
+		return client.Always
+	}
+	return client.OnDoubt
 }

@@ -124,7 +124,7 @@ func (s *Subscriber) subscribe(pattern string, handler func(*Msg), opts []Option
 		// s.ctx is done; Close waits for it.
 		s.replays.Go(sub.replay.run)
 	} else {
-		if sub.sid, err = s.client.SubscribeOr(pattern, o.queue, sub.receive, sub.handleLimit); err != nil {
+		if sub.sid, err = s.client.SubscribeOn(o.lines(), pattern, o.queue, sub.receive, sub.handleLimit); err != nil {
 			return nil, err
 		}
 		if o.maxMessages < math.MaxInt64 {
@@ -146,7 +146,7 @@ func (s *Subscriber) subscribe(pattern string, handler func(*Msg), opts []Option
 func (s *Subscriber) startReplay(sub *Subscription) (err error) {
 	r := newReplay(sub, s)
 	sub.replay = r
-	if sub.sid, err = s.client.SubscribeOr(r.inbox+"*", "", r.receive, r.handleLimit); err != nil {
+	if sub.sid, err = s.client.SubscribeOn(client.OnLeave, r.inbox+"*", "", r.receive, r.handleLimit); err != nil {
 		return err
 	}
 	s.mu.Lock()

@@ -248,6 +248,7 @@ func (s *Subscription) Drain(ctx context.Context) error {
 // finish ends a subscription after Client.SendUnsub, and waits until all received messages were handled, or ctx ends. It
 // returns the number of messages left.
 func (s *Subscription) finish(ctx context.Context) int {
+	s.subscriber.client.DeliverHeld(s.sid)
 	_ = s.subscriber.client.Unsubscribe(s.sid, 0) // an error means that the client is closed
 	s.end(nil)
 	select {

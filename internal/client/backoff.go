@@ -21,6 +21,7 @@ const (
 	infoLate                          // INFO came so late that the client left before the TLS handshake
 	unfinished                        // the server began the handshake or the login, and did not finish in time
 	rejected                          // the server refuses the login or the certificate, or an account has no room
+	unsuitable                        // the login has worked, but the server cannot be a second one: see canReplace
 )
 
 // longestWait has, for each result, the limit to which the waits between attempts may grow.
@@ -36,6 +37,8 @@ var longestWait = [...]time.Duration{
 	rejected: 10 * time.Second,
 	// The server did as much work as for rejected, and did not finish in time. With more attempts, it would finish none.
 	unfinished: 15 * time.Second,
+	// A whole login is wasted. But behind a load balancer, the next attempt may reach another server.
+	unsuitable: 30 * time.Second,
 }
 
 // attemptEnd describes how a connection was lost before its first PONG.
@@ -110,6 +113,8 @@ func (b backoff) retryWait(result attemptResult, since time.Duration, times int,
 	switch result {
 	case infoLate, unfinished: // the limit begins with 1 s, and doubles after every second attempt
 		return random(b.limit(maximum, time.Second<<min((times-1)/2, 10)), rng)
+	case unsuitable: // the limit doubles with each attempt
+		return random(b.limit(maximum, b.base<<min(times-1, 20)), rng)
 	case rejected: // the limit grows from 2 s to 10 s within 8 minutes
 		return random(b.limit(min(maxWaitLater+since/60, maximum), 2*since), rng)
 	case noAnswer, notListening, noInfo:

@@ -46,7 +46,7 @@ func TestPublishAllocatesNothing(t *testing.T) {
 
 func TestReceiveAllocatesNothing(t *testing.T) {
 	c, stream := receiver(t)
-	var last subCache
+	last := batch{client: c.client}
 	if n := testing.AllocsPerRun(50, func() { feed(t, c, stream, &last) }); n > 0 {
 		t.Errorf("%v allocations for a read of %d bytes", n, len(stream))
 	}
@@ -62,7 +62,7 @@ func receiver(t testing.TB) (*conn, []byte) {
 	t.Cleanup(cl.finishClosing)
 	handled := 0
 	for range 2 {
-		cl.subs.add("orders.new", "", func(op *wire.Op) { handled += len(op.Payload()) })
+		cl.subs.add("orders.new", "", OnDoubt, func(op *wire.Op) { handled += len(op.Payload()) })
 	}
 	c := newConn(cl, nil, servers[0])
 	var stream []byte
@@ -72,7 +72,7 @@ func receiver(t testing.TB) (*conn, []byte) {
 	return c, stream
 }
 
-func feed(t testing.TB, c *conn, stream []byte, last *subCache) {
+func feed(t testing.TB, c *conn, stream []byte, last *batch) {
 	for rest := stream; len(rest) > 0; {
 		n := copy(c.in.freeSpace(), rest)
 		c.in.add(n)
@@ -107,7 +107,7 @@ func BenchmarkPublish(b *testing.B) {
 // BenchmarkReceive measures the parser and the search for the subscription, without a socket.
 func BenchmarkReceive(b *testing.B) {
 	c, stream := receiver(b)
-	var last subCache
+	last := batch{client: c.client}
 	b.SetBytes(int64(len(stream)))
 	b.ReportAllocs()
 	for b.Loop() {

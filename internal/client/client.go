@@ -31,6 +31,11 @@ type Client struct {
 
 	counters counters // atomic, or guarded by mu
 
+	wake      chan struct{} // has a value when the supervisor must check the lines
+	silence   silenceTimer
+	delivery  delivery
+	replyLine atomic.Pointer[conn] // the second line while it delivers, or nil
+
 	// mu guards the fields below. It is held only for short operations in memory, never during I/O and never while
 	// waiting.
 	mu           sync.Mutex
@@ -42,9 +47,12 @@ type Client struct {
 	dnsResults   map[string]*dnsResult // DNS results, by server.address
 	subs         registry
 	echo         echoProbe
-	out          outQueue       // messages to send
-	conn         *conn          // the connection in use, which may be stale; nil while disconnected
-	next         *conn          // the connection that will replace conn, once it has the subscriptions; else nil
+	out          outQueue // messages to send
+	conn         *conn    // the connection in use, which may be stale; nil while disconnected
+	second       *conn    // the second line, or nil
+	next         *conn    // the connection that will replace conn, once it has all subscriptions; else nil
+	own          ownMessages
+	protection   protection
 	refusals     refusals       // operations that the server has refused
 	lineLimits   map[string]int // by server ID: size of a control line that the server has refused
 	eventLoop    string         // number of the goroutine that calls OnEvent
@@ -85,11 +93,12 @@ type counters struct {
 	inMessages, inBytes, connections, losses, serverErrors atomic.Int64
 
 	unknown     atomic.Int64 // messages for which there is no subscription
-	subsDropped atomic.Int64 // subscriptions that were removed; a change invalidates the reader's subCache
+	subsDropped atomic.Int64 // subscriptions that were removed; a change invalidates the subscription that a batch has found
 
 	// Guarded by mu.
 	outMessages, outBytes int64
 	reconnects            int64
+	secondLines           int64
 	deaf                  time.Duration // sum of the deaf windows
 }
 
@@ -170,12 +179,15 @@ func newClient(servers []server, cfg Config) *Client {
 		events:       &liveness.Hub{Keep: int64(cfg.KeepUnconfirmed)},
 		done:         make(chan struct{}),
 		eventsEnded:  make(chan struct{}),
+		wake:         make(chan struct{}, 1),
+		delivery:     delivery{mu: make(fairMutex, 1)},
 		rng:          rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		plan:         newPlan(servers, backoff{cfg.RetryBase, cfg.RetryCap}),
 		dnsResults:   make(map[string]*dnsResult),
 		since:        now,
 		serverLimits: serverLimits{headers: true},
 	}
+	cl.silence.init()
 	cl.plan.tls = cl.plan.tls || cfg.TLS != nil
 	cl.plan.ignoreDiscovered = cfg.IgnoreAnnounced
 	cl.ctx, cl.cancel = context.WithCancel(context.Background())
@@ -307,6 +319,8 @@ func (cl *Client) finishClosing() {
 	cl.lookUps.Wait()
 	cl.mu.Lock()
 	cl.setState(connection.StateClosed, time.Now())
+	cl.protection = protection{}
+	cl.silence.timer.Stop()
 	unsent, why := cl.unsent.Queued.Plus(cl.unsent.Unconfirmed), cl.reason
 	for _, p := range cl.out.removePings() { // a Flush that waits for the next connection, after lame duck mode
 		answerFlush(p.done, cl.closedError())
@@ -355,6 +369,7 @@ func (cl *Client) status() (s connection.Status, c *conn) {
 	defer cl.mu.Unlock()
 	s = cl.lastStatus
 	s.State, s.Since, s.Queued = cl.state, cl.since, cl.out.tally
+	s.Protection, s.ProtectionErr = cl.protection.state, cl.protection.err
 	if c = cl.conn; c != nil {
 		s.LastHeard = c.LastHeard()
 		s.RTT = c.tracker.pongs.RTT
@@ -383,7 +398,7 @@ func (cl *Client) Stats() connection.Stats {
 		InMessages: n.inMessages.Load(), InBytes: n.inBytes.Load(),
 		OutMessages: n.outMessages, OutBytes: n.outBytes,
 		Connections: n.connections.Load(), Losses: n.losses.Load(),
-		Reconnects: n.reconnects, Deaf: n.deaf,
+		Reconnects: n.reconnects, SecondLines: n.secondLines, Deaf: n.deaf,
 		Unconfirmed: cl.unconfirmedTotal, Dropped: cl.dropped, ServerErrors: n.serverErrors.Load(), Unknown: n.unknown.Load(),
 	}
 }

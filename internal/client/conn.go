@@ -12,7 +12,7 @@ import (
 )
 
 // conn is one network connection, from the dial until it is lost or closed. A Client uses one at a time. Another one
-// may be open: a standby while the one in use is stale, or the next one while its server is in lame duck mode.
+// may be open: see secondLine.
 type conn struct {
 	// Fixed after construction.
 	client  *Client
@@ -32,15 +32,13 @@ type conn struct {
 	serverInfo         // set by the handshake before the reader starts
 	reading            // owned by the handshake, then by the reader
 	writing            // owned by the writer; the supervisor reads it after the writer has ended
-	moveState          // used while the client moves to another server
 	lockedState        // guarded by client.mu
 }
 
 // signals wake goroutines of a connection, or the supervisor.
 type signals struct {
-	wake     chan struct{}         // has a value when the idle writer must check the queues
-	lameDuck chan struct{}         // has a value when the server has entered lame duck mode
-	health   chan *connection.Loss // has the reason when the connection is stale, or nil when it is alive again
+	wake   chan struct{}         // has a value when the idle writer must check the queues
+	health chan *connection.Loss // has the reason when the connection is stale, or nil when it is alive again
 }
 
 // connFlags has atomic fields that the connection's goroutines share. Those for the watcher are in liveness.Activity.
@@ -59,7 +57,10 @@ type lockedState struct {
 	notAllowed   []error           // subscriptions that the server refused before the connection came into use
 	overLimit    int               // SUBs refused since the last PONG because of the limit on subscriptions
 	writer       writerState       // what the writer does at the moment
-	leaving      bool              // send no more messages, and close the connection when all are confirmed
+	replies      outQueue          // messages that only this connection sends: see Reply
+	leaving      *connection.Loss  // if set, send no more messages, and close with this loss when all are confirmed
+	isPaused     bool              // send no messages for now: see prepareGroups
+	wakeOnPong   bool              // the supervisor waits for a PONG
 	lenientUntil time.Time         // until then, ignore unanswered PINGs: the connection was stale a moment ago
 	echoDue      time.Time         // when the next echo probe is due
 	unheard      *connection.Loss  // set if the server reports that it does not receive our data; for the watcher
@@ -69,7 +70,7 @@ func newConn(cl *Client, nc net.Conn, s server) *conn {
 	c := &conn{
 		client: cl, nc: nc, server: s,
 		signals: signals{
-			wake: make(chan struct{}, 1), health: make(chan *connection.Loss, 1), lameDuck: make(chan struct{}, 1),
+			wake: make(chan struct{}, 1), health: make(chan *connection.Loss, 1),
 		},
 		Activity:         liveness.NewActivity(cl.base),
 		suspendedAtStart: cl.cfg.suspended(),
@@ -95,6 +96,7 @@ func (c *conn) close(loss *connection.Loss) {
 		c.completeLoss(loss)
 		c.loss = loss
 		close(c.closed)
+		signal(c.client.wake) // it may be the second line
 		// The socket is closed first: if Config.Dial returned a TLS connection, its Close sends an alert, and could
 		// block because the socket is full. Errors do not matter here.
 		liveness.Below(c.nc).Close()

@@ -63,6 +63,13 @@ func (c *conn) requestPing() {
 	c.wakeWriter()
 }
 
+// ping is like requestPing, for callers that do not hold mu.
+func (c *conn) ping() {
+	c.client.mu.Lock()
+	defer c.client.mu.Unlock()
+	c.requestPing()
+}
+
 // takeControl moves the control queue to the front of the next write. mu is held.
 func (c *conn) takeControl() {
 	c.front = c.front[:0]
@@ -91,7 +98,7 @@ func (c *conn) takeControl() {
 	}
 	if q.echo {
 		q.echo = false
-		if !c.leaving { // a leaving connection has no subscription for the probe any more
+		if c.leaving == nil { // a leaving connection has no subscription for the probe any more
 			c.front = c.appendEcho(c.front, now)
 		}
 	}

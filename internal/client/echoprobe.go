@@ -30,7 +30,7 @@ const maxEchoesLost = 2
 // startEcho subscribes to the inbox of the echo probe.
 func (cl *Client) startEcho() {
 	cl.echo.subject = cl.cfg.InboxPrefix + "." + rand.Text()
-	cl.subs.add(cl.echo.subject, "", func(op *wire.Op) {
+	cl.subs.add(cl.echo.subject, "", OnLeave, func(op *wire.Op) {
 		if n, err := strconv.ParseUint(string(op.Payload()), 10, 64); err == nil {
 			cl.echo.lastReturned.Store(n)
 		}

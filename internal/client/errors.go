@@ -9,9 +9,8 @@ import (
 	"vigil/connection"
 )
 
-// errTooManyHeld is the error if more than maxHeld bytes of messages arrive during a move to another server: see
-// heldmessages.go.
-var errTooManyHeld = errors.New("too many messages arrived while moving to another server")
+// errTooManyHeld is the error if the client closes the main line because the merge is past a limit of memory.
+var errTooManyHeld = errors.New("too many messages have arrived only from the second server")
 
 // Remark returns the text that Loss.Error appends to the cause.
 func (e *endBeforeInfo) Remark() string { return e.Error() }

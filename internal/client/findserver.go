@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/liveness"
 )
 
 // serverSearch finds a server that answers. It runs in a goroutine of its own, because the old connection may still be
@@ -20,10 +19,9 @@ type serverSearch struct {
 	cancel        context.CancelFunc
 
 	// Owned by run until it sends to found, and then by the goroutine that has received the value.
-	answeredMeanwhile string                  // a server that answered while the old connection was still open
-	attempts          int                     // number of attempts that began while there was no connection
-	reported          int                     // number of the last attempt with an EventRetrying
-	lastErrs          connection.ConnectError // why the last attempt at each server failed
+	attempts int                     // number of attempts that began while there was no connection
+	reported int                     // number of the last attempt with an EventRetrying
+	lastErrs connection.ConnectError // why the last attempt at each server failed
 }
 
 // newSearch prepares a search, which run then carries out. The first attempt comes after wait.
@@ -39,23 +37,14 @@ func (cl *Client) newSearch(ctx context.Context, old *conn, wait time.Duration) 
 	return s
 }
 
-// isSilentOrStopping reports whether c must be replaced because it is stale, or because its server is in lame duck mode.
-// These are the only reasons to replace a connection that is still open.
+// isSilentOrStopping reports whether c must be replaced by one to another server: it is stale, its server is in lame
+// duck mode, or it is still open and needs a second line.
 func (c *conn) isSilentOrStopping() bool {
 	return !c.isClosed() || c.inLameDuck.Load() || c.loss.Cause.Stale()
 }
 
 // run is the goroutine of the search. It sends the result to found.
-func (s *serverSearch) run() {
-	for {
-		next := s.client.dialParallel(s.ctx, s)
-		if next == nil || s.awaitSwitch(next) {
-			s.found <- next
-			return
-		}
-		s.closeFailed(next)
-	}
-}
+func (s *serverSearch) run() { s.found <- s.client.dialParallel(s.ctx, s) }
 
 // continueAfter continues the search if next, the connection that it has found, cannot be used after all.
 func (s *serverSearch) continueAfter(next *conn) {
@@ -64,57 +53,31 @@ func (s *serverSearch) continueAfter(next *conn) {
 	go s.run()
 }
 
-// awaitSwitch waits until next should replace the old connection. It returns false if next ends first.
-func (s *serverSearch) awaitSwitch(next *conn) bool {
-	if s.old == nil {
+// canReplace reports whether c is of use beside old, which may be nil. After a loss, any server is better than none.
+func (c *conn) canReplace(old *conn) bool {
+	if old == nil || old.isClosed() {
 		return true
 	}
-	s.answeredMeanwhile = next.server.String()
-	var decision *liveness.Replacement
-	tick := time.NewTicker(checkInterval)
-	defer tick.Stop()
-	var pong <-chan error // for a PING that checks whether next still works
-	pinged := time.Now()
-	for {
-		switch loss := s.old.stale.Load(); {
-		case loss == nil: // the old connection works, or has ended
-			if s.old.inLameDuck.Load() {
-				return true
-			}
-		case decision == nil:
-			decision = &liveness.Replacement{
-				Old: s.old.serverID, New: next.serverID, Cause: loss.Cause, SilentSince: loss.Evidence.LastHeard,
-				Answered: next.confirmedAt, MaxPause: s.client.cfg.PausedWait,
-			}
-			fallthrough
-		default:
-			if decision.Due(time.Now(), s.old.TCP()) {
-				return true
-			}
-		}
-		select {
-		case <-next.closed:
-			return false
-		case <-s.old.closed:
-			return true
-		case <-s.ctx.Done():
-			return true
-		case <-pong:
-			pong = nil
-		case now := <-tick.C:
-			// Send a PING every half second. Its PONG must arrive within 2 s.
-			switch waited := now.Sub(pinged); {
-			case pong == nil && waited >= DefaultAttemptTimeout/4:
-				pong, pinged = next.sendWithPing(nil), now
-			case pong != nil && waited >= DefaultAttemptTimeout:
-				return false
-			}
-		}
+	c.client.mu.Lock()
+	inLameDuck := c.info.LameDuck
+	c.client.mu.Unlock()
+	switch {
+	case old.inLameDuck.Load():
+		isSame := c.server.address == old.server.address && c.serverID.ID == old.serverID.ID
+		return !inLameDuck && !isSame
+	case old.stale.Load() != nil:
+		return true
 	}
+	return !inLameDuck && c.isInClusterWith(old)
 }
 
-// checkInterval is how often a stale connection is checked while another one is ready.
-const checkInterval = 20 * time.Millisecond
+// isInClusterWith reports whether c and other go to different servers of one cluster. Only such servers have the same
+// messages. The address does not show that: a load balancer has one for all servers.
+func (c *conn) isInClusterWith(other *conn) bool {
+	c.client.mu.Lock()
+	defer c.client.mu.Unlock()
+	return c.info.Cluster != "" && c.info.Cluster == other.info.Cluster && c.serverID.ID != other.serverID.ID
+}
 
 // closeFailed closes next, a connection that failed after the login, and records the failed attempt.
 func (s *serverSearch) closeFailed(next *conn) {
@@ -172,9 +135,12 @@ func (cl *Client) dialParallel(ctx context.Context, s *serverSearch) *conn {
 		case r := <-results:
 			running--
 			cl.attemptEnded(r)
-			if r.conn != nil && r.conn.isLameDuckToo(s.old) {
+			if r.conn != nil && !r.conn.canReplace(s.old) {
 				r.conn.dismiss()
-				r = result{attempt: r.attempt, loss: r.conn.loss, outcome: notListening}
+				r = result{attempt: r.attempt, loss: r.conn.loss, outcome: unsuitable}
+				if s.old.inLameDuck.Load() { // there is little time
+					r.outcome = notListening
+				}
 			}
 			// If ctx has ended, the errors of earlier attempts are more useful than the one of this attempt.
 			if r.conn != nil || ctx.Err() != nil && len(s.lastErrs.Errs) > 0 {

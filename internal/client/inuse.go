@@ -34,6 +34,7 @@ func (cl *Client) putIntoUse(c *conn, e connection.Event) (subs []refusedSub, me
 	}
 	cl.out.clearWaiting()
 	cl.conn, cl.next, cl.unconfirmedNow = c, nil, connection.Tally{}
+	cl.replyLine.Store(nil)
 	c.wakeWriter() // for queued messages
 	cl.echo.lost = 0
 	cl.counters.connections.Add(1)
@@ -93,6 +94,7 @@ func (cl *Client) detach(c *conn) (unconfirmed connection.Tally, atRisk []connec
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	cl.conn = nil
+	cl.takeBackReplies(c)
 	if c.stale.Load() == nil {
 		cl.endUse(c, c.loss)
 	}
@@ -137,7 +139,7 @@ func (cl *Client) endUse(c *conn, loss *connection.Loss) {
 		p.done = nil
 	}
 	for _, p := range cl.out.removePings() {
-		if loss.Cause == connection.CauseLameDuck && !cl.closing {
+		if c.hasLeft(loss) && !cl.closing {
 			cl.out.addPing(p.done) // all sent messages are confirmed, so the Flush can wait for the next connection
 			continue
 		}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/client/merge"
 	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
@@ -123,7 +124,7 @@ func TestLameDuckWithPausedReader(t *testing.T) {
 func (c *cluster) moving() {
 	c.peer.conn(0).set(true, false)
 	c.peer.conn(0).send(`INFO {"headers":true,"ldm":true,"connect_urls":["broker:4222","other:4222"]}` + "\r\n")
-	time.Sleep(time.Second) // left, not yet gone
+	time.Sleep(time.Second) // the client has a second line, and waits for the lines to get in step
 }
 
 // A server in lame duck mode lives, but neither delivers nor confirms. The client waits for it no
@@ -132,6 +133,10 @@ func TestLameDuckThatNeverConfirms(t *testing.T) {
 	inCluster(t, Config{}, func(c *cluster) {
 		began := time.Now()
 		c.moving()
+		for range 6 { // until the client has unsubscribed
+			c.peer.conn(0).send("+OK\r\n")
+			time.Sleep(maxJoin / 10)
+		}
 		c.publish("x")
 		flushed := make(chan error, 1)
 		start := time.Now()
@@ -154,11 +159,11 @@ func TestLameDuckThatNeverConfirms(t *testing.T) {
 		}
 		c.wantKinds("left at last", "connected, lame duck, lost, resumed")
 		lost, resumed := c.last(connection.EventLost), c.last(connection.EventResumed)
-		if lost.Loss.Cause != connection.CauseTimeout || !strings.Contains(lost.String(), "server in lame duck mode did not confirm UNSUB: no PONG for ") {
+		if lost.Loss.Cause != connection.CauseTimeout || !strings.Contains(lost.String(), "did not confirm UNSUB: no PONG for ") {
 			t.Errorf("event %v", lost)
 		}
 		// Messages that it received for the client after its last PONG may be lost.
-		if resumed.DeafFrom.After(began) || !resumed.DeafTo.Equal(lost.At) {
+		if resumed.DeafFrom.After(began) || resumed.DeafTo.Before(began.Add(merge.Overlap)) {
 			t.Errorf("event %v, the last PONG came before %v", resumed, began)
 		}
 	})
@@ -173,7 +178,7 @@ func TestLameDuckWithABacklog(t *testing.T) {
 			c.peer.conn(0).send(fmt.Sprintf("MSG s 1 3\r\n%03d\r\n", n))
 			time.Sleep(100 * time.Millisecond)
 		}
-		for range c.peer.conn(0).told() { // as many as there can be PINGs
+		for range 100 { // as many as there can be PINGs
 			c.peer.conn(0).send("PONG\r\n")
 		}
 		time.Sleep(time.Second)
@@ -253,9 +258,9 @@ func TestOtherServerDiesWhileMoving(t *testing.T) {
 	inCluster(t, Config{}, func(c *cluster) {
 		c.net.Delay("other:4222", 10*time.Millisecond)
 		duck := c.peer.conn(0)
-		duck.set(true, false)
 		duck.send(`INFO {"headers":true,"ldm":true}` + "\r\n")
-		time.Sleep(overlap + 200*time.Millisecond)
+		duck.muteAfterUnsub()
+		time.Sleep(merge.Overlap + 200*time.Millisecond)
 		if ops := duck.told(); ops[len(ops)-1] != "UNSUB 1 0" {
 			t.Fatalf("the lame duck got %q", ops)
 		}
@@ -315,12 +320,12 @@ func TestMovingWithAQueueGroup(t *testing.T) {
 		}
 		r.flush()
 		r.peer.conn(0).send(`INFO {"headers":true,"ldm":true}` + "\r\n")
-		time.Sleep(DefaultRetryBase + overlap/4)
+		time.Sleep(DefaultRetryBase + merge.Overlap/4)
 		job := "MSG jobs " + sid + " 0\r\n\r\n"
 		for range 4 {
 			r.peer.conn(0).send(job)
 			other.conn(0).send(job)
-			time.Sleep(overlap / 8)
+			time.Sleep(merge.Overlap / 8)
 		}
 		time.Sleep(time.Second)
 		r.client.Close()
@@ -454,7 +459,7 @@ func TestOtherServerDiesInTheOverlap(t *testing.T) {
 		time.Sleep(time.Second)
 		c.wantKinds("still there", "connected, lame duck")
 		c.client.mu.Lock()
-		if c.client.next != nil {
+		if c.client.second != nil {
 			t.Error("the server that died is still the next one")
 		}
 		c.client.mu.Unlock()

@@ -38,11 +38,12 @@ type peer struct {
 
 // peerConn is one connection to a peer.
 type peerConn struct {
-	peer *peer
-	nc   net.Conn
-	mute bool // guarded by peer.mu: answers no PING
-	mum  bool // guarded by peer.mu: delivers nothing
-	over bool // guarded by peer.mu: the connection has ended
+	peer         *peer
+	nc           net.Conn
+	mute         bool // guarded by peer.mu: answers no PING
+	mum          bool // guarded by peer.mu: delivers nothing
+	mutesAtUnsub bool // guarded by peer.mu: mute is set at the next UNSUB
+	over         bool // guarded by peer.mu: the connection has ended
 
 	mu     sync.Mutex // over writes and ops
 	ops    []string
@@ -153,6 +154,12 @@ func (c *peerConn) set(mute, mum bool) {
 	c.mute, c.mum = mute, mum
 }
 
+func (c *peerConn) muteAfterUnsub() {
+	c.peer.mu.Lock()
+	defer c.peer.mu.Unlock()
+	c.mutesAtUnsub = true
+}
+
 func (p *peer) count() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -214,6 +221,9 @@ func (c *peerConn) act(op *wire.Op) {
 		c.subs[string(op.Subject)] = string(op.SID)
 	case wire.Unsub:
 		c.ops = append(c.ops, fmt.Sprintf("UNSUB %s %d", op.SID, op.Max))
+		c.peer.mu.Lock()
+		c.mute = c.mute || c.mutesAtUnsub
+		c.peer.mu.Unlock()
 	case wire.Pub, wire.HPub:
 		c.ops = append(c.ops, fmt.Sprintf("PUB %s", op.Subject))
 		c.bodies = append(c.bodies, string(op.Payload()))

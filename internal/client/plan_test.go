@@ -122,9 +122,9 @@ func TestPlanWaits(t *testing.T) {
 	} {
 		t.Run(tc.why, func(t *testing.T) {
 			least, most := time.Hour, -time.Hour
-			for range 200 {
+			for seed := range uint64(200) {
 				p := newPlanned(t, "a")
-				p.rng = rand.New(rand.NewPCG(rand.Uint64(), 1))
+				p.rng = rand.New(rand.NewPCG(seed, 1))
 				now := p.start
 				var wait time.Duration
 				for range tc.times {

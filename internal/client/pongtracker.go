@@ -5,6 +5,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/liveness"
+	"vigil/internal/client/merge"
 )
 
 // pongTracker records the messages that were passed to the socket of a connection, and which of them a PONG has
@@ -21,6 +22,7 @@ type pongTracker struct {
 	waiting      []waitingPing      // the PINGs without a PONG, in order
 	pingedAt     time.Time          // when the last PING was sent
 	pongs        liveness.PongTimes // the times of the last PONG
+	answered     merge.Answers      // the same, as the merge needs them
 	rate         int64              // bytes of messages that are confirmed in a second; 0 before the first measurement
 	measuredAt   time.Time          // time of the last PONG that was measured
 	unmeasured   int64              // bytes confirmed since measuredAt
@@ -97,6 +99,7 @@ func (t *pongTracker) handlePong(now time.Time, received int64) waitingPing {
 	t.confirmed = p.before
 	t.acceptedSize = max(t.acceptedSize, p.longestLine.size)
 	t.pongs = liveness.PongTimes{PingSent: p.sent, RTT: now.Sub(p.sent), Received: received}
+	t.answered.Add(p.sent, now)
 	if len(t.answers) < maxAnswers {
 		t.answers = append(t.answers, liveness.Answer{Sent: p.sent, At: now})
 	}

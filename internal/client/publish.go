@@ -200,18 +200,31 @@ func (cl *Client) Subscribe(subject, queue string, handler func(*wire.Op)) (sid 
 // gets the connection's number, as Stats.Connections counts, and must not block. If it is already known that the line
 // is too long, SubscribeOr returns the error.
 func (cl *Client) SubscribeOr(subject, queue string, handler func(*wire.Op), refused func(e *connection.PermissionError, number int64)) (sid string, err error) {
+	return cl.SubscribeOn(OnDoubt, subject, queue, handler, refused)
+}
+
+// SubscribeOn is like SubscribeOr, and selects when the subscription is also made at a second server. For a queue group,
+// that is always OnLeave.
+func (cl *Client) SubscribeOn(lines Lines, subject, queue string, handler func(*wire.Op), refused func(e *connection.PermissionError, number int64)) (sid string, err error) {
+	if queue != "" {
+		lines = OnLeave
+	}
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	if cl.closing {
 		return "", cl.closedError()
 	}
-	s := cl.subs.add(subject, queue, handler)
+	s := cl.subs.add(subject, queue, lines, handler)
 	if cl.isTooLong(s.length()) {
-		delete(cl.subs.bySID, s.sid)
+		cl.subs.remove(s)
 		return "", cl.cfg.Errors.addName(fmt.Errorf("subscribe: %w", subLineError(subject, queue)))
 	}
 	s.refused = refused
 	cl.enqueueControl(func(dst []byte) []byte { return wire.AppendSub(dst, subject, queue, s.sid) })
+	if lines == Always {
+		cl.protection.expect(time.Now())
+	}
+	cl.wakeForSub(s)
 	return s.sid, nil
 }
 
@@ -227,22 +240,19 @@ func (cl *Client) Unsubscribe(sid string, max int64) error {
 	if s == nil {
 		return nil
 	}
-	remaining := max - s.delivered.Load()
-	if max <= 0 || remaining <= 0 || s.unsubSent {
-		cl.dropSubscription(sid)
-		if s.unsubSent {
-			return nil // the server has the UNSUB already
+	if max <= s.delivered.Load() || s.unsubSent {
+		cl.dropSubscription(s)
+		if !s.unsubSent {
+			cl.sendUnsub(s)
 		}
-		remaining = 0
-	} else {
-		s.max = max
-		s.limited.Store(true)
-		// The server counts from the SUB on this connection.
-		if remaining = max - s.deliveredBefore; remaining > wire.MaxUnsub {
-			return nil // more than the server can count: the client ends the subscription itself
-		}
+		return nil
 	}
-	cl.enqueueControl(func(dst []byte) []byte { return wire.AppendUnsub(dst, sid, remaining) })
+	s.max = max
+	s.limited.Store(true)
+	// The server counts from the SUB on this connection. If it cannot count, the client ends the subscription itself.
+	if remaining := max - s.deliveredBefore; remaining <= wire.MaxUnsub && !s.countsDiffer {
+		cl.enqueueControl(func(dst []byte) []byte { return wire.AppendUnsub(dst, sid, remaining) })
+	}
 	return nil
 }
 
@@ -256,15 +266,34 @@ func (cl *Client) SendUnsub(sid string) error {
 	}
 	if s := cl.subs.bySID[sid]; s != nil && !s.unsubSent {
 		s.unsubSent = true
-		cl.enqueueControl(func(dst []byte) []byte { return wire.AppendUnsub(dst, sid, 0) })
+		cl.subs.count(s, -1)
+		cl.sendUnsub(s)
 	}
 	return nil
 }
 
 // dropSubscription removes a subscription from the registry. mu is held.
-func (cl *Client) dropSubscription(sid string) {
-	delete(cl.subs.bySID, sid)
+func (cl *Client) dropSubscription(s *subscription) {
+	cl.subs.remove(s)
 	cl.counters.subsDropped.Add(1)
+	cl.wakeForSub(s)
+}
+
+// wakeForSub wakes the supervisor if the second line may depend on a subscription that has begun or ended. mu is held.
+func (cl *Client) wakeForSub(s *subscription) {
+	isFirst := cl.cfg.SecondLine && s.lines == OnDoubt && cl.subs.withLines[OnDoubt] <= 1
+	if s.lines == Always || cl.second != nil || isFirst {
+		signal(cl.wake)
+	}
+}
+
+// sendUnsub ends a subscription at all servers that have it. mu is held.
+func (cl *Client) sendUnsub(s *subscription) {
+	unsub := func(dst []byte) []byte { return wire.AppendUnsub(dst, s.sid, 0) }
+	cl.enqueueControl(unsub)
+	if s.second.isSubscribed() && cl.second != nil {
+		cl.second.enqueue(unsub)
+	}
 }
 
 // enqueueControl sends a SUB or UNSUB on the connections that have the subscriptions already: the one in use, and the
@@ -272,7 +301,7 @@ func (cl *Client) dropSubscription(sid string) {
 // registry. mu is held.
 func (cl *Client) enqueueControl(encode func([]byte) []byte) {
 	for _, c := range []*conn{cl.conn, cl.next} {
-		if c != nil && !c.leaving {
+		if c != nil && c.leaving == nil {
 			c.enqueue(encode)
 		}
 	}

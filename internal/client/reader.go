@@ -19,9 +19,9 @@ type reading struct {
 
 // read is the reader's goroutine. It reads and handles operations until the connection is closed.
 func (c *conn) read() {
-	var cache subCache
+	b := batch{client: c.client}
 	for {
-		if err := c.handleAll(&cache); err != nil {
+		if err := c.handleAll(&b); err != nil {
 			c.close(&connection.Loss{Cause: connection.CauseProtocol, Err: err})
 			return
 		}
@@ -56,18 +56,9 @@ func signal(ch chan<- struct{}) {
 }
 
 // handleAll handles all complete operations in the read buffer, and calls AfterRead after the messages.
-func (c *conn) handleAll(cache *subCache) error {
+func (c *conn) handleAll(b *batch) error {
 	op := &c.in.op
-	messages := int64(0) // since the last call of AfterRead
-	afterRead := func() {
-		cache.addDelivered()
-		if messages > 0 {
-			c.client.counters.inMessages.Add(messages)
-			messages = 0
-			c.client.cfg.AfterRead()
-		}
-	}
-	defer afterRead()
+	defer b.close()
 	for {
 		ok, err := c.in.next(op)
 		if !ok {
@@ -75,83 +66,21 @@ func (c *conn) handleAll(cache *subCache) error {
 		}
 		switch op.Kind {
 		case wire.Msg, wire.HMsg:
-			held, err := c.held.hold(op) // while the client moves to this connection
-			if err != nil {
-				return err
-			}
-			if !held && c.handleMessage(op, cache) {
-				messages++
-			}
+			b.handle(c, op)
 		case wire.Ping:
 			c.queuePong()
 			c.handleUnheard(op.Arg, time.Now())
 		case wire.Pong:
-			afterRead() // first deliver the messages before the PONG: a Flush returns now
+			b.close() // first deliver the messages before the PONG: a Flush returns now
 			c.handlePong()
 		case wire.Info:
 			if err := c.handleInfo(op.Arg); err != nil {
 				return err
 			}
 		case wire.Err:
+			b.close()
 			c.handleServerError(string(bytes.Trim(op.Arg, "' ")))
 		}
-	}
-}
-
-// subCache has the subscription of the last message. Most messages are for the same subscription as the previous one,
-// so the reader seldom needs the lock to find it.
-type subCache struct {
-	sub         *subscription
-	sid         []byte
-	subsDropped int64 // counters.subsDropped when sub was found; sub is valid while that is the same
-	uncounted   int64 // messages that were delivered to sub and are not in its count yet
-}
-
-// addDelivered adds the uncounted messages to the subscription's count.
-func (c *subCache) addDelivered() {
-	if c.uncounted > 0 {
-		c.sub.delivered.Add(c.uncounted)
-		c.uncounted = 0
-	}
-}
-
-// handleMessage delivers a message. While the client moves to another server, it also records the message, since a copy
-// may arrive from there. On a connection without subscriptions, such as a standby, it drops the message and returns
-// false: a faulty server may send messages there, and they must not get between those of the connection in use.
-func (c *conn) handleMessage(op *wire.Op, cache *subCache) bool {
-	if c.noSubs.Load() {
-		c.client.counters.unknown.Add(1)
-		return false
-	}
-	if d := c.delivered.Load(); d != nil {
-		d.count(op)
-	}
-	c.deliver(op, cache)
-	return true
-}
-
-// deliver calls the handler of the message's subscription.
-func (c *conn) deliver(op *wire.Op, cache *subCache) {
-	cl := c.client
-	dropped := cl.counters.subsDropped.Load()
-	isCached := cache.sub != nil && dropped == cache.subsDropped && bytes.Equal(op.SID, cache.sid)
-	if !isCached {
-		cache.addDelivered()
-		cl.mu.Lock()
-		cache.sub = cl.subs.bySID[string(op.SID)]
-		cl.mu.Unlock()
-		cache.sid, cache.subsDropped = append(cache.sid[:0], op.SID...), dropped
-	}
-	s := cache.sub
-	if s == nil {
-		cl.counters.unknown.Add(1)
-		return
-	}
-	cache.uncounted++
-	s.handler(op)
-	if s.limited.Load() {
-		cache.addDelivered()
-		cl.endIfDelivered(s, s.delivered.Load())
 	}
 }
 
@@ -160,9 +89,9 @@ func (cl *Client) endIfDelivered(s *subscription, delivered int64) {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	if delivered >= s.max && cl.subs.bySID[s.sid] == s {
-		cl.dropSubscription(s.sid)
-		if s.max-s.deliveredBefore > wire.MaxUnsub { // the server did not get the maximum: see Unsubscribe
-			cl.enqueueControl(func(dst []byte) []byte { return wire.AppendUnsub(dst, s.sid, 0) })
+		cl.dropSubscription(s)
+		if s.countsDiffer || s.second.isSent || s.max-s.deliveredBefore > wire.MaxUnsub { // the server does not end it: see Unsubscribe
+			cl.sendUnsub(s)
 		}
 	}
 }
@@ -190,16 +119,21 @@ func (c *conn) handlePong() {
 	if ping.echo > 0 {
 		loss = cl.echo.handlePong(ping.echo)
 	}
-	allConfirmed := c.leaving && c.control.ping.IsZero() && len(c.tracker.waiting) == 0
-	refused, number := cl.takeRefusedSubs(c, ping.subs), cl.connNumber(c)
+	allConfirmed := c.leaving != nil && c.control.ping.IsZero() && len(c.tracker.waiting) == 0
+	if allConfirmed && loss == nil {
+		loss = c.leaving
+	}
+	refused, number, isSecond := cl.takeRefusedSubs(c, ping.subs), cl.connNumber(c), cl.second == c
+	if c.wakeOnPong {
+		signal(cl.wake)
+	}
 	cl.mu.Unlock()
-	callRefused(refused, number)
+	if !isSecond || len(ping.subs) == 0 || !cl.handleSecondPong(c, ping.subs, refused) {
+		callRefused(refused, number)
+	}
 	answerFlush(ping.done, nil)
 	if loss != nil {
 		c.close(loss)
-	}
-	if allConfirmed {
-		c.close(&connection.Loss{Cause: connection.CauseLameDuck})
 	}
 }
 
@@ -218,8 +152,9 @@ func (c *conn) handleInfo(arg []byte) error {
 	}
 	if !cl.isCurrentOrNext(c) {
 		cl.mu.Unlock()
-		if info.LameDuck {
-			c.close(&connection.Loss{Cause: connection.CauseLameDuck})
+		if info.LameDuck { // the supervisor closes it, unless it is too late for another server
+			c.inLameDuck.Store(true)
+			signal(cl.wake)
 		}
 		return nil
 	}
@@ -230,16 +165,15 @@ func (c *conn) handleInfo(arg []byte) error {
 	first := info.LameDuck && !c.inLameDuck.Load()
 	cl.mu.Unlock()
 	if first {
-		c.delivered.Store(newDelivered())
 		c.inLameDuck.Store(true)
-		signal(c.lameDuck)
+		signal(cl.wake)
 		cl.events.Emit(connection.Event{Kind: connection.EventLameDuck, At: time.Now(), Server: c.server.String()})
 	}
 	return nil
 }
 
 // isCurrentOrNext reports whether c is in use, or has the subscriptions and will be used next. It is false for a
-// standby. mu is held.
+// second line. mu is held.
 func (cl *Client) isCurrentOrNext(c *conn) bool { return cl.conn == c || cl.next == c }
 
 // mergeInfo returns the server's first INFO with the changes in a later one.
@@ -269,9 +203,19 @@ func (cl *Client) applyInfo(c *conn, info *wire.InfoLine) {
 func (c *conn) handleServerError(text string) {
 	cl := c.client
 	cl.mu.Lock()
-	isStandby := !cl.isCurrentOrNext(c)
+	isSecond, isUnused := cl.second == c, !cl.isCurrentOrNext(c)
 	cl.mu.Unlock()
-	if isStandby {
+	refusal := parsePermission(text)
+	switch {
+	case isSecond && refusal != nil && refusal.Subscription:
+		if cl.handleSecondRefusal(c, refusal) {
+			return
+		}
+	case isSecond && refusal != nil: // a reply: the program gets the error
+	case isUnused:
+		if isSecond && isLineLimit(text) {
+			cl.recordLineLimit(c)
+		}
 		c.lastErr = text
 		return
 	}

@@ -2,12 +2,12 @@ package client
 
 import (
 	"bytes"
-	"maps"
 	"slices"
 	"strconv"
 	"sync/atomic"
 
 	"vigil/connection"
+	"vigil/internal/client/merge"
 	"vigil/internal/wire"
 )
 
@@ -17,6 +17,7 @@ type subscription struct {
 	sid     string
 	subject string
 	queue   string
+	lines   Lines
 	handler func(*wire.Op)
 	refused func(*connection.PermissionError, int64) // as Config.OnRefused; may be nil
 
@@ -24,11 +25,16 @@ type subscription struct {
 	max             int64 // number of messages after which the subscription ends, 0 for no limit
 	deliveredBefore int64 // value of delivered when the SUB was sent on the present connection
 	unsubSent       bool  // SendUnsub was called
+	countsDiffer    bool  // the server counts other messages than the client, because of a merge: it gets no maximum
+
+	// Changed with delivery.mu and the client's mu held. Only a goroutine that holds delivery.mu may use the merge.
+	merge  *merge.Merge[heldMessage] // nil unless the subscription is, or recently was, on two lines
+	second subAtSecond
 
 	// limited is true if max is set. The reader checks it without the lock.
 	limited atomic.Bool
 
-	// delivered counts the messages since the first SUB, over all connections. Only the reader writes it.
+	// delivered counts the messages since the first SUB, over all connections. A batch writes it.
 	delivered atomic.Int64
 }
 
@@ -37,17 +43,42 @@ type subscription struct {
 type registry struct {
 	lastSID int64 // the sid of the newest subscription
 	bySID   map[string]*subscription
+
+	// These do not count subscriptions after their SendUnsub.
+	withLines  [OnLeave + 1]int // the number of subscriptions, by their Lines
+	inGroups   int              // the number of members of queue groups
+	lastAlways int64            // the sid of the newest subscription with Always
 }
 
 // add adds a subscription with a new sid.
-func (r *registry) add(subject, queue string, handler func(*wire.Op)) *subscription {
+func (r *registry) add(subject, queue string, lines Lines, handler func(*wire.Op)) *subscription {
 	if r.bySID == nil {
 		r.bySID = make(map[string]*subscription)
 	}
 	r.lastSID++
-	s := &subscription{sid: strconv.FormatInt(r.lastSID, 10), subject: subject, queue: queue, handler: handler}
+	s := &subscription{sid: strconv.FormatInt(r.lastSID, 10), subject: subject, queue: queue, lines: lines, handler: handler}
 	r.bySID[s.sid] = s
+	if lines == Always {
+		r.lastAlways = r.lastSID
+	}
+	r.count(s, 1)
 	return s
+}
+
+// count adds n to the numbers that include s.
+func (r *registry) count(s *subscription, n int) {
+	r.withLines[s.lines] += n
+	if s.queue != "" {
+		r.inGroups += n
+	}
+}
+
+// remove removes a subscription.
+func (r *registry) remove(s *subscription) {
+	delete(r.bySID, s.sid)
+	if !s.unsubSent {
+		r.count(s, -1)
+	}
 }
 
 // length returns the size of the SUB's control line, as servers count it: without the name "SUB ".
@@ -63,18 +94,18 @@ func (s *subscription) length() int {
 // first, each followed by a PING. So the first one that the server refuses shows its limit: see linelimit.go.
 const longSub = 1024
 
-// appendSubs appends the operations that restore all subscriptions: a SUB for each, the oldest first, except that long
+// appendSubs appends the operations that make subscriptions, which it sorts: a SUB for each, the oldest first, except that long
 // ones come last. If a subscription ends after a number of messages, an UNSUB with the remaining number follows, since
 // the server counts from the SUB. A SUB whose length is limit or more is left out; 0 means no limit. pings is the
 // number of PINGs among the operations.
-func (r *registry) appendSubs(dst []byte, limit int) (ops []byte, pings int) {
-	all := slices.SortedFunc(maps.Values(r.bySID), func(a, b *subscription) int {
+func appendSubs(dst []byte, subs []*subscription, limit int) (ops []byte, pings int) {
+	slices.SortFunc(subs, func(a, b *subscription) int {
 		if a, b := a.length(), b.length(); max(a, b) >= longSub && a != b {
 			return a - b
 		}
 		return compareSIDs(a.sid, b.sid)
 	})
-	for _, s := range all {
+	for _, s := range subs {
 		s.deliveredBefore = s.delivered.Load()
 		remaining := s.max - s.deliveredBefore
 		if s.unsubSent || s.max > 0 && remaining <= 0 {
@@ -84,7 +115,7 @@ func (r *registry) appendSubs(dst []byte, limit int) (ops []byte, pings int) {
 			continue
 		}
 		dst = wire.AppendSub(dst, s.subject, s.queue, s.sid)
-		if remaining > 0 && remaining <= wire.MaxUnsub { // the server cannot count more
+		if remaining > 0 && remaining <= wire.MaxUnsub && !s.countsDiffer { // the server cannot count more
 			dst = wire.AppendUnsub(dst, s.sid, remaining)
 		}
 		if s.length() >= longSub {

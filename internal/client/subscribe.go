@@ -8,7 +8,7 @@ import (
 	"vigil/connection"
 )
 
-// subscribe makes all subscriptions on a connection that has none yet. If the PONG after them does not arrive, it
+// subscribe makes all subscriptions that a connection does not have yet. If the PONG after them does not arrive, it
 // closes the connection and returns false.
 func (cl *Client) subscribe(ctx context.Context, c *conn) bool {
 	if cl.confirmInTime(ctx, c, func(dst []byte) []byte { return cl.appendRestoreOps(c, dst) }) {
@@ -20,12 +20,25 @@ func (cl *Client) subscribe(ctx context.Context, c *conn) bool {
 	return false
 }
 
-// appendRestoreOps appends the operations that make all subscriptions. From now on, c also gets the SUB or UNSUB of
-// each later change. mu is held.
+// appendRestoreOps appends the operations that make the subscriptions that c does not have. From now on, c also gets the
+// SUB or UNSUB of each later change. mu is held.
 func (cl *Client) appendRestoreOps(c *conn, dst []byte) []byte {
-	c.noSubs.Store(false)
+	var subs []*subscription
+	for _, s := range cl.subs.bySID {
+		if !s.second.isSubscribed() {
+			s.countsDiffer = false
+			subs = append(subs, s)
+		}
+	}
+	cl.endSecond()
 	cl.next = c
-	dst, pings := cl.subs.appendSubs(dst, cl.lineLimits[c.info.ServerID])
+	return cl.appendSubs(c, dst, subs)
+}
+
+// appendSubs appends the operations that make subscriptions on c. mu is held.
+func (cl *Client) appendSubs(c *conn, dst []byte, subs []*subscription) []byte {
+	c.noSubs.Store(false)
+	dst, pings := appendSubs(dst, subs, cl.lineLimits[c.info.ServerID])
 	c.control.waiters = append(c.control.waiters, make([]chan<- error, pings)...) // nil: no goroutine waits for these PONGs
 	return dst
 }
@@ -57,6 +70,7 @@ func (cl *Client) forgetNext(c *conn) {
 	if cl.next == c {
 		cl.next = nil
 	}
+	cl.takeBackReplies(c)
 }
 
 // dismiss closes a connection that is not needed. c may be nil.

@@ -11,9 +11,10 @@ import (
 // supervise replaces the connection in use whenever that is necessary. It ends when the client is closed.
 func (cl *Client) supervise(c *conn) {
 	defer cl.finishClosing()
+	second := &secondLine{client: cl}
 	// shortLived counts the connections in a row that ended soon. firstWait sets it to 0 after one that lasted.
 	for shortLived := 0; c != nil; shortLived++ {
-		r := replacement{client: cl, old: c, since: time.Now(), shortLived: shortLived}
+		r := replacement{client: cl, old: c, second: second, since: time.Now(), shortLived: shortLived}
 		r.ctx, r.cancel = context.WithCancel(cl.ctx)
 		c = r.run()
 		r.cancel()
@@ -21,27 +22,44 @@ func (cl *Client) supervise(c *conn) {
 	}
 }
 
-// replacement replaces the connection in use. The old connection is closed when a better one is ready, and not
-// before:
+// replacement replaces the connection in use, always in the same steps:
 //
-//	the connection is stale       EventLost, and a search for a server begins. The connection stays open, since
-//	                              its server may still send what it has queued. Data that arrives ends the
-//	                              search. When another connection works, liveness.Replacement decides.
-//	the server is in lame duck    A search begins. The subscriptions move to the server that is found: see
-//	mode                          lameduck.go.
-//	the connection has ended      EventLost, and the first server that answers is used.
+//  1. A search finds a server. Its connection is the second line.
+//  2. The second line gets the subscriptions that linePolicy selects, if any.
+//  3. The old connection ends: by itself, or because the second line is the better one. See lines.go.
+//  4. The second line delivers its held messages, gets the remaining subscriptions, and comes into use.
+//
+// If the old connection ends first, the search comes after that. A stale connection causes EventLost and a search, but
+// stays open until step 3: its server may still send what it has queued.
 type replacement struct {
 	client *Client
 	old    *conn
+	second *secondLine
 	ctx    context.Context // of the search
 	cancel context.CancelFunc
 
 	since       time.Time        // when old came into use
 	shortLived  int              // how many connections in a row ended within minLasting
 	loss        *connection.Loss // why old was lost, nil while it is in use
-	search      *serverSearch    // the running search, or nil
 	giveUpTimer *time.Timer      // ends the search after Config.GiveUpAfter
+
+	search      *serverSearch // nil if no other server is needed
+	searchFor   searchReason
+	isSearching bool // the search runs, or its result is not received yet
+
+	lines lines
 }
+
+// searchReason is why the client needs another server.
+type searchReason uint8
+
+const (
+	noSearch searchReason = iota
+	forAlways
+	forDoubt
+	forLameDuck
+	forLoss
+)
 
 // minLasting separates lasting connections from short-lived ones. After several short-lived connections in a row, the
 // client waits longer before it reconnects, because the server may end every connection at once.
@@ -51,10 +69,15 @@ const minLasting = 4 * time.Second
 // closed.
 func (r *replacement) run() *conn {
 	cl, c := r.client, r.old
-	var moved *conn // the new connection, if it has the subscriptions already: see lameduck.go
+	timer := time.NewTimer(time.Hour)
+	defer timer.Stop()
 	for !c.isClosed() {
+		timer.Stop()
+		if next := r.checkLines(time.Now()); !next.IsZero() {
+			timer.Reset(time.Until(next))
+		}
 		var found chan *conn // nil without a search, so that select never chooses its case
-		if r.search != nil {
+		if r.isSearching {
 			found = r.search.found
 		}
 		select {
@@ -63,51 +86,53 @@ func (r *replacement) run() *conn {
 			c.close(&connection.Loss{Cause: connection.CauseUser, Err: connection.ErrClosed})
 		case loss := <-c.health:
 			r.handleHealth(loss)
-		case <-c.lameDuck:
-			r.startSearch(r.firstWait() + rand.N(cl.cfg.spread)) // the server's clients must not all leave at once
 		case next := <-found:
-			switch {
-			case r.loss != nil: // the old connection is stale, and it is time to replace it
-				found <- next // put it back: resume receives it again
-				c.close(r.loss)
-			case next == nil: // the client is being closed
-				r.search = nil
-			case cl.move(c, next):
-				moved, r.search = next, nil
-			default:
-				r.search.continueAfter(next)
-			}
+			r.handleFound(next)
+		case <-cl.wake:
+		case <-cl.silence.timer.C:
+		case <-timer.C:
 		}
 	}
 	c.wg.Wait()
 	unconfirmed, atRisk, closing := cl.detach(c)
 	if closing {
 		r.stopSearch()
-		moved.dismiss()
+		r.second.drop()
 		return nil
 	}
 	if r.loss == nil {
 		r.reportLoss(c.loss, unconfirmed, atRisk)
 	}
-	return r.resume(moved, unconfirmed)
+	return r.resume(unconfirmed)
+}
+
+// handleFound handles the result of the search. next is nil if the client is being closed, or GiveUpAfter is over.
+func (r *replacement) handleFound(next *conn) {
+	r.isSearching = false
+	switch {
+	case next != nil:
+		r.second.adopt(next)
+		r.lines.secondChanged()
+	case r.loss != nil:
+		r.old.close(r.loss)
+	}
 }
 
 // handleHealth handles a report of the watcher. loss is the reason why the connection is stale, or nil if it is alive
 // again.
 func (r *replacement) handleHealth(loss *connection.Loss) {
 	cl, c := r.client, r.old
-	if loss != nil {
+	switch {
+	case loss != nil && r.lines.isLeaving():
+		c.close(loss)
+	case loss != nil:
 		r.reportLoss(loss, cl.takeOutOfUse(c, loss), nil)
-		r.startSearch(rand.N(cl.cfg.RetryBase)) // many clients may find the server silent at the same moment
-		return
-	}
-	cl.revive(c, r.loss, r.stopSearch())
-	r.loss = nil
-	r.stopGiveUpTimer()
-	r.cancel() // GiveUpAfter may have ended this context already
-	r.ctx, r.cancel = context.WithCancel(cl.ctx)
-	if c.inLameDuck.Load() {
-		r.startSearch(r.firstWait())
+	default:
+		cl.revive(c, r.loss, r.stopSearch())
+		r.loss, r.lines.staleWait = nil, nil
+		r.stopGiveUpTimer()
+		r.cancel() // GiveUpAfter may have ended this context already
+		r.ctx, r.cancel = context.WithCancel(cl.ctx)
 	}
 }
 
@@ -127,43 +152,66 @@ func (r *replacement) stopGiveUpTimer() {
 	}
 }
 
-// resume brings the next connection into use after the old one has ended. moved is the connection that has the
-// subscriptions already, or nil.
-func (r *replacement) resume(moved *conn, unconfirmed connection.Tally) *conn {
-	cl, c, next, tries := r.client, r.old, moved, 0
+// resume brings the next connection into use after the old one has ended.
+func (r *replacement) resume(unconfirmed connection.Tally) *conn {
+	cl, c := r.client, r.old
 	defer r.stopGiveUpTimer()
-	cl.deliverForQueueGroups(c)
-	deafFrom, deafTo := c.deafFrom(), time.Time{}
-	if moved != nil {
-		var ok bool
-		if deafFrom, deafTo, ok = cl.finishMove(c, moved); !ok {
-			next = nil
-		}
+	e := connection.Event{Kind: connection.EventResumed, Unconfirmed: unconfirmed, Loss: r.loss}
+	if r.second.conn != nil && r.loss.Cause.Stale() && !c.hasLeft(r.loss) {
+		loss := *r.loss // a copy: other goroutines may read the original
+		loss.Answering = r.second.conn.server.String()
+		e.Loss = &loss
 	}
-	if next == nil {
-		if c.inLameDuck.Load() && r.search != nil && len(r.search.found) == 0 {
-			r.stopSearch() // it may still be in its random wait of up to moveSpread; a new search begins sooner
-		}
-		r.startSearch(r.firstWait())
-		next = r.search.connect(cl.ctx)
-		tries = r.search.attempts
-		if next == nil {
-			cl.startClosing(&connection.GaveUpError{After: cl.cfg.GiveUpAfter, Attempts: tries, Last: r.search.lastErrs.Latest()})
+	var next *conn
+	if next, e.DeafFrom, e.DeafTo = r.promote(); next == nil {
+		if next = r.reconnect(); next == nil {
+			cl.startClosing(&connection.GaveUpError{After: cl.cfg.GiveUpAfter, Attempts: r.search.attempts, Last: r.search.lastErrs.Latest()})
 			return nil
 		}
-		deafTo = next.confirmedAt
-		if r.loss.Cause.Stale() && r.search.answeredMeanwhile != "" {
-			loss := *r.loss // a copy: other goroutines may read the original
-			loss.Answering = r.search.answeredMeanwhile
-			r.loss = &loss
-		}
+		e.DeafFrom, e.DeafTo = earliest(e.DeafFrom, next.confirmedAt), next.confirmedAt
 	}
-	if deafTo.Before(deafFrom) { // the new connection had the subscriptions before the old one failed
-		deafFrom = deafTo
-	}
-	cl.attach(next, connection.Event{Kind: connection.EventResumed, At: next.confirmedAt, Server: next.server.String(), Attempt: tries,
-		DeafFrom: deafFrom, DeafTo: deafTo, Unconfirmed: unconfirmed, Loss: r.loss, PeerHeard: next.peerHeard()})
+	e.At, e.Server, e.PeerHeard, e.Attempt = next.confirmedAt, next.server.String(), next.peerHeard(), r.stopSearch()
+	cl.mu.Lock()
+	hasLostPeer := c.info.Cluster != "" && next.serverID.ID != c.serverID.ID && !c.hasLeft(r.loss)
+	e.QueueGroupsAtRisk = hasLostPeer && r.loss.Cause.Stale() && cl.subs.inGroups > 0
+	e.ConfirmedAtRisk = hasLostPeer && cl.cfg.Resend
+	cl.mu.Unlock()
+	cl.attach(next, e)
 	return next
+}
+
+// promote makes the second line the next connection, and returns the deaf window. next is nil if there is no second
+// line, or if it has ended as well. Then only the start of the window is known.
+func (r *replacement) promote() (next *conn, deafFrom, deafTo time.Time) {
+	cl, c := r.client, r.old
+	compared := r.compareAtEnd()
+	next, deafFrom = r.second.promote(), c.deafFrom()
+	cl.updateProtection(c, protectionFacts{}, anySID)
+	if next == nil {
+		return nil, deafFrom, deafTo
+	}
+	isConfirmed := cl.subscribe(cl.ctx, next)
+	if isConfirmed {
+		deafFrom, deafTo = compared.deafWindow(deafFrom, c.loss.At, next.confirmedAt)
+		return next, deafFrom, deafTo
+	}
+	if compared.isComplete() { // messages have arrived until the end of next
+		deafFrom = next.deafFrom()
+	} else if compared.subscribed > 0 {
+		deafFrom = earliest(deafFrom, next.deafFrom())
+	}
+	r.searchAfter(next)
+	return nil, deafFrom, deafTo
+}
+
+// reconnect returns the first connection on which a server confirms the subscriptions, or nil.
+func (r *replacement) reconnect() *conn {
+	r.second.forgetMerges()
+	if hasResult := r.isSearching && len(r.search.found) > 0; !hasResult {
+		r.needSearch(forLoss)
+	}
+	r.isSearching = false
+	return r.search.connect(r.client.ctx)
 }
 
 // firstWait returns a random wait before the first attempt. It grows with the number of connections in a row that were
@@ -178,13 +226,41 @@ func (r *replacement) firstWait() time.Duration {
 	return cl.plan.backoff.waitAfterLoss(r.shortLived, cl.rng)
 }
 
-// startSearch begins a search unless one is running.
-func (r *replacement) startSearch(wait time.Duration) {
-	if r.search == nil {
-		r.search = r.client.newSearch(r.ctx, r.old, wait)
-		// Owned by the replacement, which receives from found or calls stopSearch.
-		go r.search.run()
+// needSearch makes sure that a search runs for this reason. A search for another reason ends: it may be in a long wait.
+func (r *replacement) needSearch(reason searchReason) {
+	if r.search != nil && r.searchFor != reason {
+		r.stopSearch()
 	}
+	if reason == noSearch || r.isSearching {
+		return
+	}
+	if r.search == nil {
+		var wait time.Duration
+		switch {
+		case reason == forLameDuck: // the server's clients must not all leave at once
+			wait = r.firstWait() + rand.N(r.client.cfg.spread)
+		case reason == forAlways || r.old.isClosed():
+			wait = r.firstWait()
+		default: // many clients may find the server silent at the same moment
+			wait = rand.N(r.client.cfg.RetryBase)
+		}
+		r.search, r.searchFor = r.client.newSearch(r.ctx, r.old, wait), reason
+	}
+	r.isSearching = true
+	// Owned by the replacement, which receives from found or calls stopSearch.
+	go r.search.run()
+}
+
+// searchAfter prepares the search for another server, after the second line c has ended.
+func (r *replacement) searchAfter(c *conn) {
+	if r.search != nil && (r.searchFor != forAlways || time.Since(r.second.since) < minLasting) {
+		r.search.closeFailed(c) // the same server is tried again only after a wait
+		return
+	}
+	r.stopSearch()
+	r.client.mu.Lock()
+	defer r.client.mu.Unlock()
+	r.client.plan.moveLast(c.server.address)
 }
 
 // stopSearch ends the search and returns how many attempts it has made.
@@ -193,7 +269,9 @@ func (r *replacement) stopSearch() (tries int) {
 		return 0
 	}
 	r.search.cancel()
-	(<-r.search.found).dismiss()
-	tries, r.search = r.search.attempts, nil
+	if r.isSearching {
+		(<-r.search.found).dismiss()
+	}
+	tries, r.search, r.isSearching = r.search.attempts, nil, false
 	return tries
 }

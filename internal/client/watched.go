@@ -99,7 +99,7 @@ func (c *conn) Facts(now time.Time) liveness.Facts {
 	if every := cl.cfg.RoutedProbe; every > 0 {
 		if !now.Before(c.echoDue) {
 			c.echoDue = now.Add(every)
-			if cl.conn == c && !c.leaving {
+			if cl.conn == c && c.leaving == nil {
 				c.control.echo = true
 				c.wakeWriter()
 			}
@@ -129,6 +129,9 @@ func (c *conn) Apply(d liveness.Decision, now time.Time) {
 	cl.lastStatus.Evidence, cl.lastStatus.Promise = d.Evidence, d.Promise
 	if d.Ping {
 		c.requestPing()
+		if d.Evidence.Probes > 0 && cl.silence.isOn.Load() && cl.silence.doubt(c.LastHeard()).WasFlowing() {
+			signal(cl.wake) // a late PONG may cause a doubt
+		}
 	}
 	switch {
 	case d.State == heartbeat.StateSuspect && cl.state == connection.StateConnected:

@@ -89,9 +89,13 @@ func (c *conn) nextWrite() bool {
 	}
 	for !c.isClosed() {
 		c.takeControl()
-		publishesHere := cl.conn == c && !c.leaving && c.stale.Load() == nil
-		if publishesHere && !cl.closing {
-			c.takeChunk()
+		publishesHere := cl.conn == c && c.leaving == nil && !c.isPaused && c.stale.Load() == nil
+		switch {
+		case cl.closing:
+		case c.replies.size > 0:
+			c.takeChunk(&c.replies)
+		case publishesHere:
+			c.takeChunk(&cl.out)
 		}
 		if len(c.front) > 0 || c.current != nil {
 			return true
@@ -142,16 +146,17 @@ func (c *conn) finishChunk() {
 	}
 }
 
-// takeChunk takes the next chunk from the queue. It adds a PING at the end of the chunk if at least bytesPerPing bytes
+// takeChunk takes the next chunk from a queue. It adds a PING at the end of the chunk if at least bytesPerPing bytes
 // were sent since the last PING. mu is held.
-func (c *conn) takeChunk() {
+func (c *conn) takeChunk(q *outQueue) {
 	cl := c.client
-	ch := cl.out.pop()
+	ch := q.pop()
 	if ch == nil {
 		return
 	}
 	now := time.Now()
 	c.tracker.addChunk(now, ch)
+	cl.own.record(c, ch)
 	if c.tracker.sentSincePing().Bytes >= c.tracker.bytesPerPing(cl.maxBytesPerPing()) {
 		ch.buf = append(ch.buf, wire.PingLine...)
 		c.tracker.addPing(now, nil)

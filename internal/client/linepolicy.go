@@ -1,0 +1,230 @@
+package client
+
+import (
+	"time"
+
+	"vigil/internal/client/merge"
+)
+
+// Lines selects when a subscription is also made at a second server.
+type Lines uint8
+
+const (
+	// OnDoubt subscribes there while the server in use is in doubt, if Config.SecondLine is set.
+	OnDoubt Lines = iota
+	// Always keeps the subscription at two servers.
+	Always
+	// OnLeave subscribes there only when the client leaves a server that still answers. It is for subscriptions whose
+	// messages the client requests itself, and for queue groups.
+	OnLeave
+)
+
+// scope selects the subscriptions of the second line. Each scope includes the previous one.
+type scope uint8
+
+const (
+	noScope     scope = iota
+	alwaysScope       // those with Always
+	doubtScope        // and those with OnDoubt
+	leaveScope        // all
+)
+
+// includes reports whether a subscription belongs on the second line.
+func (s scope) includes(l Lines) bool {
+	return s >= [...]scope{Always: alwaysScope, OnDoubt: doubtScope, OnLeave: leaveScope}[l]
+}
+
+const (
+	// lingerAfterDoubt is how long the second line stays after the last doubt.
+	lingerAfterDoubt = 2 * time.Second
+	// maxBehind is how long the main line may lack messages that the second one has brought.
+	maxBehind = 10 * time.Second
+	// maxJoin limits the wait for the lines to get in step, before the client leaves a server in lame duck mode.
+	maxJoin = 2 * time.Second
+)
+
+// lineFacts describes the main line at one moment.
+type lineFacts struct {
+	merge.Doubt
+	answers    merge.Answers
+	isStale    bool
+	inLameDuck bool
+	hasSecond  bool // a second line is open
+	hasAlways  bool // the server is in a cluster, and a subscription has Always
+	hasOnDoubt bool // the server is in a cluster, a subscription has OnDoubt, and Config.SecondLine is set
+}
+
+// linePolicy decides which subscriptions need a second line, and when the client changes to it.
+type linePolicy struct {
+	falseDoubts merge.FalseDoubts
+	doubtedAt   time.Time // the last moment of a doubt that needs a second line; zero when that line is not needed any more
+	behindSince time.Time // not zero while the client leaves a main line that is behind: when its first message was due
+	leaveSince  time.Time // since when the second line has leaveScope
+}
+
+// scope returns the subscriptions that need a second line now. If only time passes, the result may change at next, which
+// may be zero.
+func (p *linePolicy) scope(f lineFacts, now time.Time) (s scope, next time.Time) {
+	if f.hasOnDoubt && f.WasFlowing() {
+		next = f.At(p.falseDoubts.Wait(now))
+	}
+	switch {
+	case f.hasOnDoubt && f.isStale, isDue(next, now):
+		p.doubtedAt, next = now, time.Time{}
+	case p.doubtedAt.IsZero():
+	case !f.hasSecond || now.Sub(p.doubtedAt) >= lingerAfterDoubt: // a login that is not finished ends at once
+		p.doubtedAt = time.Time{}
+		p.falseDoubts.Add(now)
+	}
+	if !f.hasSecond {
+		p.behindSince, p.leaveSince = time.Time{}, time.Time{}
+	}
+	switch {
+	case f.inLameDuck || !p.behindSince.IsZero():
+		if f.hasSecond && p.leaveSince.IsZero() {
+			p.leaveSince = now
+		}
+		return leaveScope, next
+	case !p.doubtedAt.IsZero():
+		return doubtScope, next
+	case f.hasAlways:
+		return alwaysScope, next
+	}
+	return noScope, next
+}
+
+// isDue reports whether t is set, and has come.
+func isDue(t, now time.Time) bool { return !t.IsZero() && !now.Before(t) }
+
+// lineAction is a decision about the two lines.
+type lineAction uint8
+
+const (
+	keepLines   lineAction = iota
+	closeSecond            // it is past a limit of memory
+	closeMain              // it is past a limit of memory
+	leaveMain              // unsubscribe there, and close it when all its messages have arrived
+)
+
+// decide returns what to do with two open lines, after they were compared.
+func (p *linePolicy) decide(f lineFacts, c comparison, now time.Time) lineAction {
+	// A main line that neither answers nor is in doubt has data that the program is too slow to take.
+	answersWithout := !c.oldestHeld.IsZero() && f.answers.Sent.Sub(c.oldestHeld) >= merge.Overlap
+	switch {
+	case c.isFull && (answersWithout || f.inDoubt(now) || !p.leaveSince.IsZero()), c.mainOwes > merge.MaxCounts:
+		return closeMain
+	case c.isFull, c.secondOwes > merge.MaxCounts:
+		return closeSecond
+	case f.isStale:
+	case p.leaveSince.IsZero():
+		if !c.behindSince.IsZero() && f.answers.Sent.Sub(c.behindSince) >= maxBehind {
+			p.behindSince = c.behindSince
+		}
+	case c.unconfirmed > 0:
+	case c.firstJoining.IsZero():
+		return leaveMain
+	case !p.behindSince.IsZero() && f.answers.Sent.Sub(c.lastSubscribed) >= merge.Overlap: // it would never get in step
+		return leaveMain
+	}
+	if !f.isStale && !p.leaveSince.IsZero() && now.Sub(p.leaveSince) >= maxJoin {
+		return leaveMain
+	}
+	return keepLines
+}
+
+// inDoubt reports whether a second line that is in step should deliver.
+func (f lineFacts) inDoubt(now time.Time) bool {
+	return f.isStale || isDue(f.At(merge.DoubtWithSecond), now)
+}
+
+// comparison sums up the standings of all subscriptions.
+type comparison struct {
+	subscribed  int // subscriptions that the second server has confirmed
+	unconfirmed int // those in the scope that it has neither confirmed nor refused yet
+	inStep      int // those for which the lines are in step
+	missing     int // those that would miss messages until the client has reconnected
+	incomplete  int // those on the second line that may lack messages from before its start
+
+	firstJoining   time.Time // the earliest confirmation of a subscription that is not in step, or zero
+	lastSubscribed time.Time // the latest confirmation
+	oldestHeld     time.Time // when the oldest held message arrived, or zero
+	behindSince    time.Time // the same, only for subscriptions whose main line is behind
+
+	mainOwes, secondOwes int
+	isFull               bool // the held messages are past their limit
+	hasLeft              bool // the main line has ended with the PONG after its UNSUBs
+}
+
+// add adds a subscription that the second server has confirmed.
+func (c *comparison) add(s merge.Standing) {
+	c.subscribed++
+	if s.SubscribedAt.After(c.lastSubscribed) {
+		c.lastSubscribed = s.SubscribedAt
+	}
+	switch {
+	case !s.InStep:
+		c.incomplete++
+		c.firstJoining = earliest(c.firstJoining, s.SubscribedAt)
+	case s.SecondBehind:
+		c.missing++
+	default:
+		c.inStep++
+	}
+	c.oldestHeld = earliest(c.oldestHeld, s.OldestHeld)
+	if s.MainBehind {
+		c.behindSince = earliest(c.behindSince, s.OldestHeld)
+	}
+}
+
+// isComplete reports whether the second line has everything that the main line has not delivered.
+func (c comparison) isComplete() bool {
+	return (c.subscribed > 0 || c.hasLeft) && c.missing+c.incomplete == 0
+}
+
+// needsPong reports whether only a PONG of the main line can decide the comparison.
+func (c comparison) needsPong(now time.Time) bool {
+	oldest := earliest(c.firstJoining, c.oldestHeld)
+	return !oldest.IsZero() && now.Sub(oldest) >= merge.Overlap
+}
+
+// deafWindow returns the time in which messages may have been missed, when the second line replaces the main one. The
+// main line had brought all that its server had at the time from, and ended at ended. The second server confirmed the
+// remaining subscriptions at resumed.
+func (c comparison) deafWindow(from, ended, resumed time.Time) (deafFrom, deafTo time.Time) {
+	// The server itself may have lacked messages. Then all subscriptions did that were not on the second line yet.
+	lackedSince := c.behindSince
+	if c.incomplete > 0 {
+		lackedSince = c.oldestHeld
+	}
+	hasLacked := !lackedSince.IsZero() && lackedSince.Before(from)
+	if hasLacked {
+		from = lackedSince.Add(-merge.Overlap)
+	}
+	switch {
+	case c.subscribed == 0 && !c.hasLeft || c.missing > 0:
+		deafTo = resumed
+	case c.incomplete > 0 || hasLacked && c.lastSubscribed.After(lackedSince):
+		// The other servers have the subscriptions only after the overlap.
+		deafTo = earliest(c.lastSubscribed.Add(merge.Overlap), latest(ended, c.lastSubscribed))
+		from = earliest(from, c.lastSubscribed)
+	default:
+		return resumed, resumed
+	}
+	return earliest(from, deafTo), deafTo
+}
+
+// earliest returns the earlier of two times. It ignores a zero time.
+func earliest(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}
+
+// latest returns the later of two times.
+func latest(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
