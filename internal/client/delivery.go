@@ -16,7 +16,9 @@ type delivery struct {
 	second *conn // the second line, or nil; changed with Client.mu held, too
 	memory merge.Memory
 
-	hasFilled atomic.Bool // memory has become full; for the supervisor
+	// These are set for the supervisor, and cleared when it compares the lines.
+	isFull    atomic.Bool // memory is full
+	hasAnswer atomic.Bool // the second server has confirmed or refused a subscription
 }
 
 // fairMutex is a lock that goroutines get in the order of their calls. It is held while a slow program delays a reader.
@@ -72,7 +74,7 @@ func (b *batch) close() {
 		cl.cfg.AfterRead()
 	}
 	if b.holds && cl.delivery.memory.IsFull() {
-		cl.delivery.hasFilled.Store(true)
+		cl.delivery.isFull.Store(true)
 		signal(cl.wake)
 	}
 	b.isOpen, b.count, b.holds, b.line = false, 0, false, nil
@@ -188,7 +190,7 @@ func isNoResponders(op *wire.Op) bool {
 func (cl *Client) DeliverHeld(sid string) {
 	cl.mu.Lock()
 	s := cl.subs.bySID[sid]
-	isMerged := s != nil && s.merge != nil
+	isMerged, isLost := s != nil && s.merge != nil, !cl.established()
 	cl.mu.Unlock()
 	if !isMerged {
 		return
@@ -196,7 +198,7 @@ func (cl *Client) DeliverHeld(sid string) {
 	b := batch{client: cl}
 	b.open()
 	defer b.close()
-	if s.merge != nil {
+	if s.merge != nil && (isLost || s.merge.Standing().InStep) {
 		s.merge.DeliverHeld(b.deliverTo(s))
 	}
 }

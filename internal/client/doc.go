@@ -20,14 +20,25 @@
 // then sends what it has queued, and no message is missed. The type replacement, in supervise.go, implements this
 // diagram.
 //
-// A server in lame duck mode is about to stop. The client then subscribes at another server before it leaves this one:
-// see lameduck.go.
+// # Two lines
+//
+// The connection in use is the main line. A connection that a search finds while the main line is open is the second
+// line. It may get subscriptions before it replaces the main line, and package merge then drops the copies of messages.
+// Which subscriptions it gets is its scope:
+//
+//	reason                                    scope                          ends with
+//	a subscription has Always                 those subscriptions            the last of them
+//	the main line is in doubt, or stale       also those with OnDoubt        2 s without a doubt
+//	the server is in lame duck mode, or has   all, also queue groups         the main line: see leave.go
+//	lacked messages for 10 s
 //
 // # Files
 //
 // These files make the decisions. They do no I/O and read no clock:
 //
 //	plan, backoff  which server to try, and when
+//	linepolicy     the scope of the second line, when to change to it, and the deaf window
+//	protection     Status.Protection and its events
 //	pongtracker    which messages a PONG has confirmed
 //	unconfirmed    messages that were sent and are not confirmed
 //	outqueue       the messages to send, and which of them the next connection gets
@@ -39,15 +50,21 @@
 // These files carry out the decisions:
 //
 //	supervise      replaces the connection in use
+//	lines          collects the facts about both lines, and closes or leaves one
+//	secondline     subscribes at the second server, and compares the lines
+//	silence        wakes the supervisor when the main line is silent for unusually long
+//	leave          ends the subscriptions at a server that still answers
 //	findserver     makes the attempts that the plan wants
 //	dial, resolve  one attempt, at all addresses of a server's name
 //	handshake, tls INFO, TLS, CONNECT and the first PONG
 //	subscribe      makes all subscriptions on a new connection
 //	inuse          brings a connection into use, and counts and queues its messages after its loss
 //	writer, reader send and receive
+//	delivery       passes messages of both lines through the merge to the handlers
+//	ownmessages    Config.NoEcho on two lines
+//	replies        answers on the second line while it delivers
 //	control        SUB, UNSUB, PING and PONG, which are sent before waiting messages
 //	watched        connects package liveness, which detects a stale connection
-//	lameduck       moves to another server when this one is about to stop; heldmessages avoids duplicates meanwhile
 //	echoprobe      checks that the server delivers messages: Config.RoutedProbe
 //	share          lets a publisher use the client of a subscriber
 //	unheard        Vigil's broker and the client report to each other when they last received data
@@ -62,6 +79,7 @@
 //	reader       an attempt    the connection's end      the attempt, then the supervisor
 //	writer       an attempt    the connection's end      the attempt, then the supervisor
 //	watcher      attach        the connection's end      supervisor
+//	watcher      adopt         the second line's end     supervisor
 //
 // The reader blocks in Read and the writer in Write, without a lock. So the watcher detects a stale connection in time,
 // even if the socket is full and publishers wait. When the reader, the writer or the watcher closes the connection, the
@@ -71,12 +89,12 @@
 //
 // A goroutine takes these locks only in this order:
 //
-//  1. heldMessages.mu: messages that arrive on the next connection while the client moves to it.
+//  1. delivery.mu: the merges, and the right to call handlers.
 //  2. Client.mu: state, subscriptions, the out queue, the pongTracker of each connection.
-//  3. liveness.Hub's lock: queues of events.
+//  3. liveness.Hub's lock: queues of events. Or silenceTimer.mu.
 //
-// No lock is held during I/O or while waiting. While a subscription's handler is called, no lock is held except
-// heldMessages.mu.
+// No lock is held during I/O. While a handler or AfterRead is called, only delivery.mu is held. AfterRead may wait for a
+// slow program. The other reader then waits, too, and so does the supervisor if it needs the merges.
 //
 // # How a message is sent
 //

@@ -43,15 +43,19 @@ const (
 	maxJoin = 2 * time.Second
 )
 
-// lineFacts describes the main line at one moment.
+// lineFacts describes the lines at one moment.
 type lineFacts struct {
 	merge.Doubt
 	answers    merge.Answers
 	isStale    bool
 	inLameDuck bool
-	hasSecond  bool // a second line is open
-	hasAlways  bool // the server is in a cluster, and a subscription has Always
-	hasOnDoubt bool // the server is in a cluster, a subscription has OnDoubt, and Config.SecondLine is set
+	hasAlways  bool  // the server is in a cluster, and a subscription has Always
+	hasOnDoubt bool  // the server is in a cluster, a subscription has OnDoubt, and Config.SecondLine is set
+	lastSID    int64 // of the newest subscription
+
+	hasSecond       bool // a second line is open
+	hasSecondAnswer bool // since the last comparison, it has confirmed or refused a subscription
+	isFull          bool // since the last comparison, its held messages have passed their limit
 }
 
 // linePolicy decides which subscriptions need a second line, and when the client changes to it.
@@ -106,7 +110,7 @@ const (
 	leaveMain              // unsubscribe there, and close it when all its messages have arrived
 )
 
-// decide returns what to do with two open lines, after they were compared.
+// decide returns what to do with the lines, after they were compared.
 func (p *linePolicy) decide(f lineFacts, c comparison, now time.Time) lineAction {
 	// A main line that neither answers nor is in doubt has data that the program is too slow to take.
 	answersWithout := !c.oldestHeld.IsZero() && f.answers.Sent.Sub(c.oldestHeld) >= merge.Overlap
@@ -134,7 +138,7 @@ func (p *linePolicy) decide(f lineFacts, c comparison, now time.Time) lineAction
 
 // inDoubt reports whether a second line that is in step should deliver.
 func (f lineFacts) inDoubt(now time.Time) bool {
-	return f.isStale || isDue(f.At(merge.DoubtWithSecond), now)
+	return f.hasSecond && (f.isStale || isDue(f.At(merge.DoubtWithSecond), now))
 }
 
 // comparison sums up the standings of all subscriptions.

@@ -17,17 +17,20 @@ type lines struct {
 	leaving     leaveTimeout          // zero until the client has unsubscribed on the main line
 	wasComplete bool                  // at that time, the second line had all subscriptions in step
 
-	// The last comparison. It takes time for each subscription, so it is repeated only when it can have changed.
+	// The last comparison, and the facts that it was made with.
 	compared   comparison
 	comparedAt time.Time // zero if it must be repeated at once
 	scope      scope
 	inDoubt    bool
-	lastSID    int64 // of the newest subscription that it includes
+	lastSID    int64     // of the newest subscription that it includes
+	answered   time.Time // when the last answered PING of the main line was sent
 }
 
-// How often the lines are compared: while something is undecided, and otherwise.
 const (
-	checkInterval  = 20 * time.Millisecond
+	// checkInterval is the shortest time between two comparisons, since they take time for each subscription. It is also
+	// how often a stale connection is checked while a second line is ready.
+	checkInterval = 20 * time.Millisecond
+	// steadyInterval is the longest time between two comparisons.
 	steadyInterval = merge.Overlap
 )
 
@@ -36,46 +39,59 @@ func (l *lines) isLeaving() bool { return !l.leaving.began.IsZero() }
 // secondChanged is called when a second line has begun or ended.
 func (l *lines) secondChanged() { l.comparedAt, l.staleWait = time.Time{}, nil }
 
+// compareAt returns when the next comparison is due.
+func (l *lines) compareAt(f lineFacts, in scope, now time.Time) time.Time {
+	hasAwaitedPong := f.answers.Sent.After(l.answered) && l.compared.needsPong(now)
+	switch {
+	case l.comparedAt.IsZero(), in != l.scope, f.inDoubt(now) != l.inDoubt, f.isFull:
+		return now
+	case f.lastSID != l.lastSID, f.hasSecondAnswer, hasAwaitedPong:
+		return l.comparedAt.Add(checkInterval)
+	}
+	return l.comparedAt.Add(steadyInterval)
+}
+
 // checkLines collects the facts about both lines, and carries out the decisions of linePolicy. It returns when to call it
 // again at the latest, or the zero time.
 func (r *replacement) checkLines(now time.Time) (next time.Time) {
-	l, c := &r.lines, r.old
+	l := &r.lines
 	r.dropUselessSecond()
-	f, lastSID := r.lineFacts(now)
+	f := r.lineFacts(now)
 	in, next := l.policy.scope(f, now)
 	switch {
-	case r.second.conn == nil:
+	case !f.hasSecond:
 		r.needSearch(searchReasonFor(in, f))
 	case in == noScope && !f.isStale:
 		r.stopSearch()
 		r.second.drop()
 		l.secondChanged()
-	case in < leaveScope && !r.second.conn.isInClusterWith(c):
+	case in < leaveScope && !r.second.conn.isInClusterWith(r.old):
 		in = noScope // it gets the subscriptions when the stale connection is closed
 	}
+	r.askEarly(f, now)
 
-	inDoubt := r.second.conn != nil && f.inDoubt(now)
-	interval := steadyInterval
-	if l.compared.unconfirmed > 0 && r.second.conn != nil || !l.compared.firstJoining.IsZero() || lastSID != l.lastSID || in == leaveScope {
-		interval = checkInterval
+	if in == noScope && r.second.conn == nil && len(r.second.merged) == 0 {
+		// There is nothing to compare, and no need for delivery.mu, which a slow program may hold for long.
+		l.compared, l.scope = comparison{}, noScope
+		r.client.updateProtection(r.old, protectionFacts{}, anySID)
+		return next
 	}
-	isDue := in != l.scope || inDoubt != l.inDoubt || now.Sub(l.comparedAt) >= interval || r.client.takeFull()
-	if isDue {
-		r.compare(in, inDoubt, now)
-	}
-	if in != noScope || len(r.second.merged) > 0 {
-		next = earliest(next, l.comparedAt.Add(interval))
+	action := keepLines
+	if isDue(l.compareAt(f, in, now), now) {
+		r.compare(f, in, now)
+		f.isFull, f.hasSecondAnswer, f.lastSID = false, false, l.lastSID
+		action = l.policy.decide(f, l.compared, now)
 	}
 	if r.second.conn != nil {
-		r.carryOut(f, isDue, now)
+		r.carryOut(action, now)
+	}
+	switch {
+	case f.hasSecond && f.isStale:
+		next = now.Add(checkInterval)
+	case f.hasSecond && !f.inDoubt(now):
 		next = earliest(next, f.At(merge.DoubtWithSecond))
 	}
-	isUndecided := inDoubt || in == doubtScope || l.comparedAt == now && l.compared.unconfirmed > 0 && r.second.conn != nil
-	if isUndecided || l.comparedAt.IsZero() || !next.IsZero() && !next.After(now) {
-		next = now.Add(checkInterval)
-	}
-	r.askEarly(f, now)
-	return next
+	return earliest(next, l.compareAt(f, in, now))
 }
 
 // searchReasonFor returns why a second line with this scope is needed.
@@ -96,23 +112,26 @@ func (r *replacement) dropUselessSecond() {
 	}
 }
 
-// lineFacts returns the facts about the main line, and the sid of the newest subscription.
-func (r *replacement) lineFacts(now time.Time) (f lineFacts, lastSID int64) {
+// lineFacts returns the facts for linePolicy.
+func (r *replacement) lineFacts(now time.Time) lineFacts {
 	cl, c := r.client, r.old
-	f = lineFacts{Doubt: cl.silence.doubt(c.LastHeard()), isStale: r.loss != nil, inLameDuck: c.inLameDuck.Load(), hasSecond: r.second.conn != nil}
+	f := lineFacts{
+		Doubt: cl.silence.doubt(c.LastHeard()), isStale: r.loss != nil, inLameDuck: c.inLameDuck.Load(),
+		hasSecond: r.second.conn != nil, hasSecondAnswer: cl.delivery.hasAnswer.Load(), isFull: cl.delivery.isFull.Load(),
+	}
 	cl.mu.Lock()
 	f.hasAlways = c.info.Cluster != "" && cl.subs.withLines[Always] > 0
 	f.hasOnDoubt = c.info.Cluster != "" && cl.subs.withLines[OnDoubt] > 0 && cl.cfg.SecondLine
 	f.answers, f.MinRTT, f.Asked = c.tracker.answered, c.tracker.answered.MinRTT, c.askedAt(now)
 	isOn := f.hasAlways || f.hasOnDoubt
-	c.wakeOnPong = isOn && !f.Asked.IsZero()
-	lastSID = cl.subs.lastSID
+	c.wakeOnPong = (isOn || f.hasSecond) && !f.Asked.IsZero()
+	f.lastSID = cl.subs.lastSID
 	cl.mu.Unlock()
 	cl.silence.isOn.Store(isOn)
-	if isOn && isDue(f.At(merge.DoubtWithSecond), now) && (c.Busy.Load() || c.TCP().Unread > 0) {
+	if (isOn || f.hasSecond) && isDue(f.At(merge.DoubtWithSecond), now) && (c.Busy.Load() || c.TCP().Unread > 0) {
 		f.Heard = now // this program is late, not the server
 	}
-	return f, lastSID
+	return f
 }
 
 // askedAt returns since when a PING is unanswered, or the zero time. A PING that the writer has not taken yet counts only
@@ -145,16 +164,12 @@ func (r *replacement) askEarly(f lineFacts, now time.Time) {
 }
 
 // compare compares the lines, and reports a change of the protection.
-func (r *replacement) compare(in scope, inDoubt bool, now time.Time) {
-	cl, l := r.client, &r.lines
+func (r *replacement) compare(f lineFacts, in scope, now time.Time) {
+	l := &r.lines
+	l.comparedAt, l.scope, l.inDoubt, l.answered = now, in, f.inDoubt(now), f.answers.Sent
 	var protection protectionFacts
-	if in != noScope || l.scope != noScope || len(r.second.merged) > 0 {
-		l.compared, protection, l.lastSID = r.second.compare(r.old, in, inDoubt)
-	} else { // without delivery.mu, which a slow program may hold for long
-		l.compared, l.lastSID = comparison{}, anySID
-	}
-	l.comparedAt, l.scope, l.inDoubt = now, in, inDoubt
-	cl.updateProtection(r.old, protection, l.lastSID)
+	l.compared, protection, l.lastSID = r.second.compare(r.old, in, l.inDoubt)
+	r.client.updateProtection(r.old, protection, l.lastSID)
 }
 
 // compareAtEnd returns the last comparison, after the old connection has ended.
@@ -177,13 +192,9 @@ func (r *replacement) compareAtEnd() comparison {
 	return c
 }
 
-// carryOut closes or leaves a line if it is time. isCompared is true if the lines were compared just now.
-func (r *replacement) carryOut(f lineFacts, isCompared bool, now time.Time) {
+// carryOut closes or leaves a line if it is time. There is a second line.
+func (r *replacement) carryOut(action lineAction, now time.Time) {
 	cl, l, c := r.client, &r.lines, r.old
-	action := keepLines
-	if isCompared {
-		action = l.policy.decide(f, l.compared, now)
-	}
 	switch {
 	case action == closeMain:
 		c.close(cmp.Or(r.loss, &connection.Loss{Cause: connection.CauseNotDelivering, Err: errTooManyHeld}))
@@ -207,7 +218,7 @@ func (r *replacement) carryOut(f lineFacts, isCompared bool, now time.Time) {
 			l.leaving = leaveTimeout{began: now, checkedAt: now, exchanged: cl.exchangeCount(c)}
 			l.wasComplete = l.compared.missing+l.compared.incomplete == 0
 		}
-	case f.isStale && r.isStaleWaitOver(now):
+	case r.loss != nil && r.isStaleWaitOver(now):
 		c.close(r.loss)
 	}
 }
@@ -246,9 +257,6 @@ func (cl *Client) updateProtection(main *conn, f protectionFacts, lastSID int64)
 		cl.events.Emit(e)
 	}
 }
-
-// takeFull reports whether the held messages have passed their limit since the last call.
-func (cl *Client) takeFull() bool { return cl.delivery.hasFilled.Swap(false) }
 
 // hasGroups reports whether a subscription is a member of a queue group.
 func (cl *Client) hasGroups() bool {

@@ -266,7 +266,6 @@ func (cl *Client) SendUnsub(sid string) error {
 	}
 	if s := cl.subs.bySID[sid]; s != nil && !s.unsubSent {
 		s.unsubSent = true
-		cl.subs.count(s, -1)
 		cl.sendUnsub(s)
 	}
 	return nil

@@ -90,7 +90,7 @@ func (cl *Client) endIfDelivered(s *subscription, delivered int64) {
 	defer cl.mu.Unlock()
 	if delivered >= s.max && cl.subs.bySID[s.sid] == s {
 		cl.dropSubscription(s)
-		if s.countsDiffer || s.second.isSent || s.max-s.deliveredBefore > wire.MaxUnsub { // the server does not end it: see Unsubscribe
+		if s.countsDiffer || s.max-s.deliveredBefore > wire.MaxUnsub { // the server does not end it: see Unsubscribe
 			cl.sendUnsub(s)
 		}
 	}

@@ -44,7 +44,6 @@ type registry struct {
 	lastSID int64 // the sid of the newest subscription
 	bySID   map[string]*subscription
 
-	// These do not count subscriptions after their SendUnsub.
 	withLines  [OnLeave + 1]int // the number of subscriptions, by their Lines
 	inGroups   int              // the number of members of queue groups
 	lastAlways int64            // the sid of the newest subscription with Always
@@ -76,9 +75,7 @@ func (r *registry) count(s *subscription, n int) {
 // remove removes a subscription.
 func (r *registry) remove(s *subscription) {
 	delete(r.bySID, s.sid)
-	if !s.unsubSent {
-		r.count(s, -1)
-	}
+	r.count(s, -1)
 }
 
 // length returns the size of the SUB's control line, as servers count it: without the name "SUB ".

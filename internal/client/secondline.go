@@ -147,6 +147,8 @@ func (l *secondLine) compare(main *conn, in scope, inDoubt bool) (c comparison, 
 	b.open()
 	defer b.close()
 
+	cl.delivery.isFull.Store(false)
+	cl.delivery.hasAnswer.Store(false)
 	cl.mu.Lock()
 	l.applyScope(main, in)
 	mainAnswers, secondAnswers := main.tracker.answered, merge.Answers{}
@@ -197,14 +199,14 @@ func (s *subscription) standing(main merge.Answers) merge.Standing {
 }
 
 // applyScope creates and removes merges, and sends the SUBs and UNSUBs that a scope needs. It sets l.subs to the
-// subscriptions that are not ending. delivery.mu and Client.mu are held.
+// subscriptions that the comparison includes. delivery.mu and Client.mu are held.
 func (l *secondLine) applyScope(main *conn, in scope) {
 	cl, before := l.client, len(l.merged)
 	var unsent []*subscription
 	l.subs = l.subs[:0]
 	mayJoinGroups := l.prepareGroups(main, in)
 	for _, s := range cl.subs.bySID {
-		if s.unsubSent {
+		if s.unsubSent && !s.second.isSubscribed() {
 			continue
 		}
 		l.subs = append(l.subs, s)
@@ -272,6 +274,9 @@ func (l *secondLine) sendSubs(subs []*subscription) {
 	}
 	c.enqueue(func(dst []byte) []byte { return cl.appendSubs(c, dst, subs) })
 	c.requestPing()
+	for _, s := range subs {
+		s.countsDiffer = true // a member of a queue group has got its maximum, but the client counts on both lines
+	}
 }
 
 // handleSecondPong is called with the subscriptions that a PONG of the second line confirms, and those that the server
@@ -296,6 +301,7 @@ func (cl *Client) handleSecondPong(c *conn, sids []string, refused []refusedSub)
 			}
 		}
 	}
+	cl.delivery.hasAnswer.Store(true)
 	signal(cl.wake)
 	return true
 }
@@ -320,6 +326,7 @@ func (cl *Client) handleSecondRefusal(c *conn, e *connection.PermissionError) bo
 			s.second = subAtSecond{isSent: true, refused: e}
 		}
 	}
+	cl.delivery.hasAnswer.Store(true)
 	signal(cl.wake)
 	return true
 }

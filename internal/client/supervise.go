@@ -258,9 +258,11 @@ func (r *replacement) searchAfter(c *conn) {
 		return
 	}
 	r.stopSearch()
-	r.client.mu.Lock()
-	defer r.client.mu.Unlock()
-	r.client.plan.moveLast(c.server.address)
+	if c.server.address != r.old.server.address {
+		r.client.mu.Lock()
+		defer r.client.mu.Unlock()
+		r.client.plan.moveLast(c.server.address)
+	}
 }
 
 // stopSearch ends the search and returns how many attempts it has made.
