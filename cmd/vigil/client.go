@@ -25,6 +25,8 @@ type clientFlags struct {
 	within  string // time in which to detect a dead broker; "lesson" selects heartbeat.Lesson, which needs 19 s
 	name    string // the client's name in the broker's monitoring
 	json    bool   // print events, and the command's output, as JSON
+	// noSecondLine is subscriber.Config.NoSecondLine. Only sub and reply have the flag.
+	noSecondLine bool
 	// isSet reports whether a flag was given on the command line.
 	isSet func(flag string) bool
 
@@ -79,6 +81,11 @@ func (f *clientFlags) registerJSON(cmd *cobra.Command) {
 	cli.PrintErrorsAsJSON(cmd, "json")
 }
 
+// registerNoSecondLine adds --no-second-line, for commands that stay subscribed.
+func (f *clientFlags) registerNoSecondLine(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.noSecondLine, "no-second-line", false, "do not subscribe at a second server of the cluster when the first one answers late")
+}
+
 // connector connects a command's subscriber or publisher to a server. Its fields are set from the flags,
 // the environment and the context.
 type connector struct {
@@ -90,6 +97,8 @@ type connector struct {
 	inboxPrefix string // "" is _INBOX
 	name        string // shown in the broker's monitoring; "" is the command's name
 	onEvent     func(subscriber.Event)
+
+	noSecondLine bool // only for subscribers
 }
 
 // connector returns a connector for these flags. A flag overrides the environment, and the environment
@@ -112,7 +121,7 @@ func (f *clientFlags) connector() (connector, error) {
 	}
 	c := connector{
 		url: cmp.Or(s.URL, defaultURL), heartbeat: beat, auth: s.authMethod(), tlsFirst: s.TLSFirst,
-		inboxPrefix: s.InboxPrefix, name: f.name, onEvent: f.printEvent,
+		inboxPrefix: s.InboxPrefix, name: f.name, onEvent: f.printEvent, noSecondLine: f.noSecondLine,
 	}
 	c.tls, err = s.tlsConfig()
 	return c, err
@@ -141,7 +150,7 @@ var attemptTimeout time.Duration
 func (c connector) subscriber(ctx context.Context, name string) (s *subscriber.Subscriber, err error) {
 	err = c.connectAndReport(ctx, func(onEvent func(subscriber.Event)) error {
 		s, err = subscriber.Connect(ctx, c.url, subscriber.Config{Name: cmp.Or(c.name, name), Heartbeat: c.heartbeat, OnEvent: onEvent,
-			Auth: c.auth, TLS: c.tls, TLSFirst: c.tlsFirst, InboxPrefix: c.inboxPrefix, AttemptTimeout: attemptTimeout})
+			Auth: c.auth, TLS: c.tls, TLSFirst: c.tlsFirst, InboxPrefix: c.inboxPrefix, AttemptTimeout: attemptTimeout, NoSecondLine: c.noSecondLine})
 		return err
 	})
 	return s, err

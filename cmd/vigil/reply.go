@@ -71,6 +71,7 @@ delivered, for up to 5 s. A second signal stops it at once.`,
 	flags := cmd.Flags()
 	flags.StringArrayVarP(&f.headers, "header", "H", nil, "add a header, `key:value`; may be repeated")
 	flags.StringVarP(&f.queue, "queue", "q", replyQueue, "queue `group` to join, so that one member answers each request; \"\" is no group")
+	f.registerNoSecondLine(cmd)
 	flags.IntVar(&f.count, "count", 0, "exit after this many requests; 0 is no limit")
 	flags.Var(cli.Time(&f.sleep, 0), "sleep", "wait before each reply, for a random time up to this one")
 	flags.BoolVar(&f.echo, "echo", false, "answer with the request itself")

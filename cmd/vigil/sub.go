@@ -26,6 +26,7 @@ type subFlags struct {
 	raw   bool
 	times bool // --timestamp
 
+	redundant             bool
 	headers, subjectsOnly bool
 	translate, dump       string
 	report                bool // --report-subjects
@@ -71,6 +72,8 @@ With --wait and --count, exit status 3 means that too few messages arrived in ti
 	f.registerJSON(cmd)
 	flags := cmd.Flags()
 	flags.StringVarP(&f.queue, "queue", "q", "", "join this queue `group`: each message goes to one member")
+	flags.BoolVar(&f.redundant, "redundant", false, "subscribe at two servers of a cluster, and miss no message if one of them fails")
+	f.registerNoSecondLine(cmd)
 	flags.IntVar(&f.count, "count", 0, "exit after this many messages; 0 is no limit")
 	flags.Var(cli.Time(&f.wait, 0), "wait", "exit after this time without a message; 0 is no limit")
 	flags.BoolVarP(&f.raw, "raw", "r", false, "print only the payload")
@@ -96,6 +99,8 @@ func (f *subFlags) check(patterns []string) error {
 	switch {
 	case strings.ContainsAny(f.queue, " \t\r\n"):
 		return cli.Usagef("--queue %q: want a name without spaces", f.queue)
+	case f.redundant && f.queue != "":
+		return cli.Usagef("--redundant and --queue exclude each other: a message goes to only one member of a queue group, so a second server has no copy")
 	case f.count < 0:
 		return cli.Usagef("--count %d: want 0 or more", f.count)
 	case f.wait < 0:
@@ -152,12 +157,15 @@ func (f *subFlags) run(ctx context.Context, patterns []string) error {
 	return f.print(ctx, subs)
 }
 
-// subscribe subscribes to one subject, with the queue group of --queue.
+// subscribe subscribes to one subject, with the option for --queue or --redundant.
 func (f *subFlags) subscribe(sub *subscriber.Subscriber, pattern string) (*subscriber.Subscription, error) {
-	if f.queue == "" {
-		return sub.Subscribe(pattern)
+	switch {
+	case f.queue != "":
+		return sub.Subscribe(pattern, subscriber.Queue(f.queue))
+	case f.redundant:
+		return sub.Subscribe(pattern, subscriber.Redundant())
 	}
-	return sub.Subscribe(pattern, subscriber.Queue(f.queue))
+	return sub.Subscribe(pattern)
 }
 
 // These errors end print. They are not failures, except errIdle if fewer than --count messages arrived.
