@@ -83,7 +83,7 @@ func (f *clientFlags) registerJSON(cmd *cobra.Command) {
 
 // registerNoSecondLine adds --no-second-line, for commands that stay subscribed.
 func (f *clientFlags) registerNoSecondLine(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.noSecondLine, "no-second-line", false, "do not subscribe at a second server of the cluster when the first one answers late")
+	cmd.Flags().BoolVar(&f.noSecondLine, "no-second-line", false, "do not subscribe at a second server of the cluster when the first one answers late; --redundant overrides it")
 }
 
 // connector connects a command's subscriber or publisher to a server. Its fields are set from the flags,

@@ -57,6 +57,9 @@ type record struct {
 	Missed      int       `json:"events_missed,omitempty"` // events that were dropped before this one
 	Text        string    `json:"text,omitempty"`          // the event as a line of text
 	Error       string    `json:"error,omitempty"`
+
+	// For the event "resumed": members of queue groups may miss messages even after DeafTo.
+	QueueGroupsAtRisk bool `json:"queue_groups_at_risk,omitempty"`
 }
 
 // encode returns a record as one line of JSON, without a line end.
@@ -92,7 +95,8 @@ func messageOf(m *subscriber.Msg, at time.Time) record {
 // eventOf returns the record of an event.
 func eventOf(e subscriber.Event) record {
 	r := record{Type: "event", Time: e.At, Event: e.Kind.String(), Server: e.Server, Attempt: e.Attempt,
-		DeafFrom: e.DeafFrom, DeafTo: e.DeafTo, Unconfirmed: e.Unconfirmed.Messages, Missed: e.Missed, Subject: e.Subject, Text: e.String()}
+		DeafFrom: e.DeafFrom, DeafTo: e.DeafTo, Unconfirmed: e.Unconfirmed.Messages, Missed: e.Missed, Subject: e.Subject, Text: e.String(),
+		QueueGroupsAtRisk: e.QueueGroupsAtRisk}
 	switch {
 	case e.Loss != nil:
 		r.Cause = e.Loss.Cause.String()

@@ -28,6 +28,8 @@ type replyFlags struct {
 	sleep   time.Duration // upper limit of the random delay before each reply
 	echo    bool
 	command string
+
+	redundant bool
 }
 
 // replyQueue is the queue group that "nats reply" joins by default. Both commands thus share the
@@ -71,6 +73,7 @@ delivered, for up to 5 s. A second signal stops it at once.`,
 	flags := cmd.Flags()
 	flags.StringArrayVarP(&f.headers, "header", "H", nil, "add a header, `key:value`; may be repeated")
 	flags.StringVarP(&f.queue, "queue", "q", replyQueue, "queue `group` to join, so that one member answers each request; \"\" is no group")
+	flags.BoolVar(&f.redundant, "redundant", false, `subscribe at two servers of a cluster, and miss no request if one of them fails; needs --queue ""`)
 	f.registerNoSecondLine(cmd)
 	flags.IntVar(&f.count, "count", 0, "exit after this many requests; 0 is no limit")
 	flags.Var(cli.Time(&f.sleep, 0), "sleep", "wait before each reply, for a random time up to this one")
@@ -102,6 +105,8 @@ func (f *replyFlags) run(ctx context.Context, pattern string, args []string) err
 		return cli.Usagef("--count and --sleep: want 0 or more")
 	case strings.ContainsAny(f.queue, " \t\r\n"):
 		return cli.Usagef("--queue %q: want a name without spaces", f.queue)
+	case f.redundant && f.queue != "":
+		return cli.Usagef(`--redundant needs --queue "", or the command joins the queue group %q: %s`, f.queue, noCopyInQueueGroup)
 	}
 	conn, err := f.connector()
 	if err != nil {
@@ -140,6 +145,9 @@ func (f *replyFlags) options(n int) []subscriber.Option {
 	var options []subscriber.Option
 	if f.queue != "" {
 		options = append(options, subscriber.Queue(f.queue))
+	}
+	if f.redundant {
+		options = append(options, subscriber.Redundant())
 	}
 	if f.count > 0 {
 		options = append(options, subscriber.MaxMessages(int64(f.count-n)))

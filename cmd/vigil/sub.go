@@ -26,7 +26,8 @@ type subFlags struct {
 	raw   bool
 	times bool // --timestamp
 
-	redundant             bool
+	redundant bool
+
 	headers, subjectsOnly bool
 	translate, dump       string
 	report                bool // --report-subjects
@@ -54,14 +55,23 @@ Connection events go to standard error: connected; suspect, if the broker is lat
 an answer; lost, with the cause; resumed, with the time in which the subscriber may
 have missed messages. The command reconnects without limit.
 
+--redundant subscribes at two servers of a cluster. If one fails, no message that
+reaches the other is missed. Three more events show the state: protected; unprotected,
+with the reason; lines differ, if one of the two servers lacks messages. If the server
+is not in a cluster, the command reports that once and receives as usual.
+
+Without --redundant, the command subscribes at a second server only when messages were
+flowing and the first one is 300 ms late with an answer. --no-second-line turns that off.
+
 With --json, a message is an object with type, time, subject, reply, header, status
 and data, or base64 in place of data if the payload is not UTF-8. Empty fields are
 left out. An event has type, time, event, server and text and, if they apply, cause,
-deaf_from, deaf_to, unconfirmed, attempt and error.
+deaf_from, deaf_to, queue_groups_at_risk, unconfirmed, attempt, subject and error.
 
 With --wait and --count, exit status 3 means that too few messages arrived in time.`,
 		Example: `  vigil sub 'orders.>' 'returns.>'
   vigil sub 'orders.>' --json | jq .data
+  vigil sub 'orders.>' --redundant -s nats://a:4222,nats://b:4222
   vigil sub ready --count 1 --wait 5s --raw
   vigil sub '>' --report-subjects --wait 10s
   vigil sub 'orders.>' --translate 'jq .total'`,
@@ -89,6 +99,9 @@ With --wait and --count, exit status 3 means that too few messages arrived in ti
 	return cmd
 }
 
+// noCopyInQueueGroup is the reason why --redundant is refused with a queue group.
+const noCopyInQueueGroup = "a message goes to only one member of a queue group, so a second server has no copy"
+
 // check returns an error for an invalid subject or flag, or for flags that exclude each other.
 func (f *subFlags) check(patterns []string) error {
 	for _, p := range patterns {
@@ -100,7 +113,7 @@ func (f *subFlags) check(patterns []string) error {
 	case strings.ContainsAny(f.queue, " \t\r\n"):
 		return cli.Usagef("--queue %q: want a name without spaces", f.queue)
 	case f.redundant && f.queue != "":
-		return cli.Usagef("--redundant and --queue exclude each other: a message goes to only one member of a queue group, so a second server has no copy")
+		return cli.Usagef("--redundant and --queue exclude each other: %s", noCopyInQueueGroup)
 	case f.count < 0:
 		return cli.Usagef("--count %d: want 0 or more", f.count)
 	case f.wait < 0:
