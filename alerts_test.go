@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"strings"
 	"testing"
@@ -13,7 +14,9 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
+	"vigil/health"
 	"vigil/internal/testenv/pki"
+	"vigil/subscriber"
 )
 
 // rules is a file with alerting rules for Prometheus. It has all fields that the page uses.
@@ -44,6 +47,50 @@ func addConsumer(t *testing.T, url string, options ...nats.Option) {
 	}
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+// The alerting rules for clients in docs/alerts.md are valid, and use metrics that a subscriber has.
+func TestClientAlerts(t *testing.T) {
+	b, err := broker.Start(broker.Config{Port: broker.RandomPort})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = b.Shutdown(t.Context()) }()
+	sub, err := subscriber.Connect(t.Context(), b.URL(), subscriber.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer sub.Close()
+	metrics := func() string {
+		answer := httptest.NewRecorder()
+		health.Handler(sub).ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+		return answer.Body.String()
+	}
+	if strings.Contains(metrics(), "\nvigil_client_protected{") {
+		t.Error("Unprotected would fire for a subscriber without Redundant")
+	}
+	if _, err := sub.Subscribe("orders", subscriber.Redundant()); err != nil {
+		t.Fatal(err)
+	}
+	if !regexp.MustCompile(`(?m)^vigil_client_protected\{.*\} 0$`).MatchString(metrics()) {
+		t.Error("Unprotected would not fire with one server")
+	}
+	read := yaml.NewDecoder(strings.NewReader(blocks(readFile(t, "docs/alerts.md"), "yaml")[0]))
+	read.KnownFields(true)
+	var file rules
+	if err := read.Decode(&file); err != nil {
+		t.Fatal(err)
+	}
+	metric := regexp.MustCompile(`\bvigil_client_[a-z_]+`)
+	for _, rule := range file.Groups[0].Rules {
+		name := metric.FindString(rule.Expr)
+		if rule.Alert == "" || name == "" || !strings.Contains(metrics(), "\n"+name+"{") {
+			t.Errorf("%+v has no name, or uses no metric of the subscriber", rule)
+		}
+	}
+	if alerts := len(file.Groups[0].Rules); alerts != 4 {
+		t.Errorf("%d alerts", alerts)
 	}
 }
 

@@ -9,9 +9,10 @@ import (
 
 // The values of response.Status. "Deaf" means that a client may miss messages.
 const (
-	statusOK     = "ok"
-	statusDeaf   = "deaf"
-	statusGaveUp = "gave up"
+	statusOK          = "ok"
+	statusDeaf        = "deaf"
+	statusGaveUp      = "gave up"
+	statusUnprotected = "unprotected"
 )
 
 // response is the response to a health check.
@@ -33,9 +34,17 @@ type clientState struct {
 	Reason    string    `json:"reason,omitempty"`  // Cause as a sentence
 	Attempt   string    `json:"attempt,omitempty"` // why the last attempt to connect failed
 	GaveUp    string    `json:"gave_up,omitempty"` // why the client has stopped reconnecting
+
+	Protection       string `json:"protection,omitempty"`        // left out without a subscription with subscriber.Redundant
+	ProtectionReason string `json:"protection_reason,omitempty"` // why it is "unprotected"
+	SecondLine       string `json:"second_line,omitempty"`       // the second server at which the client is subscribed
 }
 
 // readiness returns the response for readyz. Its status is "ok" if messages arrive and can be sent now.
+//
+// An unprotected client is ready: it receives messages. Otherwise the failure of one server could take all replicas of
+// a program out of service. A protected client with a suspect server is not ready: it still publishes to that server,
+// and its subscriptions without Redundant depend on it.
 func readiness(reports []connection.Report) response {
 	c := response{Status: statusOK, Clients: clients(reports)}
 	for _, client := range c.Clients {
@@ -45,6 +54,21 @@ func readiness(reports []connection.Report) response {
 	}
 	return c
 }
+
+// protection returns the response for protectedz. Its status is "ok" if the clients are ready, and all their
+// subscriptions with subscriber.Redundant are protected.
+func protection(reports []connection.Report) response {
+	c := readiness(reports)
+	for _, r := range reports {
+		if c.Status == statusOK && hasRedundant(r) && r.Status.Protection != connection.Protected {
+			c.Status = statusUnprotected
+		}
+	}
+	return c
+}
+
+// hasRedundant reports whether a client has a subscription with subscriber.Redundant.
+func hasRedundant(r connection.Report) bool { return r.Status.Protection != connection.ProtectionOff }
 
 // liveness returns the response for livez. Its status is "ok" if no client has stopped reconnecting.
 func liveness(reports []connection.Report) response {
@@ -62,7 +86,7 @@ func clients(reports []connection.Report) []clientState {
 	all := make([]clientState, len(reports))
 	for i, r := range reports {
 		since, deaf := deafSince(r.Status)
-		c := clientState{Client: r.Client, Name: r.Name, State: r.Status.State.String(), Server: r.Status.Server,
+		c := clientState{Client: r.Client, Name: r.Name, State: r.Status.State.String(), Server: r.Status.Server, SecondLine: r.Status.SecondLine,
 			Deaf: deaf, DeafSince: since.UTC().Truncate(time.Millisecond), DeafFor: math.Round(deafFor(r)*1000) / 1000}
 		if loss := currentLoss(r.Status); deaf && loss != nil {
 			c.Cause, c.Reason = loss.Cause.Key(), loss.Error()
@@ -72,6 +96,12 @@ func clients(reports []connection.Report) []clientState {
 		}
 		if r.GaveUp != nil {
 			c.GaveUp = r.GaveUp.Error()
+		}
+		if hasRedundant(r) {
+			c.Protection = r.Status.Protection.String()
+		}
+		if r.Status.ProtectionErr != nil {
+			c.ProtectionReason = r.Status.ProtectionErr.Error()
 		}
 		all[i] = c
 	}

@@ -6,16 +6,19 @@
 // sub is a *subscriber.Subscriber and pub a *publisher.Publisher. For a connection of nats.go that
 // package guard watches, pass guard.Client(nc).
 //
-//	path       response
-//	/readyz    200 if messages arrive and can be sent; 503 if a connection is lost, or if its
-//	           broker does not answer
-//	/livez     200 even if a connection is lost, since the client reconnects by itself; 503 only if a
-//	           client has stopped reconnecting
-//	/metrics   for Prometheus, in its text format
+//	path          response
+//	/readyz       200 if messages arrive and can be sent; 503 if a connection is lost, or if its
+//	              broker does not answer
+//	/livez        200 even if a connection is lost, since the client reconnects by itself; 503 only
+//	              if a client has stopped reconnecting
+//	/protectedz   as /readyz, but also 503 while a subscription with subscriber.Redundant depends
+//	              on one server
+//	/metrics      for Prometheus, in its text format
 //
-// The responses of /readyz and /livez are JSON, and contain the time and the cause of a loss. Use
-// /livez for a liveness probe: with /readyz, Kubernetes would restart every pod when the broker is
-// down.
+// The responses of the three checks are JSON. They contain the time and the cause of a loss, and
+// whether subscriptions with Redundant are protected. Use /livez for a liveness probe: with /readyz,
+// Kubernetes would restart every pod when the broker is down. Use /protectedz for monitoring, not
+// for a probe: when one server fails, it can fail in all pods, although they receive every message.
 //
 // The handler uses only the last element of the path, so it works below any path:
 //
@@ -32,8 +35,8 @@ import (
 	"vigil/connection"
 )
 
-// Handler returns a handler that serves readyz, livez and metrics of the clients, as the package
-// comment describes. Pass only clients that stay open. A closed one counts as deaf (it misses
+// Handler returns a handler that serves readyz, livez, protectedz and metrics of the clients, as the
+// package comment describes. Pass only clients that stay open. A closed one counts as deaf (it misses
 // messages), so readyz fails.
 func Handler(clients ...connection.Reporter) http.Handler {
 	reports := func() []connection.Report {
@@ -55,11 +58,13 @@ func Handler(clients ...connection.Reporter) http.Handler {
 			writeCheck(w, readiness(reports()))
 		case "livez":
 			writeCheck(w, liveness(reports()))
+		case "protectedz":
+			writeCheck(w, protection(reports()))
 		case "metrics":
 			w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
 			_, _ = w.Write(metrics(reports())) // fails only if the HTTP caller has disconnected
 		default:
-			http.Error(w, "not found: use readyz, livez or metrics", http.StatusNotFound)
+			http.Error(w, "not found: use readyz, livez, protectedz or metrics", http.StatusNotFound)
 		}
 	})
 }

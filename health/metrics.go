@@ -16,9 +16,9 @@ const metricPrefix = "vigil_client_"
 
 // clientMetrics are the metrics that each client has once. Names that end in _total are counters.
 var clientMetrics = []struct {
-	name, help  string
-	value       func(r connection.Report) float64
-	notForGuard bool // not available for a connection of nats.go that package guard watches
+	name, help string
+	value      func(r connection.Report) float64
+	appliesTo  func(r connection.Report) bool // whether a client has the metric; nil if all have it
 }{
 	{name: "connected", help: "1 while the broker answers, else 0.", value: connected},
 	{name: "deaf_for_seconds", help: "Time since the last data from the broker, while it does not answer; else 0.", value: deafFor},
@@ -28,28 +28,43 @@ var clientMetrics = []struct {
 		value: func(r connection.Report) float64 { return float64(r.Suspicions) }},
 	{name: "reconnects_total", help: "Lost connections that were replaced by another one.",
 		value: func(r connection.Report) float64 { return float64(r.Stats.Reconnects) }},
+	{name: "protected", help: "1 while a second server brings the messages of all subscriptions with Redundant, too; else 0.",
+		appliesTo: hasRedundant, value: protected},
+	{name: "second_lines_total", help: "Connections on which the client has subscribed while another one was still open.", appliesTo: isNotGuard,
+		value: func(r connection.Report) float64 { return float64(r.Stats.SecondLines) }},
 	{name: "round_trip_seconds", help: "How long the broker took to answer the last PING.",
 		value: func(r connection.Report) float64 { return r.Status.RTT.Seconds() }},
 	{name: "received_messages_total", help: "Messages received.",
 		value: func(r connection.Report) float64 { return float64(r.Stats.InMessages) }},
 	{name: "received_bytes_total", help: "Bytes received.",
 		value: func(r connection.Report) float64 { return float64(r.Stats.InBytes) }},
-	{name: "sent_messages_total", help: "Messages accepted for sending.", notForGuard: true,
+	{name: "sent_messages_total", help: "Messages accepted for sending.", appliesTo: isNotGuard,
 		value: func(r connection.Report) float64 { return float64(r.Stats.OutMessages) }},
-	{name: "sent_bytes_total", help: "Bytes of the messages accepted for sending.", notForGuard: true,
+	{name: "sent_bytes_total", help: "Bytes of the messages accepted for sending.", appliesTo: isNotGuard,
 		value: func(r connection.Report) float64 { return float64(r.Stats.OutBytes) }},
-	{name: "pending_messages", help: "Messages received that wait for the program.", notForGuard: true,
+	{name: "pending_messages", help: "Messages received that wait for the program.", appliesTo: isNotGuard,
 		value: func(r connection.Report) float64 { return float64(r.Pending) }},
-	{name: "queued_messages", help: "Messages that wait to be sent.", notForGuard: true,
+	{name: "queued_messages", help: "Messages that wait to be sent.", appliesTo: isNotGuard,
 		value: func(r connection.Report) float64 { return float64(r.Status.Queued.Messages) }},
-	{name: "dropped_messages_total", help: "Messages dropped here, because too many waited, or for too long.", notForGuard: true,
+	{name: "dropped_messages_total", help: "Messages dropped here, because too many waited, or for too long.", appliesTo: isNotGuard,
 		value: func(r connection.Report) float64 { return float64(r.Overflowed + r.Stats.Dropped.Messages) }},
-	{name: "server_errors_total", help: "Errors that the broker reported, such as a message that is not allowed.", notForGuard: true,
+	{name: "server_errors_total", help: "Errors that the broker reported, such as a message that is not allowed.", appliesTo: isNotGuard,
 		value: func(r connection.Report) float64 { return float64(r.Stats.ServerErrors) }},
-	{name: "unconfirmed_messages_total", help: "Messages sent on connections that were lost, and never confirmed.", notForGuard: true,
+	{name: "unconfirmed_messages_total", help: "Messages sent on connections that were lost, and never confirmed.", appliesTo: isNotGuard,
 		value: func(r connection.Report) float64 { return float64(r.Stats.Unconfirmed.Messages) }},
 	{name: "unconfirmed_bytes_total", help: "Bytes sent on connections that were lost, and never confirmed.",
 		value: func(r connection.Report) float64 { return float64(r.Stats.Unconfirmed.Bytes) }},
+}
+
+// isNotGuard reports whether a client is Vigil's own, and not a connection of nats.go that package guard watches.
+func isNotGuard(r connection.Report) bool { return r.Client != "guard" }
+
+// protected returns 1 if the client's subscriptions with subscriber.Redundant are protected, else 0.
+func protected(r connection.Report) float64 {
+	if r.Status.Protection == connection.Protected {
+		return 1
+	}
+	return 0
 }
 
 // connected returns 1 if the client is connected and the broker answers, else 0.
@@ -77,7 +92,7 @@ func metrics(reports []connection.Report) []byte {
 	for _, m := range clientMetrics {
 		declare(m.name, m.help)
 		for i, r := range reports {
-			if r.Client != "guard" || !m.notForGuard {
+			if m.appliesTo == nil || m.appliesTo(r) {
 				write(m.name, labels[i], m.value(r))
 			}
 		}
