@@ -25,6 +25,17 @@ func TestSentences(t *testing.T) {
 			Next: at.Add(80 * time.Millisecond), Attempt: 2, Err: &Loss{Cause: CauseRefused}},
 		"resumed: nats://a:1: messages published from 03:04:05.678 to 03:04:08.878 may be missing": {Kind: EventResumed, Server: "nats://a:1",
 			DeafFrom: at, DeafTo: at.Add(3200 * time.Millisecond)},
+		"resumed: nats://b:1: no message was missed; queue groups may miss more, until the cluster closes its routes to the old server (a short ping_interval in its cluster block makes that sooner)": {
+			Kind: EventResumed, Server: "nats://b:1", QueueGroupsAtRisk: true},
+		"resumed: nats://b:1: no message was missed; the old server may not have passed on all messages that it has confirmed": {
+			Kind: EventResumed, Server: "nats://b:1", ConfirmedAtRisk: true},
+		"protected: also subscribed at nats://b:1":                                 {Kind: EventProtected, Server: "nats://b:1"},
+		"unprotected: nats://a:1: the server is not in a cluster":                  {Kind: EventUnprotected, Server: "nats://a:1", Err: ErrNoCluster},
+		"unprotected: nats://a:1: no connection to a second server of the cluster": {Kind: EventUnprotected, Server: "nats://a:1", Err: ErrNoSecondServer},
+		"lines differ: nats://a:1: s: messages arrive only from the second server; a route of the cluster may be down": {
+			Kind: EventLinesDiffer, Server: "nats://a:1", Subject: "s", Err: ErrMainBehind},
+		"lines differ: nats://b:1: s: messages do not arrive from the second server; a route of the cluster may be down": {
+			Kind: EventLinesDiffer, Server: "nats://b:1", Subject: "s", Err: ErrSecondBehind},
 		"lame duck: nats://a:1":                                 {Kind: EventLameDuck, Server: "nats://a:1"},
 		"slow consumer: s: full":                                {Kind: EventSlowConsumer, Subject: "s", Err: errors.New("full")},
 		"server error: nats://a:1: server error: 'x'":           {Kind: EventServerError, Server: "nats://a:1", Err: &ServerError{"x"}},
