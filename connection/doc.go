@@ -33,11 +33,31 @@
 // If the connection ends with an error, or the broker closes it, the state changes from Connected to Reconnecting at
 // once. Events that are not in this table do not change the state.
 //
+// # A second server
+//
+// In a cluster, a subscriber can have a second line: a connection to another server, with the same subscriptions. It
+// opens one when the server in use answers late, and always has one for subscriptions with subscriber.Redundant. The
+// states above describe only the connection in use. [Protection] describes the subscriptions with Redundant:
+//
+//	protection          event              what happened
+//	ProtectionOff                          there is no such subscription
+//	ProtectionPending                      the client is subscribing at a second server
+//	Protected           EventProtected     the second server brings all messages, too
+//	Unprotected         EventUnprotected   there is no second server, or it has refused a subscription
+//	Unprotected         EventLinesDiffer   both servers answer, but one of them lacks messages
+//
+// If the server in use fails while all subscriptions are protected, EventLost and EventResumed still occur, and the deaf
+// window from DeafFrom to DeafTo is empty.
+//
 // # What to do with events and states
 //
 // To log an [Event], print it: it is one readable line. If you need every message, look at EventResumed: messages
 // published between DeafFrom and DeafTo may not have arrived, and must be fetched from elsewhere. EventLost has a
 // [Loss], whose [Cause] is the reason.
+//
+// In a cluster, two more fields of EventResumed report a possible loss. With QueueGroupsAtRisk, queue groups may miss
+// messages even after DeafTo, because the other servers still route to the dead member. With ConfirmedAtRisk, the
+// failed server may not have passed on all messages that it has confirmed to a publisher.
 //
 // [Status] describes the connection at one moment, and [Stats] counts what happened since Connect. Package health
 // makes both available to Kubernetes and Prometheus.

@@ -49,6 +49,10 @@ type Config struct {
 	// messages again, in order and before later ones. The broker may then get a message twice. So each message has a
 	// Nats-Msg-Id header, yours if you set one. JetStream and the subscriber's option DropRepeats use it to drop the
 	// second copy. Publish waits when KeepUnconfirmed is full.
+	//
+	// A confirmation proves that the server has a message, not that it has passed it on. If a server of a cluster fails,
+	// messages that it has confirmed can be lost, and the EventResumed has ConfirmedAtRisk. Store and Request wait for
+	// an answer from the receiver.
 	Confirmed bool
 
 	// KeepUnconfirmed limits the bytes of sent messages that are kept until the broker has confirmed them. If the

@@ -22,8 +22,10 @@
 //   - queued. If the connection is lost now, the message is sent on the next connection, before later messages;
 //   - sent, but not confirmed. If the connection is lost now, the broker may or may not have
 //     received the message. By default it is not sent again, and it is counted in Event.Unconfirmed;
-//   - confirmed: the broker has sent it to all subscribers. With the default heartbeat this
-//     usually takes less than a second.
+//   - confirmed: the server has the message. With the default heartbeat this usually takes less than a second.
+//
+// A confirmation does not prove that the server has passed the message on. If a server of a cluster fails, confirmed
+// messages may not have reached the other servers. Only an answer from the receiver proves delivery.
 //
 // If a stream of the broker stores the messages of this subject, use [Publisher.Store]: it returns
 // when the stream has stored the message, with its sequence.

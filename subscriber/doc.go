@@ -1,5 +1,6 @@
 // Package subscriber receives messages from a NATS broker. It detects a dead broker within 2 s,
-// reconnects, and reports the time in which messages may have been missed.
+// reconnects, and reports the time in which messages may have been missed. In a cluster, a
+// subscription with [Redundant] misses no message when a server fails.
 //
 //	sub, err := subscriber.Connect(ctx, "nats://127.0.0.1:4222", subscriber.Config{
 //		OnEvent: func(e subscriber.Event) { log.Print(e) },
@@ -23,7 +24,8 @@
 //	as values        Typed[T]{Subscription: s}, or TypedFunc: decodes JSON, or uses your own Codec
 //
 // Options of a subscription: [Queue], [MaxMessages], [Concurrency], [MaxPending], [DropNewest],
-// [DropOldest], [Block], [DropRepeats], [Reuse], [Replay]. To answer a request, call [Msg.Respond].
+// [DropOldest], [Block], [DropRepeats], [Reuse], [Redundant], [Replay]. To answer a request, call
+// [Msg.Respond].
 //
 // The messages of one subscription arrive in the order in which the broker sent them.
 //
@@ -45,12 +47,26 @@
 // # What may be missed
 //
 // NATS does not keep messages for a subscriber that is not connected. Messages published in the
-// deaf window, from Event.DeafFrom to Event.DeafTo of an EventResumed, may be missing. If a
-// JetStream stream stores the messages, use the option [Replay]: such a subscription misses none.
+// deaf window, from Event.DeafFrom to Event.DeafTo of an EventResumed, may be missing. Two options
+// prevent that:
 //
-// Without a stream, get the missing messages from another source. DeafFrom and DeafTo are times of
+//   - [Redundant] keeps the subscription at two servers of a cluster. It misses no message if one of
+//     them fails. EventProtected, EventUnprotected, EventLinesDiffer and Status.Protection report
+//     whether the second server has the messages.
+//   - [Replay] reads a JetStream stream that stores the messages. It misses none, even if no server
+//     could be reached.
+//
+// Without them, get the missing messages from another source. DeafFrom and DeafTo are times of
 // the local clock. The missing messages reached the broker between them, but may have been published
 // slightly earlier. EventResumed comes when the broker has confirmed all subscriptions again.
+//
+// In a cluster, the Subscriber shortens the deaf window by default: if messages were flowing and the
+// server is 300 ms late with an answer, it also subscribes at a second server. Config.NoSecondLine
+// turns that off.
+//
+// A queue group misses messages even after EventResumed, which then has QueueGroupsAtRisk: the other
+// servers of a cluster route to the dead member for another 10 to 27 s, and sometimes for longer.
+// With cluster { ping_interval: "1s", ping_max: 2 } on the servers, that ends within seconds.
 //
 // # Slow consumers
 //
