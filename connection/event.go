@@ -75,8 +75,8 @@ const (
 	// if one server fails. Only subscribers emit it. Sets Server to the second server.
 	EventProtected
 	// EventUnprotected: a subscription with Redundant depends on one server. It occurs once for each reason, until the
-	// next EventProtected. Only subscribers emit it. Sets Server to the server in use, and Err to the reason:
-	// ErrNoCluster, ErrNoSecondServer, or a *PermissionError of the second server. With the last, it sets Subject.
+	// next EventProtected. Only subscribers emit it. Sets Server, and Err to the reason: ErrNoCluster or
+	// ErrNoSecondServer, with the server in use, or a *PermissionError, with the second server and Subject.
 	EventUnprotected
 	// EventLinesDiffer: both servers of a subscription with Redundant answer, but one of them lacks messages. The
 	// subscription is not protected. Only subscribers emit it. Sets Server to the server that lacks messages, Subject,
@@ -156,7 +156,7 @@ type Event struct {
 	// subscriptions were protected.
 	DeafFrom, DeafTo time.Time
 	// QueueGroupsAtRisk is true if this client's members of queue groups may miss messages even after DeafTo. The other
-	// servers of a cluster go on sending a share to the silent server, until they close their routes to it. That takes
+	// servers of a cluster continue to send a share to the silent server, until they close their routes to it. That takes
 	// from 10 s to more than a minute, or a few seconds with cluster { ping_interval: "1s", ping_max: 2 }. Set for
 	// Resumed.
 	QueueGroupsAtRisk bool

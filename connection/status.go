@@ -78,8 +78,8 @@ type Status struct {
 	// Unconfirmed counts the messages that were sent on this connection and that the broker has not confirmed yet.
 	Unconfirmed Tally
 
-	// SecondLine is the URL of a second server at which the client is subscribed, without credentials. It is empty if
-	// there is none.
+	// SecondLine is the URL of a second server at which the client is subscribed, without credentials. It is empty
+	// without a second server.
 	SecondLine string
 	// Protection shows whether the subscriptions with subscriber.Redundant would miss messages if their server failed.
 	// ProtectionErr is the reason for Unprotected, and otherwise nil.

@@ -22,7 +22,7 @@ type delivery struct {
 }
 
 // fairMutex is a lock that goroutines get in the order of their calls. It is held while a slow program delays a reader.
-// With a sync.Mutex, that reader could get it again first, and the clock of package synctest would stand still.
+// With a sync.Mutex, that reader could get it again first, and the clock of package synctest would stop.
 type fairMutex chan struct{}
 
 func (m fairMutex) Lock()   { m <- struct{}{} }

@@ -53,7 +53,7 @@ func (s *serverSearch) continueAfter(next *conn) {
 	go s.run()
 }
 
-// canReplace reports whether c is of use beside old, which may be nil. After a loss, any server is better than none.
+// canReplace reports whether c is of use in addition to old, which may be nil. After a loss, any server is better than none.
 func (c *conn) canReplace(old *conn) bool {
 	if old == nil || old.isClosed() {
 		return true

@@ -110,7 +110,7 @@ const (
 	leaveMain              // unsubscribe there, and close it when all its messages have arrived
 )
 
-// decide returns what to do with the lines, after they were compared.
+// decide returns the action for the lines, after they were compared.
 func (p *linePolicy) decide(f lineFacts, c comparison, now time.Time) lineAction {
 	// A main line that neither answers nor is in doubt has data that the program is too slow to take.
 	answersWithout := !c.oldestHeld.IsZero() && f.answers.Sent.Sub(c.oldestHeld) >= merge.Overlap

@@ -94,7 +94,7 @@ func (r *replacement) checkLines(now time.Time) (next time.Time) {
 	return earliest(next, l.compareAt(f, in, now))
 }
 
-// searchReasonFor returns why a second line with this scope is needed.
+// searchReasonFor returns the reason to search for a second line with this scope.
 func searchReasonFor(in scope, f lineFacts) searchReason {
 	if f.isStale {
 		return forLoss

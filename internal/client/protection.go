@@ -61,7 +61,10 @@ func (p *protection) update(f protectionFacts, now time.Time) (e connection.Even
 		isNew := p.state != connection.Protected
 		*p = protection{state: connection.Protected}
 		return connection.Event{Kind: connection.EventProtected, At: now, Server: f.second}, isNew
-	case f.second != "" || isSearching:
+	case f.second != "" || isSearching: // the lines are getting in step
+		if p.state == connection.Protected {
+			p.expect(now)
+		}
 		return e, false
 	default:
 		f.err = connection.ErrNoSecondServer
@@ -70,10 +73,13 @@ func (p *protection) update(f protectionFacts, now time.Time) (e connection.Even
 	p.state, p.err = connection.Unprotected, f.err
 	e = connection.Event{Kind: connection.EventUnprotected, At: now, Server: f.main, Subject: f.subject, Err: f.err}
 	switch f.err {
+	case connection.ErrNoCluster, connection.ErrNoSecondServer:
 	case connection.ErrMainBehind:
 		e.Kind = connection.EventLinesDiffer
 	case connection.ErrSecondBehind:
 		e.Kind, e.Server = connection.EventLinesDiffer, f.second
+	default: // the second server has refused a subscription
+		e.Server = f.second
 	}
 	return e, isNew
 }

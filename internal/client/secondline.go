@@ -16,7 +16,7 @@ import (
 // Package merge then makes one flow of messages out of both lines. The supervisor owns secondLine.
 type secondLine struct {
 	client  *Client
-	conn    *conn // nil while there is none
+	conn    *conn // nil without a second line
 	since   time.Time
 	stop    chan struct{} // closed to end the watcher
 	watcher sync.WaitGroup
@@ -81,7 +81,7 @@ func (l *secondLine) release() *conn {
 	return c
 }
 
-// drop closes the second line, discards its held messages, and returns it. It returns nil if there is none.
+// drop closes the second line, discards its held messages, and returns it. Without one, it returns nil.
 func (l *secondLine) drop() *conn {
 	c, cl := l.release(), l.client
 	if c == nil {
@@ -126,7 +126,7 @@ func (l *secondLine) promote() *conn {
 	return l.release()
 }
 
-// forgetMerges removes all merges, before a connection gets its subscriptions that was no second line. It owes nothing.
+// forgetMerges removes all merges, before a new connection gets all subscriptions at once. It owes no copies.
 func (l *secondLine) forgetMerges() {
 	cl := l.client
 	cl.delivery.mu.Lock()

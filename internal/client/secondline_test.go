@@ -266,7 +266,7 @@ func TestMainLineIsBehindByTooMuch(t *testing.T) {
 	})
 }
 
-// The route to the second server stalls, and then brings its old messages. They are not taken for new ones.
+// The route to the second server stalls, and then brings its old messages. They are not mistaken for new ones.
 func TestSecondLineIsBehind(t *testing.T) {
 	withTwoServers(t, Config{}, Always, func(c *twoServers) {
 		c.feed(5*time.Second, 50*time.Millisecond)
