@@ -7,6 +7,9 @@ const (
 	copyWait = 2 * time.Second
 	// earlyWait is the same for messages from before the lines were in step. The main line may never have had those.
 	earlyWait = time.Second
+	// startLength is the time after Subscribed in which a message may be on only one line. A subscription can be as new
+	// on the main line as on the second one, and the last such message still has to cross a route.
+	startLength = 2 * Overlap
 	// longLife is the number of generations for which an overdue copy is recognized: 2 minutes. nats-server closes a
 	// stalled route sooner, and drops what it has queued there.
 	longLife = 60
@@ -79,8 +82,10 @@ func (m *Merge[M]) Compare(main, second Answers) Standing {
 	case joining:
 		m.join(main)
 	case inStep, open:
-		m.discardStrays(main)
+		m.discardStrays(main, Overlap)
+		m.discardEarly(main, startLength)
 		m.ageSecond(main, second)
+		m.isStarting = m.isStarting && main.Sent.Sub(m.subscribedAt) < startLength
 	}
 	m.held.shrink()
 	m.mainIsBehind = !m.held.isEmpty() && main.promptFor(m.held.oldest().at) >= copyWait
@@ -115,21 +120,30 @@ func (m *Merge[M]) join(main Answers) {
 	if main.Sent.Sub(m.subscribedAt) < Overlap {
 		return
 	}
-	m.discardStrays(main)
-	if overdue := main.Sent.Add(-Overlap / 2); m.holdsFromBefore(overdue) {
-		// A new line may begin with messages that the main line never had, or has delivered before Expect. These
-		// come only at the beginning. If later messages are overdue as well, the main line is behind.
-		newest := m.held.newestBefore(overdue)
-		isEarly := newest.Sub(m.subscribedAt) < copyWait && main.promptFor(newest) >= earlyWait
-		if !isEarly {
-			return
-		}
-		for m.holdsFromBefore(overdue) {
-			m.held.remove(m.held.oldest().key)
-		}
+	m.discardStrays(main, Overlap/2)
+	m.discardEarly(main, copyWait)
+	if m.holdsFromBefore(main.Sent.Add(-Overlap / 2)) {
+		return
 	}
 	m.second.owes.age() // the old generation is empty since Subscribed
-	m.phase, m.owesFromStart, m.second.agedAt = inStep, true, main.Sent
+	m.phase, m.second.agedAt = inStep, main.Sent
+}
+
+// discardEarly discards overdue held messages, if they have all arrived within a time after the subscription. A new line
+// may begin with messages that the main line never had, or has delivered before Expect. If later messages are overdue as
+// well, the main line is behind.
+func (m *Merge[M]) discardEarly(main Answers, within time.Duration) {
+	overdue, end := main.Sent.Add(-Overlap/2), m.subscribedAt.Add(within)
+	if !m.holdsFromBefore(overdue) || !m.holdsFromBefore(end) {
+		return
+	}
+	newest := m.held.newestBefore(overdue)
+	if !newest.Before(end) || main.promptFor(newest) < earlyWait {
+		return
+	}
+	for m.holdsFromBefore(overdue) {
+		m.held.remove(m.held.oldest().key)
+	}
 }
 
 // holdsFromBefore reports whether a held message has arrived before t.
@@ -138,14 +152,15 @@ func (m *Merge[M]) holdsFromBefore(t time.Time) bool {
 }
 
 // discardStrays discards held messages that are late copies: they are among the strays, and the main line has not
-// brought them again.
-func (m *Merge[M]) discardStrays(main Answers) {
-	for !m.held.isEmpty() && main.promptFor(m.held.oldest().at) >= Overlap {
+// brought them again within the time wait.
+func (m *Merge[M]) discardStrays(main Answers, wait time.Duration) {
+	for !m.held.isEmpty() && main.promptFor(m.held.oldest().at) >= wait {
 		key := m.held.oldest().key
 		if !m.strays.take(key) {
 			return
 		}
-		m.held.remove(key)
+		arrived, _ := m.held.remove(key)
+		m.paired(key, arrived)
 	}
 }
 
@@ -157,15 +172,11 @@ func (m *Merge[M]) ageSecond(main, second Answers) {
 	}
 	overdue := m.second.owes.age()
 	m.secondIsBehind = false
-	life := int32(shortLife)
-	if !m.owesFromStart { // at the start, some servers did not know of the subscription yet
-		life = longLife
-		for _, c := range overdue {
-			m.secondIsBehind = m.secondIsBehind || !c.isRepeated
-		}
+	for key, c := range overdue {
+		isExcused := m.strays.excuse(key, c.n)
+		m.secondIsBehind = m.secondIsBehind || !isExcused && !c.isRepeated
 	}
-	m.owesFromStart = false
 	m.strays.age()
-	m.strays.add(overdue, life)
-	m.strays.add(m.second.echoes.age(), longLife)
+	m.strays.add(overdue)
+	m.strays.add(m.second.echoes.age())
 }

@@ -79,15 +79,15 @@ func (q *heldQueue[M]) grow() {
 	}
 }
 
-// remove removes the oldest message with this key, and reports whether there was one. To remove a newer one would
-// change the order: of "on, off, on", the rest must be "off, on".
-func (q *heldQueue[M]) remove(key Key) bool {
+// remove removes the oldest message with this key, and returns when it arrived. To remove a newer one would change the
+// order: of "on, off, on", the rest must be "off, on".
+func (q *heldQueue[M]) remove(key Key) (arrived time.Time, ok bool) {
 	if q.isEmpty() {
-		return false
+		return time.Time{}, false
 	}
 	c, ok := q.byKey[key]
 	if !ok {
-		return false
+		return time.Time{}, false
 	}
 	h := q.get(c.first)
 	if h.nextEqual == 0 {
@@ -104,7 +104,7 @@ func (q *heldQueue[M]) remove(key Key) bool {
 	for ; !q.isEmpty() && q.oldest().isRemoved; q.first++ {
 		q.memory.held -= q.oldest().size
 	}
-	return true
+	return h.at, true
 }
 
 // shrink frees the memory that a burst has left.

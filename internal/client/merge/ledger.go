@@ -20,19 +20,19 @@ func (l *ledger) add(key Key) {
 	l.young[key] = count{n: l.young[key].n + 1}
 }
 
-// take removes one message with this key, and reports whether there was one. It prefers the young generation. So the
-// count of a copy that never comes grows old, even if equal messages follow it all the time.
-func (l *ledger) take(key Key) bool {
-	if l.len() == 0 {
-		return false
+// take removes one message with this key, and reports whether there was one. It prefers the old generation: otherwise
+// a right count would be forgotten while some equal messages are always on their way. But the count of a key with strays
+// may be too high. take then prefers the young generation, so that the excess grows old.
+func (l *ledger) take(key Key, s *strays) bool {
+	c, isOld := l.old[key]
+	if !isOld {
+		return takeFrom(l.young, key)
 	}
-	if !takeFrom(l.young, key) {
-		return takeFrom(l.old, key)
-	}
-	if c, ok := l.old[key]; ok {
+	if s.has(key) && takeFrom(l.young, key) {
 		l.old[key] = count{n: c.n, isRepeated: true}
+		return true
 	}
-	return true
+	return takeFrom(l.old, key)
 }
 
 func takeFrom(counts map[Key]count, key Key) bool {
@@ -61,40 +61,69 @@ type strays struct {
 
 type stray struct {
 	n              int32
+	excuses        int32 // messages that the main line has delivered at the start: their copies may be missing
 	lastGeneration int32 // the count is removed after this generation
 }
 
-// shortLife is the number of generations for which a count stays after an equal message.
+// shortLife is the number of generations for which a count from the start stays, unless an equal message follows.
 const shortLife = 2
 
-// add adds counts that stay for a number of generations.
-func (s *strays) add(counts map[Key]count, life int32) {
-	if s.counts == nil && len(counts) > 0 {
-		s.counts = make(map[Key]stray, len(counts))
+func (s *strays) has(key Key) bool {
+	_, ok := s.counts[key]
+	return ok
+}
+
+// increase adds to the counts of a key. They stay for at least life generations.
+func (s *strays) increase(key Key, n, excuses, life int32) {
+	if s.counts == nil {
+		s.counts = make(map[Key]stray)
 	}
+	c := s.counts[key]
+	s.counts[key] = stray{c.n + n, c.excuses + excuses, max(c.lastGeneration, s.generation+life)}
+}
+
+// add adds overdue copies. They may wait in a stalled route.
+func (s *strays) add(counts map[Key]count) {
 	for key, c := range counts {
-		before := s.counts[key]
-		s.counts[key] = stray{before.n + c.n, max(before.lastGeneration, s.generation+life)}
+		s.increase(key, c.n, 0, longLife)
 	}
 }
 
-// renew keeps the count of a key while equal messages flow. They take each other's places, so the copy that is too many
-// shows only when their flow ends.
-func (s *strays) renew(key Key) {
-	if c, ok := s.counts[key]; ok && c.lastGeneration < s.generation+shortLife {
-		s.counts[key] = stray{c.n, s.generation + shortLife}
+// addOne adds a copy that can be too many only if equal messages flow.
+func (s *strays) addOne(key Key) { s.increase(key, 1, 0, shortLife) }
+
+// renew is called for each message that should have a copy on the second line. It keeps the counts of a key while equal
+// messages flow. They take each other's places, so a copy that is too many or missing shows only when their flow ends.
+func (s *strays) renew(key Key, isStarting bool) {
+	if c, ok := s.counts[key]; ok && c.lastGeneration < s.generation+longLife {
+		s.increase(key, 0, 0, longLife)
 	}
+	if isStarting {
+		s.increase(key, 0, 1, shortLife)
+	}
+}
+
+// excuse reports whether the start explains n missing copies, and uses up as many excuses.
+func (s *strays) excuse(key Key, n int32) bool {
+	c := s.counts[key]
+	if c.excuses > 0 {
+		s.increase(key, 0, -min(n, c.excuses), 0)
+	}
+	return n <= c.excuses
 }
 
 // take removes one message with this key, and reports whether there was one.
 func (s *strays) take(key Key) bool {
-	c, ok := s.counts[key]
-	if c.n--; c.n > 0 {
+	c := s.counts[key]
+	if c.n == 0 {
+		return false
+	}
+	if c.n--; c.n > 0 || c.excuses > 0 {
 		s.counts[key] = c
-	} else if ok {
+	} else {
 		delete(s.counts, key)
 	}
-	return ok
+	return true
 }
 
 // age begins a new generation.

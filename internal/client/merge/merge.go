@@ -36,7 +36,7 @@ type line struct {
 }
 
 // isCopy reports whether the line was expected to bring a message, and removes its count.
-func (l *line) isCopy(key Key) bool { return l.owes.take(key) || l.echoes.take(key) }
+func (l *line) isCopy(key Key, s *strays) bool { return l.owes.take(key, s) || l.echoes.take(key, s) }
 
 // Merge merges the two lines of one subscription. M is a held message. A Merge is not safe for concurrent use.
 type Merge[M any] struct {
@@ -46,7 +46,7 @@ type Merge[M any] struct {
 	strays       strays
 
 	subscribedAt   time.Time // when the second line confirmed the subscription
-	owesFromStart  bool      // the old generation of second.owes is from before the lines were in step
+	isStarting     bool      // the main line may still bring messages that the second one never had
 	mainIsBehind   bool
 	secondIsBehind bool
 }
@@ -70,22 +70,35 @@ func (m *Merge[M]) Subscribed(now time.Time) {
 		return
 	}
 	for range 2 {
-		m.strays.add(m.second.owes.age(), shortLife)
-		m.strays.add(m.second.echoes.age(), shortLife)
+		m.strays.add(m.second.owes.age())
+		m.strays.add(m.second.echoes.age())
 	}
-	m.phase, m.subscribedAt = joining, now
+	m.phase, m.subscribedAt, m.isStarting = joining, now, true
 }
 
 // FromMain handles a message of the main line, and reports whether to deliver it.
 func (m *Merge[M]) FromMain(key Key) (deliver bool) {
-	if m.main.isCopy(key) {
+	if m.main.isCopy(key, &m.strays) {
 		return false
 	}
-	if m.phase != alone && !m.held.remove(key) {
+	if m.phase == alone {
+		return true
+	}
+	m.strays.renew(key, m.isStarting)
+	if arrived, wasHeld := m.held.remove(key); wasHeld {
+		m.paired(key, arrived)
+	} else {
 		m.second.owes.add(key)
 	}
-	m.strays.renew(key)
 	return true
+}
+
+// paired is called when a message of the second line is taken for a copy. At the start, it may be an earlier message that
+// is only equal. The real copy is then one too many.
+func (m *Merge[M]) paired(key Key, arrived time.Time) {
+	if m.phase == expected || arrived.Sub(m.subscribedAt) < startLength {
+		m.strays.addOne(key)
+	}
 }
 
 // FromSecond handles a message of the second line, and reports whether to deliver it. If hold is not nil, the caller
@@ -95,7 +108,8 @@ func (m *Merge[M]) FromSecond(key Key, size int, now time.Time) (deliver bool, h
 	switch {
 	case m.phase == alone:
 		return false, nil
-	case m.phase != expected && m.second.isCopy(key): // earlier counts may have no copy: Subscribed makes them strays
+	case m.phase != expected && m.second.isCopy(key, &m.strays): // earlier counts may have no copy: Subscribed makes them strays
+		m.paired(key, now)
 		return false, nil
 	case m.phase == open:
 		m.main.owes.add(key)
@@ -112,6 +126,7 @@ func (m *Merge[M]) Published(key Key, onMain bool) {
 		m.main.echoes.add(key)
 	case m.phase != alone:
 		m.second.echoes.add(key)
+		m.strays.renew(key, m.isStarting)
 	}
 }
 
