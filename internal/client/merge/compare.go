@@ -131,7 +131,7 @@ func (m *Merge[M]) join(main Answers) {
 
 // discardEarly discards overdue held messages, if they have all arrived within a time after the subscription. A new line
 // may begin with messages that the main line never had, or has delivered before Expect. If later messages are overdue as
-// well, the main line is behind.
+// well, the main line is behind. A message from before Expect that arrives later than that makes it seem behind, too.
 func (m *Merge[M]) discardEarly(main Answers, within time.Duration) {
 	overdue, end := main.Sent.Add(-Overlap/2), m.subscribedAt.Add(within)
 	if !m.holdsFromBefore(overdue) || !m.holdsFromBefore(end) {

@@ -54,6 +54,9 @@ func (l *ledger) age() (removed map[Key]count) {
 // strays counts delivered messages whose copy probably never arrives on the second line: they are from before its
 // start, or the copy is long overdue. A held message with such a key may be that copy, or a new message that is equal.
 // Only the main line can show which: it brings a new message, too.
+//
+// Equal messages from the start have counts here, too. If the route to the main server is cut later, that many held
+// messages are taken for late copies, and discarded.
 type strays struct {
 	counts     map[Key]stray
 	generation int32
