@@ -120,13 +120,13 @@ func (m *Merge[M]) join(main Answers) {
 	if main.Sent.Sub(m.subscribedAt) < Overlap {
 		return
 	}
-	m.discardStrays(main, Overlap/2)
+	secondLags := m.discardStrays(main, Overlap/2) // more of these copies may follow
 	m.discardEarly(main, copyWait)
-	if m.holdsFromBefore(main.Sent.Add(-Overlap / 2)) {
+	if secondLags || m.holdsFromBefore(main.Sent.Add(-Overlap/2)) {
 		return
 	}
 	m.second.owes.age() // the old generation is empty since Subscribed
-	m.phase, m.second.agedAt = inStep, main.Sent
+	m.phase, m.inStepAt, m.second.agedAt = inStep, main.Sent, main.Sent
 }
 
 // discardEarly discards overdue held messages, if they have all arrived within a time after the subscription. A new line
@@ -152,16 +152,18 @@ func (m *Merge[M]) holdsFromBefore(t time.Time) bool {
 }
 
 // discardStrays discards held messages that are late copies: they are among the strays, and the main line has not
-// brought them again within the time wait.
-func (m *Merge[M]) discardStrays(main Answers, wait time.Duration) {
+// brought them again within the time wait. It reports whether there were any.
+func (m *Merge[M]) discardStrays(main Answers, wait time.Duration) (hasDiscarded bool) {
 	for !m.held.isEmpty() && main.promptFor(m.held.oldest().at) >= wait {
 		key := m.held.oldest().key
 		if !m.strays.take(key) {
-			return
+			break
 		}
 		arrived, _ := m.held.remove(key)
 		m.paired(key, arrived)
+		hasDiscarded = true
 	}
+	return hasDiscarded
 }
 
 // ageSecond decides whether the second line is behind. Both lines must have answered: a paused main server does not

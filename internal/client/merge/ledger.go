@@ -56,7 +56,7 @@ func (l *ledger) age() (removed map[Key]count) {
 // Only the main line can show which: it brings a new message, too.
 //
 // Equal messages from the start have counts here, too. If the route to the main server is cut later, that many held
-// messages are taken for late copies, and discarded.
+// messages are mistaken for late copies, and discarded.
 type strays struct {
 	counts     map[Key]stray
 	generation int32

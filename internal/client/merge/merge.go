@@ -46,6 +46,7 @@ type Merge[M any] struct {
 	strays       strays
 
 	subscribedAt   time.Time // when the second line confirmed the subscription
+	inStepAt       time.Time // when the PING was sent whose PONG brought the lines in step
 	isStarting     bool      // the main line may still bring messages that the second one never had
 	mainIsBehind   bool
 	secondIsBehind bool
@@ -71,7 +72,6 @@ func (m *Merge[M]) Subscribed(now time.Time) {
 	}
 	for range 2 {
 		m.strays.add(m.second.owes.age())
-		m.strays.add(m.second.echoes.age())
 	}
 	m.phase, m.subscribedAt, m.isStarting = joining, now, true
 }
@@ -93,7 +93,7 @@ func (m *Merge[M]) FromMain(key Key) (deliver bool) {
 	return true
 }
 
-// paired is called when a message of the second line is taken for a copy. At the start, it may be an earlier message that
+// paired is called when a message of the second line is treated as a copy. At the start, it may be an earlier message that
 // is only equal. The real copy is then one too many.
 func (m *Merge[M]) paired(key Key, arrived time.Time) {
 	if m.phase == expected || arrived.Sub(m.subscribedAt) < startLength {
@@ -108,7 +108,8 @@ func (m *Merge[M]) FromSecond(key Key, size int, now time.Time) (deliver bool, h
 	switch {
 	case m.phase == alone:
 		return false, nil
-	case m.phase != expected && m.second.isCopy(key, &m.strays): // earlier counts may have no copy: Subscribed makes them strays
+	case m.phase == expected && m.second.echoes.take(key, &m.strays),
+		m.phase != expected && m.second.isCopy(key, &m.strays): // what it owes earlier may never come: see Subscribed
 		m.paired(key, now)
 		return false, nil
 	case m.phase == open:
@@ -149,7 +150,8 @@ func (m *Merge[M]) SetDoubt(inDoubt bool, deliver func(*M)) (isOpen bool) {
 func (m *Merge[M]) DeliverHeld(deliver func(*M)) {
 	for !m.held.isEmpty() {
 		h := m.held.oldest()
-		isOldCopy := m.phase < inStep && m.strays.take(h.key)
+		isFromStart := m.phase < inStep || !h.at.After(m.inStepAt)
+		isOldCopy := isFromStart && m.strays.take(h.key)
 		if !isOldCopy {
 			deliver(&h.message)
 			m.main.owes.add(h.key)

@@ -121,3 +121,24 @@ func TestDoubtDoesNotOpenWhileALineIsBehind(t *testing.T) {
 		}
 	}
 }
+
+// The second server lags. It brings a message from before its start just before the lines get in step.
+func TestLateCopyFromTheStart(t *testing.T) {
+	for _, isOwn := range []bool{false, true} {
+		s := &script{Merge: New[Key](new(Memory)), now: epoch}
+		s.Expect()
+		if isOwn {
+			s.Published(on, true)
+		} else {
+			s.onMain(on)
+		}
+		s.Subscribed(s.now)
+		s.wait(200 * ms)
+		s.onSecond(on)
+		s.wait(50 * ms)
+		if !s.Standing().InStep {
+			t.Fatal("the lines are not in step")
+		}
+		s.checkFailover(t, []Key{off}, []Key{off})
+	}
+}
