@@ -18,7 +18,7 @@ type delivery struct {
 
 	// These are set for the supervisor, and cleared when it compares the lines.
 	isFull    atomic.Bool // memory is full
-	hasAnswer atomic.Bool // the second server has confirmed or refused a subscription
+	hasAnswer atomic.Bool // the second server has confirmed or refused a subscription, or sent an awaited PONG
 }
 
 // fairMutex is a lock that goroutines get in the order of their calls. It is held while a slow program delays a reader.

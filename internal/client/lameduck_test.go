@@ -410,7 +410,8 @@ func TestAllServersInLameDuckMode(t *testing.T) {
 		const length = 20 * time.Second
 		time.Sleep(length)
 		n := r.peer.count() + other.count()
-		if most := int(5 * length / maxWaitLater); n < 3 || n > most {
+		r.wantKinds("no better server", "connected, lame duck")
+		if most := int(2 * length / maxWaitAtFirst); n < 3 || n > most {
 			t.Errorf("%d connections in %v, want no more than %d", n, length, most)
 		}
 	})

@@ -11,9 +11,9 @@ import (
 // The client leaves a server that still answers if that is in lame duck mode, or if it lacks messages. It misses
 // nothing on the way:
 //
-//	main line    ──messages────────────── PING ── PONG ── UNSUB, PING ── PONG
-//	                              │ overlap │       │ in step              │
-//	second line  ── SUB, PING ── PONG (messages are held) ─────────────────┴─ (and then delivered)
+//	main line    ──messages────────────── PING ── PONG ─────────────── UNSUB, PING ── PONG
+//	                              │ overlap │       │ in step     │                    │
+//	second line  ── SUB, PING ── PONG (holds) ─────PING ──────── PONG ─────────────────┴─ (delivers)
 //
 // A message for a queue group goes to only one member, so both lines deliver it at once. Such a message can get lost:
 // nats-server may drop it if it arrives from another server for a member that has just left.

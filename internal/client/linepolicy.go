@@ -54,7 +54,7 @@ type lineFacts struct {
 	lastSID    int64 // of the newest subscription
 
 	hasSecond       bool // a second line is open
-	hasSecondAnswer bool // since the last comparison, it has confirmed or refused a subscription
+	hasSecondAnswer bool // since the last comparison, it has confirmed or refused a subscription, or sent an awaited PONG
 	isFull          bool // since the last comparison, its held messages have passed their limit
 }
 

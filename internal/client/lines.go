@@ -16,6 +16,7 @@ type lines struct {
 	staleWait   *liveness.Replacement // decides when the second line replaces a stale one; nil before both exist
 	leaving     leaveTimeout          // zero until the client has unsubscribed on the main line
 	wasComplete bool                  // at that time, the second line had all subscriptions in step
+	readyAt     time.Time             // since when the client is ready to leave the main line, or zero
 
 	// The last comparison, and the facts that it was made with.
 	compared   comparison
@@ -37,7 +38,7 @@ const (
 func (l *lines) isLeaving() bool { return !l.leaving.began.IsZero() }
 
 // secondChanged is called when a second line has begun or ended.
-func (l *lines) secondChanged() { l.comparedAt, l.staleWait = time.Time{}, nil }
+func (l *lines) secondChanged() { l.comparedAt, l.readyAt, l.staleWait = time.Time{}, time.Time{}, nil }
 
 // compareAt returns when the next comparison is due.
 func (l *lines) compareAt(f lineFacts, in scope, now time.Time) time.Time {
@@ -80,7 +81,7 @@ func (r *replacement) checkLines(now time.Time) (next time.Time) {
 	if isDue(l.compareAt(f, in, now), now) {
 		r.compare(f, in, now)
 		f.isFull, f.hasSecondAnswer, f.lastSID = false, false, l.lastSID
-		action = l.policy.decide(f, l.compared, now)
+		action = r.checkSecond(l.policy.decide(f, l.compared, now), now)
 	}
 	if r.second.conn != nil {
 		r.carryOut(action, now)
@@ -190,6 +191,26 @@ func (r *replacement) compareAtEnd() comparison {
 		c.missing++
 	}
 	return c
+}
+
+// checkSecond delays leaveMain until the second server has answered a new PING. It may have failed since its last PONG,
+// and the main line still works. Other actions are returned unchanged.
+func (r *replacement) checkSecond(action lineAction, now time.Time) lineAction {
+	l, c := &r.lines, r.second.conn
+	if action != leaveMain || c == nil {
+		l.readyAt = time.Time{}
+		return action
+	}
+	r.client.mu.Lock()
+	defer r.client.mu.Unlock()
+	if l.readyAt.IsZero() {
+		l.readyAt, c.wakeOnPong = now, true
+		c.requestPing()
+	}
+	if c.tracker.answered.Sent.Before(l.readyAt) {
+		return keepLines
+	}
+	return leaveMain
 }
 
 // carryOut closes or leaves a line if it is time. There is a second line.

@@ -125,6 +125,9 @@ func (c *conn) handlePong() {
 	}
 	refused, number, isSecond := cl.takeRefusedSubs(c, ping.subs), cl.connNumber(c), cl.second == c
 	if c.wakeOnPong {
+		if isSecond {
+			cl.delivery.hasAnswer.Store(true)
+		}
 		signal(cl.wake)
 	}
 	cl.mu.Unlock()

@@ -390,3 +390,28 @@ func TestCloseWithTwoLines(t *testing.T) {
 		})
 	}
 }
+
+const lameDuckInfo = `INFO {"headers":true,"ldm":true}` + "\r\n"
+
+// The second server has stopped answering, but is not stale yet. The client must not leave a working server for it.
+func TestLameDuckWithSilentSecondServer(t *testing.T) {
+	for _, lines := range []Lines{Always, OnDoubt} {
+		withTwoServers(t, Config{}, lines, func(c *twoServers) {
+			c.feed(time.Second, 10*time.Millisecond)
+			if lines == Always {
+				c.net.Vanish(c.other.addr)
+			}
+			c.peer.conn(0).send(lameDuckInfo)
+			for c.client.Status().SecondLine == "" {
+				c.feed(10*time.Millisecond, 10*time.Millisecond)
+			}
+			c.feed(50*time.Millisecond, 10*time.Millisecond)
+			c.net.Vanish(c.other.addr)
+			c.feed(5*time.Second, 10*time.Millisecond)
+			c.wantAll()
+			if kinds := c.kinds(); strings.Contains(kinds, "lost") {
+				t.Errorf("events %s", kinds)
+			}
+		})
+	}
+}
