@@ -200,7 +200,7 @@ func (cl *Client) dialAddress(ctx context.Context, a *attempt, address string) r
 		// the host was restarted meanwhile.
 		defer keepAlive(nc)()
 	}
-	stop := c.expectProgress(ctx, a.progressTimeout)
+	stop := c.expectProgress(ctx, a.progressTimeout, cl.cfg.AttemptTimeout != 0)
 	connect, stage, err := c.prepare(ctx, a, connected, connected.Sub(began))
 	if err == nil {
 		stage = "INFO came, but no PONG"

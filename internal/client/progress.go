@@ -13,9 +13,9 @@ import (
 )
 
 // expectProgress closes c when ctx ends, or after timeout without progress: no data arrives, and the server's kernel
-// acknowledges none of ours. If Config.AttemptTimeout is set, it closes c only when ctx ends. stop ends the check, and
-// waits for its goroutine.
-func (c *conn) expectProgress(ctx context.Context, timeout time.Duration) (stop func()) {
+// acknowledges none of ours. If hasFixedTimeout is true, it closes c only when ctx ends. stop ends the check, and waits
+// for its goroutine.
+func (c *conn) expectProgress(ctx context.Context, timeout time.Duration, hasFixedTimeout bool) (stop func()) {
 	done, ended := make(chan struct{}), make(chan struct{})
 	// Owned by the caller. Ends when stop is called, which waits for it.
 	go func() {
@@ -46,11 +46,11 @@ func (c *conn) expectProgress(ctx context.Context, timeout time.Duration) (stop 
 				progressAt = now // the server made progress at some time since the last check, perhaps just now
 			}
 			count = n
-			if now.Sub(checkedAt) > timeout*3/4 { // this process itself was paused
+			if now.Sub(checkedAt) > timeout*3/4 || c.Busy.Load() { // this process was paused, or the program delays the reader
 				progressAt = now
 			}
 			checkedAt = now
-			if now.Sub(progressAt) >= timeout && c.client.cfg.AttemptTimeout == 0 {
+			if now.Sub(progressAt) >= timeout && !hasFixedTimeout {
 				c.close(&connection.Loss{Cause: connection.CauseTimeout, Err: errOverdue})
 				return
 			}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -411,6 +412,30 @@ func TestLameDuckWithSilentSecondServer(t *testing.T) {
 			c.wantAll()
 			if kinds := c.kinds(); strings.Contains(kinds, "lost") {
 				t.Errorf("events %s", kinds)
+			}
+		})
+	}
+}
+
+// The program delays the reader of the second line while that becomes the main one. Its server is not to blame.
+func TestSlowProgramAtFailover(t *testing.T) {
+	for _, timeout := range []time.Duration{0, time.Second} {
+		var isSlow atomic.Bool
+		cfg := Config{AttemptTimeout: timeout, AfterRead: func() {
+			if isSlow.Swap(false) {
+				time.Sleep(6 * time.Second)
+			}
+		}}
+		withTwoServers(t, cfg, Always, func(c *twoServers) {
+			c.net.Delay(c.other.addr, 20*time.Millisecond)
+			c.feed(time.Second, 10*time.Millisecond)
+			c.peer.conn(0).nc.Close()
+			time.Sleep(5 * time.Millisecond)
+			isSlow.Store(true)
+			c.feed(8*time.Second, 10*time.Millisecond)
+			c.wantAll()
+			if e := c.last(connection.EventResumed); e.Deaf() != 0 {
+				t.Errorf("event %v", e)
 			}
 		})
 	}

@@ -11,9 +11,22 @@ import (
 // subscribe makes all subscriptions that a connection does not have yet. If the PONG after them does not arrive, it
 // closes the connection and returns false.
 func (cl *Client) subscribe(ctx context.Context, c *conn) bool {
-	if cl.confirmInTime(ctx, c, func(dst []byte) []byte { return cl.appendRestoreOps(c, dst) }) {
+	// On a second line with subscriptions, the PONG comes after all messages that a slow program has not taken yet.
+	hasFixedTimeout := cl.cfg.AttemptTimeout > 0 && c.noSubs.Load()
+	if hasFixedTimeout {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, cl.cfg.AttemptTimeout, errOverdue)
+		defer cancel()
+	}
+	stop := c.expectProgress(ctx, max(cl.cfg.AttemptTimeout, DefaultAttemptTimeout), hasFixedTimeout)
+	err := c.confirm(func(dst []byte) []byte { return cl.appendRestoreOps(c, dst) })
+	stop()
+	if err == nil && !c.isClosed() {
 		return true
 	}
+	c.fail(err)
+	c.wg.Wait()
+	cl.forgetNext(c)
 	if errors.Is(c.loss.Err, errOverdue) {
 		c.loss.Err = errors.New("logged in, but no PONG after the subscriptions")
 	}
@@ -41,26 +54,6 @@ func (cl *Client) appendSubs(c *conn, dst []byte, subs []*subscription) []byte {
 	dst, pings := appendSubs(dst, subs, cl.lineLimits[c.info.ServerID])
 	c.control.waiters = append(c.control.waiters, make([]chan<- error, pings)...) // nil: no goroutine waits for these PONGs
 	return dst
-}
-
-// confirmInTime is like confirm, with the timeout of an attempt to connect. If the PONG does not arrive in time, it
-// closes the connection and returns false.
-func (cl *Client) confirmInTime(ctx context.Context, c *conn, encode func(dst []byte) []byte) bool {
-	if timeout := cl.cfg.AttemptTimeout; timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, timeout, errOverdue)
-		defer cancel()
-	}
-	stop := c.expectProgress(ctx, DefaultAttemptTimeout)
-	err := c.confirm(encode)
-	stop()
-	if err == nil && !c.isClosed() {
-		return true
-	}
-	c.fail(err)
-	c.wg.Wait()
-	cl.forgetNext(c)
-	return false
 }
 
 // forgetNext clears Client.next if c has ended before it came into use.
