@@ -26,33 +26,20 @@ func (c *conn) enqueue(encode func(dst []byte) []byte) {
 // confirm sends operations and a PING, and returns when the PONG arrives. The server has then carried out these and all
 // earlier operations. If the connection is closed meanwhile, confirm returns the loss.
 //
-// encode appends the operations, and is called with mu held. confirm then sets confirmedAt to the time of the PONG. If
-// encode is nil, confirm sends only the PING, and does not change confirmedAt.
+// encode appends the operations, and is called with mu held. confirm sets confirmedAt to the time of the PONG.
 func (c *conn) confirm(encode func(dst []byte) []byte) error {
+	answered := make(chan error, 1)
+	c.client.mu.Lock()
+	c.enqueue(func(dst []byte) []byte { return append(encode(dst), wire.PingLine...) })
+	c.control.waiters = append(c.control.waiters, answered)
+	c.client.mu.Unlock()
 	select {
-	case <-c.sendWithPing(encode):
-		if encode != nil {
-			c.confirmedAt = c.LastHeard()
-		}
+	case <-answered:
+		c.confirmedAt = c.LastHeard()
 		return nil
 	case <-c.closed:
 		return c.loss
 	}
-}
-
-// sendWithPing sends operations and a PING. encode may be nil. The channel gets a value when the PONG arrives, and none
-// if the connection is closed first.
-func (c *conn) sendWithPing(encode func(dst []byte) []byte) <-chan error {
-	answered := make(chan error, 1)
-	cl := c.client
-	cl.mu.Lock()
-	defer cl.mu.Unlock()
-	if encode != nil {
-		c.enqueue(encode)
-	}
-	c.enqueue(func(dst []byte) []byte { return append(dst, wire.PingLine...) })
-	c.control.waiters = append(c.control.waiters, answered)
-	return answered
 }
 
 // requestPing makes the writer send a PING before the next chunk. mu is held.
