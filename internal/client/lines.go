@@ -170,7 +170,9 @@ func (r *replacement) compare(f lineFacts, in scope, now time.Time) {
 	l.comparedAt, l.scope, l.inDoubt, l.answered = now, in, f.inDoubt(now), f.answers.Sent
 	var protection protectionFacts
 	l.compared, protection, l.lastSID = r.second.compare(r.old, in, l.inDoubt)
-	r.client.updateProtection(r.old, protection, l.lastSID)
+	if !r.old.isClosed() { // it may have ended while a slow program held delivery.mu; EventLost must come first
+		r.client.updateProtection(r.old, protection, l.lastSID)
+	}
 }
 
 // compareAtEnd returns the last comparison, after the old connection has ended.

@@ -440,3 +440,15 @@ func TestSlowProgramAtFailover(t *testing.T) {
 		})
 	}
 }
+
+// The supervisor waits for a slow program, and the connection ends meanwhile. The rig checks the order of the events.
+func TestEventOrderWithSlowProgram(t *testing.T) {
+	withTwoServers(t, Config{AfterRead: func() { time.Sleep(4 * time.Second) }}, OnDoubt, func(c *twoServers) {
+		c.net.Cut(c.other.addr)
+		c.subscribe(Always, "t")
+		c.feed(time.Second, time.Second)
+		c.peer.conn(0).nc.Close()
+		c.publish("the write fails")
+		time.Sleep(5 * time.Second)
+	})
+}
