@@ -88,6 +88,9 @@ func (m *Merge[M]) Compare(main, second Answers) Standing {
 		m.isStarting = m.isStarting && main.Sent.Sub(m.subscribedAt) < startLength
 	}
 	m.held.shrink()
+	if m.held.isEmpty() {
+		m.firstInStep = 0 // the numbers may begin again
+	}
 	m.mainIsBehind = !m.held.isEmpty() && main.promptFor(m.held.oldest().at) >= copyWait
 	return m.Standing()
 }
@@ -126,7 +129,7 @@ func (m *Merge[M]) join(main Answers) {
 		return
 	}
 	m.second.owes.age() // the old generation is empty since Subscribed
-	m.phase, m.inStepAt, m.second.agedAt = inStep, main.Sent, main.Sent
+	m.phase, m.firstInStep, m.second.agedAt = inStep, m.held.next, main.Sent
 }
 
 // discardEarly discards overdue held messages, if they have all arrived within a time after the subscription. A new line

@@ -46,7 +46,7 @@ type Merge[M any] struct {
 	strays       strays
 
 	subscribedAt   time.Time // when the second line confirmed the subscription
-	inStepAt       time.Time // when the PING was sent whose PONG brought the lines in step
+	firstInStep    uint64    // held messages with a lower number have arrived before the lines were in step
 	isStarting     bool      // the main line may still bring messages that the second one never had
 	mainIsBehind   bool
 	secondIsBehind bool
@@ -150,7 +150,7 @@ func (m *Merge[M]) SetDoubt(inDoubt bool, deliver func(*M)) (isOpen bool) {
 func (m *Merge[M]) DeliverHeld(deliver func(*M)) {
 	for !m.held.isEmpty() {
 		h := m.held.oldest()
-		isFromStart := m.phase < inStep || !h.at.After(m.inStepAt)
+		isFromStart := m.phase < inStep || m.held.first < m.firstInStep
 		isOldCopy := isFromStart && m.strays.take(h.key)
 		if !isOldCopy {
 			deliver(&h.message)

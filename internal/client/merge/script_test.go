@@ -142,3 +142,19 @@ func TestLateCopyFromTheStart(t *testing.T) {
 		s.checkFailover(t, []Key{off}, []Key{off})
 	}
 }
+
+// A slow program delays the reader of the second line. A copy from the start arrives after the PING that brings the lines
+// in step.
+func TestCopyFromTheStartAfterThePing(t *testing.T) {
+	s := &script{Merge: New[Key](new(Memory)), now: epoch}
+	s.Expect()
+	s.onMain(on)
+	s.Subscribed(s.now)
+	pinged := Answers{Sent: s.now.Add(Overlap)}
+	s.now = s.now.Add(time.Second)
+	s.onSecond(on)
+	if !s.Compare(pinged, pinged).InStep {
+		t.Fatal("the lines are not in step")
+	}
+	s.checkFailover(t, nil, nil)
+}
