@@ -77,6 +77,7 @@ type lossHistory struct {
 	learned          liveness.Learned  // the detector's measurements, for the next connection to the same server
 	unconfirmedTotal connection.Tally  // messages that were unconfirmed when their connection was lost, for all connections
 	unconfirmedNow   connection.Tally  // the same for the last connection only; zero while connected
+	interruptedBy    *connection.Loss  // of the last connection in use, or of a later second line with unconfirmed replies
 	dropped          connection.Tally  // messages accepted by Publish that will not be sent
 }
 

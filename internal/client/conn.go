@@ -64,6 +64,8 @@ type lockedState struct {
 	lenientUntil time.Time         // until then, ignore unanswered PINGs: the connection was stale a moment ago
 	echoDue      time.Time         // when the next echo probe is due
 	unheard      *connection.Loss  // set if the server reports that it does not receive our data; for the watcher
+
+	refusedSubs map[subName]*connection.PermissionError // of a second line, until applyRefusals
 }
 
 func newConn(cl *Client, nc net.Conn, s server) *conn {

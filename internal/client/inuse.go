@@ -125,6 +125,7 @@ func (cl *Client) detach(c *conn) (unconfirmed connection.Tally, atRisk []connec
 func (cl *Client) endUse(c *conn, loss *connection.Loss) {
 	now := time.Now()
 	cl.recordReplaced(c)
+	cl.interruptedBy = loss
 	cl.lastStatus.Loss, cl.lastStatus.LastHeard, cl.lastStatus.RTT = loss, c.LastHeard(), c.tracker.pongs.RTT
 	var interrupted error = &connection.InterruptedError{Loss: loss, Client: cl.cfg.Errors.Client}
 	if cl.closing {

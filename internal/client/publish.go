@@ -166,7 +166,9 @@ func (cl *Client) Settle(ctx context.Context) error {
 		}
 	}
 	if cl.unconfirmedLost() != before {
-		return &connection.InterruptedError{Loss: cl.Status().Loss, Client: cl.cfg.Errors.Client}
+		cl.mu.Lock()
+		defer cl.mu.Unlock()
+		return &connection.InterruptedError{Loss: cl.interruptedBy, Client: cl.cfg.Errors.Client}
 	}
 	return nil
 }

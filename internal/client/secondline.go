@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -25,7 +26,8 @@ type secondLine struct {
 	subs   []*subscription // reused by compare
 }
 
-// subAtSecond is the state of a subscription at the second server. It is changed with delivery.mu and Client.mu held.
+// subAtSecond is the state of a subscription at the second server. It is changed with Client.mu held, and
+// with delivery.mu unless the supervisor changes it.
 type subAtSecond struct {
 	isSent      bool
 	confirmedAt time.Time                   // when the PONG after the SUB arrived, or zero
@@ -99,7 +101,9 @@ func (l *secondLine) drop() *conn {
 	cl.delivery.second = nil
 	cl.endSecond()
 	cl.takeBackReplies(c)
-	cl.unconfirmedTotal = cl.unconfirmedTotal.Plus(c.tracker.unconfirmed())
+	if replies := c.tracker.unconfirmed(); replies.Messages > 0 {
+		cl.unconfirmedTotal, cl.interruptedBy = cl.unconfirmedTotal.Plus(replies), c.loss
+	}
 	return c
 }
 
@@ -150,6 +154,7 @@ func (l *secondLine) compare(main *conn, in scope, inDoubt bool) (c comparison, 
 	cl.delivery.isFull.Store(false)
 	cl.delivery.hasAnswer.Store(false)
 	cl.mu.Lock()
+	cl.applyRefusals()
 	l.applyScope(main, in)
 	mainAnswers, secondAnswers := main.tracker.answered, merge.Answers{}
 	if l.conn != nil {
@@ -306,12 +311,13 @@ func (cl *Client) handleSecondPong(c *conn, sids []string, refused []refusedSub)
 	return true
 }
 
+// subName is the name of a subscription in an -ERR. Some of them leave out the queue group.
+type subName struct{ subject, queue string }
+
 // handleSecondRefusal handles an -ERR of the second server about a subscription. It does not concern the program, since
 // the main line has the subscription. If the second line becomes the main one, it gets the SUB again. The result is false
 // if c is not the second line any more.
 func (cl *Client) handleSecondRefusal(c *conn, e *connection.PermissionError) bool {
-	cl.delivery.mu.Lock()
-	defer cl.delivery.mu.Unlock()
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	switch {
@@ -320,13 +326,27 @@ func (cl *Client) handleSecondRefusal(c *conn, e *connection.PermissionError) bo
 	case isSubLimit(e.Err.Text):
 		c.overLimit++
 		return true
+	case c.refusedSubs == nil:
+		c.refusedSubs = make(map[subName]*connection.PermissionError)
 	}
-	for _, s := range cl.subs.bySID {
-		if s.second.isSent && s.subject == e.Subject && (s.queue == e.Queue || e.Queue == "") {
-			s.second = subAtSecond{isSent: true, refused: e}
-		}
-	}
+	c.refusedSubs[subName{e.Subject, e.Queue}] = e
 	cl.delivery.hasAnswer.Store(true)
 	signal(cl.wake)
 	return true
+}
+
+// applyRefusals marks the subscriptions that the second server has refused since the last call. One search serves any
+// number of refusals. Only the supervisor calls it, with mu held.
+func (cl *Client) applyRefusals() {
+	if cl.second == nil || cl.second.refusedSubs == nil {
+		return
+	}
+	refused := cl.second.refusedSubs
+	cl.second.refusedSubs = nil
+	for _, s := range cl.subs.bySID {
+		e := cmp.Or(refused[subName{s.subject, s.queue}], refused[subName{s.subject, ""}])
+		if e != nil && s.second.isSent {
+			s.second = subAtSecond{isSent: true, refused: e}
+		}
+	}
 }

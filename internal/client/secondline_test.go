@@ -452,3 +452,48 @@ func TestEventOrderWithSlowProgram(t *testing.T) {
 		time.Sleep(5 * time.Second)
 	})
 }
+
+// The last subscription ends, and with it the second line, shortly after that has sent a reply.
+func TestSettleAfterReplyOnSecondLine(t *testing.T) {
+	for _, isCut := range []bool{false, true} {
+		withTwoServers(t, Config{}, Always, func(c *twoServers) {
+			c.feed(time.Second, 10*time.Millisecond)
+			c.stall(300 * time.Millisecond)
+			c.feed(100*time.Millisecond, 10*time.Millisecond)
+			if isCut {
+				c.net.Cut(c.other.addr)
+			}
+			if err := c.client.Reply(t.Context(), "inbox", nil, nil); err != nil {
+				t.Fatal(err)
+			}
+			time.AfterFunc(10*time.Millisecond, func() { c.client.Unsubscribe(c.sid, 0) })
+			err := c.client.Settle(t.Context())
+			if e, ok := errors.AsType[*connection.InterruptedError](err); ok != isCut || ok && e.Loss == nil {
+				t.Errorf("cut: %t, got %#v", isCut, err)
+			}
+		})
+	}
+}
+
+// The second server refuses many subscriptions. Each of them stays on the main line, and is sent again at a failover.
+func TestSecondServerRefusesSubscriptions(t *testing.T) {
+	const n = 20000 // a search through all subscriptions for each refusal would take many seconds
+	withTwoServers(t, Config{}, Always, func(c *twoServers) {
+		var refusals strings.Builder
+		for i := range n {
+			c.subscribe(Always, fmt.Sprint("t", i))
+			fmt.Fprintf(&refusals, "-ERR 'Permissions Violation for Subscription to \"t%d\"'\r\n", i)
+		}
+		c.feed(time.Second, 100*time.Millisecond)
+		second := c.other.conn(0)
+		second.send(refusals.String())
+		c.feed(time.Second, 100*time.Millisecond)
+		c.wantKinds("refused", "connected, protected, unprotected")
+		c.peer.conn(0).nc.Close()
+		c.feed(time.Second, 100*time.Millisecond)
+		c.wantAll()
+		if got, want := len(second.told()), len([]string{"CONNECT", "SUB s"})+2*n; got != want {
+			t.Errorf("the second server got %d operations, want %d", got, want)
+		}
+	})
+}

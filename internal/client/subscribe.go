@@ -37,6 +37,7 @@ func (cl *Client) subscribe(ctx context.Context, c *conn) bool {
 // SUB or UNSUB of each later change. mu is held.
 func (cl *Client) appendRestoreOps(c *conn, dst []byte) []byte {
 	var subs []*subscription
+	cl.applyRefusals()
 	for _, s := range cl.subs.bySID {
 		if !s.second.isSubscribed() {
 			s.countsDiffer = false

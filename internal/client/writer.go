@@ -94,6 +94,7 @@ func (c *conn) nextWrite() bool {
 		case cl.closing:
 		case c.replies.size > 0:
 			c.takeChunk(&c.replies)
+			c.requestPing() // a second line may be closed at any time, and no Flush sends a PING on it
 		case publishesHere:
 			c.takeChunk(&cl.out)
 		}
