@@ -1,0 +1,174 @@
+package twoservers_test
+
+import (
+	"testing"
+	"time"
+
+	"vigil/broker/brokertest/natstest"
+	"vigil/heartbeat"
+	"vigil/publisher"
+	"vigil/subscriber"
+)
+
+// wantCovered checks that the missed messages of a feed were published in the deaf window. The feed must have stopped.
+func wantCovered(t *testing.T, resumed subscriber.Event, f *feed, missed []int) {
+	t.Helper()
+	for _, n := range missed {
+		if f.after[n].Before(resumed.DeafFrom) || f.before[n].After(resumed.DeafTo) {
+			t.Errorf("missed message %d of %s, outside of the deaf window from %s to %s", n,
+				f.before[n].Format(timeOfDay), resumed.DeafFrom.Format(timeOfDay), resumed.DeafTo.Format(timeOfDay))
+		}
+	}
+}
+
+// The main server pauses until the client is subscribed at a second one.
+func TestFalseDoubt(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 2, natstest.Config{})
+	main, second := c.brokers[0], c.brokers[1]
+	cl := c.connect(main.URL(), subscriber.Config{Heartbeat: patientHeartbeat})
+	r := cl.subscribe("numbers")
+	f := c.feed(second, "numbers")
+	r.awaitMore(20)
+
+	main.Freeze(t)
+	await(t, "messages on the second line", func() bool {
+		lines := c.connections(second)
+		return len(lines) == 1 && lines[0].OutMsgs >= 5
+	})
+	if s := cl.Status(); s.SecondLine != second.URL() || s.Protection != subscriber.ProtectionOff {
+		t.Errorf("the second line is %q, and the protection is %v", s.SecondLine, s.Protection)
+	}
+	main.Thaw(t)
+	await(t, "the end of the second line", func() bool { return cl.Status().SecondLine == "" && len(c.connections(second)) == 0 })
+	r.wantAll(f.stop())
+	cl.wantNo(subscriber.EventLost, subscriber.EventResumed, subscriber.EventProtected, subscriber.EventUnprotected, subscriber.EventLinesDiffer)
+	if s := cl.Stats().Connection; s.SecondLines == 0 || s.Connections != 1 || s.Deaf != 0 {
+		t.Errorf("the statistics are %+v", s)
+	}
+}
+
+// By default, the deaf window ends with the subscription at the second server. With NoSecondLine it ends after the loss.
+func TestDeafWindowAfterCrash(t *testing.T) {
+	t.Parallel()
+	for name, noSecondLine := range map[string]bool{"default": false, "NoSecondLine": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := startCluster(t, 2, natstest.Config{})
+			main, second := c.brokers[0], c.brokers[1]
+			cl := c.connect(main.URL(), subscriber.Config{NoSecondLine: noSecondLine, Heartbeat: heartbeat.Default(), PausedWait: -1})
+			r := cl.subscribe("numbers")
+			f := c.feed(second, "numbers")
+			r.awaitMore(20)
+
+			main.Crash(t)
+			resumed := cl.awaitMove(main)
+			r.awaitMore(5)
+			r.awaitNumber(f.stop())
+			missed := r.missed()
+			wantCovered(t, resumed, f, missed)
+			t.Logf("missed %d messages in a deaf window of %v", len(missed), resumed.Deaf())
+			if resumed.QueueGroupsAtRisk || resumed.ConfirmedAtRisk {
+				t.Errorf("QueueGroupsAtRisk is %t, and ConfirmedAtRisk is %t", resumed.QueueGroupsAtRisk, resumed.ConfirmedAtRisk)
+			}
+			if lines := cl.Stats().Connection.SecondLines; !noSecondLine && lines == 0 {
+				t.Error("the client has opened no second line")
+			}
+			if noSecondLine && resumed.DeafTo.Before(resumed.Loss.At) {
+				t.Error("the deaf window ends before the loss")
+			}
+		})
+	}
+}
+
+// The main server pauses until it is suspect, which is much later than a doubt.
+func TestNoSecondLineOpensNone(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 2, natstest.Config{})
+	main, second := c.brokers[0], c.brokers[1]
+	beat := heartbeat.Config{Idle: 500 * time.Millisecond, Interval: time.Second, Probes: 100}
+	cl := c.connect(main.URL(), subscriber.Config{NoSecondLine: true, Heartbeat: beat})
+	r := cl.subscribe("numbers")
+	f := c.feed(second, "numbers")
+	r.awaitMore(20)
+
+	main.Freeze(t)
+	cl.awaitEvent(subscriber.EventSuspect, nil)
+	main.Thaw(t)
+	r.wantAll(f.stop())
+	if got := second.Transcript(""); got != "" {
+		t.Errorf("the client has connected to the second server:\n%s", got)
+	}
+	if n := cl.Stats().Connection.SecondLines; n != 0 {
+		t.Errorf("Stats counts %d second lines", n)
+	}
+}
+
+// A silent server leaves its routes open, but a killed one closes them. So only the first puts queue groups at risk.
+func TestQueueGroupsAtRisk(t *testing.T) {
+	t.Parallel()
+	for name, isSilent := range map[string]bool{"crash": true, "kill": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := startCluster(t, 2, natstest.Config{})
+			cfg := subscriber.Config{PausedWait: -1}
+			if !isSilent {
+				cfg.Heartbeat = patientHeartbeat
+			}
+			cl := c.connect(c.urls(), cfg)
+			main := cl.main()
+			cl.subscribe("work", subscriber.Queue("workers"))
+			must(t, cl.Flush(patient(t)))
+
+			if isSilent {
+				main.Crash(t)
+			} else {
+				main.Kill(t)
+			}
+			if e := cl.awaitMove(main); e.QueueGroupsAtRisk != isSilent {
+				t.Errorf("QueueGroupsAtRisk is %t: %v", e.QueueGroupsAtRisk, e)
+			}
+		})
+	}
+}
+
+func TestConfirmedAtRisk(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct{ isConfirmed, isLameDuck, want bool }{
+		"Confirmed":      {isConfirmed: true, want: true},
+		"not Confirmed":  {},
+		"lame duck mode": {isConfirmed: true, isLameDuck: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := startCluster(t, 2, natstest.Config{})
+			ctx := patient(t)
+			resumed := make(chan publisher.Event, 1)
+			pub, err := publisher.Connect(ctx, c.urls(), publisher.Config{
+				Confirmed: tc.isConfirmed, Heartbeat: patientHeartbeat, KeepTrying: true,
+				OnEvent: func(e publisher.Event) {
+					if e.Kind == publisher.EventResumed && len(resumed) == 0 {
+						resumed <- e
+					}
+				},
+			})
+			must(t, err)
+			defer pub.Close()
+			must(t, pub.PublishSync(ctx, "numbers", payload(0, 16)))
+
+			if main := c.at(pub.Status().Server); tc.isLameDuck {
+				main.LameDuck(t)
+			} else {
+				main.Kill(t)
+			}
+			select {
+			case e := <-resumed:
+				if e.ConfirmedAtRisk != tc.want {
+					t.Errorf("ConfirmedAtRisk is %t: %v", e.ConfirmedAtRisk, e)
+				}
+			case <-ctx.Done():
+				t.Fatal("the publisher has not reconnected")
+			}
+		})
+	}
+}

@@ -1,0 +1,327 @@
+package twoservers_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"vigil/broker/brokertest"
+	"vigil/broker/brokertest/natstest"
+	"vigil/heartbeat"
+	"vigil/internal/testenv"
+	"vigil/subscriber"
+)
+
+func (r *receiver) awaitEnd() {
+	r.t.Helper()
+	select {
+	case <-r.Done():
+	case <-time.After(patience):
+		r.t.Fatalf("the subscription has not ended after %d messages", len(r.received()))
+	}
+}
+
+// awaitSubjects waits until the client under test has exactly these subscriptions at a server. They must be sorted.
+func (c *cluster) awaitSubjects(b *brokertest.Broker, want ...string) {
+	c.t.Helper()
+	await(c.t, "the subscriptions at "+b.URL(), func() bool { return slices.Equal(c.subjects(b), want) })
+}
+
+// One subscription gets its last message while the main server is in doubt, and the other after the failover.
+func TestMaxMessagesAcrossFailover(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3, natstest.Config{})
+	cl := c.connect(c.urls(), subscriber.Config{})
+	const early, late = 15, 30
+	limited := map[int]*receiver{
+		early: cl.subscribe("numbers", subscriber.Redundant(), subscriber.MaxMessages(early)),
+		late:  cl.subscribe("numbers", subscriber.Redundant(), subscriber.MaxMessages(late)),
+	}
+	main, second := cl.awaitProtected()
+	publish := publishTo(c.direct(second), 16, "numbers")
+	for n := range 40 {
+		switch n {
+		case 10:
+			limited[late].awaitNumber(9)
+			main.Crash(t)
+		case 20:
+			cl.awaitFailover(main)
+		}
+		must(t, publish(n))
+	}
+	for limit, r := range limited {
+		r.awaitEnd()
+		r.wantAll(limit - 1)
+		if got := r.received(); len(got) != limit {
+			t.Errorf("MaxMessages(%d) got %v", limit, got)
+		}
+	}
+	c.awaitSubjects(second)
+	await(t, "the end of the second line", func() bool { return len(c.connections(c.other(main, second))) == 0 })
+}
+
+// Drain delivers each message that was published before it, also if the main server is dead and still in use.
+func TestDrain(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct{ isDead, isWholeClient bool }{
+		"subscription":          {},
+		"client":                {isWholeClient: true},
+		"subscription in doubt": {isDead: true},
+		"client in doubt":       {isDead: true, isWholeClient: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := startCluster(t, 2, natstest.Config{})
+			cl := c.connect(c.urls(), subscriber.Config{})
+			r := cl.subscribe("numbers", subscriber.Redundant())
+			main, second := cl.awaitProtected()
+			source := main // its PONG comes after the messages that it has
+			if tc.isDead {
+				source = second
+			}
+			publish := publishTo(c.direct(source), 16, "numbers")
+			const messages = 20
+			for n := range messages {
+				if tc.isDead && n == messages/2 {
+					r.awaitNumber(n - 1)
+					main.Crash(t)
+				}
+				must(t, publish(n))
+			}
+
+			drain := r.Drain
+			if tc.isWholeClient {
+				drain = cl.Drain
+			}
+			if err := drain(patient(t)); err != nil {
+				t.Errorf("Drain: %v", err)
+			}
+			if got := r.received(); len(got) != messages || len(r.missed()) > 0 {
+				t.Errorf("got %v, want %d messages", got, messages)
+			}
+			c.awaitSubjects(second)
+		})
+	}
+}
+
+func TestSubscriptionsBeginAndEnd(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3, natstest.Config{})
+	cl := c.connect(c.urls(), subscriber.Config{})
+	first := cl.subscribe("a", subscriber.Redundant())
+	main, second := cl.awaitProtected()
+	third := c.other(main, second)
+	f := c.feed(third, "a", "b", "c")
+	first.awaitMore(3)
+
+	later := cl.subscribe("b", subscriber.Redundant())
+	later.awaitMore(3)
+	must(t, first.Unsubscribe())
+	c.awaitSubjects(second, "b")
+	cl.awaitProtected()
+
+	main.Crash(t)
+	later.awaitMore(3)
+	inDoubt := cl.subscribe("c", subscriber.Redundant())
+	cl.awaitMove(main)
+	cl.awaitProtected()
+	c.awaitSubjects(third, "b", "c")
+	inDoubt.awaitMore(3)
+	last := f.stop()
+	later.wantAll(last)
+	inDoubt.wantAll(last)
+	if missed := first.missed(); len(missed) > 0 {
+		t.Errorf("the first subscription missed %v", missed)
+	}
+
+	must(t, later.Unsubscribe())
+	must(t, inDoubt.Unsubscribe())
+	await(t, "the end of the second line", func() bool {
+		s := cl.Status()
+		return s.Protection == subscriber.ProtectionOff && s.SecondLine == "" && len(c.connections(second))+len(c.connections(third)) == 1
+	})
+}
+
+// Only the Redundant subscription is at the second server. All kinds work after a failover.
+func TestMixedSubscriptions(t *testing.T) {
+	t.Parallel()
+	secondPort := testenv.Port(t)
+	c := startCluster(t, 3, natstest.Config{JetStream: true, Server: func(o *server.Options) {
+		switch o.ServerName {
+		case "server-1": // with JetStream, even the first server needs a route
+			o.Routes = server.RoutesFromStr(fmt.Sprintf("nats-route://127.0.0.1:%d", secondPort))
+		case "server-2":
+			o.Cluster.Port = secondPort
+		}
+	}})
+	await(t, "a JetStream leader", func() bool {
+		return slices.ContainsFunc(c.brokers, func(b *brokertest.Broker) bool {
+			return len(natstest.Server(t, b).JetStreamClusterPeers()) == len(c.brokers)
+		})
+	})
+	nc := c.direct(c.brokers[2])
+	js, err := jetstream.New(nc)
+	must(t, err)
+	ctx := patient(t)
+	await(t, "the stream", func() bool {
+		attempt, cancel := context.WithTimeout(ctx, 2*time.Second)
+		defer cancel()
+		_, err := js.CreateStream(attempt, jetstream.StreamConfig{Name: "STORED", Subjects: []string{"stored"}, Storage: jetstream.MemoryStorage})
+		return err == nil
+	})
+
+	cl := c.connect(c.brokers[0].URL(), subscriber.Config{})
+	redundant, plain := cl.subscribe("redundant", subscriber.Redundant()), cl.subscribe("plain")
+	member, replay := cl.subscribe("work", subscriber.Queue("workers")), cl.subscribe("stored", subscriber.Replay())
+	f := startFeed(t, usualGap, publishTo(nc, 16, "redundant", "plain", "work", "stored"))
+	for _, r := range []*receiver{redundant, plain, member, replay} {
+		r.awaitMore(3)
+	}
+	main, second := cl.awaitProtected()
+	c.awaitSubjects(second, "redundant")
+	if cl.Stats().Connection.SecondLines == 0 {
+		t.Error("Stats counts no second line")
+	}
+
+	main.BlackHole(t, brokertest.Both) // the server still runs, since it may have the stream
+	resumed := cl.awaitMove(main)
+	if !resumed.QueueGroupsAtRisk {
+		t.Error("QueueGroupsAtRisk is not set")
+	}
+	if resumed.Deaf() == 0 {
+		t.Error("the deaf window is empty, although only one subscription was protected")
+	}
+	plain.awaitMore(3)
+	member.awaitMore(3)
+	_, second = cl.awaitProtected()
+	c.awaitSubjects(second, "redundant")
+	last := f.stop()
+	redundant.wantAll(last)
+	replay.wantAll(last)
+	plain.awaitNumber(last)
+	wantCovered(t, resumed, f, plain.missed())
+	member.missed() // it may miss messages, but must not get one twice
+}
+
+// The second server refuses one of two subscriptions. That one is unprotected and continues, and the other is protected.
+func TestSecondServerRefuses(t *testing.T) {
+	t.Parallel()
+	for name, restrict := range map[string]func(*server.Options){
+		"permission": func(o *server.Options) {
+			o.Users[0].Permissions = &server.Permissions{Subscribe: &server.SubjectPermission{Deny: []string{"refused"}}}
+		},
+		"limit": func(o *server.Options) { o.MaxSubs = 1 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := startCluster(t, 2, natstest.Config{Server: func(o *server.Options) {
+				o.Users, o.NoAuthUser = []*server.User{{Username: "ann", Password: "secret"}}, "ann"
+				if o.ServerName == "server-2" {
+					restrict(o)
+				}
+			}})
+			main, second := c.brokers[0], c.brokers[1]
+			cl := c.connect(main.URL(), subscriber.Config{Heartbeat: patientHeartbeat})
+			allowed := cl.subscribe("allowed", subscriber.Redundant())
+			cl.awaitProtected()
+			refused := cl.subscribe("refused", subscriber.Redundant())
+			f := c.feed(second, "allowed", "refused")
+
+			e := cl.awaitEvent(subscriber.EventUnprotected, func(e subscriber.Event) bool { return e.Err != subscriber.ErrNoSecondServer })
+			if _, ok := errors.AsType[*subscriber.PermissionError](e.Err); !ok || e.Subject != "refused" {
+				t.Errorf("got %v for subject %q, want a PermissionError for the refused subscription", e, e.Subject)
+			}
+			refused.awaitMore(20)
+			s := cl.Status()
+			if _, ok := errors.AsType[*subscriber.PermissionError](s.ProtectionErr); !ok || s.Protection != subscriber.Unprotected {
+				t.Errorf("the status is %v: %v", s.Protection, s.ProtectionErr)
+			}
+			if err := cl.Flush(patient(t)); err != nil {
+				t.Errorf("Flush: %v", err)
+			}
+			cl.wantNo(subscriber.EventServerError, subscriber.EventLost)
+
+			main.Kill(t)
+			resumed := cl.awaitMove(main)
+			if _, ok := errors.AsType[*subscriber.PermissionError](resumed.Err); !ok {
+				t.Errorf("the error of EventResumed is %v, want the refusal", resumed.Err)
+			}
+			allowed.awaitMore(3)
+			allowed.wantAll(f.stop())
+			if missed := refused.missed(); len(missed) > 0 {
+				t.Errorf("the refused subscription missed %v before the failure", missed)
+			}
+		})
+	}
+}
+
+// Without a cluster, a Redundant subscription works like any other, and one event reports that.
+func TestNoCluster(t *testing.T) {
+	t.Parallel()
+	for name, n := range map[string]int{"one server": 1, "two servers": 2} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := &cluster{t: t}
+			for range n {
+				c.brokers = append(c.brokers, natstest.Start(t))
+			}
+			cl := c.connect(c.urls(), subscriber.Config{Heartbeat: patientHeartbeat})
+			r := cl.subscribe("numbers", subscriber.Redundant())
+			cl.awaitEvent(subscriber.EventUnprotected, nil)
+			later := cl.subscribe("numbers", subscriber.Redundant())
+			f := c.feed(cl.main(), "numbers")
+			later.awaitMore(30)
+			r.wantAll(f.stop())
+
+			events := cl.eventsOf(subscriber.EventUnprotected)
+			if len(events) != 1 || !errors.Is(events[0].Err, subscriber.ErrNoCluster) {
+				t.Errorf("got %v, want one event with ErrNoCluster", events)
+			}
+			if s := cl.Status(); s.Protection != subscriber.Unprotected || !errors.Is(s.ProtectionErr, subscriber.ErrNoCluster) || s.SecondLine != "" {
+				t.Errorf("the status is %v: %v, second line %q", s.Protection, s.ProtectionErr, s.SecondLine)
+			}
+			cl.wantNo(subscriber.EventProtected, subscriber.EventLost)
+		})
+	}
+}
+
+// The main server answers PINGs, but its route is cut. Only the second line has the messages.
+func TestCutRoute(t *testing.T) {
+	testenv.NeedLong(t)
+	var route *relay
+	c := startCluster(t, 2, natstest.Config{Server: func(o *server.Options) {
+		if len(o.Routes) > 0 {
+			route = startRelay(t, o.Routes[0].Host)
+			o.Routes[0].Host = route.address
+		}
+	}})
+	cl := c.connect(c.urls(), subscriber.Config{Heartbeat: heartbeat.Default()})
+	r := cl.subscribe("numbers", subscriber.Redundant())
+	main, second := cl.awaitProtected()
+	f := c.feed(second, "numbers")
+	r.awaitMore(5)
+
+	cutAt := time.Now()
+	route.isCut.Store(true)
+	differ := cl.awaitEvent(subscriber.EventLinesDiffer, nil)
+	if !errors.Is(differ.Err, subscriber.ErrMainBehind) || differ.Server != main.URL() || differ.Subject != "numbers" {
+		t.Errorf("got %v, want ErrMainBehind for %s", differ, main.URL())
+	}
+	resumed := cl.awaitMove(main)
+	reportedAfter, movedAfter := differ.At.Sub(cutAt), resumed.At.Sub(cutAt)
+	t.Logf("reported after %v, changed the server after %v", reportedAfter, movedAfter)
+	if reportedAfter > 5*time.Second || movedAfter < 10*time.Second-time.Second/2 || movedAfter > 15*time.Second {
+		t.Error("want a report within 5 s, and the change after 10 s")
+	}
+	if resumed.Deaf() != 0 {
+		t.Errorf("the deaf window is %v, want none", resumed.Deaf())
+	}
+	r.awaitMore(5)
+	r.wantAll(f.stop())
+}
