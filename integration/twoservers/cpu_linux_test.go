@@ -1,0 +1,176 @@
+package twoservers_test
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"vigil/subscriber"
+)
+
+// The clients that BenchmarkReceiveCPU compares. The names are used in units.
+const (
+	natsGo         = "nats.go"
+	vigilOneLine   = "NoSecondLine"
+	vigilDefault   = "default"
+	vigilRedundant = "Redundant"
+)
+
+// BenchmarkReceiveCPU measures the CPU time that a subscriber's process needs for a message of 128 bytes. Each iteration
+// runs all clients in turn, at the same cluster. The publisher's server is neither the main nor the second one, so both
+// copies of a message pass a route. The results are nanoseconds for a message, and their ratios to those of nats.go.
+func BenchmarkReceiveCPU(b *testing.B) {
+	servers := startServerProcesses(b, "", "")
+	nc, err := nats.Connect(servers[2].url, nats.Timeout(patience), nats.NoReconnect())
+	must(b, err)
+	defer nc.Close()
+	for _, l := range []load{{"paced", 150_000, 50_000}, {"flat-out", 2_000_000, 0}} {
+		b.Run(l.name, func(b *testing.B) {
+			clients := []string{natsGo, vigilOneLine, vigilDefault, vigilRedundant}
+			cpu, rounds := make(map[string]time.Duration), 0
+			for b.Loop() {
+				for i := range clients {
+					name := clients[(i+rounds)%len(clients)] // no client is always the first
+					cpu[name] += l.measure(b, nc, counterConfig{Client: name, URLs: servers[0].url + "," + servers[1].url})
+				}
+				rounds++
+			}
+			b.ReportMetric(0, "ns/op")
+			for name, used := range cpu {
+				b.ReportMetric(float64(used)/float64(rounds*l.messages), name+"-ns/msg")
+				if name != natsGo {
+					b.ReportMetric(float64(used)/float64(cpu[natsGo]), name+"/"+natsGo)
+				}
+			}
+		})
+	}
+}
+
+// load is a number of messages, and their rate per second. A rate of 0 is as fast as the subscriber receives them.
+type load struct {
+	name           string
+	messages, rate int
+}
+
+// measure starts a subscriber, and returns its CPU time for the messages of the load.
+func (l load) measure(b *testing.B, nc *nats.Conn, cfg counterConfig) time.Duration {
+	counter := startProcess[int, counterStats](b, "counter", cfg)
+	defer counter.kill()
+	await(b, "the subscription at the publisher's server", func() bool {
+		must(b, nc.Publish("count", nil))
+		return counter.call(0).HasProbe
+	})
+	const window = 20_000 // twice as many messages fit into the queue of a subscription
+	data, sent := payload(0, 128), 0
+	send := func(messages int) counterStats {
+		began := time.Now()
+		for i := range messages {
+			switch {
+			case l.rate > 0 && i%(l.rate/1000) == 0:
+				time.Sleep(time.Until(began.Add(time.Duration(i) * time.Second / time.Duration(l.rate))))
+			case l.rate == 0 && i%window == 0:
+				counter.call(sent - window)
+			}
+			binary.BigEndian.PutUint64(data, uint64(sent))
+			must(b, nc.Publish("count", data))
+			sent++
+		}
+		return counter.call(sent)
+	}
+	before := send(l.messages / 5) // the buffers grow
+	after := send(l.messages)
+	if after.Problem != "" {
+		b.Errorf("%s: %s", cfg.Client, after.Problem)
+	}
+	return after.CPU - before.CPU
+}
+
+type counterConfig struct{ Client, URLs string }
+
+type counterStats struct {
+	CPU      time.Duration // of the process, in user mode and in the kernel
+	HasProbe bool          // an empty message has arrived; such messages are not counted
+	Problem  string        // why the measurement is not valid, or empty
+}
+
+// beCounter runs a subscriber that counts messages. A request is the count to wait for.
+func beCounter(cfg counterConfig) (func(count int) (counterStats, error), error) {
+	var count, wanted, misplaced atomic.Int64
+	var hasProbe atomic.Bool
+	reached := make(chan struct{}, 1)
+	problem, err := subscribeCounter(cfg, func(data []byte) {
+		if len(data) == 0 {
+			hasProbe.Store(true)
+			return
+		}
+		n := count.Add(1)
+		if int64(numberOf(data)) != n-1 {
+			misplaced.Add(1)
+		}
+		if n == wanted.Load() {
+			select {
+			case reached <- struct{}{}:
+			default:
+			}
+		}
+	})
+	return func(want int) (counterStats, error) {
+		wanted.Store(int64(want))
+		for count.Load() < int64(want) {
+			select {
+			case <-reached:
+			case <-time.After(patience):
+				return counterStats{}, fmt.Errorf("%s has received %d of %d messages", cfg.Client, count.Load(), want)
+			}
+		}
+		var usage syscall.Rusage
+		err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage)
+		s := counterStats{CPU: time.Duration(usage.Utime.Nano() + usage.Stime.Nano()), HasProbe: hasProbe.Load(), Problem: problem()}
+		if n := misplaced.Load(); n > 0 {
+			s.Problem = fmt.Sprintf("%d messages were not in their place", n)
+		}
+		return s, err
+	}, err
+}
+
+// subscribeCounter subscribes with one of the clients. problem returns why a measurement is not valid, or "".
+func subscribeCounter(cfg counterConfig, handle func([]byte)) (problem func() string, err error) {
+	if cfg.Client == natsGo {
+		nc, err := nats.Connect(cfg.URLs, nats.Timeout(patience), nats.NoReconnect())
+		if err != nil {
+			return nil, err
+		}
+		_, err = nc.Subscribe("count", func(m *nats.Msg) { handle(m.Data) })
+		return func() string { return "" }, err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	sub, err := subscriber.Connect(ctx, cfg.URLs, subscriber.Config{NoSecondLine: cfg.Client == vigilOneLine, IgnoreAnnounced: true})
+	if err != nil {
+		return nil, err
+	}
+	var opts []subscriber.Option
+	isRedundant := cfg.Client == vigilRedundant
+	if isRedundant {
+		opts = append(opts, subscriber.Redundant())
+	}
+	if _, err := sub.SubscribeFunc("count", func(m *subscriber.Msg) { handle(m.Data) }, opts...); err != nil {
+		return nil, err
+	}
+	for isRedundant && sub.Status().Protection != subscriber.Protected && ctx.Err() == nil {
+		time.Sleep(10 * time.Millisecond)
+	}
+	return func() string {
+		status, stats := sub.Status(), sub.Stats().Connection
+		if stats.Losses > 0 || isRedundant && (status.Protection != subscriber.Protected || stats.SecondLines != 1) {
+			return fmt.Sprintf("%d losses, %d second lines, protection %v (%v)", stats.Losses, stats.SecondLines, status.Protection, status.ProtectionErr)
+		}
+		return ""
+	}, ctx.Err()
+}
