@@ -14,6 +14,7 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/heartbeat"
+	"vigil/internal/testenv"
 	"vigil/subscriber"
 )
 
@@ -274,13 +275,13 @@ func publishTo(nc *nats.Conn, size int, subjects ...string) func(n int) error {
 				return err
 			}
 		}
-		return nc.FlushTimeout(patience)
+		return nc.FlushTimeout(testenv.Patience)
 	}
 }
 
 // patient returns a context for a call that must succeed.
 func patient(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
 	t.Cleanup(cancel)
 	return ctx
 }

@@ -177,11 +177,9 @@ func must(t testing.TB, err error) {
 // await polls until a condition holds. It is for states that have no event, such as those of a server.
 func await(t testing.TB, what string, holds func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !holds(); time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(testenv.Patience); !holds(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("timeout: waited for %s", what)
 		}
 	}
 }
-
-const patience = 25 * time.Second

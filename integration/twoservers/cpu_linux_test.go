@@ -11,6 +11,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"vigil/internal/testenv"
 	"vigil/subscriber"
 )
 
@@ -27,7 +28,7 @@ const (
 // copies of a message pass a route. The results are nanoseconds for a message, and their ratios to those of nats.go.
 func BenchmarkReceiveCPU(b *testing.B) {
 	servers := startServerProcesses(b, "", "")
-	nc, err := nats.Connect(servers[2].url, nats.Timeout(patience), nats.NoReconnect())
+	nc, err := nats.Connect(servers[2].url, nats.Timeout(testenv.Patience), nats.NoReconnect())
 	must(b, err)
 	defer nc.Close()
 	for _, l := range []load{{"paced", 150_000, 50_000}, {"flat-out", 2_000_000, 0}} {
@@ -125,7 +126,7 @@ func beCounter(cfg counterConfig) (func(count int) (counterStats, error), error)
 		for count.Load() < int64(want) {
 			select {
 			case <-reached:
-			case <-time.After(patience):
+			case <-time.After(testenv.Patience):
 				return counterStats{}, fmt.Errorf("%s has received %d of %d messages", cfg.Client, count.Load(), want)
 			}
 		}
@@ -142,14 +143,14 @@ func beCounter(cfg counterConfig) (func(count int) (counterStats, error), error)
 // subscribeCounter subscribes with one of the clients. problem returns why a measurement is not valid, or "".
 func subscribeCounter(cfg counterConfig, handle func([]byte)) (problem func() string, err error) {
 	if cfg.Client == natsGo {
-		nc, err := nats.Connect(cfg.URLs, nats.Timeout(patience), nats.NoReconnect())
+		nc, err := nats.Connect(cfg.URLs, nats.Timeout(testenv.Patience), nats.NoReconnect())
 		if err != nil {
 			return nil, err
 		}
 		_, err = nc.Subscribe("count", func(m *nats.Msg) { handle(m.Data) })
 		return func() string { return "" }, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
 	defer cancel()
 	sub, err := subscriber.Connect(ctx, cfg.URLs, subscriber.Config{NoSecondLine: cfg.Client == vigilOneLine, IgnoreAnnounced: true})
 	if err != nil {

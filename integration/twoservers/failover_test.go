@@ -251,7 +251,7 @@ func TestRespondWhileMainServerIsDead(t *testing.T) {
 	nc := c.direct(second)
 	answers, err := nc.SubscribeSync("answers")
 	must(t, err)
-	must(t, nc.FlushTimeout(patience))
+	must(t, nc.FlushTimeout(testenv.Patience))
 	await(t, "the inbox at the main server", func() bool { return natstest.Server(t, main).GlobalAccount().SubscriptionInterest("answers") })
 	const requests = 40
 	for n := range requests {
@@ -259,7 +259,7 @@ func TestRespondWhileMainServerIsDead(t *testing.T) {
 			main.Crash(t)
 		}
 		must(t, nc.PublishRequest("echo", "answers", payload(n, 16)))
-		answer, err := answers.NextMsg(patience)
+		answer, err := answers.NextMsg(testenv.Patience)
 		must(t, err)
 		if got := numberOf(answer.Data); got != n {
 			t.Fatalf("request %d got the answer %d", n, got)
@@ -298,7 +298,7 @@ func listen(t *testing.T, nc *nats.Conn, subject, group string) *receiver {
 	r := &receiver{t: t}
 	_, err := nc.QueueSubscribe(subject, group, func(m *nats.Msg) { r.record(m.Data) })
 	must(t, err)
-	must(t, nc.FlushTimeout(patience))
+	must(t, nc.FlushTimeout(testenv.Patience))
 	return r
 }
 

@@ -52,7 +52,7 @@ func checkHerd(t *testing.T, noSecondLine bool) {
 	herd := startProcess[int, crowdStats](t, "crowd", crowdConfig{
 		URLs: []string{servers[0].url}, Clients: *herdSize, CAFile: caFile, NoSecondLine: noSecondLine,
 	})
-	nc, err := nats.Connect(servers[2].url, nats.Secure(ca.Client()), nats.Timeout(patience), nats.NoReconnect())
+	nc, err := nats.Connect(servers[2].url, nats.Secure(ca.Client()), nats.Timeout(testenv.Patience), nats.NoReconnect())
 	must(t, err)
 	defer nc.Close()
 
@@ -66,8 +66,10 @@ func checkHerd(t *testing.T, noSecondLine bool) {
 			sent++
 		}
 		last := sent/herdSubjects - 1
-		ofBystanders = bystanders.call(last)
-		return herd.call(last), ofBystanders
+		ofBystanders, ofHerd = bystanders.call(last), herd.call(last)
+		// If this is much longer than d, the machine cannot carry the rate.
+		t.Logf("the messages of %v have arrived after %v", d, time.Since(began).Round(time.Millisecond))
+		return ofHerd, ofBystanders
 	}
 	logins := func() uint64 { return servers[1].stats().Logins + servers[2].stats().Logins }
 
@@ -183,7 +185,7 @@ func beCrowd(cfg crowdConfig) (func(last int) (crowdStats, error), error) {
 		}
 	}
 	return func(last int) (sum crowdStats, _ error) {
-		end := time.Now().Add(patience)
+		end := time.Now().Add(testenv.Patience)
 		for i := range members {
 			for !members[i].has(last) && time.Now().Before(end) {
 				time.Sleep(10 * time.Millisecond)
@@ -195,7 +197,7 @@ func beCrowd(cfg crowdConfig) (func(last int) (crowdStats, error), error) {
 }
 
 func (m *member) connect(url, subject string, cfg subscriber.Config) (err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
 	defer cancel()
 	cfg.KeepTrying = true
 	if m.Subscriber, err = subscriber.Connect(ctx, url, cfg); err != nil {

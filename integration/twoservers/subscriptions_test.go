@@ -22,7 +22,7 @@ func (r *receiver) awaitEnd() {
 	r.t.Helper()
 	select {
 	case <-r.Done():
-	case <-time.After(patience):
+	case <-time.After(testenv.Patience):
 		r.t.Fatalf("the subscription has not ended after %d messages", len(r.received()))
 	}
 }
