@@ -26,6 +26,8 @@ type subFlags struct {
 	raw   bool
 	times bool // --timestamp
 
+	redundant bool
+
 	headers, subjectsOnly bool
 	translate, dump       string
 	report                bool // --report-subjects
@@ -53,14 +55,23 @@ Connection events go to standard error: connected; suspect, if the broker is lat
 an answer; lost, with the cause; resumed, with the time in which the subscriber may
 have missed messages. The command reconnects without limit.
 
+--redundant subscribes at two servers of a cluster. If one fails, no message that
+reaches the other is missed. Three more events show the state: protected; unprotected,
+with the reason; lines differ, if one of the two servers lacks messages. If the server
+is not in a cluster, the command reports that once and receives as usual.
+
+Without --redundant, the command subscribes at a second server only when messages were
+flowing and the first one is 300 ms late with an answer. --no-second-line turns that off.
+
 With --json, a message is an object with type, time, subject, reply, header, status
 and data, or base64 in place of data if the payload is not UTF-8. Empty fields are
 left out. An event has type, time, event, server and text and, if they apply, cause,
-deaf_from, deaf_to, unconfirmed, attempt and error.
+deaf_from, deaf_to, queue_groups_at_risk, unconfirmed, attempt, subject and error.
 
 With --wait and --count, exit status 3 means that too few messages arrived in time.`,
 		Example: `  vigil sub 'orders.>' 'returns.>'
   vigil sub 'orders.>' --json | jq .data
+  vigil sub 'orders.>' --redundant -s nats://a:4222,nats://b:4222
   vigil sub ready --count 1 --wait 5s --raw
   vigil sub '>' --report-subjects --wait 10s
   vigil sub 'orders.>' --translate 'jq .total'`,
@@ -71,6 +82,8 @@ With --wait and --count, exit status 3 means that too few messages arrived in ti
 	f.registerJSON(cmd)
 	flags := cmd.Flags()
 	flags.StringVarP(&f.queue, "queue", "q", "", "join this queue `group`: each message goes to one member")
+	flags.BoolVar(&f.redundant, "redundant", false, "subscribe at two servers of a cluster, and miss no message if one of them fails")
+	f.registerNoSecondLine(cmd)
 	flags.IntVar(&f.count, "count", 0, "exit after this many messages; 0 is no limit")
 	flags.Var(cli.Time(&f.wait, 0), "wait", "exit after this time without a message; 0 is no limit")
 	flags.BoolVarP(&f.raw, "raw", "r", false, "print only the payload")
@@ -86,6 +99,9 @@ With --wait and --count, exit status 3 means that too few messages arrived in ti
 	return cmd
 }
 
+// noCopyInQueueGroup is the reason why --redundant is refused with a queue group.
+const noCopyInQueueGroup = "a message goes to only one member of a queue group, so a second server has no copy"
+
 // check returns an error for an invalid subject or flag, or for flags that exclude each other.
 func (f *subFlags) check(patterns []string) error {
 	for _, p := range patterns {
@@ -96,6 +112,8 @@ func (f *subFlags) check(patterns []string) error {
 	switch {
 	case strings.ContainsAny(f.queue, " \t\r\n"):
 		return cli.Usagef("--queue %q: want a name without spaces", f.queue)
+	case f.redundant && f.queue != "":
+		return cli.Usagef("--redundant and --queue exclude each other: %s", noCopyInQueueGroup)
 	case f.count < 0:
 		return cli.Usagef("--count %d: want 0 or more", f.count)
 	case f.wait < 0:
@@ -152,12 +170,15 @@ func (f *subFlags) run(ctx context.Context, patterns []string) error {
 	return f.print(ctx, subs)
 }
 
-// subscribe subscribes to one subject, with the queue group of --queue.
+// subscribe subscribes to one subject, with the option for --queue or --redundant.
 func (f *subFlags) subscribe(sub *subscriber.Subscriber, pattern string) (*subscriber.Subscription, error) {
-	if f.queue == "" {
-		return sub.Subscribe(pattern)
+	switch {
+	case f.queue != "":
+		return sub.Subscribe(pattern, subscriber.Queue(f.queue))
+	case f.redundant:
+		return sub.Subscribe(pattern, subscriber.Redundant())
 	}
-	return sub.Subscribe(pattern, subscriber.Queue(f.queue))
+	return sub.Subscribe(pattern)
 }
 
 // These errors end print. They are not failures, except errIdle if fewer than --count messages arrived.
