@@ -11,10 +11,14 @@ import (
 )
 
 const incidentHelp = `Simulate that a server's host loses power. The clients receive no FIN and no RST, so
-their connections look healthy. A second server runs all the time. The clients know its
-address, too, and the publisher continues there at once. Until a client detects the
-failure, it misses messages. Later, the host starts again. The lab tries Vigil's broker
-and nats-server at the same time, with five subscribers each.
+their connections look healthy. Until a client is subscribed at another server, it
+misses messages. Later, the host starts again. The lab tries Vigil's broker and
+nats-server at the same time.
+
+nats-server runs as a cluster of three, and the publisher's server does not fail. One of
+its six subscribers is subscribed at two servers from the start (vigil-redundant).
+Vigil's broker has no cluster, so it lacks that subscriber. The clients know the address
+of a second broker, and the publisher continues there at once.
 
 One subscriber reads a stream, which stores the messages. For nats-server, the stream is
 in a cluster of three servers. For Vigil's broker, it is on the server that failed, and
@@ -31,10 +35,10 @@ are milliseconds since the host lost power; null means "not within the run".
   cause           the reason that the client reported
   reconnected_ms  when the client was connected again
   resumed         whether it received messages again
-  resumed_ms      when it did
+  resumed_ms      when it did; for vigil-redundant, this is before detected_ms
   missed          number of messages that were published before the host was back, and
                   that the client never received
-  deaf_ms         longest time without a message
+  deaf_ms         longest time without a message; 0 if it is below 500 ms
   computed_ms     for a client that did not detect the failure by itself: its longest
                   detection time, computed from its settings; otherwise null
   uncovered       number of missed messages that the client did not report: they are

@@ -33,6 +33,8 @@ type Contender struct {
 	Only string
 	// Streams is set if the client needs a server with JetStream.
 	Streams bool
+	// Redundant is set if the client subscribes at two servers of a cluster. A fault begins only while it is protected.
+	Redundant bool
 	// Join connects and subscribes, and reports events until the client is closed. When it returns, the subscription is
 	// in effect. It is nil for clients that are programs of their own: nats.js and the user's programs.
 	Join func(ctx context.Context, p JoinConfig) (Client, error)
@@ -84,7 +86,7 @@ const MaxNATSDetection = 3 * 2 * time.Minute
 // ForIncident lists the clients of the command "vigil-lab incident", which simulates that a server's host loses power.
 // They are in the order of the report.
 func ForIncident() []Contender {
-	return []Contender{vigilDefault(), vigilReplay(), guardedContender(), natsFast(), natsDefault()}
+	return []Contender{vigilRedundant(), vigilDefault(), vigilReplay(), guardedContender(), natsFast(), natsDefault()}
 }
 
 // ForAlarms lists the clients whose false alarms are measured.
@@ -128,6 +130,7 @@ func ForMatrix() []Contender {
 	phi := heartbeat.Phi{}                                   // the phi accrual detector, which many other systems use
 	return []Contender{
 		vigilDefault(),
+		vigilRedundant(),
 		vigilWithin(time.Second),
 		vigilContender("vigil-adaptive", "heartbeat.Objective: within 2 s, a false alarm in 30 days", adaptive.Bound(), adaptive),
 		vigilContender("phi-accrual", "heartbeat.Phi, with Akka's defaults: threshold 8, a PING every 1 s, acceptable pause 3 s", phi.Bound(), phi),

@@ -19,6 +19,7 @@ func vigilContender(name, about string, maxDetection time.Duration, beat heartbe
 		c := &vigilClient{}
 		onEvent := func(e subscriber.Event) {
 			p.reportDeaf(e)
+			p.reportProtection(e)
 			if !p.Publishes {
 				p.reportLoss(e)
 			}
@@ -58,6 +59,18 @@ func vigilReplay() Contender {
 	return c
 }
 
+// RedundantName is the name of Vigil's subscriber with subscriber.Redundant.
+const RedundantName = "vigil-redundant"
+
+// vigilRedundant returns Vigil's subscriber with its defaults and subscriber.Redundant. Without a cluster, it would be
+// the same as vigilDefault.
+func vigilRedundant() Contender {
+	beat := heartbeat.Default()
+	c := vigilContender(RedundantName, "Vigil's client with subscriber.Redundant: subscribed at two servers of a cluster", beat.Bound(), beat, subscriber.Redundant())
+	c.Redundant, c.Only = true, NATSCluster
+	return c
+}
+
 // vigilClient is a subscriber and, if the client publishes, a publisher.
 type vigilClient struct {
 	sub *subscriber.Subscriber
@@ -82,12 +95,24 @@ func (p JoinConfig) reportDeaf(e connection.Event) {
 	}
 }
 
+// reportProtection reports when a subscription with subscriber.Redundant becomes protected, and when that ends.
+func (p JoinConfig) reportProtection(e connection.Event) {
+	switch e.Kind {
+	case connection.EventProtected:
+		p.Report(Event{Kind: EventProtected})
+	case connection.EventUnprotected, connection.EventLinesDiffer:
+		p.Report(Event{Kind: EventUnprotected, Cause: e.Err.Error()})
+	}
+}
+
 // reportLoss reports each lost connection, and each connection after a loss.
 func (p JoinConfig) reportLoss(e connection.Event) {
 	switch e.Kind {
 	case connection.EventLost:
 		p.Report(Event{Kind: EventLost, Cause: e.Loss.Error(), Silence: int64(e.Loss.Evidence.Silence), Pauses: e.Loss.Evidence.Pauses, SelfDetected: e.Loss.Cause.Stale()})
 	case connection.EventResumed:
-		p.Report(Event{Kind: EventConnected})
+		// A new connection to the same server always has a deaf window.
+		isSameConnection := e.Loss != nil && e.Server == e.Loss.Server && e.Deaf() == 0
+		p.Report(Event{Kind: EventConnected, Kept: isSameConnection})
 	}
 }

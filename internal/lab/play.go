@@ -2,6 +2,7 @@ package lab
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"vigil/internal/lab/fault"
@@ -31,6 +32,9 @@ func (s *Stage) Play(ctx context.Context) error {
 	if err := fault.Wait(ctx, f.Healthy); err != nil {
 		return err
 	}
+	if err := s.awaitProtection(ctx); err != nil {
+		return err
+	}
 	s.MarkFault()
 	if err := Steps(f.Begin, f.During)(ctx, s); err != nil {
 		return err
@@ -52,6 +56,19 @@ func (s *Stage) Play(ctx context.Context) error {
 		c.Trace.Events, c.Trace.Taken, c.Trace.Ended, c.Trace.End = c.Record.Events(), taken, ended, end
 	}
 	return nil
+}
+
+// awaitProtection waits until all clients with Contender.Redundant are subscribed at two servers.
+func (s *Stage) awaitProtection(ctx context.Context) error {
+	return s.Each(func(c *ClientProcess) error {
+		if !c.Redundant {
+			return nil
+		}
+		if err := c.Record.awaitProtected(ctx); err != nil {
+			return fmt.Errorf("%s: %w", c.Name, err)
+		}
+		return nil
+	})
 }
 
 func resumeFeed(_ context.Context, s *Stage) error { s.Feed.SetQuiet(false); return nil }
@@ -140,7 +157,8 @@ func (s *Stage) LeaveServer() {
 }
 
 // PowerOff simulates a power loss of the first server's host. It drops all packets before it kills the process, so no
-// FIN or RST arrives anywhere. If there is a second server, the feed and the receiver continue there.
+// FIN or RST arrives anywhere. With Stage.Pair, the feed and the receiver continue at the second server. In a cluster,
+// they are there from the start.
 func PowerOff(ctx context.Context, s *Stage) error {
 	first := s.Servers[0]
 	if err := first.site.Cut(fault.Both); err != nil {

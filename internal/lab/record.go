@@ -30,6 +30,8 @@ type Event struct {
 	// From and To are the beginning and the end of a deaf window: a time in which the client may have missed messages.
 	From int64 `json:"from,omitempty"`
 	To   int64 `json:"to,omitempty"`
+	// Kept is set for EventConnected if the stale connection works again: the client has not closed it.
+	Kept bool `json:"kept,omitempty"`
 }
 
 // EventKind is the kind of an [Event].
@@ -38,10 +40,13 @@ type EventKind string
 // The kinds of events.
 const (
 	EventReceived  EventKind = "received"  // a numbered message
-	EventLost      EventKind = "lost"      // the client closed a connection, or found it closed
-	EventConnected EventKind = "connected" // the client has another connection, after a loss
+	EventLost      EventKind = "lost"      // the client found a connection stale or closed
+	EventConnected EventKind = "connected" // the client has a working connection again, after a loss
 	EventDeaf      EventKind = "deaf"      // the client reports a deaf window
 	EventPublished EventKind = "published" // the number of messages that the client published, at the end
+
+	EventProtected   EventKind = "protected"   // a second server brings the client's messages, too
+	EventUnprotected EventKind = "unprotected" // the client depends on one server; Cause has the reason
 )
 
 // Record has the events that a client process has reported. The process writes them to its standard error, which is
@@ -152,6 +157,22 @@ func (r *Record) awaitNumber(ctx context.Context, n int) {
 		}
 		from = time.Now()
 	}
+}
+
+// awaitProtected waits until the client is protected. An EventProtected does not count if an EventUnprotected followed it.
+func (r *Record) awaitProtected(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, StartTimeout)
+	defer cancel()
+	last := Event{Cause: "no event"}
+	for _, e := range r.Events() {
+		if e.Kind == EventProtected || e.Kind == EventUnprotected {
+			last = e
+		}
+	}
+	if r.Await(ctx, EventProtected, time.Unix(0, last.At)) {
+		return nil
+	}
+	return fmt.Errorf("not subscribed at two servers before the fault (%s): %w", last.Cause, context.Cause(ctx))
 }
 
 // awaitFirst waits until the client has received a message.

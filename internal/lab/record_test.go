@@ -116,3 +116,22 @@ func FuzzNumberIn(f *testing.F) {
 		}
 	})
 }
+
+// Only the last event about protection counts.
+func TestAwaitProtected(t *testing.T) {
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	r := NewRecord()
+	for _, step := range []struct{ line, wantErr string }{
+		{`{"at":1,"kind":"received"}`, "no event"},
+		{`{"at":2,"kind":"protected"}`, ""},
+		{`{"at":3,"kind":"unprotected","cause":"no second server"}`, "no second server"},
+		{`{"at":4,"kind":"protected"}`, ""},
+	} {
+		_, _ = r.Write([]byte(step.line + "\n"))
+		err := r.awaitProtected(ended)
+		if (err == nil) != (step.wantErr == "") || err != nil && !strings.Contains(err.Error(), step.wantErr) {
+			t.Errorf("after %s: error %v, want %q", step.line, err, step.wantErr)
+		}
+	}
+}

@@ -65,12 +65,17 @@ type Conduct struct {
 	// broker closed, such as a slow consumer's.
 	FalseAlarms int `json:"false_alarms"`
 	Closed      int `json:"closed"`
+	// Kept counts the working connections that the client reported as stale, but kept open until they worked again. They
+	// are no false alarms.
+	Kept int `json:"kept"`
 	// DeafReportedMS is the length of all deaf windows that the client reported. Contradicted counts the messages that
 	// were published and received within them, so that the client was not deaf. Both are nil if it reported no window.
 	DeafReportedMS *int64 `json:"deaf_reported_ms"`
 	Contradicted   *int   `json:"contradicted"`
 	// firstUncovered is when the first of Result.Uncovered was published, counted from the beginning of the fault.
 	firstUncovered time.Duration
+	// repeated counts the messages that arrived a second time, and reordered those that arrived after a later one.
+	repeated, reordered int
 }
 
 // Trace has the events of one client in one run, and everything else that [Trace.Measure] needs.
@@ -132,7 +137,8 @@ func (t Trace) sinceFault(at int64) *int64 {
 }
 
 // addLosses adds the detection of the fault, which is the first loss of a connection after the fault began. It also counts
-// the losses of working connections: in FalseAlarms if the client closed them, and in Closed if the broker did.
+// the losses of working connections: in FalseAlarms if the client closed them, and in Closed if the broker did, and in Kept if
+// they stayed open.
 func (t Trace) addLosses(r *Result, c *Conduct) {
 	began, ended := t.Began.UnixNano(), t.Ended.UnixNano()
 	connected := t.eventsOfKind(EventConnected)
@@ -140,12 +146,17 @@ func (t Trace) addLosses(r *Result, c *Conduct) {
 	for _, e := range t.eventsOfKind(EventLost) {
 		wasWorking := e.At < began || !t.ShouldClose
 		hadReconnected := first != nil && slices.ContainsFunc(connected, func(k Event) bool { return k.At > first.At && k.At < e.At })
+		next := slices.IndexFunc(connected, func(k Event) bool { return k.At > e.At })
+		wasKept := next >= 0 && connected[next].Kept
+		isAfterRepair := hadReconnected && e.At > ended
 		switch {
+		case wasKept && (wasWorking || isAfterRepair):
+			c.Kept++
 		case wasWorking && !e.SelfDetected:
 			c.Closed++ // the broker closed a working connection
 		case wasWorking:
 			c.FalseAlarms++ // the client closed a working connection
-		case hadReconnected && e.At > ended:
+		case isAfterRepair:
 			c.FalseAlarms++ // the client lost its new connection, after the repair
 		}
 		if first == nil && e.At >= began {
@@ -222,12 +233,19 @@ func (t Trace) addDeafness(r *Result) {
 // messages: were all missed messages published within a window, and was the client really deaf then?
 func (t Trace) addMissed(r *Result, c *Conduct) {
 	arrived := make(map[int]int64) // when each number was received first
+	highest := 0
 	for _, e := range t.Events {
-		if e.Kind == EventReceived {
-			if _, twice := arrived[e.N]; !twice {
-				arrived[e.N] = e.At
-			}
+		if e.Kind != EventReceived {
+			continue
 		}
+		if _, twice := arrived[e.N]; twice {
+			c.repeated++
+			continue
+		}
+		if e.N < highest {
+			c.reordered++
+		}
+		arrived[e.N], highest = e.At, max(highest, e.N)
 	}
 	var windows []window
 	for _, e := range t.eventsOfKind(EventDeaf) {
@@ -269,6 +287,7 @@ type Exceptions struct {
 	LameDuck    bool // allow a late detection: the broker closes the connection some time after the fault begins
 	FalseAlarms bool // allow false alarms: with one TCP connection, no client can avoid all of them
 	Queued      bool // allow no missed message, not even within a deaf window: the broker sends its queue after the fault
+	Protected   bool // allow no missed, repeated or reordered message: a second server brought all of them
 }
 
 // Broken describes the promise that Vigil's subscriber did not keep. It returns "" if the subscriber kept all of them:
@@ -276,7 +295,8 @@ type Exceptions struct {
 //   - It detects a dead broker within [Promise] of the last received byte.
 //   - It receives again after the fault.
 //   - It reports when it may have missed messages.
-//   - It closes no working connection.
+//   - It closes no working connection, and does not report one as stale.
+//   - With subscriber.Redundant, it receives each message once and in order if one server fails.
 //
 // dead is set if the fault made the broker unreachable. A late detection breaks the promise even if the machine paused.
 // Its description begins with "detected ".
@@ -286,6 +306,8 @@ func Broken(dead bool, r Result, c Conduct, except Exceptions) string {
 		delay = time.Duration(*r.DetectedMS)*time.Millisecond - max(0, r.DeafFrom)
 	}
 	switch {
+	case except.Protected && r.Missed+c.repeated+c.reordered > 0:
+		return fmt.Sprintf("subscribed at two servers, but missed %d messages, received %d twice and %d out of order", r.Missed, c.repeated, c.reordered)
 	case dead && r.DetectedMS == nil:
 		return "did not detect the fault"
 	case dead && r.SilenceMS != nil && *r.SilenceMS > Promise.Milliseconds():
@@ -294,6 +316,8 @@ func Broken(dead bool, r Result, c Conduct, except Exceptions) string {
 		return fmt.Sprintf("detected %v after the fault and the last message%s", delay, r.pauseNote())
 	case c.FalseAlarms > 0 && !except.FalseAlarms:
 		return fmt.Sprintf("%d false alarms", c.FalseAlarms)
+	case c.Kept > 0 && !except.FalseAlarms:
+		return fmt.Sprintf("reported %d working connections as stale", c.Kept)
 	case !r.Resumed:
 		return "did not receive again"
 	case r.Missed > 0 && except.Queued:

@@ -13,7 +13,7 @@ import (
 // liars are clients that report wrong things: Vigil's subscriber, whose events are changed.
 func liars() []lab.Contender {
 	lie := func(name string, change func(e lab.Event, report func(lab.Event))) lab.Contender {
-		honest := lab.ForIncident()[0]
+		honest := lab.ForMatrix()[0]
 		return lab.Contender{Name: name, MaxDetection: honest.MaxDetection, Join: func(ctx context.Context, p lab.JoinConfig) (lab.Client, error) {
 			report := p.Report
 			p.Report = func(e lab.Event) { change(e, report) }

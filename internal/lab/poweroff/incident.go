@@ -1,9 +1,13 @@
 // Package poweroff measures how many messages clients miss when a server's host loses power.
 //
-//	publisher ──► server 1 ──► clients     until the host of server 1 loses power: no FIN, no RST
-//	          ──► server 2                 afterwards; the clients know both addresses
+//	publisher ──► server 2 ──► server 1 ──► clients     a cluster of three nats-servers
 //
-// A client misses messages until it has detected that its server is gone, and has connected to server 2.
+//	publisher ──► server 1 ──► clients                  Vigil's broker, which has no cluster
+//	          ──► server 2                              after the power loss; the clients know both addresses
+//
+// The host of server 1 loses power: no FIN, no RST. A client misses messages until it is subscribed at another server.
+// A message counts only if a server has confirmed it to the publisher. In the cluster, the publisher's server does not
+// fail: a message that a dying server never passed on would reach no client, so it would not show a difference.
 // There are also clients that read a JetStream stream. They get the missed messages later: from the other
 // servers of a cluster of nats-servers, or from Vigil's broker when its host runs again with its disk.
 package poweroff
@@ -84,8 +88,13 @@ func (r Result) undetected() bool {
 	return r.DetectedMS == nil || *r.DetectedMS > r.Outage.Milliseconds()
 }
 
+// resumedInOutage reports whether the client received again while the host was off.
+func (r Result) resumedInOutage() bool {
+	return r.ResumedMS != nil && *r.ResumedMS <= r.Outage.Milliseconds()
+}
+
 // Run runs the incident with all brokers at the same time and returns a result for each broker and
-// client, in order.
+// client, in order. There is none for the subscriber at two servers with Vigil's broker.
 func (i Incident) Run(ctx context.Context) ([]Result, error) {
 	i = i.withDefaults()
 	powerLoss := lab.Fault{
@@ -96,16 +105,13 @@ func (i Incident) Run(ctx context.Context) ([]Result, error) {
 		After:   i.After,
 	}
 	var stages []*lab.Stage
-	// Each broker has two stages: one with a pair of servers, and one for the clients that read a stream.
+	// Each broker has two stages: the clients that read a stream need a feed that publishes until the stream acknowledges.
 	for _, broker := range lab.Brokers() {
-		clients := slices.DeleteFunc(lab.ForIncident(), func(c lab.Contender) bool { return c.Streams })
-		streamClients := slices.DeleteFunc(lab.ForIncident(), func(c lab.Contender) bool { return !c.Streams })
-		streamBroker := broker
-		if broker == lab.NATSServer { // its clients read the stream from the other servers of a cluster
-			streamBroker = lab.NATSCluster
-		}
-		stages = append(stages, &lab.Stage{Broker: broker, Pair: true, Clients: clients, Interval: i.Interval, Fault: powerLoss},
-			&lab.Stage{Broker: streamBroker, Clients: streamClients, Interval: i.Interval, Fault: powerLoss})
+		clients := slices.DeleteFunc(clientsOf(broker), func(c lab.Contender) bool { return c.Streams })
+		streamClients := slices.DeleteFunc(clientsOf(broker), func(c lab.Contender) bool { return !c.Streams })
+		servers := serversOf(broker)
+		stages = append(stages, &lab.Stage{Broker: servers, Pair: servers != lab.NATSCluster, Clients: clients, Interval: i.Interval, Fault: powerLoss},
+			&lab.Stage{Broker: servers, Clients: streamClients, Interval: i.Interval, Fault: powerLoss})
 	}
 	if err := lab.PlayTogether(ctx, i.Mode, stages); err != nil {
 		return nil, err
@@ -114,9 +120,9 @@ func (i Incident) Run(ctx context.Context) ([]Result, error) {
 	id := uuid.NewString()
 	for k, broker := range lab.Brokers() {
 		members := slices.Concat(stages[2*k].Members, stages[2*k+1].Members)
-		for _, c := range lab.ForIncident() {
+		for _, c := range clientsOf(broker) {
 			m := members[slices.IndexFunc(members, func(m *lab.ClientProcess) bool { return m.Name == c.Name })]
-			r := measure(m)
+			r := measure(m, broker)
 			r.Broker, r.Fault, r.Mode, r.Contender, r.RunID = broker, FaultCrash, i.Mode, c.Name, id
 			all = append(all, r)
 		}
@@ -124,25 +130,63 @@ func (i Incident) Run(ctx context.Context) ([]Result, error) {
 	return all, nil
 }
 
+// serversOf returns the Stage.Broker for a broker. nats-server runs as a cluster.
+func serversOf(broker string) string {
+	if broker == lab.NATSServer {
+		return lab.NATSCluster
+	}
+	return broker
+}
+
+// clientsOf returns the clients that work with a broker, in the order of the report.
+func clientsOf(broker string) []lab.Contender {
+	return slices.DeleteFunc(lab.ForIncident(), func(c lab.Contender) bool { return c.Only != "" && c.Only != serversOf(broker) })
+}
+
 // measure returns a client's result. It ignores messages that were published after the host was on again.
-func measure(c *lab.ClientProcess) Result {
+func measure(c *lab.ClientProcess, broker string) Result {
 	t := c.Trace
 	t.Taken = slices.DeleteFunc(slices.Clone(t.Taken), func(n lab.Number) bool { return n.At.After(t.Ended) })
 	t.Rules = lab.Rules{ShouldClose: true, MaxDetection: c.MaxDetection, MaxDetectionKnown: true}
+	if serversOf(broker) == lab.NATSCluster {
+		t.InterestDelay = lab.ClusterInterestDelay
+	}
 	measured, conduct := t.Measure()
+	if measured.Resumed && measured.ResumedMS == nil { // the gap was too short to count as deafness
+		measured.ResumedMS = firstArrival(t)
+	}
 	r := Result{Result: measured, Outage: t.Ended.Sub(t.Began)}
-	if c.Name == "vigil" {
-		r.Broken = lab.Broken(true, measured, conduct, lab.Exceptions{})
+	if c.Name == "vigil" || c.Redundant {
+		r.Broken = lab.Broken(true, measured, conduct, lab.Exceptions{Protected: c.Redundant})
 	}
 	return r
+}
+
+// firstArrival returns the milliseconds from the power loss until the client received a message that was published after
+// it. It returns nil if there was no such message.
+func firstArrival(t lab.Trace) *int64 {
+	first := slices.IndexFunc(t.Taken, func(n lab.Number) bool { return n.At.After(t.Began) })
+	if first < 0 {
+		return nil
+	}
+	for _, e := range t.Events {
+		if e.Kind == lab.EventReceived && e.N >= t.Taken[first].N {
+			return new(time.Unix(0, e.At).Sub(t.Began).Round(time.Millisecond).Milliseconds())
+		}
+	}
+	return nil
 }
 
 // Verdict returns an error if Vigil's subscriber did not behave as documented, with any of the brokers.
 func Verdict(results []Result) error {
 	for _, r := range results {
-		if r.Broken != "" {
-			return fmt.Errorf("lab: vigil's subscriber on %s: %s", r.Broker, r.Broken)
+		if r.Broken == "" {
+			continue
 		}
+		if r.Contender == lab.RedundantName {
+			r.Broken += " (" + r.Contender + ")"
+		}
+		return fmt.Errorf("lab: vigil's subscriber on %s: %s", r.Broker, r.Broken)
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 
 // clientNames has the clients' names for the tables.
 var clientNames = map[string]string{
+	lab.RedundantName: "Vigil, two servers",
 	"vigil":           "Vigil",
 	"vigil-1s":        "Vigil, within 1 s",
 	"vigil-10s":       "Vigil, within 10 s",
@@ -30,7 +31,7 @@ var clientNames = map[string]string{
 // machine, or nil.
 func (i Incident) About(reason error) string {
 	i = i.withDefaults()
-	about := fmt.Sprintf("A server's host loses power for %g s. The publisher continues at once on a second server, with %d messages a second; the clients know both addresses.",
+	about := fmt.Sprintf("The host of the subscribers' server loses power for %g s, while %d messages a second are published. nats-server runs as a cluster of three, with the publisher at another server. With Vigil's broker, the publisher continues at once on a second one, whose address the clients know.",
 		i.Outage.Seconds(), time.Second/i.Interval)
 	if reason != nil {
 		about += fmt.Sprintf(" Packets cannot be dropped here (%s), so a proxy simulates the power loss: %s", strings.ReplaceAll(reason.Error(), "\n", "; "), fault.Proxied.Limits())
@@ -38,10 +39,11 @@ func (i Incident) About(reason error) string {
 	return about
 }
 
-// WriteResults writes a table for each broker, and below them a sentence that compares Vigil's subscriber with nats.go.
+// WriteResults writes a table for each broker, and below them sentences that compare Vigil's subscriber with nats.go.
 func WriteResults(w io.Writer, results []Result) {
 	writeTables(w, []string{"noticed after", "receives again after", "missed"}, results, func(r Result) (string, table.Row) { return r.Broker, r.row() })
-	report.WriteText(w, sentence(results), 80, "")
+	fmt.Fprintf(w, "%q needs a cluster, and Vigil's broker has none.\n\n", clientNames[lab.RedundantName])
+	report.WriteText(w, summary(results), 80, "")
 }
 
 // writeTables writes a table for each broker. row returns the broker of a result, and its table row.
@@ -68,29 +70,34 @@ func writeTables[R any](w io.Writer, columns []string, results []R, row func(R) 
 func (r Result) row() table.Row {
 	name, missed := clientNames[r.Contender], fmt.Sprint(r.Missed)
 	switch {
+	case r.undetected() && r.resumedInOutage(): // from its second server, in an outage shorter than its detection time
+		return table.Row{name, "–", text.FgGreen.Sprint(formatSeconds(*r.ResumedMS)), missed}
 	case r.undetected():
 		return table.Row{name, "–", text.FgRed.Sprint("still receives nothing"), missed + " so far"}
-	case !r.Resumed:
+	case r.ResumedMS == nil:
 		return table.Row{name, formatSeconds(*r.DetectedMS), text.FgRed.Sprint("not within the run"), missed}
 	}
 	return table.Row{name, formatSeconds(*r.DetectedMS), text.FgGreen.Sprint(formatSeconds(*r.ResumedMS)), missed}
 }
 
-func formatSeconds(ms int64) string { return fmt.Sprintf("%.1f s", float64(ms)/1000) }
+// formatSeconds formats a time with one decimal, or with two if it is below a second.
+func formatSeconds(ms int64) string {
+	if ms < 1000 {
+		return fmt.Sprintf("%.2f s", float64(ms)/1000)
+	}
+	return fmt.Sprintf("%.1f s", float64(ms)/1000)
+}
 
-// sentence compares Vigil's subscriber with nats.go, both as clients of nats-server.
-func sentence(results []Result) string {
+// summary compares Vigil's subscribers with nats.go, all as clients of nats-server.
+func summary(results []Result) string {
 	resultOf := func(client string) Result {
 		k := slices.IndexFunc(results, func(r Result) bool { return r.Broker == lab.NATSServer && r.Contender == client })
 		return results[k]
 	}
-	vigil, natsGo := resultOf("vigil"), resultOf("nats.go")
-	text := "Vigil's subscriber did not receive again"
-	if vigil.Resumed && !vigil.undetected() {
-		text = fmt.Sprintf("Vigil's subscriber received from the second server after %s", formatSeconds(*vigil.ResumedMS))
-	}
+	redundant, vigil, natsGo := resultOf(lab.RedundantName), resultOf("vigil"), resultOf("nats.go")
+	text := fmt.Sprintf("When the host of a nats-server lost power, Vigil's subscriber missed %d messages if it was subscribed at two servers, and %d with its defaults.", redundant.Missed, vigil.Missed)
 	if natsGo.undetected() {
-		return fmt.Sprintf("When the host of a nats-server lost power, %s; nats.go as installed was still waiting for the first server when the host was back after %.0f s.", text, natsGo.Outage.Seconds())
+		text += fmt.Sprintf(" nats.go as installed missed %d, and was still waiting for the first server when the host was back after %g s.", natsGo.Missed, natsGo.Outage.Round(100*time.Millisecond).Seconds())
 	}
-	return fmt.Sprintf("When the host of a nats-server lost power, %s.", text)
+	return text
 }
