@@ -24,7 +24,7 @@ func TestMatrix(t *testing.T) {
 	needPackets(t)
 	dir := t.TempDir()
 	page, table := filepath.Join(dir, "page.html"), filepath.Join(dir, "cells.csv")
-	contenders := []string{"vigil", "nats.go", "nats.go-1s", "none"}
+	contenders := []string{"vigil", "vigil-redundant", "nats.go", "nats.go-1s", "none"}
 	faults := testenv.Pick(nil, []string{"kill", "power-off", "freeze", "slow-uplink"}, matrix.FaultNames())
 	p := start(t, nil, "vigil-lab", "matrix", "--quick", "--json", "--html", page, "--csv", table, "--fault", strings.Join(faults, ","), "--contender", strings.Join(contenders, ","))
 	select {
@@ -44,7 +44,8 @@ func TestMatrix(t *testing.T) {
 		checkCell(t, c)
 	}
 	for _, fault := range faults {
-		if !tried[fault] && fault != "zero-window" && !strings.Contains(p.err.String(), "skipped: "+fault) {
+		isLeftOut := fault == "zero-window" && strings.Contains(p.err.String(), "left out: "+fault) // too heavy for --quick
+		if !tried[fault] && !isLeftOut && !strings.Contains(p.err.String(), "skipped: "+fault) {
 			t.Errorf("%s was neither tried nor skipped", fault)
 		}
 	}
@@ -65,12 +66,12 @@ func checkCell(t *testing.T, c matrix.Cell) {
 	detected := c.DetectedMS != nil
 	// After the fault, any client can get a FIN or RST. So only an earlier loss shows that a client detects silent faults.
 	detectedDuringFault := detected && *c.DetectedMS <= c.FaultMS
-	// A silent fault of 5 s is longer than the bounds of two clients. The others do not detect it.
+	// A silent fault of 5 s is longer than the bounds of three clients. The others do not detect it.
 	silent := slices.Contains([]string{"power-off", "freeze", "cut", "cut-from-broker", "nat-evicted", "crash-fin-lost", "unreachable"}, c.Fault)
-	quick := c.Contender == "vigil" || c.Contender == "nats.go-1s"
+	quick := strings.HasPrefix(c.Contender, "vigil") || c.Contender == "nats.go-1s"
 	late := strings.HasPrefix(c.Broken, "detected ") // only integration/promise checks the time
 	// On a busy machine, a broker can really hang for 2 s. That must cost no message.
-	harmless := strings.HasSuffix(c.Broken, "false alarms") && c.Missed == 0
+	harmless := (strings.HasSuffix(c.Broken, "false alarms") || strings.HasSuffix(c.Broken, "as stale")) && c.Missed == 0
 	switch {
 	case c.Broken != "" && !late && !harmless:
 		t.Errorf("%s on %s: %s: %+v", c.Fault, c.Broker, c.Broken, c)

@@ -26,7 +26,8 @@ const matrixHelp = `Try many clients (the contenders) with many faults. In some 
 others it only seems to be. For each client and fault, the lab measures how long the client
 receives nothing, which messages it misses, and whether it leaves a broker that still works.
 The brokers are Vigil's, nats-server, and a cluster of three nats-servers. Each client is a
-process in its own network namespace, as if it had its own host.
+process in its own network namespace, as if it had its own host. The report lists the
+combinations that were left out or skipped, with the reason; with --json, standard error does.
 
 In the faults "congested" and "slow-uplink", the broker works, but its link is too slow: in
 the first for the messages to the clients, in the second for the messages from them.
@@ -51,6 +52,7 @@ activity and run. It has the keys of "vigil-lab --json", and these:
   cause_right       whether the client reported the right cause
   false_alarms      number of working connections that the client closed
   closed            number of working connections that the broker closed
+  kept              number of working connections that the client reported as stale, but kept
   deaf_reported_ms  total length of the deaf windows: the times in which the client reports
                     that it may have missed messages
   contradicted      messages that were published and received within these windows
@@ -58,9 +60,9 @@ activity and run. It has the keys of "vigil-lab --json", and these:
   idle_bytes_per_s  network traffic of the idle connection, if it was counted
   broken            what Vigil's subscriber did not do as documented, or ""
 
-Exit status: 0 if Vigil's subscriber, with its defaults, behaved as documented in every case,
-1 if not or if a run failed, 2 for a wrong command line, 130 if interrupted. If interrupted,
-the lab still writes the results so far.`
+Exit status: 0 if Vigil's subscriber, with its defaults and at two servers (vigil-redundant),
+behaved as documented in every case, 1 if not or if a run failed, 2 for a wrong command line,
+130 if interrupted. If interrupted, the lab still writes the results so far.`
 
 // matrixFlags are the flags of vigil-lab matrix.
 type matrixFlags struct {
@@ -217,6 +219,9 @@ func (f *matrixFlags) write(out io.Writer, findings matrix.Findings) error {
 	if f.json {
 		if err := report.WriteJSON(os.Stdout, findings.Cells); err != nil {
 			return err
+		}
+		for _, s := range findings.LeftOut {
+			fmt.Fprintln(os.Stderr, "left out:", s)
 		}
 		for _, s := range findings.Skipped {
 			fmt.Fprintln(os.Stderr, "skipped:", s)

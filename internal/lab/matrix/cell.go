@@ -20,6 +20,7 @@ type Cell struct {
 	// IdleBytesPerS is the traffic of the idle connection in bytes per second, with headers. It is nil where the traffic
 	// was not counted.
 	IdleBytesPerS *float64 `json:"idle_bytes_per_s"`
-	// Broken describes the promise that Vigil's subscriber did not keep, or is "". Only the client "vigil" is checked.
+	// Broken describes the promise that Vigil's subscriber did not keep, or is "". Only the clients "vigil" and
+	// "vigil-redundant" are checked.
 	Broken string `json:"broken"`
 }

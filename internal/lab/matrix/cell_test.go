@@ -12,6 +12,7 @@ import (
 // published every 100 ms, and confirmed.
 type script struct {
 	fault  string
+	broker string
 	events []lab.Event
 	taken  []lab.Number
 }
@@ -59,6 +60,18 @@ func (s *script) connected(t float64) *script {
 	return s
 }
 
+func (s *script) kept(t float64) *script {
+	s.events = append(s.events, lab.Event{At: at(t).UnixNano(), Kind: lab.EventConnected, Kept: true})
+	return s
+}
+
+func (s *script) receives(t float64, n int) *script {
+	s.events = append(s.events, lab.Event{At: at(t).UnixNano(), Kind: lab.EventReceived, N: n})
+	return s
+}
+
+func (s *script) inCluster() *script { s.broker = lab.NATSCluster; return s }
+
 func (s *script) claims(told, from, to float64) *script {
 	s.events = append(s.events, lab.Event{At: at(told).UnixNano(), Kind: lab.EventDeaf, From: at(from).UnixNano(), To: at(to).UnixNano()})
 	return s
@@ -66,9 +79,9 @@ func (s *script) claims(told, from, to float64) *script {
 
 func (s *script) judge(name string) Cell {
 	t := trial{kind: kindNamed(s.fault), activity: Receiving}
-	t.Hosts = &lab.Hosts{}
+	t.Hosts, t.Broker = &lab.Hosts{}, s.broker
 	return t.cell(&lab.ClientProcess{
-		Contender: lab.Contender{Name: name, MaxDetection: 6 * time.Minute},
+		Contender: lab.Contender{Name: name, MaxDetection: 6 * time.Minute, Redundant: name == lab.RedundantName},
 		Trace:     lab.Trace{Events: s.events, Taken: s.taken, Began: at(scriptFault), Ended: at(scriptOver), End: at(scriptEnd)},
 	})
 }
@@ -132,6 +145,41 @@ func TestJudge(t *testing.T) {
 				t.Errorf("other clients make no promises, but: %s", other.Broken)
 			}
 		})
+	}
+}
+
+// A kept connection is no false alarm. In a cluster, a long pause may cost messages, except at two servers.
+func TestJudgePausesAndClusters(t *testing.T) {
+	const silence = 1800 * time.Millisecond
+	stale := func(fault string, deaf ...[2]float64) *script {
+		return newScript(fault, deaf...).lost(11.8, gone, silence)
+	}
+	missing := func(fault string) *script {
+		return stale(fault, [2]float64{10, 10.3}).connected(11.9).claims(11.9, 9.9, 10.3)
+	}
+	const protected = "subscribed at two servers, but "
+	for _, tt := range []struct {
+		name, client string
+		script       *script
+		text, broken string
+	}{
+		{"kept in a pause", "vigil", stale("pause-4s").kept(14), "kept", ""},
+		{"closed in a pause", "vigil", stale("pause-4s").connected(14), "1 false", ""},
+		{"kept, and closed later", "vigil", stale("pause-4s").kept(14).lost(16, gone, silence).connected(17), "1 false", ""},
+		{"stale without a pause", "vigil", stale("healthy").kept(12), "kept", "reported 1 working connections as stale"},
+		{"long pause of one server", "vigil", missing("pause-8s"), "1 false", "missed 3 messages that the broker had queued"},
+		{"long pause in a cluster", "vigil", missing("pause-8s").inCluster(), "1 false", ""},
+		{"short pause in a cluster", "vigil", missing("pause-4s").inCluster(), "1 false", "missed 3 messages that the broker had queued"},
+		{"two servers", lab.RedundantName, stale("power-off").connected(11.9).inCluster(), "1.8 s", ""},
+		{"two servers, missed", lab.RedundantName, missing("cut-4s").inCluster(), "1 false", protected + "missed 3 messages, received 0 twice and 0 out of order"},
+		{"two servers, twice", lab.RedundantName, stale("power-off").receives(12, 50).inCluster(), "1.8 s", protected + "missed 0 messages, received 1 twice and 0 out of order"},
+		{"two servers, late", lab.RedundantName, stale("power-off", [2]float64{10, 10.05}).receives(12, 50).inCluster(), "1.8 s", protected + "missed 0 messages, received 0 twice and 1 out of order"},
+		{"two servers, both cut off", lab.RedundantName, missing("cut").inCluster(), "1.8 s", ""},
+	} {
+		c := tt.script.judge(tt.client)
+		if text := summarise([]Cell{c})[0].tableText(); text != tt.text || c.Broken != tt.broken {
+			t.Errorf("%s: %q, broken %q; want %q, %q", tt.name, text, c.Broken, tt.text, tt.broken)
+		}
 	}
 }
 

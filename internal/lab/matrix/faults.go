@@ -23,6 +23,9 @@ type faultKind struct {
 	// queued is set if the fault ends soon, and the broker then sends the messages that it has queued. So Vigil must not
 	// miss a message. It may close the connection.
 	queued bool
+	// outlastsWait is set for a queued fault after which a client of a cluster has already changed to another server. The
+	// old server's queue is then lost, so Vigil may miss messages within its deaf window.
+	outlastsWait bool
 	// causeWords are used to check the cause that a client reports. A cause is right if it contains one of these words.
 	// They are empty if dead is not set.
 	causeWords []string
@@ -48,6 +51,8 @@ type faultKind struct {
 	// begin starts the fault. end repairs as much as possible. For example, it starts a killed broker again, which then
 	// has no connections. end is nil if the fault needs no repair, or cannot be repaired.
 	begin, end lab.Step
+	// beginInCluster replaces begin in a cluster, if it is not nil. It affects only the first server.
+	beginInCluster lab.Step
 }
 
 // Values of faultKind.causeWords. Each client has its own words for a cause.
@@ -130,9 +135,10 @@ func faultKinds() []faultKind {
 	}
 	for _, d := range []time.Duration{time.Second, 2500 * time.Millisecond, 4 * time.Second, 8 * time.Second} {
 		all = append(all, faultKind{name: "pause-" + d.String(), about: "the broker's process is stopped for " + d.String(), atBroker: true, queued: true,
-			begin: lab.Steps(lab.FreezeServer, lab.Wait(d), lab.ThawServer)})
+			outlastsWait: d > 4*time.Second, begin: lab.Steps(lab.FreezeServer, lab.Wait(d), lab.ThawServer)})
 	}
-	all = append(all, faultKind{name: "cut-4s", about: "no packet passes for 4 s", queued: true, begin: dropPacketsFor(4 * time.Second)})
+	all = append(all, faultKind{name: "cut-4s", about: "no packet passes for 4 s; in a cluster, only the clients' server is cut off", queued: true,
+		outlastsWait: true, begin: dropPacketsFor(4 * time.Second), beginInCluster: cutServerFor(4 * time.Second)})
 	for _, f := range []struct {
 		name        string
 		loss        float64
@@ -153,23 +159,8 @@ func FaultNames() []string {
 	return names
 }
 
-// canHappen reports whether the fault can happen to a broker in an activity.
-func (k faultKind) canHappen(broker string, activity Activity) bool {
-	if k.onlyActivity != "" && activity != k.onlyActivity {
-		return false
-	}
-	switch {
-	case broker == lab.NATSCluster && !k.atBroker:
-		return false // a fault of the client's link is the same with and without a cluster
-	case broker == lab.NATSCluster && k.name == "pause-8s":
-		return false // the client connects to another server before the pause ends
-	case k.name == "freeze":
-		return activity != Publishing // for publishers, the fault "zero-window" is the same
-	case k.feedSize > 0 || k.name == "slow-reader":
-		return activity == Receiving
-	}
-	return true
-}
+// affectsOneServer reports whether, in a cluster, the fault affects only the server to which the clients are connected.
+func (k faultKind) affectsOneServer() bool { return k.atBroker || k.beginInCluster != nil }
 
 // Faults of the broker. MarkFault records the beginning of a fault: the earliest time at which clients can detect it.
 //
@@ -243,27 +234,35 @@ func dropPackets(dir fault.Direction) lab.Step {
 	return lab.FaultEach(func(x *lab.ClientProcess) error { return x.Host.Drop(dir) })
 }
 
-// dropPacketsFor drops all packets of each client for d. On a busy machine this may take longer. If it takes more than twice
-// as long, the results are invalid (errDisturbed).
+// dropPacketsFor drops all packets of each client for d.
 func dropPacketsFor(d time.Duration) lab.Step {
 	return func(ctx context.Context, s *lab.Stage) error {
-		return s.Each(func(x *lab.ClientProcess) error {
-			began := time.Now()
-			if err := x.Host.Drop(fault.Both); err != nil {
-				return err
-			}
-			if err := fault.Wait(ctx, d); err != nil {
-				return err
-			}
-			if err := x.Host.Heal(); err != nil {
-				return err
-			}
-			if took := time.Since(began); took > 2*d {
-				return fmt.Errorf("%w: a cut of %v may have taken %v", errDisturbed, d, took)
-			}
-			return nil
-		})
+		return s.Each(func(x *lab.ClientProcess) error { return cutHost(ctx, x.Host, d) })
 	}
+}
+
+// cutServerFor drops all packets of the first server for d, those of its routes included.
+func cutServerFor(d time.Duration) lab.Step {
+	return func(ctx context.Context, s *lab.Stage) error { return cutHost(ctx, s.Servers[0].Host, d) }
+}
+
+// cutHost drops all packets of a host for d. On a busy machine this may take longer. If it takes more than twice as long,
+// the results are invalid (errDisturbed).
+func cutHost(ctx context.Context, host *fault.Host, d time.Duration) error {
+	began := time.Now()
+	if err := host.Drop(fault.Both); err != nil {
+		return err
+	}
+	if err := fault.Wait(ctx, d); err != nil {
+		return err
+	}
+	if err := host.Heal(); err != nil {
+		return err
+	}
+	if took := time.Since(began); took > 2*d {
+		return fmt.Errorf("%w: a cut of %v may have taken %v", errDisturbed, d, took)
+	}
+	return nil
 }
 
 // flood publishes 2 MB without a pause.

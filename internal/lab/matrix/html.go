@@ -14,7 +14,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
-	"vigil/broker"
+	"vigil/internal/cli"
 )
 
 //go:embed report.html
@@ -35,6 +35,7 @@ type findingsPage struct {
 	Limits      []string
 	Checked     int // number of cells in which Vigil's promises were checked
 	Broken      int // number of those in which a promise was broken
+	Allowed     int // number of false alarms in those cells that break no promise
 	Cells       []Cell
 }
 
@@ -54,10 +55,10 @@ type reportRow struct {
 	Fields       []reportField // one for each of reportBlock.Contenders
 }
 
-// reportField is a field of the table: its text, its CSS class and its tooltip.
+// reportField is a field of the table: its text, the missed messages or "", its CSS class and its tooltip.
 type reportField struct {
-	Text, Class, Title string
-	grade              grade
+	Text, Missed, Class, Title string
+	grade                      grade
 }
 
 // reportPicture has the time lines of all clients for one fault.
@@ -94,6 +95,11 @@ func pageOf(found Findings, now time.Time) findingsPage {
 		Headline: headlineOf(found.Cells), When: now.UTC().Format("2 January 2006, 15:04 UTC"), Machine: machine(),
 		ECDF: template.HTML(ecdfPicture(found.Cells, "")), Clients: contendersExplained(found.Cells), Notes: notes(found), Limits: limits,
 		Checked: checked, Broken: len(broken), Cells: found.Cells,
+	}
+	for _, c := range found.Cells {
+		if isChecked(c.Contender) && c.Broken == "" {
+			r.Allowed += c.FalseAlarms
+		}
 	}
 	if cells := mainCells(found.Cells); len(cells) > 0 {
 		r.MainPicture = &reportPicture{cells[0].Fault, kindNamed(cells[0].Fault).about + ", at " + cells[0].Broker, template.HTML(timelinePicture(cells, ""))}
@@ -132,7 +138,7 @@ func blockOf(all []summary) reportBlock {
 		row := reportRow{Fault: k.name, About: k.about, Dead: k.dead, Fields: make([]reportField, len(b.Contenders))}
 		var cells []Cell
 		for _, s := range all[from:to] {
-			row.Fields[slices.Index(b.Contenders, s.Contender)] = reportField{s.tableText(), gradeClasses[s.grade()], s.title(), s.grade()}
+			row.Fields[slices.Index(b.Contenders, s.Contender)] = reportField{s.tableText(), s.missedText(), gradeClasses[s.grade()], s.title(), s.grade()}
 			cells = append(cells, s.Cell)
 		}
 		b.Rows = append(b.Rows, row)
@@ -171,7 +177,7 @@ func (s summary) title() string {
 func machine() []string {
 	lines := []string{
 		fmt.Sprintf("%d processors, %s/%s, %s", runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version()),
-		"nats-server " + server.VERSION + ", nats.go " + nats.Version + ", Vigil " + broker.Version,
+		"nats-server " + server.VERSION + ", nats.go " + nats.Version + ", Vigil " + cli.Version(),
 	}
 	if release, err := os.ReadFile("/proc/sys/kernel/osrelease"); err == nil {
 		lines[0] += ", Linux " + strings.TrimSpace(string(release))
@@ -190,6 +196,9 @@ func WriteMarkdown(w io.Writer, found Findings, now time.Time) error {
 		for _, row := range block.Rows {
 			fmt.Fprintf(&b, "| %s: %s |", row.Fault, row.About)
 			for _, f := range row.Fields {
+				if f.Missed != "" {
+					f.Text += ", " + f.Missed
+				}
 				b.WriteString(" " + f.Text + " |")
 			}
 			b.WriteString("\n")

@@ -30,7 +30,8 @@ type Matrix struct {
 	// name from [lab.NATSName].
 	//
 	// If Brokers is nil, brokers that require a login and TLS are tried only with the fault power-off. If
-	// Activities is nil, most faults are tried only with the activity Receiving.
+	// Activities is nil, most faults are tried only with the activity Receiving. A cluster is tried with faults of
+	// a client or its link only if neither Brokers nor Faults is nil.
 	Faults, Contenders, Brokers []string
 	Activities                  []Activity
 	// NATSJS is the directory from natsjs.Install. Call Install before the process is isolated, because it needs the
@@ -73,6 +74,8 @@ type Findings struct {
 	// Skipped has the trials that this machine cannot run, or was too busy for. Failed has the trials with an
 	// error. Both include the reason.
 	Skipped, Failed []string
+	// LeftOut has the chosen faults and clients that were not tried at some brokers or in some activities, with the reason.
+	LeftOut []string
 }
 
 // matrixInterval is the time between two messages of the matrix's feeds.
@@ -97,7 +100,7 @@ func (m Matrix) maxHeavyTrials() int {
 }
 
 // quickContenders are the clients of a quick matrix.
-var quickContenders = []string{"vigil", "vigil-1s", "nats.go", "nats.go-1s", "nats.go-guarded", "keepalive-1/1/3"}
+var quickContenders = []string{"vigil", lab.RedundantName, "vigil-1s", "nats.go", "nats.go-1s", "nats.go-guarded", "keepalive-1/1/3"}
 
 func (m Matrix) withDefaults() Matrix {
 	m.Repeat = max(m.Repeat, 1)
@@ -140,32 +143,32 @@ func Brokers() []string {
 	return append(lab.Brokers(), lab.NATSCluster, lab.VigilSecured, lab.NATSServerSecured)
 }
 
-// plan returns the trials, or an error for an unknown name.
-func (m Matrix) plan() ([]*trial, error) {
+// plan returns the trials and the lines for Findings.LeftOut, or an error for an unknown name.
+func (m Matrix) plan() (trials []*trial, omittedLines []string, err error) {
 	faults, err := choose("fault", m.Faults, FaultNames())
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	brokers, err := choose("broker", m.Brokers, Brokers())
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	var names []string
 	for _, a := range m.Activities {
 		names = append(names, string(a))
 	}
 	if _, err := choose("activity", names, []string{string(IdleActivity), string(Receiving), string(Publishing)}); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	// Find the clients.
 	var all []lab.Contender
 	for _, name := range m.Contenders {
 		c, err := lab.ContenderNamed(name)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		if c.NATSJS != nil && m.NATSJS == "" {
-			return nil, fmt.Errorf("lab: contender %q: %w", name, ErrNoNATSJS)
+			return nil, nil, fmt.Errorf("lab: contender %q: %w", name, ErrNoNATSJS)
 		}
 		if c.NATSJS != nil {
 			c.Start = startNATSJS
@@ -177,64 +180,59 @@ func (m Matrix) plan() ([]*trial, error) {
 	}
 	all = append(all, m.extra...)
 	if len(all) == 0 || len(all) > maxClients {
-		return nil, fmt.Errorf("lab: matrix: %d contenders: want 1 to %d", len(all), maxClients)
+		return nil, nil, fmt.Errorf("lab: matrix: %d contenders: want 1 to %d", len(all), maxClients)
 	}
-	// Make a trial for each repeat, fault, broker and activity, but only if these suit each other.
-	var trials []*trial
+	// Make a trial for each repeat, fault, broker and activity, or record why there is none.
+	var omitted leftOut
 	for run := range m.Repeat {
 		for _, k := range faultKinds() {
 			if !slices.Contains(faults, k.name) {
 				continue
 			}
 			for _, broker := range brokers {
-				for _, a := range Activities() {
-					if k.canHappen(broker, a) && m.isTriedIn(k, a) && m.isTriedAt(broker, k, a) {
-						t := &trial{matrix: m, kind: k, activity: a, run: run + 1}
-						t.Stage = lab.Stage{
-							Broker: broker, Clients: clientsOf(broker, all), Interval: matrixInterval, Size: k.feedSize,
-							PublishEvery: t.publishEvery(), LameDuck: k.lameDuck, Routed: k.routed, Relayed: k.relayed,
-						}
-						if len(t.Clients) > 0 {
-							trials = append(trials, t)
-						}
+				for _, a := range m.activitiesOf(k) {
+					if reason := cmp.Or(m.whyNotIn(k, a), m.whyNotAt(broker, k, a)); reason != "" {
+						omitted.add(k.name, reason)
+						continue
+					}
+					t := &trial{matrix: m, kind: k, activity: a, run: run + 1}
+					t.Stage = lab.Stage{
+						Broker: broker, Clients: clientsOf(broker, all, &omitted), Interval: matrixInterval, Size: k.feedSize,
+						PublishEvery: t.publishEvery(), LameDuck: k.lameDuck, Routed: k.routed, Relayed: k.relayed,
+					}
+					if len(t.Clients) > 0 {
+						trials = append(trials, t)
 					}
 				}
 			}
 		}
 	}
 	if len(trials) == 0 {
-		return nil, errors.New("lab: matrix: no broker, client and activity that you chose suit each other")
+		return nil, nil, errors.New("lab: matrix: no broker, client and activity that you chose suit each other; left out: " + strings.Join(omitted.lines(), "; "))
 	}
-	return trials, nil
+	return trials, omitted.lines(), nil
 }
 
-// isTriedAt reports whether a fault is tried at a broker. Brokers that require a login and TLS have only the fault
-// power-off, unless the user has chosen the brokers.
-func (m Matrix) isTriedAt(broker string, k faultKind, a Activity) bool {
-	_, secured := lab.Plain(broker)
-	return !secured || m.Brokers != nil || k.name == powerOffKind && a == Receiving
+// clientsOf returns the clients that work with a broker, and adds the others to omitted.
+func clientsOf(broker string, all []lab.Contender, omitted *leftOut) (clients []lab.Contender) {
+	for _, c := range all {
+		if reason := whyNotWith(c, broker); reason != "" {
+			omitted.add(c.Name, reason)
+			continue
+		}
+		clients = append(clients, c)
+	}
+	return clients
 }
 
-// clientsOf returns the clients that work with a broker. If the broker requires a login and TLS, the user's programs are
-// not included, because they have no certificates.
-func clientsOf(broker string, all []lab.Contender) []lab.Contender {
-	_, secured := lab.Plain(broker)
-	return slices.DeleteFunc(slices.Clone(all), func(c lab.Contender) bool {
-		return c.Only != "" && c.Only != broker || secured && c.Command != ""
+// activitiesOf returns the chosen activities. If a fault makes sense in only one activity, that one is included, even if
+// the user has chosen others. A quick matrix includes it only if the trial does not keep the machine busy.
+func (m Matrix) activitiesOf(k faultKind) []Activity {
+	return slices.DeleteFunc(Activities(), func(a Activity) bool {
+		isChosen := m.Activities == nil || slices.Contains(m.Activities, a)
+		triedAnyway := a == k.onlyActivity && (!m.Quick || k.lowRate)
+		return !isChosen && !triedAnyway
 	})
-}
-
-// isTriedIn reports whether a fault is tried in an activity. If a fault makes sense in only one activity, it is tried in
-// that one, even if the user has chosen others. A quick matrix does this only if the trial does not keep the machine busy.
-func (m Matrix) isTriedIn(k faultKind, a Activity) bool {
-	switch {
-	case m.Activities != nil:
-		triedAnyway := k.onlyActivity != "" && (!m.Quick || k.lowRate)
-		return slices.Contains(m.Activities, a) || triedAnyway
-	case a == Receiving || k.onlyActivity != "":
-		return true
-	}
-	return k.allActivities
 }
 
 // choose returns want, or all known names if want is nil. It returns an error for an unknown name.
@@ -262,13 +260,13 @@ func kindNamed(name string) faultKind {
 
 // Check returns an error if the matrix has unknown names, or settings that do not suit each other.
 func (m Matrix) Check() error {
-	_, err := m.withDefaults().plan()
+	_, _, err := m.withDefaults().plan()
 	return err
 }
 
 // Length returns the estimated length of a run, or 0 if Check returns an error.
 func (m Matrix) Length() time.Duration {
-	trials, err := m.withDefaults().plan()
+	trials, _, err := m.withDefaults().plan()
 	if err != nil {
 		return 0
 	}
@@ -293,7 +291,7 @@ func (m Matrix) lengthOf(trials []*trial) time.Duration {
 // findings are incomplete.
 func (m Matrix) Run(ctx context.Context) (found Findings, err error) {
 	m = m.withDefaults()
-	trials, err := m.plan()
+	trials, omitted, err := m.plan()
 	if err != nil {
 		return found, err
 	}
@@ -319,7 +317,7 @@ func (m Matrix) Run(ctx context.Context) (found Findings, err error) {
 		t.Hosts, t.Dir = hosts, dir
 	}
 	d := newDispatcher(m, trials)
-	d.found.Skipped = slices.Clone(m.Absent)
+	d.found.Skipped, d.found.LeftOut = slices.Clone(m.Absent), omitted
 	d.run(ctx, m.OnProgress)
 	if d.fatalErr != nil {
 		return Findings{}, fmt.Errorf("lab: matrix: %w", d.fatalErr)
@@ -345,8 +343,8 @@ func (f *Findings) sort() {
 	})
 }
 
-// Verdict returns nil if every trial worked, and Vigil's subscriber with its defaults kept its promises in all of
-// them.
+// Verdict returns nil if every trial worked, and Vigil's subscriber kept its promises in all of them: with its
+// defaults, and with subscriber.Redundant.
 func (f Findings) Verdict() error {
 	checked, broken := f.promises()
 	switch {
@@ -358,14 +356,17 @@ func (f Findings) Verdict() error {
 	return nil
 }
 
+// isChecked reports whether the matrix checks Vigil's promises for the named client.
+func isChecked(contender string) bool { return contender == "vigil" || contender == lab.RedundantName }
+
 // promises returns the number of cells in which Vigil's promises were checked, and describes each broken promise.
 func (f Findings) promises() (checked int, broken []string) {
 	for _, c := range f.Cells {
-		if c.Contender == "vigil" {
+		if isChecked(c.Contender) {
 			checked++
 		}
 		if c.Broken != "" {
-			broken = append(broken, fmt.Sprintf("%s on %s, %s: %s", c.Fault, c.Broker, c.Activity, c.Broken))
+			broken = append(broken, fmt.Sprintf("%s on %s, %s: %s (%s)", c.Fault, c.Broker, c.Activity, c.Broken, c.Contender))
 		}
 	}
 	return checked, broken

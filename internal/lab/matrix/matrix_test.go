@@ -34,15 +34,46 @@ func TestPlan(t *testing.T) {
 		{"unknown contender", Matrix{Contenders: []string{"redis"}}, 0, `unknown contender "redis"`},
 		{"unknown broker", Matrix{Brokers: []string{"kafka"}}, 0, `unknown broker "kafka"`},
 		{"unknown activity", Matrix{Activities: []Activity{"dancing"}}, 0, `unknown activity "dancing"`},
-		{"does not go together", Matrix{Faults: []string{"cut"}, Brokers: []string{lab.NATSCluster}}, 0, "suit each other"},
+		{"does not go together", Matrix{Contenders: []string{lab.RedundantName}, Brokers: []string{lab.Vigil}}, 0, "vigil-redundant on all brokers except nats-cluster"},
+		{"a fault of the network in a cluster, if both are chosen", Matrix{Faults: []string{"cut"}, Brokers: []string{lab.NATSCluster}}, 1, ""},
+		{"short faults in a cluster", Matrix{Faults: []string{"cut-4s", "pause-8s"}, Quick: true}, 3 + 3, ""},
 		{"nobody", Matrix{Contenders: []string{}}, 0, "0 contenders"},
 		{"own settings", Matrix{Faults: []string{"kill"}, Brokers: []string{lab.Vigil}, Contenders: []string{"nats.go:20sx2"}, Quick: true}, 1, ""},
 		{"own settings, wrong", Matrix{Contenders: []string{"nats.go:soon"}}, 0, "want nats.go:INTERVALxOUTSTANDING"},
 	}
 	for _, tt := range tests {
-		trials, err := tt.matrix.withDefaults().plan()
+		trials, _, err := tt.matrix.withDefaults().plan()
 		if len(trials) != tt.trials || (err == nil) != (tt.err == "") || err != nil && !strings.Contains(err.Error(), tt.err) {
 			t.Errorf("%s: %d trials, error %v; want %d, %q", tt.name, len(trials), err, tt.trials, tt.err)
+		}
+	}
+}
+
+// For each fault, broker, activity and client, the plan has a trial or names what it leaves out.
+func TestNothingIsLeftOutSilently(t *testing.T) {
+	clients := []string{"vigil", lab.RedundantName}
+	for _, fault := range FaultNames() {
+		for _, chosen := range [][]string{nil, {lab.NATSCluster}, {lab.VigilSecured}} {
+			for _, a := range Activities() {
+				m := Matrix{Faults: []string{fault}, Brokers: chosen, Activities: []Activity{a}, Contenders: clients}
+				trials, lines, err := m.withDefaults().plan()
+				reasons := strings.Join(lines, "; ")
+				if err != nil {
+					reasons = err.Error()
+				}
+				brokers, _ := choose("broker", chosen, Brokers())
+				for _, broker := range brokers {
+					k := slices.IndexFunc(trials, func(x *trial) bool { return x.Broker == broker && x.activity == a })
+					hasAllClients := k >= 0 && len(trials[k].Clients) == len(clients)
+					missing := fault
+					if k >= 0 {
+						missing = lab.RedundantName
+					}
+					if !hasAllClients && !strings.Contains(reasons, missing+" ") {
+						t.Errorf("%s on %s, %s: %s is left out without a reason: %q", fault, broker, a, missing, reasons)
+					}
+				}
+			}
 		}
 	}
 }
@@ -61,10 +92,8 @@ func TestFaultKinds(t *testing.T) {
 		if w.silent != (w.when != "") {
 			t.Errorf("%s: silent %v, and words for the headline: %q", w.name, w.silent, w.when)
 		}
-		if !slices.ContainsFunc(Brokers(), func(b string) bool {
-			return slices.ContainsFunc(Activities(), func(a Activity) bool { return w.canHappen(b, a) })
-		}) {
-			t.Errorf("%s is never tried", w.name)
+		if err := (Matrix{Faults: []string{w.name}}).Check(); err != nil {
+			t.Errorf("%s is never tried: %v", w.name, err)
 		}
 	}
 }

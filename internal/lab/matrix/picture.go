@@ -133,10 +133,14 @@ func (c Cell) deafSpan(pictureEnd time.Duration) (from, to time.Duration, deaf b
 // caption returns the text at the end of a row.
 func (c Cell) caption() string {
 	word := "not detected"
-	if c.DetectedMS != nil {
+	switch {
+	case c.DetectedMS != nil:
 		word = rounded(time.Duration(*c.DetectedMS) * time.Millisecond)
-	} else if !c.Dead {
+	case !c.Dead:
 		word = "quiet"
+	}
+	if c.Kept > 0 && c.FalseAlarms == 0 {
+		word += ", kept"
 	}
 	if c.Missed > 0 {
 		word += fmt.Sprintf(", missed %d", c.Missed)

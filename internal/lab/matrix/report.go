@@ -20,7 +20,7 @@ import (
 var csvColumns = []string{
 	"broker", "activity", "fault", "contender", "run", "mode", "dead", "fault_ms", "detected_ms", "cause", "cause_right", "silence_ms",
 	"reconnected_ms", "resumed", "resumed_ms", "missed", "published_lost", "deaf_ms", "deaf_reported_ms", "uncovered", "contradicted",
-	"false_alarms", "closed", "paused_ms", "computed_ms", "idle_bytes_per_s", "broken", "run_id",
+	"false_alarms", "closed", "paused_ms", "computed_ms", "idle_bytes_per_s", "broken", "run_id", "kept",
 }
 
 // WriteCSV writes the cells as a table with the keys of the JSON as its header. Null becomes an empty field.
@@ -65,6 +65,9 @@ type summary struct {
 	cells []Cell
 	// alarms counts the false alarms of all repeats, and closures the connections that the broker closed.
 	alarms, closures int
+	// kept counts the connections that the client reported as stale and kept. mostMissed is the highest number of missed
+	// messages in one repeat.
+	kept, mostMissed int
 	// detected has the detection times of the repeats in which the client detected the fault itself, in ascending order.
 	detected []time.Duration
 	// connected has the times of these repeats until the client had another connection, in ascending order.
@@ -91,6 +94,8 @@ func summarise(cells []Cell) []summary {
 		s.cells = append(s.cells, c)
 		s.alarms += c.FalseAlarms
 		s.closures += c.Closed
+		s.kept += c.Kept
+		s.mostMissed = max(s.mostMissed, c.Missed)
 		if c.DetectedMS != nil && c.ComputedText == "" {
 			s.detected = append(s.detected, time.Duration(*c.DetectedMS)*time.Millisecond)
 			if c.ReconnectedMS != nil {
@@ -143,6 +148,8 @@ func (s summary) tableText() string {
 		return strconv.Itoa(s.alarms) + " false"
 	case !s.Dead && s.closures > 0:
 		return strconv.Itoa(s.closures) + " closed"
+	case !s.Dead && s.kept > 0:
+		return "kept"
 	case !s.Dead:
 		return "quiet"
 	case len(s.detected) == 0 && s.ComputedMS != nil:
@@ -157,6 +164,15 @@ func (s summary) tableText() string {
 		word += fmt.Sprintf(" %d/%d", len(s.detected), len(s.cells))
 	}
 	return word
+}
+
+// missedText returns the number of missed messages for a table, or "". Only the tables of a cluster have it: there, clients
+// with the same detection time miss different numbers of messages.
+func (s summary) missedText() string {
+	if s.Broker != lab.NATSCluster || s.Activity == IdleActivity {
+		return ""
+	}
+	return fmt.Sprintf("missed %d", s.mostMissed)
 }
 
 // seconds formats a time with two decimals, so that similar times can be compared.
@@ -195,12 +211,11 @@ func WriteTables(w io.Writer, found Findings, width int) {
 	if width <= 0 {
 		width = report.MaxWidth
 	}
-	names := contendersIn(found.Cells)
 	all := summarise(found.Cells)
 	for _, block := range blocksOf(all) {
 		fmt.Fprintf(w, "\n%s, %s\n", text.Bold.Sprint(block.Broker), block.Activity)
 		// If the columns do not fit into the terminal, write several tables.
-		for part := range slices.Chunk(names, max(1, (width-faultWidth)/cellWidth)) {
+		for part := range slices.Chunk(block.Contenders, max(1, (width-faultWidth)/cellWidth)) {
 			block.write(w, part)
 		}
 	}
@@ -241,6 +256,9 @@ func (b reportBlock) write(w io.Writer, contenders []string) {
 			word := ""
 			if n := slices.Index(b.Contenders, name); n >= 0 && r.Fields[n].Text != "" {
 				word = gradeColours[r.Fields[n].grade].Sprint(r.Fields[n].Text)
+				if missed := r.Fields[n].Missed; missed != "" {
+					word += "\n" + missed
+				}
 			}
 			row = append(row, word)
 		}
@@ -295,16 +313,21 @@ func (s summary) inTime() string {
 	return fmt.Sprintf("%d/%d", n, len(s.cells))
 }
 
-// notes returns the explanations below the tables, and the trials that were skipped or have failed.
+// notes returns the explanations below the tables, and the trials that were left out, were skipped or have failed.
 func notes(found Findings) []string {
 	all := []string{
 		"A time is the detection time: from the beginning of the fault until the client detected it. A time in brackets is computed from the client's settings, since it did not detect the fault within the run. " +
 			"never: with its settings, the client never detects the fault. undetected: it did not detect the fault within the run, and nothing can be computed. quiet: there was no dead broker, and no false alarm. " +
-			"n false: the client closed n working connections. n closed: the broker closed n connections, such as those of a slow consumer.",
+			"kept: the client reported that the broker did not answer, but kept the connection until it worked again. " +
+			"n false: the client closed n working connections. n closed: the broker closed n connections, such as those of a slow consumer. " +
+			"missed n, in a cluster: the client missed n messages; with repeats, this is the highest number.",
 		"Each client is a process in its own network namespace, as if it had its own host. Faults of the broker last until all clients have detected them, if the run is long enough; fault_ms is how long they lasted.",
 	}
 	if len(found.Cells) > 0 {
 		all = append(all, "This run is "+found.Cells[0].RunID+".")
+	}
+	for _, s := range found.LeftOut {
+		all = append(all, "Left out: "+s)
 	}
 	for _, s := range found.Skipped {
 		all = append(all, "Skipped: "+s)

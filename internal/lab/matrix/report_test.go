@@ -206,6 +206,31 @@ func TestWriteHTML(t *testing.T) {
 	}
 }
 
+// The reports have the missed messages of a cluster, what was left out, and the false alarms that break no promise.
+func TestReportOfACluster(t *testing.T) {
+	text.DisableColors()
+	found := Findings{
+		Cells: []Cell{{
+			Result:  lab.Result{Broker: lab.NATSCluster, Fault: "pause-8s", Contender: "vigil", Resumed: true, Missed: 7},
+			Conduct: lab.Conduct{FalseAlarms: 1}, Activity: Receiving, Run: 1, FaultMS: 8000,
+		}},
+		LeftOut: []string{"cut on nats-cluster"},
+	}
+	var out strings.Builder
+	WriteTables(&out, found, 100)
+	if err := errors.Join(WriteHTML(&out, found, time.Unix(0, 0)), WriteMarkdown(&out, found, time.Unix(0, 0))); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"│ missed 7 │", "1 false<small>missed 7</small>", "| 1 false, missed 7 |", "Vigil raised 1 of these"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("the reports lack %q", want)
+		}
+	}
+	if n := strings.Count(out.String(), "Left out: cut on nats-cluster"); n != 3 {
+		t.Errorf("%d of 3 reports name what was left out", n)
+	}
+}
+
 // The lines end with the run, which here takes 5 s.
 func TestDistributionEndsWithTheRun(t *testing.T) {
 	picture := ecdfPicture(someFindings().Cells, "")

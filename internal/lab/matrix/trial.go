@@ -119,6 +119,9 @@ func (t *trial) perform(ctx context.Context) (cells []Cell, err error) {
 		After:   timeAfter,
 		Idle:    t.activity == IdleActivity,
 	}
+	if t.Broker == lab.NATSCluster && t.kind.beginInCluster != nil {
+		t.Fault.Begin = t.kind.beginInCluster
+	}
 	if err := t.Start(ctx); err != nil {
 		return nil, err
 	}
@@ -174,8 +177,19 @@ func (t *trial) cell(x *lab.ClientProcess) Cell {
 			c.PublishedLost = &n
 		}
 	}
-	if x.Name == "vigil" {
-		c.Broken = lab.Broken(c.Dead, c.Result, c.Conduct, lab.Exceptions{LameDuck: t.kind.lameDuck, FalseAlarms: t.kind.unavoidable || t.kind.queued, Queued: t.kind.queued})
+	if isChecked(x.Name) {
+		c.Broken = lab.Broken(c.Dead, c.Result, c.Conduct, t.exceptions(x.Contender))
 	}
 	return c
+}
+
+// exceptions returns how the fault changes the promises of a client.
+func (t *trial) exceptions(c lab.Contender) lab.Exceptions {
+	changesServer := t.Broker == lab.NATSCluster && t.kind.outlastsWait
+	return lab.Exceptions{
+		LameDuck:    t.kind.lameDuck,
+		FalseAlarms: t.kind.unavoidable || t.kind.queued,
+		Queued:      t.kind.queued && !changesServer,
+		Protected:   c.Redundant && t.kind.affectsOneServer(),
+	}
 }
