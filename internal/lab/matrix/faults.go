@@ -159,8 +159,10 @@ func FaultNames() []string {
 	return names
 }
 
-// affectsOneServer reports whether, in a cluster, the fault affects only the server to which the clients are connected.
-func (k faultKind) affectsOneServer() bool { return k.atBroker || k.beginInCluster != nil }
+// sparesOtherServers reports whether, in a cluster, the clients and their links to the other servers work as before.
+func (k faultKind) sparesOtherServers() bool {
+	return k.name == healthyKind || k.atBroker || k.beginInCluster != nil
+}
 
 // Faults of the broker. MarkFault records the beginning of a fault: the earliest time at which clients can detect it.
 //

@@ -40,7 +40,7 @@ func (m Matrix) whyNotAt(broker string, k faultKind, a Activity) string {
 	_, secured := lab.Plain(broker)
 	bothChosen := m.Brokers != nil && m.Faults != nil
 	switch {
-	case broker == lab.NATSCluster && !k.affectsOneServer() && !bothChosen:
+	case broker == lab.NATSCluster && !k.sparesOtherServers() && !bothChosen:
 		return "on nats-cluster, where a fault of a client or its link affects all servers alike: choose both --broker and --fault to try them"
 	case secured && m.Brokers == nil && k.name != powerOffKind:
 		return "on brokers with a login and TLS: choose --broker to try them"

@@ -26,7 +26,7 @@ const pictureStyle = `<style>
 const (
 	pictureWidth = 760
 	nameWidth    = 130 // column with the clients' names
-	captionWidth = 150 // column at the right with the captions
+	captionWidth = 180 // column at the right with the captions
 	rowHeight    = 22
 	axisHeight   = 26
 )
@@ -45,10 +45,10 @@ func WriteSVG(w io.Writer, found Findings) error {
 }
 
 // mainCells returns the cells of the most important fault, one for each client. This is power-off if it was tried, and
-// otherwise the first fault in which the broker was dead. If possible, the cells are those of nats-server.
+// otherwise the first fault in which the broker was dead. If possible, the cells are those of the cluster.
 func mainCells(cells []Cell) (chosen []Cell) {
 	for _, fault := range append([]string{"power-off"}, FaultNames()...) {
-		for _, broker := range []string{lab.NATSServer, lab.Vigil, lab.NATSCluster} {
+		for _, broker := range []string{lab.NATSCluster, lab.NATSServer, lab.Vigil} {
 			for _, c := range cells {
 				suitable := c.Dead && c.Activity == Receiving && c.Run == 1
 				if suitable && c.Fault == fault && c.Broker == broker {

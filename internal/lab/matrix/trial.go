@@ -190,6 +190,6 @@ func (t *trial) exceptions(c lab.Contender) lab.Exceptions {
 		LameDuck:    t.kind.lameDuck,
 		FalseAlarms: t.kind.unavoidable || t.kind.queued,
 		Queued:      t.kind.queued && !changesServer,
-		Protected:   c.Redundant && t.kind.affectsOneServer(),
+		Protected:   c.Redundant && t.kind.sparesOtherServers(),
 	}
 }
