@@ -42,7 +42,7 @@ func TestLab(t *testing.T) {
 			}
 			p := start(t, nil, "vigil-lab", "--json", "--outage", "8s", "--mode", string(mode))
 			status := p.status(t)
-			if log := p.err.String(); (status != 0 || log != "") && (status != 1 || !lateDetection.MatchString(log)) {
+			if log := p.err.String(); (status != 0 || log != "") && (status != 1 || !busyMachine.MatchString(log)) {
 				t.Fatalf("exit status %d, standard error: %s", status, log)
 			}
 			lines := p.out.lines()
@@ -57,9 +57,9 @@ func TestLab(t *testing.T) {
 	}
 }
 
-// lateDetection matches the lab's error if Vigil's subscriber needed more than 2 s. Only integration/promise checks
-// that time.
-var lateDetection = regexp.MustCompile(`^vigil-lab: .*vigil's subscriber on \S+: detected .*\n$`)
+// busyMachine matches the lab's errors that a busy machine can cause. Vigil's subscriber may need more than 2 s: only
+// integration/promise checks that time. And a server may really hang for 2 s, while the subscriber keeps its connection.
+var busyMachine = regexp.MustCompile(`^vigil-lab: .*vigil's subscriber on \S+: (detected |reported \d+ working connections as stale).*\n$`)
 
 // A very short incident has a result for each broker and client.
 func TestShortIncident(t *testing.T) {

@@ -117,7 +117,19 @@ func (t Trace) Measure() (r Result, c Conduct) {
 	t.addLosses(&r, &c)
 	t.addDeafness(&r)
 	t.addMissed(&r, &c)
+	// On a busy machine, the last messages can arrive just after the end of the run. The client has still not stopped.
+	receivedAll := r.DeafMS != nil && r.Missed == 0 && t.receivedLast()
+	r.Resumed = r.Resumed || receivedAll
 	return r, c
+}
+
+// receivedLast reports whether the client received the feed's last confirmed message, at any time.
+func (t Trace) receivedLast() bool {
+	if len(t.Taken) == 0 {
+		return false
+	}
+	last := t.Taken[len(t.Taken)-1].N
+	return slices.ContainsFunc(t.Events, func(e Event) bool { return e.Kind == EventReceived && e.N == last })
 }
 
 // eventsOfKind returns the events of a kind before the end of the run.

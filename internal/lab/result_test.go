@@ -52,3 +52,17 @@ func TestFeedRepeats(t *testing.T) {
 		t.Errorf("published a third time at once: %q", msgs)
 	}
 }
+
+// A client has not stopped receiving if its last messages are only late.
+func TestLateAtTheEnd(t *testing.T) {
+	at := func(ms int64) time.Time { return time.UnixMilli(1_000_000 + ms) }
+	trace := Trace{Began: at(0), Ended: at(100), End: at(900), Taken: []Number{{0, at(100)}, {1, at(800)}}}
+	trace.Events = []Event{{At: at(100).UnixNano(), Kind: EventReceived, N: 0}}
+	if r, _ := trace.Measure(); r.Resumed {
+		t.Errorf("without the last message: %+v", r)
+	}
+	trace.Events = append(trace.Events, Event{At: at(1000).UnixNano(), Kind: EventReceived, N: 1})
+	if r, _ := trace.Measure(); !r.Resumed {
+		t.Errorf("with the last message: %+v", r)
+	}
+}

@@ -7,14 +7,13 @@ import (
 	"io"
 	"os"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
-
-	"vigil/internal/cli"
 )
 
 //go:embed report.html
@@ -177,12 +176,21 @@ func (s summary) title() string {
 func machine() []string {
 	lines := []string{
 		fmt.Sprintf("%d processors, %s/%s, %s", runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version()),
-		"nats-server " + server.VERSION + ", nats.go " + nats.Version + ", Vigil " + cli.Version(),
+		"nats-server " + server.VERSION + ", nats.go " + nats.Version + ", Vigil " + vigilVersion(),
 	}
 	if release, err := os.ReadFile("/proc/sys/kernel/osrelease"); err == nil {
 		lines[0] += ", Linux " + strings.TrimSpace(string(release))
 	}
 	return lines
+}
+
+// vigilVersion returns the version of this program. broker.Version is not it: that is the version of nats-server that the
+// broker reports in INFO.
+func vigilVersion() string {
+	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" {
+		return info.Main.Version
+	}
+	return "(devel)"
 }
 
 // WriteMarkdown writes the findings as Markdown, for the review of an incident.

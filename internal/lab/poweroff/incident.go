@@ -152,7 +152,8 @@ func measure(c *lab.ClientProcess, broker string) Result {
 		t.InterestDelay = lab.ClusterInterestDelay
 	}
 	measured, conduct := t.Measure()
-	if measured.Resumed && measured.ResumedMS == nil { // the gap was too short to count as deafness
+	// At two servers, the power loss causes such a short gap that the longest one may have another cause.
+	if measured.Resumed && (c.Redundant || measured.ResumedMS == nil) {
 		measured.ResumedMS = firstArrival(t)
 	}
 	r := Result{Result: measured, Outage: t.Ended.Sub(t.Began)}
