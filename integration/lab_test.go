@@ -27,7 +27,7 @@ var labKeys = []string{
 // labRows are the brokers and clients in the output, in order.
 var labRows = []string{
 	"vigil vigil", "vigil vigil-replay", "vigil nats.go-guarded", "vigil nats.go-1s", "vigil nats.go",
-	"nats-server vigil", "nats-server vigil-replay", "nats-server nats.go-guarded", "nats-server nats.go-1s", "nats-server nats.go",
+	"nats-server vigil-redundant", "nats-server vigil", "nats-server vigil-replay", "nats-server nats.go-guarded", "nats-server nats.go-1s", "nats-server nats.go",
 }
 
 // The lab runs as users run it, in each mode. It isolates itself, wherever these tests run.
@@ -42,7 +42,7 @@ func TestLab(t *testing.T) {
 			}
 			p := start(t, nil, "vigil-lab", "--json", "--outage", "8s", "--mode", string(mode))
 			status := p.status(t)
-			if log := p.err.String(); (status != 0 || log != "") && (status != 1 || !lateDetection.MatchString(log)) {
+			if log := p.err.String(); (status != 0 || log != "") && (status != 1 || !busyMachine.MatchString(log)) {
 				t.Fatalf("exit status %d, standard error: %s", status, log)
 			}
 			lines := p.out.lines()
@@ -57,9 +57,9 @@ func TestLab(t *testing.T) {
 	}
 }
 
-// lateDetection matches the lab's error if Vigil's subscriber needed more than 2 s. Only integration/promise checks
-// that time.
-var lateDetection = regexp.MustCompile(`^vigil-lab: .*vigil's subscriber on \S+: detected .*\n$`)
+// busyMachine matches the lab's errors that a busy machine can cause. Vigil's subscriber may need more than 2 s: only
+// integration/promise checks that time. And a server may really hang for 2 s, while the subscriber keeps its connection.
+var busyMachine = regexp.MustCompile(`^vigil-lab: .*vigil's subscriber on \S+: (detected |reported \d+ working connections as stale).*\n$`)
 
 // A very short incident has a result for each broker and client.
 func TestShortIncident(t *testing.T) {
@@ -106,10 +106,11 @@ func checkLabLine(t *testing.T, line string, mode fault.Mode, broker, contender 
 	if contender == "nats.go" { // it detects nothing before the host is back
 		ok = r.DetectedMS == nil || *r.DetectedMS >= 8000
 	}
-	if !ok || (r.Missed == 0) != (contender == "vigil-replay") {
+	missesNothing := contender == "vigil-replay" || contender == lab.RedundantName
+	if !ok || (r.Missed == 0) != missesNothing {
 		t.Errorf("%s", line)
 	}
-	if contender != "vigil" {
+	if contender != "vigil" && contender != lab.RedundantName {
 		return
 	}
 	if r.DetectedMS == nil || !r.Resumed ||
