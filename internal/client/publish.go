@@ -221,10 +221,10 @@ func (cl *Client) SubscribeOn(lines Lines, subject, queue string, handler func(*
 		cl.subs.remove(s)
 		return "", cl.cfg.Errors.addName(fmt.Errorf("subscribe: %w", subLineError(subject, queue)))
 	}
-	s.refused = refused
+	s.refused, s.sentAt = refused, time.Now()
 	cl.enqueueControl(func(dst []byte) []byte { return wire.AppendSub(dst, subject, queue, s.sid) })
 	if lines == Always {
-		cl.protection.expect(time.Now())
+		cl.protection.expect(s.sentAt)
 	}
 	cl.wakeForSub(s)
 	return s.sid, nil

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"sync/atomic"
+	"time"
 
 	"vigil/connection"
 	"vigil/internal/client/merge"
@@ -22,10 +23,11 @@ type subscription struct {
 	refused func(*connection.PermissionError, int64) // as Config.OnRefused; may be nil
 
 	// Guarded by the client's mu.
-	max             int64 // number of messages after which the subscription ends, 0 for no limit
-	deliveredBefore int64 // value of delivered when the SUB was sent on the present connection
-	unsubSent       bool  // SendUnsub was called
-	countsDiffer    bool  // the server counts other messages than the client, because of a merge: it gets no maximum
+	sentAt          time.Time // when the SUB was queued for a connection that was not a second line
+	max             int64     // number of messages after which the subscription ends, 0 for no limit
+	deliveredBefore int64     // value of delivered when the SUB was sent on the present connection
+	unsubSent       bool      // SendUnsub was called
+	countsDiffer    bool      // the server counts other messages than the client, because of a merge: it gets no maximum
 
 	// Changed with delivery.mu and the client's mu held. Only a goroutine that holds delivery.mu may use the merge.
 	merge  *merge.Merge[heldMessage] // nil unless the subscription is, or recently was, on two lines

@@ -206,7 +206,7 @@ func (s *subscription) standing(main merge.Answers) merge.Standing {
 // applyScope creates and removes merges, and sends the SUBs and UNSUBs that a scope needs. It sets l.subs to the
 // subscriptions that the comparison includes. delivery.mu and Client.mu are held.
 func (l *secondLine) applyScope(main *conn, in scope) {
-	cl, before := l.client, len(l.merged)
+	cl, before, now := l.client, len(l.merged), time.Now()
 	var unsent []*subscription
 	l.subs = l.subs[:0]
 	mayJoinGroups := l.prepareGroups(main, in)
@@ -226,8 +226,10 @@ func (l *secondLine) applyScope(main *conn, in scope) {
 		case s.merge != nil:
 			s.merge.DropSecond()
 		}
+		// A second line that began before the main one would hold older messages, and a doubt would deliver them late.
+		isDue := in == leaveScope || now.Sub(s.sentAt) >= merge.Overlap
 		switch {
-		case isWanted && !s.second.isSent && l.conn != nil:
+		case isWanted && isDue && !s.second.isSent && l.conn != nil:
 			unsent = append(unsent, s)
 		case !isWanted && s.second.isSubscribed():
 			s.second = subAtSecond{}

@@ -162,6 +162,27 @@ func TestFailureWhileSecondLineBegins(t *testing.T) {
 	}
 }
 
+// The cluster may need longer to learn of a new subscription at the main server than at the second one.
+func TestOrderAtTheStartOfASubscription(t *testing.T) {
+	for doubtAfter := time.Duration(0); doubtAfter < time.Second; doubtAfter += 100 * time.Millisecond {
+		withTwoServers(t, Config{}, Always, func(c *twoServers) {
+			c.subscribe(Always, "keeps.the.second.line")
+			c.client.Unsubscribe(c.sid, 0)
+			time.Sleep(2 * time.Second)
+			c.subscribe(Always, "s")
+			time.Sleep(450 * time.Millisecond)
+			c.feed(20*time.Millisecond, 5*time.Millisecond, c.other)
+			early := len(c.sent)
+			c.feed(doubtAfter, 5*time.Millisecond)
+			c.stall(200 * time.Millisecond)
+			c.feed(time.Second, 5*time.Millisecond)
+			if missed := c.missed(); len(missed) > early {
+				t.Errorf("with a doubt after %v, the messages %v were missed", doubtAfter, missed)
+			}
+		})
+	}
+}
+
 func TestSecondLineOnDoubt(t *testing.T) {
 	const interval = 5 * time.Millisecond
 	for _, tc := range []struct {
@@ -358,7 +379,7 @@ func TestMaximumOnTwoLines(t *testing.T) {
 func TestReplyInDoubt(t *testing.T) {
 	withTwoServers(t, Config{}, Always, func(c *twoServers) {
 		reply := func(text string) {
-			if err := c.client.Reply(t.Context(), "inbox", nil, []byte(text)); err != nil {
+			if err := c.client.Reply(c.t.Context(), "inbox", nil, []byte(text)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -463,11 +484,11 @@ func TestSettleAfterReplyOnSecondLine(t *testing.T) {
 			if isCut {
 				c.net.Cut(c.other.addr)
 			}
-			if err := c.client.Reply(t.Context(), "inbox", nil, nil); err != nil {
+			if err := c.client.Reply(c.t.Context(), "inbox", nil, nil); err != nil {
 				t.Fatal(err)
 			}
 			time.AfterFunc(10*time.Millisecond, func() { c.client.Unsubscribe(c.sid, 0) })
-			err := c.client.Settle(t.Context())
+			err := c.client.Settle(c.t.Context())
 			if e, ok := errors.AsType[*connection.InterruptedError](err); ok != isCut || ok && e.Loss == nil {
 				t.Errorf("cut: %t, got %#v", isCut, err)
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"vigil/connection"
 )
@@ -37,10 +38,11 @@ func (cl *Client) subscribe(ctx context.Context, c *conn) bool {
 // SUB or UNSUB of each later change. mu is held.
 func (cl *Client) appendRestoreOps(c *conn, dst []byte) []byte {
 	var subs []*subscription
+	now := time.Now()
 	cl.applyRefusals()
 	for _, s := range cl.subs.bySID {
 		if !s.second.isSubscribed() {
-			s.countsDiffer = false
+			s.countsDiffer, s.sentAt = false, now
 			subs = append(subs, s)
 		}
 	}
