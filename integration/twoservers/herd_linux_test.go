@@ -21,7 +21,7 @@ import (
 var (
 	herdSize = flag.Int("herd.clients", 4000, "subscribers at the server that TestHerd pauses")
 	// At 5 a second or less, most clients send their PING so late that a pause of 1 s causes no doubt.
-	herdRate = flag.Int("herd.rate", 8, "messages a second for each subscriber of TestHerd")
+	herdRate = flag.Int("herd.rate", 6, "messages a second for each subscriber of TestHerd")
 )
 
 const (

@@ -13,6 +13,7 @@ type serverSearch struct {
 	client        *Client
 	old           *conn      // the connection to replace, or nil
 	once          bool       // try each server once
+	isForDoubt    bool       // it needs a slot of doubtLogins
 	quietAttempts int        // number of attempts at the beginning that emit no EventRetrying
 	found         chan *conn // gets the connection, or nil if ctx has ended or each server was tried once
 	ctx           context.Context
@@ -44,7 +45,17 @@ func (c *conn) isSilentOrStopping() bool {
 }
 
 // run is the goroutine of the search. It sends the result to found.
-func (s *serverSearch) run() { s.found <- s.client.dialParallel(s.ctx, s) }
+func (s *serverSearch) run() {
+	if s.isForDoubt {
+		hasSlot := doubtLogins.acquire(s.ctx)
+		if !hasSlot {
+			s.found <- nil
+			return
+		}
+		defer doubtLogins.release()
+	}
+	s.found <- s.client.dialParallel(s.ctx, s)
+}
 
 // continueAfter continues the search if next, the connection that it has found, cannot be used after all.
 func (s *serverSearch) continueAfter(next *conn) {

@@ -145,7 +145,6 @@ func (f lineFacts) inDoubt(now time.Time) bool {
 type comparison struct {
 	subscribed  int // subscriptions that the second server has confirmed
 	unconfirmed int // those in the scope that it has neither confirmed nor refused yet
-	inStep      int // those for which the lines are in step
 	missing     int // those that would miss messages until the client has reconnected
 	incomplete  int // those on the second line that may lack messages from before its start
 
@@ -171,8 +170,6 @@ func (c *comparison) add(s merge.Standing) {
 		c.firstJoining = earliest(c.firstJoining, s.SubscribedAt)
 	case s.SecondBehind:
 		c.missing++
-	default:
-		c.inStep++
 	}
 	c.oldestHeld = earliest(c.oldestHeld, s.OldestHeld)
 	if s.MainBehind {

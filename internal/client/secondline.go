@@ -144,7 +144,7 @@ func (l *secondLine) forgetMerges() {
 }
 
 // compare gives the second line the subscriptions of a scope, and compares it with main. If inDoubt is true, the second
-// line then delivers wherever it is in step. lastSID is that of the newest subscription that the results include.
+// line then delivers for the subscriptions with Always that are in step. lastSID is that of the newest subscription that the results include.
 func (l *secondLine) compare(main *conn, in scope, inDoubt bool) (c comparison, p protectionFacts, lastSID int64) {
 	cl := l.client
 	b := batch{client: cl}
@@ -168,6 +168,7 @@ func (l *secondLine) compare(main *conn, in scope, inDoubt bool) (c comparison, 
 		c.mainOwes += standing.MainOwes
 		c.secondOwes += standing.SecondOwes
 	}
+	mayOpen := false
 	for _, s := range l.subs {
 		standing := s.standing(mainAnswers)
 		switch {
@@ -181,14 +182,17 @@ func (l *secondLine) compare(main *conn, in scope, inDoubt bool) (c comparison, 
 		}
 		if s.lines == Always {
 			p.add(s.subject, standing, s.second.refused)
+			mayOpen = mayOpen || standing.InStep
 		}
 	}
 	clear(l.subs)
 	c.isFull = cl.delivery.memory.IsFull()
 
-	cl.setReplyLine(l.conn, inDoubt && c.inStep > 0) // before a handler can get a request
+	cl.setReplyLine(l.conn, inDoubt && mayOpen) // before a handler can get a request
 	for _, s := range l.merged {
-		s.merge.SetDoubt(inDoubt, b.deliverTo(s))
+		// The other subscriptions are on the second line because the main server was late. Its routes may still have older
+		// messages, which no PONG shows.
+		s.merge.SetDoubt(inDoubt && s.lines == Always, b.deliverTo(s))
 	}
 	return c, p, lastSID
 }

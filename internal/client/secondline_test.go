@@ -207,6 +207,45 @@ func TestSecondLineOnDoubt(t *testing.T) {
 }
 
 // A false doubt costs nothing. After several, the client waits longer before it logs in at another server.
+// After a pause, a server answers PINGs before it has read all messages from its routes. A second doubt must not let newer
+// messages overtake them.
+func TestOrderAfterAPause(t *testing.T) {
+	withTwoServers(t, Config{SecondLine: true}, OnDoubt, func(c *twoServers) {
+		c.feed(2*time.Second, 5*time.Millisecond)
+		c.stall(600 * time.Millisecond)
+		time.Sleep(1500 * time.Millisecond)
+		if c.other.count() != 1 {
+			t.Fatal("there is no second line")
+		}
+		c.stall(200 * time.Millisecond)
+		older := len(c.sent)
+		c.sent = append(c.sent, time.Now()) // it was published before the second line began
+		c.sendPadded(0, c.other)
+		time.Sleep(300 * time.Millisecond)
+		c.sent = c.sent[:older]
+		c.feed(10*time.Millisecond, 5*time.Millisecond, c.peer)
+		c.wantAll()
+	})
+}
+
+// While other clients of the process use all slots, a doubt causes no login. A loss still does.
+func TestDoubtWaitsForASlot(t *testing.T) {
+	doubtLogins.used.Add(maxDoubtLogins)
+	defer doubtLogins.used.Add(-maxDoubtLogins)
+	withTwoServers(t, Config{SecondLine: true}, OnDoubt, func(c *twoServers) {
+		c.feed(2*time.Second, 5*time.Millisecond)
+		c.net.Vanish(address)
+		c.feed(time.Second, 5*time.Millisecond)
+		if n := c.other.count(); n != 0 {
+			t.Errorf("%d logins in doubt", n)
+		}
+		c.feed(2*time.Second, 5*time.Millisecond)
+		if missed := c.wantMissedInWindow(); missed > 400 {
+			t.Errorf("%d messages were missed", missed)
+		}
+	})
+}
+
 func TestFalseDoubts(t *testing.T) {
 	withTwoServers(t, Config{SecondLine: true}, OnDoubt, func(c *twoServers) {
 		c.feed(time.Second, 10*time.Millisecond)
