@@ -67,6 +67,8 @@ func (l load) measure(b *testing.B, nc *nats.Conn, cfg counterConfig) time.Durat
 		must(b, nc.Publish("count", nil))
 		return counter.call(0).HasProbe
 	})
+	// The messages from the start of a second line stay in its tables for some seconds. This benchmark is for the time after.
+	time.Sleep(time.Second)
 	const window = 20_000 // twice as many messages fit into the queue of a subscription
 	data, sent := payload(0, 128), 0
 	send := func(messages int) counterStats {

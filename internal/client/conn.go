@@ -44,6 +44,7 @@ type signals struct {
 // connFlags has atomic fields that the connection's goroutines share. Those for the watcher are in liveness.Activity.
 type connFlags struct {
 	noSubs     atomic.Bool                     // the connection has no subscriptions yet: drop messages
+	isPaced    atomic.Bool                     // it is a second line that only brings copies: see pacedSocket
 	inLameDuck atomic.Bool                     // the server is in lame duck mode
 	stale      atomic.Pointer[connection.Loss] // why the connection is stale, or nil
 }
@@ -79,7 +80,7 @@ func newConn(cl *Client, nc net.Conn, s server) *conn {
 		closed:           make(chan struct{}),
 	}
 	c.unconfirmed.limit = cl.cfg.KeepUnconfirmed
-	c.stream = &liveness.Socket{Conn: nc, Activity: c.Activity}
+	c.stream = &liveness.Socket{Conn: &pacedSocket{Conn: nc, isOn: &c.isPaced}, Activity: c.Activity}
 	c.tls, _ = nc.(*tls.Conn) // Config.Dial may return a TLS connection
 	liveness.LimitSendBuffer(nc, c.Activity)
 	c.in.init()

@@ -52,6 +52,7 @@
 //	supervise      replaces the connection in use
 //	lines          collects the facts about both lines, and closes or leaves one
 //	doubtlogins    limits the logins of a process that doubts cause
+//	pacedsocket    reads a second line in larger pieces
 //	secondline     subscribes at the second server, and compares the lines
 //	silence        wakes the supervisor when the main line is silent for unusually long
 //	leave          ends the subscriptions at a server that still answers

@@ -76,6 +76,7 @@ func (w secondWatch) Apply(d liveness.Decision, _ time.Time) {
 func (l *secondLine) release() *conn {
 	c := l.conn
 	if c != nil {
+		c.isPaced.Store(false)
 		close(l.stop)
 		l.watcher.Wait()
 		l.conn = nil
@@ -159,6 +160,7 @@ func (l *secondLine) compare(main *conn, in scope, inDoubt bool) (c comparison, 
 	mainAnswers, secondAnswers := main.tracker.answered, merge.Answers{}
 	if l.conn != nil {
 		secondAnswers = l.conn.tracker.answered
+		l.conn.isPaced.Store(in != leaveScope && !inDoubt)
 	}
 	lastSID = cl.subs.lastSID
 	cl.mu.Unlock()
