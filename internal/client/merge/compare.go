@@ -178,8 +178,8 @@ func (m *Merge[M]) ageSecond(main, second Answers) {
 	overdue := m.second.owes.age()
 	m.secondIsBehind = false
 	for key, c := range overdue {
-		isExcused := m.strays.excuse(key, c.n)
-		m.secondIsBehind = m.secondIsBehind || !isExcused && !c.isRepeated
+		isExcused := m.strays.excuse(key, c.messages())
+		m.secondIsBehind = m.secondIsBehind || !isExcused && c&repeated == 0
 	}
 	m.strays.age()
 	m.strays.add(overdue)

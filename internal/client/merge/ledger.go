@@ -3,13 +3,14 @@ package merge
 // ledger counts messages by key, in two generations. The zero value is empty.
 type ledger struct{ young, old map[Key]count }
 
-// count is the number of messages with one key.
-type count struct {
-	n int32
-	// isRepeated is set in the old generation when the copy of a later message with this key has arrived. The count
-	// may then be wrong, because equal messages cannot be told apart.
-	isRepeated bool
-}
+// count is the number of messages with one key, and the flag repeated. As one integer, it grows with one look-up.
+type count int32
+
+// repeated is set in the old generation when the copy of a later message with this key has arrived. The count may then be
+// wrong, because equal messages cannot be told apart.
+const repeated count = 1 << 30
+
+func (c count) messages() int32 { return int32(c &^ repeated) }
 
 func (l *ledger) len() int { return len(l.young) + len(l.old) }
 
@@ -17,7 +18,7 @@ func (l *ledger) add(key Key) {
 	if l.young == nil {
 		l.young = make(map[Key]count)
 	}
-	l.young[key] = count{n: l.young[key].n + 1}
+	l.young[key]++
 }
 
 // take removes one message with this key, and reports whether there was one. It prefers the old generation: otherwise
@@ -29,7 +30,7 @@ func (l *ledger) take(key Key, s *strays) bool {
 		return takeFrom(l.young, key)
 	}
 	if s.has(key) && takeFrom(l.young, key) {
-		l.old[key] = count{n: c.n, isRepeated: true}
+		l.old[key] = c | repeated
 		return true
 	}
 	return takeFrom(l.old, key)
@@ -37,8 +38,8 @@ func (l *ledger) take(key Key, s *strays) bool {
 
 func takeFrom(counts map[Key]count, key Key) bool {
 	c, ok := counts[key]
-	if c.n--; c.n > 0 {
-		counts[key] = c
+	if c.messages() > 1 {
+		counts[key] = c - 1
 	} else if ok {
 		delete(counts, key)
 	}
@@ -88,7 +89,7 @@ func (s *strays) increase(key Key, n, excuses, life int32) {
 // add adds overdue copies. They may wait in a stalled route.
 func (s *strays) add(counts map[Key]count) {
 	for key, c := range counts {
-		s.increase(key, c.n, 0, longLife)
+		s.increase(key, c.messages(), 0, longLife)
 	}
 }
 
