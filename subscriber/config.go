@@ -52,7 +52,7 @@ type Config struct {
 
 	// NoSecondLine turns off the second connection for subscriptions without Redundant. By default, if messages were
 	// flowing and a server of a cluster is 300 ms late with an answer, the client also subscribes at another server. If
-	// the first one is dead, only the messages of the first 0.4 s are missed, and not those of 1.8 s. If it answers
+	// the first one is dead, only the messages of the first 0.35 s are missed, and not those of 1.8 s. If it answers
 	// again, the client closes the second connection after 2 s. NoStandby implies NoSecondLine.
 	NoSecondLine bool
 

@@ -142,7 +142,7 @@ func beCounter(cfg counterConfig) (func(count int) (counterStats, error), error)
 	}, err
 }
 
-// subscribeCounter subscribes with one of the clients. problem returns why a measurement is not valid, or "".
+// subscribeCounter subscribes with one of the clients. problem returns the reason why a measurement is not valid, or "".
 func subscribeCounter(cfg counterConfig, handle func([]byte)) (problem func() string, err error) {
 	if cfg.Client == natsGo {
 		nc, err := nats.Connect(cfg.URLs, nats.Timeout(testenv.Patience), nats.NoReconnect())
