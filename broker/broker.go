@@ -16,12 +16,13 @@ import (
 	"time"
 
 	"vigil/broker/internal/monitor"
+	"vigil/broker/internal/service"
 	"vigil/internal/wire"
 )
 
 // Version is the version that the broker reports to clients in INFO. Clients derive from it which
 // features the server has. So it is the version of the nats-server with the same core protocol.
-const Version = "2.15.2"
+const Version = service.Version
 
 // Broker is a running broker. Its methods may be called concurrently.
 type Broker struct {

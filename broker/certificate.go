@@ -1,5 +1,7 @@
 package broker
 
+//vigil:pure
+
 import (
 	"crypto/x509"
 	"crypto/x509/pkix"

@@ -1,5 +1,7 @@
 package broker
 
+//vigil:pure
+
 import (
 	"strings"
 

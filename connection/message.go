@@ -1,5 +1,7 @@
 package connection
 
+//vigil:pure
+
 import (
 	"strconv"
 

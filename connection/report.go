@@ -1,5 +1,7 @@
 package connection
 
+//vigil:pure
+
 import "time"
 
 // Reporter is a client that package health can show: a *subscriber.Subscriber, a *publisher.Publisher, or the result of

@@ -1,5 +1,7 @@
 package connection
 
+//vigil:pure
+
 import "time"
 
 // TCPEvidence is what the operating system knows of a TCP connection: TCP_INFO on Linux. It shows whether the other

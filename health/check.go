@@ -1,5 +1,7 @@
 package health
 
+//vigil:pure
+
 import (
 	"math"
 	"time"

@@ -1,5 +1,7 @@
 package heartbeat
 
+//vigil:pure
+
 import (
 	"math"
 	"math/bits"

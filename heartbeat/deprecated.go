@@ -1,5 +1,7 @@
 package heartbeat
 
+//vigil:pure
+
 import "time"
 
 // Tail is the type of the argument of [Objective.Configure].

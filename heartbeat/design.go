@@ -76,3 +76,5 @@
 // Detection", 2018: the slow process may be the detector's own.
 
 package heartbeat
+
+//vigil:pure

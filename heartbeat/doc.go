@@ -73,3 +73,5 @@
 //
 // Package heartbeat/udp does all of this for a peer that is watched by datagrams.
 package heartbeat
+
+//vigil:pure

@@ -1,5 +1,7 @@
 package heartbeat
 
+//vigil:pure
+
 import "time"
 
 // Method decides when a silent peer is dead. A [Config] uses fixed times, and an [Objective] times

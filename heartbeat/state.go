@@ -1,5 +1,7 @@
 package heartbeat
 
+//vigil:pure
+
 import "strconv"
 
 // Action is what the caller of [Detector.Step] must do.

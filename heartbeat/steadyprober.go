@@ -1,5 +1,7 @@
 package heartbeat
 
+//vigil:pure
+
 import "time"
 
 // steadyProber is the common part of the detectors chen and phi. It sends probes at a fixed rate,

@@ -1,5 +1,7 @@
 package heartbeat
 
+//vigil:pure
+
 import "math"
 
 // window keeps the latest samples, in seconds, and computes their mean and standard deviation.

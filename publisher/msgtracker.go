@@ -1,5 +1,7 @@
 package publisher
 
+//vigil:pure
+
 import (
 	"cmp"
 	"errors"
@@ -7,7 +9,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
 )

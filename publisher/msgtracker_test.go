@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 )
 
 // world is a simple model of a broker, with subscribers and a stream. The stream stores messages, and loses

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"vigil/internal/client/clienterr"
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 	"vigil/internal/wire"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"vigil/internal/client/clienterr"
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 )
 
 // Stored is the place of a message in a stream.

@@ -4,7 +4,7 @@ import (
 	"vigil/connection"
 	"vigil/heartbeat"
 	"vigil/internal/client/clienterr"
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 	"vigil/internal/wire"
 )
 

@@ -1,9 +1,11 @@
 package subscriber
 
+//vigil:pure
+
 import (
 	"time"
 
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 )
 
 // cursor is the position of a subscription with Replay in its stream, and the state of the consumer that delivers to

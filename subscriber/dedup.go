@@ -1,5 +1,7 @@
 package subscriber
 
+//vigil:pure
+
 import "time"
 
 // recentIDs holds the message IDs of the latest messages, limited in number and age. It has no lock: the caller holds

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 	"vigil/internal/wire"
 )
 

@@ -1,5 +1,7 @@
 package subscriber
 
+//vigil:pure
+
 import "time"
 
 // pauseBudget limits how long the connection's reader waits for space in full queues. A short wait delays the broker

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"vigil/internal/client"
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 	"vigil/internal/wire"
 )
 

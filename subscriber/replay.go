@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"vigil/internal/client"
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 )
 
 // Limits and times of a subscription with Replay.

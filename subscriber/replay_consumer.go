@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 )
 
 // startConsumer creates a consumer that delivers from the current position, or continues with the durable one.

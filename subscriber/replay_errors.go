@@ -1,10 +1,12 @@
 package subscriber
 
+//vigil:pure
+
 import (
 	"errors"
 	"time"
 
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 )
 
 const (

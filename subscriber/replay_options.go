@@ -1,5 +1,7 @@
 package subscriber
 
+//vigil:pure
+
 import (
 	"fmt"
 	"strings"

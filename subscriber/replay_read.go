@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 	"vigil/internal/wire"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"vigil/internal/client"
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 )
 
 // Errors of an API request.

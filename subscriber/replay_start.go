@@ -1,10 +1,12 @@
 package subscriber
 
+//vigil:pure
+
 import (
 	"fmt"
 	"time"
 
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 )
 
 // FromBeginning starts the subscription with the oldest message that the stream has.

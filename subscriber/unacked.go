@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 )
 
 // unackedMsgs holds the messages that a durable consumer has delivered to us and that we have not acknowledged yet,

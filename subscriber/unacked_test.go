@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 )
 
 func TestUnackedMsgs(t *testing.T) {

@@ -1,5 +1,7 @@
 package jetstream
 
+//vigil:pure
+
 // One event can concern a million unacked messages. The consumer then handles them in a task.
 
 // unackedWork is the work to examine an unacked message.

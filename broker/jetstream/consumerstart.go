@@ -1,5 +1,7 @@
 package jetstream
 
+//vigil:pure
+
 import "vigil/broker/internal/store"
 
 // This file finds the first message of a consumer.

@@ -1,5 +1,7 @@
 package jetstream
 
+//vigil:pure
+
 import (
 	"encoding/json"
 	"maps"
@@ -8,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"vigil/broker"
 	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
 	"vigil/internal/subject"
@@ -178,7 +179,7 @@ func (c streamConfig) withLevels() streamConfig {
 func addLevels(metadata map[string]string, required int) map[string]string {
 	m := make(map[string]string, len(metadata)+3)
 	maps.Copy(m, metadata)
-	m["_nats.ver"], m["_nats.level"], m["_nats.req.level"] = broker.Version, strconv.Itoa(service.APILevel), strconv.Itoa(required)
+	m["_nats.ver"], m["_nats.level"], m["_nats.req.level"] = service.Version, strconv.Itoa(service.APILevel), strconv.Itoa(required)
 	return m
 }
 

@@ -1,5 +1,7 @@
 package jetstream
 
+//vigil:pure
+
 import (
 	"math"
 	"time"

@@ -28,6 +28,8 @@
 // [Phi].
 package research
 
+//vigil:pure
+
 import (
 	"time"
 

@@ -1,5 +1,7 @@
 package udp
 
+//vigil:pure
+
 import (
 	"hash/maphash"
 	"net/netip"

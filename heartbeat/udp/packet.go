@@ -1,5 +1,7 @@
 package udp
 
+//vigil:pure
+
 import "crypto/rand"
 
 // nonce is the random number that a probe and its answer share.

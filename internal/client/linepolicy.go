@@ -1,5 +1,7 @@
 package client
 
+//vigil:pure
+
 import (
 	"time"
 

@@ -1,5 +1,7 @@
 package client
 
+//vigil:pure
+
 import (
 	"math/rand/v2"
 	"net/netip"

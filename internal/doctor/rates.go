@@ -1,5 +1,7 @@
 package doctor
 
+//vigil:pure
+
 import "time"
 
 // Statistics is a part of a server's answer to varz. Messages and bytes are counted from its start.

@@ -1,5 +1,7 @@
 package doctor
 
+//vigil:pure
+
 import (
 	"encoding/base64"
 	"encoding/json"

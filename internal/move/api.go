@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 	"vigil/publisher"
 )
 

@@ -1,5 +1,7 @@
 package move
 
+//vigil:pure
+
 import (
 	"errors"
 	"fmt"

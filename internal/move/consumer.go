@@ -1,10 +1,12 @@
 package move
 
+//vigil:pure
+
 import (
 	"encoding/json"
 	"time"
 
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 )
 
 // movePause is the end of the pauses that a move sets. The date distinguishes them from the pauses of users.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 )
 
 // moveConsumers moves the durable consumers. It first pauses all of them, so that they share one wait for acks.

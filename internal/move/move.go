@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 	"vigil/publisher"
 )
 

@@ -1,11 +1,13 @@
 package move
 
+//vigil:pure
+
 import (
 	"errors"
 	"fmt"
 	"slices"
 
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 	"vigil/internal/subject"
 )
 

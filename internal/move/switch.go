@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 )
 
 // pauseInterval is the time between two looks at the mirror while the publishers wait.

@@ -1,5 +1,7 @@
 package subject
 
+//vigil:pure
+
 // Overlap reports whether a subject can match both patterns. For example, orders.* and *.new overlap,
 // because orders.new matches both.
 func Overlap(a, b string) bool {

@@ -27,3 +27,5 @@
 // The functions accept strings and byte slices, and allocate no memory, except for the errors of
 // [Check] and [CheckPattern].
 package subject
+
+//vigil:pure

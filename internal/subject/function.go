@@ -1,5 +1,7 @@
 package subject
 
+//vigil:pure
+
 import (
 	"bytes"
 	"errors"

@@ -1,5 +1,7 @@
 package subject
 
+//vigil:pure
+
 // LiteralPrefix returns the part of a pattern before its first wildcard: "orders.new." for
 // "orders.new.*". All subjects that match the pattern begin with this part. If there is no
 // wildcard, it returns the whole pattern.

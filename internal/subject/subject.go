@@ -1,5 +1,7 @@
 package subject
 
+//vigil:pure
+
 // Text is the type of a subject: a string from a user, or a part of a read buffer.
 type Text interface{ ~string | ~[]byte }
 

@@ -1,5 +1,7 @@
 package wire
 
+//vigil:pure
+
 // maxSizeDigits is the maximum number of digits of a size, as in nats-server. A number with nine
 // digits cannot overflow an int, and no message may be larger.
 const maxSizeDigits = 9

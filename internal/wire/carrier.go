@@ -1,5 +1,7 @@
 package wire
 
+//vigil:pure
+
 import (
 	"maps"
 	"slices"

@@ -67,3 +67,5 @@
 //   - A carriage return inside an argument is an error.
 //   - The number of spaces after an operation's name has the same limit as the length of the arguments.
 package wire
+
+//vigil:pure

@@ -1,5 +1,7 @@
 package wire
 
+//vigil:pure
+
 import "strconv"
 
 // Complete operations without arguments.

@@ -1,5 +1,7 @@
 package wire
 
+//vigil:pure
+
 // Kind is the type of an operation.
 type Kind uint8
 

@@ -1,5 +1,7 @@
 package store
 
+//vigil:pure
+
 import "sort"
 
 // chunk is a part of a segment: consecutive entries with a total of about Config.ChunkSize bytes.

@@ -1,5 +1,7 @@
 package store
 
+//vigil:pure
+
 import (
 	"errors"
 	"fmt"

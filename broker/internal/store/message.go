@@ -1,5 +1,7 @@
 package store
 
+//vigil:pure
+
 import (
 	"encoding/binary"
 	"hash/crc32"

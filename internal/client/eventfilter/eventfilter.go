@@ -2,6 +2,8 @@
 // the same reason, it selects one a minute.
 package eventfilter
 
+//vigil:pure
+
 import (
 	"errors"
 	"time"

@@ -1,5 +1,7 @@
 package liveness
 
+//vigil:pure
+
 import (
 	"fmt"
 	"time"

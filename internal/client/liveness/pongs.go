@@ -1,5 +1,7 @@
 package liveness
 
+//vigil:pure
+
 import "time"
 
 // PongTimes has the times of the latest PONG. The server sends a PONG after all earlier messages. So only messages

@@ -28,3 +28,5 @@
 //
 // Only PONGs make a Merge forget, never the clock. While a line is silent, its copies may still come.
 package merge
+
+//vigil:pure

@@ -1,5 +1,7 @@
 package merge
 
+//vigil:pure
+
 import "time"
 
 // How long the PONG may take before the main line is in doubt.

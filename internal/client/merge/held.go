@@ -1,5 +1,7 @@
 package merge
 
+//vigil:pure
+
 import "time"
 
 // heldQueue has the held messages in the order of their arrival. It reuses its memory. Messages are numbered from 1.

@@ -1,5 +1,7 @@
 package merge
 
+//vigil:pure
+
 import (
 	"bytes"
 	"hash/maphash"

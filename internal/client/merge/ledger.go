@@ -1,5 +1,7 @@
 package merge
 
+//vigil:pure
+
 // ledger counts messages by key, in two generations. The zero value is empty.
 type ledger struct{ young, old map[Key]count }
 

@@ -1,5 +1,7 @@
 package merge
 
+//vigil:pure
+
 import "time"
 
 const (

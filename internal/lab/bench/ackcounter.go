@@ -1,5 +1,7 @@
 package bench
 
+//vigil:pure
+
 import "bytes"
 
 // ackCounter is the checker of a publisher's connection, which receives no deliveries. It counts the replies that

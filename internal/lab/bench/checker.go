@@ -1,5 +1,7 @@
 package bench
 
+//vigil:pure
+
 import (
 	"bytes"
 	"fmt"

@@ -1,5 +1,7 @@
 package bench
 
+//vigil:pure
+
 import "fmt"
 
 // message is a message, with the data for its PUB and its MSG.

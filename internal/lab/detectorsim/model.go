@@ -1,5 +1,7 @@
 package detectorsim
 
+//vigil:pure
+
 import (
 	"fmt"
 	"math/rand/v2"

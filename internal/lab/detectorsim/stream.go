@@ -1,5 +1,7 @@
 package detectorsim
 
+//vigil:pure
+
 import (
 	"math/rand/v2"
 	"slices"

@@ -1,5 +1,7 @@
 package fault
 
+//vigil:pure
+
 import (
 	"math/rand/v2"
 	"slices"

@@ -1,5 +1,7 @@
 package fault
 
+//vigil:pure
+
 import (
 	"fmt"
 	"time"

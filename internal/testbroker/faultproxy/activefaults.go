@@ -1,5 +1,7 @@
 package faultproxy
 
+//vigil:pure
+
 import "time"
 
 // Direction is a direction in which data is sent. Directions can be combined with |.

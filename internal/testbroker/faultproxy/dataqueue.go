@@ -1,5 +1,7 @@
 package faultproxy
 
+//vigil:pure
+
 import "time"
 
 // maxWrite is the maximum number of bytes that next returns in one call.

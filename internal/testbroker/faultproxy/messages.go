@@ -1,5 +1,7 @@
 package faultproxy
 
+//vigil:pure
+
 import (
 	"slices"
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"vigil/internal/client/jsapi"
+	"vigil/internal/jsapi"
 	"vigil/internal/subject"
 )
 

@@ -1,5 +1,7 @@
 package jsapi
 
+//vigil:pure
+
 import "bytes"
 
 // Delivery identifies a message that a consumer has delivered. It is the content of the message's reply subject, to

@@ -4,3 +4,5 @@
 // It does no I/O. Package subscriber uses it to read streams, and package publisher to write to them. It has only the
 // requests and fields that they need.
 package jsapi
+
+//vigil:pure

@@ -1,5 +1,7 @@
 package jsapi
 
+//vigil:pure
+
 import (
 	"errors"
 

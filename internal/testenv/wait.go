@@ -1,0 +1,38 @@
+package testenv
+
+import (
+	"testing"
+	"time"
+)
+
+// Must ends the test if err is not nil.
+func Must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Eventually waits until holds returns true. It ends the test after Patience. what names the awaited state. Use it only
+// if no event shows that state.
+func Eventually(t testing.TB, what string, holds func() bool) {
+	t.Helper()
+	end := time.Now().Add(Patience)
+	for wait := time.Millisecond; !holds(); wait = min(2*wait, 20*time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("waited %v for: %s", Patience, what)
+		}
+		time.Sleep(wait)
+	}
+}
+
+// Await returns the next value of a channel. It ends the test after Patience. what names the awaited event.
+func Await[T any](t testing.TB, what string, c <-chan T) (value T) {
+	t.Helper()
+	select {
+	case value = <-c:
+	case <-time.After(Patience):
+		t.Fatalf("waited %v for: %s", Patience, what)
+	}
+	return value
+}
