@@ -59,7 +59,7 @@ func TestLab(t *testing.T) {
 
 // busyMachine matches the lab's errors that a busy machine can cause. Vigil's subscriber may need more than 2 s: only
 // integration/promise checks that time. And a server may really hang for 2 s, while the subscriber keeps its connection.
-var busyMachine = regexp.MustCompile(`^vigil-lab: .*vigil's subscriber on \S+: (detected |reported \d+ working connections as stale).*\n$`)
+var busyMachine = regexp.MustCompile(`^(.*vigil's subscriber on \S+: (detected |reported \d+ working connections as stale).*\n)+$`)
 
 // A very short incident has a result for each broker and client.
 func TestShortIncident(t *testing.T) {
@@ -115,7 +115,10 @@ func checkLabLine(t *testing.T, line string, mode fault.Mode, broker, contender 
 	}
 	if r.DetectedMS == nil || !r.Resumed ||
 		r.Uncovered == nil || *r.Uncovered != 0 || !strings.HasPrefix(r.Cause, "stale connection, ") {
-		t.Errorf("vigil's subscriber did not detect the loss or resume: %s", line)
+		t.Fatalf("vigil's subscriber did not detect the loss or resume: %s", line)
+	}
+	if contender == lab.RedundantName && *r.ResumedMS >= *r.DetectedMS {
+		t.Errorf("the second line did not deliver before the loss was detected: %s", line)
 	}
 }
 

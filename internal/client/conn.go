@@ -80,11 +80,20 @@ func newConn(cl *Client, nc net.Conn, s server) *conn {
 		closed:           make(chan struct{}),
 	}
 	c.unconfirmed.limit = cl.cfg.KeepUnconfirmed
-	c.stream = &liveness.Socket{Conn: &pacedSocket{Conn: nc, isOn: &c.isPaced}, Activity: c.Activity}
+	c.stream = c.socket()
 	c.tls, _ = nc.(*tls.Conn) // Config.Dial may return a TLS connection
 	liveness.LimitSendBuffer(nc, c.Activity)
 	c.in.init()
 	return c
+}
+
+// socket returns nc with the layers that are below TLS.
+func (c *conn) socket() *liveness.Socket {
+	nc := c.nc
+	if _, isTCP := nc.(*net.TCPConn); isTCP {
+		nc = &pacedSocket{Conn: nc, isOn: &c.isPaced}
+	}
+	return &liveness.Socket{Conn: nc, Activity: c.Activity}
 }
 
 // deafFrom returns the time from which messages may have been missed. The connection must have ended.

@@ -16,6 +16,7 @@ type lines struct {
 	staleWait   *liveness.Replacement // decides when the second line replaces a stale one; nil before both exist
 	leaving     leaveTimeout          // zero until the client has unsubscribed on the main line
 	wasComplete bool                  // at that time, the second line had all subscriptions in step
+	hasAlways   bool                  // as in the last lineFacts
 	readyAt     time.Time             // since when the client is ready to leave the main line, or zero
 
 	// The last comparison, and the facts that it was made with.
@@ -59,6 +60,7 @@ func (r *replacement) checkLines(now time.Time) (next time.Time) {
 	r.dropUselessSecond()
 	f := r.lineFacts(now)
 	in, next := l.policy.scope(f, now)
+	l.hasAlways = f.hasAlways
 	switch {
 	case !f.hasSecond:
 		r.needSearch(searchReasonFor(in, f))

@@ -9,7 +9,8 @@ import (
 // pacedSocket makes fewer and larger reads while isOn is set. It is for a second line that only brings copies. A wake-up
 // costs far more CPU time than a message, and a copy that arrives after its original need not be held.
 //
-// It is below TLS, which returns one record at a time, and so does not show whether the socket is empty.
+// Conn must be a plain socket. TLS and tunnels return one record at a time, so a short read does not show that the socket
+// is empty.
 type pacedSocket struct {
 	net.Conn
 	isOn *atomic.Bool

@@ -225,6 +225,9 @@ func (cl *Client) SubscribeOn(lines Lines, subject, queue string, handler func(*
 	cl.enqueueControl(func(dst []byte) []byte { return wire.AppendSub(dst, subject, queue, s.sid) })
 	if lines == Always {
 		cl.protection.expect(s.sentAt)
+		if cl.conn != nil {
+			cl.conn.requestPing() // the second line gets the subscription only after this PONG
+		}
 	}
 	cl.wakeForSub(s)
 	return s.sid, nil

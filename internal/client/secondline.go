@@ -233,7 +233,8 @@ func (l *secondLine) applyScope(main *conn, in scope) {
 			s.merge.DropSecond()
 		}
 		// A second line that began before the main one would hold older messages, and a doubt would deliver them late.
-		isDue := in == leaveScope || now.Sub(s.sentAt) >= merge.Overlap
+		isOnMain := s.lines != Always || !main.tracker.answered.Sent.Before(s.sentAt)
+		isDue := in == leaveScope || isOnMain && now.Sub(s.sentAt) >= merge.Overlap
 		switch {
 		case isWanted && isDue && !s.second.isSent && l.conn != nil:
 			unsent = append(unsent, s)

@@ -183,6 +183,32 @@ func TestOrderAtTheStartOfASubscription(t *testing.T) {
 	}
 }
 
+// The main server gets the SUB only after a long delay. The messages of that time must not make it seem behind.
+func TestSubscriptionWhileTheMainLineIsLate(t *testing.T) {
+	withTwoServers(t, Config{}, Always, func(c *twoServers) {
+		c.subscribe(Always, "keeps.the.second.line")
+		c.client.Unsubscribe(c.sid, 0)
+		time.Sleep(2 * time.Second)
+		c.net.Delay(address, 1500*time.Millisecond)
+		c.subscribe(Always, "s")
+		time.Sleep(time.Millisecond)
+		c.net.Delay(address, time.Millisecond)
+		c.feed(1400*time.Millisecond, 10*time.Millisecond)
+		pc := c.other.conn(0)
+		pc.mu.Lock()
+		_, hasBegun := pc.subs["s"]
+		pc.mu.Unlock()
+		if hasBegun {
+			t.Error("the second line has begun before the main one")
+		}
+		c.feed(3*time.Second, 10*time.Millisecond)
+		c.missed()
+		if s := c.client.Status(); s.Protection != connection.Protected {
+			t.Errorf("status %+v", s)
+		}
+	})
+}
+
 func TestSecondLineOnDoubt(t *testing.T) {
 	const interval = 5 * time.Millisecond
 	for _, tc := range []struct {

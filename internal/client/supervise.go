@@ -245,7 +245,7 @@ func (r *replacement) needSearch(reason searchReason) {
 			wait = rand.N(r.client.cfg.RetryBase)
 		}
 		r.search, r.searchFor = r.client.newSearch(r.ctx, r.old, wait), reason
-		r.search.isForDoubt = reason == forDoubt
+		r.search.isForDoubt = reason == forDoubt && !r.lines.hasAlways
 	}
 	r.isSearching = true
 	// Owned by the replacement, which receives from found or calls stopSearch.

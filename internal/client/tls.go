@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"vigil/connection"
-	"vigil/internal/client/liveness"
 	"vigil/internal/wire"
 )
 
@@ -102,7 +101,7 @@ func (c *conn) handshake() error {
 			return verify(state)
 		}
 	}
-	tlsConn := tls.Client(&liveness.Socket{Conn: c.nc, Activity: c.Activity}, cfg)
+	tlsConn := tls.Client(c.socket(), cfg)
 	// There is no timeout here: if the attempt to connect ends, it closes the socket, and Handshake returns.
 	if err := tlsConn.Handshake(); err != nil {
 		if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && string(plain.RecordHeader[:]) == "-ERR " {

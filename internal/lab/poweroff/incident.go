@@ -15,6 +15,7 @@ package poweroff
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -153,7 +154,8 @@ func measure(c *lab.ClientProcess, broker string) Result {
 	}
 	measured, conduct := t.Measure()
 	// At two servers, the power loss causes such a short gap that the longest one may have another cause.
-	if measured.Resumed && (c.Redundant || measured.ResumedMS == nil) {
+	hasNoLongGap := measured.DeafMS != nil && *measured.DeafMS == 0
+	if measured.Resumed && (c.Redundant && hasNoLongGap || measured.ResumedMS == nil) {
 		measured.ResumedMS = firstArrival(t)
 	}
 	r := Result{Result: measured, Outage: t.Ended.Sub(t.Began)}
@@ -180,6 +182,7 @@ func firstArrival(t lab.Trace) *int64 {
 
 // Verdict returns an error if Vigil's subscriber did not behave as documented, with any of the brokers.
 func Verdict(results []Result) error {
+	var errs []error
 	for _, r := range results {
 		if r.Broken == "" {
 			continue
@@ -187,7 +190,7 @@ func Verdict(results []Result) error {
 		if r.Contender == lab.RedundantName {
 			r.Broken += " (" + r.Contender + ")"
 		}
-		return fmt.Errorf("lab: vigil's subscriber on %s: %s", r.Broker, r.Broken)
+		errs = append(errs, fmt.Errorf("lab: vigil's subscriber on %s: %s", r.Broker, r.Broken))
 	}
-	return nil
+	return errors.Join(errs...)
 }
