@@ -9,6 +9,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 const linkedConf = `
@@ -57,41 +59,41 @@ func TestAccountLinks(t *testing.T) {
 	for i, r := range []*rival{startStockWith(t, linkedConf), startVigilWith(t, linkedConf)} {
 		conns := make(map[string]*nats.Conn)
 		for _, user := range []string{"a", "b", "c"} {
-			nc, err := connectNATS("nats://"+r.addr, nats.UserInfo(user, user), nats.CustomInboxPrefix("_INBOX."+user))
-			check(t, err)
+			nc, err := natsserver.Connect("nats://"+r.addr, nats.UserInfo(user, user), nats.CustomInboxPrefix("_INBOX."+user))
+			testenv.Must(t, err)
 			defer nc.Close()
 			conns[user] = nc
 		}
 		a, b, c := conns["a"], conns["b"], conns["c"]
 		_, err := a.Subscribe("echo", func(m *nats.Msg) { _ = m.Respond(append([]byte(m.Subject+" "), m.Data...)) })
-		check(t, err)
+		testenv.Must(t, err)
 		for range 2 { // one member of the group answers
 			_, err = a.QueueSubscribe("calc.*.*", "workers", func(m *nats.Msg) { _ = m.Respond([]byte(m.Subject)) })
-			check(t, err)
+			testenv.Must(t, err)
 		}
 		_, err = a.Subscribe("deep", func(m *nats.Msg) { _ = m.Respond([]byte(m.Subject)) })
-		check(t, err)
+		testenv.Must(t, err)
 		_, err = a.Subscribe("many", func(m *nats.Msg) {
 			for n := range 3 {
 				_ = m.Respond(fmt.Append(nil, n))
 			}
 		})
-		check(t, err)
-		check(t, a.Flush())
+		testenv.Must(t, err)
+		testenv.Must(t, a.Flush())
 
 		subs := make(map[string]*nats.Subscription)
 		for _, s := range []string{"a >", "b news.>", "b news.today", "b local.*", "b from.a.private.x", "b private.*", "b for.*", "c >", "c silent"} {
 			user, subject, _ := strings.Cut(s, " ")
 			subs[s], err = conns[user].SubscribeSync(subject)
-			check(t, err)
-			check(t, conns[user].Flush())
+			testenv.Must(t, err)
+			testenv.Must(t, conns[user].Flush())
 		}
 		note := func(format string, args ...any) { said[i] = append(said[i], fmt.Sprintf(format, args...)) }
 		publish := func(user, subject string) {
-			check(t, conns[user].PublishRequest(subject, "replies", []byte("hello")))
-			check(t, conns[user].Flush())
+			testenv.Must(t, conns[user].PublishRequest(subject, "replies", []byte("hello")))
+			testenv.Must(t, conns[user].Flush())
 			for name, s := range subs {
-				check(t, conns[name[:1]].Flush())
+				testenv.Must(t, conns[name[:1]].Flush())
 				for n, _, _ := s.Pending(); n > 0; n-- {
 					m, err := s.NextMsg(patience)
 					if err != nil {
@@ -121,7 +123,7 @@ func TestAccountLinks(t *testing.T) {
 		publish("b", "silent")
 		publish("c", "news.today")
 		for _, s := range subs {
-			check(t, s.Unsubscribe())
+			testenv.Must(t, s.Unsubscribe())
 		}
 		request := func(nc *nats.Conn, subject string) {
 			m, err := nc.Request(subject, []byte("hello"), patience)
@@ -138,11 +140,11 @@ func TestAccountLinks(t *testing.T) {
 		request(b, "inner")
 		request(c, "echo")
 		replies, err := b.SubscribeSync("all.replies")
-		check(t, err)
-		check(t, b.PublishRequest("many", "all.replies", nil))
+		testenv.Must(t, err)
+		testenv.Must(t, b.PublishRequest("many", "all.replies", nil))
 		for range 3 {
 			m, err := replies.NextMsg(patience)
-			check(t, err)
+			testenv.Must(t, err)
 			note("many: %s", m.Data)
 		}
 		slices.Sort(said[i])
@@ -163,23 +165,23 @@ func TestRemovedLink(t *testing.T) {
 	b := start(t, cfg)
 	var conns [2]*nats.Conn
 	for i, user := range []string{"a", "b"} {
-		nc, err := connectNATS(b.URL(), nats.UserInfo(user, user))
-		check(t, err)
+		nc, err := natsserver.Connect(b.URL(), nats.UserInfo(user, user))
+		testenv.Must(t, err)
 		defer nc.Close()
 		conns[i] = nc
 	}
 	all, err := conns[1].SubscribeSync(">")
-	check(t, err)
-	check(t, conns[1].Flush())
+	testenv.Must(t, err)
+	testenv.Must(t, conns[1].Flush())
 	for _, imports := range []bool{true, false} {
 		if !imports {
 			cfg.Accounts = nil
-			check(t, b.Reload(cfg))
+			testenv.Must(t, b.Reload(cfg))
 		}
-		check(t, conns[0].Publish("news", nil))
-		check(t, conns[0].Publish("_R_.AAAAAAAAAAAAAAAA.1.news", nil))
-		check(t, conns[0].Flush())
-		check(t, conns[1].Flush())
+		testenv.Must(t, conns[0].Publish("news", nil))
+		testenv.Must(t, conns[0].Publish("_R_.AAAAAAAAAAAAAAAA.1.news", nil))
+		testenv.Must(t, conns[0].Flush())
+		testenv.Must(t, conns[1].Flush())
 		if n, _, _ := all.Pending(); n != 1 {
 			t.Errorf("%d messages so far, want 1, from before the reload", n)
 		}
@@ -192,7 +194,7 @@ func TestRemovedLink(t *testing.T) {
 		return broker.Account{Name: name, Rules: &broker.AccountRules{Imports: []broker.Import{{Account: exporter, Subject: subject, Service: true}}}}
 	}
 	cfg.Accounts = []broker.Account{importing("A", "B", "help.*"), importing("B", "C", "help.>"), importing("C", "A", "other")}
-	check(t, cfg.Validate())
+	testenv.Must(t, cfg.Validate())
 	cfg.Accounts[2] = importing("C", "A", "help.me")
 	if err := cfg.Validate(); err == nil || !strings.Contains(err.Error(), "import forms a cycle") {
 		t.Errorf("three accounts that import a service from each other: %v", err)
@@ -210,11 +212,11 @@ accounts {
 	C: { imports: [ {service: {account: B, subject: middle}, to: top} ], users: [ {user: c, password: c} ] }
 }`
 	for _, r := range []*rival{startStockWith(t, conf), startVigilWith(t, conf)} {
-		nc, err := connectNATS("nats://"+r.addr, nats.UserInfo("c", "c"))
-		check(t, err)
+		nc, err := natsserver.Connect("nats://"+r.addr, nats.UserInfo("c", "c"))
+		testenv.Must(t, err)
 		defer nc.Close()
 		m, err := nc.Request("top", nil, patience)
-		check(t, err)
+		testenv.Must(t, err)
 		if !strings.Contains(string(m.Data), "max_payload") {
 			t.Errorf("got %s", m.Data)
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"vigil/broker"
+	"vigil/internal/testenv"
 )
 
 // counted returns the metrics that only Vigil has, by name and label.
@@ -19,7 +20,7 @@ func (m monitorClient) counted() map[string]int {
 	for line := range strings.Lines(string(text)) {
 		if name, value, _ := strings.Cut(strings.TrimSpace(line), " "); strings.HasPrefix(name, "vigil_") {
 			n, err := strconv.Atoi(value)
-			check(m.t, err)
+			testenv.Must(m.t, err)
 			all[name] = n
 		}
 	}
@@ -29,7 +30,7 @@ func (m monitorClient) counted() map[string]int {
 // grown waits until a counter has increased by n. It fails if any counter decreases.
 func (m monitorClient) grown(before map[string]int, name string, n int) {
 	m.t.Helper()
-	eventually(m.t, fmt.Sprint(name, " ", n), func() bool {
+	testenv.Eventually(m.t, fmt.Sprint(name, " ", n), func() bool {
 		now := m.counted()
 		for name, was := range before {
 			if strings.Contains(name, "_total") && now[name] < was {
@@ -61,7 +62,7 @@ func TestCountersForAlerts(t *testing.T) {
 		t.Errorf("%v", counts)
 	}
 	// The short PING interval is only for the next client. It does not answer PINGs.
-	check(t, b.Reload(broker.Config{Port: broker.RandomPort, MonitorPort: broker.RandomPort, PingInterval: 100 * time.Millisecond}))
+	testenv.Must(t, b.Reload(broker.Config{Port: broker.RandomPort, MonitorPort: broker.RandomPort, PingInterval: 100 * time.Millisecond}))
 	dialRaw(t, b.Addr().String()).write("CONNECT " + quiet + "\r\n")
 	m.grown(counts, "vigil_broker_clients_suspected_total", 1)
 	m.grown(counts, `vigil_broker_clients_ended_total{reason="stale"}`, 1)
@@ -74,11 +75,11 @@ func TestCountersOfSlowClients(t *testing.T) {
 	slow, fast := dialRaw(t, b.Addr().String()), dialNATS(t, b)
 	slow.expectInfo("greeting", "{}")
 	slow.write("CONNECT " + quiet + "\r\nSUB much 1\r\n")
-	eventually(t, "subscribed", func() bool { return m.varz().Subscriptions == 1 })
+	testenv.Eventually(t, "subscribed", func() bool { return m.varz().Subscriptions == 1 })
 	for range 20 {
-		check(t, fast.Publish("much", make([]byte, 1<<20)))
+		testenv.Must(t, fast.Publish("much", make([]byte, 1<<20)))
 	}
-	check(t, fast.Flush())
+	testenv.Must(t, fast.Flush())
 	m.grown(counts, `vigil_broker_clients_ended_total{reason="slow"}`, 1)
 	fast.Close()
 	m.grown(counts, `vigil_broker_clients_ended_total{reason="left"}`, 1)

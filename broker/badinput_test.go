@@ -34,7 +34,7 @@ const minBadInputs = 400
 func readBadInputs(t testing.TB, name string) []badInput {
 	t.Helper()
 	text, err := os.ReadFile("testdata/bad_input.tsv")
-	check(t, err)
+	testenv.Must(t, err)
 	var all []badInput
 	reasons := make(map[string]bool)
 	for i, line := range strings.Split(string(text), "\n") {
@@ -51,7 +51,7 @@ func readBadInputs(t testing.TB, name string) []badInput {
 		}
 		b := badInput{name: f[0], then: f[2], after: f[3], before: f[4]}
 		b.input, err = unescape(f[1])
-		check(t, err)
+		testenv.Must(t, err)
 		if len(f) == 8 {
 			b.why = f[7]
 			if !reasons[b.why] {
@@ -83,7 +83,7 @@ func TestBadInput(t *testing.T) {
 			stop := watchPair(t, r)
 			playBadInputs(t, r, readBadInputs(t, r.name))
 			messages := stop()
-			check(t, r.await(2)) // only the pair is left
+			testenv.Must(t, r.await(2)) // only the pair is left
 			t.Logf("%d messages of the healthy pair", messages)
 		})
 	}

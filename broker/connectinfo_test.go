@@ -9,15 +9,16 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testbroker/memnet"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 
 // pingAges reads PINGs for the duration d. It returns the time and the text of each.
 func (c *rawClient) pingAges(d time.Duration) (ages []string) {
 	start := time.Now()
-	_ = c.conn.SetReadDeadline(start.Add(d))
+	_ = c.Conn.SetReadDeadline(start.Add(d))
 	for {
-		line, err := c.in.ReadString('\n')
+		line, err := c.In.ReadString('\n')
 		if err != nil {
 			return ages
 		}
@@ -28,7 +29,7 @@ func (c *rawClient) pingAges(d time.Duration) (ages []string) {
 func TestSilentClientGetsPingsWithAge(t *testing.T) {
 	bubble(t, broker.Config{PingInterval: time.Minute}, func(t *testing.T, n *memnet.Network) {
 		c := dialMem(t, n)
-		defer c.conn.Close()
+		defer c.Conn.Close()
 		c.ready(`{"verbose":false,"protocol":1,"mutual_ms":1500}`)
 		c.expectInfo("welcome", "{}")
 		if _, ok := c.pinged(3 * time.Second); ok {
@@ -50,7 +51,7 @@ func TestSilentClientGetsPingsWithAge(t *testing.T) {
 func TestOtherClientsGetPlainPings(t *testing.T) {
 	bubble(t, broker.Config{PingInterval: 10 * time.Second}, func(t *testing.T, n *memnet.Network) {
 		c := dialMem(t, n)
-		defer c.conn.Close()
+		defer c.Conn.Close()
 		c.ready(quiet)
 		for range 2 {
 			if _, ok := c.pinged(time.Minute); !ok {
@@ -63,7 +64,7 @@ func TestOtherClientsGetPlainPings(t *testing.T) {
 func TestReconnectedClientLearnsWhenItWasLastHeard(t *testing.T) {
 	bubble(t, broker.Config{PingInterval: time.Minute}, func(t *testing.T, n *memnet.Network) {
 		old := dialInfo(t, n)
-		defer old.client.conn.Close()
+		defer old.client.Conn.Close()
 		old.client.ready(quiet)
 		time.Sleep(2300 * time.Millisecond)
 
@@ -88,7 +89,7 @@ func TestReconnectedClientLearnsWhenItWasLastHeard(t *testing.T) {
 			if line != "PONG" {
 				t.Errorf("%s: %q (error %v), want the PONG", tc.name, line, err)
 			}
-			c.conn.Close()
+			c.Conn.Close()
 		}
 	})
 }
@@ -102,11 +103,11 @@ type infoClient struct {
 func dialInfo(t *testing.T, n *memnet.Network) (c infoClient) {
 	t.Helper()
 	conn, err := n.DialContext(t.Context(), "tcp", memAddress)
-	check(t, err)
+	testenv.Must(t, err)
 	c.client = newRaw(t, conn)
 	line, err := c.client.line()
-	check(t, err)
-	check(t, json.Unmarshal([]byte(strings.TrimPrefix(line, "INFO ")), &c.info))
+	testenv.Must(t, err)
+	testenv.Must(t, json.Unmarshal([]byte(strings.TrimPrefix(line, "INFO ")), &c.info))
 	if !c.info.ReportsSilence {
 		t.Errorf("INFO does not offer silence reports: %s", line)
 	}
@@ -116,7 +117,7 @@ func dialInfo(t *testing.T, n *memnet.Network) (c infoClient) {
 func TestMonitorShowsWhatClientsSayOfUs(t *testing.T) {
 	b, m := startMonitored(t, broker.Config{})
 	c := dialRaw(t, b.Addr().String())
-	defer c.conn.Close()
+	defer c.Conn.Close()
 	c.expectInfo("greeting", "{}")
 	c.ready(quiet)
 	c.write("PING 1840\r\n")

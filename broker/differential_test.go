@@ -140,20 +140,20 @@ func TestDifferentialFindsFaults(t *testing.T) {
 			for seed := range uint64(500) {
 				d := generate(seed)
 				difference, _, err := j.compare(d, patience)
-				check(t, err)
+				testenv.Must(t, err)
 				if difference == "" {
 					continue
 				}
 				short := j.minimise(d)
 				difference, said, err := j.compare(short, patience)
-				check(t, err)
+				testenv.Must(t, err)
 				script := short.transcript(said)
 				t.Logf("seed %d, %d turns, then %d: %s\n%s", seed, len(d.turns), len(short.turns), difference, script)
 				if len(short.turns) > 6 {
 					t.Errorf("%d turns are left", len(short.turns))
 				}
 				scripts, err := parseScripts("minimised", script)
-				check(t, err)
+				testenv.Must(t, err)
 				if !strings.Contains(script, "# Any other member") {
 					scripts[0].play(t, j.stock.take(short.limits), byLine)
 				}

@@ -16,6 +16,7 @@ import (
 	"vigil/broker"
 	"vigil/internal/testbroker/memnet"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 func TestEmbedding(t *testing.T) {
@@ -37,7 +38,7 @@ func TestEmbedding(t *testing.T) {
 		t.Fatal("stopped before Shutdown")
 	default:
 	}
-	check(t, b.Shutdown(t.Context()))
+	testenv.Must(t, b.Shutdown(t.Context()))
 	<-stopped
 	nc.Close()
 	if b.ReadyForConnections(time.Second) {
@@ -53,8 +54,8 @@ func TestEmbedding(t *testing.T) {
 func TestInProcess(t *testing.T) {
 	b := start(t, broker.Config{})
 	connect := func() *nats.Conn {
-		nc, err := connectNATS("", nats.InProcessServer(b))
-		check(t, err)
+		nc, err := natsserver.Connect("", nats.InProcessServer(b))
+		testenv.Must(t, err)
 		t.Cleanup(nc.Close)
 		return nc
 	}
@@ -71,11 +72,11 @@ func TestInProcess(t *testing.T) {
 			close(done)
 		}
 	})
-	check(t, err)
-	check(t, sub.SetPendingLimits(-1, -1))
+	testenv.Must(t, err)
+	testenv.Must(t, sub.SetPendingLimits(-1, -1))
 	rest := strings.Repeat("x", size)
 	for i := range messages {
-		check(t, nc.Publish("n", fmt.Appendf(nil, "%d.%s", i+1, rest)))
+		testenv.Must(t, nc.Publish("n", fmt.Appendf(nil, "%d.%s", i+1, rest)))
 	}
 	select {
 	case <-done:
@@ -87,12 +88,12 @@ func TestInProcess(t *testing.T) {
 	}
 	other := connect()
 	_, err = other.Subscribe("big", func(m *nats.Msg) { _ = m.Respond(m.Data) })
-	check(t, err)
-	check(t, other.Flush())
+	testenv.Must(t, err)
+	testenv.Must(t, other.Flush())
 	data := []byte(strings.Repeat("y", 1<<20))
 	for range 20 {
 		m, err := nc.Request("big", data, patience)
-		check(t, err)
+		testenv.Must(t, err)
 		if string(m.Data) != string(data) {
 			t.Fatal("the payload differs")
 		}
@@ -145,8 +146,8 @@ func TestStartIsImmediate(t *testing.T) {
 		begun := time.Now()
 		b, err := broker.Start(broker.Config{Port: broker.RandomPort, MonitorPort: broker.RandomPort})
 		best = min(best, time.Since(begun))
-		check(t, err)
-		check(t, b.Shutdown(t.Context()))
+		testenv.Must(t, err)
+		testenv.Must(t, b.Shutdown(t.Context()))
 	}
 	t.Logf("the fastest of 20 starts took %v", best)
 	if best >= time.Millisecond {
@@ -159,7 +160,7 @@ func TestStartIsImmediate(t *testing.T) {
 func TestStartDoesLittle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, err := memnet.New().Listen("broker:4222")
-		check(t, err)
+		testenv.Must(t, err)
 		begun := time.Now()
 		start(t, broker.Config{Listener: l})
 		if took := time.Since(begun); took != 0 {
@@ -212,7 +213,7 @@ func BenchmarkTransport(b *testing.B) {
 				b.Fatal(err)
 			}
 			defer func() { _ = s.Shutdown(context.Background()) }()
-			nc, err := connectNATS(s.URL(), option(s))
+			nc, err := natsserver.Connect(s.URL(), option(s))
 			if err != nil {
 				b.Fatal(err)
 			}

@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
+	"vigil/internal/testenv"
 )
 
 // expiringExporter is an AccountFinder. Each user has an account of its own name. The account B imports a
@@ -34,22 +35,22 @@ func TestRepliesOfExpiredAccount(t *testing.T) {
 	b := startFor(t, cfg)
 	exporter, importer := connectAs(t, b, "A"), connectAs(t, b, "B")
 	requests, err := exporter.SubscribeSync("ask")
-	check(t, err)
-	check(t, exporter.FlushTimeout(patience))
+	testenv.Must(t, err)
+	testenv.Must(t, exporter.FlushTimeout(patience))
 	received, err := importer.SubscribeSync("in.*")
-	check(t, err)
+	testenv.Must(t, err)
 	next := func(s *nats.Subscription) *nats.Msg {
 		t.Helper()
 		m, err := s.NextMsg(patience)
-		check(t, err)
+		testenv.Must(t, err)
 		return m
 	}
 	for _, expired := range []bool{false, true, false} {
 		finder.expired.Store(expired)
-		check(t, b.Reload(cfg))
-		check(t, importer.PublishRequest("ask", "in.reply", nil))
-		check(t, next(requests).Respond(nil))
-		check(t, exporter.Publish("in.news", nil))
+		testenv.Must(t, b.Reload(cfg))
+		testenv.Must(t, importer.PublishRequest("ask", "in.reply", nil))
+		testenv.Must(t, next(requests).Respond(nil))
+		testenv.Must(t, exporter.Publish("in.news", nil))
 		replied := next(received).Subject == "in.reply"
 		if replied == expired {
 			t.Fatalf("expired is %v, and the reply has arrived: %v", expired, replied)

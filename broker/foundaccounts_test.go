@@ -9,6 +9,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 // endingImport is an AccountFinder. Each user has an account of its own name. The account B imports from A
@@ -45,10 +47,10 @@ func TestFoundAccountChanges(t *testing.T) {
 	b := startFor(t, broker.Config{Login: finder})
 	a, importer := connectAs(t, b, "A"), connectAs(t, b, "B")
 	_, err := a.Subscribe("ask", func(m *nats.Msg) { _ = m.Respond(nil) })
-	check(t, err)
-	check(t, a.FlushTimeout(patience))
+	testenv.Must(t, err)
+	testenv.Must(t, a.FlushTimeout(patience))
 	_, err = importer.Request("ask", nil, patience)
-	check(t, err)
+	testenv.Must(t, err)
 	close(finder.ended)
 	select {
 	case <-finder.loaded:
@@ -71,28 +73,28 @@ func TestLowerLimitOfAccount(t *testing.T) {
 	b := startFor(t, config(2))
 	oldest, newest := connectAs(t, b, "A"), connectAs(t, b, "A")
 	closed := newest.StatusChanged(nats.CLOSED)
-	check(t, b.Reload(config(1)))
+	testenv.Must(t, b.Reload(config(1)))
 	select {
 	case <-closed:
 	case <-time.After(patience):
 		t.Error("the newest connection is still open")
 	}
-	check(t, oldest.FlushTimeout(patience))
+	testenv.Must(t, oldest.FlushTimeout(patience))
 }
 
 func startFor(t *testing.T, cfg broker.Config) *broker.Broker {
 	t.Helper()
 	cfg.Port, cfg.AuthTimeout = broker.RandomPort, patience
 	b, err := broker.Start(cfg)
-	check(t, err)
-	t.Cleanup(func() { check(t, b.Shutdown(context.Background())) })
+	testenv.Must(t, err)
+	t.Cleanup(func() { testenv.Must(t, b.Shutdown(context.Background())) })
 	return b
 }
 
 func connectAs(t *testing.T, b *broker.Broker, user string) *nats.Conn {
 	t.Helper()
-	nc, err := connectNATS(b.URL(), nats.UserInfo(user, "secret"), nats.NoReconnect())
-	check(t, err)
+	nc, err := natsserver.Connect(b.URL(), nats.UserInfo(user, "secret"), nats.NoReconnect())
+	testenv.Must(t, err)
 	t.Cleanup(nc.Close)
 	return nc
 }

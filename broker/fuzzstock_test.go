@@ -101,7 +101,7 @@ func randomChoice(input []byte) bool {
 func answer(t *testing.T, r *rival, input []byte, cut int) string {
 	t.Helper()
 	conn, err := r.dial()
-	check(t, err)
+	testenv.Must(t, err)
 	defer conn.Close()
 	for _, part := range [][]byte{input[:cut], input[cut:], []byte(closing)} {
 		if len(part) > 0 {
@@ -114,7 +114,7 @@ func answer(t *testing.T, r *rival, input []byte, cut int) string {
 	if late, ok := err.(interface{ Timeout() bool }); ok && late.Timeout() {
 		t.Fatalf("%s does not close the connection", r.name)
 	}
-	check(t, r.await(0))
+	testenv.Must(t, r.await(0))
 	return plainAnswer(said)
 }
 

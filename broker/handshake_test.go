@@ -29,7 +29,7 @@ func TestHandshakeDeadline(t *testing.T) {
 			cfg := broker.Config{HandshakeTimeout: 7 * time.Second}
 			bubble(t, cfg, func(t *testing.T, n *memnet.Network) {
 				c := dialMem(t, n)
-				defer c.conn.Close()
+				defer c.Conn.Close()
 				start := time.Now()
 				c.write(shape.begin)
 				var drip sync.WaitGroup
@@ -39,8 +39,8 @@ func TestHandshakeDeadline(t *testing.T) {
 						time.Sleep(time.Second)
 					}
 				})
-				_ = c.conn.SetReadDeadline(time.Now().Add(time.Minute))
-				got, err := io.ReadAll(c.in)
+				_ = c.Conn.SetReadDeadline(time.Now().Add(time.Minute))
+				got, err := io.ReadAll(c.In)
 				if took := time.Since(start); took != 7*time.Second {
 					t.Errorf("closed after %v (%v), want 7s", took, err)
 				}
@@ -65,10 +65,10 @@ func TestHandshakeIsOver(t *testing.T) {
 	} {
 		bubble(t, shape.cfg, func(t *testing.T, n *memnet.Network) {
 			c := dialMem(t, n)
-			defer c.conn.Close()
+			defer c.Conn.Close()
 			c.write(shape.first)
-			_ = c.conn.SetReadDeadline(time.Now().Add(20 * time.Second))
-			_, err := io.ReadAll(c.in)
+			_ = c.Conn.SetReadDeadline(time.Now().Add(20 * time.Second))
+			_, err := io.ReadAll(c.In)
 			if !errors.Is(err, context.DeadlineExceeded) && !strings.Contains(err.Error(), "timeout") {
 				t.Errorf("%q: ended with %v", shape.first, err)
 			}

@@ -14,6 +14,8 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testbroker/memnet"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 var lameInfo = regexp.MustCompile(`^INFO .*"ldm":true`)
@@ -29,10 +31,10 @@ func lameBubble(t *testing.T, cfg broker.Config, f func(t *testing.T, b *broker.
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		l, err := n.Listen(memAddress)
-		check(t, err)
+		testenv.Must(t, err)
 		cfg.Listener, cfg.PingInterval = l, time.Hour
 		b, err := broker.Start(cfg)
-		check(t, err)
+		testenv.Must(t, err)
 		defer func() {
 			if err := b.Shutdown(context.Background()); err != nil {
 				t.Error(err)
@@ -88,7 +90,7 @@ func TestLameDuck(t *testing.T) {
 				gone = append(gone, time.Since(begun))
 			}
 		}
-		check(t, <-ended)
+		testenv.Must(t, <-ended)
 		if len(gone) != knowing+1 || gone[0] < 10*time.Second || gone[len(gone)-1] > time.Duration(10+knowing+2)*time.Second {
 			t.Errorf("clients went at %v", gone)
 		}
@@ -112,7 +114,7 @@ func TestLameDuckManyInTime(t *testing.T) {
 			dialMem(t, n)
 		}
 		begun := time.Now()
-		check(t, b.LameDuck(context.Background()))
+		testenv.Must(t, b.LameDuck(context.Background()))
 		if took := time.Since(begun); took < 2500*time.Millisecond || took > 5*time.Second {
 			t.Errorf("took %v", took)
 		}
@@ -123,8 +125,8 @@ func TestLameDuckEndsEarly(t *testing.T) {
 	t.Run("without clients", func(t *testing.T) {
 		lameBubble(t, broker.Config{}, func(t *testing.T, b *broker.Broker, n *memnet.Network) {
 			begun := time.Now()
-			check(t, b.LameDuck(context.Background()))
-			check(t, b.LameDuck(context.Background())) // a second call does nothing
+			testenv.Must(t, b.LameDuck(context.Background()))
+			testenv.Must(t, b.LameDuck(context.Background())) // a second call does nothing
 			if took := time.Since(begun); took > 0 {
 				t.Errorf("took %v", took)
 			}
@@ -136,9 +138,9 @@ func TestLameDuckEndsEarly(t *testing.T) {
 			begun := time.Now()
 			ended, again := onLameDuck(context.Background(), b), onLameDuck(context.Background(), b)
 			time.Sleep(3 * time.Second)
-			c.conn.Close()
-			check(t, <-ended)
-			check(t, <-again)
+			c.Conn.Close()
+			testenv.Must(t, <-ended)
+			testenv.Must(t, <-again)
 			if took := time.Since(begun); took > 4*time.Second {
 				t.Errorf("took %v", took)
 			}
@@ -165,8 +167,8 @@ func TestLameDuckEndsEarly(t *testing.T) {
 			dialMem(t, n)
 			ended := onLameDuck(context.Background(), b)
 			time.Sleep(2 * time.Second)
-			check(t, b.Shutdown(context.Background()))
-			check(t, <-ended)
+			testenv.Must(t, b.Shutdown(context.Background()))
+			testenv.Must(t, <-ended)
 		})
 	})
 }
@@ -182,8 +184,8 @@ func TestLameDuckBehindFirstPong(t *testing.T) {
 		synctest.Wait()
 		c.flush()
 		c.expectMatch("behind the PONG", lameInfo)
-		c.conn.Close()
-		check(t, <-ended)
+		c.Conn.Close()
+		testenv.Must(t, <-ended)
 	})
 }
 
@@ -192,12 +194,12 @@ func TestLameDuckStockClient(t *testing.T) {
 	other := start(t, broker.Config{})
 	b := start(t, broker.Config{LameDuckGrace: 50 * time.Millisecond, LameDuckDuration: time.Second})
 	called := make(chan string, 2)
-	nc, err := connectNATS(strings.Join([]string{b.URL(), other.URL()}, ","), nats.DontRandomize(), nats.ReconnectWait(time.Millisecond),
+	nc, err := natsserver.Connect(strings.Join([]string{b.URL(), other.URL()}, ","), nats.DontRandomize(), nats.ReconnectWait(time.Millisecond),
 		nats.LameDuckModeHandler(func(*nats.Conn) { called <- "lame duck" }),
 		nats.ReconnectHandler(func(nc *nats.Conn) { called <- "moved to " + nc.ConnectedUrl() }))
-	check(t, err)
+	testenv.Must(t, err)
 	defer nc.Close()
-	check(t, nc.Flush())
+	testenv.Must(t, nc.Flush())
 	ended := onLameDuck(t.Context(), b)
 	for _, want := range []string{"lame duck", "moved to " + other.URL()} {
 		select {
@@ -209,7 +211,7 @@ func TestLameDuckStockClient(t *testing.T) {
 			t.Fatalf("not %s", want)
 		}
 	}
-	check(t, <-ended)
+	testenv.Must(t, <-ended)
 	if _, err := net.Dial("tcp", b.Addr().String()); err == nil {
 		t.Error("the broker still listens")
 	}

@@ -113,8 +113,8 @@ type leafPair struct {
 
 func dialURL(t testing.TB, url string) *nats.Conn {
 	t.Helper()
-	nc, err := connectNATS(url)
-	check(t, err)
+	nc, err := natsserver.Connect(url)
+	testenv.Must(t, err)
 	t.Cleanup(nc.Close)
 	return nc
 }
@@ -125,7 +125,7 @@ func newLeafPair(t testing.TB, leafURL, hubURL string) leafPair {
 	p := leafPair{t, dialURL(t, leafURL), dialURL(t, hubURL)}
 	for subject, nc := range map[string]*nats.Conn{"sync.leaf": p.leaf, "sync.hub": p.hub} {
 		_, err := nc.Subscribe(subject, func(m *nats.Msg) { _ = m.RespondMsg(&nats.Msg{Header: m.Header, Data: m.Data}) })
-		check(t, err)
+		testenv.Must(t, err)
 	}
 	p.sync()
 	return p
@@ -148,7 +148,7 @@ func (p leafPair) sync() {
 func (p leafPair) subscribe(nc *nats.Conn, subject, queue string) *nats.Subscription {
 	p.t.Helper()
 	sub, err := nc.QueueSubscribeSync(subject, queue)
-	check(p.t, err)
+	testenv.Must(p.t, err)
 	return sub
 }
 
@@ -157,16 +157,16 @@ func (p leafPair) expect(from *nats.Conn, subjects string, subs []*nats.Subscrip
 	p.t.Helper()
 	p.sync()
 	for subject := range strings.FieldsSeq(subjects) {
-		check(p.t, from.Publish(subject, []byte("payload")))
+		testenv.Must(p.t, from.Publish(subject, []byte("payload")))
 	}
 	p.sync()
-	check(p.t, from.FlushTimeout(patience)) // the other server's reply can overtake a client's messages to itself
+	testenv.Must(p.t, from.FlushTimeout(patience)) // the other server's reply can overtake a client's messages to itself
 	got := make([]int, len(subs))
 	for i, sub := range subs {
 		got[i], _, _ = sub.Pending()
 		for range got[i] {
 			_, err := sub.NextMsg(patience)
-			check(p.t, err)
+			testenv.Must(p.t, err)
 		}
 	}
 	if !slices.Equal(got, want) {
@@ -208,26 +208,26 @@ func TestLeafMessages(t *testing.T) {
 				p.subscribe(to, "a.b", "far"), p.subscribe(to, "a.*", "both"), p.subscribe(from, "a.b", "both"),
 			}
 			p.expect(from, "a.b a.b a.c a.b.c", subs, 2, 3, 4, 2, 2, 1, 2)
-			check(t, subs[6].Unsubscribe())
-			check(t, subs[0].Unsubscribe())
+			testenv.Must(t, subs[6].Unsubscribe())
+			testenv.Must(t, subs[0].Unsubscribe())
 			p.expect(from, "a.b", subs[1:6], 1, 1, 1, 1, 1)
 			for _, sub := range subs[1:6] {
-				check(t, sub.Unsubscribe())
+				testenv.Must(t, sub.Unsubscribe())
 			}
 			p.expectNoResponders(from, "a.b")
 
 			request := &nats.Msg{Subject: side.echo, Header: nats.Header{"Key": {"value"}}, Data: make([]byte, 200_000)}
 			answer, err := from.RequestMsg(request, patience)
-			check(t, err)
+			testenv.Must(t, err)
 			if answer.Header.Get("Key") != "value" || len(answer.Data) != len(request.Data) {
 				t.Errorf("answer with the header %v and %d bytes", answer.Header, len(answer.Data))
 			}
 			worker, err := to.QueueSubscribe("work", "q", func(m *nats.Msg) { _ = m.Respond(nil) })
-			check(t, err)
-			check(t, worker.AutoUnsubscribe(1))
+			testenv.Must(t, err)
+			testenv.Must(t, worker.AutoUnsubscribe(1))
 			p.sync()
 			_, err = from.RequestMsg(&nats.Msg{Subject: "work", Header: request.Header}, patience)
-			check(t, err)
+			testenv.Must(t, err)
 			p.expectNoResponders(from, "work")
 		}
 	})
@@ -263,12 +263,12 @@ func TestLeafAccounts(t *testing.T) {
 		p, other := newLeafPair(t, "a:x@"+addr, hub.ClientURL()), dialURL(t, "b:x@"+addr)
 		news, private := p.subscribe(other, "news.*", ""), p.subscribe(other, "new", "")
 		_, err := other.Subscribe("help", func(m *nats.Msg) { _ = m.Respond(nil) })
-		check(t, err)
+		testenv.Must(t, err)
 		_, err = other.Request("sync.hub", nil, patience)
-		check(t, err)
+		testenv.Must(t, err)
 		p.expect(p.hub, "old news.1", []*nats.Subscription{p.subscribe(p.leaf, "new", "")}, 1)
 		_, err = p.hub.Request("help", nil, patience)
-		check(t, err)
+		testenv.Must(t, err)
 		p.expect(p.hub, "", []*nats.Subscription{news, private}, 1, 0)
 	})
 }
@@ -287,7 +287,7 @@ func TestLeafQueueGroupWithSuspectMembers(t *testing.T) {
 	}
 	remote := p.subscribe(p.hub, "work", "q")
 	if !poll(func() bool {
-		check(t, p.leaf.Publish("work", nil))
+		testenv.Must(t, p.leaf.Publish("work", nil))
 		n, _, _ := remote.Pending()
 		return n > 0
 	}) {
@@ -300,7 +300,7 @@ func TestLeafLoginsAndTransports(t *testing.T) {
 	cert, key := ca.Write(ca.Issue("127.0.0.1"))
 	files := fmt.Sprintf("cert_file: %q, key_file: %q, ca_file: %q", cert, key, ca.WriteCA())
 	user, err := nkeys.CreateUser()
-	check(t, err)
+	testenv.Must(t, err)
 	public, _ := user.PublicKey()
 	seed, _ := user.Seed()
 	for _, c := range []struct {
@@ -331,7 +331,7 @@ func TestLeafLoginsAndTransports(t *testing.T) {
 			} else {
 				p := newLeafPair(t, b.URL(), "secret@"+hub.Addr().String())
 				_, err := p.leaf.Request("sync.hub", make([]byte, 100_000), patience)
-				check(t, err)
+				testenv.Must(t, err)
 			}
 			if strings.Contains(log.String(), "secret") {
 				t.Errorf("the log has a secret:\n%s", log)
@@ -350,13 +350,13 @@ func TestLeafMovesToNextHub(t *testing.T) {
 	p, system := newLeafPair(t, "a:x@"+addr, first.ClientURL()), dialURL(t, "sys:x@"+addr)
 	subs := []*nats.Subscription{p.subscribe(p.leaf, "a.*.c", ""), p.subscribe(p.leaf, "a.*.d", "q"), p.subscribe(p.leaf, "a.>", "")}
 	events := p.subscribe(system, "$SYS.ACCOUNT.A.*", "")
-	check(t, system.Flush())
+	testenv.Must(t, system.Flush())
 	p.sync()
 
 	natsserver.Stop(first.Server)
 	for _, want := range []string{"DISCONNECT", "CONNECT"} {
 		event, err := events.NextMsg(patience)
-		check(t, err)
+		testenv.Must(t, err)
 		if !strings.HasSuffix(event.Subject, "."+want) || !strings.Contains(string(event.Data), `"kind":"Leafnode"`) {
 			t.Errorf("want %s, got %s: %s", want, event.Subject, event.Data)
 		}
@@ -365,7 +365,7 @@ func TestLeafMovesToNextHub(t *testing.T) {
 	log.await(t, "reached the hub again", 1)
 	p.hub = newLeafPair(t, "a:x@"+addr, second.ClientURL()).hub
 	p.expect(p.hub, "a.b.c a.b.d", subs, 1, 1, 2)
-	check(t, p.leaf.Publish("sync.hub", make([]byte, 1001)))
+	testenv.Must(t, p.leaf.Publish("sync.hub", make([]byte, 1001)))
 	log.await(t, "too large for the hub", 1)
 	p.sync()
 
@@ -391,17 +391,17 @@ func TestLeafMovesToNextHub(t *testing.T) {
 func TestLeafReload(t *testing.T) {
 	hub := startHub(t, "", "")
 	b, log := startLeaf(t, leafConfig(t, ""))
-	check(t, b.Reload(leafConfig(t, hub.remote("", ""))))
+	testenv.Must(t, b.Reload(leafConfig(t, hub.remote("", ""))))
 	p := newLeafPair(t, b.URL(), hub.ClientURL())
 	subs := []*nats.Subscription{p.subscribe(p.leaf, "a", "")}
-	check(t, b.Reload(leafConfig(t, hub.remote("", "")+"mappings { b: a }")))
+	testenv.Must(t, b.Reload(leafConfig(t, hub.remote("", "")+"mappings { b: a }")))
 	p.expect(p.hub, "a b", subs, 2)
 	if strings.Contains(log.String(), "disconnected from the hub") {
 		t.Errorf("an unchanged remote has reconnected:\n%s", log)
 	}
-	check(t, b.Reload(leafConfig(t, hub.remote("", "deny_imports: a"))))
+	testenv.Must(t, b.Reload(leafConfig(t, hub.remote("", "deny_imports: a"))))
 	p.expect(p.hub, "a b", subs, 0)
-	check(t, b.Reload(leafConfig(t, "")))
+	testenv.Must(t, b.Reload(leafConfig(t, "")))
 	if !poll(func() bool { return hub.NumLeafNodes() == 0 }) {
 		t.Error("a removed remote is still connected")
 	}
@@ -429,13 +429,13 @@ func TestLeafTrace(t *testing.T) {
 	traces, subs := p.subscribe(p.leaf, "trace", ""), []*nats.Subscription{p.subscribe(p.hub, "a", ""), p.subscribe(p.hub, "a", "q")}
 	p.sync()
 	for only, want := range map[string]int{"true": 0, "false": 1} {
-		check(t, p.leaf.PublishMsg(&nats.Msg{Subject: "a", Header: nats.Header{"Nats-Trace-Dest": {"trace"}, "Nats-Trace-Only": {only}}}))
+		testenv.Must(t, p.leaf.PublishMsg(&nats.Msg{Subject: "a", Header: nats.Header{"Nats-Trace-Dest": {"trace"}, "Nats-Trace-Only": {only}}}))
 		var trace server.MsgTraceEvent
 		for trace.Server.Name == "" || trace.Server.Name == "far" { // the hub may add a trace of its own
 			m, err := traces.NextMsg(patience)
-			check(t, err)
+			testenv.Must(t, err)
 			trace = server.MsgTraceEvent{}
-			check(t, json.Unmarshal(m.Data, &trace))
+			testenv.Must(t, json.Unmarshal(m.Data, &trace))
 		}
 		if e := trace.Egresses(); len(e) != 1 || e[0].Kind != server.LEAF || e[0].Name != "far" {
 			t.Errorf("trace: %+v", trace)

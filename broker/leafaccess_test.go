@@ -12,23 +12,24 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"vigil/broker/conf"
+	"vigil/internal/testenv"
 )
 
 // The leaf logs in with a credentials file. Its own account has a JWT, too, and no clients at first.
 func TestLeafWithOperator(t *testing.T) {
 	newKey := func(pair nkeys.KeyPair, err error) (nkeys.KeyPair, string) {
-		check(t, err)
+		testenv.Must(t, err)
 		public, _ := pair.PublicKey()
 		return pair, public
 	}
 	encode := func(claims jwt.Claims, issuer nkeys.KeyPair) string {
 		text, err := claims.Encode(issuer)
-		check(t, err)
+		testenv.Must(t, err)
 		return text
 	}
 	write := func(text string) string {
 		path := filepath.Join(t.TempDir(), "file")
-		check(t, os.WriteFile(path, []byte(text), 0o600))
+		testenv.Must(t, os.WriteFile(path, []byte(text), 0o600))
 		return path
 	}
 	operator, operatorName := newKey(nkeys.CreateOperator())
@@ -36,7 +37,7 @@ func TestLeafWithOperator(t *testing.T) {
 	user, userName := newKey(nkeys.CreateUser())
 	seed, _ := user.Seed()
 	text, err := jwt.FormatUserConfig(encode(jwt.NewUserClaims(userName), account), seed)
-	check(t, err)
+	testenv.Must(t, err)
 	creds, claims := write(string(text)), jwt.NewAccountClaims(accountName)
 	trust := func() string {
 		return fmt.Sprintf("operator: %s\nresolver: MEMORY\nresolver_preload: {%s: %s}\n",
@@ -61,7 +62,7 @@ func TestLeafWithOperator(t *testing.T) {
 		t.Error("the leaf has not announced the mapping of its account")
 	}
 	nc, err := nats.Connect(b.URL(), nats.UserCredentials(creds), nats.Timeout(patience))
-	check(t, err)
+	testenv.Must(t, err)
 	defer nc.Close()
 	if name := nc.ConnectedClusterName(); name != nc.ConnectedServerName() {
 		t.Errorf("INFO has the cluster %q, want the server's name", name)

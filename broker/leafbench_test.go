@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 
@@ -32,19 +33,19 @@ func startLeafProcess(b *testing.B, kind, text string) (addr string, stop func()
 	cmd := exec.CommandContext(b.Context(), os.Args[0], "-test.run=^$", "-test.bench=^BenchmarkLeafProcess$", "-test.benchtime=1x")
 	cmd.Env = append(os.Environ(), leafVariable+"="+kind+" "+text)
 	input, err := cmd.StdinPipe()
-	check(b, err)
+	testenv.Must(b, err)
 	output, err := cmd.StdoutPipe()
-	check(b, err)
-	check(b, cmd.Start())
+	testenv.Must(b, err)
+	testenv.Must(b, cmd.Start())
 	for lines, found := bufio.NewScanner(output), false; !found; addr, found = strings.CutPrefix(lines.Text(), "address ") {
 		if !lines.Scan() {
 			b.Fatal("the leaf node has not started")
 		}
 	}
 	return addr, func() time.Duration {
-		check(b, input.Close())
+		testenv.Must(b, input.Close())
 		_, _ = io.Copy(io.Discard, output)
-		check(b, cmd.Wait())
+		testenv.Must(b, cmd.Wait())
 		return cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 	}
 }
@@ -78,13 +79,13 @@ func sendOverLeaf(b *testing.B, p leafPair, from, to string, size int) (messages
 	const inFlight = 16
 	dial := func(addr, ops string) net.Conn {
 		conn, err := net.Dial("tcp", addr)
-		check(b, err)
+		testenv.Must(b, err)
 		b.Cleanup(func() { _ = conn.Close() })
 		_, err = io.WriteString(conn, "CONNECT {\"verbose\":false}\r\n"+ops+wire.PingLine)
 		for in, line := bufio.NewReader(conn), ""; err == nil && line != wire.PongLine; {
 			line, err = in.ReadString('\n')
 		}
-		check(b, err)
+		testenv.Must(b, err)
 		return conn
 	}
 	publisher, subscriber := dial(from, ""), dial(to, "SUB bench.a 1\r\n")
@@ -127,7 +128,7 @@ func sendOverLeaf(b *testing.B, p leafPair, from, to string, size int) (messages
 	for ; messages < b.N; messages += perBatch {
 		await(inFlight - 1)
 		_, err := publisher.Write(batch)
-		check(b, err)
+		testenv.Must(b, err)
 		pending++
 	}
 	await(0)

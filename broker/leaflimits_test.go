@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 
@@ -15,11 +16,11 @@ func TestLongLinesDoNotReachALeafNode(t *testing.T) {
 	leaf.linesUntil(t, "PONG")
 	nc, long := dialURL(t, hub.URL()), strings.Repeat("x", wire.DefaultMaxBrokerLine)
 
-	check(t, leafPair{t: t}.subscribe(nc, "in."+long, "").Unsubscribe())
+	testenv.Must(t, leafPair{t: t}.subscribe(nc, "in."+long, "").Unsubscribe())
 	leafPair{t: t}.subscribe(nc, "in", long)
 	leafPair{t: t}.subscribe(nc, "in.short", "")
-	check(t, nc.Publish("out."+long, nil))
-	check(t, nc.Publish("out.short", nil))
+	testenv.Must(t, nc.Publish("out."+long, nil))
+	testenv.Must(t, nc.Publish("out.short", nil))
 	if lines := leaf.linesUntil(t, "LMSG out.short"); strings.Contains(lines, long) || !strings.Contains(lines, "LS+ in.short") {
 		t.Errorf("the leaf node got %d bytes: %.300s", len(lines), lines)
 	}

@@ -39,10 +39,10 @@ func dialLeafPort(t *testing.T, addr, fields string) (*rawClient, string) {
 	t.Helper()
 	c := dialRaw(t, addr)
 	_, err := c.line()
-	check(t, err)
+	testenv.Must(t, err)
 	c.write(`CONNECT {"headers":true,"remote_account":"$G",` + fields + "}\r\n")
 	answer, err := c.line()
-	check(t, err)
+	testenv.Must(t, err)
 	return c, answer
 }
 
@@ -78,12 +78,12 @@ func TestLeafPortMessages(t *testing.T) {
 				}
 				p.expect(from, "a.b a.b a.c a.b.c", subs, 2, 4, 2, 2, 1, 2)
 				for _, sub := range subs {
-					check(t, sub.Unsubscribe())
+					testenv.Must(t, sub.Unsubscribe())
 				}
 				p.expectNoResponders(from, "a.b")
 			}
 			_, err := p.leaf.RequestMsg(&nats.Msg{Subject: "sync.hub", Header: nats.Header{"Key": {"value"}}, Data: make([]byte, 100_000)}, patience)
-			check(t, err)
+			testenv.Must(t, err)
 			p.leaf.Close()
 			p.hub.Close()
 			// The next pair must not get answers from this one.
@@ -118,7 +118,7 @@ func TestLeafPortMessages(t *testing.T) {
 // The same logins succeed as with nats-server, and lead to the same accounts.
 func TestLeafPortLogins(t *testing.T) {
 	hash, err := bcrypt.GenerateFromPassword([]byte("x"), bcrypt.MinCost)
-	check(t, err)
+	testenv.Must(t, err)
 	users := fmt.Sprintf(`accounts { A { users [ {user: a, password: %q}, {user: c, password: x, allowed_connection_types: [STANDARD]},
 		{user: l, password: x, allowed_connection_types: [LEAFNODE]} ] }, B {} }`, hash)
 	for _, c := range []struct {
@@ -149,7 +149,7 @@ func TestLeafPortLogins(t *testing.T) {
 				if !strings.Contains(answer, want) {
 					t.Errorf("%s with %s %s: %s gets %s, want %s", name, c.text, c.leafKeys, login, answer, want)
 				}
-				_ = raw.conn.Close()
+				_ = raw.Conn.Close()
 			}
 		}
 	}
@@ -161,7 +161,7 @@ func TestLeafPortTLSAndNKey(t *testing.T) {
 	cert, key := ca.Write(ca.Issue("127.0.0.1"))
 	files := fmt.Sprintf("cert_file: %q, key_file: %q, ca_file: %q", cert, key, ca.WriteCA())
 	user, err := nkeys.CreateUser()
-	check(t, err)
+	testenv.Must(t, err)
 	public, _ := user.PublicKey()
 	seed, _ := user.Seed()
 	for _, c := range [][2]string{{"vigil", ""}, {"stock", ""}, {"vigil", ", first: true"}, {"stock", ", first: true"}} {
@@ -181,7 +181,7 @@ func TestLeafPortPermissions(t *testing.T) {
 	hub, log := startLeaf(t, cfg)
 	nc := dialURL(t, hub.URL())
 	sub := leafPair{t: t}.subscribe(nc, "*.*", "")
-	check(t, nc.Flush())
+	testenv.Must(t, nc.Flush())
 	leaf, info := dialLeafPort(t, hub.LeafAddr().String(), `"user":"edge","pass":"x","deny_pub":["down.own"]`)
 	if !strings.Contains(info, `"import":{"allow":["down.\u003e"],"deny":["down.no"]}`) {
 		t.Errorf("no permissions in %s", info)
@@ -194,7 +194,7 @@ func TestLeafPortPermissions(t *testing.T) {
 	}
 	log.await(t, "not allowed to publish", 4)
 	for subject := range strings.FieldsSeq("down.no down.own other.a _R_.a down.yes") {
-		check(t, nc.Publish(subject, nil))
+		testenv.Must(t, nc.Publish(subject, nil))
 	}
 	if lines := leaf.linesUntil(t, "LMSG down.yes"); strings.Count(lines, "LMSG") != 1 {
 		t.Errorf("the leaf node got:\n%s", lines)
@@ -250,13 +250,13 @@ func TestLeafPortClosesConnections(t *testing.T) {
 	old, _ := dial("kept", "")
 	kept, _ := dial("kept", "")
 	old.linesUntil(t, "Duplicate Remote LeafNode Connection")
-	_ = old.conn.Close()
+	_ = old.Conn.Close()
 
 	next := config(`{user: changed, password: y}, {user: limited, password: x, permissions {publish: a}}`)
-	check(t, hub.Reload(next))
+	testenv.Must(t, hub.Reload(next))
 	for _, c := range closed {
 		c.linesUntil(t, "Authorization Violation")
-		_ = c.conn.Close()
+		_ = c.Conn.Close()
 	}
 	if log.await(t, "lost a leaf node", 4); strings.Contains(log.String(), "s3cret") {
 		t.Errorf("the log has a token:\n%s", log)
@@ -268,7 +268,7 @@ func TestLeafPortClosesConnections(t *testing.T) {
 	_, loop, _ := strings.Cut(kept.linesUntil(t, "$LDS."), "$LDS.")
 	kept.write("LS+ $LDS." + strings.TrimSpace(loop) + "\r\n")
 	kept.linesUntil(t, "Loop detected")
-	_ = kept.conn.Close()
+	_ = kept.Conn.Close()
 }
 
 func TestLeafPortTimeouts(t *testing.T) {
@@ -279,8 +279,8 @@ func TestLeafPortTimeouts(t *testing.T) {
 	log.await(t, "Stale Connection", 1)
 
 	cfg.LeafPort.AuthTimeout = 10 * time.Millisecond
-	check(t, hub.Reload(cfg))
-	_, _ = io.Copy(io.Discard, dialRaw(t, hub.LeafAddr().String()).conn) // until the broker closes it
+	testenv.Must(t, hub.Reload(cfg))
+	_, _ = io.Copy(io.Discard, dialRaw(t, hub.LeafAddr().String()).Conn.Conn) // until the broker closes it
 	log.await(t, "i/o timeout", 1)
 }
 
@@ -294,7 +294,7 @@ func TestLeafPortLimitsHandshakes(t *testing.T) {
 		dialRaw(t, hub.LeafAddr().String())
 	}
 	log.await(t, "256 other handshakes", 1)
-	check(t, hub.Shutdown(t.Context()))
+	testenv.Must(t, hub.Shutdown(t.Context()))
 }
 
 // A leaf node above the limit gets an -ERR, and its connection is closed. The next one gets a place that is free again.
@@ -315,13 +315,13 @@ func TestLeafPortLimitsLeafNodes(t *testing.T) {
 	if _, err := refused.line(); !strings.Contains(answer, "maximum connections exceeded") || err != io.EOF {
 		t.Errorf("got %s and then %v; want an -ERR and EOF", answer, err)
 	}
-	_ = nodes[0].conn.Close()
+	_ = nodes[0].Conn.Close()
 	log.await(t, "lost a leaf node", 1)
 	if !poll(func() bool { _, answer := dial(1024); return strings.HasPrefix(answer, "INFO") }) {
 		t.Error("the broker still refuses leaf nodes")
 	}
 	for _, c := range nodes {
-		_ = c.conn.Close()
+		_ = c.Conn.Close()
 	}
 }
 
@@ -335,12 +335,12 @@ func TestLeafPortStreams(t *testing.T) {
 	for domain, far := range map[string]*nats.Conn{"edge": p.hub, "hub": p.leaf} {
 		origin, own := streamsOf(t, far, domain), streamsOf(t, far, "")
 		_, err := origin.AddStream(&nats.StreamConfig{Name: domain, Storage: nats.MemoryStorage})
-		check(t, err)
+		testenv.Must(t, err)
 		p.sync()
 		_, err = own.Publish(domain, nil)
-		check(t, err)
+		testenv.Must(t, err)
 		_, err = own.AddStream(&nats.StreamConfig{Name: "copy", Storage: nats.MemoryStorage, Mirror: &nats.StreamSource{Name: domain, Domain: domain}})
-		check(t, err)
+		testenv.Must(t, err)
 		if !poll(func() bool { m, err := own.GetMsg("copy", 1); return err == nil && m.Subject == domain }) {
 			t.Errorf("the mirror of %s is empty", domain)
 		}

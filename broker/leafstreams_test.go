@@ -11,6 +11,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
+	"vigil/internal/testenv"
 )
 
 // streamPair is a leafPair with streams on both sides: the domain "edge" in Vigil, and "hub" in nats-server.
@@ -31,7 +32,7 @@ func newStreamPair(t *testing.T) streamPair {
 
 func streamsOf(t *testing.T, nc *nats.Conn, domain string) nats.JetStreamContext {
 	js, err := nc.JetStream(nats.Domain(domain), nats.MaxWait(patience))
-	check(t, err)
+	testenv.Must(t, err)
 	return js
 }
 
@@ -44,30 +45,30 @@ func TestLeafStreams(t *testing.T) {
 		name, subject := strings.ToUpper(side.domain), side.domain+".stored"
 		origin, other := streamsOf(t, side.far, side.domain), streamsOf(t, side.far, "")
 		_, err := origin.AddStream(&nats.StreamConfig{Name: name, Subjects: []string{subject}, Storage: nats.MemoryStorage})
-		check(t, err)
+		testenv.Must(t, err)
 		if _, err := other.StreamInfo(name); err != nats.ErrStreamNotFound {
 			t.Errorf("%s without its domain: %v", name, err)
 		}
 		const stored = 40 // with 100 kB each, flow control must work
 		for range stored {
 			_, err = origin.Publish(subject, make([]byte, 100_000))
-			check(t, err)
+			testenv.Must(t, err)
 		}
 
 		// The mirror has the name of its origin, as after a move.
 		_, err = other.AddStream(&nats.StreamConfig{Name: name, Storage: nats.MemoryStorage, Mirror: &nats.StreamSource{Name: name, Domain: side.domain}})
-		check(t, err)
+		testenv.Must(t, err)
 		if !poll(func() bool { m, err := other.GetMsg(name, stored); return err == nil && m.Subject == subject }) {
 			t.Fatalf("the mirror of %s does not get the last message", name)
 		}
 		pull, err := origin.PullSubscribe(subject, "worker")
-		check(t, err)
+		testenv.Must(t, err)
 		batch, err := pull.Fetch(1, nats.MaxWait(patience))
-		check(t, err)
+		testenv.Must(t, err)
 		if batch[0].Subject != subject {
 			t.Errorf("a message of %s has the subject %s", name, batch[0].Subject)
 		}
-		check(t, batch[0].AckSync(nats.AckWait(patience)))
+		testenv.Must(t, batch[0].AckSync(nats.AckWait(patience)))
 		if info, err := pull.ConsumerInfo(); err != nil || info.AckFloor.Stream != 1 {
 			t.Errorf("after the ack: %+v, %v", info, err)
 		}
@@ -75,7 +76,7 @@ func TestLeafStreams(t *testing.T) {
 
 	p.sync()
 	leafz, err := p.server.Leafz(&server.LeafzOptions{Subscriptions: true})
-	check(t, err)
+	testenv.Must(t, err)
 	for subject, want := range map[string]bool{
 		"$JS.ACK.EDGE.worker.1.1.1.1.0": true, "$JS.ACK.EDGE.other.1.1.1.1.0": false, "$JS.FC.OTHER.c.1": false, "$JS.API.STREAM.INFO.X": false,
 	} {
@@ -88,12 +89,12 @@ func TestLeafStreams(t *testing.T) {
 
 func TestLeafWarnsOfSubjectsStoredTwice(t *testing.T) {
 	p := newStreamPair(t)
-	check(t, p.broker.Reload(leafConfig(t, "")))
+	testenv.Must(t, p.broker.Reload(leafConfig(t, "")))
 	for nc, subjects := range map[*nats.Conn][]string{p.leaf: {"own", "orders.*"}, p.hub: {"orders.new"}} {
 		_, err := streamsOf(t, nc, "").AddStream(&nats.StreamConfig{Name: "ORDERS", Subjects: subjects, Storage: nats.MemoryStorage})
-		check(t, err)
+		testenv.Must(t, err)
 	}
-	check(t, p.broker.Reload(leafConfig(t, p.server.remote("", ""))))
+	testenv.Must(t, p.broker.Reload(leafConfig(t, p.server.remote("", ""))))
 	p.log.await(t, "stream=ORDERS subject=orders.* hub_streams=[ORDERS]", 1)
 	if strings.Contains(p.log.String(), "subject=own") {
 		t.Errorf("a warning for a subject that only the leaf stores:\n%s", p.log)

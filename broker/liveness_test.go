@@ -13,6 +13,7 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testbroker/memnet"
+	"vigil/internal/testenv"
 )
 
 const memAddress = "broker:4222"
@@ -22,10 +23,10 @@ func bubble(t *testing.T, cfg broker.Config, f func(t *testing.T, n *memnet.Netw
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		l, err := n.Listen(memAddress)
-		check(t, err)
+		testenv.Must(t, err)
 		cfg.Listener = l
 		b, err := broker.Start(cfg)
-		check(t, err)
+		testenv.Must(t, err)
 		defer func() { // even if f ends the test
 			if err := b.Shutdown(context.Background()); err != nil {
 				t.Error(err)
@@ -38,7 +39,7 @@ func bubble(t *testing.T, cfg broker.Config, f func(t *testing.T, n *memnet.Netw
 func dialMem(t *testing.T, n *memnet.Network) *rawClient {
 	t.Helper()
 	conn, err := n.DialContext(context.Background(), "tcp", memAddress)
-	check(t, err)
+	testenv.Must(t, err)
 	c := newRaw(t, conn)
 	c.expectInfo("greeting", "{}")
 	return c
@@ -49,8 +50,8 @@ func dialMem(t *testing.T, n *memnet.Network) *rawClient {
 func (c *rawClient) pinged(limit time.Duration) (time.Duration, bool) {
 	c.t.Helper()
 	before := time.Now()
-	_ = c.conn.SetReadDeadline(before.Add(limit))
-	line, err := c.in.ReadString('\n')
+	_ = c.Conn.SetReadDeadline(before.Add(limit))
+	line, err := c.In.ReadString('\n')
 	if line != "PING\r\n" {
 		c.t.Logf("instead of a PING: %q (error %v)", line, err)
 		return 0, false
@@ -66,12 +67,12 @@ func TestFirstPing(t *testing.T) {
 			c := dialMem(t, n)
 			var talk sync.WaitGroup
 			defer talk.Wait()
-			defer c.conn.Close()
+			defer c.Conn.Close()
 			c.write("CONNECT " + quiet + "\r\n")
 			if talks {
 				talk.Go(func() { // ends with the connection
 					for {
-						if _, err := io.WriteString(c.conn, "PUB a 0\r\n\r\n"); err != nil {
+						if _, err := io.WriteString(c.Conn, "PUB a 0\r\n\r\n"); err != nil {
 							return
 						}
 						time.Sleep(100 * time.Millisecond)
@@ -106,10 +107,10 @@ func TestNoPingDuringHandshake(t *testing.T) {
 	} {
 		bubble(t, c.cfg, func(t *testing.T, n *memnet.Network) {
 			client := dialMem(t, n)
-			defer client.conn.Close()
+			defer client.Conn.Close()
 			time.Sleep(c.delay)
 			client.write("CONNECT {\"verbose\":false,\"user\":\"a\",\"pass\":\"b\"}\r\nPING\r\n")
-			if line, err := client.in.ReadString('\n'); line != "PONG\r\n" {
+			if line, err := client.In.ReadString('\n'); line != "PONG\r\n" {
 				t.Fatalf("%s: got %q (error %v), want PONG", name, line, err)
 			}
 			if after, ok := client.pinged(time.Minute); !ok || after < time.Second || after > 2400*time.Millisecond {
@@ -129,10 +130,10 @@ func TestSilentClientIsStale(t *testing.T) {
 		silent.write("SUB a 1\r\n")
 		silent.expect("verbose", "+OK")
 
-		_ = silent.conn.SetReadDeadline(time.Time{})
+		_ = silent.Conn.SetReadDeadline(time.Time{})
 		var lines []string
 		for {
-			line, err := silent.in.ReadString('\n')
+			line, err := silent.In.ReadString('\n')
 			if err != nil {
 				if !errors.Is(err, io.EOF) {
 					t.Errorf("the stream ends with %v", err)
@@ -141,7 +142,7 @@ func TestSilentClientIsStale(t *testing.T) {
 			}
 			lines = append(lines, strings.TrimSpace(line))
 		}
-		silent.conn.Close()
+		silent.Conn.Close()
 		if got := strings.Join(lines, ","); got != "PING,PING,PING,PING,-ERR 'Stale Connection'" {
 			t.Errorf("got %s, want the first PING, three more and the -ERR", got)
 		}
@@ -150,7 +151,7 @@ func TestSilentClientIsStale(t *testing.T) {
 		}
 
 		other := dialMem(t, n)
-		defer other.conn.Close()
+		defer other.Conn.Close()
 		other.ready(quiet)
 		other.write("SUB r 1\r\nPUB a r 0\r\n\r\n")
 		other.expect("the subscription is gone", "HMSG r 1 33 33")
@@ -164,11 +165,11 @@ func TestVanishedClientIsStale(t *testing.T) {
 		gone := dialMem(t, n)
 		gone.write("SUB a q 1\r\n")
 		gone.expect("verbose", "+OK")
-		n.Vanish(gone.conn.LocalAddr().String())
+		n.Vanish(gone.Conn.LocalAddr().String())
 
 		time.Sleep(32 * time.Second) // 3 intervals, and lingerFor
 		other := dialMem(t, n)
-		defer other.conn.Close()
+		defer other.Conn.Close()
 		other.ready(quiet)
 		other.write("SUB r 1\r\nPUB a r 0\r\n\r\n")
 		other.expect("the subscription is gone", "HMSG r 1 33 33")
@@ -184,8 +185,8 @@ func TestLivingClientsAreKept(t *testing.T) {
 		done := make(chan error, 2)
 		go func() { // ends at the time, which the test waits for
 			for time.Now().Before(end) {
-				_ = answers.conn.SetReadDeadline(end)
-				line, err := answers.in.ReadString('\n')
+				_ = answers.Conn.SetReadDeadline(end)
+				line, err := answers.In.ReadString('\n')
 				if errors.Is(err, os.ErrDeadlineExceeded) {
 					break
 				}
@@ -199,7 +200,7 @@ func TestLivingClientsAreKept(t *testing.T) {
 		}()
 		go func() { // the same
 			for time.Now().Before(end) {
-				if _, err := io.WriteString(talks.conn, "PONGxx\r\n"); err != nil {
+				if _, err := io.WriteString(talks.Conn, "PONGxx\r\n"); err != nil {
 					done <- err
 					return
 				}
@@ -215,8 +216,8 @@ func TestLivingClientsAreKept(t *testing.T) {
 		answers.flush()
 		talks.write("PING\r\n")
 		talks.expect("greeting", "PONG")
-		answers.conn.Close()
-		talks.conn.Close()
+		answers.Conn.Close()
+		talks.Conn.Close()
 	})
 }
 
@@ -234,17 +235,17 @@ func TestSlowSubscriberDelaysPublisher(t *testing.T) {
 		load := []byte(strings.Repeat("PUB a 1024\r\n"+strings.Repeat("x", 1024)+"\r\n", 64))
 		go func() { // ends with the connection
 			for {
-				if _, err := pub.conn.Write(load); err != nil {
+				if _, err := pub.Conn.Write(load); err != nil {
 					return
 				}
 			}
 		}()
-		defer pub.conn.Close()
-		defer slow.conn.Close()
+		defer pub.Conn.Close()
+		defer slow.Conn.Close()
 		buf := make([]byte, 100<<10) // 20 MB/s
 		for read := 0; read < 5*maxPending; read += len(buf) {
 			time.Sleep(5 * time.Millisecond)
-			if _, err := io.ReadFull(slow.in, buf); err != nil {
+			if _, err := io.ReadFull(slow.In, buf); err != nil {
 				t.Fatalf("after %d bytes: %v", read, err)
 			}
 		}
@@ -257,9 +258,9 @@ func TestSilentClientGetsPingMaxPings(t *testing.T) {
 	bubble(t, broker.Config{PingInterval: 50 * time.Millisecond, PingMax: 2}, func(t *testing.T, n *memnet.Network) {
 		for range 20 {
 			c := dialMem(t, n)
-			_, err := io.WriteString(c.conn, "CONNECT {\"verbose\":false}\r\n")
-			check(t, err)
-			got, _ := io.ReadAll(c.in)
+			_, err := io.WriteString(c.Conn, "CONNECT {\"verbose\":false}\r\n")
+			testenv.Must(t, err)
+			got, _ := io.ReadAll(c.In)
 			if want := "PING\r\nPING\r\n-ERR 'Stale Connection'\r\n"; string(got) != want {
 				t.Fatalf("got %q, want %q", got, want)
 			}

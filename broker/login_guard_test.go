@@ -20,11 +20,11 @@ func TestLoginDeadline(t *testing.T) {
 		cfg := broker.Config{AuthTimeout: 7 * time.Second, Users: []broker.User{{Proof: broker.Token("x")}}}
 		bubble(t, cfg, func(t *testing.T, n *memnet.Network) {
 			c := dialMem(t, n)
-			defer c.conn.Close()
+			defer c.Conn.Close()
 			began := time.Now()
 			c.write(begin)
-			_ = c.conn.SetReadDeadline(began.Add(time.Minute))
-			got, err := io.ReadAll(c.in)
+			_ = c.Conn.SetReadDeadline(began.Add(time.Minute))
+			got, err := io.ReadAll(c.In)
 			if took := time.Since(began); took != 7*time.Second {
 				t.Errorf("closed after %v (%v), want 7s", took, err)
 			}
@@ -46,12 +46,12 @@ func TestUserExpires(t *testing.T) {
 		user.Name, user.Proof = "a", broker.Password("a")
 		bubble(t, broker.Config{Users: []broker.User{user}, PingInterval: time.Hour}, func(t *testing.T, n *memnet.Network) {
 			c := dialMem(t, n)
-			defer c.conn.Close()
+			defer c.Conn.Close()
 			c.write("CONNECT {\"verbose\":false,\"user\":\"a\",\"pass\":\"a\"}\r\n")
 			c.flush()
 			began := time.Now()
-			_ = c.conn.SetReadDeadline(began.Add(time.Hour))
-			got, err := io.ReadAll(c.in)
+			_ = c.Conn.SetReadDeadline(began.Add(time.Hour))
+			got, err := io.ReadAll(c.In)
 			if !time.Now().Equal(expires) {
 				t.Errorf("closed after %v (%v), want %v", time.Since(began), err, lives)
 			}

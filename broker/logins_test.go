@@ -10,6 +10,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/conf"
+	"vigil/internal/testenv"
 )
 
 // TestLogins plays the scripts in testdata/logins to nats-server and to Vigil, with the
@@ -38,7 +39,7 @@ func startStockWith(t testing.TB, text string) *rival {
 	o := stockOptions(t, text)
 	o.Host, o.Port, o.NoLog, o.NoSigs = "127.0.0.1", stock.RANDOM_PORT, true, true
 	srv, err := stock.NewServer(o)
-	check(t, err)
+	testenv.Must(t, err)
 	srv.Start()
 	t.Cleanup(func() {
 		srv.Shutdown()
@@ -51,7 +52,7 @@ func startStockWith(t testing.TB, text string) *rival {
 		t.Helper()
 		next := stockOptions(t, text)
 		next.Host, next.Port, next.NoLog, next.NoSigs = o.Host, o.Port, true, true
-		check(t, srv.ReloadOptions(next))
+		testenv.Must(t, srv.ReloadOptions(next))
 	}}
 }
 
@@ -72,14 +73,14 @@ func startPlainWith(t testing.TB, text string) *rival {
 func rivalOf(b *broker.Broker) *rival {
 	return &rival{name: "vigil", addr: b.Addr().String(), connected: b.NumClients, reload: func(t testing.TB, text string) {
 		t.Helper()
-		check(t, b.Reload(configOf(t, text)))
+		testenv.Must(t, b.Reload(configOf(t, text)))
 	}}
 }
 
 func stockOptions(t testing.TB, text string) *stock.Options {
 	t.Helper()
 	o := new(stock.Options)
-	check(t, o.ProcessConfigString(text))
+	testenv.Must(t, o.ProcessConfigString(text))
 	// A busy machine can miss the default of 2 s.
 	o.AuthTimeout = cmp.Or(o.AuthTimeout, patience.Seconds())
 	return o
@@ -89,9 +90,9 @@ func stockOptions(t testing.TB, text string) *stock.Options {
 func configOf(t testing.TB, text string) broker.Config {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "nats.conf")
-	check(t, os.WriteFile(path, []byte(text), 0o600))
+	testenv.Must(t, os.WriteFile(path, []byte(text), 0o600))
 	file, err := conf.Read(path)
-	check(t, err)
+	testenv.Must(t, err)
 	file.Broker.Host, file.Broker.Port = "127.0.0.1", broker.RandomPort
 	file.Broker.HandshakeTimeout = patience // a nats.conf cannot set it
 	return broker.WithLongLogins(file.Broker)

@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
+	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsserver"
 )
 
@@ -44,14 +45,14 @@ func runAndReadMonitor(t *testing.T, url, addr string, m monitorClient) map[stri
 	t.Helper()
 	seen := make(map[string]any)
 	connect := func(name string, options ...nats.Option) *nats.Conn {
-		nc, err := connectNATS(url, append(options, nats.Name(name))...)
-		check(t, err)
+		nc, err := natsserver.Connect(url, append(options, nats.Name(name))...)
+		testenv.Must(t, err)
 		t.Cleanup(nc.Close)
 		return nc
 	}
 	runClients(t, connect)
 	violateProtocol(t, addr)
-	eventually(t, "offenders gone", func() bool {
+	testenv.Eventually(t, "offenders gone", func() bool {
 		// nats-server counts a client as closed before it removes the client and its subscriptions.
 		v := m.varz()
 		return m.connz("state=closed").Total == len(violations)+1 && v.Connections == 3 && v.Subscriptions == 6
@@ -76,7 +77,7 @@ func runAndReadMonitor(t *testing.T, url, addr string, m monitorClient) map[stri
 		"/subsz?test=*", "/subsz?offset=1.5", "/healthz", "/healthz?js-enabled-only=1", "/healthz?js-server-only=x", "/nothing",
 	} {
 		answer, body := m.get(path)
-		eventually(t, "an answer to "+path, func() bool { // nats-server's health check fails if it needs more than 1 ms
+		testenv.Eventually(t, "an answer to "+path, func() bool { // nats-server's health check fails if it needs more than 1 ms
 			if answer.StatusCode == http.StatusInternalServerError {
 				answer, body = m.get(path)
 			}
@@ -96,44 +97,44 @@ func runClients(t *testing.T, connect func(string, ...nats.Option) *nats.Conn) {
 	pub, sub, quiet := connect("pub", nats.Token("secret")), connect("sub"), connect("quiet", nats.NoEcho(), nats.UserInfo("bob", "secret"))
 	subscribe := func(nc *nats.Conn, subject, queue string) *nats.Subscription {
 		s, err := nc.QueueSubscribeSync(subject, queue)
-		check(t, err)
+		testenv.Must(t, err)
 		return s
 	}
 	all := subscribe(sub, "a.*", "")
 	subscribe(sub, "a.>", "")
 	subscribe(sub, "w", "group")
 	few := subscribe(sub, "a.b", "")
-	check(t, few.AutoUnsubscribe(3))
+	testenv.Must(t, few.AutoUnsubscribe(3))
 	late := subscribe(sub, "a.c", "")
-	check(t, late.AutoUnsubscribe(100))
-	check(t, subscribe(sub, "gone", "").Unsubscribe())
+	testenv.Must(t, late.AutoUnsubscribe(100))
+	testenv.Must(t, subscribe(sub, "gone", "").Unsubscribe())
 	subscribe(quiet, "mine", "")
-	check(t, sub.Flush())
-	check(t, quiet.Flush())
+	testenv.Must(t, sub.Flush())
+	testenv.Must(t, quiet.Flush())
 	for i := range 20 {
-		check(t, pub.Publish("a.b", make([]byte, i)))
-		check(t, pub.Publish("a.c", nil))
-		check(t, pub.Publish("w", []byte("work")))
-		check(t, quiet.Publish("mine", []byte("for nobody")))
+		testenv.Must(t, pub.Publish("a.b", make([]byte, i)))
+		testenv.Must(t, pub.Publish("a.c", nil))
+		testenv.Must(t, pub.Publish("w", []byte("work")))
+		testenv.Must(t, quiet.Publish("mine", []byte("for nobody")))
 	}
 	msg := nats.NewMsg("a.h")
 	msg.Header.Set("K", "v")
 	msg.Data = []byte("with a header")
-	check(t, pub.PublishMsg(msg))
+	testenv.Must(t, pub.PublishMsg(msg))
 	_, err := pub.Request("nobody", nil, patience)
 	if err == nil {
 		t.Error("a request without subscribers has an answer")
 	}
-	check(t, pub.Flush())
-	check(t, quiet.Flush())
+	testenv.Must(t, pub.Flush())
+	testenv.Must(t, quiet.Flush())
 	for range 41 {
 		_, err := all.NextMsg(patience)
-		check(t, err)
+		testenv.Must(t, err)
 	}
-	check(t, sub.Flush())
+	testenv.Must(t, sub.Flush())
 	short := connect("short")
 	subscribe(short, "x.y", "")
-	check(t, short.Flush())
+	testenv.Must(t, short.Flush())
 	short.Close()
 }
 
@@ -155,23 +156,23 @@ func violateProtocol(t *testing.T, addr string) {
 	t.Helper()
 	for _, name := range slices.Sorted(maps.Keys(violations)) {
 		conn, err := net.Dial("tcp", addr)
-		check(t, err)
+		testenv.Must(t, err)
 		hello := fmt.Sprintf("CONNECT {\"verbose\":false,\"name\":%q,\"lang\":\"raw\",\"version\":\"1\",\"user\":\"eve\"}\r\nPING\r\n", name)
 		if !strings.HasPrefix(violations[name], "CONNECT") { // nats-server removes the subscriptions before it refuses a CONNECT
 			hello = strings.Replace(hello, "PING", "SUB mine 1\r\nPING", 1)
 		}
 		_, err = io.WriteString(conn, hello)
-		check(t, err)
+		testenv.Must(t, err)
 		for pong, buf := "", make([]byte, 4096); !strings.Contains(pong, "PONG\r\n"); {
 			n, err := conn.Read(buf)
-			check(t, err)
+			testenv.Must(t, err)
 			pong += string(buf[:n])
 		}
 		if text := violations[name]; text == "" {
-			check(t, conn.(*net.TCPConn).CloseWrite())
+			testenv.Must(t, conn.(*net.TCPConn).CloseWrite())
 		} else {
 			_, err = io.WriteString(conn, text)
-			check(t, err)
+			testenv.Must(t, err)
 		}
 		_, _ = io.Copy(io.Discard, conn)
 		conn.Close()

@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
+	"vigil/internal/testenv"
 )
 
 // monitorClient sends requests to the monitoring port of a broker.
@@ -38,13 +39,13 @@ func (m monitorClient) get(path string) (*http.Response, []byte) { return m.ask(
 func (m monitorClient) ask(method, path string) (*http.Response, []byte) {
 	m.t.Helper()
 	request, err := http.NewRequestWithContext(m.t.Context(), method, m.base+path, nil)
-	check(m.t, err)
+	testenv.Must(m.t, err)
 	request.Close = true
 	answer, err := http.DefaultClient.Do(request)
-	check(m.t, err)
+	testenv.Must(m.t, err)
 	defer answer.Body.Close()
 	body, err := io.ReadAll(answer.Body)
-	check(m.t, err)
+	testenv.Must(m.t, err)
 	return answer, body
 }
 
@@ -80,16 +81,6 @@ func (m monitorClient) subsz(query string) (s server.Subsz) {
 	s.SublistStats = new(server.SublistStats)
 	m.into("/subsz?"+query, &s)
 	return s
-}
-
-// eventually waits until holds returns true.
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for until := time.Now().Add(patience); !holds(); {
-		if time.Now().After(until) {
-			t.Fatalf("not seen: %s", what)
-		}
-	}
 }
 
 func TestMonitorAnswers(t *testing.T) {
@@ -152,8 +143,8 @@ func TestMonitorNumbers(t *testing.T) {
 	b, m := startMonitored(t, broker.Config{})
 	nc := dialNATS(t, b)
 	_, err := nc.SubscribeSync("a")
-	check(t, err)
-	check(t, nc.Flush())
+	testenv.Must(t, err)
+	testenv.Must(t, nc.Flush())
 	const largest, smallest = "9223372036854775807", "-9223372036854775808"
 	for _, path := range []string{"connz", "subsz"} {
 		for _, offset := range []string{"", "0", "1", "2", "-1", largest, smallest} {
@@ -176,9 +167,9 @@ func TestMonitorPath(t *testing.T) {
 	b, _ := startMonitored(t, broker.Config{MonitorPath: "a/nats/"})
 	for path, want := range map[string]int{"/a/nats": 200, "/a/nats/": 200, "/a/nats/varz": 200, "/a/nats/subscriptionsz": 200, "/a/nats/metrics": 200, "/varz": 404, "/": 404} {
 		answer, err := http.Get("http://" + b.MonitorAddr().String() + path)
-		check(t, err)
+		testenv.Must(t, err)
 		body, err := io.ReadAll(answer.Body)
-		check(t, errors.Join(err, answer.Body.Close()))
+		testenv.Must(t, errors.Join(err, answer.Body.Close()))
 		if answer.StatusCode != want {
 			t.Errorf("%s: %d, want %d", path, answer.StatusCode, want)
 		}
@@ -198,16 +189,16 @@ func TestVarz(t *testing.T) {
 	b, m := startMonitored(t, broker.Config{Name: "mine", ConnectURLs: []string{"a:1"}, MaxSubscriptions: 7})
 	pub, sub := dialNATS(t, b), dialNATS(t, b)
 	s, err := sub.SubscribeSync("a.*")
-	check(t, err)
-	check(t, sub.Flush())
+	testenv.Must(t, err)
+	testenv.Must(t, sub.Flush())
 	for range 10 {
-		check(t, pub.Publish("a.b", []byte("hello")))
+		testenv.Must(t, pub.Publish("a.b", []byte("hello")))
 	}
 	for range 10 {
 		_, err := s.NextMsg(patience)
-		check(t, err)
+		testenv.Must(t, err)
 	}
-	check(t, pub.Flush())
+	testenv.Must(t, pub.Flush())
 	v := m.varz()
 	if v.ID != b.ID() || v.Name != "mine" || v.Version != broker.Version || v.Port != b.Addr().(*net.TCPAddr).Port || v.Host != "127.0.0.1" ||
 		v.HTTPPort != b.MonitorAddr().Port || v.HTTPHost != "127.0.0.1" || v.Proto != 1 {
@@ -226,7 +217,7 @@ func TestVarz(t *testing.T) {
 	}
 	pub.Close()
 	sub.Close()
-	eventually(t, "clients gone", func() bool { return m.varz().Connections == 0 })
+	testenv.Eventually(t, "clients gone", func() bool { return m.varz().Connections == 0 })
 	v = m.varz()
 	if v.InMsgs != 10 || v.OutBytes != 50 || v.TotalConnections != 2 || v.Subscriptions != 0 || v.HTTPReqStats["/varz"] < 3 {
 		t.Errorf("afterwards: %+v", v)
@@ -264,14 +255,14 @@ func TestConnz(t *testing.T) {
 		nc := dialNATS(t, b, nats.Name(fmt.Sprintf("c%d", i)))
 		for j := range i {
 			_, err := nc.SubscribeSync(fmt.Sprintf("s.%d.%d", i, j))
-			check(t, err)
+			testenv.Must(t, err)
 		}
-		check(t, nc.Flush())
+		testenv.Must(t, nc.Flush())
 		conns = append(conns, nc)
 	}
 	for i := range 3 {
-		check(t, conns[i].Publish("s.4.0", make([]byte, 10*(i+1))))
-		check(t, conns[i].Flush())
+		testenv.Must(t, conns[i].Publish("s.4.0", make([]byte, 10*(i+1))))
+		testenv.Must(t, conns[i].Flush())
 	}
 	names := func(c server.Connz) string {
 		var list []string
@@ -281,7 +272,7 @@ func TestConnz(t *testing.T) {
 		return strings.Join(list, " ")
 	}
 	// One client may still have a PING in its queue.
-	eventually(t, "nothing waits for a client", func() bool { return names(m.connz("sort=pending")) == connzQueries["sort=pending"] })
+	testenv.Eventually(t, "nothing waits for a client", func() bool { return names(m.connz("sort=pending")) == connzQueries["sort=pending"] })
 	for query, want := range connzQueries {
 		if query == "sort=pending" {
 			continue
@@ -307,7 +298,7 @@ func TestConnz(t *testing.T) {
 	for _, nc := range conns {
 		nc.Close()
 	}
-	eventually(t, "all closed", func() bool { return m.connz("state=closed").Total == 5 })
+	testenv.Eventually(t, "all closed", func() bool { return m.connz("state=closed").Total == 5 })
 	last := m.connz("state=closed&sort=subs&subs=1&limit=1").Conns[0]
 	if last.Name != "c4" || last.Reason != "Client Closed" || last.Stop == nil || len(last.Subs) != 4 || last.NumSubs != 4 || last.OutBytes != 60 {
 		t.Errorf("closed: %+v", last)
@@ -322,20 +313,20 @@ func TestSubsz(t *testing.T) {
 		nc := dialNATS(t, b)
 		for _, subject := range []string{"a.b", "a.*", "c.>"} {
 			_, err := nc.QueueSubscribeSync(subject, "g")
-			check(t, err)
+			testenv.Must(t, err)
 			_, err = nc.SubscribeSync(subject)
-			check(t, err)
+			testenv.Must(t, err)
 		}
 		s, err := nc.SubscribeSync("gone")
-		check(t, err)
-		check(t, s.Unsubscribe())
-		check(t, nc.Flush())
+		testenv.Must(t, err)
+		testenv.Must(t, s.Unsubscribe())
+		testenv.Must(t, nc.Flush())
 	}
 	pub := dialNATS(t, b)
 	for range 3 {
-		check(t, pub.Publish("nobody", nil))
+		testenv.Must(t, pub.Publish("nobody", nil))
 	}
-	check(t, pub.Flush())
+	testenv.Must(t, pub.Flush())
 	s := m.subsz("")
 	if s.NumSubs != 12 || s.NumInserts != 14 || s.NumRemoves != 2 || s.NumMatches != 1 || s.Total != 0 || s.Subs != nil || s.Limit != 1024 {
 		t.Errorf("got %+v, %+v", s, s.SublistStats)
@@ -381,18 +372,18 @@ func TestMonitorLameDuck(t *testing.T) {
 	ended := onLameDuck(t.Context(), b)
 	var status int
 	var body []byte
-	eventually(t, "unhealthy", func() bool {
+	testenv.Eventually(t, "unhealthy", func() bool {
 		answer, text := m.get("/healthz")
 		status, body = answer.StatusCode, text
 		return status != http.StatusOK
 	})
 	var health server.HealthStatus
-	check(t, json.Unmarshal(body, &health))
+	testenv.Must(t, json.Unmarshal(body, &health))
 	if status != http.StatusInternalServerError || health.Status != "error" || health.Error == "" {
 		t.Errorf("status %d, %+v", status, health)
 	}
 	nc.Close()
-	check(t, <-ended)
+	testenv.Must(t, <-ended)
 	if _, err := net.Dial("tcp", b.MonitorAddr().String()); err == nil {
 		t.Error("the monitoring port is still open")
 	}
@@ -405,11 +396,11 @@ func TestMonitorConnections(t *testing.T) {
 	var conns []net.Conn
 	for i := range 70 {
 		conn, err := net.Dial("tcp", b.MonitorAddr().String())
-		check(t, err)
+		testenv.Must(t, err)
 		defer conn.Close()
 		if i < 64 {
 			_, err = io.WriteString(conn, []string{"", "GET /varz HT", "GET /varz HTTP/1.1\r\nHost: x\r\n\r\n"}[i%3])
-			check(t, err)
+			testenv.Must(t, err)
 		}
 		conns = append(conns, conn)
 	}
@@ -422,7 +413,7 @@ func TestMonitorConnections(t *testing.T) {
 	for _, conn := range conns[:6] {
 		conn.Close()
 	}
-	eventually(t, "room again", func() bool {
+	testenv.Eventually(t, "room again", func() bool {
 		answer, err := http.Get(m.base + "/healthz")
 		if err == nil {
 			answer.Body.Close()
@@ -430,5 +421,5 @@ func TestMonitorConnections(t *testing.T) {
 		return err == nil
 	})
 	http.DefaultClient.CloseIdleConnections()
-	check(t, b.Shutdown(t.Context()))
+	testenv.Must(t, b.Shutdown(t.Context()))
 }

@@ -11,6 +11,7 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 // patience is the timeout for events that must happen.
@@ -37,19 +38,12 @@ func start(t testing.TB, cfg broker.Config) *broker.Broker {
 
 func dialNATS(t *testing.T, b *broker.Broker, opts ...nats.Option) *nats.Conn {
 	t.Helper()
-	nc, err := connectNATS(b.URL(), opts...)
+	nc, err := natsserver.Connect(b.URL(), opts...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(nc.Close)
 	return nc
-}
-
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // The broker supports all core features of an unmodified nats.go.
@@ -73,21 +67,21 @@ type stockTest struct {
 func (c stockTest) checkWildcardsAndHeaders(t *testing.T) {
 	pub, sub := c.pub, c.sub
 	s, err := sub.SubscribeSync("orders.*.>")
-	check(t, err)
-	check(t, sub.Flush())
+	testenv.Must(t, err)
+	testenv.Must(t, sub.Flush())
 	msg := nats.NewMsg("orders.eu.new")
 	msg.Header.Set("Trace", "7")
 	msg.Data = []byte("hello")
-	check(t, pub.PublishMsg(msg))
-	check(t, pub.Publish("orders.eu", []byte("too short to match")))
-	check(t, pub.Publish("orders.eu.old.1", nil))
+	testenv.Must(t, pub.PublishMsg(msg))
+	testenv.Must(t, pub.Publish("orders.eu", []byte("too short to match")))
+	testenv.Must(t, pub.Publish("orders.eu.old.1", nil))
 	got, err := s.NextMsg(patience)
-	check(t, err)
+	testenv.Must(t, err)
 	if got.Subject != "orders.eu.new" || string(got.Data) != "hello" || got.Header.Get("Trace") != "7" {
 		t.Errorf("got %+v", got)
 	}
 	got, err = s.NextMsg(patience)
-	check(t, err)
+	testenv.Must(t, err)
 	if got.Subject != "orders.eu.old.1" || len(got.Data) != 0 {
 		t.Errorf("got %+v", got)
 	}
@@ -96,15 +90,15 @@ func (c stockTest) checkWildcardsAndHeaders(t *testing.T) {
 func (c stockTest) checkRequestAndReply(t *testing.T) {
 	pub, sub := c.pub, c.sub
 	s, err := sub.QueueSubscribe("svc", "workers", func(m *nats.Msg) { _ = m.Respond(append([]byte("re: "), m.Data...)) })
-	check(t, err)
-	check(t, sub.Flush())
+	testenv.Must(t, err)
+	testenv.Must(t, sub.Flush())
 	got, err := pub.Request("svc", []byte("x"), patience)
-	check(t, err)
+	testenv.Must(t, err)
 	if string(got.Data) != "re: x" {
 		t.Errorf("got %q", got.Data)
 	}
-	check(t, s.Unsubscribe())
-	check(t, sub.Flush())
+	testenv.Must(t, s.Unsubscribe())
+	testenv.Must(t, sub.Flush())
 	_, err = pub.Request("svc", nil, patience)
 	if !errors.Is(err, nats.ErrNoResponders) {
 		t.Errorf("request without subscribers: %v, want no responders at once", err)
@@ -118,11 +112,11 @@ func (c stockTest) checkQueueGroupGetsEachMessageOnce(t *testing.T) {
 	for i := range members {
 		nc := dialNATS(t, b)
 		_, err := nc.QueueSubscribe("work", "g", func(m *nats.Msg) { got <- fmt.Sprintf("%d:%s", i, m.Data) })
-		check(t, err)
-		check(t, nc.Flush())
+		testenv.Must(t, err)
+		testenv.Must(t, nc.Flush())
 	}
 	for i := range messages {
-		check(t, pub.Publish("work", fmt.Append(nil, i)))
+		testenv.Must(t, pub.Publish("work", fmt.Append(nil, i)))
 	}
 	seen, share := map[string]int{}, map[string]int{}
 	for range messages {
@@ -142,16 +136,16 @@ func (c stockTest) checkQueueGroupGetsEachMessageOnce(t *testing.T) {
 func (c stockTest) checkAutoUnsubscribe(t *testing.T) {
 	pub, sub := c.pub, c.sub
 	s, err := sub.SubscribeSync("few")
-	check(t, err)
-	check(t, s.AutoUnsubscribe(3))
-	check(t, sub.Flush())
+	testenv.Must(t, err)
+	testenv.Must(t, s.AutoUnsubscribe(3))
+	testenv.Must(t, sub.Flush())
 	for i := range 10 {
-		check(t, pub.Publish("few", fmt.Append(nil, i)))
+		testenv.Must(t, pub.Publish("few", fmt.Append(nil, i)))
 	}
-	check(t, pub.Flush())
+	testenv.Must(t, pub.Flush())
 	for range 3 {
 		_, err := s.NextMsg(patience)
-		check(t, err)
+		testenv.Must(t, err)
 	}
 	if _, err := s.NextMsg(patience); !errors.Is(err, nats.ErrMaxMessages) {
 		t.Errorf("after the third message: %v, want ErrMaxMessages", err)
@@ -161,18 +155,18 @@ func (c stockTest) checkAutoUnsubscribe(t *testing.T) {
 func (c stockTest) checkLargePayload(t *testing.T) {
 	pub, sub := c.pub, c.sub
 	s, err := sub.SubscribeSync("large")
-	check(t, err)
-	check(t, sub.Flush())
+	testenv.Must(t, err)
+	testenv.Must(t, sub.Flush())
 	data := make([]byte, 1<<20)
 	for i := range data {
 		data[i] = byte(i * 7)
 	}
 	for range 20 {
-		check(t, pub.Publish("large", data))
+		testenv.Must(t, pub.Publish("large", data))
 	}
 	for range 20 {
 		got, err := s.NextMsg(patience)
-		check(t, err)
+		testenv.Must(t, err)
 		if string(got.Data) != string(data) {
 			t.Fatal("payload differs")
 		}
@@ -183,19 +177,14 @@ func (c stockTest) checkNoEcho(t *testing.T) {
 	b, pub := c.broker, c.pub
 	nc := dialNATS(t, b, nats.NoEcho())
 	s, err := nc.SubscribeSync("mine")
-	check(t, err)
-	check(t, nc.Flush())
-	check(t, nc.Publish("mine", []byte("from myself")))
-	check(t, nc.Flush())
-	check(t, pub.Publish("mine", []byte("from another")))
+	testenv.Must(t, err)
+	testenv.Must(t, nc.Flush())
+	testenv.Must(t, nc.Publish("mine", []byte("from myself")))
+	testenv.Must(t, nc.Flush())
+	testenv.Must(t, pub.Publish("mine", []byte("from another")))
 	got, err := s.NextMsg(patience)
-	check(t, err)
+	testenv.Must(t, err)
 	if string(got.Data) != "from another" {
 		t.Errorf("got %q", got.Data)
 	}
-}
-
-// connectNATS is nats.Connect with a long timeout. A busy machine can miss the default of 2 s.
-func connectNATS(url string, options ...nats.Option) (*nats.Conn, error) {
-	return nats.Connect(url, append([]nats.Option{nats.Timeout(testenv.Patience)}, options...)...)
 }

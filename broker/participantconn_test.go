@@ -8,6 +8,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
+	"vigil/internal/testenv"
 )
 
 func TestLimitsOfClientsDoNotApplyToStreams(t *testing.T) {
@@ -20,24 +21,24 @@ func TestLimitsOfClientsDoNotApplyToStreams(t *testing.T) {
 	js := streamsOf(t, nc, "")
 	_, err := js.AddStream(&nats.StreamConfig{Name: "S", Subjects: []string{"s.a.b.*", strings.Repeat("x", 5000)},
 		RePublish: &nats.RePublish{Source: "s.a.b.*", Destination: "r.{{wildcard(1)}}"}})
-	check(t, err)
+	testenv.Must(t, err)
 	republished := leafPair{t: t}.subscribe(nc, "r.*", "")
 	subject := "s.a.b." + strings.Repeat("x", 450)
 	_, err = js.Publish(subject, nil)
-	check(t, err)
+	testenv.Must(t, err)
 	_, err = republished.NextMsg(patience)
-	check(t, err)
-	check(t, b.Shutdown(t.Context()))
+	testenv.Must(t, err)
+	testenv.Must(t, b.Shutdown(t.Context()))
 
 	js = streamsOf(t, dialNATS(t, start(t, config())), "")
 	pull, err := js.PullSubscribe("", "c", nats.BindStream("S"))
-	check(t, err)
+	testenv.Must(t, err)
 	batch, err := pull.Fetch(1, nats.MaxWait(patience))
-	check(t, err)
+	testenv.Must(t, err)
 	if batch[0].Subject != subject {
 		t.Errorf("got the subject %s", batch[0].Subject)
 	}
-	check(t, batch[0].AckSync(nats.AckWait(patience)))
+	testenv.Must(t, batch[0].AckSync(nats.AckWait(patience)))
 }
 
 // The lines to and from the streams are longer than the one from the leaf node. The ack would be too long for the leaf node.

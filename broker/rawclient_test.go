@@ -1,7 +1,6 @@
 package broker_test
 
 import (
-	"bufio"
 	"errors"
 	"io"
 	"net"
@@ -10,14 +9,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
+	"vigil/internal/testenv/rawconn"
 )
 
 // rawClient sends and expects lines of the protocol. If something else arrives, the test fails.
 type rawClient struct {
+	*rawconn.Conn
 	t     *testing.T
-	conn  net.Conn
-	in    *bufio.Reader
 	ended bool
 	// repeats: the server may report an invalid subject twice if the payload arrives in another
 	// read than the control line. nats-server does.
@@ -27,15 +25,10 @@ type rawClient struct {
 
 func dialRaw(t *testing.T, addr string) *rawClient {
 	t.Helper()
-	conn, err := net.Dial("tcp", addr)
-	check(t, err)
-	t.Cleanup(func() { conn.Close() })
-	return newRaw(t, conn)
+	return &rawClient{Conn: rawconn.Dial(t, addr), t: t}
 }
 
-func newRaw(t *testing.T, conn net.Conn) *rawClient {
-	return &rawClient{t: t, conn: conn, in: bufio.NewReaderSize(conn, 64<<10)}
-}
+func newRaw(t *testing.T, conn net.Conn) *rawClient { return &rawClient{Conn: rawconn.New(conn), t: t} }
 
 // quiet are the CONNECT options in most tests.
 const quiet = `{"verbose":false,"pedantic":false,"headers":true,"no_responders":true}`
@@ -48,7 +41,7 @@ func (c *rawClient) ready(options string) {
 
 // write sends text. It ignores errors: if the broker has closed the connection, the next read
 // fails.
-func (c *rawClient) write(text string) { _, _ = io.WriteString(c.conn, text) }
+func (c *rawClient) write(text string) { _ = c.Send(text) }
 
 // flush sends a PING and waits for the PONG. No other line may arrive before it.
 func (c *rawClient) flush() {
@@ -60,15 +53,10 @@ func (c *rawClient) flush() {
 // line returns the next line without its CRLF. It answers PINGs and skips them, since they may come
 // at any time.
 func (c *rawClient) line() (string, error) {
-	_ = c.conn.SetReadDeadline(time.Now().Add(patience))
 	for {
-		text, err := c.in.ReadString('\n')
+		text, err := c.Line()
 		if err != nil {
 			return text, err
-		}
-		if text == "PING\r\n" {
-			c.write("PONG\r\n")
-			continue
 		}
 		if c.repeats && text == c.last && strings.HasPrefix(text, "-ERR 'Invalid Publish") {
 			continue
@@ -134,5 +122,5 @@ func (c *rawClient) expectEnd(at string) {
 		c.t.Fatalf("%s: got %.300q (error %v), want the end of the stream", at, got, err)
 	}
 	c.ended = true
-	c.conn.Close()
+	c.Conn.Close()
 }

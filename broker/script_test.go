@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"vigil/internal/testenv"
 )
 
 // A script is a recorded dialogue between clients and a broker. A file in testdata contains one
@@ -62,9 +63,9 @@ var (
 func readScripts(t testing.TB, path string) []*script {
 	t.Helper()
 	text, err := os.ReadFile(path)
-	check(t, err)
+	testenv.Must(t, err)
 	scripts, err := parseScripts(strings.TrimSuffix(filepath.Base(path), ".txt"), string(text))
-	check(t, err)
+	testenv.Must(t, err)
 	return scripts
 }
 
@@ -179,7 +180,7 @@ func (s *script) play(t *testing.T, r *rival, how style) {
 			c.write("PING\r\n")
 			c.expect(name+" at the end", "PONG")
 		}
-		c.conn.Close()
+		c.Conn.Close()
 	}
 }
 
@@ -309,7 +310,7 @@ func allScripts(t testing.TB) []*script {
 func scriptsOf(t testing.TB, pattern string) []*script {
 	t.Helper()
 	paths, err := filepath.Glob(pattern)
-	check(t, err)
+	testenv.Must(t, err)
 	var all []*script
 	for _, path := range paths {
 		all = append(all, readScripts(t, path)...)

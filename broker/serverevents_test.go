@@ -14,6 +14,7 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testbroker/memnet"
+	"vigil/internal/testenv"
 )
 
 // systemClientGets runs f in virtual time, with a broker named hub and a client of its system account
@@ -22,21 +23,21 @@ func systemClientGets(t *testing.T, f func(t *testing.T, b *broker.Broker, conn 
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
 		l, err := n.Listen(memAddress)
-		check(t, err)
+		testenv.Must(t, err)
 		b, err := broker.Start(broker.Config{Name: "hub", Listener: l, LameDuckGrace: time.Second, Users: []broker.User{
 			{Name: "s", Account: broker.DefaultSystemAccount, Proof: broker.Password("s")},
 		}})
-		check(t, err)
+		testenv.Must(t, err)
 		defer b.Shutdown(context.Background())
 		c := dialMem(t, n)
-		_, err = io.WriteString(c.conn, "CONNECT {\"verbose\":false,\"user\":\"s\",\"pass\":\"s\"}\r\nSUB > 1\r\n")
-		check(t, err)
+		_, err = io.WriteString(c.Conn, "CONNECT {\"verbose\":false,\"user\":\"s\",\"pass\":\"s\"}\r\nSUB > 1\r\n")
+		testenv.Must(t, err)
 		synctest.Wait()
-		f(t, b, c.conn)
+		f(t, b, c.Conn)
 		synctest.Wait()
-		check(t, b.Shutdown(context.Background()))
-		check(t, c.conn.SetReadDeadline(time.Time{}))
-		text, _ := io.ReadAll(c.in)
+		testenv.Must(t, b.Shutdown(context.Background()))
+		testenv.Must(t, c.Conn.SetReadDeadline(time.Time{}))
+		text, _ := io.ReadAll(c.In)
 		received = strings.ReplaceAll(string(text), b.ID(), "ID")
 	})
 	return received
@@ -76,7 +77,7 @@ func TestRequestsSelectServers(t *testing.T) {
 	} {
 		received := systemClientGets(t, func(t *testing.T, _ *broker.Broker, conn net.Conn) {
 			_, err := fmt.Fprintf(conn, "PUB $SYS.REQ.SERVER.PING.JSZ answer %d\r\n%s\r\n", len(options), options)
-			check(t, err)
+			testenv.Must(t, err)
 		})
 		if answered := strings.Contains(received, "MSG answer "); answered != want {
 			t.Errorf("%s: answered is %v, want %v", options, answered, want)

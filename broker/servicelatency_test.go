@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 const latencyConf = `
@@ -43,34 +44,34 @@ type latencyClients struct {
 
 func connectLatencyClients(t *testing.T, r *rival) *latencyClients {
 	connect := func(user string) *nats.Conn {
-		nc, err := connectNATS("nats://"+r.addr, nats.UserInfo(user, user))
-		check(t, err)
+		nc, err := natsserver.Connect("nats://"+r.addr, nats.UserInfo(user, user))
+		testenv.Must(t, err)
 		t.Cleanup(nc.Close)
 		return nc
 	}
 	c := &latencyClients{t: t, service: connect("a"), client: connect("b"), requests: make(chan *nats.Msg, 1)}
 	for _, subject := range []string{"all.served", "slow", "traced", "many"} {
 		_, err := c.service.ChanSubscribe(subject, c.requests)
-		check(t, err)
+		testenv.Must(t, err)
 	}
 	var err error
 	c.results, err = c.service.SubscribeSync("results")
-	check(t, err)
+	testenv.Must(t, err)
 	c.replies, err = c.client.SubscribeSync("reply")
-	check(t, err)
+	testenv.Must(t, err)
 	c.flush()
 	return c
 }
 
 func (c *latencyClients) flush() {
-	check(c.t, c.service.FlushTimeout(patience))
-	check(c.t, c.client.FlushTimeout(patience))
+	testenv.Must(c.t, c.service.FlushTimeout(patience))
+	testenv.Must(c.t, c.client.FlushTimeout(patience))
 }
 
 // request sends a request, and returns it as the service gets it.
 func (c *latencyClients) request(subject string, header nats.Header) *nats.Msg {
-	check(c.t, c.client.PublishMsg(&nats.Msg{Subject: subject, Reply: "reply", Header: header}))
-	check(c.t, c.client.FlushTimeout(patience))
+	testenv.Must(c.t, c.client.PublishMsg(&nats.Msg{Subject: subject, Reply: "reply", Header: header}))
+	testenv.Must(c.t, c.client.FlushTimeout(patience))
 	c.flush()
 	if len(c.requests) == 0 {
 		c.t.Fatalf("the request to %s has not arrived", subject)
@@ -81,12 +82,12 @@ func (c *latencyClients) request(subject string, header nats.Header) *nats.Msg {
 // respond sends replies, and returns how many have arrived.
 func (c *latencyClients) respond(request *nats.Msg, replies ...string) (arrived int) {
 	for _, text := range replies {
-		check(c.t, request.Respond([]byte(text)))
+		testenv.Must(c.t, request.Respond([]byte(text)))
 	}
 	c.flush()
 	for n, _, _ := c.replies.Pending(); arrived < n; arrived++ {
 		_, err := c.replies.NextMsg(patience)
-		check(c.t, err)
+		testenv.Must(c.t, err)
 	}
 	return arrived
 }
@@ -94,7 +95,7 @@ func (c *latencyClients) respond(request *nats.Msg, replies ...string) (arrived 
 // result describes the next result of a measurement, without the values that differ between runs.
 func (c *latencyClients) result() string {
 	m, err := c.results.NextMsg(patience)
-	check(c.t, err)
+	testenv.Must(c.t, err)
 	var result struct {
 		Type, Description    string
 		Status               int
@@ -102,7 +103,7 @@ func (c *latencyClients) result() string {
 		Header               nats.Header
 		Total                int64
 	}
-	check(c.t, json.Unmarshal(m.Data, &result))
+	testenv.Must(c.t, json.Unmarshal(m.Data, &result))
 	return fmt.Sprintln(result.Type, result.Status, result.Description, result.Header, result.Total > 0,
 		describeClient(result.Requestor), describeClient(result.Responder))
 }
@@ -120,9 +121,9 @@ func TestServiceLatency(t *testing.T) {
 		c := connectLatencyClients(t, r)
 		note("two replies", c.respond(c.request("all.served", nil), "1", "2"), c.result())
 		note("an empty reply is the last", c.respond(c.request("many", nil), "1", "2", "", "3"))
-		check(t, c.client.Publish("all.other", nil))
+		testenv.Must(t, c.client.Publish("all.other", nil))
 		note("no reply subject", c.result())
-		check(t, c.client.PublishRequest("all.other", "other", nil))
+		testenv.Must(t, c.client.PublishRequest("all.other", "other", nil))
 		note("no service", c.result())
 		late := c.request("slow", nil)
 		note("too late", c.result(), c.respond(late, "1"))
@@ -135,7 +136,7 @@ func TestServiceLatency(t *testing.T) {
 			key, value, _ := strings.Cut(line, " ")
 			request := c.request("traced", nats.Header{key: {value}, "tracestate": {"x"}, "Uberctx-Y": {"y"}})
 			var info map[string]any
-			check(t, json.Unmarshal([]byte(request.Header.Get("Nats-Request-Info")), &info))
+			testenv.Must(t, json.Unmarshal([]byte(request.Header.Get("Nats-Request-Info")), &info))
 			note(line, describeClient(info), c.respond(request, "1"))
 		}
 		for range 6 {
@@ -143,9 +144,9 @@ func TestServiceLatency(t *testing.T) {
 		}
 
 		unwanted := c.request("all.served", nil)
-		check(t, c.replies.Unsubscribe())
+		testenv.Must(t, c.replies.Unsubscribe())
 		c.flush()
-		check(t, unwanted.Respond(nil))
+		testenv.Must(t, unwanted.Respond(nil))
 		note("the client has unsubscribed", c.result())
 		c.request("all.served", nil) // is open at the shutdown
 	}

@@ -31,10 +31,10 @@ func TestSuspectMemberIsPassedOver(t *testing.T) {
 					mu.Unlock()
 				})
 			})
-			_ = m.conn.SetReadDeadline(time.Time{})
+			_ = m.Conn.SetReadDeadline(time.Time{})
 		}
 		pub.ready(quiet)
-		_ = pub.conn.SetReadDeadline(time.Time{})
+		_ = pub.Conn.SetReadDeadline(time.Time{})
 		members.Go(func() { pub.hear(func() {}) })
 		// publish sends a message every 10 ms. It returns how many messages each member got.
 		publish := func(d time.Duration) (toGone, toStays int) {
@@ -53,7 +53,7 @@ func TestSuspectMemberIsPassedOver(t *testing.T) {
 		if a, b := publish(5 * time.Second); a < 150 || b < 150 || a+b != 500 {
 			t.Errorf("both healthy: %d and %d of 500", a, b)
 		}
-		n.Cut(gone.conn.LocalAddr().String())
+		n.Cut(gone.Conn.LocalAddr().String())
 		// The member is suspect after at most 2.5 s. About half of the 250 messages are lost.
 		_, b := publish(2500 * time.Millisecond)
 		if lost := 250 - b; lost < 30 || lost > 160 {
@@ -62,13 +62,13 @@ func TestSuspectMemberIsPassedOver(t *testing.T) {
 		if _, b := publish(5 * time.Second); b != 500 {
 			t.Errorf("while it is suspect %d of 500 reach the other", b)
 		}
-		n.Heal(gone.conn.LocalAddr().String())
+		n.Heal(gone.Conn.LocalAddr().String())
 		publish(100 * time.Millisecond)
 		if a, b := publish(5 * time.Second); a < 150 || b < 150 || a+b != 500 {
 			t.Errorf("healthy again: %d and %d of 500", a, b)
 		}
 		for _, c := range []*rawClient{gone, stays, pub} {
-			c.conn.Close()
+			c.Conn.Close()
 		}
 		members.Wait()
 	})
@@ -77,7 +77,7 @@ func TestSuspectMemberIsPassedOver(t *testing.T) {
 // hear answers PINGs and calls got for each message, until the connection ends.
 func (c *rawClient) hear(got func()) {
 	for {
-		line, err := c.in.ReadString('\n')
+		line, err := c.In.ReadString('\n')
 		switch {
 		case err != nil:
 			return
@@ -104,12 +104,12 @@ func TestSlowReaderIsNotStale(t *testing.T) {
 			pub.write(message)
 		}
 		pub.flush()
-		pub.conn.Close()
-		_ = slow.conn.SetReadDeadline(time.Time{})
+		pub.Conn.Close()
+		_ = slow.Conn.SetReadDeadline(time.Time{})
 		payload := make([]byte, 1<<16+2)
 		pings := 0
 		for got := 0; got < 500; {
-			line, err := slow.in.ReadString('\n')
+			line, err := slow.In.ReadString('\n')
 			if err != nil {
 				t.Fatalf("after %d messages, %d PINGs: %v", got, pings, err)
 			}
@@ -118,7 +118,7 @@ func TestSlowReaderIsNotStale(t *testing.T) {
 				slow.write("PONG\r\n")
 				continue
 			}
-			if _, err := io.ReadFull(slow.in, payload); err != nil {
+			if _, err := io.ReadFull(slow.In, payload); err != nil {
 				t.Fatal(err)
 			}
 			got++
@@ -127,6 +127,6 @@ func TestSlowReaderIsNotStale(t *testing.T) {
 		if pings < 5 {
 			t.Errorf("only %d PINGs came in time", pings)
 		}
-		slow.conn.Close()
+		slow.Conn.Close()
 	})
 }

@@ -15,6 +15,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 	"vigil/internal/testenv/pki"
 )
 
@@ -63,8 +65,8 @@ func TestQuestions(t *testing.T) {
 			t.Parallel()
 			var said [2]any
 			for i, r := range []*rival{startStockWith(t, systemConf), startVigilWith(t, systemConf)} {
-				nc, err := connectNATS("nats://"+r.addr, nats.UserInfo(c.user, c.user), nats.NoEcho())
-				check(t, err)
+				nc, err := natsserver.Connect("nats://"+r.addr, nats.UserInfo(c.user, c.user), nats.NoEcho())
+				testenv.Must(t, err)
 				defer nc.Close()
 				m, err := nc.Request(c.subject, []byte(c.payload), patience)
 				if err != nil {
@@ -72,7 +74,7 @@ func TestQuestions(t *testing.T) {
 					continue
 				}
 				var answer map[string]any
-				check(t, json.Unmarshal(m.Data, &answer))
+				testenv.Must(t, json.Unmarshal(m.Data, &answer))
 				if said[i] = answer; c.equal {
 					said[i] = answer["data"]
 				}
@@ -108,8 +110,8 @@ func TestRequestsByServerID(t *testing.T) {
 		{"a", b.ID() + ".KICK", false},
 		{"a", b.ID() + ".LDM", false},
 	} {
-		nc, err := connectNATS(b.URL(), nats.UserInfo(c.user, c.user))
-		check(t, err)
+		nc, err := natsserver.Connect(b.URL(), nats.UserInfo(c.user, c.user))
+		testenv.Must(t, err)
 		defer nc.Close()
 		if _, err := nc.Request("$SYS.REQ.SERVER."+c.request, nil, patience); (err == nil) != c.answered {
 			t.Errorf("%s, %s: %v, want an answer: %v", c.user, c.request, err, c.answered)
@@ -122,22 +124,22 @@ func TestEventsOfClients(t *testing.T) {
 	t.Parallel()
 	var said [2][]any
 	for i, r := range []*rival{startStockWith(t, systemConf), startVigilWith(t, systemConf)} {
-		system, err := connectNATS("nats://"+r.addr, nats.UserInfo("s", "s"))
-		check(t, err)
+		system, err := natsserver.Connect("nats://"+r.addr, nats.UserInfo("s", "s"))
+		testenv.Must(t, err)
 		defer system.Close()
 		events, err := system.SubscribeSync("$SYS.ACCOUNT.A.*")
-		check(t, err)
-		check(t, system.Flush())
-		nc, err := connectNATS("nats://"+r.addr, nats.UserInfo("a", "a"), nats.Name("visitor"))
-		check(t, err)
-		check(t, nc.Publish("x", []byte("hello")))
-		check(t, nc.Flush())
+		testenv.Must(t, err)
+		testenv.Must(t, system.Flush())
+		nc, err := natsserver.Connect("nats://"+r.addr, nats.UserInfo("a", "a"), nats.Name("visitor"))
+		testenv.Must(t, err)
+		testenv.Must(t, nc.Publish("x", []byte("hello")))
+		testenv.Must(t, nc.Flush())
 		nc.Close()
 		for len(said[i]) < 4 {
 			m, err := events.NextMsg(patience)
-			check(t, err)
+			testenv.Must(t, err)
 			var event map[string]any
-			check(t, json.Unmarshal(m.Data, &event))
+			testenv.Must(t, json.Unmarshal(m.Data, &event))
 			if strings.HasSuffix(m.Subject, "CONNECT") { // not the statistics of the account
 				client, _ := event["client"].(map[string]any)
 				said[i] = append(said[i], event, []any{m.Subject, event["type"], event["reason"], event["sent"], client["user"], client["name"], client["acc"]})
@@ -205,13 +207,13 @@ func TestVarzOfLoginsAndTLS(t *testing.T) {
 	text := fmt.Sprintf("tls { cert_file: %q, key_file: %q, timeout: 100 }\n", cert, key) + systemConf
 	var said [2][]any
 	for i, r := range []*rival{startStockWith(t, text), startVigilWith(t, text)} {
-		nc, err := connectNATS("nats://"+r.addr, nats.UserInfo("s", "s"), nats.Secure(&tls.Config{RootCAs: ca.Pool()}))
-		check(t, err)
+		nc, err := natsserver.Connect("nats://"+r.addr, nats.UserInfo("s", "s"), nats.Secure(&tls.Config{RootCAs: ca.Pool()}))
+		testenv.Must(t, err)
 		defer nc.Close()
 		m, err := nc.Request("$SYS.REQ.SERVER.PING.VARZ", nil, patience)
-		check(t, err)
+		testenv.Must(t, err)
 		var answer struct{ Data map[string]any }
-		check(t, json.Unmarshal(m.Data, &answer))
+		testenv.Must(t, json.Unmarshal(m.Data, &answer))
 		for _, key := range []string{"auth_required", "tls_required", "tls_verify", "tls_timeout", "tls_cert_not_after"} {
 			said[i] = append(said[i], answer.Data[key])
 		}
@@ -231,10 +233,10 @@ func TestMetrics(t *testing.T) {
 	c.expectInfo("greeting", "{}")
 	c.ready(`{"verbose":false,"user":"a","pass":"a"}`)
 	resp, err := http.Get("http://" + b.MonitorAddr().String() + "/metrics")
-	check(t, err)
+	testenv.Must(t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
-	check(t, err)
+	testenv.Must(t, err)
 	line := regexp.MustCompile(`^(# HELP [a-z_]+ .+\.|# TYPE [a-z_]+ (gauge|counter)|[a-z_]+(\{([a-z_]+="([^"\\\n]|\\.)*",?)+\})? [-+.e0-9]+)$`)
 	for got := range strings.Lines(string(text)) {
 		if !line.MatchString(strings.TrimSuffix(got, "\n")) {
@@ -253,35 +255,35 @@ func TestSystemAccountActsOnClients(t *testing.T) {
 	t.Parallel()
 	var said [2][]any
 	for i, r := range []*rival{startStockWith(t, systemConf), startVigilWith(t, systemConf)} {
-		system, err := connectNATS("nats://"+r.addr, nats.UserInfo("s", "s"))
-		check(t, err)
+		system, err := natsserver.Connect("nats://"+r.addr, nats.UserInfo("s", "s"))
+		testenv.Must(t, err)
 		defer system.Close()
 		events, err := system.SubscribeSync("$SYS.SERVER.*.CLIENT.AUTH.ERR")
-		check(t, err)
-		check(t, system.Flush())
-		if nc, err := connectNATS("nats://"+r.addr, nats.UserInfo("a", "wrong"), nats.Name("visitor")); err == nil {
+		testenv.Must(t, err)
+		testenv.Must(t, system.Flush())
+		if nc, err := natsserver.Connect("nats://"+r.addr, nats.UserInfo("a", "wrong"), nats.Name("visitor")); err == nil {
 			nc.Close()
 			t.Fatal("a wrong password was accepted")
 		}
 		m, err := events.NextMsg(patience)
-		check(t, err)
+		testenv.Must(t, err)
 		var event map[string]any
-		check(t, json.Unmarshal(m.Data, &event))
+		testenv.Must(t, json.Unmarshal(m.Data, &event))
 		said[i] = append(said[i], event, event["reason"])
 
 		lameDuck, closed := make(chan struct{}), make(chan struct{})
-		nc, err := connectNATS("nats://"+r.addr, nats.UserInfo("a", "a"), nats.NoReconnect(),
+		nc, err := natsserver.Connect("nats://"+r.addr, nats.UserInfo("a", "a"), nats.NoReconnect(),
 			nats.LameDuckModeHandler(func(*nats.Conn) { close(lameDuck) }), nats.ClosedHandler(func(*nats.Conn) { close(closed) }))
-		check(t, err)
-		check(t, nc.Flush())
+		testenv.Must(t, err)
+		testenv.Must(t, nc.Flush())
 		id, err := nc.GetClientID()
-		check(t, err)
+		testenv.Must(t, err)
 		server := nc.ConnectedServerId()
 		command := func(name string, cid uint64) {
 			m, err := system.Request("$SYS.REQ.SERVER."+server+"."+name, fmt.Appendf(nil, `{"cid":%d}`, cid), patience)
-			check(t, err)
+			testenv.Must(t, err)
 			var answer map[string]any
-			check(t, json.Unmarshal(m.Data, &answer))
+			testenv.Must(t, json.Unmarshal(m.Data, &answer))
 			said[i] = append(said[i], answer, answer["error"])
 		}
 		command("LDM", id)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"vigil/internal/testenv"
 	"vigil/internal/testenv/pki"
 )
 
@@ -26,7 +27,7 @@ func TestTLS(t *testing.T) {
 	files := fmt.Sprintf("cert_file: %q, key_file: %q, ca_file: %q, timeout: 120", certFile, keyFile, ca.WriteCA())
 	alice := ca.Issue("alice")
 	leaf, err := x509.ParseCertificate(alice.Certificate[0])
-	check(t, err)
+	testenv.Must(t, err)
 	pin := fmt.Sprintf("%x", sha256.Sum256(leaf.RawSubjectPublicKeyInfo))
 	trusting := func(certs ...tls.Certificate) *tls.Config {
 		return &tls.Config{RootCAs: ca.Pool(), Certificates: certs, MinVersion: tls.VersionTLS12}

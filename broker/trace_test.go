@@ -3,6 +3,8 @@ package broker_test
 import (
 	"encoding/json"
 	"testing"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 
 	"github.com/nats-io/nats.go"
 )
@@ -24,40 +26,40 @@ func TestTrace(t *testing.T) {
 			t.Parallel()
 			var said [2][]any
 			for i, r := range []*rival{startStockWith(t, conf), startVigilWith(t, conf)} {
-				nc, err := connectNATS("nats://"+r.addr, nats.Name("tracer"))
-				check(t, err)
+				nc, err := natsserver.Connect("nats://"+r.addr, nats.Name("tracer"))
+				testenv.Must(t, err)
 				defer nc.Close()
-				worker, err := connectNATS("nats://"+r.addr, nats.Name("worker"))
-				check(t, err)
+				worker, err := natsserver.Connect("nats://"+r.addr, nats.Name("worker"))
+				testenv.Must(t, err)
 				defer worker.Close()
 				orders, err := worker.SubscribeSync("orders.*")
-				check(t, err)
+				testenv.Must(t, err)
 				_, err = worker.QueueSubscribeSync("jobs", "workers")
-				check(t, err)
-				check(t, worker.Flush())
+				testenv.Must(t, err)
+				testenv.Must(t, worker.Flush())
 				trace, err := nc.SubscribeSync("trace")
-				check(t, err)
+				testenv.Must(t, err)
 				m := nats.NewMsg(c.subject)
 				m.Data = []byte("hello")
 				m.Header.Set("Nats-Trace-Dest", "trace")
 				if c.only != "" {
 					m.Header.Set("Nats-Trace-Only", c.only)
 				}
-				check(t, nc.PublishMsg(m))
+				testenv.Must(t, nc.PublishMsg(m))
 				answer, err := trace.NextMsg(patience)
-				check(t, err)
+				testenv.Must(t, err)
 				var event struct {
 					Request any
 					Events  []map[string]any
 				}
-				check(t, json.Unmarshal(answer.Data, &event))
+				testenv.Must(t, json.Unmarshal(answer.Data, &event))
 				for _, e := range event.Events {
 					delete(e, "ts")
 					delete(e, "cid")
 				}
-				check(t, nc.Publish("orders.last", nil))
+				testenv.Must(t, nc.Publish("orders.last", nil))
 				first, err := orders.NextMsg(patience)
-				check(t, err)
+				testenv.Must(t, err)
 				said[i] = []any{event.Request, event.Events, first.Subject}
 			}
 			if diff := difference("", said[0], said[1], true); diff != "" {

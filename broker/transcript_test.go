@@ -58,11 +58,11 @@ func playAll(t *testing.T, start func(testing.TB, limits) *rival, styles ...styl
 					if r.name == "stock" && how == byByte && s.name == "carriage_return_in_arguments" {
 						// If a read ends with the carriage return, nats-server treats that as the
 						// end of the line. So the result depends on timing.
-						check(t, brokers.giveBack(s.config, r))
+						testenv.Must(t, brokers.giveBack(s.config, r))
 						t.Skip("SKIP: nats-server's result depends on how the bytes are divided into reads")
 					}
 					s.play(t, r, how)
-					check(t, brokers.giveBack(s.config, r))
+					testenv.Must(t, brokers.giveBack(s.config, r))
 				})
 			}
 		}
@@ -72,7 +72,7 @@ func playAll(t *testing.T, start func(testing.TB, limits) *rival, styles ...styl
 func listenLocal(t testing.TB) net.Listener {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	check(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() { l.Close() })
 	return l
 }

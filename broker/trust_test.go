@@ -10,6 +10,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
+	"vigil/internal/testenv"
 )
 
 // startWithStreams starts a broker whose accounts A and B have streams in the domain "here". Each has a user with its
@@ -29,7 +30,7 @@ func addStream(t *testing.T, nc *nats.Conn, config nats.StreamConfig) nats.JetSt
 	js := streamsOf(t, nc, "")
 	config.Storage = nats.MemoryStorage
 	_, err := js.AddStream(&config)
-	check(t, err)
+	testenv.Must(t, err)
 	return js
 }
 
@@ -54,10 +55,10 @@ func TestStreamImportDoesNotReachTheAPI(t *testing.T) {
 			js := addStream(t, importer, nats.StreamConfig{Name: "KEPT"})
 			addStream(t, importer, nats.StreamConfig{Name: "AUDIT", NoAck: true, Subjects: []string{"$JS.API.STREAM.DELETE.*", "$JS.here.API.STREAM.DELETE.*"}})
 			watcher := leafPair{t: t}.subscribe(importer, "$JS.>", "")
-			check(t, importer.Flush())
+			testenv.Must(t, importer.Flush())
 
-			check(t, exporter.PublishRequest(c.published, "inbox", nil))
-			check(t, exporter.Flush())
+			testenv.Must(t, exporter.PublishRequest(c.published, "inbox", nil))
+			testenv.Must(t, exporter.Flush())
 			if m, err := watcher.NextMsg(patience); err != nil || !strings.HasSuffix(m.Subject, "DELETE.KEPT") {
 				t.Errorf("a subscriber got %+v, %v; want the imported request", m, err)
 			}
@@ -74,9 +75,9 @@ func TestImportedReplySubjectDoesNotLeadToTheAPI(t *testing.T) {
 	b := startWithStreams(t, `exports: [{stream: "news"}]`, `imports: [{stream: {account: A, subject: "news"}}], mappings: {"js.>": "$JS.API.>"}`, "")
 	exporter, importer := connectAs(t, b, "A"), connectAs(t, b, "B")
 	news := leafPair{t: t}.subscribe(importer, "news", "")
-	check(t, importer.Flush())
+	testenv.Must(t, importer.Flush())
 	for reply, want := range map[string]string{"js.STREAM.DELETE.KEPT": "", "$JS.API.STREAM.DELETE.KEPT": "", "inbox": "inbox"} {
-		check(t, exporter.PublishRequest("news", reply, nil))
+		testenv.Must(t, exporter.PublishRequest("news", reply, nil))
 		if m, err := news.NextMsg(patience); err != nil || m.Reply != want {
 			t.Errorf("%s: %+v, %v; want the reply subject %q", reply, m, err, want)
 		}
@@ -104,13 +105,13 @@ func TestStreamImportOfALoginReachesNoAcksOrRestores(t *testing.T) {
 	exporter, importer := connectAs(t, b, "A"), connectAs(t, b, "B")
 	js := addStream(t, importer, nats.StreamConfig{Name: "KEPT"})
 	_, err := js.Publish("KEPT", nil)
-	check(t, err)
+	testenv.Must(t, err)
 	pull, err := js.PullSubscribe("KEPT", "c")
-	check(t, err)
+	testenv.Must(t, err)
 	batch, err := pull.Fetch(1, nats.MaxWait(patience))
-	check(t, err)
+	testenv.Must(t, err)
 	answer, err := importer.Request("$JS.API.STREAM.RESTORE.NEW", []byte(`{"config":{"storage":"memory"}}`), patience)
-	check(t, err)
+	testenv.Must(t, err)
 	_, chunks, _ := strings.Cut(strings.TrimSuffix(string(answer.Data), `"}`), `"deliver_subject":"`)
 
 	for _, subject := range []string{batch[0].Reply, chunks} {
@@ -128,9 +129,9 @@ func TestStreamImportDoesNotReachTheAPIOfALeafNode(t *testing.T) {
 	leaf.linesUntil(t, "PONG")
 	exporter := connectAs(t, b, "A")
 	for subject := range strings.FieldsSeq("$JS.edge.API.STREAM.DELETE.KEPT $JS.ACK.S.c.1.1.1.1.0 $JS.FC.S.c.1 $JS.SNAPSHOT.ACK.S.x.1.1 $JSC.R.x") {
-		check(t, exporter.Publish(subject, nil))
+		testenv.Must(t, exporter.Publish(subject, nil))
 	}
-	check(t, exporter.PublishRequest("orders", "$JS.here.API.STREAM.DELETE.KEPT", nil)) // a reply would be a request
+	testenv.Must(t, exporter.PublishRequest("orders", "$JS.here.API.STREAM.DELETE.KEPT", nil)) // a reply would be a request
 	if lines := leaf.linesUntil(t, "LMSG orders"); strings.Count(lines, "LMSG") != 1 || !strings.Contains(lines, "LMSG orders 0") {
 		t.Errorf("the leaf node got:\n%s", lines)
 	}
@@ -142,12 +143,12 @@ func TestReplyFromAnotherAccountDoesNotReachTheAPI(t *testing.T) {
 	responder, requester := connectAs(t, b, "A"), connectAs(t, b, "B")
 	js := addStream(t, requester, nats.StreamConfig{Name: "KEPT"})
 	requests := leafPair{t: t}.subscribe(responder, "ask", "")
-	check(t, responder.Flush())
-	check(t, requester.PublishRequest("ask", "$JS.API.STREAM.DELETE.KEPT", nil))
+	testenv.Must(t, responder.Flush())
+	testenv.Must(t, requester.PublishRequest("ask", "$JS.API.STREAM.DELETE.KEPT", nil))
 	m, err := requests.NextMsg(patience)
-	check(t, err)
-	check(t, responder.PublishRequest(m.Reply, "inbox", nil))
-	check(t, responder.Flush())
+	testenv.Must(t, err)
+	testenv.Must(t, responder.PublishRequest(m.Reply, "inbox", nil))
+	testenv.Must(t, responder.Flush())
 	wantStream(t, js)
 }
 
@@ -158,19 +159,19 @@ func TestDeliveryDoesNotReachAnImportedAPI(t *testing.T) {
 	kept := addStream(t, exporter, nats.StreamConfig{Name: "KEPT"})
 	js := addStream(t, importer, nats.StreamConfig{Name: "S", SubjectTransform: &nats.SubjectTransformConfig{Source: "S", Destination: "$JS.API.STREAM.DELETE.KEPT"}})
 	_, err := js.Publish("S", nil)
-	check(t, err)
+	testenv.Must(t, err)
 	deliveries := leafPair{t: t}.subscribe(importer, "info", "") // so that the consumers deliver
 	_, err = js.AddConsumer("S", &nats.ConsumerConfig{Durable: "push", DeliverSubject: "info"})
-	check(t, err)
+	testenv.Must(t, err)
 	_, err = js.AddConsumer("S", &nats.ConsumerConfig{Durable: "pull", AckPolicy: nats.AckExplicitPolicy})
-	check(t, err)
-	check(t, importer.PublishRequest("$JS.API.CONSUMER.MSG.NEXT.S.pull", "info", nil))
+	testenv.Must(t, err)
+	testenv.Must(t, importer.PublishRequest("$JS.API.CONSUMER.MSG.NEXT.S.pull", "info", nil))
 	for range 2 {
 		_, err = deliveries.NextMsg(patience)
-		check(t, err)
+		testenv.Must(t, err)
 	}
 	_, err = js.AccountInfo() // its answer is sent after all copies of the deliveries
-	check(t, err)
+	testenv.Must(t, err)
 	wantStream(t, kept)
 }
 
@@ -186,10 +187,10 @@ func TestMessagesOfTheBrokerAreNoRequests(t *testing.T) {
 	addStream(t, a, nats.StreamConfig{Name: "S", RePublish: &nats.RePublish{Source: "S", Destination: request}})
 	js := addStream(t, a, nats.StreamConfig{Name: "T", RePublish: &nats.RePublish{Source: "T", Destination: "$JS.edge.API.$KV.b.key"}})
 
-	check(t, a.PublishRequest("S", request, nil))
-	check(t, a.PublishRequest("$SYS.REQ.USER.INFO", request, nil))
+	testenv.Must(t, a.PublishRequest("S", request, nil))
+	testenv.Must(t, a.PublishRequest("$SYS.REQ.USER.INFO", request, nil))
 	_, err := js.Publish("T", nil)
-	check(t, err)
+	testenv.Must(t, err)
 	if lines := leaf.linesUntil(t, "MSG $JS.edge.API.$KV.b.key"); strings.Contains(lines, request) {
 		t.Errorf("the leaf node got:\n%s", lines)
 	}
@@ -203,9 +204,9 @@ func TestRepublishToABucketOfAnotherAccount(t *testing.T) {
 	other := addStream(t, connectAs(t, b, "B"), nats.StreamConfig{Name: "KV_b", Subjects: []string{"$KV.b.>"}})
 	js := addStream(t, a, nats.StreamConfig{Name: "S", RePublish: &nats.RePublish{Source: "S", Destination: "other.$KV.b.key"}})
 
-	check(t, a.Publish("$JS.here.API.$KV.b.imported", nil))
+	testenv.Must(t, a.Publish("$JS.here.API.$KV.b.imported", nil))
 	_, err := js.Publish("S", nil)
-	check(t, err)
+	testenv.Must(t, err)
 	var m *nats.RawStreamMsg
 	if !poll(func() bool { m, err = other.GetMsg("KV_b", 1); return err == nil }) || m.Subject != "$KV.b.key" {
 		t.Errorf("the first message of the bucket is %+v, %v; want the republished one", m, err)

@@ -59,10 +59,10 @@ func TestLostWhileDraining(t *testing.T) {
 			if tc.lost {
 				beat = quick
 			}
-			nc := must[*nats.Conn](t)(natsConnect(b.URL(), append(options, guard.Option(guard.Config{OnEvent: r.add, Heartbeat: beat}))...))
+			nc := testenv.MustGet[*nats.Conn](t)(natsConnect(b.URL(), append(options, guard.Option(guard.Config{OnEvent: r.Add, Heartbeat: beat}))...))
 			handle, handled := make(chan struct{}), make(chan struct{}, messages)
-			must[*nats.Subscription](t)(nc.Subscribe("orders", func(*nats.Msg) { <-handle; handled <- struct{}{} }))
-			last := must[*nats.Subscription](t)(nc.SubscribeSync("last"))
+			testenv.MustGet[*nats.Subscription](t)(nc.Subscribe("orders", func(*nats.Msg) { <-handle; handled <- struct{}{} }))
+			last := testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync("last"))
 			for range messages {
 				if err := nc.Publish("orders", nil); err != nil {
 					t.Fatal(err)
@@ -71,7 +71,7 @@ func TestLostWhileDraining(t *testing.T) {
 			if err := nc.Publish("last", nil); err != nil {
 				t.Fatal(err)
 			}
-			must[*nats.Msg](t)(last.NextMsg(patience))
+			testenv.MustGet[*nats.Msg](t)(last.NextMsg(patience))
 			if tc.early {
 				b.Freeze(t)
 			}

@@ -92,7 +92,7 @@ func TestSlowUpload(t *testing.T) {
 	t.Parallel()
 	b := natstest.Start(t)
 	other, _ := connect(t, b.URL())
-	sub := must[*nats.Subscription](t)(other.SubscribeSync("flood"))
+	sub := testenv.MustGet[*nats.Subscription](t)(other.SubscribeSync("flood"))
 	b.AwaitSubscribers(t, "flood", 1)
 	const rate, size = 400_000, 10_000
 	url, heal := slowUplink(t, b.URL(), rate)
@@ -114,7 +114,7 @@ func TestSlowUpload(t *testing.T) {
 // Unlike the faults of a Broker, it has no buffers that first accept megabytes.
 func slowUplink(t *testing.T, url string, rate int) (link string, heal func()) {
 	healed := make(chan struct{})
-	l := must[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
+	l := testenv.MustGet[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
 	var links sync.WaitGroup
 	links.Go(func() {
 		for {
@@ -183,7 +183,7 @@ func TestServerVanishesAfterReconnect(t *testing.T) {
 func vanishAfterReconnect(t *testing.T, cfg brokertest.Config, lose func(*brokertest.Broker, *nats.Conn, *record)) {
 	b := natstest.Start(t, natstest.Config{Config: cfg})
 	nc, r := connect(t, b.URL(), nats.Name("shop"), nats.ReconnectBufSize(12<<20))
-	must[*nats.Subscription](t)(nc.SubscribeSync("orders"))
+	testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync("orders"))
 	b.AwaitSubscribers(t, "orders", 1)
 	b.Client("shop").Bandwidth(t, 50_000)
 	lose(b, nc, r)
@@ -334,7 +334,7 @@ func TestGivesUp(t *testing.T) {
 	t.Parallel()
 	b := natstest.Start(t)
 	r := newRecord(t)
-	nc, err := natsConnect(b.URL(), nats.MaxReconnects(3), nats.ReconnectWait(time.Millisecond), guard.Option(guard.Config{OnEvent: r.add}))
+	nc, err := natsConnect(b.URL(), nats.MaxReconnects(3), nats.ReconnectWait(time.Millisecond), guard.Option(guard.Config{OnEvent: r.Add}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -382,12 +382,12 @@ func testUserMissing(t *testing.T, before, after nats.Option) {
 	t.Parallel()
 	all := broker.Config{Port: broker.RandomPort, Users: []broker.User{
 		{Name: "ops", Proof: broker.Password("p")}, {Name: "app", Proof: broker.Password("p")}}}
-	b := must[*broker.Broker](t)(broker.Start(all))
+	b := testenv.MustGet[*broker.Broker](t)(broker.Start(all))
 	defer b.Shutdown(context.Background())
 	r := newRecord(t)
-	nc := must[*nats.Conn](t)(natsConnect(b.URL(), nats.UserInfo("app", "p"), nats.ReconnectWait(50*time.Millisecond),
+	nc := testenv.MustGet[*nats.Conn](t)(natsConnect(b.URL(), nats.UserInfo("app", "p"), nats.ReconnectWait(50*time.Millisecond),
 		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}),
-		before, guard.Option(guard.Config{Heartbeat: never, OnEvent: r.add}), after))
+		before, guard.Option(guard.Config{Heartbeat: never, OnEvent: r.Add}), after))
 	defer r.await(connection.EventClosed, 1)
 	defer nc.Close()
 	r.await(connection.EventConnected, 1)

@@ -28,7 +28,7 @@ func TestIdleCost(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	p := must[*fault.Process](t)(fault.StartProcess(ctx, fault.Command{Env: []string{serverEnv + "=" + file}}))
+	p := testenv.MustGet[*fault.Process](t)(fault.StartProcess(ctx, fault.Command{Env: []string{serverEnv + "=" + file}}))
 	t.Cleanup(p.Kill)
 	var ratios []float64
 	for range 3 {
@@ -50,7 +50,7 @@ func idleCost(t *testing.T, url string, option nats.Option) float64 {
 	for i := range connections {
 		// The connections begin at different times, as in a real program. Otherwise their timers would fire together.
 		time.Sleep(time.Until(start.Add(time.Duration(i) * time.Second / connections)))
-		defer must[*nats.Conn](t)(natsConnect(url, option)).Close()
+		defer testenv.MustGet[*nats.Conn](t)(natsConnect(url, option)).Close()
 	}
 	time.Sleep(time.Second) // the first PING is not typical
 	start, before := time.Now(), cpuTime(t)

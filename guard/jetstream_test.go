@@ -66,17 +66,6 @@ func (n *numbers) await(t *testing.T, last int) {
 	}
 }
 
-// must fails the test on an error.
-func must[T any](t testing.TB) func(v T, err error) T {
-	return func(v T, err error) T {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return v
-	}
-}
-
 // After a server has vanished and come back, all JetStream features continue:
 // publishing, pull, push and ordered consumers, a key-value watch, an object store, a service.
 func TestJetStreamContinues(t *testing.T) {
@@ -99,8 +88,8 @@ func testJetStreamGoesOn(t *testing.T, b *brokertest.Broker) {
 	nc, r := connect(t, b.URL())
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
-	js := must[jetstream.JetStream](t)(jetstream.New(nc))
-	stream := must[jetstream.Stream](t)(js.CreateStream(ctx, jetstream.StreamConfig{Name: "ORDERS", Subjects: []string{"orders.>"}}))
+	js := testenv.MustGet[jetstream.JetStream](t)(jetstream.New(nc))
+	stream := testenv.MustGet[jetstream.Stream](t)(js.CreateStream(ctx, jetstream.StreamConfig{Name: "ORDERS", Subjects: []string{"orders.>"}}))
 
 	var all []*numbers
 	collect := func(name string) *numbers {
@@ -114,18 +103,18 @@ func testJetStreamGoesOn(t *testing.T, b *brokertest.Broker) {
 			_ = m.Ack() // what is not acknowledged comes again
 		}
 	}
-	durable := must[jetstream.Consumer](t)(stream.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: "pull", AckWait: time.Second}))
-	pull := must[jetstream.ConsumeContext](t)(durable.Consume(handler(collect("pull consumer")), jetstream.PullHeartbeat(time.Second), jetstream.PullExpiry(4*time.Second)))
+	durable := testenv.MustGet[jetstream.Consumer](t)(stream.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: "pull", AckWait: time.Second}))
+	pull := testenv.MustGet[jetstream.ConsumeContext](t)(durable.Consume(handler(collect("pull consumer")), jetstream.PullHeartbeat(time.Second), jetstream.PullExpiry(4*time.Second)))
 	defer pull.Stop()
-	ordered := must[jetstream.Consumer](t)(stream.OrderedConsumer(ctx, jetstream.OrderedConsumerConfig{}))
-	order := must[jetstream.ConsumeContext](t)(ordered.Consume(handler(collect("ordered consumer"))))
+	ordered := testenv.MustGet[jetstream.Consumer](t)(stream.OrderedConsumer(ctx, jetstream.OrderedConsumerConfig{}))
+	order := testenv.MustGet[jetstream.ConsumeContext](t)(ordered.Consume(handler(collect("ordered consumer"))))
 	defer order.Stop()
-	old := must[nats.JetStreamContext](t)(nc.JetStream(nats.MaxWait(patience)))
+	old := testenv.MustGet[nats.JetStreamContext](t)(nc.JetStream(nats.MaxWait(patience)))
 	push := collect("push consumer")
-	must[*nats.Subscription](t)(old.Subscribe("orders.>", func(m *nats.Msg) { push.add(m.Data); _ = m.Ack() }, nats.Durable("push"), nats.ManualAck(), nats.AckWait(time.Second)))
+	testenv.MustGet[*nats.Subscription](t)(old.Subscribe("orders.>", func(m *nats.Msg) { push.add(m.Data); _ = m.Ack() }, nats.Durable("push"), nats.ManualAck(), nats.AckWait(time.Second)))
 
-	kv := must[jetstream.KeyValue](t)(js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "prices"}))
-	watcher := must[jetstream.KeyWatcher](t)(kv.Watch(ctx, "apples"))
+	kv := testenv.MustGet[jetstream.KeyValue](t)(js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "prices"}))
+	watcher := testenv.MustGet[jetstream.KeyWatcher](t)(kv.Watch(ctx, "apples"))
 	defer func() { _ = watcher.Stop() }()
 	watched := newNumbers("key-value watch") // that has the newest value, and not each
 	go func() {                              // owned by the watcher, ends with it
@@ -135,9 +124,9 @@ func testJetStreamGoesOn(t *testing.T, b *brokertest.Broker) {
 			}
 		}
 	}()
-	store := must[jetstream.ObjectStore](t)(js.CreateObjectStore(ctx, jetstream.ObjectStoreConfig{Bucket: "files"}))
-	must[*jetstream.ObjectInfo](t)(store.PutBytes(ctx, "before", []byte("before")))
-	service := must[micro.Service](t)(micro.AddService(nc, micro.Config{Name: "echo", Version: "1.0.0",
+	store := testenv.MustGet[jetstream.ObjectStore](t)(js.CreateObjectStore(ctx, jetstream.ObjectStoreConfig{Bucket: "files"}))
+	testenv.MustGet[*jetstream.ObjectInfo](t)(store.PutBytes(ctx, "before", []byte("before")))
+	service := testenv.MustGet[micro.Service](t)(micro.AddService(nc, micro.Config{Name: "echo", Version: "1.0.0",
 		Endpoint: &micro.EndpointConfig{Subject: "echo", Handler: micro.HandlerFunc(func(q micro.Request) { _ = q.Respond(q.Data()) })}}))
 	defer func() { _ = service.Stop() }()
 
@@ -154,7 +143,7 @@ func testJetStreamGoesOn(t *testing.T, b *brokertest.Broker) {
 				t.Fatalf("publish %d: %v", n, err)
 			}
 		}
-		must[uint64](t)(kv.Put(ctx, "apples", data))
+		testenv.MustGet[uint64](t)(kv.Put(ctx, "apples", data))
 	}
 	publish(1)
 	for _, n := range all {
@@ -179,7 +168,7 @@ func testJetStreamGoesOn(t *testing.T, b *brokertest.Broker) {
 	if got, err := store.GetBytes(ctx, "before"); err != nil || string(got) != "before" {
 		t.Errorf("object store: %q, %v", got, err)
 	}
-	must[*jetstream.ObjectInfo](t)(store.PutBytes(ctx, "behind", []byte("behind")))
+	testenv.MustGet[*jetstream.ObjectInfo](t)(store.PutBytes(ctx, "behind", []byte("behind")))
 	if m, err := nc.RequestWithContext(ctx, "echo", []byte("hello")); err != nil || string(m.Data) != "hello" {
 		t.Errorf("service: %v, %v", m, err)
 	}

@@ -5,8 +5,6 @@ import (
 	"net"
 	"os"
 	"slices"
-	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -18,6 +16,7 @@ import (
 	"vigil/heartbeat"
 	"vigil/internal/testbroker/faultproxy"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 )
 
 // patience limits the wait for events that must happen.
@@ -37,131 +36,61 @@ func TestMain(m *testing.M) {
 
 // record has the events of a connection.
 type record struct {
-	t      testing.TB
-	mu     sync.Mutex
-	events []connection.Event
-	more   chan struct{} // holds a token when an event came
+	eventlog.Log
+	t testing.TB
 }
 
-func newRecord(t testing.TB) *record { return &record{t: t, more: make(chan struct{}, 1)} }
-
-func (r *record) add(e connection.Event) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.events = append(r.events, e)
-	select {
-	case r.more <- struct{}{}:
-	default:
-	}
-}
-
-// awaitFunc waits until find returns an event. find gets all events so far.
-func (r *record) awaitFunc(what string, find func([]connection.Event) (connection.Event, bool)) connection.Event {
-	r.t.Helper()
-	for timeout := time.After(patience); ; {
-		r.mu.Lock()
-		e, ok := find(r.events)
-		r.mu.Unlock()
-		if ok {
-			return e
-		}
-		select {
-		case <-r.more:
-		case <-timeout:
-			r.t.Fatalf("no %s:\n%s", what, r)
-		}
-	}
-}
+func newRecord(t testing.TB) *record { return &record{t: t} }
 
 // await waits for the n-th event of a kind.
 func (r *record) await(kind connection.EventKind, n int) connection.Event {
 	r.t.Helper()
-	return r.awaitFunc(fmt.Sprintf("event %d of kind %v", n, kind), func(events []connection.Event) (connection.Event, bool) {
-		seen := 0
-		for _, e := range events {
-			if e.Kind == kind {
-				if seen++; seen == n {
-					return e, true
-				}
-			}
-		}
-		return connection.Event{}, false
-	})
+	return r.Nth(r.t, kind, n)
 }
 
 // awaitNow waits for an event of a kind that no EventResumed follows. So it skips the events of false alarms that
 // are over. Call it while a fault lasts.
 func (r *record) awaitNow(kind connection.EventKind) connection.Event {
 	r.t.Helper()
-	return r.awaitFunc(fmt.Sprint("event of kind ", kind), func(events []connection.Event) (connection.Event, bool) {
-		for _, e := range slices.Backward(events) {
+	return r.Await(r.t, fmt.Sprint("event of kind ", kind), func(entries []eventlog.Entry) (eventlog.Entry, bool) {
+		for _, e := range slices.Backward(entries) {
 			if e.Kind == kind || e.Kind == connection.EventResumed {
 				return e, e.Kind == kind
 			}
 		}
-		return connection.Event{}, false
-	})
+		return eventlog.Entry{}, false
+	}).Event
 }
 
 // awaitResumed waits for the EventResumed that belongs to an EventLost.
 func (r *record) awaitResumed(lost connection.Event) connection.Event {
 	r.t.Helper()
-	return r.awaitFunc(fmt.Sprintf("EventResumed after %q", lost), func(events []connection.Event) (connection.Event, bool) {
-		for _, e := range events {
-			if e.Kind == connection.EventResumed && e.Loss == lost.Loss {
-				return e, true
-			}
-		}
-		return connection.Event{}, false
+	e, _ := r.First(r.t, fmt.Sprintf("EventResumed after %q", lost), 0, func(e eventlog.Entry) bool {
+		return e.Kind == connection.EventResumed && e.Loss == lost.Loss
 	})
+	return e.Event
 }
 
 // awaitGap waits for the first EventResumed with a deaf window.
 func (r *record) awaitGap() connection.Event {
 	r.t.Helper()
-	return r.awaitFunc("deaf window", func(events []connection.Event) (connection.Event, bool) {
-		if i := slices.IndexFunc(events, isGap); i >= 0 {
-			return events[i], true
-		}
-		return connection.Event{}, false
-	})
+	e, _ := r.First(r.t, "deaf window", 0, func(e eventlog.Entry) bool { return isGap(e.Event) })
+	return e.Event
 }
 
 // isGap reports whether e ends a time in which messages could be missed. After a false alarm, it does not.
 func isGap(e connection.Event) bool { return e.Kind == connection.EventResumed && e.Deaf() > 0 }
 
-func (r *record) count(kind connection.EventKind) (n int) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, e := range r.events {
-		if e.Kind == kind {
-			n++
-		}
-	}
-	return n
-}
+func (r *record) count(kind connection.EventKind) int { return len(r.All(kind)) }
 
 // gaps returns the number of deaf windows.
 func (r *record) gaps() (n int) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, e := range r.events {
-		if isGap(e) {
+	for _, e := range r.Entries() {
+		if isGap(e.Event) {
 			n++
 		}
 	}
 	return n
-}
-
-// String returns the events, one a line.
-func (r *record) String() string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	var b strings.Builder
-	for _, e := range r.events {
-		fmt.Fprintf(&b, "%s %v\n", e.At.Format("15:04:05.000"), e)
-	}
-	return b.String()
 }
 
 // blind is a program's own dialer. Its connections hide their socket, so there is no TCP data, as on systems other than
@@ -200,9 +129,9 @@ func connect(t testing.TB, url string, options ...nats.Option) (*nats.Conn, *rec
 func connectWith(t testing.TB, url string, cfg guard.Config, options ...nats.Option) (*nats.Conn, *record) {
 	t.Helper()
 	r := newRecord(t)
-	cfg.OnEvent = r.add
+	cfg.OnEvent = r.Add
 	options = slices.Concat([]nats.Option{nats.ReconnectWait(50 * time.Millisecond)}, options, []nats.Option{nats.MaxReconnects(-1), guard.Option(cfg)})
-	nc := must[*nats.Conn](t)(natsConnect(url, options...))
+	nc := testenv.MustGet[*nats.Conn](t)(natsConnect(url, options...))
 	t.Cleanup(func() {
 		nc.Close()
 		r.await(connection.EventClosed, 1)

@@ -15,6 +15,8 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/heartbeat"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 // After a mistake with the options, nats.Connect returns an error with the remedy.
@@ -76,13 +78,11 @@ func TestLoginAfterTheGuard(t *testing.T) {
 		{&withUser, []nats.Option{nats.UserInfo("ann", "secret"), nats.UserInfoHandler(func() (string, string) { return "ann", "secret" })}},
 		{&withToken, []nats.Option{nats.Token("secret"), nats.TokenHandler(func() string { return "secret" })}},
 	} {
-		tc.server.DontListen, tc.server.NoSigs, tc.server.NoLog = true, true, true
-		s := must[*server.Server](t)(server.NewServer(tc.server))
-		s.Start()
-		t.Cleanup(s.Shutdown)
+		tc.server.DontListen = true
+		s := natsserver.Start(t, *tc.server)
 		for _, login := range tc.logins {
 			r := newRecord(t)
-			nc := must[*nats.Conn](t)(natsConnect("", nats.InProcessServer(s), guard.Option(guard.Config{OnEvent: r.add, Heartbeat: never}), login))
+			nc := testenv.MustGet[*nats.Conn](t)(natsConnect("", nats.InProcessServer(s), guard.Option(guard.Config{OnEvent: r.Add, Heartbeat: never}), login))
 			r.await(connection.EventConnected, 1)
 			nc.Close()
 			r.await(connection.EventClosed, 1)
@@ -114,7 +114,7 @@ func TestOptionsConnectTwice(t *testing.T) {
 	r := newRecord(t)
 	options := nats.GetDefaultOptions()
 	options.Url, options.Timeout = b.URL(), patience
-	if err := guard.Option(guard.Config{OnEvent: r.add, Heartbeat: p})(&options); err != nil {
+	if err := guard.Option(guard.Config{OnEvent: r.Add, Heartbeat: p})(&options); err != nil {
 		t.Fatal(err)
 	}
 	first, err := options.Connect()
@@ -189,7 +189,7 @@ func TestOptionsBeforeTheGuard(t *testing.T) {
 func TestMisuseIsReported(t *testing.T) {
 	b := natstest.Start(t)
 	r := newRecord(t)
-	nc, err := natsConnect(b.URL(), nats.RetryOnFailedConnect(true), guard.Option(guard.Config{OnEvent: r.add}),
+	nc, err := natsConnect(b.URL(), nats.RetryOnFailedConnect(true), guard.Option(guard.Config{OnEvent: r.Add}),
 		nats.ConnectHandler(func(*nats.Conn) {}))
 	if err != nil {
 		t.Fatal(err)

@@ -23,6 +23,7 @@ import (
 	"vigil/internal/lab/fault"
 	"vigil/internal/testbroker/faultproxy"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 	"vigil/internal/testenv/pki"
 )
 
@@ -36,14 +37,9 @@ func serve(file string) error {
 	if err != nil {
 		return err
 	}
-	o.NoSigs, o.NoLog = true, true
-	s, err := server.NewServer(o)
+	s, err := natsserver.Run(o)
 	if err != nil {
 		return err
-	}
-	s.Start()
-	if !s.ReadyForConnections(patience) {
-		return fmt.Errorf("nats-server did not start")
 	}
 	url := s.ClientURL()
 	if o.Websocket.Port != 0 {
@@ -107,14 +103,14 @@ func TestPausedServer(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
-			p := must[*fault.Process](t)(fault.StartProcess(ctx, fault.Command{Env: []string{serverEnv + "=" + file}}))
+			p := testenv.MustGet[*fault.Process](t)(fault.StartProcess(ctx, fault.Command{Env: []string{serverEnv + "=" + file}}))
 			t.Cleanup(p.Kill)
 			nc, r := connectQuick(t, p.URL(), tc.options...)
-			sub := must[*nats.Subscription](t)(nc.SubscribeSync("orders"))
+			sub := testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync("orders"))
 			if err := nc.FlushTimeout(patience); err != nil {
 				t.Fatal(err)
 			}
-			other := must[*nats.Conn](t)(natsConnect(p.URL(), tc.options...))
+			other := testenv.MustGet[*nats.Conn](t)(natsConnect(p.URL(), tc.options...))
 			t.Cleanup(other.Close)
 			if err := p.Freeze(); err != nil {
 				t.Fatal(err)
@@ -148,8 +144,8 @@ func expect(t *testing.T, sub *nats.Subscription, n int) {
 	t.Helper()
 	seen := make([]bool, n+1)
 	for range n {
-		m := must[*nats.Msg](t)(sub.NextMsg(patience))
-		k := must[int](t)(strconv.Atoi(string(m.Data)))
+		m := testenv.MustGet[*nats.Msg](t)(sub.NextMsg(patience))
+		k := testenv.MustGet[int](t)(strconv.Atoi(string(m.Data)))
 		if seen[k] {
 			t.Errorf("%d arrived twice", k)
 		}
@@ -162,7 +158,7 @@ func TestCutHeals(t *testing.T) {
 	t.Parallel()
 	b := natstest.Start(t)
 	nc, r := connectQuick(t, b.URL())
-	sub := must[*nats.Subscription](t)(nc.SubscribeSync("orders"))
+	sub := testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync("orders"))
 	b.AwaitSubscribers(t, "orders", 1)
 	b.BlackHole(t, brokertest.Both)
 	publish(t, nc, 1, 50)
@@ -185,7 +181,7 @@ func TestPausedServerOfCluster(t *testing.T) {
 				beat = nil
 			}
 			nc, r := connectWith(t, brokers[0].URL(), guard.Config{Heartbeat: beat, PausedWait: wait})
-			sub := must[*nats.Subscription](t)(nc.SubscribeSync("orders"))
+			sub := testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync("orders"))
 			brokers[0].AwaitSubscribers(t, "orders", 1)
 			r.await(connection.EventConnected, 1)
 			brokers[0].Freeze(t)
@@ -212,9 +208,9 @@ func TestForgottenConnection(t *testing.T) {
 	testenv.NeedHosts(t, faultproxy.CheckDropPackets())
 	b := natstest.Start(t, natstest.Config{Config: brokertest.Config{DropPackets: true}})
 	nc, r := connectQuick(t, b.URL(), nats.Name("shop"))
-	other := must[*nats.Conn](t)(natsConnect(b.URL()))
+	other := testenv.MustGet[*nats.Conn](t)(natsConnect(b.URL()))
 	defer other.Close()
-	sub := must[*nats.Subscription](t)(other.SubscribeSync("orders"))
+	sub := testenv.MustGet[*nats.Subscription](t)(other.SubscribeSync("orders"))
 	b.AwaitSubscribers(t, "orders", 1)
 	b.Client("shop").Crash(t)
 	r.awaitNow(connection.EventRetrying)
@@ -231,8 +227,8 @@ func TestForgottenConnection(t *testing.T) {
 	}
 	late := 0
 	for n := 1; n <= published; {
-		m := must[*nats.Msg](t)(sub.NextMsg(patience))
-		if got := must[int](t)(strconv.Atoi(string(m.Data))); got == n {
+		m := testenv.MustGet[*nats.Msg](t)(sub.NextMsg(patience))
+		if got := testenv.MustGet[int](t)(strconv.Atoi(string(m.Data))); got == n {
 			n++
 		} else if late++; n > 1 || late > 20 { // the first may have gone to the socket, before the guard held any
 			t.Fatalf("message %d arrived, want %d of %d", got, n, published)
@@ -264,7 +260,7 @@ func TestEndedWhileStale(t *testing.T) {
 		closed := make(chan struct{})
 		nc, r := connectQuick(t, b.URL(), nats.ClosedHandler(func(*nats.Conn) { close(closed) }))
 		var handled atomic.Int64
-		must[*nats.Subscription](t)(nc.Subscribe("orders", func(*nats.Msg) { handled.Add(1) }))
+		testenv.MustGet[*nats.Subscription](t)(nc.Subscribe("orders", func(*nats.Msg) { handled.Add(1) }))
 		b.AwaitSubscribers(t, "orders", 1)
 		b.Freeze(t)
 		publish(t, nc, 1, 10)
@@ -289,7 +285,7 @@ func TestOneListOfOptions(t *testing.T) {
 	b := natstest.Start(t)
 	options := []nats.Option{nats.Name("shop"), guard.Option(guard.Config{})}
 	for range 2 {
-		nc := must[*nats.Conn](t)(natsConnect(b.URL(), options...))
+		nc := testenv.MustGet[*nats.Conn](t)(natsConnect(b.URL(), options...))
 		defer nc.Close()
 		if since, deaf := guard.Status(nc).Deaf(); deaf {
 			t.Errorf("deaf since %v", since)

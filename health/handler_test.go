@@ -24,6 +24,7 @@ import (
 	"vigil/health"
 	"vigil/heartbeat"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -109,47 +110,6 @@ func (p page) await(what string, holds func() bool) {
 	}
 }
 
-// eventLog collects the events of several clients, and can wait for them.
-type eventLog struct {
-	t    testing.TB
-	mu   sync.Mutex
-	all  []connection.Event
-	more chan struct{}
-}
-
-func (e *eventLog) add(event connection.Event) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.all = append(e.all, event)
-	select {
-	case e.more <- struct{}{}:
-	default:
-	}
-}
-
-// await waits for n events of a kind.
-func (e *eventLog) await(kind connection.EventKind, n int) {
-	e.t.Helper()
-	for timeout := time.After(testenv.Patience); ; {
-		e.mu.Lock()
-		seen := 0
-		for _, event := range e.all {
-			if event.Kind == kind {
-				seen++
-			}
-		}
-		e.mu.Unlock()
-		if seen >= n {
-			return
-		}
-		select {
-		case <-e.more:
-		case <-timeout:
-			e.t.Fatalf("%d events %v, want %d", seen, kind, n)
-		}
-	}
-}
-
 // watchCounters reads all counters until stop is called. It fails the test if one decreases.
 func (p page) watchCounters() (stop func()) {
 	done, ended := make(chan struct{}), make(chan struct{})
@@ -189,28 +149,28 @@ func TestBrokerVanishes(t *testing.T) {
 	b := brokertest.Start(t, brokertest.Config{User: "ann", Password: password})
 	url := strings.Replace(b.URL(), "://", "://ann:"+password+"@", 1)
 	soon := heartbeat.Within(500 * time.Millisecond)
-	events := &eventLog{t: t, more: make(chan struct{}, 1)}
+	events := new(eventlog.Log)
 	var log bytes.Buffer
 	var mu sync.Mutex // of log
 	logger := slog.New(slog.NewJSONHandler(writer(func(line []byte) { mu.Lock(); defer mu.Unlock(); log.Write(line) }), nil))
 
-	sub, err := subscriber.Connect(t.Context(), url, subscriber.Config{Heartbeat: soon, OnEvent: events.add, Logger: logger})
+	sub, err := subscriber.Connect(t.Context(), url, subscriber.Config{Heartbeat: soon, OnEvent: events.Add, Logger: logger})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer sub.Close()
-	pub, err := publisher.Connect(t.Context(), url, publisher.Config{Name: `a"b`, Heartbeat: soon, OnEvent: events.add, Logger: logger})
+	pub, err := publisher.Connect(t.Context(), url, publisher.Config{Name: `a"b`, Heartbeat: soon, OnEvent: events.Add, Logger: logger})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer pub.Close()
 	nc, err := nats.Connect(url, nats.MaxReconnects(-1), nats.ReconnectWait(20*time.Millisecond),
-		guard.Option(guard.Config{Heartbeat: soon, OnEvent: events.add, Logger: logger}))
+		guard.Option(guard.Config{Heartbeat: soon, OnEvent: events.Add, Logger: logger}))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer nc.Close()
-	events.await(connection.EventConnected, 3)
+	events.Nth(t, connection.EventConnected, 3)
 
 	p := serve(t, sub, pub, guard.Client(nc))
 	defer p.watchCounters()()
@@ -225,7 +185,7 @@ func TestBrokerVanishes(t *testing.T) {
 
 	b.Crash(t)
 	vanished := time.Now()
-	events.await(connection.EventLost, 3)
+	events.Nth(t, connection.EventLost, 3)
 	if a := p.check("livez", http.StatusOK); a.Status != "ok" {
 		t.Errorf("livez would restart a program because the broker is down: %+v", a)
 	}
@@ -246,7 +206,7 @@ func TestBrokerVanishes(t *testing.T) {
 	}
 
 	b.Restart(t)
-	events.await(connection.EventResumed, 3)
+	events.Nth(t, connection.EventResumed, 3)
 	p.check("readyz", http.StatusOK)
 	for _, labels := range series {
 		p.await(labels+" is connected again", func() bool {
@@ -303,7 +263,7 @@ func checkLog(t *testing.T, log string) {
 func TestGaveUp(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t)
-	events := &eventLog{t: t, more: make(chan struct{}, 1)}
+	events := new(eventlog.Log)
 	connect := func(cfg subscriber.Config) *subscriber.Subscriber {
 		cfg.Heartbeat, cfg.AttemptTimeout = heartbeat.Relaxed(), testenv.Patience
 		sub, err := subscriber.Connect(t.Context(), b.URL(), cfg)
@@ -319,9 +279,9 @@ func TestGaveUp(t *testing.T) {
 	p.check("livez", http.StatusOK)
 	p.check("readyz", http.StatusServiceUnavailable)
 
-	p = serve(t, connect(subscriber.Config{GiveUpAfter: time.Millisecond, OnEvent: events.add}))
+	p = serve(t, connect(subscriber.Config{GiveUpAfter: time.Millisecond, OnEvent: events.Add}))
 	b.Kill(t)
-	events.await(connection.EventClosed, 1)
+	events.Nth(t, connection.EventClosed, 1)
 	if a := p.check("livez", http.StatusServiceUnavailable); a.Status != "gave up" || a.Clients[0].GaveUp == "" {
 		t.Errorf("%+v", a)
 	}
@@ -330,14 +290,14 @@ func TestGaveUp(t *testing.T) {
 // Before the first connection a client is deaf, and reports why connecting fails.
 func TestNoBrokerYet(t *testing.T) {
 	t.Parallel()
-	events := &eventLog{t: t, more: make(chan struct{}, 1)}
+	events := new(eventlog.Log)
 	refuses := func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("no server") }
-	sub, err := subscriber.Connect(t.Context(), "broker", subscriber.Config{NoWait: true, Dial: refuses, OnEvent: events.add})
+	sub, err := subscriber.Connect(t.Context(), "broker", subscriber.Config{NoWait: true, Dial: refuses, OnEvent: events.Add})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer sub.Close()
-	events.await(connection.EventRetrying, 2)
+	events.Nth(t, connection.EventRetrying, 2)
 	p := serve(t, sub)
 	p.check("livez", http.StatusOK)
 	if c := p.check("readyz", http.StatusServiceUnavailable).Clients[0]; c.DeafSince.IsZero() || !strings.Contains(c.Attempt, "no server") {

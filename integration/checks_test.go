@@ -9,12 +9,13 @@ import (
 
 	"vigil/heartbeat"
 	"vigil/internal/lab/fault"
+	"vigil/internal/testenv/eventlog"
 	"vigil/subscriber"
 )
 
 // checkStale checks that a client closed its connection because the broker was silent, and not before its bound. It
 // returns the silence. integration/promise checks that it is not longer than promised.
-func checkStale(t *testing.T, who string, lost loggedEvent) time.Duration {
+func checkStale(t *testing.T, who string, lost eventlog.Entry) time.Duration {
 	t.Helper()
 	beat := heartbeat.Default()
 	silence := lost.Loss.Evidence.Silence
@@ -30,7 +31,7 @@ func checkStale(t *testing.T, who string, lost loggedEvent) time.Duration {
 // reads too slowly.
 func checkNoFalseAlarm(t *testing.T, l *listener) {
 	t.Helper()
-	for _, lost := range l.events.all(subscriber.EventLost) {
+	for _, lost := range l.events.All(subscriber.EventLost) {
 		if lost.Loss.Cause.Stale() {
 			t.Errorf("closed while messages came: %v; %+v", lost.Event, lost.Loss.TCP)
 		}
@@ -38,7 +39,7 @@ func checkNoFalseAlarm(t *testing.T, l *listener) {
 }
 
 // checkCause checks why a connection was lost, where the platform can tell.
-func checkCause(t *testing.T, who string, e loggedEvent, want ...subscriber.Cause) {
+func checkCause(t *testing.T, who string, e eventlog.Entry, want ...subscriber.Cause) {
 	t.Helper()
 	if runtime.GOOS != "linux" {
 		want = append(want, subscriber.CauseStale)
@@ -115,7 +116,7 @@ func checkTimes(t *testing.T, who string, f *feed, first int, times map[int]int,
 // deaf reports whether one of the listeners has reported a deaf window that overlaps these times.
 func deaf(from, to time.Time, listeners ...*listener) bool {
 	for _, l := range listeners {
-		for _, e := range l.events.all(subscriber.EventResumed) {
+		for _, e := range l.events.All(subscriber.EventResumed) {
 			if to.After(e.DeafFrom) && from.Before(e.DeafTo) {
 				return true
 			}

@@ -39,7 +39,7 @@ func TestCommandLine(t *testing.T) {
 	pub := start(t, nil, "vigil", "pub", "-s", url, "ticks.one", "tick {n} of many", "--every", "10ms", "--count", "0")
 	sub.out.awaitLine(t, 0, "[ticks.one] tick ", " of many")
 
-	must(t, broker.cmd.Process.Kill())
+	testenv.Must(t, broker.cmd.Process.Kill())
 	<-broker.ended
 	_, told := sub.err.awaitLine(t, 0, "lost: "+url, " by peer") // closed, or reset if the broker had not read a PING
 	broker, again := startBroker(t, port(url))
@@ -53,7 +53,7 @@ func TestCommandLine(t *testing.T) {
 	broker.signal(t, stopSignal)
 	_, told = sub.err.awaitLine(t, told, "suspect: "+url)
 	_, told = sub.err.awaitLine(t, told, "lost: "+url, "stale connection, ", "last data ")
-	must(t, broker.cmd.Process.Kill())
+	testenv.Must(t, broker.cmd.Process.Kill())
 	<-broker.ended
 	broker, _ = startBroker(t, port(url))
 	checkResumed(t, sub, told)
@@ -112,12 +112,12 @@ func TestCommandLineMessages(t *testing.T) {
 		t.Errorf("vigil pub: status %d", status)
 	}
 	const want = "[in.one] first\n[in.one] second line\n[in.one] \n"
-	eventually(t, "the messages are printed", func() bool {
+	testenv.Eventually(t, "the messages are printed", func() bool {
 		// The broker may read the last messages of the interrupted publisher late.
 		return strings.ReplaceAll(all.out.String(), "[in.warm] up\n", "") == want
 	})
 	printed := func(word string) int { return members[0].out.count(word) + members[1].out.count(word) }
-	eventually(t, "the queue group has them", func() bool { return printed("[in.one]") >= 3 })
+	testenv.Eventually(t, "the queue group has them", func() bool { return printed("[in.one]") >= 3 })
 	for _, word := range []string{"[in.one] first\n", "[in.one] second line\n", "[in.one] \n"} {
 		if n := printed(word); n != 1 {
 			t.Errorf("the queue group printed %q %d times", word, n)
@@ -188,8 +188,8 @@ func TestGarbage(t *testing.T) {
 		strings.Repeat("A", 1<<20),
 	} {
 		conn, err := net.DialTimeout("tcp", strings.TrimPrefix(url, "nats://"), patience)
-		must(t, err)
-		must(t, conn.SetDeadline(time.Now().Add(patience)))
+		testenv.Must(t, err)
+		testenv.Must(t, conn.SetDeadline(time.Now().Add(patience)))
 		_, _ = io.WriteString(conn, garbage) // the broker may close the connection in the middle
 		answer, err := io.ReadAll(conn)
 		if err, ok := err.(net.Error); ok && err.Timeout() {
@@ -198,14 +198,14 @@ func TestGarbage(t *testing.T) {
 		if !strings.HasPrefix(string(answer), "INFO {") {
 			t.Errorf("the broker greeted with %q", answer)
 		}
-		must(t, conn.Close())
+		testenv.Must(t, conn.Close())
 	}
 	pub := start(t, nil, "vigil", "pub", "-s", url, "numbers", "7")
 	got.await(t, 7)
 	if status := pub.status(t); status != 0 {
 		t.Errorf("vigil pub: status %d", status)
 	}
-	if n := len(l.events.all(subscriber.EventLost)); n > 0 {
+	if n := len(l.events.All(subscriber.EventLost)); n > 0 {
 		t.Errorf("a bystander lost its connection:\n%s", &l.events)
 	}
 	broker.signal(t, syscall.SIGTERM)

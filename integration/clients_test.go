@@ -6,101 +6,57 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
 
-// eventLog records the events of a client.
+// eventLog records the events of a client, and knows when the latest fault began.
 type eventLog struct {
-	state
-	entries []loggedEvent // guarded by mu
-	first   int           // guarded by mu; await ignores the entries before this index
-}
-
-// loggedEvent is an event and the time at which OnEvent was called.
-type loggedEvent struct {
-	subscriber.Event
-	receivedAt time.Time
-}
-
-// add is for OnEvent.
-func (d *eventLog) add(e subscriber.Event) {
-	d.update(func() { d.entries = append(d.entries, loggedEvent{e, time.Now()}) })
+	eventlog.Log
+	first atomic.Int64 // await ignores the entries before this index
 }
 
 // len returns the number of events so far, for the argument from of await.
-func (d *eventLog) len() (n int) {
-	d.read(func() { n = len(d.entries) })
-	return n
-}
+func (d *eventLog) len() int { return len(d.Entries()) }
 
 // beginFault makes await ignore the events so far. On a busy machine, a broker can stall before the test's fault. The
 // events of that stall must not be mistaken for those of the fault.
-func (d *eventLog) beginFault() { d.update(func() { d.first = len(d.entries) }) }
+func (d *eventLog) beginFault() { d.first.Store(int64(d.len())) }
 
 // await returns the first event of a kind since the latest fault began, whose index is at least from.
-func (d *eventLog) await(t *testing.T, from int, kind subscriber.EventKind) (e loggedEvent) {
+func (d *eventLog) await(t *testing.T, from int, kind subscriber.EventKind) (e eventlog.Entry) {
 	t.Helper()
-	return d.awaitMatch(t, from, kind, func(loggedEvent) bool { return true })
+	return d.awaitMatch(t, from, kind, func(eventlog.Entry) bool { return true })
 }
 
 // awaitDeaf waits for an EventResumed with a deaf window. One without shows that a connection was only slow.
-func (d *eventLog) awaitDeaf(t *testing.T, from int) loggedEvent {
+func (d *eventLog) awaitDeaf(t *testing.T, from int) eventlog.Entry {
 	t.Helper()
-	return d.awaitMatch(t, from, subscriber.EventResumed, func(e loggedEvent) bool { return e.Deaf() > 0 })
+	return d.awaitMatch(t, from, subscriber.EventResumed, func(e eventlog.Entry) bool { return e.Deaf() > 0 })
 }
 
-func (d *eventLog) awaitMatch(t *testing.T, from int, kind subscriber.EventKind, match func(loggedEvent) bool) (e loggedEvent) {
+func (d *eventLog) awaitMatch(t *testing.T, from int, kind subscriber.EventKind, match func(eventlog.Entry) bool) (e eventlog.Entry) {
 	t.Helper()
-	met := d.reached(t, func() bool {
-		from = max(from, d.first)
-		k := slices.IndexFunc(d.entries[from:], func(e loggedEvent) bool { return e.Kind == kind && match(e) })
-		if k >= 0 {
-			e = d.entries[from+k]
-		}
-		return k >= 0
-	})
-	if !met {
-		t.Fatalf("no event %q; there were:\n%s", kind, d)
-	}
+	from = max(from, int(d.first.Load()))
+	e, _ = d.First(t, fmt.Sprintf("event %q", kind), from, func(e eventlog.Entry) bool { return e.Kind == kind && match(e) })
 	return e
-}
-
-// all returns the events of a kind.
-func (d *eventLog) all(kind subscriber.EventKind) (list []loggedEvent) {
-	d.read(func() {
-		for _, e := range d.entries {
-			if e.Kind == kind {
-				list = append(list, e)
-			}
-		}
-	})
-	return list
 }
 
 // gaps returns how often the connection was lost and messages could be missed. On a busy machine, there can be further
 // losses without a deaf window: the old connection was only slow.
 func (d *eventLog) gaps() (n int) {
-	for _, e := range d.all(subscriber.EventResumed) {
+	for _, e := range d.All(subscriber.EventResumed) {
 		if e.Deaf() > 0 {
 			n++
 		}
 	}
 	return n
-}
-
-// String returns one event a line.
-func (d *eventLog) String() string {
-	var b strings.Builder
-	d.read(func() {
-		for _, e := range d.entries {
-			fmt.Fprintf(&b, "\t%s %v\n", e.At.Format("15:04:05.000"), e.Event)
-		}
-	})
-	return b.String()
 }
 
 // listener is a Vigil subscriber with an event log.
@@ -113,14 +69,14 @@ type listener struct {
 func listen(t *testing.T, h *host, cfg subscriber.Config) *listener {
 	t.Helper()
 	l := new(listener)
-	cfg.OnEvent = l.events.add
+	cfg.OnEvent = l.events.Add
 	cfg.KeepTrying = true
 	h.addLog(&l.events)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	var err error
 	l.Subscriber, err = subscriber.Connect(ctx, h.url(), cfg)
-	must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() { _ = l.Close() }) // unhandled messages are not an error here
 	return l
 }
@@ -136,8 +92,8 @@ func (l *listener) collect(t *testing.T, pattern, queue string) *numbers {
 	} else {
 		_, err = l.SubscribeFunc(pattern, handler, subscriber.Queue(queue))
 	}
-	must(t, err)
-	must(t, l.Flush(t.Context()))
+	testenv.Must(t, err)
+	testenv.Must(t, l.Flush(t.Context()))
 	return n
 }
 
@@ -210,14 +166,14 @@ const burstLength = 10
 func startFeed(t *testing.T, h *host, cfg publisher.Config, subject string, speed, padding int) *feed {
 	t.Helper()
 	f := &feed{done: make(chan error, 1)}
-	cfg.OnEvent = f.events.add
+	cfg.OnEvent = f.events.Add
 	cfg.KeepTrying = true
 	h.addLog(&f.events)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	var err error
 	f.Publisher, err = publisher.Connect(ctx, h.url(), cfg)
-	must(t, err)
+	testenv.Must(t, err)
 	ctx, f.cancel = context.WithCancel(context.Background())
 	// Owned by the feed; ends with cancel; finish or the cleanup waits for it.
 	go func() { f.done <- f.run(ctx, subject, speed*burstLength, strings.Repeat("x", padding)) }()
@@ -262,9 +218,9 @@ func (f *feed) finish(t *testing.T) int {
 	f.cancel()
 	err := <-f.done
 	f.done <- err // for the cleanup
-	must(t, err)
+	testenv.Must(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	must(t, f.Flush(ctx))
+	testenv.Must(t, f.Flush(ctx))
 	return f.next()
 }

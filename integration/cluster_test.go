@@ -18,6 +18,7 @@ import (
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -35,11 +36,11 @@ func newCluster(t *testing.T) cluster {
 	routes := make([]string, len(c))
 	for i := range c {
 		site, err := fault.NewSite(fault.PacketsDropped)
-		must(t, err)
-		t.Cleanup(func() { must(t, site.Close()) })
+		testenv.Must(t, err)
+		t.Cleanup(func() { testenv.Must(t, site.Close()) })
 		c[i] = &host{broker: lab.NATSServer, mode: fault.PacketsDropped, site: site, addr: site.Addr()}
 		ip, _, err := net.SplitHostPort(site.Addr())
-		must(t, err)
+		testenv.Must(t, err)
 		routes[i] = net.JoinHostPort(ip, routePort)
 	}
 	for i := range c {
@@ -54,13 +55,13 @@ func newCluster(t *testing.T) cluster {
 func (c cluster) awaitRoutes(t *testing.T) {
 	t.Helper()
 	for _, h := range c {
-		eventually(t, "the routes of "+h.addr, func() bool {
+		testenv.Eventually(t, "the routes of "+h.addr, func() bool {
 			conn, err := net.DialTimeout("tcp", h.addr, time.Second)
 			if err != nil {
 				return false
 			}
 			defer conn.Close()
-			must(t, conn.SetDeadline(time.Now().Add(patience)))
+			testenv.Must(t, conn.SetDeadline(time.Now().Add(patience)))
 			line, err := bufio.NewReader(conn).ReadString('\n')
 			var info struct {
 				ConnectURLs []string `json:"connect_urls"`
@@ -102,13 +103,13 @@ func TestClusterNodeVanishes(t *testing.T) {
 	stock, err := nats.Connect(c[0].url(), nats.PingInterval(time.Second), nats.MaxPingsOutstanding(2), nats.MaxReconnects(-1),
 		nats.RetryOnFailedConnect(true),
 		nats.ReconnectHandler(func(*nats.Conn) { reconnected <- time.Now() }))
-	must(t, err)
+	testenv.Must(t, err)
 	defer stock.Close()
 
 	var ours, theirs []time.Duration
 	for len(ours) < samples {
 		var url string
-		eventually(t, "the first client is connected", func() bool {
+		testenv.Eventually(t, "the first client is connected", func() bool {
 			status := listeners[0].Status()
 			url = status.Server
 			return status.State == subscriber.StateConnected
@@ -126,14 +127,14 @@ func TestClusterNodeVanishes(t *testing.T) {
 		for i, l := range concerned {
 			resumed := l.events.awaitDeaf(t, places[i])
 			lost := l.events.await(t, places[i], subscriber.EventLost)
-			ours = append(ours, resumed.receivedAt.Sub(vanished))
+			ours = append(ours, resumed.ReceivedAt.Sub(vanished))
 			if resumed.Server == h.url() {
 				t.Errorf("resumed at the node that vanished: %v", &l.events)
 			}
 			checkCause(t, "a client", lost, subscriber.CauseHostGone)
 		}
 		if here {
-			theirs = append(theirs, await(t, "nats.go reconnects", reconnected).Sub(vanished))
+			theirs = append(theirs, testenv.Await(t, "nats.go reconnects", reconnected).Sub(vanished))
 		}
 		h.comeBack(t)
 		c.awaitRoutes(t)
@@ -163,16 +164,9 @@ func startMembers(t *testing.T, n int, host string) (members []*server.Server) {
 		if i > 0 {
 			o.Routes = server.RoutesFromStr(fmt.Sprintf("nats-route://%v", members[0].ClusterAddr()))
 		}
-		s, err := server.NewServer(o)
-		must(t, err)
-		go s.Start()
-		if !s.ReadyForConnections(patience) {
-			t.Fatal("nats-server did not start")
-		}
-		t.Cleanup(func() { s.Shutdown(); s.WaitForShutdown() })
-		members = append(members, s)
+		members = append(members, natsserver.Start(t, *o))
 	}
-	eventually(t, "the routes", func() bool {
+	testenv.Eventually(t, "the routes", func() bool {
 		return !slices.ContainsFunc(members, func(s *server.Server) bool { return s.NumRoutes() < n-1 })
 	})
 	return members
@@ -203,7 +197,7 @@ func TestClusterLameDuck(t *testing.T) {
 	left := time.Now()
 	got.await(t, f.next()+100)
 	lame.Shutdown() // it would wait for the end of its grace period
-	await(t, "the lame duck's end", stopped)
+	testenv.Await(t, "the lame duck's end", stopped)
 	n := f.finish(t)
 	got.await(t, n-1)
 	queued.await(t, n-1)
@@ -223,9 +217,9 @@ func TestClusterLameDuck(t *testing.T) {
 			t.Errorf("%s: %d of %d messages are missing", name, missing, n)
 		}
 		t.Logf("%s: %d messages, %d missing, %d twice; left %v after the announcement", name, len(list), missing, len(list)-len(distinct),
-			left.Sub(l.events.await(t, 0, subscriber.EventLameDuck).receivedAt))
+			left.Sub(l.events.await(t, 0, subscriber.EventLameDuck).ReceivedAt))
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	must(t, l.Flush(ctx))
+	testenv.Must(t, l.Flush(ctx))
 }

@@ -22,7 +22,7 @@ func TestCongestedLink(t *testing.T) {
 	each(t, []fault.Mode{fault.PacketsDropped}, func(t *testing.T, mode fault.Mode, broker string) {
 		h := newFeedingHost(t, mode, broker, "numbers:1000") // every 2 ms: 4 Mbit/s
 		host, err := h.site.Host()
-		must(t, err)
+		testenv.Must(t, err)
 		beat := heartbeat.Within(3 * time.Second)
 		l := listen(t, h, subscriber.Config{Heartbeat: beat})
 		got := l.collect(t, "numbers", "")
@@ -34,12 +34,12 @@ func TestCongestedLink(t *testing.T) {
 					stale.Add(1)
 				}
 			}))
-		must(t, err)
+		testenv.Must(t, err)
 		defer stock.Close()
 		_, err = stock.Subscribe("numbers", func(*nats.Msg) {})
-		must(t, err)
+		testenv.Must(t, err)
 
-		must(t, host.Impair(fault.FromHost, fault.Impairment{Rate: 1e6, Queue: 30_000}))
+		testenv.Must(t, host.Impair(fault.FromHost, fault.Impairment{Rate: 1e6, Queue: 30_000}))
 		start, place := time.Now(), len(got.list(t))
 		oldest := time.Duration(0)
 		look := time.NewTicker(100 * time.Millisecond)
@@ -57,7 +57,7 @@ func TestCongestedLink(t *testing.T) {
 			t.Errorf("the oldest PONG was awaited for %v: the link was not congested", oldest)
 		}
 		t.Logf("in %v: %d messages arrived, PONGs were awaited for up to %v, %d times suspect and no loss; nats.go with 1 s and 2 PINGs: %d losses",
-			length, n, oldest, len(l.events.all(subscriber.EventSuspect)), stale.Load())
-		must(t, host.Impair(fault.FromHost, fault.Impairment{}))
+			length, n, oldest, len(l.events.All(subscriber.EventSuspect)), stale.Load())
+		testenv.Must(t, host.Impair(fault.FromHost, fault.Impairment{}))
 	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"vigil/heartbeat"
 	"vigil/internal/lab/fault"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -26,24 +27,24 @@ func TestConsumerHoldsTheConnection(t *testing.T) {
 			<-gate
 			got.add(m.Data)
 		}, subscriber.MaxPending(10, -1), subscriber.Block(patience))
-		must(t, err)
-		must(t, l.Flush(t.Context()))
+		testenv.Must(t, err)
+		testenv.Must(t, l.Flush(t.Context()))
 
 		pub, err := publisher.Connect(t.Context(), h.url(), publisher.Config{KeepTrying: true})
-		must(t, err)
+		testenv.Must(t, err)
 		defer pub.Close() // its error because of the vanished host does not matter
 		const total = 200 // more than one read
 		for k := range total {
-			must(t, pub.Publish(t.Context(), "numbers", fmt.Appendf(nil, "%d %s", k, strings.Repeat("x", 1024))))
+			testenv.Must(t, pub.Publish(t.Context(), "numbers", fmt.Appendf(nil, "%d %s", k, strings.Repeat("x", 1024))))
 		}
-		must(t, pub.Flush(t.Context()))
+		testenv.Must(t, pub.Flush(t.Context()))
 		// The handler may have one of the ten messages. The reader waits until half of the queue is free.
-		eventually(t, "the connection is held", func() bool { return s.Pending() >= 9 })
+		testenv.Eventually(t, "the connection is held", func() bool { return s.Pending() >= 9 })
 		held := time.Now()
 		sleep(t, 4*beat.Bound())
 		for _, kind := range []subscriber.EventKind{subscriber.EventSuspect, subscriber.EventLost} {
-			for _, e := range l.events.all(kind) {
-				if e.receivedAt.After(held) {
+			for _, e := range l.events.All(kind) {
+				if e.ReceivedAt.After(held) {
 					t.Errorf("while the connection was held: %v", e.Event)
 				}
 			}
@@ -86,17 +87,17 @@ func TestConsumerLagsBehind(t *testing.T) {
 			time.Sleep(10 * time.Millisecond) // far too short to count as a pause
 			handled <- struct{}{}
 		}, subscriber.MaxPending(2, -1), subscriber.Block(patience))
-		must(t, err)
-		must(t, l.Flush(t.Context()))
+		testenv.Must(t, err)
+		testenv.Must(t, l.Flush(t.Context()))
 		pub, err := publisher.Connect(t.Context(), h.url(), publisher.Config{KeepTrying: true})
-		must(t, err)
+		testenv.Must(t, err)
 		defer pub.Close() // its error because of the vanished host does not matter
 		for range 100 {
-			must(t, pub.Publish(t.Context(), "films", make([]byte, 64<<10)))
+			testenv.Must(t, pub.Publish(t.Context(), "films", make([]byte, 64<<10)))
 		}
-		must(t, pub.Flush(t.Context()))
+		testenv.Must(t, pub.Flush(t.Context()))
 		for range 10 {
-			await(t, "a message is handled", handled)
+			testenv.Await(t, "a message is handled", handled)
 		}
 		place := l.events.len()
 		h.vanish(t)

@@ -8,6 +8,7 @@ import (
 
 	"vigil/heartbeat"
 	"vigil/internal/lab/fault"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -82,7 +83,7 @@ func testCrash(t *testing.T, mode fault.Mode, broker string) {
 // before total.
 func awaitUnion(t *testing.T, members []*numbers, first, total int) {
 	t.Helper()
-	eventually(t, "the queue group has received the last numbers", func() bool {
+	testenv.Eventually(t, "the queue group has received the last numbers", func() bool {
 		got := 0
 		for _, m := range members {
 			for _, n := range m.list(t) {
@@ -133,7 +134,7 @@ func TestCrashAtFullSpeed(t *testing.T) {
 		h := newHost(t, mode, broker)
 		// This publisher does not detect the loss. So its calls wait for space, however late they begin.
 		waiting, err := publisher.Connect(t.Context(), h.url(), publisher.Config{KeepTrying: true, Heartbeat: heartbeat.Within(2 * patience), CloseTimeout: -1})
-		must(t, err)
+		testenv.Must(t, err)
 		defer waiting.Close() // its error because of the vanished host does not matter
 		p := startFlood(t, h, publisher.Config{})
 		p.awaitMore(t, 16<<20)
@@ -156,7 +157,7 @@ func TestCrashAtFullSpeed(t *testing.T) {
 		p.stop()
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
-		must(t, p.Flush(ctx))
+		testenv.Must(t, p.Flush(ctx))
 		t.Logf("silent for %v, %v unconfirmed, longest Publish %v", silence, lost.Unconfirmed,
 			time.Duration(p.longest.Load()).Round(time.Millisecond))
 	})

@@ -7,6 +7,7 @@ import (
 
 	"vigil/heartbeat"
 	"vigil/internal/lab/fault"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -23,15 +24,15 @@ func TestCutAndRepair(t *testing.T) {
 		f := startFeed(t, h, publisher.Config{Heartbeat: patient}, "numbers", 1, 0)
 		got.await(t, 100)
 		for _, dir := range []fault.Direction{fault.Both, fault.ToHost, fault.FromHost} {
-			must(t, h.site.Cut(dir))
+			testenv.Must(t, h.site.Cut(dir))
 			sleep(t, 300*time.Millisecond)
-			must(t, h.site.Mend())
+			testenv.Must(t, h.site.Mend())
 			got.await(t, f.next()+200)
 		}
 		total := f.finish(t)
 		got.await(t, total-1)
 		for who, d := range map[string]*eventLog{"subscriber": &l.events, "publisher": &f.events} {
-			if len(d.all(subscriber.EventLost)) > 0 {
+			if len(d.All(subscriber.EventLost)) > 0 {
 				t.Errorf("the %s closed its connection although the cuts were short:\n%s", who, d)
 			}
 		}

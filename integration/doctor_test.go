@@ -33,7 +33,7 @@ func diagnose(t *testing.T, args ...string) (d diagnosis, status int) {
 	t.Helper()
 	p := start(t, nil, "vigil", append([]string{"doctor", "numbers", "--json"}, args...)...)
 	status = p.status(t)
-	must(t, json.Unmarshal([]byte(p.out.String()), &d))
+	testenv.Must(t, json.Unmarshal([]byte(p.out.String()), &d))
 	return d, status
 }
 
@@ -49,18 +49,18 @@ func TestDoctorFindsDeafSubscriber(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
 		site, err := fault.NewSite(fault.PacketsDropped)
-		must(t, err)
-		t.Cleanup(func() { must(t, site.Close()) })
+		testenv.Must(t, err)
+		t.Cleanup(func() { testenv.Must(t, site.Close()) })
 		host, err := site.Host()
-		must(t, err)
+		testenv.Must(t, err)
 		p, err := fault.StartProcess(ctx, fault.Command{Host: host, Env: []string{clientEnv + "=" + url}})
-		must(t, err)
+		testenv.Must(t, err)
 		t.Cleanup(p.Kill)
-		eventually(t, "the subscriber is seen", func() bool {
+		testenv.Eventually(t, "the subscriber is seen", func() bool {
 			d, status := diagnose(t, args...)
 			return status == 0 && len(d.Subscribers) == 1 && d.Subscribers[0].Name == clientName
 		})
-		must(t, site.Cut(fault.Both))
+		testenv.Must(t, site.Cut(fault.Both))
 	}
 	found := func(t *testing.T, d diagnosis, status int, server string) {
 		t.Helper()
@@ -71,8 +71,8 @@ func TestDoctorFindsDeafSubscriber(t *testing.T) {
 	}
 	t.Run("cluster", func(t *testing.T) {
 		site, err := fault.NewSite(fault.PacketsDropped) // it creates the address thisHost
-		must(t, err)
-		t.Cleanup(func() { must(t, site.Close()) })
+		testenv.Must(t, err)
+		t.Cleanup(func() { testenv.Must(t, site.Close()) })
 		members := startMembers(t, 3, thisHost)
 		deaf(t, members[1].ClientURL(), "-s", members[0].ClientURL())
 		d, status := diagnose(t, "-s", members[0].ClientURL(), "--probe")
@@ -80,11 +80,11 @@ func TestDoctorFindsDeafSubscriber(t *testing.T) {
 	})
 	t.Run("vigil", func(t *testing.T) {
 		site, err := fault.NewSite(fault.PacketsDropped)
-		must(t, err)
-		t.Cleanup(func() { must(t, site.Close()) })
+		testenv.Must(t, err)
+		t.Cleanup(func() { testenv.Must(t, site.Close()) })
 		b, err := broker.Start(broker.Config{Host: thisHost, Port: broker.RandomPort, MonitorHost: thisHost, MonitorPort: broker.RandomPort})
-		must(t, err)
-		t.Cleanup(func() { must(t, b.Shutdown(context.Background())) })
+		testenv.Must(t, err)
+		t.Cleanup(func() { testenv.Must(t, b.Shutdown(context.Background())) })
 		monitor := "http://" + b.MonitorAddr().String()
 		deaf(t, b.URL(), "--monitor", monitor)
 		d, status := diagnose(t, "-s", b.URL(), "--monitor", monitor, "--probe")

@@ -36,9 +36,9 @@ func TestFirstMessageAfterTheReturn(t *testing.T) {
 							default:
 							}
 						})
-						must(t, err)
+						testenv.Must(t, err)
 						for k := range testenv.Pick(0, 2, 5) {
-							await(t, "a message", heard)
+							testenv.Await(t, "a message", heard)
 							place := l.events.len()
 							h.vanish(t)
 							l.events.await(t, place, subscriber.EventLost)
@@ -47,10 +47,10 @@ func TestFirstMessageAfterTheReturn(t *testing.T) {
 							case <-heard: // from before the fault
 							default:
 							}
-							must(t, h.site.Restore())
+							testenv.Must(t, h.site.Restore())
 							back := time.Now()
 							h.start(t)
-							first := await(t, "the first message", heard).Sub(back)
+							first := testenv.Await(t, "the first message", heard).Sub(back)
 							mu.Lock()
 							took = append(took, first)
 							mu.Unlock()

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"vigil/internal/testenv"
 	"vigil/publisher"
 )
 
@@ -36,7 +37,7 @@ func startFlood(t *testing.T, h *host, cfg publisher.Config) *flood {
 	}
 	h.addLog(&f.events)
 	cfg.OnEvent = func(e publisher.Event) {
-		f.events.add(e)
+		f.events.Add(e)
 		if e.Kind == publisher.EventResumed {
 			select {
 			case f.resumed <- struct{}{}:
@@ -48,7 +49,7 @@ func startFlood(t *testing.T, h *host, cfg publisher.Config) *flood {
 	defer cancel()
 	var err error
 	f.Publisher, err = publisher.Connect(ctx, h.url(), cfg)
-	must(t, err)
+	testenv.Must(t, err)
 	ctx, f.cancel = context.WithCancel(context.Background())
 	// Owned by the flood; ends with stop, which waits for it.
 	go f.run(ctx)
@@ -98,5 +99,5 @@ func (f *flood) stop() {
 func (f *flood) awaitMore(t *testing.T, more int64) {
 	t.Helper()
 	until := f.bytes.Load() + more
-	eventually(t, "publishing at full speed", func() bool { return f.bytes.Load() >= until })
+	testenv.Eventually(t, "publishing at full speed", func() bool { return f.bytes.Load() >= until })
 }

@@ -28,11 +28,11 @@ type growth struct {
 func newGrowth(t *testing.T) *growth {
 	t.Helper()
 	user, err := nkeys.CreateUser()
-	must(t, err)
+	testenv.Must(t, err)
 	key, err := user.PublicKey()
-	must(t, err)
+	testenv.Must(t, err)
 	seed, err := user.Seed()
-	must(t, err)
+	testenv.Must(t, err)
 	ca := pki.New(t)
 	certFile, keyFile := ca.Write(ca.Issue("127.0.0.1"))
 	g := &growth{caFile: ca.WriteCA(), seed: string(seed)}
@@ -40,9 +40,9 @@ func newGrowth(t *testing.T) *growth {
 		tls: fmt.Sprintf("tls { cert_file: %q, key_file: %q, timeout: 60 }", certFile, keyFile)})
 	g.leaf = newLeaf(t, "leaf", streamsIn(t, "vigil")+remote(g.hubs.leafURLs("tls://app:secret@"), g.trust()))
 	g.broker, err = jetstream.New(connectTo(t, g.leaf.url), jetstream.WithDefaultTimeout(patience))
-	must(t, err)
+	testenv.Must(t, err)
 	g.cluster, err = jetstream.New(connectTo(t, withPassword+g.hubs[0].addr, nats.RootCAs(g.caFile)), jetstream.WithDefaultTimeout(patience))
-	must(t, err)
+	testenv.Must(t, err)
 	g.hubs.awaitLeaf(t, "leaf")
 	g.hubs.awaitStreams(t)
 	return g
@@ -51,7 +51,7 @@ func newGrowth(t *testing.T) *growth {
 // awaitStreams waits until the cluster can create streams with three replicas.
 func (c hubCluster) awaitStreams(t *testing.T) {
 	t.Helper()
-	eventually(t, "the cluster has a leader and three members", func() bool {
+	testenv.Eventually(t, "the cluster has a leader and three members", func() bool {
 		for _, h := range c {
 			var page struct {
 				Meta struct{ Replicas []struct{ Current bool } } `json:"meta_cluster"` // only the leader lists them
@@ -159,12 +159,12 @@ func (g *growth) addStream(t *testing.T, config jetstream.StreamConfig, messages
 	t.Helper()
 	config.Subjects = []string{config.Name + ".*"}
 	s, err := g.broker.CreateStream(t.Context(), config)
-	must(t, err)
+	testenv.Must(t, err)
 	for n := range messages {
 		_, err := g.broker.PublishMsgAsync(numbered(config.Name, n+1), jetstream.WithStallWait(patience))
-		must(t, err)
+		testenv.Must(t, err)
 	}
-	await(t, "the acknowledgements", g.broker.PublishAsyncComplete())
+	testenv.Await(t, "the acknowledgements", g.broker.PublishAsyncComplete())
 	return s
 }
 
@@ -183,20 +183,20 @@ func (w *writer) check(t *testing.T, g *growth) {
 	t.Helper()
 	w.awaitMore(t)
 	w.stop()
-	await(t, "the end of the publisher", w.ended)
+	testenv.Await(t, "the end of the publisher", w.ended)
 	s, err := g.cluster.Stream(t.Context(), w.stream)
-	must(t, err)
+	testenv.Must(t, err)
 	if c := s.CachedInfo().Config; c.Replicas != 3 || c.Mirror != nil {
 		t.Errorf("the cluster's stream has %d replicas and the mirror %v", c.Replicas, c.Mirror)
 	}
 	sub, err := g.cluster.Conn().SubscribeSync(nats.NewInbox())
-	must(t, err)
-	must(t, sub.SetPendingLimits(-1, -1))
+	testenv.Must(t, err)
+	testenv.Must(t, sub.SetPendingLimits(-1, -1))
 	_, err = s.CreatePushConsumer(t.Context(), jetstream.ConsumerConfig{DeliverSubject: sub.Subject, AckPolicy: jetstream.AckNonePolicy})
-	must(t, err)
+	testenv.Must(t, err)
 	for n := uint64(1); n <= w.acked; n++ {
 		m, err := sub.NextMsg(patience)
-		must(t, err)
+		testenv.Must(t, err)
 		if meta, err := m.Metadata(); err != nil || meta.Sequence.Stream != n || string(m.Data) != strconv.FormatUint(n, 10) {
 			t.Fatalf("message %d is %q, with the reply subject %s", n, m.Data, m.Reply)
 		}

@@ -24,7 +24,7 @@ func TestGrowingPage(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
 	text, err := os.ReadFile("../docs/growing.md")
-	must(t, err)
+	testenv.Must(t, err)
 	page, dir, addrs := string(text), t.TempDir(), map[string]string{}
 	localize := func(text string) string {
 		text = regexp.MustCompile(`store_dir: (\w+)`).ReplaceAllString(text, `store_dir: "`+filepath.ToSlash(dir)+`/$1"`)
@@ -53,12 +53,12 @@ func TestGrowingPage(t *testing.T) {
 		hubs = append(hubs, h)
 	}
 	config := localize(between("cat > vigil.conf <<EOF\n", "EOF"))
-	must(t, os.WriteFile(filepath.Join(dir, "vigil.conf"), []byte(config), 0o600))
+	testenv.Must(t, os.WriteFile(filepath.Join(dir, "vigil.conf"), []byte(config), 0o600))
 	url := localize("nats://127.0.0.1:4222")
 
 	// vigil runs the page's line with a command. It returns the output, unless the line ends with &.
 	built, err := programs()
-	must(t, err)
+	testenv.Must(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 	vigil := func(command string) (string, error) {
@@ -84,20 +84,20 @@ func TestGrowingPage(t *testing.T) {
 			t.Fatalf("vigil %s: %v\n%s", command, err, out)
 		}
 	}
-	eventually(t, "the answer to vigil req", func() bool { out, err := vigil("req"); return err == nil && strings.Contains(out, "noon") })
+	testenv.Eventually(t, "the answer to vigil req", func() bool { out, err := vigil("req"); return err == nil && strings.Contains(out, "noon") })
 
 	js, err := jetstream.New(connectTo(t, url), jetstream.WithDefaultTimeout(patience))
-	must(t, err)
+	testenv.Must(t, err)
 	stream, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: "ORDERS", Subjects: []string{"orders.>"}})
-	must(t, err)
+	testenv.Must(t, err)
 	consumer, err := stream.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: "billing"})
-	must(t, err)
+	testenv.Must(t, err)
 	for range 100 {
 		_, err := js.PublishAsync("orders.new", nil)
-		must(t, err)
+		testenv.Must(t, err)
 	}
-	await(t, "the acknowledgements", js.PublishAsyncComplete())
-	must(t, nextMessage(t, consumer).DoubleAck(ctx))
+	testenv.Await(t, "the acknowledgements", js.PublishAsyncComplete())
+	testenv.Must(t, nextMessage(t, consumer).DoubleAck(ctx))
 	hubs.awaitStreams(t)
 
 	out, err := vigil("move")

@@ -26,7 +26,7 @@ func TestGuardOverNarrowLink(t *testing.T) {
 	}{
 		{"receiving", fault.FromHost, func(t *testing.T, nc *nats.Conn) {
 			_, err := nc.Subscribe("numbers", func(*nats.Msg) {})
-			must(t, err)
+			testenv.Must(t, err)
 		}},
 		{"publishing", fault.ToHost, func(t *testing.T, nc *nats.Conn) {
 			ended := make(chan struct{})
@@ -43,12 +43,12 @@ func TestGuardOverNarrowLink(t *testing.T) {
 			each(t, []fault.Mode{fault.PacketsDropped}, func(t *testing.T, mode fault.Mode, broker string) {
 				h := newFeedingHost(t, mode, broker, "numbers:1000") // every 2 ms: 4 Mbit/s
 				host, err := h.site.Host()
-				must(t, err)
+				testenv.Must(t, err)
 				var diary eventLog
-				nc, err := nats.Connect(h.url(), nats.MaxReconnects(-1), guard.Option(guard.Config{OnEvent: diary.add}))
-				must(t, err)
+				nc, err := nats.Connect(h.url(), nats.MaxReconnects(-1), guard.Option(guard.Config{OnEvent: diary.Add}))
+				testenv.Must(t, err)
 				t.Cleanup(nc.Close)
-				must(t, host.Impair(way.to, fault.Impairment{Rate: 1e6, Queue: 30_000}))
+				testenv.Must(t, host.Impair(way.to, fault.Impairment{Rate: 1e6, Queue: 30_000}))
 				way.begin(t, nc)
 				oldest := time.Duration(0)
 				look := time.NewTicker(100 * time.Millisecond)
@@ -56,7 +56,7 @@ func TestGuardOverNarrowLink(t *testing.T) {
 				for start := time.Now(); time.Since(start) < length; <-look.C {
 					oldest = max(oldest, guard.Status(nc).PongAge)
 				}
-				for _, lost := range diary.all(subscriber.EventLost) {
+				for _, lost := range diary.All(subscriber.EventLost) {
 					if lost.Loss.Cause.Stale() { // nats-server may close slow connections, with an error
 						t.Errorf("a false alarm: %v", lost)
 					}
@@ -70,7 +70,7 @@ func TestGuardOverNarrowLink(t *testing.T) {
 				place := diary.len()
 				gone := h.vanish(t)
 				lost := diary.await(t, place, subscriber.EventLost)
-				took := lost.receivedAt.Sub(gone)
+				took := lost.ReceivedAt.Sub(gone)
 				t.Logf("%v without a false alarm, PONGs were awaited for up to %v; the vanished host was detected after %v: %v",
 					length, oldest.Round(time.Millisecond), took.Round(time.Millisecond), lost.Loss)
 			})

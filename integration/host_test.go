@@ -81,7 +81,7 @@ func newHostWith(t *testing.T, mode fault.Mode, broker string, env ...string) *h
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { must(t, site.Close()) })
+		t.Cleanup(func() { testenv.Must(t, site.Close()) })
 		h.site, h.addr = site, site.Addr()
 	}
 	h.start(t)
@@ -101,14 +101,14 @@ func (h *host) start(t *testing.T) {
 	var err error
 	if h.site != nil {
 		h.proc, err = h.site.Start(ctx, c)
-		must(t, err)
+		testenv.Must(t, err)
 		return
 	}
 	for k, arg := range c.Args {
 		c.Args[k] = strings.ReplaceAll(arg, fault.AddrPlaceholder, h.addr)
 	}
 	h.proc, err = fault.StartProcess(ctx, c)
-	must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(h.proc.Kill)
 }
 
@@ -119,14 +119,14 @@ func (h *host) url() string { return "nats://" + h.addr }
 func (h *host) vanish(t *testing.T) (at time.Time) {
 	t.Helper()
 	h.beginFault()
-	must(t, h.site.Vanish())
+	testenv.Must(t, h.site.Vanish())
 	return time.Now()
 }
 
 // comeBack makes the host reachable again, with a new broker on it.
 func (h *host) comeBack(t *testing.T) {
 	t.Helper()
-	must(t, h.site.Restore())
+	testenv.Must(t, h.site.Restore())
 	h.start(t)
 }
 
@@ -144,10 +144,3 @@ func each(t *testing.T, modes []fault.Mode, f func(t *testing.T, mode fault.Mode
 
 // bothModes are the two ways in which a host can vanish.
 var bothModes = []fault.Mode{fault.PacketsDropped, fault.Proxied}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}

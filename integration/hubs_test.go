@@ -19,6 +19,7 @@ import (
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 // hubEnv makes this binary run a nats-server with this configuration file.
@@ -30,16 +31,10 @@ func serveHub(file string) int {
 	o, err := server.ProcessConfigFile(file)
 	var s *server.Server
 	if err == nil {
-		o.NoSigs = true
-		s, err = server.NewServer(o)
+		s, err = natsserver.Run(o)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	s.Start()
-	if !s.ReadyForConnections(patience) {
-		fmt.Fprintln(os.Stderr, "nats-server did not start")
 		return 1
 	}
 	fmt.Printf("nats://%v\n", s.Addr())
@@ -77,11 +72,11 @@ func newHubs(t *testing.T, mode fault.Mode, config hubConfig) hubCluster {
 		if mode != onLoopback {
 			needPackets(t)
 			site, err := fault.NewSite(mode)
-			must(t, err)
-			t.Cleanup(func() { must(t, site.Close()) })
+			testenv.Must(t, err)
+			t.Cleanup(func() { testenv.Must(t, site.Close()) })
 			h.site, h.addr = site, site.Addr()
 			ip, _, err = net.SplitHostPort(h.addr)
-			must(t, err)
+			testenv.Must(t, err)
 		}
 		h.routeAddr, h.leafAddr, h.httpAddr = newAddr(), newAddr(), newAddr()
 		c[i], routes = h, append(routes, `"nats://`+h.routeAddr+`"`)
@@ -109,7 +104,7 @@ func newHubs(t *testing.T, mode fault.Mode, config hubConfig) hubCluster {
 func writeConfig(t *testing.T, text string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "server.conf")
-	must(t, os.WriteFile(file, []byte(text), 0o600))
+	testenv.Must(t, os.WriteFile(file, []byte(text), 0o600))
 	return file
 }
 
@@ -128,7 +123,7 @@ func (h *hub) monitor(path string, page any) bool {
 func (c hubCluster) awaitRoutes(t *testing.T) {
 	t.Helper()
 	for _, h := range c {
-		eventually(t, "the routes of "+h.addr, func() bool {
+		testenv.Eventually(t, "the routes of "+h.addr, func() bool {
 			var page server.Routez
 			return h.monitor("/routez", &page) && page.NumRoutes == len(c)-1
 		})
@@ -139,7 +134,7 @@ func (c hubCluster) awaitRoutes(t *testing.T) {
 // and the ID of the connection.
 func (c hubCluster) awaitLeaf(t *testing.T, name string) (index int, id uint64) {
 	t.Helper()
-	eventually(t, "the leaf connection of "+name, func() bool {
+	testenv.Eventually(t, "the leaf connection of "+name, func() bool {
 		found := 0
 		for i, h := range c {
 			var page server.Leafz
@@ -197,7 +192,7 @@ func (l *leafNode) start(t *testing.T) {
 // restart kills the broker, and starts it again.
 func (l *leafNode) restart(t *testing.T) {
 	t.Helper()
-	must(t, l.cmd.Process.Kill())
+	testenv.Must(t, l.cmd.Process.Kill())
 	<-l.ended
 	l.start(t)
 }
@@ -207,7 +202,7 @@ func connectTo(t *testing.T, url string, options ...nats.Option) *nats.Conn {
 	t.Helper()
 	conn, err := nats.Connect(url, append(options, nats.IgnoreDiscoveredServers(), nats.Timeout(patience),
 		nats.MaxReconnects(-1), nats.ReconnectWait(50*time.Millisecond), nats.ReconnectJitter(0, 0))...)
-	must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(conn.Close)
 	return conn
 }
@@ -224,7 +219,7 @@ func newBothWays(t *testing.T, atLeaf, atHub *nats.Conn) bothWays {
 	for i, conn := range b.conns {
 		b.subjects[i] = nats.NewInbox()
 		_, err := conn.Subscribe(b.subjects[i], func(m *nats.Msg) { _ = m.Respond(nil) }) // await sends another request
-		must(t, err)
+		testenv.Must(t, err)
 	}
 	return b
 }
@@ -235,14 +230,14 @@ func (b bothWays) await(t *testing.T) {
 	t.Helper()
 	for i, conn := range b.conns {
 		replies, err := conn.SubscribeSync(nats.NewInbox())
-		must(t, err)
-		eventually(t, "an answer over the leaf connection", func() bool {
+		testenv.Must(t, err)
+		testenv.Eventually(t, "an answer over the leaf connection", func() bool {
 			if _, err := replies.NextMsg(time.Millisecond); err == nil {
 				return true
 			}
-			must(t, conn.PublishRequest(b.subjects[1-i], replies.Subject, nil))
+			testenv.Must(t, conn.PublishRequest(b.subjects[1-i], replies.Subject, nil))
 			return false
 		})
-		must(t, replies.Unsubscribe())
+		testenv.Must(t, replies.Unsubscribe())
 	}
 }

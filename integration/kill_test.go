@@ -5,6 +5,8 @@ import (
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -42,7 +44,7 @@ func TestKill(t *testing.T) {
 func TestFreeze(t *testing.T) {
 	t.Parallel()
 	cures := map[string]func(t *testing.T, h *host){
-		"thaw":    func(t *testing.T, h *host) { must(t, h.proc.Thaw()) },
+		"thaw":    func(t *testing.T, h *host) { testenv.Must(t, h.proc.Thaw()) },
 		"restart": func(t *testing.T, h *host) { h.proc.Kill(); h.start(t) },
 	}
 	for name, cure := range cures {
@@ -69,7 +71,7 @@ func testFreeze(t *testing.T, h *host, cure func(*testing.T, *host)) {
 	}
 	// The kernel accepts new connections, but the broker does not answer. An attempt to connect must end with a
 	// timeout.
-	tries := idle.events.awaitMatch(t, 0, subscriber.EventRetrying, func(e loggedEvent) bool { return e.Err != nil })
+	tries := idle.events.awaitMatch(t, 0, subscriber.EventRetrying, func(e eventlog.Entry) bool { return e.Err != nil })
 	if loss, ok := tries.Err.(*subscriber.Loss); !ok || loss.Cause != subscriber.CauseTimeout {
 		t.Errorf("the attempt at a frozen broker ended with %v, want a timeout", tries.Err)
 	}
@@ -92,6 +94,6 @@ func freeze(t *testing.T, h *host) {
 	if err := h.proc.Freeze(); isUnsupported(err) {
 		t.Skipf("UNSUPPORTED: %v", err)
 	} else {
-		must(t, err)
+		testenv.Must(t, err)
 	}
 }

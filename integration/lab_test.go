@@ -67,12 +67,12 @@ func TestShortIncident(t *testing.T) {
 	t.Parallel()
 	const moment = 300 * time.Millisecond
 	results, err := poweroff.Incident{Mode: fault.Proxied, Healthy: moment, Outage: moment, After: moment, Interval: 50 * time.Millisecond}.Run(t.Context())
-	must(t, err)
+	testenv.Must(t, err)
 	var rows []string
 	for _, r := range results {
 		rows = append(rows, r.Broker+" "+r.Contender)
 		line, err := json.Marshal(r)
-		must(t, err)
+		testenv.Must(t, err)
 		checkLabKeys(t, line)
 	}
 	if !slices.Equal(rows, labRows) {
@@ -84,7 +84,7 @@ func TestShortIncident(t *testing.T) {
 func checkLabKeys(t *testing.T, line []byte) {
 	t.Helper()
 	var keys map[string]any
-	must(t, json.Unmarshal(line, &keys))
+	testenv.Must(t, json.Unmarshal(line, &keys))
 	if got := slices.Sorted(maps.Keys(keys)); !slices.Equal(got, labKeys) {
 		t.Errorf("keys %v, want %v", got, labKeys)
 	}
@@ -95,7 +95,7 @@ func checkLabLine(t *testing.T, line string, mode fault.Mode, broker, contender 
 	t.Helper()
 	checkLabKeys(t, []byte(line))
 	var r poweroff.Result
-	must(t, json.Unmarshal([]byte(line), &r))
+	testenv.Must(t, json.Unmarshal([]byte(line), &r))
 	if r.Broker != broker || r.Contender != contender || r.Mode != mode || r.Fault != poweroff.FaultCrash {
 		t.Errorf("%s: want %s, %s, %s, %s", line, broker, contender, mode, poweroff.FaultCrash)
 	}
@@ -139,14 +139,14 @@ func TestLabInterrupted(t *testing.T) {
 			if mode == fault.PacketsDropped {
 				want++ // the isolated process between them
 			}
-			eventually(t, "the lab's brokers run", func() bool { return len(descendants(pid)) >= want })
+			testenv.Eventually(t, "the lab's brokers run", func() bool { return len(descendants(pid)) >= want })
 			sleep(t, 500*time.Millisecond) // so that the interrupt comes in the middle of the run
 			family := descendants(pid)
 			p.signal(t, os.Interrupt)
 			if status := p.status(t); status != 130 {
 				t.Errorf("exit status %d, want 130", status)
 			}
-			eventually(t, "the lab's processes have ended", func() bool { return len(alive(family)) == 0 })
+			testenv.Eventually(t, "the lab's processes have ended", func() bool { return len(alive(family)) == 0 })
 			if out := p.out.String(); out != "" {
 				t.Errorf("standard output: %q, want nothing", out)
 			}
@@ -190,7 +190,7 @@ func TestFailoverIsMeasured(t *testing.T) {
 			InTime           *int    `json:"in_time"`
 			RatioOf          string  `json:"ratio_of"`
 		}
-		must(t, json.Unmarshal([]byte(line), &r))
+		testenv.Must(t, json.Unmarshal([]byte(line), &r))
 		if r.RatioOf != "" {
 			continue
 		}

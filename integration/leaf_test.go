@@ -34,12 +34,12 @@ func TestLeafLosesItsHub(t *testing.T) {
 		current, _ := hubs.awaitLeaf(t, "leaf")
 		clients := newBothWays(t, atLeaf, connectTo(t, withPassword+hubs[(current+1)%len(hubs)].addr))
 		clients.await(t)
-		must(t, tc.begin(hubs[current]))
+		testenv.Must(t, tc.begin(hubs[current]))
 		began := time.Now()
 		t.Log(tc.name)
 		clients.await(t)
 		t.Logf("requests work again after %.2f s", time.Since(began).Seconds())
-		must(t, tc.end(hubs[current]))
+		testenv.Must(t, tc.end(hubs[current]))
 		hubs.awaitRoutes(t)
 	}
 }
@@ -49,23 +49,23 @@ func TestLeafWithCredentials(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
 	newKey := func(pair nkeys.KeyPair, err error) (nkeys.KeyPair, string) {
-		must(t, err)
+		testenv.Must(t, err)
 		public, err := pair.PublicKey()
-		must(t, err)
+		testenv.Must(t, err)
 		return pair, public
 	}
 	encode := func(claims jwt.Claims, issuer nkeys.KeyPair) string {
 		text, err := claims.Encode(issuer)
-		must(t, err)
+		testenv.Must(t, err)
 		return text
 	}
 	operator, operatorName := newKey(nkeys.CreateOperator())
 	account, accountName := newKey(nkeys.CreateAccount())
 	user, userName := newKey(nkeys.CreateUser())
 	seed, err := user.Seed()
-	must(t, err)
+	testenv.Must(t, err)
 	text, err := jwt.FormatUserConfig(encode(jwt.NewUserClaims(userName), account), seed)
-	must(t, err)
+	testenv.Must(t, err)
 	creds := writeConfig(t, string(text))
 
 	hubs := newHubs(t, onLoopback, hubConfig{operator: fmt.Sprintf("operator: %s, resolver: MEMORY, resolver_preload: {%s: %s}",
@@ -86,16 +86,16 @@ func TestLeafOnASlowLine(t *testing.T) {
 	current, id := hubs.awaitLeaf(t, "leaf")
 	atLeaf, atHub := connectTo(t, leaf.url), connectTo(t, withPassword+hubs[current].addr)
 	received, err := atHub.SubscribeSync("bulk")
-	must(t, err)
+	testenv.Must(t, err)
 	newBothWays(t, atLeaf, atHub).await(t) // its subscriptions follow the one above
 
 	host, err := hubs[current].site.Host()
-	must(t, err)
-	must(t, host.Impair(fault.ToHost, fault.Impairment{Rate: 800_000, Queue: 30_000}))
+	testenv.Must(t, err)
+	testenv.Must(t, host.Impair(fault.ToHost, fault.Impairment{Rate: 800_000, Queue: 30_000}))
 	began, data := time.Now(), make([]byte, size)
 	for n := range uint32(messages) {
 		binary.BigEndian.PutUint32(data, n)
-		must(t, atLeaf.Publish("bulk", data))
+		testenv.Must(t, atLeaf.Publish("bulk", data))
 	}
 	for n := range uint32(messages) {
 		m, err := received.NextMsg(patience)

@@ -39,7 +39,7 @@ func TestMatrix(t *testing.T) {
 	tried := make(map[string]bool)
 	for _, line := range lines {
 		var c matrix.Cell
-		must(t, json.Unmarshal([]byte(line), &c))
+		testenv.Must(t, json.Unmarshal([]byte(line), &c))
 		tried[c.Fault] = true
 		checkCell(t, c)
 	}
@@ -50,9 +50,9 @@ func TestMatrix(t *testing.T) {
 		}
 	}
 	text, err := os.ReadFile(table)
-	must(t, err)
+	testenv.Must(t, err)
 	rows, err := csv.NewReader(bytes.NewReader(text)).ReadAll()
-	must(t, err)
+	testenv.Must(t, err)
 	if len(rows) != 1+len(lines) {
 		t.Errorf("%d rows of CSV, %d lines of JSON", len(rows), len(lines))
 	}
@@ -123,13 +123,13 @@ func TestMatrixInterrupted(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "cells.csv")
 			p := start(t, nil, "vigil-lab", "matrix", "--quick", "--csv", file, "--fault", "power-off,freeze,nat-evicted", "--outage", "30s", "--contender", "vigil,none")
 			pid := p.cmd.Process.Pid
-			eventually(t, "the matrix's contenders run", func() bool { return len(descendants(pid)) >= 2*5 })
+			testenv.Eventually(t, "the matrix's contenders run", func() bool { return len(descendants(pid)) >= 2*5 })
 			family := descendants(pid)
 			p.signal(t, signal)
 			if status := p.status(t); signal == os.Interrupt && status != 130 {
 				t.Errorf("exit status %d, want 130", status)
 			}
-			eventually(t, "the matrix's processes have ended", func() bool { return len(alive(family)) == 0 })
+			testenv.Eventually(t, "the matrix's processes have ended", func() bool { return len(alive(family)) == 0 })
 			if _, err := os.Stat(file); (err == nil) != (signal == os.Interrupt) {
 				t.Errorf("after %v the file of what was measured: %v", signal, err)
 			}

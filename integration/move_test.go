@@ -54,7 +54,7 @@ func (g *growth) testMoveKilled(t *testing.T) {
 	w := g.newWriter(t, "KILLED", 100)
 	for _, step := range []string{"copying", "switching"} {
 		p := g.startMove(t, "KILLED")
-		eventually(t, "the step "+step, func() bool { return p.out.count(step)+p.out.count("moved") > 0 })
+		testenv.Eventually(t, "the step "+step, func() bool { return p.out.count(step)+p.out.count("moved") > 0 })
 		_ = p.cmd.Process.Kill() // fails only if the move has ended
 		<-p.ended
 	}
@@ -73,11 +73,11 @@ func (f requestFunc) Request(ctx context.Context, subject string, data []byte) (
 func (g *growth) moveOptions(t *testing.T) move.Options {
 	t.Helper()
 	trust, err := auth.TLS(auth.TLSFiles{CAs: []string{g.caFile}})
-	must(t, err)
+	testenv.Must(t, err)
 	connect := func(url string, config publisher.Config) move.Requester {
 		config.Heartbeat, config.AttemptTimeout = heartbeat.Within(patience), patience
 		p, err := publisher.Connect(t.Context(), url, config)
-		must(t, err)
+		testenv.Must(t, err)
 		t.Cleanup(func() { _ = p.Close() })
 		return p
 	}
@@ -107,15 +107,15 @@ func (g *growth) testMoveInterrupted(t *testing.T) {
 	}
 	for _, c := range consumers {
 		consumer, err := g.broker.CreateConsumer(t.Context(), stream, c.config)
-		must(t, err)
+		testenv.Must(t, err)
 		for i := range c.received {
 			if m := nextMessage(t, consumer); i < c.acked {
-				must(t, m.DoubleAck(t.Context()))
+				testenv.Must(t, m.DoubleAck(t.Context()))
 			}
 		}
 	}
 	onlyNew, err := g.broker.CreateConsumer(t.Context(), stream, jetstream.ConsumerConfig{Durable: "new", DeliverPolicy: jetstream.DeliverNewPolicy})
-	must(t, err)
+	testenv.Must(t, err)
 	firstNew := sequenceOf(t, nextMessage(t, onlyNew))
 
 	o, seen, dead, errDead := g.moveOptions(t), map[string]bool{}, false, errors.New("the process has ended")
@@ -137,13 +137,13 @@ func (g *growth) testMoveInterrupted(t *testing.T) {
 		dead = false
 		err = move.Run(t.Context(), o, []string{stream})
 	}
-	must(t, err)
+	testenv.Must(t, err)
 	t.Logf("interrupted %d times", len(seen))
 	w.check(t, g)
 
 	for _, c := range consumers {
 		consumer, err := g.cluster.CreateOrUpdateConsumer(t.Context(), stream, c.config) // as a program does at its start
-		must(t, err)
+		testenv.Must(t, err)
 		if got := sequenceOf(t, nextMessage(t, consumer)); got != c.next {
 			t.Errorf("consumer %s continues at %d, want %d", c.config.Durable, got, c.next)
 		}
@@ -152,7 +152,7 @@ func (g *growth) testMoveInterrupted(t *testing.T) {
 		}
 	}
 	onlyNew, err = g.cluster.Consumer(t.Context(), stream, "new")
-	must(t, err)
+	testenv.Must(t, err)
 	if got := sequenceOf(t, nextMessage(t, onlyNew)); got != firstNew {
 		t.Errorf("consumer new continues at %d, want %d", got, firstNew)
 	}
@@ -161,14 +161,14 @@ func (g *growth) testMoveInterrupted(t *testing.T) {
 func nextMessage(t *testing.T, c jetstream.Consumer) jetstream.Msg {
 	t.Helper()
 	m, err := c.Next(jetstream.FetchMaxWait(patience))
-	must(t, err)
+	testenv.Must(t, err)
 	return m
 }
 
 func sequenceOf(t *testing.T, m jetstream.Msg) uint64 {
 	t.Helper()
 	meta, err := m.Metadata()
-	must(t, err)
+	testenv.Must(t, err)
 	return meta.Sequence.Stream
 }
 
@@ -187,7 +187,7 @@ func (g *growth) testMoveLosesCluster(t *testing.T) {
 		return cluster.Request(ctx, subject, data)
 	})
 	o.MaxPause = 300 * time.Millisecond
-	eventually(t, "the error for the pause", func() bool { // on a slow machine, the mirror can be too late for a switch
+	testenv.Eventually(t, "the error for the pause", func() bool { // on a slow machine, the mirror can be too late for a switch
 		return errors.Is(move.Run(t.Context(), o, []string{stream}), context.DeadlineExceeded)
 	})
 	w.awaitMore(t)
@@ -200,15 +200,15 @@ func (g *growth) testMoveUndone(t *testing.T) {
 	const stream = "UNDONE"
 	w := g.newWriter(t, stream, 20)
 	origin, err := g.broker.Stream(t.Context(), stream)
-	must(t, err)
+	testenv.Must(t, err)
 	o, deleted := g.moveOptions(t), false
 	o.MaxPause, o.Print = 300*time.Millisecond, func(_, line string) {
 		if strings.HasPrefix(line, "switching") && !deleted {
-			must(t, origin.DeleteMsg(t.Context(), 5))
+			testenv.Must(t, origin.DeleteMsg(t.Context(), 5))
 			deleted = true
 		}
 	}
-	eventually(t, "the error for different counts", func() bool { // on a slow machine, a timeout can come first
+	testenv.Eventually(t, "the error for different counts", func() bool { // on a slow machine, a timeout can come first
 		err := move.Run(t.Context(), o, []string{stream})
 		if err == nil {
 			t.Fatal("the stream was moved")
@@ -219,7 +219,7 @@ func (g *growth) testMoveUndone(t *testing.T) {
 	if _, err := origin.GetMsg(t.Context(), acked); err != nil {
 		t.Fatalf("the broker does not store new messages: %v", err)
 	}
-	must(t, g.cluster.DeleteStream(t.Context(), stream))
+	testenv.Must(t, g.cluster.DeleteStream(t.Context(), stream))
 	g.move(t, stream)
 	w.awaitMore(t)
 }
@@ -227,18 +227,18 @@ func (g *growth) testMoveUndone(t *testing.T) {
 func (g *growth) testMoveBuckets(t *testing.T) {
 	ctx := t.Context()
 	values, err := g.broker.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "settings", History: 2, LimitMarkerTTL: time.Hour})
-	must(t, err)
+	testenv.Must(t, err)
 	for _, key := range []string{"kept", "color", "purged", "color", "color"} {
 		_, err := values.PutString(ctx, key, "red")
-		must(t, err)
+		testenv.Must(t, err)
 	}
-	must(t, values.Purge(ctx, "purged"))
+	testenv.Must(t, values.Purge(ctx, "purged"))
 	objects, err := g.broker.CreateObjectStore(ctx, jetstream.ObjectStoreConfig{Bucket: "files"})
-	must(t, err)
+	testenv.Must(t, err)
 	content := bytes.Repeat([]byte("content "), 40_000)
 	for range 2 { // the second object replaces the first one's chunks
 		_, err = objects.PutBytes(ctx, "file", content)
-		must(t, err)
+		testenv.Must(t, err)
 	}
 
 	g.move(t, "KV_settings", "OBJ_files")
@@ -246,18 +246,18 @@ func (g *growth) testMoveBuckets(t *testing.T) {
 		t.Errorf("an open bucket in the broker still returns %q", entry.Value())
 	}
 	values, err = g.cluster.KeyValue(ctx, "settings")
-	must(t, err)
+	testenv.Must(t, err)
 	if revision, err := values.Update(ctx, "color", []byte("blue"), 5); err != nil || revision != 7 {
 		t.Errorf("update of revision 5: revision %d, %v; want 7", revision, err)
 	}
 	// Any replica may answer a get, also one that is not up to date.
-	eventually(t, "the values", func() bool {
+	testenv.Eventually(t, "the values", func() bool {
 		_, purged := values.Get(ctx, "purged")
 		_, kept := values.Get(ctx, "kept")
 		return errors.Is(purged, jetstream.ErrKeyNotFound) && kept == nil
 	})
 	objects, err = g.cluster.ObjectStore(ctx, "files")
-	must(t, err)
+	testenv.Must(t, err)
 	if got, err := objects.GetBytes(ctx, "file"); err != nil || !bytes.Equal(got, content) {
 		t.Errorf("the object has %d bytes, %v; want %d", len(got), err, len(content))
 	}
@@ -267,14 +267,14 @@ func (g *growth) testMoveBuckets(t *testing.T) {
 func (g *growth) testMoveSpecialStreams(t *testing.T) {
 	ctx := t.Context()
 	g.addStream(t, jetstream.StreamConfig{Name: "EMPTY"}, 0)
-	must(t, g.addStream(t, jetstream.StreamConfig{Name: "PURGED"}, 10).Purge(ctx))
-	must(t, g.addStream(t, jetstream.StreamConfig{Name: "SHORTENED"}, 10).DeleteMsg(ctx, 10))
+	testenv.Must(t, g.addStream(t, jetstream.StreamConfig{Name: "PURGED"}, 10).Purge(ctx))
+	testenv.Must(t, g.addStream(t, jetstream.StreamConfig{Name: "SHORTENED"}, 10).DeleteMsg(ctx, 10))
 	g.addStream(t, jetstream.StreamConfig{Name: "FEATURES", FirstSeq: 100, MaxMsgs: 5, MaxAge: time.Hour, AllowAtomicPublish: true,
 		SubjectTransform: &jetstream.SubjectTransformConfig{Source: ">", Destination: "stored.>"},
 		RePublish:        &jetstream.RePublish{Source: "stored.>", Destination: "again.>"}}, 10)
 	newBothWays(t, g.broker.Conn(), g.cluster.Conn()).await(t)
 	republished, err := g.cluster.Conn().SubscribeSync("again.>")
-	must(t, err)
+	testenv.Must(t, err)
 
 	out := g.move(t, "EMPTY", "PURGED", "SHORTENED", "FEATURES")
 	if !strings.Contains(out, "SHORTENED: warning: the messages after sequence 9 were deleted") || strings.Count(out, "warning") != 1 {
@@ -282,7 +282,7 @@ func (g *growth) testMoveSpecialStreams(t *testing.T) {
 	}
 	for stream, want := range map[string]uint64{"EMPTY": 1, "PURGED": 11, "SHORTENED": 10, "FEATURES": 110} {
 		var ack *jetstream.PubAck
-		eventually(t, "a message for "+stream, func() bool {
+		testenv.Eventually(t, "a message for "+stream, func() bool {
 			ack, err = g.broker.PublishMsg(ctx, numbered(stream, 11))
 			return err == nil
 		})
@@ -291,7 +291,7 @@ func (g *growth) testMoveSpecialStreams(t *testing.T) {
 		}
 	}
 	m, err := republished.NextMsg(patience)
-	must(t, err)
+	testenv.Must(t, err)
 	if m.Subject != "again.FEATURES.new" || string(m.Data) != "11" {
 		t.Errorf("republished %q on %s, want only the new message", m.Data, m.Subject)
 	}
@@ -304,12 +304,12 @@ func (g *growth) testMoveRefused(t *testing.T) {
 	g.addStream(t, jetstream.StreamConfig{Name: "QUEUE", Retention: jetstream.WorkQueuePolicy}, 0)
 	g.addStream(t, jetstream.StreamConfig{Name: "OVERLAP"}, 0)
 	_, err := g.cluster.CreateStream(ctx, jetstream.StreamConfig{Name: "OTHER", Subjects: []string{"OVERLAP.new"}})
-	must(t, err)
+	testenv.Must(t, err)
 	alone := newLeaf(t, "alone", streamsIn(t, "alone"))
 	js, err := jetstream.New(connectTo(t, alone.url), jetstream.WithDefaultTimeout(patience))
-	must(t, err)
+	testenv.Must(t, err)
 	_, err = js.CreateStream(ctx, jetstream.StreamConfig{Name: "GOOD"})
-	must(t, err)
+	testenv.Must(t, err)
 
 	for args, words := range map[string]string{
 		"GOOD QUEUE":                 "nats stream backup",

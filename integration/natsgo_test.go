@@ -9,6 +9,7 @@ import (
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 )
 
@@ -40,14 +41,14 @@ func testNATSClient(t *testing.T, h *host, end, back func(), expected func(error
 		nats.ReconnectWait(50*time.Millisecond), nats.MaxReconnects(-1),
 		nats.DisconnectErrHandler(func(_ *nats.Conn, err error) { lost <- err }),
 		nats.ReconnectHandler(func(*nats.Conn) { again <- struct{}{} }))
-	must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(nc.Close)
 	got := &numbers{times: make(map[int]int)}
 	for pattern, queue := range map[string]string{"numbers": "", "other.*": "group"} {
 		_, err = nc.QueueSubscribe(pattern, queue, func(m *nats.Msg) { got.add(m.Data) })
-		must(t, err)
+		testenv.Must(t, err)
 	}
-	must(t, nc.FlushTimeout(patience))
+	testenv.Must(t, nc.FlushTimeout(patience))
 	f := startFeed(t, h, publisher.Config{}, "numbers", 1, 0)
 	// Long enough for several of its PINGs, which the broker must answer.
 	got.await(t, 500)
@@ -56,30 +57,17 @@ func testNATSClient(t *testing.T, h *host, end, back func(), expected func(error
 	}
 
 	end()
-	if err := await(t, "nats.go reports the loss", lost); !expected(err) {
+	if err := testenv.Await(t, "nats.go reports the loss", lost); !expected(err) {
 		t.Errorf("nats.go lost its connection with %v", err)
 	}
 	f.events.await(t, 0, publisher.EventLost)
 	back()
-	await(t, "nats.go reconnects", again)
+	testenv.Await(t, "nats.go reconnects", again)
 	f.events.await(t, 0, publisher.EventResumed)
 	got.await(t, f.next()+100)
 	got.await(t, f.finish(t)-1)
-	must(t, nc.Publish("other.one", []byte("1000000")))
+	testenv.Must(t, nc.Publish("other.one", []byte("1000000")))
 	got.await(t, 1000000)
-}
-
-// await receives a value from c.
-func await[T any](t *testing.T, what string, c <-chan T) (v T) {
-	t.Helper()
-	timeout := time.NewTimer(patience)
-	defer timeout.Stop()
-	select {
-	case v = <-c:
-	case <-timeout.C:
-		t.Fatalf("%s: not within %v", what, patience)
-	}
-	return v
 }
 
 // isUnsupported reports whether err means that this platform does not support a fault.

@@ -6,6 +6,7 @@ import (
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
+	"vigil/internal/testenv"
 	"vigil/subscriber"
 )
 
@@ -20,16 +21,16 @@ func TestCutToTheBroker(t *testing.T) {
 		got.await(t, 100)
 
 		h.beginFault()
-		must(t, h.site.Cut(fault.ToHost))
+		testenv.Must(t, h.site.Cut(fault.ToHost))
 		cut := time.Now()
 		lost := l.events.await(t, 0, subscriber.EventLost)
 		// On a slow machine, the broker's kernel may already wait for acknowledgements, and send nothing.
 		checkCause(t, "subscriber", lost, subscriber.CauseUnheard, subscriber.CauseHostGone)
-		t.Logf("detected after %v: %v; %+v", lost.receivedAt.Sub(cut), lost.Loss, lost.Loss.TCP)
-		must(t, h.site.Mend())
+		t.Logf("detected after %v: %v; %+v", lost.ReceivedAt.Sub(cut), lost.Loss, lost.Loss.TCP)
+		testenv.Must(t, h.site.Mend())
 		place := len(got.list(t))
 		l.events.await(t, 0, subscriber.EventResumed)
-		eventually(t, "more numbers", func() bool { return len(got.list(t)) > place })
+		testenv.Eventually(t, "more numbers", func() bool { return len(got.list(t)) > place })
 	})
 }
 
@@ -41,10 +42,10 @@ func TestCutFromTheBroker(t *testing.T) {
 		l := listen(t, h, subscriber.Config{NoStandby: true}) // so that it connects again
 		sleep(t, time.Second)                                 // so that both have received data
 		h.beginFault()
-		must(t, h.site.Cut(fault.FromHost))
+		testenv.Must(t, h.site.Cut(fault.FromHost))
 		lost := l.events.await(t, 0, subscriber.EventLost)
 		checkStale(t, "subscriber", lost)
-		must(t, h.site.Mend())
+		testenv.Must(t, h.site.Mend())
 		resumed := l.events.await(t, 0, subscriber.EventResumed)
 		// internal/client checks for which times the event names the direction.
 		if reported := !resumed.PeerHeard.IsZero(); reported != (broker == lab.Vigil) {

@@ -47,7 +47,7 @@ func startClient(t *testing.T, h *host) (*fault.Process, *transcript) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	p, err := fault.StartProcess(ctx, fault.Command{Env: []string{clientEnv + "=" + h.url()}, Stderr: told})
-	must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(p.Kill)
 	return p, told
 }
@@ -65,7 +65,7 @@ func TestClientIsPaused(t *testing.T) {
 				h := newHost(t, mode, broker)
 				idle, told := startClient(t, h)
 				sleep(t, time.Second)
-				must(t, idle.Pause(pause))
+				testenv.Must(t, idle.Pause(pause))
 				sleep(t, 2*heartbeat.Default().Bound())
 				if n := told.count("lost"); n > 0 {
 					t.Errorf("%d losses:\n%s", n, told)
@@ -82,11 +82,11 @@ func TestBrokerVanishesDuringAPause(t *testing.T) {
 		h := newHost(t, mode, broker)
 		client, told := startClient(t, h)
 		sleep(t, time.Second)
-		must(t, client.Freeze())
+		testenv.Must(t, client.Freeze())
 		sleep(t, 500*time.Millisecond)
 		h.vanish(t)
 		sleep(t, 3*time.Second)
-		must(t, client.Thaw())
+		testenv.Must(t, client.Thaw())
 		resumed := time.Now()
 		told.awaitLine(t, 0, "lost", "stale")
 		t.Logf("detected %v after the client had continued", time.Since(resumed))
@@ -104,9 +104,9 @@ func TestClientIsStarved(t *testing.T) {
 		if unsupported, ok := errors.AsType[*fault.UnsupportedError](err); ok {
 			t.Skipf("UNSUPPORTED: %v", unsupported)
 		}
-		must(t, err)
+		testenv.Must(t, err)
 		sleep(t, length)
-		must(t, starved.End())
+		testenv.Must(t, starved.End())
 		if n := told.count("lost"); n > 0 {
 			t.Errorf("%d losses in %v:\n%s", n, length, told)
 		}

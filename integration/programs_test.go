@@ -54,7 +54,7 @@ func start(t *testing.T, stdin io.Reader, name string, args ...string) *program 
 	t.Helper()
 	testenv.NeedAll(t) // linking the programs takes seconds
 	dir, err := programs()
-	must(t, err)
+	testenv.Must(t, err)
 	p := &program{ended: make(chan struct{})}
 	p.cmd = exec.Command(filepath.Join(dir, name), args...)
 	// Without the contexts of the user who runs the tests.
@@ -74,7 +74,7 @@ func start(t *testing.T, stdin io.Reader, name string, args ...string) *program 
 			p.failure = p.cmd.Wait()
 		}
 	}()
-	must(t, <-started)
+	testenv.Must(t, <-started)
 	t.Cleanup(func() {
 		_ = p.cmd.Process.Kill() // fails only if the process has ended
 		<-p.ended
@@ -91,17 +91,17 @@ func (p *program) signal(t *testing.T, s os.Signal) {
 	if s == nil || runtime.GOOS == "windows" {
 		t.Skipf("UNSUPPORTED: no signals on %s", runtime.GOOS)
 	}
-	must(t, p.cmd.Process.Signal(s))
+	testenv.Must(t, p.cmd.Process.Signal(s))
 }
 
 // status waits for the end of the program and returns its exit status.
 func (p *program) status(t *testing.T) int {
 	t.Helper()
-	await(t, "the end of "+p.cmd.Path, p.ended)
+	testenv.Await(t, "the end of "+p.cmd.Path, p.ended)
 	if exit, ok := errors.AsType[*exec.ExitError](p.failure); ok {
 		return exit.ExitCode()
 	}
-	must(t, p.failure)
+	testenv.Must(t, p.failure)
 	return 0
 }
 

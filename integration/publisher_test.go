@@ -74,7 +74,7 @@ func testAccount(t *testing.T, h *host, load load, end, back func()) {
 	end()
 	p.set(unbound) // the socket is soon full, and then messages go to the buffer
 	lost := p.events.await(t, 0, publisher.EventLost)
-	eventually(t, "messages are queued without a connection", func() bool { return p.Status().Queued.Messages > 50 })
+	testenv.Eventually(t, "messages are queued without a connection", func() bool { return p.Status().Queued.Messages > 50 })
 	back()
 	l.events.await(t, 0, subscriber.EventResumed)
 	p.set(bound)
@@ -124,9 +124,9 @@ func TestFrozenBrokerGetsNothingTwice(t *testing.T) {
 			freeze(t, h)
 			p.set(unbound)
 			lost := p.events.await(t, 0, publisher.EventLost)
-			eventually(t, "messages are queued without a connection", func() bool { return p.Status().Queued.Messages > 50 })
+			testenv.Eventually(t, "messages are queued without a connection", func() bool { return p.Status().Queued.Messages > 50 })
 			p.set(bound)
-			must(t, h.proc.Thaw())
+			testenv.Must(t, h.proc.Thaw())
 			g.set(true)
 			p.events.await(t, 0, publisher.EventResumed)
 			got.await(t, p.next()+100)
@@ -199,7 +199,7 @@ func startCounter(t *testing.T, h *host, g *gate, got *numbers, load load) *coun
 	c := &counter{got: got, load: load, resumed: make(chan struct{}, 1), ended: make(chan struct{})}
 	h.addLog(&c.events)
 	cfg := publisher.Config{Dial: g.dial, OnEvent: func(e publisher.Event) {
-		c.events.add(e)
+		c.events.Add(e)
 		if e.Kind == publisher.EventResumed {
 			select {
 			case c.resumed <- struct{}{}:
@@ -211,7 +211,7 @@ func startCounter(t *testing.T, h *host, g *gate, got *numbers, load load) *coun
 	defer cancel()
 	var err error
 	c.Publisher, err = publisher.Connect(ctx, h.url(), cfg)
-	must(t, err)
+	testenv.Must(t, err)
 	ctx, c.cancel = context.WithCancel(context.Background())
 	// Owned by the counter; ends with cancel; finish or the cleanup waits.
 	go c.run(ctx)
@@ -257,11 +257,11 @@ func (c *counter) set(p pace) { c.got.update(func() { c.pace = p }) }
 func (c *counter) rest(t *testing.T) {
 	t.Helper()
 	c.set(atRest)
-	eventually(t, "the publisher has paused, and all its numbers have arrived", func() (ok bool) {
+	testenv.Eventually(t, "the publisher has paused, and all its numbers have arrived", func() (ok bool) {
 		c.got.read(func() { ok = c.resting && c.got.high == c.taken })
 		return ok
 	})
-	must(t, c.Flush(t.Context()))
+	testenv.Must(t, c.Flush(t.Context()))
 }
 
 // next returns the number that will be published next.
@@ -275,10 +275,10 @@ func (c *counter) finish(t *testing.T) int {
 	t.Helper()
 	c.cancel()
 	<-c.ended
-	must(t, c.err)
+	testenv.Must(t, c.err)
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	must(t, c.Flush(ctx))
+	testenv.Must(t, c.Flush(ctx))
 	return c.next()
 }
 

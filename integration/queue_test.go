@@ -35,11 +35,11 @@ func TestQueueMemberVanishes(t *testing.T) {
 	losses := make([]queue.Loss, len(lines))
 	for k, line := range lines {
 		var keys map[string]any
-		must(t, json.Unmarshal([]byte(line), &keys))
+		testenv.Must(t, json.Unmarshal([]byte(line), &keys))
 		if got := slices.Sorted(maps.Keys(keys)); !slices.Equal(got, lossKeys) {
 			t.Errorf("keys %v, want %v", got, lossKeys)
 		}
-		must(t, json.Unmarshal([]byte(line), &losses[k]))
+		testenv.Must(t, json.Unmarshal([]byte(line), &losses[k]))
 	}
 	vigil, nats := losses[0], losses[1]
 	// Vigil may lose none: if a PING was due just then, it suspects the member after about 10 messages to the group.

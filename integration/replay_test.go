@@ -28,7 +28,7 @@ const storeEnv = "VIGIL_INTEGRATION_STORE"
 func newStore(t *testing.T, mode fault.Mode) *host {
 	t.Helper()
 	h := newHostWith(t, mode, lab.NATSServer, storeEnv+"="+t.TempDir())
-	must(t, lab.AddStream(h.url()))
+	testenv.Must(t, lab.AddStream(h.url()))
 	return h
 }
 
@@ -64,9 +64,9 @@ func TestReplayMissesNothing(t *testing.T) {
 					opts = append(opts, subscriber.Durable(name))
 				}
 				numbers, err := l.Subscribe(lab.Subject, subscriber.Replay(opts...))
-				must(t, err)
+				testenv.Must(t, err)
 				pub, err := publisher.Connect(t.Context(), h.url(), publisher.Config{KeepTrying: true})
-				must(t, err)
+				testenv.Must(t, err)
 				defer pub.Close()
 
 				storing, stop := context.WithCancel(t.Context())
@@ -84,7 +84,7 @@ func TestReplayMissesNothing(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Duration(crashes)*patience)
 				defer cancel()
 				for m, err := range numbers.Messages(ctx) {
-					must(t, err)
+					testenv.Must(t, err)
 					if string(m.Data) != strconv.Itoa(got) {
 						t.Fatalf("got %s as %d, want %d\n%v", m.Data, m.Sequence, got, &l.events)
 					}
@@ -122,11 +122,11 @@ func TestConfirmedIsStored(t *testing.T) {
 	h := newStore(t, fault.Proxied)
 	l := listen(t, h, subscriber.Config{})
 	numbers, err := l.Subscribe(lab.Subject, subscriber.Replay())
-	must(t, err)
+	testenv.Must(t, err)
 	pub, err := publisher.Connect(t.Context(), h.url(), publisher.Config{KeepTrying: true, Confirmed: true, NeedReceiver: true})
-	must(t, err)
+	testenv.Must(t, err)
 	defer pub.Close()
-	must(t, pub.PublishSync(t.Context(), lab.Subject, []byte("0")))
+	testenv.Must(t, pub.PublishSync(t.Context(), lab.Subject, []byte("0")))
 
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
@@ -161,7 +161,7 @@ func TestConfirmedIsStored(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	must(t, pub.Drain(ctx))
+	testenv.Must(t, pub.Drain(ctx))
 	times := make([]int, total)
 	got, behind, last := 0, 0, -1
 	for m, err := range numbers.Messages(ctx) {
@@ -169,7 +169,7 @@ func TestConfirmedIsStored(t *testing.T) {
 			t.Fatalf("%v after %d of %d numbers, the first that is missing is %d:\n%s", err, got, total, slices.Index(times, 0), &l.events)
 		}
 		n, err := strconv.Atoi(string(m.Data))
-		must(t, err)
+		testenv.Must(t, err)
 		if times[n]++; times[n] > 1 {
 			t.Errorf("%d was stored again, as %d", n, m.Sequence)
 		}
@@ -228,7 +228,7 @@ func TestReplayOutlivesTheProgram(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
 		p, err := fault.StartProcess(ctx, fault.Command{Env: []string{billEnv + "=" + file + "\n" + h.url()}})
-		must(t, err)
+		testenv.Must(t, err)
 		return p
 	}
 	lines := func() []string {
@@ -240,24 +240,24 @@ func TestReplayOutlivesTheProgram(t *testing.T) {
 	}
 	p := start()
 	pub, err := publisher.Connect(t.Context(), h.url(), publisher.Config{KeepTrying: true})
-	must(t, err)
+	testenv.Must(t, err)
 	defer pub.Close()
 	total := 0
 	for range kills {
 		enough := len(lines()) + some/2
 		for range some {
 			_, err := pub.Store(t.Context(), lab.Subject, []byte(strconv.Itoa(total)))
-			must(t, err)
+			testenv.Must(t, err)
 			total++
 		}
-		eventually(t, "the program has handled some", func() bool { return len(lines()) >= enough })
+		testenv.Eventually(t, "the program has handled some", func() bool { return len(lines()) >= enough })
 		sleep(t, time.Duration(rand.N(20))*time.Millisecond)
 		p.Kill()
 		p = start()
 	}
 	defer p.Kill()
 	last := strconv.Itoa(total - 1)
-	eventually(t, "the program has handled all", func() bool { l := lines(); return len(l) > 0 && l[len(l)-1] == last })
+	testenv.Eventually(t, "the program has handled all", func() bool { l := lines(); return len(l) > 0 && l[len(l)-1] == last })
 	next, again := 0, 0
 	for k, line := range lines() {
 		if k > 0 && line == strconv.Itoa(next-1) {

@@ -5,6 +5,7 @@ import (
 
 	"vigil/heartbeat"
 	"vigil/internal/lab/fault"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -17,25 +18,25 @@ func TestNewMessagesWaitForLostOnes(t *testing.T) {
 	each(t, []fault.Mode{fault.PacketsDropped}, func(t *testing.T, mode fault.Mode, broker string) {
 		h := newHost(t, mode, broker)
 		host, err := h.site.Host()
-		must(t, err)
+		testenv.Must(t, err)
 		g := new(gate)
 		l := listen(t, h, subscriber.Config{Dial: g.dial})
 		got := l.collect(t, "numbers", "")
 		p, err := publisher.Connect(t.Context(), h.url(), publisher.Config{KeepTrying: true, Heartbeat: heartbeat.Within(patience)})
-		must(t, err)
+		testenv.Must(t, err)
 		defer p.Close()
 
 		g.set(false)
 		h.beginFault()
-		must(t, host.Impair(fault.FromHost, fault.Impairment{MTU: 600}))
+		testenv.Must(t, host.Impair(fault.FromHost, fault.Impairment{MTU: 600}))
 		// This message needs two packets. The first one is dropped, and the second one is small enough.
-		must(t, p.Publish(t.Context(), "numbers", append([]byte("0 "), make([]byte, 1600)...)))
-		must(t, p.Publish(t.Context(), "numbers", []byte("1")))
+		testenv.Must(t, p.Publish(t.Context(), "numbers", append([]byte("0 "), make([]byte, 1600)...)))
+		testenv.Must(t, p.Publish(t.Context(), "numbers", []byte("1")))
 		lost := l.events.await(t, 0, subscriber.EventLost)
 		checkStale(t, "subscriber", lost)
 		checkCause(t, "subscriber", lost, subscriber.CauseStalled)
 
-		must(t, host.Impair(fault.FromHost, fault.Impairment{}))
+		testenv.Must(t, host.Impair(fault.FromHost, fault.Impairment{}))
 		got.await(t, 1)
 		if list := got.list(t); len(list) != 2 || list[0] != 0 {
 			t.Errorf("received %v, want 0 and 1", list)

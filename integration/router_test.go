@@ -24,16 +24,16 @@ func newRouted(t *testing.T, broker string) (*host, *fault.Router) {
 	t.Helper()
 	needPackets(t)
 	site, err := fault.NewSite(fault.PacketsDropped) // for its switch, which ends with the last site
-	must(t, err)
-	t.Cleanup(func() { must(t, site.Close()) })
+	testenv.Must(t, err)
+	t.Cleanup(func() { testenv.Must(t, site.Close()) })
 	neighbour, err := site.Host()
-	must(t, err)
+	testenv.Must(t, err)
 	behind, err := neighbour.Switch().NewHostBehindRouter(100 + int(routedHosts.Add(1)))
 	if unsupported, ok := errors.AsType[*fault.UnsupportedError](err); ok {
 		t.Skipf("UNSUPPORTED: %v", unsupported)
 	}
-	must(t, err)
-	t.Cleanup(func() { must(t, behind.Close()) })
+	testenv.Must(t, err)
+	t.Cleanup(func() { testenv.Must(t, behind.Close()) })
 	c := brokerCommand(broker)
 	for k, arg := range c.Args {
 		c.Args[k] = strings.ReplaceAll(arg, fault.AddrPlaceholder, "0.0.0.0:4222")
@@ -43,7 +43,7 @@ func newRouted(t *testing.T, broker string) (*host, *fault.Router) {
 	defer cancel()
 	h := &host{broker: broker, mode: fault.PacketsDropped, addr: net.JoinHostPort(behind.Addr().String(), "4222")}
 	h.proc, err = fault.StartProcess(ctx, c)
-	must(t, err)
+	testenv.Must(t, err)
 	return h, behind.Router()
 }
 
@@ -57,7 +57,7 @@ func TestRouterForgetsTheConnection(t *testing.T) {
 		got := l.collect(t, "numbers", "")
 		sleep(t, 500*time.Millisecond)
 		h.beginFault()
-		must(t, router.Evict())
+		testenv.Must(t, router.Evict())
 		lost := l.events.await(t, 0, subscriber.EventLost)
 		resumed := l.events.await(t, 0, subscriber.EventResumed)
 		checkStale(t, "subscriber", lost)
@@ -82,22 +82,22 @@ func TestUnreachableIsAHint(t *testing.T) {
 		patient := listen(t, h, subscriber.Config{Heartbeat: heartbeat.Config{Idle: 100 * time.Millisecond, Interval: patience, Probes: 1}})
 		for range testenv.Pick(1, 3, 3) {
 			sleep(t, 300*time.Millisecond)
-			must(t, router.Reject(fault.ToHost))
+			testenv.Must(t, router.Reject(fault.ToHost))
 			sleep(t, 600*time.Millisecond)
-			must(t, router.Reject(0))
-			must(t, patient.Flush(t.Context()))
+			testenv.Must(t, router.Reject(0))
+			testenv.Must(t, patient.Flush(t.Context()))
 		}
-		if len(patient.events.all(subscriber.EventLost)) > 0 {
+		if len(patient.events.All(subscriber.EventLost)) > 0 {
 			t.Errorf("a loss for a route that came back:\n%s", &patient.events)
 		}
 
 		l := listen(t, h, subscriber.Config{})
 		place := l.events.len()
-		must(t, router.Reject(fault.Both)) // with one direction, the server's own PING could still arrive
+		testenv.Must(t, router.Reject(fault.Both)) // with one direction, the server's own PING could still arrive
 		lost := l.events.await(t, place, subscriber.EventLost)
 		checkStale(t, "subscriber", lost)
 		checkCause(t, "subscriber", lost, subscriber.CauseHostGone)
-		must(t, router.Reject(0))
+		testenv.Must(t, router.Reject(0))
 		l.events.await(t, place, subscriber.EventResumed)
 	})
 }

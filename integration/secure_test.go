@@ -13,6 +13,8 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/internal/lab/fault"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 	"vigil/internal/testenv/pki"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -43,14 +45,10 @@ func serveSecurely(files []string, addr string) error {
 	if port == 0 {
 		port = server.RANDOM_PORT
 	}
-	s, err := server.NewServer(&server.Options{Host: host, Port: port, NoLog: true,
+	s, err := natsserver.Run(&server.Options{Host: host, Port: port,
 		TLS: true, TLSConfig: &tls.Config{Certificates: []tls.Certificate{cert}}})
 	if err != nil {
 		return err
-	}
-	go s.Start()
-	if !s.ReadyForConnections(patience) {
-		return fmt.Errorf("nats-server did not start at %s", addr)
 	}
 	fmt.Fprintf(os.Stdout, "nats://%s\n", s.Addr())
 	s.WaitForShutdown()
@@ -98,9 +96,9 @@ func TestCrashUnderTLS(t *testing.T) {
 		t.Error("it reconnected in plain text")
 	}
 	pub, err := publisher.Connect(t.Context(), h.url(), publisher.Config{KeepTrying: true, TLS: trust})
-	must(t, err)
-	defer func() { must(t, pub.Close()) }()
-	must(t, pub.Publish(t.Context(), "numbers", []byte("7")))
+	testenv.Must(t, err)
+	defer func() { testenv.Must(t, pub.Close()) }()
+	testenv.Must(t, pub.Publish(t.Context(), "numbers", []byte("7")))
 	got.await(t, 7)
 }
 
@@ -115,6 +113,6 @@ func TestFrozenUnderTLS(t *testing.T) {
 	lost := l.events.await(t, 0, subscriber.EventLost)
 	checkStale(t, "subscriber", lost)
 	checkCause(t, "subscriber", lost, subscriber.CauseFrozen)
-	must(t, h.proc.Thaw())
+	testenv.Must(t, h.proc.Thaw())
 	l.events.await(t, 0, subscriber.EventResumed)
 }

@@ -38,7 +38,7 @@ func TestServerPauseCostsNoMessage(t *testing.T) {
 			freeze(t, h)
 			l.events.await(t, 0, subscriber.EventLost)
 			sleep(t, serverPause/2)
-			must(t, h.proc.Thaw())
+			testenv.Must(t, h.proc.Thaw())
 			if e := l.events.await(t, 0, subscriber.EventResumed); e.Deaf() != 0 {
 				t.Errorf("event %v", e.Event)
 			}
@@ -62,9 +62,9 @@ func TestReplayOverAServerPause(t *testing.T) {
 	h := newStore(t, onLoopback)
 	l := listen(t, h, subscriber.Config{})
 	messages, err := l.Subscribe(lab.Subject, subscriber.Replay())
-	must(t, err)
+	testenv.Must(t, err)
 	pub, err := publisher.Connect(t.Context(), h.url(), publisher.Config{KeepTrying: true})
-	must(t, err)
+	testenv.Must(t, err)
 	defer pub.Close()
 	const all = 600
 	go func() { // ends with the last number; the loop waits for it
@@ -83,7 +83,7 @@ func TestReplayOverAServerPause(t *testing.T) {
 	defer cancel()
 	next := 0
 	for m, err := range messages.Messages(ctx) {
-		must(t, err)
+		testenv.Must(t, err)
 		if string(m.Data) != strconv.Itoa(next) {
 			t.Fatalf("got %s, want %d\n%v", m.Data, next, &l.events)
 		}

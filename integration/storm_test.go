@@ -75,7 +75,7 @@ func TestManyClientsComeBack(t *testing.T) {
 			feed := startFeed(t, h, publisher.Config{}, "numbers", 1, 0)
 			got.await(t, 0)
 			feed.finish(t)
-			eventually(t, "every client has the first number", func() (met bool) {
+			testenv.Eventually(t, "every client has the first number", func() (met bool) {
 				got.read(func() { met = got.times[0] == clients })
 				return met
 			})

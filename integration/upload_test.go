@@ -118,7 +118,7 @@ type upload struct {
 func (u uplink) connect(t *testing.T) *upload {
 	t.Helper()
 	up := &upload{uplink: u, done: make(chan error, 1), cancel: func() {}}
-	name, cfg := u.broker, publisher.Config{Confirmed: u.confirmed, KeepTrying: true, OnEvent: up.events.add}
+	name, cfg := u.broker, publisher.Config{Confirmed: u.confirmed, KeepTrying: true, OnEvent: up.events.Add}
 	if u.broker == secureBroker {
 		ca := pki.New(t)
 		cert, key := ca.Write(ca.Issue(secureName))
@@ -131,9 +131,9 @@ func (u uplink) connect(t *testing.T) *upload {
 	defer cancel()
 	var err error
 	up.Publisher, err = publisher.Connect(ctx, up.host.url(), cfg)
-	must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() { _ = up.Close() }) // unconfirmed messages are not an error here
-	eventually(t, "the subscription for the count is in effect", func() bool {
+	testenv.Eventually(t, "the subscription for the count is in effect", func() bool {
 		_, err := up.Request(ctx, countSubject, nil)
 		return err == nil
 	})
@@ -149,8 +149,8 @@ func (u uplink) connect(t *testing.T) *upload {
 func (u *upload) narrow(t *testing.T, rate int64) {
 	t.Helper()
 	host, err := u.host.site.Host()
-	must(t, err)
-	must(t, host.Impair(fault.ToHost, fault.Impairment{Rate: rate}))
+	testenv.Must(t, err)
+	testenv.Must(t, host.Impair(fault.ToHost, fault.Impairment{Rate: rate}))
 }
 
 // start connects and publishes until stop or the end of the test.
@@ -236,12 +236,12 @@ func (u *upload) check(t *testing.T) {
 	if u.listener != nil {
 		checkOrder(t, "subscriber", u.numbers)
 		received = len(u.numbers.list(t))
-		if lost := len(u.listener.events.all(subscriber.EventLost)); lost > 0 {
+		if lost := len(u.listener.events.All(subscriber.EventLost)); lost > 0 {
 			t.Errorf("the subscriber on the same link lost %d connections:\n%s", lost, &u.listener.events)
 		}
 	}
 	t.Logf("%s: %d messages with %.1f MB arrived, and %d at the subscriber; PONGs were awaited for up to %v, %d times suspect",
-		u, u.sent.Load(), float64(u.bytes.Load())/1e6, received, u.oldest.Round(time.Millisecond), len(u.events.all(publisher.EventSuspect)))
+		u, u.sent.Load(), float64(u.bytes.Load())/1e6, received, u.oldest.Round(time.Millisecond), len(u.events.All(publisher.EventSuspect)))
 }
 
 // checkArrived checks that all published messages have arrived.
@@ -250,9 +250,9 @@ func (u *upload) checkArrived(t *testing.T, want uploadCount) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	answer, err := u.Request(ctx, countSubject, nil)
-	must(t, err)
+	testenv.Must(t, err)
 	var got uploadCount
-	must(t, json.Unmarshal(answer.Data, &got))
+	testenv.Must(t, json.Unmarshal(answer.Data, &got))
 	if got != want {
 		t.Errorf("%+v arrived, want %+v", got, want)
 	}
@@ -261,7 +261,7 @@ func (u *upload) checkArrived(t *testing.T, want uploadCount) {
 // checkKept checks that no connection was lost.
 func (u *upload) checkKept(t *testing.T) {
 	t.Helper()
-	for _, lost := range u.events.all(publisher.EventLost) {
+	for _, lost := range u.events.All(publisher.EventLost) {
 		t.Errorf("lost a connection: %+v\n%s", lost.Loss.TCP, &u.events)
 	}
 }
@@ -288,13 +288,13 @@ func TestBrokerVanishesDuringUpload(t *testing.T) {
 			t.Run(fault.name+"/"+u.String(), func(t *testing.T) {
 				t.Parallel()
 				up := u.start(t)
-				eventually(t, "the link is full for two seconds", func() bool { return up.Status().TCP.Acked > u.rate/8*2 })
+				testenv.Eventually(t, "the link is full for two seconds", func() bool { return up.Status().TCP.Acked > u.rate/8*2 })
 				up.checkKept(t)
 				place := up.events.len()
 				fault.begin(t, up)
 				began := time.Now()
 				lost := up.events.await(t, place, publisher.EventLost)
-				took := lost.receivedAt.Sub(began)
+				took := lost.ReceivedAt.Sub(began)
 				checkCause(t, "publisher", lost, fault.causes...)
 				t.Logf("%s, %s: detected after %v: %v", fault.name, u, took.Round(time.Millisecond), lost.Loss)
 			})
@@ -317,7 +317,7 @@ func TestLargeMessageOverNarrowLink(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), patience)
 				defer cancel()
 				began, data := time.Now(), append([]byte("0 "), make([]byte, 1_000_000)...)
-				must(t, up.PublishSync(ctx, uploadSubject, data))
+				testenv.Must(t, up.PublishSync(ctx, uploadSubject, data))
 				took := time.Since(began)
 				up.checkArrived(t, uploadCount{Messages: 1, Bytes: len(data)})
 				up.checkKept(t)
@@ -348,27 +348,27 @@ func TestManySubscriptionsComeBackOverNarrowLink(t *testing.T) {
 			subject := func(k int) string { return fmt.Sprintf("orders.europe.customer.%d.updated", k) }
 			for k := range count {
 				_, err := l.SubscribeFunc(subject(k), func(m *subscriber.Msg) { got.add(m.Data) })
-				must(t, err)
+				testenv.Must(t, err)
 			}
-			must(t, l.Flush(t.Context()))
+			testenv.Must(t, l.Flush(t.Context()))
 			up.narrow(t, u.rate)
 			host, err := up.host.site.Host()
-			must(t, err)
+			testenv.Must(t, err)
 			place, began := l.events.len(), time.Now()
 			_, err = host.Reset(func(_, remote netip.AddrPort) bool { return remote.Addr() != host.Addr() }) // the client that counts stays connected
-			must(t, err)
+			testenv.Must(t, err)
 			resumed := l.events.await(t, place, subscriber.EventResumed)
 			up.narrow(t, 0)
-			if lost := l.events.all(subscriber.EventLost); len(lost) != 1 {
+			if lost := l.events.All(subscriber.EventLost); len(lost) != 1 {
 				t.Errorf("%d connections lost, want the one:\n%s", len(lost), &l.events)
 			}
 			for k := range count {
-				must(t, up.Publish(t.Context(), subject(k), fmt.Append(nil, k)))
+				testenv.Must(t, up.Publish(t.Context(), subject(k), fmt.Append(nil, k)))
 			}
 			if !got.reached(t, func() bool { return len(got.times) == count }) {
 				t.Errorf("%d of %d subscriptions are restored", len(got.times), count)
 			}
-			t.Logf("%s: %d subscriptions are restored after %v", u, count, resumed.receivedAt.Sub(began).Round(time.Millisecond))
+			t.Logf("%s: %d subscriptions are restored after %v", u, count, resumed.ReceivedAt.Sub(began).Round(time.Millisecond))
 		})
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync"
 	"testing"
-	"time"
 
 	"vigil/internal/testenv"
 )
@@ -62,20 +61,4 @@ func (s *state) reached(t *testing.T, met func() bool) bool {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	return s.wait(ctx, met)
-}
-
-// eventually polls a condition whose change cannot be waited for, such as the end of another process's child.
-func eventually(t *testing.T, what string, met func() bool) {
-	t.Helper()
-	timeout := time.NewTimer(patience)
-	defer timeout.Stop()
-	look := time.NewTicker(20 * time.Millisecond)
-	defer look.Stop()
-	for !met() {
-		select {
-		case <-look.C:
-		case <-timeout.C:
-			t.Fatalf("%s: not within %v", what, patience)
-		}
-	}
 }

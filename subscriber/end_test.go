@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -35,8 +37,8 @@ func TestSubscriberClosesItself(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				ctx, cancel := context.WithCancelCause(context.Background())
 				defer cancel(nil)
-				ev := newEvents()
-				sub := connect(t, b.url, subscriber.Config{Context: ctx, GiveUpAfter: time.Second, OnEvent: ev.on})
+				ev := new(eventlog.Log)
+				sub := connect(t, b.url, subscriber.Config{Context: ctx, GiveUpAfter: time.Second, OnEvent: ev.Add})
 				loop := mustSubscribe(t, sub, "m")
 				channel := mustSubscribe(t, sub, "m").Channel()
 				busy, handled := make(chan struct{}), make(chan string, 10)
@@ -50,7 +52,7 @@ func TestSubscriberClosesItself(t *testing.T) {
 				flush(t, pub)
 				flush(t, sub) // they have arrived, and wait
 				tc.end(cancel)
-				closed := ev.wait(t, subscriber.EventClosed)
+				closed := ev.Next(t, subscriber.EventClosed)
 				if !tc.want(closed.Err) {
 					t.Errorf("event %v", closed)
 				}
@@ -69,7 +71,7 @@ func TestSubscriberClosesItself(t *testing.T) {
 					inChannel++
 				}
 				close(busy)
-				await(t, "the handler's end", handler.Done())
+				testenv.Await(t, "the handler's end", handler.Done())
 				if n != 3 || inChannel != 3 || len(handled) != 3 {
 					t.Errorf("of 3 messages %d in the loop, %d in the channel, %d in the handler", n, inChannel, len(handled))
 				}

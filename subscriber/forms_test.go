@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/internal/testenv/natsserver"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -27,16 +29,6 @@ func mustSubscribe(t testing.TB, sub *subscriber.Subscriber, subject string, opt
 	return s
 }
 
-// await waits for a channel to be closed.
-func await(t testing.TB, what string, done <-chan struct{}) {
-	t.Helper()
-	select {
-	case <-done:
-	case <-within(t).Done():
-		t.Fatalf("%s: timeout", what)
-	}
-}
-
 func texts(from, to int) []string {
 	var all []string
 	for i := from; i < to; i++ {
@@ -50,8 +42,8 @@ func texts(from, to int) []string {
 func TestMaxMessages(t *testing.T) {
 	t.Parallel()
 	brokers(t, func(t *testing.T, b running) {
-		ev := newEvents()
-		sub := connect(t, b.url, subscriber.Config{OnEvent: ev.on})
+		ev := new(eventlog.Log)
+		sub := connect(t, b.url, subscriber.Config{OnEvent: ev.Add})
 		s := mustSubscribe(t, sub, "m", subscriber.MaxMessages(5))
 		other := mustSubscribe(t, sub, "m")
 		flush(t, sub)
@@ -60,7 +52,7 @@ func TestMaxMessages(t *testing.T) {
 		take(t, other, 2)
 		b.stop()
 		b.again()
-		ev.wait(t, subscriber.EventResumed)
+		ev.Next(t, subscriber.EventResumed)
 		flushAgain(t, pub)
 		publish(t, pub, "m", texts(2, 12)...)
 		var got []string
@@ -73,7 +65,7 @@ func TestMaxMessages(t *testing.T) {
 		if !slices.Equal(got, texts(0, 5)) {
 			t.Errorf("got %v, want the first 5", got)
 		}
-		await(t, "the end", s.Done())
+		testenv.Await(t, "the end", s.Done())
 		if n := len(take(t, other, 10)); n != 10 {
 			t.Errorf("the other subscription got %d", n)
 		}
@@ -142,7 +134,7 @@ func TestChannel(t *testing.T) {
 		if len(all) != 1000 {
 			t.Errorf("%d messages, want 1000 and then the end", len(all))
 		}
-		await(t, "the end", s.Done())
+		testenv.Await(t, "the end", s.Done())
 		ch := left.Channel()
 		if ch != left.Channel() {
 			t.Error("another channel the second time")

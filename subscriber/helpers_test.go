@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 
@@ -69,29 +68,6 @@ func brokers(t *testing.T, test func(t *testing.T, b running)) {
 		port := portOf(s)
 		test(t, running{urlOf(s), func() { natsserver.Stop(s) }, func() { natsserver.Start(t, server.Options{Port: port}) }})
 	})
-}
-
-// events collects events. A test can wait for a kind.
-type events struct{ ch chan subscriber.Event }
-
-func newEvents() *events { return &events{make(chan subscriber.Event, 1000)} }
-
-func (e *events) on(ev subscriber.Event) { e.ch <- ev }
-
-func (e *events) wait(t testing.TB, kind subscriber.EventKind) subscriber.Event {
-	t.Helper()
-	timeout := time.After(testenv.Patience)
-	for {
-		select {
-		case ev := <-e.ch:
-			t.Log(ev)
-			if ev.Kind == kind {
-				return ev
-			}
-		case <-timeout:
-			t.Fatalf("no event %v", kind)
-		}
-	}
 }
 
 // connect connects a subscriber. Its heartbeat and its timeout for connecting are long unless cfg sets them, because

@@ -18,6 +18,7 @@ import (
 	"vigil/broker/jetstream"
 	"vigil/internal/testbroker/memnet"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/internal/testenv/natsserver"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -56,8 +57,8 @@ func isRefusedLine(err error) bool {
 // Only subscriptions whose subject is too long for the broker are refused, each with an error. The others continue.
 func TestLongSubjects(t *testing.T) {
 	lines(t, func(t *testing.T, url string, limit int) {
-		ev := newEvents()
-		sub := connect(t, url, subscriber.Config{OnEvent: ev.on})
+		ev := new(eventlog.Log)
+		sub := connect(t, url, subscriber.Config{OnEvent: ev.Add})
 		long := func(size int) string { return "a." + strings.Repeat("x", size-len("a.")) }
 		subscribe := func(subject string, opts ...subscriber.Option) *subscriber.Subscription {
 			t.Helper()
@@ -75,7 +76,7 @@ func TestLongSubjects(t *testing.T) {
 			refused = append(refused, subscribe(long(limit+over)))
 		}
 		refused = append(refused, subscribe("a", subscriber.Queue(long(limit))))
-		if e := ev.wait(t, subscriber.EventResumed); !isRefusedLine(e.Err) {
+		if e := ev.Next(t, subscriber.EventResumed); !isRefusedLine(e.Err) {
 			t.Errorf("EventResumed says %v", e.Err)
 		}
 		if err := sub.Flush(within(t)); !isRefusedLine(err) {
@@ -177,8 +178,8 @@ func replayLimits(t *testing.T, keep keeper) {
 					maps.Copy(config, c.consumer)
 					b.api(t, "CONSUMER.CREATE.S.billing.a", object{"stream_name": "S", "config": config})
 				}
-				ev, way := newEvents(), new(severed)
-				sub := connectReplay(t, b.url, subscriber.Config{OnEvent: ev.on, Dial: way.dial})
+				ev, way := new(eventlog.Log), new(severed)
+				sub := connectReplay(t, b.url, subscriber.Config{OnEvent: ev.Add, Dial: way.dial})
 				s, err := sub.Subscribe("a", subscriber.Replay(opts...))
 				if c.wrong != "" {
 					if err == nil || !strings.Contains(err.Error(), c.wrong) {
@@ -197,7 +198,7 @@ func replayLimits(t *testing.T, keep keeper) {
 				if !durable { // another consumer has to begin, too
 					expect(t, s, 0, messages/2)
 					way.cut()
-					ev.wait(t, subscriber.EventResumed)
+					ev.Next(t, subscriber.EventResumed)
 					b.store(t, "a", messages, 2*messages)
 					expect(t, s, messages/2, 2*messages)
 					return
@@ -328,8 +329,8 @@ func TestTooManySubscriptions(t *testing.T) {
 }
 
 func tooManySubscriptions(t *testing.T, url string) {
-	ev, way := newEvents(), new(severed)
-	sub := connect(t, url, subscriber.Config{OnEvent: ev.on, Dial: way.dial})
+	ev, way := new(eventlog.Log), new(severed)
+	sub := connect(t, url, subscriber.Config{OnEvent: ev.Add, Dial: way.dial})
 	var all []*subscriber.Subscription
 	for range 4 {
 		s, err := sub.Subscribe("a")
@@ -354,7 +355,7 @@ func tooManySubscriptions(t *testing.T, url string) {
 		take(t, all[0], 1)
 		take(t, all[1], 1)
 		way.cut()
-		ev.wait(t, subscriber.EventResumed)
+		ev.Next(t, subscriber.EventResumed)
 	}
 }
 
@@ -401,8 +402,8 @@ func TestReplayLongSubject(t *testing.T) { keepers(t, replayLongSubject) }
 func replayLongSubject(t *testing.T, keep keeper) {
 	b := startStreaming(t, keep)
 	b.add(t, "S", nil, "a.*")
-	ev := newEvents()
-	sub := connectReplay(t, b.url, subscriber.Config{OnEvent: ev.on})
+	ev := new(eventlog.Log)
+	sub := connectReplay(t, b.url, subscriber.Config{OnEvent: ev.Add})
 	s, err := sub.Subscribe("a."+strings.Repeat("x", 4050), subscriber.Replay())
 	if err == nil {
 		for _, err = range s.Messages(within(t)) {
@@ -412,7 +413,7 @@ func replayLongSubject(t *testing.T, keep keeper) {
 	if !isRefusedLine(err) {
 		t.Errorf("%v", err)
 	}
-	ev.wait(t, subscriber.EventResumed)
+	ev.Next(t, subscriber.EventResumed)
 	short := replaying(t, sub, "a.*")
 	b.store(t, "a.b", 0, 10)
 	expect(t, short, 0, 10)

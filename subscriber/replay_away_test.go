@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/internal/testenv/natsserver"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -25,17 +26,17 @@ func TestJetStreamIsAway(t *testing.T) {
 	(&streaming{pub: connectPublisher(t, urlOf(hub), publisher.Config{})}).add(t, "ORDERS", nil, "orders")
 	leaf := natsserver.Start(t, server.Options{ServerName: "leaf", LeafNode: server.LeafNodeOpts{ReconnectInterval: 100 * time.Millisecond,
 		Remotes: []*server.RemoteLeafOpts{{URLs: []*url.URL{{Scheme: "nats-leaf", Host: fmt.Sprint("127.0.0.1:", port)}}}}}})
-	ev := newEvents()
-	sub := connectReplay(t, urlOf(leaf), subscriber.Config{OnEvent: ev.on})
+	ev := new(eventlog.Log)
+	sub := connectReplay(t, urlOf(leaf), subscriber.Config{OnEvent: ev.Add})
 	pub := from(t, sub)
-	eventually(t, func() bool {
+	testenv.Eventually(t, "the condition", func() bool {
 		_, err := pub.Request(within(t), "$JS.hub.API.INFO", nil)
 		return err == nil
 	})
 	s := replaying(t, sub, "orders", subscriber.InDomain("hub"))
 
 	natsserver.Stop(hub)
-	t.Log(ev.wait(t, subscriber.EventReplayFailed))
+	t.Log(ev.Next(t, subscriber.EventReplayFailed))
 	stored := make(chan error, 1)
 	ctx := within(t)
 	go func() {
@@ -43,7 +44,7 @@ func TestJetStreamIsAway(t *testing.T) {
 		stored <- err
 	}()
 	for range 3 { // longer than Store waits on a server without JetStream
-		if e := ev.wait(t, publisher.EventStoreDelayed); !strings.Contains(e.String(), "no responders") {
+		if e := ev.Next(t, publisher.EventStoreDelayed); !strings.Contains(e.String(), "no responders") {
 			t.Errorf("the event has no reason: %v", e)
 		}
 	}

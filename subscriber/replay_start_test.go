@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -24,8 +26,8 @@ func replayStarts(t *testing.T, keep keeper) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ev := newEvents()
-	sub := connectReplay(t, b.url, subscriber.Config{OnEvent: ev.on})
+	ev := new(eventlog.Log)
+	sub := connectReplay(t, b.url, subscriber.Config{OnEvent: ev.Add})
 	var all []*subscriber.Subscription
 	for _, c := range []struct {
 		start subscriber.ReplayOption
@@ -43,7 +45,7 @@ func replayStarts(t *testing.T, keep keeper) {
 		expect(t, s, c.first, 11)
 		all = append(all, s)
 	}
-	if e := ev.wait(t, subscriber.EventCaughtUp); e.Dropped.Messages != 2 {
+	if e := ev.Next(t, subscriber.EventCaughtUp); e.Dropped.Messages != 2 {
 		t.Errorf("%v, want 2 dropped messages", e)
 	}
 	for _, opts := range [][]subscriber.ReplayOption{
@@ -101,7 +103,7 @@ func replayOfAReplacedStreamAfterALoss(t *testing.T, keep keeper) {
 	}})
 	s := replaying(t, sub, "orders", subscriber.Durable("billing"))
 	way.let()
-	await(t, "the request for a consumer", creating)
+	testenv.Await(t, "the request for a consumer", creating)
 	b.api(t, "STREAM.DELETE.ORDERS", nil)
 	b.add(t, "ORDERS", memory, "orders")
 	b.store(t, "orders", 3, 8)

@@ -20,6 +20,7 @@ import (
 	"vigil/broker/jetstream"
 	"vigil/heartbeat"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/internal/testenv/natsserver"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -227,9 +228,9 @@ func TestReplayContinuesAfterLoss(t *testing.T) { keepers(t, replayContinuesAfte
 func replayContinuesAfterLoss(t *testing.T, keep keeper) {
 	b := startStreaming(t, keep)
 	b.add(t, "ORDERS", nil, "orders.>")
-	ev := newEvents()
+	ev := new(eventlog.Log)
 	way := newDoor()
-	sub := connectReplay(t, b.url, subscriber.Config{OnEvent: ev.on, Dial: way.dial})
+	sub := connectReplay(t, b.url, subscriber.Config{OnEvent: ev.Add, Dial: way.dial})
 	s := replaying(t, sub, "orders.>")
 	n := 0
 	for range 3 {
@@ -240,7 +241,7 @@ func replayContinuesAfterLoss(t *testing.T, keep keeper) {
 		b.restart(t)
 		b.store(t, "orders.new", n, n+50)
 		way.let()
-		if late := ev.wait(t, subscriber.EventCaughtUp); late.Err != nil || late.Late != 50 {
+		if late := ev.Next(t, subscriber.EventCaughtUp); late.Err != nil || late.Late != 50 {
 			t.Errorf("%v: want 50, and none missing", late)
 		}
 		expect(t, s, n, n+50)
@@ -329,9 +330,9 @@ func replayFindsAnotherStream(t *testing.T, keep keeper) {
 				t.Parallel()
 				b := startStreaming(t, keep)
 				b.add(t, "ORDERS", nil, "orders.>")
-				ev := newEvents()
+				ev := new(eventlog.Log)
 				way := newDoor()
-				sub := connectReplay(t, b.url, subscriber.Config{OnEvent: ev.on, Dial: way.dial})
+				sub := connectReplay(t, b.url, subscriber.Config{OnEvent: ev.Add, Dial: way.dial})
 				s := replaying(t, sub, "orders.>", opts...)
 				b.store(t, "orders.new", 0, 10)
 				seen := 0
@@ -359,7 +360,7 @@ func replayFindsAnotherStream(t *testing.T, keep keeper) {
 				if seen != last {
 					t.Fatalf("the loop ended before %d", seen)
 				}
-				late := ev.wait(t, subscriber.EventCaughtUp)
+				late := ev.Next(t, subscriber.EventCaughtUp)
 				if late.Dropped.Messages != c.gone || (late.Err != nil) != c.anew {
 					t.Errorf("%v: want %d gone, anew: %v", late, c.gone, c.anew)
 				}
@@ -449,7 +450,7 @@ func replayOfAReplacedStream(t *testing.T, keep keeper) {
 		}})
 		s := replaying(t, sub, subject, opts...)
 		way.let()
-		await(t, "the request for a consumer", creating)
+		testenv.Await(t, "the request for a consumer", creating)
 		b.api(t, "STREAM.DELETE."+name, nil)
 		b.add(t, name, nil, subject)
 		b.store(t, subject, 20, 25)
@@ -641,15 +642,15 @@ func replayCountsDroppedMessages(t *testing.T, keep keeper) {
 			b := startStreaming(t, keep)
 			const all = 200
 			b.add(t, "ORDERS", map[string]any{"max_msgs": 20}, "orders.>")
-			ev := newEvents()
-			sub := connectReplay(t, b.url, subscriber.Config{OnEvent: ev.on})
+			ev := new(eventlog.Log)
+			sub := connectReplay(t, b.url, subscriber.Config{OnEvent: ev.Add})
 			s, err := sub.Subscribe(c.subject, subscriber.Replay(c.opts...), subscriber.MaxPending(4, 0))
 			if err != nil {
 				t.Fatal(err)
 			}
 			b.store(t, "orders.new", 0, 10)
 			before := 0.0
-			eventually(t, func() bool {
+			testenv.Eventually(t, "the condition", func() bool {
 				if err := sub.Flush(within(t)); err != nil {
 					t.Fatal(err)
 				}
@@ -673,7 +674,7 @@ func replayCountsDroppedMessages(t *testing.T, keep keeper) {
 				}
 			}
 			for got < all {
-				got += ev.wait(t, subscriber.EventCaughtUp).Dropped.Messages
+				got += ev.Next(t, subscriber.EventCaughtUp).Dropped.Messages
 			}
 			if got != all {
 				t.Errorf("%d were received or counted, want %d", got, all)
@@ -725,7 +726,7 @@ func replayDropsRepeats(t *testing.T, keep keeper) {
 		t.Fatal(err)
 	}
 	for n, id := range []string{"0", "0", "1"} {
-		eventually(t, func() bool {
+		testenv.Eventually(t, "the condition", func() bool {
 			m := &publisher.Msg{Subject: "orders.new", Data: []byte(id), Header: publisher.Header{"Nats-Msg-Id": {id}}}
 			stored, err := b.pub.StoreMsg(within(t), m)
 			if err != nil {
@@ -745,7 +746,7 @@ func TestReplayInADomain(t *testing.T) {
 	at := &url.URL{Scheme: "nats-leaf", Host: fmt.Sprint("127.0.0.1:", port)}
 	leaf := natsserver.Start(t, server.Options{ServerName: "leaf", LeafNode: server.LeafNodeOpts{Remotes: []*server.RemoteLeafOpts{{URLs: []*url.URL{at}}}}})
 	atLeaf := connectPublisher(t, urlOf(leaf), publisher.Config{})
-	eventually(t, func() bool { // the leaf knows whom to ask
+	testenv.Eventually(t, "the condition", func() bool { // the leaf knows whom to ask
 		_, err := atLeaf.Request(within(t), "$JS.hub.API.INFO", nil)
 		return err == nil
 	})
@@ -775,7 +776,7 @@ func replayPrefetches(t *testing.T, keep keeper) {
 		return sub, replaying(t, sub, "orders.>", subscriber.Durable("billing"))
 	}
 	ahead := func() {
-		eventually(t, func() bool { return b.api(t, "CONSUMER.INFO.ORDERS.billing", nil)["num_ack_pending"].(float64) > 1 })
+		testenv.Eventually(t, "the condition", func() bool { return b.api(t, "CONSUMER.INFO.ORDERS.billing", nil)["num_ack_pending"].(float64) > 1 })
 	}
 	var busy sync.Mutex
 	next := 0
@@ -905,16 +906,4 @@ func TestReplayInACluster(t *testing.T) {
 		running[stopped] = natsserver.Start(t, options[stopped])
 	}
 	expect(t, kept, 0, n)
-}
-
-// eventually waits until is returns true.
-func eventually(t testing.TB, is func() bool) {
-	t.Helper()
-	for patience := within(t); !is(); {
-		select {
-		case <-time.After(10 * time.Millisecond):
-		case <-patience.Done():
-			t.Fatal("the condition is still false")
-		}
-	}
 }

@@ -24,6 +24,7 @@ import (
 	"vigil/auth"
 	"vigil/broker"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/internal/testenv/natsserver"
 	"vigil/internal/testenv/pki"
 	"vigil/publisher"
@@ -218,9 +219,9 @@ func TestSecureServers(t *testing.T) {
 			}
 			url := func(user string) string { return scheme + "://" + user + "127.0.0.1:" + strconv.Itoa(port) }
 			var told lockedBuffer
-			ev := newEvents()
+			ev := new(eventlog.Log)
 			cfg := tc.cfg
-			cfg.OnEvent, cfg.Logger = ev.on, slog.New(slog.NewTextHandler(&told, nil))
+			cfg.OnEvent, cfg.Logger = ev.Add, slog.New(slog.NewTextHandler(&told, nil))
 			sub := connect(t, url(tc.user), cfg)
 			pub := connectPublisher(t, url(tc.user), publisher.Config{Auth: cfg.Auth, TLS: cfg.TLS, TLSFirst: cfg.TLSFirst})
 			all, err := sub.Subscribe("a.>")
@@ -248,7 +249,7 @@ func TestSecureServers(t *testing.T) {
 			natsserver.Stop(s)
 			tc.opts.Port = port
 			natsserver.Start(t, tc.opts)
-			ev.wait(t, subscriber.EventResumed)
+			ev.Next(t, subscriber.EventResumed)
 			check()
 			for want, b := range tc.bad {
 				user := b.user
@@ -290,8 +291,8 @@ func TestCredentialsAreRenewed(t *testing.T) {
 	s := natsserver.Start(t, op.opts)
 	creds, _ := op.user(time.Time{})
 	path := writeFile(t, "", creds)
-	ev, way := newEvents(), new(severed)
-	sub := connect(t, urlOf(s), subscriber.Config{Auth: auth.Credentials(path), OnEvent: ev.on, Dial: way.dial,
+	ev, way := new(eventlog.Log), new(severed)
+	sub := connect(t, urlOf(s), subscriber.Config{Auth: auth.Credentials(path), OnEvent: ev.Add, Dial: way.dial,
 		RetryCap: 100 * time.Millisecond})
 	flush(t, sub)
 	creds, _ = op.user(time.Now().Add(-time.Hour))
@@ -309,10 +310,10 @@ func TestExpiredCredentialsAreRenewed(t *testing.T) {
 	s := natsserver.Start(t, op.opts)
 	creds, _ := op.user(time.Now().Add(10 * time.Second))
 	path := writeFile(t, "", creds)
-	ev := newEvents()
-	sub := connect(t, urlOf(s), subscriber.Config{Auth: auth.Credentials(path), OnEvent: ev.on})
+	ev := new(eventlog.Log)
+	sub := connect(t, urlOf(s), subscriber.Config{Auth: auth.Credentials(path), OnEvent: ev.Add})
 	flush(t, sub)
-	lost := ev.wait(t, subscriber.EventLost)
+	lost := ev.Next(t, subscriber.EventLost)
 	want := "the broker says 'User Authentication Expired'; check the credentials file " + path
 	if lost.Loss.Cause != subscriber.CauseAuth || !strings.Contains(lost.Loss.Error(), want) {
 		t.Errorf("%v, want %s", lost, want)
@@ -323,11 +324,11 @@ func TestExpiredCredentialsAreRenewed(t *testing.T) {
 
 // renew waits until a client is refused because its JWT has expired. It then writes new credentials to path, and waits
 // until the client has reconnected.
-func (o *operator) renew(path string, ev *events) {
+func (o *operator) renew(path string, ev *eventlog.Log) {
 	t := o.t
 	t.Helper()
 	for {
-		retry := ev.wait(t, subscriber.EventRetrying)
+		retry := ev.Next(t, subscriber.EventRetrying)
 		if e, ok := errors.AsType[*subscriber.AuthError](retry.Err); ok {
 			if !strings.Contains(e.Error(), "whose JWT expired at ") {
 				t.Error(e)
@@ -337,7 +338,7 @@ func (o *operator) renew(path string, ev *events) {
 	}
 	creds, _ := o.user(time.Time{})
 	writeFile(t, path, creds)
-	ev.wait(t, subscriber.EventResumed)
+	ev.Next(t, subscriber.EventResumed)
 }
 
 // This broker has neither a login nor TLS. A client with credentials can connect, and does not send them, because the
@@ -403,13 +404,13 @@ func TestDiscoveredServersAreSecure(t *testing.T) {
 	}
 	one := natsserver.Start(t, opts("one", nil))
 	two := natsserver.Start(t, opts("two", []*url.URL{{Scheme: "nats", Host: one.ClusterAddr().String()}}))
-	eventually(t, func() bool { return one.NumRoutes() > 0 && two.NumRoutes() > 0 })
-	ev := newEvents()
+	testenv.Eventually(t, "the condition", func() bool { return one.NumRoutes() > 0 && two.NumRoutes() > 0 })
+	ev := new(eventlog.Log)
 	sub := connect(t, "tls://localhost:"+strconv.Itoa(portOf(one)), subscriber.Config{
-		Auth: auth.Password("joe", password), TLS: ca.Client(), OnEvent: ev.on, RetryCap: 100 * time.Millisecond})
+		Auth: auth.Password("joe", password), TLS: ca.Client(), OnEvent: ev.Add, RetryCap: 100 * time.Millisecond})
 	flush(t, sub)
 	natsserver.Stop(one)
-	if e := ev.wait(t, subscriber.EventResumed); e.Server != "tls://127.0.0.1:"+strconv.Itoa(portOf(two)) {
+	if e := ev.Next(t, subscriber.EventResumed); e.Server != "tls://127.0.0.1:"+strconv.Itoa(portOf(two)) {
 		t.Errorf("resumed with %s", e.Server)
 	}
 	flush(t, sub)

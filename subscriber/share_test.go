@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker/brokertest"
+	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsserver"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -131,7 +132,7 @@ func TestSharedDrain(t *testing.T) {
 			t.Error(err)
 		}
 		expect(t, bills, 0, 3)
-		await(t, "the end of the subscriber", sub.Done())
+		testenv.Await(t, "the end of the subscriber", sub.Done())
 		if err := pub.Publish(ctx, "bills", nil); !errors.Is(err, publisher.ErrClosed) {
 			t.Errorf("publish after Drain: %v", err)
 		}

@@ -14,6 +14,7 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/heartbeat"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/internal/testenv/natsserver"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -38,8 +39,8 @@ func TestBlockOnRealSockets(t *testing.T) {
 }
 
 func block(t *testing.T, url string, dial func(context.Context, string, string) (net.Conn, error)) {
-	ev := newEvents()
-	sub := connect(t, url, subscriber.Config{OnEvent: ev.on, Dial: dial, Heartbeat: heartbeat.Within(2 * time.Second)})
+	ev := new(eventlog.Log)
+	sub := connect(t, url, subscriber.Config{OnEvent: ev.Add, Dial: dial, Heartbeat: heartbeat.Within(2 * time.Second)})
 	s := mustSubscribe(t, sub, "b", subscriber.MaxPending(10, -1), subscriber.Block(testenv.Patience))
 	flush(t, sub)
 	pub := connectPublisher(t, url, publisher.Config{Dial: dial})
@@ -55,10 +56,8 @@ func block(t *testing.T, url string, dial func(context.Context, string, string) 
 		t.Errorf("stats %+v", n)
 	}
 	sub.Close()
-	for e := range ev.ch {
-		if e.Kind == subscriber.EventClosed {
-			break
-		}
+	ev.Nth(t, subscriber.EventClosed, 1)
+	for _, e := range ev.Entries() {
 		if e.Kind == subscriber.EventLost || e.Kind == subscriber.EventSlowConsumer {
 			t.Errorf("event %v", e)
 		}
@@ -75,7 +74,7 @@ func TestCloseWhilePaused(t *testing.T) {
 	pub := connectPublisher(t, urlOf(b), publisher.Config{})
 	publish(t, pub, "b", "1", "2")
 	flush(t, pub)
-	eventually(t, func() bool { return s.Pending() > 0 })
+	testenv.Eventually(t, "the condition", func() bool { return s.Pending() > 0 })
 	if unhandled, ok := errors.AsType[*subscriber.UnhandledError](sub.Close()); !ok || unhandled.Messages != 1 {
 		t.Errorf("close: %v", unhandled)
 	}
@@ -100,8 +99,8 @@ func TestHostileConsumer(t *testing.T) {
 		"hold": {}, "newest": subscriber.DropNewest(), "oldest": subscriber.DropOldest(), "block": subscriber.Block(100 * time.Millisecond),
 	} {
 		t.Run(name, func(t *testing.T) {
-			ev := newEvents()
-			sub := connect(t, urlOf(b), subscriber.Config{OnEvent: ev.on})
+			ev := new(eventlog.Log)
+			sub := connect(t, urlOf(b), subscriber.Config{OnEvent: ev.Add})
 			s := mustSubscribe(t, sub, "h", subscriber.MaxPending(-1, 1<<20), opt)
 			flush(t, sub)
 			pub := connectPublisher(t, urlOf(b), publisher.Config{})
@@ -132,12 +131,10 @@ func TestHostileConsumer(t *testing.T) {
 				t.Errorf("close: %v", unhandled)
 			}
 			told := int64(0)
-			for e := range ev.ch {
+			ev.Nth(t, subscriber.EventClosed, 1)
+			for _, e := range ev.Entries() {
 				if slow, ok := errors.AsType[*subscriber.SlowConsumerError](e.Err); ok {
 					told += slow.New
-				}
-				if e.Kind == subscriber.EventClosed {
-					break
 				}
 				if e.Kind == subscriber.EventLost {
 					t.Errorf("event %v", e)

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/internal/testenv/natsserver"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -37,14 +39,14 @@ func flush(t testing.TB, f interface{ Flush(context.Context) error }) {
 // flushAgain flushes a publisher that may not have detected yet that its broker was restarted.
 func flushAgain(t testing.TB, pub *publisher.Publisher) {
 	t.Helper()
-	eventually(t, func() bool { return pub.Flush(within(t)) == nil })
+	testenv.Eventually(t, "the condition", func() bool { return pub.Flush(within(t)) == nil })
 }
 
 func TestRestart(t *testing.T) {
 	t.Parallel()
 	brokers(t, func(t *testing.T, b running) {
-		ev := newEvents()
-		sub := connect(t, b.url, subscriber.Config{OnEvent: ev.on})
+		ev := new(eventlog.Log)
+		sub := connect(t, b.url, subscriber.Config{OnEvent: ev.Add})
 		s := subscribe(t, sub, "orders.>")
 		flush(t, sub)
 		pub := connectPublisher(t, b.url, publisher.Config{})
@@ -52,13 +54,13 @@ func TestRestart(t *testing.T) {
 		if m := take(t, s, 1)[0]; m.Subject != "orders.new" || string(m.Data) != "one" {
 			t.Fatalf("got %q on %s", m.Data, m.Subject)
 		}
-		ev.wait(t, subscriber.EventConnected)
+		ev.Next(t, subscriber.EventConnected)
 		b.stop()
-		if lost := ev.wait(t, subscriber.EventLost); lost.Loss.Cause.Stale() {
+		if lost := ev.Next(t, subscriber.EventLost); lost.Loss.Cause.Stale() {
 			t.Errorf("a clean shutdown is %v", lost.Loss)
 		}
 		b.again()
-		if resumed := ev.wait(t, subscriber.EventResumed); resumed.Deaf() <= 0 {
+		if resumed := ev.Next(t, subscriber.EventResumed); resumed.Deaf() <= 0 {
 			t.Errorf("deaf window %v", resumed.Deaf())
 		}
 		flushAgain(t, pub)
@@ -69,7 +71,7 @@ func TestRestart(t *testing.T) {
 		if err := sub.Drain(within(t)); err != nil {
 			t.Errorf("drain: %v", err)
 		}
-		ev.wait(t, subscriber.EventClosed)
+		ev.Next(t, subscriber.EventClosed)
 	})
 }
 
@@ -308,8 +310,8 @@ func TestDrainSendsTheLastReplies(t *testing.T) {
 func TestSlowConsumerIsReported(t *testing.T) {
 	t.Parallel()
 	b := natsserver.Start(t, server.Options{})
-	ev := newEvents()
-	sub := connect(t, urlOf(b), subscriber.Config{OnEvent: ev.on, MaxPending: 10})
+	ev := new(eventlog.Log)
+	sub := connect(t, urlOf(b), subscriber.Config{OnEvent: ev.Add, MaxPending: 10})
 	pub := connectPublisher(t, urlOf(b), publisher.Config{})
 	s := subscribe(t, sub, "s")
 	flush(t, sub)
@@ -318,7 +320,7 @@ func TestSlowConsumerIsReported(t *testing.T) {
 	}
 	flush(t, pub)
 	flush(t, sub)
-	e := ev.wait(t, subscriber.EventSlowConsumer)
+	e := ev.Next(t, subscriber.EventSlowConsumer)
 	slow, ok := errors.AsType[*subscriber.SlowConsumerError](e.Err)
 	if !ok || e.Subject != "s" || slow.Pending != 10 {
 		t.Errorf("event %v", e)

@@ -72,7 +72,7 @@ func TestEachConnectionIsAwaited(t *testing.T) {
 		"one had left before": func(t *testing.T, b *brokertest.Broker, back func(testing.TB, ...brokertest.Bound)) {
 			worker(t, b, "a", orders)
 			gone := worker(t, b, "b", orders)
-			gone.conn.Close()
+			gone.Conn.Close()
 			b.Kill(t)
 			b.Restart(t)
 			wantNamed(t, "a", back)
@@ -118,7 +118,7 @@ func TestEachConnectionIsAwaited(t *testing.T) {
 			again := worker(t, b, "a", orders)
 			back(t)
 			// A client that is back may leave again.
-			again.conn.Close()
+			again.Conn.Close()
 			b.Client("c").Kill(t)
 			worker(t, b, "c", orders)
 			back(t)
@@ -216,9 +216,9 @@ func TestAwaitStaleOfSeveralFaults(t *testing.T) {
 		b.Client("b").Freeze(t)
 		b.Client("c").Kill(t)
 		wantNamed(t, "a b", b.AwaitStale)
-		second.conn.Close()
+		second.Conn.Close()
 		wantNamed(t, "a", b.AwaitStale)
-		first.conn.Close()
+		first.Conn.Close()
 		b.AwaitStale(t)
 	})
 }
@@ -260,7 +260,7 @@ func TestAwaitStaleAfterAFIN(t *testing.T) {
 		reading.Go(func() {
 			time.Sleep(100 * time.Millisecond)
 			c.wantFIN()
-			c.conn.Close()
+			c.Conn.Close()
 		})
 		b.AwaitStale(t)
 	})

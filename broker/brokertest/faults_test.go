@@ -226,10 +226,10 @@ func TestSlowReaderIsASlowConsumer(t *testing.T) {
 		other.wantMessage(b, data)
 	}
 	b.Client("slow").Heal(t)
-	slow.conn.SetReadDeadline(time.Now().Add(testTimeout))
+	slow.Conn.SetReadDeadline(time.Now().Add(testTimeout))
 	total := 0
 	for buf := make([]byte, 4096); ; {
-		n, err := slow.in.Read(buf)
+		n, err := slow.In.Read(buf)
 		total += n
 		if err != nil {
 			break // closed as a slow consumer
@@ -252,7 +252,7 @@ func TestLameDuck(t *testing.T) {
 		}
 		wantRefused(t, b)
 		for { // more INFO lines may follow
-			if _, err := c.in.Peek(1); err != nil {
+			if _, err := c.In.Peek(1); err != nil {
 				break
 			}
 			c.wantPrefix("INFO {")
@@ -315,8 +315,8 @@ func TestCutAt(t *testing.T) {
 		b.CutAt(t, 25)
 		b.Publish(t, "orders.1", []byte("hello"))
 		b.Publish(t, "orders.1", []byte("world"))
-		c.conn.SetReadDeadline(time.Now().Add(testTimeout))
-		got, err := io.ReadAll(c.in) // to the FIN
+		c.Conn.SetReadDeadline(time.Now().Add(testTimeout))
+		got, err := io.ReadAll(c.In) // to the FIN
 		all := message("hello") + message("world")
 		if text := strings.ReplaceAll(string(got), "PING\r\n", ""); err != nil || len(got) != 25 || !strings.HasPrefix(all, text) {
 			t.Errorf("read %q, %v; want 25 bytes of %q", got, err, all)

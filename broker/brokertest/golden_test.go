@@ -1,7 +1,6 @@
 package brokertest_test
 
 import (
-	"bufio"
 	"flag"
 	"fmt"
 	"os"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
+	"vigil/internal/testenv/rawconn"
 )
 
 var update = flag.Bool("update", false, "write the golden files")
@@ -64,7 +64,7 @@ func scripted(t *testing.T, b *brokertest.Broker, name string) *rawClient {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &rawClient{t: t, conn: conn, in: bufio.NewReader(conn)}
+	c := &rawClient{Conn: rawconn.New(conn), t: t}
 	t.Cleanup(func() { conn.Close() })
 	c.wantPrefix("INFO {")
 	synctest.Wait()
@@ -100,7 +100,7 @@ func TestFailures(t *testing.T) {
 			time.Sleep(time.Second)
 			b.Crash(r)
 			time.Sleep(1500 * time.Millisecond)
-			c.conn.Close()
+			c.Conn.Close()
 			synctest.Wait()
 			b.Restart(r)
 			scripted(t, b, "app") // without its subscription
@@ -122,7 +122,7 @@ func TestFailures(t *testing.T) {
 			deaf.subscribe("orders.new")
 			b.Crash(r)
 			time.Sleep(time.Second)
-			quick.conn.Close()
+			quick.Conn.Close()
 			b.AwaitStale(r, brokertest.Within(4*time.Second))
 		},
 		"await_stale_without_clients": func(t *testing.T, b *brokertest.Broker, r testing.TB) {
@@ -190,7 +190,7 @@ func TestReportOfAFailedTest(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { conn.Close() })
-		c := &rawClient{t: t, conn: conn, in: bufio.NewReader(conn)}
+		c := &rawClient{Conn: rawconn.New(conn), t: t}
 		c.handshake("app")
 		b.AwaitSubscribers(t, "orders.>", 1)
 		b.Publish(r, "order.1", nil)

@@ -1,13 +1,13 @@
 package brokertest_test
 
 import (
-	"bufio"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
+	"vigil/internal/testenv/rawconn"
 )
 
 // enter returns a client in memory that is subscribed to orders.>.
@@ -29,7 +29,7 @@ func TestFaultsInMemory(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			late := &rawClient{t: t, conn: conn, in: bufio.NewReader(conn)}
+			late := &rawClient{Conn: rawconn.New(conn), t: t}
 			t.Cleanup(func() { conn.Close() })
 			late.wantSilence()
 			b.Restart(t)
@@ -110,6 +110,6 @@ func TestCrashAmidAFlood(t *testing.T) {
 		b.Crash(t)
 		b.Restart(t)
 		join(t, b, "other").wantMessage(b, "again")
-		c.conn.Close()
+		c.Conn.Close()
 	})
 }

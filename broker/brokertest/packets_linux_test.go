@@ -16,7 +16,7 @@ import (
 // unacknowledged returns how many segments the client's kernel has sent without an acknowledgement.
 func unacknowledged(t *testing.T, c *rawClient) (n uint32) {
 	t.Helper()
-	raw, err := c.conn.(*net.TCPConn).SyscallConn()
+	raw, err := c.Conn.Conn.(*net.TCPConn).SyscallConn()
 	if err != nil {
 		t.Fatal(err)
 	}

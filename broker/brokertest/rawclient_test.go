@@ -1,7 +1,6 @@
 package brokertest_test
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +13,7 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/rawconn"
 )
 
 // testTimeout is the timeout for everything that must happen.
@@ -24,9 +24,8 @@ const moment = 100 * time.Millisecond
 
 // rawClient is a client that sends and receives raw bytes, and sees the errors of the kernel.
 type rawClient struct {
-	t    *testing.T
-	conn net.Conn
-	in   *bufio.Reader
+	*rawconn.Conn
+	t *testing.T
 }
 
 func address(b *brokertest.Broker) string {
@@ -37,16 +36,12 @@ func address(b *brokertest.Broker) string {
 // dialRaw connects, but sends nothing.
 func dialRaw(t *testing.T, b *brokertest.Broker) *rawClient {
 	t.Helper()
-	conn, err := net.DialTimeout("tcp", address(b), testTimeout)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return wrapRaw(t, conn)
+	return &rawClient{Conn: rawconn.Dial(t, b.URL()), t: t}
 }
 
 func wrapRaw(t *testing.T, conn net.Conn) *rawClient {
 	t.Cleanup(func() { conn.Close() })
-	return &rawClient{t: t, conn: conn, in: bufio.NewReader(conn)}
+	return &rawClient{Conn: rawconn.New(conn), t: t}
 }
 
 // join connects a client with that name, which subscribes to orders.>.
@@ -67,23 +62,20 @@ func (c *rawClient) handshake(name string) {
 
 func (c *rawClient) say(text string) {
 	c.t.Helper()
-	c.conn.SetWriteDeadline(time.Now().Add(testTimeout))
-	if _, err := c.conn.Write([]byte(text)); err != nil {
-		c.t.Fatalf("write: %v", err)
-	}
+	testenv.Must(c.t, c.Send(text))
 }
 
 // skipPings reads and answers PINGs until the next data is something else.
 func (c *rawClient) skipPings() {
 	c.t.Helper()
 	for {
-		if next, _ := c.in.Peek(1); string(next) != "P" {
+		if next, _ := c.In.Peek(1); string(next) != "P" {
 			return
 		}
-		if next, _ := c.in.Peek(2); string(next) != "PI" {
+		if next, _ := c.In.Peek(2); string(next) != "PI" {
 			return
 		}
-		if line, err := c.in.ReadString('\n'); err != nil || line != "PING\r\n" {
+		if line, err := c.In.ReadString('\n'); err != nil || line != "PING\r\n" {
 			c.t.Fatalf("read %q, %v; want PING", line, err)
 		}
 		c.say("PONG\r\n")
@@ -93,12 +85,12 @@ func (c *rawClient) skipPings() {
 // want reads exactly text. There may be PINGs between its lines.
 func (c *rawClient) want(text string) {
 	c.t.Helper()
-	c.conn.SetReadDeadline(time.Now().Add(testTimeout))
+	c.Conn.SetReadDeadline(time.Now().Add(testTimeout))
 	var got []byte
 	for line := range strings.Lines(text) {
 		c.skipPings()
 		part := make([]byte, len(line))
-		n, err := io.ReadFull(c.in, part)
+		n, err := io.ReadFull(c.In, part)
 		if got = append(got, part[:n]...); err != nil || string(part) != line {
 			c.t.Fatalf("read %q, %v; want %q", got, err, text)
 		}
@@ -108,9 +100,7 @@ func (c *rawClient) want(text string) {
 // wantPrefix reads a line that must begin with prefix.
 func (c *rawClient) wantPrefix(prefix string) (line string) {
 	c.t.Helper()
-	c.conn.SetReadDeadline(time.Now().Add(testTimeout))
-	c.skipPings()
-	line, err := c.in.ReadString('\n')
+	line, err := c.Line()
 	if err != nil || !strings.HasPrefix(line, prefix) {
 		c.t.Fatalf("read %q, %v; want %s…", line, err, prefix)
 	}
@@ -120,8 +110,8 @@ func (c *rawClient) wantPrefix(prefix string) (line string) {
 // wantSilence checks that neither data nor an error arrives for a moment.
 func (c *rawClient) wantSilence() {
 	c.t.Helper()
-	c.conn.SetReadDeadline(time.Now().Add(moment))
-	if b, err := c.in.ReadByte(); !errors.Is(err, os.ErrDeadlineExceeded) {
+	c.Conn.SetReadDeadline(time.Now().Add(moment))
+	if b, err := c.In.ReadByte(); !errors.Is(err, os.ErrDeadlineExceeded) {
 		c.t.Fatalf("read %q, %v; want silence", b, err)
 	}
 }
@@ -129,9 +119,9 @@ func (c *rawClient) wantSilence() {
 // wantOnlyPings checks that only PINGs arrive for a moment.
 func (c *rawClient) wantOnlyPings() {
 	c.t.Helper()
-	c.conn.SetReadDeadline(time.Now().Add(moment))
+	c.Conn.SetReadDeadline(time.Now().Add(moment))
 	c.skipPings()
-	if b, err := c.in.ReadByte(); !errors.Is(err, os.ErrDeadlineExceeded) {
+	if b, err := c.In.ReadByte(); !errors.Is(err, os.ErrDeadlineExceeded) {
 		c.t.Fatalf("read %q, %v; want only PINGs", b, err)
 	}
 }
@@ -139,9 +129,9 @@ func (c *rawClient) wantOnlyPings() {
 // wantEnd checks that the connection ends with that error, after nothing but PINGs.
 func (c *rawClient) wantEnd(want error) {
 	c.t.Helper()
-	c.conn.SetReadDeadline(time.Now().Add(testTimeout))
+	c.Conn.SetReadDeadline(time.Now().Add(testTimeout))
 	for {
-		line, err := c.in.ReadString('\n')
+		line, err := c.In.ReadString('\n')
 		if err == nil && line == "PING\r\n" {
 			continue
 		}

@@ -26,19 +26,19 @@ func TestAwaitStaleWaitsForAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := brokertest.Start(t)
 		early, quick, deaf := scripted(t, b, "early"), scripted(t, b, "quick"), scripted(t, b, "deaf")
-		early.conn.Close() // closed before the fault
+		early.Conn.Close() // closed before the fault
 		synctest.Wait()
 		b.Crash(t)
 		if _, err := b.InProcessConn(); err != nil { // a new connection, which gets no INFO
 			t.Fatal(err)
 		}
-		quick.conn.Close()
+		quick.Conn.Close()
 		stale := func(t testing.TB, within brokertest.Bound) { b.AwaitStale(t, within) }
 		if passes(t, stale) {
 			t.Error("it passed although a client has not noticed")
 		}
 		b.AwaitStale(t, brokertest.By("quick"))
-		deaf.conn.Close()
+		deaf.Conn.Close()
 		b.AwaitStale(t)
 
 		b.Restart(t)
@@ -49,7 +49,7 @@ func TestAwaitStaleWaitsForAll(t *testing.T) {
 		if passes(t, stale) {
 			t.Error("it passed because others had noticed an earlier fault")
 		}
-		deaf.conn.Close()
+		deaf.Conn.Close()
 		b.AwaitStale(t)
 	})
 }
@@ -90,12 +90,12 @@ func TestAwaitStaleWithoutClients(t *testing.T) {
 		c := scripted(t, b, "a")
 		b.Freeze(t)
 		wantFailure(brokertest.By("b"))
-		c.conn.Close()
+		c.Conn.Close()
 		b.AwaitStale(t)
 		b.Thaw(t)
 		c = scripted(t, b, "a")
 		b.AwaitReconnect(t)
-		c.conn.Close()
+		c.Conn.Close()
 		synctest.Wait()
 		b.Crash(t)
 		wantFailure()
@@ -118,7 +118,7 @@ func TestAwaitReconnectAfterAFreeze(t *testing.T) {
 				fault.make(b, t)
 				kept.say("PING\r\n")
 				time.Sleep(time.Second)
-				gone.conn.Close()
+				gone.Conn.Close()
 				synctest.Wait()
 				back := func(t testing.TB, within brokertest.Bound) { b.AwaitReconnect(t, within) }
 				if passes(t, back) {
@@ -195,7 +195,7 @@ func TestASpareConnectionNeedNotComeBack(t *testing.T) {
 		enter(t, b)
 		spare := scripted(t, b, "a")
 		b.Crash(t)
-		spare.conn.Close()
+		spare.Conn.Close()
 		b.Restart(t)
 		enter(t, b)
 		b.AwaitReconnect(t)

@@ -17,7 +17,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
-	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 // Values of settings that inWords shows as words.
@@ -254,7 +254,7 @@ func inWords(value, standard int64) string {
 // ms later.
 func TestAccountWithoutSubscriptions(t *testing.T) {
 	addr, _ := startVigil(t, write(t, "test.conf", "no_auth_user: a\naccounts { A { users: [ {user: a, password: a} ], limits { max_subscriptions: 0 } } }"))
-	if _, err := connectNATS("nats://" + addr); err == nil || !strings.Contains(err.Error(), "maximum subscriptions exceeded") {
+	if _, err := natsserver.Connect("nats://" + addr); err == nil || !strings.Contains(err.Error(), "maximum subscriptions exceeded") {
 		t.Error(err)
 	}
 }
@@ -298,7 +298,7 @@ func TestZerosOfStreams(t *testing.T) {
 // and fetches some. It returns the error codes, and the limits of the streams and consumers.
 func useStreams(t *testing.T, url string) string {
 	t.Helper()
-	nc, err := connectNATS(url)
+	nc, err := natsserver.Connect(url)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -395,9 +395,4 @@ func TestNoFileStorageNeedsNoDirectory(t *testing.T) {
 	if made, err := os.ReadDir(os.TempDir()); err != nil || len(made) > 0 {
 		t.Errorf("below the temporary directory there is %v: %v", made, err)
 	}
-}
-
-// connectNATS is nats.Connect with a long timeout. A busy machine can miss the default of 2 s.
-func connectNATS(url string, options ...nats.Option) (*nats.Conn, error) {
-	return nats.Connect(url, append([]nats.Option{nats.Timeout(testenv.Patience)}, options...)...)
 }

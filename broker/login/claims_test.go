@@ -16,6 +16,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/login"
+	"vigil/internal/testenv"
 )
 
 // rules has every field of the JWTs of operators, accounts and users, and how the broker follows it:
@@ -181,9 +182,9 @@ func collect(t reflect.Type, fields map[string]bool) {
 func TestOperatorOfNewerServer(t *testing.T) {
 	a := newAuthority(t, "x")
 	for version, ok := range map[string]bool{"": true, "2.10.30": true, broker.Version: true, "2.999.0": false, "3.0.0": false} {
-		claims := jwt.NewOperatorClaims(must[string](t)(a.operator.PublicKey()))
+		claims := jwt.NewOperatorClaims(testenv.MustGet[string](t)(a.operator.PublicKey()))
 		claims.AssertServerVersion = version
-		_, err := login.NewOperator(a.accounts, must[string](t)(claims.Encode(a.operator)))
+		_, err := login.NewOperator(a.accounts, testenv.MustGet[string](t)(claims.Encode(a.operator)))
 		if (err == nil) != ok || !ok && !strings.Contains(err.Error(), "assert_server_version") {
 			t.Errorf("version %q: %v", version, err)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/login"
+	"vigil/internal/testenv"
 )
 
 // As in nats-server, an account that expires keeps its imports and exports. An account that has expired
@@ -33,10 +34,10 @@ func TestExpiredAccountKeepsImportsAndExports(t *testing.T) {
 			signers = append(signers, signer)
 		}
 		expiring, importer := keys[1], keys[2]
-		operator := must[*login.Operator](t)(login.NewOperator(a.accounts, a.operatorJWT))
+		operator := testenv.MustGet[*login.Operator](t)(login.NewOperator(a.accounts, a.operatorJWT))
 		find := func(key string) *broker.FoundAccount {
 			t.Helper()
-			return must[*broker.FoundAccount](t)(operator.FindAccount(t.Context(), key))
+			return testenv.MustGet[*broker.FoundAccount](t)(operator.FindAccount(t.Context(), key))
 		}
 		if found := find(expiring); found.Expired || !found.Changes.Equal(expires) {
 			t.Errorf("before the expiry: %+v", found)
@@ -51,7 +52,7 @@ func TestExpiredAccountKeepsImportsAndExports(t *testing.T) {
 		if _, err := operator.Login(t.Context(), &broker.Credentials{JWT: user}); err == nil {
 			t.Error("a user of the expired account can log in")
 		}
-		operator = must[*login.Operator](t)(login.NewOperator(a.accounts, a.operatorJWT))
+		operator = testenv.MustGet[*login.Operator](t)(login.NewOperator(a.accounts, a.operatorJWT))
 		if found := find(importer); found.Rules.Imports[0].Problem == "" {
 			t.Errorf("after a restart: %+v", found)
 		}

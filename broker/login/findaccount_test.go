@@ -10,12 +10,13 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/login"
+	"vigil/internal/testenv"
 )
 
 // FindAccount reports when an activation token expires, and names the claims that have no effect.
 func TestFindAccount(t *testing.T) {
 	t.Parallel()
-	text := must[string](t)
+	text := testenv.MustGet[string](t)
 	a := newAuthority(t, "x")
 	exporter := a.add(func(c *jwt.AccountClaims) {
 		c.Exports.Add( // both cover a.b.c
@@ -38,8 +39,8 @@ func TestFindAccount(t *testing.T) {
 		}
 		c.Exports.Add(&jwt.Export{Subject: "once", Type: jwt.Service, ResponseType: jwt.ResponseTypeSingleton})
 	})
-	operator := must[*login.Operator](t)(login.NewOperator(a.accounts, a.operatorJWT))
-	found := must[*broker.FoundAccount](t)(operator.FindAccount(t.Context(), text(importer.PublicKey())))
+	operator := testenv.MustGet[*login.Operator](t)(login.NewOperator(a.accounts, a.operatorJWT))
+	found := testenv.MustGet[*broker.FoundAccount](t)(operator.FindAccount(t.Context(), text(importer.PublicKey())))
 	for _, i := range found.Rules.Imports {
 		if (i.Problem != "") != (i.Subject == "a.was.c") {
 			t.Errorf("%s has the problem %q", i.Subject, i.Problem)

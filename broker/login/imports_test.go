@@ -11,12 +11,14 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/login"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 // Vigil and nats-server accept the same imports of accounts with JWTs.
 func TestImports(t *testing.T) {
 	t.Parallel()
-	text := must[string](t)
+	text := testenv.MustGet[string](t)
 	a := newAuthority(t, "")
 	exporter := a.add(func(c *jwt.AccountClaims) {
 		c.Exports.Add(
@@ -48,14 +50,14 @@ func TestImports(t *testing.T) {
 		add(jwt.Service, "ask.a", "", "", "")
 		add(jwt.Service, "ask.b", "b", "", "")
 	})
-	operator := must[*login.Operator](t)(login.NewOperator(a.accounts, a.operatorJWT))
+	operator := testenv.MustGet[*login.Operator](t)(login.NewOperator(a.accounts, a.operatorJWT))
 	published := []string{"news.today", "news.x.eu", "news.old", "news.other", "secret", "private.a", "private.b", "for.x", forMe}
 	var said [2][]string
 	for i, url := range []string{a.startStock(), start(t, broker.Config{Login: operator}).URL()} {
 		connect := func(account nkeys.KeyPair) *nats.Conn {
 			key := newKey(t)
 			token := a.user(key, account, nil)
-			nc := must[*nats.Conn](t)(connectNATS(url, nats.UserJWT(func() (string, error) { return token, nil }, key.Sign)))
+			nc := testenv.MustGet[*nats.Conn](t)(natsserver.Connect(url, nats.UserJWT(func() (string, error) { return token, nil }, key.Sign)))
 			t.Cleanup(nc.Close)
 			return nc
 		}
@@ -68,9 +70,9 @@ func TestImports(t *testing.T) {
 		// Not a subscription to ">", because nats-server ignores some imports for it.
 		var subs []*nats.Subscription
 		for _, s := range append(slices.Clone(published), "eu.*", "before.news.old") {
-			subs = append(subs, must[*nats.Subscription](t)(in.SubscribeSync(s)))
+			subs = append(subs, testenv.MustGet[*nats.Subscription](t)(in.SubscribeSync(s)))
 		}
-		must[*nats.Subscription](t)(out.Subscribe("ask.*", func(m *nats.Msg) { _ = m.Respond([]byte(m.Subject)) }))
+		testenv.MustGet[*nats.Subscription](t)(out.Subscribe("ask.*", func(m *nats.Msg) { _ = m.Respond([]byte(m.Subject)) }))
 		flush(in)
 		flush(out)
 		for _, s := range published {
@@ -82,7 +84,7 @@ func TestImports(t *testing.T) {
 		flush(in)
 		for _, s := range subs {
 			for n, _, _ := s.Pending(); n > 0; n-- {
-				m := must[*nats.Msg](t)(s.NextMsg(testTimeout))
+				m := testenv.MustGet[*nats.Msg](t)(s.NextMsg(testTimeout))
 				said[i] = append(said[i], s.Subject+" gets "+m.Subject)
 			}
 		}

@@ -16,6 +16,8 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/login"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 // authority is an operator with two accounts.
@@ -27,19 +29,9 @@ type authority struct {
 	accounts                login.Memory
 }
 
-func must[T any](t *testing.T) func(T, error) T {
-	return func(value T, err error) T {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return value
-	}
-}
-
 func newAuthority(t *testing.T, revoked string) *authority {
 	t.Helper()
-	key, text := must[nkeys.KeyPair](t), must[string](t)
+	key, text := testenv.MustGet[nkeys.KeyPair](t), testenv.MustGet[string](t)
 	a := &authority{
 		t: t, operator: key(nkeys.CreateOperator()), account: key(nkeys.CreateAccount()),
 		role: key(nkeys.CreateAccount()), stranger: key(nkeys.CreateAccount()), accounts: make(login.Memory),
@@ -71,7 +63,7 @@ func newAuthority(t *testing.T, revoked string) *authority {
 // add creates an account, and returns its key.
 func (a *authority) add(change func(*jwt.AccountClaims)) nkeys.KeyPair {
 	a.t.Helper()
-	key, text := must[nkeys.KeyPair](a.t)(nkeys.CreateAccount()), must[string](a.t)
+	key, text := testenv.MustGet[nkeys.KeyPair](a.t)(nkeys.CreateAccount()), testenv.MustGet[string](a.t)
 	account := jwt.NewAccountClaims(text(key.PublicKey()))
 	change(account)
 	a.accounts[account.Subject] = text(account.Encode(a.operator))
@@ -81,7 +73,7 @@ func (a *authority) add(change func(*jwt.AccountClaims)) nkeys.KeyPair {
 // user returns a JWT for the user with the given key.
 func (a *authority) user(key, signer nkeys.KeyPair, change func(*jwt.UserClaims)) string {
 	a.t.Helper()
-	text := must[string](a.t)
+	text := testenv.MustGet[string](a.t)
 	u := jwt.NewUserClaims(text(key.PublicKey()))
 	u.Name = "ann"
 	if signer == a.role {
@@ -100,16 +92,18 @@ func TestJWT(t *testing.T) {
 	t.Parallel()
 	key, other := newKey(t), newKey(t)
 	revoked := newKey(t)
-	gone := must[string](t)(revoked.PublicKey())
+	gone := testenv.MustGet[string](t)(revoked.PublicKey())
 	a := newAuthority(t, gone)
 	judge := newKey(t)
-	callout := a.add(func(c *jwt.AccountClaims) { c.Authorization.AuthUsers.Add(must[string](t)(judge.PublicKey())) })
-	proxied := must[nkeys.KeyPair](t)(nkeys.CreateAccount())
+	callout := a.add(func(c *jwt.AccountClaims) {
+		c.Authorization.AuthUsers.Add(testenv.MustGet[string](t)(judge.PublicKey()))
+	})
+	proxied := testenv.MustGet[nkeys.KeyPair](t)(nkeys.CreateAccount())
 	closed := a.add(func(c *jwt.AccountClaims) { c.Limits.Conn = -7 })
 	silent := a.add(func(c *jwt.AccountClaims) {
 		c.Limits.Payload = 0
 		role := jwt.NewUserScope()
-		role.Key, role.Template.ProxyRequired = must[string](t)(proxied.PublicKey()), true
+		role.Key, role.Template.ProxyRequired = testenv.MustGet[string](t)(proxied.PublicKey()), true
 		c.SigningKeys.AddScopedSigner(role)
 	})
 	stockURL := a.startStock()
@@ -138,7 +132,7 @@ func TestJWT(t *testing.T) {
 		{"expired", a.user(key, a.account, func(u *jwt.UserClaims) { u.Expires = time.Now().Add(-time.Minute).Unix() }), key, false},
 		{"revoked", a.user(revoked, a.account, nil), revoked, false},
 		{"of an account without a trusted operator", a.user(key, a.stranger, nil), key, false},
-		{"of an account that is unknown", a.user(key, must[nkeys.KeyPair](t)(nkeys.CreateAccount()), nil), key, false},
+		{"of an account that is unknown", a.user(key, testenv.MustGet[nkeys.KeyPair](t)(nkeys.CreateAccount()), nil), key, false},
 		{"only for WebSocket", a.user(key, a.account, func(u *jwt.UserClaims) { u.AllowedConnectionTypes.Add("WEBSOCKET") }), key, false},
 		{"from here", a.user(key, a.account, func(u *jwt.UserClaims) { u.Src.Add("127.0.0.0/8") }), key, true},
 		{"from elsewhere", a.user(key, a.account, func(u *jwt.UserClaims) { u.Src.Add("10.0.0.0/8") }), key, false},
@@ -146,7 +140,7 @@ func TestJWT(t *testing.T) {
 		{"at no time", a.user(key, a.account, func(u *jwt.UserClaims) { u.Times = []jwt.TimeRange{{Start: "12:00:00", End: "12:00:00"}} }), key, false},
 		{"through a proxy", a.user(key, a.account, func(u *jwt.UserClaims) { u.ProxyRequired = true }), key, false},
 		{"in a role, through a proxy", a.user(key, proxied, func(u *jwt.UserClaims) {
-			u.IssuerAccount, u.UserPermissionLimits = must[string](t)(silent.PublicKey()), jwt.UserPermissionLimits{}
+			u.IssuerAccount, u.UserPermissionLimits = testenv.MustGet[string](t)(silent.PublicKey()), jwt.UserPermissionLimits{}
 		}), key, false},
 		{"of an account with an auth callout", a.user(key, callout, nil), key, false},
 		{"the auth callout itself", a.user(judge, callout, nil), judge, true},
@@ -181,7 +175,7 @@ func whoIs(t *testing.T, url string, option nats.Option) any {
 	}
 	defer nc.Close()
 	inbox := nc.NewRespInbox()
-	sub := must[*nats.Subscription](t)(nc.SubscribeSync(inbox))
+	sub := testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync(inbox))
 	// A user may lack the permission for the request. The error is then compared instead.
 	refused := make(chan error, 1)
 	nc.SetErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { refused <- err })
@@ -226,7 +220,7 @@ func (a *authority) startStockWith(resolver string, authTimeout time.Duration) (
 	}
 	o.Host, o.Port, o.NoLog, o.NoSigs = "127.0.0.1", stock.RANDOM_PORT, true, true
 	o.AuthTimeout = authTimeout.Seconds()
-	srv := must[*stock.Server](a.t)(stock.NewServer(o))
+	srv := testenv.MustGet[*stock.Server](a.t)(stock.NewServer(o))
 	srv.Start()
 	a.t.Cleanup(func() {
 		srv.Shutdown()
@@ -243,7 +237,7 @@ func (a *authority) startStockWith(resolver string, authTimeout time.Duration) (
 func TestDirectory(t *testing.T) {
 	a := newAuthority(t, "x")
 	key := newKey(t)
-	account := must[string](t)(a.account.PublicKey())
+	account := testenv.MustGet[string](t)(a.account.PublicKey())
 	dir := t.TempDir()
 	path := filepath.Join(dir, account[len(account)-2:], account+".jwt")
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -264,7 +258,7 @@ func TestDirectory(t *testing.T) {
 	b := start(t, cfg)
 	text := a.user(key, a.account, nil)
 	closed := make(chan struct{})
-	nc, err := connectNATS(b.URL(), nats.UserJWT(func() (string, error) { return text, nil }, key.Sign),
+	nc, err := natsserver.Connect(b.URL(), nats.UserJWT(func() (string, error) { return text, nil }, key.Sign),
 		nats.NoReconnect(), nats.ClosedHandler(func(*nats.Conn) { close(closed) }))
 	if err != nil {
 		t.Fatal(err)
@@ -279,9 +273,9 @@ func TestDirectory(t *testing.T) {
 			t.Errorf("with %q in the account's file its users are refused", half)
 		}
 	}
-	claims := must[*jwt.AccountClaims](t)(jwt.DecodeAccountClaims(a.accounts[account]))
-	claims.Revoke(must[string](t)(key.PublicKey()))
-	write(must[string](t)(claims.Encode(a.operator)))
+	claims := testenv.MustGet[*jwt.AccountClaims](t)(jwt.DecodeAccountClaims(a.accounts[account]))
+	claims.Revoke(testenv.MustGet[string](t)(key.PublicKey()))
+	write(testenv.MustGet[string](t)(claims.Encode(a.operator)))
 	if err := b.Reload(cfg); err != nil {
 		t.Fatal(err)
 	}

@@ -169,8 +169,3 @@ func newKey(t *testing.T) nkeys.KeyPair {
 	}
 	return key
 }
-
-// connectNATS is nats.Connect with a long timeout. A busy machine can miss the default of 2 s.
-func connectNATS(url string, options ...nats.Option) (*nats.Conn, error) {
-	return nats.Connect(url, append([]nats.Option{nats.Timeout(testenv.Patience)}, options...)...)
-}

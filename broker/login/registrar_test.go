@@ -18,6 +18,8 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/login"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 // apiResponse is the part of a response that is the same for both brokers.
@@ -30,7 +32,7 @@ type apiResponse struct {
 // send the same responses, and let in or close the same clients.
 func TestPush(t *testing.T) {
 	t.Parallel()
-	text, key := must[string](t), must[nkeys.KeyPair](t)
+	text, key := testenv.MustGet[string](t), testenv.MustGet[nkeys.KeyPair](t)
 	a := newAuthority(t, "x")
 	system, account := key(nkeys.CreateAccount()), key(nkeys.CreateAccount())
 	claims := func(of nkeys.KeyPair, change func(*jwt.AccountClaims)) string {
@@ -122,7 +124,7 @@ func TestPush(t *testing.T) {
 			}
 			// A broker lists a closed connection a moment after the -ERR.
 			for deadline := time.Now().Add(testTimeout); ; time.Sleep(time.Millisecond) {
-				m := must[*nats.Msg](t)(admin.Request("$SYS.REQ.SERVER.PING.CONNZ", []byte(`{"state": 1}`), testTimeout))
+				m := testenv.MustGet[*nats.Msg](t)(admin.Request("$SYS.REQ.SERVER.PING.CONNZ", []byte(`{"state": 1}`), testTimeout))
 				if strings.Contains(string(m.Data), end.reason) {
 					break
 				}
@@ -160,7 +162,7 @@ func TestPushByOthers(t *testing.T) {
 	b := start(t, broker.Config{Login: operator, SystemAccount: a.system})
 	user := newKey(t)
 	text := a.user(user, a.account, nil)
-	nc, err := connectNATS(b.URL(), nats.UserJWT(func() (string, error) { return text, nil }, user.Sign))
+	nc, err := natsserver.Connect(b.URL(), nats.UserJWT(func() (string, error) { return text, nil }, user.Sign))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,7 +182,7 @@ func TestOperatorsAreTold(t *testing.T) {
 	b := start(t, broker.Config{Login: operator, MonitorPort: broker.RandomPort})
 	user := newKey(t)
 	text := a.user(user, a.account, nil)
-	nc, err := connectNATS(b.URL(), nats.UserJWT(func() (string, error) { return text, nil }, user.Sign))
+	nc, err := natsserver.Connect(b.URL(), nats.UserJWT(func() (string, error) { return text, nil }, user.Sign))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -199,8 +201,8 @@ func TestOperatorsAreTold(t *testing.T) {
 	var varz stock.Varz
 	var accountz stock.Accountz
 	get("/varz", &varz)
-	get("/accountz?acc="+must[string](t)(a.account.PublicKey()), &accountz)
-	signer := must[string](t)(a.operator.PublicKey())
+	get("/accountz?acc="+testenv.MustGet[string](t)(a.account.PublicKey()), &accountz)
+	signer := testenv.MustGet[string](t)(a.operator.PublicKey())
 	if len(varz.TrustedOperatorsJwt) != 1 || varz.TrustedOperatorsJwt[0] != a.operatorJWT || varz.TrustedOperatorsClaim[0].Subject != signer {
 		t.Errorf("/varz shows %v, %v", varz.TrustedOperatorsJwt, varz.TrustedOperatorsClaim)
 	}

@@ -99,7 +99,7 @@ func TestBrokenConnectionsAreClosed(t *testing.T) {
 		t.Skip(err)
 	}
 	b, addr := start(t, broker.Config{}, websocket.Config{})
-	publisher, err := connectNATS(b.ClientURL())
+	publisher, err := natsserver.Connect(b.ClientURL())
 	if err != nil {
 		t.Fatal(err)
 	}

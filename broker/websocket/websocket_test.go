@@ -17,6 +17,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/websocket"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 	"vigil/internal/testenv/pki"
 )
 
@@ -65,12 +66,12 @@ func TestMessages(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			b, addr := start(t, broker.Config{}, c.cfg)
-			browser, err := connectNATS(c.scheme+addr, c.options...)
+			browser, err := natsserver.Connect(c.scheme+addr, c.options...)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer browser.Close()
-			other, err := connectNATS(b.URL())
+			other, err := natsserver.Connect(b.URL())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -160,7 +161,7 @@ func TestStuckClient(t *testing.T) {
 	if err := ws.Write(ctx, client.MessageBinary, []byte("SUB x 1\r\n")); err != nil {
 		t.Fatal(err)
 	}
-	nc, err := connectNATS(b.URL())
+	nc, err := natsserver.Connect(b.URL())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -228,17 +229,12 @@ func TestControlFrames(t *testing.T) {
 	}
 }
 
-// connectNATS is nats.Connect with a long timeout. A busy machine can miss the default of 2 s.
-func connectNATS(url string, options ...nats.Option) (*nats.Conn, error) {
-	return nats.Connect(url, append([]nats.Option{nats.Timeout(testenv.Patience)}, options...)...)
-}
-
 // Subscribers with the same sid share the output of a batch, but each one gets it in frames.
 func TestFanOut(t *testing.T) {
 	b, addr := start(t, broker.Config{}, websocket.Config{})
 	subs := make([]*nats.Subscription, 10)
 	for i := range subs {
-		browser, err := connectNATS("ws://" + addr)
+		browser, err := natsserver.Connect("ws://" + addr)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -250,7 +246,7 @@ func TestFanOut(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	publisher, err := connectNATS(b.URL())
+	publisher, err := natsserver.Connect(b.URL())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -86,14 +86,14 @@ func (c *clientGroup) await(t *testing.T, what string, ok func() bool) {
 func TestHostIsGone(t *testing.T) {
 	testenv.NeedAll(t)
 	each(t, func(t *testing.T, site *fault.Site, start func() *fault.Process, c *clientGroup, _ []*subscriber.Subscriber) {
-		must(t, site.Vanish())
+		testenv.Must(t, site.Vanish())
 		c.await(t, "all notice", func() bool { return len(c.losses) == clients })
 		c.mu.Lock()
 		if c.promises > 0 {
 			t.Errorf("%d clients treated the vanished host as a busy one", c.promises)
 		}
 		c.mu.Unlock()
-		must(t, site.Restore())
+		testenv.Must(t, site.Restore())
 		start()
 		c.await(t, "all are back", func() bool { return c.back == clients })
 	})
@@ -105,11 +105,11 @@ func TestBrokerStandsStill(t *testing.T) {
 	testenv.NeedAll(t)
 	each(t, func(t *testing.T, _ *fault.Site, start func() *fault.Process, c *clientGroup, subs []*subscriber.Subscriber) {
 		bound := heartbeat.Default().Bound()
-		must(t, c.broker.Freeze())
+		testenv.Must(t, c.broker.Freeze())
 		time.Sleep(bound + bound/2)
-		must(t, c.broker.Thaw())
+		testenv.Must(t, c.broker.Thaw())
 		for _, s := range subs {
-			must(t, s.Flush(t.Context()))
+			testenv.Must(t, s.Flush(t.Context()))
 		}
 		c.await(t, "all are back", func() bool { return c.back == len(c.losses) })
 		again := 0
@@ -134,20 +134,20 @@ func each(t *testing.T, f func(t *testing.T, site *fault.Site, start func() *fau
 				testenv.NeedLong(t)
 			}
 			site, err := fault.NewSite(fault.PacketsDropped)
-			must(t, err)
-			defer func() { must(t, site.Close()) }()
+			testenv.Must(t, err)
+			defer func() { testenv.Must(t, site.Close()) }()
 			start := func() *fault.Process {
 				ctx, cancel := context.WithTimeout(t.Context(), patience)
 				defer cancel()
 				p, err := site.Start(ctx, fault.Command{Args: []string{fault.AddrPlaceholder}, Env: []string{brokerEnv + "=" + name}})
-				must(t, err)
+				testenv.Must(t, err)
 				return p
 			}
 			c := &clientGroup{broker: start(), changed: make(chan struct{}, 1)}
 			subs := c.connect(t, "nats://"+site.Addr())
 			f(t, site, start, c, subs)
 			for _, s := range subs {
-				must(t, s.Close())
+				testenv.Must(t, s.Close())
 			}
 		})
 	}
@@ -179,11 +179,4 @@ func (c *clientGroup) connect(t *testing.T, url string) []*subscriber.Subscriber
 		t.FailNow()
 	}
 	return subs
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

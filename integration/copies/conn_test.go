@@ -1,15 +1,14 @@
 package copies_test
 
 import (
-	"bufio"
 	"fmt"
 	"io"
 	"net"
 	"strconv"
 	"strings"
-	"time"
 
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/rawconn"
 )
 
 // patience limits every wait for the broker.
@@ -17,8 +16,7 @@ const patience = testenv.Patience
 
 // conn is a connection that speaks the NATS protocol itself. Only one goroutine may read.
 type conn struct {
-	net.Conn
-	in            *bufio.Reader
+	*rawconn.Conn
 	subscriptions map[string]*subscription // by SID
 	ended         map[string]string        // descriptions of the subscriptions that have ended, by SID
 }
@@ -28,23 +26,17 @@ func dial(addr string) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	nc := &conn{Conn: c, in: bufio.NewReaderSize(c, 64<<10), subscriptions: map[string]*subscription{}, ended: map[string]string{}}
-	if err := nc.send("CONNECT {\"verbose\":false}\r\nPING\r\n"); err != nil {
+	nc := &conn{Conn: rawconn.New(c), subscriptions: map[string]*subscription{}, ended: map[string]string{}}
+	if err := nc.Send("CONNECT {\"verbose\":false}\r\nPING\r\n"); err != nil {
 		return nc, err
 	}
 	return nc, nc.untilPong()
 }
 
-func (c *conn) send(text string) error {
-	_, err := io.WriteString(c, text)
-	return err
-}
-
 // untilPong records the messages that arrive before the next PONG.
 func (c *conn) untilPong() error {
 	for {
-		_ = c.SetReadDeadline(time.Now().Add(patience))
-		line, err := c.in.ReadString('\n')
+		line, err := c.Line()
 		if err != nil {
 			return err
 		}
@@ -52,8 +44,6 @@ func (c *conn) untilPong() error {
 		switch f[0] {
 		case "PONG":
 			return nil
-		case "PING":
-			err = c.send("PONG\r\n")
 		case "MSG":
 			err = c.addCopy(f)
 		case "INFO":
@@ -73,7 +63,7 @@ func (c *conn) addCopy(f []string) error {
 		return fmt.Errorf("the broker sent %q", f)
 	}
 	payload := make([]byte, size+2)
-	if _, err := io.ReadFull(c.in, payload); err != nil {
+	if _, err := io.ReadFull(c.In, payload); err != nil {
 		return err
 	}
 	var m message

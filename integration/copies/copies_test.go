@@ -16,6 +16,7 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -24,24 +25,20 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 var brokers = map[string]func(t *testing.T) (addr string){
 	"vigil": func(t *testing.T) string {
 		b, err := broker.Start(broker.Config{Port: broker.RandomPort})
-		must(t, err)
-		t.Cleanup(func() { must(t, b.Shutdown(context.Background())) })
+		testenv.Must(t, err)
+		t.Cleanup(func() { testenv.Must(t, b.Shutdown(context.Background())) })
 		return b.Addr().String()
 	},
 	"vigil, plain connections": func(t *testing.T) string {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
-		must(t, err)
+		testenv.Must(t, err)
 		b, err := broker.Start(broker.Config{Listener: plainListener{l}})
-		must(t, err)
-		t.Cleanup(func() { must(t, b.Shutdown(context.Background())) })
+		testenv.Must(t, err)
+		t.Cleanup(func() { testenv.Must(t, b.Shutdown(context.Background())) })
 		return b.Addr().String()
 	},
 	"nats-server": func(t *testing.T) string {
-		s, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: -1, NoSigs: true, NoLog: true})
-		must(t, err)
-		s.Start()
-		t.Cleanup(func() { s.Shutdown(); s.WaitForShutdown() })
-		return s.Addr().String()
+		return natsserver.Start(t, server.Options{}).Addr().String()
 	},
 }
 
@@ -52,13 +49,6 @@ type plainListener struct{ net.Listener }
 func (l plainListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	return struct{ net.Conn }{conn}, err
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // No message is lost, duplicated or delivered without a matching subscription, and those of each publisher arrive in
@@ -138,7 +128,7 @@ func record(t *testing.T, addr string, messages int, seed uint64) *history {
 	r.over.Store(true)
 	restless.Wait()
 	for _, c := range stable {
-		r.report(c.send("PING\r\n"))
+		r.report(c.Send("PING\r\n"))
 	}
 	listening.Wait()
 	for _, c := range stable {
@@ -159,16 +149,16 @@ func (r *run) report(err error) {
 // stable returns a connection with subscriptions that last for the whole run.
 func (r *run) stable(patterns []string, queue string) *conn {
 	c, err := dial(r.addr)
-	must(r.t, err)
+	testenv.Must(r.t, err)
 	for k, pattern := range patterns {
 		all := bounds{to: counts(slices.Repeat([]int{r.messages}, publishers))}
 		s := &subscription{name: fmt.Sprintf("stable %s %s", pattern, queue), pattern: pattern, queue: queue, may: all, must: all}
 		c.subscriptions[fmt.Sprint(k)] = s
 		r.subscriptions = append(r.subscriptions, s)
-		must(r.t, c.send(fmt.Sprintf("SUB %s %s %d\r\n", pattern, queue, k)))
+		testenv.Must(r.t, c.Send(fmt.Sprintf("SUB %s %s %d\r\n", pattern, queue, k)))
 	}
-	must(r.t, c.send("PING\r\n"))
-	must(r.t, c.untilPong())
+	testenv.Must(r.t, c.Send("PING\r\n"))
+	testenv.Must(r.t, c.untilPong())
 	return c
 }
 
@@ -214,10 +204,10 @@ func (r *run) publish(p int, random *rand.Rand) error {
 		r.sent[p].Store(int64(n))
 		batches <- n
 		cut := random.IntN(text.Len())
-		if err := c.send(text.String()[:cut]); err != nil {
+		if err := c.Send(text.String()[:cut]); err != nil {
 			return err
 		}
-		if err := c.send(text.String()[cut:]); err != nil {
+		if err := c.Send(text.String()[cut:]); err != nil {
 			return err
 		}
 	}
@@ -285,7 +275,7 @@ func (r *run) subscribe(c *conn, sid string, random *rand.Rand) error {
 	r.mu.Lock()
 	r.subscriptions = append(r.subscriptions, s)
 	r.mu.Unlock()
-	if err := c.send(fmt.Sprintf("SUB %s %s %s\r\n%sPING\r\n", s.pattern, s.queue, sid, text)); err != nil {
+	if err := c.Send(fmt.Sprintf("SUB %s %s %s\r\n%sPING\r\n", s.pattern, s.queue, sid, text)); err != nil {
 		return err
 	}
 	if err := c.untilPong(); err != nil {
@@ -298,7 +288,7 @@ func (r *run) subscribe(c *conn, sid string, random *rand.Rand) error {
 func (r *run) unsubscribe(c *conn, sid string) error {
 	s := c.subscriptions[sid]
 	s.must.to = read(&r.confirmed)
-	if err := c.send("UNSUB " + sid + "\r\nPING\r\n"); err != nil {
+	if err := c.Send("UNSUB " + sid + "\r\nPING\r\n"); err != nil {
 		return err
 	}
 	if err := c.untilPong(); err != nil {

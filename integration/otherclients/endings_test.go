@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"testing"
 	"time"
+	"vigil/internal/testenv"
 
 	"github.com/nats-io/nats.go"
 )
@@ -18,8 +19,8 @@ func TestDrain(t *testing.T) {
 	each(t, func(t *testing.T, b *process) {
 		pub, watcher := b.dial(t), b.dial(t)
 		handled, err := watcher.SubscribeSync("handled")
-		must(t, err)
-		must(t, watcher.Flush())
+		testenv.Must(t, err)
+		testenv.Must(t, watcher.Flush())
 		nc := b.dial(t)
 		entered, release := make(chan struct{}, 1), make(chan struct{})
 		work, err := nc.QueueSubscribe("work", "q", func(m *nats.Msg) {
@@ -30,25 +31,25 @@ func TestDrain(t *testing.T) {
 			<-release
 			_ = nc.Publish("handled", m.Data)
 		})
-		must(t, err)
-		must(t, nc.Flush())
+		testenv.Must(t, err)
+		testenv.Must(t, nc.Flush())
 		for n := range messages {
-			must(t, pub.Publish("work", fmt.Appendf(nil, "%04d", n)))
+			testenv.Must(t, pub.Publish("work", fmt.Appendf(nil, "%04d", n)))
 		}
 		settle(t, pub, nc)
-		await(t, "the first message", entered)
+		testenv.Await(t, "the first message", entered)
 		closed := nc.StatusChanged(nats.CLOSED)
 		gone := make(chan string, 1)
 		work.SetClosedHandler(func(subject string) { gone <- subject })
-		must(t, nc.Drain())
+		testenv.Must(t, nc.Drain())
 		// When the broker has received the UNSUB, a request gets "no responders". Before that, it gets no reply.
-		eventually(t, "the end of the subscription at the broker", func() bool {
+		testenv.Eventually(t, "the end of the subscription at the broker", func() bool {
 			_, err := pub.Request("work", []byte("late"), 20*time.Millisecond)
 			return errors.Is(err, nats.ErrNoResponders)
 		})
 		close(release)
-		await(t, "the end of the subscription", gone)
-		await(t, "the end of the connection", closed)
+		testenv.Await(t, "the end of the subscription", gone)
+		testenv.Await(t, "the end of the connection", closed)
 		settle(t, pub, watcher)
 		got := slices.DeleteFunc(drainAll(t, handled), func(s string) bool { return s == "late" })
 		if len(got) != messages || !slices.IsSorted(got) {
@@ -73,18 +74,18 @@ func TestReconnect(t *testing.T) {
 			}),
 			nats.ReconnectHandler(func(*nats.Conn) { again <- struct{}{} }))
 		plain, err := nc.SubscribeSync("n.*")
-		must(t, err)
+		testenv.Must(t, err)
 		member, err := nc.QueueSubscribeSync("n.>", "q")
-		must(t, err)
+		testenv.Must(t, err)
 		dropped, err := nc.SubscribeSync("n.*")
-		must(t, err)
+		testenv.Must(t, err)
 		few, err := nc.SubscribeSync("n.*")
-		must(t, err)
-		must(t, few.AutoUnsubscribe(15))
+		testenv.Must(t, err)
+		testenv.Must(t, few.AutoUnsubscribe(15))
 		next := 0
 		publish := func(n int) {
 			for range n {
-				must(t, nc.Publish("n.x", []byte(strconv.Itoa(next))))
+				testenv.Must(t, nc.Publish("n.x", []byte(strconv.Itoa(next))))
 				next++
 			}
 		}
@@ -95,13 +96,13 @@ func TestReconnect(t *testing.T) {
 		for range 2 {
 			id := nc.ConnectedServerId()
 			b.proc.Kill()
-			await(t, "the loss", lost)
+			testenv.Await(t, "the loss", lost)
 			publish(10)
 			if next == 20 {
-				must(t, dropped.Unsubscribe())
+				testenv.Must(t, dropped.Unsubscribe())
 			}
 			b.start(t)
-			await(t, "the new connection", again)
+			testenv.Await(t, "the new connection", again)
 			settle(t, nc)
 			if nc.ConnectedServerId() == id {
 				t.Error("the new broker has the old one's id")

@@ -94,8 +94,8 @@ func TestJavaScript(t *testing.T) {
 		var trouble bytes.Buffer
 		node.Stderr = &trouble
 		out, err := node.StdoutPipe()
-		must(t, err)
-		must(t, node.Start())
+		testenv.Must(t, err)
+		testenv.Must(t, node.Start())
 		told, ended := readJS(t, b, bufio.NewScanner(out))
 		if err := node.Wait(); err != nil || trouble.Len() > 0 {
 			t.Errorf("node: %v\n%s", err, &trouble)

@@ -6,7 +6,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats.go"
 	"go.uber.org/goleak"
@@ -64,7 +63,7 @@ func (p *process) start(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	proc, err := fault.StartProcess(ctx, fault.Command{Args: []string{p.addr}, Env: []string{brokerEnv + "=" + p.name}})
-	must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(proc.Kill)
 	p.proc, p.addr = proc, strings.TrimPrefix(proc.URL(), "nats://")
 }
@@ -88,60 +87,24 @@ func (p *process) dial(t *testing.T, opts ...nats.Option) *nats.Conn {
 		t.Errorf("nats.go: asynchronous error: %v", err)
 	})}, opts...)
 	nc, err := nats.Connect(p.url(), append([]nats.Option{nats.Timeout(patience)}, opts...)...)
-	must(t, err)
+	testenv.Must(t, err)
 	closed := nc.StatusChanged(nats.CLOSED)
 	t.Cleanup(func() {
 		if !nc.IsClosed() {
 			nc.Close()
-			await(t, "the end of a connection", closed)
+			testenv.Await(t, "the end of a connection", closed)
 		}
 	})
 	return nc
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// await receives a value from c.
-func await[T any](t *testing.T, what string, c <-chan T) (v T) {
-	t.Helper()
-	timeout := time.NewTimer(patience)
-	defer timeout.Stop()
-	select {
-	case v = <-c:
-	case <-timeout.C:
-		t.Fatalf("%s: not within %v", what, patience)
-	}
-	return v
-}
-
-// eventually polls a condition whose change cannot be waited for, such as a counter in another client.
-func eventually(t *testing.T, what string, met func() bool) {
-	t.Helper()
-	timeout := time.NewTimer(patience)
-	defer timeout.Stop()
-	look := time.NewTicker(5 * time.Millisecond)
-	defer look.Stop()
-	for !met() {
-		select {
-		case <-look.C:
-		case <-timeout.C:
-			t.Fatalf("%s: not within %v", what, patience)
-		}
-	}
 }
 
 // settle waits until all messages that from has published have arrived at the others. A publisher gets its PONG after
 // the broker has routed its messages, and a subscriber gets its PONG after its messages.
 func settle(t *testing.T, from *nats.Conn, to ...*nats.Conn) {
 	t.Helper()
-	must(t, from.Flush())
+	testenv.Must(t, from.Flush())
 	for _, nc := range to {
-		must(t, nc.Flush())
+		testenv.Must(t, nc.Flush())
 	}
 }
 
@@ -149,10 +112,10 @@ func settle(t *testing.T, from *nats.Conn, to ...*nats.Conn) {
 func drainAll(t *testing.T, s *nats.Subscription) (all []string) {
 	t.Helper()
 	n, _, err := s.Pending()
-	must(t, err)
+	testenv.Must(t, err)
 	for range n {
 		m, err := s.NextMsg(patience)
-		must(t, err)
+		testenv.Must(t, err)
 		all = append(all, string(m.Data))
 	}
 	return all

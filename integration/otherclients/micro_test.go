@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"testing"
+	"vigil/internal/testenv"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/micro"
@@ -26,9 +27,9 @@ func addService(t *testing.T, b *process) (micro.Service, *nats.Conn) {
 		},
 		ErrorHandler: func(_ micro.Service, err *micro.NATSError) { t.Errorf("service: %v", err) },
 	})
-	must(t, err)
+	testenv.Must(t, err)
 	numbers := s.AddGroup("numbers", micro.WithGroupQueueGroup("counters"))
-	must(t, numbers.AddEndpoint("double", micro.HandlerFunc(func(r micro.Request) {
+	testenv.Must(t, numbers.AddEndpoint("double", micro.HandlerFunc(func(r micro.Request) {
 		n, err := strconv.Atoi(string(r.Data()))
 		if err != nil {
 			_ = r.Error("400", "not a number", []byte(`{"got":"`+string(r.Data())+`"}`), micro.WithHeaders(micro.Headers{"Hint": {"digits"}}))
@@ -36,13 +37,13 @@ func addService(t *testing.T, b *process) (micro.Service, *nats.Conn) {
 		}
 		_ = r.RespondJSON(map[string]int{"double": 2 * n})
 	})))
-	must(t, numbers.AddGroup("deep").AddEndpoint("any", micro.HandlerFunc(func(r micro.Request) {
+	testenv.Must(t, numbers.AddGroup("deep").AddEndpoint("any", micro.HandlerFunc(func(r micro.Request) {
 		_ = r.Respond([]byte(r.Subject()))
 	}), micro.WithEndpointSubject("any.*")))
-	must(t, s.AddEndpoint("everyone", micro.HandlerFunc(func(r micro.Request) {
+	testenv.Must(t, s.AddEndpoint("everyone", micro.HandlerFunc(func(r micro.Request) {
 		_ = r.Respond([]byte(s.Info().ID))
 	}), micro.WithEndpointQueueGroupDisabled()))
-	must(t, nc.Flush())
+	testenv.Must(t, nc.Flush())
 	return s, nc
 }
 
@@ -68,25 +69,25 @@ func TestMicro(t *testing.T) {
 		const requests = 200
 		for range requests {
 			_, err := nc.Request("orders.echo", nil, patience)
-			must(t, err)
+			testenv.Must(t, err)
 		}
 		share := func(s micro.Service) int { return s.Stats().Endpoints[0].NumRequests }
-		eventually(t, "the statistics of all requests", func() bool { return share(first)+share(second) == requests+1 })
+		testenv.Eventually(t, "the statistics of all requests", func() bool { return share(first)+share(second) == requests+1 })
 		if share(first) < requests/10 || share(second) < requests/10 {
 			t.Errorf("of %d requests %d went to one and %d to the other", requests, share(first), share(second))
 		}
 
-		must(t, first.Stop())
-		eventually(t, "the end of the first instance", func() bool {
+		testenv.Must(t, first.Stop())
+		testenv.Eventually(t, "the end of the first instance", func() bool {
 			_, err := nc.Request("$SRV.PING.orders."+first.Info().ID, nil, patience)
 			return errors.Is(err, nats.ErrNoResponders)
 		})
 		for range 50 {
 			_, err := nc.Request("orders.echo", nil, patience)
-			must(t, err)
+			testenv.Must(t, err)
 		}
-		must(t, second.Stop())
-		eventually(t, "no responders after the last instance", func() bool {
+		testenv.Must(t, second.Stop())
+		testenv.Eventually(t, "no responders after the last instance", func() bool {
 			_, err := nc.Request("orders.echo", nil, patience)
 			return errors.Is(err, nats.ErrNoResponders)
 		})
@@ -100,23 +101,23 @@ func askEndpoints(t *testing.T, nc *nats.Conn) {
 	msg.Header.Add("Trace", "two")
 	msg.Data = []byte("hello")
 	m, err := nc.RequestMsg(msg, patience)
-	must(t, err)
+	testenv.Must(t, err)
 	if string(m.Data) != "hello" || !slices.Equal(m.Header["Trace"], []string{"one", "two"}) {
 		t.Errorf("echo: %q %v", m.Data, m.Header)
 	}
 	m, err = nc.Request("numbers.double", []byte("21"), patience)
-	must(t, err)
+	testenv.Must(t, err)
 	if string(m.Data) != `{"double":42}` {
 		t.Errorf("double: %q", m.Data)
 	}
 	m, err = nc.Request("numbers.double", []byte("many"), patience)
-	must(t, err)
+	testenv.Must(t, err)
 	if m.Header.Get(micro.ErrorHeader) != "not a number" || m.Header.Get(micro.ErrorCodeHeader) != "400" ||
 		m.Header.Get("Hint") != "digits" || string(m.Data) != `{"got":"many"}` {
 		t.Errorf("error response: %q %v", m.Data, m.Header)
 	}
 	m, err = nc.Request("numbers.deep.any.thing", nil, patience)
-	must(t, err)
+	testenv.Must(t, err)
 	if string(m.Data) != "numbers.deep.any.thing" {
 		t.Errorf("group within a group: %q", m.Data)
 	}
@@ -131,7 +132,7 @@ func discover(t *testing.T, nc *nats.Conn, ids []string) {
 	for _, verb := range []micro.Verb{micro.PingVerb, micro.InfoVerb, micro.StatsVerb} {
 		for _, at := range []struct{ name, id string }{{}, {"orders", ""}, {"orders", ids[0]}} {
 			subject, err := micro.ControlSubject(verb, at.name, at.id)
-			must(t, err)
+			testenv.Must(t, err)
 			want := ids
 			if at.id != "" {
 				want = []string{at.id}
@@ -157,7 +158,7 @@ func checkIdentity(t *testing.T, verb micro.Verb, data []byte) (id string) {
 		Type      string            `json:"type"`
 		Endpoints []json.RawMessage `json:"endpoints"`
 	}
-	must(t, json.Unmarshal(data, &told))
+	testenv.Must(t, json.Unmarshal(data, &told))
 	types := map[micro.Verb]string{micro.PingVerb: micro.PingResponseType, micro.InfoVerb: micro.InfoResponseType, micro.StatsVerb: micro.StatsResponseType}
 	if told.Type != types[verb] || told.Name != "orders" || told.Version != "1.2.3" || told.Metadata["region"] != "eu" {
 		t.Errorf("%s: %s", verb, data)

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"testing"
+	"vigil/internal/testenv"
 
 	"github.com/nats-io/nats.go"
 )
@@ -31,24 +32,24 @@ func TestConnection(t *testing.T) {
 			t.Errorf("name %q, discovered %q", nc.ConnectedServerName(), nc.DiscoveredServers())
 		}
 		ip, err := nc.GetClientIP()
-		must(t, err)
+		testenv.Must(t, err)
 		if !ip.Equal(net.IPv4(127, 0, 0, 1)) {
 			t.Errorf("client ip %v", ip)
 		}
 		first, err := nc.GetClientID()
-		must(t, err)
+		testenv.Must(t, err)
 		second, err := b.dial(t).GetClientID()
-		must(t, err)
+		testenv.Must(t, err)
 		if first == 0 || second <= first {
 			t.Errorf("client ids %d, then %d", first, second)
 		}
 		rtt, err := nc.RTT()
-		must(t, err)
+		testenv.Must(t, err)
 		if rtt <= 0 || rtt > patience {
 			t.Errorf("round trip %v", rtt)
 		}
-		must(t, nc.FlushTimeout(patience))
-		eventually(t, "the second INFO", func() bool { return nc.RemoteAccount() == "$G" })
+		testenv.Must(t, nc.FlushTimeout(patience))
+		testenv.Eventually(t, "the second INFO", func() bool { return nc.RemoteAccount() == "$G" })
 	})
 }
 
@@ -68,16 +69,16 @@ func TestSubscriptions(t *testing.T) {
 		pub, sub := b.dial(t), b.dial(t)
 		for pattern, want := range matching {
 			synchronous, err := sub.SubscribeSync(pattern)
-			must(t, err)
+			testenv.Must(t, err)
 			channel := make(chan *nats.Msg, 100)
 			_, err = sub.ChanSubscribe(pattern, channel)
-			must(t, err)
+			testenv.Must(t, err)
 			called := make(chan string, 100)
 			_, err = sub.Subscribe(pattern, func(m *nats.Msg) { called <- m.Subject })
-			must(t, err)
-			must(t, sub.Flush())
+			testenv.Must(t, err)
+			testenv.Must(t, sub.Flush())
 			for _, s := range published {
-				must(t, pub.Publish(s, []byte(s)))
+				testenv.Must(t, pub.Publish(s, []byte(s)))
 			}
 			settle(t, pub, sub)
 			if got := drainAll(t, synchronous); !slices.Equal(got, want) {
@@ -87,10 +88,10 @@ func TestSubscriptions(t *testing.T) {
 				t.Errorf("%s, channel: got %d, want %d", pattern, len(channel), len(want))
 			}
 			for k, w := range want {
-				if got := await(t, pattern+", channel", channel).Subject; got != w {
+				if got := testenv.Await(t, pattern+", channel", channel).Subject; got != w {
 					t.Errorf("%s, channel: message %d is %q, want %q", pattern, k, got, w)
 				}
-				if got := await(t, pattern+", callback", called); got != w {
+				if got := testenv.Await(t, pattern+", callback", called); got != w {
 					t.Errorf("%s, callback: message %d is %q, want %q", pattern, k, got, w)
 				}
 			}
@@ -103,8 +104,8 @@ func TestHeaders(t *testing.T) {
 	each(t, func(t *testing.T, b *process) {
 		pub, sub := b.dial(t), b.dial(t)
 		s, err := sub.SubscribeSync("h")
-		must(t, err)
-		must(t, sub.Flush())
+		testenv.Must(t, err)
+		testenv.Must(t, sub.Flush())
 		header := nats.Header{
 			"Several":   {"one", "two", "three"},
 			"lower":     {"stays lower"},
@@ -114,9 +115,9 @@ func TestHeaders(t *testing.T) {
 			"With-Dash": {"a: b: c"},
 		}
 		for _, data := range []string{"", "payload", "\r\nMSG h 1 0\r\n\r\n"} {
-			must(t, pub.PublishMsg(&nats.Msg{Subject: "h", Reply: "back", Header: header, Data: []byte(data)}))
+			testenv.Must(t, pub.PublishMsg(&nats.Msg{Subject: "h", Reply: "back", Header: header, Data: []byte(data)}))
 			m, err := s.NextMsg(patience)
-			must(t, err)
+			testenv.Must(t, err)
 			if string(m.Data) != data || m.Reply != "back" || len(m.Header) != len(header) {
 				t.Errorf("got %q, reply %q, %d headers", m.Data, m.Reply, len(m.Header))
 			}
@@ -134,19 +135,19 @@ func TestLargePayloads(t *testing.T) {
 	each(t, func(t *testing.T, b *process) {
 		pub, sub := b.dial(t), b.dial(t)
 		s, err := sub.SubscribeSync("large")
-		must(t, err)
-		must(t, sub.Flush())
+		testenv.Must(t, err)
+		testenv.Must(t, sub.Flush())
 		random := rand.NewChaCha8([32]byte{1})
 		var sums [][sha256.Size]byte
 		for _, size := range []int{0, 1, 4095, 4096, 32<<10 - 1, 64 << 10, 500_000, 1<<20 - 1, 1 << 20, 1 << 20} {
 			data := make([]byte, size)
 			_, _ = random.Read(data)
 			sums = append(sums, sha256.Sum256(data))
-			must(t, pub.Publish("large", data))
+			testenv.Must(t, pub.Publish("large", data))
 		}
 		for k, want := range sums {
 			m, err := s.NextMsg(patience)
-			must(t, err)
+			testenv.Must(t, err)
 			if sha256.Sum256(m.Data) != want {
 				t.Errorf("payload %d of %d bytes differs", k, len(m.Data))
 			}
@@ -167,8 +168,8 @@ func TestQueues(t *testing.T) {
 		subscribe := func(pattern, queue string) *nats.Subscription {
 			nc := b.dial(t)
 			s, err := nc.QueueSubscribeSync(pattern, queue)
-			must(t, err)
-			must(t, nc.Flush())
+			testenv.Must(t, err)
+			testenv.Must(t, nc.Flush())
 			conns = append(conns, nc)
 			return s
 		}
@@ -181,7 +182,7 @@ func TestQueues(t *testing.T) {
 		want := make([]string, messages)
 		for n := range messages {
 			want[n] = fmt.Sprintf("%04d", n)
-			must(t, pub.Publish("work.a", []byte(want[n])))
+			testenv.Must(t, pub.Publish("work.a", []byte(want[n])))
 		}
 		settle(t, pub, conns...)
 		if got := drainAll(t, plain); !slices.Equal(got, want) {
@@ -208,12 +209,12 @@ func TestAutoUnsubscribe(t *testing.T) {
 	each(t, func(t *testing.T, b *process) {
 		pub, sub := b.dial(t), b.dial(t)
 		s, err := sub.SubscribeSync("few")
-		must(t, err)
-		must(t, s.AutoUnsubscribe(7))
-		must(t, sub.Flush())
+		testenv.Must(t, err)
+		testenv.Must(t, s.AutoUnsubscribe(7))
+		testenv.Must(t, sub.Flush())
 		before := sub.Stats().InMsgs
 		for n := range 50 {
-			must(t, pub.Publish("few", []byte(strconv.Itoa(n))))
+			testenv.Must(t, pub.Publish("few", []byte(strconv.Itoa(n))))
 		}
 		settle(t, pub, sub)
 		if got := sub.Stats().InMsgs - before; got != 7 {
@@ -221,7 +222,7 @@ func TestAutoUnsubscribe(t *testing.T) {
 		}
 		for n := range 7 {
 			m, err := s.NextMsg(patience)
-			must(t, err)
+			testenv.Must(t, err)
 			if string(m.Data) != strconv.Itoa(n) {
 				t.Errorf("message %d is %q", n, m.Data)
 			}
@@ -237,20 +238,20 @@ func TestNoEcho(t *testing.T) {
 	each(t, func(t *testing.T, b *process) {
 		mute, other := b.dial(t, nats.NoEcho()), b.dial(t)
 		plain, err := mute.SubscribeSync("e")
-		must(t, err)
+		testenv.Must(t, err)
 		mine, err := mute.QueueSubscribeSync("e", "q")
-		must(t, err)
+		testenv.Must(t, err)
 		theirs, err := other.QueueSubscribeSync("e", "q")
-		must(t, err)
+		testenv.Must(t, err)
 		settle(t, mute, other)
 		for range 100 {
-			must(t, mute.Publish("e", []byte("mine")))
+			testenv.Must(t, mute.Publish("e", []byte("mine")))
 		}
 		settle(t, mute, other, mute)
 		if a, b, c := len(drainAll(t, plain)), len(drainAll(t, mine)), len(drainAll(t, theirs)); a != 0 || b != 0 || c != 100 {
 			t.Errorf("own messages: plain %d, own member %d, other member %d; want 0, 0, 100", a, b, c)
 		}
-		must(t, other.Publish("e", []byte("theirs")))
+		testenv.Must(t, other.Publish("e", []byte("theirs")))
 		settle(t, other, mute)
 		if got := drainAll(t, plain); !slices.Equal(got, []string{"theirs"}) {
 			t.Errorf("got %q from another", got)
@@ -266,16 +267,16 @@ func TestSlowConsumer(t *testing.T) {
 		sub := b.dial(t, nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { told <- err }))
 		entered, release := make(chan struct{}, 100), make(chan struct{})
 		s, err := sub.Subscribe("slow", func(*nats.Msg) { entered <- struct{}{}; <-release })
-		must(t, err)
-		must(t, s.SetPendingLimits(10, -1))
-		must(t, sub.Flush())
-		must(t, pub.Publish("slow", nil))
-		await(t, "the first message", entered)
+		testenv.Must(t, err)
+		testenv.Must(t, s.SetPendingLimits(10, -1))
+		testenv.Must(t, sub.Flush())
+		testenv.Must(t, pub.Publish("slow", nil))
+		testenv.Await(t, "the first message", entered)
 		for range 50 {
-			must(t, pub.Publish("slow", nil))
+			testenv.Must(t, pub.Publish("slow", nil))
 		}
 		settle(t, pub, sub)
-		if err := await(t, "the error", told); !errors.Is(err, nats.ErrSlowConsumer) {
+		if err := testenv.Await(t, "the error", told); !errors.Is(err, nats.ErrSlowConsumer) {
 			t.Errorf("the error is %v", err)
 		}
 		// Ten messages fit into the queue, including the one that is being handled.
@@ -283,7 +284,7 @@ func TestSlowConsumer(t *testing.T) {
 			t.Errorf("%d dropped (error %v), want 41", n, err)
 		}
 		close(release)
-		must(t, sub.Flush())
+		testenv.Must(t, sub.Flush())
 		if !sub.IsConnected() {
 			t.Error("the connection is gone")
 		}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"vigil/internal/testenv"
 
 	"github.com/nats-io/nats.go"
 )
@@ -34,8 +35,8 @@ func TestRequests(t *testing.T) {
 			answer.Data = append([]byte("re: "), m.Data...)
 			_ = m.RespondMsg(answer)
 		})
-		must(t, err)
-		must(t, server.Flush())
+		testenv.Must(t, err)
+		testenv.Must(t, server.Flush())
 		for name, opts := range styles {
 			mu.Lock()
 			replies = nil
@@ -94,19 +95,19 @@ func TestRequestUnanswered(t *testing.T) {
 		nc, silent := b.dial(t), b.dial(t)
 		asked := make(chan *nats.Msg, 1)
 		_, err := silent.ChanSubscribe("silent", asked)
-		must(t, err)
-		must(t, silent.Flush())
+		testenv.Must(t, err)
+		testenv.Must(t, silent.Flush())
 		ctx, cancel := context.WithCancel(t.Context())
 		failed := make(chan error, 1)
 		// Owned by the test; ends with ctx; the test waits for failed.
 		go func() { _, err := nc.RequestWithContext(ctx, "silent", nil); failed <- err }()
-		await(t, "the request", asked)
-		must(t, nc.Flush())
+		testenv.Await(t, "the request", asked)
+		testenv.Must(t, nc.Flush())
 		if len(failed) > 0 {
 			t.Errorf("the request ended by itself: %v", <-failed)
 		}
 		cancel()
-		if err := await(t, "the request's end", failed); !errors.Is(err, context.Canceled) {
+		if err := testenv.Await(t, "the request's end", failed); !errors.Is(err, context.Canceled) {
 			t.Errorf("the request ended with %v", err)
 		}
 	})
@@ -119,8 +120,8 @@ func TestRequestMany(t *testing.T) {
 		for k := range servers {
 			nc := b.dial(t)
 			_, err := nc.Subscribe("all", func(m *nats.Msg) { _ = m.Respond(fmt.Append(nil, k)) })
-			must(t, err)
-			must(t, nc.Flush())
+			testenv.Must(t, err)
+			testenv.Must(t, nc.Flush())
 		}
 		nc := b.dial(t)
 		var got []string
@@ -131,8 +132,8 @@ func TestRequestMany(t *testing.T) {
 			t.Errorf("got %q", got)
 		}
 		inbox, err := nc.SubscribeSync(nc.NewInbox())
-		must(t, err)
-		must(t, nc.PublishRequest("none", inbox.Subject, nil))
+		testenv.Must(t, err)
+		testenv.Must(t, nc.PublishRequest("none", inbox.Subject, nil))
 		m, err := inbox.NextMsg(patience)
 		if !errors.Is(err, nats.ErrNoResponders) {
 			t.Errorf("many, without responders: got %+v, error %v", m, err)
@@ -144,12 +145,12 @@ func TestRequestMany(t *testing.T) {
 func askMany(t *testing.T, nc *nats.Conn, subject string, n int) (answers []*nats.Msg) {
 	t.Helper()
 	inbox, err := nc.SubscribeSync(nc.NewInbox())
-	must(t, err)
-	defer func() { must(t, inbox.Unsubscribe()) }()
-	must(t, nc.PublishRequest(subject, inbox.Subject, nil))
+	testenv.Must(t, err)
+	defer func() { testenv.Must(t, inbox.Unsubscribe()) }()
+	testenv.Must(t, nc.PublishRequest(subject, inbox.Subject, nil))
 	for range n {
 		m, err := inbox.NextMsg(patience)
-		must(t, err)
+		testenv.Must(t, err)
 		answers = append(answers, m)
 	}
 	return answers

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"vigil/broker"
+	"vigil/internal/testenv"
 	"vigil/internal/testenv/pki"
 )
 
@@ -36,14 +37,14 @@ func startNextHub(t *testing.T, withTLS bool) string {
 	port := &broker.LeafPort{Host: "127.0.0.1", Port: broker.RandomPort}
 	if withTLS {
 		ca, err := pki.NewCA()
-		must(t, err)
+		testenv.Must(t, err)
 		port.TLS = new(broker.TLS)
 		port.TLS.Config, err = ca.Server(port.Host)
-		must(t, err)
+		testenv.Must(t, err)
 	}
 	b, err := broker.Start(broker.Config{Port: broker.RandomPort, LeafPort: port})
-	must(t, err)
-	t.Cleanup(func() { must(t, b.Shutdown(context.Background())) })
+	testenv.Must(t, err)
+	t.Cleanup(func() { testenv.Must(t, b.Shutdown(context.Background())) })
 	return "nats-leaf://" + b.LeafAddr().String()
 }
 
@@ -52,15 +53,15 @@ func startNextHub(t *testing.T, withTLS bool) string {
 func startLeaf(t *testing.T, addr string, secure *tls.Config) leafLog {
 	t.Helper()
 	host, _, err := net.SplitHostPort(addr)
-	must(t, err)
+	testenv.Must(t, err)
 	log := make(leafLog, 1000) // the broker logs repeated failures only once
 	urls := []string{fmt.Sprintf("nats-leaf://%s:%d", host, leafPort), startNextHub(t, secure != nil)}
 	b, err := broker.Start(broker.Config{
 		Port: broker.RandomPort, Logger: slog.New(slog.NewTextHandler(log, nil)),
 		LeafRemotes: []broker.LeafRemote{{URLs: urls, TLS: secure}},
 	})
-	must(t, err)
-	t.Cleanup(func() { must(t, b.Shutdown(context.Background())) })
+	testenv.Must(t, err)
+	t.Cleanup(func() { testenv.Must(t, b.Shutdown(context.Background())) })
 	log.await(t, "connected to the hub")
 	return log
 }

@@ -23,6 +23,7 @@ import (
 	"vigil/guard"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 	"vigil/internal/testenv/pki"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -78,16 +79,12 @@ func serve(name, addr string) error {
 			return err
 		}
 	} else {
-		s, err := server.NewServer(&server.Options{
-			Host: host, Port: port, NoLog: true, NoSigs: true, TLS: withTLS, TLSConfig: secure,
+		_, err := natsserver.Run(&server.Options{
+			Host: host, Port: port, TLS: withTLS, TLSConfig: secure,
 			LeafNode: server.LeafNodeOpts{Host: host, Port: leafPort, TLSConfig: secure},
 		})
 		if err != nil {
 			return err
-		}
-		s.Start()
-		if !s.ReadyForConnections(patience) {
-			return fmt.Errorf("nats-server did not start at %s", addr)
 		}
 	}
 	fmt.Println("nats://" + addr)
@@ -129,13 +126,13 @@ func TestDeadServerIsDetectedInTime(t *testing.T) {
 	for _, name := range []string{"vigil", "vigil TLS", "nats-server", "nats-server TLS"} {
 		t.Run(name, func(t *testing.T) {
 			site, err := fault.NewSite(fault.PacketsDropped)
-			must(t, err)
-			defer func() { must(t, site.Close()) }()
+			testenv.Must(t, err)
+			defer func() { testenv.Must(t, site.Close()) }()
 			start := func() *fault.Process {
 				ctx, cancel := context.WithTimeout(t.Context(), patience)
 				defer cancel()
 				p, err := site.Start(ctx, fault.Command{Args: []string{fault.AddrPlaceholder}, Env: []string{serverEnv + "=" + name}})
-				must(t, err)
+				testenv.Must(t, err)
 				return p
 			}
 			start()
@@ -153,17 +150,17 @@ func TestDeadServerIsDetectedInTime(t *testing.T) {
 			}
 
 			leaf := newLeaf()
-			must(t, site.Vanish())
+			testenv.Must(t, site.Vanish())
 			vanished := time.Now()
 			check(t, clients, "lost power", vanished)
 			leaf.check(t, "lost power", vanished)
-			must(t, site.Restore())
+			testenv.Must(t, site.Restore())
 			process := start()
 			for _, c := range clients {
 				c.await(t, connection.EventResumed)
 			}
 			leaf = newLeaf()
-			must(t, process.Freeze())
+			testenv.Must(t, process.Freeze())
 			stopped := time.Now()
 			check(t, clients, "hangs", stopped)
 			leaf.check(t, "hangs", stopped)
@@ -203,28 +200,28 @@ func connect(t *testing.T, url string, secure *tls.Config) (clients []*client) {
 	}
 	for name, subject := range map[string]string{"an idle subscriber": "nothing", "a receiving subscriber": "ticks"} {
 		sub, err := subscriber.Connect(t.Context(), url, subscriber.Config{TLS: secure, OnEvent: add(name)})
-		must(t, err)
+		testenv.Must(t, err)
 		t.Cleanup(func() { _ = sub.Close() }) // the server is dead
 		_, err = sub.SubscribeFunc(subject, func(*subscriber.Msg) { receive() })
-		must(t, err)
-		must(t, sub.Flush(t.Context()))
+		testenv.Must(t, err)
+		testenv.Must(t, sub.Flush(t.Context()))
 
 		options := []nats.Option{nats.MaxReconnects(-1), nats.ReconnectWait(100 * time.Millisecond)}
 		if secure != nil {
 			options = append(options, nats.Secure(secure))
 		}
 		nc, err := nats.Connect(url, append(options, guard.Option(guard.Config{OnEvent: add(name + " of nats.go")}))...)
-		must(t, err)
+		testenv.Must(t, err)
 		t.Cleanup(nc.Close)
 		_, err = nc.Subscribe(subject, func(*nats.Msg) {})
-		must(t, err)
-		must(t, nc.Flush())
+		testenv.Must(t, err)
+		testenv.Must(t, nc.Flush())
 	}
 	idle, err := publisher.Connect(t.Context(), url, publisher.Config{TLS: secure, OnEvent: add("an idle publisher")})
-	must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() { _ = idle.Close() })
 	busy, err := publisher.Connect(t.Context(), url, publisher.Config{TLS: secure, OnEvent: add("a publisher")})
-	must(t, err)
+	testenv.Must(t, err)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
 	t.Cleanup(func() { cancel(); <-ended; _ = busy.Close() })
@@ -239,11 +236,4 @@ func connect(t *testing.T, url string, secure *tls.Config) (clients []*client) {
 	}()
 	<-received
 	return clients
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -21,6 +21,7 @@ import (
 	"vigil/auth"
 	"vigil/connection"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -37,22 +38,22 @@ func newTenant(t *testing.T, limit func(*jwt.OperatorLimits)) tenant {
 	operator, account, user := key(t, nkeys.CreateOperator), key(t, nkeys.CreateAccount), key(t, nkeys.CreateUser)
 	operatorClaims := jwt.NewOperatorClaims(public(t, operator))
 	_, err := operatorClaims.Encode(operator)
-	must(t, err)
+	testenv.Must(t, err)
 	accountClaims := jwt.NewAccountClaims(public(t, account))
 	limit(&accountClaims.Limits)
 	accountText, err := accountClaims.Encode(operator)
-	must(t, err)
+	testenv.Must(t, err)
 	userText, err := jwt.NewUserClaims(public(t, user)).Encode(account)
-	must(t, err)
+	testenv.Must(t, err)
 	seed, err := user.Seed()
-	must(t, err)
+	testenv.Must(t, err)
 	creds, err := jwt.FormatUserConfig(userText, seed)
-	must(t, err)
+	testenv.Must(t, err)
 	path := filepath.Join(t.TempDir(), "app.creds")
-	must(t, os.WriteFile(path, creds, 0o600))
+	testenv.Must(t, os.WriteFile(path, creds, 0o600))
 	return tenant{auth: auth.Credentials(path), options: func(o *server.Options) {
 		resolver := new(server.MemAccResolver)
-		must(t, resolver.Store(public(t, account), accountText))
+		testenv.Must(t, resolver.Store(public(t, account), accountText))
 		o.TrustedOperators, o.AccountResolver = []*jwt.OperatorClaims{operatorClaims}, resolver
 	}}
 }
@@ -60,14 +61,14 @@ func newTenant(t *testing.T, limit func(*jwt.OperatorLimits)) tenant {
 func key(t *testing.T, create func() (nkeys.KeyPair, error)) nkeys.KeyPair {
 	t.Helper()
 	k, err := create()
-	must(t, err)
+	testenv.Must(t, err)
 	return k
 }
 
 func public(t *testing.T, k nkeys.KeyPair) string {
 	t.Helper()
 	text, err := k.PublicKey()
-	must(t, err)
+	testenv.Must(t, err)
 	return text
 }
 
@@ -83,14 +84,14 @@ func TestTooManyConnections(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), words) {
 		t.Errorf("Connect: %v, want the broker's text: %s", err, words)
 	}
-	second := newEventLog()
-	late, err := subscriber.Connect(withTimeout(t), s.ClientURL(), subscriber.Config{Auth: account.auth, NoWait: true, OnEvent: second.add})
-	must(t, err)
+	second := new(eventlog.Log)
+	late, err := subscriber.Connect(withTimeout(t), s.ClientURL(), subscriber.Config{Auth: account.auth, NoWait: true, OnEvent: second.Add})
+	testenv.Must(t, err)
 	defer late.Close()
-	second.awaitThat(t, words, func(e connection.Event) bool { return e.Err != nil && strings.Contains(e.Err.Error(), words) })
-	must(t, first.Close())
+	second.NextThat(t, words, func(e connection.Event) bool { return e.Err != nil && strings.Contains(e.Err.Error(), words) })
+	testenv.Must(t, first.Close())
 	testenv.NeedAll(t) // the client waits for some time before it tries again
-	second.await(t, connection.EventConnected)
+	second.Next(t, connection.EventConnected)
 }
 
 // An account has a maximum of subscriptions. The client reports those above it: in Flush, in an event, and again after
@@ -104,16 +105,16 @@ func TestTooManySubscriptions(t *testing.T) {
 	s, events := connectSubscriber(t, server.ClientURL(), subscriber.Config{Auth: account.auth, Dial: way.dial})
 	for _, subject := range []string{"a", "b"} {
 		_, err := s.Subscribe(subject)
-		must(t, err)
+		testenv.Must(t, err)
 	}
 	checkRefused(t, "Flush", s.Flush(withTimeout(t)), "")
 	defer func() {
 		way.shut()
 		way.open()
-		checkRefused(t, "Resumed", events.await(t, connection.EventResumed).Err, "")
+		checkRefused(t, "Resumed", events.Next(t, connection.EventResumed).Err, "")
 	}()
 	const words = "maximum subscriptions exceeded"
-	events.awaitThat(t, words, func(e connection.Event) bool {
+	events.NextThat(t, words, func(e connection.Event) bool {
 		text := strings.ToLower(e.String())
 		return strings.Contains(text, words)
 	})
@@ -167,19 +168,19 @@ func payload(t *testing.T, when string, confirmed bool) {
 	l, _ := connectSubscriber(t, server.ClientURL(), subscriber.Config{Auth: account.auth})
 	got := make(chan int, messages)
 	_, err := l.SubscribeFunc("n", func(m *subscriber.Msg) { got <- len(m.Data) })
-	must(t, err)
-	must(t, l.Flush(withTimeout(t)))
+	testenv.Must(t, err)
+	testenv.Must(t, l.Flush(withTimeout(t)))
 
 	way := new(gate)
 	p, events := connectPublisher(t, server.ClientURL(), publisher.Config{Auth: account.auth, Confirmed: confirmed, NoWait: true, Dial: way.dial})
 	if when != "before there is a connection" {
 		way.open()
-		events.await(t, connection.EventConnected)
-		must(t, p.Flush(withTimeout(t)))
+		events.Next(t, connection.EventConnected)
+		testenv.Must(t, p.Flush(withTimeout(t)))
 	}
 	if when == "while there is none" {
 		way.shut()
-		events.await(t, connection.EventLost)
+		events.Next(t, connection.EventLost)
 	}
 	var fit []int
 	tooLarge := 0
@@ -191,9 +192,9 @@ func payload(t *testing.T, when string, confirmed bool) {
 		err := p.Publish(withTimeout(t), "n", make([]byte, size))
 		if size <= most {
 			fit = append(fit, size)
-			must(t, err)
+			testenv.Must(t, err)
 		} else if _, told := errors.AsType[*connection.PayloadError](err); !told {
-			must(t, err)
+			testenv.Must(t, err)
 			tooLarge++
 		}
 	}
@@ -214,7 +215,7 @@ func payload(t *testing.T, when string, confirmed bool) {
 	}
 	dropped := 0
 	for dropped < tooLarge {
-		e := events.await(t, connection.EventDropped)
+		e := events.Next(t, connection.EventDropped)
 		dropped += int(e.Dropped.Messages)
 		if _, told := errors.AsType[*connection.PayloadError](e.Err); !told {
 			t.Errorf("dropped: %v", e.Err)

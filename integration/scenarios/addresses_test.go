@@ -76,11 +76,11 @@ func TestAnotherAddressAfterALoss(t *testing.T) {
 				start(t, netip.AddrPortFrom(last, port))
 				s, events := connectSubscriber(t, at(names.name(t, label(t), first, second, last), port), subscriber.Config{})
 				old.stop()
-				back := events.await(t, connection.EventResumed)
+				back := events.Next(t, connection.EventResumed)
 				if back.Attempt > 2 {
 					t.Errorf("reconnected at attempt %d, although each attempt tries all addresses:\n%s", back.Attempt, events)
 				}
-				must(t, s.Flush(withTimeout(t)))
+				testenv.Must(t, s.Flush(withTimeout(t)))
 			})
 		})
 	}
@@ -122,10 +122,10 @@ func TestNameServerIsSilentAfterALoss(t *testing.T) {
 		names.hold(t, name, where.Addr())
 		b.stop()
 		// The client uses the last DNS result for some time, without another query.
-		for events.await(t, connection.EventRetrying).Attempt < testenv.Pick(3, 10, 10) {
+		for events.Next(t, connection.EventRetrying).Attempt < testenv.Pick(3, 10, 10) {
 		}
 		start(t, where)
-		events.await(t, connection.EventResumed)
+		events.Next(t, connection.EventResumed)
 	})
 }
 
@@ -145,7 +145,7 @@ func TestAddressChanges(t *testing.T) {
 				faultyHosts[fault](t, netip.AddrPortFrom(old, port))
 				names.set(name, zone{ips: []netip.Addr{replaced}})
 				b = brokers["vigil"](t, netip.AddrPortFrom(replaced, port))
-				events.await(t, connection.EventResumed)
+				events.Next(t, connection.EventResumed)
 				old, replaced = replaced, address(t)
 			}
 		})
@@ -172,13 +172,13 @@ func TestNameComesLater(t *testing.T) {
 	name := label(t) + domain
 	_, events := connectSubscriber(t, at(name, where.Port()), subscriber.Config{NoWait: true})
 	for range 8 {
-		if e := events.await(t, connection.EventRetrying); e.Next.Sub(e.At) > 510*time.Millisecond {
+		if e := events.Next(t, connection.EventRetrying); e.Next.Sub(e.At) > 510*time.Millisecond {
 			t.Errorf("waits for %v:\n%s", e.Next.Sub(e.At), events)
 		}
 	}
 	brokers["vigil"](t, where)
 	names.name(t, strings.TrimSuffix(name, domain), where.Addr())
-	events.await(t, connection.EventConnected)
+	events.Next(t, connection.EventConnected)
 }
 
 // A DNS server, or a firewall in front of it, does not answer queries for one address family. The client connects while

@@ -19,7 +19,7 @@ import (
 func announcing(t *testing.T, at netip.AddrPort, urls ...string) (url string, stop func()) {
 	t.Helper()
 	b, err := broker.Start(broker.Config{Host: at.Addr().String(), Port: int(at.Port()), ConnectURLs: urls})
-	must(t, err)
+	testenv.Must(t, err)
 	stop = sync.OnceFunc(func() { _ = b.Shutdown(context.Background()) })
 	t.Cleanup(stop)
 	return b.URL(), stop
@@ -45,10 +45,10 @@ func TestAnnouncedAddressesCannotBeReached(t *testing.T) {
 				for range testenv.Pick(1, 3, 3) {
 					stop()
 					for range 5 {
-						events.await(t, connection.EventRetrying)
+						events.Next(t, connection.EventRetrying)
 					}
 					_, stop = announcing(t, where, urls...)
-					events.await(t, connection.EventResumed)
+					events.Next(t, connection.EventResumed)
 				}
 			})
 		}
@@ -64,12 +64,12 @@ func TestIgnoreAnnounced(t *testing.T) {
 	_, events := connectSubscriber(t, url, subscriber.Config{IgnoreAnnounced: true})
 	stop()
 	for range 5 {
-		if e := events.await(t, connection.EventRetrying); e.Server != url {
+		if e := events.Next(t, connection.EventRetrying); e.Server != url {
 			t.Fatalf("tries %s:\n%s", e.Server, events)
 		}
 	}
 	announcing(t, where)
-	if e := events.await(t, connection.EventResumed); e.Server != url {
+	if e := events.Next(t, connection.EventResumed); e.Server != url {
 		t.Errorf("on %s", e.Server)
 	}
 }
@@ -82,14 +82,14 @@ func TestAnnouncedBrokerComesBackLater(t *testing.T) {
 	other, stopOther := announcing(t, elsewhere)
 	url, stop := announcing(t, netip.AddrPortFrom(address(t), freePort(t)), strings.TrimPrefix(other, "nats://"))
 	s, events := connectSubscriber(t, url, subscriber.Config{RetryCap: 20 * time.Millisecond})
-	must(t, s.Flush(withTimeout(t)))
+	testenv.Must(t, s.Flush(withTimeout(t)))
 	stopOther()
 	stop()
 	for range 50 {
-		events.await(t, connection.EventRetrying)
+		events.Next(t, connection.EventRetrying)
 	}
 	announcing(t, elsewhere)
-	if e := events.await(t, connection.EventResumed); e.Server != other {
+	if e := events.Next(t, connection.EventResumed); e.Server != other {
 		t.Errorf("on %s", e.Server)
 	}
 }

@@ -40,11 +40,11 @@ func TestFarAway(t *testing.T) {
 				}
 				s, events := connectSubscriber(t, b.URL(), cfg)
 				_, err := s.Subscribe("a")
-				must(t, err)
-				must(t, s.Flush(withTimeout(t)))
+				testenv.Must(t, err)
+				testenv.Must(t, s.Flush(withTimeout(t)))
 				for range 3 {
 					b.Reset(t)
-					if back := events.await(t, connection.EventResumed); back.Attempt > 1 {
+					if back := events.Next(t, connection.EventResumed); back.Attempt > 1 {
 						t.Errorf("reconnected only at attempt %d:\n%s", back.Attempt, events)
 					}
 				}

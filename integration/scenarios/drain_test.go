@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -19,7 +21,7 @@ import (
 type worker struct {
 	s         *subscriber.Subscriber
 	sub       *subscriber.Subscription
-	events    *eventLog
+	events    *eventlog.Log
 	network   *gate
 	proceed   chan bool
 	requester *subscriber.Subscriber
@@ -42,18 +44,18 @@ func newWorker(t *testing.T, url string) *worker {
 			t.Error(err)
 		}
 	})
-	must(t, err)
-	must(t, w.s.Flush(withTimeout(t)))
+	testenv.Must(t, err)
+	testenv.Must(t, w.s.Flush(withTimeout(t)))
 	w.requester, _ = connectSubscriber(t, url, subscriber.Config{})
 	_, err = w.requester.SubscribeFunc("answers", func(m *subscriber.Msg) { w.got <- string(m.Data) })
-	must(t, err)
-	must(t, w.requester.Flush(withTimeout(t)))
+	testenv.Must(t, err)
+	testenv.Must(t, w.requester.Flush(withTimeout(t)))
 	p, _ := connectPublisher(t, url, publisher.Config{})
 	for i := range jobs {
-		must(t, p.PublishMsgSync(withTimeout(t), &publisher.Msg{Subject: "work", Reply: "answers", Data: fmt.Append(nil, i)}))
+		testenv.Must(t, p.PublishMsgSync(withTimeout(t), &publisher.Msg{Subject: "work", Reply: "answers", Data: fmt.Append(nil, i)}))
 	}
 	<-begun
-	must(t, w.s.Flush(withTimeout(t))) // all messages have arrived
+	testenv.Must(t, w.s.Flush(withTimeout(t))) // all messages have arrived
 	return w
 }
 
@@ -75,18 +77,18 @@ func TestDrainWithoutABroker(t *testing.T) {
 					w := newWorker(t, start(t, local).url)
 					if before {
 						w.network.shut()
-						w.events.await(t, connection.EventLost)
+						w.events.Next(t, connection.EventLost)
 					}
 					ended := make(chan error, 1)
 					go func() { ended <- drain(w, withTimeout(t)) }()
 					if !before {
 						w.network.shut()
-						w.events.await(t, connection.EventLost)
+						w.events.Next(t, connection.EventLost)
 					}
 					close(w.proceed)
 					<-w.sub.Done()
 					w.network.open()
-					must(t, <-ended)
+					testenv.Must(t, <-ended)
 					for i := range jobs {
 						select {
 						case text := <-w.got:
@@ -114,7 +116,7 @@ func TestDrainReturnsUnsentMessages(t *testing.T) {
 				defer close(w.proceed)
 				if away {
 					w.network.shut()
-					w.events.await(t, connection.EventLost)
+					w.events.Next(t, connection.EventLost)
 				}
 				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 				defer cancel()
@@ -141,12 +143,12 @@ func TestPublisherDrainsDespiteLosses(t *testing.T) {
 				s, _ := connectSubscriber(t, url, subscriber.Config{})
 				got := make(chan string, 10*messages)
 				_, err := s.SubscribeFunc(subject, func(m *subscriber.Msg) { got <- string(m.Data[:3]) })
-				must(t, err)
-				must(t, s.Flush(withTimeout(t)))
+				testenv.Must(t, err)
+				testenv.Must(t, s.Flush(withTimeout(t)))
 				way := &shortLived{left: 1}
 				p, events := connectPublisher(t, url, publisher.Config{NoWait: true, Confirmed: confirmed, Dial: way.dial, RetryCap: time.Millisecond})
 				for i := range messages {
-					must(t, p.Publish(withTimeout(t), subject, fmt.Appendf(nil, "%03d%4000s", i, "")))
+					testenv.Must(t, p.Publish(withTimeout(t), subject, fmt.Appendf(nil, "%03d%4000s", i, "")))
 				}
 				err = p.Drain(withTimeout(t))
 				if _, lost := errors.AsType[*connection.InterruptedError](err); err != nil && (confirmed || !lost) {

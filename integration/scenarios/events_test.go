@@ -11,6 +11,7 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/connection"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -67,8 +68,8 @@ func TestLastEventIsSeen(t *testing.T) {
 								seen.Store(true)
 							}
 						}, cfg)
-						must(t, err)
-						must(t, call(c))
+						testenv.Must(t, err)
+						testenv.Must(t, call(c))
 						returned.Store(true)
 						if !seen.Load() {
 							t.Fatal("it returned before OnEvent had seen the last event")
@@ -110,7 +111,7 @@ func TestCloseFromOnEventOfAnother(t *testing.T) {
 			for second, connectSecond := range clients {
 				var seen atomic.Bool
 				other, err := connectSecond(t.Context(), b.URL(), seeLast(&seen), subscriber.Config{Dial: b.Dial})
-				must(t, err)
+				testenv.Must(t, err)
 				c, err := connectFirst(t.Context(), b.URL(), func(e connection.Event) {
 					if e.Kind == connection.EventClosed {
 						if err := other.Close(); err != nil || !seen.Load() {
@@ -118,8 +119,8 @@ func TestCloseFromOnEventOfAnother(t *testing.T) {
 						}
 					}
 				}, subscriber.Config{Dial: b.Dial})
-				must(t, err)
-				must(t, c.Close())
+				testenv.Must(t, err)
+				testenv.Must(t, c.Close())
 			}
 		}
 	})
@@ -140,16 +141,16 @@ func TestClientsThatCloseEachOther(t *testing.T) {
 							_ = other.Drain(context.Background())
 						}
 					}, subscriber.Config{Dial: b.Dial})
-					must(t, err)
+					testenv.Must(t, err)
 					other, err = connectSecond(t.Context(), b.URL(), func(e connection.Event) {
 						if e.Kind == connection.EventClosed {
 							_ = one.Drain(context.Background())
 						}
 					}, subscriber.Config{Dial: b.Dial})
-					must(t, err)
+					testenv.Must(t, err)
 					synctest.Wait()
 					began := time.Now()
-					must(t, one.Close())
+					testenv.Must(t, one.Close())
 					if took := time.Since(began); took > 0 {
 						t.Errorf("Close took %v", took)
 					}
@@ -175,11 +176,11 @@ func TestCloseWithALockThatOnEventNeeds(t *testing.T) {
 						close(last)
 					}
 				}, subscriber.Config{Dial: b.Dial})
-				must(t, err)
+				testenv.Must(t, err)
 				synctest.Wait()
 				lock <- true
 				began := time.Now()
-				must(t, c.Close())
+				testenv.Must(t, c.Close())
 				if took := time.Since(began); took > time.Second {
 					t.Errorf("Close took %v", took)
 				}
@@ -216,7 +217,7 @@ func TestCloseFromOnEvent(t *testing.T) {
 							t.Errorf("Close took %v", took)
 						}
 					}, subscriber.Config{Dial: b.Dial})
-					must(t, err)
+					testenv.Must(t, err)
 					close(made)
 					if at != connection.EventConnected {
 						b.Crash(t)
@@ -224,7 +225,7 @@ func TestCloseFromOnEvent(t *testing.T) {
 						b.Restart(t)
 					}
 					<-last
-					must(t, c.Close())
+					testenv.Must(t, c.Close())
 				})
 			})
 		}

@@ -18,14 +18,14 @@ func silent(t *testing.T, at netip.AddrPort) {
 	lc := net.ListenConfig{}
 	lc.SetMultipathTCP(false) // its sockets do not support filters
 	l, err := lc.Listen(t.Context(), "tcp", at.String())
-	must(t, err)
+	testenv.Must(t, err)
 	t.Cleanup(func() { l.Close() })
 	raw, err := l.(*net.TCPListener).SyscallConn()
-	must(t, err)
+	testenv.Must(t, err)
 	drop := []unix.SockFilter{{Code: unix.BPF_RET | unix.BPF_K}} // accept 0 bytes of each packet
 	failed := raw.Control(func(fd uintptr) {
 		err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: 1, Filter: &drop[0]})
 	})
-	must(t, failed)
-	must(t, err)
+	testenv.Must(t, failed)
+	testenv.Must(t, err)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker"
+	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsserver"
 )
 
@@ -42,7 +43,7 @@ func freePort(t *testing.T) uint16 {
 	t.Helper()
 	for {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
-		must(t, err)
+		testenv.Must(t, err)
 		port := l.Addr().(*net.TCPAddr).AddrPort().Port()
 		l.Close()
 		if _, twice := givenPorts.LoadOrStore(port, true); !twice {
@@ -66,7 +67,7 @@ var brokers = map[string]starter{
 			port = broker.RandomPort
 		}
 		b, err := broker.Start(broker.Config{Host: at.Addr().String(), Port: port})
-		must(t, err)
+		testenv.Must(t, err)
 		stop := sync.OnceFunc(func() { _ = b.Shutdown(context.Background()) })
 		t.Cleanup(stop)
 		return running{b.URL(), stop}
@@ -126,7 +127,7 @@ var faultyHosts = map[string]func(t *testing.T, at netip.AddrPort){
 func answer(t *testing.T, at netip.AddrPort, f func(net.Conn)) (addr string, stop func()) {
 	t.Helper()
 	l, err := net.Listen("tcp", at.String())
-	must(t, err)
+	testenv.Must(t, err)
 	var mu sync.Mutex
 	open := make(map[net.Conn]bool)
 	ended := false

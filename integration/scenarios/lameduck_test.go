@@ -77,10 +77,12 @@ func TestLameDuckBehindAService(t *testing.T) {
 			s, events := connectSubscriber(t, "nats://"+way.addr, subscriber.Config{})
 			got := make(chan uint64, 1<<16)
 			_, err := s.SubscribeFunc("n", func(m *subscriber.Msg) { got <- binary.BigEndian.Uint64(m.Data) })
-			must(t, err)
-			must(t, s.Flush(withTimeout(t)))
+			testenv.Must(t, err)
+			testenv.Must(t, s.Flush(withTimeout(t)))
 			p, _ := connectPublisher(t, other.ClientURL(), publisher.Config{})
-			publish := func(n uint64) { must(t, p.PublishSync(withTimeout(t), "n", binary.BigEndian.AppendUint64(nil, n))) }
+			publish := func(n uint64) {
+				testenv.Must(t, p.PublishSync(withTimeout(t), "n", binary.BigEndian.AppendUint64(nil, n)))
+			}
 			for reached := false; !reached; { // until the servers have the subscription
 				publish(0)
 				select {
@@ -106,7 +108,7 @@ func TestLameDuckBehindAService(t *testing.T) {
 				case <-time.After(time.Millisecond):
 				}
 			}
-			resumed := events.await(t, connection.EventResumed)
+			resumed := events.Next(t, connection.EventResumed)
 			if resumed.Deaf() > 0 {
 				t.Errorf("deaf for %v:\n%s", resumed.Deaf(), events)
 			}
@@ -144,14 +146,14 @@ func TestOnlyNodeRestarts(t *testing.T) {
 	s, events := connectSubscriber(t, "nats://"+way.addr, subscriber.Config{})
 	got := make(chan bool, 9)
 	_, err := s.SubscribeFunc("n", func(*subscriber.Msg) { got <- true })
-	must(t, err)
-	must(t, s.Flush(withTimeout(t)))
+	testenv.Must(t, err)
+	testenv.Must(t, s.Flush(withTimeout(t)))
 	node.LameDuckShutdown()
 	node.WaitForShutdown()
 	node = restarting(t, where)
-	events.await(t, connection.EventResumed)
+	events.Next(t, connection.EventResumed)
 	p, _ := connectPublisher(t, node.ClientURL(), publisher.Config{})
-	must(t, p.Publish(context.Background(), "n", nil))
+	testenv.Must(t, p.Publish(context.Background(), "n", nil))
 	select {
 	case <-got:
 	case <-time.After(patience):

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -29,10 +30,10 @@ func TestLargeLimits(t *testing.T) {
 			"Block(max)":              subscriber.Block(math.MaxInt64),
 		} {
 			sub, err := s.Subscribe("n", o)
-			must(t, err)
-			must(t, s.Flush(withTimeout(t)))
+			testenv.Must(t, err)
+			testenv.Must(t, s.Flush(withTimeout(t)))
 			for range 3 {
-				must(t, p.PublishMsgSync(withTimeout(t), &publisher.Msg{Subject: "n", Header: publisher.Header{"Nats-Msg-Id": {time.Now().String()}}}))
+				testenv.Must(t, p.PublishMsgSync(withTimeout(t), &publisher.Msg{Subject: "n", Header: publisher.Header{"Nats-Msg-Id": {time.Now().String()}}}))
 			}
 			n := 0
 			for _, err := range sub.Messages(withTimeout(t)) {
@@ -46,7 +47,7 @@ func TestLargeLimits(t *testing.T) {
 			if n != 3 {
 				t.Errorf("%s: ended after %d messages", name, n)
 			}
-			must(t, sub.Unsubscribe())
+			testenv.Must(t, sub.Unsubscribe())
 		}
 	})
 }
@@ -80,7 +81,7 @@ func TestRetryCapLimitsEveryWait(t *testing.T) {
 				make(t, where)
 				_, events := connectSubscriber(t, "nats://"+where.String(), subscriber.Config{NoWait: true, RetryCap: longest, AttemptTimeout: 350 * time.Millisecond})
 				for range 6 {
-					if e := events.await(t, connection.EventRetrying); e.Next.Sub(e.At) > longest {
+					if e := events.Next(t, connection.EventRetrying); e.Next.Sub(e.At) > longest {
 						t.Errorf("waits for %v:\n%s", e.Next.Sub(e.At), events)
 					}
 				}

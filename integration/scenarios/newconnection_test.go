@@ -13,6 +13,7 @@ import (
 	"vigil/connection"
 	"vigil/internal/testbroker/memnet"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/subscriber"
 )
 
@@ -24,7 +25,7 @@ func TestFirstWaitAfterAShortConnection(t *testing.T) {
 		t.Run(life.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := brokertest.Start(t)
-				var all []*eventLog
+				var all []*eventlog.Log
 				for range 20 {
 					_, events := connectSubscriber(t, b.URL(), subscriber.Config{Dial: b.Dial})
 					all = append(all, events)
@@ -32,7 +33,7 @@ func TestFirstWaitAfterAShortConnection(t *testing.T) {
 				time.Sleep(life)
 				b.Kill(t)
 				for _, events := range all {
-					if e := events.await(t, connection.EventRetrying); e.Next.Sub(e.At) > 50*time.Millisecond {
+					if e := events.Next(t, connection.EventRetrying); e.Next.Sub(e.At) > 50*time.Millisecond {
 						t.Errorf("waits for %v", e.Next.Sub(e.At))
 					}
 				}
@@ -56,7 +57,7 @@ func TestBrokerEndsEveryConnection(t *testing.T) {
 func endEach(t *testing.T, life time.Duration) {
 	network := memnet.New()
 	l, err := network.Listen("broker:4222")
-	must(t, err)
+	testenv.Must(t, err)
 	var asked atomic.Int64
 	var wg sync.WaitGroup
 	defer func() { l.Close(); wg.Wait() }()

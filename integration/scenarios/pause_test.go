@@ -23,6 +23,7 @@ import (
 	"vigil/heartbeat"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -151,7 +152,7 @@ func TestClientIsStopped(t *testing.T) {
 			"TLS": func(t *testing.T) (*brokertest.Broker, string) {
 				b := brokertest.Start(t, brokertest.Config{TLS: true})
 				ca := filepath.Join(t.TempDir(), "ca.pem")
-				must(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: b.CA().Raw}), 0o600))
+				testenv.Must(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: b.CA().Raw}), 0o600))
 				return b, listenerCAEnv + "=" + ca
 			},
 			"large": func(t *testing.T) (*brokertest.Broker, string) { return brokertest.Start(t), "" },
@@ -162,7 +163,7 @@ func TestClientIsStopped(t *testing.T) {
 				b, env := start(t)
 				out := new(listenerOutput)
 				p, err := fault.StartProcess(withTimeout(t), fault.Command{Env: []string{listenerEnv + "=" + b.URL(), env}, Stderr: out})
-				must(t, err)
+				testenv.Must(t, err)
 				t.Cleanup(p.Kill)
 				pad := ""
 				if kind == "large" {
@@ -179,11 +180,11 @@ func TestClientIsStopped(t *testing.T) {
 					}
 				}
 				publish(500 * time.Millisecond)
-				must(t, p.Freeze())
+				testenv.Must(t, p.Freeze())
 				publish(time.Second)
 				do(t, b)
 				publish(3 * time.Second)
-				must(t, p.Thaw())
+				testenv.Must(t, p.Thaw())
 				thawed := len(numbers)
 				heard := func() bool { // there may be a second deaf window
 					publish(time.Second)
@@ -257,8 +258,8 @@ func TestBrokerStandsStill(t *testing.T) {
 			frozen := time.NewTimer(spell)
 			<-frozen.C
 			b.Thaw(t)
-			for _, events := range []*eventLog{heard, told} {
-				if e := events.await(t, connection.EventResumed); e.CutFromBroker() {
+			for _, events := range []*eventlog.Log{heard, told} {
+				if e := events.Next(t, connection.EventResumed); e.CutFromBroker() {
 					t.Errorf("it reports that the network was cut:\n%s", events)
 				}
 			}

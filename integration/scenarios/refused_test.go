@@ -48,9 +48,9 @@ func TestRefusedCalls(t *testing.T) {
 		for _, err := range p.Replies(withTimeout(t), &publisher.Msg{Subject: subject}) {
 			checkRefused(t, "Replies", err, subject)
 		}
-		must(t, p.Publish(withTimeout(t), subject, nil))
+		testenv.Must(t, p.Publish(withTimeout(t), subject, nil))
 		checkRefused(t, "Flush", p.Flush(withTimeout(t)), subject)
-		must(t, p.Flush(withTimeout(t))) // the error is returned only once
+		testenv.Must(t, p.Flush(withTimeout(t))) // the error is returned only once
 	}
 }
 
@@ -68,8 +68,8 @@ func TestRefusedInbox(t *testing.T) {
 	url, _ := guarded(t, local, nil, []string{"_INBOX.>"})
 	s, _ := connectSubscriber(t, url, subscriber.Config{})
 	_, err := s.SubscribeFunc("echo", func(m *subscriber.Msg) { _ = m.Respond(context.Background(), nil) })
-	must(t, err)
-	must(t, s.Flush(withTimeout(t)))
+	testenv.Must(t, err)
+	testenv.Must(t, s.Flush(withTimeout(t)))
 	p, _ := connectPublisher(t, url, publisher.Config{})
 	for range 3 {
 		_, err := p.Request(withTimeout(t), "echo", nil)
@@ -86,8 +86,8 @@ func TestRefusedAmongOthers(t *testing.T) {
 	url, _ := guarded(t, local, []string{"secret.>"}, nil)
 	s, _ := connectSubscriber(t, url, subscriber.Config{})
 	_, err := s.SubscribeFunc("open.>", func(m *subscriber.Msg) { _ = m.Respond(context.Background(), nil) })
-	must(t, err)
-	must(t, s.Flush(withTimeout(t)))
+	testenv.Must(t, err)
+	testenv.Must(t, s.Flush(withTimeout(t)))
 	p, _ := connectPublisher(t, url, publisher.Config{})
 	var wg sync.WaitGroup
 	for i := range 40 {
@@ -124,7 +124,7 @@ func TestRefusedSubscription(t *testing.T) {
 	url, _ := guarded(t, local, nil, []string{"secret.>", "mine.> hidden"})
 	s, events := connectSubscriber(t, url, subscriber.Config{})
 	open, err := s.Subscribe("open")
-	must(t, err)
+	testenv.Must(t, err)
 	for name, subscribe := range map[string]struct {
 		subject string
 		opts    []subscriber.Option
@@ -136,20 +136,20 @@ func TestRefusedSubscription(t *testing.T) {
 		"with a maximum": {"secret.few", []subscriber.Option{subscriber.MaxMessages(3)}},
 	} {
 		sub, err := s.Subscribe(subscribe.subject, subscribe.opts...)
-		must(t, err)
+		testenv.Must(t, err)
 		for _, err := range sub.Messages(withTimeout(t)) {
 			checkRefused(t, name, err, subscribe.subject)
 			break
 		}
 	}
 	allowed, err := s.Subscribe("mine.work", subscriber.Queue("seen"))
-	must(t, err)
+	testenv.Must(t, err)
 	if err := s.Flush(withTimeout(t)); err == nil {
 		t.Error("Flush does not return the refused subscriptions")
 	}
 	p, _ := connectPublisher(t, url, publisher.Config{})
 	for _, sub := range []*subscriber.Subscription{open, allowed} {
-		must(t, p.PublishSync(withTimeout(t), sub.Subject(), nil))
+		testenv.Must(t, p.PublishSync(withTimeout(t), sub.Subject(), nil))
 		for _, err := range sub.Messages(withTimeout(t)) {
 			if err != nil {
 				t.Errorf("%s: %v\n%s", sub.Subject(), err, events)
@@ -172,7 +172,7 @@ func TestTwoLogins(t *testing.T) {
 		s.Shutdown()
 		s.WaitForShutdown()
 		s = start(password)
-		events.await(t, connection.EventResumed)
+		events.Next(t, connection.EventResumed)
 	}
 	_, err := subscriber.Connect(withTimeout(t), fmt.Sprintf("nats://app:old@%s,nats://app:older@%[1]s", where), subscriber.Config{})
 	if none, ok := errors.AsType[*connection.ConnectError](err); !ok || len(none.Errs) != 2 {
@@ -187,7 +187,7 @@ func TestRefusedLongSubject(t *testing.T) {
 	s, _ := connectSubscriber(t, url, subscriber.Config{})
 	for _, opts := range [][]subscriber.Option{nil, {subscriber.Queue("workers")}} {
 		sub, err := s.Subscribe("a.b.c", opts...)
-		must(t, err)
+		testenv.Must(t, err)
 		for _, err := range sub.Messages(withTimeout(t)) {
 			checkRefused(t, "loop", err, "a.b.c")
 			break
@@ -203,16 +203,16 @@ func TestRefusedAfterAReconnect(t *testing.T) {
 	url, server := guarded(t, where, nil, nil)
 	s, events := connectSubscriber(t, url, subscriber.Config{})
 	orders, err := s.Subscribe("orders.>")
-	must(t, err)
+	testenv.Must(t, err)
 	work, err := s.Subscribe("work", subscriber.Queue("workers"))
-	must(t, err)
+	testenv.Must(t, err)
 	jobs := work.Channel()
-	must(t, s.Flush(withTimeout(t)))
+	testenv.Must(t, s.Flush(withTimeout(t)))
 	restart := func(denied ...string) connection.Event {
 		server.Shutdown()
 		server.WaitForShutdown()
 		_, server = guarded(t, where, nil, denied)
-		return events.await(t, connection.EventResumed)
+		return events.Next(t, connection.EventResumed)
 	}
 	checkRefused(t, "Resumed", restart("orders.>").Err, "orders.>")
 	checkRefused(t, "Resumed", restart("work").Err, "work")
@@ -220,8 +220,8 @@ func TestRefusedAfterAReconnect(t *testing.T) {
 		t.Errorf("everything is allowed, but Resumed has the error %v", err)
 	}
 	p, _ := connectPublisher(t, url, publisher.Config{})
-	must(t, p.PublishSync(withTimeout(t), "orders.new", nil))
-	must(t, p.PublishSync(withTimeout(t), "work", nil))
+	testenv.Must(t, p.PublishSync(withTimeout(t), "orders.new", nil))
+	testenv.Must(t, p.PublishSync(withTimeout(t), "work", nil))
 	for m, err := range orders.Messages(withTimeout(t)) {
 		if _, refused := errors.AsType[*connection.PermissionError](err); refused {
 			continue // from one of the earlier connections

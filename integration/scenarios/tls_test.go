@@ -20,6 +20,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/connection"
+	"vigil/internal/testenv"
 	"vigil/internal/testenv/pki"
 	"vigil/subscriber"
 )
@@ -91,10 +92,10 @@ func cluster(t *testing.T, ca *pki.Authority, nodes ...node) (all []secured) {
 func greeting(t *testing.T, addr string) string {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
-	must(t, err)
+	testenv.Must(t, err)
 	defer c.Close()
 	info, err := bufio.NewReader(c).ReadString('\n')
-	must(t, err)
+	testenv.Must(t, err)
 	return info
 }
 
@@ -131,9 +132,9 @@ func TestGivenNodeOfSecureClusterIsGone(t *testing.T) {
 			ca := pki.New(t)
 			all := cluster(t, ca, nodes(label(t)+domain)...)
 			s, events := connectSubscriber(t, at(all[0].host, all[0].port), subscriber.Config{TLS: ca.Client()})
-			must(t, s.Flush(withTimeout(t))) // the client has received the INFO that follows after the TLS handshake
+			testenv.Must(t, s.Flush(withTimeout(t))) // the client has received the INFO that follows after the TLS handshake
 			all[0].Shutdown()
-			events.await(t, connection.EventResumed)
+			events.Next(t, connection.EventResumed)
 			if now := s.Status(); now.ServerName == all[0].Name() || now.TLS == "" {
 				t.Errorf("on %s with TLS %q", now.ServerName, now.TLS)
 			}
@@ -150,11 +151,11 @@ func TestNodeWithAnotherCertificate(t *testing.T) {
 	s, events := connectSubscriber(t, at(all[0].host, all[0].port), subscriber.Config{TLS: ca.Client()})
 	all[0].Shutdown()
 	all[0].WaitForShutdown()
-	events.awaitThat(t, "a certificate refused", func(e connection.Event) bool {
+	events.NextThat(t, "a certificate refused", func(e connection.Event) bool {
 		_, refused := errors.AsType[*connection.TLSError](e.Err)
 		return e.Kind == connection.EventRetrying && refused
 	})
-	if back := events.all(connection.EventResumed); len(back) > 0 || s.Status().State == connection.StateConnected {
+	if back := events.All(connection.EventResumed); len(back) > 0 || s.Status().State == connection.StateConnected {
 		t.Errorf("connected to a server without a valid certificate:\n%s", events)
 	}
 }
@@ -205,7 +206,7 @@ func TestServerPutIntoPlainInfo(t *testing.T) {
 	})
 	_, events := connectSubscriber(t, fmt.Sprintf("nats://app:secret@%s:%d", host, where.Port()), subscriber.Config{TLS: ca.Client()})
 	stop()
-	for events.await(t, connection.EventRetrying).Attempt < 5 {
+	for events.Next(t, connection.EventRetrying).Attempt < 5 {
 	}
 	if told.Load() {
 		t.Error("the attacker's server has received data")

@@ -13,6 +13,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/internal/testenv/pki"
 	"vigil/publisher"
 	"vigil/subscriber"
@@ -95,7 +96,7 @@ func TestNoWait(t *testing.T) {
 		s, heard := connectSubscriber(t, url, subscriber.Config{NoWait: true})
 		got := make(chan string, messages)
 		_, err := s.SubscribeFunc("n", func(m *subscriber.Msg) { got <- string(m.Data) })
-		must(t, err)
+		testenv.Must(t, err)
 		if now := s.Status(); now.State != connection.StateConnecting || now.Server != "" && now.Server != url {
 			t.Errorf("%v at %q before there is a broker", now.State, now.Server)
 		}
@@ -103,17 +104,17 @@ func TestNoWait(t *testing.T) {
 		way := new(gate)
 		p, told := connectPublisher(t, url, publisher.Config{NoWait: true, Dial: way.dial})
 		for i := range messages {
-			must(t, p.Publish(withTimeout(t), "n", fmt.Append(nil, i)))
+			testenv.Must(t, p.Publish(withTimeout(t), "n", fmt.Append(nil, i)))
 		}
 		if queued := p.Status().Queued.Messages; queued != messages {
 			t.Errorf("%d messages are queued, want %d", queued, messages)
 		}
-		for _, events := range []*eventLog{heard, told} {
-			events.await(t, connection.EventRetrying)
+		for _, events := range []*eventlog.Log{heard, told} {
+			events.Next(t, connection.EventRetrying)
 		}
 		start(t, where)
-		heard.await(t, connection.EventConnected)
-		must(t, s.Flush(withTimeout(t)))
+		heard.Next(t, connection.EventConnected)
+		testenv.Must(t, s.Flush(withTimeout(t)))
 		way.open()
 		for i := range messages {
 			select {
@@ -125,8 +126,8 @@ func TestNoWait(t *testing.T) {
 				t.Fatalf("%d does not arrive:\n%s", i, told)
 			}
 		}
-		for _, events := range []*eventLog{heard, told} {
-			if n := len(events.all(connection.EventLost)) + len(events.all(connection.EventResumed)); n > 0 {
+		for _, events := range []*eventlog.Log{heard, told} {
+			if n := len(events.All(connection.EventLost)) + len(events.All(connection.EventResumed)); n > 0 {
 				t.Errorf("%d events of a loss:\n%s", n, events)
 			}
 		}
@@ -147,18 +148,18 @@ func TestCloseBeforeThereIsABroker(t *testing.T) {
 			url := "nats://" + where.String()
 			s, heard := connectSubscriber(t, url, subscriber.Config{NoWait: true})
 			sub, err := s.Subscribe("n")
-			must(t, err)
-			heard.await(t, connection.EventRetrying)
-			must(t, sub.Drain(withTimeout(t)))
-			must(t, s.Drain(withTimeout(t)))
-			heard.await(t, connection.EventClosed)
+			testenv.Must(t, err)
+			heard.Next(t, connection.EventRetrying)
+			testenv.Must(t, sub.Drain(withTimeout(t)))
+			testenv.Must(t, s.Drain(withTimeout(t)))
+			heard.Next(t, connection.EventClosed)
 
 			p, told := connectPublisher(t, url, publisher.Config{NoWait: true})
-			must(t, p.Publish(withTimeout(t), "n", nil))
+			testenv.Must(t, p.Publish(withTimeout(t), "n", nil))
 			if left, ok := errors.AsType[*connection.UnsentError](p.Close()); !ok || left.Queued.Messages != 1 {
 				t.Errorf("Close returned %v", left)
 			}
-			told.await(t, connection.EventClosed)
+			told.Next(t, connection.EventClosed)
 			if err := p.Publish(withTimeout(t), "n", nil); !errors.Is(err, connection.ErrClosed) {
 				t.Errorf("publish: %v", err)
 			}

@@ -46,7 +46,7 @@ func (c *cluster) connect(urls string, cfg subscriber.Config) *client {
 	}
 	var err error
 	cl.Subscriber, err = subscriber.Connect(patient(c.t), urls, cfg)
-	must(c.t, err)
+	testenv.Must(c.t, err)
 	c.t.Cleanup(func() {
 		status := cl.Status()
 		cl.Close()
@@ -77,7 +77,7 @@ func (c *client) eventsOf(kinds ...subscriber.EventKind) []subscriber.Event {
 // awaitEvent returns the first event of a kind for which matches returns true. matches may be nil.
 func (c *client) awaitEvent(kind subscriber.EventKind, matches func(subscriber.Event) bool) (found subscriber.Event) {
 	c.t.Helper()
-	await(c.t, fmt.Sprintf("the event %q", kind), func() bool {
+	testenv.Eventually(c.t, fmt.Sprintf("the event %q", kind), func() bool {
 		for _, found = range c.eventsOf(kind) {
 			if matches == nil || matches(found) {
 				return true
@@ -103,7 +103,7 @@ func (c *client) main() *brokertest.Broker { return c.cluster.at(c.Status().Serv
 func (c *client) awaitProtected() (main, second *brokertest.Broker) {
 	c.t.Helper()
 	var s subscriber.Status
-	await(c.t, "protection", func() bool {
+	testenv.Eventually(c.t, "protection", func() bool {
 		s = c.Status()
 		return s.Protection == subscriber.Protected && s.State == subscriber.StateConnected && s.SecondLine != ""
 	})
@@ -156,7 +156,7 @@ func (c *client) subscribeFunc(subject string, handle func(*subscriber.Msg), opt
 		handle(m)
 		r.record(m.Data)
 	}, opts...)
-	must(c.t, err)
+	testenv.Must(c.t, err)
 	return r
 }
 
@@ -180,13 +180,13 @@ func (r *receiver) received() []int {
 func (r *receiver) awaitMore(n int) {
 	r.t.Helper()
 	want := len(r.received()) + n
-	await(r.t, fmt.Sprintf("%d more messages", n), func() bool { return len(r.received()) >= want })
+	testenv.Eventually(r.t, fmt.Sprintf("%d more messages", n), func() bool { return len(r.received()) >= want })
 }
 
 // awaitNumber waits for the message with a number.
 func (r *receiver) awaitNumber(n int) {
 	r.t.Helper()
-	await(r.t, fmt.Sprintf("message %d", n), func() bool { return slices.Contains(r.received(), n) })
+	testenv.Eventually(r.t, fmt.Sprintf("message %d", n), func() bool { return slices.Contains(r.received(), n) })
 }
 
 // missed checks that the messages have arrived once and in order. It returns the numbers that are missing between them.

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
@@ -79,7 +78,7 @@ func (c *cluster) direct(b *brokertest.Broker) *nats.Conn {
 	c.t.Helper()
 	options := []nats.Option{nats.InProcessServer(natstest.Server(c.t, b)), nats.NoReconnect(), nats.Timeout(testenv.Patience)}
 	nc, err := nats.Connect("", append(options, c.login...)...)
-	must(c.t, err)
+	testenv.Must(c.t, err)
 	c.t.Cleanup(nc.Close)
 	return nc
 }
@@ -88,7 +87,7 @@ func (c *cluster) direct(b *brokertest.Broker) *nats.Conn {
 func (c *cluster) connections(b *brokertest.Broker) []*server.ConnInfo {
 	c.t.Helper()
 	all, err := natstest.Server(c.t, b).Connz(&server.ConnzOptions{Subscriptions: true})
-	must(c.t, err)
+	testenv.Must(c.t, err)
 	return slices.DeleteFunc(all.Conns, func(info *server.ConnInfo) bool { return info.Name != clientName })
 }
 
@@ -111,7 +110,7 @@ type relay struct {
 func startRelay(t *testing.T, targets ...string) *relay {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	testenv.Must(t, err)
 	r := &relay{address: l.Addr().String()}
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -165,21 +164,4 @@ func (c cuttable) Write(p []byte) (int, error) {
 		return len(p), nil
 	}
 	return c.w.Write(p)
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// await polls until a condition holds. It is for states that have no event, such as those of a server.
-func await(t testing.TB, what string, holds func() bool) {
-	t.Helper()
-	for end := time.Now().Add(testenv.Patience); !holds(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timeout: waited for %s", what)
-		}
-	}
 }

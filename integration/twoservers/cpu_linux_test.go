@@ -29,7 +29,7 @@ const (
 func BenchmarkReceiveCPU(b *testing.B) {
 	servers := startServerProcesses(b, "", "")
 	nc, err := nats.Connect(servers[2].url, nats.Timeout(testenv.Patience), nats.NoReconnect())
-	must(b, err)
+	testenv.Must(b, err)
 	defer nc.Close()
 	for _, l := range []load{{"paced", 150_000, 50_000}, {"flat-out", 2_000_000, 0}} {
 		b.Run(l.name, func(b *testing.B) {
@@ -63,8 +63,8 @@ type load struct {
 func (l load) measure(b *testing.B, nc *nats.Conn, cfg counterConfig) time.Duration {
 	counter := startProcess[int, counterStats](b, "counter", cfg)
 	defer counter.kill()
-	await(b, "the subscription at the publisher's server", func() bool {
-		must(b, nc.Publish("count", nil))
+	testenv.Eventually(b, "the subscription at the publisher's server", func() bool {
+		testenv.Must(b, nc.Publish("count", nil))
 		return counter.call(0).HasProbe
 	})
 	// The messages from the start of a second line stay in its tables for some seconds. This benchmark is for the time after.
@@ -81,7 +81,7 @@ func (l load) measure(b *testing.B, nc *nats.Conn, cfg counterConfig) time.Durat
 				counter.call(sent - window)
 			}
 			binary.BigEndian.PutUint64(data, uint64(sent))
-			must(b, nc.Publish("count", data))
+			testenv.Must(b, nc.Publish("count", data))
 			sent++
 		}
 		return counter.call(sent)

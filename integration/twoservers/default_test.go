@@ -6,6 +6,7 @@ import (
 
 	"vigil/broker/brokertest/natstest"
 	"vigil/heartbeat"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -32,7 +33,7 @@ func TestFalseDoubt(t *testing.T) {
 	r.awaitMore(20)
 
 	main.Freeze(t)
-	await(t, "messages on the second line", func() bool {
+	testenv.Eventually(t, "messages on the second line", func() bool {
 		lines := c.connections(second)
 		return len(lines) == 1 && lines[0].OutMsgs >= 5
 	})
@@ -40,7 +41,7 @@ func TestFalseDoubt(t *testing.T) {
 		t.Errorf("the second line is %q, and the protection is %v", s.SecondLine, s.Protection)
 	}
 	main.Thaw(t)
-	await(t, "the end of the second line", func() bool { return cl.Status().SecondLine == "" && len(c.connections(second)) == 0 })
+	testenv.Eventually(t, "the end of the second line", func() bool { return cl.Status().SecondLine == "" && len(c.connections(second)) == 0 })
 	r.wantAll(f.stop())
 	cl.wantNo(subscriber.EventLost, subscriber.EventResumed, subscriber.EventProtected, subscriber.EventUnprotected, subscriber.EventLinesDiffer)
 	if s := cl.Stats().Connection; s.SecondLines == 0 || s.Connections != 1 || s.Deaf != 0 {
@@ -118,7 +119,7 @@ func TestQueueGroupsAtRisk(t *testing.T) {
 			cl := c.connect(c.urls(), cfg)
 			main := cl.main()
 			cl.subscribe("work", subscriber.Queue("workers"))
-			must(t, cl.Flush(patient(t)))
+			testenv.Must(t, cl.Flush(patient(t)))
 
 			if isSilent {
 				main.Crash(t)
@@ -152,9 +153,9 @@ func TestConfirmedAtRisk(t *testing.T) {
 					}
 				},
 			})
-			must(t, err)
+			testenv.Must(t, err)
 			defer pub.Close()
-			must(t, pub.PublishSync(ctx, "numbers", payload(0, 16)))
+			testenv.Must(t, pub.PublishSync(ctx, "numbers", payload(0, 16)))
 
 			if main := c.at(pub.Status().Server); tc.isLameDuck {
 				main.LameDuck(t)

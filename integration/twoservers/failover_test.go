@@ -90,11 +90,11 @@ type key struct {
 func newKey(t *testing.T, prefix nkeys.PrefixByte) (k key) {
 	var err error
 	k.KeyPair, err = nkeys.CreatePair(prefix)
-	must(t, err)
+	testenv.Must(t, err)
 	k.public, err = k.PublicKey()
-	must(t, err)
+	testenv.Must(t, err)
 	k.seed, err = k.Seed()
-	must(t, err)
+	testenv.Must(t, err)
 	return k
 }
 
@@ -102,16 +102,16 @@ func newKey(t *testing.T, prefix nkeys.PrefixByte) (k key) {
 func newCredentials(t *testing.T) (natstest.Config, auth.Method, nats.Option) {
 	operator, account, user := newKey(t, nkeys.PrefixByteOperator), newKey(t, nkeys.PrefixByteAccount), newKey(t, nkeys.PrefixByteUser)
 	accountJWT, err := jwt.NewAccountClaims(account.public).Encode(operator)
-	must(t, err)
+	testenv.Must(t, err)
 	userJWT, err := jwt.NewUserClaims(user.public).Encode(account)
-	must(t, err)
+	testenv.Must(t, err)
 	content, err := jwt.FormatUserConfig(userJWT, user.seed)
-	must(t, err)
+	testenv.Must(t, err)
 	file := filepath.Join(t.TempDir(), "user.creds")
-	must(t, os.WriteFile(file, content, 0o600))
+	testenv.Must(t, os.WriteFile(file, content, 0o600))
 	cfg := natstest.Config{Server: func(o *server.Options) {
 		resolver := &server.MemAccResolver{}
-		must(t, resolver.Store(account.public, accountJWT))
+		testenv.Must(t, resolver.Store(account.public, accountJWT))
 		o.TrustedKeys, o.AccountResolver = []string{operator.public}, resolver
 	}}
 	return cfg, auth.Credentials(file), nats.UserCredentials(file)
@@ -148,7 +148,7 @@ func TestFailoverAfterLossOfSecondServer(t *testing.T) {
 	if e := cl.awaitMove(main); e.Deaf() != 0 {
 		t.Errorf("the deaf window is %v, want none", e.Deaf())
 	}
-	await(t, "the status without a second server", func() bool { return cl.Status().ProtectionErr == subscriber.ErrNoSecondServer })
+	testenv.Eventually(t, "the status without a second server", func() bool { return cl.Status().ProtectionErr == subscriber.ErrNoSecondServer })
 	r.wantAll(f.stop())
 }
 
@@ -222,7 +222,7 @@ func TestFailoverWithBlockedHandler(t *testing.T) {
 	main, second := cl.awaitProtected()
 	f := c.feed(c.other(main, second), "numbers")
 	awaitSent := func(n int64) {
-		await(t, "messages on the second line", func() bool {
+		testenv.Eventually(t, "messages on the second line", func() bool {
 			return slices.ContainsFunc(c.connections(second), func(info *server.ConnInfo) bool { return info.OutMsgs >= n })
 		})
 	}
@@ -250,17 +250,17 @@ func TestRespondWhileMainServerIsDead(t *testing.T) {
 	main, second := cl.awaitProtected()
 	nc := c.direct(second)
 	answers, err := nc.SubscribeSync("answers")
-	must(t, err)
-	must(t, nc.FlushTimeout(testenv.Patience))
-	await(t, "the inbox at the main server", func() bool { return natstest.Server(t, main).GlobalAccount().SubscriptionInterest("answers") })
+	testenv.Must(t, err)
+	testenv.Must(t, nc.FlushTimeout(testenv.Patience))
+	testenv.Eventually(t, "the inbox at the main server", func() bool { return natstest.Server(t, main).GlobalAccount().SubscriptionInterest("answers") })
 	const requests = 40
 	for n := range requests {
 		if n == requests/4 {
 			main.Crash(t)
 		}
-		must(t, nc.PublishRequest("echo", "answers", payload(n, 16)))
+		testenv.Must(t, nc.PublishRequest("echo", "answers", payload(n, 16)))
 		answer, err := answers.NextMsg(testenv.Patience)
-		must(t, err)
+		testenv.Must(t, err)
 		if got := numberOf(answer.Data); got != n {
 			t.Fatalf("request %d got the answer %d", n, got)
 		}
@@ -297,8 +297,8 @@ func listen(t *testing.T, nc *nats.Conn, subject, group string) *receiver {
 	t.Helper()
 	r := &receiver{t: t}
 	_, err := nc.QueueSubscribe(subject, group, func(m *nats.Msg) { r.record(m.Data) })
-	must(t, err)
-	must(t, nc.FlushTimeout(testenv.Patience))
+	testenv.Must(t, err)
+	testenv.Must(t, nc.FlushTimeout(testenv.Patience))
 	return r
 }
 
@@ -310,7 +310,7 @@ func (r *receiver) wantEachOnce(last int) {
 			r.t.Logf("want 0 to %d, got %v", last, r.received())
 		}
 	}()
-	await(r.t, "all messages", func() bool { return len(r.received()) > last })
+	testenv.Eventually(r.t, "all messages", func() bool { return len(r.received()) > last })
 	for i, n := range slices.Sorted(slices.Values(r.received())) {
 		if n != i {
 			r.t.Fatalf("message %d is missing or repeated", min(i, n))

@@ -53,7 +53,7 @@ func checkHerd(t *testing.T, noSecondLine bool) {
 		URLs: []string{servers[0].url}, Clients: *herdSize, CAFile: caFile, NoSecondLine: noSecondLine,
 	})
 	nc, err := nats.Connect(servers[2].url, nats.Secure(ca.Client()), nats.Timeout(testenv.Patience), nats.NoReconnect())
-	must(t, err)
+	testenv.Must(t, err)
 	defer nc.Close()
 
 	// play publishes for a time, and returns the statistics since the previous call, once all messages have arrived.
@@ -62,7 +62,7 @@ func checkHerd(t *testing.T, noSecondLine bool) {
 		began, steps := time.Now(), int(d.Seconds())**herdRate*herdSubjects
 		for i := range steps {
 			time.Sleep(time.Until(began.Add(d * time.Duration(i) / time.Duration(steps))))
-			must(t, nc.Publish(herdSubject(sent), payload(sent/herdSubjects, 128)))
+			testenv.Must(t, nc.Publish(herdSubject(sent), payload(sent/herdSubjects, 128)))
 			sent++
 		}
 		last := sent/herdSubjects - 1

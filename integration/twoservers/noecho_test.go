@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"vigil/broker/brokertest/natstest"
+	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -12,7 +13,7 @@ import (
 func (c *client) startOwnFeed(subject string) *feed {
 	c.t.Helper()
 	pub, err := publisher.From(c.Subscriber)
-	must(c.t, err)
+	testenv.Must(c.t, err)
 	ctx := patient(c.t)
 	return startFeed(c.t, usualGap/4, func(n int) error { return pub.Publish(ctx, subject, payload(n, 16)) })
 }
@@ -29,7 +30,7 @@ func (c *client) subscribeToOthers(opts ...subscriber.Option) *receiver {
 		}
 		r.record(m.Data)
 	}, opts...)
-	must(c.t, err)
+	testenv.Must(c.t, err)
 	return r
 }
 
@@ -59,7 +60,7 @@ func TestNoEchoInLameDuckMode(t *testing.T) {
 			c := startCluster(t, 3, natstest.Config{})
 			main := c.brokers[0]
 			witness := listen(t, c.direct(c.brokers[2]), "numbers.own", "")
-			await(t, "the witness", func() bool { return natstest.Server(t, main).GlobalAccount().SubscriptionInterest("numbers.own") })
+			testenv.Eventually(t, "the witness", func() bool { return natstest.Server(t, main).GlobalAccount().SubscriptionInterest("numbers.own") })
 			cl := c.connect(main.URL(), subscriber.Config{NoEcho: true, Heartbeat: patientHeartbeat})
 			r := cl.subscribeToOthers(opts...)
 			own, f := cl.startOwnFeed("numbers.own"), c.feed(c.brokers[2], "numbers.other")
@@ -83,7 +84,7 @@ func TestNoEchoInLameDuckModeWithQueueGroup(t *testing.T) {
 	c := startCluster(t, 2, natstest.Config{})
 	main := c.brokers[0]
 	member := listen(t, c.direct(c.brokers[1]), "numbers.own", "workers")
-	await(t, "the other member", func() bool { return natstest.Server(t, main).GlobalAccount().SubscriptionInterest("numbers.own") })
+	testenv.Eventually(t, "the other member", func() bool { return natstest.Server(t, main).GlobalAccount().SubscriptionInterest("numbers.own") })
 	cl := c.connect(main.URL(), subscriber.Config{NoEcho: true, Heartbeat: patientHeartbeat})
 	cl.subscribeToOthers(subscriber.Queue("workers"))
 	own := cl.startOwnFeed("numbers.own")

@@ -63,26 +63,26 @@ type process[Request, Answer any] struct {
 func startProcess[Request, Answer any](t testing.TB, name string, cfg any) *process[Request, Answer] {
 	t.Helper()
 	arg, err := json.Marshal(cfg)
-	must(t, err)
+	testenv.Must(t, err)
 	self, err := os.Executable()
-	must(t, err)
+	testenv.Must(t, err)
 	cmd := exec.Command(self, name, string(arg))
 	cmd.Stderr, cmd.SysProcAttr = os.Stderr, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	in, err := cmd.StdinPipe()
-	must(t, err)
+	testenv.Must(t, err)
 	out, err := cmd.StdoutPipe()
-	must(t, err)
-	must(t, cmd.Start())
+	testenv.Must(t, err)
+	testenv.Must(t, cmd.Start())
 	p := &process[Request, Answer]{t: t, cmd: cmd, in: json.NewEncoder(in), out: json.NewDecoder(out)}
 	t.Cleanup(p.kill)
-	must(t, p.out.Decode(new(Answer)))
+	testenv.Must(t, p.out.Decode(new(Answer)))
 	return p
 }
 
 func (p *process[Request, Answer]) call(request Request) (answer Answer) {
 	p.t.Helper()
-	must(p.t, p.in.Encode(request))
-	must(p.t, p.out.Decode(&answer))
+	testenv.Must(p.t, p.in.Encode(request))
+	testenv.Must(p.t, p.out.Decode(&answer))
 	return answer
 }
 
@@ -152,7 +152,7 @@ func startServerProcesses(t testing.TB, certFile, keyFile string) (servers [3]se
 		servers[i] = serverProcess{startProcess[struct{}, serverStats](t, "server", cfg), fmt.Sprintf("nats://127.0.0.1:%d", cfg.Port)}
 	}
 	for _, s := range servers {
-		await(t, "the routes", func() bool { return s.stats().Peers == len(servers)-1 })
+		testenv.Eventually(t, "the routes", func() bool { return s.stats().Peers == len(servers)-1 })
 	}
 	return servers
 }

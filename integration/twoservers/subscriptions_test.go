@@ -30,7 +30,7 @@ func (r *receiver) awaitEnd() {
 // awaitSubjects waits until the client under test has exactly these subscriptions at a server. They must be sorted.
 func (c *cluster) awaitSubjects(b *brokertest.Broker, want ...string) {
 	c.t.Helper()
-	await(c.t, "the subscriptions at "+b.URL(), func() bool { return slices.Equal(c.subjects(b), want) })
+	testenv.Eventually(c.t, "the subscriptions at "+b.URL(), func() bool { return slices.Equal(c.subjects(b), want) })
 }
 
 // One subscription gets its last message while the main server is in doubt, and the other after the failover.
@@ -53,7 +53,7 @@ func TestMaxMessagesAcrossFailover(t *testing.T) {
 		case 20:
 			cl.awaitFailover(main)
 		}
-		must(t, publish(n))
+		testenv.Must(t, publish(n))
 	}
 	for limit, r := range limited {
 		r.awaitEnd()
@@ -63,7 +63,7 @@ func TestMaxMessagesAcrossFailover(t *testing.T) {
 		}
 	}
 	c.awaitSubjects(second)
-	await(t, "the end of the second line", func() bool { return len(c.connections(c.other(main, second))) == 0 })
+	testenv.Eventually(t, "the end of the second line", func() bool { return len(c.connections(c.other(main, second))) == 0 })
 }
 
 // Drain delivers each message that was published before it, also if the main server is dead and still in use.
@@ -92,7 +92,7 @@ func TestDrain(t *testing.T) {
 					r.awaitNumber(n - 1)
 					main.Crash(t)
 				}
-				must(t, publish(n))
+				testenv.Must(t, publish(n))
 			}
 
 			drain := r.Drain
@@ -122,7 +122,7 @@ func TestSubscriptionsBeginAndEnd(t *testing.T) {
 
 	later := cl.subscribe("b", subscriber.Redundant())
 	later.awaitMore(3)
-	must(t, first.Unsubscribe())
+	testenv.Must(t, first.Unsubscribe())
 	c.awaitSubjects(second, "b")
 	cl.awaitProtected()
 
@@ -140,9 +140,9 @@ func TestSubscriptionsBeginAndEnd(t *testing.T) {
 		t.Errorf("the first subscription missed %v", missed)
 	}
 
-	must(t, later.Unsubscribe())
-	must(t, inDoubt.Unsubscribe())
-	await(t, "the end of the second line", func() bool {
+	testenv.Must(t, later.Unsubscribe())
+	testenv.Must(t, inDoubt.Unsubscribe())
+	testenv.Eventually(t, "the end of the second line", func() bool {
 		s := cl.Status()
 		return s.Protection == subscriber.ProtectionOff && s.SecondLine == "" && len(c.connections(second))+len(c.connections(third)) == 1
 	})
@@ -160,16 +160,16 @@ func TestMixedSubscriptions(t *testing.T) {
 			o.Cluster.Port = secondPort
 		}
 	}})
-	await(t, "a JetStream leader", func() bool {
+	testenv.Eventually(t, "a JetStream leader", func() bool {
 		return slices.ContainsFunc(c.brokers, func(b *brokertest.Broker) bool {
 			return len(natstest.Server(t, b).JetStreamClusterPeers()) == len(c.brokers)
 		})
 	})
 	nc := c.direct(c.brokers[2])
 	js, err := jetstream.New(nc)
-	must(t, err)
+	testenv.Must(t, err)
 	ctx := patient(t)
-	await(t, "the stream", func() bool {
+	testenv.Eventually(t, "the stream", func() bool {
 		attempt, cancel := context.WithTimeout(ctx, 2*time.Second)
 		defer cancel()
 		_, err := js.CreateStream(attempt, jetstream.StreamConfig{Name: "STORED", Subjects: []string{"stored"}, Storage: jetstream.MemoryStorage})

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"net"
-	"os"
 	"runtime"
 	"strings"
 	"sync"
@@ -18,9 +17,6 @@ import (
 	"vigil/internal/testenv/pki"
 	"vigil/internal/wire"
 )
-
-// likeGVisorEnv makes the tests run on a kernel that answers as gVisor does.
-const likeGVisorEnv = "VIGIL_TEST_LIKE_GVISOR"
 
 // tcpPeer listens on a real socket, and answers PINGs until deaf is closed. After that, it either reads and sends
 // nothing, like the kernel of a stopped process, or it does not even read.
@@ -149,7 +145,7 @@ func TestCausesOnRealSockets(t *testing.T) {
 		{"frozen while we publish, TLS", true, true, connection.CauseFrozen, "stale connection, server process hangs"},
 		{"not reading, TLS", false, true, connection.CauseNotReading, "stale connection, server does not read (TCP zero window) (last data "},
 	} {
-		if os.Getenv(likeGVisorEnv) != "" {
+		if testenv.IsLikeGVisor() {
 			tc.want, tc.text = connection.CauseStale, "stale connection, server does not answer (last data "
 		}
 		t.Run(tc.name, func(t *testing.T) {

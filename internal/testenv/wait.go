@@ -13,6 +13,16 @@ func Must(t testing.TB, err error) {
 	}
 }
 
+// MustGet returns a function that ends the test if its error is not nil, and otherwise returns its value. Pass it the
+// results of a call: MustGet[*os.File](t)(os.Open(name)).
+func MustGet[T any](t testing.TB) func(T, error) T {
+	return func(value T, err error) T {
+		t.Helper()
+		Must(t, err)
+		return value
+	}
+}
+
 // Eventually waits until holds returns true. It ends the test after Patience. what names the awaited state. Use it only
 // if no event shows that state.
 func Eventually(t testing.TB, what string, holds func() bool) {

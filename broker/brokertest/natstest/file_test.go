@@ -15,6 +15,7 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 	"vigil/internal/testenv/pki"
 )
 
@@ -61,7 +62,7 @@ func TestFile(t *testing.T) {
 	refused := make(chan error, 16)
 	closed := make(chan string, 16)
 	join := func(user string) *nats.Conn {
-		nc, err := connectNATS(b.URL(), nats.Name(user), nats.UserInfo(user, "secret"), nats.NoReconnect(),
+		nc, err := natsserver.Connect(b.URL(), nats.Name(user), nats.UserInfo(user, "secret"), nats.NoReconnect(),
 			nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { refused <- err }),
 			nats.ClosedHandler(func(*nats.Conn) { closed <- user }))
 		if err != nil {

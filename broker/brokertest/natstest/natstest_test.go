@@ -11,7 +11,7 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -39,7 +39,7 @@ func TestDefaultsOfNATSGoInVirtualTime(t *testing.T) {
 func TestJetStreamSurvivesACrash(t *testing.T) {
 	t.Parallel()
 	b := natstest.Start(t, natstest.Config{JetStream: true})
-	nc, err := connectNATS(b.URL(), nats.ReconnectWait(10*time.Millisecond), nats.ReconnectJitter(0, 0), nats.MaxReconnects(-1))
+	nc, err := natsserver.Connect(b.URL(), nats.ReconnectWait(10*time.Millisecond), nats.ReconnectJitter(0, 0), nats.MaxReconnects(-1))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func TestJetStreamSurvivesACrash(t *testing.T) {
 func TestCluster(t *testing.T) {
 	t.Parallel()
 	brokers := natstest.StartCluster(t, 3)
-	nc, err := connectNATS(brokers[0].URL(), nats.Name("app"), nats.ReconnectWait(10*time.Millisecond), nats.ReconnectJitter(0, 0), nats.DontRandomize())
+	nc, err := natsserver.Connect(brokers[0].URL(), nats.Name("app"), nats.ReconnectWait(10*time.Millisecond), nats.ReconnectJitter(0, 0), nats.DontRandomize())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,7 +119,7 @@ func comesBack(t *testing.T, b *brokertest.Broker, got chan *nats.Msg) {
 func TestServerOptions(t *testing.T) {
 	t.Parallel()
 	b := natstest.Start(t, natstest.Config{Server: func(o *server.Options) { o.MaxPayload = 100 }})
-	nc, err := connectNATS(b.URL())
+	nc, err := natsserver.Connect(b.URL())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,9 +127,4 @@ func TestServerOptions(t *testing.T) {
 	if nc.MaxPayload() != 100 {
 		t.Errorf("the payload is limited to %d bytes, want 100", nc.MaxPayload())
 	}
-}
-
-// connectNATS is nats.Connect with a long timeout. A busy machine can miss the default of 2 s.
-func connectNATS(url string, options ...nats.Option) (*nats.Conn, error) {
-	return nats.Connect(url, append([]nats.Option{nats.Timeout(testenv.Patience)}, options...)...)
 }

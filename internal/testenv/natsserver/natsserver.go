@@ -3,6 +3,7 @@ package natsserver
 
 import (
 	"cmp"
+	"errors"
 	"testing"
 	"time"
 
@@ -23,20 +24,28 @@ func Start(t testing.TB, o server.Options) *server.Server {
 	if o.Port == 0 {
 		o.Port = testenv.Port(t)
 	}
+	s, err := Run(&o)
+	testenv.Must(t, err)
+	t.Cleanup(func() { Stop(s) })
+	return s
+}
+
+// Run starts a nats-server without a log, and waits until it accepts clients. It is for processes that a test starts.
+func Run(o *server.Options) (*server.Server, error) {
 	// On a busy machine, a login can take longer than nats-server's 2 s.
 	o.AuthTimeout, o.TLSTimeout = cmp.Or(o.AuthTimeout, startTimeout.Seconds()), cmp.Or(o.TLSTimeout, startTimeout.Seconds())
 	o.Websocket.HandshakeTimeout = cmp.Or(o.Websocket.HandshakeTimeout, startTimeout)
 	o.NoSigs, o.NoLog = true, true
-	s, err := server.NewServer(&o)
+	s, err := server.NewServer(o)
 	if err != nil {
-		t.Fatal(err)
+		return nil, err
 	}
 	s.Start()
-	t.Cleanup(func() { Stop(s) })
-	if !s.ReadyForConnections(startTimeout) {
-		t.Fatal("nats-server does not start")
+	if !s.ReadyForConnections(testenv.Patience) {
+		Stop(s)
+		return nil, errors.New("nats-server does not start")
 	}
-	return s
+	return s, nil
 }
 
 // Stop stops a server and waits until its goroutines have ended.
