@@ -6,13 +6,15 @@ import (
 	"testing"
 	"time"
 
+	"vigil/broker/internal/store/vfs"
+
 	"vigil/internal/testenv"
 )
 
 // onDisk opens a store in a directory of the operating system.
 func onDisk(tb testing.TB, dir string) (*Store, func()) {
 	tb.Helper()
-	d, err := Dir(dir)
+	d, err := vfs.Dir(dir)
 	if err != nil {
 		tb.Fatal(err)
 	}

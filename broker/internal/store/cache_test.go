@@ -3,11 +3,13 @@ package store
 import (
 	"bytes"
 	"testing"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 // New chunks take the memory of old ones, but not while a message or a view may refer to it.
 func TestReadChunksAreNotReused(t *testing.T) {
-	s, err := Open(Config{FS: Memory(), Volatile: true, ChunkSize: 1 << 10})
+	s, err := Open(Config{FS: vfs.Memory(), Volatile: true, ChunkSize: 1 << 10})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"os"
 	"slices"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 // checkpoint makes the changes in the current and older journal files durable in other files, so
@@ -173,13 +175,13 @@ func (s *Store) takeFoundDamage() {
 
 // save syncs a stream's segments, and then the directory with their names. It writes the state
 // last, because the state refers to these files.
-func (st *savedStream) save(fs FS) error {
+func (st *savedStream) save(fs vfs.FS) error {
 	dir := streamDir(st.id)
 	if err := fs.Mkdir(dir); err != nil { // without messages, there may be no directory yet
 		return err
 	}
 	for number, offset := range st.files {
-		if err := syncInPieces(fs, fmt.Sprintf("%s/%d", dir, number), int64(offset)); err != nil {
+		if err := vfs.SyncInPieces(fs, fmt.Sprintf("%s/%d", dir, number), int64(offset)); err != nil {
 			return err
 		}
 	}
@@ -188,7 +190,7 @@ func (st *savedStream) save(fs FS) error {
 	}
 	state := st.state.content()
 	for _, name := range stateCopies {
-		if err := replace(fs, dir+"/"+name, state); err != nil {
+		if err := vfs.Replace(fs, dir+"/"+name, state); err != nil {
 			return err
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"io/fs"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 // The journal cannot show that its end is missing: that looks like an unfinished write. So each commit records in
@@ -43,7 +45,7 @@ func parseMark(b []byte) (m commitMark, ok bool) {
 
 // readMark returns false if the mark is damaged, or missing as in the store of an older program.
 func (s *Store) readMark() (m commitMark, ok bool, err error) {
-	b, err := readFile(s.cfg.FS, committedFile)
+	b, err := vfs.ReadFile(s.cfg.FS, committedFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return m, false, nil
 	}
@@ -81,7 +83,7 @@ func (s *Store) createMark() error {
 	if end == s.fileStart+fileHead { // a file without frames may not exist
 		end = s.fileStart
 	}
-	if err := replace(s.cfg.FS, committedFile, [][]byte{s.markAt(end).append(nil)}); err != nil {
+	if err := vfs.Replace(s.cfg.FS, committedFile, [][]byte{s.markAt(end).append(nil)}); err != nil {
 		s.mark.disabled = true // a store on a full disk must open, so that messages can be purged
 		return nil
 	}
@@ -93,18 +95,18 @@ func (s *Store) syncMark() error {
 	if s.mark.disabled {
 		return nil
 	}
-	return syncFile(s.cfg.FS, committedFile)
+	return vfs.SyncFile(s.cfg.FS, committedFile)
 }
 
 // markWriter overwrites committedFile. Only the goroutine that calls Commit uses it.
 type markWriter struct {
-	file   File // nil before the first write
+	file   vfs.File // nil before the first write
 	buffer [markSize]byte
 	// disabled is set if Open could not write the file. The store then works like that of an older program.
 	disabled bool
 }
 
-func (w *markWriter) write(fs FS, m commitMark) error {
+func (w *markWriter) write(fs vfs.FS, m commitMark) error {
 	if w.disabled {
 		return nil
 	}

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"vigil/broker/internal/store/vfs"
+
 	"vigil/internal/testenv"
 )
 
@@ -74,11 +76,11 @@ func TestCompactionInSteps(t *testing.T) {
 
 // refusingDisk refuses writes to segment files while full is set.
 type refusingDisk struct {
-	FS
+	vfs.FS
 	full bool
 }
 
-func (d *refusingDisk) Open(name string, create bool) (File, error) {
+func (d *refusingDisk) Open(name string, create bool) (vfs.File, error) {
 	if d.full && create && strings.HasPrefix(name, "streams/") {
 		return nil, errors.New("no space left on device")
 	}
@@ -87,7 +89,7 @@ func (d *refusingDisk) Open(name string, create bool) (File, error) {
 
 // sparseStream returns a stream with more segments than the cache has indexes. A compaction of its
 // second segment is queued.
-func sparseStream(t *testing.T, fs FS) *Stream {
+func sparseStream(t *testing.T, fs vfs.FS) *Stream {
 	s := mustOpen(t, Config{FS: fs, SegmentSize: 1024, ChunkSize: 128, Background: func(f func()) { f() }})
 	st := s.Create("A", Limits{}, nil)
 	for i := range 1200 {
@@ -106,7 +108,7 @@ func sparseStream(t *testing.T, fs FS) *Stream {
 
 // A compaction that cannot write leaves the store as it is.
 func TestCompactionOnAFullDisk(t *testing.T) {
-	disk := &refusingDisk{FS: Memory()}
+	disk := &refusingDisk{FS: vfs.Memory()}
 	st := sparseStream(t, disk)
 	seg := st.segments[1]
 	compact := func() {
@@ -129,7 +131,7 @@ func TestCompactionOnAFullDisk(t *testing.T) {
 
 // A segment's file disappears after a search has summarized it, and while it is being compacted.
 func TestFileDisappears(t *testing.T) {
-	disk := Memory()
+	disk := vfs.Memory()
 	st := sparseStream(t, disk)
 	mustCommit(t, st.store)
 	if st.store.compaction == nil {
@@ -152,7 +154,7 @@ func TestFileDisappears(t *testing.T) {
 
 // Compactions of a stream in memory keep up with its publishers.
 func TestCompactionKeepsUp(t *testing.T) {
-	s := mustOpen(t, Config{FS: Memory(), Volatile: true, SegmentSize: 128 << 10, ChunkSize: 256})
+	s := mustOpen(t, Config{FS: vfs.Memory(), Volatile: true, SegmentSize: 128 << 10, ChunkSize: 256})
 	st := s.Create("A", Limits{PerSubject: 1}, nil)
 	st.Append(0, []byte("unchanged"), nil, nil)
 	rng := rand.New(rand.NewPCG(1, 1))
@@ -173,11 +175,11 @@ func TestCompactionKeepsUp(t *testing.T) {
 
 // failingWrites is a file system in which no file can be created while full is set.
 type failingWrites struct {
-	FS
+	vfs.FS
 	full bool
 }
 
-func (f *failingWrites) Open(name string, create bool) (File, error) {
+func (f *failingWrites) Open(name string, create bool) (vfs.File, error) {
 	if f.full && create {
 		return nil, io.ErrShortWrite
 	}
@@ -186,7 +188,7 @@ func (f *failingWrites) Open(name string, create bool) (File, error) {
 
 // A compaction that cannot write is reported once, however often it is tried.
 func TestFailedCompactionIsReported(t *testing.T) {
-	fs := &failingWrites{FS: Memory()}
+	fs := &failingWrites{FS: vfs.Memory()}
 	cfg, reports := small(fs), 0
 	cfg.Volatile = true
 	cfg.CompactionFailed = func(stream string, err error) {

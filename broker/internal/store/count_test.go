@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"vigil/broker/internal/store/vfs"
+
 	"vigil/internal/testenv"
 )
 
@@ -13,7 +15,7 @@ import (
 func TestCountWhileChanging(t *testing.T) {
 	for seed := range uint64(testenv.Pick(6, 12, 300)) {
 		p := &player{t: t, rand: rand.New(rand.NewPCG(seed, 2)), model: make(model)}
-		p.store = mustOpen(t, small(Memory()))
+		p.store = mustOpen(t, small(vfs.Memory()))
 		for range 2000 {
 			p.step()
 			st, want := p.stream()
@@ -51,7 +53,7 @@ func (st *modelStream) missing(state State) (list []uint64) {
 
 // A large count can be made in steps. After that, it reads almost nothing.
 func TestPrepareCount(t *testing.T) {
-	s := mustOpen(t, small(Memory()))
+	s := mustOpen(t, small(vfs.Memory()))
 	st := s.Create("A", Limits{}, nil)
 	const messages = 5000
 	for i := range messages {
@@ -76,7 +78,7 @@ func TestPrepareCount(t *testing.T) {
 
 // More counts in steps than the stream remembers filters all come to an end.
 func TestManyCountsAtOnce(t *testing.T) {
-	st := mustOpen(t, small(Memory())).Create("A", Limits{}, nil)
+	st := mustOpen(t, small(vfs.Memory())).Create("A", Limits{}, nil)
 	var filters []Filter
 	for i := range 3 * maxCountedFilters {
 		filters = append(filters, Filter{fmt.Sprint("s.", i)})

@@ -9,6 +9,8 @@ import (
 	"path"
 	"slices"
 	"syscall"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 // disk is a file system in memory that simulates power loss. Each sector that was written but not
@@ -138,7 +140,7 @@ func overwrite(data, p []byte, at int) []byte {
 	return data
 }
 
-func (d *disk) Open(name string, create bool) (File, error) {
+func (d *disk) Open(name string, create bool) (vfs.File, error) {
 	f := d.names[name]
 	if f == nil {
 		if !create {

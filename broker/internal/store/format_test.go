@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 var writeFormat = flag.Bool("write-format", false, "write the samples that are missing in testdata")
@@ -204,7 +206,7 @@ func writeSample(t *testing.T, sample string, content func(*testing.T, *Store) m
 	if _, err := os.Stat(sample); err == nil {
 		return
 	}
-	d, err := Dir(sample)
+	d, err := vfs.Dir(sample)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -250,7 +252,7 @@ func TestLaterVersion(t *testing.T) {
 			}
 		}
 		before := contents(t, dir)
-		d, err := Dir(dir)
+		d, err := vfs.Dir(dir)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 // The journal is a sequence of frames in one or more files. Each commit writes one frame with its
@@ -223,7 +225,7 @@ func (key checksum) frameAt(b []byte, position uint64) (records []byte, size int
 
 // journal writes frames to the current journal file. Only the goroutine that calls Commit uses it.
 type journal struct {
-	file File
+	file vfs.File
 	// version is the version of the store that is on disk.
 	version string
 	// size is the length of the file.
@@ -296,7 +298,7 @@ func (b *Batch) syncFiles() error {
 		}
 	}
 	for _, name := range b.files {
-		if err := syncFile(s.cfg.FS, name); err != nil {
+		if err := vfs.SyncFile(s.cfg.FS, name); err != nil {
 			return err
 		}
 	}
@@ -350,7 +352,7 @@ func (j *journal) grow(end, extra int64) {
 }
 
 // open closes the current journal file and starts a new one with that name.
-func (j *journal) open(fs FS, name string) error {
+func (j *journal) open(fs vfs.FS, name string) error {
 	if j.spare.Load() {
 		_ = fs.Rename(spareJournal, name) // if this fails, Open below creates a new file
 		j.spare.Store(false)
@@ -372,7 +374,7 @@ func (j *journal) open(fs FS, name string) error {
 
 // dropSpare removes the spare file. On a full disk, the next checkpoint needs the space of this
 // file to write the states.
-func (j *journal) dropSpare(fs FS) {
+func (j *journal) dropSpare(fs vfs.FS) {
 	if j.spare.Load() {
 		_ = fs.Remove(spareJournal) // if this fails, the file remains as a spare one
 		j.spare.Store(false)

@@ -3,11 +3,13 @@ package store
 import (
 	"encoding/binary"
 	"errors"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 // journalReader reads the frames of a journal file. It keeps only a part of the file in memory.
 type journalReader struct {
-	file File
+	file vfs.File
 	key  checksum
 	// start and end are the journal positions at which the file starts and ends.
 	start, end uint64
@@ -22,7 +24,7 @@ type journalReader struct {
 
 // openJournal opens the journal file that starts at a position. The caller must close r.file.
 func (s *Store) openJournal(start uint64) (r *journalReader, err error) {
-	f, err := openFile(s.cfg.FS, journalFile(start))
+	f, err := vfs.OpenExisting(s.cfg.FS, journalFile(start))
 	if err != nil {
 		return nil, err
 	}

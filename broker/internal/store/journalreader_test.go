@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 // newLongJournal returns a store's configuration and its only journal file. The file has 30 frames with 1 to 30 messages,
@@ -55,7 +57,7 @@ func TestDamageAroundASavedState(t *testing.T) {
 		saved uint64
 		skips bool
 	}{{100, true}, {200, true}, {300, false}} {
-		s := mustOpen(t, small(Memory()))
+		s := mustOpen(t, small(vfs.Memory()))
 		st := s.Create("A", Limits{}, nil)
 		st.savedPosition = c.saved
 		s.reportLost(0, 100, 300)
@@ -78,16 +80,16 @@ var errUnreadable = errors.New("cannot read")
 
 // unreadableJournal is a file system whose journal files cannot be read from an offset on.
 type unreadableJournal struct {
-	FS
+	vfs.FS
 	from int64
 }
 
 type unreadableFile struct {
-	File
+	vfs.File
 	from int64
 }
 
-func (u unreadableJournal) Open(name string, create bool) (File, error) {
+func (u unreadableJournal) Open(name string, create bool) (vfs.File, error) {
 	f, err := u.FS.Open(name, create)
 	if err == nil && strings.HasPrefix(name, "journal/") {
 		f = unreadableFile{f, u.from}

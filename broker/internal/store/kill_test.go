@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"vigil/broker/internal/store/vfs"
+
 	"go.uber.org/goleak"
 
 	"vigil/internal/testenv"
@@ -32,7 +34,7 @@ func TestMain(m *testing.M) {
 // runWriter stores numbered messages until the process is killed. It prints the last sequences of
 // each batch, and the batch's position after the commit.
 func runWriter(dir string) {
-	d, err := Dir(dir)
+	d, err := vfs.Dir(dir)
 	if err != nil {
 		panic(err)
 	}
@@ -126,7 +128,7 @@ func recordLine(committed map[string]uint64, line string) {
 
 func checkKilled(t *testing.T, dir string, committed map[string]uint64) {
 	t.Helper()
-	d, err := Dir(dir)
+	d, err := vfs.Dir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}

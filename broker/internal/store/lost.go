@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 // If the journal has lost changes, the segments may have the only copies of messages. Open keeps these files for the
@@ -34,7 +36,7 @@ func (st *Stream) protectFiles() error {
 
 // lastSeqInFile returns the highest sequence in a segment's file, or 0.
 func (st *Stream) lastSeqInFile(number uint32) (uint64, error) {
-	b, err := readFile(st.store.cfg.FS, st.file(number))
+	b, err := vfs.ReadFile(st.store.cfg.FS, st.file(number))
 	if isUnreadable(err) {
 		return 0, err
 	}

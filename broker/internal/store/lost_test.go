@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 // After a stop, damage to the journal loses nothing. After a kill, the loss is reported, no sequence is used again,
@@ -37,7 +39,7 @@ func TestEndOfJournalIsLost(t *testing.T) {
 				}
 			}
 			for start := range 2 {
-				d, err := Dir(dir)
+				d, err := vfs.Dir(dir)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -62,7 +64,7 @@ func TestEndOfJournalIsLost(t *testing.T) {
 // runOnce opens the store in dir, calls use, and closes the store. It returns the reports of damage, one in each line.
 func runOnce(t *testing.T, dir string, use func(*Store)) string {
 	t.Helper()
-	d, err := Dir(dir)
+	d, err := vfs.Dir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,8 @@ package store
 import (
 	"fmt"
 	"testing"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 // The meter counts the work of searches that read no chunk.
@@ -76,7 +78,7 @@ func TestStepsCountReads(t *testing.T) {
 // A search that skips all chunks of many files ends its step when it has read too many indexes.
 func TestStepsCountIndexes(t *testing.T) {
 	const files, limit = 3 * cachedIndexes, 20
-	st := mustOpen(t, Config{FS: Memory(), Volatile: true, SegmentSize: 100, ChunkSize: 100}).Create("A", Limits{}, nil)
+	st := mustOpen(t, Config{FS: vfs.Memory(), Volatile: true, SegmentSize: 100, ChunkSize: 100}).Create("A", Limits{}, nil)
 	rare := Filter{"rare"}
 	for range 2 {
 		st.Append(1, []byte("rare"), nil, nil)

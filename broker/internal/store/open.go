@@ -9,6 +9,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 // Open opens a store. In an empty directory, it creates one. The store has all changes for which
@@ -48,7 +50,7 @@ func (s *Store) readKey() error {
 	var damagedErr error
 	found, versions := 0, make(map[string]bool)
 	for _, name := range keyCopies {
-		b, err := readFile(s.cfg.FS, name)
+		b, err := vfs.ReadFile(s.cfg.FS, name)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -89,7 +91,7 @@ func (s *Store) readKey() error {
 func (s *Store) writeKey(version string) error {
 	b := encodeFile(version, binary.LittleEndian.AppendUint32(nil, uint32(s.key)))
 	for _, name := range keyCopies {
-		if err := replace(s.cfg.FS, name, b); err != nil {
+		if err := vfs.Replace(s.cfg.FS, name, b); err != nil {
 			return err
 		}
 	}
@@ -518,7 +520,7 @@ func (s *Store) continueJournal(starts []uint64, lastFrame frameExtent) error {
 }
 
 // rewriteFrame writes a frame of the current journal file again, unchanged.
-func (s *Store) rewriteFrame(f File, frame frameExtent) error {
+func (s *Store) rewriteFrame(f vfs.File, frame frameExtent) error {
 	b, offset := make([]byte, frame.size), int64(frame.position-s.fileStart)
 	if n, err := f.ReadAt(b, offset); n < len(b) {
 		return err

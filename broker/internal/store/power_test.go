@@ -6,11 +6,13 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"vigil/broker/internal/store/vfs"
+
 	"vigil/internal/testenv"
 )
 
 // small returns a configuration in which a few messages fill a chunk, a segment or a journal file.
-func small(fs FS) Config {
+func small(fs vfs.FS) Config {
 	return Config{FS: fs, Key: 7, JournalSize: 6000, SegmentSize: 3000, ChunkSize: 400, Background: func(f func()) { f() }}
 }
 
@@ -119,12 +121,12 @@ func TestPowerCutsFindMissingSyncs(t *testing.T) {
 // noSyncDisk is a disk that does not sync files.
 type noSyncDisk struct{ *disk }
 
-func (l noSyncDisk) Open(name string, create bool) (File, error) {
+func (l noSyncDisk) Open(name string, create bool) (vfs.File, error) {
 	f, err := l.disk.Open(name, create)
 	return noSyncFile{f}, err
 }
 
-type noSyncFile struct{ File }
+type noSyncFile struct{ vfs.File }
 
 func (noSyncFile) Sync() error { return nil }
 

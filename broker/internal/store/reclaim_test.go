@@ -5,12 +5,14 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 // With ReclaimAtOnce, the files of purged messages are gone when the commit returns. This includes
 // files that became unused before a restart.
 func TestReclaim(t *testing.T) {
-	dir, err := Dir(t.TempDir())
+	dir, err := vfs.Dir(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,16 +83,16 @@ func TestReclaim(t *testing.T) {
 
 // fullDisk is a file system on which no file can grow until one is removed.
 type fullDisk struct {
-	FS
+	vfs.FS
 	full bool
 }
 
 type fullDiskFile struct {
-	File
+	vfs.File
 	disk *fullDisk
 }
 
-func (d *fullDisk) Open(name string, create bool) (File, error) {
+func (d *fullDisk) Open(name string, create bool) (vfs.File, error) {
 	f, err := d.FS.Open(name, create)
 	return fullDiskFile{f, d}, err
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"vigil/broker/internal/store/vfs"
+
 	"vigil/internal/testenv"
 )
 
@@ -138,11 +140,11 @@ func TestCheckpointCannotRead(t *testing.T) {
 
 // unreadableSegments is a file system that cannot read the files of streams while failing is set.
 type unreadableSegments struct {
-	FS
+	vfs.FS
 	failing bool
 }
 
-func (u *unreadableSegments) Open(name string, create bool) (File, error) {
+func (u *unreadableSegments) Open(name string, create bool) (vfs.File, error) {
 	f, err := u.FS.Open(name, create)
 	if err == nil && u.failing && strings.HasPrefix(name, "streams/") {
 		f = unreadableFile{f, 0}

@@ -3,6 +3,8 @@ package store
 import (
 	"fmt"
 	"testing"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 // budget returns a budget for the work from now on.
@@ -20,7 +22,7 @@ const maxShortSearch = 5 * readWork
 
 // Only the first search for a rare subject reads the whole stream.
 func TestSearchForRareSubjects(t *testing.T) {
-	st := mustOpen(t, small(Memory())).Create("A", Limits{}, nil)
+	st := mustOpen(t, small(vfs.Memory())).Create("A", Limits{}, nil)
 	const rare, others = 10, 5000
 	for round := range 3 {
 		for i := range rare {
@@ -41,7 +43,7 @@ func TestSearchForRareSubjects(t *testing.T) {
 
 // In a bucket, the index of subjects finds the keys of a wildcard.
 func TestSearchInABucket(t *testing.T) {
-	st := mustOpen(t, small(Memory())).Create("A", Limits{PerSubject: 1}, nil)
+	st := mustOpen(t, small(vfs.Memory())).Create("A", Limits{PerSubject: 1}, nil)
 	const keys = 5000
 	for i := range keys {
 		st.Append(1, fmt.Appendf(nil, "key.%d.%d", i/10, i%10), nil, nil)
@@ -56,7 +58,7 @@ func TestSearchInABucket(t *testing.T) {
 
 // Expire returns soon, and asks to be called again.
 func TestExpireInSteps(t *testing.T) {
-	st := mustOpen(t, small(Memory())).Create("A", Limits{Age: 10}, nil)
+	st := mustOpen(t, small(vfs.Memory())).Create("A", Limits{Age: 10}, nil)
 	const stored, messages = 1e18, Millisecond
 	for range messages {
 		st.Append(stored, []byte("a"), nil, nil)
@@ -78,7 +80,7 @@ func metered(st *Stream, f func()) int {
 
 // streamInMemory returns a stream of a volatile store with the default sizes.
 func streamInMemory(t *testing.T, limits Limits) *Stream {
-	return mustOpen(t, Config{FS: Memory(), Volatile: true}).Create("A", limits, nil)
+	return mustOpen(t, Config{FS: vfs.Memory(), Volatile: true}).Create("A", limits, nil)
 }
 
 // fullChunk is a payload that ends its chunk.

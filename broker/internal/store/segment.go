@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"sort"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 // segment is a file with the messages of a stream, as entries. When it is full, an index of its
@@ -254,7 +256,7 @@ func (st *Stream) writeFile(seg *segment, p []byte, offset uint32) error {
 // belongs to the same file.
 type cachedFile struct {
 	name string
-	file File
+	file vfs.File
 }
 
 // write writes to a file, and creates it if it does not exist.
@@ -287,7 +289,7 @@ func (st *Stream) read(seg *segment, p []byte, off uint32) error {
 	if st.err != nil {
 		return st.err
 	}
-	err := readAt(st.store.cfg.FS, st.file(seg.fileNumber), p, int64(off))
+	err := vfs.ReadAt(st.store.cfg.FS, st.file(seg.fileNumber), p, int64(off))
 	if err != nil {
 		st.setReadErr(err)
 	}

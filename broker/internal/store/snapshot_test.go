@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 func encodeState(st *Stream) []byte { return contentOf(st.snapshot(st.savedPosition)) }
@@ -22,7 +24,7 @@ func contentOf(s stateSnapshot) []byte {
 func TestSnapshotWhileChanging(t *testing.T) {
 	for seed := range uint64(12) {
 		random := rand.New(rand.NewPCG(seed, 1))
-		st := mustOpen(t, small(Memory())).Create("A", Limits{PerSubject: seed % 4}, nil)
+		st := mustOpen(t, small(vfs.Memory())).Create("A", Limits{PerSubject: seed % 4}, nil)
 		add := func() { st.Append(1, fmt.Append(nil, "s.", random.IntN(800)), nil, nil) }
 		for range 1000 {
 			add()
@@ -110,7 +112,7 @@ func TestCheckpointOfManyStreams(t *testing.T) {
 
 // A step removes fewer messages if they are large.
 func TestLargeMessagesInSteps(t *testing.T) {
-	st := mustOpen(t, Config{FS: Memory(), Volatile: true}).Create("A", Limits{Age: 1}, nil)
+	st := mustOpen(t, Config{FS: vfs.Memory(), Volatile: true}).Create("A", Limits{Age: 1}, nil)
 	for range 100 {
 		st.Append(1, []byte("a"), nil, make([]byte, 128<<10))
 	}
@@ -157,7 +159,7 @@ func TestSnapshotOfLongLists(t *testing.T) {
 // A step of a checkpoint encodes fewer blocks if their subjects have many messages.
 func TestBlocksCostByTheirMessages(t *testing.T) {
 	const blocks = 4
-	st := mustOpen(t, Config{FS: Memory()}).Create("A", Limits{PerSubject: maxShortList}, nil)
+	st := mustOpen(t, Config{FS: vfs.Memory()}).Create("A", Limits{PerSubject: maxShortList}, nil)
 	for i := range blocks * blockSize * maxShortList {
 		st.Append(1, fmt.Appendf(nil, "s.%04d", i/maxShortList), nil, nil)
 	}
@@ -170,7 +172,7 @@ func TestBlocksCostByTheirMessages(t *testing.T) {
 // A chunk that is too large for the cache is not read again for each of its small messages.
 func TestLargeChunkInSteps(t *testing.T) {
 	const small = 500
-	st := mustOpen(t, Config{FS: Memory(), Volatile: true}).Create("A", Limits{}, nil)
+	st := mustOpen(t, Config{FS: vfs.Memory(), Volatile: true}).Create("A", Limits{}, nil)
 	for range small {
 		st.Append(1, []byte("a"), nil, nil)
 	}

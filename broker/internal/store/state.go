@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"slices"
 	"time"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 // The state of a stream is everything except the messages: configuration, counts, index of subjects
@@ -201,12 +203,12 @@ func (s *Store) readState(id uint32) (best *Stream, found bool, err error) {
 	var bestContent []byte
 	for _, name := range stateCopies {
 		name = fmt.Sprintf("%s/%s", streamDir(id), name)
-		b, err := readFile(s.cfg.FS, name)
+		b, err := vfs.ReadFile(s.cfg.FS, name)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		found = true
-		if errors.As(err, new(openError)) {
+		if errors.As(err, new(vfs.OpenError)) {
 			openErr = err
 			continue
 		}

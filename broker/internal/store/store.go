@@ -6,11 +6,13 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 // Config is the configuration of a store.
 type Config struct {
-	FS FS
+	FS vfs.FS
 	// Volatile is for streams in memory. There is no journal, and nothing to commit. The messages
 	// exist until the process ends.
 	Volatile bool

@@ -6,13 +6,15 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 // A stream gets its first limit per subject in steps, while messages are added and removed.
 func TestTrimWhileChanging(t *testing.T) {
 	for seed := range uint64(60) {
 		random := rand.New(rand.NewPCG(seed, 3))
-		st := mustOpen(t, small(Memory())).Create("A", Limits{}, nil)
+		st := mustOpen(t, small(vfs.Memory())).Create("A", Limits{}, nil)
 		want := make(map[string][]uint64)
 		add := func() {
 			name := fmt.Sprint("s.", random.IntN(20))

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"testing"
 
+	"vigil/broker/internal/store/vfs"
+
 	"vigil/internal/testenv"
 )
 
@@ -22,7 +24,7 @@ type blockedStore struct {
 
 func newBlockedStore(t *testing.T) *blockedStore {
 	b := &blockedStore{t: t, path: t.TempDir(), last: make(map[string]uint64)}
-	dir, err := Dir(b.path)
+	dir, err := vfs.Dir(b.path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -215,7 +217,7 @@ func TestUnreadableAtRandom(t *testing.T) {
 	}
 	for seed := range uint64(testenv.Pick(20, 200, 5000)) {
 		r := rand.New(rand.NewPCG(seed, 9))
-		fs := &unreadableSegments{FS: Memory()}
+		fs := &unreadableSegments{FS: vfs.Memory()}
 		cfg := small(fs)
 		cfg.Damaged = func(d Damage) { t.Error(seed, d) }
 		s := mustOpen(t, cfg)

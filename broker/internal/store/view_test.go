@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 // A view has the messages of one moment, while the stream replaces, deletes, purges and compacts them.
@@ -12,7 +14,7 @@ import (
 func TestViewWhileChanging(t *testing.T) {
 	for seed := range uint64(12) {
 		random := rand.New(rand.NewPCG(seed, 1))
-		cfg := small(Memory())
+		cfg := small(vfs.Memory())
 		cfg.Volatile, cfg.Background = seed%2 == 0, func(f func()) { f() }
 		s := mustOpen(t, cfg)
 		st := s.Create("A", Limits{PerSubject: seed % 3}, nil)

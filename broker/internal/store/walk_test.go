@@ -8,6 +8,8 @@ import (
 	"slices"
 	"testing"
 
+	"vigil/broker/internal/store/vfs"
+
 	"vigil/internal/testenv"
 )
 
@@ -63,7 +65,7 @@ var walkFilters = []Filter{{"s.>"}, {"s.*.a"}, {"*.7.*", "s.*.b", "s.1.c"}, {"s.
 
 func TestExtentAndLastWhileChanging(t *testing.T) {
 	for seed := range uint64(testenv.Pick(4, 20, 500)) {
-		c := newChangingStream(t, seed, small(Memory()))
+		c := newChangingStream(t, seed, small(vfs.Memory()))
 		for round := range 20 {
 			f := walkFilters[round%len(walkFilters)]
 			for c.change(); !c.PrepareLast(f, c.budget(7)); {
@@ -89,7 +91,7 @@ func TestExtentAndLastWhileChanging(t *testing.T) {
 
 // More callers than maxExtents all get their results, even if some give up.
 func TestManyExtents(t *testing.T) {
-	c := newChangingStream(t, 1, small(Memory()))
+	c := newChangingStream(t, 1, small(vfs.Memory()))
 	var waiting []Filter
 	for i := range 3 * maxExtents {
 		f := Filter{fmt.Sprintf("*.%d.*", i)}
@@ -106,7 +108,7 @@ func TestManyExtents(t *testing.T) {
 
 func TestLastMessagesAndHas(t *testing.T) {
 	for seed := range uint64(testenv.Pick(4, 20, 500)) {
-		c := newChangingStream(t, seed, small(Memory()))
+		c := newChangingStream(t, seed, small(vfs.Memory()))
 		for _, f := range append(walkFilters, nil) {
 			for range 50 {
 				c.change()
@@ -131,7 +133,7 @@ func TestLastMessagesAndHas(t *testing.T) {
 // The checkpoint finds the last messages that the stream does not know, and the stream does not search.
 func TestCheckpointFindsLastMessages(t *testing.T) {
 	for seed := range uint64(testenv.Pick(3, 10, 300)) {
-		c := newChangingStream(t, seed, small(Memory()))
+		c := newChangingStream(t, seed, small(vfs.Memory()))
 		for range 5 {
 			for range 20 {
 				c.change()
@@ -167,7 +169,7 @@ func TestCheckpointFindsLastMessages(t *testing.T) {
 // A limit per subject is prepared without a search, while last messages are deleted.
 func TestTrimmerWithUnknownLastMessages(t *testing.T) {
 	for seed := range uint64(testenv.Pick(6, 30, 1000)) {
-		c, limits := newChangingStream(t, seed, small(Memory())), Limits{PerSubject: 1 + seed%3}
+		c, limits := newChangingStream(t, seed, small(vfs.Memory())), Limits{PerSubject: 1 + seed%3}
 		for range 50 {
 			c.change()
 		}

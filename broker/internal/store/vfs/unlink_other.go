@@ -1,6 +1,6 @@
 //go:build !linux
 
-package store
+package vfs
 
 // unlinkInPieces only calls unlink on this system.
 func unlinkInPieces(_ string, unlink func() error) error { return unlink() }

@@ -1,4 +1,4 @@
-package store
+package vfs
 
 import (
 	"os"
@@ -28,7 +28,10 @@ func unlinkInPieces(path string, unlink func() error) error {
 	if err := syncDir(filepath.Dir(path)); err != nil {
 		return err
 	}
-	for size := stat.Size - unlinkPiece; size > 0 && f.Truncate(size) == nil; size -= unlinkPiece {
+	for size := stat.Size - unlinkPiece; size > 0; size -= unlinkPiece {
+		if err := f.Truncate(size); err != nil {
+			break
+		}
 	}
 	return nil
 }

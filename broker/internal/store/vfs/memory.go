@@ -1,4 +1,4 @@
-package store
+package vfs
 
 import (
 	"io"
@@ -74,7 +74,8 @@ func (m *memory) put(name string, f *memoryFile) {
 func (m *memory) remove(name string) *memoryFile {
 	dir, base := path.Split(name)
 	f := m.dirs[dir][base]
-	if delete(m.dirs[dir], base); len(m.dirs[dir]) == 0 {
+	delete(m.dirs[dir], base)
+	if len(m.dirs[dir]) == 0 {
 		delete(m.dirs, dir)
 	}
 	return f

@@ -1,5 +1,5 @@
 //go:build !linux && !darwin && !freebsd
 
-package store
+package vfs
 
 func spaceOf(string) Space { return Space{} }

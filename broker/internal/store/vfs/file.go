@@ -1,0 +1,102 @@
+package vfs
+
+import (
+	"bufio"
+	"errors"
+	"io"
+	"os"
+)
+
+// OpenError is the error for an existing file that cannot be opened, for example because the
+// process has too many open files. Such a file is not treated as damaged.
+type OpenError struct{ error }
+
+// Unwrap returns the error of [FS.Open].
+func (e OpenError) Unwrap() error { return e.error }
+
+// OpenExisting opens an existing file. If that fails, the error is an OpenError, or os.ErrNotExist for
+// a missing file.
+func OpenExisting(fs FS, name string) (File, error) {
+	f, err := fs.Open(name, false)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, OpenError{err}
+	}
+	return f, err
+}
+
+// ReadAt fills p from an existing file, from the offset off on.
+func ReadAt(fs FS, name string, p []byte, off int64) error {
+	f, err := OpenExisting(fs, name)
+	if err != nil {
+		return err
+	}
+	_, err = f.ReadAt(p, off)
+	return errors.Join(err, f.Close())
+}
+
+// ReadFile returns the content of an existing file.
+func ReadFile(fs FS, name string) ([]byte, error) {
+	f, err := OpenExisting(fs, name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	size, err := f.Size()
+	if err != nil {
+		return nil, err
+	}
+	p := make([]byte, size)
+	if n, err := f.ReadAt(p, 0); n < len(p) {
+		return nil, err
+	}
+	return p, nil
+}
+
+// SyncFile syncs an existing file.
+func SyncFile(fs FS, name string) error {
+	f, err := fs.Open(name, false)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
+// SyncInPieces does the same as SyncFile, for a file that has changed only from the offset from on. It takes longer, but
+// hardly delays commits.
+func SyncInPieces(fs FS, name string, from int64) error {
+	f, err := fs.Open(name, false)
+	if err != nil {
+		return err
+	}
+	return errors.Join(flush(f, from), f.Sync(), f.Close())
+}
+
+// writeAndSync writes the parts to the start of a file, and syncs it like SyncInPieces.
+func writeAndSync(f File, parts [][]byte) error {
+	w := bufio.NewWriterSize(io.NewOffsetWriter(f, 0), 32<<10)
+	for _, part := range parts {
+		_, _ = w.Write(part) // Flush returns the error
+	}
+	if err := w.Flush(); err != nil {
+		return err
+	}
+	return errors.Join(flush(f, 0), f.Sync())
+}
+
+// Replace replaces the content of a file with the parts, atomically. The caller must sync the directory.
+func Replace(fs FS, name string, parts [][]byte) error {
+	newName := name + ".new"
+	// After a power loss during the rename below, both names can refer to the same file. So the
+	// file must not be overwritten, only removed.
+	if err := fs.Remove(newName); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	f, err := fs.Open(newName, true)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(writeAndSync(f, parts), f.Close()); err != nil {
+		return err
+	}
+	return fs.Rename(newName, name)
+}
