@@ -91,7 +91,8 @@ func (cp *checkpoint) snapshot(st *Stream) {
 	if position == s.fileStart+fileHead { // a file without frames may be gone after a power loss
 		position = s.fileStart
 	}
-	if st.endChunk(); st.err != nil {
+	st.endChunk()
+	if st.err != nil {
 		if st.needsJournal {
 			s.keepsJournal.Store(true)
 		}
@@ -249,14 +250,19 @@ func (s *Store) removeFiles(id uint32) error {
 // so that a power loss never leaves a gap between the files. If there is no spare file, the oldest
 // file becomes the spare one.
 func (cp *checkpoint) dropJournals() error {
-	fs, spare := cp.store.cfg.FS, &cp.store.journal.spare
+	fs, spare := cp.store.cfg.FS, &cp.store.journal.hasSpare
 	for _, start := range cp.journals {
 		var err error
 		name, renamed := journalFile(start), false
 		if slices.Contains(cp.store.keptJournals, start) {
 			err = fs.Rename(name, name+damagedSuffix)
-		} else if renamed = !spare.Load() && fs.Rename(name, spareJournal) == nil; !renamed {
-			err = fs.Remove(name)
+		} else {
+			if !spare.Load() {
+				renamed = fs.Rename(name, spareJournal) == nil
+			}
+			if !renamed {
+				err = fs.Remove(name)
+			}
 		}
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
@@ -278,3 +284,68 @@ const spareJournal = "journal/spare"
 
 func streamDir(id uint32) string { return fmt.Sprintf("streams/%d", id) }
 func (st *Stream) dir() string   { return streamDir(st.id) }
+
+// maxSavedAtClose limits the streams whose states Close saves. Each needs about five syncs, and a stop must be quick.
+const maxSavedAtClose = 64
+
+// checkpointAtClose runs a checkpoint, so that no change depends only on the journal. All changes must be committed.
+// So a failure, as on a full disk, loses nothing: the journal files stay.
+func (s *Store) checkpointAtClose() {
+	changed := 0
+	for _, st := range s.byID {
+		if st.changed {
+			changed++
+		}
+	}
+	if s.cfg.Volatile || s.Err() != nil || changed > maxSavedAtClose {
+		return
+	}
+	cp := s.preparing
+	s.preparing = nil
+	if cp == nil {
+		if !s.hasJournalFile() {
+			return
+		}
+		cp = s.newCheckpoint()
+		err := s.mark.write(s.cfg.FS, s.markAt(s.fileStart))
+		if err == nil {
+			err = s.journal.open(s.cfg.FS, journalFile(s.fileStart))
+		}
+		if err != nil {
+			s.removeEmptyJournal(cp)
+			return
+		}
+	}
+	cp.prepare(Budget{})
+	err := s.err
+	if err == nil {
+		err = cp.save()
+	}
+	if err != nil {
+		s.removeEmptyJournal(cp)
+		return
+	}
+	_ = s.commitEmptyFrame()
+}
+
+// removeEmptyJournal removes the journal file that a failed checkpoint has started. On a full disk, Open could not write
+// to that file. It continues the previous file instead, which has space at its end.
+func (s *Store) removeEmptyJournal(cp *checkpoint) {
+	previous, err := s.cfg.FS.Open(journalFile(cp.journals[len(cp.journals)-1]), false)
+	if err == nil {
+		err = previous.Close()
+	}
+	if err != nil || s.hasJournalFile() {
+		return
+	}
+	if err := s.journal.close(); err == nil {
+		_ = s.cfg.FS.Remove(journalFile(s.fileStart)) // if this fails, the store is still complete
+	}
+}
+
+// commitEmptyFrame ends the journal with a frame without records. Otherwise Open could not tell a complete journal from
+// one that was emptied, and would not report that the disk has lost a file.
+func (s *Store) commitEmptyFrame() error {
+	s.staged.frame.b = make([]byte, frameHead)
+	return s.Take().Commit()
+}

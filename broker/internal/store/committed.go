@@ -63,19 +63,6 @@ func (s *Store) markAt(end uint64) commitMark {
 	return commitMark{end, s.lastID, uint32(len(s.byID)), s.seqs + s.unreadableSeqs}
 }
 
-// setLast raises the last sequence. The mark does not count it for an unreadable stream, whose records are dropped.
-func (st *Stream) setLast(last uint64) {
-	if st.last = last; st.err == nil && !st.removed {
-		st.markLast(last)
-	}
-}
-
-// markLast sets the sequence that the mark counts for the stream.
-func (st *Stream) markLast(last uint64) {
-	st.store.seqs += last - st.markedLast
-	st.markedLast = last
-}
-
 // createMark writes the mark for the journal that Open has read. It replaces committedFile atomically, so that a power
 // loss never leaves a part of it.
 func (s *Store) createMark() error {
@@ -123,57 +110,9 @@ func (w *markWriter) write(fs vfs.FS, m commitMark) error {
 
 func (w *markWriter) close() error {
 	f := w.file
-	if w.file = nil; f == nil {
+	w.file = nil
+	if f == nil {
 		return nil
 	}
 	return errors.Join(f.Sync(), f.Close())
-}
-
-// maxSavedAtClose limits the streams whose states Close saves. Each needs about five syncs, and a stop must be quick.
-const maxSavedAtClose = 64
-
-// checkpointAtClose runs a checkpoint, so that no change depends only on the journal. All changes must be committed.
-// So a failure, as on a full disk, loses nothing: the journal files stay.
-func (s *Store) checkpointAtClose() {
-	changed := 0
-	for _, st := range s.byID {
-		if st.changed {
-			changed++
-		}
-	}
-	if s.cfg.Volatile || s.Err() != nil || changed > maxSavedAtClose {
-		return
-	}
-	cp := s.preparing
-	if s.preparing = nil; cp == nil {
-		if !s.hasJournalFile() {
-			return
-		}
-		cp = s.newCheckpoint()
-		if s.mark.write(s.cfg.FS, s.markAt(s.fileStart)) != nil || s.journal.open(s.cfg.FS, journalFile(s.fileStart)) != nil {
-			s.removeEmptyJournal(cp)
-			return
-		}
-	}
-	if cp.prepare(Budget{}); s.err != nil || cp.save() != nil {
-		s.removeEmptyJournal(cp)
-		return
-	}
-	_ = s.commitEmptyFrame()
-}
-
-// removeEmptyJournal removes the journal file that a failed checkpoint has started. On a full disk, Open could not write
-// to that file. It continues the previous file instead, which has space at its end.
-func (s *Store) removeEmptyJournal(cp *checkpoint) {
-	previous, err := s.cfg.FS.Open(journalFile(cp.journals[len(cp.journals)-1]), false)
-	if err == nil && previous.Close() == nil && !s.hasJournalFile() && s.journal.close() == nil {
-		_ = s.cfg.FS.Remove(journalFile(s.fileStart)) // if this fails, the store is still complete
-	}
-}
-
-// commitEmptyFrame ends the journal with a frame without records. Otherwise Open could not tell a complete journal from
-// one that was emptied, and would not report that the disk has lost a file.
-func (s *Store) commitEmptyFrame() error {
-	s.staged.b = make([]byte, frameHead)
-	return s.Take().Commit()
 }

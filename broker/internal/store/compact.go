@@ -4,7 +4,6 @@ package store
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 )
 
@@ -130,7 +129,7 @@ func (c *compaction) step(budget Budget) (err error) {
 		}
 		if seg.liveInChunk(c.k) > 0 || c.keepFile { // the counts of a damaged segment may be wrong
 			c.copyChunk(seg, st.load(seg, c.k))
-			st.store.cfg.Meter.Add(1 + st.store.cfg.ChunkSize/compactedPerWork)
+			st.meter.Add(1 + st.store.cfg.ChunkSize/compactedPerWork)
 		}
 		c.k++
 	}
@@ -223,74 +222,4 @@ func (st *Stream) discard(seg *segment, keepFile bool) {
 func (st *Stream) forgetChunks(seg *segment) {
 	delete(st.store.summaries.bySegment, seg)
 	st.forgetCounts(seg)
-}
-
-// damage is a segment that cannot be read completely, and the reason.
-type damage struct {
-	segment *segment
-	text    string
-}
-
-// addDamage adds a segment to damagedSegments. The next cleanUp reports and repairs it. addDamage
-// does not do so itself, because it can run while Open applies the journal. A later change in the
-// journal may remove the stream.
-func (st *Stream) addDamage(seg *segment, text string) {
-	if st.err != nil { // the file may be good
-		return
-	}
-	for _, known := range st.damagedSegments {
-		if known.segment == seg {
-			return
-		}
-	}
-	st.damagedSegments = append(st.damagedSegments, damage{seg, text})
-	st.store.queueCleanup(st)
-}
-
-// addDamageOfCopy is like addDamage, for damage that a result of newReader has found.
-func (st *Stream) addDamageOfCopy(d damage) {
-	for _, seg := range st.segments {
-		if seg.fileNumber == d.segment.fileNumber {
-			st.addDamage(seg, d.text)
-		}
-	}
-}
-
-// repair rewrites damaged segments without the messages that cannot be read, and corrects the
-// stream's counts. The damaged files are kept under another name.
-func (st *Stream) repair() {
-	damages := st.damagedSegments
-	if damages == nil {
-		return
-	}
-	st.damagedSegments = nil
-	for _, d := range damages {
-		st.store.report(Damage{Stream: st.name, File: st.file(d.segment.fileNumber), Text: d.text})
-		if i := slices.Index(st.segments, d.segment); i >= 0 {
-			if i == len(st.segments)-1 {
-				st.endChunk()
-			}
-			c := &compaction{stream: st, old: []*segment{d.segment}, fresh: st.newSegment(), keepFile: true}
-			err := c.step(Budget{})
-			if st.setWriteErr(err); st.err != nil {
-				return
-			}
-			c.finish()
-		}
-	}
-	st.rebuildCounts()
-}
-
-// Damage describes a file that cannot be read completely.
-type Damage struct {
-	Stream string // name of the stream, "" if it is unknown or the file is not part of one
-	File   string
-	Text   string
-}
-
-func (d Damage) Error() string {
-	if d.Stream == "" {
-		return fmt.Sprintf("store: %s: %s", d.File, d.Text)
-	}
-	return fmt.Sprintf("store: stream %s: %s: %s", d.Stream, d.File, d.Text)
 }

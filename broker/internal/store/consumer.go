@@ -62,7 +62,7 @@ func (st *Stream) freezeConsumers(budget Budget) (done bool) {
 	}
 	f := st.frozen
 	for ; len(f.waiting) > 0 && !budget.Spent(); f.waiting = f.waiting[1:] {
-		st.store.cfg.Meter.Add(freezeWork)
+		st.meter.Add(freezeWork)
 		if c := f.waiting[0]; st.consumers[c.name] == c {
 			f.add(c)
 		}

@@ -48,7 +48,7 @@ func (st *Stream) Count(seq uint64, f Filter) uint64 {
 
 // CountsQuickly reports whether Count has to read no more than two chunks. It may do a step of PrepareExtent.
 func (st *Stream) CountsQuickly(seq uint64, f Filter) bool {
-	return seq > st.last || st.PrepareExtent(f, st.store.cfg.Meter.Step()) && st.isCounted(seq, f)
+	return seq > st.last || st.PrepareExtent(f, st.meter.Step()) && st.isCounted(seq, f)
 }
 
 func (st *Stream) isCounted(seq uint64, f Filter) bool {
@@ -266,7 +266,7 @@ func (st *Stream) countInChunk(seg *segment, k int, first, end uint64, f Filter)
 		return 0
 	}
 	c := st.load(seg, k)
-	st.store.cfg.Meter.Add(len(c.starts) / entriesPerWork)
+	st.meter.Add(len(c.starts) / entriesPerWork)
 	for i := c.indexFrom(first); i < len(c.starts) && c.seq(i) < end; i++ {
 		if !seg.isDeleted(c, i) && (len(f) == 0 || f.Matches(parseEntry(c.entry(i)).Subject)) {
 			n++

@@ -12,11 +12,20 @@
 // that a second one may call Commit at the same time. The store has no timers: its user calls
 // [Stream.Expire].
 //
-// The journal contains the changes of all streams and consumers, in order. Each commit adds to it.
+// # Journal and segments
+//
+// The journal contains the changes of all streams and consumers, in order. A record is one change.
+// Records are staged in memory until [Store.Take] puts them into a batch, and each commit adds one
+// batch to the journal, as a frame. So one sync is enough for all streams: with a file for each
+// stream, 50 streams would need 50 syncs. The databases pebble and bbolt were tried for this, and
+// needed several times the CPU time.
+//
 // In addition, the store writes each message to a segment, without a sync. Segments are files with
 // the messages of one stream. A segment consists of chunks of about 32 KiB, which are read as a
 // whole, and ends with an index of them. Large messages are an exception. They are not copied to
 // the journal: a commit syncs their segment, and writes only a reference to the journal.
+//
+// # Checkpoints and compactions
 //
 // A checkpoint makes old journal files unnecessary. It syncs the segments, and saves the state of
 // each changed stream: everything except the messages. It also removes the segments that no stream
@@ -28,14 +37,32 @@
 // If more than half of a segment is deleted, a compaction copies the rest to a new segment. Each
 // call of [Store.Take] does a short step of it.
 //
+// # Steps and the meter
+//
+// One goroutine serves all streams, so long work is done in steps of about a millisecond. Only a
+// [Meter] ends a step. The store and its user count their work on it, such as reads from the disk,
+// searches, and visits of consumers. A [Budget] is the work that one step may do. A clock would be
+// simpler, but then no test could repeat a step, or run the same operations with the smallest and
+// with unlimited steps.
+//
+// # Searches and memory
+//
+// A search by subject begins with the index of subjects, which has the first and last sequence of
+// each. Between them, it skips the chunks in which an earlier search has seen only other subjects.
+//
 // The memory for a stream is about 100 bytes for each subject. If the limit per subject is more
 // than one message, each message needs 8 more bytes. Messages are only on disk, except for the
 // chunk that each stream is filling, and the 64 chunks that the store has read or written last.
-// Searches use up to 8 MiB more, see summary.go.
+// Searches use up to 8 MiB more, for the subjects of the chunks that they have read (summary.go).
+//
+// # Errors
 //
 // After a failed write or sync, the store is broken: it commits nothing more, and does not retry
 // the sync. Open it again to continue with everything that was committed. Damaged files are
 // reported to [Config.Damaged]. The store serves everything that it can still read.
 //
-// The files are described in docs/stream-format.md.
+// A file that exists but cannot be read is not damaged. Its stream is unreadable until the next
+// Open: the store drops the stream's changes from then on, and keeps its files (unreadable.go).
+//
+// The files are described in docs/stream-format.md. Package vfs has the file systems.
 package store

@@ -71,7 +71,7 @@ func (st *Stream) advanceExtent(f Filter, budget Budget) *extent {
 		x = &extent{walk: NewSubjectWalk(slices.Clone(f)), first: math.MaxUint64}
 		st.extents = append(st.extents, x)
 	}
-	meter := st.store.cfg.Meter
+	meter := st.meter
 	start := meter.Work()
 	done := x.walk.advance(&st.subjects, budget, func(info *subjectInfo) bool {
 		x.add(info.first, info.last, info.count)

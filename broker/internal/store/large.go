@@ -37,12 +37,9 @@ func (st *Stream) appendLarge(m *Message) {
 		return
 	}
 	if isNew {
-		s.unsyncedDirs = append(s.unsyncedDirs, "streams", st.dir())
+		s.staged.dirs = append(s.staged.dirs, "streams", st.dir())
 	}
-	if file := st.file(seg.fileNumber); !slices.Contains(s.unsyncedFiles, file) {
-		s.unsyncedFiles = append(s.unsyncedFiles, file)
-	}
-	s.unsyncedBytes += len(entry)
+	s.staged.addFile(st.file(seg.fileNumber), len(entry))
 	e := s.beginRecord(recordReference, st.id)
 	e.uvarint(uint64(seg.fileNumber))
 	e.uvarint(uint64(offset))

@@ -32,7 +32,7 @@ func (st *Stream) searchLast(info *subjectInfo, budget Budget) (found bool) {
 	if !st.subjects.isLastUnknown(info.name) {
 		return true
 	}
-	st.store.cfg.Meter.Add(lookupWork)
+	st.meter.Add(lookupWork)
 	last := info.first
 	if found = st.hasOnlyFirst(info); !found {
 		last, found = st.searchBack(Filter{info.name}, info.last, budget)

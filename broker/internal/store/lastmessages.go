@@ -25,7 +25,7 @@ func (st *Stream) LastMessages(f Filter) *LastMessages {
 
 // Step does a part of the search. It reports whether the search is complete.
 func (l *LastMessages) Step(budget Budget) (done bool) {
-	meter := l.stream.store.cfg.Meter
+	meter := l.stream.meter
 	done = l.stream.Walk(&l.walk, budget, func(_ string, s Subject) bool {
 		meter.Add(1) // for sorting
 		l.unsorted, l.found = append(l.unsorted, s.Last), l.found+1

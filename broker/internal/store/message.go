@@ -96,3 +96,6 @@ func (m *Message) parse(b []byte) {
 	m.Seq, m.Time = entrySeq(b), entryTime(b)
 	m.Subject, m.Header, m.Payload = b[entryHead:subject:subject], b[subject:header:header], b[header:]
 }
+
+// Work returns the work to examine the message, see [Meter].
+func (m *Message) Work() int { return 1 + len(m.Payload)>>10 }

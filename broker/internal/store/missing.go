@@ -2,7 +2,7 @@ package store
 
 // Has reports whether the stream has the message with a sequence. It reads a chunk only if that has gaps.
 func (st *Stream) Has(seq uint64) bool {
-	st.store.cfg.Meter.Add(1)
+	st.meter.Add(1)
 	n := st.segmentAt(seq)
 	if seq < st.first || n == len(st.segments) || seq < st.segments[n].first {
 		return false
@@ -55,7 +55,7 @@ func (st *Stream) Missing(seq uint64, budget Budget) (list []uint64, next uint64
 				break
 			}
 			_, count, to := seg.chunkExtent(k)
-			st.store.cfg.Meter.Add(1 + int(count)/entriesPerWork)
+			st.meter.Add(1 + int(count)/entriesPerWork)
 			consecutive := from >= st.first && uint64(count) == to-from
 			if consecutive {
 				for i := range count {
@@ -78,6 +78,6 @@ func (st *Stream) Missing(seq uint64, budget Budget) (list []uint64, next uint64
 		}
 	}
 	found(end, end)
-	st.store.cfg.Meter.Add(len(list) / entriesPerWork)
+	st.meter.Add(len(list) / entriesPerWork)
 	return list, next
 }

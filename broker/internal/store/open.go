@@ -16,7 +16,8 @@ import (
 // Open opens a store. In an empty directory, it creates one. The store has all changes for which
 // Commit returned without an error.
 func Open(cfg Config) (*Store, error) {
-	s := &Store{cfg: cfg.withDefaults(), version: version1, freeFrames: make(chan []byte, 2), streams: make(map[string]*Stream), byID: make(map[uint32]*Stream)}
+	s := &Store{cfg: cfg.withDefaults(), version: version1, streams: make(map[string]*Stream), byID: make(map[uint32]*Stream)}
+	s.staged.freeFrames = make(chan []byte, 2)
 	s.key = checksum(cfg.Key) // for a new store; readKey replaces it with the key of an existing one
 	if cfg.Key == 0 {
 		s.key = checksum(rand.Uint32())
@@ -364,8 +365,7 @@ func (s *Store) reportLost(file, from, to uint64) {
 // replayRecords applies the changes of one frame.
 func (s *Store) replayRecords(records []byte, position uint64) error {
 	for len(records) >= recordHead {
-		kind, id := records[0], binary.LittleEndian.Uint32(records[1:])
-		size := recordHead + int(binary.LittleEndian.Uint32(records[5:]))
+		kind, id, size := parseRecordHead(records)
 		if size > len(records) {
 			return nil
 		}

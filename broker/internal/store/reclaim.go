@@ -21,5 +21,5 @@ func (s *Store) mustReclaim() bool { return s.reclaimAtOnce && s.garbageSize > 0
 // file has a frame already, or the commit writes one. A checkpoint can only run if this file
 // exists, because it removes the file.
 func (s *Store) hasJournalFile() bool {
-	return len(s.staged.b) > 0 || s.position > s.fileStart+fileHead
+	return !s.staged.isEmpty() || s.position > s.fileStart+fileHead
 }

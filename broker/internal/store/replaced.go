@@ -84,7 +84,7 @@ func (st *Stream) markDeletedSeqs(seg *segment) {
 func (st *Stream) markDeletedInChunk(seg *segment, seq uint64) {
 	st.loadIndex(seg)
 	c := st.load(seg, seg.chunkOf(seq))
-	st.store.cfg.Meter.Add(len(c.starts) / entriesPerWork)
+	st.meter.Add(len(c.starts) / entriesPerWork)
 	for i := range c.starts {
 		if _, deleted := seg.deletedSeqs[c.seq(i)]; deleted {
 			seg.markDeleted(c.entryNumber(i))

@@ -59,13 +59,13 @@ func (st *Stream) next(seq uint64, f Filter, budget Budget) (m Message, found bo
 				st.store.cache.lastStream, st.store.cache.lastLocation = st, loc
 				return m, true, m.Seq + 1
 			}
-			st.store.cfg.Meter.Add(m.Work())
+			st.meter.Add(m.Work())
 			if budget.Spent() && c.fitsCache() { // the next call would read a larger chunk again
 				return Message{}, false, m.Seq + 1
 			}
 		}
-		if wanted != nil && seq <= c.first {
-			st.summarize(seg, k, c)
+		if wanted != nil && seq <= c.first && c != st.openChunk {
+			st.store.summaries.add(seg, k, c)
 		}
 		if seq = end; budget.Spent() {
 			return Message{}, false, seq
@@ -81,7 +81,7 @@ func (st *Stream) next(seq uint64, f Filter, budget Budget) (m Message, found bo
 // skipChunks returns the index of the first chunk from seq on that may have a wanted message. Without such
 // a chunk, it returns the number of chunks. It returns an earlier chunk if the budget is spent.
 func (st *Stream) skipChunks(seg *segment, seq uint64, wanted subjectHashes, budget Budget) int {
-	meter := st.store.cfg.Meter
+	meter := st.meter
 	st.loadIndex(seg)
 	var summary segmentSummary
 	if wanted != nil {
@@ -104,7 +104,7 @@ func (st *Stream) narrow(seq uint64, f Filter) (start uint64, wanted subjectHash
 		return seq, nil
 	}
 	start, wanted = max(seq, st.last+1), st.store.summaries.wanted[:0]
-	budget := st.store.cfg.Meter.Step()
+	budget := st.meter.Step()
 	for info := range st.subjects.matching(f) {
 		if info.last >= seq {
 			start = min(start, st.skipTo(info, seq, budget))
@@ -199,7 +199,7 @@ func (st *Stream) segmentBefore(seg *segment, seq uint64, wanted subjectHashes) 
 			return
 		}
 		st.loadIndex(seg)
-		st.store.cfg.Meter.Add(len(seg.index) / entriesPerWork)
+		st.meter.Add(len(seg.index) / entriesPerWork)
 		for k := seg.chunkOf(seq); k >= 0; k-- {
 			if st.store.summaries.of(seg).excludes(k, wanted) {
 				continue
@@ -217,9 +217,36 @@ func (st *Stream) segmentBefore(seg *segment, seq uint64, wanted subjectHashes) 
 					return
 				}
 			}
-			if wanted != nil {
-				st.summarize(seg, k, c)
+			if wanted != nil && c != st.openChunk {
+				st.store.summaries.add(seg, k, c)
 			}
 		}
 	}
+}
+
+// CountBack passes the last n messages before end that a filter selects, from the newest on. It
+// returns the arguments for the next call. If remaining is 0, next is the sequence of the oldest of
+// these messages. If next is 0, the stream has fewer than n.
+func (st *Stream) CountBack(f Filter, end, n uint64, budget Budget) (next, remaining uint64) {
+	var wanted subjectHashes
+	if f.isLiteral() {
+		wanted = subjectHashes{hashSubject(f[0])}
+	}
+	for _, seg := range slices.Backward(st.segments) {
+		for loc := range st.segmentBefore(seg, end, wanted) {
+			m := loc.message()
+			if f.Matches(m.Subject) {
+				n--
+			}
+			// A chunk that is too large for the cache must be finished: the next call would read it again.
+			st.meter.Add(1)
+			if n == 0 || budget.Spent() && (loc.chunk.fitsCache() || loc.i == 0) {
+				return m.Seq, n
+			}
+		}
+		if st.first < seg.first && seg.first < end && budget.Spent() {
+			return seg.first, n
+		}
+	}
+	return 0, n
 }

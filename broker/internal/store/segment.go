@@ -285,7 +285,7 @@ func (s *Store) closeLastFile() {
 // read reads a part of a segment's file. If the file exists but cannot be read, the stream becomes
 // unreadable: the messages may still be good, so the file must not be repaired like a damaged one.
 func (st *Stream) read(seg *segment, p []byte, off uint32) error {
-	st.store.cfg.Meter.Add(1 + int(int64(len(p))*readWork/defaultChunkSize))
+	st.meter.Add(1 + int(int64(len(p))*readWork/defaultChunkSize))
 	if st.err != nil {
 		return st.err
 	}

@@ -164,7 +164,7 @@ func (st *Stream) unshare(name string) []uint64 {
 		return older
 	}
 	delete(st.sharedSeqs, name)
-	st.store.cfg.Meter.Add(len(older) / copiesPerWork)
+	st.meter.Add(len(older) / copiesPerWork)
 	return slices.Clone(older)
 }
 

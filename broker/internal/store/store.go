@@ -65,7 +65,7 @@ type Store struct {
 	cfg   Config
 	key   checksum
 	cache cache
-	// summaries let searches skip chunks, see summary.go.
+	// summaries has the subjects of the chunks that searches have read, so that later searches can skip them.
 	summaries summaries
 	// version is the highest version of all files. A store gets version2 with its first large
 	// message, and version3 from RequireVersion3.
@@ -78,16 +78,10 @@ type Store struct {
 	removedStreams []uint32
 	// unreadable has the IDs of streams whose state is damaged. They are not served.
 	unreadable []uint32
-	unserved   int // see Unserved
+	unserved   int // the number of stored streams that Open has left out
 
-	// staged has the changes since the last call of Take, as a journal frame whose head is still
-	// empty. See journal.go.
-	staged      encoder
-	recordStart int  // offset of the last record in staged
-	urgent      bool // staged has an urgent record, see Urgent
-	// freeFrames has the buffers of committed frames, for reuse.
-	freeFrames chan []byte
-	lastFile   cachedFile // the segment file that was written last
+	staged   stagedChanges // the changes since the last call of Take
+	lastFile cachedFile    // the segment file that was written last
 	// cleanupQueue has the streams that cleanUp must handle.
 	cleanupQueue []*Stream
 	// sparse has the segments that wait for a compaction. compaction is the one that runs, or nil.
@@ -98,14 +92,8 @@ type Store struct {
 	// appendedBytes is the size of the messages that were added since the last call of Take.
 	appendedBytes int
 
-	// unsyncedFiles and unsyncedDirs must be synced before the staged changes are committed.
-	// unsyncedBytes is the number of bytes in these files that were written since the last call of
-	// Take.
-	unsyncedFiles, unsyncedDirs []string
-	unsyncedBytes               int
-
 	replaying bool // set while Open applies the changes in the journal
-	journal   journal
+	journal   journalWriter
 	mark      markWriter
 	// seqs is the sum of the streams' last sequences, for the mark. unreadableSeqs is the rest of the sum that Open has
 	// found in the mark, if it could not read all streams.
@@ -177,7 +165,7 @@ func (s *Store) Create(name string, limits Limits, config []byte) *Stream {
 }
 
 func (s *Store) newStream(id uint32) *Stream {
-	return &Stream{store: s, id: id, first: 1, unsynced: make(map[uint32]uint32),
+	return &Stream{store: s, meter: s.cfg.Meter, id: id, first: 1, unsynced: make(map[uint32]uint32),
 		subjects: subjectIndex{meter: s.cfg.Meter}, consumers: make(map[string]*Consumer)}
 }
 
@@ -205,7 +193,8 @@ func (s *Store) dropStream(st *Stream) {
 	}
 	delete(s.byID, st.id)
 	st.removed = true
-	if st.markLast(0); st.err != nil {
+	st.markLast(0)
+	if st.err != nil {
 		s.unreadableSeqs = 0 // the stream's part is unknown, and the sum must never be too high
 	}
 	s.unreadableStreams = slices.DeleteFunc(s.unreadableStreams, func(other *Stream) bool { return other == st })
@@ -251,10 +240,18 @@ func (s *Store) discard(g garbage, size int) {
 
 // Err returns the error that broke the store, or nil if the store works.
 func (s *Store) Err() error {
+	if err := s.commitErr(); err != nil {
+		return err
+	}
+	return s.err
+}
+
+// commitErr returns the first error of a commit or checkpoint, or nil. Any goroutine may call it.
+func (s *Store) commitErr() error {
 	if p := s.broken.Load(); p != nil {
 		return *p
 	}
-	return s.err
+	return nil
 }
 
 // ErrBroken is the error of a store after a failed write or sync. Close it and open it again.
@@ -265,4 +262,20 @@ func (s *Store) fail(err error) error {
 	err = fmt.Errorf("%w: %w", ErrBroken, err)
 	s.broken.CompareAndSwap(nil, &err)
 	return *s.broken.Load()
+}
+
+// Close commits the remaining changes and runs a checkpoint, unless many streams have changed. Commit
+// must not be called at the same time.
+func (s *Store) Close() error {
+	var err error
+	b := s.Take()
+	if b != nil {
+		err = b.Commit()
+	}
+	s.checkpoints.Wait()
+	if err == nil {
+		s.checkpointAtClose()
+	}
+	s.closeLastFile()
+	return errors.Join(err, s.journal.close(), s.mark.close())
 }

@@ -21,6 +21,7 @@ type Limits struct {
 // never used again.
 type Stream struct {
 	store  *Store
+	meter  *Meter // counts the work of searches and changes; all streams of a store share it
 	id     uint32
 	name   string
 	config []byte
@@ -139,7 +140,7 @@ func (st *Stream) Bytes() uint64   { return st.bytes }
 // 1970. Append may remove older messages, see [Limits].
 func (st *Stream) Append(now int64, subject, header, payload []byte) uint64 {
 	m := Message{Seq: st.last + 1, Time: now, Subject: subject, Header: header, Payload: payload}
-	st.store.cfg.Meter.Add(m.Work())
+	st.meter.Add(m.Work())
 	if st.isLarge(&m) {
 		st.appendLarge(&m)
 	} else {
@@ -369,7 +370,7 @@ func (st *Stream) Delete(seq uint64) bool {
 	if seq < st.first || !st.remove(seq) {
 		return false
 	}
-	st.store.cfg.Meter.Add(deleteWork)
+	st.meter.Add(deleteWork)
 	st.store.beginRecord(recordDeleted, st.id).uvarint(seq)
 	st.store.endRecord(true)
 	return true
@@ -384,7 +385,7 @@ func (st *Stream) DeleteMatching(f Filter, seq, end uint64, budget Budget) (dele
 	for seq < end {
 		m, found, after := st.next(seq, f, budget)
 		if seq = after; found && m.Seq < end {
-			st.store.cfg.Meter.Add(m.Work())
+			st.meter.Add(m.Work())
 			st.Delete(m.Seq)
 			deleted++
 		}
@@ -477,7 +478,7 @@ func (st *Stream) uncountMessage(seg *segment, seq uint64, subject []byte, size 
 	case len(older) > 0:
 		if i, found := slices.BinarySearch(older, seq); found {
 			st.olderSeqs[info.name] = slices.Delete(st.unshare(info.name), i, i+1)
-			st.store.cfg.Meter.Add((len(older) - i) / copiesPerWork)
+			st.meter.Add((len(older) - i) / copiesPerWork)
 		}
 	}
 }
@@ -525,7 +526,7 @@ func (st *Stream) DropSome(seq uint64, budget Budget) (dropped uint64) {
 
 // dropSome is like dropWhile, but also ends when the budget is spent.
 func (st *Stream) dropSome(budget Budget, remove func(seq uint64, time int64) bool) {
-	meter := st.store.cfg.Meter
+	meter := st.meter
 	start, begun := meter.Work(), false
 	st.dropWhile(func(seq uint64, time int64) bool {
 		if !begun { // the first read is free: it could spend all, and the next call would repeat it
@@ -565,7 +566,7 @@ func (st *Stream) dropWhile(remove func(seq uint64, time int64) bool) {
 			break
 		}
 		st.uncountAt(loc)
-		st.store.cfg.Meter.Add(1)
+		st.meter.Add(1)
 	}
 	st.first = next
 	st.clock.forget(next)
@@ -589,4 +590,18 @@ func (st *Stream) dropEmptySegments() {
 	}
 	clear(st.segments[len(remaining):])
 	st.segments = remaining
+}
+
+// setLast raises the last sequence. The mark does not count it for an unreadable stream, whose records are dropped.
+func (st *Stream) setLast(last uint64) {
+	st.last = last
+	if st.err == nil && !st.removed {
+		st.markLast(last)
+	}
+}
+
+// markLast sets the sequence that the mark counts for the stream.
+func (st *Stream) markLast(last uint64) {
+	st.store.seqs += last - st.markedLast
+	st.markedLast = last
 }

@@ -57,10 +57,9 @@ const (
 
 func (s *summaries) of(seg *segment) segmentSummary { return s.bySegment[seg] }
 
-// summarize remembers the subjects of c, which is the chunk k of a segment.
-func (st *Stream) summarize(seg *segment, k int, c *chunk) {
-	s := &st.store.summaries
-	if known := s.of(seg); k < len(known) && known[k] != nil || c == st.openChunk {
+// add remembers the subjects of c, which is the chunk k of a segment. The chunk must get no more messages.
+func (s *summaries) add(seg *segment, k int, c *chunk) {
+	if known := s.of(seg); k < len(known) && known[k] != nil {
 		return
 	}
 	if s.bySegment == nil || s.bytes >= maxSummaryBytes {

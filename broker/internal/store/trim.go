@@ -56,7 +56,7 @@ func (t *trimmer) trimSubjects(budget Budget) bool {
 			return false
 		}
 		m, found, next := st.next(t.next, nil, budget)
-		st.store.cfg.Meter.Add(m.Work() + lookupWork)
+		st.meter.Add(m.Work() + lookupWork)
 		if info := infoOf(&st.subjects, m.Subject); found && info != nil {
 			oldest := uint64(0)
 			if info.count > t.limits.PerSubject {

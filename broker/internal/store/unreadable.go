@@ -1,7 +1,6 @@
 package store
 
 import (
-	"encoding/binary"
 	"errors"
 	"io"
 	"io/fs"
@@ -110,22 +109,11 @@ func (st *Stream) replayUnreadable(kind byte, d *decoder) {
 	}
 }
 
-// dropUnreadableRecord removes the last staged record if its stream is unreadable, and reports whether it has.
-func (s *Store) dropUnreadableRecord() bool {
-	record := s.staged.b[s.recordStart:]
-	st := s.byID[binary.LittleEndian.Uint32(record[1:])]
-	if st == nil || st.err == nil || record[0] == recordStreamRemoved {
-		return false
-	}
-	s.truncateStaged(s.recordStart)
-	return true
-}
-
-func (s *Store) truncateStaged(length int) {
-	if length <= frameHead { // a frame needs a record
-		length = 0
-	}
-	s.staged.b = s.staged.b[:length]
+// changesUnreadable reports whether a record would change an unreadable stream. Such a stream can only be removed.
+func (s *Store) changesUnreadable(record []byte) bool {
+	kind, id, _ := parseRecordHead(record)
+	st := s.byID[id]
+	return st != nil && st.err != nil && kind != recordStreamRemoved
 }
 
 // Savepoint is a place among the staged changes. It is valid until the next call of [Store.Take].
@@ -137,24 +125,16 @@ type Savepoint struct {
 
 // Savepoint returns the argument for [Stream.RollBack].
 func (st *Stream) Savepoint() Savepoint {
-	return Savepoint{len(st.store.staged.b), st.first, st.last, st.err == nil}
+	return Savepoint{len(st.store.staged.frame.b), st.first, st.last, st.err == nil}
 }
 
 // RollBack drops an unreadable stream's changes since a savepoint, so that no part of a failed operation is stored.
 func (st *Stream) RollBack(p Savepoint) {
 	s := st.store
-	if st.err == nil || !p.readable || len(s.staged.b) <= p.offset {
+	if st.err == nil || !p.readable || len(s.staged.frame.b) <= p.offset {
 		return
 	}
-	end := max(p.offset, frameHead)
-	for rest := s.staged.b[end:]; len(rest) > 0; {
-		size := recordHead + int(binary.LittleEndian.Uint32(rest[5:]))
-		if binary.LittleEndian.Uint32(rest[1:]) != st.id {
-			end += copy(s.staged.b[end:], rest[:size])
-		}
-		rest = rest[size:]
-	}
-	s.truncateStaged(end)
+	s.staged.dropRecordsOf(st.id, p.offset)
 	st.markLast(p.last)
 	err := st.err
 	st.err = nil // this record replaces the one from setUnreadable, and must not be dropped

@@ -50,9 +50,9 @@ func (st *Stream) newReader() *Stream {
 // cannot be read. It must not be called after the stream was removed.
 func (v *View) Next(seq uint64) (m Message, found bool, next uint64, err error) {
 	r := v.reader
-	start := r.store.cfg.Meter.Work()
-	m, found, next = r.Next(seq, nil, r.store.cfg.Meter.Step())
-	v.stream.store.cfg.Meter.Add(r.store.cfg.Meter.Since(start))
+	start := r.meter.Work()
+	m, found, next = r.Next(seq, nil, r.meter.Step())
+	v.stream.meter.Add(r.meter.Since(start))
 	if chunks := r.store.cache.chunks; len(chunks) > 1 { // a view is read only once
 		clear(chunks)
 	}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"iter"
 	"slices"
 
 	"vigil/internal/subject"
@@ -64,4 +65,17 @@ func (w *SubjectWalk) done() bool { return w.pattern == len(w.filter) }
 func (w *SubjectWalk) locate(name []byte) (selected, passed bool) {
 	i := slices.IndexFunc(w.filter, func(pattern string) bool { return w.all || Filter{pattern}.Matches(name) })
 	return i >= 0, i >= 0 && (i < w.pattern || i == w.pattern && string(name) < w.from)
+}
+
+// SubjectsFrom returns the subjects that begin with prefix, with the numbers of their messages. They
+// are sorted by name, and names below from are left out. The stream must not be changed during the
+// loop.
+func (st *Stream) SubjectsFrom(prefix, from string) iter.Seq2[string, uint64] {
+	return func(yield func(string, uint64) bool) {
+		for info := range st.subjects.withPrefix(prefix, from) {
+			if !yield(info.name, info.count) {
+				return
+			}
+		}
+	}
 }
