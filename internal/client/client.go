@@ -19,15 +19,14 @@ type Client struct {
 	// Fixed after construction.
 	cfg            Config
 	base           time.Time       // atomic fields store times as durations since base
-	events         *liveness.Hub   // passes events to deliverEvents and to loops over Events
-	onEvent        *liveness.Queue // the events for deliverEvents
+	events         *liveness.Hub   // passes events to eventLoop and to loops over Events
 	ctx            context.Context // done as soon as the client begins to close
 	cancel         context.CancelFunc
 	releaseContext func() bool   // stops waiting for the end of Config.Context
-	done           chan struct{} // closed when all goroutines except deliverEvents have ended
-	eventsEnded    chan struct{} // closed when deliverEvents has ended
+	done           chan struct{} // closed when all goroutines except that of eventLoop have ended
 
-	lookUps sync.WaitGroup // running DNS lookups
+	dialer    dialer
+	eventLoop eventLoop
 
 	counters counters // atomic, or guarded by mu
 
@@ -44,7 +43,6 @@ type Client struct {
 	since        time.Time     // when state was entered
 	changed      chan struct{} // closed when buffer space becomes free or the state changes; nil if no goroutine waits
 	plan         plan
-	dnsResults   map[string]*dnsResult // DNS results, by server.address
 	subs         registry
 	echo         echoProbe
 	out          outQueue // messages to send
@@ -55,7 +53,6 @@ type Client struct {
 	protection   protection
 	refusals     refusals       // operations that the server has refused
 	lineLimits   map[string]int // by server ID: size of a control line that the server has refused
-	eventLoop    string         // number of the goroutine that calls OnEvent
 	writtenCalls int            // number of calls of AwaitWritten that wait
 	serverLimits
 	lossHistory
@@ -143,7 +140,7 @@ func connect(ctx context.Context, servers string, cfg Config) (*Client, error) {
 		cl.finishClosing()
 		eventCtx, cancel := context.WithTimeout(context.Background(), lastEvent)
 		defer cancel()
-		cl.awaitEvents(eventCtx)
+		cl.eventLoop.wait(eventCtx)
 		return nil, err
 	}
 	cl.attach(c, connection.Event{Kind: connection.EventConnected, At: c.confirmedAt, Server: c.server.String()})
@@ -179,12 +176,10 @@ func newClient(servers []server, cfg Config) *Client {
 		base:         now,
 		events:       &liveness.Hub{Keep: int64(cfg.KeepUnconfirmed)},
 		done:         make(chan struct{}),
-		eventsEnded:  make(chan struct{}),
 		wake:         make(chan struct{}, 1),
 		delivery:     delivery{mu: make(fairMutex, 1)},
 		rng:          rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 		plan:         newPlan(servers, backoff{cfg.RetryBase, cfg.RetryCap}),
-		dnsResults:   make(map[string]*dnsResult),
 		since:        now,
 		serverLimits: serverLimits{headers: true},
 	}
@@ -192,6 +187,7 @@ func newClient(servers []server, cfg Config) *Client {
 	cl.plan.tls = cl.plan.tls || cfg.TLS != nil
 	cl.plan.ignoreDiscovered = cfg.IgnoreAnnounced
 	cl.ctx, cl.cancel = context.WithCancel(context.Background())
+	cl.dialer = dialer{client: cl, cfg: &cl.cfg, dns: resolver{ctx: cl.ctx, isOn: cfg.resolves, results: make(map[string]*dnsResult)}}
 	cl.releaseContext = func() bool { return true }
 	if ctx := cfg.Context; ctx != nil {
 		// AfterFunc calls startClosing in a goroutine, which ends at once. After finishClosing has called
@@ -200,29 +196,10 @@ func newClient(servers []server, cfg Config) *Client {
 	}
 	cl.out.extraFree = cfg.KeepUnconfirmed / chunkSize // one PONG may confirm all chunks that were kept
 	if cfg.RoutedProbe > 0 {
-		cl.startEcho()
+		cl.echo.subscribe(&cl.subs, cfg.InboxPrefix)
 	}
-	cl.onEvent = cl.events.Add()
-	// Owned by the Client. Ends after EventClosed, which is emitted by Close or by a Connect that fails. Close waits
-	// for it, unless OnEvent called Close.
-	go cl.deliverEvents()
+	cl.eventLoop.start(cl.events, &cl.cfg)
 	return cl
-}
-
-// deliverEvents writes each event to the log, and calls OnEvent with it.
-func (cl *Client) deliverEvents() {
-	defer close(cl.eventsEnded)
-	cl.mu.Lock()
-	cl.eventLoop = goroutine()
-	cl.mu.Unlock()
-	log := liveness.NewLog(cl.cfg.Logger, cl.cfg.Errors.Client, cl.cfg.Name)
-	cl.events.Each(context.Background(), cl.onEvent, func(e connection.Event) bool {
-		log.Write(e)
-		if cl.cfg.OnEvent != nil {
-			cl.cfg.OnEvent(e)
-		}
-		return true
-	})
 }
 
 // Close closes the connection, waits until all goroutines have ended, and emits EventClosed as the last event. If
@@ -246,7 +223,7 @@ const lastEvent = time.Second
 func (cl *Client) CloseWithin(ctx context.Context) error {
 	cl.startClosing(nil)
 	<-cl.done
-	cl.awaitEvents(ctx)
+	cl.eventLoop.wait(ctx)
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	if cl.unsentReported || cl.unsent == (connection.UnsentError{}) {
@@ -317,7 +294,7 @@ func (cl *Client) Err() error {
 // connections' goroutines must have ended.
 func (cl *Client) finishClosing() {
 	cl.releaseContext()
-	cl.lookUps.Wait()
+	cl.dialer.dns.wait()
 	cl.mu.Lock()
 	cl.setState(connection.StateClosed, time.Now())
 	cl.protection = protection{}
@@ -438,4 +415,15 @@ func (cl *Client) nextChange() <-chan struct{} {
 // established reports whether messages are sent on a connection now. mu is held.
 func (cl *Client) established() bool {
 	return cl.state == connection.StateConnected || cl.state == connection.StateSuspect
+}
+
+// whyEnded returns the cause and the error of an attempt whose context has ended.
+func (cl *Client) whyEnded(ctx context.Context) (connection.Cause, error) {
+	if cl.ctx.Err() != nil {
+		return connection.CauseUser, connection.ErrClosed
+	}
+	if context.Cause(ctx) == errOverdue {
+		return connection.CauseTimeout, errOverdue
+	}
+	return connection.CauseTimeout, contextError(ctx)
 }

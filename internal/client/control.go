@@ -91,6 +91,16 @@ func (c *conn) takeControl() {
 	}
 }
 
+// appendEcho appends a message of the echo probe, and the PING whose PONG must come after it. mu is held.
+func (c *conn) appendEcho(dst []byte, now time.Time) []byte {
+	dst, number, lineSize := c.client.echo.appendMessage(dst)
+	c.tracker.recordLine(lineSize, nil)
+	dst = c.appendPing(dst, now)
+	c.tracker.addPing(now, nil)
+	c.tracker.waiting[len(c.tracker.waiting)-1].echo = number
+	return dst
+}
+
 // wakeWriter makes the writer check the queues if it waits. mu is held.
 func (c *conn) wakeWriter() {
 	if c.writer != writerBusy {

@@ -104,14 +104,9 @@ func (b *batch) addDelivered() {
 	}
 }
 
-// handle handles a message that has arrived on c. On a connection without subscriptions, it drops the message: a faulty
-// server may send messages there, and they must not get between those of the connection in use.
+// handle handles a message that has arrived on c, a connection with subscriptions.
 func (b *batch) handle(c *conn, op *wire.Op) {
 	cl := b.client
-	if c.noSubs.Load() {
-		cl.counters.unknown.Add(1)
-		return
-	}
 	b.open()
 	b.line = c
 	s, isSecond := b.find(op.SID), c == cl.delivery.second
@@ -125,8 +120,11 @@ func (b *batch) handle(c *conn, op *wire.Op) {
 		b.deliver(op)
 	case isSecond:
 		b.handleSecond(op)
-	case s.merge.FromMain(keyOf(op)):
-		b.deliver(op)
+	default:
+		isNew := s.merge.FromMain(keyOf(op))
+		if isNew {
+			b.deliver(op)
+		}
 	}
 }
 

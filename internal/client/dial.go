@@ -14,6 +14,14 @@ import (
 	"vigil/internal/humantime"
 )
 
+// dialer carries out attempts: from the DNS lookup to the PONG that confirms the login. Several attempts may run at the
+// same time. The plan decides which ones to make.
+type dialer struct {
+	client *Client // gets the connections; the dialer only calls its methods
+	cfg    *Config
+	dns    resolver
+}
+
 // attempt is one attempt to connect to a server, up to the first PONG.
 type attempt struct {
 	server
@@ -49,9 +57,9 @@ var errOverdue = errors.New("the attempt took too long")
 // dial tries to connect to a server, at the addresses of its name. It tries the next address when one has failed, or in
 // parallel if one does not answer (RFC 8305). Only a PONG shows that the server is alive: the kernel of a stopped
 // process accepts connections, too.
-func (cl *Client) dial(ctx context.Context, a *attempt) result {
+func (d *dialer) dial(ctx context.Context, a *attempt) result {
 	var cancel context.CancelFunc
-	if timeout := cl.cfg.AttemptTimeout; timeout > 0 {
+	if timeout := d.cfg.AttemptTimeout; timeout > 0 {
 		ctx, cancel = context.WithTimeoutCause(ctx, timeout, errOverdue)
 	} else {
 		ctx, cancel = context.WithCancel(ctx)
@@ -64,12 +72,12 @@ func (cl *Client) dial(ctx context.Context, a *attempt) result {
 			(<-results).conn.dismiss()
 		}
 	}()
-	untried, lookedUp := cl.lookUp(a.server) // lookedUp is nil if no DNS lookup is running
+	untried, lookedUp := d.dns.lookUp(a.server) // lookedUp is nil if no DNS lookup is running
 	if len(untried) > 0 && lookedUp != nil {
 		// New addresses are better than old ones, but the DNS server may not answer.
 		select {
 		case <-lookedUp:
-			untried, _ = cl.lookUpResult(a.server)
+			untried, _ = d.dns.result(a.server)
 			lookedUp = nil
 		case <-time.After(dnsWait):
 		case <-ctx.Done():
@@ -98,12 +106,12 @@ func (cl *Client) dial(ctx context.Context, a *attempt) result {
 			}
 			// Owned by this call, which receives the result. Ends when the login is confirmed or has failed, at the
 			// latest when ctx is done.
-			go func() { results <- cl.dialAddress(ctx, &forAddress, address) }()
+			go func() { results <- d.dialAddress(ctx, &forAddress, address) }()
 		}
 		if len(tried)+len(untried) == 0 && lookedUp == nil { // the DNS lookup found no address
-			_, err := cl.lookUpResult(a.server)
+			_, err := d.dns.result(a.server)
 			// The error is that of the lookup. The text about the name server replaces it only after a timeout.
-			return cl.failedResult(ctx, a, cmp.Or(err, errNoAddress), notListening, "the name server does not answer", cl.exceededLimit(a))
+			return d.failedResult(ctx, a, cmp.Or(err, errNoAddress), notListening, "the name server does not answer", d.exceededLimit(a))
 		}
 		allTried, someFailed := len(untried) == 0, furthest.loss != nil
 		allEnded := allTried && running == 0
@@ -120,7 +128,7 @@ func (cl *Client) dial(ctx context.Context, a *attempt) result {
 		case r := <-results:
 			running--
 			if r.conn != nil {
-				cl.preferAddress(a.server, r.conn)
+				d.dns.preferAddress(a.server, r.conn.address)
 				return r
 			}
 			if furthest.loss == nil || r.outcome >= furthest.outcome {
@@ -129,13 +137,13 @@ func (cl *Client) dial(ctx context.Context, a *attempt) result {
 			next = true
 		case <-ctx.Done():
 			if running == 0 {
-				return cl.failedResult(ctx, a, ctx.Err(), noAnswer, "the name server does not answer", cl.exceededLimit(a))
+				return d.failedResult(ctx, a, ctx.Err(), noAnswer, "the name server does not answer", d.exceededLimit(a))
 			}
 			running--
 			return <-results // it comes at once, since ctx is done
 		case <-lookedUp:
 			lookedUp = nil
-			addresses, _ := cl.lookUpResult(a.server)
+			addresses, _ := d.dns.result(a.server)
 			for _, address := range addresses {
 				if !slices.Contains(tried, address) && !slices.Contains(untried, address) {
 					untried = append(untried, address)
@@ -161,21 +169,21 @@ func (cl *Client) dial(ctx context.Context, a *attempt) result {
 
 // dialAddress makes an attempt at one address: TCP, INFO, TLS, CONNECT, and a PING, whose PONG confirms the login. If
 // it returns a connection, the reader and the writer run, but not the watcher.
-func (cl *Client) dialAddress(ctx context.Context, a *attempt, address string) result {
+func (d *dialer) dialAddress(ctx context.Context, a *attempt, address string) result {
 	began := time.Now()
 	dialCtx := ctx
 	// TCP must connect within progressTimeout. The exception is a custom Config.Dial with an AttemptTimeout: then only
 	// ctx limits the dial.
-	if cl.cfg.resolves { // the default Dial
+	if d.cfg.resolves { // the default Dial
 		var stop func()
 		dialCtx, stop = withTimeoutWhileRunning(ctx, a.progressTimeout)
 		defer stop()
-	} else if cl.cfg.AttemptTimeout == 0 { // a custom Dial, which may need a context with a deadline
+	} else if d.cfg.AttemptTimeout == 0 { // a custom Dial, which may need a context with a deadline
 		var cancel context.CancelFunc
 		dialCtx, cancel = context.WithTimeoutCause(ctx, a.progressTimeout, errOverdue)
 		defer cancel()
 	}
-	nc, err := cl.open(dialCtx, address)
+	nc, err := d.open(dialCtx, address)
 	if err != nil {
 		outcome := notListening
 		netErr, ok := errors.AsType[net.Error](err)
@@ -185,12 +193,12 @@ func (cl *Client) dialAddress(ctx context.Context, a *attempt, address string) r
 		}
 		limit := a.progressTimeout
 		if ctx.Err() != nil {
-			limit = cl.exceededLimit(a)
+			limit = d.exceededLimit(a)
 		}
-		return cl.failedResult(dialCtx, a, err, outcome, "the address does not answer", limit)
+		return d.failedResult(dialCtx, a, err, outcome, "the address does not answer", limit)
 	}
 	connected := time.Now()
-	c := newConn(cl, nc, a.server)
+	c := newConn(d.client, nc, a.server)
 	c.address = address
 	if a.connected != nil {
 		a.connected()
@@ -200,8 +208,8 @@ func (cl *Client) dialAddress(ctx context.Context, a *attempt, address string) r
 		// the host was restarted meanwhile.
 		defer keepAlive(nc)()
 	}
-	stop := c.expectProgress(ctx, a.progressTimeout, cl.cfg.AttemptTimeout != 0)
-	connect, stage, err := c.prepare(ctx, a, connected, connected.Sub(began))
+	stop := c.expectProgress(ctx, a.progressTimeout, d.cfg.AttemptTimeout != 0)
+	connect, stage, err := d.prepare(ctx, c, a, connected, connected.Sub(began))
 	if err == nil {
 		stage = "INFO came, but no PONG"
 		c.noSubs.Store(true)
@@ -219,14 +227,12 @@ func (cl *Client) dialAddress(ctx context.Context, a *attempt, address string) r
 	c.fail(err) // no effect if it was closed before
 	c.wg.Wait()
 	if errors.Is(c.loss.Err, errLateInfo) {
-		cl.mu.Lock()
-		cl.plan.recordLateInfo(a.address, c.infoLateness)
-		cl.mu.Unlock()
+		d.client.recordLateInfo(a.server, c.infoLateness)
 	}
 	if errors.Is(c.loss.Err, errOverdue) {
-		c.loss.Err = fmt.Errorf("%s within %s", stage, humantime.Text(cl.exceededLimit(a)))
+		c.loss.Err = fmt.Errorf("%s within %s", stage, humantime.Text(d.exceededLimit(a)))
 	}
-	end := attemptEnd{loss: c.loss, took: c.loss.At.Sub(connected), info: c.info != nil, tlsFirst: cl.cfg.TLSFirst}
+	end := attemptEnd{loss: c.loss, took: c.loss.At.Sub(connected), info: c.info != nil, tlsFirst: d.cfg.TLSFirst}
 	return result{attempt: a, loss: c.loss, outcome: end.outcome()}
 }
 
@@ -256,10 +262,10 @@ func withTimeoutWhileRunning(parent context.Context, timeout time.Duration) (ctx
 
 // failedResult returns the result of an attempt that did not connect. If ctx has ended, its cause replaces err.
 // After a timeout, the error's text is "<stage> within <limit>", such as "the address does not answer within 2 s".
-func (cl *Client) failedResult(ctx context.Context, a *attempt, err error, outcome attemptResult, stage string, limit time.Duration) result {
+func (d *dialer) failedResult(ctx context.Context, a *attempt, err error, outcome attemptResult, stage string, limit time.Duration) result {
 	loss := &connection.Loss{Cause: connection.CauseOfError(err), Server: a.String(), At: time.Now(), Err: err}
 	if ctx.Err() != nil {
-		loss.Cause, loss.Err = cl.whyEnded(ctx)
+		loss.Cause, loss.Err = d.client.whyEnded(ctx)
 		if errors.Is(loss.Err, errOverdue) {
 			loss.Err = fmt.Errorf("%s within %s", stage, humantime.Text(limit))
 		}
@@ -269,20 +275,9 @@ func (cl *Client) failedResult(ctx context.Context, a *attempt, err error, outco
 
 // exceededLimit returns the limit that an attempt has exceeded: AttemptTimeout if it is set, otherwise the longest time
 // without progress.
-func (cl *Client) exceededLimit(a *attempt) time.Duration {
-	if cl.cfg.AttemptTimeout > 0 {
-		return cl.cfg.AttemptTimeout
+func (d *dialer) exceededLimit(a *attempt) time.Duration {
+	if d.cfg.AttemptTimeout > 0 {
+		return d.cfg.AttemptTimeout
 	}
 	return a.progressTimeout
-}
-
-// whyEnded returns the cause and the error of an attempt whose context has ended.
-func (cl *Client) whyEnded(ctx context.Context) (connection.Cause, error) {
-	if cl.ctx.Err() != nil {
-		return connection.CauseUser, connection.ErrClosed
-	}
-	if context.Cause(ctx) == errOverdue {
-		return connection.CauseTimeout, errOverdue
-	}
-	return connection.CauseTimeout, contextError(ctx)
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strconv"
 	"sync/atomic"
-	"time"
 
 	"vigil/connection"
 	"vigil/internal/wire"
@@ -27,26 +26,22 @@ type echoProbe struct {
 // just reached a limit may drop a single message.
 const maxEchoesLost = 2
 
-// startEcho subscribes to the inbox of the echo probe.
-func (cl *Client) startEcho() {
-	cl.echo.subject = cl.cfg.InboxPrefix + "." + rand.Text()
-	cl.subs.add(cl.echo.subject, "", OnLeave, func(op *wire.Op) {
+// subscribe chooses the inbox, and adds its subscription.
+func (p *echoProbe) subscribe(subs *registry, inboxPrefix string) {
+	p.subject = inboxPrefix + "." + rand.Text()
+	subs.add(p.subject, "", OnLeave, func(op *wire.Op) {
 		if n, err := strconv.ParseUint(string(op.Payload()), 10, 64); err == nil {
-			cl.echo.lastReturned.Store(n)
+			p.lastReturned.Store(n)
 		}
 	})
 }
 
-// appendEcho appends a message to the client's own inbox, and a PING. mu is held.
-func (c *conn) appendEcho(dst []byte, now time.Time) []byte {
-	p := &c.client.echo
+// appendMessage appends the next message to the inbox. It returns the message's number, and the size of its control
+// line. mu is held.
+func (p *echoProbe) appendMessage(dst []byte) (ops []byte, number uint64, lineSize int) {
 	p.lastSent++
-	dst = wire.AppendPub(dst, p.subject, "", strconv.AppendUint(nil, p.lastSent, 10))
-	c.tracker.recordLine(lengthOfPub(len(p.subject), 0, 0, countDigits(int(p.lastSent))), nil)
-	dst = c.appendPing(dst, now)
-	c.tracker.addPing(now, nil)
-	c.tracker.waiting[len(c.tracker.waiting)-1].echo = p.lastSent
-	return dst
+	payload := strconv.AppendUint(nil, p.lastSent, 10)
+	return wire.AppendPub(dst, p.subject, "", payload), p.lastSent, lengthOfPub(len(p.subject), 0, 0, len(payload))
 }
 
 // handlePong is called with the PONG after message n. It returns a loss if too many messages did not come back. mu is
@@ -56,7 +51,8 @@ func (p *echoProbe) handlePong(n uint64) *connection.Loss {
 		p.lost = 0
 		return nil
 	}
-	if p.lost++; p.lost < maxEchoesLost {
+	p.lost++
+	if p.lost < maxEchoesLost {
 		return nil
 	}
 	p.lost = 0

@@ -5,27 +5,56 @@ import (
 	"context"
 	"runtime"
 	"sync"
+	"sync/atomic"
+
+	"vigil/connection"
+	"vigil/internal/client/liveness"
 )
 
-// awaitEvents waits until OnEvent has returned from the last event, or ctx is done. It returns at once where waiting
-// would be a deadlock: if OnEvent itself called Close, or if the OnEvent functions of two clients close each other's
-// client.
-func (cl *Client) awaitEvents(ctx context.Context) {
-	cl.mu.Lock()
-	eventLoop := cl.eventLoop
-	cl.mu.Unlock()
+// eventLoop writes each event to the log, and calls Config.OnEvent with it, in a goroutine of its own.
+type eventLoop struct {
+	ended     chan struct{} // closed when OnEvent has returned from EventClosed
+	goroutine atomic.Value  // the number of the loop's goroutine, as a string, once that runs
+}
+
+// start starts the loop for the events that hub gets from now on.
+func (l *eventLoop) start(hub *liveness.Hub, cfg *Config) {
+	l.ended = make(chan struct{})
+	// Owned by the Client. Ends after EventClosed, which is emitted by Close or by a Connect that fails. Close waits
+	// for it, unless OnEvent called Close.
+	go l.run(hub, hub.Add(), cfg)
+}
+
+func (l *eventLoop) run(hub *liveness.Hub, queue *liveness.Queue, cfg *Config) {
+	defer close(l.ended)
+	l.goroutine.Store(goroutine())
+	log := liveness.NewLog(cfg.Logger, cfg.Errors.Client, cfg.Name)
+	hub.Each(context.Background(), queue, func(e connection.Event) bool {
+		log.Write(e)
+		if cfg.OnEvent != nil {
+			cfg.OnEvent(e)
+		}
+		return true
+	})
+}
+
+// wait waits until OnEvent has returned from the last event, or ctx is done. It returns at once where waiting would be
+// a deadlock: if OnEvent itself called Close, or if the OnEvent functions of two clients close each other's client.
+func (l *eventLoop) wait(ctx context.Context) {
 	caller := goroutine()
-	if !lastEvents.begin(caller, eventLoop) {
+	loop, _ := l.goroutine.Load().(string)
+	mayWait := lastEvents.begin(caller, loop)
+	if !mayWait {
 		return
 	}
 	defer lastEvents.end(caller)
 	select {
-	case <-cl.eventsEnded:
+	case <-l.ended:
 	case <-ctx.Done():
 	}
 }
 
-// lastEvents has the goroutines that wait in awaitEvents.
+// lastEvents has the goroutines that are in eventLoop.wait.
 var lastEvents = waitGraph{waitsFor: make(map[string]string)}
 
 // waitGraph records which goroutine waits for which other one.

@@ -135,7 +135,7 @@ func (cl *Client) dialParallel(ctx context.Context, s *serverSearch) *conn {
 			running++
 			// Owned by this call, which receives from it. Ends when the attempt has ended, at the
 			// latest when ctx is done.
-			go func() { results <- cl.dial(ctx, a) }()
+			go func() { results <- cl.dialer.dial(ctx, a) }()
 			continue
 		case !ok && running == 0:
 			return nil
@@ -174,6 +174,27 @@ func (cl *Client) attemptEnded(r result) {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	cl.plan.endAttempt(r.address)
+}
+
+// recordLateInfo passes to the plan that an attempt has left a server because its INFO was late.
+func (cl *Client) recordLateInfo(s server, lateness time.Duration) {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	cl.plan.recordLateInfo(s.address, lateness)
+}
+
+// requiresTLS reports whether the plan allows only encrypted connections.
+func (cl *Client) requiresTLS() bool {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	return cl.plan.tls
+}
+
+// requireTLS makes the plan allow only encrypted connections, to all servers.
+func (cl *Client) requireTLS() {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	cl.plan.tls = true
 }
 
 // nextAttempt returns the attempt to begin now. If none is due, a is nil, and at is the time of the next one. ok is
@@ -239,7 +260,8 @@ func (cl *Client) connectFirst(ctx context.Context) (*conn, error) {
 	cl.mu.Unlock()
 	// Owned by this call. Ends when s.connect has received its result.
 	go s.run()
-	if c := s.connect(ctx); c != nil {
+	c := s.connect(ctx)
+	if c != nil {
 		return c, nil
 	}
 	if ctx.Err() != nil {
@@ -254,7 +276,11 @@ func (cl *Client) connectFirst(ctx context.Context) (*conn, error) {
 func (s *serverSearch) connect(ctx context.Context) *conn {
 	for {
 		c := <-s.found
-		if c == nil || s.client.subscribe(ctx, c) {
+		if c == nil {
+			return nil
+		}
+		isConfirmed := s.client.subscribe(ctx, c)
+		if isConfirmed {
 			return c
 		}
 		s.continueAfter(c)

@@ -36,16 +36,16 @@ type serverInfo struct {
 //
 // If prepare fails, stage describes how far the attempt came. After a timeout, the caller appends the limit to it:
 // "connected, but no INFO came within 2 s".
-func (c *conn) prepare(ctx context.Context, a *attempt, connected time.Time, connectTime time.Duration) (connect []byte, stage string, err error) {
-	cl := c.client
-	if cl.cfg.TLSFirst && c.tls == nil {
-		if err := c.handshake(); err != nil {
+func (d *dialer) prepare(ctx context.Context, c *conn, a *attempt, connected time.Time, connectTime time.Duration) (connect []byte, stage string, err error) {
+	if d.cfg.TLSFirst && c.tls == nil {
+		if err := d.handshake(c); err != nil {
 			return nil, "connected, but the TLS handshake did not end", err
 		}
 	}
 	if err := c.awaitInfo(); err != nil {
 		stage = "connected, but no INFO came"
-		if cl.mayWantTLSFirst() {
+		mayWantTLSFirst := d.client.requiresTLS() && !d.cfg.TLSFirst // the server may be waiting for a TLS handshake
+		if mayWantTLSFirst {
 			// Give the same hint in both cases.
 			stage += ", as with a broker that wants TLS first," // after a timeout; " within 2 s" follows
 			err = &endBeforeInfo{err}                           // if the server has closed the connection
@@ -57,10 +57,10 @@ func (c *conn) prepare(ctx context.Context, a *attempt, connected time.Time, con
 		c.close(&connection.Loss{Cause: connection.CauseTimeout, Err: errLateInfo})
 		return nil, "", c.loss
 	}
-	if err := cl.encrypt(c); err != nil {
+	if err := d.encrypt(c); err != nil {
 		return nil, "INFO came, but the TLS handshake did not end", err
 	}
-	connect, err = cl.makeConnect(ctx, c)
+	connect, err = d.makeConnect(ctx, c)
 	c.connectLine = len(connect) - len("CONNECT \r\n")
 	if err != nil {
 		return nil, "INFO came, but Config.Auth returned no credentials", err
@@ -98,13 +98,6 @@ func isSameLateness(late, before time.Duration) bool {
 
 // errLateInfo is the error if the client leaves a busy server before the TLS handshake.
 var errLateInfo = errors.New("INFO came late: the server is too busy for a TLS handshake")
-
-// mayWantTLSFirst reports whether a server that sends no INFO may be waiting for a TLS handshake.
-func (cl *Client) mayWantTLSFirst() bool {
-	cl.mu.Lock()
-	defer cl.mu.Unlock()
-	return cl.plan.tls && !cl.cfg.TLSFirst
-}
 
 // endBeforeInfo is the error if TLS is required, and the connection ended before INFO. The server may have waited for a
 // TLS handshake, and closed the connection when none came.

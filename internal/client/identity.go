@@ -10,11 +10,26 @@ import (
 	"vigil/internal/wire"
 )
 
+// makeConnect returns the CONNECT line for c.
+func (d *dialer) makeConnect(ctx context.Context, c *conn) ([]byte, error) {
+	connect := wire.ConnectLine{
+		Echo: !d.cfg.NoEcho, Headers: c.info.Headers, NoResponders: c.info.Headers, Protocol: 1,
+		Lang: "go", Version: version(), Name: d.cfg.Name,
+	}
+	if err := d.addCredentials(ctx, c, &connect); err != nil {
+		return nil, err
+	}
+	if c.info.ReportsSilence {
+		d.client.requestSilenceReports(&connect)
+	}
+	return wire.AppendConnect(nil, &connect), nil
+}
+
 // addCredentials puts the credentials into connect: those in the server's URL, or else those from Config.Auth.
-func (cl *Client) addCredentials(ctx context.Context, c *conn, connect *wire.ConnectLine) error {
+func (d *dialer) addCredentials(ctx context.Context, c *conn, connect *wire.ConnectLine) error {
 	id, err := c.server.identity(), error(nil)
-	if id == (auth.Identity{}) && cl.cfg.Auth != nil {
-		id, err = cl.callAuth(ctx, c)
+	if id == (auth.Identity{}) && d.cfg.Auth != nil {
+		id, err = d.callAuth(ctx, c)
 	}
 	c.identity = id.Source
 	if err != nil {
@@ -27,7 +42,7 @@ func (cl *Client) addCredentials(ctx context.Context, c *conn, connect *wire.Con
 }
 
 // callAuth calls Config.Auth, with a context that ends when c is closed.
-func (cl *Client) callAuth(ctx context.Context, c *conn) (auth.Identity, error) {
+func (d *dialer) callAuth(ctx context.Context, c *conn) (auth.Identity, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
@@ -40,7 +55,7 @@ func (cl *Client) callAuth(ctx context.Context, c *conn) (auth.Identity, error) 
 		case <-ctx.Done():
 		}
 	})
-	id, err := cl.cfg.Auth(ctx, c.info.Nonce)
+	id, err := d.cfg.Auth(ctx, c.info.Nonce)
 	if c.isClosed() {
 		return id, c.loss
 	}

@@ -239,7 +239,8 @@ func (r *replacement) carryOut(action lineAction, now time.Time) {
 		if now.Sub(l.policy.leaveSince) >= maxJoin {
 			l.lastSID = anySID // new subscriptions must not keep the client here
 		}
-		if cl.leave(c, loss, l.lastSID) {
+		hasUnsubscribed := cl.leave(c, loss, l.lastSID)
+		if hasUnsubscribed {
 			l.leaving = leaveTimeout{began: now, checkedAt: now, exchanged: cl.exchangeCount(c)}
 			l.wasComplete = l.compared.missing+l.compared.incomplete == 0
 		}
@@ -278,7 +279,8 @@ func (cl *Client) updateProtection(main *conn, f protectionFacts, lastSID int64)
 	if main.info.Cluster == "" {
 		f.err = connection.ErrNoCluster
 	}
-	if e, ok := cl.protection.update(f, time.Now()); ok {
+	e, hasEvent := cl.protection.update(f, time.Now())
+	if hasEvent {
 		cl.events.Emit(e)
 	}
 }

@@ -66,6 +66,10 @@ func (c *conn) handleAll(b *batch) error {
 		}
 		switch op.Kind {
 		case wire.Msg, wire.HMsg:
+			if c.noSubs.Load() { // from a faulty server: it must not get between the messages of the connection in use
+				c.client.counters.unknown.Add(1)
+				continue
+			}
 			b.handle(c, op)
 		case wire.Ping:
 			c.queuePong()
@@ -131,7 +135,11 @@ func (c *conn) handlePong() {
 		signal(cl.wake)
 	}
 	cl.mu.Unlock()
-	if !isSecond || len(ping.subs) == 0 || !cl.handleSecondPong(c, ping.subs, refused) {
+	isHandled := false // refusals on the second line do not concern the program
+	if isSecond && len(ping.subs) > 0 {
+		isHandled = cl.handleSecondPong(c, ping.subs, refused)
+	}
+	if !isHandled {
 		callRefused(refused, number)
 	}
 	answerFlush(ping.done, nil)
@@ -211,7 +219,8 @@ func (c *conn) handleServerError(text string) {
 	refusal := parsePermission(text)
 	switch {
 	case isSecond && refusal != nil && refusal.Subscription:
-		if cl.handleSecondRefusal(c, refusal) {
+		isHandled := cl.handleSecondRefusal(c, refusal)
+		if isHandled {
 			return
 		}
 	case isSecond && refusal != nil: // a reply: the program gets the error
@@ -229,7 +238,8 @@ func (c *conn) handleServerError(text string) {
 		c.subLimitAt = time.Now()
 	}
 	e := connection.Event{Kind: connection.EventServerError, At: time.Now(), Server: c.server.String(), Err: &connection.ServerError{Text: text}}
-	if refused := cl.handleRefusal(c, text); refused != nil {
+	refused := cl.handleRefusal(c, text)
+	if refused != nil {
 		e.Subject = refused.Subject
 		if refused.Subscription {
 			cl.mu.Lock()
@@ -239,7 +249,8 @@ func (c *conn) handleServerError(text string) {
 			cl.mu.Unlock()
 		}
 	}
-	if c.errorEvents++; c.errorEvents <= maxErrorEvents {
+	c.errorEvents++
+	if c.errorEvents <= maxErrorEvents {
 		cl.events.Emit(e)
 	}
 }

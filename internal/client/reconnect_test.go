@@ -399,7 +399,7 @@ func TestCloseFromOnEvent(t *testing.T) {
 		}
 		start := time.Now()
 		r.peer.stop()
-		<-cl.eventsEnded
+		<-cl.eventLoop.ended
 		if took := time.Since(start); took != 0 { // Close would wait for the callback that called it
 			t.Errorf("it took %v", took)
 		}

@@ -8,7 +8,11 @@ import (
 // Reply publishes the answer to a request, as Publish does. While the second line delivers, the answer is sent there:
 // the server in use may be dead. It can then overtake messages that were published before.
 func (cl *Client) Reply(ctx context.Context, subject string, header, payload []byte) error {
-	if ctx.Err() == nil && cl.offerReply(subject, header, payload) {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	isQueued := cl.offerReply(subject, header, payload)
+	if isQueued {
 		return nil
 	}
 	return cl.Publish(ctx, subject, "", header, payload)

@@ -9,7 +9,20 @@ import (
 	"time"
 )
 
-// dnsResult has the result of the DNS lookups for a server. client.mu guards it.
+// resolver looks up the names of servers, and remembers the results. So an attempt can use the earlier addresses of a
+// server while the DNS server does not answer.
+type resolver struct {
+	// Fixed after construction.
+	ctx  context.Context // ends all lookups
+	isOn bool            // if false, Config.Dial gets the names, and makes the lookups
+
+	lookUps sync.WaitGroup // the lookups in progress
+
+	mu      sync.Mutex
+	results map[string]*dnsResult // by server.address; guarded by mu
+}
+
+// dnsResult has the result of the DNS lookups for a server. resolver.mu guards it.
 type dnsResult struct {
 	addresses  []string // the one that worked last comes first
 	err        error    // the error of the last lookup
@@ -28,40 +41,42 @@ const (
 )
 
 // lookUp returns the known addresses of a server. It also begins a DNS lookup, unless the last one was less than
-// lookUpEvery ago. ended is closed when the lookup has ended; lookUpResult then returns the result. ended is nil if no
+// lookUpEvery ago. ended is closed when the lookup has ended; the method result then returns the new addresses. ended is nil if no
 // lookup is in progress. A lookup continues even if the attempt that needs it ends.
-func (cl *Client) lookUp(s server) (addresses []string, ended <-chan struct{}) {
+func (r *resolver) lookUp(s server) (addresses []string, ended <-chan struct{}) {
 	host, port, err := net.SplitHostPort(s.address)
-	if err != nil || isIP(host) || !cl.cfg.resolves {
+	if err != nil || isIP(host) || !r.isOn {
 		return []string{s.address}, nil
 	}
-	cl.mu.Lock()
-	defer cl.mu.Unlock()
-	dns := cl.dnsResults[s.address]
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	dns := r.results[s.address]
 	if dns == nil {
 		dns = new(dnsResult)
-		cl.dnsResults[s.address] = dns
+		r.results[s.address] = dns
 	}
 	if dns.ended == nil && time.Since(dns.lookedUpAt) >= lookUpEvery {
 		dns.ended = make(chan struct{})
-		// Owned by the Client. Ends with the DNS server's answer, at the latest when the client is closed;
-		// finishClosing waits for it.
-		cl.lookUps.Go(func() { cl.lookUpName(dns, host, port) })
+		// Owned by the resolver. Ends with the DNS server's answer, at the latest with r.ctx; wait waits for it.
+		r.lookUps.Go(func() { r.lookUpName(dns, host, port) })
 	}
 	return slices.Clone(dns.addresses), dns.ended
 }
 
+// wait waits until all lookups have ended. r.ctx must be done.
+func (r *resolver) wait() { r.lookUps.Wait() }
+
 // lookUpName looks up a server's name, and stores the result in dns.
-func (cl *Client) lookUpName(dns *dnsResult, host, port string) {
-	ctx, cancel := context.WithTimeout(cl.ctx, lookUpFor)
+func (r *resolver) lookUpName(dns *dnsResult, host, port string) {
+	ctx, cancel := context.WithTimeout(r.ctx, lookUpFor)
 	defer cancel()
 	ips, err := lookUpIPs(ctx, host)
 	var found []string
 	for _, ip := range alternate(ips) {
 		found = append(found, net.JoinHostPort(ip.String(), port))
 	}
-	cl.mu.Lock()
-	defer cl.mu.Unlock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	dns.err = err
 	if err == nil {
 		if len(dns.addresses) > 0 && slices.Contains(found, dns.addresses[0]) {
@@ -113,11 +128,11 @@ func lookUpIPs(ctx context.Context, host string) ([]netip.Addr, error) {
 	}
 }
 
-// lookUpResult returns the result of the last lookup.
-func (cl *Client) lookUpResult(s server) ([]string, error) {
-	cl.mu.Lock()
-	defer cl.mu.Unlock()
-	dns := cl.dnsResults[s.address]
+// result returns the result of the last lookup.
+func (r *resolver) result(s server) ([]string, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	dns := r.results[s.address]
 	return slices.Clone(dns.addresses), dns.err
 }
 
@@ -126,7 +141,8 @@ func (cl *Client) lookUpResult(s server) ([]string, error) {
 func alternate(ips []netip.Addr) []netip.Addr {
 	var same, other, all []netip.Addr
 	for _, ip := range ips {
-		if ip = ip.Unmap(); ip.Is4() == ips[0].Unmap().Is4() {
+		ip = ip.Unmap()
+		if ip.Is4() == ips[0].Unmap().Is4() {
 			same = append(same, ip)
 		} else {
 			other = append(other, ip)
@@ -141,11 +157,11 @@ func alternate(ips []netip.Addr) []netip.Addr {
 }
 
 // preferAddress records which address of a server has worked. That address is tried first from now on.
-func (cl *Client) preferAddress(s server, c *conn) {
-	cl.mu.Lock()
-	defer cl.mu.Unlock()
-	if dns := cl.dnsResults[s.address]; dns != nil && slices.Contains(dns.addresses, c.address) {
-		dns.addresses = inFront(c.address, dns.addresses)
+func (r *resolver) preferAddress(s server, address string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if dns := r.results[s.address]; dns != nil && slices.Contains(dns.addresses, address) {
+		dns.addresses = inFront(address, dns.addresses)
 	}
 }
 

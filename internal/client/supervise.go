@@ -163,8 +163,10 @@ func (r *replacement) resume(unconfirmed connection.Tally) *conn {
 		e.Loss = &loss
 	}
 	var next *conn
-	if next, e.DeafFrom, e.DeafTo = r.promote(); next == nil {
-		if next = r.reconnect(); next == nil {
+	next, e.DeafFrom, e.DeafTo = r.promote()
+	if next == nil {
+		next = r.reconnect()
+		if next == nil {
 			cl.startClosing(&connection.GaveUpError{After: cl.cfg.GiveUpAfter, Attempts: r.search.attempts, Last: r.search.lastErrs.Latest()})
 			return nil
 		}

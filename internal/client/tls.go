@@ -19,19 +19,12 @@ import (
 // INFO arrives in plain text before the handshake, unless TLSFirst is set. An attacker on the network could change the
 // addresses of other servers in it. So the client uses only those that trustedAddresses returns.
 
-// mustEncrypt reports whether a connection to a server must be encrypted, even if the server does not require it.
-func (cl *Client) mustEncrypt(s server) bool {
-	cl.mu.Lock()
-	defer cl.mu.Unlock()
-	return cl.plan.tls || s.scheme == schemeTLS // a discovered server may have tls://
-}
-
 // encrypt makes the TLS handshake if the client or the server requires TLS.
-func (cl *Client) encrypt(c *conn) error {
+func (d *dialer) encrypt(c *conn) error {
 	if c.tls != nil {
 		return nil // already encrypted: TLSFirst is set, or Config.Dial has returned a TLS connection
 	}
-	required := cl.mustEncrypt(c.server)
+	required := d.client.requiresTLS() || c.server.scheme == schemeTLS // a discovered server may have tls://
 	switch {
 	case !required && !c.info.TLSRequired:
 		return nil
@@ -39,7 +32,8 @@ func (cl *Client) encrypt(c *conn) error {
 		c.close(&connection.Loss{Cause: connection.CauseTLS, Err: connection.ErrNoTLS})
 		return c.loss
 	case !c.in.empty(): // more than INFO has arrived
-		if ok, _ := c.in.next(&c.in.op); ok && c.in.op.Kind == wire.Err { // the server refuses the connection, for example at max_connections
+		ok, _ := c.in.next(&c.in.op)
+		if ok && c.in.op.Kind == wire.Err { // the server refuses the connection, for example at max_connections
 			c.close(c.serverErrorLoss(string(bytes.Trim(c.in.op.Arg, "' ")), nil))
 			return c.loss
 		}
@@ -49,7 +43,7 @@ func (cl *Client) encrypt(c *conn) error {
 	}
 	announced := c.info.ConnectURLs
 	c.info.ConnectURLs = nil
-	if err := c.handshake(); err != nil {
+	if err := d.handshake(c); err != nil {
 		return err
 	}
 	c.info.ConnectURLs = c.trustedAddresses(announced)
@@ -86,11 +80,10 @@ func isTrustedHost(host, announcer string, certificates []*x509.Certificate) boo
 var errBeforeTLS = errors.New("the server refused the connection before TLS: it may have reached max_connections")
 
 // handshake makes the TLS handshake on c. From then on, the client requires TLS for all connections.
-func (c *conn) handshake() error {
-	cl := c.client
+func (d *dialer) handshake(c *conn) error {
 	cfg := new(tls.Config)
-	if cl.cfg.TLS != nil {
-		cfg = cl.cfg.TLS.Clone()
+	if d.cfg.TLS != nil {
+		cfg = d.cfg.TLS.Clone()
 	}
 	if cfg.ServerName == "" {
 		cfg.ServerName = c.server.name
@@ -111,9 +104,7 @@ func (c *conn) handshake() error {
 		return c.loss
 	}
 	c.tls, c.stream = tlsConn, tlsConn
-	cl.mu.Lock()
-	cl.plan.tls = true
-	cl.mu.Unlock()
+	d.client.requireTLS()
 	return nil
 }
 

@@ -72,7 +72,8 @@ func (u *unconfirmedChunks) unconfirmed(confirmed connection.Tally, current *chu
 	var messages []connection.Message
 	for _, c := range u.chunks {
 		c.each(func(_, end int, op *wire.Op) {
-			if skip--; skip < 0 && (c != current || end <= written) {
+			skip--
+			if skip < 0 && (c != current || end <= written) {
 				messages = append(messages, messageOf(op))
 			}
 		})

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"context"
 	"math"
 	"time"
 
@@ -12,24 +11,14 @@ import (
 // Vigil's broker and clients report to each other when they last received data, if the broker offers that in INFO. So
 // they detect a network that works in only one direction. Package wire describes the protocol, under "Silence reports".
 
-// makeConnect returns the CONNECT line for c.
-func (cl *Client) makeConnect(ctx context.Context, c *conn) ([]byte, error) {
-	connect := wire.ConnectLine{
-		Echo: !cl.cfg.NoEcho, Headers: c.info.Headers, NoResponders: c.info.Headers, Protocol: 1,
-		Lang: "go", Version: version(), Name: cl.cfg.Name,
-	}
-	if err := cl.addCredentials(ctx, c, &connect); err != nil {
-		return nil, err
-	}
-	if c.info.ReportsSilence {
-		// The broker reports if it receives nothing for this time. It is twice the longest time between two of our
-		// PINGs, so that a late PING does not cause a report.
-		connect.ReportSilenceAfter = (2 * cl.maxPingInterval()).Milliseconds()
-		cl.mu.Lock()
-		connect.Replaces = cl.toReplace
-		cl.mu.Unlock()
-	}
-	return wire.AppendConnect(nil, &connect), nil
+// requestSilenceReports adds the fields for these reports to a CONNECT.
+func (cl *Client) requestSilenceReports(connect *wire.ConnectLine) {
+	// The broker reports if it receives nothing for this time. It is twice the longest time between two of our
+	// PINGs, so that a late PING does not cause a report.
+	connect.ReportSilenceAfter = (2 * cl.maxPingInterval()).Milliseconds()
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	connect.Replaces = cl.toReplace
 }
 
 // maxPingInterval is the longest time between two PINGs while connected, even if data keeps arriving.
