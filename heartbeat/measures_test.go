@@ -88,7 +88,7 @@ func TestDelays(t *testing.T) {
 	}
 }
 
-// tail finds the mean of exponential durations, and ignores a single outlier.
+// fitTail finds the mean of exponential durations, and ignores a single outlier.
 func TestExtremes(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	const mean = 100 * time.Millisecond
@@ -103,7 +103,8 @@ func TestExtremes(t *testing.T) {
 		kept := all[max(0, (n-1)/periodLength-1)*periodLength:]
 		slices.Sort(kept)
 		slices.Reverse(kept)
-		from, often, excess := e.fitTail(0)
+		got := e.fitTail(0)
+		from, often, excess := got.threshold, got.probability, got.meanExcess
 		at := min(len(kept), extremesKept) - 1
 		if n > extremesKept && from != kept[at] {
 			t.Errorf("%d spans: tail from %v, want %v", n, from, kept[at])
@@ -120,11 +121,11 @@ func TestExtremes(t *testing.T) {
 		e.add(time.Millisecond)
 	}
 	e.add(time.Second)
-	if _, often, _ := e.fitTail(10 * time.Millisecond); often != 0 {
-		t.Errorf("with one outlier often is %v, want 0", often)
+	if got := e.fitTail(10 * time.Millisecond); got.probability != 0 {
+		t.Errorf("with one outlier the probability is %v, want 0", got.probability)
 	}
 	e.add(time.Second)
-	if from, often, excess := e.fitTail(10 * time.Millisecond); from != 10*time.Millisecond || often < 1./1002 || excess < 900*time.Millisecond {
-		t.Errorf("with two outliers the tail is %v, %v, %v", from, often, excess)
+	if got := e.fitTail(10 * time.Millisecond); got.threshold != 10*time.Millisecond || got.probability < 1./1002 || got.meanExcess < 900*time.Millisecond {
+		t.Errorf("with two outliers the tail is %+v", got)
 	}
 }

@@ -248,12 +248,10 @@ func (d *objective) tails() tails {
 			return math.Pow(lateShare, float64(attempts(wait, trip, d.burst)))
 		}
 	}
-	threshold, probability, meanExcess := d.silences.fitTail(usualTrip)
+	long := d.silences.fitTail(usualTrip)
 	// With an exponential distribution, a silence exceeds threshold+meanExcess with probability/e.
-	if !d.cfg.Datagrams || probability/math.E > lossBurstFactor*d.independentProbability(threshold+meanExcess, t.oneProbe) {
-		t.wholeSilence = func(wait time.Duration) float64 {
-			return probability * math.Exp(-float64(max(0, wait-threshold))/float64(meanExcess))
-		}
+	if !d.cfg.Datagrams || long.probability/math.E > lossBurstFactor*d.independentProbability(long.threshold+long.meanExcess, t.oneProbe) {
+		t.wholeSilence = long.probabilityAbove
 	}
 	return t
 }
