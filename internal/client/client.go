@@ -198,7 +198,7 @@ func newClient(servers []server, cfg Config) *Client {
 	if cfg.RoutedProbe > 0 {
 		cl.echo.subscribe(&cl.subs, cfg.InboxPrefix)
 	}
-	cl.eventLoop.start(cl.events, &cl.cfg)
+	cl.eventLoop.start(cl.events, liveness.NewLog(cfg.Logger, cfg.Errors.Client, cfg.Name), cfg.OnEvent)
 	return cl
 }
 
@@ -426,4 +426,19 @@ func (cl *Client) whyEnded(ctx context.Context) (connection.Cause, error) {
 		return connection.CauseTimeout, errOverdue
 	}
 	return connection.CauseTimeout, contextError(ctx)
+}
+
+// Connected reports whether there is a connection, even if it is suspect.
+func (cl *Client) Connected() bool {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	return cl.established() && !cl.closing
+}
+
+// signal puts a value into a channel with a buffer of one, unless there is one already.
+func signal(ch chan<- struct{}) {
+	select {
+	case ch <- struct{}{}:
+	default:
+	}
 }

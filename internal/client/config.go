@@ -101,7 +101,7 @@ type Config struct {
 	// RetryBase and RetryCap limit the random waits between attempts. While attempts fail, the limit grows from
 	// RetryBase to RetryCap. If RetryBase is 0, it is DefaultRetryBase. If RetryCap is 0, the limit depends on why the
 	// attempts fail. If no server listens, it grows to half a second, and within 12 minutes to 2 s. If the server is
-	// too busy, it grows to 15 s. See backoff.go.
+	// too busy, it grows to 15 s. See connect_backoff.go.
 	RetryBase, RetryCap time.Duration
 
 	// IgnoreAnnounced ignores discovered servers: those whose addresses the connected server announces. Use it where

@@ -2,6 +2,7 @@ package client
 
 import (
 	"crypto/tls"
+	"fmt"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -149,3 +150,14 @@ func (c *conn) isClosed() bool {
 		return false
 	}
 }
+
+// dismiss closes a connection that is not needed. c may be nil.
+func (c *conn) dismiss() {
+	if c == nil {
+		return
+	}
+	c.close(&connection.Loss{Cause: connection.CauseUser, Err: errDismissed})
+	c.wg.Wait()
+}
+
+var errDismissed = fmt.Errorf("not needed: %w", connection.ErrClosed)

@@ -29,47 +29,86 @@
 //	reason                                    scope                          ends with
 //	a subscription has Always                 those subscriptions            the last of them
 //	the main line is in doubt, or stale       also those with OnDoubt        2 s without a doubt
-//	the server is in lame duck mode, or has   all, also queue groups         the main line: see leave.go
+//	the server is in lame duck mode, or has   all, also queue groups         the main line, after UNSUBs there
 //	lacked messages for 10 s
 //
-// # Files
+// There is only one way to replace a connection. When the main line has ended, the second line delivers the messages
+// that it has held, gets the remaining subscriptions, and comes into use. A stale main line stays open until
+// liveness.Replacement decides to close it, unless the second line has all its messages.
 //
-// These files make the decisions. They do no I/O and read no clock:
+// Each subscription has its own merge, because each begins at its own time. The first copy of a message does not win, as
+// it does in protocols with numbered packets: a new line or a stalled route would then cause duplicates while nothing has
+// failed.
 //
-//	plan, backoff  which server to try, and when
-//	linepolicy     the scope of the second line, when to change to it, and the deaf window
-//	protection     Status.Protection and its events
-//	pongtracker    which messages a PONG has confirmed
-//	unconfirmed    messages that were sent and are not confirmed
-//	outqueue       the messages to send, and which of them the next connection gets
-//	registry       the subscriptions
-//	refused        operations that the server has refused
-//	linelimit      control lines that are too long for the server
-//	readbuffer     bytes that were read and not parsed yet
+// # The deaf window
 //
-// These files carry out the decisions:
+// The deaf window is the time in which a subscriber may have missed messages. The client has received everything that
+// the server sent before its last PONG. So the window begins when the client sent the PING for that PONG. It ends with
+// the PONG that confirms the subscriptions on the new connection, or 250 ms after an early one on a second line. While
+// much data arrives, the client sends up to ten PINGs a second. They keep the window short.
 //
-//	supervise      replaces the connection in use
-//	lines          collects the facts about both lines, and closes or leaves one
-//	doubtlogins    limits the logins of a process that doubts cause
-//	pacedsocket    reads a second line in larger pieces
-//	secondline     subscribes at the second server, and compares the lines
-//	silence        wakes the supervisor when the main line is silent for unusually long
-//	leave          ends the subscriptions at a server that still answers
-//	findserver     makes the attempts that the plan wants
-//	dial, resolve  one attempt, at all addresses of a server's name
-//	handshake, tls INFO, TLS, CONNECT and the first PONG
-//	subscribe      makes all subscriptions on a new connection
-//	inuse          brings a connection into use, and counts and queues its messages after its loss
-//	writer, reader send and receive
-//	delivery       passes messages of both lines through the merge to the handlers
-//	ownmessages    Config.NoEcho on two lines
-//	replies        answers on the second line while it delivers
-//	control        SUB, UNSUB, PING and PONG, which are sent before waiting messages
-//	watched        connects package liveness, which detects a stale connection
-//	echoprobe      checks that the server delivers messages: Config.RoutedProbe
-//	share          lets a publisher use the client of a subscriber
-//	unheard        Vigil's broker and the client report to each other when they last received data
+// # Parts and files
+//
+//	supervisor: replaces the connection in use ──► connection: socket, reader, writer
+//	  │  search: finds a server that answers         ├─ control queue   CONNECT, SUB, UNSUB, PING: before messages
+//	  │  plan: which server to try, and when         ├─ messages        the publisher's queue
+//	  │  second line: subscribes there early         ├─ watcher         stale or not
+//	  └─ events, status                              └─ merge           drops the copies of the other line
+//
+// Read supervise.go first. docs/detection.md describes a connection's life for users. The files with a star make
+// decisions: they do no I/O and read no clock. The others carry out the decisions.
+//
+//	client, conn           the Client, and one connection
+//	config, errors         the options, and the client's name in errors
+//	events                 calls OnEvent
+//	share                  lets publisher.From use the client of a subscriber; neither package imports the other
+//	supervise              replaces the connection in use
+//
+//	connect_plan *         which server to try
+//	connect_backoff *      how long to wait before an attempt
+//	connect_search         makes the attempts that the plan wants
+//	connect_server         the URLs of servers
+//	connect_dial           one attempt, at all addresses of a server's name
+//	connect_resolve        DNS lookups
+//	connect_open           TCP, with parallel dials while the host does not answer
+//	connect_progress       ends an attempt that makes no progress
+//	connect_handshake      everything before CONNECT, and the check for a late INFO
+//	connect_tls            TLS, and which announced servers to trust
+//	connect_login          CONNECT and its credentials
+//	connect_version        the client's version, for CONNECT
+//	connect_subscribe      makes all subscriptions on a new connection
+//
+//	send_publish           Publish: queues a message, or waits for space
+//	send_flush             Flush, and the other waits for published messages
+//	send_queue *           the messages to send, and which of them the next connection gets
+//	send_control           SUB, UNSUB, PING and PONG, which are sent before waiting messages
+//	send_writer            writes to the socket
+//	send_pongtracker *     which messages a PONG has confirmed
+//	send_unconfirmed *     messages that were sent and are not confirmed
+//	send_drop              drops queued messages that are too old, or that the server does not support
+//	send_refused           operations that the server has refused
+//	send_linelimit         control lines that are too long for the server
+//	send_replies           answers on the second line while it delivers
+//
+//	receive_subscriptions  Subscribe and Unsubscribe
+//	receive_registry *     the subscriptions
+//	receive_reader         reads from the socket, and handles PONG, INFO and -ERR
+//	receive_buffer *       bytes that were read and not parsed yet
+//	receive_delivery       passes messages of both lines through the merge to the handlers
+//	receive_ownmessages    Config.NoEcho on two lines
+//	receive_pacedsocket    reads a second line in larger pieces
+//
+//	replace_watcher        connects package liveness, which detects a stale connection
+//	replace_echoprobe      checks that the server delivers messages: Config.RoutedProbe
+//	replace_unheard        Vigil's broker and the client report to each other when they last received data
+//	replace_silence        wakes the supervisor when the main line is silent for unusually long
+//	replace_policy *       the scope of the second line, when to change to it, and the deaf window
+//	replace_protection *   Status.Protection and its events
+//	replace_lines          collects the facts about both lines, and closes or leaves one
+//	replace_secondline     subscribes at the second server, and compares the lines
+//	replace_doubtlogins    limits the logins of a process that doubts cause
+//	replace_leave          ends the subscriptions at a server that still answers
+//	replace_inuse          brings a connection into use, and counts and queues its messages after its loss
 //
 // # Goroutines
 //
@@ -95,6 +134,8 @@
 //  2. Client.mu: state, subscriptions, the out queue, the pongTracker of each connection.
 //  3. liveness.Hub's lock: queues of events. Or silenceTimer.mu.
 //
+// resolver.mu is never held together with another lock.
+//
 // No lock is held during I/O. While a handler or AfterRead is called, only delivery.mu is held. AfterRead may wait for a
 // slow program. The other reader then waits, too, and so does the supervisor if it needs the merges.
 //
@@ -113,13 +154,32 @@
 //   - queued: it was not written completely, so the server cannot have it. The next connection sends it, after the
 //     subscriptions.
 //
+// # Which server, and when
+//
+// The client begins with the server that worked last. If an attempt takes long, it tries the next server in parallel. If
+// a server's name has several addresses, it tries them in the same way.
+//
+// The wait before the next attempt depends on the work that a failed attempt costs the server. The wait is short if no
+// process listens, and longer if the server began a TLS handshake and did not finish it. By default, an attempt has no
+// fixed time limit. It fails after 2 s without progress, or after up to 15 s if the server was slow before.
+//
 // # Many clients
 //
 // A server that stops may lose thousands of clients at the same moment. They do not know of each other, not even within
-// one process. So that they do not all reconnect at once, all waits are random. The waits also grow with the work that
-// an attempt costs the server: see backoff.go. An attempt fails after 2 s without progress, or later if the server was
-// too busy for the previous one. If INFO arrives late, the server is busy, and the client closes the connection even
-// before the TLS handshake, which would cost the server much CPU time.
+// one process. Three rules protect the server:
+//
+//   - All waits are random, and grow while attempts fail.
+//   - If INFO arrives late, the server is busy. The client then closes the connection before the TLS handshake, which
+//     would cost the server far more CPU time than the INFO.
+//   - If too many clients wait for a handshake, Vigil's broker serves the newest first. The oldest ones would reach
+//     their time limit during the handshake.
+//
+// # TLS
+//
+// After the first encrypted connection, the client never connects in plain text again. A server announces the addresses
+// of other servers in plain text, so an attacker could change them. The client therefore uses an announced name only if
+// it is in the certificate of the announcing server, or in that server's domain. Received bytes count as a sign of life
+// before they are decrypted, because a TLS record may take seconds to be complete.
 //
 // # Sources
 //

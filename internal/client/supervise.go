@@ -26,7 +26,7 @@ func (cl *Client) supervise(c *conn) {
 //
 //  1. A search finds a server. Its connection is the second line.
 //  2. The second line gets the subscriptions that linePolicy selects, if any.
-//  3. The old connection ends: by itself, or because the second line is the better one. See lines.go.
+//  3. The old connection ends: by itself, or because the second line is the better one. See replace_lines.go.
 //  4. The second line delivers its held messages, gets the remaining subscriptions, and comes into use.
 //
 // If the old connection ends first, the search comes after that. A stale connection causes EventLost and a search, but

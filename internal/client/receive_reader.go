@@ -47,14 +47,6 @@ func (c *conn) read() {
 	}
 }
 
-// signal puts a value into a channel with a buffer of one, unless there is one already.
-func signal(ch chan<- struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
-}
-
 // handleAll handles all complete operations in the read buffer, and calls AfterRead after the messages.
 func (c *conn) handleAll(b *batch) error {
 	op := &c.in.op
@@ -84,18 +76,6 @@ func (c *conn) handleAll(b *batch) error {
 		case wire.Err:
 			b.close()
 			c.handleServerError(string(bytes.Trim(op.Arg, "' ")))
-		}
-	}
-}
-
-// endIfDelivered removes a subscription that has got its maximum number of messages.
-func (cl *Client) endIfDelivered(s *subscription, delivered int64) {
-	cl.mu.Lock()
-	defer cl.mu.Unlock()
-	if delivered >= s.max && cl.subs.bySID[s.sid] == s {
-		cl.dropSubscription(s)
-		if s.countsDiffer || s.max-s.deliveredBefore > wire.MaxUnsub { // the server does not end it: see Unsubscribe
-			cl.sendUnsub(s)
 		}
 	}
 }

@@ -24,7 +24,7 @@ const maxFreeChunks = 6
 type chunk struct {
 	buf     []byte
 	tally   connection.Tally // the messages in buf
-	longest messageLine      // the longest control line of a message in buf: see linelimit.go
+	longest messageLine      // the longest control line of a message in buf: see send_linelimit.go
 	pings   []ping           // the PINGs in buf, in order
 	since   time.Time        // the messages began to wait for a connection at this time or later; zero while connected
 }

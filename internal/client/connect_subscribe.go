@@ -3,10 +3,7 @@ package client
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
-
-	"vigil/connection"
 )
 
 // subscribe makes all subscriptions that a connection does not have yet. If the PONG after them does not arrive, it
@@ -68,14 +65,3 @@ func (cl *Client) forgetNext(c *conn) {
 	}
 	cl.takeBackReplies(c)
 }
-
-// dismiss closes a connection that is not needed. c may be nil.
-func (c *conn) dismiss() {
-	if c == nil {
-		return
-	}
-	c.close(&connection.Loss{Cause: connection.CauseUser, Err: errDismissed})
-	c.wg.Wait()
-}
-
-var errDismissed = fmt.Errorf("not needed: %w", connection.ErrClosed)

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"context"
 	"errors"
 	"slices"
 	"strconv"
@@ -196,21 +195,6 @@ func (cl *Client) RefusedSince(subject string, count int64) error {
 	err := r.latest[i].err
 	r.latest = slices.Delete(r.latest, i, i+1)
 	return err
-}
-
-// Flush waits until the server has received all messages and subscriptions sent before, as Barrier does. It returns the
-// operations that the server has refused since the previous Flush: one or several *PermissionError. If several calls
-// run at the same time, each returns all of them, since the client does not know which caller an operation is from.
-func (cl *Client) Flush(ctx context.Context) error {
-	cl.mu.Lock()
-	reported := cl.refusals.reported
-	cl.mu.Unlock()
-	if err := cl.Barrier(ctx); err != nil {
-		return err
-	}
-	cl.mu.Lock()
-	defer cl.mu.Unlock()
-	return cl.refusals.takeSince(reported)
 }
 
 // Refused returns the operations that the server has refused since the previous Flush: one or several *PermissionError.

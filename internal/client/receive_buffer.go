@@ -1,5 +1,7 @@
 package client
 
+//vigil:pure
+
 import "vigil/internal/wire"
 
 // readSize is the size of the buffer on a busy connection, and firstRead on an idle one. firstRead is small because a

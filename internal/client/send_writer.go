@@ -170,3 +170,25 @@ func (c *conn) takeChunk(q *outQueue) {
 		cl.broadcast()
 	}
 }
+
+// recycle keeps chunks for reuse, and wakes publishers that wait for space. mu is held.
+func (cl *Client) recycle(chunks []*chunk) {
+	for _, c := range chunks {
+		cl.out.recycle(c)
+	}
+	if len(chunks) > 0 {
+		cl.broadcast() // there is space again
+	}
+}
+
+// maxBytesPerPing returns how many bytes of messages may be sent before the writer adds a PING. The watcher also sends
+// PINGs, when nothing has arrived for the heartbeat's Idle.
+func (cl *Client) maxBytesPerPing() int64 {
+	if cl.cfg.KeepUnconfirmed > 0 {
+		return min(maxUnpinged, int64(cl.cfg.KeepUnconfirmed)/4)
+	}
+	return maxUnpinged
+}
+
+// maxUnpinged is the maximum of bytesPerPing.
+const maxUnpinged = 1 << 20

@@ -148,10 +148,3 @@ func (cl *Client) endUse(c *conn, loss *connection.Loss) {
 	}
 	cl.out.markWaiting(now)
 }
-
-// answerFlush sends the result to a waiting Flush. done may be nil.
-func answerFlush(done chan<- error, err error) {
-	if done != nil {
-		done <- err // does not block: the channel has a buffer
-	}
-}

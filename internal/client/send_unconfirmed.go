@@ -1,8 +1,8 @@
 package client
 
-import (
-	"time"
+//vigil:pure
 
+import (
 	"vigil/connection"
 	"vigil/internal/wire"
 )
@@ -98,85 +98,4 @@ func messageOf(op *wire.Op) connection.Message {
 		m.Header, _, _ = wire.ParseHeader(op.Header()) // cannot fail: the client has encoded it
 	}
 	return m
-}
-
-// recycle keeps chunks for reuse, and wakes publishers that wait for space. mu is held.
-func (cl *Client) recycle(chunks []*chunk) {
-	for _, c := range chunks {
-		cl.out.recycle(c)
-	}
-	if len(chunks) > 0 {
-		cl.broadcast() // there is space again
-	}
-}
-
-// maxBytesPerPing returns how many bytes of messages may be sent before the writer adds a PING. The watcher also sends
-// PINGs, when nothing has arrived for the heartbeat's Idle.
-func (cl *Client) maxBytesPerPing() int64 {
-	if cl.cfg.KeepUnconfirmed > 0 {
-		return min(maxUnpinged, int64(cl.cfg.KeepUnconfirmed)/4)
-	}
-	return maxUnpinged
-}
-
-// maxUnpinged is the maximum of bytesPerPing.
-const maxUnpinged = 1 << 20
-
-// requestPong sends a PING at once if a publisher waits for space that only a PONG can free. mu is held.
-func (cl *Client) requestPong() {
-	c := cl.conn
-	publisherMayWait := cl.cfg.Resend && cl.changed != nil
-	if !publisherMayWait || c == nil {
-		return
-	}
-	awaitsPong := !c.tracker.oldestPingAt().IsZero()
-	if !awaitsPong && c.tracker.sentSincePing().Messages > 0 {
-		c.requestPing()
-	}
-}
-
-// dropExpired drops messages that have waited for a connection for longer than AwayAge, and reports them. It is called
-// before each attempt to connect, before another message is queued, and before anything is sent. It drops whole chunks,
-// so a message is dropped up to an eighth of AwayAge too late, but never too early. mu is held.
-func (cl *Client) dropExpired(now time.Time) {
-	age := cl.cfg.AwayAge
-	if age <= 0 {
-		return
-	}
-	dropped := cl.out.dropWhile(func(c *chunk) bool {
-		return !c.since.IsZero() && now.Sub(c.since) > age+age/agingSteps // its last message may be that much newer than since
-	})
-	cl.out.markWaiting(now) // dropWhile may have added a chunk, for the PINGs that were between the dropped messages
-	cl.emitDropped(dropped, now, connection.ErrTooOld)
-}
-
-// dropUnsupported drops queued messages that the new server does not support: messages with headers, or larger than its
-// max_payload. If the server received one, it would close the connection. mu is held.
-func (cl *Client) dropUnsupported(now time.Time) {
-	if !cl.headers {
-		cl.emitDropped(cl.out.dropMessages(func(op *wire.Op) bool { return op.Kind == wire.HPub }), now, connection.ErrNoHeaders)
-	}
-	if cl.maxPayload <= 0 {
-		return
-	}
-	largest := int64(0)
-	dropped := cl.out.dropMessages(func(op *wire.Op) bool {
-		size := int64(len(op.Content) - len("\r\n"))
-		if size > cl.maxPayload {
-			largest = max(largest, size)
-			return true
-		}
-		return false
-	})
-	cl.emitDropped(dropped, now, &connection.PayloadError{Size: largest, Max: cl.maxPayload})
-}
-
-// emitDropped counts and reports messages that were queued and will not be sent. mu is held.
-func (cl *Client) emitDropped(dropped connection.Tally, now time.Time, why error) {
-	if dropped.Messages == 0 {
-		return
-	}
-	cl.dropped = cl.dropped.Plus(dropped)
-	cl.events.Emit(connection.Event{Kind: connection.EventDropped, At: now, Server: cl.lastStatus.Server, Dropped: dropped, Err: why})
-	cl.broadcast()
 }

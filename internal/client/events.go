@@ -17,22 +17,21 @@ type eventLoop struct {
 	goroutine atomic.Value  // the number of the loop's goroutine, as a string, once that runs
 }
 
-// start starts the loop for the events that hub gets from now on.
-func (l *eventLoop) start(hub *liveness.Hub, cfg *Config) {
+// start starts the loop for the events that hub gets from now on. onEvent may be nil.
+func (l *eventLoop) start(hub *liveness.Hub, log *liveness.Log, onEvent func(connection.Event)) {
 	l.ended = make(chan struct{})
 	// Owned by the Client. Ends after EventClosed, which is emitted by Close or by a Connect that fails. Close waits
 	// for it, unless OnEvent called Close.
-	go l.run(hub, hub.Add(), cfg)
+	go l.run(hub, hub.Add(), log, onEvent)
 }
 
-func (l *eventLoop) run(hub *liveness.Hub, queue *liveness.Queue, cfg *Config) {
+func (l *eventLoop) run(hub *liveness.Hub, queue *liveness.Queue, log *liveness.Log, onEvent func(connection.Event)) {
 	defer close(l.ended)
 	l.goroutine.Store(goroutine())
-	log := liveness.NewLog(cfg.Logger, cfg.Errors.Client, cfg.Name)
 	hub.Each(context.Background(), queue, func(e connection.Event) bool {
 		log.Write(e)
-		if cfg.OnEvent != nil {
-			cfg.OnEvent(e)
+		if onEvent != nil {
+			onEvent(e)
 		}
 		return true
 	})

@@ -90,7 +90,7 @@ func (s *subscription) length() int {
 }
 
 // longSub is the size from which a server may refuse a SUB as too long. Such SUBs are sent last, the shortest of them
-// first, each followed by a PING. So the first one that the server refuses shows its limit: see linelimit.go.
+// first, each followed by a PING. So the first one that the server refuses shows its limit: see send_linelimit.go.
 const longSub = 1024
 
 // appendSubs appends the operations that make subscriptions, which it sorts: a SUB for each, the oldest first, except that long

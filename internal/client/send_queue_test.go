@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"testing"
-	"time"
 
 	"vigil/connection"
 )
@@ -180,30 +179,4 @@ func FuzzFilter(f *testing.F) {
 			t.Errorf("kept %q with %v, want %q", c.buf, c.tally, want)
 		}
 	})
-}
-
-func TestPongTracker(t *testing.T) {
-	var l pongTracker
-	now := time.Now()
-	at := func(ms int) time.Time { return now.Add(time.Duration(ms) * time.Millisecond) }
-	done := make(chan error, 1)
-	l.addPing(at(0), nil)
-	c := &chunk{tally: connection.Tally{Messages: 3, Bytes: 30}, pings: []ping{{before: connection.Tally{Messages: 2, Bytes: 20}, done: done}}}
-	l.addChunk(at(10), c)
-	if l.unconfirmed() != (connection.Tally{Messages: 3, Bytes: 30}) || l.sentSincePing() != (connection.Tally{Messages: 1, Bytes: 10}) {
-		t.Errorf("unconfirmed %v, unasked %v", l.unconfirmed(), l.sentSincePing())
-	}
-	if l.handlePong(at(5), 0).done != nil || l.pongs.RTT != 5*time.Millisecond || l.unconfirmed() != (connection.Tally{Messages: 3, Bytes: 30}) {
-		t.Errorf("after the first PONG: %v, rtt %v", l.unconfirmed(), l.pongs.RTT)
-	}
-	if l.handlePong(at(30), 0).done == nil || l.pongs.RTT != 20*time.Millisecond || l.unconfirmed() != (connection.Tally{Messages: 1, Bytes: 10}) {
-		t.Errorf("after the second PONG: %v, rtt %v", l.unconfirmed(), l.pongs.RTT)
-	}
-	if l.handlePong(at(40), 0).done != nil || l.unconfirmed() != (connection.Tally{Messages: 1, Bytes: 10}) {
-		t.Error("a PONG that answers nothing changes nothing")
-	}
-	l.unsend(connection.Tally{Messages: 1, Bytes: 10})
-	if l.unconfirmed() != (connection.Tally{}) {
-		t.Errorf("taken back: %v", l.unconfirmed())
-	}
 }
