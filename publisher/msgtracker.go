@@ -20,9 +20,10 @@ var ErrNoReceiver = errors.New("there is no subscriber to the subject")
 // msgTracker keeps the published messages until it is known whether each one was received. It has no clock, lock or
 // connection. receiverCheck passes the current time and all answers to it, and sends the messages that it returns.
 //
-// Each message has a reply subject. If there are no subscribers, the broker sends the status 503 (no responders) to
-// the reply subject at once. A stream sends an answer when it has stored the message. Subscribers send nothing. So a
-// subscriber has received the message if a PONG shows that the broker has processed it, and no answer came before.
+// Each message has a reply subject, and a PING follows the messages. If there are no subscribers, the broker sends the
+// status 503 (no responders) to the reply subject at once. A stream sends an answer when it has stored the message.
+// Subscribers send nothing. So a subscriber has received the message if a PONG shows that the broker has processed it,
+// and no answer came before.
 //
 // For a stream, the PONG is too early: the stream may still be storing the message. So after the first answer of a
 // stream, the tracker learns the subjects of that stream, and waits for an answer to each message to them.

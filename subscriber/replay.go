@@ -48,7 +48,14 @@ const (
 
 // replay reads a stream for a subscription with the option Replay. It creates a consumer that delivers to an inbox of
 // the subscription, and requests as many messages as fit into the queue. After any error, gap or lost connection it
-// creates another consumer, which continues after the last message.
+// creates another consumer, which continues after the last message. It does the same if the consumer is silent for too
+// long. The queue has space for all requested messages, so the subscription never drops any.
+//
+//	queue ◄─ cursor ◄─ inbox ◄── its own consumer ◄── stream
+//	  │        └─ after a gap, a lost connection or silence: creates another consumer
+//	  └─ has space: requests more
+//
+// Without Durable, only the cursor remembers the position in the stream. With Durable, the broker does.
 //
 // Two goroutines use it: run creates the consumers and sends all requests, and the connection's reader calls receive.
 type replay struct {

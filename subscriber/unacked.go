@@ -10,6 +10,14 @@ import (
 // unackedMsgs holds the messages that a durable consumer has delivered to us and that we have not acknowledged yet,
 // and the latest acknowledged ones.
 //
+// The consumer's max_ack_pending limits how many messages are delivered and not acknowledged. With a limit of 1, a crash
+// repeats at most one message, and the order stays the same. But each message takes a round trip. So if no other program
+// reads from the consumer, the subscriber raises the limit to maxPrefetch. It lowers the limit again when another program
+// starts to read.
+//
+// After a lost connection, the broker delivers unacknowledged messages again. add drops those that the program has
+// handled.
+//
 // To release a message means to send a nak for it: the broker then delivers it again, to us or to another program.
 type unackedMsgs struct {
 	unhandled []unackedMsg // in the order in which the program handles them: it handles the first one now, or will next
