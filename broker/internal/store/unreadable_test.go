@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store/vfs"
-
 	"vigil/internal/testenv"
 )
 
@@ -67,26 +66,21 @@ func (b *blockedStore) block(names ...string) (unblock func()) {
 	b.closeLastFile()
 	clear(b.cache.chunks)
 	away := b.t.TempDir()
-	check := func(err error) {
-		if err != nil {
-			b.t.Fatal(err)
-		}
-	}
 	for _, name := range names {
 		path := filepath.Join(b.path, name)
 		info, err := os.Stat(path)
-		check(err)
-		check(os.Rename(path, filepath.Join(away, filepath.Base(name))))
+		testenv.Must(b.t, err)
+		testenv.Must(b.t, os.Rename(path, filepath.Join(away, filepath.Base(name))))
 		if info.IsDir() {
-			check(os.WriteFile(path, nil, 0o600))
+			testenv.Must(b.t, os.WriteFile(path, nil, 0o600))
 		} else {
-			check(os.Mkdir(path, 0o700))
+			testenv.Must(b.t, os.Mkdir(path, 0o700))
 		}
 	}
 	return func() {
 		for _, name := range names {
-			check(os.Remove(filepath.Join(b.path, name)))
-			check(os.Rename(filepath.Join(away, filepath.Base(name)), filepath.Join(b.path, name)))
+			testenv.Must(b.t, os.Remove(filepath.Join(b.path, name)))
+			testenv.Must(b.t, os.Rename(filepath.Join(away, filepath.Base(name)), filepath.Join(b.path, name)))
 		}
 	}
 }
