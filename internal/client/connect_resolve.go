@@ -41,7 +41,7 @@ const (
 )
 
 // lookUp returns the known addresses of a server. It also begins a DNS lookup, unless the last one was less than
-// lookUpEvery ago. ended is closed when the lookup has ended; the method result then returns the new addresses. ended is nil if no
+// lookUpEvery ago. ended is closed when the lookup has ended; r.result then returns the new addresses. ended is nil if no
 // lookup is in progress. A lookup continues even if the attempt that needs it ends.
 func (r *resolver) lookUp(s server) (addresses []string, ended <-chan struct{}) {
 	host, port, err := net.SplitHostPort(s.address)
