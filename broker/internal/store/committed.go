@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"io/fs"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 // The journal cannot show that its end is missing: that looks like an unfinished write. So each commit records in
@@ -43,7 +45,7 @@ func parseMark(b []byte) (m commitMark, ok bool) {
 
 // readMark returns false if the mark is damaged, or missing as in the store of an older program.
 func (s *Store) readMark() (m commitMark, ok bool, err error) {
-	b, err := readFile(s.cfg.FS, committedFile)
+	b, err := vfs.ReadFile(s.cfg.FS, committedFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return m, false, nil
 	}
@@ -61,19 +63,6 @@ func (s *Store) markAt(end uint64) commitMark {
 	return commitMark{end, s.lastID, uint32(len(s.byID)), s.seqs + s.unreadableSeqs}
 }
 
-// setLast raises the last sequence. The mark does not count it for an unreadable stream, whose records are dropped.
-func (st *Stream) setLast(last uint64) {
-	if st.last = last; st.err == nil && !st.removed {
-		st.markLast(last)
-	}
-}
-
-// markLast sets the sequence that the mark counts for the stream.
-func (st *Stream) markLast(last uint64) {
-	st.store.seqs += last - st.markedLast
-	st.markedLast = last
-}
-
 // createMark writes the mark for the journal that Open has read. It replaces committedFile atomically, so that a power
 // loss never leaves a part of it.
 func (s *Store) createMark() error {
@@ -81,7 +70,7 @@ func (s *Store) createMark() error {
 	if end == s.fileStart+fileHead { // a file without frames may not exist
 		end = s.fileStart
 	}
-	if err := replace(s.cfg.FS, committedFile, [][]byte{s.markAt(end).append(nil)}); err != nil {
+	if err := vfs.Replace(s.cfg.FS, committedFile, [][]byte{s.markAt(end).append(nil)}); err != nil {
 		s.mark.disabled = true // a store on a full disk must open, so that messages can be purged
 		return nil
 	}
@@ -93,18 +82,18 @@ func (s *Store) syncMark() error {
 	if s.mark.disabled {
 		return nil
 	}
-	return syncFile(s.cfg.FS, committedFile)
+	return vfs.SyncFile(s.cfg.FS, committedFile)
 }
 
 // markWriter overwrites committedFile. Only the goroutine that calls Commit uses it.
 type markWriter struct {
-	file   File // nil before the first write
+	file   vfs.File // nil before the first write
 	buffer [markSize]byte
 	// disabled is set if Open could not write the file. The store then works like that of an older program.
 	disabled bool
 }
 
-func (w *markWriter) write(fs FS, m commitMark) error {
+func (w *markWriter) write(fs vfs.FS, m commitMark) error {
 	if w.disabled {
 		return nil
 	}
@@ -121,57 +110,9 @@ func (w *markWriter) write(fs FS, m commitMark) error {
 
 func (w *markWriter) close() error {
 	f := w.file
-	if w.file = nil; f == nil {
+	w.file = nil
+	if f == nil {
 		return nil
 	}
 	return errors.Join(f.Sync(), f.Close())
-}
-
-// maxSavedAtClose limits the streams whose states Close saves. Each needs about five syncs, and a stop must be quick.
-const maxSavedAtClose = 64
-
-// checkpointAtClose runs a checkpoint, so that no change depends only on the journal. All changes must be committed.
-// So a failure, as on a full disk, loses nothing: the journal files stay.
-func (s *Store) checkpointAtClose() {
-	changed := 0
-	for _, st := range s.byID {
-		if st.changed {
-			changed++
-		}
-	}
-	if s.cfg.Volatile || s.Err() != nil || changed > maxSavedAtClose {
-		return
-	}
-	cp := s.preparing
-	if s.preparing = nil; cp == nil {
-		if !s.hasJournalFile() {
-			return
-		}
-		cp = s.newCheckpoint()
-		if s.mark.write(s.cfg.FS, s.markAt(s.fileStart)) != nil || s.journal.open(s.cfg.FS, journalFile(s.fileStart)) != nil {
-			s.removeEmptyJournal(cp)
-			return
-		}
-	}
-	if cp.prepare(Budget{}); s.err != nil || cp.save() != nil {
-		s.removeEmptyJournal(cp)
-		return
-	}
-	_ = s.commitEmptyFrame()
-}
-
-// removeEmptyJournal removes the journal file that a failed checkpoint has started. On a full disk, Open could not write
-// to that file. It continues the previous file instead, which has space at its end.
-func (s *Store) removeEmptyJournal(cp *checkpoint) {
-	previous, err := s.cfg.FS.Open(journalFile(cp.journals[len(cp.journals)-1]), false)
-	if err == nil && previous.Close() == nil && !s.hasJournalFile() && s.journal.close() == nil {
-		_ = s.cfg.FS.Remove(journalFile(s.fileStart)) // if this fails, the store is still complete
-	}
-}
-
-// commitEmptyFrame ends the journal with a frame without records. Otherwise Open could not tell a complete journal from
-// one that was emptied, and would not report that the disk has lost a file.
-func (s *Store) commitEmptyFrame() error {
-	s.staged.b = make([]byte, frameHead)
-	return s.Take().Commit()
 }

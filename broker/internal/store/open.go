@@ -9,12 +9,15 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+
+	"vigil/broker/internal/store/vfs"
 )
 
 // Open opens a store. In an empty directory, it creates one. The store has all changes for which
 // Commit returned without an error.
 func Open(cfg Config) (*Store, error) {
-	s := &Store{cfg: cfg.withDefaults(), version: version1, freeFrames: make(chan []byte, 2), streams: make(map[string]*Stream), byID: make(map[uint32]*Stream)}
+	s := &Store{cfg: cfg.withDefaults(), version: version1, streams: make(map[string]*Stream), byID: make(map[uint32]*Stream)}
+	s.staged.freeFrames = make(chan []byte, 2)
 	s.key = checksum(cfg.Key) // for a new store; readKey replaces it with the key of an existing one
 	if cfg.Key == 0 {
 		s.key = checksum(rand.Uint32())
@@ -48,7 +51,7 @@ func (s *Store) readKey() error {
 	var damagedErr error
 	found, versions := 0, make(map[string]bool)
 	for _, name := range keyCopies {
-		b, err := readFile(s.cfg.FS, name)
+		b, err := vfs.ReadFile(s.cfg.FS, name)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -89,7 +92,7 @@ func (s *Store) readKey() error {
 func (s *Store) writeKey(version string) error {
 	b := encodeFile(version, binary.LittleEndian.AppendUint32(nil, uint32(s.key)))
 	for _, name := range keyCopies {
-		if err := replace(s.cfg.FS, name, b); err != nil {
+		if err := vfs.Replace(s.cfg.FS, name, b); err != nil {
 			return err
 		}
 	}
@@ -362,8 +365,7 @@ func (s *Store) reportLost(file, from, to uint64) {
 // replayRecords applies the changes of one frame.
 func (s *Store) replayRecords(records []byte, position uint64) error {
 	for len(records) >= recordHead {
-		kind, id := records[0], binary.LittleEndian.Uint32(records[1:])
-		size := recordHead + int(binary.LittleEndian.Uint32(records[5:]))
+		kind, id, size := parseRecordHead(records)
 		if size > len(records) {
 			return nil
 		}
@@ -518,7 +520,7 @@ func (s *Store) continueJournal(starts []uint64, lastFrame frameExtent) error {
 }
 
 // rewriteFrame writes a frame of the current journal file again, unchanged.
-func (s *Store) rewriteFrame(f File, frame frameExtent) error {
+func (s *Store) rewriteFrame(f vfs.File, frame frameExtent) error {
 	b, offset := make([]byte, frame.size), int64(frame.position-s.fileStart)
 	if n, err := f.ReadAt(b, offset); n < len(b) {
 		return err

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"vigil/broker/internal/store/vfs"
 	"vigil/internal/testenv"
 )
 
@@ -22,7 +23,7 @@ type blockedStore struct {
 
 func newBlockedStore(t *testing.T) *blockedStore {
 	b := &blockedStore{t: t, path: t.TempDir(), last: make(map[string]uint64)}
-	dir, err := Dir(b.path)
+	dir, err := vfs.Dir(b.path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,26 +66,21 @@ func (b *blockedStore) block(names ...string) (unblock func()) {
 	b.closeLastFile()
 	clear(b.cache.chunks)
 	away := b.t.TempDir()
-	check := func(err error) {
-		if err != nil {
-			b.t.Fatal(err)
-		}
-	}
 	for _, name := range names {
 		path := filepath.Join(b.path, name)
 		info, err := os.Stat(path)
-		check(err)
-		check(os.Rename(path, filepath.Join(away, filepath.Base(name))))
+		testenv.Must(b.t, err)
+		testenv.Must(b.t, os.Rename(path, filepath.Join(away, filepath.Base(name))))
 		if info.IsDir() {
-			check(os.WriteFile(path, nil, 0o600))
+			testenv.Must(b.t, os.WriteFile(path, nil, 0o600))
 		} else {
-			check(os.Mkdir(path, 0o700))
+			testenv.Must(b.t, os.Mkdir(path, 0o700))
 		}
 	}
 	return func() {
 		for _, name := range names {
-			check(os.Remove(filepath.Join(b.path, name)))
-			check(os.Rename(filepath.Join(away, filepath.Base(name)), filepath.Join(b.path, name)))
+			testenv.Must(b.t, os.Remove(filepath.Join(b.path, name)))
+			testenv.Must(b.t, os.Rename(filepath.Join(away, filepath.Base(name)), filepath.Join(b.path, name)))
 		}
 	}
 }
@@ -215,7 +211,7 @@ func TestUnreadableAtRandom(t *testing.T) {
 	}
 	for seed := range uint64(testenv.Pick(20, 200, 5000)) {
 		r := rand.New(rand.NewPCG(seed, 9))
-		fs := &unreadableSegments{FS: Memory()}
+		fs := &unreadableSegments{FS: vfs.Memory()}
 		cfg := small(fs)
 		cfg.Damaged = func(d Damage) { t.Error(seed, d) }
 		s := mustOpen(t, cfg)

@@ -1,6 +1,0 @@
-//go:build !linux
-
-package store
-
-// flush does nothing on this system: Sync writes the whole file at once.
-func flush(File, int64) error { return nil }

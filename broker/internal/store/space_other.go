@@ -1,5 +1,0 @@
-//go:build !linux && !darwin && !freebsd
-
-package store
-
-func spaceOf(string) Space { return Space{} }

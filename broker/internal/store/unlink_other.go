@@ -1,6 +1,0 @@
-//go:build !linux
-
-package store
-
-// unlinkInPieces only calls unlink on this system.
-func unlinkInPieces(_ string, unlink func() error) error { return unlink() }

@@ -1,0 +1,142 @@
+package client
+
+import (
+	"bytes"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/client/merge"
+	"vigil/internal/wire"
+)
+
+// subscription is one subscription. It stays the same when the client reconnects.
+type subscription struct {
+	// Fixed after construction.
+	sid     string
+	subject string
+	queue   string
+	lines   Lines
+	handler func(*wire.Op)
+	refused func(*connection.PermissionError, int64) // as Config.OnRefused; may be nil
+
+	// Guarded by the client's mu.
+	sentAt          time.Time // when the SUB was queued for a connection that was not a second line
+	max             int64     // number of messages after which the subscription ends, 0 for no limit
+	deliveredBefore int64     // value of delivered when the SUB was sent on the present connection
+	unsubSent       bool      // SendUnsub was called
+	countsDiffer    bool      // the server counts other messages than the client, because of a merge: it gets no maximum
+
+	// Changed with delivery.mu and the client's mu held. Only a goroutine that holds delivery.mu may use the merge.
+	merge  *merge.Merge[heldMessage] // nil unless the subscription is, or recently was, on two lines
+	second subAtSecond
+
+	// limited is true if max is set. The reader checks it without the lock.
+	limited atomic.Bool
+
+	// delivered counts the messages since the first SUB, over all connections. A batch writes it.
+	delivered atomic.Int64
+}
+
+// registry has the subscriptions. The reader looks them up for each message, and each new connection gets them all. The
+// caller must hold the client's lock.
+type registry struct {
+	lastSID int64 // the sid of the newest subscription
+	bySID   map[string]*subscription
+
+	withLines  [OnLeave + 1]int // the number of subscriptions, by their Lines
+	inGroups   int              // the number of members of queue groups
+	lastAlways int64            // the sid of the newest subscription with Always
+}
+
+// add adds a subscription with a new sid.
+func (r *registry) add(subject, queue string, lines Lines, handler func(*wire.Op)) *subscription {
+	if r.bySID == nil {
+		r.bySID = make(map[string]*subscription)
+	}
+	r.lastSID++
+	s := &subscription{sid: strconv.FormatInt(r.lastSID, 10), subject: subject, queue: queue, lines: lines, handler: handler}
+	r.bySID[s.sid] = s
+	if lines == Always {
+		r.lastAlways = r.lastSID
+	}
+	r.count(s, 1)
+	return s
+}
+
+// count adds n to the numbers that include s.
+func (r *registry) count(s *subscription, n int) {
+	r.withLines[s.lines] += n
+	if s.queue != "" {
+		r.inGroups += n
+	}
+}
+
+// remove removes a subscription.
+func (r *registry) remove(s *subscription) {
+	delete(r.bySID, s.sid)
+	r.count(s, -1)
+}
+
+// length returns the size of the SUB's control line, as servers count it: without the name "SUB ".
+func (s *subscription) length() int {
+	n := len(s.subject) + len(" ") + len(s.sid)
+	if s.queue != "" {
+		n += len(s.queue) + len(" ")
+	}
+	return n
+}
+
+// longSub is the size from which a server may refuse a SUB as too long. Such SUBs are sent last, the shortest of them
+// first, each followed by a PING. So the first one that the server refuses shows its limit: see send_linelimit.go.
+const longSub = 1024
+
+// appendSubs appends the operations that make subscriptions, which it sorts: a SUB for each, the oldest first, except that long
+// ones come last. If a subscription ends after a number of messages, an UNSUB with the remaining number follows, since
+// the server counts from the SUB. A SUB whose length is limit or more is left out; 0 means no limit. pings is the
+// number of PINGs among the operations.
+func appendSubs(dst []byte, subs []*subscription, limit int) (ops []byte, pings int) {
+	slices.SortFunc(subs, func(a, b *subscription) int {
+		if a, b := a.length(), b.length(); max(a, b) >= longSub && a != b {
+			return a - b
+		}
+		return compareSIDs(a.sid, b.sid)
+	})
+	for _, s := range subs {
+		s.deliveredBefore = s.delivered.Load()
+		remaining := s.max - s.deliveredBefore
+		if s.unsubSent || s.max > 0 && remaining <= 0 {
+			continue
+		}
+		if limit > 0 && s.length() >= limit {
+			continue
+		}
+		dst = wire.AppendSub(dst, s.subject, s.queue, s.sid)
+		if remaining > 0 && remaining <= wire.MaxUnsub && !s.countsDiffer { // the server cannot count more
+			dst = wire.AppendUnsub(dst, s.sid, remaining)
+		}
+		if s.length() >= longSub {
+			dst = append(dst, wire.PingLine...)
+			pings++
+		}
+	}
+	return dst, pings
+}
+
+// appendUnsubs appends an UNSUB for each subscription.
+func (r *registry) appendUnsubs(dst []byte) []byte {
+	for sid := range r.bySID {
+		dst = wire.AppendUnsub(dst, sid, 0)
+	}
+	return dst
+}
+
+// compareSIDs compares two sids by their numeric value. They have no leading zeros.
+func compareSIDs(a, b string) int {
+	if len(a) != len(b) {
+		return len(a) - len(b)
+	}
+	return bytes.Compare([]byte(a), []byte(b))
+}

@@ -1,0 +1,289 @@
+package client
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/wire"
+)
+
+// chunkSize limits one write to the socket. A PING can be sent between two chunks, so it waits for at most this many
+// bytes of messages.
+const chunkSize = 256 << 10
+
+// maxFreeChunks is the maximum number of written chunks that are kept for reuse. KeepUnconfirmed raises it: see
+// outQueue.extraFree. The default OutBuffer has the size of four chunks. Chunks are not quite full, so up to five are
+// queued, and one more is being written. With a lower maximum, the client would allocate memory again whenever the
+// queue fills.
+const maxFreeChunks = 6
+
+// chunk has complete operations. The client sends them with one call of Write.
+type chunk struct {
+	buf     []byte
+	tally   connection.Tally // the messages in buf
+	longest messageLine      // the longest control line of a message in buf: see send_linelimit.go
+	pings   []ping           // the PINGs in buf, in order
+	since   time.Time        // the messages began to wait for a connection at this time or later; zero while connected
+}
+
+// ping is a PING that waits to be sent.
+type ping struct {
+	before  connection.Tally // the messages before it in its chunk
+	done    chan<- error     // receives nil for a PONG, or an error if none will arrive; may be nil
+	longest messageLine      // the longest control line before it in its chunk
+}
+
+func (c *chunk) reset() {
+	c.buf, c.tally, c.longest, c.since = c.buf[:0], connection.Tally{}, messageLine{}, time.Time{}
+	clear(c.pings)
+	c.pings = c.pings[:0]
+}
+
+// outQueue has the messages that wait to be sent, and PINGs between them, in order. The caller must hold the client's
+// lock.
+type outQueue struct {
+	chunks    []*chunk
+	tally     connection.Tally // the messages in chunks
+	size      int              // bytes in chunks, of messages and PINGs
+	free      []*chunk         // written chunks for reuse, up to maxFreeChunks+extraFree
+	extraFree int              // for the chunks that KeepUnconfirmed keeps
+	// limit is the maximum size of a chunk, 0 for chunkSize. It is smaller on a slow connection, so that PINGs do not
+	// wait long.
+	limit int
+}
+
+// tail returns the chunk for the next operation, which has up to n bytes: the last chunk, or a new one if the operation
+// might not fit.
+func (q *outQueue) tail(n int) *chunk {
+	var since time.Time
+	if k := len(q.chunks); k > 0 {
+		c := q.chunks[k-1]
+		if len(c.buf)+n <= cmp.Or(q.limit, chunkSize) || len(c.buf) == 0 {
+			return c
+		}
+		since = c.since
+	}
+	c := q.newChunk()
+	c.since = since
+	q.chunks = append(q.chunks, c)
+	return c
+}
+
+func (q *outQueue) newChunk() *chunk {
+	if k := len(q.free); k > 0 {
+		c := q.free[k-1]
+		q.free = q.free[:k-1]
+		return c
+	}
+	return new(chunk)
+}
+
+// addMessage appends a message: a PUB, or an HPUB if there is a header block. n is the maximum size of the operation.
+func (q *outQueue) addMessage(n int, subject, reply string, header, payload []byte) {
+	c := q.tail(n)
+	before := len(c.buf)
+	if len(header) > 0 {
+		c.buf = wire.AppendHPub(c.buf, subject, reply, header, payload)
+	} else {
+		c.buf = wire.AppendPub(c.buf, subject, reply, payload)
+	}
+	grown := len(c.buf) - before
+	line := grown - len(header) - len(payload) - len("PUB \r\n\r\n") // size of the control line's arguments
+	if len(header) > 0 {
+		line -= len("H")
+	}
+	if line > c.longest.size {
+		c.longest = messageLine{line, before}
+	}
+	q.size += grown
+	c.tally.Messages++
+	c.tally.Bytes += int64(grown)
+	q.tally.Messages++
+	q.tally.Bytes += int64(grown)
+}
+
+// addPing appends a PING.
+func (q *outQueue) addPing(done chan<- error) {
+	c := q.tail(len(wire.PingLine))
+	c.buf = append(c.buf, wire.PingLine...)
+	c.pings = append(c.pings, ping{before: c.tally, done: done, longest: c.longest})
+	q.size += len(wire.PingLine)
+}
+
+// pop removes and returns the first chunk, or nil if the queue is empty.
+func (q *outQueue) pop() *chunk {
+	if len(q.chunks) == 0 {
+		return nil
+	}
+	c := q.chunks[0]
+	n := copy(q.chunks, q.chunks[1:])
+	q.chunks[n] = nil
+	q.chunks = q.chunks[:n]
+	q.size -= len(c.buf)
+	q.tally = q.tally.Minus(c.tally)
+	return c
+}
+
+// pushFront puts a chunk back at the front.
+func (q *outQueue) pushFront(c *chunk) {
+	q.chunks = append(q.chunks, nil)
+	copy(q.chunks[1:], q.chunks)
+	q.chunks[0] = c
+	q.size += len(c.buf)
+	q.tally = q.tally.Plus(c.tally)
+}
+
+// shouldWakePublishers reports whether to wake the publishers that wait for space. maxSize is the maximum size of the
+// queue in bytes. The result is true if half of maxSize is free, or if two more chunks fit. To wake the publishers
+// after each chunk would cost more CPU time.
+func (q *outQueue) shouldWakePublishers(maxSize int) bool {
+	return q.size <= max(maxSize/2, maxSize-2*cmp.Or(q.limit, chunkSize))
+}
+
+// recycle keeps a written chunk for reuse, unless enough are kept or a large message has made it too big.
+func (q *outQueue) recycle(c *chunk) {
+	if len(q.free) < maxFreeChunks+q.extraFree && cap(c.buf) <= 2*chunkSize {
+		c.reset()
+		q.free = append(q.free, c)
+	}
+}
+
+// removePings removes the PINGs and returns them. It is called when the connection ends, because no PONGs will
+// arrive for them.
+func (q *outQueue) removePings() []ping {
+	var dropped []ping
+	q.chunks = slices.DeleteFunc(q.chunks, func(c *chunk) bool {
+		dropped = append(dropped, c.pings...)
+		sizeBefore := len(c.buf)
+		c.keepUnwritten(0) // all messages, without the PINGs
+		q.size -= sizeBefore - len(c.buf)
+		return len(c.buf) == 0
+	})
+	return dropped
+}
+
+// keepUnwritten removes the PINGs, and the messages that were written completely. written is the number of bytes of the
+// chunk that were written. If only a part of a message was written, the server cannot have handled it, so the whole
+// message is kept.
+func (c *chunk) keepUnwritten(written int) {
+	c.keep(func(end int) bool { return end > written })
+}
+
+// countUnwritten counts the messages that keepUnwritten would keep.
+func (c *chunk) countUnwritten(written int) (t connection.Tally) {
+	c.each(func(start, end int, _ *wire.Op) {
+		if end > written {
+			t.Messages++
+			t.Bytes += int64(end - start)
+		}
+	})
+	return t
+}
+
+// keep removes the PINGs, and the messages for which want returns false. The argument of want is the offset of the
+// message's end.
+func (c *chunk) keep(want func(end int) bool) {
+	kept, tally, longest := c.buf[:0], connection.Tally{}, messageLine{}
+	c.each(func(start, end int, op *wire.Op) {
+		if want(end) {
+			if size := lengthOf(op); size > longest.size {
+				longest = messageLine{size, len(kept)}
+			}
+			kept = append(kept, c.buf[start:end]...)
+			tally.Messages++
+			tally.Bytes += int64(end - start)
+		}
+	})
+	c.buf, c.tally, c.longest, c.pings = kept, tally, longest, nil
+}
+
+// each calls f with every message, and the offsets of its start and end. f may overwrite the bytes before end.
+func (c *chunk) each(f func(start, end int, op *wire.Op)) {
+	p := wire.Parser{MaxControlLine: math.MaxInt32, MaxPayload: math.MaxInt32}
+	var op wire.Op
+	for offset, buf := 0, c.buf; offset < len(buf); {
+		n, err := p.Next(buf[offset:], &op)
+		if err != nil || n == 0 {
+			break // impossible: chunks have complete operations
+		}
+		if op.Kind == wire.Pub || op.Kind == wire.HPub {
+			f(offset, offset+n, &op)
+		}
+		offset += n
+	}
+}
+
+// markWaiting records that the queued chunks wait for a connection from now on.
+func (q *outQueue) markWaiting(now time.Time) {
+	for _, c := range q.chunks {
+		if c.since.IsZero() {
+			c.since = now
+		}
+	}
+}
+
+// clearWaiting records that there is a connection again.
+func (q *outQueue) clearWaiting() {
+	for _, c := range q.chunks {
+		c.since = time.Time{}
+	}
+}
+
+// splitByAge starts another chunk if the last one has waited for longer than step. It is called for each message that
+// is queued while there is no connection. So the messages of a chunk have about the same age, and dropExpired can drop
+// whole chunks.
+func (q *outQueue) splitByAge(now time.Time, step time.Duration) {
+	if k := len(q.chunks); k > 0 && now.Sub(q.chunks[k-1].since) <= step {
+		return
+	}
+	c := q.newChunk()
+	c.since = now
+	q.chunks = append(q.chunks, c)
+}
+
+// dropWhile drops chunks from the front while mustDrop returns true, and returns the dropped messages.
+func (q *outQueue) dropWhile(mustDrop func(*chunk) bool) (dropped connection.Tally) {
+	var pings []ping
+	for len(q.chunks) > 0 && mustDrop(q.chunks[0]) {
+		c := q.pop()
+		dropped = dropped.Plus(c.tally)
+		pings = append(pings, c.pings...)
+		q.recycle(c)
+	}
+	q.pingAgain(pings)
+	return dropped
+}
+
+// pingAgain appends PINGs that were between dropped messages.
+func (q *outQueue) pingAgain(pings []ping) {
+	for _, p := range pings {
+		q.addPing(p.done)
+	}
+}
+
+// dropMessages drops the messages for which mustDrop returns true.
+func (q *outQueue) dropMessages(mustDrop func(op *wire.Op) bool) (dropped connection.Tally) {
+	var pings []ping
+	for _, c := range q.chunks {
+		isDropped := make(map[int]bool) // by the offset of the message's end
+		c.each(func(_, end int, op *wire.Op) {
+			if mustDrop(op) {
+				isDropped[end] = true
+			}
+		})
+		if len(isDropped) == 0 {
+			continue
+		}
+		sizeBefore, tallyBefore := len(c.buf), c.tally
+		pings = append(pings, c.pings...)
+		c.keep(func(end int) bool { return !isDropped[end] })
+		q.size -= sizeBefore - len(c.buf)
+		q.tally = q.tally.Minus(tallyBefore).Plus(c.tally)
+		dropped = dropped.Plus(tallyBefore).Minus(c.tally)
+	}
+	q.pingAgain(pings)
+	return dropped
+}
