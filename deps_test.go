@@ -80,7 +80,7 @@ var layers = [][]string{
 	{"internal/testbroker/..."},
 	{"broker/brokertest/...", "internal/testenv/..."},
 	{"internal/lab/fault", "internal/lab/natsjs", "internal/lab/report"},
-	{"internal/lab"},
+	{"cmd/vigil/internal/control", "cmd/vigil/internal/output", "internal/lab"},
 	{"cmd/vigil/internal/connect", "internal/lab/..."},
 	{"cmd/vigil/internal/brokercmd", "cmd/vigil/internal/doctorcmd", "cmd/vigil/internal/messagecmd", "cmd/vigil/internal/movecmd"},
 	{"cmd/vigil", "cmd/vigil-lab", "integration/..."},

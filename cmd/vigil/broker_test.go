@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/broker"
+	"vigil/cmd/vigil/internal/connect"
 	"vigil/internal/testenv"
 )
 
@@ -27,7 +27,7 @@ const programEnv = "VIGIL_TEST_PROGRAM"
 func TestMain(m *testing.M) {
 	if os.Getenv(programEnv) != "" {
 		if slices.Contains(os.Args, "lesson") { // see withLongHeartbeat
-			attemptTimeout = patience
+			connect.AttemptTimeout = patience
 		}
 		main()
 	}
@@ -39,18 +39,18 @@ func TestMain(m *testing.M) {
 type brokerProcess struct {
 	cmd    *exec.Cmd
 	url    string
-	errors output
+	errors capture
 }
 
-// output collects what a program prints.
-type output struct {
+// capture collects what a program prints.
+type capture struct {
 	mu      sync.Mutex
 	text    strings.Builder
 	written chan struct{} // has a value after new text was added
 }
 
 // Write implements io.Writer.
-func (w *output) Write(p []byte) (int, error) {
+func (w *capture) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	select {
@@ -60,14 +60,14 @@ func (w *output) Write(p []byte) (int, error) {
 	return w.text.Write(p)
 }
 
-func (w *output) String() string {
+func (w *capture) String() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.text.String()
 }
 
 // awaitText waits until the program has printed text.
-func (w *output) awaitText(t *testing.T, text string) {
+func (w *capture) awaitText(t *testing.T, text string) {
 	t.Helper()
 	for deadline := time.After(patience); !strings.Contains(w.String(), text); {
 		select {
@@ -83,7 +83,7 @@ const patience = testenv.Patience
 
 func runBroker(t *testing.T, args ...string) *brokerProcess {
 	t.Helper()
-	r := &brokerProcess{errors: output{written: make(chan struct{}, 1)}, cmd: exec.Command(os.Args[0], append([]string{"broker"}, args...)...)}
+	r := &brokerProcess{errors: capture{written: make(chan struct{}, 1)}, cmd: exec.Command(os.Args[0], append([]string{"broker"}, args...)...)}
 	r.cmd.Env = append(os.Environ(), programEnv+"=1")
 	r.cmd.Stderr = &r.errors
 	out, err := r.cmd.StdoutPipe()
@@ -210,31 +210,4 @@ func runProgram(t *testing.T, status int, args ...string) string {
 		t.Errorf("%q: exited with %v, printed %q, want status %d", args, err, out, status)
 	}
 	return string(out)
-}
-
-// If the second file cannot be written, the first is removed. A file that another process has
-// replaced stays.
-func TestRunFiles(t *testing.T) {
-	b, err := broker.Start(broker.Config{Port: broker.RandomPort})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = stop(b) }()
-	dir := t.TempDir()
-	pid := filepath.Join(dir, "pid")
-	files := runFiles{pid: pid, ports: filepath.Join(dir, "missing")}
-	if err := files.write(b); err == nil {
-		t.Error("no error for a directory that does not exist")
-	}
-	wantEmpty(t, dir)
-	files = runFiles{pid: pid}
-	if err := files.write(b); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(pid, []byte("1"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := files.remove(); err != nil || read(t, pid) != "1" {
-		t.Errorf("another's file: error %v", err)
-	}
 }

@@ -42,7 +42,7 @@ func TestDoctorFollowsMessages(t *testing.T) {
 	here := startCluster("here")
 	there := startCluster("there", &server.RemoteGatewayOpts{Name: "here", URLs: []*url.URL{{Scheme: "nats", Host: here.GatewayAddr().String()}}})
 	connect := func(s *server.Server, user string, subjects ...string) *nats.Conn {
-		nc, err := nats.Connect(s.ClientURL(), nats.UserInfo(user, "p"), nats.Name(user), nats.Timeout(patience))
+		nc, err := natsserver.Connect(s.ClientURL(), nats.UserInfo(user, "p"), nats.Name(user))
 		if err != nil {
 			t.Fatal(err)
 		}

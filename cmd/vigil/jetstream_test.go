@@ -3,14 +3,12 @@ package main
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"vigil/broker/conf"
-	streams "vigil/broker/jetstream"
+	"vigil/internal/testenv/natsserver"
 )
 
 // Stored messages are still there after a restart, with long and with short flags.
@@ -45,7 +43,7 @@ func TestBrokerKeepsStreams(t *testing.T) {
 
 func streamsOf(t *testing.T, url string, options ...nats.Option) jetstream.JetStream {
 	t.Helper()
-	nc, err := nats.Connect(url, append(options, nats.Timeout(patience))...)
+	nc, err := natsserver.Connect(url, options...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,37 +82,6 @@ func TestBrokerReportsDamage(t *testing.T) {
 	}
 	r = runBroker(t, "-js", "-sd", dir, "-p", "-1")
 	r.errors.awaitText(t, "damage in the store")
-}
-
-func TestStreamFlags(t *testing.T) {
-	const none = "no directory"
-	for _, tc := range []struct {
-		flags streamFlags
-		file  *conf.File
-		want  string // the directory
-		wrong string
-	}{
-		{flags: streamFlags{dir: "x"}, wrong: "add --jetstream"},
-		{flags: streamFlags{reserve: 1}, wrong: "add --jetstream"},
-		{flags: streamFlags{reserve: 1}, file: &conf.File{JetStream: &streams.Config{Dir: "y"}}, want: "y"},
-		{flags: streamFlags{on: true}, file: &conf.File{JetStream: &streams.Config{MaxDisk: -1}}, want: none},
-		{flags: streamFlags{on: true}, want: streams.TemporaryDir()},
-		{flags: streamFlags{on: true, dir: "x"}, want: "x"},
-		{flags: streamFlags{on: true}, file: &conf.File{StoreDir: "y"}, want: "y"},
-		{file: &conf.File{StoreDir: "y"}},
-		{flags: streamFlags{dir: "x"}, file: &conf.File{JetStream: &streams.Config{Dir: "y"}}, want: "x"},
-		{file: &conf.File{JetStream: &streams.Config{Dir: "y"}}, want: "y"},
-		{},
-	} {
-		got, err := tc.flags.config(tc.file)
-		switch {
-		case tc.wrong != "" && (err == nil || !strings.Contains(err.Error(), tc.wrong)):
-			t.Errorf("%+v: error %v, want one with %q", tc.flags, err, tc.wrong)
-		case tc.want == none && err == nil && got != nil && got.Dir == "":
-		case tc.wrong == "" && (err != nil || (got != nil) != (tc.want != "") || got != nil && (got.Dir != tc.want || got.DiskReserve != int64(tc.flags.reserve))):
-			t.Errorf("%+v and a file with %+v: %+v, %v; want %q", tc.flags, tc.file, got, err, tc.want)
-		}
-	}
 }
 
 // With accounts in the configuration file, only accounts with jetstream have streams, even if a flag

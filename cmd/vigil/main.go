@@ -14,6 +14,9 @@
 //
 // The clients work with Vigil's broker and with any other NATS server. They accept the flags, the
 // environment variables and the contexts (named servers and logins) of the nats tool.
+//
+// The commands are in the packages below internal, with the tests of their parts. The tests in this folder run the whole
+// program as a process.
 package main
 
 import (
@@ -22,12 +25,17 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"vigil/cmd/vigil/internal/brokercmd"
+	"vigil/cmd/vigil/internal/connect"
+	"vigil/cmd/vigil/internal/doctorcmd"
+	"vigil/cmd/vigil/internal/messagecmd"
+	"vigil/cmd/vigil/internal/movecmd"
 	"vigil/internal/cli"
 )
 
 func main() {
 	root := rootCommand()
-	root.SetArgs(withLongFlags(os.Args[1:])) // vigil broker also accepts nats-server's form, -config
+	root.SetArgs(brokercmd.WithLongFlags(os.Args[1:])) // vigil broker also accepts nats-server's form, -config
 	os.Exit(cli.Run(root))
 }
 
@@ -56,7 +64,9 @@ statuses of Nagios plugins instead.`,
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	root.AddCommand(brokerCommand(), subCommand(), pubCommand(), reqCommand(), replyCommand(), pingCommand(),
-		checkCommand(), doctorCommand(), moveCommand(), contextCommand(), testBrokerCommand(), versionCommand(), cli.ManCommand(root))
+	root.AddCommand(brokercmd.Broker(),
+		messagecmd.Sub(), messagecmd.Pub(), messagecmd.Req(), messagecmd.Reply(), messagecmd.Ping(), messagecmd.Check(),
+		doctorcmd.Doctor(), movecmd.Move(), connect.ContextCommand(), brokercmd.TestBroker(),
+		versionCommand(), cli.ManCommand(root))
 	return root
 }

@@ -5,11 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/nats-io/nats.go"
-
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
-	"vigil/subscriber"
+	"vigil/internal/testenv/natsserver"
 )
 
 // startTwoServers starts a cluster of two nats-servers, and returns them with the value for --server.
@@ -36,7 +34,7 @@ func TestSubRedundant(t *testing.T) {
 	servers, urls := startTwoServers(t)
 	sub := start(t, nil, "", "sub", "-s", urls, "orders", "--redundant", "--raw")
 	inUse, second := awaitSecondServer(t, sub, servers)
-	nc, err := nats.Connect(second.URL())
+	nc, err := natsserver.Connect(second.URL())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +66,7 @@ func TestReplyRedundant(t *testing.T) {
 	servers, urls := startTwoServers(t)
 	reply := start(t, nil, "", "reply", "-s", urls, "count", "{{Count}}", "--redundant", "--queue", "", "--count", "2")
 	inUse, _ := awaitSecondServer(t, reply, servers)
-	nc, err := nats.Connect(inUse.URL())
+	nc, err := natsserver.Connect(inUse.URL())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,22 +103,8 @@ func TestRedundantWithQueueGroup(t *testing.T) {
 		`--redundant needs --queue ""`:               {"reply", "a", "--echo", "--redundant"},
 	} {
 		_, stderr := run(t, 2, args...)
-		if !strings.Contains(stderr, want) || !strings.Contains(stderr, noCopyInQueueGroup) {
+		if !strings.Contains(stderr, want) || !strings.Contains(stderr, "a message goes to only one member of a queue group, so a second server has no copy") {
 			t.Errorf("%v: %s", args, stderr)
-		}
-	}
-}
-
-func TestRecordsOfSecondLineEvents(t *testing.T) {
-	t.Parallel()
-	for want, e := range map[string]subscriber.Event{
-		`"event":"protected","server":"nats://b:1"`: {Kind: subscriber.EventProtected, Server: "nats://b:1"},
-		`"subject":"a","event":"lines differ","server":"nats://a:1"`: {
-			Kind: subscriber.EventLinesDiffer, Server: "nats://a:1", Subject: "a", Err: subscriber.ErrMainBehind},
-		`"queue_groups_at_risk":true`: {Kind: subscriber.EventResumed, QueueGroupsAtRisk: true},
-	} {
-		if got := string(encode(eventOf(e))); !strings.Contains(got, want) {
-			t.Errorf("got %s, want %s in it", got, want)
 		}
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"vigil/internal/testenv/natsserver"
 )
 
 // SIGHUP applies the changed file. Clients that are still allowed stay connected and miss no
@@ -145,7 +147,7 @@ func TestReloadByMessage(t *testing.T) {
 	path := writeConf(t, filepath.Join(t.TempDir(), "nats.conf"), conf(""))
 	r := runBroker(t, "-c", path)
 	connect := func(user string) (*nats.Conn, error) {
-		return nats.Connect(r.url, nats.UserInfo(user, "sesame"), nats.Timeout(patience))
+		return natsserver.Connect(r.url, nats.UserInfo(user, "sesame"))
 	}
 	admin, err := connect("admin")
 	if err != nil {

@@ -11,13 +11,14 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 // sendRequests sends requests and waits until the broker has delivered them. answer waits for the
 // next reply.
 func sendRequests(t *testing.T, url, subject string, requests ...string) (answer func() (string, error)) {
 	t.Helper()
-	nc, err := nats.Connect(url, nats.Timeout(patience))
+	nc, err := natsserver.Connect(url)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,6 +102,7 @@ func TestReplyAtATerminal(t *testing.T) {
 	c.wantStatus(t, 130)
 	// The timeout gives the same output and status as the second signal. Only the time differs, and
 	// measuring it needs an idle machine.
+	const drainTimeout = 5 * time.Second // of vigil reply
 	if took := time.Since(first); testenv.Long() && took >= drainTimeout {
 		t.Errorf("ended %v after the first signal: by its timeout, not by the second signal", took)
 	}

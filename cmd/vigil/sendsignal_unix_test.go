@@ -3,10 +3,8 @@
 package main
 
 import (
-	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"testing"
 )
 
@@ -20,21 +18,9 @@ func TestSendSignal(t *testing.T) {
 		if byFile {
 			target = file
 		}
-		if err := sendSignal("quit=" + target); err != nil {
-			t.Fatal(err)
-		}
+		runProgram(t, 0, "broker", "--signal", "quit="+target)
 		if err := r.cmd.Wait(); err != nil {
 			t.Errorf("exited with %v", err)
-		}
-	}
-	for request, want := range map[string]string{
-		"restart":                         "want reload, reopen",
-		"reload=x":                        "want the process ID",
-		"reload=" + os.DevNull:            "want the process ID",
-		"reload=" + strconv.Itoa(1<<22+1): "no such process",
-	} {
-		if err := sendSignal(request); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", request, err, want)
 		}
 	}
 }

@@ -14,6 +14,8 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/nats-io/nats.go"
+
+	"vigil/internal/testenv/natsserver"
 )
 
 // runTestBroker runs the program and returns the URLs of the broker and the control.
@@ -71,7 +73,7 @@ func ask(t *testing.T, method, url, body string) (status int, text string) {
 func TestCommandsOfThePage(t *testing.T) {
 	t.Parallel()
 	broker, control := runTestBroker(t)
-	nc, err := nats.Connect(broker, nats.Name("orders"), nats.PingInterval(500*time.Millisecond), nats.MaxPingsOutstanding(2),
+	nc, err := natsserver.Connect(broker, nats.Name("orders"), nats.PingInterval(500*time.Millisecond), nats.MaxPingsOutstanding(2),
 		nats.ReconnectWait(10*time.Millisecond), nats.ReconnectJitter(0, 0), nats.MaxReconnects(-1), nats.RetryOnFailedConnect(true), nats.Timeout(500*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
@@ -128,7 +130,7 @@ func TestTestBrokerWithLoginAndTLS(t *testing.T) {
 		t.Fatalf("the authority is %q", ca)
 	}
 	secure := nats.Secure(&tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12})
-	nc, err := nats.Connect(broker, secure, nats.Timeout(patience), nats.UserInfo("ann", "secret"))
+	nc, err := natsserver.Connect(broker, secure, nats.UserInfo("ann", "secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +138,7 @@ func TestTestBrokerWithLoginAndTLS(t *testing.T) {
 	if nc.MaxPayload() != 2000 {
 		t.Errorf("the payload is limited to %d bytes, want 2000", nc.MaxPayload())
 	}
-	if nc, err := nats.Connect(broker, secure, nats.Timeout(patience), nats.UserInfo("ann", "wrong")); err == nil {
+	if nc, err := natsserver.Connect(broker, secure, nats.UserInfo("ann", "wrong")); err == nil {
 		nc.Close()
 		t.Error("connected with a wrong password")
 	}
@@ -148,7 +150,7 @@ func TestTestBrokerWithLoginAndTLS(t *testing.T) {
 	if status, text := ask(t, http.MethodPost, control+"/v1/restart", ""); status != http.StatusOK {
 		t.Fatal(text)
 	}
-	again, err := nats.Connect(broker, secure, nats.Timeout(patience), nats.UserInfo("ann", "secret"))
+	again, err := natsserver.Connect(broker, secure, nats.UserInfo("ann", "secret"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"vigil/broker"
+	"vigil/cmd/vigil/internal/output"
 	"vigil/internal/cli"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsserver"
@@ -56,8 +57,8 @@ func brokers(t *testing.T, test func(t *testing.T, url string)) {
 // needs to run.
 type process struct {
 	cmd    *exec.Cmd
-	stdout *output
-	stderr *output
+	stdout *capture
+	stderr *capture
 	ended  chan struct{}
 	status int // set when ended is closed
 }
@@ -71,7 +72,7 @@ func start(t *testing.T, env []string, stdin string, args ...string) *process {
 func startWith(t *testing.T, attributes *syscall.SysProcAttr, env []string, stdin io.Reader, args ...string) *process {
 	t.Helper()
 	args = withLongHeartbeat(args)
-	newWords := func() *output { return &output{written: make(chan struct{}, 1)} }
+	newWords := func() *capture { return &capture{written: make(chan struct{}, 1)} }
 	c := &process{cmd: exec.Command(os.Args[0], args...), stdout: newWords(), stderr: newWords(), ended: make(chan struct{})}
 	c.cmd.Env = append([]string{programEnv + "=1", "PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir()}, env...)
 	c.cmd.SysProcAttr = attributes
@@ -239,7 +240,7 @@ func TestReqAndReply(t *testing.T) {
 		c.wantStatus(t, 0)
 		lines := strings.Split(c.stdout.String(), "\n")
 		for i, want := range []string{"one", "two"} {
-			var r record
+			var r output.Record
 			if err := json.Unmarshal([]byte(lines[i]), &r); err != nil || r.Type != "reply" || r.Data == nil || *r.Data != want || r.RTT == nil || *r.RTT <= 0 {
 				t.Errorf("%s: %v", lines[i], err)
 			}
@@ -313,7 +314,7 @@ func TestPing(t *testing.T) {
 		stdout, _ = run(t, 0, "ping", "-s", url, "-c", "2", "-i", "0s", "--json")
 		var got []string
 		for line := range strings.Lines(stdout) {
-			var r record
+			var r output.Record
 			if err := json.Unmarshal([]byte(line), &r); err != nil || r.State != "connected" || r.Server != url {
 				t.Errorf("%s: %v", line, err)
 			}
@@ -622,5 +623,17 @@ func TestManAndCompletion(t *testing.T) {
 	c.wantStatus(t, 0)
 	if !strings.HasPrefix(c.stdout.String(), "prod\n") {
 		t.Errorf("contexts are completed to %q", c.stdout)
+	}
+}
+
+// The line about published messages comes after the line about the connection.
+func TestPublishedCount(t *testing.T) {
+	t.Parallel()
+	url := natsserver.Start(t, server.Options{}).ClientURL()
+	for args, want := range map[string]string{"a x": "published 1 byte to a\n", "a xy": "published 2 bytes to a\n", "a x --count 3": "published 3 messages, 3 bytes, to a\n"} {
+		_, stderr := run(t, 0, append([]string{"pub", "-s", url}, strings.Split(args, " ")...)...)
+		if first, second, _ := strings.Cut(stderr, "\n"); !strings.HasSuffix(first, "connected: "+url) || !strings.HasSuffix(second, want) {
+			t.Errorf("%s: %s", args, stderr)
+		}
 	}
 }

@@ -13,7 +13,11 @@ import (
 func TestBaselineOfEnvironment(t *testing.T) {
 	testenv.NeedAll(t)
 	var lines []string
-	for _, path := range []string{"vigil/broker", "vigil/cmd/vigil", "vigil/cmd/vigil-lab", "vigil/internal/cli"} {
+	for _, path := range []string{
+		"vigil/broker", "vigil/cmd/vigil", "vigil/cmd/vigil-lab", "vigil/internal/cli",
+		"vigil/cmd/vigil/internal/output", "vigil/cmd/vigil/internal/connect", "vigil/cmd/vigil/internal/messagecmd",
+		"vigil/cmd/vigil/internal/brokercmd", "vigil/cmd/vigil/internal/doctorcmd", "vigil/cmd/vigil/internal/movecmd",
+	} {
 		p, err := project(t).check(path)
 		if err != nil {
 			t.Fatal(err)

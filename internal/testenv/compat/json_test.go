@@ -15,13 +15,13 @@ import (
 // objects are the types that are written or read as JSON: the command or route that users know, and the
 // package and name of the type. A type within a function has the function's name before it.
 var objects = []struct{ use, pkg, name string }{
-	{"vigil --json", "cmd/vigil", "record"},
+	{"vigil --json", "cmd/vigil/internal/output", "Record"},
 	{"vigil --json, errors", "internal/cli", "Failure"},
 	{"vigil doctor --json", "internal/doctor", "Report"},
-	{"vigil sub --dump", "cmd/vigil", "dumped"},
-	{"vigil check --format json", "cmd/vigil", "resultJSON.v"},
-	{"vigil broker --ports_file_dir", "cmd/vigil", "write.ports"},
-	{"vigil --context", "cmd/vigil", "settings"},
+	{"vigil sub --dump", "cmd/vigil/internal/messagecmd", "dumped"},
+	{"vigil check --format json", "cmd/vigil/internal/messagecmd", "resultJSON.v"},
+	{"vigil broker --ports_file_dir", "cmd/vigil/internal/brokercmd", "write.ports"},
+	{"vigil --context", "cmd/vigil/internal/connect", "Settings"},
 
 	{"vigil-lab --json", "internal/lab/poweroff", "Result"},
 	{"vigil-lab false-alarms --json", "internal/lab/poweroff", "AlarmResult"},
@@ -72,7 +72,7 @@ func TestBaselineOfJSON(t *testing.T) {
 		}
 		lines = append(lines, keys(o.use, "", typ)...)
 	}
-	text, err := os.ReadFile(root + "/internal/testbroker/control/openapi.json")
+	text, err := os.ReadFile(root + "/cmd/vigil/internal/control/openapi.json")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,223 @@
+package brokercmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"vigil/broker"
+	"vigil/broker/conf"
+	"vigil/broker/jetstream"
+	"vigil/broker/websocket"
+	"vigil/internal/cli"
+)
+
+// stopTimeout limits a graceful shutdown.
+const stopTimeout = 5 * time.Second
+
+// Broker returns the command vigil broker.
+func Broker() *cobra.Command {
+	flags := newBrokerFlags()
+	cmd := &cobra.Command{
+		Use:   "broker",
+		Short: "Start a broker and print its URL",
+		Long: `Start a broker and print the URL that clients connect to.
+
+With -c, the broker reads a configuration file of nats-server. Flags override the
+file. Without a file, the broker listens on 127.0.0.1; with a file, it listens on
+all interfaces unless the file or --addr names an address.
+
+Some settings of nats-server are not supported. The broker does not start if
+ignoring one could lose messages or let in clients that should be refused. For the
+others it logs a warning.
+
+Set users, passwords and TLS in the file: other users of the machine can read a
+command line.
+
+Signals:
+
+  SIGINT, SIGTERM  stop
+  SIGUSR2          lame duck mode: accept no new clients, ask the others to move
+                   to another server, close them one by one, then stop
+  SIGHUP           reload the configuration file; clients that are still allowed
+                   stay connected. If a changed setting needs a restart, the whole
+                   reload is refused and the old configuration stays in effect.
+  SIGUSR1          reopen the log file, after it was rotated
+
+When clients no longer need much of the broker's memory, the broker returns that
+memory to the system within seconds.
+
+Sizes are in bytes, or have a unit: K, M and G are powers of 1000, KB, MB and GB
+are powers of 1024.`,
+		Example: `  vigil broker
+  vigil broker -c nats.conf      use a configuration file
+  vigil broker -t -c nats.conf   only check the file
+  vigil broker -p -1             listen on any free port
+  vigil broker -m 8222           monitoring on http://127.0.0.1:8222
+  vigil broker --max_payload 8MB --memory_budget 2GB
+  vigil broker -a 0.0.0.0        listen on all interfaces, without a login`,
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return cli.Usagef("unexpected argument %q; pass a configuration file with -c FILE", args[0])
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if flags.nats.signal != "" {
+				return sendSignal(flags.nats.signal)
+			}
+			config, err := flags.config(nil)
+			if wrong, ok := errors.AsType[*conf.Error](err); ok {
+				for _, problem := range wrong.Problems {
+					fmt.Fprintf(os.Stderr, "%s: %s\n", cmd.Root().Name(), problem)
+				}
+				return &cli.StatusError{Status: cli.Failed}
+			}
+			if err != nil {
+				return err
+			}
+			log, err := openLog(cmd.Root().Name(), config)
+			if err != nil {
+				return err
+			}
+			defer log.close()
+			log.warn(config)
+			if flags.check {
+				fmt.Fprintf(os.Stderr, "%s: configuration file %s is valid\n", cmd.Root().Name(), flags.path)
+				return nil
+			}
+			return serve(cmd, flags, config, log)
+		},
+	}
+	cmd.Flags().AddFlagSet(flags.flags)
+	cmd.SetFlagErrorFunc(explainFlagError)
+	cmd.SetUsageFunc(func(cmd *cobra.Command) error { return writeUsage(cmd, flags.limits) })
+	return cmd
+}
+
+// writeUsage writes the usage of a command. The flags in group have a section of their own.
+func writeUsage(cmd *cobra.Command, group *pflag.FlagSet) error {
+	rest := pflag.NewFlagSet("Flags", pflag.ContinueOnError)
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if group.Lookup(f.Name) == nil {
+			rest.AddFlag(f)
+		}
+	})
+	_, err := fmt.Fprintf(cmd.OutOrStderr(), "Usage:\n  %s\n\nExamples:\n%s\n\nFlags:\n%s\n%s:\n%s",
+		cmd.UseLine(), cmd.Example, rest.FlagUsages(), group.Name(), group.FlagUsages())
+	return err
+}
+
+// service is a running broker with the configuration, the log and the WebSocket listener that belong
+// to it.
+type service struct {
+	*broker.Broker
+	flags     *brokerFlags
+	config    *brokerConfig
+	websocket *websocket.Listener // nil without WebSocket
+	streams   broker.Participant  // nil without JetStream
+	log       *brokerLog
+	reloading sync.Mutex // held during a reload, and until the broker has started
+}
+
+// serve runs a broker until the command's context is done or lame duck mode has ended.
+func serve(cmd *cobra.Command, flags *brokerFlags, config *brokerConfig, log *brokerLog) (err error) {
+	lameDuck, reload, reopen, stopSignals := brokerSignals()
+	defer stopSignals()
+	s := &service{flags: flags, config: config, log: log}
+	s.reloading.Lock()
+	err = s.start()
+	s.reloading.Unlock()
+	if err != nil {
+		return err
+	}
+	if err := config.files.write(s.Broker); err != nil {
+		return errors.Join(err, stop(s.Broker))
+	}
+	defer func() { err = errors.Join(err, s.config.files.remove()) }() // s.config: a reload may have replaced config
+	ctx, cancel := context.WithCancel(cmd.Context())
+	var background sync.WaitGroup
+	background.Go(func() { s.ManageMemory(ctx) }) // returns unused memory to the system
+	defer background.Wait()
+	defer cancel() // runs before Wait, and ends ManageMemory
+	fmt.Fprintln(cmd.OutOrStdout(), s.URL())
+	if addr := s.MonitorAddr(); addr != nil { // not to standard output, where scripts read one line
+		scheme := "http"
+		if config.MonitorTLS {
+			scheme = "https"
+		}
+		log.notice(fmt.Sprintf("monitoring: %s://%s%s", scheme, addr, config.WithDefaults().MonitorPath))
+	}
+	if s.websocket != nil {
+		scheme := "ws"
+		if config.websocket.TLS != nil {
+			scheme = "wss"
+		}
+		log.notice(fmt.Sprintf("websocket: %s://%s", scheme, s.websocket.Addr()))
+	}
+	if flags.nats.trace {
+		log.notice("--trace has no effect: messages are never logged")
+	}
+	log.notice(describeAccess(config))
+	if err := notifyReady(); err != nil {
+		log.notice("could not notify systemd that the broker is ready: " + err.Error())
+	}
+	return s.handleSignals(cmd.Context(), lameDuck, reload, reopen)
+}
+
+// start starts the broker and, if the configuration has them, its WebSocket listener and JetStream.
+func (s *service) start() error {
+	cfg := s.config.Config
+	cfg.Logger, cfg.OnReload = s.log.log, s.reload
+	if s.config.websocket != nil {
+		l, err := websocket.Listen(*s.config.websocket)
+		if err != nil {
+			return err
+		}
+		s.websocket, cfg.Listeners = l, append(cfg.Listeners, l)
+	}
+	if s.config.streams != nil {
+		streams := *s.config.streams
+		streams.Logger = s.log.streamLog()
+		jetstream.RaiseMaxProcs()
+		s.streams = jetstream.NewFor(streams, s.config.streamAccounts())
+		cfg.Participants = append(cfg.Participants, s.streams)
+	}
+	b, err := broker.Start(cfg)
+	s.Broker = b
+	return s.config.explain(err)
+}
+
+// handleSignals handles signals until one of them, or ctx, stops the broker.
+func (s *service) handleSignals(ctx context.Context, lameDuck, reload, reopen <-chan os.Signal) error {
+	for {
+		select {
+		case <-reload:
+			_ = s.reload() // it logs its error
+			continue
+		case <-reopen:
+			s.log.reopen()
+			continue
+		case <-ctx.Done():
+			return stop(s.Broker)
+		case <-lameDuck: // handled below
+		}
+		if err := s.LameDuck(ctx); err != nil && ctx.Err() == nil {
+			return err
+		}
+		return stop(s.Broker) // ctx may have interrupted LameDuck
+	}
+}
+
+// stop shuts the broker down gracefully, within stopTimeout.
+func stop(b *broker.Broker) error {
+	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	defer cancel()
+	return b.Shutdown(ctx)
+}

@@ -1,0 +1,121 @@
+package brokercmd
+
+import (
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	stock "github.com/nats-io/nats-server/v2/server"
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"vigil/broker"
+)
+
+// rootCommand returns the program with only the commands of this package.
+func rootCommand() *cobra.Command {
+	root := &cobra.Command{Use: "vigil"}
+	root.AddCommand(Broker(), TestBroker())
+	return root
+}
+
+func TestWrongLoginFlags(t *testing.T) {
+	for flags, c := range map[natsFlags]broker.Config{
+		{user: "ann"}:                            {},
+		{password: "x"}:                          {},
+		{token: "x", user: "ann", password: "x"}: {},
+		{token: "x"}:                             {Users: []broker.User{{Name: "ann"}}},
+	} {
+		if err := flags.addLogin(&c); err == nil {
+			t.Errorf("%+v is accepted", flags)
+		}
+	}
+}
+
+// Each flag of nats-server, with one or two dashes, sets a flag of its own or is refused by its name.
+func TestAllFlagsOfNATSServer(t *testing.T) {
+	theirs := flag.NewFlagSet("nats-server", flag.ContinueOnError)
+	if _, err := stock.ConfigureOptions(theirs, nil, nil, nil, nil); err != nil {
+		t.Fatal(err)
+	}
+	theirs.VisitAll(func(f *flag.Flag) {
+		for _, dashes := range []string{"-", "--"} {
+			args := []string{"broker", dashes + f.Name}
+			if _, isBool := f.Value.(interface{ IsBoolFlag() bool }); !isBool {
+				args = append(args, "17")
+			}
+			cmd, rest, err := rootCommand().Find(WithLongFlags(args))
+			if err != nil {
+				t.Fatal(err)
+			}
+			cmd.SetErr(io.Discard)
+			cmd.InitDefaultHelpFlag()
+			if err := cmd.ParseFlags(rest); err != nil {
+				if err = cmd.FlagErrorFunc()(cmd, err); !strings.Contains(err.Error(), " -"+f.Name+" is not supported: ") {
+					t.Errorf("%s: %v", args, err)
+				}
+				continue
+			}
+			if cmd.Flags().NFlag() == 0 || cmd.Flags().NArg() > 0 {
+				t.Errorf("%s is read as %s", args, rest)
+			}
+			cmd.Flags().Visit(func(set *pflag.Flag) {
+				if value := set.Value.String(); !strings.HasPrefix(value, "17") && value != "true" {
+					t.Errorf("%s sets --%s to %q", args, set.Name, value)
+				}
+			})
+		}
+	})
+}
+
+// The flags for the log's times and the advertised address override the file.
+func TestFlagsOverrideLogTime(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "nats.conf")
+	if err := os.WriteFile(path, []byte("logtime: false\nclient_advertise: a"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for line, want := range map[string]string{
+		"":                                   "true false a:0",
+		"-client_advertise [::1]":            "true false [::1]:0",
+		"-T -logtime_utc":                    "false true a:0",
+		"-logtime=false -client_advertise b": "true false b:0",
+	} {
+		b := newBrokerFlags()
+		if err := b.flags.Parse(WithLongFlags(append([]string{"broker", "-c", path}, strings.Fields(line)...))[1:]); err != nil {
+			t.Fatal(err)
+		}
+		c, err := b.config(nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(c.log.NoTime, c.log.UTC, " ", c.Advertise); got != want {
+			t.Errorf("%q: %s, want %s", line, got, want)
+		}
+	}
+}
+
+// The broker accepts long flags with one dash, as nats-server does.
+func TestFlagsWithOneDash(t *testing.T) {
+	for line, want := range map[string]string{
+		"broker -config a.conf -js -sd /data":  "broker --config a.conf --jetstream --store_dir /data",
+		"broker -config=a.conf -http_port=1":   "broker --config=a.conf --http_port=1",
+		"broker --js -DV -sd=/data -sl=reload": "broker --jetstream -D -V --store_dir=/data --signal=reload",
+		"broker -p 1 -p4222 -D --port -1":      "broker -p 1 -p4222 -D --port -1",
+		"broker -log x -nothing - --":          "broker --log_file x -nothing - --",
+		"broker --log x --log=y -log=z":        "broker --log_file x --log_file=y --log_file=z",
+		"broker --log --log=false --log":       "broker --log --log=false --log",
+		"broker -logtime --p 1 --DVV=false":    "broker --logtime -p 1 -D=false -V=false",
+		"broker --pass -js -Dn -tls -nx -js":   "broker --pass -js -Dn -tls -nx --jetstream",
+		"broker --log false --log=off":         "broker --log false --log=off",
+		"broker -tc a.conf -- -js":             "broker -tc a.conf -- -js",
+		"sub -config x":                        "sub -config x",
+	} {
+		if got := strings.Join(WithLongFlags(strings.Fields(line)), " "); got != want {
+			t.Errorf("%s: got %s", line, got)
+		}
+	}
+}

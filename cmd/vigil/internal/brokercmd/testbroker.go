@@ -1,0 +1,143 @@
+package brokercmd
+
+import (
+	"context"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+
+	"github.com/google/uuid"
+	"github.com/spf13/cobra"
+
+	"vigil/broker"
+	"vigil/cmd/vigil/internal/control"
+	"vigil/internal/cli"
+	"vigil/internal/testbroker/embedded"
+	"vigil/internal/testbroker/faultproxy"
+)
+
+// testBroker holds the flags of vigil test-broker. The command runs a broker behind a proxy
+// (faultproxy), which simulates failures of the broker. A test requests these failures from an HTTP
+// server, called the control.
+type testBroker struct {
+	controlAddr string // where the control listens
+	allowRemote bool   // controlAddr may be reachable from other machines
+	login       faultproxy.Login
+	tls         bool
+	dropPackets bool // after a crash, the kernel drops the packets of clients
+	broker      broker.Config
+}
+
+// TestBroker returns the command vigil test-broker.
+func TestBroker() *cobra.Command {
+	var b testBroker
+	cmd := &cobra.Command{
+		Use:   "test-broker",
+		Short: "Start a broker for tests; HTTP requests make it crash or fail in other ways",
+		Long: `Start a broker for tests. The test can make it crash, or fail in other ways, by
+HTTP requests. It listens on free ports of 127.0.0.1 and prints two lines: the URL
+that clients connect to, and the URL of the control, which takes the test's
+requests. SIGINT and SIGTERM stop it.
+
+The control describes its requests in /openapi.json. It has no login, so it
+listens only on loopback addresses unless --allow_remote_control is given.
+
+The name that clients see for the server is a UUID. It stays the same when the
+test restarts the broker.
+
+So that tests need not wait, --lame_duck_grace_period is 0 and
+--lame_duck_duration 1s if you do not set them.`,
+		Example: `  vigil test-broker
+  vigil test-broker --control 127.0.0.1:8333
+  curl -d '{"subject": "orders.>", "count": 1}' 127.0.0.1:8333/v1/await/subscribers
+  curl -d '' 127.0.0.1:8333/v1/crash
+  curl -d '' 127.0.0.1:8333/v1/restart
+  curl -d '{"within": "5s"}' 127.0.0.1:8333/v1/await/reconnect
+  curl 127.0.0.1:8333/v1/timeline`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return b.run(cmd) },
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&b.controlAddr, "control", "127.0.0.1:0", "`host:port` on which the control listens; port 0 is any free one")
+	flags.BoolVar(&b.allowRemote, "allow_remote_control", false, "allow --control addresses that other machines can reach")
+	flags.StringVar(&b.login.User, "user", "", "require this user name from clients")
+	flags.StringVar(&b.login.Password, "pass", "", "require this password from clients")
+	flags.StringVar(&b.login.Token, "auth", "", "require this token from clients")
+	flags.BoolVar(&b.tls, "tls", false, "require TLS, with a new certificate; the control returns its CA at /v1/ca")
+	flags.BoolVar(&b.dropPackets, "drop_packets", false, "after a crash, the kernel drops packets from clients, so that TCP does not acknowledge them; only on Linux")
+	limits := limitFlags(&b.broker)
+	flags.AddFlagSet(limits)
+	cmd.SetUsageFunc(func(cmd *cobra.Command) error { return writeUsage(cmd, limits) })
+	return cmd
+}
+
+// run starts the broker and the control, and serves until the command's context is done.
+func (b *testBroker) run(cmd *cobra.Command) (err error) {
+	for _, name := range []string{"user", "pass", "auth"} {
+		if f := cmd.Flags().Lookup(name); f.Changed && f.Value.String() == "" {
+			return cli.Usagef("--%s is empty, so that clients could log in without it; is an environment variable not set? To require no login, leave out the flag", name)
+		}
+	}
+	l, err := b.listen(cmd.Context())
+	if err != nil {
+		return err
+	}
+	b.broker.Name = uuid.NewString()
+	cfg := faultproxy.Config{
+		StartBroker: func(addr net.Addr) (faultproxy.Backend, error) { return embedded.Start(b.broker, b.login, addr) },
+		Serve:       embedded.Serve,
+		Login:       b.login,
+		DropPackets: b.dropPackets,
+		TLS:         b.tls,
+	}
+	var ca string
+	if b.tls {
+		authority, certificate, err := embedded.NewCertificate()
+		if err != nil {
+			return errors.Join(fmt.Errorf("test-broker: make a certificate: %w", err), l.Close())
+		}
+		b.broker.TLS = embedded.WithCertificate(nil, certificate)
+		ca = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: authority.Raw}))
+	}
+	proxy, err := faultproxy.Start(cfg)
+	if err != nil {
+		if wrong, ok := errors.AsType[*broker.ConfigError](err); ok {
+			err = asUsageError(wrong)
+		}
+		return errors.Join(err, l.Close())
+	}
+	fmt.Fprintf(cmd.OutOrStdout(), "%s\nhttp://%s\n", proxy.URL(), l.Addr())
+	ctx, cancel := context.WithCancel(cmd.Context())
+	defer cancel()
+	var serving sync.WaitGroup
+	// Ends when ctx is done, or after an error; run waits for it.
+	serving.Go(func() {
+		err = control.New(proxy, ca).Serve(ctx, l)
+		cancel()
+	})
+	<-ctx.Done()
+	closeErr := proxy.Close() // also ends requests that are still waiting
+	serving.Wait()
+	return errors.Join(err, closeErr)
+}
+
+// listen opens the listener for the control.
+func (b *testBroker) listen(ctx context.Context) (net.Listener, error) {
+	host, _, err := net.SplitHostPort(b.controlAddr)
+	if err != nil {
+		return nil, cli.Usagef("--control %q: want host:port", b.controlAddr)
+	}
+	ip := net.ParseIP(host)
+	isLoopback := host == "localhost" || ip != nil && ip.IsLoopback()
+	if !isLoopback && !b.allowRemote {
+		return nil, cli.Usagef("--control %q: the control has no login, and other machines could reach it; use a loopback address, or allow it with --allow_remote_control", b.controlAddr)
+	}
+	var lc net.ListenConfig
+	l, err := lc.Listen(ctx, "tcp", b.controlAddr)
+	if err != nil {
+		return nil, fmt.Errorf("test-broker: listen for the control: %w; choose another port, or 0 for any free one", err)
+	}
+	return l, nil
+}

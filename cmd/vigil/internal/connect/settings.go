@@ -1,0 +1,277 @@
+package connect
+
+import (
+	"cmp"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"vigil/auth"
+	"vigil/internal/cli"
+)
+
+// Settings are the server to connect to and the login. The JSON names are those in the nats tool's
+// context files.
+type Settings struct {
+	URL      string `json:"url"`
+	User     string `json:"user"`
+	Password string `json:"password"`
+	Token    string `json:"token"`
+	Creds    string `json:"creds"` // file with a JWT and a seed
+	NKey     string `json:"nkey"`  // file with a seed
+	JWT      string `json:"user_jwt"`
+	Seed     string `json:"user_seed"`
+	Cert     string `json:"cert"` // file, like Key and CA
+	Key      string `json:"key"`
+	CA       string `json:"ca"`
+	TLSFirst bool   `json:"tls_first"`
+
+	InboxPrefix string `json:"inbox_prefix"`
+	Description string `json:"description"`
+
+	// Not supported. resolve returns an error if one is set: if it were ignored, the command would not
+	// connect in the way that the user wants.
+	SocksProxy string `json:"socks_proxy"`
+	NSC        string `json:"nsc"`
+	CertStore  string `json:"windows_cert_store"`
+
+	// isUserName matters only without a Password. If it is true, User is a user name, as in a context. If
+	// it is false, User is a token, as with the flag --user.
+	isUserName bool
+}
+
+// environment returns the settings from the nats tool's environment variables.
+func environment() Settings {
+	return Settings{
+		URL:  os.Getenv("NATS_URL"),
+		User: os.Getenv("NATS_USER"), Password: os.Getenv("NATS_PASSWORD"), Token: os.Getenv("NATS_TOKEN"),
+		Creds: os.Getenv("NATS_CREDS"), NKey: os.Getenv("NATS_NKEY"), JWT: os.Getenv("NATS_JWT"), Seed: os.Getenv("NATS_SEED"),
+		Cert: os.Getenv("NATS_CERT"), Key: os.Getenv("NATS_KEY"), CA: os.Getenv("NATS_CA"),
+		InboxPrefix: os.Getenv("NATS_INBOX_PREFIX"), SocksProxy: os.Getenv("NATS_SOCKS_PROXY"),
+	}
+}
+
+// withFallback returns s, with empty settings taken from lower, the settings with the next lower
+// precedence. For example, s has the flags and lower the environment.
+//
+// Two logins are never mixed: the result has the login of s or, if s has none, that of lower. The same
+// applies to a certificate and its key. There is one exception: lower may have the password for the
+// user in s, so that --user works together with $NATS_PASSWORD.
+func (s Settings) withFallback(lower Settings) Settings {
+	if s.hasLogin() {
+		lower.URL = withoutUser(lower.URL) // a login in the URL would override the login of s
+	}
+	switch {
+	case s.urlHasLogin(): // a login in the URL overrides all others, so none is needed from lower
+	case !s.hasLogin():
+		s.User, s.Token, s.Creds, s.NKey, s.JWT, s.Seed = lower.User, lower.Token, lower.Creds, lower.NKey, lower.JWT, lower.Seed
+		s.Password, s.isUserName = cmp.Or(s.Password, lower.Password), lower.isUserName
+	case s.User != "" && s.Password == "" && (lower.User == "" || lower.User == s.User): // lower may have the password
+		s.Password = lower.Password
+		s.isUserName = lower.isUserName && lower.User != "" // the same user is in the context, so it is not a token
+	}
+	if s.Cert == "" && s.Key == "" {
+		s.Cert, s.Key = lower.Cert, lower.Key
+	}
+	s.URL, s.CA = cmp.Or(s.URL, lower.URL), cmp.Or(s.CA, lower.CA)
+	s.TLSFirst = s.TLSFirst || lower.TLSFirst
+	s.InboxPrefix = cmp.Or(s.InboxPrefix, lower.InboxPrefix)
+	s.SocksProxy = cmp.Or(s.SocksProxy, lower.SocksProxy)
+	s.NSC, s.CertStore, s.Description = lower.NSC, lower.CertStore, lower.Description // only contexts have these
+	return s
+}
+
+// withoutUser removes users, passwords and tokens from a comma-separated list of URLs.
+func withoutUser(urls string) string {
+	list := strings.Split(urls, ",")
+	for i, url := range list {
+		scheme, rest, found := strings.Cut(url, "://")
+		if !found {
+			scheme, rest = "", url
+		} else {
+			scheme += "://"
+		}
+		list[i] = scheme + rest[strings.LastIndexByte(rest, '@')+1:]
+	}
+	return strings.Join(list, ",")
+}
+
+// hasLogin reports whether s has a login. Logins in the URL do not count.
+func (s Settings) hasLogin() bool {
+	return s.User != "" || s.Token != "" || s.Creds != "" || s.NKey != "" || s.JWT != "" || s.Seed != ""
+}
+
+// urlHasLogin reports whether all URLs contain a login.
+func (s Settings) urlHasLogin() bool {
+	return s.URL != "" && !slices.ContainsFunc(strings.Split(s.URL, ","), func(url string) bool { return !strings.Contains(url, "@") })
+}
+
+// authMethod returns the method to log in with, nil without a login.
+func (s Settings) authMethod() auth.Method {
+	switch {
+	case s.Creds != "":
+		return auth.Credentials(s.Creds)
+	case s.NKey != "":
+		return auth.NKey(s.NKey)
+	case s.JWT != "":
+		return auth.JWT(s.JWT, s.Seed)
+	case s.Seed != "":
+		return auth.Seed(s.Seed)
+	case s.Token != "":
+		return auth.Token(s.Token)
+	case s.User != "" && s.Password == "" && !s.isUserName:
+		return auth.Token(s.User) // as in the nats tool
+	case s.User != "":
+		return auth.Password(s.User, s.Password)
+	}
+	return nil
+}
+
+// loadSettings merges the settings of the flags, the environment and a context, in this order of
+// precedence. If context is "", it uses the context that the user selected with vigil context select.
+func loadSettings(flags Settings, context string) (Settings, error) {
+	s := flags.withFallback(environment())
+	fromContext, err := loadContext(context, s.URL != "")
+	if err != nil {
+		return Settings{}, err
+	}
+	s = s.withFallback(fromContext)
+	err = s.resolve()
+	return s, err
+}
+
+// resolve replaces references such as env://NAME by their values. It returns an error for settings
+// that are not supported, such as a SOCKS proxy.
+func (s *Settings) resolve() error {
+	if s.SocksProxy == "none" || s.SocksProxy == "NONE" || s.SocksProxy == "-" { // the nats tool's values for "no proxy"
+		s.SocksProxy = ""
+	}
+	for _, unsupported := range []struct{ name, value, remedy string }{
+		{"socks_proxy", s.SocksProxy, "reach the broker through a tunnel such as ssh -L 4222:broker:4222 host, and set NATS_SOCKS_PROXY=none"},
+		{"nsc", s.NSC, `write a file with the command "nsc generate creds", and name it in creds`},
+		{"windows_cert_store", s.CertStore, "export the certificate, and name the files in cert and key"},
+	} {
+		if unsupported.value != "" {
+			return fmt.Errorf("%s is not supported; %s", unsupported.name, unsupported.remedy)
+		}
+	}
+	for _, f := range []struct {
+		what  string
+		value *string
+	}{{"url", &s.URL}, {"user", &s.User}, {"password", &s.Password}, {"token", &s.Token}, {"user_jwt", &s.JWT}, {"user_seed", &s.Seed}} {
+		if err := resolveValue(f.value); err != nil {
+			return fmt.Errorf("%s: %w", f.what, err)
+		}
+	}
+	for _, f := range []struct {
+		what string
+		path *string
+		text []*string // settings for the file's content, if the user gave that instead of a path; nil if only a path is allowed
+	}{
+		{"creds", &s.Creds, []*string{&s.JWT, &s.Seed}}, {"nkey", &s.NKey, []*string{&s.Seed}},
+		{"cert", &s.Cert, nil}, {"key", &s.Key, nil}, {"ca", &s.CA, nil},
+	} {
+		if err := resolvePath(f.path, f.text); err != nil {
+			return fmt.Errorf("%s: %w", f.what, err)
+		}
+	}
+	s.URL = unquoted(s.URL)
+	return checkURLs(s.URL)
+}
+
+// parseReference splits a reference of the nats tool, such as env://NAME, file:///path or
+// data:;base64,… into its scheme and the rest. For any other value, scheme is "".
+func parseReference(value string) (scheme, rest string) {
+	const data = "data:"
+	if len(value) > len(data) && strings.EqualFold(value[:len(data)], data) && strings.Contains(value, "base64,") {
+		return "data", value[strings.Index(value, "base64,")+len("base64,"):]
+	}
+	scheme, rest, _ = strings.Cut(value, "://")
+	switch scheme = strings.ToLower(scheme); scheme {
+	case "env", "file", "op", "nsc":
+		return scheme, rest
+	}
+	return "", value
+}
+
+// resolveValue replaces *value by the value that it refers to, if it is a reference. Errors contain no
+// values, which may be secrets.
+func resolveValue(value *string) error {
+	scheme, rest := parseReference(*value)
+	text := ""
+	switch scheme {
+	case "":
+		return nil
+	case "env":
+		if text = os.Getenv(rest); text == "" {
+			return fmt.Errorf("the variable %s of env://%[1]s is not set", rest)
+		}
+	case "data":
+		decoded, err := base64.StdEncoding.DecodeString(rest)
+		if err != nil {
+			return fmt.Errorf("invalid base64 in a data: value; want data:;base64, followed by the output of base64 -w0 FILE")
+		}
+		text = string(decoded)
+	case "file":
+		read, err := auth.ReadFile(rest)
+		if err != nil {
+			return err
+		}
+		text = strings.TrimRight(string(read), "\r\n")
+	default:
+		return fmt.Errorf("%s:// is not supported; put the value into a variable or a file, and write env://NAME or file:///path", scheme)
+	}
+	*value = text
+	return nil
+}
+
+// resolvePath resolves a setting that names a file. It turns a file:// reference into a path. Other
+// references, such as env://CREDS, have the content of the file: resolvePath stores the whole content in
+// each setting in text, and sets *path to "". Package auth finds the JWT or the seed in it.
+func resolvePath(path *string, text []*string) error {
+	*path = unquoted(*path)
+	scheme, rest := parseReference(*path)
+	if scheme == "" || scheme == "file" {
+		*path = rest // package auth replaces ~ and $VARIABLES
+		return nil
+	}
+	if text == nil {
+		return errors.New("want the path of a file such as /etc/nats/ca.pem; only logins can be read from variables")
+	}
+	if err := resolveValue(path); err != nil {
+		return err
+	}
+	for _, t := range text {
+		*t = *path
+	}
+	*path = ""
+	return nil
+}
+
+// unquoted removes spaces and quotes around a text. A shell removes quotes itself, but other programs
+// that set variables from a file keep them.
+func unquoted(text string) string {
+	text = strings.TrimSpace(text)
+	if n := len(text); n >= 2 && text[0] == text[n-1] && (text[0] == '"' || text[0] == '\'') {
+		return strings.TrimSpace(text[1 : n-1])
+	}
+	return text
+}
+
+// checkURLs returns an error if URLs are separated by a semicolon, a space or "|" instead of a comma. It
+// does not check lists with a login, because a password can contain these characters. The client
+// reports errors in such a list.
+func checkURLs(urls string) error {
+	if strings.Contains(urls, "@") {
+		return nil
+	}
+	for _, url := range strings.Split(urls, ",") {
+		if list := strings.FieldsFunc(url, func(r rune) bool { return r == ';' || r == ' ' || r == '|' }); len(list) > 1 {
+			return cli.Usagef("server URL %q: separate several URLs by commas: %s", url, strings.Join(list, ","))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,193 @@
+package doctorcmd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"vigil/cmd/vigil/internal/connect"
+	"vigil/cmd/vigil/internal/output"
+	"vigil/internal/cli"
+	"vigil/internal/doctor"
+	"vigil/internal/subject"
+)
+
+// doctorFlags are the flags of vigil doctor.
+type doctorFlags struct {
+	connect.Flags
+	monitor  []string
+	account  string
+	probe    bool
+	watch    bool
+	interval time.Duration
+	timeout  time.Duration
+}
+
+// Doctor returns the command vigil doctor.
+func Doctor() *cobra.Command {
+	var f doctorFlags
+	cmd := &cobra.Command{
+		Use:   "doctor SUBJECT",
+		Short: "Find out why a subscriber to SUBJECT receives nothing",
+		Long: `Find out why a subscriber to SUBJECT receives nothing. The report has the worst
+finding first, and lists
+
+  - the subscribers, with the state of their connections: deaf (it does not answer),
+    stuck (it reads nothing), slow, quiet (nothing is known), alive;
+  - clients that disconnected in the last hour and have not reconnected;
+  - subscriptions to a similar subject, or in another account;
+  - permissions that forbid the subject;
+  - imports and mappings that pass the messages on;
+  - streams that store or copy the messages, and consumers that do not deliver.
+
+Which clients the command sees depends on how you run it:
+
+  as an ordinary user              the clients of that user's account
+  as a user of the system account  all clients of all servers
+  with --monitor URL[,URL]         all clients of the servers with these monitoring
+                                   URLs; the command connects as a client only if you
+                                   also name a server or a user
+
+The last lines of the report list what the command could not see.
+
+The command takes a second or two. Subscribers to SUBJECT receive no message from it,
+except with --probe.
+
+The exit status is that of a Nagios plugin: 0 no problem, 1 warning, 2 critical, 3 the
+command could not see enough.`,
+		Example: `  vigil doctor orders.new
+  vigil doctor orders.new --creds system.creds
+  vigil doctor orders.new --monitor http://n1:8222,http://n2:8222,http://n3:8222
+  vigil doctor orders.new --watch`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd.Context(), args[0]) },
+	}
+	cli.SetUsageStatus(cmd, output.StatusUnknown)
+	f.Register(cmd)
+	f.RegisterJSON(cmd)
+	flags := cmd.Flags()
+	_ = flags.MarkHidden("connection-name") // f.run rejects this flag
+	flags.StringSliceVar(&f.monitor, "monitor", nil, "monitoring `URL` of a server, such as http://host:8222, or several separated by commas")
+	flags.StringVar(&f.account, "account", "", "`account` in which the messages are published (default the user's account, or all)")
+	flags.BoolVar(&f.probe, "probe", false, "publish a test message to SUBJECT; all its subscribers receive it")
+	flags.BoolVar(&f.watch, "watch", false, "repeat the report until interrupted")
+	flags.VarP(cli.Time(&f.interval, 2*time.Second), "interval", "i", "time between reports with --watch")
+	flags.Var(cli.Time(&f.timeout, 5*time.Second), "timeout", "timeout for the answers of the servers")
+	f.registerServe(cmd)
+	return cmd
+}
+
+// firstInterval is the time between the first two snapshots. A client whose queue does not shrink in
+// that time is stuck. With --probe, the doctor also waits this long for replies to its message.
+const firstInterval = time.Second
+
+// probeText is the payload of the message that --probe publishes.
+const probeText = "Test message of vigil doctor --probe. Please ignore it."
+
+// run takes two snapshots of the servers, compares them and prints the report. With --watch, it
+// continues until ctx is done.
+func (f *doctorFlags) run(ctx context.Context, subj string) error {
+	check := subject.CheckPattern
+	if f.probe {
+		check = subject.Check // no message can be published to a subject with wildcards
+	}
+	if err := check(subj); err != nil {
+		return &cli.UsageError{Err: err}
+	}
+	if f.Name != "" {
+		return cli.Usagef("--connection-name cannot be used here: the doctor recognizes its own connection by the name %q", doctor.Name)
+	}
+	if f.interval <= 0 || f.timeout <= 0 {
+		return cli.Usagef("--interval %v, --timeout %v: want more than 0", f.interval, f.timeout)
+	}
+	src, err := f.connectSources(ctx, subj)
+	if err != nil {
+		return err
+	}
+	defer src.close()
+	previous, err := src.takeSnapshot(ctx)
+	if err != nil {
+		return doctorError(ctx, err)
+	}
+	src.keepGoing = f.watch // set only now: if no server answers the first time, the command ends
+	var probe *doctor.Probe
+	if f.probe {
+		f.PrintNote(time.Now(), "--probe publishes a message to "+subj+"; all its subscribers receive it")
+		probe = src.probe(ctx)
+	}
+	// A report compares two snapshots. If no server listed its clients, there is nothing to compare, so the
+	// first snapshot is used for both.
+	for wait := firstInterval; ; wait = f.interval {
+		current := previous
+		if len(previous.Servers) > 0 || f.watch {
+			if err := sleep(ctx, wait); err != nil {
+				return err
+			}
+			if current, err = src.takeSnapshot(ctx); err != nil {
+				return doctorError(ctx, err)
+			}
+		}
+		current.Probe = probe
+		report := doctor.Diagnose(subj, f.account, current, previous)
+		if err := f.print(&report); err != nil {
+			return err
+		}
+		if !f.watch {
+			// Report.Status is the exit status. doctor.Note is 0: no problem was found.
+			if report.Status != doctor.Note {
+				return &cli.StatusError{Status: int(report.Status)}
+			}
+			return nil
+		}
+		previous = current
+	}
+}
+
+// sleep waits for d. It returns the error of ctx if ctx is done first.
+func sleep(ctx context.Context, d time.Duration) error {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// doctorError gives err the exit status 3, which means "unknown" for Nagios. A cli.UsageError has this
+// status already. If the user interrupted the command, doctorError returns the error of ctx instead.
+func doctorError(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if _, isUsageError := errors.AsType[*cli.UsageError](err); isUsageError {
+		return err
+	}
+	return &cli.StatusError{Status: output.StatusUnknown, Err: err}
+}
+
+// print prints a report. With --watch on a terminal, it replaces the previous one.
+func (f *doctorFlags) print(r *doctor.Report) error {
+	if f.JSON {
+		text, err := json.Marshal(r)
+		if err != nil {
+			return fmt.Errorf("write the report: %w", err)
+		}
+		return output.PrintLine(string(text))
+	}
+	text := strings.TrimSuffix(r.Text(), "\n")
+	switch {
+	case f.watch && cli.Terminal(os.Stdout):
+		text = output.ClearScreen + cli.Fit(os.Stdout, text)
+	case f.watch:
+		text += "\n"
+	}
+	return output.PrintLine(text)
+}

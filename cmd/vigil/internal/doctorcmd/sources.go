@@ -1,0 +1,266 @@
+package doctorcmd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"vigil/cmd/vigil/internal/connect"
+	"vigil/cmd/vigil/internal/output"
+	"vigil/internal/cli"
+	"vigil/internal/doctor"
+	"vigil/publisher"
+	"vigil/subscriber"
+)
+
+// sources has everything from which the doctor takes its snapshots: a connection to a server, the
+// monitoring URLs of --monitor, or both.
+type sources struct {
+	flags     *doctorFlags
+	subject   string               // the subject to diagnose; "" with --serve, which shows all subjects
+	http      *http.Client         // for the monitoring URLs
+	pub       *publisher.Publisher // the connection; nil if only the monitoring is used
+	refusal   string               // the server's error for a subscription to subject, "" if it is allowed
+	keepGoing bool                 // if no server answers, takeSnapshot returns a snapshot that contains the errors
+
+	conn        connect.Connector      // for tracer
+	tracer      *subscriber.Subscriber // receives traces; nil until the first one
+	cannotTrace bool                   // the server or the user's permissions allow no trace
+	waitLonger  bool                   // ask waits for slow servers
+}
+
+// connectSources connects to a server. With --monitor, it connects only if the flags also have a server,
+// a context, a login or --probe.
+func (f *doctorFlags) connectSources(ctx context.Context, subj string) (*sources, error) {
+	src := &sources{flags: f, subject: subj, http: &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment}}}
+	wantsConnection := f.NamesServerOrLogin() || f.probe
+	if len(f.monitor) > 0 && !wantsConnection {
+		s, err := f.WithoutContext() // for the certificates
+		if err != nil {
+			return nil, doctorError(ctx, err)
+		}
+		tlsConfig, err := s.TLSConfig()
+		src.http.Transport.(*http.Transport).TLSClientConfig = tlsConfig
+		return src, err
+	}
+	conn, err := f.Connector()
+	if err != nil {
+		return nil, doctorError(ctx, err)
+	}
+	src.http.Transport.(*http.Transport).TLSClientConfig = conn.TLS.Clone()
+	// With this name, snapshots leave out the doctor's own connections. Events are not printed, because the
+	// report shows a lost connection.
+	conn.Name, conn.OnEvent = doctor.Name, nil
+	src.conn = conn
+	connectCtx, cancel := context.WithTimeout(ctx, f.timeout)
+	defer cancel()
+	if subj != "" {
+		src.refusal, err = subscribeRefusal(connectCtx, conn, subj)
+	}
+	if err == nil {
+		src.pub, err = conn.Publisher(connectCtx, doctor.Name)
+	}
+	_, isUsageError := errors.AsType[*cli.UsageError](err)
+	interrupted := ctx.Err() != nil
+	if err == nil || isUsageError || interrupted {
+		return src, err
+	}
+	// Every other error is critical: if the doctor cannot connect, subscribers probably cannot, either.
+	return nil, &cli.StatusError{Status: output.StatusCritical, Err: err}
+}
+
+// subscribeRefusal checks whether the user may subscribe to subj: it subscribes, and unsubscribes at
+// once. It returns the text of the server's permission error, or "" if the subscription is allowed.
+func subscribeRefusal(ctx context.Context, conn connect.Connector, subj string) (string, error) {
+	sub, err := conn.Subscriber(ctx, doctor.Name)
+	if err != nil {
+		return "", err
+	}
+	defer sub.Close()
+	s, err := sub.Subscribe(subj)
+	if err != nil {
+		return "", err
+	}
+	err = sub.Flush(ctx)
+	if refused, ok := errors.AsType[*subscriber.PermissionError](err); ok {
+		return refused.Err.Text, nil
+	}
+	s.Unsubscribe()
+	return "", errors.Join(err, sub.Flush(ctx))
+}
+
+func (src *sources) close() {
+	src.http.CloseIdleConnections()
+	if src.pub != nil {
+		_ = src.pub.Close() // nothing is unsent
+	}
+	if src.tracer != nil {
+		_ = src.tracer.Close()
+	}
+}
+
+// takeSnapshot queries the servers: over HTTP with --monitor, otherwise with NATS requests. Each step has its own
+// timeout, so that a server which does not answer leaves time for the others.
+func (src *sources) takeSnapshot(ctx context.Context) (*doctor.Snapshot, error) {
+	var snapshot *doctor.Snapshot
+	useHTTP := len(src.flags.monitor) > 0
+	switch lost := src.connectionLoss(); {
+	case !useHTTP && lost != "" && src.subject == "":
+		return nil, errors.New(lost) // with --serve: the page shows this error
+	case !useHTTP && lost != "":
+		return &doctor.Snapshot{At: time.Now(), Refused: src.refusal, ConnectionLoss: lost}, nil // requests would get no answer
+	case !useHTTP:
+		snapshot = src.queryNATS(ctx)
+	default:
+		var err error
+		snapshot, err = src.queryMonitoring(ctx)
+		switch {
+		case err != nil && src.keepGoing:
+			snapshot = &doctor.Snapshot{At: time.Now(), Unreachable: strings.Split(err.Error(), "\n")}
+		case err != nil:
+			return nil, err
+		}
+	}
+	snapshot.Refused, snapshot.ConnectionLoss = src.refusal, src.connectionLoss()
+	for _, table := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
+		if text, err := os.ReadFile(table); err == nil { // exists only on Linux
+			snapshot.Sockets(string(text))
+		}
+	}
+	return snapshot, nil
+}
+
+// queryMonitoring takes a snapshot over HTTP.
+func (src *sources) queryMonitoring(ctx context.Context) (snapshot *doctor.Snapshot, err error) {
+	src.step(ctx, func(ctx context.Context) { snapshot, err = doctor.QueryMonitoring(ctx, src.http, src.flags.monitor) })
+	if err != nil {
+		return nil, err
+	}
+	if src.pub != nil {
+		src.step(ctx, func(ctx context.Context) { snapshot.SetUser(doctor.CurrentUser(ctx, src.ask)) })
+	}
+	src.addDetails(ctx, snapshot)
+	return snapshot, nil
+}
+
+// queryNATS takes a snapshot with NATS requests. A user outside the system account cannot see all places that the
+// messages reach. If a receiver seems to be missing, queryNATS therefore asks the server for a trace, and waits
+// longer for the other servers of a cluster.
+func (src *sources) queryNATS(ctx context.Context) (snapshot *doctor.Snapshot) {
+	src.step(ctx, func(ctx context.Context) { snapshot = doctor.QueryNATS(ctx, src.ask) })
+	src.addDetails(ctx, snapshot)
+	if src.subject == "" || !snapshot.OwnAccountOnly || !snapshot.LacksReceiver(src.subject, src.flags.account) {
+		return snapshot
+	}
+	src.step(ctx, func(ctx context.Context) { snapshot.Trace = src.trace(ctx) })
+	if snapshot.InCluster && !src.waitLonger && (snapshot.Trace == nil || len(snapshot.Trace.Receivers) > 0) {
+		src.waitLonger = true
+		return src.queryNATS(ctx)
+	}
+	return snapshot
+}
+
+// addDetails adds the accounts and streams that a diagnosis of the subject needs.
+func (src *sources) addDetails(ctx context.Context, snapshot *doctor.Snapshot) {
+	if src.subject == "" || src.connectionLoss() != "" {
+		return
+	}
+	src.step(ctx, func(ctx context.Context) {
+		snapshot.QueryAccounts(ctx, src.flags.account)
+		if src.pub != nil {
+			snapshot.AskStreams(ctx, src.ask, src.subject)
+		}
+	})
+}
+
+// step runs f with the timeout of --timeout.
+func (src *sources) step(ctx context.Context, f func(context.Context)) {
+	ctx, cancel := context.WithTimeout(ctx, src.flags.timeout)
+	defer cancel()
+	f(ctx)
+}
+
+// connectionLoss describes why the connection was lost. It returns "" if the doctor is connected, or
+// uses only the monitoring.
+func (src *sources) connectionLoss() string {
+	if src.pub == nil {
+		return ""
+	}
+	s := src.pub.Status()
+	if s.State != publisher.StateReconnecting || s.Loss == nil {
+		return ""
+	}
+	return fmt.Sprintf("lost the connection to %s: %v", s.Server, s.Loss)
+}
+
+// nextAnswerTimeout is the minimum time that ask waits for the answer of another server. On a slow
+// network, ask waits longer: three times as long as the latest answer took. With waitLonger, it waits a
+// third of --timeout.
+const nextAnswerTimeout = 250 * time.Millisecond
+
+// ask sends a request and returns all answers. It implements doctor.Ask. Requests with PING in their
+// subject go to all servers of a cluster. Their number is unknown, so ask stops when no other answer
+// arrives in time.
+func (src *sources) ask(ctx context.Context, subj, data string) (answers [][]byte, _ error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	start := time.Now()
+	wait := nextAnswerTimeout
+	if src.waitLonger {
+		wait = max(wait, src.flags.timeout/3)
+	}
+	var timer *time.Timer // ends the loop; nil until the first answer
+	for reply, err := range src.pub.Replies(ctx, &publisher.Msg{Subject: subj, Data: []byte(data)}) {
+		switch {
+		case err == nil:
+		case len(answers) > 0, errors.Is(err, publisher.ErrNoResponders):
+			return answers, nil
+		case errors.Is(err, context.DeadlineExceeded):
+			return nil, fmt.Errorf("no answer within %v", src.flags.timeout)
+		default:
+			return nil, errors.New(cli.Text(err))
+		}
+		answers = append(answers, reply.Data)
+		if !strings.Contains(subj, ".PING.") {
+			break // only one server answers
+		}
+		if timer == nil {
+			timer = time.AfterFunc(max(wait, 3*time.Since(start)), cancel)
+			defer timer.Stop()
+		} else {
+			timer.Reset(max(wait, 3*time.Since(start)))
+		}
+	}
+	return answers, nil
+}
+
+// probe publishes the message of --probe and counts the replies that arrive within firstInterval. If a
+// stream stores the message, the stream replies with an acknowledgement, which does not count.
+func (src *sources) probe(ctx context.Context) *doctor.Probe {
+	ctx, cancel := context.WithTimeout(ctx, firstInterval)
+	defer cancel()
+	var p doctor.Probe
+	for reply, err := range src.pub.Replies(ctx, &publisher.Msg{Subject: src.subject, Data: []byte(probeText)}) {
+		var stored struct { // the acknowledgement of a stream
+			Stream string `json:"stream"`
+			Seq    uint64 `json:"seq"`
+		}
+		switch {
+		case errors.Is(err, publisher.ErrNoResponders):
+			p.Nobody = true
+		case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled): // the normal end of the loop
+		case err != nil:
+			p.Error = cli.Text(err)
+		case json.Unmarshal(reply.Data, &stored) == nil && stored.Stream != "" && stored.Seq > 0:
+			p.Stream = stored.Stream
+		default:
+			p.Replies++
+		}
+	}
+	return &p
+}

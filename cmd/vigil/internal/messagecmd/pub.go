@@ -1,0 +1,304 @@
+package messagecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"vigil/cmd/vigil/internal/connect"
+	"vigil/internal/cli"
+	"vigil/internal/subject"
+	"vigil/publisher"
+)
+
+// sourceFlags are the flags of vigil pub and vigil req that choose the messages to send.
+type sourceFlags struct {
+	headers     []string
+	count       int
+	every       time.Duration // also --sleep
+	sendOn      string
+	forceStdin  bool
+	templates   bool
+	noTemplates bool // --no-templates, the nats tool's name for --templates=false
+}
+
+// Values of --send-on.
+const (
+	sendOnEOF     = "eof"
+	sendOnNewline = "newline"
+)
+
+// register adds the flags to cmd. action is the beginning of the usage text of --count, such as "publish
+// the message".
+func (f *sourceFlags) register(cmd *cobra.Command, action string) {
+	flags := cmd.Flags()
+	flags.StringArrayVarP(&f.headers, "header", "H", nil, "add a header, `key:value`; may be repeated")
+	flags.IntVar(&f.count, "count", 1, action+" this many times; 0 is no limit")
+	flags.Var(cli.Time(&f.every, 0), "every", "time between messages")
+	flags.Var(cli.Time(&f.every, 0), "sleep", "same as --every")
+	flags.StringVar(&f.sendOn, "send-on", "", "`when` to send standard input: eof sends all of it as one message, newline sends each line (default eof, or newline if DATA is -)")
+	flags.BoolVar(&f.forceStdin, "force-stdin", false, "read standard input even if it is a terminal")
+	flags.BoolVar(&f.templates, "templates", true, "replace {{placeholders}}; in standard input only if you give this flag")
+	flags.BoolVar(&f.noTemplates, "no-templates", false, "same as --templates=false")
+	flags.Lookup("no-templates").Hidden = true
+	_ = cmd.RegisterFlagCompletionFunc("send-on", cobra.FixedCompletions([]string{sendOnEOF, sendOnNewline}, cobra.ShellCompDirectiveNoFileComp))
+}
+
+// source returns a function that sets its argument to the next message to send, and returns io.EOF
+// after the last one. args has the command's argument DATA, if there is one.
+func (f *sourceFlags) source(cmd *cobra.Command, in input, subj string, args []string) (func(*publisher.Msg) error, error) {
+	if f.count < 0 || f.every < 0 {
+		return nil, cli.Usagef("--count and --every: want 0 or more")
+	}
+	header, err := parseHeaders(f.headers)
+	if err != nil {
+		return nil, err
+	}
+	f.templates = f.templates && !f.noTemplates
+	if f.templates {
+		// Replace the placeholders first: {{Random 5 9}} has spaces, which a subject must not have.
+		err = subject.Check(placeholders{n: 1}.replace(subj))
+	} else {
+		err = subject.Check(subj)
+	}
+	if err != nil {
+		return nil, &cli.UsageError{Err: err}
+	}
+	next, piped, err := f.payloads(cmd, in, args)
+	if err != nil {
+		return nil, err
+	}
+	// Standard input may contain braces by chance, so its placeholders are replaced only on request.
+	fillPayload := f.templates && (!piped || cmd.Flags().Changed("templates"))
+	n := 0
+	return func(m *publisher.Msg) error {
+		data, err := next()
+		if err != nil {
+			return err
+		}
+		n++
+		m.Subject, m.Header, m.Data = subj, header, data
+		if f.templates {
+			values := placeholders{n: n, now: time.Now()}
+			m.Subject, m.Header = values.replace(subj), values.replaceInHeader(header)
+			if fillPayload {
+				m.Data = []byte(values.replace(string(data)))
+			}
+		}
+		return nil
+	}, nil
+}
+
+// payloads returns a function that returns the next payload, and io.EOF after the last one. piped
+// reports whether the payloads come from standard input.
+func (f *sourceFlags) payloads(cmd *cobra.Command, in input, args []string) (next func() ([]byte, error), piped bool, err error) {
+	byLine := len(args) > 0 && args[0] == "-"
+	if f.sendOn != "" {
+		if f.sendOn != sendOnEOF && f.sendOn != sendOnNewline {
+			return nil, false, cli.Usagef("--send-on %q: want %s or %s", f.sendOn, sendOnEOF, sendOnNewline)
+		}
+		if len(args) > 0 && !byLine {
+			return nil, false, cli.Usagef("--send-on is for standard input, but DATA is given; leave out one of them")
+		}
+		byLine = f.sendOn == sendOnNewline
+	}
+	switch {
+	case byLine:
+		if cmd.Flags().Changed("count") {
+			return nil, false, cli.Usagef("--count cannot be used here: each line of standard input is one message")
+		}
+		f.count = 0 // unknown; the progress line shows no total
+		return lines(in), true, nil
+	case len(args) > 0 && args[0] != "-":
+		return repeat(func() ([]byte, error) { return []byte(args[0]), nil }, f.count), false, nil
+	case len(args) == 0 && in.terminal && !f.forceStdin: // an empty message, instead of waiting for the user to type
+		return repeat(func() ([]byte, error) { return nil, nil }, f.count), false, nil
+	}
+	return repeat(in.readAll, f.count), true, nil // all of standard input is one message
+}
+
+// sendAll sends all messages, with a pause of --every between two. For each message, it calls next, which
+// sets *m, and then send, which sends *m. It returns when next returns io.EOF.
+func (f *sourceFlags) sendAll(ctx context.Context, next func(*publisher.Msg) error, m *publisher.Msg, send func() error) error {
+	var tick <-chan time.Time // nil without a pause
+	if f.every > 0 {
+		ticker := time.NewTicker(f.every)
+		defer ticker.Stop()
+		tick = ticker.C
+	}
+	for first := true; ; first = false {
+		err := next(m)
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if tick != nil && !first {
+			select {
+			case <-tick:
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+		if err := send(); err != nil {
+			return err
+		}
+	}
+}
+
+// pubFlags are the flags of vigil pub.
+type pubFlags struct {
+	connect.Flags
+	sourceFlags
+	reply   string
+	timeout time.Duration
+	quiet   bool
+}
+
+// Pub returns the command vigil pub.
+func Pub() *cobra.Command {
+	var f pubFlags
+	cmd := &cobra.Command{
+		Use:     "pub SUBJECT [DATA|-]",
+		Aliases: []string{"publish"},
+		Short:   "Publish DATA, or standard input",
+		Long: `Publish DATA to SUBJECT. Without DATA, the message is everything that is piped to
+standard input, unchanged; at a terminal it is empty. With -, each line of standard
+input is a message.
+
+These placeholders are replaced in SUBJECT, DATA and headers, as in the nats tool:
+
+  {{Count}}, {n}    the number of the message
+  {{Time}}, {{TimeStamp}}, {{Unix}}, {{UnixNano}}
+  {{ID}}            a unique ID
+  {{Random 5 9}}    5 to 9 random letters and digits
+
+While disconnected, the command keeps messages in a bounded buffer, and sends them
+after it has reconnected. It exits when the broker has confirmed the last message;
+the status is 1 if the user is not allowed to publish one of them.`,
+		Example: `  vigil pub orders.new hello
+  vigil pub orders.new < order.json
+  vigil pub orders.new hello -H 'Trace-Id: {{ID}}' --reply orders.answers
+  vigil pub 'ticks.{{Count}}' 'tick {{Count}}' --every 100ms --count 0
+  tail -f log | vigil pub logs -`,
+		Args: cobra.RangeArgs(1, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return connect.ExplainPermission(f.run(cmd, args[0], args[1:]))
+		},
+	}
+	f.Register(cmd)
+	f.sourceFlags.register(cmd, "publish the message")
+	flags := cmd.Flags()
+	flags.StringVar(&f.reply, "reply", "", "reply `subject` of the messages")
+	flags.Var(cli.Time(&f.timeout, 0), "timeout", "how long to wait at the end for the broker's confirmation; 0 is no limit")
+	flags.BoolVarP(&f.quiet, "quiet", "q", false, "do not report how much was published")
+	return cmd
+}
+
+func (f *pubFlags) run(cmd *cobra.Command, subj string, args []string) error {
+	ctx := cmd.Context()
+	next, err := f.source(cmd, newInput(ctx, cmd, &f.Flags), subj, args)
+	if err != nil {
+		return err
+	}
+	if f.reply != "" {
+		if err := subject.Check(f.reply); err != nil {
+			return cli.Usagef("--reply: %v", err)
+		}
+	}
+	if f.timeout < 0 {
+		return cli.Usagef("--timeout %v: want 0 or more", f.timeout)
+	}
+	conn, err := f.Connector()
+	if err != nil {
+		return err
+	}
+	ctx, cancel := conn.CancelOnRefusal(ctx)
+	defer cancel(nil)
+	pub, err := conn.Publisher(ctx, "vigil pub")
+	if err != nil {
+		return err
+	}
+	defer pub.Close()
+	sent, err := f.publish(ctx, pub, next)
+	if err != nil {
+		return connect.RefusalOr(ctx, err)
+	}
+	if !f.quiet {
+		f.PrintNote(time.Now(), sent.text(subj))
+	}
+	return nil
+}
+
+// publish publishes all messages and waits until the broker has processed them.
+func (f *pubFlags) publish(ctx context.Context, pub *publisher.Publisher, next func(*publisher.Msg) error) (sent publishedCount, err error) {
+	bar := newProgress(f.Console, f.count)
+	defer bar.end()
+	m := publisher.Msg{Reply: f.reply}
+	err = f.sendAll(ctx, next, &m, func() error {
+		err := pub.PublishMsg(ctx, &m)
+		if err == nil {
+			sent.messages++
+			sent.bytes += len(m.Data)
+			bar.step()
+		}
+		return err
+	})
+	if err != nil {
+		return sent, err
+	}
+	ctx, cancel := withTimeout(ctx, f.timeout)
+	defer cancel()
+	if err := pub.Flush(ctx); err != nil {
+		return sent, fmt.Errorf("wait for the broker to confirm: %w", err)
+	}
+	return sent, nil
+}
+
+// publishedCount is the number of published messages and bytes.
+type publishedCount struct{ messages, bytes int }
+
+// text describes the count, such as "published 3 messages, 15 bytes, to orders". Only payloads count,
+// without headers, so that users can compare the number with the size of a file.
+func (t publishedCount) text(subj string) string {
+	bytes := fmt.Sprintf("%d bytes", t.bytes)
+	if t.bytes == 1 {
+		bytes = "1 byte"
+	}
+	if t.messages == 1 {
+		return "published " + bytes + " to " + subj
+	}
+	return fmt.Sprintf("published %d messages, %s, to %s", t.messages, bytes, subj)
+}
+
+// repeat returns a function that returns the same payload count times, or without limit if count is
+// 0. It calls read only once.
+func repeat(read func() ([]byte, error), count int) func() ([]byte, error) {
+	var data []byte
+	n := 0
+	return func() (_ []byte, err error) {
+		if n == count && count > 0 {
+			return nil, io.EOF
+		}
+		if n == 0 {
+			if data, err = read(); err != nil {
+				return nil, err
+			}
+		}
+		n++
+		return data, nil
+	}
+}
+
+// withTimeout is context.WithTimeout, except that 0 is no timeout.
+func withTimeout(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	if d == 0 {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, d)
+}

@@ -1,0 +1,184 @@
+package messagecmd
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"vigil/cmd/vigil/internal/connect"
+	"vigil/cmd/vigil/internal/output"
+	"vigil/internal/cli"
+	"vigil/publisher"
+)
+
+// reqFlags are the flags of vigil req.
+type reqFlags struct {
+	connect.Flags
+	sourceFlags
+	timeout      time.Duration // for the first reply
+	replies      int           // how many to print; 0 is all
+	replyTimeout time.Duration // for each further reply
+	untilEmpty   bool          // --wait-for-empty
+	raw          bool
+}
+
+// Req returns the command vigil req.
+func Req() *cobra.Command {
+	var f reqFlags
+	cmd := &cobra.Command{
+		Use:     "req SUBJECT [DATA|-]",
+		Aliases: []string{"request"},
+		Short:   "Send a request and print the reply",
+		Long: `Send DATA to SUBJECT as a request and print the first reply. Without DATA, the
+request is everything that is piped to standard input; with -, each line of it is a
+request. SUBJECT and DATA can contain the placeholders that 'vigil pub --help' lists.
+
+With --replies N, the first N replies are printed; with 0, all of them. --timeout is
+the limit for the first reply, --reply-timeout for each further one.
+
+Exit status 3 means that too few replies arrived in time or, with --wait-for-empty,
+no empty one. Exit status 4 means that SUBJECT has no subscribers.`,
+		Example: `  vigil req time.in paris
+  vigil req orders.check < order.json
+  vigil req help '' --raw --timeout 500ms
+  vigil req '$SRV.PING' '' --replies 0`,
+		Args: cobra.RangeArgs(1, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return connect.ExplainPermission(f.run(cmd, args[0], args[1:]))
+		},
+	}
+	f.Register(cmd)
+	f.RegisterJSON(cmd)
+	f.sourceFlags.register(cmd, "send the request")
+	flags := cmd.Flags()
+	flags.Var(cli.Time(&f.timeout, 5*time.Second), "timeout", "how long to wait for the first reply")
+	flags.IntVar(&f.replies, "replies", 1, "print this many replies to each request; 0 is all")
+	flags.Var(cli.Time(&f.replyTimeout, 300*time.Millisecond), "reply-timeout", "how long to wait for each further reply")
+	flags.BoolVar(&f.untilEmpty, "wait-for-empty", false, "print replies until an empty one arrives; not with --replies")
+	flags.BoolVarP(&f.raw, "raw", "r", false, "print only the reply's payload, without headers and round-trip time")
+	return cmd
+}
+
+// run sends the requests. It waits for the replies to one request before it sends the next.
+func (f *reqFlags) run(cmd *cobra.Command, subj string, args []string) error {
+	ctx := cmd.Context()
+	next, err := f.source(cmd, newInput(ctx, cmd, &f.Flags), subj, args)
+	if err != nil {
+		return err
+	}
+	switch {
+	case f.timeout <= 0:
+		return cli.Usagef("--timeout %v: want more than 0", f.timeout)
+	case f.replies < 0 || f.replyTimeout <= 0:
+		return cli.Usagef("--replies %d, --reply-timeout %v: want 0 or more replies, and a timeout above 0", f.replies, f.replyTimeout)
+	case f.untilEmpty && cmd.Flags().Changed("replies"):
+		return cli.Usagef("--wait-for-empty prints all replies up to an empty one; leave out --replies")
+	case f.raw && f.JSON:
+		return cli.Usagef("--raw prints only the payload; leave out --json")
+	}
+	conn, err := f.Connector()
+	if err != nil {
+		return err
+	}
+	pub, err := conn.Publisher(ctx, "vigil req")
+	if err != nil {
+		return err
+	}
+	defer pub.Close()
+	out := printer{out: bufio.NewWriter(os.Stdout), terminal: cli.Terminal(os.Stdout)}
+	var m publisher.Msg
+	return f.sendAll(ctx, next, &m, func() error { return f.ask(ctx, pub, &m, &out) })
+}
+
+// ask sends a request and prints the replies.
+func (f *reqFlags) ask(ctx context.Context, pub *publisher.Publisher, m *publisher.Msg, out *printer) error {
+	want := f.replies
+	if f.untilEmpty {
+		want = 0
+	}
+	// The deadline moves with each reply, which context.WithTimeout cannot do. So a timer cancels the
+	// context, with DeadlineExceeded as the cause.
+	repliesCtx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	timer := time.AfterFunc(f.timeout, func() { cancel(context.DeadlineExceeded) })
+	defer timer.Stop()
+	start, n := time.Now(), 0
+	for reply, err := range pub.Replies(repliesCtx, m) {
+		timer.Stop() // the time for printing does not count
+		took := time.Since(start)
+		if err != nil {
+			return f.endOfReplies(repliesCtx, err, m.Subject, n, want)
+		}
+		if err := f.print(out, reply, start, took); err != nil {
+			return err
+		}
+		n++
+		isEndMarker := f.untilEmpty && len(reply.Data) == 0
+		if n == want || isEndMarker {
+			return nil
+		}
+		timer.Reset(f.replyTimeout)
+	}
+	return nil
+}
+
+// endOfReplies returns the error of the command after n replies, or nil if these are enough. err is the
+// error that ended the loop over the replies, and ctx the context of that loop. want is the number of
+// replies that the user asked for; 0 is all.
+func (f *reqFlags) endOfReplies(ctx context.Context, err error, subject string, n, want int) error {
+	timedOut := errors.Is(err, context.Canceled) && context.Cause(ctx) == context.DeadlineExceeded // the timer in ask has canceled ctx
+	switch {
+	case errors.Is(err, publisher.ErrNoResponders):
+		return &cli.StatusError{Status: cli.NoResponders, Err: fmt.Errorf("no responders: %s has no subscribers; 'vigil doctor SUBJECT' lists similar subscriptions", subject)}
+	case !timedOut:
+		return err
+	case n == 0:
+		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("no reply on %s within %v (--timeout)", subject, f.timeout)}
+	case f.untilEmpty:
+		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("got %d replies on %s, none of them empty, then no other within %v (--reply-timeout)", n, subject, f.replyTimeout)}
+	case want > 0:
+		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("got %d of %d replies on %s, then no other within %v (--reply-timeout)", n, want, subject, f.replyTimeout)}
+	}
+	return nil
+}
+
+// print prints a reply. start is when the request was sent, and took is the time until the reply arrived.
+func (f *reqFlags) print(out *printer, reply *publisher.Msg, start time.Time, took time.Duration) error {
+	if f.JSON {
+		r := output.Record{Type: "reply", Time: start.Add(took), Subject: reply.Subject, Header: reply.Header, RTT: output.Millis(took)}
+		r.SetPayload(reply.Data)
+		out.line(string(output.Encode(r)))
+	} else {
+		f.printReplyInfo(reply, took)
+		out.line(string(reply.Data))
+	}
+	if err := out.out.Flush(); err != nil {
+		return fmt.Errorf("write a reply: %w", err)
+	}
+	return nil
+}
+
+// printReplyInfo prints the round-trip time and the headers of a reply to standard error, unless --raw
+// is given.
+func (f *reqFlags) printReplyInfo(reply *publisher.Msg, took time.Duration) {
+	if f.raw {
+		return
+	}
+	f.PrintNote(time.Now(), fmt.Sprintf("reply in %.3f ms", *output.Millis(took)))
+	var keys []string
+	for key := range reply.Header {
+		keys = append(keys, key)
+	}
+	slices.Sort(keys)
+	for _, key := range keys {
+		for _, value := range reply.Header[key] {
+			f.Console.Println(key + ": " + value)
+		}
+	}
+}

@@ -1,0 +1,234 @@
+package messagecmd
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"vigil/cmd/vigil/internal/connect"
+	"vigil/internal/cli"
+	"vigil/internal/subject"
+	"vigil/subscriber"
+)
+
+// subFlags are the flags of vigil sub.
+type subFlags struct {
+	connect.Flags
+	queue string
+	count int
+	wait  time.Duration
+	raw   bool
+	times bool // --timestamp
+
+	redundant bool
+
+	headers, subjectsOnly bool
+	translate, dump       string
+	report                bool // --report-subjects
+	top                   int  // --report-top
+}
+
+// Sub returns the command vigil sub.
+func Sub() *cobra.Command {
+	var f subFlags
+	cmd := &cobra.Command{
+		Use:     "sub SUBJECT...",
+		Aliases: []string{"subscribe"},
+		Short:   "Print messages; connection events go to standard error",
+		Long: `Print the messages that are published to each SUBJECT, one per line: the subject in
+brackets, then the payload. SUBJECT can contain wildcards: * matches one token, > all
+remaining tokens. At a terminal, or with --headers, the reply subject and the headers
+follow on their own lines. At a terminal, control characters are escaped (\x1b).
+
+--translate runs a command for each message, in the way that 'vigil reply --help'
+describes, and prints the command's output instead of the payload. --dump writes
+messages as JSON, as the nats tool does, with Subject, Reply, Header and Data (in
+base64). --report-subjects counts the messages and prints the subjects with the
+most messages: every second at a terminal, and at the end.
+
+Connection events go to standard error: connected; suspect, if the broker is late with
+an answer; lost, with the cause; resumed, with the time in which the subscriber may
+have missed messages. The command reconnects without limit.
+
+--redundant subscribes at two servers of a cluster. If one fails, no message that
+reaches the other is missed. Three more events show the state: protected; unprotected,
+with the reason; lines differ, if one of the two servers lacks messages. If the server
+is not in a cluster, the command reports that once and receives as usual.
+
+Without --redundant, the command subscribes at a second server only when messages were
+flowing and the first one is 300 ms late with an answer. --no-second-line turns that off.
+
+With --json, a message is an object with type, time, subject, reply, header, status
+and data, or base64 in place of data if the payload is not UTF-8. Empty fields are
+left out. An event has type, time, event, server and text and, if they apply, cause,
+deaf_from, deaf_to, queue_groups_at_risk, unconfirmed, attempt, subject and error.
+
+With --wait and --count, exit status 3 means that too few messages arrived in time.`,
+		Example: `  vigil sub 'orders.>' 'returns.>'
+  vigil sub 'orders.>' --json | jq .data
+  vigil sub 'orders.>' --redundant -s nats://a:4222,nats://b:4222
+  vigil sub ready --count 1 --wait 5s --raw
+  vigil sub '>' --report-subjects --wait 10s
+  vigil sub 'orders.>' --translate 'jq .total'`,
+		Args: cobra.MinimumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return connect.ExplainPermission(f.run(cmd.Context(), args))
+		},
+	}
+	f.Register(cmd)
+	f.RegisterJSON(cmd)
+	flags := cmd.Flags()
+	flags.StringVarP(&f.queue, "queue", "q", "", "join this queue `group`: each message goes to one member")
+	flags.BoolVar(&f.redundant, "redundant", false, "subscribe at two servers of a cluster, and miss no message if one of them fails")
+	f.RegisterNoSecondLine(cmd)
+	flags.IntVar(&f.count, "count", 0, "exit after this many messages; 0 is no limit")
+	flags.Var(cli.Time(&f.wait, 0), "wait", "exit after this time without a message; 0 is no limit")
+	flags.BoolVarP(&f.raw, "raw", "r", false, "print only the payload")
+	flags.BoolVarP(&f.times, "timestamp", "t", false, "print the time at which each message arrived")
+	flags.BoolVar(&f.headers, "headers", cli.Terminal(os.Stdout), "also print headers and the reply subject")
+	flags.Lookup("headers").DefValue = "at a terminal"
+	flags.BoolVar(&f.subjectsOnly, "subjects-only", false, "print only the subject")
+	flags.StringVar(&f.translate, "translate", "", "pass the payload to this `command` and print its output")
+	flags.StringVar(&f.dump, "dump", "", "write each message to a file in this `directory`; - writes to standard output, with a zero byte after each message")
+	flags.BoolVar(&f.report, "report-subjects", false, "print the number of messages per subject")
+	flags.IntVar(&f.top, "report-top", 10, "how many subjects to print, those with the most messages first")
+	_ = cmd.MarkFlagDirname("dump") // fails only for an unknown flag
+	return cmd
+}
+
+// noCopyInQueueGroup is the reason why --redundant is refused with a queue group.
+const noCopyInQueueGroup = "a message goes to only one member of a queue group, so a second server has no copy"
+
+// check returns an error for an invalid subject or flag, or for flags that exclude each other.
+func (f *subFlags) check(patterns []string) error {
+	for _, p := range patterns {
+		if err := subject.CheckPattern(p); err != nil {
+			return &cli.UsageError{Err: err}
+		}
+	}
+	switch {
+	case strings.ContainsAny(f.queue, " \t\r\n"):
+		return cli.Usagef("--queue %q: want a name without spaces", f.queue)
+	case f.redundant && f.queue != "":
+		return cli.Usagef("--redundant and --queue exclude each other: %s", noCopyInQueueGroup)
+	case f.count < 0:
+		return cli.Usagef("--count %d: want 0 or more", f.count)
+	case f.wait < 0:
+		return cli.Usagef("--wait %v: want 0 or more", f.wait)
+	case f.raw && (f.times || f.JSON):
+		return cli.Usagef("--raw prints only the payload; leave out --timestamp and --json")
+	case f.top < 1:
+		return cli.Usagef("--report-top %d: want 1 or more", f.top)
+	}
+	var formats []string
+	for _, format := range []struct {
+		name  string
+		given bool
+	}{{"--raw", f.raw}, {"--subjects-only", f.subjectsOnly}, {"--dump", f.dump != ""}, {"--report-subjects", f.report}} {
+		if format.given {
+			formats = append(formats, format.name)
+		}
+	}
+	if f.JSON && (f.subjectsOnly || f.dump != "") { // --report-subjects works with --json; --raw was checked above
+		formats = append(formats, "--json")
+	}
+	if len(formats) > 1 {
+		return cli.Usagef("%s: want only one of them", strings.Join(formats, " and "))
+	}
+	return nil
+}
+
+func (f *subFlags) run(ctx context.Context, patterns []string) error {
+	if err := f.check(patterns); err != nil {
+		return err
+	}
+	if f.dump != "" && f.dump != "-" {
+		if err := os.MkdirAll(f.dump, 0o700); err != nil {
+			return fmt.Errorf("--dump: %w", err)
+		}
+	}
+	conn, err := f.Connector()
+	if err != nil {
+		return err
+	}
+	sub, err := conn.Subscriber(ctx, "vigil sub")
+	if err != nil {
+		return err
+	}
+	defer sub.Close()
+	var subs []*subscriber.Subscription
+	for _, pattern := range patterns {
+		s, err := f.subscribe(sub, pattern)
+		if err != nil {
+			return err
+		}
+		subs = append(subs, s)
+	}
+	return f.print(ctx, subs)
+}
+
+// subscribe subscribes to one subject, with the option for --queue or --redundant.
+func (f *subFlags) subscribe(sub *subscriber.Subscriber, pattern string) (*subscriber.Subscription, error) {
+	switch {
+	case f.queue != "":
+		return sub.Subscribe(pattern, subscriber.Queue(f.queue))
+	case f.redundant:
+		return sub.Subscribe(pattern, subscriber.Redundant())
+	}
+	return sub.Subscribe(pattern)
+}
+
+// These errors end print. They are not failures, except errIdle if fewer than --count messages arrived.
+var (
+	errEnough = errors.New("enough messages")
+	errIdle   = errors.New("no message within --wait")
+)
+
+// print prints messages until it has printed --count messages, no message has arrived for --wait, or ctx
+// is done. Each subscription has its own goroutine.
+func (f *subFlags) print(ctx context.Context, subs []*subscriber.Subscription) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	p := printer{flags: f, out: bufio.NewWriter(os.Stdout), terminal: cli.Terminal(os.Stdout)}
+	if f.report {
+		p.report = &report{top: f.top, subjects: make(map[string]*traffic)}
+		defer p.showReports()() // starts now; prints the last report at the end
+	}
+	if f.wait > 0 {
+		p.idleTimer = time.AfterFunc(f.wait, func() { cancel(errIdle) })
+		defer p.idleTimer.Stop()
+	}
+	var loops sync.WaitGroup
+	for _, s := range subs {
+		// Ends when ctx is done; print waits for it below.
+		loops.Go(func() {
+			for m, err := range s.Messages(ctx) {
+				if err == nil {
+					err = p.print(ctx, m, s.Pending() == 0)
+				}
+				if err != nil {
+					cancel(err) // only the first call has an effect
+					return
+				}
+			}
+		})
+	}
+	loops.Wait()
+	err := context.Cause(ctx)
+	switch {
+	case errors.Is(err, errEnough):
+		return nil
+	case errors.Is(err, errIdle) && f.count == 0:
+		return nil
+	case errors.Is(err, errIdle):
+		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("got %d of %d messages, then no other within %v (--wait)", p.printed, f.count, f.wait)}
+	}
+	return err
+}
