@@ -13,8 +13,8 @@ import (
 	"github.com/google/uuid"
 
 	"vigil/internal/lab"
+	"vigil/internal/lab/experiments"
 	"vigil/internal/lab/fault"
-	"vigil/internal/lab/poweroff"
 	"vigil/internal/testenv"
 )
 
@@ -66,7 +66,7 @@ func TestShortIncident(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
 	const moment = 300 * time.Millisecond
-	results, err := poweroff.Incident{Mode: fault.Proxied, Healthy: moment, Outage: moment, After: moment, Interval: 50 * time.Millisecond}.Run(t.Context())
+	results, err := experiments.Incident{Mode: fault.Proxied, Healthy: moment, Outage: moment, After: moment, Interval: 50 * time.Millisecond}.Run(t.Context())
 	must(t, err)
 	var rows []string
 	for _, r := range results {
@@ -94,10 +94,10 @@ func checkLabKeys(t *testing.T, line []byte) {
 func checkLabLine(t *testing.T, line string, mode fault.Mode, broker, contender string) {
 	t.Helper()
 	checkLabKeys(t, []byte(line))
-	var r poweroff.Result
+	var r experiments.Result
 	must(t, json.Unmarshal([]byte(line), &r))
-	if r.Broker != broker || r.Contender != contender || r.Mode != mode || r.Fault != poweroff.FaultCrash {
-		t.Errorf("%s: want %s, %s, %s, %s", line, broker, contender, mode, poweroff.FaultCrash)
+	if r.Broker != broker || r.Contender != contender || r.Mode != mode || r.Fault != experiments.FaultCrash {
+		t.Errorf("%s: want %s, %s, %s, %s", line, broker, contender, mode, experiments.FaultCrash)
 	}
 	if _, err := uuid.Parse(r.RunID); err != nil {
 		t.Errorf("%s: the run's id: %v", line, err)

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"vigil/internal/lab"
+	"vigil/internal/lab/experiments"
 	"vigil/internal/lab/fault"
-	"vigil/internal/lab/queue"
 	"vigil/internal/testenv"
 )
 
@@ -32,7 +32,7 @@ func TestQueueMemberVanishes(t *testing.T) {
 	if len(lines) != len(lab.Brokers()) {
 		t.Fatalf("%d lines, want one for each broker:\n%s", len(lines), &p.out)
 	}
-	losses := make([]queue.Loss, len(lines))
+	losses := make([]experiments.Loss, len(lines))
 	for k, line := range lines {
 		var keys map[string]any
 		must(t, json.Unmarshal([]byte(line), &keys))

@@ -4,7 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"vigil/internal/cli"
-	"vigil/internal/lab/poweroff"
+	"vigil/internal/lab/experiments"
 )
 
 const alarmsHelp = `A client that detects dead servers quickly may also close working connections. This
@@ -27,11 +27,11 @@ The command needs Linux with network namespaces. Exit status: 0 if everything wa
 measured, 1 if not, 2 for a wrong command line, 130 if interrupted.`
 
 func alarmsCommand() *cobra.Command {
-	var run poweroff.Alarms
-	prepare := func() (measurement[[]poweroff.AlarmResult], error) {
-		m := measurement[[]poweroff.AlarmResult]{
+	var run experiments.Alarms
+	prepare := func() (measurement[[]experiments.AlarmResult], error) {
+		m := measurement[[]experiments.AlarmResult]{
 			about:  "The servers stay alive. In one test the link to each subscriber is too slow, in the other the server pauses for 3 s.",
-			length: run.Length(), run: run.Run, writeJSON: writeJSONLines[poweroff.AlarmResult], writeText: poweroff.WriteAlarms,
+			length: run.Length(), run: run.Run, writeJSON: writeJSONLines[experiments.AlarmResult], writeText: experiments.WriteAlarms,
 		}
 		return m, checkWindow("window", run.Window)
 	}

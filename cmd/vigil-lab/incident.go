@@ -6,8 +6,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"vigil/internal/cli"
+	"vigil/internal/lab/experiments"
 	"vigil/internal/lab/fault"
-	"vigil/internal/lab/poweroff"
 )
 
 const incidentHelp = `Simulate that a server's host loses power. The clients receive no FIN and no RST, so
@@ -54,7 +54,7 @@ Exit status: 0 if Vigil's subscriber behaved as documented with both brokers, 1 
 or if the lab failed, 2 for a wrong command line, 130 if interrupted.`
 
 func incidentCommand() *cobra.Command {
-	var run poweroff.Incident
+	var run experiments.Incident
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "incident",
@@ -70,7 +70,7 @@ func incidentCommand() *cobra.Command {
 }
 
 // runIncident runs the incident. If its Mode is "", it chooses the best mode that works here.
-func runIncident(ctx context.Context, incident poweroff.Incident, asJSON bool) error {
+func runIncident(ctx context.Context, incident experiments.Incident, asJSON bool) error {
 	mode := incident.Mode
 	if mode != "" && mode != fault.PacketsDropped && mode != fault.Proxied {
 		return cli.Usagef("unknown mode %q: want %s or %s", mode, fault.PacketsDropped, fault.Proxied)
@@ -79,14 +79,14 @@ func runIncident(ctx context.Context, incident poweroff.Incident, asJSON bool) e
 		return err
 	}
 	measure := func() error {
-		mode, reason, err := poweroff.ChooseMode(mode)
+		mode, reason, err := experiments.ChooseMode(mode)
 		if err != nil {
 			return err
 		}
 		incident.Mode = mode
-		return measurement[[]poweroff.Result]{
-			about: incident.About(reason), length: incident.Length(), run: incident.Run, writeJSON: writeJSONLines[poweroff.Result],
-			writeText: poweroff.WriteResults, verdict: poweroff.Verdict,
+		return measurement[[]experiments.Result]{
+			about: incident.About(reason), length: incident.Length(), run: incident.Run, writeJSON: writeJSONLines[experiments.Result],
+			writeText: experiments.WriteResults, verdict: experiments.IncidentVerdict,
 		}.measure(ctx, asJSON)
 	}
 	if mode == fault.Proxied {

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"vigil/internal/cli"
-	"vigil/internal/lab/heartbeatdemo"
+	"vigil/internal/lab/lesson"
 	"vigil/internal/lab/report"
 )
 
@@ -72,7 +72,7 @@ func registerScale(cmd *cobra.Command, scale *float64) {
 	cmd.Flags().Float64Var(scale, "scale", 1, "multiply all times by this: with 0.1, ten seconds become one")
 }
 
-func checkScale(scale float64) error { return asUsageError(heartbeatdemo.CheckScale(scale)) }
+func checkScale(scale float64) error { return asUsageError(lesson.CheckScale(scale)) }
 
 // runLesson runs both experiments at the same time.
 func runLesson(ctx context.Context, scale float64, asJSON bool) error {
@@ -80,7 +80,7 @@ func runLesson(ctx context.Context, scale float64, asJSON bool) error {
 		return err
 	}
 	out, _ := textOutput(asJSON) // discards the text if standard output has JSON
-	experiments := []heartbeatdemo.Experiment{{Sleep: heartbeatdemo.LongSleep, Scale: scale}, {Sleep: heartbeatdemo.ShortSleep, Scale: scale}}
+	experiments := []lesson.Experiment{{Sleep: lesson.LongSleep, Scale: scale}, {Sleep: lesson.ShortSleep, Scale: scale}}
 	var headings []string
 	for _, e := range experiments {
 		headings = append(headings, fmt.Sprintf("sleeps %v s", e.Sleep.Seconds()))
@@ -89,13 +89,13 @@ func runLesson(ctx context.Context, scale float64, asJSON bool) error {
 	fmt.Fprintf(out, "The client sends three PINGs, 3 s apart, after 10 s of silence. One server sleeps for %v s\n"+
 		"before it answers, the other for %v s. All times × %v; this takes about %.0f s.\n\n",
 		experiments[0].Sleep.Seconds(), experiments[1].Sleep.Seconds(), scale, longest.Seconds())
-	columns := heartbeatdemo.NewColumns(out, cli.Width(os.Stdout), headings...)
-	outcomes, errs := make([]heartbeatdemo.Outcome, len(experiments)), make([]error, len(experiments))
+	columns := lesson.NewColumns(out, cli.Width(os.Stdout), headings...)
+	outcomes, errs := make([]lesson.Outcome, len(experiments)), make([]error, len(experiments))
 	var running sync.WaitGroup
 	for i, e := range experiments {
 		// Ends with the experiment; runLesson waits for it below.
 		running.Go(func() {
-			e.OnLine = func(l heartbeatdemo.Line) { columns.WriteLine(i, l) }
+			e.OnLine = func(l lesson.Line) { columns.WriteLine(i, l) }
 			outcomes[i], errs[i] = e.Run(ctx)
 		})
 	}
@@ -104,7 +104,7 @@ func runLesson(ctx context.Context, scale float64, asJSON bool) error {
 		return err
 	}
 	fmt.Fprintln(out)
-	heartbeatdemo.WriteOutcomes(out, outcomes, cli.Width(os.Stdout))
+	lesson.WriteOutcomes(out, outcomes, cli.Width(os.Stdout))
 	if asJSON {
 		if err := report.WriteJSON(os.Stdout, outcomes); err != nil {
 			return err
@@ -114,7 +114,7 @@ func runLesson(ctx context.Context, scale float64, asJSON bool) error {
 }
 
 func lessonServerCommand() *cobra.Command {
-	var server heartbeatdemo.Server
+	var server lesson.Server
 	var host string
 	var port int
 	cmd := &cobra.Command{
@@ -150,7 +150,7 @@ about the second and later clients begin with the client's number.`,
 		},
 	}
 	cmd.Flags().Var(&sleepFlag{&server.Sleep}, "sleep", "how long to sleep before a PING is answered, in seconds or as 5s")
-	cmd.Flags().IntVar(&port, "port", heartbeatdemo.DefaultPort, "port to listen on; 0 is any free one")
+	cmd.Flags().IntVar(&port, "port", lesson.DefaultPort, "port to listen on; 0 is any free one")
 	cmd.Flags().StringVar(&host, "host", "127.0.0.1", "address to listen on; 0.0.0.0 accepts clients from other machines")
 	registerScale(cmd, &server.Scale)
 	return cmd
@@ -185,7 +185,7 @@ func (f *sleepFlag) Set(s string) error {
 }
 
 func lessonClientCommand() *cobra.Command {
-	var client heartbeatdemo.Client
+	var client lesson.Client
 	var port int
 	var send []int
 	cmd := &cobra.Command{
@@ -205,10 +205,10 @@ protocol, 2 for a wrong command line, 130 if interrupted.`,
 				return cli.Usagef("port %d: want 1 to 65535", port)
 			}
 			for _, t := range send {
-				if heartbeatdemo.Type(t) != heartbeatdemo.Type1 && heartbeatdemo.Type(t) != heartbeatdemo.Type2 {
-					return cli.Usagef("send %d: want %d or %d", t, int(heartbeatdemo.Type1), int(heartbeatdemo.Type2))
+				if lesson.Type(t) != lesson.Type1 && lesson.Type(t) != lesson.Type2 {
+					return cli.Usagef("send %d: want %d or %d", t, int(lesson.Type1), int(lesson.Type2))
 				}
-				client.Send = append(client.Send, heartbeatdemo.Type(t))
+				client.Send = append(client.Send, lesson.Type(t))
 			}
 			host, err := hostOf(args[0])
 			if err != nil {
@@ -216,13 +216,13 @@ protocol, 2 for a wrong command line, 130 if interrupted.`,
 			}
 			client.Say = func(text string) { fmt.Println(text) }
 			err = client.Run(cmd.Context(), net.JoinHostPort(host, strconv.Itoa(port)))
-			if _, dead := errors.AsType[*heartbeatdemo.DeadError](err); dead || errors.Is(err, heartbeatdemo.ErrClosed) {
+			if _, dead := errors.AsType[*lesson.DeadError](err); dead || errors.Is(err, lesson.ErrClosed) {
 				return &cli.StatusError{Status: cli.Failed} // the client has printed the reason
 			}
 			return err
 		},
 	}
-	cmd.Flags().IntVar(&port, "port", heartbeatdemo.DefaultPort, "the server's port")
+	cmd.Flags().IntVar(&port, "port", lesson.DefaultPort, "the server's port")
 	cmd.Flags().IntSliceVar(&send, "send", nil, "messages to send first: 11 for TYPE1, 21 for TYPE2")
 	registerScale(cmd, &client.Scale)
 	return cmd

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"vigil/internal/cli"
-	"vigil/internal/lab/heartbeatdemo"
+	"vigil/internal/lab/lesson"
 )
 
 const keepAliveHelp = `Try TCP keep-alive, the kernel's own heartbeat, in four cases: the peer is alive, it has
@@ -28,15 +28,15 @@ The command needs Linux with network namespaces. Exit status: 0 if each read ret
 the expected result, 1 if not, 2 for a wrong command line, 130 if interrupted.`
 
 func keepAliveCommand() *cobra.Command {
-	var k heartbeatdemo.KeepAlive
-	cmd := measurementCommand("keepalive", "Try whether TCP keep-alive detects a peer that has restarted or is gone", keepAliveHelp, func() (measurement[heartbeatdemo.KeepAliveFindings], error) {
-		return measurement[heartbeatdemo.KeepAliveFindings]{
+	var k lesson.KeepAlive
+	cmd := measurementCommand("keepalive", "Try whether TCP keep-alive detects a peer that has restarted or is gone", keepAliveHelp, func() (measurement[lesson.KeepAliveFindings], error) {
+		return measurement[lesson.KeepAliveFindings]{
 			about: "TCP keep-alive is tried with peers that are alive, have restarted, or cannot be reached.", length: k.Length(), run: k.Run,
-			writeJSON: func(f heartbeatdemo.KeepAliveFindings) error { return writeJSONLines(f.Cases) },
-			writeText: func(w io.Writer, f heartbeatdemo.KeepAliveFindings) {
-				heartbeatdemo.WriteKeepAlive(w, f, cli.Width(os.Stdout))
+			writeJSON: func(f lesson.KeepAliveFindings) error { return writeJSONLines(f.Cases) },
+			writeText: func(w io.Writer, f lesson.KeepAliveFindings) {
+				lesson.WriteKeepAlive(w, f, cli.Width(os.Stdout))
 			},
-			verdict: heartbeatdemo.KeepAliveFindings.Verdict,
+			verdict: lesson.KeepAliveFindings.Verdict,
 		}, asUsageError(k.Validate())
 	})
 	cmd.Flags().Var(cli.Time(&k.Idle, 0), "idle", "TCP_KEEPIDLE, in whole seconds (default 2s)")
@@ -60,15 +60,15 @@ The command needs Linux with network namespaces. Exit status: 0 if the heartbeat
 both dead peers and no other, 1 if not, 130 if interrupted.`
 
 func datagramsCommand() *cobra.Command {
-	var d heartbeatdemo.Datagrams
-	return measurementCommand("udp", "Detect a dead peer over UDP, with a heartbeat and with a plain socket", datagramsHelp, func() (measurement[[]heartbeatdemo.DatagramCase], error) {
-		return measurement[[]heartbeatdemo.DatagramCase]{
+	var d lesson.Datagrams
+	return measurementCommand("udp", "Detect a dead peer over UDP, with a heartbeat and with a plain socket", datagramsHelp, func() (measurement[[]lesson.DatagramCase], error) {
+		return measurement[[]lesson.DatagramCase]{
 			about: "A heartbeat over UDP is tried with peers that are alive, have ended, or have lost power.", length: d.Length(), run: d.Run,
-			writeJSON: writeJSONLines[heartbeatdemo.DatagramCase],
-			writeText: func(w io.Writer, f []heartbeatdemo.DatagramCase) {
-				heartbeatdemo.WriteDatagrams(w, f, cli.Width(os.Stdout))
+			writeJSON: writeJSONLines[lesson.DatagramCase],
+			writeText: func(w io.Writer, f []lesson.DatagramCase) {
+				lesson.WriteDatagrams(w, f, cli.Width(os.Stdout))
 			},
-			verdict: heartbeatdemo.DatagramVerdict,
+			verdict: lesson.DatagramVerdict,
 		}, nil
 	})
 }
@@ -99,17 +99,17 @@ The command needs Linux with network namespaces. Exit status: 0 if the measured 
 match the computed ones, 1 if not, 2 for a wrong command line, 130 if interrupted.`
 
 func probesCommand() *cobra.Command {
-	var p heartbeatdemo.Probes
-	cmd := measurementCommand("probes", "Measure how repeated probes prevent false alarms, and what a heartbeat costs", probesHelp, func() (measurement[heartbeatdemo.ProbeFindings], error) {
-		return measurement[heartbeatdemo.ProbeFindings]{
+	var p lesson.Probes
+	cmd := measurementCommand("probes", "Measure how repeated probes prevent false alarms, and what a heartbeat costs", probesHelp, func() (measurement[lesson.ProbeFindings], error) {
+		return measurement[lesson.ProbeFindings]{
 			about: "Probes are sent over links that lose frames.", length: p.Length(), run: p.Run,
-			writeJSON: func(f heartbeatdemo.ProbeFindings) error {
+			writeJSON: func(f lesson.ProbeFindings) error {
 				return errors.Join(writeJSONLines(f.Links), writeJSONLines(f.Costs))
 			},
-			writeText: func(w io.Writer, f heartbeatdemo.ProbeFindings) {
-				heartbeatdemo.WriteProbes(w, f, cli.Width(os.Stdout))
+			writeText: func(w io.Writer, f lesson.ProbeFindings) {
+				lesson.WriteProbes(w, f, cli.Width(os.Stdout))
 			},
-			verdict: heartbeatdemo.ProbeFindings.Verdict,
+			verdict: lesson.ProbeFindings.Verdict,
 		}, asUsageError(p.Validate())
 	})
 	cmd.Flags().Float64SliceVar(&p.Loss, "loss", nil, "`shares` of the frames that the links lose, in each direction")
@@ -121,7 +121,7 @@ func probesCommand() *cobra.Command {
 // companionCommand runs the peer in the experiments of keepalive, udp and probes. Its process has its
 // own network namespace.
 func companionCommand() *cobra.Command {
-	return hiddenCommand(heartbeatdemo.CompanionCommand+" ADDRESS", "Echo TCP data, and answer probes over UDP", cobra.ExactArgs(1), func(cmd *cobra.Command, args []string) error {
-		return heartbeatdemo.Companion(cmd.Context(), args[0], os.Stdout)
+	return hiddenCommand(lesson.CompanionCommand+" ADDRESS", "Echo TCP data, and answer probes over UDP", cobra.ExactArgs(1), func(cmd *cobra.Command, args []string) error {
+		return lesson.Companion(cmd.Context(), args[0], os.Stdout)
 	})
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"vigil/internal/cli"
-	"vigil/internal/lab/queue"
+	"vigil/internal/lab/experiments"
 )
 
 // maxRate is the highest rate, in messages a second, at which the lab can publish on a busy machine.
@@ -44,16 +44,16 @@ the power loss in time, 1 if not or if the lab failed, 2 for a wrong command lin
 interrupted.`
 
 func queueCommand() *cobra.Command {
-	var run queue.Queue
+	var run experiments.Queue
 	var rate int
-	cmd := measurementCommand("queue", "Measure what a queue group loses when a member's host loses power", queueHelp, func() (m measurement[[]queue.Loss], err error) {
+	cmd := measurementCommand("queue", "Measure what a queue group loses when a member's host loses power", queueHelp, func() (m measurement[[]experiments.Loss], err error) {
 		if rate < 1 || rate > maxRate {
 			return m, cli.Usagef("rate %d: want 1 to %d", rate, maxRate)
 		}
 		run.Interval = time.Second / time.Duration(rate)
-		return measurement[[]queue.Loss]{
+		return measurement[[]experiments.Loss]{
 			about:  fmt.Sprintf("Two brokers deliver %d messages a second to a queue group of four, and the host of one member loses power.", rate),
-			length: run.Length(), run: run.Run, writeJSON: writeJSONLines[queue.Loss], writeText: queue.WriteTable, verdict: queue.Verdict,
+			length: run.Length(), run: run.Run, writeJSON: writeJSONLines[experiments.Loss], writeText: experiments.WriteLosses, verdict: experiments.QueueVerdict,
 		}, checkWindow("length", run.Window)
 	})
 	cmd.Flags().Var(cli.Time(&run.Window, 0), "length", "how long to measure after the power loss (default 1m0s)")

@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"vigil/internal/lab/report"
 )
 
 // unknown marks a value that was not measured.
@@ -48,8 +50,7 @@ func percentile(sorted []time.Duration, share float64) float64 {
 	if len(sorted) == 0 {
 		return unknown
 	}
-	rank := int(math.Ceil(share * float64(len(sorted))))
-	return micros(sorted[min(max(rank, 1), len(sorted))-1])
+	return micros(report.Quantile(sorted, share))
 }
 
 func micros(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }

@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"vigil/internal/lab/report"
 )
 
 // Result has the measures of a detector in a model. The package comment defines T_D, λ_M, T_M and P_A.
@@ -132,5 +134,5 @@ func (r *Result) measureDetection(m Model, d Detector, length Length) {
 	}
 	slices.Sort(times)
 	r.Detection = Spread{Min: times[0], Max: times[len(times)-1], Mean: sum / time.Duration(len(times)),
-		P99: times[(len(times)*99-1)/100]}
+		P99: report.Quantile(times, 0.99)}
 }

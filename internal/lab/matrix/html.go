@@ -14,6 +14,8 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
+
+	"vigil/internal/lab/report"
 )
 
 //go:embed report.html
@@ -158,7 +160,7 @@ func (s summary) title() string {
 	if len(s.detected) > 1 {
 		d := s.detected
 		parts = append(parts, fmt.Sprintf("n %d of %d, min %s, median %s, p95 %s, max %s", len(d), len(s.cells),
-			seconds(d[0]), seconds(quantile(d, 0.5)), seconds(quantile(d, 0.95)), seconds(d[len(d)-1])))
+			seconds(d[0]), seconds(report.Quantile(d, 0.5)), seconds(report.Quantile(d, 0.95)), seconds(d[len(d)-1])))
 	}
 	if s.Missed > 0 {
 		parts = append(parts, fmt.Sprintf("missed %d", s.Missed))

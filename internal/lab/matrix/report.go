@@ -110,12 +110,6 @@ func summarise(cells []Cell) []summary {
 	return all
 }
 
-// quantile returns the q-quantile of sorted times: the median for 0.5, and the 95th percentile for 0.95.
-func quantile(sorted []time.Duration, q float64) time.Duration {
-	k := int(q*float64(len(sorted))+0.999999) - 1 // rounded up: the nearest rank
-	return sorted[min(max(k, 0), len(sorted)-1)]
-}
-
 // grade is the rating of a result. It determines the colour in the tables.
 type grade int
 
@@ -135,7 +129,7 @@ func (s summary) grade() grade {
 		return gradeGood
 	case len(s.detected) < len(s.cells):
 		return gradeDeaf
-	case quantile(s.detected, 0.5) <= lab.Promise+lab.EventSlack:
+	case report.Quantile(s.detected, 0.5) <= lab.Promise+lab.EventSlack:
 		return gradeGood
 	}
 	return gradeLate
@@ -159,7 +153,7 @@ func (s summary) tableText() string {
 	case len(s.detected) == 0:
 		return "undetected"
 	}
-	word := rounded(quantile(s.detected, 0.5))
+	word := rounded(report.Quantile(s.detected, 0.5))
 	if missing := len(s.cells) - len(s.detected); missing > 0 {
 		word += fmt.Sprintf(" %d/%d", len(s.detected), len(s.cells))
 	}
@@ -294,7 +288,7 @@ func writeRepeats(w io.Writer, all []summary) {
 
 // spread returns the columns n, min, median, p95 and max of sorted times.
 func (s summary) spread(d []time.Duration) table.Row {
-	return table.Row{fmt.Sprintf("%d/%d", len(d), len(s.cells)), seconds(d[0]), seconds(quantile(d, 0.5)), seconds(quantile(d, 0.95)), seconds(d[len(d)-1])}
+	return table.Row{fmt.Sprintf("%d/%d", len(d), len(s.cells)), seconds(d[0]), seconds(report.Quantile(d, 0.5)), seconds(report.Quantile(d, 0.95)), seconds(d[len(d)-1])}
 }
 
 // inTime returns in how many repeats the client was connected again in time, such as "19/20". In time means: within its

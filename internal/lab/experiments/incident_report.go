@@ -1,0 +1,103 @@
+package experiments
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/table"
+	"github.com/jedib0t/go-pretty/v6/text"
+
+	"vigil/internal/lab"
+	"vigil/internal/lab/fault"
+	"vigil/internal/lab/report"
+)
+
+// clientNames has the clients' names for the tables.
+var clientNames = map[string]string{
+	lab.RedundantName: "Vigil, two servers",
+	"vigil":           "Vigil",
+	"vigil-1s":        "Vigil, within 1 s",
+	"vigil-10s":       "Vigil, within 10 s",
+	"vigil-replay":    "Vigil, reading a stream",
+	"nats.go-guarded": "nats.go with the guard",
+	"nats.go-1s":      "nats.go, PING 1 s × 2",
+	"nats.go":         "nats.go as installed",
+}
+
+// About returns a text for the user that describes the run. reason is the error if the lab cannot drop packets on this
+// machine, or nil.
+func (i Incident) About(reason error) string {
+	i = i.withDefaults()
+	about := fmt.Sprintf("The host of the subscribers' server loses power for %g s, while %d messages a second are published. nats-server runs as a cluster of three, with the publisher at another server. With Vigil's broker, the publisher continues at once on a second one, whose address the clients know.",
+		i.Outage.Seconds(), time.Second/i.Interval)
+	if reason != nil {
+		about += fmt.Sprintf(" Packets cannot be dropped here (%s), so a proxy simulates the power loss: %s", strings.ReplaceAll(reason.Error(), "\n", "; "), fault.Proxied.Limits())
+	}
+	return about
+}
+
+// WriteResults writes a table for each broker, and below them sentences that compare Vigil's subscriber with nats.go.
+func WriteResults(w io.Writer, results []Result) {
+	writeTables(w, []string{"noticed after", "receives again after", "missed"}, results, func(r Result) (string, table.Row) { return r.Broker, r.row() })
+	fmt.Fprintf(w, "%q needs a cluster, and Vigil's broker has none.\n\n", clientNames[lab.RedundantName])
+	report.WriteText(w, summary(results), 80, "")
+}
+
+// writeTables writes a table for each broker. row returns the broker of a result, and its table row.
+func writeTables[R any](w io.Writer, columns []string, results []R, row func(R) (broker string, row table.Row)) {
+	for _, server := range []struct{ broker, title string }{{lab.Vigil, "Vigil's broker"}, {lab.NATSServer, lab.NATSServer}} {
+		header, align := []any{server.title}, []table.ColumnConfig{}
+		for k, column := range columns { // column numbers start at 1, and column 1 has the clients
+			header = append(header, column)
+			align = append(align, table.ColumnConfig{Number: k + 2, Align: text.AlignRight, AlignHeader: text.AlignRight})
+		}
+		t := report.NewNumberTable(header...)
+		t.SetColumnConfigs(align)
+		for _, r := range results {
+			if broker, cells := row(r); broker == server.broker {
+				t.AppendRow(cells)
+			}
+		}
+		report.WriteNumberTable(w, t)
+		fmt.Fprintln(w)
+	}
+}
+
+// row returns the client's row in the table.
+func (r Result) row() table.Row {
+	name, missed := clientNames[r.Contender], fmt.Sprint(r.Missed)
+	switch {
+	case r.undetected() && r.resumedInOutage(): // from its second server, in an outage shorter than its detection time
+		return table.Row{name, "–", text.FgGreen.Sprint(formatSeconds(*r.ResumedMS)), missed}
+	case r.undetected():
+		return table.Row{name, "–", text.FgRed.Sprint("still receives nothing"), missed + " so far"}
+	case r.ResumedMS == nil:
+		return table.Row{name, formatSeconds(*r.DetectedMS), text.FgRed.Sprint("not within the run"), missed}
+	}
+	return table.Row{name, formatSeconds(*r.DetectedMS), text.FgGreen.Sprint(formatSeconds(*r.ResumedMS)), missed}
+}
+
+// formatSeconds formats a time with one decimal, or with two if it is below a second.
+func formatSeconds(ms int64) string {
+	if ms < 1000 {
+		return fmt.Sprintf("%.2f s", float64(ms)/1000)
+	}
+	return fmt.Sprintf("%.1f s", float64(ms)/1000)
+}
+
+// summary compares Vigil's subscribers with nats.go, all as clients of nats-server.
+func summary(results []Result) string {
+	resultOf := func(client string) Result {
+		k := slices.IndexFunc(results, func(r Result) bool { return r.Broker == lab.NATSServer && r.Contender == client })
+		return results[k]
+	}
+	redundant, vigil, natsGo := resultOf(lab.RedundantName), resultOf("vigil"), resultOf("nats.go")
+	text := fmt.Sprintf("When the host of a nats-server lost power, Vigil's subscriber missed %d messages if it was subscribed at two servers, and %d with its defaults.", redundant.Missed, vigil.Missed)
+	if natsGo.undetected() {
+		text += fmt.Sprintf(" nats.go as installed missed %d, and was still waiting for the first server when the host was back after %g s.", natsGo.Missed, natsGo.Outage.Round(100*time.Millisecond).Seconds())
+	}
+	return text
+}

@@ -1,0 +1,136 @@
+package experiments
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/text"
+
+	"vigil/internal/lab"
+	"vigil/internal/lab/fault"
+	"vigil/internal/lab/report"
+)
+
+var crash = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+
+func after(d time.Duration) time.Time { return crash.Add(d) }
+
+// trace returns the trace of a client that receives one message a second, except those in between, and loses its
+// connection once.
+func trace(lost time.Duration, from, to int) lab.Trace {
+	t := lab.Trace{Began: crash, Ended: after(10 * time.Second), End: after(20 * time.Second)}
+	for n := range 22 {
+		at := after(time.Duration(n-2) * time.Second)
+		t.Taken = append(t.Taken, lab.Number{N: n, At: at})
+		if n < from || n >= to {
+			t.Events = append(t.Events, lab.Event{At: at.UnixNano(), Kind: lab.EventReceived, N: n})
+		}
+	}
+	t.Events = append(t.Events, lab.Event{At: after(lost).UnixNano(), Kind: lab.EventLost, Cause: "gone", SelfDetected: lost < 10*time.Second})
+	return t
+}
+
+// All messages count that were published before the host was back, even if the client detected the loss only later.
+func TestMeasureIncident(t *testing.T) {
+	soon := measure(&lab.ClientProcess{Contender: lab.Contender{Name: "nats.go-1s"}, Trace: trace(3*time.Second, 2, 6)}, lab.Vigil)
+	if soon.undetected() || *soon.DetectedMS != 3000 || *soon.ResumedMS != 4000 || soon.Missed != 4 || soon.ComputedMS != nil {
+		t.Errorf("noticed soon: %+v", soon)
+	}
+	late := measure(&lab.ClientProcess{Contender: lab.Contender{Name: "nats.go", MaxDetection: 6 * time.Minute}, Trace: trace(15*time.Second, 2, 18)}, lab.Vigil)
+	if !late.undetected() || *late.DetectedMS != 15000 || late.Missed != 11 || *late.ComputedMS != 360_000 {
+		t.Errorf("noticed when the host was back: %+v", late)
+	}
+}
+
+// A subscriber at two servers receives again before it detects the loss. It must not miss a message.
+func TestMeasureTwoServers(t *testing.T) {
+	text.DisableColors()
+	measureWithout := func(missing int, lost time.Duration) Result {
+		trace := lab.Trace{Began: crash, Ended: after(time.Second), End: after(2 * time.Second)}
+		for n := range 30 {
+			at := after(time.Duration(n-10)*100*time.Millisecond + 10*time.Millisecond)
+			trace.Taken = append(trace.Taken, lab.Number{N: n, At: at})
+			if n != missing {
+				trace.Events = append(trace.Events, lab.Event{At: at.Add(40 * time.Millisecond).UnixNano(), Kind: lab.EventReceived, N: n})
+			}
+		}
+		trace.Events = append(trace.Events, lab.Event{At: after(lost).UnixNano(), Kind: lab.EventLost, SelfDetected: true})
+		return measure(&lab.ClientProcess{Contender: lab.ForIncident()[0], Trace: trace}, lab.NATSServer)
+	}
+	for lost, want := range map[time.Duration]string{900 * time.Millisecond: "[0.90 s 0.05 s 0]", 1800 * time.Millisecond: "[– 0.05 s 0]"} {
+		r := measureWithout(-1, lost)
+		if got := fmt.Sprint(r.row()[1:]); got != want || r.Broken != "" {
+			t.Errorf("detected after %v: %s, broken %q; want %s", lost, got, r.Broken, want)
+		}
+	}
+	if r := measureWithout(12, 900*time.Millisecond); !strings.Contains(r.Broken, "missed 1 messages") {
+		t.Errorf("one message is missing, but broken is %q", r.Broken)
+	}
+}
+
+// Programs read these lines, so their form must not change.
+func TestWriteJSON(t *testing.T) {
+	var out strings.Builder
+	err := report.WriteJSON(&out, []Result{{
+		Result: lab.Result{
+			Broker: lab.Vigil, Fault: FaultCrash, Mode: fault.PacketsDropped, Contender: "vigil", DetectedMS: new(int64(1843)),
+			Cause: "stale: <gone>", ReconnectedMS: new(int64(1850)), Resumed: true, ResumedMS: new(int64(1855)),
+			Missed: 7, DeafMS: new(int64(1860)), Uncovered: new(0), SilenceMS: new(int64(1801)), RunID: "one",
+		},
+		Outage: time.Second,
+	}})
+	want := `{"broker":"vigil","fault":"crash-fin-lost","mode":"packets-dropped","contender":"vigil","detected_ms":1843,"cause":"stale: <gone>","reconnected_ms":1850,"resumed":true,"resumed_ms":1855,"missed":7,"deaf_ms":1860,"computed_ms":null,"uncovered":0,"silence_ms":1801,"paused_ms":0,"run_id":"one"}
+`
+	if err != nil || out.String() != want {
+		t.Errorf("error %v, got\n%swant\n%s", err, &out, want)
+	}
+}
+
+func TestWriteResults(t *testing.T) {
+	text.DisableColors()
+	var results []Result
+	for _, broker := range lab.Brokers() {
+		for _, c := range clientsOf(broker) {
+			r := Result{Result: lab.Result{Broker: broker, Contender: c.Name, DetectedMS: new(int64(1801)), Resumed: true, ResumedMS: new(int64(12345)), Missed: 360}, Outage: 12 * time.Second}
+			if c.Name == "nats.go" {
+				r.DetectedMS, r.Missed = new(int64(15_000)), 2400
+			}
+			if c.Redundant {
+				r.ResumedMS, r.Missed = new(int64(52)), 0
+			}
+			results = append(results, r)
+		}
+	}
+	var out strings.Builder
+	WriteResults(&out, results)
+	for _, want := range []string{
+		"Vigil's broker ", "nats-server ",
+		" Vigil, reading a stream │         1.8 s │                 12.3 s │         360\n",
+		" nats.go as installed    │             – │ still receives nothing │ 2400 so far\n",
+		"┼─────────────\n Vigil, two servers      │         1.8 s │                 0.05 s │           0\n",
+		`"Vigil, two servers" needs a cluster, and Vigil's broker has none.`,
+		"missed 0 messages\nif it was subscribed at two servers, and 360 with its defaults.",
+		"was back after 12 s.\n",
+	} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("the table lacks %q:\n%s", want, &out)
+		}
+	}
+	for line := range strings.Lines(out.String()) {
+		if n := text.StringWidthWithoutEscSequences(strings.TrimSuffix(line, "\n")); n > 80 {
+			t.Errorf("a line of %d characters on a terminal of 80: %s", n, line)
+		}
+	}
+}
+
+// The exit status depends on Vigil's subscriber.
+func TestIncidentVerdict(t *testing.T) {
+	if err := IncidentVerdict([]Result{{}, {}}); err != nil {
+		t.Error(err)
+	}
+	if err := IncidentVerdict([]Result{{}, {Result: lab.Result{Broker: lab.Vigil}, Broken: "did not notice"}}); err == nil || !strings.Contains(err.Error(), "did not notice") {
+		t.Errorf("got %v", err)
+	}
+}
