@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"vigil/internal/lab/bench/load"
 	"vigil/internal/lab/fault"
 )
 
@@ -32,7 +33,7 @@ func measureChurn(ctx context.Context, t *target, timing timing) (sample, error)
 		})
 	}
 	defer workers.Wait()
-	defer cancel(errEnded)
+	defer cancel(load.ErrEnded)
 	if err := fault.Wait(ctx, timing.warm); err != nil {
 		return s, err
 	}
@@ -46,10 +47,10 @@ func measureChurn(ctx context.Context, t *target, timing timing) (sample, error)
 
 // connectOnce connects, subscribes and disconnects one client.
 func connectOnce(ctx context.Context, t *target) error {
-	c, err := dial(ctx, t.dialect, t.addr, true)
+	c, err := load.Dial(ctx, t.dialect, t.addr, true)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	return c.subscribe(t.dialect, t.dialect.appendSubscribe(nil, "bench.churn.x", "", 1), 1)
+	return c.Subscribe(t.dialect, t.dialect.AppendSubscribe(nil, "bench.churn.x", "", 1), 1)
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"vigil/internal/lab/bench/load"
 	"vigil/internal/lab/bench/worker"
 	"vigil/internal/lab/fault"
 )
@@ -25,19 +26,19 @@ const (
 // measureClientReceive runs a measured round of a client that receives messages. This process publishes them as fast as
 // the client can receive them.
 func measureClientReceive(ctx context.Context, t *target, timing timing) (sample, error) {
-	c, err := worker.Dial(ctx, t.addr, setupTimeout)
+	c, err := worker.Dial(ctx, t.addr, load.SetupTimeout)
 	if err != nil {
 		return noSample(), err
 	}
 	defer c.Close()
-	pub, err := dial(ctx, t.dialect, t.broker, false)
+	pub, err := load.Dial(ctx, t.dialect, t.broker, false)
 	if err != nil {
 		return noSample(), err
 	}
 	defer pub.Close()
 	p := clientFeed{c: c, pub: pub, stop: make(chan struct{})}
 	for range clientChunk {
-		p.chunk = t.dialect.appendPublish(p.chunk, message{subject: worker.FlowSubject, payload: worker.Payload(worker.FlowSize)})
+		p.chunk = t.dialect.AppendPublish(p.chunk, load.Message{Subject: worker.FlowSubject, Payload: worker.Payload(worker.FlowSize)})
 	}
 	failed := make(chan error, 1)
 	var feeding sync.WaitGroup
@@ -59,7 +60,7 @@ func measureClientReceive(ctx context.Context, t *target, timing timing) (sample
 type clientFeed struct {
 	// Fixed after construction.
 	c     *worker.Control
-	pub   *conn
+	pub   *load.Conn
 	chunk []byte // clientChunk messages
 	stop  chan struct{}
 
@@ -91,7 +92,7 @@ func (p *clientFeed) run() error {
 			return nil
 		default:
 		}
-		if err := p.pub.SetWriteDeadline(time.Now().Add(setupTimeout)); err != nil {
+		if err := p.pub.SetWriteDeadline(time.Now().Add(load.SetupTimeout)); err != nil {
 			return err
 		}
 		if _, err := p.pub.Write(p.chunk); err != nil {
@@ -103,7 +104,7 @@ func (p *clientFeed) run() error {
 
 // complete waits until the client has received all published messages. It returns an error if the client counts more.
 func (p *clientFeed) complete(ctx context.Context) error {
-	deadline := time.Now().Add(setupTimeout)
+	deadline := time.Now().Add(load.SetupTimeout)
 	for {
 		r, err := p.c.Ask(worker.Query)
 		if err != nil {
@@ -122,43 +123,35 @@ func (p *clientFeed) complete(ctx context.Context) error {
 	}
 }
 
-// publishChecker returns the checker for the messages that the client t publishes.
-func (f flow) publishChecker(t *target) (checker, error) {
-	if t.identifies {
-		return newIDChecker(t.dialect, f.message(0, worker.Payload(f.size))), nil
-	}
-	return f.repeatChecker(t.dialect)
-}
-
 // measureClientPublish runs a measured round of a client that publishes as fast as it can. This process subscribes, and
 // checks every byte.
 func measureClientPublish(ctx context.Context, t *target, timing timing) (sample, error) {
 	defer moreProcs()()
-	f := simpleFlow(1, 1, worker.PublishSize(t.role))
-	f.subjects = []string{worker.FlowSubject}
+	f := load.SimpleFlow(1, 1, worker.PublishSize(t.role))
+	f.Subjects = []string{worker.FlowSubject}
 	if t.role == worker.PublishHeader {
-		f.header = "NATS/1.0\r\n" + worker.HeaderKey + ": " + worker.HeaderValue + "\r\n\r\n"
+		f.Header = "NATS/1.0\r\n" + worker.HeaderKey + ": " + worker.HeaderValue + "\r\n\r\n"
 	}
-	expected, err := f.publishChecker(t)
+	expected, err := f.Checker(t.dialect, t.identifies)
 	if err != nil {
 		return noSample(), err
 	}
-	sub, err := dial(ctx, t.dialect, t.broker, true)
+	sub, err := load.Dial(ctx, t.dialect, t.broker, true)
 	if err != nil {
 		return noSample(), err
 	}
 	defer sub.Close()
 	stop := context.AfterFunc(ctx, func() { _ = sub.Close() })
 	defer stop()
-	subscriptions, n := f.subscriptions(t.dialect)
-	if err := sub.subscribe(t.dialect, subscriptions, n); err != nil {
+	subscriptions, n := f.Subscriptions(t.dialect)
+	if err := sub.Subscribe(t.dialect, subscriptions, n); err != nil {
 		return noSample(), err
 	}
-	r, err := newReceiver(sub, t.dialect, expected)
+	r, err := load.NewReceiver(sub, t.dialect, expected)
 	if err != nil {
 		return noSample(), err
 	}
-	c, err := worker.Dial(ctx, t.addr, setupTimeout)
+	c, err := worker.Dial(ctx, t.addr, load.SetupTimeout)
 	if err != nil {
 		return noSample(), err
 	}
@@ -169,7 +162,7 @@ func measureClientPublish(ctx context.Context, t *target, timing timing) (sample
 	// This goroutine ends with the connection.
 	reading.Go(func() {
 		for {
-			n, err := r.read()
+			n, err := r.Read()
 			if err != nil {
 				failed <- fmt.Errorf("after %d deliveries: %w", got.Load(), err)
 				return
@@ -188,7 +181,7 @@ func measureClientPublish(ctx context.Context, t *target, timing timing) (sample
 	if err != nil {
 		return s, err
 	}
-	for deadline := time.Now().Add(setupTimeout); got.Load() != last.Ops; {
+	for deadline := time.Now().Add(load.SetupTimeout); got.Load() != last.Ops; {
 		select {
 		case err := <-failed:
 			return s, err

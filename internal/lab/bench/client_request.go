@@ -9,20 +9,21 @@ import (
 	"strconv"
 	"sync"
 
+	"vigil/internal/lab/bench/load"
 	"vigil/internal/lab/bench/worker"
 )
 
 // measureClientRequest runs a measured round of a client that sends requests. This process answers them.
 func measureClientRequest(ctx context.Context, t *target, timing timing) (sample, error) {
 	defer moreProcs()()
-	service, err := dial(ctx, t.dialect, t.broker, true)
+	service, err := load.Dial(ctx, t.dialect, t.broker, true)
 	if err != nil {
 		return noSample(), err
 	}
 	defer service.Close()
 	stop := context.AfterFunc(ctx, func() { _ = service.Close() })
 	defer stop()
-	if err := service.subscribe(t.dialect, t.dialect.appendSubscribe(nil, worker.ServiceSubject, "", 1), 1); err != nil {
+	if err := service.Subscribe(t.dialect, t.dialect.AppendSubscribe(nil, worker.ServiceSubject, "", 1), 1); err != nil {
 		return noSample(), err
 	}
 	failed := make(chan error, 1)
@@ -31,7 +32,7 @@ func measureClientRequest(ctx context.Context, t *target, timing timing) (sample
 	answering.Go(func() { failed <- answerClient(service) })
 	defer answering.Wait()
 	defer service.Close()
-	c, err := worker.Dial(ctx, t.addr, setupTimeout)
+	c, err := worker.Dial(ctx, t.addr, load.SetupTimeout)
 	if err != nil {
 		return noSample(), err
 	}
@@ -46,24 +47,24 @@ func measureClientRequest(ctx context.Context, t *target, timing timing) (sample
 
 // answerClient answers each request with the request's payload. If several requests arrive together, it sends their
 // answers with one write.
-func answerClient(c *conn) error {
-	in := bufio.NewReaderSize(io.MultiReader(bytes.NewReader(buffered(c)), c.Conn), readSize)
+func answerClient(c *load.Conn) error {
+	in := bufio.NewReaderSize(io.MultiReader(bytes.NewReader(buffered(c)), c.Conn), load.ReadSize)
 	var out []byte
 	payload := make([]byte, worker.RequestSize+len("\r\n"))
 	for {
 		line, err := in.ReadSlice('\n')
 		if err != nil {
-			return noEOF(err)
+			return load.NoEOF(err)
 		}
 		// A request is: MSG subject sid reply size
 		if fields := bytes.Fields(line); len(fields) == 5 && string(fields[0]) == "MSG" && string(fields[4]) == strconv.Itoa(worker.RequestSize) {
 			out = append(append(append(out, "PUB "...), fields[3]...), ' ')
 			out = append(append(out, fields[4]...), "\r\n"...)
 			if _, err := io.ReadFull(in, payload); err != nil {
-				return noEOF(err)
+				return load.NoEOF(err)
 			}
 			out = append(out, payload...)
-		} else if answer, err := (natsDialect{}).control(line); err != nil {
+		} else if answer, err := (load.NATS{}).Control(line); err != nil {
 			return fmt.Errorf("a request: %w", err)
 		} else {
 			out = append(out, answer...)
@@ -77,8 +78,8 @@ func answerClient(c *conn) error {
 	}
 }
 
-// buffered returns a copy of the bytes that c.lines has buffered.
-func buffered(c *conn) []byte {
-	b, _ := c.lines.Peek(c.lines.Buffered()) // never fails: the bytes are buffered
+// buffered returns a copy of the bytes that c.Lines has buffered.
+func buffered(c *load.Conn) []byte {
+	b, _ := c.Lines.Peek(c.Lines.Buffered()) // never fails: the bytes are buffered
 	return bytes.Clone(b)
 }

@@ -12,6 +12,7 @@ import (
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/bench/client"
+	"vigil/internal/lab/bench/load"
 	"vigil/internal/lab/bench/worker"
 	"vigil/internal/testenv"
 )
@@ -88,7 +89,7 @@ func TestClientWithWrongCounts(t *testing.T) {
 			}
 		}
 	}()
-	liar := &target{process: broker.process, dialect: natsDialect{}, addr: l.Addr().String(), broker: broker.addr, meter: broker.meter}
+	liar := &target{process: broker.process, dialect: load.NATS{}, addr: l.Addr().String(), broker: broker.addr, meter: broker.meter}
 	_, err = measureClientReceive(t.Context(), liar, timing{warm: 10 * time.Millisecond, window: 10 * time.Millisecond})
 	if err == nil || !strings.Contains(err.Error(), "the client received ") {
 		t.Errorf("error %v", err)

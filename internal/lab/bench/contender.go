@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"time"
 
+	"vigil/internal/lab/bench/load"
 	"vigil/internal/lab/fault"
 )
 
@@ -25,14 +26,14 @@ const (
 )
 
 // dialect returns the protocol between the load generator and a contender of this kind.
-func (k Kind) dialect() dialect {
+func (k Kind) dialect() load.Dialect {
 	switch k {
 	case RESP:
-		return respDialect{}
+		return load.Redis{}
 	case Bytes:
-		return relayDialect{}
+		return load.Relay{}
 	}
-	return natsDialect{}
+	return load.NATS{}
 }
 
 // Options configure a contender's process.
@@ -78,7 +79,7 @@ type Contender struct {
 // target is a running contender.
 type target struct {
 	process *fault.Process
-	dialect dialect
+	dialect load.Dialect
 	addr    string
 	broker  string // for a client: the address of its broker
 	meter   meter
@@ -89,7 +90,7 @@ type target struct {
 
 // start starts a contender and waits until it listens.
 func (c Contender) start(ctx context.Context, o Options) (*target, error) {
-	starting, cancel := context.WithTimeout(ctx, setupTimeout)
+	starting, cancel := context.WithTimeout(ctx, load.SetupTimeout)
 	defer cancel()
 	p, err := fault.StartProcess(starting, c.Command(o))
 	if err != nil {
@@ -129,7 +130,7 @@ func (t *target) stop(o Options) error {
 	if err := t.process.Terminate(); err != nil {
 		return fmt.Errorf("profile: %w", err)
 	}
-	timer := time.NewTimer(setupTimeout)
+	timer := time.NewTimer(load.SetupTimeout)
 	defer timer.Stop()
 	select {
 	case <-t.process.Done():
@@ -138,6 +139,6 @@ func (t *target) stop(o Options) error {
 		}
 		return nil
 	case <-timer.C:
-		return fmt.Errorf("profile: the broker did not end within %v", setupTimeout)
+		return fmt.Errorf("profile: the broker did not end within %v", load.SetupTimeout)
 	}
 }

@@ -20,13 +20,9 @@
 //
 // # What is checked
 //
-// In a measured round, every delivered byte is compared with the expected one, and at the end all published messages
-// must have arrived (repeatChecker). Before the measured rounds, every contender has a verifying round with numbered
-// messages: for each subscriber, order, gaps and duplicates are checked (orderChecker).
-//
-// The number of messages that are published but not yet delivered is limited (window), so that no broker has a reason to
-// drop messages. The limit is the same for all contenders. A lost message is an error, and so are 10 s without a
-// delivery.
+// The load generator is in package load. It compares every delivered byte with the expected one. Before the measured
+// rounds, every contender has a verifying round with numbered messages. A lost message is an error, and so are 10 s
+// without a delivery.
 //
 // # Limits of the measurements
 //
@@ -39,9 +35,9 @@
 //
 // # Contenders
 //
-// A [Contender] is a command to start and a [Kind], so all brokers are treated alike. The relay ([ServeRelay]) only
-// copies bytes from one connection to another: with one publisher and one subscriber, no broker can need less. Redis
-// ([FindRedis]) takes part in the scenarios that its publish/subscribe supports.
+// A [Contender] is a command to start and a [Kind]. The bench uses only its protocol, so all brokers are treated alike.
+// The relay ([ServeRelay]) only copies bytes from one connection to another: with one publisher and one subscriber, no
+// broker can need less. Redis ([FindRedis]) takes part in the scenarios that its publish/subscribe supports.
 //
 // # Clients
 //

@@ -8,14 +8,15 @@ import (
 	"sync"
 	"time"
 
+	"vigil/internal/lab/bench/load"
 	"vigil/internal/lab/bench/worker"
 )
 
 // exchange is a requester and a responder, which are connected to the same broker. There is one request at a time.
 type exchange struct {
 	// Fixed after newExchange.
-	conns               []*conn
-	requester, answerer *receiver
+	conns               []*load.Conn
+	requester, answerer *load.Receiver
 	requestOp, replyOp  []byte
 
 	// answering counts the responder's goroutine; closeAll waits for it.
@@ -27,33 +28,33 @@ type exchange struct {
 // newExchange connects both sides. The caller must call closeAll, even after an error.
 func newExchange(ctx context.Context, t *target) (*exchange, error) {
 	d := t.dialect
-	question := message{subject: worker.ServiceSubject, sid: 1, reply: "bench.inbox.1", payload: worker.Payload(worker.RequestSize)}
-	answer := message{subject: question.reply, sid: 1, payload: worker.Payload(worker.RequestSize)}
+	question := load.Message{Subject: worker.ServiceSubject, SID: 1, Reply: "bench.inbox.1", Payload: worker.Payload(worker.RequestSize)}
+	answer := load.Message{Subject: question.Reply, SID: 1, Payload: worker.Payload(worker.RequestSize)}
 	e := &exchange{
-		requestOp: d.appendPublish(nil, question),
-		replyOp:   d.appendPublish(nil, answer),
+		requestOp: d.AppendPublish(nil, question),
+		replyOp:   d.AppendPublish(nil, answer),
 		failed:    make(chan error, 1),
 	}
 	// Connect the responder, which receives the question, and the requester, which receives the answer.
 	for _, side := range []struct {
-		receives message
-		receiver **receiver
+		receives load.Message
+		receiver **load.Receiver
 	}{{question, &e.answerer}, {answer, &e.requester}} {
-		c, err := dial(ctx, d, t.addr, true)
+		c, err := load.Dial(ctx, d, t.addr, true)
 		if err != nil {
 			return e, err
 		}
 		e.conns = append(e.conns, c)
 		context.AfterFunc(ctx, func() { _ = c.Close() })
-		if err := c.subscribe(d, d.appendSubscribe(nil, side.receives.subject, "", 1), 1); err != nil {
+		if err := c.Subscribe(d, d.AppendSubscribe(nil, side.receives.Subject, "", 1), 1); err != nil {
 			return e, err
 		}
-		delivery := d.appendDelivery(nil, side.receives)
-		expected, err := newRepeatChecker(delivery, len(delivery))
+		delivery := d.AppendDelivery(nil, side.receives)
+		expected, err := load.NewDeliveryChecker(delivery)
 		if err != nil {
 			return e, err
 		}
-		if *side.receiver, err = newReceiver(c, d, expected); err != nil {
+		if *side.receiver, err = load.NewReceiver(c, d, expected); err != nil {
 			return e, err
 		}
 	}
@@ -65,12 +66,12 @@ func newExchange(ctx context.Context, t *target) (*exchange, error) {
 // answer replies to requests until the connection ends.
 func (e *exchange) answer() error {
 	for {
-		n, err := e.answerer.read()
+		n, err := e.answerer.Read()
 		if err != nil {
 			return err
 		}
 		for range n {
-			if _, err := e.answerer.c.Write(e.replyOp); err != nil {
+			if _, err := e.answerer.Conn.Write(e.replyOp); err != nil {
 				return err
 			}
 		}
@@ -80,11 +81,11 @@ func (e *exchange) answer() error {
 // request sends a request, waits for the reply, and returns the time that this took.
 func (e *exchange) request() (time.Duration, error) {
 	began := time.Now()
-	if _, err := e.requester.c.Write(e.requestOp); err != nil {
+	if _, err := e.requester.Conn.Write(e.requestOp); err != nil {
 		return 0, err
 	}
 	for {
-		n, err := e.requester.read()
+		n, err := e.requester.Read()
 		if err != nil {
 			select {
 			case err = <-e.failed: // the responder has failed first, so its error is the cause
@@ -104,7 +105,7 @@ func (e *exchange) request() (time.Duration, error) {
 // requestFor sends requests for the time d, one after another, and appends the time of each to times.
 func (e *exchange) requestFor(d time.Duration, times []time.Duration) ([]time.Duration, error) {
 	end := time.Now().Add(d)
-	if err := e.requester.c.SetDeadline(end.Add(setupTimeout)); err != nil {
+	if err := e.requester.Conn.SetDeadline(end.Add(load.SetupTimeout)); err != nil {
 		return times, err
 	}
 	for time.Now().Before(end) {
@@ -157,7 +158,7 @@ func measureBusyExchange(ctx context.Context, t *target, timing timing) (sample,
 		return noSample(), err
 	}
 	var times []time.Duration
-	s, err := simpleFlow(1, 1, 128).measureWith(ctx, t, timing, func(d time.Duration) (err error) {
+	s, err := measureFlow(ctx, load.SimpleFlow(1, 1, 128), t, timing, func(d time.Duration) (err error) {
 		times, err = e.requestFor(d, times[:0])
 		return err
 	})

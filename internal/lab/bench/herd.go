@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"time"
 
+	"vigil/internal/lab/bench/load"
 	"vigil/internal/lab/bench/worker"
 	"vigil/internal/lab/fault"
 )
@@ -126,7 +127,7 @@ func (r *herdRound) startBroker(ctx context.Context) (up time.Time, err error) {
 		}
 		// Try again if the broker needs the same address as before: a client that tries to connect may use the port for a
 		// moment.
-		if r.options.Address == "" || ctx.Err() != nil || time.Since(begun) > setupTimeout {
+		if r.options.Address == "" || ctx.Err() != nil || time.Since(begun) > load.SetupTimeout {
 			return up, fmt.Errorf("broker: %w", err)
 		}
 	}
@@ -194,9 +195,9 @@ func (h Herd) String() string {
 	return text
 }
 
-// startProcess starts a process that must print its URL within setupTimeout.
+// startProcess starts a process that must print its URL within load.SetupTimeout.
 func startProcess(ctx context.Context, c fault.Command) (*fault.Process, error) {
-	starting, cancel := context.WithTimeout(ctx, setupTimeout)
+	starting, cancel := context.WithTimeout(ctx, load.SetupTimeout)
 	defer cancel()
 	return fault.StartProcess(starting, c)
 }

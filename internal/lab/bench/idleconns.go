@@ -7,11 +7,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"vigil/internal/lab/bench/load"
 )
 
 // idleConns are many idle connections with one subscription each. They only answer the broker's PINGs.
 type idleConns struct {
-	conns []*conn
+	conns []*load.Conn
 	// pongs and pings are the numbers of PONGs and PINGs from the broker.
 	pongs, pings atomic.Int64
 
@@ -39,7 +41,7 @@ func idleConnLimit(timing timing) (int, error) {
 
 // dialIdleConns opens n connections. The caller must call closeAll, even after an error.
 func dialIdleConns(ctx context.Context, t *target, n int) (*idleConns, error) {
-	c := &idleConns{conns: make([]*conn, n)}
+	c := &idleConns{conns: make([]*load.Conn, n)}
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
 	var next atomic.Int64
 	var dialers sync.WaitGroup
@@ -59,13 +61,13 @@ func dialIdleConns(ctx context.Context, t *target, n int) (*idleConns, error) {
 
 // add opens connection i and starts its reader.
 func (c *idleConns) add(t *target, i int) error {
-	conn, err := dial(c.ctx, t.dialect, t.addr, true)
+	conn, err := load.Dial(c.ctx, t.dialect, t.addr, true)
 	if err != nil {
 		return err
 	}
 	c.conns[i] = conn
-	subscription := t.dialect.appendSubscribe(nil, fmt.Sprintf("bench.idle.%d", i), "", 1)
-	if err := conn.subscribe(t.dialect, subscription, 1); err != nil {
+	subscription := t.dialect.AppendSubscribe(nil, fmt.Sprintf("bench.idle.%d", i), "", 1)
+	if err := conn.Subscribe(t.dialect, subscription, 1); err != nil {
 		return err
 	}
 	// This goroutine ends with the connection. closeAll waits for it.
@@ -76,13 +78,13 @@ func (c *idleConns) add(t *target, i int) error {
 }
 
 // serve answers the broker's PINGs until the connection ends, and returns the error that ended it.
-func (c *idleConns) serve(t *target, conn *conn) error {
+func (c *idleConns) serve(t *target, conn *load.Conn) error {
 	for {
-		line, err := conn.readLine()
+		line, err := conn.ReadLine()
 		if err != nil {
 			return err
 		}
-		answer, err := t.dialect.control([]byte(line))
+		answer, err := t.dialect.Control([]byte(line))
 		if err != nil {
 			return err
 		}
@@ -91,7 +93,7 @@ func (c *idleConns) serve(t *target, conn *conn) error {
 			c.pongs.Add(1)
 		case answer != "":
 			c.pings.Add(1)
-			if err := conn.writeString(answer); err != nil {
+			if err := conn.WriteString(answer); err != nil {
 				return err
 			}
 		}
@@ -100,7 +102,7 @@ func (c *idleConns) serve(t *target, conn *conn) error {
 
 // err returns the first error of a connection, or nil.
 func (c *idleConns) err() error {
-	if err := context.Cause(c.ctx); !errors.Is(err, errEnded) {
+	if err := context.Cause(c.ctx); !errors.Is(err, load.ErrEnded) {
 		return err
 	}
 	return nil
@@ -108,7 +110,7 @@ func (c *idleConns) err() error {
 
 // closeAll closes all connections and waits for their readers.
 func (c *idleConns) closeAll() {
-	c.cancel(errEnded)
+	c.cancel(load.ErrEnded)
 	for _, conn := range c.conns {
 		if conn != nil {
 			_ = conn.Close()
@@ -131,7 +133,7 @@ func (c *idleConns) ping(d time.Duration) error {
 		}
 		elapsed := time.Since(began)
 		for due := int(elapsed.Seconds() * float64(len(c.conns))); sent < due; sent++ {
-			if err := c.conns[sent%len(c.conns)].writeString("PING\r\n"); err != nil {
+			if err := c.conns[sent%len(c.conns)].WriteString("PING\r\n"); err != nil {
 				return err
 			}
 		}

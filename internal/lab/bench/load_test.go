@@ -10,12 +10,13 @@ import (
 	"time"
 
 	"vigil/internal/lab"
+	"vigil/internal/lab/bench/load"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testenv"
 )
 
 var brief = timing{
-	warm: 50 * time.Millisecond, window: 100 * time.Millisecond, stall: setupTimeout,
+	warm: 50 * time.Millisecond, window: 100 * time.Millisecond, stall: load.SetupTimeout,
 	connections: 20, pings: 200 * time.Millisecond, subscriptions: 2000,
 }
 

@@ -2,9 +2,9 @@ package bench
 
 import (
 	"context"
-	"fmt"
 	"time"
 
+	"vigil/internal/lab/bench/load"
 	"vigil/internal/lab/fault"
 )
 
@@ -80,66 +80,23 @@ func (w stopwatch) stop(s *sample) {
 	s.perSecond, s.peak = done/end.began.Sub(w.began).Seconds(), w.meter.peak()
 }
 
-// surplusWait is how long the round waits after the last expected delivery, to detect surplus ones.
-const surplusWait = 20 * time.Millisecond
-
-// measure runs a measured round of a flow.
-func (f flow) measure(ctx context.Context, t *target, timing timing) (sample, error) {
-	return f.measureWith(ctx, t, timing, nil)
-}
-
-// measureWith runs a measured round of a flow. While the publishers publish, it calls meanwhile for the warm-up, and then
-// again for the window. Each time, meanwhile must return after the given time. If meanwhile is nil, measureWith only waits.
-func (f flow) measureWith(ctx context.Context, t *target, timing timing, meanwhile func(time.Duration) error) (sample, error) {
+// measureFlow runs a measured round of a flow. While the publishers publish, it calls meanwhile for the warm-up, and then
+// again for the window. Each time, meanwhile must return after the given time. If meanwhile is nil, measureFlow only waits.
+func measureFlow(ctx context.Context, f load.Flow, t *target, timing timing, meanwhile func(time.Duration) error) (sample, error) {
 	s := noSample()
-	expected, err := f.checkers(t.dialect)
-	if err != nil {
-		return s, err
-	}
-	p, err := f.connect(ctx, t.dialect, t.addr)
-	defer p.closeAll()
-	if err != nil {
-		return s, err
-	}
-	p.readers.Go(func() { p.watchStall(timing.stall) }) // watchStall ends with the flow, and closeAll waits for it
-	if err := p.receive(expected); err != nil {
-		return s, err
-	}
-	chunks := f.chunks(t.dialect)
-	p.publish(f.chunk(t.dialect), func(_, k int) []byte { return chunks[k%len(chunks)] })
-	if meanwhile == nil {
-		meanwhile = func(d time.Duration) error { return fault.Wait(p.ctx, d) }
-	}
-	if err := meanwhile(timing.warm); err != nil {
-		return s, err
-	}
-	watch := startWatch(t.meter, p.window.total)
-	if err := meanwhile(timing.window); err != nil {
-		return s, err
-	}
-	watch.stop(&s)
-	// Stop the publishers, and check that every message was delivered to each subscriber that must receive it.
-	p.window.stop()
-	if err := p.finish(); err != nil {
-		return s, err
-	}
-	if err := fault.Wait(p.ctx, surplusWait); err != nil {
-		return s, err
-	}
-	if got, want := p.window.total(), p.window.published()*int64(f.deliveriesPerMessage()); got != want {
-		return s, fmt.Errorf("%d deliveries of %d messages, want %d", got, p.window.published(), want)
-	}
-	return s, nil
-}
-
-// checkers returns a function that returns a new checker for a subscriber. It returns nil if there are no subscribers.
-func (f flow) checkers(d dialect) (func(int) (checker, error), error) {
-	if f.subscribers == 0 {
-		return nil, nil
-	}
-	first, err := f.repeatChecker(d)
-	if err != nil {
-		return nil, err
-	}
-	return func(int) (checker, error) { return first.copy(), nil }, nil
+	err := f.Run(ctx, t.dialect, t.addr, timing.stall, func(ctx context.Context, delivered func() int64) error {
+		if meanwhile == nil {
+			meanwhile = func(d time.Duration) error { return fault.Wait(ctx, d) }
+		}
+		if err := meanwhile(timing.warm); err != nil {
+			return err
+		}
+		watch := startWatch(t.meter, delivered)
+		if err := meanwhile(timing.window); err != nil {
+			return err
+		}
+		watch.stop(&s)
+		return nil
+	})
+	return s, err
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"vigil/internal/lab/bench/load"
 )
 
 // RedisCommand is the hidden command of the lab's program that replaces the process by a redis-server ([BecomeRedis]).
@@ -15,13 +17,13 @@ const redisRetry = 10 * time.Millisecond
 
 // awaitReady waits until a contender accepts connections. Only Redis needs it: it prints its address before it listens.
 func (t *target) awaitReady(ctx context.Context) error {
-	if _, isRedis := t.dialect.(respDialect); !isRedis {
+	if _, isRedis := t.dialect.(load.Redis); !isRedis {
 		return nil
 	}
 	tick := time.NewTicker(redisRetry)
 	defer tick.Stop()
 	for {
-		c, err := dial(ctx, t.dialect, t.addr, false)
+		c, err := load.Dial(ctx, t.dialect, t.addr, false)
 		if err == nil {
 			return c.Close()
 		}

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 
+	"vigil/internal/lab/bench/load"
 	"vigil/internal/lab/fault"
 )
 
@@ -51,7 +52,7 @@ func relayPair(l net.Listener) error {
 		if _, err := c.Write(end); err != nil {
 			return err
 		}
-		if end[0] == relayDestination {
+		if end[0] == load.RelayDestination {
 			destination = c
 		} else {
 			source = c

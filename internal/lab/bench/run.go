@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"time"
+
+	"vigil/internal/lab/bench/load"
 )
 
 // Bench is one run of the benchmark. Fields with their zero value get a default.
@@ -86,12 +88,12 @@ func (b Bench) timing() timing {
 	if b.Quick {
 		return timing{
 			warm: 100 * time.Millisecond, window: 250 * time.Millisecond, bytes: 8 << 20, messages: 50_000,
-			connections: b.Connections, herd: b.herd, pings: time.Second, subscriptions: b.Subscriptions, stall: setupTimeout,
+			connections: b.Connections, herd: b.herd, pings: time.Second, subscriptions: b.Subscriptions, stall: load.SetupTimeout,
 		}
 	}
 	return timing{
 		warm: 250 * time.Millisecond, window: 800 * time.Millisecond, bytes: 64 << 20, messages: 200_000,
-		connections: b.Connections, herd: b.herd, pings: 2 * time.Second, subscriptions: b.Subscriptions, stall: setupTimeout,
+		connections: b.Connections, herd: b.herd, pings: 2 * time.Second, subscriptions: b.Subscriptions, stall: load.SetupTimeout,
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"vigil/internal/lab/bench/load"
 	"vigil/internal/lab/bench/worker"
 )
 
@@ -151,51 +152,51 @@ func clientScenarios() []Scenario {
 func flowScenarios() []Scenario {
 	return []Scenario{
 		flowScenario("1-to-1-16B", "one publisher, one subscriber, 16 bytes", withRelay, true,
-			func() flow { return simpleFlow(1, 1, 16) }),
+			func() load.Flow { return load.SimpleFlow(1, 1, 16) }),
 		flowScenario("1-to-1-128B", "the same, 128 bytes", withRelay, true,
-			func() flow { return simpleFlow(1, 1, 128) }),
+			func() load.Flow { return load.SimpleFlow(1, 1, 128) }),
 		flowScenario("1-to-1-1KiB", "the same, 1 KiB", withRelay, true,
-			func() flow { return simpleFlow(1, 1, 1<<10) }),
+			func() load.Flow { return load.SimpleFlow(1, 1, 1<<10) }),
 		flowScenario("1-to-1-64KiB", "the same, 64 KiB", withRelay, false,
-			func() flow { return simpleFlow(1, 1, 64<<10) }),
+			func() load.Flow { return load.SimpleFlow(1, 1, 64<<10) }),
 		encrypted(flowScenario("1-to-1-128B-tls", "one publisher, one subscriber, 128 bytes, with TLS", natsOnly, false,
-			func() flow { return simpleFlow(1, 1, 128) })),
+			func() load.Flow { return load.SimpleFlow(1, 1, 128) })),
 		encrypted(flowScenario("1-to-1-1KiB-tls", "the same, 1 KiB", natsOnly, false,
-			func() flow { return simpleFlow(1, 1, 1<<10) })),
+			func() load.Flow { return load.SimpleFlow(1, 1, 1<<10) })),
 		overWebSocket(flowScenario("1-to-1-128B-ws", "one publisher, one subscriber, 128 bytes, by WebSocket", natsOnly, false,
-			func() flow { return simpleFlow(1, 1, 128) })),
+			func() load.Flow { return load.SimpleFlow(1, 1, 128) })),
 		overWebSocket(flowScenario("1-to-1-1KiB-ws", "the same, 1 KiB", natsOnly, false,
-			func() flow { return simpleFlow(1, 1, 1<<10) })),
+			func() load.Flow { return load.SimpleFlow(1, 1, 1<<10) })),
 		encrypted(flowScenario("1-to-100-tls", "one publisher, 100 subscribers that each receive everything, 128 bytes, with TLS", natsOnly, false,
-			func() flow { return simpleFlow(1, 100, 128) })),
+			func() load.Flow { return load.SimpleFlow(1, 100, 128) })),
 		flowScenario("1-to-100", "one publisher, 100 subscribers that each receive everything, 128 bytes", brokers, true,
-			func() flow { return simpleFlow(1, 100, 128) }),
+			func() load.Flow { return load.SimpleFlow(1, 100, 128) }),
 		flowScenario("10-to-1", "ten publishers, one subscriber, 128 bytes", brokers, true,
-			func() flow { return simpleFlow(10, 1, 128) }),
+			func() load.Flow { return load.SimpleFlow(10, 1, 128) }),
 		flowScenario("4-to-4", "four publishers, four subscribers that each receive everything, 128 bytes", brokers, true,
-			func() flow { return simpleFlow(4, 4, 128) }),
+			func() load.Flow { return load.SimpleFlow(4, 4, 128) }),
 		flowScenario("1-to-nobody", "one publisher, no subscriber, 128 bytes", brokers, true,
-			func() flow { return simpleFlow(1, 0, 128) }),
+			func() load.Flow { return load.SimpleFlow(1, 0, 128) }),
 		flowScenario("1000-subjects", "1000 subjects by turns, one subscriber with a subscription for each, 128 bytes", brokers, true,
-			func() flow { return manySubjects(1000, 128) }),
+			func() load.Flow { return load.ManySubjects(1000, 128) }),
 		flowScenario("100k-wildcard", "100,000 wildcard subscriptions of one subscriber, as many subjects in random order that match one each, 128 bytes", natsOnly, false,
-			func() flow { return manyWildcards(100_000, 128) }),
-		flowScenario("queue-of-8", "one publisher, a queue group of eight, 128 bytes", natsOnly, false, queueFlow),
-		flowScenario("headers", "one publisher, one subscriber, 128 bytes with headers", natsOnly, false, headerFlow),
+			func() load.Flow { return load.ManyWildcards(100_000, 128) }),
+		flowScenario("queue-of-8", "one publisher, a queue group of eight, 128 bytes", natsOnly, false, load.QueueFlow),
+		flowScenario("headers", "one publisher, one subscriber, 128 bytes with headers", natsOnly, false, load.HeaderFlow),
 	}
 }
 
 // flowScenario returns a scenario with the traffic of a flow. quick includes it in quick runs. The flow is built when it
 // is needed, because some flows have 100,000 subjects.
-func flowScenario(name, about string, kinds []Kind, quick bool, build func() flow) Scenario {
+func flowScenario(name, about string, kinds []Kind, quick bool, build func() load.Flow) Scenario {
 	f := sync.OnceValue(build)
 	return Scenario{
 		Name: name, About: about, Counts: "deliveries", kinds: kinds, quick: quick,
 		measure: func(ctx context.Context, t *target, timing timing) (sample, error) {
-			return f().measure(ctx, t, timing)
+			return measureFlow(ctx, f(), t, timing, nil)
 		},
 		verify: func(ctx context.Context, t *target, timing timing) error {
-			return f().verify(ctx, t, timing)
+			return f().Verify(ctx, t.dialect, t.addr, timing.stall, timing.bytes, timing.messages)
 		},
 	}
 }
@@ -210,20 +211,6 @@ func encrypted(s Scenario) Scenario {
 func overWebSocket(s Scenario) Scenario {
 	s.options.WebSocket = true
 	return s
-}
-
-// queueFlow distributes messages among a queue group.
-func queueFlow() flow {
-	f := simpleFlow(1, 8, 128)
-	f.queue = "workers"
-	return f
-}
-
-// headerFlow adds a header block to every message.
-func headerFlow() flow {
-	f := simpleFlow(1, 1, 128)
-	f.header = "NATS/1.0\r\nTrace: 0123456789abcdef\r\nContent-Type: text/plain\r\n\r\n"
-	return f
 }
 
 // latencyScenarios returns the scenarios with requests and replies.

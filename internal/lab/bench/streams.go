@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"vigil/internal/lab/bench/load"
 	"vigil/internal/lab/bench/worker"
 	"vigil/internal/lab/fault"
 )
@@ -28,7 +29,7 @@ const (
 // streamClient first publishes messages to a stream, and may then read them. It checks that the sequence numbers in the
 // acknowledgements, and later those of the delivered messages, are consecutive.
 type streamClient struct {
-	c *conn
+	c *load.Conn
 	// reader reads the data from the broker.
 	reader *bufio.Reader
 	// counted is the number of acknowledged messages. replay sets it to 0, and then counts the delivered messages.
@@ -37,14 +38,14 @@ type streamClient struct {
 
 // newStreamClient connects to a broker and creates a stream. The caller must close the connection.
 func newStreamClient(ctx context.Context, t *target) (*streamClient, error) {
-	c, err := dial(ctx, t.dialect, t.addr, true)
+	c, err := load.Dial(ctx, t.dialect, t.addr, true)
 	if err != nil {
 		return nil, err
 	}
 	context.AfterFunc(ctx, func() { _ = c.Close() })
-	s := &streamClient{c: c, reader: bufio.NewReaderSize(c.lines, readSize)}
-	if err = c.subscribe(t.dialect, t.dialect.appendSubscribe(nil, storedInbox, "", 1), 1); err == nil {
-		err = c.withDeadline(setupTimeout, func() error {
+	s := &streamClient{c: c, reader: bufio.NewReaderSize(c.Lines, load.ReadSize)}
+	if err = c.Subscribe(t.dialect, t.dialect.AppendSubscribe(nil, storedInbox, "", 1), 1); err == nil {
+		err = c.WithDeadline(load.SetupTimeout, func() error {
 			return s.api("STREAM.CREATE."+storedStream, fmt.Sprintf(`{"name":%q,"subjects":[%q],"storage":"file"}`, storedStream, storedSubject))
 		})
 	}
@@ -57,7 +58,7 @@ func newStreamClient(ctx context.Context, t *target) (*streamClient, error) {
 
 // api sends a request to the JetStream API. It returns an error if the response contains one.
 func (s *streamClient) api(verb, payload string) error {
-	if err := s.c.writeString(fmt.Sprintf("PUB $JS.API.%s %s %d\r\n%s\r\n", verb, storedInbox, len(payload), payload)); err != nil {
+	if err := s.c.WriteString(fmt.Sprintf("PUB $JS.API.%s %s %d\r\n%s\r\n", verb, storedInbox, len(payload), payload)); err != nil {
 		return err
 	}
 	_, answer, err := s.next()
@@ -73,12 +74,12 @@ func (s *streamClient) next() (sequence int64, payload []byte, err error) {
 	for {
 		line, err := s.reader.ReadSlice('\n')
 		if err != nil {
-			return 0, nil, noEOF(err)
+			return 0, nil, load.NoEOF(err)
 		}
 		if !bytes.HasPrefix(line, []byte("MSG ")) {
-			answer, err := natsDialect{}.control(line)
+			answer, err := load.NATS{}.Control(line)
 			if err == nil && answer != "" {
-				err = s.c.writeString(answer)
+				err = s.c.WriteString(answer)
 			}
 			if err != nil {
 				return 0, nil, err
@@ -89,11 +90,11 @@ func (s *streamClient) next() (sequence int64, payload []byte, err error) {
 		last := bytes.LastIndexByte(line, ' ') // the payload's size follows
 		size, err := strconv.Atoi(string(line[last+1:]))
 		if err != nil {
-			return 0, nil, fmt.Errorf("the broker sent %q: %w", clip(line), err)
+			return 0, nil, fmt.Errorf("the broker sent %q: %w", load.Clip(line), err)
 		}
 		sequence = sequenceIn(line[:last])
 		if payload, err = s.reader.Peek(size + len("\r\n")); err != nil {
-			return 0, nil, noEOF(err)
+			return 0, nil, load.NoEOF(err)
 		}
 		_, err = s.reader.Discard(len(payload))
 		return sequence, payload[:size], err
@@ -162,7 +163,7 @@ func (s *streamClient) publish(inFlight int, stopped func() bool) error {
 		}
 		_, number, found := bytes.Cut(answer, []byte(`"seq":`))
 		if !found || bytes.Contains(answer, []byte(`"error"`)) {
-			return fmt.Errorf("publish: the broker answered %s", clip(answer))
+			return fmt.Errorf("publish: the broker answered %s", load.Clip(answer))
 		}
 		if err := s.countNext(leadingNumber(bytes.TrimLeft(number, " "))); err != nil {
 			return err
@@ -181,7 +182,7 @@ func (s *streamClient) replay(messages int64) error {
 	s.counted.Store(0)
 	pull := func(batch int) error {
 		request := fmt.Sprintf(`{"batch":%d,"expires":30000000000,"idle_heartbeat":5000000000}`, batch)
-		return s.c.writeString(fmt.Sprintf("PUB $JS.API.CONSUMER.MSG.NEXT.%s.replay %s %d\r\n%s\r\n", storedStream, storedInbox, len(request), request))
+		return s.c.WriteString(fmt.Sprintf("PUB $JS.API.CONSUMER.MSG.NEXT.%s.replay %s %d\r\n%s\r\n", storedStream, storedInbox, len(request), request))
 	}
 	if err := pull(pullBatch); err != nil {
 		return err
@@ -230,7 +231,7 @@ func measureStoring(inFlight int) func(context.Context, *target, timing) (sample
 		}
 		watch.stop(&result)
 		stopped.Store(true)
-		return result, errors.Join(err, s.c.SetReadDeadline(time.Now().Add(setupTimeout)), <-failed)
+		return result, errors.Join(err, s.c.SetReadDeadline(time.Now().Add(load.SetupTimeout)), <-failed)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"vigil/internal/lab/bench/load"
 	"vigil/internal/lab/bench/worker"
 	"vigil/internal/lab/fault"
 )
@@ -78,7 +79,7 @@ type stuckRound struct {
 	stuck     atomic.Bool // makes the first subscriber stop reading
 	// seconds has a row for each subscriber except the first one: a histogram of the latencies for every second. The
 	// subscriber's reader owns the row until end returns.
-	seconds    [][]histogram
+	seconds    [][]load.Histogram
 	goroutines sync.WaitGroup // the readers and the publisher; end waits for them
 }
 
@@ -87,32 +88,32 @@ func (r *stuckRound) now() time.Duration { return time.Since(r.began) }
 // connect starts the subscriber that will stop reading, then the other subscribers, and then the publisher.
 func (r *stuckRound) connect() error {
 	d := r.target.dialect
-	flow := message{subject: "bench.stuck", sid: 1, payload: worker.Payload(stuckSize)}
-	bulk := message{subject: "bench.stuckbulk", sid: 2, payload: worker.Payload(stuckBulkSize)}
-	var readers []*conn
+	flow := load.Message{Subject: "bench.stuck", SID: 1, Payload: worker.Payload(stuckSize)}
+	bulk := load.Message{Subject: "bench.stuckbulk", SID: 2, Payload: worker.Payload(stuckBulkSize)}
+	var readers []*load.Conn
 	for i := range stuckSubscribers + 1 {
-		c, err := dial(r.ctx, d, r.target.addr, i < stuckSubscribers)
+		c, err := load.Dial(r.ctx, d, r.target.addr, i < stuckSubscribers)
 		if err != nil {
 			return err
 		}
 		context.AfterFunc(r.ctx, func() { _ = c.Close() })
 		switch {
 		case i == 0:
-			both := d.appendSubscribe(d.appendSubscribe(nil, flow.subject, "", flow.sid), bulk.subject, "", bulk.sid)
-			if err := c.subscribe(d, both, 2); err != nil {
+			both := d.AppendSubscribe(d.AppendSubscribe(nil, flow.Subject, "", flow.SID), bulk.Subject, "", bulk.SID)
+			if err := c.Subscribe(d, both, 2); err != nil {
 				return err
 			}
 			// This goroutine ends when r.stuck is set, or with the connection. end waits for it.
 			r.goroutines.Go(func() { r.readUntilStuck(c) })
 		case i < stuckSubscribers:
-			if err := c.subscribe(d, d.appendSubscribe(nil, flow.subject, "", flow.sid), 1); err != nil {
+			if err := c.Subscribe(d, d.AppendSubscribe(nil, flow.Subject, "", flow.SID), 1); err != nil {
 				return err
 			}
 			readers = append(readers, c)
 		default:
 			r.began = time.Now().Add(stuckWarm) // only now, because a slow machine needs seconds for the connections
 			for _, reader := range readers {
-				if err := r.read(reader, d.appendDelivery(nil, flow)); err != nil {
+				if err := r.read(reader, d.AppendDelivery(nil, flow)); err != nil {
 					return err
 				}
 			}
@@ -124,11 +125,11 @@ func (r *stuckRound) connect() error {
 }
 
 // readUntilStuck reads the data of the first subscriber, without checking it, until r.stuck is set.
-func (r *stuckRound) readUntilStuck(c *conn) {
-	buf := make([]byte, readSize)
+func (r *stuckRound) readUntilStuck(c *load.Conn) {
+	buf := make([]byte, load.ReadSize)
 	for !r.stuck.Load() {
 		if _, err := c.Read(buf); err != nil {
-			r.cancel(noEOF(err))
+			r.cancel(load.NoEOF(err))
 			return
 		}
 	}
@@ -136,19 +137,17 @@ func (r *stuckRound) readUntilStuck(c *conn) {
 
 // read starts the reader of a subscriber that reads during the whole round. The reader checks the deliveries and measures
 // their latency.
-func (r *stuckRound) read(c *conn, delivery []byte) error {
-	seconds := make([]histogram, int((r.calm+r.disturbed)/time.Second)+1)
+func (r *stuckRound) read(c *load.Conn, delivery []byte) error {
+	seconds := make([]load.Histogram, int((r.calm+r.disturbed)/time.Second)+1)
 	r.seconds = append(r.seconds, seconds)
-	receiver, err := newReceiver(c, r.target.dialect, &latencyChecker{
-		want: delivery, timeOffset: len(delivery) - stuckSize - len("\r\n"), now: r.now, seconds: seconds,
-	})
+	receiver, err := load.NewReceiver(c, r.target.dialect, load.NewLatencyChecker(delivery, stuckSize, r.now, seconds))
 	if err != nil {
 		return err
 	}
 	// This goroutine ends with the connection. end waits for it.
 	r.goroutines.Go(func() {
 		for {
-			n, err := receiver.read()
+			n, err := receiver.Read()
 			if err != nil {
 				r.cancel(err)
 				return
@@ -161,7 +160,7 @@ func (r *stuckRound) read(c *conn, delivery []byte) error {
 
 // publish publishes the messages that are due, every stuckStep. Each payload contains the time when the message was due.
 // So if the broker delays the publisher, the measured latency includes the delay.
-func (r *stuckRound) publish(c *conn, flow, bulk message) {
+func (r *stuckRound) publish(c *load.Conn, flow, bulk load.Message) {
 	d := r.target.dialect
 	tick := time.NewTicker(stuckStep)
 	defer tick.Stop()
@@ -174,13 +173,13 @@ func (r *stuckRound) publish(c *conn, flow, bulk message) {
 			return
 		}
 		for now := r.now(); due < now; due += stuckStep {
-			putDigits(flow.payload[:timeDigits], int(max(due, 0)/time.Microsecond))
+			load.PutTime(flow.Payload, due)
 			b = b[:0]
 			for range stuckMessagesPerStep {
-				b = d.appendPublish(b, flow)
+				b = d.AppendPublish(b, flow)
 			}
 			for range stuckBulksPerStep {
-				b = d.appendPublish(b, bulk)
+				b = d.AppendPublish(b, bulk)
 			}
 			if _, err := c.Write(b); err != nil {
 				r.cancel(err)
@@ -192,39 +191,39 @@ func (r *stuckRound) publish(c *conn, flow, bulk message) {
 
 // end closes all connections and waits for the goroutines.
 func (r *stuckRound) end() {
-	r.cancel(errEnded)
+	r.cancel(load.ErrEnded)
 	r.goroutines.Wait()
 }
 
 // summarize returns the results of the subscribers that continued to read.
 func (r *stuckRound) summarize() sample {
-	all := make([]histogram, int((r.calm+r.disturbed)/time.Second))
+	all := make([]load.Histogram, int((r.calm+r.disturbed)/time.Second))
 	for _, seconds := range r.seconds {
 		for i := range all {
-			all[i].merge(&seconds[i])
+			all[i].Merge(&seconds[i])
 		}
 	}
 	return disturbance(all, int(r.calm/time.Second))
 }
 
 // disturbance compares the seconds from index stuck on, in which a subscriber did not read, with the earlier ones.
-func disturbance(seconds []histogram, stuck int) sample {
+func disturbance(seconds []load.Histogram, stuck int) sample {
 	s := noSample()
-	var calm, disturbed histogram
+	var calm, disturbed load.Histogram
 	var calmRates, rates []float64
 	for i := range seconds {
-		h, rate := &seconds[i], float64(seconds[i].total)
-		s.seconds = append(s.seconds, Second{Stuck: i >= stuck, PerSecond: rate, P99: h.percentile(0.99)})
+		h, rate := &seconds[i], float64(seconds[i].Total())
+		s.seconds = append(s.seconds, Second{Stuck: i >= stuck, PerSecond: rate, P99: h.Percentile(0.99)})
 		if i < stuck {
-			calm.merge(h)
+			calm.Merge(h)
 			calmRates = append(calmRates, rate)
 		} else {
-			disturbed.merge(h)
+			disturbed.Merge(h)
 			rates = append(rates, rate)
 		}
 	}
 	s.perSecond = summarize(rates).Median
-	s.p50, s.p99, s.calmP99 = disturbed.percentile(0.50), disturbed.percentile(0.99), calm.percentile(0.99)
+	s.p50, s.p99, s.calmP99 = disturbed.Percentile(0.50), disturbed.Percentile(0.99), calm.Percentile(0.99)
 	usual := summarize(calmRates).Median
 	s.worst, s.calmWorst = slices.Min(rates)/usual, slices.Min(calmRates)/usual
 	return s

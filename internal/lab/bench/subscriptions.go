@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"vigil/internal/lab/bench/load"
 	"vigil/internal/lab/bench/worker"
 )
 
@@ -27,14 +28,14 @@ func clientSubject(client, i int) string {
 func measureSubscriptions(ctx context.Context, t *target, timing timing) (sample, error) {
 	s := noSample()
 	perClient := max(timing.subscriptions/subscribingClients, 1)
-	var conns []*conn
+	var conns []*load.Conn
 	defer func() {
 		for _, c := range conns {
 			_ = c.Close()
 		}
 	}()
 	for range subscribingClients + 1 {
-		c, err := dial(ctx, t.dialect, t.addr, true)
+		c, err := load.Dial(ctx, t.dialect, t.addr, true)
 		if err != nil {
 			return s, err
 		}
@@ -51,9 +52,9 @@ func measureSubscriptions(ctx context.Context, t *target, timing timing) (sample
 	for k, c := range clients {
 		var b []byte
 		for i := range perClient {
-			b = t.dialect.appendSubscribe(b, clientSubject(k, i), "", firstSID+i)
+			b = t.dialect.AppendSubscribe(b, clientSubject(k, i), "", firstSID+i)
 		}
-		if err := c.subscribe(t.dialect, b, perClient); err != nil {
+		if err := c.Subscribe(t.dialect, b, perClient); err != nil {
 			return s, err
 		}
 		done += int64(perClient)
@@ -71,18 +72,18 @@ func measureSubscriptions(ctx context.Context, t *target, timing timing) (sample
 
 // probe tests probesPerClient of each client's subscriptions: it publishes to them, and checks that the client receives
 // exactly these messages. Every client has perClient subscriptions.
-func probe(t *target, publisher *conn, clients []*conn, perClient int) error {
+func probe(t *target, publisher *load.Conn, clients []*load.Conn, perClient int) error {
 	for k, c := range clients {
 		var published, expected []byte
 		for i := 0; i < perClient; i += max(perClient/probesPerClient, 1) {
-			m := message{subject: clientSubject(k, i), sid: firstSID + i, payload: worker.Payload(16)}
-			published = t.dialect.appendPublish(published, m)
-			expected = t.dialect.appendDelivery(expected, m)
+			m := load.Message{Subject: clientSubject(k, i), SID: firstSID + i, Payload: worker.Payload(16)}
+			published = t.dialect.AppendPublish(published, m)
+			expected = t.dialect.AppendDelivery(expected, m)
 		}
 		if _, err := publisher.Write(published); err != nil {
 			return err
 		}
-		if err := c.SetDeadline(time.Now().Add(setupTimeout)); err != nil {
+		if err := c.SetDeadline(time.Now().Add(load.SetupTimeout)); err != nil {
 			return err
 		}
 		if err := expectLines(t, c, expected); err != nil {
@@ -93,21 +94,21 @@ func probe(t *target, publisher *conn, clients []*conn, perClient int) error {
 }
 
 // expectLines reads the expected deliveries line by line, and handles other operations between them.
-func expectLines(t *target, c *conn, expected []byte) error {
+func expectLines(t *target, c *load.Conn, expected []byte) error {
 	for len(expected) > 0 {
-		line, err := c.lines.ReadBytes('\n')
+		line, err := c.Lines.ReadBytes('\n')
 		if err != nil {
-			return noEOF(err)
+			return load.NoEOF(err)
 		}
 		if bytes.HasPrefix(expected, line) {
 			expected = expected[len(line):]
 			continue
 		}
-		answer, err := t.dialect.control(line)
+		answer, err := t.dialect.Control(line)
 		if err != nil {
-			return fmt.Errorf("want %q: %w", clip(expected), err)
+			return fmt.Errorf("want %q: %w", load.Clip(expected), err)
 		}
-		if err := c.writeString(answer); err != nil {
+		if err := c.WriteString(answer); err != nil {
 			return err
 		}
 	}

@@ -1,4 +1,4 @@
-package bench
+package load
 
 import (
 	"bytes"
@@ -14,10 +14,10 @@ import (
 
 // The checker must find each of these errors, however the stream is split into reads.
 func TestIdentified(t *testing.T) {
-	m := message{subject: "bench.flow", sid: 1, payload: worker.Payload(worker.FlowSize)}
+	m := Message{Subject: "bench.flow", SID: 1, Payload: worker.Payload(worker.FlowSize)}
 	frame := func(id int) []byte {
-		m.header = fmt.Sprintf("NATS/1.0\r\nNats-Msg-Id: 018f0000-0000-8000-8000-%012x\r\n\r\n", id)
-		return natsDialect{}.appendDelivery(nil, m)
+		m.Header = fmt.Sprintf("NATS/1.0\r\nNats-Msg-Id: 018f0000-0000-8000-8000-%012x\r\n\r\n", id)
+		return NATS{}.AppendDelivery(nil, m)
 	}
 	all := func() [][]byte {
 		frames := [][]byte{[]byte("INFO {}\r\n")}
@@ -45,7 +45,7 @@ func TestIdentified(t *testing.T) {
 			if cut {
 				stream = iotest.OneByteReader(stream)
 			}
-			n, said, err := receiveAll(t, newIDChecker(natsDialect{}, m), stream)
+			n, said, err := receiveAll(t, newIDChecker(NATS{}, m), stream)
 			switch {
 			case tc.wants == "" && (err != nil || n != 50 || said != "PONG\r\n"):
 				t.Errorf("%s, cut %v: %d deliveries, said %q: %v", tc.name, cut, n, said, err)

@@ -1,4 +1,4 @@
-package bench
+package load
 
 //vigil:pure
 
@@ -9,8 +9,8 @@ import (
 	"vigil/internal/lab/bench/worker"
 )
 
-// flow describes the traffic of a scenario: the publishers, the subscribers, the subjects and the messages.
-type flow struct {
+// Flow describes the traffic of a scenario: the publishers, the subscribers, the subjects and the messages.
+type Flow struct {
 	// publishers and subscribers are numbers of connections. Every publisher publishes to all subjects in turn, and
 	// every subscriber subscribes to all of them.
 	publishers, subscribers int
@@ -18,10 +18,10 @@ type flow struct {
 	size int
 	// queue is the queue group of the subscribers. It may be empty.
 	queue string
-	// header is the header block of every message. It may be empty.
-	header string
-	// subjects are the subjects to publish to, in this order. All have the same length.
-	subjects []string
+	// Header is the header block of every message. It may be empty.
+	Header string
+	// Subjects are the subjects to publish to, in this order. All have the same length.
+	Subjects []string
 	// patterns are the subjects to subscribe to, which may be wildcard subjects. nil means the same as the field
 	// subjects. The subscription IDs (SIDs) begin with firstSID.
 	patterns []string
@@ -47,25 +47,25 @@ const (
 	maxUndeliveredBytesEach = 8 << 20
 )
 
-// simpleFlow returns a flow without headers and with one subject.
-func simpleFlow(publishers, subscribers, size int) flow {
-	return flow{publishers: publishers, subscribers: subscribers, size: size, subjects: []string{"bench.flow"}, firstSID: 1}
+// SimpleFlow returns a flow without headers and with one subject.
+func SimpleFlow(publishers, subscribers, size int) Flow {
+	return Flow{publishers: publishers, subscribers: subscribers, size: size, Subjects: []string{"bench.flow"}, firstSID: 1}
 }
 
-// manySubjects returns a flow with one publisher, and one subscriber that has a subscription for each of n subjects.
-func manySubjects(n, size int) flow {
-	f := flow{publishers: 1, subscribers: 1, size: size, firstSID: n}
+// ManySubjects returns a flow with one publisher, and one subscriber that has a subscription for each of n subjects.
+func ManySubjects(n, size int) Flow {
+	f := Flow{publishers: 1, subscribers: 1, size: size, firstSID: n}
 	for i := range n {
-		f.subjects = append(f.subjects, fmt.Sprintf("bench.s%0*d.x", digits(n-1), i))
+		f.Subjects = append(f.Subjects, fmt.Sprintf("bench.s%0*d.x", digits(n-1), i))
 	}
 	return f
 }
 
-// manyWildcards returns a flow with one publisher, and one subscriber that has n wildcard subscriptions. The subjects
+// ManyWildcards returns a flow with one publisher, and one subscriber that has n wildcard subscriptions. The subjects
 // are in random order and all different, so a cache of subjects helps little. The order is the same in every run.
-func manyWildcards(n, size int) flow {
+func ManyWildcards(n, size int) Flow {
 	random := rand.New(rand.NewPCG(1, 2))
-	f := flow{publishers: 1, subscribers: 1, size: size, firstSID: n, routes: random.Perm(n)}
+	f := Flow{publishers: 1, subscribers: 1, size: size, firstSID: n, routes: random.Perm(n)}
 	width := digits(n - 1)
 	for i := range n {
 		// Half of the patterns have a * in the middle, the others a > at the end.
@@ -76,7 +76,7 @@ func manyWildcards(n, size int) flow {
 		f.patterns = append(f.patterns, fmt.Sprintf(format, width, i))
 	}
 	for _, route := range f.routes {
-		f.subjects = append(f.subjects, fmt.Sprintf("bench.%0*d.%04d.end", width, route, random.IntN(10_000)))
+		f.Subjects = append(f.Subjects, fmt.Sprintf("bench.%0*d.%04d.end", width, route, random.IntN(10_000)))
 	}
 	return f
 }
@@ -85,51 +85,60 @@ func manyWildcards(n, size int) flow {
 func digits(n int) int { return len(fmt.Sprint(n)) }
 
 // message returns the message that a publisher sends to subject i.
-func (f flow) message(i int, payload []byte) message {
+func (f Flow) message(i int, payload []byte) Message {
 	route := i
 	if f.routes != nil {
 		route = f.routes[i]
 	}
-	return message{subject: f.subjects[i], sid: f.firstSID + route, header: f.header, payload: payload}
+	return Message{Subject: f.Subjects[i], SID: f.firstSID + route, Header: f.Header, Payload: payload}
 }
 
 // numberedMessage returns a publisher's message with the given sequence number. It writes the publisher's number and
 // the sequence number to the start of payload, which becomes the message's payload.
-func (f flow) numberedMessage(publisher, sequence int, payload []byte) message {
+func (f Flow) numberedMessage(publisher, sequence int, payload []byte) Message {
 	putNumber(payload, publisher, sequence)
-	return f.message(sequence%len(f.subjects), payload)
+	return f.message(sequence%len(f.Subjects), payload)
 }
 
-// subscriptions returns the SUB operations of a subscriber, and their number.
-func (f flow) subscriptions(d dialect) ([]byte, int) {
+// Subscriptions returns the SUB operations of a subscriber, and their number.
+func (f Flow) Subscriptions(d Dialect) ([]byte, int) {
 	patterns := f.patterns
 	if patterns == nil {
-		patterns = f.subjects
+		patterns = f.Subjects
 	}
 	var b []byte
 	for i, pattern := range patterns {
-		b = d.appendSubscribe(b, pattern, f.queue, f.firstSID+i)
+		b = d.AppendSubscribe(b, pattern, f.queue, f.firstSID+i)
 	}
 	return b, len(patterns)
 }
 
 // deliverySize returns the length of a delivery, in bytes.
-func (f flow) deliverySize(d dialect) int {
-	return len(d.appendDelivery(nil, f.message(0, worker.Payload(f.size))))
+func (f Flow) deliverySize(d Dialect) int {
+	return len(d.AppendDelivery(nil, f.message(0, worker.Payload(f.size))))
+}
+
+// Checker returns the checker of a subscriber, for a publisher that is a client library. withIDs is true if the library
+// adds a message ID to each message.
+func (f Flow) Checker(d Dialect, withIDs bool) (Checker, error) {
+	if withIDs {
+		return newIDChecker(d, f.message(0, worker.Payload(f.size))), nil
+	}
+	return f.repeatChecker(d)
 }
 
 // repeatChecker returns the checker of a subscriber in a measured round.
-func (f flow) repeatChecker(d dialect) (*repeatChecker, error) {
+func (f Flow) repeatChecker(d Dialect) (*repeatChecker, error) {
 	payload := worker.Payload(f.size)
 	var b []byte
-	for i := range f.subjects {
-		b = d.appendDelivery(b, f.message(i, payload))
+	for i := range f.Subjects {
+		b = d.AppendDelivery(b, f.message(i, payload))
 	}
 	return newRepeatChecker(b, f.deliverySize(d))
 }
 
 // deliveriesPerMessage returns how often a message is delivered.
-func (f flow) deliveriesPerMessage() int {
+func (f Flow) deliveriesPerMessage() int {
 	if f.queue != "" || f.subscribers == 0 {
 		return 1
 	}
@@ -138,19 +147,19 @@ func (f flow) deliveriesPerMessage() int {
 
 // maxUndelivered returns how many messages may be published and not yet delivered. It allows at least two chunks for each
 // publisher.
-func (f flow) maxUndelivered(d dialect) int64 {
+func (f Flow) maxUndelivered(d Dialect) int64 {
 	bytes := min(maxUndeliveredBytesEach, maxUndeliveredBytes/f.deliveriesPerMessage())
 	return int64(max(bytes/f.deliverySize(d), 2*f.publishers*f.chunk(d)))
 }
 
 // chunk returns the number of messages in one write of a publisher. If there are several subjects, the result
 // divides the number of subjects. So after the last subject, a publisher can write the same chunks again.
-func (f flow) chunk(d dialect) int {
-	n := max(chunkSize/len(d.appendPublish(nil, f.message(0, worker.Payload(f.size)))), minChunk)
-	if len(f.subjects) == 1 {
+func (f Flow) chunk(d Dialect) int {
+	n := max(chunkSize/len(d.AppendPublish(nil, f.message(0, worker.Payload(f.size)))), minChunk)
+	if len(f.Subjects) == 1 {
 		return n
 	}
-	for len(f.subjects)%n != 0 {
+	for len(f.Subjects)%n != 0 {
 		n--
 	}
 	return n
@@ -158,19 +167,33 @@ func (f flow) chunk(d dialect) int {
 
 // chunks returns the chunks that a publisher writes in a measured round, again and again. Without subscribers, each chunk
 // ends with a request for a confirmation, if the protocol has one.
-func (f flow) chunks(d dialect) [][]byte {
+func (f Flow) chunks(d Dialect) [][]byte {
 	n, payload := f.chunk(d), worker.Payload(f.size)
 	ask := ""
 	if f.subscribers == 0 {
 		ask, _ = d.publishAck()
 	}
 	var all [][]byte
-	for i := 0; i < len(f.subjects); i += n {
+	for i := 0; i < len(f.Subjects); i += n {
 		var b []byte
 		for k := range n {
-			b = d.appendPublish(b, f.message((i+k)%len(f.subjects), payload))
+			b = d.AppendPublish(b, f.message((i+k)%len(f.Subjects), payload))
 		}
 		all = append(all, append(b, ask...))
 	}
 	return all
+}
+
+// QueueFlow distributes messages among a queue group.
+func QueueFlow() Flow {
+	f := SimpleFlow(1, 8, 128)
+	f.queue = "workers"
+	return f
+}
+
+// HeaderFlow adds a header block to every message.
+func HeaderFlow() Flow {
+	f := SimpleFlow(1, 1, 128)
+	f.Header = "NATS/1.0\r\nTrace: 0123456789abcdef\r\nContent-Type: text/plain\r\n\r\n"
+	return f
 }

@@ -1,15 +1,16 @@
-package bench
+package load
 
 //vigil:pure
 
 import (
+	"math"
 	"math/bits"
 	"time"
 )
 
-// histogram counts times. Each power of two of microseconds is divided into eight steps: for example, the steps from 16
+// Histogram counts times. Each power of two of microseconds is divided into eight steps: for example, the steps from 16
 // to 32 µs are 2 µs wide. So a percentile is at most an eighth too large. The zero value is empty.
-type histogram struct {
+type Histogram struct {
 	counts [histogramSteps]int64
 	total  int64
 }
@@ -21,24 +22,27 @@ const (
 	histogramSteps = 33 << stepPrecision
 )
 
-// add counts a time.
-func (h *histogram) add(d time.Duration) {
+// Add counts a time.
+func (h *Histogram) Add(d time.Duration) {
 	h.counts[histogramStep(d)]++
 	h.total++
 }
 
-// merge adds the counts of other.
-func (h *histogram) merge(other *histogram) {
+// Total returns the number of times.
+func (h *Histogram) Total() int64 { return h.total }
+
+// Merge adds the counts of other.
+func (h *Histogram) Merge(other *Histogram) {
 	for i, n := range other.counts {
 		h.counts[i] += n
 	}
 	h.total += other.total
 }
 
-// percentile returns an upper limit for this share of the times, in microseconds.
-func (h *histogram) percentile(share float64) float64 {
+// Percentile returns an upper limit for this share of the times, in microseconds. It is NaN if h is empty.
+func (h *Histogram) Percentile(share float64) float64 {
 	if h.total == 0 {
-		return unknown
+		return math.NaN()
 	}
 	left := share * float64(h.total)
 	for i, n := range h.counts {

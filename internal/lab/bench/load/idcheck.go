@@ -1,4 +1,4 @@
-package bench
+package load
 
 import (
 	"bytes"
@@ -19,9 +19,9 @@ type idChecker struct {
 const leastID = "00000000-0000-0000-0000-000000000000"
 
 // newIDChecker returns a checker for deliveries of m with a Nats-Msg-Id header.
-func newIDChecker(d dialect, m message) *idChecker {
-	m.header = "NATS/1.0\r\nNats-Msg-Id: " + leastID + "\r\n\r\n"
-	frame := d.appendDelivery(nil, m)
+func newIDChecker(d Dialect, m Message) *idChecker {
+	m.Header = "NATS/1.0\r\nNats-Msg-Id: " + leastID + "\r\n\r\n"
+	frame := d.AppendDelivery(nil, m)
 	return &idChecker{frame: frame, idOffset: strings.Index(string(frame), leastID)}
 }
 
@@ -39,7 +39,7 @@ func (c *idChecker) check(b []byte) (n int, err error) {
 		copy(last, id) // last is a part of frame, so frame is now the expected delivery
 		if !bytes.Equal(got, c.frame) {
 			same := commonPrefix(got, c.frame)
-			return n, &deliveryError{number: c.checked, offset: same, got: clip(got[same:]), want: clip(c.frame[same:])}
+			return n, &deliveryError{number: c.checked, offset: same, got: Clip(got[same:]), want: Clip(c.frame[same:])}
 		}
 		c.checked++
 		n += len(c.frame)

@@ -1,4 +1,4 @@
-package bench
+package load
 
 import (
 	"bufio"
@@ -22,7 +22,7 @@ type webSocket struct {
 }
 
 func dialWebSocket(ctx context.Context, url string) (net.Conn, error) {
-	dialer := ws.Dialer{Timeout: setupTimeout}
+	dialer := ws.Dialer{Timeout: SetupTimeout}
 	nc, early, _, err := dialer.Dial(ctx, url)
 	if err != nil {
 		return nil, err

@@ -1,4 +1,4 @@
-package bench
+package load
 
 import (
 	"context"
@@ -11,10 +11,10 @@ import (
 // flowConns are the connections of a flow, with the goroutines that read and write them.
 type flowConns struct {
 	// Fixed after connect.
-	flow    flow
-	dialect dialect
+	flow    Flow
+	dialect Dialect
 	window  *window // limits the messages that are not yet delivered
-	conns   []*conn // first those of the subscribers, then those of the publishers
+	conns   []*Conn // first those of the subscribers, then those of the publishers
 
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -22,21 +22,21 @@ type flowConns struct {
 	readers, writers sync.WaitGroup
 }
 
-// errEnded is the cause of the context at the regular end of a round.
-var errEnded = errors.New("the round has ended")
+// ErrEnded is the cause of the context at the regular end of a round.
+var ErrEnded = errors.New("the round has ended")
 
 // connect opens the connections and subscribes. The caller must call closeAll, even after an error.
-func (f flow) connect(ctx context.Context, d dialect, addr string) (*flowConns, error) {
+func (f Flow) connect(ctx context.Context, d Dialect, addr string) (*flowConns, error) {
 	p := &flowConns{flow: f, dialect: d}
 	p.window = newWindow(max(f.subscribers, 1), f.queue != "", f.maxUndelivered(d))
 	p.ctx, p.cancel = context.WithCancelCause(ctx)
 	// If the flow is cancelled, this call wakes publishers that wait for the window. The AfterFunc below closes the
 	// connections, which ends reads and writes.
 	context.AfterFunc(p.ctx, p.window.stop)
-	subscriptions, n := f.subscriptions(d)
+	subscriptions, n := f.Subscriptions(d)
 	for i := range f.subscribers + f.publishers {
 		subscriber := i < f.subscribers
-		c, err := dial(ctx, d, addr, subscriber)
+		c, err := Dial(ctx, d, addr, subscriber)
 		if err != nil {
 			return p, err
 		}
@@ -44,9 +44,9 @@ func (f flow) connect(ctx context.Context, d dialect, addr string) (*flowConns, 
 		context.AfterFunc(p.ctx, func() { _ = c.Close() })
 		switch {
 		case subscriber:
-			err = c.subscribe(d, subscriptions, n)
+			err = c.Subscribe(d, subscriptions, n)
 		case f.subscribers > 0:
-			err = c.writeString(d.disableReplies())
+			err = c.WriteString(d.disableReplies())
 		}
 		if err != nil {
 			return p, err
@@ -58,9 +58,9 @@ func (f flow) connect(ctx context.Context, d dialect, addr string) (*flowConns, 
 // receive starts to read all connections. check returns the checker of a subscriber.
 //
 // If there are no subscribers, the confirmations for the publishers count as deliveries to one subscriber.
-func (p *flowConns) receive(check func(subscriber int) (checker, error)) error {
+func (p *flowConns) receive(check func(subscriber int) (Checker, error)) error {
 	for i, c := range p.conns {
-		var ck checker
+		var ck Checker
 		var err error
 		each := int64(1) // number of messages for each delivery or confirmation that the checker counts
 		switch {
@@ -78,7 +78,7 @@ func (p *flowConns) receive(check func(subscriber int) (checker, error)) error {
 		if err != nil {
 			return err
 		}
-		r, err := newReceiver(c, p.dialect, ck)
+		r, err := NewReceiver(c, p.dialect, ck)
 		if err != nil {
 			return err
 		}
@@ -90,9 +90,9 @@ func (p *flowConns) receive(check func(subscriber int) (checker, error)) error {
 }
 
 // readAll reads a connection until it ends. It adds the deliveries to those of a subscriber in the window.
-func (p *flowConns) readAll(r *receiver, subscriber int, each int64) {
+func (p *flowConns) readAll(r *Receiver, subscriber int, each int64) {
 	for {
-		n, err := r.read()
+		n, err := r.Read()
 		if err != nil {
 			p.cancel(err)
 			return
@@ -153,7 +153,7 @@ func (p *flowConns) watchStall(stall time.Duration) {
 
 // err returns the error that cancelled the flow, or nil.
 func (p *flowConns) err() error {
-	if err := context.Cause(p.ctx); err != nil && !errors.Is(err, errEnded) {
+	if err := context.Cause(p.ctx); err != nil && !errors.Is(err, ErrEnded) {
 		return err
 	}
 	return nil
@@ -161,7 +161,7 @@ func (p *flowConns) err() error {
 
 // closeAll closes the connections and waits for the goroutines.
 func (p *flowConns) closeAll() {
-	p.cancel(errEnded)
+	p.cancel(ErrEnded)
 	p.writers.Wait()
 	p.readers.Wait()
 }

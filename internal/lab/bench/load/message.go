@@ -1,31 +1,31 @@
-package bench
+package load
 
 //vigil:pure
 
 import "fmt"
 
-// message is a message, with the data for its PUB and its MSG.
-type message struct {
-	subject string
-	// sid is the ID of the subscription to which the message is delivered.
-	sid int
-	// reply is the reply subject. It may be empty.
-	reply string
-	// header is the header block. It may be empty.
-	header  string
-	payload []byte
+// Message is a message, with the data for its PUB and its MSG.
+type Message struct {
+	Subject string
+	// SID is the ID of the subscription to which the message is delivered.
+	SID int
+	// Reply is the reply subject. It may be empty.
+	Reply string
+	// Header is the header block. It may be empty.
+	Header  string
+	Payload []byte
 }
 
-// dialect writes and reads the operations of a protocol.
-type dialect interface {
-	appendPublish(b []byte, m message) []byte
-	// appendDelivery appends the operation with which a subscriber receives m.
-	appendDelivery(b []byte, m message) []byte
-	appendSubscribe(b []byte, subject, queue string, sid int) []byte
+// Dialect writes and reads the operations of a protocol.
+type Dialect interface {
+	AppendPublish(b []byte, m Message) []byte
+	// AppendDelivery appends the operation with which a subscriber receives m.
+	AppendDelivery(b []byte, m Message) []byte
+	AppendSubscribe(b []byte, subject, queue string, sid int) []byte
 	// handshake makes a new connection ready for operations. subscriber is true if it will subscribe.
-	handshake(c *conn, subscriber bool) error
+	handshake(c *Conn, subscriber bool) error
 	// confirm waits until n subscriptions that were written to c are in effect.
-	confirm(c *conn, n int) error
+	confirm(c *Conn, n int) error
 	// publishAck returns how a publisher finds out that the broker has handled its messages, in scenarios without
 	// subscribers. The publisher writes ask after each chunk, and the broker answers with reply: PING and PONG in NATS. If
 	// ask is empty, the broker sends reply after each message.
@@ -33,8 +33,8 @@ type dialect interface {
 	// disableReplies returns the operation that turns off replies to a publisher. It is empty if the protocol has no
 	// such replies.
 	disableReplies() string
-	// control handles a line that is not a delivery, and returns the answer for the broker.
-	control(line []byte) (answer string, err error)
+	// Control handles a line that is not a delivery, and returns the answer for the broker.
+	Control(line []byte) (answer string, err error)
 }
 
 // A payload begins with two decimal numbers: the publisher's, then the message's. Together they have 16 digits, because

@@ -1,6 +1,7 @@
-package bench
+package load
 
 import (
+	"context"
 	"io"
 	"net"
 	"strings"
@@ -11,7 +12,7 @@ import (
 
 // tampering starts a relay that copies one delivery after another, and passes the 1000th through tamper. reached is
 // closed after that, or when the connection ends.
-func tampering(t *testing.T, stride int, tamper func(frame []byte) []byte) (relay *target, reached <-chan struct{}) {
+func tampering(t *testing.T, stride int, tamper func(frame []byte) []byte) (addr string, reached <-chan struct{}) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -53,14 +54,13 @@ func tampering(t *testing.T, stride int, tamper func(frame []byte) []byte) (rela
 		}
 	})
 	t.Cleanup(func() { _ = l.Close(); wg.Wait() })
-	return &target{dialect: relayDialect{}, addr: l.Addr().String()}, come
+	return l.Addr().String(), come
 }
 
 // A wrong delivery must end the round with an error, in verifying and in measured rounds.
 func TestTampering(t *testing.T) {
 	t.Parallel()
-	f := simpleFlow(1, 1, 1<<10)
-	patient := timing{stall: time.Minute, bytes: 4 << 20, messages: 4000}
+	f := SimpleFlow(1, 1, 1<<10)
 	for _, tc := range []struct {
 		name               string
 		tamper             func(frame []byte) []byte
@@ -73,16 +73,16 @@ func TestTampering(t *testing.T) {
 		{"short", func(f []byte) []byte { return f[1:] }, `the relay sent "UB bench`, `the relay sent "UB bench`},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			measured := patient
+			stall := time.Minute
 			if tc.name == "lost" { // only then the round must stall
-				measured.stall = time.Second
+				stall = time.Second
 			}
-			relay, reached := tampering(t, f.deliverySize(relayDialect{}), tc.tamper)
+			relay, reached := tampering(t, f.deliverySize(Relay{}), tc.tamper)
 			// On a busy machine that takes longer than any window.
-			_, err := f.measureWith(t.Context(), relay, measured, func(time.Duration) error { <-reached; return nil })
+			err := f.Run(t.Context(), Relay{}, relay, stall, func(context.Context, func() int64) error { <-reached; return nil })
 			checkError(t, "measured", err, tc.measured)
-			relay, _ = tampering(t, f.deliverySize(relayDialect{}), tc.tamper)
-			err = f.verify(t.Context(), relay, patient)
+			relay, _ = tampering(t, f.deliverySize(Relay{}), tc.tamper)
+			err = f.Verify(t.Context(), Relay{}, relay, time.Minute, 4<<20, 4000)
 			checkError(t, "verified", err, tc.verified)
 		})
 	}

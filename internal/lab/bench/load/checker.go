@@ -1,4 +1,4 @@
-package bench
+package load
 
 //vigil:pure
 
@@ -7,8 +7,8 @@ import (
 	"fmt"
 )
 
-// checker checks the data that a subscriber receives.
-type checker interface {
+// Checker checks the data that a subscriber receives.
+type Checker interface {
 	// check checks the start of b, and returns the number of bytes that are done. If n < len(b), then b[n] is the start
 	// of an incomplete delivery, or of another operation.
 	check(b []byte) (n int, err error)
@@ -33,6 +33,11 @@ type repeatChecker struct {
 // minLoopSize is the minimum length of repeatChecker.loop, in bytes. It is the size of the read buffer, so a read needs
 // only one or two comparisons.
 const minLoopSize = 256 << 10
+
+// NewDeliveryChecker returns a checker that expects this delivery over and over.
+func NewDeliveryChecker(delivery []byte) (Checker, error) {
+	return newRepeatChecker(delivery, len(delivery))
+}
 
 // newRepeatChecker returns a checker that expects these deliveries over and over. Each has stride bytes.
 func newRepeatChecker(deliveries []byte, stride int) (*repeatChecker, error) {
@@ -82,7 +87,7 @@ func (t *repeatChecker) mismatch(got, want []byte, offset int) (n int, err error
 	}
 	return offset + same, &deliveryError{
 		number: t.count(), offset: t.position % t.stride,
-		got: clip(got[same:]), want: clip(t.loop[t.position:]),
+		got: Clip(got[same:]), want: Clip(t.loop[t.position:]),
 	}
 }
 
@@ -107,5 +112,5 @@ func (e *deliveryError) Error() string {
 	return fmt.Sprintf("delivery %d is wrong from byte %d on: got %q, want %q", e.number, e.offset, e.got, e.want)
 }
 
-// clip returns a copy of the first bytes of b, for an error message.
-func clip(b []byte) []byte { return bytes.Clone(b[:min(len(b), 40)]) }
+// Clip returns a copy of the first bytes of b, for an error message.
+func Clip(b []byte) []byte { return bytes.Clone(b[:min(len(b), 40)]) }

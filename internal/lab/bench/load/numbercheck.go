@@ -1,4 +1,4 @@
-package bench
+package load
 
 //vigil:pure
 
@@ -32,12 +32,12 @@ func (v *numberChecker) check(b []byte) (n int, err error) {
 		frame := b[n : n+v.stride]
 		publisher, sequence, err := readNumber(frame[v.payloadOffset:])
 		if err != nil {
-			return n, fmt.Errorf("delivery %d, %q: %w", v.checked, clip(frame), err)
+			return n, fmt.Errorf("delivery %d, %q: %w", v.checked, Clip(frame), err)
 		}
 		v.scratch = v.expect(v.scratch[:0], publisher, sequence)
 		if !bytes.Equal(frame, v.scratch) {
 			same := commonPrefix(frame, v.scratch)
-			return n, &deliveryError{number: v.checked, offset: same, got: clip(frame[same:]), want: clip(v.scratch[same:])}
+			return n, &deliveryError{number: v.checked, offset: same, got: Clip(frame[same:]), want: Clip(v.scratch[same:])}
 		}
 		if err := v.order.add(v.member, publisher, sequence); err != nil {
 			return n, err

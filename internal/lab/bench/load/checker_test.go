@@ -1,4 +1,4 @@
-package bench
+package load
 
 import (
 	"bytes"
@@ -13,14 +13,14 @@ import (
 )
 
 // deliveries returns n numbered deliveries of a flow, with an INFO at the start and a PING in the middle.
-func deliveries(f flow, n int) [][]byte {
+func deliveries(f Flow, n int) [][]byte {
 	payload := worker.Payload(f.size)
 	all := [][]byte{[]byte("INFO {}\r\n")}
 	for i := range n {
 		if i == n/2 {
 			all = append(all, []byte("PING\r\n"))
 		}
-		all = append(all, natsDialect{}.appendDelivery(nil, f.numberedMessage(0, i, payload)))
+		all = append(all, NATS{}.AppendDelivery(nil, f.numberedMessage(0, i, payload)))
 	}
 	return all
 }
@@ -37,12 +37,12 @@ func (c *readerConn) Write(b []byte) (int, error) { return c.said.Write(b) }
 
 // receiveAll passes the data from a reader to a checker. It returns the number of deliveries, and the answers that were
 // written.
-func receiveAll(t *testing.T, ck checker, from io.Reader) (frames int64, said string, err error) {
+func receiveAll(t *testing.T, ck Checker, from io.Reader) (frames int64, said string, err error) {
 	t.Helper()
 	rc := &readerConn{Reader: from}
-	r := &receiver{c: &conn{Conn: rc}, dialect: natsDialect{}, checker: ck, buf: make([]byte, 4096)}
+	r := &Receiver{Conn: &Conn{Conn: rc}, dialect: NATS{}, checker: ck, buf: make([]byte, 4096)}
 	for {
-		n, err := r.read()
+		n, err := r.Read()
 		frames += n
 		if err != nil {
 			if strings.Contains(err.Error(), "closed the connection") {
@@ -87,12 +87,12 @@ var cuts = map[string]func(io.Reader) io.Reader{
 }
 
 func TestNumberCheckerFindsMutants(t *testing.T) {
-	f := simpleFlow(1, 1, 20)
+	f := SimpleFlow(1, 1, 20)
 	const n = 10
 	for cutName, cut := range cuts {
 		t.Run(cutName, func(t *testing.T) {
 			check := func(frames [][]byte) (int64, string, error) {
-				return receiveAll(t, f.numberChecker(natsDialect{}, newOrderChecker(1, 1, n, false), 0), cut(bytes.NewReader(bytes.Join(frames, nil))))
+				return receiveAll(t, f.numberChecker(NATS{}, newOrderChecker(1, 1, n, false), 0), cut(bytes.NewReader(bytes.Join(frames, nil))))
 			}
 			if got, said, err := check(deliveries(f, n)); err != nil || got != n || said != "PONG\r\n" {
 				t.Fatalf("%d deliveries, %v, answered %q; want %d, and the PING answered", got, err, said, n)
@@ -107,13 +107,13 @@ func TestNumberCheckerFindsMutants(t *testing.T) {
 }
 
 func TestRepeatCheckerFindsMutants(t *testing.T) {
-	f := simpleFlow(1, 1, 20)
+	f := SimpleFlow(1, 1, 20)
 	const n = 10
 	same := func() [][]byte {
 		frames := deliveries(f, n)
 		for i, frame := range frames {
 			if frame[0] == 'M' {
-				frames[i] = natsDialect{}.appendDelivery(nil, f.message(0, worker.Payload(20)))
+				frames[i] = NATS{}.AppendDelivery(nil, f.message(0, worker.Payload(20)))
 			}
 		}
 		return frames
@@ -121,7 +121,7 @@ func TestRepeatCheckerFindsMutants(t *testing.T) {
 	for cutName, cut := range cuts {
 		t.Run(cutName, func(t *testing.T) {
 			check := func(frames [][]byte) (int64, string, error) {
-				tape, err := f.repeatChecker(natsDialect{})
+				tape, err := f.repeatChecker(NATS{})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -145,8 +145,8 @@ func TestRepeatCheckerFindsMutants(t *testing.T) {
 
 // With many subjects, a measured round also detects a dropped message.
 func TestRepeatCheckerKnowsTheOrderOfSubjects(t *testing.T) {
-	f := manySubjects(10, 20)
-	tape, err := f.repeatChecker(natsDialect{})
+	f := ManySubjects(10, 20)
+	tape, err := f.repeatChecker(NATS{})
 	if err != nil {
 		t.Fatal(err)
 	}
