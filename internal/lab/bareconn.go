@@ -14,15 +14,12 @@ import (
 // One goroutine reads, and others may write.
 type bareConn struct {
 	Conn   net.Conn
-	parser wire.Parser
-	buf    []byte // unparsed input is buf[from:to]
-	from   int
-	to     int
-	lost   error // the reason why the connection failed; set by brokerConn.drop
+	reader wire.Reader // reads Conn
+	lost   error       // the reason why the connection failed; set by brokerConn.drop
 }
 
-// bareBufferSize is larger than the largest message of the feed.
-const bareBufferSize = 64 << 10
+// maxBareLine limits the length of a protocol line from the broker, in bytes.
+const maxBareLine = 32 << 10
 
 // dialBare connects and logs in. It also sends ops, which has operations such as SUB, and waits until they are in effect:
 // until the broker has answered a PING that follows them.
@@ -35,7 +32,7 @@ func dialBare(ctx context.Context, dialer *net.Dialer, security Security, addr, 
 	if err != nil {
 		return nil, err
 	}
-	s := &bareConn{Conn: conn, parser: wire.Parser{Side: wire.FromBroker, MaxControlLine: bareBufferSize / 2}, buf: make([]byte, bareBufferSize)}
+	s := &bareConn{Conn: conn, reader: wire.Reader{From: conn, Parser: wire.Parser{Side: wire.FromBroker, MaxControlLine: maxBareLine}}}
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
 	if err := s.handshake(tlsConfig, ops); err != nil {
@@ -54,6 +51,7 @@ func (s *bareConn) handshake(tlsConfig *tls.Config, ops string) error {
 			return err
 		}
 		s.Conn = tls.Client(s.Conn, tlsConfig)
+		s.reader.From = s.Conn
 		connect.User, connect.Pass = loginUser, loginPassword
 	}
 	hello := wire.AppendConnect(nil, &connect)
@@ -73,36 +71,18 @@ func (s *bareConn) handshake(tlsConfig *tls.Config, ops string) error {
 // Next waits for the next operation. It answers PINGs itself. It returns an error if the broker sends -ERR.
 func (s *bareConn) Next(op *wire.Op) error {
 	for {
-		n, err := s.parser.Next(s.buf[s.from:s.to], op)
-		if err != nil {
+		if err := s.reader.Next(op); err != nil {
 			return err
 		}
-		s.from += n
-		switch {
-		case n == 0: // buf has no complete operation
-			if err := s.fill(); err != nil {
-				return err
-			}
-		case op.Kind == wire.Ping:
+		switch op.Kind {
+		case wire.Ping:
 			if _, err := io.WriteString(s.Conn, wire.PongLine); err != nil {
 				return err
 			}
-		case op.Kind == wire.Err:
+		case wire.Err:
 			return fmt.Errorf("lab: the broker sent -ERR %s", op.Arg)
-		case op.Kind != wire.None:
+		default:
 			return nil
 		}
 	}
-}
-
-// fill reads more input into buf.
-func (s *bareConn) fill() error {
-	s.to = copy(s.buf, s.buf[s.from:s.to])
-	s.from = 0
-	n, err := s.Conn.Read(s.buf[s.to:])
-	s.to += n
-	if n > 0 {
-		return nil
-	}
-	return err
 }

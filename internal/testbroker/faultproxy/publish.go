@@ -80,7 +80,8 @@ func (p *publisher) publish(ctx context.Context, backend Backend, login Login, s
 	conn := p.conn // close may set p.conn to nil while the function below runs
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	err := exchange(conn, append(wire.AppendPub(text, subj, "", data), wire.PingLine...))
-	if !stop() || err != nil { // if stop fails, the deadline is set, and conn cannot be used again
+	hasDeadline := !stop() // then conn cannot be used again
+	if hasDeadline || err != nil {
 		p.close()
 	}
 	p.used = time.Now()
@@ -118,26 +119,16 @@ func exchange(conn net.Conn, text []byte) error {
 
 // awaitPong reads until a PONG.
 func awaitPong(conn net.Conn) error {
-	parser := wire.Parser{Side: wire.FromBroker}
-	var buf []byte
+	reader := wire.Reader{From: conn, Parser: wire.Parser{Side: wire.FromBroker}}
 	var op wire.Op
-	chunk := make([]byte, 4096)
 	for {
-		n, err := parser.Next(buf, &op)
-		if err != nil {
+		if err := reader.Next(&op); err != nil {
 			return err
 		}
-		buf = buf[n:]
-		switch {
-		case n == 0:
-			got, err := conn.Read(chunk)
-			if got == 0 && err != nil {
-				return err
-			}
-			buf = append(buf, chunk[:got]...)
-		case op.Kind == wire.Pong:
+		switch op.Kind {
+		case wire.Pong:
 			return nil
-		case op.Kind == wire.Err:
+		case wire.Err:
 			return fmt.Errorf("the broker sent %s", op.Arg)
 		}
 	}
