@@ -1,22 +1,31 @@
 // Package faultproxy is a proxy between clients and a broker that injects faults: of the broker's host,
-// of the network, and of single clients.
+// of the network, and of single clients. Tests must be able to cause faults on any machine, quickly
+// and without privileges. So this proxy simulates the failing host. Packages brokertest and natstest,
+// and the command vigil test-broker, are built on it.
 //
-//	client ═══ TCP, or memory ═══ Proxy ═══ in-process connection ═══ broker
-//	                              │
-//	                              ├─ two queues per connection: they hold, delay, slow or cut data
-//	                              ├─ two taps per connection: they parse the protocol, for
-//	                              │  transcripts, subscriptions and deliveries
-//	                              └─ a listener: it accepts, refuses or ignores dials
+//	client ═══ socket, or memory ═══ Proxy ═══ in-process pipe ═══ Vigil's broker, or nats-server
+//	                                   │
+//	                                   ├─ listener  accepts, refuses or ignores new connections
+//	                                   ├─ queues    hold, delay, slow down or cut the data, in each direction
+//	                                   └─ taps      parse the protocol, in each direction: for transcripts,
+//	                                                subscriptions, deliveries, and the events after a fault
 //
-// Clients dial the proxy. Its address stays the same while the broker is stopped and started again.
+// Any broker with the method InProcessConn can be the [Backend]. Clients dial the proxy. So the address
+// stays the same while the broker is stopped and started again.
+//
+// Tests need no sleeps: they wait until the taps have seen something, such as a subscription. The proxy
+// also works with the virtual time of testing/synctest. In such tests, clients connect over memory,
+// because synctest does not support sockets.
+//
 // Data that was received but not yet forwarded is in a dataQueue, one for each direction. The queue
 // decides which data may be forwarded at a given time. Each connection has four goroutines: a reader and
 // a writer for each direction.
 //
-// With TLS, the proxy forwards the encrypted data unchanged. The code that decrypts it (the broker, or a
-// TLS server in front of it) passes the decrypted stream to [ClientConn.Within], where the taps parse
-// it. An operation, such as MSG or PING, counts as delivered when the TLS record in which it ends
-// was forwarded. So with or without TLS, data that a fault holds back is not delivered.
+// The broker handles logins and TLS. The proxy forwards the encrypted data unchanged. Vigil's broker
+// decrypts it itself; in front of nats-server, package embedded does. Both pass the decrypted stream to
+// [ClientConn.Within], where the taps parse it. An operation, such as MSG or PING, counts as delivered
+// when the TLS record in which it ends was forwarded. So with or without TLS, data that a fault holds back
+// is not delivered.
 //
 // # Locks
 //
@@ -29,9 +38,12 @@
 //
 // # Limits of user space
 //
-// A proxy cannot imitate a dead host completely, because the kernel still acknowledges the clients'
-// packets. After Crash a client's writes succeed until the buffers are full, TCP keep-alive gets
-// answers, and dials are accepted but get no INFO. Config.DropPackets avoids this on Linux: a filter on
-// the proxy's own sockets makes the kernel drop the clients' packets. Then nothing is acknowledged, and
-// dials get no answer. Most kernels allow such a filter without a privilege.
+// After Crash the broker is gone, and the proxy neither reads its clients' sockets nor closes them. But a
+// proxy cannot imitate a dead host completely, because the kernel still acknowledges the clients'
+// packets. A client's writes succeed until the buffers are full, TCP keep-alive gets answers, and dials
+// are accepted but get no INFO. So a client that relies on TCP does not detect the crash.
+//
+// Config.DropPackets avoids this on Linux: a filter on the proxy's own sockets drops the clients' packets
+// before TCP sees them. Then nothing is acknowledged, and dials get no answer. Most kernels allow such a
+// filter without a privilege.
 package faultproxy
