@@ -3,8 +3,7 @@ package connection
 //vigil:pure
 
 import (
-	"strconv"
-
+	"vigil/internal/units"
 	"vigil/internal/wire"
 )
 
@@ -45,10 +44,4 @@ func (t Tally) String() string {
 }
 
 // count returns n with a noun in the singular or plural: "1 probe", "3 probes".
-func count(n int64, noun string) string {
-	text := strconv.FormatInt(n, 10) + " " + noun
-	if n != 1 {
-		text += "s"
-	}
-	return text
-}
+func count(n int64, noun string) string { return units.Count(n, noun) }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"vigil/internal/humantime"
 	"vigil/internal/testbroker/faultproxy"
 )
 
@@ -274,5 +275,5 @@ func formatDuration(d time.Duration) string {
 	if d == 0 {
 		return "-"
 	}
-	return fmt.Sprintf("%.3fs", d.Seconds())
+	return humantime.Seconds(d)
 }

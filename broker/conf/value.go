@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"math"
-	"math/bits"
 	"regexp"
 	"slices"
 	"strconv"
@@ -13,6 +11,8 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"vigil/internal/units"
 )
 
 // value parses the value of a key.
@@ -214,7 +214,7 @@ func parseWord(text string) (any, error) {
 		return text, nil
 	}
 	if m := integer.FindStringSubmatch(text); m != nil {
-		return parseSize(m[1], strings.ToLower(m[2]), strings.ToLower(m[3]))
+		return parseSize(m[1], m[2]+m[3])
 	}
 	switch {
 	case float.MatchString(text):
@@ -235,35 +235,17 @@ func parseWord(text string) (any, error) {
 	return text, nil
 }
 
-// parseSize returns an integer with a unit. For "8KB", the arguments are "8", "k" and "b". K is 1000; KB,
-// KI and KIB are 1024.
-func parseSize(number, unit, suffix string) (any, error) {
+// parseSize returns an integer with a unit. For "8KB", the arguments are "8" and "KB".
+func parseSize(number, unit string) (int64, error) {
 	n, err := strconv.ParseInt(number, 10, 64)
 	if err != nil {
-		return nil, errTooLarge
+		return 0, errTooLarge
 	}
-	base := uint64(1000)
-	switch suffix {
-	case "":
-	case "b", "i", "ib":
-		base = 1024
-	default:
-		return nil, errors.New("want a unit such as K, KB or KIB")
+	size, err := units.Scale(n, unit)
+	if errors.Is(err, units.ErrRange) {
+		return 0, errTooLarge
 	}
-	amount := uint64(max(n, -n))
-	if unit != "" {
-		for range strings.Index("kmgtpe", unit) + 1 { // once for K, twice for M
-			overflow, product := bits.Mul64(amount, base)
-			if overflow > 0 || product > math.MaxInt64 {
-				return nil, errTooLarge
-			}
-			amount = product
-		}
-	}
-	if n < 0 {
-		return -int64(amount), nil
-	}
-	return int64(amount), nil
+	return size, err
 }
 
 // sizeOf returns a value as a size in bytes. In a quoted string, K means 1024 and not 1000, and "" is 0.
@@ -280,11 +262,12 @@ func sizeOf(value any) (n int64, ok bool) {
 	if m == nil {
 		return 0, false
 	}
-	size, err := parseSize(m[1], strings.ToLower(m[2]), cmp.Or(strings.ToLower(m[3]), "b"))
-	if err != nil {
-		return 0, false
+	unit := m[2]
+	if unit != "" {
+		unit += cmp.Or(m[3], "B")
 	}
-	return size.(int64), true
+	size, err := parseSize(m[1], unit)
+	return size, err == nil
 }
 
 // variable returns the value of $name: a key above, or else an environment variable.

@@ -95,7 +95,7 @@ func TestCommandsOfThePage(t *testing.T) {
 			body, command, _ = strings.Cut(rest, "' ")
 		}
 		url := strings.ReplaceAll(strings.Trim(command, `"`), "$CONTROL", control)
-		for await(t, control, method, url, body) {
+		for runPageCommand(t, control, method, url, body) {
 		}
 	}
 	if commands < 30 {
@@ -103,9 +103,9 @@ func TestCommandsOfThePage(t *testing.T) {
 	}
 }
 
-// await runs a command of the page and reports whether it must run again, because the test's client
+// runPageCommand runs a command of the page and reports whether it must run again, because the test's client
 // has not reconnected yet.
-func await(t *testing.T, control, method, url, body string) (again bool) {
+func runPageCommand(t *testing.T, control, method, url, body string) (again bool) {
 	t.Helper()
 	status, text := ask(t, method, url, body)
 	switch {

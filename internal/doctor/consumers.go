@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"vigil/internal/units"
 )
 
 // Consumer is a consumer of a stream.
@@ -99,7 +101,7 @@ func (d *diagnosis) checkConsumers(stream, subject string, current, previous map
 // nats command: stream and consumer. previous is the consumer in the previous snapshot, or nil.
 func (c reportedConsumer) finding(names string, previous *Consumer) Finding {
 	const startReader = "start the program that reads from it"
-	pending := "has " + count(c.Pending, "message") + " to deliver"
+	pending := "has " + units.Count(c.Pending, "message") + " to deliver"
 	pinned := slices.IndexFunc(c.Groups, func(g priorityGroup) bool { return g.Pinned != "" })
 	switch {
 	case c.standing() == leaderless:
@@ -110,13 +112,13 @@ func (c reportedConsumer) finding(names string, previous *Consumer) Finding {
 		// It works. Between two requests of a reader, a consumer looks like one without readers.
 	case c.Config.MaxUnacked > 0 && c.Unacked >= c.Config.MaxUnacked && (c.Pending > 0 || !c.isBusy()):
 		return Finding{Level: Warning, Remedy: "check why its readers do not acknowledge, or raise max_ack_pending",
-			Text: "delivers nothing until its reader acknowledges a message: it has " + count(c.Unacked, "unacknowledged message") + ", as many as max_ack_pending allows"}
+			Text: "delivers nothing until its reader acknowledges a message: it has " + units.Count(c.Unacked, "unacknowledged message") + ", as many as max_ack_pending allows"}
 	case c.Pending == 0:
 	case c.Config.Deliver != "" && !c.Bound:
 		return Finding{Level: Warning, Text: pending + ", but its delivery subject has no subscriber", Remedy: startReader}
 	case c.Config.Deliver != "":
 	case c.isBusy():
-		return Finding{Text: pending + "; its readers have not yet acknowledged " + count(c.Unacked, "message"), Remedy: "if the messages arrive too late, make the readers faster or add some"}
+		return Finding{Text: pending + "; its readers have not yet acknowledged " + units.Count(c.Unacked, "message"), Remedy: "if the messages arrive too late, make the readers faster or add some"}
 	case c.Waiting == 0:
 		return Finding{Level: Warning, Text: pending + ", but no program requests them", Remedy: startReader}
 	case pinned >= 0:

@@ -14,6 +14,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"vigil/internal/units"
 )
 
 // maxAnswer is the maximum length of an answer, in bytes.
@@ -128,7 +130,7 @@ func (s *Snapshot) addUnseenServers() {
 		}
 	}
 	if len(names) > 0 {
-		s.addGap(fmt.Sprintf("%s of the cluster: %s", count(len(names), "other server"), strings.Join(names, ", ")), seeAllServers)
+		s.addGap(fmt.Sprintf("%s of the cluster: %s", units.Count(len(names), "other server"), strings.Join(names, ", ")), seeAllServers)
 	}
 }
 
@@ -144,6 +146,6 @@ func (s *Snapshot) addUnseenClusters() {
 		delete(unseen, printable(server.cluster))
 	}
 	if len(unseen) > 0 {
-		s.addGap(count(len(unseen), "other cluster")+": "+strings.Join(slices.Sorted(maps.Keys(unseen)), ", "), seeAllServers)
+		s.addGap(units.Count(len(unseen), "other cluster")+": "+strings.Join(slices.Sorted(maps.Keys(unseen)), ", "), seeAllServers)
 	}
 }

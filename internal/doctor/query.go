@@ -8,6 +8,8 @@ import (
 	"maps"
 	"slices"
 	"sync"
+
+	"vigil/internal/units"
 )
 
 // This file has the monitoring requests. They are the same over HTTP and for a user of the system account.
@@ -129,7 +131,7 @@ func (s *Server) queryStreams(ctx context.Context) {
 		}
 	}
 	if missing := jsz.Total - len(jsz.Accounts); missing > 0 {
-		s.gaps = append(s.gaps, Gap{fmt.Sprintf("the streams of %s on %s", count(missing, "account"), shortServerName(s.Name)),
+		s.gaps = append(s.gaps, Gap{fmt.Sprintf("the streams of %s on %s", units.Count(missing, "account"), shortServerName(s.Name)),
 			"leave out --monitor, and log in as a user of the publishers' account"})
 	}
 }
@@ -170,7 +172,7 @@ func (s *Snapshot) QueryAccounts(ctx context.Context, account string) {
 		}
 	}
 	if missing > 0 {
-		s.addGap("the imports and mappings of "+count(missing, "account"), "pass the account in which the messages are published: --account NAME; or use --probe")
+		s.addGap("the imports and mappings of "+units.Count(missing, "account"), "pass the account in which the messages are published: --account NAME; or use --probe")
 	}
 	if account != "" && servers[account] == nil {
 		s.addGap("account "+printable(account)+", which the servers do not list", "check the name; for an account with a JWT, pass its public key")

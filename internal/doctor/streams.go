@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"vigil/internal/units"
 )
 
 // Stream is a JetStream stream.
@@ -220,6 +222,6 @@ func (d *diagnosis) reportStream(r replica, from string) {
 	if s.State.Messages > 0 {
 		last = ", the last " + formatDuration(r.server.Now.Sub(s.State.Last)) + " ago"
 	}
-	d.add(Finding{Kind: kindStream, Text: fmt.Sprintf("stream %s %s: it has %s%s", name, does, count(s.State.Messages, "message"), last),
+	d.add(Finding{Kind: kindStream, Text: fmt.Sprintf("stream %s %s: it has %s%s", name, does, units.Count(s.State.Messages, "message"), last),
 		Remedy: "programs that read through a JetStream consumer do not count as subscribers here; see nats consumer report " + name})
 }

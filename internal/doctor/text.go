@@ -125,14 +125,6 @@ func formatDuration(d time.Duration) string {
 	return fmt.Sprintf("%d days", int(d.Hours())/24)
 }
 
-// count formats a number with a noun, in singular or plural: "1 message", "2 messages".
-func count[N int | uint64](n N, thing string) string {
-	if n == 1 {
-		return "1 " + thing
-	}
-	return fmt.Sprintf("%d %ss", n, thing)
-}
-
 // formatSize formats a number of bytes.
 func formatSize(n int64) string {
 	switch {

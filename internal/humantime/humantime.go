@@ -16,3 +16,6 @@ func Text(d time.Duration) string {
 	}
 	return d.Round(time.Second).String()
 }
+
+// Seconds returns d with three decimals, such as "1.800s". It is for columns in which times are compared.
+func Seconds(d time.Duration) string { return strconv.FormatFloat(d.Seconds(), 'f', 3, 64) + "s" }

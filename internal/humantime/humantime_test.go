@@ -15,3 +15,9 @@ func TestText(t *testing.T) {
 		}
 	}
 }
+
+func TestSeconds(t *testing.T) {
+	if got := Seconds(1800 * time.Millisecond); got != "1.800s" {
+		t.Error(got)
+	}
+}

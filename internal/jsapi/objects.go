@@ -62,6 +62,22 @@ type StreamConfig struct {
 	Retention string         `json:"retention"`
 	Transform *struct{}      `json:"subject_transform"` // nil if messages keep the subject that they were published to
 	Limits    ConsumerLimits `json:"consumer_limits"`
+
+	Replicas  int               `json:"num_replicas"`
+	MaxAge    time.Duration     `json:"max_age"`
+	NoAck     bool              `json:"no_ack"`
+	Sealed    bool              `json:"sealed"`
+	Counters  bool              `json:"allow_msg_counter"`
+	Schedules bool              `json:"allow_msg_schedules"`
+	Mirror    *Source           `json:"mirror"`
+	Sources   []Source          `json:"sources"`
+	Metadata  map[string]string `json:"metadata"`
+}
+
+// Source names a stream that another one copies.
+type Source struct {
+	Name     string    `json:"name"`
+	External *struct{} `json:"external"` // nil for a stream in the same account and domain
 }
 
 // ConsumerLimits are a stream's limits for its consumers. 0 means no limit.
@@ -77,8 +93,9 @@ const (
 	WorkQueue = "workqueue"
 )
 
-// StreamState has the sequences of a stream's first and last messages.
+// StreamState has the number of a stream's messages, and the sequences of the first and the last one.
 type StreamState struct {
+	Messages uint64 `json:"messages"`
 	FirstSeq uint64 `json:"first_seq"`
 	LastSeq  uint64 `json:"last_seq"`
 }
@@ -102,6 +119,8 @@ type ConsumerConfig struct {
 	InactiveThreshold time.Duration `json:"inactive_threshold,omitempty"`
 	Replicas          int           `json:"num_replicas"`
 	Memory            bool          `json:"mem_storage,omitempty"`
+	PauseUntil        time.Time     `json:"pause_until,omitzero"`
+	Sourcing          bool          `json:"sourcing,omitempty"` // another stream copies the messages with this consumer
 
 	// The limits of a Pull. 0 is no limit.
 	MaxBatch   int           `json:"max_batch,omitempty"`
@@ -133,6 +152,8 @@ type Consumer struct {
 	Name       string         `json:"name"`
 	Config     ConsumerConfig `json:"config"`
 	Delivered  Position       `json:"delivered"`
+	AckFloor   Position       `json:"ack_floor"` // all messages up to here are acknowledged
+	Paused     bool           `json:"paused"`
 	NumPending uint64         `json:"num_pending"` // messages of the stream that it has not delivered yet
 	// Unacked is the number of messages that were delivered and not acknowledged. Requests is the number of pull
 	// requests that wait for messages.
@@ -229,6 +250,12 @@ const (
 	ErrNotEnabled = 10039 // JetStream is not enabled for the account
 	ErrDisabled   = 10076 // JetStream is not enabled on the server
 	ErrUnderWay   = 10158 // a message with the same ID is being stored
+
+	ErrNoPeers      = 10005 // the cluster has too few servers for the replicas
+	ErrUnavailable  = 10008 // the cluster has no leader
+	ErrNoMessage    = 10037
+	ErrNotClustered = 10074 // a single server cannot have replicas
+	ErrInvalidReset = 10204
 )
 
 // Is reports whether err has one of these codes.

@@ -14,20 +14,6 @@ import (
 // patience is how long a test waits for something that must happen.
 const patience = testenv.Patience
 
-// eventually waits until cond holds, looking every millisecond.
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	deadline := time.After(patience)
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for !cond() {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("not within %v: %s", patience, what)
-		}
-	}
-}
 
 func (f *Feed) counts() (offered, confirmed int) {
 	f.mu.Lock()
@@ -56,23 +42,23 @@ func TestFeed(t *testing.T) {
 	go func() { defer close(ended); f.Run(ctx) }()
 	defer func() { cancel(); <-ended }()
 
-	eventually(t, "the feed counts without a broker", func() bool { n, _ := f.counts(); return n > 10 })
+	testenv.Eventually(t, "the feed counts without a broker", func() bool { n, _ := f.counts(); return n > 10 })
 	if _, confirmed := f.counts(); confirmed != 0 {
 		t.Fatalf("%d numbers confirmed by no broker", confirmed)
 	}
 	if err := f.Connect(ctx); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the broker confirms", func() bool { _, c := f.counts(); return c > 50 })
+	testenv.Eventually(t, "the broker confirms", func() bool { _, c := f.counts(); return c > 50 })
 	if err := first.Shutdown(ctx); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the feed notices", func() bool { f.mu.Lock(); defer f.mu.Unlock(); return f.current == nil })
+	testenv.Eventually(t, "the feed notices", func() bool { f.mu.Lock(); defer f.mu.Unlock(); return f.current == nil })
 	if f.Failure() == nil {
 		t.Error("a broker that went away by itself is no failure")
 	}
 	offered, confirmed := f.counts()
-	eventually(t, "numbers go on", func() bool { n, _ := f.counts(); return n > offered+10 })
+	testenv.Eventually(t, "numbers go on", func() bool { n, _ := f.counts(); return n > offered+10 })
 	if _, c := f.counts(); c != confirmed {
 		t.Fatalf("%d numbers confirmed by no broker", c-confirmed)
 	}
@@ -83,7 +69,7 @@ func TestFeed(t *testing.T) {
 		t.Fatal(err)
 	}
 	gap, _ := f.counts()
-	eventually(t, "the new broker confirms", func() bool { _, c := f.counts(); return c > confirmed+50 })
+	testenv.Eventually(t, "the new broker confirms", func() bool { _, c := f.counts(); return c > confirmed+50 })
 	for _, taken := range f.Taken() {
 		if taken.N > offered && taken.N < gap-1 {
 			t.Errorf("number %d is confirmed, and was never published", taken.N)
@@ -103,12 +89,12 @@ func TestFeedQuietAndFlood(t *testing.T) {
 	ended := make(chan struct{})
 	go func() { defer close(ended); f.Run(ctx) }()
 	f.Flood(100<<10, 10<<10)
-	eventually(t, "the flood is confirmed", func() bool { _, confirmed := f.counts(); return confirmed == 10 })
+	testenv.Eventually(t, "the flood is confirmed", func() bool { _, confirmed := f.counts(); return confirmed == 10 })
 	if offered, _ := f.counts(); offered != 10 {
 		t.Errorf("%d numbers offered by a quiet feed, want the flood's 10", offered)
 	}
 	f.SetQuiet(false)
-	eventually(t, "it goes on", func() bool { _, confirmed := f.counts(); return confirmed > 20 })
+	testenv.Eventually(t, "it goes on", func() bool { _, confirmed := f.counts(); return confirmed > 20 })
 	cancel()
 	<-ended
 	if err := f.Failure(); err != nil {
@@ -135,7 +121,7 @@ func TestFeedWaitsForTheStream(t *testing.T) {
 	if _, err := f.current.Conn.Write(answers); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "acknowledged", func() bool { return len(f.Taken()) == 2 })
+	testenv.Eventually(t, "acknowledged", func() bool { return len(f.Taken()) == 2 })
 	if taken := f.Taken(); taken[0].N != 0 || taken[1].N != 2 {
 		t.Errorf("taken: %v, want 0 and 2", taken)
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"vigil/broker"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 
@@ -31,7 +32,7 @@ func TestReceiver(t *testing.T) {
 	}
 	missing := func(name string, n, want int) {
 		t.Helper()
-		eventually(t, "the receiver has them", func() bool { got, err := e.Missing(name, n); return err == nil && got == want })
+		testenv.Eventually(t, "the receiver has them", func() bool { got, err := e.Missing(name, n); return err == nil && got == want })
 	}
 	if err := e.Connect(t.Context()); err != nil {
 		t.Fatal(err)
@@ -51,5 +52,5 @@ func TestReceiver(t *testing.T) {
 	if err := b.Shutdown(context.Background()); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the receiver reports that the result is unknown", func() bool { _, err := e.Missing("a", 5); return err != nil })
+	testenv.Eventually(t, "the receiver reports that the result is unknown", func() bool { _, err := e.Missing("a", 5); return err != nil })
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"vigil/internal/jsapi"
+	"vigil/internal/wait"
 	"vigil/publisher"
 )
 
@@ -21,15 +22,6 @@ const (
 	attemptTimeout = 5 * time.Second
 	// retryInterval is the time between two attempts, and between two looks at a state that changes slowly.
 	retryInterval = 50 * time.Millisecond
-)
-
-// Values of jsapi.Error.ErrCode.
-const (
-	errNoPeers      = 10005
-	errUnavailable  = 10008 // the cluster has no leader
-	errNoMessage    = 10037
-	errNotClustered = 10074 // a single server cannot have replicas
-	errInvalidReset = 10204
 )
 
 // api is the JetStream API of the broker or the cluster.
@@ -47,8 +39,11 @@ func (a api) call(ctx context.Context, subject string, request, response any) er
 	defer cancel()
 	for {
 		err := a.callOnce(ctx, subject, request, response)
-		if !temporary(err) || sleep(ctx, retryInterval) != nil {
+		if !temporary(err) {
 			return err
+		}
+		if ended := wait.For(ctx, retryInterval); ended != nil {
+			return err // of the last attempt
 		}
 	}
 }
@@ -78,23 +73,13 @@ func (a api) callOnce(ctx context.Context, subject string, request, response any
 
 // temporary reports whether a request may succeed if it is sent again.
 func temporary(err error) bool {
-	return errors.Is(err, context.DeadlineExceeded) || hasCode(err, errUnavailable)
+	return errors.Is(err, context.DeadlineExceeded) || hasCode(err, jsapi.ErrUnavailable)
 }
 
 // hasCode reports whether err is an answer with one of these error codes.
 func hasCode(err error, codes ...int) bool {
 	refusal, ok := errors.AsType[*jsapi.Error](err)
 	return ok && jsapi.Is(refusal, codes...)
-}
-
-// sleep waits for d. It returns the error of ctx if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 func (a api) account(ctx context.Context) (account Account, err error) {
@@ -123,7 +108,7 @@ func (a api) findStream(ctx context.Context, name string) (*Stream, error) {
 func (a api) newest(ctx context.Context, stream string) (uint64, error) {
 	var response struct{ Message struct{ Seq uint64 } }
 	err := a.call(ctx, "STREAM.MSG.GET."+stream, fields{"last_by_subj": ">"}, &response)
-	if hasCode(err, errNoMessage) {
+	if hasCode(err, jsapi.ErrNoMessage) {
 		return 0, nil
 	}
 	return response.Message.Seq, err

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"vigil/internal/jsapi"
 )
 
 // ErrCounts is the error of Compare if the mirror has the last message, but another number of messages.
@@ -13,7 +15,7 @@ var ErrCounts = errors.New("the numbers of messages differ")
 
 // Compare returns nil if the mirror has all messages of a closed origin. newest is the sequence of the origin's last
 // message that is not deleted, or 0. A mirror cannot get the sequences of deleted messages after it.
-func Compare(origin *Stream, newest uint64, mirror State) error {
+func Compare(origin *Stream, newest uint64, mirror jsapi.StreamState) error {
 	o := origin.State
 	switch {
 	case !origin.closed():
@@ -32,7 +34,7 @@ func Compare(origin *Stream, newest uint64, mirror State) error {
 
 // expiredSince reports whether later can be the state earlier without some of its oldest messages. Two servers never
 // remove expired messages at the same moment.
-func expiredSince(earlier, later State) bool {
+func expiredSince(earlier, later jsapi.StreamState) bool {
 	return later.FirstSeq > earlier.FirstSeq && later.Messages < earlier.Messages &&
 		earlier.Messages-later.Messages <= later.FirstSeq-earlier.FirstSeq
 }

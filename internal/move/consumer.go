@@ -3,7 +3,6 @@ package move
 //vigil:pure
 
 import (
-	"encoding/json"
 	"time"
 
 	"vigil/internal/jsapi"
@@ -14,39 +13,22 @@ var movePause = time.Date(2222, 2, 22, 22, 22, 22, 0, time.UTC)
 
 // Consumer is the response to CONSUMER.INFO.
 type Consumer struct {
-	Name      string         `json:"name"`
-	Config    ConsumerConfig `json:"config"`
-	Delivered jsapi.Position `json:"delivered"`
-	AckFloor  jsapi.Position `json:"ack_floor"`
-	Unacked   int            `json:"num_ack_pending"`
-	Paused    bool           `json:"paused"`
-}
-
-// ConsumerConfig is the configuration of a consumer, with the fields that a move reads.
-type ConsumerConfig struct {
-	Durable       string        `json:"durable_name"`
-	DeliverPolicy string        `json:"deliver_policy"`
-	StartSeq      uint64        `json:"opt_start_seq"`
-	Inactive      time.Duration `json:"inactive_threshold"`
-	PauseUntil    time.Time     `json:"pause_until"`
-	Sourcing      bool          `json:"sourcing"`
-
-	all fields
+	jsapi.Consumer
+	allConfig fields // the configuration, also with the fields that jsapi does not have
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
-func (c *ConsumerConfig) UnmarshalJSON(data []byte) (err error) {
-	type plain ConsumerConfig // has no UnmarshalJSON, so that this method does not call itself
-	if err := json.Unmarshal(data, (*plain)(c)); err != nil {
+func (c *Consumer) UnmarshalJSON(data []byte) (err error) {
+	if err := c.Consumer.UnmarshalJSON(data); err != nil || c.Whole == nil {
 		return err
 	}
-	c.all, err = parseFields(data)
+	c.allConfig, err = parseFields(c.Whole)
 	return err
 }
 
 // durable reports whether the consumer is meant to outlive its clients.
 func (c *Consumer) durable() bool {
-	return !c.Config.Sourcing && (c.Config.Durable != "" || c.Config.Inactive == 0)
+	return !c.Config.Sourcing && (c.Config.Durable != "" || c.Config.InactiveThreshold == 0)
 }
 
 // pausedByMove reports whether a move has paused the consumer.
@@ -75,7 +57,7 @@ func (c *Consumer) needsReset(next uint64) bool {
 
 // forCluster returns the configuration of the consumer in the cluster. It is paused until it has its position.
 func (c *Consumer) forCluster(next uint64) fields {
-	f := c.Config.all.without("num_replicas") // as many as the stream has
+	f := c.allConfig.without("num_replicas") // as many as the stream has
 	f["pause_until"] = movePause
 	if !c.keepsPolicy() {
 		f["deliver_policy"], f["opt_start_seq"] = jsapi.DeliverSeq, next

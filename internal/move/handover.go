@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"vigil/internal/jsapi"
+	"vigil/internal/wait"
 )
 
 // moveConsumers moves the durable consumers. It first pauses all of them, so that they share one wait for acks.
@@ -57,7 +58,7 @@ func (m *mover) awaitAcks(ctx context.Context, name string, deadline time.Time) 
 		if err := m.broker.call(ctx, m.consumerSubject("INFO", name), nil, c); err != nil || c.Unacked == 0 || time.Now().After(deadline) {
 			return c, err
 		}
-		if err := sleep(ctx, retryInterval); err != nil {
+		if err := wait.For(ctx, retryInterval); err != nil {
 			return nil, err
 		}
 	}
@@ -93,7 +94,7 @@ func (m *mover) startConsumer(ctx context.Context, c *Consumer, next uint64) err
 		err := m.cluster.call(ctx, m.consumerSubject("RESET", c.Name), fields{"seq": next}, nil)
 		// The cluster refuses a sequence before the first message since the start time. That happens if the message
 		// at next has expired. The new consumer then already starts at the right message.
-		startsLater := c.Config.DeliverPolicy == jsapi.DeliverTime && hasCode(err, errInvalidReset)
+		startsLater := c.Config.DeliverPolicy == jsapi.DeliverTime && hasCode(err, jsapi.ErrInvalidReset)
 		if err != nil && !startsLater {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"vigil/internal/jsapi"
+	"vigil/internal/wait"
 	"vigil/publisher"
 )
 
@@ -117,7 +118,7 @@ func (m *mover) checkLeaf(ctx context.Context) error {
 		seen, err := overLeaf.findStream(ctx, m.name)
 		switch {
 		case errors.Is(err, publisher.ErrNoResponders) && time.Since(start) < min(leafWait, m.Timeout):
-			if err := sleep(ctx, retryInterval); err != nil {
+			if err := wait.For(ctx, retryInterval); err != nil {
 				return err
 			}
 		case errors.Is(err, publisher.ErrNoResponders), temporary(err):
@@ -163,7 +164,7 @@ func (m *mover) move(ctx context.Context) error {
 func (m *mover) createMirror(ctx context.Context) error {
 	m.target = new(Stream)
 	err := m.cluster.call(ctx, "STREAM.CREATE."+m.name, m.config.forMirror(m.origin.id(), m.Replicas, m.domain), m.target)
-	if hasCode(err, errNoPeers, errNotClustered) {
+	if hasCode(err, jsapi.ErrNoPeers, jsapi.ErrNotClustered) {
 		return fmt.Errorf("%w; start more servers, give them more storage, or use a lower --replicas than %d", err, m.Replicas)
 	} else if err != nil {
 		return fmt.Errorf("%w; change the stream's configuration in the broker, or the limits of the cluster's account", err)
@@ -216,7 +217,7 @@ func (m *mover) copyRound(ctx context.Context) error {
 			m.printf("the mirror is at sequence %d of %d", reached, newest)
 			printed = time.Now()
 		}
-		if err := sleep(ctx, retryInterval); err != nil {
+		if err := wait.For(ctx, retryInterval); err != nil {
 			return err
 		}
 	}

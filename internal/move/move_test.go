@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"vigil/internal/jsapi"
 )
 
 // parseStream returns the stream with these keys in its configuration.
@@ -88,13 +90,13 @@ func TestMoveRefusals(t *testing.T) {
 }
 
 func TestMoveCompares(t *testing.T) {
-	state := func(first, last, messages uint64) State {
-		return State{FirstSeq: first, LastSeq: last, Messages: messages}
+	state := func(first, last, messages uint64) jsapi.StreamState {
+		return jsapi.StreamState{FirstSeq: first, LastSeq: last, Messages: messages}
 	}
 	const expiring = closedOrigin + `,"max_age":1000000000`
 	for _, tc := range []struct {
 		name, config   string
-		origin, mirror State
+		origin, mirror jsapi.StreamState
 		newest         uint64
 		want           string
 	}{

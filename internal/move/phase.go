@@ -94,7 +94,7 @@ func checkSubjects(c *Config, cluster []Stream) error {
 
 // copiesOf returns the names of the streams that mirror or source the named one.
 func copiesOf(name string, streams []Stream) (names []string) {
-	copies := func(s Source) bool { return s.Name == name && s.External == nil }
+	copies := func(s jsapi.Source) bool { return s.Name == name && s.External == nil }
 	for _, s := range streams {
 		if c := s.Config; c.Mirror != nil && copies(*c.Mirror) || slices.ContainsFunc(c.Sources, copies) {
 			names = append(names, c.Name)

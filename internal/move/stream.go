@@ -8,6 +8,8 @@ import (
 	"maps"
 	"strings"
 	"time"
+
+	"vigil/internal/jsapi"
 )
 
 // Keys in the metadata of streams.
@@ -21,50 +23,24 @@ const (
 
 // Stream is the response to STREAM.INFO.
 type Stream struct {
-	Config  Config    `json:"config"`
-	Created time.Time `json:"created"`
-	State   State     `json:"state"`
+	Config  Config            `json:"config"`
+	Created time.Time         `json:"created"`
+	State   jsapi.StreamState `json:"state"`
 	Mirror  struct {
 		Active time.Duration // since the last contact with the origin; negative before the first
 		Error  *struct{ Description string }
 	} `json:"mirror"`
 }
 
-// State describes the messages of a stream.
-type State struct {
-	Messages uint64 `json:"messages"`
-	FirstSeq uint64 `json:"first_seq"`
-	LastSeq  uint64 `json:"last_seq"`
-}
-
-// Config is the configuration of a stream, with the fields that a move reads.
+// Config is the configuration of a stream.
 type Config struct {
-	Name      string            `json:"name"`
-	Subjects  []string          `json:"subjects"`
-	Retention string            `json:"retention"`
-	Replicas  int               `json:"num_replicas"`
-	MaxAge    time.Duration     `json:"max_age"`
-	NoAck     bool              `json:"no_ack"`
-	Sealed    bool              `json:"sealed"`
-	Counters  bool              `json:"allow_msg_counter"`
-	Schedules bool              `json:"allow_msg_schedules"`
-	Mirror    *Source           `json:"mirror"`
-	Sources   []Source          `json:"sources"`
-	Metadata  map[string]string `json:"metadata"`
-
-	all fields
-}
-
-// Source names a stream that another one copies.
-type Source struct {
-	Name     string    `json:"name"`
-	External *struct{} `json:"external"` // nil for a stream in the same account and domain
+	jsapi.StreamConfig
+	all fields // also those that jsapi does not have
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (c *Config) UnmarshalJSON(data []byte) (err error) {
-	type plain Config // has no UnmarshalJSON, so that this method does not call itself
-	if err := json.Unmarshal(data, (*plain)(c)); err != nil {
+	if err := json.Unmarshal(data, &c.StreamConfig); err != nil {
 		return err
 	}
 	c.all, err = parseFields(data)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"vigil/internal/jsapi"
+	"vigil/internal/wait"
 )
 
 // pauseInterval is the time between two looks at the mirror while the publishers wait.
@@ -70,7 +71,7 @@ func (m *mover) closeOrigin(ctx context.Context) error {
 
 // awaitLastMessages waits until the mirror equals the closed origin, and returns its state. differed reports whether
 // a comparison has failed. It updates m.origin.
-func (m *mover) awaitLastMessages(ctx context.Context) (_ State, differed bool, _ error) {
+func (m *mover) awaitLastMessages(ctx context.Context) (_ jsapi.StreamState, differed bool, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, m.MaxPause)
 	defer cancel()
 	var difference error
@@ -85,7 +86,7 @@ func (m *mover) awaitLastMessages(ctx context.Context) (_ State, differed bool, 
 		if difference = Compare(m.origin, newest, mirror); difference == nil {
 			return mirror, false, nil
 		}
-		if sleep(ctx, pauseInterval) != nil {
+		if err := wait.For(ctx, pauseInterval); err != nil {
 			return mirror, true, difference
 		}
 	}
@@ -93,7 +94,7 @@ func (m *mover) awaitLastMessages(ctx context.Context) (_ State, differed bool, 
 
 // readBoth returns the arguments of Compare, and updates m.origin. It reads the origin last, so that the comparison
 // includes a message that the broker has stored late.
-func (m *mover) readBoth(ctx context.Context) (mirror State, newest uint64, err error) {
+func (m *mover) readBoth(ctx context.Context) (mirror jsapi.StreamState, newest uint64, err error) {
 	target, err := m.cluster.stream(ctx, m.name)
 	if err != nil {
 		return mirror, 0, err

@@ -3,16 +3,14 @@ package fault
 import (
 	"context"
 	"time"
+
+	"vigil/internal/wait"
 )
 
 // Wait waits for d and returns nil. If ctx is done first, it returns the cause of ctx.
 func Wait(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
+	if err := wait.For(ctx, d); err != nil {
 		return context.Cause(ctx)
 	}
+	return nil
 }

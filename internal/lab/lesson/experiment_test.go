@@ -334,7 +334,8 @@ func testServerInC(t *testing.T, server string, sleep time.Duration) {
 	clientCtx, stop := context.WithCancel(ctx)
 	defer stop()
 	client := Client{Scale: scaleOfC, Say: func(text string) {
-		if log.add(text); log.count(pongText) == answersOfTwoRounds {
+		log.add(text)
+		if log.count(pongText) == answersOfTwoRounds {
 			stop()
 		}
 	}}

@@ -92,7 +92,8 @@ func FuzzDecoder(f *testing.F) {
 			if kind == 2<<24 {
 				kind = 2
 			}
-			if bad = kind != 1 && kind != 2 && kind != 11 && kind != 21; bad || len(rest) < 1028 {
+			bad = kind != 1 && kind != 2 && kind != 11 && kind != 21
+			if bad || len(rest) < 1028 {
 				break
 			}
 			want, rest = append(want, Type(kind)), rest[1028:]

@@ -7,7 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"vigil/internal/humantime"
 	"vigil/internal/subject"
+	"vigil/internal/units"
 )
 
 // await waits until isDone returns true. event names what await waits for, as in "waited 5s for a
@@ -77,7 +79,7 @@ func (p *Proxy) AwaitSubscribers(ctx context.Context, pattern string, n int, nam
 	if err := subject.CheckPattern(pattern); err != nil {
 		return fmt.Errorf("await subscribers: %w", err)
 	}
-	what := fmt.Sprintf("%s to %q%s", plural(n, "subscription"), pattern, ofClient(name))
+	what := fmt.Sprintf("%s to %q%s", units.Count(n, "subscription"), pattern, ofClient(name))
 	named := func() []*record {
 		return slices.DeleteFunc(p.openLocked(), func(r *record) bool { return name != "" && r.name != name })
 	}
@@ -211,7 +213,7 @@ func (p *Proxy) AwaitStale(ctx context.Context, name string) error {
 		return err
 	case len(late) > 0:
 		return p.errorLocked(fmt.Sprintf("await stale: %d of %s did not notice %s before the connection was closed for them: %s",
-			len(late), plural(len(withFault(p.lastFault.hit, name)), "client"), late[0].fault.name, joinSome(late, lostConn.String)), recordsOf(late), nil)
+			len(late), units.Count(len(withFault(p.lastFault.hit, name)), "client"), late[0].fault.name, joinSome(late, lostConn.String)), recordsOf(late), nil)
 	case len(closed) > 0 && len(closed) == len(withFault(p.lastFault.hit, name)):
 		return fmt.Errorf("await stale: %s has closed the connections itself, so clients had nothing to detect", p.lastFault.name)
 	}
@@ -274,7 +276,7 @@ func (p *Proxy) AwaitIdle(ctx context.Context, quiet time.Duration) error {
 		case <-ctx.Done():
 			timer.Stop()
 			return p.timeoutError(ctx, what, start, func() (string, []*record) {
-				return "the last message passed " + seconds(time.Since(last)) + " ago", p.openLocked()
+				return "the last message passed " + humantime.Seconds(time.Since(last)) + " ago", p.openLocked()
 			})
 		}
 		timer.Stop()

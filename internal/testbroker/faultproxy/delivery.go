@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"vigil/internal/units"
 )
 
 // Missed returns the numbers of the messages that were published with Publish to a subject matching
@@ -26,7 +28,7 @@ func (p *Proxy) CheckDelivered(pattern string, ids []int) error {
 	if text == "" {
 		return nil
 	}
-	text = fmt.Sprintf("%s published to %q, %d delivered: %s", plural(len(published), "message"), pattern, len(ids), text)
+	text = fmt.Sprintf("%s published to %q, %d delivered: %s", units.Count(len(published), "message"), pattern, len(ids), text)
 	return p.errorLocked(text, p.openLocked(), nil)
 }
 

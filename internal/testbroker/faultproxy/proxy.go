@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"vigil/internal/humantime"
 	"vigil/internal/testbroker/memnet"
 )
 
@@ -268,7 +269,9 @@ func (p *Proxy) Close() error {
 }
 
 // sinceStart formats t as the time since the proxy was started.
-func (p *Proxy) sinceStart(t time.Time) string { return fmt.Sprintf("%9s", seconds(t.Sub(p.started))) }
+func (p *Proxy) sinceStart(t time.Time) string {
+	return fmt.Sprintf("%9s", humantime.Seconds(t.Sub(p.started)))
+}
 
 // logEvent adds an event to the timeline. The caller must hold mu, except in Start. rec is nil for the
 // broker.

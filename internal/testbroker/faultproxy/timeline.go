@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"vigil/internal/humantime"
 	"vigil/internal/wire"
 )
 
@@ -132,7 +133,7 @@ func (r *record) sinceLastByte(now time.Time) string {
 	if r.lastByte.IsZero() {
 		return ", and had never sent anything"
 	}
-	return fmt.Sprintf(", %s after its last data", seconds(now.Sub(r.lastByte)))
+	return fmt.Sprintf(", %s after its last data", humantime.Seconds(now.Sub(r.lastByte)))
 }
 
 // write writes the events, then the present state of the open connections. At the end it writes the
@@ -154,7 +155,7 @@ func (t *timeline) write(b *strings.Builder, now time.Time, formatTime func(time
 		b.WriteByte('\n')
 	}
 	for _, r := range open {
-		state := fmt.Sprintf("silent for %s", seconds(now.Sub(r.lastByte)))
+		state := fmt.Sprintf("silent for %s", humantime.Seconds(now.Sub(r.lastByte)))
 		if r.lastByte.IsZero() {
 			state = "has sent nothing"
 		}
@@ -164,6 +165,3 @@ func (t *timeline) write(b *strings.Builder, now time.Time, formatTime func(time
 		fmt.Fprintf(b, "%s  %-12s  has not noticed; %s\n", formatTime(now), r.title(), subsText(r.allSubscriptions()))
 	}
 }
-
-// seconds formats a duration, such as "1.800s".
-func seconds(d time.Duration) string { return fmt.Sprintf("%.3fs", d.Seconds()) }

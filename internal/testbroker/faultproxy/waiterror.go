@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"vigil/internal/units"
 )
 
 // This file writes error messages: a line that describes the failure, then the timeline, then the
@@ -108,19 +110,11 @@ func joinSome[T any](all []T, text func(T) string) string {
 	return strings.Join(parts, "; ")
 }
 
-// plural returns "1 client" or "2 clients", for example.
-func plural(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
-
 // clientsText returns the number of clients as text, and their name if it is not "".
 func clientsText(n int, name string) string {
 	switch {
 	case name == "":
-		return plural(n, "client")
+		return units.Count(n, "client")
 	case n == 1:
 		return fmt.Sprintf("client %q", name)
 	}

@@ -206,7 +206,8 @@ func resolveValue(value *string) error {
 	case "":
 		return nil
 	case "env":
-		if text = os.Getenv(rest); text == "" {
+		text = os.Getenv(rest)
+		if text == "" {
 			return fmt.Errorf("the variable %s of env://%[1]s is not set", rest)
 		}
 	case "data":

@@ -16,6 +16,7 @@ import (
 	"vigil/internal/cli"
 	"vigil/internal/doctor"
 	"vigil/internal/subject"
+	"vigil/internal/wait"
 )
 
 // doctorFlags are the flags of vigil doctor.
@@ -123,10 +124,10 @@ func (f *doctorFlags) run(ctx context.Context, subj string) error {
 	}
 	// A report compares two snapshots. If no server listed its clients, there is nothing to compare, so the
 	// first snapshot is used for both.
-	for wait := firstInterval; ; wait = f.interval {
+	for interval := firstInterval; ; interval = f.interval {
 		current := previous
 		if len(previous.Servers) > 0 || f.watch {
-			if err := sleep(ctx, wait); err != nil {
+			if err := wait.For(ctx, interval); err != nil {
 				return err
 			}
 			if current, err = src.takeSnapshot(ctx); err != nil {
@@ -146,18 +147,6 @@ func (f *doctorFlags) run(ctx context.Context, subj string) error {
 			return nil
 		}
 		previous = current
-	}
-}
-
-// sleep waits for d. It returns the error of ctx if ctx is done first.
-func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }
 

@@ -35,7 +35,8 @@ func (r *report) add(subject string, bytes int) {
 		if len(r.subjects) == maxSubjects {
 			subject = "(others)"
 		}
-		if t = r.subjects[subject]; t == nil {
+		t = r.subjects[subject]
+		if t == nil {
 			t = &traffic{subject: subject}
 			r.subjects[subject] = t
 		}

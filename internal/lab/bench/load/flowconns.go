@@ -112,7 +112,11 @@ func (p *flowConns) publish(n int, nextChunk func(publisher, k int) []byte) {
 		p.writers.Go(func() {
 			for k := 0; ; k++ {
 				chunk := nextChunk(i, k)
-				if chunk == nil || !p.window.acquire(int64(n)) {
+				if chunk == nil {
+					return
+				}
+				mayPublish := p.window.acquire(int64(n))
+				if !mayPublish {
 					return
 				}
 				if _, err := c.Write(chunk); err != nil {

@@ -46,7 +46,8 @@ func (h *Histogram) Percentile(share float64) float64 {
 	}
 	left := share * float64(h.total)
 	for i, n := range h.counts {
-		if left -= float64(n); left <= 0 && n > 0 {
+		left -= float64(n)
+		if left <= 0 && n > 0 {
 			return float64(stepEnd(i))
 		}
 	}

@@ -1,0 +1,17 @@
+// Package wait has a sleep that a context can end.
+package wait
+
+import (
+	"context"
+	"time"
+)
+
+// For waits for d and returns nil. If ctx is done first, it returns the error of ctx.
+func For(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
