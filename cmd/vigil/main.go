@@ -66,7 +66,7 @@ statuses of Nagios plugins instead.`,
 	}
 	root.AddCommand(brokercmd.Broker(),
 		messagecmd.Sub(), messagecmd.Pub(), messagecmd.Req(), messagecmd.Reply(), messagecmd.Ping(), messagecmd.Check(),
-		doctorcmd.Doctor(), movecmd.Move(), connect.ContextCommand(), brokercmd.TestBroker(),
+		doctorcmd.Doctor(), movecmd.Move(), connect.ContextCommand(), brokercmd.BrokerForTests(),
 		versionCommand(), cli.ManCommand(root))
 	return root
 }

@@ -14,7 +14,6 @@ import (
 // patience is how long a test waits for something that must happen.
 const patience = testenv.Patience
 
-
 func (f *Feed) counts() (offered, confirmed int) {
 	f.mu.Lock()
 	offered = len(f.published)

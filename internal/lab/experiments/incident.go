@@ -19,7 +19,7 @@ const FaultCrash = "crash-fin-lost"
 
 // Incident is a run in which a server's host loses power. Zero fields have defaults.
 type Incident struct {
-	// Mode is how the power loss is simulated. See [ChooseMode].
+	// Mode is how the power loss is simulated. [ChooseMode] returns one that works on this machine.
 	Mode fault.Mode
 	// Healthy is how long all servers run before the power loss. 0 means 2 s.
 	Healthy time.Duration

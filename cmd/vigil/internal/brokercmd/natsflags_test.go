@@ -19,7 +19,7 @@ import (
 // rootCommand returns the program with only the commands of this package.
 func rootCommand() *cobra.Command {
 	root := &cobra.Command{Use: "vigil"}
-	root.AddCommand(Broker(), TestBroker())
+	root.AddCommand(Broker(), BrokerForTests())
 	return root
 }
 

@@ -30,8 +30,8 @@ type testBroker struct {
 	broker      broker.Config
 }
 
-// TestBroker returns the command vigil test-broker.
-func TestBroker() *cobra.Command {
+// BrokerForTests returns the command vigil test-broker.
+func BrokerForTests() *cobra.Command {
 	var b testBroker
 	cmd := &cobra.Command{
 		Use:   "test-broker",
