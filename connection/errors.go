@@ -13,6 +13,7 @@ import (
 
 	"vigil/internal/client/clienterr"
 	"vigil/internal/humantime"
+	"vigil/internal/units"
 )
 
 // Errors to compare with errors.Is, as in errors.Is(err, connection.ErrClosed). Packages subscriber and publisher
@@ -66,7 +67,7 @@ func (e *ConnectError) text() string {
 		return "connect " + e.Servers[0] + ": " + explain(e.Errs[0])
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "connect: none of %s answered", count(int64(len(e.Servers)), "server"))
+	fmt.Fprintf(&b, "connect: none of %s answered", units.Count(int64(len(e.Servers)), "server"))
 	for i, s := range e.Servers {
 		fmt.Fprintf(&b, "\n\t%s: %s", s, explain(e.Errs[i]))
 	}
@@ -108,7 +109,7 @@ type GaveUpError struct {
 
 // Error returns the numbers and the last reason.
 func (e *GaveUpError) Error() string {
-	text := fmt.Sprintf("no broker found for %s (%s)", humantime.Text(e.After), count(int64(e.Attempts), "attempt"))
+	text := fmt.Sprintf("no broker found for %s (%s)", humantime.Text(e.After), units.Count(int64(e.Attempts), "attempt"))
 	if e.Last != nil {
 		text += "; the last: " + explain(e.Last)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"vigil/heartbeat"
 	"vigil/internal/humantime"
+	"vigil/internal/units"
 )
 
 // EventKind is the kind of an event, such as EventLost. It is the type of Event.Kind.
@@ -227,7 +228,7 @@ func (e Event) String() string {
 	case EventConnected, EventLameDuck:
 		fmt.Fprintf(&b, ": %s", e.Server)
 	case EventSuspect:
-		fmt.Fprintf(&b, ": %s: no data for %s, %s unanswered", e.Server, humantime.Text(e.Evidence.Silence), count(int64(e.Evidence.Probes), "PING"))
+		fmt.Fprintf(&b, ": %s: no data for %s, %s unanswered", e.Server, humantime.Text(e.Evidence.Silence), units.Count(int64(e.Evidence.Probes), "PING"))
 		switch e.Cause {
 		case CauseUnknown:
 		case CauseFrozen:
@@ -270,9 +271,9 @@ func (e Event) String() string {
 	case EventNoReceiver:
 		fmt.Fprintf(&b, ": %s: %v: %v", e.Subject, e.Unconfirmed, e.Err)
 	case EventCaughtUp:
-		fmt.Fprintf(&b, ": %s: %s received late", e.Subject, count(e.Late, "message"))
+		fmt.Fprintf(&b, ": %s: %s received late", e.Subject, units.Count(e.Late, "message"))
 		if e.Dropped.Messages > 0 {
-			fmt.Fprintf(&b, "; the stream had dropped %s", count(e.Dropped.Messages, "message"))
+			fmt.Fprintf(&b, "; the stream had dropped %s", units.Count(e.Dropped.Messages, "message"))
 		}
 		if e.Err != nil {
 			fmt.Fprintf(&b, "; %v", e.Err)
@@ -298,7 +299,7 @@ func (e Event) String() string {
 		e.writeUnconfirmed(&b)
 	}
 	if e.Missed > 0 {
-		fmt.Fprintf(&b, " (dropped before this: %s)", count(int64(e.Missed), "event"))
+		fmt.Fprintf(&b, " (dropped before this: %s)", units.Count(int64(e.Missed), "event"))
 	}
 	return b.String()
 }

@@ -10,6 +10,7 @@ import (
 	"vigil/heartbeat"
 	"vigil/internal/client/sockerr"
 	"vigil/internal/humantime"
+	"vigil/internal/units"
 )
 
 // Loss describes why a connection was lost, or why an attempt to connect failed. It is an error whose text is one
@@ -49,12 +50,12 @@ func (l *Loss) Error() string {
 	case l.Cause == CauseUnheard && !l.PeerHeard.IsZero():
 		return fmt.Sprintf("stale connection, %v (it reports that our last data arrived %s ago)", CauseUnheard, humantime.Text(l.At.Sub(l.PeerHeard)))
 	case l.Cause == CauseUnheard && l.TCP.Arrived == 0:
-		return fmt.Sprintf("stale connection, %v (%s)", l.Cause, count(int64(l.TCP.Retransmits), "retransmission"))
+		return fmt.Sprintf("stale connection, %v (%s)", l.Cause, units.Count(int64(l.TCP.Retransmits), "retransmission"))
 	case l.Cause == CauseNotDelivering:
 		return fmt.Sprintf("stale connection, %v: %v", l.Cause, l.Err)
 	case l.Cause.Stale():
 		text := fmt.Sprintf("stale connection, %v (last data %s ago, %s unanswered",
-			l.Cause, humantime.Text(l.Evidence.Silence), count(int64(l.Evidence.Probes), "PING"))
+			l.Cause, humantime.Text(l.Evidence.Silence), units.Count(int64(l.Evidence.Probes), "PING"))
 		if l.Answering != "" {
 			text += "; " + l.Answering + " answers on a new connection"
 		}

@@ -3,8 +3,7 @@ package connection
 //vigil:pure
 
 import (
-	"strconv"
-
+	"vigil/internal/units"
 	"vigil/internal/wire"
 )
 
@@ -39,16 +38,7 @@ func (t Tally) Minus(o Tally) Tally { return Tally{t.Messages - o.Messages, t.By
 // String returns "3 messages (180 bytes)", or "180 bytes" if the messages were not counted.
 func (t Tally) String() string {
 	if t.Messages == 0 && t.Bytes > 0 {
-		return count(t.Bytes, "byte")
+		return units.Count(t.Bytes, "byte")
 	}
-	return count(t.Messages, "message") + " (" + count(t.Bytes, "byte") + ")"
-}
-
-// count returns n with a noun in the singular or plural: "1 probe", "3 probes".
-func count(n int64, noun string) string {
-	text := strconv.FormatInt(n, 10) + " " + noun
-	if n != 1 {
-		text += "s"
-	}
-	return text
+	return units.Count(t.Messages, "message") + " (" + units.Count(t.Bytes, "byte") + ")"
 }

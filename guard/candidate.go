@@ -16,6 +16,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/liveness"
+	"vigil/internal/wait"
 )
 
 // candidate is the server that nats.go must connect to next. Most often guard.search has found it, while the
@@ -59,7 +60,7 @@ func (g *guard) search(ctx context.Context, old *conn) <-chan *candidate {
 	go func() {
 		for timeout := firstTimeout; ctx.Err() == nil; timeout = min(2*timeout, lastTimeout) {
 			for _, t := range g.targets(ctx, old) {
-				if !pause(ctx, rand.N(timeout/pauseDivisor)) {
+				if err := wait.For(ctx, rand.N(timeout/pauseDivisor)); err != nil {
 					return
 				}
 				next, err := g.tryServer(ctx, t, timeout)
@@ -73,20 +74,10 @@ func (g *guard) search(ctx context.Context, old *conn) <-chan *candidate {
 				}
 				return
 			}
-			pause(ctx, timeout/5+rand.N(timeout/5)) // if all servers refuse connections at once, the loop must not spin
+			_ = wait.For(ctx, timeout/5+rand.N(timeout/5)) // if all servers refuse connections at once, the loop must not spin
 		}
 	}()
 	return found
-}
-
-// pause waits for d. It returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }
 
 // tryServer connects to a server and waits for its INFO. The attempt ends after timeout, or when searchCtx ends.

@@ -13,6 +13,9 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+
+	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testenv/rawconn"
 )
 
 // SIGHUP applies the changed file. Clients that are still allowed stay connected and miss no
@@ -27,9 +30,9 @@ func TestReload(t *testing.T) {
 	}
 	path := writeConf(t, filepath.Join(dir, "nats.conf"), users(", {user: bob, password: sesame}"))
 	r := runBroker(t, "-c", path)
-	ann, bob := r.dial(t), r.dial(t)
-	for user, c := range map[string]rawClient{"ann": ann, "bob": bob} {
-		c.exchange(t, `CONNECT {"user":"`+user+`","pass":"sesame"}`+"\r\nSUB > 1\r\nPING\r\n", "PONG")
+	ann, bob := rawconn.Dial(t, r.url), rawconn.Dial(t, r.url)
+	for user, c := range map[string]*rawconn.Conn{"ann": ann, "bob": bob} {
+		c.Exchange(t, `CONNECT {"user":"`+user+`","pass":"sesame"}`+"\r\nSUB > 1\r\nPING\r\n", "PONG")
 	}
 	reload := func(text, want string) {
 		t.Helper()
@@ -44,11 +47,11 @@ func TestReload(t *testing.T) {
 	reload(users("")+"port: 4222", "port cannot change from -1 to 4222")
 	reload(users("")+"log_file: '"+dir+"/gone/x'", "log file: open")
 	reload(users("")+"server_name: other", "server_name cannot change")
-	bob.exchange(t, "PUB a 1\r\n1\r\nPING\r\n", "PONG")
-	ann.exchange(t, "", "MSG a 1 1\r\n1\r\n")
+	bob.Exchange(t, "PUB a 1\r\n1\r\nPING\r\n", "PONG")
+	ann.Exchange(t, "", "MSG a 1 1\r\n1\r\n")
 	reload(users(", {user: carl, password: sesame}"), "Reloaded server configuration")
-	r.dial(t).exchange(t, `CONNECT {"user":"carl","pass":"sesame"}`+"\r\nPUB a 1\r\n2\r\nPING\r\n", "PONG")
-	ann.exchange(t, "", "MSG a 1 1\r\n2\r\n")
+	rawconn.Dial(t, r.url).Exchange(t, `CONNECT {"user":"carl","pass":"sesame"}`+"\r\nPUB a 1\r\n2\r\nPING\r\n", "PONG")
+	ann.Exchange(t, "", "MSG a 1 1\r\n2\r\n")
 	for err := error(nil); err == nil; { // the broker disconnects bob
 		_, err = bob.Read(make([]byte, 100))
 		if err, ok := errors.AsType[net.Error](err); ok && err.Timeout() {
@@ -79,7 +82,7 @@ func TestReloadStreamsOfAccounts(t *testing.T) {
 	}
 	r.errors.awaitText(t, "Reloaded server configuration")
 	for user, want := range map[string]string{"a": "not enabled for account", "b": `"max_streams":7`} {
-		r.dial(t).exchange(t, `CONNECT {"user":"`+user+`","pass":"sesame"}`+"\r\nSUB reply 1\r\nPUB $JS.API.INFO reply 0\r\n\r\n", want)
+		rawconn.Dial(t, r.url).Exchange(t, `CONNECT {"user":"`+user+`","pass":"sesame"}`+"\r\nSUB reply 1\r\nPUB $JS.API.INFO reply 0\r\n\r\n", want)
 	}
 }
 
@@ -145,7 +148,7 @@ func TestReloadByMessage(t *testing.T) {
 	path := writeConf(t, filepath.Join(t.TempDir(), "nats.conf"), conf(""))
 	r := runBroker(t, "-c", path)
 	connect := func(user string) (*nats.Conn, error) {
-		return nats.Connect(r.url, nats.UserInfo(user, "sesame"), nats.Timeout(patience))
+		return natsserver.Connect(r.url, nats.UserInfo(user, "sesame"))
 	}
 	admin, err := connect("admin")
 	if err != nil {

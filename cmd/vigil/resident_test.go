@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/rawconn"
 )
 
 // resident returns the resident memory of the broker, in bytes.
@@ -39,12 +40,12 @@ func TestMemoryComesBack(t *testing.T) {
 	t.Parallel()
 	const each = 200_000
 	r := runBroker(t, "-p", "-1")
-	stays, goes := r.dial(t), r.dial(t)
-	for _, c := range []rawClient{stays, goes} { // at once: the broker closes a client that is silent at first
-		c.exchange(t, "CONNECT {\"verbose\":false}\r\nPING\r\n", "PONG")
+	stays, goes := rawconn.Dial(t, r.url), rawconn.Dial(t, r.url)
+	for _, c := range []*rawconn.Conn{stays, goes} { // at once: the broker closes a client that is silent at first
+		c.Exchange(t, "CONNECT {\"verbose\":false}\r\nPING\r\n", "PONG")
 	}
 	before := r.resident(t)
-	for _, c := range []rawClient{stays, goes} {
+	for _, c := range []*rawconn.Conn{stays, goes} {
 		out := bufio.NewWriterSize(c, 64<<10)
 		for i := range each {
 			fmt.Fprintf(out, "SUB orders.%d.new %d\r\n", i, i)
@@ -52,7 +53,7 @@ func TestMemoryComesBack(t *testing.T) {
 		if err := out.Flush(); err != nil {
 			t.Fatal(err)
 		}
-		c.exchange(t, "PING\r\n", "PONG")
+		c.Exchange(t, "PING\r\n", "PONG")
 	}
 	grown := r.resident(t) - before
 	if grown < 40<<20 {
@@ -66,7 +67,7 @@ func TestMemoryComesBack(t *testing.T) {
 	if err := out.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	stays.exchange(t, "PING\r\n", "PONG")
+	stays.Exchange(t, "PING\r\n", "PONG")
 	begun := time.Now()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()

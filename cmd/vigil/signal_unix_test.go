@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/rawconn"
 )
 
 var stopSignals = []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGUSR2}
@@ -21,10 +22,10 @@ func TestBrokerLameDuck(t *testing.T) {
 	t.Parallel()
 	r := runBroker(t, "-p", strconv.Itoa(testenv.Port(t))) // a port that no other test uses
 	addr := strings.TrimPrefix(r.url, "nats://")
-	c := r.dial(t)
+	c := rawconn.Dial(t, r.url)
 	say := func(text, want string) {
 		t.Helper()
-		c.exchange(t, text, want)
+		c.Exchange(t, text, want)
 	}
 	say("CONNECT {\"verbose\":false,\"protocol\":1}\r\nPING\r\n", `"connect_info":true`)
 	if err := r.cmd.Process.Signal(syscall.SIGUSR2); err != nil {
@@ -49,16 +50,16 @@ func TestBrokerIgnoresHangup(t *testing.T) {
 	dir := t.TempDir()
 	pid := filepath.Join(dir, "pid")
 	r := runBroker(t, "-p", "-1", "-D", "-P", pid, "--ports_file_dir", dir)
-	c := r.dial(t)
-	c.exchange(t, "CONNECT {}\r\nPING\r\n", "PONG")
+	c := rawconn.Dial(t, r.url)
+	c.Exchange(t, "CONNECT {}\r\nPING\r\n", "PONG")
 	for range 2 {
 		if err := r.cmd.Process.Signal(syscall.SIGHUP); err != nil {
 			t.Fatal(err)
 		}
 	}
 	r.errors.awaitText(t, "reload ignored")
-	c.exchange(t, "PING\r\n", "PONG")
-	r.dial(t).exchange(t, "PING\r\n", "PONG")
+	c.Exchange(t, "PING\r\n", "PONG")
+	rawconn.Dial(t, r.url).Exchange(t, "PING\r\n", "PONG")
 	if left, err := os.ReadDir(dir); len(left) != 2 {
 		t.Errorf("files %v (error %v), want those of the pid and the ports", left, err)
 	}

@@ -15,30 +15,30 @@ import (
 // objects are the types that are written or read as JSON: the command or route that users know, and the
 // package and name of the type. A type within a function has the function's name before it.
 var objects = []struct{ use, pkg, name string }{
-	{"vigil --json", "cmd/vigil", "record"},
+	{"vigil --json", "cmd/vigil/internal/output", "Record"},
 	{"vigil --json, errors", "internal/cli", "Failure"},
 	{"vigil doctor --json", "internal/doctor", "Report"},
-	{"vigil sub --dump", "cmd/vigil", "dumped"},
-	{"vigil check --format json", "cmd/vigil", "resultJSON.v"},
-	{"vigil broker --ports_file_dir", "cmd/vigil", "write.ports"},
-	{"vigil --context", "cmd/vigil", "settings"},
+	{"vigil sub --dump", "cmd/vigil/internal/messagecmd", "dumped"},
+	{"vigil check --format json", "cmd/vigil/internal/messagecmd", "resultJSON.v"},
+	{"vigil broker --ports_file_dir", "cmd/vigil/internal/brokercmd", "write.ports"},
+	{"vigil --context", "cmd/vigil/internal/connect", "Settings"},
 
-	{"vigil-lab --json", "internal/lab/poweroff", "Result"},
-	{"vigil-lab false-alarms --json", "internal/lab/poweroff", "AlarmResult"},
-	{"vigil-lab incident --json", "internal/lab/poweroff", "Result"},
-	{"vigil-lab idle --json", "internal/lab/idle", "Cost"},
-	{"vigil-lab queue --json", "internal/lab/queue", "Loss"},
+	{"vigil-lab --json", "internal/lab/experiments", "Result"},
+	{"vigil-lab false-alarms --json", "internal/lab/experiments", "AlarmResult"},
+	{"vigil-lab incident --json", "internal/lab/experiments", "Result"},
+	{"vigil-lab idle --json", "internal/lab/experiments", "Cost"},
+	{"vigil-lab queue --json", "internal/lab/experiments", "Loss"},
 	{"vigil-lab matrix --json", "internal/lab/matrix", "Cell"},
 	{"vigil-lab bench --json", "internal/lab/bench", "jsonResult"},
 	{"vigil-lab bench --json", "internal/lab/bench", "Ratio"},
 	{"vigil-lab detectors --json", "internal/lab/detectorsim", "jsonResult"},
 	{"vigil-lab growth --json", "internal/lab/growth", "Cost"},
 	{"vigil-lab delays --json", "internal/lab/growth", "Delay"},
-	{"vigil-lab lesson --json", "internal/lab/heartbeatdemo", "Outcome"},
-	{"vigil-lab lesson keepalive --json", "internal/lab/heartbeatdemo", "KeepAliveCase"},
-	{"vigil-lab lesson udp --json", "internal/lab/heartbeatdemo", "DatagramCase"},
-	{"vigil-lab lesson probes --json", "internal/lab/heartbeatdemo", "LossyLink"},
-	{"vigil-lab lesson probes --json", "internal/lab/heartbeatdemo", "Cost"},
+	{"vigil-lab lesson --json", "internal/lab/lesson", "Outcome"},
+	{"vigil-lab lesson keepalive --json", "internal/lab/lesson", "KeepAliveCase"},
+	{"vigil-lab lesson udp --json", "internal/lab/lesson", "DatagramCase"},
+	{"vigil-lab lesson probes --json", "internal/lab/lesson", "LossyLink"},
+	{"vigil-lab lesson probes --json", "internal/lab/lesson", "Cost"},
 
 	{"health.Handler: GET /readyz, /livez", "health", "response"},
 	{"GET /varz", "broker/internal/monitor", "Varz"},
@@ -72,7 +72,7 @@ func TestBaselineOfJSON(t *testing.T) {
 		}
 		lines = append(lines, keys(o.use, "", typ)...)
 	}
-	text, err := os.ReadFile(root + "/internal/testbroker/control/openapi.json")
+	text, err := os.ReadFile(root + "/cmd/vigil/internal/control/openapi.json")
 	if err != nil {
 		t.Fatal(err)
 	}
