@@ -194,7 +194,7 @@ func (s *session) addAccount(account Account) error {
 
 // setLimits sets the limits of an engine's account.
 func (s *session) setLimits(e *engine, account Account) {
-	e.account, e.limits = account, s.service.cfg.Limits
+	e.account, e.limits = account, apiLimits(s.service.cfg.Limits)
 	e.limits.MaxAckPending = lowestLimit(e.limits.MaxAckPending, account.MaxAckPending)
 }
 

@@ -7,35 +7,11 @@ import (
 	"encoding/json"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
 
 	"vigil/broker/internal/service"
 	"vigil/internal/wire"
 )
-
-// apiRequest is a request to the JetStream API.
-type apiRequest struct {
-	names   []string // tokens of the subject after the verb, for example the names of a stream and a consumer
-	kind    string   // see newHead
-	reply   []byte
-	header  []byte
-	payload []byte
-	// answerHeader is the header block of the answer. A handler can set it.
-	answerHeader []byte
-}
-
-// responseHead has the first fields of all answers.
-type responseHead struct {
-	Type  string    `json:"type"`
-	Error *apiError `json:"error,omitempty"`
-}
-
-// newHead returns the first fields for an answer of a kind, such as "stream_create".
-func newHead(kind string) responseHead {
-	return responseHead{Type: "io.nats.jetstream.api.v1." + kind + "_response"}
-}
 
 // apiHandler is the function for a request to the API. For example,
 // $JS.API.CONSUMER.INFO.ORDERS.billing requests information about a consumer. Its verb is
@@ -70,17 +46,9 @@ var apiHandlers = append([]apiHandler{
 	{"CONSUMER.PEER.EVACUATE.", 2, "consumer_evacuate_peer", needsCluster},
 }, consumerHandlers...)
 
-const apiPrefix = "$JS.API."
-
 // A handler returns answersLater in place of an answer if a task will send the answer, see
 // answerAfter. No answer is equal to this pointer.
 var answersLater any = new(byte)
-
-// hasLevel reports whether the API has the level that a client requires.
-func hasLevel(text string) bool {
-	level, err := strconv.Atoi(text)
-	return err == nil && level <= service.APILevel
-}
 
 // domainPrefix returns the prefix that replaces apiPrefix if a client names the domain, such as
 // "$JS.hub.API.".
@@ -192,11 +160,6 @@ func (s *stream) answerLast(r *apiRequest, answer func() any) (any, *apiError) {
 	return s.answerAfter(r, func() bool { return true }, func() (any, *apiError) { return answer(), nil })
 }
 
-// detach copies a request out of the read buffer.
-func (r *apiRequest) detach() {
-	r.reply, r.header, r.payload = bytes.Clone(r.reply), bytes.Clone(r.header), bytes.Clone(r.payload)
-}
-
 // handle calls the handler, and sends its answer.
 func (api apiHandler) handle(e *engine, r *apiRequest) {
 	var answer any
@@ -252,10 +215,6 @@ func (e *engine) answer(r *apiRequest, answer any, err *apiError) {
 // jsonBytesPerWork is the length of the JSON that is encoded for one unit of work.
 const jsonBytesPerWork = 32
 
-// encodedJSON is a long answer in parts, which is sent as it is. Package json would read all of it
-// again.
-type encodedJSON [][]byte
-
 // Refuse implements [service.Refuser]. For an API request from an account without JetStream, it
 // returns an answer with an error. It also answers the system account's requests to purge an account.
 // For all other subjects and accounts, it returns nil.
@@ -286,65 +245,6 @@ func (e *engine) refuse(op *wire.Op, err *apiError) {
 	h := newHead("system")
 	h.Error = err
 	e.out.json(op.Reply, h)
-}
-
-// parse decodes the payload into v. It does nothing if the payload is empty. An unknown field is an
-// error: it may be a feature that Vigil does not support, and the client must know that.
-func (r *apiRequest) parse(v any) *apiError {
-	if len(bytes.TrimSpace(r.payload)) == 0 {
-		return nil
-	}
-	d := json.NewDecoder(bytes.NewReader(r.payload))
-	d.DisallowUnknownFields()
-	if err := d.Decode(v); err != nil {
-		return errJSON(err)
-	}
-	return nil
-}
-
-// page has the fields of an answer that contains only a part of a list.
-type page struct {
-	Total  int `json:"total"`
-	Offset int `json:"offset"`
-	Limit  int `json:"limit"`
-}
-
-const (
-	// The maximum number of elements in one answer, as in nats-server.
-	namesLimit = 1024
-	listLimit  = 256
-)
-
-// pageOf returns the part of a list that starts at offset, with at most limit elements.
-func pageOf[T any](list []T, offset, limit int) ([]T, page) {
-	offset = min(max(offset, 0), len(list))
-	p := page{Total: len(list), Offset: offset, Limit: limit}
-	return list[offset:min(offset+limit, len(list))], p
-}
-
-type accountInfo struct {
-	responseHead
-	tierInfo
-	Domain string              `json:"domain,omitempty"`
-	API    apiStats            `json:"api"`
-	Tiers  map[string]tierInfo `json:"tiers,omitempty"`
-}
-
-type accountLimits struct {
-	MaxMemory        int64 `json:"max_memory"`
-	MaxStorage       int64 `json:"max_storage"`
-	MaxStreams       int   `json:"max_streams"`
-	MaxConsumers     int   `json:"max_consumers"`
-	MaxAckPending    int   `json:"max_ack_pending"`
-	MemoryMaxBytes   int64 `json:"memory_max_stream_bytes"`
-	StorageMaxBytes  int64 `json:"storage_max_stream_bytes"`
-	MaxBytesRequired bool  `json:"max_bytes_required"`
-}
-
-type apiStats struct {
-	Level  int    `json:"level"`
-	Total  uint64 `json:"total"`
-	Errors uint64 `json:"errors"`
 }
 
 // orUnlimited converts a limit to the form of the API, in which -1 means no limit.
@@ -408,10 +308,4 @@ func sorted[T any](m map[string]T) []T {
 	return list
 }
 
-// unixTime converts nanoseconds since 1970 to a time. 0 is the zero time.
-func unixTime(ns int64) time.Time {
-	if ns == 0 {
-		return time.Time{}
-	}
-	return time.Unix(0, ns).UTC()
-}
+var errAnswerTooLarge = apiErrorf(400, errBadRequest.ErrCode, "the answer is too large, maximum allowed is %d bytes", maxMessage)

@@ -3,8 +3,6 @@ package jetstream
 //vigil:pure
 
 import (
-	"time"
-
 	"vigil/broker/internal/service"
 	"vigil/internal/wire"
 )
@@ -21,43 +19,26 @@ var consumerHandlers = []apiHandler{
 	{"CONSUMER.LIST.", 1, "consumer_list", (*engine).consumerList},
 }
 
-type (
-	consumerInfo = service.ConsumerInfo
-	sequenceInfo = service.SequenceInfo
-)
-
-type consumerResponse struct {
-	responseHead
-	consumerInfo
-}
-
 // info returns the consumer's configuration and state for the API.
-func (c *streamConsumer) info() consumerInfo {
+func (c *streamConsumer) info() service.ConsumerInfo {
 	info := c.infoWithoutConfig()
 	info.Config = new(c.config.withLevels())
 	return info
 }
 
-func (c *streamConsumer) infoWithoutConfig() consumerInfo {
+func (c *streamConsumer) infoWithoutConfig() service.ConsumerInfo {
 	e := c.stream.engine
 	env := e.newEnv(c.stream)
 	c.pull.removeUnsubscribed(env)
 	floor, pause := c.ackFloor(), c.config.pauseRemaining(e.wallTime(e.now))
-	return consumerInfo{
+	return service.ConsumerInfo{
 		Stream: c.stream.config.Name, Name: c.name, Created: c.created,
-		Delivered:  sequenceInfo{Consumer: c.delivered.consumer, Stream: c.delivered.stream, Last: timeOrNil(e.wallTime(c.deliveredAt))},
-		AckFloor:   sequenceInfo{Consumer: floor.consumer, Stream: floor.stream, Last: timeOrNil(e.wallTime(c.ackedAt))},
+		Delivered:  service.SequenceInfo{Consumer: c.delivered.consumer, Stream: c.delivered.stream, Last: timeOrNil(e.wallTime(c.deliveredAt))},
+		AckFloor:   service.SequenceInfo{Consumer: floor.consumer, Stream: floor.stream, Last: timeOrNil(e.wallTime(c.ackedAt))},
 		AckPending: c.unacked.len(), Redelivered: c.redelivered(), WaitingPulls: len(c.pull.requests), Pending: c.pending,
 		PushBound: c.config.DeliverSubject != "" && c.push.hasSubscriber(env, &c.consumer), Now: unixTime(e.wallTime(e.now)), Cluster: e.cluster(),
 		Paused: pause > 0, PauseRemaining: pause, PriorityGroups: c.priorityGroupsInfo(),
 	}
-}
-
-func timeOrNil(ns int64) *time.Time {
-	if ns == 0 {
-		return nil
-	}
-	return new(unixTime(ns))
 }
 
 // consumer returns the consumer that the request's subject names.
@@ -141,7 +122,7 @@ func (e *engine) consumerList(r *apiRequest) (any, *apiError) {
 		return nil, err
 	}
 	part, p := pageOf(list, offset, listLimit)
-	infos := make([]consumerInfo, 0, len(part))
+	infos := make([]service.ConsumerInfo, 0, len(part))
 	describe := func() bool { // slow only if the consumers have thousands of pull requests
 		for budget := e.meter.Step(); len(part) > 0 && !budget.Spent(); part = part[1:] {
 			infos = append(infos, part[0].info())
@@ -152,7 +133,7 @@ func (e *engine) consumerList(r *apiRequest) (any, *apiError) {
 		return struct {
 			responseHead
 			page
-			Consumers []consumerInfo `json:"consumers"`
+			Consumers []service.ConsumerInfo `json:"consumers"`
 		}{newHead("consumer_list"), p, infos}, nil
 	})
 }

@@ -2,54 +2,7 @@ package jetstream
 
 //vigil:pure
 
-import (
-	"cmp"
-	"fmt"
-	"slices"
-	"strings"
-)
-
-// consumerRequest is a request to create or update a consumer.
-type consumerRequest struct {
-	Stream string         `json:"stream_name"`
-	Config consumerConfig `json:"config"`
-	// Action is "update" if the consumer must exist, and "create" if there must be no consumer with
-	// the same name and another configuration. It is "" if the request can create or update the
-	// consumer.
-	Action   string `json:"action"`
-	Pedantic bool   `json:"pedantic"` // see checkPedantic
-}
-
-// parseConsumerRequest parses a request whose subject ends with <stream>, <stream>.<consumer> or
-// <stream>.<consumer>.<filter>.
-func (r *apiRequest) parseConsumerRequest() (request consumerRequest, err *apiError) {
-	config := &request.Config
-	if err = r.parse(&request); err == nil {
-		config.PauseUntil, err = inUTC(config.PauseUntil)
-	}
-	if err = cmp.Or(err, config.checkPolicyNames()); err != nil {
-		return request, err
-	}
-	if a := request.Action; a != "" && a != "create" && a != "update" {
-		return request, errJSON(fmt.Errorf("unknown consumer action: %q", a))
-	}
-	named, subjectFilter := len(r.names) > 1, ""
-	if named {
-		config.Name, subjectFilter = r.names[1], strings.Join(r.names[2:], ".")
-	}
-	err = firstBroken(
-		rule{request.Stream != r.names[0], errNameMismatch.ErrCode, errNameMismatch.Description},
-		rule{strings.ContainsAny(config.Name, `\/`), 10127, "Consumer name can not contain path separators"},
-		rule{named && config.Durable != "" && config.Durable != config.Name, 10017, "consumer name in subject does not match durable name in request"},
-		rule{!named && config.Durable != "", 10020, "consumer expected to be ephemeral but a durable name was set in request"},
-		rule{subjectFilter != "" && len(config.FilterSubjects) > 0, 10137, "consumer with multiple subject filters cannot use subject based API"},
-		rule{subjectFilter != "" && config.FilterSubject != subjectFilter, 10131, "Consumer create request did not match filtered subject from create subject"},
-	)
-	if err == nil && config.Replicas > 1 {
-		err = errReplicas
-	}
-	return request, err
-}
+import "slices"
 
 // durableCreate is consumerCreate for the subject that older clients use for durable consumers.
 func (e *engine) durableCreate(r *apiRequest) (any, *apiError) {

@@ -13,41 +13,6 @@ import (
 	"vigil/internal/wire"
 )
 
-// getRequest is a request for one message: the message with a sequence, the last message of a
-// subject, or the first message of a subject from a sequence or time on.
-type getRequest struct {
-	Seq       uint64     `json:"seq"`
-	LastFor   string     `json:"last_by_subj"`
-	NextFor   string     `json:"next_by_subj"`
-	StartTime *time.Time `json:"start_time"`
-	NoHeader  bool       `json:"no_hdr"`
-
-	// Batch is the number of messages that a direct get returns, and MaxBytes limits their size.
-	Batch    int `json:"batch"`
-	MaxBytes int `json:"max_bytes"`
-
-	// MultiLast makes a direct get return the last message of each matching subject. Messages after
-	// UpToSeq or from UpToTime on do not count.
-	MultiLast filter     `json:"multi_last"`
-	UpToSeq   uint64     `json:"up_to_seq"`
-	UpToTime  *time.Time `json:"up_to_time"`
-}
-
-// selectsNothing reports whether the request has no field that selects a message.
-func (r *getRequest) selectsNothing() bool {
-	return r.Seq == 0 && r.StartTime == nil && r.LastFor == "" && r.NextFor == "" && len(r.MultiLast) == 0
-}
-
-// hasConflict reports whether the request has fields that exclude each other, such as a sequence and
-// a start time.
-func (r *getRequest) hasConflict() bool {
-	severalMessages := r.Batch > 0 || len(r.MultiLast) > 0
-	return r.Seq > 0 && r.StartTime != nil ||
-		r.LastFor != "" && (r.Seq > 0 || r.StartTime != nil || r.NextFor != "" || severalMessages) ||
-		r.NextFor != "" && len(r.MultiLast) > 0 ||
-		r.UpToSeq > 0 && r.UpToTime != nil
-}
-
 // search looks for the message that a request selects.
 type search struct {
 	stream  *stream
@@ -71,14 +36,14 @@ func (q *search) step() bool {
 	stored, r, budget := q.stream.stored, q.request, q.stream.engine.meter.Step()
 	switch {
 	case r.LastFor != "":
-		if !stored.PrepareLast(filter{r.LastFor}, budget) {
+		if !stored.PrepareLast(store.Filter{r.LastFor}, budget) {
 			return false
 		}
-		q.message, q.found = stored.Get(stored.LastSeq(filter{r.LastFor}))
+		q.message, q.found = stored.Get(stored.LastSeq(store.Filter{r.LastFor}))
 	case r.NextFor == "":
 		q.message, q.found = stored.Get(q.seq)
 	default:
-		q.message, q.found, q.seq = stored.Next(q.seq, filter{r.NextFor}, budget)
+		q.message, q.found, q.seq = stored.Next(q.seq, store.Filter{r.NextFor}, budget)
 		return q.found || q.seq > stored.State().Last
 	}
 	return true
@@ -269,9 +234,9 @@ func (p *directProgress) add(m *store.Message) {
 // step sends the next messages. It reports whether the batch is complete.
 func (b *directBatch) step(reply []byte) bool {
 	q, s, r := b.search, b.search.stream, b.search.request
-	var selected filter
+	var selected store.Filter
 	if r.NextFor != "" {
-		selected = filter{r.NextFor}
+		selected = store.Filter{r.NextFor}
 	}
 	if !b.counted {
 		if !s.stored.PrepareCount(q.seq, selected, s.engine.meter.Step()) {

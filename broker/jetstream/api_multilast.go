@@ -85,7 +85,7 @@ func (q *multiLast) search(budget store.Budget) {
 	if len(q.later) == 0 {
 		return
 	}
-	next, remaining := q.stream.stored.CountBack(filter{q.later[0]}, q.end, 1, budget)
+	next, remaining := q.stream.stored.CountBack(store.Filter{q.later[0]}, q.end, 1, budget)
 	if remaining == 0 {
 		q.seqs = append(q.seqs, next)
 	}

@@ -8,29 +8,10 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"time"
 
 	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
 )
-
-type streamInfo struct {
-	Config  streamConfig     `json:"config"`
-	Created time.Time        `json:"created"`
-	State   streamState      `json:"state"`
-	Domain  string           `json:"domain,omitempty"`
-	Cluster *service.Cluster `json:"cluster,omitempty"`
-	sourcesInfo
-	Now time.Time `json:"ts"`
-}
-
-type streamState = service.StreamState
-
-type streamResponse struct {
-	responseHead
-	streamInfo
-	DidCreate bool `json:"did_create,omitempty"`
-}
 
 // cluster returns the field "cluster" for answers about streams and consumers. It names this broker
 // as their leader. cluster returns nil if the broker has no name.
@@ -44,7 +25,7 @@ func (e *engine) cluster() *service.Cluster {
 // info returns the stream's configuration and state for the API.
 func (s *stream) info() streamInfo {
 	state := s.stored.State()
-	info := streamInfo{Config: s.config.withLevels(), Created: s.created, Domain: s.engine.domain, Cluster: s.engine.cluster(), Now: unixTime(s.engine.wallTime(s.engine.now)), State: streamState{
+	info := streamInfo{Config: s.config.withLevels(), Created: s.created, Domain: s.engine.domain, Cluster: s.engine.cluster(), Now: unixTime(s.engine.wallTime(s.engine.now)), State: service.StreamState{
 		Messages: state.Messages, Bytes: state.Bytes,
 		FirstSeq: state.First, FirstTime: unixTime(state.FirstTime),
 		LastSeq: state.Last, LastTime: unixTime(state.LastTime),
@@ -61,28 +42,6 @@ func (s *stream) info() streamInfo {
 // numDeleted returns the number of sequences between the first and the last one that have no message.
 func numDeleted(state store.State) uint64 { return state.Last + 1 - state.First - state.Messages }
 
-// streamRequest is a request to create or update a stream.
-type streamRequest struct {
-	streamConfig
-	// Pedantic refuses a configuration that the defaults would change in unexpected ways.
-	Pedantic bool `json:"pedantic"`
-}
-
-// parseStreamRequest parses a request. The name in the configuration must be the name in the
-// request's subject.
-func parseStreamRequest(r *apiRequest) (request streamRequest, err *apiError) {
-	if err := r.parse(&request); err != nil {
-		return request, err
-	}
-	if err := request.checkNamedValues(); err != nil {
-		return request, err
-	}
-	if request.Name != r.names[0] || len(r.names) > 1 {
-		return request, errNameMismatch
-	}
-	return request, nil
-}
-
 // checkedConfig returns the configuration of a request with all defaults, or its first error.
 func (e *engine) checkedConfig(request *streamRequest) (streamConfig, *apiError) {
 	config := request.withDefaults(&e.limits)
@@ -93,15 +52,6 @@ func (e *engine) checkedConfig(request *streamRequest) (streamConfig, *apiError)
 	}
 	err := cmp.Or(config.check(&e.limits), e.checkSources(&config), e.account.checkMaxBytes(&config), config.checkReplicas())
 	return config, err
-}
-
-// checkReplicas returns an error if the client wants several replicas of the stream. Vigil has no
-// clusters.
-func (c *streamConfig) checkReplicas() *apiError {
-	if c.Replicas > 1 {
-		return errReplicas
-	}
-	return nil
 }
 
 // storeFor returns the store for a stream. It returns nil if there is no directory for streams on disk.
@@ -144,7 +94,7 @@ func (s *stream) checkConsumerLimits(limits consumerLimits) *apiError {
 }
 
 func (e *engine) streamCreate(r *apiRequest) (any, *apiError) {
-	request, err := parseStreamRequest(r)
+	request, err := r.parseStreamRequest()
 	switch {
 	case err != nil:
 		return nil, err
@@ -185,7 +135,7 @@ func (e *engine) streamCreate(r *apiRequest) (any, *apiError) {
 }
 
 func (e *engine) streamUpdate(r *apiRequest) (any, *apiError) {
-	request, err := parseStreamRequest(r)
+	request, err := r.parseStreamRequest()
 	if err != nil {
 		return nil, err
 	}
@@ -203,12 +153,6 @@ func (e *engine) streamUpdate(r *apiRequest) (any, *apiError) {
 	}
 	s.update(config)
 	return s.answerLast(r, func() any { return streamResponse{responseHead: newHead("stream_update"), streamInfo: s.info()} })
-}
-
-// success is the answer to a request that returns no data.
-type success struct {
-	responseHead
-	Success bool `json:"success"`
 }
 
 func (e *engine) streamDelete(r *apiRequest) (any, *apiError) {

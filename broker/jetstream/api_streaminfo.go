@@ -120,31 +120,3 @@ func (l *stateLists) answer() (any, *apiError) {
 	parts = l.deleted.appendTo(parts, `"deleted":[`, "],")
 	return append(parts, text[i:]), nil
 }
-
-// jsonList has the elements of an array or object. It is in parts, so that it grows without a copy.
-type jsonList [][]byte
-
-// jsonPart is the approximate length of a part, in bytes.
-const jsonPart = 32 << 10
-
-// next starts an element, and returns the part to which the caller must append it.
-func (l *jsonList) next() *[]byte {
-	if len(*l) == 0 {
-		*l = jsonList{nil}
-		return &(*l)[0]
-	}
-	if len((*l)[len(*l)-1]) >= jsonPart {
-		*l = append(*l, make([]byte, 0, jsonPart+jsonPart/8))
-	}
-	part := &(*l)[len(*l)-1]
-	*part = append(*part, ',')
-	return part
-}
-
-// appendTo appends the list between two texts, unless it is empty.
-func (l jsonList) appendTo(parts encodedJSON, before, after string) encodedJSON {
-	if len(l) == 0 {
-		return parts
-	}
-	return append(append(append(parts, []byte(before)), l...), []byte(after))
-}

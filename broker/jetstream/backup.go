@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/archive"
+	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
@@ -84,8 +85,8 @@ func (e *engine) streamSnapshot(r *apiRequest) (any, *apiError) {
 	b.advise("CREATE", "snapshot_create", map[string]any{"state": state})
 	return struct {
 		responseHead
-		Config streamConfig `json:"config"`
-		State  streamState  `json:"state"`
+		Config streamConfig        `json:"config"`
+		State  service.StreamState `json:"state"`
 	}{newHead(r.kind), s.config, state}, nil
 }
 

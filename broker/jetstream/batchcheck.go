@@ -137,7 +137,7 @@ func (s *stream) checkBatchLimits(b *checkedBatch, msg *newMessage) *apiError {
 	case exceeds(int64(state.Bytes+b.bytes), c.MaxBytes):
 		return errMaxBytes
 	case c.DiscardNewPerSubject && !headers(msg.header).has(headerRollup):
-		_, _, stored := s.stored.Extent(filter{string(msg.subject)})
+		_, _, stored := s.stored.Extent(store.Filter{string(msg.subject)})
 		if exceeds(int64(stored+b.subjects[string(msg.subject)].messages), c.MaxMsgsPerSubject) {
 			return errMaxPerSubject
 		}

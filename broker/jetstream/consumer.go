@@ -14,7 +14,7 @@ import (
 type consumer struct {
 	name   string
 	config consumerConfig
-	filter filter
+	filter store.Filter
 	// ackPrefix is the start of the ack subjects: $JS.ACK.<stream>.<consumer>.
 	ackPrefix []byte
 
@@ -46,9 +46,10 @@ type consumer struct {
 	exhausted     seqSet
 	keepExhausted bool
 	// redeliveries has the unacked messages that must be delivered again now, in this order.
-	// deadlines has the times at which the other unacked messages must be delivered again.
+	// deadlines has the times at which the other unacked messages must be delivered again. If a message gets a
+	// new deadline, the old one stays in the heap. So a deadline is ignored unless it is equal to delivery.redeliverAt.
 	redeliveries []uint64
-	deadlines    deadlineHeap
+	deadlines    dueHeap
 
 	pull pullQueue
 	push pushState
@@ -109,8 +110,9 @@ type consumerEnv struct {
 	source source
 	meter  *store.Meter
 	// message holds the result of nextMessage. All consumers of an engine share it.
-	message *store.Message
-	out     *output
+	message    *store.Message
+	out        *output
+	ackNumbers *[5]decimalWriter
 	// clockOffset is the wall clock minus the monotonic clock, in nanoseconds.
 	clockOffset int64
 	// findSubscriber and findListener return the ID of the client that subscribes to a subject, see
@@ -231,7 +233,7 @@ func (c *consumer) removeUnacked(seq uint64) {
 	c.unacked.remove(seq)
 	c.recordChange(changeFinished, seq)
 	if c.unacked.len() == 0 {
-		c.deadlines, c.redeliveries = deadlineHeap{}, nil
+		c.deadlines, c.redeliveries = dueHeap{}, nil
 	}
 }
 
@@ -245,7 +247,7 @@ func (c *consumer) removeExhausted(seq uint64) {
 func (c *consumer) removeAllUnacked() {
 	c.cleared = c.cleared || c.unacked.len()+c.exhausted.len() > 0
 	c.unacked.clear()
-	c.exhausted, c.deadlines, c.redeliveries = seqSet{}, deadlineHeap{}, nil
+	c.exhausted, c.deadlines, c.redeliveries = seqSet{}, dueHeap{}, nil
 }
 
 // atAckLimit reports whether the consumer has reached max_ack_pending.

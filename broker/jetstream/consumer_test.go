@@ -329,8 +329,8 @@ func TestConsumerRestored(t *testing.T) {
 		if have, want := fmt.Sprint(restored.nextSeq, restored.delivered, restored.ackFloor(), restored.unacked.len()), fmt.Sprint(c.nextSeq, c.delivered, c.ackFloor(), 2); have != want {
 			t.Errorf("from its %s: %s, want %s", name, have, want)
 		}
-		if restored.deadlines.next() != r.engine.now+int64(10*time.Second) {
-			t.Errorf("from its %s: message 1 is redelivered at %d", name, restored.deadlines.next())
+		if restored.deadlines.first().at != r.engine.now+int64(10*time.Second) {
+			t.Errorf("from its %s: message 1 is redelivered at %d", name, restored.deadlines.first().at)
 		}
 	}
 }

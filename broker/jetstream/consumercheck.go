@@ -5,6 +5,7 @@ package jetstream
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,9 +17,9 @@ import (
 
 // check returns the first error in c. The order of the checks is that of nats-server. Call
 // withDefaults first.
-func (c *consumerConfig) check(stream *streamConfig, limits *Limits, meter *store.Meter) *apiError {
+func (c *consumerConfig) check(stream *streamConfig, limits *apiLimits, meter *store.Meter) *apiError {
 	var count comparisons
-	defer count.addTo(meter)
+	defer meterComparisons(meter, &count)
 	meter.Add(len(stream.Subjects) / comparisonsPerWork) // for checkPush
 	if len(c.Durable) > maxName {
 		return apiErrorf(400, 10102, "consumer name is too long, maximum allowed is %d", maxName)
@@ -74,7 +75,7 @@ func (c *consumerConfig) checkDelivery() *apiError {
 	)
 }
 
-func (c *consumerConfig) checkLimits(stream *streamConfig, limits *Limits) *apiError {
+func (c *consumerConfig) checkLimits(stream *streamConfig, limits *apiLimits) *apiError {
 	return firstBroken(
 		rule{c.DeliverSubject == "" && exceeds(c.MaxRequestBatch, limits.MaxRequestBatch), 10125,
 			fmt.Sprintf("consumer max request batch exceeds server limit of %d", limits.MaxRequestBatch)},
@@ -119,7 +120,7 @@ func (c *consumerConfig) checkFilters(count *comparisons) *apiError {
 	case valid < len(f):
 		return errStreamConfig("invalid filter subject %q", f[valid])
 	}
-	return count.err()
+	return checkComparisons(count)
 }
 
 // checkStart returns an error if the deliver policy needs a start sequence or start time that is
@@ -226,7 +227,7 @@ func (c *consumerConfig) checkUpdate(old *consumerConfig) *apiError {
 
 // checkPedantic is for a client that wants an error instead of a changed configuration. It returns
 // one if withDefaults would replace a value, or apply a limit.
-func (c *consumerConfig) checkPedantic(streamLimits consumerLimits, limits *Limits) *apiError {
+func (c *consumerConfig) checkPedantic(streamLimits consumerLimits, limits *apiLimits) *apiError {
 	ackWait := c.AckWait
 	if ackWait == 0 && c.hasAcks() {
 		ackWait = defaultAckWait
@@ -267,6 +268,63 @@ func (c *consumerConfig) checkPolicyNames() *apiError {
 		if policy.value != "" && !slices.Contains(policy.known, policy.value) {
 			return errJSON(fmt.Errorf("unknown %s %q", policy.field, policy.value))
 		}
+	}
+	return nil
+}
+
+var (
+	validGroupName = regexp.MustCompile(`^[a-zA-Z0-9/_=-]{1,16}$`)
+	errGroupName   = apiErrorf(400, 10162, "Valid priority group name must match A-Z, a-z, 0-9, -_/=)+ and may not exceed 16 characters")
+)
+
+func (c *consumerConfig) checkPriority() *apiError {
+	if c.PriorityPolicy == "" {
+		return firstBroken(
+			rule{len(c.PriorityGroups) > 0, 10196, "consumer can not have priority groups when policy is none"},
+			rule{c.PriorityTimeout > 0, 10197, "PinnedTTL cannot be set when PriorityPolicy is none"},
+		)
+	}
+	return firstBroken(
+		rule{c.DeliverSubject != "", 10178, "priority groups can not be used with push consumers"},
+		rule{len(c.PriorityGroups) == 0, 10159, "Setting PriorityPolicy requires at least one PriorityGroup to be set"},
+		rule{slices.Contains(c.PriorityGroups, ""), 10161, "Group name cannot be an empty string"},
+		rule{slices.ContainsFunc(c.PriorityGroups, func(g string) bool { return !validGroupName.MatchString(g) }),
+			errGroupName.ErrCode, errGroupName.Description},
+	)
+}
+
+func (c *consumerConfig) checkAckFlowControl() *apiError {
+	switch {
+	case c.AckPolicy != ackFlowControl:
+		return nil
+	case c.DeliverSubject == "":
+		return apiErrorf(400, 10218, "flow control ack policy requires a push based consumer")
+	case !c.FlowControl:
+		return apiErrorf(400, 10219, "flow control ack policy requires flow control")
+	case c.Heartbeat != sourcingHeartbeat:
+		return errStreamConfig("flow control ack policy heartbeat needs to be 1s")
+	}
+	return firstBroken(
+		rule{c.MaxAckPending <= 0, 10220, "flow control ack policy requires max ack pending"},
+		rule{c.AckWait != 0 || len(c.BackOff) > 0, 10221, "flow control ack policy requires unset ack wait"},
+		rule{c.MaxDeliver > 0, 10222, "flow control ack policy requires unset max deliver"},
+	)
+}
+
+// inUTC converts a time from a client. The conversion can result in a year that JSON does not allow.
+func inUTC(t time.Time) (time.Time, *apiError) {
+	t = t.UTC()
+	return t, checkTime(&t)
+}
+
+// checkTime returns an error if a time from a client cannot be encoded again. Package time accepts
+// the offset +24:00, for example, but does not write it. t can be nil.
+func checkTime(t *time.Time) *apiError {
+	if t == nil {
+		return nil
+	}
+	if _, err := t.MarshalJSON(); err != nil {
+		return errJSON(err)
 	}
 	return nil
 }

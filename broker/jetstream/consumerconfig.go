@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"vigil/broker/internal/store"
 )
 
 // consumerConfig is the configuration of a consumer in the API. Durations are in nanoseconds.
@@ -67,15 +69,16 @@ const (
 
 // The defaults of consumers.
 const (
-	defaultAckWait       = 30 * time.Second
-	defaultMaxWaiting    = 512
-	defaultMaxAckPending = 1000
+	defaultAckWait         = 30 * time.Second
+	defaultPriorityTimeout = 2 * time.Minute
+	defaultMaxWaiting      = 512
+	defaultMaxAckPending   = 1000
 	// defaultInactiveThreshold is for consumers without a durable name.
 	defaultInactiveThreshold = 5 * time.Second
 )
 
 // withDefaults returns c with defaults for all fields that are not set.
-func (c consumerConfig) withDefaults(streamLimits consumerLimits, limits *Limits) consumerConfig {
+func (c consumerConfig) withDefaults(streamLimits consumerLimits, limits *apiLimits) consumerConfig {
 	for _, field := range []struct {
 		value        *string
 		defaultValue string
@@ -140,9 +143,9 @@ func (c consumerConfig) withDefaults(streamLimits consumerLimits, limits *Limits
 func (c *consumerConfig) hasAcks() bool { return c.AckPolicy == ackExplicit || c.AckPolicy == ackAll }
 
 // filter returns the subjects that the consumer selects. An empty filter selects all.
-func (c *consumerConfig) filter() filter {
+func (c *consumerConfig) filter() store.Filter {
 	if c.FilterSubject != "" {
-		return filter{c.FilterSubject}
+		return store.Filter{c.FilterSubject}
 	}
 	return c.FilterSubjects
 }
@@ -174,3 +177,48 @@ func (c *consumerConfig) equal(other *consumerConfig) bool {
 	textB, errB := json.Marshal(b)
 	return errA == nil && errB == nil && string(textA) == string(textB)
 }
+
+// A priority policy decides which pull request gets a message. Without one, the requests take turns.
+const (
+	// priorityOverflow lets a request wait until the consumer has a backlog.
+	priorityOverflow = "overflow"
+	// priorityPinned sends all messages to one client. The others stand by.
+	priorityPinned = "pinned_client"
+	// priorityRanked sends each message to a request with the lowest priority number.
+	priorityRanked = "prioritized"
+)
+
+// ackWait returns how long the consumer waits for an ack. deliveries is the number of deliveries of the message so far:
+// with backoff, the wait depends on it.
+func (c *consumerConfig) ackWait(deliveries int) time.Duration {
+	if n := len(c.BackOff); n > 0 {
+		return c.BackOff[min(max(deliveries, 1), n)-1] // deliveries is 0 after undelivered
+	}
+	return c.AckWait
+}
+
+// pauseRemaining returns how long the consumer is still paused, or 0. wallNow is in nanoseconds
+// since 1970.
+func (c *consumerConfig) pauseRemaining(wallNow int64) time.Duration {
+	if c.PauseUntil.IsZero() {
+		return 0
+	}
+	return max(c.PauseUntil.Sub(time.Unix(0, wallNow)), 0)
+}
+
+// isForSourcing reports whether the consumer serves a mirror or a source.
+func (c *consumerConfig) isForSourcing() bool { return c.Direct || c.Sourcing }
+
+// applyLimits applies the server's limits to the configuration of a stored consumer. The limits may
+// have been lowered since the consumer was created.
+func (c *consumerConfig) applyLimits(limits *apiLimits) {
+	if c.DeliverSubject == "" { // only pull consumers have requests
+		c.MaxRequestBatch = lowestLimit(c.MaxRequestBatch, limits.MaxRequestBatch)
+	}
+	if c.MaxAckPending > 0 { // 0 and -1 mean no limit, and stay
+		c.MaxAckPending = lowestLimit(c.MaxAckPending, limits.MaxAckPending)
+	}
+}
+
+// sourcingHeartbeat is the only idle_heartbeat that the ack policy flow_control allows.
+const sourcingHeartbeat = time.Second

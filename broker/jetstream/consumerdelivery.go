@@ -48,7 +48,7 @@ func (c *consumer) deliverPending(env *consumerEnv) (next int64) {
 	} else {
 		next = min(next, c.push.sendHeartbeat(env, c), c.push.rate.deadline(env.now))
 	}
-	return min(next, c.deadlines.next(), c.inactiveAt())
+	return min(next, c.deadlines.first().at, c.inactiveAt())
 }
 
 // hasDemand reports whether a client can receive a message now: a subscriber of the deliver
@@ -166,7 +166,7 @@ func (c *consumer) deliver(env *consumerEnv, m *store.Message) bool {
 		if i > 0 {
 			reply = append(reply, '.')
 		}
-		reply = env.out.ackNumbers[i].append(reply, n)
+		reply = env.ackNumbers[i].append(reply, n)
 	}
 	header, payload := m.Header, m.Payload
 	if c.config.HeadersOnly {

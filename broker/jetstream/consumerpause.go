@@ -7,15 +7,6 @@ import (
 	"time"
 )
 
-// pauseRemaining returns how long the consumer is still paused, or 0. wallNow is in nanoseconds
-// since 1970.
-func (c *consumerConfig) pauseRemaining(wallNow int64) time.Duration {
-	if c.PauseUntil.IsZero() {
-		return 0
-	}
-	return max(c.PauseUntil.Sub(time.Unix(0, wallNow)), 0)
-}
-
 // checkPause sets c.paused, and publishes an advisory if a pause has ended. It returns the time of
 // its next call.
 func (c *consumer) checkPause(env *consumerEnv) (next int64) {
@@ -65,22 +56,4 @@ func (e *engine) consumerPause(r *apiRequest) (any, *apiError) {
 		PauseUntil time.Time     `json:"pause_until"`
 		Remaining  time.Duration `json:"pause_remaining,omitempty"`
 	}{newHead(r.kind), remaining > 0, until, remaining}, nil
-}
-
-// inUTC converts a time from a client. The conversion can result in a year that JSON does not allow.
-func inUTC(t time.Time) (time.Time, *apiError) {
-	t = t.UTC()
-	return t, checkTime(&t)
-}
-
-// checkTime returns an error if a time from a client cannot be encoded again. Package time accepts
-// the offset +24:00, for example, but does not write it. t can be nil.
-func checkTime(t *time.Time) *apiError {
-	if t == nil {
-		return nil
-	}
-	if _, err := t.MarshalJSON(); err != nil {
-		return errJSON(err)
-	}
-	return nil
 }

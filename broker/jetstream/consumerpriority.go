@@ -7,48 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"regexp"
 	"slices"
-	"time"
 
 	"vigil/broker/internal/service"
 )
 
-// A priority policy decides which pull request gets a message. Without one, the requests take turns.
-const (
-	// priorityOverflow lets a request wait until the consumer has a backlog.
-	priorityOverflow = "overflow"
-	// priorityPinned sends all messages to one client. The others stand by.
-	priorityPinned = "pinned_client"
-	// priorityRanked sends each message to a request with the lowest priority number.
-	priorityRanked = "prioritized"
-)
-
-const (
-	defaultPriorityTimeout = 2 * time.Minute
-	maxPriority            = 9
-)
-
-var (
-	validGroupName = regexp.MustCompile(`^[a-zA-Z0-9/_=-]{1,16}$`)
-	errGroupName   = apiErrorf(400, 10162, "Valid priority group name must match A-Z, a-z, 0-9, -_/=)+ and may not exceed 16 characters")
-)
-
-func (c *consumerConfig) checkPriority() *apiError {
-	if c.PriorityPolicy == "" {
-		return firstBroken(
-			rule{len(c.PriorityGroups) > 0, 10196, "consumer can not have priority groups when policy is none"},
-			rule{c.PriorityTimeout > 0, 10197, "PinnedTTL cannot be set when PriorityPolicy is none"},
-		)
-	}
-	return firstBroken(
-		rule{c.DeliverSubject != "", 10178, "priority groups can not be used with push consumers"},
-		rule{len(c.PriorityGroups) == 0, 10159, "Setting PriorityPolicy requires at least one PriorityGroup to be set"},
-		rule{slices.Contains(c.PriorityGroups, ""), 10161, "Group name cannot be an empty string"},
-		rule{slices.ContainsFunc(c.PriorityGroups, func(g string) bool { return !validGroupName.MatchString(g) }),
-			errGroupName.ErrCode, errGroupName.Description},
-	)
-}
+const maxPriority = 9
 
 // priorityOptions has the fields of a pull request for priority groups.
 type priorityOptions struct {

@@ -3,8 +3,6 @@ package jetstream
 //vigil:pure
 
 import (
-	"container/heap"
-	"math"
 	"slices"
 	"time"
 )
@@ -35,13 +33,6 @@ func (c *consumer) undelivered(seq uint64) {
 // the message so far: with backoff, the wait depends on it.
 func (c *consumer) ackWait(deliveries int) time.Duration { return c.config.ackWait(deliveries) }
 
-func (c *consumerConfig) ackWait(deliveries int) time.Duration {
-	if n := len(c.BackOff); n > 0 {
-		return c.BackOff[min(max(deliveries, 1), n)-1] // deliveries is 0 after undelivered
-	}
-	return c.AckWait
-}
-
 // moveDeadlines applies a changed ack_wait or backoff to the unacked messages. old is the previous
 // configuration.
 func (c *consumer) moveDeadlines(env *consumerEnv, old *consumerConfig) {
@@ -49,13 +40,13 @@ func (c *consumer) moveDeadlines(env *consumerEnv, old *consumerConfig) {
 		return
 	}
 	unmoved := c.deadlines
-	c.deadlines = deadlineHeap{}
+	c.deadlines = dueHeap{}
 	c.then(env, func(c *consumer, env *consumerEnv) bool {
 		for budget := env.meter.Step(); unmoved.Len() > 0 && !budget.Spent(); env.meter.Add(unackedWork) {
 			switch seq, d := c.popDeadline(&unmoved); {
 			case d == nil:
 			case d.delayedUntil > 0: // a client has chosen this time
-				c.deadlines.add(deadline{d.redeliverAt, seq})
+				c.deadlines.add(dueTime{seq, d.redeliverAt})
 			default:
 				since := max(d.redeliverAt-int64(old.ackWait(d.deliveries)), 0)
 				c.setDeadline(seq, d, after(since, c.ackWait(d.deliveries)))
@@ -67,9 +58,8 @@ func (c *consumer) moveDeadlines(env *consumerEnv, old *consumerConfig) {
 
 // popDeadline removes the earliest deadline from a heap, and returns its message. d is nil if the
 // deadline is not valid any more.
-func (c *consumer) popDeadline(h *deadlineHeap) (seq uint64, d *delivery) {
-	first := h.at(0)
-	heap.Pop(h)
+func (c *consumer) popDeadline(h *dueHeap) (seq uint64, d *delivery) {
+	first := h.pop()
 	if d = c.unacked.get(first.seq); d == nil || d.queued || d.redeliverAt != first.at {
 		return 0, nil
 	}
@@ -82,13 +72,13 @@ func (c *consumer) setDeadline(seq uint64, d *delivery, at int64) {
 		return
 	}
 	d.redeliverAt, d.delayedUntil = at, 0
-	c.deadlines.add(deadline{at, seq})
+	c.deadlines.add(dueTime{seq, at})
 }
 
 // requeueExpired calls requeue for the messages whose ack is overdue. It returns false if it has left
 // some for the next call.
 func (c *consumer) requeueExpired(env *consumerEnv) (done bool) {
-	for budget := env.meter.Step(); c.deadlines.next() <= env.now; env.meter.Add(unackedWork) {
+	for budget := env.meter.Step(); c.deadlines.first().at <= env.now; env.meter.Add(unackedWork) {
 		if !env.mayContinue(budget) {
 			return false
 		}
@@ -119,43 +109,4 @@ func (c *consumer) requeue(env *consumerEnv, seq uint64, d *delivery) {
 		d.queued = true
 		c.redeliveries = append(c.redeliveries, seq)
 	}
-}
-
-// deadline is the time at which a message is delivered again. If setDeadline is called again for
-// the message, the old deadline stays in the heap. So a deadline is ignored unless it is equal to
-// delivery.redeliverAt.
-type deadline struct {
-	at  int64
-	seq uint64
-}
-
-// deadlineHeap is ordered by time, then by sequence. The earliest deadline is at index 0.
-type deadlineHeap struct{ blockList[deadline] }
-
-func (d *deadlineHeap) next() int64 {
-	if d.len() == 0 {
-		return math.MaxInt64
-	}
-	return d.at(0).at
-}
-
-func (d *deadlineHeap) add(x deadline) {
-	d.push(x) // heap.Push would allocate
-	heap.Fix(d, d.len()-1)
-}
-
-func (d *deadlineHeap) Len() int { return d.len() }
-func (d *deadlineHeap) Less(i, j int) bool {
-	a, b := d.at(i), d.at(j)
-	return a.at < b.at || a.at == b.at && a.seq < b.seq
-}
-func (d *deadlineHeap) Swap(i, j int) { d.swap(i, j) }
-
-// Push implements heap.Interface.
-func (d *deadlineHeap) Push(x any) { d.push(x.(deadline)) }
-
-// Pop implements heap.Interface. It returns nil, because no caller needs the element.
-func (d *deadlineHeap) Pop() any {
-	d.dropLast()
-	return nil
 }

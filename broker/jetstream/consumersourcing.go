@@ -4,7 +4,6 @@ package jetstream
 
 import (
 	"strconv"
-	"time"
 
 	"vigil/internal/wire"
 )
@@ -16,16 +15,9 @@ import (
 //   - From other streams, it uses a durable consumer with the ack policy flow_control. The answers
 //     to flow control requests ack the messages. After a loss, the server resets the consumer.
 
-const (
-	// sourcingHeartbeat is the only idle_heartbeat that the ack policy flow_control allows.
-	sourcingHeartbeat = time.Second
-	// maxSourcingConsumers limits the direct and sourcing consumers of a stream, because
-	// max_consumers does not count them.
-	maxSourcingConsumers = 10_000
-)
-
-// isForSourcing reports whether the consumer serves a mirror or a source.
-func (c *consumerConfig) isForSourcing() bool { return c.Direct || c.Sourcing }
+// maxSourcingConsumers limits the direct and sourcing consumers of a stream, because
+// max_consumers does not count them.
+const maxSourcingConsumers = 10_000
 
 // adaptSourcing changes the configuration that a mirror or source has requested, so that it fits the
 // stream. The server that sends the request does not know the stream's retention.
@@ -38,24 +30,6 @@ func (s *stream) adaptSourcing(c *consumerConfig) {
 		c.Direct, c.Durable, c.AckPolicy = false, c.Name, ackFlowControl
 		c.AckWait, c.MaxDeliver, c.InactiveThreshold = 0, 0, 0
 	}
-}
-
-func (c *consumerConfig) checkAckFlowControl() *apiError {
-	switch {
-	case c.AckPolicy != ackFlowControl:
-		return nil
-	case c.DeliverSubject == "":
-		return apiErrorf(400, 10218, "flow control ack policy requires a push based consumer")
-	case !c.FlowControl:
-		return apiErrorf(400, 10219, "flow control ack policy requires flow control")
-	case c.Heartbeat != sourcingHeartbeat:
-		return errStreamConfig("flow control ack policy heartbeat needs to be 1s")
-	}
-	return firstBroken(
-		rule{c.MaxAckPending <= 0, 10220, "flow control ack policy requires max ack pending"},
-		rule{c.AckWait != 0 || len(c.BackOff) > 0, 10221, "flow control ack policy requires unset ack wait"},
-		rule{c.MaxDeliver > 0, 10222, "flow control ack policy requires unset max deliver"},
-	)
 }
 
 // handleFlowControl handles the client's answer to a flow control request. With the ack policy

@@ -144,19 +144,6 @@ func appendChange(b []byte, kind byte, numbers ...uint64) []byte {
 	return b
 }
 
-// varintReader reads varints from the start of a slice. After the last one, next returns 0.
-type varintReader []byte
-
-func (b *varintReader) next() uint64 {
-	v, n := binary.Uvarint(*b)
-	if n <= 0 {
-		*b = nil
-		return 0
-	}
-	*b = (*b)[n:]
-	return v
-}
-
 // restore sets the state of a new consumer from the store. Clients may still work on the unacked
 // messages, so ack_wait starts again for these, unless a client has delayed them with a nak.
 // Messages that have reached no subscriber yet are delivered at once. now is on the monotonic

@@ -3,28 +3,53 @@ package jetstream
 //vigil:pure
 
 import (
-	"container/heap"
 	"encoding/binary"
-	"math"
 
 	"vigil/broker/internal/store"
 )
 
-// dueTimes has a time for some messages of a stream, and finds the earliest one. It is stored like
-// the state of a consumer, so a start does not have to read the messages.
+// dueTimes has one time on the wall clock for some messages of a stream, and finds the earliest one. It is stored like
+// the state of a consumer, so a start does not have to read the messages. The zero value is empty, and cannot be changed.
 type dueTimes struct {
-	dueHeap
+	heap   dueHeap
 	stream *store.Stream
 	name   string          // in the store; no real consumer has a name with *
 	stored *store.Consumer // nil until there is something to store
 	change []byte          // buffer, for reuse
 }
 
-// dueTime is a time on the wall clock for the message with a sequence. In a stored change, the time
-// 0 removes the due time.
-type dueTime struct {
-	seq uint64
-	at  int64
+// Len returns the number of messages with a time.
+func (d *dueTimes) Len() int { return d.heap.Len() }
+
+// first returns the earliest time. Without one, its time is math.MaxInt64.
+func (d *dueTimes) first() dueTime { return d.heap.first() }
+
+// memory returns the approximate memory for all times, in bytes.
+func (d *dueTimes) memory() int { return dueTimeMemory * d.Len() }
+
+// config returns the data from the last call of configure, or nil.
+func (d *dueTimes) config() []byte {
+	if d.stored == nil {
+		return nil
+	}
+	return d.stored.Config()
+}
+
+// apply sets the time of a message. The time 0 removes it.
+func (d *dueTimes) apply(change dueTime) {
+	h := &d.heap
+	switch i, found := h.positions[change.seq]; {
+	case found && change.at == 0:
+		h.remove(i)
+	case found:
+		h.list.set(i, change)
+		h.fix(i)
+	case change.at != 0:
+		if h.positions == nil {
+			h.positions = make(map[uint64]int)
+		}
+		h.add(change)
+	}
 }
 
 // dueTimeSize is the length of a stored due time. dueTimeMemory is its approximate memory. Both are
@@ -33,14 +58,6 @@ const dueTimeSize, dueTimeMemory = 16, 60
 
 func (d dueTime) append(b []byte) []byte {
 	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, d.seq), uint64(d.at))
-}
-
-// loadDueTimes loads the TTLs and schedules from the store.
-func (s *stream) loadDueTimes() {
-	s.ttls, s.schedules = newDueTimes(s.stored, ttlsName), newDueTimes(s.stored, schedulesName)
-	if s.ttls.stored != nil {
-		s.agedBefore, _ = binary.Uvarint(s.ttls.stored.Config())
-	}
 }
 
 // newDueTimes returns the due times that a stream has stored under a name.
@@ -67,7 +84,7 @@ func (d *dueTimes) attach() (state []byte, changes [][]byte) {
 
 // freeze returns all due times. The checkpoint's goroutine encodes them.
 func (d *dueTimes) freeze() store.Frozen {
-	list := d.list.snapshot()
+	list := d.heap.list.snapshot()
 	return store.Frozen{State: func() (state store.Parts) {
 		for i := range list.len() {
 			b := state.Tail()
@@ -80,7 +97,8 @@ func (d *dueTimes) freeze() store.Frozen {
 // configure stores further data with the due times.
 func (d *dueTimes) configure(config []byte) {
 	created := d.stored == nil
-	if d.stored = d.stream.PutConsumer(d.name, config); created {
+	d.stored = d.stream.PutConsumer(d.name, config)
+	if created {
 		d.stream.RequireVersion3()
 		d.attach()
 	}
@@ -96,11 +114,12 @@ func (d *dueTimes) remove(seq uint64) {
 	}
 }
 
+// has reports whether a message has a time.
 func (d *dueTimes) has(seq uint64) bool {
-	if d.list.len() == 0 { // faster than the map, and each message causes calls
+	if d.heap.list.len() == 0 { // faster than the map, and each message causes calls
 		return false
 	}
-	_, ok := d.positions[seq]
+	_, ok := d.heap.positions[seq]
 	return ok
 }
 
@@ -118,62 +137,5 @@ func (d *dueTimes) save(change dueTime) {
 // clear removes all due times.
 func (d *dueTimes) clear() {
 	d.stream.RemoveConsumer(d.name)
-	d.dueHeap, d.stored = dueHeap{}, nil
-}
-
-// dueHeap is a heap with the earliest due time first. Equal times are in the order of their
-// sequences.
-type dueHeap struct {
-	list      blockList[dueTime]
-	positions map[uint64]int // in list, by sequence
-}
-
-// first returns the earliest due time. Without one, its time is math.MaxInt64.
-func (h *dueHeap) first() dueTime {
-	if h.list.len() == 0 {
-		return dueTime{at: math.MaxInt64}
-	}
-	return h.list.at(0)
-}
-
-func (h *dueHeap) apply(change dueTime) {
-	switch i, found := h.positions[change.seq]; {
-	case found && change.at == 0:
-		heap.Remove(h, i)
-	case found:
-		h.list.set(i, change)
-		heap.Fix(h, i)
-	case change.at != 0:
-		h.Push(change) // heap.Push would allocate
-		heap.Fix(h, h.list.len()-1)
-	}
-}
-
-func (h *dueHeap) Len() int { return h.list.len() }
-
-func (h *dueHeap) Less(i, j int) bool {
-	a, b := h.list.at(i), h.list.at(j)
-	return a.at < b.at || a.at == b.at && a.seq < b.seq
-}
-
-func (h *dueHeap) Swap(i, j int) {
-	h.list.swap(i, j)
-	h.positions[h.list.at(i).seq], h.positions[h.list.at(j).seq] = i, j
-}
-
-// Push implements heap.Interface.
-func (h *dueHeap) Push(v any) {
-	if h.positions == nil {
-		h.positions = make(map[uint64]int)
-	}
-	h.positions[v.(dueTime).seq] = h.list.len()
-	h.list.push(v.(dueTime))
-}
-
-// Pop implements heap.Interface. It returns nil, because no caller needs the element.
-func (h *dueHeap) Pop() any {
-	last := h.list.len() - 1
-	delete(h.positions, h.list.at(last).seq)
-	h.list.dropLast()
-	return nil
+	d.heap, d.stored = dueHeap{}, nil
 }

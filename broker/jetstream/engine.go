@@ -5,7 +5,7 @@ package jetstream
 import (
 	"bytes"
 	"crypto/rand"
-	"encoding/json"
+	"fmt"
 	"math"
 	"strconv"
 	"strings"
@@ -49,7 +49,7 @@ type engine struct {
 	*sharedState
 	account Account
 	// limits are Config.Limits, with the account's MaxAckPending if that is lower.
-	limits Limits
+	limits apiLimits
 	// accountUsage is the space that the account's streams use.
 	accountUsage byteUsage
 	// reserved is the sum of stream.reserved for the account's streams.
@@ -69,6 +69,7 @@ type engine struct {
 	now         int64 // time on the monotonic clock, see monotonic
 	clockOffset int64 // wall clock minus monotonic clock, in nanoseconds
 	out         output
+	ackNumbers  [5]decimalWriter
 	longAnswers []longAnswer // output that is not in out
 	streams     map[string]*stream
 	streamBySID map[string]streamSubscription // by subscription ID
@@ -116,6 +117,7 @@ func (s *sharedState) newEngine(account Account, domain string, subscriber func(
 		listeners: make(map[string]func(*wire.Op)), localReaders: make(map[string]map[*localReader]bool), transfers: make(map[*transfer]struct{}),
 		mirrors: make(map[string][]*copier), unreadable: make(map[string]*stream)}
 	e.findListener = func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) }
+	e.timers = newTimers()
 	e.queues = queues{byName: make(map[string]*queue)}
 	e.out.dropped = e.dropWarner()
 	e.stale.unhandled = make(map[*stream][]map[uint64]bool)
@@ -185,12 +187,6 @@ const (
 	sidAck         = "ack"
 	sidFlowControl = "fc"
 )
-
-// quote returns s as a JSON string.
-func quote(s string) string {
-	quoted, _ := json.Marshal(s) // a string can always be encoded
-	return string(quoted)
-}
 
 // listen subscribes to a subject, and calls handle for each message until stop is called. The
 // message is valid only during the call.
@@ -357,7 +353,7 @@ func isNoResponders(op *wire.Op) bool {
 
 // newEnv returns the consumerEnv for a call of one of the stream's consumers.
 func (e *engine) newEnv(s *stream) *consumerEnv {
-	return &consumerEnv{now: e.now, meter: e.meter, stream: s, source: s.stored, message: &e.message, out: &e.out, findSubscriber: e.findSubscriber, findListener: e.findListener,
+	return &consumerEnv{now: e.now, meter: e.meter, stream: s, source: s.stored, message: &e.message, out: &e.out, ackNumbers: &e.ackNumbers, findSubscriber: e.findSubscriber, findListener: e.findListener,
 		clockOffset: e.clockOffset, subjectChanges: e.subjectChanges, consumerHost: e}
 }
 
@@ -440,7 +436,7 @@ func (e *engine) runTimers() (next int64) {
 	}
 	for budget := e.meter.Budget(maxTimerWork); !budget.Spent() && len(e.out.b) < maxOutput && e.timers.next() <= e.now; {
 		e.meter.Add(timerWork)
-		e.runInTurn(e.timers[0])
+		e.runInTurn(e.timers.heap.At(0))
 		e.relieve()
 	}
 	e.queues.round++
@@ -471,4 +467,16 @@ func (e *engine) runTimer(t *timer) {
 	e.timers.set(t, math.MaxInt64) // stopped while it runs
 	at := max(t.run(), e.now+1)    // if it is due again, the other timers run first
 	e.timers.set(t, min(at, t.at)) // run may have set an earlier time, for example with wake
+}
+
+// dropWarner returns a function for output.dropped. It logs at most one warning in 10 s.
+func (e *engine) dropWarner() func(target []byte, cause string) {
+	var count int
+	next := e.now
+	return func(target []byte, cause string) {
+		if count++; e.warn != nil && e.now >= next {
+			next = after(e.now, 10*time.Second)
+			e.warn("a message of the streams is not sent", "cause", cause, "to", fmt.Sprintf("%.200s", target), "dropped", count, "account", e.account.Name)
+		}
+	}
 }

@@ -50,3 +50,9 @@ func errConsumerCreate(text string, args ...any) *apiError {
 // errStartPolicy returns the error for a start sequence or time that does not match the deliver
 // policy.
 func errStartPolicy(text string, args ...any) *apiError { return apiErrorf(400, 10094, text, args...) }
+
+// Clients repeat a request that gets errUnavailable.
+var errUnavailable = apiErrorf(503, 10008, "JetStream system temporarily unavailable")
+
+// errUnreadable has no path: only the operator needs it.
+var errUnreadable = apiErrorf(503, 10077, "the stream is stopped because its data cannot be read: see the broker's log")

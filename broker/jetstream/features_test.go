@@ -300,7 +300,7 @@ func TestCounterOfSources(t *testing.T) {
 
 func TestAtomicBatchLimits(t *testing.T) {
 	r := newFeatureTest(t, `"allow_atomic":true`)
-	r.engine.limits = Limits{MaxBatchesPerStream: 1, MaxBatchMessages: 2}
+	r.engine.limits = apiLimits{MaxBatchesPerStream: 1, MaxBatchMessages: 2}
 	for _, step := range []struct {
 		id     string
 		number int

@@ -27,7 +27,7 @@ func (e *engine) newStream(config streamConfig, created time.Time, stored *store
 	s.lastMsgID = s.duplicates.idOf(stored.State().Last)
 	s.loadDueTimes()
 	s.batches = batches{make(map[string]*atomicBatch), make(map[string]*fastBatch)}
-	s.transforms, _ = config.newTransforms() // the configuration was checked
+	s.transforms = newTransforms(&config)
 	return s
 }
 
@@ -58,7 +58,7 @@ func (s *stream) update(config streamConfig) {
 	subjectsChanged, oldRetention := !slices.Equal(s.config.Subjects, config.Subjects), s.config.Retention
 	s.config = config
 	s.reserve(config.MaxBytes)
-	s.transforms, _ = config.newTransforms() // the configuration was checked
+	s.transforms = newTransforms(&config)
 	if !config.AllowAtomic {
 		clear(s.batches.atomic)
 	}
@@ -121,7 +121,7 @@ func (e *engine) subscribe(s *stream) {
 // sidOf returns the ID of the subscription through which the stream gets the messages with a subject, or "".
 func (s *stream) sidOf(target []byte) string {
 	for pattern, sid := range s.sids {
-		if (filter{pattern}).Matches(target) {
+		if (store.Filter{pattern}).Matches(target) {
 			return sid
 		}
 	}

@@ -25,20 +25,6 @@ type Limits struct {
 	BatchTimeout                                      time.Duration
 }
 
-// lowestLimit returns the lowest of the limits that are set. Limits of 0 and below are not set. If
-// no limit is set, it returns 0.
-func lowestLimit[T int | time.Duration](limits ...T) (low T) {
-	for _, l := range limits {
-		if l > 0 && (low == 0 || l < low) {
-			low = l
-		}
-	}
-	return low
-}
-
-// exceeds reports whether a value is above a limit. A limit of 0 or below is no limit.
-func exceeds[T int | int64 | time.Duration](value, limit T) bool { return limit > 0 && value > limit }
-
 // checkMaxBytes checks the max_bytes of a stream against the account's limits.
 func (a *Account) checkMaxBytes(c *streamConfig) *apiError {
 	limit := a.MaxStreamDisk
@@ -54,28 +40,6 @@ func (a *Account) checkMaxBytes(c *streamConfig) *apiError {
 		return apiErrorf(400, 10122, "stream max bytes exceeds account limit max stream bytes")
 	}
 	return nil
-}
-
-// applyLimits applies the server's limits to the configuration of a stored consumer. The limits may
-// have been lowered since the consumer was created.
-func (c *consumerConfig) applyLimits(limits *Limits) {
-	if c.DeliverSubject == "" { // only pull consumers have requests
-		c.MaxRequestBatch = lowestLimit(c.MaxRequestBatch, limits.MaxRequestBatch)
-	}
-	if c.MaxAckPending > 0 { // 0 and -1 mean no limit, and stay
-		c.MaxAckPending = lowestLimit(c.MaxAckPending, limits.MaxAckPending)
-	}
-}
-
-// tierInfo is the usage of the streams with one number of replicas, and their limits.
-type tierInfo struct {
-	Memory          uint64        `json:"memory"`
-	Storage         uint64        `json:"storage"`
-	ReservedMemory  uint64        `json:"reserved_memory"`
-	ReservedStorage uint64        `json:"reserved_storage"`
-	Streams         int           `json:"streams"`
-	Consumers       int           `json:"consumers"`
-	Limits          accountLimits `json:"limits"`
 }
 
 // withTier moves the limits in info to the account's tier, if it has one.

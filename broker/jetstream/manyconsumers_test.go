@@ -261,7 +261,7 @@ func TestReportInSteps(t *testing.T) {
 			call(sess)
 		case report := <-result:
 			list := report.Accounts[0].Streams[0].Consumers
-			if calls != 3 || len(list) != 2*consumersPerStep || !slices.IsSortedFunc(list, func(a, b consumerInfo) int { return strings.Compare(a.Name, b.Name) }) {
+			if calls != 3 || len(list) != 2*consumersPerStep || !slices.IsSortedFunc(list, func(a, b service.ConsumerInfo) int { return strings.Compare(a.Name, b.Name) }) {
 				t.Errorf("%d consumers after %d calls, want all in order after 3", len(list), calls)
 			}
 			return

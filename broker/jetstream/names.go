@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"vigil/broker/internal/archive"
-	"vigil/broker/internal/store"
 )
 
 // maxName is the maximum length of stream and consumer names in bytes, as in nats-server.
@@ -20,7 +19,3 @@ func validName(name string) bool {
 // configurations and headers, and the results of transforms. Clients and leaf nodes may refuse
 // lines of more than 64 KiB, and a delivery has up to three subjects.
 const maxSubject = archive.MaxSubject
-
-// filter has subjects, which can have wildcards. It selects the messages that match any of them. An
-// empty filter selects all messages.
-type filter = store.Filter

@@ -103,7 +103,11 @@ func (d *diskEngine) receiveOne(op clientOp, sid string) {
 func (d *diskEngine) round() (more bool) {
 	d.runTimers()
 	d.commit()
-	for _, t := range slices.Clone(d.timers) {
+	var all []*timer
+	for i := range d.timers.heap.Len() {
+		all = append(all, d.timers.heap.At(i))
+	}
+	for _, t := range all {
 		if t.at == d.now+1 { // the engine expects the clock to advance between rounds
 			d.timers.set(t, d.now)
 		}

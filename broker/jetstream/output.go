@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"time"
 
 	"vigil/internal/wire"
 )
@@ -14,8 +13,6 @@ import (
 // second subject, the target, in place of the subscription ID. See Send in [service.Account].
 type output struct {
 	b []byte
-	// ackNumbers formats the numbers in the ack subject of a delivery.
-	ackNumbers [5]decimalWriter
 	// dropped is called for each message that is not sent. It can be nil.
 	dropped func(target []byte, cause string)
 }
@@ -23,8 +20,6 @@ type output struct {
 // maxMessage limits a message with its headers, in bytes. Only answers with long lists can have more. The protocol allows
 // less than 1 GB, and the broker may add a header.
 const maxMessage = 512 << 20
-
-var errAnswerTooLarge = apiErrorf(400, errBadRequest.ErrCode, "the answer is too large, maximum allowed is %d bytes", maxMessage)
 
 // accepts reports whether the broker can parse a message. If it could not, the streams of all accounts would stop.
 // A stream can have messages with such subjects from an earlier version, which did not refuse them.
@@ -42,18 +37,6 @@ func (o *output) accepts(target, subject []byte, size int) bool {
 		o.dropped(target, cause)
 	}
 	return false
-}
-
-// dropWarner returns a function for output.dropped. It logs at most one warning in 10 s.
-func (e *engine) dropWarner() func(target []byte, cause string) {
-	var count int
-	next := e.now
-	return func(target []byte, cause string) {
-		if count++; e.warn != nil && e.now >= next {
-			next = after(e.now, 10*time.Second)
-			e.warn("a message of the streams is not sent", "cause", cause, "to", fmt.Sprintf("%.200s", target), "dropped", count, "account", e.account.Name)
-		}
-	}
 }
 
 // message appends a message with a subject. The broker sends it to the subscribers of another

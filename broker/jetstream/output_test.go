@@ -30,19 +30,6 @@ func TestRestoredScheduleWithAnInvalidTarget(t *testing.T) {
 	}
 }
 
-func TestOutputDropsInvalidSubjects(t *testing.T) {
-	dropped := 0
-	out := output{dropped: func([]byte, string) { dropped++ }}
-	invalid := []string{"", "a b", "a\tb", "a\r\nPING"}
-	for _, s := range invalid {
-		out.message([]byte("inbox"), []byte(s), nil, nil, nil)
-		out.message([]byte(s), []byte("a"), nil, nil, nil)
-	}
-	if len(out.b) > 0 || dropped != 2*len(invalid) {
-		t.Errorf("%d messages were dropped, and the output is %q", dropped, out.b)
-	}
-}
-
 func TestAnswerAboveTheLimitOfTheProtocol(t *testing.T) {
 	r, part := newTestEngine(t), make([]byte, 1<<20)
 	var text encodedJSON

@@ -3,6 +3,8 @@ package jetstream
 import (
 	"maps"
 	"slices"
+
+	"vigil/broker/internal/store"
 )
 
 // This file compares the subjects of a stream with those of other streams, and the filters of a consumer with those of
@@ -12,12 +14,12 @@ import (
 // update.
 func (e *engine) checkSubjectsAreFree(config *streamConfig) *apiError {
 	var count comparisons
-	defer count.addTo(e.meter)
+	defer meterComparisons(e.meter, &count)
 	candidates := make(map[string]bool)
 	for _, pattern := range config.Subjects {
 		searchOverlapping(&e.subjects, pattern, &count, func(name string) { candidates[name] = true })
 	}
-	if err := count.err(); err != nil {
+	if err := checkComparisons(&count); err != nil {
 		return err
 	}
 	var others []*streamConfig
@@ -32,18 +34,18 @@ func (e *engine) checkSubjectsAreFree(config *streamConfig) *apiError {
 			return apiErrorf(400, 10065, "subjects overlap with an existing stream")
 		}
 	}
-	return count.err()
+	return checkComparisons(&count)
 }
 
 // checkFiltersAreFree returns an error if another consumer of a work queue selects some of the same subjects. existing is
 // the consumer to update, or nil.
-func (s *stream) checkFiltersAreFree(f filter, existing *streamConsumer) *apiError {
+func (s *stream) checkFiltersAreFree(f store.Filter, existing *streamConsumer) *apiError {
 	errOverlap := apiErrorf(400, 10100, "filtered consumer not unique on workqueue stream")
 	if len(f) == 0 {
-		f, errOverlap = filter{">"}, apiErrorf(400, 10099, "multiple non-filtered consumers not allowed on workqueue stream")
+		f, errOverlap = store.Filter{">"}, apiErrorf(400, 10099, "multiple non-filtered consumers not allowed on workqueue stream")
 	}
 	var count comparisons
-	defer count.addTo(s.engine.meter)
+	defer meterComparisons(s.engine.meter, &count)
 	candidates := make(map[string]bool)
 	for _, pattern := range f {
 		searchOverlapping(&s.consumers.byFilter, pattern, &count, func(found selection) {
@@ -52,7 +54,7 @@ func (s *stream) checkFiltersAreFree(f filter, existing *streamConsumer) *apiErr
 			}
 		})
 	}
-	if err := count.err(); err != nil {
+	if err := checkComparisons(&count); err != nil {
 		return err
 	}
 	own := newPatternList(f, &count)
@@ -61,5 +63,14 @@ func (s *stream) checkFiltersAreFree(f filter, existing *streamConsumer) *apiErr
 			return errOverlap
 		}
 	}
-	return count.err()
+	return checkComparisons(&count)
+}
+
+// setOf returns the elements of a list as a set.
+func setOf(list []string) map[string]bool {
+	set := make(map[string]bool, len(list))
+	for _, element := range list {
+		set[element] = true
+	}
+	return set
 }

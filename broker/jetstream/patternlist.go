@@ -9,53 +9,10 @@ import (
 // search a tree, and do not compare all pairs. That is not enough for wildcards at different places: *.a must visit the
 // first token of all other subjects. No known method is fast for all lists, so the checks also have a limit.
 
-const (
-	// maxComparisons limits the comparisons of tokens for one check, apart from those that grow only with the length
-	// of the list. They take less than 0.1 s.
-	maxComparisons = 1 << 20
-	// bytesPerComparison is the length of text that counts as one comparison.
-	bytesPerComparison = 16
-	// comparisonsPerWork converts comparisons to the unit of the meter.
-	comparisonsPerWork = 4
-)
+// comparisonsPerWork converts comparisons to the unit of the meter.
+const comparisonsPerWork = 4
 
 var errTooManyComparisons = errStreamConfig("too many subjects with wildcards at different places: checking them for overlaps needs more than %d comparisons", maxComparisons)
-
-// comparisons counts the comparisons of one check. After the limit is exceeded, the results of searches are incomplete.
-// A nil pointer has no limit.
-type comparisons struct {
-	done int
-	// extra raises the limit.
-	extra int
-}
-
-// add counts comparisons. It returns false if the limit is exceeded.
-func (c *comparisons) add(n int) bool {
-	if c == nil {
-		return true
-	}
-	c.done += n
-	return !c.exceeded()
-}
-
-// addText is like add, for a comparison that reads the given number of bytes.
-func (c *comparisons) addText(bytes int) bool { return c.add(1 + bytes/bytesPerComparison) }
-
-// allowFor raises the limit by the comparisons that a search for a pattern needs in an ordinary list.
-func (c *comparisons) allowFor(pattern string) { c.extra += 2 * len(pattern) }
-
-func (c *comparisons) exceeded() bool { return c.done > maxComparisons+c.extra }
-
-// err returns errTooManyComparisons if the limit is exceeded.
-func (c *comparisons) err() *apiError {
-	if c.exceeded() {
-		return errTooManyComparisons
-	}
-	return nil
-}
-
-// addTo adds the comparisons to a meter.
-func (c *comparisons) addTo(meter *store.Meter) { meter.Add(c.done / comparisonsPerWork) }
 
 // patternList finds the elements of a list of subjects or filters that overlap with a pattern.
 type patternList struct {
@@ -73,7 +30,7 @@ func newPatternList(patterns []string, count *comparisons) *patternList {
 }
 
 // first returns the lowest index from start on whose element conflicts with a pattern, or -1. conflict must be false
-// for patterns that do not overlap. The caller must check l.count.err.
+// for patterns that do not overlap. The caller must then call checkComparisons.
 func (l *patternList) first(pattern string, start int, conflict func(a, b string) bool) (index int) {
 	index = -1
 	searchOverlapping(&l.tree, pattern, l.count, func(i int) {
@@ -84,7 +41,7 @@ func (l *patternList) first(pattern string, start int, conflict func(a, b string
 	return index
 }
 
-// overlapsAny reports whether an element overlaps with one of the patterns. The caller must check l.count.err.
+// overlapsAny reports whether an element overlaps with one of the patterns. The caller must then call checkComparisons.
 func (l *patternList) overlapsAny(patterns []string) bool {
 	for i := 0; i < len(patterns) && !l.count.exceeded(); i++ {
 		if l.first(patterns[i], 0, subject.Overlap) >= 0 {
@@ -94,7 +51,7 @@ func (l *patternList) overlapsAny(patterns []string) bool {
 	return false
 }
 
-// hasConflict reports whether two of the patterns conflict, see patternList.first. The caller must check count.err.
+// hasConflict reports whether two of the patterns conflict, see patternList.first. The caller must then call checkComparisons.
 func hasConflict(patterns []string, count *comparisons, conflict func(a, b string) bool) bool {
 	if len(patterns) < 2 {
 		return false
@@ -111,11 +68,13 @@ func hasConflict(patterns []string, count *comparisons, conflict func(a, b strin
 // eitherCovers reports whether one of two patterns matches all subjects of the other one.
 func eitherCovers(a, b string) bool { return subject.Covers(a, b) || subject.Covers(b, a) }
 
-// setOf returns the elements of a list as a set.
-func setOf(list []string) map[string]bool {
-	set := make(map[string]bool, len(list))
-	for _, element := range list {
-		set[element] = true
+// checkComparisons returns an error if a check has needed too many comparisons. Its result is then incomplete.
+func checkComparisons(c *comparisons) *apiError {
+	if c.exceeded() {
+		return errTooManyComparisons
 	}
-	return set
+	return nil
 }
+
+// meterComparisons adds the work of a check to a meter.
+func meterComparisons(meter *store.Meter, c *comparisons) { meter.Add(c.count() / comparisonsPerWork) }

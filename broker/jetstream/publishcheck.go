@@ -166,7 +166,7 @@ func (s *stream) checkExpectedSeqs(msg *newMessage) *apiError {
 	var err *apiError
 	switch pattern, hasSeq := h.get(expectedSubject), h.has(expectedSubjectSeq); {
 	case hasSeq && len(pattern) > 0:
-		err = expect(expectedSubjectSeq, s.stored.LastSeq(filter{string(pattern)}))
+		err = expect(expectedSubjectSeq, s.stored.LastSeq(store.Filter{string(pattern)}))
 	case hasSeq:
 		err = expect(expectedSubjectSeq, s.stored.LastSeqOf(msg.subject))
 	case len(pattern) > 0:
@@ -195,7 +195,7 @@ func (s *stream) checkLimits(msg *newMessage) *apiError {
 	if c.Discard != discardNew {
 		return nil
 	}
-	subjectFilter, replaces := filter{string(msg.subject)}, false // replaces: the store removes the subject's oldest message
+	subjectFilter, replaces := store.Filter{string(msg.subject)}, false // replaces: the store removes the subject's oldest message
 	if c.MaxMsgsPerSubject > 0 {
 		for _, info := range s.stored.Subjects(subjectFilter) {
 			replaces = info.Messages >= uint64(c.MaxMsgsPerSubject)

@@ -3,6 +3,7 @@ package jetstream
 import (
 	"bytes"
 
+	"vigil/broker/internal/store"
 	"vigil/internal/wire"
 )
 
@@ -17,7 +18,7 @@ func (s *stream) preparePublish(op *wire.Op) bool {
 	h, budget := headers(op.Header()), s.engine.meter.Step()
 	expects := bytes.Contains(h, []byte(expectedSubjectSeq))
 	switch {
-	case expects && h.has(expectedSubject) && !s.stored.PrepareLast(filter{string(h.get(expectedSubject))}, budget):
+	case expects && h.has(expectedSubject) && !s.stored.PrepareLast(store.Filter{string(h.get(expectedSubject))}, budget):
 		return false
 	case s.config.AllowMsgSchedules && !s.stored.PrepareLastOf(h.get(headerScheduler), budget):
 		return false

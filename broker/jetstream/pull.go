@@ -121,7 +121,7 @@ func (c *consumer) handlePullRequest(env *consumerEnv, reply, payload []byte) {
 		env.out.status(reply, "400 Bad Request - "+problem, "")
 		return
 	}
-	if status := cmp.Or(c.config.checkRequestLimits(&r), c.checkPriorityOptions(&r)); status != "" {
+	if status := cmp.Or(r.checkLimits(&c.config), c.checkPriorityOptions(&r)); status != "" {
 		env.out.status(reply, status, "")
 		return
 	}
@@ -153,8 +153,8 @@ func (c *consumer) handlePullRequest(env *consumerEnv, reply, payload []byte) {
 	c.pull.add(added)
 }
 
-// checkRequestLimits returns the status for a pull request that exceeds a limit, or "".
-func (c *consumerConfig) checkRequestLimits(r *pullOptions) (status string) {
+// checkLimits returns the status for a pull request that exceeds a limit, or "".
+func (r *pullOptions) checkLimits(c *consumerConfig) (status string) {
 	switch {
 	case exceeds(r.Batch, c.MaxRequestBatch):
 		return fmt.Sprintf("409 Exceeded MaxRequestBatch of %d", c.MaxRequestBatch)

@@ -21,7 +21,7 @@ type purgeScope struct {
 type purge struct {
 	stream *stream
 	scope  purgeScope
-	filter filter
+	filter store.Filter
 	phase  purgePhase
 	// next is the sequence at which the next step starts. The first steps move end back until keep is 0.
 	next, end, keep uint64
@@ -44,7 +44,7 @@ func (s *stream) newPurge(scope purgeScope) *purge {
 	scope.end = min(scope.end, s.stored.NextSeq())
 	p := &purge{stream: s, scope: scope, end: scope.end, keep: scope.keep}
 	if scope.pattern != "" {
-		p.filter = filter{scope.pattern}
+		p.filter = store.Filter{scope.pattern}
 	}
 	return p
 }
@@ -118,7 +118,7 @@ func (p *purge) remove(budget store.Budget) (done bool) {
 
 // overlaps reports whether the purge and a filter select some of the same subjects. The index of consumers can return
 // others, too, and which ones depends on when their timers have run.
-func (p *purge) overlaps(f filter) bool {
+func (p *purge) overlaps(f store.Filter) bool {
 	return p.filter == nil || len(f) == 0 || slices.ContainsFunc(f, func(pattern string) bool { return subject.Overlap(pattern, p.scope.pattern) })
 }
 

@@ -48,7 +48,7 @@ func TestStoreFailsDuringARollUp(t *testing.T) {
 	d.publishMany("s.new", 3000)
 	d.failStore()
 	d.settle()
-	if stored := d.streams["S"].stored; stored.Count(0, filter{"s.kept"}) != 100 || stored.Count(0, filter{"s.old"}) != 1 {
+	if stored := d.streams["S"].stored; stored.Count(0, store.Filter{"s.kept"}) != 100 || stored.Count(0, store.Filter{"s.old"}) != 1 {
 		t.Errorf("the stream has %+v, want 100 kept messages and the roll-up", stored.State())
 	}
 }

@@ -60,9 +60,6 @@ func (s *session) reopen(now time.Time) {
 	s.service.log.Info("the store of the streams is open again")
 }
 
-// Clients repeat a request that gets errUnavailable.
-var errUnavailable = apiErrorf(503, 10008, "JetStream system temporarily unavailable")
-
 // errStoreFailed returns the error for publishers. It has only the system's error from cause, because the rest can
 // have paths, also those of other accounts.
 func errStoreFailed(cause error) *apiError {

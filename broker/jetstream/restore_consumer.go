@@ -17,7 +17,7 @@ func (d *draft) checkArchived(a *archive.Consumer) (config consumerConfig, err e
 	if err := (&apiRequest{payload: a.Config}).parse(&config); err != nil {
 		return config, err
 	}
-	if err := d.memory.take(config.memory() + int64(len(a.Config))); err != nil { // the checks need memory for the filters, too
+	if err := d.memory.take(configMemory(&config) + int64(len(a.Config))); err != nil { // the checks need memory for the filters, too
 		return config, err
 	}
 	config.Name = cmp.Or(config.Name, a.Name)

@@ -75,7 +75,7 @@ func (e *engine) memoryOfAllConsumers() (bytes int64) {
 	for _, account := range e.engines {
 		for _, s := range account.streams {
 			for _, c := range s.consumers.inOrder {
-				bytes += c.config.memory() + archive.PendingMemory*int64(c.unacked.len()) + archive.SeqMemory*int64(len(c.selected)+c.exhausted.len())
+				bytes += configMemory(&c.config) + archive.PendingMemory*int64(c.unacked.len()) + archive.SeqMemory*int64(len(c.selected)+c.exhausted.len())
 				visits += len(c.filter) + len(c.config.Metadata)
 			}
 			visits += 1 + len(s.consumers.inOrder)
@@ -85,8 +85,8 @@ func (e *engine) memoryOfAllConsumers() (bytes int64) {
 	return bytes
 }
 
-// memory returns the approximate memory for a consumer with this configuration and without messages, in bytes.
-func (c *consumerConfig) memory() int64 {
+// configMemory returns the approximate memory for a consumer with this configuration and without messages, in bytes.
+func configMemory(c *consumerConfig) int64 {
 	const elementMemory = 64 // for an element of a list or map, apart from its text
 	n := consumerMemory + len(c.Description) + len(c.DeliverSubject) + len(c.DeliverGroup) + len(c.SampleFrequency) + metadataSize(c.Metadata) +
 		elementMemory*(len(c.Metadata)+len(c.BackOff)+len(c.PriorityGroups))

@@ -16,7 +16,7 @@ type localReader struct {
 	*copier
 	origin   *stream         // nil while it does not exist
 	consumer *streamConsumer // nil without one
-	filter   filter
+	filter   store.Filter
 	// next is the first sequence of the origin that is not examined yet. It is not used with a consumer.
 	next uint64
 }

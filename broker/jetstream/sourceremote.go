@@ -10,7 +10,9 @@ import (
 	"strconv"
 	"time"
 
+	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
+	"vigil/internal/jsapi"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
@@ -26,7 +28,7 @@ type remoteReader struct {
 	deliverSubject string
 	// requested is the filter of the consumer that the reader has created. The broker does not check the subjects of
 	// its deliveries against the permissions of a leaf node.
-	requested filter
+	requested store.Filter
 	// deadline is the time at which the state ends.
 	deadline int64
 	// withoutSourcing is set for an attempt with an older nats-server, which has no sourcing consumers.
@@ -177,8 +179,8 @@ func (r *remoteReader) handleAnswer(op *wire.Op) {
 		Config *struct {
 			AckPolicy string `json:"ack_policy"`
 		} `json:"config"`
-		Delivered sequenceInfo `json:"delivered"`
-		Pending   uint64       `json:"num_pending"`
+		Delivered service.SequenceInfo `json:"delivered"`
+		Pending   uint64               `json:"num_pending"`
 	}
 	originID, _ := wire.FindHeader(op.Header(), headerOriginID)
 	invalid := json.Unmarshal(op.Payload(), &answer) != nil || answer.Error == nil && answer.Config == nil
@@ -261,16 +263,16 @@ func (r *remoteReader) handleDelivery(op *wire.Op) {
 		r.handleControl(op)
 		return
 	}
-	d, ok := parseDelivery(op.Reply)
+	d, ok := jsapi.ParseDelivery(op.Reply)
 	switch {
 	case !ok: // not from a consumer
-	case d.consumerSeq != r.delivered+1: // a message was lost on the way
+	case d.ConsumerSeq != r.delivered+1: // a message was lost on the way
 		r.fail(r.errMissed())
 	case !r.requested.Matches(op.Subject):
 		r.fail(r.errCannotCopy("the origin has sent a message that the filter does not select"))
 	default:
-		r.delivered, r.pending, r.stalls = d.consumerSeq, d.pending, 0
-		if err := r.store(&store.Message{Seq: d.streamSeq, Time: d.time, Subject: op.Subject, Header: op.Header(), Payload: op.Payload()}); err != nil {
+		r.delivered, r.pending, r.stalls = d.ConsumerSeq, d.Pending, 0
+		if err := r.store(&store.Message{Seq: d.StreamSeq, Time: d.Stored, Subject: op.Subject, Header: op.Header(), Payload: op.Payload()}); err != nil {
 			r.pending++
 			r.fail(err)
 			return
@@ -323,33 +325,4 @@ func (r *remoteReader) working() {
 		return
 	}
 	r.problem, r.caughtUp = nil, r.caughtUp || r.pending < caughtUpLag
-}
-
-// remoteDelivery has the values in the ack subject of a delivered message.
-type remoteDelivery struct {
-	streamSeq, consumerSeq, pending uint64
-	time                            int64
-}
-
-// parseDelivery parses an ack subject, see parseAck. It also accepts the longer form of
-// nats-server, which has a domain and an account before the stream.
-func parseDelivery(s []byte) (d remoteDelivery, ok bool) {
-	const shortForm, longForm = 9, 11 // tokens; the long form can have more
-	var tokens [longForm][]byte
-	n := 0
-	for more := bytes.HasPrefix(s, []byte("$JS.ACK.")); more && n < longForm; n++ {
-		tokens[n], s, more = subject.Cut(s)
-	}
-	if n != shortForm && n != longForm {
-		return d, false
-	}
-	var values [4]uint64
-	for i, token := range tokens[n-len(values) : n] {
-		v, err := strconv.ParseUint(string(token), 10, 63)
-		if err != nil {
-			return d, false
-		}
-		values[i] = v
-	}
-	return remoteDelivery{streamSeq: values[0], consumerSeq: values[1], time: int64(values[2]), pending: values[3]}, true
 }

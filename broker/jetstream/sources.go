@@ -402,12 +402,6 @@ func (e *engine) directMirror(origin string) (found *stream) {
 	return found
 }
 
-// sourcesInfo has the fields of a stream's information about its mirror or sources.
-type sourcesInfo struct {
-	Mirror  *service.SourceInfo  `json:"mirror,omitempty"`
-	Sources []service.SourceInfo `json:"sources,omitempty"`
-}
-
 func (s *stream) sourcesInfo() (info sourcesInfo) {
 	for _, c := range s.sources.copiers {
 		if c.isMirror() {

@@ -12,6 +12,7 @@ import (
 
 	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
+	"vigil/internal/jsapi"
 	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
@@ -287,14 +288,15 @@ func directAnswers(t *testing.T, nc *nats.Conn, request string) (answers string)
 func TestSourceParsers(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
-		want := remoteDelivery{random.Uint64() >> 1, random.Uint64N(1000), random.Uint64N(1000), random.Int64()}
+		want := jsapi.Delivery{StreamSeq: random.Uint64() >> 1, ConsumerSeq: random.Uint64N(1000), Pending: random.Uint64N(1000), Stored: random.Int64()}
 		names := pick(random, "S.c", "hub.account.S.c")
-		if got, ok := parseDelivery(fmt.Appendf(nil, "$JS.ACK.%s.1.%d.%d.%d.%d", names, want.streamSeq, want.consumerSeq, want.time, want.pending)); !ok || got != want {
+		if got, ok := jsapi.ParseDelivery(fmt.Appendf(nil, "$JS.ACK.%s.1.%d.%d.%d.%d", names, want.StreamSeq, want.ConsumerSeq, want.Stored, want.Pending)); !ok || got.StreamSeq != want.StreamSeq ||
+			got.ConsumerSeq != want.ConsumerSeq || got.Stored != want.Stored || got.Pending != want.Pending {
 			t.Fatalf("%s: %v, want %v", names, got, want)
 		}
 		key, id := sourceKey{"S", pick(random, ">", "a\fb"), ">"}, pick(random, "", "identity")
-		line := appendSourceHeader(nil, key, &store.Message{Seq: want.streamSeq, Subject: []byte("a")}, id)
-		if k, seq, gotID := parseSourceHeader(string(line[len(headerStreamSource)+2 : len(line)-2])); k != key || seq != want.streamSeq || gotID != id {
+		line := appendSourceHeader(nil, key, &store.Message{Seq: want.StreamSeq, Subject: []byte("a")}, id)
+		if k, seq, gotID := parseSourceHeader(string(line[len(headerStreamSource)+2 : len(line)-2])); k != key || seq != want.StreamSeq || gotID != id {
 			t.Fatalf("%q: %v %d %q", line, k, seq, gotID)
 		}
 	}
@@ -304,7 +306,7 @@ func FuzzSourceParsers(f *testing.F) {
 	f.Add("$JS.ACK.S.c.1.2.3.4.5")
 	f.Add("S 7 > > a identity")
 	f.Fuzz(func(t *testing.T, text string) {
-		if d, ok := parseDelivery([]byte(text)); ok && (d.time < 0 || strings.Count(text, ".") < 8) {
+		if d, ok := jsapi.ParseDelivery([]byte(text)); ok && (d.Stored < 0 || strings.Count(text, ".") < 8) {
 			t.Errorf("accepted as %v", d)
 		}
 		if key, _, _ := parseSourceHeader(text); !strings.HasPrefix(text, key.origin) {

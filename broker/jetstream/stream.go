@@ -3,7 +3,6 @@ package jetstream
 //vigil:pure
 
 import (
-	"encoding/json"
 	"math"
 	"slices"
 	"time"
@@ -88,15 +87,6 @@ func (c *streamConsumer) encodeConfig() []byte {
 func (c storedConfig[T]) encode() []byte { return encodeConfig(c) }
 func (c storedStream) encode() []byte    { return encodeConfig(c) }
 
-// encodeConfig returns a value as JSON. The caller must have checked the times of clients, see checkTime.
-func encodeConfig(c any) []byte {
-	text, err := json.Marshal(c)
-	if err != nil {
-		panic(err)
-	}
-	return text
-}
-
 // saveConfig stores the configuration, with limits for the store. The store removes the messages above them at once.
 func (s *stream) saveConfig(limits store.Limits) {
 	s.stored.Configure(limits, storedConfig[streamConfig]{s.config, s.created}.encode())
@@ -132,7 +122,7 @@ func (e *engine) monotonicTime(wall int64) int64 {
 
 // indexMemory returns the approximate memory that the stream needs apart from its messages, in bytes.
 func (s *stream) indexMemory() int {
-	return s.stored.IndexMemory() + s.duplicates.memory() + dueTimeMemory*(s.ttls.Len()+s.schedules.Len()) + s.batches.memory()
+	return s.stored.IndexMemory() + s.duplicates.memory() + s.ttls.memory() + s.schedules.memory() + s.batches.memory()
 }
 
 // messageRemoved updates the consumers and due times after a message was removed.

@@ -49,13 +49,13 @@ func (c *streamConfig) checkNamedValues() *apiError {
 }
 
 // check returns the first error in c. Call withDefaults first.
-func (c *streamConfig) check(limits *Limits) *apiError {
+func (c *streamConfig) check(limits *apiLimits) *apiError {
 	if c.Replicas < 0 {
 		return errNegativeReplicas
 	}
 	const maxReplicas = 5
 	discardsNew, async := c.Discard == discardNew && !c.Sealed, c.PersistMode == persistAsync
-	_, errTransform := c.newTransforms()
+	_, _, errTransform := c.mappings()
 	return cmp.Or(c.checkNamedValues(), checkStreamRules([]streamRule{
 		{len(c.Name) > maxName, fmt.Sprintf("stream name is too long, maximum allowed is %d", maxName)},
 		{!validName(c.Name), `stream name is required and can not contain '.', '*', '>', '\', '/'`},
@@ -130,7 +130,7 @@ func (c *streamConfig) checkSubjects() *apiError {
 			return err
 		}
 		later := list.first(s, i+1, subject.Overlap)
-		if err := count.err(); err != nil {
+		if err := checkComparisons(&count); err != nil {
 			return err
 		}
 		if later >= 0 {
@@ -142,7 +142,7 @@ func (c *streamConfig) checkSubjects() *apiError {
 
 // checkPedantic returns an error if withDefaults has replaced a value of c by another one than its usual
 // default. completed is the result of withDefaults.
-func (c *streamConfig) checkPedantic(completed *streamConfig, limits *Limits) *apiError {
+func (c *streamConfig) checkPedantic(completed *streamConfig, limits *apiLimits) *apiError {
 	shortened := c.Duplicates == 0 && completed.Duplicates > 0 && completed.Duplicates < duplicateWindow
 	if err := checkStreamRules([]streamRule{
 		{c.MaxMsgs < -1, "max_msgs must be set to -1"},
@@ -190,4 +190,13 @@ func (c *streamConfig) checkUpdate(old *streamConfig) *apiError {
 		{old.AllowMsgSchedules && !c.AllowMsgSchedules, "message schedules can not be disabled"},
 		{c.PersistMode != old.PersistMode, cannot + "change persist mode"},
 	})
+}
+
+// checkReplicas returns an error if the client wants several replicas of the stream. Vigil has no
+// clusters.
+func (c *streamConfig) checkReplicas() *apiError {
+	if c.Replicas > 1 {
+		return errReplicas
+	}
+	return nil
 }

@@ -95,7 +95,7 @@ const (
 )
 
 // withDefaults returns c with defaults for all fields that are not set.
-func (c streamConfig) withDefaults(limits *Limits) streamConfig {
+func (c streamConfig) withDefaults(limits *apiLimits) streamConfig {
 	for _, field := range []struct {
 		value        *string
 		defaultValue string
@@ -215,3 +215,6 @@ func (c *streamConfig) storeLimits() store.Limits {
 	}
 	return l
 }
+
+// markerTTL returns the TTL of markers, or 0 if the stream stores none.
+func (c *streamConfig) markerTTL() time.Duration { return c.DeleteMarkerTTL.Truncate(time.Second) }

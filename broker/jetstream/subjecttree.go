@@ -57,10 +57,12 @@ func (t *subjectTree[V]) setChild(token string, child *subjectTree[V]) {
 	}
 }
 
+// isEmpty reports whether the tree has no values.
 func (t *subjectTree[V]) isEmpty() bool {
 	return len(t.children) == 0 && t.star == nil && t.rest == nil && len(t.values) == 0
 }
 
+// add adds a value for a pattern. A pattern can have several values.
 func (t *subjectTree[V]) add(pattern string, v V) {
 	for _, token := range treeTokens(pattern) {
 		if t.child(token) == nil {
@@ -82,7 +84,8 @@ func (t *subjectTree[V]) removeAt(tokens []string, v V) {
 		return
 	}
 	child := t.child(tokens[0])
-	if child.removeAt(tokens[1:], v); child.isEmpty() {
+	child.removeAt(tokens[1:], v)
+	if child.isEmpty() {
 		t.setChild(tokens[0], nil)
 	}
 }
@@ -141,3 +144,40 @@ func (t *subjectTree[V]) visitValues(visit func(V) bool) bool {
 	}
 	return true
 }
+
+const (
+	// maxComparisons limits the comparisons of tokens for all searches with one comparisons, apart from those that
+	// grow only with the number of searches. They take less than 0.1 s.
+	maxComparisons = 1 << 20
+	// bytesPerComparison is the length of text that counts as one comparison.
+	bytesPerComparison = 16
+)
+
+// comparisons counts the comparisons of one check. After the limit is exceeded, the results of searches are incomplete.
+// A nil pointer has no limit.
+type comparisons struct {
+	done int
+	// extra raises the limit.
+	extra int
+}
+
+// add counts comparisons. It returns false if the limit is exceeded.
+func (c *comparisons) add(n int) bool {
+	if c == nil {
+		return true
+	}
+	c.done += n
+	return !c.exceeded()
+}
+
+// addText is like add, for a comparison that reads the given number of bytes.
+func (c *comparisons) addText(bytes int) bool { return c.add(1 + bytes/bytesPerComparison) }
+
+// allowFor raises the limit by the comparisons that a search for a pattern needs in an ordinary list.
+func (c *comparisons) allowFor(pattern string) { c.extra += 2 * len(pattern) }
+
+// exceeded reports whether the limit is exceeded.
+func (c *comparisons) exceeded() bool { return c.done > maxComparisons+c.extra }
+
+// count returns the number of comparisons so far.
+func (c *comparisons) count() int { return c.done }

@@ -13,7 +13,7 @@ import (
 type sweepPart struct {
 	seqs      seqSet
 	next, end uint64
-	filter    filter
+	filter    store.Filter
 }
 
 // wholeStream returns all messages.

@@ -3,9 +3,9 @@ package jetstream
 //vigil:pure
 
 import (
-	"container/heap"
 	"math"
-	"time"
+
+	"vigil/internal/minheap"
 )
 
 // timer is a function that the engine calls at a set time. See engine.runTimers.
@@ -19,29 +19,15 @@ type timer struct {
 	queued bool
 }
 
-// after returns now+d, or math.MaxInt64 if that is too large. Some clients send the longest
-// duration for "never".
-func after(now int64, d time.Duration) int64 {
-	if int64(d) > math.MaxInt64-now {
-		return math.MaxInt64
-	}
-	return now + int64(d)
-}
+// timers has the timers that are not stopped.
+type timers struct{ heap minheap.Heap[*timer] }
 
-// nanoseconds returns t in nanoseconds since 1970. For a time that int64 cannot represent, it
-// returns the nearest possible value.
-func nanoseconds(t time.Time) int64 {
-	switch {
-	case t.Before(time.Unix(0, 0)):
-		return 0
-	case t.After(time.Unix(0, math.MaxInt64)):
-		return math.MaxInt64
-	}
-	return t.UnixNano()
+func newTimers() timers {
+	return timers{minheap.Heap[*timer]{
+		Before: func(a, b *timer) bool { return a.at < b.at },
+		Moved:  func(t *timer, index int) { t.index = index },
+	}}
 }
-
-// timers is a heap of timers. The earliest timer is at index 0.
-type timers []*timer
 
 // add starts a new timer. x.at must be set.
 func (t *timers) add(x *timer) {
@@ -56,9 +42,9 @@ func (t *timers) set(x *timer, at int64) {
 	case at == math.MaxInt64:
 		t.stop(x)
 	case x.index < 0:
-		heap.Push(t, x)
+		t.heap.Push(x)
 	default:
-		heap.Fix(t, x.index)
+		t.heap.Fix(x.index)
 	}
 }
 
@@ -77,38 +63,14 @@ func (t *timers) remove(x *timer) {
 
 func (t *timers) stop(x *timer) {
 	if x.index >= 0 {
-		heap.Remove(t, x.index)
+		t.heap.Remove(x.index)
 	}
 }
 
 // next returns the time of the earliest timer, or math.MaxInt64 without a timer.
-func (t timers) next() int64 {
-	if len(t) == 0 {
+func (t *timers) next() int64 {
+	if t.heap.Len() == 0 {
 		return math.MaxInt64
 	}
-	return t[0].at
-}
-
-func (t timers) Len() int           { return len(t) }
-func (t timers) Less(i, j int) bool { return t[i].at < t[j].at }
-func (t timers) Swap(i, j int) {
-	t[i], t[j] = t[j], t[i]
-	t[i].index, t[j].index = i, j
-}
-
-// Push implements heap.Interface.
-func (t *timers) Push(v any) {
-	x := v.(*timer)
-	x.index = len(*t)
-	*t = append(*t, x)
-}
-
-// Pop implements heap.Interface.
-func (t *timers) Pop() any {
-	last := len(*t) - 1
-	x := (*t)[last]
-	(*t)[last] = nil
-	*t = (*t)[:last]
-	x.index = -1
-	return x
+	return t.heap.At(0).at
 }

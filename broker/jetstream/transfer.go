@@ -1,7 +1,6 @@
 package jetstream
 
 import (
-	"bytes"
 	"maps"
 	"time"
 )
@@ -26,14 +25,6 @@ const (
 	// transferTimeout is how long a transfer waits for the client's next ack or chunk, as in nats-server.
 	transferTimeout = 5 * time.Second
 )
-
-// parseTransfer parses the request for a backup or restore, which must not be empty.
-func (r *apiRequest) parseTransfer(v any) *apiError {
-	if text := string(bytes.TrimSpace(r.payload)); text == "" || text == "{}" {
-		return errBadRequest
-	}
-	return r.parse(v)
-}
 
 // start makes the engine call step, see timer.
 func (t *transfer) start(step func() (next int64)) {

@@ -4,7 +4,6 @@ package jetstream
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 	"strconv"
 	"time"
@@ -12,19 +11,6 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/internal/subject"
 )
-
-// transformConfig changes the subjects of messages before a stream stores them.
-type transformConfig struct {
-	Source      string `json:"src"`
-	Destination string `json:"dest"`
-}
-
-// republishConfig makes a stream publish the messages that it has stored, under other subjects.
-type republishConfig struct {
-	Source      string `json:"src,omitempty"`
-	Destination string `json:"dest"`
-	HeadersOnly bool   `json:"headers_only,omitempty"`
-}
 
 // transforms has the state for subject_transform and republish.
 type transforms struct {
@@ -39,49 +25,10 @@ type transforms struct {
 	subject, target, header []byte
 }
 
-// newTransforms returns the mappings of a configuration. A mapping without a destination does nothing.
-func (c *streamConfig) newTransforms() (transforms, *apiError) {
-	var t transforms
-	var err error
-	switch in := c.SubjectTransform; {
-	case in == nil:
-	case in.Source != "" && !subject.ValidSubscribe(in.Source):
-		return t, apiErrorf(400, 10155, "stream transform source: invalid subject %s", in.Source)
-	case in.Destination != "":
-		if t.input, err = subject.NewTransform(in.Source, in.Destination); err != nil {
-			return t, apiErrorf(400, 10156, "stream transform: %v", err)
-		}
-	}
-	out := c.Republish
-	if out == nil || out.Destination == "" {
-		return t, nil
-	}
-	if c.overlaps(out.Destination) {
-		return t, errStreamConfig("stream configuration for republish destination forms a cycle")
-	}
-	if t.republish, err = subject.NewTransform(out.Source, out.Destination); err != nil {
-		return t, errStreamConfig("stream configuration for republish with transform from '%s' to '%s' not valid", out.Source, out.Destination)
-	}
-	return t, nil
-}
-
-// republishesTransformed reports whether the stream republishes all messages with the subjects that
-// subject_transform has given them.
-func (c *streamConfig) republishesTransformed() bool {
-	in, out := c.SubjectTransform, c.Republish
-	return in != nil && out != nil && cmp.Or(out.Source, ">") == ">" && out.Destination == ">" && slices.Equal(c.Subjects, []string{in.Source})
-}
-
-// republishWithDefaults returns the value for the field Republish.
-func (c *streamConfig) republishWithDefaults() *republishConfig {
-	if c.Republish == nil {
-		return nil
-	}
-	out := *c.Republish
-	if out.Source = cmp.Or(out.Source, ">"); c.republishesTransformed() {
-		out.Source, out.Destination = c.SubjectTransform.Destination, c.SubjectTransform.Destination
-	}
-	return &out
+// newTransforms returns the state for a configuration that has passed its checks.
+func newTransforms(config *streamConfig) (t transforms) {
+	t.input, t.republish, _ = config.mappings()
+	return t
 }
 
 // transformSubject applies subject_transform. The new subject is valid until the next call.

@@ -58,9 +58,6 @@ func (h headers) ttl() time.Duration {
 	return ttl
 }
 
-// markerTTL returns the TTL of markers, or 0 if the stream stores none.
-func (c *streamConfig) markerTTL() time.Duration { return c.DeleteMarkerTTL.Truncate(time.Second) }
-
 // raiseTTL makes a message live at least as long as a marker. Otherwise an older marker could outlive
 // it, and the subject would get no new marker.
 func (s *stream) raiseTTL(msg *newMessage) {
@@ -166,4 +163,10 @@ func (s *stream) removeExpired(m *store.Message) {
 	header := fmt.Appendf(nil, "NATS/1.0\r\n%s: MaxAge\r\n%s: %v\r\n%s: %s\r\n\r\n", headerMarkerReason, headerTTL, ttl, headerRollup, rollupSubject)
 	// The limits are not checked: the marker takes the place of the message.
 	s.add(&newMessage{subject: subject, header: header, copied: true}, "", s.engine.wallTime(s.engine.now))
+}
+
+// loadDueTimes loads the TTLs and schedules from the store.
+func (s *stream) loadDueTimes() {
+	s.ttls, s.schedules = newDueTimes(s.stored, ttlsName), newDueTimes(s.stored, schedulesName)
+	s.agedBefore, _ = binary.Uvarint(s.ttls.config())
 }

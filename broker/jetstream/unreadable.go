@@ -15,9 +15,6 @@ import (
 // its changes. So code that would confirm a change, or report that a message does not exist, checks isUnreadable first.
 // Before the next commit, the session stops the stream.
 
-// errUnreadable has no path: only the operator needs it.
-var errUnreadable = apiErrorf(503, 10077, "the stream is stopped because its data cannot be read: see the broker's log")
-
 // isUnreadable reports whether the stream is stopped, or will be before the next commit.
 func (s *stream) isUnreadable() bool { return s.stopped || s.stored.Err() != nil }
 
