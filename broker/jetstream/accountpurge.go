@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"vigil/broker/jetstream/internal/api"
 )
 
 // A user of the system account can delete all streams of an account, with a request to purgeVerb and
@@ -18,25 +20,25 @@ const maxPurges = 64
 // answer only confirms that the purge was initiated.
 func (s *streamService) startPurge(account string) []byte {
 	answer := struct {
-		responseHead
+		api.Head
 		Initiated bool `json:"initiated,omitempty"`
-	}{responseHead: newHead("account_purge")}
+	}{Head: api.NewHead("account_purge")}
 	switch {
 	case strings.Contains(account, "."):
-		answer.Error = errBadRequest
+		answer.Error = api.ErrBadRequest
 	case strings.ContainsAny(account, `/\`):
-		answer.Error = apiErrorf(500, 10051, "account name can not contain path separators")
+		answer.Error = api.Errorf(500, 10051, "account name can not contain path separators")
 	case s.broken.Load():
-		answer.Error = errUnavailable
+		answer.Error = api.ErrUnavailable
 	default:
 		select {
 		case s.purges <- account:
 			answer.Initiated = true
 		default:
-			answer.Error = errUnavailable
+			answer.Error = api.ErrUnavailable
 		}
 	}
-	return encodeConfig(answer)
+	return api.Encode(answer)
 }
 
 // purgeAccount removes the streams of an account, even if the account no longer has JetStream.

@@ -10,6 +10,8 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/internal/service"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 )
 
 // accountSet has the accounts that must have streams. It never changes: the service replaces it.
@@ -143,7 +145,7 @@ func (s *session) updateAccounts() error {
 	s.conns = slices.DeleteFunc(s.conns, func(c *accountConn) (removed bool) {
 		e := c.engine
 		switch account, stays := set.byName[e.account.Name]; {
-		case e.flushed && len(e.out.b)+len(e.longAnswers) == 0 && !s.committing:
+		case e.flushed && len(e.out.Data)+len(e.longAnswers) == 0 && !s.committing:
 			s.removeAccount(c)
 			s.service.log.Info("JetStream is no longer enabled for an account", "account", e.account.Name)
 			return true
@@ -179,7 +181,7 @@ func (s *session) updateAccounts() error {
 func (s *session) addAccount(account Account) error {
 	now := time.Now()
 	c := &accountConn{Account: s.service.access.Connect(account.Name, s.service.wake)}
-	e := s.shared.newEngine(account, s.service.cfg.Domain, c.Subscriber, monotonic(now))
+	e := s.shared.newEngine(account, s.service.cfg.Domain, c.Subscriber, clock.Monotonic(now))
 	c.engine, s.conns = e, append(s.conns, c)
 	e.findListener, e.serverName = c.Listener, s.service.access.ServerName
 	e.setTime(now)
@@ -187,15 +189,15 @@ func (s *session) addAccount(account Account) error {
 	e.restore(e.disk)
 	e.restore(e.memory)
 	e.subscribeAPI()
-	subscriptions := e.out.b
-	e.out.b = nil
+	subscriptions := e.out.Data
+	e.out.Data = nil
 	return c.Send(subscriptions) // commitLoop does not use this connection yet
 }
 
 // setLimits sets the limits of an engine's account.
 func (s *session) setLimits(e *engine, account Account) {
-	e.account, e.limits = account, apiLimits(s.service.cfg.Limits)
-	e.limits.MaxAckPending = lowestLimit(e.limits.MaxAckPending, account.MaxAckPending)
+	e.account, e.limits = account, api.Limits(s.service.cfg.Limits)
+	e.limits.MaxAckPending = api.LowestLimit(e.limits.MaxAckPending, account.MaxAckPending)
 }
 
 // removeAccount closes the connection of an engine that does not run. As in nats-server, its streams in
@@ -205,7 +207,7 @@ func (s *session) removeAccount(c *accountConn) {
 	e := c.engine
 	for _, st := range e.streams {
 		st.releaseSpace()
-		if st.config.Storage == storageMemory {
+		if st.config.Storage == api.StorageMemory {
 			e.memory.Remove(st.stored)
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"time"
 
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/subject"
 )
 
@@ -81,7 +83,7 @@ func (c *consumer) handleAck(env *consumerEnv, a *ackSubject, reply, payload []b
 		}
 	case string(text) == "+WPI":
 		if d := c.unacked.get(a.streamSeq); d != nil && !d.queued {
-			c.setDeadline(a.streamSeq, d, after(env.now, c.ackWait(d.deliveries)))
+			c.setDeadline(a.streamSeq, d, clock.After(env.now, c.ackWait(d.deliveries)))
 		}
 	}
 	if !env.stream.queue.hasAdded() {
@@ -101,7 +103,7 @@ func (c *consumer) answerAck(env *consumerEnv, reply, text []byte) {
 		c.handlePullRequest(env, reply, request)
 	} else if len(reply) > 0 {
 		c.urgent = true // the client waits for the commit
-		env.out.respond(reply, nil, nil)
+		env.out.Respond(reply, nil, nil)
 	}
 }
 
@@ -125,7 +127,7 @@ func (c *consumer) adviseTerminated(env *consumerEnv, a *ackSubject, reason stri
 // sampleAck publishes a metric about an ack, for a random sample of the acks. sample_freq sets
 // their percentage.
 func (c *consumer) sampleAck(env *consumerEnv, a *ackSubject) {
-	if c.config.SampleFrequency == "" || rand.IntN(100) >= c.config.sampledPercent() {
+	if c.config.SampleFrequency == "" || rand.IntN(100) >= c.config.SampledPercent() {
 		return
 	}
 	if d := c.unacked.get(a.streamSeq); d != nil {
@@ -140,7 +142,7 @@ func (c *consumer) sampleAck(env *consumerEnv, a *ackSubject) {
 // ack removes a message from unacked or exhausted. With ack_policy all or flow_control, it also
 // removes all messages before it.
 func (c *consumer) ack(env *consumerEnv, seq uint64) {
-	if c.config.AckPolicy == ackAll || c.config.AckPolicy == ackFlowControl {
+	if c.config.AckPolicy == api.AckAll || c.config.AckPolicy == api.AckFlowControl {
 		c.ackUpTo(env, seq)
 	} else {
 		c.finish(seq)
@@ -152,7 +154,7 @@ func (c *consumer) finish(seq uint64) {
 	switch {
 	case c.unacked.get(seq) != nil:
 		c.removeUnacked(seq)
-	case c.exhausted.has(seq):
+	case c.exhausted.Has(seq):
 		c.removeExhausted(seq)
 	default: // already acked
 		return
@@ -165,8 +167,8 @@ func (c *consumer) finish(seq uint64) {
 func (c *consumer) nak(env *consumerEnv, seq uint64, d *delivery, argument []byte) {
 	if delay := nakDelay(bytes.TrimSpace(argument)); delay > 0 {
 		d.queued = false
-		c.setDeadline(seq, d, after(env.now, delay))
-		d.delayedUntil = after(d.redeliverAt, time.Duration(env.clockOffset))
+		c.setDeadline(seq, d, clock.After(env.now, delay))
+		d.delayedUntil = clock.After(d.redeliverAt, time.Duration(env.clockOffset))
 		if !c.config.MemoryStorage {
 			c.delays = appendChange(c.delays, changeDelayed, seq, uint64(d.delayedUntil))
 		}

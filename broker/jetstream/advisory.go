@@ -2,6 +2,9 @@ package jetstream
 
 import (
 	"strings"
+
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 )
 
 // Advisories tell clients and streams that something has happened, such as the deletion of a stream.
@@ -17,13 +20,13 @@ func (e *engine) advise(eventSubject, kind string, fields map[string]any) {
 	if len(streams) == 0 && e.findSubscriber(target, false) == 0 { // encoding is slow, and each nak causes an event
 		return
 	}
-	fields["type"], fields["id"], fields["timestamp"] = "io.nats.jetstream."+kind, e.randomName(), unixTime(e.wallTime(e.now))
+	fields["type"], fields["id"], fields["timestamp"] = "io.nats.jetstream."+kind, e.randomName(), clock.UnixTime(e.wallTime(e.now))
 	if e.domain != "" {
 		fields["domain"] = e.domain
 	}
-	text := encodeConfig(fields)
+	text := api.Encode(fields)
 	e.meter.Add(len(text) / 8) // a map is slow to encode
-	e.out.message(target, target, nil, nil, text)
+	e.out.Message(target, target, nil, nil, text)
 	e.capture(streams, &newMessage{subject: target, payload: text})
 }
 

@@ -10,18 +10,20 @@ import (
 	"strings"
 
 	"vigil/broker/internal/service"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/output"
 	"vigil/internal/wire"
 )
 
 // apiHandler is the function for a request to the API. For example,
 // $JS.API.CONSUMER.INFO.ORDERS.billing requests information about a consumer. Its verb is
 // "CONSUMER.INFO.". minNames is the minimum number of tokens after the verb, here 2 for the stream
-// and the consumer. kind is a part of the answer's type, see newHead.
+// and the consumer. kind is a part of the answer's type, see NewHead.
 type apiHandler struct {
 	verb     string
 	minNames int
 	kind     string
-	do       func(*engine, *apiRequest) (any, *apiError)
+	do       func(*engine, *api.Request) (any, *api.Error)
 }
 
 var apiHandlers = append([]apiHandler{
@@ -50,13 +52,13 @@ var apiHandlers = append([]apiHandler{
 // answerAfter. No answer is equal to this pointer.
 var answersLater any = new(byte)
 
-// domainPrefix returns the prefix that replaces apiPrefix if a client names the domain, such as
+// domainPrefix returns the prefix that replaces Prefix if a client names the domain, such as
 // "$JS.hub.API.".
 func (e *engine) domainPrefix() string { return "$JS." + e.domain + ".API." }
 
 // handleRequest handles a request to the API.
 func (e *engine) handleRequest(op *wire.Op) {
-	subject, ok := strings.CutPrefix(string(op.Subject), apiPrefix)
+	subject, ok := strings.CutPrefix(string(op.Subject), api.Prefix)
 	if !ok {
 		var inDomain bool
 		if subject, inDomain = strings.CutPrefix(subject, e.domainPrefix()); !inDomain {
@@ -71,15 +73,15 @@ func (e *engine) handleRequest(op *wire.Op) {
 		}
 		return
 	}
-	r := &apiRequest{reply: op.Reply, header: op.Header(), payload: op.Payload()}
+	r := &api.Request{Reply: op.Reply, Header: op.Header(), Payload: op.Payload()}
 	// These two requests are answered with messages, not with a JSON object.
-	for _, api := range []struct {
+	for _, h := range []struct {
 		verb string
-		do   func(*engine, *apiRequest)
+		do   func(*engine, *api.Request)
 	}{{"CONSUMER.MSG.NEXT.", (*engine).pullNext}, {"DIRECT.GET.", (*engine).directGet}} {
-		if rest, ok := strings.CutPrefix(subject, api.verb); ok {
-			r.names = strings.Split(rest, ".")
-			e.serve(r, api.do)
+		if rest, ok := strings.CutPrefix(subject, h.verb); ok {
+			r.Names = strings.Split(rest, ".")
+			e.serve(r, h.do)
 			return
 		}
 	}
@@ -87,43 +89,43 @@ func (e *engine) handleRequest(op *wire.Op) {
 		return // the client expects no answer
 	}
 	e.requests++
-	if text, ok := wire.FindHeader(op.Header(), "Nats-Required-Api-Level"); ok && !hasLevel(string(text)) {
-		e.refuse(op, apiErrorf(412, 10185, "JetStream minimum api level required"))
+	if text, ok := wire.FindHeader(op.Header(), "Nats-Required-Api-Level"); ok && !api.HasLevel(string(text)) {
+		e.refuse(op, api.Errorf(412, 10185, "JetStream minimum h level required"))
 		return
 	}
-	for _, api := range apiHandlers {
-		rest, ok := strings.CutPrefix(subject, api.verb)
-		if !ok || api.minNames == 0 && rest != "" { // STREAM.NAMES, for example, is a complete subject
+	for _, h := range apiHandlers {
+		rest, ok := strings.CutPrefix(subject, h.verb)
+		if !ok || h.minNames == 0 && rest != "" { // STREAM.NAMES, for example, is a complete subject
 			continue
 		}
 		if rest != "" {
-			r.names = strings.Split(rest, ".")
+			r.Names = strings.Split(rest, ".")
 		}
 		// A subject with too many tokens must be refused, or a client could append a token to avoid
 		// a permission that denies the request. Only CONSUMER.CREATE can have more than minNames.
-		tooManyNames := len(r.names) > api.minNames && api.verb != "CONSUMER.CREATE."
-		if len(r.names) < api.minNames || tooManyNames {
+		tooManyNames := len(r.Names) > h.minNames && h.verb != "CONSUMER.CREATE."
+		if len(r.Names) < h.minNames || tooManyNames {
 			break
 		}
-		r.kind = api.kind
-		e.serve(r, api.handle)
+		r.Kind = h.kind
+		e.serve(r, h.handle)
 		return
 	}
 	switch {
 	case clusterRequests.MatchString(subject):
-		e.refuse(op, errNoCluster)
+		e.refuse(op, api.ErrNoCluster)
 	case strings.HasPrefix(subject, purgeVerb):
-		e.refuse(op, apiErrorf(400, errBadRequest.ErrCode, "%s is only for the system account", subject))
+		e.refuse(op, api.Errorf(400, api.ErrBadRequest.ErrCode, "%s is only for the system account", subject))
 	default:
-		e.refuse(op, apiErrorf(400, errBadRequest.ErrCode, "%s is not supported", subject))
+		e.refuse(op, api.Errorf(400, api.ErrBadRequest.ErrCode, "%s is not supported", subject))
 	}
 }
 
 // serve calls the handler of a request, now or in its turn.
-func (e *engine) serve(r *apiRequest, handle func(*engine, *apiRequest)) {
+func (e *engine) serve(r *api.Request, handle func(*engine, *api.Request)) {
 	name := ""
-	if len(r.names) > 0 {
-		name = r.names[0]
+	if len(r.Names) > 0 {
+		name = r.Names[0]
 	}
 	q := e.queueOf(name)
 	if q.isOpen() {
@@ -132,19 +134,19 @@ func (e *engine) serve(r *apiRequest, handle func(*engine, *apiRequest)) {
 		q.end()
 		return
 	}
-	r.detach()
-	q.wait(task{size: taskOverhead + len(r.reply) + len(r.header) + len(r.payload), step: once(func() { handle(e, r) })})
+	r.Detach()
+	q.wait(task{size: taskOverhead + len(r.Reply) + len(r.Header) + len(r.Payload), step: once(func() { handle(e, r) })})
 }
 
 // answerAfter is for the handler of a request, which must return its result. After the tasks that the handler has added, it
 // calls step until that returns true, and then answer. step must add no tasks.
-func (s *stream) answerAfter(r *apiRequest, step func() (done bool), answer func() (any, *apiError)) (any, *apiError) {
+func (s *stream) answerAfter(r *api.Request, step func() (done bool), answer func() (any, *api.Error)) (any, *api.Error) {
 	e := s.engine
 	if !s.queue.hasAdded() && e.firstStep(step) {
 		return answer()
 	}
-	r.detach()
-	s.queue.then(task{stream: s, fail: func(err *apiError) { e.answer(r, nil, err) }, step: func() bool {
+	r.Detach()
+	s.queue.then(task{stream: s, fail: func(err *api.Error) { e.answer(r, nil, err) }, step: func() bool {
 		if !step() {
 			return false
 		}
@@ -156,22 +158,22 @@ func (s *stream) answerAfter(r *apiRequest, step func() (done bool), answer func
 }
 
 // answerLast is like answerAfter, without further steps.
-func (s *stream) answerLast(r *apiRequest, answer func() any) (any, *apiError) {
-	return s.answerAfter(r, func() bool { return true }, func() (any, *apiError) { return answer(), nil })
+func (s *stream) answerLast(r *api.Request, answer func() any) (any, *api.Error) {
+	return s.answerAfter(r, func() bool { return true }, func() (any, *api.Error) { return answer(), nil })
 }
 
 // handle calls the handler, and sends its answer.
-func (api apiHandler) handle(e *engine, r *apiRequest) {
+func (h apiHandler) handle(e *engine, r *api.Request) {
 	var answer any
-	err := errUnavailable
+	err := api.ErrUnavailable
 	if e.suspended == nil && !e.namesUnreadable(r) { // suspended is set until a failed store is open again
-		answer, err = api.do(e, r)
+		answer, err = h.do(e, r)
 	}
 	e.answer(r, answer, err)
 }
 
 // needsCluster is the handler for requests about the replicas of a stream or consumer.
-func needsCluster(*engine, *apiRequest) (any, *apiError) { return nil, errNoCluster }
+func needsCluster(*engine, *api.Request) (any, *api.Error) { return nil, api.ErrNoCluster }
 
 // publishThroughDomain stores a message for a key-value or object bucket that a client has sent
 // with the prefix of the domain. For example, the subject $JS.hub.API.$KV.B.key means $KV.B.key.
@@ -187,28 +189,28 @@ func (e *engine) publishThroughDomain(subj string, op *wire.Op) {
 }
 
 // answer sends the result of a handler.
-func (e *engine) answer(r *apiRequest, answer any, err *apiError) {
-	if text, inParts := answer.(encodedJSON); inParts && sizeOfParts(text) > maxMessage {
+func (e *engine) answer(r *api.Request, answer any, err *api.Error) {
+	if text, inParts := answer.(api.EncodedJSON); inParts && output.SizeOfParts(text) > output.MaxMessage {
 		err = errAnswerTooLarge
 	}
 	if answer != answersLater && e.namesUnreadable(r) {
-		err = errUnreadable
+		err = api.ErrUnreadable
 	}
 	if err != nil {
 		e.errors++
-		h := newHead(r.kind)
+		h := api.NewHead(r.Kind)
 		h.Error = err
 		answer = h
 	}
-	switch text, inParts := answer.(encodedJSON); {
-	case len(text) > longAnswerParts && !e.subscribesTo(r.reply):
-		e.longAnswers = append(e.longAnswers, longAnswer{e.account.Name, bytes.Clone(r.reply), text})
+	switch text, inParts := answer.(api.EncodedJSON); {
+	case len(text) > longAnswerParts && !e.subscribesTo(r.Reply):
+		e.longAnswers = append(e.longAnswers, longAnswer{e.account.Name, bytes.Clone(r.Reply), text})
 	case inParts:
-		e.out.respondInParts(r.reply, text)
+		e.out.RespondInParts(r.Reply, text)
 	case answer != answersLater:
-		before := len(e.out.b)
-		e.out.jsonWithHeader(r.reply, r.answerHeader, answer)
-		e.meter.Add((len(e.out.b) - before) / jsonBytesPerWork)
+		before := len(e.out.Data)
+		e.out.JSONWithHeader(r.Reply, r.AnswerHeader, answer)
+		e.meter.Add((len(e.out.Data) - before) / jsonBytesPerWork)
 	}
 }
 
@@ -219,17 +221,17 @@ const jsonBytesPerWork = 32
 // returns an answer with an error. It also answers the system account's requests to purge an account.
 // For all other subjects and accounts, it returns nil.
 func (s *streamService) Refuse(account string, subject []byte) []byte {
-	if !bytes.HasPrefix(subject, []byte(apiPrefix)) || s.accounts.Load().has(account) {
+	if !bytes.HasPrefix(subject, []byte(api.Prefix)) || s.accounts.Load().has(account) {
 		return nil
 	}
-	if name, ok := strings.CutPrefix(string(subject), apiPrefix+purgeVerb); ok && account == s.access.SystemAccount() {
+	if name, ok := strings.CutPrefix(string(subject), api.Prefix+purgeVerb); ok && account == s.access.SystemAccount() {
 		return s.startPurge(name)
 	}
-	for _, api := range apiHandlers {
-		if strings.HasPrefix(string(subject[len(apiPrefix):]), api.verb) {
-			h := newHead(api.kind)
-			h.Error = errNotEnabled
-			text, _ := json.Marshal(h) // can always be encoded
+	for _, h := range apiHandlers {
+		if strings.HasPrefix(string(subject[len(api.Prefix):]), h.verb) {
+			head := api.NewHead(h.kind)
+			head.Error = api.ErrNotEnabled
+			text, _ := json.Marshal(head) // can always be encoded
 			return text
 		}
 	}
@@ -240,11 +242,11 @@ func (s *streamService) Refuse(account string, subject []byte) []byte {
 var clusterRequests = regexp.MustCompile(`^(META|SERVER|ACCOUNT\.STREAM)\.`)
 
 // refuse sends an error as the answer to a request. It is for requests that have no handler.
-func (e *engine) refuse(op *wire.Op, err *apiError) {
+func (e *engine) refuse(op *wire.Op, err *api.Error) {
 	e.errors++
-	h := newHead("system")
+	h := api.NewHead("system")
 	h.Error = err
-	e.out.json(op.Reply, h)
+	e.out.JSON(op.Reply, h)
 }
 
 // orUnlimited converts a limit to the form of the API, in which -1 means no limit.
@@ -256,24 +258,24 @@ func orUnlimited[T int | int64](limit T) T {
 }
 
 // limits returns the account's limits in the form of the API.
-func (a *Account) limits() accountLimits {
-	return accountLimits{limitOr(a.MaxMemory, -1), limitOr(a.MaxDisk, -1), orUnlimited(a.MaxStreams), orUnlimited(a.MaxConsumers),
-		orUnlimited(a.MaxAckPending), orUnlimited(a.MaxStreamMemory), orUnlimited(a.MaxStreamDisk), a.MaxBytesRequired}
+func (a *Account) limits() api.AccountLimits {
+	return api.AccountLimits{MaxMemory: limitOr(a.MaxMemory, -1), MaxStorage: limitOr(a.MaxDisk, -1), MaxStreams: orUnlimited(a.MaxStreams), MaxConsumers: orUnlimited(a.MaxConsumers),
+		MaxAckPending: orUnlimited(a.MaxAckPending), MemoryMaxBytes: orUnlimited(a.MaxStreamMemory), StorageMaxBytes: orUnlimited(a.MaxStreamDisk), MaxBytesRequired: a.MaxBytesRequired}
 }
 
-func (e *engine) accountInfo(*apiRequest) (any, *apiError) {
+func (e *engine) accountInfo(*api.Request) (any, *api.Error) {
 	return e.account.withTier(e.info()), nil
 }
 
 // info returns how much the streams of the account use, and their limits.
-func (e *engine) info() accountInfo {
-	info := accountInfo{responseHead: newHead("account_info"), tierInfo: tierInfo{Limits: e.account.limits()},
-		Domain: e.domain, API: apiStats{Level: service.APILevel, Total: e.requests, Errors: e.errors}}
+func (e *engine) info() api.AccountInfo {
+	info := api.AccountInfo{Head: api.NewHead("account_info"), TierInfo: api.TierInfo{Limits: e.account.limits()},
+		Domain: e.domain, API: api.Stats{Level: service.APILevel, Total: e.requests, Errors: e.errors}}
 	e.meter.Add(len(e.streams))
 	for _, s := range e.streams {
 		bytes := s.stored.State().Bytes
 		reserved := uint64(max(s.config.MaxBytes, 0))
-		if s.config.Storage == storageMemory {
+		if s.config.Storage == api.StorageMemory {
 			info.Memory += bytes
 			info.ReservedMemory += reserved
 		} else {
@@ -287,11 +289,11 @@ func (e *engine) info() accountInfo {
 }
 
 // stream returns the stream that the request's subject names.
-func (e *engine) stream(r *apiRequest) (*stream, *apiError) {
-	if s := e.streams[r.names[0]]; s != nil {
+func (e *engine) stream(r *api.Request) (*stream, *api.Error) {
+	if s := e.streams[r.Names[0]]; s != nil {
 		return s, nil
 	}
-	return nil, errNoStream
+	return nil, api.ErrNoStream
 }
 
 // sorted returns the values of a map, sorted by key.
@@ -308,4 +310,4 @@ func sorted[T any](m map[string]T) []T {
 	return list
 }
 
-var errAnswerTooLarge = apiErrorf(400, errBadRequest.ErrCode, "the answer is too large, maximum allowed is %d bytes", maxMessage)
+var errAnswerTooLarge = api.Errorf(400, api.ErrBadRequest.ErrCode, "the answer is too large, maximum allowed is %d bytes", output.MaxMessage)

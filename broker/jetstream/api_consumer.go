@@ -4,6 +4,8 @@ package jetstream
 
 import (
 	"vigil/broker/internal/service"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/wire"
 )
 
@@ -22,7 +24,7 @@ var consumerHandlers = []apiHandler{
 // info returns the consumer's configuration and state for the API.
 func (c *streamConsumer) info() service.ConsumerInfo {
 	info := c.infoWithoutConfig()
-	info.Config = new(c.config.withLevels())
+	info.Config = new(c.config.WithLevels())
 	return info
 }
 
@@ -30,52 +32,52 @@ func (c *streamConsumer) infoWithoutConfig() service.ConsumerInfo {
 	e := c.stream.engine
 	env := e.newEnv(c.stream)
 	c.pull.removeUnsubscribed(env)
-	floor, pause := c.ackFloor(), c.config.pauseRemaining(e.wallTime(e.now))
+	floor, pause := c.ackFloor(), c.config.PauseRemaining(e.wallTime(e.now))
 	return service.ConsumerInfo{
 		Stream: c.stream.config.Name, Name: c.name, Created: c.created,
-		Delivered:  service.SequenceInfo{Consumer: c.delivered.consumer, Stream: c.delivered.stream, Last: timeOrNil(e.wallTime(c.deliveredAt))},
-		AckFloor:   service.SequenceInfo{Consumer: floor.consumer, Stream: floor.stream, Last: timeOrNil(e.wallTime(c.ackedAt))},
+		Delivered:  service.SequenceInfo{Consumer: c.delivered.consumer, Stream: c.delivered.stream, Last: clock.TimeOrNil(e.wallTime(c.deliveredAt))},
+		AckFloor:   service.SequenceInfo{Consumer: floor.consumer, Stream: floor.stream, Last: clock.TimeOrNil(e.wallTime(c.ackedAt))},
 		AckPending: c.unacked.len(), Redelivered: c.redelivered(), WaitingPulls: len(c.pull.requests), Pending: c.pending,
-		PushBound: c.config.DeliverSubject != "" && c.push.hasSubscriber(env, &c.consumer), Now: unixTime(e.wallTime(e.now)), Cluster: e.cluster(),
+		PushBound: c.config.DeliverSubject != "" && c.push.hasSubscriber(env, &c.consumer), Now: clock.UnixTime(e.wallTime(e.now)), Cluster: e.cluster(),
 		Paused: pause > 0, PauseRemaining: pause, PriorityGroups: c.priorityGroupsInfo(),
 	}
 }
 
 // consumer returns the consumer that the request's subject names.
-func (e *engine) consumer(r *apiRequest) (*streamConsumer, *apiError) {
+func (e *engine) consumer(r *api.Request) (*streamConsumer, *api.Error) {
 	s, err := e.stream(r)
 	if err != nil {
 		return nil, err
 	}
-	if c := s.consumers.byName[r.names[1]]; c != nil && len(r.names) == 2 {
+	if c := s.consumers.byName[r.Names[1]]; c != nil && len(r.Names) == 2 {
 		return c, nil
 	}
-	return nil, errNoConsumer
+	return nil, api.ErrNoConsumer
 }
 
 // consumerOfEmptyRequest is like consumer, for a request that must have no payload other than {}.
-func (e *engine) consumerOfEmptyRequest(r *apiRequest) (*streamConsumer, *apiError) {
-	if r.parse(&struct{}{}) != nil {
-		return nil, apiErrorf(400, 10038, "expected an empty request payload")
+func (e *engine) consumerOfEmptyRequest(r *api.Request) (*streamConsumer, *api.Error) {
+	if r.Parse(&struct{}{}) != nil {
+		return nil, api.Errorf(400, 10038, "expected an empty request payload")
 	}
 	return e.consumer(r)
 }
 
-func (e *engine) consumerInfo(r *apiRequest) (any, *apiError) {
+func (e *engine) consumerInfo(r *api.Request) (any, *api.Error) {
 	c, err := e.consumerOfEmptyRequest(r)
 	if err != nil {
 		return nil, err
 	}
-	return consumerResponse{newHead("consumer_info"), c.info()}, nil
+	return api.ConsumerResponse{Head: api.NewHead("consumer_info"), ConsumerInfo: c.info()}, nil
 }
 
-func (e *engine) consumerDelete(r *apiRequest) (any, *apiError) {
+func (e *engine) consumerDelete(r *api.Request) (any, *api.Error) {
 	c, err := e.consumerOfEmptyRequest(r)
 	if err != nil {
 		return nil, err
 	}
 	e.removeConsumer(c, consumerDeleted)
-	return c.stream.answerLast(r, func() any { return success{newHead("consumer_delete"), true} })
+	return c.stream.answerLast(r, func() any { return api.Success{Head: api.NewHead("consumer_delete"), Success: true} })
 }
 
 const consumerDeleted = "409 Consumer Deleted"
@@ -99,29 +101,29 @@ func (e *engine) closeConsumer(c *streamConsumer, status string) {
 	e.unsubscribeAcks(c)
 }
 
-func (e *engine) consumerNames(r *apiRequest) (any, *apiError) {
+func (e *engine) consumerNames(r *api.Request) (any, *api.Error) {
 	list, offset, err := e.listConsumers(r)
 	if err != nil {
 		return nil, err
 	}
-	part, p := pageOf(list, offset, namesLimit)
+	part, p := api.PageOf(list, offset, api.NamesLimit)
 	names := make([]string, len(part))
 	for i, c := range part {
 		names[i] = c.name
 	}
 	return struct {
-		responseHead
-		page
+		api.Head
+		api.Page
 		Consumers []string `json:"consumers"`
-	}{newHead("consumer_names"), p, names}, nil
+	}{api.NewHead("consumer_names"), p, names}, nil
 }
 
-func (e *engine) consumerList(r *apiRequest) (any, *apiError) {
+func (e *engine) consumerList(r *api.Request) (any, *api.Error) {
 	list, offset, err := e.listConsumers(r)
 	if err != nil {
 		return nil, err
 	}
-	part, p := pageOf(list, offset, listLimit)
+	part, p := api.PageOf(list, offset, api.ListLimit)
 	infos := make([]service.ConsumerInfo, 0, len(part))
 	describe := func() bool { // slow only if the consumers have thousands of pull requests
 		for budget := e.meter.Step(); len(part) > 0 && !budget.Spent(); part = part[1:] {
@@ -129,22 +131,22 @@ func (e *engine) consumerList(r *apiRequest) (any, *apiError) {
 		}
 		return len(part) == 0
 	}
-	return e.streams[r.names[0]].answerAfter(r, describe, func() (any, *apiError) {
+	return e.streams[r.Names[0]].answerAfter(r, describe, func() (any, *api.Error) {
 		return struct {
-			responseHead
-			page
+			api.Head
+			api.Page
 			Consumers []service.ConsumerInfo `json:"consumers"`
-		}{newHead("consumer_list"), p, infos}, nil
+		}{api.NewHead("consumer_list"), p, infos}, nil
 	})
 }
 
 // listConsumers returns all consumers for a list request, sorted by name, and the offset at which
 // the answer must start.
-func (e *engine) listConsumers(r *apiRequest) (list []*streamConsumer, offset int, err *apiError) {
+func (e *engine) listConsumers(r *api.Request) (list []*streamConsumer, offset int, err *api.Error) {
 	var request struct {
 		Offset int `json:"offset"`
 	}
-	if err := r.parse(&request); err != nil {
+	if err := r.Parse(&request); err != nil {
 		return nil, 0, err
 	}
 	s, err := e.stream(r)
@@ -155,25 +157,25 @@ func (e *engine) listConsumers(r *apiRequest) (list []*streamConsumer, offset in
 }
 
 // pullNext handles a pull request.
-func (e *engine) pullNext(r *apiRequest) {
-	if len(r.reply) == 0 {
+func (e *engine) pullNext(r *api.Request) {
+	if len(r.Reply) == 0 {
 		return
 	}
-	s := e.streams[r.names[0]]
+	s := e.streams[r.Names[0]]
 	if s == nil {
-		s = e.suspended[r.names[0]] // the request waits until resume
+		s = e.suspended[r.Names[0]] // the request waits until resume
 	}
-	if s != nil && len(r.names) == 2 && s.consumers.byName[r.names[1]] != nil {
-		c := s.consumers.byName[r.names[1]]
-		if level, ok := wire.FindHeader(r.header, headerAPILevel); ok && !hasLevel(string(level)) {
-			e.out.status(r.reply, "412 Required Api Level", "")
+	if s != nil && len(r.Names) == 2 && s.consumers.byName[r.Names[1]] != nil {
+		c := s.consumers.byName[r.Names[1]]
+		if level, ok := wire.FindHeader(r.Header, headerAPILevel); ok && !api.HasLevel(string(level)) {
+			e.out.Status(r.Reply, "412 Required Api Level", "")
 			return
 		}
-		c.handlePullRequest(e.newEnv(s), r.reply, r.payload)
-		if e.suspended[r.names[0]] != s { // the timers of suspended consumers must stay stopped
+		c.handlePullRequest(e.newEnv(s), r.Reply, r.Payload)
+		if e.suspended[r.Names[0]] != s { // the timers of suspended consumers must stay stopped
 			e.wake(c)
 		}
 		return
 	}
-	e.noResponders(r.reply)
+	e.noResponders(r.Reply)
 }

@@ -2,19 +2,24 @@ package jetstream
 
 //vigil:pure
 
-import "slices"
+import (
+	"slices"
+
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
+)
 
 // durableCreate is consumerCreate for the subject that older clients use for durable consumers.
-func (e *engine) durableCreate(r *apiRequest) (any, *apiError) {
-	if request, err := r.parseConsumerRequest(); err == nil && request.Config.Durable == "" {
-		return nil, apiErrorf(400, 10018, "consumer expected to be durable but a durable name was not set")
+func (e *engine) durableCreate(r *api.Request) (any, *api.Error) {
+	if request, err := r.ParseConsumer(); err == nil && request.Config.Durable == "" {
+		return nil, api.Errorf(400, 10018, "consumer expected to be durable but a durable name was not set")
 	}
 	return e.consumerCreate(r)
 }
 
 // consumerCreate creates or updates a consumer.
-func (e *engine) consumerCreate(r *apiRequest) (any, *apiError) {
-	request, err := r.parseConsumerRequest()
+func (e *engine) consumerCreate(r *api.Request) (any, *api.Error) {
+	request, err := r.ParseConsumer()
 	if err != nil {
 		return nil, err
 	}
@@ -22,11 +27,11 @@ func (e *engine) consumerCreate(r *apiRequest) (any, *apiError) {
 	if err != nil {
 		return nil, err
 	}
-	if request.Config.isForSourcing() {
-		if err := s.checkIdentity(r.header); err != nil {
+	if request.Config.IsForSourcing() {
+		if err := s.checkIdentity(r.Header); err != nil {
 			return nil, err
 		}
-		r.answerHeader = s.identityHeader()
+		r.AnswerHeader = s.identityHeader()
 	}
 	config, err := s.completeConsumerConfig(&request)
 	if err != nil {
@@ -34,10 +39,10 @@ func (e *engine) consumerCreate(r *apiRequest) (any, *apiError) {
 	}
 	c := s.consumers.byName[config.Name]
 	switch {
-	case c != nil && request.Action == "create" && !c.config.equal(&config):
-		return nil, apiErrorf(400, 10148, "consumer already exists")
+	case c != nil && request.Action == "create" && !c.config.Equal(&config):
+		return nil, api.Errorf(400, 10148, "consumer already exists")
 	case c == nil && request.Action == "update":
-		return nil, apiErrorf(400, 10149, "consumer does not exist")
+		return nil, api.Errorf(400, 10149, "consumer does not exist")
 	}
 	if err := s.checkNewConsumer(&config, c); err != nil {
 		return nil, err
@@ -51,11 +56,11 @@ func (e *engine) consumerCreate(r *apiRequest) (any, *apiError) {
 	} else if config.Sourcing { // the mirror or source starts again, and may have lost messages
 		s.then(once(func() { c.resetTo(c.ackFloor().stream + 1) }))
 	}
-	return s.answerLast(r, func() any { return consumerResponse{newHead(r.kind), c.info()} })
+	return s.answerLast(r, func() any { return api.ConsumerResponse{Head: api.NewHead(r.Kind), ConsumerInfo: c.info()} })
 }
 
 // completeConsumerConfig returns the checked configuration for a request, with a name and defaults.
-func (s *stream) completeConsumerConfig(request *consumerRequest) (consumerConfig, *apiError) {
+func (s *stream) completeConsumerConfig(request *api.ConsumerRequest) (api.ConsumerConfig, *api.Error) {
 	e, config := s.engine, request.Config
 	s.adaptSourcing(&config)
 	if old := s.consumers.byName[config.Name]; old != nil {
@@ -65,39 +70,39 @@ func (s *stream) completeConsumerConfig(request *consumerRequest) (consumerConfi
 		}
 	}
 	if request.Pedantic {
-		if err := config.checkPedantic(s.config.ConsumerLimits, &e.limits); err != nil {
+		if err := config.CheckPedantic(s.config.ConsumerLimits, &e.limits); err != nil {
 			return config, err
 		}
 	}
-	config = config.withDefaults(s.config.ConsumerLimits, &e.limits)
+	config = config.WithDefaults(s.config.ConsumerLimits, &e.limits)
 	if config.Name == "" {
 		config.Name = e.randomName()
 	}
-	return config, config.check(&s.config, &e.limits, e.meter)
+	return config, config.Check(&s.config, &e.limits, e.meter)
 }
 
 // checkNewConsumer returns an error if the stream cannot have a consumer with that configuration.
 // existing is the consumer to update, or nil for a new one.
-func (s *stream) checkNewConsumer(config *consumerConfig, existing *streamConsumer) *apiError {
+func (s *stream) checkNewConsumer(config *api.ConsumerConfig, existing *streamConsumer) *api.Error {
 	switch isNew := existing == nil; {
 	case isNew && s.atConsumerLimit(config):
-		return apiErrorf(400, 10026, "maximum consumers limit reached")
-	case s.config.Retention != retentionWorkQueue || config.isForSourcing():
+		return api.Errorf(400, 10026, "maximum consumers limit reached")
+	case s.config.Retention != api.RetentionWorkQueue || config.IsForSourcing():
 		return nil
-	case isNew && config.AckPolicy != ackExplicit && config.AckPolicy != ackFlowControl:
-		return apiErrorf(400, 10098, "workqueue stream requires explicit ack")
-	case isNew && config.DeliverPolicy != deliverAll:
-		return apiErrorf(400, 10101, "consumer must be deliver all on workqueue stream")
+	case isNew && config.AckPolicy != api.AckExplicit && config.AckPolicy != api.AckFlowControl:
+		return api.Errorf(400, 10098, "workqueue stream requires explicit ack")
+	case isNew && config.DeliverPolicy != api.DeliverAll:
+		return api.Errorf(400, 10101, "consumer must be deliver all on workqueue stream")
 	}
-	return s.checkFiltersAreFree(config.filter(), existing)
+	return s.checkFiltersAreFree(config.Filter(), existing)
 }
 
 // atConsumerLimit reports whether the stream has the maximum number of consumers of that kind.
-func (s *stream) atConsumerLimit(config *consumerConfig) bool {
-	if config.isForSourcing() {
+func (s *stream) atConsumerLimit(config *api.ConsumerConfig) bool {
+	if config.IsForSourcing() {
 		return s.consumers.forSourcing >= maxSourcingConsumers
 	}
-	limit := lowestLimit(s.config.MaxConsumers, s.engine.account.MaxConsumers)
+	limit := api.LowestLimit(s.config.MaxConsumers, s.engine.account.MaxConsumers)
 	if limit == 0 {
 		limit = s.engine.limits.MaxConsumers
 	}
@@ -116,7 +121,7 @@ func (s *stream) addConsumer(saved storedConsumer) *streamConsumer {
 func (s *stream) serveConsumer(c *streamConsumer) {
 	e := s.engine
 	c.stream, c.lastActive = s, e.now
-	c.keepExhausted = s.config.Retention != retentionLimits
+	c.keepExhausted = s.config.Retention != api.RetentionLimits
 	c.replayEnd = s.stored.State().Last
 	c.push.rate = newRateLimit(c.config.RateLimit, s.config.MaxMsgSize)
 	c.timer = timer{at: e.now, run: func() int64 { return e.runConsumer(c) }, owner: s.config.Name}
@@ -126,23 +131,23 @@ func (s *stream) serveConsumer(c *streamConsumer) {
 }
 
 // startConsumer creates a new consumer, and stores it unless it is only in memory.
-func (e *engine) startConsumer(config consumerConfig, p *consumerStart) *streamConsumer {
-	c := p.stream.addConsumer(storedConsumer{storedConfig: storedConfig[consumerConfig]{config, unixTime(e.wallTime(e.now))}})
+func (e *engine) startConsumer(config api.ConsumerConfig, p *consumerStart) *streamConsumer {
+	c := p.stream.addConsumer(storedConsumer{storedConfig: storedConfig[api.ConsumerConfig]{config, clock.UnixTime(e.wallTime(e.now))}})
 	p.apply(&c.consumer)
 	if c.addToStore() {
 		c.saveState()
 	}
 	c.count()
 	e.adviseConsumer(c, "CREATED", "create")
-	if config.pauseRemaining(e.wallTime(e.now)) > 0 {
+	if config.PauseRemaining(e.wallTime(e.now)) > 0 {
 		c.advisePause(e.newEnv(c.stream))
 	}
 	return c
 }
 
 // storesConsumer reports whether a consumer with that configuration is on disk.
-func (s *stream) storesConsumer(config *consumerConfig) bool {
-	return !config.MemoryStorage && !config.Direct && s.config.Storage == storageFile
+func (s *stream) storesConsumer(config *api.ConsumerConfig) bool {
+	return !config.MemoryStorage && !config.Direct && s.config.Storage == api.StorageFile
 }
 
 // addToStore stores the configuration of a new consumer. It returns false if the consumer is only in
@@ -163,18 +168,18 @@ func (c *streamConsumer) attach() (state []byte, changes [][]byte) {
 	return state, changes
 }
 
-func (e *engine) updateConsumer(c *streamConsumer, config consumerConfig) *apiError {
-	if c.config.equal(&config) {
+func (e *engine) updateConsumer(c *streamConsumer, config api.ConsumerConfig) *api.Error {
+	if c.config.Equal(&config) {
 		return nil
 	}
-	if err := config.checkUpdate(&c.config); err != nil {
+	if err := config.CheckUpdate(&c.config); err != nil {
 		return err
 	}
 	env, old := e.newEnv(c.stream), c.config
 	if config.DeliverSubject != old.DeliverSubject && c.push.hasSubscriber(env, &c.consumer) {
-		return apiErrorf(400, 10013, "consumer name already in use")
+		return api.Errorf(400, 10013, "consumer name already in use")
 	}
-	if slices.Equal(c.filter, config.filter()) {
+	if slices.Equal(c.filter, config.Filter()) {
 		c.configure(config)
 	} else {
 		needed := c.neededMessages()

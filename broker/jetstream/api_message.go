@@ -10,23 +10,26 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/output"
 	"vigil/internal/wire"
 )
 
 // search looks for the message that a request selects.
 type search struct {
 	stream  *stream
-	request *getRequest
+	request *api.GetRequest
 	seq     uint64 // the next step begins here
 	// The result, after the last step.
 	message store.Message
 	found   bool
 }
 
-func (s *stream) newSearch(r *getRequest) *search {
+func (s *stream) newSearch(r *api.GetRequest) *search {
 	seq := r.Seq
 	if r.StartTime != nil {
-		seq = s.stored.SeqAt(nanoseconds(*r.StartTime))
+		seq = s.stored.SeqAt(clock.Nanoseconds(*r.StartTime))
 	}
 	return &search{stream: s, request: r, seq: seq}
 }
@@ -49,13 +52,13 @@ func (q *search) step() bool {
 	return true
 }
 
-func (e *engine) messageGet(r *apiRequest) (any, *apiError) {
-	var request getRequest
-	if err := r.parse(&request); err != nil {
+func (e *engine) messageGet(r *api.Request) (any, *api.Error) {
+	var request api.GetRequest
+	if err := r.Parse(&request); err != nil {
 		return nil, err
 	}
-	if request.selectsNothing() || request.hasConflict() || len(request.MultiLast) > 0 || request.Batch > 0 || request.MaxBytes > 0 {
-		return nil, errBadRequest
+	if request.SelectsNothing() || request.HasConflict() || len(request.MultiLast) > 0 || request.Batch > 0 || request.MaxBytes > 0 {
+		return nil, api.ErrBadRequest
 	}
 	s, err := e.stream(r)
 	if err != nil {
@@ -66,9 +69,9 @@ func (e *engine) messageGet(r *apiRequest) (any, *apiError) {
 }
 
 // answer returns the result as a JSON object.
-func (q *search) answer() (any, *apiError) {
+func (q *search) answer() (any, *api.Error) {
 	if !q.found {
-		return nil, errNoMessage
+		return nil, api.ErrNoMessage
 	}
 	m := q.message
 	if q.request.NoHeader {
@@ -82,20 +85,20 @@ func (q *search) answer() (any, *apiError) {
 		Time    time.Time `json:"time"`
 	}
 	return struct {
-		responseHead
+		api.Head
 		Message message `json:"message"`
-	}{newHead("stream_msg_get"), message{string(m.Subject), m.Seq, m.Header, m.Payload, unixTime(m.Time)}}, nil
+	}{api.NewHead("stream_msg_get"), message{string(m.Subject), m.Seq, m.Header, m.Payload, clock.UnixTime(m.Time)}}, nil
 }
 
-func (e *engine) messageDelete(r *apiRequest) (any, *apiError) {
+func (e *engine) messageDelete(r *api.Request) (any, *api.Error) {
 	var request struct {
 		Seq     uint64 `json:"seq"`
 		NoErase bool   `json:"no_erase"` // ignored: the data stays on disk until its file is written again
 	}
-	if text := string(bytes.Join(bytes.Fields(r.payload), nil)); text == "" || text == "{}" {
-		return nil, errBadRequest
+	if text := string(bytes.Join(bytes.Fields(r.Payload), nil)); text == "" || text == "{}" {
+		return nil, api.ErrBadRequest
 	}
-	if err := r.parse(&request); err != nil {
+	if err := r.Parse(&request); err != nil {
 		return nil, err
 	}
 	s, err := e.stream(r)
@@ -103,60 +106,60 @@ func (e *engine) messageDelete(r *apiRequest) (any, *apiError) {
 	case err != nil:
 		return nil, err
 	case s.config.Sealed:
-		return nil, errSealed
+		return nil, api.ErrSealed
 	case s.config.DenyDelete:
-		return nil, apiErrorf(500, 10057, "message delete not permitted")
+		return nil, api.Errorf(500, 10057, "message delete not permitted")
 	case !s.stored.Delete(request.Seq):
 		// As in nats-server, a stream on disk has its own error for a sequence outside of its range.
-		if state := s.stored.State(); s.config.Storage == storageFile && (request.Seq < state.First || request.Seq > state.Last) {
-			return nil, apiErrorf(500, 10057, "no message found")
+		if state := s.stored.State(); s.config.Storage == api.StorageFile && (request.Seq < state.First || request.Seq > state.Last) {
+			return nil, api.Errorf(500, 10057, "no message found")
 		}
-		return nil, apiErrorf(400, 10043, "sequence %d not found", request.Seq)
+		return nil, api.Errorf(400, 10043, "sequence %d not found", request.Seq)
 	}
-	return success{newHead("stream_msg_delete"), true}, nil
+	return api.Success{Head: api.NewHead("stream_msg_delete"), Success: true}, nil
 }
 
 // directGet does the same as messageGet, but the answer is the message itself and not a JSON object
 // that contains it.
-func (e *engine) directGet(r *apiRequest) {
-	s := e.streams[r.names[0]]
+func (e *engine) directGet(r *api.Request) {
+	s := e.streams[r.Names[0]]
 	if s == nil || !s.config.AllowDirect {
-		s = e.directMirror(r.names[0])
+		s = e.directMirror(r.Names[0])
 	}
-	if s == nil || len(r.reply) == 0 {
-		e.noResponders(r.reply)
+	if s == nil || len(r.Reply) == 0 {
+		e.noResponders(r.Reply)
 		return
 	}
-	if level, ok := wire.FindHeader(r.header, headerAPILevel); ok && !hasLevel(string(level)) {
-		e.out.status(r.reply, "412 Required Api Level", "")
+	if level, ok := wire.FindHeader(r.Header, headerAPILevel); ok && !api.HasLevel(string(level)) {
+		e.out.Status(r.Reply, "412 Required Api Level", "")
 		return
 	}
-	var request getRequest
-	malformed := len(r.payload) > 0 && json.Unmarshal(r.payload, &request) != nil // unknown fields are ignored, as in nats-server
-	inSubject := len(r.names) > 1                                                 // the request's subject ends with the subject of the wanted message
+	var request api.GetRequest
+	malformed := len(r.Payload) > 0 && json.Unmarshal(r.Payload, &request) != nil // unknown fields are ignored, as in nats-server
+	inSubject := len(r.Names) > 1                                                 // the request's subject ends with the subject of the wanted message
 	// Permissions can allow only certain subjects. So the payload must not select another message.
-	selectsTwice := inSubject && (!request.selectsNothing() || request.Batch != 0 || request.UpToSeq > 0 || request.UpToTime != nil)
+	selectsTwice := inSubject && (!request.SelectsNothing() || request.Batch != 0 || request.UpToSeq > 0 || request.UpToTime != nil)
 	if inSubject {
-		request.LastFor = strings.Join(r.names[1:], ".")
+		request.LastFor = strings.Join(r.Names[1:], ".")
 	}
 	switch {
 	case malformed:
-		e.out.status(r.reply, "408 Malformed Request", "")
-	case request.selectsNothing():
-		e.out.status(r.reply, "408 Empty Request", "")
-	case selectsTwice, request.hasConflict(), request.Batch < 0:
-		e.out.status(r.reply, "408 Bad Request", "")
-	case s.config.Name != r.names[0]: // a mirror answers, after its own operations
-		reply := bytes.Clone(r.reply)
-		s.queue.submit(task{stream: s, size: taskOverhead + len(r.payload), fail: func(*apiError) { e.noResponders(reply) },
+		e.out.Status(r.Reply, "408 Malformed Request", "")
+	case request.SelectsNothing():
+		e.out.Status(r.Reply, "408 Empty Request", "")
+	case selectsTwice, request.HasConflict(), request.Batch < 0:
+		e.out.Status(r.Reply, "408 Bad Request", "")
+	case s.config.Name != r.Names[0]: // a mirror answers, after its own operations
+		reply := bytes.Clone(r.Reply)
+		s.queue.submit(task{stream: s, size: taskOverhead + len(r.Payload), fail: func(*api.Error) { e.noResponders(reply) },
 			step: once(func() { s.sendDirect(&request, reply) })})
 	default:
-		s.sendDirect(&request, r.reply)
+		s.sendDirect(&request, r.Reply)
 	}
 }
 
 // sendDirect answers a valid direct get. If one step is not enough, a task does the others.
-func (s *stream) sendDirect(request *getRequest, reply []byte) {
+func (s *stream) sendDirect(request *api.GetRequest, reply []byte) {
 	var step func(reply []byte) (done bool)
 	switch {
 	case len(request.MultiLast) > 0:
@@ -168,7 +171,7 @@ func (s *stream) sendDirect(request *getRequest, reply []byte) {
 	}
 	if !s.engine.firstStep(func() bool { return step(reply) }) {
 		target := bytes.Clone(reply)
-		s.queue.then(task{stream: s, step: func() bool { return step(target) }, fail: func(*apiError) { s.engine.noResponders(target) }})
+		s.queue.then(task{stream: s, step: func() bool { return step(target) }, fail: func(*api.Error) { s.engine.noResponders(target) }})
 	}
 }
 
@@ -178,9 +181,9 @@ func (q *search) sendDirect(reply []byte) bool {
 	case !q.step():
 		return false
 	case q.found && q.request.NoHeader:
-		out.respond(reply, nil, q.message.Payload)
+		out.Respond(reply, nil, q.message.Payload)
 	case q.found:
-		out.respond(reply, append(q.stream.directHeader(&q.message), "\r\n"...), q.message.Payload)
+		out.Respond(reply, append(q.stream.directHeader(&q.message), "\r\n"...), q.message.Payload)
 	default:
 		q.stream.endDirect(reply, "404 Message Not Found", "")
 	}
@@ -190,9 +193,9 @@ func (q *search) sendDirect(reply []byte) bool {
 // directHeader returns the header block of a message in a direct get, without the empty line at its
 // end.
 func (s *stream) directHeader(m *store.Message) []byte {
-	return fmt.Appendf(openHeader(m.Header),
+	return fmt.Appendf(output.OpenHeader(m.Header),
 		"Nats-Stream: %s\r\nNats-Subject: %s\r\nNats-Sequence: %d\r\nNats-Time-Stamp: %s\r\n",
-		s.config.Name, m.Subject, m.Seq, unixTime(m.Time).Format(time.RFC3339Nano))
+		s.config.Name, m.Subject, m.Seq, clock.UnixTime(m.Time).Format(time.RFC3339Nano))
 }
 
 // batchHeader returns the header block of one of several messages in a direct get.
@@ -244,7 +247,7 @@ func (b *directBatch) step(reply []byte) bool {
 		}
 		b.pending, b.counted = s.stored.Count(q.seq, selected), true
 	}
-	out, maxBytes := &s.engine.out, lowestLimit(maxDirectBytes, r.MaxBytes)
+	out, maxBytes := &s.engine.out, api.LowestLimit(maxDirectBytes, r.MaxBytes)
 	for budget := s.engine.meter.Step(); b.sent < r.Batch && b.sentBytes < maxBytes && b.pending > 0 && q.seq <= s.stored.State().Last; {
 		if budget.Spent() {
 			return false
@@ -260,7 +263,7 @@ func (b *directBatch) step(reply []byte) bool {
 		if !r.NoHeader {
 			header = s.batchHeader(&m, b.pending, b.last)
 		}
-		out.respond(reply, header, m.Payload)
+		out.Respond(reply, header, m.Payload)
 		b.add(&m)
 	}
 	if b.sent == 0 {

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/subject"
 )
 
@@ -16,7 +18,7 @@ const maxMultiLast = 1024
 // multiLast answers a direct get for the last messages of several subjects.
 type multiLast struct {
 	stream  *stream
-	request *getRequest
+	request *api.GetRequest
 	upTo    uint64   // later messages do not count
 	seqs    []uint64 // of the messages found so far
 	walk    store.SubjectWalk
@@ -30,11 +32,11 @@ type multiLast struct {
 	refused bool
 }
 
-func (s *stream) newMultiLast(r *getRequest) *multiLast {
+func (s *stream) newMultiLast(r *api.GetRequest) *multiLast {
 	q := &multiLast{stream: s, request: r, upTo: s.stored.State().Last, walk: store.NewSubjectWalk(r.MultiLast)}
 	switch {
 	case r.UpToTime != nil:
-		q.upTo = s.stored.SeqAt(nanoseconds(*r.UpToTime)) - 1
+		q.upTo = s.stored.SeqAt(clock.Nanoseconds(*r.UpToTime)) - 1
 	case r.UpToSeq > 0:
 		q.upTo = r.UpToSeq
 	}
@@ -62,7 +64,7 @@ func (q *multiLast) visit(name string, info store.Subject) bool {
 // step does a part of the search, or of the answer. It reports whether the answer is complete.
 func (q *multiLast) step(reply []byte) (done bool) {
 	if q.refused {
-		q.stream.engine.out.status(reply, "413 Too Many Subjects With Wildcards", "")
+		q.stream.engine.out.Status(reply, "413 Too Many Subjects With Wildcards", "")
 		return true
 	}
 	for budget := q.stream.engine.meter.Step(); !q.searched; q.stream.engine.meter.Add(1) {
@@ -103,12 +105,12 @@ func (q *multiLast) send(reply []byte) bool {
 		s.endDirect(reply, "404 No Results", "")
 		return true
 	case len(q.seqs) > maxMultiLast:
-		out.status(reply, "413 Too Many Results", "")
+		out.Status(reply, "413 Too Many Results", "")
 		return true
 	}
 	first, _ := slices.BinarySearch(q.seqs, r.Seq)
-	seqs, maxBytes := q.seqs[first+q.sent:], lowestLimit(maxDirectBytes, r.MaxBytes)
-	for budget := s.engine.meter.Step(); len(seqs) > 0 && q.sentBytes < maxBytes && !exceeds(q.sent+1, r.Batch); {
+	seqs, maxBytes := q.seqs[first+q.sent:], api.LowestLimit(maxDirectBytes, r.MaxBytes)
+	for budget := s.engine.meter.Step(); len(seqs) > 0 && q.sentBytes < maxBytes && !api.Exceeds(q.sent+1, r.Batch); {
 		if budget.Spent() {
 			return false
 		}
@@ -119,7 +121,7 @@ func (q *multiLast) send(reply []byte) bool {
 		}
 		seqs = seqs[1:]
 		s.engine.meter.Add(directWork * m.Work())
-		out.respond(reply, s.batchHeader(&m, uint64(len(seqs)), q.last), m.Payload)
+		out.Respond(reply, s.batchHeader(&m, uint64(len(seqs)), q.last), m.Payload)
 		q.add(&m)
 	}
 	s.endDirect(reply, "204 EOB", batchPosition(uint64(len(seqs)), q.last)+fmt.Sprintf("Nats-UpTo-Sequence: %d\r\n", q.upTo))

@@ -11,6 +11,8 @@ import (
 
 	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 )
 
 // cluster returns the field "cluster" for answers about streams and consumers. It names this broker
@@ -23,16 +25,16 @@ func (e *engine) cluster() *service.Cluster {
 }
 
 // info returns the stream's configuration and state for the API.
-func (s *stream) info() streamInfo {
+func (s *stream) info() api.StreamInfo {
 	state := s.stored.State()
-	info := streamInfo{Config: s.config.withLevels(), Created: s.created, Domain: s.engine.domain, Cluster: s.engine.cluster(), Now: unixTime(s.engine.wallTime(s.engine.now)), State: service.StreamState{
+	info := api.StreamInfo{Config: s.config.WithLevels(), Created: s.created, Domain: s.engine.domain, Cluster: s.engine.cluster(), Now: clock.UnixTime(s.engine.wallTime(s.engine.now)), State: service.StreamState{
 		Messages: state.Messages, Bytes: state.Bytes,
-		FirstSeq: state.First, FirstTime: unixTime(state.FirstTime),
-		LastSeq: state.Last, LastTime: unixTime(state.LastTime),
+		FirstSeq: state.First, FirstTime: clock.UnixTime(state.FirstTime),
+		LastSeq: state.Last, LastTime: clock.UnixTime(state.LastTime),
 		NumSubjects: state.Subjects, Consumers: s.consumers.numListed(),
 		NumDeleted: numDeleted(state),
 	}}
-	info.sourcesInfo = s.sourcesInfo()
+	info.SourcesInfo = s.sourcesInfo()
 	if state.Last == 0 {
 		info.State.FirstSeq = 0 // the stream never had a message
 	}
@@ -43,86 +45,86 @@ func (s *stream) info() streamInfo {
 func numDeleted(state store.State) uint64 { return state.Last + 1 - state.First - state.Messages }
 
 // checkedConfig returns the configuration of a request with all defaults, or its first error.
-func (e *engine) checkedConfig(request *streamRequest) (streamConfig, *apiError) {
-	config := request.withDefaults(&e.limits)
+func (e *engine) checkedConfig(request *api.StreamRequest) (api.StreamConfig, *api.Error) {
+	config := request.WithDefaults(&e.limits)
 	if request.Pedantic {
-		if err := request.checkPedantic(&config, &e.limits); err != nil {
+		if err := request.CheckPedantic(&config, &e.limits); err != nil {
 			return config, err
 		}
 	}
-	err := cmp.Or(config.check(&e.limits), e.checkSources(&config), e.account.checkMaxBytes(&config), config.checkReplicas())
+	err := cmp.Or(config.Check(&e.limits), e.checkSources(&config), e.account.checkMaxBytes(&config), config.CheckReplicas())
 	return config, err
 }
 
 // storeFor returns the store for a stream. It returns nil if there is no directory for streams on disk.
-func (e *engine) storeFor(config *streamConfig) *store.Store {
-	if config.Storage == storageMemory {
+func (e *engine) storeFor(config *api.StreamConfig) *store.Store {
+	if config.Storage == api.StorageMemory {
 		return e.memory
 	}
 	return e.disk
 }
 
 // checkNewStream returns an error if the account cannot have another stream with that configuration.
-func (e *engine) checkNewStream(config *streamConfig) *apiError {
+func (e *engine) checkNewStream(config *api.StreamConfig) *api.Error {
 	if err := e.checkSubjectsAreFree(config); err != nil {
 		return err
 	}
 	if e.storeFor(config) == nil {
-		return errStorage
+		return api.ErrStorage
 	}
 	if limit := e.account.MaxStreams; limit > 0 && len(e.streams) >= limit {
-		return apiErrorf(400, 10027, "maximum number of streams reached")
+		return api.Errorf(400, 10027, "maximum number of streams reached")
 	}
 	return e.checkReservation(config)
 }
 
 // checkConsumerLimits returns an error if consumers exceed limits that an update has changed.
-func (s *stream) checkConsumerLimits(limits consumerLimits) *apiError {
+func (s *stream) checkConsumerLimits(limits api.ConsumerLimits) *api.Error {
 	if limits == s.config.ConsumerLimits {
 		return nil
 	}
 	var names []string
 	for _, c := range s.consumers.inOrder {
-		if exceeds(c.config.InactiveThreshold, limits.InactiveThreshold) || exceeds(c.config.MaxAckPending, limits.MaxAckPending) {
+		if api.Exceeds(c.config.InactiveThreshold, limits.InactiveThreshold) || api.Exceeds(c.config.MaxAckPending, limits.MaxAckPending) {
 			names = append(names, c.name)
 		}
 	}
 	if len(names) > 0 {
-		return apiErrorf(500, 10069, "change to limits violates consumers: %s", strings.Join(names, ", "))
+		return api.Errorf(500, 10069, "change to limits violates consumers: %s", strings.Join(names, ", "))
 	}
 	return nil
 }
 
-func (e *engine) streamCreate(r *apiRequest) (any, *apiError) {
-	request, err := r.parseStreamRequest()
+func (e *engine) streamCreate(r *api.Request) (any, *api.Error) {
+	request, err := r.ParseStream()
 	switch {
 	case err != nil:
 		return nil, err
 	case strings.ContainsAny(request.Name, `\/`):
-		return nil, apiErrorf(400, 10128, "Stream name can not contain path separators")
+		return nil, api.Errorf(400, 10128, "Stream name can not contain path separators")
 	case request.Sealed:
-		return nil, errStreamConfig("stream configuration for create can not be sealed")
+		return nil, api.ErrStreamConfig("stream configuration for create can not be sealed")
 	case request.MirrorDirect && request.Mirror == nil:
-		return nil, errStreamConfig("stream has no mirror but does have mirror direct")
+		return nil, api.ErrStreamConfig("stream has no mirror but does have mirror direct")
 	}
 	config, err := e.checkedConfig(&request)
 	if err != nil {
 		return nil, err
 	}
 	if s := e.streams[config.Name]; s != nil {
-		if !s.config.equal(&config) {
-			return nil, apiErrorf(400, 10058, "stream name already in use with a different configuration")
+		if !s.config.Equal(&config) {
+			return nil, api.Errorf(400, 10058, "stream name already in use with a different configuration")
 		}
-		return streamResponse{newHead("stream_create"), s.info(), true}, nil
+		return api.StreamResponse{Head: api.NewHead("stream_create"), StreamInfo: s.info(), DidCreate: true}, nil
 	}
 	if e.isBeingRestored(config.Name) {
-		return nil, apiErrorf(400, 10058, "stream name already in use by a restore")
+		return nil, api.Errorf(400, 10058, "stream name already in use by a restore")
 	}
 	if err := e.checkNewStream(&config); err != nil {
 		return nil, err
 	}
-	created := unixTime(e.wallTime(e.now))
-	stored := e.storeFor(&config).Create(e.account.storedName(config.Name), config.storeLimits(), storedConfig[streamConfig]{config, created}.encode())
+	created := clock.UnixTime(e.wallTime(e.now))
+	stored := e.storeFor(&config).Create(e.account.storedName(config.Name), config.StoreLimits(), storedConfig[api.StreamConfig]{config, created}.encode())
 	if config.FirstSeq > 1 {
 		stored.Skip(config.FirstSeq - 1)
 	}
@@ -131,67 +133,67 @@ func (e *engine) streamCreate(r *apiRequest) (any, *apiError) {
 		e.warn("compression is not supported: messages of the stream are stored uncompressed", "stream", config.Name)
 	}
 	e.adviseStream(s, "CREATED", "create")
-	return streamResponse{newHead("stream_create"), s.info(), true}, nil
+	return api.StreamResponse{Head: api.NewHead("stream_create"), StreamInfo: s.info(), DidCreate: true}, nil
 }
 
-func (e *engine) streamUpdate(r *apiRequest) (any, *apiError) {
-	request, err := r.parseStreamRequest()
+func (e *engine) streamUpdate(r *api.Request) (any, *api.Error) {
+	request, err := r.ParseStream()
 	if err != nil {
 		return nil, err
 	}
 	config, err := e.checkedConfig(&request)
-	if err != nil && err != errReplicas { // nats-server reports a missing stream before the replicas
+	if err != nil && err != api.ErrReplicas { // nats-server reports a missing stream before the replicas
 		return nil, err
 	}
 	s, errStream := e.stream(r)
 	if err := cmp.Or(errStream, err); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(config.checkUpdate(&s.config), config.checkMirrorUpdate(&s.config.sourcesConfig), s.checkConsumerLimits(config.ConsumerLimits),
+	if err := cmp.Or(config.CheckUpdate(&s.config), config.CheckMirrorUpdate(&s.config.SourcesConfig), s.checkConsumerLimits(config.ConsumerLimits),
 		e.checkSubjectsAreFree(&config), e.checkReservation(&config)); err != nil {
 		return nil, err
 	}
 	s.update(config)
-	return s.answerLast(r, func() any { return streamResponse{responseHead: newHead("stream_update"), streamInfo: s.info()} })
+	return s.answerLast(r, func() any { return api.StreamResponse{Head: api.NewHead("stream_update"), StreamInfo: s.info()} })
 }
 
-func (e *engine) streamDelete(r *apiRequest) (any, *apiError) {
+func (e *engine) streamDelete(r *api.Request) (any, *api.Error) {
 	s, err := e.stream(r)
 	if err != nil {
 		return nil, err
 	}
 	disk := e.disk
-	r.reply = bytes.Clone(r.reply) // it is in a read buffer
+	r.Reply = bytes.Clone(r.Reply) // it is in a read buffer
 	e.removeStream(s)
 	s.queue.then(task{step: once(func() {
-		if s.config.Storage == storageFile && (e.disk != disk || e.suspended != nil) { // the store has failed, so the stream may be back
-			err = errUnavailable
+		if s.config.Storage == api.StorageFile && (e.disk != disk || e.suspended != nil) { // the store has failed, so the stream may be back
+			err = api.ErrUnavailable
 		}
-		e.answer(r, success{newHead("stream_delete"), true}, err)
+		e.answer(r, api.Success{Head: api.NewHead("stream_delete"), Success: true}, err)
 	})})
 	return answersLater, nil
 }
 
-func (e *engine) streamPurge(r *apiRequest) (any, *apiError) {
+func (e *engine) streamPurge(r *api.Request) (any, *api.Error) {
 	var request struct {
 		Filter string `json:"filter"`
 		Seq    uint64 `json:"seq"`
 		Keep   uint64 `json:"keep"`
 	}
-	if err := r.parse(&request); err != nil {
+	if err := r.Parse(&request); err != nil {
 		return nil, err
 	}
 	if request.Seq > 0 && request.Keep > 0 {
-		return nil, errBadRequest
+		return nil, api.ErrBadRequest
 	}
 	s, err := e.stream(r)
 	switch {
 	case err != nil:
 		return nil, err
 	case s.config.Sealed:
-		return nil, errSealed
+		return nil, api.ErrSealed
 	case s.config.DenyPurge:
-		return nil, apiErrorf(500, 10110, "stream purge not permitted")
+		return nil, api.Errorf(500, 10110, "stream purge not permitted")
 	}
 	scope := purgeScope{end: cmp.Or(request.Seq, math.MaxUint64), keep: request.Keep}
 	if request.Filter != "" && request.Filter != ">" {
@@ -203,21 +205,21 @@ func (e *engine) streamPurge(r *apiRequest) (any, *apiError) {
 	s.queue.then(p.task())
 	return s.answerLast(r, func() any {
 		return struct {
-			success
+			api.Success
 			Purged uint64 `json:"purged"`
-		}{success{newHead("stream_purge"), true}, p.purged}
+		}{api.Success{Head: api.NewHead("stream_purge"), Success: true}, p.purged}
 	})
 }
 
 // listStreams returns the streams for a list request, sorted by name, and the offset at which the
 // answer must start. If the request has a subject, it returns only the streams that store messages
 // with it.
-func (e *engine) listStreams(r *apiRequest) (list []*stream, offset int, err *apiError) {
+func (e *engine) listStreams(r *api.Request) (list []*stream, offset int, err *api.Error) {
 	var request struct {
 		Offset  int    `json:"offset"`
 		Subject string `json:"subject"`
 	}
-	if err := r.parse(&request); err != nil {
+	if err := r.Parse(&request); err != nil {
 		return nil, 0, err
 	}
 	if request.Subject == "" {
@@ -229,7 +231,7 @@ func (e *engine) listStreams(r *apiRequest) (list []*stream, offset int, err *ap
 	return list, request.Offset, nil
 }
 
-func (e *engine) streamNames(r *apiRequest) (any, *apiError) {
+func (e *engine) streamNames(r *api.Request) (any, *api.Error) {
 	list, offset, err := e.listStreams(r)
 	if err != nil {
 		return nil, err
@@ -238,27 +240,27 @@ func (e *engine) streamNames(r *apiRequest) (any, *apiError) {
 	for _, s := range list {
 		names = append(names, s.config.Name)
 	}
-	part, p := pageOf(names, offset, namesLimit)
+	part, p := api.PageOf(names, offset, api.NamesLimit)
 	return struct {
-		responseHead
-		page
+		api.Head
+		api.Page
 		Streams []string `json:"streams"`
-	}{newHead("stream_names"), p, part}, nil
+	}{api.NewHead("stream_names"), p, part}, nil
 }
 
-func (e *engine) streamList(r *apiRequest) (any, *apiError) {
+func (e *engine) streamList(r *api.Request) (any, *api.Error) {
 	list, offset, err := e.listStreams(r)
 	if err != nil {
 		return nil, err
 	}
-	part, p := pageOf(list, offset, listLimit)
-	infos := make([]streamInfo, len(part))
+	part, p := api.PageOf(list, offset, api.ListLimit)
+	infos := make([]api.StreamInfo, len(part))
 	for i, s := range part {
 		infos[i] = s.info()
 	}
 	return struct {
-		responseHead
-		page
-		Streams []streamInfo `json:"streams"`
-	}{newHead("stream_list"), p, infos}, nil
+		api.Head
+		api.Page
+		Streams []api.StreamInfo `json:"streams"`
+	}{api.NewHead("stream_list"), p, infos}, nil
 }

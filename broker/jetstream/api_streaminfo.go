@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"strconv"
 
+	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/subject"
 )
 
@@ -24,9 +25,9 @@ const subjectsLimit = 100_000
 // restored stream can have any length.
 const maxDeleted = 2_000_000
 
-func (e *engine) streamInfo(r *apiRequest) (any, *apiError) {
+func (e *engine) streamInfo(r *api.Request) (any, *api.Error) {
 	var request streamInfoRequest
-	if err := r.parse(&request); err != nil {
+	if err := r.Parse(&request); err != nil {
 		return nil, err
 	}
 	s, err := e.stream(r)
@@ -37,7 +38,7 @@ func (e *engine) streamInfo(r *apiRequest) (any, *apiError) {
 	if request.Deleted {
 		state := s.stored.State()
 		if n := numDeleted(state); n > maxDeleted {
-			return nil, apiErrorf(400, errBadRequest.ErrCode, "deleted_details: the stream has %d deleted messages, maximum allowed is %d", n, maxDeleted)
+			return nil, api.Errorf(400, api.ErrBadRequest.ErrCode, "deleted_details: the stream has %d deleted messages, maximum allowed is %d", n, maxDeleted)
 		}
 		l.endSeq = state.Last + 1
 	}
@@ -51,7 +52,7 @@ func (e *engine) streamInfo(r *apiRequest) (any, *apiError) {
 // in these steps, too, because that takes most of the time.
 type stateLists struct {
 	stream            *stream
-	deleted, subjects jsonList
+	deleted, subjects api.JsonList
 	// The sequences from nextSeq to before endSeq are not examined yet.
 	nextSeq, endSeq uint64
 	// pattern selects the subjects. The next step begins with nextSubject.
@@ -67,7 +68,7 @@ func (l *stateLists) listDeleted() bool {
 		list, l.nextSeq = l.stream.stored.Missing(l.nextSeq, l.stream.engine.meter.Step())
 		l.stream.engine.meter.Add(len(list) / 2) // for encoding
 		for _, seq := range list {
-			part := l.deleted.next()
+			part := l.deleted.Next()
 			*part = strconv.AppendUint(*part, seq, 10)
 		}
 	}
@@ -90,8 +91,8 @@ func (l *stateLists) listSubjects() bool {
 		meter.Add(1) // for matching and encoding
 		if name == l.pattern || subject.Match(l.pattern, name) {
 			if l.total >= l.offset && l.total-l.offset < subjectsLimit {
-				part := l.subjects.next()
-				*part = strconv.AppendUint(append(append(*part, quote(name)...), ':'), messages, 10)
+				part := l.subjects.Next()
+				*part = strconv.AppendUint(append(append(*part, api.Quote(name)...), ':'), messages, 10)
 			}
 			l.total++
 		}
@@ -103,20 +104,20 @@ func (l *stateLists) listSubjects() bool {
 }
 
 // answer returns the stream's configuration and state, with the lists.
-func (l *stateLists) answer() (any, *apiError) {
-	var p page
+func (l *stateLists) answer() (any, *api.Error) {
+	var p api.Page
 	if l.total > 0 {
-		p = page{Total: l.total, Offset: min(l.offset, l.total), Limit: subjectsLimit}
+		p = api.Page{Total: l.total, Offset: min(l.offset, l.total), Limit: subjectsLimit}
 	}
 	text, _ := json.Marshal(struct { // can always be encoded
-		streamResponse
-		page
-	}{streamResponse{responseHead: newHead("stream_info"), streamInfo: l.stream.info()}, p})
+		api.StreamResponse
+		api.Page
+	}{api.StreamResponse{Head: api.NewHead("stream_info"), StreamInfo: l.stream.info()}, p})
 	// This is the last field of the state. Only the configuration, which is before the state, can have
 	// a key with the same name.
 	i := bytes.LastIndex(text, []byte(`"consumer_count":`))
-	parts := encodedJSON{text[:i]}
-	parts = l.subjects.appendTo(parts, `"subjects":{`, "},")
-	parts = l.deleted.appendTo(parts, `"deleted":[`, "],")
+	parts := api.EncodedJSON{text[:i]}
+	parts = l.subjects.AppendTo(parts, `"subjects":{`, "},")
+	parts = l.deleted.AppendTo(parts, `"deleted":[`, "],")
 	return append(parts, text[i:]), nil
 }

@@ -10,6 +10,8 @@ import (
 	"vigil/broker/internal/archive"
 	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
@@ -49,7 +51,7 @@ const (
 	compressWork = 16
 )
 
-func (e *engine) streamSnapshot(r *apiRequest) (any, *apiError) {
+func (e *engine) streamSnapshot(r *api.Request) (any, *api.Error) {
 	var request struct {
 		Target      string `json:"deliver_subject"`
 		NoConsumers bool   `json:"no_consumers"`
@@ -57,7 +59,7 @@ func (e *engine) streamSnapshot(r *apiRequest) (any, *apiError) {
 		WindowSize  int    `json:"window_size"`
 		Check       bool   `json:"jsck"` // the store always checks the messages that it reads
 	}
-	if err := r.parseTransfer(&request); err != nil {
+	if err := r.ParseTransfer(&request); err != nil {
 		return nil, err
 	}
 	s, err := e.stream(r)
@@ -65,13 +67,13 @@ func (e *engine) streamSnapshot(r *apiRequest) (any, *apiError) {
 	case err != nil:
 		return nil, err
 	case !subject.ValidPublish(request.Target) || len(request.Target) > wire.DefaultMaxControlLine:
-		return nil, apiErrorf(400, 10015, "deliver subject not valid")
+		return nil, api.Errorf(400, 10015, "deliver subject not valid")
 	case len(e.transfers) >= maxTransfers:
-		return nil, apiErrorf(500, 10064, "snapshot failed: %d backups and restores are in progress", maxTransfers)
+		return nil, api.Errorf(500, 10064, "snapshot failed: %d backups and restores are in progress", maxTransfers)
 	}
 	state := s.info().State
 	b := &backup{stream: s, view: s.stored.View(), nextSeq: max(state.FirstSeq, 1), lastSeq: state.LastSeq,
-		target: []byte(request.Target), ackPrefix: "$JS.SNAPSHOT.ACK." + s.config.Name + "." + e.randomName(), deadline: after(e.now, subscriberTimeout)}
+		target: []byte(request.Target), ackPrefix: "$JS.SNAPSHOT.ACK." + s.config.Name + "." + e.randomName(), deadline: clock.After(e.now, subscriberTimeout)}
 	b.chunkSize = min(max(cmp.Or(request.ChunkSize, defaultChunk), minChunk), maxChunk)
 	b.window = max(min(cmp.Or(request.WindowSize, defaultChunkWindow), maxChunkWindow)/b.chunkSize, 1)
 	if !request.NoConsumers {
@@ -79,15 +81,15 @@ func (e *engine) streamSnapshot(r *apiRequest) (any, *apiError) {
 	}
 	archived := state
 	archived.Consumers = len(b.consumers)
-	b.writer = archive.NewWriter(encodeConfig(archived), e.wallTime(e.now))
+	b.writer = archive.NewWriter(api.Encode(archived), e.wallTime(e.now))
 	b.transfer = transfer{engine: e, event: "SNAPSHOT", streamName: s.config.Name, unsubscribe: e.listen(b.ackPrefix+".>", b.handleAck), release: b.view.Close}
 	b.start(b.step)
 	b.advise("CREATE", "snapshot_create", map[string]any{"state": state})
 	return struct {
-		responseHead
-		Config streamConfig        `json:"config"`
+		api.Head
+		Config api.StreamConfig    `json:"config"`
 		State  service.StreamState `json:"state"`
-	}{newHead(r.kind), s.config, state}, nil
+	}{api.NewHead(r.Kind), s.config, state}, nil
 }
 
 // addConsumers records the state of all consumers that clients can list. It encodes the first ones, so that a small
@@ -117,7 +119,7 @@ func (b *backup) step() (next int64) {
 	case e.streams[b.streamName] != b.stream:
 		return b.fail(500, "the stream was deleted, or its store has failed")
 	case !b.hadListener && b.sent == 0 && e.now < b.deadline:
-		return after(e.now, subscriberInterval)
+		return clock.After(e.now, subscriberInterval)
 	case !listens && (b.hadListener || e.findSubscriber(b.target, false) == 0):
 		return b.fail(408, "No Interest")
 	case b.unacked >= b.window && e.now < b.deadline:
@@ -128,7 +130,7 @@ func (b *backup) step() (next int64) {
 		b.sendChunks()
 	case b.complete:
 		if b.writer.Len() > 0 {
-			e.out.respond(b.target, nil, b.writer.Take(b.chunkSize))
+			e.out.Respond(b.target, nil, b.writer.Take(b.chunkSize))
 		}
 		return b.finish("204", nil)
 	default:
@@ -145,9 +147,9 @@ func (b *backup) sendChunks() {
 	for budget := e.meter.Step(); !budget.Spent() && b.writer.Len() >= b.chunkSize && b.unacked < b.window; e.meter.Add(b.chunkSize / deliveredPerWork) {
 		b.sent++
 		b.unacked++
-		e.out.message(b.target, b.target, fmt.Appendf(nil, "%s.%d.%d", b.ackPrefix, b.chunkSize, b.sent), nil, b.writer.Take(b.chunkSize))
+		e.out.Message(b.target, b.target, fmt.Appendf(nil, "%s.%d.%d", b.ackPrefix, b.chunkSize, b.sent), nil, b.writer.Take(b.chunkSize))
 	}
-	b.deadline = after(e.now, transferTimeout)
+	b.deadline = clock.After(e.now, transferTimeout)
 }
 
 // write adds a part of a consumer, or some messages, to the archive.
@@ -185,7 +187,7 @@ func (b *backup) fail(code int, cause string) (never int64) {
 
 // finish sends the empty message that ends a backup. more has further fields for the advisory.
 func (b *backup) finish(status string, more map[string]any) (never int64) {
-	b.engine.out.status(b.target, status, "")
+	b.engine.out.Status(b.target, status, "")
 	b.end()
 	b.advise("COMPLETE", "snapshot_complete", more)
 	return math.MaxInt64

@@ -5,6 +5,9 @@ import (
 
 	"vigil/broker/internal/archive"
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/seqs"
 )
 
 // consumerBackup makes the entry of a consumer in an archive, in steps. The entry has the position and the
@@ -13,19 +16,19 @@ type consumerBackup struct {
 	consumer *streamConsumer
 	entry    *archive.ConsumerEntry // nil until collect has begun
 	// These are copies, because the consumer can change before it is encoded.
-	config           consumerConfig
+	config           api.ConsumerConfig
 	delivered, floor sequencePair
 	nextSeq          uint64
 	lastSeq          uint64 // of the stream
 	// These messages are not in the entry yet.
-	unacked, exhausted seqSet
+	unacked, exhausted seqs.Set
 	selected           []uint64
 }
 
 // newBackup encodes nothing, because one request calls it for all consumers.
 func (c *streamConsumer) newBackup() consumerBackup {
 	return consumerBackup{consumer: c, config: c.config, delivered: c.delivered, floor: c.ackFloor(), nextSeq: c.nextSeq,
-		lastSeq: c.stream.stored.NextSeq() - 1, unacked: c.unacked.seqs.clone(), exhausted: c.exhausted.clone(), selected: c.selected}
+		lastSeq: c.stream.stored.NextSeq() - 1, unacked: c.unacked.seqs.Clone(), exhausted: c.exhausted.Clone(), selected: c.selected}
 }
 
 // entryWork is the work of newEntry, and encodeWork the work to add a message to the entry.
@@ -36,7 +39,7 @@ func (b *consumerBackup) newEntry() *archive.ConsumerEntry {
 		Delivered: archive.SequencePair{Consumer: b.delivered.consumer, Stream: min(b.delivered.stream, b.lastSeq)},
 		AckFloor:  archive.SequencePair{Consumer: b.floor.consumer, Stream: min(b.floor.stream, b.lastSeq)},
 	}
-	return archive.NewConsumerEntry(&archive.Consumer{Name: b.consumer.name, Config: encodeConfig(&b.config), State: state,
+	return archive.NewConsumerEntry(&archive.Consumer{Name: b.consumer.name, Config: api.Encode(&b.config), State: state,
 		Extra: archive.Extra{Created: b.consumer.created, NextSeq: b.nextSeq}})
 }
 
@@ -61,16 +64,16 @@ func (b *consumerBackup) collect(budget store.Budget) bool {
 		b.entry = b.newEntry()
 		meter.Add(entryWork)
 	}
-	for first := true; b.unacked.len()+b.exhausted.len()+len(b.selected) > 0; first = false {
+	for first := true; b.unacked.Len()+b.exhausted.Len()+len(b.selected) > 0; first = false {
 		if !first && budget.Spent() {
 			return false
 		}
 		meter.Add(encodeWork)
 		switch {
-		case b.unacked.len() > 0:
-			b.addUnacked(b.unacked.pop())
-		case b.exhausted.len() > 0:
-			b.entry.AddRedelivered(b.exhausted.pop(), uint64(max(b.consumer.config.MaxDeliver, 1)))
+		case b.unacked.Len() > 0:
+			b.addUnacked(b.unacked.Pop())
+		case b.exhausted.Len() > 0:
+			b.entry.AddRedelivered(b.exhausted.Pop(), uint64(max(b.consumer.config.MaxDeliver, 1)))
 		default:
 			b.entry.AddSelected(b.selected[0])
 			b.selected = b.selected[1:]
@@ -81,8 +84,8 @@ func (b *consumerBackup) collect(budget store.Budget) bool {
 
 func (b *consumerBackup) addUnacked(seq uint64) {
 	c, e := b.consumer, b.consumer.stream.engine
-	if c.exhausted.has(seq) { // it has reached max_deliver during the backup
-		b.exhausted.add(seq)
+	if c.exhausted.Has(seq) { // it has reached max_deliver during the backup
+		b.exhausted.Add(seq)
 		return
 	}
 	d := c.unacked.bySeq.get(seq)
@@ -94,7 +97,7 @@ func (b *consumerBackup) addUnacked(seq uint64) {
 	if d.queued {
 		due = e.now
 	}
-	waitsSince := after(due, time.Duration(e.clockOffset)) - int64(c.ackWait(d.deliveries))
+	waitsSince := clock.After(due, time.Duration(e.clockOffset)) - int64(c.ackWait(d.deliveries))
 	b.entry.AddPending(seq, archive.Pending{Sequence: number, Timestamp: waitsSince})
 	if d.deliveries > 1 {
 		b.entry.AddRedelivered(seq, uint64(d.deliveries-1))

@@ -9,6 +9,9 @@ import (
 	"math"
 	"strconv"
 	"time"
+
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 )
 
 // The messages of an atomic batch wait in memory until the last one commits it. The engine then checks
@@ -31,8 +34,8 @@ const (
 )
 
 var (
-	errIncompleteBatch = apiErrorf(400, 10176, "atomic publish batch is incomplete")
-	errBatchLevel      = apiErrorf(412, 10185, "JetStream minimum api level required")
+	errIncompleteBatch = api.Errorf(400, 10176, "atomic publish batch is incomplete")
+	errBatchLevel      = api.Errorf(412, 10185, "JetStream minimum api level required")
 )
 
 // batches has the unfinished batches of a stream, by ID.
@@ -46,7 +49,7 @@ type atomicBatch struct {
 	bytes    int   // total length of the messages
 	timeout  int64 // on the monotonic clock
 	// refused is set if a message has found no space. The batch then has no messages, and only repeats this error.
-	refused *apiError
+	refused *api.Error
 }
 
 // memory returns the memory for the messages that wait, in bytes.
@@ -80,7 +83,7 @@ func (s *stream) mayStartBatch(count func(*stream) int, perStream, total int) bo
 
 // nextBatchTimeout returns the time at which a batch ends if it gets no further message.
 func (s *stream) nextBatchTimeout() int64 {
-	at := after(s.engine.now, cmp.Or(s.engine.limits.BatchTimeout, batchTimeout))
+	at := clock.After(s.engine.now, cmp.Or(s.engine.limits.BatchTimeout, batchTimeout))
 	s.wakeAt(at)
 	return at
 }
@@ -121,16 +124,16 @@ func takeAPILevel(msg *newMessage) bool {
 		return true
 	}
 	msg.header = headers(msg.header).without(headerAPILevel + ":")
-	return hasLevel(string(level))
+	return api.HasLevel(string(level))
 }
 
 // acknowledgeBatch sends the ack for a whole batch. seq is the sequence of its last message.
 func (s *stream) acknowledgeBatch(reply []byte, seq uint64, duplicate bool, id string, count uint64) {
-	s.engine.acknowledge(s, reply, seq, duplicate, fmt.Appendf(nil, `"batch":%s,"count":%d`, quote(id), count))
+	s.engine.acknowledge(s, reply, seq, duplicate, fmt.Appendf(nil, `"batch":%s,"count":%d`, api.Quote(id), count))
 }
 
 // publishAtomic handles a message of an atomic batch. It sends the answer, unless it returns an error.
-func (s *stream) publishAtomic(id string, msg *newMessage) *apiError {
+func (s *stream) publishAtomic(id string, msg *newMessage) *api.Error {
 	e, h := s.engine, headers(msg.header)
 	if err := s.checkAccepts(msg); err != nil {
 		return err
@@ -138,11 +141,11 @@ func (s *stream) publishAtomic(id string, msg *newMessage) *apiError {
 	number, err := strconv.ParseUint(string(h.get("Nats-Batch-Sequence")), 10, 64)
 	switch {
 	case !s.config.AllowAtomic:
-		return apiErrorf(400, 10174, "atomic publish is disabled")
+		return api.Errorf(400, 10174, "atomic publish is disabled")
 	case len(id) > maxBatchID:
-		return apiErrorf(400, 10179, "atomic publish batch ID is invalid")
+		return api.Errorf(400, 10179, "atomic publish batch ID is invalid")
 	case err != nil:
-		return apiErrorf(400, 10175, "atomic publish sequence is missing")
+		return api.Errorf(400, 10175, "atomic publish sequence is missing")
 	}
 	if err := s.checkSpaceToStage(id, msg); err != nil {
 		return err
@@ -154,7 +157,7 @@ func (s *stream) publishAtomic(id string, msg *newMessage) *apiError {
 	}
 	if commit == nil {
 		e.measure(s)
-		e.out.respond(msg.reply, nil, nil)
+		e.out.Respond(msg.reply, nil, nil)
 		return nil
 	}
 	messages := s.batches.atomic[id].messages
@@ -179,7 +182,7 @@ func (s *stream) publishAtomic(id string, msg *newMessage) *apiError {
 	}
 	reply := bytes.Clone(msg.reply)
 	s.queue.then(task{stream: s, step: once(func() { s.acknowledgeBatch(reply, last, false, id, uint64(len(messages))) }),
-		fail: func(err *apiError) { e.publishError(reply, s.config.Name, err) }})
+		fail: func(err *api.Error) { e.publishError(reply, s.config.Name, err) }})
 	return nil
 }
 
@@ -195,7 +198,7 @@ func (s *stream) batchTask(m *newMessage, stored int64, seq *uint64) task {
 
 // stage adds a message to an atomic batch. number is its position there, from 1. After an error, the
 // batch does not exist.
-func (s *stream) stage(id string, number uint64, commit []byte, onlyEnds bool, msg *newMessage) *apiError {
+func (s *stream) stage(id string, number uint64, commit []byte, onlyEnds bool, msg *newMessage) *api.Error {
 	limit, count := cmp.Or(s.engine.limits.MaxBatchMessages, maxBatchMessages), number
 	if onlyEnds {
 		count--
@@ -209,7 +212,7 @@ func (s *stream) stage(id string, number uint64, commit []byte, onlyEnds bool, m
 	case number != 1:
 		return errIncompleteBatch
 	case !s.mayStartBatch(func(s *stream) int { return len(s.batches.atomic) }, maxAtomicBatchesPerStream, maxAtomicBatches):
-		return apiErrorf(429, 10210, "atomic publish too many inflight")
+		return api.Errorf(429, 10210, "atomic publish too many inflight")
 	default:
 		b = new(atomicBatch)
 		s.batches.atomic[id] = b
@@ -218,7 +221,7 @@ func (s *stream) stage(id string, number uint64, commit []byte, onlyEnds bool, m
 	switch {
 	case commit != nil && !onlyEnds && string(commit) != "1":
 		delete(s.batches.atomic, id)
-		return apiErrorf(400, 10200, "atomic publish batch commit is invalid")
+		return api.Errorf(400, 10200, "atomic publish batch commit is invalid")
 	case !takeAPILevel(msg):
 		s.abandonBatch(id, "unsupported")
 		return errBatchLevel
@@ -239,6 +242,6 @@ func (s *stream) stage(id string, number uint64, commit []byte, onlyEnds bool, m
 	return nil
 }
 
-func errLargeBatch(limit any) *apiError {
-	return apiErrorf(400, 10199, "atomic publish batch is too large: %v", limit)
+func errLargeBatch(limit any) *api.Error {
+	return api.Errorf(400, 10199, "atomic publish batch is too large: %v", limit)
 }

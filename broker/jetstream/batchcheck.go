@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 )
 
 // checkedBatch describes the messages of an atomic batch that have passed the checks. They are not
@@ -37,7 +38,7 @@ func (s *stream) lastBefore(msg *newMessage, subject []byte) (store.Message, boo
 // checkSpaceToStage returns an error if there is no space for the next message of an atomic batch. The batch is then
 // lost, so its messages free their space at once. Its commit gets the same error, because publishers often wait only
 // for that answer.
-func (s *stream) checkSpaceToStage(id string, msg *newMessage) *apiError {
+func (s *stream) checkSpaceToStage(id string, msg *newMessage) *api.Error {
 	b, err := s.batches.atomic[id], s.engine.checkUsage(s, msg, "")
 	if b == nil {
 		return err
@@ -75,7 +76,7 @@ func (s *stream) withSpaceReserved(messages []*newMessage) iter.Seq[*newMessage]
 }
 
 // checkBatch returns an error if one of the messages of an atomic batch cannot be stored.
-func (s *stream) checkBatch(messages []*newMessage) *apiError {
+func (s *stream) checkBatch(messages []*newMessage) *api.Error {
 	b := &checkedBatch{ids: make(map[string]bool), subjects: make(map[string]checkedSubject)}
 	for _, msg := range messages {
 		msg.batch = b
@@ -84,7 +85,7 @@ func (s *stream) checkBatch(messages []*newMessage) *apiError {
 		}
 		id, first, err := s.checkMessage(msg)
 		if first > 0 || id != "" && b.ids[id] {
-			return apiErrorf(400, 10201, "atomic publish batch contains duplicate message id")
+			return api.Errorf(400, 10201, "atomic publish batch contains duplicate message id")
 		}
 		if err != nil {
 			return err
@@ -92,7 +93,7 @@ func (s *stream) checkBatch(messages []*newMessage) *apiError {
 		earlier := b.subjects[string(msg.subject)].messages
 		switch rollup := headers(msg.header).rollup(); {
 		case rollup == rollupSubject && earlier > 0, rollup == rollupAll && b.messages > 0:
-			return apiErrorf(500, 10111, "batch rollup %s invalid", rollup)
+			return api.Errorf(500, 10111, "batch rollup %s invalid", rollup)
 		}
 		b.ids[id], b.subjects[string(msg.subject)] = true, checkedSubject{msg, earlier + 1}
 		b.messages, b.bytes = b.messages+1, b.bytes+uint64(s.sizeOf(msg))
@@ -105,15 +106,15 @@ func (s *stream) checkBatch(messages []*newMessage) *apiError {
 
 // checkExpected refuses the expectations of a message that earlier messages of its batch affect. last
 // is the last sequence of the stream.
-func (b *checkedBatch) checkExpected(msg *newMessage, last uint64) *apiError {
-	h, errAffected := headers(msg.header), apiErrorf(400, 10164, "wrong last sequence")
+func (b *checkedBatch) checkExpected(msg *newMessage, last uint64) *api.Error {
+	h, errAffected := headers(msg.header), api.Errorf(400, 10164, "wrong last sequence")
 	subject := msg.subject
 	if h.has(expectedSubject) {
 		subject = h.get(expectedSubject)
 	}
 	switch {
 	case h.has(expectedLastMsgID):
-		return apiErrorf(400, 10177, "atomic publish unsupported header used: %s", expectedLastMsgID)
+		return api.Errorf(400, 10177, "atomic publish unsupported header used: %s", expectedLastMsgID)
 	case h.has(expectedLastSeq) && b.messages > 0:
 		if string(h.get(expectedLastSeq)) != strconv.FormatUint(last+b.messages, 10) {
 			return errWrongLast(last + b.messages)
@@ -127,18 +128,18 @@ func (b *checkedBatch) checkExpected(msg *newMessage, last uint64) *apiError {
 
 // checkBatchLimits returns an error if the checked messages together exceed a limit of the stream.
 // msg is the last of them.
-func (s *stream) checkBatchLimits(b *checkedBatch, msg *newMessage) *apiError {
+func (s *stream) checkBatchLimits(b *checkedBatch, msg *newMessage) *api.Error {
 	c, state := &s.config, s.stored.State()
 	switch {
-	case c.Discard != discardNew:
+	case c.Discard != api.DiscardNew:
 		return nil
-	case exceeds(int64(state.Messages+b.messages), c.MaxMsgs):
+	case api.Exceeds(int64(state.Messages+b.messages), c.MaxMsgs):
 		return errMaxMessages
-	case exceeds(int64(state.Bytes+b.bytes), c.MaxBytes):
+	case api.Exceeds(int64(state.Bytes+b.bytes), c.MaxBytes):
 		return errMaxBytes
 	case c.DiscardNewPerSubject && !headers(msg.header).has(headerRollup):
 		_, _, stored := s.stored.Extent(store.Filter{string(msg.subject)})
-		if exceeds(int64(stored+b.subjects[string(msg.subject)].messages), c.MaxMsgsPerSubject) {
+		if api.Exceeds(int64(stored+b.subjects[string(msg.subject)].messages), c.MaxMsgsPerSubject) {
 			return errMaxPerSubject
 		}
 	}

@@ -40,7 +40,7 @@ const defaultMaxStaged = 16 << 20
 // outputSize returns the length of the output that no commitJob includes yet, in bytes.
 func (s *session) outputSize() (n int) {
 	for _, c := range s.conns {
-		n += len(c.engine.out.b) + len(c.engine.longAnswers)*maxOutput // so that one pauses the input
+		n += len(c.engine.out.Data) + len(c.engine.longAnswers)*maxOutput // so that one pauses the input
 	}
 	return n
 }
@@ -90,9 +90,9 @@ func (s *session) startCommit(now time.Time) {
 	for _, c := range s.conns {
 		e := c.engine
 		job.longAnswers, e.longAnswers = append(job.longAnswers, e.longAnswers...), nil
-		if len(e.out.b) > 0 {
-			job.out = append(job.out, connOutput{c, e.out.b})
-			e.out.b, c.spareOutput = c.spareOutput, nil
+		if len(e.out.Data) > 0 {
+			job.out = append(job.out, connOutput{c, e.out.Data})
+			e.out.Data, c.spareOutput = c.spareOutput, nil
 		}
 	}
 	if job.batch != nil || len(job.out) > 0 || len(job.longAnswers) > 0 {

@@ -7,13 +7,18 @@ import (
 	"slices"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/due"
+	"vigil/broker/jetstream/internal/output"
+	"vigil/broker/jetstream/internal/seqs"
 )
 
 // consumer is the state of a consumer: which messages were delivered and acked, and which one is
 // next. It has no clock of its own. All times are in nanoseconds on the monotonic clock.
 type consumer struct {
 	name   string
-	config consumerConfig
+	config api.ConsumerConfig
 	filter store.Filter
 	// ackPrefix is the start of the ack subjects: $JS.ACK.<stream>.<consumer>.
 	ackPrefix []byte
@@ -43,13 +48,13 @@ type consumer struct {
 	// exhausted has the unacked messages that reached max_deliver. They are not delivered again.
 	// But a stream with the retention policy workqueue or interest must keep them, so keepExhausted
 	// is set for its consumers. Consumers of other streams forget them.
-	exhausted     seqSet
+	exhausted     seqs.Set
 	keepExhausted bool
 	// redeliveries has the unacked messages that must be delivered again now, in this order.
 	// deadlines has the times at which the other unacked messages must be delivered again. If a message gets a
 	// new deadline, the old one stays in the heap. So a deadline is ignored unless it is equal to delivery.redeliverAt.
 	redeliveries []uint64
-	deadlines    dueHeap
+	deadlines    due.Heap
 
 	pull pullQueue
 	push pushState
@@ -111,7 +116,7 @@ type consumerEnv struct {
 	meter  *store.Meter
 	// message holds the result of nextMessage. All consumers of an engine share it.
 	message    *store.Message
-	out        *output
+	out        *output.Buffer
 	ackNumbers *[5]decimalWriter
 	// clockOffset is the wall clock minus the monotonic clock, in nanoseconds.
 	clockOffset int64
@@ -144,7 +149,7 @@ type source interface {
 	ReadNext(m *store.Message, seq uint64, f store.Filter, budget store.Budget) (found bool, next uint64)
 }
 
-func newConsumer(stream string, config consumerConfig, now int64) *consumer {
+func newConsumer(stream string, config api.ConsumerConfig, now int64) *consumer {
 	c := &consumer{name: config.Name, unacked: newUnackedMessages(), lastActive: now, nextSeq: 1}
 	c.ackPrefix = []byte("$JS.ACK." + stream + "." + config.Name + ".")
 	c.configure(config)
@@ -152,8 +157,8 @@ func newConsumer(stream string, config consumerConfig, now int64) *consumer {
 }
 
 // configure sets a new configuration.
-func (c *consumer) configure(config consumerConfig) {
-	c.config, c.filter = config, config.filter()
+func (c *consumer) configure(config api.ConsumerConfig) {
+	c.config, c.filter = config, config.Filter()
 	c.upcoming, c.hasAllUpcoming = nil, false
 	c.push.configure(&config)
 }
@@ -182,7 +187,7 @@ func (c *consumer) messageRemoved(seq uint64, subject []byte) (wasUnacked bool) 
 		c.removeUnacked(seq)
 		return true
 	}
-	if c.exhausted.has(seq) {
+	if c.exhausted.Has(seq) {
 		c.removeExhausted(seq)
 		return false
 	}
@@ -233,21 +238,21 @@ func (c *consumer) removeUnacked(seq uint64) {
 	c.unacked.remove(seq)
 	c.recordChange(changeFinished, seq)
 	if c.unacked.len() == 0 {
-		c.deadlines, c.redeliveries = dueHeap{}, nil
+		c.deadlines, c.redeliveries = due.Heap{}, nil
 	}
 }
 
 // removeExhausted removes a message from exhausted.
 func (c *consumer) removeExhausted(seq uint64) {
-	c.exhausted.remove(seq)
+	c.exhausted.Remove(seq)
 	c.recordChange(changeFinished, seq)
 }
 
 // removeAllUnacked empties unacked and exhausted.
 func (c *consumer) removeAllUnacked() {
-	c.cleared = c.cleared || c.unacked.len()+c.exhausted.len() > 0
+	c.cleared = c.cleared || c.unacked.len()+c.exhausted.Len() > 0
 	c.unacked.clear()
-	c.exhausted, c.deadlines, c.redeliveries = seqSet{}, dueHeap{}, nil
+	c.exhausted, c.deadlines, c.redeliveries = seqs.Set{}, due.Heap{}, nil
 }
 
 // atAckLimit reports whether the consumer has reached max_ack_pending.
@@ -269,7 +274,7 @@ func (c *consumer) redelivered() int {
 	if c.config.MaxDeliver == 1 { // the messages in exhausted were delivered only once
 		return c.unacked.redelivered
 	}
-	return c.exhausted.len() + c.unacked.redelivered
+	return c.exhausted.Len() + c.unacked.redelivered
 }
 
 // inactiveAt returns the time at which the consumer reaches inactive_threshold, if no client uses
@@ -280,9 +285,9 @@ func (c *consumer) inactiveAt() int64 {
 	}
 	last := c.lastActive
 	if c.unacked.len() > 0 { // a client may still be working on the last message
-		last = max(last, after(c.deliveredAt, c.ackWait(1)))
+		last = max(last, clock.After(c.deliveredAt, c.ackWait(1)))
 	}
-	return after(last, c.config.InactiveThreshold)
+	return clock.After(last, c.config.InactiveThreshold)
 }
 
 // isInactive reports whether no client has used the consumer for longer than inactive_threshold. If

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/wire"
 )
 
@@ -50,7 +52,7 @@ func (r *testEngine) send(sid, subject, reply, payload string) []string {
 // api sends a request that must succeed.
 func (r *testEngine) api(verb, payload string) {
 	r.t.Helper()
-	if got := r.send(sidAPI, apiPrefix+verb, "api", payload); len(got) == 0 || strings.Contains(got[0], `"error"`) {
+	if got := r.send(sidAPI, api.Prefix+verb, "api", payload); len(got) == 0 || strings.Contains(got[0], `"error"`) {
 		r.t.Fatalf("%s %s: %v", verb, payload, got)
 	}
 }
@@ -70,7 +72,7 @@ func (r *testEngine) consumer(config string) {
 
 func (r *testEngine) pull(reply, request string) []string {
 	r.t.Helper()
-	return r.send(sidAPI, apiPrefix+"CONSUMER.MSG.NEXT.S.c", reply, request)
+	return r.send(sidAPI, api.Prefix+"CONSUMER.MSG.NEXT.S.c", reply, request)
 }
 
 // ack answers a delivery, in the form that run returns.
@@ -105,7 +107,7 @@ func (r *testEngine) run() (sent []string) {
 	var out []byte
 	for turns := 0; ; turns++ {
 		r.next = r.engine.runTimers()
-		out, r.engine.out.b = append(out, r.engine.out.b...), nil // timers wait while there is much output
+		out, r.engine.out.Data = append(out, r.engine.out.Data...), nil // timers wait while there is much output
 		if r.next > r.engine.now+1 {
 			break
 		}
@@ -306,7 +308,7 @@ func TestStrangeHeaders(t *testing.T) {
 	r.consumer(`"ack_policy":"none","headers_only":true`)
 	for i, header := range []string{"x", "\r\n", "NATS/1.0\r\n", "NATS/1.0 503\r\n\r\n", "NATS/1.0\r\nA: b\r\n\r\n"} {
 		r.engine.handleOp(&wire.Op{Kind: wire.HMsg, SID: []byte("1:S"), Subject: []byte("s.a"), Content: []byte(header + "text\r\n"), HeaderLen: len(header)})
-		r.expect(header, r.send(sidAPI, apiPrefix+"DIRECT.GET.S", "A", fmt.Sprintf(`{"seq":%d}`, i+1)), "A: NATS/1.0text")
+		r.expect(header, r.send(sidAPI, api.Prefix+"DIRECT.GET.S", "A", fmt.Sprintf(`{"seq":%d}`, i+1)), "A: NATS/1.0text")
 		r.expect(header, r.pull("B", "1"), "B: NATS/1.0")
 	}
 }
@@ -329,8 +331,8 @@ func TestConsumerRestored(t *testing.T) {
 		if have, want := fmt.Sprint(restored.nextSeq, restored.delivered, restored.ackFloor(), restored.unacked.len()), fmt.Sprint(c.nextSeq, c.delivered, c.ackFloor(), 2); have != want {
 			t.Errorf("from its %s: %s, want %s", name, have, want)
 		}
-		if restored.deadlines.first().at != r.engine.now+int64(10*time.Second) {
-			t.Errorf("from its %s: message 1 is redelivered at %d", name, restored.deadlines.first().at)
+		if restored.deadlines.First().At != r.engine.now+int64(10*time.Second) {
+			t.Errorf("from its %s: message 1 is redelivered at %d", name, restored.deadlines.First().At)
 		}
 	}
 }
@@ -391,7 +393,7 @@ func TestDelayAfterRestart(t *testing.T) {
 	before := c.state()
 	c.delays = nil
 	c.nak(&consumerEnv{now: c.lastActive}, 1, c.unacked.get(1), []byte(`{"delay": 60000000000}`))
-	want := after(c.lastActive, time.Minute)
+	want := clock.After(c.lastActive, time.Minute)
 	for name, restored := range map[string]*consumer{
 		"state":             restoredFrom(c, c.state(), nil),
 		"state and changes": restoredFrom(c, before, [][]byte{c.delays}),
@@ -399,12 +401,12 @@ func TestDelayAfterRestart(t *testing.T) {
 		if at := restored.unacked.get(1).redeliverAt; at != want {
 			t.Errorf("from its %s: message 1 is delivered at %d, want %d", name, at, want)
 		}
-		if at := restored.unacked.get(2).redeliverAt; at != after(c.lastActive, time.Second) {
+		if at := restored.unacked.get(2).redeliverAt; at != clock.After(c.lastActive, time.Second) {
 			t.Errorf("from its %s: message 2 is delivered at %d, want after ack_wait", name, at)
 		}
 	}
 	again := restoredFrom(c, c.state(), [][]byte{appendChange(nil, changeDelivered, 1, 3, 3)})
-	if at := again.unacked.get(1).redeliverAt; at != after(c.lastActive, time.Second) {
+	if at := again.unacked.get(1).redeliverAt; at != clock.After(c.lastActive, time.Second) {
 		t.Errorf("delivered again: message 1 is delivered at %d, want after ack_wait", at)
 	}
 }

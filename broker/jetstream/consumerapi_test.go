@@ -11,13 +11,14 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 
+	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsserver"
 )
 
 // askAPI sends a request to the API. It returns the decoded answer, or else its status or error.
 func askAPI(nc *nats.Conn, verb, payload string) any {
-	m, err := nc.Request(apiPrefix+verb, []byte(payload), testenv.Patience)
+	m, err := nc.Request(api.Prefix+verb, []byte(payload), testenv.Patience)
 	if err != nil {
 		return err.Error()
 	}
@@ -130,7 +131,7 @@ func TestConsumerRequestsLikeStock(t *testing.T) {
 	if err := json.Unmarshal(text, &info); err != nil {
 		t.Fatal(err)
 	}
-	request := &nats.Msg{Subject: apiPrefix + "CONSUMER.CREATE.S", Data: []byte(`{"stream_name":"S","config":{"direct":true,"deliver_subject":"i"}}`),
+	request := &nats.Msg{Subject: api.Prefix + "CONSUMER.CREATE.S", Data: []byte(`{"stream_name":"S","config":{"direct":true,"deliver_subject":"i"}}`),
 		Header: nats.Header{headerOriginID: {(&stream{created: info.Created}).identity()}}}
 	for nc, wantMismatch := range map[*nats.Conn]bool{ours: true, stock: false} {
 		m, err := nc.RequestMsg(request, testenv.Patience)
@@ -197,7 +198,7 @@ func TestStalePinnedClient(t *testing.T) {
 	next := func(nc *nats.Conn, want string) (pinID string) {
 		sub, err := nc.SubscribeSync(nc.NewInbox()) // Request would not accept a message with another subject
 		if err == nil {
-			err = nc.PublishRequest(apiPrefix+"CONSUMER.MSG.NEXT.S.c", sub.Subject, []byte(`{"group":"g"}`))
+			err = nc.PublishRequest(api.Prefix+"CONSUMER.MSG.NEXT.S.c", sub.Subject, []byte(`{"group":"g"}`))
 		}
 		if err != nil {
 			t.Fatal(err)

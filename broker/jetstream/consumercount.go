@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/seqs"
 )
 
 // This file counts the messages that a consumer has never delivered: its num_pending. The stream must not change between
@@ -55,7 +56,7 @@ type firstCount struct {
 	stream *stream
 	// unvisited has the consumers that visit has not completed. The next two fields are for the first of them.
 	unvisited []*streamConsumer
-	unchecked []seqSet // its unacked and exhausted messages
+	unchecked []seqs.Set // its unacked and exhausted messages
 	selected  selectedCount
 	// slow has the consumers whose count must read many messages. perFilter has their number for each filter.
 	slow      []*streamConsumer
@@ -111,14 +112,14 @@ func (p *firstCount) visit(c *streamConsumer, budget store.Budget) {
 // stream does. dropRemoved reports whether it has checked all messages.
 func (p *firstCount) dropRemoved(c *streamConsumer, budget store.Budget) (done bool) {
 	if p.unchecked == nil {
-		p.unchecked = []seqSet{c.unacked.seqs.clone(), c.exhausted.clone()}
+		p.unchecked = []seqs.Set{c.unacked.seqs.Clone(), c.exhausted.Clone()}
 	}
 	for i, remove := range []func(uint64){c.removeUnacked, c.removeExhausted} {
-		for seqs := &p.unchecked[i]; seqs.len() > 0; {
+		for seqs := &p.unchecked[i]; seqs.Len() > 0; {
 			if budget.Spent() {
 				return false
 			}
-			if seq := seqs.pop(); !p.stream.stored.Has(seq) {
+			if seq := seqs.Pop(); !p.stream.stored.Has(seq) {
 				remove(seq)
 			}
 		}

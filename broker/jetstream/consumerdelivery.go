@@ -7,6 +7,9 @@ import (
 	"strconv"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/output"
 )
 
 // This file selects the next message of a consumer and sends it.
@@ -48,7 +51,7 @@ func (c *consumer) deliverPending(env *consumerEnv) (next int64) {
 	} else {
 		next = min(next, c.push.sendHeartbeat(env, c), c.push.rate.deadline(env.now))
 	}
-	return min(next, c.deadlines.first().at, c.inactiveAt())
+	return min(next, c.deadlines.First().At, c.inactiveAt())
 }
 
 // hasDemand reports whether a client can receive a message now: a subscriber of the deliver
@@ -126,7 +129,7 @@ func (c *consumer) skipToUpcoming() {
 
 // applyReplayPolicy returns notYet if the replay policy is original and the message is not due yet.
 func (c *consumer) applyReplayPolicy(env *consumerEnv, m *store.Message) (*store.Message, nextResult) {
-	if c.config.ReplayPolicy == replayOriginal && m.Seq <= c.replayEnd && env.now < c.replayTime(m) {
+	if c.config.ReplayPolicy == api.ReplayOriginal && m.Seq <= c.replayEnd && env.now < c.replayTime(m) {
 		return m, notYet
 	}
 	return m, messageFound
@@ -181,13 +184,13 @@ func (c *consumer) deliver(env *consumerEnv, m *store.Message) bool {
 			return false
 		}
 		target, client = r.reply, r.client
-		if c.config.PriorityPolicy == priorityPinned {
+		if c.config.PriorityPolicy == api.PriorityPinned {
 			newPin = c.pinIfFree(env, r)
 			header = c.pull.pin.addTo(header)
 		}
 	}
 	env.meter.Add(1 + size/deliveredPerWork)
-	env.out.message(target, m.Subject, reply, header, payload)
+	env.out.Message(target, m.Subject, reply, header, payload)
 	c.delivered = sequencePair{consumerSeq, max(c.delivered.stream, m.Seq)}
 	c.deliveredAt, c.lastActive = env.now, env.now
 	c.recordDelivery(m, d, client, env.now)
@@ -223,7 +226,7 @@ func (c *consumer) recordDelivery(m *store.Message, d *delivery, client uint64, 
 		c.decrementPending()
 		c.lastMsgTime = m.Time
 	}
-	if c.config.AckPolicy == ackNone {
+	if c.config.AckPolicy == api.AckNone {
 		if d != nil { // the first delivery reached no subscriber, see undelivered
 			c.removeUnacked(m.Seq)
 		}
@@ -234,7 +237,7 @@ func (c *consumer) recordDelivery(m *store.Message, d *delivery, client uint64, 
 		d = c.unacked.add(m.Seq, delivery{consumerSeq: c.delivered.consumer, deliveries: 1})
 	}
 	d.client = client
-	c.setDeadline(m.Seq, d, after(now, c.ackWait(d.deliveries)))
+	c.setDeadline(m.Seq, d, clock.After(now, c.ackWait(d.deliveries)))
 	c.recordChange(changeDelivered, m.Seq, c.delivered.consumer, c.nextSeq)
 	c.recorded = consumerPosition{c.nextSeq, sequencePair{c.delivered.consumer, max(c.recorded.delivered.stream, m.Seq)}}
 }
@@ -242,7 +245,7 @@ func (c *consumer) recordDelivery(m *store.Message, d *delivery, client uint64, 
 // withPayloadSize returns a header block with the header Nats-Msg-Size, for a message whose payload
 // of that length is not sent.
 func withPayloadSize(header []byte, payload int) []byte {
-	b := append(openHeader(header), "Nats-Msg-Size: "...)
+	b := append(output.OpenHeader(header), "Nats-Msg-Size: "...)
 	b = strconv.AppendInt(b, int64(payload), 10)
 	return append(b, "\r\n\r\n"...)
 }

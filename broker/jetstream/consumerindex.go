@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/subject"
 )
 
@@ -17,7 +18,7 @@ type consumerIndex struct {
 	meter    *store.Meter // counts the visits of consumers
 	byName   map[string]*streamConsumer
 	inOrder  []*streamConsumer // sorted by name
-	byFilter subjectTree[selection]
+	byFilter subject.Tree[selection]
 	// direct is the number of direct consumers. forSourcing also counts the durable consumers of
 	// mirrors and sources.
 	direct, forSourcing int
@@ -75,7 +76,7 @@ func (x *consumerIndex) count(c *streamConsumer, n int) {
 	if c.config.Direct {
 		x.direct += n
 	}
-	if c.config.isForSourcing() {
+	if c.config.IsForSourcing() {
 		x.forSourcing += n
 	}
 }
@@ -91,13 +92,13 @@ func (x *consumerIndex) numListed() int { return len(x.byName) - x.direct }
 
 func (x *consumerIndex) index(c *streamConsumer) {
 	for _, pattern := range c.selections() {
-		x.byFilter.add(pattern, selection{pattern, c})
+		x.byFilter.Add(pattern, selection{pattern, c})
 	}
 }
 
 func (x *consumerIndex) unindex(c *streamConsumer) {
 	for _, pattern := range c.selections() {
-		x.byFilter.remove(pattern, selection{pattern, c})
+		x.byFilter.Remove(pattern, selection{pattern, c})
 	}
 }
 
@@ -112,7 +113,7 @@ func (c *streamConsumer) selections() []string {
 }
 
 // refilter sets a new configuration that has other filters.
-func (x *consumerIndex) refilter(c *streamConsumer, config consumerConfig) {
+func (x *consumerIndex) refilter(c *streamConsumer, config api.ConsumerConfig) {
 	x.unindex(c)
 	c.configure(config)
 	c.refiltered = c.holdsMessages()
@@ -132,7 +133,7 @@ func (x *consumerIndex) narrow(c *streamConsumer) bool {
 }
 
 // holdsMessages reports whether the consumer needs messages before nextSeq.
-func (c *consumer) holdsMessages() bool { return c.unacked.len()+c.exhausted.len()+len(c.selected) > 0 }
+func (c *consumer) holdsMessages() bool { return c.unacked.len()+c.exhausted.Len()+len(c.selected) > 0 }
 
 // overlapping returns at least the consumers with a filter that overlaps with a pattern.
 // It may return a consumer more than once.
@@ -142,7 +143,7 @@ func (x *consumerIndex) overlapping(pattern string) iter.Seq[*streamConsumer] {
 			slices.Values(x.inOrder)(yield)
 			return
 		}
-		visitOverlapping(&x.byFilter, pattern, func(f selection) bool { return yield(f.consumer) })
+		subject.VisitOverlapping(&x.byFilter, pattern, func(f selection) bool { return yield(f.consumer) })
 	}
 }
 
@@ -160,7 +161,7 @@ func (x *consumerIndex) candidates(s []byte) iter.Seq[*streamConsumer] {
 			return
 		}
 		visits := 0
-		visitOverlapping(&x.byFilter, s, func(f selection) bool {
+		subject.VisitOverlapping(&x.byFilter, s, func(f selection) bool {
 			visits++
 			return !f.isFirst(s) || yield(f.consumer)
 		})

@@ -7,14 +7,15 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 )
 
 // Each consumer that selects a subject is found once, even after its filters were changed.
 func TestConsumersOfASubject(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	token := func(all ...string) string { return all[rng.IntN(len(all))] }
-	config := func(name string) consumerConfig {
-		c := consumerConfig{Name: name}
+	config := func(name string) api.ConsumerConfig {
+		c := api.ConsumerConfig{Name: name}
 		for range rng.IntN(4) {
 			c.FilterSubjects = append(c.FilterSubjects, token("a", "b", "*")+"."+token("a", "b", "*")+token("", ".c", ".>"))
 		}
@@ -52,7 +53,7 @@ func TestConsumersOfASubject(t *testing.T) {
 		all.remove(m)
 		delete(all.byName, name)
 	}
-	if !all.byFilter.isEmpty() {
+	if !all.byFilter.IsEmpty() {
 		t.Errorf("filters are left: %v", all.byFilter)
 	}
 }

@@ -2,6 +2,8 @@ package jetstream
 
 //vigil:pure
 
+import "vigil/broker/jetstream/internal/seqs"
+
 // One event can concern a million unacked messages. The consumer then handles them in a task.
 
 // unackedWork is the work to examine an unacked message.
@@ -42,8 +44,8 @@ func (s *stream) ackTask(name string, seq uint64) task {
 // ackSome does a step of ackUpTo. It reports whether all messages are finished.
 func (c *consumer) ackSome(env *consumerEnv, seq uint64) (done bool) {
 	for budget := env.meter.Step(); ; env.meter.Add(2 * unackedWork) { // the stream may have to delete the message, too
-		switch first := min(c.unacked.seqs.first(), c.exhausted.first()); {
-		case first > seq, first == noSeq:
+		switch first := min(c.unacked.seqs.First(), c.exhausted.First()); {
+		case first > seq, first == seqs.None:
 			return true
 		case budget.Spent():
 			return false
@@ -58,15 +60,15 @@ func (c *consumer) visitUnacked(env *consumerEnv, visit func(env *consumerEnv, s
 	if c.unacked.len() == 0 {
 		return
 	}
-	seqs := c.unacked.seqs.clone()
+	seqs := c.unacked.seqs.Clone()
 	c.then(env, func(c *consumer, env *consumerEnv) bool {
-		for budget := env.meter.Step(); seqs.len() > 0 && env.mayContinue(budget); env.meter.Add(unackedWork) {
-			seq := seqs.pop()
+		for budget := env.meter.Step(); seqs.Len() > 0 && env.mayContinue(budget); env.meter.Add(unackedWork) {
+			seq := seqs.Pop()
 			if d := c.unacked.get(seq); d != nil {
 				visit(env, seq, d)
 			}
 		}
-		return seqs.len() == 0
+		return seqs.Len() == 0
 	})
 }
 

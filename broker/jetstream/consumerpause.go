@@ -5,14 +5,17 @@ package jetstream
 import (
 	"math"
 	"time"
+
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 )
 
 // checkPause sets c.paused, and publishes an advisory if a pause has ended. It returns the time of
 // its next call.
 func (c *consumer) checkPause(env *consumerEnv) (next int64) {
-	if remaining := c.config.pauseRemaining(env.now + env.clockOffset); remaining > 0 {
+	if remaining := c.config.PauseRemaining(env.now + env.clockOffset); remaining > 0 {
 		c.paused = true
-		return after(env.now, remaining)
+		return clock.After(env.now, remaining)
 	}
 	if c.paused {
 		c.advisePause(env)
@@ -22,20 +25,20 @@ func (c *consumer) checkPause(env *consumerEnv) (next int64) {
 
 // advisePause sets c.paused, and publishes an advisory with this state.
 func (c *consumer) advisePause(env *consumerEnv) {
-	c.paused = c.config.pauseRemaining(env.now+env.clockOffset) > 0
+	c.paused = c.config.PauseRemaining(env.now+env.clockOffset) > 0
 	env.publishAdvisory(c, "pause", map[string]any{"paused": c.paused, "pause_until": c.config.PauseUntil})
 }
 
 // consumerPause pauses a consumer until a time. Without a time, or with one in the past, the
 // consumer continues.
-func (e *engine) consumerPause(r *apiRequest) (any, *apiError) {
+func (e *engine) consumerPause(r *api.Request) (any, *api.Error) {
 	var request struct {
 		PauseUntil time.Time `json:"pause_until"`
 	}
-	if err := r.parse(&request); err != nil {
+	if err := r.Parse(&request); err != nil {
 		return nil, err
 	}
-	until, err := inUTC(request.PauseUntil)
+	until, err := api.InUTC(request.PauseUntil)
 	if err != nil {
 		return nil, err
 	}
@@ -49,11 +52,11 @@ func (e *engine) consumerPause(r *apiRequest) (any, *apiError) {
 		c.advisePause(e.newEnv(c.stream))
 		e.wake(c)
 	}
-	remaining := c.config.pauseRemaining(e.wallTime(e.now))
+	remaining := c.config.PauseRemaining(e.wallTime(e.now))
 	return struct {
-		responseHead
+		api.Head
 		Paused     bool          `json:"paused"`
 		PauseUntil time.Time     `json:"pause_until"`
 		Remaining  time.Duration `json:"pause_remaining,omitempty"`
-	}{newHead(r.kind), remaining > 0, until, remaining}, nil
+	}{api.NewHead(r.Kind), remaining > 0, until, remaining}, nil
 }

@@ -10,6 +10,9 @@ import (
 	"slices"
 
 	"vigil/broker/internal/service"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/output"
 )
 
 const maxPriority = 9
@@ -30,9 +33,9 @@ type priorityOptions struct {
 // or "". As in nats-server, a request that is only a number needs no group.
 func (c *consumer) checkPriorityOptions(r *pullOptions) (status string) {
 	switch policy := c.config.PriorityPolicy; {
-	case (r.MinPending != 0 || r.MinAckPending != 0) && policy != priorityOverflow:
+	case (r.MinPending != 0 || r.MinAckPending != 0) && policy != api.PriorityOverflow:
 		return "400 Bad Request - Not a Overflow Priority consumer"
-	case r.PinID != "" && policy != priorityPinned:
+	case r.PinID != "" && policy != api.PriorityPinned:
 		return "400 Bad Request - Not a Pinned Client Priority consumer"
 	case r.Priority < 0 || r.Priority > maxPriority:
 		return "400 Bad Request - Priority must be between 0 and 9"
@@ -54,7 +57,7 @@ func (r *pullRequest) setPriority(policy string, options priorityOptions) {
 		r.priority = new(options)
 	}
 	switch {
-	case policy != priorityRanked:
+	case policy != api.PriorityRanked:
 	case r.priority == nil:
 		r.rank = maxPriority + 1
 	default:
@@ -72,7 +75,7 @@ func (r *pullRequest) pinID() string {
 // mustStandBy reports whether the priority policy keeps the next message from a request. pending is
 // the number of messages to deliver, including this one.
 func (c *consumer) mustStandBy(r *pullRequest, pending uint64) bool {
-	if c.config.PriorityPolicy == priorityPinned {
+	if c.config.PriorityPolicy == api.PriorityPinned {
 		return c.pull.pin.id != "" && r.pinID() == ""
 	}
 	o := r.priority
@@ -125,7 +128,7 @@ func (p *pin) addTo(header []byte) []byte {
 	if p.id == "" {
 		return header
 	}
-	b := append(openHeader(header), "Nats-Pin-Id: "...)
+	b := append(output.OpenHeader(header), "Nats-Pin-Id: "...)
 	return append(append(b, p.id...), "\r\n\r\n"...)
 }
 
@@ -138,7 +141,7 @@ func (c *consumer) pinIfFree(env *consumerEnv, r *pullRequest) bool {
 	// The ID is no secret, it only has to be new. Each pin begins with another delivery.
 	r.priority.PinID = fmt.Sprintf("%016X%06X", env.now+env.clockOffset, c.delivered.consumer)
 	c.pull.pin = pin{id: r.priority.PinID, group: r.priority.Group, client: r.client,
-		since: env.now, expires: after(env.now, c.config.PriorityTimeout)}
+		since: env.now, expires: clock.After(env.now, c.config.PriorityTimeout)}
 	return true
 }
 
@@ -146,7 +149,7 @@ func (c *consumer) pinIfFree(env *consumerEnv, r *pullRequest) bool {
 // has the ID of the pinned client.
 func (c *consumer) renewPin(env *consumerEnv, id string, reply []byte) {
 	if p := &c.pull.pin; id != "" && id == p.id {
-		p.expires = after(env.now, c.config.PriorityTimeout)
+		p.expires = clock.After(env.now, c.config.PriorityTimeout)
 		if client := env.findSubscriber(reply, true); client != 0 { // the client may have reconnected
 			p.client = client
 		}
@@ -166,28 +169,28 @@ func (c *consumer) unpin(env *consumerEnv, group, reason string) {
 }
 
 // consumerUnpin ends the pin, so that the next message selects a client again.
-func (e *engine) consumerUnpin(r *apiRequest) (any, *apiError) {
+func (e *engine) consumerUnpin(r *api.Request) (any, *api.Error) {
 	var request struct {
 		Group string `json:"group"`
 	}
-	switch err := json.Unmarshal(r.payload, &request); {
+	switch err := json.Unmarshal(r.Payload, &request); {
 	case err != nil:
-		return nil, errJSON(err)
+		return nil, api.ErrJSON(err)
 	case request.Group == "":
-		return nil, errJSON(errors.New("consumer group not specified"))
-	case !validGroupName.MatchString(request.Group):
-		return nil, errGroupName
+		return nil, api.ErrJSON(errors.New("consumer group not specified"))
+	case !api.ValidGroupName.MatchString(request.Group):
+		return nil, api.ErrGroupName
 	}
 	c, err := e.consumer(r)
 	if err != nil {
 		return nil, err
 	}
 	if !slices.Contains(c.config.PriorityGroups, request.Group) {
-		return nil, apiErrorf(400, 10160, "Provided priority group does not exist for this consumer")
+		return nil, api.Errorf(400, 10160, "Provided priority group does not exist for this consumer")
 	}
 	c.unpin(e.newEnv(c.stream), request.Group, unpinAdmin)
 	e.wake(c)
-	return newHead(r.kind), nil
+	return api.NewHead(r.Kind), nil
 }
 
 // priorityGroupsInfo describes the first group. As in nats-server, all groups share one pin.
@@ -195,6 +198,6 @@ func (c *streamConsumer) priorityGroupsInfo() []service.PriorityGroup {
 	if len(c.config.PriorityGroups) == 0 {
 		return nil
 	}
-	since := unixTime(c.stream.engine.wallTime(c.pull.pin.since))
+	since := clock.UnixTime(c.stream.engine.wallTime(c.pull.pin.since))
 	return []service.PriorityGroup{{Group: c.config.PriorityGroups[0], PinID: c.pull.pin.id, PinnedAt: since}}
 }

@@ -5,6 +5,10 @@ package jetstream
 import (
 	"slices"
 	"time"
+
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/due"
 )
 
 // This file decides when an unacked message is delivered again.
@@ -14,7 +18,7 @@ import (
 func (c *consumer) undelivered(seq uint64) {
 	d := c.unacked.get(seq)
 	if d == nil {
-		if c.config.AckPolicy != ackNone || seq >= c.nextSeq {
+		if c.config.AckPolicy != api.AckNone || seq >= c.nextSeq {
 			return // already acked, or never delivered
 		}
 		// With the ack policy none, a delivered message is not in unacked. It is added for the
@@ -31,25 +35,25 @@ func (c *consumer) undelivered(seq uint64) {
 
 // ackWait returns how long the consumer waits for an ack. deliveries is the number of deliveries of
 // the message so far: with backoff, the wait depends on it.
-func (c *consumer) ackWait(deliveries int) time.Duration { return c.config.ackWait(deliveries) }
+func (c *consumer) ackWait(deliveries int) time.Duration { return c.config.AckWaitAfter(deliveries) }
 
 // moveDeadlines applies a changed ack_wait or backoff to the unacked messages. old is the previous
 // configuration.
-func (c *consumer) moveDeadlines(env *consumerEnv, old *consumerConfig) {
+func (c *consumer) moveDeadlines(env *consumerEnv, old *api.ConsumerConfig) {
 	if c.config.AckWait == old.AckWait && slices.Equal(c.config.BackOff, old.BackOff) {
 		return
 	}
 	unmoved := c.deadlines
-	c.deadlines = dueHeap{}
+	c.deadlines = due.Heap{}
 	c.then(env, func(c *consumer, env *consumerEnv) bool {
 		for budget := env.meter.Step(); unmoved.Len() > 0 && !budget.Spent(); env.meter.Add(unackedWork) {
 			switch seq, d := c.popDeadline(&unmoved); {
 			case d == nil:
 			case d.delayedUntil > 0: // a client has chosen this time
-				c.deadlines.add(dueTime{seq, d.redeliverAt})
+				c.deadlines.Add(due.Time{Seq: seq, At: d.redeliverAt})
 			default:
-				since := max(d.redeliverAt-int64(old.ackWait(d.deliveries)), 0)
-				c.setDeadline(seq, d, after(since, c.ackWait(d.deliveries)))
+				since := max(d.redeliverAt-int64(old.AckWaitAfter(d.deliveries)), 0)
+				c.setDeadline(seq, d, clock.After(since, c.ackWait(d.deliveries)))
 			}
 		}
 		return unmoved.Len() == 0
@@ -58,27 +62,27 @@ func (c *consumer) moveDeadlines(env *consumerEnv, old *consumerConfig) {
 
 // popDeadline removes the earliest deadline from a heap, and returns its message. d is nil if the
 // deadline is not valid any more.
-func (c *consumer) popDeadline(h *dueHeap) (seq uint64, d *delivery) {
-	first := h.pop()
-	if d = c.unacked.get(first.seq); d == nil || d.queued || d.redeliverAt != first.at {
+func (c *consumer) popDeadline(h *due.Heap) (seq uint64, d *delivery) {
+	first := h.Pop()
+	if d = c.unacked.get(first.Seq); d == nil || d.queued || d.redeliverAt != first.At {
 		return 0, nil
 	}
-	return first.seq, d
+	return first.Seq, d
 }
 
 // setDeadline sets the time at which a message is delivered again if no ack arrives.
 func (c *consumer) setDeadline(seq uint64, d *delivery, at int64) {
-	if c.config.AckPolicy == ackFlowControl { // it has no ack_wait: the client resets the consumer after a loss
+	if c.config.AckPolicy == api.AckFlowControl { // it has no ack_wait: the client resets the consumer after a loss
 		return
 	}
 	d.redeliverAt, d.delayedUntil = at, 0
-	c.deadlines.add(dueTime{seq, at})
+	c.deadlines.Add(due.Time{Seq: seq, At: at})
 }
 
 // requeueExpired calls requeue for the messages whose ack is overdue. It returns false if it has left
 // some for the next call.
 func (c *consumer) requeueExpired(env *consumerEnv) (done bool) {
-	for budget := env.meter.Step(); c.deadlines.first().at <= env.now; env.meter.Add(unackedWork) {
+	for budget := env.meter.Step(); c.deadlines.First().At <= env.now; env.meter.Add(unackedWork) {
 		if !env.mayContinue(budget) {
 			return false
 		}
@@ -99,7 +103,7 @@ func (c *consumer) requeue(env *consumerEnv, seq uint64, d *delivery) {
 	if c.reachedMaxDeliver(d) {
 		c.removeUnacked(seq)
 		if c.keepExhausted {
-			c.exhausted.add(seq)
+			c.exhausted.Add(seq)
 			c.recordChange(changeExhausted, seq)
 		}
 		env.publishAdvisory(c, "max_deliver", map[string]any{"stream_seq": seq, "deliveries": d.deliveries})

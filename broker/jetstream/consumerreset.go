@@ -6,11 +6,13 @@ import (
 	"cmp"
 	"slices"
 
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/wire"
 )
 
 // consumerReset makes a consumer start again: at a sequence, or after its ack floor.
-func (e *engine) consumerReset(r *apiRequest) (any, *apiError) {
+func (e *engine) consumerReset(r *api.Request) (any, *api.Error) {
 	c, err := e.consumer(r)
 	if err != nil {
 		return nil, err // nats-server does not answer
@@ -18,7 +20,7 @@ func (e *engine) consumerReset(r *apiRequest) (any, *apiError) {
 	var request struct {
 		Seq uint64 `json:"seq"`
 	}
-	if err := r.parse(&request); err != nil {
+	if err := r.Parse(&request); err != nil {
 		return nil, err
 	}
 	if err := c.checkReset(request.Seq); err != nil {
@@ -26,36 +28,36 @@ func (e *engine) consumerReset(r *apiRequest) (any, *apiError) {
 	}
 	seq := cmp.Or(request.Seq, c.ackFloor().stream+1)
 	c.resetTo(seq)
-	if _, ok := wire.FindHeader(r.header, headerOriginID); ok {
-		r.answerHeader = c.stream.identityHeader()
+	if _, ok := wire.FindHeader(r.Header, headerOriginID); ok {
+		r.AnswerHeader = c.stream.identityHeader()
 	}
 	return c.stream.answerLast(r, func() any {
 		return struct {
-			consumerResponse
+			api.ConsumerResponse
 			ResetSeq uint64 `json:"reset_seq"`
-		}{consumerResponse{newHead(r.kind), c.info()}, seq}
+		}{api.ConsumerResponse{Head: api.NewHead(r.Kind), ConsumerInfo: c.info()}, seq}
 	})
 }
 
 // checkReset returns an error if the deliver policy does not allow a reset to seq. 0 means the ack
 // floor.
-func (c *streamConsumer) checkReset(seq uint64) *apiError {
+func (c *streamConsumer) checkReset(seq uint64) *api.Error {
 	problem := ""
 	switch policy := c.config.DeliverPolicy; {
-	case seq == 0, policy == deliverAll:
-	case policy == deliverFromSeq:
+	case seq == 0, policy == api.DeliverAll:
+	case policy == api.DeliverFromSeq:
 		if seq < c.config.OptStartSeq {
 			problem = "below start seq"
 		}
-	case policy == deliverFromTime:
-		if seq < c.stream.stored.SeqAt(nanoseconds(*c.config.OptStartTime)) {
+	case policy == api.DeliverFromTime:
+		if seq < c.stream.stored.SeqAt(clock.Nanoseconds(*c.config.OptStartTime)) {
 			problem = "below start time"
 		}
 	default:
 		problem = "not allowed"
 	}
 	if problem != "" {
-		return apiErrorf(400, 10204, "invalid reset: %s", problem)
+		return api.Errorf(400, 10204, "invalid reset: %s", problem)
 	}
 	return nil
 }
@@ -67,7 +69,7 @@ func (c *streamConsumer) resetTo(seq uint64) {
 	var encoded encodedSelection
 	s.then(func() bool { return c.stored == nil || encoded.step(selected, e.meter) })
 	s.then(once(func() {
-		skipsMessages := seq > c.ackFloor().stream+1 || c.exhausted.len() > 0 || c.refiltered
+		skipsMessages := seq > c.ackFloor().stream+1 || c.exhausted.Len() > 0 || c.refiltered
 		needed := c.neededMessages()
 		c.reset(seq, selected)
 		c.lastActive, c.encodedSelected = e.now, encoded
@@ -86,7 +88,7 @@ func (c *consumer) selectedAfterReset(seq uint64) []uint64 {
 	if len(c.selected) == 0 || seq != c.ackFloor().stream+1 {
 		return nil
 	}
-	again := slices.AppendSeq(make([]uint64, 0, c.unacked.len()+len(c.selected)), c.unacked.seqs.all())
+	again := slices.AppendSeq(make([]uint64, 0, c.unacked.len()+len(c.selected)), c.unacked.seqs.All())
 	overlaps := len(again) > 0 && again[len(again)-1] > c.selected[0] // only after rewind
 	if again = append(again, c.selected...); overlaps {
 		slices.Sort(again)

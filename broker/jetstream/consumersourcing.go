@@ -5,6 +5,7 @@ package jetstream
 import (
 	"strconv"
 
+	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/wire"
 )
 
@@ -21,13 +22,13 @@ const maxSourcingConsumers = 10_000
 
 // adaptSourcing changes the configuration that a mirror or source has requested, so that it fits the
 // stream. The server that sends the request does not know the stream's retention.
-func (s *stream) adaptSourcing(c *consumerConfig) {
+func (s *stream) adaptSourcing(c *api.ConsumerConfig) {
 	switch {
 	case !c.Direct || !c.Sourcing || c.Name == "":
-	case s.config.Retention == retentionLimits:
+	case s.config.Retention == api.RetentionLimits:
 		c.Name += "-" + s.engine.randomName() // the server always sends the same name, and its last consumer may still exist
 	default:
-		c.Direct, c.Durable, c.AckPolicy = false, c.Name, ackFlowControl
+		c.Direct, c.Durable, c.AckPolicy = false, c.Name, api.AckFlowControl
 		c.AckWait, c.MaxDeliver, c.InactiveThreshold = 0, 0, 0
 	}
 }
@@ -35,7 +36,7 @@ func (s *stream) adaptSourcing(c *consumerConfig) {
 // handleFlowControl handles the client's answer to a flow control request. With the ack policy
 // flow_control, a header of the answer has the last sequence that the client has stored.
 func (c *consumer) handleFlowControl(env *consumerEnv, subject string, header []byte) {
-	if !c.push.handleFlowControl(subject) || c.config.AckPolicy != ackFlowControl {
+	if !c.push.handleFlowControl(subject) || c.config.AckPolicy != api.AckFlowControl {
 		return
 	}
 	text, _ := wire.FindHeader(header, "Nats-Last-Stream")
@@ -52,9 +53,9 @@ func (s *stream) identityHeader() []byte {
 }
 
 // checkIdentity returns an error if the header of a request names another stream of this name.
-func (s *stream) checkIdentity(header []byte) *apiError {
+func (s *stream) checkIdentity(header []byte) *api.Error {
 	if want, _ := wire.FindHeader(header, headerOriginID); len(want) > 0 && string(want) != s.identity() {
-		return apiErrorf(400, 10225, "consumer's stream identity does not match: %s", s.identity())
+		return api.Errorf(400, 10225, "consumer's stream identity does not match: %s", s.identity())
 	}
 	return nil
 }

@@ -2,14 +2,18 @@ package jetstream
 
 //vigil:pure
 
-import "vigil/broker/internal/store"
+import (
+	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
+)
 
 // This file finds the first message of a consumer.
 
 // consumerStart prepares the start of a new consumer, in steps.
 type consumerStart struct {
 	stream *stream
-	config *consumerConfig
+	config *api.ConsumerConfig
 	// lasts has the messages that are delivered first with the policy last_per_subject, or is nil.
 	lasts *store.LastMessages
 	// encodedLasts is lasts.Seqs, encoded for the store. It is empty if the consumer is only in memory.
@@ -17,21 +21,21 @@ type consumerStart struct {
 }
 
 // newStart returns a consumerStart. The caller must call step until it returns true.
-func (s *stream) newStart(config *consumerConfig) *consumerStart {
+func (s *stream) newStart(config *api.ConsumerConfig) *consumerStart {
 	p := &consumerStart{stream: s, config: config}
-	if config.DeliverPolicy == deliverLastPerSubject && s.config.MaxMsgsPerSubject != 1 { // with 1, every message is a last one
-		p.lasts = s.stored.LastMessages(config.filter())
+	if config.DeliverPolicy == api.DeliverLastPerSubject && s.config.MaxMsgsPerSubject != 1 { // with 1, every message is a last one
+		p.lasts = s.stored.LastMessages(config.Filter())
 	}
 	return p
 }
 
 // step reports whether apply needs little time now.
 func (p *consumerStart) step() (done bool) {
-	s, f := p.stream, p.config.filter()
+	s, f := p.stream, p.config.Filter()
 	switch budget := s.engine.meter.Step(); {
 	case p.lasts != nil:
 		return p.lasts.Step(budget) && (!s.storesConsumer(p.config) || p.encodedLasts.step(p.lasts.Seqs, s.engine.meter))
-	case p.config.DeliverPolicy == deliverLast && len(f) > 0:
+	case p.config.DeliverPolicy == api.DeliverLast && len(f) > 0:
 		return s.stored.PrepareLast(f, budget)
 	}
 	return true
@@ -47,16 +51,16 @@ func (p *consumerStart) position() (first, next uint64) {
 		return p.lasts.Seqs[0], state.Last + 1
 	case p.lasts != nil:
 		first = state.Last
-	case policy == deliverNew:
+	case policy == api.DeliverNew:
 		first = state.Last + 1
-	case policy == deliverFromSeq:
+	case policy == api.DeliverFromSeq:
 		first = config.OptStartSeq
-	case policy == deliverFromTime:
-		first = stored.SeqAt(nanoseconds(*config.OptStartTime))
-	case policy == deliverLast && len(config.filter()) == 0:
+	case policy == api.DeliverFromTime:
+		first = stored.SeqAt(clock.Nanoseconds(*config.OptStartTime))
+	case policy == api.DeliverLast && len(config.Filter()) == 0:
 		first = state.Last
-	case policy == deliverLast:
-		first = stored.LastSeq(config.filter())
+	case policy == api.DeliverLast:
+		first = stored.LastSeq(config.Filter())
 	}
 	first = max(first, state.First)
 	return first, first

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/seqs"
 )
 
 // The store has the saved state of a consumer, and the changes since it was saved. The state is
@@ -57,7 +59,7 @@ func (c *consumer) state() []byte { return c.stateParts().Join() }
 // stateParts is like state. No change is split between two parts.
 func (c *consumer) stateParts() store.Parts {
 	var unacked, delays []byte
-	for seq := range c.unacked.seqs.all() {
+	for seq := range c.unacked.seqs.All() {
 		unacked, delays = c.unacked.bySeq.get(seq).appendState(seq, unacked, delays)
 	}
 	return c.stateWith()(store.Parts{unacked}, store.Parts{delays})
@@ -78,7 +80,7 @@ func (c *consumer) freeze() store.Frozen {
 // goroutine may call that function, at any time.
 func (c *consumer) stateWith() func(unacked, delays store.Parts) store.Parts {
 	b := appendChange(nil, changePosition, c.nextSeq, c.delivered.consumer, c.delivered.stream)
-	selected, encoded, exhausted := c.selected, c.encodedSelected, c.exhausted.clone()
+	selected, encoded, exhausted := c.selected, c.encodedSelected, c.exhausted.Clone()
 	if !encoded.isComplete(selected) { // its buffer may still change
 		encoded = encodedSelection{}
 	}
@@ -86,7 +88,7 @@ func (c *consumer) stateWith() func(unacked, delays store.Parts) store.Parts {
 		for meter := new(store.Meter); !encoded.step(selected, meter); { // this can be another goroutine
 		}
 		var changes store.Parts
-		for seq := range exhausted.all() {
+		for seq := range exhausted.All() {
 			tail := changes.Tail()
 			*tail = appendChange(*tail, changeExhausted, seq)
 		}
@@ -154,7 +156,7 @@ func (c *consumer) restore(state []byte, changes [][]byte, now, clockOffset int6
 		c.applyChanges(b)
 	}
 	c.recorded = c.position()
-	for seq := range c.unacked.seqs.all() {
+	for seq := range c.unacked.seqs.All() {
 		c.scheduleRestored(seq, now, clockOffset)
 	}
 }
@@ -170,17 +172,17 @@ func (c *consumer) scheduleRestored(seq uint64, now, clockOffset int64) {
 		c.setDeadline(seq, d, max(until-clockOffset, now))
 		d.delayedUntil = until // setDeadline has cleared it
 	default:
-		c.setDeadline(seq, d, after(now, c.ackWait(d.deliveries)))
+		c.setDeadline(seq, d, clock.After(now, c.ackWait(d.deliveries)))
 	}
 }
 
 func (c *consumer) applyChanges(changes []byte) {
-	for b := varintReader(changes); len(b) > 0; {
+	for b := seqs.VarintReader(changes); len(b) > 0; {
 		kind := b[0]
 		b = b[1:]
 		switch kind {
 		case changeDelivered:
-			seq, number, next := b.next(), b.next(), b.next()
+			seq, number, next := b.Next(), b.Next(), b.Next()
 			if c.unacked.get(seq) == nil {
 				c.unacked.add(seq, delivery{consumerSeq: number})
 			}
@@ -191,25 +193,25 @@ func (c *consumer) applyChanges(changes []byte) {
 			c.nextSeq = next
 			c.deselect(seq)
 		case changeFinished:
-			seq := b.next()
+			seq := b.Next()
 			c.unacked.remove(seq)
-			c.exhausted.remove(seq)
+			c.exhausted.Remove(seq)
 		case changePosition:
-			c.nextSeq, c.delivered.consumer, c.delivered.stream = b.next(), b.next(), b.next()
+			c.nextSeq, c.delivered.consumer, c.delivered.stream = b.Next(), b.Next(), b.Next()
 			c.deselect(c.delivered.stream)
 		case changeSelected:
 			c.selected = nil
-			for range b.next() {
-				c.selected = append(c.selected, b.next())
+			for range b.Next() {
+				c.selected = append(c.selected, b.Next())
 			}
 		case changeUnacked:
-			c.unacked.add(b.next(), delivery{consumerSeq: b.next(), deliveries: int(b.next())})
+			c.unacked.add(b.Next(), delivery{consumerSeq: b.Next(), deliveries: int(b.Next())})
 		case changeExhausted:
-			seq := b.next()
+			seq := b.Next()
 			c.unacked.remove(seq)
-			c.exhausted.add(seq)
+			c.exhausted.Add(seq)
 		case changeDelayed:
-			seq, at := b.next(), b.next()
+			seq, at := b.Next(), b.Next()
 			if d := c.unacked.get(seq); d != nil {
 				d.delayedUntil = int64(at)
 			}

@@ -8,6 +8,8 @@ import (
 	"math/big"
 	"slices"
 	"strings"
+
+	"vigil/broker/jetstream/internal/api"
 )
 
 // In a stream with allow_msg_counter, each subject is a counter. A publisher sends the increment in
@@ -20,13 +22,13 @@ const (
 )
 
 var (
-	errNoIncrement   = apiErrorf(400, 10169, "message counter increment is missing")
-	errIncrement     = apiErrorf(400, 10171, "message counter increment is invalid")
-	errCounterBroken = apiErrorf(400, 10172, "message counter is broken")
+	errNoIncrement   = api.Errorf(400, 10169, "message counter increment is missing")
+	errIncrement     = api.Errorf(400, 10171, "message counter increment is invalid")
+	errCounterBroken = api.Errorf(400, 10172, "message counter is broken")
 )
 
 // checkIncrement checks a message with headerIncrement. It does nothing for other messages.
-func (s *stream) checkIncrement(msg *newMessage) *apiError {
+func (s *stream) checkIncrement(msg *newMessage) *api.Error {
 	h := headers(msg.header)
 	if !h.has(headerIncrement) {
 		return nil
@@ -37,9 +39,9 @@ func (s *stream) checkIncrement(msg *newMessage) *apiError {
 	case msg.copied: // any stream can keep copies of a counter
 		return nil
 	case !s.config.AllowMsgCounter:
-		return apiErrorf(400, 10168, "message counters is disabled")
+		return api.Errorf(400, 10168, "message counters is disabled")
 	case len(msg.payload) > 0:
-		return apiErrorf(400, 10170, "message counter has payload")
+		return api.Errorf(400, 10170, "message counter has payload")
 	case slices.ContainsFunc([]string{headerRollup, expectedStream, expectedLastMsgID, expectedLastSeq, expectedSubjectSeq, expectedSubject}, h.has):
 		return errIncrement
 	}
@@ -51,7 +53,7 @@ func (h headers) increment() (n *big.Int, ok bool) {
 }
 
 // count adds the increment of a message to its counter. The total becomes the payload.
-func (s *stream) count(msg *newMessage) *apiError {
+func (s *stream) count(msg *newMessage) *api.Error {
 	h := headers(msg.header)
 	increment, ok := h.increment()
 	if !ok {
@@ -74,7 +76,7 @@ func (s *stream) count(msg *newMessage) *apiError {
 		h = h.with(headerIncrement, increment.String())
 	}
 	if len(sources) > 0 {
-		h = h.with(headerCounterSources, string(encodeConfig(sources)))
+		h = h.with(headerCounterSources, string(api.Encode(sources)))
 	}
 	msg.header, msg.payload = h, append(total.Add(total, increment).Append([]byte(`{"val":"`), 10), `"}`...)
 	if limit := s.engine.maxPayload; limit != nil && len(msg.header)+len(msg.payload) > limit() {

@@ -20,14 +20,14 @@ func BenchmarkDeliverAndAck(b *testing.B) {
 		e.handleOp(msg)
 		e.now++
 		e.runTimers()
-		i := bytes.Index(e.out.b, []byte("$JS.ACK."))
+		i := bytes.Index(e.out.Data, []byte("$JS.ACK."))
 		if i < 0 {
 			b.Fatal("no delivery")
 		}
-		subject, _, _ := bytes.Cut(e.out.b[i:], []byte(" "))
+		subject, _, _ := bytes.Cut(e.out.Data[i:], []byte(" "))
 		ack.Subject = append(ack.Subject[:0], subject...)
 		e.handleOp(ack)
-		if e.out.b = e.out.b[:0]; n%1000 == 0 {
+		if e.out.Data = e.out.Data[:0]; n%1000 == 0 {
 			_ = e.memory.Take()
 		}
 	}

@@ -12,6 +12,10 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/output"
+	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
 
@@ -49,7 +53,7 @@ type engine struct {
 	*sharedState
 	account Account
 	// limits are Config.Limits, with the account's MaxAckPending if that is lower.
-	limits apiLimits
+	limits api.Limits
 	// accountUsage is the space that the account's streams use.
 	accountUsage byteUsage
 	// reserved is the sum of stream.reserved for the account's streams.
@@ -68,7 +72,7 @@ type engine struct {
 	meter       *store.Meter
 	now         int64 // time on the monotonic clock, see monotonic
 	clockOffset int64 // wall clock minus monotonic clock, in nanoseconds
-	out         output
+	out         output.Buffer
 	ackNumbers  [5]decimalWriter
 	longAnswers []longAnswer // output that is not in out
 	streams     map[string]*stream
@@ -76,7 +80,7 @@ type engine struct {
 	listeners   map[string]func(*wire.Op)     // by subscription ID, see listen
 	lastSID     int
 	// subjects has the subjects to which streams are subscribed.
-	subjects subjectTree[string] // with the names of the streams
+	subjects subject.Tree[string] // with the names of the streams
 	// recent is the last subscription that streamOfSID has found. It must be reset when streamBySID changes.
 	recent streamSubscription
 	// localReaders has the readers of mirrors and sources by the name of their origin, which need not
@@ -99,7 +103,7 @@ type engine struct {
 	// After the store on disk has failed, the streams on disk are in the map suspended until the
 	// store is open again. Their publishers get suspendErr. See suspend.
 	suspended  map[string]*stream
-	suspendErr *apiError
+	suspendErr *api.Error
 	unreadable map[string]*stream // stopped until the broker is restarted, see unreadable.go
 	scratch    []byte             // buffer for the ack of a publisher, for reuse
 	message    store.Message      // see consumerEnv.message
@@ -112,14 +116,14 @@ type engine struct {
 
 // newEngine returns an engine without streams.
 func (s *sharedState) newEngine(account Account, domain string, subscriber func([]byte, bool) uint64, now int64) *engine {
-	e := &engine{sharedState: s, account: account, domain: domain, quotedDomain: quote(domain), findSubscriber: subscriber, now: now, meter: s.memory.Meter(),
+	e := &engine{sharedState: s, account: account, domain: domain, quotedDomain: api.Quote(domain), findSubscriber: subscriber, now: now, meter: s.memory.Meter(),
 		randomName: func() string { return rand.Text()[:12] }, streams: make(map[string]*stream), streamBySID: make(map[string]streamSubscription),
 		listeners: make(map[string]func(*wire.Op)), localReaders: make(map[string]map[*localReader]bool), transfers: make(map[*transfer]struct{}),
 		mirrors: make(map[string][]*copier), unreadable: make(map[string]*stream)}
 	e.findListener = func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) }
 	e.timers = newTimers()
 	e.queues = queues{byName: make(map[string]*queue)}
-	e.out.dropped = e.dropWarner()
+	e.out.Dropped = e.dropWarner()
 	e.stale.unhandled = make(map[*stream][]map[uint64]bool)
 	e.stale.timer = timer{at: math.MaxInt64, run: e.runStaleClients}
 	e.timers.add(&e.stale.timer)
@@ -129,7 +133,7 @@ func (s *sharedState) newEngine(account Account, domain string, subscriber func(
 
 // setTime sets the time for the next calls.
 func (e *engine) setTime(t time.Time) {
-	e.now = monotonic(t)
+	e.now = clock.Monotonic(t)
 	e.setClockOffset(t.UnixNano() - e.now)
 }
 
@@ -176,7 +180,7 @@ func (e *engine) stop() {
 			c.pull.endRequests(e.newEnv(s), "409 Server Shutdown")
 		}
 	}
-	e.out.b = append(e.out.b, wire.PingLine...)
+	e.out.Data = append(e.out.Data, wire.PingLine...)
 }
 
 // The IDs of the subscriptions that do not belong to a stream.
@@ -194,18 +198,18 @@ func (e *engine) listen(subject string, handle func(*wire.Op)) (stop func()) {
 	e.lastSID++
 	sid := strconv.Itoa(e.lastSID)
 	e.listeners[sid] = handle
-	e.out.b = wire.AppendSub(e.out.b, subject, "", sid)
+	e.out.Data = wire.AppendSub(e.out.Data, subject, "", sid)
 	return func() {
 		delete(e.listeners, sid)
-		e.out.b = wire.AppendUnsub(e.out.b, sid, 0)
+		e.out.Data = wire.AppendUnsub(e.out.Data, sid, 0)
 	}
 }
 
 // subscribeAPI subscribes to the subjects for API requests.
 func (e *engine) subscribeAPI() {
-	e.out.b = wire.AppendSub(e.out.b, apiPrefix+">", "", sidAPI)
+	e.out.Data = wire.AppendSub(e.out.Data, api.Prefix+">", "", sidAPI)
 	if e.domain != "" {
-		e.out.b = wire.AppendSub(e.out.b, e.domainPrefix()+">", "", sidDomain)
+		e.out.Data = wire.AppendSub(e.out.Data, e.domainPrefix()+">", "", sidDomain)
 	}
 }
 
@@ -213,7 +217,7 @@ func (e *engine) subscribeAPI() {
 func (e *engine) handleOp(op *wire.Op) {
 	switch op.Kind {
 	case wire.Ping:
-		e.out.b = append(e.out.b, wire.PongLine...)
+		e.out.Data = append(e.out.Data, wire.PongLine...)
 		return
 	case wire.Msg, wire.HMsg:
 	default:
@@ -333,7 +337,7 @@ func (e *engine) applyAck(s *stream, a *ackSubject, op *wire.Op) {
 		if len(c.push.streams) == 0 { // otherwise a stream has stored the message
 			c.undelivered(a.streamSeq)
 		}
-	case c == nil || !c.config.hasAcks():
+	case c == nil || !c.config.HasAcks():
 		e.noResponders(op.Reply)
 		return
 	default:
@@ -345,7 +349,7 @@ func (e *engine) applyAck(s *stream, a *ackSubject, op *wire.Op) {
 
 // noResponders sends the status 503, which the broker sends for a subject without subscriptions.
 // Clients expect it when a consumer does not exist.
-func (e *engine) noResponders(reply []byte) { e.out.status(reply, "503", "") }
+func (e *engine) noResponders(reply []byte) { e.out.Status(reply, "503", "") }
 
 func isNoResponders(op *wire.Op) bool {
 	return op.HeaderLen > 0 && strings.HasPrefix(string(op.Header()), "NATS/1.0 503")
@@ -434,7 +438,7 @@ func (e *engine) runTimers() (next int64) {
 	if e.stopping {
 		return math.MaxInt64
 	}
-	for budget := e.meter.Budget(maxTimerWork); !budget.Spent() && len(e.out.b) < maxOutput && e.timers.next() <= e.now; {
+	for budget := e.meter.Budget(maxTimerWork); !budget.Spent() && len(e.out.Data) < maxOutput && e.timers.next() <= e.now; {
 		e.meter.Add(timerWork)
 		e.runInTurn(e.timers.heap.At(0))
 		e.relieve()
@@ -475,7 +479,7 @@ func (e *engine) dropWarner() func(target []byte, cause string) {
 	next := e.now
 	return func(target []byte, cause string) {
 		if count++; e.warn != nil && e.now >= next {
-			next = after(e.now, 10*time.Second)
+			next = clock.After(e.now, 10*time.Second)
 			e.warn("a message of the streams is not sent", "cause", cause, "to", fmt.Sprintf("%.200s", target), "dropped", count, "account", e.account.Name)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/archive"
+	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/wire"
 )
 
@@ -16,7 +17,7 @@ import (
 // answerTo sends a request, and returns all output as one string.
 func (r *testEngine) answerTo(verb, payload string) string {
 	r.t.Helper()
-	return strings.Join(r.send(sidAPI, apiPrefix+verb, "api", payload), "\n")
+	return strings.Join(r.send(sidAPI, api.Prefix+verb, "api", payload), "\n")
 }
 
 // Package time parses this offset, but cannot encode it.
@@ -116,7 +117,7 @@ func TestMultiLastInSteps(t *testing.T) {
 		r.engine.streams["F"].stored.Append(1, fmt.Append(nil, "f.", i), nil, make([]byte, size))
 	}
 	r.engine.handleOp(opOf("DIRECT.GET.F", `{"multi_last":["f.*"]}`))
-	if n := len(r.engine.out.b); n >= 2*size {
+	if n := len(r.engine.out.Data); n >= 2*size {
 		t.Errorf("the first step has sent %d bytes", n)
 	}
 	if sent := r.run(); len(sent) != 4 || sent[3] != "api: 204 EOB" {

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+
+	"vigil/broker/jetstream/internal/api"
 )
 
 // The messages of a fast batch are stored one by one, but the publisher gets an ack only for every
@@ -80,7 +82,7 @@ type fastBatch struct {
 
 // publishFast handles a message of a fast batch. description is its reply subject. It sends the
 // answers, unless it returns an error.
-func (s *stream) publishFast(description []byte, msg *newMessage) *apiError {
+func (s *stream) publishFast(description []byte, msg *newMessage) *api.Error {
 	if err := s.checkAccepts(msg); err != nil {
 		return err
 	}
@@ -88,16 +90,16 @@ func (s *stream) publishFast(description []byte, msg *newMessage) *apiError {
 	b := s.batches.fast[string(r.id)]
 	switch {
 	case !s.config.AllowBatched:
-		return apiErrorf(400, 10205, "batch publish is disabled")
+		return api.Errorf(400, 10205, "batch publish is disabled")
 	case !valid:
-		return apiErrorf(400, 10206, "batch publish pattern is invalid")
+		return api.Errorf(400, 10206, "batch publish pattern is invalid")
 	case len(r.id) > maxBatchID:
-		return apiErrorf(400, 10207, "batch publish ID is invalid")
+		return api.Errorf(400, 10207, "batch publish ID is invalid")
 	case b != nil:
 	case r.number != 1 || r.operation == fastPing:
-		return apiErrorf(400, 10208, "batch publish ID unknown")
+		return api.Errorf(400, 10208, "batch publish ID unknown")
 	case !s.mayStartBatch(func(s *stream) int { return len(s.batches.fast) }, maxFastBatchesPerStream, maxFastBatches):
-		return apiErrorf(429, 10211, "batch publish too many inflight")
+		return api.Errorf(429, 10211, "batch publish too many inflight")
 	default:
 		b = &fastBatch{stream: s, id: string(r.id), allowsGaps: r.allowsGaps, distance: 1, maxDistance: r.maxDistance}
 		if len(s.batches.fast) == 0 { // otherwise the publisher starts slowly
@@ -137,7 +139,7 @@ func (b *fastBatch) handlePing(number uint64, reply []byte) {
 // skipTo reports a gap before the message with a number. It ends the batch and returns false, unless
 // the batch may continue with that message.
 func (b *fastBatch) skipTo(number uint64, reply []byte) bool {
-	b.stream.engine.out.respond(reply, nil, fmt.Appendf(nil, `{"type":"gap","last_seq":%d,"seq":%d}`, b.last+1, number))
+	b.stream.engine.out.Respond(reply, nil, fmt.Appendf(nil, `{"type":"gap","last_seq":%d,"seq":%d}`, b.last+1, number))
 	if !b.allowsGaps || number <= b.last {
 		b.end(reply, false)
 		return false
@@ -147,7 +149,7 @@ func (b *fastBatch) skipTo(number uint64, reply []byte) bool {
 }
 
 // store stores the next message. isLast is set if it ends the batch.
-func (b *fastBatch) store(msg *newMessage, reply []byte, isLast bool) *apiError {
+func (b *fastBatch) store(msg *newMessage, reply []byte, isLast bool) *api.Error {
 	s := b.stream
 	if b.last++; b.last == 1 && !isLast {
 		b.sendAck(reply) // the publisher needs the distance
@@ -159,7 +161,7 @@ func (b *fastBatch) store(msg *newMessage, reply []byte, isLast bool) *apiError 
 		delete(s.batches.fast, b.id)
 		return err
 	case err != nil:
-		s.engine.out.respond(reply, nil, fmt.Appendf(nil, `{"type":"err","seq":%d,"error":%s}`, b.last, encodeConfig(err)))
+		s.engine.out.Respond(reply, nil, fmt.Appendf(nil, `{"type":"err","seq":%d,"error":%s}`, b.last, api.Encode(err)))
 		if isLast || !b.allowsGaps {
 			b.last--
 			b.end(reply, false)
@@ -195,7 +197,7 @@ func (b *fastBatch) sendAck(reply []byte) {
 	e := b.stream.engine
 	e.scratch = strconv.AppendUint(append(e.scratch[:0], `{"type":"ack","seq":`...), b.acked, 10)
 	e.scratch = append(strconv.AppendUint(append(e.scratch, `,"msgs":`...), b.distance, 10), '}')
-	e.out.respond(reply, nil, e.scratch)
+	e.out.Respond(reply, nil, e.scratch)
 }
 
 // end sends the last ack.

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/wire"
 )
 
@@ -168,7 +170,7 @@ func TestSchedulePatterns(t *testing.T) {
 		}
 		p, _ := parseSchedulePattern(text, zone)
 		if next, ok := p.next(noon.UnixNano(), noon.UnixNano()); !ok || time.Duration(next-noon.UnixNano()) != want {
-			t.Errorf("%s: %v, want %v after noon", text, unixTime(next), want)
+			t.Errorf("%s: %v, want %v after noon", text, clock.UnixTime(next), want)
 		}
 	}
 }
@@ -187,7 +189,7 @@ func FuzzFeatureHeaders(f *testing.F) {
 		}
 		if p, ok := parseSchedulePattern(text, time.UTC); ok && p.repeats() {
 			if next, ok := p.next(1, noon.UnixNano()); ok && next <= noon.UnixNano() {
-				t.Errorf("the next time is %v", unixTime(next))
+				t.Errorf("the next time is %v", clock.UnixTime(next))
 			}
 		}
 	})
@@ -246,7 +248,7 @@ func TestStoredPositionsAndInterruptedWork(t *testing.T) {
 		swept := r.engine.streams["I"]
 		swept.stored.RemoveConsumer("c")
 		swept.deleteUnneeded(swept.wholeStream()) // stores its record, and waits
-		_, err := r.engine.newDraft(streamConfig{Name: "B"}.withDefaults(&r.engine.limits))
+		_, err := r.engine.newDraft(api.StreamConfig{Name: "B"}.WithDefaults(&r.engine.limits))
 		r.must(err)
 		r.commit()
 	}
@@ -275,7 +277,7 @@ func TestRepublish(t *testing.T) {
 	r := newFeatureTest(t, `"subject_transform":{"src":"f.*","dest":"f.{{left(1,1)}}"},"republish":{"dest":"out.>","headers_only":true}`)
 	r.put("f.ab", "1")
 	r.engine.publish(r.engine.streams["F"], &wire.Op{Subject: []byte("f.ac"), Content: []byte("22\r\n")})
-	if out := string(r.engine.out.b); !strings.HasPrefix(out, "HMSG out.f.a out.f.a ") || !strings.Contains(out, "Nats-Subject: f.a\r\nNats-Sequence: 2\r\n") ||
+	if out := string(r.engine.out.Data); !strings.HasPrefix(out, "HMSG out.f.a out.f.a ") || !strings.Contains(out, "Nats-Subject: f.a\r\nNats-Sequence: 2\r\n") ||
 		!strings.HasSuffix(out, "Nats-Last-Sequence: 1\r\nNats-Msg-Size: 2\r\n\r\n\r\n") {
 		t.Errorf("%q", out)
 	}
@@ -300,7 +302,7 @@ func TestCounterOfSources(t *testing.T) {
 
 func TestAtomicBatchLimits(t *testing.T) {
 	r := newFeatureTest(t, `"allow_atomic":true`)
-	r.engine.limits = apiLimits{MaxBatchesPerStream: 1, MaxBatchMessages: 2}
+	r.engine.limits = api.Limits{MaxBatchesPerStream: 1, MaxBatchMessages: 2}
 	for _, step := range []struct {
 		id     string
 		number int

@@ -5,6 +5,8 @@ package jetstream
 import (
 	"bytes"
 	"slices"
+
+	"vigil/broker/jetstream/internal/output"
 )
 
 // headers is the header block of a message. As in nats-server, the case of a name matters, and a
@@ -38,7 +40,7 @@ func (h headers) has(name string) bool { return len(h.get(name)) > 0 }
 // without returns a copy of h without the lines that start with one of the prefixes.
 func (h headers) without(prefixes ...string) headers {
 	var kept []byte
-	for line := range bytes.Lines(openHeader(h)) {
+	for line := range bytes.Lines(output.OpenHeader(h)) {
 		if !slices.ContainsFunc(prefixes, func(prefix string) bool { return bytes.HasPrefix(line, []byte(prefix)) }) {
 			kept = append(kept, line...)
 		}
@@ -62,3 +64,5 @@ func withoutStatus(header []byte) []byte {
 	}
 	return append([]byte(version), header[line:]...)
 }
+
+const headerMsgID = "Nats-Msg-Id"

@@ -9,22 +9,24 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/msgids"
 	"vigil/internal/wire"
 )
 
 // addStream adds a stream and subscribes to its subjects.
-func (e *engine) addStream(config streamConfig, created time.Time, stored *store.Stream) *stream {
+func (e *engine) addStream(config api.StreamConfig, created time.Time, stored *store.Stream) *stream {
 	s := e.newStream(config, created, stored)
 	e.serveStream(s)
 	return s
 }
 
 // newStream returns a stream with its stored message IDs and due times. The engine does not serve it yet.
-func (e *engine) newStream(config streamConfig, created time.Time, stored *store.Stream) *stream {
-	s := &stream{engine: e, config: config, created: created, stored: stored, quotedName: quote(config.Name), sids: make(map[string]string), consumers: newConsumerIndex(e.meter)}
+func (e *engine) newStream(config api.StreamConfig, created time.Time, stored *store.Stream) *stream {
+	s := &stream{engine: e, config: config, created: created, stored: stored, quotedName: api.Quote(config.Name), sids: make(map[string]string), consumers: newConsumerIndex(e.meter)}
 	stored.OnRemoved(s.messageRemoved)
-	s.duplicates = newDuplicates(stored, config.Storage == storageMemory, e.now, e.clockOffset)
-	s.lastMsgID = s.duplicates.idOf(stored.State().Last)
+	s.duplicates = msgids.Load(stored, config.Storage == api.StorageMemory, e.now, e.clockOffset)
+	s.lastMsgID = s.duplicates.IdOf(stored.State().Last)
 	s.loadDueTimes()
 	s.batches = batches{make(map[string]*atomicBatch), make(map[string]*fastBatch)}
 	s.transforms = newTransforms(&config)
@@ -53,7 +55,7 @@ func (e *engine) serveStream(s *stream) {
 }
 
 // update sets a new configuration. Tasks remove the messages that it does not allow.
-func (s *stream) update(config streamConfig) {
+func (s *stream) update(config api.StreamConfig) {
 	e := s.engine
 	subjectsChanged, oldRetention := !slices.Equal(s.config.Subjects, config.Subjects), s.config.Retention
 	s.config = config
@@ -74,7 +76,7 @@ func (s *stream) update(config streamConfig) {
 	s.queue.then(s.limitsTask())
 	if oldRetention != config.Retention {
 		for _, c := range s.consumers.byName {
-			c.keepExhausted = config.Retention != retentionLimits
+			c.keepExhausted = config.Retention != api.RetentionLimits
 		}
 		s.deleteUnneeded(s.wholeStream())
 	}
@@ -86,7 +88,7 @@ func (s *stream) update(config streamConfig) {
 // limitsTask returns a task that removes the messages above the limits of the configuration, and then passes these limits
 // to the store.
 func (s *stream) limitsTask() task {
-	limits := s.config.storeLimits()
+	limits := s.config.StoreLimits()
 	trim := s.stored.Trimmer(limits)
 	return task{stream: s, record: &taskRecord{Kind: taskLimits}, step: func() bool {
 		if limits == s.stored.Limits() {
@@ -112,9 +114,9 @@ func (e *engine) subscribe(s *stream) {
 		e.lastSID++
 		sid := strconv.Itoa(e.lastSID) + ":" + s.config.Name
 		s.sids[subject] = sid
-		e.subjects.add(subject, s.config.Name)
+		e.subjects.Add(subject, s.config.Name)
 		e.streamBySID[sid] = streamSubscription{sid, s}
-		e.out.b = wire.AppendSub(e.out.b, subject, "", sid)
+		e.out.Data = wire.AppendSub(e.out.Data, subject, "", sid)
 	}
 }
 
@@ -137,9 +139,9 @@ func (e *engine) unsubscribe(s *stream, kept []string) {
 	for subject, sid := range s.sids {
 		if !isKept[subject] {
 			delete(s.sids, subject)
-			e.subjects.remove(subject, s.config.Name)
+			e.subjects.Remove(subject, s.config.Name)
 			delete(e.streamBySID, sid)
-			e.out.b = wire.AppendUnsub(e.out.b, sid, 0)
+			e.out.Data = wire.AppendUnsub(e.out.Data, sid, 0)
 		}
 	}
 }
@@ -148,17 +150,17 @@ func (e *engine) unsubscribe(s *stream, kept []string) {
 // would not do for a leaf node: it would receive the acks for the hub's consumers, too.
 func (e *engine) subscribeAcks(c *streamConsumer) {
 	names := c.stream.config.Name + "." + c.name
-	e.out.b = wire.AppendSub(e.out.b, "$JS.ACK."+names+".>", "", consumerSID(sidAck, c))
+	e.out.Data = wire.AppendSub(e.out.Data, "$JS.ACK."+names+".>", "", consumerSID(sidAck, c))
 	if c.config.FlowControl {
-		e.out.b = wire.AppendSub(e.out.b, "$JS.FC."+names+".>", "", consumerSID(sidFlowControl, c))
+		e.out.Data = wire.AppendSub(e.out.Data, "$JS.FC."+names+".>", "", consumerSID(sidFlowControl, c))
 	}
 }
 
 // unsubscribeAcks undoes subscribeAcks.
 func (e *engine) unsubscribeAcks(c *streamConsumer) {
-	e.out.b = wire.AppendUnsub(e.out.b, consumerSID(sidAck, c), 0)
+	e.out.Data = wire.AppendUnsub(e.out.Data, consumerSID(sidAck, c), 0)
 	if c.config.FlowControl {
-		e.out.b = wire.AppendUnsub(e.out.b, consumerSID(sidFlowControl, c), 0)
+		e.out.Data = wire.AppendUnsub(e.out.Data, consumerSID(sidFlowControl, c), 0)
 	}
 }
 

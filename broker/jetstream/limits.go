@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"vigil/broker"
+	"vigil/broker/jetstream/internal/api"
 )
 
 // Limits limit what clients can request. 0 means no limit.
@@ -26,26 +27,26 @@ type Limits struct {
 }
 
 // checkMaxBytes checks the max_bytes of a stream against the account's limits.
-func (a *Account) checkMaxBytes(c *streamConfig) *apiError {
+func (a *Account) checkMaxBytes(c *api.StreamConfig) *api.Error {
 	limit := a.MaxStreamDisk
-	if c.Storage == storageMemory {
+	if c.Storage == api.StorageMemory {
 		limit = a.MaxStreamMemory
 	}
 	switch {
 	case a.tier != "" && a.tier != broker.SingleTier:
-		return apiErrorf(400, 10120, "no JetStream default or applicable tiered limit present")
+		return api.Errorf(400, 10120, "no JetStream default or applicable tiered limit present")
 	case a.MaxBytesRequired && c.MaxBytes <= 0:
-		return apiErrorf(400, 10113, "account requires a stream config to have max bytes set")
-	case exceeds(c.MaxBytes, limit):
-		return apiErrorf(400, 10122, "stream max bytes exceeds account limit max stream bytes")
+		return api.Errorf(400, 10113, "account requires a stream config to have max bytes set")
+	case api.Exceeds(c.MaxBytes, limit):
+		return api.Errorf(400, 10122, "stream max bytes exceeds account limit max stream bytes")
 	}
 	return nil
 }
 
 // withTier moves the limits in info to the account's tier, if it has one.
-func (a *Account) withTier(info accountInfo) accountInfo {
+func (a *Account) withTier(info api.AccountInfo) api.AccountInfo {
 	if a.tier != "" {
-		info.Tiers, info.Limits = map[string]tierInfo{a.tier: info.tierInfo}, accountLimits{}
+		info.Tiers, info.Limits = map[string]api.TierInfo{a.tier: info.TierInfo}, api.AccountLimits{}
 	}
 	return info
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"vigil/broker"
+	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/testenv"
 )
 
@@ -48,7 +49,7 @@ func TestNewLimitsForStoredConsumers(t *testing.T) {
 // Clients see the limits in the account's information.
 func TestLimitsInAccountInfo(t *testing.T) {
 	a := Account{MaxAckPending: 1, MaxStreamMemory: 2, MaxStreamDisk: 3, MaxBytesRequired: true}
-	if got, want := a.limits(), (accountLimits{-1, -1, -1, -1, 1, 2, 3, true}); got != want {
+	if got, want := a.limits(), (api.AccountLimits{MaxMemory: -1, MaxStorage: -1, MaxStreams: -1, MaxConsumers: -1, MaxAckPending: 1, MemoryMaxBytes: 2, StorageMaxBytes: 3, MaxBytesRequired: true}); got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}
 }

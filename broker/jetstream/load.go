@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 )
 
 // restore loads the account's streams and consumers from a store.
@@ -26,7 +27,7 @@ func (e *engine) restore(from *store.Store) {
 			continue
 		}
 		// The limit may have been lowered since the stream was created.
-		if exceeds(saved.Config.Duplicates, e.limits.DuplicateWindow) {
+		if api.Exceeds(saved.Config.Duplicates, e.limits.DuplicateWindow) {
 			saved.Config.Duplicates = e.limits.DuplicateWindow
 		}
 		s := e.addStream(saved.Config, saved.Created, st)
@@ -41,7 +42,7 @@ func (e *engine) restore(from *store.Store) {
 				e.stopStream(s)
 				break
 			}
-			saved.Config.applyLimits(&e.limits)
+			saved.Config.ApplyLimits(&e.limits)
 			c := s.addConsumer(saved)
 			c.stored = stored
 			state, changes := c.attach()

@@ -1,13 +1,18 @@
 package jetstream
 
-import "bytes"
+import (
+	"bytes"
+
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/output"
+)
 
 // longAnswer is an answer of many megabytes, such as a list of a million deleted messages. Copying it takes tens of
 // milliseconds. So it is not part of the engine's output, where acks would wait behind it.
 type longAnswer struct {
 	account string
 	reply   []byte
-	parts   encodedJSON
+	parts   api.EncodedJSON
 }
 
 const (
@@ -26,10 +31,10 @@ func (e *engine) subscribesTo(reply []byte) bool {
 // answerLoop sends long answers, each on a connection of its own: commitLoop uses that of the account.
 func (s *session) answerLoop() {
 	for a := range s.longAnswers {
-		var out output
-		out.respondInParts(a.reply, a.parts)
+		var out output.Buffer
+		out.RespondInParts(a.reply, a.parts)
 		conn := s.service.access.Connect(a.account, func() {})
-		if err := conn.Send(out.b); err != nil {
+		if err := conn.Send(out.Data); err != nil {
 			s.service.log.Warn("cannot send a long answer", "account", a.account, "error", err)
 		}
 		conn.Close()

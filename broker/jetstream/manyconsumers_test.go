@@ -10,6 +10,7 @@ import (
 
 	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/testenv"
 )
 
@@ -27,7 +28,7 @@ func (r *testEngine) addConsumers(n int, config string) {
 
 func (r *testEngine) pullFrom(consumer, messages int) []string {
 	r.t.Helper()
-	return r.send(sidAPI, fmt.Sprint(apiPrefix, "CONSUMER.MSG.NEXT.S.c", consumer), fmt.Sprint("inbox", consumer), fmt.Sprint(messages))
+	return r.send(sidAPI, fmt.Sprint(api.Prefix, "CONSUMER.MSG.NEXT.S.c", consumer), fmt.Sprint("inbox", consumer), fmt.Sprint(messages))
 }
 
 // A message visits only the consumers that select it, even if their filters differ only after a wildcard.
@@ -151,7 +152,7 @@ func TestPurgeWakesInSteps(t *testing.T) {
 	all := slices.Clone(r.engine.streams["S"].consumers.inOrder)
 	last := all[len(all)-1]
 	r.send("1:S", "s."+last.name[1:], "", "")
-	r.send(sidAPI, apiPrefix+"CONSUMER.MSG.NEXT.S."+last.name, "inbox", "1")
+	r.send(sidAPI, api.Prefix+"CONSUMER.MSG.NEXT.S."+last.name, "inbox", "1")
 	r.engine.handleOp(opOf("STREAM.PURGE.S", ""))
 	if last.unacked.len() != 1 || last.timer.at <= r.engine.now {
 		t.Error("one step has updated or woken the last consumer")
@@ -179,7 +180,7 @@ func TestDeleteManyConsumers(t *testing.T) {
 			r.pullFrom(i, 1)
 		}
 		r.engine.handleOp(opOf("STREAM.DELETE.S", ""))
-		if n := strings.Count(string(r.engine.out.b), consumerDeleted); len(r.engine.streams) > 0 || n != closedInOneStep {
+		if n := strings.Count(string(r.engine.out.Data), consumerDeleted); len(r.engine.streams) > 0 || n != closedInOneStep {
 			t.Fatalf("after one step, %d streams exist and %d pull requests have ended", len(r.engine.streams), n)
 		}
 		switch then {
@@ -191,7 +192,7 @@ func TestDeleteManyConsumers(t *testing.T) {
 		if then == "create" && len(r.engine.streams) > 0 {
 			t.Error("the new stream exists while the old consumers still have their subscriptions")
 		}
-		if then == "stop" && strings.Count(string(r.engine.out.b), consumerDeleted) != consumers {
+		if then == "stop" && strings.Count(string(r.engine.out.Data), consumerDeleted) != consumers {
 			t.Error("the stop has not closed all consumers")
 		}
 		sent := r.run()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/wire"
 )
 
@@ -69,7 +70,7 @@ type clientOp struct{ subject, reply, header, payload string }
 func (d *diskEngine) sids(ops []clientOp) (sids []string) {
 	for _, op := range ops {
 		switch {
-		case strings.HasPrefix(op.subject, apiPrefix):
+		case strings.HasPrefix(op.subject, api.Prefix):
 			sids = append(sids, sidAPI)
 		case strings.HasPrefix(op.subject, "$JS.ACK."):
 			sids = append(sids, sidAck)
@@ -142,7 +143,7 @@ func (d *diskEngine) commit() {
 		}
 	}
 	parser := wire.Parser{Side: wire.FromParticipant}
-	for b := d.out.b; len(b) > 0; {
+	for b := d.out.Data; len(b) > 0; {
 		var op wire.Op
 		n, err := parser.Next(b, &op)
 		if err != nil || n == 0 {
@@ -152,7 +153,7 @@ func (d *diskEngine) commit() {
 			d.sent[string(op.SID)] = append(d.sent[string(op.SID)], fmt.Sprintf("%s %s %s", op.Subject, op.Reply, op.Content))
 		}
 	}
-	d.out.b = d.out.b[:0]
+	d.out.Data = d.out.Data[:0]
 }
 
 // afterKill returns the engine that starts if this one is killed after its next commit. This one can continue.
@@ -179,7 +180,7 @@ func (d *diskEngine) afterStop() *diskEngine {
 // failStore loses the changes that are not committed, and opens the store again at once, as the session does.
 func (d *diskEngine) failStore() {
 	d.files = d.files.clone(d.t)
-	d.suspend(d.out.b, errors.New("write failed"))
+	d.suspend(d.out.Data, errors.New("write failed"))
 	d.disk = openSmallStore(d.t, d.files, d.meter)
 	d.resume()
 }
@@ -204,10 +205,10 @@ func (d *diskEngine) describe() (lines []string) {
 		if s.config.Mirror != nil { // at a start, a mirror passes the sequences that its origin no longer has
 			state.First, state.Last = 0, 0
 		}
-		lines = append(lines, fmt.Sprintf("%s: %s", name, encodeConfig(s.config)),
+		lines = append(lines, fmt.Sprintf("%s: %s", name, api.Encode(s.config)),
 			fmt.Sprintf("%s: %d to %d, %d messages, %d bytes", name, state.First, state.Last, state.Messages, state.Bytes))
 		for _, m := range messages {
-			if s.config.Retention == retentionInterest && !s.needed(&m) {
+			if s.config.Retention == api.RetentionInterest && !s.needed(&m) {
 				d.t.Errorf("%s: no consumer needs message %d %s", name, m.Seq, m.Subject)
 			}
 			lines = append(lines, fmt.Sprintf("%s %d: %s %d %q %s", name, m.Seq, m.Subject, m.Time, m.Header, m.Payload))
@@ -223,7 +224,7 @@ func (d *diskEngine) describe() (lines []string) {
 				d.t.Errorf("%s/%s: num_pending is %d, but these messages are pending: %v", name, c.name, c.pending, pending)
 			}
 			lines = append(lines, fmt.Sprintf("%s/%s: filter %v, delivered %v, next %d, pending %v, unacked %v, exhausted %v", name, c.name, c.filter,
-				c.delivered, c.nextSeq, pending, slices.Collect(c.unacked.seqs.all()), slices.Collect(c.exhausted.all())))
+				c.delivered, c.nextSeq, pending, slices.Collect(c.unacked.seqs.All()), slices.Collect(c.exhausted.All())))
 		}
 		for _, record := range s.stored.Consumers() {
 			if strings.HasPrefix(record, "*task ") {

@@ -5,6 +5,9 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 )
 
 // opGenerator makes random operations for the stream S. M is a mirror of S, U has S as a source, and R stores what S
@@ -31,7 +34,7 @@ func (g *opGenerator) add(subject, header, payload string) {
 }
 
 func (g *opGenerator) request(verb, format string, args ...any) {
-	g.add(apiPrefix+verb, "", fmt.Sprintf(format, args...))
+	g.add(api.Prefix+verb, "", fmt.Sprintf(format, args...))
 }
 
 func (g *opGenerator) take() (ops []clientOp) {
@@ -184,32 +187,32 @@ func (g *opGenerator) useConsumer() {
 		if g.withRedeliveries {
 			answer = pickOne(g, "+ACK", "+ACK", "+ACK", "-NAK", "+TERM")
 		}
-		seqs := append(slices.Collect(c.unacked.seqs.all()), g.seq())
+		seqs := append(slices.Collect(c.unacked.seqs.All()), g.seq())
 		g.add(fmt.Sprintf("$JS.ACK.S.%s.1.%d.1.1.0", name, pickOne(g, seqs...)), "", answer)
 	}
 }
 
 // putConsumer creates a consumer, or changes the filter of an existing one.
 func (g *opGenerator) putConsumer(name string, existing *streamConsumer) {
-	config := consumerConfig{Durable: name, AckPolicy: pickOne(g, ackNone, ackAll, ackExplicit), AckWait: 1e15,
-		DeliverPolicy: pickOne(g, deliverAll, deliverNew, deliverLast, deliverLastPerSubject, deliverLastPerSubject, deliverFromSeq, deliverFromTime)}
+	config := api.ConsumerConfig{Durable: name, AckPolicy: pickOne(g, api.AckNone, api.AckAll, api.AckExplicit), AckWait: 1e15,
+		DeliverPolicy: pickOne(g, api.DeliverAll, api.DeliverNew, api.DeliverLast, api.DeliverLastPerSubject, api.DeliverLastPerSubject, api.DeliverFromSeq, api.DeliverFromTime)}
 	switch config.DeliverPolicy {
-	case deliverFromSeq:
+	case api.DeliverFromSeq:
 		config.OptStartSeq = g.startSeq()
-	case deliverFromTime:
-		config.OptStartTime = new(unixTime(g.shown.now - g.Int64N(3e9)))
+	case api.DeliverFromTime:
+		config.OptStartTime = new(clock.UnixTime(g.shown.now - g.Int64N(3e9)))
 	}
-	if g.withRedeliveries && config.AckPolicy != ackNone {
+	if g.withRedeliveries && config.AckPolicy != api.AckNone {
 		config.AckWait, config.MaxDeliver = 1700e6, pickOne(g, 0, 2)
 	}
 	if g.retention == "workqueue" {
-		config.AckPolicy, config.DeliverPolicy, config.OptStartSeq, config.OptStartTime = ackExplicit, deliverAll, 0, nil
+		config.AckPolicy, config.DeliverPolicy, config.OptStartSeq, config.OptStartTime = api.AckExplicit, api.DeliverAll, 0, nil
 	}
 	if existing != nil {
 		config = existing.config
 	}
 	config.FilterSubject = g.filter()
-	g.request("CONSUMER.CREATE.S."+name, `{"stream_name":"S","config":%s}`, encodeConfig(config))
+	g.request("CONSUMER.CREATE.S."+name, `{"stream_name":"S","config":%s}`, api.Encode(config))
 }
 
 // listOps returns operations as text, for the report of a failure.

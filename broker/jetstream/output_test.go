@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/archive"
+	"vigil/broker/jetstream/internal/api"
 )
 
 // A stream stores no message with a subject that would break the protocol line of its delivery.
@@ -22,7 +23,7 @@ func TestRestoredScheduleWithAnInvalidTarget(t *testing.T) {
 			r.advance(time.Second)
 			r.expectParts("after the schedule", r.answerTo("STREAM.INFO.B", ""), `"last_seq":1,`)
 			r.api("CONSUMER.CREATE.B.c", `{"stream_name":"B","config":{"durable_name":"c","ack_policy":"explicit"}}`)
-			sent := sentTo("inbox", r.send(sidAPI, apiPrefix+"CONSUMER.MSG.NEXT.B.c", "inbox", "5"))
+			sent := sentTo("inbox", r.send(sidAPI, api.Prefix+"CONSUMER.MSG.NEXT.B.c", "inbox", "5"))
 			if len(sent) != 1 || warnings != 1 {
 				t.Errorf("got %q and %d warnings, want only the schedule, and one warning", sent, warnings)
 			}
@@ -32,12 +33,12 @@ func TestRestoredScheduleWithAnInvalidTarget(t *testing.T) {
 
 func TestAnswerAboveTheLimitOfTheProtocol(t *testing.T) {
 	r, part := newTestEngine(t), make([]byte, 1<<20)
-	var text encodedJSON
+	var text api.EncodedJSON
 	for range 1000 {
 		text = append(text, part)
 	}
-	r.engine.answer(&apiRequest{reply: []byte("inbox"), kind: "stream_info"}, text, nil)
-	if got := string(r.engine.out.b); !strings.Contains(got, "the answer is too large") {
+	r.engine.answer(&api.Request{Reply: []byte("inbox"), Kind: "stream_info"}, text, nil)
+	if got := string(r.engine.out.Data); !strings.Contains(got, "the answer is too large") {
 		t.Errorf("got %.200q", got)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/internal/subject"
 )
 
 // This file compares the subjects of a stream with those of other streams, and the filters of a consumer with those of
@@ -12,58 +14,58 @@ import (
 
 // checkSubjectsAreFree returns an error if another stream has some of the same subjects, or gets them by a pending
 // update.
-func (e *engine) checkSubjectsAreFree(config *streamConfig) *apiError {
-	var count comparisons
-	defer meterComparisons(e.meter, &count)
+func (e *engine) checkSubjectsAreFree(config *api.StreamConfig) *api.Error {
+	var count subject.Comparisons
+	defer api.MeterComparisons(e.meter, &count)
 	candidates := make(map[string]bool)
 	for _, pattern := range config.Subjects {
-		searchOverlapping(&e.subjects, pattern, &count, func(name string) { candidates[name] = true })
+		subject.SearchOverlapping(&e.subjects, pattern, &count, func(name string) { candidates[name] = true })
 	}
-	if err := checkComparisons(&count); err != nil {
+	if err := api.CheckComparisons(&count); err != nil {
 		return err
 	}
-	var others []*streamConfig
+	var others []*api.StreamConfig
 	for _, name := range slices.Sorted(maps.Keys(candidates)) {
 		if s := e.subjectOwner(name); s != nil { // otherwise it is suspended
 			others = append(others, &s.config)
 		}
 	}
-	own := newPatternList(config.Subjects, &count)
+	own := api.NewPatternList(config.Subjects, &count)
 	for _, other := range others {
-		if other.Name != config.Name && own.overlapsAny(other.Subjects) {
-			return apiErrorf(400, 10065, "subjects overlap with an existing stream")
+		if other.Name != config.Name && own.OverlapsAny(other.Subjects) {
+			return api.Errorf(400, 10065, "subjects overlap with an existing stream")
 		}
 	}
-	return checkComparisons(&count)
+	return api.CheckComparisons(&count)
 }
 
 // checkFiltersAreFree returns an error if another consumer of a work queue selects some of the same subjects. existing is
 // the consumer to update, or nil.
-func (s *stream) checkFiltersAreFree(f store.Filter, existing *streamConsumer) *apiError {
-	errOverlap := apiErrorf(400, 10100, "filtered consumer not unique on workqueue stream")
+func (s *stream) checkFiltersAreFree(f store.Filter, existing *streamConsumer) *api.Error {
+	errOverlap := api.Errorf(400, 10100, "filtered consumer not unique on workqueue stream")
 	if len(f) == 0 {
-		f, errOverlap = store.Filter{">"}, apiErrorf(400, 10099, "multiple non-filtered consumers not allowed on workqueue stream")
+		f, errOverlap = store.Filter{">"}, api.Errorf(400, 10099, "multiple non-filtered consumers not allowed on workqueue stream")
 	}
-	var count comparisons
-	defer meterComparisons(s.engine.meter, &count)
+	var count subject.Comparisons
+	defer api.MeterComparisons(s.engine.meter, &count)
 	candidates := make(map[string]bool)
 	for _, pattern := range f {
-		searchOverlapping(&s.consumers.byFilter, pattern, &count, func(found selection) {
-			if c := found.consumer; c != existing && !c.config.isForSourcing() {
+		subject.SearchOverlapping(&s.consumers.byFilter, pattern, &count, func(found selection) {
+			if c := found.consumer; c != existing && !c.config.IsForSourcing() {
 				candidates[c.name] = true
 			}
 		})
 	}
-	if err := checkComparisons(&count); err != nil {
+	if err := api.CheckComparisons(&count); err != nil {
 		return err
 	}
-	own := newPatternList(f, &count)
+	own := api.NewPatternList(f, &count)
 	for _, name := range slices.Sorted(maps.Keys(candidates)) {
-		if other := s.consumers.byName[name].filter; len(other) == 0 || own.overlapsAny(other) {
+		if other := s.consumers.byName[name].filter; len(other) == 0 || own.OverlapsAny(other) {
 			return errOverlap
 		}
 	}
-	return checkComparisons(&count)
+	return api.CheckComparisons(&count)
 }
 
 // setOf returns the elements of a list as a set.

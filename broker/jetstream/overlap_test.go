@@ -74,13 +74,13 @@ func TestListWithTooManyComparisons(t *testing.T) {
 	r.expectParts("create", answer[:min(len(answer), 500)], "10052", "too many subjects with wildcards")
 }
 
-// randomSubjects returns 1 to n valid patterns. Some have more tokens than a subjectTree has levels.
+// randomSubjects returns 1 to n valid patterns. Some have more tokens than a Tree has levels.
 func randomSubjects(random *rand.Rand, n int) []string {
 	patterns := make([]string, 1+random.IntN(n))
 	for i := range patterns {
 		tokens := []string{"p"}
 		if random.IntN(4) == 0 {
-			tokens = slices.Repeat(tokens, maxTreeTokens-random.IntN(3))
+			tokens = slices.Repeat(tokens, subject.MaxTreeTokens-random.IntN(3))
 		}
 		for range 1 + random.IntN(3) {
 			tokens = append(tokens, []string{"a", "b", "c", "d", "p", "*"}[random.IntN(6)])

@@ -7,6 +7,8 @@ import (
 	"strconv"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/wire"
 )
 
@@ -62,10 +64,10 @@ func (e *engine) publishNow(s *stream, op *wire.Op) {
 			msg.header = h.with(headerTraceDest, "trace disabled") // not a subject, so deliveries are not traced
 		}
 	}
-	var err *apiError
+	var err *api.Error
 	switch {
 	case s.isUnreadable():
-		err = errUnreadable
+		err = api.ErrUnreadable
 	case bytes.HasSuffix(op.Reply, []byte(fastBatchSuffix)):
 		err = s.publishFast(op.Reply, &msg)
 	case len(batchID) > 0:
@@ -74,7 +76,7 @@ func (e *engine) publishNow(s *stream, op *wire.Op) {
 		err = s.publishSingle(&msg)
 	}
 	if err != nil && s.isUnreadable() { // a check may have failed because it could not read a message
-		err = errUnreadable
+		err = api.ErrUnreadable
 	}
 	if err != nil {
 		e.publishError(reply, s.config.Name, err)
@@ -85,7 +87,7 @@ const headerTraceDest = "Nats-Trace-Dest"
 
 // publishSingle handles a message that is not part of a batch. It sends the ack, unless it returns
 // an error.
-func (s *stream) publishSingle(msg *newMessage) *apiError {
+func (s *stream) publishSingle(msg *newMessage) *api.Error {
 	seq, duplicate, err := s.engine.storeMessage(s, msg)
 	if err != nil {
 		return err
@@ -119,26 +121,26 @@ func (e *engine) acknowledge(s *stream, reply []byte, seq uint64, duplicate bool
 	}
 	e.scratch = append(b, '}')
 	if !s.queue.hasAdded() {
-		e.out.respond(reply, nil, e.scratch)
+		e.out.Respond(reply, nil, e.scratch)
 		return
 	}
 	target, ack := bytes.Clone(reply), bytes.Clone(e.scratch)
-	s.queue.then(task{stream: s, step: once(func() { e.out.respond(target, nil, ack) }),
-		fail: func(err *apiError) { e.publishError(target, s.config.Name, err) }})
+	s.queue.then(task{stream: s, step: once(func() { e.out.Respond(target, nil, ack) }),
+		fail: func(err *api.Error) { e.publishError(target, s.config.Name, err) }})
 }
 
 // publishError sends the error for a message that was not stored.
-func (e *engine) publishError(reply []byte, stream string, err *apiError) {
-	e.out.json(reply, struct {
-		Error  *apiError `json:"error"`
-		Stream string    `json:"stream"`
-		Seq    uint64    `json:"seq"`
+func (e *engine) publishError(reply []byte, stream string, err *api.Error) {
+	e.out.JSON(reply, struct {
+		Error  *api.Error `json:"error"`
+		Stream string     `json:"stream"`
+		Seq    uint64     `json:"seq"`
 	}{err, stream, 0})
 }
 
 // storeMessage checks and stores a message, and returns its sequence. If a message with the same
 // message ID is already stored, duplicate is true and seq is the sequence of that message.
-func (e *engine) storeMessage(s *stream, msg *newMessage) (seq uint64, duplicate bool, err *apiError) {
+func (e *engine) storeMessage(s *stream, msg *newMessage) (seq uint64, duplicate bool, err *api.Error) {
 	s.transformSubject(msg)
 	id, first, err := s.checkMessage(msg)
 	if err != nil || first > 0 {
@@ -170,8 +172,8 @@ func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
 			}
 		}
 		s.wakeReaders()
-		if s.schedules.has(previous) && !headers(msg.header).has(headerScheduler) {
-			s.schedules.remove(previous) // any message replaces a schedule
+		if s.schedules.Has(previous) && !headers(msg.header).has(headerScheduler) {
+			s.schedules.Remove(previous) // any message replaces a schedule
 		}
 		s.track(&m, reserved)
 	} else {
@@ -179,7 +181,7 @@ func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
 	}
 	s.lastMsgID = id
 	if id != "" && s.config.Duplicates > 0 {
-		s.duplicates.add(id, m.Seq, e.now, e.wallTime(e.now), s.config.Storage == storageMemory)
+		s.duplicates.Add(id, m.Seq, e.now, e.wallTime(e.now), s.config.Storage == api.StorageMemory)
 	}
 	e.measure(s) // before the next message of any stream is checked, which can be the republished one
 	if reserved && s.config.AllowRollup {
@@ -196,12 +198,12 @@ func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
 func (s *stream) track(m *store.Message, reserved bool) {
 	e := s.engine
 	if s.config.MaxAge > 0 { // the time of a copied message can be in the past or in the future
-		s.wakeAt(min(e.monotonicTime(after(m.Time, s.config.MaxAge)), after(e.now, s.config.MaxAge)))
+		s.wakeAt(min(e.monotonicTime(clock.After(m.Time, s.config.MaxAge)), clock.After(e.now, s.config.MaxAge)))
 	}
 	if reserved {
 		s.trackTTL(m)
 		s.trackSchedule(m)
-		s.wakeAt(e.monotonicTime(min(s.ttls.first().at, s.schedules.first().at)))
+		s.wakeAt(e.monotonicTime(min(s.ttls.First().At, s.schedules.First().At)))
 	}
 }
 
@@ -218,7 +220,7 @@ func (s *stream) restored(m *store.Message) {
 // keeps reports whether the stream stores a message with that subject. With retention "interest", a
 // consumer must select it.
 func (s *stream) keeps(subject []byte) bool {
-	if s.config.Retention != retentionInterest {
+	if s.config.Retention != api.RetentionInterest {
 		return true
 	}
 	for c := range s.consumers.candidates(subject) {

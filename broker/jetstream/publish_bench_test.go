@@ -25,7 +25,7 @@ func BenchmarkPublish(b *testing.B) {
 		if i%messagesPerRead == 0 { // as the session does after each read
 			e.now++
 			e.runTimers()
-			e.out.b = e.out.b[:0]
+			e.out.Data = e.out.Data[:0]
 			_ = e.memory.Take()
 		}
 	}
@@ -85,7 +85,7 @@ func BenchmarkDeliver(b *testing.B) {
 			if n := r.state().delivered.consumer; n != uint64(i%stored+batch) {
 				b.Fatalf("%d messages were delivered, want %d", n, i%stored+batch)
 			}
-			e.out.b = e.out.b[:0]
+			e.out.Data = e.out.Data[:0]
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/wire"
 )
 
@@ -22,16 +23,16 @@ const (
 )
 
 var (
-	errMessageSize   = apiErrorf(400, 10054, "message size exceeds maximum allowed")
-	errMaxBytes      = apiErrorf(503, 10077, "maximum bytes exceeded")
-	errMaxMessages   = apiErrorf(503, 10077, "maximum messages exceeded")
-	errMaxPerSubject = apiErrorf(503, 10077, "maximum messages per subject exceeded")
+	errMessageSize   = api.Errorf(400, 10054, "message size exceeds maximum allowed")
+	errMaxBytes      = api.Errorf(503, 10077, "maximum bytes exceeded")
+	errMaxMessages   = api.Errorf(503, 10077, "maximum messages exceeded")
+	errMaxPerSubject = api.Errorf(503, 10077, "maximum messages per subject exceeded")
 )
 
 // checkMessage returns an error if a message cannot be stored. The checks have the order of those in
 // nats-server. It completes schedules and counters. id is the message ID, or "". If the stream has
 // that ID already, first is the sequence of its message.
-func (s *stream) checkMessage(msg *newMessage) (id string, first uint64, err *apiError) {
+func (s *stream) checkMessage(msg *newMessage) (id string, first uint64, err *api.Error) {
 	if err := s.checkAccepts(msg); err != nil {
 		return "", 0, err
 	}
@@ -61,39 +62,39 @@ func (s *stream) checkMessage(msg *newMessage) (id string, first uint64, err *ap
 const maxSeq = math.MaxInt64
 
 // checkAccepts returns an error if the stream accepts no messages, or none with this subject or size.
-func (s *stream) checkAccepts(msg *newMessage) *apiError {
+func (s *stream) checkAccepts(msg *newMessage) *api.Error {
 	switch e := s.engine; {
 	case e.suspended[s.config.Name] == s: // the store has failed and is not open again yet
 		return e.suspendErr
 	case s.isUnreadable():
-		return errUnreadable
+		return api.ErrUnreadable
 	case s.config.Sealed:
-		return errSealed
+		return api.ErrSealed
 	case s.stored.NextSeq() > maxSeq:
-		return apiErrorf(503, 10077, "maximum sequence exceeded")
-	case len(msg.subject) > maxSubject:
-		return apiErrorf(400, errBadRequest.ErrCode, "subject is too long, maximum allowed is %d", maxSubject)
+		return api.Errorf(503, 10077, "maximum sequence exceeded")
+	case len(msg.subject) > api.MaxSubject:
+		return api.Errorf(400, api.ErrBadRequest.ErrCode, "subject is too long, maximum allowed is %d", api.MaxSubject)
 	// A restored schedule can have any target, and a transform can have an empty result. A publisher's subject
 	// was an argument of a protocol line, so it needs no search.
 	case len(msg.subject) == 0, msg.copied && !wire.IsArgument(msg.subject):
-		return apiErrorf(400, errBadRequest.ErrCode, "subject is empty, or has a space or a line end")
+		return api.Errorf(400, api.ErrBadRequest.ErrCode, "subject is empty, or has a space or a line end")
 	}
 	return s.checkSize(msg)
 }
 
-func (s *stream) checkSize(msg *newMessage) *apiError {
+func (s *stream) checkSize(msg *newMessage) *api.Error {
 	switch {
-	case exceeds(int64(len(msg.header)+len(msg.payload)), s.config.MaxMsgSize):
+	case api.Exceeds(int64(len(msg.header)+len(msg.payload)), s.config.MaxMsgSize):
 		return errMessageSize
 	case len(msg.header) > math.MaxUint16:
-		return apiErrorf(400, 10097, "header size exceeds maximum allowed of 64k")
+		return api.Errorf(400, 10097, "header size exceeds maximum allowed of 64k")
 	}
 	return nil
 }
 
 // checkHeaders checks the headers that can prevent a message from being stored. It has the results of
 // checkMessage.
-func (s *stream) checkHeaders(msg *newMessage) (id string, first uint64, err *apiError) {
+func (s *stream) checkHeaders(msg *newMessage) (id string, first uint64, err *api.Error) {
 	h := headers(msg.header)
 	ttl, validTTL := parseTTL(h.get(headerTTL))
 	hasTTL := ttl != 0 || !validTTL && msg.batch != nil // only in a batch, an invalid TTL counts as one
@@ -102,7 +103,7 @@ func (s *stream) checkHeaders(msg *newMessage) (id string, first uint64, err *ap
 	switch {
 	case err != nil:
 	case expects && h.has(expectedStream) && string(h.get(expectedStream)) != s.config.Name:
-		err = apiErrorf(400, 10060, "expected stream does not match")
+		err = api.Errorf(400, 10060, "expected stream does not match")
 	case hasTTL && !s.config.AllowMsgTTL && !msg.copied:
 		err = errTTLDisabled
 	case msg.batch != nil && s.config.AllowMsgCounter && !h.has(headerIncrement): // earlier than without a batch
@@ -117,60 +118,60 @@ func (s *stream) checkHeaders(msg *newMessage) (id string, first uint64, err *ap
 		return "", 0, err
 	}
 	if id = string(h.get(headerMsgID)); id != "" {
-		s.duplicates.forget(s.engine.now-int64(s.config.Duplicates), s.engine.meter)
-		if first = s.duplicates.seqOf(id); first > 0 {
+		s.duplicates.Forget(s.engine.now-int64(s.config.Duplicates), s.engine.meter)
+		if first = s.duplicates.SeqOf(id); first > 0 {
 			return id, first, nil
 		}
 	}
 	switch rollup := h.get(headerRollup); {
 	case expects && h.has(expectedLastMsgID) && string(h.get(expectedLastMsgID)) != s.lastMsgID:
-		err = apiErrorf(400, 10070, "wrong last msg ID: %s", s.lastMsgID)
+		err = api.Errorf(400, 10070, "wrong last msg ID: %s", s.lastMsgID)
 	case len(rollup) > 0 && !s.config.AllowRollup && !msg.copied:
-		err = apiErrorf(500, 10111, "rollup not permitted")
+		err = api.Errorf(500, 10111, "rollup not permitted")
 	case len(rollup) > 0 && h.rollup() == "":
-		err = apiErrorf(500, 10111, "rollup value invalid: %q", bytes.ToLower(rollup))
+		err = api.Errorf(500, 10111, "rollup value invalid: %q", bytes.ToLower(rollup))
 	case !validTTL && (!s.config.AllowMsgCounter || h.has(headerIncrement)): // count reports a missing increment
-		err = apiErrorf(400, 10165, "invalid per-message TTL")
+		err = api.Errorf(400, 10165, "invalid per-message TTL")
 	}
 	return id, 0, err
 }
 
 // checkOwnHeaders checks the headers that are only checked in the first stream that stores a message.
-func (s *stream) checkOwnHeaders(msg *newMessage) *apiError {
+func (s *stream) checkOwnHeaders(msg *newMessage) *api.Error {
 	if bytes.Contains(msg.header, []byte(headerSchedule)) { // the start of all headers for schedules
 		if err := cmp.Or(s.checkSchedule(msg), s.checkScheduler(msg)); err != nil {
 			return err
 		}
 	}
 	if headers(msg.header).has(headerStreamSource) {
-		return apiErrorf(400, 10227, "message stream source header is not allowed")
+		return api.Errorf(400, 10227, "message stream source header is not allowed")
 	}
 	return nil
 }
 
-func errWrongLast(last uint64) *apiError {
-	return apiErrorf(400, 10071, "wrong last sequence: %d", last)
+func errWrongLast(last uint64) *api.Error {
+	return api.Errorf(400, 10071, "wrong last sequence: %d", last)
 }
 
 // checkExpectedSeqs returns an error if the last message of the stream or of a subject does not have
 // the sequence that the publisher expects. A publisher that expects no message sends 0. It can also
 // name another subject than that of its message, which can have wildcards.
-func (s *stream) checkExpectedSeqs(msg *newMessage) *apiError {
+func (s *stream) checkExpectedSeqs(msg *newMessage) *api.Error {
 	h := headers(msg.header)
-	expect := func(name string, last uint64) *apiError {
+	expect := func(name string, last uint64) *api.Error {
 		if want, err := strconv.ParseUint(string(h.get(name)), 10, 64); err != nil || want != last {
 			return errWrongLast(last)
 		}
 		return nil
 	}
-	var err *apiError
+	var err *api.Error
 	switch pattern, hasSeq := h.get(expectedSubject), h.has(expectedSubjectSeq); {
 	case hasSeq && len(pattern) > 0:
 		err = expect(expectedSubjectSeq, s.stored.LastSeq(store.Filter{string(pattern)}))
 	case hasSeq:
 		err = expect(expectedSubjectSeq, s.stored.LastSeqOf(msg.subject))
 	case len(pattern) > 0:
-		err = apiErrorf(400, 10193, "missing sequence for expected last sequence per subject")
+		err = api.Errorf(400, 10193, "missing sequence for expected last sequence per subject")
 	}
 	if err == nil && h.has(expectedLastSeq) {
 		err = expect(expectedLastSeq, s.stored.State().Last)
@@ -186,13 +187,13 @@ func (msg *newMessage) needsMemory() bool {
 
 // checkLimits returns an error if a message would exceed the stream's limits and the stream may not
 // remove older messages to make space.
-func (s *stream) checkLimits(msg *newMessage) *apiError {
+func (s *stream) checkLimits(msg *newMessage) *api.Error {
 	c := &s.config
 	size := uint64(s.sizeOf(msg))
 	if c.MaxBytes > 0 && size > uint64(c.MaxBytes) {
 		return errMaxBytes
 	}
-	if c.Discard != discardNew {
+	if c.Discard != api.DiscardNew {
 		return nil
 	}
 	subjectFilter, replaces := store.Filter{string(msg.subject)}, false // replaces: the store removes the subject's oldest message

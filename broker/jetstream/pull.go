@@ -11,6 +11,9 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 )
 
 // pullQueue has the pull requests that a consumer has not completed. If there are several, each
@@ -112,17 +115,17 @@ func parsePullOptions(payload []byte) (r pullOptions, problem string) {
 // handlePullRequest adds a pull request to the queue, or answers it with an error.
 func (c *consumer) handlePullRequest(env *consumerEnv, reply, payload []byte) {
 	if c.config.DeliverSubject != "" {
-		env.out.status(reply, "409 Consumer is push based", "")
+		env.out.Status(reply, "409 Consumer is push based", "")
 		return
 	}
 	r, problem := parsePullOptions(payload)
 	c.lastActive = env.now
 	if problem != "" {
-		env.out.status(reply, "400 Bad Request - "+problem, "")
+		env.out.Status(reply, "400 Bad Request - "+problem, "")
 		return
 	}
 	if status := cmp.Or(r.checkLimits(&c.config), c.checkPriorityOptions(&r)); status != "" {
-		env.out.status(reply, status, "")
+		env.out.Status(reply, status, "")
 		return
 	}
 	c.renewPin(env, r.PinID, reply)
@@ -131,36 +134,36 @@ func (c *consumer) handlePullRequest(env *consumerEnv, reply, payload []byte) {
 	}
 	full := len(c.pull.requests) >= c.config.MaxWaiting
 	if status := c.checkNoWait(env, &r, full); status != "" {
-		env.out.status(reply, status, "")
+		env.out.Status(reply, status, "")
 		return
 	}
 	if full {
 		// A client that expects heartbeats gets no error: it would send the next request at once.
 		// Without an answer, it first waits for heartbeats.
 		if r.Heartbeat == 0 {
-			env.out.status(reply, "409 Exceeded MaxWaiting", "")
+			env.out.Status(reply, "409 Exceeded MaxWaiting", "")
 		}
 		return
 	}
 	added := &pullRequest{reply: bytes.Clone(reply), remaining: r.Batch, remainingBytes: r.MaxBytes, limitBytes: r.MaxBytes > 0, noWait: r.NoWait, heartbeat: r.Heartbeat}
 	if r.Expires != 0 {
-		added.expires = after(env.now, max(r.Expires, 0))
+		added.expires = clock.After(env.now, max(r.Expires, 0))
 	}
 	if r.Heartbeat > 0 {
-		added.nextHeartbeat = after(env.now, r.Heartbeat)
+		added.nextHeartbeat = clock.After(env.now, r.Heartbeat)
 	}
 	added.setPriority(c.config.PriorityPolicy, r.priorityOptions)
 	c.pull.add(added)
 }
 
 // checkLimits returns the status for a pull request that exceeds a limit, or "".
-func (r *pullOptions) checkLimits(c *consumerConfig) (status string) {
+func (r *pullOptions) checkLimits(c *api.ConsumerConfig) (status string) {
 	switch {
-	case exceeds(r.Batch, c.MaxRequestBatch):
+	case api.Exceeds(r.Batch, c.MaxRequestBatch):
 		return fmt.Sprintf("409 Exceeded MaxRequestBatch of %d", c.MaxRequestBatch)
-	case exceeds(r.Expires, c.MaxRequestExpires):
+	case api.Exceeds(r.Expires, c.MaxRequestExpires):
 		return fmt.Sprintf("409 Exceeded MaxRequestExpires of %v", c.MaxRequestExpires)
-	case exceeds(r.MaxBytes, c.MaxRequestMaxBytes):
+	case api.Exceeds(r.MaxBytes, c.MaxRequestMaxBytes):
 		return fmt.Sprintf("409 Exceeded MaxRequestMaxBytes of %d", c.MaxRequestMaxBytes)
 	}
 	return ""
@@ -202,7 +205,7 @@ func (c *consumer) nextReceiver(env *consumerEnv, size int, pending uint64) *pul
 	p := &c.pull
 	policy := c.config.PriorityPolicy
 	// A pinned client keeps the others waiting, so it is watched like one that must ack.
-	watch := c.config.hasAcks() || policy == priorityPinned
+	watch := c.config.HasAcks() || policy == api.PriorityPinned
 	for range len(p.requests) {
 		r := p.requests[0]
 		expired := r.expires > 0 && r.expires <= env.now
@@ -216,11 +219,11 @@ func (c *consumer) nextReceiver(env *consumerEnv, size int, pending uint64) *pul
 		switch {
 		case r.client == 0: // the client has disconnected or unsubscribed
 		case expired:
-			env.out.status(r.reply, "408 Request Timeout", r.pendingHeaders())
-		case policy == priorityPinned && r.pinID() != p.pin.id:
-			env.out.status(r.reply, "423 Nats-Wrong-Pin-Id", r.pendingHeaders())
+			env.out.Status(r.reply, "408 Request Timeout", r.pendingHeaders())
+		case policy == api.PriorityPinned && r.pinID() != p.pin.id:
+			env.out.Status(r.reply, "423 Nats-Wrong-Pin-Id", r.pendingHeaders())
 		case r.limitBytes && size > r.remainingBytes:
-			env.out.status(r.reply, "409 Message Size Exceeds MaxBytes", r.pendingHeaders())
+			env.out.Status(r.reply, "409 Message Size Exceeds MaxBytes", r.pendingHeaders())
 		default:
 			if r.limitBytes {
 				r.remainingBytes -= size
@@ -239,14 +242,14 @@ func (p *pullQueue) messageSent(env *consumerEnv) {
 	r.remaining--
 	r.delivered = true
 	if r.heartbeat > 0 {
-		r.nextHeartbeat = after(env.now, r.heartbeat)
+		r.nextHeartbeat = clock.After(env.now, r.heartbeat)
 	}
 	switch {
 	case r.remaining > 0 && (!r.limitBytes || r.remainingBytes > 0):
 		p.rotate()
 		return
 	case r.remaining == 0 && r.limitBytes && r.remainingBytes > 0: // the client may wait for more bytes
-		env.out.status(r.reply, "409 Batch Completed", r.pendingHeaders())
+		env.out.Status(r.reply, "409 Batch Completed", r.pendingHeaders())
 	}
 	p.requests = p.requests[1:]
 }
@@ -260,18 +263,18 @@ func (p *pullQueue) expireRequests(env *consumerEnv, c *consumer, atEnd bool) (n
 	for _, r := range p.requests {
 		switch {
 		case r.expires > 0 && r.expires <= env.now:
-			env.out.status(r.reply, "408 Request Timeout", r.pendingHeaders())
+			env.out.Status(r.reply, "408 Request Timeout", r.pendingHeaders())
 			c.lastActive = env.now
 			continue
 		case atEnd && r.noWait && (r.expires == 0 || r.delivered):
-			env.out.status(r.reply, "404 No Messages", "")
+			env.out.Status(r.reply, "404 No Messages", "")
 			c.lastActive = env.now
 			continue
 		}
 		if r.heartbeat > 0 {
 			if r.nextHeartbeat <= env.now {
-				env.out.status(r.reply, "100 Idle Heartbeat", c.heartbeatHeaders())
-				r.nextHeartbeat = after(env.now, r.heartbeat)
+				env.out.Status(r.reply, "100 Idle Heartbeat", c.heartbeatHeaders())
+				r.nextHeartbeat = clock.After(env.now, r.heartbeat)
 			}
 			next = min(next, r.nextHeartbeat)
 		}
@@ -315,7 +318,7 @@ func (p *pullQueue) removeUnsubscribed(env *consumerEnv) {
 func (p *pullQueue) endRequests(env *consumerEnv, status string) {
 	env.meter.Add(pullWork * len(p.requests))
 	for _, r := range p.requests {
-		env.out.status(r.reply, status, r.pendingHeaders())
+		env.out.Status(r.reply, status, r.pendingHeaders())
 	}
 	p.requests = nil
 }

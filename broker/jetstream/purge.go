@@ -97,8 +97,8 @@ func (p *purge) remove(budget store.Budget) (done bool) {
 	case p.clearsStream():
 		p.purged += s.stored.DropBefore(p.end)
 		s.usageChanged()
-		s.ttls.clear()
-		s.schedules.clear()
+		s.ttls.Clear()
+		s.schedules.Clear()
 	case p.filter == nil:
 		p.purged += s.stored.DropSome(p.end, budget)
 		if s.stored.State().First < p.end {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/wire"
 )
 
@@ -62,7 +63,7 @@ func TestBeginInTheMiddle(t *testing.T) {
 	}
 	request := fmt.Sprintf(`{"stream_name":"S","config":{"name":"c","ack_policy":"none","deliver_policy":"by_start_sequence","opt_start_seq":%d,"filter_subject":"s.b"}}`, messages/2)
 	r.engine.handleRequest(opOf("CONSUMER.CREATE.S.c", request))
-	if strings.Contains(string(r.engine.out.b), "num_pending") {
+	if strings.Contains(string(r.engine.out.Data), "num_pending") {
 		t.Error("the messages were counted at once")
 	}
 	if sent := r.run(); !strings.Contains(strings.Join(sent, ""), fmt.Sprintf(`"num_pending":%d,`, messages/4+1)) {
@@ -74,5 +75,5 @@ func TestBeginInTheMiddle(t *testing.T) {
 }
 
 func opOf(request, payload string) *wire.Op {
-	return &wire.Op{Kind: wire.Msg, SID: []byte(sidAPI), Subject: []byte(apiPrefix + request), Reply: []byte("api"), Content: []byte(payload + "\r\n")}
+	return &wire.Op{Kind: wire.Msg, SID: []byte(sidAPI), Subject: []byte(api.Prefix + request), Reply: []byte("api"), Content: []byte(payload + "\r\n")}
 }

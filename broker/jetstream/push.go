@@ -7,6 +7,9 @@ import (
 	"math"
 	"strconv"
 	"time"
+
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 )
 
 // pushState has the state of a push consumer that a pull consumer does not need: the subscriber of
@@ -46,7 +49,7 @@ const (
 
 // configure must be called for a new configuration. It enables flow control if the configuration has
 // it.
-func (p *pushState) configure(config *consumerConfig) {
+func (p *pushState) configure(config *api.ConsumerConfig) {
 	p.subjectChanges = 0 // the deliver subject may have changed: hasSubscriber must update streams
 	if config.FlowControl && p.window == 0 {
 		p.window = minWindow
@@ -61,7 +64,7 @@ func (p *pushState) hasSubscriber(env *consumerEnv, c *consumer) bool {
 	}
 	if p.clientCheckedAt != env.now {
 		p.clientCheckedAt = env.now
-		p.client = env.findListener([]byte(c.config.DeliverSubject), c.config.DeliverGroup, c.config.hasAcks())
+		p.client = env.findListener([]byte(c.config.DeliverSubject), c.config.DeliverGroup, c.config.HasAcks())
 		if p.client != 0 {
 			c.lastActive = env.now
 		}
@@ -79,13 +82,13 @@ func (p *pushState) canSend(env *consumerEnv, c *consumer) bool {
 // messageSent must be called after a delivery. When half of the window is used, it sends a flow
 // control request.
 func (p *pushState) messageSent(env *consumerEnv, c *consumer, size int) {
-	p.nextHeartbeat = after(env.now, c.config.Heartbeat)
+	p.nextHeartbeat = clock.After(env.now, c.config.Heartbeat)
 	p.rate.spend(env.now, size)
 	if p.window == 0 || p.client == 0 {
 		return
 	}
 	p.unconfirmed += size
-	if p.unconfirmed > p.window/2 || c.config.AckPolicy == ackFlowControl && c.atAckLimit() {
+	if p.unconfirmed > p.window/2 || c.config.AckPolicy == api.AckFlowControl && c.atAckLimit() {
 		p.requestFlowControl(env, c)
 	}
 }
@@ -99,7 +102,7 @@ func (p *pushState) requestFlowControl(env *consumerEnv, c *consumer) {
 	p.flowControlSubject = "$JS.FC." + string(c.ackPrefix[len("$JS.ACK."):]) + strconv.FormatUint(p.flowControlCount, 36)
 	p.requestedBytes = p.unconfirmed
 	target := []byte(c.config.DeliverSubject)
-	env.out.message(target, target, []byte(p.flowControlSubject), []byte("NATS/1.0 100 FlowControl Request\r\n\r\n"), nil)
+	env.out.Message(target, target, []byte(p.flowControlSubject), []byte("NATS/1.0 100 FlowControl Request\r\n\r\n"), nil)
 }
 
 // handleFlowControl handles the client's answer to a flow control request. The answer shows that
@@ -125,26 +128,26 @@ func (p *pushState) restartFlowControl() {
 func (p *pushState) sendHeartbeat(env *consumerEnv, c *consumer) int64 {
 	if !p.hasSubscriber(env, c) {
 		if env.now-c.lastActive < int64(fastPollTime) {
-			return after(env.now, fastPoll)
+			return clock.After(env.now, fastPoll)
 		}
-		return after(env.now, slowPoll)
+		return clock.After(env.now, slowPoll)
 	}
 	if c.config.Heartbeat == 0 {
 		return math.MaxInt64
 	}
 	if p.nextHeartbeat == 0 {
-		p.nextHeartbeat = after(env.now, c.config.Heartbeat)
+		p.nextHeartbeat = clock.After(env.now, c.config.Heartbeat)
 	}
 	if p.nextHeartbeat <= env.now {
 		headers := c.heartbeatHeaders()
 		if p.flowControlSubject != "" {
 			headers += fmt.Sprintf("Nats-Consumer-Stalled: %s\r\n", p.flowControlSubject)
 		}
-		env.out.status([]byte(c.config.DeliverSubject), "100 Idle Heartbeat", headers)
-		if c.config.AckPolicy == ackFlowControl && c.unacked.len() > 0 {
+		env.out.Status([]byte(c.config.DeliverSubject), "100 Idle Heartbeat", headers)
+		if c.config.AckPolicy == api.AckFlowControl && c.unacked.len() > 0 {
 			p.requestFlowControl(env, c) // the answer acks the last messages
 		}
-		p.nextHeartbeat = after(env.now, c.config.Heartbeat)
+		p.nextHeartbeat = clock.After(env.now, c.config.Heartbeat)
 	}
 	return p.nextHeartbeat
 }

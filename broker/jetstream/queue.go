@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 )
 
 // queue makes the operations of one stream take effect in order, and completely. An operation begins only when the
@@ -44,7 +45,7 @@ type task struct {
 	step func() (done bool)
 	// If stream is not nil and is no longer served, the task ends with a call of fail, which can be nil.
 	stream *stream
-	fail   func(*apiError)
+	fail   func(*api.Error)
 	// record has what a restart needs to complete the task. It is nil if the task changes nothing on disk, or
 	// changes everything in its last step. storedAs is the name of the record, once it is stored.
 	record   *taskRecord
@@ -270,19 +271,19 @@ func (q *queue) stepTask() {
 
 // goneError returns the error for work on a stream that the engine does not serve any more. It returns nil for a
 // served stream, and if s is nil.
-func (s *stream) goneError() *apiError {
+func (s *stream) goneError() *api.Error {
 	if s == nil {
 		return nil
 	}
 	switch e, name := s.engine, s.config.Name; {
 	case s.isUnreadable():
-		return errUnreadable
+		return api.ErrUnreadable
 	case e.streams[name] == s:
 		return nil
 	case e.streams[name] != nil || e.suspended[name] != nil: // the store has failed, and may be open again
-		return errUnavailable
+		return api.ErrUnavailable
 	}
-	return errNoStream
+	return api.ErrNoStream
 }
 
 // step continues the operation in progress, and begins waiting ones, until its budget is spent.
@@ -303,7 +304,7 @@ func (q *queue) step() {
 			inputs, inputWork = inputs+1, inputWork+e.meter.Since(start)
 			q.workEach = inputWork / inputs
 		}
-		if len(e.out.b) >= maxOutput {
+		if len(e.out.Data) >= maxOutput {
 			break
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/wire"
 )
 
@@ -184,7 +185,7 @@ func TestNewMessagesWaitForMultiLast(t *testing.T) {
 	for i := range keys {
 		r.engine.streams["S"].stored.Append(1, fmt.Append(nil, "s.", i), nil, make([]byte, 64<<10))
 	}
-	if r.engine.handleOp(opOf("DIRECT.GET.S", `{"multi_last":["s.*"]}`)); len(r.engine.out.b) > keys*64<<10 {
+	if r.engine.handleOp(opOf("DIRECT.GET.S", `{"multi_last":["s.*"]}`)); len(r.engine.out.Data) > keys*64<<10 {
 		t.Error("all messages were read in one step")
 	}
 	r.engine.handleOp(streamOp("1:S", fmt.Sprint("s.", keys-1), "stored"))
@@ -207,7 +208,7 @@ func TestTimersShareABudget(t *testing.T) {
 	}
 	now := time.Now()
 	for _, want := range [][2]int{{0, 2}, {2, 2}, {2, 4}} {
-		if next := sess.runTimers(now); calls != want || next > monotonic(now) {
+		if next := sess.runTimers(now); calls != want || next > clock.Monotonic(now) {
 			t.Fatalf("calls of the timers: %v, want %v and more at once", calls, want)
 		}
 	}

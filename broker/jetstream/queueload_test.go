@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 )
 
 // newBusyEngine returns an engine with the usual budgets, and the stream S.
@@ -19,7 +20,7 @@ func newBusyEngine(t *testing.T, config string) *diskEngine {
 
 // begin passes a request to the engine, which does at most its first step.
 func (d *diskEngine) begin(verb, payload string) {
-	d.receiveOne(clientOp{subject: apiPrefix + verb, reply: "api", payload: payload}, sidAPI)
+	d.receiveOne(clientOp{subject: api.Prefix + verb, reply: "api", payload: payload}, sidAPI)
 }
 
 func (d *diskEngine) mustRequest(verb, payload string) {
@@ -61,10 +62,10 @@ func TestStoreFailsDuringADeletion(t *testing.T) {
 	}
 	d.begin("STREAM.DELETE.S", "")
 	d.failStore()
-	d.out.b = d.out.b[:0]
+	d.out.Data = d.out.Data[:0]
 	d.finishOperations()
-	if d.streams["S"] == nil || strings.Contains(string(d.out.b), "UNSUB") {
-		t.Errorf("the stream is %v, and the engine sends %.100q", d.streams["S"], d.out.b)
+	if d.streams["S"] == nil || strings.Contains(string(d.out.Data), "UNSUB") {
+		t.Errorf("the stream is %v, and the engine sends %.100q", d.streams["S"], d.out.Data)
 	}
 }
 
@@ -131,7 +132,7 @@ func TestOverloadDoesNotStarveReaders(t *testing.T) {
 		d.publishMany("s.a", 1500)
 		d.now += int64(time.Millisecond)
 		d.runTimers()
-		d.out.b = d.out.b[:0]
+		d.out.Data = d.out.Data[:0]
 		stored := s.stored.State().Last
 		if s.consumers.byName["c"].delivered.consumer+1500 >= stored {
 			delivered = stored

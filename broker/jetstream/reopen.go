@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/wire"
 )
 
@@ -31,10 +32,10 @@ func (s *session) storeFailed(result commitResult) {
 		}
 		for _, a := range slices.Concat(result.longAnswers, c.engine.longAnswers) {
 			if a.account == c.engine.account.Name {
-				c.engine.out.json(a.reply, newHead("stream_info")) // suspend replaces it with an error
+				c.engine.out.JSON(a.reply, api.NewHead("stream_info")) // suspend replaces it with an error
 			}
 		}
-		out = append(out, c.engine.out.b...)
+		out = append(out, c.engine.out.Data...)
 		c.engine.suspend(out, result.err)
 	}
 	_ = s.shared.disk.Close() // returns the same error, which is already logged
@@ -62,21 +63,21 @@ func (s *session) reopen(now time.Time) {
 
 // errStoreFailed returns the error for publishers. It has only the system's error from cause, because the rest can
 // have paths, also those of other accounts.
-func errStoreFailed(cause error) *apiError {
+func errStoreFailed(cause error) *api.Error {
 	if errno := syscall.Errno(0); errors.As(cause, &errno) {
-		return apiErrorf(503, 10077, "the store has failed: %v", errno)
+		return api.Errorf(503, 10077, "the store has failed: %v", errno)
 	}
-	return apiErrorf(503, 10077, "the store has failed")
+	return api.Errorf(503, 10077, "the store has failed")
 }
 
 // suspend stops all streams on disk until resume is called. out is the output that was not sent.
 // Publishers get cause without its path.
 func (e *engine) suspend(out []byte, cause error) {
 	e.suspended, e.suspendErr = make(map[string]*stream), errStoreFailed(cause)
-	e.out.b, e.longAnswers = nil, nil
+	e.out.Data, e.longAnswers = nil, nil
 	e.subjectChanges++
 	for name, s := range e.streams {
-		if s.config.Storage == storageMemory {
+		if s.config.Storage == api.StorageMemory {
 			continue
 		}
 		e.suspended[name] = s
@@ -90,7 +91,7 @@ func (e *engine) suspend(out []byte, cause error) {
 			panic(fmt.Sprintf("jetstream: cannot parse own output: %v", err))
 		}
 		if !e.undo(&op) {
-			e.out.b = append(e.out.b, out[:n]...)
+			e.out.Data = append(e.out.Data, out[:n]...)
 		}
 		out = out[n:]
 	}
@@ -136,7 +137,7 @@ func (e *engine) undo(op *wire.Op) bool {
 			c.unsent = append(c.unsent, sequencePair{a.consumerSeq, a.streamSeq})
 			if c.config.DeliverSubject == "" { // the client must know that its pull request gets one message less
 				r := pullRequest{remaining: 1, remainingBytes: len(op.Subject) + len(op.Reply) + len(header) + len(payload)}
-				e.out.status(op.SID, "408 Request Timeout", r.pendingHeaders())
+				e.out.Status(op.SID, "408 Request Timeout", r.pendingHeaders())
 			}
 		}
 	case bytes.HasPrefix(header, []byte("NATS/1.0 100")):
@@ -163,14 +164,14 @@ func (e *engine) undo(op *wire.Op) bool {
 func (e *engine) undoAnswer(reply, payload []byte) bool {
 	var answer struct {
 		Type, Stream string
-		Error        *apiError
+		Error        *api.Error
 	}
 	_ = json.Unmarshal(payload, &answer) // answers without JSON have none of these fields
 	switch {
 	case answer.Error != nil, e.streams[answer.Stream] != nil:
 		return false
 	case answer.Type != "": // an answer of the API
-		e.out.json(reply, responseHead{answer.Type, errUnavailable})
+		e.out.JSON(reply, api.Head{Type: answer.Type, Error: api.ErrUnavailable})
 	case answer.Stream != "": // the ack of a published message
 		e.publishError(reply, answer.Stream, e.suspendErr)
 	default:
@@ -252,7 +253,7 @@ func (c *consumer) rewind(last uint64, now int64) {
 	c.unsent = nil
 	lost := func(seq uint64) bool { return seq > last }
 	c.selected = slices.DeleteFunc(append(again, c.selected...), lost)
-	for _, seq := range slices.Collect(c.unacked.seqs.all()) {
+	for _, seq := range slices.Collect(c.unacked.seqs.All()) {
 		if lost(seq) {
 			c.removeUnacked(seq)
 		}

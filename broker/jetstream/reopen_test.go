@@ -17,6 +17,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
@@ -280,9 +281,9 @@ func TestConsumersContinue(t *testing.T) {
 				}
 				switch random.IntN(10) {
 				case 0:
-					request(sidAPI, apiPrefix+"STREAM.CREATE.E", `{"name":"E"}`)
+					request(sidAPI, api.Prefix+"STREAM.CREATE.E", `{"name":"E"}`)
 				case 1:
-					request(sidAPI, apiPrefix+"STREAM.DELETE.E", "")
+					request(sidAPI, api.Prefix+"STREAM.DELETE.E", "")
 				}
 				disk.badWrite, disk.badSync = random.IntN(10) == 0, random.IntN(10) == 0
 			}
@@ -290,8 +291,8 @@ func TestConsumersContinue(t *testing.T) {
 				r.engine.runTimers()
 				r.engine.now++
 			}
-			out := r.engine.out.b
-			r.engine.out.b = nil
+			out := r.engine.out.Data
+			r.engine.out.Data = nil
 			if b := r.engine.disk.Take(); b != nil {
 				if err := b.Commit(); err != nil {
 					r.engine.suspend(out, err)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/service"
+	"vigil/broker/jetstream/internal/api"
 )
 
 // reportTimeout limits how long ReportStreams waits for session.run. Usually run is ready within
@@ -123,7 +124,7 @@ func (r *report) begin(s *session) {
 }
 
 // account describes an account, and adds a part for each of its streams.
-func (r *report) account(e *engine, info accountInfo) service.AccountReport {
+func (r *report) account(e *engine, info api.AccountInfo) service.AccountReport {
 	// For an account, nats-server reports the limits as reserved. No limit is -1, converted to uint64.
 	a := service.AccountReport{Name: e.account.Name, ID: e.account.Name, StreamUsage: service.StreamUsage{
 		Memory: info.Memory, Disk: info.Storage, ReservedMemory: uint64(info.Limits.MaxMemory), ReservedDisk: uint64(info.Limits.MaxStorage)}}

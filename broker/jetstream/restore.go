@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"vigil/broker/internal/archive"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/wire"
 )
 
@@ -15,14 +17,14 @@ import (
 // answered when the chunk is decoded. An empty chunk ends the archive, and its answer is the result.
 type restore struct {
 	transfer
-	config streamConfig
+	config api.StreamConfig
 	// draft and decoder are nil before the first chunk, and after an error. decoded is set after
 	// the end of the archive.
 	draft   *draft
 	decoder *archive.Decoder
 	decoded bool
 	// err is the answer to all further chunks.
-	err *apiError
+	err *api.Error
 
 	// chunks has the unanswered chunks. decoding is set if the decoder has the first one.
 	chunks   []restoreChunk
@@ -47,35 +49,35 @@ const (
 	maxRestoreStaged, commitInterval = 512 << 10, time.Millisecond
 )
 
-var errRestoreExists = apiErrorf(400, 10130, "stream name already in use, cannot restore")
+var errRestoreExists = api.Errorf(400, 10130, "stream name already in use, cannot restore")
 
 // errRestore returns the answer for a restore that has failed.
-func errRestore(err error) *apiError {
-	if known, ok := err.(*apiError); ok { // not if it is wrapped: the outer text names the consumer
+func errRestore(err error) *api.Error {
+	if known, ok := err.(*api.Error); ok { // not if it is wrapped: the outer text names the consumer
 		return known
 	}
-	return apiErrorf(500, 10062, "restore failed: %v", err)
+	return api.Errorf(500, 10062, "restore failed: %v", err)
 }
 
 // parseRestore returns the configuration in a request for a restore.
-func (e *engine) parseRestore(r *apiRequest) (streamConfig, *apiError) {
+func (e *engine) parseRestore(r *api.Request) (api.StreamConfig, *api.Error) {
 	var request struct {
-		Config streamRequest   `json:"config"`
-		State  json.RawMessage `json:"state"` // the archive has it, too
+		Config api.StreamRequest `json:"config"`
+		State  json.RawMessage   `json:"state"` // the archive has it, too
 	}
-	if err := r.parseTransfer(&request); err != nil {
-		return streamConfig{}, err
+	if err := r.ParseTransfer(&request); err != nil {
+		return api.StreamConfig{}, err
 	}
 	if request.Config.Name == "" {
-		request.Config.Name = r.names[0]
+		request.Config.Name = r.Names[0]
 	}
-	if request.Config.Name != r.names[0] || len(r.names) > 1 {
-		return streamConfig{}, errNameMismatch
+	if request.Config.Name != r.Names[0] || len(r.Names) > 1 {
+		return api.StreamConfig{}, api.ErrNameMismatch
 	}
 	return e.checkedConfig(&request.Config)
 }
 
-func (e *engine) streamRestore(r *apiRequest) (any, *apiError) {
+func (e *engine) streamRestore(r *api.Request) (any, *api.Error) {
 	config, err := e.parseRestore(r)
 	if err != nil {
 		return nil, err
@@ -87,17 +89,17 @@ func (e *engine) streamRestore(r *apiRequest) (any, *apiError) {
 		return nil, err
 	}
 	if len(e.transfers) >= maxTransfers {
-		return nil, apiErrorf(500, 10062, "restore failed: %d backups and restores are in progress", maxTransfers)
+		return nil, api.Errorf(500, 10062, "restore failed: %d backups and restores are in progress", maxTransfers)
 	}
-	x := &restore{config: config, deadline: after(e.now, transferTimeout)}
+	x := &restore{config: config, deadline: clock.After(e.now, transferTimeout)}
 	subject := "$JS.SNAPSHOT.RESTORE." + config.Name + "." + e.randomName()
 	x.transfer = transfer{engine: e, event: "RESTORE", streamName: config.Name, unsubscribe: e.listen(subject, x.handleChunk), release: x.discard}
 	x.start(x.step)
 	x.advise("CREATE", "restore_create", nil)
 	return struct {
-		responseHead
+		api.Head
 		Subject string `json:"deliver_subject"`
-	}{newHead(r.kind), subject}, nil
+	}{api.NewHead(r.Kind), subject}, nil
 }
 
 func (x *restore) handleChunk(op *wire.Op) {
@@ -127,8 +129,8 @@ func (x *restore) step() (next int64) {
 	case len(x.chunks) == 0:
 		x.fail(errors.New("the client has stopped sending chunks"))
 		return x.finish()
-	case x.err == nil && x.config.Storage == storageFile && e.disk != nil && e.disk.StagedBytes() >= maxRestoreStaged:
-		return after(e.now, commitInterval)
+	case x.err == nil && x.config.Storage == api.StorageFile && e.disk != nil && e.disk.StagedBytes() >= maxRestoreStaged:
+		return clock.After(e.now, commitInterval)
 	}
 	c := x.chunks[0]
 	if x.err == nil {
@@ -141,14 +143,14 @@ func (x *restore) step() (next int64) {
 	}
 	x.chunks[0], x.chunks = restoreChunk{}, x.chunks[1:]
 	x.queued -= c.memory()
-	x.decoding, x.deadline = false, after(e.now, transferTimeout)
+	x.decoding, x.deadline = false, clock.After(e.now, transferTimeout)
 	if len(c.data) == 0 && x.err == nil {
 		x.complete(c.reply)
 	}
 	if x.err != nil {
 		x.refuse(c.reply)
 	} else if len(c.data) > 0 {
-		e.out.respond(c.reply, nil, nil)
+		e.out.Respond(c.reply, nil, nil)
 	}
 	if len(c.data) == 0 {
 		return x.finish()
@@ -168,7 +170,7 @@ func (x *restore) process(chunk []byte) (done bool, err error) {
 	x.draft.budget = e.meter.Step()
 	switch {
 	case x.draft.isLost():
-		return false, errUnavailable
+		return false, api.ErrUnavailable
 	case x.decoded && len(chunk) > 0: // data after the end of the archive is ignored
 		return true, nil
 	case x.decoded: // the empty last chunk is answered when the draft is complete
@@ -202,7 +204,7 @@ func (x *restore) complete(reply []byte) {
 	s := x.draft.publish()
 	x.draft = nil
 	e.adviseStream(s, "CREATED", "create")
-	e.out.json(reply, streamResponse{responseHead: newHead("stream_create"), streamInfo: s.info()})
+	e.out.JSON(reply, api.StreamResponse{Head: api.NewHead("stream_create"), StreamInfo: s.info()})
 }
 
 // fail removes everything that was restored so far. It does nothing after an earlier error.
@@ -216,7 +218,7 @@ func (x *restore) fail(err error) {
 
 // refuse answers a chunk with x.err.
 func (x *restore) refuse(reply []byte) {
-	x.engine.answer(&apiRequest{kind: "stream_create", reply: reply}, nil, x.err)
+	x.engine.answer(&api.Request{Kind: "stream_create", Reply: reply}, nil, x.err)
 }
 
 func (x *restore) discard() {

@@ -8,13 +8,16 @@ import (
 
 	"vigil/broker/internal/archive"
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/seqs"
 )
 
 // checkArchived returns the configuration of a consumer in a backup, and counts its memory. It returns an
 // error if the stream cannot have the consumer.
-func (d *draft) checkArchived(a *archive.Consumer) (config consumerConfig, err error) {
+func (d *draft) checkArchived(a *archive.Consumer) (config api.ConsumerConfig, err error) {
 	s, limits := d.stream, &d.stream.engine.limits
-	if err := (&apiRequest{payload: a.Config}).parse(&config); err != nil {
+	if err := (&api.Request{Payload: a.Config}).Parse(&config); err != nil {
 		return config, err
 	}
 	if err := d.memory.take(configMemory(&config) + int64(len(a.Config))); err != nil { // the checks need memory for the filters, too
@@ -22,9 +25,9 @@ func (d *draft) checkArchived(a *archive.Consumer) (config consumerConfig, err e
 	}
 	config.Name = cmp.Or(config.Name, a.Name)
 	config.Replicas = min(config.Replicas, 1) // the client can change that only for the stream
-	config = config.withDefaults(s.config.ConsumerLimits, limits)
-	config.applyLimits(limits)
-	if err := cmp.Or(config.check(&s.config, limits, s.engine.meter), s.checkNewConsumer(&config, nil)); err != nil {
+	config = config.WithDefaults(s.config.ConsumerLimits, limits)
+	config.ApplyLimits(limits)
+	if err := cmp.Or(config.Check(&s.config, limits, s.engine.meter), s.checkNewConsumer(&config, nil)); err != nil {
 		return config, err
 	}
 	switch state := a.State; {
@@ -43,7 +46,7 @@ type draftConsumer struct {
 	archived *archive.Consumer // each step removes the messages that it has loaded
 	begun    bool
 	// unscheduled has the unacked messages that have no time for their redelivery yet.
-	unscheduled seqSet
+	unscheduled seqs.Set
 }
 
 // loadWork is the work to load an unacked or exhausted message, or to set the time of its redelivery.
@@ -65,10 +68,10 @@ func (c *draftConsumer) load(budget store.Budget) (done bool) {
 	case len(state.Redelivered) > 0:
 		takeWhile(state.Redelivered, c.loadExhausted, mayContinue)
 	default:
-		for more := true; more && c.unscheduled.len() > 0; more = mayContinue() {
-			c.scheduleRestored(c.unscheduled.pop(), e.now, e.clockOffset)
+		for more := true; more && c.unscheduled.Len() > 0; more = mayContinue() {
+			c.scheduleRestored(c.unscheduled.Pop(), e.now, e.clockOffset)
 		}
-		return c.unscheduled.len() == 0
+		return c.unscheduled.Len() == 0
 	}
 	return false
 }
@@ -121,17 +124,17 @@ func (c *draftConsumer) loadUnacked(seq uint64, p archive.Pending) {
 	d := delivery{consumerSeq: max(min(p.Sequence, c.delivered.consumer), 1)}
 	if _, unreceived := slices.BinarySearch(c.archived.Extra.Unreceived, seq); !unreceived {
 		d.deliveries = int(min(c.archived.State.Redelivered[seq], math.MaxInt32-1) + 1)
-		d.delayedUntil = after(max(p.Timestamp, 1), c.ackWait(d.deliveries))
+		d.delayedUntil = clock.After(max(p.Timestamp, 1), c.ackWait(d.deliveries))
 	}
 	c.unacked.add(seq, d)
-	c.unscheduled.add(seq)
+	c.unscheduled.Add(seq)
 	c.changes, c.delays = d.appendState(seq, c.changes, c.delays)
 	c.urgent = true
 }
 
 func (c *draftConsumer) loadExhausted(seq, _ uint64) {
-	if c.fits(seq) && !c.unacked.seqs.has(seq) && c.stream.config.Retention != retentionLimits && c.config.MaxDeliver > 0 {
-		c.exhausted.add(seq)
+	if c.fits(seq) && !c.unacked.seqs.Has(seq) && c.stream.config.Retention != api.RetentionLimits && c.config.MaxDeliver > 0 {
+		c.exhausted.Add(seq)
 		c.recordChange(changeExhausted, seq)
 		c.urgent = true
 	}

@@ -7,6 +7,8 @@ import (
 
 	"vigil/broker/internal/archive"
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/wire"
 )
 
@@ -40,16 +42,16 @@ func (e *engine) isBeingRestored(name string) bool {
 	return false
 }
 
-func (e *engine) newDraft(config streamConfig) (*draft, error) {
+func (e *engine) newDraft(config api.StreamConfig) (*draft, error) {
 	target := e.storeFor(&config)
 	switch {
 	case e.suspended != nil:
-		return nil, errUnavailable
+		return nil, api.ErrUnavailable
 	case e.streams[config.Name] != nil || e.isBeingRestored(config.Name): // since the request
 		return nil, errRestoreExists
 	}
-	created := unixTime(e.wallTime(e.now))
-	saved := storedStream{storedConfig: storedConfig[streamConfig]{config, created}, Restoring: true}
+	created := clock.UnixTime(e.wallTime(e.now))
+	saved := storedStream{storedConfig: storedConfig[api.StreamConfig]{config, created}, Restoring: true}
 	s := e.newStream(config, created, target.Create(e.account.storedName(config.Name), store.Limits{}, saved.encode()))
 	return &draft{stream: s, store: target, memory: draftMemory{engine: e}}, nil
 }
@@ -58,11 +60,11 @@ func (e *engine) newDraft(config streamConfig) (*draft, error) {
 func (d *draft) isLost() bool { return d.stream.engine.storeFor(&d.stream.config) != d.store }
 
 // errNoSpace returns the error for messages that exceed a limit of the account or the broker.
-func (d *draft) errNoSpace() *apiError {
-	if d.stream.config.Storage == storageMemory {
-		return errMemory
+func (d *draft) errNoSpace() *api.Error {
+	if d.stream.config.Storage == api.StorageMemory {
+		return api.ErrMemory
 	}
-	return errStorage
+	return api.ErrStorage
 }
 
 // Reserve refuses an archive that cannot fit, before it fills the disk or the memory.
@@ -87,7 +89,7 @@ func (d *draft) AddWork(work int) (endStep bool) {
 
 func (d *draft) Message(m *archive.Message) error {
 	s, e := d.stream, d.stream.engine
-	if exceeds(int64(len(m.Header)+len(m.Payload)), s.config.MaxMsgSize) {
+	if api.Exceeds(int64(len(m.Header)+len(m.Payload)), s.config.MaxMsgSize) {
 		return fmt.Errorf("message sequence %d exceeds maximum message size", m.Seq)
 	}
 	id, received := "", min(m.Time-e.clockOffset, e.now)
@@ -103,7 +105,7 @@ func (d *draft) Message(m *archive.Message) error {
 	s.stored.Append(m.Time, msg.subject, msg.header, msg.payload)
 	s.restored(&store.Message{Seq: m.Seq, Time: m.Time, Header: msg.header})
 	if s.lastMsgID = id; id != "" {
-		s.duplicates.add(id, m.Seq, received, m.Time, s.config.Storage == storageMemory)
+		s.duplicates.Add(id, m.Seq, received, m.Time, s.config.Storage == api.StorageMemory)
 	}
 	e.measure(s)
 	return nil
@@ -120,7 +122,7 @@ func (d *draft) Consumer(a *archive.Consumer) error {
 	if err != nil {
 		return err
 	}
-	created := unixTime(cmp.Or(nanoseconds(a.Extra.Created), s.engine.wallTime(s.engine.now)))
+	created := clock.UnixTime(cmp.Or(clock.Nanoseconds(a.Extra.Created), s.engine.wallTime(s.engine.now)))
 	c := &streamConsumer{consumer: *newConsumer(s.config.Name, config, s.engine.now), stream: s, created: created}
 	s.consumers.add(c)
 	d.consumers = append(d.consumers, &draftConsumer{streamConsumer: c, archived: a})
@@ -130,12 +132,12 @@ func (d *draft) Consumer(a *archive.Consumer) error {
 // endMessages must be called at the end of the archive, before finish.
 func (d *draft) endMessages(summary archive.Summary) {
 	s := d.stream
-	s.created = cmp.Or(unixTime(nanoseconds(summary.Created)), s.created) // the conversion gives a time that can be encoded
+	s.created = cmp.Or(clock.UnixTime(clock.Nanoseconds(summary.Created)), s.created) // the conversion gives a time that can be encoded
 	if last := max(summary.LastSeq, max(s.config.FirstSeq, 1)-1); last >= s.stored.NextSeq() {
 		s.stored.Skip(last)
 		s.lastMsgID = ""
 	}
-	d.trim = s.stored.Trimmer(s.config.storeLimits())
+	d.trim = s.stored.Trimmer(s.config.StoreLimits())
 }
 
 // finish does a step of the work after the archive has ended. It returns true if publish may follow.
@@ -180,7 +182,7 @@ func (d *draft) finishPart() bool {
 func (d *draft) publish() *stream {
 	s, e := d.stream, d.stream.engine
 	d.memory.release()
-	s.saveConfig(s.config.storeLimits())
+	s.saveConfig(s.config.StoreLimits())
 	e.serveStream(s)
 	if m, ok := s.stored.Get(s.stored.State().Last); ok { // its ID may be older than the duplicate window
 		id, _ := wire.FindHeader(m.Header, headerMsgID)

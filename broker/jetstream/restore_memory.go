@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"vigil/broker/internal/archive"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/internal/subject"
 )
 
 // A small archive can describe consumers that need gigabytes. So a restore is refused if the consumers of all streams,
@@ -14,7 +16,7 @@ import (
 const (
 	// consumerMemory is the approximate memory for a consumer without filters and messages, in bytes.
 	consumerMemory = 4 << 10
-	// tokenMemory is the memory for a token of a filter in a subjectTree, in bytes, if no other filter shares it.
+	// tokenMemory is the memory for a token of a filter in a Tree, in bytes, if no other filter shares it.
 	tokenMemory = 320
 	// consumersPerWork is the number of consumers whose memory is added up in one unit of work.
 	consumersPerWork = 4
@@ -75,7 +77,7 @@ func (e *engine) memoryOfAllConsumers() (bytes int64) {
 	for _, account := range e.engines {
 		for _, s := range account.streams {
 			for _, c := range s.consumers.inOrder {
-				bytes += configMemory(&c.config) + archive.PendingMemory*int64(c.unacked.len()) + archive.SeqMemory*int64(len(c.selected)+c.exhausted.len())
+				bytes += configMemory(&c.config) + archive.PendingMemory*int64(c.unacked.len()) + archive.SeqMemory*int64(len(c.selected)+c.exhausted.Len())
 				visits += len(c.filter) + len(c.config.Metadata)
 			}
 			visits += 1 + len(s.consumers.inOrder)
@@ -86,12 +88,12 @@ func (e *engine) memoryOfAllConsumers() (bytes int64) {
 }
 
 // configMemory returns the approximate memory for a consumer with this configuration and without messages, in bytes.
-func configMemory(c *consumerConfig) int64 {
+func configMemory(c *api.ConsumerConfig) int64 {
 	const elementMemory = 64 // for an element of a list or map, apart from its text
-	n := consumerMemory + len(c.Description) + len(c.DeliverSubject) + len(c.DeliverGroup) + len(c.SampleFrequency) + metadataSize(c.Metadata) +
+	n := consumerMemory + len(c.Description) + len(c.DeliverSubject) + len(c.DeliverGroup) + len(c.SampleFrequency) + api.MetadataSize(c.Metadata) +
 		elementMemory*(len(c.Metadata)+len(c.BackOff)+len(c.PriorityGroups))
-	for _, pattern := range c.filter() {
-		n += len(pattern) + tokenMemory*min(1+strings.Count(pattern, "."), maxTreeTokens)
+	for _, pattern := range c.Filter() {
+		n += len(pattern) + tokenMemory*min(1+strings.Count(pattern, "."), subject.MaxTreeTokens)
 	}
 	return int64(n)
 }

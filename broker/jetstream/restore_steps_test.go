@@ -21,9 +21,9 @@ func (r *testEngine) receiveArchive(config string, compressed []byte) {
 // step runs the timers once, and returns the output.
 func (r *testEngine) step() []byte {
 	r.engine.now++
-	r.engine.out.b = nil
+	r.engine.out.Data = nil
 	r.engine.runTimers()
-	return r.engine.out.b
+	return r.engine.out.Data
 }
 
 // The restored stream uses the message IDs and TTLs of the draft, and they are on disk, too.
@@ -40,8 +40,8 @@ func TestRestoreDoesNotRebuildIDsAndTTLs(t *testing.T) {
 		t.Errorf("the last steps need %d allocations for %d IDs", allocs, n)
 	}
 	for _, when := range []string{"after the restore", "after a restart"} {
-		if s := r.engine.streams["B"]; s.duplicates.seqOf("id7") != 7 || s.ttls.Len() != n || s.lastMsgID != fmt.Sprint("id", n) {
-			t.Errorf("%s: id7 has the message %d, there are %d TTLs, and the last ID is %q", when, s.duplicates.seqOf("id7"), s.ttls.Len(), s.lastMsgID)
+		if s := r.engine.streams["B"]; s.duplicates.SeqOf("id7") != 7 || s.ttls.Len() != n || s.lastMsgID != fmt.Sprint("id", n) {
+			t.Errorf("%s: id7 has the message %d, there are %d TTLs, and the last ID is %q", when, s.duplicates.SeqOf("id7"), s.ttls.Len(), s.lastMsgID)
 		}
 		crash()
 	}

@@ -17,6 +17,7 @@ import (
 
 	"vigil/broker/internal/archive"
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
@@ -42,7 +43,7 @@ func sentTo(receiver string, sent []string) (list []string) {
 // beginRestore requests the restore of the stream B, and returns the ID of the subscription for chunks.
 func (r *testEngine) beginRestore(config string) (sid string) {
 	r.t.Helper()
-	sent := r.send(sidAPI, apiPrefix+"STREAM.RESTORE.B", "api", `{"config":{"storage":"memory"`+config+`}}`)
+	sent := r.send(sidAPI, api.Prefix+"STREAM.RESTORE.B", "api", `{"config":{"storage":"memory"`+config+`}}`)
 	if !strings.HasPrefix(jsonField(sent[len(sent)-1], "deliver_subject"), "$JS.SNAPSHOT.RESTORE.B.") {
 		r.t.Fatal(sent)
 	}
@@ -113,7 +114,7 @@ func TestRestoreSamples(t *testing.T) {
 	for _, content := range [][]byte{sampleEntries(t), tarOf(sampleFiles())} {
 		r := newTransferEngine(t)
 		answer := r.restore("", compress(content), 7)
-		sent := r.send(sidAPI, apiPrefix+"CONSUMER.MSG.NEXT.B.c", "pull", "5")
+		sent := r.send(sidAPI, api.Prefix+"CONSUMER.MSG.NEXT.B.c", "pull", "5")
 		if !strings.Contains(answer, `"messages":2,`) || !strings.Contains(answer, `"last_seq":7,`) ||
 			len(sent) != 2 || !strings.Contains(sent[0], "$JS.ACK.B.c.3.2.3.") || !strings.Contains(sent[1], "$JS.ACK.B.c.1.5.4.") {
 			t.Errorf("%s, then %q", answer, sent)
@@ -167,7 +168,7 @@ func TestInterruptedRestore(t *testing.T) {
 	r.send(r.beginRestore(""), "chunks", "chunk", string(compress(sampleEntries(t))))
 	r.advance(transferTimeout - time.Millisecond)
 	for verb, payload := range map[string]string{"CREATE": `{"name":"B","storage":"memory"}`, "RESTORE": `{"config":{"storage":"memory"}}`} {
-		if sent := r.send(sidAPI, apiPrefix+"STREAM."+verb+".B", "api", payload); !strings.Contains(sent[0], "already in use") {
+		if sent := r.send(sidAPI, api.Prefix+"STREAM."+verb+".B", "api", payload); !strings.Contains(sent[0], "already in use") {
 			t.Errorf("%s: %q", verb, sent)
 		}
 	}
@@ -184,7 +185,7 @@ func restoreAny(t *testing.T, content []byte, chunkSize int) {
 	if strings.Contains(r.restore("", compress(content), chunkSize), `"error"`) {
 		return
 	}
-	r.send(sidAPI, apiPrefix+"CONSUMER.MSG.NEXT.B.c", "pull", "5") // fails if the output is invalid
+	r.send(sidAPI, api.Prefix+"CONSUMER.MSG.NEXT.B.c", "pull", "5") // fails if the output is invalid
 	r.api("CONSUMER.LIST.B", "")
 	r.api("STREAM.DELETE.B", "")
 }
@@ -285,7 +286,7 @@ func TestRestoreLimitsQueuedChunks(t *testing.T) {
 	for range 3 {
 		r.engine.handleOp(op)
 	}
-	if out := string(r.engine.out.b); strings.Count(out, "too many chunks") != 1 {
+	if out := string(r.engine.out.Data); strings.Count(out, "too many chunks") != 1 {
 		t.Errorf("%q, want an error for the third chunk", out)
 	}
 }

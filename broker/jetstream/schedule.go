@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/due"
 	"vigil/internal/subject"
 )
 
@@ -31,16 +34,16 @@ const (
 )
 
 var (
-	errSchedulesDisabled = apiErrorf(400, 10188, "message schedules is disabled")
-	errScheduleTarget    = apiErrorf(400, 10190, "message schedules target is invalid")
-	errScheduleSource    = apiErrorf(400, 10203, "message schedules source is invalid")
-	errScheduleRollup    = apiErrorf(400, 10192, "message schedules invalid rollup")
-	errScheduler         = apiErrorf(400, 10212, "message schedules invalid scheduler")
+	errSchedulesDisabled = api.Errorf(400, 10188, "message schedules is disabled")
+	errScheduleTarget    = api.Errorf(400, 10190, "message schedules target is invalid")
+	errScheduleSource    = api.Errorf(400, 10203, "message schedules source is invalid")
+	errScheduleRollup    = api.Errorf(400, 10192, "message schedules invalid rollup")
+	errScheduler         = api.Errorf(400, 10212, "message schedules invalid scheduler")
 )
 
 // checkSchedule checks the headers of a published schedule. It adds a rollup, so that the schedule
 // replaces the previous one. It does nothing for other messages.
-func (s *stream) checkSchedule(msg *newMessage) *apiError {
+func (s *stream) checkSchedule(msg *newMessage) *api.Error {
 	h, now := headers(msg.header), s.engine.wallTime(s.engine.now)
 	pattern, err := h.schedulePattern()
 	switch {
@@ -55,13 +58,13 @@ func (s *stream) checkSchedule(msg *newMessage) *apiError {
 	ttl, validTTL := parseTTL(h.get(headerScheduleTTL))
 	target, source := h.get(headerScheduleTarget), h.get(headerScheduleSource)
 	usable := func(other []byte) bool {
-		return len(other) <= maxSubject && isLiteral(other) && !bytes.Equal(other, msg.subject) && s.config.stores(other)
+		return len(other) <= api.MaxSubject && isLiteral(other) && !bytes.Equal(other, msg.subject) && s.config.Stores(other)
 	}
 	switch {
 	case !hasTime:
 		return errSchedulePattern
 	case !validTTL:
-		return apiErrorf(400, 10191, "message schedules invalid per-message TTL")
+		return api.Errorf(400, 10191, "message schedules invalid per-message TTL")
 	case h.has(headerScheduleRollup) && string(h.get(headerScheduleRollup)) != rollupSubject:
 		return errScheduleRollup
 	case ttl != 0 && !s.config.AllowMsgTTL:
@@ -82,7 +85,7 @@ func (s *stream) checkSchedule(msg *newMessage) *apiError {
 func isLiteral(s []byte) bool { return subject.ValidSubscribe(s) && !subject.HasWildcard(s) }
 
 // checkScheduler checks the headers with which a publisher removes a schedule.
-func (s *stream) checkScheduler(msg *newMessage) *apiError {
+func (s *stream) checkScheduler(msg *newMessage) *api.Error {
 	h := headers(msg.header)
 	scheduler, next := h.get(headerScheduler), h.get(headerScheduleNext)
 	switch {
@@ -107,7 +110,7 @@ func (s *stream) trackSchedule(m *store.Message) {
 	}
 	if pattern, _ := headers(m.Header).schedulePattern(); pattern != nil {
 		if at, ok := pattern.next(m.Time, s.engine.wallTime(s.engine.now)); ok {
-			s.schedules.set(m.Seq, at)
+			s.schedules.Set(m.Seq, at)
 		}
 	}
 }
@@ -115,8 +118,8 @@ func (s *stream) trackSchedule(m *store.Message) {
 // resumeSchedule is for a copy that a backup has restored. The copy has the next time of its schedule.
 func (s *stream) resumeSchedule(h headers) {
 	next, err := time.Parse(time.RFC3339Nano, string(h.get(headerScheduleNext)))
-	if seq := s.stored.LastSeqOf(h.get(headerScheduler)); err == nil && s.schedules.has(seq) {
-		s.schedules.set(seq, nanoseconds(next))
+	if seq := s.stored.LastSeqOf(h.get(headerScheduler)); err == nil && s.schedules.Has(seq) {
+		s.schedules.Set(seq, clock.Nanoseconds(next))
 	}
 }
 
@@ -127,13 +130,13 @@ const scheduleWork = 80
 // be called again.
 func (s *stream) runSchedules() int64 {
 	now := s.engine.wallTime(s.engine.now)
-	for budget := s.engine.meter.Step(); s.queue.mayContinue(budget) && s.schedules.first().at <= now; s.engine.meter.Add(scheduleWork) {
-		if !s.prepareSchedule(s.schedules.first().seq) {
+	for budget := s.engine.meter.Step(); s.queue.mayContinue(budget) && s.schedules.First().At <= now; s.engine.meter.Add(scheduleWork) {
+		if !s.prepareSchedule(s.schedules.First().Seq) {
 			break
 		}
-		s.runSchedule(s.schedules.first(), now)
+		s.runSchedule(s.schedules.First(), now)
 	}
-	return s.engine.monotonicTime(s.schedules.first().at)
+	return s.engine.monotonicTime(s.schedules.First().At)
 }
 
 // prepareSchedule does a step of the searches that runSchedule needs. It returns true if they are done.
@@ -144,27 +147,27 @@ func (s *stream) prepareSchedule(seq uint64) bool {
 }
 
 // runSchedule stores one copy.
-func (s *stream) runSchedule(due dueTime, now int64) {
+func (s *stream) runSchedule(due due.Time, now int64) {
 	e := s.engine
-	s.schedules.remove(due.seq)
-	m, _ := s.stored.Get(due.seq)
+	s.schedules.Remove(due.Seq)
+	m, _ := s.stored.Get(due.Seq)
 	pattern, err := headers(m.Header).schedulePattern()
 	if pattern != nil {
 		next := schedulePurge
-		if at, ok := pattern.next(due.at, now); ok && pattern.repeats() {
-			s.schedules.set(due.seq, at)
-			next = unixTime(at).In(cmp.Or(pattern.zone, time.UTC)).Format(time.RFC3339Nano)
+		if at, ok := pattern.next(due.At, now); ok && pattern.repeats() {
+			s.schedules.Set(due.Seq, at)
+			next = clock.UnixTime(at).In(cmp.Or(pattern.zone, time.UTC)).Format(time.RFC3339Nano)
 		}
 		msg := s.scheduledCopy(&m, next)
 		_, _, err = e.storeMessage(s, msg)
 	}
 	switch {
-	case err == errNoResources, err == errAccountLimit: // there may be space later
-		s.schedules.set(due.seq, after(now, time.Second))
+	case err == api.ErrNoResources, err == api.ErrAccountLimit: // there may be space later
+		s.schedules.Set(due.Seq, clock.After(now, time.Second))
 	case err != nil:
-		s.schedules.remove(due.seq)
+		s.schedules.Remove(due.Seq)
 		if e.warn != nil {
-			e.warn("a schedule has ended, because its message cannot be stored", "error", err, "seq", due.seq, "stream", s.config.Name, "account", e.account.Name)
+			e.warn("a schedule has ended, because its message cannot be stored", "error", err, "seq", due.Seq, "stream", s.config.Name, "account", e.account.Name)
 		}
 	}
 }

@@ -5,6 +5,9 @@ import (
 	"time"
 
 	"github.com/robfig/cron/v3"
+
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 )
 
 // schedulePattern has the times at which a schedule publishes. Exactly one of at, every and cron
@@ -20,12 +23,12 @@ type schedulePattern struct {
 var cronParser = cron.NewParser(cron.Second | cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor)
 
 var (
-	errSchedulePattern = apiErrorf(400, 10189, "message schedules pattern is invalid")
-	errScheduleZone    = apiErrorf(400, 10223, "message schedules time zone is invalid")
+	errSchedulePattern = api.Errorf(400, 10189, "message schedules pattern is invalid")
+	errScheduleZone    = api.Errorf(400, 10223, "message schedules time zone is invalid")
 )
 
 // schedulePattern returns the pattern of a message, or nil if the message is not a schedule.
-func (h headers) schedulePattern() (*schedulePattern, *apiError) {
+func (h headers) schedulePattern() (*schedulePattern, *api.Error) {
 	zone, zoneName := time.UTC, h.get("Nats-Schedule-Time-Zone")
 	if zoneName != nil {
 		var err error
@@ -69,13 +72,13 @@ func (p *schedulePattern) repeats() bool { return p.every > 0 || p.cron != nil }
 // pattern has no time in the next five years. All times are on the wall clock.
 func (p *schedulePattern) next(previous, now int64) (next int64, ok bool) {
 	if !p.repeats() {
-		return nanoseconds(p.at), true
+		return clock.Nanoseconds(p.at), true
 	}
 	t := p.following(time.Unix(0, previous))
 	if current := time.Unix(0, now); t.Before(current) {
 		t = p.following(current.Round(time.Second))
 	}
-	return nanoseconds(t), !t.IsZero()
+	return clock.Nanoseconds(t), !t.IsZero()
 }
 
 func (p *schedulePattern) following(t time.Time) time.Time {

@@ -12,6 +12,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 )
 
 // Config is the configuration of the streams.
@@ -128,7 +129,7 @@ func (s *streamService) Join(access service.Access) error {
 		return errors.New("jetstream: another broker has already used these streams; call New for each broker, even after a restart")
 	}
 	s.access = access
-	if s.cfg.Domain != "" && !validName(s.cfg.Domain) {
+	if s.cfg.Domain != "" && !api.ValidName(s.cfg.Domain) {
 		return fmt.Errorf("jetstream: invalid domain %q: use the same characters as in a stream name", s.cfg.Domain)
 	}
 	if err := checkAccounts(s.accounts.Load().configured); err != nil {

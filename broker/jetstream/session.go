@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/clock"
 )
 
 // session is one run of the service: an open store, and a connection to the broker for each
@@ -163,7 +164,7 @@ func (s *session) runTimers(now time.Time) (next int64) {
 	next, budget := math.MaxInt64, s.shared.memory.Meter().Budget(maxTimerWork)
 	for range s.conns {
 		if budget.Spent() {
-			return monotonic(now)
+			return clock.Monotonic(now)
 		}
 		s.lastRun = (s.lastRun + 1) % len(s.conns)
 		e := s.conns[s.lastRun].engine
@@ -204,7 +205,7 @@ func (s *session) idleTime(now time.Time, next int64) time.Duration {
 	if s.inputPaused() {
 		return maxCommitDelay // run continues earlier, when the commit is done
 	}
-	wait := time.Duration(next - monotonic(now))
+	wait := time.Duration(next - clock.Monotonic(now))
 	switch {
 	case !s.committing && (s.shared.memory.Urgent() || s.shared.disk != nil && s.shared.disk.Urgent()): // a compaction has more steps
 		wait = 0

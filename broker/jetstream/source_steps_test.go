@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 )
 
 // The work that removing a message causes in the origin or in the copy ends a step.
@@ -41,7 +42,7 @@ func TestPositionSearchEndsWithItsBudget(t *testing.T) {
 		s.stored.Append(1, []byte("s.a"), nil, make([]byte, 1100<<10)) // too large for the cache
 	}
 	var p sourcePosition
-	if p.load(s, sourceKey{}); p.recover(r.engine, sourceKey{}) || p.searchNext != 2 {
+	if p.load(s, api.SourceKey{}); p.recover(r.engine, api.SourceKey{}) || p.searchNext != 2 {
 		t.Errorf("after one step, the search continues at message %d, want 2", p.searchNext)
 	}
 }

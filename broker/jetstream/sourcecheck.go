@@ -6,40 +6,43 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"vigil/broker/jetstream/internal/api"
+	"vigil/internal/subject"
 )
 
 // isLocal reports whether an origin is a stream of this engine.
-func (e *engine) isLocal(c *sourceConfig) bool {
+func (e *engine) isLocal(c *api.SourceConfig) bool {
 	return c.External == nil || c.External.API == "" || e.domain != "" && c.External.API+"." == e.domainPrefix()
 }
 
 // checkSources returns an error if the mirror or the sources of a new or changed stream are invalid.
 // It also sets mirror_direct, which a mirror takes from its origin.
-func (e *engine) checkSources(c *streamConfig) *apiError {
-	if !c.hasSources() {
+func (e *engine) checkSources(c *api.StreamConfig) *api.Error {
+	if !c.HasSources() {
 		return nil
 	}
-	if err := c.checkCombinations(); err != nil {
+	if err := c.CheckCombinations(); err != nil {
 		return err
 	}
-	errs := c.sourceErrors()
-	keys, consumers := make(map[sourceKey]bool), make(map[[2]string]bool)
-	var count comparisons
-	defer meterComparisons(e.meter, &count)
+	errs := c.SourceErrors()
+	keys, consumers := make(map[api.SourceKey]bool), make(map[[2]string]bool)
+	var count subject.Comparisons
+	defer api.MeterComparisons(e.meter, &count)
 	var localSubjects []string
 	inLocalSubjects := make(map[*stream]bool)
-	for _, source := range c.origins() {
-		if err := source.check(errs, &count); err != nil {
+	for _, source := range c.Origins() {
+		if err := source.Check(errs, &count); err != nil {
 			return err
 		}
-		if keys[source.key()] {
-			return apiErrorf(400, 10140, "duplicate source configuration detected")
+		if keys[source.Key()] {
+			return api.Errorf(400, 10140, "duplicate source configuration detected")
 		}
-		keys[source.key()] = true
+		keys[source.Key()] = true
 		if source.Consumer != nil {
-			consumer := [2]string{source.originName(), source.Consumer.Name}
+			consumer := [2]string{source.OriginName(), source.Consumer.Name}
 			if consumers[consumer] {
-				return apiErrorf(400, 10216, "duplicate stream source consumer detected")
+				return api.Errorf(400, 10216, "duplicate stream source consumer detected")
 			}
 			consumers[consumer] = true
 		}
@@ -47,8 +50,8 @@ func (e *engine) checkSources(c *streamConfig) *apiError {
 		if origin == nil || source.External != nil {
 			continue
 		}
-		if exceeds(origin.config.MaxMsgSize, c.MaxMsgSize) {
-			return errs.size
+		if api.Exceeds(origin.config.MaxMsgSize, c.MaxMsgSize) {
+			return errs.Size
 		}
 		if source == c.Mirror {
 			c.MirrorDirect = origin.config.AllowDirect
@@ -60,15 +63,15 @@ func (e *engine) checkSources(c *streamConfig) *apiError {
 	}
 	// Only a subject that ends with > can overlap with itself after a prefix.
 	localSubjects = slices.DeleteFunc(localSubjects, func(s string) bool { return !strings.HasSuffix(s, ">") })
-	for _, source := range c.origins() {
-		if err := source.External.check(localSubjects, &count); err != nil {
+	for _, source := range c.Origins() {
+		if err := source.External.Check(localSubjects, &count); err != nil {
 			return err
 		}
 	}
 	if e.copiesFrom(c, c.Name, make(map[string]bool), &count) {
-		return errStreamConfig("detected cycle")
+		return api.ErrStreamConfig("detected cycle")
 	}
-	return cmp.Or(checkComparisons(&count), e.checkSourcesPerOrigin(c))
+	return cmp.Or(api.CheckComparisons(&count), e.checkSourcesPerOrigin(c))
 }
 
 // maxSourcesPerOrigin limits the sources of a stream that have the same local origin. The origin has its readers in a
@@ -76,21 +79,21 @@ func (e *engine) checkSources(c *streamConfig) *apiError {
 const maxSourcesPerOrigin = 1024
 
 // checkSourcesPerOrigin returns an error if c exceeds maxSourcesPerOrigin. A stored stream may keep what it has.
-func (e *engine) checkSourcesPerOrigin(c *streamConfig) *apiError {
+func (e *engine) checkSourcesPerOrigin(c *api.StreamConfig) *api.Error {
 	var before map[string]int
 	if s := e.streams[c.Name]; s != nil {
 		before = e.sourcesPerOrigin(&s.config)
 	}
 	for name, n := range e.sourcesPerOrigin(c) {
 		if n > max(maxSourcesPerOrigin, before[name]) {
-			return errStreamConfig("too many sources with the same name, maximum allowed is %d: use one source with several subject transforms", maxSourcesPerOrigin)
+			return api.ErrStreamConfig("too many sources with the same name, maximum allowed is %d: use one source with several subject transforms", maxSourcesPerOrigin)
 		}
 	}
 	return nil
 }
 
 // sourcesPerOrigin returns the number of local sources, by the name of their origin.
-func (e *engine) sourcesPerOrigin(c *streamConfig) map[string]int {
+func (e *engine) sourcesPerOrigin(c *api.StreamConfig) map[string]int {
 	counts := make(map[string]int)
 	for _, source := range c.Sources {
 		if e.isLocal(source) {
@@ -102,12 +105,12 @@ func (e *engine) sourcesPerOrigin(c *streamConfig) map[string]int {
 
 // copiesFrom reports whether the stream c gets its own messages back from the stream with that name,
 // directly or through others. A source does not count if its filter excludes all subjects of c.
-// visited has the streams that were examined already. The caller must then call checkComparisons.
-func (e *engine) copiesFrom(c *streamConfig, name string, visited map[string]bool, count *comparisons) bool {
+// visited has the streams that were examined already. The caller must then call CheckComparisons.
+func (e *engine) copiesFrom(c *api.StreamConfig, name string, visited map[string]bool, count *subject.Comparisons) bool {
 	visited[c.Name] = true
-	e.meter.Add(len(c.origins()) / comparisonsPerWork)
+	e.meter.Add(len(c.Origins()) / api.ComparisonsPerWork)
 	var filters []string // of the sources with that name
-	for _, source := range c.origins() {
+	for _, source := range c.Origins() {
 		switch origin := e.streams[source.Name]; {
 		case !e.isLocal(source):
 		case source.Name == name && (c.Mirror != nil || source.FilterSubject == ""):
@@ -119,5 +122,5 @@ func (e *engine) copiesFrom(c *streamConfig, name string, visited map[string]boo
 			return true
 		}
 	}
-	return len(filters) > 0 && newPatternList(filters, count).overlapsAny(c.Subjects)
+	return len(filters) > 0 && api.NewPatternList(filters, count).OverlapsAny(c.Subjects)
 }

@@ -7,6 +7,7 @@ import (
 	"cmp"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 )
 
 // prepare is like stream.prepareStore, for the copy of a message with that subject.
@@ -24,10 +25,10 @@ const copyWork = 7
 
 // store stores a message of the origin. It skips a message that was copied before. After an error,
 // the reader must pass the same message again.
-func (c *copier) store(m *store.Message) *apiError {
+func (c *copier) store(m *store.Message) *api.Error {
 	c.stream.engine.meter.Add(copyWork)
 	if c.stream.isUnreadable() { // copied may include a message that was not stored
-		return errUnreadable
+		return api.ErrUnreadable
 	}
 	if m.Seq <= c.copied() {
 		return nil
@@ -50,7 +51,7 @@ func (c *copier) store(m *store.Message) *apiError {
 
 // storeInMirror stores a message with the sequence and time of its original. The origin has checked
 // the message's headers.
-func (c *copier) storeInMirror(msg *newMessage, original *store.Message) *apiError {
+func (c *copier) storeInMirror(msg *newMessage, original *store.Message) *api.Error {
 	s, id := c.stream, string(headers(msg.header).get(headerMsgID))
 	s.transformSubject(msg)
 	if err := s.checkAccepts(msg); err != nil {

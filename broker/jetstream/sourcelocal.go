@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 )
 
 // localReader reads an origin of the same engine from the store. It uses a consumer only if the
@@ -26,7 +28,7 @@ type localReader struct {
 const localRetryDelay = time.Second
 
 func newLocalReader(c *copier) *localReader {
-	r := &localReader{copier: c, filter: c.config.filter()}
+	r := &localReader{copier: c, filter: c.config.Filter()}
 	readers := c.stream.engine.localReaders
 	if readers[c.config.Name] == nil {
 		readers[c.config.Name] = make(map[*localReader]bool)
@@ -84,13 +86,13 @@ func (r *localReader) run() (next int64) {
 	}
 	r.caughtUp = true
 	if r.consumer != nil {
-		return after(e.now, localRetryDelay)
+		return clock.After(e.now, localRetryDelay)
 	}
 	return math.MaxInt64
 }
 
 // step copies the next messages. more is set if there may be further ones.
-func (r *localReader) step() (more bool, err *apiError) {
+func (r *localReader) step() (more bool, err *api.Error) {
 	if err := r.findOrigin(); err != nil {
 		return false, err
 	}
@@ -107,7 +109,7 @@ func (r *localReader) step() (more bool, err *apiError) {
 }
 
 // findOrigin sets r.origin. The origin may have been deleted or replaced since the last step.
-func (r *localReader) findOrigin() *apiError {
+func (r *localReader) findOrigin() *api.Error {
 	e := r.stream.engine
 	if origin := e.streams[r.config.Name]; origin != r.origin {
 		if r.detach(); origin != nil && !origin.isUnreadable() {
@@ -116,13 +118,13 @@ func (r *localReader) findOrigin() *apiError {
 	}
 	switch {
 	case e.isUnreadable(r.config.Name):
-		return errUnreadable
+		return api.ErrUnreadable
 	case r.origin != nil:
 		return nil
 	case e.suspended[r.config.Name] != nil:
-		return errUnavailable
+		return api.ErrUnavailable
 	}
-	return errNoStream
+	return api.ErrNoStream
 }
 
 func (r *localReader) attach(origin *stream) {
@@ -137,7 +139,7 @@ func (r *localReader) attach(origin *stream) {
 	start := r.consumerConfig()
 	r.next = max(start.OptStartSeq, state.First)
 	if start.OptStartTime != nil {
-		r.next = origin.stored.SeqAt(nanoseconds(*start.OptStartTime))
+		r.next = origin.stored.SeqAt(clock.Nanoseconds(*start.OptStartTime))
 	}
 	if !origin.isUnreadable() { // otherwise, the search may have missed messages
 		r.skipTo(max(r.next, 1) - 1)
@@ -162,24 +164,24 @@ func (r *localReader) aheadOfOrigin() bool {
 }
 
 // findConsumer sets r.consumer. It creates the consumer if the origin needs one.
-func (r *localReader) findConsumer() *apiError {
+func (r *localReader) findConsumer() *api.Error {
 	c, given := r.origin.consumers.byName[r.consumerName], r.config.Consumer != nil
 	if c != nil && c == r.consumer {
 		return nil
 	}
 	if r.consumer != nil && !given {
-		r.log("the consumer of a "+r.errors.kind+" was deleted: the origin may have dropped messages that were not copied", "consumer", r.consumerName)
+		r.log("the consumer of a "+r.errors.Kind+" was deleted: the origin may have dropped messages that were not copied", "consumer", r.consumerName)
 	}
 	r.consumer = nil
 	switch {
 	case c == nil && given:
-		return errNoConsumer
-	case c == nil && r.origin.config.Retention == retentionLimits:
+		return api.ErrNoConsumer
+	case c == nil && r.origin.config.Retention == api.RetentionLimits:
 		return nil
 	case c == nil:
 		c = r.createConsumer()
-	case c.config.AckPolicy != ackFlowControl:
-		return r.errors.ackPolicy
+	case c.config.AckPolicy != api.AckFlowControl:
+		return r.errors.AckPolicy
 	case r.origin.readerOf(c) != nil:
 		return r.errCannotCopy("another stream already copies from the consumer %s", c.name)
 	case !given: // the source's filter may have changed
@@ -198,7 +200,7 @@ func (r *localReader) findConsumer() *apiError {
 // that arrive before. Its count is a task. Until the last step, the lag is an estimate.
 func (r *localReader) createConsumer() *streamConsumer {
 	e, config := r.stream.engine, r.durableConfig()
-	c := r.origin.addConsumer(storedConsumer{storedConfig: storedConfig[consumerConfig]{config, unixTime(e.wallTime(e.now))}})
+	c := r.origin.addConsumer(storedConsumer{storedConfig: storedConfig[api.ConsumerConfig]{config, clock.UnixTime(e.wallTime(e.now))}})
 	first, next := r.origin.newStart(&config).position()
 	c.delivered.stream, c.nextSeq, c.pending = first-1, next, r.maxLag(next)
 	if c.addToStore() {
@@ -210,11 +212,11 @@ func (r *localReader) createConsumer() *streamConsumer {
 
 // durableConfig returns the configuration of a consumer that keeps messages in the origin until
 // they are copied. Its deliver subject is never used.
-func (r *localReader) durableConfig() consumerConfig {
+func (r *localReader) durableConfig() api.ConsumerConfig {
 	config := r.consumerConfig()
 	config.Durable, config.DeliverSubject = config.Name, "$JS.S."+config.Name
-	config.AckPolicy, config.MaxDeliver, config.Sourcing = ackFlowControl, -1, true
-	config.MaxAckPending = lowestLimit(defaultMaxAckPending, r.origin.config.ConsumerLimits.MaxAckPending, r.stream.engine.limits.MaxAckPending)
+	config.AckPolicy, config.MaxDeliver, config.Sourcing = api.AckFlowControl, -1, true
+	config.MaxAckPending = api.LowestLimit(api.DefaultMaxAckPending, r.origin.config.ConsumerLimits.MaxAckPending, r.stream.engine.limits.MaxAckPending)
 	return config
 }
 
@@ -234,14 +236,14 @@ func (r *localReader) mayContinue(budget store.Budget) bool {
 }
 
 // copy stores a message of the origin, in an operation of the reader's stream.
-func (r *localReader) copy(m *store.Message) *apiError {
+func (r *localReader) copy(m *store.Message) *api.Error {
 	r.stream.queue.begin()
 	defer r.stream.queue.end()
 	return r.store(m)
 }
 
 // readStore does a step without a consumer.
-func (r *localReader) readStore() (more bool, err *apiError) {
+func (r *localReader) readStore() (more bool, err *api.Error) {
 	origin := r.origin.stored
 	for budget := r.stream.engine.meter.Step(); r.next <= origin.State().Last; {
 		if !r.mayContinue(budget) {
@@ -265,7 +267,7 @@ func (r *localReader) readStore() (more bool, err *apiError) {
 }
 
 // readConsumer does a step with a consumer. It acks each message together with its copy.
-func (r *localReader) readConsumer() (more bool, err *apiError) {
+func (r *localReader) readConsumer() (more bool, err *api.Error) {
 	e, c := r.stream.engine, r.consumer
 	env := e.newEnv(r.origin)
 	defer e.saveChanges(c)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/wire"
 )
 
@@ -28,11 +29,11 @@ type sourcePosition struct {
 
 // positionName returns the name under which a position is stored. As with duplicatesName, no real
 // consumer can have this name.
-func positionName(key sourceKey) string { return "*from " + shortHash(key.String()) }
+func positionName(key api.SourceKey) string { return "*from " + api.ShortHash(key.String()) }
 
 // load reads the stored position of a source or mirror.
-func (p *sourcePosition) load(s *stream, key sourceKey) {
-	*p = sourcePosition{stream: s.stored, name: positionName(key), volatile: s.config.Storage == storageMemory}
+func (p *sourcePosition) load(s *stream, key api.SourceKey) {
+	*p = sourcePosition{stream: s.stored, name: positionName(key), volatile: s.config.Storage == api.StorageMemory}
 	if p.stored = s.stored.Consumer(p.name); p.stored == nil {
 		if state := s.stored.State(); s.config.Mirror == nil && state.Messages > 0 {
 			p.searchEnd = state.Last + 1
@@ -78,7 +79,7 @@ func (p *sourcePosition) isKnown() bool { return p.searchEnd == 0 }
 // recover finds the position of a source that has no stored one, in the headers of the stream's
 // messages. The source may have been removed and added again, or the stream may be from a backup.
 // recover does one step, and reports whether the position is known.
-func (p *sourcePosition) recover(e *engine, key sourceKey) (known bool) {
+func (p *sourcePosition) recover(e *engine, key api.SourceKey) (known bool) {
 	if p.isKnown() {
 		return true
 	}
@@ -108,11 +109,11 @@ func (p *sourcePosition) recover(e *engine, key sourceKey) (known bool) {
 const headerStreamSource = "Nats-Stream-Source"
 
 // appendSourceHeader appends a line with the header headerStreamSource.
-func appendSourceHeader(b []byte, key sourceKey, m *store.Message, originID string) []byte {
-	b = append(append(b, headerStreamSource+": "...), key.origin...)
+func appendSourceHeader(b []byte, key api.SourceKey, m *store.Message, originID string) []byte {
+	b = append(append(b, headerStreamSource+": "...), key.Origin...)
 	b = strconv.AppendUint(append(b, ' '), m.Seq, 10)
-	b = append(append(b, ' '), key.filters...)
-	b = append(append(b, ' '), key.destinations...)
+	b = append(append(b, ' '), key.Filters...)
+	b = append(append(b, ' '), key.Destinations...)
 	b = append(append(b, ' '), m.Subject...)
 	if originID != "" {
 		b = append(append(b, ' '), originID...)
@@ -121,17 +122,17 @@ func appendSourceHeader(b []byte, key sourceKey, m *store.Message, originID stri
 }
 
 // parseSourceHeader parses a value of headerStreamSource. It returns zero values for an invalid one.
-func parseSourceHeader(value string) (key sourceKey, seq uint64, originID string) {
+func parseSourceHeader(value string) (key api.SourceKey, seq uint64, originID string) {
 	fields := strings.Split(value, " ")
 	if len(fields) < 4 {
-		return sourceKey{}, 0, ""
+		return api.SourceKey{}, 0, ""
 	}
 	seq, err := strconv.ParseUint(fields[1], 10, 64)
 	if err != nil {
-		return sourceKey{}, 0, ""
+		return api.SourceKey{}, 0, ""
 	}
 	if len(fields) > 5 {
 		originID = fields[5]
 	}
-	return sourceKey{fields[0], fields[2], fields[3]}, seq, originID
+	return api.SourceKey{Origin: fields[0], Filters: fields[2], Destinations: fields[3]}, seq, originID
 }

@@ -12,6 +12,8 @@ import (
 
 	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/jsapi"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
@@ -92,12 +94,12 @@ func (r *remoteReader) run() (next int64) {
 func (r *remoteReader) enter(state remoteState, subject string, handle func(*wire.Op)) {
 	e := r.stream.engine
 	r.close()
-	r.state, r.unsubscribe, r.deadline = state, e.listen(subject, handle), after(e.now, remoteTimeout)
+	r.state, r.unsubscribe, r.deadline = state, e.listen(subject, handle), clock.After(e.now, remoteTimeout)
 	e.timers.set(&r.timer, r.deadline)
 }
 
 // fail reports a problem, and ends the attempt.
-func (r *remoteReader) fail(err *apiError) {
+func (r *remoteReader) fail(err *api.Error) {
 	r.setProblem(err)
 	r.retry()
 }
@@ -144,16 +146,16 @@ func (r *remoteReader) requestConsumer() {
 	}
 	reply := sourceReplyPrefix + e.randomName()
 	r.enter(remoteRequested, reply, r.receiveAnswer)
-	e.out.message([]byte(target), []byte(target), []byte(reply), header, payload)
+	e.out.Message([]byte(target), []byte(target), []byte(reply), header, payload)
 }
 
 // createRequest returns the request for a consumer. With "sourcing", the origin chooses its kind: a
 // durable consumer if the origin's retention depends on acks, and otherwise a temporary one.
 func (r *remoteReader) createRequest() (target string, payload []byte) {
 	config := r.consumerConfig()
-	r.requested = r.config.filter()
+	r.requested = r.config.Filter()
 	config.DeliverSubject, config.InactiveThreshold = r.deliverSubject, 2*remoteTimeout
-	config.AckPolicy, config.MaxDeliver = ackNone, 1
+	config.AckPolicy, config.MaxDeliver = api.AckNone, 1
 	if r.withoutSourcing {
 		config.Name += "_" + r.stream.engine.randomName()
 	}
@@ -162,20 +164,20 @@ func (r *remoteReader) createRequest() (target string, payload []byte) {
 		target += "." + config.Name + "." + config.FilterSubject
 	}
 	config.Direct, config.Sourcing = true, !r.withoutSourcing
-	return target, encodeConfig(map[string]any{"stream_name": r.config.Name, "config": config})
+	return target, api.Encode(map[string]any{"stream_name": r.config.Name, "config": config})
 }
 
 // deleteConsumer makes one attempt. A temporary consumer also ends by itself.
 func (r *remoteReader) deleteConsumer() {
 	e := r.stream.engine
 	target := []byte(r.apiSubject("CONSUMER.DELETE") + "." + r.consumerName)
-	e.out.message(target, target, []byte(sourceReplyPrefix+e.randomName()), nil, nil) // the API ignores a request without a reply subject
+	e.out.Message(target, target, []byte(sourceReplyPrefix+e.randomName()), nil, nil) // the API ignores a request without a reply subject
 }
 
 // handleAnswer handles the answer to requestConsumer.
 func (r *remoteReader) handleAnswer(op *wire.Op) {
 	var answer struct {
-		Error  *apiError `json:"error"`
+		Error  *api.Error `json:"error"`
 		Config *struct {
 			AckPolicy string `json:"ack_policy"`
 		} `json:"config"`
@@ -194,8 +196,8 @@ func (r *remoteReader) handleAnswer(op *wire.Op) {
 		r.fail(r.errCannotCopy("invalid consumer create response"))
 	case answer.Error != nil:
 		r.handleRefusal(answer.Error)
-	case given && answer.Config.AckPolicy != ackFlowControl:
-		r.fail(r.errors.ackPolicy)
+	case given && answer.Config.AckPolicy != api.AckFlowControl:
+		r.fail(r.errors.AckPolicy)
 	case r.originFound(string(originID)) && !given: // the consumer starts at a sequence of the earlier origin
 		r.deleteConsumer()
 		r.retry()
@@ -209,7 +211,7 @@ func (r *remoteReader) handleAnswer(op *wire.Op) {
 }
 
 // handleRefusal handles an error in the answer to requestConsumer.
-func (r *remoteReader) handleRefusal(err *apiError) {
+func (r *remoteReader) handleRefusal(err *api.Error) {
 	const invalidJSON, levelTooLow, otherIdentity = 10025, 10185, 10225
 	switch {
 	case (err.ErrCode == invalidJSON || err.ErrCode == levelTooLow) && !r.withoutSourcing:
@@ -226,7 +228,7 @@ func (r *remoteReader) handleRefusal(err *apiError) {
 // receive calls handleDelivery, now or in its turn. Flow control waits, too: its answer acks the messages before it.
 func (r *remoteReader) receive(op *wire.Op) {
 	now := r.stream.engine.now
-	r.lastContact, r.deadline = now, after(now, remoteTimeout) // the timer is set again when it fires
+	r.lastContact, r.deadline = now, clock.After(now, remoteTimeout) // the timer is set again when it fires
 	if q := r.stream.queue; q.isOpen() && r.prepare(op.Subject) {
 		q.begin()
 		r.handleDelivery(op)
@@ -281,7 +283,7 @@ func (r *remoteReader) handleDelivery(op *wire.Op) {
 	}
 }
 
-func (r *remoteReader) errMissed() *apiError {
+func (r *remoteReader) errMissed() *api.Error {
 	return r.errCannotCopy("messages from the origin did not arrive; they are requested again")
 }
 
@@ -297,10 +299,10 @@ func (r *remoteReader) handleControl(op *wire.Op) {
 	switch {
 	case last > 0 && last != r.delivered:
 		r.fail(r.errMissed())
-	case len(stalled) <= maxSubject && subject.ValidPublish(stalled):
+	case len(stalled) <= api.MaxSubject && subject.ValidPublish(stalled):
 		r.confirm(stalled)
 		if r.stalls++; r.stalls >= maxStalls {
-			r.setProblem(apiErrorf(500, 10228, "stream source consumer stalled on flow control"))
+			r.setProblem(api.Errorf(500, 10228, "stream source consumer stalled on flow control"))
 		}
 	default:
 		r.stalls, r.retryDelay = 0, 0
@@ -315,7 +317,7 @@ func (r *remoteReader) confirm(reply []byte) {
 		return
 	}
 	header := fmt.Appendf(nil, "NATS/1.0\r\nNats-Last-Consumer: %d\r\nNats-Last-Stream: %d\r\n\r\n", r.delivered, r.copied())
-	r.stream.engine.out.respond(reply, header, nil)
+	r.stream.engine.out.Respond(reply, header, nil)
 }
 
 // working must be called when the consumer has shown that it works.

@@ -10,6 +10,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
@@ -42,7 +44,7 @@ func newStockLink(t *testing.T) *stockLink {
 
 // create creates a stream in the engine, and leaves the output for await.
 func (l *stockLink) create(name, more string) {
-	l.engine.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(sidAPI), Subject: []byte(apiPrefix + "STREAM.CREATE." + name), Reply: []byte("api"),
+	l.engine.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(sidAPI), Subject: []byte(api.Prefix + "STREAM.CREATE." + name), Reply: []byte("api"),
 		Content: []byte(`{"name":"` + name + `","storage":"memory",` + more + "}\r\n")})
 }
 
@@ -74,7 +76,7 @@ func (l *stockLink) awaitContent(name, want string) {
 
 func (l *stockLink) forward() {
 	parser := wire.Parser{Side: wire.FromParticipant}
-	for b := l.engine.out.b; len(b) > 0; {
+	for b := l.engine.out.Data; len(b) > 0; {
 		var op wire.Op
 		n, err := parser.Next(b, &op)
 		switch b = b[n:]; op.Kind {
@@ -93,7 +95,7 @@ func (l *stockLink) forward() {
 			l.t.Fatal(err)
 		}
 	}
-	l.engine.out.b = nil
+	l.engine.out.Data = nil
 }
 
 func (l *stockLink) receive(m *nats.Msg) {
@@ -136,8 +138,8 @@ func TestOriginInNATSServer(t *testing.T) {
 	l.drop = "lost"
 	l.awaitContent("M", "1:a 3:lost 4:d")
 	original := ask(t, l.nc, `$JS.API.STREAM.MSG.GET.O {"seq":4}`)["message"].(map[string]any)
-	if m, _ := l.engine.streams["M"].stored.Get(4); unixTime(m.Time).Format(time.RFC3339Nano) != original["time"] {
-		t.Errorf("the copy has the time %v, the original %v", unixTime(m.Time), original["time"])
+	if m, _ := l.engine.streams["M"].stored.Get(4); clock.UnixTime(m.Time).Format(time.RFC3339Nano) != original["time"] {
+		t.Errorf("the copy has the time %v, the original %v", clock.UnixTime(m.Time), original["time"])
 	}
 
 	l.create("A", `"sources":[{"name":"O","opt_start_seq":1,`+external+`}]`)

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"vigil/broker/internal/service"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/subject"
 )
 
@@ -25,9 +27,9 @@ type streamSources struct {
 // copier copies the messages of one origin.
 type copier struct {
 	stream   *stream
-	config   *sourceConfig
-	key      sourceKey
-	errors   *sourceErrors
+	config   *api.SourceConfig
+	key      api.SourceKey
+	errors   *api.SourceErrors
 	mappings []*subject.Mapping
 	// consumerName is the name of the consumer on the origin, if the reader needs one.
 	consumerName string
@@ -44,10 +46,10 @@ type copier struct {
 	// caughtUp is set once the stream has had nearly all messages of the origin.
 	caughtUp bool
 	// problem is the reason why no messages are copied, or nil.
-	problem    *apiError
+	problem    *api.Error
 	retryDelay time.Duration
 	// logged is the last problem in the log, and loggedAt the time of that line.
-	logged   apiError
+	logged   api.Error
 	loggedAt int64
 }
 
@@ -67,14 +69,14 @@ type originReader interface {
 func (s *stream) updateSources() {
 	s.engine.wakeCopiersOf(s.config.Name)
 	old := s.sources.copiers
-	byKey := make(map[sourceKey]*copier, len(old))
+	byKey := make(map[api.SourceKey]*copier, len(old))
 	for _, c := range old {
 		byKey[c.key] = c
 	}
 	copiers := s.newCopiers()
 	for i, c := range copiers {
 		switch before := byKey[c.key]; {
-		case before != nil && before.consumerName == c.consumerName && before.config.equal(c.config):
+		case before != nil && before.consumerName == c.consumerName && before.config.Equal(c.config):
 			copiers[i] = before
 			delete(byKey, c.key)
 		case before != nil:
@@ -94,23 +96,23 @@ func (s *stream) newCopiers() (copiers []*copier) {
 	if e.domain != "" {
 		id += " " + e.domain
 	}
-	id = shortHash(id)
+	id = api.ShortHash(id)
 	uses := make(map[string]int)
 	for _, config := range s.config.Sources {
 		uses[config.Name]++
 	}
-	for _, config := range s.config.origins() {
-		c := &copier{stream: s, config: config, key: config.key(), errors: s.config.sourceErrors()}
-		c.mappings, _ = config.mappings() // checkSources has refused invalid ones
+	for _, config := range s.config.Origins() {
+		c := &copier{stream: s, config: config, key: config.Key(), errors: s.config.SourceErrors()}
+		c.mappings, _ = config.Mappings() // checkSources has refused invalid ones
 		switch {                          // the names are those of nats-server
 		case config.Consumer != nil:
 			c.consumerName = config.Consumer.Name
 		case c.isMirror():
 			c.consumerName = "JS_MIRROR_" + id
 		case uses[config.Name] > 1:
-			c.consumerName = "JS_SRC_" + shortHash(id+" "+c.key.String())
+			c.consumerName = "JS_SRC_" + api.ShortHash(id+" "+c.key.String())
 		default:
-			c.consumerName = "JS_SRC_" + shortHash(id)
+			c.consumerName = "JS_SRC_" + api.ShortHash(id)
 		}
 		copiers = append(copiers, c)
 	}
@@ -123,13 +125,13 @@ func (s *stream) retire(retired []*copier) {
 	if len(retired) == 0 {
 		return
 	}
-	keys, origins := make(map[sourceKey]bool), make(map[string]bool)
+	keys, origins := make(map[api.SourceKey]bool), make(map[string]bool)
 	for _, c := range s.sources.copiers {
 		keys[c.key] = true
 	}
 	for _, c := range retired {
 		c.close()
-		origins[c.config.originName()] = true
+		origins[c.config.OriginName()] = true
 		if !keys[c.key] {
 			s.stored.RemoveConsumer(positionName(c.key))
 		}
@@ -143,7 +145,7 @@ func (s *stream) retire(retired []*copier) {
 			if s.goneError() != nil { // the store has failed, so the stream may have the retired copiers again
 				return true
 			}
-			if r, ok := c.reader.(*remoteReader); !ok || r.state != remoteWaiting || !origins[c.config.originName()] {
+			if r, ok := c.reader.(*remoteReader); !ok || r.state != remoteWaiting || !origins[c.config.OriginName()] {
 				continue
 			}
 			if budget.Spent() {
@@ -163,10 +165,10 @@ func (s *stream) retire(retired []*copier) {
 func (s *stream) deleteConsumersOf(retired []*copier) {
 	used := make(map[[2]string]bool)
 	for _, c := range s.sources.copiers {
-		used[[2]string{c.config.originName(), c.consumerName}] = true
+		used[[2]string{c.config.OriginName(), c.consumerName}] = true
 	}
 	for _, c := range retired {
-		if c.config.Consumer == nil && !used[[2]string{c.config.originName(), c.consumerName}] {
+		if c.config.Consumer == nil && !used[[2]string{c.config.OriginName(), c.consumerName}] {
 			c.reader.deleteConsumer()
 		}
 	}
@@ -204,7 +206,7 @@ func (e *engine) wakeCopiersOf(origin string) {
 }
 
 // identity tells a stream from an earlier one with the same name. It is computed as in nats-server.
-func (s *stream) identity() string { return shortHash(s.created.UTC().Format(time.RFC3339Nano)) }
+func (s *stream) identity() string { return api.ShortHash(s.created.UTC().Format(time.RFC3339Nano)) }
 
 // start starts copying, at the given position or else at the stored one.
 func (c *copier) start(from *sourcePosition) {
@@ -278,7 +280,7 @@ const (
 
 func (c *copier) wake() { c.stream.engine.timers.setBy(&c.timer, c.stream.engine.now) }
 
-func (c *copier) isMirror() bool { return c.errors == errorsOfMirror }
+func (c *copier) isMirror() bool { return c.errors == api.ErrorsOfMirror }
 
 // copied returns the sequence in the origin up to which the messages are copied.
 func (c *copier) copied() uint64 {
@@ -297,17 +299,17 @@ func (c *copier) skipTo(last uint64) {
 
 // consumerConfig returns the part of a consumer's configuration that local and remote origins share.
 // The consumer starts at the first message that is not copied yet.
-func (c *copier) consumerConfig() consumerConfig {
-	config := consumerConfig{Name: c.consumerName, DeliverPolicy: deliverAll, ReplayPolicy: replayInstant, FlowControl: true, Heartbeat: time.Second}
+func (c *copier) consumerConfig() api.ConsumerConfig {
+	config := api.ConsumerConfig{Name: c.consumerName, DeliverPolicy: api.DeliverAll, ReplayPolicy: api.ReplayInstant, FlowControl: true, Heartbeat: time.Second}
 	switch {
 	case c.copied() > 0:
-		config.DeliverPolicy, config.OptStartSeq = deliverFromSeq, c.copied()+1
+		config.DeliverPolicy, config.OptStartSeq = api.DeliverFromSeq, c.copied()+1
 	case c.config.OptStartSeq > 0:
-		config.DeliverPolicy, config.OptStartSeq = deliverFromSeq, c.config.OptStartSeq
+		config.DeliverPolicy, config.OptStartSeq = api.DeliverFromSeq, c.config.OptStartSeq
 	case c.config.OptStartTime != nil:
-		config.DeliverPolicy, config.OptStartTime = deliverFromTime, c.config.OptStartTime
+		config.DeliverPolicy, config.OptStartTime = api.DeliverFromTime, c.config.OptStartTime
 	}
-	if f := c.config.filter(); len(f) == 1 {
+	if f := c.config.Filter(); len(f) == 1 {
 		config.FilterSubject = f[0]
 	} else {
 		config.FilterSubjects = f
@@ -348,12 +350,12 @@ func (c *copier) startAgain() {
 }
 
 // errCannotCopy returns an error for a problem that has no code of its own.
-func (c *copier) errCannotCopy(text string, args ...any) *apiError {
-	return apiErrorf(500, c.errors.cannotCopyCode, text, args...)
+func (c *copier) errCannotCopy(text string, args ...any) *api.Error {
+	return api.Errorf(500, c.errors.CannotCopyCode, text, args...)
 }
 
 // errSequencesUsed is the problem of a mirror whose origin uses sequences a second time.
-func (c *copier) errSequencesUsed() *apiError {
+func (c *copier) errSequencesUsed() *api.Error {
 	return c.errCannotCopy("the origin was created again or has lost messages: the mirror cannot copy its sequences up to %d", c.copied())
 }
 
@@ -366,12 +368,12 @@ const (
 )
 
 // setProblem sets the error in the stream's information, and logs a new one. err can be nil.
-func (c *copier) setProblem(err *apiError) {
+func (c *copier) setProblem(err *api.Error) {
 	now := c.stream.engine.now
 	isNew := err != nil && (c.problem == nil || *c.problem != *err)
 	if isNew && (*err != c.logged || now-c.loggedAt >= int64(repeatInterval)) {
 		c.logged, c.loggedAt = *err, now
-		c.log("a "+c.errors.kind+" cannot copy messages; trying again", "error", err)
+		c.log("a "+c.errors.Kind+" cannot copy messages; trying again", "error", err)
 	}
 	c.problem = err
 }
@@ -379,7 +381,7 @@ func (c *copier) setProblem(err *apiError) {
 // retryLater returns the time of the next attempt.
 func (c *copier) retryLater(maxDelay time.Duration) int64 {
 	c.retryDelay = min(max(2*c.retryDelay, minRetryDelay), maxDelay)
-	return after(c.stream.engine.now, c.retryDelay)
+	return clock.After(c.stream.engine.now, c.retryDelay)
 }
 
 func (c *copier) log(text string, args ...any) {
@@ -402,7 +404,7 @@ func (e *engine) directMirror(origin string) (found *stream) {
 	return found
 }
 
-func (s *stream) sourcesInfo() (info sourcesInfo) {
+func (s *stream) sourcesInfo() (info api.SourcesInfo) {
 	for _, c := range s.sources.copiers {
 		if c.isMirror() {
 			info.Mirror = new(c.info())

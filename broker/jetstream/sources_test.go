@@ -12,6 +12,7 @@ import (
 
 	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/jsapi"
 	"vigil/internal/testenv"
 	"vigil/internal/wire"
@@ -24,7 +25,7 @@ func (r *testEngine) put(name, more string) {
 	if r.engine.streams[name] != nil {
 		verb = "STREAM.UPDATE."
 	}
-	if got := r.send(sidAPI, apiPrefix+verb+name, "api", `{"name":"`+name+`","storage":"memory",`+more+`}`); r.engine.streams[name] == nil || strings.Contains(got[0], `"description"`) && !strings.Contains(got[0], `"config"`) {
+	if got := r.send(sidAPI, api.Prefix+verb+name, "api", `{"name":"`+name+`","storage":"memory",`+more+`}`); r.engine.streams[name] == nil || strings.Contains(got[0], `"description"`) && !strings.Contains(got[0], `"config"`) {
 		r.t.Fatalf("%s%s: %v", verb, name, got)
 	}
 }
@@ -73,7 +74,7 @@ func TestOriginIsDeletedAndCreatedAgain(t *testing.T) {
 	if len(warnings) != 2 || !strings.Contains(warnings[0], "stream not found") {
 		t.Errorf("warnings: %q", warnings)
 	}
-	r.expect("mirror_direct", r.send(sidAPI, apiPrefix+"DIRECT.GET.S", "inbox", `{"seq":2,"no_hdr":true}`), "inbox: b")
+	r.expect("mirror_direct", r.send(sidAPI, api.Prefix+"DIRECT.GET.S", "inbox", `{"seq":2,"no_hdr":true}`), "inbox: b")
 
 	r.put("S", `"subjects":["s.>"]`)
 	r.store("c", "d")
@@ -120,7 +121,7 @@ func TestCopyingTakesSteps(t *testing.T) {
 	for range 3 * deletedPerStep {
 		r.engine.streams["S"].stored.Append(1, []byte("s.a"), nil, nil)
 	}
-	r.engine.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(sidAPI), Subject: []byte(apiPrefix + "STREAM.CREATE.A"), Reply: []byte("api"),
+	r.engine.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(sidAPI), Subject: []byte(api.Prefix + "STREAM.CREATE.A"), Reply: []byte("api"),
 		Content: []byte(`{"name":"A","storage":"memory","sources":[{"name":"S"}]}` + "\r\n")})
 	r.engine.runTimers()
 	s := r.engine.streams["A"]
@@ -225,7 +226,7 @@ func TestSourcesLikeStock(t *testing.T) {
 					Subject string
 					Hdrs    []byte
 				}
-				_ = json.Unmarshal(encodeConfig(answer["message"]), &m)
+				_ = json.Unmarshal(api.Encode(answer["message"]), &m)
 				return m.Subject + string(m.Hdrs[:max(len(m.Hdrs)-len("identity\r\n\r\n"), 0)])
 			})
 		}
@@ -239,7 +240,7 @@ func TestSourcesLikeStock(t *testing.T) {
 				Mirror  service.SourceInfo
 				Sources [1]service.SourceInfo
 			}
-			_ = json.Unmarshal(encodeConfig(answer), &info)
+			_ = json.Unmarshal(api.Encode(answer), &info)
 			info.Mirror.Active, info.Sources[0].Active = 0, 0
 			return info
 		})
@@ -294,7 +295,7 @@ func TestSourceParsers(t *testing.T) {
 			got.ConsumerSeq != want.ConsumerSeq || got.Stored != want.Stored || got.Pending != want.Pending {
 			t.Fatalf("%s: %v, want %v", names, got, want)
 		}
-		key, id := sourceKey{"S", pick(random, ">", "a\fb"), ">"}, pick(random, "", "identity")
+		key, id := api.SourceKey{Origin: "S", Filters: pick(random, ">", "a\fb"), Destinations: ">"}, pick(random, "", "identity")
 		line := appendSourceHeader(nil, key, &store.Message{Seq: want.StreamSeq, Subject: []byte("a")}, id)
 		if k, seq, gotID := parseSourceHeader(string(line[len(headerStreamSource)+2 : len(line)-2])); k != key || seq != want.StreamSeq || gotID != id {
 			t.Fatalf("%q: %v %d %q", line, k, seq, gotID)
@@ -309,8 +310,8 @@ func FuzzSourceParsers(f *testing.F) {
 		if d, ok := jsapi.ParseDelivery([]byte(text)); ok && (d.Stored < 0 || strings.Count(text, ".") < 8) {
 			t.Errorf("accepted as %v", d)
 		}
-		if key, _, _ := parseSourceHeader(text); !strings.HasPrefix(text, key.origin) {
-			t.Errorf("the origin is %q", key.origin)
+		if key, _, _ := parseSourceHeader(text); !strings.HasPrefix(text, key.Origin) {
+			t.Errorf("the origin is %q", key.Origin)
 		}
 	})
 }
@@ -332,7 +333,7 @@ func TestConsumerOfAMirrorKeepsTheLimits(t *testing.T) {
 	r.put("S", `"subjects":["s.>"],"retention":"interest","consumer_limits":{"max_ack_pending":10}`)
 	r.put("M", `"mirror":{"name":"S"}`)
 	s := r.engine.streams["S"]
-	if err := s.consumers.listed()[0].config.check(&s.config, &r.engine.limits, r.engine.meter); err != nil {
+	if err := s.consumers.listed()[0].config.Check(&s.config, &r.engine.limits, r.engine.meter); err != nil {
 		t.Error(err)
 	}
 }

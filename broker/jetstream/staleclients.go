@@ -3,6 +3,8 @@ package jetstream
 import (
 	"math"
 	"slices"
+
+	"vigil/broker/jetstream/internal/api"
 )
 
 // staleClients gives the work of clients whose connections were stale to other clients. Each stream visits its consumers
@@ -32,7 +34,7 @@ func (e *engine) runStaleClients() (next int64) {
 			continue
 		}
 		if x.unhandled[s] == nil {
-			s.queue.wait(task{stream: s, fail: func(*apiError) { delete(x.unhandled, s) }, step: once(func() {
+			s.queue.wait(task{stream: s, fail: func(*api.Error) { delete(x.unhandled, s) }, step: once(func() {
 				s.then(s.newTakeBack(x.unhandled[s]))
 				delete(x.unhandled, s)
 			})})

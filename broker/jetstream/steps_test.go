@@ -15,6 +15,7 @@ import (
 
 	"vigil/broker/internal/archive"
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
@@ -53,9 +54,9 @@ func TestManySubjectsInSteps(t *testing.T) {
 			t.Errorf("%s: the later message did not wait", name)
 		}
 		r.engine.finishOperations()
-		before, after, _ := strings.Cut(string(r.engine.out.b), "later")
+		before, after, _ := strings.Cut(string(r.engine.out.Data), "later")
 		if !strings.Contains(before, c.answer) || !strings.Contains(after, fmt.Sprint(`"seq":`, s.stored.State().Last)) {
-			t.Errorf("%s: %q, want %s and then the ack of the later message", name, r.engine.out.b, c.answer)
+			t.Errorf("%s: %q, want %s and then the ack of the later message", name, r.engine.out.Data, c.answer)
 		}
 	}
 }
@@ -68,7 +69,7 @@ func TestWaitingMessagesKeepTheirOrder(t *testing.T) {
 		r.engine.handleOp(op)
 		clear(op.Content) // the session reuses its read buffers
 	}
-	if len(r.engine.out.b) > 0 {
+	if len(r.engine.out.Data) > 0 {
 		t.Error("the search was done at once")
 	}
 	r.expect("acks", r.run(), fmt.Sprintf(`first: {"stream":"S","seq":%d}`, longStream+2), fmt.Sprintf(`second: {"stream":"S","seq":%d}`, longStream+3))
@@ -99,7 +100,7 @@ func TestCopiesWaitForASearch(t *testing.T) {
 		}},
 		"schedule": {schedules, func(r *testEngine, s *stream) {
 			header := "NATS/1.0\r\nNats-Schedule: @at 1970-01-01T00:00:01Z\r\nNats-Schedule-Target: s.copy\r\nNats-Schedule-Source: s.0\r\n\r\n"
-			s.schedules.set(s.stored.Append(1, []byte("s.schedule"), []byte(header), nil), 1)
+			s.schedules.Set(s.stored.Append(1, []byte("s.schedule"), []byte(header), nil), 1)
 			s.wakeAt(r.engine.now)
 		}},
 	} {
@@ -147,8 +148,8 @@ func newExhaustedConsumer(t *testing.T, n int) (*testEngine, *streamConsumer) {
 	r.advance(2 * time.Second)
 	r.pull("inbox", fmt.Sprint(n))
 	c := r.engine.streams["S"].consumers.byName["c"]
-	if c.exhausted.len() != n || c.unacked.len() != n {
-		t.Fatalf("%d messages are exhausted and %d unacked, want %d of each", c.exhausted.len(), c.unacked.len(), n)
+	if c.exhausted.Len() != n || c.unacked.len() != n {
+		t.Fatalf("%d messages are exhausted and %d unacked, want %d of each", c.exhausted.Len(), c.unacked.len(), n)
 	}
 	return r, c
 }
@@ -160,8 +161,8 @@ func ackAllOp(seq int) *wire.Op {
 func TestAckOfExhaustedMessagesInSteps(t *testing.T) {
 	const n = 3 * unackedPerStep
 	r, c := newExhaustedConsumer(t, n)
-	if r.engine.handleOp(ackAllOp(n + 1)); c.exhausted.len() < n-2*deletedPerStep {
-		t.Errorf("one step has left only %d messages", c.exhausted.len())
+	if r.engine.handleOp(ackAllOp(n + 1)); c.exhausted.Len() < n-2*deletedPerStep {
+		t.Errorf("one step has left only %d messages", c.exhausted.Len())
 	}
 	if r.expect("ack", r.run(), "done: "); c.stream.stored.State().Messages != n-1 {
 		t.Errorf("the stream has %d messages, want %d", c.stream.stored.State().Messages, n-1)
@@ -172,7 +173,7 @@ func TestDeletionOfAStreamWaitsForAnAck(t *testing.T) {
 	const n = 3 * unackedPerStep
 	r, c := newExhaustedConsumer(t, n)
 	r.engine.handleOp(ackAllOp(2 * n))
-	sent := r.send(sidAPI, apiPrefix+"STREAM.DELETE.S", "api", "")
+	sent := r.send(sidAPI, api.Prefix+"STREAM.DELETE.S", "api", "")
 	if c.unacked.len() > 0 || sent[0] != "done: " || !strings.Contains(sent[len(sent)-1], `"success":true`) {
 		t.Errorf("%d messages are unacked; sent %.300q, want the confirmation and then the answer", c.unacked.len(), sent)
 	}
@@ -203,8 +204,8 @@ func TestBackupOfManyUnackedInSteps(t *testing.T) {
 	if s == nil || steps < 2*n/unackedPerStep {
 		t.Fatalf("after %d steps: %q", steps, r.run())
 	}
-	if c := s.consumers.byName["c"]; c.exhausted.len()+c.unacked.len() != 2*n || c.exhausted.first() != 1 || s.stored.State().Messages != 2*n {
-		t.Errorf("%d messages are exhausted, %d unacked and %d stored, want %d in all", c.exhausted.len(), c.unacked.len(), s.stored.State().Messages, 2*n)
+	if c := s.consumers.byName["c"]; c.exhausted.Len()+c.unacked.len() != 2*n || c.exhausted.First() != 1 || s.stored.State().Messages != 2*n {
+		t.Errorf("%d messages are exhausted, %d unacked and %d stored, want %d in all", c.exhausted.Len(), c.unacked.len(), s.stored.State().Messages, 2*n)
 	}
 }
 
@@ -232,7 +233,7 @@ func TestResetOfManySelectedInSteps(t *testing.T) {
 	for s.consumers.byName["c"].delivered.consumer > 0 { // the first steps encode the new state
 		r.stepQueue("S")
 	}
-	if len(r.engine.out.b) > 0 {
+	if len(r.engine.out.Data) > 0 {
 		t.Error("the reset was done at once")
 	}
 	sent := r.pull("inbox", "3")
@@ -268,7 +269,7 @@ func TestManyUnackedInSteps(t *testing.T) {
 	}
 
 	r.engine.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(sidAck), Subject: fmt.Appendf(nil, "$JS.ACK.S.c.1.%d.1.1.0", n-1), Reply: []byte("done"), Content: []byte("\r\n")})
-	if len(r.engine.out.b) > 0 {
+	if len(r.engine.out.Data) > 0 {
 		t.Error("the ack was confirmed after one step")
 	}
 	sent := r.pull("inbox", "5")
@@ -280,7 +281,7 @@ func TestManyUnackedInSteps(t *testing.T) {
 // A checkpoint gets the state of one moment, although the consumer changes while it is encoded.
 func TestFrozenConsumerWhileChanging(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 4))
-	c, next := newConsumer("S", consumerConfig{}, 0), uint64(1)
+	c, next := newConsumer("S", api.ConsumerConfig{}, 0), uint64(1)
 	change := func() {
 		seq := next - random.Uint64N(min(next, 1500))
 		switch d := c.unacked.get(seq); {
@@ -295,9 +296,9 @@ func TestFrozenConsumerWhileChanging(t *testing.T) {
 		}
 	}
 	describe := func(state []byte) (lines []string) {
-		restored := newConsumer("S", consumerConfig{}, 0)
+		restored := newConsumer("S", api.ConsumerConfig{}, 0)
 		restored.applyChanges(state)
-		for seq := range restored.unacked.seqs.all() {
+		for seq := range restored.unacked.seqs.All() {
 			lines = append(lines, fmt.Sprint(seq, *restored.unacked.get(seq)))
 		}
 		slices.Sort(lines)
@@ -320,29 +321,6 @@ func TestFrozenConsumerWhileChanging(t *testing.T) {
 		if change(); !slices.Equal(describe(frozen.State().Join()), describe(want)) {
 			t.Errorf("round %d: the frozen state has changed", round)
 		}
-	}
-}
-
-// An ID expires on time even if its memory is freed later. A frozen state keeps it.
-func TestManyMessageIDsExpire(t *testing.T) {
-	const n = 4 * forgottenPerStep
-	d := newDuplicates(nil, true, 0, 0)
-	for i := range n {
-		d.add(fmt.Sprint(i), uint64(i+1), int64(i), int64(time.Hour), true)
-	}
-	want, frozen := d.state(), d.freeze()
-	if d.forget(n-1, new(store.Meter)); len(d.numbers) != n-forgottenPerStep || d.seqOf(fmt.Sprint(n-2)) != 0 || d.seqOf(fmt.Sprint(n-1)) != n {
-		t.Errorf("%d IDs; the last two have the messages %d and %d", len(d.numbers), d.seqOf(fmt.Sprint(n-2)), d.seqOf(fmt.Sprint(n-1)))
-	}
-	d.add(fmt.Sprint(n-2), n+1, n, int64(time.Hour), true)
-	for range 4 {
-		d.forget(n-1, new(store.Meter))
-	}
-	if len(d.numbers) != 2 || d.seqOf(fmt.Sprint(n-2)) != n+1 {
-		t.Errorf("the IDs are %v, want two", d.numbers)
-	}
-	if !slices.Equal(frozen.State().Join(), want) {
-		t.Error("the frozen state has changed")
 	}
 }
 
@@ -420,7 +398,7 @@ func TestBurstOfLongRequests(t *testing.T) {
 	if work := e.meter.Since(start); work > maxInputWork+2*store.Millisecond {
 		t.Errorf("the requests have caused %d units of work at once", work)
 	}
-	if e.handleOp(opOf("STREAM.MSG.GET.L0", `{"seq":7}`)); len(e.out.b) > 0 {
+	if e.handleOp(opOf("STREAM.MSG.GET.L0", `{"seq":7}`)); len(e.out.Data) > 0 {
 		t.Error("a further search was done at once")
 	}
 	r.engine.handleOp(streamOp("1:S", "s.a", ""))

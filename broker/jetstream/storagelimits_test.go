@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
+	"vigil/broker/jetstream/internal/api"
 )
 
 const (
@@ -58,7 +59,7 @@ func eachStorageLimit(t *testing.T, test func(*limitTest)) {
 
 // limitAnswer has the fields of acks and of the API's answers that the tests read.
 type limitAnswer struct {
-	Error   apiError
+	Error   api.Error
 	Streams []struct{ State struct{ Bytes int } }
 }
 
@@ -78,7 +79,7 @@ func (l *limitTest) request(m *nats.Msg) (answer limitAnswer) {
 func (l *limitTest) create(name, more string) {
 	l.t.Helper()
 	config := fmt.Appendf(nil, `{"name":%q,"storage":%q,"allow_atomic":true%s}`, name, l.storage, more)
-	if err := l.request(&nats.Msg{Subject: apiPrefix + "STREAM.CREATE." + name, Data: config}).Error; err.ErrCode != 0 {
+	if err := l.request(&nats.Msg{Subject: api.Prefix + "STREAM.CREATE." + name, Data: config}).Error; err.ErrCode != 0 {
 		l.t.Fatal(err)
 	}
 }
@@ -116,7 +117,7 @@ func (l *limitTest) stage(subject, id string, n int) (commit *nats.Msg) {
 func (l *limitTest) expectStored(least, most int) {
 	l.t.Helper()
 	bytes := 0
-	for _, s := range l.request(&nats.Msg{Subject: apiPrefix + "STREAM.LIST"}).Streams {
+	for _, s := range l.request(&nats.Msg{Subject: api.Prefix + "STREAM.LIST"}).Streams {
 		bytes += s.State.Bytes
 	}
 	if bytes < least || bytes > most {

@@ -8,12 +8,17 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/due"
+	"vigil/broker/jetstream/internal/msgids"
+	"vigil/broker/jetstream/internal/seqs"
 )
 
 // stream is a stream of an engine.
 type stream struct {
 	engine     *engine
-	config     streamConfig
+	config     api.StreamConfig
 	quotedName string // the name as a JSON string
 	created    time.Time
 	stored     *store.Stream
@@ -27,12 +32,12 @@ type stream struct {
 	// expiry removes expired messages and idle batches, and runs schedules, see runDue.
 	expiry timer
 	// ttls has the times at which messages expire, schedules the times at which schedules run.
-	ttls, schedules *dueTimes
+	ttls, schedules *due.Table
 	// agedBefore is the sequence at which expireByAge continues. Earlier messages never expire.
 	agedBefore uint64
 	transforms transforms
 	batches    batches
-	duplicates *duplicates
+	duplicates *msgids.Window
 	// usage is the space that the stream used at the last call of measure.
 	usage byteUsage
 	// usageQueued is set while the stream is in changedStreams, and after it has released its space.
@@ -69,27 +74,27 @@ type storedConfig[T any] struct {
 
 // storedStream is the configuration of a stream in the store.
 type storedStream struct {
-	storedConfig[streamConfig]
+	storedConfig[api.StreamConfig]
 	Sweeping  bool `json:"sweeping,omitempty"`  // only from older versions: a sweep was interrupted
 	Restoring bool `json:"restoring,omitempty"` // see draft
 }
 
 // storedConsumer is the configuration of a consumer in the store.
 type storedConsumer struct {
-	storedConfig[consumerConfig]
+	storedConfig[api.ConsumerConfig]
 	Refiltered bool `json:"refiltered,omitempty"` // see streamConsumer
 }
 
 func (c *streamConsumer) encodeConfig() []byte {
-	return encodeConfig(storedConsumer{storedConfig[consumerConfig]{c.config, c.created}, c.refiltered})
+	return api.Encode(storedConsumer{storedConfig[api.ConsumerConfig]{c.config, c.created}, c.refiltered})
 }
 
-func (c storedConfig[T]) encode() []byte { return encodeConfig(c) }
-func (c storedStream) encode() []byte    { return encodeConfig(c) }
+func (c storedConfig[T]) encode() []byte { return api.Encode(c) }
+func (c storedStream) encode() []byte    { return api.Encode(c) }
 
 // saveConfig stores the configuration, with limits for the store. The store removes the messages above them at once.
 func (s *stream) saveConfig(limits store.Limits) {
-	s.stored.Configure(limits, storedConfig[streamConfig]{s.config, s.created}.encode())
+	s.stored.Configure(limits, storedConfig[api.StreamConfig]{s.config, s.created}.encode())
 }
 
 // runDue does the work of the timer expiry. It returns the time at which it must be called again.
@@ -117,19 +122,19 @@ func (e *engine) monotonicTime(wall int64) int64 {
 	if wall == math.MaxInt64 {
 		return wall
 	}
-	return after(wall, time.Duration(-e.clockOffset))
+	return clock.After(wall, time.Duration(-e.clockOffset))
 }
 
 // indexMemory returns the approximate memory that the stream needs apart from its messages, in bytes.
 func (s *stream) indexMemory() int {
-	return s.stored.IndexMemory() + s.duplicates.memory() + s.ttls.memory() + s.schedules.memory() + s.batches.memory()
+	return s.stored.IndexMemory() + s.duplicates.Memory() + s.ttls.Memory() + s.schedules.Memory() + s.batches.memory()
 }
 
 // messageRemoved updates the consumers and due times after a message was removed.
 func (s *stream) messageRemoved(seq uint64, subject []byte) {
 	s.usageChanged()
-	s.ttls.remove(seq)
-	s.schedules.remove(seq)
+	s.ttls.Remove(seq)
+	s.schedules.Remove(seq)
 	for c := range s.consumers.candidates(subject) {
 		if c.messageRemoved(seq, subject) {
 			s.engine.wake(c)
@@ -143,14 +148,14 @@ func (s *stream) messageRemoved(seq uint64, subject []byte) {
 func (s *stream) deleteFinished(c *streamConsumer) {
 	done := c.finished
 	c.finished = c.finished[:0]
-	if s.config.Retention == retentionLimits {
+	if s.config.Retention == api.RetentionLimits {
 		return
 	}
-	exclusive := s.config.Retention == retentionWorkQueue && s.consumers.forSourcing == 0 // the filters do not overlap
+	exclusive := s.config.Retention == api.RetentionWorkQueue && s.consumers.forSourcing == 0 // the filters do not overlap
 	budget := s.engine.meter.Step()
 	for i, seq := range done {
-		if budget.Spent() && s.config.Retention == retentionInterest {
-			s.queue.then(s.sweepTask([]sweepPart{{seqs: seqSetOf(done[i:])}}))
+		if budget.Spent() && s.config.Retention == api.RetentionInterest {
+			s.queue.then(s.sweepTask([]sweepPart{{seqs: seqs.SetOf(done[i:])}}))
 			return
 		}
 		if exclusive {
@@ -174,5 +179,5 @@ func (s *stream) needed(m *store.Message) bool {
 // needs reports whether the consumer must still deliver a message, or waits for its ack.
 func (c *consumer) needs(seq uint64, subject []byte) bool {
 	_, selected := slices.BinarySearch(c.selected, seq)
-	return selected || c.unacked.get(seq) != nil || c.exhausted.has(seq) || seq >= c.nextSeq && c.filter.Matches(subject)
+	return selected || c.unacked.get(seq) != nil || c.exhausted.Has(seq) || seq >= c.nextSeq && c.filter.Matches(subject)
 }

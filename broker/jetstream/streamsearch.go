@@ -5,13 +5,14 @@ package jetstream
 import (
 	"slices"
 
+	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/subject"
 )
 
 // candidateStreams returns at least the streams that have a subject which overlaps with a pattern, sorted by name.
 func candidateStreams[T subject.Text](e *engine, pattern T) (streams []*stream) {
 	var names []string
-	visitOverlapping(&e.subjects, pattern, func(name string) bool {
+	subject.VisitOverlapping(&e.subjects, pattern, func(name string) bool {
 		names = append(names, name)
 		return true
 	})
@@ -26,8 +27,8 @@ func candidateStreams[T subject.Text](e *engine, pattern T) (streams []*stream) 
 
 // stores is like streamConfig.stores, and counts the work for a long list of subjects.
 func (s *stream) stores(target []byte) bool {
-	s.engine.meter.Add(len(s.config.Subjects) / comparisonsPerWork)
-	return s.config.stores(target)
+	s.engine.meter.Add(len(s.config.Subjects) / api.ComparisonsPerWork)
+	return s.config.Stores(target)
 }
 
 // streamsOf returns the streams that store messages to a subject.
@@ -37,5 +38,5 @@ func (e *engine) streamsOf(target []byte) []*stream {
 
 // streamsOverlapping returns the streams that store some of the subjects that match a pattern, sorted by name.
 func (e *engine) streamsOverlapping(pattern string) []*stream {
-	return slices.DeleteFunc(candidateStreams(e, pattern), func(s *stream) bool { return !s.config.overlaps(pattern) })
+	return slices.DeleteFunc(candidateStreams(e, pattern), func(s *stream) bool { return !s.config.Overlaps(pattern) })
 }

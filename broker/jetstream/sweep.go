@@ -5,13 +5,15 @@ import (
 	"slices"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/seqs"
 )
 
 // A sweep deletes the messages that no consumer needs, in a stream with retention "interest".
 
 // sweepPart has the messages in seqs, and those from next to before end that filter selects.
 type sweepPart struct {
-	seqs      seqSet
+	seqs      seqs.Set
 	next, end uint64
 	filter    store.Filter
 }
@@ -24,18 +26,18 @@ func (s *stream) wholeStream() []sweepPart { return []sweepPart{{end: s.stored.N
 func (c *streamConsumer) neededMessages() []sweepPart {
 	s := c.stream
 	switch {
-	case s.config.Retention != retentionInterest:
+	case s.config.Retention != api.RetentionInterest:
 		return nil
 	case !s.swept, len(s.consumers.byName) == 1, len(c.selected) > 0: // selected messages may match an earlier filter
 		return s.wholeStream()
 	}
-	return []sweepPart{{seqs: c.exhausted.clone()}, {c.unacked.seqs.clone(), c.nextSeq, s.stored.NextSeq(), c.filter}}
+	return []sweepPart{{seqs: c.exhausted.Clone()}, {c.unacked.seqs.Clone(), c.nextSeq, s.stored.NextSeq(), c.filter}}
 }
 
 // deleteUnneeded adds a sweep of some messages to the running operation, if the retention is "interest". Call it after a
 // consumer was removed, or its filter or the retention was changed.
 func (s *stream) deleteUnneeded(messages []sweepPart) {
-	if s.config.Retention == retentionInterest && len(messages) > 0 {
+	if s.config.Retention == api.RetentionInterest && len(messages) > 0 {
 		s.swept = true
 		s.queue.then(s.sweepTask(messages))
 	}
@@ -65,7 +67,7 @@ func (w *sweep) step() (done bool) {
 	if !w.begun {
 		w.begun, w.readers = true, slices.Collect(maps.Keys(e.localReaders[s.config.Name]))
 	}
-	for budget := e.meter.Step(); len(w.parts) > 0 && s.config.Retention == retentionInterest; e.meter.Add(sweepWork) {
+	for budget := e.meter.Step(); len(w.parts) > 0 && s.config.Retention == api.RetentionInterest; e.meter.Add(sweepWork) {
 		var m store.Message
 		var found bool
 		switch p := &w.parts[0]; {
@@ -75,8 +77,8 @@ func (w *sweep) step() (done bool) {
 			if w.readers[0].claimMessages() {
 				w.readers = w.readers[1:]
 			}
-		case p.seqs.len() > 0:
-			m, found = s.stored.Get(p.seqs.pop())
+		case p.seqs.Len() > 0:
+			m, found = s.stored.Get(p.seqs.Pop())
 		case p.next < p.end:
 			m, found, p.next = s.stored.Next(p.next, p.filter, budget)
 		default:

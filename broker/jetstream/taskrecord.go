@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"vigil/broker/jetstream/internal/api"
 )
 
 // A commit can follow any step, and a read can fail in any step. So a task that must not stay half done stores a record
@@ -48,10 +50,10 @@ type taskRecord struct {
 
 // save stores the task's record, unless it needs none or has done that.
 func (t *task) save() {
-	if s := t.stream; t.record != nil && t.storedAs == "" && s.config.Storage == storageFile && s.goneError() == nil {
+	if s := t.stream; t.record != nil && t.storedAs == "" && s.config.Storage == api.StorageFile && s.goneError() == nil {
 		s.lastTask++
 		t.storedAs = taskPrefix + strconv.Itoa(s.lastTask)
-		s.stored.PutConsumer(t.storedAs, encodeConfig(t.record))
+		s.stored.PutConsumer(t.storedAs, api.Encode(t.record))
 	}
 }
 

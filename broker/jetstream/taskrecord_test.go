@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 )
 
 // A start completes the tasks that it finds. These records are a sample of the stored format, and must never change.
@@ -25,7 +26,7 @@ func TestStoredTasksAreCompleted(t *testing.T) {
 	} {
 		d := openDiskEngine(t, newCopyableFS(), store.NoBudget, virtualStart)
 		request := func(verb, payload string) {
-			d.receive([]clientOp{{subject: apiPrefix + verb, reply: "api", payload: payload}})
+			d.receive([]clientOp{{subject: api.Prefix + verb, reply: "api", payload: payload}})
 			d.settle()
 		}
 		request("STREAM.CREATE.S", `{"name":"S","subjects":["s.>"]}`)
@@ -59,7 +60,7 @@ func TestStoredTasksAreCompleted(t *testing.T) {
 // A task of an unknown kind is not dropped: its stream is stopped.
 func TestUnknownTaskStopsItsStream(t *testing.T) {
 	d := openDiskEngine(t, newCopyableFS(), store.NoBudget, virtualStart)
-	d.receive([]clientOp{{subject: apiPrefix + "STREAM.CREATE.S", reply: "api", payload: `{"name":"S","subjects":["s.>"]}`}})
+	d.receive([]clientOp{{subject: api.Prefix + "STREAM.CREATE.S", reply: "api", payload: `{"name":"S","subjects":["s.>"]}`}})
 	d.streams["S"].stored.PutConsumer("*task 1", []byte(`{"kind":99}`))
 	d = d.afterKill()
 	if !d.isUnreadable("S") {

@@ -13,10 +13,9 @@ import (
 
 // One step handles at most these numbers of elements.
 const (
-	searchedPerStep  = store.Millisecond
-	deletedPerStep   = store.Millisecond / 5 // the store counts 5 units of work for a deletion
-	unackedPerStep   = store.Millisecond / unackedWork
-	forgottenPerStep = store.Millisecond / forgetWork
+	searchedPerStep = store.Millisecond
+	deletedPerStep  = store.Millisecond / 5 // the store counts 5 units of work for a deletion
+	unackedPerStep  = store.Millisecond / unackedWork
 )
 
 // longStream is the number of messages in a stream for which requests need several steps.
@@ -83,7 +82,7 @@ func TestLongWorkInSteps(t *testing.T) {
 		r.engine.handleOp(c.request)
 		clear(c.request.Reply) // the session reuses its read buffers
 		clear(c.request.Content)
-		for ; !strings.Contains(string(r.engine.out.b), c.answer) && r.engine.hasLongWork(); steps++ {
+		for ; !strings.Contains(string(r.engine.out.Data), c.answer) && r.engine.hasLongWork(); steps++ {
 			if removed := before - s.stored.State().Messages; removed > searchedPerStep/2 {
 				t.Errorf("%s: one step has removed %d messages", name, removed)
 			}
@@ -111,7 +110,7 @@ func TestDeletedMessagesInSteps(t *testing.T) {
 		stored.Append(1, []byte("s.a"), nil, nil)
 	}
 	stored.Delete(messages - 1)
-	if r.handleAndClear(opOf("STREAM.INFO.S", `{"deleted_details":true}`)); len(r.engine.out.b) > 0 {
+	if r.handleAndClear(opOf("STREAM.INFO.S", `{"deleted_details":true}`)); len(r.engine.out.Data) > 0 {
 		t.Error("the search was done at once")
 	}
 	sent := sentTo("api", r.run())
@@ -126,7 +125,7 @@ func TestLastOfASubjectInSteps(t *testing.T) {
 	s.stored.Append(1, []byte("s.0"), nil, nil)
 	s.stored.Delete(longStream + 1)
 	r.engine.handleRequest(opOf("STREAM.MSG.GET.S", `{"last_by_subj":"s.0"}`))
-	if len(r.engine.out.b) > 0 {
+	if len(r.engine.out.Data) > 0 {
 		t.Error("the search was done at once")
 	}
 	if sent := r.run(); len(sent) != 1 || !strings.Contains(sent[0], `"seq":3,`) {

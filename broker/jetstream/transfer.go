@@ -3,6 +3,8 @@ package jetstream
 import (
 	"maps"
 	"time"
+
+	"vigil/broker/jetstream/internal/clock"
 )
 
 // transfer is a backup or a restore in progress. It has a timer of its own and is not an operation of its stream, because
@@ -29,7 +31,7 @@ const (
 // start makes the engine call step, see timer.
 func (t *transfer) start(step func() (next int64)) {
 	e := t.engine
-	t.started, t.timer = unixTime(e.wallTime(e.now)), timer{at: e.now, run: step}
+	t.started, t.timer = clock.UnixTime(e.wallTime(e.now)), timer{at: e.now, run: step}
 	e.timers.add(&t.timer)
 	e.transfers[t] = struct{}{}
 }
@@ -57,7 +59,7 @@ func (t *transfer) advise(stage, kind string, more map[string]any) {
 	e := t.engine
 	fields := map[string]any{"stream": t.streamName, "client": map[string]string{"acc": e.account.Name}}
 	if stage == "COMPLETE" {
-		fields["start"], fields["end"] = t.started, unixTime(e.wallTime(e.now))
+		fields["start"], fields["end"] = t.started, clock.UnixTime(e.wallTime(e.now))
 	}
 	maps.Copy(fields, more)
 	e.advise(advisoryPrefix+"STREAM."+t.event+"_"+stage+"."+t.streamName, "advisory.v1."+kind, fields)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/subject"
 )
 
@@ -26,8 +28,8 @@ type transforms struct {
 }
 
 // newTransforms returns the state for a configuration that has passed its checks.
-func newTransforms(config *streamConfig) (t transforms) {
-	t.input, t.republish, _ = config.mappings()
+func newTransforms(config *api.StreamConfig) (t transforms) {
+	t.input, t.republish, _ = config.Mappings()
 	return t
 }
 
@@ -55,7 +57,7 @@ func (s *stream) republish(m *store.Message, previous uint64, republishes int) {
 	if !t.republish.Matches(m.Subject) {
 		return
 	}
-	if t.target = t.republish.Append(t.target[:0], m.Subject); len(t.target) > maxSubject {
+	if t.target = t.republish.Append(t.target[:0], m.Subject); len(t.target) > api.MaxSubject {
 		s.warnOfRepublish("a message is not republished, because its new subject is too long")
 		return
 	}
@@ -63,7 +65,7 @@ func (s *stream) republish(m *store.Message, previous uint64, republishes int) {
 	if s.config.Republish.HeadersOnly {
 		payload = nil
 	}
-	e.out.message(t.target, t.target, nil, header, payload)
+	e.out.Message(t.target, t.target, nil, header, payload)
 	// The broker does not send the engine's own messages back to it.
 	switch receiver := s.receiverOf(t.target); {
 	case receiver == nil:
@@ -102,7 +104,7 @@ func (s *stream) republishHeader(m *store.Message, previous uint64) []byte {
 	b = append(append(b, "Nats-Stream: "...), s.config.Name...)
 	b = append(append(b, "\r\nNats-Subject: "...), m.Subject...)
 	b = strconv.AppendUint(append(b, "\r\nNats-Sequence: "...), m.Seq, 10)
-	b = unixTime(m.Time).AppendFormat(append(b, "\r\nNats-Time-Stamp: "...), time.RFC3339Nano)
+	b = clock.UnixTime(m.Time).AppendFormat(append(b, "\r\nNats-Time-Stamp: "...), time.RFC3339Nano)
 	b = strconv.AppendUint(append(b, "\r\nNats-Last-Sequence: "...), previous, 10)
 	if s.config.Republish.HeadersOnly {
 		b = strconv.AppendInt(append(b, "\r\nNats-Msg-Size: "...), int64(len(m.Payload)), 10)

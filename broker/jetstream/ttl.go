@@ -12,6 +12,9 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/due"
 )
 
 // A message expires when it reaches the stream's max_age, or the TTL in its own header. If it was
@@ -28,7 +31,7 @@ const (
 	never time.Duration = -1
 )
 
-var errTTLDisabled = apiErrorf(400, 10166, "per-message TTL is disabled")
+var errTTLDisabled = api.Errorf(400, 10166, "per-message TTL is disabled")
 
 // parseTTL parses "never", a duration such as "1m30s", or a number of seconds. The result is in
 // whole seconds. It is 0 for an empty text.
@@ -61,7 +64,7 @@ func (h headers) ttl() time.Duration {
 // raiseTTL makes a message live at least as long as a marker. Otherwise an older marker could outlive
 // it, and the subject would get no new marker.
 func (s *stream) raiseTTL(msg *newMessage) {
-	least := s.config.markerTTL()
+	least := s.config.MarkerTTL()
 	if least == 0 || s.config.MaxMsgsPerSubject == 1 { // with a limit of 1, the message replaces the marker
 		return
 	}
@@ -74,7 +77,7 @@ func (s *stream) raiseTTL(msg *newMessage) {
 // allows none. Its due time takes effect if that setting is changed.
 func (s *stream) trackTTL(m *store.Message) {
 	if ttl := headers(m.Header).ttl(); ttl > 0 {
-		s.ttls.set(m.Seq, after(m.Time, ttl))
+		s.ttls.Set(m.Seq, clock.After(m.Time, ttl))
 	}
 }
 
@@ -108,14 +111,14 @@ const expiryWork = 8
 
 // expireByTTL removes messages whose TTL has ended. now and the result are on the wall clock.
 func (s *stream) expireByTTL(now int64) (next int64) {
-	for budget := s.engine.meter.Step(); s.queue.mayContinue(budget) && s.ttls.first().at <= now; s.engine.meter.Add(expiryWork) {
-		seq := s.ttls.first().seq
-		s.ttls.remove(seq)
+	for budget := s.engine.meter.Step(); s.queue.mayContinue(budget) && s.ttls.First().At <= now; s.engine.meter.Add(expiryWork) {
+		seq := s.ttls.First().Seq
+		s.ttls.Remove(seq)
 		if m, found := s.stored.Get(seq); found {
 			s.removeExpired(&m)
 		}
 	}
-	return s.ttls.first().at
+	return s.ttls.First().At
 }
 
 // expireByAge is like [store.Stream.Expire], but it keeps the messages with the TTL "never", and
@@ -134,7 +137,7 @@ func (s *stream) expireByAge(now int64) (next int64) {
 		if found && headers(m.Header).ttl() == never {
 			kept = true
 		} else if found {
-			if at := after(s.stored.StoredAt(&m, now, now-s.engine.clockOffset), s.config.MaxAge); at > now {
+			if at := clock.After(s.stored.StoredAt(&m, now, now-s.engine.clockOffset), s.config.MaxAge); at > now {
 				s.agedBefore, next = m.Seq, at
 				break
 			}
@@ -143,7 +146,7 @@ func (s *stream) expireByAge(now int64) (next int64) {
 		s.agedBefore = following
 	}
 	if kept {
-		s.ttls.configure(binary.AppendUvarint(nil, s.agedBefore))
+		s.ttls.Configure(binary.AppendUvarint(nil, s.agedBefore))
 	}
 	return next
 }
@@ -151,7 +154,7 @@ func (s *stream) expireByAge(now int64) (next int64) {
 // removeExpired removes a message, and stores a marker if its subject has no other message. A marker
 // that expires gets no further one.
 func (s *stream) removeExpired(m *store.Message) {
-	h, ttl := headers(m.Header), s.config.markerTTL()
+	h, ttl := headers(m.Header), s.config.MarkerTTL()
 	if ttl == 0 || s.config.Sealed || h.has(headerMarkerReason) || string(h.get("KV-Operation")) == "PURGE" {
 		s.stored.Delete(m.Seq)
 		return
@@ -167,6 +170,6 @@ func (s *stream) removeExpired(m *store.Message) {
 
 // loadDueTimes loads the TTLs and schedules from the store.
 func (s *stream) loadDueTimes() {
-	s.ttls, s.schedules = newDueTimes(s.stored, ttlsName), newDueTimes(s.stored, schedulesName)
-	s.agedBefore, _ = binary.Uvarint(s.ttls.config())
+	s.ttls, s.schedules = due.Load(s.stored, ttlsName), due.Load(s.stored, schedulesName)
+	s.agedBefore, _ = binary.Uvarint(s.ttls.Config())
 }

@@ -1,6 +1,9 @@
 package jetstream
 
-import "vigil/broker/internal/store"
+import (
+	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/seqs"
+)
 
 // unackedMessages has the delivered messages without an ack. It also keeps their first sequence and
 // the number of redelivered messages, because CONSUMER.INFO needs both. So a request does not have
@@ -11,7 +14,7 @@ type unackedMessages struct {
 	// redelivered is the number of messages that were delivered more than once.
 	redelivered int
 	// seqs has the keys of bySeq.
-	seqs seqSet
+	seqs seqs.Set
 	// saving is the snapshot that is being encoded, or nil. generation counts the snapshots.
 	saving     *unackedSnapshot
 	generation uint32
@@ -19,7 +22,7 @@ type unackedMessages struct {
 
 func newUnackedMessages() unackedMessages { return unackedMessages{bySeq: new(deliveryTable)} }
 
-func (u *unackedMessages) len() int { return u.seqs.len() }
+func (u *unackedMessages) len() int { return u.seqs.Len() }
 
 func (u *unackedMessages) get(seq uint64) *delivery {
 	d := u.bySeq.get(seq)
@@ -35,7 +38,7 @@ func (u *unackedMessages) add(seq uint64, d delivery) *delivery {
 	if d.deliveries > 1 {
 		u.redelivered++
 	}
-	u.seqs.add(seq)
+	u.seqs.Add(seq)
 	return u.bySeq.add(seq, d)
 }
 
@@ -48,7 +51,7 @@ func (u *unackedMessages) remove(seq uint64) {
 		u.redelivered--
 	}
 	u.bySeq.remove(seq)
-	u.seqs.remove(seq)
+	u.seqs.Remove(seq)
 }
 
 // clear removes all messages. It leaves the old table to the snapshot that may need it.
@@ -67,7 +70,7 @@ func (u *unackedMessages) setDeliveries(d *delivery, n int) {
 
 // first returns the message with the lowest sequence. There must be at least one message.
 func (u *unackedMessages) first() (seq uint64, d *delivery) {
-	seq = u.seqs.first()
+	seq = u.seqs.First()
 	return seq, u.bySeq.get(seq)
 }
 
@@ -75,7 +78,7 @@ func (u *unackedMessages) first() (seq uint64, d *delivery) {
 // If the consumer needs a message earlier, it encodes that message first.
 type unackedSnapshot struct {
 	bySeq      *deliveryTable // shared with the consumer
-	unencoded  seqSet
+	unencoded  seqs.Set
 	generation uint32
 	// changes has the changes of kind changeUnacked, delays those of kind changeDelayed.
 	changes, delays store.Parts
@@ -85,18 +88,18 @@ type unackedSnapshot struct {
 // steps times.
 func (u *unackedMessages) snapshot() (s *unackedSnapshot, steps int, encodePart func()) {
 	u.generation++
-	s = &unackedSnapshot{bySeq: u.bySeq, unencoded: u.seqs.clone(), generation: u.generation}
+	s = &unackedSnapshot{bySeq: u.bySeq, unencoded: u.seqs.Clone(), generation: u.generation}
 	u.saving = s
 	encodePart = func() {
-		for range min(store.PartSize, s.unencoded.len()) {
-			seq := s.unencoded.pop()
+		for range min(store.PartSize, s.unencoded.Len()) {
+			seq := s.unencoded.Pop()
 			s.encode(seq, s.bySeq.get(seq))
 		}
-		if s.unencoded.len() == 0 && u.saving == s {
+		if s.unencoded.Len() == 0 && u.saving == s {
 			u.saving = nil
 		}
 	}
-	return s, (s.unencoded.len() + store.PartSize - 1) / store.PartSize, encodePart
+	return s, (s.unencoded.Len() + store.PartSize - 1) / store.PartSize, encodePart
 }
 
 // encode adds a message, unless it is nil, was added before, or is newer than the snapshot.

@@ -3,6 +3,8 @@ package jetstream
 import (
 	"math/rand/v2"
 	"testing"
+
+	"vigil/broker/jetstream/internal/seqs"
 )
 
 func TestUnackedMessages(t *testing.T) {
@@ -31,15 +33,15 @@ func TestUnackedMessages(t *testing.T) {
 		if round%100 > 0 {
 			continue
 		}
-		first, redelivered := uint64(noSeq), 0
+		first, redelivered := uint64(seqs.None), 0
 		for seq, d := range want {
 			first = min(first, seq)
 			if d.deliveries > 1 {
 				redelivered++
 			}
 		}
-		if u.len() != len(want) || u.seqs.first() != first || u.redelivered != redelivered {
-			t.Fatalf("round %d: %d messages from %d on, %d redelivered, want %d, %d and %d", round, u.len(), u.seqs.first(), u.redelivered, len(want), first, redelivered)
+		if u.len() != len(want) || u.seqs.First() != first || u.redelivered != redelivered {
+			t.Fatalf("round %d: %d messages from %d on, %d redelivered, want %d, %d and %d", round, u.len(), u.seqs.First(), u.redelivered, len(want), first, redelivered)
 		}
 		if len(want) == 0 && len(u.bySeq.blocks) > maxKeptBlocks {
 			t.Fatalf("round %d: an empty table has %d blocks", round, len(u.bySeq.blocks))

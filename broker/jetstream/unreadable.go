@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/due"
 )
 
 // A stream is unreadable if one of its files cannot be opened or read, or if its configuration cannot be decoded. It
@@ -25,8 +27,8 @@ func (e *engine) isUnreadable(name string) bool {
 }
 
 // namesUnreadable reports whether a request is about an unreadable stream.
-func (e *engine) namesUnreadable(r *apiRequest) bool {
-	return len(r.names) > 0 && e.isUnreadable(r.names[0])
+func (e *engine) namesUnreadable(r *api.Request) bool {
+	return len(r.Names) > 0 && e.isUnreadable(r.Names[0])
 }
 
 // subjectOwner returns the served or unreadable stream with that name, or nil.
@@ -35,12 +37,12 @@ func (e *engine) subjectOwner(name string) *stream {
 }
 
 // checkStored returns an error if the stream has become unreadable. The changes since p are then not stored.
-func (s *stream) checkStored(p store.Savepoint) *apiError {
+func (s *stream) checkStored(p store.Savepoint) *api.Error {
 	if s.stored.Err() == nil {
 		return nil
 	}
 	s.stored.RollBack(p)
-	return errUnreadable
+	return api.ErrUnreadable
 }
 
 // endDirect sends the last status for a direct get. A search in an unreadable stream may have missed messages, so the
@@ -49,7 +51,7 @@ func (s *stream) endDirect(reply []byte, status, headers string) {
 	if s.isUnreadable() {
 		s.engine.noResponders(reply)
 	} else {
-		s.engine.out.status(reply, status, headers)
+		s.engine.out.Status(reply, status, headers)
 	}
 }
 
@@ -123,9 +125,9 @@ func (e *engine) decodeStream(st *store.Stream) (saved storedStream, ok bool) {
 	s := e.suspended[name]
 	delete(e.suspended, name)
 	if s == nil { // not from newStream, which would decode more of the stream's data and save it again
-		config := streamConfig{Name: name, Storage: storageFile, Subjects: saved.Config.Subjects, NoAck: saved.Config.NoAck}
-		s = &stream{engine: e, config: config, stored: st, quotedName: quote(name), sids: make(map[string]string), consumers: newConsumerIndex(e.meter)}
-		s.queue, s.ttls, s.schedules = e.queueOf(name), new(dueTimes), new(dueTimes)
+		config := api.StreamConfig{Name: name, Storage: api.StorageFile, Subjects: saved.Config.Subjects, NoAck: saved.Config.NoAck}
+		s = &stream{engine: e, config: config, stored: st, quotedName: api.Quote(name), sids: make(map[string]string), consumers: newConsumerIndex(e.meter)}
+		s.queue, s.ttls, s.schedules = e.queueOf(name), new(due.Table), new(due.Table)
 		e.subscribe(s)
 	}
 	e.addUnreadable(s)

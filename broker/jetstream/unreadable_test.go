@@ -16,6 +16,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/testenv"
 )
 
@@ -145,7 +146,7 @@ func (r *unreadableRig) checkAreBack(n int) {
 // Whichever operation finds that a file cannot be read, it fails, and only its stream stops.
 func TestUnreadableMessages(t *testing.T) {
 	t.Parallel()
-	stopped, noResponders := errUnreadable.Description, nats.ErrNoResponders.Error()
+	stopped, noResponders := api.ErrUnreadable.Description, nats.ErrNoResponders.Error()
 	for name, c := range map[string]struct{ request, answer string }{
 		"get":        {`$JS.API.STREAM.MSG.GET.BAD {"seq":1}`, stopped},
 		"direct get": {`$JS.API.DIRECT.GET.BAD {"seq":1}`, noResponders},
@@ -181,7 +182,7 @@ func TestUnreadableState(t *testing.T) {
 	r := newUnreadableRig(t)
 	unblock := r.block("state")
 	r.start()
-	r.want("bad y", errUnreadable.Description)
+	r.want("bad y", api.ErrUnreadable.Description)
 	r.want(`$JS.API.STREAM.CREATE.NEW {"name":"NEW","republish":{"src":"NEW","dest":"bad"}}`, "did_create")
 	r.want("NEW x", `"seq":1`)
 	r.want(`$JS.API.STREAM.LIST {"subject":"bad"}`, `"total":0`)
@@ -241,7 +242,7 @@ func TestUndecodableConsumer(t *testing.T) {
 	}
 	change(func(st *store.Stream) { st.PutConsumer("D", []byte("not JSON")) })
 	r.start()
-	r.want("bad y", errUnreadable.Description)
+	r.want("bad y", api.ErrUnreadable.Description)
 	r.checkOthersWork("consumer D")
 	change(func(st *store.Stream) { st.RemoveConsumer("D") })
 	r.checkAllAreBack()

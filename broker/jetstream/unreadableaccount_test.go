@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 )
 
 // If the configuration of a stream in an added account cannot be decoded, only that stream is stopped.
@@ -45,7 +46,7 @@ func TestAddAccountWithUnreadableStream(t *testing.T) {
 	want("B", "S", "seq:1")
 	want("C", "$JS.API.INFO", "streams:0")
 	want("A", `$JS.API.STREAM.CREATE.S {"name":"S"}`, "did_create:true")
-	want("A", `$JS.API.STREAM.CREATE.BAD {"name":"BAD"}`, errUnreadable.Description)
+	want("A", `$JS.API.STREAM.CREATE.BAD {"name":"BAD"}`, api.ErrUnreadable.Description)
 	logged, err := os.ReadFile(log.Name())
 	check(err)
 	if text := string(logged); strings.Count(text, "level=ERROR") != 1 || !strings.Contains(text, "stream=BAD account=A") {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 )
 
 // The totals of an account and of all accounts must never be too low. So code that makes a stream grow measures it at
@@ -29,7 +30,7 @@ func (u *byteUsage) add(other byteUsage, sign int64) {
 
 // forStorage returns the space for messages with a storage type.
 func (u *byteUsage) forStorage(storage string) int64 {
-	if storage == storageMemory {
+	if storage == api.StorageMemory {
 		return u.memory
 	}
 	return u.disk
@@ -58,7 +59,7 @@ func (s *stream) currentUsage() byteUsage {
 
 // inStorage returns a number of bytes as space in the stream's storage.
 func (s *stream) inStorage(bytes int64) byteUsage {
-	if s.config.Storage == storageMemory {
+	if s.config.Storage == api.StorageMemory {
 		return byteUsage{memory: bytes}
 	}
 	return byteUsage{disk: bytes}
@@ -101,7 +102,7 @@ func (s *stream) usageChanged() {
 
 // updateUsage forgets some expired message IDs of a stream, and then measures it.
 func (e *engine) updateUsage(s *stream) {
-	s.duplicates.forget(e.now-int64(s.config.Duplicates), e.meter)
+	s.duplicates.Forget(e.now-int64(s.config.Duplicates), e.meter)
 	e.measure(s)
 }
 
@@ -149,13 +150,13 @@ func (e *engine) updateAllUsage() {
 
 // hasExpiringIndex reports whether the stream's index can shrink although no message is removed.
 func (s *stream) hasExpiringIndex() bool {
-	return s.duplicates.memory()+s.batches.memory()+s.schedules.Len() > 0
+	return s.duplicates.Memory()+s.batches.memory()+s.schedules.Len() > 0
 }
 
 // checkUsage returns an error if there is no space for a message, because of a limit or because the
 // disk is full. id is the message ID, or "".
-func (e *engine) checkUsage(s *stream, msg *newMessage, id string) *apiError {
-	s.duplicates.forget(e.now-int64(s.config.Duplicates), e.meter)
+func (e *engine) checkUsage(s *stream, msg *newMessage, id string) *api.Error {
+	s.duplicates.Forget(e.now-int64(s.config.Duplicates), e.meter)
 	if e.usageExceeded(s, msg, id) != nil {
 		e.measure(s)
 		e.updateAllUsage()
@@ -164,8 +165,8 @@ func (e *engine) checkUsage(s *stream, msg *newMessage, id string) *apiError {
 			return err
 		}
 	}
-	if s.config.Storage == storageFile && e.takeSpace != nil && !e.takeSpace(len(msg.subject)+len(msg.header)+len(msg.payload)) {
-		return errNoResources
+	if s.config.Storage == api.StorageFile && e.takeSpace != nil && !e.takeSpace(len(msg.subject)+len(msg.header)+len(msg.payload)) {
+		return api.ErrNoResources
 	}
 	s.usageChanged() // the caller stores the message
 	return nil
@@ -186,7 +187,7 @@ func (s *stream) sizeOf(msg *newMessage) int64 {
 
 // usageExceeded returns an error if a message would exceed a limit for all streams or for the
 // account. As in nats-server, the last message may end above the limit for all streams.
-func (e *engine) usageExceeded(s *stream, msg *newMessage, id string) *apiError {
+func (e *engine) usageExceeded(s *stream, msg *newMessage, id string) *api.Error {
 	accountLimit, storage := e.account.usageLimit(), s.config.Storage
 	var earlier int64 // the messages of the same batch, which are not in the totals while they are checked
 	if msg.batch != nil {
@@ -196,9 +197,9 @@ func (e *engine) usageExceeded(s *stream, msg *newMessage, id string) *apiError 
 	case e.usage.forStorage(storage)+earlier >= e.usageLimit.forStorage(storage),
 		// Only some messages, such as those with an ID or a new subject, need more memory for the index.
 		e.usage.index >= e.usageLimit.index && (id != "" || msg.needsMemory() || s.stored.GrowsIndex(msg.subject)):
-		return errNoResources
+		return api.ErrNoResources
 	case accountLimit.forStorage(storage) < math.MaxInt64 && e.accountUsage.forStorage(storage)+earlier+s.sizeOf(msg) > accountLimit.forStorage(storage):
-		return errAccountLimit
+		return api.ErrAccountLimit
 	}
 	return nil
 }
@@ -206,10 +207,10 @@ func (e *engine) usageExceeded(s *stream, msg *newMessage, id string) *apiError 
 // checkReservation returns an error if the max_bytes of all streams, including the stream c, exceed
 // a limit. So max_bytes reserves space for a stream. A new stream without max_bytes counts as one
 // byte, so that it is refused if no space is left at all.
-func (e *engine) checkReservation(c *streamConfig) *apiError {
-	err, accountLimit := errStorage, e.account.usageLimit()
-	if c.Storage == storageMemory {
-		err = errMemory
+func (e *engine) checkReservation(c *api.StreamConfig) *api.Error {
+	err, accountLimit := api.ErrStorage, e.account.usageLimit()
+	if c.Storage == api.StorageMemory {
+		err = api.ErrMemory
 	}
 	if min(e.usageLimit.forStorage(c.Storage), accountLimit.forStorage(c.Storage)) == math.MaxInt64 {
 		return nil

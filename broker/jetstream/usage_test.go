@@ -10,6 +10,8 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/msgids"
 )
 
 // Messages above the memory limit are refused. After a purge, new ones are accepted.
@@ -31,7 +33,7 @@ func TestUsageLimits(t *testing.T) {
 	if len(warnings) != 1 || !strings.Contains(warnings[0], "insufficient resources stream S") {
 		t.Errorf("warnings: %q", warnings)
 	}
-	if got := strings.Join(r.send(sidAPI, apiPrefix+"STREAM.CREATE.T", "api", `{"name":"T","storage":"memory","max_bytes":101}`), ""); !strings.Contains(got, "10028") {
+	if got := strings.Join(r.send(sidAPI, api.Prefix+"STREAM.CREATE.T", "api", `{"name":"T","storage":"memory","max_bytes":101}`), ""); !strings.Contains(got, "10028") {
 		t.Errorf("a stream with max_bytes above the limit: %s", got)
 	}
 }
@@ -79,15 +81,15 @@ func TestRefusalMeasuresChangedStreams(t *testing.T) {
 
 // At the limit for the index, idle streams forget their expired IDs, in steps.
 func TestRefusalForgetsIDsInSteps(t *testing.T) {
-	const ids = forgottenPerStep / 4
-	const streams = 2 * store.Millisecond / (ids * forgetWork)
+	const ids = store.Millisecond / 8 // fewer than one step forgets
+	const streams = 2 * store.Millisecond / (ids * msgids.ForgetWork)
 	r := newTestEngine(t)
 	e := r.engine
 	for i := range streams {
 		r.put(fmt.Sprint("T", i), fmt.Sprintf(`"subjects":["t%d"]`, i))
 		d := e.streams[fmt.Sprint("T", i)].duplicates
 		for id := range ids {
-			d.add(fmt.Sprint(id), uint64(id+1), e.now, e.now, true)
+			d.Add(fmt.Sprint(id), uint64(id+1), e.now, e.now, true)
 		}
 	}
 	e.usageLimit.index = 1

@@ -1,0 +1,178 @@
+package msgids
+
+//vigil:pure
+
+import (
+	"cmp"
+	"encoding/binary"
+	"math"
+	"slices"
+
+	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/seqs"
+)
+
+// Window has the message IDs that a stream has received within its duplicate window. An ID
+// stays for that time even if its message is removed or the broker is restarted.
+type Window struct {
+	// order has the IDs in the order in which they arrived, so the first one expires first. They are
+	// numbered, and order starts with the number first.
+	order seqs.List[receivedID]
+	first int
+	// numbers has the number of the latest element of order for each ID.
+	numbers map[string]int
+	// expiredBefore is the highest argument of forget. order may still have earlier IDs.
+	expiredBefore int64
+	idBytes       int // total length of all IDs
+
+	stream *store.Stream
+	stored *store.Consumer // see duplicatesName; nil if the stream is in memory, or has no IDs yet
+}
+
+// receivedID is a message ID, with the sequence of its message and the time at which it arrived.
+type receivedID struct {
+	id           string
+	seq          uint64
+	received     int64 // on the monotonic clock
+	receivedWall int64 // on the wall clock, which is stored: the monotonic clock changes with a restart
+}
+
+// The store can keep data for a stream only as the state of a consumer. So the IDs are stored as
+// the state of a consumer with the name duplicatesName, which no real consumer can have.
+const duplicatesName = "*"
+
+// Load returns the message IDs of a stream, with those from the store. volatile is set for
+// a stream in memory, whose IDs are not stored. clockOffset is the wall clock minus the monotonic
+// clock.
+func Load(st *store.Stream, volatile bool, now, clockOffset int64) *Window {
+	d := &Window{numbers: make(map[string]int), expiredBefore: math.MinInt64, stream: st}
+	if volatile {
+		return d
+	}
+	if d.stored = st.Consumer(duplicatesName); d.stored == nil {
+		return d // add creates it
+	}
+	state, changes := d.attach()
+	var ids []receivedID
+	for _, b := range append([][]byte{state}, changes...) {
+		for n := seqs.VarintReader(b); len(n) > 0; {
+			seq, receivedWall := n.Next(), int64(n.Next())
+			size := min(n.Next(), uint64(len(n)))
+			// If the time is in the future, the wall clock was wrong. The window of the ID then
+			// starts now.
+			ids = append(ids, receivedID{string(n[:size]), seq, min(receivedWall-clockOffset, now), receivedWall})
+			n = n[size:]
+		}
+	}
+	// If the wall clock was set back, the IDs are not in the order of their times.
+	slices.SortFunc(ids, func(a, b receivedID) int { return cmp.Compare(a.received, b.received) })
+	for _, id := range ids {
+		d.remember(id)
+	}
+	return d
+}
+
+// attach makes the store ask for the IDs from now on. It returns the stored data.
+func (d *Window) attach() (state []byte, changes [][]byte) {
+	state, changes = d.stored.Restore(d.state)
+	d.stored.SaveInSteps(d.freeze)
+	return state, changes
+}
+
+// state returns all IDs, encoded for the store.
+func (d *Window) state() []byte { return d.freeze().State().Join() }
+
+// freeze is like state, but leaves the encoding to the checkpoint's goroutine.
+func (d *Window) freeze() store.Frozen {
+	order, expiredBefore := d.order.Snapshot(), d.expiredBefore
+	return store.Frozen{State: func() (state store.Parts) {
+		for i := range order.Len() {
+			if s := order.At(i); s.received >= expiredBefore {
+				b := state.Tail()
+				*b = s.append(*b)
+			}
+		}
+		return state
+	}}
+}
+
+// SeqOf returns the sequence of the message with an ID, or 0 if the ID is unknown or has expired.
+func (d *Window) SeqOf(id string) uint64 {
+	if number, ok := d.numbers[id]; ok {
+		if s := d.order.At(number - d.first); s.received >= d.expiredBefore {
+			return s.seq
+		}
+	}
+	return 0
+}
+
+func (s *receivedID) append(b []byte) []byte {
+	for _, n := range []uint64{s.seq, uint64(s.receivedWall), uint64(len(s.id))} {
+		b = binary.AppendUvarint(b, n)
+	}
+	return append(b, s.id...)
+}
+
+// Add adds the ID of a message that was stored. now is on the monotonic clock, wall on the wall
+// clock. volatile is set for a stream in memory.
+func (d *Window) Add(id string, seq uint64, now, wall int64, volatile bool) {
+	r := receivedID{id, seq, now, wall}
+	d.remember(r)
+	if volatile {
+		return
+	}
+	if d.stored == nil {
+		d.stored = d.stream.PutConsumer(duplicatesName, nil)
+		d.attach()
+	}
+	d.stream.AddChange(d.stored, r.append(nil), false)
+}
+
+// idMemory is the approximate memory for an ID in addition to its text, in bytes.
+const idMemory = 100
+
+// Memory returns the approximate memory for all IDs, in bytes.
+func (d *Window) Memory() int { return d.idBytes + idMemory*d.order.Len() }
+
+// remember does the same as add, but does not change the store.
+func (d *Window) remember(r receivedID) {
+	if d.SeqOf(r.id) < r.seq { // of two messages with the same ID, Load can add the older one last
+		d.numbers[r.id] = d.first + d.order.Len()
+	}
+	d.order.Push(r)
+	d.idBytes += len(r.id)
+}
+
+// IdOf returns the ID of the message with the sequence seq, or "" if it has none.
+func (d *Window) IdOf(seq uint64) string {
+	for i := range d.order.Len() {
+		if s := d.order.At(i); s.seq == seq {
+			return s.id
+		}
+	}
+	return ""
+}
+
+// manyIDs is the number of IDs above which a new map is faster than deleting all of them. ForgetWork is the work to delete one.
+const manyIDs, ForgetWork = 500, 2
+
+// Forget makes the IDs expire that arrived before a time on the monotonic clock. It frees their memory for at most a step.
+func (d *Window) Forget(before int64, meter *store.Meter) {
+	d.expiredBefore = max(d.expiredBefore, before)
+	n := d.order.Len()
+	if n == 0 {
+		return
+	}
+	if n > manyIDs && d.order.At(n-1).received < d.expiredBefore {
+		d.numbers, d.order, d.idBytes = make(map[string]int), seqs.List[receivedID]{}, 0
+	}
+	for budget := meter.Step(); d.order.Len() > 0 && !budget.Spent() && d.order.At(0).received < d.expiredBefore; d.first++ {
+		id := d.order.At(0).id
+		if d.numbers[id] == d.first { // no later message has the same ID
+			delete(d.numbers, id)
+		}
+		d.idBytes -= len(id)
+		d.order.DropFirst()
+		meter.Add(ForgetWork)
+	}
+}

@@ -1,0 +1,85 @@
+package msgids
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"vigil/broker/internal/store"
+)
+
+// The wall clock was ahead, was then set back, and the broker restarted. Each message ID is still
+// forgotten after its own window, not after that of an earlier message.
+func TestMessageIDsAfterClockWasSetBack(t *testing.T) {
+	const (
+		hour   = int64(time.Hour)
+		second = int64(time.Second)
+	)
+	fs := store.Memory()
+	open := func() (*store.Store, *store.Stream) {
+		s, err := store.Open(store.Config{FS: fs})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if st := s.Streams()["S"]; st != nil {
+			return s, st
+		}
+		return s, s.Create("S", store.Limits{}, nil)
+	}
+	s, st := open()
+	d := Load(st, false, 0, 0)
+	d.Add("ahead", 1, 0, 10*hour, false)
+	d.Add("repeated", 2, 0, 10*hour, false)
+	d.Add("repeated", 3, 0, hour, false) // again, after its window
+	d.Add("last", 4, 0, hour+second, false)
+	for restart := range 2 {
+		if err := s.Close(); err != nil {
+			t.Fatal(err)
+		}
+		s, st = open()
+		d = Load(st, false, hour+10*second, 0)
+		if id := d.IdOf(4); id != "last" {
+			t.Errorf("restart %d: the last ID is %q", restart, id)
+		}
+		st.AddChange(d.stored, d.state(), false) // in the order of a saved state
+	}
+	for _, step := range []struct {
+		before int64
+		ids    int
+	}{{hour, 3}, {hour + 1, 2}, {hour + second + 1, 1}, {hour + 10*second, 1}, {hour + 10*second + 1, 0}} {
+		if d.Forget(step.before, new(store.Meter)); len(d.numbers) != step.ids {
+			t.Errorf("without IDs from before %v: %v, want %d", time.Duration(step.before), d.numbers, step.ids)
+		}
+	}
+	if d.idBytes != 0 {
+		t.Errorf("%d bytes are counted for no IDs", d.idBytes)
+	}
+	if err := s.Close(); err != nil {
+		t.Error(err)
+	}
+}
+
+// An ID expires on time even if its memory is freed later. A frozen state keeps it.
+func TestManyMessageIDsExpire(t *testing.T) {
+	const forgottenPerStep = store.Millisecond / ForgetWork
+	const n = 4 * forgottenPerStep
+	d := Load(nil, true, 0, 0)
+	for i := range n {
+		d.Add(fmt.Sprint(i), uint64(i+1), int64(i), int64(time.Hour), true)
+	}
+	want, frozen := d.state(), d.freeze()
+	if d.Forget(n-1, new(store.Meter)); len(d.numbers) != n-forgottenPerStep || d.SeqOf(fmt.Sprint(n-2)) != 0 || d.SeqOf(fmt.Sprint(n-1)) != n {
+		t.Errorf("%d IDs; the last two have the messages %d and %d", len(d.numbers), d.SeqOf(fmt.Sprint(n-2)), d.SeqOf(fmt.Sprint(n-1)))
+	}
+	d.Add(fmt.Sprint(n-2), n+1, n, int64(time.Hour), true)
+	for range 4 {
+		d.Forget(n-1, new(store.Meter))
+	}
+	if len(d.numbers) != 2 || d.SeqOf(fmt.Sprint(n-2)) != n+1 {
+		t.Errorf("the IDs are %v, want two", d.numbers)
+	}
+	if !slices.Equal(frozen.State().Join(), want) {
+		t.Error("the frozen state has changed")
+	}
+}

@@ -1,0 +1,123 @@
+package output
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"vigil/broker/jetstream/internal/api"
+	"vigil/internal/wire"
+)
+
+// Buffer collects protocol operations for the broker. Messages are sent with MSG, which has a
+// second subject, the target, in place of the subscription ID. See Send in [service.Account].
+type Buffer struct {
+	Data []byte
+	// Dropped is called for each message that is not sent. It can be nil.
+	Dropped func(target []byte, cause string)
+}
+
+// MaxMessage limits a message with its headers, in bytes. Only answers with long lists can have more. The protocol allows
+// less than 1 GB, and the broker may add a header.
+const MaxMessage = 512 << 20
+
+// accepts reports whether the broker can parse a message. If it could not, the streams of all accounts would stop.
+// A stream can have messages with such subjects from an earlier version, which did not refuse them.
+func (o *Buffer) accepts(target, subject []byte, size int) bool {
+	var cause string
+	switch {
+	case !wire.IsArgument(target), !bytes.Equal(subject, target) && !wire.IsArgument(subject): // equal in an answer
+		cause = "its subject is empty, or has a space or a line end"
+	case size > MaxMessage:
+		cause = "it is too large"
+	default:
+		return true
+	}
+	if o.Dropped != nil {
+		o.Dropped(target, cause)
+	}
+	return false
+}
+
+// Message appends a message with a subject. The broker sends it to the subscribers of another
+// subject, target. For example, the target of a message with the subject orders.new is a client's
+// inbox.
+func (o *Buffer) Message(target, subject, reply, header, payload []byte) {
+	if !o.accepts(target, subject, len(header)+len(payload)) {
+		return
+	}
+	verb := "MSG "
+	if len(header) > 0 {
+		verb = "HMSG "
+	}
+	o.Data = append(o.Data, verb...)
+	o.Data = append(o.Data, subject...)
+	o.Data = append(o.Data, ' ')
+	o.Data = append(o.Data, target...)
+	o.Data = append(o.Data, ' ')
+	if len(reply) > 0 {
+		o.Data = append(o.Data, reply...)
+		o.Data = append(o.Data, ' ')
+	}
+	if len(header) > 0 {
+		o.Data = strconv.AppendInt(o.Data, int64(len(header)), 10)
+		o.Data = append(o.Data, ' ')
+	}
+	o.Data = strconv.AppendInt(o.Data, int64(len(header)+len(payload)), 10)
+	o.Data = append(o.Data, "\r\n"...)
+	o.Data = append(o.Data, header...)
+	o.Data = append(o.Data, payload...)
+	o.Data = append(o.Data, "\r\n"...)
+}
+
+// Respond appends an answer to a request, with the request's reply subject. It does nothing if the
+// reply subject is empty: the client then expects no answer.
+func (o *Buffer) Respond(reply, header, payload []byte) {
+	if len(reply) > 0 {
+		o.Message(reply, reply, nil, header, payload)
+	}
+}
+
+// RespondInParts is like respond, for a payload of up to MaxMessage bytes. It copies each part only once.
+func (o *Buffer) RespondInParts(reply []byte, parts [][]byte) {
+	if len(reply) == 0 {
+		return
+	}
+	size := SizeOfParts(parts)
+	o.Data = fmt.Appendf(o.Data, "MSG %s %s %d\r\n", reply, reply, size)
+	o.Data = slices.Grow(o.Data, size+len("\r\n"))
+	for _, part := range parts {
+		o.Data = append(o.Data, part...)
+	}
+	o.Data = append(o.Data, "\r\n"...)
+}
+
+func SizeOfParts(parts [][]byte) (size int) {
+	for _, part := range parts {
+		size += len(part)
+	}
+	return size
+}
+
+// Status appends an answer without a payload. It has a status such as "404 No Messages", and
+// headers. Each header must end with CR LF.
+func (o *Buffer) Status(reply []byte, status, headers string) {
+	o.Respond(reply, []byte("NATS/1.0 "+status+"\r\n"+headers+"\r\n"), nil)
+}
+
+// OpenHeader returns a copy of a header block without its final empty line, so that headers can be
+// added. For an invalid header block, it returns an empty one.
+func OpenHeader(header []byte) []byte {
+	if !bytes.HasPrefix(header, []byte("NATS/1.0\r\n")) || !bytes.HasSuffix(header, []byte("\r\n\r\n")) {
+		return []byte("NATS/1.0\r\n")
+	}
+	return slices.Clone(header[:len(header)-2])
+}
+
+// JSON appends an answer with a JSON object.
+func (o *Buffer) JSON(reply []byte, v any) { o.JSONWithHeader(reply, nil, v) }
+
+func (o *Buffer) JSONWithHeader(reply, header []byte, v any) {
+	o.Respond(reply, header, api.Encode(v))
+}
