@@ -49,7 +49,7 @@ func (s *session) purgeAccount(account string) {
 	}
 	s.service.log.Info("deleting all streams of an account, as the system account has requested", "account", account)
 	for _, e := range s.shared.engines {
-		if e.account.Name == account {
+		if e.accountName == account {
 			e.setTime(time.Now())
 			e.endTransfers()
 			e.removeAllStreams()
@@ -71,14 +71,14 @@ const removeWork = 40
 // removeAllStreams removes each stream after the operations that it already has.
 func (e *engine) removeAllStreams() {
 	for _, name := range slices.AppendSeq(slices.Sorted(maps.Keys(e.streams)), maps.Keys(e.unreadable)) {
-		e.queueOf(name).wait(task{step: once(func() {
+		e.scheduler.queueOf(name).wait(task{step: once(func() {
 			e.meter.Add(removeWork)
 			if s := e.streams[name]; s != nil {
 				e.removeStream(s)
-			} else if e.suspended[name] != nil && e.warn != nil {
-				e.warn("cannot remove a stream of a purged account, because the store has failed: repeat the purge", "account", e.account.Name, "stream", name)
-			} else if e.unreadable[name] != nil && e.warn != nil {
-				e.warn("cannot remove a stream of a purged account, because its data cannot be read: repeat the purge after a restart", "account", e.account.Name, "stream", name)
+			} else if e.suspended[name] != nil {
+				e.warn("cannot remove a stream of a purged account, because the store has failed: repeat the purge", "account", e.accountName, "stream", name)
+			} else if e.unreadable[name] != nil {
+				e.warn("cannot remove a stream of a purged account, because its data cannot be read: repeat the purge after a restart", "account", e.accountName, "stream", name)
 			}
 		})})
 	}

@@ -18,7 +18,7 @@ func TestAccountPurgeInSteps(t *testing.T) {
 	s := &session{service: &streamService{log: slog.New(slog.DiscardHandler)}, shared: *e.sharedState}
 	s.purgeAccount("A")
 	e.handleOp(opOf("STREAM.CREATE.S", `{"name":"S","subjects":["new"],"storage":"memory"}`))
-	e.now++
+	e.clock.Now++
 	if e.runTimers(); len(e.streams) < streams/2 || len(e.streams) > streams {
 		t.Fatalf("one round has left %d of %d streams", len(e.streams), streams)
 	}

@@ -129,8 +129,7 @@ type accountConn struct {
 // close ends the engine's backups and restores, completes its operations, and closes the connection.
 func (c *accountConn) close() {
 	c.engine.endTransfers()
-	c.engine.stopping = true
-	c.engine.finishOperations()
+	c.engine.scheduler.stop()
 	c.Close()
 }
 
@@ -144,12 +143,12 @@ func (s *session) updateAccounts() error {
 	connected, complete := make(map[string]bool), true
 	s.conns = slices.DeleteFunc(s.conns, func(c *accountConn) (removed bool) {
 		e := c.engine
-		switch account, stays := set.byName[e.account.Name]; {
+		switch account, stays := set.byName[e.accountName]; {
 		case e.flushed && len(e.out.Data)+len(e.longAnswers) == 0 && !s.committing:
 			s.removeAccount(c)
-			s.service.log.Info("JetStream is no longer enabled for an account", "account", e.account.Name)
+			s.service.log.Info("JetStream is no longer enabled for an account", "account", e.accountName)
 			return true
-		case e.stopping:
+		case e.scheduler.isStopped():
 			complete = false
 		case !stays:
 			e.stop()
@@ -157,7 +156,7 @@ func (s *session) updateAccounts() error {
 		default:
 			s.setLimits(e, account)
 		}
-		connected[e.account.Name] = true
+		connected[e.accountName] = true
 		return false
 	})
 	if !complete { // accounts are added last

@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"vigil/broker/jetstream/internal/api"
-	"vigil/broker/jetstream/internal/clock"
 )
 
 // Advisories tell clients and streams that something has happened, such as the deletion of a stream.
@@ -20,7 +19,7 @@ func (e *engine) advise(eventSubject, kind string, fields map[string]any) {
 	if len(streams) == 0 && e.findSubscriber(target, false) == 0 { // encoding is slow, and each nak causes an event
 		return
 	}
-	fields["type"], fields["id"], fields["timestamp"] = "io.nats.jetstream."+kind, e.randomName(), clock.UnixTime(e.wallTime(e.now))
+	fields["type"], fields["id"], fields["timestamp"] = "io.nats.jetstream."+kind, e.randomName(), e.clock.Date()
 	if e.domain != "" {
 		fields["domain"] = e.domain
 	}
@@ -59,7 +58,7 @@ func (e *engine) publishAdvisory(c *consumer, event string, more map[string]any)
 	stream, _, _ := strings.Cut(string(c.ackPrefix[len("$JS.ACK."):]), ".")
 	more["stream"], more["consumer"] = stream, c.name
 	if event == "pinned" || event == "unpinned" {
-		more["account"] = e.account.Name
+		more["account"] = e.accountName
 	}
 	e.advise(consumerEvents[event][0]+"."+stream+"."+c.name, consumerEvents[event][1], more)
 }

@@ -52,10 +52,6 @@ var apiHandlers = append([]apiHandler{
 // answerAfter. No answer is equal to this pointer.
 var answersLater any = new(byte)
 
-// domainPrefix returns the prefix that replaces Prefix if a client names the domain, such as
-// "$JS.hub.API.".
-func (e *engine) domainPrefix() string { return "$JS." + e.domain + ".API." }
-
 // handleRequest handles a request to the API.
 func (e *engine) handleRequest(op *wire.Op) {
 	subject, ok := strings.CutPrefix(string(op.Subject), api.Prefix)
@@ -127,7 +123,7 @@ func (e *engine) serve(r *api.Request, handle func(*engine, *api.Request)) {
 	if len(r.Names) > 0 {
 		name = r.Names[0]
 	}
-	q := e.queueOf(name)
+	q := e.scheduler.queueOf(name)
 	if q.isOpen() {
 		q.begin()
 		handle(e, r)
@@ -142,7 +138,7 @@ func (e *engine) serve(r *api.Request, handle func(*engine, *api.Request)) {
 // calls step until that returns true, and then answer. step must add no tasks.
 func (s *stream) answerAfter(r *api.Request, step func() (done bool), answer func() (any, *api.Error)) (any, *api.Error) {
 	e := s.engine
-	if !s.queue.hasAdded() && e.firstStep(step) {
+	if !s.queue.hasAdded() && e.scheduler.firstStep(step) {
 		return answer()
 	}
 	r.Detach()
@@ -204,7 +200,7 @@ func (e *engine) answer(r *api.Request, answer any, err *api.Error) {
 	}
 	switch text, inParts := answer.(api.EncodedJSON); {
 	case len(text) > longAnswerParts && !e.subscribesTo(r.Reply):
-		e.longAnswers = append(e.longAnswers, longAnswer{e.account.Name, bytes.Clone(r.Reply), text})
+		e.longAnswers = append(e.longAnswers, longAnswer{e.accountName, bytes.Clone(r.Reply), text})
 	case inParts:
 		e.out.RespondInParts(r.Reply, text)
 	case answer != answersLater:

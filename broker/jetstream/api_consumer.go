@@ -32,13 +32,13 @@ func (c *streamConsumer) infoWithoutConfig() service.ConsumerInfo {
 	e := c.stream.engine
 	env := e.newEnv(c.stream)
 	c.pull.removeUnsubscribed(env)
-	floor, pause := c.ackFloor(), c.config.PauseRemaining(e.wallTime(e.now))
+	floor, pause := c.ackFloor(), c.config.PauseRemaining(e.clock.Wall())
 	return service.ConsumerInfo{
 		Stream: c.stream.config.Name, Name: c.name, Created: c.created,
-		Delivered:  service.SequenceInfo{Consumer: c.delivered.consumer, Stream: c.delivered.stream, Last: clock.TimeOrNil(e.wallTime(c.deliveredAt))},
-		AckFloor:   service.SequenceInfo{Consumer: floor.consumer, Stream: floor.stream, Last: clock.TimeOrNil(e.wallTime(c.ackedAt))},
+		Delivered:  service.SequenceInfo{Consumer: c.delivered.consumer, Stream: c.delivered.stream, Last: clock.TimeOrNil(e.clock.ToWall(c.deliveredAt))},
+		AckFloor:   service.SequenceInfo{Consumer: floor.consumer, Stream: floor.stream, Last: clock.TimeOrNil(e.clock.ToWall(c.ackedAt))},
 		AckPending: c.unacked.len(), Redelivered: c.redelivered(), WaitingPulls: len(c.pull.requests), Pending: c.pending,
-		PushBound: c.config.DeliverSubject != "" && c.push.hasSubscriber(env, &c.consumer), Now: clock.UnixTime(e.wallTime(e.now)), Cluster: e.cluster(),
+		PushBound: c.config.DeliverSubject != "" && c.push.hasSubscriber(env, &c.consumer), Now: e.clock.Date(), Cluster: e.cluster(),
 		Paused: pause > 0, PauseRemaining: pause, PriorityGroups: c.priorityGroupsInfo(),
 	}
 }
@@ -97,7 +97,7 @@ func (e *engine) removeConsumer(c *streamConsumer, status string) {
 // closeConsumer ends a consumer's pull requests with a status, and stops its timer and its subscriptions.
 func (e *engine) closeConsumer(c *streamConsumer, status string) {
 	c.pull.endRequests(e.newEnv(c.stream), status)
-	e.timers.remove(&c.timer)
+	e.scheduler.remove(&c.timer)
 	e.unsubscribeAcks(c)
 }
 

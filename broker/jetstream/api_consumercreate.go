@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"vigil/broker/jetstream/internal/api"
-	"vigil/broker/jetstream/internal/clock"
 )
 
 // durableCreate is consumerCreate for the subject that older clients use for durable consumers.
@@ -112,7 +111,7 @@ func (s *stream) atConsumerLimit(config *api.ConsumerConfig) bool {
 // addConsumer adds a consumer to the stream, but not to the store. The consumer can be a new one,
 // or one that is restored from the store.
 func (s *stream) addConsumer(saved storedConsumer) *streamConsumer {
-	c := &streamConsumer{consumer: *newConsumer(s.config.Name, saved.Config, s.engine.now), created: saved.Created, refiltered: saved.Refiltered}
+	c := &streamConsumer{consumer: *newConsumer(s.config.Name, saved.Config, s.clock.Now), created: saved.Created, refiltered: saved.Refiltered}
 	s.serveConsumer(c)
 	return c
 }
@@ -120,26 +119,26 @@ func (s *stream) addConsumer(saved storedConsumer) *streamConsumer {
 // serveConsumer makes the stream deliver messages to a consumer, and handle its acks.
 func (s *stream) serveConsumer(c *streamConsumer) {
 	e := s.engine
-	c.stream, c.lastActive = s, e.now
+	c.stream, c.lastActive = s, e.clock.Now
 	c.keepExhausted = s.config.Retention != api.RetentionLimits
 	c.replayEnd = s.stored.State().Last
 	c.push.rate = newRateLimit(c.config.RateLimit, s.config.MaxMsgSize)
-	c.timer = timer{at: e.now, run: func() int64 { return e.runConsumer(c) }, owner: s.config.Name}
+	c.timer = timer{at: e.clock.Now, run: func() int64 { return e.runConsumer(c) }, owner: s.config.Name}
 	s.consumers.add(c)
 	e.subscribeAcks(c)
-	e.timers.add(&c.timer)
+	e.scheduler.add(&c.timer)
 }
 
 // startConsumer creates a new consumer, and stores it unless it is only in memory.
 func (e *engine) startConsumer(config api.ConsumerConfig, p *consumerStart) *streamConsumer {
-	c := p.stream.addConsumer(storedConsumer{storedConfig: storedConfig[api.ConsumerConfig]{config, clock.UnixTime(e.wallTime(e.now))}})
+	c := p.stream.addConsumer(storedConsumer{storedConfig: storedConfig[api.ConsumerConfig]{config, e.clock.Date()}})
 	p.apply(&c.consumer)
 	if c.addToStore() {
 		c.saveState()
 	}
 	c.count()
 	e.adviseConsumer(c, "CREATED", "create")
-	if config.PauseRemaining(e.wallTime(e.now)) > 0 {
+	if config.PauseRemaining(e.clock.Wall()) > 0 {
 		c.advisePause(e.newEnv(c.stream))
 	}
 	return c

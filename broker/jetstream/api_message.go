@@ -36,7 +36,7 @@ func (s *stream) newSearch(r *api.GetRequest) *search {
 
 // step reports whether the search is complete.
 func (q *search) step() bool {
-	stored, r, budget := q.stream.stored, q.request, q.stream.engine.meter.Step()
+	stored, r, budget := q.stream.stored, q.request, q.stream.meter.Step()
 	switch {
 	case r.LastFor != "":
 		if !stored.PrepareLast(store.Filter{r.LastFor}, budget) {
@@ -169,15 +169,15 @@ func (s *stream) sendDirect(request *api.GetRequest, reply []byte) {
 	default:
 		step = s.newSearch(request).sendDirect
 	}
-	if !s.engine.firstStep(func() bool { return step(reply) }) {
+	if !s.scheduler.firstStep(func() bool { return step(reply) }) {
 		target := bytes.Clone(reply)
-		s.queue.then(task{stream: s, step: func() bool { return step(target) }, fail: func(*api.Error) { s.engine.noResponders(target) }})
+		s.queue.then(task{stream: s, step: func() bool { return step(target) }, fail: func(*api.Error) { s.noResponders(target) }})
 	}
 }
 
 // sendDirect does a step. If the search is then complete, it sends the result and returns true.
 func (q *search) sendDirect(reply []byte) bool {
-	switch out := &q.stream.engine.out; {
+	switch out := &q.stream.out; {
 	case !q.step():
 		return false
 	case q.found && q.request.NoHeader:
@@ -242,19 +242,19 @@ func (b *directBatch) step(reply []byte) bool {
 		selected = store.Filter{r.NextFor}
 	}
 	if !b.counted {
-		if !s.stored.PrepareCount(q.seq, selected, s.engine.meter.Step()) {
+		if !s.stored.PrepareCount(q.seq, selected, s.meter.Step()) {
 			return false
 		}
 		b.pending, b.counted = s.stored.Count(q.seq, selected), true
 	}
-	out, maxBytes := &s.engine.out, api.LowestLimit(maxDirectBytes, r.MaxBytes)
-	for budget := s.engine.meter.Step(); b.sent < r.Batch && b.sentBytes < maxBytes && b.pending > 0 && q.seq <= s.stored.State().Last; {
+	out, maxBytes := &s.out, api.LowestLimit(maxDirectBytes, r.MaxBytes)
+	for budget := s.meter.Step(); b.sent < r.Batch && b.sentBytes < maxBytes && b.pending > 0 && q.seq <= s.stored.State().Last; {
 		if budget.Spent() {
 			return false
 		}
 		q.seq = max(q.seq, s.stored.State().First)
 		m, found, next := s.stored.Next(q.seq, selected, budget)
-		s.engine.meter.Add(directWork * m.Work())
+		s.meter.Add(directWork * m.Work())
 		if q.seq = next; !found {
 			continue
 		}

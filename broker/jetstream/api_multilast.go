@@ -64,10 +64,10 @@ func (q *multiLast) visit(name string, info store.Subject) bool {
 // step does a part of the search, or of the answer. It reports whether the answer is complete.
 func (q *multiLast) step(reply []byte) (done bool) {
 	if q.refused {
-		q.stream.engine.out.Status(reply, "413 Too Many Subjects With Wildcards", "")
+		q.stream.out.Status(reply, "413 Too Many Subjects With Wildcards", "")
 		return true
 	}
-	for budget := q.stream.engine.meter.Step(); !q.searched; q.stream.engine.meter.Add(1) {
+	for budget := q.stream.meter.Step(); !q.searched; q.stream.meter.Add(1) {
 		if budget.Spent() {
 			return false
 		}
@@ -99,7 +99,7 @@ func (q *multiLast) search(budget store.Budget) {
 // send sends the next messages, and after the last one the status 204. It reports whether the answer
 // is complete.
 func (q *multiLast) send(reply []byte) bool {
-	s, r, out := q.stream, q.request, &q.stream.engine.out
+	s, r, out := q.stream, q.request, &q.stream.out
 	switch {
 	case len(q.seqs) == 0:
 		s.endDirect(reply, "404 No Results", "")
@@ -110,7 +110,7 @@ func (q *multiLast) send(reply []byte) bool {
 	}
 	first, _ := slices.BinarySearch(q.seqs, r.Seq)
 	seqs, maxBytes := q.seqs[first+q.sent:], api.LowestLimit(maxDirectBytes, r.MaxBytes)
-	for budget := s.engine.meter.Step(); len(seqs) > 0 && q.sentBytes < maxBytes && !api.Exceeds(q.sent+1, r.Batch); {
+	for budget := s.meter.Step(); len(seqs) > 0 && q.sentBytes < maxBytes && !api.Exceeds(q.sent+1, r.Batch); {
 		if budget.Spent() {
 			return false
 		}
@@ -120,7 +120,7 @@ func (q *multiLast) send(reply []byte) bool {
 			return true
 		}
 		seqs = seqs[1:]
-		s.engine.meter.Add(directWork * m.Work())
+		s.meter.Add(directWork * m.Work())
 		out.Respond(reply, s.batchHeader(&m, uint64(len(seqs)), q.last), m.Payload)
 		q.add(&m)
 	}

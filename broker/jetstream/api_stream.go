@@ -27,7 +27,7 @@ func (e *engine) cluster() *service.Cluster {
 // info returns the stream's configuration and state for the API.
 func (s *stream) info() api.StreamInfo {
 	state := s.stored.State()
-	info := api.StreamInfo{Config: s.config.WithLevels(), Created: s.created, Domain: s.engine.domain, Cluster: s.engine.cluster(), Now: clock.UnixTime(s.engine.wallTime(s.engine.now)), State: service.StreamState{
+	info := api.StreamInfo{Config: s.config.WithLevels(), Created: s.created, Domain: s.domain, Cluster: s.engine.cluster(), Now: s.clock.Date(), State: service.StreamState{
 		Messages: state.Messages, Bytes: state.Bytes,
 		FirstSeq: state.First, FirstTime: clock.UnixTime(state.FirstTime),
 		LastSeq: state.Last, LastTime: clock.UnixTime(state.LastTime),
@@ -123,13 +123,13 @@ func (e *engine) streamCreate(r *api.Request) (any, *api.Error) {
 	if err := e.checkNewStream(&config); err != nil {
 		return nil, err
 	}
-	created := clock.UnixTime(e.wallTime(e.now))
+	created := e.clock.Date()
 	stored := e.storeFor(&config).Create(e.account.storedName(config.Name), config.StoreLimits(), storedConfig[api.StreamConfig]{config, created}.encode())
 	if config.FirstSeq > 1 {
 		stored.Skip(config.FirstSeq - 1)
 	}
 	s := e.addStream(config, created, stored)
-	if config.Compression != "none" && e.warn != nil {
+	if config.Compression != "none" {
 		e.warn("compression is not supported: messages of the stream are stored uncompressed", "stream", config.Name)
 	}
 	e.adviseStream(s, "CREATED", "create")

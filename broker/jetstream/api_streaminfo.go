@@ -65,8 +65,8 @@ type stateLists struct {
 func (l *stateLists) listDeleted() bool {
 	if l.nextSeq < l.endSeq {
 		var list []uint64
-		list, l.nextSeq = l.stream.stored.Missing(l.nextSeq, l.stream.engine.meter.Step())
-		l.stream.engine.meter.Add(len(list) / 2) // for encoding
+		list, l.nextSeq = l.stream.stored.Missing(l.nextSeq, l.stream.meter.Step())
+		l.stream.meter.Add(len(list) / 2) // for encoding
 		for _, seq := range list {
 			part := l.deleted.Next()
 			*part = strconv.AppendUint(*part, seq, 10)
@@ -80,7 +80,7 @@ func (l *stateLists) listSubjects() bool {
 	if l.pattern == "" {
 		return true
 	}
-	meter, literal := l.stream.engine.meter, !subject.HasWildcard(l.pattern)
+	meter, literal := l.stream.meter, !subject.HasWildcard(l.pattern)
 	budget, begun := meter.Step(), false
 	for name, messages := range l.stream.stored.SubjectsFrom(subject.LiteralPrefix(l.pattern), l.nextSubject) {
 		if begun && budget.Spent() {

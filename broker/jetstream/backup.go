@@ -11,7 +11,6 @@ import (
 	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
-	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
@@ -73,7 +72,7 @@ func (e *engine) streamSnapshot(r *api.Request) (any, *api.Error) {
 	}
 	state := s.info().State
 	b := &backup{stream: s, view: s.stored.View(), nextSeq: max(state.FirstSeq, 1), lastSeq: state.LastSeq,
-		target: []byte(request.Target), ackPrefix: "$JS.SNAPSHOT.ACK." + s.config.Name + "." + e.randomName(), deadline: clock.After(e.now, subscriberTimeout)}
+		target: []byte(request.Target), ackPrefix: "$JS.SNAPSHOT.ACK." + s.config.Name + "." + e.randomName(), deadline: e.clock.In(subscriberTimeout)}
 	b.chunkSize = min(max(cmp.Or(request.ChunkSize, defaultChunk), minChunk), maxChunk)
 	b.window = max(min(cmp.Or(request.WindowSize, defaultChunkWindow), maxChunkWindow)/b.chunkSize, 1)
 	if !request.NoConsumers {
@@ -81,7 +80,7 @@ func (e *engine) streamSnapshot(r *api.Request) (any, *api.Error) {
 	}
 	archived := state
 	archived.Consumers = len(b.consumers)
-	b.writer = archive.NewWriter(api.Encode(archived), e.wallTime(e.now))
+	b.writer = archive.NewWriter(api.Encode(archived), e.clock.Wall())
 	b.transfer = transfer{engine: e, event: "SNAPSHOT", streamName: s.config.Name, unsubscribe: e.listen(b.ackPrefix+".>", b.handleAck), release: b.view.Close}
 	b.start(b.step)
 	b.advise("CREATE", "snapshot_create", map[string]any{"state": state})
@@ -100,7 +99,7 @@ func (b *backup) addConsumers() {
 	for i, c := range listed {
 		b.consumers[i] = c.newBackup()
 	}
-	for i, budget := 0, b.stream.engine.meter.Step(); i < len(b.consumers) && !budget.Spent(); i++ {
+	for i, budget := 0, b.stream.meter.Step(); i < len(b.consumers) && !budget.Spent(); i++ {
 		b.consumers[i].collect(budget)
 	}
 }
@@ -118,11 +117,11 @@ func (b *backup) step() (next int64) {
 	switch {
 	case e.streams[b.streamName] != b.stream:
 		return b.fail(500, "the stream was deleted, or its store has failed")
-	case !b.hadListener && b.sent == 0 && e.now < b.deadline:
-		return clock.After(e.now, subscriberInterval)
+	case !b.hadListener && b.sent == 0 && e.clock.Now < b.deadline:
+		return e.clock.In(subscriberInterval)
 	case !listens && (b.hadListener || e.findSubscriber(b.target, false) == 0):
 		return b.fail(408, "No Interest")
-	case b.unacked >= b.window && e.now < b.deadline:
+	case b.unacked >= b.window && e.clock.Now < b.deadline:
 		return b.deadline
 	case b.unacked >= b.window:
 		return b.fail(408, "No Flow Response")
@@ -138,7 +137,7 @@ func (b *backup) step() (next int64) {
 			return b.fail(500, err.Error())
 		}
 	}
-	return e.now
+	return e.clock.Now
 }
 
 // sendChunks sends the complete chunks that fit into the window.
@@ -149,7 +148,7 @@ func (b *backup) sendChunks() {
 		b.unacked++
 		e.out.Message(b.target, b.target, fmt.Appendf(nil, "%s.%d.%d", b.ackPrefix, b.chunkSize, b.sent), nil, b.writer.Take(b.chunkSize))
 	}
-	b.deadline = clock.After(e.now, transferTimeout)
+	b.deadline = e.clock.In(transferTimeout)
 }
 
 // write adds a part of a consumer, or some messages, to the archive.

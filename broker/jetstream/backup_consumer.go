@@ -50,7 +50,7 @@ func (b *consumerBackup) write(w *archive.Writer, budget store.Budget) (done boo
 	}
 	for {
 		work, done := w.Consumer(b.entry)
-		b.consumer.stream.engine.meter.Add(work)
+		b.consumer.stream.meter.Add(work)
 		if done || budget.Spent() {
 			return done
 		}
@@ -59,7 +59,7 @@ func (b *consumerBackup) write(w *archive.Writer, budget store.Budget) (done boo
 
 // collect adds messages to the entry until the budget is spent. It returns true if the entry is complete.
 func (b *consumerBackup) collect(budget store.Budget) bool {
-	meter := b.consumer.stream.engine.meter
+	meter := b.consumer.stream.meter
 	if b.entry == nil {
 		b.entry = b.newEntry()
 		meter.Add(entryWork)
@@ -95,9 +95,9 @@ func (b *consumerBackup) addUnacked(seq uint64) {
 	number := max(d.consumerSeq, b.floor.consumer+1) // a reset during the backup lowers consumerSeq
 	due := d.redeliverAt
 	if d.queued {
-		due = e.now
+		due = e.clock.Now
 	}
-	waitsSince := clock.After(due, time.Duration(e.clockOffset)) - int64(c.ackWait(d.deliveries))
+	waitsSince := clock.After(due, time.Duration(e.clock.Offset)) - int64(c.ackWait(d.deliveries))
 	b.entry.AddPending(seq, archive.Pending{Sequence: number, Timestamp: waitsSince})
 	if d.deliveries > 1 {
 		b.entry.AddRedelivered(seq, uint64(d.deliveries-1))

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"vigil/broker/jetstream/internal/api"
-	"vigil/broker/jetstream/internal/clock"
 )
 
 // The messages of an atomic batch wait in memory until the last one commits it. The engine then checks
@@ -83,14 +82,14 @@ func (s *stream) mayStartBatch(count func(*stream) int, perStream, total int) bo
 
 // nextBatchTimeout returns the time at which a batch ends if it gets no further message.
 func (s *stream) nextBatchTimeout() int64 {
-	at := clock.After(s.engine.now, cmp.Or(s.engine.limits.BatchTimeout, batchTimeout))
+	at := s.clock.In(cmp.Or(s.engine.limits.BatchTimeout, batchTimeout))
 	s.wakeAt(at)
 	return at
 }
 
 // endIdleBatches drops the batches whose timeout has passed. It returns the time of the next timeout.
 func (s *stream) endIdleBatches() (next int64) {
-	now, next := s.engine.now, int64(math.MaxInt64)
+	now, next := s.clock.Now, int64(math.MaxInt64)
 	for id, b := range s.batches.atomic {
 		if b.timeout <= now {
 			s.abandonBatch(id, "timeout")
@@ -169,7 +168,7 @@ func (s *stream) publishAtomic(id string, msg *newMessage) *api.Error {
 		return err
 	}
 	var last uint64
-	now, before := e.wallTime(e.now), s.stored.Savepoint()
+	now, before := e.clock.Wall(), s.stored.Savepoint()
 	for m := range s.withSpaceReserved(messages) {
 		if s.queue.hasAdded() {
 			s.queue.then(s.batchTask(m, now, &last))

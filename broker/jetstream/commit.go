@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/output"
 )
 
 // commitJob is a batch of changes to commit, and the output to send after the commit. The batch is
@@ -40,7 +41,7 @@ const defaultMaxStaged = 16 << 20
 // outputSize returns the length of the output that no commitJob includes yet, in bytes.
 func (s *session) outputSize() (n int) {
 	for _, c := range s.conns {
-		n += len(c.engine.out.Data) + len(c.engine.longAnswers)*maxOutput // so that one pauses the input
+		n += len(c.engine.out.Data) + len(c.engine.longAnswers)*output.Enough // so that one pauses the input
 	}
 	return n
 }
@@ -52,7 +53,7 @@ func (s *session) inputPaused() bool {
 		return false
 	}
 	tooManyChanges := s.shared.disk != nil && s.shared.disk.StagedBytes() >= s.maxStaged
-	return tooManyChanges || s.outputSize() >= maxOutput
+	return tooManyChanges || s.outputSize() >= output.Enough
 }
 
 // hasPending reports whether there are changes to commit or output to send.
@@ -74,7 +75,7 @@ func (s *session) tasksMayCollect() bool {
 
 // hasLongWork reports whether an engine has long work to do.
 func (s *session) hasLongWork() bool {
-	return slices.ContainsFunc(s.conns, func(c *accountConn) bool { return c.engine.hasLongWork() })
+	return slices.ContainsFunc(s.conns, func(c *accountConn) bool { return c.engine.scheduler.hasLongWork() })
 }
 
 // startCommit sends the collected changes and output to commitLoop. Changes that are not urgent can
@@ -118,7 +119,7 @@ func (s *session) handleResult(result commitResult) error {
 func (s *session) finishCommit(result commitResult) {
 	s.committing, s.committingBytes, s.freeOutputs = false, 0, result.out
 	for i, o := range result.out {
-		if cap(o.b) <= 2*maxOutput { // larger buffers are left to the garbage collector
+		if cap(o.b) <= 2*output.Enough { // larger buffers are left to the garbage collector
 			o.conn.spareOutput = o.b[:0]
 		}
 		result.out[i] = connOutput{} // must not keep the engine of a removed account in memory

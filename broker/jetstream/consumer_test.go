@@ -91,12 +91,12 @@ func (r *testEngine) noSubscriber(reply string) {
 // advance moves the time forward and runs the engine whenever a timer is due.
 func (r *testEngine) advance(d time.Duration) (sent []string) {
 	r.t.Helper()
-	for end := r.engine.now + int64(d); ; {
+	for end := r.engine.clock.Now + int64(d); ; {
 		if r.next > end {
-			r.engine.now = end
+			r.engine.clock.Now = end
 			return sent
 		}
-		r.engine.now = max(r.engine.now, r.next)
+		r.engine.clock.Now = max(r.engine.clock.Now, r.next)
 		sent = append(sent, r.run()...)
 	}
 }
@@ -108,10 +108,10 @@ func (r *testEngine) run() (sent []string) {
 	for turns := 0; ; turns++ {
 		r.next = r.engine.runTimers()
 		out, r.engine.out.Data = append(out, r.engine.out.Data...), nil // timers wait while there is much output
-		if r.next > r.engine.now+1 {
+		if r.next > r.engine.clock.Now+1 {
 			break
 		}
-		if r.engine.now++; turns > 1000 {
+		if r.engine.clock.Now++; turns > 1000 {
 			r.t.Fatal("the engine always has a timer that is due")
 		}
 	}
@@ -331,7 +331,7 @@ func TestConsumerRestored(t *testing.T) {
 		if have, want := fmt.Sprint(restored.nextSeq, restored.delivered, restored.ackFloor(), restored.unacked.len()), fmt.Sprint(c.nextSeq, c.delivered, c.ackFloor(), 2); have != want {
 			t.Errorf("from its %s: %s, want %s", name, have, want)
 		}
-		if restored.deadlines.First().At != r.engine.now+int64(10*time.Second) {
+		if restored.deadlines.First().At != r.engine.clock.Now+int64(10*time.Second) {
 			t.Errorf("from its %s: message 1 is redelivered at %d", name, restored.deadlines.First().At)
 		}
 	}

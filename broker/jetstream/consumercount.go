@@ -38,7 +38,7 @@ func (n *selectedCount) step(c *streamConsumer, budget store.Budget) (done bool)
 func (c *streamConsumer) newCount() (step func() (done bool)) {
 	var selected selectedCount
 	return func() bool {
-		stored, budget := c.stream.stored, c.stream.engine.meter.Step()
+		stored, budget := c.stream.stored, c.stream.meter.Step()
 		if !selected.step(c, budget) || !stored.PrepareCount(c.nextSeq, c.filter, budget) {
 			return false
 		}
@@ -68,12 +68,12 @@ type firstCount struct {
 
 func (s *stream) newFirstCount() *firstCount {
 	return &firstCount{stream: s, unvisited: slices.Clone(s.consumers.inOrder), perFilter: make(map[string]int),
-		shared: newConsumerIndex(s.engine.meter), next: math.MaxUint64}
+		shared: newConsumerIndex(s.meter), next: math.MaxUint64}
 }
 
 // step reports whether the count is complete.
 func (p *firstCount) step() (done bool) {
-	meter := p.stream.engine.meter
+	meter := p.stream.meter
 	for budget := meter.Step(); !budget.Spent(); meter.Add(1) {
 		switch {
 		case len(p.unvisited) > 0:
@@ -148,7 +148,7 @@ func (p *firstCount) countShared(budget store.Budget) {
 		return
 	}
 	for c := range p.shared.candidates(m.Subject) {
-		p.stream.engine.meter.Add(1)
+		p.stream.meter.Add(1)
 		if m.Seq >= c.nextSeq && c.filter.Matches(m.Subject) {
 			c.pending++
 		}
@@ -162,7 +162,7 @@ const countWorkAtStart = 32 * store.Millisecond
 // countLoaded sets pending for the consumers of a stream that was just loaded from the store.
 func (s *stream) countLoaded() {
 	p := s.newFirstCount()
-	for budget := s.engine.meter.Budget(countWorkAtStart); !p.step(); {
+	for budget := s.meter.Budget(countWorkAtStart); !p.step(); {
 		if budget.Spent() {
 			s.then(p.step)
 			return

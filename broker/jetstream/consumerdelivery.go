@@ -14,7 +14,7 @@ import (
 
 // This file selects the next message of a consumer and sends it.
 
-// A delivery is one unit of work, and another one for each deliveredPerWork bytes. So a step has less than maxOutput.
+// A delivery is one unit of work, and another one for each deliveredPerWork bytes. So a step has less than output.Enough.
 const deliveredPerWork = 96
 
 // deliverPending delivers messages while clients can receive some, for at most one step. It returns the time of its

@@ -32,7 +32,7 @@ func TestPauseEnds(t *testing.T) {
 	r := newTestEngine(t)
 	r.consumer(`"ack_policy":"explicit"`)
 	r.publish("one")
-	until := clock.UnixTime(r.engine.now).Add(10 * time.Second).Format(time.RFC3339Nano)
+	until := clock.UnixTime(r.engine.clock.Now).Add(10 * time.Second).Format(time.RFC3339Nano)
 	r.expectParts("pause", r.request("PAUSE", `{"pause_until":"`+until+`"}`), "PAUSE.S.c", `"paused":true`, `"pause_remaining":10000000000`)
 	r.expect("no_wait", r.pull("A", `{"no_wait":true}`), "A: 404 No Messages")
 	r.expect("a request waits", r.pull("B", `{"batch":2,"expires":60000000000,"idle_heartbeat":6000000000}`))

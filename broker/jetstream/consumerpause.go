@@ -52,7 +52,7 @@ func (e *engine) consumerPause(r *api.Request) (any, *api.Error) {
 		c.advisePause(e.newEnv(c.stream))
 		e.wake(c)
 	}
-	remaining := c.config.PauseRemaining(e.wallTime(e.now))
+	remaining := c.config.PauseRemaining(e.clock.Wall())
 	return struct {
 		api.Head
 		Paused     bool          `json:"paused"`

@@ -198,6 +198,6 @@ func (c *streamConsumer) priorityGroupsInfo() []service.PriorityGroup {
 	if len(c.config.PriorityGroups) == 0 {
 		return nil
 	}
-	since := clock.UnixTime(c.stream.engine.wallTime(c.pull.pin.since))
+	since := clock.UnixTime(c.stream.clock.ToWall(c.pull.pin.since))
 	return []service.PriorityGroup{{Group: c.config.PriorityGroups[0], PinID: c.pull.pin.id, PinnedAt: since}}
 }

@@ -72,7 +72,7 @@ func (c *streamConsumer) resetTo(seq uint64) {
 		skipsMessages := seq > c.ackFloor().stream+1 || c.exhausted.Len() > 0 || c.refiltered
 		needed := c.neededMessages()
 		c.reset(seq, selected)
-		c.lastActive, c.encodedSelected = e.now, encoded
+		c.lastActive, c.encodedSelected = e.clock.Now, encoded
 		e.saveChanges(c)
 		e.wake(c)
 		c.count()

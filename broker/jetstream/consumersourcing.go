@@ -26,7 +26,7 @@ func (s *stream) adaptSourcing(c *api.ConsumerConfig) {
 	switch {
 	case !c.Direct || !c.Sourcing || c.Name == "":
 	case s.config.Retention == api.RetentionLimits:
-		c.Name += "-" + s.engine.randomName() // the server always sends the same name, and its last consumer may still exist
+		c.Name += "-" + s.randomName() // the server always sends the same name, and its last consumer may still exist
 	default:
 		c.Direct, c.Durable, c.AckPolicy = false, c.Name, api.AckFlowControl
 		c.AckWait, c.MaxDeliver, c.InactiveThreshold = 0, 0, 0

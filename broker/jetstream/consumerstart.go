@@ -32,9 +32,9 @@ func (s *stream) newStart(config *api.ConsumerConfig) *consumerStart {
 // step reports whether apply needs little time now.
 func (p *consumerStart) step() (done bool) {
 	s, f := p.stream, p.config.Filter()
-	switch budget := s.engine.meter.Step(); {
+	switch budget := s.meter.Step(); {
 	case p.lasts != nil:
-		return p.lasts.Step(budget) && (!s.storesConsumer(p.config) || p.encodedLasts.step(p.lasts.Seqs, s.engine.meter))
+		return p.lasts.Step(budget) && (!s.storesConsumer(p.config) || p.encodedLasts.step(p.lasts.Seqs, s.meter))
 	case p.config.DeliverPolicy == api.DeliverLast && len(f) > 0:
 		return s.stored.PrepareLast(f, budget)
 	}

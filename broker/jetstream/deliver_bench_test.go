@@ -18,7 +18,7 @@ func BenchmarkDeliverAndAck(b *testing.B) {
 	b.ReportAllocs()
 	for n := 0; b.Loop(); n++ {
 		e.handleOp(msg)
-		e.now++
+		e.clock.Now++
 		e.runTimers()
 		i := bytes.Index(e.out.Data, []byte("$JS.ACK."))
 		if i < 0 {

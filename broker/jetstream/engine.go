@@ -5,7 +5,6 @@ package jetstream
 import (
 	"bytes"
 	"crypto/rand"
-	"fmt"
 	"math"
 	"strconv"
 	"strings"
@@ -14,7 +13,6 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
-	"vigil/broker/jetstream/internal/output"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
@@ -30,8 +28,8 @@ type sharedState struct {
 	engines   []*engine
 	// maxPayload returns the broker's max_payload, in bytes.
 	maxPayload func() int
-	// warn logs a warning. It can be nil.
-	warn func(text string, args ...any)
+	// logWarning logs a warning. It can be nil.
+	logWarning func(text string, args ...any)
 	// undecodable reports a stream whose stored configuration cannot be decoded.
 	undecodable func(storedName string, err error)
 	// changedStreams has the streams that may have stored or removed messages since updateAllUsage has measured them.
@@ -51,6 +49,7 @@ type sharedState struct {
 // changes are committed.
 type engine struct {
 	*sharedState
+	*environment
 	account Account
 	// limits are Config.Limits, with the account's MaxAckPending if that is lower.
 	limits api.Limits
@@ -58,7 +57,6 @@ type engine struct {
 	accountUsage byteUsage
 	// reserved is the sum of stream.reserved for the account's streams.
 	reserved     byteUsage
-	domain       string
 	quotedDomain string // as a JSON string
 	// findSubscriber returns the ID of the client that subscribes to a subject, or 0. Set needsAck
 	// if that client will get a message that it must ack. See Subscriber of [service.Account].
@@ -69,10 +67,6 @@ type engine struct {
 	findListener func(subject []byte, queue string, needsAck bool) uint64
 	serverName   string // the broker's name, see the method cluster
 
-	meter       *store.Meter
-	now         int64 // time on the monotonic clock, see monotonic
-	clockOffset int64 // wall clock minus monotonic clock, in nanoseconds
-	out         output.Buffer
 	ackNumbers  [5]decimalWriter
 	longAnswers []longAnswer // output that is not in out
 	streams     map[string]*stream
@@ -95,8 +89,6 @@ type engine struct {
 	// subjectChanges is incremented whenever the subjects of a stream may have changed. A push
 	// consumer then calls streamsOf again, see pushState.streams.
 	subjectChanges uint64
-	timers         timers
-	queues         queues
 	stale          staleClients
 	// transfers has the backups and restores that are in progress.
 	transfers map[*transfer]struct{}
@@ -109,55 +101,49 @@ type engine struct {
 	message    store.Message      // see consumerEnv.message
 	// requests and errors count the requests to the API, and those that failed.
 	requests, errors uint64
-	randomName       func() string
-	// stopping is set by stop. flushed is set later, when the broker has read all output.
-	stopping, flushed bool
+	// flushed is set after stop, when the broker has read all output.
+	flushed bool
 }
 
 // newEngine returns an engine without streams.
 func (s *sharedState) newEngine(account Account, domain string, subscriber func([]byte, bool) uint64, now int64) *engine {
-	e := &engine{sharedState: s, account: account, domain: domain, quotedDomain: api.Quote(domain), findSubscriber: subscriber, now: now, meter: s.memory.Meter(),
-		randomName: func() string { return rand.Text()[:12] }, streams: make(map[string]*stream), streamBySID: make(map[string]streamSubscription),
+	env := &environment{accountName: account.Name, domain: domain, meter: s.memory.Meter(), clock: clock.Clock{Now: now},
+		warn: s.logWarning, randomName: func() string { return rand.Text()[:12] }}
+	if env.warn == nil {
+		env.warn = func(string, ...any) {}
+	}
+	e := &engine{sharedState: s, account: account, quotedDomain: api.Quote(domain), findSubscriber: subscriber, environment: env,
+		streams: make(map[string]*stream), streamBySID: make(map[string]streamSubscription),
 		listeners: make(map[string]func(*wire.Op)), localReaders: make(map[string]map[*localReader]bool), transfers: make(map[*transfer]struct{}),
 		mirrors: make(map[string][]*copier), unreadable: make(map[string]*stream)}
 	e.findListener = func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) }
-	e.timers = newTimers()
-	e.queues = queues{byName: make(map[string]*queue)}
+	e.scheduler = newScheduler(&e.clock, e.meter, &e.out, e.hasStream)
 	e.out.Dropped = e.dropWarner()
 	e.stale.unhandled = make(map[*stream][]map[uint64]bool)
 	e.stale.timer = timer{at: math.MaxInt64, run: e.runStaleClients}
-	e.timers.add(&e.stale.timer)
+	e.scheduler.add(&e.stale.timer)
 	s.engines = append(s.engines, e)
 	return e
 }
 
 // setTime sets the time for the next calls.
 func (e *engine) setTime(t time.Time) {
-	e.now = clock.Monotonic(t)
-	e.setClockOffset(t.UnixNano() - e.now)
+	e.clock.Now = clock.Monotonic(t)
+	e.setClockOffset(t.UnixNano() - e.clock.Now)
 }
 
 // setClockOffset sets the difference between the wall clock and the monotonic clock. If it changes
 // by more than a second, the wall clock was set. Then the engine checks at once which messages and
 // schedules are due.
 func (e *engine) setClockOffset(offset int64) {
-	jumped := time.Duration(offset-e.clockOffset).Abs() > time.Second
-	e.clockOffset = offset
+	jumped := time.Duration(offset-e.clock.Offset).Abs() > time.Second
+	e.clock.Offset = offset
 	if !jumped {
 		return
 	}
 	for _, s := range e.streams {
-		e.timers.set(&s.expiry, e.now)
+		e.scheduler.set(&s.expiry, e.clock.Now)
 	}
-}
-
-// wallTime converts a time on the monotonic clock to the wall clock. 0 means that there is no time,
-// and stays 0.
-func (e *engine) wallTime(at int64) int64 {
-	if at == 0 {
-		return 0
-	}
-	return at + e.clockOffset
 }
 
 // storedName returns the name of a stream in the store: <account>/<stream>. Stream names contain no
@@ -173,8 +159,7 @@ func splitStoredName(storedName string) (account, stream string) {
 // stop ends all pull requests, because the broker stops. It also sends a PING. The broker's PONG
 // shows that the broker has read all output before it.
 func (e *engine) stop() {
-	e.stopping = true // no further timer runs
-	e.finishOperations()
+	e.scheduler.stop()
 	for _, s := range e.streams {
 		for _, c := range s.consumers.byName {
 			c.pull.endRequests(e.newEnv(s), "409 Server Shutdown")
@@ -221,8 +206,8 @@ func (e *engine) handleOp(op *wire.Op) {
 		return
 	case wire.Msg, wire.HMsg:
 	default:
-		if e.stopping && op.Kind == wire.Pong { // the answer to the PING of stop
-			e.finishOperations()
+		if e.scheduler.isStopped() && op.Kind == wire.Pong { // the answer to the PING of stop
+			e.scheduler.finishOperations()
 			e.flushed = true
 		}
 		return
@@ -243,25 +228,7 @@ func (e *engine) handleOp(op *wire.Op) {
 			e.refuseLateMessage(op)
 		}
 	}
-	e.relieve()
-}
-
-// cloneOp copies a message out of the read buffer. size is the approximate memory for a task that keeps it.
-func cloneOp(op *wire.Op) (clone *wire.Op, size int) {
-	clone = &wire.Op{Kind: op.Kind, SID: bytes.Clone(op.SID), Subject: bytes.Clone(op.Subject), Reply: bytes.Clone(op.Reply), Content: bytes.Clone(op.Content), HeaderLen: op.HeaderLen}
-	return clone, taskOverhead + len(op.Subject) + len(op.Reply) + len(op.Content)
-}
-
-// handleInTurn calls handle for a message, now or in its turn.
-func (q *queue) handleInTurn(op *wire.Op, handle func(*wire.Op)) {
-	if q.isOpen() {
-		q.begin()
-		handle(op)
-		q.end()
-		return
-	}
-	clone, size := cloneOp(op)
-	q.wait(task{size: size, step: once(func() { handle(clone) })})
+	e.scheduler.relieve()
 }
 
 type streamSubscription struct {
@@ -296,7 +263,7 @@ func (e *engine) handleFlowControl(op *wire.Op) {
 	if len(names) < 2 || isNoResponders(op) {
 		return
 	}
-	e.queueOf(names[0]).handleInTurn(op, func(op *wire.Op) {
+	e.scheduler.queueOf(names[0]).handleInTurn(op, func(op *wire.Op) {
 		if s := e.streams[names[0]]; s != nil && s.consumers.byName[names[1]] != nil {
 			c := s.consumers.byName[names[1]]
 			c.handleFlowControl(e.newEnv(s), string(op.Subject), op.Header())
@@ -320,7 +287,7 @@ func (e *engine) handleAck(op *wire.Op) {
 		s.queue.end()
 		return
 	}
-	e.queueOf(string(a.stream)).handleInTurn(op, func(op *wire.Op) {
+	e.scheduler.queueOf(string(a.stream)).handleInTurn(op, func(op *wire.Op) {
 		a, _ := parseAck(op.Subject)
 		e.applyAck(e.streams[string(a.stream)], &a, op)
 	})
@@ -347,22 +314,14 @@ func (e *engine) applyAck(s *stream, a *ackSubject, op *wire.Op) {
 	e.wake(c)
 }
 
-// noResponders sends the status 503, which the broker sends for a subject without subscriptions.
-// Clients expect it when a consumer does not exist.
-func (e *engine) noResponders(reply []byte) { e.out.Status(reply, "503", "") }
-
-func isNoResponders(op *wire.Op) bool {
-	return op.HeaderLen > 0 && strings.HasPrefix(string(op.Header()), "NATS/1.0 503")
-}
-
 // newEnv returns the consumerEnv for a call of one of the stream's consumers.
 func (e *engine) newEnv(s *stream) *consumerEnv {
-	return &consumerEnv{now: e.now, meter: e.meter, stream: s, source: s.stored, message: &e.message, out: &e.out, ackNumbers: &e.ackNumbers, findSubscriber: e.findSubscriber, findListener: e.findListener,
-		clockOffset: e.clockOffset, subjectChanges: e.subjectChanges, consumerHost: e}
+	return &consumerEnv{now: e.clock.Now, meter: e.meter, stream: s, source: s.stored, message: &e.message, out: &e.out, ackNumbers: &e.ackNumbers, findSubscriber: e.findSubscriber, findListener: e.findListener,
+		clockOffset: e.clock.Offset, subjectChanges: e.subjectChanges, consumerHost: e}
 }
 
 // wake makes the next call of runTimers run a consumer.
-func (e *engine) wake(c *streamConsumer) { e.timers.setBy(&c.timer, e.now) }
+func (e *engine) wake(c *streamConsumer) { e.scheduler.setBy(&c.timer, e.clock.Now) }
 
 // saveChanges stages a consumer's changes in the store. It also deletes the messages that are no
 // longer needed after these changes.
@@ -405,9 +364,9 @@ func (e *engine) runConsumer(c *streamConsumer) (next int64) {
 		return math.MaxInt64
 	}
 	switch inactive := c.isInactive(env); {
-	case inactive && c.stream.queue.inputs > 0 && !c.spared: // a pull request may be among the waiting input
+	case inactive && c.stream.queue.inputsWaiting() > 0 && !c.spared: // a pull request may be among the waiting input
 		c.spared = true
-		return e.now + 2 // later than a timer that has more to do, so it waits for that input
+		return e.clock.Now + 2 // later than a timer that has more to do, so it waits for that input
 	case inactive:
 		e.removeConsumer(c, consumerDeleted)
 		return math.MaxInt64
@@ -421,66 +380,14 @@ func (e *engine) runConsumer(c *streamConsumer) (next int64) {
 	return next
 }
 
-// maxOutput limits the output that is collected before it is sent, in bytes. The acks of publishers
-// wait behind it.
-const maxOutput = 512 << 10
+// hasStream reports whether a served, unreadable or suspended stream has the name.
+func (e *engine) hasStream(name string) bool {
+	return e.subjectOwner(name) != nil || e.suspended[name] != nil
+}
 
-const (
-	// maxTimerWork limits the work of runTimers, apart from that of its last timer.
-	maxTimerWork = 2 * store.Millisecond
-	// timerWork is the work for a timer, apart from the work that the meter counts anyway.
-	timerWork = 40
-)
-
-// runTimers runs the timers that are due, and returns the time of the next one. It leaves some for its next call if
-// they have much work.
+// runTimers runs the timers that are due, and returns the time of the next one.
 func (e *engine) runTimers() (next int64) {
-	if e.stopping {
-		return math.MaxInt64
-	}
-	for budget := e.meter.Budget(maxTimerWork); !budget.Spent() && len(e.out.Data) < maxOutput && e.timers.next() <= e.now; {
-		e.meter.Add(timerWork)
-		e.runInTurn(e.timers.heap.At(0))
-		e.relieve()
-	}
-	e.queues.round++
+	next = e.scheduler.runTimers()
 	e.message = store.Message{} // must not keep a chunk in memory
-	return e.timers.next()
-}
-
-// runInTurn runs a timer that is due, now or after the operations that its owner already has.
-func (e *engine) runInTurn(t *timer) {
-	e.timers.set(t, math.MaxInt64)
-	var q *queue
-	if t.owner != "" {
-		q = e.queues.byName[t.owner]
-	}
-	switch {
-	case q == nil:
-		e.runTimer(t)
-	case q.isIdle():
-		q.begin()
-		e.runTimer(t)
-		q.end()
-	case !t.queued:
-		q.waitToRun(t)
-	}
-}
-
-func (e *engine) runTimer(t *timer) {
-	e.timers.set(t, math.MaxInt64) // stopped while it runs
-	at := max(t.run(), e.now+1)    // if it is due again, the other timers run first
-	e.timers.set(t, min(at, t.at)) // run may have set an earlier time, for example with wake
-}
-
-// dropWarner returns a function for output.dropped. It logs at most one warning in 10 s.
-func (e *engine) dropWarner() func(target []byte, cause string) {
-	var count int
-	next := e.now
-	return func(target []byte, cause string) {
-		if count++; e.warn != nil && e.now >= next {
-			next = clock.After(e.now, 10*time.Second)
-			e.warn("a message of the streams is not sent", "cause", cause, "to", fmt.Sprintf("%.200s", target), "dropped", count, "account", e.account.Name)
-		}
-	}
+	return next
 }

@@ -139,7 +139,7 @@ func (b *fastBatch) handlePing(number uint64, reply []byte) {
 // skipTo reports a gap before the message with a number. It ends the batch and returns false, unless
 // the batch may continue with that message.
 func (b *fastBatch) skipTo(number uint64, reply []byte) bool {
-	b.stream.engine.out.Respond(reply, nil, fmt.Appendf(nil, `{"type":"gap","last_seq":%d,"seq":%d}`, b.last+1, number))
+	b.stream.out.Respond(reply, nil, fmt.Appendf(nil, `{"type":"gap","last_seq":%d,"seq":%d}`, b.last+1, number))
 	if !b.allowsGaps || number <= b.last {
 		b.end(reply, false)
 		return false
@@ -161,7 +161,7 @@ func (b *fastBatch) store(msg *newMessage, reply []byte, isLast bool) *api.Error
 		delete(s.batches.fast, b.id)
 		return err
 	case err != nil:
-		s.engine.out.Respond(reply, nil, fmt.Appendf(nil, `{"type":"err","seq":%d,"error":%s}`, b.last, api.Encode(err)))
+		s.out.Respond(reply, nil, fmt.Appendf(nil, `{"type":"err","seq":%d,"error":%s}`, b.last, api.Encode(err)))
 		if isLast || !b.allowsGaps {
 			b.last--
 			b.end(reply, false)

@@ -31,7 +31,7 @@ func newFeatureTest(t *testing.T, config string) *featureTest {
 
 func openFeatureTest(t *testing.T, path string) *featureTest {
 	r := &featureTest{testEngine: newTestEngine(t)}
-	r.engine.setClockOffset(noon.UnixNano() - r.engine.now)
+	r.engine.setClockOffset(noon.UnixNano() - r.engine.clock.Now)
 	if path != "" {
 		var err error
 		if r.dir, err = store.Dir(path); err != nil {
@@ -69,8 +69,8 @@ func (r *featureTest) restart(pause time.Duration) {
 		r.must(err)
 	}
 	old.engines = nil
-	r.engine = old.newEngine(old.account, "", old.findSubscriber, old.now+int64(pause))
-	r.engine.clockOffset = old.clockOffset
+	r.engine = old.newEngine(old.account, "", old.findSubscriber, old.clock.Now+int64(pause))
+	r.engine.clock.Offset = old.clock.Offset
 	r.engine.restore(r.engine.disk)
 	r.engine.restore(r.engine.memory)
 	r.run()
@@ -95,7 +95,7 @@ func (r *featureTest) has(want ...string) {
 		got = append(got, fmt.Sprintf("%s=%s%s", m.Subject, m.Payload, headers(m.Header).get(headerMarkerReason)))
 	}
 	if !slices.Equal(got, want) {
-		r.t.Errorf("after %v: %q, want %q", time.Duration(r.engine.wallTime(r.engine.now)-noon.UnixNano()).Round(time.Millisecond), got, want)
+		r.t.Errorf("after %v: %q, want %q", time.Duration(r.engine.clock.Wall()-noon.UnixNano()).Round(time.Millisecond), got, want)
 	}
 }
 

@@ -23,9 +23,9 @@ func (e *engine) addStream(config api.StreamConfig, created time.Time, stored *s
 
 // newStream returns a stream with its stored message IDs and due times. The engine does not serve it yet.
 func (e *engine) newStream(config api.StreamConfig, created time.Time, stored *store.Stream) *stream {
-	s := &stream{engine: e, config: config, created: created, stored: stored, quotedName: api.Quote(config.Name), sids: make(map[string]string), consumers: newConsumerIndex(e.meter)}
+	s := &stream{engine: e, environment: e.environment, config: config, created: created, stored: stored, quotedName: api.Quote(config.Name), sids: make(map[string]string), consumers: newConsumerIndex(e.meter)}
 	stored.OnRemoved(s.messageRemoved)
-	s.duplicates = msgids.Load(stored, config.Storage == api.StorageMemory, e.now, e.clockOffset)
+	s.duplicates = msgids.Load(stored, config.Storage == api.StorageMemory, e.clock.Now, e.clock.Offset)
 	s.lastMsgID = s.duplicates.IdOf(stored.State().Last)
 	s.loadDueTimes()
 	s.batches = batches{make(map[string]*atomicBatch), make(map[string]*fastBatch)}
@@ -36,16 +36,16 @@ func (e *engine) newStream(config api.StreamConfig, created time.Time, stored *s
 // serveStream makes a result of newStream available to clients.
 func (e *engine) serveStream(s *stream) {
 	config := &s.config
-	s.queue = e.queueOf(config.Name)
-	s.queue.inputWork = new(roundWork)
+	s.queue = e.scheduler.queueOf(config.Name)
+	s.queue.claim()
 	if old := e.suspended[config.Name]; old != nil { // the store was opened again: the stream still has its subscriptions
 		s.sids = old.sids
 		for _, sid := range s.sids {
 			e.streamBySID[sid] = streamSubscription{sid, s}
 		}
 	}
-	s.expiry = timer{at: e.now, run: s.runDue, owner: config.Name}
-	e.timers.add(&s.expiry)
+	s.expiry = timer{at: e.clock.Now, run: s.runDue, owner: config.Name}
+	e.scheduler.add(&s.expiry)
 	e.streams[config.Name] = s
 	s.reserve(config.MaxBytes)
 	s.usageChanged()
@@ -94,7 +94,7 @@ func (s *stream) limitsTask() task {
 		if limits == s.stored.Limits() {
 			return true
 		}
-		if !trim(s.engine.meter.Step()) {
+		if !trim(s.meter.Step()) {
 			return false
 		}
 		s.saveConfig(limits)

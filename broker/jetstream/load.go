@@ -15,7 +15,7 @@ func (e *engine) restore(from *store.Store) {
 		return
 	}
 	for name, st := range from.Streams() {
-		if account, _ := splitStoredName(name); account != e.account.Name {
+		if account, _ := splitStoredName(name); account != e.accountName {
 			continue
 		}
 		saved, ok := e.decodeStream(st)
@@ -46,7 +46,7 @@ func (e *engine) restore(from *store.Store) {
 			c := s.addConsumer(saved)
 			c.stored = stored
 			state, changes := c.attach()
-			c.restore(state, changes, e.now, e.clockOffset)
+			c.restore(state, changes, e.clock.Now, e.clock.Offset)
 			e.wake(c)
 		}
 		if s.stopped {

@@ -129,7 +129,7 @@ func TestSweepOfOneConsumer(t *testing.T) {
 		s.add(&newMessage{subject: fmt.Append(nil, "s.", min(1, i/3))}, "", 1)
 	}
 	r.pullFrom(0, 1)
-	if r.engine.handleOp(opOf("CONSUMER.DELETE.S.c0", "")); r.engine.hasLongWork() || s.stored.State().Messages != longStream-3 {
+	if r.engine.handleOp(opOf("CONSUMER.DELETE.S.c0", "")); r.engine.scheduler.hasLongWork() || s.stored.State().Messages != longStream-3 {
 		t.Errorf("after one step, the sweep continues or %d messages are left, want %d", s.stored.State().Messages, longStream-3)
 	}
 }
@@ -140,7 +140,7 @@ func TestPurgeOfOneSubject(t *testing.T) {
 	r.addConsumers(2, `"filter_subject":"s.%d"`)
 	r.send("1:S", "s.0", "", "")
 	r.engine.handleOp(opOf("STREAM.PURGE.S", `{"filter":"s.0"}`))
-	if c := r.engine.streams["S"].consumers.byName; c["c0"].timer.index < 0 || c["c1"].timer.index >= 0 {
+	if c := r.engine.streams["S"].consumers.byName; !r.isSet(&c["c0"].timer) || r.isSet(&c["c1"].timer) {
 		t.Error("want only the consumer of s.0 to be woken")
 	}
 }
@@ -154,7 +154,7 @@ func TestPurgeWakesInSteps(t *testing.T) {
 	r.send("1:S", "s."+last.name[1:], "", "")
 	r.send(sidAPI, api.Prefix+"CONSUMER.MSG.NEXT.S."+last.name, "inbox", "1")
 	r.engine.handleOp(opOf("STREAM.PURGE.S", ""))
-	if last.unacked.len() != 1 || last.timer.at <= r.engine.now {
+	if last.unacked.len() != 1 || last.timer.at <= r.engine.clock.Now {
 		t.Error("one step has updated or woken the last consumer")
 	}
 	r.engine.handleOp(opOf("CONSUMER.DELETE.S."+all[len(all)-2].name, ""))
@@ -163,7 +163,7 @@ func TestPurgeWakesInSteps(t *testing.T) {
 	if len(answers) != 3 || !strings.Contains(answers[2], `"num_ack_pending":0,`) {
 		t.Errorf("%q, want a consumer without unacked messages in the last answer", answers)
 	}
-	if last.cleared || all[len(all)-2].timer.index >= 0 {
+	if last.cleared || r.isSet(&all[len(all)-2].timer) {
 		t.Error("the last consumer was not saved, or the deleted one has run")
 	}
 }
@@ -234,11 +234,11 @@ func TestStaleClientsShareAPass(t *testing.T) {
 		}
 		r.pull("inbox", fmt.Sprint(unackedPerStep))
 	}
-	q := r.engine.streams["S"].queue
 	for id := range uint64(clients - 1) {
 		r.engine.clientDied(id + 1)
-		if next := r.engine.runStaleClients(); next != math.MaxInt64 || len(q.waiting) > 1 {
-			t.Errorf("client %d: the round waits, or there are %d further passes", id+1, len(q.waiting))
+		next := r.engine.runStaleClients()
+		if shared := len(r.engine.stale.unhandled[r.engine.streams["S"]]); next != math.MaxInt64 || shared != int(id+1) {
+			t.Errorf("client %d: the round waits, or only %d clients share the pass", id+1, shared)
 		}
 	}
 	if r.run(); len(r.state().redeliveries) != (clients-1)*unackedPerStep {

@@ -106,12 +106,12 @@ func (c *comparison) killDuring(ops []clientOp) {
 }
 
 // waitingInputs returns the number of messages for S whose operation has not begun.
-func (d *diskEngine) waitingInputs() int { return d.streams["S"].queue.inputs }
+func (d *diskEngine) waitingInputs() int { return d.streams["S"].queue.inputsWaiting() }
 
 // startExpiry makes the stream S remove the messages that expire within a time, before it gets further input.
 func (d *diskEngine) startExpiry(duration time.Duration) {
-	d.now += int64(duration)
-	d.runInTurn(&d.streams["S"].expiry)
+	d.clock.Now += int64(duration)
+	d.scheduler.runInTurn(&d.streams["S"].expiry)
 }
 
 // Random operations give the same answers and the same state with the smallest budget for a step as without a limit. That
@@ -191,14 +191,15 @@ func TestComparisonFindsOvertaking(t *testing.T) {
 	}
 	c.add("s.0.1", "Nats-Rollup: sub\r\n", "")
 	c.send(c.take())
-	q := c.tested.streams["S"].queue
-	rollUp := q.unfinished
-	for range 5 {
+	s := c.tested.streams["S"]
+	own := s.queue
+	for i := range 5 {
 		c.add("s.0.2", "", "")
-		q.unfinished, *q.inputWork = nil, roundWork{}
+		s.queue = c.tested.scheduler.queueOf(fmt.Sprint("another", i)) // the message does not wait for the roll-up
+		s.queue.claim()
 		c.send(c.take())
 	}
-	q.unfinished = rollUp
+	s.queue = own
 	if problem := c.compare(); problem == "" {
 		t.Error("the messages have removed others, and the comparison has not found it")
 	}

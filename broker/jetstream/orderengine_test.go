@@ -104,16 +104,12 @@ func (d *diskEngine) receiveOne(op clientOp, sid string) {
 func (d *diskEngine) round() (more bool) {
 	d.runTimers()
 	d.commit()
-	var all []*timer
-	for i := range d.timers.heap.Len() {
-		all = append(all, d.timers.heap.At(i))
-	}
-	for _, t := range all {
-		if t.at == d.now+1 { // the engine expects the clock to advance between rounds
-			d.timers.set(t, d.now)
+	for _, t := range d.scheduler.allTimers() {
+		if t.at == d.clock.Now+1 { // the engine expects the clock to advance between rounds
+			d.scheduler.set(t, d.clock.Now)
 		}
 	}
-	return d.timers.next() <= d.now
+	return d.scheduler.next() <= d.clock.Now
 }
 
 // settle runs the timers until none is due. It returns the number of rounds.
@@ -128,11 +124,11 @@ func (d *diskEngine) settle() (rounds int) {
 
 // sleep moves the time forward, and runs each timer at its time.
 func (d *diskEngine) sleep(duration time.Duration) {
-	end := d.now + int64(duration)
-	for d.settle(); d.timers.next() <= end; d.settle() {
-		d.now = d.timers.next()
+	end := d.clock.Now + int64(duration)
+	for d.settle(); d.scheduler.next() <= end; d.settle() {
+		d.clock.Now = d.scheduler.next()
 	}
-	d.now = end
+	d.clock.Now = end
 }
 
 // commit commits the changes, and then adds the output to sent.
@@ -159,7 +155,7 @@ func (d *diskEngine) commit() {
 // afterKill returns the engine that starts if this one is killed after its next commit. This one can continue.
 func (d *diskEngine) afterKill() *diskEngine {
 	d.commit()
-	next := openDiskEngine(d.t, d.files.clone(d.t), d.meter.FixedBudget, d.now)
+	next := openDiskEngine(d.t, d.files.clone(d.t), d.meter.FixedBudget, d.clock.Now)
 	next.sent = maps.Clone(d.sent)
 	return next
 }
@@ -172,7 +168,7 @@ func (d *diskEngine) afterStop() *diskEngine {
 	if err := d.disk.Close(); err != nil {
 		d.t.Fatal(err)
 	}
-	next := openDiskEngine(d.t, d.files, d.meter.FixedBudget, d.now)
+	next := openDiskEngine(d.t, d.files, d.meter.FixedBudget, d.clock.Now)
 	next.sent = d.sent
 	return next
 }

@@ -200,7 +200,7 @@ func (g *opGenerator) putConsumer(name string, existing *streamConsumer) {
 	case api.DeliverFromSeq:
 		config.OptStartSeq = g.startSeq()
 	case api.DeliverFromTime:
-		config.OptStartTime = new(clock.UnixTime(g.shown.now - g.Int64N(3e9)))
+		config.OptStartTime = new(clock.UnixTime(g.shown.clock.Now - g.Int64N(3e9)))
 	}
 	if g.withRedeliveries && config.AckPolicy != api.AckNone {
 		config.AckWait, config.MaxDeliver = 1700e6, pickOne(g, 0, 2)

@@ -16,7 +16,7 @@ func TestRestoredScheduleWithAnInvalidTarget(t *testing.T) {
 			r, warnings := newTransferEngine(t), 0
 			r.engine.warn = func(string, ...any) { warnings++ }
 			entries := entriesOf(t, `{"messages":1,"first_seq":1,"last_seq":1}`, func(w *archive.Writer) {
-				w.Message(&archive.Message{Seq: 1, Time: r.engine.wallTime(r.engine.now), Subject: []byte("b"), Payload: []byte("text"),
+				w.Message(&archive.Message{Seq: 1, Time: r.engine.clock.Wall(), Subject: []byte("b"), Payload: []byte("text"),
 					Header: []byte("NATS/1.0\r\nNats-Schedule: @every 1s\r\n" + header + "\r\n")})
 			})
 			r.expectParts("restore", r.restore(`,"allow_msg_schedules":true`, compress(entries), 1000), `"messages":1`)

@@ -47,7 +47,7 @@ func (s *stream) checkFiltersAreFree(f store.Filter, existing *streamConsumer) *
 		f, errOverlap = store.Filter{">"}, api.Errorf(400, 10099, "multiple non-filtered consumers not allowed on workqueue stream")
 	}
 	var count subject.Comparisons
-	defer api.MeterComparisons(s.engine.meter, &count)
+	defer api.MeterComparisons(s.meter, &count)
 	candidates := make(map[string]bool)
 	for _, pattern := range f {
 		subject.SearchOverlapping(&s.consumers.byFilter, pattern, &count, func(found selection) {

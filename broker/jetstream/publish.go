@@ -147,7 +147,7 @@ func (e *engine) storeMessage(s *stream, msg *newMessage) (seq uint64, duplicate
 		return first, first > 0, err
 	}
 	before := s.stored.Savepoint()
-	seq = s.add(msg, id, e.wallTime(e.now))
+	seq = s.add(msg, id, e.clock.Wall())
 	return seq, false, s.checkStored(before)
 }
 
@@ -181,7 +181,7 @@ func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
 	}
 	s.lastMsgID = id
 	if id != "" && s.config.Duplicates > 0 {
-		s.duplicates.Add(id, m.Seq, e.now, e.wallTime(e.now), s.config.Storage == api.StorageMemory)
+		s.duplicates.Add(id, m.Seq, e.clock.Now, e.clock.Wall(), s.config.Storage == api.StorageMemory)
 	}
 	e.measure(s) // before the next message of any stream is checked, which can be the republished one
 	if reserved && s.config.AllowRollup {
@@ -198,12 +198,12 @@ func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
 func (s *stream) track(m *store.Message, reserved bool) {
 	e := s.engine
 	if s.config.MaxAge > 0 { // the time of a copied message can be in the past or in the future
-		s.wakeAt(min(e.monotonicTime(clock.After(m.Time, s.config.MaxAge)), clock.After(e.now, s.config.MaxAge)))
+		s.wakeAt(min(e.clock.ToMonotonic(clock.After(m.Time, s.config.MaxAge)), e.clock.In(s.config.MaxAge)))
 	}
 	if reserved {
 		s.trackTTL(m)
 		s.trackSchedule(m)
-		s.wakeAt(e.monotonicTime(min(s.ttls.First().At, s.schedules.First().At)))
+		s.wakeAt(e.clock.ToMonotonic(min(s.ttls.First().At, s.schedules.First().At)))
 	}
 }
 

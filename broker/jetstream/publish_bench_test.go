@@ -23,7 +23,7 @@ func BenchmarkPublish(b *testing.B) {
 	for i := 1; b.Loop(); i++ {
 		e.handleOp(op)
 		if i%messagesPerRead == 0 { // as the session does after each read
-			e.now++
+			e.clock.Now++
 			e.runTimers()
 			e.out.Data = e.out.Data[:0]
 			_ = e.memory.Take()
@@ -80,7 +80,7 @@ func BenchmarkDeliver(b *testing.B) {
 		}
 		if i%batch == 0 {
 			e.handleOp(pull)
-			e.now++
+			e.clock.Now++
 			e.runTimers()
 			if n := r.state().delivered.consumer; n != uint64(i%stored+batch) {
 				b.Fatalf("%d messages were delivered, want %d", n, i%stored+batch)

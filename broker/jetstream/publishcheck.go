@@ -118,7 +118,7 @@ func (s *stream) checkHeaders(msg *newMessage) (id string, first uint64, err *ap
 		return "", 0, err
 	}
 	if id = string(h.get(headerMsgID)); id != "" {
-		s.duplicates.Forget(s.engine.now-int64(s.config.Duplicates), s.engine.meter)
+		s.duplicates.Forget(s.clock.Now-int64(s.config.Duplicates), s.meter)
 		if first = s.duplicates.SeqOf(id); first > 0 {
 			return id, first, nil
 		}

@@ -15,7 +15,7 @@ func (s *stream) preparePublish(op *wire.Op) bool {
 	if op.HeaderLen == 0 { // most messages
 		return s.prepareStore(op.Subject)
 	}
-	h, budget := headers(op.Header()), s.engine.meter.Step()
+	h, budget := headers(op.Header()), s.meter.Step()
 	expects := bytes.Contains(h, []byte(expectedSubjectSeq))
 	switch {
 	case expects && h.has(expectedSubject) && !s.stored.PrepareLast(store.Filter{string(h.get(expectedSubject))}, budget):
@@ -35,5 +35,5 @@ func (s *stream) needsPrevious() bool {
 
 // prepareStore does a step of the search that storeMessage needs for a subject. It returns true if that is done.
 func (s *stream) prepareStore(subject []byte) bool {
-	return !s.needsPrevious() || s.stored.PrepareLastOf(s.storedSubject(subject), s.engine.meter.Step())
+	return !s.needsPrevious() || s.stored.PrepareLastOf(s.storedSubject(subject), s.meter.Step())
 }

@@ -56,7 +56,7 @@ func (p *purge) task() task {
 // step reports whether the purge is complete.
 func (p *purge) step() (done bool) {
 	phases := [...]func(*purge, store.Budget) (done bool){(*purge).narrow, (*purge).countKept, (*purge).remove, (*purge).notify}
-	for budget := p.stream.engine.meter.Step(); p.phase < purgeDone; p.phase++ {
+	for budget := p.stream.meter.Step(); p.phase < purgeDone; p.phase++ {
 		if !phases[p.phase](p, budget) {
 			return false
 		}
@@ -112,7 +112,7 @@ func (p *purge) remove(budget store.Budget) (done bool) {
 		}
 	}
 	p.unnotified = slices.Collect(s.consumers.overlapping(pattern))
-	s.engine.meter.Add(len(p.unnotified) / visitsPerWork)
+	s.meter.Add(len(p.unnotified) / visitsPerWork)
 	return true
 }
 

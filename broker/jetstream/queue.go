@@ -1,11 +1,13 @@
 package jetstream
 
 import (
+	"bytes"
 	"math"
 	"slices"
 
 	"vigil/broker/internal/store"
-	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/output"
+	"vigil/internal/wire"
 )
 
 // queue makes the operations of one stream take effect in order, and completely. An operation begins only when the
@@ -15,8 +17,8 @@ import (
 // A queue belongs to the name of a stream, because an operation can delete or create the stream. The requests that name
 // no stream have the queue with the empty name.
 type queue struct {
-	engine *engine
-	name   string
+	scheduler *scheduler
+	name      string
 	// running is set while the engine executes code of an operation.
 	running bool
 	// added has the tasks that the running code has added, in order. They come before all others.
@@ -38,21 +40,6 @@ type queue struct {
 	inputsWork int
 }
 
-// task is a part of an operation.
-type task struct {
-	// step does about a millisecond of work, and reports whether the task is done. Tasks that it adds are
-	// completed before its next call.
-	step func() (done bool)
-	// If stream is not nil and is no longer served, the task ends with a call of fail, which can be nil.
-	stream *stream
-	fail   func(*api.Error)
-	// record has what a restart needs to complete the task. It is nil if the task changes nothing on disk, or
-	// changes everything in its last step. storedAs is the name of the record, once it is stored.
-	record   *taskRecord
-	storedAs string
-	size     int // the approximate memory for a message that the task keeps, in bytes
-}
-
 const (
 	// maxInputWork limits the work for a stream's input in one round, and for a step of its queue. It is enough for one
 	// read of small messages, unless they are costly.
@@ -68,49 +55,6 @@ const (
 	taskWork = 4
 )
 
-// queues has the queues of an engine.
-type queues struct {
-	// byName has the queue of each stream, and other queues while they have tasks.
-	byName map[string]*queue
-	// scheduled is the number of queues in which that field is set.
-	scheduled int
-	// round counts the calls of runTimers.
-	round uint64
-	// otherInput is queue.inputWork for all names without a stream. firstSteps is the work of the first steps that did
-	// not complete their operation.
-	otherInput, firstSteps roundWork
-	waitingBytes           int
-	overfull               []*queue // these may be above a limit, see relieve
-}
-
-// roundWork is work that was done in one round.
-type roundWork struct {
-	round uint64
-	work  int
-}
-
-func (w *roundWork) add(e *engine, work int) {
-	if w.round != e.queues.round {
-		*w = roundWork{round: e.queues.round}
-	}
-	w.work += work
-}
-
-func (w *roundWork) isSpent(e *engine) bool {
-	return w.round == e.queues.round && w.work >= e.meter.Limit(maxInputWork)
-}
-
-// queueOf returns the queue for the name of a stream. The caller must pass an operation to it.
-func (e *engine) queueOf(name string) *queue {
-	q := e.queues.byName[name]
-	if q == nil {
-		q = &queue{engine: e, name: name, inputWork: &e.queues.otherInput}
-		q.timer = timer{at: math.MaxInt64, index: -1, run: q.runStep}
-		e.queues.byName[name] = q
-	}
-	return q
-}
-
 // inProgress reports whether an operation has begun, and is not complete.
 func (q *queue) inProgress() bool { return q.running || len(q.unfinished) > 0 }
 
@@ -119,7 +63,7 @@ func (q *queue) isIdle() bool { return !q.inProgress() && len(q.waiting) == 0 }
 
 // isOpen reports whether new input may begin at once. Costly input must wait, so that a burst for one stream does not
 // delay the input for another one that arrives after it.
-func (q *queue) isOpen() bool { return q.isIdle() && !q.inputWork.isSpent(q.engine) }
+func (q *queue) isOpen() bool { return q.isIdle() && !q.inputWork.isSpent(q.scheduler) }
 
 // hasAdded reports whether the running code has added tasks. It must then leave its remaining work to a later task or step.
 func (q *queue) hasAdded() bool { return len(q.added) > 0 }
@@ -129,35 +73,22 @@ func (q *queue) mayContinue(budget store.Budget) bool { return !budget.Spent() &
 
 // begin starts an operation that does not wait. No other one may be in progress. The caller does the first part of the
 // work, and then calls end.
-func (q *queue) begin() { q.running, q.start = true, q.engine.meter.Work() }
+func (q *queue) begin() { q.running, q.start = true, q.scheduler.meter.Work() }
 
 // end does the first step of the tasks that the caller of begin has added, unless the caller has done the work of a step.
 func (q *queue) end() {
-	e := q.engine
+	s := q.scheduler
 	q.running = false
 	if q.hasAdded() {
 		q.pushAdded()
-		if e.meter.Since(q.start) < e.meter.Limit(store.Millisecond) {
-			e.firstStep(func() bool { return q.advance(e.meter.Step()) })
+		if s.meter.Since(q.start) < s.meter.Limit(store.Millisecond) {
+			s.firstStep(func() bool { return q.advance(s.meter.Step()) })
 		}
 		q.pause()
-	} else if q.inputWork == &e.queues.otherInput {
+	} else if q.inputWork == &s.otherInput {
 		q.pause()
 	}
-	q.inputWork.add(e, e.meter.Since(q.start))
-}
-
-// firstStep calls step, and reports whether it was the only one. After a burst of long operations, it returns false at
-// once, so that the engine soon continues with the input of other streams.
-func (e *engine) firstStep(step func() (done bool)) (done bool) {
-	if e.queues.firstSteps.isSpent(e) {
-		return false
-	}
-	start := e.meter.Work()
-	if done = step(); !done {
-		e.queues.firstSteps.add(e, e.meter.Since(start))
-	}
-	return done
+	q.inputWork.add(s, s.meter.Since(q.start))
 }
 
 // submit carries out an operation that consists of a task, now or in its turn.
@@ -173,40 +104,40 @@ func (q *queue) submit(t task) {
 
 // wait adds an operation after all others.
 func (q *queue) wait(t task) {
-	all := &q.engine.queues
+	s := q.scheduler
 	t.save()
 	q.waiting = append(q.waiting, t)
 	if t.size > 0 {
-		q.inputs, all.waitingBytes = q.inputs+1, all.waitingBytes+t.size
+		q.inputs, s.waitingBytes = q.inputs+1, s.waitingBytes+t.size
 	}
-	if q.isOverfull() && !slices.Contains(all.overfull, q) {
-		all.overfull = append(all.overfull, q)
+	if q.isOverfull() && !slices.Contains(s.overfull, q) {
+		s.overfull = append(s.overfull, q)
 	}
 	q.schedule()
 }
 
 func (q *queue) schedule() {
-	e := q.engine
+	s := q.scheduler
 	if !q.scheduled {
 		q.scheduled = true
-		e.queues.scheduled++
+		s.scheduled++
 	}
-	e.timers.setBy(&q.timer, e.now+1)
+	s.setBy(&q.timer, s.clock.Now+1)
 }
 
 // waitToRun adds an operation that runs a timer. If the timer has more to do, it runs for as long as the input before it has
 // needed. With only one step for each pass through a long queue, deliveries and copies would fall ever further behind.
 func (q *queue) waitToRun(t *timer) {
-	e, before, used := q.engine, q.inputsWork, 0
+	s, before, used := q.scheduler, q.inputsWork, 0
 	t.queued = true
 	q.wait(task{step: func() bool {
-		if !t.queued || e.stopping {
+		if !t.queued || s.stopped {
 			return true
 		}
-		start := e.meter.Work()
-		e.runTimer(t)
-		used += timerWork + e.meter.Since(start)
-		t.queued = t.queued && t.at <= e.now+1 && used < q.inputsWork-before
+		start := s.meter.Work()
+		s.runTimer(t)
+		used += timerWork + s.meter.Since(start)
+		t.queued = t.queued && t.at <= s.clock.Now+1 && used < q.inputsWork-before
 		return !t.queued
 	}})
 }
@@ -218,17 +149,6 @@ func (q *queue) then(t task) {
 		q.added = append(q.added, t)
 	} else {
 		q.wait(t)
-	}
-}
-
-// then adds a task for the stream that needs no record. See queue.then.
-func (s *stream) then(step func() (done bool)) { s.queue.then(task{stream: s, step: step}) }
-
-// once returns the step of a task that consists of one call of f.
-func once(f func()) func() (done bool) {
-	return func() bool {
-		f()
-		return true
 	}
 }
 
@@ -254,9 +174,9 @@ func (q *queue) advance(budget store.Budget) (done bool) {
 func (q *queue) stepTask() {
 	last := len(q.unfinished) - 1
 	t, done := q.unfinished[last], true
-	q.engine.meter.Add(taskWork)
+	q.scheduler.meter.Add(taskWork)
 	q.running = true
-	if err := t.stream.goneError(); err == nil {
+	if err := t.gone(); err == nil {
 		done = t.step()
 	} else if t.fail != nil {
 		t.fail(err)
@@ -269,42 +189,25 @@ func (q *queue) stepTask() {
 	q.pushAdded()
 }
 
-// goneError returns the error for work on a stream that the engine does not serve any more. It returns nil for a
-// served stream, and if s is nil.
-func (s *stream) goneError() *api.Error {
-	if s == nil {
-		return nil
-	}
-	switch e, name := s.engine, s.config.Name; {
-	case s.isUnreadable():
-		return api.ErrUnreadable
-	case e.streams[name] == s:
-		return nil
-	case e.streams[name] != nil || e.suspended[name] != nil: // the store has failed, and may be open again
-		return api.ErrUnavailable
-	}
-	return api.ErrNoStream
-}
-
 // step continues the operation in progress, and begins waiting ones, until its budget is spent.
 func (q *queue) step() {
-	e := q.engine
-	budget, inputs, inputWork := e.meter.Budget(maxInputWork), 0, 0
-	q.advance(e.meter.Step())
+	s := q.scheduler
+	budget, inputs, inputWork := s.meter.Budget(maxInputWork), 0, 0
+	q.advance(s.meter.Step())
 	for !q.inProgress() && len(q.waiting) > 0 && !budget.Spent() {
-		t, start := q.waiting[0], e.meter.Work()
+		t, start := q.waiting[0], s.meter.Work()
 		q.waiting[0] = task{} // the array must not keep the task in memory
 		q.waiting, q.unfinished = q.waiting[1:], append(q.unfinished, t)
-		done := q.advance(e.meter.Step())
+		done := q.advance(s.meter.Step())
 		if t.size > 0 {
-			q.inputs, e.queues.waitingBytes = q.inputs-1, e.queues.waitingBytes-t.size
-			q.inputsWork += e.meter.Since(start)
+			q.inputs, s.waitingBytes = q.inputs-1, s.waitingBytes-t.size
+			q.inputsWork += s.meter.Since(start)
 		}
 		if t.size > 0 && done { // a long operation shows nothing about the input after it
-			inputs, inputWork = inputs+1, inputWork+e.meter.Since(start)
+			inputs, inputWork = inputs+1, inputWork+s.meter.Since(start)
 			q.workEach = inputWork / inputs
 		}
-		if len(e.out.Data) >= maxOutput {
+		if len(s.out.Data) >= output.Enough {
 			break
 		}
 	}
@@ -313,18 +216,18 @@ func (q *queue) step() {
 
 // pause must be called before the engine leaves the queue. It schedules the next step, or drops a queue without a use.
 func (q *queue) pause() {
-	e := q.engine
+	s := q.scheduler
 	if !q.isIdle() {
 		q.schedule()
 		return
 	}
 	if q.scheduled {
 		q.scheduled, q.workEach = false, 0
-		e.queues.scheduled--
-		e.timers.set(&q.timer, math.MaxInt64)
+		s.scheduled--
+		s.set(&q.timer, math.MaxInt64)
 	}
-	if e.subjectOwner(q.name) == nil && e.suspended[q.name] == nil && e.queues.byName[q.name] == q {
-		delete(e.queues.byName, q.name)
+	if !s.hasStream(q.name) && s.queues[q.name] == q {
+		delete(s.queues, q.name)
 	}
 }
 
@@ -338,29 +241,32 @@ func (q *queue) runStep() (next int64) {
 // operation: all streams would wait for its end.
 func (q *queue) isOverfull() bool {
 	tooMuchWork := !q.inProgress() && q.inputs > maxWaitingWork/max(q.workEach, 1)
-	return tooMuchWork || q.inputs > 0 && q.engine.queues.waitingBytes > maxWaitingBytes
+	return tooMuchWork || q.inputs > 0 && q.scheduler.waitingBytes > maxWaitingBytes
 }
 
-// relieve does steps until no queue is above its limits. No operation may be running.
-func (e *engine) relieve() {
-	for all := &e.queues; len(all.overfull) > 0; all.overfull = slices.Delete(all.overfull, 0, 1) {
-		for q := all.overfull[0]; q.isOverfull(); {
-			q.step()
-		}
+// cloneOp copies a message out of the read buffer. size is the approximate memory for a task that keeps it.
+func cloneOp(op *wire.Op) (clone *wire.Op, size int) {
+	clone = &wire.Op{Kind: op.Kind, SID: bytes.Clone(op.SID), Subject: bytes.Clone(op.Subject), Reply: bytes.Clone(op.Reply), Content: bytes.Clone(op.Content), HeaderLen: op.HeaderLen}
+	return clone, taskOverhead + len(op.Subject) + len(op.Reply) + len(op.Content)
+}
+
+// handleInTurn calls handle for a message, now or in its turn.
+func (q *queue) handleInTurn(op *wire.Op, handle func(*wire.Op)) {
+	if q.isOpen() {
+		q.begin()
+		handle(op)
+		q.end()
+		return
 	}
+	clone, size := cloneOp(op)
+	q.wait(task{size: size, step: once(func() { handle(clone) })})
 }
 
-// finishOperations completes all operations, also those that they cause in other streams.
-func (e *engine) finishOperations() {
-	for again := true; again; {
-		again = false
-		for _, q := range sorted(e.queues.byName) {
-			for ; !q.isIdle(); again = true {
-				q.step()
-			}
-		}
-	}
-}
+// inputsWaiting returns the number of messages whose operation has not begun.
+func (q *queue) inputsWaiting() int { return q.inputs }
 
-// hasLongWork reports whether a queue has work for the next round.
-func (e *engine) hasLongWork() bool { return e.queues.scheduled > 0 && !e.stopping }
+// claim must be called when a stream gets the queue's name. The stream's input then has a budget of its own.
+func (q *queue) claim() { q.inputWork = new(roundWork) }
+
+// release must be called when the queue's name has lost its stream outside of an operation.
+func (q *queue) release() { q.pause() }

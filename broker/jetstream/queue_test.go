@@ -23,7 +23,7 @@ func newCrowdedStream(t *testing.T, config string, messages int) (*testEngine, *
 	r.api("STREAM.UPDATE.S", longConfig(config))
 	s := r.engine.streams["S"]
 	for range messages {
-		s.stored.Append(r.engine.now, []byte("s.a"), nil, nil)
+		s.stored.Append(r.engine.clock.Now, []byte("s.a"), nil, nil)
 	}
 	r.addConsumers(crowd, `"max_ack_pending":-1`)
 	return r, s
@@ -43,7 +43,7 @@ func (r *testEngine) handleAndClear(op *wire.Op) {
 
 // largestChange runs the timers until none is due. It returns the largest change of count in one call of runTimers.
 func (r *testEngine) largestChange(count func() uint64) (largest int) {
-	for e := r.engine; e.timers.next() <= e.now+1; e.now++ {
+	for e := r.engine; e.scheduler.next() <= e.clock.Now+1; e.clock.Now++ {
 		before := int(count())
 		e.runTimers()
 		largest = max(largest, int(count())-before, before-int(count()))
@@ -64,7 +64,7 @@ func TestRemovalBesideManyConsumers(t *testing.T) {
 	} {
 		r, s := newCrowdedStream(t, c.config, messages)
 		removed := func() uint64 { return messages - s.stored.State().Messages }
-		r.engine.now += int64(2 * time.Second)
+		r.engine.clock.Now += int64(2 * time.Second)
 		r.engine.handleOp(opOf(c.request, c.payload))
 		if largest := max(int(removed()), r.largestChange(removed)); largest > limit || removed() < messages-1 {
 			t.Errorf("%s: %d messages were removed, up to %d at once", name, removed(), largest)
@@ -153,8 +153,8 @@ func TestBurstOfLists(t *testing.T) {
 	for range requests {
 		r.handleAndClear(opOf("STREAM.NAMES", ""))
 	}
-	if r.handleAndClear(streamOp("1:S", "s.a", "")); r.engine.streams["S"].stored.State().Messages != 1 || len(r.engine.queueOf("").waiting) < requests/2 {
-		t.Errorf("the message must wait, or only %d requests do", len(r.engine.queueOf("").waiting))
+	if r.handleAndClear(streamOp("1:S", "s.a", "")); r.engine.streams["S"].stored.State().Messages != 1 || len(r.engine.scheduler.queueOf("").waiting) < requests/2 {
+		t.Errorf("the message must wait, or only %d requests do", len(r.engine.scheduler.queueOf("").waiting))
 	}
 	if answers := sentTo("api", r.run()); len(answers) != requests {
 		t.Errorf("%d answers, want %d", len(answers), requests)
@@ -198,12 +198,12 @@ func TestNewMessagesWaitForMultiLast(t *testing.T) {
 // Timers share a budget, also those of different accounts. The accounts take turns.
 func TestTimersShareABudget(t *testing.T) {
 	first := newTestEngine(t).engine
-	second := first.newEngine(Account{Name: "B"}, "", first.findSubscriber, first.now)
+	second := first.newEngine(Account{Name: "B"}, "", first.findSubscriber, first.clock.Now)
 	sess := &session{shared: *first.sharedState, conns: []*accountConn{{engine: first}, {engine: second}}}
 	var calls [2]int
 	for i, c := range sess.conns {
 		for range 10 {
-			c.engine.timers.add(&timer{run: func() int64 { calls[i]++; first.meter.Add(store.Millisecond); return math.MaxInt64 }})
+			c.engine.scheduler.add(&timer{run: func() int64 { calls[i]++; first.meter.Add(store.Millisecond); return math.MaxInt64 }})
 		}
 	}
 	now := time.Now()
@@ -223,14 +223,14 @@ func TestWaitingWorkIsLimited(t *testing.T) {
 	}
 	for i := range 100 {
 		s.queue.wait(task{size: taskOverhead, step: once(func() { r.engine.meter.Add(maxWaitingWork / 11) })})
-		if r.engine.relieve(); i == 2 {
+		if r.engine.scheduler.relieve(); i == 2 {
 			s.queue.step() // shows what a request costs
 		}
 	}
-	if n := len(s.queue.waiting); n == 0 || n > 11 {
+	if n := s.queue.inputsWaiting(); n == 0 || n > 11 {
 		t.Errorf("%d requests wait, want 11 at most", n)
 	}
-	r.engine.now += int64(time.Minute)
+	r.engine.clock.Now += int64(time.Minute)
 	if r.engine.runConsumer(s.consumers.byName["c"]); s.consumers.byName["c"] == nil {
 		t.Error("the consumer was removed")
 	}
@@ -242,14 +242,14 @@ func TestMessageWakesOnlyConsumersWithRequests(t *testing.T) {
 	r.addConsumers(2, `"filter_subject":"s.a"`)
 	r.pullFrom(1, 1)
 	r.engine.handleOp(streamOp("1:S", "s.a", ""))
-	if c := r.engine.streams["S"].consumers.byName; c["c0"].timer.index >= 0 || c["c1"].timer.index < 0 {
+	if c := r.engine.streams["S"].consumers.byName; r.isSet(&c["c0"].timer) || !r.isSet(&c["c1"].timer) {
 		t.Error("want only the consumer with a pull request to be woken")
 	}
 }
 
 // After a failure of the store, all waiting messages get the same error as new ones.
 func TestWaitingInputAfterAFailure(t *testing.T) {
-	const messages = 2 * maxInputWork / taskWork
+	const messages = maxInputWork / 2 // each needs more than 2 units of work, so they need several steps
 	r, _ := newDiskEngine(t)
 	s := r.engine.streams["S"]
 	s.queue.wait(task{step: once(func() {})})
@@ -288,7 +288,10 @@ func TestCopiesAndRequestsWaitForMultiLast(t *testing.T) {
 		}
 		get := opOf("DIRECT.GET.A", `{"multi_last":["s.*"]}`)
 		get.Reply = []byte("get")
-		r.engine.queues.firstSteps.add(r.engine, c.earlierWork)
+		r.engine.scheduler.firstStep(func() (done bool) {
+			r.engine.meter.Add(c.earlierWork)
+			return false
+		})
 		r.engine.handleOp(get)
 		c.remove(r)
 		if answers := sentTo("get", r.run()); len(answers) != keys+1 || !strings.Contains(answers[keys], "204 EOB") {

@@ -63,7 +63,7 @@ func TestStoreFailsDuringADeletion(t *testing.T) {
 	d.begin("STREAM.DELETE.S", "")
 	d.failStore()
 	d.out.Data = d.out.Data[:0]
-	d.finishOperations()
+	d.scheduler.finishOperations()
 	if d.streams["S"] == nil || strings.Contains(string(d.out.Data), "UNSUB") {
 		t.Errorf("the stream is %v, and the engine sends %.100q", d.streams["S"], d.out.Data)
 	}
@@ -75,7 +75,7 @@ func TestStoreFailsDuringACreation(t *testing.T) {
 	d.begin("STREAM.CREATE.T", `{"name":"T"}`)
 	d.failStore()
 	d.settle()
-	if d.streams["T"] != nil || d.queues.byName["T"] != nil {
+	if d.streams["T"] != nil || d.scheduler.hasQueue("T") {
 		t.Error("the stream or its queue is left")
 	}
 }
@@ -104,7 +104,7 @@ func TestAdvisoriesOfLostMessagesInSteps(t *testing.T) {
 	d := newBusyEngine(t, `,"storage":"memory","max_age":60000000000`)
 	d.publishMany("s.a", messages)
 	d.mustRequest("CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{"durable_name":"c","ack_policy":"explicit","max_ack_pending":-1,"ack_wait":1000000000000,"deliver_subject":"d"}}`)
-	d.now += int64(61 * time.Second)
+	d.clock.Now += int64(61 * time.Second)
 	total := 0
 	for more := true; more; {
 		more = d.round()
@@ -130,7 +130,7 @@ func TestOverloadDoesNotStarveReaders(t *testing.T) {
 	var delivered, copied uint64 // the last moments at which they had all messages
 	for range 120 {
 		d.publishMany("s.a", 1500)
-		d.now += int64(time.Millisecond)
+		d.clock.Now += int64(time.Millisecond)
 		d.runTimers()
 		d.out.Data = d.out.Data[:0]
 		stored := s.stored.State().Last

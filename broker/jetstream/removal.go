@@ -10,7 +10,7 @@ func (e *engine) removeStream(s *stream) {
 	consumers := s.consumers.inOrder
 	s.consumers = newConsumerIndex(e.meter)
 	e.unsubscribe(s, nil)
-	e.timers.remove(&s.expiry)
+	e.scheduler.remove(&s.expiry)
 	delete(e.streams, s.config.Name)
 	s.releaseSpace()
 	e.storeFor(&s.config).Remove(s.stored)

@@ -31,7 +31,7 @@ func (s *session) storeFailed(result commitResult) {
 			}
 		}
 		for _, a := range slices.Concat(result.longAnswers, c.engine.longAnswers) {
-			if a.account == c.engine.account.Name {
+			if a.account == c.engine.accountName {
 				c.engine.out.JSON(a.reply, api.NewHead("stream_info")) // suspend replaces it with an error
 			}
 		}
@@ -100,21 +100,18 @@ func (e *engine) suspend(out []byte, cause error) {
 			c.pull.endRequests(e.newEnv(s), "408 Request Timeout") // the client sends another request
 		}
 	}
-	for _, q := range sorted(e.queues.byName) { // old operations must not run before those that resume adds
-		for e.streams[q.name] == nil && !q.isIdle() {
-			q.step()
-		}
-	}
+	// old operations must not run before those that resume adds
+	e.scheduler.finishOperationsIf(func(name string) bool { return e.streams[name] == nil })
 }
 
 // suspendStream ends all work on a stream, but keeps its subscriptions.
 func (e *engine) suspendStream(s *stream) {
 	delete(e.streams, s.config.Name)
 	s.releaseSpace()
-	e.timers.remove(&s.expiry)
+	e.scheduler.remove(&s.expiry)
 	s.suspendSources()
 	for _, c := range s.consumers.byName {
-		e.timers.remove(&c.timer)
+		e.scheduler.remove(&c.timer)
 	}
 }
 
@@ -193,7 +190,7 @@ func (e *engine) resume() {
 		}
 		if s == nil { // its creation was not committed
 			e.unsubscribe(old, nil)
-			old.queue.pause() // drops the queue
+			old.queue.release()
 			continue
 		}
 		e.unsubscribe(s, s.config.Subjects)
@@ -216,11 +213,11 @@ func (s *stream) takeOver(old *streamConsumer) {
 			s.stored.RemoveConsumer(old.name)
 		}
 		old.stream = s
-		old.rewind(s.stored.State().Last, e.now)
+		old.rewind(s.stored.State().Last, e.clock.Now)
 		old.count()
 		s.consumers.add(old)
-		old.timer.at = e.now
-		e.timers.add(&old.timer)
+		old.timer.at = e.clock.Now
+		e.scheduler.add(&old.timer)
 		return
 	}
 	c := s.consumers.byName[old.name]

@@ -270,7 +270,7 @@ func TestConsumersContinue(t *testing.T) {
 		got := map[string]sequencePair{}
 		answers, requests := 0, 0
 		for round := range 80 {
-			r.engine.now += int64(time.Millisecond)
+			r.engine.clock.Now += int64(time.Millisecond)
 			if round < 50 {
 				request := func(sid, subject, payload string) {
 					requests++
@@ -289,7 +289,7 @@ func TestConsumersContinue(t *testing.T) {
 			}
 			for range 3 {
 				r.engine.runTimers()
-				r.engine.now++
+				r.engine.clock.Now++
 			}
 			out := r.engine.out.Data
 			r.engine.out.Data = nil

@@ -110,7 +110,7 @@ func (r *report) begin(s *session) {
 		}
 		selected := q.Accounts
 		if q.Account != "" {
-			selected = q.Account == e.account.Name
+			selected = q.Account == e.accountName
 		}
 		if !selected {
 			continue
@@ -126,7 +126,7 @@ func (r *report) begin(s *session) {
 // account describes an account, and adds a part for each of its streams.
 func (r *report) account(e *engine, info api.AccountInfo) service.AccountReport {
 	// For an account, nats-server reports the limits as reserved. No limit is -1, converted to uint64.
-	a := service.AccountReport{Name: e.account.Name, ID: e.account.Name, StreamUsage: service.StreamUsage{
+	a := service.AccountReport{Name: e.accountName, ID: e.accountName, StreamUsage: service.StreamUsage{
 		Memory: info.Memory, Disk: info.Storage, ReservedMemory: uint64(info.Limits.MaxMemory), ReservedDisk: uint64(info.Limits.MaxStorage)}}
 	a.API.Total, a.API.Errors = e.requests, e.errors
 	if !r.query.Streams || len(e.streams) == 0 {

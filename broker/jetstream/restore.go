@@ -9,7 +9,6 @@ import (
 
 	"vigil/broker/internal/archive"
 	"vigil/broker/jetstream/internal/api"
-	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/wire"
 )
 
@@ -91,7 +90,7 @@ func (e *engine) streamRestore(r *api.Request) (any, *api.Error) {
 	if len(e.transfers) >= maxTransfers {
 		return nil, api.Errorf(500, 10062, "restore failed: %d backups and restores are in progress", maxTransfers)
 	}
-	x := &restore{config: config, deadline: clock.After(e.now, transferTimeout)}
+	x := &restore{config: config, deadline: e.clock.In(transferTimeout)}
 	subject := "$JS.SNAPSHOT.RESTORE." + config.Name + "." + e.randomName()
 	x.transfer = transfer{engine: e, event: "RESTORE", streamName: config.Name, unsubscribe: e.listen(subject, x.handleChunk), release: x.discard}
 	x.start(x.step)
@@ -124,13 +123,13 @@ func (x *restore) handleChunk(op *wire.Op) {
 func (x *restore) step() (next int64) {
 	e := x.engine
 	switch {
-	case len(x.chunks) == 0 && e.now < x.deadline:
+	case len(x.chunks) == 0 && e.clock.Now < x.deadline:
 		return x.deadline
 	case len(x.chunks) == 0:
 		x.fail(errors.New("the client has stopped sending chunks"))
 		return x.finish()
 	case x.err == nil && x.config.Storage == api.StorageFile && e.disk != nil && e.disk.StagedBytes() >= maxRestoreStaged:
-		return clock.After(e.now, commitInterval)
+		return e.clock.In(commitInterval)
 	}
 	c := x.chunks[0]
 	if x.err == nil {
@@ -138,12 +137,12 @@ func (x *restore) step() (next int64) {
 		if err != nil {
 			x.fail(err)
 		} else if !done {
-			return e.now
+			return e.clock.Now
 		}
 	}
 	x.chunks[0], x.chunks = restoreChunk{}, x.chunks[1:]
 	x.queued -= c.memory()
-	x.decoding, x.deadline = false, clock.After(e.now, transferTimeout)
+	x.decoding, x.deadline = false, e.clock.In(transferTimeout)
 	if len(c.data) == 0 && x.err == nil {
 		x.complete(c.reply)
 	}
@@ -155,7 +154,7 @@ func (x *restore) step() (next int64) {
 	if len(c.data) == 0 {
 		return x.finish()
 	}
-	return e.now
+	return e.clock.Now
 }
 
 // process does one step for a chunk. It reports whether the chunk can be answered.

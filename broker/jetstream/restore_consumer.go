@@ -27,7 +27,7 @@ func (d *draft) checkArchived(a *archive.Consumer) (config api.ConsumerConfig, e
 	config.Replicas = min(config.Replicas, 1) // the client can change that only for the stream
 	config = config.WithDefaults(s.config.ConsumerLimits, limits)
 	config.ApplyLimits(limits)
-	if err := cmp.Or(config.Check(&s.config, limits, s.engine.meter), s.checkNewConsumer(&config, nil)); err != nil {
+	if err := cmp.Or(config.Check(&s.config, limits, s.meter), s.checkNewConsumer(&config, nil)); err != nil {
 		return config, err
 	}
 	switch state := a.State; {
@@ -69,7 +69,7 @@ func (c *draftConsumer) load(budget store.Budget) (done bool) {
 		takeWhile(state.Redelivered, c.loadExhausted, mayContinue)
 	default:
 		for more := true; more && c.unscheduled.Len() > 0; more = mayContinue() {
-			c.scheduleRestored(c.unscheduled.Pop(), e.now, e.clockOffset)
+			c.scheduleRestored(c.unscheduled.Pop(), e.clock.Now, e.clock.Offset)
 		}
 		return c.unscheduled.Len() == 0
 	}
@@ -92,7 +92,7 @@ func (c *draftConsumer) begin() {
 	a, stream := c.archived, c.stream.stored.State()
 	c.delivered = sequencePair{a.State.Delivered.Consumer, max(min(a.State.Delivered.Stream, stream.Last), stream.First-1)}
 	c.nextSeq = max(a.Extra.NextSeq, c.delivered.stream+1)
-	c.stream.engine.meter.Add(len(a.Extra.Selected)/16 + len(a.Extra.Unreceived))
+	c.stream.meter.Add(len(a.Extra.Selected)/16 + len(a.Extra.Unreceived))
 	c.selected = slices.DeleteFunc(a.Extra.Selected, func(seq uint64) bool { return seq <= c.delivered.stream || seq >= min(c.nextSeq, stream.Last+1) })
 	slices.Sort(a.Extra.Unreceived)
 	if c.addToStore() {
@@ -110,7 +110,7 @@ func (c *draftConsumer) subscribe() {
 		c.saveConfig()
 	}
 	s.serveConsumer(c.streamConsumer)
-	s.engine.timers.set(&c.timer, math.MaxInt64)
+	s.scheduler.set(&c.timer, math.MaxInt64)
 }
 
 func (c *draftConsumer) fits(seq uint64) bool {

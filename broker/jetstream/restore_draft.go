@@ -50,7 +50,7 @@ func (e *engine) newDraft(config api.StreamConfig) (*draft, error) {
 	case e.streams[config.Name] != nil || e.isBeingRestored(config.Name): // since the request
 		return nil, errRestoreExists
 	}
-	created := clock.UnixTime(e.wallTime(e.now))
+	created := e.clock.Date()
 	saved := storedStream{storedConfig: storedConfig[api.StreamConfig]{config, created}, Restoring: true}
 	s := e.newStream(config, created, target.Create(e.account.storedName(config.Name), store.Limits{}, saved.encode()))
 	return &draft{stream: s, store: target, memory: draftMemory{engine: e}}, nil
@@ -83,7 +83,7 @@ func (d *draft) Reserve(bytes uint64, consumers int) error {
 func (d *draft) UseMemory(bytes int64) error { return d.memory.take(bytes) }
 
 func (d *draft) AddWork(work int) (endStep bool) {
-	d.stream.engine.meter.Add(work)
+	d.stream.meter.Add(work)
 	return d.budget.Spent()
 }
 
@@ -92,8 +92,8 @@ func (d *draft) Message(m *archive.Message) error {
 	if api.Exceeds(int64(len(m.Header)+len(m.Payload)), s.config.MaxMsgSize) {
 		return fmt.Errorf("message sequence %d exceeds maximum message size", m.Seq)
 	}
-	id, received := "", min(m.Time-e.clockOffset, e.now)
-	if e.now-received < int64(s.config.Duplicates) {
+	id, received := "", min(m.Time-e.clock.Offset, e.clock.Now)
+	if e.clock.Now-received < int64(s.config.Duplicates) {
 		value, _ := wire.FindHeader(m.Header, headerMsgID)
 		id = string(value)
 	}
@@ -122,8 +122,8 @@ func (d *draft) Consumer(a *archive.Consumer) error {
 	if err != nil {
 		return err
 	}
-	created := clock.UnixTime(cmp.Or(clock.Nanoseconds(a.Extra.Created), s.engine.wallTime(s.engine.now)))
-	c := &streamConsumer{consumer: *newConsumer(s.config.Name, config, s.engine.now), stream: s, created: created}
+	created := clock.UnixTime(cmp.Or(clock.Nanoseconds(a.Extra.Created), s.clock.Wall()))
+	c := &streamConsumer{consumer: *newConsumer(s.config.Name, config, s.clock.Now), stream: s, created: created}
 	s.consumers.add(c)
 	d.consumers = append(d.consumers, &draftConsumer{streamConsumer: c, archived: a})
 	return nil
@@ -165,7 +165,7 @@ func (d *draft) finishPart() bool {
 	case d.count == nil:
 		d.count = s.newFirstCount()
 	case !d.count.step():
-	case e.queues.byName[s.config.Name] != nil: // the consumers of a deleted stream may still have the same subscriptions
+	case e.scheduler.hasQueue(s.config.Name): // the consumers of a deleted stream may still have the same subscriptions
 	case d.subscribed < len(d.consumers):
 		if d.subscribed == 0 { // subscribe adds each consumer again. Removing them one by one would take long.
 			s.consumers = newConsumerIndex(e.meter)
@@ -189,7 +189,7 @@ func (d *draft) publish() *stream {
 		s.lastMsgID = string(id)
 	}
 	for _, c := range d.consumers {
-		c.lastActive = e.now
+		c.lastActive = e.clock.Now
 		e.wake(c.streamConsumer)
 	}
 	if len(d.consumers) > 0 { // a backup without consumers must keep its messages for new ones

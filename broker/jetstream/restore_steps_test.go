@@ -20,7 +20,7 @@ func (r *testEngine) receiveArchive(config string, compressed []byte) {
 
 // step runs the timers once, and returns the output.
 func (r *testEngine) step() []byte {
-	r.engine.now++
+	r.engine.clock.Now++
 	r.engine.out.Data = nil
 	r.engine.runTimers()
 	return r.engine.out.Data
@@ -33,7 +33,7 @@ func TestRestoreDoesNotRebuildIDsAndTTLs(t *testing.T) {
 	r.engine.maxPayload = func() int { return 1 << 20 }
 	r.receiveArchive(`,"storage":"file","allow_msg_ttl":true`, compress(entriesOf(t, fmt.Sprintf(`{"first_seq":1,"last_seq":%d}`, n), func(w *archive.Writer) {
 		for seq := uint64(1); seq <= n; seq++ {
-			w.Message(&archive.Message{Seq: seq, Time: r.engine.now, Subject: []byte("B"), Header: fmt.Appendf(nil, "NATS/1.0\r\nNats-Msg-Id: id%d\r\nNats-TTL: 1h\r\n\r\n", seq)})
+			w.Message(&archive.Message{Seq: seq, Time: r.engine.clock.Now, Subject: []byte("B"), Header: fmt.Appendf(nil, "NATS/1.0\r\nNats-Msg-Id: id%d\r\nNats-TTL: 1h\r\n\r\n", seq)})
 		}
 	})))
 	if allocs := allocsOfOneRun(func() { r.run() }); allocs >= n {

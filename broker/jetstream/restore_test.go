@@ -229,7 +229,7 @@ func TestBackupInSteps(t *testing.T) {
 		steps := 0
 		for ; len(e.transfers) > 0; steps++ {
 			between()
-			e.now++
+			e.clock.Now++
 			e.runTimers()
 		}
 		if steps < 20 {
@@ -295,7 +295,7 @@ func TestRestoreLimitsQueuedChunks(t *testing.T) {
 func TestRestoredTTL(t *testing.T) {
 	r := newTransferEngine(t)
 	r.restore(`,"allow_msg_ttl":true`, compress(entriesOf(t, `{"first_seq":1,"last_seq":1}`, func(w *archive.Writer) {
-		w.Message(&archive.Message{Seq: 1, Time: r.engine.now - int64(time.Minute), Subject: []byte("B"), Header: []byte("NATS/1.0\r\nNats-TTL: 2m\r\n\r\n")})
+		w.Message(&archive.Message{Seq: 1, Time: r.engine.clock.Now - int64(time.Minute), Subject: []byte("B"), Header: []byte("NATS/1.0\r\nNats-TTL: 2m\r\n\r\n")})
 	})), 1000)
 	for _, want := range []uint64{1, 0} {
 		if r.advance(40 * time.Second); r.engine.streams["B"].stored.State().Messages != want {

@@ -44,7 +44,7 @@ var (
 // checkSchedule checks the headers of a published schedule. It adds a rollup, so that the schedule
 // replaces the previous one. It does nothing for other messages.
 func (s *stream) checkSchedule(msg *newMessage) *api.Error {
-	h, now := headers(msg.header), s.engine.wallTime(s.engine.now)
+	h, now := headers(msg.header), s.clock.Wall()
 	pattern, err := h.schedulePattern()
 	switch {
 	case pattern == nil && err == nil:
@@ -109,7 +109,7 @@ func (s *stream) trackSchedule(m *store.Message) {
 		return
 	}
 	if pattern, _ := headers(m.Header).schedulePattern(); pattern != nil {
-		if at, ok := pattern.next(m.Time, s.engine.wallTime(s.engine.now)); ok {
+		if at, ok := pattern.next(m.Time, s.clock.Wall()); ok {
 			s.schedules.Set(m.Seq, at)
 		}
 	}
@@ -129,21 +129,21 @@ const scheduleWork = 80
 // runSchedules stores the copies of some schedules that are due. It returns the time at which it must
 // be called again.
 func (s *stream) runSchedules() int64 {
-	now := s.engine.wallTime(s.engine.now)
-	for budget := s.engine.meter.Step(); s.queue.mayContinue(budget) && s.schedules.First().At <= now; s.engine.meter.Add(scheduleWork) {
+	now := s.clock.Wall()
+	for budget := s.meter.Step(); s.queue.mayContinue(budget) && s.schedules.First().At <= now; s.meter.Add(scheduleWork) {
 		if !s.prepareSchedule(s.schedules.First().Seq) {
 			break
 		}
 		s.runSchedule(s.schedules.First(), now)
 	}
-	return s.engine.monotonicTime(s.schedules.First().At)
+	return s.clock.ToMonotonic(s.schedules.First().At)
 }
 
 // prepareSchedule does a step of the searches that runSchedule needs. It returns true if they are done.
 func (s *stream) prepareSchedule(seq uint64) bool {
 	m, _ := s.stored.Get(seq)
 	h := headers(m.Header)
-	return s.stored.PrepareLastOf(h.get(headerScheduleSource), s.engine.meter.Step()) && s.prepareStore(h.get(headerScheduleTarget))
+	return s.stored.PrepareLastOf(h.get(headerScheduleSource), s.meter.Step()) && s.prepareStore(h.get(headerScheduleTarget))
 }
 
 // runSchedule stores one copy.
@@ -166,9 +166,7 @@ func (s *stream) runSchedule(due due.Time, now int64) {
 		s.schedules.Set(due.Seq, clock.After(now, time.Second))
 	case err != nil:
 		s.schedules.Remove(due.Seq)
-		if e.warn != nil {
-			e.warn("a schedule has ended, because its message cannot be stored", "error", err, "seq", due.Seq, "stream", s.config.Name, "account", e.account.Name)
-		}
+		e.warn("a schedule has ended, because its message cannot be stored", "error", err, "seq", due.Seq, "stream", s.config.Name, "account", e.accountName)
 	}
 }
 

@@ -71,10 +71,10 @@ func TestConsumerOfASourceIsCountedInSteps(t *testing.T) {
 	r, messages := newLongOrigin(t, "workqueue")
 	r.engine.handleOp(opOf("STREAM.CREATE.A", sourcesOfO(1, messages)))
 	reader := r.engine.streams["A"].sources.copiers[0].reader.(*localReader)
-	if r.engine.runInTurn(&reader.timer); reader.consumer == nil || !r.engine.hasLongWork() || reader.lag() == 0 {
+	if r.engine.scheduler.runInTurn(&reader.timer); reader.consumer == nil || !r.engine.scheduler.hasLongWork() || reader.lag() == 0 {
 		t.Fatalf("after one step, the lag is %d; want a consumer that is still counted", reader.lag())
 	}
-	r.engine.finishOperations()
+	r.engine.scheduler.finishOperations()
 	if lag, copied := reader.lag(), reader.stream.stored.State().Messages; lag+copied != uint64(messages/20) {
 		t.Errorf("the lag is %d after %d messages, want %d in all", lag, copied, messages/20)
 	}
@@ -90,17 +90,17 @@ func TestLagOfManySources(t *testing.T) {
 		c.reader.(*localReader).findOrigin()
 	}
 	for range 16 { // enough for all counts, if each answer did a step of each
-		e.now++
+		e.clock.Now++
 		s.info()
 	}
 	if lag := s.info().Sources[9].Lag; lag != uint64(messages/2) {
 		t.Errorf("the last source has the lag %d, want the estimate %d", lag, messages/2)
 	}
 	for range 100 {
-		e.now++
+		e.clock.Now++
 		s.info()
 	}
-	e.now++
+	e.clock.Now++
 	for i, source := range s.info().Sources {
 		if source.Lag != uint64(messages/20) {
 			t.Errorf("source %d has the lag %d, want %d", i, source.Lag, messages/20)

@@ -26,7 +26,7 @@ const copyWork = 7
 // store stores a message of the origin. It skips a message that was copied before. After an error,
 // the reader must pass the same message again.
 func (c *copier) store(m *store.Message) *api.Error {
-	c.stream.engine.meter.Add(copyWork)
+	c.stream.meter.Add(copyWork)
 	if c.stream.isUnreadable() { // copied may include a message that was not stored
 		return api.ErrUnreadable
 	}

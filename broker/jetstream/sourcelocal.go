@@ -80,13 +80,13 @@ func (r *localReader) run() (next int64) {
 	r.setProblem(err)
 	switch {
 	case more:
-		return e.now
+		return e.clock.Now
 	case err != nil:
 		return r.retryLater(localRetryDelay)
 	}
 	r.caughtUp = true
 	if r.consumer != nil {
-		return clock.After(e.now, localRetryDelay)
+		return e.clock.In(localRetryDelay)
 	}
 	return math.MaxInt64
 }
@@ -128,7 +128,7 @@ func (r *localReader) findOrigin() *api.Error {
 }
 
 func (r *localReader) attach(origin *stream) {
-	r.origin, r.lastContact = origin, r.stream.engine.now
+	r.origin, r.lastContact = origin, r.stream.clock.Now
 	origin.sources.readers = append(origin.sources.readers, r)
 	r.originFound(origin.identity())
 	state := origin.stored.State()
@@ -155,7 +155,7 @@ func (r *localReader) detach() {
 	if c := r.consumer; c != nil && e.streams[r.config.Name] == r.origin && r.origin.consumers.byName[c.name] == c {
 		e.wake(c) // it serves clients again
 	}
-	r.origin, r.consumer, r.lastContact = nil, nil, e.now
+	r.origin, r.consumer, r.lastContact = nil, nil, e.clock.Now
 }
 
 // aheadOfOrigin reports whether the stream has copied sequences that the origin has not reached.
@@ -200,7 +200,7 @@ func (r *localReader) findConsumer() *api.Error {
 // that arrive before. Its count is a task. Until the last step, the lag is an estimate.
 func (r *localReader) createConsumer() *streamConsumer {
 	e, config := r.stream.engine, r.durableConfig()
-	c := r.origin.addConsumer(storedConsumer{storedConfig: storedConfig[api.ConsumerConfig]{config, clock.UnixTime(e.wallTime(e.now))}})
+	c := r.origin.addConsumer(storedConsumer{storedConfig: storedConfig[api.ConsumerConfig]{config, e.clock.Date()}})
 	first, next := r.origin.newStart(&config).position()
 	c.delivered.stream, c.nextSeq, c.pending = first-1, next, r.maxLag(next)
 	if c.addToStore() {
@@ -245,7 +245,7 @@ func (r *localReader) copy(m *store.Message) *api.Error {
 // readStore does a step without a consumer.
 func (r *localReader) readStore() (more bool, err *api.Error) {
 	origin := r.origin.stored
-	for budget := r.stream.engine.meter.Step(); r.next <= origin.State().Last; {
+	for budget := r.stream.meter.Step(); r.next <= origin.State().Last; {
 		if !r.mayContinue(budget) {
 			return true, nil
 		}
@@ -271,7 +271,7 @@ func (r *localReader) readConsumer() (more bool, err *api.Error) {
 	e, c := r.stream.engine, r.consumer
 	env := e.newEnv(r.origin)
 	defer e.saveChanges(c)
-	c.lastActive = e.now
+	c.lastActive = e.clock.Now
 	if c.checkPause(env); c.paused {
 		return false, nil
 	}
@@ -287,8 +287,8 @@ func (r *localReader) readConsumer() (more bool, err *api.Error) {
 			return false, err
 		}
 		c.delivered = sequencePair{c.delivered.consumer + 1, max(c.delivered.stream, m.Seq)}
-		c.deliveredAt, c.ackedAt = e.now, e.now
-		c.recordDelivery(m, c.unacked.get(m.Seq), 0, e.now)
+		c.deliveredAt, c.ackedAt = e.clock.Now, e.clock.Now
+		c.recordDelivery(m, c.unacked.get(m.Seq), 0, e.clock.Now)
 		c.ack(env, m.Seq)
 		r.origin.deleteFinished(c) // at once, so that the budget covers it
 	}
@@ -320,8 +320,8 @@ const shortCountWork = store.Millisecond / 50
 // countLag returns the exact lag of a reader without a consumer. ok is false if that would take too long.
 func (r *localReader) countLag() (n uint64, ok bool) {
 	e, origin := r.stream.engine, r.origin.stored
-	if e.lagAt != e.now {
-		e.lagAt, e.lagWork = e.now, 0
+	if e.lagAt != e.clock.Now {
+		e.lagAt, e.lagWork = e.clock.Now, 0
 	}
 	if e.lagWork >= maxLagWork {
 		return 0, false

@@ -79,7 +79,7 @@ func (r *remoteReader) close() {
 
 func (r *remoteReader) run() (next int64) {
 	switch {
-	case r.stream.engine.now < r.deadline:
+	case r.stream.clock.Now < r.deadline:
 	case r.state == remoteWaiting:
 		r.requestConsumer()
 	case r.state == remoteRequested:
@@ -94,8 +94,8 @@ func (r *remoteReader) run() (next int64) {
 func (r *remoteReader) enter(state remoteState, subject string, handle func(*wire.Op)) {
 	e := r.stream.engine
 	r.close()
-	r.state, r.unsubscribe, r.deadline = state, e.listen(subject, handle), clock.After(e.now, remoteTimeout)
-	e.timers.set(&r.timer, r.deadline)
+	r.state, r.unsubscribe, r.deadline = state, e.listen(subject, handle), e.clock.In(remoteTimeout)
+	e.scheduler.set(&r.timer, r.deadline)
 }
 
 // fail reports a problem, and ends the attempt.
@@ -108,7 +108,7 @@ func (r *remoteReader) fail(err *api.Error) {
 func (r *remoteReader) retry() {
 	r.close()
 	r.deadline, r.withoutSourcing = r.retryLater(remoteRetryDelay), false
-	r.stream.engine.timers.set(&r.timer, r.deadline)
+	r.stream.scheduler.set(&r.timer, r.deadline)
 }
 
 // apiSubject returns the subject of a request to the origin's API, such as CONSUMER.DELETE.
@@ -157,7 +157,7 @@ func (r *remoteReader) createRequest() (target string, payload []byte) {
 	config.DeliverSubject, config.InactiveThreshold = r.deliverSubject, 2*remoteTimeout
 	config.AckPolicy, config.MaxDeliver = api.AckNone, 1
 	if r.withoutSourcing {
-		config.Name += "_" + r.stream.engine.randomName()
+		config.Name += "_" + r.stream.randomName()
 	}
 	target = r.apiSubject("CONSUMER.CREATE")
 	if config.FilterSubject != "" { // the origin's account may export only this filter
@@ -227,7 +227,7 @@ func (r *remoteReader) handleRefusal(err *api.Error) {
 
 // receive calls handleDelivery, now or in its turn. Flow control waits, too: its answer acks the messages before it.
 func (r *remoteReader) receive(op *wire.Op) {
-	now := r.stream.engine.now
+	now := r.stream.clock.Now
 	r.lastContact, r.deadline = now, clock.After(now, remoteTimeout) // the timer is set again when it fires
 	if q := r.stream.queue; q.isOpen() && r.prepare(op.Subject) {
 		q.begin()
@@ -317,7 +317,7 @@ func (r *remoteReader) confirm(reply []byte) {
 		return
 	}
 	header := fmt.Appendf(nil, "NATS/1.0\r\nNats-Last-Consumer: %d\r\nNats-Last-Stream: %d\r\n\r\n", r.delivered, r.copied())
-	r.stream.engine.out.Respond(reply, header, nil)
+	r.stream.out.Respond(reply, header, nil)
 }
 
 // working must be called when the consumer has shown that it works.

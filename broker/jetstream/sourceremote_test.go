@@ -54,7 +54,7 @@ func (l *stockLink) await(name string, done func(s *stream) bool) {
 	s, timeout := l.engine.streams[name], time.After(testenv.Patience)
 	for r := s.sources.copiers[0].reader.(*remoteReader); ; {
 		if r.state == remoteWaiting {
-			l.engine.now = max(l.engine.now, r.deadline)
+			l.engine.clock.Now = max(l.engine.clock.Now, r.deadline)
 		}
 		l.engine.runTimers()
 		if l.forward(); done(s) {
@@ -147,7 +147,7 @@ func TestOriginInNATSServer(t *testing.T) {
 	ask(t, l.nc, "$JS.API.STREAM.DELETE.O")
 	ask(t, l.nc, `$JS.API.STREAM.CREATE.O {"name":"O","subjects":["o.*"],"storage":"memory","retention":"workqueue"}`)
 	ask(t, l.nc, "o.b new")
-	l.engine.now += int64(remoteTimeout)
+	l.engine.clock.Now += int64(remoteTimeout)
 	l.engine.runTimers()
 	l.expectCopy("A", "1:a 2:b 3:lost 4:d", 10045)
 	l.awaitContent("A", "1:a 2:b 3:lost 4:d 5:new")

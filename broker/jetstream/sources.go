@@ -9,7 +9,6 @@ import (
 
 	"vigil/broker/internal/service"
 	"vigil/broker/jetstream/internal/api"
-	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/subject"
 )
 
@@ -92,7 +91,7 @@ func (s *stream) updateSources() {
 // newCopiers returns a copier for each origin. They are not started.
 func (s *stream) newCopiers() (copiers []*copier) {
 	e := s.engine
-	id := s.config.Name + " " + e.account.Name
+	id := s.config.Name + " " + e.accountName
 	if e.domain != "" {
 		id += " " + e.domain
 	}
@@ -140,9 +139,9 @@ func (s *stream) retire(retired []*copier) {
 	// are not copied yet. For a local origin, its sweep does that.
 	copiers := s.sources.copiers
 	s.queue.then(task{step: func() bool {
-		for budget := s.engine.meter.Step(); len(copiers) > 0; copiers = copiers[1:] {
+		for budget := s.meter.Step(); len(copiers) > 0; copiers = copiers[1:] {
 			c := copiers[0]
-			if s.goneError() != nil { // the store has failed, so the stream may have the retired copiers again
+			if s.Gone() != nil { // the store has failed, so the stream may have the retired copiers again
 				return true
 			}
 			if r, ok := c.reader.(*remoteReader); !ok || r.state != remoteWaiting || !origins[c.config.OriginName()] {
@@ -151,7 +150,7 @@ func (s *stream) retire(retired []*copier) {
 			if budget.Spent() {
 				return false
 			}
-			s.engine.timers.set(&c.timer, c.run())
+			s.scheduler.set(&c.timer, c.run())
 			if !c.position.isKnown() {
 				return false
 			}
@@ -217,7 +216,7 @@ func (c *copier) start(from *sourcePosition) {
 	} else {
 		c.position.load(c.stream, c.key)
 	}
-	c.timer = timer{at: e.now, run: c.run, owner: c.stream.config.Name}
+	c.timer = timer{at: e.clock.Now, run: c.run, owner: c.stream.config.Name}
 	if e.isLocal(c.config) {
 		c.reader, c.timer.owner = newLocalReader(c), c.config.Name
 	} else {
@@ -226,14 +225,14 @@ func (c *copier) start(from *sourcePosition) {
 	if c.isMirror() {
 		e.mirrors[c.config.Name] = append(e.mirrors[c.config.Name], c)
 	}
-	e.timers.add(&c.timer)
+	e.scheduler.add(&c.timer)
 }
 
 func (c *copier) close() {
 	e, origin := c.stream.engine, c.config.Name
 	c.closed = true
 	c.reader.close()
-	e.timers.remove(&c.timer)
+	e.scheduler.remove(&c.timer)
 	if e.mirrors[origin] = slices.DeleteFunc(e.mirrors[origin], func(other *copier) bool { return other == c }); len(e.mirrors[origin]) == 0 {
 		delete(e.mirrors, origin)
 	}
@@ -244,7 +243,7 @@ func (c *copier) run() (next int64) {
 		return math.MaxInt64
 	}
 	if !c.position.recover(c.stream.engine, c.key) {
-		return c.stream.engine.now
+		return c.stream.clock.Now
 	}
 	return c.reader.run()
 }
@@ -278,7 +277,7 @@ const (
 	turnReached
 )
 
-func (c *copier) wake() { c.stream.engine.timers.setBy(&c.timer, c.stream.engine.now) }
+func (c *copier) wake() { c.stream.scheduler.setBy(&c.timer, c.stream.clock.Now) }
 
 func (c *copier) isMirror() bool { return c.errors == api.ErrorsOfMirror }
 
@@ -318,7 +317,7 @@ func (c *copier) consumerConfig() api.ConsumerConfig {
 	if c.isMirror() {
 		prefix = "_nats.mirror."
 	}
-	config.Metadata = map[string]string{prefix + "stream": c.stream.config.Name, prefix + "acc": e.account.Name}
+	config.Metadata = map[string]string{prefix + "stream": c.stream.config.Name, prefix + "acc": e.accountName}
 	if e.domain != "" {
 		config.Metadata[prefix+"domain"] = e.domain
 	}
@@ -369,7 +368,7 @@ const (
 
 // setProblem sets the error in the stream's information, and logs a new one. err can be nil.
 func (c *copier) setProblem(err *api.Error) {
-	now := c.stream.engine.now
+	now := c.stream.clock.Now
 	isNew := err != nil && (c.problem == nil || *c.problem != *err)
 	if isNew && (*err != c.logged || now-c.loggedAt >= int64(repeatInterval)) {
 		c.logged, c.loggedAt = *err, now
@@ -381,13 +380,12 @@ func (c *copier) setProblem(err *api.Error) {
 // retryLater returns the time of the next attempt.
 func (c *copier) retryLater(maxDelay time.Duration) int64 {
 	c.retryDelay = min(max(2*c.retryDelay, minRetryDelay), maxDelay)
-	return clock.After(c.stream.engine.now, c.retryDelay)
+	return c.stream.clock.In(c.retryDelay)
 }
 
 func (c *copier) log(text string, args ...any) {
-	if e := c.stream.engine; e.warn != nil {
-		e.warn(text, append(args, "stream", c.stream.config.Name, "origin", c.config.Name, "account", e.account.Name)...)
-	}
+	e := c.stream.engine
+	e.warn(text, append(args, "stream", c.stream.config.Name, "origin", c.config.Name, "account", e.accountName)...)
 }
 
 // caughtUpLag is the lag below which a mirror starts to answer direct gets for its origin.
@@ -418,10 +416,10 @@ func (s *stream) sourcesInfo() (info api.SourcesInfo) {
 func (c *copier) info() service.SourceInfo {
 	info := service.SourceInfo{Name: c.config.Name, Lag: c.reader.lag(), Seq: c.position.seq, Active: -1, FilterSubject: c.config.FilterSubject}
 	if r, ok := c.reader.(*localReader); ok && r.origin != nil {
-		c.lastContact = c.stream.engine.now
+		c.lastContact = c.stream.clock.Now
 	}
 	if c.lastContact != 0 {
-		info.Active = max(time.Duration(c.stream.engine.now-c.lastContact), 1) // tools show 0 as "never"
+		info.Active = max(time.Duration(c.stream.clock.Now-c.lastContact), 1) // tools show 0 as "never"
 	}
 	if c.config.External != nil {
 		info.External = c.config.External

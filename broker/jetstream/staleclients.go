@@ -23,7 +23,7 @@ func (e *engine) clientDied(client uint64) {
 		e.stale.latest = make(map[uint64]bool)
 	}
 	e.stale.latest[client] = true
-	e.timers.setBy(&e.stale.timer, e.now)
+	e.scheduler.setBy(&e.stale.timer, e.clock.Now)
 }
 
 // runStaleClients passes the latest clients to the streams.

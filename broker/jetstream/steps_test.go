@@ -47,13 +47,13 @@ func TestManySubjectsInSteps(t *testing.T) {
 	} {
 		r, s := newLongStream(t, "")
 		s.consumers.byName["c"].pending = longStream // newLongStream does not update the consumer
-		if r.engine.handleOp(c.request); !r.engine.hasLongWork() {
+		if r.engine.handleOp(c.request); !r.engine.scheduler.hasLongWork() {
 			t.Errorf("%s: the work was done at once", name)
 		}
 		if r.engine.handleOp(streamOp("1:S", "s.rare", "later")); s.stored.State().Last != longStream {
 			t.Errorf("%s: the later message did not wait", name)
 		}
-		r.engine.finishOperations()
+		r.engine.scheduler.finishOperations()
 		before, after, _ := strings.Cut(string(r.engine.out.Data), "later")
 		if !strings.Contains(before, c.answer) || !strings.Contains(after, fmt.Sprint(`"seq":`, s.stored.State().Last)) {
 			t.Errorf("%s: %q, want %s and then the ack of the later message", name, r.engine.out.Data, c.answer)
@@ -101,7 +101,7 @@ func TestCopiesWaitForASearch(t *testing.T) {
 		"schedule": {schedules, func(r *testEngine, s *stream) {
 			header := "NATS/1.0\r\nNats-Schedule: @at 1970-01-01T00:00:01Z\r\nNats-Schedule-Target: s.copy\r\nNats-Schedule-Source: s.0\r\n\r\n"
 			s.schedules.Set(s.stored.Append(1, []byte("s.schedule"), []byte(header), nil), 1)
-			s.wakeAt(r.engine.now)
+			s.wakeAt(r.engine.clock.Now)
 		}},
 	} {
 		r, s := newLongStream(t, "")
@@ -197,7 +197,7 @@ func TestBackupOfManyUnackedInSteps(t *testing.T) {
 	r.engine.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(sid), Reply: []byte("last"), Content: []byte("\r\n")})
 	steps := 0
 	for ; len(r.engine.transfers) > 0 && steps < 1000; steps++ {
-		r.engine.now++
+		r.engine.clock.Now++
 		r.engine.runTimers()
 	}
 	s := r.engine.streams["B"]
@@ -213,7 +213,7 @@ func TestBackupOfManyUnackedInSteps(t *testing.T) {
 func TestBackupKeepsDeliveriesInAnyOrder(t *testing.T) {
 	r, c := newExhaustedConsumer(t, 2)
 	c.unacked.add(4, delivery{consumerSeq: 1, deliveries: 7})
-	b, w := c.newBackup(), archive.NewWriter([]byte("{}"), r.engine.now)
+	b, w := c.newBackup(), archive.NewWriter([]byte("{}"), r.engine.clock.Now)
 	if !b.write(w, r.engine.meter.Step()) {
 		t.Fatal("a small consumer needs several steps")
 	}
@@ -333,7 +333,7 @@ func newDiskEngine(t *testing.T) (r *testEngine, crash func()) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.engine = r.engine.newEngine(r.engine.account, "", r.engine.findSubscriber, r.engine.now)
+		r.engine = r.engine.newEngine(r.engine.account, "", r.engine.findSubscriber, r.engine.clock.Now)
 		r.engine.disk = disk
 		r.engine.restore(disk)
 	}
@@ -416,18 +416,19 @@ func TestBusyTimersTakeTurns(t *testing.T) {
 	const perRound = maxTimerWork / store.Millisecond
 	calls := make([]int, 2*perRound)
 	for i := range calls {
-		e.timers.add(&timer{at: e.now, run: func() int64 { calls[i]++; e.meter.Add(store.Millisecond); return e.now }})
+		e.scheduler.add(&timer{at: e.clock.Now, run: func() int64 { calls[i]++; e.meter.Add(store.Millisecond); return e.clock.Now }})
 	}
 	for _, want := range []int{perRound, 2 * perRound} {
 		e.runTimers()
-		if e.now++; slices.Max(calls) != 1 || len(slices.DeleteFunc(slices.Clone(calls), func(n int) bool { return n == 0 })) != want {
+		if e.clock.Now++; slices.Max(calls) != 1 || len(slices.DeleteFunc(slices.Clone(calls), func(n int) bool { return n == 0 })) != want {
 			t.Fatalf("calls of the timers: %v, want one for %d of them", calls, want)
 		}
 	}
 	ran := false
-	woken := &streamConsumer{timer: timer{index: -1, run: func() int64 { ran = true; return math.MaxInt64 }}}
+	woken := &streamConsumer{timer: timer{at: math.MaxInt64, run: func() int64 { ran = true; return math.MaxInt64 }}}
+	e.scheduler.add(&woken.timer)
 	for range 4 {
-		e.now += 10
+		e.clock.Now += 10
 		e.wake(woken)
 		e.runTimers()
 	}

@@ -9,7 +9,6 @@ import (
 
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
-	"vigil/broker/jetstream/internal/clock"
 	"vigil/broker/jetstream/internal/due"
 	"vigil/broker/jetstream/internal/msgids"
 	"vigil/broker/jetstream/internal/seqs"
@@ -17,6 +16,7 @@ import (
 
 // stream is a stream of an engine.
 type stream struct {
+	*environment
 	engine     *engine
 	config     api.StreamConfig
 	quotedName string // the name as a JSON string
@@ -100,29 +100,20 @@ func (s *stream) saveConfig(limits store.Limits) {
 // runDue does the work of the timer expiry. It returns the time at which it must be called again.
 func (s *stream) runDue() int64 {
 	e := s.engine
-	next, done := s.expire(e.wallTime(e.now))
+	next, done := s.expire(e.clock.Wall())
 	if !done {
 		s.thenExpire()
 		s.then(once(func() { s.wakeAt(min(s.runSchedules(), s.endIdleBatches())) })) // even if messages expire all the time
 		return math.MaxInt64
 	}
-	return min(e.monotonicTime(next), s.runSchedules(), s.endIdleBatches())
+	return min(e.clock.ToMonotonic(next), s.runSchedules(), s.endIdleBatches())
 }
 
 // wakeAt makes the engine call runDue at a time on the monotonic clock, or earlier.
 func (s *stream) wakeAt(at int64) {
 	if at < s.expiry.at {
-		s.engine.timers.set(&s.expiry, at)
+		s.scheduler.set(&s.expiry, at)
 	}
-}
-
-// monotonicTime converts a time on the wall clock to the monotonic clock. math.MaxInt64 means never,
-// and stays.
-func (e *engine) monotonicTime(wall int64) int64 {
-	if wall == math.MaxInt64 {
-		return wall
-	}
-	return clock.After(wall, time.Duration(-e.clockOffset))
 }
 
 // indexMemory returns the approximate memory that the stream needs apart from its messages, in bytes.
@@ -152,7 +143,7 @@ func (s *stream) deleteFinished(c *streamConsumer) {
 		return
 	}
 	exclusive := s.config.Retention == api.RetentionWorkQueue && s.consumers.forSourcing == 0 // the filters do not overlap
-	budget := s.engine.meter.Step()
+	budget := s.meter.Step()
 	for i, seq := range done {
 		if budget.Spent() && s.config.Retention == api.RetentionInterest {
 			s.queue.then(s.sweepTask([]sweepPart{{seqs: seqs.SetOf(done[i:])}}))

@@ -27,7 +27,7 @@ func candidateStreams[T subject.Text](e *engine, pattern T) (streams []*stream) 
 
 // stores is like streamConfig.stores, and counts the work for a long list of subjects.
 func (s *stream) stores(target []byte) bool {
-	s.engine.meter.Add(len(s.config.Subjects) / api.ComparisonsPerWork)
+	s.meter.Add(len(s.config.Subjects) / api.ComparisonsPerWork)
 	return s.config.Stores(target)
 }
 

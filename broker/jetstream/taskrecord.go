@@ -17,53 +17,6 @@ import (
 // taskPrefix and a number are the name of a record in the store. As with duplicatesName, no real consumer can have it.
 const taskPrefix = "*task "
 
-// taskKind is the kind of a record. The values are stored. A restart completes the tasks in this order: messages are last,
-// because they have waited for the others.
-type taskKind int
-
-const (
-	taskPurge    taskKind = 1 // a purge or a roll-up
-	taskLimits   taskKind = 2 // the removal of the messages above changed limits
-	taskAck      taskKind = 3 // an ack for many messages
-	taskSweep    taskKind = 4
-	taskBatch    taskKind = 5 // a message of a committed atomic batch
-	taskCaptured taskKind = 6 // a message from the engine itself, see capture
-)
-
-// taskRecord describes a task. The fields that its kind does not need are empty. See docs/stream-format.md.
-type taskRecord struct {
-	Kind taskKind `json:"kind"`
-	// Subject is the subject of a message, or the filter of a purge. Like Consumer, it need not be valid UTF-8.
-	Subject []byte `json:"subject,omitempty"`
-
-	// Seq is the end of a purge, or the sequence of an ack.
-	Seq      uint64 `json:"seq,omitempty"`
-	Keep     uint64 `json:"keep,omitempty"`
-	SkipTo   uint64 `json:"skip_to,omitempty"`
-	Consumer []byte `json:"consumer,omitempty"`
-
-	Header      []byte `json:"header,omitempty"`
-	Payload     []byte `json:"payload,omitempty"`
-	Time        int64  `json:"time,omitempty"`
-	Republishes int    `json:"republishes,omitempty"`
-}
-
-// save stores the task's record, unless it needs none or has done that.
-func (t *task) save() {
-	if s := t.stream; t.record != nil && t.storedAs == "" && s.config.Storage == api.StorageFile && s.goneError() == nil {
-		s.lastTask++
-		t.storedAs = taskPrefix + strconv.Itoa(s.lastTask)
-		s.stored.PutConsumer(t.storedAs, api.Encode(t.record))
-	}
-}
-
-// forget removes the record of a task that is done.
-func (t *task) forget() {
-	if t.storedAs != "" && t.stream.goneError() == nil {
-		t.stream.stored.RemoveConsumer(t.storedAs)
-	}
-}
-
 // resumeTasks queues the tasks that a crash has interrupted. Call it after the consumers are loaded.
 func (s *stream) resumeTasks() error {
 	type numbered struct {
@@ -117,3 +70,33 @@ func (s *stream) taskOf(r taskRecord) (t task, ok bool) {
 	}
 	return task{}, false
 }
+
+// then adds a task for the stream that needs no record. See queue.then.
+func (s *stream) then(step func() (done bool)) { s.queue.then(task{stream: s, step: step}) }
+
+// Gone returns the error for work on a stream that the engine does not serve any more, or nil.
+func (s *stream) Gone() *api.Error {
+	switch e, name := s.engine, s.config.Name; {
+	case s.isUnreadable():
+		return api.ErrUnreadable
+	case e.streams[name] == s:
+		return nil
+	case e.streams[name] != nil || e.suspended[name] != nil: // the store has failed, and may be open again
+		return api.ErrUnavailable
+	}
+	return api.ErrNoStream
+}
+
+// SaveRecord implements [tasks.Stream].
+func (s *stream) SaveRecord(r *taskRecord) (name string) {
+	if s.config.Storage != api.StorageFile {
+		return ""
+	}
+	s.lastTask++
+	name = taskPrefix + strconv.Itoa(s.lastTask)
+	s.stored.PutConsumer(name, api.Encode(r))
+	return name
+}
+
+// RemoveRecord implements [tasks.Stream].
+func (s *stream) RemoveRecord(name string) { s.stored.RemoveConsumer(name) }

@@ -3,6 +3,7 @@ package jetstream
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -24,8 +25,8 @@ const longStream = 4*searchedPerStep + 100
 // stepQueue does a step of a stream's queue, and runs no other timer.
 func (r *testEngine) stepQueue(name string) {
 	r.t.Helper()
-	q := r.engine.queues.byName[name]
-	if q == nil || q.isIdle() {
+	q := r.engine.scheduler.queueOf(name)
+	if q.isIdle() {
 		r.t.Fatalf("the queue of %s has no work", name)
 	}
 	q.step()
@@ -82,12 +83,12 @@ func TestLongWorkInSteps(t *testing.T) {
 		r.engine.handleOp(c.request)
 		clear(c.request.Reply) // the session reuses its read buffers
 		clear(c.request.Content)
-		for ; !strings.Contains(string(r.engine.out.Data), c.answer) && r.engine.hasLongWork(); steps++ {
+		for ; !strings.Contains(string(r.engine.out.Data), c.answer) && r.engine.scheduler.hasLongWork(); steps++ {
 			if removed := before - s.stored.State().Messages; removed > searchedPerStep/2 {
 				t.Errorf("%s: one step has removed %d messages", name, removed)
 			}
 			before = s.stored.State().Messages
-			r.engine.now++
+			r.engine.clock.Now++
 			r.engine.runTimers()
 		}
 		if have := s.stored.State().Messages; have != c.remaining || steps < 2 {
@@ -153,3 +154,6 @@ func TestSweepAfterARestart(t *testing.T) {
 		t.Errorf("%d messages and the records %q are left", n, names)
 	}
 }
+
+// isSet reports whether a timer is not stopped.
+func (r *testEngine) isSet(t *timer) bool { return slices.Contains(r.engine.scheduler.allTimers(), t) }

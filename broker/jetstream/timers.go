@@ -2,13 +2,9 @@ package jetstream
 
 //vigil:pure
 
-import (
-	"math"
+import "math"
 
-	"vigil/internal/minheap"
-)
-
-// timer is a function that the engine calls at a set time. See engine.runTimers.
+// timer is a function that the engine calls at a set time. Its owner sets at, run and owner, and passes it to add.
 type timer struct {
 	at    int64               // when run must be called, on the monotonic clock
 	index int                 // position in the heap, or -1 if the timer is stopped
@@ -19,58 +15,56 @@ type timer struct {
 	queued bool
 }
 
-// timers has the timers that are not stopped.
-type timers struct{ heap minheap.Heap[*timer] }
-
-func newTimers() timers {
-	return timers{minheap.Heap[*timer]{
-		Before: func(a, b *timer) bool { return a.at < b.at },
-		Moved:  func(t *timer, index int) { t.index = index },
-	}}
-}
-
-// add starts a new timer. x.at must be set.
-func (t *timers) add(x *timer) {
-	x.index = -1
-	t.set(x, x.at)
+// add starts a new timer. t.at must be set.
+func (s *scheduler) add(t *timer) {
+	t.index = -1
+	s.set(t, t.at)
 }
 
 // set changes the time of a timer. math.MaxInt64 stops it.
-func (t *timers) set(x *timer, at int64) {
-	x.at = at
+func (s *scheduler) set(t *timer, at int64) {
+	t.at = at
 	switch {
 	case at == math.MaxInt64:
-		t.stop(x)
-	case x.index < 0:
-		t.heap.Push(x)
+		s.stopTimer(t)
+	case t.index < 0:
+		s.timers.Push(t)
 	default:
-		t.heap.Fix(x.index)
+		s.timers.Fix(t.index)
 	}
 }
 
 // setBy makes a timer run at a time or earlier. An overdue timer keeps its place before those that are due later.
-func (t *timers) setBy(x *timer, at int64) {
-	if at < x.at || x.index < 0 {
-		t.set(x, at)
+func (s *scheduler) setBy(t *timer, at int64) {
+	if at < t.at || t.index < 0 {
+		s.set(t, at)
 	}
 }
 
 // remove stops a timer, also if it waits in a queue.
-func (t *timers) remove(x *timer) {
-	x.queued = false
-	t.stop(x)
+func (s *scheduler) remove(t *timer) {
+	t.queued = false
+	s.stopTimer(t)
 }
 
-func (t *timers) stop(x *timer) {
-	if x.index >= 0 {
-		t.heap.Remove(x.index)
+func (s *scheduler) stopTimer(t *timer) {
+	if t.index >= 0 {
+		s.timers.Remove(t.index)
 	}
 }
 
 // next returns the time of the earliest timer, or math.MaxInt64 without a timer.
-func (t *timers) next() int64 {
-	if t.heap.Len() == 0 {
+func (s *scheduler) next() int64 {
+	if s.timers.Len() == 0 {
 		return math.MaxInt64
 	}
-	return t.heap.At(0).at
+	return s.timers.At(0).at
+}
+
+// allTimers returns the timers that are not stopped, in no order.
+func (s *scheduler) allTimers() (list []*timer) {
+	for i := range s.timers.Len() {
+		list = append(list, s.timers.At(i))
+	}
+	return list
 }

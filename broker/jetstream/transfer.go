@@ -3,8 +3,6 @@ package jetstream
 import (
 	"maps"
 	"time"
-
-	"vigil/broker/jetstream/internal/clock"
 )
 
 // transfer is a backup or a restore in progress. It has a timer of its own and is not an operation of its stream, because
@@ -31,17 +29,17 @@ const (
 // start makes the engine call step, see timer.
 func (t *transfer) start(step func() (next int64)) {
 	e := t.engine
-	t.started, t.timer = clock.UnixTime(e.wallTime(e.now)), timer{at: e.now, run: step}
-	e.timers.add(&t.timer)
+	t.started, t.timer = e.clock.Date(), timer{at: e.clock.Now, run: step}
+	e.scheduler.add(&t.timer)
 	e.transfers[t] = struct{}{}
 }
 
 // wake makes the engine run the next step at once.
-func (t *transfer) wake() { t.engine.timers.setBy(&t.timer, t.engine.now) }
+func (t *transfer) wake() { t.engine.scheduler.setBy(&t.timer, t.engine.clock.Now) }
 
 // end ends the transfer. The client gets no message.
 func (t *transfer) end() {
-	t.engine.timers.remove(&t.timer)
+	t.engine.scheduler.remove(&t.timer)
 	delete(t.engine.transfers, t)
 	t.unsubscribe()
 	t.release()
@@ -57,9 +55,9 @@ func (e *engine) endTransfers() {
 // advise publishes an advisory about the transfer. stage is "CREATE" or "COMPLETE".
 func (t *transfer) advise(stage, kind string, more map[string]any) {
 	e := t.engine
-	fields := map[string]any{"stream": t.streamName, "client": map[string]string{"acc": e.account.Name}}
+	fields := map[string]any{"stream": t.streamName, "client": map[string]string{"acc": e.accountName}}
 	if stage == "COMPLETE" {
-		fields["start"], fields["end"] = t.started, clock.UnixTime(e.wallTime(e.now))
+		fields["start"], fields["end"] = t.started, e.clock.Date()
 	}
 	maps.Copy(fields, more)
 	e.advise(advisoryPrefix+"STREAM."+t.event+"_"+stage+"."+t.streamName, "advisory.v1."+kind, fields)
@@ -67,7 +65,6 @@ func (t *transfer) advise(stage, kind string, more map[string]any) {
 
 // logFailure logs why the transfer has failed.
 func (t *transfer) logFailure(text, cause string) {
-	if e := t.engine; e.warn != nil {
-		e.warn(text, "error", cause, "stream", t.streamName, "account", e.account.Name)
-	}
+	e := t.engine
+	e.warn(text, "error", cause, "stream", t.streamName, "account", e.accountName)
 }

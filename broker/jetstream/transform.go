@@ -89,9 +89,9 @@ func (s *stream) receiverOf(target []byte) *stream {
 
 // warnOfRepublish logs only the first problem of a configuration, because each message can have it.
 func (s *stream) warnOfRepublish(text string) {
-	if e := s.engine; e.warn != nil && !s.transforms.warned {
+	if e := s.engine; !s.transforms.warned {
 		s.transforms.warned = true
-		e.warn(text, "stream", s.config.Name, "account", e.account.Name)
+		e.warn(text, "stream", s.config.Name, "account", e.accountName)
 	}
 }
 

@@ -86,7 +86,7 @@ func (s *stream) trackTTL(m *store.Message) {
 func (s *stream) expire(now int64) (next int64, done bool) {
 	e := s.engine
 	if !s.config.AllowMsgTTL {
-		next = cmp.Or(s.stored.Expire(now, now-e.clockOffset, e.meter.Step()), math.MaxInt64)
+		next = cmp.Or(s.stored.Expire(now, now-e.clock.Offset, e.meter.Step()), math.MaxInt64)
 	} else if next = s.expireByAge(now); next > now { // markers have the same order wherever steps end
 		next = min(next, s.expireByTTL(now))
 	}
@@ -96,11 +96,11 @@ func (s *stream) expire(now int64) (next int64, done bool) {
 // thenExpire adds a task that removes the messages that have expired by now. The timer expiry runs after it.
 func (s *stream) thenExpire() {
 	e := s.engine
-	now := e.wallTime(e.now)
+	now := e.clock.Wall()
 	s.then(func() bool {
 		_, done := s.expire(now)
 		if done {
-			e.timers.set(&s.expiry, e.now)
+			e.scheduler.set(&s.expiry, e.clock.Now)
 		}
 		return done
 	})
@@ -111,7 +111,7 @@ const expiryWork = 8
 
 // expireByTTL removes messages whose TTL has ended. now and the result are on the wall clock.
 func (s *stream) expireByTTL(now int64) (next int64) {
-	for budget := s.engine.meter.Step(); s.queue.mayContinue(budget) && s.ttls.First().At <= now; s.engine.meter.Add(expiryWork) {
+	for budget := s.meter.Step(); s.queue.mayContinue(budget) && s.ttls.First().At <= now; s.meter.Add(expiryWork) {
 		seq := s.ttls.First().Seq
 		s.ttls.Remove(seq)
 		if m, found := s.stored.Get(seq); found {
@@ -128,7 +128,7 @@ func (s *stream) expireByAge(now int64) (next int64) {
 		return math.MaxInt64
 	}
 	next, kept := now, false
-	for budget := s.engine.meter.Step(); s.queue.mayContinue(budget); s.engine.meter.Add(expiryWork) {
+	for budget := s.meter.Step(); s.queue.mayContinue(budget); s.meter.Add(expiryWork) {
 		if s.agedBefore > s.stored.State().Last {
 			next = math.MaxInt64
 			break
@@ -137,7 +137,7 @@ func (s *stream) expireByAge(now int64) (next int64) {
 		if found && headers(m.Header).ttl() == never {
 			kept = true
 		} else if found {
-			if at := clock.After(s.stored.StoredAt(&m, now, now-s.engine.clockOffset), s.config.MaxAge); at > now {
+			if at := clock.After(s.stored.StoredAt(&m, now, now-s.clock.Offset), s.config.MaxAge); at > now {
 				s.agedBefore, next = m.Seq, at
 				break
 			}
@@ -165,7 +165,7 @@ func (s *stream) removeExpired(m *store.Message) {
 	}
 	header := fmt.Appendf(nil, "NATS/1.0\r\n%s: MaxAge\r\n%s: %v\r\n%s: %s\r\n\r\n", headerMarkerReason, headerTTL, ttl, headerRollup, rollupSubject)
 	// The limits are not checked: the marker takes the place of the message.
-	s.add(&newMessage{subject: subject, header: header, copied: true}, "", s.engine.wallTime(s.engine.now))
+	s.add(&newMessage{subject: subject, header: header, copied: true}, "", s.clock.Wall())
 }
 
 // loadDueTimes loads the TTLs and schedules from the store.

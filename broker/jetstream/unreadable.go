@@ -49,9 +49,9 @@ func (s *stream) checkStored(p store.Savepoint) *api.Error {
 // client gets "no responders" instead.
 func (s *stream) endDirect(reply []byte, status, headers string) {
 	if s.isUnreadable() {
-		s.engine.noResponders(reply)
+		s.noResponders(reply)
 	} else {
-		s.engine.out.Status(reply, status, headers)
+		s.out.Status(reply, status, headers)
 	}
 }
 
@@ -126,8 +126,8 @@ func (e *engine) decodeStream(st *store.Stream) (saved storedStream, ok bool) {
 	delete(e.suspended, name)
 	if s == nil { // not from newStream, which would decode more of the stream's data and save it again
 		config := api.StreamConfig{Name: name, Storage: api.StorageFile, Subjects: saved.Config.Subjects, NoAck: saved.Config.NoAck}
-		s = &stream{engine: e, config: config, stored: st, quotedName: api.Quote(name), sids: make(map[string]string), consumers: newConsumerIndex(e.meter)}
-		s.queue, s.ttls, s.schedules = e.queueOf(name), new(due.Table), new(due.Table)
+		s = &stream{engine: e, environment: e.environment, config: config, stored: st, quotedName: api.Quote(name), sids: make(map[string]string), consumers: newConsumerIndex(e.meter)}
+		s.queue, s.ttls, s.schedules = e.scheduler.queueOf(name), new(due.Table), new(due.Table)
 		e.subscribe(s)
 	}
 	e.addUnreadable(s)

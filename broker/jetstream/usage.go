@@ -102,7 +102,7 @@ func (s *stream) usageChanged() {
 
 // updateUsage forgets some expired message IDs of a stream, and then measures it.
 func (e *engine) updateUsage(s *stream) {
-	s.duplicates.Forget(e.now-int64(s.config.Duplicates), e.meter)
+	s.duplicates.Forget(e.clock.Now-int64(s.config.Duplicates), e.meter)
 	e.measure(s)
 }
 
@@ -132,10 +132,10 @@ func (e *engine) updateAllUsage() {
 			e.expiringStreams.add(s)
 		}
 	}
-	if e.usage.index < e.usageLimit.index || e.measuredAt == e.now {
+	if e.usage.index < e.usageLimit.index || e.measuredAt == e.clock.Now {
 		return
 	}
-	e.measuredAt = e.now
+	e.measuredAt = e.clock.Now
 	budget := e.meter.Step()
 	for s := range e.expiringStreams { // each loop over a map begins at another stream, so later calls reach the others
 		e.meter.Add(measureWork)
@@ -156,7 +156,7 @@ func (s *stream) hasExpiringIndex() bool {
 // checkUsage returns an error if there is no space for a message, because of a limit or because the
 // disk is full. id is the message ID, or "".
 func (e *engine) checkUsage(s *stream, msg *newMessage, id string) *api.Error {
-	s.duplicates.Forget(e.now-int64(s.config.Duplicates), e.meter)
+	s.duplicates.Forget(e.clock.Now-int64(s.config.Duplicates), e.meter)
 	if e.usageExceeded(s, msg, id) != nil {
 		e.measure(s)
 		e.updateAllUsage()
@@ -174,9 +174,9 @@ func (e *engine) checkUsage(s *stream, msg *newMessage, id string) *api.Error {
 
 // warnOfLimit logs that messages are refused because of a limit, at most once every 10 s.
 func (e *engine) warnOfLimit(s *stream, err error) {
-	if e.warn != nil && (e.lastWarned == 0 || e.now-e.lastWarned >= int64(10*time.Second)) {
-		e.lastWarned = e.now
-		e.warn("a limit for streams is reached: new messages are refused. Purge or delete streams, or raise the limit", "error", err, "stream", s.config.Name, "account", e.account.Name)
+	if e.lastWarned == 0 || e.clock.Now-e.lastWarned >= int64(10*time.Second) {
+		e.lastWarned = e.clock.Now
+		e.warn("a limit for streams is reached: new messages are refused. Purge or delete streams, or raise the limit", "error", err, "stream", s.config.Name, "account", e.accountName)
 	}
 }
 

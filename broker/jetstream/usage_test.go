@@ -68,7 +68,7 @@ func TestRefusalMeasuresChangedStreams(t *testing.T) {
 	e.updateAllUsage()
 	refused := func() bool { return strings.Contains(r.send("1:S", "s.a", "ack", "")[0], "10023") }
 	e.streams["U"].usage.disk = 1 // a measurement would correct it
-	if e.now++; !refused() || e.streams["U"].usage.disk != 1 {
+	if e.clock.Now++; !refused() || e.streams["U"].usage.disk != 1 {
 		t.Error("the message was stored, or an idle stream was measured")
 	}
 	if e.streams["T"].stored.Delete(1); refused() {
@@ -89,14 +89,14 @@ func TestRefusalForgetsIDsInSteps(t *testing.T) {
 		r.put(fmt.Sprint("T", i), fmt.Sprintf(`"subjects":["t%d"]`, i))
 		d := e.streams[fmt.Sprint("T", i)].duplicates
 		for id := range ids {
-			d.Add(fmt.Sprint(id), uint64(id+1), e.now, e.now, true)
+			d.Add(fmt.Sprint(id), uint64(id+1), e.clock.Now, e.clock.Now, true)
 		}
 	}
 	e.usageLimit.index = 1
 	e.updateAllUsage()
-	e.now += int64(time.Hour)
+	e.clock.Now += int64(time.Hour)
 	for i, wantRefused := range []bool{true, false} {
-		e.now++
+		e.clock.Now++
 		if err := e.checkUsage(e.streams["S"], &newMessage{subject: []byte("s.a")}, ""); (err != nil) != wantRefused {
 			t.Errorf("message %d: %v, and the index has %d bytes", i, err, e.usage.index)
 		}

@@ -121,3 +121,7 @@ func (o *Buffer) JSON(reply []byte, v any) { o.JSONWithHeader(reply, nil, v) }
 func (o *Buffer) JSONWithHeader(reply, header []byte, v any) {
 	o.Respond(reply, header, api.Encode(v))
 }
+
+// Enough is the amount of output, in bytes, at which the engine stops its work until the output is sent. The acks of
+// publishers wait after it.
+const Enough = 512 << 10
