@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/tasks"
 )
 
 // A user of the system account can delete all streams of an account, with a request to purgeVerb and
@@ -71,7 +72,7 @@ const removeWork = 40
 // removeAllStreams removes each stream after the operations that it already has.
 func (e *engine) removeAllStreams() {
 	for _, name := range slices.AppendSeq(slices.Sorted(maps.Keys(e.streams)), maps.Keys(e.unreadable)) {
-		e.scheduler.queueOf(name).wait(task{step: once(func() {
+		e.scheduler.QueueOf(name).Wait(tasks.Task{Step: tasks.Once(func() {
 			e.meter.Add(removeWork)
 			if s := e.streams[name]; s != nil {
 				e.removeStream(s)

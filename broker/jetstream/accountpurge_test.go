@@ -5,11 +5,13 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+
+	"vigil/broker/jetstream/internal/tasks"
 )
 
 // A purge removes many streams in steps. A request to create a stream again waits for its removal.
 func TestAccountPurgeInSteps(t *testing.T) {
-	const streams = 2 * maxTimerWork / removeWork
+	const streams = 2 * tasks.MaxTimerWork / removeWork
 	r := newTestEngine(t)
 	e := r.engine
 	for i := range streams {

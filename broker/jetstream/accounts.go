@@ -129,7 +129,7 @@ type accountConn struct {
 // close ends the engine's backups and restores, completes its operations, and closes the connection.
 func (c *accountConn) close() {
 	c.engine.endTransfers()
-	c.engine.scheduler.stop()
+	c.engine.scheduler.Stop()
 	c.Close()
 }
 
@@ -148,7 +148,7 @@ func (s *session) updateAccounts() error {
 			s.removeAccount(c)
 			s.service.log.Info("JetStream is no longer enabled for an account", "account", e.accountName)
 			return true
-		case e.scheduler.isStopped():
+		case e.scheduler.IsStopped():
 			complete = false
 		case !stays:
 			e.stop()

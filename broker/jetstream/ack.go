@@ -86,7 +86,7 @@ func (c *consumer) handleAck(env *consumerEnv, a *ackSubject, reply, payload []b
 			c.setDeadline(a.streamSeq, d, clock.After(env.now, c.ackWait(d.deliveries)))
 		}
 	}
-	if !env.stream.queue.hasAdded() {
+	if !env.stream.queue.HasAdded() {
 		c.answerAck(env, reply, text)
 		return
 	}

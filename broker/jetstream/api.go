@@ -12,6 +12,7 @@ import (
 	"vigil/broker/internal/service"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/output"
+	"vigil/broker/jetstream/internal/tasks"
 	"vigil/internal/wire"
 )
 
@@ -123,26 +124,26 @@ func (e *engine) serve(r *api.Request, handle func(*engine, *api.Request)) {
 	if len(r.Names) > 0 {
 		name = r.Names[0]
 	}
-	q := e.scheduler.queueOf(name)
-	if q.isOpen() {
-		q.begin()
+	q := e.scheduler.QueueOf(name)
+	if q.IsOpen() {
+		q.Begin()
 		handle(e, r)
-		q.end()
+		q.End()
 		return
 	}
 	r.Detach()
-	q.wait(task{size: taskOverhead + len(r.Reply) + len(r.Header) + len(r.Payload), step: once(func() { handle(e, r) })})
+	q.Wait(tasks.Task{Size: tasks.Overhead + len(r.Reply) + len(r.Header) + len(r.Payload), Step: tasks.Once(func() { handle(e, r) })})
 }
 
 // answerAfter is for the handler of a request, which must return its result. After the tasks that the handler has added, it
 // calls step until that returns true, and then answer. step must add no tasks.
 func (s *stream) answerAfter(r *api.Request, step func() (done bool), answer func() (any, *api.Error)) (any, *api.Error) {
 	e := s.engine
-	if !s.queue.hasAdded() && e.scheduler.firstStep(step) {
+	if !s.queue.HasAdded() && e.scheduler.FirstStep(step) {
 		return answer()
 	}
 	r.Detach()
-	s.queue.then(task{stream: s, fail: func(err *api.Error) { e.answer(r, nil, err) }, step: func() bool {
+	s.queue.Then(tasks.Task{Stream: s, Fail: func(err *api.Error) { e.answer(r, nil, err) }, Step: func() bool {
 		if !step() {
 			return false
 		}

@@ -97,7 +97,7 @@ func (e *engine) removeConsumer(c *streamConsumer, status string) {
 // closeConsumer ends a consumer's pull requests with a status, and stops its timer and its subscriptions.
 func (e *engine) closeConsumer(c *streamConsumer, status string) {
 	c.pull.endRequests(e.newEnv(c.stream), status)
-	e.scheduler.remove(&c.timer)
+	e.scheduler.Remove(&c.timer)
 	e.unsubscribeAcks(c)
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/tasks"
 )
 
 // durableCreate is consumerCreate for the subject that older clients use for durable consumers.
@@ -49,11 +50,11 @@ func (e *engine) consumerCreate(r *api.Request) (any, *api.Error) {
 	if c == nil {
 		start := s.newStart(&config)
 		s.then(start.step)
-		s.then(once(func() { c = e.startConsumer(config, start) }))
+		s.then(tasks.Once(func() { c = e.startConsumer(config, start) }))
 	} else if err := e.updateConsumer(c, config); err != nil {
 		return nil, err
 	} else if config.Sourcing { // the mirror or source starts again, and may have lost messages
-		s.then(once(func() { c.resetTo(c.ackFloor().stream + 1) }))
+		s.then(tasks.Once(func() { c.resetTo(c.ackFloor().stream + 1) }))
 	}
 	return s.answerLast(r, func() any { return api.ConsumerResponse{Head: api.NewHead(r.Kind), ConsumerInfo: c.info()} })
 }
@@ -123,10 +124,10 @@ func (s *stream) serveConsumer(c *streamConsumer) {
 	c.keepExhausted = s.config.Retention != api.RetentionLimits
 	c.replayEnd = s.stored.State().Last
 	c.push.rate = newRateLimit(c.config.RateLimit, s.config.MaxMsgSize)
-	c.timer = timer{at: e.clock.Now, run: func() int64 { return e.runConsumer(c) }, owner: s.config.Name}
+	c.timer = tasks.Timer{At: e.clock.Now, Run: func() int64 { return e.runConsumer(c) }, Owner: s.config.Name}
 	s.consumers.add(c)
 	e.subscribeAcks(c)
-	e.scheduler.add(&c.timer)
+	e.scheduler.Add(&c.timer)
 }
 
 // startConsumer creates a new consumer, and stores it unless it is only in memory.

@@ -13,6 +13,7 @@ import (
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
 	"vigil/broker/jetstream/internal/output"
+	"vigil/broker/jetstream/internal/tasks"
 	"vigil/internal/wire"
 )
 
@@ -151,8 +152,8 @@ func (e *engine) directGet(r *api.Request) {
 		e.out.Status(r.Reply, "408 Bad Request", "")
 	case s.config.Name != r.Names[0]: // a mirror answers, after its own operations
 		reply := bytes.Clone(r.Reply)
-		s.queue.submit(task{stream: s, size: taskOverhead + len(r.Payload), fail: func(*api.Error) { e.noResponders(reply) },
-			step: once(func() { s.sendDirect(&request, reply) })})
+		s.queue.Submit(tasks.Task{Stream: s, Size: tasks.Overhead + len(r.Payload), Fail: func(*api.Error) { e.noResponders(reply) },
+			Step: tasks.Once(func() { s.sendDirect(&request, reply) })})
 	default:
 		s.sendDirect(&request, r.Reply)
 	}
@@ -169,9 +170,9 @@ func (s *stream) sendDirect(request *api.GetRequest, reply []byte) {
 	default:
 		step = s.newSearch(request).sendDirect
 	}
-	if !s.scheduler.firstStep(func() bool { return step(reply) }) {
+	if !s.scheduler.FirstStep(func() bool { return step(reply) }) {
 		target := bytes.Clone(reply)
-		s.queue.then(task{stream: s, step: func() bool { return step(target) }, fail: func(*api.Error) { s.noResponders(target) }})
+		s.queue.Then(tasks.Task{Stream: s, Step: func() bool { return step(target) }, Fail: func(*api.Error) { s.noResponders(target) }})
 	}
 }
 

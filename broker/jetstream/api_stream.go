@@ -13,6 +13,7 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/tasks"
 )
 
 // cluster returns the field "cluster" for answers about streams and consumers. It names this broker
@@ -165,7 +166,7 @@ func (e *engine) streamDelete(r *api.Request) (any, *api.Error) {
 	disk := e.disk
 	r.Reply = bytes.Clone(r.Reply) // it is in a read buffer
 	e.removeStream(s)
-	s.queue.then(task{step: once(func() {
+	s.queue.Then(tasks.Task{Step: tasks.Once(func() {
 		if s.config.Storage == api.StorageFile && (e.disk != disk || e.suspended != nil) { // the store has failed, so the stream may be back
 			err = api.ErrUnavailable
 		}
@@ -202,7 +203,7 @@ func (e *engine) streamPurge(r *api.Request) (any, *api.Error) {
 		scope.skipTo = request.Seq - 1 // so that the next message has at least the sequence request.Seq
 	}
 	p := s.newPurge(scope)
-	s.queue.then(p.task())
+	s.queue.Then(p.task())
 	return s.answerLast(r, func() any {
 		return struct {
 			api.Success

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/tasks"
 )
 
 // The messages of an atomic batch wait in memory until the last one commits it. The engine then checks
@@ -170,8 +171,8 @@ func (s *stream) publishAtomic(id string, msg *newMessage) *api.Error {
 	var last uint64
 	now, before := e.clock.Wall(), s.stored.Savepoint()
 	for m := range s.withSpaceReserved(messages) {
-		if s.queue.hasAdded() {
-			s.queue.then(s.batchTask(m, now, &last))
+		if s.queue.HasAdded() {
+			s.queue.Then(s.batchTask(m, now, &last))
 		} else {
 			last = s.addFromBatch(m, now)
 		}
@@ -180,8 +181,8 @@ func (s *stream) publishAtomic(id string, msg *newMessage) *api.Error {
 		return err
 	}
 	reply := bytes.Clone(msg.reply)
-	s.queue.then(task{stream: s, step: once(func() { s.acknowledgeBatch(reply, last, false, id, uint64(len(messages))) }),
-		fail: func(err *api.Error) { e.publishError(reply, s.config.Name, err) }})
+	s.queue.Then(tasks.Task{Stream: s, Step: tasks.Once(func() { s.acknowledgeBatch(reply, last, false, id, uint64(len(messages))) }),
+		Fail: func(err *api.Error) { e.publishError(reply, s.config.Name, err) }})
 	return nil
 }
 
@@ -191,8 +192,8 @@ func (s *stream) addFromBatch(m *newMessage, stored int64) (seq uint64) {
 }
 
 // batchTask returns a task that calls addFromBatch, and stores the result in seq.
-func (s *stream) batchTask(m *newMessage, stored int64, seq *uint64) task {
-	return task{stream: s, step: once(func() { *seq = s.addFromBatch(m, stored) }), record: &taskRecord{Kind: taskBatch, Subject: m.subject, Header: m.header, Payload: m.payload, Time: stored}}
+func (s *stream) batchTask(m *newMessage, stored int64, seq *uint64) tasks.Task {
+	return tasks.Task{Stream: s, Step: tasks.Once(func() { *seq = s.addFromBatch(m, stored) }), Record: &tasks.Record{Kind: tasks.KindBatch, Subject: m.subject, Header: m.header, Payload: m.payload, Time: stored}}
 }
 
 // stage adds a message to an atomic batch. number is its position there, from 1. After an error, the

@@ -1,6 +1,10 @@
 package jetstream
 
-import "bytes"
+import (
+	"bytes"
+
+	"vigil/broker/jetstream/internal/tasks"
+)
 
 // capture stores a message that the engine itself has sent: an advisory, a delivery or a republished message. The broker
 // does not send such messages back to the engine. There is no publisher that could get an error.
@@ -9,22 +13,22 @@ import "bytes"
 // caused it, so a crash keeps both or none.
 func (e *engine) capture(streams []*stream, m *newMessage) {
 	for _, s := range streams {
-		if q := s.queue; q.isIdle() && s.prepareStore(m.subject) {
+		if q := s.queue; q.IsIdle() && s.prepareStore(m.subject) {
 			own := *m // storeMessage can change the message
-			q.begin()
+			q.Begin()
 			_, _, _ = e.storeMessage(s, &own)
-			q.end()
+			q.End()
 		} else {
 			own := newMessage{subject: bytes.Clone(m.subject), header: bytes.Clone(m.header), payload: bytes.Clone(m.payload), republishes: m.republishes}
-			q.then(s.captureTask(&own))
+			q.Then(s.captureTask(&own))
 		}
 	}
 }
 
-func (s *stream) captureTask(m *newMessage) task {
-	return task{stream: s, size: taskOverhead + len(m.subject) + len(m.header) + len(m.payload),
-		record: &taskRecord{Kind: taskCaptured, Subject: m.subject, Header: m.header, Payload: m.payload, Republishes: m.republishes},
-		step: func() bool {
+func (s *stream) captureTask(m *newMessage) tasks.Task {
+	return tasks.Task{Stream: s, Size: tasks.Overhead + len(m.subject) + len(m.header) + len(m.payload),
+		Record: &tasks.Record{Kind: tasks.KindCaptured, Subject: m.subject, Header: m.header, Payload: m.payload, Republishes: m.republishes},
+		Step: func() bool {
 			if !s.prepareStore(m.subject) {
 				return false
 			}

@@ -75,7 +75,7 @@ func (s *session) tasksMayCollect() bool {
 
 // hasLongWork reports whether an engine has long work to do.
 func (s *session) hasLongWork() bool {
-	return slices.ContainsFunc(s.conns, func(c *accountConn) bool { return c.engine.scheduler.hasLongWork() })
+	return slices.ContainsFunc(s.conns, func(c *accountConn) bool { return c.engine.scheduler.HasLongWork() })
 }
 
 // startCommit sends the collected changes and output to commitLoop. Changes that are not urgent can

@@ -139,7 +139,7 @@ type consumerHost interface {
 
 // mayContinue reports whether a loop may handle another element, see queue.mayContinue.
 func (env *consumerEnv) mayContinue(budget store.Budget) bool {
-	return env.stream.queue.mayContinue(budget)
+	return env.stream.queue.MayContinue(budget)
 }
 
 // source reads the messages of the consumer's stream. [store.Stream] implements it.

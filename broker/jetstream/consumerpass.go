@@ -2,7 +2,10 @@ package jetstream
 
 //vigil:pure
 
-import "vigil/broker/jetstream/internal/seqs"
+import (
+	"vigil/broker/jetstream/internal/seqs"
+	"vigil/broker/jetstream/internal/tasks"
+)
 
 // One event can concern a million unacked messages. The consumer then handles them in a task.
 
@@ -10,8 +13,8 @@ import "vigil/broker/jetstream/internal/seqs"
 const unackedWork = 4
 
 // consumerTask returns a task that calls step for a consumer, and stores its changes.
-func (s *stream) consumerTask(name string, step func(*consumer, *consumerEnv) (done bool)) task {
-	return task{stream: s, step: func() bool {
+func (s *stream) consumerTask(name string, step func(*consumer, *consumerEnv) (done bool)) tasks.Task {
+	return tasks.Task{Stream: s, Step: func() bool {
 		e, c := s.engine, s.consumers.byName[name]
 		if c == nil { // it was only in memory, and the broker was restarted
 			return true
@@ -25,19 +28,19 @@ func (s *stream) consumerTask(name string, step func(*consumer, *consumerEnv) (d
 
 // then adds a task for the consumer to the running operation.
 func (c *consumer) then(env *consumerEnv, step func(*consumer, *consumerEnv) (done bool)) {
-	env.stream.queue.then(env.stream.consumerTask(c.name, step))
+	env.stream.queue.Then(env.stream.consumerTask(c.name, step))
 }
 
 // ackUpTo finishes the messages up to seq. If there are many, a task does most of the work.
 func (c *consumer) ackUpTo(env *consumerEnv, seq uint64) {
 	if !c.ackSome(env, seq) {
-		env.stream.queue.then(env.stream.ackTask(c.name, seq))
+		env.stream.queue.Then(env.stream.ackTask(c.name, seq))
 	}
 }
 
-func (s *stream) ackTask(name string, seq uint64) task {
+func (s *stream) ackTask(name string, seq uint64) tasks.Task {
 	t := s.consumerTask(name, func(c *consumer, env *consumerEnv) bool { return c.ackSome(env, seq) })
-	t.record = &taskRecord{Kind: taskAck, Consumer: []byte(name), Seq: seq}
+	t.Record = &tasks.Record{Kind: tasks.KindAck, Consumer: []byte(name), Seq: seq}
 	return t
 }
 

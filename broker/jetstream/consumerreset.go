@@ -8,6 +8,7 @@ import (
 
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/tasks"
 	"vigil/internal/wire"
 )
 
@@ -68,7 +69,7 @@ func (c *streamConsumer) resetTo(seq uint64) {
 	s, e, selected := c.stream, c.stream.engine, c.selectedAfterReset(seq)
 	var encoded encodedSelection
 	s.then(func() bool { return c.stored == nil || encoded.step(selected, e.meter) })
-	s.then(once(func() {
+	s.then(tasks.Once(func() {
 		skipsMessages := seq > c.ackFloor().stream+1 || c.exhausted.Len() > 0 || c.refiltered
 		needed := c.neededMessages()
 		c.reset(seq, selected)

@@ -13,6 +13,7 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/tasks"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
@@ -117,11 +118,11 @@ func (s *sharedState) newEngine(account Account, domain string, subscriber func(
 		listeners: make(map[string]func(*wire.Op)), localReaders: make(map[string]map[*localReader]bool), transfers: make(map[*transfer]struct{}),
 		mirrors: make(map[string][]*copier), unreadable: make(map[string]*stream)}
 	e.findListener = func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) }
-	e.scheduler = newScheduler(&e.clock, e.meter, &e.out, e.hasStream)
+	e.scheduler = tasks.NewScheduler(&e.clock, e.meter, &e.out, e.hasStream)
 	e.out.Dropped = e.dropWarner()
 	e.stale.unhandled = make(map[*stream][]map[uint64]bool)
-	e.stale.timer = timer{at: math.MaxInt64, run: e.runStaleClients}
-	e.scheduler.add(&e.stale.timer)
+	e.stale.timer = tasks.Timer{At: math.MaxInt64, Run: e.runStaleClients}
+	e.scheduler.Add(&e.stale.timer)
 	s.engines = append(s.engines, e)
 	return e
 }
@@ -142,7 +143,7 @@ func (e *engine) setClockOffset(offset int64) {
 		return
 	}
 	for _, s := range e.streams {
-		e.scheduler.set(&s.expiry, e.clock.Now)
+		e.scheduler.Set(&s.expiry, e.clock.Now)
 	}
 }
 
@@ -159,7 +160,7 @@ func splitStoredName(storedName string) (account, stream string) {
 // stop ends all pull requests, because the broker stops. It also sends a PING. The broker's PONG
 // shows that the broker has read all output before it.
 func (e *engine) stop() {
-	e.scheduler.stop()
+	e.scheduler.Stop()
 	for _, s := range e.streams {
 		for _, c := range s.consumers.byName {
 			c.pull.endRequests(e.newEnv(s), "409 Server Shutdown")
@@ -206,8 +207,8 @@ func (e *engine) handleOp(op *wire.Op) {
 		return
 	case wire.Msg, wire.HMsg:
 	default:
-		if e.scheduler.isStopped() && op.Kind == wire.Pong { // the answer to the PING of stop
-			e.scheduler.finishOperations()
+		if e.scheduler.IsStopped() && op.Kind == wire.Pong { // the answer to the PING of stop
+			e.scheduler.FinishOperations()
 			e.flushed = true
 		}
 		return
@@ -228,7 +229,7 @@ func (e *engine) handleOp(op *wire.Op) {
 			e.refuseLateMessage(op)
 		}
 	}
-	e.scheduler.relieve()
+	e.scheduler.Relieve()
 }
 
 type streamSubscription struct {
@@ -263,7 +264,7 @@ func (e *engine) handleFlowControl(op *wire.Op) {
 	if len(names) < 2 || isNoResponders(op) {
 		return
 	}
-	e.scheduler.queueOf(names[0]).handleInTurn(op, func(op *wire.Op) {
+	e.scheduler.QueueOf(names[0]).HandleInTurn(op, func(op *wire.Op) {
 		if s := e.streams[names[0]]; s != nil && s.consumers.byName[names[1]] != nil {
 			c := s.consumers.byName[names[1]]
 			c.handleFlowControl(e.newEnv(s), string(op.Subject), op.Header())
@@ -281,13 +282,13 @@ func (e *engine) handleAck(op *wire.Op) {
 		return
 	}
 	s := e.streams[string(a.stream)]
-	if s != nil && s.queue.isOpen() { // the usual case, which allocates nothing
-		s.queue.begin()
+	if s != nil && s.queue.IsOpen() { // the usual case, which allocates nothing
+		s.queue.Begin()
 		e.applyAck(s, &a, op)
-		s.queue.end()
+		s.queue.End()
 		return
 	}
-	e.scheduler.queueOf(string(a.stream)).handleInTurn(op, func(op *wire.Op) {
+	e.scheduler.QueueOf(string(a.stream)).HandleInTurn(op, func(op *wire.Op) {
 		a, _ := parseAck(op.Subject)
 		e.applyAck(e.streams[string(a.stream)], &a, op)
 	})
@@ -321,7 +322,7 @@ func (e *engine) newEnv(s *stream) *consumerEnv {
 }
 
 // wake makes the next call of runTimers run a consumer.
-func (e *engine) wake(c *streamConsumer) { e.scheduler.setBy(&c.timer, e.clock.Now) }
+func (e *engine) wake(c *streamConsumer) { e.scheduler.SetBy(&c.timer, e.clock.Now) }
 
 // saveChanges stages a consumer's changes in the store. It also deletes the messages that are no
 // longer needed after these changes.
@@ -364,7 +365,7 @@ func (e *engine) runConsumer(c *streamConsumer) (next int64) {
 		return math.MaxInt64
 	}
 	switch inactive := c.isInactive(env); {
-	case inactive && c.stream.queue.inputsWaiting() > 0 && !c.spared: // a pull request may be among the waiting input
+	case inactive && c.stream.queue.InputsWaiting() > 0 && !c.spared: // a pull request may be among the waiting input
 		c.spared = true
 		return e.clock.Now + 2 // later than a timer that has more to do, so it waits for that input
 	case inactive:
@@ -387,7 +388,7 @@ func (e *engine) hasStream(name string) bool {
 
 // runTimers runs the timers that are due, and returns the time of the next one.
 func (e *engine) runTimers() (next int64) {
-	next = e.scheduler.runTimers()
+	next = e.scheduler.RunTimers()
 	e.message = store.Message{} // must not keep a chunk in memory
 	return next
 }

@@ -10,6 +10,7 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/clock"
 	"vigil/broker/jetstream/internal/output"
+	"vigil/broker/jetstream/internal/tasks"
 	"vigil/internal/wire"
 )
 
@@ -19,7 +20,7 @@ type environment struct {
 	// Fixed after construction.
 	accountName, domain string
 	meter               *store.Meter
-	scheduler           *scheduler
+	scheduler           *tasks.Scheduler
 	// warn logs a warning.
 	warn func(text string, args ...any)
 	// randomName returns a token for a subject or a name.

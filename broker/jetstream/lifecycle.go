@@ -11,6 +11,7 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/msgids"
+	"vigil/broker/jetstream/internal/tasks"
 	"vigil/internal/wire"
 )
 
@@ -36,16 +37,16 @@ func (e *engine) newStream(config api.StreamConfig, created time.Time, stored *s
 // serveStream makes a result of newStream available to clients.
 func (e *engine) serveStream(s *stream) {
 	config := &s.config
-	s.queue = e.scheduler.queueOf(config.Name)
-	s.queue.claim()
+	s.queue = e.scheduler.QueueOf(config.Name)
+	s.queue.Claim()
 	if old := e.suspended[config.Name]; old != nil { // the store was opened again: the stream still has its subscriptions
 		s.sids = old.sids
 		for _, sid := range s.sids {
 			e.streamBySID[sid] = streamSubscription{sid, s}
 		}
 	}
-	s.expiry = timer{at: e.clock.Now, run: s.runDue, owner: config.Name}
-	e.scheduler.add(&s.expiry)
+	s.expiry = tasks.Timer{At: e.clock.Now, Run: s.runDue, Owner: config.Name}
+	e.scheduler.Add(&s.expiry)
 	e.streams[config.Name] = s
 	s.reserve(config.MaxBytes)
 	s.usageChanged()
@@ -73,7 +74,7 @@ func (s *stream) update(config api.StreamConfig) {
 	}
 	s.saveConfig(s.stored.Limits())
 	s.usageChanged()
-	s.queue.then(s.limitsTask())
+	s.queue.Then(s.limitsTask())
 	if oldRetention != config.Retention {
 		for _, c := range s.consumers.byName {
 			c.keepExhausted = config.Retention != api.RetentionLimits
@@ -82,15 +83,15 @@ func (s *stream) update(config api.StreamConfig) {
 	}
 	s.thenExpire()
 	s.updateSources()
-	s.then(once(func() { e.adviseStream(s, "UPDATED", "modify") }))
+	s.then(tasks.Once(func() { e.adviseStream(s, "UPDATED", "modify") }))
 }
 
 // limitsTask returns a task that removes the messages above the limits of the configuration, and then passes these limits
 // to the store.
-func (s *stream) limitsTask() task {
+func (s *stream) limitsTask() tasks.Task {
 	limits := s.config.StoreLimits()
 	trim := s.stored.Trimmer(limits)
-	return task{stream: s, record: &taskRecord{Kind: taskLimits}, step: func() bool {
+	return tasks.Task{Stream: s, Record: &tasks.Record{Kind: tasks.KindLimits}, Step: func() bool {
 		if limits == s.stored.Limits() {
 			return true
 		}

@@ -64,7 +64,7 @@ func TestFirstCountWithWaitingInput(t *testing.T) {
 	changed.saveConfig()
 	crash()
 	s := r.engine.streams["S"]
-	if s.queue.isIdle() {
+	if s.queue.IsIdle() {
 		t.Fatal("the consumers were not counted in steps")
 	}
 	for steps := 0; r.engine.streams["S"].stored.State().Last == messages; steps++ {
@@ -129,7 +129,7 @@ func TestSweepOfOneConsumer(t *testing.T) {
 		s.add(&newMessage{subject: fmt.Append(nil, "s.", min(1, i/3))}, "", 1)
 	}
 	r.pullFrom(0, 1)
-	if r.engine.handleOp(opOf("CONSUMER.DELETE.S.c0", "")); r.engine.scheduler.hasLongWork() || s.stored.State().Messages != longStream-3 {
+	if r.engine.handleOp(opOf("CONSUMER.DELETE.S.c0", "")); r.engine.scheduler.HasLongWork() || s.stored.State().Messages != longStream-3 {
 		t.Errorf("after one step, the sweep continues or %d messages are left, want %d", s.stored.State().Messages, longStream-3)
 	}
 }
@@ -154,7 +154,7 @@ func TestPurgeWakesInSteps(t *testing.T) {
 	r.send("1:S", "s."+last.name[1:], "", "")
 	r.send(sidAPI, api.Prefix+"CONSUMER.MSG.NEXT.S."+last.name, "inbox", "1")
 	r.engine.handleOp(opOf("STREAM.PURGE.S", ""))
-	if last.unacked.len() != 1 || last.timer.at <= r.engine.clock.Now {
+	if last.unacked.len() != 1 || last.timer.At <= r.engine.clock.Now {
 		t.Error("one step has updated or woken the last consumer")
 	}
 	r.engine.handleOp(opOf("CONSUMER.DELETE.S."+all[len(all)-2].name, ""))

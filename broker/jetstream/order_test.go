@@ -106,12 +106,12 @@ func (c *comparison) killDuring(ops []clientOp) {
 }
 
 // waitingInputs returns the number of messages for S whose operation has not begun.
-func (d *diskEngine) waitingInputs() int { return d.streams["S"].queue.inputsWaiting() }
+func (d *diskEngine) waitingInputs() int { return d.streams["S"].queue.InputsWaiting() }
 
 // startExpiry makes the stream S remove the messages that expire within a time, before it gets further input.
 func (d *diskEngine) startExpiry(duration time.Duration) {
 	d.clock.Now += int64(duration)
-	d.scheduler.runInTurn(&d.streams["S"].expiry)
+	d.scheduler.RunInTurn(&d.streams["S"].expiry)
 }
 
 // Random operations give the same answers and the same state with the smallest budget for a step as without a limit. That
@@ -195,8 +195,8 @@ func TestComparisonFindsOvertaking(t *testing.T) {
 	own := s.queue
 	for i := range 5 {
 		c.add("s.0.2", "", "")
-		s.queue = c.tested.scheduler.queueOf(fmt.Sprint("another", i)) // the message does not wait for the roll-up
-		s.queue.claim()
+		s.queue = c.tested.scheduler.QueueOf(fmt.Sprint("another", i)) // the message does not wait for the roll-up
+		s.queue.Claim()
 		c.send(c.take())
 	}
 	s.queue = own

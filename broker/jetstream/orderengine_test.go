@@ -104,12 +104,12 @@ func (d *diskEngine) receiveOne(op clientOp, sid string) {
 func (d *diskEngine) round() (more bool) {
 	d.runTimers()
 	d.commit()
-	for _, t := range d.scheduler.allTimers() {
-		if t.at == d.clock.Now+1 { // the engine expects the clock to advance between rounds
-			d.scheduler.set(t, d.clock.Now)
+	for _, t := range d.scheduler.Timers() {
+		if t.At == d.clock.Now+1 { // the engine expects the clock to advance between rounds
+			d.scheduler.Set(t, d.clock.Now)
 		}
 	}
-	return d.scheduler.next() <= d.clock.Now
+	return d.scheduler.Next() <= d.clock.Now
 }
 
 // settle runs the timers until none is due. It returns the number of rounds.
@@ -125,8 +125,8 @@ func (d *diskEngine) settle() (rounds int) {
 // sleep moves the time forward, and runs each timer at its time.
 func (d *diskEngine) sleep(duration time.Duration) {
 	end := d.clock.Now + int64(duration)
-	for d.settle(); d.scheduler.next() <= end; d.settle() {
-		d.clock.Now = d.scheduler.next()
+	for d.settle(); d.scheduler.Next() <= end; d.settle() {
+		d.clock.Now = d.scheduler.Next()
 	}
 	d.clock.Now = end
 }

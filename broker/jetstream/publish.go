@@ -9,6 +9,7 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/tasks"
 	"vigil/internal/wire"
 )
 
@@ -27,14 +28,14 @@ type newMessage struct {
 // publish stores a published message and sends the ack, now or in its turn.
 func (e *engine) publish(s *stream, op *wire.Op) {
 	q := s.queue
-	if q.isOpen() && s.preparePublish(op) {
-		q.begin()
+	if q.IsOpen() && s.preparePublish(op) {
+		q.Begin()
 		e.publishNow(s, op)
-		q.end()
+		q.End()
 		return
 	}
-	clone, size := cloneOp(op)
-	q.wait(task{size: size, step: func() bool {
+	clone, size := tasks.CloneOp(op)
+	q.Wait(tasks.Task{Size: size, Step: func() bool {
 		s := e.streamOfSID(clone.SID) // an earlier operation may have changed or deleted the stream
 		switch {
 		case s == nil:
@@ -120,13 +121,13 @@ func (e *engine) acknowledge(s *stream, reply []byte, seq uint64, duplicate bool
 		b = append(append(b, ','), more...)
 	}
 	e.scratch = append(b, '}')
-	if !s.queue.hasAdded() {
+	if !s.queue.HasAdded() {
 		e.out.Respond(reply, nil, e.scratch)
 		return
 	}
 	target, ack := bytes.Clone(reply), bytes.Clone(e.scratch)
-	s.queue.then(task{stream: s, step: once(func() { e.out.Respond(target, nil, ack) }),
-		fail: func(err *api.Error) { e.publishError(target, s.config.Name, err) }})
+	s.queue.Then(tasks.Task{Stream: s, Step: tasks.Once(func() { e.out.Respond(target, nil, ack) }),
+		Fail: func(err *api.Error) { e.publishError(target, s.config.Name, err) }})
 }
 
 // publishError sends the error for a message that was not stored.
@@ -252,7 +253,7 @@ func (h headers) rollup() string {
 // its subject, or of a schedule.
 func (s *stream) rollUp(msg *newMessage, seq uint64) {
 	h := headers(msg.header)
-	purge := func(pattern []byte) { s.queue.then(s.newPurge(purgeScope{pattern: string(pattern), end: seq}).task()) }
+	purge := func(pattern []byte) { s.queue.Then(s.newPurge(purgeScope{pattern: string(pattern), end: seq}).task()) }
 	if string(h.get(headerScheduleNext)) == schedulePurge && isLiteral(h.get(headerScheduler)) {
 		purge(h.get(headerScheduler))
 	}

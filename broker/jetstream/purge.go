@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/tasks"
 	"vigil/internal/subject"
 )
 
@@ -49,8 +50,8 @@ func (s *stream) newPurge(scope purgeScope) *purge {
 	return p
 }
 
-func (p *purge) task() task {
-	return task{stream: p.stream, step: p.step, record: &taskRecord{Kind: taskPurge, Subject: []byte(p.scope.pattern), Seq: p.scope.end, Keep: p.scope.keep, SkipTo: p.scope.skipTo}}
+func (p *purge) task() tasks.Task {
+	return tasks.Task{Stream: p.stream, Step: p.step, Record: &tasks.Record{Kind: tasks.KindPurge, Subject: []byte(p.scope.pattern), Seq: p.scope.end, Keep: p.scope.keep, SkipTo: p.scope.skipTo}}
 }
 
 // step reports whether the purge is complete.

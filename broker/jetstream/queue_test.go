@@ -11,6 +11,7 @@ import (
 
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/tasks"
 	"vigil/internal/wire"
 )
 
@@ -43,7 +44,7 @@ func (r *testEngine) handleAndClear(op *wire.Op) {
 
 // largestChange runs the timers until none is due. It returns the largest change of count in one call of runTimers.
 func (r *testEngine) largestChange(count func() uint64) (largest int) {
-	for e := r.engine; e.scheduler.next() <= e.clock.Now+1; e.clock.Now++ {
+	for e := r.engine; e.scheduler.Next() <= e.clock.Now+1; e.clock.Now++ {
 		before := int(count())
 		e.runTimers()
 		largest = max(largest, int(count())-before, before-int(count()))
@@ -153,8 +154,8 @@ func TestBurstOfLists(t *testing.T) {
 	for range requests {
 		r.handleAndClear(opOf("STREAM.NAMES", ""))
 	}
-	if r.handleAndClear(streamOp("1:S", "s.a", "")); r.engine.streams["S"].stored.State().Messages != 1 || len(r.engine.scheduler.queueOf("").waiting) < requests/2 {
-		t.Errorf("the message must wait, or only %d requests do", len(r.engine.scheduler.queueOf("").waiting))
+	if r.handleAndClear(streamOp("1:S", "s.a", "")); r.engine.streams["S"].stored.State().Messages != 1 || len(r.engine.scheduler.QueueOf("").Waiting) < requests/2 {
+		t.Errorf("the message must wait, or only %d requests do", len(r.engine.scheduler.QueueOf("").Waiting))
 	}
 	if answers := sentTo("api", r.run()); len(answers) != requests {
 		t.Errorf("%d answers, want %d", len(answers), requests)
@@ -203,7 +204,7 @@ func TestTimersShareABudget(t *testing.T) {
 	var calls [2]int
 	for i, c := range sess.conns {
 		for range 10 {
-			c.engine.scheduler.add(&timer{run: func() int64 { calls[i]++; first.meter.Add(store.Millisecond); return math.MaxInt64 }})
+			c.engine.scheduler.Add(&tasks.Timer{Run: func() int64 { calls[i]++; first.meter.Add(store.Millisecond); return math.MaxInt64 }})
 		}
 	}
 	now := time.Now()
@@ -218,16 +219,16 @@ func TestTimersShareABudget(t *testing.T) {
 func TestWaitingWorkIsLimited(t *testing.T) {
 	r, s := newCrowdedStream(t, "", 0)
 	r.consumer(`"inactive_threshold":1000000000`)
-	for s.queue.isOpen() {
+	for s.queue.IsOpen() {
 		r.engine.handleOp(streamOp("1:S", "s.a", ""))
 	}
 	for i := range 100 {
-		s.queue.wait(task{size: taskOverhead, step: once(func() { r.engine.meter.Add(maxWaitingWork / 11) })})
-		if r.engine.scheduler.relieve(); i == 2 {
-			s.queue.step() // shows what a request costs
+		s.queue.Wait(tasks.Task{Size: tasks.Overhead, Step: tasks.Once(func() { r.engine.meter.Add(tasks.MaxWaitingWork / 11) })})
+		if r.engine.scheduler.Relieve(); i == 2 {
+			s.queue.Step() // shows what a request costs
 		}
 	}
-	if n := s.queue.inputsWaiting(); n == 0 || n > 11 {
+	if n := s.queue.InputsWaiting(); n == 0 || n > 11 {
 		t.Errorf("%d requests wait, want 11 at most", n)
 	}
 	r.engine.clock.Now += int64(time.Minute)
@@ -249,10 +250,10 @@ func TestMessageWakesOnlyConsumersWithRequests(t *testing.T) {
 
 // After a failure of the store, all waiting messages get the same error as new ones.
 func TestWaitingInputAfterAFailure(t *testing.T) {
-	const messages = maxInputWork / 2 // each needs more than 2 units of work, so they need several steps
+	const messages = tasks.MaxInputWork / 2 // each needs more than 2 units of work, so they need several steps
 	r, _ := newDiskEngine(t)
 	s := r.engine.streams["S"]
-	s.queue.wait(task{step: once(func() {})})
+	s.queue.Wait(tasks.Task{Step: tasks.Once(func() {})})
 	for range messages {
 		r.engine.handleOp(streamOp(s.sids["s.>"], "s.a", "stored"))
 	}
@@ -267,12 +268,12 @@ func TestCopiesAndRequestsWaitForMultiLast(t *testing.T) {
 	const keys = 100
 	for _, c := range []struct {
 		name        string
-		earlierWork int // with maxInputWork, even the first step waits
+		earlierWork int // with MaxInputWork, even the first step waits
 		remove      func(*testEngine)
 	}{
 		{"copy", 0, func(r *testEngine) { r.engine.handleOp(streamOp("1:S", fmt.Sprint("s.", keys-1), "")) }},
 		{"request", 0, func(r *testEngine) { r.engine.handleOp(opOf("STREAM.PURGE.A", "")) }},
-		{"request after a late first step", maxInputWork, func(r *testEngine) {
+		{"request after a late first step", tasks.MaxInputWork, func(r *testEngine) {
 			r.stepQueue("A")
 			r.engine.handleOp(opOf("STREAM.PURGE.A", ""))
 		}},
@@ -288,7 +289,7 @@ func TestCopiesAndRequestsWaitForMultiLast(t *testing.T) {
 		}
 		get := opOf("DIRECT.GET.A", `{"multi_last":["s.*"]}`)
 		get.Reply = []byte("get")
-		r.engine.scheduler.firstStep(func() (done bool) {
+		r.engine.scheduler.FirstStep(func() (done bool) {
 			r.engine.meter.Add(c.earlierWork)
 			return false
 		})

@@ -63,7 +63,7 @@ func TestStoreFailsDuringADeletion(t *testing.T) {
 	d.begin("STREAM.DELETE.S", "")
 	d.failStore()
 	d.out.Data = d.out.Data[:0]
-	d.scheduler.finishOperations()
+	d.scheduler.FinishOperations()
 	if d.streams["S"] == nil || strings.Contains(string(d.out.Data), "UNSUB") {
 		t.Errorf("the stream is %v, and the engine sends %.100q", d.streams["S"], d.out.Data)
 	}
@@ -75,7 +75,7 @@ func TestStoreFailsDuringACreation(t *testing.T) {
 	d.begin("STREAM.CREATE.T", `{"name":"T"}`)
 	d.failStore()
 	d.settle()
-	if d.streams["T"] != nil || d.scheduler.hasQueue("T") {
+	if d.streams["T"] != nil || d.scheduler.HasQueue("T") {
 		t.Error("the stream or its queue is left")
 	}
 }

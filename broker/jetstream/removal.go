@@ -1,5 +1,7 @@
 package jetstream
 
+import "vigil/broker/jetstream/internal/tasks"
+
 // consumerWork is the work to subscribe, describe or close a consumer, apart from its pull requests.
 const consumerWork = 20
 
@@ -10,11 +12,11 @@ func (e *engine) removeStream(s *stream) {
 	consumers := s.consumers.inOrder
 	s.consumers = newConsumerIndex(e.meter)
 	e.unsubscribe(s, nil)
-	e.scheduler.remove(&s.expiry)
+	e.scheduler.Remove(&s.expiry)
 	delete(e.streams, s.config.Name)
 	s.releaseSpace()
 	e.storeFor(&s.config).Remove(s.stored)
-	s.queue.then(task{step: func() bool {
+	s.queue.Then(tasks.Task{Step: func() bool {
 		for budget := e.meter.Step(); len(consumers) > 0; consumers = consumers[1:] {
 			if budget.Spent() {
 				return false

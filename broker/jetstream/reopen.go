@@ -101,17 +101,17 @@ func (e *engine) suspend(out []byte, cause error) {
 		}
 	}
 	// old operations must not run before those that resume adds
-	e.scheduler.finishOperationsIf(func(name string) bool { return e.streams[name] == nil })
+	e.scheduler.FinishOperationsIf(func(name string) bool { return e.streams[name] == nil })
 }
 
 // suspendStream ends all work on a stream, but keeps its subscriptions.
 func (e *engine) suspendStream(s *stream) {
 	delete(e.streams, s.config.Name)
 	s.releaseSpace()
-	e.scheduler.remove(&s.expiry)
+	e.scheduler.Remove(&s.expiry)
 	s.suspendSources()
 	for _, c := range s.consumers.byName {
-		e.scheduler.remove(&c.timer)
+		e.scheduler.Remove(&c.timer)
 	}
 }
 
@@ -190,7 +190,7 @@ func (e *engine) resume() {
 		}
 		if s == nil { // its creation was not committed
 			e.unsubscribe(old, nil)
-			old.queue.release()
+			old.queue.Release()
 			continue
 		}
 		e.unsubscribe(s, s.config.Subjects)
@@ -216,8 +216,8 @@ func (s *stream) takeOver(old *streamConsumer) {
 		old.rewind(s.stored.State().Last, e.clock.Now)
 		old.count()
 		s.consumers.add(old)
-		old.timer.at = e.clock.Now
-		e.scheduler.add(&old.timer)
+		old.timer.At = e.clock.Now
+		e.scheduler.Add(&old.timer)
 		return
 	}
 	c := s.consumers.byName[old.name]

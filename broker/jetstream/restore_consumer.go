@@ -110,7 +110,7 @@ func (c *draftConsumer) subscribe() {
 		c.saveConfig()
 	}
 	s.serveConsumer(c.streamConsumer)
-	s.scheduler.set(&c.timer, math.MaxInt64)
+	s.scheduler.Set(&c.timer, math.MaxInt64)
 }
 
 func (c *draftConsumer) fits(seq uint64) bool {

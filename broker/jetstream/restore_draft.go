@@ -165,7 +165,7 @@ func (d *draft) finishPart() bool {
 	case d.count == nil:
 		d.count = s.newFirstCount()
 	case !d.count.step():
-	case e.scheduler.hasQueue(s.config.Name): // the consumers of a deleted stream may still have the same subscriptions
+	case e.scheduler.HasQueue(s.config.Name): // the consumers of a deleted stream may still have the same subscriptions
 	case d.subscribed < len(d.consumers):
 		if d.subscribed == 0 { // subscribe adds each consumer again. Removing them one by one would take long.
 			s.consumers = newConsumerIndex(e.meter)

@@ -130,7 +130,7 @@ const scheduleWork = 80
 // be called again.
 func (s *stream) runSchedules() int64 {
 	now := s.clock.Wall()
-	for budget := s.meter.Step(); s.queue.mayContinue(budget) && s.schedules.First().At <= now; s.meter.Add(scheduleWork) {
+	for budget := s.meter.Step(); s.queue.MayContinue(budget) && s.schedules.First().At <= now; s.meter.Add(scheduleWork) {
 		if !s.prepareSchedule(s.schedules.First().Seq) {
 			break
 		}

@@ -10,6 +10,7 @@ import (
 
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/tasks"
 )
 
 // session is one run of the service: an open store, and a connection to the broker for each
@@ -161,7 +162,7 @@ func (s *session) run() (err error) {
 // runTimers runs the timers of the engines, and returns the time of the next one. If they have much work, it leaves
 // some engines for its next call, which begins with these.
 func (s *session) runTimers(now time.Time) (next int64) {
-	next, budget := math.MaxInt64, s.shared.memory.Meter().Budget(maxTimerWork)
+	next, budget := math.MaxInt64, s.shared.memory.Meter().Budget(tasks.MaxTimerWork)
 	for range s.conns {
 		if budget.Spent() {
 			return clock.Monotonic(now)

@@ -71,10 +71,10 @@ func TestConsumerOfASourceIsCountedInSteps(t *testing.T) {
 	r, messages := newLongOrigin(t, "workqueue")
 	r.engine.handleOp(opOf("STREAM.CREATE.A", sourcesOfO(1, messages)))
 	reader := r.engine.streams["A"].sources.copiers[0].reader.(*localReader)
-	if r.engine.scheduler.runInTurn(&reader.timer); reader.consumer == nil || !r.engine.scheduler.hasLongWork() || reader.lag() == 0 {
+	if r.engine.scheduler.RunInTurn(&reader.timer); reader.consumer == nil || !r.engine.scheduler.HasLongWork() || reader.lag() == 0 {
 		t.Fatalf("after one step, the lag is %d; want a consumer that is still counted", reader.lag())
 	}
-	r.engine.scheduler.finishOperations()
+	r.engine.scheduler.FinishOperations()
 	if lag, copied := reader.lag(), reader.stream.stored.State().Messages; lag+copied != uint64(messages/20) {
 		t.Errorf("the lag is %d after %d messages, want %d in all", lag, copied, messages/20)
 	}

@@ -10,6 +10,7 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/tasks"
 )
 
 // localReader reads an origin of the same engine from the store. It uses a consumer only if the
@@ -48,7 +49,7 @@ func (r *localReader) close() {
 func (r *localReader) deleteConsumer() {
 	e := r.stream.engine
 	if origin := e.streams[r.config.Name]; origin != nil {
-		origin.queue.submit(task{stream: origin, step: once(func() {
+		origin.queue.Submit(tasks.Task{Stream: origin, Step: tasks.Once(func() {
 			if c := origin.consumers.byName[r.consumerName]; c != nil && origin.readerOf(c) == nil {
 				e.removeConsumer(c, consumerDeleted)
 			}
@@ -99,7 +100,7 @@ func (r *localReader) step() (more bool, err *api.Error) {
 	if err := r.findConsumer(); err != nil {
 		return false, err
 	}
-	if r.origin.queue.hasAdded() { // the consumer is not ready
+	if r.origin.queue.HasAdded() { // the consumer is not ready
 		return true, nil
 	}
 	if r.consumer != nil {
@@ -232,13 +233,13 @@ func (s *stream) readerOf(c *streamConsumer) *localReader {
 
 // mayContinue reports whether the reader may copy another message in this step.
 func (r *localReader) mayContinue(budget store.Budget) bool {
-	return r.origin.queue.mayContinue(budget) && !r.stream.queue.inProgress()
+	return r.origin.queue.MayContinue(budget) && !r.stream.queue.InProgress()
 }
 
 // copy stores a message of the origin, in an operation of the reader's stream.
 func (r *localReader) copy(m *store.Message) *api.Error {
-	r.stream.queue.begin()
-	defer r.stream.queue.end()
+	r.stream.queue.Begin()
+	defer r.stream.queue.End()
 	return r.store(m)
 }
 

@@ -14,6 +14,7 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/tasks"
 	"vigil/internal/jsapi"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
@@ -95,7 +96,7 @@ func (r *remoteReader) enter(state remoteState, subject string, handle func(*wir
 	e := r.stream.engine
 	r.close()
 	r.state, r.unsubscribe, r.deadline = state, e.listen(subject, handle), e.clock.In(remoteTimeout)
-	e.scheduler.set(&r.timer, r.deadline)
+	e.scheduler.Set(&r.timer, r.deadline)
 }
 
 // fail reports a problem, and ends the attempt.
@@ -108,7 +109,7 @@ func (r *remoteReader) fail(err *api.Error) {
 func (r *remoteReader) retry() {
 	r.close()
 	r.deadline, r.withoutSourcing = r.retryLater(remoteRetryDelay), false
-	r.stream.scheduler.set(&r.timer, r.deadline)
+	r.stream.scheduler.Set(&r.timer, r.deadline)
 }
 
 // apiSubject returns the subject of a request to the origin's API, such as CONSUMER.DELETE.
@@ -229,15 +230,15 @@ func (r *remoteReader) handleRefusal(err *api.Error) {
 func (r *remoteReader) receive(op *wire.Op) {
 	now := r.stream.clock.Now
 	r.lastContact, r.deadline = now, clock.After(now, remoteTimeout) // the timer is set again when it fires
-	if q := r.stream.queue; q.isOpen() && r.prepare(op.Subject) {
-		q.begin()
+	if q := r.stream.queue; q.IsOpen() && r.prepare(op.Subject) {
+		q.Begin()
 		r.handleDelivery(op)
-		q.end()
+		q.End()
 		return
 	}
 	attempt := r.attempt
-	clone, size := cloneOp(op)
-	r.stream.queue.wait(task{size: size, step: func() bool {
+	clone, size := tasks.CloneOp(op)
+	r.stream.queue.Wait(tasks.Task{Size: size, Step: func() bool {
 		if r.attempt != attempt {
 			return true
 		}
@@ -252,7 +253,7 @@ func (r *remoteReader) receive(op *wire.Op) {
 // receiveAnswer calls handleAnswer, now or in its turn.
 func (r *remoteReader) receiveAnswer(op *wire.Op) {
 	attempt := r.attempt
-	r.stream.queue.handleInTurn(op, func(op *wire.Op) {
+	r.stream.queue.HandleInTurn(op, func(op *wire.Op) {
 		if r.attempt == attempt {
 			r.handleAnswer(op)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"vigil/broker/internal/service"
 	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/tasks"
 	"vigil/internal/subject"
 )
 
@@ -34,7 +35,7 @@ type copier struct {
 	consumerName string
 	reader       originReader
 	position     sourcePosition
-	timer        timer
+	timer        tasks.Timer
 	turn         copierTurn
 	closed       bool
 
@@ -138,7 +139,7 @@ func (s *stream) retire(retired []*copier) {
 	// New consumers are requested first. An origin with retention "interest" would otherwise delete the messages that
 	// are not copied yet. For a local origin, its sweep does that.
 	copiers := s.sources.copiers
-	s.queue.then(task{step: func() bool {
+	s.queue.Then(tasks.Task{Step: func() bool {
 		for budget := s.meter.Step(); len(copiers) > 0; copiers = copiers[1:] {
 			c := copiers[0]
 			if s.Gone() != nil { // the store has failed, so the stream may have the retired copiers again
@@ -150,7 +151,7 @@ func (s *stream) retire(retired []*copier) {
 			if budget.Spent() {
 				return false
 			}
-			s.scheduler.set(&c.timer, c.run())
+			s.scheduler.Set(&c.timer, c.run())
 			if !c.position.isKnown() {
 				return false
 			}
@@ -216,30 +217,30 @@ func (c *copier) start(from *sourcePosition) {
 	} else {
 		c.position.load(c.stream, c.key)
 	}
-	c.timer = timer{at: e.clock.Now, run: c.run, owner: c.stream.config.Name}
+	c.timer = tasks.Timer{At: e.clock.Now, Run: c.run, Owner: c.stream.config.Name}
 	if e.isLocal(c.config) {
-		c.reader, c.timer.owner = newLocalReader(c), c.config.Name
+		c.reader, c.timer.Owner = newLocalReader(c), c.config.Name
 	} else {
 		c.reader = &remoteReader{copier: c}
 	}
 	if c.isMirror() {
 		e.mirrors[c.config.Name] = append(e.mirrors[c.config.Name], c)
 	}
-	e.scheduler.add(&c.timer)
+	e.scheduler.Add(&c.timer)
 }
 
 func (c *copier) close() {
 	e, origin := c.stream.engine, c.config.Name
 	c.closed = true
 	c.reader.close()
-	e.scheduler.remove(&c.timer)
+	e.scheduler.Remove(&c.timer)
 	if e.mirrors[origin] = slices.DeleteFunc(e.mirrors[origin], func(other *copier) bool { return other == c }); len(e.mirrors[origin]) == 0 {
 		delete(e.mirrors, origin)
 	}
 }
 
 func (c *copier) run() (next int64) {
-	if c.timer.owner != c.stream.config.Name && !c.awaitTurn() {
+	if c.timer.Owner != c.stream.config.Name && !c.awaitTurn() {
 		return math.MaxInt64
 	}
 	if !c.position.recover(c.stream.engine, c.key) {
@@ -253,13 +254,13 @@ func (c *copier) run() (next int64) {
 // an operation in progress. Otherwise a busy stream would never get its copies.
 func (c *copier) awaitTurn() (ok bool) {
 	q := c.stream.queue
-	if q.isIdle() || c.turn == turnReached && !q.inProgress() {
+	if q.IsIdle() || c.turn == turnReached && !q.InProgress() {
 		c.turn = turnNone
 		return true
 	}
 	if c.turn != turnAwaited {
 		c.turn = turnAwaited
-		q.wait(task{stream: c.stream, step: once(func() {
+		q.Wait(tasks.Task{Stream: c.stream, Step: tasks.Once(func() {
 			if c.turn = turnReached; !c.closed {
 				c.wake()
 			}
@@ -277,7 +278,7 @@ const (
 	turnReached
 )
 
-func (c *copier) wake() { c.stream.scheduler.setBy(&c.timer, c.stream.clock.Now) }
+func (c *copier) wake() { c.stream.scheduler.SetBy(&c.timer, c.stream.clock.Now) }
 
 func (c *copier) isMirror() bool { return c.errors == api.ErrorsOfMirror }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/tasks"
 )
 
 // staleClients gives the work of clients whose connections were stale to other clients. Each stream visits its consumers
@@ -14,7 +15,7 @@ type staleClients struct {
 	latest map[uint64]bool
 	// unhandled has the earlier values of latest, for each stream whose operation has not begun.
 	unhandled map[*stream][]map[uint64]bool
-	timer     timer
+	timer     tasks.Timer
 }
 
 // clientDied must be called after the connection of a client was closed because it was stale.
@@ -23,7 +24,7 @@ func (e *engine) clientDied(client uint64) {
 		e.stale.latest = make(map[uint64]bool)
 	}
 	e.stale.latest[client] = true
-	e.scheduler.setBy(&e.stale.timer, e.clock.Now)
+	e.scheduler.SetBy(&e.stale.timer, e.clock.Now)
 }
 
 // runStaleClients passes the latest clients to the streams.
@@ -34,7 +35,7 @@ func (e *engine) runStaleClients() (next int64) {
 			continue
 		}
 		if x.unhandled[s] == nil {
-			s.queue.wait(task{stream: s, fail: func(*api.Error) { delete(x.unhandled, s) }, step: once(func() {
+			s.queue.Wait(tasks.Task{Stream: s, Fail: func(*api.Error) { delete(x.unhandled, s) }, Step: tasks.Once(func() {
 				s.then(s.newTakeBack(x.unhandled[s]))
 				delete(x.unhandled, s)
 			})})

@@ -16,6 +16,7 @@ import (
 	"vigil/broker/internal/archive"
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/tasks"
 	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
@@ -47,13 +48,13 @@ func TestManySubjectsInSteps(t *testing.T) {
 	} {
 		r, s := newLongStream(t, "")
 		s.consumers.byName["c"].pending = longStream // newLongStream does not update the consumer
-		if r.engine.handleOp(c.request); !r.engine.scheduler.hasLongWork() {
+		if r.engine.handleOp(c.request); !r.engine.scheduler.HasLongWork() {
 			t.Errorf("%s: the work was done at once", name)
 		}
 		if r.engine.handleOp(streamOp("1:S", "s.rare", "later")); s.stored.State().Last != longStream {
 			t.Errorf("%s: the later message did not wait", name)
 		}
-		r.engine.scheduler.finishOperations()
+		r.engine.scheduler.FinishOperations()
 		before, after, _ := strings.Cut(string(r.engine.out.Data), "later")
 		if !strings.Contains(before, c.answer) || !strings.Contains(after, fmt.Sprint(`"seq":`, s.stored.State().Last)) {
 			t.Errorf("%s: %q, want %s and then the ack of the later message", name, r.engine.out.Data, c.answer)
@@ -130,7 +131,7 @@ func TestRedeliveryInOrderIgnoresANak(t *testing.T) {
 	}
 	r.consumer(`"ack_policy":"all","max_ack_pending":-1`)
 	last, c := r.pull("inbox", fmt.Sprint(n))[n-1], s.consumers.byName["c"]
-	s.queue.submit(task{stream: s, step: once(func() { c.redeliverInOrder(r.engine.newEnv(s)) })})
+	s.queue.Submit(tasks.Task{Stream: s, Step: tasks.Once(func() { c.redeliverInOrder(r.engine.newEnv(s)) })})
 	if r.ack(last, "-NAK"); len(c.redeliveries) != n || !slices.IsSorted(c.redeliveries) {
 		t.Errorf("%d messages are queued, want %d in order", len(c.redeliveries), n)
 	}
@@ -380,7 +381,7 @@ func TestManySelectedAreStored(t *testing.T) {
 // In a burst of long requests for different streams, only the first few do a step before other input is handled. All
 // are answered.
 func TestBurstOfLongRequests(t *testing.T) {
-	const streams = 2 * maxInputWork / store.Millisecond
+	const streams = 2 * tasks.MaxInputWork / store.Millisecond
 	r := newTestEngine(t)
 	e := r.engine
 	for i := range streams {
@@ -395,7 +396,7 @@ func TestBurstOfLongRequests(t *testing.T) {
 	for i := range streams {
 		e.handleOp(opOf(fmt.Sprint("STREAM.MSG.GET.L", i), `{"seq":2,"next_by_subj":"*.rare"}`))
 	}
-	if work := e.meter.Since(start); work > maxInputWork+2*store.Millisecond {
+	if work := e.meter.Since(start); work > tasks.MaxInputWork+2*store.Millisecond {
 		t.Errorf("the requests have caused %d units of work at once", work)
 	}
 	if e.handleOp(opOf("STREAM.MSG.GET.L0", `{"seq":7}`)); len(e.out.Data) > 0 {
@@ -413,10 +414,10 @@ func TestBurstOfLongRequests(t *testing.T) {
 // Timers that have more work take turns with the input.
 func TestBusyTimersTakeTurns(t *testing.T) {
 	e := newTestEngine(t).engine
-	const perRound = maxTimerWork / store.Millisecond
+	const perRound = tasks.MaxTimerWork / store.Millisecond
 	calls := make([]int, 2*perRound)
 	for i := range calls {
-		e.scheduler.add(&timer{at: e.clock.Now, run: func() int64 { calls[i]++; e.meter.Add(store.Millisecond); return e.clock.Now }})
+		e.scheduler.Add(&tasks.Timer{At: e.clock.Now, Run: func() int64 { calls[i]++; e.meter.Add(store.Millisecond); return e.clock.Now }})
 	}
 	for _, want := range []int{perRound, 2 * perRound} {
 		e.runTimers()
@@ -425,8 +426,8 @@ func TestBusyTimersTakeTurns(t *testing.T) {
 		}
 	}
 	ran := false
-	woken := &streamConsumer{timer: timer{at: math.MaxInt64, run: func() int64 { ran = true; return math.MaxInt64 }}}
-	e.scheduler.add(&woken.timer)
+	woken := &streamConsumer{timer: tasks.Timer{At: math.MaxInt64, Run: func() int64 { ran = true; return math.MaxInt64 }}}
+	e.scheduler.Add(&woken.timer)
 	for range 4 {
 		e.clock.Now += 10
 		e.wake(woken)

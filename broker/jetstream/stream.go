@@ -12,6 +12,7 @@ import (
 	"vigil/broker/jetstream/internal/due"
 	"vigil/broker/jetstream/internal/msgids"
 	"vigil/broker/jetstream/internal/seqs"
+	"vigil/broker/jetstream/internal/tasks"
 )
 
 // stream is a stream of an engine.
@@ -23,14 +24,14 @@ type stream struct {
 	created    time.Time
 	stored     *store.Stream
 	// queue puts the operations in order. It is nil until the stream is served.
-	queue *queue
+	queue *tasks.Queue
 	// lastTask is the number of the last task that has stored a record.
 	lastTask int
 	// sids has the subscription ID for each subject.
 	sids      map[string]string
 	consumers consumerIndex
 	// expiry removes expired messages and idle batches, and runs schedules, see runDue.
-	expiry timer
+	expiry tasks.Timer
 	// ttls has the times at which messages expire, schedules the times at which schedules run.
 	ttls, schedules *due.Table
 	// agedBefore is the sequence at which expireByAge continues. Earlier messages never expire.
@@ -59,7 +60,7 @@ type streamConsumer struct {
 	stream  *stream
 	created time.Time
 	stored  *store.Consumer // nil if the consumer is only in memory
-	timer   timer
+	timer   tasks.Timer
 	// refiltered is set if the consumer may have messages that match only its earlier filters, see selections.
 	refiltered bool
 	// spared is set while an inactive consumer waits for the input that its stream already has.
@@ -103,7 +104,7 @@ func (s *stream) runDue() int64 {
 	next, done := s.expire(e.clock.Wall())
 	if !done {
 		s.thenExpire()
-		s.then(once(func() { s.wakeAt(min(s.runSchedules(), s.endIdleBatches())) })) // even if messages expire all the time
+		s.then(tasks.Once(func() { s.wakeAt(min(s.runSchedules(), s.endIdleBatches())) })) // even if messages expire all the time
 		return math.MaxInt64
 	}
 	return min(e.clock.ToMonotonic(next), s.runSchedules(), s.endIdleBatches())
@@ -111,8 +112,8 @@ func (s *stream) runDue() int64 {
 
 // wakeAt makes the engine call runDue at a time on the monotonic clock, or earlier.
 func (s *stream) wakeAt(at int64) {
-	if at < s.expiry.at {
-		s.scheduler.set(&s.expiry, at)
+	if at < s.expiry.At {
+		s.scheduler.Set(&s.expiry, at)
 	}
 }
 
@@ -146,7 +147,7 @@ func (s *stream) deleteFinished(c *streamConsumer) {
 	budget := s.meter.Step()
 	for i, seq := range done {
 		if budget.Spent() && s.config.Retention == api.RetentionInterest {
-			s.queue.then(s.sweepTask([]sweepPart{{seqs: seqs.SetOf(done[i:])}}))
+			s.queue.Then(s.sweepTask([]sweepPart{{seqs: seqs.SetOf(done[i:])}}))
 			return
 		}
 		if exclusive {

@@ -7,6 +7,7 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/seqs"
+	"vigil/broker/jetstream/internal/tasks"
 )
 
 // A sweep deletes the messages that no consumer needs, in a stream with retention "interest".
@@ -39,7 +40,7 @@ func (c *streamConsumer) neededMessages() []sweepPart {
 func (s *stream) deleteUnneeded(messages []sweepPart) {
 	if s.config.Retention == api.RetentionInterest && len(messages) > 0 {
 		s.swept = true
-		s.queue.then(s.sweepTask(messages))
+		s.queue.Then(s.sweepTask(messages))
 	}
 }
 
@@ -53,9 +54,9 @@ type sweep struct {
 }
 
 // sweepTask returns a sweep. After a crash, it examines the whole stream.
-func (s *stream) sweepTask(messages []sweepPart) task {
+func (s *stream) sweepTask(messages []sweepPart) tasks.Task {
 	w := &sweep{stream: s, parts: messages}
-	return task{stream: s, step: w.step, record: &taskRecord{Kind: taskSweep}}
+	return tasks.Task{Stream: s, Step: w.step, Record: &tasks.Record{Kind: tasks.KindSweep}}
 }
 
 // sweepWork is the work to examine a message, apart from reading it, visiting its consumers and deleting it.
@@ -71,7 +72,7 @@ func (w *sweep) step() (done bool) {
 		var m store.Message
 		var found bool
 		switch p := &w.parts[0]; {
-		case !s.queue.mayContinue(budget):
+		case !s.queue.MayContinue(budget):
 			return false
 		case len(w.readers) > 0: // only its consumer shows which messages a mirror or source still needs
 			if w.readers[0].claimMessages() {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/tasks"
 )
 
 // A commit can follow any step, and a read can fail in any step. So a task that must not stay half done stores a record
@@ -20,7 +21,7 @@ const taskPrefix = "*task "
 // resumeTasks queues the tasks that a crash has interrupted. Call it after the consumers are loaded.
 func (s *stream) resumeTasks() error {
 	type numbered struct {
-		taskRecord
+		tasks.Record
 		number int
 	}
 	var records []numbered
@@ -32,7 +33,7 @@ func (s *stream) resumeTasks() error {
 		var r numbered
 		var err error
 		if r.number, err = strconv.Atoi(text); err == nil {
-			err = json.Unmarshal(s.stored.Consumer(name).Config(), &r.taskRecord)
+			err = json.Unmarshal(s.stored.Consumer(name).Config(), &r.Record)
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
@@ -41,38 +42,38 @@ func (s *stream) resumeTasks() error {
 	}
 	slices.SortFunc(records, func(a, b numbered) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.number, b.number)) })
 	for _, r := range records {
-		t, ok := s.taskOf(r.taskRecord)
+		t, ok := s.taskOf(r.Record)
 		if !ok {
 			return fmt.Errorf("a later version of Vigil has left unfinished work of kind %d: start that version, and stop it again", r.Kind)
 		}
-		t.storedAs = taskPrefix + strconv.Itoa(r.number)
-		s.queue.wait(t)
+		t.StoredAs = taskPrefix + strconv.Itoa(r.number)
+		s.queue.Wait(t)
 	}
 	return nil
 }
 
 // taskOf returns the task for a record. ok is false for an unknown kind.
-func (s *stream) taskOf(r taskRecord) (t task, ok bool) {
+func (s *stream) taskOf(r tasks.Record) (t tasks.Task, ok bool) {
 	msg := &newMessage{subject: r.Subject, header: r.Header, payload: r.Payload, republishes: r.Republishes}
 	switch r.Kind {
-	case taskPurge:
+	case tasks.KindPurge:
 		return s.newPurge(purgeScope{pattern: string(r.Subject), end: r.Seq, keep: r.Keep, skipTo: r.SkipTo}).task(), true
-	case taskLimits:
+	case tasks.KindLimits:
 		return s.limitsTask(), true
-	case taskAck:
+	case tasks.KindAck:
 		return s.ackTask(string(r.Consumer), r.Seq), true
-	case taskSweep:
+	case tasks.KindSweep:
 		return s.sweepTask(s.wholeStream()), true
-	case taskBatch:
+	case tasks.KindBatch:
 		return s.batchTask(msg, r.Time, new(uint64)), true
-	case taskCaptured:
+	case tasks.KindCaptured:
 		return s.captureTask(msg), true
 	}
-	return task{}, false
+	return tasks.Task{}, false
 }
 
 // then adds a task for the stream that needs no record. See queue.then.
-func (s *stream) then(step func() (done bool)) { s.queue.then(task{stream: s, step: step}) }
+func (s *stream) then(step func() (done bool)) { s.queue.Then(tasks.Task{Stream: s, Step: step}) }
 
 // Gone returns the error for work on a stream that the engine does not serve any more, or nil.
 func (s *stream) Gone() *api.Error {
@@ -88,7 +89,7 @@ func (s *stream) Gone() *api.Error {
 }
 
 // SaveRecord implements [tasks.Stream].
-func (s *stream) SaveRecord(r *taskRecord) (name string) {
+func (s *stream) SaveRecord(r *tasks.Record) (name string) {
 	if s.config.Storage != api.StorageFile {
 		return ""
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/tasks"
 	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
@@ -25,11 +26,11 @@ const longStream = 4*searchedPerStep + 100
 // stepQueue does a step of a stream's queue, and runs no other timer.
 func (r *testEngine) stepQueue(name string) {
 	r.t.Helper()
-	q := r.engine.scheduler.queueOf(name)
-	if q.isIdle() {
+	q := r.engine.scheduler.QueueOf(name)
+	if q.IsIdle() {
 		r.t.Fatalf("the queue of %s has no work", name)
 	}
-	q.step()
+	q.Step()
 }
 
 // newLongStream returns an engine whose stream S has longStream messages. The first and the last one
@@ -83,7 +84,7 @@ func TestLongWorkInSteps(t *testing.T) {
 		r.engine.handleOp(c.request)
 		clear(c.request.Reply) // the session reuses its read buffers
 		clear(c.request.Content)
-		for ; !strings.Contains(string(r.engine.out.Data), c.answer) && r.engine.scheduler.hasLongWork(); steps++ {
+		for ; !strings.Contains(string(r.engine.out.Data), c.answer) && r.engine.scheduler.HasLongWork(); steps++ {
 			if removed := before - s.stored.State().Messages; removed > searchedPerStep/2 {
 				t.Errorf("%s: one step has removed %d messages", name, removed)
 			}
@@ -156,4 +157,6 @@ func TestSweepAfterARestart(t *testing.T) {
 }
 
 // isSet reports whether a timer is not stopped.
-func (r *testEngine) isSet(t *timer) bool { return slices.Contains(r.engine.scheduler.allTimers(), t) }
+func (r *testEngine) isSet(t *tasks.Timer) bool {
+	return slices.Contains(r.engine.scheduler.Timers(), t)
+}

@@ -3,6 +3,8 @@ package jetstream
 import (
 	"maps"
 	"time"
+
+	"vigil/broker/jetstream/internal/tasks"
 )
 
 // transfer is a backup or a restore in progress. It has a timer of its own and is not an operation of its stream, because
@@ -12,7 +14,7 @@ type transfer struct {
 	// event is "SNAPSHOT" or "RESTORE".
 	event, streamName string
 	started           time.Time
-	timer             timer
+	timer             tasks.Timer
 	unsubscribe       func()
 	// release frees what the backup or restore holds.
 	release func()
@@ -29,17 +31,17 @@ const (
 // start makes the engine call step, see timer.
 func (t *transfer) start(step func() (next int64)) {
 	e := t.engine
-	t.started, t.timer = e.clock.Date(), timer{at: e.clock.Now, run: step}
-	e.scheduler.add(&t.timer)
+	t.started, t.timer = e.clock.Date(), tasks.Timer{At: e.clock.Now, Run: step}
+	e.scheduler.Add(&t.timer)
 	e.transfers[t] = struct{}{}
 }
 
 // wake makes the engine run the next step at once.
-func (t *transfer) wake() { t.engine.scheduler.setBy(&t.timer, t.engine.clock.Now) }
+func (t *transfer) wake() { t.engine.scheduler.SetBy(&t.timer, t.engine.clock.Now) }
 
 // end ends the transfer. The client gets no message.
 func (t *transfer) end() {
-	t.engine.scheduler.remove(&t.timer)
+	t.engine.scheduler.Remove(&t.timer)
 	delete(t.engine.transfers, t)
 	t.unsubscribe()
 	t.release()

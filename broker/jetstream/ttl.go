@@ -90,7 +90,7 @@ func (s *stream) expire(now int64) (next int64, done bool) {
 	} else if next = s.expireByAge(now); next > now { // markers have the same order wherever steps end
 		next = min(next, s.expireByTTL(now))
 	}
-	return next, next > now && !s.queue.hasAdded()
+	return next, next > now && !s.queue.HasAdded()
 }
 
 // thenExpire adds a task that removes the messages that have expired by now. The timer expiry runs after it.
@@ -100,7 +100,7 @@ func (s *stream) thenExpire() {
 	s.then(func() bool {
 		_, done := s.expire(now)
 		if done {
-			e.scheduler.set(&s.expiry, e.clock.Now)
+			e.scheduler.Set(&s.expiry, e.clock.Now)
 		}
 		return done
 	})
@@ -111,7 +111,7 @@ const expiryWork = 8
 
 // expireByTTL removes messages whose TTL has ended. now and the result are on the wall clock.
 func (s *stream) expireByTTL(now int64) (next int64) {
-	for budget := s.meter.Step(); s.queue.mayContinue(budget) && s.ttls.First().At <= now; s.meter.Add(expiryWork) {
+	for budget := s.meter.Step(); s.queue.MayContinue(budget) && s.ttls.First().At <= now; s.meter.Add(expiryWork) {
 		seq := s.ttls.First().Seq
 		s.ttls.Remove(seq)
 		if m, found := s.stored.Get(seq); found {
@@ -128,7 +128,7 @@ func (s *stream) expireByAge(now int64) (next int64) {
 		return math.MaxInt64
 	}
 	next, kept := now, false
-	for budget := s.meter.Step(); s.queue.mayContinue(budget); s.meter.Add(expiryWork) {
+	for budget := s.meter.Step(); s.queue.MayContinue(budget); s.meter.Add(expiryWork) {
 		if s.agedBefore > s.stored.State().Last {
 			next = math.MaxInt64
 			break

@@ -127,7 +127,7 @@ func (e *engine) decodeStream(st *store.Stream) (saved storedStream, ok bool) {
 	if s == nil { // not from newStream, which would decode more of the stream's data and save it again
 		config := api.StreamConfig{Name: name, Storage: api.StorageFile, Subjects: saved.Config.Subjects, NoAck: saved.Config.NoAck}
 		s = &stream{engine: e, environment: e.environment, config: config, stored: st, quotedName: api.Quote(name), sids: make(map[string]string), consumers: newConsumerIndex(e.meter)}
-		s.queue, s.ttls, s.schedules = e.scheduler.queueOf(name), new(due.Table), new(due.Table)
+		s.queue, s.ttls, s.schedules = e.scheduler.QueueOf(name), new(due.Table), new(due.Table)
 		e.subscribe(s)
 	}
 	e.addUnreadable(s)
