@@ -50,60 +50,60 @@ func parseAck(s []byte) (a ackSubject, ok bool) {
 // handleAck handles a client's answer to a delivered message. The payload is "+ACK" or empty for an
 // ack, "+NXT" for an ack with a pull request, "+TERM" if the message must not be delivered again,
 // "-NAK" if it must be delivered again, and "+WPI" if the client needs more time.
-func (c *consumer) handleAck(env *consumerEnv, a *ackSubject, reply, payload []byte) {
+func (c *consumer) handleAck(a *ackSubject, reply, payload []byte) {
 	text := bytes.TrimSpace(payload)
-	c.lastActive = env.now
+	c.lastActive = c.env.clock.Now
 	switch {
 	case len(text) == 0, string(text) == "+ACK", string(text) == "+OK":
 		if !c.wasDelivered(a.streamSeq) {
 			return
 		}
-		c.sampleAck(env, a)
-		c.ack(env, a.streamSeq)
-		c.ackedAt = env.now
+		c.sampleAck(a)
+		c.ack(a.streamSeq)
+		c.ackedAt = c.env.clock.Now
 	case bytes.HasPrefix(text, []byte("+NXT")):
 		if c.wasDelivered(a.streamSeq) {
-			c.sampleAck(env, a)
-			c.ack(env, a.streamSeq)
-			c.ackedAt = env.now
+			c.sampleAck(a)
+			c.ack(a.streamSeq)
+			c.ackedAt = c.env.clock.Now
 		}
 	case bytes.HasPrefix(text, []byte("+TERM")):
 		if !c.wasDelivered(a.streamSeq) {
 			return
 		}
-		c.ack(env, a.streamSeq)
-		c.ackedAt = env.now
-		c.adviseTerminated(env, a, string(bytes.TrimSpace(text[len("+TERM"):])))
+		c.ack(a.streamSeq)
+		c.ackedAt = c.env.clock.Now
+		c.adviseTerminated(a, string(bytes.TrimSpace(text[len("+TERM"):])))
 	case bytes.HasPrefix(text, []byte("-NAK")):
 		if c.unacked.get(a.streamSeq) != nil {
-			env.publishAdvisory(c, "nak", a.fields())
+			c.advise("nak", a.fields())
 		}
 		if d := c.unacked.get(a.streamSeq); d != nil { // a stream can drop the message to store the advisory
-			c.nak(env, a.streamSeq, d, text[len("-NAK"):])
+			c.nak(a.streamSeq, d, text[len("-NAK"):])
 		}
 	case string(text) == "+WPI":
 		if d := c.unacked.get(a.streamSeq); d != nil && !d.queued {
-			c.setDeadline(a.streamSeq, d, clock.After(env.now, c.ackWait(d.deliveries)))
+			c.setDeadline(a.streamSeq, d, c.env.clock.In(c.config.AckWaitAfter(d.deliveries)))
 		}
 	}
-	if !env.stream.queue.HasAdded() {
-		c.answerAck(env, reply, text)
+	if !c.env.queue.HasAdded() {
+		c.answerAck(reply, text)
 		return
 	}
 	target, request := bytes.Clone(reply), bytes.Clone(text)
-	c.then(env, func(c *consumer, env *consumerEnv) bool {
-		c.answerAck(env, target, request)
+	c.then(func(c *consumer) bool {
+		c.answerAck(target, request)
 		return true
 	})
 }
 
 // answerAck confirms an ack whose changes are all recorded, or handles its pull request.
-func (c *consumer) answerAck(env *consumerEnv, reply, text []byte) {
+func (c *consumer) answerAck(reply, text []byte) {
 	if request, pulls := bytes.CutPrefix(text, []byte("+NXT")); pulls {
-		c.handlePullRequest(env, reply, request)
+		c.handlePullRequest(reply, request)
 	} else if len(reply) > 0 {
 		c.urgent = true // the client waits for the commit
-		env.out.Respond(reply, nil, nil)
+		c.env.out.Respond(reply, nil, nil)
 	}
 }
 
@@ -116,34 +116,34 @@ func (a *ackSubject) fields() map[string]any {
 }
 
 // adviseTerminated publishes the advisory that a message is not delivered again. reason can be "".
-func (c *consumer) adviseTerminated(env *consumerEnv, a *ackSubject, reason string) {
+func (c *consumer) adviseTerminated(a *ackSubject, reason string) {
 	fields := a.fields()
 	if reason != "" {
 		fields["reason"] = reason
 	}
-	env.publishAdvisory(c, "terminated", fields)
+	c.advise("terminated", fields)
 }
 
 // sampleAck publishes a metric about an ack, for a random sample of the acks. sample_freq sets
 // their percentage.
-func (c *consumer) sampleAck(env *consumerEnv, a *ackSubject) {
+func (c *consumer) sampleAck(a *ackSubject) {
 	if c.config.SampleFrequency == "" || rand.IntN(100) >= c.config.SampledPercent() {
 		return
 	}
 	if d := c.unacked.get(a.streamSeq); d != nil {
 		// The time of the delivery is not stored: it is redeliverAt minus the wait for the ack.
-		took := time.Duration(env.now-d.redeliverAt) + c.ackWait(d.deliveries)
+		took := time.Duration(c.env.clock.Now-d.redeliverAt) + c.config.AckWaitAfter(d.deliveries)
 		fields := a.fields()
 		fields["ack_time"] = max(took, 0)
-		env.publishAdvisory(c, "acked", fields)
+		c.advise("acked", fields)
 	}
 }
 
 // ack removes a message from unacked or exhausted. With ack_policy all or flow_control, it also
 // removes all messages before it.
-func (c *consumer) ack(env *consumerEnv, seq uint64) {
+func (c *consumer) ack(seq uint64) {
 	if c.config.AckPolicy == api.AckAll || c.config.AckPolicy == api.AckFlowControl {
-		c.ackUpTo(env, seq)
+		c.ackUpTo(seq)
 	} else {
 		c.finish(seq)
 	}
@@ -164,17 +164,17 @@ func (c *consumer) finish(seq uint64) {
 
 // nak delivers a message again: at once, or after the delay that follows "-NAK" in the payload.
 // argument is the text with this delay, see nakDelay.
-func (c *consumer) nak(env *consumerEnv, seq uint64, d *delivery, argument []byte) {
+func (c *consumer) nak(seq uint64, d *delivery, argument []byte) {
 	if delay := nakDelay(bytes.TrimSpace(argument)); delay > 0 {
 		d.queued = false
-		c.setDeadline(seq, d, clock.After(env.now, delay))
-		d.delayedUntil = clock.After(d.redeliverAt, time.Duration(env.clockOffset))
+		c.setDeadline(seq, d, c.env.clock.In(delay))
+		d.delayedUntil = clock.After(d.redeliverAt, time.Duration(c.env.clock.Offset))
 		if !c.config.MemoryStorage {
 			c.delays = appendChange(c.delays, changeDelayed, seq, uint64(d.delayedUntil))
 		}
 		return
 	}
-	c.requeue(env, seq, d)
+	c.requeue(seq, d)
 }
 
 // nakDelay parses the text after "-NAK": {"delay": 5000000000}, in nanoseconds, or a duration such
@@ -197,4 +197,11 @@ func nakDelay(argument []byte) time.Duration {
 		return 0
 	}
 	return d
+}
+
+// handleNoResponders must be called if the broker reports that a delivered message has reached no subscriber.
+func (c *consumer) handleNoResponders(a *ackSubject) {
+	if c.push.store == nil { // otherwise a stream has stored the message
+		c.undelivered(a.streamSeq)
+	}
 }

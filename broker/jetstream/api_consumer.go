@@ -3,9 +3,13 @@ package jetstream
 //vigil:pure
 
 import (
+	"encoding/json"
+	"errors"
+	"slices"
+	"time"
+
 	"vigil/broker/internal/service"
 	"vigil/broker/jetstream/internal/api"
-	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/wire"
 )
 
@@ -29,18 +33,9 @@ func (c *streamConsumer) info() service.ConsumerInfo {
 }
 
 func (c *streamConsumer) infoWithoutConfig() service.ConsumerInfo {
-	e := c.stream.engine
-	env := e.newEnv(c.stream)
-	c.pull.removeUnsubscribed(env)
-	floor, pause := c.ackFloor(), c.config.PauseRemaining(e.clock.Wall())
-	return service.ConsumerInfo{
-		Stream: c.stream.config.Name, Name: c.name, Created: c.created,
-		Delivered:  service.SequenceInfo{Consumer: c.delivered.consumer, Stream: c.delivered.stream, Last: clock.TimeOrNil(e.clock.ToWall(c.deliveredAt))},
-		AckFloor:   service.SequenceInfo{Consumer: floor.consumer, Stream: floor.stream, Last: clock.TimeOrNil(e.clock.ToWall(c.ackedAt))},
-		AckPending: c.unacked.len(), Redelivered: c.redelivered(), WaitingPulls: len(c.pull.requests), Pending: c.pending,
-		PushBound: c.config.DeliverSubject != "" && c.push.hasSubscriber(env, &c.consumer), Now: e.clock.Date(), Cluster: e.cluster(),
-		Paused: pause > 0, PauseRemaining: pause, PriorityGroups: c.priorityGroupsInfo(),
-	}
+	info := c.describe()
+	info.Created, info.Cluster = c.created, c.stream.engine.cluster()
+	return info
 }
 
 // consumer returns the consumer that the request's subject names.
@@ -76,29 +71,8 @@ func (e *engine) consumerDelete(r *api.Request) (any, *api.Error) {
 	if err != nil {
 		return nil, err
 	}
-	e.removeConsumer(c, consumerDeleted)
+	c.remove()
 	return c.stream.answerLast(r, func() any { return api.Success{Head: api.NewHead("consumer_delete"), Success: true} })
-}
-
-const consumerDeleted = "409 Consumer Deleted"
-
-// removeConsumer removes a consumer, and the messages that were kept only for it. It ends its pull requests with a status.
-func (e *engine) removeConsumer(c *streamConsumer, status string) {
-	needed := c.neededMessages()
-	e.closeConsumer(c, status)
-	c.stream.consumers.remove(c)
-	if c.stored != nil {
-		c.stream.stored.RemoveConsumer(c.name)
-	}
-	c.stream.deleteUnneeded(needed)
-	e.adviseConsumer(c, "DELETED", "delete")
-}
-
-// closeConsumer ends a consumer's pull requests with a status, and stops its timer and its subscriptions.
-func (e *engine) closeConsumer(c *streamConsumer, status string) {
-	c.pull.endRequests(e.newEnv(c.stream), status)
-	e.scheduler.Remove(&c.timer)
-	e.unsubscribeAcks(c)
 }
 
 func (e *engine) consumerNames(r *api.Request) (any, *api.Error) {
@@ -171,11 +145,94 @@ func (e *engine) pullNext(r *api.Request) {
 			e.out.Status(r.Reply, "412 Required Api Level", "")
 			return
 		}
-		c.handlePullRequest(e.newEnv(s), r.Reply, r.Payload)
+		c.handlePullRequest(r.Reply, r.Payload)
 		if e.suspended[r.Names[0]] != s { // the timers of suspended consumers must stay stopped
-			e.wake(c)
+			c.wake()
 		}
 		return
 	}
 	e.noResponders(r.Reply)
+}
+
+// consumerPause pauses a consumer until a time. Without a time, or with one in the past, the
+// consumer continues.
+func (e *engine) consumerPause(r *api.Request) (any, *api.Error) {
+	var request struct {
+		PauseUntil time.Time `json:"pause_until"`
+	}
+	if err := r.Parse(&request); err != nil {
+		return nil, err
+	}
+	until, err := api.InUTC(request.PauseUntil)
+	if err != nil {
+		return nil, err
+	}
+	c, err := e.consumer(r)
+	if err != nil {
+		return nil, err
+	}
+	if !until.Equal(c.config.PauseUntil) {
+		c.pause(until)
+		c.saveConfig(c.encodeConfig())
+		c.wake()
+	}
+	remaining := c.config.PauseRemaining(e.clock.Wall())
+	return struct {
+		api.Head
+		Paused     bool          `json:"paused"`
+		PauseUntil time.Time     `json:"pause_until"`
+		Remaining  time.Duration `json:"pause_remaining,omitempty"`
+	}{api.NewHead(r.Kind), remaining > 0, until, remaining}, nil
+}
+
+// consumerUnpin ends the pin, so that the next message selects a client again.
+func (e *engine) consumerUnpin(r *api.Request) (any, *api.Error) {
+	var request struct {
+		Group string `json:"group"`
+	}
+	switch err := json.Unmarshal(r.Payload, &request); {
+	case err != nil:
+		return nil, api.ErrJSON(err)
+	case request.Group == "":
+		return nil, api.ErrJSON(errors.New("consumer group not specified"))
+	case !api.ValidGroupName.MatchString(request.Group):
+		return nil, api.ErrGroupName
+	}
+	c, err := e.consumer(r)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.Contains(c.config.PriorityGroups, request.Group) {
+		return nil, api.Errorf(400, 10160, "Provided priority group does not exist for this consumer")
+	}
+	c.unpin(request.Group)
+	c.wake()
+	return api.NewHead(r.Kind), nil
+}
+
+// consumerReset makes a consumer start again: at a sequence, or after its ack floor.
+func (e *engine) consumerReset(r *api.Request) (any, *api.Error) {
+	c, err := e.consumer(r)
+	if err != nil {
+		return nil, err // nats-server does not answer
+	}
+	var request struct {
+		Seq uint64 `json:"seq"`
+	}
+	if err := r.Parse(&request); err != nil {
+		return nil, err
+	}
+	if err := c.checkReset(request.Seq); err != nil {
+		return nil, err
+	}
+	seq := c.resetTo(request.Seq)
+	if _, ok := wire.FindHeader(r.Header, headerOriginID); ok {
+		r.AnswerHeader = c.stream.identityHeader()
+	}
+	return c.stream.answerLast(r, func() any {
+		return struct {
+			api.ConsumerResponse
+			ResetSeq uint64 `json:"reset_seq"`
+		}{api.ConsumerResponse{Head: api.NewHead(r.Kind), ConsumerInfo: c.info()}, seq}
+	})
 }

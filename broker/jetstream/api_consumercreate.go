@@ -3,8 +3,6 @@ package jetstream
 //vigil:pure
 
 import (
-	"slices"
-
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/tasks"
 )
@@ -48,13 +46,16 @@ func (e *engine) consumerCreate(r *api.Request) (any, *api.Error) {
 		return nil, err
 	}
 	if c == nil {
-		start := s.newStart(&config)
+		start := newStart(&s.consumerEnv, &config)
 		s.then(start.step)
-		s.then(tasks.Once(func() { c = e.startConsumer(config, start) }))
-	} else if err := e.updateConsumer(c, config); err != nil {
+		s.then(tasks.Once(func() {
+			c = s.createConsumer(config, start)
+			c.adviseCreated()
+		}))
+	} else if err := c.update(config); err != nil {
 		return nil, err
 	} else if config.Sourcing { // the mirror or source starts again, and may have lost messages
-		s.then(tasks.Once(func() { c.resetTo(c.ackFloor().stream + 1) }))
+		s.then(tasks.Once(func() { c.resetTo(0) }))
 	}
 	return s.answerLast(r, func() any { return api.ConsumerResponse{Head: api.NewHead(r.Kind), ConsumerInfo: c.info()} })
 }
@@ -107,105 +108,4 @@ func (s *stream) atConsumerLimit(config *api.ConsumerConfig) bool {
 		limit = s.engine.limits.MaxConsumers
 	}
 	return limit > 0 && len(s.consumers.byName)-s.consumers.forSourcing >= limit
-}
-
-// addConsumer adds a consumer to the stream, but not to the store. The consumer can be a new one,
-// or one that is restored from the store.
-func (s *stream) addConsumer(saved storedConsumer) *streamConsumer {
-	c := &streamConsumer{consumer: *newConsumer(s.config.Name, saved.Config, s.clock.Now), created: saved.Created, refiltered: saved.Refiltered}
-	s.serveConsumer(c)
-	return c
-}
-
-// serveConsumer makes the stream deliver messages to a consumer, and handle its acks.
-func (s *stream) serveConsumer(c *streamConsumer) {
-	e := s.engine
-	c.stream, c.lastActive = s, e.clock.Now
-	c.keepExhausted = s.config.Retention != api.RetentionLimits
-	c.replayEnd = s.stored.State().Last
-	c.push.rate = newRateLimit(c.config.RateLimit, s.config.MaxMsgSize)
-	c.timer = tasks.Timer{At: e.clock.Now, Run: func() int64 { return e.runConsumer(c) }, Owner: s.config.Name}
-	s.consumers.add(c)
-	e.subscribeAcks(c)
-	e.scheduler.Add(&c.timer)
-}
-
-// startConsumer creates a new consumer, and stores it unless it is only in memory.
-func (e *engine) startConsumer(config api.ConsumerConfig, p *consumerStart) *streamConsumer {
-	c := p.stream.addConsumer(storedConsumer{storedConfig: storedConfig[api.ConsumerConfig]{config, e.clock.Date()}})
-	p.apply(&c.consumer)
-	if c.addToStore() {
-		c.saveState()
-	}
-	c.count()
-	e.adviseConsumer(c, "CREATED", "create")
-	if config.PauseRemaining(e.clock.Wall()) > 0 {
-		c.advisePause(e.newEnv(c.stream))
-	}
-	return c
-}
-
-// storesConsumer reports whether a consumer with that configuration is on disk.
-func (s *stream) storesConsumer(config *api.ConsumerConfig) bool {
-	return !config.MemoryStorage && !config.Direct && s.config.Storage == api.StorageFile
-}
-
-// addToStore stores the configuration of a new consumer. It returns false if the consumer is only in
-// memory.
-func (c *streamConsumer) addToStore() bool {
-	if !c.stream.storesConsumer(&c.config) {
-		return false
-	}
-	c.stored = c.stream.stored.PutConsumer(c.name, c.encodeConfig())
-	c.attach()
-	return true
-}
-
-// attach makes the store ask the consumer for its state from now on. It returns the stored data.
-func (c *streamConsumer) attach() (state []byte, changes [][]byte) {
-	state, changes = c.stored.Restore(c.state)
-	c.stored.SaveInSteps(c.freeze)
-	return state, changes
-}
-
-func (e *engine) updateConsumer(c *streamConsumer, config api.ConsumerConfig) *api.Error {
-	if c.config.Equal(&config) {
-		return nil
-	}
-	if err := config.CheckUpdate(&c.config); err != nil {
-		return err
-	}
-	env, old := e.newEnv(c.stream), c.config
-	if config.DeliverSubject != old.DeliverSubject && c.push.hasSubscriber(env, &c.consumer) {
-		return api.Errorf(400, 10013, "consumer name already in use")
-	}
-	if slices.Equal(c.filter, config.Filter()) {
-		c.configure(config)
-	} else {
-		needed := c.neededMessages()
-		c.stream.consumers.refilter(c, config)
-		c.count()
-		c.stream.deleteUnneeded(needed)
-	}
-	c.saveConfig()
-	c.moveDeadlines(env, &old)
-	if config.DeliverSubject != old.DeliverSubject { // the unacked messages were sent to another subscriber
-		c.push.restartFlowControl()
-		c.redeliverIf(env, func(*delivery) bool { return true })
-	}
-	if config.RateLimit != old.RateLimit {
-		c.push.rate = newRateLimit(config.RateLimit, c.stream.config.MaxMsgSize)
-	}
-	if config.PriorityPolicy != old.PriorityPolicy {
-		c.pull.changePriorityPolicy()
-	}
-	e.wake(c)
-	return nil
-}
-
-// saveConfig stores a changed configuration, unless the consumer is only in memory.
-func (c *streamConsumer) saveConfig() {
-	if c.stored != nil {
-		c.stream.stored.PutConsumer(c.name, c.encodeConfig())
-	}
 }

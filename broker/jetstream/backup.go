@@ -11,6 +11,7 @@ import (
 	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/output"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
@@ -97,7 +98,7 @@ func (b *backup) addConsumers() {
 	listed := b.stream.consumers.listed()
 	b.consumers = make([]consumerBackup, len(listed))
 	for i, c := range listed {
-		b.consumers[i] = c.newBackup()
+		b.consumers[i] = c.newBackup(c.created)
 	}
 	for i, budget := 0, b.stream.meter.Step(); i < len(b.consumers) && !budget.Spent(); i++ {
 		b.consumers[i].collect(budget)
@@ -143,7 +144,7 @@ func (b *backup) step() (next int64) {
 // sendChunks sends the complete chunks that fit into the window.
 func (b *backup) sendChunks() {
 	e := b.engine
-	for budget := e.meter.Step(); !budget.Spent() && b.writer.Len() >= b.chunkSize && b.unacked < b.window; e.meter.Add(b.chunkSize / deliveredPerWork) {
+	for budget := e.meter.Step(); !budget.Spent() && b.writer.Len() >= b.chunkSize && b.unacked < b.window; e.meter.Add(b.chunkSize / output.BytesPerWork) {
 		b.sent++
 		b.unacked++
 		e.out.Message(b.target, b.target, fmt.Appendf(nil, "%s.%d.%d", b.ackPrefix, b.chunkSize, b.sent), nil, b.writer.Take(b.chunkSize))

@@ -13,7 +13,8 @@ import (
 // consumerBackup makes the entry of a consumer in an archive, in steps. The entry has the position and the
 // unacked messages of the moment at which the backup began. Their deliveries and deadlines can be later ones.
 type consumerBackup struct {
-	consumer *streamConsumer
+	consumer *consumer
+	created  time.Time
 	entry    *archive.ConsumerEntry // nil until collect has begun
 	// These are copies, because the consumer can change before it is encoded.
 	config           api.ConsumerConfig
@@ -25,10 +26,11 @@ type consumerBackup struct {
 	selected           []uint64
 }
 
-// newBackup encodes nothing, because one request calls it for all consumers.
-func (c *streamConsumer) newBackup() consumerBackup {
-	return consumerBackup{consumer: c, config: c.config, delivered: c.delivered, floor: c.ackFloor(), nextSeq: c.nextSeq,
-		lastSeq: c.stream.stored.NextSeq() - 1, unacked: c.unacked.seqs.Clone(), exhausted: c.exhausted.Clone(), selected: c.selected}
+// newBackup begins the entry of the consumer in an archive. It encodes nothing, because one request calls it for all
+// consumers.
+func (c *consumer) newBackup(created time.Time) consumerBackup {
+	return consumerBackup{consumer: c, created: created, config: c.config, delivered: c.delivered, floor: c.ackFloor(), nextSeq: c.nextSeq,
+		lastSeq: c.env.messages.NextSeq() - 1, unacked: c.unacked.seqs.Clone(), exhausted: c.exhausted.Clone(), selected: c.selected}
 }
 
 // entryWork is the work of newEntry, and encodeWork the work to add a message to the entry.
@@ -40,7 +42,7 @@ func (b *consumerBackup) newEntry() *archive.ConsumerEntry {
 		AckFloor:  archive.SequencePair{Consumer: b.floor.consumer, Stream: min(b.floor.stream, b.lastSeq)},
 	}
 	return archive.NewConsumerEntry(&archive.Consumer{Name: b.consumer.name, Config: api.Encode(&b.config), State: state,
-		Extra: archive.Extra{Created: b.consumer.created, NextSeq: b.nextSeq}})
+		Extra: archive.Extra{Created: b.created, NextSeq: b.nextSeq}})
 }
 
 // write does a step of adding the consumer to an archive. It returns true after the last one.
@@ -50,7 +52,7 @@ func (b *consumerBackup) write(w *archive.Writer, budget store.Budget) (done boo
 	}
 	for {
 		work, done := w.Consumer(b.entry)
-		b.consumer.stream.meter.Add(work)
+		b.consumer.env.meter.Add(work)
 		if done || budget.Spent() {
 			return done
 		}
@@ -59,7 +61,7 @@ func (b *consumerBackup) write(w *archive.Writer, budget store.Budget) (done boo
 
 // collect adds messages to the entry until the budget is spent. It returns true if the entry is complete.
 func (b *consumerBackup) collect(budget store.Budget) bool {
-	meter := b.consumer.stream.meter
+	meter := b.consumer.env.meter
 	if b.entry == nil {
 		b.entry = b.newEntry()
 		meter.Add(entryWork)
@@ -83,7 +85,7 @@ func (b *consumerBackup) collect(budget store.Budget) bool {
 }
 
 func (b *consumerBackup) addUnacked(seq uint64) {
-	c, e := b.consumer, b.consumer.stream.engine
+	c, e := b.consumer, b.consumer.env
 	if c.exhausted.Has(seq) { // it has reached max_deliver during the backup
 		b.exhausted.Add(seq)
 		return
@@ -93,11 +95,11 @@ func (b *consumerBackup) addUnacked(seq uint64) {
 		d = &delivery{deliveries: 1, queued: true}
 	}
 	number := max(d.consumerSeq, b.floor.consumer+1) // a reset during the backup lowers consumerSeq
-	due := d.redeliverAt
+	redeliverAt := d.redeliverAt
 	if d.queued {
-		due = e.clock.Now
+		redeliverAt = e.clock.Now
 	}
-	waitsSince := clock.After(due, time.Duration(e.clock.Offset)) - int64(c.ackWait(d.deliveries))
+	waitsSince := clock.After(redeliverAt, time.Duration(e.clock.Offset)) - int64(c.config.AckWaitAfter(d.deliveries))
 	b.entry.AddPending(seq, archive.Pending{Sequence: number, Timestamp: waitsSince})
 	if d.deliveries > 1 {
 		b.entry.AddRedelivered(seq, uint64(d.deliveries-1))

@@ -15,7 +15,10 @@ func TestBackupEncodesConsumersInSteps(t *testing.T) {
 		t.Errorf("the request needs %d allocations for %d consumers", allocs, n)
 	}
 	for _, c := range r.engine.streams["S"].consumers.byName {
-		c.config.Description, c.delivered, c.nextSeq = "after", sequencePair{2, 2}, 3
+		changed := c.config
+		changed.Description = "after"
+		c.configure(changed)
+		c.takeAll()
 	}
 	var content []byte
 	for _, chunk := range sentTo("backup", r.run()) {
@@ -28,8 +31,8 @@ func TestBackupEncodesConsumersInSteps(t *testing.T) {
 	}
 	restored := r.engine.streams["B"].consumers.byName
 	for name, c := range restored {
-		if c.config.Description != "before" || c.delivered.stream != 0 || c.pending != 2 {
-			t.Fatalf("%s has the description %q, the position %v and %d pending messages", name, c.config.Description, c.delivered, c.pending)
+		if c.config.Description != "before" || c.describe().Delivered.Stream != 0 || c.numPending() != 2 {
+			t.Fatalf("%s has the description %q, the position %v and %d pending messages", name, c.config.Description, c.describe().Delivered, c.numPending())
 		}
 	}
 	if len(restored) != n {

@@ -17,6 +17,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
+	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/testenv"
 )
 
@@ -257,7 +258,7 @@ func TestAccountPurge(t *testing.T) {
 		return connect(t, strings.Replace(b.URL(), "//", "//"+name+":secret@", 1))
 	}
 	purged, other := login("A"), login("B")
-	deleted, _ := purged.SubscribeSync(advisoryPrefix + "STREAM.DELETED.S")
+	deleted, _ := purged.SubscribeSync(api.AdvisoryPrefix + "STREAM.DELETED.S")
 	for _, nc := range []*nats.Conn{purged, other} {
 		mustAsk(t, nc, `$JS.API.STREAM.CREATE.S {"name":"S","storage":"memory"}`)
 	}

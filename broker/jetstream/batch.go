@@ -112,7 +112,7 @@ func (s *stream) endIdleBatches() (next int64) {
 func (s *stream) abandonBatch(id, reason string) {
 	delete(s.batches.atomic, id)
 	s.usageChanged()
-	s.engine.advise(advisoryPrefix+"STREAM.BATCH_ABANDONED."+s.config.Name, "advisory.v1.stream_batch_abandoned",
+	s.engine.advise(api.AdvisoryPrefix+"STREAM.BATCH_ABANDONED."+s.config.Name, "advisory.v1.stream_batch_abandoned",
 		map[string]any{"stream": s.config.Name, "batch": id, "reason": reason})
 }
 

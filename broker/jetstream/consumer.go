@@ -4,22 +4,25 @@ package jetstream
 
 import (
 	"math"
-	"slices"
 
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
 	"vigil/broker/jetstream/internal/due"
-	"vigil/broker/jetstream/internal/output"
 	"vigil/broker/jetstream/internal/seqs"
 )
 
 // consumer is the state of a consumer: which messages were delivered and acked, and which one is
-// next. It has no clock of its own. All times are in nanoseconds on the monotonic clock.
+// next. It must not be copied after its first use.
 type consumer struct {
+	// Only the methods of the consumer may change these three fields.
 	name   string
 	config api.ConsumerConfig
 	filter store.Filter
+
+	env *consumerEnv
+	// stored is the consumer in the store. It is nil if the consumer is only in memory.
+	stored *store.Consumer
 	// ackPrefix is the start of the ack subjects: $JS.ACK.<stream>.<consumer>.
 	ackPrefix []byte
 
@@ -46,10 +49,9 @@ type consumer struct {
 	// unacked has the delivered messages without an ack, by sequence.
 	unacked unackedMessages
 	// exhausted has the unacked messages that reached max_deliver. They are not delivered again.
-	// But a stream with the retention policy workqueue or interest must keep them, so keepExhausted
-	// is set for its consumers. Consumers of other streams forget them.
-	exhausted     seqs.Set
-	keepExhausted bool
+	// But a stream with the retention policy workqueue or interest must keep them.
+	// Consumers of other streams forget them.
+	exhausted seqs.Set
 	// redeliveries has the unacked messages that must be delivered again now, in this order.
 	// deadlines has the times at which the other unacked messages must be delivered again. If a message gets a
 	// new deadline, the old one stays in the heap. So a deadline is ignored unless it is equal to delivery.redeliverAt.
@@ -77,15 +79,15 @@ type consumer struct {
 	// not sent, see rewind.
 	unsent []sequencePair
 
-	// changes has the changes that saveChanges will store, encoded as in consumerstate.go. urgent
+	// changes has the changes that save will store, encoded as in changes.go. urgent
 	// is set if a client waits for their commit.
 	changes []byte
 	delays  []byte // changes of kind changeDelayed, which are stored after the others
 	urgent  bool
-	// cleared is set if saveChanges must store the whole state, see removeAllUnacked.
+	// cleared is set after removeAllUnacked. No kind of change does that, so save must store the whole state.
 	cleared bool
 	// finished has the messages that this consumer does not need any more. The stream may delete
-	// them, see deleteFinished.
+	// them after takeFinished.
 	finished []uint64
 }
 
@@ -107,130 +109,34 @@ type delivery struct {
 	delayedUntil int64
 }
 
-// consumerEnv has what a consumer needs from the engine during a call. It is valid until the call
-// returns.
-type consumerEnv struct {
-	now    int64
-	stream *stream
-	source source
-	meter  *store.Meter
-	// message holds the result of nextMessage. All consumers of an engine share it.
-	message    *store.Message
-	out        *output.Buffer
-	ackNumbers *[5]decimalWriter
-	// clockOffset is the wall clock minus the monotonic clock, in nanoseconds.
-	clockOffset int64
-	// findSubscriber and findListener return the ID of the client that subscribes to a subject, see
-	// engine.
-	findSubscriber func(subject []byte, needsAck bool) uint64
-	findListener   func(subject []byte, queue string, needsAck bool) uint64
-	subjectChanges uint64 // the same as in engine
-	consumerHost
-}
-
-// consumerHost has the methods of the engine that a consumer calls. Method values would need an allocation for each call.
-type consumerHost interface {
-	// publishAdvisory publishes an event about the consumer, for example that a message has reached
-	// max_deliver. more has further fields of the event.
-	publishAdvisory(c *consumer, event string, more map[string]any)
-	streamsOf(subject []byte) []*stream
-	capture([]*stream, *newMessage)
-}
-
-// mayContinue reports whether a loop may handle another element, see queue.mayContinue.
-func (env *consumerEnv) mayContinue(budget store.Budget) bool {
-	return env.stream.queue.MayContinue(budget)
-}
-
-// source reads the messages of the consumer's stream. [store.Stream] implements it.
-type source interface {
-	Get(seq uint64) (store.Message, bool)
-	NextSeq() uint64
-	ReadNext(m *store.Message, seq uint64, f store.Filter, budget store.Budget) (found bool, next uint64)
-}
-
-func newConsumer(stream string, config api.ConsumerConfig, now int64) *consumer {
-	c := &consumer{name: config.Name, unacked: newUnackedMessages(), lastActive: now, nextSeq: 1}
-	c.ackPrefix = []byte("$JS.ACK." + stream + "." + config.Name + ".")
+// newConsumer returns a consumer that starts at the first message of its stream.
+func newConsumer(env *consumerEnv, config api.ConsumerConfig) consumer {
+	c := consumer{env: env, name: config.Name, unacked: newUnackedMessages(), lastActive: env.clock.Now, nextSeq: 1}
+	c.ackPrefix = []byte("$JS.ACK." + env.streamConfig.Name + "." + config.Name + ".")
 	c.configure(config)
 	return c
 }
 
-// configure sets a new configuration.
-func (c *consumer) configure(config api.ConsumerConfig) {
-	c.config, c.filter = config, config.Filter()
-	c.upcoming, c.hasAllUpcoming = nil, false
-	c.push.configure(&config)
+// open must be called when clients can begin to use the consumer.
+func (c *consumer) open() {
+	c.markActive()
+	c.replayEnd = c.env.messages.State().Last
+	c.push.rate = newRateLimit(c.config.RateLimit, c.env.streamConfig.MaxMsgSize)
 }
+
+// markActive restarts inactive_threshold.
+func (c *consumer) markActive() { c.lastActive = c.env.clock.Now }
+
+// keepsExhausted reports whether the stream must keep the messages that have reached max_deliver.
+func (c *consumer) keepsExhausted() bool { return c.env.streamConfig.Retention != api.RetentionLimits }
 
 // maxUpcoming limits consumer.upcoming. A consumer that is further behind searches for its messages.
 const maxUpcoming = 64
-
-// messageStored must be called after a message was stored in the stream. It reports whether the
-// consumer will deliver the message.
-func (c *consumer) messageStored(seq uint64, subject []byte) (wanted bool) {
-	if seq < c.nextSeq || !c.filter.Matches(subject) { // a consumer can start after the end of the stream
-		return false
-	}
-	c.pending++
-	if c.hasAllUpcoming = c.hasAllUpcoming && len(c.upcoming) < maxUpcoming; c.hasAllUpcoming {
-		c.upcoming = append(c.upcoming, seq)
-	}
-	return true
-}
-
-// messageRemoved must be called after a message was removed from the stream. If the message was
-// unacked, the caller must wake the consumer.
-func (c *consumer) messageRemoved(seq uint64, subject []byte) (wasUnacked bool) {
-	if d := c.unacked.get(seq); d != nil {
-		c.lost = append(c.lost, ackSubject{streamSeq: seq, consumerSeq: d.consumerSeq, deliveries: uint64(d.deliveries)})
-		c.removeUnacked(seq)
-		return true
-	}
-	if c.exhausted.Has(seq) {
-		c.removeExhausted(seq)
-		return false
-	}
-	_, selected := slices.BinarySearch(c.selected, seq)
-	if selected || seq >= c.nextSeq && c.filter.Matches(subject) {
-		c.decrementPending()
-	}
-	return false
-}
-
-// adviseLost publishes an advisory for each unacked message that was removed from the stream.
-// messageRemoved cannot do that: the store calls it, and a stream may store the advisory. It returns false if it has
-// left some for the next call.
-func (c *consumer) adviseLost(env *consumerEnv) (done bool) {
-	for budget := env.meter.Step(); len(c.lost) > 0; env.meter.Add(unackedWork) {
-		if !env.mayContinue(budget) {
-			return false
-		}
-		lost := c.lost[0]
-		c.lost = c.lost[1:]
-		c.adviseTerminated(env, &lost, "Unacknowledged message was deleted")
-	}
-	c.lost = nil
-	return true
-}
 
 func (c *consumer) decrementPending() {
 	if c.pending > 0 {
 		c.pending--
 	}
-}
-
-// streamPurged must be called after a purge. first is the first sequence that the stream now has.
-// empty is set if the purge has removed all messages: messageRemoved was not called for them.
-func (c *consumer) streamPurged(first uint64, empty bool) {
-	if empty {
-		c.removeAllUnacked()
-		c.selected, c.pending = nil, 0
-	}
-	if first > c.nextSeq {
-		c.nextSeq = first
-	}
-	c.delivered.stream = max(c.delivered.stream, first-1)
 }
 
 // removeUnacked removes a message from unacked.
@@ -285,22 +191,22 @@ func (c *consumer) inactiveAt() int64 {
 	}
 	last := c.lastActive
 	if c.unacked.len() > 0 { // a client may still be working on the last message
-		last = max(last, clock.After(c.deliveredAt, c.ackWait(1)))
+		last = max(last, clock.After(c.deliveredAt, c.config.AckWaitAfter(1)))
 	}
 	return clock.After(last, c.config.InactiveThreshold)
 }
 
 // isInactive reports whether no client has used the consumer for longer than inactive_threshold. If
 // a client uses it now, isInactive also updates lastActive.
-func (c *consumer) isInactive(env *consumerEnv) bool {
-	if env.now < c.inactiveAt() {
+func (c *consumer) isInactive() bool {
+	if c.env.clock.Now < c.inactiveAt() {
 		return false
 	}
 	if c.config.DeliverSubject == "" {
-		c.pull.removeUnsubscribed(env)
+		c.pull.removeUnsubscribed(c.env)
 	}
-	if len(c.pull.requests) > 0 || c.config.DeliverSubject != "" && c.push.hasSubscriber(env, c) {
-		c.lastActive = env.now
+	if len(c.pull.requests) > 0 || c.config.DeliverSubject != "" && c.push.hasSubscriber(c) {
+		c.lastActive = c.env.clock.Now
 		return false
 	}
 	return true

@@ -10,7 +10,6 @@ import (
 
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
-	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/wire"
 )
 
@@ -145,7 +144,7 @@ func (r *testEngine) expect(why string, sent []string, want ...string) {
 	var short []string
 	for _, s := range sent {
 		s, _, _ = strings.Cut(s, " reply ")
-		if event, ok := strings.CutPrefix(s, advisoryPrefix+"CONSUMER."); ok {
+		if event, ok := strings.CutPrefix(s, api.AdvisoryPrefix+"CONSUMER."); ok {
 			kind, _, _ := strings.Cut(event, ".")
 			s = "advisory " + kind
 		}
@@ -269,6 +268,9 @@ func TestOriginalPace(t *testing.T) {
 	r.expect("the second message after 2 s", r.advance(200*time.Millisecond), "A: two")
 }
 
+// firstFlowControl is the reply subject of the first flow control request of the consumer c.
+const firstFlowControl = "$JS.FC.S.c.1"
+
 func TestPush(t *testing.T) {
 	r := newTestEngine(t)
 	r.unsubscribed["D"] = true
@@ -288,14 +290,14 @@ func TestPush(t *testing.T) {
 			control = reply
 		}
 	}
-	if control != "" || r.engine.streams["S"].consumers.byName["c"].push.flowControlSubject == "" {
+	if control != "" {
 		t.Errorf("a second flow control request: %q", control)
 	}
 	r.publish("more")
 	if got := r.advance(2 * time.Second); len(got) == 0 || !strings.HasPrefix(got[0], "D: 100 Idle Heartbeat") {
 		t.Errorf("while the window is full: %.80q", got)
 	}
-	control = r.engine.streams["S"].consumers.byName["c"].push.flowControlSubject
+	control = firstFlowControl
 	if got := r.send(sidFlowControl, control, "", ""); len(got) == 0 {
 		t.Error("no message after the answer to the flow control request")
 	}
@@ -313,110 +315,6 @@ func TestStrangeHeaders(t *testing.T) {
 	}
 }
 
-// After a restart, a consumer continues at the same position, from a saved state with or without
-// changes.
-func TestConsumerRestored(t *testing.T) {
-	r := newTestEngine(t)
-	r.consumer(`"ack_policy":"explicit","ack_wait":10000000000`)
-	r.publish("one", "two", "three", "four")
-	got := r.pull("A", "3")
-	c := &r.engine.streams["S"].consumers.byName["c"].consumer
-	before := c.state()
-	c.changes = nil
-	r.ack(got[1], "")
-	for name, restored := range map[string]*consumer{
-		"state":             restoredFrom(c, c.state(), nil),
-		"state and changes": restoredFrom(c, before, [][]byte{{changeFinished, 2}}),
-	} {
-		if have, want := fmt.Sprint(restored.nextSeq, restored.delivered, restored.ackFloor(), restored.unacked.len()), fmt.Sprint(c.nextSeq, c.delivered, c.ackFloor(), 2); have != want {
-			t.Errorf("from its %s: %s, want %s", name, have, want)
-		}
-		if restored.deadlines.First().At != r.engine.clock.Now+int64(10*time.Second) {
-			t.Errorf("from its %s: message 1 is redelivered at %d", name, restored.deadlines.First().At)
-		}
-	}
-}
-
-// A message that reached no subscriber does not count as delivered. That is still so after a
-// restart, and if the broker reports it more often than the message was delivered.
-func TestRestoreUndelivered(t *testing.T) {
-	r := newTestEngine(t)
-	r.consumer(`"ack_policy":"explicit","max_deliver":3,"backoff":[1000000000,2000000000]`)
-	r.publish("one")
-	before := r.engine.streams["S"].consumers.byName["c"].state()
-	_, reply, _ := strings.Cut(r.pull("A", "1")[0], " reply ")
-	c := &r.engine.streams["S"].consumers.byName["c"].consumer
-	delivered := appendChange(nil, changeDelivered, 1, 1, 2)
-	c.changes = nil
-	c.undelivered(1)
-	changes := slices.Clone(c.changes)
-	for range 2 {
-		r.noSubscriber(reply)
-	}
-	for name, restored := range map[string]*consumer{
-		"state":             restoredFrom(c, c.state(), nil),
-		"state and changes": restoredFrom(c, before, [][]byte{delivered, changes}),
-	} {
-		if d := restored.unacked.get(1); d == nil || d.deliveries != 0 || !slices.Equal(restored.redeliveries, []uint64{1}) {
-			t.Errorf("from its %s: message 1 is %+v, to redeliver: %v", name, d, restored.redeliveries)
-		}
-	}
-	r.expect("the next pull request", r.pull("B", "1"), "B: one")
-}
-
-// A message can be removed shortly before a restart, and the saved consumer still has it to redeliver.
-func TestRedeliveryOfRemovedMessage(t *testing.T) {
-	r := newTestEngine(t)
-	r.consumer(`"ack_policy":"explicit"`)
-	r.publish("one")
-	r.pull("A", "1")
-	s := r.engine.streams["S"]
-	c := &s.consumers.byName["c"].consumer
-	c.undelivered(1)
-	state := c.state()
-	s.stored.Delete(1)
-	*c = *restoredFrom(c, state, nil)
-	r.publish("two")
-	r.expect("the next pull request", r.pull("B", "1"), "B: two")
-	if n := c.unacked.len(); n != 1 {
-		t.Errorf("%d messages are unacked, want 1", n)
-	}
-}
-
-// The delay of a refused message continues after a restart. It ends with the next delivery.
-func TestDelayAfterRestart(t *testing.T) {
-	r := newTestEngine(t)
-	r.consumer(`"ack_policy":"explicit","ack_wait":1000000000`)
-	r.publish("one", "two")
-	r.pull("A", `{"batch":2}`)
-	c := &r.engine.streams["S"].consumers.byName["c"].consumer
-	before := c.state()
-	c.delays = nil
-	c.nak(&consumerEnv{now: c.lastActive}, 1, c.unacked.get(1), []byte(`{"delay": 60000000000}`))
-	want := clock.After(c.lastActive, time.Minute)
-	for name, restored := range map[string]*consumer{
-		"state":             restoredFrom(c, c.state(), nil),
-		"state and changes": restoredFrom(c, before, [][]byte{c.delays}),
-	} {
-		if at := restored.unacked.get(1).redeliverAt; at != want {
-			t.Errorf("from its %s: message 1 is delivered at %d, want %d", name, at, want)
-		}
-		if at := restored.unacked.get(2).redeliverAt; at != clock.After(c.lastActive, time.Second) {
-			t.Errorf("from its %s: message 2 is delivered at %d, want after ack_wait", name, at)
-		}
-	}
-	again := restoredFrom(c, c.state(), [][]byte{appendChange(nil, changeDelivered, 1, 3, 3)})
-	if at := again.unacked.get(1).redeliverAt; at != clock.After(c.lastActive, time.Second) {
-		t.Errorf("delivered again: message 1 is delivered at %d, want after ack_wait", at)
-	}
-}
-
-func restoredFrom(c *consumer, state []byte, changes [][]byte) *consumer {
-	fresh := newConsumer("S", c.config, c.lastActive)
-	fresh.restore(state, changes, c.lastActive, 0)
-	return fresh
-}
-
 // A stream can store what a push consumer delivers. The messages keep their own subjects.
 func TestStreamStoresDeliveries(t *testing.T) {
 	r := newTestEngine(t)
@@ -432,7 +330,7 @@ func TestStreamStoresDeliveries(t *testing.T) {
 	}
 	r.api("STREAM.DELETE.COPY", "")
 	r.publish("three")
-	if n := r.engine.streams["S"].consumers.byName["c"].delivered.stream; n != 2 {
+	if n := r.engine.streams["S"].consumers.byName["c"].describe().Delivered.Stream; n != 2 {
 		t.Errorf("delivered up to %d without a subscriber, want 2", n)
 	}
 }

@@ -181,7 +181,7 @@ func TestStalePinnedClient(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
 	b, network := start(t, ""), new(silentNetwork)
-	pinned, err := connectNATS(b.URL(), nats.SetCustomDialer(network), nats.NoReconnect())
+	pinned, err := natsserver.Connect(b.URL(), nats.SetCustomDialer(network), nats.NoReconnect())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,56 +8,19 @@ import (
 	"slices"
 
 	"vigil/broker/internal/store"
-	"vigil/broker/jetstream/internal/seqs"
 )
 
 // This file counts the messages that a consumer has never delivered: its num_pending. The stream must not change between
 // the steps of a count.
 
-// selectedCount counts the messages in consumer.selected that the stream still has.
-type selectedCount struct {
-	examined int
-	found    uint64
-}
-
-// step reports whether the count is complete.
-func (n *selectedCount) step(c *streamConsumer, budget store.Budget) (done bool) {
-	for n.examined < len(c.selected) {
-		if c.stream.stored.Has(c.selected[n.examined]) {
-			n.found++
-		}
-		if n.examined++; budget.Spent() {
-			break
-		}
-	}
-	return n.examined == len(c.selected)
-}
-
-// newCount returns a function that does a step of the consumer's count. After the last one, it sets pending and
-// returns true.
-func (c *streamConsumer) newCount() (step func() (done bool)) {
-	var selected selectedCount
-	return func() bool {
-		stored, budget := c.stream.stored, c.stream.meter.Step()
-		if !selected.step(c, budget) || !stored.PrepareCount(c.nextSeq, c.filter, budget) {
-			return false
-		}
-		c.pending = selected.found + stored.Count(c.nextSeq, c.filter)
-		return true
-	}
-}
-
-// count adds a task that sets pending to the running operation.
-func (c *streamConsumer) count() { c.stream.then(c.newCount()) }
-
 // firstCount sets pending for all consumers of a stream, after a restart or a restore. It reads the stream once for all
 // consumers with rare filters. A count for each of them would read it thousands of times.
 type firstCount struct {
 	stream *stream
-	// unvisited has the consumers that visit has not completed. The next two fields are for the first of them.
+	// unvisited has the consumers that visit has not completed. countHeld does a step for the first of them, and is
+	// nil before the first one.
 	unvisited []*streamConsumer
-	unchecked []seqs.Set // its unacked and exhausted messages
-	selected  selectedCount
+	countHeld func(store.Budget) (done bool)
 	// slow has the consumers whose count must read many messages. perFilter has their number for each filter.
 	slow      []*streamConsumer
 	perFilter map[string]int
@@ -89,54 +52,35 @@ func (p *firstCount) step() (done bool) {
 	return false
 }
 
-// visit continues with a consumer's messages before nextSeq. It then adds the later ones, if that needs little work.
+// visit continues with the messages that a consumer holds. It then adds the later ones, if that needs little work.
 func (p *firstCount) visit(c *streamConsumer, budget store.Budget) {
-	stored := p.stream.stored
-	if !p.dropRemoved(c, budget) || !p.selected.step(c, budget) {
+	if p.countHeld == nil {
+		p.countHeld = c.newHeldCount()
+	}
+	if !p.countHeld(budget) {
 		return
 	}
-	c.pending = p.selected.found
-	if stored.CountsQuickly(c.nextSeq, c.filter) {
-		c.pending += stored.Count(c.nextSeq, c.filter)
-	} else {
+	if !c.countRestQuickly() {
 		p.slow = append(p.slow, c)
 		p.perFilter[fmt.Sprint(c.filter)]++
 	}
-	p.unvisited, p.unchecked, p.selected = p.unvisited[1:], nil, selectedCount{}
+	p.unvisited, p.countHeld = p.unvisited[1:], nil
 	if len(p.unvisited) == 0 {
-		stored.AbandonExtents()
+		p.stream.stored.AbandonExtents()
 	}
-}
-
-// dropRemoved drops the unacked messages that the stream no longer has. A consumer stores such a change later than the
-// stream does. dropRemoved reports whether it has checked all messages.
-func (p *firstCount) dropRemoved(c *streamConsumer, budget store.Budget) (done bool) {
-	if p.unchecked == nil {
-		p.unchecked = []seqs.Set{c.unacked.seqs.Clone(), c.exhausted.Clone()}
-	}
-	for i, remove := range []func(uint64){c.removeUnacked, c.removeExhausted} {
-		for seqs := &p.unchecked[i]; seqs.Len() > 0; {
-			if budget.Spent() {
-				return false
-			}
-			if seq := seqs.Pop(); !p.stream.stored.Has(seq) {
-				remove(seq)
-			}
-		}
-	}
-	return true
 }
 
 // countSlow continues the count of a slow consumer, or leaves it to countShared.
 func (p *firstCount) countSlow(c *streamConsumer, budget store.Budget) {
 	// The store remembers its counts for a few filters, so a count for each of their consumers costs little.
 	hasRareFilter := len(p.perFilter) > fewConsumers && p.perFilter[fmt.Sprint(c.filter)] <= fewConsumers
-	stored := p.stream.stored
 	if hasRareFilter {
 		p.shared.add(c)
-		p.next, p.slow = min(p.next, c.nextSeq), p.slow[1:]
-	} else if stored.PrepareCount(c.nextSeq, c.filter, budget) {
-		c.pending += stored.Count(c.nextSeq, c.filter)
+		p.next, p.slow = min(p.next, c.next()), p.slow[1:]
+		return
+	}
+	done := c.countRest(budget)
+	if done {
 		p.slow = p.slow[1:]
 	}
 }
@@ -144,14 +88,13 @@ func (p *firstCount) countSlow(c *streamConsumer, budget store.Budget) {
 // countShared counts the next message for all consumers in shared.
 func (p *firstCount) countShared(budget store.Budget) {
 	m, found, next := p.stream.stored.Next(p.next, nil, budget)
-	if p.next = next; !found {
+	p.next = next
+	if !found {
 		return
 	}
 	for c := range p.shared.candidates(m.Subject) {
 		p.stream.meter.Add(1)
-		if m.Seq >= c.nextSeq && c.filter.Matches(m.Subject) {
-			c.pending++
-		}
+		c.countMessage(m.Seq, m.Subject)
 	}
 }
 

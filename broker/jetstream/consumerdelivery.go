@@ -14,51 +14,48 @@ import (
 
 // This file selects the next message of a consumer and sends it.
 
-// A delivery is one unit of work, and another one for each deliveredPerWork bytes. So a step has less than output.Enough.
-const deliveredPerWork = 96
-
 // deliverPending delivers messages while clients can receive some, for at most one step. It returns the time of its
 // next call.
-func (c *consumer) deliverPending(env *consumerEnv) (next int64) {
-	if !c.requeueExpired(env) {
-		return env.now
+func (c *consumer) deliverPending() (next int64) {
+	if !c.requeueExpired() {
+		return c.env.clock.Now
 	}
-	if !c.adviseLost(env) {
-		return env.now
+	if !c.adviseLost() {
+		return c.env.clock.Now
 	}
-	c.expirePin(env)
-	next = c.checkPause(env)
-	result, budget := endOfStream, env.meter.Step()
-	for !c.paused && c.hasDemand(env) {
-		if !env.mayContinue(budget) {
-			next = env.now
+	c.expirePin()
+	next = c.checkPause()
+	result, budget := endOfStream, c.env.meter.Step()
+	for !c.paused && c.hasDemand() {
+		if !c.env.queue.MayContinue(budget) {
+			next = c.env.clock.Now
 			break
 		}
 		var m *store.Message
-		if m, result = c.nextMessage(env, budget); result == notYet {
-			next = c.retryTime(env, m)
+		if m, result = c.nextMessage(budget); result == notYet {
+			next = c.retryTime(m)
 		}
 		if result != messageFound {
 			break
 		}
-		if !c.deliver(env, m) {
+		if !c.deliver(m) {
 			result = endOfStream // for the requests that are left, there is no message
 			break
 		}
 	}
 	if c.config.DeliverSubject == "" {
-		next = min(next, c.pull.expireRequests(env, c, result == endOfStream), c.pull.pin.deadline())
+		next = min(next, c.pull.expireRequests(c, result == endOfStream), c.pull.pin.deadline())
 	} else {
-		next = min(next, c.push.sendHeartbeat(env, c), c.push.rate.deadline(env.now))
+		next = min(next, c.push.sendHeartbeat(c), c.push.rate.deadline(c.env.clock.Now))
 	}
 	return min(next, c.deadlines.First().At, c.inactiveAt())
 }
 
 // hasDemand reports whether a client can receive a message now: a subscriber of the deliver
 // subject, or a client with a pull request.
-func (c *consumer) hasDemand(env *consumerEnv) bool {
+func (c *consumer) hasDemand() bool {
 	if c.config.DeliverSubject != "" {
-		return c.push.canSend(env, c)
+		return c.push.canSend(c)
 	}
 	return len(c.pull.requests) > 0
 }
@@ -74,10 +71,10 @@ const (
 )
 
 // nextMessage returns the next message to deliver: from redeliveries, then from selected, then from
-// nextSeq on. The message stays there until recordDelivery removes it. The result is nil or env.message.
-func (c *consumer) nextMessage(env *consumerEnv, budget store.Budget) (*store.Message, nextResult) {
-	m, ok := env.message, false
-	for ; len(c.redeliveries) > 0; env.meter.Add(1) {
+// nextSeq on. The message stays there until recordDelivery removes it. The result is nil or in the shared buffers.
+func (c *consumer) nextMessage(budget store.Budget) (*store.Message, nextResult) {
+	m, ok := &c.env.buffers.message, false
+	for ; len(c.redeliveries) > 0; c.env.meter.Add(1) {
 		if budget.Spent() {
 			return nil, notYet
 		}
@@ -85,7 +82,7 @@ func (c *consumer) nextMessage(env *consumerEnv, budget store.Budget) (*store.Me
 		d := c.unacked.get(seq)
 		isQueued := d != nil && d.queued
 		if isQueued {
-			if *m, ok = env.source.Get(seq); ok {
+			if *m, ok = c.env.messages.Get(seq); ok {
 				return m, messageFound
 			}
 		}
@@ -97,22 +94,22 @@ func (c *consumer) nextMessage(env *consumerEnv, budget store.Budget) (*store.Me
 	if c.atAckLimit() {
 		return nil, ackLimitReached
 	}
-	for ; len(c.selected) > 0; env.meter.Add(unackedWork) {
+	for ; len(c.selected) > 0; c.env.meter.Add(unackedWork) {
 		if budget.Spent() {
 			return nil, notYet
 		}
-		if *m, ok = env.source.Get(c.selected[0]); ok {
-			return c.applyReplayPolicy(env, m)
+		if *m, ok = c.env.messages.Get(c.selected[0]); ok {
+			return c.applyReplayPolicy(m)
 		}
 		c.selected = c.selected[1:]
 	}
 	c.skipToUpcoming()
-	ok, next := env.source.ReadNext(m, c.nextSeq, c.filter, budget)
+	ok, next := c.env.messages.ReadNext(m, c.nextSeq, c.filter, budget)
 	if ok {
 		c.nextSeq = m.Seq
-		return c.applyReplayPolicy(env, m)
+		return c.applyReplayPolicy(m)
 	}
-	if c.nextSeq = next; next < env.source.NextSeq() {
+	if c.nextSeq = next; next < c.env.messages.NextSeq() {
 		return nil, notYet
 	}
 	c.hasAllUpcoming = len(c.filter) > 0 // without a filter, there is nothing to skip
@@ -128,8 +125,8 @@ func (c *consumer) skipToUpcoming() {
 }
 
 // applyReplayPolicy returns notYet if the replay policy is original and the message is not due yet.
-func (c *consumer) applyReplayPolicy(env *consumerEnv, m *store.Message) (*store.Message, nextResult) {
-	if c.config.ReplayPolicy == api.ReplayOriginal && m.Seq <= c.replayEnd && env.now < c.replayTime(m) {
+func (c *consumer) applyReplayPolicy(m *store.Message) (*store.Message, nextResult) {
+	if c.config.ReplayPolicy == api.ReplayOriginal && m.Seq <= c.replayEnd && c.env.clock.Now < c.replayTime(m) {
 		return m, notYet
 	}
 	return m, messageFound
@@ -147,16 +144,16 @@ func (c *consumer) replayTime(m *store.Message) int64 {
 // retryTime returns the time of the next attempt after nextMessage has returned notYet. If
 // nextMessage has returned a message, too, the result is that message's replayTime. Otherwise
 // nextMessage has skipped many messages, and can continue at once.
-func (c *consumer) retryTime(env *consumerEnv, m *store.Message) int64 {
+func (c *consumer) retryTime(m *store.Message) int64 {
 	if m == nil {
-		return env.now
+		return c.env.clock.Now
 	}
 	return c.replayTime(m)
 }
 
 // deliver sends a message to the subscriber or to the next pull request. It returns false if no
 // pull request can get the message.
-func (c *consumer) deliver(env *consumerEnv, m *store.Message) bool {
+func (c *consumer) deliver(m *store.Message) bool {
 	d, deliveries, consumerSeq := c.unacked.get(m.Seq), 1, c.delivered.consumer+1
 	pending := c.pending
 	if d != nil {
@@ -169,7 +166,7 @@ func (c *consumer) deliver(env *consumerEnv, m *store.Message) bool {
 		if i > 0 {
 			reply = append(reply, '.')
 		}
-		reply = env.ackNumbers[i].append(reply, n)
+		reply = c.env.buffers.ackNumbers[i].append(reply, n)
 	}
 	header, payload := m.Header, m.Payload
 	if c.config.HeadersOnly {
@@ -179,32 +176,32 @@ func (c *consumer) deliver(env *consumerEnv, m *store.Message) bool {
 	target, client := []byte(c.config.DeliverSubject), c.push.client
 	newPin := false
 	if len(target) == 0 {
-		r := c.nextReceiver(env, size, pending+1)
+		r := c.nextReceiver(size, pending+1)
 		if r == nil {
 			return false
 		}
 		target, client = r.reply, r.client
 		if c.config.PriorityPolicy == api.PriorityPinned {
-			newPin = c.pinIfFree(env, r)
+			newPin = c.pinIfFree(r)
 			header = c.pull.pin.addTo(header)
 		}
 	}
-	env.meter.Add(1 + size/deliveredPerWork)
-	env.out.Message(target, m.Subject, reply, header, payload)
+	c.env.meter.Add(1 + size/output.BytesPerWork)
+	c.env.out.Message(target, m.Subject, reply, header, payload)
 	c.delivered = sequencePair{consumerSeq, max(c.delivered.stream, m.Seq)}
-	c.deliveredAt, c.lastActive = env.now, env.now
-	c.recordDelivery(m, d, client, env.now)
+	c.deliveredAt, c.lastActive = c.env.clock.Now, c.env.clock.Now
+	c.recordDelivery(m, d, client, c.env.clock.Now)
 	if c.config.DeliverSubject == "" {
-		c.pull.messageSent(env)
+		c.pull.messageSent(c.env)
 	} else {
-		c.push.messageSent(env, c, size)
+		c.push.messageSent(c, size)
 	}
 	// The following steps must be last: a stream can remove old messages to store a new one.
 	if newPin {
-		env.publishAdvisory(c, "pinned", map[string]any{"group": c.pull.pin.group, "pinned_id": c.pull.pin.id})
+		c.advise("pinned", map[string]any{"group": c.pull.pin.group, "pinned_id": c.pull.pin.id})
 	}
-	if len(c.push.streams) > 0 {
-		env.capture(c.push.streams, &newMessage{subject: m.Subject, header: header, payload: payload})
+	if c.push.store != nil {
+		c.push.store(m.Subject, header, payload)
 	}
 	return true
 }
@@ -237,7 +234,7 @@ func (c *consumer) recordDelivery(m *store.Message, d *delivery, client uint64, 
 		d = c.unacked.add(m.Seq, delivery{consumerSeq: c.delivered.consumer, deliveries: 1})
 	}
 	d.client = client
-	c.setDeadline(m.Seq, d, clock.After(now, c.ackWait(d.deliveries)))
+	c.setDeadline(m.Seq, d, clock.After(now, c.config.AckWaitAfter(d.deliveries)))
 	c.recordChange(changeDelivered, m.Seq, c.delivered.consumer, c.nextSeq)
 	c.recorded = consumerPosition{c.nextSeq, sequencePair{c.delivered.consumer, max(c.recorded.delivered.stream, m.Seq)}}
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
 )
 
@@ -26,7 +28,22 @@ func (r *testEngine) expectParts(why, output string, parts ...string) {
 }
 
 // state returns the consumer c.
-func (r *testEngine) state() *consumer { return &r.engine.streams["S"].consumers.byName["c"].consumer }
+func (r *testEngine) state() *streamConsumer { return r.engine.streams["S"].consumers.byName["c"] }
+
+func (c *streamConsumer) numUnacked() int { return new(c.held().unacked).Len() }
+
+func (c *streamConsumer) numExhausted() int { return new(c.held().exhausted).Len() }
+
+// numPending returns num_pending. Unlike describe, it does not count as a use of the consumer.
+func (c *streamConsumer) numPending() uint64 { return c.lag() - uint64(c.numUnacked()) }
+
+// takeAll delivers and acks all messages, without a client. The stream does not delete them.
+func (c *streamConsumer) takeAll() {
+	for m, _ := c.peek(store.Budget{}); m != nil; m, _ = c.peek(store.Budget{}) {
+		c.take(m)
+	}
+	c.takeFinished()
+}
 
 func TestPauseEnds(t *testing.T) {
 	r := newTestEngine(t)
@@ -109,7 +126,7 @@ func TestPinnedClient(t *testing.T) {
 	r.expect("another ID", r.pull("X", `{"group":"g","id":"x"}`), "X: 423 Nats-Pin-Id mismatch")
 
 	r.advance(9 * time.Second)
-	r.pull("D", `{"group":"g","expires":1000,"id":"`+r.state().pull.pin.id+`"}`) // A has reconnected as D
+	r.pull("D", `{"group":"g","expires":1000,"id":"`+r.state().describe().PriorityGroups[0].PinID+`"}`) // A has reconnected as D
 	r.engine.clientDied('A')
 	r.run()
 	r.expect("the request has renewed the pin", r.advance(9*time.Second), "D: 408 Request Timeout")
@@ -138,7 +155,7 @@ func TestRateLimit(t *testing.T) {
 		t.Errorf("%d messages in 10 s, want 20", n)
 	}
 	r.consumer(`"ack_policy":"none","deliver_subject":"D"`)
-	if n := r.state().pending; n != 0 {
+	if n := r.state().numPending(); n != 0 {
 		t.Errorf("%d messages wait without a limit", n)
 	}
 }
@@ -153,7 +170,7 @@ func TestAckByFlowControl(t *testing.T) {
 	if got := r.advance(time.Minute); slices.ContainsFunc(got, func(s string) bool { return s != "D: 100 Idle Heartbeat" }) {
 		t.Errorf("without an answer: %q", got)
 	}
-	answer := publishOp(r.state().push.flowControlSubject, "", "Nats-Last-Stream: 2\r\n")
+	answer := publishOp(firstFlowControl, "", "Nats-Last-Stream: 2\r\n")
 	answer.SID = []byte(sidFlowControl)
 	r.engine.handleOp(answer)
 	r.expect("both are acked", r.advance(time.Second), "D: three")
@@ -193,7 +210,7 @@ func TestOriginalPaceEnds(t *testing.T) {
 }
 
 func TestAdvisoryWithoutSubscribers(t *testing.T) {
-	const event = advisoryPrefix + "CONSUMER.MSG_NAKED.S.c"
+	const event = api.AdvisoryPrefix + "CONSUMER.MSG_NAKED.S.c"
 	r := newTestEngine(t)
 	r.unsubscribed[event] = true
 	r.consumer(`"ack_policy":"explicit"`)

@@ -132,9 +132,6 @@ func (x *consumerIndex) narrow(c *streamConsumer) bool {
 	return true
 }
 
-// holdsMessages reports whether the consumer needs messages before nextSeq.
-func (c *consumer) holdsMessages() bool { return c.unacked.len()+c.exhausted.Len()+len(c.selected) > 0 }
-
 // overlapping returns at least the consumers with a filter that overlaps with a pattern.
 // It may return a consumer more than once.
 func (x *consumerIndex) overlapping(pattern string) iter.Seq[*streamConsumer] {

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
@@ -15,7 +16,7 @@ func TestConsumersOfASubject(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	token := func(all ...string) string { return all[rng.IntN(len(all))] }
 	config := func(name string) api.ConsumerConfig {
-		c := api.ConsumerConfig{Name: name}
+		c := api.ConsumerConfig{Name: name, AckPolicy: api.AckNone}
 		for range rng.IntN(4) {
 			c.FilterSubjects = append(c.FilterSubjects, token("a", "b", "*")+"."+token("a", "b", "*")+token("", ".c", ".>"))
 		}
@@ -23,19 +24,26 @@ func TestConsumersOfASubject(t *testing.T) {
 		c.FilterSubjects = slices.Compact(c.FilterSubjects)
 		return c
 	}
-	all := newConsumerIndex(new(store.Meter))
+	r := newTestEngine(t)
+	r.publish("one")
+	ack, _ := parseAck([]byte("$JS.ACK.S.c.1.1.1.1.0"))
+	s, all := r.engine.streams["S"], newConsumerIndex(new(store.Meter))
 	for round := range 2000 {
 		name := fmt.Sprint(rng.IntN(40))
 		switch m := all.byName[name]; {
 		case m == nil:
-			all.add(&streamConsumer{consumer: *newConsumer("S", config(name), 0)})
+			all.add(s.newConsumer(config(name), time.Time{}))
 		case rng.IntN(2) == 0:
 			all.remove(m)
 		case m.refiltered:
-			m.selected = nil
+			m.streamPurged(true, true)
 			all.narrow(m)
 		default:
-			m.selected = make([]uint64, rng.IntN(2))
+			if rng.IntN(2) == 0 { // the consumer gets a message that it must hold
+				first, _ := s.stored.Get(1)
+				m.take(&first)
+				m.handleNoResponders(&ack)
+			}
 			all.refilter(m, config(name))
 		}
 		subject := []byte(token("a", "b") + "." + token("a", "b") + token("", ".c"))

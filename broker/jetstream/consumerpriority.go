@@ -3,15 +3,11 @@ package jetstream
 //vigil:pure
 
 import (
-	"encoding/json"
-	"errors"
 	"fmt"
 	"math"
 	"slices"
 
-	"vigil/broker/internal/service"
 	"vigil/broker/jetstream/internal/api"
-	"vigil/broker/jetstream/internal/clock"
 	"vigil/broker/jetstream/internal/output"
 )
 
@@ -134,70 +130,39 @@ func (p *pin) addTo(header []byte) []byte {
 
 // pinIfFree pins the client of a request, unless a client is pinned or the request has no group. It
 // reports whether it has done so.
-func (c *consumer) pinIfFree(env *consumerEnv, r *pullRequest) bool {
+func (c *consumer) pinIfFree(r *pullRequest) bool {
 	if c.pull.pin.id != "" || r.priority == nil {
 		return false
 	}
 	// The ID is no secret, it only has to be new. Each pin begins with another delivery.
-	r.priority.PinID = fmt.Sprintf("%016X%06X", env.now+env.clockOffset, c.delivered.consumer)
+	r.priority.PinID = fmt.Sprintf("%016X%06X", c.env.clock.Wall(), c.delivered.consumer)
 	c.pull.pin = pin{id: r.priority.PinID, group: r.priority.Group, client: r.client,
-		since: env.now, expires: clock.After(env.now, c.config.PriorityTimeout)}
+		since: c.env.clock.Now, expires: c.env.clock.In(c.config.PriorityTimeout)}
 	return true
 }
 
 // renewPin must be called for each valid pull request. It restarts priority_timeout if the request
 // has the ID of the pinned client.
-func (c *consumer) renewPin(env *consumerEnv, id string, reply []byte) {
+func (c *consumer) renewPin(id string, reply []byte) {
 	if p := &c.pull.pin; id != "" && id == p.id {
-		p.expires = clock.After(env.now, c.config.PriorityTimeout)
-		if client := env.findSubscriber(reply, true); client != 0 { // the client may have reconnected
+		p.expires = c.env.clock.In(c.config.PriorityTimeout)
+		if client := c.env.host.subscriber(reply, true); client != 0 { // the client may have reconnected
 			p.client = client
 		}
 	}
 }
 
 // expirePin ends the pin if its client has sent no request for priority_timeout.
-func (c *consumer) expirePin(env *consumerEnv) {
-	if env.now >= c.pull.pin.deadline() {
-		c.unpin(env, c.pull.pin.group, unpinTimeout)
+func (c *consumer) expirePin() {
+	if c.env.clock.Now >= c.pull.pin.deadline() {
+		c.endPin(c.pull.pin.group, unpinTimeout)
 	}
 }
 
-func (c *consumer) unpin(env *consumerEnv, group, reason string) {
+// unpin ends the pin at the request of a client, so that the next message selects a client again.
+func (c *consumer) unpin(group string) { c.endPin(group, unpinAdmin) }
+
+func (c *consumer) endPin(group, reason string) {
 	c.pull.pin = pin{}
-	env.publishAdvisory(c, "unpinned", map[string]any{"group": group, "reason": reason})
-}
-
-// consumerUnpin ends the pin, so that the next message selects a client again.
-func (e *engine) consumerUnpin(r *api.Request) (any, *api.Error) {
-	var request struct {
-		Group string `json:"group"`
-	}
-	switch err := json.Unmarshal(r.Payload, &request); {
-	case err != nil:
-		return nil, api.ErrJSON(err)
-	case request.Group == "":
-		return nil, api.ErrJSON(errors.New("consumer group not specified"))
-	case !api.ValidGroupName.MatchString(request.Group):
-		return nil, api.ErrGroupName
-	}
-	c, err := e.consumer(r)
-	if err != nil {
-		return nil, err
-	}
-	if !slices.Contains(c.config.PriorityGroups, request.Group) {
-		return nil, api.Errorf(400, 10160, "Provided priority group does not exist for this consumer")
-	}
-	c.unpin(e.newEnv(c.stream), request.Group, unpinAdmin)
-	e.wake(c)
-	return api.NewHead(r.Kind), nil
-}
-
-// priorityGroupsInfo describes the first group. As in nats-server, all groups share one pin.
-func (c *streamConsumer) priorityGroupsInfo() []service.PriorityGroup {
-	if len(c.config.PriorityGroups) == 0 {
-		return nil
-	}
-	since := clock.UnixTime(c.stream.clock.ToWall(c.pull.pin.since))
-	return []service.PriorityGroup{{Group: c.config.PriorityGroups[0], PinID: c.pull.pin.id, PinnedAt: since}}
+	c.advise("unpinned", map[string]any{"group": group, "reason": reason})
 }

@@ -4,7 +4,6 @@ package jetstream
 
 import (
 	"slices"
-	"time"
 
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
@@ -33,27 +32,23 @@ func (c *consumer) undelivered(seq uint64) {
 	}
 }
 
-// ackWait returns how long the consumer waits for an ack. deliveries is the number of deliveries of
-// the message so far: with backoff, the wait depends on it.
-func (c *consumer) ackWait(deliveries int) time.Duration { return c.config.AckWaitAfter(deliveries) }
-
 // moveDeadlines applies a changed ack_wait or backoff to the unacked messages. old is the previous
 // configuration.
-func (c *consumer) moveDeadlines(env *consumerEnv, old *api.ConsumerConfig) {
+func (c *consumer) moveDeadlines(old *api.ConsumerConfig) {
 	if c.config.AckWait == old.AckWait && slices.Equal(c.config.BackOff, old.BackOff) {
 		return
 	}
 	unmoved := c.deadlines
 	c.deadlines = due.Heap{}
-	c.then(env, func(c *consumer, env *consumerEnv) bool {
-		for budget := env.meter.Step(); unmoved.Len() > 0 && !budget.Spent(); env.meter.Add(unackedWork) {
+	c.then(func(c *consumer) bool {
+		for budget := c.env.meter.Step(); unmoved.Len() > 0 && !budget.Spent(); c.env.meter.Add(unackedWork) {
 			switch seq, d := c.popDeadline(&unmoved); {
 			case d == nil:
 			case d.delayedUntil > 0: // a client has chosen this time
 				c.deadlines.Add(due.Time{Seq: seq, At: d.redeliverAt})
 			default:
 				since := max(d.redeliverAt-int64(old.AckWaitAfter(d.deliveries)), 0)
-				c.setDeadline(seq, d, clock.After(since, c.ackWait(d.deliveries)))
+				c.setDeadline(seq, d, clock.After(since, c.config.AckWaitAfter(d.deliveries)))
 			}
 		}
 		return unmoved.Len() == 0
@@ -81,13 +76,13 @@ func (c *consumer) setDeadline(seq uint64, d *delivery, at int64) {
 
 // requeueExpired calls requeue for the messages whose ack is overdue. It returns false if it has left
 // some for the next call.
-func (c *consumer) requeueExpired(env *consumerEnv) (done bool) {
-	for budget := env.meter.Step(); c.deadlines.First().At <= env.now; env.meter.Add(unackedWork) {
-		if !env.mayContinue(budget) {
+func (c *consumer) requeueExpired() (done bool) {
+	for budget := c.env.meter.Step(); c.deadlines.First().At <= c.env.clock.Now; c.env.meter.Add(unackedWork) {
+		if !c.env.queue.MayContinue(budget) {
 			return false
 		}
 		if seq, d := c.popDeadline(&c.deadlines); d != nil {
-			c.requeue(env, seq, d)
+			c.requeue(seq, d)
 		}
 	}
 	return true
@@ -99,14 +94,14 @@ func (c *consumer) reachedMaxDeliver(d *delivery) bool {
 
 // requeue adds a message to redeliveries. If the message has reached max_deliver, requeue publishes
 // an advisory instead and the message is not delivered again.
-func (c *consumer) requeue(env *consumerEnv, seq uint64, d *delivery) {
+func (c *consumer) requeue(seq uint64, d *delivery) {
 	if c.reachedMaxDeliver(d) {
 		c.removeUnacked(seq)
-		if c.keepExhausted {
+		if c.keepsExhausted() {
 			c.exhausted.Add(seq)
 			c.recordChange(changeExhausted, seq)
 		}
-		env.publishAdvisory(c, "max_deliver", map[string]any{"stream_seq": seq, "deliveries": d.deliveries})
+		c.advise("max_deliver", map[string]any{"stream_seq": seq, "deliveries": d.deliveries})
 		return
 	}
 	if !d.queued {

@@ -8,41 +8,11 @@ import (
 
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
-	"vigil/broker/jetstream/internal/tasks"
-	"vigil/internal/wire"
 )
-
-// consumerReset makes a consumer start again: at a sequence, or after its ack floor.
-func (e *engine) consumerReset(r *api.Request) (any, *api.Error) {
-	c, err := e.consumer(r)
-	if err != nil {
-		return nil, err // nats-server does not answer
-	}
-	var request struct {
-		Seq uint64 `json:"seq"`
-	}
-	if err := r.Parse(&request); err != nil {
-		return nil, err
-	}
-	if err := c.checkReset(request.Seq); err != nil {
-		return nil, err
-	}
-	seq := cmp.Or(request.Seq, c.ackFloor().stream+1)
-	c.resetTo(seq)
-	if _, ok := wire.FindHeader(r.Header, headerOriginID); ok {
-		r.AnswerHeader = c.stream.identityHeader()
-	}
-	return c.stream.answerLast(r, func() any {
-		return struct {
-			api.ConsumerResponse
-			ResetSeq uint64 `json:"reset_seq"`
-		}{api.ConsumerResponse{Head: api.NewHead(r.Kind), ConsumerInfo: c.info()}, seq}
-	})
-}
 
 // checkReset returns an error if the deliver policy does not allow a reset to seq. 0 means the ack
 // floor.
-func (c *streamConsumer) checkReset(seq uint64) *api.Error {
+func (c *consumer) checkReset(seq uint64) *api.Error {
 	problem := ""
 	switch policy := c.config.DeliverPolicy; {
 	case seq == 0, policy == api.DeliverAll:
@@ -51,7 +21,7 @@ func (c *streamConsumer) checkReset(seq uint64) *api.Error {
 			problem = "below start seq"
 		}
 	case policy == api.DeliverFromTime:
-		if seq < c.stream.stored.SeqAt(clock.Nanoseconds(*c.config.OptStartTime)) {
+		if seq < c.env.messages.SeqAt(clock.Nanoseconds(*c.config.OptStartTime)) {
 			problem = "below start time"
 		}
 	default:
@@ -63,26 +33,6 @@ func (c *streamConsumer) checkReset(seq uint64) *api.Error {
 	return nil
 }
 
-// resetTo adds tasks that make the consumer start again at seq. The first ones only encode the new state, so a crash
-// leaves the old one or the new one.
-func (c *streamConsumer) resetTo(seq uint64) {
-	s, e, selected := c.stream, c.stream.engine, c.selectedAfterReset(seq)
-	var encoded encodedSelection
-	s.then(func() bool { return c.stored == nil || encoded.step(selected, e.meter) })
-	s.then(tasks.Once(func() {
-		skipsMessages := seq > c.ackFloor().stream+1 || c.exhausted.Len() > 0 || c.refiltered
-		needed := c.neededMessages()
-		c.reset(seq, selected)
-		c.lastActive, c.encodedSelected = e.clock.Now, encoded
-		e.saveChanges(c)
-		e.wake(c)
-		c.count()
-		if skipsMessages {
-			s.deleteUnneeded(needed)
-		}
-	}))
-}
-
 // selectedAfterReset returns the value of selected after a reset to seq. With a reset to the ack floor, the messages
 // between the selected ones must still be skipped.
 func (c *consumer) selectedAfterReset(seq uint64) []uint64 {
@@ -91,22 +41,51 @@ func (c *consumer) selectedAfterReset(seq uint64) []uint64 {
 	}
 	again := slices.AppendSeq(make([]uint64, 0, c.unacked.len()+len(c.selected)), c.unacked.seqs.All())
 	overlaps := len(again) > 0 && again[len(again)-1] > c.selected[0] // only after rewind
-	if again = append(again, c.selected...); overlaps {
+	again = append(again, c.selected...)
+	if overlaps {
 		slices.Sort(again)
 	}
 	return again
 }
 
-// reset forgets all deliveries. The next one has the number 1, and is the first message from seq on. selected is the result
-// of selectedAfterReset. The caller must set c.pending.
-func (c *consumer) reset(seq uint64, selected []uint64) {
-	if c.selected = selected; selected == nil {
-		c.nextSeq = seq
+// consumerReset makes a consumer start again. Its steps only encode the new state, and apply replaces the old one. So a
+// crash leaves one of the two.
+type consumerReset struct {
+	consumer *consumer
+	// seq is the sequence at which the consumer starts again.
+	seq      uint64
+	selected []uint64
+	encoded  encodedSelection
+}
+
+// newReset prepares a reset to seq, or to the first message after the ack floor if seq is 0. seq must have passed
+// checkReset.
+func (c *consumer) newReset(seq uint64) *consumerReset {
+	seq = cmp.Or(seq, c.ackFloor().stream+1)
+	return &consumerReset{consumer: c, seq: seq, selected: c.selectedAfterReset(seq)}
+}
+
+// step continues to encode the new state. It returns true if apply may follow.
+func (r *consumerReset) step() (done bool) {
+	c := r.consumer
+	return !c.isStored() || r.encoded.step(r.selected, c.env.meter)
+}
+
+// apply forgets all deliveries. The next one has the number 1. apply returns true if the consumer skips messages that it
+// has needed so far. The caller must then count the pending messages.
+func (r *consumerReset) apply() (skipsMessages bool) {
+	c := r.consumer
+	skipsMessages = r.seq > c.ackFloor().stream+1 || c.exhausted.Len() > 0
+	c.selected, c.encodedSelected = r.selected, r.encoded
+	if r.selected == nil {
+		c.nextSeq = r.seq
 	}
 	c.removeAllUnacked()
 	c.upcoming, c.hasAllUpcoming = nil, false
-	c.delivered = sequencePair{0, seq - 1}
+	c.delivered = sequencePair{0, r.seq - 1}
 	c.deliveredAt, c.ackedAt, c.lastMsgTime = 0, 0, 0
 	c.push.restartFlowControl()
 	c.cleared, c.urgent = true, true // the client waits for the commit
+	c.markActive()
+	return skipsMessages
 }

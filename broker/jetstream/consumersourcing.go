@@ -3,8 +3,6 @@ package jetstream
 //vigil:pure
 
 import (
-	"strconv"
-
 	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/wire"
 )
@@ -30,19 +28,6 @@ func (s *stream) adaptSourcing(c *api.ConsumerConfig) {
 	default:
 		c.Direct, c.Durable, c.AckPolicy = false, c.Name, api.AckFlowControl
 		c.AckWait, c.MaxDeliver, c.InactiveThreshold = 0, 0, 0
-	}
-}
-
-// handleFlowControl handles the client's answer to a flow control request. With the ack policy
-// flow_control, a header of the answer has the last sequence that the client has stored.
-func (c *consumer) handleFlowControl(env *consumerEnv, subject string, header []byte) {
-	if !c.push.handleFlowControl(subject) || c.config.AckPolicy != api.AckFlowControl {
-		return
-	}
-	text, _ := wire.FindHeader(header, "Nats-Last-Stream")
-	if seq, err := strconv.ParseUint(string(text), 10, 64); err == nil && seq > 0 {
-		c.ack(env, seq)
-		c.ackedAt = env.now
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 
 // consumerStart prepares the start of a new consumer, in steps.
 type consumerStart struct {
-	stream *stream
+	env    *consumerEnv
 	config *api.ConsumerConfig
 	// lasts has the messages that are delivered first with the policy last_per_subject, or is nil.
 	lasts *store.LastMessages
@@ -20,31 +20,45 @@ type consumerStart struct {
 	encodedLasts encodedSelection
 }
 
-// newStart returns a consumerStart. The caller must call step until it returns true.
-func (s *stream) newStart(config *api.ConsumerConfig) *consumerStart {
-	p := &consumerStart{stream: s, config: config}
-	if config.DeliverPolicy == api.DeliverLastPerSubject && s.config.MaxMsgsPerSubject != 1 { // with 1, every message is a last one
-		p.lasts = s.stored.LastMessages(config.Filter())
+// newStart returns the start for a consumer with that configuration. The caller must call step until it returns true,
+// unless the deliver policy is "all", "new", "by_start_sequence" or "by_start_time".
+func newStart(env *consumerEnv, config *api.ConsumerConfig) *consumerStart {
+	p := &consumerStart{env: env, config: config}
+	allAreLast := env.streamConfig.MaxMsgsPerSubject == 1
+	if config.DeliverPolicy == api.DeliverLastPerSubject && !allAreLast {
+		p.lasts = env.messages.LastMessages(config.Filter())
 	}
 	return p
 }
 
-// step reports whether apply needs little time now.
+// step continues the search for the first messages. It returns true if startAt needs little time now.
 func (p *consumerStart) step() (done bool) {
-	s, f := p.stream, p.config.Filter()
-	switch budget := s.meter.Step(); {
+	env, f := p.env, p.config.Filter()
+	switch budget := env.meter.Step(); {
 	case p.lasts != nil:
-		return p.lasts.Step(budget) && (!s.storesConsumer(p.config) || p.encodedLasts.step(p.lasts.Seqs, s.meter))
+		if !p.lasts.Step(budget) {
+			return false
+		}
+		return !env.stores(p.config) || p.encodedLasts.step(p.lasts.Seqs, env.meter)
 	case p.config.DeliverPolicy == api.DeliverLast && len(f) > 0:
-		return s.stored.PrepareLast(f, budget)
+		return env.messages.PrepareLast(f, budget)
 	}
 	return true
+}
+
+// startAt sets the position of a new consumer. The caller must then count its pending messages.
+func (c *consumer) startAt(p *consumerStart) {
+	first, next := p.position()
+	c.delivered.stream, c.nextSeq = first-1, next
+	if p.lasts != nil {
+		c.selected, c.encodedSelected = p.lasts.Seqs, p.encodedLasts
+	}
 }
 
 // position returns the sequence at which the consumer starts, according to its deliver policy, and its
 // nextSeq.
 func (p *consumerStart) position() (first, next uint64) {
-	stored, config := p.stream.stored, p.config
+	stored, config := p.env.messages, p.config
 	state := stored.State()
 	switch policy := config.DeliverPolicy; {
 	case p.lasts != nil && len(p.lasts.Seqs) > 0: // after these messages, only new ones are delivered
@@ -64,13 +78,4 @@ func (p *consumerStart) position() (first, next uint64) {
 	}
 	first = max(first, state.First)
 	return first, first
-}
-
-// apply sets the position of the new consumer. The caller must set c.pending.
-func (p *consumerStart) apply(c *consumer) {
-	first, next := p.position()
-	c.delivered.stream, c.nextSeq = first-1, next
-	if p.lasts != nil {
-		c.selected, c.encodedSelected = p.lasts.Seqs, p.encodedLasts
-	}
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"vigil/broker/internal/store"
-	"vigil/broker/jetstream/internal/clock"
 	"vigil/broker/jetstream/internal/seqs"
 )
 
@@ -117,7 +116,8 @@ const seqsPerWork = 16
 // step encodes the next sequences, and reports whether all are encoded. With another list, it begins again.
 func (x *encodedSelection) step(seqs []uint64, meter *store.Meter) (done bool) {
 	if !x.isFor(seqs) {
-		if *x = (encodedSelection{seqs: seqs}); len(seqs) > 0 {
+		*x = encodedSelection{seqs: seqs}
+		if len(seqs) > 0 {
 			longest := len(binary.AppendUvarint(nil, seqs[len(seqs)-1]))
 			x.change = appendChange(make([]byte, 0, 1+binary.MaxVarintLen64+longest*len(seqs)), changeSelected, uint64(len(seqs)))
 		}
@@ -148,31 +148,30 @@ func appendChange(b []byte, kind byte, numbers ...uint64) []byte {
 
 // restore sets the state of a new consumer from the store. Clients may still work on the unacked
 // messages, so ack_wait starts again for these, unless a client has delayed them with a nak.
-// Messages that have reached no subscriber yet are delivered at once. now is on the monotonic
-// clock. clockOffset is the wall clock minus the monotonic clock.
-func (c *consumer) restore(state []byte, changes [][]byte, now, clockOffset int64) {
+// Messages that have reached no subscriber yet are delivered at once.
+func (c *consumer) restore(state []byte, changes [][]byte) {
 	c.applyChanges(state)
 	for _, b := range changes {
 		c.applyChanges(b)
 	}
 	c.recorded = c.position()
 	for seq := range c.unacked.seqs.All() {
-		c.scheduleRestored(seq, now, clockOffset)
+		c.scheduleRestored(seq)
 	}
 }
 
 // scheduleRestored decides when a restored message is delivered again, see restore.
-func (c *consumer) scheduleRestored(seq uint64, now, clockOffset int64) {
+func (c *consumer) scheduleRestored(seq uint64) {
 	switch d := c.unacked.get(seq); {
 	case d.deliveries == 0:
 		d.queued = true
 		c.redeliveries = append(c.redeliveries, seq)
 	case d.delayedUntil > 0:
 		until := d.delayedUntil // on the wall clock
-		c.setDeadline(seq, d, max(until-clockOffset, now))
+		c.setDeadline(seq, d, max(until-c.env.clock.Offset, c.env.clock.Now))
 		d.delayedUntil = until // setDeadline has cleared it
 	default:
-		c.setDeadline(seq, d, clock.After(now, c.ackWait(d.deliveries)))
+		c.setDeadline(seq, d, c.env.clock.In(c.config.AckWaitAfter(d.deliveries)))
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 // Random requests get the same answers from Vigil and from nats-server, even after restarts of
@@ -72,16 +73,9 @@ func (p *brokerPair) start() {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	stock, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true, StoreDir: p.dirs[1], NoLog: true, NoSigs: true})
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	go stock.Start() // ends with Shutdown
-	if !stock.ReadyForConnections(testenv.Patience) {
-		p.t.Fatal("nats-server does not start")
-	}
+	stock := natsserver.Start(p.t, server.Options{Port: server.RANDOM_PORT, JetStream: true, StoreDir: p.dirs[1]})
 	dial := func(url string) *nats.Conn {
-		nc, err := connectNATS(url)
+		nc, err := natsserver.Connect(url)
 		if err != nil {
 			p.t.Fatal(err)
 		}

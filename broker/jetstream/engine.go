@@ -68,7 +68,6 @@ type engine struct {
 	findListener func(subject []byte, queue string, needsAck bool) uint64
 	serverName   string // the broker's name, see the method cluster
 
-	ackNumbers  [5]decimalWriter
 	longAnswers []longAnswer // output that is not in out
 	streams     map[string]*stream
 	streamBySID map[string]streamSubscription // by subscription ID
@@ -95,11 +94,11 @@ type engine struct {
 	transfers map[*transfer]struct{}
 	// After the store on disk has failed, the streams on disk are in the map suspended until the
 	// store is open again. Their publishers get suspendErr. See suspend.
-	suspended  map[string]*stream
-	suspendErr *api.Error
-	unreadable map[string]*stream // stopped until the broker is restarted, see unreadable.go
-	scratch    []byte             // buffer for the ack of a publisher, for reuse
-	message    store.Message      // see consumerEnv.message
+	suspended       map[string]*stream
+	suspendErr      *api.Error
+	unreadable      map[string]*stream // stopped until the broker is restarted, see unreadable.go
+	scratch         []byte             // buffer for the ack of a publisher, for reuse
+	consumerBuffers consumerBuffers
 	// requests and errors count the requests to the API, and those that failed.
 	requests, errors uint64
 	// flushed is set after stop, when the broker has read all output.
@@ -163,7 +162,7 @@ func (e *engine) stop() {
 	e.scheduler.Stop()
 	for _, s := range e.streams {
 		for _, c := range s.consumers.byName {
-			c.pull.endRequests(e.newEnv(s), "409 Server Shutdown")
+			c.endRequests("409 Server Shutdown")
 		}
 	}
 	e.out.Data = append(e.out.Data, wire.PingLine...)
@@ -258,129 +257,6 @@ func (e *engine) refuseLateMessage(op *wire.Op) {
 	}
 }
 
-// handleFlowControl handles an answer to flow control. Its subject is $JS.FC.<stream>.<consumer>.<number>.
-func (e *engine) handleFlowControl(op *wire.Op) {
-	names := strings.SplitN(strings.TrimPrefix(string(op.Subject), "$JS.FC."), ".", 3)
-	if len(names) < 2 || isNoResponders(op) {
-		return
-	}
-	e.scheduler.QueueOf(names[0]).HandleInTurn(op, func(op *wire.Op) {
-		if s := e.streams[names[0]]; s != nil && s.consumers.byName[names[1]] != nil {
-			c := s.consumers.byName[names[1]]
-			c.handleFlowControl(e.newEnv(s), string(op.Subject), op.Header())
-			e.saveChanges(c)
-			e.wake(c)
-		}
-	})
-}
-
-// handleAck handles a message to an ack subject. That is an ack from a client, or a "no responders"
-// status from the broker. The status means that a delivered message reached no subscriber.
-func (e *engine) handleAck(op *wire.Op) {
-	a, ok := parseAck(op.Subject)
-	if !ok {
-		return
-	}
-	s := e.streams[string(a.stream)]
-	if s != nil && s.queue.IsOpen() { // the usual case, which allocates nothing
-		s.queue.Begin()
-		e.applyAck(s, &a, op)
-		s.queue.End()
-		return
-	}
-	e.scheduler.QueueOf(string(a.stream)).HandleInTurn(op, func(op *wire.Op) {
-		a, _ := parseAck(op.Subject)
-		e.applyAck(e.streams[string(a.stream)], &a, op)
-	})
-}
-
-// applyAck does the work of handleAck. s is nil if the stream does not exist.
-func (e *engine) applyAck(s *stream, a *ackSubject, op *wire.Op) {
-	var c *streamConsumer
-	if s != nil && !s.isUnreadable() {
-		c = s.consumers.byName[string(a.consumer)]
-	}
-	switch {
-	case c != nil && isNoResponders(op):
-		if len(c.push.streams) == 0 { // otherwise a stream has stored the message
-			c.undelivered(a.streamSeq)
-		}
-	case c == nil || !c.config.HasAcks():
-		e.noResponders(op.Reply)
-		return
-	default:
-		c.handleAck(e.newEnv(s), a, op.Reply, op.Payload())
-	}
-	e.saveChanges(c)
-	e.wake(c)
-}
-
-// newEnv returns the consumerEnv for a call of one of the stream's consumers.
-func (e *engine) newEnv(s *stream) *consumerEnv {
-	return &consumerEnv{now: e.clock.Now, meter: e.meter, stream: s, source: s.stored, message: &e.message, out: &e.out, ackNumbers: &e.ackNumbers, findSubscriber: e.findSubscriber, findListener: e.findListener,
-		clockOffset: e.clock.Offset, subjectChanges: e.subjectChanges, consumerHost: e}
-}
-
-// wake makes the next call of runTimers run a consumer.
-func (e *engine) wake(c *streamConsumer) { e.scheduler.SetBy(&c.timer, e.clock.Now) }
-
-// saveChanges stages a consumer's changes in the store. It also deletes the messages that are no
-// longer needed after these changes.
-func (e *engine) saveChanges(c *streamConsumer) {
-	if c.stored != nil {
-		c.recordPosition()
-	}
-	c.changes = append(c.changes, c.delays...)
-	if c.cleared && c.stored != nil { // no kind of change removes all unacked messages
-		c.stream.stored.RemoveConsumer(c.name)
-		c.stored = c.stream.stored.PutConsumer(c.name, c.stored.Config())
-		c.attach()
-		c.saveState()
-	}
-	if (len(c.changes) > 0 || c.urgent) && c.stored != nil { // earlier changes may still wait for a commit
-		c.stream.stored.AddChange(c.stored, c.changes, c.urgent)
-	}
-	c.changes, c.delays, c.urgent, c.cleared = c.changes[:0], c.delays[:0], false, false
-	if len(c.finished) > 0 {
-		c.stream.deleteFinished(c)
-	}
-}
-
-// saveState stages the whole state of a consumer that was just added to the store. It replaces c.changes.
-func (c *streamConsumer) saveState() {
-	for _, part := range c.stateParts() {
-		if len(part) > 0 {
-			c.stream.stored.AddChange(c.stored, part, true)
-		}
-	}
-	c.changes, c.encodedSelected, c.recorded = c.changes[:0], encodedSelection{}, c.position()
-}
-
-// runConsumer delivers messages, or removes the consumer if it was inactive for too long. It
-// returns the time at which it must be called again.
-func (e *engine) runConsumer(c *streamConsumer) (next int64) {
-	env := e.newEnv(c.stream)
-	if r := c.stream.readerOf(c); r != nil { // a mirror or source takes the messages
-		r.wake()
-		return math.MaxInt64
-	}
-	switch inactive := c.isInactive(env); {
-	case inactive && c.stream.queue.InputsWaiting() > 0 && !c.spared: // a pull request may be among the waiting input
-		c.spared = true
-		return e.clock.Now + 2 // later than a timer that has more to do, so it waits for that input
-	case inactive:
-		e.removeConsumer(c, consumerDeleted)
-		return math.MaxInt64
-	}
-	c.spared = false
-	if c.stream.consumers.narrow(c) {
-		c.saveConfig()
-	}
-	next = c.deliverPending(env)
-	e.saveChanges(c)
-	return next
-}
-
 // hasStream reports whether a served, unreadable or suspended stream has the name.
 func (e *engine) hasStream(name string) bool {
 	return e.subjectOwner(name) != nil || e.suspended[name] != nil
@@ -389,6 +265,6 @@ func (e *engine) hasStream(name string) bool {
 // runTimers runs the timers that are due, and returns the time of the next one.
 func (e *engine) runTimers() (next int64) {
 	next = e.scheduler.RunTimers()
-	e.message = store.Message{} // must not keep a chunk in memory
+	e.consumerBuffers.release()
 	return next
 }

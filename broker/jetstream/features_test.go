@@ -11,6 +11,7 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 
@@ -37,22 +38,15 @@ func openFeatureTest(t *testing.T, path string) *featureTest {
 		if r.dir, err = store.Dir(path); err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { r.must(r.engine.disk.Close()); r.must(r.dir.Close()) })
+		t.Cleanup(func() { testenv.Must(r.t, r.engine.disk.Close()); testenv.Must(r.t, r.dir.Close()) })
 		r.restart(0)
 	}
 	return r
 }
 
-func (r *featureTest) must(err error) {
-	r.t.Helper()
-	if err != nil {
-		r.t.Fatal(err)
-	}
-}
-
 func (r *featureTest) commit() {
 	if b := r.engine.disk.Take(); b != nil {
-		r.must(b.Commit())
+		testenv.Must(r.t, b.Commit())
 	}
 }
 
@@ -62,11 +56,11 @@ func (r *featureTest) restart(pause time.Duration) {
 	if r.dir != nil {
 		if old.disk != nil {
 			r.commit()
-			r.must(old.disk.Close())
+			testenv.Must(r.t, old.disk.Close())
 		}
 		var err error
 		old.disk, err = store.Open(store.Config{FS: r.dir, JournalSize: 2000, Background: func(f func()) { f() }})
-		r.must(err)
+		testenv.Must(r.t, err)
 	}
 	old.engines = nil
 	r.engine = old.newEngine(old.account, "", old.findSubscriber, old.clock.Now+int64(pause))
@@ -226,7 +220,7 @@ func TestStoredByVersion3(t *testing.T) {
 	write(r)
 	check(r)
 	dir := t.TempDir()
-	r.must(os.CopyFS(dir, os.DirFS(sample)))
+	testenv.Must(r.t, os.CopyFS(dir, os.DirFS(sample)))
 	check(openFeatureTest(t, dir))
 }
 
@@ -249,7 +243,7 @@ func TestStoredPositionsAndInterruptedWork(t *testing.T) {
 		swept.stored.RemoveConsumer("c")
 		swept.deleteUnneeded(swept.wholeStream()) // stores its record, and waits
 		_, err := r.engine.newDraft(api.StreamConfig{Name: "B"}.WithDefaults(&r.engine.limits))
-		r.must(err)
+		testenv.Must(r.t, err)
 		r.commit()
 	}
 	if _, err := os.Stat(sample); *writeFormat && err != nil { // an existing sample never changes
@@ -326,7 +320,7 @@ func TestAtomicBatchAfterACrash(t *testing.T) {
 	r.api("STREAM.CREATE.F", `{"name":"F","subjects":["f.>"],"allow_atomic":true}`)
 	afterCrash := func() uint64 {
 		copied := t.TempDir()
-		r.must(os.CopyFS(copied, os.DirFS(dir)))
+		testenv.Must(r.t, os.CopyFS(copied, os.DirFS(dir)))
 		return openFeatureTest(t, copied).engine.streams["F"].stored.State().Messages
 	}
 	large := strings.Repeat("x", 70_000)

@@ -14,6 +14,7 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 var writeFormat = flag.Bool("write-format", false, "write the missing samples in testdata")
@@ -212,7 +213,7 @@ func startAccounts(t *testing.T, dir string, journal int) (*broker.Broker, map[s
 	if err != nil {
 		t.Fatal(err)
 	}
-	app, err := connectNATS(b.URL(), nats.UserInfo("app", "secret"))
+	app, err := natsserver.Connect(b.URL(), nats.UserInfo("app", "secret"))
 	if err != nil {
 		t.Fatal(err)
 	}

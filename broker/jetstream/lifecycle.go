@@ -25,6 +25,7 @@ func (e *engine) addStream(config api.StreamConfig, created time.Time, stored *s
 // newStream returns a stream with its stored message IDs and due times. The engine does not serve it yet.
 func (e *engine) newStream(config api.StreamConfig, created time.Time, stored *store.Stream) *stream {
 	s := &stream{engine: e, environment: e.environment, config: config, created: created, stored: stored, quotedName: api.Quote(config.Name), sids: make(map[string]string), consumers: newConsumerIndex(e.meter)}
+	s.consumerEnv = s.newConsumerEnv()
 	stored.OnRemoved(s.messageRemoved)
 	s.duplicates = msgids.Load(stored, config.Storage == api.StorageMemory, e.clock.Now, e.clock.Offset)
 	s.lastMsgID = s.duplicates.IdOf(stored.State().Last)
@@ -39,6 +40,7 @@ func (e *engine) serveStream(s *stream) {
 	config := &s.config
 	s.queue = e.scheduler.QueueOf(config.Name)
 	s.queue.Claim()
+	s.consumerEnv.queue = s.queue
 	if old := e.suspended[config.Name]; old != nil { // the store was opened again: the stream still has its subscriptions
 		s.sids = old.sids
 		for _, sid := range s.sids {
@@ -76,9 +78,6 @@ func (s *stream) update(config api.StreamConfig) {
 	s.usageChanged()
 	s.queue.Then(s.limitsTask())
 	if oldRetention != config.Retention {
-		for _, c := range s.consumers.byName {
-			c.keepExhausted = config.Retention != api.RetentionLimits
-		}
 		s.deleteUnneeded(s.wholeStream())
 	}
 	s.thenExpire()

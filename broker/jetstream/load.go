@@ -44,10 +44,8 @@ func (e *engine) restore(from *store.Store) {
 			}
 			saved.Config.ApplyLimits(&e.limits)
 			c := s.addConsumer(saved)
-			c.stored = stored
-			state, changes := c.attach()
-			c.restore(state, changes, e.clock.Now, e.clock.Offset)
-			e.wake(c)
+			c.load(stored)
+			c.wake()
 		}
 		if s.stopped {
 			continue

@@ -11,6 +11,7 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 func TestMain(m *testing.M) {
@@ -47,15 +48,10 @@ func stop(t testing.TB, b *broker.Broker) {
 // connect connects a client and closes it at the end of the test.
 func connect(t testing.TB, url string) *nats.Conn {
 	t.Helper()
-	nc, err := connectNATS(url)
+	nc, err := natsserver.Connect(url)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(nc.Close)
 	return nc
-}
-
-// connectNATS is nats.Connect with a long timeout. A busy machine can miss the default of 2 s.
-func connectNATS(url string, options ...nats.Option) (*nats.Conn, error) {
-	return nats.Connect(url, append([]nats.Option{nats.Timeout(testenv.Patience)}, options...)...)
 }

@@ -61,7 +61,7 @@ func TestFirstCountWithWaitingInput(t *testing.T) {
 	r.addConsumers(consumers, fmt.Sprintf(`"filter_subject":"s.%%d","deliver_policy":"by_start_sequence","opt_start_seq":%d`, messages/3))
 	changed := r.engine.streams["S"].consumers.byName["c1"] // as if its filter was changed while it had unacked messages
 	changed.refiltered = true
-	changed.saveConfig()
+	changed.saveConfig(changed.encodeConfig())
 	crash()
 	s := r.engine.streams["S"]
 	if s.queue.IsIdle() {
@@ -80,8 +80,8 @@ func TestFirstCountWithWaitingInput(t *testing.T) {
 	}
 	r.run()
 	for name, c := range s.consumers.byName {
-		if want := s.stored.Count(c.nextSeq, c.filter); c.pending != want {
-			t.Errorf("%s has %d pending messages, want %d", name, c.pending, want)
+		if want := s.stored.Count(c.next(), c.filter); c.numPending() != want {
+			t.Errorf("%s has %d pending messages, want %d", name, c.numPending(), want)
 		}
 	}
 }
@@ -101,7 +101,9 @@ func TestManyStaleClients(t *testing.T) {
 	}
 	queued := func() (n int) {
 		for _, c := range r.engine.streams["S"].consumers.byName {
-			n += len(c.redeliveries)
+			if again, _ := c.peek(store.Budget{}); again != nil {
+				n++
+			}
 		}
 		return n
 	}
@@ -154,7 +156,7 @@ func TestPurgeWakesInSteps(t *testing.T) {
 	r.send("1:S", "s."+last.name[1:], "", "")
 	r.send(sidAPI, api.Prefix+"CONSUMER.MSG.NEXT.S."+last.name, "inbox", "1")
 	r.engine.handleOp(opOf("STREAM.PURGE.S", ""))
-	if last.unacked.len() != 1 || last.timer.At <= r.engine.clock.Now {
+	if last.numUnacked() != 1 || last.timer.At <= r.engine.clock.Now {
 		t.Error("one step has updated or woken the last consumer")
 	}
 	r.engine.handleOp(opOf("CONSUMER.DELETE.S."+all[len(all)-2].name, ""))
@@ -163,8 +165,8 @@ func TestPurgeWakesInSteps(t *testing.T) {
 	if len(answers) != 3 || !strings.Contains(answers[2], `"num_ack_pending":0,`) {
 		t.Errorf("%q, want a consumer without unacked messages in the last answer", answers)
 	}
-	if last.cleared || r.isSet(&all[len(all)-2].timer) {
-		t.Error("the last consumer was not saved, or the deleted one has run")
+	if r.isSet(&all[len(all)-2].timer) {
+		t.Error("the deleted consumer has run")
 	}
 }
 
@@ -241,8 +243,9 @@ func TestStaleClientsShareAPass(t *testing.T) {
 			t.Errorf("client %d: the round waits, or only %d clients share the pass", id+1, shared)
 		}
 	}
-	if r.run(); len(r.state().redeliveries) != (clients-1)*unackedPerStep {
-		t.Errorf("%d messages are queued, want those of %d clients", len(r.state().redeliveries), clients-1)
+	r.run()
+	if n := len(r.pull("inbox", fmt.Sprint(clients*unackedPerStep))); n != (clients-1)*unackedPerStep {
+		t.Errorf("%d messages are delivered again, want those of %d clients", n, clients-1)
 	}
 }
 

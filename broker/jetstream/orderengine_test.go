@@ -211,16 +211,17 @@ func (d *diskEngine) describe() (lines []string) {
 		}
 		for _, c := range s.consumers.inOrder {
 			var pending []uint64
+			held, info := c.held(), c.describe()
 			for _, m := range messages {
-				if slices.Contains(c.selected, m.Seq) || m.Seq >= c.nextSeq && c.filter.Matches(m.Subject) {
+				if slices.Contains(held.selected, m.Seq) || m.Seq >= c.next() && c.filter.Matches(m.Subject) {
 					pending = append(pending, m.Seq)
 				}
 			}
-			if c.pending != uint64(len(pending)) {
-				d.t.Errorf("%s/%s: num_pending is %d, but these messages are pending: %v", name, c.name, c.pending, pending)
+			if info.Pending != uint64(len(pending)) {
+				d.t.Errorf("%s/%s: num_pending is %d, but these messages are pending: %v", name, c.name, info.Pending, pending)
 			}
 			lines = append(lines, fmt.Sprintf("%s/%s: filter %v, delivered %v, next %d, pending %v, unacked %v, exhausted %v", name, c.name, c.filter,
-				c.delivered, c.nextSeq, pending, slices.Collect(c.unacked.seqs.All()), slices.Collect(c.exhausted.All())))
+				[]uint64{info.Delivered.Consumer, info.Delivered.Stream}, c.next(), pending, slices.Collect(held.unacked.All()), slices.Collect(held.exhausted.All())))
 		}
 		for _, record := range s.stored.Consumers() {
 			if strings.HasPrefix(record, "*task ") {

@@ -187,7 +187,7 @@ func (g *opGenerator) useConsumer() {
 		if g.withRedeliveries {
 			answer = pickOne(g, "+ACK", "+ACK", "+ACK", "-NAK", "+TERM")
 		}
-		seqs := append(slices.Collect(c.unacked.seqs.All()), g.seq())
+		seqs := append(slices.Collect(new(c.held().unacked).All()), g.seq())
 		g.add(fmt.Sprintf("$JS.ACK.S.%s.1.%d.1.1.0", name, pickOne(g, seqs...)), "", answer)
 	}
 }

@@ -168,8 +168,9 @@ func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
 		s.stored.Append(stored, msg.subject, msg.header, msg.payload)
 		s.usageChanged()
 		for c := range s.consumers.candidates(msg.subject) {
-			if c.messageStored(m.Seq, msg.subject) && (c.config.DeliverSubject != "" || len(c.pull.requests) > 0) {
-				e.wake(c)
+			wake := c.messageStored(m.Seq, msg.subject)
+			if wake {
+				c.wake()
 			}
 		}
 		s.wakeReaders()

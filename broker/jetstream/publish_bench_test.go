@@ -45,7 +45,7 @@ func TestPublishAndAckAllocateNothing(t *testing.T) {
 		t.Errorf("a publish needs %v allocations", n)
 	}
 	r.pull("inbox", fmt.Sprint(messagesPerRead))
-	if n := r.state().unacked.len(); n != messagesPerRead {
+	if n := r.state().numUnacked(); n != messagesPerRead {
 		t.Fatalf("%d messages were delivered, want %d", n, messagesPerRead)
 	}
 
@@ -57,8 +57,8 @@ func TestPublishAndAckAllocateNothing(t *testing.T) {
 		e.handleOp(acks[0])
 		acks = acks[1:]
 	})
-	if n > 0 || r.state().unacked.len() > 0 {
-		t.Errorf("an ack needs %v allocations, and %d messages are unacked", n, r.state().unacked.len())
+	if n > 0 || r.state().numUnacked() > 0 {
+		t.Errorf("an ack needs %v allocations, and %d messages are unacked", n, r.state().numUnacked())
 	}
 }
 
@@ -82,7 +82,7 @@ func BenchmarkDeliver(b *testing.B) {
 			e.handleOp(pull)
 			e.clock.Now++
 			e.runTimers()
-			if n := r.state().delivered.consumer; n != uint64(i%stored+batch) {
+			if n := r.state().describe().Delivered.Consumer; n != uint64(i%stored+batch) {
 				b.Fatalf("%d messages were delivered, want %d", n, i%stored+batch)
 			}
 			e.out.Data = e.out.Data[:0]

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"vigil/broker/jetstream/internal/api"
-	"vigil/broker/jetstream/internal/clock"
 )
 
 // pullQueue has the pull requests that a consumer has not completed. If there are several, each
@@ -113,44 +112,44 @@ func parsePullOptions(payload []byte) (r pullOptions, problem string) {
 }
 
 // handlePullRequest adds a pull request to the queue, or answers it with an error.
-func (c *consumer) handlePullRequest(env *consumerEnv, reply, payload []byte) {
+func (c *consumer) handlePullRequest(reply, payload []byte) {
 	if c.config.DeliverSubject != "" {
-		env.out.Status(reply, "409 Consumer is push based", "")
+		c.env.out.Status(reply, "409 Consumer is push based", "")
 		return
 	}
 	r, problem := parsePullOptions(payload)
-	c.lastActive = env.now
+	c.lastActive = c.env.clock.Now
 	if problem != "" {
-		env.out.Status(reply, "400 Bad Request - "+problem, "")
+		c.env.out.Status(reply, "400 Bad Request - "+problem, "")
 		return
 	}
 	if status := cmp.Or(r.checkLimits(&c.config), c.checkPriorityOptions(&r)); status != "" {
-		env.out.Status(reply, status, "")
+		c.env.out.Status(reply, status, "")
 		return
 	}
-	c.renewPin(env, r.PinID, reply)
+	c.renewPin(r.PinID, reply)
 	if len(c.pull.requests) >= c.config.MaxWaiting {
-		c.pull.removeUnsubscribed(env)
+		c.pull.removeUnsubscribed(c.env)
 	}
 	full := len(c.pull.requests) >= c.config.MaxWaiting
-	if status := c.checkNoWait(env, &r, full); status != "" {
-		env.out.Status(reply, status, "")
+	if status := c.checkNoWait(&r, full); status != "" {
+		c.env.out.Status(reply, status, "")
 		return
 	}
 	if full {
 		// A client that expects heartbeats gets no error: it would send the next request at once.
 		// Without an answer, it first waits for heartbeats.
 		if r.Heartbeat == 0 {
-			env.out.Status(reply, "409 Exceeded MaxWaiting", "")
+			c.env.out.Status(reply, "409 Exceeded MaxWaiting", "")
 		}
 		return
 	}
 	added := &pullRequest{reply: bytes.Clone(reply), remaining: r.Batch, remainingBytes: r.MaxBytes, limitBytes: r.MaxBytes > 0, noWait: r.NoWait, heartbeat: r.Heartbeat}
 	if r.Expires != 0 {
-		added.expires = clock.After(env.now, max(r.Expires, 0))
+		added.expires = c.env.clock.In(max(r.Expires, 0))
 	}
 	if r.Heartbeat > 0 {
-		added.nextHeartbeat = clock.After(env.now, r.Heartbeat)
+		added.nextHeartbeat = c.env.clock.In(r.Heartbeat)
 	}
 	added.setPriority(c.config.PriorityPolicy, r.priorityOptions)
 	c.pull.add(added)
@@ -171,7 +170,7 @@ func (r *pullOptions) checkLimits(c *api.ConsumerConfig) (status string) {
 
 // checkNoWait returns the status that ends a request with no_wait at once, or "". full is set if
 // max_waiting is reached. In other cases, deliverPending finds out whether there are messages.
-func (c *consumer) checkNoWait(env *consumerEnv, r *pullOptions, full bool) (status string) {
+func (c *consumer) checkNoWait(r *pullOptions, full bool) (status string) {
 	if !r.NoWait {
 		return ""
 	}
@@ -182,7 +181,7 @@ func (c *consumer) checkNoWait(env *consumerEnv, r *pullOptions, full bool) (sta
 		}
 		return ""
 	}
-	c.pull.removeUnsubscribed(env)
+	c.pull.removeUnsubscribed(c.env)
 	for _, earlier := range c.pull.requests {
 		if uint64(earlier.remaining) > available {
 			return "408 Requests Pending"
@@ -201,29 +200,29 @@ func (r *pullRequest) pendingHeaders() string {
 // nextReceiver returns the next request that can get a message of size bytes, or nil. This request
 // is then the first in the queue. nextReceiver removes requests that are expired, have no subscriber,
 // or accept fewer bytes. pending is the number of messages to deliver, including this one.
-func (c *consumer) nextReceiver(env *consumerEnv, size int, pending uint64) *pullRequest {
+func (c *consumer) nextReceiver(size int, pending uint64) *pullRequest {
 	p := &c.pull
 	policy := c.config.PriorityPolicy
 	// A pinned client keeps the others waiting, so it is watched like one that must ack.
 	watch := c.config.HasAcks() || policy == api.PriorityPinned
 	for range len(p.requests) {
 		r := p.requests[0]
-		expired := r.expires > 0 && r.expires <= env.now
+		expired := r.expires > 0 && r.expires <= c.env.clock.Now
 		if policy != "" && !expired && c.mustStandBy(r, pending) {
 			p.rotate()
 			continue
 		}
-		if r.clientCheckedAt != env.now {
-			r.client, r.clientCheckedAt = env.findSubscriber(r.reply, watch), env.now
+		if r.clientCheckedAt != c.env.clock.Now {
+			r.client, r.clientCheckedAt = c.env.host.subscriber(r.reply, watch), c.env.clock.Now
 		}
 		switch {
 		case r.client == 0: // the client has disconnected or unsubscribed
 		case expired:
-			env.out.Status(r.reply, "408 Request Timeout", r.pendingHeaders())
+			c.env.out.Status(r.reply, "408 Request Timeout", r.pendingHeaders())
 		case policy == api.PriorityPinned && r.pinID() != p.pin.id:
-			env.out.Status(r.reply, "423 Nats-Wrong-Pin-Id", r.pendingHeaders())
+			c.env.out.Status(r.reply, "423 Nats-Wrong-Pin-Id", r.pendingHeaders())
 		case r.limitBytes && size > r.remainingBytes:
-			env.out.Status(r.reply, "409 Message Size Exceeds MaxBytes", r.pendingHeaders())
+			c.env.out.Status(r.reply, "409 Message Size Exceeds MaxBytes", r.pendingHeaders())
 		default:
 			if r.limitBytes {
 				r.remainingBytes -= size
@@ -242,7 +241,7 @@ func (p *pullQueue) messageSent(env *consumerEnv) {
 	r.remaining--
 	r.delivered = true
 	if r.heartbeat > 0 {
-		r.nextHeartbeat = clock.After(env.now, r.heartbeat)
+		r.nextHeartbeat = env.clock.In(r.heartbeat)
 	}
 	switch {
 	case r.remaining > 0 && (!r.limitBytes || r.remainingBytes > 0):
@@ -257,24 +256,24 @@ func (p *pullQueue) messageSent(env *consumerEnv) {
 // expireRequests ends the requests that are expired. atEnd is set if the consumer has reached the
 // end of the stream: expireRequests then also ends requests with noWait. To the other requests, it
 // sends the heartbeats that are due. It returns the time of its next call.
-func (p *pullQueue) expireRequests(env *consumerEnv, c *consumer, atEnd bool) (next int64) {
+func (p *pullQueue) expireRequests(c *consumer, atEnd bool) (next int64) {
 	next = math.MaxInt64
 	remaining := p.requests[:0]
 	for _, r := range p.requests {
 		switch {
-		case r.expires > 0 && r.expires <= env.now:
-			env.out.Status(r.reply, "408 Request Timeout", r.pendingHeaders())
-			c.lastActive = env.now
+		case r.expires > 0 && r.expires <= c.env.clock.Now:
+			c.env.out.Status(r.reply, "408 Request Timeout", r.pendingHeaders())
+			c.lastActive = c.env.clock.Now
 			continue
 		case atEnd && r.noWait && (r.expires == 0 || r.delivered):
-			env.out.Status(r.reply, "404 No Messages", "")
-			c.lastActive = env.now
+			c.env.out.Status(r.reply, "404 No Messages", "")
+			c.lastActive = c.env.clock.Now
 			continue
 		}
 		if r.heartbeat > 0 {
-			if r.nextHeartbeat <= env.now {
-				env.out.Status(r.reply, "100 Idle Heartbeat", c.heartbeatHeaders())
-				r.nextHeartbeat = clock.After(env.now, r.heartbeat)
+			if r.nextHeartbeat <= c.env.clock.Now {
+				c.env.out.Status(r.reply, "100 Idle Heartbeat", c.heartbeatHeaders())
+				r.nextHeartbeat = c.env.clock.In(r.heartbeat)
 			}
 			next = min(next, r.nextHeartbeat)
 		}
@@ -306,7 +305,7 @@ func (p *pullQueue) removeUnsubscribed(env *consumerEnv) {
 	env.meter.Add(pullWork * len(p.requests))
 	remaining := p.requests[:0]
 	for _, r := range p.requests {
-		if env.findSubscriber(r.reply, false) != 0 {
+		if env.host.subscriber(r.reply, false) != 0 {
 			remaining = append(remaining, r)
 		}
 	}
@@ -314,11 +313,11 @@ func (p *pullQueue) removeUnsubscribed(env *consumerEnv) {
 	p.requests = remaining
 }
 
-// endRequests ends all requests. It sends a status such as "409 Consumer Deleted" to their clients.
-func (p *pullQueue) endRequests(env *consumerEnv, status string) {
-	env.meter.Add(pullWork * len(p.requests))
-	for _, r := range p.requests {
-		env.out.Status(r.reply, status, r.pendingHeaders())
+// endRequests ends all pull requests. It sends a status such as "409 Consumer Deleted" to their clients.
+func (c *consumer) endRequests(status string) {
+	c.env.meter.Add(pullWork * len(c.pull.requests))
+	for _, r := range c.pull.requests {
+		c.env.out.Status(r.reply, status, r.pendingHeaders())
 	}
-	p.requests = nil
+	c.pull.requests = nil
 }

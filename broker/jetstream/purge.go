@@ -128,17 +128,13 @@ const notifyWork = 4
 
 // notify updates the consumers.
 func (p *purge) notify(budget store.Budget) (done bool) {
-	e, first := p.stream.engine, p.stream.stored.State().First
 	for len(p.unnotified) > 0 {
 		c := p.unnotified[0]
 		p.unnotified = p.unnotified[1:]
-		c.lost = nil // like nats-server, publish no advisories for purged messages
-		if p.overlaps(c.filter) {
-			c.streamPurged(first, p.clearsStream())
-		}
-		e.saveChanges(c)
-		e.wake(c)
-		e.meter.Add(notifyWork)
+		c.streamPurged(p.overlaps(c.filter), p.clearsStream())
+		c.saveChanges()
+		c.wake()
+		p.stream.meter.Add(notifyWork)
 		if budget.Spent() {
 			break
 		}

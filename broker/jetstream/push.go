@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"vigil/broker/jetstream/internal/api"
-	"vigil/broker/jetstream/internal/clock"
+	"vigil/internal/wire"
 )
 
 // pushState has the state of a push consumer that a pull consumer does not need: the subscriber of
@@ -18,9 +18,9 @@ type pushState struct {
 	// client is the ID of the subscriber at the time clientCheckedAt, or 0 without a subscriber.
 	client          uint64
 	clientCheckedAt int64
-	// streams has the streams that store messages to the deliver subject. The list is valid while
-	// subjectChanges is equal to the engine's subjectChanges.
-	streams        []*stream
+	// store passes a delivery to the streams that have the deliver subject. It is nil if there are none, and is valid
+	// while subjectChanges is equal to that of the host.
+	store          func(subject, header, payload []byte)
 	subjectChanges uint64
 	// nextHeartbeat is the time of the next heartbeat.
 	nextHeartbeat int64
@@ -50,51 +50,51 @@ const (
 // configure must be called for a new configuration. It enables flow control if the configuration has
 // it.
 func (p *pushState) configure(config *api.ConsumerConfig) {
-	p.subjectChanges = 0 // the deliver subject may have changed: hasSubscriber must update streams
+	p.subjectChanges = 0 // the deliver subject may have changed: hasSubscriber must update store
 	if config.FlowControl && p.window == 0 {
 		p.window = minWindow
 	}
 }
 
 // hasSubscriber reports whether the deliver subject has a subscriber, or a stream that stores it.
-// It looks up the subscriber only once for each value of env.now.
-func (p *pushState) hasSubscriber(env *consumerEnv, c *consumer) bool {
-	if p.subjectChanges != env.subjectChanges {
-		p.subjectChanges, p.streams = env.subjectChanges, env.streamsOf([]byte(c.config.DeliverSubject))
+// It looks up the subscriber only once for each time of the clock.
+func (p *pushState) hasSubscriber(c *consumer) bool {
+	if changes := c.env.host.subjectChanges(); p.subjectChanges != changes {
+		p.subjectChanges, p.store = changes, c.env.host.storerOf([]byte(c.config.DeliverSubject))
 	}
-	if p.clientCheckedAt != env.now {
-		p.clientCheckedAt = env.now
-		p.client = env.findListener([]byte(c.config.DeliverSubject), c.config.DeliverGroup, c.config.HasAcks())
+	if p.clientCheckedAt != c.env.clock.Now {
+		p.clientCheckedAt = c.env.clock.Now
+		p.client = c.env.host.listener([]byte(c.config.DeliverSubject), c.config.DeliverGroup, c.config.HasAcks())
 		if p.client != 0 {
-			c.lastActive = env.now
+			c.lastActive = c.env.clock.Now
 		}
 	}
-	return p.client != 0 || len(p.streams) > 0
+	return p.client != 0 || p.store != nil
 }
 
 // canSend reports whether there is a subscriber and flow control and the rate limit allow another
 // message. Flow control does not apply if only a stream receives the messages, because a stream does
 // not confirm them.
-func (p *pushState) canSend(env *consumerEnv, c *consumer) bool {
-	return p.hasSubscriber(env, c) && (p.window == 0 || p.client == 0 || p.unconfirmed <= p.window) && p.rate.allows(env.now)
+func (p *pushState) canSend(c *consumer) bool {
+	return p.hasSubscriber(c) && (p.window == 0 || p.client == 0 || p.unconfirmed <= p.window) && p.rate.allows(c.env.clock.Now)
 }
 
 // messageSent must be called after a delivery. When half of the window is used, it sends a flow
 // control request.
-func (p *pushState) messageSent(env *consumerEnv, c *consumer, size int) {
-	p.nextHeartbeat = clock.After(env.now, c.config.Heartbeat)
-	p.rate.spend(env.now, size)
+func (p *pushState) messageSent(c *consumer, size int) {
+	p.nextHeartbeat = c.env.clock.In(c.config.Heartbeat)
+	p.rate.spend(c.env.clock.Now, size)
 	if p.window == 0 || p.client == 0 {
 		return
 	}
 	p.unconfirmed += size
 	if p.unconfirmed > p.window/2 || c.config.AckPolicy == api.AckFlowControl && c.atAckLimit() {
-		p.requestFlowControl(env, c)
+		p.requestFlowControl(c)
 	}
 }
 
 // requestFlowControl sends a flow control request, unless one is open.
-func (p *pushState) requestFlowControl(env *consumerEnv, c *consumer) {
+func (p *pushState) requestFlowControl(c *consumer) {
 	if p.flowControlSubject != "" {
 		return
 	}
@@ -102,7 +102,7 @@ func (p *pushState) requestFlowControl(env *consumerEnv, c *consumer) {
 	p.flowControlSubject = "$JS.FC." + string(c.ackPrefix[len("$JS.ACK."):]) + strconv.FormatUint(p.flowControlCount, 36)
 	p.requestedBytes = p.unconfirmed
 	target := []byte(c.config.DeliverSubject)
-	env.out.Message(target, target, []byte(p.flowControlSubject), []byte("NATS/1.0 100 FlowControl Request\r\n\r\n"), nil)
+	c.env.out.Message(target, target, []byte(p.flowControlSubject), []byte("NATS/1.0 100 FlowControl Request\r\n\r\n"), nil)
 }
 
 // handleFlowControl handles the client's answer to a flow control request. The answer shows that
@@ -125,29 +125,42 @@ func (p *pushState) restartFlowControl() {
 
 // sendHeartbeat sends a heartbeat if one is due. It returns the time of its next call. Without a
 // subscriber, the next call only checks whether there is one.
-func (p *pushState) sendHeartbeat(env *consumerEnv, c *consumer) int64 {
-	if !p.hasSubscriber(env, c) {
-		if env.now-c.lastActive < int64(fastPollTime) {
-			return clock.After(env.now, fastPoll)
+func (p *pushState) sendHeartbeat(c *consumer) int64 {
+	if !p.hasSubscriber(c) {
+		if c.env.clock.Now-c.lastActive < int64(fastPollTime) {
+			return c.env.clock.In(fastPoll)
 		}
-		return clock.After(env.now, slowPoll)
+		return c.env.clock.In(slowPoll)
 	}
 	if c.config.Heartbeat == 0 {
 		return math.MaxInt64
 	}
 	if p.nextHeartbeat == 0 {
-		p.nextHeartbeat = clock.After(env.now, c.config.Heartbeat)
+		p.nextHeartbeat = c.env.clock.In(c.config.Heartbeat)
 	}
-	if p.nextHeartbeat <= env.now {
+	if p.nextHeartbeat <= c.env.clock.Now {
 		headers := c.heartbeatHeaders()
 		if p.flowControlSubject != "" {
 			headers += fmt.Sprintf("Nats-Consumer-Stalled: %s\r\n", p.flowControlSubject)
 		}
-		env.out.Status([]byte(c.config.DeliverSubject), "100 Idle Heartbeat", headers)
+		c.env.out.Status([]byte(c.config.DeliverSubject), "100 Idle Heartbeat", headers)
 		if c.config.AckPolicy == api.AckFlowControl && c.unacked.len() > 0 {
-			p.requestFlowControl(env, c) // the answer acks the last messages
+			p.requestFlowControl(c) // the answer acks the last messages
 		}
-		p.nextHeartbeat = clock.After(env.now, c.config.Heartbeat)
+		p.nextHeartbeat = c.env.clock.In(c.config.Heartbeat)
 	}
 	return p.nextHeartbeat
+}
+
+// handleFlowControl handles the client's answer to a flow control request. With the ack policy
+// flow_control, a header of the answer has the last sequence that the client has stored.
+func (c *consumer) handleFlowControl(subject string, header []byte) {
+	if !c.push.handleFlowControl(subject) || c.config.AckPolicy != api.AckFlowControl {
+		return
+	}
+	text, _ := wire.FindHeader(header, "Nats-Last-Stream")
+	if seq, err := strconv.ParseUint(string(text), 10, 64); err == nil && seq > 0 {
+		c.ack(seq)
+		c.ackedAt = c.env.clock.Now
+	}
 }

@@ -82,7 +82,9 @@ func TestAckBesideManyConsumers(t *testing.T) {
 	r.consumer(`"ack_policy":"all"`)
 	deliveries := r.pull("inbox", fmt.Sprint(deletedPerStep))
 	for _, c := range s.consumers.inOrder {
-		c.nextSeq = deletedPerStep + 1 // as if it had finished all
+		if c.name != "c" {
+			c.takeAll()
+		}
 	}
 	_, reply, _ := strings.Cut(deliveries[deletedPerStep-1], " reply ")
 	r.engine.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(sidAck), Subject: []byte(reply), Content: []byte("\r\n")})
@@ -154,8 +156,8 @@ func TestBurstOfLists(t *testing.T) {
 	for range requests {
 		r.handleAndClear(opOf("STREAM.NAMES", ""))
 	}
-	if r.handleAndClear(streamOp("1:S", "s.a", "")); r.engine.streams["S"].stored.State().Messages != 1 || len(r.engine.scheduler.QueueOf("").Waiting) < requests/2 {
-		t.Errorf("the message must wait, or only %d requests do", len(r.engine.scheduler.QueueOf("").Waiting))
+	if r.handleAndClear(streamOp("1:S", "s.a", "")); r.engine.streams["S"].stored.State().Messages != 1 || r.engine.scheduler.QueueOf("").InputsWaiting() < requests/2 {
+		t.Errorf("the message must wait, or only %d requests do", r.engine.scheduler.QueueOf("").InputsWaiting())
 	}
 	if answers := sentTo("api", r.run()); len(answers) != requests {
 		t.Errorf("%d answers, want %d", len(answers), requests)
@@ -172,7 +174,7 @@ func TestSkippedMessagesEndAStep(t *testing.T) {
 	}
 	r.consumer(`"ack_policy":"none","filter_subject":"s.7"`)
 	r.engine.handleOp(opOf("CONSUMER.MSG.NEXT.S.c", fmt.Sprint(matches)))
-	delivered := func() uint64 { return r.state().delivered.consumer }
+	delivered := func() uint64 { return r.state().describe().Delivered.Consumer }
 	if largest := r.largestChange(delivered); largest > matches/4 || delivered() != matches {
 		t.Errorf("%d deliveries, up to %d at once", delivered(), largest)
 	}
@@ -232,7 +234,7 @@ func TestWaitingWorkIsLimited(t *testing.T) {
 		t.Errorf("%d requests wait, want 11 at most", n)
 	}
 	r.engine.clock.Now += int64(time.Minute)
-	if r.engine.runConsumer(s.consumers.byName["c"]); s.consumers.byName["c"] == nil {
+	if s.consumers.byName["c"].run(); s.consumers.byName["c"] == nil {
 		t.Error("the consumer was removed")
 	}
 }

@@ -108,7 +108,7 @@ func TestAdvisoriesOfLostMessagesInSteps(t *testing.T) {
 	total := 0
 	for more := true; more; {
 		more = d.round()
-		n := len(d.takeSent(advisoryPrefix))
+		n := len(d.takeSent(api.AdvisoryPrefix))
 		if total += n; n > messages/10 {
 			t.Fatalf("one round has sent %d advisories", n)
 		}
@@ -134,7 +134,7 @@ func TestOverloadDoesNotStarveReaders(t *testing.T) {
 		d.runTimers()
 		d.out.Data = d.out.Data[:0]
 		stored := s.stored.State().Last
-		if s.consumers.byName["c"].delivered.consumer+1500 >= stored {
+		if s.consumers.byName["c"].describe().Delivered.Consumer+1500 >= stored {
 			delivered = stored
 		}
 		if d.streams["M"].stored.State().Last+1500 >= stored {

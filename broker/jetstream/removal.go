@@ -22,9 +22,9 @@ func (e *engine) removeStream(s *stream) {
 				return false
 			}
 			c := consumers[0]
-			c.stored = nil // the store has removed it with the stream
-			e.closeConsumer(c, consumerDeleted)
-			e.adviseConsumer(c, "DELETED", "delete")
+			c.detach()
+			c.close()
+			c.adviseAction("DELETED", "delete")
 			e.meter.Add(consumerWork)
 		}
 		e.adviseStream(s, "DELETED", "delete")

@@ -97,7 +97,7 @@ func (e *engine) suspend(out []byte, cause error) {
 	}
 	for _, s := range e.suspended {
 		for _, c := range s.consumers.byName {
-			c.pull.endRequests(e.newEnv(s), "408 Request Timeout") // the client sends another request
+			c.endRequests("408 Request Timeout") // the client sends another request
 		}
 	}
 	// old operations must not run before those that resume adds
@@ -131,11 +131,7 @@ func (e *engine) undo(op *wire.Op) bool {
 			return e.unreadable[string(a.stream)] != nil
 		}
 		if c := s.consumers.byName[string(a.consumer)]; c != nil {
-			c.unsent = append(c.unsent, sequencePair{a.consumerSeq, a.streamSeq})
-			if c.config.DeliverSubject == "" { // the client must know that its pull request gets one message less
-				r := pullRequest{remaining: 1, remainingBytes: len(op.Subject) + len(op.Reply) + len(header) + len(payload)}
-				e.out.Status(op.SID, "408 Request Timeout", r.pendingHeaders())
-			}
+			c.notSent(&a, op)
 		}
 	case bytes.HasPrefix(header, []byte("NATS/1.0 100")):
 		// A heartbeat, or a request for flow control. It is dropped, and the consumer sends others
@@ -205,15 +201,15 @@ func (e *engine) resume() {
 // only in memory, old itself is used again.
 func (s *stream) takeOver(old *streamConsumer) {
 	e := s.engine
-	if old.stored == nil { // the consumer is only in memory
+	if !old.isStored() {
 		if replaced := s.consumers.byName[old.name]; replaced != nil { // its deletion was not committed
-			e.closeConsumer(replaced, consumerDeleted)
+			replaced.close()
 			e.subscribeAcks(old)
 			s.consumers.remove(replaced)
 			s.stored.RemoveConsumer(old.name)
 		}
 		old.stream = s
-		old.rewind(s.stored.State().Last, e.clock.Now)
+		old.rewind(&s.consumerEnv)
 		old.count()
 		s.consumers.add(old)
 		old.timer.At = e.clock.Now
@@ -224,39 +220,6 @@ func (s *stream) takeOver(old *streamConsumer) {
 	if c == nil { // its creation was not committed
 		return
 	}
-	c.pull = old.pull
-	for _, d := range old.unsent {
-		c.undelivered(d.stream)
-	}
-	e.saveChanges(c)
-}
-
-// rewind resets a consumer in memory to its state before the deliveries in unsent, so that it
-// delivers these messages again. last is the sequence of the last message that the stream still has
-// after the failure.
-func (c *consumer) rewind(last uint64, now int64) {
-	var again []uint64 // first deliveries that must be repeated, before the messages in selected
-	for i, d := range c.unsent {
-		if i == 0 { // the state before the first unsent delivery
-			c.delivered = sequencePair{d.consumer - 1, min(c.delivered.stream, d.stream-1)}
-		}
-		if u := c.unacked.get(d.stream); u != nil && u.deliveries > 1 { // a redelivery
-			c.undelivered(d.stream)
-			continue
-		}
-		c.unacked.remove(d.stream)
-		again = append(again, d.stream)
-	}
-	c.unsent = nil
-	lost := func(seq uint64) bool { return seq > last }
-	c.selected = slices.DeleteFunc(append(again, c.selected...), lost)
-	for _, seq := range slices.Collect(c.unacked.seqs.All()) {
-		if lost(seq) {
-			c.removeUnacked(seq)
-		}
-	}
-	c.nextSeq = min(c.nextSeq, last+1)
-	c.upcoming, c.hasAllUpcoming = nil, false // the sequences after last will be used again
-	c.push.restartFlowControl()
-	c.lastActive = now
+	c.takeOver(&old.consumer)
+	c.saveChanges()
 }

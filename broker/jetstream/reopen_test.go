@@ -16,8 +16,10 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/broker"
+	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
+	"vigil/internal/jsapi"
 	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
@@ -267,7 +269,7 @@ func TestConsumersContinue(t *testing.T) {
 		if err := r.engine.disk.Take().Commit(); err != nil {
 			t.Fatal(err)
 		}
-		got := map[string]sequencePair{}
+		got := map[string]service.SequenceInfo{}
 		answers, requests := 0, 0
 		for round := range 80 {
 			r.engine.clock.Now += int64(time.Millisecond)
@@ -314,15 +316,15 @@ func TestConsumersContinue(t *testing.T) {
 				if string(op.SID) == "answer" {
 					answers++
 				}
-				a, ok := parseAck(op.Reply)
+				a, ok := jsapi.ParseDelivery(op.Reply)
 				if !ok {
 					continue
 				}
-				name, last := string(a.consumer), got[string(a.consumer)]
-				if a.streamSeq > last.stream+1 || name == "none" && a.streamSeq <= last.stream || name != "durable" && a.consumerSeq != last.consumer+1 {
-					t.Fatalf("seed %d, round %d: %s delivers message %d with consumer sequence %d after %+v", seed, round, name, a.streamSeq, a.consumerSeq, last)
+				name, last := string(a.Consumer), got[string(a.Consumer)]
+				if a.StreamSeq > last.Stream+1 || name == "none" && a.StreamSeq <= last.Stream || name != "durable" && a.ConsumerSeq != last.Consumer+1 {
+					t.Fatalf("seed %d, round %d: %s delivers message %d with consumer sequence %d after %+v", seed, round, name, a.StreamSeq, a.ConsumerSeq, last)
 				}
-				got[name] = sequencePair{a.consumerSeq, max(last.stream, a.streamSeq)}
+				got[name] = service.SequenceInfo{Consumer: a.ConsumerSeq, Stream: max(last.Stream, a.StreamSeq)}
 				if round >= 50 || random.IntN(4) > 0 {
 					r.engine.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(sidAck), Subject: slices.Clone(op.Reply), Reply: []byte("answer"), Content: []byte("\r\n")})
 					requests++
@@ -331,8 +333,8 @@ func TestConsumersContinue(t *testing.T) {
 		}
 		last := r.engine.streams["D"].stored.State().Last
 		for _, name := range []string{"none", "explicit", "durable"} {
-			if got[name].stream != last {
-				t.Errorf("seed %d: %s has delivered up to message %d of %d", seed, name, got[name].stream, last)
+			if got[name].Stream != last {
+				t.Errorf("seed %d: %s has delivered up to message %d of %d", seed, name, got[name].Stream, last)
 			}
 		}
 		if answers != requests {

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/broker"
+	"vigil/internal/testenv/natsserver"
 )
 
 // Tools for nats-server read the streams from /jsz, and find out from the other answers that there are streams.
@@ -19,7 +20,7 @@ func TestReport(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stop(t, b)
-	nc, err := connectNATS(b.URL())
+	nc, err := natsserver.Connect(b.URL())
 	if err != nil {
 		t.Fatal(err)
 	}

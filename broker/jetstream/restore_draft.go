@@ -123,7 +123,7 @@ func (d *draft) Consumer(a *archive.Consumer) error {
 		return err
 	}
 	created := clock.UnixTime(cmp.Or(clock.Nanoseconds(a.Extra.Created), s.clock.Wall()))
-	c := &streamConsumer{consumer: *newConsumer(s.config.Name, config, s.clock.Now), stream: s, created: created}
+	c := s.newConsumer(config, created)
 	s.consumers.add(c)
 	d.consumers = append(d.consumers, &draftConsumer{streamConsumer: c, archived: a})
 	return nil
@@ -189,8 +189,8 @@ func (d *draft) publish() *stream {
 		s.lastMsgID = string(id)
 	}
 	for _, c := range d.consumers {
-		c.lastActive = e.clock.Now
-		e.wake(c.streamConsumer)
+		c.markActive()
+		c.wake()
 	}
 	if len(d.consumers) > 0 { // a backup without consumers must keep its messages for new ones
 		s.deleteUnneeded(s.wholeStream())

@@ -1,26 +1,13 @@
 package jetstream
 
-import (
-	"fmt"
-	"strings"
-
-	"vigil/broker/internal/archive"
-	"vigil/broker/jetstream/internal/api"
-	"vigil/internal/subject"
-)
+import "fmt"
 
 // A small archive can describe consumers that need gigabytes. So a restore is refused if the consumers of all streams,
 // with its own, do not fit into what is left of the limit for the index. Consumers that are served do not count
 // otherwise: creating one needs a request, and they must not cause messages to be refused.
 
-const (
-	// consumerMemory is the approximate memory for a consumer without filters and messages, in bytes.
-	consumerMemory = 4 << 10
-	// tokenMemory is the memory for a token of a filter in a Tree, in bytes, if no other filter shares it.
-	tokenMemory = 320
-	// consumersPerWork is the number of consumers whose memory is added up in one unit of work.
-	consumersPerWork = 4
-)
+// consumersPerWork is the number of consumers whose memory is added up in one unit of work.
+const consumersPerWork = 4
 
 // draftMemory counts the memory of a draft apart from its messages and subjects, in bytes.
 type draftMemory struct {
@@ -77,7 +64,7 @@ func (e *engine) memoryOfAllConsumers() (bytes int64) {
 	for _, account := range e.engines {
 		for _, s := range account.streams {
 			for _, c := range s.consumers.inOrder {
-				bytes += configMemory(&c.config) + archive.PendingMemory*int64(c.unacked.len()) + archive.SeqMemory*int64(len(c.selected)+c.exhausted.Len())
+				bytes += c.memory()
 				visits += len(c.filter) + len(c.config.Metadata)
 			}
 			visits += 1 + len(s.consumers.inOrder)
@@ -85,15 +72,4 @@ func (e *engine) memoryOfAllConsumers() (bytes int64) {
 	}
 	e.meter.Add(visits / consumersPerWork)
 	return bytes
-}
-
-// configMemory returns the approximate memory for a consumer with this configuration and without messages, in bytes.
-func configMemory(c *api.ConsumerConfig) int64 {
-	const elementMemory = 64 // for an element of a list or map, apart from its text
-	n := consumerMemory + len(c.Description) + len(c.DeliverSubject) + len(c.DeliverGroup) + len(c.SampleFrequency) + api.MetadataSize(c.Metadata) +
-		elementMemory*(len(c.Metadata)+len(c.BackOff)+len(c.PriorityGroups))
-	for _, pattern := range c.Filter() {
-		n += len(pattern) + tokenMemory*min(1+strings.Count(pattern, "."), subject.MaxTreeTokens)
-	}
-	return int64(n)
 }

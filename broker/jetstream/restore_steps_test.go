@@ -89,8 +89,8 @@ func TestRestoreOfManyConsumersInSteps(t *testing.T) {
 			t.Errorf("%d filters: the answer is not in %q", filters, out)
 		}
 		for name, c := range r.engine.streams["B"].consumers.byName {
-			if want := uint64(messages / 2 / filters); c.pending != want {
-				t.Fatalf("%d filters: %s has %d pending messages, want %d", filters, name, c.pending, want)
+			if want := uint64(messages / 2 / filters); c.numPending() != want {
+				t.Fatalf("%d filters: %s has %d pending messages, want %d", filters, name, c.numPending(), want)
 			}
 		}
 	}

@@ -51,7 +51,7 @@ func (r *localReader) deleteConsumer() {
 	if origin := e.streams[r.config.Name]; origin != nil {
 		origin.queue.Submit(tasks.Task{Stream: origin, Step: tasks.Once(func() {
 			if c := origin.consumers.byName[r.consumerName]; c != nil && origin.readerOf(c) == nil {
-				e.removeConsumer(c, consumerDeleted)
+				c.remove()
 			}
 		})})
 	}
@@ -154,7 +154,7 @@ func (r *localReader) detach() {
 	e := r.stream.engine
 	r.origin.sources.readers = slices.DeleteFunc(r.origin.sources.readers, func(other *localReader) bool { return other == r })
 	if c := r.consumer; c != nil && e.streams[r.config.Name] == r.origin && r.origin.consumers.byName[c.name] == c {
-		e.wake(c) // it serves clients again
+		c.wake() // it serves clients again
 	}
 	r.origin, r.consumer, r.lastContact = nil, nil, e.clock.Now
 }
@@ -188,26 +188,21 @@ func (r *localReader) findConsumer() *api.Error {
 	case !given: // the source's filter may have changed
 		config, wanted := c.config, r.consumerConfig()
 		config.FilterSubject, config.FilterSubjects = wanted.FilterSubject, wanted.FilterSubjects
-		if err := r.stream.engine.updateConsumer(c, config); err != nil {
+		if err := c.update(config); err != nil {
 			return err
 		}
 	}
 	r.consumer = c
-	c.redeliverInOrder(r.stream.engine.newEnv(r.origin)) // a client has not acked them
+	c.redeliverInOrder() // a client has not acked them
 	return nil
 }
 
 // createConsumer creates the consumer at once, because an origin with retention "interest" would drop the messages
 // that arrive before. Its count is a task. Until the last step, the lag is an estimate.
 func (r *localReader) createConsumer() *streamConsumer {
-	e, config := r.stream.engine, r.durableConfig()
-	c := r.origin.addConsumer(storedConsumer{storedConfig: storedConfig[api.ConsumerConfig]{config, e.clock.Date()}})
-	first, next := r.origin.newStart(&config).position()
-	c.delivered.stream, c.nextSeq, c.pending = first-1, next, r.maxLag(next)
-	if c.addToStore() {
-		c.saveState()
-	}
-	c.count()
+	config := r.durableConfig()
+	c := r.origin.createConsumer(config, newStart(&r.origin.consumerEnv, &config))
+	c.estimatePending()
 	return c
 }
 
@@ -269,17 +264,15 @@ func (r *localReader) readStore() (more bool, err *api.Error) {
 
 // readConsumer does a step with a consumer. It acks each message together with its copy.
 func (r *localReader) readConsumer() (more bool, err *api.Error) {
-	e, c := r.stream.engine, r.consumer
-	env := e.newEnv(r.origin)
-	defer e.saveChanges(c)
-	c.lastActive = e.clock.Now
-	if c.checkPause(env); c.paused {
+	c := r.consumer
+	defer c.saveChanges()
+	if !c.beginTaking() {
 		return false, nil
 	}
-	for budget := e.meter.Step(); r.mayContinue(budget); {
-		m, result := c.nextMessage(env, budget)
-		if result != messageFound {
-			return result == notYet && m == nil, nil // a message that is not due yet waits for the next check
+	for budget := r.stream.meter.Step(); r.mayContinue(budget); {
+		m, searchesOn := c.peek(budget)
+		if m == nil {
+			return searchesOn, nil // a message that is not due yet waits for the next check
 		}
 		if !r.prepare(m.Subject) {
 			return true, nil
@@ -287,11 +280,8 @@ func (r *localReader) readConsumer() (more bool, err *api.Error) {
 		if err := r.copy(m); err != nil {
 			return false, err
 		}
-		c.delivered = sequencePair{c.delivered.consumer + 1, max(c.delivered.stream, m.Seq)}
-		c.deliveredAt, c.ackedAt = e.clock.Now, e.clock.Now
-		c.recordDelivery(m, c.unacked.get(m.Seq), 0, e.clock.Now)
-		c.ack(env, m.Seq)
-		r.origin.deleteFinished(c) // at once, so that the budget covers it
+		c.take(m)
+		r.origin.deleteFinished(c.takeFinished()) // at once, so that the budget covers it
 	}
 	return true, nil
 }
@@ -301,7 +291,7 @@ func (r *localReader) lag() uint64 {
 	case r.origin == nil || r.stream.engine.streams[r.config.Name] != r.origin:
 		return 0
 	case r.consumer != nil:
-		return r.consumer.pending + uint64(r.consumer.unacked.len())
+		return r.consumer.lag()
 	}
 	if r.next >= r.origin.stored.NextSeq() {
 		return 0

@@ -13,6 +13,7 @@ import (
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 	"vigil/internal/wire"
 )
 
@@ -28,15 +29,7 @@ type stockLink struct {
 }
 
 func newStockLink(t *testing.T) *stockLink {
-	stock, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, JetStream: true, JetStreamDomain: "hub", StoreDir: t.TempDir(), NoLog: true, NoSigs: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	go stock.Start() // ends with Shutdown
-	t.Cleanup(func() { stock.Shutdown(); stock.WaitForShutdown() })
-	if !stock.ReadyForConnections(testenv.Patience) {
-		t.Fatal("nats-server does not start")
-	}
+	stock := natsserver.Start(t, server.Options{JetStream: true, JetStreamDomain: "hub", StoreDir: t.TempDir()})
 	l := &stockLink{testEngine: newTestEngine(t), nc: connect(t, stock.ClientURL()), subs: make(map[string]*nats.Subscription), received: make(chan *nats.Msg, 4096)}
 	ask(t, l.nc, `$JS.API.STREAM.CREATE.KEPT {"name":"KEPT"}`) // see createKept
 	return l
@@ -186,7 +179,7 @@ func TestOriginInAnotherAccount(t *testing.T) {
 	ask(t, a, `$JS.API.STREAM.CREATE.S {"name":"S","storage":"memory"}`)
 	ask(t, a, `$JS.API.STREAM.CREATE.Q {"name":"Q","storage":"memory","retention":"workqueue","consumer_limits":{"max_ack_pending":2}}`)
 	for range messages {
-		ask(t, a, "S "+strings.Repeat("x", minWindow/4))
+		ask(t, a, "S "+strings.Repeat("x", 512<<10)) // a quarter of the first window of flow control
 		ask(t, a, "Q job")
 	}
 	ask(t, b, `$JS.API.STREAM.CREATE.S {"name":"S","storage":"memory","mirror":{"name":"S",`+external+`}}`)

@@ -9,6 +9,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"vigil/internal/testenv/natsserver"
 )
 
 // silentNetwork is a network on which connections can stop working without being closed.
@@ -53,7 +55,7 @@ func TestStaleClient(t *testing.T) {
 	t.Parallel()
 	b := start(t, "")
 	l := new(silentNetwork)
-	stale, err := connectNATS(b.URL(), nats.SetCustomDialer(l), nats.NoReconnect())
+	stale, err := natsserver.Connect(b.URL(), nats.SetCustomDialer(l), nats.NoReconnect())
 	if err != nil {
 		t.Fatal(err)
 	}

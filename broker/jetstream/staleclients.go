@@ -54,14 +54,13 @@ func (s *stream) newTakeBack(clients []map[uint64]bool) (step func() (done bool)
 		return slices.ContainsFunc(clients, func(set map[uint64]bool) bool { return set[client] })
 	}
 	return func() bool {
-		env := e.newEnv(s)
-		for budget := e.meter.Step(); len(consumers) > 0 && env.mayContinue(budget); consumers = consumers[1:] {
+		for budget := e.meter.Step(); len(consumers) > 0 && s.queue.MayContinue(budget); consumers = consumers[1:] {
 			c := consumers[0]
-			if e.meter.Add(1); isStale(c.pull.pin.client) {
-				c.unpin(env, c.pull.pin.group, unpinTimeout)
-				e.wake(c)
+			e.meter.Add(1)
+			wake := c.takeBack(isStale)
+			if wake {
+				c.wake()
 			}
-			c.redeliverIf(env, func(d *delivery) bool { return d.delayedUntil == 0 && isStale(d.client) })
 		}
 		return len(consumers) == 0
 	}

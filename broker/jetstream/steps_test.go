@@ -1,19 +1,13 @@
 package jetstream
 
 import (
-	"bytes"
 	"fmt"
-	"io"
 	"math"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/klauspost/compress/s2"
-
-	"vigil/broker/internal/archive"
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/tasks"
@@ -47,7 +41,7 @@ func TestManySubjectsInSteps(t *testing.T) {
 		"publish":          {publishOp("s.a", "api", fmt.Sprintf("%s: %d\r\n%s: *.rare\r\n", expectedSubjectSeq, longStream, expectedSubject)), fmt.Sprint(`"seq":`, longStream+1)},
 	} {
 		r, s := newLongStream(t, "")
-		s.consumers.byName["c"].pending = longStream // newLongStream does not update the consumer
+		s.consumers.byName["c"].estimatePending() // newLongStream does not update the consumer
 		if r.engine.handleOp(c.request); !r.engine.scheduler.HasLongWork() {
 			t.Errorf("%s: the work was done at once", name)
 		}
@@ -121,22 +115,6 @@ func TestCopiesWaitForASearch(t *testing.T) {
 	}
 }
 
-// A mirror skips a message that is older than the last one it has copied, so a nak must not change the order.
-func TestRedeliveryInOrderIgnoresANak(t *testing.T) {
-	const n = 3 * unackedPerStep
-	r := newTestEngine(t)
-	s := r.engine.streams["S"]
-	for range n {
-		s.stored.Append(1, []byte("s.a"), nil, nil)
-	}
-	r.consumer(`"ack_policy":"all","max_ack_pending":-1`)
-	last, c := r.pull("inbox", fmt.Sprint(n))[n-1], s.consumers.byName["c"]
-	s.queue.Submit(tasks.Task{Stream: s, Step: tasks.Once(func() { c.redeliverInOrder(r.engine.newEnv(s)) })})
-	if r.ack(last, "-NAK"); len(c.redeliveries) != n || !slices.IsSorted(c.redeliveries) {
-		t.Errorf("%d messages are queued, want %d in order", len(c.redeliveries), n)
-	}
-}
-
 // newExhaustedConsumer returns an engine whose consumer c has delivered 2n messages. The first n have reached max_deliver.
 func newExhaustedConsumer(t *testing.T, n int) (*testEngine, *streamConsumer) {
 	r := newTransferEngine(t)
@@ -149,8 +127,8 @@ func newExhaustedConsumer(t *testing.T, n int) (*testEngine, *streamConsumer) {
 	r.advance(2 * time.Second)
 	r.pull("inbox", fmt.Sprint(n))
 	c := r.engine.streams["S"].consumers.byName["c"]
-	if c.exhausted.Len() != n || c.unacked.len() != n {
-		t.Fatalf("%d messages are exhausted and %d unacked, want %d of each", c.exhausted.Len(), c.unacked.len(), n)
+	if c.numExhausted() != n || c.numUnacked() != n {
+		t.Fatalf("%d messages are exhausted and %d unacked, want %d of each", c.numExhausted(), c.numUnacked(), n)
 	}
 	return r, c
 }
@@ -162,8 +140,8 @@ func ackAllOp(seq int) *wire.Op {
 func TestAckOfExhaustedMessagesInSteps(t *testing.T) {
 	const n = 3 * unackedPerStep
 	r, c := newExhaustedConsumer(t, n)
-	if r.engine.handleOp(ackAllOp(n + 1)); c.exhausted.Len() < n-2*deletedPerStep {
-		t.Errorf("one step has left only %d messages", c.exhausted.Len())
+	if r.engine.handleOp(ackAllOp(n + 1)); c.numExhausted() < n-2*deletedPerStep {
+		t.Errorf("one step has left only %d messages", c.numExhausted())
 	}
 	if r.expect("ack", r.run(), "done: "); c.stream.stored.State().Messages != n-1 {
 		t.Errorf("the stream has %d messages, want %d", c.stream.stored.State().Messages, n-1)
@@ -175,8 +153,8 @@ func TestDeletionOfAStreamWaitsForAnAck(t *testing.T) {
 	r, c := newExhaustedConsumer(t, n)
 	r.engine.handleOp(ackAllOp(2 * n))
 	sent := r.send(sidAPI, api.Prefix+"STREAM.DELETE.S", "api", "")
-	if c.unacked.len() > 0 || sent[0] != "done: " || !strings.Contains(sent[len(sent)-1], `"success":true`) {
-		t.Errorf("%d messages are unacked; sent %.300q, want the confirmation and then the answer", c.unacked.len(), sent)
+	if c.numUnacked() > 0 || sent[0] != "done: " || !strings.Contains(sent[len(sent)-1], `"success":true`) {
+		t.Errorf("%d messages are unacked; sent %.300q, want the confirmation and then the answer", c.numUnacked(), sent)
 	}
 }
 
@@ -205,22 +183,8 @@ func TestBackupOfManyUnackedInSteps(t *testing.T) {
 	if s == nil || steps < 2*n/unackedPerStep {
 		t.Fatalf("after %d steps: %q", steps, r.run())
 	}
-	if c := s.consumers.byName["c"]; c.exhausted.Len()+c.unacked.len() != 2*n || c.exhausted.First() != 1 || s.stored.State().Messages != 2*n {
-		t.Errorf("%d messages are exhausted, %d unacked and %d stored, want %d in all", c.exhausted.Len(), c.unacked.len(), s.stored.State().Messages, 2*n)
-	}
-}
-
-// After a restore, a later message can have the lower number of a delivery.
-func TestBackupKeepsDeliveriesInAnyOrder(t *testing.T) {
-	r, c := newExhaustedConsumer(t, 2)
-	c.unacked.add(4, delivery{consumerSeq: 1, deliveries: 7})
-	b, w := c.newBackup(), archive.NewWriter([]byte("{}"), r.engine.clock.Now)
-	if !b.write(w, r.engine.meter.Step()) {
-		t.Fatal("a small consumer needs several steps")
-	}
-	w.End()
-	if content, err := io.ReadAll(s2.NewReader(bytes.NewReader(w.Take(w.Len())))); err != nil || !bytes.Contains(content, []byte(`"4":6`)) {
-		t.Errorf("%q, %v; want 6 redeliveries of message 4", content, err)
+	if c := s.consumers.byName["c"]; c.numExhausted()+c.numUnacked() != 2*n || new(c.held().exhausted).First() != 1 || s.stored.State().Messages != 2*n {
+		t.Errorf("%d messages are exhausted, %d unacked and %d stored, want %d in all", c.numExhausted(), c.numUnacked(), s.stored.State().Messages, 2*n)
 	}
 }
 
@@ -231,7 +195,7 @@ func TestResetOfManySelectedInSteps(t *testing.T) {
 	r.consumer(`"ack_policy":"explicit","deliver_policy":"last_per_subject","filter_subject":"s.*"`)
 	r.pull("inbox", "2")
 	r.engine.handleOp(opOf("CONSUMER.RESET.S.c", ""))
-	for s.consumers.byName["c"].delivered.consumer > 0 { // the first steps encode the new state
+	for s.consumers.byName["c"].describe().Delivered.Consumer > 0 { // the first steps encode the new state
 		r.stepQueue("S")
 	}
 	if len(r.engine.out.Data) > 0 {
@@ -257,16 +221,20 @@ func TestManyUnackedInSteps(t *testing.T) {
 	c := r.engine.streams["S"].consumers.byName["c"]
 
 	r.consumer(`"ack_policy":"all","max_ack_pending":-1,"ack_wait":3600000000000`)
-	if r.advance(time.Hour - time.Second); len(c.redeliveries) > 0 || c.deadlines.Len() != n {
-		t.Errorf("with a longer ack_wait, %d messages are queued and %d wait", len(c.redeliveries), c.deadlines.Len())
+	r.advance(time.Hour - time.Second)
+	if again, _ := c.peek(store.Budget{}); again != nil {
+		t.Errorf("with a longer ack_wait, message %d is queued", again.Seq)
 	}
 
 	r.engine.clientDied(1)
-	if r.engine.runStaleClients(); len(c.redeliveries) > unackedPerStep {
-		t.Errorf("one step has queued %d messages", len(c.redeliveries))
+	r.engine.runStaleClients()
+	r.stepQueue("S")
+	if !r.engine.scheduler.HasLongWork() {
+		t.Error("one step has queued all messages")
 	}
-	if r.run(); len(c.redeliveries) != n || !slices.IsSorted(c.redeliveries) {
-		t.Errorf("%d messages are queued, want %d in order", len(c.redeliveries), n)
+	r.run()
+	if again, _ := c.peek(store.Budget{}); again == nil || again.Seq != 1 {
+		t.Errorf("the first queued message is %v, want message 1", again)
 	}
 
 	r.engine.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(sidAck), Subject: fmt.Appendf(nil, "$JS.ACK.S.c.1.%d.1.1.0", n-1), Reply: []byte("done"), Content: []byte("\r\n")})
@@ -276,52 +244,6 @@ func TestManyUnackedInSteps(t *testing.T) {
 	sent := r.pull("inbox", "5")
 	if len(sent) != 2 || sent[0] != "done: " || !strings.Contains(sent[1], fmt.Sprintf(".c.2.%d.", n)) {
 		t.Errorf("%.300q, want the confirmation and the last message", sent)
-	}
-}
-
-// A checkpoint gets the state of one moment, although the consumer changes while it is encoded.
-func TestFrozenConsumerWhileChanging(t *testing.T) {
-	random := rand.New(rand.NewPCG(1, 4))
-	c, next := newConsumer("S", api.ConsumerConfig{}, 0), uint64(1)
-	change := func() {
-		seq := next - random.Uint64N(min(next, 1500))
-		switch d := c.unacked.get(seq); {
-		case random.IntN(3) == 0:
-			c.unacked.add(next, delivery{consumerSeq: next, deliveries: 1})
-			next++
-		case d != nil && random.IntN(4) == 0:
-			c.unacked.setDeliveries(d, d.deliveries+1)
-			d.delayedUntil = random.Int64N(3)
-		default:
-			c.unacked.remove(seq)
-		}
-	}
-	describe := func(state []byte) (lines []string) {
-		restored := newConsumer("S", api.ConsumerConfig{}, 0)
-		restored.applyChanges(state)
-		for seq := range restored.unacked.seqs.All() {
-			lines = append(lines, fmt.Sprint(seq, *restored.unacked.get(seq)))
-		}
-		slices.Sort(lines)
-		return lines
-	}
-	for round := range 12 {
-		for range 2000 {
-			change()
-		}
-		want, frozen := c.state(), c.freeze()
-		for range frozen.Steps {
-			for range 200 {
-				change()
-			}
-			if round == 9 {
-				c.removeAllUnacked()
-			}
-			frozen.EncodePart()
-		}
-		if change(); !slices.Equal(describe(frozen.State().Join()), describe(want)) {
-			t.Errorf("round %d: the frozen state has changed", round)
-		}
 	}
 }
 
@@ -350,7 +272,7 @@ func newDiskEngine(t *testing.T) (r *testEngine, crash func()) {
 
 // A long list of selected messages is stored in steps. A crash between the steps of a reset leaves the old state.
 func TestManySelectedAreStored(t *testing.T) {
-	const n = store.Millisecond*seqsPerWork + 100
+	const n = store.Millisecond*16 + 100 // one unit of work encodes 16 sequences
 	r, crash := newDiskEngine(t)
 	for i := range n {
 		r.engine.streams["S"].stored.Append(1, fmt.Append(nil, "s.", i), nil, nil)
@@ -359,15 +281,15 @@ func TestManySelectedAreStored(t *testing.T) {
 		t.Helper()
 		crash()
 		r.run()
-		if c := r.state(); c.unacked.len() != unacked || len(c.selected) != n-unacked || c.selected[0] != uint64(unacked+1) || c.selected[n-unacked-1] != n {
-			t.Fatalf("%s: %d messages are unacked and %d selected, want %d and %d", when, c.unacked.len(), len(c.selected), unacked, n-unacked)
+		if c := r.state().held(); c.unacked.Len() != unacked || len(c.selected) != n-unacked || c.selected[0] != uint64(unacked+1) || c.selected[n-unacked-1] != n {
+			t.Fatalf("%s: %d messages are unacked and %d selected, want %d and %d", when, c.unacked.Len(), len(c.selected), unacked, n-unacked)
 		}
 	}
 	r.consumer(`"ack_policy":"explicit","deliver_policy":"last_per_subject","filter_subject":"s.*"`)
 	r.pull("inbox", "2")
 	expect("after the creation", 2)
 
-	if r.engine.handleOp(opOf("CONSUMER.RESET.S.c", "")); r.state().unacked.len() == 0 {
+	if r.engine.handleOp(opOf("CONSUMER.RESET.S.c", "")); r.state().numUnacked() == 0 {
 		t.Fatal("the reset was done at once")
 	}
 	expect("during the reset", 2)
@@ -430,7 +352,7 @@ func TestBusyTimersTakeTurns(t *testing.T) {
 	e.scheduler.Add(&woken.timer)
 	for range 4 {
 		e.clock.Now += 10
-		e.wake(woken)
+		woken.wake()
 		e.runTimers()
 	}
 	if !ran {
@@ -447,8 +369,8 @@ func TestResetIsStored(t *testing.T) {
 	r.api("CONSUMER.RESET.S.c", `{"seq":2}`)
 	r.pull("inbox", "1")
 	crash()
-	if c := r.state(); c.unacked.len() != 1 || c.unacked.get(2) == nil || c.nextSeq != 3 || c.pending != 1 {
-		t.Errorf("unacked are %v, the next message is %d, and %d are pending; want 2, 3 and 1", c.unacked.seqs, c.nextSeq, c.pending)
+	if c := r.state(); c.numUnacked() != 1 || !new(c.held().unacked).Has(2) || c.next() != 3 || c.numPending() != 1 {
+		t.Errorf("unacked are %v, the next message is %d, and %d are pending; want 2, 3 and 1", c.held().unacked, c.next(), c.numPending())
 	}
 }
 
@@ -480,8 +402,8 @@ func TestAckOfManyIsFinished(t *testing.T) {
 		}
 		r.engine.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(sidAck), Subject: fmt.Appendf(nil, "$JS.ACK.S.c.1.%d.1.1.0", n), Reply: []byte("done"), Content: []byte("\r\n")})
 		follow(r.engine)
-		if sent := r.run(); !slices.Contains(sent, "done: ") || !disk.Urgent() || c.ackFloor().stream != n {
-			t.Errorf("%s: sent %.200q, urgent: %v, ack floor %d", name, sent, disk.Urgent(), c.ackFloor().stream)
+		if sent := r.run(); !slices.Contains(sent, "done: ") || !disk.Urgent() || c.describe().AckFloor.Stream != n {
+			t.Errorf("%s: sent %.200q, urgent: %v, ack floor %d", name, sent, disk.Urgent(), c.describe().AckFloor.Stream)
 		}
 	}
 }

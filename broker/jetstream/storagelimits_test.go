@@ -10,6 +10,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream/internal/api"
+	"vigil/internal/testenv/natsserver"
 )
 
 const (
@@ -47,7 +48,7 @@ func eachStorageLimit(t *testing.T, test func(*limitTest)) {
 				t.Fatal(err)
 			}
 			defer stop(t, b)
-			nc, err := connectNATS(b.URL())
+			nc, err := natsserver.Connect(b.URL())
 			if err != nil {
 				t.Fatal(err)
 			}

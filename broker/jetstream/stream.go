@@ -4,7 +4,6 @@ package jetstream
 
 import (
 	"math"
-	"slices"
 	"time"
 
 	"vigil/broker/internal/store"
@@ -28,8 +27,9 @@ type stream struct {
 	// lastTask is the number of the last task that has stored a record.
 	lastTask int
 	// sids has the subscription ID for each subject.
-	sids      map[string]string
-	consumers consumerIndex
+	sids        map[string]string
+	consumers   consumerIndex
+	consumerEnv consumerEnv
 	// expiry removes expired messages and idle batches, and runs schedules, see runDue.
 	expiry tasks.Timer
 	// ttls has the times at which messages expire, schedules the times at which schedules run.
@@ -54,19 +54,6 @@ type stream struct {
 	stopped bool // the stream is in engine.unreadable
 }
 
-// streamConsumer is a consumer with its stream and its timer.
-type streamConsumer struct {
-	consumer
-	stream  *stream
-	created time.Time
-	stored  *store.Consumer // nil if the consumer is only in memory
-	timer   tasks.Timer
-	// refiltered is set if the consumer may have messages that match only its earlier filters, see selections.
-	refiltered bool
-	// spared is set while an inactive consumer waits for the input that its stream already has.
-	spared bool
-}
-
 // storedConfig is the configuration of a stream or consumer in the store.
 type storedConfig[T any] struct {
 	Config  T         `json:"config"`
@@ -84,10 +71,6 @@ type storedStream struct {
 type storedConsumer struct {
 	storedConfig[api.ConsumerConfig]
 	Refiltered bool `json:"refiltered,omitempty"` // see streamConsumer
-}
-
-func (c *streamConsumer) encodeConfig() []byte {
-	return api.Encode(storedConsumer{storedConfig[api.ConsumerConfig]{c.config, c.created}, c.refiltered})
 }
 
 func (c storedConfig[T]) encode() []byte { return api.Encode(c) }
@@ -129,7 +112,7 @@ func (s *stream) messageRemoved(seq uint64, subject []byte) {
 	s.schedules.Remove(seq)
 	for c := range s.consumers.candidates(subject) {
 		if c.messageRemoved(seq, subject) {
-			s.engine.wake(c)
+			c.wake()
 		}
 	}
 }
@@ -137,9 +120,7 @@ func (s *stream) messageRemoved(seq uint64, subject []byte) {
 // deleteFinished deletes the messages that a consumer has finished. It keeps those that another
 // consumer needs: even in a work queue, a mirror can need them. With retention "limits", it keeps
 // all.
-func (s *stream) deleteFinished(c *streamConsumer) {
-	done := c.finished
-	c.finished = c.finished[:0]
+func (s *stream) deleteFinished(done []uint64) {
 	if s.config.Retention == api.RetentionLimits {
 		return
 	}
@@ -166,10 +147,4 @@ func (s *stream) needed(m *store.Message) bool {
 		}
 	}
 	return false
-}
-
-// needs reports whether the consumer must still deliver a message, or waits for its ack.
-func (c *consumer) needs(seq uint64, subject []byte) bool {
-	_, selected := slices.BinarySearch(c.selected, seq)
-	return selected || c.unacked.get(seq) != nil || c.exhausted.Has(seq) || seq >= c.nextSeq && c.filter.Matches(subject)
 }

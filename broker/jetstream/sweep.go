@@ -29,10 +29,14 @@ func (c *streamConsumer) neededMessages() []sweepPart {
 	switch {
 	case s.config.Retention != api.RetentionInterest:
 		return nil
-	case !s.swept, len(s.consumers.byName) == 1, len(c.selected) > 0: // selected messages may match an earlier filter
+	case !s.swept, len(s.consumers.byName) == 1:
 		return s.wholeStream()
 	}
-	return []sweepPart{{seqs: c.exhausted.Clone()}, {c.unacked.seqs.Clone(), c.nextSeq, s.stored.NextSeq(), c.filter}}
+	held := c.held()
+	if len(held.selected) > 0 { // these may match an earlier filter
+		return s.wholeStream()
+	}
+	return []sweepPart{{seqs: held.exhausted}, {held.unacked, c.next(), s.stored.NextSeq(), c.filter}}
 }
 
 // deleteUnneeded adds a sweep of some messages to the running operation, if the retention is "interest". Call it after a

@@ -61,7 +61,7 @@ func (s *stream) taskOf(r tasks.Record) (t tasks.Task, ok bool) {
 	case tasks.KindLimits:
 		return s.limitsTask(), true
 	case tasks.KindAck:
-		return s.ackTask(string(r.Consumer), r.Seq), true
+		return s.consumerTask(string(r.Consumer), &r, func(c *consumer) bool { return c.ackSome(r.Seq) }), true
 	case tasks.KindSweep:
 		return s.sweepTask(s.wholeStream()), true
 	case tasks.KindBatch:

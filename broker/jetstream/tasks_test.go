@@ -17,7 +17,7 @@ import (
 const (
 	searchedPerStep = store.Millisecond
 	deletedPerStep  = store.Millisecond / 5 // the store counts 5 units of work for a deletion
-	unackedPerStep  = store.Millisecond / unackedWork
+	unackedPerStep  = store.Millisecond / 4 // a consumer counts 4 units of work for an unacked message
 )
 
 // longStream is the number of messages in a stream for which requests need several steps.

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"time"
 
+	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/tasks"
 )
 
@@ -62,7 +63,7 @@ func (t *transfer) advise(stage, kind string, more map[string]any) {
 		fields["start"], fields["end"] = t.started, e.clock.Date()
 	}
 	maps.Copy(fields, more)
-	e.advise(advisoryPrefix+"STREAM."+t.event+"_"+stage+"."+t.streamName, "advisory.v1."+kind, fields)
+	e.advise(api.AdvisoryPrefix+"STREAM."+t.event+"_"+stage+"."+t.streamName, "advisory.v1."+kind, fields)
 }
 
 // logFailure logs why the transfer has failed.

@@ -44,25 +44,18 @@ func newUnreadableRig(t *testing.T) *unreadableRig {
 	return r
 }
 
-func (r *unreadableRig) check(err error) {
-	r.t.Helper()
-	if err != nil {
-		r.t.Fatal(err)
-	}
-}
-
 func (r *unreadableRig) start() {
 	log, err := os.Create(filepath.Join(r.dir, "log"))
-	r.check(err)
+	testenv.Must(r.t, err)
 	r.streams = New(Config{Dir: r.dir, Logger: slog.New(slog.NewTextHandler(log, nil))}).(*streamService)
 	r.streams.journalSize = 20_000
 	b, err := broker.Start(broker.Config{Port: broker.RandomPort, Participants: []broker.Participant{r.streams}})
-	r.check(err)
+	testenv.Must(r.t, err)
 	r.nc = connect(r.t, b.URL())
 	r.stop = sync.OnceFunc(func() {
 		r.nc.Close()
 		stop(r.t, b)
-		r.check(log.Close())
+		testenv.Must(r.t, log.Close())
 	})
 	r.t.Cleanup(r.stop)
 }
@@ -85,11 +78,11 @@ func (r *unreadableRig) want(request, text string) {
 func (r *unreadableRig) block(names ...string) (unblock func()) {
 	path := func(name string) string { return filepath.Join(r.dir, storeDirName, "streams", "1", name) }
 	for _, name := range names {
-		r.check(errors.Join(os.Rename(path(name), filepath.Join(r.dir, name)), os.Mkdir(path(name), 0o700)))
+		testenv.Must(r.t, errors.Join(os.Rename(path(name), filepath.Join(r.dir, name)), os.Mkdir(path(name), 0o700)))
 	}
 	return func() {
 		for _, name := range names {
-			r.check(errors.Join(os.Remove(path(name)), os.Rename(filepath.Join(r.dir, name), path(name))))
+			testenv.Must(r.t, errors.Join(os.Remove(path(name)), os.Rename(filepath.Join(r.dir, name), path(name))))
 		}
 	}
 }
@@ -105,7 +98,7 @@ func (r *unreadableRig) checkOthersWork(logged string) {
 	}
 	r.stop()
 	log, err := os.ReadFile(filepath.Join(r.dir, "log"))
-	r.check(err)
+	testenv.Must(r.t, err)
 	if text := string(log); strings.Count(text, "level=ERROR") != 1 || !strings.Contains(text, logged) {
 		r.t.Errorf("want one error with %s; the log has:\n%s", logged, text)
 	}
@@ -117,7 +110,7 @@ func (r *unreadableRig) checkNotServed(logged string) {
 	health := r.streams.Health()
 	r.stop()
 	log, err := os.ReadFile(filepath.Join(r.dir, "log"))
-	r.check(err)
+	testenv.Must(r.t, err)
 	if !strings.Contains(health.Problem, "not served") || health.Down || !strings.Contains(string(log), logged) {
 		r.t.Errorf("health: %+v; want %q in the log:\n%s", health, logged, log)
 	}
@@ -215,13 +208,13 @@ func TestHealthWithDamagedStates(t *testing.T) {
 	} {
 		r := newUnreadableRig(t)
 		dir := filepath.Join(r.dir, storeDirName, "streams", "1")
-		r.check(errors.Join(damage(filepath.Join(dir, "state")), damage(filepath.Join(dir, "state.copy"))))
+		testenv.Must(r.t, errors.Join(damage(filepath.Join(dir, "state")), damage(filepath.Join(dir, "state.copy"))))
 		for range 2 {
 			r.start()
 			r.want("GOOD x", `"seq":`)
 			r.checkNotServed(logged)
 		}
-		r.check(os.RemoveAll(dir))
+		testenv.Must(r.t, os.RemoveAll(dir))
 		r.start()
 		if health := r.streams.Health(); health.Problem != "" {
 			t.Errorf("health without the directory: %+v", health)
@@ -234,11 +227,11 @@ func TestUndecodableConsumer(t *testing.T) {
 	r := newUnreadableRig(t)
 	change := func(f func(*store.Stream)) {
 		dir, err := store.Dir(filepath.Join(r.dir, storeDirName))
-		r.check(err)
+		testenv.Must(r.t, err)
 		disk, err := store.Open(store.Config{FS: dir})
-		r.check(err)
+		testenv.Must(r.t, err)
 		f(disk.Streams()[broker.GlobalAccount+"/BAD"])
-		r.check(errors.Join(disk.Close(), dir.Close()))
+		testenv.Must(r.t, errors.Join(disk.Close(), dir.Close()))
 	}
 	change(func(st *store.Stream) { st.PutConsumer("D", []byte("not JSON")) })
 	r.start()
@@ -261,14 +254,14 @@ func TestMirrorOfUnreadable(t *testing.T) {
 		r.checkAllAreBack()
 
 		js, err := jetstream.New(r.nc)
-		r.check(err)
+		testenv.Must(r.t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), testenv.Patience)
 		c, err := js.CreateConsumer(ctx, "M", jetstream.ConsumerConfig{})
 		cancel()
-		r.check(err)
+		testenv.Must(r.t, err)
 		for range storedInBad {
 			_, err := c.Next(jetstream.FetchMaxWait(testenv.Patience))
-			r.check(err)
+			testenv.Must(r.t, err)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/msgids"
+	"vigil/internal/testenv/natsserver"
 )
 
 // Messages above the memory limit are refused. After a purge, new ones are accepted.
@@ -121,7 +122,7 @@ func TestDomain(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stop(t, b)
-	nc, err := connectNATS(b.URL())
+	nc, err := natsserver.Connect(b.URL())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -159,3 +159,7 @@ func (r *GetRequest) HasConflict() bool {
 		r.NextFor != "" && len(r.MultiLast) > 0 ||
 		r.UpToSeq > 0 && r.UpToTime != nil
 }
+
+// AdvisoryPrefix begins the subjects of advisories. These tell clients and streams that something has happened, such as
+// the deletion of a stream.
+const AdvisoryPrefix = "$JS.EVENT.ADVISORY."

@@ -35,10 +35,3 @@ func UnixTime(ns int64) time.Time {
 	}
 	return time.Unix(0, ns).UTC()
 }
-
-func TimeOrNil(ns int64) *time.Time {
-	if ns == 0 {
-		return nil
-	}
-	return new(UnixTime(ns))
-}

@@ -125,3 +125,6 @@ func (o *Buffer) JSONWithHeader(reply, header []byte, v any) {
 // Enough is the amount of output, in bytes, at which the engine stops its work until the output is sent. The acks of
 // publishers wait after it.
 const Enough = 512 << 10
+
+// BytesPerWork is the length of the output that counts as one unit of work. With this value, a step adds less than Enough.
+const BytesPerWork = 96

@@ -25,8 +25,8 @@ type Queue struct {
 	added []Task
 	// unfinished has the tasks of the operation in progress. The next one is last.
 	unfinished []Task
-	// Waiting has the first task of each operation that has not begun, oldest first.
-	Waiting []Task
+	// waiting has the first task of each operation that has not begun, oldest first.
+	waiting []Task
 	// timer runs while scheduled is set: from the moment at which tasks are left for later, until all are done.
 	timer     Timer
 	scheduled bool
@@ -59,7 +59,7 @@ const (
 func (q *Queue) InProgress() bool { return q.running || len(q.unfinished) > 0 }
 
 // IsIdle reports whether no operation is in progress or waits.
-func (q *Queue) IsIdle() bool { return !q.InProgress() && len(q.Waiting) == 0 }
+func (q *Queue) IsIdle() bool { return !q.InProgress() && len(q.waiting) == 0 }
 
 // IsOpen reports whether new input may begin at once. Costly input must wait, so that a burst for one stream does not
 // delay the input for another one that arrives after it.
@@ -106,7 +106,7 @@ func (q *Queue) Submit(t Task) {
 func (q *Queue) Wait(t Task) {
 	s := q.scheduler
 	t.save()
-	q.Waiting = append(q.Waiting, t)
+	q.waiting = append(q.waiting, t)
 	if t.Size > 0 {
 		q.inputs, s.waitingBytes = q.inputs+1, s.waitingBytes+t.Size
 	}
@@ -194,10 +194,10 @@ func (q *Queue) Step() {
 	s := q.scheduler
 	budget, inputs, inputWork := s.meter.Budget(MaxInputWork), 0, 0
 	q.advance(s.meter.Step())
-	for !q.InProgress() && len(q.Waiting) > 0 && !budget.Spent() {
-		t, start := q.Waiting[0], s.meter.Work()
-		q.Waiting[0] = Task{} // the array must not keep the task in memory
-		q.Waiting, q.unfinished = q.Waiting[1:], append(q.unfinished, t)
+	for !q.InProgress() && len(q.waiting) > 0 && !budget.Spent() {
+		t, start := q.waiting[0], s.meter.Work()
+		q.waiting[0] = Task{} // the array must not keep the task in memory
+		q.waiting, q.unfinished = q.waiting[1:], append(q.unfinished, t)
 		done := q.advance(s.meter.Step())
 		if t.Size > 0 {
 			q.inputs, s.waitingBytes = q.inputs-1, s.waitingBytes-t.Size

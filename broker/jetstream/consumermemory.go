@@ -1,0 +1,32 @@
+package jetstream
+
+import (
+	"strings"
+
+	"vigil/broker/internal/archive"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/internal/subject"
+)
+
+// configMemory returns the approximate memory for a consumer with this configuration and without messages, in bytes.
+func configMemory(c *api.ConsumerConfig) int64 {
+	const elementMemory = 64 // for an element of a list or map, apart from its text
+	n := consumerMemory + len(c.Description) + len(c.DeliverSubject) + len(c.DeliverGroup) + len(c.SampleFrequency) + api.MetadataSize(c.Metadata) +
+		elementMemory*(len(c.Metadata)+len(c.BackOff)+len(c.PriorityGroups))
+	for _, pattern := range c.Filter() {
+		n += len(pattern) + tokenMemory*min(1+strings.Count(pattern, "."), subject.MaxTreeTokens)
+	}
+	return int64(n)
+}
+
+const (
+	// consumerMemory is the approximate memory for a consumer without filters and messages, in bytes.
+	consumerMemory = 4 << 10
+	// tokenMemory is the memory for a token of a filter in a [subject.Tree], in bytes, if no other filter shares it.
+	tokenMemory = 320
+)
+
+// memory returns the approximate memory for the consumer, in bytes.
+func (c *consumer) memory() int64 {
+	return configMemory(&c.config) + archive.PendingMemory*int64(c.unacked.len()) + archive.SeqMemory*int64(len(c.selected)+c.exhausted.Len())
+}
