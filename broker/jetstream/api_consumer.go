@@ -28,12 +28,12 @@ var consumerHandlers = []apiHandler{
 // info returns the consumer's configuration and state for the API.
 func (c *streamConsumer) info() service.ConsumerInfo {
 	info := c.infoWithoutConfig()
-	info.Config = new(c.config.WithLevels())
+	info.Config = new(c.Config.WithLevels())
 	return info
 }
 
 func (c *streamConsumer) infoWithoutConfig() service.ConsumerInfo {
-	info := c.describe()
+	info := c.Describe()
 	info.Created, info.Cluster = c.created, c.stream.engine.cluster()
 	return info
 }
@@ -83,7 +83,7 @@ func (e *engine) consumerNames(r *api.Request) (any, *api.Error) {
 	part, p := api.PageOf(list, offset, api.NamesLimit)
 	names := make([]string, len(part))
 	for i, c := range part {
-		names[i] = c.name
+		names[i] = c.Name
 	}
 	return struct {
 		api.Head
@@ -145,7 +145,7 @@ func (e *engine) pullNext(r *api.Request) {
 			e.out.Status(r.Reply, "412 Required Api Level", "")
 			return
 		}
-		c.handlePullRequest(r.Reply, r.Payload)
+		c.HandlePullRequest(r.Reply, r.Payload)
 		if e.suspended[r.Names[0]] != s { // the timers of suspended consumers must stay stopped
 			c.wake()
 		}
@@ -171,12 +171,12 @@ func (e *engine) consumerPause(r *api.Request) (any, *api.Error) {
 	if err != nil {
 		return nil, err
 	}
-	if !until.Equal(c.config.PauseUntil) {
-		c.pause(until)
-		c.saveConfig(c.encodeConfig())
+	if !until.Equal(c.Config.PauseUntil) {
+		c.Pause(until)
+		c.SaveConfig(c.encodeConfig())
 		c.wake()
 	}
-	remaining := c.config.PauseRemaining(e.clock.Wall())
+	remaining := c.Config.PauseRemaining(e.clock.Wall())
 	return struct {
 		api.Head
 		Paused     bool          `json:"paused"`
@@ -202,10 +202,10 @@ func (e *engine) consumerUnpin(r *api.Request) (any, *api.Error) {
 	if err != nil {
 		return nil, err
 	}
-	if !slices.Contains(c.config.PriorityGroups, request.Group) {
+	if !slices.Contains(c.Config.PriorityGroups, request.Group) {
 		return nil, api.Errorf(400, 10160, "Provided priority group does not exist for this consumer")
 	}
-	c.unpin(request.Group)
+	c.Unpin(request.Group)
 	c.wake()
 	return api.NewHead(r.Kind), nil
 }
@@ -222,7 +222,7 @@ func (e *engine) consumerReset(r *api.Request) (any, *api.Error) {
 	if err := r.Parse(&request); err != nil {
 		return nil, err
 	}
-	if err := c.checkReset(request.Seq); err != nil {
+	if err := c.CheckReset(request.Seq); err != nil {
 		return nil, err
 	}
 	seq := c.resetTo(request.Seq)

@@ -4,6 +4,7 @@ package jetstream
 
 import (
 	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/consumer"
 	"vigil/broker/jetstream/internal/tasks"
 )
 
@@ -37,7 +38,7 @@ func (e *engine) consumerCreate(r *api.Request) (any, *api.Error) {
 	}
 	c := s.consumers.byName[config.Name]
 	switch {
-	case c != nil && request.Action == "create" && !c.config.Equal(&config):
+	case c != nil && request.Action == "create" && !c.Config.Equal(&config):
 		return nil, api.Errorf(400, 10148, "consumer already exists")
 	case c == nil && request.Action == "update":
 		return nil, api.Errorf(400, 10149, "consumer does not exist")
@@ -46,8 +47,8 @@ func (e *engine) consumerCreate(r *api.Request) (any, *api.Error) {
 		return nil, err
 	}
 	if c == nil {
-		start := newStart(&s.consumerEnv, &config)
-		s.then(start.step)
+		start := consumer.NewStart(&s.consumerEnv, &config)
+		s.then(start.Step)
 		s.then(tasks.Once(func() {
 			c = s.createConsumer(config, start)
 			c.adviseCreated()
@@ -65,9 +66,9 @@ func (s *stream) completeConsumerConfig(request *api.ConsumerRequest) (api.Consu
 	e, config := s.engine, request.Config
 	s.adaptSourcing(&config)
 	if old := s.consumers.byName[config.Name]; old != nil {
-		config.PauseUntil = old.config.PauseUntil    // only consumerPause changes it
+		config.PauseUntil = old.Config.PauseUntil    // only consumerPause changes it
 		if config.Sourcing && config.Durable != "" { // the consumer knows its position
-			config.DeliverPolicy, config.OptStartSeq, config.OptStartTime = old.config.DeliverPolicy, old.config.OptStartSeq, old.config.OptStartTime
+			config.DeliverPolicy, config.OptStartSeq, config.OptStartTime = old.Config.DeliverPolicy, old.Config.OptStartSeq, old.Config.OptStartTime
 		}
 	}
 	if request.Pedantic {

@@ -86,8 +86,8 @@ func (s *stream) checkConsumerLimits(limits api.ConsumerLimits) *api.Error {
 	}
 	var names []string
 	for _, c := range s.consumers.inOrder {
-		if api.Exceeds(c.config.InactiveThreshold, limits.InactiveThreshold) || api.Exceeds(c.config.MaxAckPending, limits.MaxAckPending) {
-			names = append(names, c.name)
+		if api.Exceeds(c.Config.InactiveThreshold, limits.InactiveThreshold) || api.Exceeds(c.Config.MaxAckPending, limits.MaxAckPending) {
+			names = append(names, c.Name)
 		}
 	}
 	if len(names) > 0 {

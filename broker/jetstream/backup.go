@@ -11,18 +11,19 @@ import (
 	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/consumer"
 	"vigil/broker/jetstream/internal/output"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
 
 // backup sends the archive of a stream to a client, in chunks. The archive has the messages and
-// consumers as they were at the time of the request, see consumerBackup.
+// consumers as they were at the time of the request, see Export.
 type backup struct {
 	transfer
 	stream *stream
 	// The archive does not have these consumers yet, nor the view's messages from nextSeq to lastSeq.
-	consumers        []consumerBackup
+	consumers        []consumer.Export
 	view             *store.View
 	nextSeq, lastSeq uint64
 	writer           *archive.Writer
@@ -96,12 +97,12 @@ func (e *engine) streamSnapshot(r *api.Request) (any, *api.Error) {
 // backup has the exact deliveries and deadlines.
 func (b *backup) addConsumers() {
 	listed := b.stream.consumers.listed()
-	b.consumers = make([]consumerBackup, len(listed))
+	b.consumers = make([]consumer.Export, len(listed))
 	for i, c := range listed {
-		b.consumers[i] = c.newBackup(c.created)
+		b.consumers[i] = c.BeginExport(c.created)
 	}
 	for i, budget := 0, b.stream.meter.Step(); i < len(b.consumers) && !budget.Spent(); i++ {
-		b.consumers[i].collect(budget)
+		b.consumers[i].Collect(budget)
 	}
 }
 
@@ -155,8 +156,8 @@ func (b *backup) sendChunks() {
 // write adds a part of a consumer, or some messages, to the archive.
 func (b *backup) write() error {
 	if len(b.consumers) > 0 {
-		if b.consumers[0].write(b.writer, b.engine.meter.Step()) {
-			b.consumers[0], b.consumers = consumerBackup{}, b.consumers[1:]
+		if b.consumers[0].Write(b.writer, b.engine.meter.Step()) {
+			b.consumers[0], b.consumers = consumer.Export{}, b.consumers[1:]
 		}
 		return nil
 	}

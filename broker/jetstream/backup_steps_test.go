@@ -15,9 +15,9 @@ func TestBackupEncodesConsumersInSteps(t *testing.T) {
 		t.Errorf("the request needs %d allocations for %d consumers", allocs, n)
 	}
 	for _, c := range r.engine.streams["S"].consumers.byName {
-		changed := c.config
+		changed := c.Config
 		changed.Description = "after"
-		c.configure(changed)
+		c.Configure(changed)
 		c.takeAll()
 	}
 	var content []byte
@@ -31,8 +31,8 @@ func TestBackupEncodesConsumersInSteps(t *testing.T) {
 	}
 	restored := r.engine.streams["B"].consumers.byName
 	for name, c := range restored {
-		if c.config.Description != "before" || c.describe().Delivered.Stream != 0 || c.numPending() != 2 {
-			t.Fatalf("%s has the description %q, the position %v and %d pending messages", name, c.config.Description, c.describe().Delivered, c.numPending())
+		if c.Config.Description != "before" || c.Describe().Delivered.Stream != 0 || c.numPending() != 2 {
+			t.Fatalf("%s has the description %q, the position %v and %d pending messages", name, c.Config.Description, c.Describe().Delivered, c.numPending())
 		}
 	}
 	if len(restored) != n {

@@ -5,6 +5,7 @@ package jetstream
 import (
 	"strings"
 
+	"vigil/broker/jetstream/internal/consumer"
 	"vigil/internal/wire"
 )
 
@@ -17,7 +18,7 @@ func (e *engine) handleFlowControl(op *wire.Op) {
 	e.scheduler.QueueOf(names[0]).HandleInTurn(op, func(op *wire.Op) {
 		if s := e.streams[names[0]]; s != nil && s.consumers.byName[names[1]] != nil {
 			c := s.consumers.byName[names[1]]
-			c.handleFlowControl(string(op.Subject), op.Header())
+			c.HandleFlowControl(string(op.Subject), op.Header())
 			c.saveChanges()
 			c.wake()
 		}
@@ -27,37 +28,37 @@ func (e *engine) handleFlowControl(op *wire.Op) {
 // handleAck handles a message to an ack subject. That is an ack from a client, or a "no responders"
 // status from the broker. The status means that a delivered message reached no subscriber.
 func (e *engine) handleAck(op *wire.Op) {
-	a, ok := parseAck(op.Subject)
+	a, ok := consumer.ParseAck(op.Subject)
 	if !ok {
 		return
 	}
-	s := e.streams[string(a.stream)]
+	s := e.streams[string(a.Stream)]
 	if s != nil && s.queue.IsOpen() { // the usual case, which allocates nothing
 		s.queue.Begin()
 		e.applyAck(s, &a, op)
 		s.queue.End()
 		return
 	}
-	e.scheduler.QueueOf(string(a.stream)).HandleInTurn(op, func(op *wire.Op) {
-		a, _ := parseAck(op.Subject)
-		e.applyAck(e.streams[string(a.stream)], &a, op)
+	e.scheduler.QueueOf(string(a.Stream)).HandleInTurn(op, func(op *wire.Op) {
+		a, _ := consumer.ParseAck(op.Subject)
+		e.applyAck(e.streams[string(a.Stream)], &a, op)
 	})
 }
 
 // applyAck does the work of handleAck. s is nil if the stream does not exist.
-func (e *engine) applyAck(s *stream, a *ackSubject, op *wire.Op) {
+func (e *engine) applyAck(s *stream, a *consumer.AckSubject, op *wire.Op) {
 	var c *streamConsumer
 	if s != nil && !s.isUnreadable() {
-		c = s.consumers.byName[string(a.consumer)]
+		c = s.consumers.byName[string(a.Consumer)]
 	}
 	switch {
 	case c != nil && isNoResponders(op):
-		c.handleNoResponders(a)
-	case c == nil || !c.config.HasAcks():
+		c.HandleNoResponders(a)
+	case c == nil || !c.Config.HasAcks():
 		e.noResponders(op.Reply)
 		return
 	default:
-		c.handleAck(a, op.Reply, op.Payload())
+		c.HandleAck(a, op.Reply, op.Payload())
 	}
 	c.saveChanges()
 	c.wake()

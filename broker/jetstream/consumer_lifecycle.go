@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/consumer"
 	"vigil/broker/jetstream/internal/tasks"
 )
 
@@ -21,12 +22,12 @@ func (s *stream) addConsumer(saved storedConsumer) *streamConsumer {
 
 // newConsumer returns a consumer that the stream does not serve yet.
 func (s *stream) newConsumer(config api.ConsumerConfig, created time.Time) *streamConsumer {
-	return &streamConsumer{consumer: newConsumer(&s.consumerEnv, config), stream: s, created: created}
+	return &streamConsumer{State: consumer.New(&s.consumerEnv, config), stream: s, created: created}
 }
 
 // serveConsumer makes the stream deliver messages to a consumer, and handle its acks.
 func (s *stream) serveConsumer(c *streamConsumer) {
-	c.open()
+	c.Open()
 	c.timer = tasks.Timer{At: s.clock.Now, Run: c.run, Owner: s.config.Name}
 	s.consumers.add(c)
 	s.engine.subscribeAcks(c)
@@ -34,11 +35,11 @@ func (s *stream) serveConsumer(c *streamConsumer) {
 }
 
 // createConsumer creates a new consumer, and stores it unless it is only in memory. A task counts its pending messages.
-func (s *stream) createConsumer(config api.ConsumerConfig, start *consumerStart) *streamConsumer {
+func (s *stream) createConsumer(config api.ConsumerConfig, start *consumer.Start) *streamConsumer {
 	c := s.newConsumer(config, s.clock.Date())
 	s.serveConsumer(c)
-	c.startAt(start)
-	c.addToStore(c.encodeConfig())
+	c.StartAt(start)
+	c.AddToStore(c.encodeConfig())
 	c.count()
 	return c
 }
@@ -46,36 +47,36 @@ func (s *stream) createConsumer(config api.ConsumerConfig, start *consumerStart)
 // adviseCreated publishes the advisories about a consumer that a client has created.
 func (c *streamConsumer) adviseCreated() {
 	c.adviseAction("CREATED", "create")
-	if c.config.PauseRemaining(c.stream.clock.Wall()) > 0 {
-		c.pause(c.config.PauseUntil)
+	if c.Config.PauseRemaining(c.stream.clock.Wall()) > 0 {
+		c.Pause(c.Config.PauseUntil)
 	}
 }
 
 // update sets a configuration that has passed its own checks.
 func (c *streamConsumer) update(config api.ConsumerConfig) *api.Error {
-	if c.config.Equal(&config) {
+	if c.Config.Equal(&config) {
 		return nil
 	}
-	if err := c.checkUpdate(&config); err != nil {
+	if err := c.CheckUpdate(&config); err != nil {
 		return err
 	}
-	old := c.config
-	if slices.Equal(c.filter, config.Filter()) {
-		c.configure(config)
+	old := c.Config
+	if slices.Equal(c.Filter, config.Filter()) {
+		c.Configure(config)
 	} else {
 		needed := c.neededMessages()
 		c.stream.consumers.refilter(c, config)
 		c.count()
 		c.stream.deleteUnneeded(needed)
 	}
-	c.saveConfig(c.encodeConfig())
-	c.finishUpdate(&old)
+	c.SaveConfig(c.encodeConfig())
+	c.FinishUpdate(&old)
 	c.wake()
 	return nil
 }
 
 func (c *streamConsumer) encodeConfig() []byte {
-	return api.Encode(storedConsumer{storedConfig[api.ConsumerConfig]{c.config, c.created}, c.refiltered})
+	return api.Encode(storedConsumer{storedConfig[api.ConsumerConfig]{c.Config, c.created}, c.refiltered})
 }
 
 const consumerDeleted = "409 Consumer Deleted"
@@ -83,11 +84,11 @@ const consumerDeleted = "409 Consumer Deleted"
 // resetTo adds tasks that make the consumer start again at seq, or after its ack floor if seq is 0. It returns the
 // sequence of the start.
 func (c *streamConsumer) resetTo(seq uint64) uint64 {
-	s, reset := c.stream, c.newReset(seq)
-	s.then(reset.step)
+	s, reset := c.stream, c.NewReset(seq)
+	s.then(reset.Step)
 	s.then(tasks.Once(func() {
 		needed := c.neededMessages()
-		skipsMessages := reset.apply()
+		skipsMessages := reset.Apply()
 		c.saveChanges()
 		c.wake()
 		c.count()
@@ -95,7 +96,7 @@ func (c *streamConsumer) resetTo(seq uint64) uint64 {
 			s.deleteUnneeded(needed)
 		}
 	}))
-	return reset.seq
+	return reset.Seq
 }
 
 // remove removes the consumer, and the messages that were kept only for it.
@@ -103,8 +104,8 @@ func (c *streamConsumer) remove() {
 	s, needed := c.stream, c.neededMessages()
 	c.close()
 	s.consumers.remove(c)
-	if c.isStored() {
-		s.stored.RemoveConsumer(c.name)
+	if c.IsStored() {
+		s.stored.RemoveConsumer(c.Name)
 	}
 	s.deleteUnneeded(needed)
 	c.adviseAction("DELETED", "delete")
@@ -112,7 +113,7 @@ func (c *streamConsumer) remove() {
 
 // close ends the pull requests of a consumer that is deleted, and stops its timer and its subscriptions.
 func (c *streamConsumer) close() {
-	c.endRequests(consumerDeleted)
+	c.EndRequests(consumerDeleted)
 	c.stream.scheduler.Remove(&c.timer)
 	c.stream.engine.unsubscribeAcks(c)
 }
@@ -120,5 +121,5 @@ func (c *streamConsumer) close() {
 // adviseAction publishes the advisory that the consumer was created or deleted.
 func (c *streamConsumer) adviseAction(event, action string) {
 	stream := c.stream.config.Name
-	c.stream.engine.advise(api.AdvisoryPrefix+"CONSUMER."+event+"."+stream+"."+c.name, "advisory.v1.consumer_action", map[string]any{"stream": stream, "consumer": c.name, "action": action})
+	c.stream.engine.advise(api.AdvisoryPrefix+"CONSUMER."+event+"."+stream+"."+c.Name, "advisory.v1.consumer_action", map[string]any{"stream": stream, "consumer": c.Name, "action": action})
 }

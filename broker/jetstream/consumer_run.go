@@ -6,12 +6,13 @@ import (
 	"math"
 	"time"
 
+	"vigil/broker/jetstream/internal/consumer"
 	"vigil/broker/jetstream/internal/tasks"
 )
 
 // streamConsumer is a consumer with its stream and its timer.
 type streamConsumer struct {
-	consumer
+	consumer.State
 	stream  *stream
 	created time.Time
 	timer   tasks.Timer
@@ -28,8 +29,8 @@ func (c *streamConsumer) wake() { c.stream.scheduler.SetBy(&c.timer, c.stream.cl
 // saveChanges stages the consumer's changes in the store. It also deletes the messages that are no longer needed after
 // these changes.
 func (c *streamConsumer) saveChanges() {
-	c.save()
-	if finished := c.takeFinished(); len(finished) > 0 {
+	c.Save()
+	if finished := c.TakeFinished(); len(finished) > 0 {
 		c.stream.deleteFinished(finished)
 	}
 }
@@ -42,7 +43,7 @@ func (c *streamConsumer) run() (next int64) {
 		r.wake()
 		return math.MaxInt64
 	}
-	inactive := c.isInactive()
+	inactive := c.IsInactive()
 	switch {
 	case inactive && s.queue.InputsWaiting() > 0 && !c.spared: // a pull request may be among the waiting input
 		c.spared = true
@@ -54,21 +55,21 @@ func (c *streamConsumer) run() (next int64) {
 	c.spared = false
 	narrowed := s.consumers.narrow(c)
 	if narrowed {
-		c.saveConfig(c.encodeConfig())
+		c.SaveConfig(c.encodeConfig())
 	}
-	next = c.deliverPending()
+	next = c.DeliverPending()
 	c.saveChanges()
 	return next
 }
 
 // consumerTask returns a task that calls step for a consumer, and stores its changes. record can be nil.
-func (s *stream) consumerTask(name string, record *tasks.Record, step func(*consumer) (done bool)) tasks.Task {
+func (s *stream) consumerTask(name string, record *tasks.Record, step func(*consumer.State) (done bool)) tasks.Task {
 	return tasks.Task{Stream: s, Record: record, Step: func() bool {
 		c := s.consumers.byName[name]
 		if c == nil { // it was only in memory, and the broker was restarted
 			return true
 		}
-		done := step(&c.consumer)
+		done := step(&c.State)
 		c.saveChanges()
 		c.wake()
 		return done
@@ -76,4 +77,4 @@ func (s *stream) consumerTask(name string, record *tasks.Record, step func(*cons
 }
 
 // count adds a task that sets pending to the running operation.
-func (c *streamConsumer) count() { c.stream.then(c.newCount()) }
+func (c *streamConsumer) count() { c.stream.then(c.NewCount()) }

@@ -330,7 +330,7 @@ func TestStreamStoresDeliveries(t *testing.T) {
 	}
 	r.api("STREAM.DELETE.COPY", "")
 	r.publish("three")
-	if n := r.engine.streams["S"].consumers.byName["c"].describe().Delivered.Stream; n != 2 {
+	if n := r.engine.streams["S"].consumers.byName["c"].Describe().Delivered.Stream; n != 2 {
 		t.Errorf("delivered up to %d without a subscriber, want 2", n)
 	}
 }

@@ -55,14 +55,14 @@ func (p *firstCount) step() (done bool) {
 // visit continues with the messages that a consumer holds. It then adds the later ones, if that needs little work.
 func (p *firstCount) visit(c *streamConsumer, budget store.Budget) {
 	if p.countHeld == nil {
-		p.countHeld = c.newHeldCount()
+		p.countHeld = c.NewHeldCount()
 	}
 	if !p.countHeld(budget) {
 		return
 	}
-	if !c.countRestQuickly() {
+	if !c.CountRestQuickly() {
 		p.slow = append(p.slow, c)
-		p.perFilter[fmt.Sprint(c.filter)]++
+		p.perFilter[fmt.Sprint(c.Filter)]++
 	}
 	p.unvisited, p.countHeld = p.unvisited[1:], nil
 	if len(p.unvisited) == 0 {
@@ -73,13 +73,13 @@ func (p *firstCount) visit(c *streamConsumer, budget store.Budget) {
 // countSlow continues the count of a slow consumer, or leaves it to countShared.
 func (p *firstCount) countSlow(c *streamConsumer, budget store.Budget) {
 	// The store remembers its counts for a few filters, so a count for each of their consumers costs little.
-	hasRareFilter := len(p.perFilter) > fewConsumers && p.perFilter[fmt.Sprint(c.filter)] <= fewConsumers
+	hasRareFilter := len(p.perFilter) > fewConsumers && p.perFilter[fmt.Sprint(c.Filter)] <= fewConsumers
 	if hasRareFilter {
 		p.shared.add(c)
-		p.next, p.slow = min(p.next, c.next()), p.slow[1:]
+		p.next, p.slow = min(p.next, c.Next()), p.slow[1:]
 		return
 	}
-	done := c.countRest(budget)
+	done := c.CountRest(budget)
 	if done {
 		p.slow = p.slow[1:]
 	}
@@ -94,7 +94,7 @@ func (p *firstCount) countShared(budget store.Budget) {
 	}
 	for c := range p.shared.candidates(m.Subject) {
 		p.stream.meter.Add(1)
-		c.countMessage(m.Seq, m.Subject)
+		c.CountMessage(m.Seq, m.Subject)
 	}
 }
 

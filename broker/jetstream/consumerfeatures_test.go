@@ -30,19 +30,19 @@ func (r *testEngine) expectParts(why, output string, parts ...string) {
 // state returns the consumer c.
 func (r *testEngine) state() *streamConsumer { return r.engine.streams["S"].consumers.byName["c"] }
 
-func (c *streamConsumer) numUnacked() int { return new(c.held().unacked).Len() }
+func (c *streamConsumer) numUnacked() int { return new(c.Held().Unacked).Len() }
 
-func (c *streamConsumer) numExhausted() int { return new(c.held().exhausted).Len() }
+func (c *streamConsumer) numExhausted() int { return new(c.Held().Exhausted).Len() }
 
 // numPending returns num_pending. Unlike describe, it does not count as a use of the consumer.
-func (c *streamConsumer) numPending() uint64 { return c.lag() - uint64(c.numUnacked()) }
+func (c *streamConsumer) numPending() uint64 { return c.Lag() - uint64(c.numUnacked()) }
 
 // takeAll delivers and acks all messages, without a client. The stream does not delete them.
 func (c *streamConsumer) takeAll() {
-	for m, _ := c.peek(store.Budget{}); m != nil; m, _ = c.peek(store.Budget{}) {
-		c.take(m)
+	for m, _ := c.Peek(store.Budget{}); m != nil; m, _ = c.Peek(store.Budget{}) {
+		c.Take(m)
 	}
-	c.takeFinished()
+	c.TakeFinished()
 }
 
 func TestPauseEnds(t *testing.T) {
@@ -126,7 +126,7 @@ func TestPinnedClient(t *testing.T) {
 	r.expect("another ID", r.pull("X", `{"group":"g","id":"x"}`), "X: 423 Nats-Pin-Id mismatch")
 
 	r.advance(9 * time.Second)
-	r.pull("D", `{"group":"g","expires":1000,"id":"`+r.state().describe().PriorityGroups[0].PinID+`"}`) // A has reconnected as D
+	r.pull("D", `{"group":"g","expires":1000,"id":"`+r.state().Describe().PriorityGroups[0].PinID+`"}`) // A has reconnected as D
 	r.engine.clientDied('A')
 	r.run()
 	r.expect("the request has renewed the pin", r.advance(9*time.Second), "D: 408 Request Timeout")

@@ -33,11 +33,11 @@ type selection struct {
 // isFirst reports whether this is the first filter of its consumer that matches a subject. If
 // several filters match, candidates uses only the first one, so that it returns the consumer once.
 func (f selection) isFirst(s []byte) bool {
-	if f.pattern == ">" && (len(f.consumer.filter) == 0 || f.consumer.refiltered) {
+	if f.pattern == ">" && (len(f.consumer.Filter) == 0 || f.consumer.refiltered) {
 		return true
 	}
-	i := slices.IndexFunc(f.consumer.filter, func(pattern string) bool { return pattern == string(s) || subject.Match(pattern, s) })
-	return i >= 0 && f.consumer.filter[i] == f.pattern
+	i := slices.IndexFunc(f.consumer.Filter, func(pattern string) bool { return pattern == string(s) || subject.Match(pattern, s) })
+	return i >= 0 && f.consumer.Filter[i] == f.pattern
 }
 
 // fewConsumers is the number of consumers up to which a loop over all of them is faster than a
@@ -52,14 +52,14 @@ func newConsumerIndex(meter *store.Meter) consumerIndex {
 }
 
 func (x *consumerIndex) add(c *streamConsumer) {
-	x.byName[c.name] = c
+	x.byName[c.Name] = c
 	x.inOrder = slices.Insert(x.inOrder, x.position(c), c)
 	x.count(c, 1)
 	x.index(c)
 }
 
 func (x *consumerIndex) remove(c *streamConsumer) {
-	delete(x.byName, c.name)
+	delete(x.byName, c.Name)
 	i := x.position(c)
 	x.inOrder = slices.Delete(x.inOrder, i, i+1)
 	x.count(c, -1)
@@ -68,15 +68,15 @@ func (x *consumerIndex) remove(c *streamConsumer) {
 
 // position returns the index at which a consumer is in inOrder, or must be inserted.
 func (x *consumerIndex) position(c *streamConsumer) int {
-	i, _ := slices.BinarySearchFunc(x.inOrder, c.name, func(other *streamConsumer, name string) int { return strings.Compare(other.name, name) })
+	i, _ := slices.BinarySearchFunc(x.inOrder, c.Name, func(other *streamConsumer, name string) int { return strings.Compare(other.Name, name) })
 	return i
 }
 
 func (x *consumerIndex) count(c *streamConsumer, n int) {
-	if c.config.Direct {
+	if c.Config.Direct {
 		x.direct += n
 	}
-	if c.config.IsForSourcing() {
+	if c.Config.IsForSourcing() {
 		x.forSourcing += n
 	}
 }
@@ -84,7 +84,7 @@ func (x *consumerIndex) count(c *streamConsumer, n int) {
 // listed returns the consumers that clients can list, sorted by name. These are all but the direct ones.
 func (x *consumerIndex) listed() []*streamConsumer {
 	x.meter.Add(len(x.inOrder) / visitsPerWork)
-	return slices.DeleteFunc(slices.Clone(x.inOrder), func(c *streamConsumer) bool { return c.config.Direct })
+	return slices.DeleteFunc(slices.Clone(x.inOrder), func(c *streamConsumer) bool { return c.Config.Direct })
 }
 
 // numListed returns the length of listed.
@@ -106,24 +106,24 @@ func (x *consumerIndex) unindex(c *streamConsumer) {
 // were changed can still have unacked messages that match only the old ones. So it is indexed like
 // a consumer without filters, and candidates finds it for every subject.
 func (c *streamConsumer) selections() []string {
-	if len(c.filter) == 0 || c.refiltered {
+	if len(c.Filter) == 0 || c.refiltered {
 		return []string{">"}
 	}
-	return c.filter
+	return c.Filter
 }
 
 // refilter sets a new configuration that has other filters.
 func (x *consumerIndex) refilter(c *streamConsumer, config api.ConsumerConfig) {
 	x.unindex(c)
-	c.configure(config)
-	c.refiltered = c.holdsMessages()
+	c.Configure(config)
+	c.refiltered = c.HoldsMessages()
 	x.index(c)
 }
 
 // narrow indexes a consumer by its changed filters, as soon as it has no messages from before the change. It returns
 // true at that moment.
 func (x *consumerIndex) narrow(c *streamConsumer) bool {
-	if !c.refiltered || c.holdsMessages() {
+	if !c.refiltered || c.HoldsMessages() {
 		return false
 	}
 	x.unindex(c)

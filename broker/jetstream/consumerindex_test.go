@@ -9,6 +9,7 @@ import (
 
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/consumer"
 )
 
 // Each consumer that selects a subject is found once, even after its filters were changed.
@@ -26,7 +27,7 @@ func TestConsumersOfASubject(t *testing.T) {
 	}
 	r := newTestEngine(t)
 	r.publish("one")
-	ack, _ := parseAck([]byte("$JS.ACK.S.c.1.1.1.1.0"))
+	ack, _ := consumer.ParseAck([]byte("$JS.ACK.S.c.1.1.1.1.0"))
 	s, all := r.engine.streams["S"], newConsumerIndex(new(store.Meter))
 	for round := range 2000 {
 		name := fmt.Sprint(rng.IntN(40))
@@ -36,24 +37,24 @@ func TestConsumersOfASubject(t *testing.T) {
 		case rng.IntN(2) == 0:
 			all.remove(m)
 		case m.refiltered:
-			m.streamPurged(true, true)
+			m.StreamPurged(true, true)
 			all.narrow(m)
 		default:
 			if rng.IntN(2) == 0 { // the consumer gets a message that it must hold
 				first, _ := s.stored.Get(1)
-				m.take(&first)
-				m.handleNoResponders(&ack)
+				m.Take(&first)
+				m.HandleNoResponders(&ack)
 			}
 			all.refilter(m, config(name))
 		}
 		subject := []byte(token("a", "b") + "." + token("a", "b") + token("", ".c"))
 		found := make(map[string]int)
 		for m := range all.candidates(subject) {
-			found[m.name]++
+			found[m.Name]++
 		}
 		for name, m := range all.byName {
-			if n := found[name]; n > 1 || n == 0 && m.filter.Matches(subject) {
-				t.Fatalf("round %d: consumer %v is found %d times for %s", round, m.filter, n, subject)
+			if n := found[name]; n > 1 || n == 0 && m.Filter.Matches(subject) {
+				t.Fatalf("round %d: consumer %v is found %d times for %s", round, m.Filter, n, subject)
 			}
 		}
 	}

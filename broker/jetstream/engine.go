@@ -13,6 +13,7 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/consumer"
 	"vigil/broker/jetstream/internal/tasks"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
@@ -98,7 +99,7 @@ type engine struct {
 	suspendErr      *api.Error
 	unreadable      map[string]*stream // stopped until the broker is restarted, see unreadable.go
 	scratch         []byte             // buffer for the ack of a publisher, for reuse
-	consumerBuffers consumerBuffers
+	consumerBuffers consumer.Buffers
 	// requests and errors count the requests to the API, and those that failed.
 	requests, errors uint64
 	// flushed is set after stop, when the broker has read all output.
@@ -162,7 +163,7 @@ func (e *engine) stop() {
 	e.scheduler.Stop()
 	for _, s := range e.streams {
 		for _, c := range s.consumers.byName {
-			c.endRequests("409 Server Shutdown")
+			c.EndRequests("409 Server Shutdown")
 		}
 	}
 	e.out.Data = append(e.out.Data, wire.PingLine...)
@@ -265,6 +266,6 @@ func (e *engine) hasStream(name string) bool {
 // runTimers runs the timers that are due, and returns the time of the next one.
 func (e *engine) runTimers() (next int64) {
 	next = e.scheduler.RunTimers()
-	e.consumerBuffers.release()
+	e.consumerBuffers.Release()
 	return next
 }

@@ -40,7 +40,7 @@ func (e *engine) serveStream(s *stream) {
 	config := &s.config
 	s.queue = e.scheduler.QueueOf(config.Name)
 	s.queue.Claim()
-	s.consumerEnv.queue = s.queue
+	s.consumerEnv.Queue = s.queue
 	if old := e.suspended[config.Name]; old != nil { // the store was opened again: the stream still has its subscriptions
 		s.sids = old.sids
 		for _, sid := range s.sids {
@@ -149,9 +149,9 @@ func (e *engine) unsubscribe(s *stream, kept []string) {
 // subscribeAcks subscribes to a consumer's subjects for acks and flow control. One subscription to $JS.ACK.>
 // would not do for a leaf node: it would receive the acks for the hub's consumers, too.
 func (e *engine) subscribeAcks(c *streamConsumer) {
-	names := c.stream.config.Name + "." + c.name
+	names := c.stream.config.Name + "." + c.Name
 	e.out.Data = wire.AppendSub(e.out.Data, "$JS.ACK."+names+".>", "", consumerSID(sidAck, c))
-	if c.config.FlowControl {
+	if c.Config.FlowControl {
 		e.out.Data = wire.AppendSub(e.out.Data, "$JS.FC."+names+".>", "", consumerSID(sidFlowControl, c))
 	}
 }
@@ -159,7 +159,7 @@ func (e *engine) subscribeAcks(c *streamConsumer) {
 // unsubscribeAcks undoes subscribeAcks.
 func (e *engine) unsubscribeAcks(c *streamConsumer) {
 	e.out.Data = wire.AppendUnsub(e.out.Data, consumerSID(sidAck, c), 0)
-	if c.config.FlowControl {
+	if c.Config.FlowControl {
 		e.out.Data = wire.AppendUnsub(e.out.Data, consumerSID(sidFlowControl, c), 0)
 	}
 }
@@ -167,5 +167,5 @@ func (e *engine) unsubscribeAcks(c *streamConsumer) {
 // consumerSID returns the ID of a consumer's subscription. It has no colon, which marks the subscription of a
 // stream. A slash replaces it, because names contain none.
 func consumerSID(prefix string, c *streamConsumer) string {
-	return strings.ReplaceAll(prefix+"."+c.stream.config.Name+"."+c.name, ":", "/")
+	return strings.ReplaceAll(prefix+"."+c.stream.config.Name+"."+c.Name, ":", "/")
 }

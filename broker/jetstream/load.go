@@ -44,7 +44,7 @@ func (e *engine) restore(from *store.Store) {
 			}
 			saved.Config.ApplyLimits(&e.limits)
 			c := s.addConsumer(saved)
-			c.load(stored)
+			c.Load(stored)
 			c.wake()
 		}
 		if s.stopped {

@@ -61,7 +61,7 @@ func TestFirstCountWithWaitingInput(t *testing.T) {
 	r.addConsumers(consumers, fmt.Sprintf(`"filter_subject":"s.%%d","deliver_policy":"by_start_sequence","opt_start_seq":%d`, messages/3))
 	changed := r.engine.streams["S"].consumers.byName["c1"] // as if its filter was changed while it had unacked messages
 	changed.refiltered = true
-	changed.saveConfig(changed.encodeConfig())
+	changed.SaveConfig(changed.encodeConfig())
 	crash()
 	s := r.engine.streams["S"]
 	if s.queue.IsIdle() {
@@ -80,7 +80,7 @@ func TestFirstCountWithWaitingInput(t *testing.T) {
 	}
 	r.run()
 	for name, c := range s.consumers.byName {
-		if want := s.stored.Count(c.next(), c.filter); c.numPending() != want {
+		if want := s.stored.Count(c.Next(), c.Filter); c.numPending() != want {
 			t.Errorf("%s has %d pending messages, want %d", name, c.numPending(), want)
 		}
 	}
@@ -101,7 +101,7 @@ func TestManyStaleClients(t *testing.T) {
 	}
 	queued := func() (n int) {
 		for _, c := range r.engine.streams["S"].consumers.byName {
-			if again, _ := c.peek(store.Budget{}); again != nil {
+			if again, _ := c.Peek(store.Budget{}); again != nil {
 				n++
 			}
 		}
@@ -153,14 +153,14 @@ func TestPurgeWakesInSteps(t *testing.T) {
 	r.addConsumers(store.Millisecond/notifyWork+2, `"filter_subject":"s.%d"`)
 	all := slices.Clone(r.engine.streams["S"].consumers.inOrder)
 	last := all[len(all)-1]
-	r.send("1:S", "s."+last.name[1:], "", "")
-	r.send(sidAPI, api.Prefix+"CONSUMER.MSG.NEXT.S."+last.name, "inbox", "1")
+	r.send("1:S", "s."+last.Name[1:], "", "")
+	r.send(sidAPI, api.Prefix+"CONSUMER.MSG.NEXT.S."+last.Name, "inbox", "1")
 	r.engine.handleOp(opOf("STREAM.PURGE.S", ""))
 	if last.numUnacked() != 1 || last.timer.At <= r.engine.clock.Now {
 		t.Error("one step has updated or woken the last consumer")
 	}
-	r.engine.handleOp(opOf("CONSUMER.DELETE.S."+all[len(all)-2].name, ""))
-	r.engine.handleOp(opOf("CONSUMER.INFO.S."+last.name, ""))
+	r.engine.handleOp(opOf("CONSUMER.DELETE.S."+all[len(all)-2].Name, ""))
+	r.engine.handleOp(opOf("CONSUMER.INFO.S."+last.Name, ""))
 	answers := sentTo("api", r.run())
 	if len(answers) != 3 || !strings.Contains(answers[2], `"num_ack_pending":0,`) {
 		t.Errorf("%q, want a consumer without unacked messages in the last answer", answers)

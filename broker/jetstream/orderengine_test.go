@@ -211,17 +211,17 @@ func (d *diskEngine) describe() (lines []string) {
 		}
 		for _, c := range s.consumers.inOrder {
 			var pending []uint64
-			held, info := c.held(), c.describe()
+			held, info := c.Held(), c.Describe()
 			for _, m := range messages {
-				if slices.Contains(held.selected, m.Seq) || m.Seq >= c.next() && c.filter.Matches(m.Subject) {
+				if slices.Contains(held.Selected, m.Seq) || m.Seq >= c.Next() && c.Filter.Matches(m.Subject) {
 					pending = append(pending, m.Seq)
 				}
 			}
 			if info.Pending != uint64(len(pending)) {
-				d.t.Errorf("%s/%s: num_pending is %d, but these messages are pending: %v", name, c.name, info.Pending, pending)
+				d.t.Errorf("%s/%s: num_pending is %d, but these messages are pending: %v", name, c.Name, info.Pending, pending)
 			}
-			lines = append(lines, fmt.Sprintf("%s/%s: filter %v, delivered %v, next %d, pending %v, unacked %v, exhausted %v", name, c.name, c.filter,
-				[]uint64{info.Delivered.Consumer, info.Delivered.Stream}, c.next(), pending, slices.Collect(held.unacked.All()), slices.Collect(held.exhausted.All())))
+			lines = append(lines, fmt.Sprintf("%s/%s: filter %v, delivered %v, next %d, pending %v, unacked %v, exhausted %v", name, c.Name, c.Filter,
+				[]uint64{info.Delivered.Consumer, info.Delivered.Stream}, c.Next(), pending, slices.Collect(held.Unacked.All()), slices.Collect(held.Exhausted.All())))
 		}
 		for _, record := range s.stored.Consumers() {
 			if strings.HasPrefix(record, "*task ") {

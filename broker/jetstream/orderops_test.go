@@ -187,7 +187,7 @@ func (g *opGenerator) useConsumer() {
 		if g.withRedeliveries {
 			answer = pickOne(g, "+ACK", "+ACK", "+ACK", "-NAK", "+TERM")
 		}
-		seqs := append(slices.Collect(new(c.held().unacked).All()), g.seq())
+		seqs := append(slices.Collect(new(c.Held().Unacked).All()), g.seq())
 		g.add(fmt.Sprintf("$JS.ACK.S.%s.1.%d.1.1.0", name, pickOne(g, seqs...)), "", answer)
 	}
 }
@@ -209,7 +209,7 @@ func (g *opGenerator) putConsumer(name string, existing *streamConsumer) {
 		config.AckPolicy, config.DeliverPolicy, config.OptStartSeq, config.OptStartTime = api.AckExplicit, api.DeliverAll, 0, nil
 	}
 	if existing != nil {
-		config = existing.config
+		config = existing.Config
 	}
 	config.FilterSubject = g.filter()
 	g.request("CONSUMER.CREATE.S."+name, `{"stream_name":"S","config":%s}`, api.Encode(config))

@@ -51,8 +51,8 @@ func (s *stream) checkFiltersAreFree(f store.Filter, existing *streamConsumer) *
 	candidates := make(map[string]bool)
 	for _, pattern := range f {
 		subject.SearchOverlapping(&s.consumers.byFilter, pattern, &count, func(found selection) {
-			if c := found.consumer; c != existing && !c.config.IsForSourcing() {
-				candidates[c.name] = true
+			if c := found.consumer; c != existing && !c.Config.IsForSourcing() {
+				candidates[c.Name] = true
 			}
 		})
 	}
@@ -61,7 +61,7 @@ func (s *stream) checkFiltersAreFree(f store.Filter, existing *streamConsumer) *
 	}
 	own := api.NewPatternList(f, &count)
 	for _, name := range slices.Sorted(maps.Keys(candidates)) {
-		if other := s.consumers.byName[name].filter; len(other) == 0 || own.OverlapsAny(other) {
+		if other := s.consumers.byName[name].Filter; len(other) == 0 || own.OverlapsAny(other) {
 			return errOverlap
 		}
 	}

@@ -168,7 +168,7 @@ func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
 		s.stored.Append(stored, msg.subject, msg.header, msg.payload)
 		s.usageChanged()
 		for c := range s.consumers.candidates(msg.subject) {
-			wake := c.messageStored(m.Seq, msg.subject)
+			wake := c.MessageStored(m.Seq, msg.subject)
 			if wake {
 				c.wake()
 			}
@@ -226,7 +226,7 @@ func (s *stream) keeps(subject []byte) bool {
 		return true
 	}
 	for c := range s.consumers.candidates(subject) {
-		if c.filter.Matches(subject) {
+		if c.Filter.Matches(subject) {
 			return true
 		}
 	}

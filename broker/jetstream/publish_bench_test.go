@@ -82,7 +82,7 @@ func BenchmarkDeliver(b *testing.B) {
 			e.handleOp(pull)
 			e.clock.Now++
 			e.runTimers()
-			if n := r.state().describe().Delivered.Consumer; n != uint64(i%stored+batch) {
+			if n := r.state().Describe().Delivered.Consumer; n != uint64(i%stored+batch) {
 				b.Fatalf("%d messages were delivered, want %d", n, i%stored+batch)
 			}
 			e.out.Data = e.out.Data[:0]

@@ -131,7 +131,7 @@ func (p *purge) notify(budget store.Budget) (done bool) {
 	for len(p.unnotified) > 0 {
 		c := p.unnotified[0]
 		p.unnotified = p.unnotified[1:]
-		c.streamPurged(p.overlaps(c.filter), p.clearsStream())
+		c.StreamPurged(p.overlaps(c.Filter), p.clearsStream())
 		c.saveChanges()
 		c.wake()
 		p.stream.meter.Add(notifyWork)

@@ -82,7 +82,7 @@ func TestAckBesideManyConsumers(t *testing.T) {
 	r.consumer(`"ack_policy":"all"`)
 	deliveries := r.pull("inbox", fmt.Sprint(deletedPerStep))
 	for _, c := range s.consumers.inOrder {
-		if c.name != "c" {
+		if c.Name != "c" {
 			c.takeAll()
 		}
 	}
@@ -174,7 +174,7 @@ func TestSkippedMessagesEndAStep(t *testing.T) {
 	}
 	r.consumer(`"ack_policy":"none","filter_subject":"s.7"`)
 	r.engine.handleOp(opOf("CONSUMER.MSG.NEXT.S.c", fmt.Sprint(matches)))
-	delivered := func() uint64 { return r.state().describe().Delivered.Consumer }
+	delivered := func() uint64 { return r.state().Describe().Delivered.Consumer }
 	if largest := r.largestChange(delivered); largest > matches/4 || delivered() != matches {
 		t.Errorf("%d deliveries, up to %d at once", delivered(), largest)
 	}

@@ -134,7 +134,7 @@ func TestOverloadDoesNotStarveReaders(t *testing.T) {
 		d.runTimers()
 		d.out.Data = d.out.Data[:0]
 		stored := s.stored.State().Last
-		if s.consumers.byName["c"].describe().Delivered.Consumer+1500 >= stored {
+		if s.consumers.byName["c"].Describe().Delivered.Consumer+1500 >= stored {
 			delivered = stored
 		}
 		if d.streams["M"].stored.State().Last+1500 >= stored {

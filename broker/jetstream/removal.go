@@ -22,7 +22,7 @@ func (e *engine) removeStream(s *stream) {
 				return false
 			}
 			c := consumers[0]
-			c.detach()
+			c.Detach()
 			c.close()
 			c.adviseAction("DELETED", "delete")
 			e.meter.Add(consumerWork)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/consumer"
 	"vigil/internal/wire"
 )
 
@@ -97,7 +98,7 @@ func (e *engine) suspend(out []byte, cause error) {
 	}
 	for _, s := range e.suspended {
 		for _, c := range s.consumers.byName {
-			c.endRequests("408 Request Timeout") // the client sends another request
+			c.EndRequests("408 Request Timeout") // the client sends another request
 		}
 	}
 	// old operations must not run before those that resume adds
@@ -123,15 +124,15 @@ func (e *engine) undo(op *wire.Op) bool {
 		return false
 	}
 	header, payload := op.Header(), op.Payload()
-	a, isDelivery := parseAck(op.Reply)
+	a, isDelivery := consumer.ParseAck(op.Reply)
 	switch {
 	case isDelivery:
-		s := e.suspended[string(a.stream)]
+		s := e.suspended[string(a.Stream)]
 		if s == nil {
-			return e.unreadable[string(a.stream)] != nil
+			return e.unreadable[string(a.Stream)] != nil
 		}
-		if c := s.consumers.byName[string(a.consumer)]; c != nil {
-			c.notSent(&a, op)
+		if c := s.consumers.byName[string(a.Consumer)]; c != nil {
+			c.NotSent(&a, op)
 		}
 	case bytes.HasPrefix(header, []byte("NATS/1.0 100")):
 		// A heartbeat, or a request for flow control. It is dropped, and the consumer sends others
@@ -201,25 +202,25 @@ func (e *engine) resume() {
 // only in memory, old itself is used again.
 func (s *stream) takeOver(old *streamConsumer) {
 	e := s.engine
-	if !old.isStored() {
-		if replaced := s.consumers.byName[old.name]; replaced != nil { // its deletion was not committed
+	if !old.IsStored() {
+		if replaced := s.consumers.byName[old.Name]; replaced != nil { // its deletion was not committed
 			replaced.close()
 			e.subscribeAcks(old)
 			s.consumers.remove(replaced)
-			s.stored.RemoveConsumer(old.name)
+			s.stored.RemoveConsumer(old.Name)
 		}
 		old.stream = s
-		old.rewind(&s.consumerEnv)
+		old.Rewind(&s.consumerEnv)
 		old.count()
 		s.consumers.add(old)
 		old.timer.At = e.clock.Now
 		e.scheduler.Add(&old.timer)
 		return
 	}
-	c := s.consumers.byName[old.name]
+	c := s.consumers.byName[old.Name]
 	if c == nil { // its creation was not committed
 		return
 	}
-	c.takeOver(&old.consumer)
+	c.TakeOver(&old.State)
 	c.saveChanges()
 }

@@ -371,7 +371,7 @@ func TestConsumerReplacedInAFailedCommit(t *testing.T) {
 	open()
 	r.engine.resume()
 	s := r.engine.streams["D"]
-	if list := s.consumers.listed(); len(list) != 1 || !list[0].config.MemoryStorage || s.stored.Consumer("c") != nil {
+	if list := s.consumers.listed(); len(list) != 1 || !list[0].Config.MemoryStorage || s.stored.Consumer("c") != nil {
 		t.Errorf("%d consumers, want only the one in memory", len(list))
 	}
 }

@@ -150,7 +150,7 @@ func (r *report) stream(s *stream, detail *service.StreamDetail) {
 		detail.Config, describe = &info.Config, (*streamConsumer).info
 	}
 	for _, c := range s.consumers.inOrder {
-		if r.query.Consumers && !c.config.Direct {
+		if r.query.Consumers && !c.Config.Direct {
 			r.parts = append(r.parts, func() { detail.Consumers = append(detail.Consumers, describe(c)) })
 		}
 	}

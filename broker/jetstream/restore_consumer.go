@@ -8,6 +8,7 @@ import (
 	"vigil/broker/internal/archive"
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/consumer"
 )
 
 // checkArchived returns the configuration of a consumer in a backup, and counts its memory. It returns an
@@ -17,7 +18,7 @@ func (d *draft) checkArchived(a *archive.Consumer) (config api.ConsumerConfig, e
 	if err := (&api.Request{Payload: a.Config}).Parse(&config); err != nil {
 		return config, err
 	}
-	if err := d.memory.take(configMemory(&config) + int64(len(a.Config))); err != nil { // the checks need memory for the filters, too
+	if err := d.memory.take(consumer.ConfigMemory(&config) + int64(len(a.Config))); err != nil { // the checks need memory for the filters, too
 		return config, err
 	}
 	config.Name = cmp.Or(config.Name, a.Name)
@@ -40,16 +41,16 @@ func (d *draft) checkArchived(a *archive.Consumer) (config api.ConsumerConfig, e
 type draftConsumer struct {
 	*streamConsumer
 	archived *archive.Consumer
-	importer *consumerImport // nil before the first step
+	importer *consumer.Import // nil before the first step
 }
 
 // load does a step, and stages its changes. It returns true after the last one.
 func (c *draftConsumer) load(budget store.Budget) (done bool) {
 	if c.importer == nil {
-		c.importer = c.beginImport(c.archived)
-		c.addToStore(c.encodeConfig())
+		c.importer = c.BeginImport(c.archived)
+		c.AddToStore(c.encodeConfig())
 	} else {
-		done = c.importer.step(budget)
+		done = c.importer.Step(budget)
 	}
 	c.saveChanges()
 	return done
@@ -60,8 +61,8 @@ func (c *draftConsumer) load(budget store.Budget) (done bool) {
 func (c *draftConsumer) subscribe() {
 	s := c.stream
 	// The archive does not show whether the filters were changed.
-	if c.refiltered = len(c.filter) > 0 && c.holdsMessages(); c.refiltered {
-		c.saveConfig(c.encodeConfig())
+	if c.refiltered = len(c.Filter) > 0 && c.HoldsMessages(); c.refiltered {
+		c.SaveConfig(c.encodeConfig())
 	}
 	s.serveConsumer(c.streamConsumer)
 	s.scheduler.Set(&c.timer, math.MaxInt64)

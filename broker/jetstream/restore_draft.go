@@ -9,6 +9,7 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/consumer"
 	"vigil/internal/wire"
 )
 
@@ -77,7 +78,7 @@ func (d *draft) Reserve(bytes uint64, consumers int) error {
 	if consumers == 0 {
 		return nil
 	}
-	return d.memory.check(int64(min(consumers, math.MaxInt32)) * consumerMemory)
+	return d.memory.check(int64(min(consumers, math.MaxInt32)) * consumer.MinMemory)
 }
 
 func (d *draft) UseMemory(bytes int64) error { return d.memory.take(bytes) }
@@ -189,7 +190,7 @@ func (d *draft) publish() *stream {
 		s.lastMsgID = string(id)
 	}
 	for _, c := range d.consumers {
-		c.markActive()
+		c.MarkActive()
 		c.wake()
 	}
 	if len(d.consumers) > 0 { // a backup without consumers must keep its messages for new ones

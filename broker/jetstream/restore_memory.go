@@ -64,8 +64,8 @@ func (e *engine) memoryOfAllConsumers() (bytes int64) {
 	for _, account := range e.engines {
 		for _, s := range account.streams {
 			for _, c := range s.consumers.inOrder {
-				bytes += c.memory()
-				visits += len(c.filter) + len(c.config.Metadata)
+				bytes += c.Memory()
+				visits += len(c.Filter) + len(c.Config.Metadata)
 			}
 			visits += 1 + len(s.consumers.inOrder)
 		}

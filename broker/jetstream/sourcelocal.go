@@ -10,6 +10,7 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/consumer"
 	"vigil/broker/jetstream/internal/tasks"
 )
 
@@ -153,7 +154,7 @@ func (r *localReader) detach() {
 	}
 	e := r.stream.engine
 	r.origin.sources.readers = slices.DeleteFunc(r.origin.sources.readers, func(other *localReader) bool { return other == r })
-	if c := r.consumer; c != nil && e.streams[r.config.Name] == r.origin && r.origin.consumers.byName[c.name] == c {
+	if c := r.consumer; c != nil && e.streams[r.config.Name] == r.origin && r.origin.consumers.byName[c.Name] == c {
 		c.wake() // it serves clients again
 	}
 	r.origin, r.consumer, r.lastContact = nil, nil, e.clock.Now
@@ -181,19 +182,19 @@ func (r *localReader) findConsumer() *api.Error {
 		return nil
 	case c == nil:
 		c = r.createConsumer()
-	case c.config.AckPolicy != api.AckFlowControl:
+	case c.Config.AckPolicy != api.AckFlowControl:
 		return r.errors.AckPolicy
 	case r.origin.readerOf(c) != nil:
-		return r.errCannotCopy("another stream already copies from the consumer %s", c.name)
+		return r.errCannotCopy("another stream already copies from the consumer %s", c.Name)
 	case !given: // the source's filter may have changed
-		config, wanted := c.config, r.consumerConfig()
+		config, wanted := c.Config, r.consumerConfig()
 		config.FilterSubject, config.FilterSubjects = wanted.FilterSubject, wanted.FilterSubjects
 		if err := c.update(config); err != nil {
 			return err
 		}
 	}
 	r.consumer = c
-	c.redeliverInOrder() // a client has not acked them
+	c.RedeliverInOrder() // a client has not acked them
 	return nil
 }
 
@@ -201,8 +202,8 @@ func (r *localReader) findConsumer() *api.Error {
 // that arrive before. Its count is a task. Until the last step, the lag is an estimate.
 func (r *localReader) createConsumer() *streamConsumer {
 	config := r.durableConfig()
-	c := r.origin.createConsumer(config, newStart(&r.origin.consumerEnv, &config))
-	c.estimatePending()
+	c := r.origin.createConsumer(config, consumer.NewStart(&r.origin.consumerEnv, &config))
+	c.EstimatePending()
 	return c
 }
 
@@ -266,11 +267,11 @@ func (r *localReader) readStore() (more bool, err *api.Error) {
 func (r *localReader) readConsumer() (more bool, err *api.Error) {
 	c := r.consumer
 	defer c.saveChanges()
-	if !c.beginTaking() {
+	if !c.BeginTaking() {
 		return false, nil
 	}
 	for budget := r.stream.meter.Step(); r.mayContinue(budget); {
-		m, searchesOn := c.peek(budget)
+		m, searchesOn := c.Peek(budget)
 		if m == nil {
 			return searchesOn, nil // a message that is not due yet waits for the next check
 		}
@@ -280,8 +281,8 @@ func (r *localReader) readConsumer() (more bool, err *api.Error) {
 		if err := r.copy(m); err != nil {
 			return false, err
 		}
-		c.take(m)
-		r.origin.deleteFinished(c.takeFinished()) // at once, so that the budget covers it
+		c.Take(m)
+		r.origin.deleteFinished(c.TakeFinished()) // at once, so that the budget covers it
 	}
 	return true, nil
 }
@@ -291,7 +292,7 @@ func (r *localReader) lag() uint64 {
 	case r.origin == nil || r.stream.engine.streams[r.config.Name] != r.origin:
 		return 0
 	case r.consumer != nil:
-		return r.consumer.lag()
+		return r.consumer.Lag()
 	}
 	if r.next >= r.origin.stored.NextSeq() {
 		return 0

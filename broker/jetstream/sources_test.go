@@ -333,7 +333,7 @@ func TestConsumerOfAMirrorKeepsTheLimits(t *testing.T) {
 	r.put("S", `"subjects":["s.>"],"retention":"interest","consumer_limits":{"max_ack_pending":10}`)
 	r.put("M", `"mirror":{"name":"S"}`)
 	s := r.engine.streams["S"]
-	if err := s.consumers.listed()[0].config.Check(&s.config, &r.engine.limits, r.engine.meter); err != nil {
+	if err := s.consumers.listed()[0].Config.Check(&s.config, &r.engine.limits, r.engine.meter); err != nil {
 		t.Error(err)
 	}
 }

@@ -57,7 +57,7 @@ func (s *stream) newTakeBack(clients []map[uint64]bool) (step func() (done bool)
 		for budget := e.meter.Step(); len(consumers) > 0 && s.queue.MayContinue(budget); consumers = consumers[1:] {
 			c := consumers[0]
 			e.meter.Add(1)
-			wake := c.takeBack(isStale)
+			wake := c.TakeBack(isStale)
 			if wake {
 				c.wake()
 			}

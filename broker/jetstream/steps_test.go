@@ -41,7 +41,7 @@ func TestManySubjectsInSteps(t *testing.T) {
 		"publish":          {publishOp("s.a", "api", fmt.Sprintf("%s: %d\r\n%s: *.rare\r\n", expectedSubjectSeq, longStream, expectedSubject)), fmt.Sprint(`"seq":`, longStream+1)},
 	} {
 		r, s := newLongStream(t, "")
-		s.consumers.byName["c"].estimatePending() // newLongStream does not update the consumer
+		s.consumers.byName["c"].EstimatePending() // newLongStream does not update the consumer
 		if r.engine.handleOp(c.request); !r.engine.scheduler.HasLongWork() {
 			t.Errorf("%s: the work was done at once", name)
 		}
@@ -183,7 +183,7 @@ func TestBackupOfManyUnackedInSteps(t *testing.T) {
 	if s == nil || steps < 2*n/unackedPerStep {
 		t.Fatalf("after %d steps: %q", steps, r.run())
 	}
-	if c := s.consumers.byName["c"]; c.numExhausted()+c.numUnacked() != 2*n || new(c.held().exhausted).First() != 1 || s.stored.State().Messages != 2*n {
+	if c := s.consumers.byName["c"]; c.numExhausted()+c.numUnacked() != 2*n || new(c.Held().Exhausted).First() != 1 || s.stored.State().Messages != 2*n {
 		t.Errorf("%d messages are exhausted, %d unacked and %d stored, want %d in all", c.numExhausted(), c.numUnacked(), s.stored.State().Messages, 2*n)
 	}
 }
@@ -195,7 +195,7 @@ func TestResetOfManySelectedInSteps(t *testing.T) {
 	r.consumer(`"ack_policy":"explicit","deliver_policy":"last_per_subject","filter_subject":"s.*"`)
 	r.pull("inbox", "2")
 	r.engine.handleOp(opOf("CONSUMER.RESET.S.c", ""))
-	for s.consumers.byName["c"].describe().Delivered.Consumer > 0 { // the first steps encode the new state
+	for s.consumers.byName["c"].Describe().Delivered.Consumer > 0 { // the first steps encode the new state
 		r.stepQueue("S")
 	}
 	if len(r.engine.out.Data) > 0 {
@@ -222,7 +222,7 @@ func TestManyUnackedInSteps(t *testing.T) {
 
 	r.consumer(`"ack_policy":"all","max_ack_pending":-1,"ack_wait":3600000000000`)
 	r.advance(time.Hour - time.Second)
-	if again, _ := c.peek(store.Budget{}); again != nil {
+	if again, _ := c.Peek(store.Budget{}); again != nil {
 		t.Errorf("with a longer ack_wait, message %d is queued", again.Seq)
 	}
 
@@ -233,7 +233,7 @@ func TestManyUnackedInSteps(t *testing.T) {
 		t.Error("one step has queued all messages")
 	}
 	r.run()
-	if again, _ := c.peek(store.Budget{}); again == nil || again.Seq != 1 {
+	if again, _ := c.Peek(store.Budget{}); again == nil || again.Seq != 1 {
 		t.Errorf("the first queued message is %v, want message 1", again)
 	}
 
@@ -281,8 +281,8 @@ func TestManySelectedAreStored(t *testing.T) {
 		t.Helper()
 		crash()
 		r.run()
-		if c := r.state().held(); c.unacked.Len() != unacked || len(c.selected) != n-unacked || c.selected[0] != uint64(unacked+1) || c.selected[n-unacked-1] != n {
-			t.Fatalf("%s: %d messages are unacked and %d selected, want %d and %d", when, c.unacked.Len(), len(c.selected), unacked, n-unacked)
+		if c := r.state().Held(); c.Unacked.Len() != unacked || len(c.Selected) != n-unacked || c.Selected[0] != uint64(unacked+1) || c.Selected[n-unacked-1] != n {
+			t.Fatalf("%s: %d messages are unacked and %d selected, want %d and %d", when, c.Unacked.Len(), len(c.Selected), unacked, n-unacked)
 		}
 	}
 	r.consumer(`"ack_policy":"explicit","deliver_policy":"last_per_subject","filter_subject":"s.*"`)
@@ -348,7 +348,7 @@ func TestBusyTimersTakeTurns(t *testing.T) {
 		}
 	}
 	ran := false
-	woken := &streamConsumer{timer: tasks.Timer{At: math.MaxInt64, Run: func() int64 { ran = true; return math.MaxInt64 }}}
+	woken := &streamConsumer{stream: e.streams["S"], timer: tasks.Timer{At: math.MaxInt64, Run: func() int64 { ran = true; return math.MaxInt64 }}}
 	e.scheduler.Add(&woken.timer)
 	for range 4 {
 		e.clock.Now += 10
@@ -369,8 +369,8 @@ func TestResetIsStored(t *testing.T) {
 	r.api("CONSUMER.RESET.S.c", `{"seq":2}`)
 	r.pull("inbox", "1")
 	crash()
-	if c := r.state(); c.numUnacked() != 1 || !new(c.held().unacked).Has(2) || c.next() != 3 || c.numPending() != 1 {
-		t.Errorf("unacked are %v, the next message is %d, and %d are pending; want 2, 3 and 1", c.held().unacked, c.next(), c.numPending())
+	if c := r.state(); c.numUnacked() != 1 || !new(c.Held().Unacked).Has(2) || c.Next() != 3 || c.numPending() != 1 {
+		t.Errorf("unacked are %v, the next message is %d, and %d are pending; want 2, 3 and 1", c.Held().Unacked, c.Next(), c.numPending())
 	}
 }
 
@@ -402,8 +402,8 @@ func TestAckOfManyIsFinished(t *testing.T) {
 		}
 		r.engine.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(sidAck), Subject: fmt.Appendf(nil, "$JS.ACK.S.c.1.%d.1.1.0", n), Reply: []byte("done"), Content: []byte("\r\n")})
 		follow(r.engine)
-		if sent := r.run(); !slices.Contains(sent, "done: ") || !disk.Urgent() || c.describe().AckFloor.Stream != n {
-			t.Errorf("%s: sent %.200q, urgent: %v, ack floor %d", name, sent, disk.Urgent(), c.describe().AckFloor.Stream)
+		if sent := r.run(); !slices.Contains(sent, "done: ") || !disk.Urgent() || c.Describe().AckFloor.Stream != n {
+			t.Errorf("%s: sent %.200q, urgent: %v, ack floor %d", name, sent, disk.Urgent(), c.Describe().AckFloor.Stream)
 		}
 	}
 }

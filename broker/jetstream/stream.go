@@ -8,6 +8,7 @@ import (
 
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/consumer"
 	"vigil/broker/jetstream/internal/due"
 	"vigil/broker/jetstream/internal/msgids"
 	"vigil/broker/jetstream/internal/seqs"
@@ -29,7 +30,7 @@ type stream struct {
 	// sids has the subscription ID for each subject.
 	sids        map[string]string
 	consumers   consumerIndex
-	consumerEnv consumerEnv
+	consumerEnv consumer.Env
 	// expiry removes expired messages and idle batches, and runs schedules, see runDue.
 	expiry tasks.Timer
 	// ttls has the times at which messages expire, schedules the times at which schedules run.
@@ -111,7 +112,7 @@ func (s *stream) messageRemoved(seq uint64, subject []byte) {
 	s.ttls.Remove(seq)
 	s.schedules.Remove(seq)
 	for c := range s.consumers.candidates(subject) {
-		if c.messageRemoved(seq, subject) {
+		if c.MessageRemoved(seq, subject) {
 			c.wake()
 		}
 	}
@@ -142,7 +143,7 @@ func (s *stream) deleteFinished(done []uint64) {
 // needed reports whether any consumer still needs a message.
 func (s *stream) needed(m *store.Message) bool {
 	for c := range s.consumers.candidates(m.Subject) {
-		if c.needs(m.Seq, m.Subject) {
+		if c.Needs(m.Seq, m.Subject) {
 			return true
 		}
 	}

@@ -32,11 +32,11 @@ func (c *streamConsumer) neededMessages() []sweepPart {
 	case !s.swept, len(s.consumers.byName) == 1:
 		return s.wholeStream()
 	}
-	held := c.held()
-	if len(held.selected) > 0 { // these may match an earlier filter
+	held := c.Held()
+	if len(held.Selected) > 0 { // these may match an earlier filter
 		return s.wholeStream()
 	}
-	return []sweepPart{{seqs: held.exhausted}, {held.unacked, c.next(), s.stored.NextSeq(), c.filter}}
+	return []sweepPart{{seqs: held.Exhausted}, {held.Unacked, c.Next(), s.stored.NextSeq(), c.Filter}}
 }
 
 // deleteUnneeded adds a sweep of some messages to the running operation, if the retention is "interest". Call it after a

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/consumer"
 	"vigil/broker/jetstream/internal/tasks"
 )
 
@@ -61,7 +62,7 @@ func (s *stream) taskOf(r tasks.Record) (t tasks.Task, ok bool) {
 	case tasks.KindLimits:
 		return s.limitsTask(), true
 	case tasks.KindAck:
-		return s.consumerTask(string(r.Consumer), &r, func(c *consumer) bool { return c.ackSome(r.Seq) }), true
+		return s.consumerTask(string(r.Consumer), &r, func(c *consumer.State) bool { return c.AckSome(r.Seq) }), true
 	case tasks.KindSweep:
 		return s.sweepTask(s.wholeStream()), true
 	case tasks.KindBatch:

@@ -99,7 +99,7 @@ func (e *engine) stopStream(s *stream) {
 	e.suspendStream(s)
 	e.addUnreadable(s)
 	for _, c := range s.consumers.byName {
-		c.endRequests("408 Request Timeout") // the client's next request gets "no responders"
+		c.EndRequests("408 Request Timeout") // the client's next request gets "no responders"
 	}
 }
 

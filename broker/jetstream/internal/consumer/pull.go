@@ -1,0 +1,323 @@
+package consumer
+
+//vigil:pure
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"time"
+
+	"vigil/broker/jetstream/internal/api"
+)
+
+// pullQueue has the pull requests that a consumer has not completed. If there are several, each
+// gets one message in turn.
+type pullQueue struct {
+	requests []*pullRequest // sorted by rank
+	pin      pin
+}
+
+// add inserts a request after all others of the same or a lower rank.
+func (p *pullQueue) add(r *pullRequest) {
+	i := len(p.requests)
+	for i > 0 && p.requests[i-1].rank > r.rank {
+		i--
+	}
+	p.requests = slices.Insert(p.requests, i, r)
+}
+
+// rotate moves the first request after all others of its rank.
+func (p *pullQueue) rotate() {
+	r := p.requests[0]
+	switch n := len(p.requests); {
+	case n == 1:
+		return
+	case n <= fewRequests:
+		p.requests = p.requests[:copy(p.requests, p.requests[1:])]
+	default:
+		p.requests = p.requests[1:]
+	}
+	p.add(r)
+}
+
+// fewRequests is the length up to which rotate moves the other requests. Otherwise add would often allocate a new array.
+const fewRequests = 64
+
+// pullRequest is a client's request for messages.
+type pullRequest struct {
+	reply []byte // the messages are sent to this subject
+	// remaining is the number of messages that the client still wants. If limitBytes is set, these
+	// messages may have at most remainingBytes bytes in total.
+	remaining, remainingBytes int
+	limitBytes                bool
+	// noWait ends the request when there are no more messages. But if expires is set, the request
+	// still waits for its first message.
+	noWait bool
+	// expires is the time at which the request ends, or 0.
+	expires int64
+	// heartbeat is the interval of heartbeats while the client gets no messages, or 0.
+	// nextHeartbeat is the time of the next one.
+	heartbeat     time.Duration
+	nextHeartbeat int64
+	delivered     bool // the client has received at least one message
+	// client is the ID of the client that subscribed to reply at the time clientCheckedAt, or 0
+	// without a subscriber.
+	client          uint64
+	clientCheckedAt int64
+	// priority is nil if the request names no priority group. rank is only used with the priority
+	// policy prioritized: requests with a lower rank get the messages first.
+	priority *priorityOptions
+	rank     int
+}
+
+// pullOptions is the payload of a pull request.
+type pullOptions struct {
+	Batch     int           `json:"batch"`
+	Expires   time.Duration `json:"expires"`
+	MaxBytes  int           `json:"max_bytes"`
+	NoWait    bool          `json:"no_wait"`
+	Heartbeat time.Duration `json:"idle_heartbeat"`
+	priorityOptions
+	isJSON bool
+}
+
+// parsePullOptions parses the payload of a pull request: a JSON object, a number of messages, or
+// nothing for one message. problem describes an invalid option, "" means none.
+func parsePullOptions(payload []byte) (r pullOptions, problem string) {
+	r.Batch = 1
+	payload = bytes.TrimSpace(payload)
+	if len(payload) == 0 {
+		return r, ""
+	}
+	if payload[0] != '{' {
+		n, err := strconv.Atoi(string(payload))
+		if err == nil {
+			r.Batch = max(n, 1)
+		}
+		return r, ""
+	}
+	if err := json.Unmarshal(payload, &r); err != nil {
+		return r, err.Error()
+	}
+	r.Batch, r.isJSON = max(r.Batch, 1), true
+	if r.Heartbeat > 0 && r.Heartbeat > r.Expires/2 {
+		return r, "heartbeat value too large"
+	}
+	return r, ""
+}
+
+// HandlePullRequest adds a pull request to the queue, or answers it with an error.
+func (c *State) HandlePullRequest(reply, payload []byte) {
+	if c.Config.DeliverSubject != "" {
+		c.env.Out.Status(reply, "409 Consumer is push based", "")
+		return
+	}
+	r, problem := parsePullOptions(payload)
+	c.lastActive = c.env.Clock.Now
+	if problem != "" {
+		c.env.Out.Status(reply, "400 Bad Request - "+problem, "")
+		return
+	}
+	if status := cmp.Or(r.checkLimits(&c.Config), c.checkPriorityOptions(&r)); status != "" {
+		c.env.Out.Status(reply, status, "")
+		return
+	}
+	c.renewPin(r.PinID, reply)
+	if len(c.pull.requests) >= c.Config.MaxWaiting {
+		c.pull.removeUnsubscribed(c.env)
+	}
+	full := len(c.pull.requests) >= c.Config.MaxWaiting
+	if status := c.checkNoWait(&r, full); status != "" {
+		c.env.Out.Status(reply, status, "")
+		return
+	}
+	if full {
+		// A client that expects heartbeats gets no error: it would send the next request at once.
+		// Without an answer, it first waits for heartbeats.
+		if r.Heartbeat == 0 {
+			c.env.Out.Status(reply, "409 Exceeded MaxWaiting", "")
+		}
+		return
+	}
+	added := &pullRequest{reply: bytes.Clone(reply), remaining: r.Batch, remainingBytes: r.MaxBytes, limitBytes: r.MaxBytes > 0, noWait: r.NoWait, heartbeat: r.Heartbeat}
+	if r.Expires != 0 {
+		added.expires = c.env.Clock.In(max(r.Expires, 0))
+	}
+	if r.Heartbeat > 0 {
+		added.nextHeartbeat = c.env.Clock.In(r.Heartbeat)
+	}
+	added.setPriority(c.Config.PriorityPolicy, r.priorityOptions)
+	c.pull.add(added)
+}
+
+// checkLimits returns the status for a pull request that exceeds a limit, or "".
+func (r *pullOptions) checkLimits(c *api.ConsumerConfig) (status string) {
+	switch {
+	case api.Exceeds(r.Batch, c.MaxRequestBatch):
+		return fmt.Sprintf("409 Exceeded MaxRequestBatch of %d", c.MaxRequestBatch)
+	case api.Exceeds(r.Expires, c.MaxRequestExpires):
+		return fmt.Sprintf("409 Exceeded MaxRequestExpires of %v", c.MaxRequestExpires)
+	case api.Exceeds(r.MaxBytes, c.MaxRequestMaxBytes):
+		return fmt.Sprintf("409 Exceeded MaxRequestMaxBytes of %d", c.MaxRequestMaxBytes)
+	}
+	return ""
+}
+
+// checkNoWait returns the status that ends a request with no_wait at once, or "". full is set if
+// max_waiting is reached. In other cases, DeliverPending finds out whether there are messages.
+func (c *State) checkNoWait(r *pullOptions, full bool) (status string) {
+	if !r.NoWait {
+		return ""
+	}
+	available := c.pending + uint64(len(c.redeliveries))
+	if available == 0 {
+		if r.Expires == 0 && (full || c.atAckLimit()) {
+			return "404 No Messages"
+		}
+		return ""
+	}
+	c.pull.removeUnsubscribed(c.env)
+	for _, earlier := range c.pull.requests {
+		if uint64(earlier.remaining) > available {
+			return "408 Requests Pending"
+		}
+		available -= uint64(earlier.remaining)
+	}
+	return ""
+}
+
+// pendingHeaders returns headers with the number of messages and bytes that the request could still
+// have received.
+func (r *pullRequest) pendingHeaders() string {
+	return fmt.Sprintf("Nats-Pending-Messages: %d\r\nNats-Pending-Bytes: %d\r\n", r.remaining, r.remainingBytes)
+}
+
+// nextReceiver returns the next request that can get a message of size bytes, or nil. This request
+// is then the first in the queue. nextReceiver removes requests that are expired, have no subscriber,
+// or accept fewer bytes. pending is the number of messages to deliver, including this one.
+func (c *State) nextReceiver(size int, pending uint64) *pullRequest {
+	p := &c.pull
+	policy := c.Config.PriorityPolicy
+	// A pinned client keeps the others waiting, so it is watched like one that must ack.
+	watch := c.Config.HasAcks() || policy == api.PriorityPinned
+	for range len(p.requests) {
+		r := p.requests[0]
+		expired := r.expires > 0 && r.expires <= c.env.Clock.Now
+		if policy != "" && !expired && c.mustStandBy(r, pending) {
+			p.rotate()
+			continue
+		}
+		if r.clientCheckedAt != c.env.Clock.Now {
+			r.client, r.clientCheckedAt = c.env.Host.Subscriber(r.reply, watch), c.env.Clock.Now
+		}
+		switch {
+		case r.client == 0: // the client has disconnected or unsubscribed
+		case expired:
+			c.env.Out.Status(r.reply, "408 Request Timeout", r.pendingHeaders())
+		case policy == api.PriorityPinned && r.pinID() != p.pin.id:
+			c.env.Out.Status(r.reply, "423 Nats-Wrong-Pin-Id", r.pendingHeaders())
+		case r.limitBytes && size > r.remainingBytes:
+			c.env.Out.Status(r.reply, "409 Message Size Exceeds MaxBytes", r.pendingHeaders())
+		default:
+			if r.limitBytes {
+				r.remainingBytes -= size
+			}
+			return r
+		}
+		p.requests = p.requests[1:]
+	}
+	return nil
+}
+
+// messageSent must be called after a message was sent to the first request. It removes a complete
+// request, and lets the next request take its turn.
+func (p *pullQueue) messageSent(env *Env) {
+	r := p.requests[0]
+	r.remaining--
+	r.delivered = true
+	if r.heartbeat > 0 {
+		r.nextHeartbeat = env.Clock.In(r.heartbeat)
+	}
+	switch {
+	case r.remaining > 0 && (!r.limitBytes || r.remainingBytes > 0):
+		p.rotate()
+		return
+	case r.remaining == 0 && r.limitBytes && r.remainingBytes > 0: // the client may wait for more bytes
+		env.Out.Status(r.reply, "409 Batch Completed", r.pendingHeaders())
+	}
+	p.requests = p.requests[1:]
+}
+
+// expireRequests ends the requests that are expired. atEnd is set if the consumer has reached the
+// end of the stream: expireRequests then also ends requests with noWait. To the other requests, it
+// sends the heartbeats that are due. It returns the time of its next call.
+func (p *pullQueue) expireRequests(c *State, atEnd bool) (next int64) {
+	next = math.MaxInt64
+	remaining := p.requests[:0]
+	for _, r := range p.requests {
+		switch {
+		case r.expires > 0 && r.expires <= c.env.Clock.Now:
+			c.env.Out.Status(r.reply, "408 Request Timeout", r.pendingHeaders())
+			c.lastActive = c.env.Clock.Now
+			continue
+		case atEnd && r.noWait && (r.expires == 0 || r.delivered):
+			c.env.Out.Status(r.reply, "404 No Messages", "")
+			c.lastActive = c.env.Clock.Now
+			continue
+		}
+		if r.heartbeat > 0 {
+			if r.nextHeartbeat <= c.env.Clock.Now {
+				c.env.Out.Status(r.reply, "100 Idle Heartbeat", c.heartbeatHeaders())
+				r.nextHeartbeat = c.env.Clock.In(r.heartbeat)
+			}
+			next = min(next, r.nextHeartbeat)
+		}
+		if r.expires > 0 {
+			next = min(next, r.expires)
+		}
+		remaining = append(remaining, r)
+	}
+	clear(p.requests[len(remaining):])
+	p.requests = remaining
+	return next
+}
+
+// heartbeatHeaders returns headers with the sequences of the last delivery. A client that has not
+// received this delivery knows that it has missed messages.
+func (c *State) heartbeatHeaders() string {
+	last := c.delivered.stream
+	if len(c.selected) == 0 {
+		last = c.nextSeq - 1 // includes messages that the filter has skipped
+	}
+	return fmt.Sprintf("Nats-Last-Consumer: %d\r\nNats-Last-Stream: %d\r\n", c.delivered.consumer, last)
+}
+
+// pullWork is the work to check or end one request.
+const pullWork = 2
+
+// removeUnsubscribed removes the requests whose reply subject has no subscriber any more.
+func (p *pullQueue) removeUnsubscribed(env *Env) {
+	env.Meter.Add(pullWork * len(p.requests))
+	remaining := p.requests[:0]
+	for _, r := range p.requests {
+		if env.Host.Subscriber(r.reply, false) != 0 {
+			remaining = append(remaining, r)
+		}
+	}
+	clear(p.requests[len(remaining):])
+	p.requests = remaining
+}
+
+// EndRequests ends all pull requests. It sends a status such as "409 Consumer Deleted" to their clients.
+func (c *State) EndRequests(status string) {
+	c.env.Meter.Add(pullWork * len(c.pull.requests))
+	for _, r := range c.pull.requests {
+		c.env.Out.Status(r.reply, status, r.pendingHeaders())
+	}
+	c.pull.requests = nil
+}

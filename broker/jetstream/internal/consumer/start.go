@@ -1,0 +1,81 @@
+package consumer
+
+//vigil:pure
+
+import (
+	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
+)
+
+// This file finds the first message of a consumer.
+
+// Start prepares the start of a new consumer, in steps.
+type Start struct {
+	env    *Env
+	config *api.ConsumerConfig
+	// lasts has the messages that are delivered first with the policy last_per_subject, or is nil.
+	lasts *store.LastMessages
+	// encodedLasts is lasts.Seqs, encoded for the store. It is empty if the consumer is only in memory.
+	encodedLasts encodedSelection
+}
+
+// NewStart returns the start for a consumer with that configuration. The caller must call step until it returns true,
+// unless the deliver policy is "all", "new", "by_start_sequence" or "by_start_time".
+func NewStart(env *Env, config *api.ConsumerConfig) *Start {
+	p := &Start{env: env, config: config}
+	allAreLast := env.StreamConfig.MaxMsgsPerSubject == 1
+	if config.DeliverPolicy == api.DeliverLastPerSubject && !allAreLast {
+		p.lasts = env.Messages.LastMessages(config.Filter())
+	}
+	return p
+}
+
+// Step continues the search for the first messages. It returns true if StartAt needs little time now.
+func (p *Start) Step() (done bool) {
+	env, f := p.env, p.config.Filter()
+	switch budget := env.Meter.Step(); {
+	case p.lasts != nil:
+		if !p.lasts.Step(budget) {
+			return false
+		}
+		return !env.stores(p.config) || p.encodedLasts.step(p.lasts.Seqs, env.Meter)
+	case p.config.DeliverPolicy == api.DeliverLast && len(f) > 0:
+		return env.Messages.PrepareLast(f, budget)
+	}
+	return true
+}
+
+// StartAt sets the position of a new consumer. The caller must then count its pending messages.
+func (c *State) StartAt(p *Start) {
+	first, next := p.position()
+	c.delivered.stream, c.nextSeq = first-1, next
+	if p.lasts != nil {
+		c.selected, c.encodedSelected = p.lasts.Seqs, p.encodedLasts
+	}
+}
+
+// position returns the sequence at which the consumer starts, according to its deliver policy, and its
+// nextSeq.
+func (p *Start) position() (first, next uint64) {
+	stored, config := p.env.Messages, p.config
+	state := stored.State()
+	switch policy := config.DeliverPolicy; {
+	case p.lasts != nil && len(p.lasts.Seqs) > 0: // after these messages, only new ones are delivered
+		return p.lasts.Seqs[0], state.Last + 1
+	case p.lasts != nil:
+		first = state.Last
+	case policy == api.DeliverNew:
+		first = state.Last + 1
+	case policy == api.DeliverFromSeq:
+		first = config.OptStartSeq
+	case policy == api.DeliverFromTime:
+		first = stored.SeqAt(clock.Nanoseconds(*config.OptStartTime))
+	case policy == api.DeliverLast && len(config.Filter()) == 0:
+		first = state.Last
+	case policy == api.DeliverLast:
+		first = stored.LastSeq(config.Filter())
+	}
+	first = max(first, state.First)
+	return first, first
+}
