@@ -1,18 +1,12 @@
 package jetstream
 
 import (
-	"maps"
-	"slices"
+	"bytes"
+	"encoding/json"
 	"strings"
-	"time"
 
 	"vigil/broker/jetstream/internal/api"
-	"vigil/broker/jetstream/internal/tasks"
 )
-
-// A user of the system account can delete all streams of an account, with a request to purgeVerb and
-// the account's name. The system account has no engine, so the service answers.
-const purgeVerb = "ACCOUNT.PURGE."
 
 // maxPurges is the capacity of streamService.purges.
 const maxPurges = 64
@@ -42,45 +36,23 @@ func (s *streamService) startPurge(account string) []byte {
 	return api.Encode(answer)
 }
 
-// purgeAccount removes the streams of an account, even if the account no longer has JetStream.
-func (s *session) purgeAccount(account string) {
-	if s.dir != nil && s.shared.disk == nil {
-		s.service.log.Error("cannot purge an account: the store of the streams has failed", "account", account)
-		return
+// Refuse implements [service.Refuser]. For an API request from an account without JetStream, it
+// returns an answer with an error. It also answers the system account's requests to purge an account.
+// For all other subjects and accounts, it returns nil.
+func (s *streamService) Refuse(account string, subject []byte) []byte {
+	if !bytes.HasPrefix(subject, []byte(api.Prefix)) || s.accounts.load().has(account) {
+		return nil
 	}
-	s.service.log.Info("deleting all streams of an account, as the system account has requested", "account", account)
-	for _, e := range s.shared.engines {
-		if e.accountName == account {
-			e.setTime(time.Now())
-			e.endTransfers()
-			e.removeAllStreams()
-			return
+	if name, ok := strings.CutPrefix(string(subject), api.Prefix+purgeVerb); ok && account == s.access.SystemAccount() {
+		return s.startPurge(name)
+	}
+	for _, h := range apiHandlers {
+		if strings.HasPrefix(string(subject[len(api.Prefix):]), h.verb) {
+			head := api.NewHead(h.kind)
+			head.Error = api.ErrNotEnabled
+			text, _ := json.Marshal(head) // can always be encoded
+			return text
 		}
 	}
-	if disk := s.shared.disk; disk != nil {
-		for name, stored := range disk.Streams() {
-			if owner, _ := splitStoredName(name); owner == account {
-				disk.Remove(stored)
-			}
-		}
-	}
-}
-
-// removeWork is the work to remove a stream without consumers.
-const removeWork = 40
-
-// removeAllStreams removes each stream after the operations that it already has.
-func (e *engine) removeAllStreams() {
-	for _, name := range slices.AppendSeq(slices.Sorted(maps.Keys(e.streams)), maps.Keys(e.unreadable)) {
-		e.scheduler.QueueOf(name).Wait(tasks.Task{Step: tasks.Once(func() {
-			e.meter.Add(removeWork)
-			if s := e.streams[name]; s != nil {
-				e.removeStream(s)
-			} else if e.suspended[name] != nil {
-				e.warn("cannot remove a stream of a purged account, because the store has failed: repeat the purge", "account", e.accountName, "stream", name)
-			} else if e.unreadable[name] != nil {
-				e.warn("cannot remove a stream of a purged account, because its data cannot be read: repeat the purge after a restart", "account", e.accountName, "stream", name)
-			}
-		})})
-	}
+	return nil
 }

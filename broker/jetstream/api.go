@@ -4,12 +4,9 @@ package jetstream
 
 import (
 	"bytes"
-	"encoding/json"
 	"regexp"
-	"slices"
 	"strings"
 
-	"vigil/broker/internal/service"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/output"
 	"vigil/broker/jetstream/internal/tasks"
@@ -139,7 +136,7 @@ func (e *engine) serve(r *api.Request, handle func(*engine, *api.Request)) {
 // calls step until that returns true, and then answer. step must add no tasks.
 func (s *stream) answerAfter(r *api.Request, step func() (done bool), answer func() (any, *api.Error)) (any, *api.Error) {
 	e := s.engine
-	if !s.queue.HasAdded() && e.scheduler.FirstStep(step) {
+	if !s.queue.HasAdded() && s.scheduler.FirstStep(step) {
 		return answer()
 	}
 	r.Detach()
@@ -163,7 +160,7 @@ func (s *stream) answerLast(r *api.Request, answer func() any) (any, *api.Error)
 func (h apiHandler) handle(e *engine, r *api.Request) {
 	var answer any
 	err := api.ErrUnavailable
-	if e.suspended == nil && !e.namesUnreadable(r) { // suspended is set until a failed store is open again
+	if !e.suspended.isActive() && !e.namesUnreadable(r) {
 		answer, err = h.do(e, r)
 	}
 	e.answer(r, answer, err)
@@ -179,7 +176,7 @@ func (e *engine) publishThroughDomain(subj string, op *wire.Op) {
 	message.Subject = []byte(subj)
 	if streams := e.streamsOf(message.Subject); len(streams) > 0 {
 		message.SID = []byte(streams[0].sidOf(message.Subject))
-		e.publish(streams[0], &message)
+		streams[0].publish(&message)
 	} else if len(op.Reply) > 0 {
 		e.noResponders(op.Reply)
 	}
@@ -214,27 +211,6 @@ func (e *engine) answer(r *api.Request, answer any, err *api.Error) {
 // jsonBytesPerWork is the length of the JSON that is encoded for one unit of work.
 const jsonBytesPerWork = 32
 
-// Refuse implements [service.Refuser]. For an API request from an account without JetStream, it
-// returns an answer with an error. It also answers the system account's requests to purge an account.
-// For all other subjects and accounts, it returns nil.
-func (s *streamService) Refuse(account string, subject []byte) []byte {
-	if !bytes.HasPrefix(subject, []byte(api.Prefix)) || s.accounts.Load().has(account) {
-		return nil
-	}
-	if name, ok := strings.CutPrefix(string(subject), api.Prefix+purgeVerb); ok && account == s.access.SystemAccount() {
-		return s.startPurge(name)
-	}
-	for _, h := range apiHandlers {
-		if strings.HasPrefix(string(subject[len(api.Prefix):]), h.verb) {
-			head := api.NewHead(h.kind)
-			head.Error = api.ErrNotEnabled
-			text, _ := json.Marshal(head) // can always be encoded
-			return text
-		}
-	}
-	return nil
-}
-
 // clusterRequests matches the requests about a whole cluster.
 var clusterRequests = regexp.MustCompile(`^(META|SERVER|ACCOUNT\.STREAM)\.`)
 
@@ -246,45 +222,6 @@ func (e *engine) refuse(op *wire.Op, err *api.Error) {
 	e.out.JSON(op.Reply, h)
 }
 
-// orUnlimited converts a limit to the form of the API, in which -1 means no limit.
-func orUnlimited[T int | int64](limit T) T {
-	if limit <= 0 {
-		return -1
-	}
-	return limit
-}
-
-// limits returns the account's limits in the form of the API.
-func (a *Account) limits() api.AccountLimits {
-	return api.AccountLimits{MaxMemory: limitOr(a.MaxMemory, -1), MaxStorage: limitOr(a.MaxDisk, -1), MaxStreams: orUnlimited(a.MaxStreams), MaxConsumers: orUnlimited(a.MaxConsumers),
-		MaxAckPending: orUnlimited(a.MaxAckPending), MemoryMaxBytes: orUnlimited(a.MaxStreamMemory), StorageMaxBytes: orUnlimited(a.MaxStreamDisk), MaxBytesRequired: a.MaxBytesRequired}
-}
-
-func (e *engine) accountInfo(*api.Request) (any, *api.Error) {
-	return e.account.withTier(e.info()), nil
-}
-
-// info returns how much the streams of the account use, and their limits.
-func (e *engine) info() api.AccountInfo {
-	info := api.AccountInfo{Head: api.NewHead("account_info"), TierInfo: api.TierInfo{Limits: e.account.limits()},
-		Domain: e.domain, API: api.Stats{Level: service.APILevel, Total: e.requests, Errors: e.errors}}
-	e.meter.Add(len(e.streams))
-	for _, s := range e.streams {
-		bytes := s.stored.State().Bytes
-		reserved := uint64(max(s.config.MaxBytes, 0))
-		if s.config.Storage == api.StorageMemory {
-			info.Memory += bytes
-			info.ReservedMemory += reserved
-		} else {
-			info.Storage += bytes
-			info.ReservedStorage += reserved
-		}
-		info.Streams++
-		info.Consumers += len(s.consumers.byName)
-	}
-	return info
-}
-
 // stream returns the stream that the request's subject names.
 func (e *engine) stream(r *api.Request) (*stream, *api.Error) {
 	if s := e.streams[r.Names[0]]; s != nil {
@@ -293,18 +230,26 @@ func (e *engine) stream(r *api.Request) (*stream, *api.Error) {
 	return nil, api.ErrNoStream
 }
 
-// sorted returns the values of a map, sorted by key.
-func sorted[T any](m map[string]T) []T {
-	names := make([]string, 0, len(m))
-	for name := range m {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	list := make([]T, len(names))
-	for i, name := range names {
-		list[i] = m[name]
-	}
-	return list
+var errAnswerTooLarge = api.Errorf(400, api.ErrBadRequest.ErrCode, "the answer is too large, maximum allowed is %d bytes", output.MaxMessage)
+
+// A user of the system account can delete all streams of an account, with a request to purgeVerb and
+// the account's name. The system account has no engine, so the service answers.
+const purgeVerb = "ACCOUNT.PURGE."
+
+// namesUnreadable reports whether a request is about an unreadable stream.
+func (e *engine) namesUnreadable(r *api.Request) bool {
+	return len(r.Names) > 0 && e.isUnreadable(r.Names[0])
 }
 
-var errAnswerTooLarge = api.Errorf(400, api.ErrBadRequest.ErrCode, "the answer is too large, maximum allowed is %d bytes", output.MaxMessage)
+// subscribesTo reports whether the engine may have a subscription for a reply subject. It would then receive an answer
+// from answerLoop, and store it although the client may not publish to that subject.
+func (e *engine) subscribesTo(reply []byte) bool {
+	return e.suspended.isActive() || bytes.HasPrefix(reply, []byte("$JS.")) || len(e.streamsOf(reply)) > 0
+}
+
+const (
+	// An answer with more than longAnswerParts parts is long: about 256 KiB, see jsonPart.
+	longAnswerParts = 10
+	// maxLongAnswers limits the answers that wait for answerLoop. With more, commitLoop waits.
+	maxLongAnswers = 4
+)

@@ -137,7 +137,7 @@ func (e *engine) pullNext(r *api.Request) {
 	}
 	s := e.streams[r.Names[0]]
 	if s == nil {
-		s = e.suspended[r.Names[0]] // the request waits until resume
+		s = e.suspended.stream(r.Names[0]) // the request waits until resume
 	}
 	if s != nil && len(r.Names) == 2 && s.consumers.byName[r.Names[1]] != nil {
 		c := s.consumers.byName[r.Names[1]]
@@ -146,7 +146,7 @@ func (e *engine) pullNext(r *api.Request) {
 			return
 		}
 		c.HandlePullRequest(r.Reply, r.Payload)
-		if e.suspended[r.Names[0]] != s { // the timers of suspended consumers must stay stopped
+		if e.suspended.stream(r.Names[0]) != s { // the timers of suspended consumers must stay stopped
 			c.wake()
 		}
 		return

@@ -4,7 +4,6 @@ package jetstream
 
 import (
 	"vigil/broker/jetstream/internal/api"
-	"vigil/broker/jetstream/internal/consumer"
 	"vigil/broker/jetstream/internal/tasks"
 )
 
@@ -47,7 +46,7 @@ func (e *engine) consumerCreate(r *api.Request) (any, *api.Error) {
 		return nil, err
 	}
 	if c == nil {
-		start := consumer.NewStart(&s.consumerEnv, &config)
+		start := s.newStart(&config)
 		s.then(start.Step)
 		s.then(tasks.Once(func() {
 			c = s.createConsumer(config, start)
@@ -63,7 +62,7 @@ func (e *engine) consumerCreate(r *api.Request) (any, *api.Error) {
 
 // completeConsumerConfig returns the checked configuration for a request, with a name and defaults.
 func (s *stream) completeConsumerConfig(request *api.ConsumerRequest) (api.ConsumerConfig, *api.Error) {
-	e, config := s.engine, request.Config
+	config := request.Config
 	s.adaptSourcing(&config)
 	if old := s.consumers.byName[config.Name]; old != nil {
 		config.PauseUntil = old.Config.PauseUntil    // only consumerPause changes it
@@ -72,15 +71,15 @@ func (s *stream) completeConsumerConfig(request *api.ConsumerRequest) (api.Consu
 		}
 	}
 	if request.Pedantic {
-		if err := config.CheckPedantic(s.config.ConsumerLimits, &e.limits); err != nil {
+		if err := config.CheckPedantic(s.config.ConsumerLimits, &s.limits); err != nil {
 			return config, err
 		}
 	}
-	config = config.WithDefaults(s.config.ConsumerLimits, &e.limits)
+	config = config.WithDefaults(s.config.ConsumerLimits, &s.limits)
 	if config.Name == "" {
-		config.Name = e.randomName()
+		config.Name = s.randomName()
 	}
-	return config, config.Check(&s.config, &e.limits, e.meter)
+	return config, config.Check(&s.config, &s.limits, s.meter)
 }
 
 // checkNewConsumer returns an error if the stream cannot have a consumer with that configuration.
@@ -106,7 +105,7 @@ func (s *stream) atConsumerLimit(config *api.ConsumerConfig) bool {
 	}
 	limit := api.LowestLimit(s.config.MaxConsumers, s.engine.account.MaxConsumers)
 	if limit == 0 {
-		limit = s.engine.limits.MaxConsumers
+		limit = s.limits.MaxConsumers
 	}
 	return limit > 0 && len(s.consumers.byName)-s.consumers.forSourcing >= limit
 }

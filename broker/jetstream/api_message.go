@@ -125,7 +125,7 @@ func (e *engine) messageDelete(r *api.Request) (any, *api.Error) {
 func (e *engine) directGet(r *api.Request) {
 	s := e.streams[r.Names[0]]
 	if s == nil || !s.config.AllowDirect {
-		s = e.directMirror(r.Names[0])
+		s = e.copiers.directMirror(r.Names[0])
 	}
 	if s == nil || len(r.Reply) == 0 {
 		e.noResponders(r.Reply)
@@ -273,4 +273,14 @@ func (b *directBatch) step(reply []byte) bool {
 		s.endDirect(reply, "204 EOB", batchPosition(b.pending, b.last))
 	}
 	return true
+}
+
+// endDirect sends the last status for a direct get. A search in an unreadable stream may have missed messages, so the
+// client gets "no responders" instead.
+func (s *stream) endDirect(reply []byte, status, headers string) {
+	if s.isUnreadable() {
+		s.noResponders(reply)
+	} else {
+		s.out.Status(reply, status, headers)
+	}
 }

@@ -9,21 +9,13 @@ import (
 	"slices"
 	"strings"
 
+	"vigil/broker"
 	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
 	"vigil/broker/jetstream/internal/tasks"
 )
-
-// cluster returns the field "cluster" for answers about streams and consumers. It names this broker
-// as their leader. cluster returns nil if the broker has no name.
-func (e *engine) cluster() *service.Cluster {
-	if e.serverName == "" {
-		return nil
-	}
-	return &service.Cluster{Leader: e.serverName}
-}
 
 // info returns the stream's configuration and state for the API.
 func (s *stream) info() api.StreamInfo {
@@ -35,7 +27,7 @@ func (s *stream) info() api.StreamInfo {
 		NumSubjects: state.Subjects, Consumers: s.consumers.numListed(),
 		NumDeleted: numDeleted(state),
 	}}
-	info.SourcesInfo = s.sourcesInfo()
+	info.SourcesInfo = s.sources.info()
 	if state.Last == 0 {
 		info.State.FirstSeq = 0 // the stream never had a message
 	}
@@ -57,14 +49,6 @@ func (e *engine) checkedConfig(request *api.StreamRequest) (api.StreamConfig, *a
 	return config, err
 }
 
-// storeFor returns the store for a stream. It returns nil if there is no directory for streams on disk.
-func (e *engine) storeFor(config *api.StreamConfig) *store.Store {
-	if config.Storage == api.StorageMemory {
-		return e.memory
-	}
-	return e.disk
-}
-
 // checkNewStream returns an error if the account cannot have another stream with that configuration.
 func (e *engine) checkNewStream(config *api.StreamConfig) *api.Error {
 	if err := e.checkSubjectsAreFree(config); err != nil {
@@ -76,7 +60,7 @@ func (e *engine) checkNewStream(config *api.StreamConfig) *api.Error {
 	if limit := e.account.MaxStreams; limit > 0 && len(e.streams) >= limit {
 		return api.Errorf(400, 10027, "maximum number of streams reached")
 	}
-	return e.checkReservation(config)
+	return e.usage.checkReservation(config, e.streams[config.Name])
 }
 
 // checkConsumerLimits returns an error if consumers exceed limits that an update has changed.
@@ -151,7 +135,7 @@ func (e *engine) streamUpdate(r *api.Request) (any, *api.Error) {
 		return nil, err
 	}
 	if err := cmp.Or(config.CheckUpdate(&s.config), config.CheckMirrorUpdate(&s.config.SourcesConfig), s.checkConsumerLimits(config.ConsumerLimits),
-		e.checkSubjectsAreFree(&config), e.checkReservation(&config)); err != nil {
+		e.checkSubjectsAreFree(&config), e.usage.checkReservation(&config, s)); err != nil {
 		return nil, err
 	}
 	s.update(config)
@@ -167,7 +151,7 @@ func (e *engine) streamDelete(r *api.Request) (any, *api.Error) {
 	r.Reply = bytes.Clone(r.Reply) // it is in a read buffer
 	e.removeStream(s)
 	s.queue.Then(tasks.Task{Step: tasks.Once(func() {
-		if s.config.Storage == api.StorageFile && (e.disk != disk || e.suspended != nil) { // the store has failed, so the stream may be back
+		if s.config.Storage == api.StorageFile && (e.disk != disk || e.suspended.isActive()) { // the store has failed, so the stream may be back
 			err = api.ErrUnavailable
 		}
 		e.answer(r, api.Success{Head: api.NewHead("stream_delete"), Success: true}, err)
@@ -264,4 +248,21 @@ func (e *engine) streamList(r *api.Request) (any, *api.Error) {
 		api.Page
 		Streams []api.StreamInfo `json:"streams"`
 	}{api.NewHead("stream_list"), p, infos}, nil
+}
+
+// checkMaxBytes checks the max_bytes of a stream against the account's limits.
+func (a *Account) checkMaxBytes(c *api.StreamConfig) *api.Error {
+	limit := a.MaxStreamDisk
+	if c.Storage == api.StorageMemory {
+		limit = a.MaxStreamMemory
+	}
+	switch {
+	case a.tier != "" && a.tier != broker.SingleTier:
+		return api.Errorf(400, 10120, "no JetStream default or applicable tiered limit present")
+	case a.MaxBytesRequired && c.MaxBytes <= 0:
+		return api.Errorf(400, 10113, "account requires a stream config to have max bytes set")
+	case api.Exceeds(c.MaxBytes, limit):
+		return api.Errorf(400, 10122, "stream max bytes exceeds account limit max stream bytes")
+	}
+	return nil
 }

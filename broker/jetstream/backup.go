@@ -13,21 +13,18 @@ import (
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/consumer"
 	"vigil/broker/jetstream/internal/output"
-	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
 
 // backup sends the archive of a stream to a client, in chunks. The archive has the messages and
-// consumers as they were at the time of the request, see Export.
+// consumers as they were at the time of the request.
 type backup struct {
 	transfer
-	stream *stream
-	// The archive does not have these consumers yet, nor the view's messages from nextSeq to lastSeq.
-	consumers        []consumer.Export
-	view             *store.View
-	nextSeq, lastSeq uint64
-	writer           *archive.Writer
-	complete         bool // the writer has the end of the archive
+	// The archive does not have the consumers of content yet, nor its messages from nextSeq on.
+	content  backupContent
+	nextSeq  uint64
+	writer   *archive.Writer
+	complete bool // the writer has the end of the archive
 
 	target []byte // the client's subject
 	// hadListener is set once target had a subscription without wildcards. One with wildcards does not
@@ -52,78 +49,58 @@ const (
 	compressWork = 16
 )
 
-func (e *engine) streamSnapshot(r *api.Request) (any, *api.Error) {
-	var request struct {
-		Target      string `json:"deliver_subject"`
-		NoConsumers bool   `json:"no_consumers"`
-		ChunkSize   int    `json:"chunk_size"`
-		WindowSize  int    `json:"window_size"`
-		Check       bool   `json:"jsck"` // the store always checks the messages that it reads
-	}
-	if err := r.ParseTransfer(&request); err != nil {
-		return nil, err
-	}
-	s, err := e.stream(r)
-	switch {
-	case err != nil:
-		return nil, err
-	case !subject.ValidPublish(request.Target) || len(request.Target) > wire.DefaultMaxControlLine:
-		return nil, api.Errorf(400, 10015, "deliver subject not valid")
-	case len(e.transfers) >= maxTransfers:
-		return nil, api.Errorf(500, 10064, "snapshot failed: %d backups and restores are in progress", maxTransfers)
-	}
-	state := s.info().State
-	b := &backup{stream: s, view: s.stored.View(), nextSeq: max(state.FirstSeq, 1), lastSeq: state.LastSeq,
-		target: []byte(request.Target), ackPrefix: "$JS.SNAPSHOT.ACK." + s.config.Name + "." + e.randomName(), deadline: e.clock.In(subscriberTimeout)}
+// backupRequest is a client's request for a backup.
+type backupRequest struct {
+	Target      string `json:"deliver_subject"`
+	NoConsumers bool   `json:"no_consumers"`
+	ChunkSize   int    `json:"chunk_size"`
+	WindowSize  int    `json:"window_size"`
+	Check       bool   `json:"jsck"` // the store always checks the messages that it reads
+}
+
+// backupContent is a stream at the time of the request for its backup.
+type backupContent struct {
+	state service.StreamState
+	// view keeps the files of the messages that are deleted during the backup.
+	view      *store.View
+	consumers []consumer.Export
+	// isValid returns false after the stream was deleted, or its store has failed.
+	isValid func() bool
+}
+
+// startBackup starts to send a stream's content to the client.
+func (x *transfers) startBackup(stream string, request *backupRequest, content backupContent) {
+	b := &backup{content: content, nextSeq: max(content.state.FirstSeq, 1), target: []byte(request.Target),
+		ackPrefix: "$JS.SNAPSHOT.ACK." + stream + "." + x.randomName(), deadline: x.clock.In(subscriberTimeout)}
 	b.chunkSize = min(max(cmp.Or(request.ChunkSize, defaultChunk), minChunk), maxChunk)
 	b.window = max(min(cmp.Or(request.WindowSize, defaultChunkWindow), maxChunkWindow)/b.chunkSize, 1)
-	if !request.NoConsumers {
-		b.addConsumers()
-	}
-	archived := state
-	archived.Consumers = len(b.consumers)
-	b.writer = archive.NewWriter(api.Encode(archived), e.clock.Wall())
-	b.transfer = transfer{engine: e, event: "SNAPSHOT", streamName: s.config.Name, unsubscribe: e.listen(b.ackPrefix+".>", b.handleAck), release: b.view.Close}
-	b.start(b.step)
-	b.advise("CREATE", "snapshot_create", map[string]any{"state": state})
-	return struct {
-		api.Head
-		Config api.StreamConfig    `json:"config"`
-		State  service.StreamState `json:"state"`
-	}{api.NewHead(r.Kind), s.config, state}, nil
+	archived := content.state
+	archived.Consumers = len(content.consumers)
+	b.writer = archive.NewWriter(api.Encode(archived), x.clock.Wall())
+	x.start(&b.transfer, b, "SNAPSHOT", stream, b.ackPrefix+".>")
+	b.advise("CREATE", "snapshot_create", map[string]any{"state": content.state})
 }
 
-// addConsumers records the state of all consumers that clients can list. It encodes the first ones, so that a small
-// backup has the exact deliveries and deadlines.
-func (b *backup) addConsumers() {
-	listed := b.stream.consumers.listed()
-	b.consumers = make([]consumer.Export, len(listed))
-	for i, c := range listed {
-		b.consumers[i] = c.BeginExport(c.created)
-	}
-	for i, budget := 0, b.stream.meter.Step(); i < len(b.consumers) && !budget.Spent(); i++ {
-		b.consumers[i].Collect(budget)
-	}
-}
+func (b *backup) release() { b.content.view.Close() }
 
-func (b *backup) handleAck(*wire.Op) {
+// handle handles the client's ack for a chunk.
+func (b *backup) handle(*wire.Op) {
 	b.unacked = max(b.unacked-1, 0)
 	b.wake()
 }
 
 // step adds to the archive, or sends some chunks. It returns the time of its next call.
 func (b *backup) step() (next int64) {
-	e := b.engine
-	listens := e.findListener(b.target, "", false) != 0
+	listens := b.findListener(b.target, "", false) != 0
 	b.hadListener = b.hadListener || listens
 	switch {
-	case e.streams[b.streamName] != b.stream:
+	case !b.content.isValid():
 		return b.fail(500, "the stream was deleted, or its store has failed")
-	case !b.hadListener && b.sent == 0 && e.clock.Now < b.deadline:
-		return e.clock.In(subscriberInterval)
-	case !listens && (b.hadListener || e.findSubscriber(b.target, false) == 0):
+	case !b.hadListener && b.sent == 0 && b.clock.Now < b.deadline:
+		return b.clock.In(subscriberInterval)
+	case !listens && (b.hadListener || b.findSubscriber(b.target, false) == 0):
 		return b.fail(408, "No Interest")
-	case b.unacked >= b.window && e.clock.Now < b.deadline:
+	case b.unacked >= b.window && b.clock.Now < b.deadline:
 		return b.deadline
 	case b.unacked >= b.window:
 		return b.fail(408, "No Flow Response")
@@ -131,7 +108,7 @@ func (b *backup) step() (next int64) {
 		b.sendChunks()
 	case b.complete:
 		if b.writer.Len() > 0 {
-			e.out.Respond(b.target, nil, b.writer.Take(b.chunkSize))
+			b.out.Respond(b.target, nil, b.writer.Take(b.chunkSize))
 		}
 		return b.finish("204", nil)
 	default:
@@ -139,35 +116,35 @@ func (b *backup) step() (next int64) {
 			return b.fail(500, err.Error())
 		}
 	}
-	return e.clock.Now
+	return b.clock.Now
 }
 
 // sendChunks sends the complete chunks that fit into the window.
 func (b *backup) sendChunks() {
-	e := b.engine
-	for budget := e.meter.Step(); !budget.Spent() && b.writer.Len() >= b.chunkSize && b.unacked < b.window; e.meter.Add(b.chunkSize / output.BytesPerWork) {
+	for budget := b.meter.Step(); !budget.Spent() && b.writer.Len() >= b.chunkSize && b.unacked < b.window; b.meter.Add(b.chunkSize / output.BytesPerWork) {
 		b.sent++
 		b.unacked++
-		e.out.Message(b.target, b.target, fmt.Appendf(nil, "%s.%d.%d", b.ackPrefix, b.chunkSize, b.sent), nil, b.writer.Take(b.chunkSize))
+		b.out.Message(b.target, b.target, fmt.Appendf(nil, "%s.%d.%d", b.ackPrefix, b.chunkSize, b.sent), nil, b.writer.Take(b.chunkSize))
 	}
-	b.deadline = e.clock.In(transferTimeout)
+	b.deadline = b.clock.In(transferTimeout)
 }
 
 // write adds a part of a consumer, or some messages, to the archive.
 func (b *backup) write() error {
-	if len(b.consumers) > 0 {
-		if b.consumers[0].Write(b.writer, b.engine.meter.Step()) {
-			b.consumers[0], b.consumers = consumer.Export{}, b.consumers[1:]
+	if len(b.content.consumers) > 0 {
+		done := b.content.consumers[0].Write(b.writer, b.meter.Step())
+		if done {
+			b.content.consumers[0], b.content.consumers = consumer.Export{}, b.content.consumers[1:]
 		}
 		return nil
 	}
-	for budget := b.engine.meter.Step(); b.nextSeq <= b.lastSeq; {
-		m, found, next, err := b.view.Next(b.nextSeq)
+	for budget := b.meter.Step(); b.nextSeq <= b.content.state.LastSeq; {
+		m, found, next, err := b.content.view.Next(b.nextSeq)
 		if b.nextSeq = next; !found {
 			return err
 		}
 		b.writer.Message((*archive.Message)(&m))
-		b.engine.meter.Add(compressWork * m.Work())
+		b.meter.Add(compressWork * m.Work())
 		if budget.Spent() {
 			return nil
 		}
@@ -188,7 +165,7 @@ func (b *backup) fail(code int, cause string) (never int64) {
 
 // finish sends the empty message that ends a backup. more has further fields for the advisory.
 func (b *backup) finish(status string, more map[string]any) (never int64) {
-	b.engine.out.Status(b.target, status, "")
+	b.out.Status(b.target, status, "")
 	b.end()
 	b.advise("COMPLETE", "snapshot_complete", more)
 	return math.MaxInt64

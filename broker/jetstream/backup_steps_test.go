@@ -26,7 +26,7 @@ func TestBackupEncodesConsumersInSteps(t *testing.T) {
 			content = append(content, chunk...)
 		}
 	}
-	for r.receiveArchive("", content); len(r.engine.transfers) > 0; {
+	for r.receiveArchive("", content); len(r.engine.transfers.active) > 0; {
 		r.step()
 	}
 	restored := r.engine.streams["B"].consumers.byName

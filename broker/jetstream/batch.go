@@ -78,12 +78,12 @@ func (s *stream) mayStartBatch(count func(*stream) int, perStream, total int) bo
 		e.batchStreams = make(map[*stream]bool)
 	}
 	e.batchStreams[s] = true
-	return count(s) < cmp.Or(e.limits.MaxBatchesPerStream, perStream) && all < cmp.Or(e.limits.MaxBatches, total)
+	return count(s) < cmp.Or(s.limits.MaxBatchesPerStream, perStream) && all < cmp.Or(s.limits.MaxBatches, total)
 }
 
 // nextBatchTimeout returns the time at which a batch ends if it gets no further message.
 func (s *stream) nextBatchTimeout() int64 {
-	at := s.clock.In(cmp.Or(s.engine.limits.BatchTimeout, batchTimeout))
+	at := s.clock.In(cmp.Or(s.limits.BatchTimeout, batchTimeout))
 	s.wakeAt(at)
 	return at
 }
@@ -129,12 +129,12 @@ func takeAPILevel(msg *newMessage) bool {
 
 // acknowledgeBatch sends the ack for a whole batch. seq is the sequence of its last message.
 func (s *stream) acknowledgeBatch(reply []byte, seq uint64, duplicate bool, id string, count uint64) {
-	s.engine.acknowledge(s, reply, seq, duplicate, fmt.Appendf(nil, `"batch":%s,"count":%d`, api.Quote(id), count))
+	s.acknowledge(reply, seq, duplicate, fmt.Appendf(nil, `"batch":%s,"count":%d`, api.Quote(id), count))
 }
 
 // publishAtomic handles a message of an atomic batch. It sends the answer, unless it returns an error.
 func (s *stream) publishAtomic(id string, msg *newMessage) *api.Error {
-	e, h := s.engine, headers(msg.header)
+	h := headers(msg.header)
 	if err := s.checkAccepts(msg); err != nil {
 		return err
 	}
@@ -156,8 +156,8 @@ func (s *stream) publishAtomic(id string, msg *newMessage) *api.Error {
 		return err
 	}
 	if commit == nil {
-		e.measure(s)
-		e.out.Respond(msg.reply, nil, nil)
+		s.measure()
+		s.out.Respond(msg.reply, nil, nil)
 		return nil
 	}
 	messages := s.batches.atomic[id].messages
@@ -169,7 +169,7 @@ func (s *stream) publishAtomic(id string, msg *newMessage) *api.Error {
 		return err
 	}
 	var last uint64
-	now, before := e.clock.Wall(), s.stored.Savepoint()
+	now, before := s.clock.Wall(), s.stored.Savepoint()
 	for m := range s.withSpaceReserved(messages) {
 		if s.queue.HasAdded() {
 			s.queue.Then(s.batchTask(m, now, &last))
@@ -182,7 +182,7 @@ func (s *stream) publishAtomic(id string, msg *newMessage) *api.Error {
 	}
 	reply := bytes.Clone(msg.reply)
 	s.queue.Then(tasks.Task{Stream: s, Step: tasks.Once(func() { s.acknowledgeBatch(reply, last, false, id, uint64(len(messages))) }),
-		Fail: func(err *api.Error) { e.publishError(reply, s.config.Name, err) }})
+		Fail: func(err *api.Error) { s.publishError(reply, s.config.Name, err) }})
 	return nil
 }
 
@@ -199,7 +199,7 @@ func (s *stream) batchTask(m *newMessage, stored int64, seq *uint64) tasks.Task 
 // stage adds a message to an atomic batch. number is its position there, from 1. After an error, the
 // batch does not exist.
 func (s *stream) stage(id string, number uint64, commit []byte, onlyEnds bool, msg *newMessage) *api.Error {
-	limit, count := cmp.Or(s.engine.limits.MaxBatchMessages, maxBatchMessages), number
+	limit, count := cmp.Or(s.limits.MaxBatchMessages, maxBatchMessages), number
 	if onlyEnds {
 		count--
 	}

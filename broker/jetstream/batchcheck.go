@@ -39,7 +39,7 @@ func (s *stream) lastBefore(msg *newMessage, subject []byte) (store.Message, boo
 // lost, so its messages free their space at once. Its commit gets the same error, because publishers often wait only
 // for that answer.
 func (s *stream) checkSpaceToStage(id string, msg *newMessage) *api.Error {
-	b, err := s.batches.atomic[id], s.engine.checkUsage(s, msg, "")
+	b, err := s.batches.atomic[id], s.checkUsage(msg, "")
 	if b == nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func (s *stream) withSpaceReserved(messages []*newMessage) iter.Seq[*newMessage]
 	return func(yield func(*newMessage) bool) {
 		reserve := func(messages []*newMessage, sign int64) {
 			for _, msg := range messages {
-				s.engine.addUsage(s.inStorage(s.sizeOf(msg)), sign)
+				s.usage.account.add(s.inStorage(s.sizeOf(msg)), sign)
 			}
 		}
 		reserve(messages, 1)

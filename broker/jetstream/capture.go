@@ -16,7 +16,7 @@ func (e *engine) capture(streams []*stream, m *newMessage) {
 		if q := s.queue; q.IsIdle() && s.prepareStore(m.subject) {
 			own := *m // storeMessage can change the message
 			q.Begin()
-			_, _, _ = e.storeMessage(s, &own)
+			_, _, _ = s.storeMessage(&own)
 			q.End()
 		} else {
 			own := newMessage{subject: bytes.Clone(m.subject), header: bytes.Clone(m.header), payload: bytes.Clone(m.payload), republishes: m.republishes}
@@ -32,7 +32,7 @@ func (s *stream) captureTask(m *newMessage) tasks.Task {
 			if !s.prepareStore(m.subject) {
 				return false
 			}
-			_, _, _ = s.engine.storeMessage(s, m)
+			_, _, _ = s.storeMessage(m)
 			return true
 		}}
 }

@@ -17,11 +17,11 @@ func (s *stream) newConsumerEnv() consumer.Env {
 }
 
 func (h consumerHostOf) Subscriber(subject []byte, needsAck bool) uint64 {
-	return h.stream.engine.findSubscriber(subject, needsAck)
+	return h.stream.findSubscriber(subject, needsAck)
 }
 
 func (h consumerHostOf) Listener(subject []byte, queue string, needsAck bool) uint64 {
-	return h.stream.engine.findListener(subject, queue, needsAck)
+	return h.stream.findListener(subject, queue, needsAck)
 }
 
 func (h consumerHostOf) StorerOf(target []byte) func(subject, header, payload []byte) {
@@ -35,7 +35,7 @@ func (h consumerHostOf) StorerOf(target []byte) func(subject, header, payload []
 	}
 }
 
-func (h consumerHostOf) SubjectChanges() uint64 { return h.stream.engine.subjectChanges }
+func (h consumerHostOf) SubjectChanges() uint64 { return h.stream.engine.subs.changes }
 
 func (h consumerHostOf) Advise(subject, kind string, fields map[string]any) {
 	h.stream.engine.advise(subject, kind, fields)

@@ -30,7 +30,7 @@ func (s *stream) serveConsumer(c *streamConsumer) {
 	c.Open()
 	c.timer = tasks.Timer{At: s.clock.Now, Run: c.run, Owner: s.config.Name}
 	s.consumers.add(c)
-	s.engine.subscribeAcks(c)
+	c.subscribeAcks()
 	s.scheduler.Add(&c.timer)
 }
 
@@ -115,11 +115,26 @@ func (c *streamConsumer) remove() {
 func (c *streamConsumer) close() {
 	c.EndRequests(consumerDeleted)
 	c.stream.scheduler.Remove(&c.timer)
-	c.stream.engine.unsubscribeAcks(c)
+	c.unsubscribeAcks()
 }
 
 // adviseAction publishes the advisory that the consumer was created or deleted.
 func (c *streamConsumer) adviseAction(event, action string) {
 	stream := c.stream.config.Name
 	c.stream.engine.advise(api.AdvisoryPrefix+"CONSUMER."+event+"."+stream+"."+c.Name, "advisory.v1.consumer_action", map[string]any{"stream": stream, "consumer": c.Name, "action": action})
+}
+
+func (c *streamConsumer) subscribeAcks() {
+	c.stream.engine.subs.subscribeAcks(c.stream.config.Name, &c.Config)
+}
+func (c *streamConsumer) unsubscribeAcks() {
+	c.stream.engine.subs.unsubscribeAcks(c.stream.config.Name, &c.Config)
+}
+
+// consumerNamed returns the stream's consumer with a name, or nil.
+func (s *stream) consumerNamed(name string) *streamConsumer { return s.consumers.byName[name] }
+
+// newStart returns the search for the first messages of a new consumer.
+func (s *stream) newStart(config *api.ConsumerConfig) *consumer.Start {
+	return consumer.NewStart(&s.consumerEnv, config)
 }

@@ -39,7 +39,7 @@ func (c *streamConsumer) saveChanges() {
 // be called again.
 func (c *streamConsumer) run() (next int64) {
 	s := c.stream
-	if r := s.readerOf(c); r != nil { // a mirror or source takes the messages
+	if r := s.sources.readerOf(c); r != nil { // a mirror or source takes the messages
 		r.wake()
 		return math.MaxInt64
 	}

@@ -3,32 +3,56 @@ package jetstream
 //vigil:pure
 
 import (
+	"crypto/rand"
 	"fmt"
 	"strings"
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
 	"vigil/broker/jetstream/internal/output"
 	"vigil/broker/jetstream/internal/tasks"
 	"vigil/internal/wire"
 )
 
-// environment has what all parts of one engine use: the time, the meter, the scheduler, the output and the log. It knows
-// no stream. So a part that has only the environment cannot change the state of other parts.
+// environment has what all parts of one engine use: the time, the meter, the scheduler, the output and the log. It has
+// no stream, so a part that has only the environment cannot change the state of other parts.
 type environment struct {
 	// Fixed after construction.
 	accountName, domain string
+	quotedDomain        string // as a JSON string
 	meter               *store.Meter
 	scheduler           *tasks.Scheduler
 	// warn logs a warning.
 	warn func(text string, args ...any)
 	// randomName returns a token for a subject or a name.
 	randomName func() string
+	// findSubscriber returns the ID of the client that subscribes to a subject, or 0. Set needsAck if that client will
+	// get a message that it must ack: the broker then checks its connection more often.
+	findSubscriber func(subject []byte, needsAck bool) uint64
+	// findListener is like findSubscriber. It counts only subscriptions without wildcards, and only those in the given
+	// queue group. Push consumers use it for their deliver subject.
+	findListener func(subject []byte, queue string, needsAck bool) uint64
 
-	clock clock.Clock
+	// limits are Config.Limits, with the account's MaxAckPending if that is lower.
+	limits api.Limits
+	clock  clock.Clock
 	// out may only be sent after the changes in the stores are committed.
-	out output.Buffer
+	out     output.Buffer
+	scratch []byte // buffer for the ack of a publisher, for reuse
+}
+
+// newEnvironment returns an environment that logs nothing. The caller must set its scheduler.
+func newEnvironment(account, domain string, meter *store.Meter, subscriber func([]byte, bool) uint64, now int64) *environment {
+	e := &environment{accountName: account, domain: domain, quotedDomain: api.Quote(domain), meter: meter, clock: clock.Clock{Now: now},
+		warn:           func(string, ...any) {},
+		randomName:     func() string { return rand.Text()[:12] },
+		findSubscriber: subscriber,
+		findListener:   func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) },
+	}
+	e.out.Dropped = e.dropWarner()
+	return e
 }
 
 // domainPrefix returns the prefix that replaces api.Prefix if a client names the domain, such as "$JS.hub.API.".
@@ -53,4 +77,13 @@ func (e *environment) dropWarner() func(target []byte, cause string) {
 			e.warn("a message of the streams is not sent", "cause", cause, "to", fmt.Sprintf("%.200s", target), "dropped", count, "account", e.accountName)
 		}
 	}
+}
+
+// publishError sends the error for a message that was not stored.
+func (e *environment) publishError(reply []byte, stream string, err *api.Error) {
+	e.out.JSON(reply, struct {
+		Error  *api.Error `json:"error"`
+		Stream string     `json:"stream"`
+		Seq    uint64     `json:"seq"`
+	}{err, stream, 0})
 }

@@ -154,7 +154,7 @@ func (b *fastBatch) store(msg *newMessage, reply []byte, isLast bool) *api.Error
 	if b.last++; b.last == 1 && !isLast {
 		b.sendAck(reply) // the publisher needs the distance
 	}
-	seq, duplicate, err := s.engine.storeMessage(s, msg)
+	seq, duplicate, err := s.storeMessage(msg)
 	answersAsUsual := b.last == 1 && !b.allowsGaps // like a message without a batch
 	switch {
 	case err != nil && answersAsUsual:

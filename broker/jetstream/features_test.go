@@ -74,7 +74,7 @@ func (r *featureTest) restart(pause time.Duration) {
 func (r *featureTest) put(subject, payload string, lines ...string) string {
 	header := "NATS/1.0\r\n" + strings.Join(append(lines, "\r\n"), "\r\n")
 	op := &wire.Op{Kind: wire.HMsg, Subject: []byte(subject), Reply: []byte("ack"), Content: []byte(header + payload + "\r\n"), HeaderLen: len(header)}
-	r.engine.publish(r.engine.streamsOf(op.Subject)[0], op)
+	r.engine.streamsOf(op.Subject)[0].publish(op)
 	clear(op.Content) // the session reuses its read buffers
 	clear(op.Subject)
 	return strings.Join(r.run(), "\n")
@@ -270,7 +270,7 @@ func TestStoredPositionsAndInterruptedWork(t *testing.T) {
 func TestRepublish(t *testing.T) {
 	r := newFeatureTest(t, `"subject_transform":{"src":"f.*","dest":"f.{{left(1,1)}}"},"republish":{"dest":"out.>","headers_only":true}`)
 	r.put("f.ab", "1")
-	r.engine.publish(r.engine.streams["F"], &wire.Op{Subject: []byte("f.ac"), Content: []byte("22\r\n")})
+	r.engine.streams["F"].publish(&wire.Op{Subject: []byte("f.ac"), Content: []byte("22\r\n")})
 	if out := string(r.engine.out.Data); !strings.HasPrefix(out, "HMSG out.f.a out.f.a ") || !strings.Contains(out, "Nats-Subject: f.a\r\nNats-Sequence: 2\r\n") ||
 		!strings.HasSuffix(out, "Nats-Last-Sequence: 1\r\nNats-Msg-Size: 2\r\n\r\n\r\n") {
 		t.Errorf("%q", out)

@@ -4,15 +4,12 @@ package jetstream
 
 import (
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/msgids"
 	"vigil/broker/jetstream/internal/tasks"
-	"vigil/internal/wire"
 )
 
 // addStream adds a stream and subscribes to its subjects.
@@ -24,8 +21,8 @@ func (e *engine) addStream(config api.StreamConfig, created time.Time, stored *s
 
 // newStream returns a stream with its stored message IDs and due times. The engine does not serve it yet.
 func (e *engine) newStream(config api.StreamConfig, created time.Time, stored *store.Stream) *stream {
-	s := &stream{engine: e, environment: e.environment, config: config, created: created, stored: stored, quotedName: api.Quote(config.Name), sids: make(map[string]string), consumers: newConsumerIndex(e.meter)}
-	s.consumerEnv = s.newConsumerEnv()
+	s := e.newBareStream(config, stored)
+	s.created, s.consumerEnv = created, s.newConsumerEnv()
 	stored.OnRemoved(s.messageRemoved)
 	s.duplicates = msgids.Load(stored, config.Storage == api.StorageMemory, e.clock.Now, e.clock.Offset)
 	s.lastMsgID = s.duplicates.IdOf(stored.State().Last)
@@ -35,26 +32,29 @@ func (e *engine) newStream(config api.StreamConfig, created time.Time, stored *s
 	return s
 }
 
+// newBareStream is like newStream, but reads nothing from the store.
+func (e *engine) newBareStream(config api.StreamConfig, stored *store.Stream) *stream {
+	return &stream{environment: e.environment, engine: e, stored: stored, quotedName: api.Quote(config.Name), config: config,
+		usage: streamUsage{account: &e.usage}, sids: make(map[string]string), consumers: newConsumerIndex(e.meter)}
+}
+
 // serveStream makes a result of newStream available to clients.
 func (e *engine) serveStream(s *stream) {
 	config := &s.config
 	s.queue = e.scheduler.QueueOf(config.Name)
 	s.queue.Claim()
-	s.consumerEnv.Queue = s.queue
-	if old := e.suspended[config.Name]; old != nil { // the store was opened again: the stream still has its subscriptions
-		s.sids = old.sids
-		for _, sid := range s.sids {
-			e.streamBySID[sid] = streamSubscription{sid, s}
-		}
+	s.consumerEnv.Queue, s.sources = s.queue, s.newSources()
+	if old := e.suspended.stream(config.Name); old != nil { // the store was opened again: the stream still has its subscriptions
+		e.subs.handOver(old, s)
 	}
 	s.expiry = tasks.Timer{At: e.clock.Now, Run: s.runDue, Owner: config.Name}
 	e.scheduler.Add(&s.expiry)
 	e.streams[config.Name] = s
 	s.reserve(config.MaxBytes)
 	s.usageChanged()
-	e.measure(s)
-	e.subscribe(s)
-	s.updateSources()
+	s.measure()
+	e.subs.subscribe(s)
+	s.sources.update()
 }
 
 // update sets a new configuration. Tasks remove the messages that it does not allow.
@@ -71,8 +71,8 @@ func (s *stream) update(config api.StreamConfig) {
 		clear(s.batches.fast)
 	}
 	if subjectsChanged {
-		e.unsubscribe(s, config.Subjects)
-		e.subscribe(s)
+		e.subs.unsubscribe(s, config.Subjects)
+		e.subs.subscribe(s)
 	}
 	s.saveConfig(s.stored.Limits())
 	s.usageChanged()
@@ -81,7 +81,7 @@ func (s *stream) update(config api.StreamConfig) {
 		s.deleteUnneeded(s.wholeStream())
 	}
 	s.thenExpire()
-	s.updateSources()
+	s.sources.update()
 	s.then(tasks.Once(func() { e.adviseStream(s, "UPDATED", "modify") }))
 }
 
@@ -102,70 +102,40 @@ func (s *stream) limitsTask() tasks.Task {
 	}}
 }
 
-// subscribe subscribes to the stream's subjects. It skips subjects that have a subscription
-// already.
-func (e *engine) subscribe(s *stream) {
-	e.subjectChanges++
-	e.recent = streamSubscription{}
-	for _, subject := range s.config.Subjects {
-		if s.sids[subject] != "" {
-			continue
+// removeStream removes a stream with its messages and consumers. A task closes the consumers, because thousands of them
+// need several steps.
+func (e *engine) removeStream(s *stream) {
+	s.sources.stop()
+	consumers := s.consumers.inOrder
+	s.consumers = newConsumerIndex(e.meter)
+	e.subs.unsubscribe(s, nil)
+	e.scheduler.Remove(&s.expiry)
+	delete(e.streams, s.config.Name)
+	s.releaseSpace()
+	e.storeFor(&s.config).Remove(s.stored)
+	s.queue.Then(tasks.Task{Step: func() bool {
+		for budget := e.meter.Step(); len(consumers) > 0; consumers = consumers[1:] {
+			if budget.Spent() {
+				return false
+			}
+			c := consumers[0]
+			c.Detach()
+			c.close()
+			c.adviseAction("DELETED", "delete")
+			e.meter.Add(consumerWork)
 		}
-		e.lastSID++
-		sid := strconv.Itoa(e.lastSID) + ":" + s.config.Name
-		s.sids[subject] = sid
-		e.subjects.Add(subject, s.config.Name)
-		e.streamBySID[sid] = streamSubscription{sid, s}
-		e.out.Data = wire.AppendSub(e.out.Data, subject, "", sid)
-	}
+		e.adviseStream(s, "DELETED", "delete")
+		return true
+	}})
 }
 
-// sidOf returns the ID of the subscription through which the stream gets the messages with a subject, or "".
-func (s *stream) sidOf(target []byte) string {
-	for pattern, sid := range s.sids {
-		if (store.Filter{pattern}).Matches(target) {
-			return sid
-		}
-	}
-	return ""
-}
+// consumerWork is the work to subscribe, describe or close a consumer, apart from its pull requests.
+const consumerWork = 20
 
-// unsubscribe ends a stream's subscriptions, except those to the subjects in kept. Those stay open,
-// so that no message is missed.
-func (e *engine) unsubscribe(s *stream, kept []string) {
-	e.subjectChanges++
-	e.recent = streamSubscription{}
-	isKept := setOf(kept)
-	for subject, sid := range s.sids {
-		if !isKept[subject] {
-			delete(s.sids, subject)
-			e.subjects.Remove(subject, s.config.Name)
-			delete(e.streamBySID, sid)
-			e.out.Data = wire.AppendUnsub(e.out.Data, sid, 0)
-		}
+// storeFor returns the store for a stream. It returns nil if there is no directory for streams on disk.
+func (e *engine) storeFor(config *api.StreamConfig) *store.Store {
+	if config.Storage == api.StorageMemory {
+		return e.memory
 	}
-}
-
-// subscribeAcks subscribes to a consumer's subjects for acks and flow control. One subscription to $JS.ACK.>
-// would not do for a leaf node: it would receive the acks for the hub's consumers, too.
-func (e *engine) subscribeAcks(c *streamConsumer) {
-	names := c.stream.config.Name + "." + c.Name
-	e.out.Data = wire.AppendSub(e.out.Data, "$JS.ACK."+names+".>", "", consumerSID(sidAck, c))
-	if c.Config.FlowControl {
-		e.out.Data = wire.AppendSub(e.out.Data, "$JS.FC."+names+".>", "", consumerSID(sidFlowControl, c))
-	}
-}
-
-// unsubscribeAcks undoes subscribeAcks.
-func (e *engine) unsubscribeAcks(c *streamConsumer) {
-	e.out.Data = wire.AppendUnsub(e.out.Data, consumerSID(sidAck, c), 0)
-	if c.Config.FlowControl {
-		e.out.Data = wire.AppendUnsub(e.out.Data, consumerSID(sidFlowControl, c), 0)
-	}
-}
-
-// consumerSID returns the ID of a consumer's subscription. It has no colon, which marks the subscription of a
-// stream. A slash replaces it, because names contain none.
-func consumerSID(prefix string, c *streamConsumer) string {
-	return strings.ReplaceAll(prefix+"."+c.stream.config.Name+"."+c.Name, ":", "/")
+	return e.disk
 }

@@ -108,8 +108,8 @@ func TestManyStaleClients(t *testing.T) {
 		return n
 	}
 	for client := range uint64(consumers - 1) {
-		if r.engine.clientDied(client + 1); client == consumers/2 {
-			r.engine.runStaleClients()
+		if r.engine.stale.add(client + 1); client == consumers/2 {
+			r.engine.stale.run()
 			if r.stepQueue("S"); queued() == 0 || queued() > consumers/2 {
 				t.Errorf("one step has queued %d messages", queued())
 			}
@@ -237,8 +237,8 @@ func TestStaleClientsShareAPass(t *testing.T) {
 		r.pull("inbox", fmt.Sprint(unackedPerStep))
 	}
 	for id := range uint64(clients - 1) {
-		r.engine.clientDied(id + 1)
-		next := r.engine.runStaleClients()
+		r.engine.stale.add(id + 1)
+		next := r.engine.stale.run()
 		if shared := len(r.engine.stale.unhandled[r.engine.streams["S"]]); next != math.MaxInt64 || shared != int(id+1) {
 			t.Errorf("client %d: the round waits, or only %d clients share the pass", id+1, shared)
 		}

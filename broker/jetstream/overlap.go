@@ -19,7 +19,7 @@ func (e *engine) checkSubjectsAreFree(config *api.StreamConfig) *api.Error {
 	defer api.MeterComparisons(e.meter, &count)
 	candidates := make(map[string]bool)
 	for _, pattern := range config.Subjects {
-		subject.SearchOverlapping(&e.subjects, pattern, &count, func(name string) { candidates[name] = true })
+		subject.SearchOverlapping(&e.subs.subjects, pattern, &count, func(name string) { candidates[name] = true })
 	}
 	if err := api.CheckComparisons(&count); err != nil {
 		return err
@@ -66,13 +66,4 @@ func (s *stream) checkFiltersAreFree(f store.Filter, existing *streamConsumer) *
 		}
 	}
 	return api.CheckComparisons(&count)
-}
-
-// setOf returns the elements of a list as a set.
-func setOf(list []string) map[string]bool {
-	set := make(map[string]bool, len(list))
-	for _, element := range list {
-		set[element] = true
-	}
-	return set
 }

@@ -4,6 +4,7 @@ package jetstream
 
 import (
 	"bytes"
+	"cmp"
 	"strconv"
 
 	"vigil/broker/internal/store"
@@ -26,31 +27,32 @@ type newMessage struct {
 }
 
 // publish stores a published message and sends the ack, now or in its turn.
-func (e *engine) publish(s *stream, op *wire.Op) {
+func (s *stream) publish(op *wire.Op) {
 	q := s.queue
 	if q.IsOpen() && s.preparePublish(op) {
 		q.Begin()
-		e.publishNow(s, op)
+		s.publishNow(op)
 		q.End()
 		return
 	}
+	e := s.engine
 	clone, size := tasks.CloneOp(op)
 	q.Wait(tasks.Task{Size: size, Step: func() bool {
-		s := e.streamOfSID(clone.SID) // an earlier operation may have changed or deleted the stream
+		s := e.subs.streamOf(clone.SID) // an earlier operation may have changed or deleted the stream
 		switch {
 		case s == nil:
 			e.refuseLateMessage(clone)
 		case !s.preparePublish(clone):
 			return false
 		default:
-			e.publishNow(s, clone)
+			s.publishNow(clone)
 		}
 		return true
 	}})
 }
 
 // publishNow stores a published message and sends the ack.
-func (e *engine) publishNow(s *stream, op *wire.Op) {
+func (s *stream) publishNow(op *wire.Op) {
 	var msg newMessage
 	msg.subject, msg.reply, msg.payload = op.Subject, op.Reply, op.Payload()
 	if op.HeaderLen > 0 { // the broker adds Nats-Request-Info to messages from other accounts
@@ -80,7 +82,7 @@ func (e *engine) publishNow(s *stream, op *wire.Op) {
 		err = api.ErrUnreadable
 	}
 	if err != nil {
-		e.publishError(reply, s.config.Name, err)
+		s.publishError(reply, s.config.Name, err)
 	}
 }
 
@@ -89,7 +91,7 @@ const headerTraceDest = "Nats-Trace-Dest"
 // publishSingle handles a message that is not part of a batch. It sends the ack, unless it returns
 // an error.
 func (s *stream) publishSingle(msg *newMessage) *api.Error {
-	seq, duplicate, err := s.engine.storeMessage(s, msg)
+	seq, duplicate, err := s.storeMessage(msg)
 	if err != nil {
 		return err
 	}
@@ -97,22 +99,22 @@ func (s *stream) publishSingle(msg *newMessage) *api.Error {
 	if s.config.AllowMsgCounter && !duplicate {
 		total = bytes.Trim(msg.payload, "{}")
 	}
-	s.engine.acknowledge(s, msg.reply, seq, duplicate, total)
+	s.acknowledge(msg.reply, seq, duplicate, total)
 	return nil
 }
 
 // acknowledge sends the sequence of a stored message to its publisher. more has further fields for
 // the JSON object. If the message has added tasks, such as a roll-up, the ack follows them.
-func (e *engine) acknowledge(s *stream, reply []byte, seq uint64, duplicate bool, more []byte) {
+func (s *stream) acknowledge(reply []byte, seq uint64, duplicate bool, more []byte) {
 	if len(reply) == 0 {
 		return
 	}
-	b := append(e.scratch[:0], `{"stream":`...) // json.Marshal would be slower
+	b := append(s.scratch[:0], `{"stream":`...) // json.Marshal would be slower
 	b = append(b, s.quotedName...)
 	b = append(b, `,"seq":`...)
 	b = strconv.AppendUint(b, seq, 10)
-	if e.domain != "" {
-		b = append(append(b, `,"domain":`...), e.quotedDomain...)
+	if s.domain != "" {
+		b = append(append(b, `,"domain":`...), s.quotedDomain...)
 	}
 	if duplicate {
 		b = append(b, `,"duplicate":true`...)
@@ -120,42 +122,33 @@ func (e *engine) acknowledge(s *stream, reply []byte, seq uint64, duplicate bool
 	if len(more) > 0 {
 		b = append(append(b, ','), more...)
 	}
-	e.scratch = append(b, '}')
+	s.scratch = append(b, '}')
 	if !s.queue.HasAdded() {
-		e.out.Respond(reply, nil, e.scratch)
+		s.out.Respond(reply, nil, s.scratch)
 		return
 	}
-	target, ack := bytes.Clone(reply), bytes.Clone(e.scratch)
-	s.queue.Then(tasks.Task{Stream: s, Step: tasks.Once(func() { e.out.Respond(target, nil, ack) }),
-		Fail: func(err *api.Error) { e.publishError(target, s.config.Name, err) }})
-}
-
-// publishError sends the error for a message that was not stored.
-func (e *engine) publishError(reply []byte, stream string, err *api.Error) {
-	e.out.JSON(reply, struct {
-		Error  *api.Error `json:"error"`
-		Stream string     `json:"stream"`
-		Seq    uint64     `json:"seq"`
-	}{err, stream, 0})
+	target, ack := bytes.Clone(reply), bytes.Clone(s.scratch)
+	s.queue.Then(tasks.Task{Stream: s, Step: tasks.Once(func() { s.out.Respond(target, nil, ack) }),
+		Fail: func(err *api.Error) { s.publishError(target, s.config.Name, err) }})
 }
 
 // storeMessage checks and stores a message, and returns its sequence. If a message with the same
 // message ID is already stored, duplicate is true and seq is the sequence of that message.
-func (e *engine) storeMessage(s *stream, msg *newMessage) (seq uint64, duplicate bool, err *api.Error) {
+func (s *stream) storeMessage(msg *newMessage) (seq uint64, duplicate bool, err *api.Error) {
 	s.transformSubject(msg)
 	id, first, err := s.checkMessage(msg)
 	if err != nil || first > 0 {
 		return first, first > 0, err
 	}
 	before := s.stored.Savepoint()
-	seq = s.add(msg, id, e.clock.Wall())
+	seq = s.add(msg, id, s.clock.Wall())
 	return seq, false, s.checkStored(before)
 }
 
 // add stores a message that has passed all checks, and returns its sequence. id is its message ID
 // or "". stored is its time on the wall clock.
 func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
-	e, reserved, kept := s.engine, headers(msg.header).hasReserved(), s.keeps(msg.subject)
+	reserved, kept := headers(msg.header).hasReserved(), s.keeps(msg.subject)
 	if reserved {
 		s.raiseTTL(msg)
 	}
@@ -173,7 +166,7 @@ func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
 				c.wake()
 			}
 		}
-		s.wakeReaders()
+		s.sources.wakeReaders()
 		if s.schedules.Has(previous) && !headers(msg.header).has(headerScheduler) {
 			s.schedules.Remove(previous) // any message replaces a schedule
 		}
@@ -183,9 +176,9 @@ func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
 	}
 	s.lastMsgID = id
 	if id != "" && s.config.Duplicates > 0 {
-		s.duplicates.Add(id, m.Seq, e.clock.Now, e.clock.Wall(), s.config.Storage == api.StorageMemory)
+		s.duplicates.Add(id, m.Seq, s.clock.Now, s.clock.Wall(), s.config.Storage == api.StorageMemory)
 	}
-	e.measure(s) // before the next message of any stream is checked, which can be the republished one
+	s.measure() // before the next message of any stream is checked, which can be the republished one
 	if reserved && s.config.AllowRollup {
 		s.rollUp(msg, m.Seq)
 	}
@@ -198,24 +191,13 @@ func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
 // track sets the times at which a stored message expires, and at which it runs as a schedule.
 // reserved is the result of hasReserved for its headers.
 func (s *stream) track(m *store.Message, reserved bool) {
-	e := s.engine
 	if s.config.MaxAge > 0 { // the time of a copied message can be in the past or in the future
-		s.wakeAt(min(e.clock.ToMonotonic(clock.After(m.Time, s.config.MaxAge)), e.clock.In(s.config.MaxAge)))
+		s.wakeAt(min(s.clock.ToMonotonic(clock.After(m.Time, s.config.MaxAge)), s.clock.In(s.config.MaxAge)))
 	}
 	if reserved {
 		s.trackTTL(m)
 		s.trackSchedule(m)
-		s.wakeAt(e.clock.ToMonotonic(min(s.ttls.First().At, s.schedules.First().At)))
-	}
-}
-
-// restored stores the TTL or schedule of a message from a backup. Call it after the message was
-// appended, and before serveStream.
-func (s *stream) restored(m *store.Message) {
-	if h := headers(m.Header); h.hasReserved() {
-		s.trackTTL(m)
-		s.trackSchedule(m)
-		s.resumeSchedule(h)
+		s.wakeAt(s.clock.ToMonotonic(min(s.ttls.First().At, s.schedules.First().At)))
 	}
 }
 
@@ -264,4 +246,20 @@ func (s *stream) rollUp(msg *newMessage, seq uint64) {
 	case rollupSubject:
 		purge(msg.subject)
 	}
+}
+
+// storeInMirror stores a message with the sequence and time of its original. The origin has checked the message's headers.
+func (s *stream) storeInMirror(msg *newMessage, original *store.Message) *api.Error {
+	id := string(headers(msg.header).get(headerMsgID))
+	s.transformSubject(msg)
+	if err := s.checkAccepts(msg); err != nil {
+		return err
+	}
+	if err := cmp.Or(s.checkUsage(msg, id), s.checkLimits(msg)); err != nil {
+		return err
+	}
+	s.stored.Skip(original.Seq - 1)
+	before := s.stored.Savepoint()
+	s.add(msg, id, original.Time)
+	return s.checkStored(before)
 }

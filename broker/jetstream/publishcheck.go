@@ -51,7 +51,7 @@ func (s *stream) checkMessage(msg *newMessage) (id string, first uint64, err *ap
 	if err != nil {
 		return id, 0, err
 	}
-	if err = s.engine.checkUsage(s, msg, id); err == nil && s.keeps(msg.subject) {
+	if err = s.checkUsage(msg, id); err == nil && s.keeps(msg.subject) {
 		err = s.checkLimits(msg)
 	}
 	return id, 0, err
@@ -64,8 +64,8 @@ const maxSeq = math.MaxInt64
 // checkAccepts returns an error if the stream accepts no messages, or none with this subject or size.
 func (s *stream) checkAccepts(msg *newMessage) *api.Error {
 	switch e := s.engine; {
-	case e.suspended[s.config.Name] == s: // the store has failed and is not open again yet
-		return e.suspendErr
+	case e.suspended.stream(s.config.Name) == s: // the store has failed and is not open again yet
+		return e.suspended.err
 	case s.isUnreadable():
 		return api.ErrUnreadable
 	case s.config.Sealed:
@@ -118,7 +118,7 @@ func (s *stream) checkHeaders(msg *newMessage) (id string, first uint64, err *ap
 		return "", 0, err
 	}
 	if id = string(h.get(headerMsgID)); id != "" {
-		s.duplicates.Forget(s.clock.Now-int64(s.config.Duplicates), s.meter)
+		s.forgetExpiredIDs()
 		if first = s.duplicates.SeqOf(id); first > 0 {
 			return id, first, nil
 		}

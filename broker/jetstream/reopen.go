@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"syscall"
-	"time"
 
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/consumer"
@@ -18,49 +16,6 @@ import (
 // After a failed write, a store is broken. The session then opens it again, and continues with the
 // same connections and consumers. Some output has waited for the failed commit. It is not sent:
 // publishers get an error instead of an ack, and consumers deliver the messages again.
-
-// storeFailed closes the broken store and suspends its streams. result is the result of the failed
-// commit.
-func (s *session) storeFailed(result commitResult) {
-	s.service.log.Error("cannot write to the store of the streams; opening it again", "error", result.err)
-	s.stopUnreadable() // their consumers in memory may have skipped messages, and must not continue
-	for _, c := range s.conns {
-		var out []byte
-		for _, o := range result.out {
-			if o.conn == c {
-				out = append(out, o.b...)
-			}
-		}
-		for _, a := range slices.Concat(result.longAnswers, c.engine.longAnswers) {
-			if a.account == c.engine.accountName {
-				c.engine.out.JSON(a.reply, api.NewHead("stream_info")) // suspend replaces it with an error
-			}
-		}
-		out = append(out, c.engine.out.Data...)
-		c.engine.suspend(out, result.err)
-	}
-	_ = s.shared.disk.Close() // returns the same error, which is already logged
-	s.shared.disk = nil
-	s.service.broken.Store(true)
-}
-
-// reopen opens a broken store again. It does nothing if the store works. run calls it after every
-// event, but reopen makes only one attempt every retryAfter.
-func (s *session) reopen(now time.Time) {
-	if s.dir == nil || s.shared.disk != nil || now.Before(s.reopenAt) { // storeFailed sets disk to nil
-		return
-	}
-	s.reopenAt = now.Add(retryAfter)
-	if err := s.openStore(); err != nil {
-		s.service.log.Error("cannot open the store of the streams; trying again", "error", err)
-		return
-	}
-	for _, c := range s.conns {
-		c.engine.resume()
-	}
-	s.service.broken.Store(false)
-	s.service.log.Info("the store of the streams is open again")
-}
 
 // errStoreFailed returns the error for publishers. It has only the system's error from cause, because the rest can
 // have paths, also those of other accounts.
@@ -74,14 +29,14 @@ func errStoreFailed(cause error) *api.Error {
 // suspend stops all streams on disk until resume is called. out is the output that was not sent.
 // Publishers get cause without its path.
 func (e *engine) suspend(out []byte, cause error) {
-	e.suspended, e.suspendErr = make(map[string]*stream), errStoreFailed(cause)
+	e.suspended = suspension{streams: make(map[string]*stream), err: errStoreFailed(cause)}
 	e.out.Data, e.longAnswers = nil, nil
-	e.subjectChanges++
+	e.subs.streamsChanged()
 	for name, s := range e.streams {
 		if s.config.Storage == api.StorageMemory {
 			continue
 		}
-		e.suspended[name] = s
+		e.suspended.streams[name] = s
 		e.suspendStream(s)
 	}
 	parser := wire.Parser{Side: wire.FromParticipant, MaxPayload: math.MaxInt32}
@@ -96,7 +51,7 @@ func (e *engine) suspend(out []byte, cause error) {
 		}
 		out = out[n:]
 	}
-	for _, s := range e.suspended {
+	for _, s := range e.suspended.streams {
 		for _, c := range s.consumers.byName {
 			c.EndRequests("408 Request Timeout") // the client sends another request
 		}
@@ -110,7 +65,7 @@ func (e *engine) suspendStream(s *stream) {
 	delete(e.streams, s.config.Name)
 	s.releaseSpace()
 	e.scheduler.Remove(&s.expiry)
-	s.suspendSources()
+	s.sources.suspend()
 	for _, c := range s.consumers.byName {
 		e.scheduler.Remove(&c.timer)
 	}
@@ -127,7 +82,7 @@ func (e *engine) undo(op *wire.Op) bool {
 	a, isDelivery := consumer.ParseAck(op.Reply)
 	switch {
 	case isDelivery:
-		s := e.suspended[string(a.Stream)]
+		s := e.suspended.stream(string(a.Stream))
 		if s == nil {
 			return e.unreadable[string(a.Stream)] != nil
 		}
@@ -146,7 +101,7 @@ func (e *engine) undo(op *wire.Op) bool {
 	case bytes.Contains(header, []byte("\r\nNats-Last-Sequence: ")) && !bytes.Contains(header, []byte("\r\nNats-Num-Pending: ")):
 		// A republished message. It is dropped if its stream may have lost it.
 		stream, _ := wire.FindHeader(header, "Nats-Stream")
-		return e.suspended[string(stream)] != nil || e.unreadable[string(stream)] != nil
+		return e.suspended.has(string(stream)) || e.unreadable[string(stream)] != nil
 	default:
 		return e.undoAnswer(op.SID, payload)
 	}
@@ -167,7 +122,7 @@ func (e *engine) undoAnswer(reply, payload []byte) bool {
 	case answer.Type != "": // an answer of the API
 		e.out.JSON(reply, api.Head{Type: answer.Type, Error: api.ErrUnavailable})
 	case answer.Stream != "": // the ack of a published message
-		e.publishError(reply, answer.Stream, e.suspendErr)
+		e.publishError(reply, answer.Stream, e.suspended.err)
 	default:
 		e.noResponders(reply)
 	}
@@ -178,19 +133,19 @@ func (e *engine) undoAnswer(reply, payload []byte) bool {
 // failure continue.
 func (e *engine) resume() {
 	e.restore(e.disk)
-	suspended := e.suspended
-	e.suspended = nil
+	suspended := e.suspended.streams
+	e.suspended = suspension{}
 	for name, old := range suspended {
 		s := e.streams[name]
 		if e.unreadable[name] != nil { // it has taken over the subscriptions
 			continue
 		}
 		if s == nil { // its creation was not committed
-			e.unsubscribe(old, nil)
+			e.subs.unsubscribe(old, nil)
 			old.queue.Release()
 			continue
 		}
-		e.unsubscribe(s, s.config.Subjects)
+		e.subs.unsubscribe(s, s.config.Subjects)
 		for _, c := range old.consumers.inOrder {
 			s.takeOver(c)
 		}
@@ -201,11 +156,10 @@ func (e *engine) resume() {
 // has already created it again, and takeOver only adds the pull requests of old. If the consumer is
 // only in memory, old itself is used again.
 func (s *stream) takeOver(old *streamConsumer) {
-	e := s.engine
 	if !old.IsStored() {
 		if replaced := s.consumers.byName[old.Name]; replaced != nil { // its deletion was not committed
 			replaced.close()
-			e.subscribeAcks(old)
+			old.subscribeAcks()
 			s.consumers.remove(replaced)
 			s.stored.RemoveConsumer(old.Name)
 		}
@@ -213,8 +167,8 @@ func (s *stream) takeOver(old *streamConsumer) {
 		old.Rewind(&s.consumerEnv)
 		old.count()
 		s.consumers.add(old)
-		old.timer.At = e.clock.Now
-		e.scheduler.Add(&old.timer)
+		old.timer.At = s.clock.Now
+		s.scheduler.Add(&old.timer)
 		return
 	}
 	c := s.consumers.byName[old.Name]

@@ -74,7 +74,7 @@ func (r *report) fill(s *session) {
 
 // begin sets the totals, and does the first step.
 func (r *report) begin(s *session) {
-	q, cfg, limit := r.query, &s.service.cfg, s.shared.usageLimit
+	q, cfg, limit := r.query, &s.service.cfg, s.shared.allUsage.limit
 	r.StreamReport = &service.StreamReport{Total: len(s.conns), Limits: service.StreamLimits(cfg.Limits), Config: service.StreamsConfig{
 		MaxMemory: limit.memory, MaxDisk: limit.disk, Dir: cfg.Dir, SyncAlways: true, Strict: true, Domain: cfg.Domain}}
 	r.DiskFree, r.API.Level = -1, service.APILevel

@@ -2,7 +2,6 @@ package jetstream
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"math"
 	"time"
@@ -12,22 +11,22 @@ import (
 	"vigil/internal/wire"
 )
 
-// restore receives the archive of a stream from a client, in chunks. Each chunk is a request, which is
-// answered when the chunk is decoded. An empty chunk ends the archive, and its answer is the result.
+// restore receives the archive of a stream from a client, in chunks. Each chunk is a request, which is answered when the
+// chunk is decoded. An empty chunk ends the archive, and its answer is the result. The decoder fills a draft: a stream
+// that is not served until one commit completes it.
 type restore struct {
 	transfer
+	host   restoreHost
 	config api.StreamConfig
-	// draft and decoder are nil before the first chunk, and after an error. decoded is set after
-	// the end of the archive.
+
+	state restoreState
+	// draft and decoder are nil in the states restoreNew and restoreFailed.
 	draft   *draft
 	decoder *archive.Decoder
-	decoded bool
-	// err is the answer to all further chunks.
+	// err is the answer to all chunks in the state restoreFailed.
 	err *api.Error
 
-	// chunks has the unanswered chunks. decoding is set if the decoder has the first one.
-	chunks   []restoreChunk
-	decoding bool
+	chunks []restoreChunk // those without an answer, oldest first
 	// queued is the memory for chunks, and received the length of all chunks so far, in bytes.
 	queued   int
 	received int64
@@ -35,7 +34,33 @@ type restore struct {
 	deadline int64
 }
 
+// restoreState is the progress of a restore. An error in any state leads to restoreFailed.
+//
+//	restoreNew ─► restoreNeedsChunk ◄─► restoreDecoding ─► restoreDecoded
+type restoreState uint8
+
+const (
+	restoreNew        restoreState = iota // no chunk was handled yet
+	restoreNeedsChunk                     // the decoder has read all its input
+	restoreDecoding                       // the decoder has the oldest chunk
+	restoreDecoded                        // the archive has ended; the empty last chunk makes the draft a stream
+	restoreFailed                         // the draft is removed; the restore only refuses chunks
+)
+
+// restoreHost has the calls from a restore to its engine.
+type restoreHost interface {
+	// newDraft returns an empty draft, or an error if the name is in use.
+	newDraft(api.StreamConfig) (*draft, error)
+	// stagedOnDisk returns the length of the changes that wait for a commit to disk, in bytes.
+	stagedOnDisk() int
+	// answer sends the answer to a request, and counts an error.
+	answer(r *api.Request, answer any, err *api.Error)
+}
+
 type restoreChunk struct{ data, reply []byte }
+
+// isLast reports whether the chunk is the empty one, which ends the restore.
+func (c restoreChunk) isLast() bool { return len(c.data) == 0 }
 
 // memory returns the approximate memory for the chunk, in bytes.
 func (c restoreChunk) memory() int { return len(c.data) + len(c.reply) + 64 }
@@ -48,60 +73,17 @@ const (
 	maxRestoreStaged, commitInterval = 512 << 10, time.Millisecond
 )
 
-var errRestoreExists = api.Errorf(400, 10130, "stream name already in use, cannot restore")
-
-// errRestore returns the answer for a restore that has failed.
-func errRestore(err error) *api.Error {
-	if known, ok := err.(*api.Error); ok { // not if it is wrapped: the outer text names the consumer
-		return known
-	}
-	return api.Errorf(500, 10062, "restore failed: %v", err)
+// startRestore starts a restore, and returns the subject to which the client must send its chunks.
+func (x *transfers) startRestore(host restoreHost, config api.StreamConfig) (subject string) {
+	r := &restore{host: host, config: config, deadline: x.clock.In(transferTimeout)}
+	subject = "$JS.SNAPSHOT.RESTORE." + config.Name + "." + x.randomName()
+	x.start(&r.transfer, r, "RESTORE", config.Name, subject)
+	r.advise("CREATE", "restore_create", nil)
+	return subject
 }
 
-// parseRestore returns the configuration in a request for a restore.
-func (e *engine) parseRestore(r *api.Request) (api.StreamConfig, *api.Error) {
-	var request struct {
-		Config api.StreamRequest `json:"config"`
-		State  json.RawMessage   `json:"state"` // the archive has it, too
-	}
-	if err := r.ParseTransfer(&request); err != nil {
-		return api.StreamConfig{}, err
-	}
-	if request.Config.Name == "" {
-		request.Config.Name = r.Names[0]
-	}
-	if request.Config.Name != r.Names[0] || len(r.Names) > 1 {
-		return api.StreamConfig{}, api.ErrNameMismatch
-	}
-	return e.checkedConfig(&request.Config)
-}
-
-func (e *engine) streamRestore(r *api.Request) (any, *api.Error) {
-	config, err := e.parseRestore(r)
-	if err != nil {
-		return nil, err
-	}
-	if e.streams[config.Name] != nil || e.isBeingRestored(config.Name) {
-		return nil, errRestoreExists
-	}
-	if err := e.checkNewStream(&config); err != nil {
-		return nil, err
-	}
-	if len(e.transfers) >= maxTransfers {
-		return nil, api.Errorf(500, 10062, "restore failed: %d backups and restores are in progress", maxTransfers)
-	}
-	x := &restore{config: config, deadline: e.clock.In(transferTimeout)}
-	subject := "$JS.SNAPSHOT.RESTORE." + config.Name + "." + e.randomName()
-	x.transfer = transfer{engine: e, event: "RESTORE", streamName: config.Name, unsubscribe: e.listen(subject, x.handleChunk), release: x.discard}
-	x.start(x.step)
-	x.advise("CREATE", "restore_create", nil)
-	return struct {
-		api.Head
-		Subject string `json:"deliver_subject"`
-	}{api.NewHead(r.Kind), subject}, nil
-}
-
-func (x *restore) handleChunk(op *wire.Op) {
+// handle queues a chunk for step.
+func (x *restore) handle(op *wire.Op) {
 	if len(op.Reply) == 0 {
 		x.fail(errors.New("each chunk requires a reply subject"))
 		x.finish()
@@ -119,108 +101,136 @@ func (x *restore) handleChunk(op *wire.Op) {
 	x.wake()
 }
 
-// step works on the first chunk. It returns the time of its next call.
+// step works on the oldest chunk, and answers it when that work is done. It returns the time of its next call.
 func (x *restore) step() (next int64) {
-	e := x.engine
 	switch {
-	case len(x.chunks) == 0 && e.clock.Now < x.deadline:
+	case len(x.chunks) == 0 && x.clock.Now < x.deadline:
 		return x.deadline
 	case len(x.chunks) == 0:
 		x.fail(errors.New("the client has stopped sending chunks"))
 		return x.finish()
-	case x.err == nil && x.config.Storage == api.StorageFile && e.disk != nil && e.disk.StagedBytes() >= maxRestoreStaged:
-		return e.clock.In(commitInterval)
+	case x.mustWaitForCommit():
+		return x.clock.In(commitInterval)
 	}
 	c := x.chunks[0]
-	if x.err == nil {
-		done, err := x.process(c.data)
-		if err != nil {
-			x.fail(err)
-		} else if !done {
-			return e.clock.Now
-		}
+	done, err := x.process(c)
+	if err != nil {
+		x.fail(err)
+	} else if !done {
+		return x.clock.Now
 	}
 	x.chunks[0], x.chunks = restoreChunk{}, x.chunks[1:]
 	x.queued -= c.memory()
-	x.decoding, x.deadline = false, e.clock.In(transferTimeout)
-	if len(c.data) == 0 && x.err == nil {
-		x.complete(c.reply)
-	}
-	if x.err != nil {
-		x.refuse(c.reply)
-	} else if len(c.data) > 0 {
-		e.out.Respond(c.reply, nil, nil)
-	}
-	if len(c.data) == 0 {
+	x.deadline = x.clock.In(transferTimeout)
+	x.answer(c)
+	if c.isLast() {
 		return x.finish()
 	}
-	return e.clock.Now
+	return x.clock.Now
+}
+
+// mustWaitForCommit reports whether the restore would add to a commit that is large already.
+func (x *restore) mustWaitForCommit() bool {
+	return x.state != restoreFailed && x.config.Storage == api.StorageFile && x.host.stagedOnDisk() >= maxRestoreStaged
 }
 
 // process does one step for a chunk. It reports whether the chunk can be answered.
-func (x *restore) process(chunk []byte) (done bool, err error) {
-	e := x.engine
-	if x.draft == nil {
-		if x.draft, err = e.newDraft(x.config); err != nil {
+func (x *restore) process(c restoreChunk) (done bool, err error) {
+	switch x.state {
+	case restoreFailed:
+		return true, nil
+	case restoreNew:
+		x.draft, err = x.host.newDraft(x.config)
+		if err != nil {
 			return false, err
 		}
-		x.decoder = archive.NewDecoder(x.draft, x.streamName, e.maxPayload())
+		x.decoder, x.state = x.draft.newDecoder(), restoreNeedsChunk
 	}
-	x.draft.budget = e.meter.Step()
-	switch {
-	case x.draft.isLost():
+	if x.draft.isLost() {
 		return false, api.ErrUnavailable
-	case x.decoded && len(chunk) > 0: // data after the end of the archive is ignored
-		return true, nil
-	case x.decoded: // the empty last chunk is answered when the draft is complete
+	}
+	x.draft.beginStep()
+	switch {
+	case x.state == restoreNeedsChunk:
+		x.decoder.Feed(c.data)
+		x.state = restoreDecoding
+		return x.decode()
+	case x.state == restoreDecoding:
+		return x.decode()
+	case c.isLast(): // it is answered when the draft is complete
 		return x.draft.finish(), nil
-	case !x.decoding:
-		x.decoder.Feed(chunk)
-		x.decoding = true
 	}
-	if status := x.decoder.Step(); status != archive.Done {
-		return status == archive.NeedsInput, nil
-	}
-	summary, err := x.decoder.Result()
-	if err == nil {
-		x.decoded = true
-		x.draft.endMessages(summary)
-	}
-	return false, err
+	return true, nil // data after the end of the archive is ignored
 }
 
-// complete makes the draft a stream, and sends the last answer. If that fails, it sets x.err.
-func (x *restore) complete(reply []byte) {
-	e := x.engine
-	if err := e.checkNewStream(&x.config); err != nil { // there may be other streams now
-		x.fail(err)
-		return
+// decode does a step of the decoder. It has the results of process.
+func (x *restore) decode() (done bool, err error) {
+	status := x.decoder.Step()
+	if status == archive.NeedsInput {
+		x.state = restoreNeedsChunk
+		return true, nil
 	}
-	if err := x.draft.memory.checkAgain(); err != nil {
+	if status != archive.Done {
+		return false, nil
+	}
+	summary, err := x.decoder.Result()
+	if err != nil {
+		return false, err
+	}
+	x.draft.endMessages(summary)
+	x.state = restoreDecoded
+	return false, nil
+}
+
+// answer answers a chunk that is processed. The answer to the last one is the result of the restore.
+func (x *restore) answer(c restoreChunk) {
+	switch {
+	case x.state == restoreFailed:
+		x.refuse(c.reply)
+	case c.isLast():
+		x.complete(c.reply)
+	default:
+		x.out.Respond(c.reply, nil, nil)
+	}
+}
+
+// complete makes the draft a stream, and sends the last answer.
+func (x *restore) complete(reply []byte) {
+	if err := x.draft.checkAgain(); err != nil {
 		x.fail(err)
+		x.refuse(reply)
 		return
 	}
 	s := x.draft.publish()
-	x.draft = nil
-	e.adviseStream(s, "CREATED", "create")
-	e.out.JSON(reply, api.StreamResponse{Head: api.NewHead("stream_create"), StreamInfo: s.info()})
+	x.draft = nil // so that release does not remove it
+	x.out.JSON(reply, api.StreamResponse{Head: api.NewHead("stream_create"), StreamInfo: s.info()})
 }
 
 // fail removes everything that was restored so far. It does nothing after an earlier error.
 func (x *restore) fail(err error) {
-	if x.err == nil {
-		x.err = errRestore(err)
-		x.logFailure("the restore of a stream has failed", err.Error())
-		x.discard()
+	if x.state == restoreFailed {
+		return
 	}
+	x.state, x.err = restoreFailed, errRestore(err)
+	x.logFailure("the restore of a stream has failed", err.Error())
+	x.release()
+}
+
+// errRestore returns the answer for a restore that has failed.
+func errRestore(err error) *api.Error {
+	if known, ok := err.(*api.Error); ok { // not if it is wrapped: the outer text names the consumer
+		return known
+	}
+	return api.Errorf(500, 10062, "restore failed: %v", err)
 }
 
 // refuse answers a chunk with x.err.
 func (x *restore) refuse(reply []byte) {
-	x.engine.answer(&api.Request{Kind: "stream_create", Reply: reply}, nil, x.err)
+	x.host.answer(&api.Request{Kind: "stream_create", Reply: reply}, nil, x.err)
 }
 
-func (x *restore) discard() {
+// release closes the decoder, and removes the draft unless it has become a stream.
+func (x *restore) release() {
 	if x.decoder != nil {
 		x.decoder.Close()
 	}
@@ -230,6 +240,7 @@ func (x *restore) discard() {
 	x.decoder, x.draft = nil, nil
 }
 
+// finish ends the restore, with an advisory.
 func (x *restore) finish() (never int64) {
 	x.end()
 	x.advise("COMPLETE", "restore_complete", map[string]any{"bytes": x.received})

@@ -14,7 +14,7 @@ import (
 // checkArchived returns the configuration of a consumer in a backup, and counts its memory. It returns an
 // error if the stream cannot have the consumer.
 func (d *draft) checkArchived(a *archive.Consumer) (config api.ConsumerConfig, err error) {
-	s, limits := d.stream, &d.stream.engine.limits
+	s, limits := d.stream, &d.stream.limits
 	if err := (&api.Request{Payload: a.Config}).Parse(&config); err != nil {
 		return config, err
 	}

@@ -11,25 +11,28 @@ const consumersPerWork = 4
 
 // draftMemory counts the memory of a draft apart from its messages and subjects, in bytes.
 type draftMemory struct {
-	engine *engine
+	usage *accountUsage
+	// measureServed returns the memory for the consumers of all served streams.
+	measureServed func() int64
 	// own is in the totals of the index, so that restores at the same time share the limit.
 	own int64
-	// served is the memory for the consumers of all served streams. It is measured at the first call of check.
+	// served is the result of measureServed. It is valid if measured is set.
 	served   int64
 	measured bool
 }
 
 // check returns an error if there is not enough memory for further bytes.
 func (m *draftMemory) check(bytes int64) error {
-	e := m.engine
 	if !m.measured {
-		m.served, m.measured = e.memoryOfAllConsumers(), true
+		m.served, m.measured = m.measureServed(), true
 	}
-	if e.usage.index+m.served+bytes > e.usageLimit.index {
-		e.updateAllUsage()
+	all := m.usage.all
+	fits := func() bool { return all.used.index+m.served+bytes <= all.limit.index }
+	if !fits() {
+		m.usage.correct()
 	}
-	if e.usage.index+m.served+bytes > e.usageLimit.index {
-		return fmt.Errorf("not enough memory: the consumers and subjects of all streams would exceed the broker's memory budget of %d bytes", e.usageLimit.index)
+	if !fits() {
+		return fmt.Errorf("not enough memory: the consumers and subjects of all streams would exceed the broker's memory budget of %d bytes", all.limit.index)
 	}
 	return nil
 }
@@ -49,12 +52,12 @@ func (m *draftMemory) take(bytes int64) error {
 		return err
 	}
 	m.own += bytes
-	m.engine.addUsage(byteUsage{index: bytes}, 1)
+	m.usage.add(byteUsage{index: bytes}, 1)
 	return nil
 }
 
 func (m *draftMemory) release() {
-	m.engine.addUsage(byteUsage{index: m.own}, -1)
+	m.usage.add(byteUsage{index: m.own}, -1)
 	m.own = 0
 }
 

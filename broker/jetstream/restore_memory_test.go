@@ -52,7 +52,7 @@ func TestRestoreRefusesLargeConsumersEarly(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := newTransferEngine(t)
-			r.engine.usageLimit.index = budget
+			r.engine.allUsage.limit.index = budget
 			start := r.engine.meter.Work()
 			r.expectParts("restore", r.restore("", c.archive, 128<<10), "10062", c.want)
 			if work := r.engine.meter.Since(start); work > 10*store.Millisecond {
@@ -66,7 +66,7 @@ func TestRestoreRefusesLargeConsumersEarly(t *testing.T) {
 // Otherwise, a client could restore one archive again and again.
 func TestRestoreCountsExistingConsumers(t *testing.T) {
 	r, compressed := newTransferEngine(t), archiveOfConsumers(t, 20, `"state":{}`)
-	r.engine.usageLimit.index = 30 * consumer.MinMemory
+	r.engine.allUsage.limit.index = 30 * consumer.MinMemory
 	for i := range 20 {
 		r.api(fmt.Sprint("CONSUMER.CREATE.S.c", i), fmt.Sprintf(`{"stream_name":"S","config":{"durable_name":"c%d"}}`, i))
 	}

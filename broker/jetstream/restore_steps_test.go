@@ -81,7 +81,7 @@ func TestRestoreOfManyConsumersInSteps(t *testing.T) {
 		for subscribed := 0; r.engine.streams["B"] == nil; {
 			out = r.step()
 			n := bytes.Count(out, []byte("SUB $JS.ACK.B."))
-			if subscribed += n; n > consumersPerStep || r.engine.streams["B"] != nil && subscribed != consumers || len(r.engine.transfers) == 0 && r.engine.streams["B"] == nil {
+			if subscribed += n; n > consumersPerStep || r.engine.streams["B"] != nil && subscribed != consumers || len(r.engine.transfers.active) == 0 && r.engine.streams["B"] == nil {
 				t.Fatalf("%d filters: one step has subscribed %d consumers, and all steps %d: %.300q", filters, n, subscribed, out)
 			}
 		}
@@ -102,7 +102,7 @@ func TestRefusedRestoreUnsubscribes(t *testing.T) {
 	r.receiveArchive(`,"subjects":["b.*"]`, archiveWithConsumers(t, 2, 1, 1))
 	r.engine.handleOp(opOf("STREAM.CREATE.T", `{"name":"T","subjects":["b.*"],"storage":"memory"}`))
 	var out string
-	for len(r.engine.transfers) > 0 {
+	for len(r.engine.transfers.active) > 0 {
 		out += string(r.step())
 	}
 	if !strings.Contains(out, "subjects overlap") || strings.Count(out, "SUB $JS.ACK.B.") != strings.Count(out, "UNSUB ack.B.") {

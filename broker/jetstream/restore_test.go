@@ -26,7 +26,7 @@ import (
 func newTransferEngine(t testing.TB) *testEngine {
 	r := newTestEngine(t)
 	r.engine.maxPayload = func() int { return 1 << 20 }
-	t.Cleanup(r.engine.endTransfers)
+	t.Cleanup(r.engine.transfers.endAll)
 	return r
 }
 
@@ -47,23 +47,23 @@ func (r *testEngine) beginRestore(config string) (sid string) {
 	if !strings.HasPrefix(jsonField(sent[len(sent)-1], "deliver_subject"), "$JS.SNAPSHOT.RESTORE.B.") {
 		r.t.Fatal(sent)
 	}
-	return fmt.Sprint(r.engine.lastSID)
+	return fmt.Sprint(r.engine.subs.lastNumber)
 }
 
 // restore restores the stream B and returns the last answer. It checks that an error leaves nothing.
 func (r *testEngine) restore(config string, archive []byte, chunkSize int) (answer string) {
 	r.t.Helper()
 	e, sid := r.engine, r.beginRestore(config)
-	usage := e.usage
+	usage := e.allUsage.used
 	for chunk := range slices.Chunk(archive, chunkSize) {
 		r.send(sid, "chunks", "chunk", string(chunk))
 	}
 	answer = sentTo("last", r.send(sid, "chunks", "last", ""))[0]
-	if len(e.transfers)+len(e.listeners) > 0 {
+	if len(e.transfers.active)+len(e.subs.listeners) > 0 {
 		r.t.Errorf("%s: the restore has not ended", answer)
 	}
-	if strings.Contains(answer, `"error"`) && (e.streams["B"] != nil || e.isBeingRestored("B") || e.usage != usage) {
-		r.t.Errorf("%s: a part of the stream remains; usage %v, before %v", answer, e.usage, usage)
+	if strings.Contains(answer, `"error"`) && (e.streams["B"] != nil || e.isBeingRestored("B") || e.allUsage.used != usage) {
+		r.t.Errorf("%s: a part of the stream remains; usage %v, before %v", answer, e.allUsage.used, usage)
 	}
 	return answer
 }
@@ -227,7 +227,7 @@ func TestBackupInSteps(t *testing.T) {
 	runWork := func(between func()) {
 		t.Helper()
 		steps := 0
-		for ; len(e.transfers) > 0; steps++ {
+		for ; len(e.transfers.active) > 0; steps++ {
 			between()
 			e.clock.Now++
 			e.runTimers()
@@ -269,7 +269,7 @@ func TestBackupFlowControl(t *testing.T) {
 		r.unsubscribed["chunks"] = true
 		r.api("STREAM.SNAPSHOT.S", `{"deliver_subject":"chunks","chunk_size":1,"window_size":3072}`)
 		r.unsubscribed["chunks"] = false
-		if first, next := len(r.advance(time.Second)), len(r.send(fmt.Sprint(r.engine.lastSID), "ack", "", "")); first != 3 || next != 1 {
+		if first, next := len(r.advance(time.Second)), len(r.send(fmt.Sprint(r.engine.subs.lastNumber), "ack", "", "")); first != 3 || next != 1 {
 			t.Errorf("%d chunks and %d after an ack, want 3 and 1", first, next)
 		}
 		interrupt(r)

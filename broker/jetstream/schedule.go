@@ -148,7 +148,6 @@ func (s *stream) prepareSchedule(seq uint64) bool {
 
 // runSchedule stores one copy.
 func (s *stream) runSchedule(due due.Time, now int64) {
-	e := s.engine
 	s.schedules.Remove(due.Seq)
 	m, _ := s.stored.Get(due.Seq)
 	pattern, err := headers(m.Header).schedulePattern()
@@ -159,14 +158,14 @@ func (s *stream) runSchedule(due due.Time, now int64) {
 			next = clock.UnixTime(at).In(cmp.Or(pattern.zone, time.UTC)).Format(time.RFC3339Nano)
 		}
 		msg := s.scheduledCopy(&m, next)
-		_, _, err = e.storeMessage(s, msg)
+		_, _, err = s.storeMessage(msg)
 	}
 	switch {
 	case err == api.ErrNoResources, err == api.ErrAccountLimit: // there may be space later
 		s.schedules.Set(due.Seq, clock.After(now, time.Second))
 	case err != nil:
 		s.schedules.Remove(due.Seq)
-		e.warn("a schedule has ended, because its message cannot be stored", "error", err, "seq", due.Seq, "stream", s.config.Name, "account", e.accountName)
+		s.warn("a schedule has ended, because its message cannot be stored", "error", err, "seq", due.Seq, "stream", s.config.Name, "account", s.accountName)
 	}
 }
 

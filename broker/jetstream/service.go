@@ -15,48 +15,6 @@ import (
 	"vigil/broker/jetstream/internal/api"
 )
 
-// Config is the configuration of the streams.
-type Config struct {
-	// Dir is the directory for streams on disk. It is created if it does not exist. The files are
-	// in its subdirectory vigil-store, so nats-server can have the same store_dir. If Dir is "",
-	// only streams in memory can be created.
-	Dir string
-	// Domain is the JetStream domain, as in nats-server's configuration. "" means none.
-	Domain string
-	// MaxDisk and MaxMemory limit the size of all messages on disk and in memory, in bytes. New
-	// messages above the limit are refused. If MaxDisk is 0, the only limit is the space on the
-	// disk. If MaxMemory is 0, the limit is the broker's memory budget. With a negative value,
-	// streams with that storage are refused.
-	MaxDisk, MaxMemory int64
-	// DiskReserve is the free space that streams leave on the disk, in bytes. With less free space,
-	// new messages for streams on disk are refused. 0 means 5% of the disk, but at most 256 MiB.
-	// The minimum is 1/64 of the disk, but at most 64 MiB: streams need that space for acks, for
-	// deletions and to start again.
-	DiskReserve int64
-	// Limits are limits for the clients of all accounts.
-	Limits Limits
-	// Logger logs state changes and damage. nil disables logging.
-	Logger *slog.Logger
-}
-
-// Account is an account of the broker that can have streams. In its limits, 0 means no limit.
-type Account struct {
-	Name string
-	// MaxDisk and MaxMemory limit the size of all messages of the account, in bytes. With a
-	// negative value, streams with that storage are refused.
-	MaxDisk, MaxMemory int64
-	// MaxStreams limits the streams of the account, MaxConsumers the consumers of each stream.
-	MaxStreams, MaxConsumers int
-	// MaxStreamDisk and MaxStreamMemory limit the max_bytes of each stream. A stream without
-	// max_bytes is refused only if MaxBytesRequired is set.
-	MaxStreamDisk, MaxStreamMemory int64
-	MaxBytesRequired               bool
-	// MaxAckPending is the limit for each consumer, as in [Limits].
-	MaxAckPending int
-
-	tier string // see Tier of [broker.StreamLimits]
-}
-
 // streamService serves streams to the clients of one broker.
 type streamService struct {
 	cfg    Config
@@ -67,11 +25,7 @@ type streamService struct {
 	journalSize int
 	diskGuard   diskGuard
 
-	// accounts are the accounts that must have streams. changing is held while they are replaced.
-	accounts atomic.Pointer[accountSet]
-	changing sync.Mutex
-	// unserved are the accounts that had stored streams at the start, but no JetStream.
-	unserved []string
+	accounts accountList
 
 	served     atomic.Bool // set once a broker has used these streams
 	broken     atomic.Bool // streams do not work: the store or the session has failed, and is being restarted
@@ -109,7 +63,7 @@ func NewFor(cfg Config, accounts []Account) broker.Participant {
 	}
 	s := &streamService{cfg: cfg, log: log, ready: make(chan struct{}, 1),
 		calls: make(chan func(*session)), purges: make(chan string, maxPurges), stop: make(chan struct{})}
-	s.accounts.Store(newAccountSet(accounts, nil))
+	s.accounts.current.Store(newAccountSet(accounts, nil))
 	s.diskGuard = diskGuard{path: s.path(), reserve: cfg.DiskReserve, space: store.SpaceOf, log: log}
 	return s
 }
@@ -132,7 +86,7 @@ func (s *streamService) Join(access service.Access) error {
 	if s.cfg.Domain != "" && !api.ValidName(s.cfg.Domain) {
 		return fmt.Errorf("jetstream: invalid domain %q: use the same characters as in a stream name", s.cfg.Domain)
 	}
-	if err := checkAccounts(s.accounts.Load().configured); err != nil {
+	if err := checkAccounts(s.accounts.load().configured); err != nil {
 		return err
 	}
 	if err := s.checkNATSServerStreams(); err != nil {

@@ -23,7 +23,7 @@ func (s *session) open() error {
 		return err
 	}
 	s.dir = dir
-	s.shared.takeSpace = s.takeSpace
+	s.shared.allUsage.takeDisk = s.takeSpace
 	return s.openStore()
 }
 

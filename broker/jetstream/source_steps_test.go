@@ -42,7 +42,7 @@ func TestPositionSearchEndsWithItsBudget(t *testing.T) {
 		s.stored.Append(1, []byte("s.a"), nil, make([]byte, 1100<<10)) // too large for the cache
 	}
 	var p sourcePosition
-	if p.load(s, api.SourceKey{}); p.recover(r.engine, api.SourceKey{}) || p.searchNext != 2 {
+	if p.load(&s.sources, api.SourceKey{}); p.recover(r.engine.meter, api.SourceKey{}) || p.searchNext != 2 {
 		t.Errorf("after one step, the search continues at message %d, want 2", p.searchNext)
 	}
 }
@@ -75,7 +75,7 @@ func TestConsumerOfASourceIsCountedInSteps(t *testing.T) {
 		t.Fatalf("after one step, the lag is %d; want a consumer that is still counted", reader.lag())
 	}
 	r.engine.scheduler.FinishOperations()
-	if lag, copied := reader.lag(), reader.stream.stored.State().Messages; lag+copied != uint64(messages/20) {
+	if lag, copied := reader.lag(), reader.target.stored.State().Messages; lag+copied != uint64(messages/20) {
 		t.Errorf("the lag is %d after %d messages, want %d in all", lag, copied, messages/20)
 	}
 }
@@ -143,13 +143,13 @@ func TestIndexOfMirrors(t *testing.T) {
 	r.put("N", `"mirror":{"name":"O"}`)
 	r.put("A", `"sources":[{"name":"O"}]`)
 	for _, name := range []string{"M", "N"} {
-		if e.directMirror("O") != e.streams[name] || e.directMirror("S") != nil {
+		if e.copiers.directMirror("O") != e.streams[name] || e.copiers.directMirror("S") != nil {
 			t.Errorf("%s does not answer for its origin, or a mirror answers for another stream", name)
 		}
 		r.api("STREAM.DELETE."+name, "")
 	}
-	if len(e.mirrors) > 0 {
-		t.Errorf("the index still has %v", e.mirrors)
+	if len(e.copiers.mirrors) > 0 {
+		t.Errorf("the index still has %v", e.copiers.mirrors)
 	}
 }
 

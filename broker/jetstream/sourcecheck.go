@@ -11,11 +11,6 @@ import (
 	"vigil/internal/subject"
 )
 
-// isLocal reports whether an origin is a stream of this engine.
-func (e *engine) isLocal(c *api.SourceConfig) bool {
-	return c.External == nil || c.External.API == "" || e.domain != "" && c.External.API+"." == e.domainPrefix()
-}
-
 // checkSources returns an error if the mirror or the sources of a new or changed stream are invalid.
 // It also sets mirror_direct, which a mirror takes from its origin.
 func (e *engine) checkSources(c *api.StreamConfig) *api.Error {

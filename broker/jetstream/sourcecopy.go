@@ -4,7 +4,6 @@ package jetstream
 
 import (
 	"bytes"
-	"cmp"
 
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
@@ -12,12 +11,11 @@ import (
 
 // prepare is like stream.prepareStore, for the copy of a message with that subject.
 func (c *copier) prepare(subject []byte) bool {
-	if !c.stream.needsPrevious() {
+	if !c.target.stream.needsPrevious() {
 		return true
 	}
-	e := c.stream.engine
-	e.copyBuffer = c.appendSubject(e.copyBuffer[:0], subject)
-	return c.stream.prepareStore(e.copyBuffer)
+	c.target.set.buffer = c.appendSubject(c.target.set.buffer[:0], subject)
+	return c.target.stream.prepareStore(c.target.set.buffer)
 }
 
 // copyWork is the work to copy a message, in addition to the work that the store counts.
@@ -26,8 +24,8 @@ const copyWork = 7
 // store stores a message of the origin. It skips a message that was copied before. After an error,
 // the reader must pass the same message again.
 func (c *copier) store(m *store.Message) *api.Error {
-	c.stream.meter.Add(copyWork)
-	if c.stream.isUnreadable() { // copied may include a message that was not stored
+	c.meter.Add(copyWork)
+	if c.target.stream.isUnreadable() { // copied may include a message that was not stored
 		return api.ErrUnreadable
 	}
 	if m.Seq <= c.copied() {
@@ -35,12 +33,12 @@ func (c *copier) store(m *store.Message) *api.Error {
 	}
 	msg := c.convert(m)
 	if c.isMirror() {
-		if err := c.storeInMirror(&msg, m); err != nil {
+		if err := c.target.stream.storeInMirror(&msg, m); err != nil {
 			return err
 		}
 		c.position.set(c.originID, 0)
 	} else {
-		if _, _, err := c.stream.engine.storeMessage(c.stream, &msg); err != nil {
+		if _, _, err := c.target.stream.storeMessage(&msg); err != nil {
 			return err
 		}
 		c.position.set(c.originID, m.Seq)
@@ -49,37 +47,19 @@ func (c *copier) store(m *store.Message) *api.Error {
 	return nil
 }
 
-// storeInMirror stores a message with the sequence and time of its original. The origin has checked
-// the message's headers.
-func (c *copier) storeInMirror(msg *newMessage, original *store.Message) *api.Error {
-	s, id := c.stream, string(headers(msg.header).get(headerMsgID))
-	s.transformSubject(msg)
-	if err := s.checkAccepts(msg); err != nil {
-		return err
-	}
-	if err := cmp.Or(s.engine.checkUsage(s, msg, id), s.checkLimits(msg)); err != nil {
-		return err
-	}
-	s.stored.Skip(original.Seq - 1)
-	before := s.stored.Savepoint()
-	s.add(msg, id, original.Time)
-	return s.checkStored(before)
-}
-
 // maxCopyBuffer limits the buffer that an engine keeps for the next copy, in bytes.
 const maxCopyBuffer = 2 << 20
 
 // convert returns the message to store for a message of the origin. The result is valid until the
 // next call. It shares no memory with m, which a change of the store can make invalid.
 func (c *copier) convert(m *store.Message) newMessage {
-	e := c.stream.engine
-	b := c.appendSubject(e.copyBuffer[:0], m.Subject)
+	b := c.appendSubject(c.target.set.buffer[:0], m.Subject)
 	headerAt := len(b)
 	b = c.appendHeader(b, m)
 	payloadAt := len(b)
 	b = append(b, m.Payload...)
 	if cap(b) <= maxCopyBuffer {
-		e.copyBuffer = b
+		c.target.set.buffer = b
 	}
 	return newMessage{subject: b[:headerAt:headerAt], header: b[headerAt:payloadAt:payloadAt], payload: b[payloadAt:], copied: true}
 }

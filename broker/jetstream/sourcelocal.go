@@ -10,7 +10,6 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
-	"vigil/broker/jetstream/internal/consumer"
 	"vigil/broker/jetstream/internal/tasks"
 )
 
@@ -18,7 +17,7 @@ import (
 // user has given one, or if the origin's retention depends on consumers.
 type localReader struct {
 	*copier
-	origin   *stream         // nil while it does not exist
+	origin   *streamSources  // nil while it does not exist
 	consumer *streamConsumer // nil without one
 	filter   store.Filter
 	// next is the first sequence of the origin that is not examined yet. It is not used with a consumer.
@@ -29,29 +28,15 @@ type localReader struct {
 // checks that its consumer still exists.
 const localRetryDelay = time.Second
 
-func newLocalReader(c *copier) *localReader {
-	r := &localReader{copier: c, filter: c.config.Filter()}
-	readers := c.stream.engine.localReaders
-	if readers[c.config.Name] == nil {
-		readers[c.config.Name] = make(map[*localReader]bool)
-	}
-	readers[c.config.Name][r] = true
-	return r
-}
-
 func (r *localReader) close() {
 	r.detach()
-	readers := r.stream.engine.localReaders
-	if delete(readers[r.config.Name], r); len(readers[r.config.Name]) == 0 {
-		delete(readers, r.config.Name)
-	}
+	r.target.set.removeReader(r)
 }
 
 func (r *localReader) deleteConsumer() {
-	e := r.stream.engine
-	if origin := e.streams[r.config.Name]; origin != nil {
-		origin.queue.Submit(tasks.Task{Stream: origin, Step: tasks.Once(func() {
-			if c := origin.consumers.byName[r.consumerName]; c != nil && origin.readerOf(c) == nil {
+	if origin := r.target.set.origin(r.config.Name); origin != nil {
+		origin.queue.Submit(tasks.Task{Stream: origin.stream, Step: tasks.Once(func() {
+			if c := origin.stream.consumerNamed(r.consumerName); c != nil && origin.readerOf(c) == nil {
 				c.remove()
 			}
 		})})
@@ -64,7 +49,7 @@ func (r *localReader) claimMessages() (done bool) {
 	if r.closed {
 		return true
 	}
-	if !r.position.recover(r.stream.engine, r.key) {
+	if !r.position.recover(r.meter, r.key) {
 		return false
 	}
 	if r.findOrigin() == nil {
@@ -74,7 +59,6 @@ func (r *localReader) claimMessages() (done bool) {
 }
 
 func (r *localReader) run() (next int64) {
-	e := r.stream.engine
 	more, err := r.step()
 	if err == nil && r.isMirror() && (r.originReplaced() || r.aheadOfOrigin()) {
 		err = r.errSequencesUsed()
@@ -82,13 +66,13 @@ func (r *localReader) run() (next int64) {
 	r.setProblem(err)
 	switch {
 	case more:
-		return e.clock.Now
+		return r.clock.Now
 	case err != nil:
 		return r.retryLater(localRetryDelay)
 	}
 	r.caughtUp = true
 	if r.consumer != nil {
-		return e.clock.In(localRetryDelay)
+		return r.clock.In(localRetryDelay)
 	}
 	return math.MaxInt64
 }
@@ -112,27 +96,18 @@ func (r *localReader) step() (more bool, err *api.Error) {
 
 // findOrigin sets r.origin. The origin may have been deleted or replaced since the last step.
 func (r *localReader) findOrigin() *api.Error {
-	e := r.stream.engine
-	if origin := e.streams[r.config.Name]; origin != r.origin {
-		if r.detach(); origin != nil && !origin.isUnreadable() {
+	if origin := r.target.set.origin(r.config.Name); origin != r.origin {
+		if r.detach(); origin != nil && !origin.stream.isUnreadable() {
 			r.attach(origin)
 		}
 	}
-	switch {
-	case e.isUnreadable(r.config.Name):
-		return api.ErrUnreadable
-	case r.origin != nil:
-		return nil
-	case e.suspended[r.config.Name] != nil:
-		return api.ErrUnavailable
-	}
-	return api.ErrNoStream
+	return r.target.set.catalog.checkServed(r.config.Name)
 }
 
-func (r *localReader) attach(origin *stream) {
-	r.origin, r.lastContact = origin, r.stream.clock.Now
-	origin.sources.readers = append(origin.sources.readers, r)
-	r.originFound(origin.identity())
+func (r *localReader) attach(origin *streamSources) {
+	r.origin, r.lastContact = origin, r.clock.Now
+	origin.readers = append(origin.readers, r)
+	r.originFound(origin.stream.identity())
 	state := origin.stored.State()
 	if !r.isMirror() && r.aheadOfOrigin() { // the origin may be from an older backup
 		r.log("the origin of a source has lost messages: copying continues after its last one", "copied", r.copied(), "last", state.Last)
@@ -143,7 +118,7 @@ func (r *localReader) attach(origin *stream) {
 	if start.OptStartTime != nil {
 		r.next = origin.stored.SeqAt(clock.Nanoseconds(*start.OptStartTime))
 	}
-	if !origin.isUnreadable() { // otherwise, the search may have missed messages
+	if !origin.stream.isUnreadable() { // otherwise, the search may have missed messages
 		r.skipTo(max(r.next, 1) - 1)
 	}
 }
@@ -152,12 +127,11 @@ func (r *localReader) detach() {
 	if r.origin == nil {
 		return
 	}
-	e := r.stream.engine
-	r.origin.sources.readers = slices.DeleteFunc(r.origin.sources.readers, func(other *localReader) bool { return other == r })
-	if c := r.consumer; c != nil && e.streams[r.config.Name] == r.origin && r.origin.consumers.byName[c.Name] == c {
+	r.origin.readers = slices.DeleteFunc(r.origin.readers, func(other *localReader) bool { return other == r })
+	if c := r.consumer; c != nil && r.target.set.origin(r.config.Name) == r.origin && r.origin.stream.consumerNamed(c.Name) == c {
 		c.wake() // it serves clients again
 	}
-	r.origin, r.consumer, r.lastContact = nil, nil, e.clock.Now
+	r.origin, r.consumer, r.lastContact = nil, nil, r.clock.Now
 }
 
 // aheadOfOrigin reports whether the stream has copied sequences that the origin has not reached.
@@ -167,7 +141,7 @@ func (r *localReader) aheadOfOrigin() bool {
 
 // findConsumer sets r.consumer. It creates the consumer if the origin needs one.
 func (r *localReader) findConsumer() *api.Error {
-	c, given := r.origin.consumers.byName[r.consumerName], r.config.Consumer != nil
+	c, given := r.origin.stream.consumerNamed(r.consumerName), r.config.Consumer != nil
 	if c != nil && c == r.consumer {
 		return nil
 	}
@@ -202,7 +176,7 @@ func (r *localReader) findConsumer() *api.Error {
 // that arrive before. Its count is a task. Until the last step, the lag is an estimate.
 func (r *localReader) createConsumer() *streamConsumer {
 	config := r.durableConfig()
-	c := r.origin.createConsumer(config, consumer.NewStart(&r.origin.consumerEnv, &config))
+	c := r.origin.stream.createConsumer(config, r.origin.stream.newStart(&config))
 	c.EstimatePending()
 	return c
 }
@@ -213,36 +187,26 @@ func (r *localReader) durableConfig() api.ConsumerConfig {
 	config := r.consumerConfig()
 	config.Durable, config.DeliverSubject = config.Name, "$JS.S."+config.Name
 	config.AckPolicy, config.MaxDeliver, config.Sourcing = api.AckFlowControl, -1, true
-	config.MaxAckPending = api.LowestLimit(api.DefaultMaxAckPending, r.origin.config.ConsumerLimits.MaxAckPending, r.stream.engine.limits.MaxAckPending)
+	config.MaxAckPending = api.LowestLimit(api.DefaultMaxAckPending, r.origin.config.ConsumerLimits.MaxAckPending, r.limits.MaxAckPending)
 	return config
-}
-
-// readerOf returns the reader that takes the messages of one of the stream's consumers, or nil.
-func (s *stream) readerOf(c *streamConsumer) *localReader {
-	for _, r := range s.sources.readers {
-		if r.consumer == c {
-			return r
-		}
-	}
-	return nil
 }
 
 // mayContinue reports whether the reader may copy another message in this step.
 func (r *localReader) mayContinue(budget store.Budget) bool {
-	return r.origin.queue.MayContinue(budget) && !r.stream.queue.InProgress()
+	return r.origin.queue.MayContinue(budget) && !r.target.queue.InProgress()
 }
 
 // copy stores a message of the origin, in an operation of the reader's stream.
 func (r *localReader) copy(m *store.Message) *api.Error {
-	r.stream.queue.Begin()
-	defer r.stream.queue.End()
+	r.target.queue.Begin()
+	defer r.target.queue.End()
 	return r.store(m)
 }
 
 // readStore does a step without a consumer.
 func (r *localReader) readStore() (more bool, err *api.Error) {
 	origin := r.origin.stored
-	for budget := r.stream.meter.Step(); r.next <= origin.State().Last; {
+	for budget := r.meter.Step(); r.next <= origin.State().Last; {
 		if !r.mayContinue(budget) {
 			return true, nil
 		}
@@ -270,7 +234,7 @@ func (r *localReader) readConsumer() (more bool, err *api.Error) {
 	if !c.BeginTaking() {
 		return false, nil
 	}
-	for budget := r.stream.meter.Step(); r.mayContinue(budget); {
+	for budget := r.meter.Step(); r.mayContinue(budget); {
 		m, searchesOn := c.Peek(budget)
 		if m == nil {
 			return searchesOn, nil // a message that is not due yet waits for the next check
@@ -282,14 +246,14 @@ func (r *localReader) readConsumer() (more bool, err *api.Error) {
 			return false, err
 		}
 		c.Take(m)
-		r.origin.deleteFinished(c.TakeFinished()) // at once, so that the budget covers it
+		r.origin.stream.deleteFinished(c.TakeFinished()) // at once, so that the budget covers it
 	}
 	return true, nil
 }
 
 func (r *localReader) lag() uint64 {
 	switch {
-	case r.origin == nil || r.stream.engine.streams[r.config.Name] != r.origin:
+	case r.origin == nil || r.target.set.origin(r.config.Name) != r.origin:
 		return 0
 	case r.consumer != nil:
 		return r.consumer.Lag()
@@ -311,19 +275,19 @@ const shortCountWork = store.Millisecond / 50
 
 // countLag returns the exact lag of a reader without a consumer. ok is false if that would take too long.
 func (r *localReader) countLag() (n uint64, ok bool) {
-	e, origin := r.stream.engine, r.origin.stored
-	if e.lagAt != e.clock.Now {
-		e.lagAt, e.lagWork = e.clock.Now, 0
+	set, origin := r.target.set, r.origin.stored
+	if set.lagAt != r.clock.Now {
+		set.lagAt, set.lagWork = r.clock.Now, 0
 	}
-	if e.lagWork >= maxLagWork {
+	if set.lagWork >= maxLagWork {
 		return 0, false
 	}
-	start := e.meter.Work()
-	if ok = origin.PrepareCount(r.next, r.filter, e.meter.Step()); ok {
+	start := r.meter.Work()
+	if ok = origin.PrepareCount(r.next, r.filter, r.meter.Step()); ok {
 		n = origin.Count(r.next, r.filter)
 	}
-	e.meter.Add(shortCountWork)
-	e.lagWork += e.meter.Since(start)
+	r.meter.Add(shortCountWork)
+	set.lagWork += r.meter.Since(start)
 	return n, ok
 }
 

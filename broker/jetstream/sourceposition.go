@@ -32,7 +32,7 @@ type sourcePosition struct {
 func positionName(key api.SourceKey) string { return "*from " + api.ShortHash(key.String()) }
 
 // load reads the stored position of a source or mirror.
-func (p *sourcePosition) load(s *stream, key api.SourceKey) {
+func (p *sourcePosition) load(s *streamSources, key api.SourceKey) {
 	*p = sourcePosition{stream: s.stored, name: positionName(key), volatile: s.config.Storage == api.StorageMemory}
 	if p.stored = s.stored.Consumer(p.name); p.stored == nil {
 		if state := s.stored.State(); s.config.Mirror == nil && state.Messages > 0 {
@@ -79,17 +79,17 @@ func (p *sourcePosition) isKnown() bool { return p.searchEnd == 0 }
 // recover finds the position of a source that has no stored one, in the headers of the stream's
 // messages. The source may have been removed and added again, or the stream may be from a backup.
 // recover does one step, and reports whether the position is known.
-func (p *sourcePosition) recover(e *engine, key api.SourceKey) (known bool) {
+func (p *sourcePosition) recover(meter *store.Meter, key api.SourceKey) (known bool) {
 	if p.isKnown() {
 		return true
 	}
-	for budget := e.meter.Step(); p.searchNext < p.searchEnd; {
+	for budget := meter.Step(); p.searchNext < p.searchEnd; {
 		if budget.Spent() {
 			return false
 		}
 		m, _, next := p.stream.Next(p.searchNext, nil, budget)
 		p.searchNext = next
-		e.meter.Add(1 + m.Work())
+		meter.Add(1 + m.Work())
 		if value, ok := wire.FindHeader(m.Header, headerStreamSource); ok {
 			if from, seq, originID := parseSourceHeader(string(value)); from == key {
 				p.originID, p.seq = originID, seq

@@ -80,7 +80,7 @@ func (r *remoteReader) close() {
 
 func (r *remoteReader) run() (next int64) {
 	switch {
-	case r.stream.clock.Now < r.deadline:
+	case r.clock.Now < r.deadline:
 	case r.state == remoteWaiting:
 		r.requestConsumer()
 	case r.state == remoteRequested:
@@ -93,10 +93,9 @@ func (r *remoteReader) run() (next int64) {
 
 // enter changes to a state with a subscription.
 func (r *remoteReader) enter(state remoteState, subject string, handle func(*wire.Op)) {
-	e := r.stream.engine
 	r.close()
-	r.state, r.unsubscribe, r.deadline = state, e.listen(subject, handle), e.clock.In(remoteTimeout)
-	e.scheduler.Set(&r.timer, r.deadline)
+	r.state, r.unsubscribe, r.deadline = state, r.target.set.subs.listen(subject, handle), r.clock.In(remoteTimeout)
+	r.scheduler.Set(&r.timer, r.deadline)
 }
 
 // fail reports a problem, and ends the attempt.
@@ -109,7 +108,7 @@ func (r *remoteReader) fail(err *api.Error) {
 func (r *remoteReader) retry() {
 	r.close()
 	r.deadline, r.withoutSourcing = r.retryLater(remoteRetryDelay), false
-	r.stream.scheduler.Set(&r.timer, r.deadline)
+	r.scheduler.Set(&r.timer, r.deadline)
 }
 
 // apiSubject returns the subject of a request to the origin's API, such as CONSUMER.DELETE.
@@ -129,13 +128,12 @@ func (r *remoteReader) deliverPrefix() string {
 // requestConsumer creates a consumer on the origin, or resets the given one to its first unacked
 // message.
 func (r *remoteReader) requestConsumer() {
-	e := r.stream.engine
 	var target string
 	var header, payload []byte
 	if given := r.config.Consumer; given != nil {
 		target, r.deliverSubject = r.apiSubject("CONSUMER.RESET")+"."+given.Name, given.DeliverSubject
 	} else {
-		r.deliverSubject = r.deliverPrefix() + "." + e.randomName()
+		r.deliverSubject = r.deliverPrefix() + "." + r.randomName()
 		target, payload = r.createRequest()
 	}
 	if !r.withoutSourcing { // a mirror expects no identity: it continues with a new origin, if it can
@@ -145,9 +143,9 @@ func (r *remoteReader) requestConsumer() {
 		}
 		header = fmt.Appendf(nil, "NATS/1.0\r\nNats-Required-Api-Level: 4\r\n%s: %s\r\n\r\n", headerOriginID, expected)
 	}
-	reply := sourceReplyPrefix + e.randomName()
+	reply := sourceReplyPrefix + r.randomName()
 	r.enter(remoteRequested, reply, r.receiveAnswer)
-	e.out.Message([]byte(target), []byte(target), []byte(reply), header, payload)
+	r.out.Message([]byte(target), []byte(target), []byte(reply), header, payload)
 }
 
 // createRequest returns the request for a consumer. With "sourcing", the origin chooses its kind: a
@@ -158,7 +156,7 @@ func (r *remoteReader) createRequest() (target string, payload []byte) {
 	config.DeliverSubject, config.InactiveThreshold = r.deliverSubject, 2*remoteTimeout
 	config.AckPolicy, config.MaxDeliver = api.AckNone, 1
 	if r.withoutSourcing {
-		config.Name += "_" + r.stream.randomName()
+		config.Name += "_" + r.randomName()
 	}
 	target = r.apiSubject("CONSUMER.CREATE")
 	if config.FilterSubject != "" { // the origin's account may export only this filter
@@ -170,9 +168,8 @@ func (r *remoteReader) createRequest() (target string, payload []byte) {
 
 // deleteConsumer makes one attempt. A temporary consumer also ends by itself.
 func (r *remoteReader) deleteConsumer() {
-	e := r.stream.engine
 	target := []byte(r.apiSubject("CONSUMER.DELETE") + "." + r.consumerName)
-	e.out.Message(target, target, []byte(sourceReplyPrefix+e.randomName()), nil, nil) // the API ignores a request without a reply subject
+	r.out.Message(target, target, []byte(sourceReplyPrefix+r.randomName()), nil, nil) // the API ignores a request without a reply subject
 }
 
 // handleAnswer handles the answer to requestConsumer.
@@ -228,9 +225,9 @@ func (r *remoteReader) handleRefusal(err *api.Error) {
 
 // receive calls handleDelivery, now or in its turn. Flow control waits, too: its answer acks the messages before it.
 func (r *remoteReader) receive(op *wire.Op) {
-	now := r.stream.clock.Now
+	now := r.clock.Now
 	r.lastContact, r.deadline = now, clock.After(now, remoteTimeout) // the timer is set again when it fires
-	if q := r.stream.queue; q.IsOpen() && r.prepare(op.Subject) {
+	if q := r.target.queue; q.IsOpen() && r.prepare(op.Subject) {
 		q.Begin()
 		r.handleDelivery(op)
 		q.End()
@@ -238,7 +235,7 @@ func (r *remoteReader) receive(op *wire.Op) {
 	}
 	attempt := r.attempt
 	clone, size := tasks.CloneOp(op)
-	r.stream.queue.Wait(tasks.Task{Size: size, Step: func() bool {
+	r.target.queue.Wait(tasks.Task{Size: size, Step: func() bool {
 		if r.attempt != attempt {
 			return true
 		}
@@ -253,7 +250,7 @@ func (r *remoteReader) receive(op *wire.Op) {
 // receiveAnswer calls handleAnswer, now or in its turn.
 func (r *remoteReader) receiveAnswer(op *wire.Op) {
 	attempt := r.attempt
-	r.stream.queue.HandleInTurn(op, func(op *wire.Op) {
+	r.target.queue.HandleInTurn(op, func(op *wire.Op) {
 		if r.attempt == attempt {
 			r.handleAnswer(op)
 		}
@@ -314,11 +311,11 @@ func (r *remoteReader) handleControl(op *wire.Op) {
 // confirm answers a flow control request. For a durable consumer, the answer acks all copied
 // messages. Like all output, it is sent after their commit.
 func (r *remoteReader) confirm(reply []byte) {
-	if r.stream.isUnreadable() { // copied may include a message that was not stored
+	if r.target.stream.isUnreadable() { // copied may include a message that was not stored
 		return
 	}
 	header := fmt.Appendf(nil, "NATS/1.0\r\nNats-Last-Consumer: %d\r\nNats-Last-Stream: %d\r\n\r\n", r.delivered, r.copied())
-	r.stream.out.Respond(reply, header, nil)
+	r.out.Respond(reply, header, nil)
 }
 
 // working must be called when the consumer has shown that it works.

@@ -4,7 +4,6 @@ package jetstream
 
 import (
 	"math"
-	"slices"
 	"time"
 
 	"vigil/broker/internal/service"
@@ -13,20 +12,10 @@ import (
 	"vigil/internal/subject"
 )
 
-// A stream with a mirror or with sources copies the messages of other streams, its origins. It has a
-// copier for each origin. The copier stores the messages, and its reader gets them: a localReader
-// from the store, a remoteReader from a consumer in another account or domain.
-
-// streamSources has the state of a stream's mirror or sources.
-type streamSources struct {
-	copiers []*copier // in the order of the configuration
-	// readers are the readers of other streams that have this stream as their origin.
-	readers []*localReader
-}
-
 // copier copies the messages of one origin.
 type copier struct {
-	stream   *stream
+	*environment
+	target   *streamSources // the stream that gets the copies
 	config   *api.SourceConfig
 	key      api.SourceKey
 	errors   *api.SourceErrors
@@ -65,186 +54,41 @@ type originReader interface {
 	deleteConsumer()
 }
 
-// updateSources starts and stops copying, as the configuration says. The stream can be new or changed.
-func (s *stream) updateSources() {
-	s.engine.wakeCopiersOf(s.config.Name)
-	old := s.sources.copiers
-	byKey := make(map[api.SourceKey]*copier, len(old))
-	for _, c := range old {
-		byKey[c.key] = c
-	}
-	copiers := s.newCopiers()
-	for i, c := range copiers {
-		switch before := byKey[c.key]; {
-		case before != nil && before.consumerName == c.consumerName && before.config.Equal(c.config):
-			copiers[i] = before
-			delete(byKey, c.key)
-		case before != nil:
-			c.start(&before.position)
-		default:
-			c.start(nil)
-		}
-	}
-	s.sources.copiers = copiers
-	s.retire(slices.DeleteFunc(old, func(c *copier) bool { return byKey[c.key] == nil }))
-}
-
-// newCopiers returns a copier for each origin. They are not started.
-func (s *stream) newCopiers() (copiers []*copier) {
-	e := s.engine
-	id := s.config.Name + " " + e.accountName
-	if e.domain != "" {
-		id += " " + e.domain
-	}
-	id = api.ShortHash(id)
-	uses := make(map[string]int)
-	for _, config := range s.config.Sources {
-		uses[config.Name]++
-	}
-	for _, config := range s.config.Origins() {
-		c := &copier{stream: s, config: config, key: config.Key(), errors: s.config.SourceErrors()}
-		c.mappings, _ = config.Mappings() // checkSources has refused invalid ones
-		switch {                          // the names are those of nats-server
-		case config.Consumer != nil:
-			c.consumerName = config.Consumer.Name
-		case c.isMirror():
-			c.consumerName = "JS_MIRROR_" + id
-		case uses[config.Name] > 1:
-			c.consumerName = "JS_SRC_" + api.ShortHash(id+" "+c.key.String())
-		default:
-			c.consumerName = "JS_SRC_" + api.ShortHash(id)
-		}
-		copiers = append(copiers, c)
-	}
-	return copiers
-}
-
-// retire stops copiers that the stream no longer has. It deletes their positions and consumers,
-// except those that the stream's other copiers use.
-func (s *stream) retire(retired []*copier) {
-	if len(retired) == 0 {
-		return
-	}
-	keys, origins := make(map[api.SourceKey]bool), make(map[string]bool)
-	for _, c := range s.sources.copiers {
-		keys[c.key] = true
-	}
-	for _, c := range retired {
-		c.close()
-		origins[c.config.OriginName()] = true
-		if !keys[c.key] {
-			s.stored.RemoveConsumer(positionName(c.key))
-		}
-	}
-	// New consumers are requested first. An origin with retention "interest" would otherwise delete the messages that
-	// are not copied yet. For a local origin, its sweep does that.
-	copiers := s.sources.copiers
-	s.queue.Then(tasks.Task{Step: func() bool {
-		for budget := s.meter.Step(); len(copiers) > 0; copiers = copiers[1:] {
-			c := copiers[0]
-			if s.Gone() != nil { // the store has failed, so the stream may have the retired copiers again
-				return true
-			}
-			if r, ok := c.reader.(*remoteReader); !ok || r.state != remoteWaiting || !origins[c.config.OriginName()] {
-				continue
-			}
-			if budget.Spent() {
-				return false
-			}
-			s.scheduler.Set(&c.timer, c.run())
-			if !c.position.isKnown() {
-				return false
-			}
-		}
-		s.deleteConsumersOf(retired)
-		return true
-	}})
-}
-
-// deleteConsumersOf deletes the consumers that retired copiers have created, except those that the stream still uses.
-func (s *stream) deleteConsumersOf(retired []*copier) {
-	used := make(map[[2]string]bool)
-	for _, c := range s.sources.copiers {
-		used[[2]string{c.config.OriginName(), c.consumerName}] = true
-	}
-	for _, c := range retired {
-		if c.config.Consumer == nil && !used[[2]string{c.config.OriginName(), c.consumerName}] {
-			c.reader.deleteConsumer()
-		}
-	}
-}
-
-// stopSources stops copying, because the stream is removed.
-func (s *stream) stopSources() {
-	retired := s.sources.copiers
-	s.sources.copiers = nil
-	s.retire(retired)
-	s.wakeReaders()
-}
-
-// suspendSources stops copying, because the stream's store has failed. The stream that replaces it
-// continues at the stored positions.
-func (s *stream) suspendSources() {
-	for _, c := range s.sources.copiers {
-		c.close()
-	}
-	s.wakeReaders()
-}
-
-// wakeReaders must be called after a message was stored, so that other streams copy it.
-func (s *stream) wakeReaders() {
-	for _, r := range s.sources.readers {
-		r.wake()
-	}
-}
-
-// wakeCopiersOf wakes the copiers of a local origin that was created or changed.
-func (e *engine) wakeCopiersOf(origin string) {
-	for r := range e.localReaders[origin] {
-		r.wake()
-	}
-}
-
-// identity tells a stream from an earlier one with the same name. It is computed as in nats-server.
-func (s *stream) identity() string { return api.ShortHash(s.created.UTC().Format(time.RFC3339Nano)) }
-
 // start starts copying, at the given position or else at the stored one.
 func (c *copier) start(from *sourcePosition) {
-	e := c.stream.engine
 	if from != nil {
 		c.position = *from
 		c.position.attach()
 	} else {
-		c.position.load(c.stream, c.key)
+		c.position.load(c.target, c.key)
 	}
-	c.timer = tasks.Timer{At: e.clock.Now, Run: c.run, Owner: c.stream.config.Name}
-	if e.isLocal(c.config) {
-		c.reader, c.timer.Owner = newLocalReader(c), c.config.Name
+	c.timer = tasks.Timer{At: c.clock.Now, Run: c.run, Owner: c.target.config.Name}
+	if c.isLocal(c.config) {
+		r := &localReader{copier: c, filter: c.config.Filter()}
+		c.target.set.addReader(r)
+		c.reader, c.timer.Owner = r, c.config.Name
 	} else {
 		c.reader = &remoteReader{copier: c}
 	}
 	if c.isMirror() {
-		e.mirrors[c.config.Name] = append(e.mirrors[c.config.Name], c)
+		c.target.set.addMirror(c)
 	}
-	e.scheduler.Add(&c.timer)
+	c.scheduler.Add(&c.timer)
 }
 
 func (c *copier) close() {
-	e, origin := c.stream.engine, c.config.Name
 	c.closed = true
 	c.reader.close()
-	e.scheduler.Remove(&c.timer)
-	if e.mirrors[origin] = slices.DeleteFunc(e.mirrors[origin], func(other *copier) bool { return other == c }); len(e.mirrors[origin]) == 0 {
-		delete(e.mirrors, origin)
-	}
+	c.scheduler.Remove(&c.timer)
+	c.target.set.removeMirror(c)
 }
 
 func (c *copier) run() (next int64) {
-	if c.timer.Owner != c.stream.config.Name && !c.awaitTurn() {
+	if c.timer.Owner != c.target.config.Name && !c.awaitTurn() {
 		return math.MaxInt64
 	}
-	if !c.position.recover(c.stream.engine, c.key) {
-		return c.stream.clock.Now
+	if !c.position.recover(c.meter, c.key) {
+		return c.clock.Now
 	}
 	return c.reader.run()
 }
@@ -253,14 +97,14 @@ func (c *copier) run() (next int64) {
 // stream, too. If not, it wakes the copier after the operations that this stream has now. The copier then only waits for
 // an operation in progress. Otherwise a busy stream would never get its copies.
 func (c *copier) awaitTurn() (ok bool) {
-	q := c.stream.queue
+	q := c.target.queue
 	if q.IsIdle() || c.turn == turnReached && !q.InProgress() {
 		c.turn = turnNone
 		return true
 	}
 	if c.turn != turnAwaited {
 		c.turn = turnAwaited
-		q.Wait(tasks.Task{Stream: c.stream, Step: tasks.Once(func() {
+		q.Wait(tasks.Task{Stream: c.target.stream, Step: tasks.Once(func() {
 			if c.turn = turnReached; !c.closed {
 				c.wake()
 			}
@@ -278,22 +122,22 @@ const (
 	turnReached
 )
 
-func (c *copier) wake() { c.stream.scheduler.SetBy(&c.timer, c.stream.clock.Now) }
+func (c *copier) wake() { c.scheduler.SetBy(&c.timer, c.clock.Now) }
 
 func (c *copier) isMirror() bool { return c.errors == api.ErrorsOfMirror }
 
 // copied returns the sequence in the origin up to which the messages are copied.
 func (c *copier) copied() uint64 {
 	if c.isMirror() {
-		return c.stream.stored.State().Last
+		return c.target.stored.State().Last
 	}
 	return c.position.seq
 }
 
 // skipTo makes a mirror pass the sequences up to last, which it will not get from the origin.
 func (c *copier) skipTo(last uint64) {
-	if c.isMirror() && !c.stream.config.Sealed {
-		c.stream.stored.Skip(min(last, maxSeq))
+	if c.isMirror() && !c.target.config.Sealed {
+		c.target.stored.Skip(min(last, maxSeq))
 	}
 }
 
@@ -314,13 +158,13 @@ func (c *copier) consumerConfig() api.ConsumerConfig {
 	} else {
 		config.FilterSubjects = f
 	}
-	e, prefix := c.stream.engine, "_nats.src."
+	prefix := "_nats.src."
 	if c.isMirror() {
 		prefix = "_nats.mirror."
 	}
-	config.Metadata = map[string]string{prefix + "stream": c.stream.config.Name, prefix + "acc": e.accountName}
-	if e.domain != "" {
-		config.Metadata[prefix+"domain"] = e.domain
+	config.Metadata = map[string]string{prefix + "stream": c.target.config.Name, prefix + "acc": c.accountName}
+	if c.domain != "" {
+		config.Metadata[prefix+"domain"] = c.domain
 	}
 	return config
 }
@@ -369,7 +213,7 @@ const (
 
 // setProblem sets the error in the stream's information, and logs a new one. err can be nil.
 func (c *copier) setProblem(err *api.Error) {
-	now := c.stream.clock.Now
+	now := c.clock.Now
 	isNew := err != nil && (c.problem == nil || *c.problem != *err)
 	if isNew && (*err != c.logged || now-c.loggedAt >= int64(repeatInterval)) {
 		c.logged, c.loggedAt = *err, now
@@ -381,46 +225,20 @@ func (c *copier) setProblem(err *api.Error) {
 // retryLater returns the time of the next attempt.
 func (c *copier) retryLater(maxDelay time.Duration) int64 {
 	c.retryDelay = min(max(2*c.retryDelay, minRetryDelay), maxDelay)
-	return c.stream.clock.In(c.retryDelay)
+	return c.clock.In(c.retryDelay)
 }
 
 func (c *copier) log(text string, args ...any) {
-	e := c.stream.engine
-	e.warn(text, append(args, "stream", c.stream.config.Name, "origin", c.config.Name, "account", e.accountName)...)
-}
-
-// caughtUpLag is the lag below which a mirror starts to answer direct gets for its origin.
-const caughtUpLag = 10
-
-// directMirror returns a mirror that answers direct gets for an origin, or nil.
-func (e *engine) directMirror(origin string) (found *stream) {
-	e.meter.Add(len(e.mirrors[origin]))
-	for _, c := range e.mirrors[origin] {
-		if s := c.stream; s.config.MirrorDirect && c.caughtUp && (found == nil || s.config.Name < found.config.Name) { // always the same one
-			found = s
-		}
-	}
-	return found
-}
-
-func (s *stream) sourcesInfo() (info api.SourcesInfo) {
-	for _, c := range s.sources.copiers {
-		if c.isMirror() {
-			info.Mirror = new(c.info())
-		} else {
-			info.Sources = append(info.Sources, c.info())
-		}
-	}
-	return info
+	c.warn(text, append(args, "stream", c.target.config.Name, "origin", c.config.Name, "account", c.accountName)...)
 }
 
 func (c *copier) info() service.SourceInfo {
 	info := service.SourceInfo{Name: c.config.Name, Lag: c.reader.lag(), Seq: c.position.seq, Active: -1, FilterSubject: c.config.FilterSubject}
 	if r, ok := c.reader.(*localReader); ok && r.origin != nil {
-		c.lastContact = c.stream.clock.Now
+		c.lastContact = c.clock.Now
 	}
 	if c.lastContact != 0 {
-		info.Active = max(time.Duration(c.stream.clock.Now-c.lastContact), 1) // tools show 0 as "never"
+		info.Active = max(time.Duration(c.clock.Now-c.lastContact), 1) // tools show 0 as "never"
 	}
 	if c.config.External != nil {
 		info.External = c.config.External

@@ -88,7 +88,7 @@ func TestCopiesWaitForASearch(t *testing.T) {
 		}},
 		"local source": {republishes + `,"sources":[{"name":"O","subject_transforms":[{"src":"o","dest":"s.0"}]}]`, func(r *testEngine, s *stream) {
 			r.engine.streams["O"].stored.Append(1, []byte("o"), nil, nil)
-			r.engine.streams["O"].wakeReaders()
+			r.engine.streams["O"].sources.wakeReaders()
 		}},
 		"remote source": {republishes + `,"sources":[{"name":"O","external":{"api":"$JS.hub.API"}}]`, func(r *testEngine, s *stream) {
 			s.sources.copiers[0].reader.(*remoteReader).receive(&wire.Op{Subject: []byte("s.0"), Reply: []byte("$JS.ACK.O.c.1.1.1.1.0"), Content: []byte("\r\n")})
@@ -175,7 +175,7 @@ func TestBackupOfManyUnackedInSteps(t *testing.T) {
 	r.send(sid, "chunks", "chunk", string(archive))
 	r.engine.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(sid), Reply: []byte("last"), Content: []byte("\r\n")})
 	steps := 0
-	for ; len(r.engine.transfers) > 0 && steps < 1000; steps++ {
+	for ; len(r.engine.transfers.active) > 0 && steps < 1000; steps++ {
 		r.engine.clock.Now++
 		r.engine.runTimers()
 	}
@@ -226,8 +226,8 @@ func TestManyUnackedInSteps(t *testing.T) {
 		t.Errorf("with a longer ack_wait, message %d is queued", again.Seq)
 	}
 
-	r.engine.clientDied(1)
-	r.engine.runStaleClients()
+	r.engine.stale.add(1)
+	r.engine.stale.run()
 	r.stepQueue("S")
 	if !r.engine.scheduler.HasLongWork() {
 		t.Error("one step has queued all messages")

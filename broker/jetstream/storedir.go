@@ -82,16 +82,16 @@ func (s *streamService) findUnserved(disk *store.Store) {
 	}
 	for name := range disk.Streams() {
 		account, stream := splitStoredName(name)
-		if s.accounts.Load().has(account) {
+		if s.accounts.load().has(account) {
 			continue
 		}
-		s.unserved = append(s.unserved, account)
+		s.accounts.unserved = append(s.accounts.unserved, account)
 		if !s.access.FindsAccounts {
 			s.log.Warn("a stream is stored but not served: JetStream is not enabled for its account", "stream", stream, "account", account)
 		}
 	}
-	slices.Sort(s.unserved)
-	s.unserved = slices.Compact(s.unserved)
+	slices.Sort(s.accounts.unserved)
+	s.accounts.unserved = slices.Compact(s.accounts.unserved)
 }
 
 // TemporaryDir returns the directory that nats-server uses by default. The operating system may
@@ -102,3 +102,10 @@ func TemporaryDir() string { return filepath.Join(os.TempDir(), "nats") }
 // of the environment variable VIGIL_STORE_DIR, which the packaged service and the container image
 // set, or else [TemporaryDir].
 func DefaultDir() string { return cmp.Or(os.Getenv("VIGIL_STORE_DIR"), TemporaryDir()) }
+
+// reportUndecodable logs a stream whose stored configuration, or that of a consumer, cannot be decoded.
+func (s *streamService) reportUndecodable(storedName string, err error) {
+	account, name := splitStoredName(storedName)
+	s.log.Error("cannot decode the configuration of a stream: the stream is stopped, and its messages are kept. Restart with the version of Vigil that has written it, or restore the store from a backup",
+		"stream", name, "account", account, "error", err)
+}

@@ -12,7 +12,7 @@ import (
 // candidateStreams returns at least the streams that have a subject which overlaps with a pattern, sorted by name.
 func candidateStreams[T subject.Text](e *engine, pattern T) (streams []*stream) {
 	var names []string
-	subject.VisitOverlapping(&e.subjects, pattern, func(name string) bool {
+	subject.VisitOverlapping(&e.subs.subjects, pattern, func(name string) bool {
 		names = append(names, name)
 		return true
 	})

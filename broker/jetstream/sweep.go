@@ -1,7 +1,6 @@
 package jetstream
 
 import (
-	"maps"
 	"slices"
 
 	"vigil/broker/internal/store"
@@ -70,9 +69,9 @@ const sweepWork = 3
 func (w *sweep) step() (done bool) {
 	s, e := w.stream, w.stream.engine
 	if !w.begun {
-		w.begun, w.readers = true, slices.Collect(maps.Keys(e.localReaders[s.config.Name]))
+		w.begun, w.readers = true, slices.Collect(e.copiers.readersOf(s.config.Name))
 	}
-	for budget := e.meter.Step(); len(w.parts) > 0 && s.config.Retention == api.RetentionInterest; e.meter.Add(sweepWork) {
+	for budget := s.meter.Step(); len(w.parts) > 0 && s.config.Retention == api.RetentionInterest; s.meter.Add(sweepWork) {
 		var m store.Message
 		var found bool
 		switch p := &w.parts[0]; {
@@ -94,4 +93,39 @@ func (w *sweep) step() (done bool) {
 		}
 	}
 	return true
+}
+
+// deleteFinished deletes the messages that a consumer has finished, unless another consumer needs them. Even in a work
+// queue, the consumer of a mirror can need them. With retention "limits", it deletes none.
+func (s *stream) deleteFinished(finished []uint64) {
+	if s.config.Retention == api.RetentionLimits {
+		return
+	}
+	// The filters of a work queue's consumers do not overlap, except those for mirrors and sources.
+	hasOneConsumerEach := s.config.Retention == api.RetentionWorkQueue && s.consumers.forSourcing == 0
+	budget := s.meter.Step()
+	for i, seq := range finished {
+		if budget.Spent() && s.config.Retention == api.RetentionInterest {
+			s.queue.Then(s.sweepTask([]sweepPart{{seqs: seqs.SetOf(finished[i:])}}))
+			return
+		}
+		if hasOneConsumerEach {
+			s.stored.Delete(seq)
+			continue
+		}
+		m, found := s.stored.Get(seq)
+		if found && !s.needed(&m) {
+			s.stored.Delete(seq)
+		}
+	}
+}
+
+// needed reports whether any consumer still needs a message.
+func (s *stream) needed(m *store.Message) bool {
+	for c := range s.consumers.candidates(m.Subject) {
+		if c.Needs(m.Seq, m.Subject) {
+			return true
+		}
+	}
+	return false
 }

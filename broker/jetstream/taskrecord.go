@@ -73,22 +73,6 @@ func (s *stream) taskOf(r tasks.Record) (t tasks.Task, ok bool) {
 	return tasks.Task{}, false
 }
 
-// then adds a task for the stream that needs no record. See queue.then.
-func (s *stream) then(step func() (done bool)) { s.queue.Then(tasks.Task{Stream: s, Step: step}) }
-
-// Gone returns the error for work on a stream that the engine does not serve any more, or nil.
-func (s *stream) Gone() *api.Error {
-	switch e, name := s.engine, s.config.Name; {
-	case s.isUnreadable():
-		return api.ErrUnreadable
-	case e.streams[name] == s:
-		return nil
-	case e.streams[name] != nil || e.suspended[name] != nil: // the store has failed, and may be open again
-		return api.ErrUnavailable
-	}
-	return api.ErrNoStream
-}
-
 // SaveRecord implements [tasks.Stream].
 func (s *stream) SaveRecord(r *tasks.Record) (name string) {
 	if s.config.Storage != api.StorageFile {

@@ -6,19 +6,16 @@ import (
 
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/tasks"
+	"vigil/internal/wire"
 )
 
-// transfer is a backup or a restore in progress. It has a timer of its own and is not an operation of its stream, because
-// it mostly waits for its client.
-type transfer struct {
-	engine *engine
-	// event is "SNAPSHOT" or "RESTORE".
-	event, streamName string
-	started           time.Time
-	timer             tasks.Timer
-	unsubscribe       func()
-	// release frees what the backup or restore holds.
-	release func()
+// transfers has the backups and restores of an engine that are in progress.
+type transfers struct {
+	*environment
+	subs *subscriptions
+	// advise publishes an advisory.
+	advise func(subject, kind string, fields map[string]any)
+	active map[*transfer]struct{}
 }
 
 const (
@@ -29,45 +26,73 @@ const (
 	transferTimeout = 5 * time.Second
 )
 
-// start makes the engine call step, see timer.
-func (t *transfer) start(step func() (next int64)) {
-	e := t.engine
-	t.started, t.timer = e.clock.Date(), tasks.Timer{At: e.clock.Now, Run: step}
-	e.scheduler.Add(&t.timer)
-	e.transfers[t] = struct{}{}
+func newTransfers(env *environment, subs *subscriptions, advise func(subject, kind string, fields map[string]any)) transfers {
+	return transfers{environment: env, subs: subs, advise: advise, active: make(map[*transfer]struct{})}
 }
 
-// wake makes the engine run the next step at once.
-func (t *transfer) wake() { t.engine.scheduler.SetBy(&t.timer, t.engine.clock.Now) }
+// isFull reports whether no further transfer may start.
+func (x *transfers) isFull() bool { return len(x.active) >= maxTransfers }
 
-// end ends the transfer. The client gets no message.
-func (t *transfer) end() {
-	t.engine.scheduler.Remove(&t.timer)
-	delete(t.engine.transfers, t)
-	t.unsubscribe()
-	t.release()
-}
-
-// endTransfers ends all transfers, because the session ends.
-func (e *engine) endTransfers() {
-	for t := range e.transfers {
+// endAll ends all transfers. Their clients get no message.
+func (x *transfers) endAll() {
+	for t := range x.active {
 		t.end()
 	}
 }
 
+// transfer is a backup or a restore in progress. It has a timer of its own and is not an operation of its stream, because
+// it mostly waits for its client.
+type transfer struct {
+	*environment
+	all *transfers
+	// event is "SNAPSHOT" or "RESTORE".
+	event, streamName string
+	started           time.Time
+	timer             tasks.Timer
+	work              transferWork
+	unsubscribe       func()
+}
+
+// transferWork is the part in which a backup and a restore differ.
+type transferWork interface {
+	// handle handles a message from the client.
+	handle(*wire.Op)
+	// step does the work that is due, and returns the time of its next call.
+	step() (next int64)
+	// release frees what the work holds.
+	release()
+}
+
+// start starts a transfer, and subscribes to the subject for its client's messages. t must be a part of work.
+func (x *transfers) start(t *transfer, work transferWork, event, streamName, subject string) {
+	*t = transfer{environment: x.environment, all: x, event: event, streamName: streamName, started: x.clock.Date(), work: work,
+		timer: tasks.Timer{At: x.clock.Now, Run: work.step}, unsubscribe: x.subs.listen(subject, work.handle)}
+	x.scheduler.Add(&t.timer)
+	x.active[t] = struct{}{}
+}
+
+// wake makes the engine run the next step at once.
+func (t *transfer) wake() { t.scheduler.SetBy(&t.timer, t.clock.Now) }
+
+// end ends the transfer. The client gets no message.
+func (t *transfer) end() {
+	t.scheduler.Remove(&t.timer)
+	delete(t.all.active, t)
+	t.unsubscribe()
+	t.work.release()
+}
+
 // advise publishes an advisory about the transfer. stage is "CREATE" or "COMPLETE".
 func (t *transfer) advise(stage, kind string, more map[string]any) {
-	e := t.engine
-	fields := map[string]any{"stream": t.streamName, "client": map[string]string{"acc": e.accountName}}
+	fields := map[string]any{"stream": t.streamName, "client": map[string]string{"acc": t.accountName}}
 	if stage == "COMPLETE" {
-		fields["start"], fields["end"] = t.started, e.clock.Date()
+		fields["start"], fields["end"] = t.started, t.clock.Date()
 	}
 	maps.Copy(fields, more)
-	e.advise(api.AdvisoryPrefix+"STREAM."+t.event+"_"+stage+"."+t.streamName, "advisory.v1."+kind, fields)
+	t.all.advise(api.AdvisoryPrefix+"STREAM."+t.event+"_"+stage+"."+t.streamName, "advisory.v1."+kind, fields)
 }
 
 // logFailure logs why the transfer has failed.
 func (t *transfer) logFailure(text, cause string) {
-	e := t.engine
-	e.warn(text, "error", cause, "stream", t.streamName, "account", e.accountName)
+	t.warn(text, "error", cause, "stream", t.streamName, "account", t.accountName)
 }

@@ -19,7 +19,7 @@ type transforms struct {
 	// input and republish are nil if the stream does not use them.
 	input, republish *subject.Mapping
 	// receivers has the other streams that may store republished messages. It is valid until
-	// engine.subjectChanges differs from subjectChanges.
+	// engine.subs.changes differs from subjectChanges.
 	receivers      []*stream
 	subjectChanges uint64
 	warned         bool // see warnOfRepublish
@@ -65,7 +65,7 @@ func (s *stream) republish(m *store.Message, previous uint64, republishes int) {
 	if s.config.Republish.HeadersOnly {
 		payload = nil
 	}
-	e.out.Message(t.target, t.target, nil, header, payload)
+	s.out.Message(t.target, t.target, nil, header, payload)
 	// The broker does not send the engine's own messages back to it.
 	switch receiver := s.receiverOf(t.target); {
 	case receiver == nil:
@@ -89,9 +89,9 @@ func (s *stream) receiverOf(target []byte) *stream {
 
 // warnOfRepublish logs only the first problem of a configuration, because each message can have it.
 func (s *stream) warnOfRepublish(text string) {
-	if e := s.engine; !s.transforms.warned {
+	if !s.transforms.warned {
 		s.transforms.warned = true
-		e.warn(text, "stream", s.config.Name, "account", e.accountName)
+		s.warn(text, "stream", s.config.Name, "account", s.accountName)
 	}
 }
 
@@ -115,8 +115,8 @@ func (s *stream) republishHeader(m *store.Message, previous uint64) []byte {
 
 func (s *stream) republishReceivers() []*stream {
 	e, t := s.engine, &s.transforms
-	if t.subjectChanges != e.subjectChanges {
-		t.subjectChanges = e.subjectChanges
+	if t.subjectChanges != e.subs.changes {
+		t.subjectChanges = e.subs.changes
 		t.receivers = slices.DeleteFunc(e.streamsOverlapping(t.republish.Pattern()), func(other *stream) bool { return other == s })
 	}
 	return t.receivers

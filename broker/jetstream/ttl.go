@@ -84,9 +84,8 @@ func (s *stream) trackTTL(m *store.Message) {
 // expire does a step of removing the messages that have expired at now. If it is done, next is the time at which it
 // must be called again. Both times are on the wall clock.
 func (s *stream) expire(now int64) (next int64, done bool) {
-	e := s.engine
 	if !s.config.AllowMsgTTL {
-		next = cmp.Or(s.stored.Expire(now, now-e.clock.Offset, e.meter.Step()), math.MaxInt64)
+		next = cmp.Or(s.stored.Expire(now, now-s.clock.Offset, s.meter.Step()), math.MaxInt64)
 	} else if next = s.expireByAge(now); next > now { // markers have the same order wherever steps end
 		next = min(next, s.expireByTTL(now))
 	}
@@ -95,12 +94,11 @@ func (s *stream) expire(now int64) (next int64, done bool) {
 
 // thenExpire adds a task that removes the messages that have expired by now. The timer expiry runs after it.
 func (s *stream) thenExpire() {
-	e := s.engine
-	now := e.clock.Wall()
+	now := s.clock.Wall()
 	s.then(func() bool {
 		_, done := s.expire(now)
 		if done {
-			e.scheduler.Set(&s.expiry, e.clock.Now)
+			s.scheduler.Set(&s.expiry, s.clock.Now)
 		}
 		return done
 	})

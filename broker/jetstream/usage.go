@@ -36,18 +36,209 @@ func (u *byteUsage) forStorage(storage string) int64 {
 	return u.disk
 }
 
-// usageLimit returns the space that the account's streams may use.
-func (a *Account) usageLimit() byteUsage {
-	return byteUsage{disk: limitOr(a.MaxDisk, math.MaxInt64), memory: limitOr(a.MaxMemory, math.MaxInt64)}
+// brokerUsage is the space of the streams of all accounts.
+type brokerUsage struct {
+	used, limit byteUsage
+	reserved    byteUsage // the sum of max_bytes
+	// takeDisk reserves disk space for a message of size bytes. It returns false if the disk is full. nil means no limit.
+	takeDisk func(size int) bool
+
+	// changed has the streams that may have stored or removed messages since correct has measured them. expiring has the
+	// streams whose index can shrink with time. measuredAt is the last time at which correct has measured these.
+	changed, expiring streamSet
+	measuredAt        int64
+	// lastWarned is the time of the last log line about a limit, on the monotonic clock.
+	lastWarned int64
 }
 
-// limitOr returns a configured limit in bytes. If it is 0, which means that it is not set, limitOr
-// returns fallback. A negative limit becomes 0: such streams may use no space.
-func limitOr(configured, fallback int64) int64 {
-	if configured == 0 {
-		return fallback
+// streamSet is a set of streams. The zero value is empty.
+type streamSet map[*stream]struct{}
+
+func (set *streamSet) add(s *stream) {
+	if *set == nil {
+		*set = make(streamSet)
 	}
-	return max(configured, 0)
+	(*set)[s] = struct{}{}
+}
+
+// accountUsage is the space of the streams of one account.
+type accountUsage struct {
+	*environment
+	all     *brokerUsage
+	account *Account // for its limits
+
+	used     byteUsage
+	reserved byteUsage // the sum of max_bytes
+}
+
+// add changes the totals of the account and of all accounts. sign is 1 or -1.
+func (u *accountUsage) add(bytes byteUsage, sign int64) {
+	u.all.used.add(bytes, sign)
+	u.used.add(bytes, sign)
+}
+
+// reserve is like add, for the space that max_bytes reserves.
+func (u *accountUsage) reserve(bytes byteUsage, sign int64) {
+	u.all.reserved.add(bytes, sign)
+	u.reserved.add(bytes, sign)
+}
+
+// correct corrects the totals, because streams of any account may have freed space since they were measured.
+func (u *accountUsage) correct() {
+	all := u.all
+	for s := range all.changed {
+		u.meter.Add(measureWork)
+		s.measureChanged()
+		delete(all.changed, s)
+		if s.hasExpiringIndex() {
+			all.expiring.add(s)
+		}
+	}
+	if all.used.index < all.limit.index || all.measuredAt == u.clock.Now {
+		return
+	}
+	all.measuredAt = u.clock.Now
+	budget := u.meter.Step()
+	for s := range all.expiring { // each loop over a map begins at another stream, so later calls reach the others
+		u.meter.Add(measureWork)
+		s.forgetExpiredIDs()
+		s.measure()
+		if !s.hasExpiringIndex() {
+			delete(all.expiring, s)
+		}
+		if budget.Spent() {
+			return
+		}
+	}
+}
+
+// warnOfLimit logs that a stream refuses messages because of a limit, at most once every 10 s.
+func (u *accountUsage) warnOfLimit(stream string, err error) {
+	if all := u.all; all.lastWarned == 0 || u.clock.Now-all.lastWarned >= int64(10*time.Second) {
+		all.lastWarned = u.clock.Now
+		u.warn("a limit for streams is reached: new messages are refused. Purge or delete streams, or raise the limit", "error", err, "stream", stream, "account", u.accountName)
+	}
+}
+
+// checkReservation returns an error if the max_bytes of all streams, including the stream c, exceed a limit. So max_bytes
+// reserves space for a stream. A new stream without max_bytes counts as one byte, so that it is refused if no space is
+// left at all. existing is the stream to update, or nil.
+func (u *accountUsage) checkReservation(c *api.StreamConfig, existing *stream) *api.Error {
+	err := api.ErrStorage
+	if c.Storage == api.StorageMemory {
+		err = api.ErrMemory
+	}
+	limits := u.account.usageLimit()
+	brokerLimit, accountLimit := u.all.limit.forStorage(c.Storage), limits.forStorage(c.Storage)
+	if min(brokerLimit, accountLimit) == math.MaxInt64 {
+		return nil
+	}
+	bytes, own := max(c.MaxBytes, 1), int64(0)
+	if existing != nil {
+		bytes, own = max(c.MaxBytes, 0), existing.usage.reserved.forStorage(c.Storage)
+	}
+	othersInAll, othersInAccount := u.all.reserved.forStorage(c.Storage)-own, u.reserved.forStorage(c.Storage)-own
+	if bytes > brokerLimit-othersInAll || bytes > accountLimit-othersInAccount {
+		return err
+	}
+	return nil
+}
+
+// streamUsage is the space of one stream.
+type streamUsage struct {
+	account  *accountUsage
+	measured byteUsage // at the last call of measure
+	reserved byteUsage // by max_bytes
+	// isListed is set while the stream is in brokerUsage.changed, and after it has released its space.
+	isListed bool
+}
+
+// reserve sets the space that the stream reserves. maxBytes can be -1, for no limit.
+func (s *stream) reserve(maxBytes int64) {
+	u := &s.usage
+	u.account.reserve(u.reserved, -1)
+	u.reserved = s.inStorage(max(maxBytes, 0))
+	u.account.reserve(u.reserved, 1)
+}
+
+// releaseSpace subtracts the space that the stream uses and reserves from the totals.
+func (s *stream) releaseSpace() {
+	u := &s.usage
+	u.account.add(u.measured, -1)
+	s.reserve(0)
+	delete(s.engine.batchStreams, s)
+	delete(u.account.all.changed, s)
+	delete(u.account.all.expiring, s)
+	u.isListed = true // so that it is never measured again
+}
+
+// usageChanged makes the next call of correct measure the stream.
+func (s *stream) usageChanged() {
+	if u := &s.usage; !u.isListed {
+		u.isListed = true
+		u.account.all.changed.add(s)
+	}
+}
+
+// measureChanged measures a stream that leaves brokerUsage.changed.
+func (s *stream) measureChanged() {
+	s.measure()
+	s.usage.isListed = false
+}
+
+// measure measures the space of the stream again, and corrects the totals of its account and of all accounts.
+func (s *stream) measure() {
+	now, before := s.currentUsage(), &s.usage.measured
+	s.usage.account.add(byteUsage{now.disk - before.disk, now.memory - before.memory, now.index - before.index}, 1)
+	*before = now
+}
+
+// forgetExpiredIDs makes the message IDs expire that are older than the duplicate window.
+func (s *stream) forgetExpiredIDs() {
+	s.duplicates.Forget(s.clock.Now-int64(s.config.Duplicates), s.meter)
+}
+
+// checkUsage returns an error if there is no space for a message, because of a limit or because the disk is full. id is
+// the message ID, or "".
+func (s *stream) checkUsage(msg *newMessage, id string) *api.Error {
+	u := s.usage.account
+	s.forgetExpiredIDs()
+	if s.usageExceeded(msg, id) != nil {
+		s.measure()
+		u.correct()
+		if err := s.usageExceeded(msg, id); err != nil {
+			u.warnOfLimit(s.config.Name, err)
+			return err
+		}
+	}
+	if s.config.Storage == api.StorageFile && u.all.takeDisk != nil {
+		fits := u.all.takeDisk(len(msg.subject) + len(msg.header) + len(msg.payload))
+		if !fits {
+			return api.ErrNoResources
+		}
+	}
+	s.usageChanged() // the caller stores the message
+	return nil
+}
+
+// usageExceeded returns an error if a message would exceed a limit for all streams or for the account. As in nats-server,
+// the last message may end above the limit for all streams.
+func (s *stream) usageExceeded(msg *newMessage, id string) *api.Error {
+	u, all, storage := s.usage.account, s.usage.account.all, s.config.Storage
+	accountLimit := u.account.usageLimit()
+	var earlier int64 // the messages of the same batch, which are not in the totals while they are checked
+	if msg.batch != nil {
+		earlier = int64(msg.batch.bytes)
+	}
+	switch {
+	case all.used.forStorage(storage)+earlier >= all.limit.forStorage(storage),
+		// Only some messages, such as those with an ID or a new subject, need more memory for the index.
+		all.used.index >= all.limit.index && (id != "" || msg.needsMemory() || s.stored.GrowsIndex(msg.subject)):
+		return api.ErrNoResources
+	case accountLimit.forStorage(storage) < math.MaxInt64 && u.used.forStorage(storage)+earlier+s.sizeOf(msg) > accountLimit.forStorage(storage):
+		return api.ErrAccountLimit
+	}
+	return nil
 }
 
 // currentUsage returns the space that the stream uses.
@@ -65,87 +256,9 @@ func (s *stream) inStorage(bytes int64) byteUsage {
 	return byteUsage{disk: bytes}
 }
 
-// reserve sets the space that the stream reserves. maxBytes can be -1, for no limit.
-func (s *stream) reserve(maxBytes int64) {
-	s.engine.reserved.add(s.reserved, -1)
-	s.reserved = s.inStorage(max(maxBytes, 0))
-	s.engine.reserved.add(s.reserved, 1)
-}
-
-// releaseSpace subtracts the space that the stream uses and reserves from the totals.
-func (s *stream) releaseSpace() {
-	s.engine.addUsage(s.usage, -1)
-	s.reserve(0)
-	delete(s.engine.batchStreams, s)
-	delete(s.engine.changedStreams, s)
-	delete(s.engine.expiringStreams, s)
-	s.usageQueued = true // so that it is never measured again
-}
-
-// streamSet is a set of streams. The zero value is empty.
-type streamSet map[*stream]struct{}
-
-func (set *streamSet) add(s *stream) {
-	if *set == nil {
-		*set = make(streamSet)
-	}
-	(*set)[s] = struct{}{}
-}
-
-// usageChanged makes the next call of updateAllUsage measure the stream.
-func (s *stream) usageChanged() {
-	if !s.usageQueued {
-		s.usageQueued = true
-		s.engine.changedStreams.add(s)
-	}
-}
-
-// updateUsage forgets some expired message IDs of a stream, and then measures it.
-func (e *engine) updateUsage(s *stream) {
-	s.duplicates.Forget(e.clock.Now-int64(s.config.Duplicates), e.meter)
-	e.measure(s)
-}
-
-// measure measures the space of a stream again, and corrects the totals of its account and of all accounts.
-func (e *engine) measure(s *stream) {
-	now := s.currentUsage()
-	e.addUsage(byteUsage{now.disk - s.usage.disk, now.memory - s.usage.memory, now.index - s.usage.index}, 1)
-	s.usage = now
-}
-
-// addUsage changes the totals of the account and of all accounts. sign is 1 or -1.
-func (e *engine) addUsage(u byteUsage, sign int64) {
-	e.usage.add(u, sign)
-	e.accountUsage.add(u, sign)
-}
-
-// measureWork is the work to measure a stream that is not in the CPU's cache.
-const measureWork = 2
-
-// updateAllUsage corrects the totals, because streams may have freed space since they were measured.
-func (e *engine) updateAllUsage() {
-	for s := range e.changedStreams {
-		e.meter.Add(measureWork)
-		s.engine.measure(s)
-		s.usageQueued = false
-		if delete(e.changedStreams, s); s.hasExpiringIndex() {
-			e.expiringStreams.add(s)
-		}
-	}
-	if e.usage.index < e.usageLimit.index || e.measuredAt == e.clock.Now {
-		return
-	}
-	e.measuredAt = e.clock.Now
-	budget := e.meter.Step()
-	for s := range e.expiringStreams { // each loop over a map begins at another stream, so later calls reach the others
-		e.meter.Add(measureWork)
-		if s.engine.updateUsage(s); !s.hasExpiringIndex() {
-			delete(e.expiringStreams, s)
-		}
-		if budget.Spent() {
-			return
-		}
-	}
+// indexMemory returns the approximate memory that the stream needs apart from its messages, in bytes.
+func (s *stream) indexMemory() int {
+	return s.stored.IndexMemory() + s.duplicates.Memory() + s.ttls.Memory() + s.schedules.Memory() + s.batches.memory()
 }
 
 // hasExpiringIndex reports whether the stream's index can shrink although no message is removed.
@@ -153,82 +266,15 @@ func (s *stream) hasExpiringIndex() bool {
 	return s.duplicates.Memory()+s.batches.memory()+s.schedules.Len() > 0
 }
 
-// checkUsage returns an error if there is no space for a message, because of a limit or because the
-// disk is full. id is the message ID, or "".
-func (e *engine) checkUsage(s *stream, msg *newMessage, id string) *api.Error {
-	s.duplicates.Forget(e.clock.Now-int64(s.config.Duplicates), e.meter)
-	if e.usageExceeded(s, msg, id) != nil {
-		e.measure(s)
-		e.updateAllUsage()
-		if err := e.usageExceeded(s, msg, id); err != nil {
-			e.warnOfLimit(s, err)
-			return err
-		}
-	}
-	if s.config.Storage == api.StorageFile && e.takeSpace != nil && !e.takeSpace(len(msg.subject)+len(msg.header)+len(msg.payload)) {
-		return api.ErrNoResources
-	}
-	s.usageChanged() // the caller stores the message
-	return nil
-}
-
-// warnOfLimit logs that messages are refused because of a limit, at most once every 10 s.
-func (e *engine) warnOfLimit(s *stream, err error) {
-	if e.lastWarned == 0 || e.clock.Now-e.lastWarned >= int64(10*time.Second) {
-		e.lastWarned = e.clock.Now
-		e.warn("a limit for streams is reached: new messages are refused. Purge or delete streams, or raise the limit", "error", err, "stream", s.config.Name, "account", e.accountName)
-	}
-}
-
 // sizeOf returns the number of bytes with which a message counts towards the limits.
 func (s *stream) sizeOf(msg *newMessage) int64 {
 	return int64(s.stored.Size(&store.Message{Subject: msg.subject, Header: msg.header, Payload: msg.payload}))
 }
 
-// usageExceeded returns an error if a message would exceed a limit for all streams or for the
-// account. As in nats-server, the last message may end above the limit for all streams.
-func (e *engine) usageExceeded(s *stream, msg *newMessage, id string) *api.Error {
-	accountLimit, storage := e.account.usageLimit(), s.config.Storage
-	var earlier int64 // the messages of the same batch, which are not in the totals while they are checked
-	if msg.batch != nil {
-		earlier = int64(msg.batch.bytes)
-	}
-	switch {
-	case e.usage.forStorage(storage)+earlier >= e.usageLimit.forStorage(storage),
-		// Only some messages, such as those with an ID or a new subject, need more memory for the index.
-		e.usage.index >= e.usageLimit.index && (id != "" || msg.needsMemory() || s.stored.GrowsIndex(msg.subject)):
-		return api.ErrNoResources
-	case accountLimit.forStorage(storage) < math.MaxInt64 && e.accountUsage.forStorage(storage)+earlier+s.sizeOf(msg) > accountLimit.forStorage(storage):
-		return api.ErrAccountLimit
-	}
-	return nil
-}
+// measureWork is the work to measure a stream that is not in the CPU's cache.
+const measureWork = 2
 
-// checkReservation returns an error if the max_bytes of all streams, including the stream c, exceed
-// a limit. So max_bytes reserves space for a stream. A new stream without max_bytes counts as one
-// byte, so that it is refused if no space is left at all.
-func (e *engine) checkReservation(c *api.StreamConfig) *api.Error {
-	err, accountLimit := api.ErrStorage, e.account.usageLimit()
-	if c.Storage == api.StorageMemory {
-		err = api.ErrMemory
-	}
-	if min(e.usageLimit.forStorage(c.Storage), accountLimit.forStorage(c.Storage)) == math.MaxInt64 {
-		return nil
-	}
-	var own, inAll int64
-	if s := e.streams[c.Name]; s != nil {
-		own = s.reserved.forStorage(c.Storage)
-	}
-	for _, other := range e.engines {
-		inAll += other.reserved.forStorage(c.Storage)
-	}
-	inAll, inAccount := inAll-own, e.reserved.forStorage(c.Storage)-own // reserved by other streams
-	bytes := max(c.MaxBytes, 0)
-	if e.streams[c.Name] == nil {
-		bytes = max(bytes, 1)
-	}
-	if bytes > e.usageLimit.forStorage(c.Storage)-inAll || bytes > accountLimit.forStorage(c.Storage)-inAccount {
-		return err
-	}
-	return nil
+// usageLimit returns the space that the account's streams may use.
+func (a *Account) usageLimit() byteUsage {
+	return byteUsage{disk: limitOr(a.MaxDisk, math.MaxInt64), memory: limitOr(a.MaxMemory, math.MaxInt64)}
 }

@@ -18,7 +18,7 @@ import (
 // Messages above the memory limit are refused. After a purge, new ones are accepted.
 func TestUsageLimits(t *testing.T) {
 	r := newTestEngine(t)
-	r.engine.usageLimit.memory = 100
+	r.engine.allUsage.limit.memory = 100
 	var warnings []string
 	r.engine.warn = func(text string, args ...any) { warnings = append(warnings, fmt.Sprint(text, args)) }
 	store := func(payload string) string { return strings.Join(r.send("1:S", "s.a", "ack", payload), "") }
@@ -43,14 +43,14 @@ func TestUsageLimits(t *testing.T) {
 // subjects are still accepted.
 func TestIndexLimit(t *testing.T) {
 	r := newTestEngine(t)
-	r.engine.usageLimit.index = 10_000
+	r.engine.allUsage.limit.index = 10_000
 	refused := 0
 	for i := range 1000 {
 		if got := strings.Join(r.send("1:S", fmt.Sprint("s.", i), "ack", ""), ""); strings.Contains(got, "10023") {
 			refused++
 		}
 	}
-	if held := r.engine.usage.index; refused < 800 || held > 10_200 {
+	if held := r.engine.allUsage.used.index; refused < 800 || held > 10_200 {
 		t.Errorf("%d messages refused, the index has %d bytes", refused, held)
 	}
 	if got := strings.Join(r.send("1:S", "s.1", "ack", ""), ""); strings.Contains(got, "error") {
@@ -65,17 +65,17 @@ func TestRefusalMeasuresChangedStreams(t *testing.T) {
 	r.put("T", `"subjects":["t"]`)
 	r.put("U", `"subjects":["u"]`)
 	r.send(e.streams["T"].sids["t"], "t", "", strings.Repeat("x", 100))
-	e.usageLimit.memory = 100
-	e.updateAllUsage()
+	e.allUsage.limit.memory = 100
+	e.usage.correct()
 	refused := func() bool { return strings.Contains(r.send("1:S", "s.a", "ack", "")[0], "10023") }
-	e.streams["U"].usage.disk = 1 // a measurement would correct it
-	if e.clock.Now++; !refused() || e.streams["U"].usage.disk != 1 {
+	e.streams["U"].usage.measured.disk = 1 // a measurement would correct it
+	if e.clock.Now++; !refused() || e.streams["U"].usage.measured.disk != 1 {
 		t.Error("the message was stored, or an idle stream was measured")
 	}
 	if e.streams["T"].stored.Delete(1); refused() {
 		t.Error("the space of a deleted message is not available")
 	}
-	if r.api("STREAM.DELETE.S", ""); len(e.changedStreams) > 0 {
+	if r.api("STREAM.DELETE.S", ""); len(e.allUsage.changed) > 0 {
 		t.Error("a deleted stream is still to be measured")
 	}
 }
@@ -93,13 +93,13 @@ func TestRefusalForgetsIDsInSteps(t *testing.T) {
 			d.Add(fmt.Sprint(id), uint64(id+1), e.clock.Now, e.clock.Now, true)
 		}
 	}
-	e.usageLimit.index = 1
-	e.updateAllUsage()
+	e.allUsage.limit.index = 1
+	e.usage.correct()
 	e.clock.Now += int64(time.Hour)
 	for i, wantRefused := range []bool{true, false} {
 		e.clock.Now++
-		if err := e.checkUsage(e.streams["S"], &newMessage{subject: []byte("s.a")}, ""); (err != nil) != wantRefused {
-			t.Errorf("message %d: %v, and the index has %d bytes", i, err, e.usage.index)
+		if err := e.streams["S"].checkUsage(&newMessage{subject: []byte("s.a")}, ""); (err != nil) != wantRefused {
+			t.Errorf("message %d: %v, and the index has %d bytes", i, err, e.allUsage.used.index)
 		}
 	}
 }
@@ -109,7 +109,7 @@ func TestUsageAfterARestart(t *testing.T) {
 	r, crash := newDiskEngine(t)
 	r.publish("a")
 	r.engine.streams["S"].releaseSpace()
-	if crash(); r.engine.accountUsage.disk == 0 {
+	if crash(); r.engine.usage.used.disk == 0 {
 		t.Error("the account uses no space")
 	}
 }

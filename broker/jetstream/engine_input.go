@@ -3,11 +3,54 @@ package jetstream
 //vigil:pure
 
 import (
+	"bytes"
 	"strings"
 
+	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/consumer"
 	"vigil/internal/wire"
 )
+
+// handleOp handles a protocol operation from the broker: a message, or PING or PONG.
+func (e *engine) handleOp(op *wire.Op) {
+	switch op.Kind {
+	case wire.Ping:
+		e.out.Data = append(e.out.Data, wire.PongLine...)
+		return
+	case wire.Msg, wire.HMsg:
+	default:
+		if e.scheduler.IsStopped() && op.Kind == wire.Pong { // the answer to the PING of stop
+			e.scheduler.FinishOperations()
+			e.flushed = true
+		}
+		return
+	}
+	switch sid := op.SID; {
+	case string(sid) == sidAPI, string(sid) == sidDomain:
+		e.handleRequest(op)
+	case bytes.HasPrefix(sid, []byte(sidAck)):
+		e.handleAck(op)
+	case bytes.HasPrefix(sid, []byte(sidFlowControl)):
+		e.handleFlowControl(op)
+	default:
+		if s := e.subs.streamOf(op.SID); s != nil {
+			s.publish(op)
+		} else if handle := e.subs.listenerOf(op.SID); handle != nil {
+			handle(op)
+		} else {
+			e.refuseLateMessage(op)
+		}
+	}
+	e.scheduler.Relieve()
+}
+
+// subscribeAPI subscribes to the subjects for API requests.
+func (e *engine) subscribeAPI() {
+	e.subs.sub(api.Prefix+">", sidAPI)
+	if e.domain != "" {
+		e.subs.sub(e.domainPrefix()+">", sidDomain)
+	}
+}
 
 // handleFlowControl handles an answer to flow control. Its subject is $JS.FC.<stream>.<consumer>.<number>.
 func (e *engine) handleFlowControl(op *wire.Op) {

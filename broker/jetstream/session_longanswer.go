@@ -1,0 +1,16 @@
+package jetstream
+
+import "vigil/broker/jetstream/internal/output"
+
+// answerLoop sends long answers, each on a connection of its own: commitLoop uses that of the account.
+func (s *session) answerLoop() {
+	for a := range s.longAnswers {
+		var out output.Buffer
+		out.RespondInParts(a.reply, a.parts)
+		conn := s.service.access.Connect(a.account, func() {})
+		if err := conn.Send(out.Data); err != nil {
+			s.service.log.Warn("cannot send a long answer", "account", a.account, "error", err)
+		}
+		conn.Close()
+	}
+}

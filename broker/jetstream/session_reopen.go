@@ -1,0 +1,83 @@
+package jetstream
+
+import (
+	"slices"
+	"time"
+
+	"vigil/broker/jetstream/internal/api"
+)
+
+// storeFailed closes the broken store and suspends its streams. result is the result of the failed
+// commit.
+func (s *session) storeFailed(result commitResult) {
+	s.service.log.Error("cannot write to the store of the streams; opening it again", "error", result.err)
+	s.stopUnreadable() // their consumers in memory may have skipped messages, and must not continue
+	for _, c := range s.conns {
+		var out []byte
+		for _, o := range result.out {
+			if o.conn == c {
+				out = append(out, o.b...)
+			}
+		}
+		for _, a := range slices.Concat(result.longAnswers, c.engine.longAnswers) {
+			if a.account == c.engine.accountName {
+				c.engine.out.JSON(a.reply, api.NewHead("stream_info")) // suspend replaces it with an error
+			}
+		}
+		out = append(out, c.engine.out.Data...)
+		c.engine.suspend(out, result.err)
+	}
+	_ = s.shared.disk.Close() // returns the same error, which is already logged
+	s.shared.disk = nil
+	s.service.broken.Store(true)
+}
+
+// reopen opens a broken store again. It does nothing if the store works. run calls it after every
+// event, but reopen makes only one attempt every retryAfter.
+func (s *session) reopen(now time.Time) {
+	if s.dir == nil || s.shared.disk != nil || now.Before(s.reopenAt) { // storeFailed sets disk to nil
+		return
+	}
+	s.reopenAt = now.Add(retryAfter)
+	if err := s.openStore(); err != nil {
+		s.service.log.Error("cannot open the store of the streams; trying again", "error", err)
+		return
+	}
+	for _, c := range s.conns {
+		c.engine.resume()
+	}
+	s.service.broken.Store(false)
+	s.service.log.Info("the store of the streams is open again")
+}
+
+// stopUnreadable stops the streams that have become unreadable, logs them, and updates the health.
+func (s *session) stopUnreadable() {
+	disk := s.shared.disk
+	if disk == nil {
+		return
+	}
+	for _, st := range disk.Unreadable() {
+		account, name := splitStoredName(st.Name())
+		for _, e := range s.shared.engines {
+			if served := e.streams[name]; served != nil && served.stored == st {
+				e.stopStream(served)
+			}
+		}
+		if s.loggedUnreadable[st] {
+			continue
+		}
+		s.loggedUnreadable[st] = true
+		if name == "" {
+			s.service.log.Error("cannot read the state of a stream: it is not served, and its messages are kept. Make the file readable and restart the broker", "error", st.Err())
+		} else {
+			s.service.log.Error("cannot read a file of a stream: the stream is stopped, and its messages are kept. Make the file readable and restart the broker", "stream", name, "account", account, "error", st.Err())
+		}
+	}
+	if !s.loggedKeptJournal && disk.KeepsJournal() {
+		s.loggedKeptJournal = true
+		s.service.log.Warn("the journal is kept for a stream whose files cannot be accessed: it grows with the changes of all streams until the broker is restarted. Do not remove its files: they have acknowledged messages", "directory", s.service.path())
+	}
+	s.service.leftOut.Store(disk.Unserved() > 0)
+	hasStopped := slices.ContainsFunc(s.shared.engines, func(e *engine) bool { return len(e.unreadable) > 0 })
+	s.service.unreadable.Store(hasStopped || len(disk.Unreadable()) > 0 || disk.KeepsJournal())
+}
