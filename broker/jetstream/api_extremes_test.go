@@ -8,17 +8,10 @@ import (
 	"time"
 
 	"vigil/broker/internal/archive"
-	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/wire"
 )
 
 // The tests in this file send unusual values. None of them may stop the streams of other clients.
-
-// answerTo sends a request, and returns all output as one string.
-func (r *testEngine) answerTo(verb, payload string) string {
-	r.t.Helper()
-	return strings.Join(r.send(sidAPI, api.Prefix+verb, "api", payload), "\n")
-}
 
 // Package time parses this offset, but cannot encode it.
 const oddTime = `"2027-01-01T00:00:00+24:00"`

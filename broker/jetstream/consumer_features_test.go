@@ -18,15 +18,6 @@ func (r *testEngine) request(verb, payload string) string {
 	return r.answerTo("CONSUMER."+verb+".S.c", payload)
 }
 
-func (r *testEngine) expectParts(why, output string, parts ...string) {
-	r.t.Helper()
-	for _, part := range parts {
-		if !strings.Contains(output, part) {
-			r.t.Errorf("%s: %s is missing in %s", why, part, output)
-		}
-	}
-}
-
 // state returns the consumer c.
 func (r *testEngine) state() *streamConsumer { return r.engine.streams["S"].consumers.byName["c"] }
 

@@ -6,15 +6,6 @@ import (
 	"time"
 )
 
-// limitOr returns a configured limit in bytes. If it is 0, which means that it is not set, limitOr
-// returns fallback. A negative limit becomes 0: such streams may use no space.
-func limitOr(configured, fallback int64) int64 {
-	if configured == 0 {
-		return fallback
-	}
-	return max(configured, 0)
-}
-
 // Config is the configuration of the streams.
 type Config struct {
 	// Dir is the directory for streams on disk. It is created if it does not exist. The files are
@@ -84,4 +75,13 @@ func (a *Account) storedName(stream string) string { return a.Name + "/" + strea
 func splitStoredName(storedName string) (account, stream string) {
 	i := strings.LastIndexByte(storedName, '/')
 	return storedName[:max(i, 0)], storedName[i+1:]
+}
+
+// limitOr returns a configured limit in bytes. If it is 0, which means that it is not set, limitOr
+// returns fallback. A negative limit becomes 0: such streams may use no space.
+func limitOr(configured, fallback int64) int64 {
+	if configured == 0 {
+		return fallback
+	}
+	return max(configured, 0)
 }
