@@ -16,7 +16,7 @@ import (
 // apiHandler is the function for a request to the API. For example,
 // $JS.API.CONSUMER.INFO.ORDERS.billing requests information about a consumer. Its verb is
 // "CONSUMER.INFO.". minNames is the minimum number of tokens after the verb, here 2 for the stream
-// and the consumer. kind is a part of the answer's type, see NewHead.
+// and the consumer. kind is a part of the answer's type.
 type apiHandler struct {
 	verb     string
 	minNames int
@@ -55,7 +55,8 @@ func (e *engine) handleRequest(op *wire.Op) {
 	subject, ok := strings.CutPrefix(string(op.Subject), api.Prefix)
 	if !ok {
 		var inDomain bool
-		if subject, inDomain = strings.CutPrefix(subject, e.domainPrefix()); !inDomain {
+		subject, inDomain = strings.CutPrefix(subject, e.domainPrefix())
+		if !inDomain {
 			return // a consumer has delivered a stored message to the API
 		}
 	}
@@ -136,12 +137,14 @@ func (e *engine) serve(r *api.Request, handle func(*engine, *api.Request)) {
 // calls step until that returns true, and then answer. step must add no tasks.
 func (s *stream) answerAfter(r *api.Request, step func() (done bool), answer func() (any, *api.Error)) (any, *api.Error) {
 	e := s.engine
-	if !s.queue.HasAdded() && s.scheduler.FirstStep(step) {
+	doneAtOnce := !s.queue.HasAdded() && s.scheduler.FirstStep(step)
+	if doneAtOnce {
 		return answer()
 	}
 	r.Detach()
 	s.queue.Then(tasks.Task{Stream: s, Fail: func(err *api.Error) { e.answer(r, nil, err) }, Step: func() bool {
-		if !step() {
+		complete := step()
+		if !complete {
 			return false
 		}
 		result, err := answer()
@@ -248,7 +251,7 @@ func (e *engine) subscribesTo(reply []byte) bool {
 }
 
 const (
-	// An answer with more than longAnswerParts parts is long: about 256 KiB, see jsonPart.
+	// An answer with more than longAnswerParts parts is long: about 256 KiB.
 	longAnswerParts = 10
 	// maxLongAnswers limits the answers that wait for answerLoop. With more, commitLoop waits.
 	maxLongAnswers = 4

@@ -40,7 +40,8 @@ func (q *search) step() bool {
 	stored, r, budget := q.stream.stored, q.request, q.stream.meter.Step()
 	switch {
 	case r.LastFor != "":
-		if !stored.PrepareLast(store.Filter{r.LastFor}, budget) {
+		ready := stored.PrepareLast(store.Filter{r.LastFor}, budget)
+		if !ready {
 			return false
 		}
 		q.message, q.found = stored.Get(stored.LastSeq(store.Filter{r.LastFor}))
@@ -110,7 +111,9 @@ func (e *engine) messageDelete(r *api.Request) (any, *api.Error) {
 		return nil, api.ErrSealed
 	case s.config.DenyDelete:
 		return nil, api.Errorf(500, 10057, "message delete not permitted")
-	case !s.stored.Delete(request.Seq):
+	}
+	deleted := s.stored.Delete(request.Seq)
+	if !deleted {
 		// As in nats-server, a stream on disk has its own error for a sequence outside of its range.
 		if state := s.stored.State(); s.config.Storage == api.StorageFile && (request.Seq < state.First || request.Seq > state.Last) {
 			return nil, api.Errorf(500, 10057, "no message found")
@@ -178,9 +181,11 @@ func (s *stream) sendDirect(request *api.GetRequest, reply []byte) {
 
 // sendDirect does a step. If the search is then complete, it sends the result and returns true.
 func (q *search) sendDirect(reply []byte) bool {
-	switch out := &q.stream.out; {
-	case !q.step():
+	done := q.step()
+	if !done {
 		return false
+	}
+	switch out := &q.stream.out; {
 	case q.found && q.request.NoHeader:
 		out.Respond(reply, nil, q.message.Payload)
 	case q.found:
@@ -243,7 +248,8 @@ func (b *directBatch) step(reply []byte) bool {
 		selected = store.Filter{r.NextFor}
 	}
 	if !b.counted {
-		if !s.stored.PrepareCount(q.seq, selected, s.meter.Step()) {
+		ready := s.stored.PrepareCount(q.seq, selected, s.meter.Step())
+		if !ready {
 			return false
 		}
 		b.pending, b.counted = s.stored.Count(q.seq, selected), true
@@ -256,7 +262,8 @@ func (b *directBatch) step(reply []byte) bool {
 		q.seq = max(q.seq, s.stored.State().First)
 		m, found, next := s.stored.Next(q.seq, selected, budget)
 		s.meter.Add(directWork * m.Work())
-		if q.seq = next; !found {
+		q.seq = next
+		if !found {
 			continue
 		}
 		b.pending--

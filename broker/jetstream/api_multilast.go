@@ -91,7 +91,8 @@ func (q *multiLast) search(budget store.Budget) {
 	if remaining == 0 {
 		q.seqs = append(q.seqs, next)
 	}
-	if q.end = next; remaining == 0 || next == 0 {
+	q.end = next
+	if remaining == 0 || next == 0 {
 		q.later, q.end = q.later[1:], q.limit()
 	}
 }

@@ -140,7 +140,8 @@ func (b *backup) write() error {
 	}
 	for budget := b.meter.Step(); b.nextSeq <= b.content.state.LastSeq; {
 		m, found, next, err := b.content.view.Next(b.nextSeq)
-		if b.nextSeq = next; !found {
+		b.nextSeq = next
+		if !found {
 			return err
 		}
 		b.writer.Message((*archive.Message)(&m))

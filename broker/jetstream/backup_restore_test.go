@@ -205,7 +205,8 @@ func TestRestoreOfChangedArchives(t *testing.T) {
 			f.content = change(f.content)
 			content = tarOf(files)
 		}
-		if restoreAny(t, content, 1+random.IntN(500)); t.Failed() {
+		restoreAny(t, content, 1+random.IntN(500))
+		if t.Failed() {
 			t.Fatalf("seed %d", seed)
 		}
 	}
@@ -298,7 +299,8 @@ func TestRestoredTTL(t *testing.T) {
 		w.Message(&archive.Message{Seq: 1, Time: r.engine.clock.Now - int64(time.Minute), Subject: []byte("B"), Header: []byte("NATS/1.0\r\nNats-TTL: 2m\r\n\r\n")})
 	})), 1000)
 	for _, want := range []uint64{1, 0} {
-		if r.advance(40 * time.Second); r.engine.streams["B"].stored.State().Messages != want {
+		r.advance(40 * time.Second)
+		if r.engine.streams["B"].stored.State().Messages != want {
 			t.Errorf("%+v, want %d messages", r.engine.streams["B"].stored.State(), want)
 		}
 	}

@@ -51,7 +51,8 @@ func TestRestoreDoesNotRebuildIDsAndTTLs(t *testing.T) {
 func allocsOfOneRun(f func()) int {
 	calls := 0
 	return int(testing.AllocsPerRun(1, func() {
-		if calls++; calls == 2 { // the first call is a warm-up
+		calls++
+		if calls == 2 { // the first call is a warm-up
 			f()
 		}
 	}))
@@ -81,7 +82,8 @@ func TestRestoreOfManyConsumersInSteps(t *testing.T) {
 		for subscribed := 0; r.engine.streams["B"] == nil; {
 			out = r.step()
 			n := bytes.Count(out, []byte("SUB $JS.ACK.B."))
-			if subscribed += n; n > consumersPerStep || r.engine.streams["B"] != nil && subscribed != consumers || len(r.engine.transfers.active) == 0 && r.engine.streams["B"] == nil {
+			subscribed += n
+			if n > consumersPerStep || r.engine.streams["B"] != nil && subscribed != consumers || len(r.engine.transfers.active) == 0 && r.engine.streams["B"] == nil {
 				t.Fatalf("%d filters: one step has subscribed %d consumers, and all steps %d: %.300q", filters, n, subscribed, out)
 			}
 		}

@@ -22,7 +22,8 @@ func TestBackupEncodesConsumersInSteps(t *testing.T) {
 	}
 	var content []byte
 	for _, chunk := range sentTo("backup", r.run()) {
-		if chunk, _, _ = strings.Cut(chunk, " reply $JS.SNAPSHOT"); chunk != "204" {
+		chunk, _, _ = strings.Cut(chunk, " reply $JS.SNAPSHOT")
+		if chunk != "204" {
 			content = append(content, chunk...)
 		}
 	}

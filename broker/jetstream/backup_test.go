@@ -112,7 +112,8 @@ func takeBackup(t *testing.T, nc *nats.Conn) (archive []byte) {
 			}
 			return archive
 		}
-		if archive = append(archive, m.Data...); m.Reply != "" {
+		archive = append(archive, m.Data...)
+		if m.Reply != "" {
 			err = m.Respond(nil)
 		}
 	}

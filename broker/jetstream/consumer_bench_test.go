@@ -27,7 +27,8 @@ func BenchmarkDeliverAndAck(b *testing.B) {
 		subject, _, _ := bytes.Cut(e.out.Data[i:], []byte(" "))
 		ack.Subject = append(ack.Subject[:0], subject...)
 		e.handleOp(ack)
-		if e.out.Data = e.out.Data[:0]; n%1000 == 0 {
+		e.out.Data = e.out.Data[:0]
+		if n%1000 == 0 {
 			_ = e.memory.Take()
 		}
 	}

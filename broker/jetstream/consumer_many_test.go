@@ -108,14 +108,17 @@ func TestManyStaleClients(t *testing.T) {
 		return n
 	}
 	for client := range uint64(consumers - 1) {
-		if r.engine.stale.add(client + 1); client == consumers/2 {
+		r.engine.stale.add(client + 1)
+		if client == consumers/2 {
 			r.engine.stale.run()
-			if r.stepQueue("S"); queued() == 0 || queued() > consumers/2 {
+			r.stepQueue("S")
+			if queued() == 0 || queued() > consumers/2 {
 				t.Errorf("one step has queued %d messages", queued())
 			}
 		}
 	}
-	if r.run(); queued() != consumers-1 {
+	r.run()
+	if queued() != consumers-1 {
 		t.Errorf("%d messages are queued, want %d", queued(), consumers-1)
 	}
 }
@@ -131,7 +134,8 @@ func TestSweepOfOneConsumer(t *testing.T) {
 		s.add(&newMessage{subject: fmt.Append(nil, "s.", min(1, i/3))}, "", 1)
 	}
 	r.pullFrom(0, 1)
-	if r.engine.handleOp(opOf("CONSUMER.DELETE.S.c0", "")); r.engine.scheduler.HasLongWork() || s.stored.State().Messages != longStream-3 {
+	r.engine.handleOp(opOf("CONSUMER.DELETE.S.c0", ""))
+	if r.engine.scheduler.HasLongWork() || s.stored.State().Messages != longStream-3 {
 		t.Errorf("after one step, the sweep continues or %d messages are left, want %d", s.stored.State().Messages, longStream-3)
 	}
 }
@@ -216,10 +220,12 @@ func TestChangedFilterAfterRestart(t *testing.T) {
 	r.consumer(`"ack_policy":"explicit","filter_subject":"s.other"`)
 	crash()
 	stored := r.engine.streams["S"].stored
-	if r.ack(r.pullFrom(0, 1)[0], "+ACK"); stored.State().Messages != 1 {
+	r.ack(r.pullFrom(0, 1)[0], "+ACK")
+	if stored.State().Messages != 1 {
 		t.Error("the unacked message was deleted")
 	}
-	if r.api("CONSUMER.RESET.S.c", ""); stored.State().Messages != 0 {
+	r.api("CONSUMER.RESET.S.c", "")
+	if stored.State().Messages != 0 {
 		t.Error("the message remains after the reset")
 	}
 }

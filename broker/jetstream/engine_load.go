@@ -32,7 +32,7 @@ func (e *engine) restore(from *store.Store) {
 		}
 		s := e.addStream(saved.Config, saved.Created, st)
 		for _, name := range st.Consumers() {
-			if strings.HasPrefix(name, "*") { // data of the stream itself, see duplicatesName
+			if strings.HasPrefix(name, "*") { // data of the stream itself, such as its message IDs
 				continue
 			}
 			var saved storedConsumer

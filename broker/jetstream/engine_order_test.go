@@ -225,7 +225,8 @@ func TestRestartKeepsConsumers(t *testing.T) {
 				c.tested = c.tested.afterKill()
 			}
 			problem := difference(deliveries(c.tested), deliveries(c.reference))
-			if problem = cmp.Or(problem, c.compare()); problem != "" || t.Failed() {
+			problem = cmp.Or(problem, c.compare())
+			if problem != "" || t.Failed() {
 				t.Fatalf("seed %d, burst %d:\n%s%s", seed, burst, problem, listOps(c.last))
 			}
 		}

@@ -145,7 +145,8 @@ func (d *diskEngine) commit() {
 		if err != nil || n == 0 {
 			d.t.Fatalf("invalid output %q: %v", b, err)
 		}
-		if b = b[n:]; op.Kind == wire.Msg || op.Kind == wire.HMsg {
+		b = b[n:]
+		if op.Kind == wire.Msg || op.Kind == wire.HMsg {
 			d.sent[string(op.SID)] = append(d.sent[string(op.SID)], fmt.Sprintf("%s %s %s", op.Subject, op.Reply, op.Content))
 		}
 	}

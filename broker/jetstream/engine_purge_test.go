@@ -21,7 +21,8 @@ func TestAccountPurgeInSteps(t *testing.T) {
 	s.purgeAccount("A")
 	e.handleOp(opOf("STREAM.CREATE.S", `{"name":"S","subjects":["new"],"storage":"memory"}`))
 	e.clock.Now++
-	if e.runTimers(); len(e.streams) < streams/2 || len(e.streams) > streams {
+	e.runTimers()
+	if len(e.streams) < streams/2 || len(e.streams) > streams {
 		t.Fatalf("one round has left %d of %d streams", len(e.streams), streams)
 	}
 	if answers := sentTo("api", r.run()); len(e.streams) != 1 || len(e.memory.Streams()) != 1 || !strings.Contains(answers[0], `"did_create":true`) {

@@ -91,7 +91,8 @@ func TestAckBesideManyConsumers(t *testing.T) {
 	if n := s.stored.State().Messages; n < deletedPerStep/2 {
 		t.Errorf("only %d messages are left after one step", n)
 	}
-	if r.run(); s.stored.State().Messages > 0 {
+	r.run()
+	if s.stored.State().Messages > 0 {
 		t.Errorf("%d messages are left", s.stored.State().Messages)
 	}
 }
@@ -117,7 +118,8 @@ func TestCostlyInputWaits(t *testing.T) {
 	if last := sent[len(sent)-len(want):]; !slices.EqualFunc(last, want, strings.Contains) || len(sentTo("stored", sent)) != messages+1 {
 		t.Errorf("the last answers are %q, want %q", last, want)
 	}
-	if r.engine.handleOp(streamOp("1:S", "s.a", "")); s.stored.State().Messages != 2 {
+	r.engine.handleOp(streamOp("1:S", "s.a", ""))
+	if s.stored.State().Messages != 2 {
 		t.Error("a message after the burst must wait")
 	}
 }
@@ -156,7 +158,8 @@ func TestBurstOfLists(t *testing.T) {
 	for range requests {
 		r.handleAndClear(opOf("STREAM.NAMES", ""))
 	}
-	if r.handleAndClear(streamOp("1:S", "s.a", "")); r.engine.streams["S"].stored.State().Messages != 1 || r.engine.scheduler.QueueOf("").InputsWaiting() < requests/2 {
+	r.handleAndClear(streamOp("1:S", "s.a", ""))
+	if r.engine.streams["S"].stored.State().Messages != 1 || r.engine.scheduler.QueueOf("").InputsWaiting() < requests/2 {
 		t.Errorf("the message must wait, or only %d requests do", r.engine.scheduler.QueueOf("").InputsWaiting())
 	}
 	if answers := sentTo("api", r.run()); len(answers) != requests {
@@ -188,7 +191,8 @@ func TestNewMessagesWaitForMultiLast(t *testing.T) {
 	for i := range keys {
 		r.engine.streams["S"].stored.Append(1, fmt.Append(nil, "s.", i), nil, make([]byte, 64<<10))
 	}
-	if r.engine.handleOp(opOf("DIRECT.GET.S", `{"multi_last":["s.*"]}`)); len(r.engine.out.Data) > keys*64<<10 {
+	r.engine.handleOp(opOf("DIRECT.GET.S", `{"multi_last":["s.*"]}`))
+	if len(r.engine.out.Data) > keys*64<<10 {
 		t.Error("all messages were read in one step")
 	}
 	r.engine.handleOp(streamOp("1:S", fmt.Sprint("s.", keys-1), "stored"))
@@ -226,7 +230,8 @@ func TestWaitingWorkIsLimited(t *testing.T) {
 	}
 	for i := range 100 {
 		s.queue.Wait(tasks.Task{Size: tasks.Overhead, Step: tasks.Once(func() { r.engine.meter.Add(tasks.MaxWaitingWork / 11) })})
-		if r.engine.scheduler.Relieve(); i == 2 {
+		r.engine.scheduler.Relieve()
+		if i == 2 {
 			s.queue.Step() // shows what a request costs
 		}
 	}
@@ -234,7 +239,8 @@ func TestWaitingWorkIsLimited(t *testing.T) {
 		t.Errorf("%d requests wait, want 11 at most", n)
 	}
 	r.engine.clock.Now += int64(time.Minute)
-	if s.consumers.byName["c"].run(); s.consumers.byName["c"] == nil {
+	s.consumers.byName["c"].run()
+	if s.consumers.byName["c"] == nil {
 		t.Error("the consumer was removed")
 	}
 }

@@ -109,7 +109,8 @@ func TestAdvisoriesOfLostMessagesInSteps(t *testing.T) {
 	for more := true; more; {
 		more = d.round()
 		n := len(d.takeSent(api.AdvisoryPrefix))
-		if total += n; n > messages/10 {
+		total += n
+		if n > messages/10 {
 			t.Fatalf("one round has sent %d advisories", n)
 		}
 	}

@@ -42,10 +42,12 @@ func TestManySubjectsInSteps(t *testing.T) {
 	} {
 		r, s := newLongStream(t, "")
 		s.consumers.byName["c"].EstimatePending() // newLongStream does not update the consumer
-		if r.engine.handleOp(c.request); !r.engine.scheduler.HasLongWork() {
+		r.engine.handleOp(c.request)
+		if !r.engine.scheduler.HasLongWork() {
 			t.Errorf("%s: the work was done at once", name)
 		}
-		if r.engine.handleOp(streamOp("1:S", "s.rare", "later")); s.stored.State().Last != longStream {
+		r.engine.handleOp(streamOp("1:S", "s.rare", "later"))
+		if s.stored.State().Last != longStream {
 			t.Errorf("%s: the later message did not wait", name)
 		}
 		r.engine.scheduler.FinishOperations()
@@ -109,7 +111,8 @@ func TestCopiesWaitForASearch(t *testing.T) {
 		if s.stored.KnowsAllLast() {
 			t.Errorf("%s: the search was done at once", name)
 		}
-		if r.run(); s.stored.State().Last != last+1 {
+		r.run()
+		if s.stored.State().Last != last+1 {
 			t.Errorf("%s: %d messages were stored after the search, want 1", name, s.stored.State().Last-last)
 		}
 	}
@@ -140,10 +143,12 @@ func ackAllOp(seq int) *wire.Op {
 func TestAckOfExhaustedMessagesInSteps(t *testing.T) {
 	const n = 3 * unackedPerStep
 	r, c := newExhaustedConsumer(t, n)
-	if r.engine.handleOp(ackAllOp(n + 1)); c.numExhausted() < n-2*deletedPerStep {
+	r.engine.handleOp(ackAllOp(n + 1))
+	if c.numExhausted() < n-2*deletedPerStep {
 		t.Errorf("one step has left only %d messages", c.numExhausted())
 	}
-	if r.expect("ack", r.run(), "done: "); c.stream.stored.State().Messages != n-1 {
+	r.expect("ack", r.run(), "done: ")
+	if c.stream.stored.State().Messages != n-1 {
 		t.Errorf("the stream has %d messages, want %d", c.stream.stored.State().Messages, n-1)
 	}
 }
@@ -166,7 +171,8 @@ func TestBackupOfManyUnackedInSteps(t *testing.T) {
 	r.engine.handleOp(ackAllOp(2 * n))
 	var archive []byte
 	for _, chunk := range sentTo("backup", r.run()) {
-		if chunk, _, _ = strings.Cut(chunk, " reply $JS.SNAPSHOT"); chunk != "204" {
+		chunk, _, _ = strings.Cut(chunk, " reply $JS.SNAPSHOT")
+		if chunk != "204" {
 			archive = append(archive, chunk...)
 		}
 	}
@@ -289,7 +295,8 @@ func TestManySelectedAreStored(t *testing.T) {
 	r.pull("inbox", "2")
 	expect("after the creation", 2)
 
-	if r.engine.handleOp(opOf("CONSUMER.RESET.S.c", "")); r.state().numUnacked() == 0 {
+	r.engine.handleOp(opOf("CONSUMER.RESET.S.c", ""))
+	if r.state().numUnacked() == 0 {
 		t.Fatal("the reset was done at once")
 	}
 	expect("during the reset", 2)
@@ -321,7 +328,8 @@ func TestBurstOfLongRequests(t *testing.T) {
 	if work := e.meter.Since(start); work > tasks.MaxInputWork+2*store.Millisecond {
 		t.Errorf("the requests have caused %d units of work at once", work)
 	}
-	if e.handleOp(opOf("STREAM.MSG.GET.L0", `{"seq":7}`)); len(e.out.Data) > 0 {
+	e.handleOp(opOf("STREAM.MSG.GET.L0", `{"seq":7}`))
+	if len(e.out.Data) > 0 {
 		t.Error("a further search was done at once")
 	}
 	r.engine.handleOp(streamOp("1:S", "s.a", ""))
@@ -343,7 +351,8 @@ func TestBusyTimersTakeTurns(t *testing.T) {
 	}
 	for _, want := range []int{perRound, 2 * perRound} {
 		e.runTimers()
-		if e.clock.Now++; slices.Max(calls) != 1 || len(slices.DeleteFunc(slices.Clone(calls), func(n int) bool { return n == 0 })) != want {
+		e.clock.Now++
+		if slices.Max(calls) != 1 || len(slices.DeleteFunc(slices.Clone(calls), func(n int) bool { return n == 0 })) != want {
 			t.Fatalf("calls of the timers: %v, want one for %d of them", calls, want)
 		}
 	}
@@ -413,7 +422,8 @@ func TestStopStoresWaitingMessages(t *testing.T) {
 	r, s := newLongStream(t, "")
 	s.stored.Delete(s.stored.Append(1, []byte("s.0"), nil, nil))
 	r.engine.handleOp(publishOp("s.0", "first", expectedSubjectSeq+": 3\r\n"))
-	if r.engine.stop(); s.stored.State().Last != longStream+2 {
+	r.engine.stop()
+	if s.stored.State().Last != longStream+2 {
 		t.Errorf("the last message is %d, want %d", s.stored.State().Last, longStream+2)
 	}
 }

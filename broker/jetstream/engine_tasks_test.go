@@ -112,7 +112,8 @@ func TestDeletedMessagesInSteps(t *testing.T) {
 		stored.Append(1, []byte("s.a"), nil, nil)
 	}
 	stored.Delete(messages - 1)
-	if r.handleAndClear(opOf("STREAM.INFO.S", `{"deleted_details":true}`)); len(r.engine.out.Data) > 0 {
+	r.handleAndClear(opOf("STREAM.INFO.S", `{"deleted_details":true}`))
+	if len(r.engine.out.Data) > 0 {
 		t.Error("the search was done at once")
 	}
 	sent := sentTo("api", r.run())

@@ -109,7 +109,8 @@ func (r *testEngine) run() (sent []string) {
 		if r.next > r.engine.clock.Now+1 {
 			break
 		}
-		if r.engine.clock.Now++; turns > 1000 {
+		r.engine.clock.Now++
+		if turns > 1000 {
 			r.t.Fatal("the engine always has a timer that is due")
 		}
 	}

@@ -69,13 +69,16 @@ func TestRefusalMeasuresChangedStreams(t *testing.T) {
 	e.usage.correct()
 	refused := func() bool { return strings.Contains(r.send("1:S", "s.a", "ack", "")[0], "10023") }
 	e.streams["U"].usage.measured.disk = 1 // a measurement would correct it
-	if e.clock.Now++; !refused() || e.streams["U"].usage.measured.disk != 1 {
+	e.clock.Now++
+	if !refused() || e.streams["U"].usage.measured.disk != 1 {
 		t.Error("the message was stored, or an idle stream was measured")
 	}
-	if e.streams["T"].stored.Delete(1); refused() {
+	e.streams["T"].stored.Delete(1)
+	if refused() {
 		t.Error("the space of a deleted message is not available")
 	}
-	if r.api("STREAM.DELETE.S", ""); len(e.allUsage.changed) > 0 {
+	r.api("STREAM.DELETE.S", "")
+	if len(e.allUsage.changed) > 0 {
 		t.Error("a deleted stream is still to be measured")
 	}
 }
@@ -109,7 +112,8 @@ func TestUsageAfterARestart(t *testing.T) {
 	r, crash := newDiskEngine(t)
 	r.publish("a")
 	r.engine.streams["S"].releaseSpace()
-	if crash(); r.engine.usage.used.disk == 0 {
+	crash()
+	if r.engine.usage.used.disk == 0 {
 		t.Error("the account uses no space")
 	}
 }

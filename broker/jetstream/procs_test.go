@@ -18,7 +18,8 @@ func TestRaiseMaxProcs(t *testing.T) {
 		}
 		t.Setenv("GOMAXPROCS", c.env)
 		runtime.GOMAXPROCS(c.before)
-		if jetstream.RaiseMaxProcs(); runtime.GOMAXPROCS(0) != c.want {
+		jetstream.RaiseMaxProcs()
+		if runtime.GOMAXPROCS(0) != c.want {
 			t.Errorf("%+v: got %d", c, runtime.GOMAXPROCS(0))
 		}
 	}

@@ -29,7 +29,8 @@ type newMessage struct {
 // publish stores a published message and sends the ack, now or in its turn.
 func (s *stream) publish(op *wire.Op) {
 	q := s.queue
-	if q.IsOpen() && s.preparePublish(op) {
+	ready := q.IsOpen() && s.preparePublish(op)
+	if ready {
 		q.Begin()
 		s.publishNow(op)
 		q.End()
@@ -39,15 +40,15 @@ func (s *stream) publish(op *wire.Op) {
 	clone, size := tasks.CloneOp(op)
 	q.Wait(tasks.Task{Size: size, Step: func() bool {
 		s := e.subs.streamOf(clone.SID) // an earlier operation may have changed or deleted the stream
-		switch {
-		case s == nil:
+		if s == nil {
 			e.refuseLateMessage(clone)
-		case !s.preparePublish(clone):
-			return false
-		default:
+			return true
+		}
+		ready := s.preparePublish(clone)
+		if ready {
 			s.publishNow(clone)
 		}
-		return true
+		return ready
 	}})
 }
 
@@ -63,7 +64,8 @@ func (s *stream) publishNow(op *wire.Op) {
 	}
 	reply, batchID := msg.reply, []byte(nil)
 	if h := headers(msg.header); h.hasReserved() {
-		if batchID = h.get(headerBatchID); h.has(headerTraceDest) {
+		batchID = h.get(headerBatchID)
+		if h.has(headerTraceDest) {
 			msg.header = h.with(headerTraceDest, "trace disabled") // not a subject, so deliveries are not traced
 		}
 	}

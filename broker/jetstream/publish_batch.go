@@ -218,11 +218,12 @@ func (s *stream) stage(id string, number uint64, commit []byte, onlyEnds bool, m
 		s.batches.atomic[id] = b
 	}
 	b.bytes += len(msg.subject) + len(msg.header) + len(msg.payload)
+	hasLevel := takeAPILevel(msg)
 	switch {
 	case commit != nil && !onlyEnds && string(commit) != "1":
 		delete(s.batches.atomic, id)
 		return api.Errorf(400, 10200, "atomic publish batch commit is invalid")
-	case !takeAPILevel(msg):
+	case !hasLevel:
 		s.abandonBatch(id, "unsupported")
 		return errBatchLevel
 	case number != uint64(len(b.messages))+1 || count == 0:

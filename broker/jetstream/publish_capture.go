@@ -13,7 +13,9 @@ import (
 // caused it, so a crash keeps both or none.
 func (e *engine) capture(streams []*stream, m *newMessage) {
 	for _, s := range streams {
-		if q := s.queue; q.IsIdle() && s.prepareStore(m.subject) {
+		q := s.queue
+		ready := q.IsIdle() && s.prepareStore(m.subject)
+		if ready {
 			own := *m // storeMessage can change the message
 			q.Begin()
 			_, _, _ = s.storeMessage(&own)
@@ -29,7 +31,8 @@ func (s *stream) captureTask(m *newMessage) tasks.Task {
 	return tasks.Task{Stream: s, Size: tasks.Overhead + len(m.subject) + len(m.header) + len(m.payload),
 		Record: &tasks.Record{Kind: tasks.KindCaptured, Subject: m.subject, Header: m.header, Payload: m.payload, Republishes: m.republishes},
 		Step: func() bool {
-			if !s.prepareStore(m.subject) {
+			ready := s.prepareStore(m.subject)
+			if !ready {
 				return false
 			}
 			_, _, _ = s.storeMessage(m)

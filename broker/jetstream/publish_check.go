@@ -38,7 +38,8 @@ func (s *stream) checkMessage(msg *newMessage) (id string, first uint64, err *ap
 	}
 	reserved := headers(msg.header).hasReserved()
 	if reserved {
-		if id, first, err = s.checkHeaders(msg); err != nil || first > 0 {
+		id, first, err = s.checkHeaders(msg)
+		if err != nil || first > 0 {
 			return id, first, err
 		}
 	}
@@ -51,7 +52,8 @@ func (s *stream) checkMessage(msg *newMessage) (id string, first uint64, err *ap
 	if err != nil {
 		return id, 0, err
 	}
-	if err = s.checkUsage(msg, id); err == nil && s.keeps(msg.subject) {
+	err = s.checkUsage(msg, id)
+	if err == nil && s.keeps(msg.subject) {
 		err = s.checkLimits(msg)
 	}
 	return id, 0, err
@@ -117,9 +119,11 @@ func (s *stream) checkHeaders(msg *newMessage) (id string, first uint64, err *ap
 	if err != nil {
 		return "", 0, err
 	}
-	if id = string(h.get(headerMsgID)); id != "" {
+	id = string(h.get(headerMsgID))
+	if id != "" {
 		s.forgetExpiredIDs()
-		if first = s.duplicates.SeqOf(id); first > 0 {
+		first = s.duplicates.SeqOf(id)
+		if first > 0 {
 			return id, first, nil
 		}
 	}

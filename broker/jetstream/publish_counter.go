@@ -62,7 +62,8 @@ func (s *stream) count(msg *newMessage) *api.Error {
 	total, sources := new(big.Int), counterSources{}
 	if last, found := s.lastBefore(msg, msg.subject); found {
 		text := headers(last.Header).get(headerCounterSources)
-		if total, ok = parseTotal(last.Payload); !ok || len(text) > 0 && json.Unmarshal(text, &sources) != nil {
+		total, ok = parseTotal(last.Payload)
+		if !ok || len(text) > 0 && json.Unmarshal(text, &sources) != nil {
 			return errCounterBroken
 		}
 	}
@@ -115,7 +116,8 @@ func (c *counterSources) update(origin, subject string, total *big.Int) (increme
 		(*c)[fields[0]] = totals
 	}
 	previous, ok := new(big.Int).SetString(totals[subject], 10)
-	if totals[subject] = total.String(); !ok {
+	totals[subject] = total.String()
+	if !ok {
 		return total
 	}
 	return previous.Sub(total, previous)

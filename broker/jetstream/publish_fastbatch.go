@@ -107,28 +107,35 @@ func (s *stream) publishFast(description []byte, msg *newMessage) *api.Error {
 		}
 		s.batches.fast[b.id] = b
 	}
-	if !takeAPILevel(msg) {
+	hasLevel := takeAPILevel(msg)
+	if !hasLevel {
 		delete(s.batches.fast, b.id)
 		return errBatchLevel
 	}
 	b.timeout = s.nextBatchTimeout()
 	reply := msg.reply
-	switch {
-	case r.operation == fastPing:
+	if r.operation == fastPing {
 		b.handlePing(r.number, reply)
-	case r.number != b.last+1 && !b.skipTo(r.number, reply):
-	case r.operation == fastEnd:
-		b.end(reply, false)
-	default:
-		return b.store(msg, reply, r.operation == fastCommit)
+		return nil
 	}
-	return nil
+	if r.number != b.last+1 {
+		continues := b.skipTo(r.number, reply)
+		if !continues {
+			return nil
+		}
+	}
+	if r.operation == fastEnd {
+		b.end(reply, false)
+		return nil
+	}
+	return b.store(msg, reply, r.operation == fastCommit)
 }
 
 // handlePing repeats the last ack. number is that of the last message that the publisher has sent.
 func (b *fastBatch) handlePing(number uint64, reply []byte) {
 	if number > b.last {
-		if !b.skipTo(number+1, reply) {
+		continues := b.skipTo(number+1, reply)
+		if !continues {
 			return
 		}
 		b.advance()
@@ -151,7 +158,8 @@ func (b *fastBatch) skipTo(number uint64, reply []byte) bool {
 // store stores the next message. isLast is set if it ends the batch.
 func (b *fastBatch) store(msg *newMessage, reply []byte, isLast bool) *api.Error {
 	s := b.stream
-	if b.last++; b.last == 1 && !isLast {
+	b.last++
+	if b.last == 1 && !isLast {
 		b.sendAck(reply) // the publisher needs the distance
 	}
 	seq, duplicate, err := s.storeMessage(msg)
@@ -172,8 +180,11 @@ func (b *fastBatch) store(msg *newMessage, reply []byte, isLast bool) *api.Error
 	if !duplicate || reportsDuplicate {
 		b.seq = seq
 	}
-	if (duplicate || !isLast) && b.advance() {
-		b.sendAck(reply)
+	if duplicate || !isLast {
+		ackIsDue := b.advance()
+		if ackIsDue {
+			b.sendAck(reply)
+		}
 	}
 	if isLast {
 		b.end(reply, reportsDuplicate)

@@ -17,15 +17,17 @@ func (s *stream) preparePublish(op *wire.Op) bool {
 	}
 	h, budget := headers(op.Header()), s.meter.Step()
 	expects := bytes.Contains(h, []byte(expectedSubjectSeq))
-	switch {
-	case expects && h.has(expectedSubject) && !s.stored.PrepareLast(store.Filter{string(h.get(expectedSubject))}, budget):
-		return false
-	case s.config.AllowMsgSchedules && !s.stored.PrepareLastOf(h.get(headerScheduler), budget):
-		return false
-	case expects && !s.stored.PrepareLastOf(s.storedSubject(op.Subject), budget):
-		return false
+	ready := true
+	if expects && h.has(expectedSubject) {
+		ready = s.stored.PrepareLast(store.Filter{string(h.get(expectedSubject))}, budget)
 	}
-	return s.prepareStore(op.Subject)
+	if ready && s.config.AllowMsgSchedules {
+		ready = s.stored.PrepareLastOf(h.get(headerScheduler), budget)
+	}
+	if ready && expects {
+		ready = s.stored.PrepareLastOf(s.storedSubject(op.Subject), budget)
+	}
+	return ready && s.prepareStore(op.Subject)
 }
 
 // needsPrevious reports whether storing any message needs the previous one of its subject.

@@ -22,7 +22,7 @@ type transforms struct {
 	// engine.subs.changes differs from subjectChanges.
 	receivers      []*stream
 	subjectChanges uint64
-	warned         bool // see warnOfRepublish
+	warned         bool // a problem with republish was logged
 	// Buffers, for reuse.
 	subject, target, header []byte
 }
@@ -57,7 +57,8 @@ func (s *stream) republish(m *store.Message, previous uint64, republishes int) {
 	if !t.republish.Matches(m.Subject) {
 		return
 	}
-	if t.target = t.republish.Append(t.target[:0], m.Subject); len(t.target) > api.MaxSubject {
+	t.target = t.republish.Append(t.target[:0], m.Subject)
+	if len(t.target) > api.MaxSubject {
 		s.warnOfRepublish("a message is not republished, because its new subject is too long")
 		return
 	}

@@ -29,10 +29,10 @@ type streamService struct {
 
 	served     atomic.Bool // set once a broker has used these streams
 	broken     atomic.Bool // streams do not work: the store or the session has failed, and is being restarted
-	unreadable atomic.Bool // a stream is stopped, see unreadable.go
-	leftOut    atomic.Bool // the store has a stream that it does not serve, see [store.Store.Unserved]
+	unreadable atomic.Bool // a stream is stopped because its data cannot be read
+	leftOut    atomic.Bool // the store has a stream that it does not serve
 
-	// ready wakes the session, which then looks for input and for changed accounts. See wake.
+	// ready wakes the session, which then looks for input and for changed accounts.
 	ready chan struct{}
 	// staleClients has the IDs of clients whose connections were closed because they were stale, until the
 	// session takes them. It is guarded by staleMu.

@@ -20,10 +20,12 @@ func (s *streamService) ReportStreams(q service.StreamQuery) *service.StreamRepo
 	}
 	r := &report{query: q}
 	for step := r.begin; step != nil; {
-		if !s.call(step) {
+		called := s.call(step)
+		if !called {
 			return nil
 		}
-		if step = nil; len(r.parts) > 0 {
+		step = nil
+		if len(r.parts) > 0 {
 			step = r.fill
 		}
 	}
@@ -80,7 +82,8 @@ func (r *report) begin(s *session) {
 	r.DiskFree, r.API.Level = -1, service.APILevel
 	s.measureDisk(time.Now())
 	if g := &s.service.diskGuard; s.shared.disk != nil && g.disk.Size > 0 {
-		if r.DiskFree = max(g.usable, 0); g.full() { // new messages are refused
+		r.DiskFree = max(g.usable, 0)
+		if g.full() { // new messages are refused
 			r.DiskFree = 0
 		}
 	}

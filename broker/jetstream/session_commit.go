@@ -109,7 +109,8 @@ func (s *session) handleResult(result commitResult) error {
 	if broken {
 		s.storeFailed(result)
 	}
-	if s.finishCommit(result); broken {
+	s.finishCommit(result)
+	if broken {
 		return nil
 	}
 	return result.err

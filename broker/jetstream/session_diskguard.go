@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
-	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -113,18 +112,4 @@ func (g *diskGuard) problem() string {
 		return ""
 	}
 	return fmt.Sprintf("the disk is full: %s has %s free and needs %s", g.path, sizeText(free), sizeText(wanted))
-}
-
-// sizeText formats a number of bytes for people, such as "9.8MB".
-func sizeText(n int64) string {
-	units := [...]string{"", "KB", "MB", "GB", "TB"}
-	unit, size := 0, float64(n)
-	for ; size >= 1024 && unit < len(units)-1; unit++ {
-		size /= 1024
-	}
-	digits := 0
-	if unit > 0 && size < 100 {
-		digits = 1
-	}
-	return strconv.FormatFloat(size, 'f', digits, 64) + units[unit]
 }

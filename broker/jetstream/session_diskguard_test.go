@@ -143,7 +143,8 @@ func TestSmallDisk(t *testing.T) {
 		}
 		stored := 0
 		for err == nil {
-			if _, err = js.Publish(t.Context(), "S", text); err == nil {
+			_, err = js.Publish(t.Context(), "S", text)
+			if err == nil {
 				stored += len(text)
 			}
 		}

@@ -103,7 +103,8 @@ func storeFails(t *testing.T, later bool) {
 		put()
 	}
 	if later {
-		if put(); failed != 2 {
+		put()
+		if failed != 2 {
 			t.Error("a message was stored while the store was not open")
 		}
 		if _, err := js.Publish(ctx, "MEMORY", nil); err != nil {

@@ -28,7 +28,7 @@ type copier struct {
 	turn         copierTurn
 	closed       bool
 
-	// originID is the identity that the origin had at the last contact, see stream.identity.
+	// originID is the identity that the origin had at the last contact. A new stream with its name has another one.
 	originID string
 	// lastContact is the last time at which the origin sent something, or 0.
 	lastContact int64
@@ -84,10 +84,14 @@ func (c *copier) close() {
 }
 
 func (c *copier) run() (next int64) {
-	if c.timer.Owner != c.target.config.Name && !c.awaitTurn() {
-		return math.MaxInt64
+	if runsInOrigin := c.timer.Owner != c.target.config.Name; runsInOrigin {
+		hasTurn := c.awaitTurn()
+		if !hasTurn {
+			return math.MaxInt64
+		}
 	}
-	if !c.position.recover(c.meter, c.key) {
+	known := c.position.recover(c.meter, c.key)
+	if !known {
 		return c.clock.Now
 	}
 	return c.reader.run()
@@ -105,7 +109,8 @@ func (c *copier) awaitTurn() (ok bool) {
 	if c.turn != turnAwaited {
 		c.turn = turnAwaited
 		q.Wait(tasks.Task{Stream: c.target.stream, Step: tasks.Once(func() {
-			if c.turn = turnReached; !c.closed {
+			c.turn = turnReached
+			if !c.closed {
 				c.wake()
 			}
 		})})

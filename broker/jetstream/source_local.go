@@ -49,10 +49,12 @@ func (r *localReader) claimMessages() (done bool) {
 	if r.closed {
 		return true
 	}
-	if !r.position.recover(r.meter, r.key) {
+	known := r.position.recover(r.meter, r.key)
+	if !known {
 		return false
 	}
-	if r.findOrigin() == nil {
+	err := r.findOrigin()
+	if err == nil {
 		_ = r.findConsumer() // run reports a problem
 	}
 	return true
@@ -97,7 +99,8 @@ func (r *localReader) step() (more bool, err *api.Error) {
 // findOrigin sets r.origin. The origin may have been deleted or replaced since the last step.
 func (r *localReader) findOrigin() *api.Error {
 	if origin := r.target.set.origin(r.config.Name); origin != r.origin {
-		if r.detach(); origin != nil && !origin.stream.isUnreadable() {
+		r.detach()
+		if origin != nil && !origin.stream.isUnreadable() {
 			r.attach(origin)
 		}
 	}
@@ -216,7 +219,8 @@ func (r *localReader) readStore() (more bool, err *api.Error) {
 			r.next = next
 			return next <= origin.State().Last, nil
 		}
-		if !r.prepare(m.Subject) {
+		ready := r.prepare(m.Subject)
+		if !ready {
 			return true, nil
 		}
 		if err := r.copy(&m); err != nil {
@@ -231,7 +235,8 @@ func (r *localReader) readStore() (more bool, err *api.Error) {
 func (r *localReader) readConsumer() (more bool, err *api.Error) {
 	c := r.consumer
 	defer c.saveChanges()
-	if !c.BeginTaking() {
+	mayTake := c.BeginTaking()
+	if !mayTake {
 		return false, nil
 	}
 	for budget := r.meter.Step(); r.mayContinue(budget); {
@@ -239,7 +244,8 @@ func (r *localReader) readConsumer() (more bool, err *api.Error) {
 		if m == nil {
 			return searchesOn, nil // a message that is not due yet waits for the next check
 		}
-		if !r.prepare(m.Subject) {
+		ready := r.prepare(m.Subject)
+		if !ready {
 			return true, nil
 		}
 		if err := r.copy(m); err != nil {
@@ -283,7 +289,8 @@ func (r *localReader) countLag() (n uint64, ok bool) {
 		return 0, false
 	}
 	start := r.meter.Work()
-	if ok = origin.PrepareCount(r.next, r.filter, r.meter.Step()); ok {
+	ok = origin.PrepareCount(r.next, r.filter, r.meter.Step())
+	if ok {
 		n = origin.Count(r.next, r.filter)
 	}
 	r.meter.Add(shortCountWork)

@@ -15,7 +15,7 @@ import (
 // sourcePosition is the last message that a stream has copied from an origin. It is committed
 // together with the copy, so a restart neither loses nor repeats messages.
 type sourcePosition struct {
-	originID string // see stream.identity; "" if it is not known
+	originID string // tells the origin from an earlier stream with its name; "" if it is not known
 	seq      uint64 // in the origin; always 0 for a mirror, which has the same sequences
 
 	stream *store.Stream
@@ -27,14 +27,15 @@ type sourcePosition struct {
 	searchNext, searchEnd uint64
 }
 
-// positionName returns the name under which a position is stored. As with duplicatesName, no real
+// positionName returns the name under which a position is stored. No real
 // consumer can have this name.
 func positionName(key api.SourceKey) string { return "*from " + api.ShortHash(key.String()) }
 
 // load reads the stored position of a source or mirror.
 func (p *sourcePosition) load(s *streamSources, key api.SourceKey) {
 	*p = sourcePosition{stream: s.stored, name: positionName(key), volatile: s.config.Storage == api.StorageMemory}
-	if p.stored = s.stored.Consumer(p.name); p.stored == nil {
+	p.stored = s.stored.Consumer(p.name)
+	if p.stored == nil {
 		if state := s.stored.State(); s.config.Mirror == nil && state.Messages > 0 {
 			p.searchEnd = state.Last + 1
 		}

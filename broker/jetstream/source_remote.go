@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"time"
 
-	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
@@ -163,7 +162,7 @@ func (r *remoteReader) createRequest() (target string, payload []byte) {
 		target += "." + config.Name + "." + config.FilterSubject
 	}
 	config.Direct, config.Sourcing = true, !r.withoutSourcing
-	return target, api.Encode(map[string]any{"stream_name": r.config.Name, "config": config})
+	return target, api.Encode(api.ConsumerRequest{Stream: r.config.Name, Config: config})
 }
 
 // deleteConsumer makes one attempt. A temporary consumer also ends by itself.
@@ -174,38 +173,41 @@ func (r *remoteReader) deleteConsumer() {
 
 // handleAnswer handles the answer to requestConsumer.
 func (r *remoteReader) handleAnswer(op *wire.Op) {
-	var answer struct {
-		Error  *api.Error `json:"error"`
-		Config *struct {
-			AckPolicy string `json:"ack_policy"`
-		} `json:"config"`
-		Delivered service.SequenceInfo `json:"delivered"`
-		Pending   uint64               `json:"num_pending"`
-	}
-	originID, _ := wire.FindHeader(op.Header(), headerOriginID)
-	invalid := json.Unmarshal(op.Payload(), &answer) != nil || answer.Error == nil && answer.Config == nil
+	var head api.Head
+	var answer jsapi.Consumer
+	err := cmp.Or(json.Unmarshal(op.Payload(), &head), json.Unmarshal(op.Payload(), &answer))
+	hasConfig := len(answer.Whole) > 0 && string(answer.Whole) != "null"
 	given := r.config.Consumer != nil
 	switch {
 	case isNoResponders(op) && given:
 		r.fail(r.errCannotCopy("no responders on %s, or the consumer %s does not exist", r.config.External.API, r.consumerName))
 	case isNoResponders(op):
 		r.fail(r.errCannotCopy("no responders on %s", r.config.External.API))
-	case invalid:
+	case err != nil, head.Error == nil && !hasConfig:
 		r.fail(r.errCannotCopy("invalid consumer create response"))
-	case answer.Error != nil:
-		r.handleRefusal(answer.Error)
+	case head.Error != nil:
+		r.handleRefusal(head.Error)
 	case given && answer.Config.AckPolicy != api.AckFlowControl:
 		r.fail(r.errors.AckPolicy)
-	case r.originFound(string(originID)) && !given: // the consumer starts at a sequence of the earlier origin
+	default:
+		originID, _ := wire.FindHeader(op.Header(), headerOriginID)
+		r.handleConsumer(&answer, string(originID))
+	}
+}
+
+// handleConsumer begins to receive the messages of the consumer that the origin has created or reset.
+func (r *remoteReader) handleConsumer(info *jsapi.Consumer, originID string) {
+	startsAgain := r.originFound(originID)
+	if startsAgain && r.config.Consumer == nil { // the reader's own consumer starts at a sequence of the earlier origin
 		r.deleteConsumer()
 		r.retry()
-	default:
-		if answer.Delivered.Consumer == 0 { // otherwise Delivered.Stream includes messages that did not arrive
-			r.skipTo(answer.Delivered.Stream)
-		}
-		r.delivered, r.pending, r.stalls = 0, answer.Pending, 0
-		r.enter(remoteReceiving, r.deliverSubject, r.receive)
+		return
 	}
+	if info.Delivered.Consumer == 0 { // otherwise Delivered.Stream includes messages that did not arrive
+		r.skipTo(info.Delivered.Stream)
+	}
+	r.delivered, r.pending, r.stalls = 0, info.NumPending, 0
+	r.enter(remoteReceiving, r.deliverSubject, r.receive)
 }
 
 // handleRefusal handles an error in the answer to requestConsumer.
@@ -227,7 +229,9 @@ func (r *remoteReader) handleRefusal(err *api.Error) {
 func (r *remoteReader) receive(op *wire.Op) {
 	now := r.clock.Now
 	r.lastContact, r.deadline = now, clock.After(now, remoteTimeout) // the timer is set again when it fires
-	if q := r.target.queue; q.IsOpen() && r.prepare(op.Subject) {
+	q := r.target.queue
+	ready := q.IsOpen() && r.prepare(op.Subject)
+	if ready {
 		q.Begin()
 		r.handleDelivery(op)
 		q.End()
@@ -239,7 +243,8 @@ func (r *remoteReader) receive(op *wire.Op) {
 		if r.attempt != attempt {
 			return true
 		}
-		if !r.prepare(clone.Subject) {
+		ready := r.prepare(clone.Subject)
+		if !ready {
 			return false
 		}
 		r.handleDelivery(clone)
@@ -299,7 +304,8 @@ func (r *remoteReader) handleControl(op *wire.Op) {
 		r.fail(r.errMissed())
 	case len(stalled) <= api.MaxSubject && subject.ValidPublish(stalled):
 		r.confirm(stalled)
-		if r.stalls++; r.stalls >= maxStalls {
+		r.stalls++
+		if r.stalls >= maxStalls {
 			r.setProblem(api.Errorf(500, 10228, "stream source consumer stalled on flow control"))
 		}
 	default:

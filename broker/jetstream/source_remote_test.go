@@ -50,7 +50,8 @@ func (l *stockLink) await(name string, done func(s *stream) bool) {
 			l.engine.clock.Now = max(l.engine.clock.Now, r.deadline)
 		}
 		l.engine.runTimers()
-		if l.forward(); done(s) {
+		l.forward()
+		if done(s) {
 			return
 		}
 		select {
@@ -72,7 +73,8 @@ func (l *stockLink) forward() {
 	for b := l.engine.out.Data; len(b) > 0; {
 		var op wire.Op
 		n, err := parser.Next(b, &op)
-		switch b = b[n:]; op.Kind {
+		b = b[n:]
+		switch op.Kind {
 		case wire.Sub:
 			l.subs[string(op.SID)], err = l.nc.ChanSubscribe(string(op.Subject), l.received)
 		case wire.Unsub:

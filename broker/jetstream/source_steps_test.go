@@ -25,10 +25,12 @@ func TestCopyingEndsWithItsBudget(t *testing.T) {
 		e.handleOp(opOf("STREAM.CREATE.A", `{"name":"A","storage":"memory","sources":[{"name":"O"}]`+c.limit+`}`))
 		e.streams[c.costly].stored.OnRemoved(func(uint64, []byte) { e.meter.Add(store.Millisecond) })
 		copies := e.streams["A"].stored
-		if e.streams["A"].sources.copiers[0].run(); copies.State().Last == 0 || copies.State().Last > 2 {
+		e.streams["A"].sources.copiers[0].run()
+		if copies.State().Last == 0 || copies.State().Last > 2 {
 			t.Errorf("%v: one step has copied %d messages, want 1 or 2", c, copies.State().Last)
 		}
-		if r.run(); copies.State().Last != 50 {
+		r.run()
+		if copies.State().Last != 50 {
 			t.Errorf("%v: %d messages were copied, want 50", c, copies.State().Last)
 		}
 	}
@@ -42,7 +44,8 @@ func TestPositionSearchEndsWithItsBudget(t *testing.T) {
 		s.stored.Append(1, []byte("s.a"), nil, make([]byte, 1100<<10)) // too large for the cache
 	}
 	var p sourcePosition
-	if p.load(&s.sources, api.SourceKey{}); p.recover(r.engine.meter, api.SourceKey{}) || p.searchNext != 2 {
+	p.load(&s.sources, api.SourceKey{})
+	if p.recover(r.engine.meter, api.SourceKey{}) || p.searchNext != 2 {
 		t.Errorf("after one step, the search continues at message %d, want 2", p.searchNext)
 	}
 }
@@ -71,7 +74,8 @@ func TestConsumerOfASourceIsCountedInSteps(t *testing.T) {
 	r, messages := newLongOrigin(t, "workqueue")
 	r.engine.handleOp(opOf("STREAM.CREATE.A", sourcesOfO(1, messages)))
 	reader := r.engine.streams["A"].sources.copiers[0].reader.(*localReader)
-	if r.engine.scheduler.RunInTurn(&reader.timer); reader.consumer == nil || !r.engine.scheduler.HasLongWork() || reader.lag() == 0 {
+	r.engine.scheduler.RunInTurn(&reader.timer)
+	if reader.consumer == nil || !r.engine.scheduler.HasLongWork() || reader.lag() == 0 {
 		t.Fatalf("after one step, the lag is %d; want a consumer that is still counted", reader.lag())
 	}
 	r.engine.scheduler.FinishOperations()
@@ -167,7 +171,8 @@ func TestStopWhileASourceIsReplaced(t *testing.T) {
 	if len(consumers) == 0 || consumers[name] != nil {
 		t.Fatalf("the origin has %d consumers during the search, want only old ones", len(consumers))
 	}
-	if r.engine.stop(); len(consumers) != 1 || consumers[name] == nil {
+	r.engine.stop()
+	if len(consumers) != 1 || consumers[name] == nil {
 		t.Errorf("the origin has %d consumers, want only the new one", len(consumers))
 	}
 }

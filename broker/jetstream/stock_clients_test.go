@@ -121,7 +121,8 @@ func managesStreams(d *recorder) {
 	d.record("info", err, info.State.Msgs, info.State.Bytes, info.State.FirstSeq, info.State.LastSeq, info.State.NumDeleted, info.State.Deleted, info.State.Subjects, info.State.NumSubjects)
 	for _, seq := range []uint64{0, 1, 10, 20, 21} {
 		m, err := d.old.GetMsg("M", seq)
-		if d.record("get", seq, err); err == nil {
+		d.record("get", seq, err)
+		if err == nil {
 			d.record("message", m.Subject, m.Sequence, string(m.Data), m.Header)
 		}
 		if m, err := d.old.GetMsg("M", seq, nats.DirectGet()); err == nil {
@@ -149,7 +150,8 @@ func managesStreams(d *recorder) {
 		{Name: "missing"}, {Name: "M", Subjects: []string{"M.>"}, MaxAge: time.Millisecond},
 	} {
 		info, err := d.old.UpdateStream(&config)
-		if d.record("update", err); err == nil {
+		d.record("update", err)
+		if err == nil {
 			d.record("now", info.State.Msgs, info.Config.Subjects, info.Config.MaxMsgs)
 		}
 	}
@@ -160,7 +162,8 @@ func managesStreams(d *recorder) {
 		{Name: "O", FirstSeq: 100, Metadata: map[string]string{"a": "b"}}, {Name: "P", Sealed: true}, {Name: "Q", ConsumerLimits: nats.StreamConsumerLimits{MaxAckPending: 5}},
 	} {
 		info, err := d.old.AddStream(&config)
-		if d.record("create "+config.Name, err); err == nil {
+		d.record("create "+config.Name, err)
+		if err == nil {
 			info.Config.Metadata = nil
 			d.record("config", info.Config, info.State.FirstSeq, info.State.LastSeq)
 		}
@@ -248,7 +251,8 @@ func subscribes(d *recorder) {
 	} {
 		what := fmt.Sprint("subscription ", i)
 		sub, err := d.old.SubscribeSync(c.subject, c.options...)
-		if d.record(what, err); err != nil {
+		d.record(what, err)
+		if err != nil {
 			continue
 		}
 		if c.count == 0 {
@@ -259,7 +263,8 @@ func subscribes(d *recorder) {
 			d.receive(what, sub, c.count)
 		}
 		info, err := sub.ConsumerInfo()
-		if d.record(what, err); err == nil {
+		d.record(what, err)
+		if err == nil {
 			d.record("info", info.Delivered.Consumer, info.Delivered.Stream, info.AckFloor.Consumer, info.NumAckPending, info.NumPending, info.PushBound)
 		}
 		if c.count == 0 { // the consumer is removed some time later
@@ -291,7 +296,8 @@ func sharesWork(d *recorder) {
 			_ = m.AckSync()
 			mu.Lock()
 			defer mu.Unlock()
-			if got = append(got, string(m.Data)); len(got) == 50 {
+			got = append(got, string(m.Data))
+			if len(got) == 50 {
 				close(done)
 			}
 		}, nats.ManualAck(), nats.Durable("workers"))
@@ -387,7 +393,8 @@ func pulls(d *recorder) {
 	d.record("messages", err)
 	for range 4 {
 		m, err := messages.Next()
-		if d.record("next", err); err == nil {
+		d.record("next", err)
+		if err == nil {
 			meta, err := m.Metadata()
 			d.record("message", string(m.Data()), meta.Sequence, meta.NumPending, err)
 		}
@@ -471,12 +478,14 @@ func managesConsumers(d *recorder) {
 		{Name: "f", SampleFrequency: "x"}, {Name: "f", InactiveThreshold: time.Hour}, {Name: "f", MaxWaiting: 7, Metadata: map[string]string{"a": "b"}}, {Name: "g", HeadersOnly: true}, {Name: "h"}, {Name: "i"},
 	} {
 		c, err := d.js.CreateConsumer(d.ctx, "C", config)
-		if d.record(fmt.Sprint("create ", i), err); err == nil {
+		d.record(fmt.Sprint("create ", i), err)
+		if err == nil {
 			info := c.CachedInfo()
 			d.record("config", info.Config, info.NumPending)
 		}
 		c, err = d.js.UpdateConsumer(d.ctx, "C", config)
-		if d.record(fmt.Sprint("update ", i), err); err == nil {
+		d.record(fmt.Sprint("update ", i), err)
+		if err == nil {
 			d.record("description", c.CachedInfo().Config.Description)
 		}
 	}
@@ -490,7 +499,8 @@ func managesConsumers(d *recorder) {
 	d.record("missing", err)
 	d.record("delete", s.DeleteConsumer(d.ctx, "a"), s.DeleteConsumer(d.ctx, "a"))
 	push, err := s.CreatePushConsumer(d.ctx, jetstream.ConsumerConfig{Durable: "p", DeliverSubject: "to.me", DeliverGroup: "g", AckPolicy: jetstream.AckExplicitPolicy, IdleHeartbeat: time.Second, FlowControl: true})
-	if d.record("push", err); err != nil {
+	d.record("push", err)
+	if err != nil {
 		return
 	}
 	got := make(chan string, 10)

@@ -470,7 +470,8 @@ func without(a, b any) string {
 	}
 	var left []string
 	for line := range strings.Lines(string(textA)) {
-		if line = strings.Trim(line, ", \n"); !known[line] {
+		line = strings.Trim(line, ", \n")
+		if !known[line] {
 			left = append(left, line)
 		}
 	}

@@ -23,7 +23,8 @@ func TestFeaturesLikeStock(t *testing.T) {
 	p.createKept()
 	for seed := range uint64(testenv.Pick(4, 40, 600)) {
 		p.rand, p.log, p.differs = rand.New(rand.NewPCG(seed, 0)), nil, ""
-		if p.playFeatures(); p.differs != "" {
+		p.playFeatures()
+		if p.differs != "" {
 			t.Errorf("seed %d:\n%s\n%s", seed, strings.Join(p.log, "\n"), p.differs)
 		}
 	}

@@ -106,5 +106,5 @@ func (s *stream) messageRemoved(seq uint64, subject []byte) {
 // identity tells a stream from an earlier one with the same name. It is computed as in nats-server.
 func (s *stream) identity() string { return api.ShortHash(s.created.UTC().Format(time.RFC3339Nano)) }
 
-// then adds a task for the stream that needs no record. See queue.then.
+// then adds a task for the stream to the running operation. The task stores no record.
 func (s *stream) then(step func() (done bool)) { s.queue.Then(tasks.Task{Stream: s, Step: step}) }

@@ -137,7 +137,8 @@ func (d *draft) Message(m *archive.Message) error {
 	s.stored.Skip(m.Seq - 1)
 	s.stored.Append(m.Time, msg.subject, msg.header, msg.payload)
 	s.restored(&store.Message{Seq: m.Seq, Time: m.Time, Header: msg.header})
-	if s.lastMsgID = id; id != "" {
+	s.lastMsgID = id
+	if id != "" {
 		s.duplicates.Add(id, m.Seq, received, m.Time, s.config.Storage == api.StorageMemory)
 	}
 	s.measure()

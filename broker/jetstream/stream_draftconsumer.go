@@ -61,7 +61,8 @@ func (c *draftConsumer) load(budget store.Budget) (done bool) {
 func (c *draftConsumer) subscribe() {
 	s := c.stream
 	// The archive does not show whether the filters were changed.
-	if c.refiltered = len(c.Filter) > 0 && c.HoldsMessages(); c.refiltered {
+	c.refiltered = len(c.Filter) > 0 && c.HoldsMessages()
+	if c.refiltered {
 		c.SaveConfig(c.encodeConfig())
 	}
 	s.serveConsumer(c.streamConsumer)

@@ -129,7 +129,8 @@ func TestTTLOfRemovedMessages(t *testing.T) {
 	r.put("f.a", "2", "Nats-TTL: 1h")
 	ttls := r.engine.streams["F"].ttls
 	replaced := ttls.Len()
-	if r.api("STREAM.PURGE.F", ""); replaced != 1 || ttls.Len() != 0 {
+	r.api("STREAM.PURGE.F", "")
+	if replaced != 1 || ttls.Len() != 0 {
 		t.Errorf("%d TTLs for one message, %d without messages", replaced, ttls.Len())
 	}
 }
@@ -149,7 +150,8 @@ func TestSchedules(t *testing.T) {
 	r.has("f.sample=none", "f.sensor=7", "f.b=7")
 	r.put("f.sample", "stop")
 	last := r.engine.streams["F"].stored.State().Last
-	if r.pass(60); r.engine.streams["F"].stored.State().Last != last {
+	r.pass(60)
+	if r.engine.streams["F"].stored.State().Last != last {
 		t.Error("a schedule runs after another message has replaced it")
 	}
 }
@@ -328,7 +330,8 @@ func TestAtomicBatchAfterACrash(t *testing.T) {
 	r.commit()
 	r.put("f.a", large, "Nats-Batch-Id: a", "Nats-Batch-Sequence: 2", "Nats-Batch-Commit: 1")
 	before := afterCrash()
-	if r.commit(); before != 0 || afterCrash() != 2 {
+	r.commit()
+	if before != 0 || afterCrash() != 2 {
 		t.Errorf("%d messages before the commit, %d after it", before, afterCrash())
 	}
 }

@@ -226,7 +226,8 @@ func cleanOfNow(v any) any {
 	switch v := v.(type) {
 	case map[string]any:
 		for key, value := range v {
-			if v[key] = cleanOfNow(value); key == "ts" {
+			v[key] = cleanOfNow(value)
+			if key == "ts" {
 				delete(v, key)
 			}
 		}

@@ -25,7 +25,7 @@ func (e *engine) newStream(config api.StreamConfig, created time.Time, stored *s
 	s.created, s.consumerEnv = created, s.newConsumerEnv()
 	stored.OnRemoved(s.messageRemoved)
 	s.duplicates = msgids.Load(stored, config.Storage == api.StorageMemory, e.clock.Now, e.clock.Offset)
-	s.lastMsgID = s.duplicates.IdOf(stored.State().Last)
+	s.lastMsgID = s.duplicates.IDOf(stored.State().Last)
 	s.loadDueTimes()
 	s.batches = batches{make(map[string]*atomicBatch), make(map[string]*fastBatch)}
 	s.transforms = newTransforms(&config)
@@ -94,7 +94,8 @@ func (s *stream) limitsTask() tasks.Task {
 		if limits == s.stored.Limits() {
 			return true
 		}
-		if !trim(s.meter.Step()) {
+		trimmed := trim(s.meter.Step())
+		if !trimmed {
 			return false
 		}
 		s.saveConfig(limits)

@@ -69,7 +69,8 @@ func (p *purge) step() (done bool) {
 // narrow limits the purge to the sequences that the filter may select.
 func (p *purge) narrow(budget store.Budget) (done bool) {
 	stored := p.stream.stored
-	if !stored.PrepareExtent(p.filter, budget) {
+	ready := stored.PrepareExtent(p.filter, budget)
+	if !ready {
 		return false
 	}
 	first, last, count := stored.Extent(p.filter)

@@ -131,7 +131,8 @@ const scheduleWork = 80
 func (s *stream) runSchedules() int64 {
 	now := s.clock.Wall()
 	for budget := s.meter.Step(); s.queue.MayContinue(budget) && s.schedules.First().At <= now; s.meter.Add(scheduleWork) {
-		if !s.prepareSchedule(s.schedules.First().Seq) {
+		ready := s.prepareSchedule(s.schedules.First().Seq)
+		if !ready {
 			break
 		}
 		s.runSchedule(s.schedules.First(), now)

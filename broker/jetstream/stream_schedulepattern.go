@@ -32,7 +32,8 @@ func (h headers) schedulePattern() (*schedulePattern, *api.Error) {
 	zone, zoneName := time.UTC, h.get("Nats-Schedule-Time-Zone")
 	if zoneName != nil {
 		var err error
-		if zone, err = time.LoadLocation(string(zoneName)); err != nil || len(zoneName) == 0 {
+		zone, err = time.LoadLocation(string(zoneName))
+		if err != nil || len(zoneName) == 0 {
 			return nil, errScheduleZone
 		}
 	}

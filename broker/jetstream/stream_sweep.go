@@ -78,7 +78,8 @@ func (w *sweep) step() (done bool) {
 		case !s.queue.MayContinue(budget):
 			return false
 		case len(w.readers) > 0: // only its consumer shows which messages a mirror or source still needs
-			if w.readers[0].claimMessages() {
+			claimed := w.readers[0].claimMessages()
+			if claimed {
 				w.readers = w.readers[1:]
 			}
 		case p.seqs.Len() > 0:

@@ -16,7 +16,7 @@ import (
 // A commit can follow any step, and a read can fail in any step. So a task that must not stay half done stores a record
 // when it is added, and removes it when it is done. A start completes the tasks whose records it finds.
 
-// taskPrefix and a number are the name of a record in the store. As with duplicatesName, no real consumer can have it.
+// taskPrefix and a number are the name of a record in the store. No real consumer can have it.
 const taskPrefix = "*task "
 
 // resumeTasks queues the tasks that a crash has interrupted. Call it after the consumers are loaded.
@@ -33,7 +33,8 @@ func (s *stream) resumeTasks() error {
 		}
 		var r numbered
 		var err error
-		if r.number, err = strconv.Atoi(text); err == nil {
+		r.number, err = strconv.Atoi(text)
+		if err == nil {
 			err = json.Unmarshal(s.stored.Consumer(name).Config(), &r.Record)
 		}
 		if err != nil {

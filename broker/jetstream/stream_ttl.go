@@ -158,7 +158,8 @@ func (s *stream) removeExpired(m *store.Message) {
 		return
 	}
 	subject := bytes.Clone(m.Subject)
-	if s.stored.Delete(m.Seq); s.stored.HasSubject(subject) {
+	s.stored.Delete(m.Seq)
+	if s.stored.HasSubject(subject) {
 		return
 	}
 	header := fmt.Appendf(nil, "NATS/1.0\r\n%s: MaxAge\r\n%s: %v\r\n%s: %s\r\n\r\n", headerMarkerReason, headerTTL, ttl, headerRollup, rollupSubject)

@@ -69,7 +69,7 @@ func (t *Tree[V]) Add(pattern string, v V) {
 	t.values = append(t.values, v)
 }
 
-// Remove undoes add.
+// Remove undoes Add.
 func (t *Tree[V]) Remove(pattern string, v V) { t.removeAt(treeTokens(pattern), v) }
 
 func (t *Tree[V]) removeAt(tokens []string, v V) {
@@ -142,14 +142,14 @@ func (t *Tree[V]) visitValues(visit func(V) bool) bool {
 }
 
 const (
-	// MaxComparisons limits the comparisons of tokens for all searches with one comparisons, apart from those that
+	// MaxComparisons limits the comparisons of tokens for all searches with one Comparisons, apart from those that
 	// grow only with the number of searches. They take less than 0.1 s.
 	MaxComparisons = 1 << 20
 	// bytesPerComparison is the length of text that counts as one comparison.
 	bytesPerComparison = 16
 )
 
-// Comparisons counts the comparisons of one check. After the limit is exceeded, the results of searches are incomplete.
+// Comparisons counts the comparisons of some searches. After the limit is exceeded, the results of searches are incomplete.
 // A nil pointer has no limit.
 type Comparisons struct {
 	done int
@@ -166,7 +166,7 @@ func (c *Comparisons) add(n int) bool {
 	return !c.Exceeded()
 }
 
-// AddText is like add, for a comparison that reads the given number of bytes.
+// AddText counts a comparison that reads the given number of bytes. It returns false if the limit is exceeded.
 func (c *Comparisons) AddText(bytes int) bool { return c.add(1 + bytes/bytesPerComparison) }
 
 // allowFor raises the limit by the comparisons that a search for a pattern needs in an ordinary list.

@@ -156,7 +156,7 @@ func (c *ConsumerConfig) SampledPercent() int {
 	return n
 }
 
-// WithLevels is like streamConfig.WithLevels.
+// WithLevels is like StreamConfig.WithLevels.
 func (c ConsumerConfig) WithLevels() ConsumerConfig {
 	required := 0
 	switch {

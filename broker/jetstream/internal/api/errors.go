@@ -12,6 +12,7 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Description }
 
+// Errorf returns an error. Without args, description is not a format.
 func Errorf(code, errCode int, description string, args ...any) *Error {
 	if len(args) > 0 {
 		description = fmt.Sprintf(description, args...)
@@ -37,6 +38,7 @@ var (
 	errNegativeReplicas = Errorf(400, 10133, "replicas count cannot be negative")
 )
 
+// ErrJSON returns the error for a request that cannot be decoded.
 func ErrJSON(err error) *Error { return Errorf(400, 10025, "invalid JSON: %v", err) }
 
 // ErrStreamConfig returns the error for an invalid or unsupported stream configuration.

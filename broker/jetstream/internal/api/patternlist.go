@@ -14,15 +14,16 @@ const ComparisonsPerWork = 4
 
 var errTooManyComparisons = ErrStreamConfig("too many subjects with wildcards at different places: checking them for overlaps needs more than %d comparisons", subject.MaxComparisons)
 
-// patternList finds the elements of a list of subjects or filters that overlap with a pattern.
-type patternList struct {
+// PatternList finds the elements of a list of subjects or filters that overlap with a pattern.
+type PatternList struct {
 	patterns []string
 	tree     subject.Tree[int] // with the indexes in patterns
 	count    *subject.Comparisons
 }
 
-func NewPatternList(patterns []string, count *subject.Comparisons) *patternList {
-	l := &patternList{patterns: patterns, count: count}
+// NewPatternList returns a list whose searches add their comparisons to count.
+func NewPatternList(patterns []string, count *subject.Comparisons) *PatternList {
+	l := &PatternList{patterns: patterns, count: count}
 	for i, pattern := range patterns {
 		l.tree.Add(pattern, i)
 	}
@@ -31,7 +32,7 @@ func NewPatternList(patterns []string, count *subject.Comparisons) *patternList 
 
 // first returns the lowest index from start on whose element conflicts with a pattern, or -1. conflict must be false
 // for patterns that do not overlap. The caller must then call CheckComparisons.
-func (l *patternList) first(pattern string, start int, conflict func(a, b string) bool) (index int) {
+func (l *PatternList) first(pattern string, start int, conflict func(a, b string) bool) (index int) {
 	index = -1
 	subject.SearchOverlapping(&l.tree, pattern, l.count, func(i int) {
 		if i >= start && l.count.AddText(len(pattern)+len(l.patterns[i])) && conflict(pattern, l.patterns[i]) && (index < 0 || i < index) {
@@ -42,7 +43,7 @@ func (l *patternList) first(pattern string, start int, conflict func(a, b string
 }
 
 // OverlapsAny reports whether an element overlaps with one of the patterns. The caller must then call CheckComparisons.
-func (l *patternList) OverlapsAny(patterns []string) bool {
+func (l *PatternList) OverlapsAny(patterns []string) bool {
 	for i := 0; i < len(patterns) && !l.count.Exceeded(); i++ {
 		if l.first(patterns[i], 0, subject.Overlap) >= 0 {
 			return true
@@ -51,7 +52,7 @@ func (l *patternList) OverlapsAny(patterns []string) bool {
 	return false
 }
 
-// hasConflict reports whether two of the patterns conflict, see patternList.first. The caller must then call CheckComparisons.
+// hasConflict reports whether two of the patterns conflict, see PatternList.first. The caller must then call CheckComparisons.
 func hasConflict(patterns []string, count *subject.Comparisons, conflict func(a, b string) bool) bool {
 	if len(patterns) < 2 {
 		return false

@@ -15,12 +15,13 @@ import (
 	"vigil/broker/internal/store"
 )
 
+// Prefix begins the subjects of requests.
 const Prefix = "$JS.API."
 
 // Request is a request to the JetStream API.
 type Request struct {
 	Names   []string // tokens of the subject after the verb, for example the names of a stream and a consumer
-	Kind    string   // see NewHead
+	Kind    string   // a part of the answer's type, such as "stream_create"
 	Reply   []byte
 	Header  []byte
 	Payload []byte
@@ -90,15 +91,16 @@ type ConsumerRequest struct {
 	// Action is "update" if the consumer must exist, and "create" if there must be no consumer with
 	// the same name and another configuration. It is "" if the request can create or update the
 	// consumer.
-	Action   string `json:"action"`
-	Pedantic bool   `json:"pedantic"` // see CheckPedantic
+	Action   string `json:"action,omitempty"`
+	Pedantic bool   `json:"pedantic,omitempty"` // refuses a configuration that the defaults or limits would change
 }
 
 // ParseConsumer parses a request whose subject ends with <stream>, <stream>.<consumer> or
 // <stream>.<consumer>.<filter>.
 func (r *Request) ParseConsumer() (request ConsumerRequest, err *Error) {
 	config := &request.Config
-	if err = r.Parse(&request); err == nil {
+	err = r.Parse(&request)
+	if err == nil {
 		config.PauseUntil, err = InUTC(config.PauseUntil)
 	}
 	if err = cmp.Or(err, config.checkPolicyNames()); err != nil {

@@ -45,6 +45,7 @@ func PageOf[T any](list []T, offset, limit int) ([]T, Page) {
 	return list[offset:min(offset+limit, len(list))], p
 }
 
+// StreamInfo has the configuration and the state of a stream.
 type StreamInfo struct {
 	Config  StreamConfig        `json:"config"`
 	Created time.Time           `json:"created"`
@@ -61,17 +62,20 @@ type SourcesInfo struct {
 	Sources []service.SourceInfo `json:"sources,omitempty"`
 }
 
+// StreamResponse is the answer to a request that creates, updates or describes a stream.
 type StreamResponse struct {
 	Head
 	StreamInfo
 	DidCreate bool `json:"did_create,omitempty"`
 }
 
+// ConsumerResponse is the answer to a request that creates, updates or describes a consumer.
 type ConsumerResponse struct {
 	Head
 	service.ConsumerInfo
 }
 
+// AccountInfo is the answer to $JS.API.INFO: what the streams of an account use, and their limits.
 type AccountInfo struct {
 	Head
 	TierInfo
@@ -91,6 +95,7 @@ type TierInfo struct {
 	Limits          AccountLimits `json:"limits"`
 }
 
+// AccountLimits are the limits of an account. -1 means no limit.
 type AccountLimits struct {
 	MaxMemory        int64 `json:"max_memory"`
 	MaxStorage       int64 `json:"max_storage"`
@@ -102,6 +107,7 @@ type AccountLimits struct {
 	MaxBytesRequired bool  `json:"max_bytes_required"`
 }
 
+// Stats has the level of the API, and counts its requests.
 type Stats struct {
 	Level  int    `json:"level"`
 	Total  uint64 `json:"total"`

@@ -19,6 +19,7 @@ type SourcesConfig struct {
 	Sources []*SourceConfig `json:"sources,omitempty"`
 }
 
+// HasSources reports whether the stream copies other streams.
 func (c *SourcesConfig) HasSources() bool { return c.Mirror != nil || len(c.Sources) > 0 }
 
 // Origins returns the mirror, or the sources.
@@ -82,8 +83,10 @@ func (c *SourceConfig) OriginName() string {
 // Nats-Stream-Source.
 type SourceKey struct{ Origin, Filters, Destinations string }
 
+// String returns the fields with spaces between them.
 func (k SourceKey) String() string { return k.Origin + " " + k.Filters + " " + k.Destinations }
 
+// Key returns the key of the mirror or source.
 func (c *SourceConfig) Key() SourceKey {
 	var destinations []string
 	for _, t := range c.Transforms {
@@ -140,6 +143,7 @@ var (
 	}
 )
 
+// SourceErrors returns the errors for a mirror if the stream is one, and otherwise those for sources.
 func (c *SourcesConfig) SourceErrors() *SourceErrors {
 	if c.Mirror != nil {
 		return ErrorsOfMirror
@@ -165,6 +169,7 @@ func (c *SourcesConfig) CheckMirrorUpdate(old *SourcesConfig) *Error {
 	return nil
 }
 
+// Equal reports whether two configurations are equal. other can be nil.
 func (c *SourceConfig) Equal(other *SourceConfig) bool {
 	return bytes.Equal(Encode(c), Encode(other))
 }
@@ -201,7 +206,7 @@ func (c *SourceConfig) Check(errs *SourceErrors, count *subject.Comparisons) *Er
 	return cmp.Or(CheckComparisons(count), checkTime(c.OptStartTime))
 }
 
-// subjectsLength returns the total length of the fields that a remoteReader uses in subjects.
+// subjectsLength returns the total length of the fields that are used in the subjects for an external origin.
 func (c *SourceConfig) subjectsLength() (n int) {
 	if f := c.Filter(); len(f) == 1 {
 		n += len(f[0])

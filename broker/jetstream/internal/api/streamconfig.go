@@ -58,6 +58,7 @@ type StreamConfig struct {
 	SourcesConfig
 }
 
+// ConsumerLimits are the limits and defaults that a stream sets for its consumers.
 type ConsumerLimits struct {
 	InactiveThreshold time.Duration `json:"inactive_threshold,omitempty"`
 	MaxAckPending     int           `json:"max_ack_pending,omitempty"`

@@ -60,7 +60,8 @@ func (c *StreamConfig) republishWithDefaults() *republishConfig {
 		return nil
 	}
 	out := *c.Republish
-	if out.Source = cmp.Or(out.Source, ">"); c.republishesTransformed() {
+	out.Source = cmp.Or(out.Source, ">")
+	if c.republishesTransformed() {
 		out.Source, out.Destination = c.SubjectTransform.Destination, c.SubjectTransform.Destination
 	}
 	return &out

@@ -163,7 +163,7 @@ func (c *State) finish(seq uint64) {
 }
 
 // nak delivers a message again: at once, or after the delay that follows "-NAK" in the payload.
-// argument is the text with this delay, see nakDelay.
+// argument is the text with this delay.
 func (c *State) nak(seq uint64, d *delivery, argument []byte) {
 	if delay := nakDelay(bytes.TrimSpace(argument)); delay > 0 {
 		d.queued = false

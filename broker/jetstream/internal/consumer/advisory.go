@@ -1,5 +1,7 @@
 package consumer
 
+//vigil:pure
+
 import "vigil/broker/jetstream/internal/api"
 
 // events has the events about a consumer and its messages. Each value has the start of the

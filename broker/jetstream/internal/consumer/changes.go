@@ -12,7 +12,7 @@ import (
 
 // The store has the saved state of a consumer, and the changes since it was saved. The state is
 // encoded as a series of changes, too. A change has its kind in one byte, and then numbers as
-// varints. The comments list these numbers. For consumerSeq, see sequencePair.
+// varints. The comments list these numbers. consumerSeq is the number of a delivery: 1, 2, 3 and so on.
 const (
 	changeDelivered = 1 // sequence, consumerSeq, nextSeq
 	changeFinished  = 2 // sequence
@@ -160,7 +160,8 @@ func (c *State) restore(state []byte, changes [][]byte) {
 	}
 }
 
-// scheduleRestored decides when a restored message is delivered again, see restore.
+// scheduleRestored decides when a restored message is delivered again: at once if it has reached no subscriber,
+// at the time that a client has chosen with a nak, or else after a whole ack_wait.
 func (c *State) scheduleRestored(seq uint64) {
 	switch d := c.unacked.get(seq); {
 	case d.deliveries == 0:

@@ -129,7 +129,8 @@ func TestFrozenConsumerWhileChanging(t *testing.T) {
 			}
 			frozen.EncodePart()
 		}
-		if change(); !slices.Equal(describe(frozen.State().Join()), describe(want)) {
+		change()
+		if !slices.Equal(describe(frozen.State().Join()), describe(want)) {
 			t.Errorf("round %d: the frozen state has changed", round)
 		}
 	}

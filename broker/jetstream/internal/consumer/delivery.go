@@ -17,10 +17,12 @@ import (
 // DeliverPending delivers messages while clients can receive some, for at most one step. It returns the time of its
 // next call.
 func (c *State) DeliverPending() (next int64) {
-	if !c.requeueExpired() {
+	requeued := c.requeueExpired()
+	if !requeued {
 		return c.env.Clock.Now
 	}
-	if !c.adviseLost() {
+	advised := c.adviseLost()
+	if !advised {
 		return c.env.Clock.Now
 	}
 	c.expirePin()
@@ -32,13 +34,15 @@ func (c *State) DeliverPending() (next int64) {
 			break
 		}
 		var m *store.Message
-		if m, result = c.nextMessage(budget); result == notYet {
+		m, result = c.nextMessage(budget)
+		if result == notYet {
 			next = c.retryTime(m)
 		}
 		if result != messageFound {
 			break
 		}
-		if !c.deliver(m) {
+		sent := c.deliver(m)
+		if !sent {
 			result = endOfStream // for the requests that are left, there is no message
 			break
 		}
@@ -66,7 +70,7 @@ type nextResult uint8
 const (
 	endOfStream nextResult = iota
 	messageFound
-	notYet          // DeliverPending must try again later, see retryTime
+	notYet          // DeliverPending must try again at retryTime
 	ackLimitReached // max_ack_pending is reached
 )
 
@@ -82,7 +86,8 @@ func (c *State) nextMessage(budget store.Budget) (*store.Message, nextResult) {
 		d := c.unacked.get(seq)
 		isQueued := d != nil && d.queued
 		if isQueued {
-			if *m, ok = c.env.Messages.Get(seq); ok {
+			*m, ok = c.env.Messages.Get(seq)
+			if ok {
 				return m, messageFound
 			}
 		}
@@ -98,7 +103,8 @@ func (c *State) nextMessage(budget store.Budget) (*store.Message, nextResult) {
 		if budget.Spent() {
 			return nil, notYet
 		}
-		if *m, ok = c.env.Messages.Get(c.selected[0]); ok {
+		*m, ok = c.env.Messages.Get(c.selected[0])
+		if ok {
 			return c.applyReplayPolicy(m)
 		}
 		c.selected = c.selected[1:]
@@ -109,7 +115,8 @@ func (c *State) nextMessage(budget store.Budget) (*store.Message, nextResult) {
 		c.nextSeq = m.Seq
 		return c.applyReplayPolicy(m)
 	}
-	if c.nextSeq = next; next < c.env.Messages.NextSeq() {
+	c.nextSeq = next
+	if next < c.env.Messages.NextSeq() {
 		return nil, notYet
 	}
 	c.hasAllUpcoming = len(c.Filter) > 0 // without a filter, there is nothing to skip
@@ -119,7 +126,8 @@ func (c *State) nextMessage(budget store.Budget) (*store.Message, nextResult) {
 // skipToUpcoming moves nextSeq to the next message in upcoming, if there is one.
 func (c *State) skipToUpcoming() {
 	passed, _ := slices.BinarySearch(c.upcoming, c.nextSeq)
-	if c.upcoming = slices.Delete(c.upcoming, 0, passed); len(c.upcoming) > 0 {
+	c.upcoming = slices.Delete(c.upcoming, 0, passed)
+	if len(c.upcoming) > 0 {
 		c.nextSeq = c.upcoming[0]
 	}
 }
@@ -161,7 +169,7 @@ func (c *State) deliver(m *store.Message) bool {
 	} else if pending > 0 {
 		pending--
 	}
-	reply := append(make([]byte, 0, 128), c.ackPrefix...) // the ack subject, see ParseAck
+	reply := append(make([]byte, 0, 128), c.ackPrefix...) // the ack subject
 	for i, n := range [...]uint64{uint64(deliveries), m.Seq, consumerSeq, uint64(m.Time), pending} {
 		if i > 0 {
 			reply = append(reply, '.')
@@ -224,7 +232,7 @@ func (c *State) recordDelivery(m *store.Message, d *delivery, client uint64, now
 		c.lastMsgTime = m.Time
 	}
 	if c.Config.AckPolicy == api.AckNone {
-		if d != nil { // the first delivery reached no subscriber, see undelivered
+		if d != nil { // the first delivery reached no subscriber, so the message was kept
 			c.removeUnacked(m.Seq)
 		}
 		c.finished = append(c.finished, m.Seq)

@@ -46,7 +46,8 @@ func (t *deliveryTable) add(seq uint64, d delivery) *delivery {
 // remove removes a sequence that the table has.
 func (t *deliveryTable) remove(seq uint64) {
 	t.free = append(t.free, t.slots[seq])
-	if delete(t.slots, seq); len(t.slots) == 0 && len(t.blocks) > maxKeptBlocks {
+	delete(t.slots, seq)
+	if len(t.slots) == 0 && len(t.blocks) > maxKeptBlocks {
 		*t = deliveryTable{}
 	}
 }

@@ -34,11 +34,12 @@ type Host interface {
 	// Subscriber returns the ID of the client that subscribes to a subject, or 0. needsAck is set if that client will get
 	// a message that it must ack.
 	Subscriber(subject []byte, needsAck bool) uint64
-	// Listener is like subscriber. It counts only subscriptions without wildcards, and only those in the queue group.
+	// Listener is like Subscriber. It counts only subscriptions without wildcards, and only those in the queue group.
 	Listener(subject []byte, queue string, needsAck bool) uint64
 	// StorerOf returns a function that stores a message in the streams that have a subject, or nil if there are none.
-	// The result is valid until that of subjectChanges changes.
+	// The result is valid until that of SubjectChanges changes.
 	StorerOf(subject []byte) func(subject, header, payload []byte)
+	// SubjectChanges returns a number that changes with the subjects of any stream. It is never 0.
 	SubjectChanges() uint64
 	// Advise publishes an advisory. A stream may store it, and remove other messages for it.
 	Advise(subject, kind string, fields map[string]any)

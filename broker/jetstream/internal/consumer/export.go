@@ -15,7 +15,7 @@ import (
 type Export struct {
 	consumer *State
 	created  time.Time
-	entry    *archive.ConsumerEntry // nil until collect has begun
+	entry    *archive.ConsumerEntry // nil until Collect has begun
 	// These are copies, because the consumer can change before it is encoded.
 	config           api.ConsumerConfig
 	delivered, floor sequencePair
@@ -47,7 +47,8 @@ func (b *Export) newEntry() *archive.ConsumerEntry {
 
 // Write does a step of adding the consumer to an archive. It returns true after the last one.
 func (b *Export) Write(w *archive.Writer, budget store.Budget) (done bool) {
-	if !b.Collect(budget) {
+	collected := b.Collect(budget)
+	if !collected {
 		return false
 	}
 	for {

@@ -7,7 +7,7 @@ import (
 	"vigil/broker/jetstream/internal/clock"
 )
 
-// Describe returns the consumer's state for the API. The caller must set the fields Created, Cluster and Config. describe
+// Describe returns the consumer's state for the API. The caller must set the fields Created, Cluster and Config. Describe
 // first removes the pull requests whose clients are gone.
 func (c *State) Describe() service.ConsumerInfo {
 	c.pull.removeUnsubscribed(c.env)

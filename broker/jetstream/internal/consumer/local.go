@@ -10,7 +10,7 @@ import (
 // A mirror or source of the same engine takes the messages of a consumer directly. Nothing is sent, and each message is
 // acked together with its copy.
 
-// BeginTaking must be called before a series of calls of peek and take. It returns false if the consumer is paused.
+// BeginTaking must be called before a series of calls of Peek and Take. It returns false if the consumer is paused.
 func (c *State) BeginTaking() (ok bool) {
 	c.MarkActive()
 	c.checkPause()
@@ -27,7 +27,7 @@ func (c *State) Peek(budget store.Budget) (m *store.Message, searchesOn bool) {
 	return m, false
 }
 
-// Take records the delivery and the ack of the message from peek.
+// Take records the delivery and the ack of the message from Peek.
 func (c *State) Take(m *store.Message) {
 	now := c.env.Clock.Now
 	c.delivered = sequencePair{c.delivered.consumer + 1, max(c.delivered.stream, m.Seq)}
@@ -48,7 +48,7 @@ func (c *State) RedeliverInOrder() {
 	})
 }
 
-// An update has three parts: CheckUpdate, configure and FinishUpdate. Between them, the engine updates its index of
+// An update has three parts: CheckUpdate, Configure and FinishUpdate. Between them, the engine updates its index of
 // consumers and stores the configuration.
 
 // CheckUpdate returns an error if the consumer cannot get a configuration.

@@ -1,5 +1,7 @@
 package consumer
 
+//vigil:pure
+
 import (
 	"strings"
 

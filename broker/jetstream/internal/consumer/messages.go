@@ -48,7 +48,7 @@ func (c *State) MessageRemoved(seq uint64, subject []byte) (wasUnacked bool) {
 }
 
 // adviseLost publishes an advisory for each unacked message that was removed from the stream.
-// messageRemoved cannot do that: the store calls it, and a stream may store the advisory. It returns false if it has
+// MessageRemoved cannot do that: the store calls it, and a stream may store the advisory. It returns false if it has
 // left some for the next call.
 func (c *State) adviseLost() (done bool) {
 	for budget := c.env.Meter.Step(); len(c.lost) > 0; c.env.Meter.Add(unackedWork) {
@@ -64,7 +64,7 @@ func (c *State) adviseLost() (done bool) {
 }
 
 // StreamPurged must be called after a purge. isConcerned is set if the purge and the filter select some of the same
-// subjects. isEmpty is set if the purge has removed all messages: messageRemoved was not called for them.
+// subjects. isEmpty is set if the purge has removed all messages: MessageRemoved was not called for them.
 func (c *State) StreamPurged(isConcerned, isEmpty bool) {
 	c.lost = nil // like nats-server, publish no advisories for purged messages
 	if !isConcerned {
@@ -94,7 +94,7 @@ type Held struct {
 	Selected           []uint64 // must not be changed
 }
 
-// Held returns the messages before next that the consumer still needs.
+// Held returns the messages before Next that the consumer still needs.
 func (c *State) Held() Held {
 	return Held{c.unacked.seqs.Clone(), c.exhausted.Clone(), c.selected}
 }

@@ -7,7 +7,7 @@ import (
 	"vigil/broker/jetstream/internal/seqs"
 )
 
-// selectedCount counts the messages in consumer.selected that the stream still has.
+// selectedCount counts the messages in State.selected that the stream still has.
 type selectedCount struct {
 	examined int
 	found    uint64
@@ -33,7 +33,8 @@ func (c *State) NewCount() (step func() (done bool)) {
 	var selected selectedCount
 	return func() bool {
 		stored, budget := c.env.Messages, c.env.Meter.Step()
-		if !selected.step(c, budget) || !stored.PrepareCount(c.nextSeq, c.Filter, budget) {
+		ready := selected.step(c, budget) && stored.PrepareCount(c.nextSeq, c.Filter, budget)
+		if !ready {
 			return false
 		}
 		c.pending = selected.found + stored.Count(c.nextSeq, c.Filter)
@@ -49,7 +50,7 @@ func (c *State) EstimatePending() {
 
 // After a restart or a restore, the engine counts for all consumers of a stream together. It first completes the steps
 // of NewHeldCount. It then counts the rest in one of three ways: with CountRestQuickly, with CountRest, or by passing
-// each message from next on to CountMessage.
+// each message from Next on to CountMessage.
 
 // NewHeldCount returns a function that does a step of checking the held messages. It drops the unacked ones that the
 // stream no longer has, because a consumer stores such a change later than the stream does. After the last step, the
@@ -83,7 +84,7 @@ func (c *State) dropRemoved(unchecked *seqs.Set, remove func(seq uint64), budget
 	return true
 }
 
-// CountRestQuickly adds the messages from next on to pending. It does nothing and returns false if that would take long.
+// CountRestQuickly adds the messages from Next on to pending. It does nothing and returns false if that would take long.
 func (c *State) CountRestQuickly() (done bool) {
 	if !c.env.Messages.CountsQuickly(c.nextSeq, c.Filter) {
 		return false
@@ -92,10 +93,11 @@ func (c *State) CountRestQuickly() (done bool) {
 	return true
 }
 
-// CountRest does a step of counting the messages from next on. After the last one, it adds them to pending and returns
+// CountRest does a step of counting the messages from Next on. After the last one, it adds them to pending and returns
 // true.
 func (c *State) CountRest(budget store.Budget) (done bool) {
-	if !c.env.Messages.PrepareCount(c.nextSeq, c.Filter, budget) {
+	ready := c.env.Messages.PrepareCount(c.nextSeq, c.Filter, budget)
+	if !ready {
 		return false
 	}
 	c.pending += c.env.Messages.Count(c.nextSeq, c.Filter)

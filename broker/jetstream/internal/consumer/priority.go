@@ -99,7 +99,7 @@ func (p *pullQueue) changePriorityPolicy() {
 // that no client is pinned. A pin is not stored: after a restart, the consumer selects a client again.
 type pin struct {
 	id, group string
-	client    uint64 // see Subscriber of [service.Account]
+	client    uint64 // its ID
 	// since is the time at which the client was pinned. The pin ends at expires, unless the client
 	// sends another request before.
 	since, expires int64

@@ -155,7 +155,8 @@ func (p *pushState) sendHeartbeat(c *State) int64 {
 // HandleFlowControl handles the client's answer to a flow control request. With the ack policy
 // flow_control, a header of the answer has the last sequence that the client has stored.
 func (c *State) HandleFlowControl(subject string, header []byte) {
-	if !c.push.handleFlowControl(subject) || c.Config.AckPolicy != api.AckFlowControl {
+	isCurrent := c.push.handleFlowControl(subject)
+	if !isCurrent || c.Config.AckPolicy != api.AckFlowControl {
 		return
 	}
 	text, _ := wire.FindHeader(header, "Nats-Last-Stream")

@@ -59,7 +59,8 @@ func (c *State) moveDeadlines(old *api.ConsumerConfig) {
 // deadline is not valid any more.
 func (c *State) popDeadline(h *due.Heap) (seq uint64, d *delivery) {
 	first := h.Pop()
-	if d = c.unacked.get(first.Seq); d == nil || d.queued || d.redeliverAt != first.At {
+	d = c.unacked.get(first.Seq)
+	if d == nil || d.queued || d.redeliverAt != first.At {
 		return 0, nil
 	}
 	return first.Seq, d

@@ -48,7 +48,7 @@ func (c *State) selectedAfterReset(seq uint64) []uint64 {
 	return again
 }
 
-// Reset makes a consumer start again. Its steps only encode the new state, and apply replaces the old one. So a
+// Reset makes a consumer start again. Its steps only encode the new state, and Apply replaces the old one. So a
 // crash leaves one of the two.
 type Reset struct {
 	consumer *State
@@ -65,13 +65,13 @@ func (c *State) NewReset(seq uint64) *Reset {
 	return &Reset{consumer: c, Seq: seq, selected: c.selectedAfterReset(seq)}
 }
 
-// Step continues to encode the new state. It returns true if apply may follow.
+// Step continues to encode the new state. It returns true if Apply may follow.
 func (r *Reset) Step() (done bool) {
 	c := r.consumer
 	return !c.IsStored() || r.encoded.step(r.selected, c.env.Meter)
 }
 
-// Apply forgets all deliveries. The next one has the number 1. apply returns true if the consumer skips messages that it
+// Apply forgets all deliveries. The next one has the number 1. Apply returns true if the consumer skips messages that it
 // has needed so far. The caller must then count the pending messages.
 func (r *Reset) Apply() (skipsMessages bool) {
 	c := r.consumer

@@ -20,7 +20,7 @@ type Start struct {
 	encodedLasts encodedSelection
 }
 
-// NewStart returns the start for a consumer with that configuration. The caller must call step until it returns true,
+// NewStart returns the start for a consumer with that configuration. The caller must call Step until it returns true,
 // unless the deliver policy is "all", "new", "by_start_sequence" or "by_start_time".
 func NewStart(env *Env, config *api.ConsumerConfig) *Start {
 	p := &Start{env: env, config: config}
@@ -36,7 +36,8 @@ func (p *Start) Step() (done bool) {
 	env, f := p.env, p.config.Filter()
 	switch budget := env.Meter.Step(); {
 	case p.lasts != nil:
-		if !p.lasts.Step(budget) {
+		found := p.lasts.Step(budget)
+		if !found {
 			return false
 		}
 		return !env.stores(p.config) || p.encodedLasts.step(p.lasts.Seqs, env.Meter)

@@ -29,7 +29,8 @@ type State struct {
 	// nextSeq is the first sequence in the stream that the consumer has not examined yet. selected
 	// has the sequences of messages that must be delivered before the messages from nextSeq on. For
 	// example, with the deliver policy last_per_subject, these are the last messages of all
-	// subjects when the consumer was created. Its elements are never overwritten, see freeze.
+	// subjects when the consumer was created. Its elements are never overwritten, because a checkpoint
+	// reads them in another goroutine.
 	nextSeq  uint64
 	selected []uint64
 	// encodedSelected prepares selected for the store, after the creation or a reset of the consumer.
@@ -67,24 +68,24 @@ type State struct {
 	// are not delayed.
 	lastMsgTime int64
 	replayEnd   uint64
-	// paused is set from the start of a pause until the advisory about its end, see checkPause.
+	// paused is set from the start of a pause until the advisory about its end.
 	paused bool
 	// lost has unacked messages that were removed from the stream, until adviseLost reports them.
 	lost []AckSubject
 
-	// recorded is the position to which the recorded changes lead, see recordPosition.
+	// recorded is the position to which the recorded changes lead.
 	recorded position
 
 	// unsent is only used after the store has failed. It has the last deliveries, whose output was
-	// not sent, see rewind.
+	// not sent.
 	unsent []sequencePair
 
-	// changes has the changes that save will store, encoded as in changes.go. urgent
+	// changes has the changes that Save will store, encoded by appendChange. urgent
 	// is set if a client waits for their commit.
 	changes []byte
 	delays  []byte // changes of kind changeDelayed, which are stored after the others
 	urgent  bool
-	// cleared is set after removeAllUnacked. No kind of change does that, so save must store the whole state.
+	// cleared is set after removeAllUnacked. No kind of change does that, so Save must store the whole state.
 	cleared bool
 	// finished has the messages that this consumer does not need any more. The stream may delete
 	// them after TakeFinished.
@@ -98,13 +99,13 @@ type sequencePair struct{ consumer, stream uint64 }
 // delivery describes an unacked message. A message whose delivery reached no subscriber stays
 // unacked, but this delivery does not count.
 type delivery struct {
-	consumerSeq uint64 // number of the first delivery, see sequencePair
+	consumerSeq uint64 // number of the first delivery
 	deliveries  int    // how often the message was delivered
 	redeliverAt int64  // time of the next delivery, if no ack arrives before
-	client      uint64 // ID of the client that received the message, see Subscriber of [service.Account]
+	client      uint64 // ID of the client that received the message
 	queued      bool   // the message is in redeliveries
 	generation  uint32 // of the last snapshot that has the message, or began before its delivery
-	// delayedUntil is redeliverAt on the wall clock if a client has chosen this time, see nak. Otherwise
+	// delayedUntil is redeliverAt on the wall clock if a client has chosen this time with a nak. Otherwise
 	// it is 0.
 	delayedUntil int64
 }
@@ -130,7 +131,7 @@ func (c *State) MarkActive() { c.lastActive = c.env.Clock.Now }
 // keepsExhausted reports whether the stream must keep the messages that have reached max_deliver.
 func (c *State) keepsExhausted() bool { return c.env.StreamConfig.Retention != api.RetentionLimits }
 
-// maxUpcoming limits consumer.upcoming. A consumer that is further behind searches for its messages.
+// maxUpcoming limits State.upcoming. A consumer that is further behind searches for its messages.
 const maxUpcoming = 64
 
 func (c *State) decrementPending() {

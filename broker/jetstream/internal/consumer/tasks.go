@@ -18,7 +18,8 @@ func (c *State) then(step func(*State) (done bool)) { c.env.Host.Then(c.Name, ni
 // ackUpTo finishes the messages up to seq. If there are many, a task does most of the work. It has a record, so that a
 // restart completes it.
 func (c *State) ackUpTo(seq uint64) {
-	if c.AckSome(seq) {
+	done := c.AckSome(seq)
+	if done {
 		return
 	}
 	record := &tasks.Record{Kind: tasks.KindAck, Consumer: []byte(c.Name), Seq: seq}

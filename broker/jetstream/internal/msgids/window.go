@@ -26,7 +26,7 @@ type Window struct {
 	idBytes       int // total length of all IDs
 
 	stream *store.Stream
-	stored *store.Consumer // see duplicatesName; nil if the stream is in memory, or has no IDs yet
+	stored *store.Consumer // nil if the stream is in memory, or has no IDs yet
 }
 
 // receivedID is a message ID, with the sequence of its message and the time at which it arrived.
@@ -49,7 +49,8 @@ func Load(st *store.Stream, volatile bool, now, clockOffset int64) *Window {
 	if volatile {
 		return d
 	}
-	if d.stored = st.Consumer(duplicatesName); d.stored == nil {
+	d.stored = st.Consumer(duplicatesName)
+	if d.stored == nil {
 		return d // add creates it
 	}
 	state, changes := d.attach()
@@ -143,8 +144,8 @@ func (d *Window) remember(r receivedID) {
 	d.idBytes += len(r.id)
 }
 
-// IdOf returns the ID of the message with the sequence seq, or "" if it has none.
-func (d *Window) IdOf(seq uint64) string {
+// IDOf returns the ID of the message with the sequence seq, or "" if it has none.
+func (d *Window) IDOf(seq uint64) string {
 	for i := range d.order.Len() {
 		if s := d.order.At(i); s.seq == seq {
 			return s.id

@@ -39,7 +39,7 @@ func TestMessageIDsAfterClockWasSetBack(t *testing.T) {
 		}
 		s, st = open()
 		d = Load(st, false, hour+10*second, 0)
-		if id := d.IdOf(4); id != "last" {
+		if id := d.IDOf(4); id != "last" {
 			t.Errorf("restart %d: the last ID is %q", restart, id)
 		}
 		st.AddChange(d.stored, d.state(), false) // in the order of a saved state
@@ -48,7 +48,8 @@ func TestMessageIDsAfterClockWasSetBack(t *testing.T) {
 		before int64
 		ids    int
 	}{{hour, 3}, {hour + 1, 2}, {hour + second + 1, 1}, {hour + 10*second, 1}, {hour + 10*second + 1, 0}} {
-		if d.Forget(step.before, new(store.Meter)); len(d.numbers) != step.ids {
+		d.Forget(step.before, new(store.Meter))
+		if len(d.numbers) != step.ids {
 			t.Errorf("without IDs from before %v: %v, want %d", time.Duration(step.before), d.numbers, step.ids)
 		}
 	}
@@ -69,7 +70,8 @@ func TestManyMessageIDsExpire(t *testing.T) {
 		d.Add(fmt.Sprint(i), uint64(i+1), int64(i), int64(time.Hour), true)
 	}
 	want, frozen := d.state(), d.freeze()
-	if d.Forget(n-1, new(store.Meter)); len(d.numbers) != n-forgottenPerStep || d.SeqOf(fmt.Sprint(n-2)) != 0 || d.SeqOf(fmt.Sprint(n-1)) != n {
+	d.Forget(n-1, new(store.Meter))
+	if len(d.numbers) != n-forgottenPerStep || d.SeqOf(fmt.Sprint(n-2)) != 0 || d.SeqOf(fmt.Sprint(n-1)) != n {
 		t.Errorf("%d IDs; the last two have the messages %d and %d", len(d.numbers), d.SeqOf(fmt.Sprint(n-2)), d.SeqOf(fmt.Sprint(n-1)))
 	}
 	d.Add(fmt.Sprint(n-2), n+1, n, int64(time.Hour), true)

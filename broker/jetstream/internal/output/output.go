@@ -93,6 +93,7 @@ func (o *Buffer) RespondInParts(reply []byte, parts [][]byte) {
 	o.Data = append(o.Data, "\r\n"...)
 }
 
+// SizeOfParts returns the total length of some parts.
 func SizeOfParts(parts [][]byte) (size int) {
 	for _, part := range parts {
 		size += len(part)
@@ -118,6 +119,7 @@ func OpenHeader(header []byte) []byte {
 // JSON appends an answer with a JSON object.
 func (o *Buffer) JSON(reply []byte, v any) { o.JSONWithHeader(reply, nil, v) }
 
+// JSONWithHeader is like JSON, with a header block.
 func (o *Buffer) JSONWithHeader(reply, header []byte, v any) {
 	o.Respond(reply, header, api.Encode(v))
 }

@@ -18,8 +18,10 @@ type listBlock[T any] struct {
 // listBlockLen is the length of a full block.
 const listBlockLen = 256
 
+// Len returns the number of elements.
 func (l *List[T]) Len() int { return int(l.end - l.first) }
 
+// At returns the element with an index.
 func (l *List[T]) At(i int) T {
 	p := l.first + uint(i)
 	return l.blocks[p/listBlockLen].items[p%listBlockLen]
@@ -34,11 +36,13 @@ func (l *List[T]) writable(p uint) *listBlock[T] {
 	return b
 }
 
+// Set replaces the element with an index.
 func (l *List[T]) Set(i int, v T) {
 	p := l.first + uint(i)
 	l.writable(p).items[p%listBlockLen] = v
 }
 
+// Swap exchanges two elements.
 func (l *List[T]) Swap(i, j int) {
 	a, b := l.At(i), l.At(j)
 	l.Set(i, b)
@@ -57,7 +61,8 @@ func (l *List[T]) Push(v T) {
 
 // DropFirst removes the first element. It stays in memory until its block is removed.
 func (l *List[T]) DropFirst() {
-	switch l.first++; l.first {
+	l.first++
+	switch l.first {
 	case l.end:
 		*l = List[T]{}
 	case listBlockLen:

@@ -27,6 +27,7 @@ const (
 	None = math.MaxUint64
 )
 
+// SetOf returns a set with the sequences of a list.
 func SetOf(seqs []uint64) (s Set) {
 	for _, seq := range seqs {
 		s.Add(seq)
@@ -34,8 +35,10 @@ func SetOf(seqs []uint64) (s Set) {
 	return s
 }
 
+// Len returns the number of sequences.
 func (s *Set) Len() int { return s.n }
 
+// Clone returns a copy.
 func (s *Set) Clone() Set {
 	blocks := make([][]seqWord, len(s.blocks))
 	for i, block := range s.blocks {
@@ -56,11 +59,13 @@ func (s *Set) find(seq uint64) (block, i int, found bool) {
 	return block, i, i < len(words) && words[i].start == start
 }
 
+// Has reports whether the set has a sequence.
 func (s *Set) Has(seq uint64) bool {
 	b, i, found := s.find(seq)
 	return found && s.blocks[b][i].bits&(1<<(seq%64)) != 0
 }
 
+// Add adds a sequence, unless the set has it.
 func (s *Set) Add(seq uint64) {
 	if len(s.blocks) == 0 {
 		s.blocks = make([][]seqWord, 1)
@@ -79,6 +84,7 @@ func (s *Set) Add(seq uint64) {
 	}
 }
 
+// Remove removes a sequence, if the set has it.
 func (s *Set) Remove(seq uint64) {
 	b, i, found := s.find(seq)
 	bit := uint64(1) << (seq % 64)
@@ -86,7 +92,8 @@ func (s *Set) Remove(seq uint64) {
 		return
 	}
 	s.n--
-	if s.blocks[b][i].bits &^= bit; s.blocks[b][i].bits == 0 {
+	s.blocks[b][i].bits &^= bit
+	if s.blocks[b][i].bits == 0 {
 		s.blocks[b] = slices.Delete(s.blocks[b], i, i+1)
 	}
 	if len(s.blocks[b]) == 0 && s.n > 0 {

@@ -1,5 +1,7 @@
 package tasks
 
+//vigil:pure
+
 import (
 	"bytes"
 	"math"
@@ -31,7 +33,7 @@ type Queue struct {
 	timer     Timer
 	scheduled bool
 
-	// start is the value of the meter at the call of begin. inputWork sums up the work from there to the call of end.
+	// start is the value of the meter at the call of Begin. inputWork sums up the work from there to the call of End.
 	start     int64
 	inputWork *roundWork
 	// inputs is the number of waiting tasks that have a size. workEach is their mean work in the last step.
@@ -72,10 +74,10 @@ func (q *Queue) HasAdded() bool { return len(q.added) > 0 }
 func (q *Queue) MayContinue(budget store.Budget) bool { return !budget.Spent() && !q.HasAdded() }
 
 // Begin starts an operation that does not wait. No other one may be in progress. The caller does the first part of the
-// work, and then calls end.
+// work, and then calls End.
 func (q *Queue) Begin() { q.running, q.start = true, q.scheduler.meter.Work() }
 
-// End does the first step of the tasks that the caller of begin has added, unless the caller has done the work of a step.
+// End does the first step of the tasks that the caller of Begin has added, unless the caller has done the work of a step.
 func (q *Queue) End() {
 	s := q.scheduler
 	q.running = false

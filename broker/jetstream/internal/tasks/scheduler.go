@@ -28,13 +28,13 @@ type Scheduler struct {
 	queues map[string]*Queue
 	// scheduled is the number of queues in which that field is set.
 	scheduled int
-	// round counts the calls of runTimers.
+	// round counts the calls of RunTimers.
 	round uint64
-	// otherInput is queue.inputWork for all names without a stream. firstSteps is the work of the first steps that did
+	// otherInput is Queue.inputWork for all names without a stream. firstSteps is the work of the first steps that did
 	// not complete their operation.
 	otherInput, firstSteps roundWork
 	waitingBytes           int      // the sum of the sizes of all waiting tasks
-	overfull               []*Queue // these may be above a limit, until relieve does their steps
+	overfull               []*Queue // these may be above a limit, until Relieve does their steps
 	stopped                bool
 }
 
@@ -53,7 +53,7 @@ func (s *Scheduler) Stop() {
 	s.FinishOperations()
 }
 
-// IsStopped reports whether stop was called.
+// IsStopped reports whether Stop was called.
 func (s *Scheduler) IsStopped() bool { return s.stopped }
 
 // HasQueue reports whether a name has a queue: it belongs to a stream, or has operations that are not complete.
@@ -74,7 +74,7 @@ func (s *Scheduler) sortedQueues() []*Queue {
 }
 
 const (
-	// MaxTimerWork limits the work of runTimers, apart from that of its last timer.
+	// MaxTimerWork limits the work of RunTimers, apart from that of its last timer.
 	MaxTimerWork = 2 * store.Millisecond
 	// timerWork is the work for a timer, apart from the work that the meter counts anyway.
 	timerWork = 40
@@ -117,7 +117,7 @@ func (s *Scheduler) RunInTurn(t *Timer) {
 func (s *Scheduler) runTimer(t *Timer) {
 	s.Set(t, math.MaxInt64)           // stopped while it runs
 	at := max(t.Run(), s.clock.Now+1) // if it is due again, the other timers run first
-	s.Set(t, min(at, t.At))           // run may have set an earlier time, for example with wake
+	s.Set(t, min(at, t.At))           // Run may have set an earlier time, for example with SetBy
 }
 
 // roundWork is work that was done in one round.

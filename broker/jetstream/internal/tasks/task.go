@@ -1,5 +1,7 @@
 package tasks
 
+//vigil:pure
+
 import "vigil/broker/jetstream/internal/api"
 
 // Task is a part of an operation.
@@ -7,7 +9,7 @@ type Task struct {
 	// Step does about a millisecond of work, and reports whether the task is done. Tasks that it adds are
 	// completed before its next call.
 	Step func() (done bool)
-	// If stream is not nil and is no longer served, the task ends with a call of fail, which can be nil.
+	// If Stream is not nil and is no longer served, the task ends with a call of Fail, which can be nil.
 	Stream Stream
 	Fail   func(*api.Error)
 	// Record has what a restart needs to complete the task. It is nil if the task changes nothing on disk, or
@@ -65,12 +67,13 @@ const (
 	KindPurge    Kind = 1 // a purge or a roll-up
 	KindLimits   Kind = 2 // the removal of the messages above changed limits
 	KindAck      Kind = 3 // an ack for many messages
-	KindSweep    Kind = 4
+	KindSweep    Kind = 4 // the deletion of the messages that no consumer needs
 	KindBatch    Kind = 5 // a message of a committed atomic batch
-	KindCaptured Kind = 6 // a message from the engine itself, see capture
+	KindCaptured Kind = 6 // a message from the engine itself, such as an advisory
 )
 
-// Record describes a task. The fields that its kind does not need are empty. See docs/stream-format.md.
+// Record describes a task. The fields that its kind does not need are empty. It is stored as
+// JSON, which docs/stream-format.md describes.
 type Record struct {
 	Kind Kind `json:"kind"`
 	// Subject is the subject of a message, or the filter of a purge. Like Consumer, it need not be valid UTF-8.

@@ -4,18 +4,19 @@ package tasks
 
 import "math"
 
-// Timer is a function that the engine calls at a set time. Its owner sets at, run and owner, and passes it to add.
+// Timer is a function that the engine calls at a set time. Set its exported fields, and pass it to Add. After
+// that, only the scheduler may change At.
 type Timer struct {
-	At    int64               // when run must be called, on the monotonic clock
+	At    int64               // when Run must be called, on the monotonic clock
 	index int                 // position in the heap, or -1 if the timer is stopped
 	Run   func() (next int64) // returns the time of its next call
-	// Owner is the name of the stream that run reads or changes, or "". Each call is an operation in its queue.
+	// Owner is the name of the stream that Run reads or changes, or "". Each call is an operation in its queue.
 	Owner string
 	// queued is set while the timer is due, and waits in that queue.
 	queued bool
 }
 
-// Add starts a new timer. t.at must be set.
+// Add starts a new timer. t.At must be set.
 func (s *Scheduler) Add(t *Timer) {
 	t.index = -1
 	s.Set(t, t.At)
