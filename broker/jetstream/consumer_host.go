@@ -7,24 +7,24 @@ import (
 	"vigil/broker/jetstream/internal/tasks"
 )
 
-// consumerHostOf implements [consumer.Host] for the consumers of one stream.
-type consumerHostOf struct{ stream *stream }
+// consumerHost implements [consumer.Host] for the consumers of one stream.
+type consumerHost struct{ stream *stream }
 
-// newConsumerEnv returns what the stream's consumers need. serveStream adds the queue.
+// newConsumerEnv returns the environment for the consumers of the stream. serveStream adds the queue.
 func (s *stream) newConsumerEnv() consumer.Env {
 	return consumer.Env{Account: s.accountName, StreamConfig: &s.config, Messages: s.stored, Clock: &s.clock, Meter: s.meter, Out: &s.out,
-		Buffers: &s.engine.consumerBuffers, Host: consumerHostOf{s}}
+		Buffers: &s.engine.consumerBuffers, Host: consumerHost{s}}
 }
 
-func (h consumerHostOf) Subscriber(subject []byte, needsAck bool) uint64 {
+func (h consumerHost) Subscriber(subject []byte, needsAck bool) uint64 {
 	return h.stream.findSubscriber(subject, needsAck)
 }
 
-func (h consumerHostOf) Listener(subject []byte, queue string, needsAck bool) uint64 {
+func (h consumerHost) Listener(subject []byte, queue string, needsAck bool) uint64 {
 	return h.stream.findListener(subject, queue, needsAck)
 }
 
-func (h consumerHostOf) StorerOf(target []byte) func(subject, header, payload []byte) {
+func (h consumerHost) StorerOf(target []byte) func(subject, header, payload []byte) {
 	e := h.stream.engine
 	streams := e.streamsOf(target)
 	if len(streams) == 0 {
@@ -35,12 +35,12 @@ func (h consumerHostOf) StorerOf(target []byte) func(subject, header, payload []
 	}
 }
 
-func (h consumerHostOf) SubjectChanges() uint64 { return h.stream.engine.subs.changes }
+func (h consumerHost) SubjectChanges() uint64 { return h.stream.engine.subs.changes }
 
-func (h consumerHostOf) Advise(subject, kind string, fields map[string]any) {
+func (h consumerHost) Advise(subject, kind string, fields map[string]any) {
 	h.stream.engine.advise(subject, kind, fields)
 }
 
-func (h consumerHostOf) Then(name string, record *tasks.Record, step func(*consumer.State) (done bool)) {
+func (h consumerHost) Then(name string, record *tasks.Record, step func(*consumer.State) (done bool)) {
 	h.stream.queue.Then(h.stream.consumerTask(name, record, step))
 }

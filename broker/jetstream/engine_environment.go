@@ -66,7 +66,7 @@ func isNoResponders(op *wire.Op) bool {
 	return op.HeaderLen > 0 && strings.HasPrefix(string(op.Header()), "NATS/1.0 503")
 }
 
-// dropWarner returns a function for output.dropped. It logs at most one warning in 10 s.
+// dropWarner returns a function for out.Dropped. It logs at most one warning in 10 s.
 func (e *environment) dropWarner() func(target []byte, cause string) {
 	var count int
 	next := e.clock.Now

@@ -27,8 +27,7 @@ type sourcePosition struct {
 	searchNext, searchEnd uint64
 }
 
-// positionName returns the name under which a position is stored. No real
-// consumer can have this name.
+// positionName returns the name under which a position is stored. No real consumer can have this name.
 func positionName(key api.SourceKey) string { return "*from " + api.ShortHash(key.String()) }
 
 // load reads the stored position of a source or mirror.
