@@ -4,48 +4,24 @@ package jetstream
 
 import (
 	"bytes"
-	"encoding/json"
 	"regexp"
-	"slices"
-	"strconv"
 	"strings"
-	"time"
 
-	"vigil/broker/internal/service"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/output"
+	"vigil/broker/jetstream/internal/tasks"
 	"vigil/internal/wire"
 )
-
-// apiRequest is a request to the JetStream API.
-type apiRequest struct {
-	names   []string // tokens of the subject after the verb, for example the names of a stream and a consumer
-	kind    string   // see newHead
-	reply   []byte
-	header  []byte
-	payload []byte
-	// answerHeader is the header block of the answer. A handler can set it.
-	answerHeader []byte
-}
-
-// responseHead has the first fields of all answers.
-type responseHead struct {
-	Type  string    `json:"type"`
-	Error *apiError `json:"error,omitempty"`
-}
-
-// newHead returns the first fields for an answer of a kind, such as "stream_create".
-func newHead(kind string) responseHead {
-	return responseHead{Type: "io.nats.jetstream.api.v1." + kind + "_response"}
-}
 
 // apiHandler is the function for a request to the API. For example,
 // $JS.API.CONSUMER.INFO.ORDERS.billing requests information about a consumer. Its verb is
 // "CONSUMER.INFO.". minNames is the minimum number of tokens after the verb, here 2 for the stream
-// and the consumer. kind is a part of the answer's type, see newHead.
+// and the consumer. kind is a part of the answer's type.
 type apiHandler struct {
 	verb     string
 	minNames int
 	kind     string
-	do       func(*engine, *apiRequest) (any, *apiError)
+	do       func(*engine, *api.Request) (any, *api.Error)
 }
 
 var apiHandlers = append([]apiHandler{
@@ -70,28 +46,17 @@ var apiHandlers = append([]apiHandler{
 	{"CONSUMER.PEER.EVACUATE.", 2, "consumer_evacuate_peer", needsCluster},
 }, consumerHandlers...)
 
-const apiPrefix = "$JS.API."
-
 // A handler returns answersLater in place of an answer if a task will send the answer, see
 // answerAfter. No answer is equal to this pointer.
 var answersLater any = new(byte)
 
-// hasLevel reports whether the API has the level that a client requires.
-func hasLevel(text string) bool {
-	level, err := strconv.Atoi(text)
-	return err == nil && level <= service.APILevel
-}
-
-// domainPrefix returns the prefix that replaces apiPrefix if a client names the domain, such as
-// "$JS.hub.API.".
-func (e *engine) domainPrefix() string { return "$JS." + e.domain + ".API." }
-
 // handleRequest handles a request to the API.
 func (e *engine) handleRequest(op *wire.Op) {
-	subject, ok := strings.CutPrefix(string(op.Subject), apiPrefix)
+	subject, ok := strings.CutPrefix(string(op.Subject), api.Prefix)
 	if !ok {
 		var inDomain bool
-		if subject, inDomain = strings.CutPrefix(subject, e.domainPrefix()); !inDomain {
+		subject, inDomain = strings.CutPrefix(subject, e.domainPrefix())
+		if !inDomain {
 			return // a consumer has delivered a stored message to the API
 		}
 	}
@@ -103,15 +68,15 @@ func (e *engine) handleRequest(op *wire.Op) {
 		}
 		return
 	}
-	r := &apiRequest{reply: op.Reply, header: op.Header(), payload: op.Payload()}
+	r := &api.Request{Reply: op.Reply, Header: op.Header(), Payload: op.Payload()}
 	// These two requests are answered with messages, not with a JSON object.
-	for _, api := range []struct {
+	for _, h := range []struct {
 		verb string
-		do   func(*engine, *apiRequest)
+		do   func(*engine, *api.Request)
 	}{{"CONSUMER.MSG.NEXT.", (*engine).pullNext}, {"DIRECT.GET.", (*engine).directGet}} {
-		if rest, ok := strings.CutPrefix(subject, api.verb); ok {
-			r.names = strings.Split(rest, ".")
-			e.serve(r, api.do)
+		if rest, ok := strings.CutPrefix(subject, h.verb); ok {
+			r.Names = strings.Split(rest, ".")
+			e.serve(r, h.do)
 			return
 		}
 	}
@@ -119,65 +84,67 @@ func (e *engine) handleRequest(op *wire.Op) {
 		return // the client expects no answer
 	}
 	e.requests++
-	if text, ok := wire.FindHeader(op.Header(), "Nats-Required-Api-Level"); ok && !hasLevel(string(text)) {
-		e.refuse(op, apiErrorf(412, 10185, "JetStream minimum api level required"))
+	if text, ok := wire.FindHeader(op.Header(), "Nats-Required-Api-Level"); ok && !api.HasLevel(string(text)) {
+		e.refuse(op, api.Errorf(412, 10185, "JetStream minimum h level required"))
 		return
 	}
-	for _, api := range apiHandlers {
-		rest, ok := strings.CutPrefix(subject, api.verb)
-		if !ok || api.minNames == 0 && rest != "" { // STREAM.NAMES, for example, is a complete subject
+	for _, h := range apiHandlers {
+		rest, ok := strings.CutPrefix(subject, h.verb)
+		if !ok || h.minNames == 0 && rest != "" { // STREAM.NAMES, for example, is a complete subject
 			continue
 		}
 		if rest != "" {
-			r.names = strings.Split(rest, ".")
+			r.Names = strings.Split(rest, ".")
 		}
 		// A subject with too many tokens must be refused, or a client could append a token to avoid
 		// a permission that denies the request. Only CONSUMER.CREATE can have more than minNames.
-		tooManyNames := len(r.names) > api.minNames && api.verb != "CONSUMER.CREATE."
-		if len(r.names) < api.minNames || tooManyNames {
+		tooManyNames := len(r.Names) > h.minNames && h.verb != "CONSUMER.CREATE."
+		if len(r.Names) < h.minNames || tooManyNames {
 			break
 		}
-		r.kind = api.kind
-		e.serve(r, api.handle)
+		r.Kind = h.kind
+		e.serve(r, h.handle)
 		return
 	}
 	switch {
 	case clusterRequests.MatchString(subject):
-		e.refuse(op, errNoCluster)
+		e.refuse(op, api.ErrNoCluster)
 	case strings.HasPrefix(subject, purgeVerb):
-		e.refuse(op, apiErrorf(400, errBadRequest.ErrCode, "%s is only for the system account", subject))
+		e.refuse(op, api.Errorf(400, api.ErrBadRequest.ErrCode, "%s is only for the system account", subject))
 	default:
-		e.refuse(op, apiErrorf(400, errBadRequest.ErrCode, "%s is not supported", subject))
+		e.refuse(op, api.Errorf(400, api.ErrBadRequest.ErrCode, "%s is not supported", subject))
 	}
 }
 
 // serve calls the handler of a request, now or in its turn.
-func (e *engine) serve(r *apiRequest, handle func(*engine, *apiRequest)) {
+func (e *engine) serve(r *api.Request, handle func(*engine, *api.Request)) {
 	name := ""
-	if len(r.names) > 0 {
-		name = r.names[0]
+	if len(r.Names) > 0 {
+		name = r.Names[0]
 	}
-	q := e.queueOf(name)
-	if q.isOpen() {
-		q.begin()
+	q := e.scheduler.QueueOf(name)
+	if q.IsOpen() {
+		q.Begin()
 		handle(e, r)
-		q.end()
+		q.End()
 		return
 	}
-	r.detach()
-	q.wait(task{size: taskOverhead + len(r.reply) + len(r.header) + len(r.payload), step: once(func() { handle(e, r) })})
+	r.Detach()
+	q.Wait(tasks.Task{Size: tasks.Overhead + len(r.Reply) + len(r.Header) + len(r.Payload), Step: tasks.Once(func() { handle(e, r) })})
 }
 
 // answerAfter is for the handler of a request, which must return its result. After the tasks that the handler has added, it
 // calls step until that returns true, and then answer. step must add no tasks.
-func (s *stream) answerAfter(r *apiRequest, step func() (done bool), answer func() (any, *apiError)) (any, *apiError) {
+func (s *stream) answerAfter(r *api.Request, step func() (done bool), answer func() (any, *api.Error)) (any, *api.Error) {
 	e := s.engine
-	if !s.queue.hasAdded() && e.firstStep(step) {
+	doneAtOnce := !s.queue.HasAdded() && s.scheduler.FirstStep(step)
+	if doneAtOnce {
 		return answer()
 	}
-	r.detach()
-	s.queue.then(task{stream: s, fail: func(err *apiError) { e.answer(r, nil, err) }, step: func() bool {
-		if !step() {
+	r.Detach()
+	s.queue.Then(tasks.Task{Stream: s, Fail: func(err *api.Error) { e.answer(r, nil, err) }, Step: func() bool {
+		complete := step()
+		if !complete {
 			return false
 		}
 		result, err := answer()
@@ -188,27 +155,22 @@ func (s *stream) answerAfter(r *apiRequest, step func() (done bool), answer func
 }
 
 // answerLast is like answerAfter, without further steps.
-func (s *stream) answerLast(r *apiRequest, answer func() any) (any, *apiError) {
-	return s.answerAfter(r, func() bool { return true }, func() (any, *apiError) { return answer(), nil })
-}
-
-// detach copies a request out of the read buffer.
-func (r *apiRequest) detach() {
-	r.reply, r.header, r.payload = bytes.Clone(r.reply), bytes.Clone(r.header), bytes.Clone(r.payload)
+func (s *stream) answerLast(r *api.Request, answer func() any) (any, *api.Error) {
+	return s.answerAfter(r, func() bool { return true }, func() (any, *api.Error) { return answer(), nil })
 }
 
 // handle calls the handler, and sends its answer.
-func (api apiHandler) handle(e *engine, r *apiRequest) {
+func (h apiHandler) handle(e *engine, r *api.Request) {
 	var answer any
-	err := errUnavailable
-	if e.suspended == nil && !e.namesUnreadable(r) { // suspended is set until a failed store is open again
-		answer, err = api.do(e, r)
+	err := api.ErrUnavailable
+	if !e.suspended.isActive() && !e.namesUnreadable(r) {
+		answer, err = h.do(e, r)
 	}
 	e.answer(r, answer, err)
 }
 
 // needsCluster is the handler for requests about the replicas of a stream or consumer.
-func needsCluster(*engine, *apiRequest) (any, *apiError) { return nil, errNoCluster }
+func needsCluster(*engine, *api.Request) (any, *api.Error) { return nil, api.ErrNoCluster }
 
 // publishThroughDomain stores a message for a key-value or object bucket that a client has sent
 // with the prefix of the domain. For example, the subject $JS.hub.API.$KV.B.key means $KV.B.key.
@@ -217,201 +179,80 @@ func (e *engine) publishThroughDomain(subj string, op *wire.Op) {
 	message.Subject = []byte(subj)
 	if streams := e.streamsOf(message.Subject); len(streams) > 0 {
 		message.SID = []byte(streams[0].sidOf(message.Subject))
-		e.publish(streams[0], &message)
+		streams[0].publish(&message)
 	} else if len(op.Reply) > 0 {
 		e.noResponders(op.Reply)
 	}
 }
 
 // answer sends the result of a handler.
-func (e *engine) answer(r *apiRequest, answer any, err *apiError) {
-	if text, inParts := answer.(encodedJSON); inParts && sizeOfParts(text) > maxMessage {
+func (e *engine) answer(r *api.Request, answer any, err *api.Error) {
+	if text, inParts := answer.(api.EncodedJSON); inParts && output.SizeOfParts(text) > output.MaxMessage {
 		err = errAnswerTooLarge
 	}
 	if answer != answersLater && e.namesUnreadable(r) {
-		err = errUnreadable
+		err = api.ErrUnreadable
 	}
 	if err != nil {
 		e.errors++
-		h := newHead(r.kind)
+		h := api.NewHead(r.Kind)
 		h.Error = err
 		answer = h
 	}
-	switch text, inParts := answer.(encodedJSON); {
-	case len(text) > longAnswerParts && !e.subscribesTo(r.reply):
-		e.longAnswers = append(e.longAnswers, longAnswer{e.account.Name, bytes.Clone(r.reply), text})
+	switch text, inParts := answer.(api.EncodedJSON); {
+	case len(text) > longAnswerParts && !e.subscribesTo(r.Reply):
+		e.longAnswers = append(e.longAnswers, longAnswer{e.accountName, bytes.Clone(r.Reply), text})
 	case inParts:
-		e.out.respondInParts(r.reply, text)
+		e.out.RespondInParts(r.Reply, text)
 	case answer != answersLater:
-		before := len(e.out.b)
-		e.out.jsonWithHeader(r.reply, r.answerHeader, answer)
-		e.meter.Add((len(e.out.b) - before) / jsonBytesPerWork)
+		before := len(e.out.Data)
+		e.out.JSONWithHeader(r.Reply, r.AnswerHeader, answer)
+		e.meter.Add((len(e.out.Data) - before) / jsonBytesPerWork)
 	}
 }
 
 // jsonBytesPerWork is the length of the JSON that is encoded for one unit of work.
 const jsonBytesPerWork = 32
 
-// encodedJSON is a long answer in parts, which is sent as it is. Package json would read all of it
-// again.
-type encodedJSON [][]byte
-
-// Refuse implements [service.Refuser]. For an API request from an account without JetStream, it
-// returns an answer with an error. It also answers the system account's requests to purge an account.
-// For all other subjects and accounts, it returns nil.
-func (s *streamService) Refuse(account string, subject []byte) []byte {
-	if !bytes.HasPrefix(subject, []byte(apiPrefix)) || s.accounts.Load().has(account) {
-		return nil
-	}
-	if name, ok := strings.CutPrefix(string(subject), apiPrefix+purgeVerb); ok && account == s.access.SystemAccount() {
-		return s.startPurge(name)
-	}
-	for _, api := range apiHandlers {
-		if strings.HasPrefix(string(subject[len(apiPrefix):]), api.verb) {
-			h := newHead(api.kind)
-			h.Error = errNotEnabled
-			text, _ := json.Marshal(h) // can always be encoded
-			return text
-		}
-	}
-	return nil
-}
-
 // clusterRequests matches the requests about a whole cluster.
 var clusterRequests = regexp.MustCompile(`^(META|SERVER|ACCOUNT\.STREAM)\.`)
 
 // refuse sends an error as the answer to a request. It is for requests that have no handler.
-func (e *engine) refuse(op *wire.Op, err *apiError) {
+func (e *engine) refuse(op *wire.Op, err *api.Error) {
 	e.errors++
-	h := newHead("system")
+	h := api.NewHead("system")
 	h.Error = err
-	e.out.json(op.Reply, h)
-}
-
-// parse decodes the payload into v. It does nothing if the payload is empty. An unknown field is an
-// error: it may be a feature that Vigil does not support, and the client must know that.
-func (r *apiRequest) parse(v any) *apiError {
-	if len(bytes.TrimSpace(r.payload)) == 0 {
-		return nil
-	}
-	d := json.NewDecoder(bytes.NewReader(r.payload))
-	d.DisallowUnknownFields()
-	if err := d.Decode(v); err != nil {
-		return errJSON(err)
-	}
-	return nil
-}
-
-// page has the fields of an answer that contains only a part of a list.
-type page struct {
-	Total  int `json:"total"`
-	Offset int `json:"offset"`
-	Limit  int `json:"limit"`
-}
-
-const (
-	// The maximum number of elements in one answer, as in nats-server.
-	namesLimit = 1024
-	listLimit  = 256
-)
-
-// pageOf returns the part of a list that starts at offset, with at most limit elements.
-func pageOf[T any](list []T, offset, limit int) ([]T, page) {
-	offset = min(max(offset, 0), len(list))
-	p := page{Total: len(list), Offset: offset, Limit: limit}
-	return list[offset:min(offset+limit, len(list))], p
-}
-
-type accountInfo struct {
-	responseHead
-	tierInfo
-	Domain string              `json:"domain,omitempty"`
-	API    apiStats            `json:"api"`
-	Tiers  map[string]tierInfo `json:"tiers,omitempty"`
-}
-
-type accountLimits struct {
-	MaxMemory        int64 `json:"max_memory"`
-	MaxStorage       int64 `json:"max_storage"`
-	MaxStreams       int   `json:"max_streams"`
-	MaxConsumers     int   `json:"max_consumers"`
-	MaxAckPending    int   `json:"max_ack_pending"`
-	MemoryMaxBytes   int64 `json:"memory_max_stream_bytes"`
-	StorageMaxBytes  int64 `json:"storage_max_stream_bytes"`
-	MaxBytesRequired bool  `json:"max_bytes_required"`
-}
-
-type apiStats struct {
-	Level  int    `json:"level"`
-	Total  uint64 `json:"total"`
-	Errors uint64 `json:"errors"`
-}
-
-// orUnlimited converts a limit to the form of the API, in which -1 means no limit.
-func orUnlimited[T int | int64](limit T) T {
-	if limit <= 0 {
-		return -1
-	}
-	return limit
-}
-
-// limits returns the account's limits in the form of the API.
-func (a *Account) limits() accountLimits {
-	return accountLimits{limitOr(a.MaxMemory, -1), limitOr(a.MaxDisk, -1), orUnlimited(a.MaxStreams), orUnlimited(a.MaxConsumers),
-		orUnlimited(a.MaxAckPending), orUnlimited(a.MaxStreamMemory), orUnlimited(a.MaxStreamDisk), a.MaxBytesRequired}
-}
-
-func (e *engine) accountInfo(*apiRequest) (any, *apiError) {
-	return e.account.withTier(e.info()), nil
-}
-
-// info returns how much the streams of the account use, and their limits.
-func (e *engine) info() accountInfo {
-	info := accountInfo{responseHead: newHead("account_info"), tierInfo: tierInfo{Limits: e.account.limits()},
-		Domain: e.domain, API: apiStats{Level: service.APILevel, Total: e.requests, Errors: e.errors}}
-	e.meter.Add(len(e.streams))
-	for _, s := range e.streams {
-		bytes := s.stored.State().Bytes
-		reserved := uint64(max(s.config.MaxBytes, 0))
-		if s.config.Storage == storageMemory {
-			info.Memory += bytes
-			info.ReservedMemory += reserved
-		} else {
-			info.Storage += bytes
-			info.ReservedStorage += reserved
-		}
-		info.Streams++
-		info.Consumers += len(s.consumers.byName)
-	}
-	return info
+	e.out.JSON(op.Reply, h)
 }
 
 // stream returns the stream that the request's subject names.
-func (e *engine) stream(r *apiRequest) (*stream, *apiError) {
-	if s := e.streams[r.names[0]]; s != nil {
+func (e *engine) stream(r *api.Request) (*stream, *api.Error) {
+	if s := e.streams[r.Names[0]]; s != nil {
 		return s, nil
 	}
-	return nil, errNoStream
+	return nil, api.ErrNoStream
 }
 
-// sorted returns the values of a map, sorted by key.
-func sorted[T any](m map[string]T) []T {
-	names := make([]string, 0, len(m))
-	for name := range m {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	list := make([]T, len(names))
-	for i, name := range names {
-		list[i] = m[name]
-	}
-	return list
+var errAnswerTooLarge = api.Errorf(400, api.ErrBadRequest.ErrCode, "the answer is too large, maximum allowed is %d bytes", output.MaxMessage)
+
+// A user of the system account can delete all streams of an account, with a request to purgeVerb and
+// the account's name. The system account has no engine, so the service answers.
+const purgeVerb = "ACCOUNT.PURGE."
+
+// namesUnreadable reports whether a request is about an unreadable stream.
+func (e *engine) namesUnreadable(r *api.Request) bool {
+	return len(r.Names) > 0 && e.isUnreadable(r.Names[0])
 }
 
-// unixTime converts nanoseconds since 1970 to a time. 0 is the zero time.
-func unixTime(ns int64) time.Time {
-	if ns == 0 {
-		return time.Time{}
-	}
-	return time.Unix(0, ns).UTC()
+// subscribesTo reports whether the engine may have a subscription for a reply subject. It would then receive an answer
+// from answerLoop, and store it although the client may not publish to that subject.
+func (e *engine) subscribesTo(reply []byte) bool {
+	return e.suspended.isActive() || bytes.HasPrefix(reply, []byte("$JS.")) || len(e.streamsOf(reply)) > 0
 }
+
+const (
+	// An answer with more than longAnswerParts parts is long: about 256 KiB.
+	longAnswerParts = 10
+	// maxLongAnswers limits the answers that wait for answerLoop. With more, commitLoop waits.
+	maxLongAnswers = 4
+)

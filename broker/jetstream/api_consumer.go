@@ -3,9 +3,13 @@ package jetstream
 //vigil:pure
 
 import (
+	"encoding/json"
+	"errors"
+	"slices"
 	"time"
 
 	"vigil/broker/internal/service"
+	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/wire"
 )
 
@@ -21,149 +25,102 @@ var consumerHandlers = []apiHandler{
 	{"CONSUMER.LIST.", 1, "consumer_list", (*engine).consumerList},
 }
 
-type (
-	consumerInfo = service.ConsumerInfo
-	sequenceInfo = service.SequenceInfo
-)
-
-type consumerResponse struct {
-	responseHead
-	consumerInfo
-}
-
 // info returns the consumer's configuration and state for the API.
-func (c *streamConsumer) info() consumerInfo {
+func (c *streamConsumer) info() service.ConsumerInfo {
 	info := c.infoWithoutConfig()
-	info.Config = new(c.config.withLevels())
+	info.Config = new(c.Config.WithLevels())
 	return info
 }
 
-func (c *streamConsumer) infoWithoutConfig() consumerInfo {
-	e := c.stream.engine
-	env := e.newEnv(c.stream)
-	c.pull.removeUnsubscribed(env)
-	floor, pause := c.ackFloor(), c.config.pauseRemaining(e.wallTime(e.now))
-	return consumerInfo{
-		Stream: c.stream.config.Name, Name: c.name, Created: c.created,
-		Delivered:  sequenceInfo{Consumer: c.delivered.consumer, Stream: c.delivered.stream, Last: timeOrNil(e.wallTime(c.deliveredAt))},
-		AckFloor:   sequenceInfo{Consumer: floor.consumer, Stream: floor.stream, Last: timeOrNil(e.wallTime(c.ackedAt))},
-		AckPending: c.unacked.len(), Redelivered: c.redelivered(), WaitingPulls: len(c.pull.requests), Pending: c.pending,
-		PushBound: c.config.DeliverSubject != "" && c.push.hasSubscriber(env, &c.consumer), Now: unixTime(e.wallTime(e.now)), Cluster: e.cluster(),
-		Paused: pause > 0, PauseRemaining: pause, PriorityGroups: c.priorityGroupsInfo(),
-	}
-}
-
-func timeOrNil(ns int64) *time.Time {
-	if ns == 0 {
-		return nil
-	}
-	return new(unixTime(ns))
+func (c *streamConsumer) infoWithoutConfig() service.ConsumerInfo {
+	info := c.Describe()
+	info.Created, info.Cluster = c.created, c.stream.engine.cluster()
+	return info
 }
 
 // consumer returns the consumer that the request's subject names.
-func (e *engine) consumer(r *apiRequest) (*streamConsumer, *apiError) {
+func (e *engine) consumer(r *api.Request) (*streamConsumer, *api.Error) {
 	s, err := e.stream(r)
 	if err != nil {
 		return nil, err
 	}
-	if c := s.consumers.byName[r.names[1]]; c != nil && len(r.names) == 2 {
+	if c := s.consumers.byName[r.Names[1]]; c != nil && len(r.Names) == 2 {
 		return c, nil
 	}
-	return nil, errNoConsumer
+	return nil, api.ErrNoConsumer
 }
 
 // consumerOfEmptyRequest is like consumer, for a request that must have no payload other than {}.
-func (e *engine) consumerOfEmptyRequest(r *apiRequest) (*streamConsumer, *apiError) {
-	if r.parse(&struct{}{}) != nil {
-		return nil, apiErrorf(400, 10038, "expected an empty request payload")
+func (e *engine) consumerOfEmptyRequest(r *api.Request) (*streamConsumer, *api.Error) {
+	if r.Parse(&struct{}{}) != nil {
+		return nil, api.Errorf(400, 10038, "expected an empty request payload")
 	}
 	return e.consumer(r)
 }
 
-func (e *engine) consumerInfo(r *apiRequest) (any, *apiError) {
+func (e *engine) consumerInfo(r *api.Request) (any, *api.Error) {
 	c, err := e.consumerOfEmptyRequest(r)
 	if err != nil {
 		return nil, err
 	}
-	return consumerResponse{newHead("consumer_info"), c.info()}, nil
+	return api.ConsumerResponse{Head: api.NewHead("consumer_info"), ConsumerInfo: c.info()}, nil
 }
 
-func (e *engine) consumerDelete(r *apiRequest) (any, *apiError) {
+func (e *engine) consumerDelete(r *api.Request) (any, *api.Error) {
 	c, err := e.consumerOfEmptyRequest(r)
 	if err != nil {
 		return nil, err
 	}
-	e.removeConsumer(c, consumerDeleted)
-	return c.stream.answerLast(r, func() any { return success{newHead("consumer_delete"), true} })
+	c.remove()
+	return c.stream.answerLast(r, func() any { return api.Success{Head: api.NewHead("consumer_delete"), Success: true} })
 }
 
-const consumerDeleted = "409 Consumer Deleted"
-
-// removeConsumer removes a consumer, and the messages that were kept only for it. It ends its pull requests with a status.
-func (e *engine) removeConsumer(c *streamConsumer, status string) {
-	needed := c.neededMessages()
-	e.closeConsumer(c, status)
-	c.stream.consumers.remove(c)
-	if c.stored != nil {
-		c.stream.stored.RemoveConsumer(c.name)
-	}
-	c.stream.deleteUnneeded(needed)
-	e.adviseConsumer(c, "DELETED", "delete")
-}
-
-// closeConsumer ends a consumer's pull requests with a status, and stops its timer and its subscriptions.
-func (e *engine) closeConsumer(c *streamConsumer, status string) {
-	c.pull.endRequests(e.newEnv(c.stream), status)
-	e.timers.remove(&c.timer)
-	e.unsubscribeAcks(c)
-}
-
-func (e *engine) consumerNames(r *apiRequest) (any, *apiError) {
+func (e *engine) consumerNames(r *api.Request) (any, *api.Error) {
 	list, offset, err := e.listConsumers(r)
 	if err != nil {
 		return nil, err
 	}
-	part, p := pageOf(list, offset, namesLimit)
+	part, p := api.PageOf(list, offset, api.NamesLimit)
 	names := make([]string, len(part))
 	for i, c := range part {
-		names[i] = c.name
+		names[i] = c.Name
 	}
 	return struct {
-		responseHead
-		page
+		api.Head
+		api.Page
 		Consumers []string `json:"consumers"`
-	}{newHead("consumer_names"), p, names}, nil
+	}{api.NewHead("consumer_names"), p, names}, nil
 }
 
-func (e *engine) consumerList(r *apiRequest) (any, *apiError) {
+func (e *engine) consumerList(r *api.Request) (any, *api.Error) {
 	list, offset, err := e.listConsumers(r)
 	if err != nil {
 		return nil, err
 	}
-	part, p := pageOf(list, offset, listLimit)
-	infos := make([]consumerInfo, 0, len(part))
+	part, p := api.PageOf(list, offset, api.ListLimit)
+	infos := make([]service.ConsumerInfo, 0, len(part))
 	describe := func() bool { // slow only if the consumers have thousands of pull requests
 		for budget := e.meter.Step(); len(part) > 0 && !budget.Spent(); part = part[1:] {
 			infos = append(infos, part[0].info())
 		}
 		return len(part) == 0
 	}
-	return e.streams[r.names[0]].answerAfter(r, describe, func() (any, *apiError) {
+	return e.streams[r.Names[0]].answerAfter(r, describe, func() (any, *api.Error) {
 		return struct {
-			responseHead
-			page
-			Consumers []consumerInfo `json:"consumers"`
-		}{newHead("consumer_list"), p, infos}, nil
+			api.Head
+			api.Page
+			Consumers []service.ConsumerInfo `json:"consumers"`
+		}{api.NewHead("consumer_list"), p, infos}, nil
 	})
 }
 
 // listConsumers returns all consumers for a list request, sorted by name, and the offset at which
 // the answer must start.
-func (e *engine) listConsumers(r *apiRequest) (list []*streamConsumer, offset int, err *apiError) {
+func (e *engine) listConsumers(r *api.Request) (list []*streamConsumer, offset int, err *api.Error) {
 	var request struct {
 		Offset int `json:"offset"`
 	}
-	if err := r.parse(&request); err != nil {
+	if err := r.Parse(&request); err != nil {
 		return nil, 0, err
 	}
 	s, err := e.stream(r)
@@ -174,25 +131,108 @@ func (e *engine) listConsumers(r *apiRequest) (list []*streamConsumer, offset in
 }
 
 // pullNext handles a pull request.
-func (e *engine) pullNext(r *apiRequest) {
-	if len(r.reply) == 0 {
+func (e *engine) pullNext(r *api.Request) {
+	if len(r.Reply) == 0 {
 		return
 	}
-	s := e.streams[r.names[0]]
+	s := e.streams[r.Names[0]]
 	if s == nil {
-		s = e.suspended[r.names[0]] // the request waits until resume
+		s = e.suspended.stream(r.Names[0]) // the request waits until resume
 	}
-	if s != nil && len(r.names) == 2 && s.consumers.byName[r.names[1]] != nil {
-		c := s.consumers.byName[r.names[1]]
-		if level, ok := wire.FindHeader(r.header, headerAPILevel); ok && !hasLevel(string(level)) {
-			e.out.status(r.reply, "412 Required Api Level", "")
+	if s != nil && len(r.Names) == 2 && s.consumers.byName[r.Names[1]] != nil {
+		c := s.consumers.byName[r.Names[1]]
+		if level, ok := wire.FindHeader(r.Header, headerAPILevel); ok && !api.HasLevel(string(level)) {
+			e.out.Status(r.Reply, "412 Required Api Level", "")
 			return
 		}
-		c.handlePullRequest(e.newEnv(s), r.reply, r.payload)
-		if e.suspended[r.names[0]] != s { // the timers of suspended consumers must stay stopped
-			e.wake(c)
+		c.HandlePullRequest(r.Reply, r.Payload)
+		if e.suspended.stream(r.Names[0]) != s { // the timers of suspended consumers must stay stopped
+			c.wake()
 		}
 		return
 	}
-	e.noResponders(r.reply)
+	e.noResponders(r.Reply)
+}
+
+// consumerPause pauses a consumer until a time. Without a time, or with one in the past, the
+// consumer continues.
+func (e *engine) consumerPause(r *api.Request) (any, *api.Error) {
+	var request struct {
+		PauseUntil time.Time `json:"pause_until"`
+	}
+	if err := r.Parse(&request); err != nil {
+		return nil, err
+	}
+	until, err := api.InUTC(request.PauseUntil)
+	if err != nil {
+		return nil, err
+	}
+	c, err := e.consumer(r)
+	if err != nil {
+		return nil, err
+	}
+	if !until.Equal(c.Config.PauseUntil) {
+		c.Pause(until)
+		c.SaveConfig(c.encodeConfig())
+		c.wake()
+	}
+	remaining := c.Config.PauseRemaining(e.clock.Wall())
+	return struct {
+		api.Head
+		Paused     bool          `json:"paused"`
+		PauseUntil time.Time     `json:"pause_until"`
+		Remaining  time.Duration `json:"pause_remaining,omitempty"`
+	}{api.NewHead(r.Kind), remaining > 0, until, remaining}, nil
+}
+
+// consumerUnpin ends the pin, so that the next message selects a client again.
+func (e *engine) consumerUnpin(r *api.Request) (any, *api.Error) {
+	var request struct {
+		Group string `json:"group"`
+	}
+	switch err := json.Unmarshal(r.Payload, &request); {
+	case err != nil:
+		return nil, api.ErrJSON(err)
+	case request.Group == "":
+		return nil, api.ErrJSON(errors.New("consumer group not specified"))
+	case !api.ValidGroupName.MatchString(request.Group):
+		return nil, api.ErrGroupName
+	}
+	c, err := e.consumer(r)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.Contains(c.Config.PriorityGroups, request.Group) {
+		return nil, api.Errorf(400, 10160, "Provided priority group does not exist for this consumer")
+	}
+	c.Unpin(request.Group)
+	c.wake()
+	return api.NewHead(r.Kind), nil
+}
+
+// consumerReset makes a consumer start again: at a sequence, or after its ack floor.
+func (e *engine) consumerReset(r *api.Request) (any, *api.Error) {
+	c, err := e.consumer(r)
+	if err != nil {
+		return nil, err // nats-server does not answer
+	}
+	var request struct {
+		Seq uint64 `json:"seq"`
+	}
+	if err := r.Parse(&request); err != nil {
+		return nil, err
+	}
+	if err := c.CheckReset(request.Seq); err != nil {
+		return nil, err
+	}
+	seq := c.resetTo(request.Seq)
+	if _, ok := wire.FindHeader(r.Header, headerOriginID); ok {
+		r.AnswerHeader = c.stream.identityHeader()
+	}
+	return c.stream.answerLast(r, func() any {
+		return struct {
+			api.ConsumerResponse
+			ResetSeq uint64 `json:"reset_seq"`
+		}{api.ConsumerResponse{Head: api.NewHead(r.Kind), ConsumerInfo: c.info()}, seq}
+	})
 }

@@ -3,65 +3,21 @@ package jetstream
 //vigil:pure
 
 import (
-	"cmp"
-	"fmt"
-	"slices"
-	"strings"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/tasks"
 )
 
-// consumerRequest is a request to create or update a consumer.
-type consumerRequest struct {
-	Stream string         `json:"stream_name"`
-	Config consumerConfig `json:"config"`
-	// Action is "update" if the consumer must exist, and "create" if there must be no consumer with
-	// the same name and another configuration. It is "" if the request can create or update the
-	// consumer.
-	Action   string `json:"action"`
-	Pedantic bool   `json:"pedantic"` // see checkPedantic
-}
-
-// parseConsumerRequest parses a request whose subject ends with <stream>, <stream>.<consumer> or
-// <stream>.<consumer>.<filter>.
-func (r *apiRequest) parseConsumerRequest() (request consumerRequest, err *apiError) {
-	config := &request.Config
-	if err = r.parse(&request); err == nil {
-		config.PauseUntil, err = inUTC(config.PauseUntil)
-	}
-	if err = cmp.Or(err, config.checkPolicyNames()); err != nil {
-		return request, err
-	}
-	if a := request.Action; a != "" && a != "create" && a != "update" {
-		return request, errJSON(fmt.Errorf("unknown consumer action: %q", a))
-	}
-	named, subjectFilter := len(r.names) > 1, ""
-	if named {
-		config.Name, subjectFilter = r.names[1], strings.Join(r.names[2:], ".")
-	}
-	err = firstBroken(
-		rule{request.Stream != r.names[0], errNameMismatch.ErrCode, errNameMismatch.Description},
-		rule{strings.ContainsAny(config.Name, `\/`), 10127, "Consumer name can not contain path separators"},
-		rule{named && config.Durable != "" && config.Durable != config.Name, 10017, "consumer name in subject does not match durable name in request"},
-		rule{!named && config.Durable != "", 10020, "consumer expected to be ephemeral but a durable name was set in request"},
-		rule{subjectFilter != "" && len(config.FilterSubjects) > 0, 10137, "consumer with multiple subject filters cannot use subject based API"},
-		rule{subjectFilter != "" && config.FilterSubject != subjectFilter, 10131, "Consumer create request did not match filtered subject from create subject"},
-	)
-	if err == nil && config.Replicas > 1 {
-		err = errReplicas
-	}
-	return request, err
-}
-
 // durableCreate is consumerCreate for the subject that older clients use for durable consumers.
-func (e *engine) durableCreate(r *apiRequest) (any, *apiError) {
-	if request, err := r.parseConsumerRequest(); err == nil && request.Config.Durable == "" {
-		return nil, apiErrorf(400, 10018, "consumer expected to be durable but a durable name was not set")
+func (e *engine) durableCreate(r *api.Request) (any, *api.Error) {
+	if request, err := r.ParseConsumer(); err == nil && request.Config.Durable == "" {
+		return nil, api.Errorf(400, 10018, "consumer expected to be durable but a durable name was not set")
 	}
 	return e.consumerCreate(r)
 }
 
 // consumerCreate creates or updates a consumer.
-func (e *engine) consumerCreate(r *apiRequest) (any, *apiError) {
-	request, err := r.parseConsumerRequest()
+func (e *engine) consumerCreate(r *api.Request) (any, *api.Error) {
+	request, err := r.ParseConsumer()
 	if err != nil {
 		return nil, err
 	}
@@ -69,11 +25,11 @@ func (e *engine) consumerCreate(r *apiRequest) (any, *apiError) {
 	if err != nil {
 		return nil, err
 	}
-	if request.Config.isForSourcing() {
-		if err := s.checkIdentity(r.header); err != nil {
+	if request.Config.IsForSourcing() {
+		if err := s.checkIdentity(r.Header); err != nil {
 			return nil, err
 		}
-		r.answerHeader = s.identityHeader()
+		r.AnswerHeader = s.identityHeader()
 	}
 	config, err := s.completeConsumerConfig(&request)
 	if err != nil {
@@ -81,173 +37,75 @@ func (e *engine) consumerCreate(r *apiRequest) (any, *apiError) {
 	}
 	c := s.consumers.byName[config.Name]
 	switch {
-	case c != nil && request.Action == "create" && !c.config.equal(&config):
-		return nil, apiErrorf(400, 10148, "consumer already exists")
+	case c != nil && request.Action == "create" && !c.Config.Equal(&config):
+		return nil, api.Errorf(400, 10148, "consumer already exists")
 	case c == nil && request.Action == "update":
-		return nil, apiErrorf(400, 10149, "consumer does not exist")
+		return nil, api.Errorf(400, 10149, "consumer does not exist")
 	}
 	if err := s.checkNewConsumer(&config, c); err != nil {
 		return nil, err
 	}
 	if c == nil {
 		start := s.newStart(&config)
-		s.then(start.step)
-		s.then(once(func() { c = e.startConsumer(config, start) }))
-	} else if err := e.updateConsumer(c, config); err != nil {
+		s.then(start.Step)
+		s.then(tasks.Once(func() {
+			c = s.createConsumer(config, start)
+			c.adviseCreated()
+		}))
+	} else if err := c.update(config); err != nil {
 		return nil, err
 	} else if config.Sourcing { // the mirror or source starts again, and may have lost messages
-		s.then(once(func() { c.resetTo(c.ackFloor().stream + 1) }))
+		s.then(tasks.Once(func() { c.resetTo(0) }))
 	}
-	return s.answerLast(r, func() any { return consumerResponse{newHead(r.kind), c.info()} })
+	return s.answerLast(r, func() any { return api.ConsumerResponse{Head: api.NewHead(r.Kind), ConsumerInfo: c.info()} })
 }
 
 // completeConsumerConfig returns the checked configuration for a request, with a name and defaults.
-func (s *stream) completeConsumerConfig(request *consumerRequest) (consumerConfig, *apiError) {
-	e, config := s.engine, request.Config
+func (s *stream) completeConsumerConfig(request *api.ConsumerRequest) (api.ConsumerConfig, *api.Error) {
+	config := request.Config
 	s.adaptSourcing(&config)
 	if old := s.consumers.byName[config.Name]; old != nil {
-		config.PauseUntil = old.config.PauseUntil    // only consumerPause changes it
+		config.PauseUntil = old.Config.PauseUntil    // only consumerPause changes it
 		if config.Sourcing && config.Durable != "" { // the consumer knows its position
-			config.DeliverPolicy, config.OptStartSeq, config.OptStartTime = old.config.DeliverPolicy, old.config.OptStartSeq, old.config.OptStartTime
+			config.DeliverPolicy, config.OptStartSeq, config.OptStartTime = old.Config.DeliverPolicy, old.Config.OptStartSeq, old.Config.OptStartTime
 		}
 	}
 	if request.Pedantic {
-		if err := config.checkPedantic(s.config.ConsumerLimits, &e.limits); err != nil {
+		if err := config.CheckPedantic(s.config.ConsumerLimits, &s.limits); err != nil {
 			return config, err
 		}
 	}
-	config = config.withDefaults(s.config.ConsumerLimits, &e.limits)
+	config = config.WithDefaults(s.config.ConsumerLimits, &s.limits)
 	if config.Name == "" {
-		config.Name = e.randomName()
+		config.Name = s.randomName()
 	}
-	return config, config.check(&s.config, &e.limits, e.meter)
+	return config, config.Check(&s.config, &s.limits, s.meter)
 }
 
 // checkNewConsumer returns an error if the stream cannot have a consumer with that configuration.
 // existing is the consumer to update, or nil for a new one.
-func (s *stream) checkNewConsumer(config *consumerConfig, existing *streamConsumer) *apiError {
+func (s *stream) checkNewConsumer(config *api.ConsumerConfig, existing *streamConsumer) *api.Error {
 	switch isNew := existing == nil; {
 	case isNew && s.atConsumerLimit(config):
-		return apiErrorf(400, 10026, "maximum consumers limit reached")
-	case s.config.Retention != retentionWorkQueue || config.isForSourcing():
+		return api.Errorf(400, 10026, "maximum consumers limit reached")
+	case s.config.Retention != api.RetentionWorkQueue || config.IsForSourcing():
 		return nil
-	case isNew && config.AckPolicy != ackExplicit && config.AckPolicy != ackFlowControl:
-		return apiErrorf(400, 10098, "workqueue stream requires explicit ack")
-	case isNew && config.DeliverPolicy != deliverAll:
-		return apiErrorf(400, 10101, "consumer must be deliver all on workqueue stream")
+	case isNew && config.AckPolicy != api.AckExplicit && config.AckPolicy != api.AckFlowControl:
+		return api.Errorf(400, 10098, "workqueue stream requires explicit ack")
+	case isNew && config.DeliverPolicy != api.DeliverAll:
+		return api.Errorf(400, 10101, "consumer must be deliver all on workqueue stream")
 	}
-	return s.checkFiltersAreFree(config.filter(), existing)
+	return s.checkFiltersAreFree(config.Filter(), existing)
 }
 
 // atConsumerLimit reports whether the stream has the maximum number of consumers of that kind.
-func (s *stream) atConsumerLimit(config *consumerConfig) bool {
-	if config.isForSourcing() {
+func (s *stream) atConsumerLimit(config *api.ConsumerConfig) bool {
+	if config.IsForSourcing() {
 		return s.consumers.forSourcing >= maxSourcingConsumers
 	}
-	limit := lowestLimit(s.config.MaxConsumers, s.engine.account.MaxConsumers)
+	limit := api.LowestLimit(s.config.MaxConsumers, s.engine.account.MaxConsumers)
 	if limit == 0 {
-		limit = s.engine.limits.MaxConsumers
+		limit = s.limits.MaxConsumers
 	}
 	return limit > 0 && len(s.consumers.byName)-s.consumers.forSourcing >= limit
-}
-
-// addConsumer adds a consumer to the stream, but not to the store. The consumer can be a new one,
-// or one that is restored from the store.
-func (s *stream) addConsumer(saved storedConsumer) *streamConsumer {
-	c := &streamConsumer{consumer: *newConsumer(s.config.Name, saved.Config, s.engine.now), created: saved.Created, refiltered: saved.Refiltered}
-	s.serveConsumer(c)
-	return c
-}
-
-// serveConsumer makes the stream deliver messages to a consumer, and handle its acks.
-func (s *stream) serveConsumer(c *streamConsumer) {
-	e := s.engine
-	c.stream, c.lastActive = s, e.now
-	c.keepExhausted = s.config.Retention != retentionLimits
-	c.replayEnd = s.stored.State().Last
-	c.push.rate = newRateLimit(c.config.RateLimit, s.config.MaxMsgSize)
-	c.timer = timer{at: e.now, run: func() int64 { return e.runConsumer(c) }, owner: s.config.Name}
-	s.consumers.add(c)
-	e.subscribeAcks(c)
-	e.timers.add(&c.timer)
-}
-
-// startConsumer creates a new consumer, and stores it unless it is only in memory.
-func (e *engine) startConsumer(config consumerConfig, p *consumerStart) *streamConsumer {
-	c := p.stream.addConsumer(storedConsumer{storedConfig: storedConfig[consumerConfig]{config, unixTime(e.wallTime(e.now))}})
-	p.apply(&c.consumer)
-	if c.addToStore() {
-		c.saveState()
-	}
-	c.count()
-	e.adviseConsumer(c, "CREATED", "create")
-	if config.pauseRemaining(e.wallTime(e.now)) > 0 {
-		c.advisePause(e.newEnv(c.stream))
-	}
-	return c
-}
-
-// storesConsumer reports whether a consumer with that configuration is on disk.
-func (s *stream) storesConsumer(config *consumerConfig) bool {
-	return !config.MemoryStorage && !config.Direct && s.config.Storage == storageFile
-}
-
-// addToStore stores the configuration of a new consumer. It returns false if the consumer is only in
-// memory.
-func (c *streamConsumer) addToStore() bool {
-	if !c.stream.storesConsumer(&c.config) {
-		return false
-	}
-	c.stored = c.stream.stored.PutConsumer(c.name, c.encodeConfig())
-	c.attach()
-	return true
-}
-
-// attach makes the store ask the consumer for its state from now on. It returns the stored data.
-func (c *streamConsumer) attach() (state []byte, changes [][]byte) {
-	state, changes = c.stored.Restore(c.state)
-	c.stored.SaveInSteps(c.freeze)
-	return state, changes
-}
-
-func (e *engine) updateConsumer(c *streamConsumer, config consumerConfig) *apiError {
-	if c.config.equal(&config) {
-		return nil
-	}
-	if err := config.checkUpdate(&c.config); err != nil {
-		return err
-	}
-	env, old := e.newEnv(c.stream), c.config
-	if config.DeliverSubject != old.DeliverSubject && c.push.hasSubscriber(env, &c.consumer) {
-		return apiErrorf(400, 10013, "consumer name already in use")
-	}
-	if slices.Equal(c.filter, config.filter()) {
-		c.configure(config)
-	} else {
-		needed := c.neededMessages()
-		c.stream.consumers.refilter(c, config)
-		c.count()
-		c.stream.deleteUnneeded(needed)
-	}
-	c.saveConfig()
-	c.moveDeadlines(env, &old)
-	if config.DeliverSubject != old.DeliverSubject { // the unacked messages were sent to another subscriber
-		c.push.restartFlowControl()
-		c.redeliverIf(env, func(*delivery) bool { return true })
-	}
-	if config.RateLimit != old.RateLimit {
-		c.push.rate = newRateLimit(config.RateLimit, c.stream.config.MaxMsgSize)
-	}
-	if config.PriorityPolicy != old.PriorityPolicy {
-		c.pull.changePriorityPolicy()
-	}
-	e.wake(c)
-	return nil
-}
-
-// saveConfig stores a changed configuration, unless the consumer is only in memory.
-func (c *streamConsumer) saveConfig() {
-	if c.stored != nil {
-		c.stream.stored.PutConsumer(c.name, c.encodeConfig())
-	}
 }

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/subject"
 )
 
@@ -16,7 +18,7 @@ const maxMultiLast = 1024
 // multiLast answers a direct get for the last messages of several subjects.
 type multiLast struct {
 	stream  *stream
-	request *getRequest
+	request *api.GetRequest
 	upTo    uint64   // later messages do not count
 	seqs    []uint64 // of the messages found so far
 	walk    store.SubjectWalk
@@ -30,11 +32,11 @@ type multiLast struct {
 	refused bool
 }
 
-func (s *stream) newMultiLast(r *getRequest) *multiLast {
+func (s *stream) newMultiLast(r *api.GetRequest) *multiLast {
 	q := &multiLast{stream: s, request: r, upTo: s.stored.State().Last, walk: store.NewSubjectWalk(r.MultiLast)}
 	switch {
 	case r.UpToTime != nil:
-		q.upTo = s.stored.SeqAt(nanoseconds(*r.UpToTime)) - 1
+		q.upTo = s.stored.SeqAt(clock.Nanoseconds(*r.UpToTime)) - 1
 	case r.UpToSeq > 0:
 		q.upTo = r.UpToSeq
 	}
@@ -62,10 +64,10 @@ func (q *multiLast) visit(name string, info store.Subject) bool {
 // step does a part of the search, or of the answer. It reports whether the answer is complete.
 func (q *multiLast) step(reply []byte) (done bool) {
 	if q.refused {
-		q.stream.engine.out.status(reply, "413 Too Many Subjects With Wildcards", "")
+		q.stream.out.Status(reply, "413 Too Many Subjects With Wildcards", "")
 		return true
 	}
-	for budget := q.stream.engine.meter.Step(); !q.searched; q.stream.engine.meter.Add(1) {
+	for budget := q.stream.meter.Step(); !q.searched; q.stream.meter.Add(1) {
 		if budget.Spent() {
 			return false
 		}
@@ -85,11 +87,12 @@ func (q *multiLast) search(budget store.Budget) {
 	if len(q.later) == 0 {
 		return
 	}
-	next, remaining := q.stream.stored.CountBack(filter{q.later[0]}, q.end, 1, budget)
+	next, remaining := q.stream.stored.CountBack(store.Filter{q.later[0]}, q.end, 1, budget)
 	if remaining == 0 {
 		q.seqs = append(q.seqs, next)
 	}
-	if q.end = next; remaining == 0 || next == 0 {
+	q.end = next
+	if remaining == 0 || next == 0 {
 		q.later, q.end = q.later[1:], q.limit()
 	}
 }
@@ -97,18 +100,18 @@ func (q *multiLast) search(budget store.Budget) {
 // send sends the next messages, and after the last one the status 204. It reports whether the answer
 // is complete.
 func (q *multiLast) send(reply []byte) bool {
-	s, r, out := q.stream, q.request, &q.stream.engine.out
+	s, r, out := q.stream, q.request, &q.stream.out
 	switch {
 	case len(q.seqs) == 0:
 		s.endDirect(reply, "404 No Results", "")
 		return true
 	case len(q.seqs) > maxMultiLast:
-		out.status(reply, "413 Too Many Results", "")
+		out.Status(reply, "413 Too Many Results", "")
 		return true
 	}
 	first, _ := slices.BinarySearch(q.seqs, r.Seq)
-	seqs, maxBytes := q.seqs[first+q.sent:], lowestLimit(maxDirectBytes, r.MaxBytes)
-	for budget := s.engine.meter.Step(); len(seqs) > 0 && q.sentBytes < maxBytes && !exceeds(q.sent+1, r.Batch); {
+	seqs, maxBytes := q.seqs[first+q.sent:], api.LowestLimit(maxDirectBytes, r.MaxBytes)
+	for budget := s.meter.Step(); len(seqs) > 0 && q.sentBytes < maxBytes && !api.Exceeds(q.sent+1, r.Batch); {
 		if budget.Spent() {
 			return false
 		}
@@ -118,8 +121,8 @@ func (q *multiLast) send(reply []byte) bool {
 			return true
 		}
 		seqs = seqs[1:]
-		s.engine.meter.Add(directWork * m.Work())
-		out.respond(reply, s.batchHeader(&m, uint64(len(seqs)), q.last), m.Payload)
+		s.meter.Add(directWork * m.Work())
+		out.Respond(reply, s.batchHeader(&m, uint64(len(seqs)), q.last), m.Payload)
 		q.add(&m)
 	}
 	s.endDirect(reply, "204 EOB", batchPosition(uint64(len(seqs)), q.last)+fmt.Sprintf("Nats-UpTo-Sequence: %d\r\n", q.upTo))

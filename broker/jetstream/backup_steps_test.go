@@ -15,21 +15,25 @@ func TestBackupEncodesConsumersInSteps(t *testing.T) {
 		t.Errorf("the request needs %d allocations for %d consumers", allocs, n)
 	}
 	for _, c := range r.engine.streams["S"].consumers.byName {
-		c.config.Description, c.delivered, c.nextSeq = "after", sequencePair{2, 2}, 3
+		changed := c.Config
+		changed.Description = "after"
+		c.Configure(changed)
+		c.takeAll()
 	}
 	var content []byte
 	for _, chunk := range sentTo("backup", r.run()) {
-		if chunk, _, _ = strings.Cut(chunk, " reply $JS.SNAPSHOT"); chunk != "204" {
+		chunk, _, _ = strings.Cut(chunk, " reply $JS.SNAPSHOT")
+		if chunk != "204" {
 			content = append(content, chunk...)
 		}
 	}
-	for r.receiveArchive("", content); len(r.engine.transfers) > 0; {
+	for r.receiveArchive("", content); len(r.engine.transfers.active) > 0; {
 		r.step()
 	}
 	restored := r.engine.streams["B"].consumers.byName
 	for name, c := range restored {
-		if c.config.Description != "before" || c.delivered.stream != 0 || c.pending != 2 {
-			t.Fatalf("%s has the description %q, the position %v and %d pending messages", name, c.config.Description, c.delivered, c.pending)
+		if c.Config.Description != "before" || c.Describe().Delivered.Stream != 0 || c.numPending() != 2 {
+			t.Fatalf("%s has the description %q, the position %v and %d pending messages", name, c.Config.Description, c.Describe().Delivered, c.numPending())
 		}
 	}
 	if len(restored) != n {

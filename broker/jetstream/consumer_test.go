@@ -3,156 +3,13 @@ package jetstream
 import (
 	"fmt"
 	"math"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/wire"
 )
-
-// testEngine runs an engine with streams in memory. It simulates the clients and the time.
-type testEngine struct {
-	t      testing.TB
-	engine *engine
-	// unsubscribed has the subjects without a subscriber.
-	unsubscribed map[string]bool
-	next         int64
-}
-
-func newTestEngine(t testing.TB) *testEngine {
-	t.Helper()
-	memory, err := store.Open(store.Config{FS: store.Memory(), Volatile: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := &testEngine{t: t, unsubscribed: make(map[string]bool)}
-	shared := &sharedState{memory: memory, usageLimit: byteUsage{math.MaxInt64, math.MaxInt64, math.MaxInt64}}
-	r.engine = shared.newEngine(Account{Name: "A"}, "", func(s []byte, _ bool) uint64 {
-		if r.unsubscribed[string(s)] {
-			return 0
-		}
-		return 1
-	}, int64(time.Hour))
-	r.engine.randomName = func() string { return "random" }
-	r.api("STREAM.CREATE.S", `{"name":"S","subjects":["s.>"],"storage":"memory"}`)
-	return r
-}
-
-// send passes a message to the engine and returns its output.
-func (r *testEngine) send(sid, subject, reply, payload string) []string {
-	r.t.Helper()
-	r.engine.handleOp(&wire.Op{Kind: wire.Msg, SID: []byte(sid), Subject: []byte(subject), Reply: []byte(reply), Content: []byte(payload + "\r\n")})
-	return r.run()
-}
-
-// api sends a request that must succeed.
-func (r *testEngine) api(verb, payload string) {
-	r.t.Helper()
-	if got := r.send(sidAPI, apiPrefix+verb, "api", payload); len(got) == 0 || strings.Contains(got[0], `"error"`) {
-		r.t.Fatalf("%s %s: %v", verb, payload, got)
-	}
-}
-
-func (r *testEngine) publish(payloads ...string) {
-	r.t.Helper()
-	for _, p := range payloads {
-		r.send("1:S", "s.a", "", p)
-	}
-}
-
-// consumer creates the consumer c.
-func (r *testEngine) consumer(config string) {
-	r.t.Helper()
-	r.api("CONSUMER.CREATE.S.c", `{"stream_name":"S","config":{"name":"c","durable_name":"c",`+config+`}}`)
-}
-
-func (r *testEngine) pull(reply, request string) []string {
-	r.t.Helper()
-	return r.send(sidAPI, apiPrefix+"CONSUMER.MSG.NEXT.S.c", reply, request)
-}
-
-// ack answers a delivery, in the form that run returns.
-func (r *testEngine) ack(delivery, payload string) []string {
-	r.t.Helper()
-	_, reply, _ := strings.Cut(delivery, " reply ")
-	return r.send(sidAck, reply, "", payload)
-}
-
-// noSubscriber reports that a delivery reached no subscriber.
-func (r *testEngine) noSubscriber(reply string) {
-	const header = "NATS/1.0 503\r\n\r\n"
-	r.engine.handleOp(&wire.Op{Kind: wire.HMsg, SID: []byte(sidAck), Subject: []byte(reply), Content: []byte(header + "\r\n"), HeaderLen: len(header)})
-}
-
-// advance moves the time forward and runs the engine whenever a timer is due.
-func (r *testEngine) advance(d time.Duration) (sent []string) {
-	r.t.Helper()
-	for end := r.engine.now + int64(d); ; {
-		if r.next > end {
-			r.engine.now = end
-			return sent
-		}
-		r.engine.now = max(r.engine.now, r.next)
-		sent = append(sent, r.run()...)
-	}
-}
-
-// run runs the engine and returns the messages that it sends: "<receiver>: <text> reply <subject>".
-func (r *testEngine) run() (sent []string) {
-	r.t.Helper()
-	var out []byte
-	for turns := 0; ; turns++ {
-		r.next = r.engine.runTimers()
-		out, r.engine.out.b = append(out, r.engine.out.b...), nil // timers wait while there is much output
-		if r.next > r.engine.now+1 {
-			break
-		}
-		if r.engine.now++; turns > 1000 {
-			r.t.Fatal("the engine always has a timer that is due")
-		}
-	}
-	parser := wire.Parser{Side: wire.FromParticipant}
-	for b := out; len(b) > 0; {
-		var op wire.Op
-		n, err := parser.Next(b, &op)
-		if err != nil || n == 0 {
-			r.t.Fatalf("invalid output %q: %v", b, err)
-		}
-		b = b[n:]
-		if op.Kind != wire.Msg && op.Kind != wire.HMsg {
-			continue
-		}
-		text := string(op.Payload())
-		if line, _, _ := strings.Cut(string(op.Header()), "\r\n"); line != "" {
-			text = strings.TrimPrefix(line, "NATS/1.0 ") + text
-		}
-		if len(op.Reply) > 0 {
-			text += " reply " + string(op.Reply)
-		}
-		sent = append(sent, string(op.SID)+": "+text)
-	}
-	return sent
-}
-
-// expect compares messages without their reply subjects. An advisory about the consumer is shortened
-// to its kind, such as "advisory PAUSE".
-func (r *testEngine) expect(why string, sent []string, want ...string) {
-	r.t.Helper()
-	var short []string
-	for _, s := range sent {
-		s, _, _ = strings.Cut(s, " reply ")
-		if event, ok := strings.CutPrefix(s, advisoryPrefix+"CONSUMER."); ok {
-			kind, _, _ := strings.Cut(event, ".")
-			s = "advisory " + kind
-		}
-		short = append(short, s)
-	}
-	if !slices.Equal(short, want) {
-		r.t.Errorf("%s: sent %q, want %q", why, short, want)
-	}
-}
 
 func TestRedelivery(t *testing.T) {
 	r := newTestEngine(t)
@@ -267,6 +124,9 @@ func TestOriginalPace(t *testing.T) {
 	r.expect("the second message after 2 s", r.advance(200*time.Millisecond), "A: two")
 }
 
+// firstFlowControl is the reply subject of the first flow control request of the consumer c.
+const firstFlowControl = "$JS.FC.S.c.1"
+
 func TestPush(t *testing.T) {
 	r := newTestEngine(t)
 	r.unsubscribed["D"] = true
@@ -286,14 +146,14 @@ func TestPush(t *testing.T) {
 			control = reply
 		}
 	}
-	if control != "" || r.engine.streams["S"].consumers.byName["c"].push.flowControlSubject == "" {
+	if control != "" {
 		t.Errorf("a second flow control request: %q", control)
 	}
 	r.publish("more")
 	if got := r.advance(2 * time.Second); len(got) == 0 || !strings.HasPrefix(got[0], "D: 100 Idle Heartbeat") {
 		t.Errorf("while the window is full: %.80q", got)
 	}
-	control = r.engine.streams["S"].consumers.byName["c"].push.flowControlSubject
+	control = firstFlowControl
 	if got := r.send(sidFlowControl, control, "", ""); len(got) == 0 {
 		t.Error("no message after the answer to the flow control request")
 	}
@@ -306,113 +166,9 @@ func TestStrangeHeaders(t *testing.T) {
 	r.consumer(`"ack_policy":"none","headers_only":true`)
 	for i, header := range []string{"x", "\r\n", "NATS/1.0\r\n", "NATS/1.0 503\r\n\r\n", "NATS/1.0\r\nA: b\r\n\r\n"} {
 		r.engine.handleOp(&wire.Op{Kind: wire.HMsg, SID: []byte("1:S"), Subject: []byte("s.a"), Content: []byte(header + "text\r\n"), HeaderLen: len(header)})
-		r.expect(header, r.send(sidAPI, apiPrefix+"DIRECT.GET.S", "A", fmt.Sprintf(`{"seq":%d}`, i+1)), "A: NATS/1.0text")
+		r.expect(header, r.send(sidAPI, api.Prefix+"DIRECT.GET.S", "A", fmt.Sprintf(`{"seq":%d}`, i+1)), "A: NATS/1.0text")
 		r.expect(header, r.pull("B", "1"), "B: NATS/1.0")
 	}
-}
-
-// After a restart, a consumer continues at the same position, from a saved state with or without
-// changes.
-func TestConsumerRestored(t *testing.T) {
-	r := newTestEngine(t)
-	r.consumer(`"ack_policy":"explicit","ack_wait":10000000000`)
-	r.publish("one", "two", "three", "four")
-	got := r.pull("A", "3")
-	c := &r.engine.streams["S"].consumers.byName["c"].consumer
-	before := c.state()
-	c.changes = nil
-	r.ack(got[1], "")
-	for name, restored := range map[string]*consumer{
-		"state":             restoredFrom(c, c.state(), nil),
-		"state and changes": restoredFrom(c, before, [][]byte{{changeFinished, 2}}),
-	} {
-		if have, want := fmt.Sprint(restored.nextSeq, restored.delivered, restored.ackFloor(), restored.unacked.len()), fmt.Sprint(c.nextSeq, c.delivered, c.ackFloor(), 2); have != want {
-			t.Errorf("from its %s: %s, want %s", name, have, want)
-		}
-		if restored.deadlines.next() != r.engine.now+int64(10*time.Second) {
-			t.Errorf("from its %s: message 1 is redelivered at %d", name, restored.deadlines.next())
-		}
-	}
-}
-
-// A message that reached no subscriber does not count as delivered. That is still so after a
-// restart, and if the broker reports it more often than the message was delivered.
-func TestRestoreUndelivered(t *testing.T) {
-	r := newTestEngine(t)
-	r.consumer(`"ack_policy":"explicit","max_deliver":3,"backoff":[1000000000,2000000000]`)
-	r.publish("one")
-	before := r.engine.streams["S"].consumers.byName["c"].state()
-	_, reply, _ := strings.Cut(r.pull("A", "1")[0], " reply ")
-	c := &r.engine.streams["S"].consumers.byName["c"].consumer
-	delivered := appendChange(nil, changeDelivered, 1, 1, 2)
-	c.changes = nil
-	c.undelivered(1)
-	changes := slices.Clone(c.changes)
-	for range 2 {
-		r.noSubscriber(reply)
-	}
-	for name, restored := range map[string]*consumer{
-		"state":             restoredFrom(c, c.state(), nil),
-		"state and changes": restoredFrom(c, before, [][]byte{delivered, changes}),
-	} {
-		if d := restored.unacked.get(1); d == nil || d.deliveries != 0 || !slices.Equal(restored.redeliveries, []uint64{1}) {
-			t.Errorf("from its %s: message 1 is %+v, to redeliver: %v", name, d, restored.redeliveries)
-		}
-	}
-	r.expect("the next pull request", r.pull("B", "1"), "B: one")
-}
-
-// A message can be removed shortly before a restart, and the saved consumer still has it to redeliver.
-func TestRedeliveryOfRemovedMessage(t *testing.T) {
-	r := newTestEngine(t)
-	r.consumer(`"ack_policy":"explicit"`)
-	r.publish("one")
-	r.pull("A", "1")
-	s := r.engine.streams["S"]
-	c := &s.consumers.byName["c"].consumer
-	c.undelivered(1)
-	state := c.state()
-	s.stored.Delete(1)
-	*c = *restoredFrom(c, state, nil)
-	r.publish("two")
-	r.expect("the next pull request", r.pull("B", "1"), "B: two")
-	if n := c.unacked.len(); n != 1 {
-		t.Errorf("%d messages are unacked, want 1", n)
-	}
-}
-
-// The delay of a refused message continues after a restart. It ends with the next delivery.
-func TestDelayAfterRestart(t *testing.T) {
-	r := newTestEngine(t)
-	r.consumer(`"ack_policy":"explicit","ack_wait":1000000000`)
-	r.publish("one", "two")
-	r.pull("A", `{"batch":2}`)
-	c := &r.engine.streams["S"].consumers.byName["c"].consumer
-	before := c.state()
-	c.delays = nil
-	c.nak(&consumerEnv{now: c.lastActive}, 1, c.unacked.get(1), []byte(`{"delay": 60000000000}`))
-	want := after(c.lastActive, time.Minute)
-	for name, restored := range map[string]*consumer{
-		"state":             restoredFrom(c, c.state(), nil),
-		"state and changes": restoredFrom(c, before, [][]byte{c.delays}),
-	} {
-		if at := restored.unacked.get(1).redeliverAt; at != want {
-			t.Errorf("from its %s: message 1 is delivered at %d, want %d", name, at, want)
-		}
-		if at := restored.unacked.get(2).redeliverAt; at != after(c.lastActive, time.Second) {
-			t.Errorf("from its %s: message 2 is delivered at %d, want after ack_wait", name, at)
-		}
-	}
-	again := restoredFrom(c, c.state(), [][]byte{appendChange(nil, changeDelivered, 1, 3, 3)})
-	if at := again.unacked.get(1).redeliverAt; at != after(c.lastActive, time.Second) {
-		t.Errorf("delivered again: message 1 is delivered at %d, want after ack_wait", at)
-	}
-}
-
-func restoredFrom(c *consumer, state []byte, changes [][]byte) *consumer {
-	fresh := newConsumer("S", c.config, c.lastActive)
-	fresh.restore(state, changes, c.lastActive, 0)
-	return fresh
 }
 
 // A stream can store what a push consumer delivers. The messages keep their own subjects.
@@ -430,7 +186,7 @@ func TestStreamStoresDeliveries(t *testing.T) {
 	}
 	r.api("STREAM.DELETE.COPY", "")
 	r.publish("three")
-	if n := r.engine.streams["S"].consumers.byName["c"].delivered.stream; n != 2 {
+	if n := r.engine.streams["S"].consumers.byName["c"].Describe().Delivered.Stream; n != 2 {
 		t.Errorf("delivered up to %d without a subscriber, want 2", n)
 	}
 }

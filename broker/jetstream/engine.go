@@ -3,282 +3,109 @@ package jetstream
 //vigil:pure
 
 import (
-	"bytes"
-	"crypto/rand"
-	"encoding/json"
-	"math"
-	"strconv"
 	"strings"
 	"time"
 
+	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/consumer"
+	"vigil/broker/jetstream/internal/tasks"
 	"vigil/internal/wire"
 )
 
 // sharedState has what the engines of all accounts share.
 type sharedState struct {
-	disk, memory *store.Store // disk is nil if there are only streams in memory
-	// usage is the space that all streams use, usageLimit the space that they may use.
-	usage, usageLimit byteUsage
-	// takeSpace reserves disk space for a message of size bytes. It returns false if the disk is
-	// full. nil means no limit.
-	takeSpace func(size int) bool
-	engines   []*engine
+	// Fixed after construction.
+	memory *store.Store
 	// maxPayload returns the broker's max_payload, in bytes.
 	maxPayload func() int
-	// warn logs a warning. It can be nil.
-	warn func(text string, args ...any)
+	// logWarning logs a warning. It can be nil.
+	logWarning func(text string, args ...any)
 	// undecodable reports a stream whose stored configuration cannot be decoded.
 	undecodable func(storedName string, err error)
-	// changedStreams has the streams that may have stored or removed messages since updateAllUsage has measured them.
-	// expiringStreams has the streams whose index can shrink with time. measuredAt is the last time at which
-	// updateAllUsage has measured these.
-	changedStreams, expiringStreams streamSet
-	measuredAt                      int64
+
+	// disk is nil if there are only streams in memory, and from a failure of the store until it is open again.
+	disk     *store.Store
+	engines  []*engine
+	allUsage brokerUsage
 	// batchStreams has at least the streams with unfinished batches.
 	batchStreams map[*stream]bool
-	// lastWarned is the time of the last log line from warnOfLimit, on the monotonic clock.
-	lastWarned int64
 }
 
-// engine serves the streams of one account. It has no connection and no clock of its own: the
-// session calls it with messages from the broker and the current time. The engine stages its
-// changes in the stores, and appends its output to out. The output may only be sent after the
-// changes are committed.
+// engine serves the streams of one account. It has no connection and no clock of its own: the session calls it with
+// messages from the broker and the current time. The engine stages its changes in the stores, and appends its output to
+// out. The output may only be sent after the changes are committed.
 type engine struct {
 	*sharedState
-	account Account
-	// limits are Config.Limits, with the account's MaxAckPending if that is lower.
-	limits Limits
-	// accountUsage is the space that the account's streams use.
-	accountUsage byteUsage
-	// reserved is the sum of stream.reserved for the account's streams.
-	reserved     byteUsage
-	domain       string
-	quotedDomain string // as a JSON string
-	// findSubscriber returns the ID of the client that subscribes to a subject, or 0. Set needsAck
-	// if that client will get a message that it must ack. See Subscriber of [service.Account].
-	findSubscriber func(subject []byte, needsAck bool) uint64
-	// findListener is like findSubscriber. Push consumers use it for their deliver subject. It
-	// counts only subscriptions without wildcards, and only those in the given queue group. See
-	// Listener of [service.Account].
-	findListener func(subject []byte, queue string, needsAck bool) uint64
-	serverName   string // the broker's name, see the method cluster
+	*environment
+	catalog
+	account    Account
+	serverName string // the broker's name, or ""
 
-	meter       *store.Meter
-	now         int64 // time on the monotonic clock, see monotonic
-	clockOffset int64 // wall clock minus monotonic clock, in nanoseconds
-	out         output
-	longAnswers []longAnswer // output that is not in out
-	streams     map[string]*stream
-	streamBySID map[string]streamSubscription // by subscription ID
-	listeners   map[string]func(*wire.Op)     // by subscription ID, see listen
-	lastSID     int
-	// subjects has the subjects to which streams are subscribed.
-	subjects subjectTree[string] // with the names of the streams
-	// recent is the last subscription that streamOfSID has found. It must be reset when streamBySID changes.
-	recent streamSubscription
-	// localReaders has the readers of mirrors and sources by the name of their origin, which need not
-	// exist.
-	localReaders map[string]map[*localReader]bool
-	copyBuffer   []byte // for reuse, see copier.convert
-	// mirrors has the copiers of mirrors by the name of their origin, which can be in another account or domain.
-	mirrors map[string][]*copier
-	// lagWork is the work that localReader.lag has done at the time lagAt.
-	lagWork int
-	lagAt   int64
-	// subjectChanges is incremented whenever the subjects of a stream may have changed. A push
-	// consumer then calls streamsOf again, see pushState.streams.
-	subjectChanges uint64
-	timers         timers
-	queues         queues
-	stale          staleClients
-	// transfers has the backups and restores that are in progress.
-	transfers map[*transfer]struct{}
-	// After the store on disk has failed, the streams on disk are in the map suspended until the
-	// store is open again. Their publishers get suspendErr. See suspend.
-	suspended  map[string]*stream
-	suspendErr *apiError
-	unreadable map[string]*stream // stopped until the broker is restarted, see unreadable.go
-	scratch    []byte             // buffer for the ack of a publisher, for reuse
-	message    store.Message      // see consumerEnv.message
+	subs      subscriptions
+	usage     accountUsage
+	copiers   copierSet // of mirrors and sources
+	transfers transfers // backups and restores
+	stale     staleClients
+
+	consumerBuffers consumer.Buffers
+	longAnswers     []longAnswer // output that is not in out
 	// requests and errors count the requests to the API, and those that failed.
 	requests, errors uint64
-	randomName       func() string
-	// stopping is set by stop. flushed is set later, when the broker has read all output.
-	stopping, flushed bool
+	// flushed is set after stop, when the broker has read all output.
+	flushed bool
 }
 
 // newEngine returns an engine without streams.
 func (s *sharedState) newEngine(account Account, domain string, subscriber func([]byte, bool) uint64, now int64) *engine {
-	e := &engine{sharedState: s, account: account, domain: domain, quotedDomain: quote(domain), findSubscriber: subscriber, now: now, meter: s.memory.Meter(),
-		randomName: func() string { return rand.Text()[:12] }, streams: make(map[string]*stream), streamBySID: make(map[string]streamSubscription),
-		listeners: make(map[string]func(*wire.Op)), localReaders: make(map[string]map[*localReader]bool), transfers: make(map[*transfer]struct{}),
-		mirrors: make(map[string][]*copier), unreadable: make(map[string]*stream)}
-	e.findListener = func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) }
-	e.queues = queues{byName: make(map[string]*queue)}
-	e.out.dropped = e.dropWarner()
-	e.stale.unhandled = make(map[*stream][]map[uint64]bool)
-	e.stale.timer = timer{at: math.MaxInt64, run: e.runStaleClients}
-	e.timers.add(&e.stale.timer)
+	env := newEnvironment(account.Name, domain, s.memory.Meter(), subscriber, now)
+	if s.logWarning != nil {
+		env.warn = s.logWarning
+	}
+	e := &engine{sharedState: s, environment: env, account: account,
+		catalog: catalog{streams: make(map[string]*stream), unreadable: make(map[string]*stream)}}
+	e.scheduler = tasks.NewScheduler(&e.clock, e.meter, &e.out, e.hasStream)
+	e.subs = newSubscriptions(&e.out)
+	e.usage = accountUsage{environment: env, all: &s.allUsage, account: &e.account}
+	e.copiers = newCopierSet(env, &e.subs, &e.catalog)
+	e.transfers = newTransfers(env, &e.subs, e.advise)
+	e.stale.start(env, &e.catalog)
 	s.engines = append(s.engines, e)
 	return e
 }
 
 // setTime sets the time for the next calls.
 func (e *engine) setTime(t time.Time) {
-	e.now = monotonic(t)
-	e.setClockOffset(t.UnixNano() - e.now)
+	e.clock.Now = clock.Monotonic(t)
+	e.setClockOffset(t.UnixNano() - e.clock.Now)
 }
 
 // setClockOffset sets the difference between the wall clock and the monotonic clock. If it changes
 // by more than a second, the wall clock was set. Then the engine checks at once which messages and
 // schedules are due.
 func (e *engine) setClockOffset(offset int64) {
-	jumped := time.Duration(offset-e.clockOffset).Abs() > time.Second
-	e.clockOffset = offset
+	jumped := time.Duration(offset-e.clock.Offset).Abs() > time.Second
+	e.clock.Offset = offset
 	if !jumped {
 		return
 	}
 	for _, s := range e.streams {
-		e.timers.set(&s.expiry, e.now)
+		e.scheduler.Set(&s.expiry, e.clock.Now)
 	}
-}
-
-// wallTime converts a time on the monotonic clock to the wall clock. 0 means that there is no time,
-// and stays 0.
-func (e *engine) wallTime(at int64) int64 {
-	if at == 0 {
-		return 0
-	}
-	return at + e.clockOffset
-}
-
-// storedName returns the name of a stream in the store: <account>/<stream>. Stream names contain no
-// slash.
-func (a *Account) storedName(stream string) string { return a.Name + "/" + stream }
-
-// splitStoredName is the reverse of storedName.
-func splitStoredName(storedName string) (account, stream string) {
-	i := strings.LastIndexByte(storedName, '/')
-	return storedName[:max(i, 0)], storedName[i+1:]
 }
 
 // stop ends all pull requests, because the broker stops. It also sends a PING. The broker's PONG
 // shows that the broker has read all output before it.
 func (e *engine) stop() {
-	e.stopping = true // no further timer runs
-	e.finishOperations()
+	e.scheduler.Stop()
 	for _, s := range e.streams {
 		for _, c := range s.consumers.byName {
-			c.pull.endRequests(e.newEnv(s), "409 Server Shutdown")
+			c.EndRequests("409 Server Shutdown")
 		}
 	}
-	e.out.b = append(e.out.b, wire.PingLine...)
-}
-
-// The IDs of the subscriptions that do not belong to a stream.
-const (
-	sidAPI    = "api"
-	sidDomain = "domain" // for the API under the domain's name
-	// These two are prefixes, see subscribeAcks.
-	sidAck         = "ack"
-	sidFlowControl = "fc"
-)
-
-// quote returns s as a JSON string.
-func quote(s string) string {
-	quoted, _ := json.Marshal(s) // a string can always be encoded
-	return string(quoted)
-}
-
-// listen subscribes to a subject, and calls handle for each message until stop is called. The
-// message is valid only during the call.
-func (e *engine) listen(subject string, handle func(*wire.Op)) (stop func()) {
-	e.lastSID++
-	sid := strconv.Itoa(e.lastSID)
-	e.listeners[sid] = handle
-	e.out.b = wire.AppendSub(e.out.b, subject, "", sid)
-	return func() {
-		delete(e.listeners, sid)
-		e.out.b = wire.AppendUnsub(e.out.b, sid, 0)
-	}
-}
-
-// subscribeAPI subscribes to the subjects for API requests.
-func (e *engine) subscribeAPI() {
-	e.out.b = wire.AppendSub(e.out.b, apiPrefix+">", "", sidAPI)
-	if e.domain != "" {
-		e.out.b = wire.AppendSub(e.out.b, e.domainPrefix()+">", "", sidDomain)
-	}
-}
-
-// handleOp handles a protocol operation from the broker: a message, or PING or PONG.
-func (e *engine) handleOp(op *wire.Op) {
-	switch op.Kind {
-	case wire.Ping:
-		e.out.b = append(e.out.b, wire.PongLine...)
-		return
-	case wire.Msg, wire.HMsg:
-	default:
-		if e.stopping && op.Kind == wire.Pong { // the answer to the PING of stop
-			e.finishOperations()
-			e.flushed = true
-		}
-		return
-	}
-	switch sid := op.SID; {
-	case string(sid) == sidAPI, string(sid) == sidDomain:
-		e.handleRequest(op)
-	case bytes.HasPrefix(sid, []byte(sidAck)):
-		e.handleAck(op)
-	case bytes.HasPrefix(sid, []byte(sidFlowControl)):
-		e.handleFlowControl(op)
-	default:
-		if s := e.streamOfSID(op.SID); s != nil {
-			e.publish(s, op)
-		} else if handle := e.listeners[string(op.SID)]; handle != nil {
-			handle(op)
-		} else {
-			e.refuseLateMessage(op)
-		}
-	}
-	e.relieve()
-}
-
-// cloneOp copies a message out of the read buffer. size is the approximate memory for a task that keeps it.
-func cloneOp(op *wire.Op) (clone *wire.Op, size int) {
-	clone = &wire.Op{Kind: op.Kind, SID: bytes.Clone(op.SID), Subject: bytes.Clone(op.Subject), Reply: bytes.Clone(op.Reply), Content: bytes.Clone(op.Content), HeaderLen: op.HeaderLen}
-	return clone, taskOverhead + len(op.Subject) + len(op.Reply) + len(op.Content)
-}
-
-// handleInTurn calls handle for a message, now or in its turn.
-func (q *queue) handleInTurn(op *wire.Op, handle func(*wire.Op)) {
-	if q.isOpen() {
-		q.begin()
-		handle(op)
-		q.end()
-		return
-	}
-	clone, size := cloneOp(op)
-	q.wait(task{size: size, step: once(func() { handle(clone) })})
-}
-
-type streamSubscription struct {
-	sid    string
-	stream *stream
-}
-
-// streamOfSID returns the stream that has a subscription, or nil. Most messages have the ID of the previous one.
-func (e *engine) streamOfSID(sid []byte) *stream {
-	if e.recent.sid == string(sid) {
-		return e.recent.stream
-	}
-	sub := e.streamBySID[string(sid)]
-	if sub.stream != nil {
-		e.recent = sub
-	}
-	return sub.stream
+	e.out.Data = append(e.out.Data, wire.PingLine...)
 }
 
 // refuseLateMessage answers a message that the broker had routed before its stream was deleted, or lost the subject.
@@ -290,185 +117,26 @@ func (e *engine) refuseLateMessage(op *wire.Op) {
 	}
 }
 
-// handleFlowControl handles an answer to flow control. Its subject is $JS.FC.<stream>.<consumer>.<number>.
-func (e *engine) handleFlowControl(op *wire.Op) {
-	names := strings.SplitN(strings.TrimPrefix(string(op.Subject), "$JS.FC."), ".", 3)
-	if len(names) < 2 || isNoResponders(op) {
-		return
-	}
-	e.queueOf(names[0]).handleInTurn(op, func(op *wire.Op) {
-		if s := e.streams[names[0]]; s != nil && s.consumers.byName[names[1]] != nil {
-			c := s.consumers.byName[names[1]]
-			c.handleFlowControl(e.newEnv(s), string(op.Subject), op.Header())
-			e.saveChanges(c)
-			e.wake(c)
-		}
-	})
-}
-
-// handleAck handles a message to an ack subject. That is an ack from a client, or a "no responders"
-// status from the broker. The status means that a delivered message reached no subscriber.
-func (e *engine) handleAck(op *wire.Op) {
-	a, ok := parseAck(op.Subject)
-	if !ok {
-		return
-	}
-	s := e.streams[string(a.stream)]
-	if s != nil && s.queue.isOpen() { // the usual case, which allocates nothing
-		s.queue.begin()
-		e.applyAck(s, &a, op)
-		s.queue.end()
-		return
-	}
-	e.queueOf(string(a.stream)).handleInTurn(op, func(op *wire.Op) {
-		a, _ := parseAck(op.Subject)
-		e.applyAck(e.streams[string(a.stream)], &a, op)
-	})
-}
-
-// applyAck does the work of handleAck. s is nil if the stream does not exist.
-func (e *engine) applyAck(s *stream, a *ackSubject, op *wire.Op) {
-	var c *streamConsumer
-	if s != nil && !s.isUnreadable() {
-		c = s.consumers.byName[string(a.consumer)]
-	}
-	switch {
-	case c != nil && isNoResponders(op):
-		if len(c.push.streams) == 0 { // otherwise a stream has stored the message
-			c.undelivered(a.streamSeq)
-		}
-	case c == nil || !c.config.hasAcks():
-		e.noResponders(op.Reply)
-		return
-	default:
-		c.handleAck(e.newEnv(s), a, op.Reply, op.Payload())
-	}
-	e.saveChanges(c)
-	e.wake(c)
-}
-
-// noResponders sends the status 503, which the broker sends for a subject without subscriptions.
-// Clients expect it when a consumer does not exist.
-func (e *engine) noResponders(reply []byte) { e.out.status(reply, "503", "") }
-
-func isNoResponders(op *wire.Op) bool {
-	return op.HeaderLen > 0 && strings.HasPrefix(string(op.Header()), "NATS/1.0 503")
-}
-
-// newEnv returns the consumerEnv for a call of one of the stream's consumers.
-func (e *engine) newEnv(s *stream) *consumerEnv {
-	return &consumerEnv{now: e.now, meter: e.meter, stream: s, source: s.stored, message: &e.message, out: &e.out, findSubscriber: e.findSubscriber, findListener: e.findListener,
-		clockOffset: e.clockOffset, subjectChanges: e.subjectChanges, consumerHost: e}
-}
-
-// wake makes the next call of runTimers run a consumer.
-func (e *engine) wake(c *streamConsumer) { e.timers.setBy(&c.timer, e.now) }
-
-// saveChanges stages a consumer's changes in the store. It also deletes the messages that are no
-// longer needed after these changes.
-func (e *engine) saveChanges(c *streamConsumer) {
-	if c.stored != nil {
-		c.recordPosition()
-	}
-	c.changes = append(c.changes, c.delays...)
-	if c.cleared && c.stored != nil { // no kind of change removes all unacked messages
-		c.stream.stored.RemoveConsumer(c.name)
-		c.stored = c.stream.stored.PutConsumer(c.name, c.stored.Config())
-		c.attach()
-		c.saveState()
-	}
-	if (len(c.changes) > 0 || c.urgent) && c.stored != nil { // earlier changes may still wait for a commit
-		c.stream.stored.AddChange(c.stored, c.changes, c.urgent)
-	}
-	c.changes, c.delays, c.urgent, c.cleared = c.changes[:0], c.delays[:0], false, false
-	if len(c.finished) > 0 {
-		c.stream.deleteFinished(c)
-	}
-}
-
-// saveState stages the whole state of a consumer that was just added to the store. It replaces c.changes.
-func (c *streamConsumer) saveState() {
-	for _, part := range c.stateParts() {
-		if len(part) > 0 {
-			c.stream.stored.AddChange(c.stored, part, true)
-		}
-	}
-	c.changes, c.encodedSelected, c.recorded = c.changes[:0], encodedSelection{}, c.position()
-}
-
-// runConsumer delivers messages, or removes the consumer if it was inactive for too long. It
-// returns the time at which it must be called again.
-func (e *engine) runConsumer(c *streamConsumer) (next int64) {
-	env := e.newEnv(c.stream)
-	if r := c.stream.readerOf(c); r != nil { // a mirror or source takes the messages
-		r.wake()
-		return math.MaxInt64
-	}
-	switch inactive := c.isInactive(env); {
-	case inactive && c.stream.queue.inputs > 0 && !c.spared: // a pull request may be among the waiting input
-		c.spared = true
-		return e.now + 2 // later than a timer that has more to do, so it waits for that input
-	case inactive:
-		e.removeConsumer(c, consumerDeleted)
-		return math.MaxInt64
-	}
-	c.spared = false
-	if c.stream.consumers.narrow(c) {
-		c.saveConfig()
-	}
-	next = c.deliverPending(env)
-	e.saveChanges(c)
+// runTimers runs the timers that are due, and returns the time of the next one.
+func (e *engine) runTimers() (next int64) {
+	next = e.scheduler.RunTimers()
+	e.consumerBuffers.Release()
 	return next
 }
 
-// maxOutput limits the output that is collected before it is sent, in bytes. The acks of publishers
-// wait behind it.
-const maxOutput = 512 << 10
-
-const (
-	// maxTimerWork limits the work of runTimers, apart from that of its last timer.
-	maxTimerWork = 2 * store.Millisecond
-	// timerWork is the work for a timer, apart from the work that the meter counts anyway.
-	timerWork = 40
-)
-
-// runTimers runs the timers that are due, and returns the time of the next one. It leaves some for its next call if
-// they have much work.
-func (e *engine) runTimers() (next int64) {
-	if e.stopping {
-		return math.MaxInt64
+// cluster returns the field "cluster" for answers about streams and consumers. It names this broker
+// as their leader. cluster returns nil if the broker has no name.
+func (e *engine) cluster() *service.Cluster {
+	if e.serverName == "" {
+		return nil
 	}
-	for budget := e.meter.Budget(maxTimerWork); !budget.Spent() && len(e.out.b) < maxOutput && e.timers.next() <= e.now; {
-		e.meter.Add(timerWork)
-		e.runInTurn(e.timers[0])
-		e.relieve()
-	}
-	e.queues.round++
-	e.message = store.Message{} // must not keep a chunk in memory
-	return e.timers.next()
+	return &service.Cluster{Leader: e.serverName}
 }
 
-// runInTurn runs a timer that is due, now or after the operations that its owner already has.
-func (e *engine) runInTurn(t *timer) {
-	e.timers.set(t, math.MaxInt64)
-	var q *queue
-	if t.owner != "" {
-		q = e.queues.byName[t.owner]
-	}
-	switch {
-	case q == nil:
-		e.runTimer(t)
-	case q.isIdle():
-		q.begin()
-		e.runTimer(t)
-		q.end()
-	case !t.queued:
-		q.waitToRun(t)
-	}
-}
-
-func (e *engine) runTimer(t *timer) {
-	e.timers.set(t, math.MaxInt64) // stopped while it runs
-	at := max(t.run(), e.now+1)    // if it is due again, the other timers run first
-	e.timers.set(t, min(at, t.at)) // run may have set an earlier time, for example with wake
+// longAnswer is an answer of many megabytes, such as a list of a million deleted messages. Copying it takes tens of
+// milliseconds. So it is not part of the engine's output, where acks would wait behind it.
+type longAnswer struct {
+	account string
+	reply   []byte
+	parts   api.EncodedJSON
 }

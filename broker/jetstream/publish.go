@@ -4,9 +4,13 @@ package jetstream
 
 import (
 	"bytes"
+	"cmp"
 	"strconv"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
+	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/tasks"
 	"vigil/internal/wire"
 )
 
@@ -23,31 +27,33 @@ type newMessage struct {
 }
 
 // publish stores a published message and sends the ack, now or in its turn.
-func (e *engine) publish(s *stream, op *wire.Op) {
+func (s *stream) publish(op *wire.Op) {
 	q := s.queue
-	if q.isOpen() && s.preparePublish(op) {
-		q.begin()
-		e.publishNow(s, op)
-		q.end()
+	ready := q.IsOpen() && s.preparePublish(op)
+	if ready {
+		q.Begin()
+		s.publishNow(op)
+		q.End()
 		return
 	}
-	clone, size := cloneOp(op)
-	q.wait(task{size: size, step: func() bool {
-		s := e.streamOfSID(clone.SID) // an earlier operation may have changed or deleted the stream
-		switch {
-		case s == nil:
+	e := s.engine
+	clone, size := tasks.CloneOp(op)
+	q.Wait(tasks.Task{Size: size, Step: func() bool {
+		s := e.subs.streamOf(clone.SID) // an earlier operation may have changed or deleted the stream
+		if s == nil {
 			e.refuseLateMessage(clone)
-		case !s.preparePublish(clone):
-			return false
-		default:
-			e.publishNow(s, clone)
+			return true
 		}
-		return true
+		ready := s.preparePublish(clone)
+		if ready {
+			s.publishNow(clone)
+		}
+		return ready
 	}})
 }
 
 // publishNow stores a published message and sends the ack.
-func (e *engine) publishNow(s *stream, op *wire.Op) {
+func (s *stream) publishNow(op *wire.Op) {
 	var msg newMessage
 	msg.subject, msg.reply, msg.payload = op.Subject, op.Reply, op.Payload()
 	if op.HeaderLen > 0 { // the broker adds Nats-Request-Info to messages from other accounts
@@ -58,14 +64,15 @@ func (e *engine) publishNow(s *stream, op *wire.Op) {
 	}
 	reply, batchID := msg.reply, []byte(nil)
 	if h := headers(msg.header); h.hasReserved() {
-		if batchID = h.get(headerBatchID); h.has(headerTraceDest) {
+		batchID = h.get(headerBatchID)
+		if h.has(headerTraceDest) {
 			msg.header = h.with(headerTraceDest, "trace disabled") // not a subject, so deliveries are not traced
 		}
 	}
-	var err *apiError
+	var err *api.Error
 	switch {
 	case s.isUnreadable():
-		err = errUnreadable
+		err = api.ErrUnreadable
 	case bytes.HasSuffix(op.Reply, []byte(fastBatchSuffix)):
 		err = s.publishFast(op.Reply, &msg)
 	case len(batchID) > 0:
@@ -74,10 +81,10 @@ func (e *engine) publishNow(s *stream, op *wire.Op) {
 		err = s.publishSingle(&msg)
 	}
 	if err != nil && s.isUnreadable() { // a check may have failed because it could not read a message
-		err = errUnreadable
+		err = api.ErrUnreadable
 	}
 	if err != nil {
-		e.publishError(reply, s.config.Name, err)
+		s.publishError(reply, s.config.Name, err)
 	}
 }
 
@@ -85,8 +92,8 @@ const headerTraceDest = "Nats-Trace-Dest"
 
 // publishSingle handles a message that is not part of a batch. It sends the ack, unless it returns
 // an error.
-func (s *stream) publishSingle(msg *newMessage) *apiError {
-	seq, duplicate, err := s.engine.storeMessage(s, msg)
+func (s *stream) publishSingle(msg *newMessage) *api.Error {
+	seq, duplicate, err := s.storeMessage(msg)
 	if err != nil {
 		return err
 	}
@@ -94,22 +101,22 @@ func (s *stream) publishSingle(msg *newMessage) *apiError {
 	if s.config.AllowMsgCounter && !duplicate {
 		total = bytes.Trim(msg.payload, "{}")
 	}
-	s.engine.acknowledge(s, msg.reply, seq, duplicate, total)
+	s.acknowledge(msg.reply, seq, duplicate, total)
 	return nil
 }
 
 // acknowledge sends the sequence of a stored message to its publisher. more has further fields for
 // the JSON object. If the message has added tasks, such as a roll-up, the ack follows them.
-func (e *engine) acknowledge(s *stream, reply []byte, seq uint64, duplicate bool, more []byte) {
+func (s *stream) acknowledge(reply []byte, seq uint64, duplicate bool, more []byte) {
 	if len(reply) == 0 {
 		return
 	}
-	b := append(e.scratch[:0], `{"stream":`...) // json.Marshal would be slower
+	b := append(s.scratch[:0], `{"stream":`...) // json.Marshal would be slower
 	b = append(b, s.quotedName...)
 	b = append(b, `,"seq":`...)
 	b = strconv.AppendUint(b, seq, 10)
-	if e.domain != "" {
-		b = append(append(b, `,"domain":`...), e.quotedDomain...)
+	if s.domain != "" {
+		b = append(append(b, `,"domain":`...), s.quotedDomain...)
 	}
 	if duplicate {
 		b = append(b, `,"duplicate":true`...)
@@ -117,42 +124,33 @@ func (e *engine) acknowledge(s *stream, reply []byte, seq uint64, duplicate bool
 	if len(more) > 0 {
 		b = append(append(b, ','), more...)
 	}
-	e.scratch = append(b, '}')
-	if !s.queue.hasAdded() {
-		e.out.respond(reply, nil, e.scratch)
+	s.scratch = append(b, '}')
+	if !s.queue.HasAdded() {
+		s.out.Respond(reply, nil, s.scratch)
 		return
 	}
-	target, ack := bytes.Clone(reply), bytes.Clone(e.scratch)
-	s.queue.then(task{stream: s, step: once(func() { e.out.respond(target, nil, ack) }),
-		fail: func(err *apiError) { e.publishError(target, s.config.Name, err) }})
-}
-
-// publishError sends the error for a message that was not stored.
-func (e *engine) publishError(reply []byte, stream string, err *apiError) {
-	e.out.json(reply, struct {
-		Error  *apiError `json:"error"`
-		Stream string    `json:"stream"`
-		Seq    uint64    `json:"seq"`
-	}{err, stream, 0})
+	target, ack := bytes.Clone(reply), bytes.Clone(s.scratch)
+	s.queue.Then(tasks.Task{Stream: s, Step: tasks.Once(func() { s.out.Respond(target, nil, ack) }),
+		Fail: func(err *api.Error) { s.publishError(target, s.config.Name, err) }})
 }
 
 // storeMessage checks and stores a message, and returns its sequence. If a message with the same
 // message ID is already stored, duplicate is true and seq is the sequence of that message.
-func (e *engine) storeMessage(s *stream, msg *newMessage) (seq uint64, duplicate bool, err *apiError) {
+func (s *stream) storeMessage(msg *newMessage) (seq uint64, duplicate bool, err *api.Error) {
 	s.transformSubject(msg)
 	id, first, err := s.checkMessage(msg)
 	if err != nil || first > 0 {
 		return first, first > 0, err
 	}
 	before := s.stored.Savepoint()
-	seq = s.add(msg, id, e.wallTime(e.now))
+	seq = s.add(msg, id, s.clock.Wall())
 	return seq, false, s.checkStored(before)
 }
 
 // add stores a message that has passed all checks, and returns its sequence. id is its message ID
 // or "". stored is its time on the wall clock.
 func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
-	e, reserved, kept := s.engine, headers(msg.header).hasReserved(), s.keeps(msg.subject)
+	reserved, kept := headers(msg.header).hasReserved(), s.keeps(msg.subject)
 	if reserved {
 		s.raiseTTL(msg)
 	}
@@ -165,13 +163,14 @@ func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
 		s.stored.Append(stored, msg.subject, msg.header, msg.payload)
 		s.usageChanged()
 		for c := range s.consumers.candidates(msg.subject) {
-			if c.messageStored(m.Seq, msg.subject) && (c.config.DeliverSubject != "" || len(c.pull.requests) > 0) {
-				e.wake(c)
+			wake := c.MessageStored(m.Seq, msg.subject)
+			if wake {
+				c.wake()
 			}
 		}
-		s.wakeReaders()
-		if s.schedules.has(previous) && !headers(msg.header).has(headerScheduler) {
-			s.schedules.remove(previous) // any message replaces a schedule
+		s.sources.wakeReaders()
+		if s.schedules.Has(previous) && !headers(msg.header).has(headerScheduler) {
+			s.schedules.Remove(previous) // any message replaces a schedule
 		}
 		s.track(&m, reserved)
 	} else {
@@ -179,9 +178,9 @@ func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
 	}
 	s.lastMsgID = id
 	if id != "" && s.config.Duplicates > 0 {
-		s.duplicates.add(id, m.Seq, e.now, e.wallTime(e.now), s.config.Storage == storageMemory)
+		s.duplicates.Add(id, m.Seq, s.clock.Now, s.clock.Wall(), s.config.Storage == api.StorageMemory)
 	}
-	e.measure(s) // before the next message of any stream is checked, which can be the republished one
+	s.measure() // before the next message of any stream is checked, which can be the republished one
 	if reserved && s.config.AllowRollup {
 		s.rollUp(msg, m.Seq)
 	}
@@ -194,35 +193,24 @@ func (s *stream) add(msg *newMessage, id string, stored int64) (seq uint64) {
 // track sets the times at which a stored message expires, and at which it runs as a schedule.
 // reserved is the result of hasReserved for its headers.
 func (s *stream) track(m *store.Message, reserved bool) {
-	e := s.engine
 	if s.config.MaxAge > 0 { // the time of a copied message can be in the past or in the future
-		s.wakeAt(min(e.monotonicTime(after(m.Time, s.config.MaxAge)), after(e.now, s.config.MaxAge)))
+		s.wakeAt(min(s.clock.ToMonotonic(clock.After(m.Time, s.config.MaxAge)), s.clock.In(s.config.MaxAge)))
 	}
 	if reserved {
 		s.trackTTL(m)
 		s.trackSchedule(m)
-		s.wakeAt(e.monotonicTime(min(s.ttls.first().at, s.schedules.first().at)))
-	}
-}
-
-// restored stores the TTL or schedule of a message from a backup. Call it after the message was
-// appended, and before serveStream.
-func (s *stream) restored(m *store.Message) {
-	if h := headers(m.Header); h.hasReserved() {
-		s.trackTTL(m)
-		s.trackSchedule(m)
-		s.resumeSchedule(h)
+		s.wakeAt(s.clock.ToMonotonic(min(s.ttls.First().At, s.schedules.First().At)))
 	}
 }
 
 // keeps reports whether the stream stores a message with that subject. With retention "interest", a
 // consumer must select it.
 func (s *stream) keeps(subject []byte) bool {
-	if s.config.Retention != retentionInterest {
+	if s.config.Retention != api.RetentionInterest {
 		return true
 	}
 	for c := range s.consumers.candidates(subject) {
-		if c.filter.Matches(subject) {
+		if c.Filter.Matches(subject) {
 			return true
 		}
 	}
@@ -250,7 +238,7 @@ func (h headers) rollup() string {
 // its subject, or of a schedule.
 func (s *stream) rollUp(msg *newMessage, seq uint64) {
 	h := headers(msg.header)
-	purge := func(pattern []byte) { s.queue.then(s.newPurge(purgeScope{pattern: string(pattern), end: seq}).task()) }
+	purge := func(pattern []byte) { s.queue.Then(s.newPurge(purgeScope{pattern: string(pattern), end: seq}).task()) }
 	if string(h.get(headerScheduleNext)) == schedulePurge && isLiteral(h.get(headerScheduler)) {
 		purge(h.get(headerScheduler))
 	}
@@ -260,4 +248,20 @@ func (s *stream) rollUp(msg *newMessage, seq uint64) {
 	case rollupSubject:
 		purge(msg.subject)
 	}
+}
+
+// storeInMirror stores a message with the sequence and time of its original. The origin has checked the message's headers.
+func (s *stream) storeInMirror(msg *newMessage, original *store.Message) *api.Error {
+	id := string(headers(msg.header).get(headerMsgID))
+	s.transformSubject(msg)
+	if err := s.checkAccepts(msg); err != nil {
+		return err
+	}
+	if err := cmp.Or(s.checkUsage(msg, id), s.checkLimits(msg)); err != nil {
+		return err
+	}
+	s.stored.Skip(original.Seq - 1)
+	before := s.stored.Savepoint()
+	s.add(msg, id, original.Time)
+	return s.checkStored(before)
 }

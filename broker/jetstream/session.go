@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/clock"
+	"vigil/broker/jetstream/internal/tasks"
 )
 
 // session is one run of the service: an open store, and a connection to the broker for each
@@ -52,7 +54,7 @@ type session struct {
 // newSession opens the store and connects to the broker. When it returns, all subscriptions are in
 // effect.
 func (s *streamService) newSession() (*session, error) {
-	sess := &session{service: s, shared: sharedState{memory: s.memory, usageLimit: s.usageLimit(), warn: s.log.Warn, maxPayload: s.access.MaxPayload},
+	sess := &session{service: s, shared: sharedState{memory: s.memory, allUsage: brokerUsage{limit: s.usageLimit()}, logWarning: s.log.Warn, maxPayload: s.access.MaxPayload},
 		maxStaged: defaultMaxStaged, commitJobs: make(chan commitJob, 1), commitResults: make(chan commitResult, 1),
 		longAnswers: make(chan longAnswer, maxLongAnswers), lastCommit: time.Now()}
 	sess.shared.undecodable, sess.loggedUnreadable = s.reportUndecodable, make(map[*store.Stream]bool)
@@ -160,10 +162,10 @@ func (s *session) run() (err error) {
 // runTimers runs the timers of the engines, and returns the time of the next one. If they have much work, it leaves
 // some engines for its next call, which begins with these.
 func (s *session) runTimers(now time.Time) (next int64) {
-	next, budget := math.MaxInt64, s.shared.memory.Meter().Budget(maxTimerWork)
+	next, budget := math.MaxInt64, s.shared.memory.Meter().Budget(tasks.MaxTimerWork)
 	for range s.conns {
 		if budget.Spent() {
-			return monotonic(now)
+			return clock.Monotonic(now)
 		}
 		s.lastRun = (s.lastRun + 1) % len(s.conns)
 		e := s.conns[s.lastRun].engine
@@ -190,7 +192,7 @@ func (s *session) receive() error {
 		}
 		c.engine.setTime(now)
 		for _, client := range stale {
-			c.engine.clientDied(client)
+			c.engine.stale.add(client)
 		}
 		if err := c.Receive(c.engine.handleOp); err != nil {
 			return err
@@ -204,7 +206,7 @@ func (s *session) idleTime(now time.Time, next int64) time.Duration {
 	if s.inputPaused() {
 		return maxCommitDelay // run continues earlier, when the commit is done
 	}
-	wait := time.Duration(next - monotonic(now))
+	wait := time.Duration(next - clock.Monotonic(now))
 	switch {
 	case !s.committing && (s.shared.memory.Urgent() || s.shared.disk != nil && s.shared.disk.Urgent()): // a compaction has more steps
 		wait = 0

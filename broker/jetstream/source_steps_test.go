@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/jetstream/internal/api"
 )
 
 // The work that removing a message causes in the origin or in the copy ends a step.
@@ -24,10 +25,12 @@ func TestCopyingEndsWithItsBudget(t *testing.T) {
 		e.handleOp(opOf("STREAM.CREATE.A", `{"name":"A","storage":"memory","sources":[{"name":"O"}]`+c.limit+`}`))
 		e.streams[c.costly].stored.OnRemoved(func(uint64, []byte) { e.meter.Add(store.Millisecond) })
 		copies := e.streams["A"].stored
-		if e.streams["A"].sources.copiers[0].run(); copies.State().Last == 0 || copies.State().Last > 2 {
+		e.streams["A"].sources.copiers[0].run()
+		if copies.State().Last == 0 || copies.State().Last > 2 {
 			t.Errorf("%v: one step has copied %d messages, want 1 or 2", c, copies.State().Last)
 		}
-		if r.run(); copies.State().Last != 50 {
+		r.run()
+		if copies.State().Last != 50 {
 			t.Errorf("%v: %d messages were copied, want 50", c, copies.State().Last)
 		}
 	}
@@ -41,7 +44,8 @@ func TestPositionSearchEndsWithItsBudget(t *testing.T) {
 		s.stored.Append(1, []byte("s.a"), nil, make([]byte, 1100<<10)) // too large for the cache
 	}
 	var p sourcePosition
-	if p.load(s, sourceKey{}); p.recover(r.engine, sourceKey{}) || p.searchNext != 2 {
+	p.load(&s.sources, api.SourceKey{})
+	if p.recover(r.engine.meter, api.SourceKey{}) || p.searchNext != 2 {
 		t.Errorf("after one step, the search continues at message %d, want 2", p.searchNext)
 	}
 }
@@ -70,11 +74,12 @@ func TestConsumerOfASourceIsCountedInSteps(t *testing.T) {
 	r, messages := newLongOrigin(t, "workqueue")
 	r.engine.handleOp(opOf("STREAM.CREATE.A", sourcesOfO(1, messages)))
 	reader := r.engine.streams["A"].sources.copiers[0].reader.(*localReader)
-	if r.engine.runInTurn(&reader.timer); reader.consumer == nil || !r.engine.hasLongWork() || reader.lag() == 0 {
+	r.engine.scheduler.RunInTurn(&reader.timer)
+	if reader.consumer == nil || !r.engine.scheduler.HasLongWork() || reader.lag() == 0 {
 		t.Fatalf("after one step, the lag is %d; want a consumer that is still counted", reader.lag())
 	}
-	r.engine.finishOperations()
-	if lag, copied := reader.lag(), reader.stream.stored.State().Messages; lag+copied != uint64(messages/20) {
+	r.engine.scheduler.FinishOperations()
+	if lag, copied := reader.lag(), reader.target.stored.State().Messages; lag+copied != uint64(messages/20) {
 		t.Errorf("the lag is %d after %d messages, want %d in all", lag, copied, messages/20)
 	}
 }
@@ -89,17 +94,17 @@ func TestLagOfManySources(t *testing.T) {
 		c.reader.(*localReader).findOrigin()
 	}
 	for range 16 { // enough for all counts, if each answer did a step of each
-		e.now++
+		e.clock.Now++
 		s.info()
 	}
 	if lag := s.info().Sources[9].Lag; lag != uint64(messages/2) {
 		t.Errorf("the last source has the lag %d, want the estimate %d", lag, messages/2)
 	}
 	for range 100 {
-		e.now++
+		e.clock.Now++
 		s.info()
 	}
-	e.now++
+	e.clock.Now++
 	for i, source := range s.info().Sources {
 		if source.Lag != uint64(messages/20) {
 			t.Errorf("source %d has the lag %d, want %d", i, source.Lag, messages/20)
@@ -142,13 +147,13 @@ func TestIndexOfMirrors(t *testing.T) {
 	r.put("N", `"mirror":{"name":"O"}`)
 	r.put("A", `"sources":[{"name":"O"}]`)
 	for _, name := range []string{"M", "N"} {
-		if e.directMirror("O") != e.streams[name] || e.directMirror("S") != nil {
+		if e.copiers.directMirror("O") != e.streams[name] || e.copiers.directMirror("S") != nil {
 			t.Errorf("%s does not answer for its origin, or a mirror answers for another stream", name)
 		}
 		r.api("STREAM.DELETE."+name, "")
 	}
-	if len(e.mirrors) > 0 {
-		t.Errorf("the index still has %v", e.mirrors)
+	if len(e.copiers.mirrors) > 0 {
+		t.Errorf("the index still has %v", e.copiers.mirrors)
 	}
 }
 
@@ -166,7 +171,8 @@ func TestStopWhileASourceIsReplaced(t *testing.T) {
 	if len(consumers) == 0 || consumers[name] != nil {
 		t.Fatalf("the origin has %d consumers during the search, want only old ones", len(consumers))
 	}
-	if r.engine.stop(); len(consumers) != 1 || consumers[name] == nil {
+	r.engine.stop()
+	if len(consumers) != 1 || consumers[name] == nil {
 		t.Errorf("the origin has %d consumers, want only the new one", len(consumers))
 	}
 }

@@ -1,0 +1,29 @@
+package jetstream
+
+import "vigil/broker/jetstream/internal/api"
+
+// Advisories tell clients and streams that something has happened, such as the deletion of a stream.
+
+// advise publishes an event. Its field "type" is "io.nats.jetstream." followed by kind. Streams
+// that store the subject get the event, too: for example, a dead-letter stream stores the events
+// about max_deliver.
+func (e *engine) advise(eventSubject, kind string, fields map[string]any) {
+	target := []byte(eventSubject)
+	streams := e.streamsOf(target)
+	if len(streams) == 0 && e.findSubscriber(target, false) == 0 { // encoding is slow, and each nak causes an event
+		return
+	}
+	fields["type"], fields["id"], fields["timestamp"] = "io.nats.jetstream."+kind, e.randomName(), e.clock.Date()
+	if e.domain != "" {
+		fields["domain"] = e.domain
+	}
+	text := api.Encode(fields)
+	e.meter.Add(len(text) / 8) // a map is slow to encode
+	e.out.Message(target, target, nil, nil, text)
+	e.capture(streams, &newMessage{subject: target, payload: text})
+}
+
+// adviseStream publishes the advisory that a stream was created, updated or deleted.
+func (e *engine) adviseStream(s *stream, event, action string) {
+	e.advise(api.AdvisoryPrefix+"STREAM."+event+"."+s.config.Name, "advisory.v1.stream_action", map[string]any{"stream": s.config.Name, "action": action})
+}
