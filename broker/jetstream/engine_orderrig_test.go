@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/internal/store/vfs"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/wire"
 )
@@ -31,7 +32,7 @@ const virtualStart = int64(1e18)
 func openDiskEngine(t *testing.T, files *copyableFS, budget int, now int64) *diskEngine {
 	t.Helper()
 	meter := &store.Meter{FixedBudget: budget}
-	memory, err := store.Open(store.Config{FS: store.Memory(), Volatile: true, Meter: meter})
+	memory, err := store.Open(store.Config{FS: vfs.Memory(), Volatile: true, Meter: meter})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -264,13 +265,13 @@ func difference(have, want []string) string {
 
 // copyableFS is a file system in memory that can be copied.
 type copyableFS struct {
-	store.FS
+	vfs.FS
 	names map[string]bool // at least all files
 }
 
-func newCopyableFS() *copyableFS { return &copyableFS{store.Memory(), make(map[string]bool)} }
+func newCopyableFS() *copyableFS { return &copyableFS{vfs.Memory(), make(map[string]bool)} }
 
-func (c *copyableFS) Open(name string, create bool) (store.File, error) {
+func (c *copyableFS) Open(name string, create bool) (vfs.File, error) {
 	c.names[name] = true
 	return c.FS.Open(name, create)
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/internal/store/vfs"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/tasks"
 	"vigil/internal/testenv"
@@ -255,7 +256,7 @@ func TestManyUnackedInSteps(t *testing.T) {
 
 // newDiskEngine returns an engine whose stream S is on disk. crash commits the staged changes, and replaces the engine.
 func newDiskEngine(t *testing.T) (r *testEngine, crash func()) {
-	r, fs := newTestEngine(t), store.Memory()
+	r, fs := newTestEngine(t), vfs.Memory()
 	r.api("STREAM.DELETE.S", "")
 	open := func() {
 		disk, err := store.Open(store.Config{FS: fs})
@@ -394,7 +395,7 @@ func TestAckOfManyIsFinished(t *testing.T) {
 	} {
 		r := newTestEngine(t)
 		r.api("STREAM.DELETE.S", "")
-		disk, err := store.Open(store.Config{FS: store.Memory()})
+		disk, err := store.Open(store.Config{FS: vfs.Memory()})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/internal/store/vfs"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/wire"
 )
@@ -23,7 +24,7 @@ type testEngine struct {
 
 func newTestEngine(t testing.TB) *testEngine {
 	t.Helper()
-	memory, err := store.Open(store.Config{FS: store.Memory(), Volatile: true})
+	memory, err := store.Open(store.Config{FS: vfs.Memory(), Volatile: true})
 	if err != nil {
 		t.Fatal(err)
 	}

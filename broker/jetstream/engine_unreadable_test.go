@@ -16,6 +16,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/internal/store"
+	"vigil/broker/internal/store/vfs"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/testenv"
 )
@@ -226,7 +227,7 @@ func TestUndecodableConsumer(t *testing.T) {
 	t.Parallel()
 	r := newUnreadableRig(t)
 	change := func(f func(*store.Stream)) {
-		dir, err := store.Dir(filepath.Join(r.dir, storeDirName))
+		dir, err := vfs.Dir(filepath.Join(r.dir, storeDirName))
 		testenv.Must(r.t, err)
 		disk, err := store.Open(store.Config{FS: dir})
 		testenv.Must(r.t, err)

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/internal/store/vfs"
 	"vigil/broker/jetstream/internal/api"
 )
 
@@ -23,7 +24,7 @@ func TestAddAccountWithUnreadableStream(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	dir, err := store.Dir(filepath.Join(path, storeDirName))
+	dir, err := vfs.Dir(filepath.Join(path, storeDirName))
 	check(err)
 	disk, err := store.Open(store.Config{FS: dir})
 	check(err)

@@ -12,6 +12,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
+	"vigil/broker/internal/store/vfs"
 	"vigil/broker/jetstream/internal/api"
 )
 
@@ -64,7 +65,7 @@ func NewFor(cfg Config, accounts []Account) broker.Participant {
 	s := &streamService{cfg: cfg, log: log, ready: make(chan struct{}, 1),
 		calls: make(chan func(*session)), purges: make(chan string, maxPurges), stop: make(chan struct{})}
 	s.accounts.current.Store(newAccountSet(accounts, nil))
-	s.diskGuard = diskGuard{path: s.path(), reserve: cfg.DiskReserve, space: store.SpaceOf, log: log}
+	s.diskGuard = diskGuard{path: s.path(), reserve: cfg.DiskReserve, space: vfs.SpaceOf, log: log}
 	return s
 }
 
@@ -93,7 +94,7 @@ func (s *streamService) Join(access service.Access) error {
 		return err
 	}
 	var err error
-	if s.memory, err = store.Open(store.Config{FS: store.Memory(), Volatile: true}); err != nil {
+	if s.memory, err = store.Open(store.Config{FS: vfs.Memory(), Volatile: true}); err != nil {
 		return fmt.Errorf("jetstream: %w", err)
 	}
 	first, err := s.newSession()

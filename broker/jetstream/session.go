@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/internal/store/vfs"
 	"vigil/broker/jetstream/internal/clock"
 	"vigil/broker/jetstream/internal/tasks"
 )
@@ -22,7 +23,7 @@ import (
 type session struct {
 	service *streamService
 	shared  sharedState
-	dir     *store.Directory // nil if there are only streams in memory
+	dir     *vfs.Directory // nil if there are only streams in memory
 
 	// run sends batches to commitLoop in commitJobs. commitLoop sends the results back in
 	// commitResults.

@@ -6,8 +6,7 @@ import (
 	"math"
 	"sync/atomic"
 	"time"
-
-	"vigil/broker/internal/store"
+	"vigil/broker/internal/store/vfs"
 )
 
 const (
@@ -53,12 +52,12 @@ type diskGuard struct {
 	// These fields do not change.
 	path    string
 	reserve int64 // Config.DiskReserve
-	space   func(path string) store.Space
+	space   func(path string) vfs.Space
 	log     *slog.Logger
 
 	// measured is the time of the last measurement, disk its result.
 	measured time.Time
-	disk     store.Space
+	disk     vfs.Space
 	// usable is the free space without the reserve, in bytes. It is negative if a part of the
 	// reserve is used.
 	usable int64

@@ -17,7 +17,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/broker"
-	"vigil/broker/internal/store"
+	"vigil/broker/internal/store/vfs"
 	"vigil/internal/testenv"
 )
 
@@ -44,8 +44,8 @@ func TestReserve(t *testing.T) {
 // reported again after there was space.
 func TestFullDiskIsReportedOnce(t *testing.T) {
 	var log bytes.Buffer
-	disk := store.Space{Size: 200 * mb} // 10 MB of it are reserved
-	g := diskGuard{path: "/data", space: func(string) store.Space { return disk }, log: slog.New(slog.NewTextHandler(&log, nil))}
+	disk := vfs.Space{Size: 200 * mb} // 10 MB of it are reserved
+	g := diskGuard{path: "/data", space: func(string) vfs.Space { return disk }, log: slog.New(slog.NewTextHandler(&log, nil))}
 	for _, step := range []struct {
 		free       int64
 		full       bool
@@ -72,7 +72,7 @@ func TestFullDisk(t *testing.T) {
 	streams := New(Config{Dir: t.TempDir()}).(*streamService)
 	var free atomic.Int64
 	free.Store(100 * mb)
-	streams.diskGuard.space = func(string) store.Space { return store.Space{Free: free.Load(), Size: 200 * mb} }
+	streams.diskGuard.space = func(string) vfs.Space { return vfs.Space{Free: free.Load(), Size: 200 * mb} }
 	b, err := broker.Start(broker.Config{Port: broker.RandomPort, Participants: []broker.Participant{streams}})
 	if err != nil {
 		t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
+	"vigil/broker/internal/store/vfs"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/jsapi"
 	"vigil/internal/testenv"
@@ -208,16 +209,16 @@ func receivers(t *testing.T, ctx context.Context, js jetstream.JetStream, kv jet
 
 // badDisk is a file system on which writes and syncs can fail.
 type badDisk struct {
-	store.FS
+	vfs.FS
 	badWrite, badSync bool
 }
 
 type badFile struct {
-	store.File
+	vfs.File
 	disk *badDisk
 }
 
-func (d *badDisk) Open(name string, create bool) (store.File, error) {
+func (d *badDisk) Open(name string, create bool) (vfs.File, error) {
 	f, err := d.FS.Open(name, create)
 	return badFile{f, d}, err
 }
@@ -246,7 +247,7 @@ func TestConsumersContinue(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(testenv.Pick(30, 300, 10_000)) {
 		r, random := newTestEngine(t), rand.New(rand.NewPCG(seed, 1))
-		dir, err := store.Dir(t.TempDir())
+		dir, err := vfs.Dir(t.TempDir())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -353,7 +354,7 @@ func TestConsumersContinue(t *testing.T) {
 
 // A commit fails that replaces a consumer on disk by one in memory. The stream then has only the new one.
 func TestConsumerReplacedInAFailedCommit(t *testing.T) {
-	r, fs := newTestEngine(t), store.Memory()
+	r, fs := newTestEngine(t), vfs.Memory()
 	open := func() {
 		var err error
 		if r.engine.disk, err = store.Open(store.Config{FS: fs}); err != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/internal/store/vfs"
 )
 
 // open opens the store on disk. It does nothing if there are only streams in memory.
@@ -18,7 +19,7 @@ func (s *session) open() error {
 	if _, err := os.Stat(path); s.service.cfg.MaxDisk < 0 && errors.Is(err, fs.ErrNotExist) {
 		return nil // there are no streams on disk, and none can be created
 	}
-	dir, err := store.Dir(path)
+	dir, err := vfs.Dir(path)
 	if err != nil {
 		return err
 	}

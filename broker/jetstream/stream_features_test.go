@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/internal/store/vfs"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
 	"vigil/internal/testenv"
@@ -21,7 +22,7 @@ var noon = time.Date(2027, 1, 1, 12, 0, 0, 0, time.UTC)
 // featureTest has a stream F with the subjects f.>. It is on disk if the test has a directory.
 type featureTest struct {
 	*testEngine
-	dir *store.Directory
+	dir *vfs.Directory
 }
 
 func newFeatureTest(t *testing.T, config string) *featureTest {
@@ -35,7 +36,7 @@ func openFeatureTest(t *testing.T, path string) *featureTest {
 	r.engine.setClockOffset(noon.UnixNano() - r.engine.clock.Now)
 	if path != "" {
 		var err error
-		if r.dir, err = store.Dir(path); err != nil {
+		if r.dir, err = vfs.Dir(path); err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { testenv.Must(r.t, r.engine.disk.Close()); testenv.Must(r.t, r.dir.Close()) })

@@ -25,7 +25,7 @@
 // "*.*", "*.>" and ">" get the message, but not those of "foo.bar". [Match] does the same.
 //
 // The functions accept strings and byte slices, and allocate no memory, except for the errors of
-// [Check] and [CheckPattern].
+// [Check] and [CheckPattern]. A [Tree] finds overlapping patterns among many.
 package subject
 
 //vigil:pure

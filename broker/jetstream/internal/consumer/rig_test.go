@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/internal/store/vfs"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
 	"vigil/broker/jetstream/internal/output"
@@ -24,7 +25,7 @@ type rig struct {
 // newRig returns a consumer with a configuration in JSON, whose stream has some messages.
 func newRig(t *testing.T, config string, messages int) *rig {
 	t.Helper()
-	memory, err := store.Open(store.Config{FS: store.Memory(), Volatile: true})
+	memory, err := store.Open(store.Config{FS: vfs.Memory(), Volatile: true})
 	testenv.Must(t, err)
 	r := &rig{t: t}
 	env := &Env{StreamConfig: &api.StreamConfig{Name: "S", Retention: api.RetentionInterest}, Messages: memory.Create("S", store.Limits{}, nil),

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/internal/store/vfs"
 	"vigil/internal/testenv"
 )
 
@@ -36,7 +37,7 @@ func TestHeapSorts(t *testing.T) {
 
 // A table behaves like a map, also after the store was closed and opened again.
 func TestTableIsStored(t *testing.T) {
-	random, files, want := rand.New(rand.NewPCG(1, 2)), store.Memory(), make(map[uint64]int64)
+	random, files, want := rand.New(rand.NewPCG(1, 2)), vfs.Memory(), make(map[uint64]int64)
 	for restart := range 4 {
 		s, err := store.Open(store.Config{FS: files})
 		testenv.Must(t, err)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
+	"vigil/broker/internal/store/vfs"
 )
 
 // The wall clock was ahead, was then set back, and the broker restarted. Each message ID is still
@@ -16,7 +17,7 @@ func TestMessageIDsAfterClockWasSetBack(t *testing.T) {
 		hour   = int64(time.Hour)
 		second = int64(time.Second)
 	)
-	fs := store.Memory()
+	fs := vfs.Memory()
 	open := func() (*store.Store, *store.Stream) {
 		s, err := store.Open(store.Config{FS: fs})
 		if err != nil {
