@@ -154,11 +154,16 @@ func TestPurgeOfOneSubject(t *testing.T) {
 // A purge updates and wakes the consumers in steps. A request for one of them waits for that.
 func TestPurgeWakesInSteps(t *testing.T) {
 	r := newTestEngine(t)
+	r.engine.disk = r.engine.memory // only a stream with file storage saves its consumers
+	r.api("STREAM.DELETE.S", "")
+	r.api("STREAM.CREATE.S", `{"name":"S","subjects":["s.>"],"storage":"file"}`)
 	r.addConsumers(store.Millisecond/notifyWork+2, `"filter_subject":"s.%d"`)
 	all := slices.Clone(r.engine.streams["S"].consumers.inOrder)
 	last := all[len(all)-1]
-	r.send("1:S", "s."+last.Name[1:], "", "")
+	r.send("2:S", "s."+last.Name[1:], "", "")
 	r.send(sidAPI, api.Prefix+"CONSUMER.MSG.NEXT.S."+last.Name, "inbox", "1")
+	stored := r.engine.streams["S"].stored
+	beforePurge := stored.Consumer(last.Name) // a purge replaces it with one without unacked messages
 	r.engine.handleOp(opOf("STREAM.PURGE.S", ""))
 	if last.numUnacked() != 1 || last.timer.At <= r.engine.clock.Now {
 		t.Error("one step has updated or woken the last consumer")
@@ -168,6 +173,9 @@ func TestPurgeWakesInSteps(t *testing.T) {
 	answers := sentTo("api", r.run())
 	if len(answers) != 3 || !strings.Contains(answers[2], `"num_ack_pending":0,`) {
 		t.Errorf("%q, want a consumer without unacked messages in the last answer", answers)
+	}
+	if saved := stored.Consumer(last.Name); saved == nil || saved == beforePurge {
+		t.Error("the last consumer was not saved")
 	}
 	if r.isSet(&all[len(all)-2].timer) {
 		t.Error("the deleted consumer has run")
