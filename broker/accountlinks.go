@@ -225,7 +225,7 @@ func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, 
 		m.peers = nil
 	}
 	for _, s := range m.plain {
-		mayReceive := trust.reaches(s, needed) && s.owner.identity.Load().permissions.mayReceive(mapped, "")
+		mayReceive := trust.reaches(s, needed) && s.owner.identity.Load().permissions.MayReceive(mapped, "")
 		if mayReceive && p.deliverOnce(p.memberStage(s.owner), s, &forwarded, sender) {
 			delivered = true
 		}

@@ -57,7 +57,7 @@ func compileRules(name string, rules *AccountRules) (r compiledRules, errs []err
 
 // newLink returns the link for an import. It does not set accountLink.to.
 func newLink(i *Import) (accountLink, error) {
-	m, err := subject.NewMapping(i.Subject, orDefault(i.To, i.Subject))
+	m, err := subject.NewMapping(i.Subject, cmp.Or(i.To, i.Subject))
 	if err != nil || !i.Service {
 		return accountLink{pattern: i.Subject, mapping: m}, err
 	}

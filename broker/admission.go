@@ -5,6 +5,8 @@ import (
 	"net"
 	"time"
 
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/mem"
 	"vigil/broker/internal/monitor"
 	"vigil/internal/wire"
 )
@@ -85,7 +87,7 @@ func (b *Broker) remove(c *client) {
 	describe := func() *monitor.Conn { return record }
 	if c.connectEventSent {
 		b.publishClientEvent("$SYS.ACCOUNT."+record.Auth.Account+".DISCONNECT", describe)
-	} else if c.reason == unauthorized {
+	} else if c.reason == closing.Unauthorized {
 		b.publishClientEvent("$SYS.SERVER."+b.info.ServerID+".CLIENT.AUTH.ERR", describe)
 	}
 	b.mu.Lock()
@@ -133,9 +135,9 @@ func (c *client) start() {
 
 // sendRejection sends an -ERR to a rejected client, and closes its connection.
 func (c *client) sendRejection() {
-	c.setReason(tooManyClients)
-	b := wire.AppendInfo(getBuffer(minBuffer), c.broker.infoFor(c))
-	c.sendNow(wire.AppendErr(b, textMaxConnections))
+	c.setReason(closing.TooManyClients)
+	b := wire.AppendInfo(mem.Get(mem.MinBuffer), c.broker.infoFor(c))
+	c.sendNow(wire.AppendErr(b, closing.TextMaxConnections))
 	c.flushAndClose(true)
 	c.broker.remove(c)
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"vigil/broker/internal/mem"
 	"vigil/heartbeat"
 	"vigil/internal/wire"
 )
@@ -15,7 +16,7 @@ func BenchmarkOutboxSend(b *testing.B) {
 	o := &outbox{conn: &discardStream{}, limit: 1 << 20, highWater: 1 << 19, deadline: time.Minute}
 	b.ReportAllocs()
 	for b.Loop() {
-		o.send(append(getBuffer(minBuffer), wire.PingLine...))
+		o.send(append(mem.Get(mem.MinBuffer), wire.PingLine...))
 	}
 }
 

@@ -15,8 +15,10 @@ import (
 	"syscall"
 	"time"
 
+	"vigil/broker/internal/mem"
 	"vigil/broker/internal/monitor"
 	"vigil/broker/internal/service"
+	"vigil/broker/internal/throttle"
 	"vigil/internal/wire"
 )
 
@@ -35,15 +37,15 @@ type Broker struct {
 	log           *slog.Logger
 	routes        *routingTable // of the global account
 	liveness      *liveness
-	memory        *memoryLimiter
+	memory        *mem.Budget
 	monitor       *monitor.Monitor
 	monitorServer *monitor.HTTPServer // the monitor's HTTP server; nil without monitoring
 	// loginSlots limits slow password checks, and tlsSlots limits TLS handshakes.
-	loginSlots, tlsSlots *authLimiter
-	handshakes           rate          // counts TLS handshakes for TLS.MaxRate
-	refusedLogins        rate          // counts log records about refused logins
-	failedHandshakes     rate          // counts warnings about TLS handshakes
-	deniedSubjects       rate          // counts log records about subjects that a client may not use
+	loginSlots, tlsSlots *throttle.Slots
+	handshakes           throttle.Rate // counts TLS handshakes for TLS.MaxRate
+	refusedLogins        throttle.Rate // counts log records about refused logins
+	failedHandshakes     throttle.Rate // counts warnings about TLS handshakes
+	deniedSubjects       throttle.Rate // counts log records about subjects that a client may not use
 	participants         []Participant // Config.Participants
 	onReload             func() error  // Config.OnReload
 	joined               []Participant // the participants whose Join has succeeded
@@ -102,7 +104,7 @@ func Start(cfg Config) (*Broker, error) {
 	b := newBroker(cfg)
 	b.listener, b.listeners, b.participants = listener, cfg.Listeners, cfg.Participants
 	b.leafListener = leafListener
-	b.memory = newMemoryLimiter(cfg.MemoryBudget, b.snapshot)
+	b.memory = mem.NewBudget(cfg.MemoryBudget, b.memoryUsers)
 	b.info = b.newInfo()
 	b.monitor = monitor.New(monitor.Server{
 		ID: b.info.ServerID, Name: b.info.ServerName, Host: b.info.Host, Version: Version,
@@ -150,14 +152,12 @@ func newBroker(cfg Config) *Broker {
 		liveness:   newLiveness(cfg, started),
 		clients:    make(map[uint64]*client),
 		connCounts: make(map[connCountKey]int),
-		loginSlots: newAuthLimiter(runtime.GOMAXPROCS(0) / 2), // one slot for two CPUs
-		tlsSlots:   newAuthLimiter(runtime.GOMAXPROCS(0) / 2),
+		loginSlots: throttle.NewSlots(runtime.GOMAXPROCS(0)/2, throttle.OldestFirst), // one slot for two CPUs
+		tlsSlots:   throttle.NewSlots(runtime.GOMAXPROCS(0)/2, throttle.NewestFirst),
 
 		acceptDone: make(chan struct{}),
 		stopped:    make(chan struct{}),
 	}
-	// A client that has waited long for a slot could not finish its handshake within TLS.Timeout.
-	b.tlsSlots.newestFirst = true
 
 	b.lifetime, b.cancelLifetime = context.WithCancel(context.Background())
 	b.routes = b.accounts.table(GlobalAccount)

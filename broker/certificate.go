@@ -3,6 +3,7 @@ package broker
 //vigil:pure
 
 import (
+	"cmp"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
@@ -40,7 +41,7 @@ func certSubject(cert *x509.Certificate) distinguishedName {
 				return nil
 			}
 			kind := a.Type.String() // such as 2.5.4.3
-			attributes = append(attributes, orDefault(attributeNames[kind], kind)+"="+value)
+			attributes = append(attributes, cmp.Or(attributeNames[kind], kind)+"="+value)
 		}
 		name = append(name, relativeName(attributes))
 	}

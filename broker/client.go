@@ -11,6 +11,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/mem"
+	"vigil/broker/internal/permit"
 	"vigil/internal/wire"
 )
 
@@ -30,8 +33,8 @@ type client struct {
 	polled
 	loginState
 	clientLiveness
-	allowedReplies allowedReplies // reply subjects to which the client may publish
-	connType       string         // TypeStandard, for example
+	allowedReplies permit.AllowedReplies // reply subjects to which the client may publish
+	connType       string                // TypeStandard, for example
 	// rejected is set if the client gets only an -ERR, because MaxConnections is reached. It is set
 	// before the client starts.
 	rejected bool
@@ -44,7 +47,7 @@ type client struct {
 	leafCluster            string
 
 	// Owned by the read loop.
-	in      inputBuffer
+	in      mem.Input
 	parser  wire.Parser
 	session session
 	publish publisher
@@ -68,14 +71,14 @@ type client struct {
 	// tlsFirst is set if the TLS handshake came before INFO.
 	tlsFirst atomic.Bool
 	// memory counts the client's memory for the memory budget.
-	memory memoryAccount
+	memory mem.Account
 	stats  clientStats
 
 	// lingers is set if the client must close its side of the connection first, see lingerFor. It
 	// is set before the output is finished.
 	lingers   bool
 	closeOnce sync.Once
-	reason    closeReason // set before conn is closed
+	reason    closing.Reason // set before conn is closed
 	// finalSubs are the subscriptions that the client had when it disconnected, for monitoring.
 	finalSubs *closedSubs
 }
@@ -132,8 +135,8 @@ func (c *client) prepare() {
 	b := c.broker
 	c.publish.init(c)
 	c.useIdentity(c.identity.Load())
-	c.memory.limiter = b.memory
-	c.in.memory = &c.memory
+	c.memory.Join(b.memory)
+	c.in = mem.NewInput(&c.memory)
 	c.out = outbox{
 		account:   &c.memory,
 		conn:      c.conn,
@@ -152,7 +155,7 @@ func (c *client) begin() {
 }
 
 // sendInfo sends the first INFO.
-func (c *client) sendInfo() { c.sendNow(wire.AppendInfo(getBuffer(minBuffer), c.broker.infoFor(c))) }
+func (c *client) sendInfo() { c.sendNow(wire.AppendInfo(mem.Get(mem.MinBuffer), c.broker.infoFor(c))) }
 
 // readLoop reads from a client with a plainTransport, until it is closed.
 func (c *client) readLoop(conn *plainTransport) {
@@ -168,13 +171,13 @@ func (c *client) readLoop(conn *plainTransport) {
 // handleRead parses and handles n bytes that were read, or the error of the read. If stop is true,
 // the caller must stop reading and call cleanUp with protocolErr. protocolErr is nil unless the
 // client has violated the protocol.
-func (c *client) handleRead(n int, err error) (protocolErr *violation, stop bool) {
+func (c *client) handleRead(n int, err error) (protocolErr *closing.Violation, stop bool) {
 	if err != nil {
-		c.setReason(readReason(err))
+		c.setReason(closing.ReadReason(err))
 		return nil, true
 	}
 	c.markAlive()
-	c.in.received(n)
+	c.in.Received(n)
 	protocolErr = c.parse()
 	return protocolErr, protocolErr != nil
 }
@@ -182,12 +185,12 @@ func (c *client) handleRead(n int, err error) (protocolErr *violation, stop bool
 // cleanUp sends the last output, closes the connection and frees everything that the client uses.
 // It is called after the last read. protocolErr is nil unless the client has violated the protocol.
 // cleanUp takes at most lingerFor.
-func (c *client) cleanUp(protocolErr *violation) {
+func (c *client) cleanUp(protocolErr *closing.Violation) {
 	if protocolErr != nil {
-		c.setReason(protocolErr.reason())
-		if protocolErr.text != "" {
+		c.setReason(protocolErr.Reason())
+		if protocolErr.Text != "" {
 			replies := c.publish.replyBuffer()
-			replies.buf = wire.AppendErr(replies.buf, protocolErr.text)
+			replies.buf = wire.AppendErr(replies.buf, protocolErr.Text)
 		}
 	}
 	c.publish.forget()
@@ -197,12 +200,12 @@ func (c *client) cleanUp(protocolErr *violation) {
 	c.broker.reportStale(c)
 	// After a protocol error, the broker waits until the client has read the -ERR.
 	c.flushAndClose(protocolErr != nil && !errors.Is(protocolErr, errPayloadNotDrained))
-	c.memory.freed()
+	c.memory.Freed()
 	log := c.broker.log
 	if log.Enabled(context.Background(), slog.LevelInfo) {
 		log = log.With(c.logAttrs()...).With("reason", string(c.reason))
 		if protocolErr != nil {
-			log = log.With("error", protocolErr.cause)
+			log = log.With("error", protocolErr.Cause)
 		}
 		log.Info("client disconnected")
 	}
@@ -211,7 +214,7 @@ func (c *client) cleanUp(protocolErr *violation) {
 
 // cleanUpSoon does the same as cleanUp, for callers that must not wait, such as a worker turn. If
 // cleanUp may have to wait, it runs in a goroutine.
-func (c *client) cleanUpSoon(protocolErr *violation) {
+func (c *client) cleanUpSoon(protocolErr *closing.Violation) {
 	if protocolErr == nil && c.cleansUpFast() {
 		c.cleanUp(nil)
 		return
@@ -233,7 +236,7 @@ func (c *client) cleansUpFast() bool {
 // parse handles the complete operations in the read buffer, a batch. At the end, it sends the
 // output that the batch has caused, for all clients. It returns the client's protocol error, or
 // nil.
-func (c *client) parse() *violation {
+func (c *client) parse() *closing.Violation {
 	var op wire.Op
 	parsed := 0
 	c.publish.stallLeft = maxPublisherStall
@@ -241,8 +244,8 @@ func (c *client) parse() *violation {
 		c.useIdentity(id)
 	}
 	for {
-		if c.mustLogIn && parsed < len(c.in.buf) {
-			v := c.beginWithoutConnect(c.in.buf[parsed])
+		if c.mustLogIn && parsed < len(c.in.Unparsed()) {
+			v := c.beginWithoutConnect(c.in.Unparsed()[parsed])
 			if v == pending { // the login is being checked; parse is called again afterwards
 				break
 			}
@@ -250,7 +253,7 @@ func (c *client) parse() *violation {
 				return v
 			}
 		}
-		n, err := c.parser.Next(c.in.buf[parsed:], &op)
+		n, err := c.parser.Next(c.in.Unparsed()[parsed:], &op)
 		if err != nil {
 			return c.session.violationIn(&op, err)
 		}
@@ -278,20 +281,19 @@ func (c *client) parse() *violation {
 			return v
 		}
 	}
-	c.in.consumed(parsed)
-	c.in.updateMemory()
+	c.in.Consumed(parsed)
 	c.publish.dropStale()
 	c.publish.flush()
-	c.memory.check()
-	if c.memory.mustPause() {
-		c.publish.stall(c.memory.pause)
+	c.memory.Check()
+	if c.memory.MustPause() {
+		c.publish.stall(c.memory.Pause)
 	}
 	return nil
 }
 
 // handleOp carries out one protocol operation. It returns the client's protocol error, or nil.
 // While a login is being checked, it returns pending.
-func (c *client) handleOp(op *wire.Op) *violation {
+func (c *client) handleOp(op *wire.Op) *closing.Violation {
 	if op.Kind == wire.Msg || op.Kind == wire.HMsg { // only participants send these
 		c.publish.publishForParticipant(op)
 		return nil
@@ -354,10 +356,10 @@ func (c *client) handleOp(op *wire.Op) *violation {
 // "".
 func (c *client) subscribe(op *wire.Op) (refusal string) {
 	if tokens := c.broker.cfg().MaxSubTokens; tokens > 0 && !c.participant && 1+bytes.Count(op.Subject, dot) > tokens {
-		return fmt.Sprintf(textTooManyTokens, op.Subject)
+		return fmt.Sprintf(closing.TextTooManyTokens, op.Subject)
 	}
 	refusal = c.publish.routes.subscribe(c, op, c.publish.identity.maxSubscriptions)
-	c.memory.check()
+	c.memory.Check()
 	return refusal
 }
 
@@ -386,7 +388,7 @@ func (c *client) flushAndClose(linger bool) {
 	deadline := time.Now().Add(lingerFor)
 	c.lingers = linger
 	flushed := c.out.finish()
-	c.in.release()
+	c.in.Release()
 	if linger {
 		c.conn.drain(deadline)
 	}
@@ -410,9 +412,9 @@ func (c *client) sendNow(b []byte) { c.out.send(b) }
 
 // outputEnded is called when the outbox will write nothing more. reason is finished if all output
 // was sent. outputEnded must not wait, because the caller may be a publisher.
-func (c *client) outputEnded(reason closeReason) {
+func (c *client) outputEnded(reason closing.Reason) {
 	switch {
-	case reason != finished:
+	case reason != closing.Finished:
 		c.close(reason)
 	case c.lingers: // the client must close its side first
 		_ = c.conn.closeWrite()
@@ -421,12 +423,27 @@ func (c *client) outputEnded(reason closeReason) {
 }
 
 // close closes the connection. The read loop then sees an error, and cleans up.
-func (c *client) close(reason closeReason) {
+func (c *client) close(reason closing.Reason) {
 	c.setReason(reason)
 	_ = c.conn.close()
 }
 
 // setReason sets why the connection was closed. Only the first call counts.
-func (c *client) setReason(reason closeReason) {
+func (c *client) setReason(reason closing.Reason) {
 	c.closeOnce.Do(func() { c.reason = reason })
+}
+
+// Usage implements [mem.User].
+func (c *client) Usage() (id uint64, account *mem.Account) { return c.id, &c.memory }
+
+// IsActive implements [mem.User].
+func (c *client) IsActive(now time.Time) bool {
+	lastRead := c.broker.started.Add(time.Duration(c.lastRead.Load()))
+	return now.Sub(lastRead) < activeFor || c.out.progressing(now)
+}
+
+// Evict implements [mem.User].
+func (c *client) Evict() {
+	c.close(closing.MemoryBudget)
+	c.out.discard()
 }

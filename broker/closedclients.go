@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"vigil/broker/internal/closing"
 	"vigil/broker/internal/monitor"
 )
 
@@ -27,11 +28,11 @@ type closedClients struct {
 	// the oldest one, which is ring[next].
 	ring      []*monitor.Conn
 	next      int
-	total     traffic                // of all closed connections
-	byAccount map[string]closedStats // by the name of the account
-	slow      uint64                 // number of slow consumers
-	stale     uint64                 // number of stale connections
-	endings   [endingCount]uint64    // number of connections by ending
+	total     traffic                     // of all closed connections
+	byAccount map[string]closedStats      // by the name of the account
+	slow      uint64                      // number of slow consumers
+	stale     uint64                      // number of stale connections
+	endings   [closing.EndingCount]uint64 // number of connections by ending
 }
 
 // closedStats has the statistics of an account's closed connections. slow counts the slow
@@ -52,17 +53,17 @@ func (h *closedClients) add(record *monitor.Conn, t traffic) {
 		h.next = (h.next + 1) % maxClosed
 	}
 	h.total.add(t)
-	h.endings[closeReason(record.Reason).ending()]++
+	h.endings[closing.Reason(record.Reason).Ending()]++
 	if h.byAccount == nil {
 		h.byAccount = make(map[string]closedStats)
 	}
 	stats := h.byAccount[record.Auth.Account]
 	stats.add(t)
-	switch closeReason(record.Reason) {
-	case slowPending, slowDeadline:
+	switch closing.Reason(record.Reason) {
+	case closing.SlowPending, closing.SlowDeadline:
 		h.slow++
 		stats.slow++
-	case staleConnection:
+	case closing.StaleConnection:
 		h.stale++
 	}
 	h.byAccount[record.Auth.Account] = stats

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"vigil/broker/internal/closing"
 	"vigil/broker/internal/monitor"
 	"vigil/internal/testenv"
 )
@@ -34,14 +35,14 @@ func TestClosedRing(t *testing.T) {
 	var g closedClients
 	const all = maxClosed + 77
 	for i := range all {
-		reason := clientClosed
+		reason := closing.ClientClosed
 		switch i % 10 {
 		case 0:
-			reason = slowPending
+			reason = closing.SlowPending
 		case 1:
-			reason = slowDeadline
+			reason = closing.SlowDeadline
 		case 2:
-			reason = staleConnection
+			reason = closing.StaleConnection
 		}
 		g.add(&monitor.Conn{CID: uint64(i), Reason: string(reason)}, traffic{inMsgs: 1, outBytes: 2})
 	}
@@ -102,7 +103,7 @@ func TestClosedReasons(t *testing.T) {
 		if info.Name == "" {
 			continue
 		}
-		if info.Reason != string(clientClosed) || len(info.Name) != maxInfoText || info.NumSubs != 2*maxClosedSubs || len(info.Subs) != maxClosedSubs {
+		if info.Reason != string(closing.ClientClosed) || len(info.Name) != maxInfoText || info.NumSubs != 2*maxClosedSubs || len(info.Subs) != maxClosedSubs {
 			t.Errorf("talker: %s, name of %d bytes, %d subscriptions, %d listed", info.Reason, len(info.Name), info.NumSubs, len(info.Subs))
 		}
 	}

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"vigil/broker/internal/mem"
 	"vigil/heartbeat"
 	"vigil/internal/wire"
 )
@@ -155,49 +157,40 @@ func (e *ConfigError) Unwrap() error { return e.Err }
 
 // WithDefaults returns c with the default in place of each zero field.
 func (c Config) WithDefaults() Config {
-	c.Host = orDefault(c.Host, "127.0.0.1")
-	c.Port = orDefault(c.Port, DefaultPort)
-	c.MaxPayload = orDefault(c.MaxPayload, wire.DefaultMaxPayload)
-	c.MaxControlLine = orDefault(c.MaxControlLine, wire.DefaultMaxControlLine)
-	c.MaxConnections = orDefault(c.MaxConnections, 1<<16)
-	c.MaxSubscriptions = orDefault(c.MaxSubscriptions, math.MaxInt)
-	c.MaxPending = orDefault(c.MaxPending, max(64<<20, c.MaxPayload))
-	c.WriteDeadline = orDefault(c.WriteDeadline, 10*time.Second)
-	c.HandshakeTimeout = orDefault(c.HandshakeTimeout, 5*time.Second)
+	c.Host = cmp.Or(c.Host, "127.0.0.1")
+	c.Port = cmp.Or(c.Port, DefaultPort)
+	c.MaxPayload = cmp.Or(c.MaxPayload, wire.DefaultMaxPayload)
+	c.MaxControlLine = cmp.Or(c.MaxControlLine, wire.DefaultMaxControlLine)
+	c.MaxConnections = cmp.Or(c.MaxConnections, 1<<16)
+	c.MaxSubscriptions = cmp.Or(c.MaxSubscriptions, math.MaxInt)
+	c.MaxPending = cmp.Or(c.MaxPending, max(64<<20, c.MaxPayload))
+	c.WriteDeadline = cmp.Or(c.WriteDeadline, 10*time.Second)
+	c.HandshakeTimeout = cmp.Or(c.HandshakeTimeout, 5*time.Second)
 	if c.MemoryBudget == 0 {
-		quarter := int(min(machineMemory()/4, math.MaxInt)) // on 32-bit systems, the memory may not fit an int
+		quarter := int(min(mem.OfMachine()/4, math.MaxInt)) // on 32-bit systems, the memory may not fit an int
 		c.MemoryBudget = max(quarter, 4*c.MaxPayload)
 	}
-	c.PingInterval = orDefault(c.PingInterval, 10*time.Second)
-	c.PingMax = orDefault(c.PingMax, 2)
+	c.PingInterval = cmp.Or(c.PingInterval, 10*time.Second)
+	c.PingMax = cmp.Or(c.PingMax, 2)
 	if c.TLS != nil {
 		t := *c.TLS
-		t.Timeout = orDefault(t.Timeout, defaultTLSTimeout)
+		t.Timeout = cmp.Or(t.Timeout, defaultTLSTimeout)
 		c.TLS = &t
-		c.AuthTimeout = orDefault(c.AuthTimeout, t.Timeout+time.Second)
+		c.AuthTimeout = cmp.Or(c.AuthTimeout, t.Timeout+time.Second)
 	}
-	c.AuthTimeout = orDefault(c.AuthTimeout, 2*time.Second)
+	c.AuthTimeout = cmp.Or(c.AuthTimeout, 2*time.Second)
 	c.Users, c.Accounts = slices.Clone(c.Users), slices.Clone(c.Accounts)
-	c.SystemAccount = orDefault(c.SystemAccount, DefaultSystemAccount)
-	c.LameDuckGrace = orDefault(c.LameDuckGrace, 10*time.Second)
-	c.LameDuckDuration = orDefault(c.LameDuckDuration, 2*time.Minute)
-	c.MonitorHost = orDefault(c.MonitorHost, "127.0.0.1")
+	c.SystemAccount = cmp.Or(c.SystemAccount, DefaultSystemAccount)
+	c.LameDuckGrace = cmp.Or(c.LameDuckGrace, 10*time.Second)
+	c.LameDuckDuration = cmp.Or(c.LameDuckDuration, 2*time.Minute)
+	c.MonitorHost = cmp.Or(c.MonitorHost, "127.0.0.1")
 	if c.MonitorPath = path.Join("/", c.MonitorPath); c.MonitorPath == "/" {
 		c.MonitorPath = ""
 	}
 	c.ConnectURLs, c.LeafRemotes = slices.Clone(c.ConnectURLs), slices.Clone(c.LeafRemotes)
 	c.LeafPort = c.LeafPort.withDefaults()
-	c.Logger = orDefault(c.Logger, slog.New(slog.DiscardHandler))
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
-}
-
-// orDefault returns value, or fallback if value is zero.
-func orDefault[T comparable](value, fallback T) T {
-	var zero T
-	if value == zero {
-		return fallback
-	}
-	return value
 }
 
 // Validate checks c without starting a broker. The error is a [*ConfigError].

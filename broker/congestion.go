@@ -7,7 +7,7 @@ import "time"
 // two cases:
 //
 //   - A subscriber is congested: much output is queued for it, and it is not stuck.
-//   - Evicted clients have not returned their memory yet, see memoryAccount.mustPause.
+//   - Evicted clients have not returned their memory yet, see Account.MustPause.
 
 const (
 	// maxPublisherStall is the longest time that one batch may wait. It is nats-server's value. With
@@ -24,7 +24,7 @@ const (
 	// queue.
 	congestedBytes = 4 << 20
 	// congestedLowMemory replaces congestedBytes while more than half of the memory budget
-	// is in use. The messages of one full read from a publisher still fit, see maxRead.
+	// is in use. The messages of one full read from a publisher still fit, see MaxRead.
 	congestedLowMemory = 128 << 10
 )
 
@@ -60,7 +60,7 @@ func (p *publisher) waitForCongested(congested []*client) {
 // highWaterLocked returns the number of queued bytes above which the subscriber is
 // congested. It is lower while more than half of the memory budget is in use.
 func (o *outbox) highWaterLocked() int {
-	if o.account.halfFull() {
+	if o.account.HalfFull() {
 		return min(o.highWater, congestedLowMemory)
 	}
 	return o.highWater
@@ -72,7 +72,7 @@ func (o *outbox) stuckLocked() bool {
 	if o.lastProgress.IsZero() { // nothing was queued until now: measure from here
 		o.lastProgress = now
 	}
-	return now.Sub(o.lastProgress) > maxPause(o.pending, o.limit, o.account.halfFull())
+	return now.Sub(o.lastProgress) > maxPause(o.pending, o.limit, o.account.HalfFull())
 }
 
 // maxPause returns how long publishers wait for a connection that takes no output. The waits delay the other
@@ -119,3 +119,14 @@ var closedChannel = func() <-chan struct{} {
 	close(c)
 	return c
 }()
+
+// activeFor is how long a client counts as active after it has sent or received data.
+const activeFor = 50 * time.Millisecond
+
+// progressing reports whether output is queued, and the connection has taken some of it
+// within the last activeFor.
+func (o *outbox) progressing(now time.Time) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.pending > 0 && !o.lastProgress.IsZero() && now.Sub(o.lastProgress) < activeFor
+}

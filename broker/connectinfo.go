@@ -17,7 +17,7 @@ type connectInfo struct{ name, lang, version, user string }
 // afterConnect is called by the read loop after it has handled a CONNECT.
 func (c *client) afterConnect() {
 	o := &c.session.options
-	c.connectInfo.Store(&connectInfo{o.Name, o.Lang, o.Version, orDefault(c.publish.identity.name(), userOf(o))})
+	c.connectInfo.Store(&connectInfo{o.Name, o.Lang, o.Version, cmp.Or(c.publish.identity.name(), userOf(o))})
 	// Until the first PONG, the time since the connect is used as the round-trip time, as in
 	// nats-server. It must not be 0, which means unknown.
 	c.rtt.last.CompareAndSwap(0, int64(max(time.Since(c.connectedAt), 1)))

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"vigil/broker/internal/closing"
 	"vigil/internal/testenv"
 )
 
@@ -55,10 +56,10 @@ func TestSlowConsumer(t *testing.T) {
 	for _, shape := range []struct {
 		name string
 		cfg  Config
-		want closeReason
+		want closing.Reason
 	}{
-		{"pending", Config{MaxPending: 8 << 20}, slowPending},
-		{"deadline", Config{WriteDeadline: 300 * time.Millisecond, MaxPending: 512 << 20}, slowDeadline},
+		{"pending", Config{MaxPending: 8 << 20}, closing.SlowPending},
+		{"deadline", Config{WriteDeadline: 300 * time.Millisecond, MaxPending: 512 << 20}, closing.SlowDeadline},
 	} {
 		t.Run(shape.name, func(t *testing.T) {
 			b := startTest(t, shape.cfg)
@@ -193,8 +194,8 @@ func TestSlowConsumerOfReplies(t *testing.T) {
 		}
 	}
 	awaitCount(t, b, 0)
-	if c.reason != slowPending {
-		t.Errorf("closed as %q, want %q", c.reason, slowPending)
+	if c.reason != closing.SlowPending {
+		t.Errorf("closed as %q, want %q", c.reason, closing.SlowPending)
 	}
 }
 

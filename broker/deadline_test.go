@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"vigil/broker/internal/closing"
 	"vigil/heartbeat"
 )
 
@@ -25,7 +26,7 @@ func TestOutboxSecondStall(t *testing.T) {
 		time.Sleep(500 * time.Millisecond)
 		stalls := time.Now()
 		r.put("stalls")
-		r.endsAs(t, slowDeadline)
+		r.endsAs(t, closing.SlowDeadline)
 		if took := time.Since(stalls); took != r.deadline {
 			t.Errorf("ended after %v, want %v", took, r.deadline)
 		}
@@ -62,7 +63,7 @@ func TestOutboxStallUnderTraffic(t *testing.T) {
 			r.put("stalls")
 			time.Sleep(time.Second)
 		}
-		r.endsAs(t, slowDeadline)
+		r.endsAs(t, closing.SlowDeadline)
 		if took := time.Since(stalls); took != r.deadline {
 			t.Errorf("ended after %v, want %v", took, r.deadline)
 		}
@@ -90,7 +91,7 @@ func TestOutboxDeadlinePassesInAStandstill(t *testing.T) {
 		time.Sleep(r.deadline + 2*maxStall)
 		again := time.Now()
 		r.checkDeadline()
-		r.endsAs(t, slowDeadline)
+		r.endsAs(t, closing.SlowDeadline)
 		if took := time.Since(again); took != 0 {
 			t.Errorf("closed %v after the second pause, although nothing was written in between", took)
 		}
@@ -121,7 +122,7 @@ func TestOutboxStallOfAWriterAboutToEnd(t *testing.T) {
 		stalls := time.Now()
 		r.put("more")
 		r.writers.Go(writer)
-		r.endsAs(t, slowDeadline)
+		r.endsAs(t, closing.SlowDeadline)
 		if took := time.Since(stalls); took < r.deadline || took > 2*r.deadline {
 			t.Errorf("ended after %v, want %v, or twice that", took, r.deadline)
 		}
@@ -129,7 +130,7 @@ func TestOutboxStallOfAWriterAboutToEnd(t *testing.T) {
 }
 
 // endsAs waits until the outbox and its writer have ended.
-func (r *outboxRig) endsAs(t *testing.T, want closeReason) {
+func (r *outboxRig) endsAs(t *testing.T, want closing.Reason) {
 	t.Helper()
 	select {
 	case got := <-r.ended:

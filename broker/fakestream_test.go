@@ -9,6 +9,9 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/mem"
 )
 
 // fakeStream is a transport that takes as many bytes as the test allows.
@@ -121,21 +124,21 @@ type outboxRig struct {
 	*outbox
 	stream  *fakeStream
 	writers sync.WaitGroup
-	ended   chan closeReason
+	ended   chan closing.Reason
 }
 
 // newOutboxRig makes an outbox for a stream that calls writable when it can take output,
 // like a socket, or with calls false for one that a goroutine writes to.
 func newOutboxRig(calls bool, room, limit int) *outboxRig {
-	r := &outboxRig{stream: newFakeStream(room), ended: make(chan closeReason, 10)}
+	r := &outboxRig{stream: newFakeStream(room), ended: make(chan closing.Reason, 10)}
 	r.outbox = &outbox{
 		conn:      r.stream,
 		limit:     limit,
 		highWater: min(congestedBytes, limit/2),
 		deadline:  10 * time.Second,
-		onClose: func(reason closeReason) {
+		onClose: func(reason closing.Reason) {
 			r.ended <- reason
-			if reason != finished {
+			if reason != closing.Finished {
 				_ = r.stream.close()
 			}
 		},
@@ -156,7 +159,7 @@ func bothForms(t *testing.T, test func(t *testing.T, calls bool)) {
 }
 
 func (r *outboxRig) put(text string) bool {
-	return r.send(append(getBuffer(len(text)), text...))
+	return r.send(append(mem.Get(len(text)), text...))
 }
 
 // empty reports whether the outbox holds no memory.

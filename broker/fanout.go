@@ -1,6 +1,9 @@
 package broker
 
-import "vigil/internal/wire"
+import (
+	"vigil/broker/internal/mem"
+	"vigil/internal/wire"
+)
 
 // fanOut collects the messages of a batch (the input of one read from the publisher)
 // while all of them go to the same subscribers. Subscribers that run the same program
@@ -161,7 +164,7 @@ func (p *publisher) splitFanOut() {
 			s.delivered = f.tally
 		}
 		p.staged -= cap(c.buf)
-		putBuffer(c.buf)
+		mem.Put(c.buf)
 		c.buf = nil
 	}
 	f.tally = tally{}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"vigil/broker/internal/mem"
 	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
@@ -144,7 +145,7 @@ func publishRuns(t *testing.T, r *rand.Rand, model *fanOutModel, publisher *clie
 			if r.IntN(40) == 0 {
 				payload += strings.Repeat("x", r.IntN(stageFull/2))
 			}
-			if batch.Len()+len(payload) > maxRead-1000 {
+			if batch.Len()+len(payload) > mem.MaxRead-1000 {
 				break
 			}
 			fmt.Fprintf(&batch, "PUB %s %d\r\n%s\r\n", subject, len(payload), payload)

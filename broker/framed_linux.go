@@ -4,6 +4,8 @@ import (
 	"io"
 	"net"
 	"sync/atomic"
+
+	"vigil/broker/internal/mem"
 )
 
 // framed is a connection that sends and receives data in frames, such as a WebSocket. The
@@ -30,7 +32,7 @@ type framed interface {
 // maxFrame is the maximum content of a frame, in bytes. A browser gets no part of a
 // message before the whole frame has arrived, so frames must not be too large. The output
 // that one read from a publisher causes usually fits, and needs one write.
-const maxFrame = readBuffer
+const maxFrame = mem.ReadBuffer
 
 // framedSocket is the polled socket of a framed connection.
 type framedSocket struct {
@@ -62,13 +64,13 @@ func (f *framedSocket) Read(p []byte) (int, error) {
 }
 
 // tryRead reads the content of frames into the read buffer, without waiting.
-func (f *framedSocket) tryRead(in *inputBuffer) (int, error) {
-	n, err := f.conn.Read(in.space(readBuffer))
+func (f *framedSocket) tryRead(in *mem.Input) (int, error) {
+	n, err := f.conn.Read(in.Space(mem.ReadBuffer))
 	if err == errNoData {
 		err = nil
 	}
 	if n == 0 {
-		in.shrink()
+		in.Shrink()
 	}
 	return n, err
 }

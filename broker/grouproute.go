@@ -3,6 +3,7 @@ package broker
 import (
 	"math/rand/v2"
 
+	"vigil/broker/internal/permit"
 	"vigil/internal/wire"
 )
 
@@ -16,7 +17,7 @@ type groupRoute struct {
 	subject []byte // the published subject of the route
 	// checked are the permissions of the last member that was checked, and mayReceive the result.
 	// Members of a group usually have the same user.
-	checked    *permissions
+	checked    *permit.Permissions
 	mayReceive bool
 	// healthy and suspect are samples of the members that may receive the subject. Each has up to
 	// maxSample random members. The samples are used only if random slots have no healthy member.
@@ -40,7 +41,7 @@ func (g *groupRoute) permits(s *subscription) bool {
 		return true
 	}
 	if perms != g.checked {
-		g.checked, g.mayReceive = perms, perms.mayReceive(g.subject, g.name)
+		g.checked, g.mayReceive = perms, perms.MayReceive(g.subject, g.name)
 	}
 	return g.mayReceive
 }
@@ -203,7 +204,7 @@ func (p *publisher) deliverOnce(stage *stage, s *subscription, op *wire.Op, send
 		t.sub, t.stage = s, stage
 	}
 	perms := s.owner.identity.Load().permissions
-	t.tracksReplies = perms != nil && perms.responses != nil
+	t.tracksReplies = perms.Responses() != nil
 	t.checkOnce = s.owner != p.client && !t.tracksReplies
 	return p.deliver(t, op, sender)
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/base64"
 	"errors"
@@ -8,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/permit"
 	"vigil/internal/wire"
 )
 
@@ -17,7 +20,7 @@ import (
 type identity struct {
 	user        *User         // nil without a login
 	routes      *routingTable // of the user's account
-	permissions *permissions
+	permissions *permit.Permissions
 	// mustLogIn is set for a client that has not logged in yet.
 	mustLogIn bool
 	// These are the lowest of the limits that apply: those of the broker, the account and the user.
@@ -79,7 +82,7 @@ func (s *settings) identityFor(u *User, accounts *accounts) *identity {
 	var userLimits Limits
 	account := GlobalAccount
 	if u != nil {
-		userLimits, account, id.permissions = u.Limits, orDefault(u.Account, GlobalAccount), newPermissions(u.Permissions)
+		userLimits, account, id.permissions = u.Limits, cmp.Or(u.Account, GlobalAccount), newPermissions(u.Permissions)
 	}
 	accountLimits := s.limits[account]
 	if u != nil && u.AccountLimits != (Limits{}) {
@@ -152,7 +155,7 @@ type loginState struct {
 // is the first byte of the operation. For a CONNECT, beginWithoutConnect does nothing. For any
 // other operation, it logs the client in as Config.NoAuthUser, or refuses the client if there is no
 // such user.
-func (c *client) beginWithoutConnect(first byte) *violation {
+func (c *client) beginWithoutConnect(first byte) *closing.Violation {
 	if first|0x20 == 'c' { // CONNECT, in lower or upper case
 		return nil
 	}
@@ -164,17 +167,17 @@ func (c *client) beginWithoutConnect(first byte) *violation {
 }
 
 // loginRefused returns the protocol error for a refused login. The client does not learn the cause.
-func loginRefused(cause error) *violation {
+func loginRefused(cause error) *closing.Violation {
 	if isTimeout(cause) {
-		return &violation{textAuthTimeout, cause}
+		return &closing.Violation{Text: closing.TextAuthTimeout, Cause: cause}
 	}
-	return &violation{textAuthorization, cause}
+	return &closing.Violation{Text: closing.TextAuthorization, Cause: cause}
 }
 
 // login authenticates the client and sets its identity. The read loop calls it after a CONNECT. If
 // the login needs a slow check, login returns the special value pending, and must be called again
 // later.
-func (c *client) login() *violation {
+func (c *client) login() *closing.Violation {
 	b := c.broker
 	for { // usually once, but again if a Reload has replaced the settings in the meantime
 		s := b.settings.Load()
@@ -197,10 +200,10 @@ func (c *client) login() *violation {
 			c.loadAccount(s, id.routes.account)
 		}
 		if id.maxSubscriptions == 0 {
-			return &violation{textMaxSubscriptions, errors.New("the account or the user may have no subscriptions")}
+			return &closing.Violation{Text: closing.TextMaxSubscriptions, Cause: errors.New("the account or the user may have no subscriptions")}
 		}
 		if !b.countConn(c, id) {
-			return &violation{textAccountConnections, errors.New("the account or the user has reached its maximum number of connections")}
+			return &closing.Violation{Text: closing.TextAccountConnections, Cause: errors.New("the account or the user has reached its maximum number of connections")}
 		}
 		c.setIdentity(id)
 		if b.settings.Load() == s {
@@ -218,7 +221,7 @@ const maxRefusedLogs = 10
 
 // logRefused logs a refused login, unless there were too many in this second.
 func (c *client) logRefused(creds *Credentials, why error) {
-	if b := c.broker; b.refusedLogins.allow(maxRefusedLogs, time.Now()) {
+	if b := c.broker; b.refusedLogins.Allow(maxRefusedLogs, time.Now()) {
 		b.log.Warn("login refused", "remote", c.remote, "as", fmt.Sprintf("%.80s", creds.String()), "error", why)
 	}
 }
@@ -226,7 +229,7 @@ func (c *client) logRefused(creds *Credentials, why error) {
 // logDenied logs that the client may not publish or subscribe to a subject, unless there were too many
 // such records in this second.
 func (c *client) logDenied(operation string, subject []byte) {
-	if b := c.broker; b.deniedSubjects.allow(maxRefusedLogs, time.Now()) {
+	if b := c.broker; b.deniedSubjects.Allow(maxRefusedLogs, time.Now()) {
 		b.log.Warn("not allowed to "+operation, append(c.logAttrs(), "subject", string(subject[:min(len(subject), maxInfoText)]))...)
 	}
 }
@@ -248,7 +251,7 @@ func (c *client) credentials() *Credentials {
 			connect *string
 			visitor string
 		}{{&creds.User, v.User}, {&creds.Password, v.Password}, {&creds.Token, v.Token}, {&creds.JWT, v.JWT}} {
-			*field.connect = orDefault(*field.connect, field.visitor)
+			*field.connect = cmp.Or(*field.connect, field.visitor)
 		}
 		creds.TLS = v.TLS
 	}
@@ -270,7 +273,7 @@ func (c *client) setIdentity(id *identity) {
 func (c *client) useIdentity(id *identity) {
 	c.mustLogIn = id.mustLogIn
 	// For the parser, 0 is the default, and -1 allows only empty messages.
-	c.parser.MaxPayload, c.parser.MaxControlLine = orDefault(id.maxPayload, -1), c.broker.cfg().MaxControlLine
+	c.parser.MaxPayload, c.parser.MaxControlLine = cmp.Or(id.maxPayload, -1), c.broker.cfg().MaxControlLine
 	c.session.permissions = id.permissions
 	c.publish.useIdentity(id)
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"net"
 	"runtime"
 	"strconv"
@@ -14,7 +15,7 @@ func (b *Broker) newInfo() wire.InfoLine {
 	id := newServerID()
 	info := wire.InfoLine{
 		ServerID:       id,
-		ServerName:     orDefault(b.cfg().Name, id),
+		ServerName:     cmp.Or(b.cfg().Name, id),
 		Version:        Version,
 		Proto:          1,
 		APILevel:       service.APILevel,

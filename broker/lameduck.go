@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"time"
 
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/mem"
 	"vigil/internal/wire"
 )
 
@@ -99,7 +101,7 @@ func (b *Broker) closeGradually(ctx context.Context, deadline time.Time) {
 		if !b.isConnected(c) {
 			continue // it has left by itself
 		}
-		c.closeAfterOutput(serverShutdown)
+		c.closeAfterOutput(closing.ServerShutdown)
 		// Each remaining client gets an equal part of the remaining time.
 		wait := min(lameDuckStep, time.Until(deadline)/time.Duration(len(clients)-i))
 		// Wait for half of this time, and up to the other half at random: other brokers may have
@@ -119,7 +121,7 @@ func (b *Broker) isConnected(c *client) bool {
 
 // closeAfterOutput closes the connection when the queued output is sent. It only stops the read
 // loop, which then sends the output and closes the connection.
-func (c *client) closeAfterOutput(reason closeReason) {
+func (c *client) closeAfterOutput(reason closing.Reason) {
 	c.setReason(reason)
 	c.conn.interrupt()
 }
@@ -127,7 +129,7 @@ func (c *client) closeAfterOutput(reason closeReason) {
 // sendLameDuckInfo sends the INFO with ldm, if the client accepts another INFO.
 func (c *client) sendLameDuckInfo() {
 	if c.acceptsInfo.Load() {
-		c.sendNow(wire.AppendInfo(getBuffer(minBuffer), c.broker.infoFor(c)))
+		c.sendNow(wire.AppendInfo(mem.Get(mem.MinBuffer), c.broker.infoFor(c)))
 	}
 }
 

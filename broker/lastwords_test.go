@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"vigil/broker/internal/closing"
 )
 
 // A client that causes a protocol error and continues to send can read the -ERR and then
@@ -50,7 +52,7 @@ func TestLargePayloadClosesAtOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitCount(t, b, 0)
-	if err := readUntil(conn, textMaxPayload); err != nil {
+	if err := readUntil(conn, closing.TextMaxPayload); err != nil {
 		t.Error(err)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"vigil/broker/internal/mem"
 )
 
 // layer is the net.Conn to which package tls writes encrypted output for a polled socket.
@@ -61,7 +63,7 @@ func (l *layer) makeRoom(n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.unsent == nil {
-		l.unsent = getBuffer(n + n/32 + 64)
+		l.unsent = mem.Get(n + n/32 + 64)
 	}
 }
 
@@ -85,7 +87,7 @@ func (l *layer) flush() (done bool, err error) {
 			return false, err
 		}
 	}
-	putBuffer(l.unsent)
+	mem.Put(l.unsent)
 	l.unsent, l.written = nil, 0
 	return true, nil
 }
@@ -95,7 +97,7 @@ func (l *layer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.unsent == nil {
-		l.unsent = getBuffer(2 * len(p))
+		l.unsent = mem.Get(2 * len(p))
 	}
 	l.unsent = append(l.unsent, p...)
 	return len(p), nil

@@ -3,6 +3,7 @@ package broker
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,6 +13,9 @@ import (
 	"slices"
 	"time"
 
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/mem"
+	"vigil/broker/internal/permit"
 	"vigil/broker/internal/service"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
@@ -60,7 +64,7 @@ func (b *Broker) acceptLeafNodes() {
 				return
 			}
 			if at, text := n.user.expiry(); !at.IsZero() {
-				defer time.AfterFunc(time.Until(at), func() { n.closeWithErr(text, userExpired) }).Stop()
+				defer time.AfterFunc(time.Until(at), func() { n.closeWithErr(text, closing.UserExpired) }).Stop()
 			}
 			_ = n.serve(b.lifetime) // it has logged the cause
 		})
@@ -70,7 +74,7 @@ func (b *Broker) acceptLeafNodes() {
 // refuseLeafNode closes a connection and logs the cause. A health check that only connects is not logged.
 func (b *Broker) refuseLeafNode(conn net.Conn, cause error) {
 	_ = conn.Close()
-	if !isDisconnect(cause) && b.refusedLogins.allow(maxRefusedLogs, time.Now()) {
+	if !isDisconnect(cause) && b.refusedLogins.Allow(maxRefusedLogs, time.Now()) {
 		b.log.Warn("leaf node refused", "remote", conn.RemoteAddr().String(), "error", fmt.Sprintf("%.300v", cause))
 	}
 }
@@ -108,15 +112,15 @@ func (b *Broker) admitLeafNode(conn *net.TCPConn) (*leafNode, error) {
 		defer n.conn.close() // it may have a duplicate of the socket
 		return nil, a.refuse(refusal)
 	}
-	n.sendNow(a.own.appendTo(getBuffer(minBuffer)))
+	n.sendNow(a.own.appendTo(mem.Get(mem.MinBuffer)))
 	return n, nil
 }
 
 // refuse sends an -ERR, and returns its cause.
-func (a *leafAdmission) refuse(refusal *violation) error {
+func (a *leafAdmission) refuse(refusal *closing.Violation) error {
 	_ = a.raw.SetWriteDeadline(time.Now().Add(lingerFor))
-	_, _ = a.stream.Write(wire.AppendErr(nil, refusal.text)) // the connection is closed in any case
-	return refusal.cause
+	_, _ = a.stream.Write(wire.AppendErr(nil, refusal.Text)) // the connection is closed in any case
+	return refusal.Cause
 }
 
 // sendInfo sends the first INFO, with the TLS handshake before or after it. Then the time for the login begins.
@@ -141,7 +145,7 @@ func (a *leafAdmission) beginLogin() {
 }
 
 func (a *leafAdmission) acceptTLS(t *TLS) error {
-	if !a.broker.handshakes.allow(t.MaxRate, time.Now()) {
+	if !a.broker.handshakes.Allow(t.MaxRate, time.Now()) {
 		return errHandshakeRate
 	}
 	conn := &securableConn{Conn: a.raw, slots: a.broker.tlsSlots}
@@ -155,20 +159,20 @@ func (a *leafAdmission) acceptTLS(t *TLS) error {
 }
 
 // admit reads CONNECT and checks it.
-func (a *leafAdmission) admit() (*leafNode, *violation) {
+func (a *leafAdmission) admit() (*leafNode, *closing.Violation) {
 	connect, err := a.readConnect()
 	if err != nil {
 		return nil, loginRefused(err)
 	}
 	if err := connect.check(); err != nil {
-		return nil, &violation{err.Error(), err}
+		return nil, &closing.Violation{Text: err.Error(), Cause: err}
 	}
 	u, err := a.authenticate(&connect.LeafLogin)
 	if err != nil {
 		return nil, loginRefused(fmt.Errorf("%.80s: %w", a.creds.String(), err))
 	}
 	if err := a.settings.checkLeafUser(u); err != nil {
-		return nil, &violation{err.Error(), err}
+		return nil, &closing.Violation{Text: err.Error(), Cause: err}
 	}
 	_ = a.raw.SetDeadline(time.Time{}) // if the connection is closed, the first read fails
 	return a.newLeafNode(connect, a.settings.identities[u]), nil
@@ -228,20 +232,20 @@ func (a *leafAdmission) newLeafNode(connect *leafConnect, id *identity) *leafNod
 	own := &a.own
 	own.ConnectInfo, own.Account, own.MaxPayload = true, id.routes.account, id.maxPayload
 	if p := id.user.Permissions; p != nil {
-		own.Import, own.Export = leafSubjects(p.Subscribe), leafSubjects(p.Publish)
+		own.Import, own.Export = permit.Subjects(p.Subscribe), permit.Subjects(p.Publish)
 	}
 	a.info.Name = connect.Name
 	lc := newLeafConn(a.broker, own.ClientID, &a.leafHandshake, leafTerms{
 		routes:           id.routes,
 		user:             id.user,
-		imports:          own.Export.with(localSubjects, linkReplyPrefix+">", "$JS.ACK.>"),
-		exports:          own.Import.with(slices.Concat(connect.DenyImports, localSubjects)),
-		permittedImports: own.Export.with(nil),
-		maxPayload:       orDefault(id.maxPayload, -1), // see client.useIdentity
+		imports:          own.Export.With(localSubjects, linkReplyPrefix+">", "$JS.ACK.>"),
+		exports:          own.Import.With(slices.Concat(connect.DenyImports, localSubjects)),
+		permittedImports: own.Export.With(nil),
+		maxPayload:       cmp.Or(id.maxPayload, -1), // see client.useIdentity
 		maxSubscriptions: min(id.maxSubscriptions, maxLeafSubscriptions),
 		isolated:         connect.Isolate,
 		detectionTime:    a.settings.LeafPort.DetectionTime,
 	})
-	lc.isLeafNode, lc.leafCluster, lc.ready = true, orDefault(connect.Cluster, connect.Name), true
+	lc.isLeafNode, lc.leafCluster, lc.ready = true, cmp.Or(connect.Cluster, connect.Name), true
 	return &leafNode{leafConn: lc, creds: &a.creds, admittedAs: id, ownAccount: connect.Account}
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -84,7 +85,7 @@ func (r *LeafRemote) addresses() ([]hubAddress, error) {
 		if err != nil || u.Hostname() == "" || leafPorts[u.Scheme] == "" {
 			return nil, fmt.Errorf("URL %d: want a URL such as nats-leaf://host:7422, or one with tls, ws or wss", i+1)
 		}
-		u.Host = net.JoinHostPort(u.Hostname(), orDefault(u.Port(), leafPorts[u.Scheme]))
+		u.Host = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), leafPorts[u.Scheme]))
 		a := hubAddress{u, u.Hostname()}
 		if a.isWebSocket() && r.WebSocket == nil {
 			return nil, fmt.Errorf("URL %d: the scheme %s needs the field WebSocket", i+1, u.Scheme)
@@ -96,10 +97,10 @@ func (r *LeafRemote) addresses() ([]hubAddress, error) {
 	return list, nil
 }
 
-func (r *LeafRemote) account() string { return orDefault(r.Account, GlobalAccount) }
+func (r *LeafRemote) account() string { return cmp.Or(r.Account, GlobalAccount) }
 
 func (r *LeafRemote) detectionTime() time.Duration {
-	return orDefault(r.DetectionTime, defaultLeafDetection)
+	return cmp.Or(r.DetectionTime, defaultLeafDetection)
 }
 
 // sameHub reports whether two remotes connect the same account to the same addresses.

@@ -10,6 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/mem"
+	"vigil/broker/internal/permit"
 	"vigil/internal/wire"
 )
 
@@ -44,7 +47,7 @@ type leafTerms struct {
 	user   *User // of a leaf node that has logged in here, or nil
 	// imports are the subjects that the broker receives, and exports those that it sends. permittedImports
 	// has only the permissions of the user at the hub, see mayAnnounce.
-	imports, exports, permittedImports leafSubjects
+	imports, exports, permittedImports permit.Subjects
 	maxPayload, maxSubscriptions       int  // of the peer
 	isolated                           bool // see leafConnect.Isolate
 	detectionTime                      time.Duration
@@ -70,7 +73,7 @@ func newLeafConn(b *Broker, id uint64, s *leafHandshake, terms leafTerms) *leafC
 	c.conn = lc.transport
 	c.identity.Store(&identity{user: lc.user, routes: lc.routes, permissions: newPermissions(&Permissions{Publish: Subjects(lc.imports)})})
 	c.prepare()
-	c.memory.limiter = nil // the memory budget is only for clients
+	c.memory.Join(nil) // the memory budget is only for clients
 	c.session = session{headers: true, connected: true, quiet: true}
 	c.connectInfo.Store(&connectInfo{name: s.info.Name})
 	return lc
@@ -98,7 +101,7 @@ func (t *plainLeaf) readLoop() error {
 		if err != nil {
 			return err
 		}
-		t.lc.in.received(n)
+		t.lc.in.Received(n)
 	}
 }
 
@@ -118,21 +121,21 @@ func (lc *leafConn) serve(ctx context.Context) error {
 	lc.routes.addLeafConn(lc)
 	lc.announceLinks()
 	lc.rtt.pingSent()
-	lc.sendNow(append(getBuffer(minBuffer), wire.PingLine...)) // its PONG makes the connection ready
+	lc.sendNow(append(mem.Get(mem.MinBuffer), wire.PingLine...)) // its PONG makes the connection ready
 
 	var watcher sync.WaitGroup
 	ended := make(chan struct{})
 	watcher.Go(func() { lc.watchUntil(ended) }) // ends, and is waited for, a few lines below
-	lc.in.received(copy(lc.in.space(max(len(lc.unread), minBuffer)), lc.unread))
+	lc.in.Received(copy(lc.in.Space(max(len(lc.unread), mem.MinBuffer)), lc.unread))
 	err := lc.transport.readLoop()
 	close(ended)
 	watcher.Wait()
 
 	cause := err
 	if ctx.Err() != nil {
-		lc.setReason(serverShutdown)
+		lc.setReason(closing.ServerShutdown)
 		cause = nil
-	} else if lc.setReason(readReason(err)); errors.Is(err, net.ErrClosed) || isTimeout(err) { // the broker has closed it
+	} else if lc.setReason(closing.ReadReason(err)); errors.Is(err, net.ErrClosed) || isTimeout(err) { // the broker has closed it
 		cause = errors.New(string(lc.reason))
 	}
 	lc.routes.removeLeafConn(lc)
@@ -162,9 +165,9 @@ func (lc *leafConn) parse() error {
 	var op wire.Op
 	lc.publish.stallLeft = maxPublisherStall
 	for parsed := 0; ; {
-		n, err := lc.leafParser.Next(lc.in.buf[parsed:], &op)
+		n, err := lc.leafParser.Next(lc.in.Unparsed()[parsed:], &op)
 		if err == nil && n == 0 {
-			lc.in.consumed(parsed)
+			lc.in.Consumed(parsed)
 			lc.publish.dropStale()
 			lc.publish.flush()
 			return nil
@@ -173,7 +176,7 @@ func (lc *leafConn) parse() error {
 			err = lc.handleOp(&op)
 		}
 		if err != nil {
-			lc.setReason(protocolError)
+			lc.setReason(closing.ProtocolError)
 			return err
 		}
 	}
@@ -190,7 +193,7 @@ func (lc *leafConn) handleOp(op *wire.Op) error {
 	case wire.Unsub:
 		lc.removeInterest(op)
 	case wire.Ping:
-		lc.out.sendFirst(append(getBuffer(minBuffer), wire.PongLine...))
+		lc.out.sendFirst(append(mem.Get(mem.MinBuffer), wire.PongLine...))
 	case wire.Pong:
 		lc.rtt.pongReceived()
 		if !lc.ready {

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -13,6 +14,8 @@ import (
 	"strings"
 	"time"
 
+	"vigil/broker/internal/mem"
+	"vigil/broker/internal/permit"
 	"vigil/internal/wire"
 )
 
@@ -31,8 +34,8 @@ type hubInfo struct {
 	InfoOnConnect bool `json:"info_on_connect"`
 	ConnectInfo   bool `json:"connect_info"`
 	// Import has the subjects that the leaf may receive, and Export those that it may send.
-	Import leafSubjects `json:"import,omitzero"`
-	Export leafSubjects `json:"export,omitzero"`
+	Import permit.Subjects `json:"import,omitzero"`
+	Export permit.Subjects `json:"export,omitzero"`
 }
 
 // leafConnect is the CONNECT of a leaf node. It must have no "lang": the hub would take the leaf for a client.
@@ -118,9 +121,9 @@ func (l *leaf) newConn(remote *LeafRemote, s *leafHandshake) *leafConn {
 	b := l.broker
 	lc := newLeafConn(b, b.lastID.Add(1), s, leafTerms{
 		routes:           b.accounts.table(remote.account()),
-		imports:          s.info.Import.with(slices.Concat(remote.DenyImports, localSubjects), linkReplyPrefix+">", "$JS.ACK.>"),
-		exports:          s.info.Export.with(slices.Concat(remote.DenyExports, localSubjects), linkReplyPrefix+">"),
-		permittedImports: s.info.Import.with(nil),
+		imports:          s.info.Import.With(slices.Concat(remote.DenyImports, localSubjects), linkReplyPrefix+">", "$JS.ACK.>"),
+		exports:          s.info.Export.With(slices.Concat(remote.DenyExports, localSubjects), linkReplyPrefix+">"),
+		permittedImports: s.info.Import.With(nil),
 		maxPayload:       max(min(s.info.MaxPayload, maxMaxPayload), b.cfg().MaxPayload) + hubPayloadSlack,
 		maxSubscriptions: maxLeafSubscriptions,
 		detectionTime:    remote.detectionTime(),
@@ -170,7 +173,7 @@ func (s *leafHandshake) encrypt(remote *LeafRemote) error {
 	if remote.TLS != nil {
 		cfg = remote.TLS.Clone()
 	}
-	cfg.ServerName = orDefault(cfg.ServerName, s.addr.tlsName)
+	cfg.ServerName = cmp.Or(cfg.ServerName, s.addr.tlsName)
 	if verify := cfg.VerifyConnection; verify != nil { // crypto/tls passes no name for an IP address
 		cfg.VerifyConnection = func(state tls.ConnectionState) error {
 			state.ServerName = cfg.ServerName
@@ -214,7 +217,7 @@ func (s *leafHandshake) logIn(ctx context.Context, remote *LeafRemote, own *wire
 func (s *leafHandshake) readInfo() error {
 	parser := wire.NewHubParser(-1)
 	var op wire.Op
-	for buf := make([]byte, minBuffer); ; {
+	for buf := make([]byte, mem.MinBuffer); ; {
 		n, err := parser.Next(s.unread, &op)
 		s.unread = s.unread[n:]
 		switch {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"vigil/broker/internal/mem"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
@@ -37,33 +38,6 @@ const (
 	// maxLeafSubBytes limits leafInterest.subBytes.
 	maxLeafSubBytes = 256 << 20
 )
-
-// leafSubjects are the subjects that may cross the connection in one direction.
-type leafSubjects struct {
-	Allow []string `json:"allow,omitempty"`
-	Deny  []string `json:"deny,omitempty"`
-}
-
-// with adds deny to the permissions of a user at the hub. The hub permits the subjects in exempt to all users.
-func (s *leafSubjects) with(deny []string, exempt ...string) leafSubjects {
-	result := leafSubjects{Deny: slices.Concat(s.Deny, deny)}
-	if len(s.Allow) > 0 {
-		result.Allow = slices.Concat(s.Allow, exempt)
-	}
-	return result
-}
-
-// allows reports whether a published subject may cross.
-func (s *leafSubjects) allows(published []byte) bool {
-	matches := func(pattern string) bool { return subject.Match(pattern, published) }
-	return (s.Allow == nil || slices.ContainsFunc(s.Allow, matches)) && !slices.ContainsFunc(s.Deny, matches)
-}
-
-// allowsSome reports whether some of the subjects that match a pattern may cross.
-func (s *leafSubjects) allowsSome(pattern string) bool {
-	allowed := s.Allow == nil || slices.ContainsFunc(s.Allow, func(allow string) bool { return subject.Overlap(allow, pattern) })
-	return allowed && !slices.ContainsFunc(s.Deny, func(deny string) bool { return subject.Covers(deny, pattern) })
-}
 
 // loopSubject returns the account's subject for detecting loops.
 func (lc *leafConn) loopSubject() string {
@@ -138,7 +112,7 @@ func (lc *leafConn) sameSide(c *client) bool {
 // that its user may not subscribe to, even if all users may receive messages with that subject.
 func (lc *leafConn) mayAnnounce(pattern string) bool {
 	return isLoopSubject(pattern) ||
-		lc.imports.allowsSome(pattern) && (subject.HasWildcard(pattern) || lc.permittedImports.allowsSome(pattern))
+		lc.imports.AllowsSome(pattern) && (subject.HasWildcard(pattern) || lc.permittedImports.AllowsSome(pattern))
 }
 
 // announce adds n to the number of local subscriptions. The caller holds routes.mu, and calls sendChanges afterwards.
@@ -147,7 +121,7 @@ func (lc *leafConn) announce(key interest, n int) {
 		return
 	}
 	if size := len(key.subject) + len(key.queue); size > maxLeafInterest { // the peer would close the connection
-		if b := lc.broker; n > 0 && b.deniedSubjects.allow(maxRefusedLogs, time.Now()) {
+		if b := lc.broker; n > 0 && b.deniedSubjects.Allow(maxRefusedLogs, time.Now()) {
 			b.log.Warn("a subscription is too long for a leaf connection", append(lc.logAttrs(),
 				"subject", key.subject[:min(len(key.subject), maxInfoText)], "size", size, "limit", maxLeafInterest)...)
 		}
@@ -161,7 +135,7 @@ func (lc *leafConn) announce(key interest, n int) {
 		return
 	}
 	if lc.changes == nil {
-		lc.changes = getBuffer(minBuffer)
+		lc.changes = mem.Get(mem.MinBuffer)
 	}
 	if lc.changes = wire.AppendInterest(lc.changes, key.subject, key.queue, old+n); len(lc.changes) >= writeChunk {
 		lc.sendChanges()
@@ -223,7 +197,7 @@ func (lc *leafConn) announceLinks() {
 func (lc *leafConn) addInterest(op *wire.Op) error {
 	pattern := string(op.Subject)
 	if isLoopSubject(pattern) && pattern == lc.loopSubject() {
-		lc.sendNow(wire.AppendErr(getBuffer(minBuffer), fmt.Sprintf("Loop detected for leafnode account=%q", lc.routes.account)))
+		lc.sendNow(wire.AppendErr(mem.Get(mem.MinBuffer), fmt.Sprintf("Loop detected for leafnode account=%q", lc.routes.account)))
 		return errLoop
 	}
 	t := lc.routes
@@ -234,7 +208,7 @@ func (lc *leafConn) addInterest(op *wire.Op) error {
 		return nil
 	case !subject.ValidSubscribe(op.Subject):
 		return fmt.Errorf("LS+ with the invalid subject %.80q", op.Subject)
-	case lc.isLeafNode && !isLoopSubject(pattern) && !lc.exports.allowsSome(pattern):
+	case lc.isLeafNode && !isLoopSubject(pattern) && !lc.exports.AllowsSome(pattern):
 		return nil // other servers must not send messages for it, or choose its queue group
 	case lc.subs.len() >= lc.maxSubscriptions:
 		return fmt.Errorf("more than %d subscriptions", lc.maxSubscriptions)
@@ -269,7 +243,7 @@ func (t *routingTable) eachOfPeers(published []byte, f func(*subscription)) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	for _, lc := range t.leafConns {
-		if lc.exports.allows(published) {
+		if lc.exports.Allows(published) {
 			var m match
 			lc.router.match(published, &m)
 			m.each(f)

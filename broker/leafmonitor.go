@@ -5,6 +5,7 @@ import (
 	"net"
 	"time"
 
+	"vigil/broker/internal/closing"
 	"vigil/broker/internal/monitor"
 )
 
@@ -92,12 +93,12 @@ type leafTotals struct {
 	slow, stale uint64 // connections that were closed for these reasons
 }
 
-func (t *leafTotals) add(counters traffic, reason closeReason) {
+func (t *leafTotals) add(counters traffic, reason closing.Reason) {
 	t.traffic.add(counters)
-	switch reason.ending() {
-	case endedSlow:
+	switch reason.Ending() {
+	case closing.EndedSlow:
 		t.slow++
-	case endedStale:
+	case closing.EndedStale:
 		t.stale++
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+
+	"vigil/broker/internal/closing"
 )
 
 // leafNode is a server that has connected to the leaf port. Its fields never change.
@@ -19,9 +21,6 @@ type leafNode struct {
 // and may have MaxPending bytes of output.
 const maxLeafNodes = 1024
 
-// replacedByNewer is also the text of the -ERR, as in nats-server.
-const replacedByNewer closeReason = "Duplicate Remote LeafNode Connection"
-
 // leafNodes returns the connected leaf nodes. The caller must not change the slice.
 func (b *Broker) leafNodes() []*leafNode {
 	if list := b.accepted.Load(); list != nil {
@@ -31,13 +30,13 @@ func (b *Broker) leafNodes() []*leafNode {
 }
 
 // addLeafNode adds a leaf node that has logged in, and closes its earlier connection.
-func (b *Broker) addLeafNode(n *leafNode) *violation {
+func (b *Broker) addLeafNode(n *leafNode) *closing.Violation {
 	b.mu.Lock()
 	others := b.leafNodes()
-	var refusal *violation
+	var refusal *closing.Violation
 	switch {
 	case len(others) >= maxLeafNodes:
-		refusal = &violation{textMaxConnections, fmt.Errorf("%d leaf nodes are connected", maxLeafNodes)}
+		refusal = &closing.Violation{Text: closing.TextMaxConnections, Cause: fmt.Errorf("%d leaf nodes are connected", maxLeafNodes)}
 	case !n.allowedBy(b.settings.Load()): // a later reload finds n in the list
 		refusal = loginRefused(errors.New("a reload has changed the user during the login"))
 	default:
@@ -50,7 +49,7 @@ func (b *Broker) addLeafNode(n *leafNode) *violation {
 	}
 	for _, old := range others {
 		if n.replaces(old) {
-			old.closeWithErr(string(replacedByNewer), replacedByNewer)
+			old.closeWithErr(string(closing.ReplacedByNewer), closing.ReplacedByNewer)
 		}
 	}
 	b.log.Info("a leaf node has connected", n.logAttrs()...)
@@ -76,7 +75,7 @@ func (b *Broker) reauthorizeLeafNodes(s *settings) {
 	b.mu.Unlock()
 	for _, n := range nodes {
 		if !n.allowedBy(s) {
-			n.closeWithErr(textAuthorization, unauthorized)
+			n.closeWithErr(closing.TextAuthorization, closing.Unauthorized)
 		}
 	}
 }

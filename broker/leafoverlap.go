@@ -23,7 +23,7 @@ type storedSubject struct{ stream, subject string }
 func (lc *leafConn) checkOverlap() {
 	inbox := "_INBOX." + lc.broker.info.ServerID + "."
 	api := []byte("$JS." + lc.info.Domain + ".API.STREAM.NAMES")
-	canAsk := lc.info.Domain != "" && lc.exports.allows(api) && lc.imports.allows([]byte(inbox+"0"))
+	canAsk := lc.info.Domain != "" && lc.exports.Allows(api) && lc.imports.Allows([]byte(inbox+"0"))
 	lc.overlap = overlapCheck{[]byte(inbox), make(map[string]storedSubject)}
 	for i, s := range lc.storedSubjects() {
 		if !canAsk {
@@ -47,7 +47,7 @@ func (lc *leafConn) storedSubjects() (list []storedSubject) {
 	lc.routes.mu.RLock()
 	defer lc.routes.mu.RUnlock()
 	lc.routes.router.each(func(s *subscription) {
-		if stream := s.stream(); stream != "" && (lc.imports.allowsSome(s.subject()) || lc.exports.allowsSome(s.subject())) {
+		if stream := s.stream(); stream != "" && (lc.imports.AllowsSome(s.subject()) || lc.exports.AllowsSome(s.subject())) {
 			list = append(list, storedSubject{stream, s.subject()})
 		}
 	})

@@ -55,11 +55,11 @@ func (p *LeafPort) withDefaults() *LeafPort {
 		return nil
 	}
 	c := *p
-	c.Host, c.Port, c.Users = orDefault(c.Host, "127.0.0.1"), orDefault(c.Port, 7422), slices.Clone(c.Users)
-	c.AuthTimeout, c.DetectionTime = orDefault(c.AuthTimeout, 2*time.Second), orDefault(c.DetectionTime, defaultLeafDetection)
+	c.Host, c.Port, c.Users = cmp.Or(c.Host, "127.0.0.1"), cmp.Or(c.Port, 7422), slices.Clone(c.Users)
+	c.AuthTimeout, c.DetectionTime = cmp.Or(c.AuthTimeout, 2*time.Second), cmp.Or(c.DetectionTime, defaultLeafDetection)
 	if c.TLS != nil {
 		t := *c.TLS
-		t.Timeout = orDefault(t.Timeout, defaultTLSTimeout)
+		t.Timeout = cmp.Or(t.Timeout, defaultTLSTimeout)
 		c.TLS = &t
 	}
 	return &c
@@ -99,7 +99,7 @@ func (p *LeafPort) validate(c *Config) error {
 		if err := c.checkLeafUser(&u); err != nil {
 			return err
 		}
-		if name := orDefault(u.Account, GlobalAccount); !c.mayHaveAccount(name) {
+		if name := cmp.Or(u.Account, GlobalAccount); !c.mayHaveAccount(name) {
 			return fmt.Errorf("there is no account %q", name)
 		}
 	}
@@ -113,7 +113,7 @@ func (p *LeafPort) validate(c *Config) error {
 func (c *Config) checkLeafUser(u *User) error {
 	hasQueue := func(text string) bool { return strings.ContainsFunc(text, unicode.IsSpace) }
 	switch p := u.Permissions; {
-	case orDefault(u.Account, GlobalAccount) == c.SystemAccount:
+	case cmp.Or(u.Account, GlobalAccount) == c.SystemAccount:
 		return errors.New("not supported: a leaf node in the system account")
 	case p != nil && p.Responses != nil:
 		return errors.New("not supported: a leaf node whose user has allow_responses")

@@ -26,7 +26,7 @@ func (t *routingTable) matchLeafConnsLocked(published []byte, m *match) {
 	peers := m.peers
 	for _, lc := range t.leafConns {
 		lc.router.match(published, m)
-		if len(m.plain)+len(m.groups) > 0 && lc.exports.allows(published) {
+		if len(m.plain)+len(m.groups) > 0 && lc.exports.Allows(published) {
 			r := leafRoute{conn: lc, plain: len(m.plain) > 0}
 			for _, g := range m.groups {
 				r.queues = append(r.queues, g.name)
@@ -101,7 +101,7 @@ const maxLeafLine = wire.DefaultMaxBrokerLine
 // would send the message again at once, without end.
 func (p *publisher) deliverToLeafConn(lc *leafConn, op *wire.Op, to []byte, queues []string) bool {
 	if size := len(op.Content) - len("\r\n"); size > lc.info.MaxPayload && lc.info.MaxPayload > 0 {
-		if b := lc.broker; b.deniedSubjects.allow(maxRefusedLogs, time.Now()) {
+		if b := lc.broker; b.deniedSubjects.Allow(maxRefusedLogs, time.Now()) {
 			b.log.Warn("a message is too large for the hub", append(lc.logAttrs(),
 				"subject", string(to[:min(len(to), maxInfoText)]), "size", size, "max_payload", lc.info.MaxPayload)...)
 		}
@@ -109,7 +109,7 @@ func (p *publisher) deliverToLeafConn(lc *leafConn, op *wire.Op, to []byte, queu
 	}
 	size := wire.LeafMsgSize(op, to, queues)
 	if line := size - len(op.Content); line > maxLeafLine {
-		if b := lc.broker; b.deniedSubjects.allow(maxRefusedLogs, time.Now()) {
+		if b := lc.broker; b.deniedSubjects.Allow(maxRefusedLogs, time.Now()) {
 			b.log.Warn("the subjects of a message are too long for a leaf connection", append(lc.logAttrs(),
 				"subject", string(to[:min(len(to), maxInfoText)]), "size", line, "limit", maxLeafLine)...)
 		}

@@ -86,7 +86,7 @@ func (t *polledLeaf) turn(events uint32) (left uint32) {
 	n, readErr := t.tryRead(&lc.in)
 	if n > 0 {
 		lc.raw.markRead()
-		lc.in.received(n)
+		lc.in.Received(n)
 	}
 	wasLarge, messages := lc.publish.large, lc.stats.inMsgs.Load()
 	lc.publish.large = n >= largeBatch
@@ -98,7 +98,7 @@ func (t *polledLeaf) turn(events uint32) (left uint32) {
 	if !wasLarge && !lc.publish.large && lc.stats.inMsgs.Load() != messages { // PONGs also arrive during large writes
 		t.poller.countSmallBatch()
 	}
-	lc.in.shrink()
+	lc.in.Shrink()
 	if n == 0 {
 		return 0
 	}

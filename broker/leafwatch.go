@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/mem"
 	"vigil/heartbeat"
 	"vigil/internal/wire"
 )
@@ -111,11 +113,11 @@ func (lc *leafConn) watchUntil(ended <-chan struct{}) {
 		})
 		switch action {
 		case heartbeat.Dead:
-			lc.close(staleConnection)
+			lc.close(closing.StaleConnection)
 			return
 		case heartbeat.Probe:
 			lc.rtt.pingSent()
-			lc.out.sendFirst(append(getBuffer(minBuffer), wire.PingLine...))
+			lc.out.sendFirst(append(mem.Get(mem.MinBuffer), wire.PingLine...))
 		}
 		timer.Reset(time.Until(next))
 	}

@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/mem"
 	"vigil/heartbeat"
 	"vigil/internal/wire"
 )
@@ -302,7 +304,7 @@ func (l *liveness) checkDue(now time.Time) time.Duration {
 		case r.expired:
 			l.remove(c)
 			_, text := c.identity.Load().user.expiry()
-			c.closeWithErr(text, userExpired)
+			c.closeWithErr(text, closing.UserExpired)
 		case r.action == heartbeat.Dead && attended && c.out.ackedLately(now):
 			// The client's kernel still acknowledges data, so the PING may only be waiting behind
 			// other output. markAttended gives the client a new failure detector.
@@ -310,10 +312,10 @@ func (l *liveness) checkDue(now time.Time) time.Duration {
 		case r.action == heartbeat.Dead:
 			l.remove(c)
 			c.markSuspect() // usually the client is suspect already, but not if earlier checks were late
-			c.closeWithErr(textStale, staleConnection)
+			c.closeWithErr(closing.TextStale, closing.StaleConnection)
 		case r.action == heartbeat.Probe:
 			c.rtt.pingSent()
-			c.out.sendFirst(r.appendPing(getBuffer(minBuffer)))
+			c.out.sendFirst(r.appendPing(mem.Get(mem.MinBuffer)))
 		}
 		if r.answered {
 			c.pingScheduled.Store(false)
@@ -453,9 +455,9 @@ func (w *watch) nextDue() time.Time {
 
 // closeWithErr sends an -ERR to the client, and ends the reading from it. The connection is closed
 // when the queued output is sent.
-func (c *client) closeWithErr(text string, reason closeReason) {
+func (c *client) closeWithErr(text string, reason closing.Reason) {
 	c.setReason(reason)
-	c.sendNow(wire.AppendErr(getBuffer(minBuffer), text))
+	c.sendNow(wire.AppendErr(mem.Get(mem.MinBuffer), text))
 	c.conn.interrupt()
 }
 
@@ -463,10 +465,10 @@ func (c *client) closeWithErr(text string, reason closeReason) {
 // an -ERR only if it had to log in.
 func (c *client) closeOverdue() {
 	if c.broker.settings.Load().logins == nil {
-		c.close(authTimeout)
+		c.close(closing.AuthTimeout)
 		return
 	}
-	c.closeWithErr(textAuthTimeout, authTimeout)
+	c.closeWithErr(closing.TextAuthTimeout, closing.AuthTimeout)
 }
 
 // markAlive records that data from the client has arrived.

@@ -11,6 +11,8 @@ import (
 	"log/slog"
 	"net"
 	"time"
+
+	"vigil/broker/internal/closing"
 )
 
 // User is a user that clients can log in as, with its permissions and limits.
@@ -57,11 +59,11 @@ type User struct {
 func (u *User) expiry() (at time.Time, text string) {
 	switch {
 	case u == nil:
-		return time.Time{}, textUserExpired
+		return time.Time{}, closing.TextUserExpired
 	case !u.AccountExpires.IsZero() && (u.Expires.IsZero() || u.AccountExpires.Before(u.Expires)):
-		return u.AccountExpires, textAccountExpired
+		return u.AccountExpires, closing.TextAccountExpired
 	}
-	return u.Expires, textUserExpired
+	return u.Expires, closing.TextUserExpired
 }
 
 // GlobalAccount is the account of users whose Account is "". If a broker has no users,

@@ -1,12 +1,15 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"reflect"
 	"slices"
 	"time"
+
+	"vigil/broker/internal/permit"
 )
 
 // logins authenticates clients with Config.Users and Config.Login. If clients need no
@@ -233,7 +236,7 @@ func (l *logins) proves(u *User, c *Credentials) bool {
 }
 
 // name returns the name that the client gives: its NKey or user name.
-func (c *Credentials) name() string { return orDefault(c.NKey, c.User) }
+func (c *Credentials) name() string { return cmp.Or(c.NKey, c.User) }
 
 // empty reports whether the client has given no credentials.
 func (c *Credentials) empty() bool {
@@ -285,6 +288,38 @@ func (c *Config) validateLogins() error {
 	}
 	if c.AuthTimeout < 0 {
 		return fmt.Errorf("broker: AuthTimeout %v: must be positive, or 0 for the default", c.AuthTimeout)
+	}
+	return nil
+}
+
+// newPermissions returns p in the form that is quick to check. nil stays nil.
+func newPermissions(p *Permissions) *permit.Permissions {
+	if p == nil {
+		return nil
+	}
+	return permit.New(permit.Subjects(p.Publish), permit.Subjects(p.Subscribe), (*permit.Responses)(p.Responses))
+}
+
+// validate returns an error for the first invalid permission.
+func (p *Permissions) validate() error {
+	if p == nil {
+		return nil
+	}
+	for _, list := range []struct {
+		name     string
+		patterns []string
+		queues   bool // the permissions may have queue groups
+	}{
+		{"Publish.Allow", p.Publish.Allow, false},
+		{"Publish.Deny", p.Publish.Deny, false},
+		{"Subscribe.Allow", p.Subscribe.Allow, true},
+		{"Subscribe.Deny", p.Subscribe.Deny, true},
+	} {
+		for _, text := range list.patterns {
+			if err := permit.CheckRule(text, list.queues); err != nil {
+				return fmt.Errorf("%s: %w", list.name, err)
+			}
+		}
 	}
 	return nil
 }

@@ -266,12 +266,12 @@ func (p *publisher) publishVerdict(subject []byte, r *route) verdict {
 	case hasReservedPrefix(subject, reservedSubjects),
 		hasReservedPrefix(subject, raftSubjects) && p.identity.routes.account != p.client.broker.cfg().SystemAccount:
 		return denied
-	case perms.mayPublish(subject):
+	case perms.MayPublish(subject):
 		if r.request = p.client.broker.systemRequest(subject, p.identity.routes.account); r.request != nil {
 			return toBroker
 		}
 		return allowed
-	case perms.responses != nil:
+	case perms.Responses() != nil:
 		return repliesOnly
 	}
 	return denied
@@ -319,8 +319,8 @@ func (p *publisher) targets(list []target, subject []byte, subs []*subscription)
 	list = slices.Grow(list, len(subs))
 	for _, s := range subs {
 		perms := s.owner.identity.Load().permissions
-		if perms.mayReceive(subject, s.queue()) {
-			list = append(list, target{sub: s, stage: p.stageFor(s.owner), tracksReplies: perms != nil && perms.responses != nil})
+		if perms.MayReceive(subject, s.queue()) {
+			list = append(list, target{sub: s, stage: p.stageFor(s.owner), tracksReplies: perms.Responses() != nil})
 		}
 	}
 	return list

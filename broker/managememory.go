@@ -2,9 +2,13 @@ package broker
 
 import (
 	"context"
+	"math"
 	"os"
 	"runtime/debug"
 	"time"
+
+	"vigil/broker/internal/mem"
+	"vigil/broker/internal/service"
 )
 
 const (
@@ -67,4 +71,49 @@ func (r *memoryReturn) due(held, peak int64) bool {
 	}
 	r.peak = held
 	return true
+}
+
+// MemoryBudget returns the effective Config.MemoryBudget, in bytes. A negative value is no limit.
+func (b *Broker) MemoryBudget() int { return b.cfg().MemoryBudget }
+
+// MemoryHeld returns how much of the memory budget is in use now, and the peak since the last call,
+// in bytes. It also works without a limit. Each call resets the peak, so only one part of a program
+// may call it. [Broker.ManageMemory] calls it, too.
+func (b *Broker) MemoryHeld() (now, peak int64) {
+	return b.memory.TakePeak()
+}
+
+// MemoryLimit returns a memory limit for the Go runtime (debug.SetMemoryLimit), in bytes. It is for
+// programs that do little besides running this broker. Without such a limit, garbage uses memory in
+// addition to the memory budget. The result depends on the number of clients, so it must be set
+// again a few times a second. [Broker.ManageMemory] does that. The result includes the memory that
+// streams may use. If the budget has no limit, MemoryLimit returns math.MaxInt64.
+func (b *Broker) MemoryLimit() int64 {
+	// The limit is the sum of the budget and the participants' memory, a fifth of both for garbage
+	// and pooled buffers, and the connections. Without space for garbage, the garbage collector
+	// would run all the time.
+	const largest = math.MaxInt64 / 2
+	allowed := int64(b.cfg().MemoryBudget)
+	if allowed < 0 || allowed >= largest {
+		return math.MaxInt64
+	}
+	for _, p := range b.joined {
+		if user, ok := p.(service.MemoryUser); ok {
+			allowed += min(user.MaxMemory(), largest-allowed)
+		}
+	}
+	if allowed == largest {
+		return math.MaxInt64
+	}
+	return allowed + allowed/5 + int64(b.NumClients())*connectionCost
+}
+
+// memoryUsers returns the clients that share the memory budget.
+func (b *Broker) memoryUsers() []mem.User {
+	clients := b.snapshot()
+	users := make([]mem.User, len(clients))
+	for i, c := range clients {
+		users[i] = c
+	}
+	return users
 }

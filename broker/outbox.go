@@ -4,6 +4,9 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/mem"
 )
 
 // outbox is a client's write queue.
@@ -18,12 +21,12 @@ import (
 type outbox struct {
 	// Fixed after construction.
 	conn      transport
-	limit     int                      // maximum number of queued bytes; above it, the client is closed
-	highWater int                      // with more queued bytes, publishers are delayed
-	deadline  time.Duration            // the client is closed if nothing could be written for this long
-	onClose   func(reason closeReason) // called when the outbox will write nothing more
-	account   *memoryAccount           // counts queued output against the memory budget
-	overload  *overload                // nil unless the client is a participant
+	limit     int                         // maximum number of queued bytes; above it, the client is closed
+	highWater int                         // with more queued bytes, publishers are delayed
+	deadline  time.Duration               // the client is closed if nothing could be written for this long
+	onClose   func(reason closing.Reason) // called when the outbox will write nothing more
+	account   *mem.Account                // counts queued output against the memory budget
+	overload  *overload                   // nil unless the client is a participant
 
 	mu sync.Mutex
 	// queue holds pooled buffers with unwritten output, oldest first. sent is how many bytes
@@ -90,7 +93,7 @@ const writesPerTurn = 8
 
 // send writes buffers of up to maxDirectWrite bytes without queueing them. That makes requests faster. The limit
 // is small because firstBytes does not count these buffers.
-const maxDirectWrite = minBuffer
+const maxDirectWrite = mem.MinBuffer
 
 // send writes or queues b, a pooled buffer that now belongs to the outbox. congested is
 // true if a lot of output is queued and the connection still takes some: the sender
@@ -114,11 +117,11 @@ func (o *outbox) sendLocked(b []byte) (congested bool) {
 	n, err := o.conn.tryWrite(b)
 	switch {
 	case err != nil:
-		o.fail(writeError)
+		o.fail(closing.WriteError)
 	case n < len(b):
 		o.queueFirst(b, n, n > 0)
 	default:
-		putBuffer(b)
+		mem.Put(b)
 	}
 	o.writeNow() // other goroutines may have queued output
 	return false
@@ -162,7 +165,7 @@ func (o *outbox) firstBytes() int {
 func (o *outbox) prepareLocked(b []byte) bool {
 	if o.closed || o.ending || len(b) == 0 {
 		o.mu.Unlock()
-		putBuffer(b)
+		mem.Put(b)
 		return false
 	}
 	if o.queue == nil {
@@ -180,14 +183,14 @@ func (o *outbox) queuedLocked(write func()) (congested bool) {
 	if o.pending > o.limit {
 		o.discardLocked()
 		o.mu.Unlock()
-		o.onClose(slowPending)
+		o.onClose(closing.SlowPending)
 		return false
 	}
 	if o.writing {
 		congested = o.pending > o.highWaterLocked() && !o.stuckLocked()
 		o.chargeLocked()
 		o.mu.Unlock()
-		o.account.check()
+		o.account.Check()
 		return congested
 	}
 	o.writing = true
@@ -239,7 +242,7 @@ func (o *outbox) push(b []byte) {
 		// change the bytes that are already in it.
 		if tail := o.queue[last]; cap(tail)-len(tail) >= len(b) {
 			o.queue[last] = append(tail, b...)
-			putBuffer(b)
+			mem.Put(b)
 			return
 		}
 	}
@@ -253,7 +256,7 @@ func (o *outbox) queueFirst(b []byte, sent int, progress bool) {
 	o.mu.Lock()
 	if o.closed {
 		o.mu.Unlock()
-		putBuffer(b)
+		mem.Put(b)
 		return
 	}
 	if o.queue == nil {
@@ -272,14 +275,14 @@ func (o *outbox) queueFirst(b []byte, sent int, progress bool) {
 	}
 	o.mu.Unlock()
 	if exceeded {
-		o.onClose(slowPending)
+		o.onClose(closing.SlowPending)
 	}
 }
 
 // chargeLocked updates the client's part of the memory budget.
 func (o *outbox) chargeLocked() {
 	if o.queuedCap != o.charged {
-		o.account.charge(o.queuedCap - o.charged)
+		o.account.Charge(o.queuedCap - o.charged)
 		o.charged = o.queuedCap
 	}
 }
@@ -293,7 +296,7 @@ func (o *outbox) endLocked() {
 	}
 	o.discardLocked()
 	o.mu.Unlock()
-	o.onClose(finished)
+	o.onClose(closing.Finished)
 }
 
 // empty reports whether everything is written.
@@ -333,7 +336,7 @@ func (o *outbox) discardLocked() {
 	o.closed = true
 	for i, b := range o.queue {
 		if i > 0 || !o.writing || o.parked {
-			putBuffer(b)
+			mem.Put(b)
 		}
 	}
 	o.inline = [2][]byte{}
@@ -353,7 +356,7 @@ func (o *outbox) discardLocked() {
 	}
 }
 
-func (o *outbox) fail(reason closeReason) {
+func (o *outbox) fail(reason closing.Reason) {
 	o.discard()
 	o.onClose(reason)
 }

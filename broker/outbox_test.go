@@ -10,6 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/mem"
 	"vigil/internal/testenv"
 )
 
@@ -97,8 +99,8 @@ func TestOutboxSlowByPending(t *testing.T) {
 			t.Fatalf("at the limit: %s", <-r.ended)
 		}
 		r.put("x")
-		if got := <-r.ended; got != slowPending {
-			t.Errorf("over the limit: %q, want %q", got, slowPending)
+		if got := <-r.ended; got != closing.SlowPending {
+			t.Errorf("over the limit: %q, want %q", got, closing.SlowPending)
 		}
 		r.writers.Wait()
 		if !r.empty() {
@@ -126,8 +128,8 @@ func TestOutboxSlowByDeadline(t *testing.T) {
 			t.Fatalf("while the stream takes a byte now and then: %s", <-r.ended)
 		}
 		before := time.Now()
-		if got := <-r.ended; got != slowDeadline || time.Since(before) != 10*time.Second {
-			t.Errorf("%q after %v, want %q after 10s", got, time.Since(before), slowDeadline)
+		if got := <-r.ended; got != closing.SlowDeadline || time.Since(before) != 10*time.Second {
+			t.Errorf("%q after %v, want %q after 10s", got, time.Since(before), closing.SlowDeadline)
 		}
 		r.writers.Wait()
 		if got := r.stream.text(); got != "hell" {
@@ -150,7 +152,7 @@ func TestOutboxFinish(t *testing.T) {
 		}
 		r.stream.allow(100)
 		<-flushed
-		if got := <-r.ended; got != finished || r.stream.text() != "last words" {
+		if got := <-r.ended; got != closing.Finished || r.stream.text() != "last words" {
 			t.Errorf("ended as %q with %q", got, r.stream.text())
 		}
 		<-r.finish() // a second call returns at once
@@ -162,8 +164,8 @@ func TestOutboxFailure(t *testing.T) {
 	r := newOutboxRig(false, -1, 1000)
 	r.stream.failing = errors.New("reset")
 	r.put("x")
-	if got := <-r.ended; got != writeError {
-		t.Errorf("ended as %q, want %q", got, writeError)
+	if got := <-r.ended; got != closing.WriteError {
+		t.Errorf("ended as %q, want %q", got, closing.WriteError)
 	}
 	<-r.finish()
 	r.put("x")
@@ -221,7 +223,7 @@ func TestOutboxSettle(t *testing.T) {
 			}()
 			synctest.Wait()
 			later := r.takeTicket()
-			r.sendWithTicket(append(getBuffer(1), "MSG "...), first)
+			r.sendWithTicket(append(mem.Get(1), "MSG "...), first)
 			synctest.Wait()
 			select {
 			case <-settled:
@@ -230,7 +232,7 @@ func TestOutboxSettle(t *testing.T) {
 			}
 			r.sendWithTicket(nil, second)
 			<-settled
-			r.sendWithTicket(append(getBuffer(1), "later "...), later)
+			r.sendWithTicket(append(mem.Get(1), "later "...), later)
 		}
 		if got, want := r.stream.text(), strings.Repeat("MSG PONG later ", 3); got != want {
 			t.Errorf("got %q, want %q", got, want)
@@ -243,16 +245,17 @@ func TestOutboxSettle(t *testing.T) {
 func TestOutboxSendFirst(t *testing.T) {
 	bothForms(t, func(t *testing.T, calls bool) {
 		r := newOutboxRig(calls, 3, 1<<20)
-		r.account = &memoryAccount{limiter: newMemoryLimiter(1<<30, func() []*client { return nil })}
-		first := func(text string) { r.sendFirst(append(getBuffer(len(text)), text...)) }
-		large := strings.Repeat("x", minBuffer-2) + "\r\n" // exactly one buffer
+		r.account = new(mem.Account)
+		r.account.Join(mem.NewBudget(1<<30, nil))
+		first := func(text string) { r.sendFirst(append(mem.Get(len(text)), text...)) }
+		large := strings.Repeat("x", mem.MinBuffer-2) + "\r\n" // exactly one buffer
 		for range 3 {
 			r.put(large)
 		}
 		synctest.Wait()
 		first("PING\r\n")
-		if held := r.account.held.Load(); held != 4*minBuffer {
-			t.Errorf("%d bytes are counted for 4 buffers of %d", held, minBuffer)
+		if held := r.account.Held(); held != 4*mem.MinBuffer {
+			t.Errorf("%d bytes are counted for 4 buffers of %d", held, mem.MinBuffer)
 		}
 		r.stream.allow(1 << 20)
 		synctest.Wait()
@@ -264,7 +267,7 @@ func TestOutboxSendFirst(t *testing.T) {
 		if got := r.stream.text(); !strings.HasSuffix(got, "at once") {
 			t.Error("sendFirst must write at once if the queue is empty")
 		}
-		if held := r.account.held.Load(); held != 0 || r.queuedCap != 0 || !r.empty() {
+		if held := r.account.Held(); held != 0 || r.queuedCap != 0 || !r.empty() {
 			t.Errorf("%d bytes are counted although the queue is empty", held)
 		}
 		r.discard()
@@ -317,8 +320,8 @@ func TestOutboxSendShared(t *testing.T) {
 		r.outbox.conn = &hookedStream{r.stream, func() { r.put("fourteen bytes") }}
 		r.stream.allow(1 - r.stream.room)
 		r.sendShared(&sharedOutput{buf: []byte("eight   ")}, r.takeTicket())
-		if got := <-r.ended; got != slowPending {
-			t.Errorf("over the limit: %q, want %q", got, slowPending)
+		if got := <-r.ended; got != closing.SlowPending {
+			t.Errorf("over the limit: %q, want %q", got, closing.SlowPending)
 		}
 		r.writers.Wait()
 		if !r.empty() {

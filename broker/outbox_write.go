@@ -1,6 +1,11 @@
 package broker
 
-import "time"
+import (
+	"time"
+
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/mem"
+)
 
 // This file has the part of the outbox that writes the queue to the connection.
 
@@ -26,7 +31,7 @@ func (o *outbox) writeBy(write func([]byte) (int, error)) {
 		if writes < writesPerTurn {
 			taken, err := write(b)
 			if err != nil {
-				o.fail(writeError)
+				o.fail(closing.WriteError)
 				continue // next may have to call endFunc
 			}
 			o.wrote(taken)
@@ -35,7 +40,7 @@ func (o *outbox) writeBy(write func([]byte) (int, error)) {
 			}
 		}
 		if o.park(writes >= writesPerTurn) {
-			o.account.check()
+			o.account.Check()
 			return
 		}
 		writes = 0
@@ -133,7 +138,7 @@ func (o *outbox) checkDeadline() {
 		return
 	}
 	o.mu.Unlock()
-	o.fail(slowDeadline)
+	o.fail(closing.SlowDeadline)
 }
 
 // next returns the next output to write. After a call of wake, b may be empty. If there is
@@ -171,7 +176,7 @@ func (o *outbox) wrote(n int) {
 	o.sent += n
 	if o.sent == len(o.queue[0]) {
 		o.queuedCap -= cap(o.queue[0])
-		putBuffer(o.queue[0])
+		mem.Put(o.queue[0])
 		o.queue[0] = nil
 		o.queue = o.queue[1:]
 		o.sent = 0

@@ -3,6 +3,8 @@ package broker
 import (
 	"log/slog"
 	"time"
+
+	"vigil/broker/internal/mem"
 )
 
 // overload limits the queue of a participant by dropping messages. Any other client is closed if its queue is too
@@ -34,7 +36,7 @@ func (o *outbox) sendPublishedLocked(b []byte) (congested bool) {
 		v.warned = time.Now()
 	}
 	o.mu.Unlock()
-	putBuffer(b)
+	mem.Put(b)
 	if warn {
 		v.log.Warn("the streams cannot keep up: messages for them are dropped, and get no ack", "account", v.account, "dropped_bytes", dropped)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"vigil/broker/internal/closing"
 	"vigil/broker/internal/service"
 	"vigil/heartbeat"
 	"vigil/internal/wire"
@@ -167,7 +168,7 @@ func (o *outbox) ackedLately(now time.Time) bool {
 // reportStale informs the participants if the connection of a client was closed because it was
 // stale.
 func (b *Broker) reportStale(c *client) {
-	if c.reason != staleConnection {
+	if c.reason != closing.StaleConnection {
 		return
 	}
 	for _, p := range b.joined {

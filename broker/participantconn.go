@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"vigil/broker/internal/mem"
 	"vigil/broker/internal/service"
 	"vigil/internal/wire"
 )
@@ -51,7 +52,7 @@ func (b *Broker) connectParticipant(account string, ready func()) service.Accoun
 	c.parser = wire.Parser{Side: wire.FromParticipant, MaxPayload: math.MaxInt}
 	c.session = session{options: wire.ConnectLine{Headers: true, NoResponders: true}, headers: true, connected: true, quiet: true}
 	c.headers.Store(true)
-	c.memory.limiter = nil // the memory budget is only for clients
+	c.memory.Join(nil) // the memory budget is only for clients
 	c.out.limit, c.out.deadline = math.MaxInt, math.MaxInt64
 	c.out.overload = &overload{limit: participantPending, log: b.log, account: account}
 	return p
@@ -64,7 +65,7 @@ func (p *participantConn) Send(ops []byte) error {
 	var op wire.Op
 	for len(ops) > 0 {
 		c.publish.stallLeft = maxPublisherStall
-		for rest := max(len(ops)-maxRead, 0); len(ops) > rest; {
+		for rest := max(len(ops)-mem.MaxRead, 0); len(ops) > rest; {
 			n, err := c.parser.Next(ops, &op)
 			if err != nil || n == 0 {
 				return cmp.Or(err, errIncomplete)

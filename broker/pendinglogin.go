@@ -1,11 +1,13 @@
 package broker
 
 import (
-	"container/list"
 	"context"
 	"errors"
 	"sync/atomic"
 	"time"
+
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/throttle"
 )
 
 // pendingLogin is a login check that takes long, such as comparing a bcrypt hash. It is for
@@ -14,7 +16,7 @@ import (
 // its read buffer. When the result is available, that input is parsed again.
 type pendingLogin struct {
 	logins  *logins
-	waiting *list.Element // the client's place in the queue of Broker.loginSlots
+	waiting throttle.Waiter // the client's place in the queue of Broker.loginSlots
 	// events are the epoll events that arrived for the client during the check. They are
 	// handled afterwards.
 	events uint32
@@ -29,7 +31,7 @@ type pendingLogin struct {
 // handleOp returns pending to the read loop.
 var (
 	errPending = errors.New("the login is being checked")
-	pending    = &violation{cause: errPending}
+	pending    = &closing.Violation{Cause: errPending}
 )
 
 // refusalDelay is how long a client waits for its -ERR if the same wrong password was
@@ -48,16 +50,16 @@ func (c *client) authenticate(l *logins, creds *Credentials) (*User, error) {
 	}
 	c.firstOpDone.Store(true) // from now on, the slot's deadline enforces AuthTimeout, and liveness does not
 	c.publish.sendStaged()
-	c.in.shrink() // thousands of clients may wait here, each with a read buffer
+	c.in.Shrink() // thousands of clients may wait here, each with a read buffer
 	return c.broker.checkInTurn(l, creds, how, time.Now().Add(c.broker.cfg().AuthTimeout))
 }
 
 // checkInTurn waits for a slot until the deadline, and then does a slow check.
 func (b *Broker) checkInTurn(l *logins, creds *Credentials, how effort, deadline time.Time) (*User, error) {
-	var slot *authSlot
+	var slot *throttle.Slot
 	if how != knownWrong {
-		slot = &authSlot{limiter: b.loginSlots, preferred: how == slowHash, deadline: deadline}
-		if err := slot.begin(); err != nil {
+		var err error
+		if slot, err = b.loginSlots.Await(how == slowHash, deadline); err != nil {
 			return nil, err
 		}
 	}
@@ -66,7 +68,7 @@ func (b *Broker) checkInTurn(l *logins, creds *Credentials, how effort, deadline
 
 // check authenticates a client with creds, and then frees its slot. slot is nil for a password
 // that is known to be wrong: refusing it needs no CPU time, but waits for refusalDelay.
-func (b *Broker) check(l *logins, creds *Credentials, slot *authSlot) (*User, error) {
+func (b *Broker) check(l *logins, creds *Credentials, slot *throttle.Slot) (*User, error) {
 	if slot == nil {
 		select {
 		case <-time.After(refusalDelay):
@@ -75,7 +77,7 @@ func (b *Broker) check(l *logins, creds *Credentials, slot *authSlot) (*User, er
 		return l.authenticate(b.lifetime, creds)
 	}
 	u, err := l.authenticate(b.lifetime, creds)
-	slot.end(err != nil)
+	slot.End(err != nil)
 	return u, err
 }
 
@@ -92,7 +94,7 @@ func (c *client) authenticatePolled(l *logins, creds *Credentials, how effort) (
 	}
 	b, p := c.broker, &pendingLogin{logins: l}
 	c.pending, c.mustLogIn = p, true
-	startCheck := func(slot *authSlot) {
+	startCheck := func(slot *throttle.Slot) {
 		if how != slowOther {
 			c.firstOpDone.Store(true) // AuthTimeout does not apply while a hash is compared
 		}
@@ -107,7 +109,7 @@ func (c *client) authenticatePolled(l *logins, creds *Credentials, how effort) (
 		startCheck(nil)
 		return nil, errPending
 	}
-	// The authSlot needs no deadline: it is made only after enter has found a free slot.
-	p.waiting = b.loginSlots.enter(how == slowHash, func() { startCheck(takenSlot(b.loginSlots, time.Time{})) })
+	// The Slot needs no deadline: it is made only after enter has found a free slot.
+	p.waiting = b.loginSlots.Enter(how == slowHash, func() { startCheck(b.loginSlots.Taken(time.Time{})) })
 	return nil, errPending
 }

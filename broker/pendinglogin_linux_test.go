@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"vigil/broker/internal/throttle"
 	"vigil/internal/testenv/pki"
 )
 
@@ -37,13 +38,6 @@ func connectAs(user, password string) string {
 	return fmt.Sprintf("CONNECT {\"verbose\":false,\"user\":%q,\"pass\":%q}\r\n", user, password)
 }
 
-// count returns how many clients wait for a slot.
-func (l *authLimiter) count() int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.preferred.Len() + l.others.Len()
-}
-
 // While the broker checks wrong passwords against a hash, other users log in without delay: users
 // with a plain password, and users whose password was checked before. A user whose password was not
 // checked before is checked before the other wrong passwords.
@@ -55,7 +49,7 @@ func TestValidLoginsDuringWrongOnes(t *testing.T) {
 		{Name: "attacked", Proof: attacked}, {Name: "ann", Proof: hashed}, {Name: "bob", Proof: hashed},
 		{Name: "plain", Proof: Password("secret")},
 	}})
-	b.loginSlots.leaveOneSlot()
+	leaveOneSlot(b.loginSlots)
 	expect(t, dialAndSend(t, b, connectAs("ann", "right")+"PING\r\n"), "PONG\r\n")
 	first := dialAndSend(t, b, connectAs("attacked", "wrong"))
 	await(t, "the first wrong password is being checked", func() bool { return attacked.checked.Load() == 1 })
@@ -69,9 +63,9 @@ func TestValidLoginsDuringWrongOnes(t *testing.T) {
 	for n := range 5 {
 		dialAndSend(t, b, connectAs("attacked", fmt.Sprint("wrong ", 3+n)))
 	}
-	await(t, "the others wait", func() bool { return b.loginSlots.count() == 5 })
+	await(t, "the others wait", func() bool { return b.loginSlots.Waiting() == 5 })
 	bob := dialAndSend(t, b, connectAs("bob", "right")+"PING\r\n")
-	await(t, "bob waits", func() bool { return b.loginSlots.count() == 6 })
+	await(t, "bob waits", func() bool { return b.loginSlots.Waiting() == 6 })
 	attacked.opened <- struct{}{}
 	expect(t, bob, "PONG\r\n")
 
@@ -107,7 +101,7 @@ func TestPendingLogins(t *testing.T) {
 	const crowd = 50
 	proof := newBlockedProof()
 	b := startTest(t, Config{Users: []User{{Name: "a", Proof: proof}}, AuthTimeout: testPatience})
-	b.loginSlots.leaveOneSlot()
+	leaveOneSlot(b.loginSlots)
 	first := dialAndSend(t, b, connectAs("a", "right")+"PING\r\n")
 	await(t, "the first is being checked", func() bool { return proof.checked.Load() == 1 })
 	before := runtime.NumGoroutine()
@@ -115,18 +109,18 @@ func TestPendingLogins(t *testing.T) {
 	for range crowd {
 		leave = append(leave, dialAndSend(t, b, connectAs("a", "wrong")))
 	}
-	await(t, "all wait", func() bool { return b.loginSlots.count() == crowd })
+	await(t, "all wait", func() bool { return b.loginSlots.Waiting() == crowd })
 	if more := runtime.NumGoroutine() - before; more > crowd/2 {
 		t.Errorf("%d more goroutines for %d waiting clients", more, crowd)
 	}
 	last := dialAndSend(t, b, connectAs("a", "right"))
 	send(t, last, "SUB x 1\r\nPUB x 2\r\nhi\r\n")
-	await(t, "the last waits", func() bool { return b.loginSlots.count() == crowd+1 })
+	await(t, "the last waits", func() bool { return b.loginSlots.Waiting() == crowd+1 })
 	for _, conn := range leave {
 		_ = conn.(*net.TCPConn).SetLinger(0) // a reset
 		conn.Close()
 	}
-	await(t, "the logins of disconnected clients are removed", func() bool { return b.loginSlots.count() == 1 })
+	await(t, "the logins of disconnected clients are removed", func() bool { return b.loginSlots.Waiting() == 1 })
 	close(proof.opened)
 	expect(t, first, "PONG\r\n")
 	expect(t, last, "MSG x 1 2\r\nhi\r\n")
@@ -141,7 +135,7 @@ func TestPendingTooLong(t *testing.T) {
 	t.Parallel()
 	proof := blockedHashProof{newBlockedProof()}
 	b := startTest(t, Config{Users: []User{{Name: "a", Proof: proof}}, AuthTimeout: 300 * time.Millisecond})
-	b.loginSlots.leaveOneSlot()
+	leaveOneSlot(b.loginSlots)
 	var first chan error
 	for proof.checked.Load() == 0 { // on a busy machine, the CONNECT may be read too late
 		conn := dialAndSend(t, b, connectAs("a", "right")+"PING\r\n")
@@ -150,7 +144,7 @@ func TestPendingTooLong(t *testing.T) {
 		await(t, "the first is being checked, or was too late", func() bool { return proof.checked.Load() == 1 || len(first) == 1 })
 	}
 	expect(t, dialAndSend(t, b, connectAs("a", "right")), "-ERR 'Authentication Timeout'\r\n")
-	await(t, "it no longer waits", func() bool { return b.loginSlots.count() == 0 })
+	await(t, "it no longer waits", func() bool { return b.loginSlots.Waiting() == 0 })
 	close(proof.opened)
 	if err := <-first; err != nil {
 		t.Error("the check began in time, but the login was refused:", err)
@@ -200,9 +194,9 @@ func dialAndSend(t *testing.T, b *Broker, text string) net.Conn {
 	return conn
 }
 
-// leaveOneSlot takes all slots except one.
-func (l *authLimiter) leaveOneSlot() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.free = 1
+// leaveOneSlot takes all slots except one. There is one for two CPUs.
+func leaveOneSlot(slots *throttle.Slots) {
+	for range runtime.GOMAXPROCS(0)/2 - 1 {
+		slots.Enter(true, func() {})
+	}
 }

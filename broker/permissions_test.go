@@ -10,7 +10,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"vigil/internal/subject"
 )
@@ -90,22 +89,6 @@ func (r *route) receivers() (subs []*subscription) {
 		})
 	}
 	return subs
-}
-
-// The number of remembered reply subjects is limited.
-func TestAllowedRepliesAreLimited(t *testing.T) {
-	t.Parallel()
-	may := newPermissions(&Permissions{Responses: &Responses{Expires: time.Hour}})
-	var a allowedReplies
-	for i := range 2 * maxAllowedReplies {
-		a.allow(fmt.Appendf(nil, "r.%d", i), may)
-	}
-	if n := len(a.bySubject); n > maxAllowedReplies+pruneGrowth {
-		t.Errorf("%d reply subjects are remembered, want at most %d", n, maxAllowedReplies+pruneGrowth)
-	}
-	if last := fmt.Appendf(nil, "r.%d", 2*maxAllowedReplies-1); !a.use(last, may.responses) || a.use(last, may.responses) {
-		t.Error("the client must be able to answer the last message exactly once")
-	}
 }
 
 // The configuration is reloaded again and again while messages are published. Clients that are
@@ -192,22 +175,4 @@ func TestReloadLowersSubscriptions(t *testing.T) {
 	}
 	awaitCount(t, b, 1)
 	rawFlush(t, few, "")
-}
-
-// The check of a new subject takes the same time with many permissions.
-func BenchmarkPermissions(b *testing.B) {
-	for _, n := range []int{10, 1000} {
-		b.Run(fmt.Sprintf("rules=%d", n), func(b *testing.B) {
-			var allow []string
-			for i := range n {
-				allow = append(allow, fmt.Sprintf("orders.%d.*", i))
-			}
-			p := newPermissions(&Permissions{Publish: Subjects{Allow: allow}})
-			for b.Loop() {
-				if !p.mayPublish([]byte("orders.7.new")) {
-					b.Fatal("not allowed")
-				}
-			}
-		})
-	}
 }

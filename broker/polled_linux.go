@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"sync"
 	"syscall"
+
+	"vigil/broker/internal/closing"
 )
 
 // This file connects clients with the poller, which waits for data on all sockets and runs
@@ -125,7 +127,7 @@ func (c *client) startPolling() {
 		}
 		if err != nil {
 			c.broker.log.Warn("cannot poll the client's socket", "client", c.id, "error", err)
-			c.close(readError)
+			c.close(closing.ReadError)
 		}
 		s.release()
 	}

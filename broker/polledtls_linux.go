@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"container/list"
 	"crypto/tls"
 	"io"
 	"net"
@@ -9,6 +8,9 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"vigil/broker/internal/mem"
+	"vigil/broker/internal/throttle"
 )
 
 // polledTLS is TLS on a socket that the poller watches. An idle TLS client needs no goroutine
@@ -32,15 +34,15 @@ type polledTLS struct {
 
 	// Used in the client's worker turns until negotiating is false.
 	negotiation *tlsNegotiation
-	wakeTime    time.Time     // when the client gets its next worker turn, see wakeAt
-	handshaking bool          // the client waits for its handshake, or has begun it
-	waiting     *list.Element // the client's place in the queue of Broker.tlsSlots
+	wakeTime    time.Time       // when the client gets its next worker turn, see wakeAt
+	handshaking bool            // the client waits for its handshake, or has begun it
+	waiting     throttle.Waiter // the client's place in the queue of Broker.tlsSlots
 
 	// Used by the handshake's goroutine, and after the handshake in the client's worker
 	// turns.
-	slot   *authSlot // nil if no handshake is in progress
-	in     []byte    // data read from the socket; a pooled buffer
-	inRead int       // how much of it package tls has read
+	slot   *throttle.Slot // nil if no handshake is in progress
+	in     []byte         // data read from the socket; a pooled buffer
+	inRead int            // how much of it package tls has read
 	// shortRead is set if the last read from the socket did not fill the buffer: more data
 	// has probably not arrived yet. readNothing is set if a read returned no data at all.
 	shortRead, readNothing bool
@@ -104,7 +106,7 @@ func (t *polledTLS) turn(events uint32) (left uint32) {
 		gone := events&hangupEvents != 0 || t.socket.isClosed()
 		// cancel returns false if the handshake has begun. The handshake's goroutine then closes
 		// the client.
-		if (late || gone) && c.broker.tlsSlots.cancel(t.waiting) {
+		if (late || gone) && c.broker.tlsSlots.Cancel(t.waiting) {
 			if late {
 				return t.fail(os.ErrDeadlineExceeded)
 			}
@@ -134,7 +136,7 @@ func (t *polledTLS) turn(events uint32) (left uint32) {
 			case whole:
 				t.handshaking, t.readable = true, make(chan struct{}, 1)
 				t.wakeAt(n.deadline)
-				t.waiting = c.broker.tlsSlots.enter(false, func() { c.broker.wg.Go(t.runHandshake) })
+				t.waiting = c.broker.tlsSlots.Enter(false, func() { c.broker.wg.Go(t.runHandshake) })
 				return 0
 			case now.Before(n.deadline): // wait for the rest of the client's first TLS record
 				t.wakeAt(n.deadline)
@@ -208,8 +210,8 @@ func (s *socket) peek() (first int, whole bool, err error) {
 		return noByte, false, net.ErrClosed
 	}
 	defer s.release()
-	buf := getBuffer(maxHello)
-	defer putBuffer(buf)
+	buf := mem.Get(maxHello)
+	defer mem.Put(buf)
 	b := buf[:maxHello]
 	n, _, err := syscall.Recvfrom(s.fd, b, syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
 	switch {
@@ -227,11 +229,11 @@ func (s *socket) peek() (first int, whole bool, err error) {
 // handshake runs the TLS handshake, and fails if it is not complete by the given deadline.
 func (t *polledTLS) handshake(cfg *tls.Config, until time.Time) error {
 	conn := tls.Server(polledRaw{t}, cfg)
-	slot := takenSlot(t.socket.client.broker.tlsSlots, until)
+	slot := t.socket.client.broker.tlsSlots.Taken(until)
 	t.slot = slot
 	err := conn.Handshake()
 	t.slot = nil
-	slot.end(wastedHandshake(err))
+	slot.End(wastedHandshake(err))
 	if _, flushErr := t.flush(); err == nil {
 		err = flushErr
 	}
@@ -252,9 +254,9 @@ func (t *polledTLS) tlsState() *tls.ConnectionState {
 
 // tryRead reads and decrypts, without waiting, into the read buffer. It returns 0 and no
 // error if no data has arrived.
-func (t *polledTLS) tryRead(in *inputBuffer) (n int, err error) {
+func (t *polledTLS) tryRead(in *mem.Input) (n int, err error) {
 	conn := t.conn.Load()
-	space := in.space(readBuffer)
+	space := in.Space(mem.ReadBuffer)
 	t.shortRead, t.readNothing = false, false
 	for n < len(space) {
 		m, err := conn.Read(space[n:])
@@ -268,7 +270,7 @@ func (t *polledTLS) tryRead(in *inputBuffer) (n int, err error) {
 		if err == errNoData {
 			t.socket.full = false
 			if n == 0 {
-				in.shrink()
+				in.Shrink()
 			}
 			return n, nil
 		}
@@ -315,11 +317,11 @@ func (t polledRaw) Read(p []byte) (int, error) {
 		if _, err := t.flush(); err != nil {
 			return 0, err
 		}
-		t.slot.pause()
-		if err := t.awaitReadable(t.slot.deadline); err != nil {
+		t.slot.Pause()
+		if err := t.awaitReadable(t.negotiation.deadline); err != nil {
 			return 0, err
 		}
-		if err := t.slot.begin(); err != nil {
+		if err := t.slot.Resume(); err != nil {
 			return 0, err
 		}
 		t.shortRead = false // fill must read from the socket again
@@ -334,7 +336,7 @@ func (t polledRaw) fill() error {
 		return errNoData
 	}
 	if t.in == nil {
-		t.in = getBuffer(tlsReadSize)
+		t.in = mem.Get(tlsReadSize)
 	}
 	space := t.in[:cap(t.in)]
 	n, err := t.socket.readRaw(space)
@@ -352,6 +354,6 @@ func (t polledRaw) fill() error {
 
 // release frees the buffer, so that an idle client holds none.
 func (t polledRaw) release() {
-	putBuffer(t.in)
+	mem.Put(t.in)
 	t.in, t.inRead = nil, 0
 }

@@ -12,7 +12,7 @@ import (
 
 // poller waits with epoll until sockets are ready, and runs the tasks that use them on a
 // few worker goroutines. A task runs in turns. In one turn, a client reads once, up to
-// maxRead bytes, and handles what it has read. Then the tasks that became ready meanwhile
+// MaxRead bytes, and handles what it has read. Then the tasks that became ready meanwhile
 // run, so a client that floods the broker cannot delay the others.
 //
 //	epoll ──► ready queue, first in, first out ──► workers: one turn each

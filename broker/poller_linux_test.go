@@ -8,6 +8,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/mem"
 )
 
 // pollerRig is a poller with test clients. These write to pipes, and each of their worker turns
@@ -88,7 +91,7 @@ func (r *pollerRig) client(do func()) *turnClient {
 	c.conn = c
 	c.socket = &socket{fd: pipe[1], poller: r.poller, task: &c.task, client: c.client}
 	c.task.handler = c.socket
-	c.out = outbox{conn: c, limit: 1 << 20, deadline: time.Hour, onClose: func(closeReason) {}}
+	c.out = outbox{conn: c, limit: 1 << 20, deadline: time.Hour, onClose: func(closing.Reason) {}}
 	c.arm()
 	r.t.Cleanup(c.out.discard)
 	return c
@@ -98,7 +101,7 @@ func (r *pollerRig) client(do func()) *turnClient {
 func (c *turnClient) arm() {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
-	b := append(getBuffer(1), 'x')
+	b := append(mem.Get(1), 'x')
 	c.out.queue, c.out.pending = [][]byte{b}, len(b)
 	c.out.writing, c.out.parked = true, true
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"time"
 
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/mem"
 	"vigil/internal/wire"
 )
 
@@ -84,7 +86,7 @@ func (s *stage) count() {
 const (
 	// A stage with stageFull bytes is sent before the batch ends, because it would soon need a larger
 	// buffer.
-	stageFull = readBuffer - 2<<10
+	stageFull = mem.ReadBuffer - 2<<10
 	// maxStaged limits the staged output of one publisher, in bytes. A large batch for many
 	// subscribers is sent in parts.
 	maxStaged = 16 << 20
@@ -230,14 +232,14 @@ func (p *publisher) countNoSubscribers() {
 func (p *publisher) shouldDeliver(r *route, op *wire.Op) bool {
 	mayPublish := r.verdict != denied
 	if r.verdict == repliesOnly {
-		mayPublish = p.client.allowedReplies.use(op.Subject, p.identity.permissions.responses) // also counts the reply
+		mayPublish = p.client.allowedReplies.Use(op.Subject, p.identity.permissions) // also counts the reply
 	}
 	var text string
 	switch {
 	case !mayPublish:
-		text = fmt.Sprintf(textNoPublish, op.Subject)
+		text = fmt.Sprintf(closing.TextNoPublish, op.Subject)
 	case hasReservedPrefix(op.Reply, reservedReplies):
-		text = fmt.Sprintf(textNoReply, op.Reply)
+		text = fmt.Sprintf(closing.TextNoReply, op.Reply)
 	case r.verdict == toBroker:
 		p.answer(r.request, op, p.identity.routes.account)
 		return false
@@ -260,7 +262,7 @@ func (p *publisher) deliver(t *target, op *wire.Op, sender *client) bool {
 		return false
 	}
 	s := t.stage
-	if len(op.Content) >= stageFull && t.sub.owner.memory.isEvicted() {
+	if len(op.Content) >= stageFull && t.sub.owner.memory.IsEvicted() {
 		return false // the subscriber is being closed, so do not copy a large message for it
 	}
 	// The order matters: reserve takes a ticket first, and then countDelivery checks whether the
@@ -275,7 +277,7 @@ func (p *publisher) deliver(t *target, op *wire.Op, sender *client) bool {
 		return false
 	}
 	if t.tracksReplies && op.Reply != nil {
-		t.sub.owner.allowedReplies.allow(op.Reply, t.sub.owner.identity.Load().permissions)
+		t.sub.owner.allowedReplies.Allow(op.Reply, t.sub.owner.identity.Load().permissions)
 	}
 	if t.uncounted == 1 { // the target's first message in buf
 		s.uncounted = append(s.uncounted, t)
@@ -372,13 +374,13 @@ func (p *publisher) takeTicket(s *stage) {
 // capacity of at least size bytes.
 func (p *publisher) grow(b []byte, n, size int) []byte {
 	if b == nil {
-		b = getBuffer(max(n, size))
+		b = mem.Get(max(n, size))
 		p.staged += cap(b)
 		return b
 	}
-	grown := append(getBuffer(max(2*cap(b), len(b)+n)), b...)
+	grown := append(mem.Get(max(2*cap(b), len(b)+n)), b...)
 	p.staged += cap(grown) - cap(b)
-	putBuffer(b)
+	mem.Put(b)
 	return grown
 }
 
@@ -390,7 +392,7 @@ func (p *publisher) flush() {
 		p.noSubscribers = 0
 	}
 	if p.cacheBytes != p.chargedBytes { // cached routes count against the memory budget
-		p.client.memory.charge(p.cacheBytes - p.chargedBytes)
+		p.client.memory.Charge(p.cacheBytes - p.chargedBytes)
 		p.chargedBytes = p.cacheBytes
 	}
 	congested := p.sendStaged()

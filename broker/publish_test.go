@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"vigil/broker/internal/mem"
 	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
@@ -45,8 +46,8 @@ func discardClient(t testing.TB, b *Broker, id uint64, input string) *client {
 
 // feed handles input as if the client had just sent it.
 func (c *client) feed(t testing.TB, input string) {
-	room := c.in.space(readBuffer)
-	c.in.received(copy(room, input))
+	room := c.in.Space(mem.ReadBuffer)
+	c.in.Received(copy(room, input))
 	if v := c.parse(); v != nil {
 		t.Fatal(v)
 	}
@@ -125,10 +126,10 @@ func TestStagedBuffersAreBounded(t *testing.T) {
 	for i := range subscribers { // so that each stage next begins with a large buffer
 		pub.feed(t, fmt.Sprintf("PUB one.%d 16000\r\n%s\r\n", i, strings.Repeat("x", 16000)))
 	}
-	room := pub.in.space(readBuffer)
-	pub.in.received(copy(room, "PUB all 1\r\nx\r\n"))
+	room := pub.in.Space(mem.ReadBuffer)
+	pub.in.Received(copy(room, "PUB all 1\r\nx\r\n"))
 	var op wire.Op
-	if _, err := pub.parser.Next(pub.in.buf, &op); err != nil {
+	if _, err := pub.parser.Next(pub.in.Unparsed(), &op); err != nil {
 		t.Fatal(err)
 	}
 	pub.publish.route(&op)

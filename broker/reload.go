@@ -8,6 +8,8 @@ import (
 	"reflect"
 	"slices"
 
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/mem"
 	"vigil/internal/wire"
 )
 
@@ -59,8 +61,8 @@ func (b *Broker) Reload(cfg Config) error {
 	b.updateLeaves(cfg.LeafRemotes)
 	b.forgetUnusedAccounts(s)
 	b.closeSurplus(s.MaxConnections)
-	b.memory.setBudget(s.MemoryBudget)
-	b.memory.check()
+	b.memory.SetLimit(s.MemoryBudget)
+	b.memory.Check()
 	b.log.Info("configuration reloaded")
 	if old.logins != nil && s.logins == nil {
 		b.log.Warn("the new configuration has no logins: every client may connect, and do everything")
@@ -132,7 +134,7 @@ func (c *client) reauthorize(s *settings) (stays bool) {
 	id := s.initialIdentity // the client's new identity
 	if stream := c.connForTLS(); stream != nil && s.TLS != nil {
 		if state := stream.tlsState(); state != nil && !s.TLS.allowsCert(state) {
-			c.closeAfterOutput(tlsFailed)
+			c.closeAfterOutput(closing.TlsFailed)
 			return false
 		}
 	}
@@ -140,12 +142,12 @@ func (c *client) reauthorize(s *settings) (stays bool) {
 	case s.logins == nil || creds == nil && (old.mustLogIn || !c.firstOpDone.Load()):
 		// There are no logins, or the client has not logged in yet.
 	case creds == nil: // the client connected when there were no logins
-		c.closeWithErr(textAuthorization, unauthorized)
+		c.closeWithErr(closing.TextAuthorization, closing.Unauthorized)
 		return false
 	default:
 		u := s.logins.users[old.name()]
 		if u == nil && old.name() != "" && s.logins.login == nil { // the user was removed
-			c.closeAfterOutput(clientClosed) // without an -ERR, as in nats-server
+			c.closeAfterOutput(closing.ClientClosed) // without an -ERR, as in nats-server
 			return false
 		}
 		// If the user has the same password or key as before, it need not be checked again.
@@ -160,7 +162,7 @@ func (c *client) reauthorize(s *settings) (stays bool) {
 		id = s.identityFor(u, &c.broker.accounts)
 	}
 	if id.routes != old.routes {
-		c.closeAfterOutput(clientClosed) // the client will reconnect, and then be in the other account
+		c.closeAfterOutput(closing.ClientClosed) // the client will reconnect, and then be in the other account
 		return false
 	}
 	if !c.identity.CompareAndSwap(old, id) {
@@ -168,21 +170,21 @@ func (c *client) reauthorize(s *settings) (stays bool) {
 	}
 	c.broker.liveness.setExpiry(c, id)
 	if id.maxSubscriptions < old.maxSubscriptions && c.countSubs() > id.maxSubscriptions {
-		c.closeWithErr(textMaxSubscriptions, tooManySubs)
+		c.closeWithErr(closing.TextMaxSubscriptions, closing.TooManySubs)
 		return false
 	}
 	return true
 }
 
 // rejection returns the -ERR text and the close reason for a client that the new configuration no longer allows.
-func rejection(err error) (string, closeReason) {
+func rejection(err error) (string, closing.Reason) {
 	switch {
 	case errors.Is(err, ErrRevoked):
-		return textRevoked, userRevoked
+		return closing.TextRevoked, closing.UserRevoked
 	case errors.Is(err, ErrAccountExpired):
-		return textAccountExpired, userExpired
+		return closing.TextAccountExpired, closing.UserExpired
 	}
-	return textAuthorization, unauthorized
+	return closing.TextAuthorization, closing.Unauthorized
 }
 
 // removeForbiddenSubs ends the subscriptions that the client may no longer have, and sends an -ERR
@@ -193,12 +195,12 @@ func (c *client) removeForbiddenSubs() {
 		return
 	}
 	for _, s := range c.allSubs() {
-		if id.permissions.maySubscribe([]byte(s.subject()), []byte(s.queue())) {
+		if id.permissions.MaySubscribe([]byte(s.subject()), []byte(s.queue())) {
 			continue
 		}
 		id.routes.remove(s)
 		text := subscriptionRefused([]byte(s.subject()), []byte(s.queue()))
-		c.sendNow(wire.AppendErr(getBuffer(minBuffer), fmt.Sprintf("%s (sid %q)", text, s.sid())))
+		c.sendNow(wire.AppendErr(mem.Get(mem.MinBuffer), fmt.Sprintf("%s (sid %q)", text, s.sid())))
 	}
 }
 
@@ -223,7 +225,7 @@ func (b *Broker) closeSurplus(limit int) {
 	}
 	slices.SortFunc(clients, func(x, y *client) int { return cmp.Compare(x.id, y.id) })
 	for _, c := range clients[limit:] {
-		c.closeWithErr(textMaxConnections, tooManyClients)
+		c.closeWithErr(closing.TextMaxConnections, closing.TooManyClients)
 	}
 }
 
@@ -237,7 +239,7 @@ func closeAccountSurplus(clients []*client) {
 			continue
 		}
 		if counts[id.routes]++; counts[id.routes] > id.maxAccountConns {
-			c.closeWithErr(textAccountConnections, accountFull)
+			c.closeWithErr(closing.TextAccountConnections, closing.AccountFull)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"vigil/broker/internal/closing"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
@@ -78,13 +79,13 @@ func (t *routingTable) subscribe(c *client, op *wire.Op, limit int) (refusal str
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if c.subs.len() >= limit {
-		return textMaxSubscriptions
+		return closing.TextMaxSubscriptions
 	}
 	if c.subs.get(op.SID) != nil {
 		return ""
 	}
 	if !valid {
-		return textInvalidSubject
+		return closing.TextInvalidSubject
 	}
 	s := newSubscription(c, op)
 	c.subscribed = true
@@ -94,7 +95,7 @@ func (t *routingTable) subscribe(c *client, op *wire.Op, limit int) (refusal str
 	}
 	t.inserts++
 	t.announceLocked(s, 1)
-	c.memory.charge(s.cost())
+	c.memory.Charge(s.cost())
 	return ""
 }
 
@@ -152,7 +153,7 @@ func (t *routingTable) endLocked(s *subscription) {
 	if t.router.remove(s) {
 		t.invalidateRoutes(s.subject())
 	}
-	s.owner.memory.charge(-s.cost())
+	s.owner.memory.Charge(-s.cost())
 	t.removes++
 	t.announceLocked(s, -1)
 }

@@ -16,6 +16,9 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/throttle"
 )
 
 // This file decides whether a client uses TLS, and runs the handshake. polledtls_linux.go has
@@ -31,7 +34,7 @@ type securable interface {
 }
 
 // wastedHandshake reports whether the CPU time for a handshake that ended with err counts as
-// wasted. After wasted time, authLimiter delays the next handshakes. If the client disconnected,
+// wasted. After wasted time, Slots delays the next handshakes. If the client disconnected,
 // the time does not count: the client may have had to wait too long.
 func wastedHandshake(err error) bool { return err != nil && !isDisconnect(err) }
 
@@ -188,7 +191,7 @@ func (c *client) awaitInfoWritten(deadline time.Time) error {
 
 // allowHandshake counts a new handshake, and reports whether TLS.MaxRate allows it.
 func (c *client) allowHandshake(n *tlsNegotiation) bool {
-	return c.broker.handshakes.allow(n.tls.MaxRate, time.Now())
+	return c.broker.handshakes.Allow(n.tls.MaxRate, time.Now())
 }
 
 // handshake runs the TLS handshake, and checks the client's certificate. Then it sends INFO,
@@ -215,7 +218,7 @@ func (c *client) tlsNegotiated(err error) bool {
 		c.broker.liveness.add(c)
 		return true
 	}
-	c.setReason(tlsFailed)
+	c.setReason(closing.TlsFailed)
 	c.logTLSFailure(err)
 	return false
 }
@@ -224,7 +227,7 @@ func (c *client) tlsNegotiated(err error) bool {
 // disconnected, as the health check of a load balancer does, the record has the level Info.
 func (c *client) logTLSFailure(err error) {
 	b, level := c.broker, slog.LevelInfo
-	if !isDisconnect(err) && b.failedHandshakes.allow(maxRefusedLogs, time.Now()) {
+	if !isDisconnect(err) && b.failedHandshakes.Allow(maxRefusedLogs, time.Now()) {
 		level = slog.LevelWarn
 	}
 	if b.log.Enabled(context.Background(), level) {
@@ -249,44 +252,16 @@ func (t *TLS) allowsCert(state *tls.ConnectionState) bool {
 	return slices.ContainsFunc(t.PinnedCerts, func(pinned string) bool { return strings.EqualFold(pinned, id) })
 }
 
-// rate limits the number of events per second.
-type rate struct {
-	// second holds the Unix time in its upper 32 bits, and the number of events in that
-	// second in its lower 32 bits.
-	second atomic.Uint64
-}
-
-// allow counts an event. It returns false if there were limit events in this second
-// already. A limit of 0 means no limit.
-func (r *rate) allow(limit int, now time.Time) bool {
-	if limit <= 0 {
-		return true
-	}
-	for {
-		was := r.second.Load()
-		next := was + 1
-		if second := uint64(now.Unix()) << 32; was>>32<<32 != second { // the first event of a new second
-			next = second + 1
-		}
-		if int(uint32(next)) > limit {
-			return false
-		}
-		if r.second.CompareAndSwap(was, next) {
-			return true
-		}
-	}
-}
-
 // securableConn is a net.Conn that may change to TLS. It is for clients that the poller does
 // not run.
 type securableConn struct {
 	net.Conn
-	slots *authLimiter              // for handshakes
+	slots *throttle.Slots           // for handshakes
 	tls   atomic.Pointer[tlsStream] // nil if the client does not use TLS
 
 	// Used only by the read loop.
-	peeked []byte    // the first byte, if peek has read it
-	slot   *authSlot // nil if no handshake is in progress
+	peeked []byte         // the first byte, if peek has read it
+	slot   *throttle.Slot // nil if no handshake is in progress
 }
 
 // tlsStream is a TLS connection. plain reads and writes its decrypted data. It is the Conn
@@ -321,14 +296,15 @@ func (s *securableConn) handshake(cfg *tls.Config, until time.Time) error {
 	if err := s.SetDeadline(until); err != nil {
 		return err
 	}
-	slot := authSlot{limiter: s.slots, deadline: until}
-	if err := slot.begin(); err != nil {
+	slot, err := s.slots.Await(false, until)
+	if err != nil {
 		return err
 	}
-	s.slot = &slot
-	err := conn.Handshake()
+	s.slot = slot
+	err = conn.Handshake()
 	s.slot = nil
-	if slot.end(wastedHandshake(err)); err == nil {
+	slot.End(wastedHandshake(err))
+	if err == nil {
 		stream := &tlsStream{conn, conn}
 		if c, ok := s.Conn.(tlsObserver); ok {
 			stream.plain = c.Within(conn)
@@ -394,9 +370,9 @@ func (b belowTLS) Read(p []byte) (int, error) {
 	if b.slot == nil {
 		return b.readClear(p)
 	}
-	b.slot.pause()
+	b.slot.Pause()
 	n, err := b.readClear(p)
-	if timeout := b.slot.begin(); err == nil {
+	if timeout := b.slot.Resume(); err == nil {
 		err = timeout
 	}
 	return n, err

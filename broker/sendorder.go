@@ -1,5 +1,10 @@
 package broker
 
+import (
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/mem"
+)
+
 // While a publisher handles a read, it collects output for a client, and sends it only
 // afterwards. Until then, it holds a ticket for the client's outbox. So settle can wait for
 // output that is collected and not sent yet, for example after an UNSUB.
@@ -71,15 +76,15 @@ func (o *outbox) sendShared(shared *sharedOutput, t sendTicket) (congested bool)
 		defer close(settled)
 	}
 	if o.closed || o.ending || o.writing || len(b) == 0 {
-		return o.sendPublishedLocked(append(getBuffer(len(b)), b...))
+		return o.sendPublishedLocked(append(mem.Get(len(b)), b...))
 	}
 	o.writing = true // nothing is queued
 	o.mu.Unlock()
 	n, err := shared.tryWrite(o.conn)
 	if err != nil {
-		o.fail(writeError)
+		o.fail(closing.WriteError)
 	} else if n < len(b) {
-		o.queueFirst(append(getBuffer(len(b)-n), b[n:]...), 0, n > 0)
+		o.queueFirst(append(mem.Get(len(b)-n), b[n:]...), 0, n > 0)
 	}
 	o.writeNow() // even if the outbox is closed: next may have to call endFunc
 	return false

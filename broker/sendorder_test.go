@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"vigil/broker/internal/mem"
 	"vigil/internal/testbroker/memnet"
 )
 
@@ -42,7 +43,7 @@ func TestNoMessageAfterTheEndOfASubscription(t *testing.T) {
 			got.Reset()
 			claim := c.out.takeTicket() // as a publisher does during its batch
 			say(end + "PING\r\n")
-			c.out.sendWithTicket(append(getBuffer(minBuffer), "MSG a 1 1\r\nx\r\n"...), claim)
+			c.out.sendWithTicket(append(mem.Get(mem.MinBuffer), "MSG a 1 1\r\nx\r\n"...), claim)
 			synctest.Wait()
 			if want := "MSG a 1 1\r\nx\r\nPONG\r\n"; got.String() != want {
 				t.Errorf("after %q: got %q, want %q", end, got.String(), want)

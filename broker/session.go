@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"strconv"
 
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/permit"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
@@ -26,7 +28,7 @@ type session struct {
 	connected, ponged bool
 	// quiet is set if the only possible reply to a PUB is an -ERR, for a missing permission.
 	quiet       bool
-	permissions *permissions
+	permissions *permit.Permissions
 }
 
 func newSession() session {
@@ -49,54 +51,15 @@ const (
 	doSendInfo
 )
 
-// violation is a protocol error. The client is closed.
-type violation struct {
-	// text is sent as an -ERR before the connection is closed. "" means no -ERR.
-	text  string
-	cause error // for the log
-}
-
-func (v *violation) Error() string { return fmt.Sprintf("broker: protocol: %v", v.cause) }
-func (v *violation) Unwrap() error { return v.cause }
-
-// The -ERR texts are those of nats-server, because clients depend on them: after a text
-// that it does not know, nats.go does not reconnect.
-const (
-	textUnknownOperation = "Unknown Protocol Operation"
-	textControlLine      = "maximum control line exceeded"
-	textMaxPayload       = "Maximum Payload Violation"
-	textMaxConnections   = "maximum connections exceeded"
-	textRevoked          = "User Authentication Revoked"
-	textAccountExpired   = "Account Authentication Expired"
-	textMaxSubscriptions = "maximum subscriptions exceeded"
-	textTooManyTokens    = "Permissions Violation for Subscription to %q, too many tokens"
-	textInvalidSubject   = "Invalid Subject"
-	textInvalidPublish   = "Invalid Publish Subject"
-	textInvalidProtocol  = "invalid client protocol"
-	textNoHeaders        = "no responders requires headers support"
-	textAuthorization    = "Authorization Violation"
-	textAuthTimeout      = "Authentication Timeout"
-	textUserExpired      = "User Authentication Expired"
-
-	textAccountConnections = "maximum account active connections exceeded"
-
-	textNoPublish      = "Permissions Violation for Publish to %q"
-	textNoReply        = "Permissions Violation for Publish with Reply of %q"
-	textNoSubscription = "Permissions Violation for Subscription to %q"
-	textNoQueue        = "Permissions Violation for Subscription to %q using queue %q"
-	textStale          = "Stale Connection"
-)
-
 var (
 	errNoHeaders = errors.New("HPUB from a client that announced no headers")
-	errPeerError = errors.New("the client sent -ERR")
 	// errPayloadNotDrained is for a payload that is larger than maxDrained, too. The connection would be
 	// reset in any case. So the broker closes it at once, and the client's write of the payload fails.
 	errPayloadNotDrained = fmt.Errorf("%w, and too large to skip", wire.ErrMaxPayload)
 )
 
 // violationIn returns the protocol error for an operation that the parser has refused with err.
-func (s *session) violationIn(op *wire.Op, err error) *violation {
+func (s *session) violationIn(op *wire.Op, err error) *closing.Violation {
 	if op.Kind == wire.HPub && !s.headers {
 		return violationOf(errNoHeaders) // more important than an error in the arguments
 	}
@@ -108,17 +71,17 @@ func (s *session) violationIn(op *wire.Op, err error) *violation {
 
 // violationOf returns the protocol error for an error of the parser. For an error without a
 // text below, such as wrong arguments, the client gets no -ERR.
-func violationOf(err error) *violation {
+func violationOf(err error) *closing.Violation {
 	text := ""
 	switch {
 	case errors.Is(err, wire.ErrUnknownOperation):
-		text = textUnknownOperation
+		text = closing.TextUnknownOperation
 	case errors.Is(err, wire.ErrControlLine):
-		text = textControlLine
+		text = closing.TextControlLine
 	case errors.Is(err, wire.ErrMaxPayload):
-		text = textMaxPayload
+		text = closing.TextMaxPayload
 	}
-	return &violation{text, err}
+	return &closing.Violation{Text: text, Cause: err}
 }
 
 // isPlainPub reports whether op is a message for which handle would only return
@@ -130,7 +93,7 @@ func (s *session) isPlainPub(op *wire.Op) bool {
 // handle handles one operation. It appends the client's reply, such as PONG, to reply and
 // returns it. After doSubscribe, the caller appends the reply: an -ERR, or +OK for a verbose
 // client.
-func (s *session) handle(op *wire.Op, reply []byte) ([]byte, action, *violation) {
+func (s *session) handle(op *wire.Op, reply []byte) ([]byte, action, *closing.Violation) {
 	switch op.Kind {
 	case wire.Pub, wire.HPub:
 		return s.publish(op, reply)
@@ -148,32 +111,32 @@ func (s *session) handle(op *wire.Op, reply []byte) ([]byte, action, *violation)
 		return s.acknowledge(reply), doUnsubscribe, nil
 	case wire.Connect:
 		if err := s.options.Merge(op.Arg); err != nil {
-			return reply, doNothing, &violation{"", err}
+			return reply, doNothing, &closing.Violation{Text: "", Cause: err}
 		}
 		return reply, doLogin, nil
 	case wire.Info: // has no effect, but must be valid, as in nats-server
 		if _, err := wire.ParseInfo(op.Arg); err != nil {
-			return reply, doNothing, &violation{"", err}
+			return reply, doNothing, &closing.Violation{Text: "", Cause: err}
 		}
 	case wire.Err:
-		return reply, doNothing, &violation{"", errPeerError}
+		return reply, doNothing, &closing.Violation{Text: "", Cause: closing.ErrPeerError}
 	}
 	return reply, doNothing, nil
 }
 
 // applyConnect applies the options of a CONNECT, after the login.
-func (s *session) applyConnect(reply []byte) ([]byte, *violation) {
+func (s *session) applyConnect(reply []byte) ([]byte, *closing.Violation) {
 	o := &s.options
-	refuse := func(text string) ([]byte, *violation) {
-		return reply, &violation{text, errors.New("CONNECT: " + text)}
+	refuse := func(text string) ([]byte, *closing.Violation) {
+		return reply, &closing.Violation{Text: text, Cause: errors.New("CONNECT: " + text)}
 	}
 	switch {
 	case o.Protocol != 0 && o.Protocol != 1:
-		return refuse(textInvalidProtocol)
+		return refuse(closing.TextInvalidProtocol)
 	case o.Account != "" || o.NewAccount:
-		return refuse(textAuthorization)
+		return refuse(closing.TextAuthorization)
 	case o.NoResponders && (!o.Headers || s.noHeaders):
-		return refuse(textNoHeaders)
+		return refuse(closing.TextNoHeaders)
 	}
 	s.headers = o.Headers && !s.noHeaders
 	s.quiet = !o.Verbose && !o.Pedantic
@@ -183,18 +146,18 @@ func (s *session) applyConnect(reply []byte) ([]byte, *violation) {
 
 // publish checks a message, but not the client's permission to publish it. For an invalid
 // subject, only a pedantic client gets an -ERR. The message is published nevertheless.
-func (s *session) publish(op *wire.Op, reply []byte) ([]byte, action, *violation) {
+func (s *session) publish(op *wire.Op, reply []byte) ([]byte, action, *closing.Violation) {
 	if op.Kind == wire.HPub && !s.headers {
-		return reply, doNothing, &violation{"", errNoHeaders}
+		return reply, doNothing, &closing.Violation{Text: "", Cause: errNoHeaders}
 	}
 	if s.options.Pedantic && !subject.ValidPublish(op.Subject) {
-		reply = wire.AppendErr(reply, textInvalidPublish)
+		reply = wire.AppendErr(reply, closing.TextInvalidPublish)
 	}
 	return reply, doPublish, nil
 }
 
-func (s *session) subscribe(op *wire.Op, reply []byte) ([]byte, action, *violation) {
-	if string(op.Queue) == reservedQueue || !s.permissions.maySubscribe(op.Subject, op.Queue) {
+func (s *session) subscribe(op *wire.Op, reply []byte) ([]byte, action, *closing.Violation) {
+	if string(op.Queue) == reservedQueue || !s.permissions.MaySubscribe(op.Subject, op.Queue) {
 		return wire.AppendErr(reply, subscriptionRefused(op.Subject, op.Queue)), doLogDenied, nil
 	}
 	return reply, doSubscribe, nil
@@ -202,9 +165,9 @@ func (s *session) subscribe(op *wire.Op, reply []byte) ([]byte, action, *violati
 
 func subscriptionRefused(subject, queue []byte) string {
 	if len(queue) == 0 {
-		return fmt.Sprintf(textNoSubscription, subject)
+		return fmt.Sprintf(closing.TextNoSubscription, subject)
 	}
-	return fmt.Sprintf(textNoQueue, subject, queue)
+	return fmt.Sprintf(closing.TextNoQueue, subject, queue)
 }
 
 // acknowledge appends +OK if the client is verbose.

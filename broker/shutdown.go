@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"vigil/broker/internal/closing"
 )
 
 // isClosing reports whether Shutdown was called.
@@ -60,14 +62,14 @@ const lastEventTime = 500 * time.Millisecond
 func (b *Broker) closeClients() *time.Timer {
 	for _, c := range b.snapshot() {
 		if !c.rejected && c.identity.Load().routes.account == b.cfg().SystemAccount {
-			c.closeAfterOutput(serverShutdown)
+			c.closeAfterOutput(closing.ServerShutdown)
 		} else {
-			c.close(serverShutdown)
+			c.close(closing.ServerShutdown)
 		}
 	}
 	return time.AfterFunc(lastEventTime, func() {
 		for _, c := range b.snapshot() {
-			c.close(serverShutdown)
+			c.close(closing.ServerShutdown)
 		}
 	})
 }

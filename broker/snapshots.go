@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"vigil/broker/internal/closing"
 	"vigil/broker/internal/monitor"
 	"vigil/broker/internal/service"
 )
@@ -70,7 +71,7 @@ func (b snapshots) Varz() *monitor.Varz {
 	b.mu.Lock()
 	total, slow, stale := b.closed.total, b.closed.slow, b.closed.stale
 	for kind, n := range b.closed.endings {
-		v.Ended = append(v.Ended, monitor.Ended{Reason: endingNames[kind], Clients: n})
+		v.Ended = append(v.Ended, monitor.Ended{Reason: closing.EndingNames[kind], Clients: n})
 	}
 	v.Connections, v.TotalConnections = len(b.clients)-b.rejects, b.lastID.Load()
 	for _, c := range b.clients {
@@ -232,7 +233,7 @@ func (a *accounts) describeRules(name string) monitor.Rules {
 			kind = "service"
 		}
 		described.Imports = append(described.Imports, monitor.Import{
-			Subject: i.Subject, Account: i.Account, To: orDefault(i.To, i.Subject), Type: kind, Invalid: i.Problem != "",
+			Subject: i.Subject, Account: i.Account, To: cmp.Or(i.To, i.Subject), Type: kind, Invalid: i.Problem != "",
 		})
 	}
 	for _, m := range rules.Mappings {

@@ -7,6 +7,9 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/mem"
 )
 
 // socket is a TCP or Unix socket of a client. The broker's poller watches it in place of the
@@ -156,7 +159,7 @@ func (s *socket) interrupt() {
 
 // tryRead reads once, without waiting, into the read buffer. It returns 0 and no error if
 // no data has arrived.
-func (s *socket) tryRead(in *inputBuffer) (int, error) {
+func (s *socket) tryRead(in *mem.Input) (int, error) {
 	if s.interrupted.Load() {
 		return 0, os.ErrDeadlineExceeded
 	}
@@ -166,12 +169,12 @@ func (s *socket) tryRead(in *inputBuffer) (int, error) {
 	if s.framed != nil {
 		return s.framed.tryRead(in)
 	}
-	space := in.space(readBuffer)
+	space := in.Space(mem.ReadBuffer)
 	n, err := s.readRaw(space)
 	// A read from a Unix socket also ends after data that came with a descriptor, so there may be more.
 	s.full = n == len(space) || n > 0 && s.unix
 	if n == 0 {
-		in.shrink()
+		in.Shrink()
 	}
 	return n, err
 }
@@ -281,7 +284,7 @@ func (s *socket) turn(events uint32) (left uint32) {
 	if broken, ended := c.handleRead(n, err); ended {
 		return s.endReading(broken)
 	}
-	c.in.shrink() // so that other clients can use the buffer
+	c.in.Shrink() // so that other clients can use the buffer
 	return s.eventsLeft(events)
 }
 
@@ -295,9 +298,9 @@ func (s *socket) eventsLeft(events uint32) uint32 {
 }
 
 // endReading stops reading, and closes the client. broken is its protocol error, or nil.
-func (s *socket) endReading(broken *violation) (left uint32) {
+func (s *socket) endReading(broken *closing.Violation) (left uint32) {
 	s.readEnded = true
-	s.client.in.release()
+	s.client.in.Release()
 	s.client.cleanUpSoon(broken)
 	return 0
 }
@@ -312,7 +315,7 @@ func (s *socket) turnPending(events uint32) (left uint32) {
 	switch {
 	case !login.done.Load():
 		connected := !stopped && events&(syscall.EPOLLHUP|syscall.EPOLLERR) == 0
-		if connected || !c.broker.loginSlots.cancel(login.waiting) {
+		if connected || !c.broker.loginSlots.Cancel(login.waiting) {
 			login.events |= events // the client is still connected, or its check has begun
 			return 0
 		}
@@ -324,7 +327,7 @@ func (s *socket) turnPending(events uint32) (left uint32) {
 		if c.pending == login { // Reload has made the check unnecessary
 			c.pending = nil
 		}
-		c.in.shrink()
+		c.in.Shrink()
 		return login.events | syscall.EPOLLIN
 	}
 	// The client has disconnected, or is being closed. The error of a read is the reason.
@@ -332,7 +335,7 @@ func (s *socket) turnPending(events uint32) (left uint32) {
 	if err == nil {
 		err = io.EOF
 	}
-	c.setReason(readReason(err))
+	c.setReason(closing.ReadReason(err))
 	return s.endReading(nil)
 }
 
@@ -359,8 +362,8 @@ func (s *socket) drainSome() (left uint32) {
 	if done == nil {
 		return 0
 	}
-	b := getBuffer(readBuffer)
-	defer putBuffer(b)
+	b := mem.Get(mem.ReadBuffer)
+	defer mem.Put(b)
 	n, err := s.readRaw(b[:cap(b)])
 	if s.drainedBytes += n; err != nil || s.drainedBytes > maxDrained {
 		s.drainDone.Store(nil)

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"vigil/broker/internal/mem"
 )
 
 // listenOn listens on a TCP or Unix socket.
@@ -139,7 +141,7 @@ func TestSocketReadsOnAfterADescriptor(t *testing.T) {
 func TestSocketWithJunkIsRemovedAtItsEnd(t *testing.T) {
 	lingerLong(t)
 	for _, network := range []string{"tcp", "unix"} {
-		for _, size := range []int{0, 64 << 10, maxRead + 16<<10} {
+		for _, size := range []int{0, 64 << 10, mem.MaxRead + 16<<10} {
 			t.Run(fmt.Sprintf("%s, %d bytes", network, size), func(t *testing.T) {
 				l := listenOn(t, network)
 				b := startOneWorker(t, l)
@@ -196,7 +198,7 @@ func TestSocketHalfClosedIsServedToItsEnd(t *testing.T) {
 		t.Run(network, func(t *testing.T) {
 			l := listenOn(t, network)
 			b := startTest(t, Config{Listener: l})
-			for _, messages := range []int{0, 1, 3 * maxRead / len(unit)} {
+			for _, messages := range []int{0, 1, 3 * mem.MaxRead / len(unit)} {
 				for range 10 {
 					conn := dialOn(t, l, quietConnect+"SUB a 1\r\nPING\r\n"+strings.Repeat(unit, messages)+"PING\r\n")
 					if err := closeWrite(conn); err != nil {

@@ -244,7 +244,7 @@ func (c *client) userInfo() *monitor.UserInfo {
 	}
 	if p := id.user.Permissions; p != nil {
 		info.Permissions = &monitor.Permissions{Publish: monitor.Subjects(p.Publish), Subscribe: monitor.Subjects(p.Subscribe)}
-		if r := id.permissions.responses; r != nil {
+		if r := id.permissions.Responses(); r != nil {
 			info.Permissions.Responses = &monitor.Answers{Max: r.Max, Expires: r.Expires}
 		}
 	}

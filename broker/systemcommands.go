@@ -5,13 +5,15 @@ import (
 	"errors"
 	"net/http"
 
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/mem"
 	"vigil/broker/internal/monitor"
 	"vigil/internal/wire"
 )
 
 // kick closes a client's connection.
 func kick(c *client) error {
-	c.closeAfterOutput(kicked)
+	c.closeAfterOutput(closing.Kicked)
 	return nil
 }
 
@@ -23,7 +25,7 @@ func sendLameDuckInfo(c *client) error {
 	}
 	info := c.broker.infoFor(c)
 	info.LameDuck = true
-	c.sendNow(wire.AppendInfo(getBuffer(minBuffer), info))
+	c.sendNow(wire.AppendInfo(mem.Get(mem.MinBuffer), info))
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"vigil/broker/internal/closing"
 	"vigil/broker/internal/monitor"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
@@ -74,7 +75,7 @@ func (p *publisher) routeTraced(op *wire.Op) {
 		return
 	case permission == denied, permission == repliesOnly:
 		replies := p.replyBuffer()
-		replies.buf = wire.AppendErr(replies.buf, fmt.Sprintf(textNoPublish, dest))
+		replies.buf = wire.AppendErr(replies.buf, fmt.Sprintf(closing.TextNoPublish, dest))
 		return
 	}
 	trace := p.newTrace(op, published)

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -51,7 +52,7 @@ func (p *publisher) trackRequest(l *accountLink, from *routingTable, op *wire.Op
 	case len(op.Reply) == 0 || sample == nil && l.replies.Timeout == 0:
 		return 0
 	}
-	r := &trackedRequest{size: trackedOverhead, timeout: orDefault(l.replies.Timeout, defaultReplyTimeout), several: l.replies.Several, sample: sample}
+	r := &trackedRequest{size: trackedOverhead, timeout: cmp.Or(l.replies.Timeout, defaultReplyTimeout), several: l.replies.Several, sample: sample}
 	if sample != nil {
 		r.size += len(op.Reply) + len(sample.header)*headerOverhead + op.HeaderLen
 	}

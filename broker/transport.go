@@ -1,8 +1,13 @@
 package broker
 
 import (
+	"errors"
 	"net"
+	"os"
 	"time"
+
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/mem"
 )
 
 // transport is one client's connection. There are two implementations. socket is for sockets
@@ -40,12 +45,12 @@ type plainTransport struct {
 }
 
 // read waits for data and reads it into the read buffer.
-func (t *plainTransport) read(in *inputBuffer) (int, error) {
-	space := in.space(max(t.size, minBuffer))
+func (t *plainTransport) read(in *mem.Input) (int, error) {
+	space := in.Space(max(t.size, mem.MinBuffer))
 	n, err := t.Read(space)
 	switch {
 	case n == len(space):
-		t.size = min(4*n, readBuffer)
+		t.size = min(4*n, mem.ReadBuffer)
 	case n < t.size/4:
 		t.size /= 4
 	}
@@ -69,7 +74,7 @@ func (t *plainTransport) close() error {
 // as a WebSocket.
 func (c *client) explain(conn net.Conn) {
 	if conn, ok := conn.(interface{ Explain(reason string) }); ok {
-		c.setReason(finished) // no effect if there is a reason already
+		c.setReason(closing.Finished) // no effect if there is a reason already
 		conn.Explain(string(c.reason))
 	}
 }
@@ -92,8 +97,8 @@ func (t *plainTransport) drain(until time.Time) {
 	if t.SetReadDeadline(until) != nil {
 		return
 	}
-	b := getBuffer(readBuffer)
-	defer putBuffer(b)
+	b := mem.Get(mem.ReadBuffer)
+	defer mem.Put(b)
 	for drained := 0; drained <= maxDrained; {
 		n, err := t.Read(b[:cap(b)])
 		if err != nil {
@@ -115,3 +120,5 @@ func (t *plainTransport) closeWrite() error {
 	}
 	return t.Close()
 }
+
+func isTimeout(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) }

@@ -93,7 +93,7 @@ func (lc *leafConn) trustOf(r *route, op *wire.Op) trust {
 	switch {
 	case !isConsumerReply(op.Reply):
 		return mayRequest
-	case lc.isLeafNode && !bytes.Equal(op.Subject, op.SID) && (r.leadsToService() || !lc.permittedImports.allows(op.Subject)):
+	case lc.isLeafNode && !bytes.Equal(op.Subject, op.SID) && (r.leadsToService() || !lc.permittedImports.Allows(op.Subject)):
 		return mayBeRead
 	}
 	return mayBeStored

@@ -1,4 +1,4 @@
-package broker
+package mem
 
 import (
 	"fmt"
@@ -10,11 +10,11 @@ import (
 // by the buffer's address.
 func TestInputBufferRarelyCopiesLargeMessages(t *testing.T) {
 	const message, small = 2 << 20, 32 << 10
-	for _, step := range []int{1, 100, 1448, 9000, small, maxRead} {
+	for _, step := range []int{1, 100, 1448, 9000, small, MaxRead} {
 		t.Run(fmt.Sprint(step), func(t *testing.T) {
-			in := inputBuffer{memory: new(memoryAccount)}
-			_ = in.space(readBuffer)
-			in.received(small) // from here on, the message is large
+			in := Input{memory: new(Account)}
+			_ = in.Space(ReadBuffer)
+			in.Received(small) // from here on, the message is large
 			at, moves, copied := array(in.buf), 0, 0
 			look := func() {
 				if now := array(in.buf); now != at {
@@ -22,15 +22,15 @@ func TestInputBufferRarelyCopiesLargeMessages(t *testing.T) {
 				}
 			}
 			for len(in.buf) < message {
-				room := in.space(readBuffer)
+				room := in.Space(ReadBuffer)
 				look()
-				if len(room) < readBuffer/2 || len(room) > maxRead {
+				if len(room) < ReadBuffer/2 || len(room) > MaxRead {
 					t.Fatalf("space for %d bytes after %d", len(room), len(in.buf))
 				}
-				in.received(min(step, len(room)))
-				in.shrink()
+				in.Received(min(step, len(room)))
+				in.Shrink()
 				look()
-				if most := max(minBuffer, 4*len(in.buf)); cap(in.buf) > most {
+				if most := max(MinBuffer, 4*len(in.buf)); cap(in.buf) > most {
 					t.Fatalf("a buffer of %d for %d bytes, want %d at most", cap(in.buf), len(in.buf), most)
 				}
 				if copied > 2*message {
@@ -43,10 +43,10 @@ func TestInputBufferRarelyCopiesLargeMessages(t *testing.T) {
 
 // Without unparsed input, there is no buffer.
 func TestInputBufferIsFreedWhenEmpty(t *testing.T) {
-	in := inputBuffer{memory: new(memoryAccount)}
-	in.received(len(in.space(readBuffer)))
-	in.consumed(len(in.buf))
-	in.shrink()
+	in := Input{memory: new(Account)}
+	in.Received(len(in.Space(ReadBuffer)))
+	in.Consumed(len(in.buf))
+	in.Shrink()
 	if cap(in.buf) != 0 {
 		t.Errorf("a buffer of %d bytes is held", cap(in.buf))
 	}

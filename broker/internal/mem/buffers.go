@@ -1,4 +1,4 @@
-package broker
+package mem
 
 import (
 	"math/bits"
@@ -11,13 +11,13 @@ import (
 const (
 	minBufferBits = 9  // 512 B: a few small messages
 	maxBufferBits = 21 // 2 MiB: fits a message of 1 MiB, the default MaxPayload
-	minBuffer     = 1 << minBufferBits
+	MinBuffer     = 1 << minBufferBits
 	maxBuffer     = 1 << maxBufferBits
 )
 
-// The broker reads from a client into a buffer of readBuffer bytes, but at most maxRead
+// The broker reads from a client into a buffer of ReadBuffer bytes, but at most MaxRead
 // bytes at a time. The MSG lines for a subscriber are a little longer than the PUB lines
-// that were read. They still fit a buffer of readBuffer bytes, and are sent with one
+// that were read. They still fit a buffer of ReadBuffer bytes, and are sent with one
 // write.
 //
 // Large reads and writes save CPU time: a write to a socket whose reader waits costs as
@@ -26,25 +26,25 @@ const (
 // 0.065 µs. For ten publishers with one subscriber, it costs 0.075 µs instead of 0.10 µs
 // (vigil-lab bench).
 const (
-	readBuffer = 128 << 10
-	maxRead    = 112 << 10
+	ReadBuffer = 128 << 10
+	MaxRead    = 112 << 10
 )
 
 // bufferPools has a pool for each buffer size. An element is a pointer to a buffer's first byte. A slice
 // would need an allocation at every Put.
 var bufferPools [maxBufferBits - minBufferBits + 1]sync.Pool
 
-// getBuffer returns an empty buffer with a capacity of at least size.
-func getBuffer(size int) []byte {
+// Get returns an empty buffer with a capacity of at least size.
+func Get(size int) []byte {
 	class := bufferClass(size)
 	if class >= len(bufferPools) {
 		return newLargeBuffer(size)
 	}
 	start, ok := bufferPools[class].Get().(*byte)
 	if !ok {
-		return make([]byte, 0, minBuffer<<class)
+		return make([]byte, 0, MinBuffer<<class)
 	}
-	return unsafe.Slice(start, minBuffer<<class)[:0]
+	return unsafe.Slice(start, MinBuffer<<class)[:0]
 }
 
 // newLargeBuffer returns an empty buffer whose memory is mapped. The Go runtime cannot interrupt a copy, so a garbage
@@ -57,11 +57,11 @@ func newLargeBuffer(size int) []byte {
 	return b[:0]
 }
 
-// putBuffer returns a buffer to its pool. The caller must not use the buffer afterwards.
+// Put returns a buffer to its pool. The caller must not use the buffer afterwards.
 // Buffers of other sizes are left to the garbage collector.
-func putBuffer(b []byte) {
+func Put(b []byte) {
 	size := cap(b)
-	if size < minBuffer || size > maxBuffer || size&(size-1) != 0 { // no pool has buffers of this size
+	if size < MinBuffer || size > maxBuffer || size&(size-1) != 0 { // no pool has buffers of this size
 		return
 	}
 	bufferPools[bufferClass(size)].Put(unsafe.SliceData(b))
@@ -70,7 +70,7 @@ func putBuffer(b []byte) {
 // bufferClass returns the index of the pool with the smallest buffers of at least size
 // bytes.
 func bufferClass(size int) int {
-	if size <= minBuffer {
+	if size <= MinBuffer {
 		return 0
 	}
 	return bits.Len(uint(size-1)) - minBufferBits

@@ -1,14 +1,14 @@
-package broker
+package permit
 
 import (
 	"sync"
 	"time"
 )
 
-// allowedReplies implements the permission allow_responses of one client: the client may publish to
+// AllowedReplies implements the permission allow_responses of one client: the client may publish to
 // the reply subjects of messages that it has received, even if it may publish nothing else. When a
 // publisher delivers a message to the client, it adds the reply subject here.
-type allowedReplies struct {
+type AllowedReplies struct {
 	mu sync.Mutex
 	// bySubject has an entry for each reply subject.
 	bySubject map[string]allowedReply
@@ -34,10 +34,10 @@ const (
 	pruneInterval = time.Second
 )
 
-// allow adds the reply subject of a message that the client receives. It does nothing if the client
+// Allow adds the reply subject of a message that the client receives. It does nothing if the client
 // has no allow_responses, or may publish to that subject anyway.
-func (a *allowedReplies) allow(reply []byte, perms *permissions) {
-	if perms == nil || perms.responses == nil || perms.mayPublish(reply) {
+func (a *AllowedReplies) Allow(reply []byte, perms *Permissions) {
+	if perms == nil || perms.responses == nil || perms.MayPublish(reply) {
 		return
 	}
 	now := time.Now()
@@ -54,7 +54,7 @@ func (a *allowedReplies) allow(reply []byte, perms *permissions) {
 
 // pruneLocked removes the entries that allow no more replies. It also removes arbitrary
 // others, until fewer than maxAllowedReplies are left.
-func (a *allowedReplies) pruneLocked(now time.Time, limits *Responses) {
+func (a *AllowedReplies) pruneLocked(now time.Time, limits *Responses) {
 	for reply, r := range a.bySubject {
 		if r.usedUp(now, limits) || len(a.bySubject) >= maxAllowedReplies {
 			delete(a.bySubject, reply)
@@ -63,15 +63,15 @@ func (a *allowedReplies) pruneLocked(now time.Time, limits *Responses) {
 	a.lastPrune, a.sizeAfterPrune = now, len(a.bySubject)
 }
 
-// use reports whether the client may publish to a subject as a reply, and counts the reply.
-func (a *allowedReplies) use(subject []byte, limits *Responses) bool {
+// Use reports whether the client may publish to a subject as a reply, and counts the reply.
+func (a *AllowedReplies) Use(subject []byte, perms *Permissions) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	r, ok := a.bySubject[string(subject)]
 	if !ok {
 		return false
 	}
-	if r.usedUp(time.Now(), limits) {
+	if r.usedUp(time.Now(), perms.responses) {
 		delete(a.bySubject, string(subject))
 		return false
 	}

@@ -1,4 +1,4 @@
-package broker
+package mem
 
 import (
 	"bytes"
@@ -10,10 +10,10 @@ import (
 // assumedMemory is the machine's memory, in bytes, on systems where it cannot be read.
 const assumedMemory = 4 << 30
 
-// machineMemory returns the memory that the process may use, in bytes: the memory of the machine,
+// OfMachine returns the memory that the process may use, in bytes: the memory of the machine,
 // or the limit of its control group (cgroup) if that is lower. It returns assumedMemory if neither
 // can be read.
-func machineMemory() int64 {
+func OfMachine() int64 {
 	memory := int64(assumedMemory)
 	if text, err := os.ReadFile("/proc/meminfo"); err == nil {
 		if total := memTotal(text); total > 0 {

@@ -1,4 +1,4 @@
-package broker
+package throttle
 
 import (
 	"container/list"
@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// authLimiter limits the CPU time that clients can use before they are logged in. The broker has
-// one authLimiter for slow password checks and one for TLS handshakes. Each check or handshake
+// Slots limits the CPU time that clients can use before they are logged in. The broker has
+// one Slots for slow password checks and one for TLS handshakes. Each check or handshake
 // needs a slot, and there are only a few slots.
 //
 // Preferred clients get a slot first: those that log in with a password that is probably correct.
@@ -17,12 +17,9 @@ import (
 //
 // A client that waits for a slot needs no goroutine: enter takes a function, which is called when
 // there is a slot.
-type authLimiter struct {
-	slots int // how many checks or handshakes may run at a time
-	// newestFirst is set for TLS handshakes, because they have a short deadline. If too many
-	// clients wait, the oldest ones have too little time left to finish. If the oldest ones got the
-	// slots first, no handshake at all would succeed.
-	newestFirst bool
+type Slots struct {
+	total int // how many checks or handshakes may run at a time
+	order Order
 
 	mu     sync.Mutex
 	free   int       // unused slots
@@ -39,15 +36,35 @@ const (
 	maxFailDelay = 500 * time.Millisecond
 )
 
-func newAuthLimiter(slots int) *authLimiter {
+// Order selects which of the waiting clients that are not preferred gets the next slot.
+type Order uint8
+
+const (
+	OldestFirst Order = iota
+	// NewestFirst is for TLS handshakes, because they have a short deadline. If too many clients wait, the oldest
+	// ones have too little time left to finish. If they got the slots first, no handshake at all would succeed.
+	NewestFirst
+)
+
+// NewSlots returns a number of slots, at least one.
+func NewSlots(slots int, order Order) *Slots {
 	slots = max(slots, 1)
-	return &authLimiter{slots: slots, free: slots}
+	return &Slots{total: slots, free: slots, order: order}
 }
 
-// enter calls begin as soon as there is a free slot, perhaps before it returns. begin must not
-// block. The caller must call release when the check or handshake has ended. The result identifies
-// the waiting client, for cancel.
-func (l *authLimiter) enter(preferred bool, begin func()) *list.Element {
+// Waiter identifies a client that waits for a slot.
+type Waiter = *list.Element
+
+// Waiting returns the number of clients that wait for a slot.
+func (l *Slots) Waiting() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.preferred.Len() + l.others.Len()
+}
+
+// Enter calls begin as soon as there is a free slot, perhaps before it returns. begin must not
+// block. The client then gets its Slot from Taken. The result is for Cancel.
+func (l *Slots) Enter(preferred bool, begin func()) Waiter {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	waiting := &l.others
@@ -59,9 +76,9 @@ func (l *authLimiter) enter(preferred bool, begin func()) *list.Element {
 	return e
 }
 
-// cancel removes a waiting client. It returns false if the client already has a slot, or if e is
+// Cancel removes a waiting client. It returns false if the client already has a slot, or if e is
 // nil.
-func (l *authLimiter) cancel(e *list.Element) bool {
+func (l *Slots) Cancel(e Waiter) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if e == nil || e.Value == nil {
@@ -73,12 +90,12 @@ func (l *authLimiter) cancel(e *list.Element) bool {
 
 // failed is called after a check or handshake has failed. took is the time that it had a slot. Only
 // preferred clients then get a slot for a while.
-func (l *authLimiter) failed(took time.Duration) {
+func (l *Slots) failed(took time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	// The delay concerns all slots, so the time is divided by their number. It is added to the rest
 	// of an earlier delay.
-	delay := min(max(time.Until(l.resume), 0)+failCost*took/time.Duration(l.slots), maxFailDelay)
+	delay := min(max(time.Until(l.resume), 0)+failCost*took/time.Duration(l.total), maxFailDelay)
 	l.resume = time.Now().Add(delay)
 	time.AfterFunc(delay, func() {
 		l.mu.Lock()
@@ -88,7 +105,7 @@ func (l *authLimiter) failed(took time.Duration) {
 }
 
 // release frees a slot.
-func (l *authLimiter) release() {
+func (l *Slots) release() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.free++
@@ -96,12 +113,12 @@ func (l *authLimiter) release() {
 }
 
 // beginLocked gives the free slots to waiting clients.
-func (l *authLimiter) beginLocked() {
+func (l *Slots) beginLocked() {
 	for l.free > 0 {
 		e := l.preferred.Front()
 		if e == nil && !time.Now().Before(l.resume) {
 			e = l.others.Front()
-			if l.newestFirst {
+			if l.order == NewestFirst {
 				e = l.others.Back()
 			}
 		}
@@ -115,7 +132,7 @@ func (l *authLimiter) beginLocked() {
 }
 
 // removeLocked removes a waiting client from its list, and returns its begin function.
-func (l *authLimiter) removeLocked(e *list.Element) (begin func()) {
+func (l *Slots) removeLocked(e *list.Element) (begin func()) {
 	begin = e.Value.(func())
 	l.preferred.Remove(e) // does nothing if e is in the other list
 	l.others.Remove(e)
@@ -123,33 +140,42 @@ func (l *authLimiter) removeLocked(e *list.Element) (begin func()) {
 	return begin
 }
 
-// authSlot is one client's use of an authLimiter. A TLS handshake gives up its slot with pause
-// while it waits for data from the client, and gets one again with begin.
-type authSlot struct {
-	limiter   *authLimiter
+// Slot is one client's use of an Slots. A TLS handshake gives up its slot with Pause
+// while it waits for data from the client, and gets one again with Resume.
+type Slot struct {
+	slots     *Slots
 	preferred bool
-	deadline  time.Time     // begin gives up then
+	deadline  time.Time     // Resume gives up then
 	held      bool          // the client has a slot
 	timedOut  bool          // the client got no slot before the deadline
 	since     time.Time     // when it got the slot
 	worked    time.Duration // how long the client had a slot, up to the last pause
 }
 
-// takenSlot returns an authSlot for a client that already has a slot, from authLimiter.enter.
-func takenSlot(limiter *authLimiter, deadline time.Time) *authSlot {
-	return &authSlot{limiter: limiter, deadline: deadline, held: true, since: time.Now()}
+// Taken returns the slot of a client whose begin function was called, see Enter. The deadline is for Resume.
+func (l *Slots) Taken(deadline time.Time) *Slot {
+	return &Slot{slots: l, deadline: deadline, held: true, since: time.Now()}
 }
 
-// begin waits for a slot. After the deadline, it returns os.ErrDeadlineExceeded.
-func (s *authSlot) begin() error {
+// Await waits for a slot. After the deadline, it returns os.ErrDeadlineExceeded.
+func (l *Slots) Await(preferred bool, deadline time.Time) (*Slot, error) {
+	s := &Slot{slots: l, preferred: preferred, deadline: deadline}
+	if err := s.Resume(); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// Resume waits for a slot. After the deadline, it returns os.ErrDeadlineExceeded.
+func (s *Slot) Resume() error {
 	timer := time.NewTimer(time.Until(s.deadline))
 	defer timer.Stop()
 	begun := make(chan struct{})
-	e := s.limiter.enter(s.preferred, func() { close(begun) })
+	e := s.slots.Enter(s.preferred, func() { close(begun) })
 	select {
 	case <-begun:
 	case <-timer.C:
-		if s.limiter.cancel(e) {
+		if s.slots.Cancel(e) {
 			s.timedOut = true
 			return os.ErrDeadlineExceeded
 		}
@@ -159,21 +185,21 @@ func (s *authSlot) begin() error {
 	return nil
 }
 
-// pause frees the slot for other clients until the next begin.
-func (s *authSlot) pause() {
+// Pause frees the slot for other clients until the next Resume.
+func (s *Slot) Pause() {
 	s.worked += time.Since(s.since)
 	s.held = false
-	s.limiter.release()
+	s.slots.release()
 }
 
-// end releases the slot. failed is set if the check or handshake has failed. A client that got no
+// End releases the slot. failed is set if the check or handshake has failed. A client that got no
 // slot before the deadline has used no CPU time, so no other client is delayed for it.
-func (s *authSlot) end(failed bool) {
+func (s *Slot) End(failed bool) {
 	if s.held {
-		defer s.limiter.release() // only after the call of failed, which must affect the next client
+		defer s.slots.release() // only after the call of failed, which must affect the next client
 		s.worked += time.Since(s.since)
 	}
 	if failed && !s.timedOut {
-		s.limiter.failed(s.worked)
+		s.slots.failed(s.worked)
 	}
 }

@@ -1,8 +1,9 @@
-package broker
+package permit
 
 //vigil:pure
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -10,9 +11,9 @@ import (
 	"vigil/internal/subject"
 )
 
-// permissions are a user's Permissions in a form that is quick to check. nil allows everything.
+// Permissions are a user's rules in a form that is quick to check. nil allows everything.
 // Publishers check a subject once and cache the result with its route.
-type permissions struct {
+type Permissions struct {
 	publish, subscribe rules
 	// responses are the limits for publishing to reply subjects. nil allows none.
 	responses *Responses
@@ -39,20 +40,31 @@ const (
 	defaultResponseExpires = 2 * time.Minute
 )
 
-func newPermissions(p *Permissions) *permissions {
+// Responses limit the replies to one message. A negative value is no limit.
+type Responses struct {
+	Max     int
+	Expires time.Duration
+}
+
+// New returns the permissions of a user. responses is nil without allow_responses, and its zero
+// fields get the defaults. Invalid rules are left out: CheckRule reports them.
+func New(publish, subscribe Subjects, responses *Responses) *Permissions {
+	p := &Permissions{publish: newRules(publish), subscribe: newRules(subscribe)}
+	if responses != nil {
+		p.responses = &Responses{cmp.Or(responses.Max, defaultMaxResponses), cmp.Or(responses.Expires, defaultResponseExpires)}
+		// As in nats-server, allow_responses forbids publishing to other subjects, unless they are
+		// allowed explicitly.
+		p.publish.denyByDefault = true
+	}
+	return p
+}
+
+// Responses returns the limits for replies, or nil if the user has no allow_responses.
+func (p *Permissions) Responses() *Responses {
 	if p == nil {
 		return nil
 	}
-	perms := &permissions{publish: newRules(p.Publish), subscribe: newRules(p.Subscribe)}
-	if p.Responses != nil {
-		responses := *p.Responses
-		responses.Max = orDefault(responses.Max, defaultMaxResponses)
-		responses.Expires = orDefault(responses.Expires, defaultResponseExpires)
-		// As in nats-server, allow_responses forbids publishing to other subjects, unless they are
-		// allowed explicitly.
-		perms.responses, perms.publish.denyByDefault = &responses, true
-	}
-	return perms
+	return p.responses
 }
 
 func newRules(s Subjects) rules {
@@ -62,7 +74,7 @@ func newRules(s Subjects) rules {
 func parseRules(patterns []string) ruleSet {
 	set := make(ruleSet)
 	for _, text := range patterns {
-		if r, err := parseRule(text); err == nil { // Permissions.validate has reported errors
+		if r, err := parseRule(text); err == nil {
 			prefix := subject.LiteralPrefix(r.subject)
 			set[prefix] = append(set[prefix], r)
 		}
@@ -70,23 +82,23 @@ func parseRules(patterns []string) ruleSet {
 	return set
 }
 
-// mayPublish reports whether the client may publish to a subject at any time. If not, it may still be
+// MayPublish reports whether the client may publish to a subject at any time. If not, it may still be
 // allowed to reply to a request, see allowedReplies.
-func (p *permissions) mayPublish(subj []byte) bool {
+func (p *Permissions) MayPublish(subj []byte) bool {
 	return p == nil || p.publish.allows(subj, nil)
 }
 
-// maySubscribe reports whether the client may subscribe to a subject. The queue is empty for a
+// MaySubscribe reports whether the client may subscribe to a subject. The queue is empty for a
 // plain subscription. As in nats-server, a wildcard subject is checked like any other subject.
 // mayReceive then checks each message.
-func (p *permissions) maySubscribe(pattern, queue []byte) bool {
+func (p *Permissions) MaySubscribe(pattern, queue []byte) bool {
 	return p == nil || p.subscribe.allows(pattern, queue)
 }
 
-// mayReceive reports whether a matching subscription may receive messages of a subject. A wildcard
+// MayReceive reports whether a matching subscription may receive messages of a subject. A wildcard
 // subscription only receives messages of subjects to which the client may also subscribe without a
 // wildcard.
-func (p *permissions) mayReceive(subj []byte, queue string) bool {
+func (p *Permissions) MayReceive(subj []byte, queue string) bool {
 	return p == nil || p.subscribe.allows(subj, []byte(queue))
 }
 
@@ -148,30 +160,11 @@ func parseRule(text string) (r rule, err error) {
 	return r, nil
 }
 
-// validate returns an error for the first invalid permission.
-func (p *Permissions) validate() error {
-	if p == nil {
-		return nil
+// CheckRule returns an error if text is not a valid rule. Only rules for subscribing may have a queue group.
+func CheckRule(text string, forSubscribing bool) error {
+	r, err := parseRule(text)
+	if err == nil && r.queue != "" && !forSubscribing {
+		return fmt.Errorf("%q: only subscriptions have queue groups", text)
 	}
-	for _, list := range []struct {
-		name     string
-		patterns []string
-		queues   bool // the permissions may have queue groups
-	}{
-		{"Publish.Allow", p.Publish.Allow, false},
-		{"Publish.Deny", p.Publish.Deny, false},
-		{"Subscribe.Allow", p.Subscribe.Allow, true},
-		{"Subscribe.Deny", p.Subscribe.Deny, true},
-	} {
-		for _, text := range list.patterns {
-			r, err := parseRule(text)
-			if err == nil && r.queue != "" && !list.queues {
-				err = fmt.Errorf("%q: only subscriptions have queue groups", text)
-			}
-			if err != nil {
-				return fmt.Errorf("%s: %w", list.name, err)
-			}
-		}
-	}
-	return nil
+	return err
 }

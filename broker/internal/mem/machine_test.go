@@ -1,4 +1,4 @@
-package broker
+package mem
 
 import (
 	"slices"
@@ -10,7 +10,7 @@ func TestMemTotal(t *testing.T) {
 		"MemTotal:       24684296 kB\nMemFree: 1 kB\n": 24684296 << 10,
 		"MemFree: 1 kB\nMemTotal: 7 kB":                7 << 10,
 		"MemTotal: 7\n":                                0,
-		"MemTotal: -7 kB\n":                            -7 << 10, // machineMemory ignores it
+		"MemTotal: -7 kB\n":                            -7 << 10, // OfMachine ignores it
 		"MemTotal: x kB\n":                             0,
 		"":                                             0,
 	} {
@@ -37,10 +37,7 @@ func TestCgroupLimits(t *testing.T) {
 }
 
 func TestMachineMemory(t *testing.T) {
-	if got := machineMemory(); got < 64<<20 {
+	if got := OfMachine(); got < 64<<20 {
 		t.Errorf("the machine has %d bytes", got)
-	}
-	if cfg := (Config{}).WithDefaults(); cfg.MemoryBudget < 4*cfg.MaxPayload || cfg.validate() != nil {
-		t.Errorf("the default budget is %d: %v", cfg.MemoryBudget, cfg.validate())
 	}
 }

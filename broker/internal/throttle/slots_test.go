@@ -1,4 +1,4 @@
-package broker
+package throttle
 
 import (
 	"slices"
@@ -9,9 +9,9 @@ import (
 
 // After failed work, the slot stays unused for a while. Successful work has no such
 // effect.
-func TestAuthLimiterAfterFailures(t *testing.T) {
+func TestSlotsAfterFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newAuthLimiter(1)
+		l := NewSlots(1, OldestFirst)
 		ended := time.Now()
 		for _, step := range []struct {
 			works  time.Duration
@@ -28,8 +28,8 @@ func TestAuthLimiterAfterFailures(t *testing.T) {
 			{time.Millisecond, false, maxFailDelay, 0},
 			{time.Millisecond, false, 0, 0},
 		} {
-			s := authSlot{limiter: l, deadline: time.Now().Add(time.Minute)}
-			if err := s.begin(); err != nil {
+			s := Slot{slots: l, deadline: time.Now().Add(time.Minute)}
+			if err := s.Resume(); err != nil {
 				t.Fatal(err)
 			}
 			if waited := time.Since(ended); waited != step.begins {
@@ -37,13 +37,13 @@ func TestAuthLimiterAfterFailures(t *testing.T) {
 			}
 			time.Sleep(step.works)
 			if step.away > 0 {
-				s.pause()
+				s.Pause()
 				time.Sleep(step.away)
-				if err := s.begin(); err != nil {
+				if err := s.Resume(); err != nil {
 					t.Fatal(err)
 				}
 			}
-			s.end(step.fails)
+			s.End(step.fails)
 			ended = time.Now()
 		}
 		synctest.Wait()
@@ -51,19 +51,19 @@ func TestAuthLimiterAfterFailures(t *testing.T) {
 }
 
 // A client that gets no slot before its deadline does not delay others.
-func TestAuthLimiterTooLate(t *testing.T) {
+func TestSlotsTooLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newAuthLimiter(1)
-		holder := authSlot{limiter: l, deadline: time.Now().Add(time.Minute)}
-		if err := holder.begin(); err != nil {
+		l := NewSlots(1, OldestFirst)
+		holder := Slot{slots: l, deadline: time.Now().Add(time.Minute)}
+		if err := holder.Resume(); err != nil {
 			t.Fatal(err)
 		}
-		late := authSlot{limiter: l, deadline: time.Now().Add(time.Second)}
-		if late.begin() == nil {
+		late := Slot{slots: l, deadline: time.Now().Add(time.Second)}
+		if late.Resume() == nil {
 			t.Error("two clients have the only slot")
 		}
-		late.end(true)
-		holder.end(false)
+		late.End(true)
+		holder.End(false)
 		if !l.resume.IsZero() || l.free != 1 {
 			t.Errorf("the slot stays unused until %v, free are %d", l.resume, l.free)
 		}
@@ -71,15 +71,15 @@ func TestAuthLimiterTooLate(t *testing.T) {
 }
 
 // Preferred clients come first, and are not delayed by failures of others.
-func TestAuthLimiterPrefers(t *testing.T) {
+func TestSlotsPrefers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newAuthLimiter(1)
+		l := NewSlots(1, OldestFirst)
 		var got []string
 		for _, c := range []struct {
 			name      string
 			preferred bool
 		}{{"holder", false}, {"other 1", false}, {"other 2", false}, {"preferred 1", true}, {"preferred 2", true}} {
-			l.enter(c.preferred, func() { got = append(got, c.name) })
+			l.Enter(c.preferred, func() { got = append(got, c.name) })
 		}
 		l.failed(time.Millisecond)
 		for range 3 {
@@ -100,12 +100,11 @@ func TestAuthLimiterPrefers(t *testing.T) {
 
 // If more clients wait than can be served, the newest one still has time for its
 // handshake.
-func TestAuthLimiterNewestFirst(t *testing.T) {
-	l := newAuthLimiter(1)
-	l.newestFirst = true
+func TestSlotsNewestFirst(t *testing.T) {
+	l := NewSlots(1, NewestFirst)
 	var order []int
 	for i := range 4 { // the first one gets the slot at once
-		l.enter(false, func() { order = append(order, i) })
+		l.Enter(false, func() { order = append(order, i) })
 	}
 	for range 3 {
 		l.release()

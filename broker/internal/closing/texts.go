@@ -1,0 +1,72 @@
+package closing
+
+import (
+	"errors"
+	"fmt"
+)
+
+// Violation is a protocol error. The client is closed.
+type Violation struct {
+	// Text is sent as an -ERR before the connection is closed. "" means no -ERR.
+	Text  string
+	Cause error // for the log
+}
+
+func (v *Violation) Error() string { return fmt.Sprintf("broker: protocol: %v", v.Cause) }
+
+func (v *Violation) Unwrap() error { return v.Cause }
+
+// The -ERR texts are those of nats-server, because clients depend on them: after a text
+// that it does not know, nats.go does not reconnect.
+const (
+	TextUnknownOperation = "Unknown Protocol Operation"
+	TextControlLine      = "maximum control line exceeded"
+	TextMaxPayload       = "Maximum Payload Violation"
+	TextMaxConnections   = "maximum connections exceeded"
+	TextRevoked          = "User Authentication Revoked"
+	TextAccountExpired   = "Account Authentication Expired"
+	TextMaxSubscriptions = "maximum subscriptions exceeded"
+	TextTooManyTokens    = "Permissions Violation for Subscription to %q, too many tokens"
+	TextInvalidSubject   = "Invalid Subject"
+	TextInvalidPublish   = "Invalid Publish Subject"
+	TextInvalidProtocol  = "invalid client protocol"
+	TextNoHeaders        = "no responders requires headers support"
+	TextAuthorization    = "Authorization Violation"
+	TextAuthTimeout      = "Authentication Timeout"
+	TextUserExpired      = "User Authentication Expired"
+
+	TextAccountConnections = "maximum account active connections exceeded"
+
+	TextNoPublish      = "Permissions Violation for Publish to %q"
+	TextNoReply        = "Permissions Violation for Publish with Reply of %q"
+	TextNoSubscription = "Permissions Violation for Subscription to %q"
+	TextNoQueue        = "Permissions Violation for Subscription to %q using queue %q"
+	TextStale          = "Stale Connection"
+)
+
+// ErrPeerError is the cause of the violation if a client sends an -ERR.
+var ErrPeerError = errors.New("the client sent -ERR")
+
+// Reason returns the close reason for a protocol error. Errors without a reason of their
+// own are ProtocolError.
+func (v *Violation) Reason() Reason {
+	switch {
+	case v.Text == TextControlLine:
+		return lineExceeded
+	case v.Text == TextMaxPayload:
+		return payloadExceeded
+	case v.Text == TextInvalidProtocol:
+		return badProtocol
+	case v.Text == TextNoHeaders:
+		return needsHeaders
+	case v.Text == TextAccountConnections:
+		return AccountFull
+	case v.Text == TextAuthTimeout:
+		return AuthTimeout
+	case v.Text == TextAuthorization:
+		return Unauthorized
+	case errors.Is(v.Cause, ErrPeerError):
+		return parseError
+	}
+	return ProtocolError
+}
