@@ -25,7 +25,7 @@ import (
 type acceptor struct {
 	// Fixed after construction.
 	broker *Broker
-	socket *socket // the listening socket
+	socket descriptor // the listening socket
 	task   task
 
 	// Used only in the acceptor's turns.
@@ -71,15 +71,13 @@ func (b *Broker) startAcceptor() bool {
 		return false
 	}
 	a := &acceptor{broker: b, retryDelay: acceptRetryFirst}
-	a.task.handler = a
-	a.socket = &socket{fd: fd, poller: p, task: &a.task}
-	b.clientWG.Add(1) // the poller must not stop before the acceptor; acceptor.close calls Done
-	if err := p.add(&a.task, fd); err != nil {
-		b.clientWG.Done()
-		p.remove(fd)
-		_ = syscall.Close(fd)
+	a.socket.Init(p, fd, &a.task, a)
+	if err := a.socket.Watch(nil); err != nil {
+		a.socket.closeNow()
 		return false
 	}
+	b.clientWG.Add(1) // the poller must not stop before the acceptor; acceptor.close calls Done
+	a.socket.Start()
 	b.acceptor = a
 	_ = tcp.Close() // the duplicate still listens
 	return true
@@ -89,7 +87,7 @@ func (b *Broker) startAcceptor() bool {
 // turn.
 func (b *Broker) stopAcceptor() {
 	if b.acceptor != nil {
-		_ = b.acceptor.socket.close()
+		b.acceptor.socket.closeNow()
 	}
 }
 
@@ -99,14 +97,14 @@ func (a *acceptor) turn(events uint32) (left uint32) {
 	if events&pauseEnded != 0 {
 		a.paused = false
 	}
-	if !a.socket.acquire() { // the socket was closed
+	var more bool
+	isOpen := a.socket.Control(func(listener int) { more = a.accept(listener) })
+	if !isOpen {
 		a.close()
 		return 0
 	}
-	more := a.accept()
-	a.socket.release()
 	if len(a.backlog) > 1 { // starting several clients takes long, so another worker must look for events
-		a.socket.poller.keepPolling()
+		a.socket.Poller().keepPolling()
 	}
 	a.startClients()
 	if more || len(a.backlog) > 0 {
@@ -117,7 +115,7 @@ func (a *acceptor) turn(events uint32) (left uint32) {
 
 // accept moves up to acceptsPerTurn connections from the accept queue to the backlog. It
 // reports whether there may be more.
-func (a *acceptor) accept() (more bool) {
+func (a *acceptor) accept(listener int) (more bool) {
 	if a.paused {
 		return false
 	}
@@ -127,7 +125,7 @@ func (a *acceptor) accept() (more bool) {
 		if len(a.backlog) >= max(a.broker.cfg().MaxConnections, 1) {
 			return true
 		}
-		fd, from, err := syscall.Accept4(a.socket.fd, syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC)
+		fd, from, err := syscall.Accept4(listener, syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC)
 		switch err {
 		case nil:
 			a.backlog = append(a.backlog, acceptedConn{fd, from})
@@ -154,8 +152,8 @@ func (a *acceptor) pause(err error) {
 	b.wg.Go(func() {
 		select {
 		case <-time.After(retry):
-			a.socket.poller.post(&a.task, pauseEnded)
-		case <-b.liveness.done:
+			a.socket.Post(pauseEnded)
+		case <-b.lifetime.Done():
 		}
 	})
 }
@@ -176,7 +174,7 @@ func (a *acceptor) startClients() {
 		_ = syscall.SetsockoptInt(conn.fd, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1)
 		_ = setNotSentLowat(conn.fd) // see maxNotSent
 		c := blankClient(b, b.lastID.Add(1), tcpAddr(conn.from), TypeStandard)
-		c.useSocket(a.socket.poller, conn.fd, false) // false: not a Unix socket
+		c.useSocket(a.socket.Poller(), conn.fd, false) // false: not a Unix socket
 		c.prepare()
 		b.startOrReject(c)
 		started++

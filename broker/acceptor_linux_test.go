@@ -29,9 +29,11 @@ func TestOptionsOfAcceptedSockets(t *testing.T) {
 			code, want int
 		}{
 			{"TCP_NODELAY", syscall.TCP_NODELAY, 1},
-			{"TCP_NOTSENT_LOWAT", tcpNotSentLowat, maxNotSent},
+			{"TCP_NOTSENT_LOWAT", 25 /* TCP_NOTSENT_LOWAT */, 256 << 10},
 		} {
-			got, err := syscall.GetsockoptInt(c.socket.fd, syscall.IPPROTO_TCP, option.code)
+			var got int
+			var err error
+			c.socket.Control(func(fd int) { got, err = syscall.GetsockoptInt(fd, syscall.IPPROTO_TCP, option.code) })
 			if err != nil || got != option.want {
 				t.Errorf("client connected %s: %s is %d, %v, want %d", when, option.name, got, err, option.want)
 			}

@@ -80,13 +80,10 @@ func (e *accountEvents) run(conn service.Account) {
 	}
 }
 
-// sent returns a channel that is closed when all queued events are sent.
+// sent returns a channel that is closed when all queued events are sent, or nil if none are queued.
 func (e *accountEvents) sent() <-chan struct{} {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.running == nil {
-		return closedChannel
-	}
 	return e.running
 }
 

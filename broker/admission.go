@@ -38,7 +38,7 @@ func (b *Broker) accept(l net.Listener, start func(net.Conn)) {
 		b.log.Warn("accept failed", "error", err, "retry", retry)
 		select {
 		case <-time.After(retry):
-		case <-b.liveness.done:
+		case <-b.lifetime.Done():
 			return
 		}
 		retry = min(2*retry, acceptRetryLast)

@@ -4,46 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
-	"time"
-
-	"vigil/broker/internal/mem"
-	"vigil/heartbeat"
-	"vigil/internal/wire"
 )
-
-// BenchmarkOutboxSend measures the cost of sending a batch without the system call.
-func BenchmarkOutboxSend(b *testing.B) {
-	o := &outbox{conn: &discardStream{}, limit: 1 << 20, highWater: 1 << 19, deadline: time.Minute}
-	b.ReportAllocs()
-	for b.Loop() {
-		o.send(append(mem.Get(mem.MinBuffer), wire.PingLine...))
-	}
-}
-
-// BenchmarkSweep measures the cost of checking a client that has sent data since the last
-// check.
-func BenchmarkSweep(b *testing.B) {
-	for _, clients := range []int{1000, 100_000} {
-		b.Run(fmt.Sprintf("clients=%d", clients), func(b *testing.B) {
-			cfg := Config{HandshakeTimeout: -1}.WithDefaults()
-			now := time.Now()
-			l := newLiveness(cfg, now)
-			for i := range clients {
-				c := &client{}
-				c.watch = watch{detector: heartbeat.NewSchedule(l.cfg, now.Add(time.Duration(i)*l.cfg.Idle/time.Duration(clients)))}
-				c.watch.due = c.watch.nextDue()
-				l.queue.Push(c)
-			}
-			b.ReportAllocs()
-			for b.Loop() {
-				c := l.queue[0]
-				now = c.watch.due
-				c.lastRead.Store(int64(now.Sub(l.started)))
-				l.checkDue(now)
-			}
-		})
-	}
-}
 
 // BenchmarkRoute measures the cost of a message without system calls, for different
 // subjects: the same as before, one with a cached route, one of more subjects than the

@@ -18,6 +18,7 @@ import (
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/monitor"
 	"vigil/broker/internal/service"
+	"vigil/broker/internal/stale"
 	"vigil/broker/internal/throttle"
 	"vigil/internal/wire"
 )
@@ -36,7 +37,7 @@ type Broker struct {
 	started       time.Time
 	log           *slog.Logger
 	routes        *routingTable // of the global account
-	liveness      *liveness
+	liveness      *stale.Checker
 	memory        *mem.Budget
 	monitor       *monitor.Monitor
 	monitorServer *monitor.HTTPServer // the monitor's HTTP server; nil without monitoring
@@ -70,10 +71,8 @@ type Broker struct {
 	closeListener       sync.Once
 	announceShutdown    sync.Once
 	lastID              atomic.Uint64 // the last client ID
-	// noSubscribers counts the published messages that had no subscriber. suspected counts how
-	// often a client became suspect (the answer to a PING was overdue). recovered counts how often
-	// data then arrived from such a client.
-	noSubscribers, suspected, recovered atomic.Uint64
+	// noSubscribers counts the published messages that had no subscriber.
+	noSubscribers atomic.Uint64
 	// lameDuck is set by LameDuck and stays set.
 	lameDuck atomic.Bool
 
@@ -110,7 +109,7 @@ func Start(cfg Config) (*Broker, error) {
 		ID: b.info.ServerID, Name: b.info.ServerName, Host: b.info.Host, Version: Version,
 		Base: cfg.MonitorPath, JetStream: b.info.JetStream, Domain: b.info.Domain,
 	}, snapshots{b})
-	b.wg.Go(b.liveness.sweep)
+	b.wg.Go(func() { b.liveness.Run(b.lifetime.Done()) })
 	b.wg.Go(b.publishStatistics)
 	if monitoring != nil {
 		if cfg.MonitorTLS {
@@ -149,7 +148,7 @@ func newBroker(cfg Config) *Broker {
 		started:    started,
 		log:        cfg.Logger,
 		onReload:   cfg.OnReload,
-		liveness:   newLiveness(cfg, started),
+		liveness:   stale.NewChecker(cfg.heartbeat()),
 		clients:    make(map[uint64]*client),
 		connCounts: make(map[connCountKey]int),
 		loginSlots: throttle.NewSlots(runtime.GOMAXPROCS(0)/2, throttle.OldestFirst), // one slot for two CPUs

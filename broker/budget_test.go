@@ -43,7 +43,7 @@ func TestLedgerFollowsWhatIsHeld(t *testing.T) {
 	expect("nothing", 0, 0)
 	rawFlush(t, conn, "SUB a.b.c 1\r\n")
 	one := c.memory.Held()
-	expect("a subscription", subscriptionCost, subscriptionCost+4*tokenCost)
+	expect("a subscription", 220, 440)
 	rawFlush(t, conn, "SUB a.b.c 2\r\nSUB a.b.c 2\r\n")
 	expect("two", 2*one, 2*one)
 	rawFlush(t, conn, "UNSUB 2\r\n")

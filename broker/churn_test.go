@@ -38,12 +38,10 @@ func TestChurn(t *testing.T) {
 	checkLedger(t, b)
 	b.routes.mu.Lock()
 	defer b.routes.mu.Unlock()
-	if r := &b.routes.router; r.count != 0 || r.literal.len() != 0 || !r.root.empty() || r.groups.len() != 0 {
-		t.Errorf("%d subscriptions are left", r.count)
+	if r := &b.routes.router; r.Len() != 0 {
+		t.Errorf("%d subscriptions are left", r.Len())
 	}
-	b.liveness.mu.Lock()
-	defer b.liveness.mu.Unlock()
-	if n := len(b.liveness.queue); n != 0 {
+	if n := b.liveness.Watched(); n != 0 {
 		t.Errorf("%d clients are still watched", n)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/permit"
+	"vigil/broker/internal/stale"
 	"vigil/internal/wire"
 )
 
@@ -32,9 +33,12 @@ type client struct {
 	// arrived. Some of their fields change.
 	polled
 	loginState
-	clientLiveness
-	allowedReplies permit.AllowedReplies // reply subjects to which the client may publish
-	connType       string                // TypeStandard, for example
+	watch stale.Watch
+	// reportedSilence is for how long the client had received nothing from the broker, in milliseconds. It comes from the
+	// client's last PING with an argument, see "Silence reports" in package wire.
+	reportedSilence atomic.Int64
+	allowedReplies  permit.AllowedReplies // reply subjects to which the client may publish
+	connType        string                // TypeStandard, for example
 	// rejected is set if the client gets only an -ERR, because MaxConnections is reached. It is set
 	// before the client starts.
 	rejected bool
@@ -123,7 +127,7 @@ func blankClient(b *Broker, id uint64, remote net.Addr, kind string) *client {
 		connType:    kind,
 		session:     newSession(),
 	}
-	c.watch.index = -1 // liveness does not watch the client yet
+	c.watch.Init(b.liveness, c)
 	s := b.settings.Load()
 	c.nonce, c.session.noHeaders = s.nonceFor(), s.NoHeaders
 	c.identity.Store(s.initialIdentity)
@@ -137,21 +141,14 @@ func (c *client) prepare() {
 	c.useIdentity(c.identity.Load())
 	c.memory.Join(b.memory)
 	c.in = mem.NewInput(&c.memory)
-	c.out = outbox{
-		account:   &c.memory,
-		conn:      c.conn,
-		limit:     b.cfg().MaxPending,
-		highWater: min(congestedBytes, b.cfg().MaxPending/2),
-		deadline:  b.cfg().WriteDeadline,
-		onClose:   c.outputEnded,
-	}
+	c.out.Init(c.conn, Options{MaxPending: b.cfg().MaxPending, WriteDeadline: b.cfg().WriteDeadline, Account: &c.memory, OnClose: c.outputEnded})
 }
 
 // begin sends INFO, and adds the client to the clients that get PINGs.
 func (c *client) begin() {
-	c.markAlive()
+	c.watch.Heard()
 	c.sendInfo()
-	c.broker.liveness.add(c)
+	c.startChecks()
 }
 
 // sendInfo sends the first INFO.
@@ -176,7 +173,7 @@ func (c *client) handleRead(n int, err error) (protocolErr *closing.Violation, s
 		c.setReason(closing.ReadReason(err))
 		return nil, true
 	}
-	c.markAlive()
+	c.watch.Heard()
 	c.in.Received(n)
 	protocolErr = c.parse()
 	return protocolErr, protocolErr != nil
@@ -195,7 +192,7 @@ func (c *client) cleanUp(protocolErr *closing.Violation) {
 	}
 	c.publish.forget()
 	c.publish.flush()
-	c.broker.liveness.remove(c)
+	c.watch.Stop()
 	c.finalSubs = new(c.identity.Load().routes.removeClient(c))
 	c.broker.reportStale(c)
 	// After a protocol error, the broker waits until the client has read the -ERR.
@@ -273,10 +270,7 @@ func (c *client) parse() *closing.Violation {
 			parsed -= n // this CONNECT is parsed again when its login has been checked
 			break
 		}
-		if c.firstOpHandled.Load() == 0 {
-			c.firstOpDone.Store(true)
-			c.firstOpHandled.Store(int64(time.Since(c.broker.liveness.started)) + 1)
-		}
+		c.watch.OpHandled()
 		if v != nil {
 			return v
 		}
@@ -347,7 +341,7 @@ func (c *client) handleOp(op *wire.Op) *closing.Violation {
 	case wire.Ping:
 		c.recordReportedSilence(op.Arg)
 	case wire.Pong:
-		c.rtt.pongReceived()
+		c.watch.RTT.PongReceived()
 	}
 	return nil
 }
@@ -436,14 +430,25 @@ func (c *client) setReason(reason closing.Reason) {
 // Usage implements [mem.User].
 func (c *client) Usage() (id uint64, account *mem.Account) { return c.id, &c.memory }
 
+// activeFor is how long a client counts as active after it has sent or received data.
+const activeFor = 50 * time.Millisecond
+
 // IsActive implements [mem.User].
 func (c *client) IsActive(now time.Time) bool {
-	lastRead := c.broker.started.Add(time.Duration(c.lastRead.Load()))
-	return now.Sub(lastRead) < activeFor || c.out.progressing(now)
+	since := now.Add(-activeFor)
+	return c.watch.LastHeard().After(since) || c.out.ProgressedSince(since)
 }
 
 // Evict implements [mem.User].
 func (c *client) Evict() {
 	c.close(closing.MemoryBudget)
 	c.out.discard()
+}
+
+// closeWithErr sends an -ERR to the client, and ends the reading from it. The connection is closed
+// when the queued output is sent.
+func (c *client) closeWithErr(text string, reason closing.Reason) {
+	c.setReason(reason)
+	c.sendNow(wire.AppendErr(mem.Get(mem.MinBuffer), text))
+	c.conn.interrupt()
 }

@@ -85,7 +85,7 @@ func TestClosedReasons(t *testing.T) {
 			break
 		}
 	}
-	await(t, "a slow consumer", func() bool { return b.monitor.Varz().SlowConsumers > 0 }) // before it reads anything
+	testenv.Eventually(t, "a slow consumer", func() bool { return b.monitor.Varz().SlowConsumers > 0 }) // before it reads anything
 	// The short PING interval is only for clients that connect from now on.
 	cfg := b.settings.Load().Config
 	cfg.PingInterval, cfg.PingMax = 300*time.Millisecond, 1
@@ -98,7 +98,7 @@ func TestClosedReasons(t *testing.T) {
 	}
 	defer mute.Close()
 	awaitEnd(t, mute)
-	await(t, "a stale connection", func() bool { return b.monitor.Varz().StaleConnections > 0 })
+	testenv.Eventually(t, "a stale connection", func() bool { return b.monitor.Varz().StaleConnections > 0 })
 	for _, info := range connz(t, b, "sort=reason&state=closed&limit=100&subs=1").Conns {
 		if info.Name == "" {
 			continue

@@ -2,17 +2,7 @@ package broker
 
 import "time"
 
-// The broker has one rule for publishers that are too fast: a read loop waits for memory that is
-// about to become free, for at most maxPublisherStall per batch. Memory is about to become free in
-// two cases:
-//
-//   - A subscriber is congested: much output is queued for it, and it is not stuck.
-//   - Evicted clients have not returned their memory yet, see Account.MustPause.
-
 const (
-	// maxPublisherStall is the longest time that one batch may wait. It is nats-server's value. With
-	// full reads, it slows a publisher down to about 11 MB/s.
-	maxPublisherStall = 10 * time.Millisecond
 	// A subscriber is stuck if its connection has taken no output for minStuckAfter to maxStuckAfter, see
 	// maxPause. A slow connection takes output in steps, because its kernel opens the TCP window only
 	// when there is space for many segments. A subscriber with longer pauses is so slow that the waits
@@ -27,35 +17,6 @@ const (
 	// is in use. The messages of one full read from a publisher still fit, see MaxRead.
 	congestedLowMemory = 128 << 10
 )
-
-// stall calls wait, which must return at the deadline or earlier. It does nothing if the batch has
-// no time left. The publisher must hold no tickets, see sendTicket.
-func (p *publisher) stall(wait func(deadline time.Time)) {
-	if p.stallLeft <= 0 {
-		return
-	}
-	p.client.runBlocking(func() {
-		deadline := time.Now().Add(p.stallLeft)
-		wait(deadline)
-		p.stallLeft = time.Until(deadline)
-	})
-}
-
-// waitForCongested waits until the queues of these clients are short enough.
-func (p *publisher) waitForCongested(congested []*client) {
-	p.stall(func(deadline time.Time) {
-		p.client.stats.stalls.Add(1)
-		timer := time.NewTimer(time.Until(deadline))
-		defer timer.Stop()
-		for _, c := range congested {
-			select {
-			case <-c.out.drainedOrClosed():
-			case <-timer.C:
-				return
-			}
-		}
-	})
-}
 
 // highWaterLocked returns the number of queued bytes above which the subscriber is
 // congested. It is lower while more than half of the memory budget is in use.
@@ -120,13 +81,9 @@ var closedChannel = func() <-chan struct{} {
 	return c
 }()
 
-// activeFor is how long a client counts as active after it has sent or received data.
-const activeFor = 50 * time.Millisecond
-
-// progressing reports whether output is queued, and the connection has taken some of it
-// within the last activeFor.
-func (o *outbox) progressing(now time.Time) bool {
+// ProgressedSince reports whether output is queued, and the connection has taken some of it after a time.
+func (o *outbox) ProgressedSince(t time.Time) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.pending > 0 && !o.lastProgress.IsZero() && now.Sub(o.lastProgress) < activeFor
+	return o.pending > 0 && o.lastProgress.After(t)
 }

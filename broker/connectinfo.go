@@ -19,11 +19,10 @@ func (c *client) afterConnect() {
 	o := &c.session.options
 	c.connectInfo.Store(&connectInfo{o.Name, o.Lang, o.Version, cmp.Or(c.publish.identity.name(), userOf(o))})
 	// Until the first PONG, the time since the connect is used as the round-trip time, as in
-	// nats-server. It must not be 0, which means unknown.
-	c.rtt.last.CompareAndSwap(0, int64(max(time.Since(c.connectedAt), 1)))
+	// nats-server.
+	c.watch.RTT.Estimate(time.Since(c.connectedAt))
 	if o.ReportSilenceAfter > 0 { // see "Silence reports" in package wire
-		millis := min(o.ReportSilenceAfter, maxReportAfter.Milliseconds())
-		c.broker.liveness.reportSilenceAfter(c, time.Duration(millis)*time.Millisecond)
+		c.watch.ReportSilenceAfter(o.ReportSilenceAfter)
 	}
 	if o.Replaces != nil {
 		c.reportReplacedSilence(o.Replaces)
@@ -71,7 +70,7 @@ func (c *client) reportReplacedSilence(previous *wire.ConnID) {
 	var lastRead time.Time
 	b.mu.Lock()
 	if old := b.clients[previous.ClientID]; old != nil {
-		lastRead = b.started.Add(time.Duration(old.lastRead.Load()))
+		lastRead = old.watch.LastHeard()
 	} else if gone := b.closed.find(previous.ClientID); gone != nil {
 		lastRead = gone.LastActivity
 	}

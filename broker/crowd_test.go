@@ -36,7 +36,7 @@ func TestCrowdBeforeTheHandshake(t *testing.T) {
 		waits = append(waits, time.Since(start))
 		conn.Close()
 	}
-	await(t, "all are closed", func() bool { return b.descriptors(t) <= descriptors })
+	testenv.Eventually(t, "all are closed", func() bool { return b.descriptors(t) <= descriptors })
 	if took := time.Since(begun); testenv.Long() && took > opened+timeout+time.Second {
 		t.Errorf("all are gone after %v, want %v", took, opened+timeout)
 	}

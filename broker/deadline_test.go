@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"vigil/broker/internal/closing"
-	"vigil/heartbeat"
 )
 
 // If a connection has taken all queued output and then stalls again, it gets the whole
@@ -80,7 +79,7 @@ func TestOutboxDeadlinePassesInAStandstill(t *testing.T) {
 		r.mu.Lock()
 		r.deadlineTimer.Stop()
 		r.mu.Unlock()
-		time.Sleep(r.deadline + 2*maxStall)
+		time.Sleep(r.deadline + 2*maxTimerDelay)
 		r.checkDeadline() // called that late
 		r.mu.Lock()
 		if r.closed {
@@ -88,7 +87,7 @@ func TestOutboxDeadlinePassesInAStandstill(t *testing.T) {
 		}
 		r.deadlineTimer.Stop()
 		r.mu.Unlock()
-		time.Sleep(r.deadline + 2*maxStall)
+		time.Sleep(r.deadline + 2*maxTimerDelay)
 		again := time.Now()
 		r.checkDeadline()
 		r.endsAs(t, closing.SlowDeadline)
@@ -143,18 +142,4 @@ func (r *outboxRig) endsAs(t *testing.T, want closing.Reason) {
 		_ = r.stream.close()
 	}
 	r.writers.Wait()
-}
-
-// If the deadline for the first operation passes while the broker does not run, the broker gets time
-// to read what has arrived. It gets this time only once.
-func TestHandshakeDeadlinePassesInAStall(t *testing.T) {
-	begun := time.Now()
-	w := watch{detector: heartbeat.NewSchedule(Config{}.WithDefaults().heartbeat(), begun), deadline: begun.Add(time.Second)}
-	w.due = w.nextDue()
-	if w.check(begun.Add(3*time.Second), begun, false).handshakeLate {
-		t.Error("the client is closed right after the stall")
-	}
-	if !w.check(begun.Add(5*time.Second), begun, false).handshakeLate {
-		t.Error("the client is not closed after the second stall")
-	}
 }

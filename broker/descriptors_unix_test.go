@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"vigil/internal/testenv"
 )
 
 // limitDescriptors limits this process to fewDescriptors open files.
@@ -36,13 +38,13 @@ func TestOutOfDescriptors(t *testing.T) {
 		// The kernel completes connections that the broker cannot accept.
 		conns = append(conns, b.dial(t, quietConnect))
 	}
-	await(t, "no descriptor left", func() bool { return b.descriptors(t) >= fewDescriptors })
+	testenv.Eventually(t, "no descriptor left", func() bool { return b.descriptors(t) >= fewDescriptors })
 
 	for range 50 {
 		rawFlush(t, old, "PUB a 1\r\nx\r\n") // waits for the client's own message, too
 	}
 	asleep := 0 // consecutive checks
-	await(t, "the broker is idle", func() bool {
+	testenv.Eventually(t, "the broker is idle", func() bool {
 		if asleep++; b.runnable(t) {
 			asleep = 0
 		}

@@ -115,10 +115,6 @@ func (f *fakeStream) text() string {
 	return f.got.String()
 }
 
-func (f *fakeStream) interrupt()        {}
-func (f *fakeStream) drain(time.Time)   {}
-func (f *fakeStream) closeWrite() error { return nil }
-
 // outboxRig is an outbox that writes to a fakeStream.
 type outboxRig struct {
 	*outbox

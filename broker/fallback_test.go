@@ -21,7 +21,9 @@ func TestQueueGroupFallsBackToTheHealthy(t *testing.T) {
 			var members [2]*client
 			for i := range members {
 				members[i] = discardClient(t, b, uint64(i+2), quietConnect+"SUB work q 1\r\n")
-				members[i].suspect.Store(shape.suspects[i])
+				if shape.suspects[i] {
+					members[i].watch.MarkSuspect()
+				}
 			}
 			for range 200 {
 				pub.feed(t, "PUB work 1\r\nx\r\n")

@@ -89,7 +89,7 @@ func (p *publisher) fanOutTo(f *fanOut) bool {
 	// until it has the messages.
 	for i := range f.copies {
 		for _, t := range f.copies[i].targets {
-			if t.sub.max.Load() != 0 {
+			if !t.sub.IsUnlimited() {
 				return false // the tickets stay, for the separate copies
 			}
 		}
@@ -123,7 +123,8 @@ func (p *publisher) sendStagedShared(congested []*client) []*client {
 	p.fan = nil
 	for i := range f.copies {
 		c := &f.copies[i]
-		shared := newSharedOutput(c.buf, len(c.targets)-1) // without the last one
+		buf := c.buf
+		shared := newSharedOutput(buf, len(c.targets)-1) // without the last one
 		c.buf, c.size = nil, len(c.buf)
 		for k, t := range c.targets {
 			s := t.stage
@@ -136,7 +137,7 @@ func (p *publisher) sendStagedShared(congested []*client) []*client {
 			if k < len(c.targets)-1 {
 				slow = s.to.out.sendShared(&shared, s.ticket)
 			} else { // the last subscriber's outbox takes over the buffer
-				slow = s.to.out.sendWithTicket(shared.buf, s.ticket)
+				slow = s.to.out.sendWithTicket(buf, s.ticket)
 			}
 			if slow {
 				congested = append(congested, s.to)

@@ -1,14 +1,20 @@
 package broker
 
 import (
+	"bytes"
+	"fmt"
 	"io"
 	"net"
+	"os"
+	"path/filepath"
 	"runtime"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/pki"
 )
 
 // While the broker delivers one message to thousands of subscribers, another client's
@@ -34,10 +40,10 @@ func TestBystanderOfAFanOut(t *testing.T) {
 		}
 	}
 	pub, bystander := rawConn(t, b), rawConn(t, b)
-	await(t, "all subscriptions", func() bool {
+	testenv.Eventually(t, "all subscriptions", func() bool {
 		b.routes.mu.RLock()
 		defer b.routes.mu.RUnlock()
-		return b.routes.router.count == subscribers
+		return b.routes.router.Len() == subscribers
 	})
 	var pinged, published float64
 	for range tries { // the machine may be busy at times
@@ -62,7 +68,7 @@ func fanOutBeside(t *testing.T, b *Broker, pub, bystander net.Conn) (pinged, pub
 		if _, err := io.WriteString(pub, "PUB f 2\r\nhi\r\n"); err != nil {
 			t.Fatal(err)
 		}
-		await(t, "the message is being passed on", func() bool { return c.stats.inMsgs.Load() > before })
+		testenv.Eventually(t, "the message is being passed on", func() bool { return c.stats.inMsgs.Load() > before })
 		asked := time.Now()
 		rawFlush(t, bystander, "")
 		pings = append(pings, time.Since(asked).Seconds())
@@ -70,4 +76,61 @@ func fanOutBeside(t *testing.T, b *Broker, pub, bystander net.Conn) (pinged, pub
 		publishes = append(publishes, time.Since(begun).Seconds())
 	}
 	return median(pings), median(publishes)
+}
+
+// The subscribers begin to read only after the last message. So their sockets fill up in the middle of a batch, and
+// still refer to files that the broker has closed. One subscriber leaves without reading.
+func TestLargeFanOutToLateReaders(t *testing.T) {
+	t.Run("plain", func(t *testing.T) {
+		b := startTest(t, Config{})
+		fanOutToLateReaders(t, func() net.Conn { return rawConn(t, b) })
+	})
+	t.Run("TLS", func(t *testing.T) {
+		ca := pki.New(t)
+		b := startTest(t, Config{TLS: &TLS{Config: ca.Server("127.0.0.1"), HandshakeFirst: true}})
+		fanOutToLateReaders(t, func() net.Conn {
+			conn := dialTLS(t, b, ca.Client())
+			rawFlush(t, conn, quietConnect)
+			return conn
+		})
+	})
+}
+
+func fanOutToLateReaders(t *testing.T, connect func() net.Conn) {
+	subscribers := make([]net.Conn, 10) // enough to share a file
+	for i := range subscribers {
+		subscribers[i] = connect()
+		rawFlush(t, subscribers[i], "SUB f 1\r\n")
+	}
+	pub := connect()
+	var want bytes.Buffer
+	for half := range 2 {
+		var input strings.Builder
+		for i := range 500 {
+			tail := fmt.Sprintf("1000\r\n%s\r\n", strings.Repeat(fmt.Sprintf("%d.%07d ", half, i), 100))
+			input.WriteString("PUB f " + tail)
+			want.WriteString("MSG f 1 " + tail)
+		}
+		rawFlush(t, pub, input.String())
+		_ = subscribers[0].Close()
+	}
+	for i, conn := range subscribers[1:] {
+		_ = conn.SetReadDeadline(time.Now().Add(testPatience))
+		got := make([]byte, want.Len())
+		if _, err := io.ReadFull(conn, got); err != nil || !bytes.Equal(got, want.Bytes()) {
+			t.Errorf("subscriber %d has not received the published bytes (error %v)", i, err)
+		}
+	}
+	testenv.Eventually(t, "all files in memory are closed", func() bool { return fanOutFiles() == 0 })
+}
+
+// fanOutFiles returns the number of open files with shared output.
+func fanOutFiles() (n int) {
+	links, _ := filepath.Glob("/proc/self/fd/*")
+	for _, link := range links {
+		if target, _ := os.Readlink(link); strings.Contains(target, "vigil-fan-out") {
+			n++
+		}
+	}
+	return n
 }

@@ -77,7 +77,7 @@ func TestFanOutAgainstModel(t *testing.T) {
 		for i := range subscribers {
 			c := discardClient(t, b, uint64(i+2), quietConnect)
 			c.conn = &pickyStream{random: r}
-			c.out.conn = c.conn
+			c.prepare()
 			subscribers[i] = c
 		}
 		publisher := discardClient(t, b, 1, quietConnect)

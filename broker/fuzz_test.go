@@ -80,7 +80,7 @@ func FuzzSession(f *testing.F) {
 func (t *routingTable) count() int {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return t.router.count
+	return t.router.Len()
 }
 
 // readMessage returns the next two lines. It skips PINGs.

@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 
 	"vigil/broker/internal/permit"
+	"vigil/broker/internal/stale"
 	"vigil/internal/wire"
 )
 
@@ -47,28 +48,28 @@ func (g *groupRoute) permits(s *subscription) bool {
 }
 
 // choose returns a random member that is not suspect. If all are suspect, it returns any of them.
-// It returns nil if no member may receive the subject.
-func (g *groupRoute) choose(b *Broker) *subscription {
+// It returns nil if no member may receive the subject. watch is that of any client of the broker.
+func (g *groupRoute) choose(watch *stale.Watch) *subscription {
 	// allSuspect is true if the samples have no healthy member, and if no member can have become
 	// healthy since.
-	allSuspect := g.sampledAt != 0 && len(g.healthy) == 0 && g.sampledAt == g.changes(b)
+	allSuspect := g.sampledAt != 0 && len(g.healthy) == 0 && g.sampledAt == g.changes(watch)
 	if allSuspect && len(g.suspect) == 0 { // no member may receive the subject
 		return nil
 	}
 	for range quickChoices {
-		if s := g.memberAt(g.nextRandom()); s != nil && (allSuspect || !s.owner.suspect.Load()) && g.permits(s) {
+		if s := g.memberAt(g.nextRandom()); s != nil && (allSuspect || !s.owner.watch.IsSuspect()) && g.permits(s) {
 			return s
 		}
 	}
-	if g.sampledAt != g.changes(b) { // the samples are out of date
-		g.findMembers(b)
+	if g.sampledAt != g.changes(watch) { // the samples are out of date
+		g.findMembers(watch)
 	}
 	if len(g.healthy) > 0 {
 		s := g.healthy[rand.IntN(len(g.healthy))]
-		if !s.owner.suspect.Load() && s.max.Load() != ended {
+		if !s.owner.watch.IsSuspect() && !s.HasEnded() {
 			return s
 		}
-		g.findMembers(b) // the chosen member has left, or is suspect now
+		g.findMembers(watch) // the chosen member has left, or is suspect now
 	}
 	for _, members := range [...][]*subscription{g.healthy, g.suspect} {
 		if len(members) > 0 {
@@ -89,23 +90,23 @@ func (g *groupRoute) nextRandom() uint32 {
 
 // changes returns a number that grows when a member is added, or when a client of the broker is no
 // longer suspect. If it has grown, the samples may lack a healthy member.
-func (g *groupRoute) changes(b *Broker) uint64 {
-	n := b.recovered.Load()
+func (g *groupRoute) changes(watch *stale.Watch) uint64 {
+	n := watch.Recoveries()
 	for _, part := range g.parts {
-		n += part.joins.Load()
+		n += part.Joins()
 	}
 	return n
 }
 
 // findMembers reads all slots of the group, and collects the samples healthy and suspect.
-func (g *groupRoute) findMembers(b *Broker) {
-	g.sampledAt = g.changes(b) // first, so that no change is missed
+func (g *groupRoute) findMembers(watch *stale.Watch) {
+	g.sampledAt = g.changes(watch) // first, so that no change is missed
 	g.healthy, g.suspect = g.healthy[:0], g.suspect[:0]
 	healthy, suspect := 0, 0
 	g.each(func(s *subscription) {
 		switch {
 		case !g.permits(s):
-		case s.owner.suspect.Load():
+		case s.owner.watch.IsSuspect():
 			suspect++
 			g.suspect = addSample(g.suspect, s, suspect)
 		default:
@@ -131,18 +132,18 @@ func addSample(sample []*subscription, s *subscription, n int) []*subscription {
 // empty. random * slots / 2^32 is the index of the slot, so all slots have the same probability.
 func (g *groupRoute) memberAt(random uint32) *subscription {
 	if len(g.parts) == 1 { // nearly always: all members have subscribed to the same subject
-		slots := *g.parts[0].slots.Load()
-		return member(&slots[uint64(random)*uint64(len(slots))>>32])
+		slots := g.parts[0].Slots()
+		return slots.At(int(uint64(random) * uint64(len(slots)) >> 32))
 	}
 	n := 0
 	for _, part := range g.parts {
-		n += len(*part.slots.Load())
+		n += len(part.Slots())
 	}
 	i := int(uint64(random) * uint64(n) >> 32)
 	for _, part := range g.parts {
-		slots := *part.slots.Load()
+		slots := part.Slots()
 		if i < len(slots) {
-			return member(&slots[i])
+			return slots.At(i)
 		}
 		i -= len(slots)
 	}
@@ -153,7 +154,7 @@ func (g *groupRoute) memberAt(random uint32) *subscription {
 // are not suspect. If the chosen member has just unsubscribed, another member gets the message. It
 // returns false if no member got it.
 func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *client) bool {
-	chosen := g.choose(p.client.broker)
+	chosen := g.choose(&p.client.watch)
 	if chosen == nil {
 		return false
 	}
@@ -163,14 +164,14 @@ func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *client) b
 	// Try all other members: first those that are not suspect, and then any.
 	for _, allowSuspect := range [...]bool{false, true} {
 		for _, part := range g.parts {
-			slots := *part.slots.Load()
+			slots := part.Slots()
 			start := rand.IntN(len(slots))
 			for i := range slots {
-				s := member(&slots[(start+i)%len(slots)])
+				s := slots.At((start + i) % len(slots))
 				if s == nil || s == chosen {
 					continue
 				}
-				suitable := (allowSuspect || !s.owner.suspect.Load()) && g.permits(s)
+				suitable := (allowSuspect || !s.owner.watch.IsSuspect()) && g.permits(s)
 				if suitable && p.deliverToMember(s, op, sender) {
 					return true
 				}
@@ -181,7 +182,7 @@ func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *client) b
 }
 
 // deliverToMember stages a message for a member of a queue group. If the member then sends nothing,
-// it soon gets a PING, see liveness.pingSoon. It returns false if the member has unsubscribed.
+// it soon gets a PING, see stale.Watch.PingSoon. It returns false if the member has unsubscribed.
 func (p *publisher) deliverToMember(s *subscription, op *wire.Op, sender *client) bool {
 	stage := p.memberStage(s.owner)
 	stage.pingSoon = true

@@ -207,7 +207,7 @@ func (c *client) login() *closing.Violation {
 		}
 		c.setIdentity(id)
 		if b.settings.Load() == s {
-			b.liveness.setExpiry(c, id)
+			c.setExpiry(id)
 			return nil
 		}
 		// A concurrent Reload may have checked the client's old identity: repeat the login with the

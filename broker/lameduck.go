@@ -86,7 +86,7 @@ func (b *Broker) waitLameDuck(ctx context.Context, d time.Duration) bool {
 	case <-timer.C:
 		return true
 	case <-b.allClosed:
-	case <-b.liveness.done: // Shutdown
+	case <-b.lifetime.Done(): // Shutdown
 	case <-ctx.Done():
 	}
 	return false

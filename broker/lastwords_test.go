@@ -57,21 +57,6 @@ func TestLargePayloadClosesAtOnce(t *testing.T) {
 	}
 }
 
-// await waits until holds returns true.
-func await(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	deadline := time.After(testPatience)
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for !holds() {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("not seen: %s", what)
-		}
-	}
-}
-
 // readUntil reads until text has arrived.
 func readUntil(conn net.Conn, text string) error {
 	_ = conn.SetReadDeadline(time.Now().Add(testPatience))

@@ -120,7 +120,7 @@ func (lc *leafConn) serve(ctx context.Context) error {
 	defer context.AfterFunc(ctx, lc.conn.interrupt)()
 	lc.routes.addLeafConn(lc)
 	lc.announceLinks()
-	lc.rtt.pingSent()
+	lc.watch.RTT.PingSent()
 	lc.sendNow(append(mem.Get(mem.MinBuffer), wire.PingLine...)) // its PONG makes the connection ready
 
 	var watcher sync.WaitGroup
@@ -195,7 +195,7 @@ func (lc *leafConn) handleOp(op *wire.Op) error {
 	case wire.Ping:
 		lc.out.sendFirst(append(mem.Get(mem.MinBuffer), wire.PongLine...))
 	case wire.Pong:
-		lc.rtt.pongReceived()
+		lc.watch.RTT.PongReceived()
 		if !lc.ready {
 			lc.becomeReady()
 		}

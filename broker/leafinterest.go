@@ -245,39 +245,8 @@ func (t *routingTable) eachOfPeers(published []byte, f func(*subscription)) {
 	for _, lc := range t.leafConns {
 		if lc.exports.Allows(published) {
 			var m match
-			lc.router.match(published, &m)
+			lc.router.match(published, &m.matchOf)
 			m.each(f)
-		}
-	}
-}
-
-// each calls f for every subscription in the router.
-func (r *router) each(f func(*subscription)) {
-	eachPlain := func(first *subscription) {
-		for s := first; s != nil; s = s.next {
-			if s.queue() == "" {
-				f(s)
-			}
-		}
-	}
-	for first := range r.literal.values() {
-		eachPlain(first)
-	}
-	branch{node: &r.root}.eachList(eachPlain)
-	for g := range r.groups.values() {
-		g.each(f)
-	}
-}
-
-// eachList calls f with the first subscription to each subject in the branch, and sometimes with nil.
-func (b branch) eachList(f func(first *subscription)) {
-	f(b.only)
-	if n := b.node; n != nil {
-		f(n.exact)
-		f(n.fullWildcard)
-		n.star.eachList(f)
-		for child := range n.children.values() {
-			child.eachList(f)
 		}
 	}
 }

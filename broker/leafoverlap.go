@@ -47,7 +47,7 @@ func (lc *leafConn) storedSubjects() (list []storedSubject) {
 	lc.routes.mu.RLock()
 	defer lc.routes.mu.RUnlock()
 	lc.routes.router.each(func(s *subscription) {
-		if stream := s.stream(); stream != "" && (lc.imports.AllowsSome(s.subject()) || lc.exports.AllowsSome(s.subject())) {
+		if stream := streamOf(s); stream != "" && (lc.imports.AllowsSome(s.subject()) || lc.exports.AllowsSome(s.subject())) {
 			list = append(list, storedSubject{stream, s.subject()})
 		}
 	})

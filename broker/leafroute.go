@@ -25,7 +25,7 @@ const pingEveryBytes = 64 << 10
 func (t *routingTable) matchLeafConnsLocked(published []byte, m *match) {
 	peers := m.peers
 	for _, lc := range t.leafConns {
-		lc.router.match(published, m)
+		lc.router.match(published, &m.matchOf)
 		if len(m.plain)+len(m.groups) > 0 && lc.exports.Allows(published) {
 			r := leafRoute{conn: lc, plain: len(m.plain) > 0}
 			for _, g := range m.groups {
@@ -59,7 +59,7 @@ func (p *publisher) deliverAcrossLeaf(groups []groupRoute, peers []leafRoute, to
 			continue
 		}
 		if slices.ContainsFunc(peers, func(r leafRoute) bool { return slices.Contains(r.queues, g.name) }) {
-			if s := g.choose(p.client.broker); s == nil || s.owner.suspect.Load() {
+			if s := g.choose(&p.client.watch); s == nil || s.owner.watch.IsSuspect() {
 				continue
 			}
 		}

@@ -26,9 +26,8 @@ func (lc *leafConn) kernelQueues() (unread, unacknowledged int64) {
 		if raw, err := lc.raw.tcp.SyscallConn(); err == nil {
 			_ = raw.Control(query)
 		}
-	} else if s.acquire() {
-		query(uintptr(s.fd))
-		s.release()
+	} else {
+		s.Control(func(fd int) { query(uintptr(fd)) })
 	}
 	return int64(in), int64(out)
 }
@@ -52,15 +51,15 @@ func (lc *leafConn) polledTransport() leafTransport {
 	if !ok {
 		return nil
 	}
-	lc.socket = &socket{fd: fd, poller: p, task: &lc.task, client: lc.client}
+	lc.socket = &socket{client: lc.client}
 	t := &polledLeaf{lc.socket, lc, make(chan error, 1)}
-	lc.task = task{handler: t, queued: true} // queued prevents worker turns until poller.start
+	t.Init(p, fd, &lc.task, t)
 	return t
 }
 
 func (t *polledLeaf) readLoop() error {
 	_ = t.lc.raw.Close() // the duplicate stays open
-	t.lc.wakeUp()        // the read buffer may have input
+	t.lc.WakeUp()        // the read buffer may have input
 	t.lc.startPolling()
 	return <-t.ended
 }
@@ -96,7 +95,7 @@ func (t *polledLeaf) turn(events uint32) (left uint32) {
 		return 0
 	}
 	if !wasLarge && !lc.publish.large && lc.stats.inMsgs.Load() != messages { // PONGs also arrive during large writes
-		t.poller.countSmallBatch()
+		t.Poller().countSmallBatch()
 	}
 	lc.in.Shrink()
 	if n == 0 {

@@ -9,6 +9,17 @@ import (
 	"vigil/broker/internal/mem"
 )
 
+// outputConn is the connection to which a Queue writes.
+type outputConn interface {
+	// tryWrite writes as much of p as possible without waiting. If n < len(p) and err is
+	// nil, the connection cannot take the rest yet.
+	tryWrite(p []byte) (n int, err error)
+	// callWritable schedules a call of Queue.OnWritable. If yield is true, the outbox only gives
+	// other clients a turn, and the call comes as soon as possible. Otherwise it comes when
+	// the connection can take output.
+	callWritable(yield bool)
+}
+
 // outbox is a client's write queue.
 //
 // A goroutine with output for the client calls send. If the queue is empty, send writes
@@ -20,7 +31,7 @@ import (
 // The mutex is never held during a system call.
 type outbox struct {
 	// Fixed after construction.
-	conn      transport
+	conn      outputConn
 	limit     int                         // maximum number of queued bytes; above it, the client is closed
 	highWater int                         // with more queued bytes, publishers are delayed
 	deadline  time.Duration               // the client is closed if nothing could be written for this long
@@ -86,6 +97,22 @@ type outbox struct {
 	// settled is closed when all earlier tickets are used. It is nil if settle does not
 	// wait.
 	settled chan struct{}
+}
+
+// Options are the settings of a Queue.
+type Options struct {
+	MaxPending    int           // the client is closed if more bytes are queued
+	WriteDeadline time.Duration // the client is closed if nothing could be written for this long
+	Account       *mem.Account  // counts the queued output; may be nil
+	// OnClose is called when the queue will write nothing more. The reason is closing.Finished if all output was
+	// sent. OnClose must not wait, because the caller may be a publisher.
+	OnClose func(reason closing.Reason)
+}
+
+// Init prepares an unused queue.
+func (o *outbox) Init(conn outputConn, options Options) {
+	o.conn, o.account, o.onClose = conn, options.Account, options.OnClose
+	o.limit, o.highWater, o.deadline = options.MaxPending, min(congestedBytes, options.MaxPending/2), options.WriteDeadline
 }
 
 // writesPerTurn is how many queued buffers are written before other clients get a turn.
@@ -359,4 +386,11 @@ func (o *outbox) discardLocked() {
 func (o *outbox) fail(reason closing.Reason) {
 	o.discard()
 	o.onClose(reason)
+}
+
+// pendingBytes returns the number of queued bytes.
+func (o *outbox) pendingBytes() int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.pending
 }

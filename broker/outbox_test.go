@@ -13,6 +13,7 @@ import (
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
 	"vigil/internal/testenv"
+	"vigil/internal/wire"
 )
 
 // Several goroutines send at the same time, and the stream accepts random parts. The output of each
@@ -385,3 +386,18 @@ func TestMaxPause(t *testing.T) {
 		}
 	}
 }
+
+// BenchmarkOutboxSend measures the cost of sending a batch without the system call.
+func BenchmarkOutboxSend(b *testing.B) {
+	o := &outbox{conn: discardConn{}, limit: 1 << 20, highWater: 1 << 19, deadline: time.Minute}
+	b.ReportAllocs()
+	for b.Loop() {
+		o.send(append(mem.Get(mem.MinBuffer), wire.PingLine...))
+	}
+}
+
+// discardConn takes all output.
+type discardConn struct{}
+
+func (discardConn) tryWrite(p []byte) (int, error) { return len(p), nil }
+func (discardConn) callWritable(bool)              {}

@@ -110,8 +110,11 @@ func (o *outbox) startDeadlineLocked() {
 	}
 }
 
+// maxTimerDelay is the longest normal delay of deadlineTimer.
+const maxTimerDelay = 100 * time.Millisecond
+
 // checkDeadline is called by deadlineTimer. It closes the client if the connection has taken
-// no output for the duration o.deadline. If the timer fires more than maxStall late, the
+// no output for the duration o.deadline. If the timer fires more than maxTimerDelay late, the
 // broker's process did not run, so the connection had no chance to take output. checkDeadline
 // then extends the deadline, but only once until the connection takes output.
 func (o *outbox) checkDeadline() {
@@ -129,7 +132,7 @@ func (o *outbox) checkDeadline() {
 	switch {
 	case o.pending == 0: // a goroutine is about to write more
 		left = o.deadline
-	case left < -maxStall && !o.extended.Equal(o.lastProgress): // the process did not run
+	case left < -maxTimerDelay && !o.extended.Equal(o.lastProgress): // the process did not run
 		o.lastProgress, o.extended, left = now, now, o.deadline
 	}
 	if left > 0 {
@@ -203,4 +206,17 @@ func (o *outbox) recordProgressLocked(now time.Time) {
 		o.drainedAt = now
 	}
 	o.lastProgress = now
+}
+
+// drainTime is how long a slow connection may need to send the output in the kernel's buffer. A PING
+// is sent only after that output, so its PONG may be late by up to drainTime.
+const drainTime = 5 * time.Second
+
+// ackedLately reports whether the client's TCP has acknowledged output within the last drainTime. The
+// broker does not see TCP's ACKs, but a full socket takes more output only after one (drainedAt).
+// An attended client is then not closed for a late PONG, because its host is alive.
+func (o *outbox) ackedLately(now time.Time) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return now.Sub(o.drainedAt) < drainTime
 }

@@ -1,7 +1,7 @@
 package broker
 
 import (
-	"log/slog"
+	"math"
 	"time"
 
 	"vigil/broker/internal/mem"
@@ -11,13 +11,20 @@ import (
 // long, but a participant serves all accounts.
 type overload struct {
 	// Fixed after construction.
-	limit   int // queued bytes
-	log     *slog.Logger
-	account string
+	limit int // queued bytes
+	warn  func(dropped int64)
 
 	// Guarded by outbox.mu.
 	dropped int64 // bytes
 	warned  time.Time
+}
+
+// DropAbove makes the queue drop the messages of other clients while more than limit bytes are queued. MaxPending and
+// WriteDeadline then do not apply. warn is called now and then with the number of all dropped bytes. DropAbove must be
+// called before the queue is used.
+func (o *outbox) DropAbove(limit int, warn func(dropped int64)) {
+	o.limit, o.deadline = math.MaxInt, math.MaxInt64
+	o.overload = &overload{limit: limit, warn: warn}
 }
 
 // overloadWarningInterval is the shortest time between two warnings about one queue.
@@ -38,7 +45,7 @@ func (o *outbox) sendPublishedLocked(b []byte) (congested bool) {
 	o.mu.Unlock()
 	mem.Put(b)
 	if warn {
-		v.log.Warn("the streams cannot keep up: messages for them are dropped, and get no ack", "account", v.account, "dropped_bytes", dropped)
+		v.warn(dropped)
 	}
 	return true
 }

@@ -3,11 +3,10 @@ package broker
 import (
 	"context"
 	"fmt"
-	"time"
+	"strings"
 
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/service"
-	"vigil/heartbeat"
 	"vigil/internal/wire"
 )
 
@@ -61,7 +60,7 @@ func (b *Broker) stopParticipants(ctx context.Context) {
 // accept gets the subject as it is in the subscription's account.
 //
 // Set needsAck if the subscriber will get a message that must be delivered again if the subscriber
-// fails. The subscriber is then attended, see attendedHeartbeat.
+// fails. The subscriber is then attended, and is stale after 2 s.
 func (b *Broker) subscriber(routes *routingTable, subject []byte, needsAck bool, accept func(*subscription, []byte) bool) (id uint64) {
 	// via is the link to the account in, and path has the accounts before it. Both are nil at first.
 	var find func(in *routingTable, subject []byte, via *accountLink, path []*routingTable)
@@ -80,8 +79,8 @@ func (b *Broker) subscriber(routes *routingTable, subject []byte, needsAck bool,
 			default:
 				id = c.id
 			}
-			if needsAck && !s.owner.participant && !s.owner.isLeafConn && !s.owner.attended.Load() {
-				b.liveness.markAttended(s.owner, time.Now())
+			if needsAck && !s.owner.participant && !s.owner.isLeafConn {
+				s.owner.watch.Attend()
 			}
 		}
 		m.each(count)
@@ -129,42 +128,6 @@ func (p *publisher) answerFromParticipant(op *wire.Op) bool {
 	return false
 }
 
-// attendedHeartbeat is the failure detector for attended clients. A client is attended once a
-// participant sends it a message that needs an ack, as a JetStream consumer does. If such a client
-// fails, the participant must learn that soon, to deliver the message again. The client stays
-// attended until it disconnects, because the broker does not know when the message is handled.
-var attendedHeartbeat = heartbeat.Within(2 * time.Second)
-
-// markAttended marks a client as attended, and starts a new attendedHeartbeat for it. If the broker's
-// own heartbeat is at least as quick, the client keeps that one.
-func (l *liveness) markAttended(c *client, now time.Time) {
-	l.update(c, func(w *watch) {
-		c.attended.Store(true)
-		if l.usesAttendedHeartbeat(c) {
-			w.detector = heartbeat.NewSchedule(attendedHeartbeat, now)
-		}
-	})
-}
-
-// usesAttendedHeartbeat reports whether a client is attended, and attendedHeartbeat is quicker than
-// the broker's own heartbeat. The caller must hold l.mu.
-func (l *liveness) usesAttendedHeartbeat(c *client) bool {
-	return c.attended.Load() && l.cfg.Bound() > attendedHeartbeat.Bound()
-}
-
-// drainTime is how long a slow connection may need to send the output in the kernel's buffer. A PING
-// is sent only after that output, so its PONG may be late by up to drainTime.
-const drainTime = 5 * time.Second
-
-// ackedLately reports whether the client's TCP has acknowledged output within the last drainTime. The
-// broker does not see TCP's ACKs, but a full socket takes more output only after one (drainedAt).
-// An attended client is then not closed for a late PONG, because its host is alive.
-func (o *outbox) ackedLately(now time.Time) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return now.Sub(o.drainedAt) < drainTime
-}
-
 // reportStale informs the participants if the connection of a client was closed because it was
 // stale.
 func (b *Broker) reportStale(c *client) {
@@ -176,4 +139,14 @@ func (b *Broker) reportStale(c *client) {
 			w.ClientDied(c.id)
 		}
 	}
+}
+
+// streamOf returns the name of the stream that stores a subscription's messages, or "". A participant appends it
+// to the sid, see service.Account.Send.
+func streamOf(s *subscription) string {
+	if !s.owner.participant {
+		return ""
+	}
+	_, name, _ := strings.Cut(s.sid(), ":")
+	return name
 }

@@ -53,8 +53,9 @@ func (b *Broker) connectParticipant(account string, ready func()) service.Accoun
 	c.session = session{options: wire.ConnectLine{Headers: true, NoResponders: true}, headers: true, connected: true, quiet: true}
 	c.headers.Store(true)
 	c.memory.Join(nil) // the memory budget is only for clients
-	c.out.limit, c.out.deadline = math.MaxInt, math.MaxInt64
-	c.out.overload = &overload{limit: participantPending, log: b.log, account: account}
+	c.out.DropAbove(participantPending, func(dropped int64) {
+		b.log.Warn("the streams cannot keep up: messages for them are dropped, and get no ack", "account", account, "dropped_bytes", dropped)
+	})
 	return p
 }
 

@@ -48,7 +48,7 @@ func (c *client) authenticate(l *logins, creds *Credentials) (*User, error) {
 	case c.isPolled():
 		return c.authenticatePolled(l, creds, how)
 	}
-	c.firstOpDone.Store(true) // from now on, the slot's deadline enforces AuthTimeout, and liveness does not
+	c.watch.LiftFirstOpTimeout() // from now on, the slot's deadline enforces AuthTimeout, and liveness does not
 	c.publish.sendStaged()
 	c.in.Shrink() // thousands of clients may wait here, each with a read buffer
 	return c.broker.checkInTurn(l, creds, how, time.Now().Add(c.broker.cfg().AuthTimeout))
@@ -96,13 +96,13 @@ func (c *client) authenticatePolled(l *logins, creds *Credentials, how effort) (
 	c.pending, c.mustLogIn = p, true
 	startCheck := func(slot *throttle.Slot) {
 		if how != slowOther {
-			c.firstOpDone.Store(true) // AuthTimeout does not apply while a hash is compared
+			c.watch.LiftFirstOpTimeout() // AuthTimeout does not apply while a hash is compared
 		}
 		// Owned by the client. Ends after the check, and Shutdown waits for it.
 		b.wg.Go(func() {
 			p.user, p.err = b.check(l, creds, slot)
 			p.done.Store(true)
-			c.wakeUp()
+			c.WakeUp()
 		})
 	}
 	if how == knownWrong {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/throttle"
+	"vigil/internal/testenv"
 	"vigil/internal/testenv/pki"
 )
 
@@ -52,20 +53,20 @@ func TestValidLoginsDuringWrongOnes(t *testing.T) {
 	leaveOneSlot(b.loginSlots)
 	expect(t, dialAndSend(t, b, connectAs("ann", "right")+"PING\r\n"), "PONG\r\n")
 	first := dialAndSend(t, b, connectAs("attacked", "wrong"))
-	await(t, "the first wrong password is being checked", func() bool { return attacked.checked.Load() == 1 })
+	testenv.Eventually(t, "the first wrong password is being checked", func() bool { return attacked.checked.Load() == 1 })
 	expect(t, dialAndSend(t, b, connectAs("plain", "secret")+"PING\r\n"), "PONG\r\n")
 	expect(t, dialAndSend(t, b, connectAs("ann", "right")+"PING\r\n"), "PONG\r\n")
 
 	attacked.opened <- struct{}{} // a wrong password: further logins of this user are not preferred
 	expect(t, first, "-ERR 'Authorization Violation'\r\n")
 	dialAndSend(t, b, connectAs("attacked", "wrong 2"))
-	await(t, "the second is being checked", func() bool { return attacked.checked.Load() == 2 })
+	testenv.Eventually(t, "the second is being checked", func() bool { return attacked.checked.Load() == 2 })
 	for n := range 5 {
 		dialAndSend(t, b, connectAs("attacked", fmt.Sprint("wrong ", 3+n)))
 	}
-	await(t, "the others wait", func() bool { return b.loginSlots.Waiting() == 5 })
+	testenv.Eventually(t, "the others wait", func() bool { return b.loginSlots.Waiting() == 5 })
 	bob := dialAndSend(t, b, connectAs("bob", "right")+"PING\r\n")
-	await(t, "bob waits", func() bool { return b.loginSlots.Waiting() == 6 })
+	testenv.Eventually(t, "bob waits", func() bool { return b.loginSlots.Waiting() == 6 })
 	attacked.opened <- struct{}{}
 	expect(t, bob, "PONG\r\n")
 
@@ -103,24 +104,24 @@ func TestPendingLogins(t *testing.T) {
 	b := startTest(t, Config{Users: []User{{Name: "a", Proof: proof}}, AuthTimeout: testPatience})
 	leaveOneSlot(b.loginSlots)
 	first := dialAndSend(t, b, connectAs("a", "right")+"PING\r\n")
-	await(t, "the first is being checked", func() bool { return proof.checked.Load() == 1 })
+	testenv.Eventually(t, "the first is being checked", func() bool { return proof.checked.Load() == 1 })
 	before := runtime.NumGoroutine()
 	var leave []net.Conn
 	for range crowd {
 		leave = append(leave, dialAndSend(t, b, connectAs("a", "wrong")))
 	}
-	await(t, "all wait", func() bool { return b.loginSlots.Waiting() == crowd })
+	testenv.Eventually(t, "all wait", func() bool { return b.loginSlots.Waiting() == crowd })
 	if more := runtime.NumGoroutine() - before; more > crowd/2 {
 		t.Errorf("%d more goroutines for %d waiting clients", more, crowd)
 	}
 	last := dialAndSend(t, b, connectAs("a", "right"))
 	send(t, last, "SUB x 1\r\nPUB x 2\r\nhi\r\n")
-	await(t, "the last waits", func() bool { return b.loginSlots.Waiting() == crowd+1 })
+	testenv.Eventually(t, "the last waits", func() bool { return b.loginSlots.Waiting() == crowd+1 })
 	for _, conn := range leave {
 		_ = conn.(*net.TCPConn).SetLinger(0) // a reset
 		conn.Close()
 	}
-	await(t, "the logins of disconnected clients are removed", func() bool { return b.loginSlots.Waiting() == 1 })
+	testenv.Eventually(t, "the logins of disconnected clients are removed", func() bool { return b.loginSlots.Waiting() == 1 })
 	close(proof.opened)
 	expect(t, first, "PONG\r\n")
 	expect(t, last, "MSG x 1 2\r\nhi\r\n")
@@ -141,10 +142,10 @@ func TestPendingTooLong(t *testing.T) {
 		conn := dialAndSend(t, b, connectAs("a", "right")+"PING\r\n")
 		first = make(chan error, 1)
 		go func() { first <- readUntil(conn, "PONG\r\n") }() // ends with the connection
-		await(t, "the first is being checked, or was too late", func() bool { return proof.checked.Load() == 1 || len(first) == 1 })
+		testenv.Eventually(t, "the first is being checked, or was too late", func() bool { return proof.checked.Load() == 1 || len(first) == 1 })
 	}
 	expect(t, dialAndSend(t, b, connectAs("a", "right")), "-ERR 'Authentication Timeout'\r\n")
-	await(t, "it no longer waits", func() bool { return b.loginSlots.Waiting() == 0 })
+	testenv.Eventually(t, "it no longer waits", func() bool { return b.loginSlots.Waiting() == 0 })
 	close(proof.opened)
 	if err := <-first; err != nil {
 		t.Error("the check began in time, but the login was refused:", err)

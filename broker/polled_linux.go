@@ -74,11 +74,11 @@ func (c *client) tryPoll(conn net.Conn) bool {
 
 // useSocket makes fd the client's connection. unix is set for a Unix socket.
 func (c *client) useSocket(p *poller, fd int, unix bool) {
-	s := &socket{fd: fd, unix: unix, poller: p, task: &c.task, client: c}
+	s := &socket{unix: unix, client: c}
+	s.Init(p, fd, &c.task, s)
 	if c.mayUseTLS(c.broker.settings.Load()) {
 		s.tls = newPolledTLS(s)
 	}
-	c.task = task{handler: s, queued: true} // queued prevents worker turns until poller.start
 	c.socket, c.conn = s, s
 }
 
@@ -105,11 +105,11 @@ func (c *client) startPolledTLS() bool {
 // of its own reads.
 func (c *client) isPolled() bool { return c.socket != nil }
 
-// wakeUp gives a polled client a worker turn, to check deadlines or the result of its
+// WakeUp gives a polled client a worker turn, to check deadlines or the result of its
 // login.
-func (c *client) wakeUp() {
+func (c *client) WakeUp() {
 	if s := c.socket; s != nil {
-		s.poller.post(s.task, syscall.EPOLLIN)
+		s.Post(syscall.EPOLLIN)
 	}
 }
 
@@ -119,26 +119,20 @@ func (c *client) startPolling() {
 	if s == nil {
 		return
 	}
-	s.readEnded = c.rejected // the broker handles no input of a rejected client
-	if s.acquire() {
-		err := s.poller.add(s.task, s.fd)
-		if err == nil && c.out.isParked() { // INFO is not completely written
-			err = s.poller.watchWritable(s.fd)
-		}
-		if err != nil {
-			c.broker.log.Warn("cannot poll the client's socket", "client", c.id, "error", err)
-			c.close(closing.ReadError)
-		}
-		s.release()
+	s.readEnded = c.rejected       // the broker handles no input of a rejected client
+	err := s.Watch(c.out.isParked) // the outbox is parked if INFO is not completely written
+	if err != nil {
+		c.broker.log.Warn("cannot poll the client's socket", "client", c.id, "error", err)
+		c.close(closing.ReadError)
 	}
-	s.poller.start(s.task)
+	s.Start()
 }
 
 // runBlocking calls f, which may wait. It is called by the client's read loop. If the read loop runs
 // on a worker of the poller, another worker takes the worker's place until f returns.
 func (c *client) runBlocking(f func()) {
 	if s := c.socket; s != nil && !s.readEnded {
-		s.poller.runBlocking(f)
+		s.Poller().runBlocking(f)
 		return
 	}
 	f()
@@ -148,14 +142,14 @@ func (c *client) runBlocking(f func()) {
 // poller.keepPolling.
 func (c *client) keepPolling() {
 	if s := c.socket; s != nil && !s.readEnded {
-		s.poller.keepPolling()
+		s.Poller().keepPolling()
 	}
 }
 
 // beginLargeBatch must be called in a client's worker turn before much input is delivered, see poller.beginLargeBatch.
 func (c *client) beginLargeBatch() {
 	if s := c.socket; s != nil && !s.readEnded {
-		s.poller.beginLargeBatch()
+		s.Poller().beginLargeBatch()
 	}
 }
 

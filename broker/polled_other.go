@@ -20,7 +20,7 @@ func (c *client) tryPoll(net.Conn) bool { return false }
 func (c *client) socketTLS() securable  { return nil }
 func (c *client) startPolledTLS() bool  { return false }
 func (c *client) isPolled() bool        { return false }
-func (c *client) wakeUp()               {}
+func (c *client) WakeUp()               {}
 func (c *client) startPolling()         {}
 func (c *client) runBlocking(f func())  { f() }
 func (c *client) keepPolling()          {}

@@ -88,7 +88,7 @@ func (t *polledTLS) start() {
 func (t *polledTLS) wakeAt(at time.Time) {
 	if !at.Equal(t.wakeTime) {
 		t.wakeTime = at
-		t.socket.client.broker.liveness.wakeAt(t.socket.client, at)
+		t.socket.client.watch.WakeAt(at)
 	}
 }
 
@@ -173,7 +173,7 @@ func (t *polledTLS) runHandshake() {
 	ok := c.tlsNegotiated(c.handshake(t, t.negotiation))
 	t.socket.readEnded = !ok
 	t.negotiating.Store(false)
-	t.socket.poller.post(t.socket.task, syscall.EPOLLIN) // read what arrived meanwhile
+	t.socket.Post(syscall.EPOLLIN) // read what arrived meanwhile
 	if !ok {
 		c.cleanUp(nil)
 	}
@@ -206,15 +206,14 @@ const maxHello = 4 << 10
 // peek returns the first unread byte, or noByte if no data has arrived. whole is set if the
 // first TLS record has arrived, or maxHello bytes of it. Everything stays unread.
 func (s *socket) peek() (first int, whole bool, err error) {
-	if !s.acquire() {
-		return noByte, false, net.ErrClosed
-	}
-	defer s.release()
 	buf := mem.Get(maxHello)
 	defer mem.Put(buf)
 	b := buf[:maxHello]
-	n, _, err := syscall.Recvfrom(s.fd, b, syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
+	var n int
+	isOpen := s.Control(func(fd int) { n, _, err = syscall.Recvfrom(fd, b, syscall.MSG_PEEK|syscall.MSG_DONTWAIT) })
 	switch {
+	case !isOpen:
+		return noByte, false, net.ErrClosed
 	case err == syscall.EAGAIN:
 		return noByte, false, nil
 	case err != nil:

@@ -414,3 +414,23 @@ func (q *taskQueue) pop() *task {
 	t.next = nil
 	return t
 }
+
+// Watched returns the number of sockets that the poller watches.
+func (p *poller) Watched() (n int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, t := range p.tasks {
+		if t != nil {
+			n++
+		}
+	}
+	return n
+}
+
+// IsIdle reports whether one worker waits in the kernel, and no other one runs.
+func (p *poller) IsIdle() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.polling && p.active == 0 && p.ready.first == nil && p.ready.count == 0 &&
+		p.woken == 0 && p.sleeping <= p.maxActive
+}

@@ -9,8 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/broker/internal/closing"
-	"vigil/broker/internal/mem"
+	"vigil/internal/testenv"
 )
 
 // pollerRig is a poller with test clients. These write to pipes, and each of their worker turns
@@ -46,8 +45,8 @@ func (r *pollerRig) spawn(work func()) {
 func (r *pollerRig) end() {
 	r.t.Helper()
 	close(r.release)
-	await(r.t, "a poller at rest", func() bool {
-		return atRest(r.poller) && r.alive.Load() == int64(1+r.sleepers())
+	testenv.Eventually(r.t, "a poller at rest", func() bool {
+		return r.IsIdle() && r.alive.Load() == int64(1+r.sleepers())
 	})
 	r.stop()
 	r.workers.Wait()
@@ -60,19 +59,12 @@ func (r *pollerRig) sleepers() int {
 	return r.sleeping
 }
 
-// atRest reports whether the poller is idle: one worker waits in the kernel, and no other one runs.
-func atRest(p *poller) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.polling && p.active == 0 && p.ready.first == nil && p.ready.count == 0 &&
-		p.woken == 0 && p.sleeping <= p.maxActive
-}
-
 // turnClient is a client that calls do in each turn.
 type turnClient struct {
-	*client
-	rig *pollerRig
-	do  func()
+	task task
+	fd   int
+	rig  *pollerRig
+	do   func()
 	// greedy clients need another turn at once.
 	greedy bool
 }
@@ -87,50 +79,36 @@ func (r *pollerRig) client(do func()) *turnClient {
 		_ = syscall.Close(pipe[0])
 		_ = syscall.Close(pipe[1])
 	})
-	c := &turnClient{client: new(client), rig: r, do: do}
-	c.conn = c
-	c.socket = &socket{fd: pipe[1], poller: r.poller, task: &c.task, client: c.client}
-	c.task.handler = c.socket
-	c.out = outbox{conn: c, limit: 1 << 20, deadline: time.Hour, onClose: func(closing.Reason) {}}
-	c.arm()
-	r.t.Cleanup(c.out.discard)
+	c := &turnClient{fd: pipe[1], rig: r, do: do}
+	c.task.handler = c
 	return c
-}
-
-// arm queues output for the next turn.
-func (c *turnClient) arm() {
-	c.out.mu.Lock()
-	defer c.out.mu.Unlock()
-	b := append(mem.Get(1), 'x')
-	c.out.queue, c.out.pending = [][]byte{b}, len(b)
-	c.out.writing, c.out.parked = true, true
 }
 
 // ready adds the client's pipe to the poller. It is writable, so the client gets a turn.
 func (c *turnClient) ready() {
 	c.rig.t.Helper()
-	if err := c.rig.add(&c.task, c.socket.fd); err != nil {
+	if err := c.rig.add(&c.task, c.fd); err != nil {
 		c.rig.t.Fatal(err)
 	}
-	if err := c.rig.watchWritable(c.socket.fd); err != nil {
+	if err := c.rig.watchWritable(c.fd); err != nil {
 		c.rig.t.Fatal(err)
 	}
 }
 
-// turnClient implements transport.
-
-func (c *turnClient) tryWrite(p []byte) (int, error) {
+func (c *turnClient) turn(uint32) (left uint32) {
 	c.do()
 	if c.greedy {
-		return 0, nil
+		return syscall.EPOLLOUT
 	}
-	return len(p), nil
+	return 0
 }
-func (c *turnClient) callWritable(bool) { c.rig.post(&c.task, syscall.EPOLLOUT) }
-func (c *turnClient) interrupt()        {}
-func (c *turnClient) drain(time.Time)   {}
-func (c *turnClient) closeWrite() error { return nil }
-func (c *turnClient) close() error      { return nil }
+
+// isQueued reports whether the client waits for a turn, or is in one.
+func (c *turnClient) isQueued() bool {
+	c.rig.mu.Lock()
+	defer c.rig.mu.Unlock()
+	return c.task.queued
+}
 
 // If the turns on all workers wait, other clients still get turns. That is so for clients that are
 // already queued, and for those with a new event from the kernel.
@@ -149,7 +127,7 @@ func TestPollerGoesOnWhileTurnsWait(t *testing.T) {
 						})
 					}).ready()
 				}
-				await(t, "all turns wait", func() bool { return int(waiting.Load()) == 3*processors })
+				testenv.Eventually(t, "all turns wait", func() bool { return int(waiting.Load()) == 3*processors })
 				done := make(chan struct{})
 				c := r.client(func() { close(done) })
 				if from == "posted" {
@@ -157,7 +135,7 @@ func TestPollerGoesOnWhileTurnsWait(t *testing.T) {
 				} else {
 					c.ready()
 				}
-				awaitDone(t, done, "a turn while all others wait")
+				testenv.Await(t, "a turn while all others wait", done)
 			})
 		}
 	}
@@ -173,10 +151,10 @@ func TestPollerChecksEventsDuringALongRead(t *testing.T) {
 		close(busy)
 		<-r.release
 	}).ready()
-	awaitDone(t, busy, "the long turn")
+	testenv.Await(t, "the long turn", busy)
 	done := make(chan struct{})
 	r.client(func() { close(done) }).ready()
-	awaitDone(t, done, "a turn during a long one")
+	testenv.Await(t, "a turn during a long one", done)
 }
 
 // A large batch wakes another worker only if clients have recently sent single messages.
@@ -193,15 +171,15 @@ func TestPollerDuringLargeBatches(t *testing.T) {
 			close(busy)
 			<-next
 		}).ready()
-		awaitDone(t, busy, "the large batch")
+		testenv.Await(t, "the large batch", busy)
 		r.client(func() { close(done) }).ready()
 		if interactive {
-			awaitDone(t, done, "a turn during the large batch")
+			testenv.Await(t, "a turn during the large batch", done)
 		} else if r.alive.Load() != 1 {
 			t.Errorf("%d workers, want one", r.alive.Load())
 		}
 		close(next)
-		awaitDone(t, done, "a turn after the large batch")
+		testenv.Await(t, "a turn after the large batch", done)
 		r.end()
 	}
 }
@@ -230,7 +208,7 @@ func TestPollerRunsAsManyTurnsAsProcessors(t *testing.T) {
 		c.ready()
 	}
 	for i := range turns {
-		await(t, "all turns", func() bool { return turns[i].total.Load() == each })
+		testenv.Eventually(t, "all turns", func() bool { return turns[i].total.Load() == each })
 	}
 	if n := most.Load(); n > processors {
 		t.Errorf("%d turns ran at once, want %d", n, processors)
@@ -269,20 +247,15 @@ func TestPollerIsFair(t *testing.T) {
 		select {
 		case n := <-at:
 			return n
-		case <-time.After(testPatience):
+		case <-time.After(testenv.Patience):
 			t.Fatal("a client among greedy ones has no turn")
 			return 0
 		}
 	}
 	awaitTurn() // from now on no worker waits in the kernel
 	for range rounds {
-		await(t, "the end of the turn", func() bool {
-			quiet.out.mu.Lock()
-			defer quiet.out.mu.Unlock()
-			return !quiet.out.writing
-		})
-		quiet.arm()
-		if err := r.watchWritable(quiet.socket.fd); err != nil {
+		testenv.Eventually(t, "the end of the turn", func() bool { return !quiet.isQueued() })
+		if err := r.watchWritable(quiet.fd); err != nil {
 			t.Fatal(err)
 		}
 		ready := turns.Load()
@@ -295,14 +268,5 @@ func TestPollerIsFair(t *testing.T) {
 		if n := each[i].Load(); n < all/greedy/2 {
 			t.Errorf("a greedy client had %d of %d turns", n, all)
 		}
-	}
-}
-
-func awaitDone(t *testing.T, done <-chan struct{}, what string) {
-	t.Helper()
-	select {
-	case <-done:
-	case <-time.After(testPatience):
-		t.Fatalf("not seen: %s", what)
 	}
 }

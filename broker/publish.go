@@ -426,7 +426,7 @@ func (p *publisher) sendStaged() (congested []*client) {
 		}
 		if s.pingSoon {
 			s.pingSoon = false
-			p.client.broker.liveness.pingSoon(s.to)
+			s.to.watch.PingSoon()
 		}
 		if s.forBatch {
 			p.memberSize = s.size
@@ -435,4 +435,72 @@ func (p *publisher) sendStaged() (congested []*client) {
 	p.endMemberStages()
 	p.dirty, p.staged = p.dirty[:0], cap(p.ownStage.buf)
 	return congested
+}
+
+// stall calls wait, which must return at the deadline or earlier. It does nothing if the batch has
+// no time left. The publisher must hold no tickets, see sendTicket.
+func (p *publisher) stall(wait func(deadline time.Time)) {
+	if p.stallLeft <= 0 {
+		return
+	}
+	p.client.runBlocking(func() {
+		deadline := time.Now().Add(p.stallLeft)
+		wait(deadline)
+		p.stallLeft = time.Until(deadline)
+	})
+}
+
+// waitForCongested waits until the queues of these clients are short enough.
+func (p *publisher) waitForCongested(congested []*client) {
+	p.stall(func(deadline time.Time) {
+		p.client.stats.stalls.Add(1)
+		timer := time.NewTimer(time.Until(deadline))
+		defer timer.Stop()
+		for _, c := range congested {
+			select {
+			case <-c.out.drainedOrClosed():
+			case <-timer.C:
+				return
+			}
+		}
+	})
+}
+
+// The broker has one rule for publishers that are too fast: a read loop waits for memory that is
+// about to become free, for at most maxPublisherStall per batch. Memory is about to become free in
+// two cases:
+//
+//   - A subscriber is congested: much output is queued for it, and it is not stuck.
+//   - Evicted clients have not returned their memory yet, see Account.MustPause.
+//
+// maxPublisherStall is nats-server's value. With full reads, it slows a publisher down to about 11 MB/s.
+const maxPublisherStall = 10 * time.Millisecond
+
+// countDelivery counts one more message for the subscription. ok is false if the message must not be
+// delivered. last is true if the subscription has reached its max, and must be removed. If there is a
+// max, countDelivery holds the table's lock, so that an UNSUB cannot change the max between the count
+// and the check.
+func (t *target) countDelivery() (ok, last bool) {
+	s := t.sub
+	if s.IsUnlimited() { // an UNSUB that sets max waits until this message is counted
+		if t.countAtOnce {
+			s.Count(1)
+		} else {
+			t.uncounted++
+		}
+		return true, false
+	}
+	t.count()
+	routes := s.owner.identity.Load().routes
+	routes.mu.RLock()
+	defer routes.mu.RUnlock()
+	return s.CountOne()
+}
+
+// count adds this publisher's messages to the subscription's counter.
+func (t *target) count() {
+	if t.uncounted > 0 {
+		t.sub.Count(t.uncounted)
+		t.uncounted = 0
+	}
 }

@@ -39,7 +39,7 @@ func discardClient(t testing.TB, b *Broker, id uint64, input string) *client {
 	})
 	c := newClient(b, id, near, TypeStandard)
 	c.conn = &discardStream{}
-	c.out.conn = c.conn
+	c.prepare()
 	c.feed(t, input)
 	return c
 }

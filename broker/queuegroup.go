@@ -3,6 +3,7 @@ package broker
 import (
 	"hash/maphash"
 	"sync/atomic"
+	"unsafe"
 )
 
 // queueGroup has the members of a queue group that are subscribed to the same subject. The router
@@ -11,23 +12,46 @@ import (
 //
 // The members are in a hash table, at most one in each slot. A member stays in its slot until it
 // leaves or the table is replaced. So publishers can read the table without a lock, and miss no
-// member. The routing table's lock guards all changes.
-type queueGroup struct {
+// member. Changes need the lock of the List's user.
+type queueGroupOf[O any] struct {
 	// entry is in the router in place of the members. Its text is the subject, a space and the name
 	// of the group, for example "orders.* workers". It has no client.
-	entry subscription
-	slots atomic.Pointer[[]memberSlot]
+	entry subscriptionOf[O]
+	slots atomic.Pointer[Slots[O]]
 	joins atomic.Uint64 // how many members were added since the group was made
 	count int           // current members
 	used  int           // slots that are not nil: they have a member or leftMember
 }
 
-// memberSlot has a member, leftMember or nil.
-type memberSlot = atomic.Pointer[subscription]
+// memberSlot has a member, nil or the group's mark for members that have left.
+type memberSlot[O any] = atomic.Pointer[subscriptionOf[O]]
 
-// leftMember marks the slot of a member that has left. If the slot of a member's hash is taken, the
-// member is in one of the next slots. A search for it ends at an empty slot, but not at leftMember.
-var leftMember = new(subscription)
+// Slots is a group's table of members. Each slot has at most one member. At least an eighth of the slots have one.
+type Slots[O any] []memberSlot[O]
+
+// At returns the member in a slot, or nil.
+func (slots Slots[O]) At(i int) *subscriptionOf[O] {
+	if s := slots[i].Load(); unsafe.Pointer(s) != leftMark {
+		return s
+	}
+	return nil
+}
+
+// Slots returns the current table of members. It needs no lock.
+func (g *queueGroupOf[O]) Slots() Slots[O] { return *g.slots.Load() }
+
+// IsSmall reports whether the group has so few members that a publisher can keep a copy of them.
+func (g *queueGroupOf[O]) IsSmall() bool { return len(g.Slots()) <= smallTable }
+
+// Joins returns how many members were added since the group was made. It grows after a member is in Slots.
+func (g *queueGroupOf[O]) Joins() uint64 { return g.joins.Load() }
+
+// leftMember returns the mark for the slot of a member that has left. If the slot of a member's hash is taken, the
+// member is in one of the next slots. A search for it ends at an empty slot, but not at this mark.
+func leftMember[O any]() *subscriptionOf[O] { return (*subscriptionOf[O])(leftMark) }
+
+// leftMark is the mark for all types of owners. Go has no generic variables. It is only compared, and never read.
+var leftMark = unsafe.Pointer(new(subscriptionOf[struct{}]))
 
 // memberSeed is the seed of the hash function for the slots.
 var memberSeed = maphash.MakeSeed()
@@ -38,29 +62,29 @@ const smallTable = 16
 
 // newQueueGroup returns an empty group. key is the text of its entry, such as "orders.* workers".
 // subjectEnd is the length of the subject in key.
-func newQueueGroup(key string, subjectEnd int) *queueGroup {
-	g := &queueGroup{entry: subscription{text: key, subjectEnd: uint32(subjectEnd), queueEnd: uint32(len(key))}}
+func newQueueGroup[O any](key string, subjectEnd int) *queueGroupOf[O] {
+	g := &queueGroupOf[O]{entry: subscriptionOf[O]{text: key, subjectEnd: uint32(subjectEnd), queueEnd: uint32(len(key))}}
 	g.resize(1)
 	return g
 }
 
 // appendGroupKey appends the key of a subscription's queue group in the router.
-func appendGroupKey(dst []byte, s *subscription) []byte {
+func appendGroupKey[O any](dst []byte, s *subscriptionOf[O]) []byte {
 	return append(append(append(dst, s.subject()...), ' '), s.queue()...)
 }
 
 // name returns the name of the queue group, such as "workers".
-func (g *queueGroup) name() string { return g.entry.text[g.entry.subjectEnd+1:] }
+func (g *queueGroupOf[O]) name() string { return g.entry.text[g.entry.subjectEnd+1:] }
 
 // add adds a member. If the table has too few free slots, add replaces the table. That is rare in large
 // groups.
-func (g *queueGroup) add(s *subscription) {
+func (g *queueGroupOf[O]) add(s *subscriptionOf[O]) {
 	n := len(*g.slots.Load())
 	if g.count == n || n > smallTable && 4*(g.used+1) > 3*n {
 		g.resize(slotsFor(g.count + 1))
 	}
 	g.insert(*g.slots.Load(), s)
-	g.joins.Add(1) // after insert, see groupRoute.changes
+	g.joins.Add(1) // after insert, see Joins
 	g.count++
 }
 
@@ -78,7 +102,7 @@ func slotsFor(members int) int {
 }
 
 // insert stores s in the first free slot.
-func (g *queueGroup) insert(slots []memberSlot, s *subscription) {
+func (g *queueGroupOf[O]) insert(slots Slots[O], s *subscriptionOf[O]) {
 	mask := uint64(len(slots) - 1)
 	for i := hashMember(s); ; i++ {
 		switch slot := &slots[i&mask]; slot.Load() {
@@ -86,17 +110,17 @@ func (g *queueGroup) insert(slots []memberSlot, s *subscription) {
 			g.used++
 			slot.Store(s)
 			return
-		case leftMember:
+		case leftMember[O]():
 			slot.Store(s)
 			return
 		}
 	}
 }
 
-func hashMember(s *subscription) uint64 { return maphash.Comparable(memberSeed, s) }
+func hashMember[O any](s *subscriptionOf[O]) uint64 { return maphash.Comparable(memberSeed, s) }
 
 // remove removes a member. It reports whether s was a member.
-func (g *queueGroup) remove(s *subscription) bool {
+func (g *queueGroupOf[O]) remove(s *subscriptionOf[O]) bool {
 	slots := *g.slots.Load()
 	mask := uint64(len(slots) - 1)
 	first := hashMember(s)
@@ -105,9 +129,9 @@ func (g *queueGroup) remove(s *subscription) bool {
 		case nil:
 			return false
 		case s:
-			slot.Store(leftMember)
+			slot.Store(leftMember[O]())
 			g.count--
-			// With few members in many slots, groupRoute.memberAt would often find none.
+			// With few members in many slots, a random slot would rarely have one.
 			if g.count > 0 && 8*g.count < len(slots) {
 				g.resize(slotsFor(g.count))
 			}
@@ -118,12 +142,12 @@ func (g *queueGroup) remove(s *subscription) bool {
 }
 
 // resize replaces the table. Publishers that still read the old one find all its members there.
-func (g *queueGroup) resize(n int) {
-	slots := make([]memberSlot, n)
+func (g *queueGroupOf[O]) resize(n int) {
+	slots := make(Slots[O], n)
 	g.used = 0
 	if old := g.slots.Load(); old != nil {
 		for i := range *old {
-			if s := member(&(*old)[i]); s != nil {
+			if s := old.At(i); s != nil {
 				g.insert(slots, s)
 			}
 		}
@@ -131,19 +155,11 @@ func (g *queueGroup) resize(n int) {
 	g.slots.Store(&slots)
 }
 
-// member returns the member in a slot, or nil.
-func member(slot *memberSlot) *subscription {
-	if s := slot.Load(); s != leftMember {
-		return s
-	}
-	return nil
-}
-
 // each calls f for every member.
-func (g *queueGroup) each(f func(*subscription)) {
+func (g *queueGroupOf[O]) each(f func(*subscriptionOf[O])) {
 	slots := *g.slots.Load()
 	for i := range slots {
-		if s := member(&slots[i]); s != nil {
+		if s := slots.At(i); s != nil {
 			f(s)
 		}
 	}

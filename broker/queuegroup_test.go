@@ -24,8 +24,8 @@ func TestJoinRenewsNoOtherGroup(t *testing.T) {
 		}
 	}
 	publish()
-	members := func(pub *client) *[]memberSlot {
-		return pub.publish.cache["jobs.b"].groups[0].parts[0].slots.Load()
+	members := func(pub *client) any {
+		return &pub.publish.cache["jobs.b"].groups[0].parts[0].Slots()[0]
 	}
 	other, lookups := members(pubs[0]), b.routes.lookups.Load()
 	joins := discardClient(t, b, 3, quietConnect)
@@ -75,7 +75,9 @@ func TestMembersGetEqualShares(t *testing.T) {
 		var members []*client
 		for i := range 25 {
 			m := discardClient(t, b, uint64(i+2), quietConnect+"SUB "+[]string{"a.b", "a.*", ">"}[i%3]+" q 1\r\n")
-			m.suspect.Store(suspect)
+			if suspect {
+				m.watch.MarkSuspect()
+			}
 			members = append(members, m)
 		}
 		pub := discardClient(t, b, 1, quietConnect)
@@ -99,7 +101,7 @@ func TestFewHealthyMembersGetAll(t *testing.T) {
 	var members []*client
 	for i := range 1000 {
 		m := discardClient(t, b, uint64(i+10), quietConnect+"SUB a q 1\r\n")
-		m.suspect.Store(true)
+		m.watch.MarkSuspect()
 		members = append(members, m)
 	}
 	expect := func(step string, healthy ...*client) {
@@ -123,11 +125,11 @@ func TestFewHealthyMembersGetAll(t *testing.T) {
 	expect("all suspect", members...)
 	joined := discardClient(t, b, 2, quietConnect+"SUB a q 1\r\n")
 	expect("joined", joined)
-	members[7].clearSuspect()
+	members[7].watch.Heard()
 	expect("recovered", joined, members[7])
-	members[7].markSuspect()
+	members[7].watch.MarkSuspect()
 	expect("suspect again", joined)
-	members[8].clearSuspect()
+	members[8].watch.Heard()
 	joined.feed(t, "UNSUB 1\r\n")
 	expect("left", members[8])
 }

@@ -55,7 +55,7 @@ func (b *Broker) Reload(cfg Config) error {
 	b.accounts.configure(&cfg)
 	s := newSettings(cfg, &b.accounts)
 	b.settings.Store(s)
-	b.liveness.configure(cfg)
+	b.liveness.Configure(cfg.heartbeat())
 	b.reauthorizeLocked(s)
 	b.reauthorizeLeafNodes(s)
 	b.updateLeaves(cfg.LeafRemotes)
@@ -139,7 +139,7 @@ func (c *client) reauthorize(s *settings) (stays bool) {
 		}
 	}
 	switch {
-	case s.logins == nil || creds == nil && (old.mustLogIn || !c.firstOpDone.Load()):
+	case s.logins == nil || creds == nil && (old.mustLogIn || c.watch.AwaitsFirstOp()):
 		// There are no logins, or the client has not logged in yet.
 	case creds == nil: // the client connected when there were no logins
 		c.closeWithErr(closing.TextAuthorization, closing.Unauthorized)
@@ -168,7 +168,7 @@ func (c *client) reauthorize(s *settings) (stays bool) {
 	if !c.identity.CompareAndSwap(old, id) {
 		return true // the client has just logged in
 	}
-	c.broker.liveness.setExpiry(c, id)
+	c.setExpiry(id)
 	if id.maxSubscriptions < old.maxSubscriptions && c.countSubs() > id.maxSubscriptions {
 		c.closeWithErr(closing.TextMaxSubscriptions, closing.TooManySubs)
 		return false

@@ -35,7 +35,7 @@ type clientDetails struct {
 
 // describeForService describes the client. A participant has no details.
 func (c *client) describeForService(withDetails bool) requestClient {
-	described := requestClient{Account: c.identity.Load().routes.account, RTT: time.Duration(c.rtt.last.Load())}
+	described := requestClient{Account: c.identity.Load().routes.account, RTT: c.watch.RTT.Last()}
 	if !withDetails || c.participant {
 		return described
 	}

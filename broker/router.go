@@ -21,57 +21,59 @@ import (
 //
 // A message to b.1.z leads to b, and there match compares the other tokens with *.z. So a look-up
 // takes few steps. That matters because each step can miss the CPU's cache. It also saves memory.
-type router struct {
-	literal keyedSet[*subscription, subjectKey] // without wildcards: the first subscription by subject
-	root    node
+type routerOf[O any] struct {
+	literal keyedSet[*subscriptionOf[O], subjectKey[O]] // without wildcards: the first subscription by subject
+	root    node[O]
 	count   int // subscriptions
 	// groups are the queue groups, by subject and name, see appendGroupKey. Each has a single entry in
 	// literal or root.
-	groups keyedSet[*queueGroup, groupKey]
+	groups keyedSet[*queueGroupOf[O], groupKey[O]]
 }
 
 // node is a place in the tree for subjects that begin with the same tokens and then differ. Several
 // subscriptions can have the same subject. They are a linked list, and the tree has the first one.
-type node struct {
-	children     keyedSet[child, tokenKey] // by the next token, unless it is a wildcard
-	star         branch                    // the next token is *
-	exact        *subscription             // the subject ends here
-	fullWildcard *subscription             // the next token is >, which is always the last one
+type node[O any] struct {
+	children     keyedSet[child[O], tokenKey[O]] // by the next token, unless it is a wildcard
+	star         branch[O]                       // the next token is *
+	exact        *subscriptionOf[O]              // the subject ends here
+	fullWildcard *subscriptionOf[O]              // the next token is >, which is always the last one
 }
 
 // child is the branch for a token.
-type child struct {
+type child[O any] struct {
 	token string
-	branch
+	branch[O]
 }
 
 // branch is the part of the tree below one more token. It is empty, or has a single subject, or a
 // node for several subjects.
-type branch struct {
-	only *subscription // for the single subject; nil unless there is exactly one
-	node *node         // nil unless there are several subjects
+type branch[O any] struct {
+	only *subscriptionOf[O] // for the single subject; nil unless there is exactly one
+	node *node[O]           // nil unless there are several subjects
 }
 
 // match holds the subscriptions that match a subject.
-type match struct {
-	router *router         // where the subscriptions are
-	plain  []*subscription // those without a queue group
-	groups []matchedGroup
+type matchOf[O any] struct {
+	router *routerOf[O]         // where the subscriptions are
+	plain  []*subscriptionOf[O] // those without a queue group
+	groups []matchedGroupOf[O]
 	// byName maps names to indexes of groups. It is nil while there are few groups.
 	byName map[string]int
-	peers  []leafRoute // set by routingTable.match
 }
 
 // matchedGroup is a queue group that matches a subject. Its members may be subscribed to different
 // subjects, such as orders.new and orders.*. There is a part for each of them.
-type matchedGroup struct {
+type matchedGroupOf[O any] struct {
 	name  string
-	parts []*queueGroup
+	parts []*queueGroupOf[O]
 }
+
+// Len returns the number of subscriptions.
+func (r *routerOf[O]) Len() int { return r.count }
 
 // insert adds s. It reports whether cached routes have to change. They stay valid if s joins a queue
 // group that already has members.
-func (r *router) insert(s *subscription) (changed bool) {
+func (r *routerOf[O]) insert(s *subscriptionOf[O]) (changed bool) {
 	r.count++
 	if s.queue() == "" {
 		r.insertEntry(s)
@@ -81,7 +83,7 @@ func (r *router) insert(s *subscription) (changed bool) {
 	key := appendGroupKey(buf[:0], s)
 	g := r.groups.get(key)
 	if g == nil {
-		g = newQueueGroup(string(key), len(s.subject()))
+		g = newQueueGroup[O](string(key), len(s.subject()))
 		r.groups.put(g)
 		r.insertEntry(&g.entry)
 		changed = true
@@ -94,7 +96,7 @@ func (r *router) insert(s *subscription) (changed bool) {
 const groupKeySize = 128
 
 // insertEntry adds a plain subscription or the entry of a queue group.
-func (r *router) insertEntry(s *subscription) {
+func (r *routerOf[O]) insertEntry(s *subscriptionOf[O]) {
 	if !subject.HasWildcard(s.subject()) {
 		if first := r.literal.get([]byte(s.subject())); first != nil {
 			s.link(first)
@@ -108,7 +110,7 @@ func (r *router) insertEntry(s *subscription) {
 
 // remove removes s. It does nothing if s is not in the router. Like insert, it reports whether
 // cached routes have to change.
-func (r *router) remove(s *subscription) (changed bool) {
+func (r *routerOf[O]) remove(s *subscriptionOf[O]) (changed bool) {
 	if s.queue() == "" {
 		if changed = r.removeEntry(s); changed {
 			r.count--
@@ -130,7 +132,7 @@ func (r *router) remove(s *subscription) (changed bool) {
 }
 
 // removeEntry removes what insertEntry has added, and reports whether it was there.
-func (r *router) removeEntry(s *subscription) bool {
+func (r *routerOf[O]) removeEntry(s *subscriptionOf[O]) bool {
 	if !subject.HasWildcard(s.subject()) {
 		first := r.literal.get([]byte(s.subject()))
 		if !s.linked(first) {
@@ -151,7 +153,7 @@ func (r *router) removeEntry(s *subscription) bool {
 // whose prev is nil.
 
 // link inserts s into the list after first.
-func (s *subscription) link(first *subscription) {
+func (s *subscriptionOf[O]) link(first *subscriptionOf[O]) {
 	s.prev, s.next = first, first.next
 	if s.next != nil {
 		s.next.prev = s
@@ -160,13 +162,13 @@ func (s *subscription) link(first *subscription) {
 }
 
 // linked reports whether s is in the router. first is the start of the list for its subject.
-func (s *subscription) linked(first *subscription) bool {
+func (s *subscriptionOf[O]) linked(first *subscriptionOf[O]) bool {
 	return first == s || first != nil && s.prev != nil
 }
 
 // unlink removes s from the list that starts with first. It returns the new start of the list, or
 // nil if the list is empty now.
-func (s *subscription) unlink(first *subscription) *subscription {
+func (s *subscriptionOf[O]) unlink(first *subscriptionOf[O]) *subscriptionOf[O] {
 	if first == s {
 		first = s.next
 	}
@@ -181,7 +183,7 @@ func (s *subscription) unlink(first *subscription) *subscription {
 }
 
 // linkInto inserts s into the list that starts with *first. The list may be empty.
-func (s *subscription) linkInto(first **subscription) {
+func (s *subscriptionOf[O]) linkInto(first **subscriptionOf[O]) {
 	if *first == nil {
 		*first = s
 		return
@@ -190,7 +192,7 @@ func (s *subscription) linkInto(first **subscription) {
 }
 
 // insert adds s to the tree below n. n is the node for the tokens before byte pos of the subject of s.
-func (n *node) insert(s *subscription, pos int) {
+func (n *node[O]) insert(s *subscriptionOf[O], pos int) {
 	for {
 		token, rest, more := subject.Cut(s.subject()[pos:])
 		if !more && token == ">" {
@@ -200,15 +202,15 @@ func (n *node) insert(s *subscription, pos int) {
 		b := n.branch(token)
 		switch {
 		case b.only == nil && b.node == nil:
-			n.set(token, branch{only: s})
+			n.set(token, branch[O]{only: s})
 			return
 		case b.only != nil && b.only.subject() == s.subject():
 			s.link(b.only)
 			return
 		case b.only != nil: // another subject: a node separates the two
-			fork := new(node)
+			fork := new(node[O])
 			fork.adopt(b.only, pos+len(token)+1)
-			b = branch{node: fork}
+			b = branch[O]{node: fork}
 			// The token is a part of the string of s. Without the clone, the node would keep that
 			// string in memory after s is removed.
 			n.set(strings.Clone(token), b)
@@ -223,7 +225,7 @@ func (n *node) insert(s *subscription, pos int) {
 
 // adopt adds the list that starts with first to n, which is empty. pos is as in insert. It is after the
 // subject's end if the subject has no more tokens.
-func (n *node) adopt(first *subscription, pos int) {
+func (n *node[O]) adopt(first *subscriptionOf[O], pos int) {
 	if pos > len(first.subject()) {
 		n.exact = first
 		return
@@ -232,12 +234,12 @@ func (n *node) adopt(first *subscription, pos int) {
 	case !more && token == ">":
 		n.fullWildcard = first
 	default:
-		n.set(token, branch{only: first})
+		n.set(token, branch[O]{only: first})
 	}
 }
 
 // branch returns the part of the tree below a token.
-func (n *node) branch(token string) branch {
+func (n *node[O]) branch(token string) branch[O] {
 	if token == "*" {
 		return n.star
 	}
@@ -245,21 +247,21 @@ func (n *node) branch(token string) branch {
 }
 
 // set makes b the part of the tree below a token.
-func (n *node) set(token string, b branch) {
+func (n *node[O]) set(token string, b branch[O]) {
 	switch {
 	case token == "*":
 		n.star = b
-	case b == branch{}:
+	case b == branch[O]{}:
 		n.children.remove(token)
 	default:
-		n.children.put(child{token, b})
+		n.children.put(child[O]{token, b})
 	}
 }
 
 // remove removes s from the tree below n, and reports whether it was there. pos is as in insert. If
 // a node below n then has only one subject left, remove replaces the node by that subject. The
 // recursion is as deep as the subject has tokens, which MaxControlLine limits.
-func (n *node) remove(s *subscription, pos int) bool {
+func (n *node[O]) remove(s *subscriptionOf[O], pos int) bool {
 	token, rest, more := subject.Cut(s.subject()[pos:])
 	if !more && token == ">" {
 		return s.unlinkFrom(&n.fullWildcard)
@@ -282,7 +284,7 @@ func (n *node) remove(s *subscription, pos int) bool {
 	}
 	if b.node != nil {
 		if first, ok := b.node.single(); ok {
-			b = branch{only: first}
+			b = branch[O]{only: first}
 		}
 	}
 	if b != old {
@@ -295,7 +297,7 @@ func (n *node) remove(s *subscription, pos int) bool {
 }
 
 // unlinkFrom removes s from the list that starts with *first, and reports whether it was there.
-func (s *subscription) unlinkFrom(first **subscription) bool {
+func (s *subscriptionOf[O]) unlinkFrom(first **subscriptionOf[O]) bool {
 	if !s.linked(*first) {
 		return false
 	}
@@ -305,8 +307,8 @@ func (s *subscription) unlinkFrom(first **subscription) bool {
 
 // single returns the first subscription to the only subject below n. ok is false if there are
 // several subjects, or none.
-func (n *node) single() (first *subscription, ok bool) {
-	lists := [...]*subscription{n.exact, n.fullWildcard, n.star.only}
+func (n *node[O]) single() (first *subscriptionOf[O], ok bool) {
+	lists := [...]*subscriptionOf[O]{n.exact, n.fullWildcard, n.star.only}
 	count := n.children.len()
 	if n.star.node != nil {
 		return nil, false
@@ -326,13 +328,13 @@ func (n *node) single() (first *subscription, ok bool) {
 	return first, first != nil
 }
 
-func (n *node) empty() bool {
-	return n.children.len() == 0 && n.star == branch{} && n.exact == nil && n.fullWildcard == nil
+func (n *node[O]) empty() bool {
+	return n.children.len() == 0 && n.star == branch[O]{} && n.exact == nil && n.fullWildcard == nil
 }
 
 // match collects the subscriptions that match a published subject into m, which must be empty. A
 // subject with an empty token matches nothing.
-func (r *router) match(published []byte, m *match) {
+func (r *routerOf[O]) match(published []byte, m *matchOf[O]) {
 	m.router = r
 	m.add(r.literal.get(published))
 	if r.root.empty() {
@@ -351,17 +353,17 @@ func (r *router) match(published []byte, m *match) {
 }
 
 // reset empties m and keeps its memory for the next use.
-func (m *match) reset() {
+func (m *matchOf[O]) reset() {
 	clear(m.plain)
 	clear(m.groups)
-	m.plain, m.groups, m.byName, m.peers = m.plain[:0], m.groups[:0], nil, m.peers[:0]
+	m.plain, m.groups, m.byName = m.plain[:0], m.groups[:0], nil
 }
 
 // collect collects the subscriptions below n that match. rest is the part of the published subject
 // after the tokens that led to n. pos is where the part after these tokens begins in the subjects of
 // subscriptions. Because of wildcards, it can begin elsewhere in the published subject: x is at byte 4
 // of a.*.x, but at byte 6 of a.100.x.
-func (n *node) collect(pos int, rest []byte, m *match) {
+func (n *node[O]) collect(pos int, rest []byte, m *matchOf[O]) {
 	token, rest, more := subject.Cut(rest)
 	m.add(n.fullWildcard)
 	n.children.get(token).collect(pos+len(token)+1, rest, more, m)
@@ -369,7 +371,7 @@ func (n *node) collect(pos int, rest []byte, m *match) {
 }
 
 // collect is like that of node. more is false if the published subject has no more tokens.
-func (b branch) collect(pos int, rest []byte, more bool, m *match) {
+func (b branch[O]) collect(pos int, rest []byte, more bool, m *matchOf[O]) {
 	switch {
 	case b.only != nil:
 		if b.only.matchesRest(pos, rest, more) {
@@ -385,7 +387,7 @@ func (b branch) collect(pos int, rest []byte, more bool, m *match) {
 
 // matchesRest reports whether the subscription's subject, from byte pos on, matches the rest of a
 // published subject. more is false if there is no rest.
-func (s *subscription) matchesRest(pos int, rest []byte, more bool) bool {
+func (s *subscriptionOf[O]) matchesRest(pos int, rest []byte, more bool) bool {
 	if pos > len(s.subject()) {
 		return !more
 	}
@@ -393,7 +395,7 @@ func (s *subscription) matchesRest(pos int, rest []byte, more bool) bool {
 }
 
 // each calls f for every subscription.
-func (m *match) each(f func(*subscription)) {
+func (m *matchOf[O]) each(f func(*subscriptionOf[O])) {
 	for _, s := range m.plain {
 		f(s)
 	}
@@ -403,14 +405,14 @@ func (m *match) each(f func(*subscription)) {
 }
 
 // each calls f for every member of the group.
-func (g *matchedGroup) each(f func(*subscription)) {
+func (g *matchedGroupOf[O]) each(f func(*subscriptionOf[O])) {
 	for _, part := range g.parts {
 		part.each(f)
 	}
 }
 
 // add adds the subscriptions and queue groups in the list that starts with s.
-func (m *match) add(s *subscription) {
+func (m *matchOf[O]) add(s *subscriptionOf[O]) {
 	for ; s != nil; s = s.next {
 		if s.queue() == "" {
 			m.plain = append(m.plain, s)
@@ -426,7 +428,7 @@ func (m *match) add(s *subscription) {
 const manyGroups = 8
 
 // group returns the matched queue group with a name, and adds it if necessary.
-func (m *match) group(name string) *matchedGroup {
+func (m *matchOf[O]) group(name string) *matchedGroupOf[O] {
 	if m.byName != nil {
 		if i, ok := m.byName[name]; ok {
 			return &m.groups[i]
@@ -438,7 +440,7 @@ func (m *match) group(name string) *matchedGroup {
 			}
 		}
 	}
-	m.groups = append(m.groups, matchedGroup{name: name})
+	m.groups = append(m.groups, matchedGroupOf[O]{name: name})
 	last := len(m.groups) - 1
 	switch {
 	case m.byName != nil:
@@ -450,4 +452,35 @@ func (m *match) group(name string) *matchedGroup {
 		}
 	}
 	return &m.groups[last]
+}
+
+// each calls f for every subscription in the router.
+func (r *routerOf[O]) each(f func(*subscriptionOf[O])) {
+	eachPlain := func(first *subscriptionOf[O]) {
+		for s := first; s != nil; s = s.next {
+			if s.queue() == "" {
+				f(s)
+			}
+		}
+	}
+	for first := range r.literal.values() {
+		eachPlain(first)
+	}
+	branch[O]{node: &r.root}.eachList(eachPlain)
+	for g := range r.groups.values() {
+		g.each(f)
+	}
+}
+
+// eachList calls f with the first subscription to each subject in the branch, and sometimes with nil.
+func (b branch[O]) eachList(f func(first *subscriptionOf[O])) {
+	f(b.only)
+	if n := b.node; n != nil {
+		f(n.exact)
+		f(n.fullWildcard)
+		n.star.eachList(f)
+		for child := range n.children.values() {
+			child.eachList(f)
+		}
+	}
 }

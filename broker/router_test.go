@@ -12,15 +12,15 @@ import (
 )
 
 // listRouter is the simplest implementation of a router: a list.
-type listRouter []*subscription
+type listRouter []*subscriptionOf[int]
 
 // subscriptionTo returns a subscription without a client.
-func subscriptionTo(pattern, queue string) *subscription {
-	return newSubscription(nil, &wire.Op{Subject: []byte(pattern), Queue: []byte(queue)})
+func subscriptionTo(pattern, queue string) *subscriptionOf[int] {
+	return newSubscription[int](nil, &wire.Op{Subject: []byte(pattern), Queue: []byte(queue)})
 }
 
-func (n listRouter) match(published string) (plain []*subscription, groups map[string][]*subscription) {
-	groups = make(map[string][]*subscription)
+func (n listRouter) match(published string) (plain []*subscriptionOf[int], groups map[string][]*subscriptionOf[int]) {
+	groups = make(map[string][]*subscriptionOf[int])
 	for _, s := range n {
 		switch {
 		case !subject.Match(s.subject(), published):
@@ -34,7 +34,7 @@ func (n listRouter) match(published string) (plain []*subscription, groups map[s
 }
 
 // sorted returns the subscriptions as sorted strings, so that two sets can be compared.
-func sorted(subs []*subscription) []string {
+func sorted(subs []*subscriptionOf[int]) []string {
 	var list []string
 	for _, s := range subs {
 		list = append(list, fmt.Sprintf("%p", s))
@@ -43,9 +43,9 @@ func sorted(subs []*subscription) []string {
 	return list
 }
 
-func compareMatch(t *testing.T, r *router, n listRouter, published string) (found int) {
+func compareMatch(t *testing.T, r *routerOf[int], n listRouter, published string) (found int) {
 	t.Helper()
-	var got match
+	var got matchOf[int]
 	r.match([]byte(published), &got)
 	plain, groups := n.match(published)
 	if !slices.Equal(sorted(got.plain), sorted(plain)) {
@@ -55,8 +55,8 @@ func compareMatch(t *testing.T, r *router, n listRouter, published string) (foun
 		t.Fatalf("%q: %d queue groups, want %d", published, len(got.groups), len(groups))
 	}
 	for _, g := range got.groups {
-		var members []*subscription
-		g.each(func(s *subscription) { members = append(members, s) })
+		var members []*subscriptionOf[int]
+		g.each(func(s *subscriptionOf[int]) { members = append(members, s) })
 		if !slices.Equal(sorted(members), sorted(groups[g.name])) {
 			t.Fatalf("%q: queue %s has %d members, want %d", published, g.name, len(members), len(groups[g.name]))
 		}
@@ -69,7 +69,7 @@ func compareMatch(t *testing.T, r *router, n listRouter, published string) (foun
 func TestRouterAgainstOracle(t *testing.T) {
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 1))
-		var tree router
+		var tree routerOf[int]
 		var list listRouter
 		found := 0
 		for range 2000 {
@@ -111,9 +111,9 @@ func TestRouterAgainstOracle(t *testing.T) {
 
 // countNeedlessNodes counts the nodes from n on that lead to fewer than two subjects. Only the root
 // may be such a node.
-func countNeedlessNodes(n *node, root bool) (count int) {
+func countNeedlessNodes(n *node[int], root bool) (count int) {
 	things := n.children.len()
-	for _, there := range []bool{n.exact != nil, n.fullWildcard != nil, n.star != branch{}} {
+	for _, there := range []bool{n.exact != nil, n.fullWildcard != nil, n.star != branch[int]{}} {
 		if there {
 			things++
 		}
@@ -149,7 +149,7 @@ func FuzzRouter(f *testing.F) {
 	f.Add("a.b\n+a.*\n>\n-\na.>", "a.b")
 	f.Add("a\n*\n>\n+>\n+a\n-\n-\n-", "a")
 	f.Fuzz(func(t *testing.T, program, published string) {
-		var tree router
+		var tree routerOf[int]
 		var list listRouter
 		for line := range strings.SplitSeq(program, "\n") {
 			if line == "-" && len(list) > 0 {
@@ -172,8 +172,8 @@ func FuzzRouter(f *testing.F) {
 }
 
 // benchRouter returns a router with 10,000 subscriptions. A tenth of them has wildcards.
-func benchRouter() *router {
-	var r router
+func benchRouter() *routerOf[int] {
+	var r routerOf[int]
 	for i := range 10_000 {
 		pattern := fmt.Sprintf("orders.%d.eu.%d", i%100, i)
 		if i%10 == 0 {
@@ -188,7 +188,7 @@ func benchRouter() *router {
 func BenchmarkRouterMatch(b *testing.B) {
 	r := benchRouter()
 	published := []byte("orders.17.eu.4217")
-	var m match
+	var m matchOf[int]
 	b.ReportAllocs()
 	for b.Loop() {
 		m.reset()

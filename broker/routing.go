@@ -10,6 +10,15 @@ import (
 	"vigil/internal/wire"
 )
 
+// The types of package sublist, for subscriptions that belong to clients.
+type (
+	subscription = subscriptionOf[client]
+	router       = routerOf[client]
+	queueGroup   = queueGroupOf[client]
+	matchedGroup = matchedGroupOf[client]
+	subsBySID    = subsOf[client]
+)
+
 // routingTable holds the subscriptions of all clients of an account.
 //
 // Publishers cache the routes that they have looked up, together with version numbers. They may use
@@ -107,7 +116,7 @@ func (t *routingTable) countEach(c *client, op *wire.Op) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	s := c.subs.get(op.SID)
-	return s != nil && op.Max > 0 && s.max.CompareAndSwap(0, unlimitedCounted)
+	return s != nil && op.Max > 0 && s.PrepareMax()
 }
 
 // unsubscribe handles an UNSUB. With a maximum number of messages, the subscription ends when it has
@@ -120,21 +129,21 @@ func (t *routingTable) unsubscribe(c *client, op *wire.Op) (gone bool) {
 	if s == nil {
 		return true // it may have reached its maximum, with its last message still staged
 	}
+	gone = true
 	if op.Max > 0 {
-		s.max.Store(op.Max)
+		gone = s.SetMax(op.Max)
 	}
-	if op.Max <= 0 || s.delivered.Load() >= op.Max {
+	if gone {
 		t.removeLocked(s)
-		return true
 	}
-	return false
+	return gone
 }
 
 // remove removes a subscription that has received its last message.
 func (t *routingTable) remove(s *subscription) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if s.max.Load() == ended {
+	if s.HasEnded() {
 		return // already removed; its client may be in another account now
 	}
 	if s.owner.subs.get([]byte(s.sid())) == s {
@@ -149,7 +158,7 @@ func (t *routingTable) removeLocked(s *subscription) {
 
 // endLocked ends a subscription and removes it from the router, but not from its client's list.
 func (t *routingTable) endLocked(s *subscription) {
-	s.max.Store(ended)
+	s.End()
 	if t.router.remove(s) {
 		t.invalidateRoutes(s.subject())
 	}
@@ -184,13 +193,25 @@ func (t *routingTable) removeAll(c *client) {
 	}
 }
 
+// match has the receivers of a subject in one account.
+type match struct {
+	matchOf[client]
+	peers []leafRoute
+}
+
+// reset empties m and keeps its memory for the next use.
+func (m *match) reset() {
+	m.matchOf.reset()
+	m.peers = m.peers[:0]
+}
+
 // match finds the subscriptions for a subject. m must be empty.
 func (t *routingTable) match(published []byte, m *match) {
 	t.mu.RLock()
 	if len(t.leafConns) > 0 {
 		t.matchLeafConnsLocked(published, m)
 	}
-	t.router.match(published, m)
+	t.router.match(published, &m.matchOf)
 	t.mu.RUnlock()
 }
 

@@ -214,8 +214,8 @@ func (c *client) handshake(conn securable, n *tlsNegotiation) error {
 // client must be closed because of err.
 func (c *client) tlsNegotiated(err error) bool {
 	if err == nil {
-		c.markAlive()
-		c.broker.liveness.add(c)
+		c.watch.Heard()
+		c.startChecks()
 		return true
 	}
 	c.setReason(closing.TlsFailed)

@@ -18,7 +18,7 @@ func (b *Broker) publishStatistics() {
 	for {
 		select {
 		case <-ticker.C:
-		case <-b.liveness.done:
+		case <-b.lifetime.Done():
 			return
 		}
 		b.publishServerEvent("STATSZ", b.monitor.StatisticsEvent)
@@ -42,14 +42,15 @@ func (b *Broker) publishShutdown(ctx context.Context) {
 		subscribed = true
 		return b.monitor.ServerEvent()
 	})
-	if !subscribed {
+	sent := b.events.sent()
+	if !subscribed || sent == nil {
 		return
 	}
 	// Clients that connect all the time cause more events, so the queue may never become empty.
 	ctx, cancel := context.WithTimeout(ctx, lingerFor)
 	defer cancel()
 	select {
-	case <-b.events.sent():
+	case <-sent:
 	case <-ctx.Done():
 	}
 }

@@ -31,10 +31,19 @@ func newSharedOutput(b []byte, clients int) sharedOutput {
 	return sharedOutput{buf: b, wantsFile: clients >= minSharingClients && len(b) >= minSharedBytes}
 }
 
+// socketConn is a connection with a socket.
+type socketConn interface {
+	// Unwrapped returns the socket for direct writes, or nil if the connection changes the data, as TLS does.
+	Unwrapped() *descriptor
+}
+
 // tryWrite is like conn.tryWrite(o.buf).
-func (o *sharedOutput) tryWrite(conn transport) (int, error) {
-	s, ok := conn.(*socket)
-	if !ok || !s.isPlain() {
+func (o *sharedOutput) tryWrite(conn outputConn) (int, error) {
+	var s *descriptor
+	if c, ok := conn.(socketConn); ok {
+		s = c.Unwrapped()
+	}
+	if s == nil {
 		return conn.tryWrite(o.buf)
 	}
 	if o.wantsFile {

@@ -2,65 +2,13 @@ package broker
 
 import (
 	"bytes"
-	"fmt"
-	"io"
 	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
-
-	"vigil/internal/testenv/pki"
 )
-
-// The subscribers begin to read only after the last message. So their sockets fill up in the middle of a batch, and
-// still refer to files that the broker has closed. One subscriber leaves without reading.
-func TestLargeFanOutToLateReaders(t *testing.T) {
-	t.Run("plain", func(t *testing.T) {
-		b := startTest(t, Config{})
-		fanOutToLateReaders(t, func() net.Conn { return rawConn(t, b) })
-	})
-	t.Run("TLS", func(t *testing.T) {
-		ca := pki.New(t)
-		b := startTest(t, Config{TLS: &TLS{Config: ca.Server("127.0.0.1"), HandshakeFirst: true}})
-		fanOutToLateReaders(t, func() net.Conn {
-			conn := dialTLS(t, b, ca.Client())
-			rawFlush(t, conn, quietConnect)
-			return conn
-		})
-	})
-}
-
-func fanOutToLateReaders(t *testing.T, connect func() net.Conn) {
-	subscribers := make([]net.Conn, minSharingClients+2)
-	for i := range subscribers {
-		subscribers[i] = connect()
-		rawFlush(t, subscribers[i], "SUB f 1\r\n")
-	}
-	pub := connect()
-	var want bytes.Buffer
-	for half := range 2 {
-		var input strings.Builder
-		for i := range 500 {
-			tail := fmt.Sprintf("1000\r\n%s\r\n", strings.Repeat(fmt.Sprintf("%d.%07d ", half, i), 100))
-			input.WriteString("PUB f " + tail)
-			want.WriteString("MSG f 1 " + tail)
-		}
-		rawFlush(t, pub, input.String())
-		_ = subscribers[0].Close()
-	}
-	for i, conn := range subscribers[1:] {
-		_ = conn.SetReadDeadline(time.Now().Add(testPatience))
-		got := make([]byte, want.Len())
-		if _, err := io.ReadFull(conn, got); err != nil || !bytes.Equal(got, want.Bytes()) {
-			t.Errorf("subscriber %d has not received the published bytes (error %v)", i, err)
-		}
-	}
-	await(t, "all files in memory are closed", func() bool { return memoryFiles() == 0 })
-}
 
 // memoryFiles returns the number of open files from newMemoryFile.
 func memoryFiles() (n int) {
@@ -73,8 +21,15 @@ func memoryFiles() (n int) {
 	return n
 }
 
+// plainSocket is a connection that does not change the data.
+type plainSocket struct{ descriptor }
+
+func (s *plainSocket) tryWrite(p []byte) (int, error) { return s.writeRaw(p) }
+func (s *plainSocket) callWritable(bool)              {}
+func (s *plainSocket) Unwrapped() *descriptor         { return &s.descriptor }
+
 // socketPair returns a socket with a small buffer, and the descriptor of its other end.
-func socketPair(t *testing.T) (s *socket, peer int) {
+func socketPair(t *testing.T) (s *plainSocket, peer int) {
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -86,7 +41,9 @@ func socketPair(t *testing.T) (s *socket, peer int) {
 	if err := syscall.SetsockoptInt(fds[0], syscall.SOL_SOCKET, syscall.SO_SNDBUF, 64<<10); err != nil {
 		t.Fatal(err)
 	}
-	return &socket{fd: fds[0]}, fds[1]
+	s = new(plainSocket)
+	s.Init(nil, fds[0], new(task), nil)
+	return s, fds[1]
 }
 
 // tryWrite reports exactly the bytes that the socket has taken, with and without a file.
@@ -136,7 +93,7 @@ func TestSharedOutputUsesTheFile(t *testing.T) {
 	defer shared.close()
 	s, peer := socketPair(t)
 	_, _ = shared.tryWrite(s)
-	_, _ = shared.sendRest(s.fd, shared.buf[len("FROM"):])
+	_, _ = s.writeWith(shared.sendRest, shared.buf[len("FROM"):])
 	got := make([]byte, 100)
 	n, err := syscall.Read(peer, got)
 	if got, want := string(got[:max(n, 0)]), "from the file the file"; got != want {

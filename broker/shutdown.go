@@ -29,7 +29,6 @@ func (b *Broker) Shutdown(ctx context.Context) error {
 		b.stopParticipants(ctx)
 		b.cancelLifetime()
 		b.accounts.requests.stop()
-		b.liveness.stop()
 		if b.monitorServer != nil {
 			b.monitorServer.Stop()
 		}

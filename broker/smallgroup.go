@@ -19,7 +19,7 @@ const stableMessages = 64
 // caller must call deliverToGroup.
 func (p *publisher) deliverToSmallGroup(r *route, op *wire.Op, sender *client) bool {
 	g, group := r.small, r.groups[0].parts[0]
-	if joins := group.joins.Load(); joins != g.joins {
+	if joins := group.Joins(); joins != g.joins {
 		p.resetSmallGroup(r, joins)
 	}
 	if len(g.members) == 0 {
@@ -31,7 +31,7 @@ func (p *publisher) deliverToSmallGroup(r *route, op *wire.Op, sender *client) b
 		return false
 	}
 	t := &g.members[uint64(r.groups[0].nextRandom())*uint64(len(g.members))>>32]
-	if t.sub.owner.suspect.Load() {
+	if t.sub.owner.watch.IsSuspect() {
 		return false
 	}
 	t.stage.pingSoon = true
@@ -51,7 +51,7 @@ func (p *publisher) resetSmallGroup(r *route, joins uint64) {
 
 // copyMembers makes the targets, unless the group is large or the cache is full.
 func (p *publisher) copyMembers(r *route, group *queueGroup) {
-	if len(*group.slots.Load()) > smallTable || p.cacheBytes > maxCached {
+	if !group.IsSmall() || p.cacheBytes > maxCached {
 		return
 	}
 	var subs []*subscription

@@ -76,12 +76,12 @@ func (b snapshots) Varz() *monitor.Varz {
 	v.Connections, v.TotalConnections = len(b.clients)-b.rejects, b.lastID.Load()
 	for _, c := range b.clients {
 		total.add(c.traffic())
-		if c.suspect.Load() {
+		if c.watch.IsSuspect() {
 			v.Suspect++
 		}
 	}
 	b.mu.Unlock()
-	v.Suspected, v.NoSubscribers = b.suspected.Load(), b.noSubscribers.Load()
+	v.Suspected, v.NoSubscribers = b.liveness.Suspected(), b.noSubscribers.Load()
 	v.InMsgs, v.InBytes, v.OutMsgs, v.OutBytes = total.inMsgs, total.inBytes, total.outMsgs, total.outBytes
 	v.StalledClients, v.SlowConsumers, v.StaleConnections = total.stalls, int64(slow), int64(stale)
 	b.addLeafCounters(v)
@@ -273,14 +273,14 @@ type subCounts struct {
 func (t *routingTable) counts() subCounts {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return subCounts{t.router.count, t.inserts, t.removes}
+	return subCounts{t.router.Len(), t.inserts, t.removes}
 }
 
 // describe returns the client's state, without its subscriptions.
 func (c *client) describe(now time.Time) *monitor.Conn {
-	lastRead := c.broker.started.Add(time.Duration(c.lastRead.Load()))
+	lastRead := c.watch.LastHeard()
 	traffic := c.traffic()
-	rtt := time.Duration(c.rtt.last.Load())
+	rtt := c.watch.RTT.Last()
 	if rtt > time.Microsecond && rtt < time.Millisecond {
 		rtt = rtt.Truncate(time.Microsecond) // shorter to read
 	}
@@ -293,7 +293,7 @@ func (c *client) describe(now time.Time) *monitor.Conn {
 		Pending: c.out.pendingBytes(),
 		InMsgs:  traffic.inMsgs, InBytes: traffic.inBytes,
 		OutMsgs: traffic.outMsgs, OutBytes: traffic.outBytes, Stalls: traffic.stalls,
-		Unheard: c.reportedSilence.Load(), Unanswered: c.rtt.unanswered(now).Milliseconds(),
+		Unheard: c.reportedSilence.Load(), Unanswered: c.watch.RTT.Unanswered(now).Milliseconds(),
 	}
 	info.IP, info.Port = c.address()
 	info.Auth.Account = c.identity.Load().routes.account
@@ -310,13 +310,6 @@ func connectionType(kind string) string {
 		return "websocket"
 	}
 	return "nats"
-}
-
-// pendingBytes returns the number of queued bytes.
-func (o *outbox) pendingBytes() int {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.pending
 }
 
 // describeTLS sets the fields about TLS in info.
@@ -339,19 +332,9 @@ func (c *client) describeTLS(info *monitor.Conn) {
 	}
 }
 
-func (s *subscription) detail() monitor.Sub {
-	limit := max(s.max.Load(), 0) // ended is negative
-	if limit == unlimitedCounted {
-		limit = 0
-	}
-	return monitor.Sub{
-		Subject: s.subject(),
-		Queue:   s.queue(),
-		SID:     s.sid(),
-		Msgs:    s.delivered.Load(),
-		Max:     limit,
-		CID:     s.owner.id,
-	}
+func detail(s *subscription) monitor.Sub {
+	delivered, limit := s.Progress()
+	return monitor.Sub{Subject: s.subject(), Queue: s.queue(), SID: s.sid(), Msgs: delivered, Max: limit, CID: s.owner.id}
 }
 
 // bySID sorts subscriptions by client, and then in the order in which clients usually choose sids:
@@ -366,7 +349,7 @@ func bySID(x, y *subscription) int {
 func details(subs []*subscription) []monitor.Sub {
 	list := make([]monitor.Sub, len(subs))
 	for i, s := range subs {
-		list[i] = s.detail()
+		list[i] = detail(s)
 	}
 	return list
 }

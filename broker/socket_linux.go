@@ -2,7 +2,6 @@ package broker
 
 import (
 	"io"
-	"net"
 	"os"
 	"sync/atomic"
 	"syscall"
@@ -18,98 +17,21 @@ import (
 // here.
 type socket struct {
 	// Fixed after construction.
-	fd     int
+	descriptor
 	unix   bool // a Unix socket
-	poller *poller
-	task   *task         // the poller runs it when the socket is ready
-	client *client       // nil for the acceptor's socket
+	client *client
 	tls    *polledTLS    // nil if the client cannot use TLS
 	framed *framedSocket // nil unless it is a WebSocket connection
 
-	// users counts the system calls in progress. close adds closedBit. The descriptor is
-	// closed when the last system call has ended, so that no call uses a descriptor that
-	// already belongs to another connection.
-	users atomic.Int64
-	// watchesWritable is set after poller.watchWritable.
-	watchesWritable atomic.Bool
 	// interrupted is set by interrupt: tryRead then returns an error.
 	interrupted atomic.Bool
 	// drainDone is set while drain waits. The channel is closed at the end of the input.
 	drainDone atomic.Pointer[chan struct{}]
 
 	// Used only in the client's worker turns.
-	readEnded    bool // the client's input is no longer handled, because the client is being closed
-	full         bool // the last read filled its buffer: there may be more data
-	drainedBytes int  // how many bytes drain has read and discarded
-}
-
-// closedBit is added to socket.users when the socket is closed. The number of system calls in
-// progress is always smaller.
-const closedBit = 1 << 32
-
-// tcpNotSentLowat is TCP_NOTSENT_LOWAT from linux/tcp.h. Package syscall lacks it.
-const tcpNotSentLowat = 25
-
-// maxNotSent is how many unsent bytes of a client's output the kernel may hold. The rest
-// waits in the client's outbox, where its size is limited and a PING can overtake it. With a
-// small limit, the broker also detects progress sooner: the kernel reports a socket as
-// writable again only when half of the limit is free. The limit does not slow down sending,
-// because it does not include data that was sent and not acknowledged yet.
-const maxNotSent = 256 << 10
-
-// setNotSentLowat limits a TCP socket's unsent output to maxNotSent.
-func setNotSentLowat(fd int) error {
-	return syscall.SetsockoptInt(fd, syscall.IPPROTO_TCP, tcpNotSentLowat, maxNotSent)
-}
-
-// detachSocket returns a duplicate of conn's socket, and closes conn. If there is no free
-// descriptor, it does nothing and returns false.
-func detachSocket(conn net.Conn) (fd int, ok bool) {
-	fd, ok = dupSocket(conn.(syscall.Conn))
-	if !ok {
-		return -1, false
-	}
-	_ = setNotSentLowat(fd) // fails for a Unix socket, which does not need it
-	_ = conn.Close()        // the duplicate stays open
-	return fd, true
-}
-
-// dupSocket duplicates the descriptor of a socket of package net.
-func dupSocket(socket syscall.Conn) (fd int, ok bool) {
-	raw, err := socket.SyscallConn()
-	if err != nil {
-		return -1, false
-	}
-	fd = -1
-	err = raw.Control(func(original uintptr) {
-		syscall.ForkLock.RLock()
-		defer syscall.ForkLock.RUnlock()
-		if fd, err = syscall.Dup(int(original)); err == nil {
-			syscall.CloseOnExec(fd)
-		}
-	})
-	return fd, err == nil && fd >= 0
-}
-
-// acquire must be called before a system call. It returns false if the socket is closed.
-func (s *socket) acquire() bool {
-	for {
-		n := s.users.Load()
-		if n&closedBit != 0 {
-			return false
-		}
-		if s.users.CompareAndSwap(n, n+1) {
-			return true
-		}
-	}
-}
-
-// release must be called after the system call.
-func (s *socket) release() {
-	if s.users.Add(-1) == closedBit {
-		s.poller.remove(s.fd)
-		_ = syscall.Close(s.fd)
-	}
+	readEnded    bool  // the client's input is no longer handled, because the client is being closed
+	full         bool  // the last read filled its buffer: there may be more data
+	drainedBytes int32 // how many bytes drain has read and discarded
 }
 
 // close closes the socket. A WebSocket connection first sends its close frame, if it can still
@@ -121,40 +43,22 @@ func (s *socket) close() error {
 	return nil
 }
 
-// closeNow closes the socket without a close frame.
-func (s *socket) closeNow() {
-	if !s.acquire() {
-		return
-	}
-	if n := s.users.Or(closedBit); n&closedBit == 0 {
-		if n > 1 { // another system call delays the close, but the client must see the end now
-			_ = syscall.Shutdown(s.fd, syscall.SHUT_RDWR)
+func (s *socket) closeWrite() (err error) {
+	s.Control(func(fd int) {
+		if s.tls != nil {
+			s.tls.closeWrite()
 		}
-		// In the next turn, reading and writing fail, and the client is cleaned up.
-		s.poller.postFirst(s.task, syscall.EPOLLIN|syscall.EPOLLOUT)
-	}
-	s.release()
-}
-
-func (s *socket) isClosed() bool { return s.users.Load()&closedBit != 0 }
-
-func (s *socket) closeWrite() error {
-	if !s.acquire() {
-		return nil
-	}
-	defer s.release()
-	if s.tls != nil {
-		s.tls.closeWrite()
-	}
-	if s.framed != nil {
-		s.framed.closeWrite()
-	}
-	return os.NewSyscallError("shutdown", syscall.Shutdown(s.fd, syscall.SHUT_WR))
+		if s.framed != nil {
+			s.framed.closeWrite()
+		}
+		err = os.NewSyscallError("shutdown", syscall.Shutdown(fd, syscall.SHUT_WR))
+	})
+	return err
 }
 
 func (s *socket) interrupt() {
 	s.interrupted.Store(true)
-	s.poller.post(s.task, syscall.EPOLLIN)
+	s.Post(syscall.EPOLLIN)
 }
 
 // tryRead reads once, without waiting, into the read buffer. It returns 0 and no error if
@@ -179,24 +83,6 @@ func (s *socket) tryRead(in *mem.Input) (int, error) {
 	return n, err
 }
 
-// readRaw reads once, without TLS or frames. It returns 0 and no error if no data has arrived.
-func (s *socket) readRaw(p []byte) (int, error) {
-	if !s.acquire() {
-		return 0, net.ErrClosed
-	}
-	defer s.release()
-	switch n, err := retryEINTR(readSocket, s.fd, p); {
-	case err == syscall.EAGAIN:
-		return 0, nil
-	case err != nil:
-		return 0, os.NewSyscallError("read", err)
-	case n == 0:
-		return 0, io.EOF
-	default:
-		return n, nil
-	}
-}
-
 func (s *socket) tryWrite(p []byte) (n int, err error) {
 	if s.tls != nil && s.tls.conn.Load() != nil {
 		return s.tls.tryWrite(p)
@@ -207,50 +93,19 @@ func (s *socket) tryWrite(p []byte) (n int, err error) {
 	return s.writeRaw(p)
 }
 
-// isPlain reports whether the socket has neither TLS nor WebSocket frames.
-func (s *socket) isPlain() bool { return s.framed == nil && (s.tls == nil || s.tls.conn.Load() == nil) }
-
-// writeRaw writes p as it is, without TLS or frames.
-func (s *socket) writeRaw(p []byte) (n int, err error) { return s.writeWith(writeSocket, p) }
-
-// writeMore is like writeRaw, for a few bytes before more data, such as a frame header. The
-// kernel sends both together.
-func (s *socket) writeMore(p []byte) (n int, err error) {
-	return s.writeWith(func(fd int, p []byte) (int, error) {
-		return syscall.SendmsgN(fd, p, nil, nil, syscall.MSG_MORE)
-	}, p)
-}
-
-// writeWith writes as much of p as possible without waiting. call makes the system call.
-func (s *socket) writeWith(call func(int, []byte) (int, error), p []byte) (n int, err error) {
-	if !s.acquire() {
-		return 0, net.ErrClosed
+// Unwrapped returns the socket for direct writes, or nil if the connection has TLS or WebSocket frames.
+func (s *socket) Unwrapped() *descriptor {
+	if s.framed != nil || s.tls != nil && s.tls.conn.Load() != nil {
+		return nil
 	}
-	defer s.release()
-	for n < len(p) {
-		m, err := retryEINTR(call, s.fd, p[n:])
-		if err == syscall.EAGAIN {
-			return n, nil
-		}
-		if err != nil {
-			return n, os.NewSyscallError("write", err)
-		}
-		n += m
-	}
-	return n, nil
+	return &s.descriptor
 }
 
 func (s *socket) callWritable(yield bool) {
 	if yield {
-		s.poller.post(s.task, syscall.EPOLLOUT)
-		return
-	}
-	if s.watchesWritable.Load() || !s.acquire() {
-		return // already watched, or closed
-	}
-	defer s.release()
-	if s.poller.watchWritable(s.fd) == nil { // also reports a socket that is writable already
-		s.watchesWritable.Store(true)
+		s.Post(syscall.EPOLLOUT)
+	} else {
+		s.WatchWritable()
 	}
 }
 
@@ -278,7 +133,7 @@ func (s *socket) turn(events uint32) (left uint32) {
 		return 0
 	}
 	if !c.publish.large && n < largeBatch { // not only the rest of a large write
-		s.poller.countSmallBatch()
+		s.Poller().countSmallBatch()
 	}
 	c.publish.large = n >= largeBatch
 	if broken, ended := c.handleRead(n, err); ended {
@@ -347,7 +202,7 @@ const endEvents = syscall.EPOLLRDHUP | syscall.EPOLLHUP | syscall.EPOLLERR | sys
 func (s *socket) drain(until time.Time) {
 	done := make(chan struct{})
 	s.drainDone.Store(&done)
-	s.poller.post(s.task, syscall.EPOLLIN)
+	s.Post(syscall.EPOLLIN)
 	timer := time.NewTimer(time.Until(until))
 	defer timer.Stop()
 	select {
@@ -365,7 +220,7 @@ func (s *socket) drainSome() (left uint32) {
 	b := mem.Get(mem.ReadBuffer)
 	defer mem.Put(b)
 	n, err := s.readRaw(b[:cap(b)])
-	if s.drainedBytes += n; err != nil || s.drainedBytes > maxDrained {
+	if s.drainedBytes += int32(n); err != nil || s.drainedBytes > maxDrained {
 		s.drainDone.Store(nil)
 		close(*done)
 		return 0
@@ -374,14 +229,4 @@ func (s *socket) drainSome() (left uint32) {
 		return 0
 	}
 	return syscall.EPOLLIN // there may be more data
-}
-
-// retryEINTR repeats a system call that was interrupted by a signal.
-func retryEINTR(call func(int, []byte) (int, error), fd int, p []byte) (int, error) {
-	for {
-		n, err := call(fd, p)
-		if err != syscall.EINTR {
-			return max(n, 0), err
-		}
-	}
 }

@@ -8,11 +8,13 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"vigil/broker/internal/mem"
+	"vigil/internal/testenv"
 )
 
 // listenOn listens on a TCP or Unix socket.
@@ -46,34 +48,36 @@ func dialOn(t *testing.T, l net.Listener, text string) net.Conn {
 
 // oneWorkerBroker is a broker whose poller has a single worker. A test can keep the worker busy.
 // Input that arrives in that time is reported as one event, even if it was sent in pieces.
-type oneWorkerBroker struct {
-	*Broker
-	other  net.Conn // its input keeps the worker busy
-	client *client
-}
+type oneWorkerBroker struct{ *Broker }
 
 func startOneWorker(t *testing.T, l net.Listener) *oneWorkerBroker {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	b := &oneWorkerBroker{Broker: startTest(t, Config{Listener: l}), other: dialOn(t, l, "")}
-	rawFlush(t, b.other, quietConnect) // the poller is running now
-	b.client = b.snapshot()[0]
+	b := &oneWorkerBroker{startTest(t, Config{Listener: l})}
+	rawFlush(t, dialOn(t, l, ""), quietConnect) // the poller is running now
 	return b
+}
+
+// turnFunc is a task of the poller that calls a function.
+type turnFunc func()
+
+func (f turnFunc) turn(uint32) (left uint32) {
+	f()
+	return 0
 }
 
 // withWorkerBusy keeps the worker busy while f runs.
 func (b *oneWorkerBroker) withWorkerBusy(t *testing.T, f func()) {
 	t.Helper()
-	b.routes.mu.Lock()
-	defer b.routes.mu.Unlock()
-	if _, err := io.WriteString(b.other, "UNSUB 1\r\n"); err != nil {
-		t.Fatal(err)
-	}
-	p := b.poller
-	await(t, "the worker waits for routingTable.mu", func() bool {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		return b.client.task.queued && p.ready.first == nil && p.active == 1 && !p.polling
-	})
+	busy, done := make(chan struct{}), make(chan struct{})
+	defer close(done)
+	var s descriptor // is never watched, so it needs no descriptor
+	s.Init(b.sharedPoller(), -1, new(task), turnFunc(func() {
+		close(busy)
+		<-done
+	}))
+	s.Post(syscall.EPOLLIN)
+	s.Start()
+	testenv.Await(t, "the turn that keeps the worker busy", busy)
 	f()
 }
 
@@ -133,7 +137,7 @@ func TestSocketReadsOnAfterADescriptor(t *testing.T) {
 			t.Fatalf("after a descriptor: %v", err)
 		}
 	}
-	await(t, "the descriptors are closed", func() bool { return descriptors(t) <= before })
+	testenv.Eventually(t, "the descriptors are closed", func() bool { return descriptors(t) <= before })
 }
 
 // A client violates the protocol and closes its side of the connection. The broker must not wait
@@ -177,11 +181,16 @@ func TestSocketIsDrainedToItsEnd(t *testing.T) {
 	if err := syscall.Close(pair[1]); err != nil {
 		t.Fatal(err)
 	}
-	r := newPollerRig(t, 1)
-	defer r.end()
+	var workers sync.WaitGroup
+	p, err := newPoller(1, workers.Go)
+	testenv.Must(t, err)
+	defer p.close()
+	defer workers.Wait()
+	defer p.stop()
 	c := new(client)
-	c.socket = &socket{fd: pair[0], poller: r.poller, task: &c.task, client: c, readEnded: true}
-	c.task.handler = c.socket
+	c.socket = &socket{client: c, readEnded: true}
+	c.socket.Init(p, pair[0], &c.task, c.socket)
+	c.socket.Start()
 	until := time.Now().Add(testPatience)
 	c.socket.drain(until)
 	if !time.Now().Before(until) {

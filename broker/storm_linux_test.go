@@ -36,7 +36,7 @@ func TestStorm(t *testing.T) {
 					defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 					before := descriptors(t)
 					startStorm(t, network).run(span, calm)
-					await(t, "no descriptor more than before", func() bool { return descriptors(t) <= before })
+					testenv.Eventually(t, "no descriptor more than before", func() bool { return descriptors(t) <= before })
 				})
 			}
 		}
@@ -97,12 +97,12 @@ func (s *storm) run(span time.Duration, calm bool) {
 		s.clients.Go(func() { s.visitRepeatedly(r) })
 	}
 	<-time.After(span)
-	await(s.t, "a storm", func() bool { return s.pings.Load() >= stormQuiet && s.visits.Load() >= stormWild })
+	testenv.Eventually(s.t, "a storm", func() bool { return s.pings.Load() >= stormQuiet && s.visits.Load() >= stormWild })
 	close(s.over)
 	if calm {
 		s.clients.Wait()
 		awaitCount(s.t, s.b, 0)
-		await(s.t, "a poller at rest", func() bool { return atRest(s.b.poller) })
+		testenv.Eventually(s.t, "a poller at rest", s.b.poller.IsIdle)
 		s.checkNobodyWatched()
 		checkLedger(s.t, s.b)
 	}
@@ -121,13 +121,12 @@ func (s *storm) run(span time.Duration, calm bool) {
 
 // checkNobodyWatched checks that the poller has no clients left.
 func (s *storm) checkNobodyWatched() {
-	p := s.b.poller
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for fd, t := range p.tasks {
-		if t != nil && t != &s.b.acceptor.task {
-			s.t.Errorf("the poller still has the task of a client, descriptor %d", fd)
-		}
+	n := s.b.poller.Watched()
+	if s.b.acceptor != nil {
+		n--
+	}
+	if n != 0 {
+		s.t.Errorf("the poller still has the tasks of %d clients", n)
 	}
 }
 

@@ -11,16 +11,16 @@ import (
 
 // subscription is one SUB of a client. It fits a cache line of the CPU, because with many
 // subscriptions most of the routing time is spent on loading them from memory.
-type subscription struct {
+type subscriptionOf[O any] struct {
 	// Fixed after construction.
-	owner *client
+	owner *O
 	// text is subject, queue group and sid, one after the other. For "SUB orders.* workers 7" it is
 	// "orders.*workers7". subjectEnd and queueEnd are where the subject and the queue group end.
 	text                 string
 	subjectEnd, queueEnd uint32
 
-	// prev and next are subscriptions to the same subject. The routing table's lock guards them.
-	prev, next *subscription
+	// prev and next are subscriptions to the same subject. The lock of the List's user guards them.
+	prev, next *subscriptionOf[O]
 
 	// delivered counts the messages since the SUB. Publishers add to it after each batch, or at each
 	// message if max is not 0.
@@ -30,46 +30,36 @@ type subscription struct {
 	max atomic.Int64
 }
 
-// subsBySID has the subscriptions of one client.
-type subsBySID = keyedSet[*subscription, sidKey]
+// subsOf has the subscriptions of one client by their sids. The zero value is empty and ready to use.
+type subsOf[O any] = keyedSet[*subscriptionOf[O], sidKey[O]]
 
 // These types select the key of a keyedSet.
 type (
-	sidKey     struct{}
-	subjectKey struct{}
-	groupKey   struct{} // see appendGroupKey
-	tokenKey   struct{}
+	sidKey[O any]     struct{}
+	subjectKey[O any] struct{}
+	groupKey[O any]   struct{} // see appendGroupKey
+	tokenKey[O any]   struct{}
 )
 
-func (sidKey) key(s *subscription) string     { return s.sid() }
-func (subjectKey) key(s *subscription) string { return s.subject() }
-func (groupKey) key(g *queueGroup) string     { return g.entry.text }
-func (tokenKey) key(c child) string           { return c.token }
+func (sidKey[O]) key(s *subscriptionOf[O]) string     { return s.sid() }
+func (subjectKey[O]) key(s *subscriptionOf[O]) string { return s.subject() }
+func (groupKey[O]) key(g *queueGroupOf[O]) string     { return g.entry.text }
+func (tokenKey[O]) key(c child[O]) string             { return c.token }
 
 // newSubscription returns a subscription for a SUB.
-func newSubscription(owner *client, op *wire.Op) *subscription {
+func newSubscription[O any](owner *O, op *wire.Op) *subscriptionOf[O] {
 	text := string(op.Subject) + string(op.Queue) + string(op.SID)
 	queue := len(op.Subject)
 	sid := queue + len(op.Queue)
-	return &subscription{owner: owner, text: text, subjectEnd: uint32(queue), queueEnd: uint32(sid)}
+	return &subscriptionOf[O]{owner: owner, text: text, subjectEnd: uint32(queue), queueEnd: uint32(sid)}
 }
 
-func (s *subscription) subject() string { return s.text[:s.subjectEnd] }
+func (s *subscriptionOf[O]) subject() string { return s.text[:s.subjectEnd] }
 
 // queue returns the queue group, "" for a plain subscription.
-func (s *subscription) queue() string { return s.text[s.subjectEnd:s.queueEnd] }
+func (s *subscriptionOf[O]) queue() string { return s.text[s.subjectEnd:s.queueEnd] }
 
-func (s *subscription) sid() string { return s.text[s.queueEnd:] }
-
-// stream returns the name of the stream that stores the subscription's messages, or "". A participant appends it
-// to the sid, see service.Account.Send.
-func (s *subscription) stream() string {
-	if !s.owner.participant {
-		return ""
-	}
-	_, name, _ := strings.Cut(s.sid(), ":")
-	return name
-}
+func (s *subscriptionOf[O]) sid() string { return s.text[s.queueEnd:] }
 
 // These are the memory costs of a subscription, in bytes. They were measured with up to a million
 // subscriptions (TestSubscriptionCost).
@@ -86,7 +76,7 @@ const (
 )
 
 // cost returns the memory of the subscription that counts against the memory budget.
-func (s *subscription) cost() int {
+func (s *subscriptionOf[O]) cost() int {
 	cost := subscriptionCost + len(s.subject()) + len(s.queue()) + len(s.sid())
 	if subject.HasWildcard(s.subject()) {
 		cost += tokenCost*(1+strings.Count(s.subject(), ".")) + len(s.subject())
@@ -101,37 +91,47 @@ const (
 	// If subscription.max is ended, the subscription gets no more messages.
 	ended = -1
 	// If subscription.max is unlimitedCounted, there is no limit yet, but each message is counted at
-	// once. An UNSUB sets that before it sets the limit, see routingTable.countEach.
+	// once. An UNSUB sets that before it sets the limit, see PrepareMax.
 	unlimitedCounted = math.MaxInt64
 )
 
-// countDelivery counts one more message for the subscription. ok is false if the message must not be
-// delivered. last is true if the subscription has reached its max, and must be removed. If there is a
-// max, countDelivery holds the table's lock, so that an UNSUB cannot change the max between the count
-// and the check.
-func (t *target) countDelivery() (ok, last bool) {
-	s := t.sub
-	if s.max.Load() == 0 { // an UNSUB that sets max waits until this message is counted
-		if t.countAtOnce {
-			s.delivered.Add(1)
-		} else {
-			t.uncounted++
-		}
-		return true, false
-	}
-	t.count()
-	routes := s.owner.identity.Load().routes
-	routes.mu.RLock()
-	defer routes.mu.RUnlock()
+// IsUnlimited reports whether the subscription has not ended and has no maximum number of messages. Publishers may
+// then count its messages later, with Count. Otherwise they must call CountOne for each message.
+func (s *subscriptionOf[O]) IsUnlimited() bool { return s.max.Load() == 0 }
+
+// Count adds n delivered messages.
+func (s *subscriptionOf[O]) Count(n int64) { s.delivered.Add(n) }
+
+// CountOne counts one more message. ok is false if the message must not be delivered. last is true if the subscription
+// has reached its maximum, and must be removed. SetMax must not run at the same time.
+func (s *subscriptionOf[O]) CountOne() (ok, last bool) {
 	limit := s.max.Load()
 	n := s.delivered.Add(1)
 	return n <= limit, limit > 0 && n >= limit
 }
 
-// count adds this publisher's messages to the subscription's counter.
-func (t *target) count() {
-	if t.uncounted > 0 {
-		t.sub.delivered.Add(t.uncounted)
-		t.uncounted = 0
+// PrepareMax makes IsUnlimited return false, although there is no maximum yet. So the count is exact when SetMax is
+// called. It returns false if IsUnlimited was false already.
+func (s *subscriptionOf[O]) PrepareMax() bool { return s.max.CompareAndSwap(0, unlimitedCounted) }
+
+// SetMax sets the number of messages since the SUB after which the subscription ends. It reports whether the
+// subscription has received that many already.
+func (s *subscriptionOf[O]) SetMax(messages int64) (reached bool) {
+	s.max.Store(messages)
+	return s.delivered.Load() >= messages
+}
+
+// End makes CountOne refuse all further messages.
+func (s *subscriptionOf[O]) End() { s.max.Store(ended) }
+
+// HasEnded reports whether End was called.
+func (s *subscriptionOf[O]) HasEnded() bool { return s.max.Load() == ended }
+
+// Progress returns the number of delivered messages, and the maximum, which is 0 without one.
+func (s *subscriptionOf[O]) Progress() (delivered, limit int64) {
+	limit = s.max.Load()
+	if limit == ended || limit == unlimitedCounted {
+		limit = 0
 	}
+	return s.delivered.Load(), limit
 }

@@ -114,7 +114,7 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trac
 		delivered = delivered || ok
 		event := monitor.TraceEvent{Type: monitor.TraceDelivered, Time: time.Now().UTC()}
 		if s.owner.participant {
-			stream := s.stream()
+			stream := streamOf(s)
 			if stream == "" {
 				return // a participant's subscription that belongs to no stream
 			}
@@ -142,7 +142,7 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trac
 	var served []string // queue groups
 	for i := range r.groups {
 		g := &r.groups[i]
-		s := g.choose(p.client.broker)
+		s := g.choose(&p.client.watch)
 		if s == nil {
 			continue
 		}

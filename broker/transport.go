@@ -14,13 +14,7 @@ import (
 // on Linux: the poller watches them, and no method except drain waits. plainTransport is for
 // any other net.Conn: one goroutine reads from it, and another writes while output is queued.
 type transport interface {
-	// tryWrite writes as much of p as possible without waiting. If n < len(p) and err is
-	// nil, the connection cannot take the rest yet.
-	tryWrite(p []byte) (n int, err error)
-	// callWritable schedules a call of outbox.onWritable. If yield is true, the outbox only gives
-	// other clients a turn, and the call comes as soon as possible. Otherwise it comes when
-	// the connection can take output.
-	callWritable(yield bool)
+	outputConn
 
 	// interrupt ends the reading, as if the client had closed its side.
 	interrupt()

@@ -115,7 +115,7 @@ func (t trust) reaches(s *subscription, needed trust) bool {
 	switch {
 	case t >= needed || !s.owner.participant:
 		return true
-	case s.stream() != "": // a stream may store requests, too: it does not carry them out
+	case streamOf(s) != "": // a stream may store requests, too: it does not carry them out
 		return t >= mayBeStored
 	}
 	return needed == mayBeStored // the subscription is that of a mirror or source

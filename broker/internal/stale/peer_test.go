@@ -1,4 +1,4 @@
-package broker
+package stale
 
 import (
 	"testing"
@@ -7,7 +7,7 @@ import (
 	"vigil/heartbeat"
 )
 
-func TestLeafCheck(t *testing.T) {
+func TestPeerCheck(t *testing.T) {
 	const second, rate = time.Second, 100_000 // bytes per second
 	bytesAt := func(d time.Duration) int64 { return int64(d.Seconds() * rate) }
 	for _, c := range []struct {
@@ -23,12 +23,12 @@ func TestLeafCheck(t *testing.T) {
 		{"slow connection that is cut", func(d time.Duration) (int64, int64) { return bytesAt(min(d, 10*second)), 3e6 }, 10 * second},
 	} {
 		start := time.Unix(1e9, 0)
-		check := leafCheck{detector: heartbeat.NewSchedule(heartbeat.Within(2*second), start)}
+		check := NewPeerCheck(2*second, start)
 		now := start
 		for now.Sub(start) < time.Minute {
-			a := leafActivity{lastRead: start}
-			a.acked, a.queued = c.activity(now.Sub(start))
-			action, next := check.step(now, a)
+			a := PeerActivity{LastRead: start}
+			a.Acked, a.Queued = c.activity(now.Sub(start))
+			action, next := check.Step(now, a)
 			if action == heartbeat.Dead {
 				break
 			}
@@ -41,11 +41,11 @@ func TestLeafCheck(t *testing.T) {
 }
 
 // A peer is not stale while its data waits for a busy broker.
-func TestLeafCheckWithUnreadData(t *testing.T) {
+func TestPeerCheckWithUnreadData(t *testing.T) {
 	start := time.Unix(1e9, 0)
-	check := leafCheck{detector: heartbeat.NewSchedule(heartbeat.Within(2*time.Second), start)}
+	check := NewPeerCheck(2*time.Second, start)
 	for now, action := start, heartbeat.Action(0); now.Sub(start) < time.Minute; {
-		if action, now = check.step(now, leafActivity{lastRead: start, unread: true}); action == heartbeat.Dead {
+		if action, now = check.Step(now, PeerActivity{LastRead: start, Unread: true}); action == heartbeat.Dead {
 			t.Fatalf("stale after %v", now.Sub(start))
 		}
 	}

@@ -1,0 +1,42 @@
+package broker
+
+import (
+	"time"
+
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/stale"
+)
+
+// This file connects a client with package stale, which decides when it gets a PING and when it is stale.
+
+// startChecks begins to send PINGs, and the time for the client's first operation.
+func (c *client) startChecks() { c.watch.Start(c.broker.settings.Load().loginTimeout()) }
+
+// SendPing implements [stale.Conn].
+func (c *client) SendPing(line []byte) { c.out.sendFirst(line) }
+
+// AckedLately implements [stale.Conn].
+func (c *client) AckedLately(now time.Time) bool { return c.out.ackedLately(now) }
+
+// CloseFor implements [stale.Conn].
+func (c *client) CloseFor(cause stale.Cause) {
+	switch {
+	case cause == stale.NoAnswer:
+		c.closeWithErr(closing.TextStale, closing.StaleConnection)
+	case cause == stale.Expired:
+		_, text := c.identity.Load().user.expiry()
+		c.closeWithErr(text, closing.UserExpired)
+	case c.broker.settings.Load().logins != nil: // the first operation is late, and had to be a login
+		c.closeWithErr(closing.TextAuthTimeout, closing.AuthTimeout)
+	default:
+		c.close(closing.AuthTimeout)
+	}
+}
+
+// setExpiry schedules the end of the connection for the time when the user of id expires.
+func (c *client) setExpiry(id *identity) {
+	if id.user != nil {
+		at, _ := id.user.expiry()
+		c.watch.ExpireAt(at)
+	}
+}

@@ -1,0 +1,189 @@
+package stale
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"vigil/broker/internal/mem"
+	"vigil/heartbeat"
+	"vigil/internal/minheap"
+	"vigil/internal/wire"
+)
+
+// Checker checks all clients of a broker from one goroutine, which calls Run.
+type Checker struct {
+	// Fixed after construction.
+	started time.Time
+	// earlier interrupts the wait of Run, because the first check in the queue has changed.
+	earlier chan struct{}
+
+	// suspected counts how often a client became suspect, and recovered how often data then arrived from it.
+	suspected, recovered atomic.Uint64
+
+	mu         sync.Mutex
+	usual      heartbeat.Config     // for new clients
+	forMembers heartbeat.Config     // for members of queue groups that were sent a message
+	queue      minheap.Heap[*Watch] // by the time of the next check
+}
+
+const (
+	// idleSlack is how much longer than configured the broker waits for data before it sends a PING. A client that sends
+	// data at exactly that interval then needs no PING.
+	idleSlack = 10 * time.Millisecond
+	// If a member of a queue group was sent a message and then sends nothing for memberIdle, it gets a PING. If it does not
+	// answer within memberInterval, it is suspect. For a member that sends only PONGs, this costs a PING every 1.5 s.
+	memberIdle, memberInterval = time.Second, 500 * time.Millisecond
+)
+
+// NewChecker returns a Checker with the usual heartbeat for its clients.
+func NewChecker(usual heartbeat.Config) *Checker {
+	c := &Checker{started: time.Now(), earlier: make(chan struct{}, 1)}
+	c.queue.Before = func(a, b *Watch) bool { return a.plan.due.Before(b.plan.due) }
+	c.queue.Moved = func(w *Watch, index int) { w.index = index }
+	c.Configure(usual)
+	return c
+}
+
+// Configure sets the usual heartbeat for clients that connect from now on.
+func (c *Checker) Configure(usual heartbeat.Config) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	usual.Idle += min(usual.Idle/16, idleSlack)
+	c.usual = usual
+	c.forMembers = heartbeat.Config{Idle: min(memberIdle, usual.Idle), Interval: min(memberInterval, usual.Interval), Probes: 1}
+}
+
+// Run checks each client when it is due, until done is closed.
+func (c *Checker) Run(done <-chan struct{}) {
+	timer := time.NewTimer(time.Hour) // the first client ends the wait earlier
+	defer timer.Stop()
+	for {
+		select {
+		case <-done:
+			return
+		case <-c.earlier:
+		case <-timer.C:
+		}
+		timer.Reset(c.checkDue(time.Now()))
+	}
+}
+
+// checkDue checks the clients that are due at now. It returns the time until the next one is due.
+func (c *Checker) checkDue(now time.Time) time.Duration {
+	for {
+		c.mu.Lock()
+		if c.queue.Len() == 0 {
+			c.mu.Unlock()
+			return time.Hour
+		}
+		w := c.queue.At(0)
+		if wait := w.plan.due.Sub(now); wait > 0 {
+			c.mu.Unlock()
+			return wait
+		}
+		if w.plan.onlyWakeUp {
+			c.queue.Remove(0)
+			c.mu.Unlock()
+			w.conn.WakeUp()
+			continue
+		}
+		s := w.signs()
+		d := w.plan.check(now, s)
+		c.queue.Fix(0)
+		isAttended := w.attended.Load() && c.attendingIsQuickerLocked()
+		c.mu.Unlock()
+
+		w.carryOut(d, now, isAttended)
+		if d.suspect {
+			w.MarkSuspect()
+			if !w.LastHeard().Equal(s.heard) { // data arrived before the mark was set
+				w.clearSuspect()
+			}
+		}
+	}
+}
+
+// carryOut closes the connection or sends a PING, as decided. isAttended is set if attendedHeartbeat has decided.
+func (w *Watch) carryOut(d decision, now time.Time, isAttended bool) {
+	switch {
+	case d.closeFor == NoAnswer && isAttended && w.conn.AckedLately(now):
+		// The client's host is alive, and the PING may only be waiting behind other output. 2 s are too short for that.
+		w.restartAttended(now)
+	case d.closeFor != noCause:
+		w.Stop()
+		if d.closeFor == NoAnswer {
+			w.MarkSuspect() // usually it is suspect already, but not if earlier checks were late
+		}
+		w.conn.CloseFor(d.closeFor)
+	case d.ping:
+		w.RTT.PingSent()
+		w.conn.SendPing(pingLine(d.silence))
+	}
+	if d.memberAnswered {
+		w.pingScheduled.Store(false)
+	}
+}
+
+// pingLine returns a PING in a pooled buffer. It reports the silence, unless that is negative.
+func pingLine(silence time.Duration) []byte {
+	line := mem.Get(mem.MinBuffer)
+	if silence < 0 {
+		return append(line, wire.PingLine...)
+	}
+	return wire.AppendPing(line, silence)
+}
+
+func (c *Checker) attendingIsQuickerLocked() bool { return attendedHeartbeat.Bound() < c.usual.Bound() }
+
+// enqueue gives a client a new plan, and adds it to the queue if necessary. It calls create with the lock held.
+func (c *Checker) enqueue(w *Watch, create func() plan) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	w.plan = create()
+	if w.index == notQueued {
+		c.queue.Push(w)
+	}
+	c.reorderLocked(w)
+}
+
+// update changes the plan of a client, with the lock held. It does nothing if the client is not in the queue.
+func (c *Checker) update(w *Watch, change func(*plan)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if w.index == notQueued {
+		return
+	}
+	change(&w.plan)
+	w.plan.due = w.plan.nextDue()
+	c.reorderLocked(w)
+}
+
+// reorderLocked moves a client to its new place in the queue. If that is the first one, Run must wait for another time.
+func (c *Checker) reorderLocked(w *Watch) {
+	c.queue.Fix(w.index)
+	if w.index == 0 {
+		select {
+		case c.earlier <- struct{}{}:
+		default:
+		}
+	}
+}
+
+func (c *Checker) remove(w *Watch) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if w.index != notQueued {
+		c.queue.Remove(w.index)
+	}
+}
+
+// Suspected returns how often a client has become suspect.
+func (c *Checker) Suspected() uint64 { return c.suspected.Load() }
+
+// Watched returns the number of clients with a scheduled check.
+func (c *Checker) Watched() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.queue.Len()
+}

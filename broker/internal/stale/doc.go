@@ -1,0 +1,29 @@
+// Package stale is the broker's side of the heartbeat: it sends PINGs to silent clients, and finds those whose connection no
+// longer works. TCP alone reports that only after many minutes, or never. Package heartbeat has the failure detector.
+//
+// Any data from a client is a sign of life. A successful write is not: it only shows that the local kernel had space. With
+// the broker's defaults, a client passes through these states after its last byte:
+//
+//	        10 s: PING          20 s: PING          30 s
+//	alive ──────────────► ... ──────────────► suspect ──────► stale: the connection is closed
+//	  ▲                                          │
+//	  └────────────── data arrives ──────────────┘
+//
+// A client is suspect while the answer to a PING is overdue. Queue groups then prefer their other members. Two kinds of
+// clients are checked sooner, because other clients could do their work:
+//
+//   - A member of a queue group that was sent a message and stays silent gets an early PING. If it does not answer in time,
+//     it is suspect until it answers. That takes at most 2.5 s from its last byte. See [Watch.PingSoon].
+//   - An attended client has received a message that needs an ack. It is stale after 2 s. See [Watch.Attend].
+//
+// Read the files in this order:
+//
+//	watch.go     Watch: one client, and what the rest of the broker reports about it
+//	plan.go      decides what is due for one client, without a clock or a lock
+//	checker.go   Checker: one goroutine that checks all clients, and carries out the decisions
+//	rtt.go       the time from a PING to its PONG
+//	peer.go      the decisions for a leaf connection, whose PINGs can wait behind much output
+//
+// The Checker has a timer for each client anyway. So it also enforces the time limit for a client's first operation, the
+// expiry of its user, and the time limits before a TLS handshake.
+package stale

@@ -1,0 +1,200 @@
+package stale
+
+//vigil:pure
+
+import (
+	"time"
+
+	"vigil/heartbeat"
+)
+
+// plan has the failure detectors of one client, and the times at which something is due for it. A zero time means never.
+type plan struct {
+	due      time.Time          // the next check: the earliest of all times below
+	detector heartbeat.Schedule // decides that the client is suspect, and then stale
+
+	// memberDetector is a quicker detector for a member of a queue group that was sent a message at memberSince. It can
+	// only make the client suspect. It is nil again when that has happened, or when data has arrived.
+	memberDetector *heartbeat.Schedule
+	memberSince    time.Time
+
+	// firstPing is when the client gets its first PING, even if data arrives from it. That measures the round-trip time.
+	// firstPingWait is the time from the client's first operation to that PING.
+	firstPing     time.Time
+	firstPingWait time.Duration
+
+	// reportAfter is the interval of silence reports, or 0 for none. Such a PING shows a client that has sent data that
+	// this data does not reach the broker. lastReport is when the last one was sent.
+	reportAfter time.Duration
+	lastReport  time.Time
+
+	firstOpDeadline time.Time // when the connection is closed if the first operation is not complete
+	expires         time.Time // when the client's user expires
+
+	gotGrace   bool // firstOpDeadline was moved by stallGrace
+	onlyWakeUp bool // the plan is from Watch.WakeAt, and has no other field than due
+}
+
+// signs are what the broker knows about a client at a check.
+type signs struct {
+	heard          time.Time // when data last arrived
+	firstOpHandled time.Time // zero if that has not happened yet
+	firstOpInTime  bool      // firstOpDeadline no longer applies
+}
+
+// decision is the result of a check.
+type decision struct {
+	closeFor Cause // noCause if the connection stays open
+	ping     bool
+	// silence is the time since data last arrived. The PING reports it, unless it is negative.
+	silence time.Duration
+	suspect bool // the answer to a PING is overdue
+	// memberAnswered is set if data has arrived after the client was sent a message for a queue group.
+	memberAnswered bool
+}
+
+const (
+	// firstPingAfter is the longest firstPingWait. Up to a fifth is added at random, as in nats-server.
+	firstPingAfter = 2 * time.Second
+	// maxDelay is the longest normal delay of a check. If a check is later, the broker has stalled: its process did not
+	// run, for example because the machine was suspended. Data that arrived meanwhile is not read yet.
+	maxDelay = 100 * time.Millisecond
+	// stallGrace is the extra time for a client's first operation after a stall. A client gets it only once, so an
+	// overloaded broker still closes connections.
+	stallGrace = 500 * time.Millisecond
+)
+
+// newPlan returns the plan for a new client. random is between 0 and 1.
+func newPlan(cfg heartbeat.Config, now time.Time, firstOpTimeout time.Duration, random float64) plan {
+	wait := min(firstPingAfter, cfg.Interval)
+	wait += time.Duration(random * float64(wait/5))
+	p := plan{detector: heartbeat.NewSchedule(cfg, now), firstPing: now.Add(wait), firstPingWait: wait}
+	if firstOpTimeout > 0 {
+		p.firstOpDeadline = now.Add(firstOpTimeout)
+	}
+	p.due = p.nextDue()
+	return p
+}
+
+func (p *plan) startMemberCheck(cfg heartbeat.Config, now time.Time) {
+	detector := heartbeat.NewSchedule(cfg, now)
+	p.memberDetector, p.memberSince = &detector, now
+}
+
+// check decides what to do for the client now, and sets the time of its next check.
+func (p *plan) check(now time.Time, s signs) decision {
+	stalled := now.Sub(p.due) > maxDelay
+
+	p.detector.Heard(s.heard)
+	action := p.detector.Step(now)
+	d := decision{ping: action == heartbeat.Probe, suspect: p.detector.State() == heartbeat.StateSuspect, silence: -1}
+
+	p.checkReport(now, s, stalled, &d)
+	p.checkFirstPing(now, s, &d)
+	p.checkMember(now, s, &d)
+	p.updateFirstOpDeadline(now, s, stalled)
+
+	switch {
+	case hasCome(p.firstOpDeadline, now):
+		d.closeFor = FirstOpLate
+	case hasCome(p.expires, now):
+		d.closeFor = Expired
+	case action == heartbeat.Dead:
+		d.closeFor = NoAnswer
+	case d.ping: // one PING serves all purposes
+		p.firstPing, p.lastReport = time.Time{}, now
+	}
+	p.due = p.nextDue()
+	return d
+}
+
+func hasCome(t, now time.Time) bool { return !t.IsZero() && !now.Before(t) }
+
+// checkReport adds the client's silence to d, and a PING if a silence report is due.
+func (p *plan) checkReport(now time.Time, s signs, stalled bool, d *decision) {
+	switch {
+	case p.reportAfter == 0:
+	case stalled: // the silence would be the broker's own
+		p.lastReport = now
+	default:
+		d.silence = now.Sub(s.heard)
+		d.ping = d.ping || hasCome(p.nextReport(), now)
+	}
+}
+
+func (p *plan) nextReport() time.Time {
+	since := p.detector.LastHeard()
+	if p.lastReport.After(since) {
+		since = p.lastReport
+	}
+	return since.Add(p.reportAfter)
+}
+
+// checkFirstPing adds the first PING to d if it is due, or postpones it.
+func (p *plan) checkFirstPing(now time.Time, s signs, d *decision) {
+	if !hasCome(p.firstPing, now) {
+		return
+	}
+	handled := s.firstOpHandled
+	if handled.IsZero() { // it cannot be handled before now
+		handled = now
+	}
+	switch {
+	case now.Sub(handled) < p.firstPingWait/2:
+		// The client's handshake may be in progress, and nats.go fails to connect if a PING arrives before the first
+		// PONG. Most clients send CONNECT at once, so their PING is not postponed.
+		p.firstPing = handled.Add(p.firstPingWait)
+	case p.detector.Next().Sub(now) < p.firstPingWait/2:
+		// The detector's next PING is enough. With both, a silent client would get more PINGs than configured.
+		p.firstPing = p.detector.Next()
+	default:
+		d.ping = true
+	}
+}
+
+// checkMember adds the result of memberDetector to d.
+func (p *plan) checkMember(now time.Time, s signs, d *decision) {
+	if p.memberDetector == nil {
+		return
+	}
+	if s.heard.After(p.memberSince) {
+		p.memberDetector, d.memberAnswered = nil, true
+		return
+	}
+	action := p.memberDetector.Step(now)
+	switch action {
+	case heartbeat.Probe:
+		d.ping = true
+	case heartbeat.Dead:
+		p.memberDetector, d.suspect = nil, true
+	}
+}
+
+// updateFirstOpDeadline removes the deadline when it no longer applies, and moves it after a stall.
+func (p *plan) updateFirstOpDeadline(now time.Time, s signs, stalled bool) {
+	if s.firstOpInTime {
+		p.firstOpDeadline = time.Time{}
+	}
+	isNear := !p.firstOpDeadline.IsZero() && p.firstOpDeadline.Sub(now) < stallGrace // or has passed
+	if stalled && isNear && !p.gotGrace {
+		p.firstOpDeadline, p.gotGrace = now.Add(stallGrace), true
+	}
+}
+
+// nextDue returns the time of the next check.
+func (p *plan) nextDue() time.Time {
+	var report, member time.Time
+	if p.reportAfter > 0 {
+		report = p.nextReport()
+	}
+	if p.memberDetector != nil {
+		member = p.memberDetector.Next()
+	}
+	next := p.detector.Next()
+	for _, due := range [...]time.Time{report, member, p.firstPing, p.firstOpDeadline, p.expires} {
+		if !due.IsZero() && due.Before(next) {
+			next = due
+		}
+	}
+	return next
+}

@@ -1,0 +1,145 @@
+package stale
+
+import (
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"vigil/heartbeat"
+	"vigil/internal/testenv"
+)
+
+// defaults is the broker's default heartbeat.
+var defaults = heartbeat.Config{Idle: 10 * time.Second, Interval: 10 * time.Second, Probes: 2}
+
+// fakeConn is a client that answers no PING.
+type fakeConn struct {
+	Watch
+	acks   bool // its TCP acknowledges output
+	pings  atomic.Int64
+	closed chan Cause
+}
+
+func (c *fakeConn) SendPing([]byte)            { c.pings.Add(1) }
+func (c *fakeConn) AckedLately(time.Time) bool { return c.acks }
+func (c *fakeConn) CloseFor(cause Cause)       { c.closed <- cause }
+func (c *fakeConn) WakeUp()                    {}
+
+// connect starts a Checker with one client that has sent its first operation. It needs virtual time.
+func connect(t *testing.T, cfg heartbeat.Config, acks bool) *fakeConn {
+	checker := NewChecker(cfg)
+	go checker.Run(t.Context().Done())
+	c := &fakeConn{acks: acks, closed: make(chan Cause, 1)}
+	c.Init(checker, c)
+	c.Heard()
+	c.Start(time.Second)
+	c.OpHandled()
+	return c
+}
+
+// closesAfter checks the cause and the time from now at which the connection is closed.
+func (c *fakeConn) closesAfter(t *testing.T, want Cause, least, most time.Duration) {
+	t.Helper()
+	begun := time.Now()
+	cause := testenv.Await(t, "the end of the connection", c.closed)
+	if took := time.Since(begun); cause != want || took < least || took > most {
+		t.Errorf("closed for cause %d after %v, want %d after %v to %v", cause, took, want, least, most)
+	}
+}
+
+func TestSilentClientIsStale(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, defaults, false)
+		time.Sleep(19 * time.Second)
+		if c.IsSuspect() {
+			t.Error("suspect before the answer is overdue")
+		}
+		time.Sleep(2 * time.Second)
+		if !c.IsSuspect() {
+			t.Error("not suspect although the answer is overdue")
+		}
+		c.closesAfter(t, NoAnswer, 9*time.Second, 9*time.Second+idleSlack)
+		if n := c.checker.Watched(); n != 0 {
+			t.Errorf("%d clients are still watched", n)
+		}
+	})
+}
+
+func TestMemberIsSuspectUntilItAnswers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, defaults, false)
+		c.PingSoon()
+		time.Sleep(memberIdle + memberInterval + time.Millisecond)
+		if !c.IsSuspect() || c.pings.Load() != 1 {
+			t.Errorf("suspect: %v after %d PINGs, want true after 1", c.IsSuspect(), c.pings.Load())
+		}
+		c.Heard()
+		if c.IsSuspect() || c.Recoveries() != 1 || c.checker.Suspected() != 1 {
+			t.Errorf("suspect: %v after the answer, with %d recoveries", c.IsSuspect(), c.Recoveries())
+		}
+	})
+}
+
+// An attended client is stale after 2 s, unless its TCP still acknowledges output.
+func TestAttendedClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, defaults, false)
+		c.Attend()
+		c.closesAfter(t, NoAnswer, time.Second, 2*time.Second)
+
+		c = connect(t, defaults, true)
+		c.Attend()
+		c.ExpireAt(time.Now().Add(time.Minute))
+		c.closesAfter(t, Expired, time.Minute, time.Minute)
+	})
+}
+
+// A client is closed as stale, even if it is attended and its TCP still acknowledges data, if the usual heartbeat is
+// quicker than that for attended clients.
+func TestAttendedClientWithQuickHeartbeat(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := connect(t, heartbeat.Config{Idle: 100 * time.Millisecond, Interval: 100 * time.Millisecond, Probes: 2}, true)
+		c.Attend()
+		c.closesAfter(t, NoAnswer, 300*time.Millisecond, 300*time.Millisecond+idleSlack)
+	})
+}
+
+// If the deadline for the first operation passes while the broker does not run, the broker gets time
+// to read what has arrived. It gets this time only once.
+func TestHandshakeDeadlinePassesInAStall(t *testing.T) {
+	begun := time.Now()
+	p := newPlan(defaults, begun, time.Second, 0)
+	first := p.check(begun.Add(3*time.Second), signs{heard: begun})
+	second := p.check(begun.Add(5*time.Second), signs{heard: begun})
+	if first.closeFor != noCause {
+		t.Error("the client is closed right after the stall")
+	}
+	if second.closeFor != FirstOpLate {
+		t.Error("the client is not closed after the second stall")
+	}
+}
+
+// BenchmarkSweep measures the cost of checking a client that has sent data since the last check.
+func BenchmarkSweep(b *testing.B) {
+	for _, clients := range []int{1000, 100_000} {
+		b.Run(fmt.Sprintf("clients=%d", clients), func(b *testing.B) {
+			c := NewChecker(defaults)
+			for i := range clients {
+				w := new(Watch)
+				w.Init(c, nil)
+				w.plan.detector = heartbeat.NewSchedule(c.usual, c.started.Add(time.Duration(i)*c.usual.Idle/time.Duration(clients)))
+				w.plan.due = w.plan.nextDue()
+				c.queue.Push(w)
+			}
+			b.ReportAllocs()
+			for b.Loop() {
+				w := c.queue.At(0)
+				now := w.plan.due
+				w.lastHeard.Store(int64(now.Sub(c.started)))
+				c.checkDue(now)
+			}
+		})
+	}
+}
