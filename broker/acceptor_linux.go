@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"syscall"
 	"time"
+
+	"vigil/broker/internal/netpoll"
 )
 
 // acceptor accepts TCP connections, and sends INFO to each client. Like every client, it
@@ -25,8 +27,8 @@ import (
 type acceptor struct {
 	// Fixed after construction.
 	broker *Broker
-	socket descriptor // the listening socket
-	task   task
+	socket netpoll.Socket // the listening socket
+	task   netpoll.Task
 
 	// Used only in the acceptor's turns.
 	backlog []acceptedConn
@@ -66,14 +68,14 @@ func (b *Broker) startAcceptor() bool {
 	if p == nil {
 		return false
 	}
-	fd, ok := dupSocket(tcp)
+	fd, ok := netpoll.Dup(tcp)
 	if !ok {
 		return false
 	}
 	a := &acceptor{broker: b, retryDelay: acceptRetryFirst}
 	a.socket.Init(p, fd, &a.task, a)
 	if err := a.socket.Watch(nil); err != nil {
-		a.socket.closeNow()
+		a.socket.CloseNow()
 		return false
 	}
 	b.clientWG.Add(1) // the poller must not stop before the acceptor; acceptor.close calls Done
@@ -87,13 +89,13 @@ func (b *Broker) startAcceptor() bool {
 // turn.
 func (b *Broker) stopAcceptor() {
 	if b.acceptor != nil {
-		b.acceptor.socket.closeNow()
+		b.acceptor.socket.CloseNow()
 	}
 }
 
-// turn implements turnHandler: it accepts connections, and starts some of them. It
+// Turn implements Handler: it accepts connections, and starts some of them. It
 // returns EPOLLIN if it needs another turn, and otherwise 0.
-func (a *acceptor) turn(events uint32) (left uint32) {
+func (a *acceptor) Turn(events uint32) (left uint32) {
 	if events&pauseEnded != 0 {
 		a.paused = false
 	}
@@ -104,7 +106,7 @@ func (a *acceptor) turn(events uint32) (left uint32) {
 		return 0
 	}
 	if len(a.backlog) > 1 { // starting several clients takes long, so another worker must look for events
-		a.socket.Poller().keepPolling()
+		a.socket.Poller().KeepPolling()
 	}
 	a.startClients()
 	if more || len(a.backlog) > 0 {
@@ -172,7 +174,7 @@ func (a *acceptor) startClients() {
 		}
 		// Not set on the listener, because clients may have connected before the acceptor started.
 		_ = syscall.SetsockoptInt(conn.fd, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1)
-		_ = setNotSentLowat(conn.fd) // see maxNotSent
+		_ = netpoll.LimitUnsent(conn.fd) // see maxNotSent
 		c := blankClient(b, b.lastID.Add(1), tcpAddr(conn.from), TypeStandard)
 		c.useSocket(a.socket.Poller(), conn.fd, false) // false: not a Unix socket
 		c.prepare()

@@ -91,7 +91,7 @@ func (e *accountEvents) sent() <-chan struct{} {
 func (t *routingTable) hasSubscribers(subject string) bool {
 	var m match
 	t.match([]byte(subject), &m)
-	return len(m.plain)+len(m.groups) > 0
+	return len(m.Plain)+len(m.Groups) > 0
 }
 
 // publishConnected publishes the CONNECT event of a client after its first login.

@@ -224,14 +224,14 @@ func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, 
 	if trust < needed {
 		m.peers = nil
 	}
-	for _, s := range m.plain {
-		mayReceive := trust.reaches(s, needed) && s.owner.identity.Load().permissions.MayReceive(mapped, "")
-		if mayReceive && p.deliverOnce(p.memberStage(s.owner), s, &forwarded, sender) {
+	for _, s := range m.Plain {
+		mayReceive := trust.reaches(s, needed) && s.Owner.identity.Load().permissions.MayReceive(mapped, "")
+		if mayReceive && p.deliverOnce(p.memberStage(s.Owner), s, &forwarded, sender) {
 			delivered = true
 		}
 	}
 	groups := make([]groupRoute, 0, 2) // usually on the stack
-	for _, g := range m.groups {
+	for _, g := range m.Groups {
 		groups = append(groups, groupRoute{matchedGroup: g, subject: mapped})
 	}
 	if p.deliverAcrossLeaf(groups, m.peers, mapped, nil, &forwarded, sender) {

@@ -13,6 +13,7 @@ import (
 
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
+	"vigil/broker/internal/outbox"
 	"vigil/broker/internal/permit"
 	"vigil/broker/internal/stale"
 	"vigil/internal/wire"
@@ -62,7 +63,7 @@ type client struct {
 	// routes to the client. It is guarded by routingTable.mu.
 	subscribed bool
 
-	out outbox // has its own lock
+	out outbox.Queue // has its own lock
 
 	// headers is set if the client understands HMSG. It is a copy of session.headers that
 	// publishers may read.
@@ -141,7 +142,7 @@ func (c *client) prepare() {
 	c.useIdentity(c.identity.Load())
 	c.memory.Join(b.memory)
 	c.in = mem.NewInput(&c.memory)
-	c.out.Init(c.conn, Options{MaxPending: b.cfg().MaxPending, WriteDeadline: b.cfg().WriteDeadline, Account: &c.memory, OnClose: c.outputEnded})
+	c.out.Init(c.conn, outbox.Options{MaxPending: b.cfg().MaxPending, WriteDeadline: b.cfg().WriteDeadline, Account: &c.memory, OnClose: c.outputEnded})
 }
 
 // begin sends INFO, and adds the client to the clients that get PINGs.
@@ -227,7 +228,7 @@ const fewSubs = 16
 // cleansUpFast reports whether cleanUp takes little time, and need not wait. The client must have
 // no protocol error.
 func (c *client) cleansUpFast() bool {
-	return c.out.empty() && c.countSubs() <= fewSubs
+	return c.out.IsEmpty() && c.countSubs() <= fewSubs
 }
 
 // parse handles the complete operations in the read buffer, a batch. At the end, it sends the
@@ -366,13 +367,13 @@ var dot = []byte(".")
 //
 // settle thus waits for the read loops of other clients, but it cannot deadlock. A read loop waits
 // in two places: in settle and in publisher.stall. In both it holds no ticket for an outbox (see
-// sendTicket), so no settle waits for it.
+// Ticket), so no settle waits for it.
 func (c *client) settle() {
-	if !c.out.hasTickets() {
+	if !c.out.HasTickets() {
 		return
 	}
 	c.publish.sendStaged() // while the client waits, it must hold no tickets
-	c.runBlocking(c.out.settle)
+	c.runBlocking(c.out.Settle)
 }
 
 // flushAndClose sends the queued output, closes the connection and frees the client's buffers. If
@@ -381,7 +382,7 @@ func (c *client) settle() {
 func (c *client) flushAndClose(linger bool) {
 	deadline := time.Now().Add(lingerFor)
 	c.lingers = linger
-	flushed := c.out.finish()
+	flushed := c.out.Finish()
 	c.in.Release()
 	if linger {
 		c.conn.drain(deadline)
@@ -397,12 +398,12 @@ func (c *client) flushAndClose(linger bool) {
 		}
 	}
 	_ = c.conn.close()
-	c.out.discard()
+	c.out.Discard()
 }
 
 // sendNow sends b, a pooled buffer that the caller must not use afterwards. It is for goroutines
 // other than the client's read loop.
-func (c *client) sendNow(b []byte) { c.out.send(b) }
+func (c *client) sendNow(b []byte) { c.out.Send(b) }
 
 // outputEnded is called when the outbox will write nothing more. reason is finished if all output
 // was sent. outputEnded must not wait, because the caller may be a publisher.
@@ -442,7 +443,7 @@ func (c *client) IsActive(now time.Time) bool {
 // Evict implements [mem.User].
 func (c *client) Evict() {
 	c.close(closing.MemoryBudget)
-	c.out.discard()
+	c.out.Discard()
 }
 
 // closeWithErr sends an -ERR to the client, and ends the reading from it. The connection is closed

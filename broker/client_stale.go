@@ -13,10 +13,10 @@ import (
 func (c *client) startChecks() { c.watch.Start(c.broker.settings.Load().loginTimeout()) }
 
 // SendPing implements [stale.Conn].
-func (c *client) SendPing(line []byte) { c.out.sendFirst(line) }
+func (c *client) SendPing(line []byte) { c.out.SendFirst(line) }
 
 // AckedLately implements [stale.Conn].
-func (c *client) AckedLately(now time.Time) bool { return c.out.ackedLately(now) }
+func (c *client) AckedLately(now time.Time) bool { return c.out.AckedLately(now) }
 
 // CloseFor implements [stale.Conn].
 func (c *client) CloseFor(cause stale.Cause) {

@@ -118,7 +118,7 @@ func TestStuckConsumerHoldsNobody(t *testing.T) {
 	rawFlush(t, pub, "")
 	// A wait lasts maxPublisherStall or longer, and the waits end after maxStuckAfter. So a busy
 	// machine causes no more of them.
-	waits, limit := b.clientOf(pub).stats.stalls.Load(), 2*int64(maxStuckAfter/maxPublisherStall)
+	waits, limit := b.clientOf(pub).stats.stalls.Load(), 2*int64(250*time.Millisecond/maxPublisherStall)
 	if waits > limit {
 		t.Errorf("the publisher waited %d times, want at most %d", waits, limit)
 	}

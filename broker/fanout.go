@@ -2,6 +2,7 @@ package broker
 
 import (
 	"vigil/broker/internal/mem"
+	"vigil/broker/internal/outbox"
 	"vigil/internal/wire"
 )
 
@@ -16,7 +17,7 @@ import (
 //	                    └──► copy for sid 7 ──► the outbox of each client with sid 7
 //
 // Until the copies are sent, the publisher holds a ticket for the outbox of every
-// subscriber: it has announced output (see sendTicket). If a message of the batch goes to
+// subscriber: it has announced output (see Ticket). If a message of the batch goes to
 // other subscribers, splitFanOut first moves the shared output to the subscribers' own
 // buffers. So each subscriber gets a publisher's messages in order.
 type fanOut struct {
@@ -52,7 +53,7 @@ func newFanOut(publisher *client, r *route) *fanOut {
 	seen := make(map[*stage]bool)
 	for k := range r.plain {
 		t := &r.plain[k]
-		if t.sub.owner == publisher || seen[t.stage] || t.tracksReplies {
+		if t.sub.Owner == publisher || seen[t.stage] || t.tracksReplies {
 			return nil
 		}
 		seen[t.stage] = true
@@ -124,7 +125,7 @@ func (p *publisher) sendStagedShared(congested []*client) []*client {
 	for i := range f.copies {
 		c := &f.copies[i]
 		buf := c.buf
-		shared := newSharedOutput(buf, len(c.targets)-1) // without the last one
+		shared := outbox.NewShared(buf, len(c.targets)-1) // without the last one
 		c.buf, c.size = nil, len(c.buf)
 		for k, t := range c.targets {
 			s := t.stage
@@ -135,15 +136,15 @@ func (p *publisher) sendStagedShared(congested []*client) []*client {
 			s.count()
 			var slow bool
 			if k < len(c.targets)-1 {
-				slow = s.to.out.sendShared(&shared, s.ticket)
+				slow = s.to.out.SendShared(&shared, s.ticket)
 			} else { // the last subscriber's outbox takes over the buffer
-				slow = s.to.out.sendWithTicket(buf, s.ticket)
+				slow = s.to.out.SendWithTicket(buf, s.ticket)
 			}
 			if slow {
 				congested = append(congested, s.to)
 			}
 		}
-		shared.close()
+		shared.Close()
 	}
 	f.tally = tally{}
 	return congested

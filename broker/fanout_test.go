@@ -22,7 +22,7 @@ type pickyStream struct {
 	asked  bool
 }
 
-func (s *pickyStream) tryWrite(p []byte) (int, error) {
+func (s *pickyStream) TryWrite(p []byte) (int, error) {
 	n := len(p)
 	if s.random.IntN(3) == 0 {
 		n = s.random.IntN(len(p) + 1)
@@ -31,7 +31,7 @@ func (s *pickyStream) tryWrite(p []byte) (int, error) {
 	return n, nil
 }
 
-func (s *pickyStream) callWritable(bool) { s.asked = true }
+func (s *pickyStream) CallWritable(bool) { s.asked = true }
 
 // modelSubscription is a subscription in the model.
 type modelSubscription struct {
@@ -159,7 +159,7 @@ func publishRuns(t *testing.T, r *rand.Rand, model *fanOutModel, publisher *clie
 func letWrite(c *client) {
 	if s := c.conn.(*pickyStream); s.asked {
 		s.asked = false
-		c.out.onWritable()
+		c.out.OnWritable()
 	}
 }
 

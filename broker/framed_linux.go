@@ -49,13 +49,13 @@ type framedSocket struct {
 // useFrames makes s the socket of a framed connection.
 func (s *socket) useFrames(conn framed) {
 	s.framed = &framedSocket{socket: s, conn: conn}
-	conn.Polled(s.framed, func() { s.client.out.wake() })
+	conn.Polled(s.framed, func() { s.client.out.Wake() })
 }
 
 // Read reads frames from the socket, for the framed connection. It returns errNoData if
 // no data has arrived.
 func (f *framedSocket) Read(p []byte) (int, error) {
-	n, err := f.socket.readRaw(p)
+	n, err := f.socket.Read(p)
 	f.socket.full = n == len(p)
 	if n == 0 && err == nil {
 		err = errNoData
@@ -93,16 +93,16 @@ func (f *framedSocket) tryWrite(p []byte) (n int, err error) {
 			return n, nil // the outbox has discarded the rest
 		}
 		if len(f.start) > 0 {
-			write := f.socket.writeRaw
+			write := f.socket.Write
 			if f.contentLeft > 0 { // the content follows at once
-				write = f.socket.writeMore
+				write = f.socket.WriteMore
 			}
 			m, err := write(f.start)
 			if f.start = f.start[m:]; err != nil || len(f.start) > 0 {
 				return n, err
 			}
 		}
-		m, err := f.socket.writeRaw(p[n : n+f.contentLeft]) // nothing after a frame of the connection's own
+		m, err := f.socket.Write(p[n : n+f.contentLeft]) // nothing after a frame of the connection's own
 		n += m
 		if f.contentLeft -= m; err != nil || f.contentLeft > 0 {
 			return n, err
@@ -114,7 +114,7 @@ func (f *framedSocket) tryWrite(p []byte) (n int, err error) {
 // goroutine may be writing.
 func (f *framedSocket) end() {
 	f.closeWrite()
-	f.socket.closeNow()
+	f.socket.CloseNow()
 }
 
 // closeWrite writes the last frame, if that was not done before. No other goroutine may

@@ -37,12 +37,12 @@ const (
 
 // permits reports whether the member's user may receive the subject.
 func (g *groupRoute) permits(s *subscription) bool {
-	perms := s.owner.identity.Load().permissions
+	perms := s.Owner.identity.Load().permissions
 	if perms == nil {
 		return true
 	}
 	if perms != g.checked {
-		g.checked, g.mayReceive = perms, perms.MayReceive(g.subject, g.name)
+		g.checked, g.mayReceive = perms, perms.MayReceive(g.subject, g.Name)
 	}
 	return g.mayReceive
 }
@@ -57,7 +57,7 @@ func (g *groupRoute) choose(watch *stale.Watch) *subscription {
 		return nil
 	}
 	for range quickChoices {
-		if s := g.memberAt(g.nextRandom()); s != nil && (allSuspect || !s.owner.watch.IsSuspect()) && g.permits(s) {
+		if s := g.memberAt(g.nextRandom()); s != nil && (allSuspect || !s.Owner.watch.IsSuspect()) && g.permits(s) {
 			return s
 		}
 	}
@@ -66,7 +66,7 @@ func (g *groupRoute) choose(watch *stale.Watch) *subscription {
 	}
 	if len(g.healthy) > 0 {
 		s := g.healthy[rand.IntN(len(g.healthy))]
-		if !s.owner.watch.IsSuspect() && !s.HasEnded() {
+		if !s.Owner.watch.IsSuspect() && !s.HasEnded() {
 			return s
 		}
 		g.findMembers(watch) // the chosen member has left, or is suspect now
@@ -92,7 +92,7 @@ func (g *groupRoute) nextRandom() uint32 {
 // longer suspect. If it has grown, the samples may lack a healthy member.
 func (g *groupRoute) changes(watch *stale.Watch) uint64 {
 	n := watch.Recoveries()
-	for _, part := range g.parts {
+	for _, part := range g.Parts {
 		n += part.Joins()
 	}
 	return n
@@ -103,10 +103,10 @@ func (g *groupRoute) findMembers(watch *stale.Watch) {
 	g.sampledAt = g.changes(watch) // first, so that no change is missed
 	g.healthy, g.suspect = g.healthy[:0], g.suspect[:0]
 	healthy, suspect := 0, 0
-	g.each(func(s *subscription) {
+	g.Each(func(s *subscription) {
 		switch {
 		case !g.permits(s):
-		case s.owner.watch.IsSuspect():
+		case s.Owner.watch.IsSuspect():
 			suspect++
 			g.suspect = addSample(g.suspect, s, suspect)
 		default:
@@ -131,16 +131,16 @@ func addSample(sample []*subscription, s *subscription, n int) []*subscription {
 // memberAt returns the member in the slot that a random number selects, or nil if the slot is
 // empty. random * slots / 2^32 is the index of the slot, so all slots have the same probability.
 func (g *groupRoute) memberAt(random uint32) *subscription {
-	if len(g.parts) == 1 { // nearly always: all members have subscribed to the same subject
-		slots := g.parts[0].Slots()
+	if len(g.Parts) == 1 { // nearly always: all members have subscribed to the same subject
+		slots := g.Parts[0].Slots()
 		return slots.At(int(uint64(random) * uint64(len(slots)) >> 32))
 	}
 	n := 0
-	for _, part := range g.parts {
+	for _, part := range g.Parts {
 		n += len(part.Slots())
 	}
 	i := int(uint64(random) * uint64(n) >> 32)
-	for _, part := range g.parts {
+	for _, part := range g.Parts {
 		slots := part.Slots()
 		if i < len(slots) {
 			return slots.At(i)
@@ -163,7 +163,7 @@ func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *client) b
 	}
 	// Try all other members: first those that are not suspect, and then any.
 	for _, allowSuspect := range [...]bool{false, true} {
-		for _, part := range g.parts {
+		for _, part := range g.Parts {
 			slots := part.Slots()
 			start := rand.IntN(len(slots))
 			for i := range slots {
@@ -171,7 +171,7 @@ func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *client) b
 				if s == nil || s == chosen {
 					continue
 				}
-				suitable := (allowSuspect || !s.owner.watch.IsSuspect()) && g.permits(s)
+				suitable := (allowSuspect || !s.Owner.watch.IsSuspect()) && g.permits(s)
 				if suitable && p.deliverToMember(s, op, sender) {
 					return true
 				}
@@ -184,7 +184,7 @@ func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *client) b
 // deliverToMember stages a message for a member of a queue group. If the member then sends nothing,
 // it soon gets a PING, see stale.Watch.PingSoon. It returns false if the member has unsubscribed.
 func (p *publisher) deliverToMember(s *subscription, op *wire.Op, sender *client) bool {
-	stage := p.memberStage(s.owner)
+	stage := p.memberStage(s.Owner)
 	stage.pingSoon = true
 	if t := stage.member; t != nil && t.sub == s && t.appendNext(op) {
 		return true
@@ -204,8 +204,8 @@ func (p *publisher) deliverOnce(stage *stage, s *subscription, op *wire.Op, send
 		t.count()
 		t.sub, t.stage = s, stage
 	}
-	perms := s.owner.identity.Load().permissions
+	perms := s.Owner.identity.Load().permissions
 	t.tracksReplies = perms.Responses() != nil
-	t.checkOnce = s.owner != p.client && !t.tracksReplies
+	t.checkOnce = s.Owner != p.client && !t.tracksReplies
 	return p.deliver(t, op, sender)
 }

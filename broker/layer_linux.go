@@ -80,7 +80,7 @@ func (l *layer) flush() (done bool, err error) {
 	for l.written < len(l.unsent) {
 		b := l.unsent[l.written:]
 		l.mu.Unlock()
-		n, err := l.socket.writeRaw(b)
+		n, err := l.socket.Write(b)
 		l.mu.Lock()
 		l.written += n
 		if err != nil || n < len(b) {

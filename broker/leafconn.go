@@ -146,7 +146,7 @@ func (lc *leafConn) serve(ctx context.Context) error {
 	}
 	linger := cause == nil || errors.Is(cause, errLoop) || isTimeout(err) // the peer must get the last messages, or the -ERR
 	if !linger {
-		lc.out.discard()
+		lc.out.Discard()
 	}
 	lc.flushAndClose(linger)
 	return cause
@@ -193,7 +193,7 @@ func (lc *leafConn) handleOp(op *wire.Op) error {
 	case wire.Unsub:
 		lc.removeInterest(op)
 	case wire.Ping:
-		lc.out.sendFirst(append(mem.Get(mem.MinBuffer), wire.PongLine...))
+		lc.out.SendFirst(append(mem.Get(mem.MinBuffer), wire.PongLine...))
 	case wire.Pong:
 		lc.watch.RTT.PongReceived()
 		if !lc.ready {

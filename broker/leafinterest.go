@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/mem"
+	"vigil/broker/internal/sublist"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
@@ -50,11 +51,11 @@ func (t *routingTable) addLeafConn(lc *leafConn) {
 	defer t.mu.Unlock()
 	lc.announced = make(map[interest]int)
 	lc.announce(interest{subject: lc.loopSubject()}, 1)
-	t.router.each(func(s *subscription) { lc.announce(interest{s.subject(), s.queue()}, 1) })
+	t.router.Each(func(s *subscription) { lc.announce(interest{s.Subject(), s.Queue()}, 1) })
 	for _, other := range t.leafConns {
-		for s := range other.subs.values() {
+		for s := range other.subs.Values() {
 			if lc.gets(s) {
-				lc.announce(interest{s.subject(), s.queue()}, 1)
+				lc.announce(interest{s.Subject(), s.Queue()}, 1)
 			}
 		}
 	}
@@ -68,7 +69,7 @@ func (t *routingTable) removeLeafConn(lc *leafConn) {
 	defer t.mu.Unlock()
 	t.leafConns = slices.DeleteFunc(t.leafConns, func(other *leafConn) bool { return other == lc })
 	if len(t.leafConns) > 0 {
-		for s := range lc.subs.values() {
+		for s := range lc.subs.Values() {
 			t.announceLocked(s, -1)
 		}
 	}
@@ -83,7 +84,7 @@ func isLoopSubject(pattern string) bool { return strings.HasPrefix(pattern, loop
 func (t *routingTable) announceLocked(s *subscription, n int) {
 	for _, lc := range t.leafConns {
 		if lc.gets(s) {
-			lc.announce(interest{s.subject(), s.queue()}, n)
+			lc.announce(interest{s.Subject(), s.Queue()}, n)
 			lc.sendChanges()
 		}
 	}
@@ -91,15 +92,15 @@ func (t *routingTable) announceLocked(s *subscription, n int) {
 
 // gets reports whether the broker passes a subscription on to the peer.
 func (lc *leafConn) gets(s *subscription) bool {
-	switch from := s.owner; {
+	switch from := s.Owner; {
 	case !from.isLeafConn:
 		return true
 	case lc.sameSide(from):
 		return false
-	case isLoopSubject(s.subject()):
+	case isLoopSubject(s.Subject()):
 		return true
 	}
-	return !lc.isolated && (lc.isLeafNode || s.owner.isLeafNode) // the broker does not connect two hubs
+	return !lc.isolated && (lc.isLeafNode || s.Owner.isLeafNode) // the broker does not connect two hubs
 }
 
 // sameSide reports whether c is the peer, or a leaf node in the peer's cluster. The servers of a cluster
@@ -144,7 +145,7 @@ func (lc *leafConn) announce(key interest, n int) {
 
 func (lc *leafConn) sendChanges() {
 	if lc.changes != nil {
-		lc.out.sendLater(lc.changes) // the caller holds routes.mu
+		lc.out.SendLater(lc.changes) // the caller holds routes.mu
 		lc.changes = nil
 	}
 }
@@ -204,22 +205,22 @@ func (lc *leafConn) addInterest(op *wire.Op) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
-	case lc.subs.get(op.SID) != nil: // a queue group has another number of members
+	case lc.subs.Get(op.SID) != nil: // a queue group has another number of members
 		return nil
 	case !subject.ValidSubscribe(op.Subject):
 		return fmt.Errorf("LS+ with the invalid subject %.80q", op.Subject)
 	case lc.isLeafNode && !isLoopSubject(pattern) && !lc.exports.AllowsSome(pattern):
 		return nil // other servers must not send messages for it, or choose its queue group
-	case lc.subs.len() >= lc.maxSubscriptions:
+	case lc.subs.Len() >= lc.maxSubscriptions:
 		return fmt.Errorf("more than %d subscriptions", lc.maxSubscriptions)
 	case lc.subBytes+len(op.SID) > maxLeafSubBytes:
 		return fmt.Errorf("the subjects of the subscriptions have more than %d MiB", maxLeafSubBytes>>20)
 	}
 	lc.subBytes += len(op.SID)
-	s := newSubscription(lc.client, op)
-	lc.subs.put(s)
-	lc.router.insert(s)
-	t.invalidateRoutes(s.subject())
+	s := sublist.NewSub(lc.client, op)
+	lc.subs.Put(s)
+	lc.router.Insert(s)
+	t.invalidateRoutes(s.Subject())
 	t.announceLocked(s, 1)
 	return nil
 }
@@ -229,11 +230,11 @@ func (lc *leafConn) removeInterest(op *wire.Op) {
 	t := lc.routes
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if s := lc.subs.get(op.SID); s != nil {
+	if s := lc.subs.Get(op.SID); s != nil {
 		lc.subBytes -= len(op.SID)
-		lc.subs.remove(s.sid())
-		lc.router.remove(s)
-		t.invalidateRoutes(s.subject())
+		lc.subs.Remove(s.SID())
+		lc.router.Remove(s)
+		t.invalidateRoutes(s.Subject())
 		t.announceLocked(s, -1)
 	}
 }
@@ -245,8 +246,8 @@ func (t *routingTable) eachOfPeers(published []byte, f func(*subscription)) {
 	for _, lc := range t.leafConns {
 		if lc.exports.Allows(published) {
 			var m match
-			lc.router.match(published, &m.matchOf)
-			m.each(f)
+			lc.router.Find(published, &m.Match)
+			m.Each(f)
 		}
 	}
 }

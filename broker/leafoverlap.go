@@ -27,7 +27,7 @@ func (lc *leafConn) checkOverlap() {
 	lc.overlap = overlapCheck{[]byte(inbox), make(map[string]storedSubject)}
 	for i, s := range lc.storedSubjects() {
 		if !canAsk {
-			if lc.subs.get([]byte(s.subject)) != nil { // only the read loop changes subs
+			if lc.subs.Get([]byte(s.subject)) != nil { // only the read loop changes subs
 				lc.warnOfOverlap("the hub subscribes to a subject of a stream: if a stream there has it, messages are stored twice", s)
 			}
 			continue
@@ -46,9 +46,9 @@ func (lc *leafConn) checkOverlap() {
 func (lc *leafConn) storedSubjects() (list []storedSubject) {
 	lc.routes.mu.RLock()
 	defer lc.routes.mu.RUnlock()
-	lc.routes.router.each(func(s *subscription) {
-		if stream := streamOf(s); stream != "" && (lc.imports.AllowsSome(s.subject()) || lc.exports.AllowsSome(s.subject())) {
-			list = append(list, storedSubject{stream, s.subject()})
+	lc.routes.router.Each(func(s *subscription) {
+		if stream := streamOf(s); stream != "" && (lc.imports.AllowsSome(s.Subject()) || lc.exports.AllowsSome(s.Subject())) {
+			list = append(list, storedSubject{stream, s.Subject()})
 		}
 	})
 	return list

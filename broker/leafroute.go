@@ -25,11 +25,11 @@ const pingEveryBytes = 64 << 10
 func (t *routingTable) matchLeafConnsLocked(published []byte, m *match) {
 	peers := m.peers
 	for _, lc := range t.leafConns {
-		lc.router.match(published, &m.matchOf)
-		if len(m.plain)+len(m.groups) > 0 && lc.exports.Allows(published) {
-			r := leafRoute{conn: lc, plain: len(m.plain) > 0}
-			for _, g := range m.groups {
-				r.queues = append(r.queues, g.name)
+		lc.router.Find(published, &m.Match)
+		if len(m.Plain)+len(m.Groups) > 0 && lc.exports.Allows(published) {
+			r := leafRoute{conn: lc, plain: len(m.Plain) > 0}
+			for _, g := range m.Groups {
+				r.queues = append(r.queues, g.Name)
 			}
 			peers = append(peers, r)
 		}
@@ -55,16 +55,16 @@ func (p *publisher) deliverAcrossLeaf(groups []groupRoute, peers []leafRoute, to
 	served := make([]string, 0, 8) // on the stack, unless there are more groups
 	for i := range groups {
 		g := &groups[i]
-		if only != nil && !wire.HasQueue(only, g.name) {
+		if only != nil && !wire.HasQueue(only, g.Name) {
 			continue
 		}
-		if slices.ContainsFunc(peers, func(r leafRoute) bool { return slices.Contains(r.queues, g.name) }) {
-			if s := g.choose(&p.client.watch); s == nil || s.owner.watch.IsSuspect() {
+		if slices.ContainsFunc(peers, func(r leafRoute) bool { return slices.Contains(r.queues, g.Name) }) {
+			if s := g.choose(&p.client.watch); s == nil || s.Owner.watch.IsSuspect() {
 				continue
 			}
 		}
 		if p.deliverToGroup(g, op, sender) {
-			served, delivered = append(served, g.name), true
+			served, delivered = append(served, g.Name), true
 		}
 	}
 	if len(peers) > 1 && slices.ContainsFunc(peers, func(r leafRoute) bool { return len(r.queues) > 0 }) {

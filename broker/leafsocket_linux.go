@@ -5,12 +5,14 @@ import (
 	"net"
 	"syscall"
 	"unsafe"
+
+	"vigil/broker/internal/netpoll"
 )
 
 // limitUnsent limits the output that waits in the kernel, see maxNotSent.
 func limitUnsent(conn *net.TCPConn) {
 	if raw, err := conn.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { _ = setNotSentLowat(int(fd)) }) // without it, PINGs only wait longer
+		_ = raw.Control(func(fd uintptr) { _ = netpoll.LimitUnsent(int(fd)) }) // without it, PINGs only wait longer
 	}
 }
 
@@ -47,7 +49,7 @@ func (lc *leafConn) polledTransport() leafTransport {
 	if p == nil {
 		return nil
 	}
-	fd, ok := dupSocket(lc.raw.tcp)
+	fd, ok := netpoll.Dup(lc.raw.tcp)
 	if !ok {
 		return nil
 	}
@@ -64,17 +66,17 @@ func (t *polledLeaf) readLoop() error {
 	return <-t.ended
 }
 
-func (t *polledLeaf) tryWrite(p []byte) (int, error) {
-	n, err := t.writeRaw(p)
+func (t *polledLeaf) TryWrite(p []byte) (int, error) {
+	n, err := t.Write(p)
 	t.lc.raw.written.Add(int64(n))
 	return n, err
 }
 
-// turn is like socket.turn.
-func (t *polledLeaf) turn(events uint32) (left uint32) {
+// Turn is like socket.turn.
+func (t *polledLeaf) Turn(events uint32) (left uint32) {
 	lc := t.lc
 	if events&syscall.EPOLLOUT != 0 {
-		lc.out.onWritable()
+		lc.out.OnWritable()
 	}
 	if events &^= syscall.EPOLLOUT; events == 0 {
 		return 0
@@ -95,7 +97,7 @@ func (t *polledLeaf) turn(events uint32) (left uint32) {
 		return 0
 	}
 	if !wasLarge && !lc.publish.large && lc.stats.inMsgs.Load() != messages { // PONGs also arrive during large writes
-		t.Poller().countSmallBatch()
+		t.Poller().CountSmallBatch()
 	}
 	lc.in.Shrink()
 	if n == 0 {

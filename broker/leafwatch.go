@@ -57,7 +57,7 @@ func (lc *leafConn) watchUntil(ended <-chan struct{}) {
 			return
 		case <-timer.C:
 		}
-		first, written := lc.out.firstBytes(), s.written.Load()
+		first, written := lc.out.FirstBytes(), s.written.Load()
 		unread, unacknowledged := lc.kernelQueues() // before lastReadTime, so that a read in between is not missed
 		action, next := check.Step(time.Now(), stale.PeerActivity{
 			LastRead: s.lastReadTime(),
@@ -71,7 +71,7 @@ func (lc *leafConn) watchUntil(ended <-chan struct{}) {
 			return
 		case heartbeat.Probe:
 			lc.watch.RTT.PingSent()
-			lc.out.sendFirst(append(mem.Get(mem.MinBuffer), wire.PingLine...))
+			lc.out.SendFirst(append(mem.Get(mem.MinBuffer), wire.PingLine...))
 		}
 		timer.Reset(time.Until(next))
 	}

@@ -206,10 +206,10 @@ func (p *publisher) lookupAndCache(subject []byte) *route {
 	p.routes.match(subject, &m)
 	p.routes.lookups.Add(1)
 	r.cost = routeCost + len(subject)
-	for _, s := range m.plain {
-		r.cost += targetCost + len(subject) + len(s.sid())
+	for _, s := range m.Plain {
+		r.cost += targetCost + len(subject) + len(s.SID())
 	}
-	r.cost += (len(m.groups) + len(m.peers)) * (groupRouteCost + len(subject))
+	r.cost += (len(m.Groups) + len(m.peers)) * (groupRouteCost + len(subject))
 	if p.cacheBytes += r.cost; p.cacheBytes > maxCached {
 		p.emptyFullCache()
 		p.cacheBytes = r.cost
@@ -220,7 +220,7 @@ func (p *publisher) lookupAndCache(subject []byte) *route {
 	p.resolve(r, subject, &m)
 	p.cache[r.subject] = r
 	p.completeTargets(r.plain, subject)
-	if len(r.groups) == 1 && len(r.groups[0].parts) == 1 && len(r.plain)+len(r.links) == 0 && !r.acrossLeaf {
+	if len(r.groups) == 1 && len(r.groups[0].Parts) == 1 && len(r.plain)+len(r.links) == 0 && !r.acrossLeaf {
 		r.small = new(smallGroup)
 	}
 	if len(r.groups) > 0 {
@@ -236,8 +236,8 @@ func (p *publisher) lookupAndCache(subject []byte) *route {
 func (p *publisher) completeTargets(targets []target, subject []byte) {
 	for i := range targets {
 		t := &targets[i]
-		t.start = string(wire.AppendMsgStart(make([]byte, 0, 128), subject, t.sub.sid()))
-		t.checkOnce = t.sub.owner != p.client && !t.tracksReplies
+		t.start = string(wire.AppendMsgStart(make([]byte, 0, 128), subject, t.sub.SID()))
+		t.checkOnce = t.sub.Owner != p.client && !t.tracksReplies
 	}
 }
 
@@ -245,9 +245,9 @@ func (p *publisher) completeTargets(targets []target, subject []byte) {
 // subject.
 func (p *publisher) resolve(r *route, subject []byte, m *match) {
 	r.verdict, r.trustNeeded = p.publishVerdict(subject, r), trustNeeded(subject)
-	r.plain = p.targets(r.plain[:0], subject, m.plain)
+	r.plain = p.targets(r.plain[:0], subject, m.Plain)
 	r.groups = r.groups[:0]
-	for _, g := range m.groups {
+	for _, g := range m.Groups {
 		r.groups = append(r.groups, groupRoute{matchedGroup: g, subject: subject})
 	}
 	r.links = p.client.broker.accounts.linksOf(p.routes, subject)
@@ -318,9 +318,9 @@ func (p *publisher) forget() {
 func (p *publisher) targets(list []target, subject []byte, subs []*subscription) []target {
 	list = slices.Grow(list, len(subs))
 	for _, s := range subs {
-		perms := s.owner.identity.Load().permissions
-		if perms.MayReceive(subject, s.queue()) {
-			list = append(list, target{sub: s, stage: p.stageFor(s.owner), tracksReplies: perms.Responses() != nil})
+		perms := s.Owner.identity.Load().permissions
+		if perms.MayReceive(subject, s.Queue()) {
+			list = append(list, target{sub: s, stage: p.stageFor(s.Owner), tracksReplies: perms.Responses() != nil})
 		}
 	}
 	return list

@@ -71,7 +71,7 @@ func (b *Broker) subscriber(routes *routingTable, subject []byte, needsAck bool,
 		var m match
 		in.match(subject, &m)
 		count := func(s *subscription) {
-			switch c := s.owner; {
+			switch c := s.Owner; {
 			case c.participant && in == routes || c.id == id || !accept(s, subject): // in another account, it can be a mirror
 				return
 			case id != 0:
@@ -79,11 +79,11 @@ func (b *Broker) subscriber(routes *routingTable, subject []byte, needsAck bool,
 			default:
 				id = c.id
 			}
-			if needsAck && !s.owner.participant && !s.owner.isLeafConn {
-				s.owner.watch.Attend()
+			if needsAck && !s.Owner.participant && !s.Owner.isLeafConn {
+				s.Owner.watch.Attend()
 			}
 		}
-		m.each(count)
+		m.Each(count)
 		if len(m.peers) > 0 {
 			in.eachOfPeers(subject, count)
 		}
@@ -144,9 +144,9 @@ func (b *Broker) reportStale(c *client) {
 // streamOf returns the name of the stream that stores a subscription's messages, or "". A participant appends it
 // to the sid, see service.Account.Send.
 func streamOf(s *subscription) string {
-	if !s.owner.participant {
+	if !s.Owner.participant {
 		return ""
 	}
-	_, name, _ := strings.Cut(s.sid(), ":")
+	_, name, _ := strings.Cut(s.SID(), ":")
 	return name
 }

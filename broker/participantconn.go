@@ -90,7 +90,7 @@ var errIncomplete = errors.New("a buffer ends within an operation")
 func (p *participantConn) Receive(handle func(*wire.Op)) error {
 	var err error
 	left := receiveSize
-	p.client.out.resumeWriting(func(b []byte) (taken int, _ error) {
+	p.client.out.ResumeWriting(func(b []byte) (taken int, _ error) {
 		for taken < len(b) && left > 0 {
 			var n int
 			if n, err = p.parser.Next(b[taken:], &p.op); err == nil && n == 0 {
@@ -117,7 +117,7 @@ func (p *participantConn) Close() {
 	c.publish.forget()
 	c.publish.flush()
 	p.routes.removeClient(c)
-	c.out.discard()
+	c.out.Discard()
 	c.broker.accounts.release(p.routes)
 }
 
@@ -129,15 +129,15 @@ func (p *participantConn) Subscriber(subject []byte, needsAck bool) uint64 {
 // Listener implements [service.Account].
 func (p *participantConn) Listener(subject []byte, queue string, needsAck bool) uint64 {
 	return p.client.broker.subscriber(p.routes, subject, needsAck, func(s *subscription, subject []byte) bool {
-		return s.subject() == string(subject) && s.queue() == queue
+		return s.Subject() == string(subject) && s.Queue() == queue
 	})
 }
 
 // The remaining methods implement transport. tryWrite takes nothing, because a publisher must not run
-// the participant's code. The outbox then calls callWritable, and the participant calls Receive.
+// the participant's code. The outbox then calls CallWritable, and the participant calls Receive.
 
-func (p *participantConn) tryWrite([]byte) (int, error) { return 0, nil }
-func (p *participantConn) callWritable(bool)            { p.ready() }
+func (p *participantConn) TryWrite([]byte) (int, error) { return 0, nil }
+func (p *participantConn) CallWritable(bool)            { p.ready() }
 func (p *participantConn) interrupt()                   { _ = p.close() }
 func (p *participantConn) drain(time.Time)              {}
 func (p *participantConn) closeWrite() error            { return p.close() }

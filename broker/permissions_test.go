@@ -59,7 +59,7 @@ func TestRandomPermissions(t *testing.T) {
 			for _, s := range free.publish.lookup([]byte(subj)).receivers() {
 				received++
 				if !permits(may.Subscribe, subj) {
-					t.Errorf("round %d: %q receives %s, with %+v", round, s.subject(), subj, may.Subscribe)
+					t.Errorf("round %d: %q receives %s, with %+v", round, s.Subject(), subj, may.Subscribe)
 				}
 			}
 			if limited.publish.lookup([]byte(subj)).verdict == allowed {
@@ -82,7 +82,7 @@ func (r *route) receivers() (subs []*subscription) {
 	}
 	for i := range r.groups {
 		g := &r.groups[i]
-		g.each(func(s *subscription) {
+		g.Each(func(s *subscription) {
 			if g.permits(s) {
 				subs = append(subs, s)
 			}

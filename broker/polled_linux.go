@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"vigil/broker/internal/closing"
+	"vigil/broker/internal/netpoll"
 )
 
 // This file connects clients with the poller, which waits for data on all sockets and runs
@@ -16,8 +17,8 @@ import (
 type pollers struct {
 	pollerMu sync.Mutex
 	// Guarded by pollerMu.
-	poller        *poller // nil until the first client with a socket connects
-	pollerStopped bool    // sharedPoller must not start a poller any more
+	poller        *netpoll.Poller // nil until the first client with a socket connects
+	pollerStopped bool            // sharedPoller must not start a poller any more
 
 	// acceptor is set by Start. It is nil if Broker.accept accepts the connections.
 	acceptor *acceptor
@@ -25,12 +26,12 @@ type pollers struct {
 
 // sharedPoller returns the poller that all sockets share, and starts it if necessary. It
 // returns nil if that fails.
-func (b *Broker) sharedPoller() *poller {
+func (b *Broker) sharedPoller() *netpoll.Poller {
 	b.pollerMu.Lock()
 	defer b.pollerMu.Unlock()
 	if b.poller == nil && !b.pollerStopped {
 		var err error
-		if b.poller, err = newPoller(min(runtime.GOMAXPROCS(0), runtime.NumCPU()), b.wg.Go); err != nil {
+		if b.poller, err = netpoll.New(min(runtime.GOMAXPROCS(0), runtime.NumCPU()), b.wg.Go); err != nil {
 			b.log.Warn("no poller: a goroutine reads from the client", "error", err)
 		}
 	}
@@ -40,7 +41,7 @@ func (b *Broker) sharedPoller() *poller {
 // polled are the fields of a client for the poller.
 type polled struct {
 	socket *socket // nil for a client with a plainTransport
-	task   task
+	task   netpoll.Task
 }
 
 // tryPoll makes the client use a duplicate of conn's socket, and closes conn. So the poller
@@ -60,7 +61,7 @@ func (c *client) tryPoll(conn net.Conn) bool {
 	if p == nil {
 		return false
 	}
-	fd, ok := detachSocket(conn)
+	fd, ok := netpoll.Detach(conn)
 	if !ok {
 		return false
 	}
@@ -73,7 +74,7 @@ func (c *client) tryPoll(conn net.Conn) bool {
 }
 
 // useSocket makes fd the client's connection. unix is set for a Unix socket.
-func (c *client) useSocket(p *poller, fd int, unix bool) {
+func (c *client) useSocket(p *netpoll.Poller, fd int, unix bool) {
 	s := &socket{unix: unix, client: c}
 	s.Init(p, fd, &c.task, s)
 	if c.mayUseTLS(c.broker.settings.Load()) {
@@ -120,7 +121,7 @@ func (c *client) startPolling() {
 		return
 	}
 	s.readEnded = c.rejected       // the broker handles no input of a rejected client
-	err := s.Watch(c.out.isParked) // the outbox is parked if INFO is not completely written
+	err := s.Watch(c.out.IsParked) // the outbox is parked if INFO is not completely written
 	if err != nil {
 		c.broker.log.Warn("cannot poll the client's socket", "client", c.id, "error", err)
 		c.close(closing.ReadError)
@@ -132,7 +133,7 @@ func (c *client) startPolling() {
 // on a worker of the poller, another worker takes the worker's place until f returns.
 func (c *client) runBlocking(f func()) {
 	if s := c.socket; s != nil && !s.readEnded {
-		s.Poller().runBlocking(f)
+		s.Poller().RunBlocking(f)
 		return
 	}
 	f()
@@ -142,14 +143,14 @@ func (c *client) runBlocking(f func()) {
 // poller.keepPolling.
 func (c *client) keepPolling() {
 	if s := c.socket; s != nil && !s.readEnded {
-		s.Poller().keepPolling()
+		s.Poller().KeepPolling()
 	}
 }
 
 // beginLargeBatch must be called in a client's worker turn before much input is delivered, see poller.beginLargeBatch.
 func (c *client) beginLargeBatch() {
 	if s := c.socket; s != nil && !s.readEnded {
-		s.Poller().beginLargeBatch()
+		s.Poller().BeginLargeBatch()
 	}
 }
 
@@ -159,13 +160,13 @@ func (b *Broker) stopPolling() {
 	defer b.pollerMu.Unlock()
 	b.pollerStopped = true
 	if b.poller != nil {
-		b.poller.stop()
+		b.poller.Stop()
 	}
 }
 
 // closePoller closes the poller when its workers have ended.
 func (b *Broker) closePoller() {
 	if b.poller != nil {
-		b.poller.close()
+		b.poller.Close()
 	}
 }

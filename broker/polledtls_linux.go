@@ -95,15 +95,15 @@ func (t *polledTLS) wakeAt(at time.Time) {
 // hangupEvents show that the client has disconnected, and no longer waits for a handshake.
 const hangupEvents = syscall.EPOLLRDHUP | syscall.EPOLLHUP | syscall.EPOLLERR
 
-// turn is a worker turn of a client while negotiating is set.
-func (t *polledTLS) turn(events uint32) (left uint32) {
+// Turn is a worker turn of a client while negotiating is set.
+func (t *polledTLS) Turn(events uint32) (left uint32) {
 	c, n := t.socket.client, t.negotiation
 	if n == nil {
 		return t.fail(errTLSDisabled)
 	}
 	if t.handshaking {
 		late := !time.Now().Before(n.deadline)
-		gone := events&hangupEvents != 0 || t.socket.isClosed()
+		gone := events&hangupEvents != 0 || t.socket.IsClosed()
 		// cancel returns false if the handshake has begun. The handshake's goroutine then closes
 		// the client.
 		if (late || gone) && c.broker.tlsSlots.Cancel(t.waiting) {
@@ -338,7 +338,7 @@ func (t polledRaw) fill() error {
 		t.in = mem.Get(tlsReadSize)
 	}
 	space := t.in[:cap(t.in)]
-	n, err := t.socket.readRaw(space)
+	n, err := t.socket.Read(space)
 	t.in, t.inRead = space[:n], 0
 	t.shortRead = n < len(space)
 	if n > 0 {

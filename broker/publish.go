@@ -6,6 +6,7 @@ import (
 
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
+	"vigil/broker/internal/outbox"
 	"vigil/internal/wire"
 )
 
@@ -56,7 +57,7 @@ type stage struct {
 	// dirty is set while the stage is in publisher.dirty. The publisher then holds a ticket for the
 	// client's outbox: settle waits until buf is sent.
 	dirty  bool
-	ticket sendTicket
+	ticket outbox.Ticket
 	// size is the amount of output in the last batch. The next buffer begins with this size.
 	size int
 	// delivered counts the messages in buf.
@@ -258,11 +259,11 @@ func (p *publisher) shouldDeliver(r *route, op *wire.Op) bool {
 //   - It belongs to the sender, and the sender's CONNECT has "echo": false.
 //   - The message is large, and the subscriber is being closed to free memory.
 func (p *publisher) deliver(t *target, op *wire.Op, sender *client) bool {
-	if t.sub.owner == sender && !sender.session.options.Echo {
+	if t.sub.Owner == sender && !sender.session.options.Echo {
 		return false
 	}
 	s := t.stage
-	if len(op.Content) >= stageFull && t.sub.owner.memory.IsEvicted() {
+	if len(op.Content) >= stageFull && t.sub.Owner.memory.IsEvicted() {
 		return false // the subscriber is being closed, so do not copy a large message for it
 	}
 	// The order matters: reserve takes a ticket first, and then countDelivery checks whether the
@@ -271,13 +272,13 @@ func (p *publisher) deliver(t *target, op *wire.Op, sender *client) bool {
 	p.reserve(s, t.maxSize(op))
 	ok, last := t.countDelivery()
 	if last {
-		t.sub.owner.identity.Load().routes.remove(t.sub)
+		t.sub.Owner.identity.Load().routes.remove(t.sub)
 	}
 	if !ok {
 		return false
 	}
 	if t.tracksReplies && op.Reply != nil {
-		t.sub.owner.allowedReplies.Allow(op.Reply, t.sub.owner.identity.Load().permissions)
+		t.sub.Owner.allowedReplies.Allow(op.Reply, t.sub.Owner.identity.Load().permissions)
 	}
 	if t.uncounted == 1 { // the target's first message in buf
 		s.uncounted = append(s.uncounted, t)
@@ -321,18 +322,18 @@ func (t *target) appendIfFits(op *wire.Op) bool {
 
 // maxSize returns an upper limit for the bytes that appendMsg appends.
 func (t *target) maxSize(op *wire.Op) int {
-	return len(op.Subject) + len(t.sub.sid()) + len(op.Reply) + len(op.Content) + wire.MsgOverhead
+	return len(op.Subject) + len(t.sub.SID()) + len(op.Reply) + len(op.Content) + wire.MsgOverhead
 }
 
 // appendMsg appends a message as the MSG or HMSG for the subscription.
 func (t *target) appendMsg(b []byte, op *wire.Op) []byte {
 	switch {
 	case op.Tail == nil:
-		return wire.AppendMsg(b, op, t.sub.sid(), t.sub.owner.headers.Load())
+		return wire.AppendMsg(b, op, t.sub.SID(), t.sub.Owner.headers.Load())
 	case t.start != "": // only in cached routes
 		return append(append(b, t.start...), op.Tail...)
 	}
-	return append(wire.AppendMsgStart(b, op.Subject, t.sub.sid()), op.Tail...)
+	return append(wire.AppendMsgStart(b, op.Subject, t.sub.SID()), op.Tail...)
 }
 
 // noResponders sends status 503 to the client, whose request had no subscriber. It sends nothing if the
@@ -340,7 +341,7 @@ func (t *target) appendMsg(b []byte, op *wire.Op) []byte {
 func (p *publisher) noResponders(op *wire.Op) {
 	if s := p.routes.plainOf(p.client, op.Reply); s != nil {
 		replies := p.replyBuffer()
-		replies.buf = wire.AppendNoResponders(replies.buf, op.Reply, s.sid(), op.Subject)
+		replies.buf = wire.AppendNoResponders(replies.buf, op.Reply, s.SID(), op.Subject)
 	}
 }
 
@@ -360,7 +361,7 @@ func (p *publisher) takeTicket(s *stage) {
 	if s == &p.ownStage {
 		return
 	}
-	s.ticket = s.to.out.takeTicket()
+	s.ticket = s.to.out.TakeTicket()
 	p.dirty = append(p.dirty, s)
 	switch n := len(p.dirty); {
 	case n == manyDestinations:
@@ -400,7 +401,7 @@ func (p *publisher) flush() {
 		b := s.buf
 		s.dirty, s.buf, s.size = false, nil, len(b)
 		s.count()
-		s.to.out.send(b)
+		s.to.out.Send(b)
 	}
 	p.staged = 0
 	if len(congested) > 0 {
@@ -421,7 +422,7 @@ func (p *publisher) sendStaged() (congested []*client) {
 		b := s.buf
 		s.dirty, s.buf, s.size = false, nil, len(b)
 		s.count() // before the ticket is used, see routingTable.countEach
-		if s.to.out.sendWithTicket(b, s.ticket) {
+		if s.to.out.SendWithTicket(b, s.ticket) {
 			congested = append(congested, s.to)
 		}
 		if s.pingSoon {
@@ -438,7 +439,7 @@ func (p *publisher) sendStaged() (congested []*client) {
 }
 
 // stall calls wait, which must return at the deadline or earlier. It does nothing if the batch has
-// no time left. The publisher must hold no tickets, see sendTicket.
+// no time left. The publisher must hold no tickets, see Ticket.
 func (p *publisher) stall(wait func(deadline time.Time)) {
 	if p.stallLeft <= 0 {
 		return
@@ -458,7 +459,7 @@ func (p *publisher) waitForCongested(congested []*client) {
 		defer timer.Stop()
 		for _, c := range congested {
 			select {
-			case <-c.out.drainedOrClosed():
+			case <-c.out.DrainedOrClosed():
 			case <-timer.C:
 				return
 			}
@@ -491,7 +492,7 @@ func (t *target) countDelivery() (ok, last bool) {
 		return true, false
 	}
 	t.count()
-	routes := s.owner.identity.Load().routes
+	routes := s.Owner.identity.Load().routes
 	routes.mu.RLock()
 	defer routes.mu.RUnlock()
 	return s.CountOne()

@@ -15,11 +15,11 @@ import (
 // discardStream is a transport that accepts and discards all output.
 type discardStream struct{ taken int }
 
-func (d *discardStream) tryWrite(p []byte) (int, error) {
+func (d *discardStream) TryWrite(p []byte) (int, error) {
 	d.taken += len(p)
 	return len(p), nil
 }
-func (d *discardStream) callWritable(bool) {}
+func (d *discardStream) CallWritable(bool) {}
 func (d *discardStream) interrupt()        {}
 func (d *discardStream) drain(time.Time)   {}
 func (d *discardStream) closeWrite() error { return nil }

@@ -25,7 +25,7 @@ func TestJoinRenewsNoOtherGroup(t *testing.T) {
 	}
 	publish()
 	members := func(pub *client) any {
-		return &pub.publish.cache["jobs.b"].groups[0].parts[0].Slots()[0]
+		return &pub.publish.cache["jobs.b"].groups[0].Parts[0].Slots()[0]
 	}
 	other, lookups := members(pubs[0]), b.routes.lookups.Load()
 	joins := discardClient(t, b, 3, quietConnect)

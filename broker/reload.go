@@ -195,12 +195,12 @@ func (c *client) removeForbiddenSubs() {
 		return
 	}
 	for _, s := range c.allSubs() {
-		if id.permissions.MaySubscribe([]byte(s.subject()), []byte(s.queue())) {
+		if id.permissions.MaySubscribe([]byte(s.Subject()), []byte(s.Queue())) {
 			continue
 		}
 		id.routes.remove(s)
-		text := subscriptionRefused([]byte(s.subject()), []byte(s.queue()))
-		c.sendNow(wire.AppendErr(mem.Get(mem.MinBuffer), fmt.Sprintf("%s (sid %q)", text, s.sid())))
+		text := subscriptionRefused([]byte(s.Subject()), []byte(s.Queue()))
+		c.sendNow(wire.AppendErr(mem.Get(mem.MinBuffer), fmt.Sprintf("%s (sid %q)", text, s.SID())))
 	}
 }
 

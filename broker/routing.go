@@ -6,17 +6,18 @@ import (
 	"sync/atomic"
 
 	"vigil/broker/internal/closing"
+	"vigil/broker/internal/sublist"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
 
 // The types of package sublist, for subscriptions that belong to clients.
 type (
-	subscription = subscriptionOf[client]
-	router       = routerOf[client]
-	queueGroup   = queueGroupOf[client]
-	matchedGroup = matchedGroupOf[client]
-	subsBySID    = subsOf[client]
+	subscription = sublist.Sub[client]
+	router       = sublist.List[client]
+	queueGroup   = sublist.Group[client]
+	matchedGroup = sublist.MatchedGroup[client]
+	subsBySID    = sublist.BySID[client]
 )
 
 // routingTable holds the subscriptions of all clients of an account.
@@ -87,24 +88,24 @@ func (t *routingTable) subscribe(c *client, op *wire.Op, limit int) (refusal str
 	valid := subject.ValidSubscribe(op.Subject)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if c.subs.len() >= limit {
+	if c.subs.Len() >= limit {
 		return closing.TextMaxSubscriptions
 	}
-	if c.subs.get(op.SID) != nil {
+	if c.subs.Get(op.SID) != nil {
 		return ""
 	}
 	if !valid {
 		return closing.TextInvalidSubject
 	}
-	s := newSubscription(c, op)
+	s := sublist.NewSub(c, op)
 	c.subscribed = true
-	c.subs.put(s)
-	if t.router.insert(s) {
-		t.invalidateRoutes(s.subject())
+	c.subs.Put(s)
+	if t.router.Insert(s) {
+		t.invalidateRoutes(s.Subject())
 	}
 	t.inserts++
 	t.announceLocked(s, 1)
-	c.memory.Charge(s.cost())
+	c.memory.Charge(s.Cost())
 	return ""
 }
 
@@ -115,7 +116,7 @@ func (t *routingTable) subscribe(c *client, op *wire.Op, limit int) (refusal str
 func (t *routingTable) countEach(c *client, op *wire.Op) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	s := c.subs.get(op.SID)
+	s := c.subs.Get(op.SID)
 	return s != nil && op.Max > 0 && s.PrepareMax()
 }
 
@@ -125,7 +126,7 @@ func (t *routingTable) countEach(c *client, op *wire.Op) bool {
 func (t *routingTable) unsubscribe(c *client, op *wire.Op) (gone bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := c.subs.get(op.SID)
+	s := c.subs.Get(op.SID)
 	if s == nil {
 		return true // it may have reached its maximum, with its last message still staged
 	}
@@ -146,23 +147,23 @@ func (t *routingTable) remove(s *subscription) {
 	if s.HasEnded() {
 		return // already removed; its client may be in another account now
 	}
-	if s.owner.subs.get([]byte(s.sid())) == s {
+	if s.Owner.subs.Get([]byte(s.SID())) == s {
 		t.removeLocked(s)
 	}
 }
 
 func (t *routingTable) removeLocked(s *subscription) {
 	t.endLocked(s)
-	s.owner.subs.remove(s.sid())
+	s.Owner.subs.Remove(s.SID())
 }
 
 // endLocked ends a subscription and removes it from the router, but not from its client's list.
 func (t *routingTable) endLocked(s *subscription) {
 	s.End()
-	if t.router.remove(s) {
-		t.invalidateRoutes(s.subject())
+	if t.router.Remove(s) {
+		t.invalidateRoutes(s.Subject())
 	}
-	s.owner.memory.Charge(-s.cost())
+	s.Owner.memory.Charge(-s.Cost())
 	t.removes++
 	t.announceLocked(s, -1)
 }
@@ -180,7 +181,7 @@ func (t *routingTable) removeAll(c *client) {
 	subs := c.subs
 	c.subs = subsBySID{}
 	n := 0
-	for s := range subs.values() {
+	for s := range subs.Values() {
 		t.endLocked(s)
 		if n++; n%removeBatch == 0 {
 			t.mu.Unlock()
@@ -195,13 +196,13 @@ func (t *routingTable) removeAll(c *client) {
 
 // match has the receivers of a subject in one account.
 type match struct {
-	matchOf[client]
+	sublist.Match[client]
 	peers []leafRoute
 }
 
 // reset empties m and keeps its memory for the next use.
 func (m *match) reset() {
-	m.matchOf.reset()
+	m.Match.Reset()
 	m.peers = m.peers[:0]
 }
 
@@ -211,7 +212,7 @@ func (t *routingTable) match(published []byte, m *match) {
 	if len(t.leafConns) > 0 {
 		t.matchLeafConnsLocked(published, m)
 	}
-	t.router.match(published, &m.matchOf)
+	t.router.Find(published, &m.Match)
 	t.mu.RUnlock()
 }
 
@@ -220,8 +221,8 @@ func (t *routingTable) match(published []byte, m *match) {
 func (t *routingTable) plainOf(c *client, published []byte) *subscription {
 	var m match
 	t.match(published, &m)
-	for _, s := range m.plain {
-		if s.owner == c {
+	for _, s := range m.Plain {
+		if s.Owner == c {
 			return s
 		}
 	}

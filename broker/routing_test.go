@@ -45,7 +45,7 @@ func TestUnsubMaxIsExactWithManyPublishers(t *testing.T) {
 				t.Fatalf("round %d: %d messages, want %d", round, got, second)
 			}
 		}
-		if n := sub.subs.len(); n != 0 {
+		if n := sub.subs.Len(); n != 0 {
 			t.Fatalf("round %d: the subscription still exists after %d messages", round, got)
 		}
 	}

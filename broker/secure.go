@@ -182,7 +182,7 @@ func (c *client) awaitInfoWritten(deadline time.Time) error {
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
 	select {
-	case <-c.out.writtenOrClosed():
+	case <-c.out.WrittenOrClosed():
 		return nil
 	case <-timer.C:
 		return os.ErrDeadlineExceeded

@@ -18,7 +18,7 @@ const stableMessages = 64
 // deliverToSmallGroup stages a message for a random member of the route's only group. If it returns false, the
 // caller must call deliverToGroup.
 func (p *publisher) deliverToSmallGroup(r *route, op *wire.Op, sender *client) bool {
-	g, group := r.small, r.groups[0].parts[0]
+	g, group := r.small, r.groups[0].Parts[0]
 	if joins := group.Joins(); joins != g.joins {
 		p.resetSmallGroup(r, joins)
 	}
@@ -31,7 +31,7 @@ func (p *publisher) deliverToSmallGroup(r *route, op *wire.Op, sender *client) b
 		return false
 	}
 	t := &g.members[uint64(r.groups[0].nextRandom())*uint64(len(g.members))>>32]
-	if t.sub.owner.watch.IsSuspect() {
+	if t.sub.Owner.watch.IsSuspect() {
 		return false
 	}
 	t.stage.pingSoon = true
@@ -55,7 +55,7 @@ func (p *publisher) copyMembers(r *route, group *queueGroup) {
 		return
 	}
 	var subs []*subscription
-	group.each(func(s *subscription) { subs = append(subs, s) })
+	group.Each(func(s *subscription) { subs = append(subs, s) })
 	g, subject := r.small, r.groups[0].subject
 	g.members = p.targets(nil, subject, subs)
 	p.completeTargets(g.members, subject)

@@ -252,14 +252,14 @@ func (b snapshots) Match(account, subject string, offset, limit int) (page []mon
 		if account == "" || t.account == account {
 			var m match
 			t.match([]byte(subject), &m)
-			m.each(func(s *subscription) { subs = append(subs, s) })
+			m.Each(func(s *subscription) { subs = append(subs, s) })
 		}
 	}
 	slices.SortFunc(subs, bySID)
 	from, to := monitor.Page(len(subs), offset, limit)
 	page = details(subs[from:to])
 	for i, s := range subs[from:to] {
-		page[i].Account = s.owner.identity.Load().routes.account
+		page[i].Account = s.Owner.identity.Load().routes.account
 	}
 	return page, len(subs)
 }
@@ -290,7 +290,7 @@ func (c *client) describe(now time.Time) *monitor.Conn {
 		RTT: rtt.String(), RoundTrip: rtt,
 		Uptime: monitor.Uptime(now.Sub(c.connectedAt)), Idle: monitor.Uptime(now.Sub(lastRead)),
 		Lived:   now.Sub(c.connectedAt),
-		Pending: c.out.pendingBytes(),
+		Pending: c.out.PendingBytes(),
 		InMsgs:  traffic.inMsgs, InBytes: traffic.inBytes,
 		OutMsgs: traffic.outMsgs, OutBytes: traffic.outBytes, Stalls: traffic.stalls,
 		Unheard: c.reportedSilence.Load(), Unanswered: c.watch.RTT.Unanswered(now).Milliseconds(),
@@ -334,16 +334,16 @@ func (c *client) describeTLS(info *monitor.Conn) {
 
 func detail(s *subscription) monitor.Sub {
 	delivered, limit := s.Progress()
-	return monitor.Sub{Subject: s.subject(), Queue: s.queue(), SID: s.sid(), Msgs: delivered, Max: limit, CID: s.owner.id}
+	return monitor.Sub{Subject: s.Subject(), Queue: s.Queue(), SID: s.SID(), Msgs: delivered, Max: limit, CID: s.Owner.id}
 }
 
 // bySID sorts subscriptions by client, and then in the order in which clients usually choose sids:
 // 9 before 10.
 func bySID(x, y *subscription) int {
 	return cmp.Or(
-		cmp.Compare(x.owner.id, y.owner.id),
-		cmp.Compare(len(x.sid()), len(y.sid())),
-		cmp.Compare(x.sid(), y.sid()))
+		cmp.Compare(x.Owner.id, y.Owner.id),
+		cmp.Compare(len(x.SID()), len(y.SID())),
+		cmp.Compare(x.SID(), y.SID()))
 }
 
 func details(subs []*subscription) []monitor.Sub {
@@ -392,14 +392,14 @@ func (c *client) rlockTable() *routingTable {
 
 func (c *client) countSubs() int {
 	defer c.rlockTable().mu.RUnlock()
-	return c.subs.len()
+	return c.subs.Len()
 }
 
 // allSubs returns the client's subscriptions in no particular order.
 func (c *client) allSubs() []*subscription {
 	defer c.rlockTable().mu.RUnlock()
-	subs := make([]*subscription, 0, c.subs.len())
-	return slices.AppendSeq(subs, c.subs.values())
+	subs := make([]*subscription, 0, c.subs.Len())
+	return slices.AppendSeq(subs, c.subs.Values())
 }
 
 // listSubs sorts the client's subscriptions by sid. It skips the first offset subscriptions, and returns
@@ -415,8 +415,8 @@ func (c *client) listSubs(offset, limit int) []monitor.Sub {
 // returns any of them. So it takes less time than listSubs, which sorts all.
 func (c *client) someSubs(limit int) []monitor.Sub {
 	t := c.rlockTable()
-	subs := make([]*subscription, 0, min(limit, c.subs.len()))
-	for s := range c.subs.values() {
+	subs := make([]*subscription, 0, min(limit, c.subs.Len()))
+	for s := range c.subs.Values() {
 		if len(subs) == limit {
 			break
 		}

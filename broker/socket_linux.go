@@ -9,6 +9,7 @@ import (
 
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
+	"vigil/broker/internal/netpoll"
 )
 
 // socket is a TCP or Unix socket of a client. The broker's poller watches it in place of the
@@ -17,7 +18,7 @@ import (
 // here.
 type socket struct {
 	// Fixed after construction.
-	descriptor
+	netpoll.Socket
 	unix   bool // a Unix socket
 	client *client
 	tls    *polledTLS    // nil if the client cannot use TLS
@@ -37,8 +38,8 @@ type socket struct {
 // close closes the socket. A WebSocket connection first sends its close frame, if it can still
 // write.
 func (s *socket) close() error {
-	if s.framed == nil || s.isClosed() || !s.client.out.endWith(s.framed.end) {
-		s.closeNow()
+	if s.framed == nil || s.IsClosed() || !s.client.out.EndWith(s.framed.end) {
+		s.CloseNow()
 	}
 	return nil
 }
@@ -74,7 +75,7 @@ func (s *socket) tryRead(in *mem.Input) (int, error) {
 		return s.framed.tryRead(in)
 	}
 	space := in.Space(mem.ReadBuffer)
-	n, err := s.readRaw(space)
+	n, err := s.Read(space)
 	// A read from a Unix socket also ends after data that came with a descriptor, so there may be more.
 	s.full = n == len(space) || n > 0 && s.unix
 	if n == 0 {
@@ -83,25 +84,25 @@ func (s *socket) tryRead(in *mem.Input) (int, error) {
 	return n, err
 }
 
-func (s *socket) tryWrite(p []byte) (n int, err error) {
+func (s *socket) TryWrite(p []byte) (n int, err error) {
 	if s.tls != nil && s.tls.conn.Load() != nil {
 		return s.tls.tryWrite(p)
 	}
 	if s.framed != nil {
 		return s.framed.tryWrite(p)
 	}
-	return s.writeRaw(p)
+	return s.Write(p)
 }
 
 // Unwrapped returns the socket for direct writes, or nil if the connection has TLS or WebSocket frames.
-func (s *socket) Unwrapped() *descriptor {
+func (s *socket) Unwrapped() *netpoll.Socket {
 	if s.framed != nil || s.tls != nil && s.tls.conn.Load() != nil {
 		return nil
 	}
-	return &s.descriptor
+	return &s.Socket
 }
 
-func (s *socket) callWritable(yield bool) {
+func (s *socket) CallWritable(yield bool) {
 	if yield {
 		s.Post(syscall.EPOLLOUT)
 	} else {
@@ -109,18 +110,18 @@ func (s *socket) callWritable(yield bool) {
 	}
 }
 
-// turn is a worker turn of the client: it writes queued output, reads once and handles the
+// Turn is a worker turn of the client: it writes queued output, reads once and handles the
 // input.
-func (s *socket) turn(events uint32) (left uint32) {
+func (s *socket) Turn(events uint32) (left uint32) {
 	c := s.client
 	if events&syscall.EPOLLOUT != 0 {
-		c.out.onWritable()
+		c.out.OnWritable()
 	}
 	if events &^= syscall.EPOLLOUT; events == 0 {
 		return 0
 	}
 	if s.tls != nil && s.tls.negotiating.Load() && !c.rejected {
-		return s.tls.turn(events)
+		return s.tls.Turn(events)
 	}
 	if s.readEnded {
 		return s.drainSome()
@@ -133,7 +134,7 @@ func (s *socket) turn(events uint32) (left uint32) {
 		return 0
 	}
 	if !c.publish.large && n < largeBatch { // not only the rest of a large write
-		s.Poller().countSmallBatch()
+		s.Poller().CountSmallBatch()
 	}
 	c.publish.large = n >= largeBatch
 	if broken, ended := c.handleRead(n, err); ended {
@@ -166,7 +167,7 @@ func (s *socket) endReading(broken *closing.Violation) (left uint32) {
 func (s *socket) turnPending(events uint32) (left uint32) {
 	c := s.client
 	login := c.pending
-	stopped := s.isClosed() || s.interrupted.Load()
+	stopped := s.IsClosed() || s.interrupted.Load()
 	switch {
 	case !login.done.Load():
 		connected := !stopped && events&(syscall.EPOLLHUP|syscall.EPOLLERR) == 0
@@ -219,7 +220,7 @@ func (s *socket) drainSome() (left uint32) {
 	}
 	b := mem.Get(mem.ReadBuffer)
 	defer mem.Put(b)
-	n, err := s.readRaw(b[:cap(b)])
+	n, err := s.Read(b[:cap(b)])
 	if s.drainedBytes += int32(n); err != nil || s.drainedBytes > maxDrained {
 		s.drainDone.Store(nil)
 		close(*done)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/mem"
+	"vigil/broker/internal/netpoll"
 	"vigil/internal/testenv"
 )
 
@@ -60,7 +61,7 @@ func startOneWorker(t *testing.T, l net.Listener) *oneWorkerBroker {
 // turnFunc is a task of the poller that calls a function.
 type turnFunc func()
 
-func (f turnFunc) turn(uint32) (left uint32) {
+func (f turnFunc) Turn(uint32) (left uint32) {
 	f()
 	return 0
 }
@@ -70,8 +71,8 @@ func (b *oneWorkerBroker) withWorkerBusy(t *testing.T, f func()) {
 	t.Helper()
 	busy, done := make(chan struct{}), make(chan struct{})
 	defer close(done)
-	var s descriptor // is never watched, so it needs no descriptor
-	s.Init(b.sharedPoller(), -1, new(task), turnFunc(func() {
+	var s netpoll.Socket // is never watched, so it needs no descriptor
+	s.Init(b.sharedPoller(), -1, new(netpoll.Task), turnFunc(func() {
 		close(busy)
 		<-done
 	}))
@@ -182,11 +183,11 @@ func TestSocketIsDrainedToItsEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	var workers sync.WaitGroup
-	p, err := newPoller(1, workers.Go)
+	p, err := netpoll.New(1, workers.Go)
 	testenv.Must(t, err)
-	defer p.close()
+	defer p.Close()
 	defer workers.Wait()
-	defer p.stop()
+	defer p.Stop()
 	c := new(client)
 	c.socket = &socket{client: c, readEnded: true}
 	c.socket.Init(p, pair[0], &c.task, c.socket)

@@ -113,18 +113,18 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trac
 	add := func(s *subscription, ok bool) {
 		delivered = delivered || ok
 		event := monitor.TraceEvent{Type: monitor.TraceDelivered, Time: time.Now().UTC()}
-		if s.owner.participant {
+		if s.Owner.participant {
 			stream := streamOf(s)
 			if stream == "" {
 				return // a participant's subscription that belongs to no stream
 			}
 			event.Type, event.TracedStream = monitor.TraceStored, &monitor.TracedStream{Name: stream, Subject: string(op.Subject)}
 		} else {
-			event.TracedClient = &monitor.TracedClient{CID: s.owner.id, Name: s.owner.name(), Pattern: s.subject(), Queue: s.queue()}
+			event.TracedClient = &monitor.TracedClient{CID: s.Owner.id, Name: s.Owner.name(), Pattern: s.Subject(), Queue: s.Queue()}
 		}
 		switch {
 		case ok:
-		case s.owner == p.client:
+		case s.Owner == p.client:
 			event.Error = textNoEcho
 		default:
 			event.Error = textSubEnded
@@ -134,7 +134,7 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trac
 	for i := range r.plain {
 		t := &r.plain[i]
 		if skipDelivery {
-			add(t.sub, t.sub.owner != p.client || p.client.session.options.Echo)
+			add(t.sub, t.sub.Owner != p.client || p.client.session.options.Echo)
 		} else {
 			add(t.sub, p.deliver(t, op, p.client))
 		}
@@ -146,7 +146,7 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trac
 		if s == nil {
 			continue
 		}
-		served = append(served, g.name)
+		served = append(served, g.Name)
 		if skipDelivery || p.deliverToMember(s, op, p.client) {
 			add(s, true)
 		} else if p.deliverToGroup(g, op, p.client) { // s has just unsubscribed; the trace does not name the other member

@@ -8,13 +8,14 @@ import (
 
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
+	"vigil/broker/internal/outbox"
 )
 
 // transport is one client's connection. There are two implementations. socket is for sockets
 // on Linux: the poller watches them, and no method except drain waits. plainTransport is for
 // any other net.Conn: one goroutine reads from it, and another writes while output is queued.
 type transport interface {
-	outputConn
+	outbox.Conn
 
 	// interrupt ends the reading, as if the client had closed its side.
 	interrupt()
@@ -29,7 +30,7 @@ type transport interface {
 }
 
 // plainTransport is a transport for any net.Conn. Writing to a net.Conn may wait. So tryWrite
-// writes nothing, and the goroutine of callWritable writes all output.
+// writes nothing, and the goroutine of CallWritable writes all output.
 type plainTransport struct {
 	net.Conn
 	client *client
@@ -54,7 +55,7 @@ func (t *plainTransport) read(in *mem.Input) (int, error) {
 	return 0, err
 }
 
-func (t *plainTransport) tryWrite([]byte) (int, error) { return 0, nil }
+func (t *plainTransport) TryWrite([]byte) (int, error) { return 0, nil }
 
 // interrupt sets a deadline in the past, so that a read in progress fails.
 func (t *plainTransport) interrupt() { _ = t.SetReadDeadline(time.Unix(1, 0)) }
@@ -73,11 +74,11 @@ func (c *client) explain(conn net.Conn) {
 	}
 }
 
-// callWritable starts a goroutine that writes, which may take long. The goroutine is owned by
+// CallWritable starts a goroutine that writes, which may take long. The goroutine is owned by
 // the client. It ends when everything is written or the connection fails, and Shutdown waits
 // for it.
-func (t *plainTransport) callWritable(bool) {
-	t.client.broker.wg.Go(func() { t.client.out.resumeWriting(t.write) })
+func (t *plainTransport) CallWritable(bool) {
+	t.client.broker.wg.Go(func() { t.client.out.ResumeWriting(t.write) })
 }
 
 // writeChunk is the size of one write to the connection. If it takes longer than the

@@ -113,7 +113,7 @@ func (t trust) after(l *accountLink) trust {
 // reaches reports whether a subscription may get a message. needed is the result of trustNeeded for its destination.
 func (t trust) reaches(s *subscription, needed trust) bool {
 	switch {
-	case t >= needed || !s.owner.participant:
+	case t >= needed || !s.Owner.participant:
 		return true
 	case streamOf(s) != "": // a stream may store requests, too: it does not carry them out
 		return t >= mayBeStored

@@ -1,4 +1,4 @@
-package broker
+package outbox
 
 import (
 	"testing"
@@ -138,7 +138,7 @@ func (r *outboxRig) endsAs(t *testing.T, want closing.Reason) {
 		}
 	case <-time.After(10 * r.deadline):
 		t.Errorf("not ended after %v", 10*r.deadline)
-		r.discard()
+		r.Discard()
 		_ = r.stream.close()
 	}
 	r.writers.Wait()

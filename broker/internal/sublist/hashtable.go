@@ -1,4 +1,4 @@
-package broker
+package sublist
 
 // hashTable has values by a hash that the caller computes. A value is in the first free slot from the one that its
 // hash selects (linear probing).

@@ -1,4 +1,4 @@
-package broker
+package sublist
 
 import (
 	"fmt"
@@ -11,30 +11,30 @@ import (
 	"vigil/internal/wire"
 )
 
-// listRouter is the simplest implementation of a router: a list.
-type listRouter []*subscriptionOf[int]
+// listRouter is the simplest implementation of a list: a list.
+type listRouter []*Sub[int]
 
 // subscriptionTo returns a subscription without a client.
-func subscriptionTo(pattern, queue string) *subscriptionOf[int] {
-	return newSubscription[int](nil, &wire.Op{Subject: []byte(pattern), Queue: []byte(queue)})
+func subscriptionTo(pattern, queue string) *Sub[int] {
+	return NewSub[int](nil, &wire.Op{Subject: []byte(pattern), Queue: []byte(queue)})
 }
 
-func (n listRouter) match(published string) (plain []*subscriptionOf[int], groups map[string][]*subscriptionOf[int]) {
-	groups = make(map[string][]*subscriptionOf[int])
+func (n listRouter) match(published string) (plain []*Sub[int], groups map[string][]*Sub[int]) {
+	groups = make(map[string][]*Sub[int])
 	for _, s := range n {
 		switch {
-		case !subject.Match(s.subject(), published):
-		case s.queue() == "":
+		case !subject.Match(s.Subject(), published):
+		case s.Queue() == "":
 			plain = append(plain, s)
 		default:
-			groups[s.queue()] = append(groups[s.queue()], s)
+			groups[s.Queue()] = append(groups[s.Queue()], s)
 		}
 	}
 	return plain, groups
 }
 
 // sorted returns the subscriptions as sorted strings, so that two sets can be compared.
-func sorted(subs []*subscriptionOf[int]) []string {
+func sorted(subs []*Sub[int]) []string {
 	var list []string
 	for _, s := range subs {
 		list = append(list, fmt.Sprintf("%p", s))
@@ -43,50 +43,50 @@ func sorted(subs []*subscriptionOf[int]) []string {
 	return list
 }
 
-func compareMatch(t *testing.T, r *routerOf[int], n listRouter, published string) (found int) {
+func compareMatch(t *testing.T, r *List[int], n listRouter, published string) (found int) {
 	t.Helper()
-	var got matchOf[int]
-	r.match([]byte(published), &got)
+	var got Match[int]
+	r.Find([]byte(published), &got)
 	plain, groups := n.match(published)
-	if !slices.Equal(sorted(got.plain), sorted(plain)) {
-		t.Fatalf("%q: %d plain subscriptions, want %d", published, len(got.plain), len(plain))
+	if !slices.Equal(sorted(got.Plain), sorted(plain)) {
+		t.Fatalf("%q: %d plain subscriptions, want %d", published, len(got.Plain), len(plain))
 	}
-	if len(got.groups) != len(groups) {
-		t.Fatalf("%q: %d queue groups, want %d", published, len(got.groups), len(groups))
+	if len(got.Groups) != len(groups) {
+		t.Fatalf("%q: %d queue groups, want %d", published, len(got.Groups), len(groups))
 	}
-	for _, g := range got.groups {
-		var members []*subscriptionOf[int]
-		g.each(func(s *subscriptionOf[int]) { members = append(members, s) })
-		if !slices.Equal(sorted(members), sorted(groups[g.name])) {
-			t.Fatalf("%q: queue %s has %d members, want %d", published, g.name, len(members), len(groups[g.name]))
+	for _, g := range got.Groups {
+		var members []*Sub[int]
+		g.Each(func(s *Sub[int]) { members = append(members, s) })
+		if !slices.Equal(sorted(members), sorted(groups[g.Name])) {
+			t.Fatalf("%q: queue %s has %d members, want %d", published, g.Name, len(members), len(groups[g.Name]))
 		}
 	}
 	return len(plain) + len(groups)
 }
 
-// TestRouterAgainstOracle inserts, removes and matches random subjects, and compares the router
+// TestRouterAgainstOracle inserts, removes and matches random subjects, and compares the list
 // with a listRouter. The subjects have so few different tokens that they often share them.
 func TestRouterAgainstOracle(t *testing.T) {
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 1))
-		var tree routerOf[int]
+		var tree List[int]
 		var list listRouter
 		found := 0
 		for range 2000 {
 			switch roll := r.IntN(10); {
 			case roll < 4:
 				s := subscriptionTo(randomPattern(r), []string{"", "", "q", "r"}[r.IntN(4)])
-				if !subject.ValidSubscribe(s.subject()) {
+				if !subject.ValidSubscribe(s.Subject()) {
 					continue
 				}
-				tree.insert(s)
+				tree.Insert(s)
 				list = append(list, s)
 			case roll < 7 && len(list) > 0:
 				i := r.IntN(len(list))
 				s := list[i]
 				list = slices.Delete(list, i, i+1)
-				tree.remove(s)
-				tree.remove(s) // a second time: must do nothing
+				tree.Remove(s)
+				tree.Remove(s) // a second time: must do nothing
 			default:
 				found += compareMatch(t, &tree, list, randomPattern(r))
 			}
@@ -101,9 +101,9 @@ func TestRouterAgainstOracle(t *testing.T) {
 			t.Errorf("seed %d: only %d matches: the test proves too little", seed, found)
 		}
 		for _, s := range list {
-			tree.remove(s)
+			tree.Remove(s)
 		}
-		if tree.count != 0 || !tree.root.empty() || tree.literal.len() != 0 || tree.groups.len() != 0 {
+		if tree.count != 0 || !tree.root.empty() || tree.literal.Len() != 0 || tree.groups.Len() != 0 {
 			t.Fatalf("seed %d: the empty router holds %+v", seed, tree)
 		}
 	}
@@ -112,7 +112,7 @@ func TestRouterAgainstOracle(t *testing.T) {
 // countNeedlessNodes counts the nodes from n on that lead to fewer than two subjects. Only the root
 // may be such a node.
 func countNeedlessNodes(n *node[int], root bool) (count int) {
-	things := n.children.len()
+	things := n.children.Len()
 	for _, there := range []bool{n.exact != nil, n.fullWildcard != nil, n.star != branch[int]{}} {
 		if there {
 			things++
@@ -122,7 +122,7 @@ func countNeedlessNodes(n *node[int], root bool) (count int) {
 		count += countNeedlessNodes(n.star.node, false)
 	}
 	chain := n.star.node
-	for b := range n.children.values() {
+	for b := range n.children.Values() {
 		if b.node != nil {
 			chain = b.node
 			count += countNeedlessNodes(b.node, false)
@@ -149,11 +149,11 @@ func FuzzRouter(f *testing.F) {
 	f.Add("a.b\n+a.*\n>\n-\na.>", "a.b")
 	f.Add("a\n*\n>\n+>\n+a\n-\n-\n-", "a")
 	f.Fuzz(func(t *testing.T, program, published string) {
-		var tree routerOf[int]
+		var tree List[int]
 		var list listRouter
 		for line := range strings.SplitSeq(program, "\n") {
 			if line == "-" && len(list) > 0 {
-				tree.remove(list[0])
+				tree.Remove(list[0])
 				list = list[1:]
 				continue
 			}
@@ -163,7 +163,7 @@ func FuzzRouter(f *testing.F) {
 				queue = "q"
 			}
 			if s := subscriptionTo(pattern, queue); subject.ValidSubscribe(pattern) {
-				tree.insert(s)
+				tree.Insert(s)
 				list = append(list, s)
 			}
 		}
@@ -171,15 +171,15 @@ func FuzzRouter(f *testing.F) {
 	})
 }
 
-// benchRouter returns a router with 10,000 subscriptions. A tenth of them has wildcards.
-func benchRouter() *routerOf[int] {
-	var r routerOf[int]
+// benchRouter returns a list with 10,000 subscriptions. A tenth of them has wildcards.
+func benchRouter() *List[int] {
+	var r List[int]
 	for i := range 10_000 {
 		pattern := fmt.Sprintf("orders.%d.eu.%d", i%100, i)
 		if i%10 == 0 {
 			pattern = fmt.Sprintf("orders.*.eu.%d.>", i)
 		}
-		r.insert(subscriptionTo(pattern, ""))
+		r.Insert(subscriptionTo(pattern, ""))
 	}
 	return &r
 }
@@ -188,11 +188,11 @@ func benchRouter() *routerOf[int] {
 func BenchmarkRouterMatch(b *testing.B) {
 	r := benchRouter()
 	published := []byte("orders.17.eu.4217")
-	var m matchOf[int]
+	var m Match[int]
 	b.ReportAllocs()
 	for b.Loop() {
-		m.reset()
-		r.match(published, &m)
+		m.Reset()
+		r.Find(published, &m)
 	}
 }
 
@@ -203,7 +203,7 @@ func BenchmarkRouterInsertRemove(b *testing.B) {
 	s := subscriptionTo("orders.17.eu.new", "")
 	b.ReportAllocs()
 	for b.Loop() {
-		r.insert(s)
-		r.remove(s)
+		r.Insert(s)
+		r.Remove(s)
 	}
 }

@@ -1,4 +1,4 @@
-package broker
+package netpoll
 
 import (
 	"io"
@@ -8,12 +8,12 @@ import (
 	"syscall"
 )
 
-// descriptor is a socket that a poller watches in place of the Go runtime. None of its methods waits, and they may be
+// Socket is a socket that a poller watches in place of the Go runtime. None of its methods waits, and they may be
 // called concurrently.
-type descriptor struct {
+type Socket struct {
 	// Fixed after Init.
-	poller *poller
-	task   *task // the poller runs it when the socket is ready
+	poller *Poller
+	task   *Task // the poller runs it when the socket is ready
 	fd     int32
 
 	// watchesWritable is set when the poller reports that the socket is writable, too.
@@ -25,17 +25,17 @@ type descriptor struct {
 }
 
 // Init makes s the owner of fd, a socket that never blocks. After Start, p runs the turns of t, which call handler.
-func (s *descriptor) Init(p *poller, fd int, t *task, handler turnHandler) {
-	*t = task{handler: handler, queued: true} // queued prevents turns until Start
+func (s *Socket) Init(p *Poller, fd int, t *Task, handler Handler) {
+	*t = Task{handler: handler, queued: true} // queued prevents turns until Start
 	s.poller, s.task, s.fd = p, t, int32(fd)
 }
 
 // Poller returns the poller that watches the socket.
-func (s *descriptor) Poller() *poller { return s.poller }
+func (s *Socket) Poller() *Poller { return s.poller }
 
 // Watch makes the poller collect the socket's events. It does nothing if the socket is closed. If alsoWritable returns true
 // afterwards, the poller also reports that the socket is writable. It may be nil.
-func (s *descriptor) Watch(alsoWritable func() bool) (err error) {
+func (s *Socket) Watch(alsoWritable func() bool) (err error) {
 	s.Control(func(fd int) {
 		err = s.poller.add(s.task, fd)
 		if err == nil && alsoWritable != nil && alsoWritable() {
@@ -46,13 +46,13 @@ func (s *descriptor) Watch(alsoWritable func() bool) (err error) {
 }
 
 // Start lets the turns run. Before that, only the goroutine that called Init uses the handler.
-func (s *descriptor) Start() { s.poller.start(s.task) }
+func (s *Socket) Start() { s.poller.start(s.task) }
 
 // Post queues a turn with epoll events.
-func (s *descriptor) Post(events uint32) { s.poller.post(s.task, events) }
+func (s *Socket) Post(events uint32) { s.poller.post(s.task, events) }
 
 // WatchWritable queues a turn with EPOLLOUT whenever the socket becomes writable, and now if it is writable already.
-func (s *descriptor) WatchWritable() {
+func (s *Socket) WatchWritable() {
 	if s.watchesWritable.Load() {
 		return
 	}
@@ -64,7 +64,7 @@ func (s *descriptor) WatchWritable() {
 }
 
 // Control calls f with the descriptor, which stays open until f returns. If the socket is closed, Control only returns false.
-func (s *descriptor) Control(f func(fd int)) bool {
+func (s *Socket) Control(f func(fd int)) bool {
 	if !s.acquire() {
 		return false
 	}
@@ -87,25 +87,25 @@ const tcpNotSentLowat = 25
 // because it does not include data that was sent and not acknowledged yet.
 const maxNotSent = 256 << 10
 
-// setNotSentLowat limits a TCP socket's unsent output to maxNotSent.
-func setNotSentLowat(fd int) error {
+// LimitUnsent limits a TCP socket's unsent output to maxNotSent.
+func LimitUnsent(fd int) error {
 	return syscall.SetsockoptInt(fd, syscall.IPPROTO_TCP, tcpNotSentLowat, maxNotSent)
 }
 
-// detachSocket returns a duplicate of conn's socket, and closes conn. If there is no free
+// Detach returns a duplicate of conn's socket, and closes conn. If there is no free
 // descriptor, it does nothing and returns false.
-func detachSocket(conn net.Conn) (fd int, ok bool) {
-	fd, ok = dupSocket(conn.(syscall.Conn))
+func Detach(conn net.Conn) (fd int, ok bool) {
+	fd, ok = Dup(conn.(syscall.Conn))
 	if !ok {
 		return -1, false
 	}
-	_ = setNotSentLowat(fd) // fails for a Unix socket, which does not need it
-	_ = conn.Close()        // the duplicate stays open
+	_ = LimitUnsent(fd) // fails for a Unix socket, which does not need it
+	_ = conn.Close()    // the duplicate stays open
 	return fd, true
 }
 
-// dupSocket duplicates the descriptor of a socket of package net.
-func dupSocket(socket syscall.Conn) (fd int, ok bool) {
+// Dup duplicates the descriptor of a socket of package net.
+func Dup(socket syscall.Conn) (fd int, ok bool) {
 	raw, err := socket.SyscallConn()
 	if err != nil {
 		return -1, false
@@ -122,7 +122,7 @@ func dupSocket(socket syscall.Conn) (fd int, ok bool) {
 }
 
 // acquire must be called before a system call. It returns false if the socket is closed.
-func (s *descriptor) acquire() bool {
+func (s *Socket) acquire() bool {
 	for {
 		n := s.users.Load()
 		if n&closedBit != 0 {
@@ -135,15 +135,15 @@ func (s *descriptor) acquire() bool {
 }
 
 // release must be called after the system call.
-func (s *descriptor) release() {
+func (s *Socket) release() {
 	if s.users.Add(-1) == closedBit {
 		s.poller.remove(int(s.fd))
 		_ = syscall.Close(int(s.fd))
 	}
 }
 
-// closeNow closes the socket, and queues a last turn.
-func (s *descriptor) closeNow() {
+// CloseNow closes the socket, and queues a last turn.
+func (s *Socket) CloseNow() {
 	if !s.acquire() {
 		return
 	}
@@ -157,10 +157,10 @@ func (s *descriptor) closeNow() {
 	s.release()
 }
 
-func (s *descriptor) isClosed() bool { return s.users.Load()&closedBit != 0 }
+func (s *Socket) IsClosed() bool { return s.users.Load()&closedBit != 0 }
 
-// readRaw reads once. It returns 0 and no error if no data has arrived.
-func (s *descriptor) readRaw(p []byte) (int, error) {
+// Read reads once. It returns 0 and no error if no data has arrived.
+func (s *Socket) Read(p []byte) (int, error) {
 	if !s.acquire() {
 		return 0, net.ErrClosed
 	}
@@ -177,19 +177,19 @@ func (s *descriptor) readRaw(p []byte) (int, error) {
 	}
 }
 
-// writeRaw writes as much of p as the socket takes.
-func (s *descriptor) writeRaw(p []byte) (n int, err error) { return s.writeWith(writeSocket, p) }
+// Write writes as much of p as the socket takes.
+func (s *Socket) Write(p []byte) (n int, err error) { return s.WriteWith(writeSocket, p) }
 
-// writeMore is like writeRaw, for a few bytes before more data, such as a frame header. The
+// WriteMore is like Write, for a few bytes before more data, such as a frame header. The
 // kernel sends both together.
-func (s *descriptor) writeMore(p []byte) (n int, err error) {
-	return s.writeWith(func(fd int, p []byte) (int, error) {
+func (s *Socket) WriteMore(p []byte) (n int, err error) {
+	return s.WriteWith(func(fd int, p []byte) (int, error) {
 		return syscall.SendmsgN(fd, p, nil, nil, syscall.MSG_MORE)
 	}, p)
 }
 
-// writeWith writes as much of p as possible without waiting. call makes the system call.
-func (s *descriptor) writeWith(call func(int, []byte) (int, error), p []byte) (n int, err error) {
+// WriteWith writes as much of p as possible without waiting. call makes the system call.
+func (s *Socket) WriteWith(call func(int, []byte) (int, error), p []byte) (n int, err error) {
 	if !s.acquire() {
 		return 0, net.ErrClosed
 	}

@@ -1,4 +1,4 @@
-package broker
+package sublist
 
 import (
 	"hash/maphash"
@@ -26,15 +26,15 @@ const maxList = 8
 // keySeed is random, so that clients cannot choose keys with the same hash.
 var keySeed = maphash.MakeSeed()
 
-func (m *keyedSet[V, K]) len() int {
+func (m *keyedSet[V, K]) Len() int {
 	if m.table != nil {
 		return m.table.count
 	}
 	return len(m.list)
 }
 
-// get returns the value with a key. For a missing key it returns the zero value.
-func (m *keyedSet[V, K]) get(key []byte) (v V) {
+// Get returns the value with a key. For a missing key it returns the zero value.
+func (m *keyedSet[V, K]) Get(key []byte) (v V) {
 	var k K
 	matches := func(v V) bool { return k.key(v) == string(key) }
 	if m.table != nil {
@@ -47,8 +47,8 @@ func (m *keyedSet[V, K]) get(key []byte) (v V) {
 	return v
 }
 
-// put adds a value, or replaces the one with the same key.
-func (m *keyedSet[V, K]) put(v V) {
+// Put adds a value, or replaces the one with the same key.
+func (m *keyedSet[V, K]) Put(v V) {
 	var k K
 	key := k.key(v)
 	matches := func(v V) bool { return k.key(v) == key }
@@ -70,8 +70,8 @@ func (m *keyedSet[V, K]) put(v V) {
 	}
 }
 
-// remove removes the value with a key, if there is one.
-func (m *keyedSet[V, K]) remove(key string) {
+// Remove removes the value with a key, if there is one.
+func (m *keyedSet[V, K]) Remove(key string) {
 	var k K
 	matches := func(v V) bool { return k.key(v) == key }
 	if m.table != nil {
@@ -79,13 +79,13 @@ func (m *keyedSet[V, K]) remove(key string) {
 	} else {
 		m.list = slices.DeleteFunc(m.list, matches)
 	}
-	if m.len() == 0 {
+	if m.Len() == 0 {
 		*m = keyedSet[V, K]{}
 	}
 }
 
-// values iterates over the values in no particular order. The set must not be changed during the loop.
-func (m *keyedSet[V, K]) values() iter.Seq[V] {
+// Values iterates over the values in no particular order. The set must not be changed during the loop.
+func (m *keyedSet[V, K]) Values() iter.Seq[V] {
 	if m.table != nil {
 		return func(yield func(V) bool) { m.table.each(yield) }
 	}

@@ -1,4 +1,4 @@
-package broker
+package outbox
 
 import (
 	"bytes"
@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"vigil/broker/internal/netpoll"
 )
 
 // memoryFiles returns the number of open files from newMemoryFile.
@@ -22,11 +24,11 @@ func memoryFiles() (n int) {
 }
 
 // plainSocket is a connection that does not change the data.
-type plainSocket struct{ descriptor }
+type plainSocket struct{ netpoll.Socket }
 
-func (s *plainSocket) tryWrite(p []byte) (int, error) { return s.writeRaw(p) }
-func (s *plainSocket) callWritable(bool)              {}
-func (s *plainSocket) Unwrapped() *descriptor         { return &s.descriptor }
+func (s *plainSocket) TryWrite(p []byte) (int, error) { return s.Write(p) }
+func (s *plainSocket) CallWritable(bool)              {}
+func (s *plainSocket) Unwrapped() *netpoll.Socket     { return &s.Socket }
 
 // socketPair returns a socket with a small buffer, and the descriptor of its other end.
 func socketPair(t *testing.T) (s *plainSocket, peer int) {
@@ -42,7 +44,7 @@ func socketPair(t *testing.T) (s *plainSocket, peer int) {
 		t.Fatal(err)
 	}
 	s = new(plainSocket)
-	s.Init(nil, fds[0], new(task), nil)
+	s.Init(nil, fds[0], new(netpoll.Task), nil)
 	return s, fds[1]
 }
 
@@ -55,12 +57,12 @@ func TestSharedOutputWritesAPart(t *testing.T) {
 	_, _ = rand.NewChaCha8([32]byte{}).Read(output)
 	for _, c := range []struct {
 		name      string
-		shared    sharedOutput
+		shared    Shared
 		wantFiles int
 	}{
-		{"many clients", newSharedOutput(output, minSharingClients), 1},
-		{"few clients", newSharedOutput(output, minSharingClients-1), 0},
-		{"sendfile fails", sharedOutput{buf: output, hasFile: true, file: -1}, 0},
+		{"many clients", NewShared(output, minSharingClients), 1},
+		{"few clients", NewShared(output, minSharingClients-1), 0},
+		{"sendfile fails", Shared{buf: output, hasFile: true, file: -1}, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s, peer := socketPair(t)
@@ -71,7 +73,7 @@ func TestSharedOutputWritesAPart(t *testing.T) {
 			if files := memoryFiles(); files != c.wantFiles {
 				t.Errorf("%d files in memory, want %d", files, c.wantFiles)
 			}
-			c.shared.close()
+			c.shared.Close()
 			got := make([]byte, len(output))
 			if m, err := syscall.Read(peer, got); m != n || !bytes.Equal(got[:n], output[:n]) {
 				t.Errorf("the peer has read %d bytes (error %v), want the first %d of the output", m, err, n)
@@ -89,11 +91,11 @@ func TestSharedOutputUsesTheFile(t *testing.T) {
 	if !ok {
 		t.Skip("no files in memory on this system")
 	}
-	shared := sharedOutput{buf: []byte("FROM THE HEAP"), hasFile: true, file: file}
-	defer shared.close()
+	shared := Shared{buf: []byte("FROM THE HEAP"), hasFile: true, file: file}
+	defer shared.Close()
 	s, peer := socketPair(t)
 	_, _ = shared.tryWrite(s)
-	_, _ = s.writeWith(shared.sendRest, shared.buf[len("FROM"):])
+	_, _ = s.WriteWith(shared.sendRest, shared.buf[len("FROM"):])
 	got := make([]byte, 100)
 	n, err := syscall.Read(peer, got)
 	if got, want := string(got[:max(n, 0)]), "from the file the file"; got != want {
@@ -106,8 +108,8 @@ func TestSharedOutputToAClosedPeer(t *testing.T) {
 	if err := syscall.Shutdown(peer, syscall.SHUT_RDWR); err != nil {
 		t.Fatal(err)
 	}
-	shared := newSharedOutput(make([]byte, minSharedBytes), minSharingClients)
-	defer shared.close()
+	shared := NewShared(make([]byte, minSharedBytes), minSharingClients)
+	defer shared.Close()
 	if _, err := shared.tryWrite(s); err == nil {
 		t.Error("tryWrite returns no error")
 	}
@@ -117,11 +119,11 @@ func TestSharedOutputAllocatesNothing(t *testing.T) {
 	s, peer := socketPair(t)
 	output, got := make([]byte, minSharedBytes), make([]byte, minSharedBytes)
 	allocations := testing.AllocsPerRun(20, func() {
-		shared := newSharedOutput(output, minSharingClients)
+		shared := NewShared(output, minSharingClients)
 		if n, err := shared.tryWrite(s); n != len(output) {
 			t.Errorf("tryWrite returns %d and %v, want %d", n, err, len(output))
 		}
-		shared.close()
+		shared.Close()
 		_, _ = syscall.Read(peer, got)
 	})
 	if allocations > 0 {

@@ -1,18 +1,20 @@
-package broker
+package outbox
 
 import (
 	"runtime"
 	"syscall"
 	"unsafe"
+
+	"vigil/broker/internal/netpoll"
 )
 
-// sharedOutput is output that several clients get. A write to each socket would copy it into new pages
+// Shared is output that several clients get. A write to each socket would copy it into new pages
 // of the kernel each time, which takes most of the CPU time of a large fan-out. So large output is copied
 // once, into a file in memory. sendfile then gives the pages of this file to each socket.
 //
 // The kernel uses the pages until the data is acknowledged or, on the same host, until the client has read it.
 // So the file is never changed or used again.
-type sharedOutput struct {
+type Shared struct {
 	buf []byte
 	// wantsFile is set if tryWrite should create the file. It tries only once.
 	wantsFile bool
@@ -26,49 +28,49 @@ const (
 	minSharedBytes    = 32 << 10
 )
 
-// newSharedOutput returns the output b for a number of clients. The caller must call close.
-func newSharedOutput(b []byte, clients int) sharedOutput {
-	return sharedOutput{buf: b, wantsFile: clients >= minSharingClients && len(b) >= minSharedBytes}
+// NewShared returns the output b for a number of clients. The caller must call close.
+func NewShared(b []byte, clients int) Shared {
+	return Shared{buf: b, wantsFile: clients >= minSharingClients && len(b) >= minSharedBytes}
 }
 
 // socketConn is a connection with a socket.
 type socketConn interface {
 	// Unwrapped returns the socket for direct writes, or nil if the connection changes the data, as TLS does.
-	Unwrapped() *descriptor
+	Unwrapped() *netpoll.Socket
 }
 
 // tryWrite is like conn.tryWrite(o.buf).
-func (o *sharedOutput) tryWrite(conn outputConn) (int, error) {
-	var s *descriptor
+func (o *Shared) tryWrite(conn Conn) (int, error) {
+	var s *netpoll.Socket
 	if c, ok := conn.(socketConn); ok {
 		s = c.Unwrapped()
 	}
 	if s == nil {
-		return conn.tryWrite(o.buf)
+		return conn.TryWrite(o.buf)
 	}
 	if o.wantsFile {
 		o.wantsFile = false
 		o.file, o.hasFile = newMemoryFile(o.buf)
 	}
 	if !o.hasFile {
-		return s.writeRaw(o.buf)
+		return s.Write(o.buf)
 	}
-	n, err := s.writeWith(o.sendRest, o.buf)
+	n, err := s.WriteWith(o.sendRest, o.buf)
 	if err != nil { // a sandbox may forbid sendfile; if the connection is broken, this write fails, too
 		var more int
-		more, err = s.writeRaw(o.buf[n:])
+		more, err = s.Write(o.buf[n:])
 		n += more
 	}
 	return n, err
 }
 
 // sendRest sends the end of the file, which has the same bytes as rest.
-func (o *sharedOutput) sendRest(fd int, rest []byte) (int, error) {
+func (o *Shared) sendRest(fd int, rest []byte) (int, error) {
 	offset := int64(len(o.buf) - len(rest))
 	return syscall.Sendfile(fd, o.file, &offset, len(rest))
 }
 
-func (o *sharedOutput) close() {
+func (o *Shared) Close() {
 	if o.hasFile {
 		_ = syscall.Close(o.file)
 	}

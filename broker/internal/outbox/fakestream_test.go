@@ -1,4 +1,4 @@
-package broker
+package outbox
 
 import (
 	"bytes"
@@ -50,7 +50,7 @@ func (f *fakeStream) take(p []byte) int {
 	return n
 }
 
-func (f *fakeStream) tryWrite(p []byte) (int, error) {
+func (f *fakeStream) TryWrite(p []byte) (int, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.failing != nil {
@@ -84,20 +84,20 @@ func (f *fakeStream) allow(n int) {
 	f.mu.Unlock()
 	f.changed.Broadcast()
 	if f.asked.Swap(false) {
-		f.rig.onWritable()
+		f.rig.OnWritable()
 	}
 }
 
-func (f *fakeStream) callWritable(now bool) {
+func (f *fakeStream) CallWritable(now bool) {
 	if f.spawn != nil {
-		f.spawn(func() { f.rig.resumeWriting(f.write) })
+		f.spawn(func() { f.rig.ResumeWriting(f.write) })
 		return
 	}
 	f.asked.Store(true)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if now || f.moody || f.room > 0 {
-		f.rig.writers.Go(f.rig.onWritable)
+		f.rig.writers.Go(f.rig.OnWritable)
 	}
 }
 
@@ -117,7 +117,7 @@ func (f *fakeStream) text() string {
 
 // outboxRig is an outbox that writes to a fakeStream.
 type outboxRig struct {
-	*outbox
+	*Queue
 	stream  *fakeStream
 	writers sync.WaitGroup
 	ended   chan closing.Reason
@@ -127,7 +127,7 @@ type outboxRig struct {
 // like a socket, or with calls false for one that a goroutine writes to.
 func newOutboxRig(calls bool, room, limit int) *outboxRig {
 	r := &outboxRig{stream: newFakeStream(room), ended: make(chan closing.Reason, 10)}
-	r.outbox = &outbox{
+	r.Queue = &Queue{
 		conn:      r.stream,
 		limit:     limit,
 		highWater: min(congestedBytes, limit/2),
@@ -155,7 +155,7 @@ func bothForms(t *testing.T, test func(t *testing.T, calls bool)) {
 }
 
 func (r *outboxRig) put(text string) bool {
-	return r.send(append(mem.Get(len(text)), text...))
+	return r.Send(append(mem.Get(len(text)), text...))
 }
 
 // empty reports whether the outbox holds no memory.

@@ -1,4 +1,4 @@
-package broker
+package outbox
 
 import (
 	"slices"
@@ -9,29 +9,29 @@ import (
 	"vigil/broker/internal/mem"
 )
 
-// outputConn is the connection to which a Queue writes.
-type outputConn interface {
-	// tryWrite writes as much of p as possible without waiting. If n < len(p) and err is
+// Conn is the connection to which a Queue writes.
+type Conn interface {
+	// TryWrite writes as much of p as possible without waiting. If n < len(p) and err is
 	// nil, the connection cannot take the rest yet.
-	tryWrite(p []byte) (n int, err error)
-	// callWritable schedules a call of Queue.OnWritable. If yield is true, the outbox only gives
+	TryWrite(p []byte) (n int, err error)
+	// CallWritable schedules a call of Queue.OnWritable. If yield is true, the outbox only gives
 	// other clients a turn, and the call comes as soon as possible. Otherwise it comes when
 	// the connection can take output.
-	callWritable(yield bool)
+	CallWritable(yield bool)
 }
 
-// outbox is a client's write queue.
+// Queue is a client's write queue.
 //
 // A goroutine with output for the client calls send. If the queue is empty, send writes
 // to the connection itself, without waiting. If the connection does not take everything at
-// once, the rest is queued. The connection calls onWritable when it can take more. So a
+// once, the rest is queued. The connection calls OnWritable when it can take more. So a
 // publisher needs one system call to send a batch of messages to a client that keeps up,
 // and a slow client does not block the publisher.
 //
 // The mutex is never held during a system call.
-type outbox struct {
+type Queue struct {
 	// Fixed after construction.
-	conn      outputConn
+	conn      Conn
 	limit     int                         // maximum number of queued bytes; above it, the client is closed
 	highWater int                         // with more queued bytes, publishers are delayed
 	deadline  time.Duration               // the client is closed if nothing could be written for this long
@@ -55,7 +55,7 @@ type outbox struct {
 	// writing is set while a goroutine writes, and while the outbox is parked. Only the
 	// goroutine that has set it may write.
 	writing bool
-	// parked is set while the outbox waits for the connection to call onWritable.
+	// parked is set while the outbox waits for the connection to call OnWritable.
 	// writableCalled is set if that call came during another write.
 	parked, writableCalled bool
 	// woken is set by wake: the next write happens even if nothing is queued.
@@ -82,7 +82,7 @@ type outbox struct {
 	// waits for that.
 	drained  chan struct{}
 	lowWater int
-	// endFunc is set by endWith. The goroutine that writes calls it instead of the next
+	// endFunc is set by EndWith. The goroutine that writes calls it instead of the next
 	// write.
 	endFunc func()
 	// flushed is made by finish, and closed when the queued output is written or
@@ -90,10 +90,10 @@ type outbox struct {
 	flushed chan struct{}
 
 	// tickets counts the publishers that have collected output for this client and not
-	// sent it yet, see sendTicket. Tickets since the last call of settle are counted in
+	// sent it yet, see Ticket. Tickets since the last call of settle are counted in
 	// tickets[current], earlier ones in the other element.
 	tickets [2]int
-	current sendTicket
+	current Ticket
 	// settled is closed when all earlier tickets are used. It is nil if settle does not
 	// wait.
 	settled chan struct{}
@@ -110,287 +110,287 @@ type Options struct {
 }
 
 // Init prepares an unused queue.
-func (o *outbox) Init(conn outputConn, options Options) {
-	o.conn, o.account, o.onClose = conn, options.Account, options.OnClose
-	o.limit, o.highWater, o.deadline = options.MaxPending, min(congestedBytes, options.MaxPending/2), options.WriteDeadline
+func (q *Queue) Init(conn Conn, options Options) {
+	q.conn, q.account, q.onClose = conn, options.Account, options.OnClose
+	q.limit, q.highWater, q.deadline = options.MaxPending, min(congestedBytes, options.MaxPending/2), options.WriteDeadline
 }
 
 // writesPerTurn is how many queued buffers are written before other clients get a turn.
 const writesPerTurn = 8
 
 // send writes buffers of up to maxDirectWrite bytes without queueing them. That makes requests faster. The limit
-// is small because firstBytes does not count these buffers.
+// is small because FirstBytes does not count these buffers.
 const maxDirectWrite = mem.MinBuffer
 
-// send writes or queues b, a pooled buffer that now belongs to the outbox. congested is
+// Send writes or queues b, a pooled buffer that now belongs to the outbox. congested is
 // true if a lot of output is queued and the connection still takes some: the sender
 // should wait.
-func (o *outbox) send(b []byte) (congested bool) {
-	o.mu.Lock()
-	return o.sendLocked(b)
+func (q *Queue) Send(b []byte) (congested bool) {
+	q.mu.Lock()
+	return q.sendLocked(b)
 }
 
 // sendLocked is like send, but the caller must hold mu. sendLocked unlocks it.
-func (o *outbox) sendLocked(b []byte) (congested bool) {
-	if !o.prepareLocked(b) {
+func (q *Queue) sendLocked(b []byte) (congested bool) {
+	if !q.prepareLocked(b) {
 		return false
 	}
-	if o.writing || len(b) > min(maxDirectWrite, o.limit) {
-		o.push(b)
-		return o.queuedLocked(o.writeNow)
+	if q.writing || len(b) > min(maxDirectWrite, q.limit) {
+		q.push(b)
+		return q.queuedLocked(q.writeNow)
 	}
-	o.writing = true // nothing is queued
-	o.mu.Unlock()
-	n, err := o.conn.tryWrite(b)
+	q.writing = true // nothing is queued
+	q.mu.Unlock()
+	n, err := q.conn.TryWrite(b)
 	switch {
 	case err != nil:
-		o.fail(closing.WriteError)
+		q.fail(closing.WriteError)
 	case n < len(b):
-		o.queueFirst(b, n, n > 0)
+		q.queueFirst(b, n, n > 0)
 	default:
 		mem.Put(b)
 	}
-	o.writeNow() // other goroutines may have queued output
+	q.writeNow() // other goroutines may have queued output
 	return false
 }
 
-// sendLater is like send, but the caller never writes to the connection. So it may hold a lock.
-func (o *outbox) sendLater(b []byte) {
-	o.mu.Lock()
-	if o.prepareLocked(b) {
-		o.push(b)
-		o.queuedLocked(o.writeLater)
+// SendLater is like send, but the caller never writes to the connection. So it may hold a lock.
+func (q *Queue) SendLater(b []byte) {
+	q.mu.Lock()
+	if q.prepareLocked(b) {
+		q.push(b)
+		q.queuedLocked(q.writeLater)
 	}
 }
 
-// sendFirst is like send, but b overtakes queued messages. It is for output such as a PING. b
+// SendFirst is like send, but b overtakes queued messages. It is for output such as a PING. b
 // is queued after the first buffer, which may be partly written. Every buffer ends with a
 // complete operation, so b does not split one.
-func (o *outbox) sendFirst(b []byte) {
-	o.mu.Lock()
-	if !o.prepareLocked(b) {
+func (q *Queue) SendFirst(b []byte) {
+	q.mu.Lock()
+	if !q.prepareLocked(b) {
 		return
 	}
-	o.pending += len(b)
-	o.queuedCap += cap(b)
-	o.queue = slices.Insert(o.queue, min(1, len(o.queue)), b)
-	o.queuedLocked(o.writeNow)
+	q.pending += len(b)
+	q.queuedCap += cap(b)
+	q.queue = slices.Insert(q.queue, min(1, len(q.queue)), b)
+	q.queuedLocked(q.writeNow)
 }
 
-// firstBytes returns the number of unwritten bytes that sendFirst does not overtake.
-func (o *outbox) firstBytes() int {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if len(o.queue) == 0 {
+// FirstBytes returns the number of unwritten bytes that SendFirst does not overtake.
+func (q *Queue) FirstBytes() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.queue) == 0 {
 		return 0
 	}
-	return len(o.queue[0]) - o.sent
+	return len(q.queue[0]) - q.sent
 }
 
 // prepareLocked must be called before b is queued. If the outbox accepts no more output,
 // prepareLocked frees b, unlocks mu and returns false.
-func (o *outbox) prepareLocked(b []byte) bool {
-	if o.closed || o.ending || len(b) == 0 {
-		o.mu.Unlock()
+func (q *Queue) prepareLocked(b []byte) bool {
+	if q.closed || q.ending || len(b) == 0 {
+		q.mu.Unlock()
 		mem.Put(b)
 		return false
 	}
-	if o.queue == nil {
-		o.queue = o.inline[:0]
+	if q.queue == nil {
+		q.queue = q.inline[:0]
 	}
-	if o.pending == 0 {
-		o.lastProgress = time.Time{}
+	if q.pending == 0 {
+		q.lastProgress = time.Time{}
 	}
 	return true
 }
 
 // queuedLocked is called after output was queued. It calls write, unless another goroutine
 // is writing, and unlocks mu.
-func (o *outbox) queuedLocked(write func()) (congested bool) {
-	if o.pending > o.limit {
-		o.discardLocked()
-		o.mu.Unlock()
-		o.onClose(closing.SlowPending)
+func (q *Queue) queuedLocked(write func()) (congested bool) {
+	if q.pending > q.limit {
+		q.discardLocked()
+		q.mu.Unlock()
+		q.onClose(closing.SlowPending)
 		return false
 	}
-	if o.writing {
-		congested = o.pending > o.highWaterLocked() && !o.stuckLocked()
-		o.chargeLocked()
-		o.mu.Unlock()
-		o.account.Check()
+	if q.writing {
+		congested = q.pending > q.highWaterLocked() && !q.stuckLocked()
+		q.chargeLocked()
+		q.mu.Unlock()
+		q.account.Check()
 		return congested
 	}
-	o.writing = true
-	o.mu.Unlock()
+	q.writing = true
+	q.mu.Unlock()
 	write()
 	return false
 }
 
-// wake makes the outbox call the connection's tryWrite, even if nothing is queued. A
+// Wake makes the outbox call the connection's tryWrite, even if nothing is queued. A
 // WebSocket connection calls it to answer a ping frame.
-func (o *outbox) wake() {
-	o.mu.Lock()
-	if o.closed || o.ending {
-		o.mu.Unlock()
+func (q *Queue) Wake() {
+	q.mu.Lock()
+	if q.closed || q.ending {
+		q.mu.Unlock()
 		return
 	}
-	o.woken = true
-	writing := o.writing
-	o.writing = true
-	o.mu.Unlock()
+	q.woken = true
+	writing := q.writing
+	q.writing = true
+	q.mu.Unlock()
 	if !writing {
-		o.writeNow()
+		q.writeNow()
 	}
 }
 
-// endWith calls f between two writes. f may write to the connection, and must close it. If
+// EndWith calls f between two writes. f may write to the connection, and must close it. If
 // another goroutine is writing, that goroutine calls f. If the outbox is parked, the
-// connection takes no output: then endWith returns false, and f is not called.
-func (o *outbox) endWith(f func()) bool {
-	o.mu.Lock()
-	if o.parked {
-		o.mu.Unlock()
+// connection takes no output: then EndWith returns false, and f is not called.
+func (q *Queue) EndWith(f func()) bool {
+	q.mu.Lock()
+	if q.parked {
+		q.mu.Unlock()
 		return false
 	}
-	writing := o.writing
-	o.endFunc, o.writing = f, true
-	o.mu.Unlock()
+	writing := q.writing
+	q.endFunc, q.writing = f, true
+	q.mu.Unlock()
 	if !writing {
-		o.writeNow()
+		q.writeNow()
 	}
 	return true
 }
 
 // push queues b. It copies b if the last queued buffer has enough space.
-func (o *outbox) push(b []byte) {
-	o.pending += len(b)
-	if last := len(o.queue) - 1; last >= 0 {
+func (q *Queue) push(b []byte) {
+	q.pending += len(b)
+	if last := len(q.queue) - 1; last >= 0 {
 		// Another goroutine may be writing this buffer. That is safe, because append does not
 		// change the bytes that are already in it.
-		if tail := o.queue[last]; cap(tail)-len(tail) >= len(b) {
-			o.queue[last] = append(tail, b...)
+		if tail := q.queue[last]; cap(tail)-len(tail) >= len(b) {
+			q.queue[last] = append(tail, b...)
 			mem.Put(b)
 			return
 		}
 	}
-	o.queue = append(o.queue, b)
-	o.queuedCap += cap(b)
+	q.queue = append(q.queue, b)
+	q.queuedCap += cap(b)
 }
 
 // queueFirst queues b before everything else. The caller has tried to write output that was not queued, and
 // b[sent:] is the part that the connection did not take. progress is true if the connection took a part.
-func (o *outbox) queueFirst(b []byte, sent int, progress bool) {
-	o.mu.Lock()
-	if o.closed {
-		o.mu.Unlock()
+func (q *Queue) queueFirst(b []byte, sent int, progress bool) {
+	q.mu.Lock()
+	if q.closed {
+		q.mu.Unlock()
 		mem.Put(b)
 		return
 	}
-	if o.queue == nil {
-		o.queue = o.inline[:0]
+	if q.queue == nil {
+		q.queue = q.inline[:0]
 	}
-	o.lastProgress = time.Time{}
+	q.lastProgress = time.Time{}
 	if progress {
-		o.lastProgress = time.Now()
+		q.lastProgress = time.Now()
 	}
-	o.pending += len(b) - sent
-	o.queuedCap += cap(b)
-	o.queue, o.sent = slices.Insert(o.queue, 0, b), sent
-	exceeded := o.pending > o.limit
+	q.pending += len(b) - sent
+	q.queuedCap += cap(b)
+	q.queue, q.sent = slices.Insert(q.queue, 0, b), sent
+	exceeded := q.pending > q.limit
 	if exceeded {
-		o.discardLocked()
+		q.discardLocked()
 	}
-	o.mu.Unlock()
+	q.mu.Unlock()
 	if exceeded {
-		o.onClose(closing.SlowPending)
+		q.onClose(closing.SlowPending)
 	}
 }
 
 // chargeLocked updates the client's part of the memory budget.
-func (o *outbox) chargeLocked() {
-	if o.queuedCap != o.charged {
-		o.account.Charge(o.queuedCap - o.charged)
-		o.charged = o.queuedCap
+func (q *Queue) chargeLocked() {
+	if q.queuedCap != q.charged {
+		q.account.Charge(q.queuedCap - q.charged)
+		q.charged = q.queuedCap
 	}
 }
 
 // endLocked closes the outbox if finish was called and everything is written. It unlocks
 // mu.
-func (o *outbox) endLocked() {
-	if !o.ending || o.closed || o.writing {
-		o.mu.Unlock()
+func (q *Queue) endLocked() {
+	if !q.ending || q.closed || q.writing {
+		q.mu.Unlock()
 		return
 	}
-	o.discardLocked()
-	o.mu.Unlock()
-	o.onClose(closing.Finished)
+	q.discardLocked()
+	q.mu.Unlock()
+	q.onClose(closing.Finished)
 }
 
-// empty reports whether everything is written.
-func (o *outbox) empty() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.pending == 0 && !o.writing
+// IsEmpty reports whether everything is written.
+func (q *Queue) IsEmpty() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.pending == 0 && !q.writing
 }
 
-// finish makes the outbox accept no more output. The returned channel is closed when the
+// Finish makes the outbox accept no more output. The returned channel is closed when the
 // queued output is written or discarded.
-func (o *outbox) finish() <-chan struct{} {
-	o.mu.Lock()
-	if o.closed {
-		o.mu.Unlock()
+func (q *Queue) Finish() <-chan struct{} {
+	q.mu.Lock()
+	if q.closed {
+		q.mu.Unlock()
 		return closedChannel
 	}
-	if o.flushed == nil {
-		o.flushed = make(chan struct{})
+	if q.flushed == nil {
+		q.flushed = make(chan struct{})
 	}
-	flushed := o.flushed
-	o.ending = true
-	o.endLocked()
+	flushed := q.flushed
+	q.ending = true
+	q.endLocked()
 	return flushed
 }
 
-// discard closes the outbox and drops the queued output.
-func (o *outbox) discard() {
-	o.mu.Lock()
-	o.discardLocked()
-	o.mu.Unlock()
+// Discard closes the outbox and drops the queued output.
+func (q *Queue) Discard() {
+	q.mu.Lock()
+	q.discardLocked()
+	q.mu.Unlock()
 }
 
 // discardLocked is like discard, but the caller must hold mu. It does not return the first
 // buffer to the pool if a goroutine may be writing it.
-func (o *outbox) discardLocked() {
-	o.closed = true
-	for i, b := range o.queue {
-		if i > 0 || !o.writing || o.parked {
+func (q *Queue) discardLocked() {
+	q.closed = true
+	for i, b := range q.queue {
+		if i > 0 || !q.writing || q.parked {
 			mem.Put(b)
 		}
 	}
-	o.inline = [2][]byte{}
-	o.queue, o.sent, o.pending, o.queuedCap = nil, 0, 0, 0
-	o.chargeLocked()
-	if o.deadlineTimer != nil {
-		o.deadlineTimer.Stop()
-		o.deadlineTimer = nil
+	q.inline = [2][]byte{}
+	q.queue, q.sent, q.pending, q.queuedCap = nil, 0, 0, 0
+	q.chargeLocked()
+	if q.deadlineTimer != nil {
+		q.deadlineTimer.Stop()
+		q.deadlineTimer = nil
 	}
-	if o.drained != nil {
-		close(o.drained)
-		o.drained = nil
+	if q.drained != nil {
+		close(q.drained)
+		q.drained = nil
 	}
-	if o.flushed != nil {
-		close(o.flushed)
-		o.flushed = nil
+	if q.flushed != nil {
+		close(q.flushed)
+		q.flushed = nil
 	}
 }
 
-func (o *outbox) fail(reason closing.Reason) {
-	o.discard()
-	o.onClose(reason)
+func (q *Queue) fail(reason closing.Reason) {
+	q.Discard()
+	q.onClose(reason)
 }
 
-// pendingBytes returns the number of queued bytes.
-func (o *outbox) pendingBytes() int {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.pending
+// PendingBytes returns the number of queued bytes.
+func (q *Queue) PendingBytes() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.pending
 }

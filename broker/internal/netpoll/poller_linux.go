@@ -1,4 +1,4 @@
-package broker
+package netpoll
 
 import (
 	"fmt"
@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// poller waits with epoll until sockets are ready, and runs the tasks that use them on a
+// Poller waits with epoll until sockets are ready, and runs the tasks that use them on a
 // few worker goroutines. A task runs in turns. In one turn, a client reads once, up to
 // MaxRead bytes, and handles what it has read. Then the tasks that became ready meanwhile
 // run, so a client that floods the broker cannot delay the others.
@@ -26,7 +26,7 @@ import (
 // At most one worker for each CPU is active. One of them at a time calls epoll_wait, and
 // blocks there if no task is ready. A worker that must wait for something else calls
 // runBlocking, and another worker takes its place.
-type poller struct {
+type Poller struct {
 	// Fixed after construction.
 	epoll int // descriptor
 	// wake is a pipe. Closing its write end makes every epoll_wait return.
@@ -37,11 +37,11 @@ type poller struct {
 	// events belongs to the worker that calls epoll_wait.
 	events [64]syscall.EpollEvent
 
-	// largeBatches counts the calls of beginLargeBatch since the last call of countSmallBatch.
+	// largeBatches counts the calls of beginLargeBatch since the last call of CountSmallBatch.
 	largeBatches atomic.Int64
 
 	mu    sync.Mutex
-	tasks []*task // by descriptor
+	tasks []*Task // by descriptor
 	ready taskQueue
 	// turnsSincePoll counts the turns since the last epoll_wait.
 	turnsSincePoll int
@@ -57,13 +57,13 @@ type poller struct {
 	stopped bool
 }
 
-// task is something that a poller runs in turns: a client, or the acceptor.
-type task struct {
-	handler turnHandler // fixed after construction
+// Task is something that a poller runs in turns: a client, or the acceptor.
+type Task struct {
+	handler Handler // fixed after construction
 
 	// Guarded by poller.mu.
 
-	next *task // in the queue
+	next *Task // in the queue
 	// queued is set while the task is in the queue or runs, and before poller.start. While it is set,
 	// new events are only added to the field events, and do not queue the task again. So two turns
 	// of a task never run at the same time.
@@ -72,10 +72,10 @@ type task struct {
 	events uint32
 }
 
-// turnHandler runs one turn of a task for the given epoll events. It returns the events
+// Handler runs one turn of a task for the given epoll events. It returns the events
 // for another turn, or 0 if no other turn is needed.
-type turnHandler interface {
-	turn(events uint32) (left uint32)
+type Handler interface {
+	Turn(events uint32) (left uint32)
 }
 
 const (
@@ -91,9 +91,9 @@ const (
 	yieldInterval = 8 * time.Millisecond
 )
 
-// newPoller starts a poller for a number of CPUs. spawn starts its goroutines.
-func newPoller(cpus int, spawn func(func())) (*poller, error) {
-	p := &poller{maxActive: cpus, spawn: spawn}
+// New starts a poller for a number of CPUs. spawn starts its goroutines.
+func New(cpus int, spawn func(func())) (*Poller, error) {
+	p := &Poller{maxActive: cpus, spawn: spawn}
 	p.idle.L = &p.mu
 	var err error
 	if p.epoll, err = syscall.EpollCreate1(syscall.EPOLL_CLOEXEC); err != nil {
@@ -103,10 +103,10 @@ func newPoller(cpus int, spawn func(func())) (*poller, error) {
 		_ = syscall.Close(p.epoll)
 		return nil, fmt.Errorf("broker: poller: %w", os.NewSyscallError("pipe2", err))
 	}
-	p.tasks = make([]*task, p.wake[0]+1) // pollLocked also looks up the pipe, which has no task
+	p.tasks = make([]*Task, p.wake[0]+1) // pollLocked also looks up the pipe, which has no task
 	if err = p.epollCtl(syscall.EPOLL_CTL_ADD, p.wake[0], syscall.EPOLLIN); err != nil {
 		_ = syscall.Close(p.wake[1])
-		p.close()
+		p.Close()
 		return nil, fmt.Errorf("broker: poller: %w", err)
 	}
 	p.mu.Lock()
@@ -115,9 +115,9 @@ func newPoller(cpus int, spawn func(func())) (*poller, error) {
 	return p, nil
 }
 
-// stop ends the workers. There must be no clients left. After the workers have ended, call
+// Stop ends the workers. There must be no clients left. After the workers have ended, call
 // close.
-func (p *poller) stop() {
+func (p *Poller) Stop() {
 	p.mu.Lock()
 	p.stopped = true
 	p.mu.Unlock()
@@ -125,14 +125,14 @@ func (p *poller) stop() {
 	_ = syscall.Close(p.wake[1])
 }
 
-// close closes the descriptors.
-func (p *poller) close() {
+// Close closes the descriptors.
+func (p *Poller) Close() {
 	_ = syscall.Close(p.epoll)
 	_ = syscall.Close(p.wake[0])
 }
 
 // add watches a descriptor for a task.
-func (p *poller) add(t *task, fd int) error {
+func (p *Poller) add(t *Task, fd int) error {
 	p.mu.Lock()
 	for len(p.tasks) <= fd {
 		p.tasks = append(p.tasks, nil)
@@ -144,7 +144,7 @@ func (p *poller) add(t *task, fd int) error {
 
 // start lets the turns of a new task run. Before that, only the goroutine that made
 // the task uses it.
-func (p *poller) start(t *task) {
+func (p *Poller) start(t *Task) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t.queued = false
@@ -155,13 +155,13 @@ func (p *poller) start(t *task) {
 }
 
 // watchWritable makes the poller also watch whether fd is writable.
-func (p *poller) watchWritable(fd int) error {
+func (p *Poller) watchWritable(fd int) error {
 	return p.epollCtl(syscall.EPOLL_CTL_MOD, fd, syscall.EPOLLIN|syscall.EPOLLOUT)
 }
 
 // epollCtl changes for which events a socket is watched. Each event is reported once, when
 // it happens (edge-triggered), and not as long as it lasts.
-func (p *poller) epollCtl(op, fd int, events uint32) error {
+func (p *Poller) epollCtl(op, fd int, events uint32) error {
 	const edges = uint32(syscall.EPOLLET & 0xffffffff) // package syscall has it as a negative number
 	ev := syscall.EpollEvent{Events: events | syscall.EPOLLRDHUP | syscall.EPOLLPRI | edges, Fd: int32(fd)}
 	return os.NewSyscallError("epoll_ctl", syscall.EpollCtl(p.epoll, op, fd, &ev))
@@ -169,7 +169,7 @@ func (p *poller) epollCtl(op, fd int, events uint32) error {
 
 // remove must be called before fd is closed, because a new connection may then get the same
 // number.
-func (p *poller) remove(fd int) {
+func (p *Poller) remove(fd int) {
 	p.mu.Lock()
 	if fd < len(p.tasks) {
 		p.tasks[fd] = nil
@@ -178,7 +178,7 @@ func (p *poller) remove(fd int) {
 }
 
 // post queues a turn of a task for events.
-func (p *poller) post(t *task, events uint32) {
+func (p *Poller) post(t *Task, events uint32) {
 	p.mu.Lock()
 	p.postLocked(t, events)
 	p.wakeLocked()
@@ -187,7 +187,7 @@ func (p *poller) post(t *task, events uint32) {
 
 // postFirst is like post, but puts the task at the front of the queue. It is for a task whose
 // socket was closed: its turn is short and frees memory.
-func (p *poller) postFirst(t *task, events uint32) {
+func (p *Poller) postFirst(t *Task, events uint32) {
 	p.mu.Lock()
 	t.events |= events
 	if !t.queued {
@@ -198,7 +198,7 @@ func (p *poller) postFirst(t *task, events uint32) {
 	p.mu.Unlock()
 }
 
-func (p *poller) postLocked(t *task, events uint32) {
+func (p *Poller) postLocked(t *Task, events uint32) {
 	t.events |= events
 	if !t.queued {
 		t.queued = true
@@ -207,7 +207,7 @@ func (p *poller) postLocked(t *task, events uint32) {
 }
 
 // wakeLocked wakes or starts one more worker, unless maxActive are active.
-func (p *poller) wakeLocked() {
+func (p *Poller) wakeLocked() {
 	if p.active >= p.maxActive || p.stopped {
 		return
 	}
@@ -221,9 +221,9 @@ func (p *poller) wakeLocked() {
 	p.spawn(p.work)
 }
 
-// keepPolling makes sure that another worker handles new events. A task must call it in its
+// KeepPolling makes sure that another worker handles new events. A task must call it in its
 // turn, before work that takes longer than a few short turns.
-func (p *poller) keepPolling() {
+func (p *Poller) KeepPolling() {
 	p.mu.Lock()
 	if !p.polling || p.ready.first != nil {
 		p.wakeLocked()
@@ -231,10 +231,10 @@ func (p *poller) keepPolling() {
 	p.mu.Unlock()
 }
 
-// beginLargeBatch is like keepPolling, for a turn with much input. Waking a worker for each such turn would cost
+// BeginLargeBatch is like keepPolling, for a turn with much input. Waking a worker for each such turn would cost
 // more CPU time. So beginLargeBatch does that only if a task is ready, or if clients have recently sent single
 // messages: they probably wait for answers. Otherwise new events are handled after this turn.
-func (p *poller) beginLargeBatch() {
+func (p *Poller) BeginLargeBatch() {
 	p.mu.Lock()
 	p.turnsSincePoll = turnsPerPoll
 	interactive := p.largeBatches.Add(1) <= recentBatches
@@ -244,17 +244,17 @@ func (p *poller) beginLargeBatch() {
 	p.mu.Unlock()
 }
 
-// countSmallBatch is called in the turn of a client that sends little at a time, see beginLargeBatch.
-func (p *poller) countSmallBatch() {
+// CountSmallBatch is called in the turn of a client that sends little at a time, see beginLargeBatch.
+func (p *Poller) CountSmallBatch() {
 	if p.largeBatches.Load() != 0 { // a store would take the cache line from other CPUs
 		p.largeBatches.Store(0)
 	}
 }
 
-// runBlocking calls f, which may wait. It must be called in a turn. Until f returns, another
+// RunBlocking calls f, which may wait. It must be called in a turn. Until f returns, another
 // worker can run in place of the caller. So when runBlocking returns, more than maxActive
 // workers may be active, until next puts one to sleep.
-func (p *poller) runBlocking(f func()) {
+func (p *Poller) RunBlocking(f func()) {
 	p.mu.Lock()
 	p.active--
 	if !p.polling || p.ready.first != nil {
@@ -269,8 +269,8 @@ func (p *poller) runBlocking(f func()) {
 
 // work is a worker's goroutine. It belongs to the poller, and Shutdown waits for it. It
 // ends when the poller is stopped, or when enough other workers sleep.
-func (p *poller) work() {
-	var t *task
+func (p *Poller) work() {
+	var t *Task
 	var events uint32
 	started := time.Now()
 	var lastTurn, yielded time.Duration // since started
@@ -278,7 +278,7 @@ func (p *poller) work() {
 		if t, events = p.next(t, events); t == nil {
 			return
 		}
-		events = t.handler.turn(events)
+		events = t.handler.Turn(events)
 		now := time.Since(started)
 		if now-lastTurn > yieldInterval { // the worker was idle
 			yielded = now
@@ -293,7 +293,7 @@ func (p *poller) work() {
 // next ends the turn of last, the worker's previous task. If left is not 0, last gets another turn
 // with these events. next returns the next task to run, with its events. It returns nil if the
 // worker must end.
-func (p *poller) next(last *task, left uint32) (*task, uint32) {
+func (p *Poller) next(last *Task, left uint32) (*Task, uint32) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if last != nil {
@@ -330,7 +330,7 @@ func (p *poller) next(last *task, left uint32) (*task, uint32) {
 
 // sleepLocked waits until wakeLocked wakes the worker. It returns false if the worker must
 // end, because the poller is stopped or enough other workers sleep.
-func (p *poller) sleepLocked() bool {
+func (p *Poller) sleepLocked() bool {
 	p.active--
 	if p.sleeping >= p.maxActive {
 		return false
@@ -348,7 +348,7 @@ func (p *poller) sleepLocked() bool {
 
 // pollLocked calls epoll_wait and queues the tasks whose sockets are ready. It blocks
 // only if the queue is empty.
-func (p *poller) pollLocked() {
+func (p *Poller) pollLocked() {
 	p.polling, p.turnsSincePoll = true, 0
 	wait := p.ready.first == nil
 	if wait {
@@ -370,7 +370,7 @@ func (p *poller) pollLocked() {
 
 // epollWait stores new events in p.events, and returns their number. If wait is true, it
 // blocks until there is one.
-func (p *poller) epollWait(wait bool) int {
+func (p *Poller) epollWait(wait bool) int {
 	timeout := 0
 	if wait {
 		timeout = -1
@@ -381,11 +381,11 @@ func (p *poller) epollWait(wait bool) int {
 
 // taskQueue is a linked list of tasks.
 type taskQueue struct {
-	first, last *task
+	first, last *Task
 	count       int
 }
 
-func (q *taskQueue) push(t *task) {
+func (q *taskQueue) push(t *Task) {
 	q.count++
 	if q.last != nil {
 		q.last.next = t
@@ -395,7 +395,7 @@ func (q *taskQueue) push(t *task) {
 	q.last = t
 }
 
-func (q *taskQueue) pushFirst(t *task) {
+func (q *taskQueue) pushFirst(t *Task) {
 	q.count++
 	t.next = q.first
 	if q.first == nil {
@@ -405,7 +405,7 @@ func (q *taskQueue) pushFirst(t *task) {
 }
 
 // pop removes the first task. The queue must not be empty.
-func (q *taskQueue) pop() *task {
+func (q *taskQueue) pop() *Task {
 	t := q.first
 	if q.first = t.next; q.first == nil {
 		q.last = nil
@@ -416,7 +416,7 @@ func (q *taskQueue) pop() *task {
 }
 
 // Watched returns the number of sockets that the poller watches.
-func (p *poller) Watched() (n int) {
+func (p *Poller) Watched() (n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, t := range p.tasks {
@@ -428,7 +428,7 @@ func (p *poller) Watched() (n int) {
 }
 
 // IsIdle reports whether one worker waits in the kernel, and no other one runs.
-func (p *poller) IsIdle() bool {
+func (p *Poller) IsIdle() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.polling && p.active == 0 && p.ready.first == nil && p.ready.count == 0 &&

@@ -1,4 +1,4 @@
-package broker
+package sublist
 
 import (
 	"hash/maphash"
@@ -6,17 +6,17 @@ import (
 	"unsafe"
 )
 
-// queueGroup has the members of a queue group that are subscribed to the same subject. The router
+// queueGroup has the members of a queue group that are subscribed to the same subject. The list
 // and the cached routes of all publishers refer to the same queueGroup. So the routes stay valid when
 // a client joins or leaves.
 //
 // The members are in a hash table, at most one in each slot. A member stays in its slot until it
 // leaves or the table is replaced. So publishers can read the table without a lock, and miss no
 // member. Changes need the lock of the List's user.
-type queueGroupOf[O any] struct {
-	// entry is in the router in place of the members. Its text is the subject, a space and the name
+type Group[O any] struct {
+	// entry is in the list in place of the members. Its text is the subject, a space and the name
 	// of the group, for example "orders.* workers". It has no client.
-	entry subscriptionOf[O]
+	entry Sub[O]
 	slots atomic.Pointer[Slots[O]]
 	joins atomic.Uint64 // how many members were added since the group was made
 	count int           // current members
@@ -24,13 +24,13 @@ type queueGroupOf[O any] struct {
 }
 
 // memberSlot has a member, nil or the group's mark for members that have left.
-type memberSlot[O any] = atomic.Pointer[subscriptionOf[O]]
+type memberSlot[O any] = atomic.Pointer[Sub[O]]
 
 // Slots is a group's table of members. Each slot has at most one member. At least an eighth of the slots have one.
 type Slots[O any] []memberSlot[O]
 
 // At returns the member in a slot, or nil.
-func (slots Slots[O]) At(i int) *subscriptionOf[O] {
+func (slots Slots[O]) At(i int) *Sub[O] {
 	if s := slots[i].Load(); unsafe.Pointer(s) != leftMark {
 		return s
 	}
@@ -38,20 +38,20 @@ func (slots Slots[O]) At(i int) *subscriptionOf[O] {
 }
 
 // Slots returns the current table of members. It needs no lock.
-func (g *queueGroupOf[O]) Slots() Slots[O] { return *g.slots.Load() }
+func (g *Group[O]) Slots() Slots[O] { return *g.slots.Load() }
 
 // IsSmall reports whether the group has so few members that a publisher can keep a copy of them.
-func (g *queueGroupOf[O]) IsSmall() bool { return len(g.Slots()) <= smallTable }
+func (g *Group[O]) IsSmall() bool { return len(g.Slots()) <= smallTable }
 
 // Joins returns how many members were added since the group was made. It grows after a member is in Slots.
-func (g *queueGroupOf[O]) Joins() uint64 { return g.joins.Load() }
+func (g *Group[O]) Joins() uint64 { return g.joins.Load() }
 
 // leftMember returns the mark for the slot of a member that has left. If the slot of a member's hash is taken, the
 // member is in one of the next slots. A search for it ends at an empty slot, but not at this mark.
-func leftMember[O any]() *subscriptionOf[O] { return (*subscriptionOf[O])(leftMark) }
+func leftMember[O any]() *Sub[O] { return (*Sub[O])(leftMark) }
 
 // leftMark is the mark for all types of owners. Go has no generic variables. It is only compared, and never read.
-var leftMark = unsafe.Pointer(new(subscriptionOf[struct{}]))
+var leftMark = unsafe.Pointer(new(Sub[struct{}]))
 
 // memberSeed is the seed of the hash function for the slots.
 var memberSeed = maphash.MakeSeed()
@@ -62,23 +62,23 @@ const smallTable = 16
 
 // newQueueGroup returns an empty group. key is the text of its entry, such as "orders.* workers".
 // subjectEnd is the length of the subject in key.
-func newQueueGroup[O any](key string, subjectEnd int) *queueGroupOf[O] {
-	g := &queueGroupOf[O]{entry: subscriptionOf[O]{text: key, subjectEnd: uint32(subjectEnd), queueEnd: uint32(len(key))}}
+func newQueueGroup[O any](key string, subjectEnd int) *Group[O] {
+	g := &Group[O]{entry: Sub[O]{text: key, subjectEnd: uint32(subjectEnd), queueEnd: uint32(len(key))}}
 	g.resize(1)
 	return g
 }
 
-// appendGroupKey appends the key of a subscription's queue group in the router.
-func appendGroupKey[O any](dst []byte, s *subscriptionOf[O]) []byte {
-	return append(append(append(dst, s.subject()...), ' '), s.queue()...)
+// appendGroupKey appends the key of a subscription's queue group in the list.
+func appendGroupKey[O any](dst []byte, s *Sub[O]) []byte {
+	return append(append(append(dst, s.Subject()...), ' '), s.Queue()...)
 }
 
 // name returns the name of the queue group, such as "workers".
-func (g *queueGroupOf[O]) name() string { return g.entry.text[g.entry.subjectEnd+1:] }
+func (g *Group[O]) name() string { return g.entry.text[g.entry.subjectEnd+1:] }
 
 // add adds a member. If the table has too few free slots, add replaces the table. That is rare in large
 // groups.
-func (g *queueGroupOf[O]) add(s *subscriptionOf[O]) {
+func (g *Group[O]) add(s *Sub[O]) {
 	n := len(*g.slots.Load())
 	if g.count == n || n > smallTable && 4*(g.used+1) > 3*n {
 		g.resize(slotsFor(g.count + 1))
@@ -102,7 +102,7 @@ func slotsFor(members int) int {
 }
 
 // insert stores s in the first free slot.
-func (g *queueGroupOf[O]) insert(slots Slots[O], s *subscriptionOf[O]) {
+func (g *Group[O]) insert(slots Slots[O], s *Sub[O]) {
 	mask := uint64(len(slots) - 1)
 	for i := hashMember(s); ; i++ {
 		switch slot := &slots[i&mask]; slot.Load() {
@@ -117,10 +117,10 @@ func (g *queueGroupOf[O]) insert(slots Slots[O], s *subscriptionOf[O]) {
 	}
 }
 
-func hashMember[O any](s *subscriptionOf[O]) uint64 { return maphash.Comparable(memberSeed, s) }
+func hashMember[O any](s *Sub[O]) uint64 { return maphash.Comparable(memberSeed, s) }
 
 // remove removes a member. It reports whether s was a member.
-func (g *queueGroupOf[O]) remove(s *subscriptionOf[O]) bool {
+func (g *Group[O]) remove(s *Sub[O]) bool {
 	slots := *g.slots.Load()
 	mask := uint64(len(slots) - 1)
 	first := hashMember(s)
@@ -142,7 +142,7 @@ func (g *queueGroupOf[O]) remove(s *subscriptionOf[O]) bool {
 }
 
 // resize replaces the table. Publishers that still read the old one find all its members there.
-func (g *queueGroupOf[O]) resize(n int) {
+func (g *Group[O]) resize(n int) {
 	slots := make(Slots[O], n)
 	g.used = 0
 	if old := g.slots.Load(); old != nil {
@@ -155,8 +155,8 @@ func (g *queueGroupOf[O]) resize(n int) {
 	g.slots.Store(&slots)
 }
 
-// each calls f for every member.
-func (g *queueGroupOf[O]) each(f func(*subscriptionOf[O])) {
+// Each calls f for every member.
+func (g *Group[O]) Each(f func(*Sub[O])) {
 	slots := *g.slots.Load()
 	for i := range slots {
 		if s := slots.At(i); s != nil {

@@ -1,4 +1,4 @@
-package broker
+package outbox
 
 import (
 	"errors"
@@ -39,12 +39,12 @@ func checkOutboxOrder(t *testing.T, calls bool) {
 					continue
 				}
 				shared = append(shared[:0], text...)
-				r.sendShared(&sharedOutput{buf: shared}, r.takeTicket())
+				r.SendShared(&Shared{buf: shared}, r.TakeTicket())
 			}
 		})
 	}
 	wg.Wait()
-	<-r.finish()
+	<-r.Finish()
 	r.writers.Wait()
 	next := [senders]int{}
 	for line := range strings.SplitSeq(strings.TrimSuffix(r.stream.text(), "\n"), "\n") {
@@ -143,7 +143,7 @@ func TestOutboxFinish(t *testing.T) {
 	bothForms(t, func(t *testing.T, calls bool) {
 		r := newOutboxRig(calls, 0, 1000)
 		r.put("last words")
-		flushed := r.finish()
+		flushed := r.Finish()
 		r.put("too late")
 		synctest.Wait()
 		select {
@@ -156,7 +156,7 @@ func TestOutboxFinish(t *testing.T) {
 		if got := <-r.ended; got != closing.Finished || r.stream.text() != "last words" {
 			t.Errorf("ended as %q with %q", got, r.stream.text())
 		}
-		<-r.finish() // a second call returns at once
+		<-r.Finish() // a second call returns at once
 		r.writers.Wait()
 	})
 }
@@ -168,7 +168,7 @@ func TestOutboxFailure(t *testing.T) {
 	if got := <-r.ended; got != closing.WriteError {
 		t.Errorf("ended as %q, want %q", got, closing.WriteError)
 	}
-	<-r.finish()
+	<-r.Finish()
 	r.put("x")
 	if r.stream.got.Len() > 0 || !r.empty() {
 		t.Error("something is left")
@@ -186,7 +186,7 @@ func TestOutboxCongestion(t *testing.T) {
 		if !r.put(strings.Repeat("x", 100)) {
 			t.Error("not held back above the mark")
 		}
-		drained := r.drainedOrClosed()
+		drained := r.DrainedOrClosed()
 		r.stream.allow(200)
 		synctest.Wait()
 		select {
@@ -201,8 +201,8 @@ func TestOutboxCongestion(t *testing.T) {
 		if r.put("x") {
 			t.Error("held back for a stream that has taken nothing for long")
 		}
-		waiting := r.drainedOrClosed()
-		r.discard()
+		waiting := r.DrainedOrClosed()
+		r.Discard()
 		<-waiting
 		_ = r.stream.close()
 		r.writers.Wait()
@@ -213,27 +213,27 @@ func TestOutboxCongestion(t *testing.T) {
 func TestOutboxSettle(t *testing.T) {
 	bothForms(t, func(t *testing.T, calls bool) {
 		r := newOutboxRig(calls, -1, 1000)
-		r.settle() // returns at once: there is no ticket
+		r.Settle() // returns at once: there is no ticket
 		for range 3 {
-			first, second := r.takeTicket(), r.takeTicket()
+			first, second := r.TakeTicket(), r.TakeTicket()
 			settled := make(chan struct{})
 			go func() { // the test waits for it: it closes settled
-				r.settle()
+				r.Settle()
 				r.put("PONG ")
 				close(settled)
 			}()
 			synctest.Wait()
-			later := r.takeTicket()
-			r.sendWithTicket(append(mem.Get(1), "MSG "...), first)
+			later := r.TakeTicket()
+			r.SendWithTicket(append(mem.Get(1), "MSG "...), first)
 			synctest.Wait()
 			select {
 			case <-settled:
 				t.Fatal("settle has returned although a ticket was not used")
 			default:
 			}
-			r.sendWithTicket(nil, second)
+			r.SendWithTicket(nil, second)
 			<-settled
-			r.sendWithTicket(append(mem.Get(1), "later "...), later)
+			r.SendWithTicket(append(mem.Get(1), "later "...), later)
 		}
 		if got, want := r.stream.text(), strings.Repeat("MSG PONG later ", 3); got != want {
 			t.Errorf("got %q, want %q", got, want)
@@ -241,14 +241,14 @@ func TestOutboxSettle(t *testing.T) {
 	})
 }
 
-// sendFirst inserts output after the buffer that is being written and before the rest of the queue.
+// SendFirst inserts output after the buffer that is being written and before the rest of the queue.
 // It counts against the memory budget like other output.
 func TestOutboxSendFirst(t *testing.T) {
 	bothForms(t, func(t *testing.T, calls bool) {
 		r := newOutboxRig(calls, 3, 1<<20)
 		r.account = new(mem.Account)
 		r.account.Join(mem.NewBudget(1<<30, nil))
-		first := func(text string) { r.sendFirst(append(mem.Get(len(text)), text...)) }
+		first := func(text string) { r.SendFirst(append(mem.Get(len(text)), text...)) }
 		large := strings.Repeat("x", mem.MinBuffer-2) + "\r\n" // exactly one buffer
 		for range 3 {
 			r.put(large)
@@ -271,7 +271,7 @@ func TestOutboxSendFirst(t *testing.T) {
 		if held := r.account.Held(); held != 0 || r.queuedCap != 0 || !r.empty() {
 			t.Errorf("%d bytes are counted although the queue is empty", held)
 		}
-		r.discard()
+		r.Discard()
 		first("too late")
 	})
 }
@@ -282,8 +282,8 @@ type hookedStream struct {
 	meanwhile func()
 }
 
-func (m *hookedStream) tryWrite(p []byte) (int, error) {
-	n, err := m.fakeStream.tryWrite(p)
+func (m *hookedStream) TryWrite(p []byte) (int, error) {
+	n, err := m.fakeStream.TryWrite(p)
 	if f := m.meanwhile; f != nil {
 		m.meanwhile = nil
 		f()
@@ -291,14 +291,14 @@ func (m *hookedStream) tryWrite(p []byte) (int, error) {
 	return n, err
 }
 
-// sendShared queues the part of a shared buffer that the stream has not accepted. It comes before
+// SendShared queues the part of a shared buffer that the stream has not accepted. It comes before
 // output that other goroutines sent during the write, and counts as queued.
 func TestOutboxSendShared(t *testing.T) {
 	bothForms(t, func(t *testing.T, calls bool) {
 		r := newOutboxRig(calls, 3, 20)
-		r.outbox.conn = &hookedStream{r.stream, func() { r.put("world ") }}
+		r.Queue.conn = &hookedStream{r.stream, func() { r.put("world ") }}
 		shared := []byte("hello ")
-		r.sendShared(&sharedOutput{buf: shared}, r.takeTicket())
+		r.SendShared(&Shared{buf: shared}, r.TakeTicket())
 		copy(shared, "xxxxxx")
 		synctest.Wait()
 		r.mu.Lock()
@@ -307,7 +307,7 @@ func TestOutboxSendShared(t *testing.T) {
 		if got := r.stream.text(); got != "hel" || pending != len("lo world ") {
 			t.Errorf("%q is written and %d bytes wait", got, pending)
 		}
-		r.sendShared(&sharedOutput{buf: []byte("again ")}, r.takeTicket()) // goes to the end of the queue
+		r.SendShared(&Shared{buf: []byte("again ")}, r.TakeTicket()) // goes to the end of the queue
 		r.stream.allow(100)
 		synctest.Wait()
 		if got := r.stream.text(); got != "hello world again " {
@@ -318,9 +318,9 @@ func TestOutboxSendShared(t *testing.T) {
 			t.Errorf("the outbox holds %d buffers, %d bytes", len(r.queue), r.pending)
 		}
 		// Together, both exceed the limit of 20 bytes.
-		r.outbox.conn = &hookedStream{r.stream, func() { r.put("fourteen bytes") }}
+		r.Queue.conn = &hookedStream{r.stream, func() { r.put("fourteen bytes") }}
 		r.stream.allow(1 - r.stream.room)
-		r.sendShared(&sharedOutput{buf: []byte("eight   ")}, r.takeTicket())
+		r.SendShared(&Shared{buf: []byte("eight   ")}, r.TakeTicket())
 		if got := <-r.ended; got != closing.SlowPending {
 			t.Errorf("over the limit: %q, want %q", got, closing.SlowPending)
 		}
@@ -328,7 +328,7 @@ func TestOutboxSendShared(t *testing.T) {
 		if !r.empty() {
 			t.Error("what was queued is not given back")
 		}
-		r.sendShared(&sharedOutput{buf: []byte("more")}, r.takeTicket())
+		r.SendShared(&Shared{buf: []byte("more")}, r.TakeTicket())
 	})
 }
 
@@ -339,15 +339,15 @@ type selfWritingStream struct {
 	waits, done bool
 }
 
-func (s *selfWritingStream) tryWrite(p []byte) (int, error) {
+func (s *selfWritingStream) TryWrite(p []byte) (int, error) {
 	if s.waits {
-		_, _ = s.fakeStream.tryWrite([]byte("own "))
+		_, _ = s.fakeStream.TryWrite([]byte("own "))
 		s.waits = false
 	}
-	n, err := s.fakeStream.tryWrite(p)
+	n, err := s.fakeStream.TryWrite(p)
 	if !s.done {
 		s.done, s.waits = true, true
-		s.rig.wake()
+		s.rig.Wake()
 	}
 	return n, err
 }
@@ -356,13 +356,13 @@ func (s *selfWritingStream) tryWrite(p []byte) (int, error) {
 func TestOutboxWake(t *testing.T) {
 	r := newOutboxRig(true, -1, 1000)
 	s := &selfWritingStream{fakeStream: r.stream}
-	r.outbox.conn = s
+	r.Queue.conn = s
 	r.put("data ")
 	if got := s.text(); got != "data own " {
 		t.Errorf("woken while data is written: %q", got)
 	}
 	s.waits = true
-	r.wake()
+	r.Wake()
 	if got := s.text(); got != "data own own " || !r.empty() {
 		t.Errorf("woken while idle: %q", got)
 	}
@@ -389,15 +389,15 @@ func TestMaxPause(t *testing.T) {
 
 // BenchmarkOutboxSend measures the cost of sending a batch without the system call.
 func BenchmarkOutboxSend(b *testing.B) {
-	o := &outbox{conn: discardConn{}, limit: 1 << 20, highWater: 1 << 19, deadline: time.Minute}
+	o := &Queue{conn: discardConn{}, limit: 1 << 20, highWater: 1 << 19, deadline: time.Minute}
 	b.ReportAllocs()
 	for b.Loop() {
-		o.send(append(mem.Get(mem.MinBuffer), wire.PingLine...))
+		o.Send(append(mem.Get(mem.MinBuffer), wire.PingLine...))
 	}
 }
 
 // discardConn takes all output.
 type discardConn struct{}
 
-func (discardConn) tryWrite(p []byte) (int, error) { return len(p), nil }
-func (discardConn) callWritable(bool)              {}
+func (discardConn) TryWrite(p []byte) (int, error) { return len(p), nil }
+func (discardConn) CallWritable(bool)              {}

@@ -1,4 +1,4 @@
-package broker
+package sublist
 
 import (
 	"maps"
@@ -21,19 +21,19 @@ func TestKeyedSet(t *testing.T) {
 		for _, putsOfTen := range []int{9, 5, 1} {
 			for i := range 3 * keys {
 				key := random.IntN(keys)
-				if got := set.get([]byte(strconv.Itoa(key))); got != want[key] || set.len() != len(want) {
-					t.Fatalf("key %d: %v of %d values, want %v of %d", key, got, set.len(), want[key], len(want))
+				if got := set.Get([]byte(strconv.Itoa(key))); got != want[key] || set.Len() != len(want) {
+					t.Fatalf("key %d: %v of %d values, want %v of %d", key, got, set.Len(), want[key], len(want))
 				}
 				if random.IntN(10) < putsOfTen {
 					want[key] = [2]int{key, i + 1}
-					set.put(want[key])
+					set.Put(want[key])
 				} else {
 					delete(want, key)
-					set.remove(strconv.Itoa(key))
+					set.Remove(strconv.Itoa(key))
 				}
 			}
 			byKey := func(a, b [2]int) int { return a[0] - b[0] }
-			if !slices.Equal(slices.SortedFunc(set.values(), byKey), slices.SortedFunc(maps.Values(want), byKey)) {
+			if !slices.Equal(slices.SortedFunc(set.Values(), byKey), slices.SortedFunc(maps.Values(want), byKey)) {
 				t.Fatalf("the values of %d keys differ", keys)
 			}
 		}
@@ -41,7 +41,7 @@ func TestKeyedSet(t *testing.T) {
 			t.Errorf("%d keys: has parts: %v", keys, hasParts)
 		}
 		for key := range want {
-			set.remove(strconv.Itoa(key))
+			set.Remove(strconv.Itoa(key))
 		}
 		if set.list != nil || set.table != nil {
 			t.Errorf("%d keys: the empty set has memory", keys)

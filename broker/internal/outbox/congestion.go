@@ -1,4 +1,4 @@
-package broker
+package outbox
 
 import "time"
 
@@ -20,20 +20,20 @@ const (
 
 // highWaterLocked returns the number of queued bytes above which the subscriber is
 // congested. It is lower while more than half of the memory budget is in use.
-func (o *outbox) highWaterLocked() int {
-	if o.account.HalfFull() {
-		return min(o.highWater, congestedLowMemory)
+func (q *Queue) highWaterLocked() int {
+	if q.account.HalfFull() {
+		return min(q.highWater, congestedLowMemory)
 	}
-	return o.highWater
+	return q.highWater
 }
 
 // stuckLocked reports whether the connection has taken no output for too long.
-func (o *outbox) stuckLocked() bool {
+func (q *Queue) stuckLocked() bool {
 	now := time.Now()
-	if o.lastProgress.IsZero() { // nothing was queued until now: measure from here
-		o.lastProgress = now
+	if q.lastProgress.IsZero() { // nothing was queued until now: measure from here
+		q.lastProgress = now
 	}
-	return now.Sub(o.lastProgress) > maxPause(o.pending, o.limit, o.account.HalfFull())
+	return now.Sub(q.lastProgress) > maxPause(q.pending, q.limit, q.account.HalfFull())
 }
 
 // maxPause returns how long publishers wait for a connection that takes no output. The waits delay the other
@@ -46,33 +46,33 @@ func maxPause(pending, limit int, lowMemory bool) time.Duration {
 	return max(minStuckAfter, time.Duration(float64(maxStuckAfter)*float64(pending)/float64(limit/2)))
 }
 
-// drainedOrClosed returns a channel that is closed when the client is no longer
+// DrainedOrClosed returns a channel that is closed when the client is no longer
 // congested, or when its outbox is closed. A congested client stays congested until its
 // queue is below half of highWaterLocked.
-func (o *outbox) drainedOrClosed() <-chan struct{} {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.belowLocked(o.highWaterLocked() / 2)
+func (q *Queue) DrainedOrClosed() <-chan struct{} {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.belowLocked(q.highWaterLocked() / 2)
 }
 
-// writtenOrClosed returns a channel that is closed when all queued output is written, or when the
+// WrittenOrClosed returns a channel that is closed when all queued output is written, or when the
 // outbox is closed. It is for clients without subscriptions, for which no publisher waits.
-func (o *outbox) writtenOrClosed() <-chan struct{} {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.belowLocked(1)
+func (q *Queue) WrittenOrClosed() <-chan struct{} {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.belowLocked(1)
 }
 
 // belowLocked returns a channel that is closed when less than lowWater bytes are queued. If another
 // goroutine waits already, its value of lowWater applies.
-func (o *outbox) belowLocked(lowWater int) <-chan struct{} {
-	if o.closed || o.pending < lowWater {
+func (q *Queue) belowLocked(lowWater int) <-chan struct{} {
+	if q.closed || q.pending < lowWater {
 		return closedChannel
 	}
-	if o.drained == nil {
-		o.drained, o.lowWater = make(chan struct{}), lowWater
+	if q.drained == nil {
+		q.drained, q.lowWater = make(chan struct{}), lowWater
 	}
-	return o.drained
+	return q.drained
 }
 
 var closedChannel = func() <-chan struct{} {
@@ -82,8 +82,8 @@ var closedChannel = func() <-chan struct{} {
 }()
 
 // ProgressedSince reports whether output is queued, and the connection has taken some of it after a time.
-func (o *outbox) ProgressedSince(t time.Time) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.pending > 0 && o.lastProgress.After(t)
+func (q *Queue) ProgressedSince(t time.Time) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.pending > 0 && q.lastProgress.After(t)
 }

@@ -1,4 +1,4 @@
-package broker
+package netpoll
 
 import (
 	"fmt"
@@ -15,7 +15,7 @@ import (
 // pollerRig is a poller with test clients. These write to pipes, and each of their worker turns
 // calls a function of the test. A turn is one run of a client on a worker of the poller.
 type pollerRig struct {
-	*poller
+	*Poller
 	t       *testing.T
 	workers sync.WaitGroup
 	alive   atomic.Int64 // workers
@@ -27,7 +27,7 @@ type pollerRig struct {
 func newPollerRig(t *testing.T, processors int) *pollerRig {
 	r := &pollerRig{t: t, release: make(chan struct{})}
 	var err error
-	if r.poller, err = newPoller(processors, r.spawn); err != nil {
+	if r.Poller, err = New(processors, r.spawn); err != nil {
 		t.Fatal(err)
 	}
 	return r
@@ -48,9 +48,9 @@ func (r *pollerRig) end() {
 	testenv.Eventually(r.t, "a poller at rest", func() bool {
 		return r.IsIdle() && r.alive.Load() == int64(1+r.sleepers())
 	})
-	r.stop()
+	r.Stop()
 	r.workers.Wait()
-	r.close()
+	r.Close()
 }
 
 func (r *pollerRig) sleepers() int {
@@ -61,7 +61,7 @@ func (r *pollerRig) sleepers() int {
 
 // turnClient is a client that calls do in each turn.
 type turnClient struct {
-	task task
+	task Task
 	fd   int
 	rig  *pollerRig
 	do   func()
@@ -95,7 +95,7 @@ func (c *turnClient) ready() {
 	}
 }
 
-func (c *turnClient) turn(uint32) (left uint32) {
+func (c *turnClient) Turn(uint32) (left uint32) {
 	c.do()
 	if c.greedy {
 		return syscall.EPOLLOUT
@@ -121,7 +121,7 @@ func TestPollerGoesOnWhileTurnsWait(t *testing.T) {
 				var waiting atomic.Int64
 				for range 3 * processors {
 					r.client(func() {
-						r.runBlocking(func() {
+						r.RunBlocking(func() {
 							waiting.Add(1)
 							<-r.release
 						})
@@ -147,7 +147,7 @@ func TestPollerChecksEventsDuringALongRead(t *testing.T) {
 	defer r.end()
 	busy := make(chan struct{})
 	r.client(func() {
-		r.keepPolling()
+		r.KeepPolling()
 		close(busy)
 		<-r.release
 	}).ready()
@@ -163,11 +163,11 @@ func TestPollerDuringLargeBatches(t *testing.T) {
 		r := newPollerRig(t, 2)
 		r.largeBatches.Store(recentBatches)
 		if interactive {
-			r.countSmallBatch()
+			r.CountSmallBatch()
 		}
 		busy, next, done := make(chan struct{}), make(chan struct{}), make(chan struct{})
 		r.client(func() {
-			r.beginLargeBatch()
+			r.BeginLargeBatch()
 			close(busy)
 			<-next
 		}).ready()

@@ -1,4 +1,4 @@
-package broker
+package outbox
 
 import (
 	"math"
@@ -22,9 +22,9 @@ type overload struct {
 // DropAbove makes the queue drop the messages of other clients while more than limit bytes are queued. MaxPending and
 // WriteDeadline then do not apply. warn is called now and then with the number of all dropped bytes. DropAbove must be
 // called before the queue is used.
-func (o *outbox) DropAbove(limit int, warn func(dropped int64)) {
-	o.limit, o.deadline = math.MaxInt, math.MaxInt64
-	o.overload = &overload{limit: limit, warn: warn}
+func (q *Queue) DropAbove(limit int, warn func(dropped int64)) {
+	q.limit, q.deadline = math.MaxInt, math.MaxInt64
+	q.overload = &overload{limit: limit, warn: warn}
 }
 
 // overloadWarningInterval is the shortest time between two warnings about one queue.
@@ -32,17 +32,17 @@ const overloadWarningInterval = 10 * time.Second
 
 // sendPublishedLocked is like sendLocked, for the messages of another client. Only those may be dropped: a participant
 // waits for the answers to its own operations, such as a PONG.
-func (o *outbox) sendPublishedLocked(b []byte) (congested bool) {
-	v := o.overload
-	if v == nil || o.pending <= v.limit {
-		return o.sendLocked(b)
+func (q *Queue) sendPublishedLocked(b []byte) (congested bool) {
+	v := q.overload
+	if v == nil || q.pending <= v.limit {
+		return q.sendLocked(b)
 	}
 	v.dropped += int64(len(b))
 	dropped, warn := v.dropped, time.Since(v.warned) >= overloadWarningInterval
 	if warn {
 		v.warned = time.Now()
 	}
-	o.mu.Unlock()
+	q.mu.Unlock()
 	mem.Put(b)
 	if warn {
 		v.warn(dropped)

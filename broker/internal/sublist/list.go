@@ -1,4 +1,4 @@
-package broker
+package sublist
 
 //vigil:pure
 
@@ -9,7 +9,7 @@ import (
 )
 
 // router finds the subscriptions that match a subject. It is a plain data structure: callers that
-// share a router need a lock. The zero value is empty and ready to use.
+// share a list need a lock. The zero value is empty and ready to use.
 //
 // Most subscriptions have no wildcards. They are in a map, so a look-up takes one step, however
 // many there are. The others are in a tree with one level per token. The tree has nodes only where
@@ -21,13 +21,13 @@ import (
 //
 // A message to b.1.z leads to b, and there match compares the other tokens with *.z. So a look-up
 // takes few steps. That matters because each step can miss the CPU's cache. It also saves memory.
-type routerOf[O any] struct {
-	literal keyedSet[*subscriptionOf[O], subjectKey[O]] // without wildcards: the first subscription by subject
+type List[O any] struct {
+	literal keyedSet[*Sub[O], subjectKey[O]] // without wildcards: the first subscription by subject
 	root    node[O]
 	count   int // subscriptions
 	// groups are the queue groups, by subject and name, see appendGroupKey. Each has a single entry in
 	// literal or root.
-	groups keyedSet[*queueGroupOf[O], groupKey[O]]
+	groups keyedSet[*Group[O], groupKey[O]]
 }
 
 // node is a place in the tree for subjects that begin with the same tokens and then differ. Several
@@ -35,8 +35,8 @@ type routerOf[O any] struct {
 type node[O any] struct {
 	children     keyedSet[child[O], tokenKey[O]] // by the next token, unless it is a wildcard
 	star         branch[O]                       // the next token is *
-	exact        *subscriptionOf[O]              // the subject ends here
-	fullWildcard *subscriptionOf[O]              // the next token is >, which is always the last one
+	exact        *Sub[O]                         // the subject ends here
+	fullWildcard *Sub[O]                         // the next token is >, which is always the last one
 }
 
 // child is the branch for a token.
@@ -48,43 +48,43 @@ type child[O any] struct {
 // branch is the part of the tree below one more token. It is empty, or has a single subject, or a
 // node for several subjects.
 type branch[O any] struct {
-	only *subscriptionOf[O] // for the single subject; nil unless there is exactly one
-	node *node[O]           // nil unless there are several subjects
+	only *Sub[O]  // for the single subject; nil unless there is exactly one
+	node *node[O] // nil unless there are several subjects
 }
 
 // match holds the subscriptions that match a subject.
-type matchOf[O any] struct {
-	router *routerOf[O]         // where the subscriptions are
-	plain  []*subscriptionOf[O] // those without a queue group
-	groups []matchedGroupOf[O]
+type Match[O any] struct {
+	router *List[O]  // where the subscriptions are
+	Plain  []*Sub[O] // those without a queue group
+	Groups []MatchedGroup[O]
 	// byName maps names to indexes of groups. It is nil while there are few groups.
 	byName map[string]int
 }
 
 // matchedGroup is a queue group that matches a subject. Its members may be subscribed to different
 // subjects, such as orders.new and orders.*. There is a part for each of them.
-type matchedGroupOf[O any] struct {
-	name  string
-	parts []*queueGroupOf[O]
+type MatchedGroup[O any] struct {
+	Name  string
+	Parts []*Group[O]
 }
 
 // Len returns the number of subscriptions.
-func (r *routerOf[O]) Len() int { return r.count }
+func (r *List[O]) Len() int { return r.count }
 
-// insert adds s. It reports whether cached routes have to change. They stay valid if s joins a queue
+// Insert adds s. It reports whether cached routes have to change. They stay valid if s joins a queue
 // group that already has members.
-func (r *routerOf[O]) insert(s *subscriptionOf[O]) (changed bool) {
+func (r *List[O]) Insert(s *Sub[O]) (changed bool) {
 	r.count++
-	if s.queue() == "" {
+	if s.Queue() == "" {
 		r.insertEntry(s)
 		return true
 	}
 	var buf [groupKeySize]byte
 	key := appendGroupKey(buf[:0], s)
-	g := r.groups.get(key)
+	g := r.groups.Get(key)
 	if g == nil {
-		g = newQueueGroup[O](string(key), len(s.subject()))
-		r.groups.put(g)
+		g = newQueueGroup[O](string(key), len(s.Subject()))
+		r.groups.Put(g)
 		r.insertEntry(&g.entry)
 		changed = true
 	}
@@ -96,29 +96,29 @@ func (r *routerOf[O]) insert(s *subscriptionOf[O]) (changed bool) {
 const groupKeySize = 128
 
 // insertEntry adds a plain subscription or the entry of a queue group.
-func (r *routerOf[O]) insertEntry(s *subscriptionOf[O]) {
-	if !subject.HasWildcard(s.subject()) {
-		if first := r.literal.get([]byte(s.subject())); first != nil {
+func (r *List[O]) insertEntry(s *Sub[O]) {
+	if !subject.HasWildcard(s.Subject()) {
+		if first := r.literal.Get([]byte(s.Subject())); first != nil {
 			s.link(first)
 			return
 		}
-		r.literal.put(s)
+		r.literal.Put(s)
 		return
 	}
 	r.root.insert(s, 0)
 }
 
-// remove removes s. It does nothing if s is not in the router. Like insert, it reports whether
+// Remove removes s. It does nothing if s is not in the list. Like insert, it reports whether
 // cached routes have to change.
-func (r *routerOf[O]) remove(s *subscriptionOf[O]) (changed bool) {
-	if s.queue() == "" {
+func (r *List[O]) Remove(s *Sub[O]) (changed bool) {
+	if s.Queue() == "" {
 		if changed = r.removeEntry(s); changed {
 			r.count--
 		}
 		return changed
 	}
 	var buf [groupKeySize]byte
-	g := r.groups.get(appendGroupKey(buf[:0], s))
+	g := r.groups.Get(appendGroupKey(buf[:0], s))
 	if g == nil || !g.remove(s) {
 		return false
 	}
@@ -127,33 +127,33 @@ func (r *routerOf[O]) remove(s *subscriptionOf[O]) (changed bool) {
 		return false
 	}
 	r.removeEntry(&g.entry)
-	r.groups.remove(g.entry.text)
+	r.groups.Remove(g.entry.text)
 	return true // the group is gone; a new member would be in a new group
 }
 
 // removeEntry removes what insertEntry has added, and reports whether it was there.
-func (r *routerOf[O]) removeEntry(s *subscriptionOf[O]) bool {
-	if !subject.HasWildcard(s.subject()) {
-		first := r.literal.get([]byte(s.subject()))
+func (r *List[O]) removeEntry(s *Sub[O]) bool {
+	if !subject.HasWildcard(s.Subject()) {
+		first := r.literal.Get([]byte(s.Subject()))
 		if !s.linked(first) {
 			return false
 		}
 		switch newFirst := s.unlink(first); {
 		case newFirst == nil:
-			r.literal.remove(s.subject())
+			r.literal.Remove(s.Subject())
 		case newFirst != first:
-			r.literal.put(newFirst)
+			r.literal.Put(newFirst)
 		}
 		return true
 	}
 	return r.root.remove(s, 0)
 }
 
-// The subscriptions to one subject are a linked list. The router holds the first one,
+// The subscriptions to one subject are a linked list. The list holds the first one,
 // whose prev is nil.
 
 // link inserts s into the list after first.
-func (s *subscriptionOf[O]) link(first *subscriptionOf[O]) {
+func (s *Sub[O]) link(first *Sub[O]) {
 	s.prev, s.next = first, first.next
 	if s.next != nil {
 		s.next.prev = s
@@ -161,14 +161,14 @@ func (s *subscriptionOf[O]) link(first *subscriptionOf[O]) {
 	first.next = s
 }
 
-// linked reports whether s is in the router. first is the start of the list for its subject.
-func (s *subscriptionOf[O]) linked(first *subscriptionOf[O]) bool {
+// linked reports whether s is in the list. first is the start of the list for its subject.
+func (s *Sub[O]) linked(first *Sub[O]) bool {
 	return first == s || first != nil && s.prev != nil
 }
 
 // unlink removes s from the list that starts with first. It returns the new start of the list, or
 // nil if the list is empty now.
-func (s *subscriptionOf[O]) unlink(first *subscriptionOf[O]) *subscriptionOf[O] {
+func (s *Sub[O]) unlink(first *Sub[O]) *Sub[O] {
 	if first == s {
 		first = s.next
 	}
@@ -183,7 +183,7 @@ func (s *subscriptionOf[O]) unlink(first *subscriptionOf[O]) *subscriptionOf[O] 
 }
 
 // linkInto inserts s into the list that starts with *first. The list may be empty.
-func (s *subscriptionOf[O]) linkInto(first **subscriptionOf[O]) {
+func (s *Sub[O]) linkInto(first **Sub[O]) {
 	if *first == nil {
 		*first = s
 		return
@@ -192,9 +192,9 @@ func (s *subscriptionOf[O]) linkInto(first **subscriptionOf[O]) {
 }
 
 // insert adds s to the tree below n. n is the node for the tokens before byte pos of the subject of s.
-func (n *node[O]) insert(s *subscriptionOf[O], pos int) {
+func (n *node[O]) insert(s *Sub[O], pos int) {
 	for {
-		token, rest, more := subject.Cut(s.subject()[pos:])
+		token, rest, more := subject.Cut(s.Subject()[pos:])
 		if !more && token == ">" {
 			s.linkInto(&n.fullWildcard)
 			return
@@ -204,7 +204,7 @@ func (n *node[O]) insert(s *subscriptionOf[O], pos int) {
 		case b.only == nil && b.node == nil:
 			n.set(token, branch[O]{only: s})
 			return
-		case b.only != nil && b.only.subject() == s.subject():
+		case b.only != nil && b.only.Subject() == s.Subject():
 			s.link(b.only)
 			return
 		case b.only != nil: // another subject: a node separates the two
@@ -219,18 +219,18 @@ func (n *node[O]) insert(s *subscriptionOf[O], pos int) {
 			s.linkInto(&b.node.exact)
 			return
 		}
-		n, pos = b.node, len(s.subject())-len(rest)
+		n, pos = b.node, len(s.Subject())-len(rest)
 	}
 }
 
 // adopt adds the list that starts with first to n, which is empty. pos is as in insert. It is after the
 // subject's end if the subject has no more tokens.
-func (n *node[O]) adopt(first *subscriptionOf[O], pos int) {
-	if pos > len(first.subject()) {
+func (n *node[O]) adopt(first *Sub[O], pos int) {
+	if pos > len(first.Subject()) {
 		n.exact = first
 		return
 	}
-	switch token, _, more := subject.Cut(first.subject()[pos:]); {
+	switch token, _, more := subject.Cut(first.Subject()[pos:]); {
 	case !more && token == ">":
 		n.fullWildcard = first
 	default:
@@ -243,7 +243,7 @@ func (n *node[O]) branch(token string) branch[O] {
 	if token == "*" {
 		return n.star
 	}
-	return n.children.get([]byte(token)).branch
+	return n.children.Get([]byte(token)).branch
 }
 
 // set makes b the part of the tree below a token.
@@ -252,17 +252,17 @@ func (n *node[O]) set(token string, b branch[O]) {
 	case token == "*":
 		n.star = b
 	case b == branch[O]{}:
-		n.children.remove(token)
+		n.children.Remove(token)
 	default:
-		n.children.put(child[O]{token, b})
+		n.children.Put(child[O]{token, b})
 	}
 }
 
 // remove removes s from the tree below n, and reports whether it was there. pos is as in insert. If
 // a node below n then has only one subject left, remove replaces the node by that subject. The
 // recursion is as deep as the subject has tokens, which MaxControlLine limits.
-func (n *node[O]) remove(s *subscriptionOf[O], pos int) bool {
-	token, rest, more := subject.Cut(s.subject()[pos:])
+func (n *node[O]) remove(s *Sub[O], pos int) bool {
+	token, rest, more := subject.Cut(s.Subject()[pos:])
 	if !more && token == ">" {
 		return s.unlinkFrom(&n.fullWildcard)
 	}
@@ -278,7 +278,7 @@ func (n *node[O]) remove(s *subscriptionOf[O], pos int) bool {
 			return false
 		}
 	default:
-		if !b.node.remove(s, len(s.subject())-len(rest)) {
+		if !b.node.remove(s, len(s.Subject())-len(rest)) {
 			return false
 		}
 	}
@@ -289,7 +289,7 @@ func (n *node[O]) remove(s *subscriptionOf[O], pos int) bool {
 	}
 	if b != old {
 		if b.only != nil { // the key must not refer to the string of s, which would stay in memory
-			token = b.only.subject()[pos : pos+len(token)]
+			token = b.only.Subject()[pos : pos+len(token)]
 		}
 		n.set(token, b)
 	}
@@ -297,7 +297,7 @@ func (n *node[O]) remove(s *subscriptionOf[O], pos int) bool {
 }
 
 // unlinkFrom removes s from the list that starts with *first, and reports whether it was there.
-func (s *subscriptionOf[O]) unlinkFrom(first **subscriptionOf[O]) bool {
+func (s *Sub[O]) unlinkFrom(first **Sub[O]) bool {
 	if !s.linked(*first) {
 		return false
 	}
@@ -307,9 +307,9 @@ func (s *subscriptionOf[O]) unlinkFrom(first **subscriptionOf[O]) bool {
 
 // single returns the first subscription to the only subject below n. ok is false if there are
 // several subjects, or none.
-func (n *node[O]) single() (first *subscriptionOf[O], ok bool) {
-	lists := [...]*subscriptionOf[O]{n.exact, n.fullWildcard, n.star.only}
-	count := n.children.len()
+func (n *node[O]) single() (first *Sub[O], ok bool) {
+	lists := [...]*Sub[O]{n.exact, n.fullWildcard, n.star.only}
+	count := n.children.Len()
 	if n.star.node != nil {
 		return nil, false
 	}
@@ -322,21 +322,21 @@ func (n *node[O]) single() (first *subscriptionOf[O], ok bool) {
 	if count != 1 {
 		return nil, false
 	}
-	for b := range n.children.values() { // at most one, because count is 1
+	for b := range n.children.Values() { // at most one, because count is 1
 		first = b.only
 	}
 	return first, first != nil
 }
 
 func (n *node[O]) empty() bool {
-	return n.children.len() == 0 && n.star == branch[O]{} && n.exact == nil && n.fullWildcard == nil
+	return n.children.Len() == 0 && n.star == branch[O]{} && n.exact == nil && n.fullWildcard == nil
 }
 
-// match collects the subscriptions that match a published subject into m, which must be empty. A
+// Find collects the subscriptions that match a published subject into m, which must be empty. A
 // subject with an empty token matches nothing.
-func (r *routerOf[O]) match(published []byte, m *matchOf[O]) {
+func (r *List[O]) Find(published []byte, m *Match[O]) {
 	m.router = r
-	m.add(r.literal.get(published))
+	m.add(r.literal.Get(published))
 	if r.root.empty() {
 		return
 	}
@@ -352,26 +352,26 @@ func (r *routerOf[O]) match(published []byte, m *matchOf[O]) {
 	r.root.collect(0, published, m)
 }
 
-// reset empties m and keeps its memory for the next use.
-func (m *matchOf[O]) reset() {
-	clear(m.plain)
-	clear(m.groups)
-	m.plain, m.groups, m.byName = m.plain[:0], m.groups[:0], nil
+// Reset empties m and keeps its memory for the next use.
+func (m *Match[O]) Reset() {
+	clear(m.Plain)
+	clear(m.Groups)
+	m.Plain, m.Groups, m.byName = m.Plain[:0], m.Groups[:0], nil
 }
 
 // collect collects the subscriptions below n that match. rest is the part of the published subject
 // after the tokens that led to n. pos is where the part after these tokens begins in the subjects of
 // subscriptions. Because of wildcards, it can begin elsewhere in the published subject: x is at byte 4
 // of a.*.x, but at byte 6 of a.100.x.
-func (n *node[O]) collect(pos int, rest []byte, m *matchOf[O]) {
+func (n *node[O]) collect(pos int, rest []byte, m *Match[O]) {
 	token, rest, more := subject.Cut(rest)
 	m.add(n.fullWildcard)
-	n.children.get(token).collect(pos+len(token)+1, rest, more, m)
+	n.children.Get(token).collect(pos+len(token)+1, rest, more, m)
 	n.star.collect(pos+len("*."), rest, more, m)
 }
 
 // collect is like that of node. more is false if the published subject has no more tokens.
-func (b branch[O]) collect(pos int, rest []byte, more bool, m *matchOf[O]) {
+func (b branch[O]) collect(pos int, rest []byte, more bool, m *Match[O]) {
 	switch {
 	case b.only != nil:
 		if b.only.matchesRest(pos, rest, more) {
@@ -387,40 +387,40 @@ func (b branch[O]) collect(pos int, rest []byte, more bool, m *matchOf[O]) {
 
 // matchesRest reports whether the subscription's subject, from byte pos on, matches the rest of a
 // published subject. more is false if there is no rest.
-func (s *subscriptionOf[O]) matchesRest(pos int, rest []byte, more bool) bool {
-	if pos > len(s.subject()) {
+func (s *Sub[O]) matchesRest(pos int, rest []byte, more bool) bool {
+	if pos > len(s.Subject()) {
 		return !more
 	}
-	return more && subject.Match(s.subject()[pos:], rest)
+	return more && subject.Match(s.Subject()[pos:], rest)
 }
 
-// each calls f for every subscription.
-func (m *matchOf[O]) each(f func(*subscriptionOf[O])) {
-	for _, s := range m.plain {
+// Each calls f for every subscription.
+func (m *Match[O]) Each(f func(*Sub[O])) {
+	for _, s := range m.Plain {
 		f(s)
 	}
-	for i := range m.groups {
-		m.groups[i].each(f)
+	for i := range m.Groups {
+		m.Groups[i].Each(f)
 	}
 }
 
-// each calls f for every member of the group.
-func (g *matchedGroupOf[O]) each(f func(*subscriptionOf[O])) {
-	for _, part := range g.parts {
-		part.each(f)
+// Each calls f for every member of the group.
+func (g *MatchedGroup[O]) Each(f func(*Sub[O])) {
+	for _, part := range g.Parts {
+		part.Each(f)
 	}
 }
 
 // add adds the subscriptions and queue groups in the list that starts with s.
-func (m *matchOf[O]) add(s *subscriptionOf[O]) {
+func (m *Match[O]) add(s *Sub[O]) {
 	for ; s != nil; s = s.next {
-		if s.queue() == "" {
-			m.plain = append(m.plain, s)
+		if s.Queue() == "" {
+			m.Plain = append(m.Plain, s)
 			continue
 		}
-		part := m.router.groups.get([]byte(s.text)) // s is the entry of a queue group
+		part := m.router.groups.Get([]byte(s.text)) // s is the entry of a queue group
 		g := m.group(part.name())
-		g.parts = append(g.parts, part)
+		g.Parts = append(g.Parts, part)
 	}
 }
 
@@ -428,58 +428,58 @@ func (m *matchOf[O]) add(s *subscriptionOf[O]) {
 const manyGroups = 8
 
 // group returns the matched queue group with a name, and adds it if necessary.
-func (m *matchOf[O]) group(name string) *matchedGroupOf[O] {
+func (m *Match[O]) group(name string) *MatchedGroup[O] {
 	if m.byName != nil {
 		if i, ok := m.byName[name]; ok {
-			return &m.groups[i]
+			return &m.Groups[i]
 		}
 	} else {
-		for i := range m.groups {
-			if m.groups[i].name == name {
-				return &m.groups[i]
+		for i := range m.Groups {
+			if m.Groups[i].Name == name {
+				return &m.Groups[i]
 			}
 		}
 	}
-	m.groups = append(m.groups, matchedGroupOf[O]{name: name})
-	last := len(m.groups) - 1
+	m.Groups = append(m.Groups, MatchedGroup[O]{Name: name})
+	last := len(m.Groups) - 1
 	switch {
 	case m.byName != nil:
 		m.byName[name] = last
 	case last == manyGroups:
 		m.byName = make(map[string]int, 2*manyGroups)
-		for i := range m.groups {
-			m.byName[m.groups[i].name] = i
+		for i := range m.Groups {
+			m.byName[m.Groups[i].Name] = i
 		}
 	}
-	return &m.groups[last]
+	return &m.Groups[last]
 }
 
-// each calls f for every subscription in the router.
-func (r *routerOf[O]) each(f func(*subscriptionOf[O])) {
-	eachPlain := func(first *subscriptionOf[O]) {
+// Each calls f for every subscription in the list.
+func (r *List[O]) Each(f func(*Sub[O])) {
+	eachPlain := func(first *Sub[O]) {
 		for s := first; s != nil; s = s.next {
-			if s.queue() == "" {
+			if s.Queue() == "" {
 				f(s)
 			}
 		}
 	}
-	for first := range r.literal.values() {
+	for first := range r.literal.Values() {
 		eachPlain(first)
 	}
 	branch[O]{node: &r.root}.eachList(eachPlain)
-	for g := range r.groups.values() {
-		g.each(f)
+	for g := range r.groups.Values() {
+		g.Each(f)
 	}
 }
 
 // eachList calls f with the first subscription to each subject in the branch, and sometimes with nil.
-func (b branch[O]) eachList(f func(first *subscriptionOf[O])) {
+func (b branch[O]) eachList(f func(first *Sub[O])) {
 	f(b.only)
 	if n := b.node; n != nil {
 		f(n.exact)
 		f(n.fullWildcard)
 		n.star.eachList(f)
-		for child := range n.children.values() {
+		for child := range n.children.Values() {
 			child.eachList(f)
 		}
 	}

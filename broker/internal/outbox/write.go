@@ -1,0 +1,222 @@
+package outbox
+
+import (
+	"time"
+
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/mem"
+)
+
+// This file has the part of the outbox that writes the queue to the connection.
+
+// writeNow writes the queued output without waiting. The caller must have set writing.
+func (q *Queue) writeNow() { q.writeBy(q.conn.TryWrite) }
+
+// writeLater is like writeNow, but another goroutine writes.
+func (q *Queue) writeLater() {
+	if !q.park(true) { // the outbox is closed, so nothing is written
+		q.writeNow()
+	}
+}
+
+// writeBy calls write for one queued buffer after the other, until the queue is empty or
+// the connection takes no more. After writesPerTurn buffers it parks the outbox for a
+// moment, so that other clients get a turn.
+func (q *Queue) writeBy(write func([]byte) (int, error)) {
+	for writes := 0; ; writes++ {
+		b, ok := q.next()
+		if !ok {
+			return
+		}
+		if writes < writesPerTurn {
+			taken, err := write(b)
+			if err != nil {
+				q.fail(closing.WriteError)
+				continue // next may have to call endFunc
+			}
+			q.wrote(taken)
+			if taken == len(b) {
+				continue
+			}
+		}
+		if q.park(writes >= writesPerTurn) {
+			q.account.Check()
+			return
+		}
+		writes = 0
+	}
+}
+
+// park ends the caller's writing, and schedules a call of OnWritable. yield is true if the caller
+// stops only to give other clients a turn: the call then comes as soon as possible. Otherwise
+// it comes when the connection can take output.
+//
+// If park returns false, the caller must call next again: the connection has already called
+// OnWritable, the outbox is closed, or next must call endFunc.
+func (q *Queue) park(yield bool) bool {
+	q.mu.Lock()
+	q.chargeLocked()
+	if q.closed || q.endFunc != nil {
+		q.mu.Unlock()
+		return false
+	}
+	q.startDeadlineLocked()
+	called := q.writableCalled
+	q.writableCalled = false
+	if called && !yield { // the connection can take output again
+		q.mu.Unlock()
+		return false
+	}
+	q.parked = true
+	q.mu.Unlock()
+	q.conn.CallWritable(yield)
+	return true
+}
+
+// OnWritable is called by the connection when it can take output.
+func (q *Queue) OnWritable() { q.ResumeWriting(q.conn.TryWrite) }
+
+// ResumeWriting is like OnWritable, but writes with the function write, which may wait.
+func (q *Queue) ResumeWriting(write func([]byte) (int, error)) {
+	q.mu.Lock()
+	if !q.parked {
+		q.writableCalled = q.writing // a goroutine that is writing must try again, see park
+		q.mu.Unlock()
+		return
+	}
+	q.parked = false
+	q.mu.Unlock()
+	q.writeBy(write)
+}
+
+// IsParked reports whether the outbox waits for the connection to call OnWritable.
+func (q *Queue) IsParked() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.parked
+}
+
+// startDeadlineLocked starts deadlineTimer if output is queued and the timer is not
+// running.
+func (q *Queue) startDeadlineLocked() {
+	if q.pending == 0 {
+		return
+	}
+	if q.lastProgress.IsZero() {
+		q.lastProgress = time.Now()
+	}
+	if q.deadlineTimer == nil {
+		q.deadlineTimer = time.AfterFunc(q.deadline, q.checkDeadline)
+	}
+}
+
+// maxTimerDelay is the longest normal delay of deadlineTimer.
+const maxTimerDelay = 100 * time.Millisecond
+
+// checkDeadline is called by deadlineTimer. It closes the client if the connection has taken
+// no output for the duration o.deadline. If the timer fires more than maxTimerDelay late, the
+// broker's process did not run, so the connection had no chance to take output. checkDeadline
+// then extends the deadline, but only once until the connection takes output.
+func (q *Queue) checkDeadline() {
+	q.mu.Lock()
+	if q.closed || q.pending == 0 && !q.writing {
+		q.deadlineTimer = nil
+		q.mu.Unlock()
+		return
+	}
+	now := time.Now()
+	if q.lastProgress.IsZero() {
+		q.lastProgress = now
+	}
+	left := q.deadline - now.Sub(q.lastProgress)
+	switch {
+	case q.pending == 0: // a goroutine is about to write more
+		left = q.deadline
+	case left < -maxTimerDelay && !q.extended.Equal(q.lastProgress): // the process did not run
+		q.lastProgress, q.extended, left = now, now, q.deadline
+	}
+	if left > 0 {
+		q.deadlineTimer.Reset(left)
+		q.mu.Unlock()
+		return
+	}
+	q.mu.Unlock()
+	q.fail(closing.SlowDeadline)
+}
+
+// next returns the next output to write. After a call of wake, b may be empty. If there is
+// nothing to write, next resets writing and returns false: the caller must stop writing. If
+// EndWith has set endFunc, next calls it.
+func (q *Queue) next() (b []byte, ok bool) {
+	q.mu.Lock()
+	if f := q.endFunc; f != nil {
+		q.endFunc = nil
+		q.mu.Unlock()
+		f()
+		q.mu.Lock()
+	}
+	if (len(q.queue) > 0 || q.woken) && !q.closed {
+		if len(q.queue) > 0 {
+			b = q.queue[0][q.sent:]
+		}
+		q.woken = false
+		q.mu.Unlock()
+		return b, true
+	}
+	q.writing, q.writableCalled = false, false
+	q.endLocked()
+	return nil, false
+}
+
+// wrote removes n bytes from the queue, after the connection has taken them.
+func (q *Queue) wrote(n int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.closed || n == 0 {
+		return
+	}
+	q.pending -= n
+	q.sent += n
+	if q.sent == len(q.queue[0]) {
+		q.queuedCap -= cap(q.queue[0])
+		mem.Put(q.queue[0])
+		q.queue[0] = nil
+		q.queue = q.queue[1:]
+		q.sent = 0
+	}
+	if q.pending == 0 {
+		// Clear inline: if the queue has outgrown it, inline still refers to old buffers.
+		q.inline = [2][]byte{}
+		q.queue = q.inline[:0]
+	} else {
+		q.recordProgressLocked(time.Now())
+	}
+	if q.charged > 0 {
+		q.chargeLocked()
+	}
+	if q.drained != nil && q.pending < q.lowWater {
+		close(q.drained)
+		q.drained = nil
+	}
+}
+
+// recordProgressLocked is called when the connection has taken output and more is queued.
+func (q *Queue) recordProgressLocked(now time.Time) {
+	if !q.lastProgress.IsZero() {
+		q.drainedAt = now
+	}
+	q.lastProgress = now
+}
+
+// drainTime is how long a slow connection may need to send the output in the kernel's buffer. A PING
+// is sent only after that output, so its PONG may be late by up to drainTime.
+const drainTime = 5 * time.Second
+
+// AckedLately reports whether the client's TCP has acknowledged output within the last drainTime. The
+// broker does not see TCP's ACKs, but a full socket takes more output only after one (drainedAt).
+// An attended client is then not closed for a late PONG, because its host is alive.
+func (q *Queue) AckedLately(now time.Time) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return now.Sub(q.drainedAt) < drainTime
+}
