@@ -40,7 +40,7 @@ func (b *Broker) publishEvent(subject string, create func() []byte) {
 }
 
 // publish is like publishEvent, for any account. All calls for e should name the same account.
-func (e *accountEvents) publish(b *Broker, routes *routingTable, subject string, create func() []byte) {
+func (e *accountEvents) publish(b *Broker, routes *accountState, subject string, create func() []byte) {
 	if !routes.hasSubscribers(subject) && len(b.accounts.linksOf(routes, []byte(subject))) == 0 {
 		return // the subject has no subscriber in the account, and no other account imports it
 	}
@@ -57,7 +57,7 @@ func (e *accountEvents) publish(b *Broker, routes *routingTable, subject string,
 		e.running = make(chan struct{})
 		// The broker owns this goroutine. It ends when the queue is empty, and Shutdown
 		// waits for it.
-		b.wg.Go(func() { e.run(b.connectParticipant(routes.account, func() {})) })
+		b.wg.Go(func() { e.run(b.connectParticipant(routes.name, func() {})) })
 	}
 }
 
@@ -87,18 +87,11 @@ func (e *accountEvents) sent() <-chan struct{} {
 	return e.running
 }
 
-// hasSubscribers reports whether a message to the subject would have a subscriber.
-func (t *routingTable) hasSubscribers(subject string) bool {
-	var m match
-	t.match([]byte(subject), &m)
-	return len(m.Plain)+len(m.Groups) > 0
-}
-
 // publishConnected publishes the CONNECT event of a client after its first login.
 func (c *client) publishConnected() {
 	if c.connectEventSent {
 		return
 	}
 	c.connectEventSent = true
-	c.broker.publishClientEvent("$SYS.ACCOUNT."+c.publish.routes.account+".CONNECT", func() *monitor.Conn { return c.describe(time.Now()) })
+	c.broker.publishClientEvent("$SYS.ACCOUNT."+c.Account()+".CONNECT", func() *monitor.Conn { return c.describe(time.Now()) })
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/base64"
+	"fmt"
 	"slices"
 	"strconv"
 
@@ -18,7 +19,7 @@ import (
 //   - For imported messages, the link is in the exporting account.
 //   - For an imported service, the link is in the importing account. It forwards requests.
 type accountLink struct {
-	to      *routingTable
+	to      *accountState
 	pattern string // of the messages to forward
 	mapping *subject.Mapping
 	service bool     // the messages are requests to an imported service
@@ -38,7 +39,7 @@ const maxLinks = 8
 const linkReplyPrefix = "_R_."
 
 // linksOf returns the links for a published subject.
-func (a *accounts) linksOf(t *routingTable, published []byte) (links []accountLink) {
+func (a *accounts) linksOf(t *accountState, published []byte) (links []accountLink) {
 	if all := t.links.Load(); all != nil {
 		for _, l := range *all {
 			if subject.Match(l.pattern, published) {
@@ -61,8 +62,8 @@ func (l *accountLink) subject(published []byte) []byte {
 	}
 	mapped := l.mapping.Append(nil, published)
 	// For a request, the subject mappings of the exporting account apply, too.
-	if m := l.to.mappings.Load(); m != nil && l.service {
-		return m.apply(new([]byte), mapped)
+	if l.service {
+		return l.to.Map(mapped)
 	}
 	return mapped
 }
@@ -72,7 +73,7 @@ func (l *accountLink) subject(published []byte) []byte {
 //
 // Only requests and replies follow more than one link. A request goes on only to services, not to
 // accounts that import the subject as messages. It never returns to an account that it has passed.
-func (l *accountLink) continuesWith(next *accountLink, path []*routingTable) bool {
+func (l *accountLink) continuesWith(next *accountLink, path []*accountState) bool {
 	if !l.service && l.reply == nil || len(path) > maxLinks {
 		return false
 	}
@@ -85,7 +86,7 @@ func (l *accountLink) continuesWith(next *accountLink, path []*routingTable) boo
 // account that gets the request. For a trackedRequest, <number> is followed by "-" and the request's ID.
 
 // appendReply appends such a reply subject for a request from requester to responder.
-func (a *accounts) appendReply(b []byte, responder, requester *routingTable, request uint64, reply []byte) []byte {
+func (a *accounts) appendReply(b []byte, responder, requester *accountState, request uint64, reply []byte) []byte {
 	text := strconv.AppendInt(nil, int64(requester.number), 10)
 	if request != 0 {
 		text = strconv.AppendUint(append(text, '-'), request, 10)
@@ -98,11 +99,11 @@ func (a *accounts) appendReply(b []byte, responder, requester *routingTable, req
 
 // replyLink returns the link for a reply subject from appendReply. responder is the account in
 // which the reply was published. ok is false if the subject is not valid there, or if that account has expired.
-func (a *accounts) replyLink(responder *routingTable, published []byte) (l accountLink, ok bool) {
+func (a *accounts) replyLink(responder *accountState, published []byte) (l accountLink, ok bool) {
 	code, text, _ := subject.Cut(published[len(linkReplyPrefix):])
 	number, reply, _ := subject.Cut(text)
 	want := base64.RawURLEncoding.AppendEncode(nil, a.replyCode(responder, text))
-	if !hmac.Equal(code, want) || a.found.hasExpired(responder.account) {
+	if !hmac.Equal(code, want) || a.found.hasExpired(responder.name) {
 		return accountLink{}, false
 	}
 	number, request, tracked := bytes.Cut(number, []byte("-"))
@@ -129,7 +130,7 @@ func (a *accounts) replyLink(responder *routingTable, published []byte) (l accou
 
 // firstReply returns the reply subject that a request had in the first account of path. reply is its
 // reply subject in the last one.
-func (a *accounts) firstReply(reply []byte, path []*routingTable) []byte {
+func (a *accounts) firstReply(reply []byte, path []*accountState) []byte {
 	for i := len(path) - 1; i > 0 && bytes.HasPrefix(reply, []byte(linkReplyPrefix)); i-- {
 		if l, ok := a.replyLink(path[i], reply); ok {
 			reply = l.reply
@@ -138,13 +139,13 @@ func (a *accounts) firstReply(reply []byte, path []*routingTable) []byte {
 	return reply
 }
 
-func (t *routingTable) importsServiceOf(other *routingTable) bool {
+func (t *accountState) importsServiceOf(other *accountState) bool {
 	links := t.links.Load()
 	return links != nil && slices.ContainsFunc(*links, func(l accountLink) bool { return l.service && l.to == other })
 }
 
 // replyCode returns the <code> of a reply subject. text is "<number>.<reply>".
-func (a *accounts) replyCode(responder *routingTable, text []byte) []byte {
+func (a *accounts) replyCode(responder *accountState, text []byte) []byte {
 	h := hmac.New(sha256.New, a.secret[:])
 	h.Write(strconv.AppendInt(nil, int64(responder.number), 10))
 	h.Write([]byte{'.'})
@@ -153,46 +154,64 @@ func (a *accounts) replyCode(responder *routingTable, text []byte) []byte {
 	return h.Sum(nil)[:codeSize]
 }
 
-// followLinks delivers a message to the subscribers in other accounts. target is the published subject. It
-// returns false if there are no subscribers.
-func (p *publisher) followLinks(links []accountLink, target []byte, op *wire.Op, trust trust, sender *client) (delivered bool) {
-	for i := range links {
-		if p.follow(&links[i], []*routingTable{p.routes}, target, op, trust, sender) {
-			delivered = true
-		}
+// routeLinks are the links for one subject of a client. They implement [delivery.Links].
+type routeLinks struct {
+	client *client
+	from   *accountState
+	links  []accountLink
+}
+
+func (r *routeLinks) Follow(destination []byte, op wire.Op, origin Origin) (delivered bool) {
+	for i := range r.links {
+		delivered = r.client.follow(&r.links[i], []*accountState{r.from}, destination, &op, origin) || delivered
 	}
 	return delivered
+}
+
+func (r *routeLinks) HasService() bool {
+	return slices.ContainsFunc(r.links, func(l accountLink) bool { return l.service })
+}
+
+func (r *routeLinks) EachImport(published []byte, f func(account string, mapped []byte, isService bool)) {
+	for i := range r.links {
+		if l := &r.links[i]; l.reply == nil {
+			f(l.to.name, l.subject(published), l.service)
+		}
+	}
 }
 
 // follow delivers a message to the subscribers in the other account of a link. path has the accounts that the
 // message has passed. The link is in the last of them, and target is the subject in that account. follow calls
 // itself if a request or a reply must go on to a further account.
-func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, op *wire.Op, trust trust, sender *client) (delivered bool) {
-	b, from := p.client.broker, path[len(path)-1]
-	if l.service && trust == mayBeRead { // the service would act on a subject that was not exported
-		p.client.logDenied("publish", op.Subject)
+func (c *client) follow(l *accountLink, path []*accountState, target []byte, op *wire.Op, origin Origin) (delivered bool) {
+	b, from := c.broker, path[len(path)-1]
+	if l.service && !origin.MayCallService() {
+		c.LogDenied("publish", op.Subject)
 		return false
 	}
-	if l.request != 0 && !p.acceptReply(l.request, op) {
-		return false
+	if l.request != 0 {
+		accepted := c.acceptReply(l.request, op)
+		if !accepted {
+			return false
+		}
 	}
 	mapped := l.subject(target)
-	// The imported service may be a request to the broker itself. p.answer replies directly to the client.
+	// The imported service may be a request to the broker itself. c.answer replies directly to the client.
 	if l.service {
-		if r := b.systemRequest(mapped, l.to.account); r != nil {
+		if r := b.systemRequest(mapped, l.to.name); r != nil {
 			request := *op
 			request.Subject, request.Reply = mapped, b.accounts.firstReply(op.Reply, path)
-			p.answer(r, &request, l.to.account)
+			c.answer(r, &request, l.to.name)
 			return true
 		}
 	}
 	forwarded := *op
 	if l.service {
-		forwarded = p.identifyRequest(op, path, l.share)
+		forwarded = c.identifyRequest(op, path, l.share)
 	}
 	var request uint64
 	if l.replies != nil {
-		request = p.trackRequest(l, from, op)
+		request = c.trackRequest(l, from, op)
 		defer func() {
 			if request != 0 && !delivered {
 				b.failRequest(request, noService)
@@ -201,7 +220,7 @@ func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, 
 	}
 	forwarded.Tail = nil // Tail contains the old reply subject, so deliver must not copy it
 	// Usually op.Subject is target, and subscribers get the mapped subject. But a stream sends a message to
-	// a target such as an inbox, and the message keeps its own subject, see publishForParticipant.
+	// a target such as an inbox, and the message keeps its own subject.
 	if bytes.Equal(op.Subject, target) {
 		forwarded.Subject = mapped
 	}
@@ -217,34 +236,38 @@ func (p *publisher) follow(l *accountLink, path []*routingTable, target []byte, 
 	if !needsWayBack && l.to.leadsToAPI(op.Reply) {
 		forwarded.Reply = nil // a subscriber's reply would go to the API of its own account
 	}
-	var m match
-	l.to.match(mapped, &m)
-	// The log has nothing about the receivers that are left out: with an import of ">", that is usual for each request.
-	trust, needed := trust.after(l), trustNeeded(mapped)
-	if trust < needed {
-		m.peers = nil
+	switch {
+	case l.service: // a request keeps its trust
+	case l.reply != nil:
+		origin = origin.AsReply()
+	default:
+		origin = origin.AsImport()
 	}
-	for _, s := range m.Plain {
-		mayReceive := trust.reaches(s, needed) && s.Owner.identity.Load().permissions.MayReceive(mapped, "")
-		if mayReceive && p.deliverOnce(p.memberStage(s.Owner), s, &forwarded, sender) {
-			delivered = true
-		}
-	}
-	groups := make([]groupRoute, 0, 2) // usually on the stack
-	for _, g := range m.Groups {
-		groups = append(groups, groupRoute{matchedGroup: g, subject: mapped})
-	}
-	if p.deliverAcrossLeaf(groups, m.peers, mapped, nil, &forwarded, sender) {
-		delivered = true
-	}
+	delivered = c.DeliverIn(l.to.routingTable, mapped, &forwarded, origin)
 	if !l.service && l.reply == nil {
 		return delivered // saves the search for links
 	}
 	for _, next := range b.accounts.linksOf(l.to, mapped) {
 		next.share = l.share // the client's own account decides about its details
-		if l.continuesWith(&next, path) && p.follow(&next, append(path, l.to), mapped, &forwarded, trust, sender) {
-			delivered = true
+		if l.continuesWith(&next, path) {
+			delivered = c.follow(&next, append(path, l.to), mapped, &forwarded, origin) || delivered
 		}
 	}
 	return delivered
+}
+
+// linkedSubjects returns the subjects that have receivers without a subscription in an account.
+func (a *accounts) linkedSubjects(t *accountState) (patterns []string) {
+	if links := t.links.Load(); links != nil {
+		for _, l := range *links {
+			patterns = append(patterns, l.pattern)
+		}
+	}
+	patterns = append(patterns, t.MappedSubjects()...)
+	for _, other := range a.all() {
+		if other.importsServiceOf(t) {
+			patterns = append(patterns, fmt.Sprintf("%s*.%d.>", linkReplyPrefix, other.number)) // the form of appendReply
+		}
+	}
+	return patterns
 }

@@ -180,9 +180,9 @@ func (a *accounts) replaceLocked(name string, r compiledRules) {
 	}
 	a.rules[name] = r
 	importer := a.tableLocked(name)
-	changed := make(map[*routingTable]bool)
+	changed := make(map[*accountState]bool)
 	// For messages, the link is in the exporting account. For requests, it is in the importing one.
-	place := func(l *importedLink) (in, to *routingTable) {
+	place := func(l *importedLink) (in, to *accountState) {
 		if l.service {
 			return importer, a.tableLocked(l.exporter)
 		}
@@ -209,10 +209,22 @@ func (a *accounts) replaceLocked(name string, r compiledRules) {
 			links = append(links, list...)
 		}
 		t.links.Store(&links)
-		t.globalVersion.Add(1) // cached routes have the old links
+		t.Invalidate() // cached routes have the old links
 	}
-	importer.mappings.Store(nil)
-	if len(r.mapped) > 0 {
-		importer.mappings.Store(&r.mapped)
+	importer.SetMappings(r.mapped)
+}
+
+// newSubjectMappings checks and converts the mappings of an account. It leaves out invalid mappings, and
+// returns an error for them.
+func newSubjectMappings(list []Mapping) (mappings subjectMappings, err error) {
+	for _, m := range list {
+		shares := make([]Share, len(m.To))
+		for i, to := range m.To {
+			shares[i] = Share(to)
+		}
+		if invalid := mappings.Add(m.Subject, shares); invalid != nil {
+			err = errors.Join(err, fmt.Errorf("mapping of %q: %w", m.Subject, invalid))
+		}
 	}
+	return mappings, err
 }

@@ -5,9 +5,25 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
-// accounts holds a routing table for each account. Messages reach subscribers of another account only
+// accountState is an account while the broker runs: its subscriptions, and its links to other accounts.
+type accountState struct {
+	*routingTable
+	name   string
+	number int // its key in accounts.byNumber
+	// links is nil or empty for most accounts.
+	links atomic.Pointer[[]accountLink]
+	// latencies publishes the results of latency measurements for the account's services.
+	latencies accountEvents
+
+	// Guarded by accounts.mu.
+	linksFrom map[string][]accountLink // by the importing account
+	kept      int                      // see accounts.keep
+}
+
+// accounts holds the state of each account. Messages reach subscribers of another account only
 // over an [accountLink].
 type accounts struct {
 	// These never change.
@@ -19,27 +35,26 @@ type accounts struct {
 	requests trackedRequests
 
 	mu       sync.Mutex
-	byName   map[string]*routingTable
-	byNumber map[int]*routingTable
+	byName   map[string]*accountState
+	byNumber map[int]*accountState
 	created  int // number of tables ever; a number is never used twice
 	rules    map[string]compiledRules
 }
 
 // table returns the routing table of an account. It creates the table if it does not exist.
-func (a *accounts) table(name string) *routingTable {
+func (a *accounts) table(name string) *accountState {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.tableLocked(name)
 }
 
-func (a *accounts) tableLocked(name string) *routingTable {
+func (a *accounts) tableLocked(name string) *accountState {
 	t := a.byName[name]
 	if t == nil {
 		if a.byName == nil {
-			a.byName, a.byNumber = make(map[string]*routingTable), make(map[int]*routingTable)
+			a.byName, a.byNumber = make(map[string]*accountState), make(map[int]*accountState)
 		}
-		t = newRoutingTable(name)
-		t.number = a.created
+		t = &accountState{routingTable: newRoutingTable(name), name: name, number: a.created}
 		a.created++
 		a.byName[name], a.byNumber[t.number] = t, t
 	}
@@ -47,7 +62,7 @@ func (a *accounts) tableLocked(name string) *routingTable {
 }
 
 // find returns the routing table of an account, or nil if the account is unknown.
-func (a *accounts) find(name string) *routingTable {
+func (a *accounts) find(name string) *accountState {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.byName[name]
@@ -55,7 +70,7 @@ func (a *accounts) find(name string) *routingTable {
 
 // keep is like table, but removeUnused does not remove this table until release is called. It is for
 // participants, which stay in their account after a reload.
-func (a *accounts) keep(name string) *routingTable {
+func (a *accounts) keep(name string) *accountState {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	t := a.tableLocked(name)
@@ -64,7 +79,7 @@ func (a *accounts) keep(name string) *routingTable {
 }
 
 // release undoes keep.
-func (a *accounts) release(t *routingTable) {
+func (a *accounts) release(t *accountState) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	t.kept--
@@ -79,7 +94,7 @@ func (a *accounts) removeUnused(s *settings) (removed []string) {
 	used := make(map[string]bool, len(s.Accounts))
 	used[GlobalAccount], used[s.SystemAccount] = true, true
 	for _, id := range s.identities {
-		used[id.routes.account] = true
+		used[id.account.name] = true
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -101,10 +116,10 @@ func (a *accounts) removeUnused(s *settings) (removed []string) {
 }
 
 // all returns the routing tables of all accounts, sorted by name.
-func (a *accounts) all() []*routingTable {
+func (a *accounts) all() []*accountState {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	list := make([]*routingTable, 0, len(a.byName))
+	list := make([]*accountState, 0, len(a.byName))
 	for _, name := range slices.Sorted(maps.Keys(a.byName)) {
 		list = append(list, a.byName[name])
 	}
@@ -116,6 +131,6 @@ func (a *accounts) invalidateRoutes() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, t := range a.byName {
-		t.globalVersion.Add(1)
+		t.Invalidate()
 	}
 }

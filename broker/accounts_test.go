@@ -25,7 +25,7 @@ func TestReloadForgetsAccounts(t *testing.T) {
 	}
 	var names []string
 	for _, table := range b.accounts.all() {
-		names = append(names, table.account)
+		names = append(names, table.name)
 	}
 	if want := []string{GlobalAccount, "B2", "SHOP", "STREAMS"}; !slices.Equal(names, want) {
 		t.Errorf("accounts %q, want %q", names, want)

@@ -96,7 +96,7 @@ func (b *Broker) remove(c *client) {
 	if c.rejected {
 		b.rejects--
 	}
-	b.closed.add(record, c.traffic())
+	b.closed.add(record, c.Traffic())
 	b.signalAllClosedLocked()
 	b.mu.Unlock()
 	b.clientWG.Done()

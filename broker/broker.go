@@ -36,7 +36,6 @@ type Broker struct {
 	leafListener  net.Listener   // nil without Config.LeafPort
 	started       time.Time
 	log           *slog.Logger
-	routes        *routingTable // of the global account
 	liveness      *stale.Checker
 	memory        *mem.Budget
 	monitor       *monitor.Monitor
@@ -159,7 +158,7 @@ func newBroker(cfg Config) *Broker {
 	}
 
 	b.lifetime, b.cancelLifetime = context.WithCancel(context.Background())
-	b.routes = b.accounts.table(GlobalAccount)
+	b.accounts.table(GlobalAccount)
 	b.accounts.log = cfg.Logger
 	rand.Read(b.accounts.secret[:]) // never fails
 	b.accounts.configure(&cfg)

@@ -40,6 +40,7 @@ func TestLedgerFollowsWhatIsHeld(t *testing.T) {
 			t.Errorf("%s: %d bytes are charged, %d in all, want %d to %d", at, share, heldByAll(b), least, most)
 		}
 	}
+	const routeCost = 250 // in bytes, as package delivery estimates it
 	expect("nothing", 0, 0)
 	rawFlush(t, conn, "SUB a.b.c 1\r\n")
 	one := c.memory.Held()

@@ -36,10 +36,8 @@ func TestChurn(t *testing.T) {
 		t.Errorf("%d descriptors are open, %d were", n, before)
 	}
 	checkLedger(t, b)
-	b.routes.mu.Lock()
-	defer b.routes.mu.Unlock()
-	if r := &b.routes.router; r.Len() != 0 {
-		t.Errorf("%d subscriptions are left", r.Len())
+	if n := countSubs(b); n != 0 {
+		t.Errorf("%d subscriptions are left", n)
 	}
 	if n := b.liveness.Watched(); n != 0 {
 		t.Errorf("%d clients are still watched", n)

@@ -1,10 +1,9 @@
 package broker
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"sync"
@@ -14,8 +13,6 @@ import (
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/outbox"
-	"vigil/broker/internal/permit"
-	"vigil/broker/internal/stale"
 	"vigil/internal/wire"
 )
 
@@ -24,61 +21,36 @@ import (
 // worker turn. For any other connection, the client has a goroutine that reads. Either way, the
 // code that reads and handles the input is called the client's read loop.
 type client struct {
+	// endpoint has the client's subscriptions, its outbox and its signs of life, and delivers its messages.
+	endpoint
+
 	// Fixed after construction.
 	broker      *Broker
-	id          uint64
 	remote      string // host and port
 	conn        transport
 	connectedAt time.Time
-	// polled has the client's socket, loginState its user, and clientLiveness when data last
-	// arrived. Some of their fields change.
-	polled
+	connType    string // TypeStandard, for example
+	polled             // the client's socket
 	loginState
-	watch stale.Watch
+
+	// Owned by the read loop.
+	in     mem.Input
+	parser wire.Parser
+
+	// connectInfo has fields of the client's CONNECT, for monitoring. It is nil before CONNECT.
+	connectInfo atomic.Pointer[connectInfo]
 	// reportedSilence is for how long the client had received nothing from the broker, in milliseconds. It comes from the
 	// client's last PING with an argument, see "Silence reports" in package wire.
 	reportedSilence atomic.Int64
-	allowedReplies  permit.AllowedReplies // reply subjects to which the client may publish
-	connType        string                // TypeStandard, for example
-	// rejected is set if the client gets only an -ERR, because MaxConnections is reached. It is set
-	// before the client starts.
-	rejected bool
-	// participant is set if the client is a service within the broker, such as JetStream. See
-	// Participant.
-	participant bool
-	// isLeafConn is set if the client belongs to a leafConn. isLeafNode is set if its peer is the leaf node, and
-	// leafCluster is then the name of the peer's cluster.
-	isLeafConn, isLeafNode bool
-	leafCluster            string
-
-	// Owned by the read loop.
-	in      mem.Input
-	parser  wire.Parser
-	session session
-	publish publisher
-
-	// subs are the client's subscriptions by sid. They are guarded by routingTable.mu.
-	subs subsBySID
-	// subscribed is set after the client's first SUB. From then on, publishers may have cached
-	// routes to the client. It is guarded by routingTable.mu.
-	subscribed bool
-
-	out outbox.Queue // has its own lock
-
-	// headers is set if the client understands HMSG. It is a copy of session.headers that
-	// publishers may read.
-	headers atomic.Bool
-	// connectInfo has fields of the client's CONNECT, for monitoring. It is nil before CONNECT.
-	connectInfo atomic.Pointer[connectInfo]
 	// acceptsInfo is set when the broker may send another INFO: after the first PONG, if
 	// the client's protocol version allows it.
 	acceptsInfo atomic.Bool
 	// tlsFirst is set if the TLS handshake came before INFO.
 	tlsFirst atomic.Bool
-	// memory counts the client's memory for the memory budget.
-	memory mem.Account
-	stats  clientStats
 
+	// rejected is set if the client gets only an -ERR, because MaxConnections is reached. It is set
+	// before the client starts.
+	rejected bool
 	// lingers is set if the client must close its side of the connection first, see lingerFor. It
 	// is set before the output is finished.
 	lingers   bool
@@ -105,7 +77,7 @@ func newClient(b *Broker, id uint64, conn net.Conn, kind string) *client {
 		s := v.Shown()
 		shown, kind = &s, s.Type
 	}
-	c := blankClient(b, id, conn.RemoteAddr(), kind)
+	c := blankClient(b, id, KindClient, nil, conn.RemoteAddr(), kind)
 	c.visitor = shown
 	if !c.tryPoll(conn) {
 		if c.mayUseTLS(b.settings.Load()) {
@@ -117,32 +89,28 @@ func newClient(b *Broker, id uint64, conn net.Conn, kind string) *client {
 	return c
 }
 
-// blankClient returns a client without conn. The caller sets conn, and then calls
-// prepare.
-func blankClient(b *Broker, id uint64, remote net.Addr, kind string) *client {
-	c := &client{
-		broker:      b,
-		id:          id,
-		remote:      remote.String(),
-		connectedAt: time.Now(),
-		connType:    kind,
-		session:     newSession(),
-	}
-	c.watch.Init(b.liveness, c)
+// blankClient returns a client without conn. The caller sets conn, and then calls prepare. id is its first identity, or
+// nil for that of new clients.
+func blankClient(b *Broker, clientID uint64, kind Kind, id *identity, remote net.Addr, connType string) *client {
+	c := &client{broker: b, remote: remote.String(), connectedAt: time.Now(), connType: connType}
 	s := b.settings.Load()
-	c.nonce, c.session.noHeaders = s.nonceFor(), s.NoHeaders
-	c.identity.Store(s.initialIdentity)
+	id = cmp.Or(id, s.initialIdentity)
+	c.Init(clientID, kind, c, &id.Grant, s.NoHeaders)
+	c.watch.Init(b.liveness, c)
+	if kind == KindClient { // the memory budget is only for clients
+		c.memory.Join(b.memory)
+	}
+	c.in = mem.NewInput(&c.memory)
+	c.nonce = s.nonceFor()
+	c.identity.Store(id)
+	c.useIdentity(id)
 	return c
 }
 
-// prepare initializes the parts of a client that need its conn.
+// prepare initializes the outbox, which needs conn.
 func (c *client) prepare() {
-	b := c.broker
-	c.publish.init(c)
-	c.useIdentity(c.identity.Load())
-	c.memory.Join(b.memory)
-	c.in = mem.NewInput(&c.memory)
-	c.out.Init(c.conn, outbox.Options{MaxPending: b.cfg().MaxPending, WriteDeadline: b.cfg().WriteDeadline, Account: &c.memory, OnClose: c.outputEnded})
+	cfg := c.broker.cfg()
+	c.out.Init(c.conn, outbox.Options{MaxPending: cfg.MaxPending, WriteDeadline: cfg.WriteDeadline, Account: &c.memory, OnClose: c.outputEnded})
 }
 
 // begin sends INFO, and adds the client to the clients that get PINGs.
@@ -187,17 +155,16 @@ func (c *client) cleanUp(protocolErr *closing.Violation) {
 	if protocolErr != nil {
 		c.setReason(protocolErr.Reason())
 		if protocolErr.Text != "" {
-			replies := c.publish.replyBuffer()
-			replies.buf = wire.AppendErr(replies.buf, protocolErr.Text)
+			c.Reply(func(b []byte) []byte { return wire.AppendErr(b, protocolErr.Text) })
 		}
 	}
-	c.publish.forget()
-	c.publish.flush()
+	c.EndInput()
 	c.watch.Stop()
-	c.finalSubs = new(c.identity.Load().routes.removeClient(c))
+	c.finalSubs = c.describeFinalSubs()
+	c.RemoveSubs()
 	c.broker.reportStale(c)
 	// After a protocol error, the broker waits until the client has read the -ERR.
-	c.flushAndClose(protocolErr != nil && !errors.Is(protocolErr, errPayloadNotDrained))
+	c.flushAndClose(protocolErr != nil && !errors.Is(protocolErr, closing.ErrPayloadNotDrained))
 	c.memory.Freed()
 	log := c.broker.log
 	if log.Enabled(context.Background(), slog.LevelInfo) {
@@ -228,7 +195,7 @@ const fewSubs = 16
 // cleansUpFast reports whether cleanUp takes little time, and need not wait. The client must have
 // no protocol error.
 func (c *client) cleansUpFast() bool {
-	return c.out.IsEmpty() && c.countSubs() <= fewSubs
+	return c.out.IsEmpty() && c.CountSubs() <= fewSubs
 }
 
 // parse handles the complete operations in the read buffer, a batch. At the end, it sends the
@@ -237,8 +204,8 @@ func (c *client) cleansUpFast() bool {
 func (c *client) parse() *closing.Violation {
 	var op wire.Op
 	parsed := 0
-	c.publish.stallLeft = maxPublisherStall
-	if id := c.identity.Load(); id != c.publish.identity { // a reload has changed it
+	c.BeginBatch()
+	if id := c.identity.Load(); id != c.inUse { // a reload has changed it
 		c.useIdentity(id)
 	}
 	for {
@@ -253,14 +220,14 @@ func (c *client) parse() *closing.Violation {
 		}
 		n, err := c.parser.Next(c.in.Unparsed()[parsed:], &op)
 		if err != nil {
-			return c.session.violationIn(&op, err)
+			return c.ViolationIn(&op, err)
 		}
 		if n == 0 { // the next operation has not arrived completely
 			break
 		}
 		parsed += n
-		if c.session.isPlainPub(&op) { // nearly all operations
-			c.publish.route(&op)
+		if c.IsPlainPub(&op) { // nearly all operations
+			c.Publish(&op)
 			continue
 		}
 		if op.Kind == wire.None {
@@ -277,68 +244,24 @@ func (c *client) parse() *closing.Violation {
 		}
 	}
 	c.in.Consumed(parsed)
-	c.publish.dropStale()
-	c.publish.flush()
-	c.memory.Check()
-	if c.memory.MustPause() {
-		c.publish.stall(c.memory.Pause)
-	}
+	c.EndBatch()
 	return nil
 }
 
 // handleOp carries out one protocol operation. It returns the client's protocol error, or nil.
 // While a login is being checked, it returns pending.
 func (c *client) handleOp(op *wire.Op) *closing.Violation {
-	if op.Kind == wire.Msg || op.Kind == wire.HMsg { // only participants send these
-		c.publish.publishForParticipant(op)
-		return nil
-	}
-	replies := c.publish.replyBuffer()
-	buf, do, protocolErr := c.session.handle(op, replies.buf)
-	replies.buf = buf
+	todo, protocolErr := c.Handle(op)
 	if protocolErr != nil {
 		return protocolErr
 	}
-	switch do {
-	case doPublish:
-		c.publish.route(op)
-	case doLogin:
-		if c.session.connected { // a second CONNECT ends the subscriptions: the account may change
-			c.publish.routes.removeAll(c)
-			c.settle()
-		}
-		if v := c.login(); v != nil {
-			return v
-		}
-		if replies.buf, protocolErr = c.session.applyConnect(replies.buf); protocolErr != nil {
-			return protocolErr
-		}
-	case doSubscribe:
-		if text := c.subscribe(op); text != "" {
-			replies.buf = wire.AppendErr(replies.buf, text)
-		} else {
-			replies.buf = c.session.acknowledge(replies.buf)
-		}
-	case doLogDenied:
-		c.logDenied("subscribe", op.Subject)
-	case doUnsubscribe:
-		// An UNSUB with a maximum number of messages needs the exact number of messages that the
-		// subscription has received. Publishers usually count messages only after each batch.
-		// settle waits until they have counted the latest ones.
-		if c.publish.routes.countEach(c, op) {
-			c.publish.ownStage.count()
-			c.settle()
-		}
-		if c.publish.routes.unsubscribe(c, op) { // the subscription has ended
-			c.settle()
-		}
-	case doSendInfo:
+	switch todo {
+	case LogIn:
+		return c.handleConnect()
+	case SendInfo:
 		c.sendInfoAfterPong()
 	}
 	switch op.Kind {
-	case wire.Connect:
-		c.headers.Store(c.session.headers)
-		c.afterConnect()
 	case wire.Ping:
 		c.recordReportedSilence(op.Arg)
 	case wire.Pong:
@@ -347,33 +270,16 @@ func (c *client) handleOp(op *wire.Op) *closing.Violation {
 	return nil
 }
 
-// subscribe handles a SUB. If the SUB is refused, it returns the text for the -ERR, and otherwise
-// "".
-func (c *client) subscribe(op *wire.Op) (refusal string) {
-	if tokens := c.broker.cfg().MaxSubTokens; tokens > 0 && !c.participant && 1+bytes.Count(op.Subject, dot) > tokens {
-		return fmt.Sprintf(closing.TextTooManyTokens, op.Subject)
+// handleConnect logs the client in, and applies the options of its CONNECT. Its results are those of handleOp.
+func (c *client) handleConnect() *closing.Violation {
+	if v := c.login(); v != nil {
+		return v
 	}
-	refusal = c.publish.routes.subscribe(c, op, c.publish.identity.maxSubscriptions)
-	c.memory.Check()
-	return refusal
-}
-
-var dot = []byte(".")
-
-// settle waits for output that other clients' publishers have already staged for this client. It is
-// called after a subscription has ended. So all messages of the subscription arrive before the PONG
-// that follows the UNSUB. After this PONG, the client can use the sid again. And if the client
-// leaves a queue group, none of the group's messages is lost.
-//
-// settle thus waits for the read loops of other clients, but it cannot deadlock. A read loop waits
-// in two places: in settle and in publisher.stall. In both it holds no ticket for an outbox (see
-// Ticket), so no settle waits for it.
-func (c *client) settle() {
-	if !c.out.HasTickets() {
-		return
+	if v := c.AcceptConnect(); v != nil {
+		return v
 	}
-	c.publish.sendStaged() // while the client waits, it must hold no tickets
-	c.runBlocking(c.out.Settle)
+	c.afterConnect()
+	return nil
 }
 
 // flushAndClose sends the queued output, closes the connection and frees the client's buffers. If

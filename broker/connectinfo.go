@@ -16,8 +16,8 @@ type connectInfo struct{ name, lang, version, user string }
 
 // afterConnect is called by the read loop after it has handled a CONNECT.
 func (c *client) afterConnect() {
-	o := &c.session.options
-	c.connectInfo.Store(&connectInfo{o.Name, o.Lang, o.Version, cmp.Or(c.publish.identity.name(), userOf(o))})
+	o := c.Options()
+	c.connectInfo.Store(&connectInfo{o.Name, o.Lang, o.Version, cmp.Or(c.inUse.name(), userOf(o))})
 	// Until the first PONG, the time since the connect is used as the round-trip time, as in
 	// nats-server.
 	c.watch.RTT.Estimate(time.Since(c.connectedAt))
@@ -33,8 +33,8 @@ func (c *client) afterConnect() {
 	}
 }
 
-// name returns the name from the client's CONNECT.
-func (c *client) name() string {
+// Name returns the name from the client's CONNECT.
+func (c *client) Name() string {
 	if info := c.connectInfo.Load(); info != nil {
 		return info.name
 	}
@@ -64,7 +64,7 @@ func (c *client) logAttrs() []any {
 // identifies its previous connection, in the field "was" of CONNECT.
 func (c *client) reportReplacedSilence(previous *wire.ConnID) {
 	b := c.broker
-	if previous.ServerID != b.info.ServerID || c.session.options.Protocol < 1 {
+	if previous.ServerID != b.info.ServerID || c.Options().Protocol < 1 {
 		return
 	}
 	var lastRead time.Time
@@ -81,8 +81,7 @@ func (c *client) reportReplacedSilence(previous *wire.ConnID) {
 	ago := time.Since(lastRead).Milliseconds()
 	info := b.infoFor(c)
 	info.ReplacedSilence = &ago
-	replies := c.publish.replyBuffer()
-	replies.buf = wire.AppendInfo(replies.buf, info)
+	c.Reply(func(b []byte) []byte { return wire.AppendInfo(b, info) })
 }
 
 // recordReportedSilence handles the argument of a client's PING: for how long the client has

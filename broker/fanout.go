@@ -44,8 +44,8 @@ type sharedCopy struct {
 //   - two subscriptions of one client, which must get their messages in order
 //   - users with allow_responses, because the reply subjects that they receive are
 //     recorded
-func newFanOut(publisher *client, r *route) *fanOut {
-	if len(r.plain) < 2 || len(r.groups)+len(r.links)+len(r.peers) > 0 {
+func newFanOut(publisher *endpoint, r *route) *fanOut {
+	if len(r.plain) < 2 || len(r.groups)+len(r.peers) > 0 || r.links != nil {
 		return nil
 	}
 	f := new(fanOut)
@@ -86,7 +86,7 @@ func (p *publisher) fanOutTo(f *fanOut) bool {
 	}
 	// The order matters: take the tickets, then check max. A client that unsubscribes does it
 	// the other way around: it changes max first, and then waits until all tickets are
-	// used (client.settle). So either the publisher sees the change, or the client waits
+	// used (Endpoint.settle). So either the publisher sees the change, or the client waits
 	// until it has the messages.
 	for i := range f.copies {
 		for _, t := range f.copies[i].targets {
@@ -119,7 +119,7 @@ func (p *publisher) stageShared(op *wire.Op) {
 
 // sendStagedShared sends the copies to the subscribers' outboxes. It appends the
 // subscribers that are congested to the argument, and returns the longer list.
-func (p *publisher) sendStagedShared(congested []*client) []*client {
+func (p *publisher) sendStagedShared(congested []*endpoint) []*endpoint {
 	f := p.fan
 	p.fan = nil
 	for i := range f.copies {

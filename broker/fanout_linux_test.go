@@ -41,9 +41,7 @@ func TestBystanderOfAFanOut(t *testing.T) {
 	}
 	pub, bystander := rawConn(t, b), rawConn(t, b)
 	testenv.Eventually(t, "all subscriptions", func() bool {
-		b.routes.mu.RLock()
-		defer b.routes.mu.RUnlock()
-		return b.routes.router.Len() == subscribers
+		return countSubs(b) == subscribers
 	})
 	var pinged, published float64
 	for range tries { // the machine may be busy at times
@@ -63,12 +61,12 @@ func fanOutBeside(t *testing.T, b *Broker, pub, bystander net.Conn) (pinged, pub
 	c := b.clientOf(pub)
 	var pings, publishes []float64
 	for range rounds {
-		before := c.stats.inMsgs.Load()
+		before := c.Traffic().inMsgs
 		begun := time.Now()
 		if _, err := io.WriteString(pub, "PUB f 2\r\nhi\r\n"); err != nil {
 			t.Fatal(err)
 		}
-		testenv.Eventually(t, "the message is being passed on", func() bool { return c.stats.inMsgs.Load() > before })
+		testenv.Eventually(t, "the message is being passed on", func() bool { return c.Traffic().inMsgs > before })
 		asked := time.Now()
 		rawFlush(t, bystander, "")
 		pings = append(pings, time.Since(asked).Seconds())

@@ -16,7 +16,7 @@ import (
 
 // pickyStream takes a random part of each write, and the rest later.
 type pickyStream struct {
-	discardStream
+	discardConn
 	random *rand.Rand
 	got    []byte
 	asked  bool
@@ -71,16 +71,15 @@ func TestFanOutAgainstModel(t *testing.T) {
 	seeds := testenv.Pick(15, 60, 600)
 	for seed := range uint64(seeds) {
 		r := rand.New(rand.NewPCG(seed, 7))
-		b := benchBroker()
-		subscribers := make([]*client, 2+r.IntN(5))
+		b := newTestAccount()
+		subscribers := make([]*testClient, 2+r.IntN(5))
 		model := &fanOutModel{want: make([][]string, len(subscribers))}
 		for i := range subscribers {
-			c := discardClient(t, b, uint64(i+2), quietConnect)
-			c.conn = &pickyStream{random: r}
-			c.prepare()
+			c := addClient(t, b, uint64(i+2), connectLine)
+			c.useConn(&pickyStream{random: r})
 			subscribers[i] = c
 		}
-		publisher := discardClient(t, b, 1, quietConnect)
+		publisher := addClient(t, b, 1, connectLine)
 		for step := range 300 {
 			switch r.IntN(6) {
 			case 0:
@@ -116,7 +115,7 @@ func TestFanOutAgainstModel(t *testing.T) {
 }
 
 // changeSubscriptions adds a subscription, or ends one now or after some messages.
-func changeSubscriptions(t *testing.T, r *rand.Rand, model *fanOutModel, subscribers []*client) {
+func changeSubscriptions(t *testing.T, r *rand.Rand, model *fanOutModel, subscribers []*testClient) {
 	i := r.IntN(len(subscribers))
 	if r.IntN(2) == 0 || len(model.subs) == 0 {
 		s := &modelSubscription{client: i, subject: []string{"a", "b", "c"}[r.IntN(3)], sid: []string{"1", "2", "33"}[r.IntN(3)]}
@@ -136,7 +135,7 @@ func changeSubscriptions(t *testing.T, r *rand.Rand, model *fanOutModel, subscri
 }
 
 // publishRuns publishes a batch with one or more series of messages to one subject.
-func publishRuns(t *testing.T, r *rand.Rand, model *fanOutModel, publisher *client, step int) {
+func publishRuns(t *testing.T, r *rand.Rand, model *fanOutModel, publisher *testClient, step int) {
 	var batch strings.Builder
 	for run := range 1 + r.IntN(3) {
 		subject := []string{"a", "b", "c"}[r.IntN(3)]
@@ -156,7 +155,7 @@ func publishRuns(t *testing.T, r *rand.Rand, model *fanOutModel, publisher *clie
 }
 
 // letWrite does what the poller does when a socket is writable.
-func letWrite(c *client) {
+func letWrite(c *testClient) {
 	if s := c.conn.(*pickyStream); s.asked {
 		s.asked = false
 		c.out.OnWritable()
@@ -210,12 +209,12 @@ func TestNoFanOut(t *testing.T) {
 		{"the publisher itself", "SUB a 1\r\n", "SUB a 1\r\n", false},
 	} {
 		t.Run(shape.name, func(t *testing.T) {
-			b := benchBroker()
+			b := newTestAccount()
 			for i := range 4 {
 				subscribe := strings.ReplaceAll(shape.subscribe, "%d", fmt.Sprint(i))
-				discardClient(t, b, uint64(i+2), quietConnect+subscribe)
+				addClient(t, b, uint64(i+2), connectLine+subscribe)
 			}
-			publisher := discardClient(t, b, 1, quietConnect+shape.own+"PUB a 0\r\n\r\nPUB a 0\r\n\r\n")
+			publisher := addClient(t, b, 1, connectLine+shape.own+"PUB a 0\r\n\r\nPUB a 0\r\n\r\n")
 			r := publisher.publish.cache["a"]
 			if got := r.fan != nil; got != shape.want {
 				t.Errorf("fan-out is %v, want %v", got, shape.want)

@@ -101,8 +101,8 @@ func (c *client) loadAccount(s *settings, name string) {
 	if at, ok := found.loadedAt.Load(name); ok && time.Since(at.(time.Time)) < maxAccountAge && !found.hasExpired(name) {
 		return
 	}
-	c.publish.sendStaged() // a read loop must not wait with staged output
-	c.runBlocking(func() { c.broker.loadAccounts(name) })
+	c.PrepareToWait() // a read loop must not wait with staged output
+	c.RunBlocking(func() { c.broker.loadAccounts(name) })
 }
 
 // reloadAccounts loads all known accounts again.
@@ -219,7 +219,7 @@ func (a *accounts) setExpired(name string, expired bool) {
 	} else {
 		a.found.expired.Delete(name)
 	}
-	a.table(name).globalVersion.Add(1) // cached routes have the links for replies
+	a.table(name).Invalidate() // cached routes have the links for replies
 }
 
 func (a loadedAccount) stopTimer() {

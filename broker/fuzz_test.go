@@ -67,7 +67,7 @@ func FuzzSession(f *testing.F) {
 		<-ended
 		wild.Close()
 		awaitCount(t, b, 2)
-		if count := b.routes.count(); count != 1 {
+		if count := countSubs(b); count != 1 {
 			t.Errorf("%d subscriptions are left, want 1", count)
 		}
 		rawFlush(t, pub, "PUB "+subject+" 2\r\nhi\r\n")
@@ -75,12 +75,6 @@ func FuzzSession(f *testing.F) {
 			t.Errorf("the healthy pair: got %q, want %q", got, want)
 		}
 	})
-}
-
-func (t *routingTable) count() int {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return t.router.Len()
 }
 
 // readMessage returns the next two lines. It skips PINGs.
@@ -120,3 +114,6 @@ func addScripts(f *testing.F) {
 		f.Add([]byte(input.String()), i)
 	}
 }
+
+// countSubs returns the number of subscriptions in the global account.
+func countSubs(b *Broker) int { return b.accounts.table(GlobalAccount).counts().now }

@@ -37,7 +37,7 @@ const (
 
 // permits reports whether the member's user may receive the subject.
 func (g *groupRoute) permits(s *subscription) bool {
-	perms := s.Owner.identity.Load().permissions
+	perms := s.Owner.grant.Load().Permissions
 	if perms == nil {
 		return true
 	}
@@ -153,7 +153,7 @@ func (g *groupRoute) memberAt(random uint32) *subscription {
 // deliverToGroup stages a message for one random member of a queue group. It prefers members that
 // are not suspect. If the chosen member has just unsubscribed, another member gets the message. It
 // returns false if no member got it.
-func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *client) bool {
+func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *endpoint) bool {
 	chosen := g.choose(&p.client.watch)
 	if chosen == nil {
 		return false
@@ -183,7 +183,7 @@ func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *client) b
 
 // deliverToMember stages a message for a member of a queue group. If the member then sends nothing,
 // it soon gets a PING, see stale.Watch.PingSoon. It returns false if the member has unsubscribed.
-func (p *publisher) deliverToMember(s *subscription, op *wire.Op, sender *client) bool {
+func (p *publisher) deliverToMember(s *subscription, op *wire.Op, sender *endpoint) bool {
 	stage := p.memberStage(s.Owner)
 	stage.pingSoon = true
 	if t := stage.member; t != nil && t.sub == s && t.appendNext(op) {
@@ -194,7 +194,7 @@ func (p *publisher) deliverToMember(s *subscription, op *wire.Op, sender *client
 
 // deliverOnce stages a message for a subscription that is not in the route's targets. It returns false if
 // the subscription has ended.
-func (p *publisher) deliverOnce(stage *stage, s *subscription, op *wire.Op, sender *client) bool {
+func (p *publisher) deliverOnce(stage *stage, s *subscription, op *wire.Op, sender *endpoint) bool {
 	t := stage.member
 	if t == nil {
 		t = new(target)
@@ -204,7 +204,7 @@ func (p *publisher) deliverOnce(stage *stage, s *subscription, op *wire.Op, send
 		t.count()
 		t.sub, t.stage = s, stage
 	}
-	perms := s.Owner.identity.Load().permissions
+	perms := s.Owner.grant.Load().Permissions
 	t.tracksReplies = perms.Responses() != nil
 	t.checkOnce = s.Owner != p.client && !t.tracksReplies
 	return p.deliver(t, op, sender)

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"vigil/broker/internal/closing"
-	"vigil/broker/internal/permit"
 	"vigil/internal/wire"
 )
 
@@ -18,14 +17,14 @@ import (
 // Clients with the same user may share an identity, so its fields never change. Instead, a client
 // gets another identity.
 type identity struct {
-	user        *User         // nil without a login
-	routes      *routingTable // of the user's account
-	permissions *permit.Permissions
+	user    *User // nil without a login
+	account *accountState
+	// Grant has the permissions, and the lowest of the limits for subscriptions: that of the broker, the account or the user.
+	Grant
 	// mustLogIn is set for a client that has not logged in yet.
 	mustLogIn bool
-	// These are the lowest of the limits that apply: those of the broker, the account and the user.
-	// A maxPayload of 0 allows only empty messages.
-	maxPayload, maxSubscriptions int
+	// maxPayload is the lowest of these three limits, too. 0 allows only empty messages.
+	maxPayload int
 	// These limit the connections of the account and of the user. 0 is no limit, and a negative
 	// value allows none.
 	maxAccountConns, maxUserConns int
@@ -82,19 +81,20 @@ func (s *settings) identityFor(u *User, accounts *accounts) *identity {
 	var userLimits Limits
 	account := GlobalAccount
 	if u != nil {
-		userLimits, account, id.permissions = u.Limits, cmp.Or(u.Account, GlobalAccount), newPermissions(u.Permissions)
+		userLimits, account, id.Permissions = u.Limits, cmp.Or(u.Account, GlobalAccount), newPermissions(u.Permissions)
 	}
 	accountLimits := s.limits[account]
 	if u != nil && u.AccountLimits != (Limits{}) {
 		accountLimits = u.AccountLimits
 	}
-	id.routes = accounts.table(account)
+	id.account = accounts.table(account)
+	id.Table, id.MaxSubTokens = id.account.routingTable, s.MaxSubTokens
 	// An AccountFinder's rules come from loadAccounts. Those of a slow login could replace newer ones.
 	if _, finds := s.Login.(AccountFinder); u != nil && u.AccountRules != nil && !finds {
 		accounts.setRules(account, u.AccountRules)
 	}
 	id.maxPayload = lowestLimit(s.MaxPayload, userLimits.MaxPayload, accountLimits.MaxPayload)
-	id.maxSubscriptions = lowestLimit(s.MaxSubscriptions, userLimits.MaxSubscriptions, accountLimits.MaxSubscriptions)
+	id.MaxSubscriptions = lowestLimit(s.MaxSubscriptions, userLimits.MaxSubscriptions, accountLimits.MaxSubscriptions)
 	id.maxAccountConns, id.maxUserConns = accountLimits.MaxConnections, userLimits.MaxConnections
 	return id
 }
@@ -138,6 +138,8 @@ type loginState struct {
 	// WebSocket request. It is nil for other connections and never changes.
 	visitor *Credentials
 
+	// inUse is the identity with which the read loop works. After a reload, it changes with the next batch.
+	inUse *identity
 	// mustLogIn is set while the client has to log in before anything else. pending is a login that
 	// is being checked, or nil. Both belong to the read loop.
 	mustLogIn bool
@@ -160,7 +162,7 @@ func (c *client) beginWithoutConnect(first byte) *closing.Violation {
 		return nil
 	}
 	if s := c.broker.settings.Load(); s.logins != nil && s.logins.noAuthUser != nil {
-		c.session.connected = true // so that a later CONNECT counts as the second one
+		c.SkipConnect()
 		return c.login()
 	}
 	return loginRefused(errors.New("the client did not send CONNECT first"))
@@ -191,15 +193,15 @@ func (c *client) login() *closing.Violation {
 			if err != nil {
 				c.logRefused(creds, err)
 				// For monitoring, which also shows refused clients.
-				o := &c.session.options
+				o := c.Options()
 				c.connectInfo.CompareAndSwap(nil, &connectInfo{o.Name, o.Lang, o.Version, userOf(o)})
 				return loginRefused(err)
 			}
 			c.loginCredentials.Store(creds)
 			id = s.identityFor(u, &b.accounts)
-			c.loadAccount(s, id.routes.account)
+			c.loadAccount(s, id.account.name)
 		}
-		if id.maxSubscriptions == 0 {
+		if id.MaxSubscriptions == 0 {
 			return &closing.Violation{Text: closing.TextMaxSubscriptions, Cause: errors.New("the account or the user may have no subscriptions")}
 		}
 		if !b.countConn(c, id) {
@@ -226,9 +228,9 @@ func (c *client) logRefused(creds *Credentials, why error) {
 	}
 }
 
-// logDenied logs that the client may not publish or subscribe to a subject, unless there were too many
+// LogDenied logs that the client may not publish or subscribe to a subject, unless there were too many
 // such records in this second.
-func (c *client) logDenied(operation string, subject []byte) {
+func (c *client) LogDenied(operation string, subject []byte) {
 	if b := c.broker; b.deniedSubjects.Allow(maxRefusedLogs, time.Now()) {
 		b.log.Warn("not allowed to "+operation, append(c.logAttrs(), "subject", string(subject[:min(len(subject), maxInfoText)]))...)
 	}
@@ -237,7 +239,7 @@ func (c *client) logDenied(operation string, subject []byte) {
 // credentials returns the credentials from the client's CONNECT and its TLS connection. If the
 // client has a [Visitor], its credentials are used where the CONNECT has none.
 func (c *client) credentials() *Credentials {
-	o := &c.session.options
+	o := c.Options()
 	ip, _ := c.address()
 	creds := &Credentials{
 		User: o.User, Password: o.Pass, Token: o.AuthToken, NKey: o.NKey, JWT: o.JWT, Signature: o.Signature,
@@ -261,11 +263,19 @@ func (c *client) credentials() *Credentials {
 // setIdentity gives the client another identity. Only its read loop may call it, and the client
 // must have no subscriptions: a second CONNECT removes them.
 func (c *client) setIdentity(id *identity) {
-	old := c.identity.Load()
-	old.routes.mu.Lock() // while rlockTable holds this lock, the identity must not change
+	c.SetGrant(&id.Grant) // first, so that replaceIdentity never finds the new identity with the old grant
 	c.identity.Store(id)
-	old.routes.mu.Unlock()
 	c.useIdentity(id)
+}
+
+// replaceIdentity replaces an identity by another one in the same account. Any goroutine may call it. It returns false
+// if the client has logged in again meanwhile.
+func (c *client) replaceIdentity(old, id *identity) bool {
+	replaced := c.identity.CompareAndSwap(old, id)
+	if replaced {
+		c.ReplaceGrant(&old.Grant, &id.Grant)
+	}
+	return replaced
 }
 
 // useIdentity copies the permissions and limits of an identity to the parts of the client that the
@@ -274,8 +284,8 @@ func (c *client) useIdentity(id *identity) {
 	c.mustLogIn = id.mustLogIn
 	// For the parser, 0 is the default, and -1 allows only empty messages.
 	c.parser.MaxPayload, c.parser.MaxControlLine = cmp.Or(id.maxPayload, -1), c.broker.cfg().MaxControlLine
-	c.session.permissions = id.permissions
-	c.publish.useIdentity(id)
+	c.inUse = id
+	c.UseGrant(&id.Grant)
 }
 
 // countConn counts the client's connection for the account and the user of id. It returns false if
@@ -284,8 +294,8 @@ func (b *Broker) countConn(c *client, id *identity) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.uncountConnLocked(c)
-	account := connCountKey{account: id.routes.account}
-	user := connCountKey{id.routes.account, id.name()}
+	account := connCountKey{account: id.account.name}
+	user := connCountKey{id.account.name, id.name()}
 	accountFull := id.maxAccountConns != 0 && b.connCounts[account] >= id.maxAccountConns
 	userFull := id.maxUserConns != 0 && b.connCounts[user] >= id.maxUserConns
 	if accountFull || userFull {
@@ -306,8 +316,8 @@ func (b *Broker) uncountConnLocked(c *client) {
 		return
 	}
 	c.countedAs = nil
-	account := connCountKey{account: id.routes.account}
-	for _, key := range []connCountKey{account, {id.routes.account, id.name()}} {
+	account := connCountKey{account: id.account.name}
+	for _, key := range []connCountKey{account, {id.account.name, id.name()}} {
 		if b.connCounts[key]--; b.connCounts[key] == 0 {
 			delete(b.connCounts, key)
 		}

@@ -68,7 +68,7 @@ func (b *Broker) infoAfterPong(c *client) *wire.InfoLine {
 	info := b.infoFor(c)
 	info.ConnectInfo = true
 	id := c.identity.Load()
-	info.RemoteAccount, info.MaxPayload = id.routes.account, int64(id.maxPayload)
-	info.IsSystemAccount = id.routes.account == b.cfg().SystemAccount
+	info.RemoteAccount, info.MaxPayload = id.account.name, int64(id.maxPayload)
+	info.IsSystemAccount = id.account.name == b.cfg().SystemAccount
 	return info
 }

@@ -137,11 +137,10 @@ func (c *client) sendLameDuckInfo() {
 // call it.
 func (c *client) sendInfoAfterPong() {
 	announced := c.broker.lameDuck.Load() // if true, this INFO announces the stop
-	replies := c.publish.replyBuffer()
-	replies.buf = wire.AppendInfo(replies.buf, c.broker.infoAfterPong(c))
+	c.Reply(func(b []byte) []byte { return wire.AppendInfo(b, c.broker.infoAfterPong(c)) })
 	// Other goroutines may send an INFO only after the PONG is sent: some clients read one line and
 	// expect the PONG.
-	c.publish.flush()
+	c.Flush()
 	c.acceptsInfo.Store(true)
 	if !announced && c.broker.lameDuck.Load() {
 		c.sendLameDuckInfo()

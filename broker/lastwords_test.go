@@ -29,7 +29,7 @@ func TestErrorReachesWhoIsStillSending(t *testing.T) {
 		t.Fatal(err)
 	}
 	more := strings.Repeat("PUB a 5\r\nhello\r\n", 50)
-	for i := range maxDrained/len(more) - 1 {
+	for i := range closing.MaxDrained/len(more) - 1 {
 		if _, err := io.WriteString(conn, more); err != nil {
 			t.Fatalf("write %d after the mistake: %v", i, err)
 		}

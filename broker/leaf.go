@@ -195,3 +195,10 @@ func (l *leaf) learn(hosts []string, from hubAddress, encrypted bool) {
 		l.announced = append(l.announced, hubAddress{&u, name})
 	}
 }
+
+// announceLinks informs all peers after the rules of accounts have changed.
+func (b *Broker) announceLinks() {
+	for _, lc := range b.leafConns() {
+		lc.announceLinks()
+	}
+}

@@ -230,22 +230,26 @@ func (a *leafAdmission) authenticate(login *LeafLogin) (*User, error) {
 // newLeafNode returns the leaf node for a login, and adds its account and permissions to a.own.
 func (a *leafAdmission) newLeafNode(connect *leafConnect, id *identity) *leafNode {
 	own := &a.own
-	own.ConnectInfo, own.Account, own.MaxPayload = true, id.routes.account, id.maxPayload
+	own.ConnectInfo, own.Account, own.MaxPayload = true, id.account.name, id.maxPayload
 	if p := id.user.Permissions; p != nil {
 		own.Import, own.Export = permit.Subjects(p.Subscribe), permit.Subjects(p.Publish)
 	}
 	a.info.Name = connect.Name
 	lc := newLeafConn(a.broker, own.ClientID, &a.leafHandshake, leafTerms{
-		routes:           id.routes,
-		user:             id.user,
-		imports:          own.Export.With(localSubjects, linkReplyPrefix+">", "$JS.ACK.>"),
-		exports:          own.Import.With(slices.Concat(connect.DenyImports, localSubjects)),
-		permittedImports: own.Export.With(nil),
-		maxPayload:       cmp.Or(id.maxPayload, -1), // see client.useIdentity
-		maxSubscriptions: min(id.maxSubscriptions, maxLeafSubscriptions),
-		isolated:         connect.Isolate,
-		detectionTime:    a.settings.LeafPort.DetectionTime,
+		PeerTerms: PeerTerms{
+			Imports:          own.Export.With(localSubjects, linkReplyPrefix+">", "$JS.ACK.>"),
+			Exports:          own.Import.With(slices.Concat(connect.DenyImports, localSubjects)),
+			PermittedImports: own.Export.With(nil),
+			MaxSubscriptions: id.MaxSubscriptions,
+			Isolated:         connect.Isolate,
+			Cluster:          cmp.Or(connect.Cluster, connect.Name),
+		},
+		isLeafNode:    true,
+		account:       id.account,
+		user:          id.user,
+		maxInput:      cmp.Or(id.maxPayload, -1), // for the parser, -1 allows only empty messages
+		detectionTime: a.settings.LeafPort.DetectionTime,
 	})
-	lc.isLeafNode, lc.leafCluster, lc.ready = true, cmp.Or(connect.Cluster, connect.Name), true
+	lc.ready = true
 	return &leafNode{leafConn: lc, creds: &a.creds, admittedAs: id, ownAccount: connect.Account}
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"vigil/broker/internal/closing"
@@ -27,11 +26,9 @@ type leafConn struct {
 	leaf      *leaf         // nil if the peer is the leaf node
 	transport leafTransport // the same as client.conn
 
-	leafInterest // guarded by routes.mu
-	// linking is held by announceLinks, so that old rules cannot replace newer ones. It is taken before routes.mu.
+	peer *Peer // has the subscriptions of both sides
+	// linking is held by announceLinks, so that old rules cannot replace newer ones. It is taken before the lock of the routing table.
 	linking sync.Mutex
-	// sinceLastPing counts the bytes of messages to the peer, see pingEveryBytes.
-	sinceLastPing atomic.Int64
 
 	// Owned by the read loop.
 	leafParser *wire.HubParser
@@ -43,14 +40,12 @@ type leafConn struct {
 
 // leafTerms are the account, the permissions and the limits of a leafConn.
 type leafTerms struct {
-	routes *routingTable
-	user   *User // of a leaf node that has logged in here, or nil
-	// imports are the subjects that the broker receives, and exports those that it sends. permittedImports
-	// has only the permissions of the user at the hub, see mayAnnounce.
-	imports, exports, permittedImports permit.Subjects
-	maxPayload, maxSubscriptions       int  // of the peer
-	isolated                           bool // see leafConnect.Isolate
-	detectionTime                      time.Duration
+	PeerTerms
+	isLeafNode    bool // the peer is the leaf node, and the broker is the hub
+	account       *accountState
+	user          *User // of a leaf node that has logged in here, or nil
+	maxInput      int   // the largest payload that the broker accepts from the peer, as in wire.Parser
+	detectionTime time.Duration
 }
 
 // localSubjects never cross the connection, because each side has its own JetStream.
@@ -58,12 +53,19 @@ var localSubjects = []string{"$JS.API.>", "$KV.>", "$OBJ.>"}
 
 // newLeafConn returns the connection for a completed handshake. id is its client ID.
 func newLeafConn(b *Broker, id uint64, s *leafHandshake, terms leafTerms) *leafConn {
-	lc := &leafConn{leafHandshake: s, leafTerms: terms, leafParser: wire.NewHubParser(terms.maxPayload)}
+	lc := &leafConn{leafHandshake: s, leafTerms: terms, leafParser: wire.NewHubParser(terms.maxInput)}
 	if domain := b.info.Domain; domain != "" {
-		lc.exports.Deny = append(lc.exports.Deny, "$JS."+domain+".API.>")
+		lc.Exports.Deny = append(lc.Exports.Deny, "$JS."+domain+".API.>")
 	}
-	c := blankClient(b, id, s.raw.RemoteAddr(), TypeStandard)
-	lc.client, c.isLeafConn = c, true
+	lc.MaxPayload, lc.Warn = s.info.MaxPayload, lc.warnOfSize
+	lc.LoopSubject = fmt.Sprintf("%s%.22s-%d", loopPrefix, b.info.ServerID, lc.account.number)
+	kind := KindHub
+	if lc.isLeafNode {
+		kind = KindLeafNode
+	}
+	grant := Grant{Table: lc.account.routingTable, Permissions: permit.New(lc.Imports, permit.Subjects{}, nil)}
+	c := blankClient(b, id, kind, &identity{user: lc.user, account: lc.account, Grant: grant}, s.raw.RemoteAddr(), TypeStandard)
+	lc.client, lc.peer = c, NewPeer(&c.endpoint, lc.PeerTerms)
 	if s.stream == s.raw {
 		lc.transport = lc.polledTransport()
 	}
@@ -71,12 +73,24 @@ func newLeafConn(b *Broker, id uint64, s *leafHandshake, terms leafTerms) *leafC
 		lc.transport = &plainLeaf{plainTransport{Conn: leafStream{s.stream, s.raw}, client: c}, lc}
 	}
 	c.conn = lc.transport
-	c.identity.Store(&identity{user: lc.user, routes: lc.routes, permissions: newPermissions(&Permissions{Publish: Subjects(lc.imports)})})
 	c.prepare()
-	c.memory.Join(nil) // the memory budget is only for clients
-	c.session = session{headers: true, connected: true, quiet: true}
 	c.connectInfo.Store(&connectInfo{name: s.info.Name})
 	return lc
+}
+
+// warnOfSize logs that something is too large for the peer, unless there were too many such records in this second.
+func (lc *leafConn) warnOfSize(text, subject string, size int, limitName string, limit int) {
+	if b := lc.broker; b.deniedSubjects.Allow(maxRefusedLogs, time.Now()) {
+		b.log.Warn(text, append(lc.logAttrs(), "subject", subject[:min(len(subject), maxInfoText)], "size", size, limitName, limit)...)
+	}
+}
+
+// announceLinks announces the subjects that have receivers without a subscription in the account: those that lead to
+// other accounts, those of its mappings, and the replies to requests from other accounts.
+func (lc *leafConn) announceLinks() {
+	lc.linking.Lock()
+	defer lc.linking.Unlock()
+	lc.peer.AnnounceLinks(lc.broker.accounts.linkedSubjects(lc.account))
 }
 
 // leafTransport is the transport of a leafConn.
@@ -118,7 +132,7 @@ func (s leafStream) CloseWrite() error { return s.socket.tcp.CloseWrite() }
 // or nil if ctx is done.
 func (lc *leafConn) serve(ctx context.Context) error {
 	defer context.AfterFunc(ctx, lc.conn.interrupt)()
-	lc.routes.addLeafConn(lc)
+	lc.peer.Join()
 	lc.announceLinks()
 	lc.watch.RTT.PingSent()
 	lc.sendNow(append(mem.Get(mem.MinBuffer), wire.PingLine...)) // its PONG makes the connection ready
@@ -138,9 +152,8 @@ func (lc *leafConn) serve(ctx context.Context) error {
 	} else if lc.setReason(closing.ReadReason(err)); errors.Is(err, net.ErrClosed) || isTimeout(err) { // the broker has closed it
 		cause = errors.New(string(lc.reason))
 	}
-	lc.routes.removeLeafConn(lc)
-	lc.publish.forget()
-	lc.publish.flush()
+	lc.peer.Leave()
+	lc.EndInput()
 	if lc.ready {
 		lc.reportClosed(cause)
 	}
@@ -155,21 +168,20 @@ func (lc *leafConn) serve(ctx context.Context) error {
 func (lc *leafConn) logAttrs() []any {
 	name := fmt.Sprintf("%.*s", maxInfoText, lc.info.Name)
 	if lc.isLeafNode {
-		return []any{"account", lc.routes.account, "remote", lc.remote, "name", name}
+		return []any{"account", lc.account.name, "remote", lc.remote, "name", name}
 	}
-	return []any{"account", lc.routes.account, "hub", lc.addr.url.Host, "name", name}
+	return []any{"account", lc.account.name, "hub", lc.addr.url.Host, "name", name}
 }
 
 // parse handles the complete operations in the read buffer, a batch, like client.parse.
 func (lc *leafConn) parse() error {
 	var op wire.Op
-	lc.publish.stallLeft = maxPublisherStall
+	lc.BeginBatch()
 	for parsed := 0; ; {
 		n, err := lc.leafParser.Next(lc.in.Unparsed()[parsed:], &op)
 		if err == nil && n == 0 {
 			lc.in.Consumed(parsed)
-			lc.publish.dropStale()
-			lc.publish.flush()
+			lc.EndBatch()
 			return nil
 		}
 		if parsed += n; err == nil {
@@ -185,13 +197,14 @@ func (lc *leafConn) parse() error {
 func (lc *leafConn) handleOp(op *wire.Op) error {
 	switch op.Kind {
 	case wire.Msg, wire.HMsg:
-		if !lc.handleOverlapAnswer(op) {
-			lc.publish.publishForLeafConn(lc, op)
+		handled := lc.handleOverlapAnswer(op)
+		if !handled {
+			lc.peer.Publish(op)
 		}
 	case wire.Sub:
-		return lc.addInterest(op)
+		return lc.peer.addInterest(op)
 	case wire.Unsub:
-		lc.removeInterest(op)
+		lc.peer.removeInterest(op)
 	case wire.Ping:
 		lc.out.SendFirst(append(mem.Get(mem.MinBuffer), wire.PongLine...))
 	case wire.Pong:

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"net/url"
 	"slices"
@@ -120,13 +121,15 @@ const hubPayloadSlack = 64 << 10
 func (l *leaf) newConn(remote *LeafRemote, s *leafHandshake) *leafConn {
 	b := l.broker
 	lc := newLeafConn(b, b.lastID.Add(1), s, leafTerms{
-		routes:           b.accounts.table(remote.account()),
-		imports:          s.info.Import.With(slices.Concat(remote.DenyImports, localSubjects), linkReplyPrefix+">", "$JS.ACK.>"),
-		exports:          s.info.Export.With(slices.Concat(remote.DenyExports, localSubjects), linkReplyPrefix+">"),
-		permittedImports: s.info.Import.With(nil),
-		maxPayload:       max(min(s.info.MaxPayload, maxMaxPayload), b.cfg().MaxPayload) + hubPayloadSlack,
-		maxSubscriptions: maxLeafSubscriptions,
-		detectionTime:    remote.detectionTime(),
+		PeerTerms: PeerTerms{
+			Imports:          s.info.Import.With(slices.Concat(remote.DenyImports, localSubjects), linkReplyPrefix+">", "$JS.ACK.>"),
+			Exports:          s.info.Export.With(slices.Concat(remote.DenyExports, localSubjects), linkReplyPrefix+">"),
+			PermittedImports: s.info.Import.With(nil),
+			MaxSubscriptions: math.MaxInt,
+		},
+		account:       b.accounts.table(remote.account()),
+		maxInput:      max(min(s.info.MaxPayload, maxMaxPayload), b.cfg().MaxPayload) + hubPayloadSlack,
+		detectionTime: remote.detectionTime(),
 	})
 	lc.leaf = l
 	if s.addr.isWebSocket() {
@@ -238,11 +241,6 @@ func (s *leafHandshake) readInfo() error {
 	}
 }
 
-var (
-	errLoop           = errors.New("the leaf nodes form a loop")
-	errHubPermissions = errors.New("the hub does not permit a subject")
-)
-
 // hubError returns the error for the -ERR of a hub or a leaf node.
 func hubError(arg []byte) error {
 	text := fmt.Sprintf("%.200s", arg)
@@ -254,3 +252,5 @@ func hubError(arg []byte) error {
 	}
 	return fmt.Errorf("received -ERR %s", text)
 }
+
+var errHubPermissions = errors.New("the hub does not permit a subject")

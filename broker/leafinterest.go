@@ -1,16 +1,58 @@
 package broker
 
 import (
+	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
-	"time"
+	"sync/atomic"
 
 	"vigil/broker/internal/mem"
+	"vigil/broker/internal/permit"
 	"vigil/broker/internal/sublist"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
+
+// Peer is the server at the other end of a leaf connection: a hub or a leaf node. It has that server's subscriptions,
+// and informs it of those in the account. Only the read loop of the connection may call its methods, except for
+// AnnounceLinks.
+type Peer struct {
+	// Fixed after construction.
+	client *endpoint
+	routes *routingTable
+	terms  PeerTerms
+
+	leafInterest // guarded by routes.mu
+	// sinceLastPing counts the bytes of messages to the peer, see pingEveryBytes.
+	sinceLastPing atomic.Int64
+}
+
+// PeerTerms are the permissions and limits of a leaf connection.
+type PeerTerms struct {
+	// Imports are the subjects that the broker receives, and Exports those that it sends. PermittedImports has only
+	// the permissions of the user at the hub, without the settings of the leaf node.
+	Imports, Exports, PermittedImports permit.Subjects
+	MaxSubscriptions                   int    // of the peer; NewPeer lowers it to maxLeafSubscriptions
+	MaxPayload                         int    // that the peer accepts; 0 is no limit
+	Isolated                           bool   // the peer does not get the subscriptions of other peers
+	Cluster                            string // of a leaf node; "" for a hub
+	// LoopSubject is the account's own subject for detecting loops. It must begin with LoopPrefix.
+	LoopSubject string
+	// Warn logs that a message or a subscription cannot cross the connection, because its size is above a limit.
+	Warn func(text, subject string, size int, limitName string, limit int)
+}
+
+// NewPeer returns the peer for an endpoint of KindHub or KindLeafNode. It has no effect on the account before Join.
+func NewPeer(e *endpoint, terms PeerTerms) *Peer {
+	terms.MaxSubscriptions = min(terms.MaxSubscriptions, maxLeafSubscriptions)
+	e.peer = &Peer{client: e, routes: e.grant.Load().Table, terms: terms}
+	return e.peer
+}
+
+// errLoop means that the account's own LoopSubject has come back.
+var errLoop = errors.New("the leaf nodes form a loop")
 
 // leafInterest has the subscriptions that a peer and the broker have announced to each other.
 //
@@ -19,7 +61,7 @@ import (
 type leafInterest struct {
 	router    router
 	announced map[interest]int // the number of local subscriptions
-	linked    []string         // the subjects that announceLinks has announced
+	linked    []string         // the subjects that AnnounceLinks has announced
 	subBytes  int              // length of the peer's subjects and queue groups
 	changes   []byte           // LS+ and LS- that are not sent yet; a pooled buffer, or nil
 }
@@ -36,44 +78,43 @@ const (
 	// maxLeafInterest limits the subject and the queue group of a subscription together, in bytes. It leaves space for
 	// the rest of the LS+ line.
 	maxLeafInterest = maxLeafLine - len("LS+   9223372036854775807\r\n")
+	// maxChanges is the size at which leafInterest.changes is sent, in bytes.
+	maxChanges = 32 << 10
 	// maxLeafSubBytes limits leafInterest.subBytes.
 	maxLeafSubBytes = 256 << 20
 )
 
-// loopSubject returns the account's subject for detecting loops.
-func (lc *leafConn) loopSubject() string {
-	return fmt.Sprintf("%s%.22s-%d", loopPrefix, lc.broker.info.ServerID, lc.routes.number)
-}
-
-// addLeafConn announces all subscriptions of the account to a new peer, and from then on each change.
-func (t *routingTable) addLeafConn(lc *leafConn) {
+// Join announces all subscriptions of the account to a new peer, and from then on each change.
+func (peer *Peer) Join() {
+	t := peer.routes
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	lc.announced = make(map[interest]int)
-	lc.announce(interest{subject: lc.loopSubject()}, 1)
-	t.router.Each(func(s *subscription) { lc.announce(interest{s.Subject(), s.Queue()}, 1) })
-	for _, other := range t.leafConns {
-		for s := range other.subs.Values() {
-			if lc.gets(s) {
-				lc.announce(interest{s.Subject(), s.Queue()}, 1)
+	peer.announced = make(map[interest]int)
+	peer.announce(interest{subject: peer.terms.LoopSubject}, 1)
+	t.router.Each(func(s *subscription) { peer.announce(interest{s.Subject(), s.Queue()}, 1) })
+	for _, other := range t.peers {
+		for s := range other.client.subs.Values() {
+			if peer.gets(s) {
+				peer.announce(interest{s.Subject(), s.Queue()}, 1)
 			}
 		}
 	}
-	lc.sendChanges()
-	t.leafConns = append(t.leafConns, lc)
+	peer.sendChanges()
+	t.peers = append(t.peers, peer)
 }
 
-// removeLeafConn removes a peer with its subscriptions.
-func (t *routingTable) removeLeafConn(lc *leafConn) {
+// Leave removes the peer with its subscriptions.
+func (peer *Peer) Leave() {
+	t := peer.routes
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.leafConns = slices.DeleteFunc(t.leafConns, func(other *leafConn) bool { return other == lc })
-	if len(t.leafConns) > 0 {
-		for s := range lc.subs.Values() {
+	t.peers = slices.DeleteFunc(t.peers, func(other *Peer) bool { return other == peer })
+	if len(t.peers) > 0 {
+		for s := range peer.client.subs.Values() {
 			t.announceLocked(s, -1)
 		}
 	}
-	lc.subs, lc.leafInterest = subsBySID{}, leafInterest{}
+	peer.client.subs, peer.leafInterest = subsBySID{}, leafInterest{}
 	t.globalVersion.Add(1)
 }
 
@@ -82,158 +123,172 @@ func isLoopSubject(pattern string) bool { return strings.HasPrefix(pattern, loop
 // announceLocked informs the peers that a subscription has begun (n is 1) or ended (-1). So an LS+ is queued
 // before the messages that the subscriber publishes next, and the reply to its request cannot come too early.
 func (t *routingTable) announceLocked(s *subscription, n int) {
-	for _, lc := range t.leafConns {
-		if lc.gets(s) {
-			lc.announce(interest{s.Subject(), s.Queue()}, n)
-			lc.sendChanges()
+	for _, peer := range t.peers {
+		if peer.gets(s) {
+			peer.announce(interest{s.Subject(), s.Queue()}, n)
+			peer.sendChanges()
 		}
 	}
 }
 
 // gets reports whether the broker passes a subscription on to the peer.
-func (lc *leafConn) gets(s *subscription) bool {
+func (peer *Peer) gets(s *subscription) bool {
 	switch from := s.Owner; {
-	case !from.isLeafConn:
+	case !from.IsPeer():
 		return true
-	case lc.sameSide(from):
+	case peer.sameSide(from):
 		return false
 	case isLoopSubject(s.Subject()):
 		return true
 	}
-	return !lc.isolated && (lc.isLeafNode || s.Owner.isLeafNode) // the broker does not connect two hubs
+	return !peer.terms.Isolated && (peer.client.kind == KindLeafNode || s.Owner.kind == KindLeafNode) // the broker does not connect two hubs
 }
 
 // sameSide reports whether c is the peer, or a leaf node in the peer's cluster. The servers of a cluster
 // already have each other's messages.
-func (lc *leafConn) sameSide(c *client) bool {
-	return c == lc.client || c.leafCluster != "" && c.leafCluster == lc.leafCluster
+func (peer *Peer) sameSide(c *endpoint) bool {
+	return c == peer.client || c.peer != nil && c.peer.terms.Cluster != "" && c.peer.terms.Cluster == peer.terms.Cluster
 }
 
 // mayAnnounce reports whether the peer may get a subscription. A hub closes the connection for a literal subject
 // that its user may not subscribe to, even if all users may receive messages with that subject.
-func (lc *leafConn) mayAnnounce(pattern string) bool {
+func (peer *Peer) mayAnnounce(pattern string) bool {
 	return isLoopSubject(pattern) ||
-		lc.imports.AllowsSome(pattern) && (subject.HasWildcard(pattern) || lc.permittedImports.AllowsSome(pattern))
+		peer.terms.Imports.AllowsSome(pattern) && (subject.HasWildcard(pattern) || peer.terms.PermittedImports.AllowsSome(pattern))
 }
 
 // announce adds n to the number of local subscriptions. The caller holds routes.mu, and calls sendChanges afterwards.
-func (lc *leafConn) announce(key interest, n int) {
-	if !lc.mayAnnounce(key.subject) {
+func (peer *Peer) announce(key interest, n int) {
+	if !peer.mayAnnounce(key.subject) {
 		return
 	}
 	if size := len(key.subject) + len(key.queue); size > maxLeafInterest { // the peer would close the connection
-		if b := lc.broker; n > 0 && b.deniedSubjects.Allow(maxRefusedLogs, time.Now()) {
-			b.log.Warn("a subscription is too long for a leaf connection", append(lc.logAttrs(),
-				"subject", key.subject[:min(len(key.subject), maxInfoText)], "size", size, "limit", maxLeafInterest)...)
+		if n > 0 {
+			peer.terms.Warn("a subscription is too long for a leaf connection", key.subject, size, "limit", maxLeafInterest)
 		}
 		return
 	}
-	old := lc.announced[key]
-	if lc.announced[key] = old + n; old+n == 0 {
-		delete(lc.announced, key)
+	old := peer.announced[key]
+	peer.announced[key] = old + n
+	if old+n == 0 {
+		delete(peer.announced, key)
 	}
 	if key.queue == "" && old > 0 && old+n > 0 { // the peer needs the number only for queue groups
 		return
 	}
-	if lc.changes == nil {
-		lc.changes = mem.Get(mem.MinBuffer)
+	if peer.changes == nil {
+		peer.changes = mem.Get(mem.MinBuffer)
 	}
-	if lc.changes = wire.AppendInterest(lc.changes, key.subject, key.queue, old+n); len(lc.changes) >= writeChunk {
-		lc.sendChanges()
-	}
-}
-
-func (lc *leafConn) sendChanges() {
-	if lc.changes != nil {
-		lc.out.SendLater(lc.changes) // the caller holds routes.mu
-		lc.changes = nil
+	peer.changes = wire.AppendInterest(peer.changes, key.subject, key.queue, old+n)
+	if len(peer.changes) >= maxChanges {
+		peer.sendChanges()
 	}
 }
 
-// announceLinks informs all peers after the rules of accounts have changed.
-func (b *Broker) announceLinks() {
-	for _, lc := range b.leafConns() {
-		lc.announceLinks()
+func (peer *Peer) sendChanges() {
+	if peer.changes != nil {
+		peer.client.out.SendLater(peer.changes) // the caller holds routes.mu
+		peer.changes = nil
 	}
 }
 
-// announceLinks announces the subjects that have receivers without a subscription in the account: those of its
-// mappings, those that lead to other accounts, and the replies to requests from other accounts.
-func (lc *leafConn) announceLinks() {
-	lc.linking.Lock()
-	defer lc.linking.Unlock()
-	t := lc.routes
-	var patterns []string
-	if links := t.links.Load(); links != nil {
-		for _, l := range *links {
-			patterns = append(patterns, l.pattern)
-		}
-	}
-	if mappings := t.mappings.Load(); mappings != nil {
-		for _, m := range *mappings {
-			patterns = append(patterns, m.pattern)
-		}
-	}
-	for _, other := range lc.broker.accounts.all() {
-		if other.importsServiceOf(t) {
-			patterns = append(patterns, fmt.Sprintf("%s*.%d.>", linkReplyPrefix, other.number)) // see appendReply
-		}
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if lc.announced == nil { // the connection has ended
+// AnnounceLinks announces subjects that have receivers without a subscription in the account. They replace those of the
+// last call.
+func (peer *Peer) AnnounceLinks(patterns []string) {
+	peer.routes.mu.Lock()
+	defer peer.routes.mu.Unlock()
+	if peer.announced == nil { // the connection has ended
 		return
 	}
 	for _, pattern := range patterns {
-		lc.announce(interest{subject: pattern}, 1)
+		peer.announce(interest{subject: pattern}, 1)
 	}
-	for _, pattern := range lc.linked {
-		lc.announce(interest{subject: pattern}, -1)
+	for _, pattern := range peer.linked {
+		peer.announce(interest{subject: pattern}, -1)
 	}
-	lc.linked = patterns
-	lc.sendChanges()
+	peer.linked = patterns
+	peer.sendChanges()
+}
+
+// announceInbox announces that the broker waits for a reply (n is 1), or no longer waits (-1).
+func (peer *Peer) announceInbox(reply string, n int) {
+	peer.routes.mu.Lock()
+	defer peer.routes.mu.Unlock()
+	peer.announce(interest{subject: reply}, n)
+	peer.sendChanges()
+}
+
+// Request stages a request of the broker itself for the peer. Call EndRequest when its answer has arrived.
+func (peer *Peer) Request(subject []byte, reply string, payload []byte) {
+	peer.announceInbox(reply, 1)
+	op := wire.Op{Reply: []byte(reply), SizeText: strconv.AppendInt(nil, int64(len(payload)), 10), Content: append(payload, "\r\n"...)}
+	peer.client.publish.deliverToPeer(peer, &op, subject, nil)
+}
+
+// EndRequest withdraws the subscription that Request has announced.
+func (peer *Peer) EndRequest(reply string) { peer.announceInbox(reply, -1) }
+
+// IsSubscribedTo reports whether the peer has a plain subscription with exactly this subject. It needs no lock, because
+// only the read loop changes the peer's subscriptions.
+func (peer *Peer) IsSubscribedTo(pattern string) bool {
+	return peer.client.subs.Get([]byte(pattern)) != nil
+}
+
+// StoredSubject is a subject of a local stream.
+type StoredSubject struct{ Stream, Subject string }
+
+// StoredSubjects returns the subjects of the account's streams that may cross the connection.
+func (peer *Peer) StoredSubjects() (list []StoredSubject) {
+	peer.routes.mu.RLock()
+	defer peer.routes.mu.RUnlock()
+	peer.routes.router.Each(func(s *subscription) {
+		if stream := streamOf(s); stream != "" && (peer.terms.Imports.AllowsSome(s.Subject()) || peer.terms.Exports.AllowsSome(s.Subject())) {
+			list = append(list, StoredSubject{stream, s.Subject()})
+		}
+	})
+	return list
 }
 
 // addInterest handles an LS+.
-func (lc *leafConn) addInterest(op *wire.Op) error {
+func (peer *Peer) addInterest(op *wire.Op) error {
 	pattern := string(op.Subject)
-	if isLoopSubject(pattern) && pattern == lc.loopSubject() {
-		lc.sendNow(wire.AppendErr(mem.Get(mem.MinBuffer), fmt.Sprintf("Loop detected for leafnode account=%q", lc.routes.account)))
+	if isLoopSubject(pattern) && pattern == peer.terms.LoopSubject {
+		peer.client.out.Send(wire.AppendErr(mem.Get(mem.MinBuffer), fmt.Sprintf("Loop detected for leafnode account=%q", peer.routes.name)))
 		return errLoop
 	}
-	t := lc.routes
+	t := peer.routes
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
-	case lc.subs.Get(op.SID) != nil: // a queue group has another number of members
+	case peer.client.subs.Get(op.SID) != nil: // a queue group has another number of members
 		return nil
 	case !subject.ValidSubscribe(op.Subject):
 		return fmt.Errorf("LS+ with the invalid subject %.80q", op.Subject)
-	case lc.isLeafNode && !isLoopSubject(pattern) && !lc.exports.AllowsSome(pattern):
+	case peer.client.kind == KindLeafNode && !isLoopSubject(pattern) && !peer.terms.Exports.AllowsSome(pattern):
 		return nil // other servers must not send messages for it, or choose its queue group
-	case lc.subs.Len() >= lc.maxSubscriptions:
-		return fmt.Errorf("more than %d subscriptions", lc.maxSubscriptions)
-	case lc.subBytes+len(op.SID) > maxLeafSubBytes:
+	case peer.client.subs.Len() >= peer.terms.MaxSubscriptions:
+		return fmt.Errorf("more than %d subscriptions", peer.terms.MaxSubscriptions)
+	case peer.subBytes+len(op.SID) > maxLeafSubBytes:
 		return fmt.Errorf("the subjects of the subscriptions have more than %d MiB", maxLeafSubBytes>>20)
 	}
-	lc.subBytes += len(op.SID)
-	s := sublist.NewSub(lc.client, op)
-	lc.subs.Put(s)
-	lc.router.Insert(s)
+	peer.subBytes += len(op.SID)
+	s := sublist.NewSub(peer.client, op)
+	peer.client.subs.Put(s)
+	peer.router.Insert(s)
 	t.invalidateRoutes(s.Subject())
 	t.announceLocked(s, 1)
 	return nil
 }
 
 // removeInterest handles an LS-.
-func (lc *leafConn) removeInterest(op *wire.Op) {
-	t := lc.routes
+func (peer *Peer) removeInterest(op *wire.Op) {
+	t := peer.routes
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if s := lc.subs.Get(op.SID); s != nil {
-		lc.subBytes -= len(op.SID)
-		lc.subs.Remove(s.SID())
-		lc.router.Remove(s)
+	if s := peer.client.subs.Get(op.SID); s != nil {
+		peer.subBytes -= len(op.SID)
+		peer.client.subs.Remove(s.SID())
+		peer.router.Remove(s)
 		t.invalidateRoutes(s.Subject())
 		t.announceLocked(s, -1)
 	}
@@ -243,10 +298,10 @@ func (lc *leafConn) removeInterest(op *wire.Op) {
 func (t *routingTable) eachOfPeers(published []byte, f func(*subscription)) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	for _, lc := range t.leafConns {
-		if lc.exports.Allows(published) {
+	for _, peer := range t.peers {
+		if peer.terms.Exports.Allows(published) {
 			var m match
-			lc.router.Find(published, &m.Match)
+			peer.router.Find(published, &m.Match)
 			m.Each(f)
 		}
 	}

@@ -27,7 +27,7 @@ func (b snapshots) Leaves() []monitor.Leaf {
 		list = append(list, state)
 	}
 	for _, n := range b.leafNodes() {
-		state := monitor.Leaf{Account: n.routes.account, Accepted: true, Isolated: n.isolated, Conn: n.describeLeafConn()}
+		state := monitor.Leaf{Account: n.account.name, Accepted: true, Isolated: n.Isolated, Conn: n.describeLeafConn()}
 		state.Conn.SomeSubs = n.someSubs
 		list = append(list, state)
 	}
@@ -37,7 +37,7 @@ func (b snapshots) Leaves() []monitor.Leaf {
 func (lc *leafConn) describeLeafConn() *monitor.Conn {
 	info := lc.describe(time.Now())
 	info.Kind, info.LastActivity = "Leafnode", lc.raw.lastReadTime().UTC()
-	info.NumSubs = uint32(min(uint64(lc.countSubs()), math.MaxUint32))
+	info.NumSubs = uint32(min(uint64(lc.CountSubs()), math.MaxUint32))
 	return info
 }
 
@@ -52,7 +52,7 @@ func (lc *leafConn) reportConnected() {
 	} else {
 		b.log.Info("connected to the hub", lc.logAttrs()...)
 	}
-	b.publishClientEvent("$SYS.ACCOUNT."+lc.routes.account+".CONNECT", lc.describeLeafConn)
+	b.publishClientEvent("$SYS.ACCOUNT."+lc.account.name+".CONNECT", lc.describeLeafConn)
 }
 
 // reportClosed undoes reportConnected or addLeafNode. cause is nil if the broker has stopped the connection.
@@ -77,9 +77,9 @@ func (lc *leafConn) reportClosed(cause error) {
 	} else {
 		lc.leaf.hub.Store(nil)
 	}
-	b.closedLeafConns.add(lc.traffic(), lc.reason)
+	b.closedLeafConns.add(lc.Traffic(), lc.reason)
 	b.mu.Unlock()
-	b.publishClientEvent("$SYS.ACCOUNT."+lc.routes.account+".DISCONNECT", func() *monitor.Conn { return record })
+	b.publishClientEvent("$SYS.ACCOUNT."+lc.account.name+".DISCONNECT", func() *monitor.Conn { return record })
 }
 
 func (l *leaf) setProblem(address hubAddress, cause error) {
@@ -109,7 +109,7 @@ func (b *Broker) addLeafCounters(v *monitor.Varz) {
 	total, conns := b.closedLeafConns, b.leafConns()
 	b.mu.Unlock()
 	for _, lc := range conns {
-		total.traffic.add(lc.traffic())
+		total.traffic.add(lc.Traffic())
 	}
 	v.InClientMsgs, v.InClientBytes, v.OutClientMsgs, v.OutClientBytes = v.InMsgs, v.InBytes, v.OutMsgs, v.OutBytes
 	v.SlowConsumerStats.Clients, v.StaleStats.Clients = uint64(v.SlowConsumers), uint64(v.StaleConnections)

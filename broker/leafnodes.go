@@ -53,7 +53,7 @@ func (b *Broker) addLeafNode(n *leafNode) *closing.Violation {
 		}
 	}
 	b.log.Info("a leaf node has connected", n.logAttrs()...)
-	b.publishClientEvent("$SYS.ACCOUNT."+n.routes.account+".CONNECT", n.describeLeafConn)
+	b.publishClientEvent("$SYS.ACCOUNT."+n.account.name+".CONNECT", n.describeLeafConn)
 	return nil
 }
 
@@ -64,8 +64,8 @@ func (b *Broker) removeLeafNodeLocked(lc *leafConn) {
 
 // replaces reports whether two connections come from the same server, and connect the same accounts.
 func (n *leafNode) replaces(old *leafNode) bool {
-	return n.info.Name != "" && n.info.Name == old.info.Name && n.leafCluster == old.leafCluster &&
-		n.routes == old.routes && n.ownAccount != "" && n.ownAccount == old.ownAccount
+	return n.info.Name != "" && n.info.Name == old.info.Name && n.Cluster == old.Cluster &&
+		n.account == old.account && n.ownAccount != "" && n.ownAccount == old.ownAccount
 }
 
 // reauthorizeLeafNodes closes the connections that new settings do not allow.
@@ -97,5 +97,5 @@ func (n *leafNode) allowedBy(s *settings) bool {
 	}
 	old, id := n.admittedAs, s.identities[u]
 	return id != nil && reflect.DeepEqual(u, old.user) && s.checkLeafUser(u) == nil &&
-		id.routes == old.routes && id.maxPayload == old.maxPayload && id.maxSubscriptions == old.maxSubscriptions
+		id.account == old.account && id.maxPayload == old.maxPayload && id.MaxSubscriptions == old.MaxSubscriptions
 }

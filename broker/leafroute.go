@@ -4,42 +4,19 @@ import (
 	"bytes"
 	"math/rand/v2"
 	"slices"
-	"time"
 
 	"vigil/internal/wire"
 )
 
-// leafRoute is a peer that has subscribers for a subject.
-type leafRoute struct {
-	conn   *leafConn
-	plain  bool     // some subscribers have no queue group
-	queues []string // the queue groups
-}
+// This file delivers messages to peers and from them. Two things differ from clients:
+//
+//   - A peer gets one copy of a message, however many of its subscriptions match. The copy names the queue groups that
+//     the peer must serve. So a group with members on several servers gets the message once.
+//   - A message from a stream has two subjects. Its destination, such as a consumer's inbox, selects the subscribers. But
+//     they receive it with the subject to which it was published. For other messages, both subjects are the same.
 
-// pingEveryBytes is the amount of messages after which the peer gets a PING. On a slow connection, much output
-// can wait in the buffers of kernels and proxies. The PONGs then show that the peer still reads: at 100 kB/s,
-// there is one every 0.65 s.
-const pingEveryBytes = 64 << 10
-
-// matchLeafConnsLocked sets m.peers. m must be empty.
-func (t *routingTable) matchLeafConnsLocked(published []byte, m *match) {
-	peers := m.peers
-	for _, lc := range t.leafConns {
-		lc.router.Find(published, &m.Match)
-		if len(m.Plain)+len(m.Groups) > 0 && lc.exports.Allows(published) {
-			r := leafRoute{conn: lc, plain: len(m.Plain) > 0}
-			for _, g := range m.Groups {
-				r.queues = append(r.queues, g.Name)
-			}
-			peers = append(peers, r)
-		}
-		m.reset()
-	}
-	m.peers = peers
-}
-
-// destination returns the subject whose subscribers get a message. Participants and peers put it into SID,
-// because the subscribers may see another subject, see publishForParticipant.
+// destination returns the subject that selects the subscribers of a message. Participants and peers send it in place of
+// the sid.
 func destination(op *wire.Op) []byte {
 	if op.Kind == wire.Msg || op.Kind == wire.HMsg {
 		return op.SID
@@ -47,80 +24,124 @@ func destination(op *wire.Op) []byte {
 	return op.Subject
 }
 
-// deliverAcrossLeaf stages a message for queue groups and peers. to is its destination. If only is not nil, it
-// has the queue groups that may get the message, see wire.HasQueue.
-//
-// Each queue group gets the message once. A local member has priority, unless all of them are suspect.
-func (p *publisher) deliverAcrossLeaf(groups []groupRoute, peers []leafRoute, to, only []byte, op *wire.Op, sender *client) (delivered bool) {
-	served := make([]string, 0, 8) // on the stack, unless there are more groups
+// hasSecondSubject reports whether the subscribers of a peer's message get it with another subject than its destination.
+func hasSecondSubject(op *wire.Op) bool { return !bytes.Equal(op.Subject, op.SID) }
+
+// leafRoute is a peer that has subscribers for a subject.
+type leafRoute struct {
+	peer   *Peer
+	plain  bool     // some subscribers have no queue group
+	queues []string // the names of the queue groups
+}
+
+// matchPeersLocked sets m.peers to the peers that have subscribers for a subject, and may get it. m must be empty.
+func (t *routingTable) matchPeersLocked(published []byte, m *match) {
+	found := &m.Match // has the subscriptions of one peer at a time
+	for _, peer := range t.peers {
+		peer.router.Find(published, found)
+		hasSubscribers := len(found.Plain)+len(found.Groups) > 0
+		if hasSubscribers && peer.terms.Exports.Allows(published) {
+			r := leafRoute{peer: peer, plain: len(found.Plain) > 0}
+			for _, g := range found.Groups {
+				r.queues = append(r.queues, g.Name)
+			}
+			m.peers = append(m.peers, r)
+		}
+		found.Reset()
+	}
+}
+
+// queueFilter has the names of the queue groups that may get a message, as a peer has sent them. nil allows all groups.
+type queueFilter []byte
+
+func (f queueFilter) allows(name string) bool { return f == nil || wire.HasQueue(f, name) }
+
+// deliverAcrossLeaf stages a message for the local queue groups, and for the peers. Each group in allowedQueues gets the
+// message once. A local member has priority, unless all local members are suspect.
+func (p *publisher) deliverAcrossLeaf(groups []groupRoute, peers []leafRoute, destination []byte, allowedQueues queueFilter, op *wire.Op, sender *endpoint) (delivered bool) {
+	served := make([]string, 0, 8) // the groups that get the message; on the stack, unless there are more
 	for i := range groups {
 		g := &groups[i]
-		if only != nil && !wire.HasQueue(only, g.Name) {
+		if !allowedQueues.allows(g.Name) || p.prefersPeer(g, peers) {
 			continue
 		}
-		if slices.ContainsFunc(peers, func(r leafRoute) bool { return slices.Contains(r.queues, g.Name) }) {
-			if s := g.choose(&p.client.watch); s == nil || s.Owner.watch.IsSuspect() {
-				continue
-			}
-		}
-		if p.deliverToGroup(g, op, sender) {
+		reached := p.deliverToGroup(g, op, sender)
+		if reached {
 			served, delivered = append(served, g.Name), true
 		}
 	}
-	if len(peers) > 1 && slices.ContainsFunc(peers, func(r leafRoute) bool { return len(r.queues) > 0 }) {
-		// The first peer with members gets a group's message.
+
+	// The first peer with members gets a group's message. In a random order, all of them get a share.
+	hasQueues := func(r leafRoute) bool { return len(r.queues) > 0 }
+	if len(peers) > 1 && slices.ContainsFunc(peers, hasQueues) {
 		rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
 	}
 	for i := range peers {
 		r, first := &peers[i], len(served)
-		served = r.addQueues(served, only)
-		if queues := served[first:]; (r.plain || len(queues) > 0) && p.deliverToLeafConn(r.conn, op, to, queues) {
-			delivered = true
+		served = r.addQueues(served, allowedQueues)
+		queuesOfPeer := served[first:]
+		if r.plain || len(queuesOfPeer) > 0 {
+			delivered = p.deliverToPeer(r.peer, op, destination, queuesOfPeer) || delivered
 		}
 	}
 	return delivered
 }
 
-// addQueues appends the queue groups that the peer must serve. served has those that already get the message. For
-// only, see deliverAcrossLeaf.
-func (r *leafRoute) addQueues(served []string, only []byte) []string {
-	earlier := served
+// prefersPeer reports whether a peer must serve a queue group: it has members, and no local member is healthy.
+func (p *publisher) prefersPeer(g *groupRoute, peers []leafRoute) bool {
+	hasMembers := func(r leafRoute) bool { return slices.Contains(r.queues, g.Name) }
+	if !slices.ContainsFunc(peers, hasMembers) {
+		return false
+	}
+	local := g.choose(&p.client.watch)
+	return local == nil || local.Owner.watch.IsSuspect()
+}
+
+// addQueues appends to served the queue groups that the peer must serve: its allowed ones that are not in served yet.
+func (r *leafRoute) addQueues(served []string, allowedQueues queueFilter) []string {
+	servedByOthers := served
 	for _, name := range r.queues {
-		if !slices.Contains(earlier, name) && (only == nil || wire.HasQueue(only, name)) {
+		if !slices.Contains(servedByOthers, name) && allowedQueues.allows(name) {
 			served = append(served, name)
 		}
 	}
 	return served
 }
 
-// maxLeafLine is the longest protocol line that a peer accepts, in bytes. It is nats-server's default, too.
-const maxLeafLine = wire.DefaultMaxBrokerLine
+const (
+	// maxLeafLine is the longest protocol line that a peer accepts, in bytes. It is nats-server's default, too.
+	maxLeafLine = wire.DefaultMaxBrokerLine
+	// pingEveryBytes is the amount of messages after which the peer gets a PING. On a slow connection, much output
+	// can wait in the buffers of kernels and proxies. The PONGs then show that the peer still reads: at 100 kB/s,
+	// there is one every 0.65 s.
+	pingEveryBytes = 64 << 10
+)
 
-// deliverToLeafConn stages a message for a peer. It drops a message whose payload or line is too large for the peer,
-// which would close the connection. It then returns false, except for a participant: after "no responders", a consumer
-// would send the message again at once, without end.
-func (p *publisher) deliverToLeafConn(lc *leafConn, op *wire.Op, to []byte, queues []string) bool {
-	if size := len(op.Content) - len("\r\n"); size > lc.info.MaxPayload && lc.info.MaxPayload > 0 {
-		if b := lc.broker; b.deniedSubjects.Allow(maxRefusedLogs, time.Now()) {
-			b.log.Warn("a message is too large for the hub", append(lc.logAttrs(),
-				"subject", string(to[:min(len(to), maxInfoText)]), "size", size, "max_payload", lc.info.MaxPayload)...)
-		}
-		return p.client.participant
+// deliverToPeer stages a message for a peer, which must pass it to its plain subscribers and to the given queue groups.
+// It drops a message that is too large for the peer, because the peer would close the connection.
+func (p *publisher) deliverToPeer(peer *Peer, op *wire.Op, destination []byte, queues []string) (delivered bool) {
+	// A dropped message of a participant counts as delivered. After "no responders", a consumer would send it again at
+	// once, without end.
+	resultIfDropped := p.client.IsParticipant()
+
+	size := wire.LeafMsgSize(op, destination, queues)
+	payload, line := len(op.Content)-len("\r\n"), size-len(op.Content)
+	if limit := peer.terms.MaxPayload; limit > 0 && payload > limit {
+		peer.terms.Warn("a message is too large for the hub", string(destination), payload, "max_payload", limit)
+		return resultIfDropped
 	}
-	size := wire.LeafMsgSize(op, to, queues)
-	if line := size - len(op.Content); line > maxLeafLine {
-		if b := lc.broker; b.deniedSubjects.Allow(maxRefusedLogs, time.Now()) {
-			b.log.Warn("the subjects of a message are too long for a leaf connection", append(lc.logAttrs(),
-				"subject", string(to[:min(len(to), maxInfoText)]), "size", line, "limit", maxLeafLine)...)
-		}
-		return p.client.participant
+	if line > maxLeafLine {
+		peer.terms.Warn("the subjects of a message are too long for a leaf connection", string(destination), line, "limit", maxLeafLine)
+		return resultIfDropped
 	}
-	s := p.memberStage(lc.client)
+
+	s := p.memberStage(peer.client)
 	p.reserve(s, size+len(wire.PingLine))
-	s.buf = wire.AppendLeafMsg(s.buf, op, to, queues)
+	s.buf = wire.AppendLeafMsg(s.buf, op, destination, queues)
 	s.delivered.addMessage(op.Content)
-	if lc.sinceLastPing.Add(int64(size)) >= pingEveryBytes {
-		lc.sinceLastPing.Store(0)
+	sinceLastPing := peer.sinceLastPing.Add(int64(size))
+	if sinceLastPing >= pingEveryBytes {
+		peer.sinceLastPing.Store(0)
 		s.buf = append(s.buf, wire.PingLine...)
 	}
 	if len(s.buf) >= stageFull || p.staged >= maxStaged {
@@ -129,38 +150,52 @@ func (p *publisher) deliverToLeafConn(lc *leafConn, op *wire.Op, to []byte, queu
 	return true
 }
 
-// A cluster with gateways puts this prefix and two hashes before reply subjects. Clients must not see them.
+// Publish delivers a message from the peer. It drops the message if the broker does not import its destination. A hub
+// sends such messages if a wildcard subscription matches them.
+func (peer *Peer) Publish(op *wire.Op) {
+	p := &peer.client.publish
+	p.published.addMessage(op.Content)
+	removeGatewayPrefix(op)
+	r := p.lookup(op.SID)
+	if r.verdict == denied {
+		if peer.client.kind == KindLeafNode { // it has got its permissions in INFO, so this is a fault
+			peer.client.host.LogDenied("publish", op.SID)
+		}
+		return
+	}
+	if m := p.routes.mappings.Load(); m != nil {
+		mapped := m.apply(&p.mapped, op.SID)
+		if !bytes.Equal(mapped, op.SID) {
+			redirect(op, mapped)
+			r = p.lookup(mapped)
+		}
+	}
+	if trust := peer.trustOf(r, op); trust < mayRequest {
+		p.deliverAll(r, op, trust, peer.client) // only this slower function checks the trust for each receiver
+	} else {
+		p.deliverRoute(r, op, peer.client)
+	}
+}
+
+// A cluster with gateways puts this prefix and two hashes before reply subjects.
 const (
 	gatewayReplyPrefix = "_GR_."
 	gatewayReplyLength = len("_GR_.123456.123456.")
 )
 
-// publishForLeafConn delivers a message from a peer. It drops the message if the broker does not import its
-// subject. A hub sends such messages if a wildcard subscription matches them.
-func (p *publisher) publishForLeafConn(lc *leafConn, op *wire.Op) {
-	p.published.addMessage(op.Content)
-	if len(op.Reply) > gatewayReplyLength && bytes.HasPrefix(op.Reply, []byte(gatewayReplyPrefix)) {
-		op.Reply, op.Tail = op.Reply[gatewayReplyLength:], nil
+// removeGatewayPrefix restores the reply subject that the requester has chosen. Clients must not see the prefix.
+func removeGatewayPrefix(op *wire.Op) {
+	if len(op.Reply) > gatewayReplyLength && hasPrefix(op.Reply, gatewayReplyPrefix) {
+		op.Reply = op.Reply[gatewayReplyLength:]
+		op.Tail = nil // it has the rest of the line as received, with the old reply subject
 	}
-	r := p.lookup(op.SID)
-	if r.verdict == denied {
-		if lc.isLeafNode { // it has got the permissions in INFO
-			p.client.logDenied("publish", op.SID)
-		}
-		return
+}
+
+// redirect gives a peer's message another destination. A second subject stays as it is.
+func redirect(op *wire.Op, destination []byte) {
+	if !hasSecondSubject(op) {
+		op.Subject = destination
 	}
-	if m := p.routes.mappings.Load(); m != nil {
-		if mapped := m.apply(&p.mapped, op.SID); !bytes.Equal(mapped, op.SID) {
-			if bytes.Equal(op.Subject, op.SID) {
-				op.Subject = mapped
-			}
-			op.SID, op.Queue = mapped, nil // the peer does not know the queue groups of the new subject
-			r = p.lookup(mapped)
-		}
-	}
-	if trust := lc.trustOf(r, op); trust < mayRequest {
-		p.deliverAll(r, op, trust, p.client)
-		return
-	}
-	p.deliverRoute(r, op, p.client)
+	op.SID = destination
+	op.Queue = nil // all groups may get it: the peer has chosen among those of the old destination
 }

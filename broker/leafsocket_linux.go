@@ -89,14 +89,13 @@ func (t *polledLeaf) Turn(events uint32) (left uint32) {
 		lc.raw.markRead()
 		lc.in.Received(n)
 	}
-	wasLarge, messages := lc.publish.large, lc.stats.inMsgs.Load()
-	lc.publish.large = n >= largeBatch
+	isSmall, messages := lc.RecordRead(n), lc.Traffic().inMsgs
 	if err := cmp.Or(lc.parse(), readErr); err != nil {
 		t.readEnded = true
 		t.ended <- err
 		return 0
 	}
-	if !wasLarge && !lc.publish.large && lc.stats.inMsgs.Load() != messages { // PONGs also arrive during large writes
+	if isSmall && lc.Traffic().inMsgs != messages { // PONGs also arrive during large writes
 		t.Poller().CountSmallBatch()
 	}
 	lc.in.Shrink()

@@ -38,15 +38,14 @@ type uncachedRoute struct {
 type route struct {
 	subject       string
 	verdict       verdict
-	trustNeeded   trust          // to reach all receivers
-	noSubscribers bool           // the publisher may publish, but there are no subscribers
-	single        bool           // the only receiver is plain[0]
-	acrossLeaf    bool           // deliverAcrossLeaf must serve groups and hubs
-	request       *systemRequest // nil unless the message is a request to the broker
+	trustNeeded   trust // to reach all receivers
+	noSubscribers bool  // the publisher may publish, but there are no subscribers
+	single        bool  // the only receiver is plain[0]
+	acrossLeaf    bool  // deliverAcrossLeaf must serve groups and peers
 	plain         []target
 	groups        []groupRoute
-	small         *smallGroup   // nil unless the route is cached, and its only receiver is groups[0]
-	links         []accountLink // to other accounts
+	small         *smallGroup // nil unless the route is cached, and its only receiver is groups[0]
+	links         Links       // to other accounts, or nil
 	peers         []leafRoute
 	// fan writes one copy of a message for several subscribers, see fanOut. It is nil if no
 	// subscribers share a copy, and until repeated is set. repeated is set when two
@@ -62,11 +61,6 @@ type route struct {
 	tableVersion *atomic.Uint64
 	version      uint64
 	cost         int // estimated size of the route in bytes
-}
-
-// leadsToService reports whether another account's service gets the messages.
-func (r *route) leadsToService() bool {
-	return slices.ContainsFunc(r.links, func(l accountLink) bool { return l.service })
 }
 
 // target is one subscription in a route.
@@ -177,7 +171,8 @@ func (r *route) setNext(next *route) {
 // makeFanOut sets the fan of a route to which two consecutive messages were published.
 func (p *publisher) makeFanOut(r *route) {
 	r.repeated = true
-	if r.fan = newFanOut(p.client, r); r.fan != nil {
+	r.fan = newFanOut(p.client, r)
+	if r.fan != nil {
 		cost := len(r.fan.copies) * copyCost
 		r.cost += cost
 		p.cacheBytes += cost
@@ -210,7 +205,8 @@ func (p *publisher) lookupAndCache(subject []byte) *route {
 		r.cost += targetCost + len(subject) + len(s.SID())
 	}
 	r.cost += (len(m.Groups) + len(m.peers)) * (groupRouteCost + len(subject))
-	if p.cacheBytes += r.cost; p.cacheBytes > maxCached {
+	p.cacheBytes += r.cost
+	if p.cacheBytes > maxCached {
 		p.emptyFullCache()
 		p.cacheBytes = r.cost
 	}
@@ -220,7 +216,7 @@ func (p *publisher) lookupAndCache(subject []byte) *route {
 	p.resolve(r, subject, &m)
 	p.cache[r.subject] = r
 	p.completeTargets(r.plain, subject)
-	if len(r.groups) == 1 && len(r.groups[0].Parts) == 1 && len(r.plain)+len(r.links) == 0 && !r.acrossLeaf {
+	if len(r.groups) == 1 && len(r.groups[0].Parts) == 1 && len(r.plain) == 0 && r.links == nil && !r.acrossLeaf {
 		r.small = new(smallGroup)
 	}
 	if len(r.groups) > 0 {
@@ -244,30 +240,30 @@ func (p *publisher) completeTargets(targets []target, subject []byte) {
 // resolve sets the subscribers of a route from m, and whether the client may publish to the
 // subject.
 func (p *publisher) resolve(r *route, subject []byte, m *match) {
-	r.verdict, r.trustNeeded = p.publishVerdict(subject, r), trustNeeded(subject)
+	r.verdict, r.trustNeeded = p.publishVerdict(subject), trustNeeded(subject)
 	r.plain = p.targets(r.plain[:0], subject, m.Plain)
 	r.groups = r.groups[:0]
 	for _, g := range m.Groups {
 		r.groups = append(r.groups, groupRoute{matchedGroup: g, subject: subject})
 	}
-	r.links = p.client.broker.accounts.linksOf(p.routes, subject)
-	if r.peers = m.peers; p.client.isLeafConn { // a message does not return to its server
-		r.peers = slices.DeleteFunc(r.peers, func(to leafRoute) bool { return to.conn.sameSide(p.client) })
+	r.links = p.client.host.LinksOf(subject)
+	r.peers = m.peers
+	if p.client.IsPeer() { // a message does not return to its server
+		r.peers = slices.DeleteFunc(r.peers, func(to leafRoute) bool { return to.peer.sameSide(p.client) })
 	}
-	others := len(r.groups) + len(r.links) + len(r.peers)
-	r.single, r.acrossLeaf = len(r.plain) == 1 && others == 0, len(r.peers) > 0 || p.client.isLeafConn
-	r.noSubscribers = r.verdict == allowed && len(r.plain)+others == 0 && !p.client.participant
+	hasOthers := len(r.groups)+len(r.peers) > 0 || r.links != nil
+	r.single, r.acrossLeaf = len(r.plain) == 1 && !hasOthers, len(r.peers) > 0 || p.client.IsPeer()
+	r.noSubscribers = r.verdict == allowed && len(r.plain) == 0 && !hasOthers && !p.client.IsParticipant()
 }
 
-// publishVerdict returns whether the client may publish to a subject. If the broker itself answers
-// messages to this subject, publishVerdict also sets r.request.
-func (p *publisher) publishVerdict(subject []byte, r *route) verdict {
-	switch perms := p.identity.permissions; {
-	case hasReservedPrefix(subject, reservedSubjects),
-		hasReservedPrefix(subject, raftSubjects) && p.identity.routes.account != p.client.broker.cfg().SystemAccount:
+// publishVerdict returns whether the client may publish to a subject, and whether the broker itself answers there.
+func (p *publisher) publishVerdict(subject []byte) verdict {
+	host, perms := p.client.host, p.grant.Permissions
+	switch {
+	case hasReservedPrefix(subject, reservedSubjects), hasReservedPrefix(subject, raftSubjects) && !host.InSystemAccount():
 		return denied
 	case perms.MayPublish(subject):
-		if r.request = p.client.broker.systemRequest(subject, p.identity.routes.account); r.request != nil {
+		if hasPrefix(subject, "$SYS.") && host.IsRequest(subject) {
 			return toBroker
 		}
 		return allowed
@@ -318,7 +314,7 @@ func (p *publisher) forget() {
 func (p *publisher) targets(list []target, subject []byte, subs []*subscription) []target {
 	list = slices.Grow(list, len(subs))
 	for _, s := range subs {
-		perms := s.Owner.identity.Load().permissions
+		perms := s.Owner.grant.Load().Permissions
 		if perms.MayReceive(subject, s.Queue()) {
 			list = append(list, target{sub: s, stage: p.stageFor(s.Owner), tracksReplies: perms.Responses() != nil})
 		}
@@ -327,14 +323,14 @@ func (p *publisher) targets(list []target, subject []byte, subs []*subscription)
 }
 
 // stageFor returns the buffer for the output to a client that is in the cached routes.
-func (p *publisher) stageFor(to *client) *stage {
+func (p *publisher) stageFor(to *endpoint) *stage {
 	if to == p.client {
 		return &p.ownStage
 	}
 	s := p.stages[to]
 	if s == nil {
 		if p.stages == nil {
-			p.stages = make(map[*client]*stage)
+			p.stages = make(map[*endpoint]*stage)
 		}
 		if s = p.keepStage(to); s == nil {
 			s = &stage{to: to}

@@ -24,35 +24,60 @@ type mappedShare struct {
 	mapping *subject.Mapping
 }
 
-// newSubjectMappings checks and converts the mappings of an account. It leaves out invalid mappings, and
-// returns an error for them.
-func newSubjectMappings(list []Mapping) (mappings subjectMappings, err error) {
-	for _, m := range list {
-		converted, invalid := newSubjectMapping(m)
-		if invalid != nil {
-			err = errors.Join(err, fmt.Errorf("mapping of %q: %w", m.Subject, invalid))
-			continue
-		}
-		mappings = append(mappings, converted)
-	}
-	// Subjects without wildcards come first, because apply uses the first match.
-	slices.SortStableFunc(mappings, func(a, b subjectMapping) int {
-		switch aWild, bWild := subject.HasWildcard(a.pattern), subject.HasWildcard(b.pattern); {
-		case aWild == bWild:
-			return 0
-		case bWild:
-			return -1
-		}
-		return 1
-	})
-	return mappings, err
+// Share is a new subject for a part of the messages.
+type Share struct {
+	Subject string
+	Percent int
 }
 
-func newSubjectMapping(m Mapping) (subjectMapping, error) {
-	converted, sum, seen := subjectMapping{pattern: m.Subject}, 0, make(map[string]bool)
-	for _, to := range m.To {
-		share, err := subject.NewMapping(m.Subject, to.Subject)
-		switch sum += to.Percent; {
+// Add adds the mapping of a subject, unless it is invalid. Subjects without wildcards come first, because apply uses
+// the first match.
+func (m *subjectMappings) Add(pattern string, shares []Share) error {
+	mapping, err := newSubjectMapping(pattern, shares)
+	if err != nil {
+		return err
+	}
+	at := len(*m)
+	for !subject.HasWildcard(pattern) && at > 0 && subject.HasWildcard((*m)[at-1].pattern) {
+		at--
+	}
+	*m = slices.Insert(*m, at, mapping)
+	return nil
+}
+
+// SetMappings replaces the mappings of the account.
+func (t *routingTable) SetMappings(m subjectMappings) {
+	if len(m) == 0 {
+		t.mappings.Store(nil)
+	} else {
+		t.mappings.Store(&m)
+	}
+}
+
+// Map returns the subject to which the account's mappings send a message. It is empty if they drop the message.
+func (t *routingTable) Map(published []byte) []byte {
+	if m := t.mappings.Load(); m != nil {
+		return m.apply(new([]byte), published)
+	}
+	return published
+}
+
+// MappedSubjects returns the subjects that have a mapping.
+func (t *routingTable) MappedSubjects() (patterns []string) {
+	if mappings := t.mappings.Load(); mappings != nil {
+		for _, m := range *mappings {
+			patterns = append(patterns, m.pattern)
+		}
+	}
+	return patterns
+}
+
+func newSubjectMapping(pattern string, shares []Share) (subjectMapping, error) {
+	converted, sum, seen := subjectMapping{pattern: pattern}, 0, make(map[string]bool)
+	for _, to := range shares {
+		share, err := subject.NewMapping(pattern, to.Subject)
+		sum += to.Percent
+		switch {
 		case err != nil:
 			return converted, err
 		case to.Percent < 0 || sum > 100:
@@ -64,11 +89,11 @@ func newSubjectMapping(m Mapping) (subjectMapping, error) {
 		converted.to = append(converted.to, mappedShare{sum, share})
 	}
 	// The remaining messages keep their subject. But if that subject has a share of its own, they
-	// are dropped, see Mapping.To.
-	if sum == 100 || seen[m.Subject] {
+	// are dropped.
+	if sum == 100 || seen[pattern] {
 		return converted, nil
 	}
-	own, err := subject.NewMapping(m.Subject, m.Subject)
+	own, err := subject.NewMapping(pattern, pattern)
 	converted.to = append(converted.to, mappedShare{100, own})
 	return converted, err
 }

@@ -3,18 +3,24 @@ package broker
 import (
 	"strings"
 	"testing"
+
+	"vigil/internal/testenv"
 )
 
 func TestSubjectMappings(t *testing.T) {
-	mappings, err := newSubjectMappings([]Mapping{
-		{"orders.>", []MappedTo{{"all.>", 100}}},
-		{"orders.*", []MappedTo{{"never", 100}}}, // the first one matches, too
-		{"orders.new", []MappedTo{{"new", 100}}},
-		{"half", []MappedTo{{"other", 50}}},
-		{"lossy", []MappedTo{{"lossy", 50}}},
-	})
-	if err != nil {
-		t.Fatal(err)
+	type mapping struct {
+		subject string
+		to      []Share
+	}
+	var mappings subjectMappings
+	for _, m := range []mapping{
+		{"orders.>", []Share{{"all.>", 100}}},
+		{"orders.*", []Share{{"never", 100}}}, // the first one matches, too
+		{"orders.new", []Share{{"new", 100}}},
+		{"half", []Share{{"other", 50}}},
+		{"lossy", []Share{{"lossy", 50}}},
+	} {
+		testenv.Must(t, mappings.Add(m.subject, m.to))
 	}
 	for published, want := range map[string]string{
 		"orders.new": "new", "orders.old": "all.old", "orders": "orders", "half": "half other", "lossy": " lossy",
@@ -31,15 +37,15 @@ func TestSubjectMappings(t *testing.T) {
 		}
 	}
 	for _, c := range []struct {
-		m    Mapping
+		m    mapping
 		want string
 	}{
-		{Mapping{"a", []MappedTo{{"b", 60}, {"c", 50}}}, "at most 100 percent"},
-		{Mapping{"a", []MappedTo{{"b", -1}}}, "at most 100 percent"},
-		{Mapping{"a", []MappedTo{{"$1", 100}}}, "wildcards"},
-		{Mapping{"a b", nil}, "space"},
+		{mapping{"a", []Share{{"b", 60}, {"c", 50}}}, "at most 100 percent"},
+		{mapping{"a", []Share{{"b", -1}}}, "at most 100 percent"},
+		{mapping{"a", []Share{{"$1", 100}}}, "wildcards"},
+		{mapping{"a b", nil}, "space"},
 	} {
-		if _, err := newSubjectMappings([]Mapping{c.m}); err == nil || !strings.Contains(err.Error(), c.want) {
+		if err := mappings.Add(c.m.subject, c.m.to); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%v: %v, want %s", c.m, err, c.want)
 		}
 	}

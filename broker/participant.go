@@ -3,11 +3,9 @@ package broker
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/service"
-	"vigil/internal/wire"
 )
 
 // Participant is a service for clients that runs inside the broker. Package vigil/broker/jetstream
@@ -61,32 +59,27 @@ func (b *Broker) stopParticipants(ctx context.Context) {
 //
 // Set needsAck if the subscriber will get a message that must be delivered again if the subscriber
 // fails. The subscriber is then attended, and is stale after 2 s.
-func (b *Broker) subscriber(routes *routingTable, subject []byte, needsAck bool, accept func(*subscription, []byte) bool) (id uint64) {
+func (b *Broker) subscriber(routes *accountState, subject []byte, needsAck bool, accept func(*subscription, []byte) bool) (id uint64) {
 	// via is the link to the account in, and path has the accounts before it. Both are nil at first.
-	var find func(in *routingTable, subject []byte, via *accountLink, path []*routingTable)
-	find = func(in *routingTable, subject []byte, via *accountLink, path []*routingTable) {
-		if trustNeeded(subject) > mayBeStored {
-			return // JetStream's own subjects: after "no responders", a consumer would deliver again without end
+	var find func(in *accountState, subject []byte, via *accountLink, path []*accountState)
+	find = func(in *accountState, subject []byte, via *accountLink, path []*accountState) {
+		if IsForJetStream(subject) {
+			return // after "no responders", a consumer would deliver again without end
 		}
-		var m match
-		in.match(subject, &m)
 		count := func(s *subscription) {
 			switch c := s.Owner; {
-			case c.participant && in == routes || c.id == id || !accept(s, subject): // in another account, it can be a mirror
+			case c.IsParticipant() && in == routes || c.id == id || !accept(s, subject): // in another account, it can be a mirror
 				return
 			case id != 0:
 				id = service.Several
 			default:
 				id = c.id
 			}
-			if needsAck && !s.Owner.participant && !s.Owner.isLeafConn {
+			if needsAck && !s.Owner.IsParticipant() && !s.Owner.IsPeer() {
 				s.Owner.watch.Attend()
 			}
 		}
-		m.Each(count)
-		if len(m.peers) > 0 {
-			in.eachOfPeers(subject, count)
-		}
+		in.EachSubOfAll(subject, count)
 		links := b.accounts.linksOf(in, subject)
 		for i := range links {
 			if l := &links[i]; via == nil || via.continuesWith(l, path) {
@@ -96,36 +89,6 @@ func (b *Broker) subscriber(routes *routingTable, subject []byte, needsAck bool,
 	}
 	find(routes, subject, nil, nil)
 	return id
-}
-
-// publishForParticipant delivers a message of a participant. A participant sends
-// "MSG <subject> <to> …", where <to> is a subject in place of the sid. The message goes to the
-// subscribers of <to>, but they receive it with <subject>. So a stream can send a message that was
-// published to orders.new to a consumer's inbox.
-func (p *publisher) publishForParticipant(op *wire.Op) {
-	r := p.lookup(op.SID)
-	// With a Tail, deliver would begin the MSG with target.start, which has the route's subject <to>.
-	// Without one, deliver builds the MSG from op, with <subject>.
-	op.Tail = nil
-	p.deliverAll(r, op, trustOfParticipant(op), p.client)
-}
-
-// answerFromParticipant answers a request that has no subscribers, if a participant has an answer. For
-// example, clients of an account without streams get an error from the JetStream API. It returns
-// false if there is no answer.
-func (p *publisher) answerFromParticipant(op *wire.Op) bool {
-	if p.client.participant {
-		return false
-	}
-	for _, participant := range p.client.broker.joined {
-		if r, ok := participant.(service.Refuser); ok {
-			if text := r.Refuse(p.routes.account, op.Subject); text != nil {
-				p.sendFromBroker(op.Reply, text)
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // reportStale informs the participants if the connection of a client was closed because it was
@@ -141,12 +104,15 @@ func (b *Broker) reportStale(c *client) {
 	}
 }
 
-// streamOf returns the name of the stream that stores a subscription's messages, or "". A participant appends it
-// to the sid, see service.Account.Send.
-func streamOf(s *subscription) string {
-	if !s.Owner.participant {
-		return ""
+// refusal returns a participant's answer to a request without subscribers, or nil. For example, clients of an account
+// without streams get an error from the JetStream API.
+func (b *Broker) refusal(account string, subject []byte) []byte {
+	for _, participant := range b.joined {
+		if r, ok := participant.(service.Refuser); ok {
+			if text := r.Refuse(account, subject); text != nil {
+				return text
+			}
+		}
 	}
-	_, name, _ := strings.Cut(s.SID(), ":")
-	return name
+	return nil
 }

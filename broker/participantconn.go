@@ -21,9 +21,9 @@ import (
 // outbox until Receive handles them there, so they are not copied again.
 type participantConn struct {
 	// Fixed after construction.
-	client *client
-	routes *routingTable
-	ready  func()
+	client  *client
+	account *accountState
+	ready   func()
 
 	closed atomic.Bool // set if the broker has closed the client
 
@@ -43,16 +43,14 @@ const (
 // connectParticipant connects a participant to an account, as a client that may do everything. No limit for
 // clients applies to it: the input of one client could exceed that limit, and stop the service for all accounts.
 func (b *Broker) connectParticipant(account string, ready func()) service.Account {
-	c := blankClient(b, b.lastID.Add(1), &net.UnixAddr{Name: "participant"}, typeInProcess)
-	p := &participantConn{client: c, routes: b.accounts.keep(account), ready: ready}
+	a := b.accounts.keep(account)
+	id := &identity{account: a, Grant: Grant{Table: a.routingTable, MaxSubscriptions: math.MaxInt}}
+	c := blankClient(b, b.lastID.Add(1), KindParticipant, id, &net.UnixAddr{Name: "participant"}, typeInProcess)
+	p := &participantConn{client: c, account: a, ready: ready}
 	p.parser = wire.Parser{Side: wire.FromBroker, MaxControlLine: math.MaxInt, MaxPayload: math.MaxInt}
-	c.conn, c.participant = p, true
+	c.conn = p
 	c.prepare()
-	c.setIdentity(&identity{routes: p.routes, maxSubscriptions: math.MaxInt})
 	c.parser = wire.Parser{Side: wire.FromParticipant, MaxPayload: math.MaxInt}
-	c.session = session{options: wire.ConnectLine{Headers: true, NoResponders: true}, headers: true, connected: true, quiet: true}
-	c.headers.Store(true)
-	c.memory.Join(nil) // the memory budget is only for clients
 	c.out.DropAbove(participantPending, func(dropped int64) {
 		b.log.Warn("the streams cannot keep up: messages for them are dropped, and get no ack", "account", account, "dropped_bytes", dropped)
 	})
@@ -65,7 +63,7 @@ func (p *participantConn) Send(ops []byte) error {
 	c := p.client
 	var op wire.Op
 	for len(ops) > 0 {
-		c.publish.stallLeft = maxPublisherStall
+		c.BeginBatch()
 		for rest := max(len(ops)-mem.MaxRead, 0); len(ops) > rest; {
 			n, err := c.parser.Next(ops, &op)
 			if err != nil || n == 0 {
@@ -78,8 +76,7 @@ func (p *participantConn) Send(ops []byte) error {
 				return protocolErr
 			}
 		}
-		c.publish.dropStale()
-		c.publish.flush()
+		c.EndBatch()
 	}
 	return nil
 }
@@ -114,21 +111,20 @@ func (p *participantConn) Receive(handle func(*wire.Op)) error {
 // Close implements [service.Account].
 func (p *participantConn) Close() {
 	c := p.client
-	c.publish.forget()
-	c.publish.flush()
-	p.routes.removeClient(c)
+	c.EndInput()
+	c.RemoveSubs()
 	c.out.Discard()
-	c.broker.accounts.release(p.routes)
+	c.broker.accounts.release(p.account)
 }
 
 // Subscriber implements [service.Account].
 func (p *participantConn) Subscriber(subject []byte, needsAck bool) uint64 {
-	return p.client.broker.subscriber(p.routes, subject, needsAck, func(*subscription, []byte) bool { return true })
+	return p.client.broker.subscriber(p.account, subject, needsAck, func(*subscription, []byte) bool { return true })
 }
 
 // Listener implements [service.Account].
 func (p *participantConn) Listener(subject []byte, queue string, needsAck bool) uint64 {
-	return p.client.broker.subscriber(p.routes, subject, needsAck, func(s *subscription, subject []byte) bool {
+	return p.client.broker.subscriber(p.account, subject, needsAck, func(s *subscription, subject []byte) bool {
 		return s.Subject() == string(subject) && s.Queue() == queue
 	})
 }

@@ -49,7 +49,7 @@ func (c *client) authenticate(l *logins, creds *Credentials) (*User, error) {
 		return c.authenticatePolled(l, creds, how)
 	}
 	c.watch.LiftFirstOpTimeout() // from now on, the slot's deadline enforces AuthTimeout, and liveness does not
-	c.publish.sendStaged()
+	c.PrepareToWait()
 	c.in.Shrink() // thousands of clients may wait here, each with a read buffer
 	return c.broker.checkInTurn(l, creds, how, time.Now().Add(c.broker.cfg().AuthTimeout))
 }

@@ -129,9 +129,9 @@ func (c *client) startPolling() {
 	s.Start()
 }
 
-// runBlocking calls f, which may wait. It is called by the client's read loop. If the read loop runs
+// RunBlocking calls f, which may wait. It is called by the client's read loop. If the read loop runs
 // on a worker of the poller, another worker takes the worker's place until f returns.
-func (c *client) runBlocking(f func()) {
+func (c *client) RunBlocking(f func()) {
 	if s := c.socket; s != nil && !s.readEnded {
 		s.Poller().RunBlocking(f)
 		return
@@ -139,16 +139,16 @@ func (c *client) runBlocking(f func()) {
 	f()
 }
 
-// keepPolling must be called in a client's worker turn before work that takes long, see
-// poller.keepPolling.
-func (c *client) keepPolling() {
+// KeepPolling must be called in a client's worker turn before work that takes long, see
+// poller.KeepPolling.
+func (c *client) KeepPolling() {
 	if s := c.socket; s != nil && !s.readEnded {
 		s.Poller().KeepPolling()
 	}
 }
 
-// beginLargeBatch must be called in a client's worker turn before much input is delivered, see poller.beginLargeBatch.
-func (c *client) beginLargeBatch() {
+// BeginLargeBatch must be called in a client's worker turn before much input is delivered, see poller.BeginLargeBatch.
+func (c *client) BeginLargeBatch() {
 	if s := c.socket; s != nil && !s.readEnded {
 		s.Poller().BeginLargeBatch()
 	}

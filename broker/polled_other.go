@@ -22,6 +22,6 @@ func (c *client) startPolledTLS() bool  { return false }
 func (c *client) isPolled() bool        { return false }
 func (c *client) WakeUp()               {}
 func (c *client) startPolling()         {}
-func (c *client) runBlocking(f func())  { f() }
-func (c *client) keepPolling()          {}
-func (c *client) beginLargeBatch()      {}
+func (c *client) RunBlocking(f func())  { f() }
+func (c *client) KeepPolling()          {}
+func (c *client) BeginLargeBatch()      {}

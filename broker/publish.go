@@ -2,6 +2,7 @@ package broker
 
 import (
 	"fmt"
+	"strconv"
 	"time"
 
 	"vigil/broker/internal/closing"
@@ -18,14 +19,14 @@ import (
 // client's own replies are staged, too, and are sent last. So when that client gets a PONG, the messages
 // that it published before the PING are in the outboxes of their subscribers.
 type publisher struct {
-	client *client
-	// identity is the client's identity, and routes the routing table of its account.
-	identity *identity
-	routes   *routingTable
+	client *endpoint
+	// grant is the client's grant for this batch, and routes its table.
+	grant  *Grant
+	routes *routingTable
 
 	routeCache
 	// stages are the buffers for the clients that the cached routes lead to.
-	stages map[*client]*stage
+	stages map[*endpoint]*stage
 	// memberStages has the stages for queue group members that get messages of this batch, or is nil. A
 	// member that is in stages uses the same stage here. Any other gets one for this batch only.
 	memberStages *memberStages
@@ -52,7 +53,7 @@ type publisher struct {
 
 // stage is the buffer for the output to one client.
 type stage struct {
-	to  *client
+	to  *endpoint
 	buf []byte
 	// dirty is set while the stage is in publisher.dirty. The publisher then holds a ticket for the
 	// client's outbox: settle waits until buf is sent.
@@ -97,18 +98,6 @@ const (
 	manyDestinations = 16
 )
 
-func (p *publisher) init(c *client) {
-	p.client = c
-	p.ownStage.to = c
-}
-
-// useIdentity must be called when the client's identity has changed, for example after a login.
-func (p *publisher) useIdentity(id *identity) {
-	p.identity, p.routes = id, id.routes
-	p.forget()
-	p.seenVersion = p.routes.globalVersion.Load()
-}
-
 // replyBuffer returns the stage for output to the publishing client itself, such as +OK and PONG. The
 // caller appends to its buf.
 func (p *publisher) replyBuffer() *stage {
@@ -148,7 +137,7 @@ func (p *publisher) route(op *wire.Op) {
 
 // deliverRoute delivers a message with the trust mayRequest to the subscribers of its route. sender is the client
 // that has published it.
-func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *client) {
+func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *endpoint) {
 	if r.single && p.fan == nil { // the usual case
 		if t := &r.plain[0]; !t.appendNext(op) && !p.deliver(t, op, sender) {
 			p.undelivered(op, sender)
@@ -171,7 +160,7 @@ func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *client) {
 
 // deliverAll stages a message for each subscription of a route, and for one member of each queue
 // group. It leaves out the receivers that need more trust. sender is nil for a message of the broker itself.
-func (p *publisher) deliverAll(r *route, op *wire.Op, trust trust, sender *client) {
+func (p *publisher) deliverAll(r *route, op *wire.Op, trust trust, sender *endpoint) {
 	if p.fan != nil {
 		p.splitFanOut()
 	}
@@ -179,31 +168,29 @@ func (p *publisher) deliverAll(r *route, op *wire.Op, trust trust, sender *clien
 	for i := range r.plain {
 		t := &r.plain[i]
 		if limited && !trust.reaches(t.sub, r.trustNeeded) {
-			p.client.logDenied("publish", op.Subject)
+			p.client.host.LogDenied("publish", op.Subject)
 		} else if t.appendNext(op) || p.deliver(t, op, sender) {
 			delivered = true
 		}
 	}
 	if r.acrossLeaf {
-		var only []byte
-		if p.client.isLeafConn { // the other server has chosen the queue groups
-			only = op.Queue
+		var allowedQueues []byte
+		if p.client.IsPeer() { // the other server has chosen the queue groups
+			allowedQueues = op.Queue
 		}
 		peers := r.peers
 		if limited && len(peers) > 0 {
 			peers = nil
-			p.client.logDenied("publish", op.Subject)
+			p.client.host.LogDenied("publish", op.Subject)
 		}
-		delivered = p.deliverAcrossLeaf(r.groups, peers, destination(op), only, op, sender) || delivered
+		delivered = p.deliverAcrossLeaf(r.groups, peers, destination(op), allowedQueues, op, sender) || delivered
 	} else {
 		for i := range r.groups {
-			if p.deliverToGroup(&r.groups[i], op, sender) {
-				delivered = true
-			}
+			delivered = p.deliverToGroup(&r.groups[i], op, sender) || delivered
 		}
 	}
-	if len(r.links) > 0 && p.followLinks(r.links, destination(op), op, trust, sender) {
-		delivered = true
+	if r.links != nil {
+		delivered = r.links.Follow(destination(op), *op, Origin{trust, sender}) || delivered
 	}
 	if !delivered {
 		p.undelivered(op, sender)
@@ -211,18 +198,22 @@ func (p *publisher) deliverAll(r *route, op *wire.Op, trust trust, sender *clien
 }
 
 // undelivered counts a message without subscribers, and answers it if it is a request.
-func (p *publisher) undelivered(op *wire.Op, sender *client) {
+func (p *publisher) undelivered(op *wire.Op, sender *endpoint) {
 	if sender != nil {
 		p.countNoSubscribers()
 	}
-	if op.Reply != nil && !p.answerFromParticipant(op) && p.client.session.options.NoResponders {
+	if op.Reply == nil {
+		return
+	}
+	answered := p.answerFromParticipant(op)
+	if !answered && p.client.session.options.NoResponders {
 		p.noResponders(op)
 	}
 }
 
 // countNoSubscribers counts a client's message that had no subscriber.
 func (p *publisher) countNoSubscribers() {
-	if !p.client.participant {
+	if !p.client.IsParticipant() {
 		p.noSubscribers++
 	}
 }
@@ -233,7 +224,7 @@ func (p *publisher) countNoSubscribers() {
 func (p *publisher) shouldDeliver(r *route, op *wire.Op) bool {
 	mayPublish := r.verdict != denied
 	if r.verdict == repliesOnly {
-		mayPublish = p.client.allowedReplies.Use(op.Subject, p.identity.permissions) // also counts the reply
+		mayPublish = p.client.allowedReplies.Use(op.Subject, p.grant.Permissions) // also counts the reply
 	}
 	var text string
 	switch {
@@ -242,12 +233,12 @@ func (p *publisher) shouldDeliver(r *route, op *wire.Op) bool {
 	case hasReservedPrefix(op.Reply, reservedReplies):
 		text = fmt.Sprintf(closing.TextNoReply, op.Reply)
 	case r.verdict == toBroker:
-		p.answer(r.request, op, p.identity.routes.account)
+		p.client.host.AnswerRequest(*op)
 		return false
 	default:
 		return true
 	}
-	p.client.logDenied("publish", op.Subject)
+	p.client.host.LogDenied("publish", op.Subject)
 	replies := p.replyBuffer()
 	replies.buf = wire.AppendErr(replies.buf, text)
 	return false
@@ -258,7 +249,7 @@ func (p *publisher) shouldDeliver(r *route, op *wire.Op) bool {
 //   - The subscription has ended.
 //   - It belongs to the sender, and the sender's CONNECT has "echo": false.
 //   - The message is large, and the subscriber is being closed to free memory.
-func (p *publisher) deliver(t *target, op *wire.Op, sender *client) bool {
+func (p *publisher) deliver(t *target, op *wire.Op, sender *endpoint) bool {
 	if t.sub.Owner == sender && !sender.session.options.Echo {
 		return false
 	}
@@ -268,17 +259,17 @@ func (p *publisher) deliver(t *target, op *wire.Op, sender *client) bool {
 	}
 	// The order matters: reserve takes a ticket first, and then countDelivery checks whether the
 	// subscription has ended. For an UNSUB, the subscriber's read loop ends the subscription first, and
-	// then waits for all tickets (client.settle). So no message follows the PONG after the UNSUB.
+	// then waits for all tickets (Endpoint.settle). So no message follows the PONG after the UNSUB.
 	p.reserve(s, t.maxSize(op))
 	ok, last := t.countDelivery()
 	if last {
-		t.sub.Owner.identity.Load().routes.remove(t.sub)
+		t.sub.Owner.grant.Load().Table.remove(t.sub)
 	}
 	if !ok {
 		return false
 	}
 	if t.tracksReplies && op.Reply != nil {
-		t.sub.Owner.allowedReplies.Allow(op.Reply, t.sub.Owner.identity.Load().permissions)
+		t.sub.Owner.allowedReplies.Allow(op.Reply, t.sub.Owner.grant.Load().Permissions)
 	}
 	if t.uncounted == 1 { // the target's first message in buf
 		s.uncounted = append(s.uncounted, t)
@@ -365,9 +356,9 @@ func (p *publisher) takeTicket(s *stage) {
 	p.dirty = append(p.dirty, s)
 	switch n := len(p.dirty); {
 	case n == manyDestinations:
-		p.client.keepPolling()
+		p.client.host.KeepPolling()
 	case n == 1 && p.large:
-		p.client.beginLargeBatch()
+		p.client.host.BeginLargeBatch()
 	}
 }
 
@@ -389,7 +380,7 @@ func (p *publisher) grow(b []byte, n, size int) []byte {
 func (p *publisher) flush() {
 	p.published.moveTo(&p.client.stats.inMsgs, &p.client.stats.inBytes)
 	if p.noSubscribers > 0 {
-		p.client.broker.noSubscribers.Add(p.noSubscribers)
+		p.client.host.CountNoSubscribers(p.noSubscribers)
 		p.noSubscribers = 0
 	}
 	if p.cacheBytes != p.chargedBytes { // cached routes count against the memory budget
@@ -411,7 +402,7 @@ func (p *publisher) flush() {
 
 // sendStaged sends the staged output to the outboxes of other clients. It returns the clients whose
 // queue is so long that publishers should wait for them.
-func (p *publisher) sendStaged() (congested []*client) {
+func (p *publisher) sendStaged() (congested []*endpoint) {
 	if p.fan != nil { // all output is in the shared copies
 		congested = p.sendStagedShared(congested)
 		clear(p.dirty)
@@ -444,7 +435,7 @@ func (p *publisher) stall(wait func(deadline time.Time)) {
 	if p.stallLeft <= 0 {
 		return
 	}
-	p.client.runBlocking(func() {
+	p.client.host.RunBlocking(func() {
 		deadline := time.Now().Add(p.stallLeft)
 		wait(deadline)
 		p.stallLeft = time.Until(deadline)
@@ -452,7 +443,7 @@ func (p *publisher) stall(wait func(deadline time.Time)) {
 }
 
 // waitForCongested waits until the queues of these clients are short enough.
-func (p *publisher) waitForCongested(congested []*client) {
+func (p *publisher) waitForCongested(congested []*endpoint) {
 	p.stall(func(deadline time.Time) {
 		p.client.stats.stalls.Add(1)
 		timer := time.NewTimer(time.Until(deadline))
@@ -492,7 +483,7 @@ func (t *target) countDelivery() (ok, last bool) {
 		return true, false
 	}
 	t.count()
-	routes := s.Owner.identity.Load().routes
+	routes := s.Owner.grant.Load().Table
 	routes.mu.RLock()
 	defer routes.mu.RUnlock()
 	return s.CountOne()
@@ -504,4 +495,10 @@ func (t *target) count() {
 		t.sub.Count(t.uncounted)
 		t.uncounted = 0
 	}
+}
+
+// sendFromBroker sends a message of the broker itself.
+func (p *publisher) sendFromBroker(subject, text []byte) {
+	message := wire.Op{Kind: wire.Pub, Subject: subject, SizeText: strconv.AppendInt(nil, int64(len(text)), 10), Content: append(text, "\r\n"...)}
+	p.deliverAll(p.lookup(subject), &message, mayAnswer, nil)
 }

@@ -10,13 +10,13 @@ import (
 // A client joins and leaves a queue group. Publishers keep their routes, and no other group is
 // copied. The same is true for a group below the same first token as a new plain subscription.
 func TestJoinRenewsNoOtherGroup(t *testing.T) {
-	b := benchBroker()
+	b := newTestAccount()
 	for i := range 100 {
-		discardClient(t, b, uint64(i+10), quietConnect+"SUB jobs.a q 1\r\nSUB jobs.b q 2\r\n")
+		addClient(t, b, uint64(i+10), connectLine+"SUB jobs.a q 1\r\nSUB jobs.b q 2\r\n")
 	}
-	var pubs [2]*client
+	var pubs [2]*testClient
 	for i := range pubs {
-		pubs[i] = discardClient(t, b, uint64(i+1), quietConnect)
+		pubs[i] = addClient(t, b, uint64(i+1), connectLine)
 	}
 	publish := func() {
 		for _, pub := range pubs {
@@ -24,11 +24,11 @@ func TestJoinRenewsNoOtherGroup(t *testing.T) {
 		}
 	}
 	publish()
-	members := func(pub *client) any {
+	members := func(pub *testClient) any {
 		return &pub.publish.cache["jobs.b"].groups[0].Parts[0].Slots()[0]
 	}
-	other, lookups := members(pubs[0]), b.routes.lookups.Load()
-	joins := discardClient(t, b, 3, quietConnect)
+	other, lookups := members(pubs[0]), b.table.lookups.Load()
+	joins := addClient(t, b, 3, connectLine)
 	for i := range 1000 {
 		joins.feed(t, fmt.Sprintf("SUB jobs.a q %d\r\n", i))
 		publish()
@@ -37,7 +37,7 @@ func TestJoinRenewsNoOtherGroup(t *testing.T) {
 			publish()
 		}
 	}
-	if n := b.routes.lookups.Load(); n != lookups {
+	if n := b.table.lookups.Load(); n != lookups {
 		t.Errorf("%d routes were looked up again", n-lookups)
 	}
 	joins.feed(t, "SUB jobs.c 0\r\n")
@@ -54,11 +54,11 @@ func TestJoinRenewsNoOtherGroup(t *testing.T) {
 
 // Many clients publish to a large queue group. None keeps anything for each member.
 func TestPublishersKeepNoMembers(t *testing.T) {
-	b := benchBroker()
+	b := newTestAccount()
 	for i := range 2000 {
-		discardClient(t, b, uint64(i+10), quietConnect+"SUB a q 1\r\n")
+		addClient(t, b, uint64(i+10), connectLine+"SUB a q 1\r\n")
 	}
-	pub := discardClient(t, b, 1, quietConnect)
+	pub := addClient(t, b, 1, connectLine)
 	for range 10 {
 		pub.feed(t, strings.Repeat("PUB a 1\r\nx\r\n", 2000))
 	}
@@ -71,16 +71,16 @@ func TestPublishersKeepNoMembers(t *testing.T) {
 // All members of a queue group get the same share of the messages, whatever their subject.
 func TestMembersGetEqualShares(t *testing.T) {
 	for _, suspect := range []bool{false, true} {
-		b := benchBroker()
-		var members []*client
+		b := newTestAccount()
+		var members []*testClient
 		for i := range 25 {
-			m := discardClient(t, b, uint64(i+2), quietConnect+"SUB "+[]string{"a.b", "a.*", ">"}[i%3]+" q 1\r\n")
+			m := addClient(t, b, uint64(i+2), connectLine+"SUB "+[]string{"a.b", "a.*", ">"}[i%3]+" q 1\r\n")
 			if suspect {
 				m.watch.MarkSuspect()
 			}
 			members = append(members, m)
 		}
-		pub := discardClient(t, b, 1, quietConnect)
+		pub := addClient(t, b, 1, connectLine)
 		const each = 2000
 		for range each {
 			pub.feed(t, strings.Repeat("PUB a.b 1\r\nx\r\n", len(members)))
@@ -96,15 +96,15 @@ func TestMembersGetEqualShares(t *testing.T) {
 // Most members of a large group are suspect. The healthy ones get all messages, also one that has
 // just joined and one that has just recovered.
 func TestFewHealthyMembersGetAll(t *testing.T) {
-	b := benchBroker()
-	pub := discardClient(t, b, 1, quietConnect)
-	var members []*client
+	b := newTestAccount()
+	pub := addClient(t, b, 1, connectLine)
+	var members []*testClient
 	for i := range 1000 {
-		m := discardClient(t, b, uint64(i+10), quietConnect+"SUB a q 1\r\n")
+		m := addClient(t, b, uint64(i+10), connectLine+"SUB a q 1\r\n")
 		m.watch.MarkSuspect()
 		members = append(members, m)
 	}
-	expect := func(step string, healthy ...*client) {
+	expect := func(step string, healthy ...*testClient) {
 		t.Helper()
 		before := make([]int64, len(healthy))
 		for i, m := range healthy {
@@ -123,7 +123,7 @@ func TestFewHealthyMembersGetAll(t *testing.T) {
 		}
 	}
 	expect("all suspect", members...)
-	joined := discardClient(t, b, 2, quietConnect+"SUB a q 1\r\n")
+	joined := addClient(t, b, 2, connectLine+"SUB a q 1\r\n")
 	expect("joined", joined)
 	members[7].watch.Heard()
 	expect("recovered", joined, members[7])
@@ -136,13 +136,13 @@ func TestFewHealthyMembersGetAll(t *testing.T) {
 
 // Members join and leave while messages are published. Each message reaches one member.
 func TestGroupLosesNothingWhileMembersChange(t *testing.T) {
-	b := benchBroker()
+	b := newTestAccount()
 	const changing, publishers, batches, batch = 3, 2, 500, 20
-	clients := []*client{discardClient(t, b, 1, quietConnect+"SUB a q 1\r\n")}
+	clients := []*testClient{addClient(t, b, 1, connectLine+"SUB a q 1\r\n")}
 	done := make(chan struct{})
 	var changes, publishing sync.WaitGroup
 	for i := range changing {
-		m := discardClient(t, b, uint64(i+2), quietConnect)
+		m := addClient(t, b, uint64(i+2), connectLine)
 		clients = append(clients, m)
 		changes.Go(func() {
 			for n := 0; ; n++ {
@@ -162,7 +162,7 @@ func TestGroupLosesNothingWhileMembersChange(t *testing.T) {
 		})
 	}
 	for i := range publishers {
-		pub := discardClient(t, b, uint64(i+10), quietConnect)
+		pub := addClient(t, b, uint64(i+10), connectLine)
 		publishing.Go(func() {
 			for range batches {
 				pub.feed(t, strings.Repeat("PUB a 1\r\nx\r\n", batch))
@@ -184,36 +184,38 @@ func TestGroupLosesNothingWhileMembersChange(t *testing.T) {
 	}
 }
 
-// BenchmarkQueueGroup measures the cost of a message to a queue group without system calls. With
-// joins, a client joins the group before each message, and leaves it afterwards.
-func BenchmarkQueueGroup(b *testing.B) {
-	const batch = 100
-	load := strings.Repeat("PUB jobs.new 16\r\n0123456789abcdef\r\n", batch)
-	for _, members := range []int{4, 1000, 10_000} {
-		group := func(b *testing.B) (*Broker, *client) {
-			broker := benchBroker()
+// The chosen member of a queue group cannot take a message. Here it is the publisher,
+// which has echo off. Another member must get the message: one that is not suspect,
+// wherever it is in the list, and a suspect one only if there is no other.
+func TestQueueGroupFallsBackToTheHealthy(t *testing.T) {
+	for _, shape := range []struct {
+		name     string
+		suspects [2]bool
+		want     [2]int64
+	}{
+		{"the first is suspect", [2]bool{true, false}, [2]int64{0, 200}},
+		{"the second is suspect", [2]bool{false, true}, [2]int64{200, 0}},
+		{"both are", [2]bool{true, true}, [2]int64{-1, -1}},
+	} {
+		t.Run(shape.name, func(t *testing.T) {
+			b := newTestAccount()
+			pub := addClient(t, b, 1, "CONNECT {\"verbose\":false,\"echo\":false}\r\nSUB work q 1\r\n")
+			var members [2]*testClient
 			for i := range members {
-				discardClient(b, broker, uint64(i+2), quietConnect+"SUB jobs.new workers 1\r\n")
-			}
-			return broker, discardClient(b, broker, 1, quietConnect)
-		}
-		b.Run(fmt.Sprintf("members=%d", members), func(b *testing.B) {
-			_, pub := group(b)
-			b.ReportAllocs()
-			for n := 0; b.Loop(); n++ { // one iteration is one message
-				if n%batch == 0 {
-					pub.feed(b, load)
+				members[i] = addClient(t, b, uint64(i+2), connectLine+"SUB work q 1\r\n")
+				if shape.suspects[i] {
+					members[i].watch.MarkSuspect()
 				}
 			}
-		})
-		b.Run(fmt.Sprintf("joins/members=%d", members), func(b *testing.B) {
-			broker, pub := group(b)
-			joins := discardClient(b, broker, 0, quietConnect)
-			b.ReportAllocs()
-			for b.Loop() {
-				joins.feed(b, "SUB jobs.new workers 1\r\n")
-				pub.feed(b, "PUB jobs.new 2\r\nhi\r\n")
-				joins.feed(b, "UNSUB 1\r\n")
+			for range 200 {
+				pub.feed(t, "PUB work 1\r\nx\r\n")
+			}
+			var got [2]int64
+			for i, m := range members {
+				got[i] = m.stats.outMsgs.Load()
+			}
+			if got[0]+got[1] != 200 || shape.want[0] >= 0 && got != shape.want {
+				t.Errorf("the members got %v of 200", got)
 			}
 		})
 	}

@@ -40,14 +40,14 @@ func (b *Broker) isForRegistrar(subject string) bool {
 }
 
 // register passes a message to the registrar, and returns the answers.
-func (p *publisher) register(op *wire.Op) (answers [][]byte) {
-	b := p.client.broker
+func (c *client) register(op *wire.Op) (answers [][]byte) {
+	b := c.broker
 	r, ok := b.cfg().Login.(Registrar)
 	if !ok {
 		return nil // a reload has just removed it
 	}
 	subject, payload := string(op.Subject), append([]byte(nil), op.Payload()...)
-	p.client.runBlocking(func() {
+	c.RunBlocking(func() {
 		answer, changed := r.Register(subject, payload)
 		if changed {
 			b.reauthorizeAll()

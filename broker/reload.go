@@ -9,8 +9,6 @@ import (
 	"slices"
 
 	"vigil/broker/internal/closing"
-	"vigil/broker/internal/mem"
-	"vigil/internal/wire"
 )
 
 // Reload replaces the configuration of a running broker. Clients that are still allowed stay
@@ -94,7 +92,7 @@ func (b *Broker) reauthorizeLocked(s *settings) {
 	clients := slices.DeleteFunc(b.snapshot(), func(c *client) bool { return c.rejected || !c.reauthorize(s) })
 	b.accounts.invalidateRoutes() // they depend on the old permissions
 	for _, c := range clients {
-		c.removeForbiddenSubs()
+		c.RemoveForbiddenSubs()
 	}
 	closeAccountSurplus(clients)
 	b.reloadAccounts()
@@ -161,15 +159,16 @@ func (c *client) reauthorize(s *settings) (stays bool) {
 		}
 		id = s.identityFor(u, &c.broker.accounts)
 	}
-	if id.routes != old.routes {
+	if id.account != old.account {
 		c.closeAfterOutput(closing.ClientClosed) // the client will reconnect, and then be in the other account
 		return false
 	}
-	if !c.identity.CompareAndSwap(old, id) {
+	replaced := c.replaceIdentity(old, id)
+	if !replaced {
 		return true // the client has just logged in
 	}
 	c.setExpiry(id)
-	if id.maxSubscriptions < old.maxSubscriptions && c.countSubs() > id.maxSubscriptions {
+	if id.MaxSubscriptions < old.MaxSubscriptions && c.CountSubs() > id.MaxSubscriptions {
 		c.closeWithErr(closing.TextMaxSubscriptions, closing.TooManySubs)
 		return false
 	}
@@ -185,23 +184,6 @@ func rejection(err error) (string, closing.Reason) {
 		return closing.TextAccountExpired, closing.UserExpired
 	}
 	return closing.TextAuthorization, closing.Unauthorized
-}
-
-// removeForbiddenSubs ends the subscriptions that the client may no longer have, and sends an -ERR
-// for each.
-func (c *client) removeForbiddenSubs() {
-	id := c.identity.Load()
-	if id.permissions == nil {
-		return
-	}
-	for _, s := range c.allSubs() {
-		if id.permissions.MaySubscribe([]byte(s.Subject()), []byte(s.Queue())) {
-			continue
-		}
-		id.routes.remove(s)
-		text := subscriptionRefused([]byte(s.Subject()), []byte(s.Queue()))
-		c.sendNow(wire.AppendErr(mem.Get(mem.MinBuffer), fmt.Sprintf("%s (sid %q)", text, s.SID())))
-	}
 }
 
 // forgetUnusedAccounts frees the memory of accounts that a reload has removed.
@@ -232,13 +214,13 @@ func (b *Broker) closeSurplus(limit int) {
 // closeAccountSurplus closes the newest of the clients in each account that has more than its limit.
 func closeAccountSurplus(clients []*client) {
 	slices.SortFunc(clients, func(x, y *client) int { return cmp.Compare(x.id, y.id) })
-	counts := make(map[*routingTable]int)
+	counts := make(map[*accountState]int)
 	for _, c := range clients {
 		id := c.identity.Load()
 		if id.maxAccountConns == 0 || id.mustLogIn {
 			continue
 		}
-		if counts[id.routes]++; counts[id.routes] > id.maxAccountConns {
+		if counts[id.account]++; counts[id.account] > id.maxAccountConns {
 			c.closeWithErr(closing.TextAccountConnections, closing.AccountFull)
 		}
 	}

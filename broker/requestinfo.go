@@ -35,8 +35,8 @@ type clientDetails struct {
 
 // describeForService describes the client. A participant has no details.
 func (c *client) describeForService(withDetails bool) requestClient {
-	described := requestClient{Account: c.identity.Load().routes.account, RTT: c.watch.RTT.Last()}
-	if !withDetails || c.participant {
+	described := requestClient{Account: c.Account(), RTT: c.watch.RTT.Last()}
+	if !withDetails || c.IsParticipant() {
 		return described
 	}
 	d := &clientDetails{Start: c.connectedAt.UTC(), ID: c.id, Server: c.broker.info.ServerName, Kind: "Client", Type: connectionType(c.connType)}
@@ -50,10 +50,10 @@ func (c *client) describeForService(withDetails bool) requestClient {
 
 // identifyRequest returns the request with the header requestInfo, as in nats-server. path has the accounts that
 // the request has passed. If the client has sent such a header itself, that one is replaced.
-func (p *publisher) identifyRequest(op *wire.Op, path []*routingTable, withDetails bool) wire.Op {
-	described := p.client.describeForService(withDetails)
+func (c *client) identifyRequest(op *wire.Op, path []*accountState, withDetails bool) wire.Op {
+	described := c.describeForService(withDetails)
 	if len(path) > 1 {
-		described.Service = path[len(path)-1].account
+		described.Service = path[len(path)-1].name
 	}
 	info, _ := json.Marshal(described) // cannot fail with these types
 	return op.WithHeader(requestInfo, string(info))

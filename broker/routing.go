@@ -13,11 +13,11 @@ import (
 
 // The types of package sublist, for subscriptions that belong to clients.
 type (
-	subscription = sublist.Sub[client]
-	router       = sublist.List[client]
-	queueGroup   = sublist.Group[client]
-	matchedGroup = sublist.MatchedGroup[client]
-	subsBySID    = sublist.BySID[client]
+	subscription = sublist.Sub[endpoint]
+	router       = sublist.List[endpoint]
+	queueGroup   = sublist.Group[endpoint]
+	matchedGroup = sublist.MatchedGroup[endpoint]
+	subsBySID    = sublist.BySID[endpoint]
 )
 
 // routingTable holds the subscriptions of all clients of an account.
@@ -32,11 +32,8 @@ type (
 // orders.> do not slow down publishers to prices.>. Changes that may concern all subjects raise
 // globalVersion.
 type routingTable struct {
-	account string // its name
-	number  int    // its key in accounts.byNumber
-	// links and mappings are nil or empty for most accounts.
-	links         atomic.Pointer[[]accountLink]
-	mappings      atomic.Pointer[subjectMappings]
+	name          string                          // of the account
+	mappings      atomic.Pointer[subjectMappings] // nil for most accounts
 	globalVersion atomic.Uint64
 	versions      [routingParts]atomic.Uint64 // by the hash of a subject's first token
 	seed          maphash.Seed                // of that hash
@@ -44,16 +41,9 @@ type routingTable struct {
 	// lookups counts the subjects that publishers have looked up and cached.
 	lookups atomic.Uint64
 
-	// latencies publishes the results of latency measurements for the account's services.
-	latencies accountEvents
-
-	// Guarded by accounts.mu.
-	linksFrom map[string][]accountLink // by the importing account
-	kept      int                      // see accounts.keep
-
-	mu        sync.RWMutex
-	router    router
-	leafConns []*leafConn // to the hubs and leaf nodes of the account
+	mu     sync.RWMutex
+	router router
+	peers  []*Peer // the hubs and leaf nodes of the account
 	// inserts and removes count the subscriptions that were added and removed.
 	inserts, removes uint64
 }
@@ -62,8 +52,32 @@ type routingTable struct {
 // first tokens.
 const routingParts = 256
 
+// newRoutingTable returns the empty table of an account.
 func newRoutingTable(account string) *routingTable {
-	return &routingTable{account: account, seed: maphash.MakeSeed()}
+	return &routingTable{name: account, seed: maphash.MakeSeed()}
+}
+
+// Account returns the name of the account.
+func (t *routingTable) Account() string { return t.name }
+
+// Invalidate makes publishers drop all routes that they have cached, for example after a change of permissions or links.
+func (t *routingTable) Invalidate() { t.globalVersion.Add(1) }
+
+// EachSub calls f for each subscription of the account's clients that matches a subject.
+func (t *routingTable) EachSub(published []byte, f func(*subscription)) {
+	var m match
+	t.match(published, &m)
+	m.Each(f)
+}
+
+// EachSubOfAll is like EachSub, but also finds the subscriptions of peers. f must not use the table.
+func (t *routingTable) EachSubOfAll(published []byte, f func(*subscription)) {
+	var m match
+	t.match(published, &m)
+	m.Each(f)
+	if len(m.peers) > 0 {
+		t.eachOfPeers(published, f)
+	}
 }
 
 // version returns the version number for a subject.
@@ -84,7 +98,7 @@ func (t *routingTable) invalidateRoutes(pattern string) {
 
 // subscribe adds a subscription for a SUB. If the client already uses the sid, the old subscription
 // stays and nothing changes. It returns the -ERR text for a refused SUB, otherwise "".
-func (t *routingTable) subscribe(c *client, op *wire.Op, limit int) (refusal string) {
+func (t *routingTable) subscribe(c *endpoint, op *wire.Op, limit int) (refusal string) {
 	valid := subject.ValidSubscribe(op.Subject)
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -100,7 +114,8 @@ func (t *routingTable) subscribe(c *client, op *wire.Op, limit int) (refusal str
 	s := sublist.NewSub(c, op)
 	c.subscribed = true
 	c.subs.Put(s)
-	if t.router.Insert(s) {
+	changed := t.router.Insert(s)
+	if changed {
 		t.invalidateRoutes(s.Subject())
 	}
 	t.inserts++
@@ -111,9 +126,9 @@ func (t *routingTable) subscribe(c *client, op *wire.Op, limit int) (refusal str
 
 // countEach must be called before unsubscribe handles an UNSUB with a maximum number of messages.
 // From then on, publishers count each message for the subscription at once, and not only after each
-// batch. If countEach returns true, call client.settle before unsubscribe: it waits until the messages
+// batch. If countEach returns true, call Endpoint.settle before unsubscribe: it waits until the messages
 // that were staged earlier are counted, too. If countEach returns false, it has changed nothing.
-func (t *routingTable) countEach(c *client, op *wire.Op) bool {
+func (t *routingTable) countEach(c *endpoint, op *wire.Op) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	s := c.subs.Get(op.SID)
@@ -123,7 +138,7 @@ func (t *routingTable) countEach(c *client, op *wire.Op) bool {
 // unsubscribe handles an UNSUB. With a maximum number of messages, the subscription ends when it has
 // received that number since its SUB. That may already be the case. gone is true if the client has no
 // subscription with this sid any more.
-func (t *routingTable) unsubscribe(c *client, op *wire.Op) (gone bool) {
+func (t *routingTable) unsubscribe(c *endpoint, op *wire.Op) (gone bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := c.subs.Get(op.SID)
@@ -160,7 +175,8 @@ func (t *routingTable) removeLocked(s *subscription) {
 // endLocked ends a subscription and removes it from the router, but not from its client's list.
 func (t *routingTable) endLocked(s *subscription) {
 	s.End()
-	if t.router.Remove(s) {
+	changed := t.router.Remove(s)
+	if changed {
 		t.invalidateRoutes(s.Subject())
 	}
 	s.Owner.memory.Charge(-s.Cost())
@@ -175,7 +191,7 @@ const removeBatch = 256
 // removeAll removes all subscriptions of a client. It raises globalVersion, so that publishers drop
 // all cached routes: these may refer to the client, and would keep it in memory. Only the client's
 // read loop calls removeAll, so the client cannot subscribe meanwhile.
-func (t *routingTable) removeAll(c *client) {
+func (t *routingTable) removeAll(c *endpoint) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	subs := c.subs
@@ -183,7 +199,8 @@ func (t *routingTable) removeAll(c *client) {
 	n := 0
 	for s := range subs.Values() {
 		t.endLocked(s)
-		if n++; n%removeBatch == 0 {
+		n++
+		if n%removeBatch == 0 {
 			t.mu.Unlock()
 			t.mu.Lock()
 		}
@@ -196,7 +213,7 @@ func (t *routingTable) removeAll(c *client) {
 
 // match has the receivers of a subject in one account.
 type match struct {
-	sublist.Match[client]
+	sublist.Match[endpoint]
 	peers []leafRoute
 }
 
@@ -209,8 +226,8 @@ func (m *match) reset() {
 // match finds the subscriptions for a subject. m must be empty.
 func (t *routingTable) match(published []byte, m *match) {
 	t.mu.RLock()
-	if len(t.leafConns) > 0 {
-		t.matchLeafConnsLocked(published, m)
+	if len(t.peers) > 0 {
+		t.matchPeersLocked(published, m)
 	}
 	t.router.Find(published, &m.Match)
 	t.mu.RUnlock()
@@ -218,7 +235,7 @@ func (t *routingTable) match(published []byte, m *match) {
 
 // plainOf returns one of the client's subscriptions that match a subject and have no queue group, or
 // nil.
-func (t *routingTable) plainOf(c *client, published []byte) *subscription {
+func (t *routingTable) plainOf(c *endpoint, published []byte) *subscription {
 	var m match
 	t.match(published, &m)
 	for _, s := range m.Plain {
@@ -227,4 +244,24 @@ func (t *routingTable) plainOf(c *client, published []byte) *subscription {
 		}
 	}
 	return nil
+}
+
+// hasSubscribers reports whether a message to the subject would have a subscriber.
+func (t *routingTable) hasSubscribers(subject string) bool {
+	var m match
+	t.match([]byte(subject), &m)
+	return len(m.Plain)+len(m.Groups) > 0
+}
+
+// subCounts counts the subscriptions of a routing table.
+type subCounts struct {
+	now              int    // current number
+	inserts, removes uint64 // how many were added and removed since the start
+	lookups          uint64 // how many subjects publishers have looked up and cached
+}
+
+func (t *routingTable) counts() subCounts {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return subCounts{t.router.Len(), t.inserts, t.removes, t.lookups.Load()}
 }

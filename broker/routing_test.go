@@ -20,11 +20,11 @@ func TestUnsubMaxIsExactWithManyPublishers(t *testing.T) {
 		if round == 5000 {
 			t.Fatal("every UNSUB came too late for this test")
 		}
-		b := benchBroker()
-		sub := discardClient(t, b, 1, quietConnect+"SUB a 1\r\n")
+		b := newTestAccount()
+		sub := addClient(t, b, 1, connectLine+"SUB a 1\r\n")
 		var all sync.WaitGroup
 		for i := range publishers {
-			pub := discardClient(t, b, uint64(2+i), quietConnect)
+			pub := addClient(t, b, uint64(2+i), connectLine)
 			all.Go(func() {
 				for range batches {
 					pub.feed(t, strings.Repeat("PUB a 1\r\nx\r\n", batch))

@@ -24,7 +24,7 @@ func (b *Broker) publishStatistics() {
 		b.publishServerEvent("STATSZ", b.monitor.StatisticsEvent)
 		events := sync.OnceValue(b.monitor.AccountEvents)
 		for _, t := range b.accounts.all() {
-			b.publishEvent("$SYS.ACCOUNT."+t.account+".SERVER.CONNS", func() []byte { return events()[t.account] })
+			b.publishEvent("$SYS.ACCOUNT."+t.name+".SERVER.CONNS", func() []byte { return events()[t.name] })
 		}
 	}
 }

@@ -52,13 +52,13 @@ func (r *Replies) validate() error {
 
 // latencySample is a request whose latency is measured.
 type latencySample struct {
-	exporter  *routingTable
+	exporter  *accountState
 	subject   string // for the result, in that account
 	start     time.Time
 	requester requestClient
 	header    wire.Header // the headers that asked for the measurement
 	// reply is the reply subject in the account importer. It is "" if it had no subscriber at the start.
-	importer *routingTable
+	importer *accountState
 	reply    string
 }
 
@@ -77,7 +77,7 @@ var (
 )
 
 // sampleLatency begins to measure a request from the account from. It returns nil if this request is not measured.
-func (p *publisher) sampleLatency(l *accountLink, from *routingTable, op *wire.Op) *latencySample {
+func (c *client) sampleLatency(l *accountLink, from *accountState, op *wire.Op) *latencySample {
 	if l.replies.LatencySubject == "" {
 		return nil
 	}
@@ -87,7 +87,7 @@ func (p *publisher) sampleLatency(l *accountLink, from *routingTable, op *wire.O
 			return nil
 		}
 	}
-	s := &latencySample{exporter: l.to, subject: l.replies.LatencySubject, start: time.Now(), requester: p.client.describeForService(l.share), header: header, importer: from}
+	s := &latencySample{exporter: l.to, subject: l.replies.LatencySubject, start: time.Now(), requester: c.describeForService(l.share), header: header, importer: from}
 	if reply := string(op.Reply); reply != "" && from.hasSubscribers(reply) {
 		s.reply = reply
 	}

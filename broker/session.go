@@ -31,10 +31,6 @@ type session struct {
 	permissions *permit.Permissions
 }
 
-func newSession() session {
-	return session{options: wire.DefaultConnect()}
-}
-
 // action is what the caller of session.handle must do, besides sending the reply.
 type action uint8
 
@@ -51,20 +47,13 @@ const (
 	doSendInfo
 )
 
-var (
-	errNoHeaders = errors.New("HPUB from a client that announced no headers")
-	// errPayloadNotDrained is for a payload that is larger than maxDrained, too. The connection would be
-	// reset in any case. So the broker closes it at once, and the client's write of the payload fails.
-	errPayloadNotDrained = fmt.Errorf("%w, and too large to skip", wire.ErrMaxPayload)
-)
-
 // violationIn returns the protocol error for an operation that the parser has refused with err.
 func (s *session) violationIn(op *wire.Op, err error) *closing.Violation {
 	if op.Kind == wire.HPub && !s.headers {
 		return violationOf(errNoHeaders) // more important than an error in the arguments
 	}
-	if size, _ := strconv.Atoi(string(op.SizeText)); errors.Is(err, wire.ErrMaxPayload) && size > maxDrained {
-		err = errPayloadNotDrained
+	if size, _ := strconv.Atoi(string(op.SizeText)); errors.Is(err, wire.ErrMaxPayload) && size > closing.MaxDrained {
+		err = closing.ErrPayloadNotDrained
 	}
 	return violationOf(err)
 }
@@ -177,3 +166,5 @@ func (s *session) acknowledge(reply []byte) []byte {
 	}
 	return reply
 }
+
+var errNoHeaders = errors.New("HPUB from a client that announced no headers")

@@ -60,7 +60,7 @@ const lastEventTime = 500 * time.Millisecond
 // which has the SHUTDOWN event. The returned timer closes them if that takes too long.
 func (b *Broker) closeClients() *time.Timer {
 	for _, c := range b.snapshot() {
-		if !c.rejected && c.identity.Load().routes.account == b.cfg().SystemAccount {
+		if !c.rejected && c.Account() == b.cfg().SystemAccount {
 			c.closeAfterOutput(closing.ServerShutdown)
 		} else {
 			c.close(closing.ServerShutdown)

@@ -17,7 +17,7 @@ const stableMessages = 64
 
 // deliverToSmallGroup stages a message for a random member of the route's only group. If it returns false, the
 // caller must call deliverToGroup.
-func (p *publisher) deliverToSmallGroup(r *route, op *wire.Op, sender *client) bool {
+func (p *publisher) deliverToSmallGroup(r *route, op *wire.Op, sender *endpoint) bool {
 	g, group := r.small, r.groups[0].Parts[0]
 	if joins := group.Joins(); joins != g.joins {
 		p.resetSmallGroup(r, joins)

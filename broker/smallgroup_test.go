@@ -8,11 +8,11 @@ import (
 // While a publisher has targets for the members of a small group, it still notices each change of the group.
 func TestSmallGroup(t *testing.T) {
 	const total = 6000
-	b := benchBroker()
-	pub := discardClient(t, b, 1, quietConnect)
-	var members []*client
+	b := newTestAccount()
+	pub := addClient(t, b, 1, connectLine)
+	var members []*testClient
 	for i := range 4 {
-		members = append(members, discardClient(t, b, uint64(i+2), quietConnect))
+		members = append(members, addClient(t, b, uint64(i+2), connectLine))
 	}
 	// expect publishes, and compares the messages of each member with want. A share of total need not be exact.
 	expect := func(step string, want ...int64) {

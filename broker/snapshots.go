@@ -75,7 +75,7 @@ func (b snapshots) Varz() *monitor.Varz {
 	}
 	v.Connections, v.TotalConnections = len(b.clients)-b.rejects, b.lastID.Load()
 	for _, c := range b.clients {
-		total.add(c.traffic())
+		total.add(c.Traffic())
 		if c.watch.IsSuspect() {
 			v.Suspect++
 		}
@@ -138,7 +138,7 @@ func (b snapshots) Streams(q service.StreamQuery) *service.StreamReport {
 func (b *Broker) connectedLocked(account string) []*client {
 	clients := make([]*client, 0, len(b.clients))
 	for _, c := range b.clients {
-		if !c.rejected && (account == "" || c.identity.Load().routes.account == account) {
+		if !c.rejected && (account == "" || c.Account() == account) {
 			clients = append(clients, c)
 		}
 	}
@@ -162,7 +162,7 @@ func (b snapshots) Conns(account string, open, closed bool) []*monitor.Conn {
 	list := make([]*monitor.Conn, 0, len(clients)+len(disconnected))
 	for _, c := range clients {
 		info := c.describe(now)
-		info.NumSubs = uint32(min(uint64(c.countSubs()), math.MaxUint32))
+		info.NumSubs = uint32(min(uint64(c.CountSubs()), math.MaxUint32))
 		info.ListSubs, info.SomeSubs = c.listSubs, c.someSubs
 		list = append(list, info)
 	}
@@ -181,19 +181,19 @@ func (b snapshots) Accounts() []*monitor.Account {
 	stats := make(map[string]*monitor.Account, len(tables))
 	b.mu.Lock()
 	for _, t := range tables {
-		closed := b.closed.byAccount[t.account] // of clients that have disconnected
-		stats[t.account] = &monitor.Account{
-			Account: t.account, Name: t.account, SlowConsumers: closed.slow,
+		closed := b.closed.byAccount[t.name] // of clients that have disconnected
+		stats[t.name] = &monitor.Account{
+			Account: t.name, Name: t.name, SlowConsumers: closed.slow,
 			Sent:     monitor.MsgBytes{Msgs: closed.outMsgs, Bytes: closed.outBytes},
 			Received: monitor.MsgBytes{Msgs: closed.inMsgs, Bytes: closed.inBytes},
 		}
 	}
 	for _, c := range b.clients {
-		stat := stats[c.identity.Load().routes.account]
+		stat := stats[c.Account()]
 		if c.rejected || stat == nil {
 			continue
 		}
-		t := c.traffic()
+		t := c.Traffic()
 		stat.Conns++
 		stat.Sent.Msgs += t.outMsgs
 		stat.Sent.Bytes += t.outBytes
@@ -202,19 +202,19 @@ func (b snapshots) Accounts() []*monitor.Account {
 	}
 	b.mu.Unlock()
 	for _, h := range b.leafConns() {
-		if stat := stats[h.routes.account]; stat != nil {
+		if stat := stats[h.account.name]; stat != nil {
 			stat.Leafs++
 		}
 	}
 	login, _ := b.cfg().Login.(operatorLogin)
 	list := make([]*monitor.Account, 0, len(tables))
 	for _, t := range tables {
-		stat, count := stats[t.account], t.counts()
+		stat, count := stats[t.name], t.counts()
 		stat.TotalConns, stat.NumSubs = stat.Conns+stat.Leafs, uint32(count.now)
-		stat.Inserts, stat.Removes, stat.Lookups = count.inserts, count.removes, t.lookups.Load()
-		stat.Rules = func() monitor.Rules { return b.accounts.describeRules(t.account) }
+		stat.Inserts, stat.Removes, stat.Lookups = count.inserts, count.removes, count.lookups
+		stat.Rules = func() monitor.Rules { return b.accounts.describeRules(t.name) }
 		if login != nil {
-			stat.Issuer = func() string { return login.Issuer(t.account) }
+			stat.Issuer = func() string { return login.Issuer(t.name) }
 		}
 		list = append(list, stat)
 	}
@@ -249,37 +249,23 @@ func (a *accounts) describeRules(name string) monitor.Rules {
 func (b snapshots) Match(account, subject string, offset, limit int) (page []monitor.Sub, total int) {
 	var subs []*subscription
 	for _, t := range b.accounts.all() {
-		if account == "" || t.account == account {
-			var m match
-			t.match([]byte(subject), &m)
-			m.Each(func(s *subscription) { subs = append(subs, s) })
+		if account == "" || t.name == account {
+			t.EachSub([]byte(subject), func(s *subscription) { subs = append(subs, s) })
 		}
 	}
 	slices.SortFunc(subs, bySID)
 	from, to := monitor.Page(len(subs), offset, limit)
 	page = details(subs[from:to])
 	for i, s := range subs[from:to] {
-		page[i].Account = s.Owner.identity.Load().routes.account
+		page[i].Account = s.Owner.Account()
 	}
 	return page, len(subs)
-}
-
-// subCounts counts the subscriptions of a routing table.
-type subCounts struct {
-	now              int    // current number
-	inserts, removes uint64 // how many were added and removed since the start
-}
-
-func (t *routingTable) counts() subCounts {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return subCounts{t.router.Len(), t.inserts, t.removes}
 }
 
 // describe returns the client's state, without its subscriptions.
 func (c *client) describe(now time.Time) *monitor.Conn {
 	lastRead := c.watch.LastHeard()
-	traffic := c.traffic()
+	traffic := c.Traffic()
 	rtt := c.watch.RTT.Last()
 	if rtt > time.Microsecond && rtt < time.Millisecond {
 		rtt = rtt.Truncate(time.Microsecond) // shorter to read
@@ -296,7 +282,7 @@ func (c *client) describe(now time.Time) *monitor.Conn {
 		Unheard: c.reportedSilence.Load(), Unanswered: c.watch.RTT.Unanswered(now).Milliseconds(),
 	}
 	info.IP, info.Port = c.address()
-	info.Auth.Account = c.identity.Load().routes.account
+	info.Auth.Account = c.Account()
 	c.describeTLS(info)
 	if a := c.connectInfo.Load(); a != nil {
 		info.Name, info.Lang, info.Version, info.Auth.User = a.name, a.lang, a.version, a.user
@@ -360,9 +346,9 @@ type closedSubs struct {
 	subs  []monitor.Sub // some of them, because maxClosedSubs and maxClosedSubsText limit the memory
 }
 
-// removeClient removes all subscriptions of a client, and describes them for monitoring.
-func (t *routingTable) removeClient(c *client) closedSubs {
-	closed := closedSubs{total: c.countSubs(), subs: c.someSubs(maxClosedSubs)}
+// describeFinalSubs describes the subscriptions of a client that disconnects.
+func (c *client) describeFinalSubs() *closedSubs {
+	closed := &closedSubs{total: c.CountSubs(), subs: c.someSubs(maxClosedSubs)}
 	size := 0
 	for i, s := range closed.subs {
 		if size += len(s.Subject) + len(s.Queue) + len(s.SID); size > maxClosedSubsText {
@@ -370,42 +356,13 @@ func (t *routingTable) removeClient(c *client) closedSubs {
 			break
 		}
 	}
-	t.removeAll(c)
 	return closed
-}
-
-// rlockTable locks the routing table that has the client's subscriptions, for reading. The caller
-// unlocks it. "defer c.rlockTable().mu.RUnlock()" locks at once, and unlocks at the end.
-//
-// A second CONNECT may move the client to the table of another account at any time, so
-// rlockTable checks after locking that it is still the right one.
-func (c *client) rlockTable() *routingTable {
-	for {
-		t := c.identity.Load().routes
-		t.mu.RLock()
-		if c.identity.Load().routes == t {
-			return t
-		}
-		t.mu.RUnlock()
-	}
-}
-
-func (c *client) countSubs() int {
-	defer c.rlockTable().mu.RUnlock()
-	return c.subs.Len()
-}
-
-// allSubs returns the client's subscriptions in no particular order.
-func (c *client) allSubs() []*subscription {
-	defer c.rlockTable().mu.RUnlock()
-	subs := make([]*subscription, 0, c.subs.Len())
-	return slices.AppendSeq(subs, c.subs.Values())
 }
 
 // listSubs sorts the client's subscriptions by sid. It skips the first offset subscriptions, and returns
 // up to limit of the next ones.
 func (c *client) listSubs(offset, limit int) []monitor.Sub {
-	subs := c.allSubs()
+	subs := c.Subs(math.MaxInt)
 	slices.SortFunc(subs, bySID)
 	from, to := monitor.Page(len(subs), offset, limit)
 	return details(subs[from:to])
@@ -414,15 +371,7 @@ func (c *client) listSubs(offset, limit int) []monitor.Sub {
 // someSubs returns up to limit of the client's subscriptions, sorted by sid. If there are more, it
 // returns any of them. So it takes less time than listSubs, which sorts all.
 func (c *client) someSubs(limit int) []monitor.Sub {
-	t := c.rlockTable()
-	subs := make([]*subscription, 0, min(limit, c.subs.Len()))
-	for s := range c.subs.Values() {
-		if len(subs) == limit {
-			break
-		}
-		subs = append(subs, s)
-	}
-	t.mu.RUnlock()
+	subs := c.Subs(limit)
 	slices.SortFunc(subs, bySID)
 	return details(subs)
 }

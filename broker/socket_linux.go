@@ -133,10 +133,10 @@ func (s *socket) Turn(events uint32) (left uint32) {
 	if n == 0 && err == nil {
 		return 0
 	}
-	if !c.publish.large && n < largeBatch { // not only the rest of a large write
+	isSmall := c.RecordRead(n)
+	if isSmall {
 		s.Poller().CountSmallBatch()
 	}
-	c.publish.large = n >= largeBatch
 	if broken, ended := c.handleRead(n, err); ended {
 		return s.endReading(broken)
 	}
@@ -221,7 +221,7 @@ func (s *socket) drainSome() (left uint32) {
 	b := mem.Get(mem.ReadBuffer)
 	defer mem.Put(b)
 	n, err := s.Read(b[:cap(b)])
-	if s.drainedBytes += int32(n); err != nil || s.drainedBytes > maxDrained {
+	if s.drainedBytes += int32(n); err != nil || s.drainedBytes > closing.MaxDrained {
 		s.drainDone.Store(nil)
 		close(*done)
 		return 0

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"bytes"
-	"strconv"
 	"strings"
 	"time"
 
@@ -53,10 +52,10 @@ func init() {
 
 		{byID("KICK"), systemAccount, clientCommand(kick)},
 		{byID("LDM"), systemAccount, clientCommand(sendLameDuckInfo)},
-		{ifReloadable(byID("RELOAD")), systemAccount, command((*publisher).reload)},
+		{ifReloadable(byID("RELOAD")), systemAccount, command((*client).reload)},
 
 		// The registrar chooses its subjects itself, and has priority for an account named CLAIMS.
-		{(*Broker).isForRegistrar, systemAccount, command((*publisher).register)},
+		{(*Broker).isForRegistrar, systemAccount, command((*client).register)},
 
 		{byAccount("CONNZ"), systemAccount, accountQuery("CONNZ")},
 		{byAccount("SUBSZ"), systemAccount, accountQuery(monitor.AccountSubsRequest)},
@@ -151,88 +150,81 @@ func cutTarget(subject, prefix, name string) (target string, ok bool) {
 // requestHandler answers a request.
 type requestHandler struct {
 	// run returns the answers; nil ones are not sent. account is the account in which the request was sent.
-	run func(p *publisher, op *wire.Op, account string) [][]byte
+	run func(c *client, op *wire.Op, account string) [][]byte
 	// acts is set if the request has an effect even without a reply subject.
 	acts bool
 }
 
 // query answers with the monitor's data. name is the request's name in package monitor.
 func query(name string) requestHandler {
-	return requestHandler{run: func(p *publisher, op *wire.Op, account string) [][]byte {
-		return [][]byte{p.monitorAnswer(name, string(op.Payload()), account, "")}
+	return requestHandler{run: func(c *client, op *wire.Op, account string) [][]byte {
+		return [][]byte{c.monitorAnswer(name, string(op.Payload()), account, "")}
 	}}
 }
 
 // accountQuery is like query, for the account in the subject. PING there means all accounts.
 func accountQuery(name string) requestHandler {
-	return requestHandler{run: func(p *publisher, op *wire.Op, account string) [][]byte {
+	return requestHandler{run: func(c *client, op *wire.Op, account string) [][]byte {
 		about, _, _ := strings.Cut(strings.TrimPrefix(string(op.Subject), accountRequests), ".")
 		if about == "PING" {
 			about = ""
 		}
-		return [][]byte{p.monitorAnswer(name, string(op.Payload()), account, about)}
+		return [][]byte{c.monitorAnswer(name, string(op.Payload()), account, about)}
 	}}
 }
 
 // accountConns answers with the event SERVER.CONNS of the account in the subject. As in nats-server,
 // there is no answer for an account without clients.
-func accountConns(p *publisher, op *wire.Op, _ string) [][]byte {
+func accountConns(c *client, op *wire.Op, _ string) [][]byte {
 	about, _ := cutTarget(string(op.Subject), accountRequests, "CONNS")
 	var text []byte
-	p.client.runBlocking(func() { text = p.client.broker.monitor.AccountEvent(about) })
+	c.RunBlocking(func() { text = c.broker.monitor.AccountEvent(about) })
 	return [][]byte{text}
 }
 
 // command calls run even if the request has no reply subject.
-func command(run func(*publisher, *wire.Op) [][]byte) requestHandler {
-	return requestHandler{acts: true, run: func(p *publisher, op *wire.Op, _ string) [][]byte { return run(p, op) }}
+func command(run func(*client, *wire.Op) [][]byte) requestHandler {
+	return requestHandler{acts: true, run: func(c *client, op *wire.Op, _ string) [][]byte { return run(c, op) }}
 }
 
 // clientCommand is a command that acts on the client that the payload names: {"cid": 7}.
 func clientCommand(act func(*client) error) requestHandler {
-	return command(func(p *publisher, op *wire.Op) [][]byte {
-		return [][]byte{p.client.broker.actOnClient(act, op.Payload())}
+	return command(func(c *client, op *wire.Op) [][]byte {
+		return [][]byte{c.broker.actOnClient(act, op.Payload())}
 	})
 }
 
 // answer carries out a request to the broker, and sends the answers. account is the account in which the
 // request was sent. If the client's account imports the subject, that is the exporting account, such as
 // the system account.
-func (p *publisher) answer(r *systemRequest, op *wire.Op, account string) {
+func (c *client) answer(r *systemRequest, op *wire.Op, account string) {
 	if op.Reply == nil && !r.handler.acts {
 		return
 	}
-	p.sendStaged() // the handler may wait, and a read loop must not wait with staged output
-	request := *op // without this copy, the op of every read would be on the heap
-	for _, text := range r.handler.run(p, &request, account) {
+	c.PrepareToWait() // the handler may wait, and a read loop must not wait with staged output
+	request := *op    // without this copy, the op of every read would be on the heap
+	for _, text := range r.handler.run(c, &request, account) {
 		if op.Reply != nil && text != nil {
-			p.sendFromBroker(op.Reply, text)
+			c.SendFromBroker(op.Reply, text)
 		}
 	}
 }
 
-// sendFromBroker sends a message of the broker itself.
-func (p *publisher) sendFromBroker(subject, text []byte) {
-	message := wire.Op{Kind: wire.Pub, Subject: subject, SizeText: strconv.AppendInt(nil, int64(len(text)), 10), Content: append(text, "\r\n"...)}
-	p.deliverAll(p.lookup(subject), &message, mayAnswer, nil)
-}
-
 // monitorAnswer returns the monitor's answer to a request. Clients of the system account get data of
 // the account about, or of all accounts if about is "". Other clients get only data of their own account.
-func (p *publisher) monitorAnswer(name, payload, account, about string) (text []byte) {
-	c := p.client
+func (c *client) monitorAnswer(name, payload, account, about string) (text []byte) {
 	from := monitor.Requester{Account: account, Info: c.userInfo}
 	if from.Account == c.broker.cfg().SystemAccount {
 		from.Account = about
 	}
-	c.runBlocking(func() { text = c.broker.monitor.Reply(name, payload, from) })
+	c.RunBlocking(func() { text = c.broker.monitor.Reply(name, payload, from) })
 	return text
 }
 
 // userInfo returns the client's user, account and permissions.
 func (c *client) userInfo() *monitor.UserInfo {
 	id := c.identity.Load()
-	info := &monitor.UserInfo{User: id.name(), Account: id.routes.account, AccountName: id.routes.account}
+	info := &monitor.UserInfo{User: id.name(), Account: id.account.name, AccountName: id.account.name}
 	if connect := c.connectInfo.Load(); connect != nil {
 		info.User = connect.user
 	}
@@ -244,7 +236,7 @@ func (c *client) userInfo() *monitor.UserInfo {
 	}
 	if p := id.user.Permissions; p != nil {
 		info.Permissions = &monitor.Permissions{Publish: monitor.Subjects(p.Publish), Subscribe: monitor.Subjects(p.Subscribe)}
-		if r := id.permissions.Responses(); r != nil {
+		if r := id.Permissions.Responses(); r != nil {
 			info.Permissions.Responses = &monitor.Answers{Max: r.Max, Expires: r.Expires}
 		}
 	}

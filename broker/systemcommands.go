@@ -30,10 +30,10 @@ func sendLameDuckInfo(c *client) error {
 }
 
 // reload calls Config.OnReload, and returns one answer.
-func (p *publisher) reload(*wire.Op) [][]byte {
-	b := p.client.broker
+func (c *client) reload(*wire.Op) [][]byte {
+	b := c.broker
 	var answer []byte
-	p.client.runBlocking(func() {
+	c.RunBlocking(func() {
 		if err := b.onReload(); err != nil {
 			answer = b.monitor.Refusal(http.StatusInternalServerError, err)
 		} else {

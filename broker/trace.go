@@ -2,12 +2,12 @@ package broker
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"strings"
 	"time"
 
 	"vigil/broker/internal/closing"
-	"vigil/broker/internal/monitor"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
@@ -63,7 +63,7 @@ func (p *publisher) routeTraced(op *wire.Op) {
 	case "1", "true", "on":
 		skipDelivery = true
 	}
-	permission := p.publishVerdict([]byte(dest), new(route)) // only the verdict is needed, not the route
+	permission := p.publishVerdict([]byte(dest))
 	switch {
 	case dest == noTracing, dest == "":
 		p.deliverRoute(r, op, p.client)
@@ -80,31 +80,33 @@ func (p *publisher) routeTraced(op *wire.Op) {
 	}
 	trace := p.newTrace(op, published)
 	p.deliverTraced(r, op, skipDelivery, trace)
-	p.sendFromBroker([]byte(dest), p.client.broker.monitor.Trace(trace))
+	trace.Server = p.client.host.DescribeServer()
+	text, _ := json.Marshal(trace) // cannot fail with these types
+	p.sendFromBroker([]byte(dest), text)
 }
 
 // newTrace returns a trace whose first event is the arrival of the message. published is the
 // subject before the account's mappings.
-func (p *publisher) newTrace(op *wire.Op, published string) *monitor.Trace {
+func (p *publisher) newTrace(op *wire.Op, published string) *messageTrace {
 	headers := make(map[string][]string)
 	for line := range strings.Lines(string(op.Header())) {
 		if key, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
 			headers[key] = append(headers[key], strings.TrimSpace(value))
 		}
 	}
-	trace := &monitor.Trace{
-		Request: monitor.TraceRequest{Header: headers, Size: len(op.Header()) + len(op.Payload())},
-		Events: []monitor.TraceEvent{{Type: monitor.TraceArrived, Time: time.Now().UTC(), TracedClient: &monitor.TracedClient{
-			CID: p.client.id, Name: p.client.name(), Account: p.routes.account, Subject: published}}},
+	trace := &messageTrace{
+		Request: traceRequest{Header: headers, Size: len(op.Header()) + len(op.Payload())},
+		Events: []traceEvent{{Type: traceArrived, Time: time.Now().UTC(), tracedClient: &tracedClient{
+			CID: p.client.id, Name: p.client.host.Name(), Account: p.routes.name, Subject: published}}},
 	}
 	if to := string(op.Subject); to != published {
-		trace.Events = append(trace.Events, monitor.TraceEvent{Type: monitor.TraceMapped, Time: time.Now().UTC(), MappedTo: to})
+		trace.Events = append(trace.Events, traceEvent{Type: traceMapped, Time: time.Now().UTC(), MappedTo: to})
 	}
 	return trace
 }
 
 // deliverTraced delivers a message, unless skipDelivery is set, and adds its receivers to the trace.
-func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trace *monitor.Trace) {
+func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trace *messageTrace) {
 	if p.fan != nil {
 		p.splitFanOut()
 	}
@@ -112,15 +114,15 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trac
 	// add appends the event for one subscription. ok is false if s does not get the message.
 	add := func(s *subscription, ok bool) {
 		delivered = delivered || ok
-		event := monitor.TraceEvent{Type: monitor.TraceDelivered, Time: time.Now().UTC()}
-		if s.Owner.participant {
+		event := traceEvent{Type: traceDelivered, Time: time.Now().UTC()}
+		if s.Owner.IsParticipant() {
 			stream := streamOf(s)
 			if stream == "" {
 				return // a participant's subscription that belongs to no stream
 			}
-			event.Type, event.TracedStream = monitor.TraceStored, &monitor.TracedStream{Name: stream, Subject: string(op.Subject)}
+			event.Type, event.tracedStream = traceStored, &tracedStream{Name: stream, Subject: string(op.Subject)}
 		} else {
-			event.TracedClient = &monitor.TracedClient{CID: s.Owner.id, Name: s.Owner.name(), Pattern: s.Subject(), Queue: s.Queue()}
+			event.tracedClient = &tracedClient{CID: s.Owner.id, Name: s.Owner.host.Name(), Pattern: s.Subject(), Queue: s.Queue()}
 		}
 		switch {
 		case ok:
@@ -136,7 +138,8 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trac
 		if skipDelivery {
 			add(t.sub, t.sub.Owner != p.client || p.client.session.options.Echo)
 		} else {
-			add(t.sub, p.deliver(t, op, p.client))
+			ok := p.deliver(t, op, p.client)
+			add(t.sub, ok)
 		}
 	}
 	var served []string // queue groups
@@ -147,35 +150,44 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trac
 			continue
 		}
 		served = append(served, g.Name)
-		if skipDelivery || p.deliverToMember(s, op, p.client) {
+		reached := true
+		if !skipDelivery {
+			reached = p.deliverToMember(s, op, p.client)
+		}
+		if reached {
 			add(s, true)
-		} else if p.deliverToGroup(g, op, p.client) { // s has just unsubscribed; the trace does not name the other member
-			delivered = true
+		} else { // s has just unsubscribed; the trace does not name the other member
+			delivered = p.deliverToGroup(g, op, p.client) || delivered
 		}
 	}
 	for _, to := range r.peers {
 		first := len(served)
 		served = to.addQueues(served, nil)
-		if queues := served[first:]; (to.plain || len(queues) > 0) && (skipDelivery || p.deliverToLeafConn(to.conn, op, op.Subject, queues)) {
+		queues := served[first:]
+		reached := to.plain || len(queues) > 0
+		if reached && !skipDelivery {
+			reached = p.deliverToPeer(to.peer, op, op.Subject, queues)
+		}
+		if reached {
 			delivered = true
-			trace.Events = append(trace.Events, monitor.TraceEvent{Type: monitor.TraceDelivered, Time: time.Now().UTC(),
-				TracedClient: &monitor.TracedClient{Kind: monitor.TracedLeaf, CID: to.conn.id, Name: to.conn.name()}})
+			trace.Events = append(trace.Events, traceEvent{Type: traceDelivered, Time: time.Now().UTC(),
+				tracedClient: &tracedClient{Kind: tracedLeaf, CID: to.peer.client.id, Name: to.peer.client.host.Name()}})
 		}
 	}
-	// Other accounts get the message, too. The trace names these accounts, but not their subscribers.
-	for i := range r.links {
-		l := &r.links[i]
-		event := monitor.TraceEvent{Type: monitor.TraceExported, Time: time.Now().UTC(),
-			TracedClient: &monitor.TracedClient{Account: l.to.account}, MappedTo: string(l.subject(op.Subject))}
-		if l.service {
-			event.Type = monitor.TraceImported
-		}
-		if l.reply == nil {
+	if r.links != nil {
+		// Other accounts get the message, too. The trace names these accounts, but not their subscribers.
+		r.links.EachImport(op.Subject, func(account string, mapped []byte, isService bool) {
+			event := traceEvent{Type: traceExported, Time: time.Now().UTC(), tracedClient: &tracedClient{Account: account}, MappedTo: string(mapped)}
+			if isService {
+				event.Type = traceImported
+			}
 			trace.Events = append(trace.Events, event)
+		})
+		reached := true
+		if !skipDelivery {
+			reached = r.links.Follow(op.Subject, *op, Origin{mayRequest, p.client})
 		}
-	}
-	if len(r.links) > 0 && (skipDelivery || p.followLinks(r.links, op.Subject, op, mayRequest, p.client)) {
-		delivered = true
+		delivered = delivered || reached
 	}
 	if !delivered {
 		p.undelivered(op, p.client)

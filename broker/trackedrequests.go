@@ -43,8 +43,8 @@ const (
 
 // trackRequest is called before a request from the account from follows a link. It returns the ID of the
 // open request, or 0 if the request is not tracked.
-func (p *publisher) trackRequest(l *accountLink, from *routingTable, op *wire.Op) (id uint64) {
-	b, sample := p.client.broker, p.sampleLatency(l, from, op)
+func (c *client) trackRequest(l *accountLink, from *accountState, op *wire.Op) (id uint64) {
+	b, sample := c.broker, c.sampleLatency(l, from, op)
 	switch {
 	case len(op.Reply) == 0 && sample != nil:
 		b.publishLatency(sample, noReplySubject, nil)
@@ -65,7 +65,7 @@ func (p *publisher) trackRequest(l *accountLink, from *routingTable, op *wire.Op
 	if t.size+r.size > maxTrackedSize {
 		if now := time.Now(); now.Sub(t.warned) >= time.Minute {
 			t.warned = now
-			b.log.Warn("too many open requests to other accounts: latency and response_threshold have no effect on further ones", "account", l.to.account)
+			b.log.Warn("too many open requests to other accounts: latency and response_threshold have no effect on further ones", "account", l.to.name)
 		}
 		return 0
 	}
@@ -80,8 +80,8 @@ func (p *publisher) trackRequest(l *accountLink, from *routingTable, op *wire.Op
 }
 
 // acceptReply reports whether a reply to a tracked request may be delivered.
-func (p *publisher) acceptReply(id uint64, reply *wire.Op) bool {
-	b := p.client.broker
+func (c *client) acceptReply(id uint64, reply *wire.Op) bool {
+	b := c.broker
 	t := &b.accounts.requests
 	t.mu.Lock()
 	r := t.open[id]
@@ -94,7 +94,7 @@ func (p *publisher) acceptReply(id uint64, reply *wire.Op) bool {
 	}
 	t.mu.Unlock()
 	if r != nil && r.sample != nil {
-		b.publishLatency(r.sample, replied, p.client)
+		b.publishLatency(r.sample, replied, c)
 	}
 	return r != nil
 }

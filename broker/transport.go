@@ -94,7 +94,7 @@ func (t *plainTransport) drain(until time.Time) {
 	}
 	b := mem.Get(mem.ReadBuffer)
 	defer mem.Put(b)
-	for drained := 0; drained <= maxDrained; {
+	for drained := 0; drained <= closing.MaxDrained; {
 		n, err := t.Read(b[:cap(b)])
 		if err != nil {
 			return
@@ -102,11 +102,6 @@ func (t *plainTransport) drain(until time.Time) {
 		drained += n
 	}
 }
-
-// maxDrained limits how many bytes drain reads from a client that is being closed. If the
-// client sends more, the kernel resets the connection, and the client may not receive the
-// reason for the close.
-const maxDrained = 128 << 10
 
 func (t *plainTransport) closeWrite() error {
 	t.client.explain(t.Conn)

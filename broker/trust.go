@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"bytes"
 	"slices"
 
 	"vigil/internal/subject"
@@ -10,7 +9,7 @@ import (
 
 // trust limits what JetStream may do with a message. It depends on the way that the message has taken. Each
 // subject needs some trust, see trustNeeded. A message with less does not reach JetStream here, nor any other
-// server, whose JetStream could not tell that way. Clients get every message.
+// server, whose JetStream could not know that way. Clients get every message.
 //
 // The messages of an account's own clients have mayRequest, so the usual path of a message has no check.
 type trust uint8
@@ -43,6 +42,9 @@ func trustNeeded(published []byte) trust {
 	}
 	return mayBeStored
 }
+
+// IsForJetStream reports whether a subject is one of JetStream's own, which the deliveries of consumers cannot reach.
+func IsForJetStream(published []byte) bool { return trustNeeded(published) > mayBeStored }
 
 // isInAPI reports whether s is a subject of JetStream's API, in any domain, or one for the chunks of a restore.
 func isInAPI(s []byte) bool {
@@ -89,31 +91,24 @@ func trustOfParticipant(op *wire.Op) trust {
 
 // trustOf returns the trust of a message from the peer, which has the route r. A delivery has two subjects: the peer's
 // permissions were checked for the destination, but streams and services act on the other one.
-func (lc *leafConn) trustOf(r *route, op *wire.Op) trust {
-	switch {
-	case !isConsumerReply(op.Reply):
+func (peer *Peer) trustOf(r *route, op *wire.Op) trust {
+	isDelivery := isConsumerReply(op.Reply)
+	if !isDelivery {
 		return mayRequest
-	case lc.isLeafNode && !bytes.Equal(op.Subject, op.SID) && (r.leadsToService() || !lc.permittedImports.Allows(op.Subject)):
-		return mayBeRead
+	}
+	if peer.client.kind == KindLeafNode && hasSecondSubject(op) {
+		leadsToService := r.links != nil && r.links.HasService()
+		if leadsToService || !peer.terms.PermittedImports.Allows(op.Subject) {
+			return mayBeRead
+		}
 	}
 	return mayBeStored
-}
-
-// after returns the trust that remains when a message follows a link.
-func (t trust) after(l *accountLink) trust {
-	switch {
-	case l.service:
-		return t
-	case l.reply != nil:
-		return min(t, mayAnswer)
-	}
-	return min(t, mayBeStored)
 }
 
 // reaches reports whether a subscription may get a message. needed is the result of trustNeeded for its destination.
 func (t trust) reaches(s *subscription, needed trust) bool {
 	switch {
-	case t >= needed || !s.Owner.participant:
+	case t >= needed || !s.Owner.IsParticipant():
 		return true
 	case streamOf(s) != "": // a stream may store requests, too: it does not carry them out
 		return t >= mayBeStored

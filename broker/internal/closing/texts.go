@@ -3,6 +3,8 @@ package closing
 import (
 	"errors"
 	"fmt"
+
+	"vigil/internal/wire"
 )
 
 // Violation is a protocol error. The client is closed.
@@ -70,3 +72,11 @@ func (v *Violation) Reason() Reason {
 	}
 	return ProtocolError
 }
+
+// MaxDrained limits how many bytes the broker reads and discards from a client that is being closed. If the
+// client sends more, the kernel resets the connection, and the client may not receive the reason for the close.
+const MaxDrained = 128 << 10
+
+// ErrPayloadNotDrained is for a payload that is too large, and larger than MaxDrained, too. The connection would be
+// reset in any case. So the broker closes it at once, and the client's write of the payload fails.
+var ErrPayloadNotDrained = fmt.Errorf("%w, and too large to skip", wire.ErrMaxPayload)

@@ -235,3 +235,9 @@ func (m *Monitor) statsz() *statsz {
 	}
 	return stats
 }
+
+// DescribeServer returns the description of the server for one message, such as a trace.
+func (m *Monitor) DescribeServer() json.RawMessage {
+	text, _ := json.Marshal(m.describe()) // cannot fail with these types
+	return text
+}

@@ -1,0 +1,39 @@
+package broker
+
+import (
+	"encoding/json"
+
+	"vigil/internal/wire"
+)
+
+// This file has most methods of [delivery.Host]: the calls from the delivery of a message to the rest of the broker.
+
+func (c *client) InSystemAccount() bool { return c.inUse.account.name == c.broker.cfg().SystemAccount }
+
+func (c *client) IsRequest(subject []byte) bool {
+	return c.broker.systemRequest(subject, c.inUse.account.name) != nil
+}
+
+func (c *client) AnswerRequest(op wire.Op) {
+	account := c.inUse.account.name
+	if r := c.broker.systemRequest(op.Subject, account); r != nil { // a reload may have just removed it
+		c.answer(r, &op, account)
+	}
+}
+
+func (c *client) LinksOf(subject []byte) Links {
+	from := c.inUse.account
+	links := c.broker.accounts.linksOf(from, subject)
+	if len(links) == 0 {
+		return nil
+	}
+	return &routeLinks{c, from, links}
+}
+
+func (c *client) Refusal(subject []byte) []byte {
+	return c.broker.refusal(c.inUse.account.name, subject)
+}
+
+func (c *client) DescribeServer() json.RawMessage { return c.broker.monitor.DescribeServer() }
+
+func (c *client) CountNoSubscribers(n uint64) { c.broker.noSubscribers.Add(n) }

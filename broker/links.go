@@ -1,0 +1,54 @@
+package broker
+
+import "vigil/internal/wire"
+
+// Links lead from a subject to other accounts. The host makes them, and they are cached with the subject's route.
+type Links interface {
+	// Follow delivers a message in the other accounts, with [Endpoint.DeliverIn]. destination is the subject that the
+	// links were made for. It returns false if there are no subscribers. op is a value, because a pointer would move the
+	// caller's operation to the heap.
+	Follow(destination []byte, op wire.Op, from Origin) (delivered bool)
+	// HasService reports whether another account's service gets the messages.
+	HasService() bool
+	// EachImport calls f for each account that imports the subject, or whose service it is, with the subject there.
+	EachImport(published []byte, f func(account string, mapped []byte, isService bool))
+}
+
+// Origin is where a message comes from: its sender, and the trust that follows from its way so far.
+type Origin struct {
+	trust  trust
+	sender *endpoint // nil for the broker itself
+}
+
+// MayCallService reports whether the message may reach another account's service. Otherwise the service would act on a
+// subject that was not exported.
+func (o Origin) MayCallService() bool { return o.trust > mayBeRead }
+
+// AsReply returns the origin of the message after it has returned to a requesting account.
+func (o Origin) AsReply() Origin { return Origin{min(o.trust, mayAnswer), o.sender} }
+
+// AsImport returns the origin of the message in an account that imports it as a message, and not as a request.
+func (o Origin) AsImport() Origin { return Origin{min(o.trust, mayBeStored), o.sender} }
+
+// DeliverIn stages a message for the subscribers of destination in another account. It caches no route. It returns false if
+// no subscriber gets the message.
+func (e *endpoint) DeliverIn(t *routingTable, destination []byte, op *wire.Op, from Origin) (delivered bool) {
+	p := &e.publish
+	var m match
+	t.match(destination, &m)
+	// The log has nothing about the receivers that are left out: with an import of ">", that is usual for each request.
+	needed := trustNeeded(destination)
+	if from.trust < needed {
+		m.peers = nil
+	}
+	for _, s := range m.Plain {
+		if from.trust.reaches(s, needed) && s.Owner.grant.Load().Permissions.MayReceive(destination, "") {
+			delivered = p.deliverOnce(p.memberStage(s.Owner), s, op, from.sender) || delivered
+		}
+	}
+	groups := make([]groupRoute, 0, 2) // usually on the stack
+	for _, g := range m.Groups {
+		groups = append(groups, groupRoute{matchedGroup: g, subject: destination})
+	}
+	return p.deliverAcrossLeaf(groups, m.peers, destination, nil, op, from.sender) || delivered
+}

@@ -1,0 +1,43 @@
+package broker
+
+import (
+	"strings"
+
+	"vigil/internal/wire"
+)
+
+// publishForParticipant delivers a message of a participant. A participant sends
+// "MSG <subject> <to> …", where <to> is a subject in place of the sid. The message goes to the
+// subscribers of <to>, but they receive it with <subject>. So a stream can send a message that was
+// published to orders.new to a consumer's inbox.
+func (p *publisher) publishForParticipant(op *wire.Op) {
+	r := p.lookup(op.SID)
+	// With a Tail, deliver would begin the MSG with target.start, which has the route's subject <to>.
+	// Without one, deliver builds the MSG from op, with <subject>.
+	op.Tail = nil
+	p.deliverAll(r, op, trustOfParticipant(op), p.client)
+}
+
+// streamOf returns the name of the stream that stores a subscription's messages, or "". A participant appends it
+// to the sid, see service.Account.Send.
+func streamOf(s *subscription) string {
+	if !s.Owner.IsParticipant() {
+		return ""
+	}
+	_, name, _ := strings.Cut(s.SID(), ":")
+	return name
+}
+
+// answerFromParticipant answers a request that has no subscribers, if a participant has an answer. For
+// example, clients of an account without streams get an error from the JetStream API. It returns
+// false if there is no answer.
+func (p *publisher) answerFromParticipant(op *wire.Op) bool {
+	if p.client.IsParticipant() {
+		return false
+	}
+	text := p.client.host.Refusal(op.Subject)
+	if text != nil {
+		p.sendFromBroker(op.Reply, text)
+	}
+	return text != nil
+}
