@@ -41,7 +41,7 @@ func (b *Broker) publishEvent(subject string, create func() []byte) {
 
 // publish is like publishEvent, for any account. All calls for e should name the same account.
 func (e *accountEvents) publish(b *Broker, routes *accountState, subject string, create func() []byte) {
-	if !routes.hasSubscribers(subject) && len(b.accounts.linksOf(routes, []byte(subject))) == 0 {
+	if !routes.HasSubscribers(subject) && len(b.accounts.linksOf(routes, []byte(subject))) == 0 {
 		return // the subject has no subscriber in the account, and no other account imports it
 	}
 	text := create()

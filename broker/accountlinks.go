@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 
+	"vigil/broker/internal/delivery"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
@@ -161,7 +162,7 @@ type routeLinks struct {
 	links  []accountLink
 }
 
-func (r *routeLinks) Follow(destination []byte, op wire.Op, origin Origin) (delivered bool) {
+func (r *routeLinks) Follow(destination []byte, op wire.Op, origin delivery.Origin) (delivered bool) {
 	for i := range r.links {
 		delivered = r.client.follow(&r.links[i], []*accountState{r.from}, destination, &op, origin) || delivered
 	}
@@ -183,7 +184,7 @@ func (r *routeLinks) EachImport(published []byte, f func(account string, mapped 
 // follow delivers a message to the subscribers in the other account of a link. path has the accounts that the
 // message has passed. The link is in the last of them, and target is the subject in that account. follow calls
 // itself if a request or a reply must go on to a further account.
-func (c *client) follow(l *accountLink, path []*accountState, target []byte, op *wire.Op, origin Origin) (delivered bool) {
+func (c *client) follow(l *accountLink, path []*accountState, target []byte, op *wire.Op, origin delivery.Origin) (delivered bool) {
 	b, from := c.broker, path[len(path)-1]
 	if l.service && !origin.MayCallService() {
 		c.LogDenied("publish", op.Subject)
@@ -233,7 +234,7 @@ func (c *client) follow(l *accountLink, path []*accountState, target []byte, op 
 			return false // a client could not answer: its PUB would be longer than MaxControlLine
 		}
 	}
-	if !needsWayBack && l.to.leadsToAPI(op.Reply) {
+	if !needsWayBack && l.to.LeadsToAPI(op.Reply) {
 		forwarded.Reply = nil // a subscriber's reply would go to the API of its own account
 	}
 	switch {
@@ -243,7 +244,7 @@ func (c *client) follow(l *accountLink, path []*accountState, target []byte, op 
 	default:
 		origin = origin.AsImport()
 	}
-	delivered = c.DeliverIn(l.to.routingTable, mapped, &forwarded, origin)
+	delivered = c.DeliverIn(l.to.Table, mapped, &forwarded, origin)
 	if !l.service && l.reply == nil {
 		return delivered // saves the search for links
 	}

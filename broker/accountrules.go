@@ -6,17 +6,18 @@ import (
 	"fmt"
 	"slices"
 
+	"vigil/broker/internal/delivery"
 	"vigil/internal/subject"
 )
 
-// compiledRules are the rules of an account, and the links and subjectMappings that follow from them.
+// compiledRules are the rules of an account, and the links and Mappings that follow from them.
 type compiledRules struct {
 	AccountRules
 	// fromConfig is set if the rules come from Config.Accounts. Otherwise they come from a Login.
 	fromConfig bool
 
 	links  []importedLink
-	mapped subjectMappings
+	mapped delivery.Mappings
 }
 
 // importedLink is the link for an import. Its field accountLink.to is nil: replaceLocked sets it
@@ -216,11 +217,11 @@ func (a *accounts) replaceLocked(name string, r compiledRules) {
 
 // newSubjectMappings checks and converts the mappings of an account. It leaves out invalid mappings, and
 // returns an error for them.
-func newSubjectMappings(list []Mapping) (mappings subjectMappings, err error) {
+func newSubjectMappings(list []Mapping) (mappings delivery.Mappings, err error) {
 	for _, m := range list {
-		shares := make([]Share, len(m.To))
+		shares := make([]delivery.Share, len(m.To))
 		for i, to := range m.To {
-			shares[i] = Share(to)
+			shares[i] = delivery.Share(to)
 		}
 		if invalid := mappings.Add(m.Subject, shares); invalid != nil {
 			err = errors.Join(err, fmt.Errorf("mapping of %q: %w", m.Subject, invalid))

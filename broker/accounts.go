@@ -6,11 +6,13 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"vigil/broker/internal/delivery"
 )
 
 // accountState is an account while the broker runs: its subscriptions, and its links to other accounts.
 type accountState struct {
-	*routingTable
+	*delivery.Table
 	name   string
 	number int // its key in accounts.byNumber
 	// links is nil or empty for most accounts.
@@ -54,7 +56,7 @@ func (a *accounts) tableLocked(name string) *accountState {
 		if a.byName == nil {
 			a.byName, a.byNumber = make(map[string]*accountState), make(map[int]*accountState)
 		}
-		t = &accountState{routingTable: newRoutingTable(name), name: name, number: a.created}
+		t = &accountState{Table: delivery.NewTable(name), name: name, number: a.created}
 		a.created++
 		a.byName[name], a.byNumber[t.number] = t, t
 	}

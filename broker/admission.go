@@ -75,7 +75,7 @@ func (b *Broker) admit(c *client) bool {
 		c.rejected = true
 		b.rejects++
 	}
-	b.clients[c.id] = c
+	b.clients[c.ID] = c
 	b.clientWG.Add(1) // under the lock: Shutdown sets closing before it waits
 	return true
 }
@@ -91,7 +91,7 @@ func (b *Broker) remove(c *client) {
 		b.publishClientEvent("$SYS.SERVER."+b.info.ServerID+".CLIENT.AUTH.ERR", describe)
 	}
 	b.mu.Lock()
-	delete(b.clients, c.id)
+	delete(b.clients, c.ID)
 	b.uncountConnLocked(c)
 	if c.rejected {
 		b.rejects--

@@ -36,14 +36,14 @@ func TestLedgerFollowsWhatIsHeld(t *testing.T) {
 	c := b.clientOf(conn)
 	expect := func(at string, least, most int64) {
 		t.Helper()
-		if share := c.memory.Held(); share < least || share > most || heldByAll(b) != share {
+		if share := c.Memory.Held(); share < least || share > most || heldByAll(b) != share {
 			t.Errorf("%s: %d bytes are charged, %d in all, want %d to %d", at, share, heldByAll(b), least, most)
 		}
 	}
 	const routeCost = 250 // in bytes, as package delivery estimates it
 	expect("nothing", 0, 0)
 	rawFlush(t, conn, "SUB a.b.c 1\r\n")
-	one := c.memory.Held()
+	one := c.Memory.Held()
 	expect("a subscription", 220, 440)
 	rawFlush(t, conn, "SUB a.b.c 2\r\nSUB a.b.c 2\r\n")
 	expect("two", 2*one, 2*one)
@@ -51,20 +51,20 @@ func TestLedgerFollowsWhatIsHeld(t *testing.T) {
 	expect("one again", one, one)
 	rawFlush(t, conn, "PUB b.c 0\r\n\r\n")
 	expect("a route", one+routeCost, one+2*routeCost)
-	route := c.memory.Held() - one
+	route := c.Memory.Held() - one
 	rawFlush(t, conn, "UNSUB 1\r\n")
 	expect("none", route, route)
 	if _, err := io.WriteString(conn, "PUB x 1000000\r\n"+strings.Repeat("x", 70_000)); err != nil {
 		t.Fatal(err)
 	}
 	deadline := time.Now().Add(testPatience)
-	for c.memory.Held() < 70_000 && time.Now().Before(deadline) {
+	for c.Memory.Held() < 70_000 && time.Now().Before(deadline) {
 		runtime.Gosched()
 	}
 	expect("an unfinished message", 70_000, 300_000)
 	rawFlush(t, conn, strings.Repeat("x", 930_000)+"\r\n")
-	if now, peak := b.MemoryHeld(); now != c.memory.Held() || peak < 70_000 {
-		t.Errorf("MemoryHeld returns %d bytes, peak %d; %d are charged", now, peak, c.memory.Held())
+	if now, peak := b.MemoryHeld(); now != c.Memory.Held() || peak < 70_000 {
+		t.Errorf("MemoryHeld returns %d bytes, peak %d; %d are charged", now, peak, c.Memory.Held())
 	}
 	expect("a finished one", 0, 2*routeCost+route)
 	if now, peak := b.MemoryHeld(); peak != now {
@@ -110,8 +110,8 @@ func TestBudgetClosesTheGreediest(t *testing.T) {
 func TestReloadChangesBudget(t *testing.T) {
 	b := startTest(t, Config{MemoryBudget: 64 << 20})
 	greedy, modest := b.clientOf(rawConn(t, b)), b.clientOf(rawConn(t, b))
-	greedy.memory.Charge(10 << 20)
-	modest.memory.Charge(1 << 20)
+	greedy.Memory.Charge(10 << 20)
+	modest.Memory.Charge(1 << 20)
 	reload := func(budget int) {
 		t.Helper()
 		if err := b.Reload(Config{Port: RandomPort, MemoryBudget: budget}); err != nil {
@@ -122,13 +122,13 @@ func TestReloadChangesBudget(t *testing.T) {
 		}
 	}
 	reload(8 << 20)
-	if !greedy.memory.IsEvicted() || modest.memory.IsEvicted() {
-		t.Errorf("evicted: %t and %t, want only the first", greedy.memory.IsEvicted(), modest.memory.IsEvicted())
+	if !greedy.Memory.IsEvicted() || modest.Memory.IsEvicted() {
+		t.Errorf("evicted: %t and %t, want only the first", greedy.Memory.IsEvicted(), modest.Memory.IsEvicted())
 	}
 	reload(-1)
-	modest.memory.Charge(10 << 20)
-	modest.memory.Check()
-	if modest.memory.IsEvicted() {
+	modest.Memory.Charge(10 << 20)
+	modest.Memory.Check()
+	if modest.Memory.IsEvicted() {
 		t.Error("a client was evicted without a limit")
 	}
 }
@@ -168,13 +168,13 @@ func TestSubscriptionCost(t *testing.T) {
 		t.Run(shape.name, func(t *testing.T) {
 			b := benchBroker()
 			c := discardClient(t, b, 1, quietConnect)
-			c.memory.Join(mem.NewBudget(1<<40, nil))
+			c.Memory.Join(mem.NewBudget(1<<40, nil))
 			before := heapInUse()
 			for i := range n {
 				c.feed(t, shape.input(i))
 			}
 			took := heapInUse() - before
-			charged := int(c.memory.Held())
+			charged := int(c.Memory.Held())
 			t.Logf("%d bytes each, charged %d", took/n, charged/n)
 			if charged < took || float64(charged) > shape.most*float64(took) {
 				t.Errorf("%d bytes are charged, %d are taken, want 1 to %.0f times as much", charged, took, shape.most)

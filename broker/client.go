@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/closing"
+	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/outbox"
 	"vigil/internal/wire"
@@ -22,7 +23,7 @@ import (
 // code that reads and handles the input is called the client's read loop.
 type client struct {
 	// endpoint has the client's subscriptions, its outbox and its signs of life, and delivers its messages.
-	endpoint
+	delivery.Endpoint
 
 	// Fixed after construction.
 	broker      *Broker
@@ -77,7 +78,7 @@ func newClient(b *Broker, id uint64, conn net.Conn, kind string) *client {
 		s := v.Shown()
 		shown, kind = &s, s.Type
 	}
-	c := blankClient(b, id, KindClient, nil, conn.RemoteAddr(), kind)
+	c := blankClient(b, id, delivery.KindClient, nil, conn.RemoteAddr(), kind)
 	c.visitor = shown
 	if !c.tryPoll(conn) {
 		if c.mayUseTLS(b.settings.Load()) {
@@ -91,16 +92,16 @@ func newClient(b *Broker, id uint64, conn net.Conn, kind string) *client {
 
 // blankClient returns a client without conn. The caller sets conn, and then calls prepare. id is its first identity, or
 // nil for that of new clients.
-func blankClient(b *Broker, clientID uint64, kind Kind, id *identity, remote net.Addr, connType string) *client {
+func blankClient(b *Broker, clientID uint64, kind delivery.Kind, id *identity, remote net.Addr, connType string) *client {
 	c := &client{broker: b, remote: remote.String(), connectedAt: time.Now(), connType: connType}
 	s := b.settings.Load()
 	id = cmp.Or(id, s.initialIdentity)
 	c.Init(clientID, kind, c, &id.Grant, s.NoHeaders)
-	c.watch.Init(b.liveness, c)
-	if kind == KindClient { // the memory budget is only for clients
-		c.memory.Join(b.memory)
+	c.Watch.Init(b.liveness, c)
+	if kind == delivery.KindClient { // the memory budget is only for clients
+		c.Memory.Join(b.memory)
 	}
-	c.in = mem.NewInput(&c.memory)
+	c.in = mem.NewInput(&c.Memory)
 	c.nonce = s.nonceFor()
 	c.identity.Store(id)
 	c.useIdentity(id)
@@ -110,12 +111,12 @@ func blankClient(b *Broker, clientID uint64, kind Kind, id *identity, remote net
 // prepare initializes the outbox, which needs conn.
 func (c *client) prepare() {
 	cfg := c.broker.cfg()
-	c.out.Init(c.conn, outbox.Options{MaxPending: cfg.MaxPending, WriteDeadline: cfg.WriteDeadline, Account: &c.memory, OnClose: c.outputEnded})
+	c.Out.Init(c.conn, outbox.Options{MaxPending: cfg.MaxPending, WriteDeadline: cfg.WriteDeadline, Account: &c.Memory, OnClose: c.outputEnded})
 }
 
 // begin sends INFO, and adds the client to the clients that get PINGs.
 func (c *client) begin() {
-	c.watch.Heard()
+	c.Watch.Heard()
 	c.sendInfo()
 	c.startChecks()
 }
@@ -142,7 +143,7 @@ func (c *client) handleRead(n int, err error) (protocolErr *closing.Violation, s
 		c.setReason(closing.ReadReason(err))
 		return nil, true
 	}
-	c.watch.Heard()
+	c.Watch.Heard()
 	c.in.Received(n)
 	protocolErr = c.parse()
 	return protocolErr, protocolErr != nil
@@ -159,13 +160,13 @@ func (c *client) cleanUp(protocolErr *closing.Violation) {
 		}
 	}
 	c.EndInput()
-	c.watch.Stop()
+	c.Watch.Stop()
 	c.finalSubs = c.describeFinalSubs()
 	c.RemoveSubs()
 	c.broker.reportStale(c)
 	// After a protocol error, the broker waits until the client has read the -ERR.
 	c.flushAndClose(protocolErr != nil && !errors.Is(protocolErr, closing.ErrPayloadNotDrained))
-	c.memory.Freed()
+	c.Memory.Freed()
 	log := c.broker.log
 	if log.Enabled(context.Background(), slog.LevelInfo) {
 		log = log.With(c.logAttrs()...).With("reason", string(c.reason))
@@ -195,7 +196,7 @@ const fewSubs = 16
 // cleansUpFast reports whether cleanUp takes little time, and need not wait. The client must have
 // no protocol error.
 func (c *client) cleansUpFast() bool {
-	return c.out.IsEmpty() && c.CountSubs() <= fewSubs
+	return c.Out.IsEmpty() && c.CountSubs() <= fewSubs
 }
 
 // parse handles the complete operations in the read buffer, a batch. At the end, it sends the
@@ -238,7 +239,7 @@ func (c *client) parse() *closing.Violation {
 			parsed -= n // this CONNECT is parsed again when its login has been checked
 			break
 		}
-		c.watch.OpHandled()
+		c.Watch.OpHandled()
 		if v != nil {
 			return v
 		}
@@ -256,16 +257,16 @@ func (c *client) handleOp(op *wire.Op) *closing.Violation {
 		return protocolErr
 	}
 	switch todo {
-	case LogIn:
+	case delivery.LogIn:
 		return c.handleConnect()
-	case SendInfo:
+	case delivery.SendInfo:
 		c.sendInfoAfterPong()
 	}
 	switch op.Kind {
 	case wire.Ping:
 		c.recordReportedSilence(op.Arg)
 	case wire.Pong:
-		c.watch.RTT.PongReceived()
+		c.Watch.RTT.PongReceived()
 	}
 	return nil
 }
@@ -288,7 +289,7 @@ func (c *client) handleConnect() *closing.Violation {
 func (c *client) flushAndClose(linger bool) {
 	deadline := time.Now().Add(lingerFor)
 	c.lingers = linger
-	flushed := c.out.Finish()
+	flushed := c.Out.Finish()
 	c.in.Release()
 	if linger {
 		c.conn.drain(deadline)
@@ -304,12 +305,12 @@ func (c *client) flushAndClose(linger bool) {
 		}
 	}
 	_ = c.conn.close()
-	c.out.Discard()
+	c.Out.Discard()
 }
 
 // sendNow sends b, a pooled buffer that the caller must not use afterwards. It is for goroutines
 // other than the client's read loop.
-func (c *client) sendNow(b []byte) { c.out.Send(b) }
+func (c *client) sendNow(b []byte) { c.Out.Send(b) }
 
 // outputEnded is called when the outbox will write nothing more. reason is finished if all output
 // was sent. outputEnded must not wait, because the caller may be a publisher.
@@ -335,7 +336,7 @@ func (c *client) setReason(reason closing.Reason) {
 }
 
 // Usage implements [mem.User].
-func (c *client) Usage() (id uint64, account *mem.Account) { return c.id, &c.memory }
+func (c *client) Usage() (id uint64, account *mem.Account) { return c.ID, &c.Memory }
 
 // activeFor is how long a client counts as active after it has sent or received data.
 const activeFor = 50 * time.Millisecond
@@ -343,13 +344,13 @@ const activeFor = 50 * time.Millisecond
 // IsActive implements [mem.User].
 func (c *client) IsActive(now time.Time) bool {
 	since := now.Add(-activeFor)
-	return c.watch.LastHeard().After(since) || c.out.ProgressedSince(since)
+	return c.Watch.LastHeard().After(since) || c.Out.ProgressedSince(since)
 }
 
 // Evict implements [mem.User].
 func (c *client) Evict() {
 	c.close(closing.MemoryBudget)
-	c.out.Discard()
+	c.Out.Discard()
 }
 
 // closeWithErr sends an -ERR to the client, and ends the reading from it. The connection is closed

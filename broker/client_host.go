@@ -3,6 +3,7 @@ package broker
 import (
 	"encoding/json"
 
+	"vigil/broker/internal/delivery"
 	"vigil/internal/wire"
 )
 
@@ -21,7 +22,7 @@ func (c *client) AnswerRequest(op wire.Op) {
 	}
 }
 
-func (c *client) LinksOf(subject []byte) Links {
+func (c *client) LinksOf(subject []byte) delivery.Links {
 	from := c.inUse.account
 	links := c.broker.accounts.linksOf(from, subject)
 	if len(links) == 0 {

@@ -10,13 +10,13 @@ import (
 // This file connects a client with package stale, which decides when it gets a PING and when it is stale.
 
 // startChecks begins to send PINGs, and the time for the client's first operation.
-func (c *client) startChecks() { c.watch.Start(c.broker.settings.Load().loginTimeout()) }
+func (c *client) startChecks() { c.Watch.Start(c.broker.settings.Load().loginTimeout()) }
 
 // SendPing implements [stale.Conn].
-func (c *client) SendPing(line []byte) { c.out.SendFirst(line) }
+func (c *client) SendPing(line []byte) { c.Out.SendFirst(line) }
 
 // AckedLately implements [stale.Conn].
-func (c *client) AckedLately(now time.Time) bool { return c.out.AckedLately(now) }
+func (c *client) AckedLately(now time.Time) bool { return c.Out.AckedLately(now) }
 
 // CloseFor implements [stale.Conn].
 func (c *client) CloseFor(cause stale.Cause) {
@@ -37,6 +37,6 @@ func (c *client) CloseFor(cause stale.Cause) {
 func (c *client) setExpiry(id *identity) {
 	if id.user != nil {
 		at, _ := id.user.expiry()
-		c.watch.ExpireAt(at)
+		c.Watch.ExpireAt(at)
 	}
 }

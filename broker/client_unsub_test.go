@@ -41,9 +41,9 @@ func TestNoMessageAfterTheEndOfASubscription(t *testing.T) {
 			say(quietConnect + "SUB a 1\r\nPING\r\n")
 			c := b.snapshot()[0]
 			got.Reset()
-			claim := c.out.TakeTicket() // as a publisher does during its batch
+			claim := c.Out.TakeTicket() // as a publisher does during its batch
 			say(end + "PING\r\n")
-			c.out.SendWithTicket(append(mem.Get(mem.MinBuffer), "MSG a 1 1\r\nx\r\n"...), claim)
+			c.Out.SendWithTicket(append(mem.Get(mem.MinBuffer), "MSG a 1 1\r\nx\r\n"...), claim)
 			synctest.Wait()
 			if want := "MSG a 1 1\r\nx\r\nPONG\r\n"; got.String() != want {
 				t.Errorf("after %q: got %q, want %q", end, got.String(), want)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/closing"
+	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/monitor"
 )
 
@@ -28,7 +29,7 @@ type closedClients struct {
 	// the oldest one, which is ring[next].
 	ring      []*monitor.Conn
 	next      int
-	total     traffic                     // of all closed connections
+	total     delivery.Traffic            // of all closed connections
 	byAccount map[string]closedStats      // by the name of the account
 	slow      uint64                      // number of slow consumers
 	stale     uint64                      // number of stale connections
@@ -38,27 +39,27 @@ type closedClients struct {
 // closedStats has the statistics of an account's closed connections. slow counts the slow
 // consumers.
 type closedStats struct {
-	traffic
+	delivery.Traffic
 	slow int64
 }
 
 // add records a client that is being removed. t has its current counters. The counters in
 // record may be a little older, and so lower. With these, the totals in /varz could
 // decrease when a client disconnects.
-func (h *closedClients) add(record *monitor.Conn, t traffic) {
+func (h *closedClients) add(record *monitor.Conn, t delivery.Traffic) {
 	if len(h.ring) < maxClosed {
 		h.ring = append(h.ring, record)
 	} else {
 		h.ring[h.next] = record
 		h.next = (h.next + 1) % maxClosed
 	}
-	h.total.add(t)
+	h.total.Add(t)
 	h.endings[closing.Reason(record.Reason).Ending()]++
 	if h.byAccount == nil {
 		h.byAccount = make(map[string]closedStats)
 	}
 	stats := h.byAccount[record.Auth.Account]
-	stats.add(t)
+	stats.Add(t)
 	switch closing.Reason(record.Reason) {
 	case closing.SlowPending, closing.SlowDeadline:
 		h.slow++

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/closing"
+	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/monitor"
 	"vigil/internal/testenv"
 )
@@ -44,9 +45,9 @@ func TestClosedRing(t *testing.T) {
 		case 2:
 			reason = closing.StaleConnection
 		}
-		g.add(&monitor.Conn{CID: uint64(i), Reason: string(reason)}, traffic{inMsgs: 1, outBytes: 2})
+		g.add(&monitor.Conn{CID: uint64(i), Reason: string(reason)}, delivery.Traffic{InMsgs: 1, OutBytes: 2})
 	}
-	if len(g.ring) != maxClosed || g.total.inMsgs != all || g.total.outBytes != 2*all || g.slow != 2016 || g.stale != 1008 {
+	if len(g.ring) != maxClosed || g.total.InMsgs != all || g.total.OutBytes != 2*all || g.slow != 2016 || g.stale != 1008 {
 		t.Errorf("%d remembered, total %+v, slow %d, stale %d", len(g.ring), g.total, g.slow, g.stale)
 	}
 	seen := make(map[uint64]bool)

@@ -20,9 +20,9 @@ func (c *client) afterConnect() {
 	c.connectInfo.Store(&connectInfo{o.Name, o.Lang, o.Version, cmp.Or(c.inUse.name(), userOf(o))})
 	// Until the first PONG, the time since the connect is used as the round-trip time, as in
 	// nats-server.
-	c.watch.RTT.Estimate(time.Since(c.connectedAt))
+	c.Watch.RTT.Estimate(time.Since(c.connectedAt))
 	if o.ReportSilenceAfter > 0 { // see "Silence reports" in package wire
-		c.watch.ReportSilenceAfter(o.ReportSilenceAfter)
+		c.Watch.ReportSilenceAfter(o.ReportSilenceAfter)
 	}
 	if o.Replaces != nil {
 		c.reportReplacedSilence(o.Replaces)
@@ -44,7 +44,7 @@ func (c *client) Name() string {
 // logAttrs returns attributes that identify the client in the log. Values are cut to maxInfoText
 // bytes.
 func (c *client) logAttrs() []any {
-	attrs := []any{"client", c.id, "remote", c.remote}
+	attrs := []any{"client", c.ID, "remote", c.remote}
 	info := c.connectInfo.Load()
 	if info == nil { // before CONNECT
 		return attrs
@@ -70,7 +70,7 @@ func (c *client) reportReplacedSilence(previous *wire.ConnID) {
 	var lastRead time.Time
 	b.mu.Lock()
 	if old := b.clients[previous.ClientID]; old != nil {
-		lastRead = old.watch.LastHeard()
+		lastRead = old.Watch.LastHeard()
 	} else if gone := b.closed.find(previous.ClientID); gone != nil {
 		lastRead = gone.LastActivity
 	}

@@ -118,7 +118,7 @@ func TestStuckConsumerHoldsNobody(t *testing.T) {
 	rawFlush(t, pub, "")
 	// A wait lasts 10 ms or longer, and the waits end after 250 ms. So a busy
 	// machine causes no more of them.
-	waits, limit := b.clientOf(pub).Traffic().stalls, int64(2*250/10)
+	waits, limit := b.clientOf(pub).Traffic().Stalls, int64(2*250/10)
 	if waits > limit {
 		t.Errorf("the publisher waited %d times, want at most %d", waits, limit)
 	}

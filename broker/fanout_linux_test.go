@@ -61,12 +61,12 @@ func fanOutBeside(t *testing.T, b *Broker, pub, bystander net.Conn) (pinged, pub
 	c := b.clientOf(pub)
 	var pings, publishes []float64
 	for range rounds {
-		before := c.Traffic().inMsgs
+		before := c.Traffic().InMsgs
 		begun := time.Now()
 		if _, err := io.WriteString(pub, "PUB f 2\r\nhi\r\n"); err != nil {
 			t.Fatal(err)
 		}
-		testenv.Eventually(t, "the message is being passed on", func() bool { return c.Traffic().inMsgs > before })
+		testenv.Eventually(t, "the message is being passed on", func() bool { return c.Traffic().InMsgs > before })
 		asked := time.Now()
 		rawFlush(t, bystander, "")
 		pings = append(pings, time.Since(asked).Seconds())

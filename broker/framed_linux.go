@@ -49,7 +49,7 @@ type framedSocket struct {
 // useFrames makes s the socket of a framed connection.
 func (s *socket) useFrames(conn framed) {
 	s.framed = &framedSocket{socket: s, conn: conn}
-	conn.Polled(s.framed, func() { s.client.out.Wake() })
+	conn.Polled(s.framed, func() { s.client.Out.Wake() })
 }
 
 // Read reads frames from the socket, for the framed connection. It returns errNoData if

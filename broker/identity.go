@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/closing"
+	"vigil/broker/internal/delivery"
 	"vigil/internal/wire"
 )
 
@@ -20,7 +21,7 @@ type identity struct {
 	user    *User // nil without a login
 	account *accountState
 	// Grant has the permissions, and the lowest of the limits for subscriptions: that of the broker, the account or the user.
-	Grant
+	delivery.Grant
 	// mustLogIn is set for a client that has not logged in yet.
 	mustLogIn bool
 	// maxPayload is the lowest of these three limits, too. 0 allows only empty messages.
@@ -88,7 +89,7 @@ func (s *settings) identityFor(u *User, accounts *accounts) *identity {
 		accountLimits = u.AccountLimits
 	}
 	id.account = accounts.table(account)
-	id.Table, id.MaxSubTokens = id.account.routingTable, s.MaxSubTokens
+	id.Table, id.MaxSubTokens = id.account.Table, s.MaxSubTokens
 	// An AccountFinder's rules come from loadAccounts. Those of a slow login could replace newer ones.
 	if _, finds := s.Login.(AccountFinder); u != nil && u.AccountRules != nil && !finds {
 		accounts.setRules(account, u.AccountRules)

@@ -53,7 +53,7 @@ func (b *Broker) infoFor(c *client) *wire.InfoLine {
 	if c.connType == TypeWebSocket {
 		info.ConnectURLs = nil // these addresses do not accept WebSocket
 	}
-	info.ClientID = c.id
+	info.ClientID = c.ID
 	info.ClientIP, _ = c.address()
 	if b.lameDuck.Load() {
 		info.LameDuck = true

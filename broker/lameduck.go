@@ -116,7 +116,7 @@ func (b *Broker) closeGradually(ctx context.Context, deadline time.Time) {
 func (b *Broker) isConnected(c *client) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.clients[c.id] != nil
+	return b.clients[c.ID] != nil
 }
 
 // closeAfterOutput closes the connection when the queued output is sent. It only stops the read

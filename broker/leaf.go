@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"vigil/broker/internal/delivery"
 )
 
 // leaf keeps the broker connected to the hub of one LeafRemote. The parts are:
@@ -153,7 +155,7 @@ func (l *leaf) run(ctx context.Context) {
 			address = address.next(all)
 		}
 		var wait time.Duration
-		if failures++; errors.Is(err, errLoop) || errors.Is(err, errHubPermissions) {
+		if failures++; errors.Is(err, delivery.ErrLoop) || errors.Is(err, errHubPermissions) {
 			wait = leafRetryRefused
 		} else if failures >= len(all) {
 			wait, failures, retry = retry/2+rand.N(retry), 0, min(2*retry, leafRetryLast)

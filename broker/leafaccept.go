@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/closing"
+	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/permit"
 	"vigil/broker/internal/service"
@@ -236,7 +237,7 @@ func (a *leafAdmission) newLeafNode(connect *leafConnect, id *identity) *leafNod
 	}
 	a.info.Name = connect.Name
 	lc := newLeafConn(a.broker, own.ClientID, &a.leafHandshake, leafTerms{
-		PeerTerms: PeerTerms{
+		PeerTerms: delivery.PeerTerms{
 			Imports:          own.Export.With(localSubjects, linkReplyPrefix+">", "$JS.ACK.>"),
 			Exports:          own.Import.With(slices.Concat(connect.DenyImports, localSubjects)),
 			PermittedImports: own.Export.With(nil),

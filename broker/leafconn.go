@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/closing"
+	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/permit"
 	"vigil/internal/wire"
@@ -26,7 +27,7 @@ type leafConn struct {
 	leaf      *leaf         // nil if the peer is the leaf node
 	transport leafTransport // the same as client.conn
 
-	peer *Peer // has the subscriptions of both sides
+	peer *delivery.Peer // has the subscriptions of both sides
 	// linking is held by announceLinks, so that old rules cannot replace newer ones. It is taken before the lock of the routing table.
 	linking sync.Mutex
 
@@ -40,7 +41,7 @@ type leafConn struct {
 
 // leafTerms are the account, the permissions and the limits of a leafConn.
 type leafTerms struct {
-	PeerTerms
+	delivery.PeerTerms
 	isLeafNode    bool // the peer is the leaf node, and the broker is the hub
 	account       *accountState
 	user          *User // of a leaf node that has logged in here, or nil
@@ -58,14 +59,14 @@ func newLeafConn(b *Broker, id uint64, s *leafHandshake, terms leafTerms) *leafC
 		lc.Exports.Deny = append(lc.Exports.Deny, "$JS."+domain+".API.>")
 	}
 	lc.MaxPayload, lc.Warn = s.info.MaxPayload, lc.warnOfSize
-	lc.LoopSubject = fmt.Sprintf("%s%.22s-%d", loopPrefix, b.info.ServerID, lc.account.number)
-	kind := KindHub
+	lc.LoopSubject = fmt.Sprintf("%s%.22s-%d", delivery.LoopPrefix, b.info.ServerID, lc.account.number)
+	kind := delivery.KindHub
 	if lc.isLeafNode {
-		kind = KindLeafNode
+		kind = delivery.KindLeafNode
 	}
-	grant := Grant{Table: lc.account.routingTable, Permissions: permit.New(lc.Imports, permit.Subjects{}, nil)}
+	grant := delivery.Grant{Table: lc.account.Table, Permissions: permit.New(lc.Imports, permit.Subjects{}, nil)}
 	c := blankClient(b, id, kind, &identity{user: lc.user, account: lc.account, Grant: grant}, s.raw.RemoteAddr(), TypeStandard)
-	lc.client, lc.peer = c, NewPeer(&c.endpoint, lc.PeerTerms)
+	lc.client, lc.peer = c, delivery.NewPeer(&c.Endpoint, lc.PeerTerms)
 	if s.stream == s.raw {
 		lc.transport = lc.polledTransport()
 	}
@@ -134,7 +135,7 @@ func (lc *leafConn) serve(ctx context.Context) error {
 	defer context.AfterFunc(ctx, lc.conn.interrupt)()
 	lc.peer.Join()
 	lc.announceLinks()
-	lc.watch.RTT.PingSent()
+	lc.Watch.RTT.PingSent()
 	lc.sendNow(append(mem.Get(mem.MinBuffer), wire.PingLine...)) // its PONG makes the connection ready
 
 	var watcher sync.WaitGroup
@@ -157,9 +158,9 @@ func (lc *leafConn) serve(ctx context.Context) error {
 	if lc.ready {
 		lc.reportClosed(cause)
 	}
-	linger := cause == nil || errors.Is(cause, errLoop) || isTimeout(err) // the peer must get the last messages, or the -ERR
+	linger := cause == nil || errors.Is(cause, delivery.ErrLoop) || isTimeout(err) // the peer must get the last messages, or the -ERR
 	if !linger {
-		lc.out.Discard()
+		lc.Out.Discard()
 	}
 	lc.flushAndClose(linger)
 	return cause
@@ -202,13 +203,13 @@ func (lc *leafConn) handleOp(op *wire.Op) error {
 			lc.peer.Publish(op)
 		}
 	case wire.Sub:
-		return lc.peer.addInterest(op)
+		return lc.peer.Subscribe(op)
 	case wire.Unsub:
-		lc.peer.removeInterest(op)
+		lc.peer.Unsubscribe(op)
 	case wire.Ping:
-		lc.out.SendFirst(append(mem.Get(mem.MinBuffer), wire.PongLine...))
+		lc.Out.SendFirst(append(mem.Get(mem.MinBuffer), wire.PongLine...))
 	case wire.Pong:
-		lc.watch.RTT.PongReceived()
+		lc.Watch.RTT.PongReceived()
 		if !lc.ready {
 			lc.becomeReady()
 		}

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/permit"
 	"vigil/internal/wire"
@@ -121,7 +122,7 @@ const hubPayloadSlack = 64 << 10
 func (l *leaf) newConn(remote *LeafRemote, s *leafHandshake) *leafConn {
 	b := l.broker
 	lc := newLeafConn(b, b.lastID.Add(1), s, leafTerms{
-		PeerTerms: PeerTerms{
+		PeerTerms: delivery.PeerTerms{
 			Imports:          s.info.Import.With(slices.Concat(remote.DenyImports, localSubjects), linkReplyPrefix+">", "$JS.ACK.>"),
 			Exports:          s.info.Export.With(slices.Concat(remote.DenyExports, localSubjects), linkReplyPrefix+">"),
 			PermittedImports: s.info.Import.With(nil),
@@ -246,7 +247,7 @@ func hubError(arg []byte) error {
 	text := fmt.Sprintf("%.200s", arg)
 	switch {
 	case strings.Contains(text, "Loop detected"):
-		return fmt.Errorf("%w: %s", errLoop, text)
+		return fmt.Errorf("%w: %s", delivery.ErrLoop, text)
 	case strings.Contains(text, "Permissions Violation"):
 		return fmt.Errorf("%w: %s", errHubPermissions, text)
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/closing"
+	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/monitor"
 )
 
@@ -89,12 +90,12 @@ func (l *leaf) setProblem(address hubAddress, cause error) {
 
 // leafTotals are counters for connections to hubs and leaf nodes.
 type leafTotals struct {
-	traffic
+	delivery.Traffic
 	slow, stale uint64 // connections that were closed for these reasons
 }
 
-func (t *leafTotals) add(counters traffic, reason closing.Reason) {
-	t.traffic.add(counters)
+func (t *leafTotals) add(counters delivery.Traffic, reason closing.Reason) {
+	t.Traffic.Add(counters)
 	switch reason.Ending() {
 	case closing.EndedSlow:
 		t.slow++
@@ -109,7 +110,7 @@ func (b *Broker) addLeafCounters(v *monitor.Varz) {
 	total, conns := b.closedLeafConns, b.leafConns()
 	b.mu.Unlock()
 	for _, lc := range conns {
-		total.traffic.add(lc.Traffic())
+		total.Traffic.Add(lc.Traffic())
 	}
 	v.InClientMsgs, v.InClientBytes, v.OutClientMsgs, v.OutClientBytes = v.InMsgs, v.InBytes, v.OutMsgs, v.OutBytes
 	v.SlowConsumerStats.Clients, v.StaleStats.Clients = uint64(v.SlowConsumers), uint64(v.StaleConnections)
@@ -120,10 +121,10 @@ func (b *Broker) addLeafCounters(v *monitor.Varz) {
 			v.Leaf.TLSRequired, v.Leaf.TLSVerify, v.Leaf.TLSTimeout = true, p.TLS.verifiesClients(), p.TLS.Timeout.Seconds()
 		}
 	}
-	v.InMsgs += total.inMsgs
-	v.InBytes += total.inBytes
-	v.OutMsgs += total.outMsgs
-	v.OutBytes += total.outBytes
+	v.InMsgs += total.InMsgs
+	v.InBytes += total.InBytes
+	v.OutMsgs += total.OutMsgs
+	v.OutBytes += total.OutBytes
 	v.SlowConsumers += int64(total.slow)
 	v.StaleConnections += int64(total.stale)
 }

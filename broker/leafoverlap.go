@@ -5,14 +5,15 @@ import (
 	"encoding/json"
 	"strconv"
 
+	"vigil/broker/internal/delivery"
 	"vigil/internal/wire"
 )
 
 // overlapCheck finds subjects that streams on both sides store. Each message to such a subject is stored and
 // acknowledged twice. The check runs for each connection, because a cluster without a leader cannot answer.
 type overlapCheck struct {
-	inbox []byte                   // the start of the reply subjects
-	asked map[string]StoredSubject // by reply subject; the requests without an answer
+	inbox []byte                            // the start of the reply subjects
+	asked map[string]delivery.StoredSubject // by reply subject; the requests without an answer
 }
 
 // checkOverlap asks the hub's JetStream which of its streams have the subjects of local streams. If that is
@@ -21,7 +22,7 @@ func (lc *leafConn) checkOverlap() {
 	inbox := "_INBOX." + lc.broker.info.ServerID + "."
 	api := []byte("$JS." + lc.info.Domain + ".API.STREAM.NAMES")
 	canAsk := lc.info.Domain != "" && lc.Exports.Allows(api) && lc.Imports.Allows([]byte(inbox+"0"))
-	lc.overlap = overlapCheck{[]byte(inbox), make(map[string]StoredSubject)}
+	lc.overlap = overlapCheck{[]byte(inbox), make(map[string]delivery.StoredSubject)}
 	for i, s := range lc.peer.StoredSubjects() {
 		if !canAsk {
 			if lc.peer.IsSubscribedTo(s.Subject) {
@@ -55,6 +56,6 @@ func (lc *leafConn) handleOverlapAnswer(op *wire.Op) bool {
 	return true
 }
 
-func (lc *leafConn) warnOfOverlap(text string, s StoredSubject, attrs ...any) {
+func (lc *leafConn) warnOfOverlap(text string, s delivery.StoredSubject, attrs ...any) {
 	lc.broker.log.Warn(text, append(append(lc.logAttrs(), "stream", s.Stream, "subject", s.Subject), attrs...)...)
 }

@@ -76,7 +76,7 @@ func (t *polledLeaf) TryWrite(p []byte) (int, error) {
 func (t *polledLeaf) Turn(events uint32) (left uint32) {
 	lc := t.lc
 	if events&syscall.EPOLLOUT != 0 {
-		lc.out.OnWritable()
+		lc.Out.OnWritable()
 	}
 	if events &^= syscall.EPOLLOUT; events == 0 {
 		return 0
@@ -89,13 +89,13 @@ func (t *polledLeaf) Turn(events uint32) (left uint32) {
 		lc.raw.markRead()
 		lc.in.Received(n)
 	}
-	isSmall, messages := lc.RecordRead(n), lc.Traffic().inMsgs
+	isSmall, messages := lc.RecordRead(n), lc.Traffic().InMsgs
 	if err := cmp.Or(lc.parse(), readErr); err != nil {
 		t.readEnded = true
 		t.ended <- err
 		return 0
 	}
-	if isSmall && lc.Traffic().inMsgs != messages { // PONGs also arrive during large writes
+	if isSmall && lc.Traffic().InMsgs != messages { // PONGs also arrive during large writes
 		t.Poller().CountSmallBatch()
 	}
 	lc.in.Shrink()

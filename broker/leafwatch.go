@@ -57,7 +57,7 @@ func (lc *leafConn) watchUntil(ended <-chan struct{}) {
 			return
 		case <-timer.C:
 		}
-		first, written := lc.out.FirstBytes(), s.written.Load()
+		first, written := lc.Out.FirstBytes(), s.written.Load()
 		unread, unacknowledged := lc.kernelQueues() // before lastReadTime, so that a read in between is not missed
 		action, next := check.Step(time.Now(), stale.PeerActivity{
 			LastRead: s.lastReadTime(),
@@ -70,8 +70,8 @@ func (lc *leafConn) watchUntil(ended <-chan struct{}) {
 			lc.close(closing.StaleConnection)
 			return
 		case heartbeat.Probe:
-			lc.watch.RTT.PingSent()
-			lc.out.SendFirst(append(mem.Get(mem.MinBuffer), wire.PingLine...))
+			lc.Watch.RTT.PingSent()
+			lc.Out.SendFirst(append(mem.Get(mem.MinBuffer), wire.PingLine...))
 		}
 		timer.Reset(time.Until(next))
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"vigil/broker/internal/closing"
+	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/service"
 )
 
@@ -59,24 +60,24 @@ func (b *Broker) stopParticipants(ctx context.Context) {
 //
 // Set needsAck if the subscriber will get a message that must be delivered again if the subscriber
 // fails. The subscriber is then attended, and is stale after 2 s.
-func (b *Broker) subscriber(routes *accountState, subject []byte, needsAck bool, accept func(*subscription, []byte) bool) (id uint64) {
+func (b *Broker) subscriber(routes *accountState, subject []byte, needsAck bool, accept func(*delivery.Sub, []byte) bool) (id uint64) {
 	// via is the link to the account in, and path has the accounts before it. Both are nil at first.
 	var find func(in *accountState, subject []byte, via *accountLink, path []*accountState)
 	find = func(in *accountState, subject []byte, via *accountLink, path []*accountState) {
-		if IsForJetStream(subject) {
+		if delivery.IsForJetStream(subject) {
 			return // after "no responders", a consumer would deliver again without end
 		}
-		count := func(s *subscription) {
+		count := func(s *delivery.Sub) {
 			switch c := s.Owner; {
-			case c.IsParticipant() && in == routes || c.id == id || !accept(s, subject): // in another account, it can be a mirror
+			case c.IsParticipant() && in == routes || c.ID == id || !accept(s, subject): // in another account, it can be a mirror
 				return
 			case id != 0:
 				id = service.Several
 			default:
-				id = c.id
+				id = c.ID
 			}
 			if needsAck && !s.Owner.IsParticipant() && !s.Owner.IsPeer() {
-				s.Owner.watch.Attend()
+				s.Owner.Watch.Attend()
 			}
 		}
 		in.EachSubOfAll(subject, count)
@@ -99,7 +100,7 @@ func (b *Broker) reportStale(c *client) {
 	}
 	for _, p := range b.joined {
 		if w, ok := p.(service.DeathWatcher); ok {
-			w.ClientDied(c.id)
+			w.ClientDied(c.ID)
 		}
 	}
 }

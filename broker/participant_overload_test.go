@@ -23,7 +23,7 @@ func TestParticipantOutlastsItsQueue(t *testing.T) {
 		publisher := b.connectParticipant(GlobalAccount, func() {})
 		defer slow.Close()
 		defer publisher.Close()
-		slow.client.out.DropAbove(1500, func(int64) {})
+		slow.client.Out.DropAbove(1500, func(int64) {})
 		send := func(ops string, from interface{ Send([]byte) error }) {
 			if err := from.Send([]byte(ops)); err != nil {
 				t.Fatal(err)

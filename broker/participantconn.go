@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/service"
 	"vigil/internal/wire"
@@ -44,14 +45,14 @@ const (
 // clients applies to it: the input of one client could exceed that limit, and stop the service for all accounts.
 func (b *Broker) connectParticipant(account string, ready func()) service.Account {
 	a := b.accounts.keep(account)
-	id := &identity{account: a, Grant: Grant{Table: a.routingTable, MaxSubscriptions: math.MaxInt}}
-	c := blankClient(b, b.lastID.Add(1), KindParticipant, id, &net.UnixAddr{Name: "participant"}, typeInProcess)
+	id := &identity{account: a, Grant: delivery.Grant{Table: a.Table, MaxSubscriptions: math.MaxInt}}
+	c := blankClient(b, b.lastID.Add(1), delivery.KindParticipant, id, &net.UnixAddr{Name: "participant"}, typeInProcess)
 	p := &participantConn{client: c, account: a, ready: ready}
 	p.parser = wire.Parser{Side: wire.FromBroker, MaxControlLine: math.MaxInt, MaxPayload: math.MaxInt}
 	c.conn = p
 	c.prepare()
 	c.parser = wire.Parser{Side: wire.FromParticipant, MaxPayload: math.MaxInt}
-	c.out.DropAbove(participantPending, func(dropped int64) {
+	c.Out.DropAbove(participantPending, func(dropped int64) {
 		b.log.Warn("the streams cannot keep up: messages for them are dropped, and get no ack", "account", account, "dropped_bytes", dropped)
 	})
 	return p
@@ -87,7 +88,7 @@ var errIncomplete = errors.New("a buffer ends within an operation")
 func (p *participantConn) Receive(handle func(*wire.Op)) error {
 	var err error
 	left := receiveSize
-	p.client.out.ResumeWriting(func(b []byte) (taken int, _ error) {
+	p.client.Out.ResumeWriting(func(b []byte) (taken int, _ error) {
 		for taken < len(b) && left > 0 {
 			var n int
 			if n, err = p.parser.Next(b[taken:], &p.op); err == nil && n == 0 {
@@ -113,18 +114,18 @@ func (p *participantConn) Close() {
 	c := p.client
 	c.EndInput()
 	c.RemoveSubs()
-	c.out.Discard()
+	c.Out.Discard()
 	c.broker.accounts.release(p.account)
 }
 
 // Subscriber implements [service.Account].
 func (p *participantConn) Subscriber(subject []byte, needsAck bool) uint64 {
-	return p.client.broker.subscriber(p.account, subject, needsAck, func(*subscription, []byte) bool { return true })
+	return p.client.broker.subscriber(p.account, subject, needsAck, func(*delivery.Sub, []byte) bool { return true })
 }
 
 // Listener implements [service.Account].
 func (p *participantConn) Listener(subject []byte, queue string, needsAck bool) uint64 {
-	return p.client.broker.subscriber(p.account, subject, needsAck, func(s *subscription, subject []byte) bool {
+	return p.client.broker.subscriber(p.account, subject, needsAck, func(s *delivery.Sub, subject []byte) bool {
 		return s.Subject() == string(subject) && s.Queue() == queue
 	})
 }

@@ -48,7 +48,7 @@ func (c *client) authenticate(l *logins, creds *Credentials) (*User, error) {
 	case c.isPolled():
 		return c.authenticatePolled(l, creds, how)
 	}
-	c.watch.LiftFirstOpTimeout() // from now on, the slot's deadline enforces AuthTimeout, and liveness does not
+	c.Watch.LiftFirstOpTimeout() // from now on, the slot's deadline enforces AuthTimeout, and liveness does not
 	c.PrepareToWait()
 	c.in.Shrink() // thousands of clients may wait here, each with a read buffer
 	return c.broker.checkInTurn(l, creds, how, time.Now().Add(c.broker.cfg().AuthTimeout))
@@ -96,7 +96,7 @@ func (c *client) authenticatePolled(l *logins, creds *Credentials, how effort) (
 	c.pending, c.mustLogIn = p, true
 	startCheck := func(slot *throttle.Slot) {
 		if how != slowOther {
-			c.watch.LiftFirstOpTimeout() // AuthTimeout does not apply while a hash is compared
+			c.Watch.LiftFirstOpTimeout() // AuthTimeout does not apply while a hash is compared
 		}
 		// Owned by the client. Ends after the check, and Shutdown waits for it.
 		b.wg.Go(func() {

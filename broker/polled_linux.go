@@ -121,9 +121,9 @@ func (c *client) startPolling() {
 		return
 	}
 	s.readEnded = c.rejected       // the broker handles no input of a rejected client
-	err := s.Watch(c.out.IsParked) // the outbox is parked if INFO is not completely written
+	err := s.Watch(c.Out.IsParked) // the outbox is parked if INFO is not completely written
 	if err != nil {
-		c.broker.log.Warn("cannot poll the client's socket", "client", c.id, "error", err)
+		c.broker.log.Warn("cannot poll the client's socket", "client", c.ID, "error", err)
 		c.close(closing.ReadError)
 	}
 	s.Start()

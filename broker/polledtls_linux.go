@@ -88,7 +88,7 @@ func (t *polledTLS) start() {
 func (t *polledTLS) wakeAt(at time.Time) {
 	if !at.Equal(t.wakeTime) {
 		t.wakeTime = at
-		t.socket.client.watch.WakeAt(at)
+		t.socket.client.Watch.WakeAt(at)
 	}
 }
 

@@ -137,7 +137,7 @@ func (c *client) reauthorize(s *settings) (stays bool) {
 		}
 	}
 	switch {
-	case s.logins == nil || creds == nil && (old.mustLogIn || c.watch.AwaitsFirstOp()):
+	case s.logins == nil || creds == nil && (old.mustLogIn || c.Watch.AwaitsFirstOp()):
 		// There are no logins, or the client has not logged in yet.
 	case creds == nil: // the client connected when there were no logins
 		c.closeWithErr(closing.TextAuthorization, closing.Unauthorized)
@@ -205,7 +205,7 @@ func (b *Broker) closeSurplus(limit int) {
 	if len(clients) <= limit {
 		return
 	}
-	slices.SortFunc(clients, func(x, y *client) int { return cmp.Compare(x.id, y.id) })
+	slices.SortFunc(clients, func(x, y *client) int { return cmp.Compare(x.ID, y.ID) })
 	for _, c := range clients[limit:] {
 		c.closeWithErr(closing.TextMaxConnections, closing.TooManyClients)
 	}
@@ -213,7 +213,7 @@ func (b *Broker) closeSurplus(limit int) {
 
 // closeAccountSurplus closes the newest of the clients in each account that has more than its limit.
 func closeAccountSurplus(clients []*client) {
-	slices.SortFunc(clients, func(x, y *client) int { return cmp.Compare(x.id, y.id) })
+	slices.SortFunc(clients, func(x, y *client) int { return cmp.Compare(x.ID, y.ID) })
 	counts := make(map[*accountState]int)
 	for _, c := range clients {
 		id := c.identity.Load()

@@ -35,11 +35,11 @@ type clientDetails struct {
 
 // describeForService describes the client. A participant has no details.
 func (c *client) describeForService(withDetails bool) requestClient {
-	described := requestClient{Account: c.Account(), RTT: c.watch.RTT.Last()}
+	described := requestClient{Account: c.Account(), RTT: c.Watch.RTT.Last()}
 	if !withDetails || c.IsParticipant() {
 		return described
 	}
-	d := &clientDetails{Start: c.connectedAt.UTC(), ID: c.id, Server: c.broker.info.ServerName, Kind: "Client", Type: connectionType(c.connType)}
+	d := &clientDetails{Start: c.connectedAt.UTC(), ID: c.ID, Server: c.broker.info.ServerName, Kind: "Client", Type: connectionType(c.connType)}
 	d.Host, _ = c.address()
 	if info := c.connectInfo.Load(); info != nil {
 		d.User, d.Name, d.Lang, d.Version = info.user, info.name, info.lang, info.version

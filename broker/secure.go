@@ -182,7 +182,7 @@ func (c *client) awaitInfoWritten(deadline time.Time) error {
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
 	select {
-	case <-c.out.WrittenOrClosed():
+	case <-c.Out.WrittenOrClosed():
 		return nil
 	case <-timer.C:
 		return os.ErrDeadlineExceeded
@@ -214,7 +214,7 @@ func (c *client) handshake(conn securable, n *tlsNegotiation) error {
 // client must be closed because of err.
 func (c *client) tlsNegotiated(err error) bool {
 	if err == nil {
-		c.watch.Heard()
+		c.Watch.Heard()
 		c.startChecks()
 		return true
 	}
@@ -231,7 +231,7 @@ func (c *client) logTLSFailure(err error) {
 		level = slog.LevelWarn
 	}
 	if b.log.Enabled(context.Background(), level) {
-		b.log.Log(context.Background(), level, "TLS handshake failed", "client", c.id, "remote", c.remote, "error", err)
+		b.log.Log(context.Background(), level, "TLS handshake failed", "client", c.ID, "remote", c.remote, "error", err)
 	}
 }
 

@@ -88,7 +88,7 @@ func (c *client) sampleLatency(l *accountLink, from *accountState, op *wire.Op) 
 		}
 	}
 	s := &latencySample{exporter: l.to, subject: l.replies.LatencySubject, start: time.Now(), requester: c.describeForService(l.share), header: header, importer: from}
-	if reply := string(op.Reply); reply != "" && from.hasSubscribers(reply) {
+	if reply := string(op.Reply); reply != "" && from.HasSubscribers(reply) {
 		s.reply = reply
 	}
 	return s
@@ -116,7 +116,7 @@ func (b *Broker) publishLatency(s *latencySample, status latencyStatus, responde
 			Requester: s.requester, Header: s.header, Start: s.start.Add(-s.requester.RTT).UTC(),
 		}
 		switch elapsed := now.Sub(s.start); {
-		case status != noService && s.reply != "" && !s.importer.hasSubscribers(s.reply):
+		case status != noService && s.reply != "" && !s.importer.HasSubscribers(s.reply):
 			result.latencyStatus = requesterLeft
 		case responder != nil:
 			result.Responder = responder.describeForService(true)

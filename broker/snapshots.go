@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/closing"
+	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/monitor"
 	"vigil/broker/internal/service"
 )
@@ -75,18 +76,18 @@ func (b snapshots) Varz() *monitor.Varz {
 	}
 	v.Connections, v.TotalConnections = len(b.clients)-b.rejects, b.lastID.Load()
 	for _, c := range b.clients {
-		total.add(c.Traffic())
-		if c.watch.IsSuspect() {
+		total.Add(c.Traffic())
+		if c.Watch.IsSuspect() {
 			v.Suspect++
 		}
 	}
 	b.mu.Unlock()
 	v.Suspected, v.NoSubscribers = b.liveness.Suspected(), b.noSubscribers.Load()
-	v.InMsgs, v.InBytes, v.OutMsgs, v.OutBytes = total.inMsgs, total.inBytes, total.outMsgs, total.outBytes
-	v.StalledClients, v.SlowConsumers, v.StaleConnections = total.stalls, int64(slow), int64(stale)
+	v.InMsgs, v.InBytes, v.OutMsgs, v.OutBytes = total.InMsgs, total.InBytes, total.OutMsgs, total.OutBytes
+	v.StalledClients, v.SlowConsumers, v.StaleConnections = total.Stalls, int64(slow), int64(stale)
 	b.addLeafCounters(v)
 	for _, t := range b.accounts.all() {
-		v.Subscriptions += uint32(min(uint64(t.counts().now), math.MaxUint32))
+		v.Subscriptions += uint32(min(uint64(t.Counts().Subs), math.MaxUint32))
 	}
 	return v
 }
@@ -184,8 +185,8 @@ func (b snapshots) Accounts() []*monitor.Account {
 		closed := b.closed.byAccount[t.name] // of clients that have disconnected
 		stats[t.name] = &monitor.Account{
 			Account: t.name, Name: t.name, SlowConsumers: closed.slow,
-			Sent:     monitor.MsgBytes{Msgs: closed.outMsgs, Bytes: closed.outBytes},
-			Received: monitor.MsgBytes{Msgs: closed.inMsgs, Bytes: closed.inBytes},
+			Sent:     monitor.MsgBytes{Msgs: closed.OutMsgs, Bytes: closed.OutBytes},
+			Received: monitor.MsgBytes{Msgs: closed.InMsgs, Bytes: closed.InBytes},
 		}
 	}
 	for _, c := range b.clients {
@@ -195,10 +196,10 @@ func (b snapshots) Accounts() []*monitor.Account {
 		}
 		t := c.Traffic()
 		stat.Conns++
-		stat.Sent.Msgs += t.outMsgs
-		stat.Sent.Bytes += t.outBytes
-		stat.Received.Msgs += t.inMsgs
-		stat.Received.Bytes += t.inBytes
+		stat.Sent.Msgs += t.OutMsgs
+		stat.Sent.Bytes += t.OutBytes
+		stat.Received.Msgs += t.InMsgs
+		stat.Received.Bytes += t.InBytes
 	}
 	b.mu.Unlock()
 	for _, h := range b.leafConns() {
@@ -209,9 +210,9 @@ func (b snapshots) Accounts() []*monitor.Account {
 	login, _ := b.cfg().Login.(operatorLogin)
 	list := make([]*monitor.Account, 0, len(tables))
 	for _, t := range tables {
-		stat, count := stats[t.name], t.counts()
-		stat.TotalConns, stat.NumSubs = stat.Conns+stat.Leafs, uint32(count.now)
-		stat.Inserts, stat.Removes, stat.Lookups = count.inserts, count.removes, count.lookups
+		stat, count := stats[t.name], t.Counts()
+		stat.TotalConns, stat.NumSubs = stat.Conns+stat.Leafs, uint32(count.Subs)
+		stat.Inserts, stat.Removes, stat.Lookups = count.Inserts, count.Removes, count.Lookups
 		stat.Rules = func() monitor.Rules { return b.accounts.describeRules(t.name) }
 		if login != nil {
 			stat.Issuer = func() string { return login.Issuer(t.name) }
@@ -247,10 +248,10 @@ func (a *accounts) describeRules(name string) monitor.Rules {
 // Match finds the subscriptions that match a subject, and returns their total number. It skips offset of
 // them, and returns up to limit of the next ones as page. An empty account means all accounts.
 func (b snapshots) Match(account, subject string, offset, limit int) (page []monitor.Sub, total int) {
-	var subs []*subscription
+	var subs []*delivery.Sub
 	for _, t := range b.accounts.all() {
 		if account == "" || t.name == account {
-			t.EachSub([]byte(subject), func(s *subscription) { subs = append(subs, s) })
+			t.EachSub([]byte(subject), func(s *delivery.Sub) { subs = append(subs, s) })
 		}
 	}
 	slices.SortFunc(subs, bySID)
@@ -264,22 +265,22 @@ func (b snapshots) Match(account, subject string, offset, limit int) (page []mon
 
 // describe returns the client's state, without its subscriptions.
 func (c *client) describe(now time.Time) *monitor.Conn {
-	lastRead := c.watch.LastHeard()
+	lastRead := c.Watch.LastHeard()
 	traffic := c.Traffic()
-	rtt := c.watch.RTT.Last()
+	rtt := c.Watch.RTT.Last()
 	if rtt > time.Microsecond && rtt < time.Millisecond {
 		rtt = rtt.Truncate(time.Microsecond) // shorter to read
 	}
 	info := &monitor.Conn{
-		CID: c.id, Kind: "Client", Type: connectionType(c.connType),
+		CID: c.ID, Kind: "Client", Type: connectionType(c.connType),
 		Start: c.connectedAt.UTC(), LastActivity: lastRead.UTC(),
 		RTT: rtt.String(), RoundTrip: rtt,
 		Uptime: monitor.Uptime(now.Sub(c.connectedAt)), Idle: monitor.Uptime(now.Sub(lastRead)),
 		Lived:   now.Sub(c.connectedAt),
-		Pending: c.out.PendingBytes(),
-		InMsgs:  traffic.inMsgs, InBytes: traffic.inBytes,
-		OutMsgs: traffic.outMsgs, OutBytes: traffic.outBytes, Stalls: traffic.stalls,
-		Unheard: c.reportedSilence.Load(), Unanswered: c.watch.RTT.Unanswered(now).Milliseconds(),
+		Pending: c.Out.PendingBytes(),
+		InMsgs:  traffic.InMsgs, InBytes: traffic.InBytes,
+		OutMsgs: traffic.OutMsgs, OutBytes: traffic.OutBytes, Stalls: traffic.Stalls,
+		Unheard: c.reportedSilence.Load(), Unanswered: c.Watch.RTT.Unanswered(now).Milliseconds(),
 	}
 	info.IP, info.Port = c.address()
 	info.Auth.Account = c.Account()
@@ -318,21 +319,21 @@ func (c *client) describeTLS(info *monitor.Conn) {
 	}
 }
 
-func detail(s *subscription) monitor.Sub {
+func detail(s *delivery.Sub) monitor.Sub {
 	delivered, limit := s.Progress()
-	return monitor.Sub{Subject: s.Subject(), Queue: s.Queue(), SID: s.SID(), Msgs: delivered, Max: limit, CID: s.Owner.id}
+	return monitor.Sub{Subject: s.Subject(), Queue: s.Queue(), SID: s.SID(), Msgs: delivered, Max: limit, CID: s.Owner.ID}
 }
 
 // bySID sorts subscriptions by client, and then in the order in which clients usually choose sids:
 // 9 before 10.
-func bySID(x, y *subscription) int {
+func bySID(x, y *delivery.Sub) int {
 	return cmp.Or(
-		cmp.Compare(x.Owner.id, y.Owner.id),
+		cmp.Compare(x.Owner.ID, y.Owner.ID),
 		cmp.Compare(len(x.SID()), len(y.SID())),
 		cmp.Compare(x.SID(), y.SID()))
 }
 
-func details(subs []*subscription) []monitor.Sub {
+func details(subs []*delivery.Sub) []monitor.Sub {
 	list := make([]monitor.Sub, len(subs))
 	for i, s := range subs {
 		list[i] = detail(s)

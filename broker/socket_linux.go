@@ -38,7 +38,7 @@ type socket struct {
 // close closes the socket. A WebSocket connection first sends its close frame, if it can still
 // write.
 func (s *socket) close() error {
-	if s.framed == nil || s.IsClosed() || !s.client.out.EndWith(s.framed.end) {
+	if s.framed == nil || s.IsClosed() || !s.client.Out.EndWith(s.framed.end) {
 		s.CloseNow()
 	}
 	return nil
@@ -115,7 +115,7 @@ func (s *socket) CallWritable(yield bool) {
 func (s *socket) Turn(events uint32) (left uint32) {
 	c := s.client
 	if events&syscall.EPOLLOUT != 0 {
-		c.out.OnWritable()
+		c.Out.OnWritable()
 	}
 	if events &^= syscall.EPOLLOUT; events == 0 {
 		return 0

@@ -78,7 +78,7 @@ func (c *client) explain(conn net.Conn) {
 // the client. It ends when everything is written or the connection fails, and Shutdown waits
 // for it.
 func (t *plainTransport) CallWritable(bool) {
-	t.client.broker.wg.Go(func() { t.client.out.ResumeWriting(t.write) })
+	t.client.broker.wg.Go(func() { t.client.Out.ResumeWriting(t.write) })
 }
 
 // writeChunk is the size of one write to the connection. If it takes longer than the

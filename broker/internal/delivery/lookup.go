@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import (
 	"bytes"
@@ -11,7 +11,7 @@ import (
 // routeCache holds the routes that a publisher has looked up. A route has the subscribers of a
 // published subject.
 type routeCache struct {
-	// cache has the routes by subject. They are valid until routingTable.globalVersion changes. In
+	// cache has the routes by subject. They are valid until Table.globalVersion changes. In
 	// addition, each route has a version of its own, see route.tableVersion.
 	cache        map[string]*route
 	cacheBytes   int    // estimated size of cache
@@ -65,7 +65,7 @@ type route struct {
 
 // target is one subscription in a route.
 type target struct {
-	sub   *subscription
+	sub   *Sub
 	stage *stage // the publisher's buffer for output to the subscriber
 	// start is the beginning of the MSG line for the subscription, such as "MSG orders.new 1 ". The
 	// rest of the MSG is wire.Op.Tail, the end of the publisher's PUB. start is "" in routes that
@@ -311,7 +311,7 @@ func (p *publisher) forget() {
 }
 
 // targets appends a target for each subscription whose user may receive the subject.
-func (p *publisher) targets(list []target, subject []byte, subs []*subscription) []target {
+func (p *publisher) targets(list []target, subject []byte, subs []*Sub) []target {
 	list = slices.Grow(list, len(subs))
 	for _, s := range subs {
 		perms := s.Owner.grant.Load().Permissions
@@ -323,14 +323,14 @@ func (p *publisher) targets(list []target, subject []byte, subs []*subscription)
 }
 
 // stageFor returns the buffer for the output to a client that is in the cached routes.
-func (p *publisher) stageFor(to *endpoint) *stage {
+func (p *publisher) stageFor(to *Endpoint) *stage {
 	if to == p.client {
 		return &p.ownStage
 	}
 	s := p.stages[to]
 	if s == nil {
 		if p.stages == nil {
-			p.stages = make(map[*endpoint]*stage)
+			p.stages = make(map[*Endpoint]*stage)
 		}
 		if s = p.keepStage(to); s == nil {
 			s = &stage{to: to}

@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import "sync"
 
@@ -16,9 +16,9 @@ type memberStages struct {
 var memberStagesPool = sync.Pool{New: func() any { return &memberStages{table: make([]*stage, 16)} }}
 
 // find returns the index of the client's stage, or the index where it can be added.
-func (m *memberStages) find(to *endpoint) uint32 {
+func (m *memberStages) find(to *Endpoint) uint32 {
 	mask := uint32(len(m.table) - 1)
-	i := uint32(to.id*0x9e3779b97f4a7c15>>32) & mask // spreads consecutive IDs
+	i := uint32(to.ID*0x9e3779b97f4a7c15>>32) & mask // spreads consecutive IDs
 	for m.table[i] != nil && m.table[i].to != to {
 		i = (i + 1) & mask
 	}
@@ -70,7 +70,7 @@ func (m *memberStages) endBatch() {
 
 // memberStage returns the stage for a member of a queue group. If the publisher's routes already
 // have a stage for this client, memberStage returns that stage.
-func (p *publisher) memberStage(to *endpoint) *stage {
+func (p *publisher) memberStage(to *Endpoint) *stage {
 	if to == p.client {
 		return &p.ownStage
 	}
@@ -94,7 +94,7 @@ func (p *publisher) memberStage(to *endpoint) *stage {
 // keepStage returns the stage from memberStages that the batch already uses for a client, or nil if
 // there is none. From then on, this stage belongs to the publisher's routes, and is kept after the
 // batch.
-func (p *publisher) keepStage(to *endpoint) *stage {
+func (p *publisher) keepStage(to *Endpoint) *stage {
 	if p.memberStages == nil {
 		return nil
 	}

@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import "sync/atomic"
 
@@ -30,21 +30,21 @@ func (t *tally) moveTo(messages, bytes *atomic.Int64) {
 	}
 }
 
-// traffic is a copy of a client's clientStats, or the sum for several clients.
-type traffic struct {
-	inMsgs, outMsgs, inBytes, outBytes, stalls int64
+// Traffic is a copy of a client's clientStats, or the sum for several clients.
+type Traffic struct {
+	InMsgs, OutMsgs, InBytes, OutBytes, Stalls int64
 }
 
-func (t *traffic) add(u traffic) {
-	t.inMsgs += u.inMsgs
-	t.outMsgs += u.outMsgs
-	t.inBytes += u.inBytes
-	t.outBytes += u.outBytes
-	t.stalls += u.stalls
+func (t *Traffic) Add(u Traffic) {
+	t.InMsgs += u.InMsgs
+	t.OutMsgs += u.OutMsgs
+	t.InBytes += u.InBytes
+	t.OutBytes += u.OutBytes
+	t.Stalls += u.Stalls
 }
 
 // traffic returns the client's counters.
-func (c *endpoint) Traffic() traffic {
+func (c *Endpoint) Traffic() Traffic {
 	s := &c.stats
-	return traffic{s.inMsgs.Load(), s.outMsgs.Load(), s.inBytes.Load(), s.outBytes.Load(), s.stalls.Load()}
+	return Traffic{s.inMsgs.Load(), s.outMsgs.Load(), s.inBytes.Load(), s.outBytes.Load(), s.stalls.Load()}
 }

@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import (
 	"vigil/broker/internal/mem"
@@ -44,7 +44,7 @@ type sharedCopy struct {
 //   - two subscriptions of one client, which must get their messages in order
 //   - users with allow_responses, because the reply subjects that they receive are
 //     recorded
-func newFanOut(publisher *endpoint, r *route) *fanOut {
+func newFanOut(publisher *Endpoint, r *route) *fanOut {
 	if len(r.plain) < 2 || len(r.groups)+len(r.peers) > 0 || r.links != nil {
 		return nil
 	}
@@ -119,7 +119,7 @@ func (p *publisher) stageShared(op *wire.Op) {
 
 // sendStagedShared sends the copies to the subscribers' outboxes. It appends the
 // subscribers that are congested to the argument, and returns the longer list.
-func (p *publisher) sendStagedShared(congested []*endpoint) []*endpoint {
+func (p *publisher) sendStagedShared(congested []*Endpoint) []*Endpoint {
 	f := p.fan
 	p.fan = nil
 	for i := range f.copies {
@@ -131,14 +131,14 @@ func (p *publisher) sendStagedShared(congested []*endpoint) []*endpoint {
 			s := t.stage
 			s.dirty = false
 			t.uncounted = f.tally.messages
-			t.count() // must come before the ticket is used, see routingTable.countEach
+			t.count() // must come before the ticket is used, see Table.countEach
 			s.delivered = f.tally
 			s.count()
 			var slow bool
 			if k < len(c.targets)-1 {
-				slow = s.to.out.SendShared(&shared, s.ticket)
+				slow = s.to.Out.SendShared(&shared, s.ticket)
 			} else { // the last subscriber's outbox takes over the buffer
-				slow = s.to.out.SendWithTicket(buf, s.ticket)
+				slow = s.to.Out.SendWithTicket(buf, s.ticket)
 			}
 			if slow {
 				congested = append(congested, s.to)

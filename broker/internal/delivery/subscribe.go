@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import (
 	"bytes"
@@ -11,18 +11,18 @@ import (
 )
 
 // subscribe handles a SUB. If the SUB is refused, it returns the text for the -ERR, and otherwise "".
-func (e *endpoint) subscribe(op *wire.Op) (refusal string) {
+func (e *Endpoint) subscribe(op *wire.Op) (refusal string) {
 	g := e.publish.grant
 	if g.MaxSubTokens > 0 && 1+bytes.Count(op.Subject, []byte(".")) > g.MaxSubTokens {
 		return fmt.Sprintf(closing.TextTooManyTokens, op.Subject)
 	}
 	refusal = g.Table.subscribe(e, op, g.MaxSubscriptions)
-	e.memory.Check()
+	e.Memory.Check()
 	return refusal
 }
 
 // unsubscribe handles an UNSUB.
-func (e *endpoint) unsubscribe(op *wire.Op) {
+func (e *Endpoint) unsubscribe(op *wire.Op) {
 	p := &e.publish
 	// An UNSUB with a maximum number of messages needs the exact number of messages that the
 	// subscription has received. Publishers usually count messages only after each batch.
@@ -45,19 +45,19 @@ func (e *endpoint) unsubscribe(op *wire.Op) {
 //
 // settle thus waits for the read loops of other clients, but it cannot deadlock. A read loop that waits
 // holds no ticket for an outbox, so no settle waits for it.
-func (e *endpoint) settle() {
-	if e.out.HasTickets() {
+func (e *Endpoint) settle() {
+	if e.Out.HasTickets() {
 		e.PrepareToWait()
-		e.host.RunBlocking(e.out.Settle)
+		e.host.RunBlocking(e.Out.Settle)
 	}
 }
 
 // RemoveSubs ends all subscriptions of a client that disconnects.
-func (e *endpoint) RemoveSubs() { e.grant.Load().Table.removeAll(e) }
+func (e *Endpoint) RemoveSubs() { e.grant.Load().Table.removeAll(e) }
 
 // RemoveForbiddenSubs ends the subscriptions that the client's grant no longer allows, and sends an -ERR for each. Any
 // goroutine may call it.
-func (e *endpoint) RemoveForbiddenSubs() {
+func (e *Endpoint) RemoveForbiddenSubs() {
 	g := e.grant.Load()
 	if g.Permissions == nil {
 		return
@@ -67,23 +67,23 @@ func (e *endpoint) RemoveForbiddenSubs() {
 		if !g.Permissions.MaySubscribe(pattern, queue) {
 			g.Table.remove(s)
 			text := fmt.Sprintf("%s (sid %q)", subscriptionRefused(pattern, queue), s.SID())
-			e.out.Send(wire.AppendErr(mem.Get(mem.MinBuffer), text))
+			e.Out.Send(wire.AppendErr(mem.Get(mem.MinBuffer), text))
 		}
 	}
 }
 
 // CountSubs returns the number of the client's subscriptions. Any goroutine may call it.
-func (e *endpoint) CountSubs() int {
+func (e *Endpoint) CountSubs() int {
 	t := e.rlockTable()
 	defer t.mu.RUnlock()
 	return e.subs.Len()
 }
 
 // Subs returns up to limit of the client's subscriptions, in no particular order. Any goroutine may call it.
-func (e *endpoint) Subs(limit int) []*subscription {
+func (e *Endpoint) Subs(limit int) []*Sub {
 	t := e.rlockTable()
 	defer t.mu.RUnlock()
-	subs := make([]*subscription, 0, min(limit, e.subs.Len()))
+	subs := make([]*Sub, 0, min(limit, e.subs.Len()))
 	for s := range e.subs.Values() {
 		if len(subs) == limit {
 			break
@@ -97,7 +97,7 @@ func (e *endpoint) Subs(limit int) []*subscription {
 //
 // A second CONNECT may move the client to the table of another account at any time, so
 // rlockTable checks after locking that it is still the right one.
-func (e *endpoint) rlockTable() *routingTable {
+func (e *Endpoint) rlockTable() *Table {
 	for {
 		t := e.grant.Load().Table
 		t.mu.RLock()

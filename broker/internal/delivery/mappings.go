@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import (
 	"errors"
@@ -9,8 +9,8 @@ import (
 	"vigil/internal/subject"
 )
 
-// subjectMappings are the mappings of an account, in a form that is quick to use.
-type subjectMappings []subjectMapping
+// Mappings are the mappings of an account, in a form that is quick to use.
+type Mappings []subjectMapping
 
 type subjectMapping struct {
 	pattern string
@@ -32,7 +32,7 @@ type Share struct {
 
 // Add adds the mapping of a subject, unless it is invalid. Subjects without wildcards come first, because apply uses
 // the first match.
-func (m *subjectMappings) Add(pattern string, shares []Share) error {
+func (m *Mappings) Add(pattern string, shares []Share) error {
 	mapping, err := newSubjectMapping(pattern, shares)
 	if err != nil {
 		return err
@@ -46,7 +46,7 @@ func (m *subjectMappings) Add(pattern string, shares []Share) error {
 }
 
 // SetMappings replaces the mappings of the account.
-func (t *routingTable) SetMappings(m subjectMappings) {
+func (t *Table) SetMappings(m Mappings) {
 	if len(m) == 0 {
 		t.mappings.Store(nil)
 	} else {
@@ -55,7 +55,7 @@ func (t *routingTable) SetMappings(m subjectMappings) {
 }
 
 // Map returns the subject to which the account's mappings send a message. It is empty if they drop the message.
-func (t *routingTable) Map(published []byte) []byte {
+func (t *Table) Map(published []byte) []byte {
 	if m := t.mappings.Load(); m != nil {
 		return m.apply(new([]byte), published)
 	}
@@ -63,7 +63,7 @@ func (t *routingTable) Map(published []byte) []byte {
 }
 
 // MappedSubjects returns the subjects that have a mapping.
-func (t *routingTable) MappedSubjects() (patterns []string) {
+func (t *Table) MappedSubjects() (patterns []string) {
 	if mappings := t.mappings.Load(); mappings != nil {
 		for _, m := range *mappings {
 			patterns = append(patterns, m.pattern)
@@ -99,7 +99,7 @@ func newSubjectMapping(pattern string, shares []Share) (subjectMapping, error) {
 }
 
 // sharesOf returns the destinations of the first mapping that matches a subject, or nil.
-func (m subjectMappings) sharesOf(published []byte) []mappedShare {
+func (m Mappings) sharesOf(published []byte) []mappedShare {
 	if i := slices.IndexFunc(m, func(m subjectMapping) bool { return subject.Match(m.pattern, published) }); i >= 0 {
 		return m[i].to
 	}
@@ -108,7 +108,7 @@ func (m subjectMappings) sharesOf(published []byte) []mappedShare {
 
 // apply returns the new subject of a published message, which it writes to buf. If no mapping matches,
 // apply returns published. The result is empty if the mapping drops the message.
-func (m subjectMappings) apply(buf *[]byte, published []byte) []byte {
+func (m Mappings) apply(buf *[]byte, published []byte) []byte {
 	shares := m.sharesOf(published)
 	if shares == nil {
 		return published

@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import (
 	"strings"
@@ -36,9 +36,9 @@ func TestSmallGroup(t *testing.T) {
 		m.feed(t, "SUB a q 1\r\n")
 	}
 	expect("three members", 2000, 2000, 2000, 0)
-	members[0].watch.MarkSuspect()
+	members[0].Watch.MarkSuspect()
 	expect("one is suspect", 0, 3000, 3000, 0)
-	members[0].watch.Heard()
+	members[0].Watch.Heard()
 	members[3].feed(t, "SUB a q 1\r\n")
 	expect("one has joined", 1500, 1500, 1500, 1500)
 	members[1].feed(t, "UNSUB 1\r\n")

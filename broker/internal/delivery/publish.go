@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import (
 	"fmt"
@@ -19,14 +19,14 @@ import (
 // client's own replies are staged, too, and are sent last. So when that client gets a PONG, the messages
 // that it published before the PING are in the outboxes of their subscribers.
 type publisher struct {
-	client *endpoint
+	client *Endpoint
 	// grant is the client's grant for this batch, and routes its table.
 	grant  *Grant
-	routes *routingTable
+	routes *Table
 
 	routeCache
 	// stages are the buffers for the clients that the cached routes lead to.
-	stages map[*endpoint]*stage
+	stages map[*Endpoint]*stage
 	// memberStages has the stages for queue group members that get messages of this batch, or is nil. A
 	// member that is in stages uses the same stage here. Any other gets one for this batch only.
 	memberStages *memberStages
@@ -44,7 +44,7 @@ type publisher struct {
 	// fan is set while all messages of the batch have the same route, and its subscribers can share
 	// one copy, see fanOut. Otherwise it is nil.
 	fan    *fanOut
-	mapped []byte // buffer for a subject that subjectMappings have changed
+	mapped []byte // buffer for a subject that Mappings have changed
 	// large is set if the batch has at least largeBatch bytes.
 	large bool
 	// stallLeft is how long this batch may still wait, see stall.
@@ -53,7 +53,7 @@ type publisher struct {
 
 // stage is the buffer for the output to one client.
 type stage struct {
-	to  *endpoint
+	to  *Endpoint
 	buf []byte
 	// dirty is set while the stage is in publisher.dirty. The publisher then holds a ticket for the
 	// client's outbox: settle waits until buf is sent.
@@ -137,7 +137,7 @@ func (p *publisher) route(op *wire.Op) {
 
 // deliverRoute delivers a message with the trust mayRequest to the subscribers of its route. sender is the client
 // that has published it.
-func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *endpoint) {
+func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *Endpoint) {
 	if r.single && p.fan == nil { // the usual case
 		if t := &r.plain[0]; !t.appendNext(op) && !p.deliver(t, op, sender) {
 			p.undelivered(op, sender)
@@ -160,7 +160,7 @@ func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *endpoint) {
 
 // deliverAll stages a message for each subscription of a route, and for one member of each queue
 // group. It leaves out the receivers that need more trust. sender is nil for a message of the broker itself.
-func (p *publisher) deliverAll(r *route, op *wire.Op, trust trust, sender *endpoint) {
+func (p *publisher) deliverAll(r *route, op *wire.Op, trust trust, sender *Endpoint) {
 	if p.fan != nil {
 		p.splitFanOut()
 	}
@@ -198,7 +198,7 @@ func (p *publisher) deliverAll(r *route, op *wire.Op, trust trust, sender *endpo
 }
 
 // undelivered counts a message without subscribers, and answers it if it is a request.
-func (p *publisher) undelivered(op *wire.Op, sender *endpoint) {
+func (p *publisher) undelivered(op *wire.Op, sender *Endpoint) {
 	if sender != nil {
 		p.countNoSubscribers()
 	}
@@ -249,12 +249,12 @@ func (p *publisher) shouldDeliver(r *route, op *wire.Op) bool {
 //   - The subscription has ended.
 //   - It belongs to the sender, and the sender's CONNECT has "echo": false.
 //   - The message is large, and the subscriber is being closed to free memory.
-func (p *publisher) deliver(t *target, op *wire.Op, sender *endpoint) bool {
+func (p *publisher) deliver(t *target, op *wire.Op, sender *Endpoint) bool {
 	if t.sub.Owner == sender && !sender.session.options.Echo {
 		return false
 	}
 	s := t.stage
-	if len(op.Content) >= stageFull && t.sub.Owner.memory.IsEvicted() {
+	if len(op.Content) >= stageFull && t.sub.Owner.Memory.IsEvicted() {
 		return false // the subscriber is being closed, so do not copy a large message for it
 	}
 	// The order matters: reserve takes a ticket first, and then countDelivery checks whether the
@@ -352,7 +352,7 @@ func (p *publisher) takeTicket(s *stage) {
 	if s == &p.ownStage {
 		return
 	}
-	s.ticket = s.to.out.TakeTicket()
+	s.ticket = s.to.Out.TakeTicket()
 	p.dirty = append(p.dirty, s)
 	switch n := len(p.dirty); {
 	case n == manyDestinations:
@@ -384,7 +384,7 @@ func (p *publisher) flush() {
 		p.noSubscribers = 0
 	}
 	if p.cacheBytes != p.chargedBytes { // cached routes count against the memory budget
-		p.client.memory.Charge(p.cacheBytes - p.chargedBytes)
+		p.client.Memory.Charge(p.cacheBytes - p.chargedBytes)
 		p.chargedBytes = p.cacheBytes
 	}
 	congested := p.sendStaged()
@@ -392,7 +392,7 @@ func (p *publisher) flush() {
 		b := s.buf
 		s.dirty, s.buf, s.size = false, nil, len(b)
 		s.count()
-		s.to.out.Send(b)
+		s.to.Out.Send(b)
 	}
 	p.staged = 0
 	if len(congested) > 0 {
@@ -402,7 +402,7 @@ func (p *publisher) flush() {
 
 // sendStaged sends the staged output to the outboxes of other clients. It returns the clients whose
 // queue is so long that publishers should wait for them.
-func (p *publisher) sendStaged() (congested []*endpoint) {
+func (p *publisher) sendStaged() (congested []*Endpoint) {
 	if p.fan != nil { // all output is in the shared copies
 		congested = p.sendStagedShared(congested)
 		clear(p.dirty)
@@ -412,13 +412,13 @@ func (p *publisher) sendStaged() (congested []*endpoint) {
 		p.dirty[i] = nil
 		b := s.buf
 		s.dirty, s.buf, s.size = false, nil, len(b)
-		s.count() // before the ticket is used, see routingTable.countEach
-		if s.to.out.SendWithTicket(b, s.ticket) {
+		s.count() // before the ticket is used, see Table.countEach
+		if s.to.Out.SendWithTicket(b, s.ticket) {
 			congested = append(congested, s.to)
 		}
 		if s.pingSoon {
 			s.pingSoon = false
-			s.to.watch.PingSoon()
+			s.to.Watch.PingSoon()
 		}
 		if s.forBatch {
 			p.memberSize = s.size
@@ -443,14 +443,14 @@ func (p *publisher) stall(wait func(deadline time.Time)) {
 }
 
 // waitForCongested waits until the queues of these clients are short enough.
-func (p *publisher) waitForCongested(congested []*endpoint) {
+func (p *publisher) waitForCongested(congested []*Endpoint) {
 	p.stall(func(deadline time.Time) {
 		p.client.stats.stalls.Add(1)
 		timer := time.NewTimer(time.Until(deadline))
 		defer timer.Stop()
 		for _, c := range congested {
 			select {
-			case <-c.out.DrainedOrClosed():
+			case <-c.Out.DrainedOrClosed():
 			case <-timer.C:
 				return
 			}

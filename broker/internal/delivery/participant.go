@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import (
 	"strings"
@@ -20,7 +20,7 @@ func (p *publisher) publishForParticipant(op *wire.Op) {
 
 // streamOf returns the name of the stream that stores a subscription's messages, or "". A participant appends it
 // to the sid, see service.Account.Send.
-func streamOf(s *subscription) string {
+func streamOf(s *Sub) string {
 	if !s.Owner.IsParticipant() {
 		return ""
 	}

@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import (
 	"sync/atomic"
@@ -11,18 +11,18 @@ import (
 	"vigil/internal/wire"
 )
 
-// endpoint is a client as publishers see it: its subscriptions and its output. It also has the client's own publisher.
+// Endpoint is a client as publishers see it: its subscriptions and its output. It also has the client's own publisher.
 // Only the client's read loop may call its methods, unless their comment says otherwise.
-type endpoint struct {
+type Endpoint struct {
 	// Fixed after Init.
-	id   uint64
+	ID   uint64
 	host Host
 	peer *Peer // nil unless the client is a hub or a leaf node
 
 	// These may be used concurrently. The caller of Init initializes them.
-	out    outbox.Queue
-	memory mem.Account
-	watch  stale.Watch
+	Out    outbox.Queue
+	Memory mem.Account
+	Watch  stale.Watch
 
 	grant          atomic.Pointer[Grant]
 	allowedReplies permit.AllowedReplies // reply subjects to which the client may publish
@@ -54,15 +54,15 @@ const (
 
 // Grant is what a login gives a client. Clients may share a Grant, so its fields never change.
 type Grant struct {
-	Table            *routingTable       // of the client's account
+	Table            *Table              // of the client's account
 	Permissions      *permit.Permissions // nil allows everything
 	MaxSubscriptions int
 	MaxSubTokens     int // in the subject of a subscription; 0 is no limit
 }
 
 // Init prepares an unused endpoint. noHeaders is set if the broker does not support headers. Only KindClient sends CONNECT.
-func (e *endpoint) Init(id uint64, kind Kind, host Host, grant *Grant, noHeaders bool) {
-	e.id, e.kind, e.host = id, kind, host
+func (e *Endpoint) Init(id uint64, kind Kind, host Host, grant *Grant, noHeaders bool) {
+	e.ID, e.kind, e.host = id, kind, host
 	e.publish.client, e.publish.ownStage.to = e, e
 	e.session = session{headers: true, connected: true, quiet: true}
 	switch kind {
@@ -77,16 +77,16 @@ func (e *endpoint) Init(id uint64, kind Kind, host Host, grant *Grant, noHeaders
 }
 
 // IsParticipant reports whether the client is a service within the broker. Any goroutine may call it.
-func (e *endpoint) IsParticipant() bool { return e.kind == KindParticipant }
+func (e *Endpoint) IsParticipant() bool { return e.kind == KindParticipant }
 
 // IsPeer reports whether the client is a hub or a leaf node. Any goroutine may call it.
-func (e *endpoint) IsPeer() bool { return e.kind >= KindHub }
+func (e *Endpoint) IsPeer() bool { return e.kind >= KindHub }
 
 // Account returns the name of the client's account. Any goroutine may call it.
-func (e *endpoint) Account() string { return e.grant.Load().Table.name }
+func (e *Endpoint) Account() string { return e.grant.Load().Table.name }
 
 // SetGrant gives the client another grant, after a login. The client must have no subscriptions.
-func (e *endpoint) SetGrant(g *Grant) {
+func (e *Endpoint) SetGrant(g *Grant) {
 	old := e.grant.Load().Table
 	old.mu.Lock() // while rlockTable holds this lock, the table must not change
 	e.grant.Store(g)
@@ -95,10 +95,10 @@ func (e *endpoint) SetGrant(g *Grant) {
 
 // ReplaceGrant replaces a grant by another one with the same table, unless SetGrant has replaced it already. Any goroutine
 // may call it. Other publishers use the new permissions after [Table.Invalidate].
-func (e *endpoint) ReplaceGrant(old, g *Grant) { e.grant.CompareAndSwap(old, g) }
+func (e *Endpoint) ReplaceGrant(old, g *Grant) { e.grant.CompareAndSwap(old, g) }
 
 // UseGrant makes the read loop check the client's own operations with a grant. Call it after SetGrant and ReplaceGrant.
-func (e *endpoint) UseGrant(g *Grant) {
+func (e *Endpoint) UseGrant(g *Grant) {
 	p := &e.publish
 	e.session.permissions = g.Permissions
 	p.grant, p.routes = g, g.Table
@@ -108,53 +108,53 @@ func (e *endpoint) UseGrant(g *Grant) {
 
 // RecordRead records the size of a read from a socket. It reports whether the client sends little at a time, and so probably
 // waits for answers. That is not so for the small rest of a large write.
-func (e *endpoint) RecordRead(bytes int) (isSmall bool) {
+func (e *Endpoint) RecordRead(bytes int) (isSmall bool) {
 	wasLarge := e.publish.large
 	e.publish.large = bytes >= largeBatch
 	return !wasLarge && !e.publish.large
 }
 
 // BeginBatch must be called before the operations of a batch are handled.
-func (e *endpoint) BeginBatch() { e.publish.stallLeft = maxPublisherStall }
+func (e *Endpoint) BeginBatch() { e.publish.stallLeft = maxPublisherStall }
 
 // EndBatch sends the output that the batch has caused, for all clients. It may wait for slow subscribers, and for memory.
-func (e *endpoint) EndBatch() {
+func (e *Endpoint) EndBatch() {
 	e.publish.dropStale()
 	e.publish.flush()
-	e.memory.Check()
-	mustPause := e.memory.MustPause()
+	e.Memory.Check()
+	mustPause := e.Memory.MustPause()
 	if mustPause {
-		e.publish.stall(e.memory.Pause)
+		e.publish.stall(e.Memory.Pause)
 	}
 }
 
 // Flush sends all staged output before the batch ends.
-func (e *endpoint) Flush() { e.publish.flush() }
+func (e *Endpoint) Flush() { e.publish.flush() }
 
 // PrepareToWait sends the output that is staged for other clients. The read loop must call it before it waits for
 // anything, because those clients may wait for this output.
-func (e *endpoint) PrepareToWait() { e.publish.sendStaged() }
+func (e *Endpoint) PrepareToWait() { e.publish.sendStaged() }
 
 // EndInput sends the staged output, and drops the cached routes. It is called after the client's last operation.
-func (e *endpoint) EndInput() {
+func (e *Endpoint) EndInput() {
 	e.publish.forget()
 	e.publish.flush()
 }
 
 // Reply stages output for the client itself. appendTo appends it to a buffer.
-func (e *endpoint) Reply(appendTo func([]byte) []byte) {
+func (e *Endpoint) Reply(appendTo func([]byte) []byte) {
 	replies := e.publish.replyBuffer()
 	replies.buf = appendTo(replies.buf)
 }
 
 // SendFromBroker stages a message of the broker itself for the subscribers in the client's account.
-func (e *endpoint) SendFromBroker(subject, text []byte) { e.publish.sendFromBroker(subject, text) }
+func (e *Endpoint) SendFromBroker(subject, text []byte) { e.publish.sendFromBroker(subject, text) }
 
 // IsPlainPub reports whether op is a message that can go to Publish without Handle. Nearly all operations are.
-func (e *endpoint) IsPlainPub(op *wire.Op) bool { return e.session.isPlainPub(op) }
+func (e *Endpoint) IsPlainPub(op *wire.Op) bool { return e.session.isPlainPub(op) }
 
 // Publish delivers a message for which IsPlainPub has returned true.
-func (e *endpoint) Publish(op *wire.Op) { e.publish.route(op) }
+func (e *Endpoint) Publish(op *wire.Op) { e.publish.route(op) }
 
 // Todo is what the caller of Handle must do next.
 type Todo uint8
@@ -166,7 +166,7 @@ const (
 )
 
 // Handle carries out one operation of a client or a participant. The violation is nil unless the client must be closed.
-func (e *endpoint) Handle(op *wire.Op) (Todo, *closing.Violation) {
+func (e *Endpoint) Handle(op *wire.Op) (Todo, *closing.Violation) {
 	p := &e.publish
 	if op.Kind == wire.Msg || op.Kind == wire.HMsg { // only participants send these
 		p.publishForParticipant(op)
@@ -202,15 +202,15 @@ func (e *endpoint) Handle(op *wire.Op) (Todo, *closing.Violation) {
 }
 
 // ViolationIn returns the protocol error for an operation that the parser has refused with err.
-func (e *endpoint) ViolationIn(op *wire.Op, err error) *closing.Violation {
+func (e *Endpoint) ViolationIn(op *wire.Op, err error) *closing.Violation {
 	return e.session.violationIn(op, err)
 }
 
 // Options returns the fields of the client's CONNECTs. The caller must not change them.
-func (e *endpoint) Options() *wire.ConnectLine { return &e.session.options }
+func (e *Endpoint) Options() *wire.ConnectLine { return &e.session.options }
 
 // AcceptConnect applies the options of a CONNECT, after the login.
-func (e *endpoint) AcceptConnect() (violation *closing.Violation) {
+func (e *Endpoint) AcceptConnect() (violation *closing.Violation) {
 	replies := e.publish.replyBuffer()
 	replies.buf, violation = e.session.applyConnect(replies.buf)
 	e.headers.Store(e.session.headers)
@@ -218,4 +218,4 @@ func (e *endpoint) AcceptConnect() (violation *closing.Violation) {
 }
 
 // SkipConnect is for a client that has logged in without a CONNECT. A later CONNECT then counts as the second one.
-func (e *endpoint) SkipConnect() { e.session.connected = true }
+func (e *Endpoint) SkipConnect() { e.session.connected = true }

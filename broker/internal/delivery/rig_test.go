@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import (
 	"math"
@@ -14,17 +14,17 @@ import (
 
 // testAccount is an account without a broker.
 type testAccount struct {
-	table   *routingTable
+	table   *Table
 	checker *stale.Checker
 }
 
 func newTestAccount() *testAccount {
-	return &testAccount{newRoutingTable("test"), stale.NewChecker(heartbeat.Within(time.Minute))}
+	return &testAccount{NewTable("test"), stale.NewChecker(heartbeat.Within(time.Minute))}
 }
 
 // testClient is a client without a socket. It is its own host, which has no features.
 type testClient struct {
-	endpoint
+	Endpoint
 	Host   // nil: the tests need only the methods below
 	conn   outbox.Conn
 	parser wire.Parser
@@ -42,7 +42,7 @@ const connectLine = "CONNECT {\"verbose\":false,\"pedantic\":false,\"headers\":t
 func addClient(t testing.TB, a *testAccount, id uint64, input string) *testClient {
 	c := new(testClient)
 	c.Init(id, KindClient, c, &Grant{Table: a.table, MaxSubscriptions: math.MaxInt}, false)
-	c.watch.Init(a.checker, nil)
+	c.Watch.Init(a.checker, nil)
 	c.useConn(discardConn{})
 	c.feed(t, input)
 	return c
@@ -50,7 +50,7 @@ func addClient(t testing.TB, a *testAccount, id uint64, input string) *testClien
 
 func (c *testClient) useConn(conn outbox.Conn) {
 	c.conn = conn
-	c.out.Init(conn, outbox.Options{MaxPending: 64 << 20, WriteDeadline: time.Hour, OnClose: func(closing.Reason) {}})
+	c.Out.Init(conn, outbox.Options{MaxPending: 64 << 20, WriteDeadline: time.Hour, OnClose: func(closing.Reason) {}})
 }
 
 // feed handles input as one batch.

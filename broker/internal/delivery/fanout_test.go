@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import (
 	"bytes"
@@ -158,7 +158,7 @@ func publishRuns(t *testing.T, r *rand.Rand, model *fanOutModel, publisher *test
 func letWrite(c *testClient) {
 	if s := c.conn.(*pickyStream); s.asked {
 		s.asked = false
-		c.out.OnWritable()
+		c.Out.OnWritable()
 	}
 }
 

@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import (
 	"errors"
@@ -20,8 +20,8 @@ import (
 // AnnounceLinks.
 type Peer struct {
 	// Fixed after construction.
-	client *endpoint
-	routes *routingTable
+	client *Endpoint
+	routes *Table
 	terms  PeerTerms
 
 	leafInterest // guarded by routes.mu
@@ -45,14 +45,14 @@ type PeerTerms struct {
 }
 
 // NewPeer returns the peer for an endpoint of KindHub or KindLeafNode. It has no effect on the account before Join.
-func NewPeer(e *endpoint, terms PeerTerms) *Peer {
+func NewPeer(e *Endpoint, terms PeerTerms) *Peer {
 	terms.MaxSubscriptions = min(terms.MaxSubscriptions, maxLeafSubscriptions)
 	e.peer = &Peer{client: e, routes: e.grant.Load().Table, terms: terms}
 	return e.peer
 }
 
-// errLoop means that the account's own LoopSubject has come back.
-var errLoop = errors.New("the leaf nodes form a loop")
+// ErrLoop means that the account's own LoopSubject has come back.
+var ErrLoop = errors.New("the leaf nodes form a loop")
 
 // leafInterest has the subscriptions that a peer and the broker have announced to each other.
 //
@@ -70,9 +70,9 @@ type leafInterest struct {
 type interest struct{ subject, queue string }
 
 const (
-	// Each server subscribes to a subject with loopPrefix, and the others pass this subscription on. If it
+	// Each server subscribes to a subject with LoopPrefix, and the others pass this subscription on. If it
 	// comes back, the connections form a loop.
-	loopPrefix = "$LDS."
+	LoopPrefix = "$LDS."
 	// maxLeafSubscriptions limits the subscriptions of a peer. They need about 1 GB.
 	maxLeafSubscriptions = 4 << 20
 	// maxLeafInterest limits the subject and the queue group of a subscription together, in bytes. It leaves space for
@@ -91,7 +91,7 @@ func (peer *Peer) Join() {
 	defer t.mu.Unlock()
 	peer.announced = make(map[interest]int)
 	peer.announce(interest{subject: peer.terms.LoopSubject}, 1)
-	t.router.Each(func(s *subscription) { peer.announce(interest{s.Subject(), s.Queue()}, 1) })
+	t.router.Each(func(s *Sub) { peer.announce(interest{s.Subject(), s.Queue()}, 1) })
 	for _, other := range t.peers {
 		for s := range other.client.subs.Values() {
 			if peer.gets(s) {
@@ -118,11 +118,11 @@ func (peer *Peer) Leave() {
 	t.globalVersion.Add(1)
 }
 
-func isLoopSubject(pattern string) bool { return strings.HasPrefix(pattern, loopPrefix) }
+func isLoopSubject(pattern string) bool { return strings.HasPrefix(pattern, LoopPrefix) }
 
 // announceLocked informs the peers that a subscription has begun (n is 1) or ended (-1). So an LS+ is queued
 // before the messages that the subscriber publishes next, and the reply to its request cannot come too early.
-func (t *routingTable) announceLocked(s *subscription, n int) {
+func (t *Table) announceLocked(s *Sub, n int) {
 	for _, peer := range t.peers {
 		if peer.gets(s) {
 			peer.announce(interest{s.Subject(), s.Queue()}, n)
@@ -132,7 +132,7 @@ func (t *routingTable) announceLocked(s *subscription, n int) {
 }
 
 // gets reports whether the broker passes a subscription on to the peer.
-func (peer *Peer) gets(s *subscription) bool {
+func (peer *Peer) gets(s *Sub) bool {
 	switch from := s.Owner; {
 	case !from.IsPeer():
 		return true
@@ -146,7 +146,7 @@ func (peer *Peer) gets(s *subscription) bool {
 
 // sameSide reports whether c is the peer, or a leaf node in the peer's cluster. The servers of a cluster
 // already have each other's messages.
-func (peer *Peer) sameSide(c *endpoint) bool {
+func (peer *Peer) sameSide(c *Endpoint) bool {
 	return c == peer.client || c.peer != nil && c.peer.terms.Cluster != "" && c.peer.terms.Cluster == peer.terms.Cluster
 }
 
@@ -187,7 +187,7 @@ func (peer *Peer) announce(key interest, n int) {
 
 func (peer *Peer) sendChanges() {
 	if peer.changes != nil {
-		peer.client.out.SendLater(peer.changes) // the caller holds routes.mu
+		peer.client.Out.SendLater(peer.changes) // the caller holds routes.mu
 		peer.changes = nil
 	}
 }
@@ -241,7 +241,7 @@ type StoredSubject struct{ Stream, Subject string }
 func (peer *Peer) StoredSubjects() (list []StoredSubject) {
 	peer.routes.mu.RLock()
 	defer peer.routes.mu.RUnlock()
-	peer.routes.router.Each(func(s *subscription) {
+	peer.routes.router.Each(func(s *Sub) {
 		if stream := streamOf(s); stream != "" && (peer.terms.Imports.AllowsSome(s.Subject()) || peer.terms.Exports.AllowsSome(s.Subject())) {
 			list = append(list, StoredSubject{stream, s.Subject()})
 		}
@@ -249,12 +249,12 @@ func (peer *Peer) StoredSubjects() (list []StoredSubject) {
 	return list
 }
 
-// addInterest handles an LS+.
-func (peer *Peer) addInterest(op *wire.Op) error {
+// Subscribe handles an LS+.
+func (peer *Peer) Subscribe(op *wire.Op) error {
 	pattern := string(op.Subject)
 	if isLoopSubject(pattern) && pattern == peer.terms.LoopSubject {
-		peer.client.out.Send(wire.AppendErr(mem.Get(mem.MinBuffer), fmt.Sprintf("Loop detected for leafnode account=%q", peer.routes.name)))
-		return errLoop
+		peer.client.Out.Send(wire.AppendErr(mem.Get(mem.MinBuffer), fmt.Sprintf("Loop detected for leafnode account=%q", peer.routes.name)))
+		return ErrLoop
 	}
 	t := peer.routes
 	t.mu.Lock()
@@ -280,8 +280,8 @@ func (peer *Peer) addInterest(op *wire.Op) error {
 	return nil
 }
 
-// removeInterest handles an LS-.
-func (peer *Peer) removeInterest(op *wire.Op) {
+// Unsubscribe handles an LS-.
+func (peer *Peer) Unsubscribe(op *wire.Op) {
 	t := peer.routes
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -295,7 +295,7 @@ func (peer *Peer) removeInterest(op *wire.Op) {
 }
 
 // eachOfPeers calls f for the subscriptions of peers that may get a subject. f must not use the table.
-func (t *routingTable) eachOfPeers(published []byte, f func(*subscription)) {
+func (t *Table) eachOfPeers(published []byte, f func(*Sub)) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	for _, peer := range t.peers {

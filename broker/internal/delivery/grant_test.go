@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import (
 	"fmt"
@@ -75,13 +75,13 @@ func TestRandomPermissions(t *testing.T) {
 }
 
 // receivers returns the subscriptions that may get a message with this route.
-func (r *route) receivers() (subs []*subscription) {
+func (r *route) receivers() (subs []*Sub) {
 	for i := range r.plain {
 		subs = append(subs, r.plain[i].sub)
 	}
 	for i := range r.groups {
 		g := &r.groups[i]
-		g.Each(func(s *subscription) {
+		g.Each(func(s *Sub) {
 			if g.permits(s) {
 				subs = append(subs, s)
 			}

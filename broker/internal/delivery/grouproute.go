@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import (
 	"math/rand/v2"
@@ -23,7 +23,7 @@ type groupRoute struct {
 	// healthy and suspect are samples of the members that may receive the subject. Each has up to
 	// maxSample random members. The samples are used only if random slots have no healthy member.
 	// sampledAt is the result of the method changes at the time of the samples, or 0 without samples.
-	healthy, suspect []*subscription
+	healthy, suspect []*Sub
 	sampledAt        uint64
 	random           uint64 // the state of nextRandom, or 0
 }
@@ -36,7 +36,7 @@ const (
 )
 
 // permits reports whether the member's user may receive the subject.
-func (g *groupRoute) permits(s *subscription) bool {
+func (g *groupRoute) permits(s *Sub) bool {
 	perms := s.Owner.grant.Load().Permissions
 	if perms == nil {
 		return true
@@ -49,7 +49,7 @@ func (g *groupRoute) permits(s *subscription) bool {
 
 // choose returns a random member that is not suspect. If all are suspect, it returns any of them.
 // It returns nil if no member may receive the subject. watch is that of any client of the broker.
-func (g *groupRoute) choose(watch *stale.Watch) *subscription {
+func (g *groupRoute) choose(watch *stale.Watch) *Sub {
 	// allSuspect is true if the samples have no healthy member, and if no member can have become
 	// healthy since.
 	allSuspect := g.sampledAt != 0 && len(g.healthy) == 0 && g.sampledAt == g.changes(watch)
@@ -57,7 +57,7 @@ func (g *groupRoute) choose(watch *stale.Watch) *subscription {
 		return nil
 	}
 	for range quickChoices {
-		if s := g.memberAt(g.nextRandom()); s != nil && (allSuspect || !s.Owner.watch.IsSuspect()) && g.permits(s) {
+		if s := g.memberAt(g.nextRandom()); s != nil && (allSuspect || !s.Owner.Watch.IsSuspect()) && g.permits(s) {
 			return s
 		}
 	}
@@ -66,12 +66,12 @@ func (g *groupRoute) choose(watch *stale.Watch) *subscription {
 	}
 	if len(g.healthy) > 0 {
 		s := g.healthy[rand.IntN(len(g.healthy))]
-		if !s.Owner.watch.IsSuspect() && !s.HasEnded() {
+		if !s.Owner.Watch.IsSuspect() && !s.HasEnded() {
 			return s
 		}
 		g.findMembers(watch) // the chosen member has left, or is suspect now
 	}
-	for _, members := range [...][]*subscription{g.healthy, g.suspect} {
+	for _, members := range [...][]*Sub{g.healthy, g.suspect} {
 		if len(members) > 0 {
 			return members[rand.IntN(len(members))]
 		}
@@ -103,10 +103,10 @@ func (g *groupRoute) findMembers(watch *stale.Watch) {
 	g.sampledAt = g.changes(watch) // first, so that no change is missed
 	g.healthy, g.suspect = g.healthy[:0], g.suspect[:0]
 	healthy, suspect := 0, 0
-	g.Each(func(s *subscription) {
+	g.Each(func(s *Sub) {
 		switch {
 		case !g.permits(s):
-		case s.Owner.watch.IsSuspect():
+		case s.Owner.Watch.IsSuspect():
 			suspect++
 			g.suspect = addSample(g.suspect, s, suspect)
 		default:
@@ -118,7 +118,7 @@ func (g *groupRoute) findMembers(watch *stale.Watch) {
 
 // addSample adds the nth member to a sample of at most maxSample members. Afterwards, each of the n
 // members is in the sample with the same probability (reservoir sampling).
-func addSample(sample []*subscription, s *subscription, n int) []*subscription {
+func addSample(sample []*Sub, s *Sub, n int) []*Sub {
 	if len(sample) < maxSample {
 		return append(sample, s)
 	}
@@ -130,7 +130,7 @@ func addSample(sample []*subscription, s *subscription, n int) []*subscription {
 
 // memberAt returns the member in the slot that a random number selects, or nil if the slot is
 // empty. random * slots / 2^32 is the index of the slot, so all slots have the same probability.
-func (g *groupRoute) memberAt(random uint32) *subscription {
+func (g *groupRoute) memberAt(random uint32) *Sub {
 	if len(g.Parts) == 1 { // nearly always: all members have subscribed to the same subject
 		slots := g.Parts[0].Slots()
 		return slots.At(int(uint64(random) * uint64(len(slots)) >> 32))
@@ -153,8 +153,8 @@ func (g *groupRoute) memberAt(random uint32) *subscription {
 // deliverToGroup stages a message for one random member of a queue group. It prefers members that
 // are not suspect. If the chosen member has just unsubscribed, another member gets the message. It
 // returns false if no member got it.
-func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *endpoint) bool {
-	chosen := g.choose(&p.client.watch)
+func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *Endpoint) bool {
+	chosen := g.choose(&p.client.Watch)
 	if chosen == nil {
 		return false
 	}
@@ -171,7 +171,7 @@ func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *endpoint)
 				if s == nil || s == chosen {
 					continue
 				}
-				suitable := (allowSuspect || !s.Owner.watch.IsSuspect()) && g.permits(s)
+				suitable := (allowSuspect || !s.Owner.Watch.IsSuspect()) && g.permits(s)
 				if suitable && p.deliverToMember(s, op, sender) {
 					return true
 				}
@@ -183,7 +183,7 @@ func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *endpoint)
 
 // deliverToMember stages a message for a member of a queue group. If the member then sends nothing,
 // it soon gets a PING, see stale.Watch.PingSoon. It returns false if the member has unsubscribed.
-func (p *publisher) deliverToMember(s *subscription, op *wire.Op, sender *endpoint) bool {
+func (p *publisher) deliverToMember(s *Sub, op *wire.Op, sender *Endpoint) bool {
 	stage := p.memberStage(s.Owner)
 	stage.pingSoon = true
 	if t := stage.member; t != nil && t.sub == s && t.appendNext(op) {
@@ -194,7 +194,7 @@ func (p *publisher) deliverToMember(s *subscription, op *wire.Op, sender *endpoi
 
 // deliverOnce stages a message for a subscription that is not in the route's targets. It returns false if
 // the subscription has ended.
-func (p *publisher) deliverOnce(stage *stage, s *subscription, op *wire.Op, sender *endpoint) bool {
+func (p *publisher) deliverOnce(stage *stage, s *Sub, op *wire.Op, sender *Endpoint) bool {
 	t := stage.member
 	if t == nil {
 		t = new(target)

@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import (
 	"strings"
@@ -12,7 +12,7 @@ func TestSubjectMappings(t *testing.T) {
 		subject string
 		to      []Share
 	}
-	var mappings subjectMappings
+	var mappings Mappings
 	for _, m := range []mapping{
 		{"orders.>", []Share{{"all.>", 100}}},
 		{"orders.*", []Share{{"never", 100}}}, // the first one matches, too

@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import (
 	"fmt"
@@ -76,7 +76,7 @@ func TestMembersGetEqualShares(t *testing.T) {
 		for i := range 25 {
 			m := addClient(t, b, uint64(i+2), connectLine+"SUB "+[]string{"a.b", "a.*", ">"}[i%3]+" q 1\r\n")
 			if suspect {
-				m.watch.MarkSuspect()
+				m.Watch.MarkSuspect()
 			}
 			members = append(members, m)
 		}
@@ -101,7 +101,7 @@ func TestFewHealthyMembersGetAll(t *testing.T) {
 	var members []*testClient
 	for i := range 1000 {
 		m := addClient(t, b, uint64(i+10), connectLine+"SUB a q 1\r\n")
-		m.watch.MarkSuspect()
+		m.Watch.MarkSuspect()
 		members = append(members, m)
 	}
 	expect := func(step string, healthy ...*testClient) {
@@ -125,11 +125,11 @@ func TestFewHealthyMembersGetAll(t *testing.T) {
 	expect("all suspect", members...)
 	joined := addClient(t, b, 2, connectLine+"SUB a q 1\r\n")
 	expect("joined", joined)
-	members[7].watch.Heard()
+	members[7].Watch.Heard()
 	expect("recovered", joined, members[7])
-	members[7].watch.MarkSuspect()
+	members[7].Watch.MarkSuspect()
 	expect("suspect again", joined)
-	members[8].watch.Heard()
+	members[8].Watch.Heard()
 	joined.feed(t, "UNSUB 1\r\n")
 	expect("left", members[8])
 }
@@ -204,7 +204,7 @@ func TestQueueGroupFallsBackToTheHealthy(t *testing.T) {
 			for i := range members {
 				members[i] = addClient(t, b, uint64(i+2), connectLine+"SUB work q 1\r\n")
 				if shape.suspects[i] {
-					members[i].watch.MarkSuspect()
+					members[i].Watch.MarkSuspect()
 				}
 			}
 			for range 200 {

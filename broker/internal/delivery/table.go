@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import (
 	"hash/maphash"
@@ -13,14 +13,14 @@ import (
 
 // The types of package sublist, for subscriptions that belong to clients.
 type (
-	subscription = sublist.Sub[endpoint]
-	router       = sublist.List[endpoint]
-	queueGroup   = sublist.Group[endpoint]
-	matchedGroup = sublist.MatchedGroup[endpoint]
-	subsBySID    = sublist.BySID[endpoint]
+	Sub          = sublist.Sub[Endpoint]
+	router       = sublist.List[Endpoint]
+	queueGroup   = sublist.Group[Endpoint]
+	matchedGroup = sublist.MatchedGroup[Endpoint]
+	subsBySID    = sublist.BySID[Endpoint]
 )
 
-// routingTable holds the subscriptions of all clients of an account.
+// Table holds the subscriptions of all clients of an account.
 //
 // Publishers cache the routes that they have looked up, together with version numbers. They may use
 // a route as long as these numbers are the same. Each change of the subscriptions raises a number
@@ -31,9 +31,9 @@ type (
 // There are many version numbers, selected by the first token of the subject. So a million SUBs to
 // orders.> do not slow down publishers to prices.>. Changes that may concern all subjects raise
 // globalVersion.
-type routingTable struct {
-	name          string                          // of the account
-	mappings      atomic.Pointer[subjectMappings] // nil for most accounts
+type Table struct {
+	name          string                   // of the account
+	mappings      atomic.Pointer[Mappings] // nil for most accounts
 	globalVersion atomic.Uint64
 	versions      [routingParts]atomic.Uint64 // by the hash of a subject's first token
 	seed          maphash.Seed                // of that hash
@@ -52,26 +52,26 @@ type routingTable struct {
 // first tokens.
 const routingParts = 256
 
-// newRoutingTable returns the empty table of an account.
-func newRoutingTable(account string) *routingTable {
-	return &routingTable{name: account, seed: maphash.MakeSeed()}
+// NewTable returns the empty table of an account.
+func NewTable(account string) *Table {
+	return &Table{name: account, seed: maphash.MakeSeed()}
 }
 
 // Account returns the name of the account.
-func (t *routingTable) Account() string { return t.name }
+func (t *Table) Account() string { return t.name }
 
 // Invalidate makes publishers drop all routes that they have cached, for example after a change of permissions or links.
-func (t *routingTable) Invalidate() { t.globalVersion.Add(1) }
+func (t *Table) Invalidate() { t.globalVersion.Add(1) }
 
 // EachSub calls f for each subscription of the account's clients that matches a subject.
-func (t *routingTable) EachSub(published []byte, f func(*subscription)) {
+func (t *Table) EachSub(published []byte, f func(*Sub)) {
 	var m match
 	t.match(published, &m)
 	m.Each(f)
 }
 
 // EachSubOfAll is like EachSub, but also finds the subscriptions of peers. f must not use the table.
-func (t *routingTable) EachSubOfAll(published []byte, f func(*subscription)) {
+func (t *Table) EachSubOfAll(published []byte, f func(*Sub)) {
 	var m match
 	t.match(published, &m)
 	m.Each(f)
@@ -81,13 +81,13 @@ func (t *routingTable) EachSubOfAll(published []byte, f func(*subscription)) {
 }
 
 // version returns the version number for a subject.
-func (t *routingTable) version(subj []byte) *atomic.Uint64 {
+func (t *Table) version(subj []byte) *atomic.Uint64 {
 	first, _, _ := subject.Cut(subj)
 	return &t.versions[maphash.Bytes(t.seed, first)%routingParts]
 }
 
 // invalidateRoutes raises the version number for the subjects that a subscription may match.
-func (t *routingTable) invalidateRoutes(pattern string) {
+func (t *Table) invalidateRoutes(pattern string) {
 	first, _, _ := subject.Cut(pattern)
 	if first == "*" || first == ">" {
 		t.globalVersion.Add(1)
@@ -98,7 +98,7 @@ func (t *routingTable) invalidateRoutes(pattern string) {
 
 // subscribe adds a subscription for a SUB. If the client already uses the sid, the old subscription
 // stays and nothing changes. It returns the -ERR text for a refused SUB, otherwise "".
-func (t *routingTable) subscribe(c *endpoint, op *wire.Op, limit int) (refusal string) {
+func (t *Table) subscribe(c *Endpoint, op *wire.Op, limit int) (refusal string) {
 	valid := subject.ValidSubscribe(op.Subject)
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -120,7 +120,7 @@ func (t *routingTable) subscribe(c *endpoint, op *wire.Op, limit int) (refusal s
 	}
 	t.inserts++
 	t.announceLocked(s, 1)
-	c.memory.Charge(s.Cost())
+	c.Memory.Charge(s.Cost())
 	return ""
 }
 
@@ -128,7 +128,7 @@ func (t *routingTable) subscribe(c *endpoint, op *wire.Op, limit int) (refusal s
 // From then on, publishers count each message for the subscription at once, and not only after each
 // batch. If countEach returns true, call Endpoint.settle before unsubscribe: it waits until the messages
 // that were staged earlier are counted, too. If countEach returns false, it has changed nothing.
-func (t *routingTable) countEach(c *endpoint, op *wire.Op) bool {
+func (t *Table) countEach(c *Endpoint, op *wire.Op) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	s := c.subs.Get(op.SID)
@@ -138,7 +138,7 @@ func (t *routingTable) countEach(c *endpoint, op *wire.Op) bool {
 // unsubscribe handles an UNSUB. With a maximum number of messages, the subscription ends when it has
 // received that number since its SUB. That may already be the case. gone is true if the client has no
 // subscription with this sid any more.
-func (t *routingTable) unsubscribe(c *endpoint, op *wire.Op) (gone bool) {
+func (t *Table) unsubscribe(c *Endpoint, op *wire.Op) (gone bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := c.subs.Get(op.SID)
@@ -156,7 +156,7 @@ func (t *routingTable) unsubscribe(c *endpoint, op *wire.Op) (gone bool) {
 }
 
 // remove removes a subscription that has received its last message.
-func (t *routingTable) remove(s *subscription) {
+func (t *Table) remove(s *Sub) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if s.HasEnded() {
@@ -167,19 +167,19 @@ func (t *routingTable) remove(s *subscription) {
 	}
 }
 
-func (t *routingTable) removeLocked(s *subscription) {
+func (t *Table) removeLocked(s *Sub) {
 	t.endLocked(s)
 	s.Owner.subs.Remove(s.SID())
 }
 
 // endLocked ends a subscription and removes it from the router, but not from its client's list.
-func (t *routingTable) endLocked(s *subscription) {
+func (t *Table) endLocked(s *Sub) {
 	s.End()
 	changed := t.router.Remove(s)
 	if changed {
 		t.invalidateRoutes(s.Subject())
 	}
-	s.Owner.memory.Charge(-s.Cost())
+	s.Owner.Memory.Charge(-s.Cost())
 	t.removes++
 	t.announceLocked(s, -1)
 }
@@ -191,7 +191,7 @@ const removeBatch = 256
 // removeAll removes all subscriptions of a client. It raises globalVersion, so that publishers drop
 // all cached routes: these may refer to the client, and would keep it in memory. Only the client's
 // read loop calls removeAll, so the client cannot subscribe meanwhile.
-func (t *routingTable) removeAll(c *endpoint) {
+func (t *Table) removeAll(c *Endpoint) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	subs := c.subs
@@ -213,7 +213,7 @@ func (t *routingTable) removeAll(c *endpoint) {
 
 // match has the receivers of a subject in one account.
 type match struct {
-	sublist.Match[endpoint]
+	sublist.Match[Endpoint]
 	peers []leafRoute
 }
 
@@ -224,7 +224,7 @@ func (m *match) reset() {
 }
 
 // match finds the subscriptions for a subject. m must be empty.
-func (t *routingTable) match(published []byte, m *match) {
+func (t *Table) match(published []byte, m *match) {
 	t.mu.RLock()
 	if len(t.peers) > 0 {
 		t.matchPeersLocked(published, m)
@@ -235,7 +235,7 @@ func (t *routingTable) match(published []byte, m *match) {
 
 // plainOf returns one of the client's subscriptions that match a subject and have no queue group, or
 // nil.
-func (t *routingTable) plainOf(c *endpoint, published []byte) *subscription {
+func (t *Table) plainOf(c *Endpoint, published []byte) *Sub {
 	var m match
 	t.match(published, &m)
 	for _, s := range m.Plain {
@@ -246,22 +246,22 @@ func (t *routingTable) plainOf(c *endpoint, published []byte) *subscription {
 	return nil
 }
 
-// hasSubscribers reports whether a message to the subject would have a subscriber.
-func (t *routingTable) hasSubscribers(subject string) bool {
+// HasSubscribers reports whether a message to the subject would have a subscriber.
+func (t *Table) HasSubscribers(subject string) bool {
 	var m match
 	t.match([]byte(subject), &m)
 	return len(m.Plain)+len(m.Groups) > 0
 }
 
-// subCounts counts the subscriptions of a routing table.
-type subCounts struct {
-	now              int    // current number
-	inserts, removes uint64 // how many were added and removed since the start
-	lookups          uint64 // how many subjects publishers have looked up and cached
+// Counts counts the subscriptions of a routing table.
+type Counts struct {
+	Subs             int    // current number
+	Inserts, Removes uint64 // how many were added and removed since the start
+	Lookups          uint64 // how many subjects publishers have looked up and cached
 }
 
-func (t *routingTable) counts() subCounts {
+func (t *Table) Counts() Counts {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return subCounts{t.router.Len(), t.inserts, t.removes, t.lookups.Load()}
+	return Counts{t.router.Len(), t.inserts, t.removes, t.lookups.Load()}
 }

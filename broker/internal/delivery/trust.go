@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import (
 	"slices"
@@ -51,8 +51,8 @@ func isInAPI(s []byte) bool {
 	return hasPrefix(s, "$JS.API.") || subject.Match("$JS.*.API.>", s) || hasPrefix(s, "$JS.SNAPSHOT.RESTORE.")
 }
 
-// leadsToAPI reports whether a client's message to a subject can become a request to the API of the client's account.
-func (t *routingTable) leadsToAPI(published []byte) bool {
+// LeadsToAPI reports whether a client's message to a subject can become a request to the API of the client's account.
+func (t *Table) LeadsToAPI(published []byte) bool {
 	if isInAPI(published) {
 		return true
 	}
@@ -106,7 +106,7 @@ func (peer *Peer) trustOf(r *route, op *wire.Op) trust {
 }
 
 // reaches reports whether a subscription may get a message. needed is the result of trustNeeded for its destination.
-func (t trust) reaches(s *subscription, needed trust) bool {
+func (t trust) reaches(s *Sub, needed trust) bool {
 	switch {
 	case t >= needed || !s.Owner.IsParticipant():
 		return true

@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 // reservedQueue is a queue group that clients may not use, as in nats-server.
 const reservedQueue = "_sys_"

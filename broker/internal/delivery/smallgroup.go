@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import "vigil/internal/wire"
 
@@ -17,7 +17,7 @@ const stableMessages = 64
 
 // deliverToSmallGroup stages a message for a random member of the route's only group. If it returns false, the
 // caller must call deliverToGroup.
-func (p *publisher) deliverToSmallGroup(r *route, op *wire.Op, sender *endpoint) bool {
+func (p *publisher) deliverToSmallGroup(r *route, op *wire.Op, sender *Endpoint) bool {
 	g, group := r.small, r.groups[0].Parts[0]
 	if joins := group.Joins(); joins != g.joins {
 		p.resetSmallGroup(r, joins)
@@ -31,7 +31,7 @@ func (p *publisher) deliverToSmallGroup(r *route, op *wire.Op, sender *endpoint)
 		return false
 	}
 	t := &g.members[uint64(r.groups[0].nextRandom())*uint64(len(g.members))>>32]
-	if t.sub.Owner.watch.IsSuspect() {
+	if t.sub.Owner.Watch.IsSuspect() {
 		return false
 	}
 	t.stage.pingSoon = true
@@ -54,8 +54,8 @@ func (p *publisher) copyMembers(r *route, group *queueGroup) {
 	if !group.IsSmall() || p.cacheBytes > maxCached {
 		return
 	}
-	var subs []*subscription
-	group.Each(func(s *subscription) { subs = append(subs, s) })
+	var subs []*Sub
+	group.Each(func(s *Sub) { subs = append(subs, s) })
 	g, subject := r.small, r.groups[0].subject
 	g.members = p.targets(nil, subject, subs)
 	p.completeTargets(g.members, subject)

@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import (
 	"bytes"
@@ -35,7 +35,7 @@ type leafRoute struct {
 }
 
 // matchPeersLocked sets m.peers to the peers that have subscribers for a subject, and may get it. m must be empty.
-func (t *routingTable) matchPeersLocked(published []byte, m *match) {
+func (t *Table) matchPeersLocked(published []byte, m *match) {
 	found := &m.Match // has the subscriptions of one peer at a time
 	for _, peer := range t.peers {
 		peer.router.Find(published, found)
@@ -58,7 +58,7 @@ func (f queueFilter) allows(name string) bool { return f == nil || wire.HasQueue
 
 // deliverAcrossLeaf stages a message for the local queue groups, and for the peers. Each group in allowedQueues gets the
 // message once. A local member has priority, unless all local members are suspect.
-func (p *publisher) deliverAcrossLeaf(groups []groupRoute, peers []leafRoute, destination []byte, allowedQueues queueFilter, op *wire.Op, sender *endpoint) (delivered bool) {
+func (p *publisher) deliverAcrossLeaf(groups []groupRoute, peers []leafRoute, destination []byte, allowedQueues queueFilter, op *wire.Op, sender *Endpoint) (delivered bool) {
 	served := make([]string, 0, 8) // the groups that get the message; on the stack, unless there are more
 	for i := range groups {
 		g := &groups[i]
@@ -93,8 +93,8 @@ func (p *publisher) prefersPeer(g *groupRoute, peers []leafRoute) bool {
 	if !slices.ContainsFunc(peers, hasMembers) {
 		return false
 	}
-	local := g.choose(&p.client.watch)
-	return local == nil || local.Owner.watch.IsSuspect()
+	local := g.choose(&p.client.Watch)
+	return local == nil || local.Owner.Watch.IsSuspect()
 }
 
 // addQueues appends to served the queue groups that the peer must serve: its allowed ones that are not in served yet.

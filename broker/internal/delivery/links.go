@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import "vigil/internal/wire"
 
@@ -17,7 +17,7 @@ type Links interface {
 // Origin is where a message comes from: its sender, and the trust that follows from its way so far.
 type Origin struct {
 	trust  trust
-	sender *endpoint // nil for the broker itself
+	sender *Endpoint // nil for the broker itself
 }
 
 // MayCallService reports whether the message may reach another account's service. Otherwise the service would act on a
@@ -32,7 +32,7 @@ func (o Origin) AsImport() Origin { return Origin{min(o.trust, mayBeStored), o.s
 
 // DeliverIn stages a message for the subscribers of destination in another account. It caches no route. It returns false if
 // no subscriber gets the message.
-func (e *endpoint) DeliverIn(t *routingTable, destination []byte, op *wire.Op, from Origin) (delivered bool) {
+func (e *Endpoint) DeliverIn(t *Table, destination []byte, op *wire.Op, from Origin) (delivered bool) {
 	p := &e.publish
 	var m match
 	t.match(destination, &m)

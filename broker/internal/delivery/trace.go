@@ -1,4 +1,4 @@
-package broker
+package delivery
 
 import (
 	"bytes"
@@ -97,7 +97,7 @@ func (p *publisher) newTrace(op *wire.Op, published string) *messageTrace {
 	trace := &messageTrace{
 		Request: traceRequest{Header: headers, Size: len(op.Header()) + len(op.Payload())},
 		Events: []traceEvent{{Type: traceArrived, Time: time.Now().UTC(), tracedClient: &tracedClient{
-			CID: p.client.id, Name: p.client.host.Name(), Account: p.routes.name, Subject: published}}},
+			CID: p.client.ID, Name: p.client.host.Name(), Account: p.routes.name, Subject: published}}},
 	}
 	if to := string(op.Subject); to != published {
 		trace.Events = append(trace.Events, traceEvent{Type: traceMapped, Time: time.Now().UTC(), MappedTo: to})
@@ -112,7 +112,7 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trac
 	}
 	delivered := false
 	// add appends the event for one subscription. ok is false if s does not get the message.
-	add := func(s *subscription, ok bool) {
+	add := func(s *Sub, ok bool) {
 		delivered = delivered || ok
 		event := traceEvent{Type: traceDelivered, Time: time.Now().UTC()}
 		if s.Owner.IsParticipant() {
@@ -122,7 +122,7 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trac
 			}
 			event.Type, event.tracedStream = traceStored, &tracedStream{Name: stream, Subject: string(op.Subject)}
 		} else {
-			event.tracedClient = &tracedClient{CID: s.Owner.id, Name: s.Owner.host.Name(), Pattern: s.Subject(), Queue: s.Queue()}
+			event.tracedClient = &tracedClient{CID: s.Owner.ID, Name: s.Owner.host.Name(), Pattern: s.Subject(), Queue: s.Queue()}
 		}
 		switch {
 		case ok:
@@ -145,7 +145,7 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trac
 	var served []string // queue groups
 	for i := range r.groups {
 		g := &r.groups[i]
-		s := g.choose(&p.client.watch)
+		s := g.choose(&p.client.Watch)
 		if s == nil {
 			continue
 		}
@@ -171,7 +171,7 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trac
 		if reached {
 			delivered = true
 			trace.Events = append(trace.Events, traceEvent{Type: traceDelivered, Time: time.Now().UTC(),
-				tracedClient: &tracedClient{Kind: tracedLeaf, CID: to.peer.client.id, Name: to.peer.client.host.Name()}})
+				tracedClient: &tracedClient{Kind: tracedLeaf, CID: to.peer.client.ID, Name: to.peer.client.host.Name()}})
 		}
 	}
 	if r.links != nil {
