@@ -177,7 +177,7 @@ func (a *acceptor) startClients() {
 		_ = syscall.SetsockoptInt(conn.fd, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1)
 		_ = netpoll.LimitUnsent(conn.fd) // see maxNotSent
 		c := blankClient(b, b.lastID.Add(1), delivery.KindClient, nil, tcpAddr(conn.from), TypeStandard)
-		c.useSocket(a.socket.Poller(), conn.fd, false) // false: not a Unix socket
+		c.useSocket(a.socket.Poller(), conn.fd)
 		c.prepare()
 		b.startOrReject(c)
 		started++

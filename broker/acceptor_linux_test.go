@@ -33,7 +33,7 @@ func TestOptionsOfAcceptedSockets(t *testing.T) {
 		} {
 			var got int
 			var err error
-			c.socket.Control(func(fd int) { got, err = syscall.GetsockoptInt(fd, syscall.IPPROTO_TCP, option.code) })
+			c.socket.Unwrapped().Control(func(fd int) { got, err = syscall.GetsockoptInt(fd, syscall.IPPROTO_TCP, option.code) })
 			if err != nil || got != option.want {
 				t.Errorf("client connected %s: %s is %d, %v, want %d", when, option.name, got, err, option.want)
 			}

@@ -114,21 +114,13 @@ func (c *client) start() {
 	switch {
 	case c.rejected:
 		c.broker.wg.Go(c.sendRejection)
-	case isPlain: // the poller cannot read from this connection
-		secured, _ := plain.Conn.(*securableConn)
-		// For a client that may use TLS, openTLS sends INFO, perhaps only after the handshake.
-		if secured == nil {
-			c.begin()
-		}
-		c.broker.wg.Go(func() {
-			if secured != nil && !c.openTLS(secured) {
-				c.cleanUp(nil)
-				return
-			}
-			c.readLoop(plain)
-		})
-	case !c.startPolledTLS(): // the client cannot use TLS
+	case !isPlain:
+		c.beginPolled()
+	case plain.MayUseTLS():
+		c.broker.wg.Go(func() { c.negotiateAndRead(plain) })
+	default:
 		c.begin()
+		c.broker.wg.Go(func() { c.readLoop(plain) })
 	}
 	c.startPolling() // does nothing for a plainTransport
 }

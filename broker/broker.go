@@ -30,26 +30,24 @@ const Version = service.Version
 // Broker is a running broker. Its methods may be called concurrently.
 type Broker struct {
 	// Fixed after Start.
-	info          wire.InfoLine // INFO fields that are the same for all clients
-	listener      net.Listener
-	listeners     []net.Listener // Config.Listeners
-	leafListener  net.Listener   // nil without Config.LeafPort
-	started       time.Time
-	log           *slog.Logger
-	liveness      *stale.Checker
-	memory        *mem.Budget
-	monitor       *monitor.Monitor
-	monitorServer *monitor.HTTPServer // the monitor's HTTP server; nil without monitoring
-	// loginSlots limits slow password checks, and tlsSlots limits TLS handshakes.
-	loginSlots, tlsSlots *throttle.Slots
-	handshakes           throttle.Rate // counts TLS handshakes for TLS.MaxRate
-	refusedLogins        throttle.Rate // counts log records about refused logins
-	failedHandshakes     throttle.Rate // counts warnings about TLS handshakes
-	deniedSubjects       throttle.Rate // counts log records about subjects that a client may not use
-	participants         []Participant // Config.Participants
-	onReload             func() error  // Config.OnReload
-	joined               []Participant // the participants whose Join has succeeded
-	events               accountEvents
+	info           wire.InfoLine // INFO fields that are the same for all clients
+	listener       net.Listener
+	listeners      []net.Listener // Config.Listeners
+	leafListener   net.Listener   // nil without Config.LeafPort
+	started        time.Time
+	log            *slog.Logger
+	liveness       *stale.Checker
+	memory         *mem.Budget
+	monitor        *monitor.Monitor
+	monitorServer  *monitor.HTTPServer // the monitor's HTTP server; nil without monitoring
+	loginSlots     *throttle.Slots     // limits slow password checks
+	handshakes     handshakes
+	refusedLogins  throttle.Rate // counts log records about refused logins
+	deniedSubjects throttle.Rate // counts log records about subjects that a client may not use
+	participants   []Participant // Config.Participants
+	onReload       func() error  // Config.OnReload
+	joined         []Participant // the participants whose Join has succeeded
+	events         accountEvents
 	// lifetime is the context of logins that are being checked. Shutdown cancels it.
 	lifetime       context.Context
 	cancelLifetime context.CancelFunc
@@ -151,7 +149,7 @@ func newBroker(cfg Config) *Broker {
 		clients:    make(map[uint64]*client),
 		connCounts: make(map[connCountKey]int),
 		loginSlots: throttle.NewSlots(runtime.GOMAXPROCS(0)/2, throttle.OldestFirst), // one slot for two CPUs
-		tlsSlots:   throttle.NewSlots(runtime.GOMAXPROCS(0)/2, throttle.NewestFirst),
+		handshakes: handshakes{slots: throttle.NewSlots(runtime.GOMAXPROCS(0)/2, throttle.NewestFirst)},
 
 		acceptDone: make(chan struct{}),
 		stopped:    make(chan struct{}),
@@ -162,7 +160,7 @@ func newBroker(cfg Config) *Broker {
 	b.accounts.log = cfg.Logger
 	rand.Read(b.accounts.secret[:]) // never fails
 	b.accounts.configure(&cfg)
-	b.settings.Store(newSettings(cfg, &b.accounts))
+	b.settings.Store(newSettings(cfg, &b.accounts, &b.handshakes))
 	return b
 }
 

@@ -80,11 +80,9 @@ func newClient(b *Broker, id uint64, conn net.Conn, kind string) *client {
 	}
 	c := blankClient(b, id, delivery.KindClient, nil, conn.RemoteAddr(), kind)
 	c.visitor = shown
-	if !c.tryPoll(conn) {
-		if c.mayUseTLS(b.settings.Load()) {
-			conn = &securableConn{Conn: conn, slots: b.tlsSlots}
-		}
-		c.conn = &plainTransport{Conn: conn, client: c}
+	isPolled := c.tryPoll(conn)
+	if !isPolled {
+		c.conn = NewPlain(conn, c, c.mayUseTLS(b.settings.Load()))
 	}
 	c.prepare()
 	return c
@@ -124,15 +122,25 @@ func (c *client) begin() {
 // sendInfo sends the first INFO.
 func (c *client) sendInfo() { c.sendNow(wire.AppendInfo(mem.Get(mem.MinBuffer), c.broker.infoFor(c))) }
 
-// readLoop reads from a client with a plainTransport, until it is closed.
+// readLoop reads from a client that the poller does not run, until it is closed.
 func (c *client) readLoop(conn *plainTransport) {
-	for {
-		n, err := conn.read(&c.in)
-		if protocolErr, stop := c.handleRead(n, err); stop {
-			c.cleanUp(protocolErr)
-			return
-		}
+	var protocolErr *closing.Violation
+	conn.ReadLoop(&c.in, func(n int, err error) (stop bool) {
+		protocolErr, stop = c.handleRead(n, err)
+		return stop
+	})
+	c.cleanUp(protocolErr)
+}
+
+// negotiateAndRead is like readLoop, for a client that may use TLS. It also sends INFO, perhaps only after the handshake.
+func (c *client) negotiateAndRead(conn *plainTransport) {
+	err := conn.Negotiate(c.broker.settings.Load().clientTLS)
+	c.Negotiated(err)
+	if err != nil {
+		c.cleanUp(nil)
+		return
 	}
+	c.readLoop(conn)
 }
 
 // handleRead parses and handles n bytes that were read, or the error of the read. If stop is true,

@@ -49,13 +49,13 @@ type framedSocket struct {
 // useFrames makes s the socket of a framed connection.
 func (s *socket) useFrames(conn framed) {
 	s.framed = &framedSocket{socket: s, conn: conn}
-	conn.Polled(s.framed, func() { s.client.Out.Wake() })
+	conn.Polled(s.framed, func() { s.owner.Outbox().Wake() })
 }
 
 // Read reads frames from the socket, for the framed connection. It returns errNoData if
 // no data has arrived.
 func (f *framedSocket) Read(p []byte) (int, error) {
-	n, err := f.socket.Read(p)
+	n, err := f.socket.raw.Read(p)
 	f.socket.full = n == len(p)
 	if n == 0 && err == nil {
 		err = errNoData
@@ -93,16 +93,16 @@ func (f *framedSocket) tryWrite(p []byte) (n int, err error) {
 			return n, nil // the outbox has discarded the rest
 		}
 		if len(f.start) > 0 {
-			write := f.socket.Write
+			write := f.socket.raw.Write
 			if f.contentLeft > 0 { // the content follows at once
-				write = f.socket.WriteMore
+				write = f.socket.raw.WriteMore
 			}
 			m, err := write(f.start)
 			if f.start = f.start[m:]; err != nil || len(f.start) > 0 {
 				return n, err
 			}
 		}
-		m, err := f.socket.Write(p[n : n+f.contentLeft]) // nothing after a frame of the connection's own
+		m, err := f.socket.raw.Write(p[n : n+f.contentLeft]) // nothing after a frame of the connection's own
 		n += m
 		if f.contentLeft -= m; err != nil || f.contentLeft > 0 {
 			return n, err
@@ -114,7 +114,7 @@ func (f *framedSocket) tryWrite(p []byte) (n int, err error) {
 // goroutine may be writing.
 func (f *framedSocket) end() {
 	f.closeWrite()
-	f.socket.CloseNow()
+	f.socket.raw.CloseNow()
 }
 
 // closeWrite writes the last frame, if that was not done before. No other goroutine may
@@ -123,7 +123,7 @@ func (f *framedSocket) closeWrite() {
 	if f.ended.Swap(true) {
 		return
 	}
-	f.socket.client.explain(f.conn)
+	explain(f.conn, f.socket.owner)
 	if f.conn.CloseWrite() == nil {
 		_, _ = f.tryWrite(nil)
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"os"
 	"sync/atomic"
 	"time"
 
@@ -47,6 +48,8 @@ type settings struct {
 	// leafLogins are the logins of Config.LeafPort. If leaf nodes need none, they all are leafGuest.
 	leafLogins *logins
 	leafGuest  *User
+	// clientTLS and leafTLS are for Config.TLS and LeafPort.TLS, or nil.
+	clientTLS, leafTLS *TLSPolicy
 	// initialIdentity is the identity of new clients. If clients need no login, they keep it.
 	initialIdentity *identity
 	identities      map[*User]*identity // of Config.Users and LeafPort.Users
@@ -55,7 +58,7 @@ type settings struct {
 }
 
 // newSettings computes the settings for a Config. It adds the accounts of its users to accounts.
-func newSettings(cfg Config, accounts *accounts) *settings {
+func newSettings(cfg Config, accounts *accounts, h *handshakes) *settings {
 	s := &settings{Config: cfg, loaded: time.Now().UTC(), identities: make(map[*User]*identity, len(cfg.Users)), limits: make(map[string]Limits)}
 	for _, a := range cfg.Accounts {
 		if a.Limits != (Limits{}) {
@@ -70,6 +73,10 @@ func newSettings(cfg Config, accounts *accounts) *settings {
 		}
 	}
 	s.addLeafLogins(accounts)
+	s.clientTLS = cfg.TLS.policy(h)
+	if cfg.LeafPort != nil {
+		s.leafTLS = cfg.LeafPort.TLS.policy(h)
+	}
 	return s
 }
 
@@ -246,9 +253,7 @@ func (c *client) credentials() *Credentials {
 		User: o.User, Password: o.Pass, Token: o.AuthToken, NKey: o.NKey, JWT: o.JWT, Signature: o.Signature,
 		Nonce: c.nonce, Type: c.connType, IP: ip,
 	}
-	if s := c.connForTLS(); s != nil {
-		creds.TLS = s.tlsState()
-	}
+	creds.TLS = c.conn.TLSState()
 	if v := c.visitor; v != nil {
 		for _, field := range []struct {
 			connect *string
@@ -354,3 +359,5 @@ func (s *settings) addLoginInfo(info *wire.InfoLine, c *client) {
 		info.TLSVerify = s.TLS.verifiesClients()
 	}
 }
+
+func isTimeout(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) }

@@ -80,7 +80,7 @@ func (l *layer) flush() (done bool, err error) {
 	for l.written < len(l.unsent) {
 		b := l.unsent[l.written:]
 		l.mu.Unlock()
-		n, err := l.socket.Write(b)
+		n, err := l.socket.raw.Write(b)
 		l.mu.Lock()
 		l.written += n
 		if err != nil || n < len(b) {
@@ -107,10 +107,16 @@ func (l *layer) Write(p []byte) (int, error) {
 func (l *layer) Close() error { return l.socket.close() }
 
 // LocalAddr returns the broker's address, for callbacks of a tls.Config.
-func (l *layer) LocalAddr() net.Addr { return l.socket.client.broker.Addr() }
+func (l *layer) LocalAddr() net.Addr {
+	local, _ := l.socket.owner.Addresses()
+	return local
+}
 
 // RemoteAddr returns the client's address, for callbacks of a tls.Config.
-func (l *layer) RemoteAddr() net.Addr { return clientAddr(l.socket.client.remote) }
+func (l *layer) RemoteAddr() net.Addr {
+	_, remote := l.socket.owner.Addresses()
+	return clientAddr(remote)
+}
 
 // SetDeadline does nothing. Reads and writes here do not wait, and a handshake has its
 // own deadline.

@@ -128,7 +128,7 @@ func (a *leafAdmission) refuse(refusal *closing.Violation) error {
 func (a *leafAdmission) sendInfo() error {
 	port := a.settings.LeafPort
 	if port.TLS != nil && port.TLS.HandshakeFirst {
-		if err := a.acceptTLS(port.TLS); err != nil {
+		if err := a.acceptTLS(); err != nil {
 			return err
 		}
 	}
@@ -137,7 +137,7 @@ func (a *leafAdmission) sendInfo() error {
 		return err
 	}
 	defer a.beginLogin()
-	return a.acceptTLS(port.TLS)
+	return a.acceptTLS()
 }
 
 func (a *leafAdmission) beginLogin() {
@@ -145,18 +145,12 @@ func (a *leafAdmission) beginLogin() {
 	_ = a.raw.SetDeadline(a.deadline) // fails only if the next step fails, too
 }
 
-func (a *leafAdmission) acceptTLS(t *TLS) error {
-	if !a.broker.handshakes.Allow(t.MaxRate, time.Now()) {
-		return errHandshakeRate
+func (a *leafAdmission) acceptTLS() error {
+	conn, state, err := AcceptTLS(a.raw, a.settings.leafTLS)
+	if err == nil {
+		a.stream, a.creds.TLS = conn, state
 	}
-	conn := &securableConn{Conn: a.raw, slots: a.broker.tlsSlots}
-	if err := conn.handshake(t.Config, time.Now().Add(t.Timeout)); err != nil {
-		return fmt.Errorf("TLS handshake: %w", err)
-	}
-	if a.stream, a.creds.TLS = conn, conn.tlsState(); !t.allowsCert(a.creds.TLS) {
-		return errNotPinned
-	}
-	return nil
+	return err
 }
 
 // admit reads CONNECT and checks it.

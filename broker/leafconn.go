@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -24,8 +25,8 @@ type leafConn struct {
 	*client
 	*leafHandshake
 	leafTerms
-	leaf      *leaf         // nil if the peer is the leaf node
-	transport leafTransport // the same as client.conn
+	leaf      *leaf      // nil if the peer is the leaf node
+	readEnded chan error // gets the result of readPolled
 
 	peer *delivery.Peer // has the subscriptions of both sides
 	// linking is held by announceLinks, so that old rules cannot replace newer ones. It is taken before the lock of the routing table.
@@ -68,12 +69,11 @@ func newLeafConn(b *Broker, id uint64, s *leafHandshake, terms leafTerms) *leafC
 	c := blankClient(b, id, kind, &identity{user: lc.user, account: lc.account, Grant: grant}, s.raw.RemoteAddr(), TypeStandard)
 	lc.client, lc.peer = c, delivery.NewPeer(&c.Endpoint, lc.PeerTerms)
 	if s.stream == s.raw {
-		lc.transport = lc.polledTransport()
+		lc.tryPoll()
 	}
-	if lc.transport == nil {
-		lc.transport = &plainLeaf{plainTransport{Conn: leafStream{s.stream, s.raw}, client: c}, lc}
+	if c.conn == nil {
+		c.conn = NewPlain(leafStream{s.stream, s.raw}, c, false)
 	}
-	c.conn = lc.transport
 	c.prepare()
 	c.connectInfo.Store(&connectInfo{name: s.info.Name})
 	return lc
@@ -94,30 +94,27 @@ func (lc *leafConn) announceLinks() {
 	lc.peer.AnnounceLinks(lc.broker.accounts.linkedSubjects(lc.account))
 }
 
-// leafTransport is the transport of a leafConn.
-type leafTransport interface {
-	transport
-	// readLoop handles the input, first that in the read buffer. It returns the first error.
-	readLoop() error
-}
-
-// plainLeaf is a leafTransport for any connection. The caller of readLoop reads from it.
-type plainLeaf struct {
-	plainTransport
-	lc *leafConn
-}
-
-func (t *plainLeaf) readLoop() error {
-	for {
-		if err := t.lc.parse(); err != nil {
-			return err
-		}
-		n, err := t.read(&t.lc.in)
-		if err != nil {
-			return err
-		}
-		t.lc.in.Received(n)
+// readLoop handles the input, first that in the read buffer. It returns the first error.
+func (lc *leafConn) readLoop() error {
+	plain, isPlain := lc.conn.(*plainTransport)
+	if !isPlain {
+		return lc.readPolled()
 	}
+	err := lc.parse()
+	if err == nil {
+		plain.ReadLoop(&lc.in, func(n int, readErr error) (stop bool) {
+			err = lc.handleRead(n, readErr)
+			return err != nil
+		})
+	}
+	return err
+}
+
+// handleRead handles n bytes that were read, and the error of the read. It returns the error that ends the connection.
+func (lc *leafConn) handleRead(n int, readErr error) error {
+	lc.in.Received(n)
+	err := lc.parse()
+	return cmp.Or(err, readErr)
 }
 
 // leafStream closes the socket directly. TLS and WebSocket would first write to it, and that can block.
@@ -142,7 +139,7 @@ func (lc *leafConn) serve(ctx context.Context) error {
 	ended := make(chan struct{})
 	watcher.Go(func() { lc.watchUntil(ended) }) // ends, and is waited for, a few lines below
 	lc.in.Received(copy(lc.in.Space(max(len(lc.unread), mem.MinBuffer)), lc.unread))
-	err := lc.transport.readLoop()
+	err := lc.readLoop()
 	close(ended)
 	watcher.Wait()
 
@@ -150,8 +147,11 @@ func (lc *leafConn) serve(ctx context.Context) error {
 	if ctx.Err() != nil {
 		lc.setReason(closing.ServerShutdown)
 		cause = nil
-	} else if lc.setReason(closing.ReadReason(err)); errors.Is(err, net.ErrClosed) || isTimeout(err) { // the broker has closed it
-		cause = errors.New(string(lc.reason))
+	} else {
+		lc.setReason(closing.ReadReason(err))
+		if errors.Is(err, net.ErrClosed) || isTimeout(err) { // the broker has closed it
+			cause = errors.New(string(lc.reason))
+		}
 	}
 	lc.peer.Leave()
 	lc.EndInput()
@@ -185,7 +185,8 @@ func (lc *leafConn) parse() error {
 			lc.EndBatch()
 			return nil
 		}
-		if parsed += n; err == nil {
+		parsed += n
+		if err == nil {
 			err = lc.handleOp(&op)
 		}
 		if err != nil {

@@ -1,8 +1,8 @@
 package broker
 
 import (
-	"cmp"
 	"net"
+	"sync/atomic"
 	"syscall"
 	"unsafe"
 
@@ -29,78 +29,67 @@ func (lc *leafConn) kernelQueues() (unread, unacknowledged int64) {
 			_ = raw.Control(query)
 		}
 	} else {
-		s.Control(func(fd int) { query(uintptr(fd)) })
+		s.Unwrapped().Control(func(fd int) { query(uintptr(fd)) })
 	}
 	return int64(in), int64(out)
 }
 
-// polledLeaf is the transport of a leafConn without TLS and WebSocket. The poller watches its socket, like that of
-// a client. A goroutine of its own would have to be woken for each PONG, and each time that the socket is full.
-type polledLeaf struct {
-	*socket
-	lc    *leafConn
-	ended chan error // gets the error that ends the reading
-}
-
-// polledTransport returns a transport with a duplicate of the connection's socket. It returns nil if there is
-// no poller or no free descriptor.
-func (lc *leafConn) polledTransport() leafTransport {
+// tryPoll makes the poller watch a duplicate of the socket, like that of a client. It is for connections without TLS and
+// WebSocket. A goroutine of their own would have to be woken for each PONG, and each time that the socket is full. tryPoll
+// does nothing if there is no poller or no free descriptor.
+func (lc *leafConn) tryPoll() {
 	p := lc.broker.sharedPoller()
 	if p == nil {
-		return nil
+		return
 	}
 	fd, ok := netpoll.Dup(lc.raw.tcp)
 	if !ok {
-		return nil
+		return
 	}
-	lc.socket = &socket{client: lc.client}
-	t := &polledLeaf{lc.socket, lc, make(chan error, 1)}
-	t.Init(p, fd, &lc.task, t)
-	return t
+	lc.socket = NewSocket(p, fd, &lc.task, lc, false)
+	lc.conn, lc.readEnded = countingSocket{lc.socket, &lc.raw.written}, make(chan error, 1)
 }
 
-func (t *polledLeaf) readLoop() error {
-	_ = t.lc.raw.Close() // the duplicate stays open
-	t.lc.WakeUp()        // the read buffer may have input
-	t.lc.startPolling()
-	return <-t.ended
+// countingSocket counts the bytes that the socket has taken.
+type countingSocket struct {
+	*socket
+	written *atomic.Int64
 }
 
-func (t *polledLeaf) TryWrite(p []byte) (int, error) {
-	n, err := t.Write(p)
-	t.lc.raw.written.Add(int64(n))
+func (s countingSocket) TryWrite(p []byte) (int, error) {
+	n, err := s.socket.TryWrite(p)
+	s.written.Add(int64(n))
 	return n, err
 }
 
-// Turn is like socket.turn.
-func (t *polledLeaf) Turn(events uint32) (left uint32) {
-	lc := t.lc
-	if events&syscall.EPOLLOUT != 0 {
-		lc.Out.OnWritable()
+// readPolled is readLoop after a successful tryPoll. It waits while the poller runs the connection.
+func (lc *leafConn) readPolled() error {
+	_ = lc.raw.Close() // the duplicate stays open
+	lc.WakeUp()        // the read buffer may have input
+	lc.startPolling()
+	return <-lc.readEnded
+}
+
+// Turn is a worker turn of the connection.
+func (lc *leafConn) Turn(events uint32) (left uint32) {
+	events, mayRead := lc.socket.BeginTurn(events)
+	if !mayRead {
+		return events
 	}
-	if events &^= syscall.EPOLLOUT; events == 0 {
-		return 0
+	var err error
+	left, stopped := lc.socket.ReadOnce(events, &lc.in, func(n int, readErr error) (stop bool) {
+		if n > 0 {
+			lc.raw.markRead()
+		}
+		isSmall, messages := lc.RecordRead(n), lc.Traffic().InMsgs
+		err = lc.handleRead(n, readErr)
+		if err == nil && isSmall && lc.Traffic().InMsgs != messages { // PONGs also arrive during large writes
+			lc.socket.Worker().CountSmallBatch()
+		}
+		return err != nil
+	})
+	if stopped {
+		lc.readEnded <- err
 	}
-	if t.readEnded {
-		return t.drainSome()
-	}
-	n, readErr := t.tryRead(&lc.in)
-	if n > 0 {
-		lc.raw.markRead()
-		lc.in.Received(n)
-	}
-	isSmall, messages := lc.RecordRead(n), lc.Traffic().InMsgs
-	if err := cmp.Or(lc.parse(), readErr); err != nil {
-		t.readEnded = true
-		t.ended <- err
-		return 0
-	}
-	if isSmall && lc.Traffic().InMsgs != messages { // PONGs also arrive during large writes
-		t.Poller().CountSmallBatch()
-	}
-	lc.in.Shrink()
-	if n == 0 {
-		return 0
-	}
-	return t.eventsLeft(events)
+	return left
 }

@@ -13,5 +13,6 @@ func limitUnsent(conn *net.TCPConn) {
 // kernelQueues returns zeros: the broker asks only Linux for these numbers.
 func (lc *leafConn) kernelQueues() (unread, unacknowledged int64) { return 0, 0 }
 
-// polledTransport returns nil, because the poller needs Linux.
-func (lc *leafConn) polledTransport() leafTransport { return nil }
+// tryPoll does nothing, because the poller needs Linux. So readPolled is never called.
+func (lc *leafConn) tryPoll()          {}
+func (lc *leafConn) readPolled() error { return nil }

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"math"
@@ -133,11 +134,12 @@ func (p *participantConn) Listener(subject []byte, queue string, needsAck bool) 
 // The remaining methods implement transport. tryWrite takes nothing, because a publisher must not run
 // the participant's code. The outbox then calls CallWritable, and the participant calls Receive.
 
-func (p *participantConn) TryWrite([]byte) (int, error) { return 0, nil }
-func (p *participantConn) CallWritable(bool)            { p.ready() }
-func (p *participantConn) interrupt()                   { _ = p.close() }
-func (p *participantConn) drain(time.Time)              {}
-func (p *participantConn) closeWrite() error            { return p.close() }
+func (p *participantConn) TryWrite([]byte) (int, error)   { return 0, nil }
+func (p *participantConn) CallWritable(bool)              { p.ready() }
+func (p *participantConn) interrupt()                     { _ = p.close() }
+func (p *participantConn) TLSState() *tls.ConnectionState { return nil }
+func (p *participantConn) drain(time.Time)                {}
+func (p *participantConn) closeWrite() error              { return p.close() }
 
 func (p *participantConn) close() error {
 	p.closed.Store(true)

@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"cmp"
+	"io"
 	"net"
 	"runtime"
 	"sync"
@@ -44,62 +46,29 @@ type polled struct {
 	task   netpoll.Task
 }
 
-// tryPoll makes the client use a duplicate of conn's socket, and closes conn. So the poller
-// watches the socket in place of the Go runtime. tryPoll returns false if conn is not a socket,
-// or if there is no poller or no free descriptor.
+// tryPoll makes the poller run the client, with a duplicate of conn's socket, and closes conn. It returns false if that is
+// not possible.
 func (c *client) tryPoll(conn net.Conn) bool {
-	frames, _ := conn.(framed) // a WebSocket connection
-	if frames != nil && frames.Socket() != nil {
-		conn = frames.Socket()
+	c.socket = TakeOver(conn, c.broker.sharedPoller, &c.task, c, c.mayUseTLS(c.broker.settings.Load()))
+	if c.socket != nil {
+		c.conn = c.socket
 	}
-	switch conn.(type) {
-	case *net.TCPConn, *net.UnixConn:
-	default:
-		return false // another type may have a socket, but change its data, as TLS does
-	}
-	p := c.broker.sharedPoller()
-	if p == nil {
-		return false
-	}
-	fd, ok := netpoll.Detach(conn)
-	if !ok {
-		return false
-	}
-	_, unix := conn.(*net.UnixConn)
-	c.useSocket(p, fd, unix)
-	if frames != nil {
-		c.socket.useFrames(frames)
-	}
-	return true
+	return c.socket != nil
 }
 
-// useSocket makes fd the client's connection. unix is set for a Unix socket.
-func (c *client) useSocket(p *netpoll.Poller, fd int, unix bool) {
-	s := &socket{unix: unix, client: c}
-	s.Init(p, fd, &c.task, s)
-	if c.mayUseTLS(c.broker.settings.Load()) {
-		s.tls = newPolledTLS(s)
-	}
-	c.socket, c.conn = s, s
+// useSocket makes fd the client's connection.
+func (c *client) useSocket(p *netpoll.Poller, fd int) {
+	c.socket = NewSocket(p, fd, &c.task, c, c.mayUseTLS(c.broker.settings.Load()))
+	c.conn = c.socket
 }
 
-// socketTLS returns the TLS part of the client's socket, nil if it has none.
-func (c *client) socketTLS() securable {
-	if c.socket == nil || c.socket.tls == nil {
-		return nil
+// beginPolled is like begin, for a client that the poller runs. If it may use TLS, that is negotiated first.
+func (c *client) beginPolled() {
+	if c.socket.MayUseTLS() {
+		c.socket.Negotiate(c.broker.settings.Load().clientTLS)
+	} else {
+		c.begin()
 	}
-	return c.socket.tls
-}
-
-// startPolledTLS starts the negotiation that decides whether the client uses TLS. It returns
-// false if the client has no socket, or cannot use TLS.
-func (c *client) startPolledTLS() bool {
-	s := c.socket
-	if s == nil || s.tls == nil {
-		return false
-	}
-	s.tls.start()
-	return true
 }
 
 // isPolled reports whether the poller's workers read from the client. Otherwise a goroutine
@@ -109,31 +78,106 @@ func (c *client) isPolled() bool { return c.socket != nil }
 // WakeUp gives a polled client a worker turn, to check deadlines or the result of its
 // login.
 func (c *client) WakeUp() {
-	if s := c.socket; s != nil {
-		s.Post(syscall.EPOLLIN)
+	if c.isPolled() {
+		c.socket.Wake()
 	}
 }
 
 // startPolling makes the poller watch the client's socket, and allows its worker turns.
 func (c *client) startPolling() {
-	s := c.socket
-	if s == nil {
+	if !c.isPolled() {
 		return
 	}
-	s.readEnded = c.rejected       // the broker handles no input of a rejected client
-	err := s.Watch(c.Out.IsParked) // the outbox is parked if INFO is not completely written
-	if err != nil {
+	if c.rejected {
+		c.socket.StopReading()
+	}
+	c.socket.Start(func(err error) {
 		c.broker.log.Warn("cannot poll the client's socket", "client", c.ID, "error", err)
 		c.close(closing.ReadError)
+	})
+}
+
+// Turn is a worker turn of the client: it writes queued output, reads once and handles the input.
+func (c *client) Turn(events uint32) (left uint32) {
+	events, mayRead := c.socket.BeginTurn(events)
+	if !mayRead {
+		return events
 	}
-	s.Start()
+	if c.pending != nil {
+		return c.turnPending(events)
+	}
+	var protocolErr *closing.Violation
+	left, stopped := c.socket.ReadOnce(events, &c.in, func(n int, err error) (stop bool) {
+		if n == 0 && err == nil {
+			return false
+		}
+		isSmall := c.RecordRead(n)
+		if isSmall {
+			c.socket.Worker().CountSmallBatch()
+		}
+		protocolErr, stop = c.handleRead(n, err)
+		return stop
+	})
+	if stopped {
+		c.endReading(protocolErr)
+	}
+	return left
+}
+
+// endReading stops reading, and closes the client. protocolErr is nil unless the client has violated the protocol.
+func (c *client) endReading(protocolErr *closing.Violation) {
+	c.socket.StopReading()
+	c.in.Release()
+	c.cleanUpSoon(protocolErr)
+}
+
+// turnPending is a turn of a client whose login needs a slow check. When the result is
+// available, the client's input is parsed again. If the client has disconnected or is being
+// closed, it is removed from the queue of checks. A check that has begun is not canceled.
+func (c *client) turnPending(events uint32) (left uint32) {
+	login, stopping := c.pending, c.socket.IsStopping()
+	switch isChecked := login.done.Load(); {
+	case isChecked && !stopping:
+		return c.resumeAfterLogin()
+	case !isChecked:
+		canceled := false
+		if stopping || events&(syscall.EPOLLHUP|syscall.EPOLLERR) != 0 {
+			canceled = c.broker.loginSlots.Cancel(login.waiting)
+		}
+		if !canceled { // the client is still connected, or its check has begun
+			login.events |= events
+			return 0
+		}
+	}
+	// The client has disconnected, or is being closed. The error of a read is the reason.
+	c.socket.ReadOnce(events, &c.in, func(_ int, err error) (stop bool) {
+		c.setReason(closing.ReadReason(cmp.Or(err, io.EOF)))
+		return true
+	})
+	c.endReading(nil)
+	return 0
+}
+
+// resumeAfterLogin parses the input again that has waited for the check of the client's login.
+func (c *client) resumeAfterLogin() (left uint32) {
+	login := c.pending
+	protocolErr := c.parse()
+	if protocolErr != nil {
+		c.endReading(protocolErr)
+		return 0
+	}
+	if c.pending == login { // Reload has made the check unnecessary
+		c.pending = nil
+	}
+	c.in.Shrink()
+	return login.events | syscall.EPOLLIN
 }
 
 // RunBlocking calls f, which may wait. It is called by the client's read loop. If the read loop runs
 // on a worker of the poller, another worker takes the worker's place until f returns.
 func (c *client) RunBlocking(f func()) {
-	if s := c.socket; s != nil && !s.readEnded {
-		s.Poller().RunBlocking(f)
+	if p := c.socket.Worker(); p != nil {
+		p.RunBlocking(f)
 		return
 	}
 	f()
@@ -142,15 +186,15 @@ func (c *client) RunBlocking(f func()) {
 // KeepPolling must be called in a client's worker turn before work that takes long, see
 // poller.KeepPolling.
 func (c *client) KeepPolling() {
-	if s := c.socket; s != nil && !s.readEnded {
-		s.Poller().KeepPolling()
+	if p := c.socket.Worker(); p != nil {
+		p.KeepPolling()
 	}
 }
 
 // BeginLargeBatch must be called in a client's worker turn before much input is delivered, see poller.BeginLargeBatch.
 func (c *client) BeginLargeBatch() {
-	if s := c.socket; s != nil && !s.readEnded {
-		s.Poller().BeginLargeBatch()
+	if p := c.socket.Worker(); p != nil {
+		p.BeginLargeBatch()
 	}
 }
 

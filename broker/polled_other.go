@@ -17,8 +17,7 @@ func (b *Broker) stopPolling()        {}
 func (b *Broker) closePoller()        {}
 
 func (c *client) tryPoll(net.Conn) bool { return false }
-func (c *client) socketTLS() securable  { return nil }
-func (c *client) startPolledTLS() bool  { return false }
+func (c *client) beginPolled()          {}
 func (c *client) isPolled() bool        { return false }
 func (c *client) WakeUp()               {}
 func (c *client) startPolling()         {}

@@ -35,8 +35,7 @@ type polledTLS struct {
 	// Used in the client's worker turns until negotiating is false.
 	negotiation *tlsNegotiation
 	wakeTime    time.Time       // when the client gets its next worker turn, see wakeAt
-	handshaking bool            // the client waits for its handshake, or has begun it
-	waiting     throttle.Waiter // the client's place in the queue of Broker.tlsSlots
+	waiting     throttle.Waiter // not nil once the client waits for its handshake, or has begun it
 
 	// Used by the handshake's goroutine, and after the handshake in the client's worker
 	// turns.
@@ -61,25 +60,22 @@ func (noData) Error() string   { return "broker: no data has arrived" }
 func (noData) Timeout() bool   { return true }
 func (noData) Temporary() bool { return true }
 
-func newPolledTLS(s *socket) *polledTLS {
-	t := &polledTLS{layer: layer{socket: s}}
-	t.negotiating.Store(true)
-	return t
-}
+// MayUseTLS returns the argument of NewSocket.
+func (s *socket) MayUseTLS() bool { return s.tls != nil }
 
-// start begins the negotiation, before the client's first worker turn. Until its
-// handshake begins, the client waits without a goroutine.
-func (t *polledTLS) start() {
-	c := t.socket.client
-	cfg := c.broker.cfg().TLS
-	if cfg == nil {
-		t.wakeAt(time.Now()) // turn then closes the client
+// Negotiate begins the negotiation of TLS, which sends INFO and ends with a call of Owner.Negotiated. Until its handshake
+// begins, the client waits without a goroutine. policy is nil if a reload has just disabled TLS.
+func (s *socket) Negotiate(policy *TLSPolicy) {
+	t, now := s.tls, time.Now()
+	t.negotiating.Store(true)
+	if policy == nil {
+		t.wakeAt(now) // turn then closes the client
 		return
 	}
-	now := time.Now()
-	t.negotiation = newTLSNegotiation(cfg, now)
-	if t.negotiation.step(now, noByte) == stepSendInfo {
-		c.sendInfo()
+	t.negotiation = newTLSNegotiation(policy, now)
+	step := t.negotiation.step(now, noByte)
+	if step == stepSendInfo {
+		s.owner.SendInfo(false)
 	}
 	t.wakeAt(t.negotiation.next())
 }
@@ -88,42 +84,31 @@ func (t *polledTLS) start() {
 func (t *polledTLS) wakeAt(at time.Time) {
 	if !at.Equal(t.wakeTime) {
 		t.wakeTime = at
-		t.socket.client.Watch.WakeAt(at)
+		t.socket.owner.WakeAt(at)
 	}
 }
 
 // hangupEvents show that the client has disconnected, and no longer waits for a handshake.
 const hangupEvents = syscall.EPOLLRDHUP | syscall.EPOLLHUP | syscall.EPOLLERR
 
-// Turn is a worker turn of a client while negotiating is set.
-func (t *polledTLS) Turn(events uint32) (left uint32) {
-	c, n := t.socket.client, t.negotiation
-	if n == nil {
+// turn is a worker turn of a client while negotiating is set.
+func (t *polledTLS) turn(events uint32) (left uint32) {
+	switch {
+	case t.negotiation == nil:
 		return t.fail(errTLSDisabled)
-	}
-	if t.handshaking {
-		late := !time.Now().Before(n.deadline)
-		gone := events&hangupEvents != 0 || t.socket.IsClosed()
-		// cancel returns false if the handshake has begun. The handshake's goroutine then closes
-		// the client.
-		if (late || gone) && c.broker.tlsSlots.Cancel(t.waiting) {
-			if late {
-				return t.fail(os.ErrDeadlineExceeded)
-			}
-			return t.fail(io.EOF)
-		}
-		t.signalReadable()
-		return 0
+	case t.waiting != nil:
+		return t.turnInHandshake(events)
 	}
 	first, whole, err := t.socket.peek()
 	if err != nil {
 		return t.fail(err)
 	}
-	for {
+	for n := t.negotiation; ; {
 		now := time.Now()
-		switch n.step(now, first) {
+		step := n.step(now, first)
+		switch step {
 		case stepSendInfo:
-			c.sendInfo()
+			t.socket.owner.SendInfo(false)
 		case stepWait:
 			t.wakeAt(n.next())
 			return 0
@@ -131,20 +116,15 @@ func (t *polledTLS) Turn(events uint32) (left uint32) {
 			switch {
 			case events&hangupEvents != 0:
 				return t.fail(io.EOF)
-			case whole && !c.allowHandshake(n):
-				return t.fail(errHandshakeRate)
 			case whole:
-				t.handshaking, t.readable = true, make(chan struct{}, 1)
-				t.wakeAt(n.deadline)
-				t.waiting = c.broker.tlsSlots.Enter(false, func() { c.broker.wg.Go(t.runHandshake) })
-				return 0
+				return t.queueHandshake()
 			case now.Before(n.deadline): // wait for the rest of the client's first TLS record
 				t.wakeAt(n.deadline)
 				return 0
 			}
 			return t.fail(os.ErrDeadlineExceeded)
 		case stepPlain:
-			c.tlsNegotiated(nil)
+			t.socket.owner.Negotiated(nil)
 			t.negotiating.Store(false)
 			return events | syscall.EPOLLIN // the next turn reads the client's first operations
 		case stepRefuse:
@@ -155,27 +135,58 @@ func (t *polledTLS) Turn(events uint32) (left uint32) {
 	}
 }
 
-// fail closes a client whose negotiation has failed. It is called in the client's worker
-// turn.
+// queueHandshake makes the client wait for a slot. Its handshake then runs in a goroutine.
+func (t *polledTLS) queueHandshake() (left uint32) {
+	n := t.negotiation
+	if err := n.policy.countHandshake(); err != nil {
+		return t.fail(err)
+	}
+	t.readable = make(chan struct{}, 1)
+	t.wakeAt(n.deadline)
+	t.waiting = n.policy.Slots.Enter(false, func() { t.socket.owner.Go(t.runHandshake) })
+	return 0
+}
+
+// turnInHandshake is a turn of a client that waits for its handshake, or has begun it.
+func (t *polledTLS) turnInHandshake(events uint32) (left uint32) {
+	var problem error
+	switch {
+	case !time.Now().Before(t.negotiation.deadline):
+		problem = os.ErrDeadlineExceeded
+	case events&hangupEvents != 0 || t.socket.raw.IsClosed():
+		problem = io.EOF
+	}
+	if problem != nil {
+		// If the handshake has begun, it cannot be canceled. Its goroutine then closes the client.
+		canceled := t.negotiation.policy.Slots.Cancel(t.waiting)
+		if canceled {
+			return t.fail(problem)
+		}
+	}
+	t.signalReadable()
+	return 0
+}
+
+// fail closes a client whose negotiation has failed. It is called in the client's worker turn.
 func (t *polledTLS) fail(why error) (left uint32) {
-	c := t.socket.client
-	c.tlsNegotiated(why)
+	t.socket.owner.Negotiated(why)
 	t.socket.readEnded = true
 	t.negotiating.Store(false)
-	c.cleanUpSoon(nil)
+	t.socket.owner.CleanUpSoon()
 	return 0
 }
 
 // runHandshake is the goroutine of the client's handshake. It is owned by the client and
 // ends with the handshake, and Shutdown waits for it.
 func (t *polledTLS) runHandshake() {
-	c := t.socket.client
-	ok := c.tlsNegotiated(c.handshake(t, t.negotiation))
-	t.socket.readEnded = !ok
+	s := t.socket
+	err := t.negotiation.handshake(t, s.owner)
+	s.owner.Negotiated(err)
+	s.readEnded = err != nil
 	t.negotiating.Store(false)
-	t.socket.Post(syscall.EPOLLIN) // read what arrived meanwhile
-	if !ok {
-		c.cleanUp(nil)
+	s.Wake() // read what arrived meanwhile
+	if err != nil {
+		s.owner.CleanUpSoon()
 	}
 }
 
@@ -210,7 +221,7 @@ func (s *socket) peek() (first int, whole bool, err error) {
 	defer mem.Put(buf)
 	b := buf[:maxHello]
 	var n int
-	isOpen := s.Control(func(fd int) { n, _, err = syscall.Recvfrom(fd, b, syscall.MSG_PEEK|syscall.MSG_DONTWAIT) })
+	isOpen := s.raw.Control(func(fd int) { n, _, err = syscall.Recvfrom(fd, b, syscall.MSG_PEEK|syscall.MSG_DONTWAIT) })
 	switch {
 	case !isOpen:
 		return noByte, false, net.ErrClosed
@@ -226,9 +237,9 @@ func (s *socket) peek() (first int, whole bool, err error) {
 }
 
 // handshake runs the TLS handshake, and fails if it is not complete by the given deadline.
-func (t *polledTLS) handshake(cfg *tls.Config, until time.Time) error {
-	conn := tls.Server(polledRaw{t}, cfg)
-	slot := t.socket.client.broker.tlsSlots.Taken(until)
+func (t *polledTLS) handshake(policy *TLSPolicy, until time.Time) error {
+	conn := tls.Server(polledRaw{t}, policy.Config)
+	slot := policy.Slots.Taken(until)
 	t.slot = slot
 	err := conn.Handshake()
 	t.slot = nil
@@ -338,7 +349,7 @@ func (t polledRaw) fill() error {
 		t.in = mem.Get(tlsReadSize)
 	}
 	space := t.in[:cap(t.in)]
-	n, err := t.socket.Read(space)
+	n, err := t.socket.raw.Read(space)
 	t.in, t.inRead = space[:n], 0
 	t.shortRead = n < len(space)
 	if n > 0 {

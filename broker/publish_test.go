@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"crypto/tls"
 	"fmt"
 	"net"
 	"strings"
@@ -18,11 +19,12 @@ func (d *discardStream) TryWrite(p []byte) (int, error) {
 	d.taken += len(p)
 	return len(p), nil
 }
-func (d *discardStream) CallWritable(bool) {}
-func (d *discardStream) interrupt()        {}
-func (d *discardStream) drain(time.Time)   {}
-func (d *discardStream) closeWrite() error { return nil }
-func (d *discardStream) close() error      { return nil }
+func (d *discardStream) CallWritable(bool)              {}
+func (d *discardStream) interrupt()                     {}
+func (d *discardStream) TLSState() *tls.ConnectionState { return nil }
+func (d *discardStream) drain(time.Time)                {}
+func (d *discardStream) closeWrite() error              { return nil }
+func (d *discardStream) close() error                   { return nil }
 
 // benchBroker returns a broker without listeners, for publishing.
 func benchBroker() *Broker {

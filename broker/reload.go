@@ -51,7 +51,7 @@ func (b *Broker) Reload(cfg Config) error {
 		return &ConfigError{err}
 	}
 	b.accounts.configure(&cfg)
-	s := newSettings(cfg, &b.accounts)
+	s := newSettings(cfg, &b.accounts, &b.handshakes)
 	b.settings.Store(s)
 	b.liveness.Configure(cfg.heartbeat())
 	b.reauthorizeLocked(s)
@@ -130,11 +130,9 @@ func (s *settings) checkUnchanged(cfg *Config) error {
 func (c *client) reauthorize(s *settings) (stays bool) {
 	old, creds := c.identity.Load(), c.loginCredentials.Load()
 	id := s.initialIdentity // the client's new identity
-	if stream := c.connForTLS(); stream != nil && s.TLS != nil {
-		if state := stream.tlsState(); state != nil && !s.TLS.allowsCert(state) {
-			c.closeAfterOutput(closing.TlsFailed)
-			return false
-		}
+	if state := c.conn.TLSState(); state != nil && s.TLS != nil && !s.TLS.allowsCert(state) {
+		c.closeAfterOutput(closing.TLSFailed)
+		return false
 	}
 	switch {
 	case s.logins == nil || creds == nil && (old.mustLogIn || c.Watch.AwaitsFirstOp()):

@@ -10,27 +10,27 @@ func TestOpening(t *testing.T) {
 	const never = time.Hour // the client sends nothing
 	for _, c := range []struct {
 		name  string
-		tls   TLS
+		tls   TLSPolicy
 		first byte
 		after time.Duration // when the first byte comes
 		// want are the times of the expected steps. The last step ends the opening.
 		want []time.Duration
 		ends negotiationStep
 	}{
-		{"handshake", TLS{}, tlsHandshake, 1, []time.Duration{0, 1}, stepHandshake},
-		{"no TLS", TLS{}, 'C', 1, []time.Duration{0, 1}, stepRefuse},
-		{"silent", TLS{}, 0, never, []time.Duration{0, 10}, stepTimeout},
-		{"may talk", TLS{AllowPlain: true}, 'C', 1, []time.Duration{0, 1}, stepPlain},
-		{"a zero is a byte, too", TLS{AllowPlain: true}, 0, 1, []time.Duration{0, 1}, stepPlain},
-		{"may listen", TLS{AllowPlain: true}, 0, never, []time.Duration{0, 10}, stepPlain},
-		{"may shake hands", TLS{AllowPlain: true}, tlsHandshake, 1, []time.Duration{0, 1}, stepHandshake},
-		{"first", TLS{HandshakeFirst: true}, tlsHandshake, 1, []time.Duration{1}, stepHandshake},
-		{"first, silent", TLS{HandshakeFirst: true, AllowPlain: true}, 0, never, []time.Duration{10}, stepTimeout},
-		{"first, in time", TLS{HandshakeFirst: true, InfoAfter: 5}, tlsHandshake, 1, []time.Duration{1}, stepHandshake},
-		{"first, told", TLS{HandshakeFirst: true, InfoAfter: 5}, tlsHandshake, 6, []time.Duration{5, 6}, stepHandshake},
-		{"first, told late", TLS{HandshakeFirst: true, InfoAfter: 20}, 0, never, []time.Duration{10, 10}, stepTimeout},
-		{"too early", TLS{HandshakeFirst: true, InfoAfter: 5, AllowPlain: true}, 'C', 1, []time.Duration{1}, stepRefuse},
-		{"told, and talks", TLS{HandshakeFirst: true, InfoAfter: 5, AllowPlain: true}, 'C', 6, []time.Duration{5, 6}, stepPlain},
+		{"handshake", TLSPolicy{}, tlsHandshake, 1, []time.Duration{0, 1}, stepHandshake},
+		{"no TLS", TLSPolicy{}, 'C', 1, []time.Duration{0, 1}, stepRefuse},
+		{"silent", TLSPolicy{}, 0, never, []time.Duration{0, 10}, stepTimeout},
+		{"may talk", TLSPolicy{AllowPlain: true}, 'C', 1, []time.Duration{0, 1}, stepPlain},
+		{"a zero is a byte, too", TLSPolicy{AllowPlain: true}, 0, 1, []time.Duration{0, 1}, stepPlain},
+		{"may listen", TLSPolicy{AllowPlain: true}, 0, never, []time.Duration{0, 10}, stepPlain},
+		{"may shake hands", TLSPolicy{AllowPlain: true}, tlsHandshake, 1, []time.Duration{0, 1}, stepHandshake},
+		{"first", TLSPolicy{HandshakeFirst: true}, tlsHandshake, 1, []time.Duration{1}, stepHandshake},
+		{"first, silent", TLSPolicy{HandshakeFirst: true, AllowPlain: true}, 0, never, []time.Duration{10}, stepTimeout},
+		{"first, in time", TLSPolicy{HandshakeFirst: true, InfoAfter: 5}, tlsHandshake, 1, []time.Duration{1}, stepHandshake},
+		{"first, told", TLSPolicy{HandshakeFirst: true, InfoAfter: 5}, tlsHandshake, 6, []time.Duration{5, 6}, stepHandshake},
+		{"first, told late", TLSPolicy{HandshakeFirst: true, InfoAfter: 20}, 0, never, []time.Duration{10, 10}, stepTimeout},
+		{"too early", TLSPolicy{HandshakeFirst: true, InfoAfter: 5, AllowPlain: true}, 'C', 1, []time.Duration{1}, stepRefuse},
+		{"told, and talks", TLSPolicy{HandshakeFirst: true, InfoAfter: 5, AllowPlain: true}, 'C', 6, []time.Duration{5, 6}, stepPlain},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			c.tls.Timeout = 10

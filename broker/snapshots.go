@@ -301,11 +301,7 @@ func connectionType(kind string) string {
 
 // describeTLS sets the fields about TLS in info.
 func (c *client) describeTLS(info *monitor.Conn) {
-	s := c.connForTLS()
-	if s == nil {
-		return
-	}
-	state := s.tlsState()
+	state := c.conn.TLSState()
 	if state == nil {
 		return
 	}

@@ -1,7 +1,8 @@
 package broker
 
 import (
-	"io"
+	"crypto/tls"
+	"net"
 	"os"
 	"sync/atomic"
 	"syscall"
@@ -18,34 +19,36 @@ import (
 // here.
 type socket struct {
 	// Fixed after construction.
-	netpoll.Socket
-	unix   bool // a Unix socket
-	client *client
+	raw    netpoll.Socket
+	owner  Owner
 	tls    *polledTLS    // nil if the client cannot use TLS
 	framed *framedSocket // nil unless it is a WebSocket connection
 
-	// interrupted is set by interrupt: tryRead then returns an error.
-	interrupted atomic.Bool
 	// drainDone is set while drain waits. The channel is closed at the end of the input.
 	drainDone atomic.Pointer[chan struct{}]
 
+	// interrupted is set by Interrupt: tryRead then returns an error.
+	interrupted atomic.Bool
+
 	// Used only in the client's worker turns.
+	drainedBytes int32 // how many bytes Drain has read and discarded
 	readEnded    bool  // the client's input is no longer handled, because the client is being closed
 	full         bool  // the last read filled its buffer: there may be more data
-	drainedBytes int32 // how many bytes drain has read and discarded
+
+	unix bool // a Unix socket; fixed after construction
 }
 
 // close closes the socket. A WebSocket connection first sends its close frame, if it can still
 // write.
 func (s *socket) close() error {
-	if s.framed == nil || s.IsClosed() || !s.client.Out.EndWith(s.framed.end) {
-		s.CloseNow()
+	if s.framed == nil || s.raw.IsClosed() || !s.owner.Outbox().EndWith(s.framed.end) {
+		s.raw.CloseNow()
 	}
 	return nil
 }
 
 func (s *socket) closeWrite() (err error) {
-	s.Control(func(fd int) {
+	s.raw.Control(func(fd int) {
 		if s.tls != nil {
 			s.tls.closeWrite()
 		}
@@ -59,7 +62,7 @@ func (s *socket) closeWrite() (err error) {
 
 func (s *socket) interrupt() {
 	s.interrupted.Store(true)
-	s.Post(syscall.EPOLLIN)
+	s.raw.Post(syscall.EPOLLIN)
 }
 
 // tryRead reads once, without waiting, into the read buffer. It returns 0 and no error if
@@ -75,7 +78,7 @@ func (s *socket) tryRead(in *mem.Input) (int, error) {
 		return s.framed.tryRead(in)
 	}
 	space := in.Space(mem.ReadBuffer)
-	n, err := s.Read(space)
+	n, err := s.raw.Read(space)
 	// A read from a Unix socket also ends after data that came with a descriptor, so there may be more.
 	s.full = n == len(space) || n > 0 && s.unix
 	if n == 0 {
@@ -91,7 +94,7 @@ func (s *socket) TryWrite(p []byte) (n int, err error) {
 	if s.framed != nil {
 		return s.framed.tryWrite(p)
 	}
-	return s.Write(p)
+	return s.raw.Write(p)
 }
 
 // Unwrapped returns the socket for direct writes, or nil if the connection has TLS or WebSocket frames.
@@ -99,100 +102,129 @@ func (s *socket) Unwrapped() *netpoll.Socket {
 	if s.framed != nil || s.tls != nil && s.tls.conn.Load() != nil {
 		return nil
 	}
-	return &s.Socket
+	return &s.raw
 }
 
 func (s *socket) CallWritable(yield bool) {
 	if yield {
-		s.Post(syscall.EPOLLOUT)
+		s.raw.Post(syscall.EPOLLOUT)
 	} else {
-		s.WatchWritable()
+		s.raw.WatchWritable()
 	}
 }
 
-// Turn is a worker turn of the client: it writes queued output, reads once and handles the
-// input.
-func (s *socket) Turn(events uint32) (left uint32) {
-	c := s.client
+// NewSocket returns the connection for a socket that never blocks. After Start, p runs the turns of task, which call
+// owner.Turn. If mayUseTLS is set, the caller must call Negotiate before Start.
+func NewSocket(p *netpoll.Poller, fd int, task *netpoll.Task, owner SocketOwner, mayUseTLS bool) *socket {
+	s := &socket{owner: owner}
+	s.raw.Init(p, fd, task, owner)
+	if mayUseTLS {
+		s.tls = &polledTLS{layer: layer{socket: s}}
+	}
+	return s
+}
+
+// SocketOwner is the owner of a Socket. Its method Turn must call BeginTurn, and then usually ReadOnce.
+type SocketOwner interface {
+	Owner
+	netpoll.Handler
+}
+
+// TakeOver is like NewSocket, for a duplicate of conn's socket, and closes conn. So the poller watches the socket in place
+// of the Go runtime. TakeOver returns nil if conn is not a socket, if poller returns nil, or if there is no free descriptor.
+func TakeOver(conn net.Conn, poller func() *netpoll.Poller, task *netpoll.Task, owner SocketOwner, mayUseTLS bool) *socket {
+	frames, _ := conn.(framed) // a WebSocket connection
+	if frames != nil && frames.Socket() != nil {
+		conn = frames.Socket()
+	}
+	switch conn.(type) {
+	case *net.TCPConn, *net.UnixConn:
+	default:
+		return nil // another type may have a socket, but change its data, as TLS does
+	}
+	p := poller()
+	if p == nil {
+		return nil
+	}
+	fd, ok := netpoll.Detach(conn)
+	if !ok {
+		return nil
+	}
+	s := NewSocket(p, fd, task, owner, mayUseTLS)
+	_, s.unix = conn.(*net.UnixConn)
+	if frames != nil {
+		s.useFrames(frames)
+	}
+	return s
+}
+
+// Start makes the poller watch the socket, and allows its turns. If it cannot watch it, Start first calls failed, which
+// must close the connection.
+func (s *socket) Start(failed func(error)) {
+	err := s.raw.Watch(s.owner.Outbox().IsParked) // the outbox is parked if INFO is not completely written
+	if err != nil {
+		failed(err)
+	}
+	s.raw.Start()
+}
+
+// Wake queues a turn, as if data had arrived.
+func (s *socket) Wake() { s.raw.Post(syscall.EPOLLIN) }
+
+// BeginTurn does the parts of a turn that need no parser: it writes queued output, negotiates TLS, or discards input. If
+// mayRead is false, the turn is over, and left is its result. Otherwise left has the events for ReadOnce.
+func (s *socket) BeginTurn(events uint32) (left uint32, mayRead bool) {
 	if events&syscall.EPOLLOUT != 0 {
-		c.Out.OnWritable()
+		s.owner.Outbox().OnWritable()
 	}
-	if events &^= syscall.EPOLLOUT; events == 0 {
-		return 0
-	}
-	if s.tls != nil && s.tls.negotiating.Load() && !c.rejected {
-		return s.tls.Turn(events)
-	}
-	if s.readEnded {
-		return s.drainSome()
-	}
-	if c.pending != nil {
-		return s.turnPending(events)
-	}
-	n, err := s.tryRead(&c.in)
-	if n == 0 && err == nil {
-		return 0
-	}
-	isSmall := c.RecordRead(n)
-	if isSmall {
-		s.Poller().CountSmallBatch()
-	}
-	if broken, ended := c.handleRead(n, err); ended {
-		return s.endReading(broken)
-	}
-	c.in.Shrink() // so that other clients can use the buffer
-	return s.eventsLeft(events)
-}
-
-// eventsLeft returns the events for the turn after one that has read data, or 0 if no turn is needed.
-func (s *socket) eventsLeft(events uint32) uint32 {
-	if s.full || events&endEvents != 0 {
-		// There is more data, or the next read returns the end of the input.
-		return events | syscall.EPOLLIN
-	}
-	return 0
-}
-
-// endReading stops reading, and closes the client. broken is its protocol error, or nil.
-func (s *socket) endReading(broken *closing.Violation) (left uint32) {
-	s.readEnded = true
-	s.client.in.Release()
-	s.client.cleanUpSoon(broken)
-	return 0
-}
-
-// turnPending is a turn of a client whose login needs a slow check. When the result is
-// available, the client's input is parsed again. If the client has disconnected or is being
-// closed, it is removed from the queue of checks. A check that has begun is not canceled.
-func (s *socket) turnPending(events uint32) (left uint32) {
-	c := s.client
-	login := c.pending
-	stopped := s.IsClosed() || s.interrupted.Load()
+	events &^= syscall.EPOLLOUT
 	switch {
-	case !login.done.Load():
-		connected := !stopped && events&(syscall.EPOLLHUP|syscall.EPOLLERR) == 0
-		if connected || !c.broker.loginSlots.Cancel(login.waiting) {
-			login.events |= events // the client is still connected, or its check has begun
-			return 0
-		}
-	case !stopped:
-		broken := c.parse()
-		if broken != nil {
-			return s.endReading(broken)
-		}
-		if c.pending == login { // Reload has made the check unnecessary
-			c.pending = nil
-		}
-		c.in.Shrink()
-		return login.events | syscall.EPOLLIN
+	case events == 0:
+		return 0, false
+	case s.tls != nil && s.tls.negotiating.Load():
+		return s.tls.turn(events), false
+	case s.readEnded:
+		return s.drainSome(), false
 	}
-	// The client has disconnected, or is being closed. The error of a read is the reason.
-	_, err := s.tryRead(&c.in)
-	if err == nil {
-		err = io.EOF
+	return events, true
+}
+
+// ReadOnce reads once without waiting, and calls handle, even if no data has arrived. left is the result of the turn. If
+// stopped is true, handle has ended the reading.
+func (s *socket) ReadOnce(events uint32, in *mem.Input, handle HandleRead) (left uint32, stopped bool) {
+	n, err := s.tryRead(in)
+	stopped = handle(n, err)
+	if stopped {
+		s.StopReading()
+		return 0, true
 	}
-	c.setReason(closing.ReadReason(err))
-	return s.endReading(nil)
+	in.Shrink()                                     // so that other clients can use the buffer
+	if n > 0 && (s.full || events&endEvents != 0) { // there is more data, or the next read returns the end of the input
+		return events | syscall.EPOLLIN, false
+	}
+	return 0, false
+}
+
+// StopReading ends the handling of input. It may be called in a turn, and before Start.
+func (s *socket) StopReading() { s.readEnded = true }
+
+// IsStopping reports whether Close or Interrupt was called.
+func (s *socket) IsStopping() bool { return s.raw.IsClosed() || s.interrupted.Load() }
+
+// Worker returns the poller if the client's read loop runs on one of its workers. That is so until the reading has ended.
+// Only the read loop may call it. s may be nil.
+func (s *socket) Worker() *netpoll.Poller {
+	if s == nil || s.readEnded {
+		return nil
+	}
+	return s.raw.Poller()
+}
+
+func (s *socket) TLSState() *tls.ConnectionState {
+	if s.tls == nil {
+		return nil
+	}
+	return s.tls.tlsState()
 }
 
 // endEvents are the events that require another read, even if the last read did not fill its
@@ -203,7 +235,7 @@ const endEvents = syscall.EPOLLRDHUP | syscall.EPOLLHUP | syscall.EPOLLERR | sys
 func (s *socket) drain(until time.Time) {
 	done := make(chan struct{})
 	s.drainDone.Store(&done)
-	s.Post(syscall.EPOLLIN)
+	s.raw.Post(syscall.EPOLLIN)
 	timer := time.NewTimer(time.Until(until))
 	defer timer.Stop()
 	select {
@@ -220,7 +252,7 @@ func (s *socket) drainSome() (left uint32) {
 	}
 	b := mem.Get(mem.ReadBuffer)
 	defer mem.Put(b)
-	n, err := s.Read(b[:cap(b)])
+	n, err := s.raw.Read(b[:cap(b)])
 	if s.drainedBytes += int32(n); err != nil || s.drainedBytes > closing.MaxDrained {
 		s.drainDone.Store(nil)
 		close(*done)

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -165,37 +164,6 @@ func TestSocketWithJunkIsRemovedAtItsEnd(t *testing.T) {
 				awaitCount(t, b.Broker, 1)
 			})
 		}
-	}
-}
-
-// drain reads up to the end of the stream, even if there are no further events and a read returns
-// less than requested.
-func TestSocketIsDrainedToItsEnd(t *testing.T) {
-	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer syscall.Close(pair[0])
-	if _, err := syscall.Write(pair[1], []byte("junk")); err != nil {
-		t.Fatal(err)
-	}
-	if err := syscall.Close(pair[1]); err != nil {
-		t.Fatal(err)
-	}
-	var workers sync.WaitGroup
-	p, err := netpoll.New(1, workers.Go)
-	testenv.Must(t, err)
-	defer p.Close()
-	defer workers.Wait()
-	defer p.Stop()
-	c := new(client)
-	c.socket = &socket{client: c, readEnded: true}
-	c.socket.Init(p, pair[0], &c.task, c.socket)
-	c.socket.Start()
-	until := time.Now().Add(testPatience)
-	c.socket.drain(until)
-	if !time.Now().Before(until) {
-		t.Errorf("the end is not seen in %v", testPatience)
 	}
 }
 

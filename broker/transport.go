@@ -1,13 +1,11 @@
 package broker
 
 import (
-	"errors"
+	"crypto/tls"
 	"net"
-	"os"
 	"time"
 
 	"vigil/broker/internal/closing"
-	"vigil/broker/internal/mem"
 	"vigil/broker/internal/outbox"
 )
 
@@ -27,88 +25,40 @@ type transport interface {
 	closeWrite() error
 	// close closes both directions, and wakes goroutines that read or write.
 	close() error
+	// TLSState returns nil if the connection does not use TLS.
+	TLSState() *tls.ConnectionState
 }
 
-// plainTransport is a transport for any net.Conn. Writing to a net.Conn may wait. So tryWrite
-// writes nothing, and the goroutine of CallWritable writes all output.
-type plainTransport struct {
-	net.Conn
-	client *client
-	// size is how many bytes the next read asks for. It is small if little data arrives,
-	// because a read keeps its buffer while it waits for data.
-	size int
+// Owner is the client to which a connection belongs. Its methods must not wait.
+type Owner interface {
+	// Outbox returns the queue that writes to the connection.
+	Outbox() *outbox.Queue
+	// Go starts a goroutine. The broker waits for it when it stops.
+	Go(f func())
+	// CloseReason returns why the connection is being closed. The reason cannot change afterwards.
+	CloseReason() closing.Reason
+	// Addresses returns the broker's address, and the client's host and port.
+	Addresses() (local net.Addr, remote string)
+
+	// The other methods are for the negotiation of TLS.
+
+	// SendInfo sends the first INFO. afterHandshake is set if the client has not got it before the handshake.
+	SendInfo(afterHandshake bool)
+	// WakeAt schedules a call of Socket.Wake, in place of an earlier one.
+	WakeAt(at time.Time)
+	// Negotiated is called with the result of a Socket's negotiation. After an error, the Socket handles no more input,
+	// and calls CleanUpSoon.
+	Negotiated(err error)
+	CleanUpSoon()
 }
 
-// read waits for data and reads it into the read buffer.
-func (t *plainTransport) read(in *mem.Input) (int, error) {
-	space := in.Space(max(t.size, mem.MinBuffer))
-	n, err := t.Read(space)
-	switch {
-	case n == len(space):
-		t.size = min(4*n, mem.ReadBuffer)
-	case n < t.size/4:
-		t.size /= 4
-	}
-	if n > 0 {
-		return n, nil
-	}
-	return 0, err
-}
+// HandleRead handles n bytes that were read into the free space of the read buffer, and the error of the read. It returns
+// true if the reading must end, as it must after an error.
+type HandleRead func(n int, err error) (stop bool)
 
-func (t *plainTransport) TryWrite([]byte) (int, error) { return 0, nil }
-
-// interrupt sets a deadline in the past, so that a read in progress fails.
-func (t *plainTransport) interrupt() { _ = t.SetReadDeadline(time.Unix(1, 0)) }
-
-func (t *plainTransport) close() error {
-	t.client.explain(t.Conn)
-	return t.Close()
-}
-
-// explain passes the reason for closing the client to a connection that can send it, such
-// as a WebSocket.
-func (c *client) explain(conn net.Conn) {
+// explain passes the reason for closing the client to a connection that can send it, such as a WebSocket.
+func explain(conn net.Conn, owner Owner) {
 	if conn, ok := conn.(interface{ Explain(reason string) }); ok {
-		c.setReason(closing.Finished) // no effect if there is a reason already
-		conn.Explain(string(c.reason))
+		conn.Explain(string(owner.CloseReason()))
 	}
 }
-
-// CallWritable starts a goroutine that writes, which may take long. The goroutine is owned by
-// the client. It ends when everything is written or the connection fails, and Shutdown waits
-// for it.
-func (t *plainTransport) CallWritable(bool) {
-	t.client.broker.wg.Go(func() { t.client.Out.ResumeWriting(t.write) })
-}
-
-// writeChunk is the size of one write to the connection. If it takes longer than the
-// write deadline, the client is closed as a slow consumer.
-const writeChunk = 32 << 10
-
-// write writes at most writeChunk bytes, and waits until the connection takes them.
-func (t *plainTransport) write(p []byte) (int, error) { return t.Write(p[:min(len(p), writeChunk)]) }
-
-func (t *plainTransport) drain(until time.Time) {
-	if t.SetReadDeadline(until) != nil {
-		return
-	}
-	b := mem.Get(mem.ReadBuffer)
-	defer mem.Put(b)
-	for drained := 0; drained <= closing.MaxDrained; {
-		n, err := t.Read(b[:cap(b)])
-		if err != nil {
-			return
-		}
-		drained += n
-	}
-}
-
-func (t *plainTransport) closeWrite() error {
-	t.client.explain(t.Conn)
-	if half, ok := t.Conn.(interface{ CloseWrite() error }); ok {
-		return half.CloseWrite()
-	}
-	return t.Close()
-}
-
-func isTimeout(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) }

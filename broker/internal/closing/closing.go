@@ -21,7 +21,7 @@ const (
 	badProtocol     Reason = "Bad Client Protocol Version"
 	needsHeaders    Reason = "No Responders Requires Headers"
 	Unauthorized    Reason = "Authentication Failure"
-	TlsFailed       Reason = "TLS Handshake Failure"
+	TLSFailed       Reason = "TLS Handshake Failure"
 	UserExpired     Reason = "Authentication Expired"
 	UserRevoked     Reason = "Credentials Revoked"
 	AccountFull     Reason = "Maximum Account Connections Exceeded"
@@ -69,7 +69,7 @@ func (r Reason) Ending() ending {
 		return endedMemory
 	case ReadError, WriteError:
 		return endedBroken
-	case Unauthorized, TlsFailed, UserExpired, UserRevoked, AccountFull, TooManySubs, AuthTimeout, TooManyClients, Kicked:
+	case Unauthorized, TLSFailed, UserExpired, UserRevoked, AccountFull, TooManySubs, AuthTimeout, TooManyClients, Kicked:
 		return endedRefused
 	case ServerShutdown:
 		return endedShutdown

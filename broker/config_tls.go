@@ -1,0 +1,74 @@
+package broker
+
+import (
+	"crypto/sha256"
+	"crypto/tls"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"vigil/broker/internal/throttle"
+)
+
+// defaultTLSTimeout is the default of TLS.Timeout.
+const defaultTLSTimeout = 2 * time.Second
+
+// verifiesClients reports whether clients need a certificate.
+func (t *TLS) verifiesClients() bool { return t.Config.ClientAuth == tls.RequireAndVerifyClientCert }
+
+// allowsCert reports whether PinnedCerts allows the client's certificate. Without PinnedCerts, it
+// allows any.
+func (t *TLS) allowsCert(state *tls.ConnectionState) bool {
+	if len(t.PinnedCerts) == 0 {
+		return true
+	}
+	if state == nil || len(state.PeerCertificates) == 0 {
+		return false
+	}
+	sum := sha256.Sum256(state.PeerCertificates[0].RawSubjectPublicKeyInfo)
+	id := hex.EncodeToString(sum[:])
+	return slices.ContainsFunc(t.PinnedCerts, func(pinned string) bool { return strings.EqualFold(pinned, id) })
+}
+
+// validate returns the first error in t.
+func (t *TLS) validate() error {
+	switch {
+	case t == nil:
+		return nil
+	case t.Config == nil || len(t.Config.Certificates) == 0 && t.Config.GetCertificate == nil && t.Config.GetConfigForClient == nil:
+		return errors.New("broker: TLS: Config needs a certificate for the broker")
+	case t.Timeout < 0 || t.InfoAfter < 0 || t.MaxRate < 0:
+		return errors.New("broker: TLS: Timeout, InfoAfter and MaxRate must not be negative")
+	case t.InfoAfter > 0 && !t.HandshakeFirst:
+		return errors.New("broker: TLS: InfoAfter needs HandshakeFirst")
+	case t.MapUsers && t.Config.ClientAuth != tls.RequireAndVerifyClientCert:
+		return errors.New("broker: TLS: MapUsers needs ClientAuth to be tls.RequireAndVerifyClientCert")
+	}
+	for _, pinned := range t.PinnedCerts {
+		if sum, err := hex.DecodeString(pinned); err != nil || len(sum) != sha256.Size {
+			return fmt.Errorf("broker: TLS: PinnedCerts: %q is not a SHA-256 hash in hex", pinned)
+		}
+	}
+	return nil
+}
+
+// policy returns t in the form of package transport. nil stays nil.
+func (t *TLS) policy(h *handshakes) *TLSPolicy {
+	if t == nil {
+		return nil
+	}
+	return &TLSPolicy{
+		Config: t.Config, Timeout: t.Timeout, InfoAfter: t.InfoAfter, AllowPlain: t.AllowPlain, HandshakeFirst: t.HandshakeFirst,
+		MaxRate: t.MaxRate, AllowsCert: t.allowsCert, Slots: h.slots, Begun: &h.begun,
+	}
+}
+
+// handshakes limits the TLS handshakes of all ports. A reload keeps it.
+type handshakes struct {
+	slots  *throttle.Slots
+	begun  throttle.Rate // for TLS.MaxRate
+	warned throttle.Rate // counts warnings about failures
+}

@@ -1,0 +1,53 @@
+package broker
+
+import (
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"vigil/broker/internal/netpoll"
+	"vigil/internal/testenv"
+)
+
+// drain reads up to the end of the stream, even if there are no further events and a read returns
+// less than requested.
+func TestSocketIsDrainedToItsEnd(t *testing.T) {
+	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer syscall.Close(pair[0])
+	if _, err := syscall.Write(pair[1], []byte("junk")); err != nil {
+		t.Fatal(err)
+	}
+	if err := syscall.Close(pair[1]); err != nil {
+		t.Fatal(err)
+	}
+	var workers sync.WaitGroup
+	p, err := netpoll.New(1, workers.Go)
+	testenv.Must(t, err)
+	defer p.Close()
+	defer workers.Wait()
+	defer p.Stop()
+	c := new(drainingOwner)
+	c.socket = NewSocket(p, pair[0], new(netpoll.Task), c, false)
+	c.socket.StopReading()
+	c.socket.raw.Start() // without Watch, so that there are no events
+	until := time.Now().Add(testenv.Patience)
+	c.socket.drain(until)
+	if !time.Now().Before(until) {
+		t.Errorf("the end is not seen in %v", testenv.Patience)
+	}
+}
+
+// drainingOwner is the owner of a socket whose reading has ended.
+type drainingOwner struct {
+	Owner  // nil: such a socket calls none of its methods
+	socket *socket
+}
+
+func (o *drainingOwner) Turn(events uint32) (left uint32) {
+	left, _ = o.socket.BeginTurn(events)
+	return left
+}

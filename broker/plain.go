@@ -1,0 +1,165 @@
+package broker
+
+import (
+	"crypto/tls"
+	"errors"
+	"net"
+	"os"
+	"time"
+
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/mem"
+)
+
+// plainTransport is a transport for any net.Conn. Writing to a net.Conn may wait. So tryWrite
+// writes nothing, and the goroutine of CallWritable writes all output.
+type plainTransport struct {
+	conn  net.Conn
+	owner Owner
+	// size is how many bytes the next read asks for. It is small if little data arrives,
+	// because a read keeps its buffer while it waits for data.
+	size int
+}
+
+// NewPlain returns the connection of owner. If mayUseTLS is set, the caller must call Negotiate.
+func NewPlain(conn net.Conn, owner Owner, mayUseTLS bool) *plainTransport {
+	if mayUseTLS {
+		conn = &securableConn{Conn: conn}
+	}
+	return &plainTransport{conn: conn, owner: owner}
+}
+
+// MayUseTLS returns the argument of NewPlain.
+func (t *plainTransport) MayUseTLS() bool {
+	_, ok := t.conn.(*securableConn)
+	return ok
+}
+
+func (t *plainTransport) TLSState() *tls.ConnectionState {
+	if s, ok := t.conn.(*securableConn); ok {
+		return s.tlsState()
+	}
+	return nil
+}
+
+// ReadLoop reads, and calls handle after each read, until that returns true.
+func (t *plainTransport) ReadLoop(in *mem.Input, handle HandleRead) {
+	for stop := false; !stop; {
+		stop = handle(t.read(in))
+	}
+}
+
+// read waits for data and reads it into the read buffer.
+func (t *plainTransport) read(in *mem.Input) (int, error) {
+	space := in.Space(max(t.size, mem.MinBuffer))
+	n, err := t.conn.Read(space)
+	switch {
+	case n == len(space):
+		t.size = min(4*n, mem.ReadBuffer)
+	case n < t.size/4:
+		t.size /= 4
+	}
+	if n > 0 {
+		return n, nil
+	}
+	return 0, err
+}
+
+func (t *plainTransport) TryWrite([]byte) (int, error) { return 0, nil }
+
+// interrupt sets a deadline in the past, so that a read in progress fails.
+func (t *plainTransport) interrupt() { _ = t.conn.SetReadDeadline(time.Unix(1, 0)) }
+
+func (t *plainTransport) close() error {
+	explain(t.conn, t.owner)
+	return t.conn.Close()
+}
+
+// CallWritable starts a goroutine that writes, which may take long. The goroutine is owned by
+// the client. It ends when everything is written or the connection fails, and Shutdown waits
+// for it.
+func (t *plainTransport) CallWritable(bool) {
+	t.owner.Go(func() { t.owner.Outbox().ResumeWriting(t.write) })
+}
+
+// writeChunk is the size of one write to the connection. If it takes longer than the
+// write deadline, the client is closed as a slow consumer.
+const writeChunk = 32 << 10
+
+// write writes at most writeChunk bytes, and waits until the connection takes them.
+func (t *plainTransport) write(p []byte) (int, error) {
+	return t.conn.Write(p[:min(len(p), writeChunk)])
+}
+
+func (t *plainTransport) drain(until time.Time) {
+	if t.conn.SetReadDeadline(until) != nil {
+		return
+	}
+	b := mem.Get(mem.ReadBuffer)
+	defer mem.Put(b)
+	for drained := 0; drained <= closing.MaxDrained; {
+		n, err := t.conn.Read(b[:cap(b)])
+		if err != nil {
+			return
+		}
+		drained += n
+	}
+}
+
+func (t *plainTransport) closeWrite() error {
+	explain(t.conn, t.owner)
+	if half, ok := t.conn.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return t.conn.Close()
+}
+
+// Negotiate sends INFO, and runs the TLS handshake if the client begins one. It waits for the result. It must be called
+// before ReadLoop if MayUseTLS is true. policy is nil if a reload has just disabled TLS.
+func (t *plainTransport) Negotiate(policy *TLSPolicy) error {
+	conn := t.conn.(*securableConn)
+	if policy == nil {
+		return errTLSDisabled
+	}
+	n := newTLSNegotiation(policy, time.Now())
+	for first := noByte; ; {
+		switch n.step(time.Now(), first) {
+		case stepSendInfo:
+			t.owner.SendInfo(false)
+		case stepWait:
+			b, err := conn.peek(n.next())
+			if err == nil {
+				first = int(b)
+			} else if !errors.Is(err, os.ErrDeadlineExceeded) {
+				return err
+			}
+		case stepHandshake:
+			if err := policy.countHandshake(); err != nil {
+				return err
+			}
+			if err := t.awaitInfoWritten(n.deadline); err != nil {
+				return err
+			}
+			return n.handshake(conn, t.owner)
+		case stepPlain:
+			return nil
+		case stepRefuse:
+			return errNoTLS
+		case stepTimeout:
+			return os.ErrDeadlineExceeded
+		}
+	}
+}
+
+// awaitInfoWritten waits until a queued INFO is written. Another goroutine writes it, and would encrypt
+// it after the handshake. Then a client that begins with TLS could connect without HandshakeFirst.
+func (t *plainTransport) awaitInfoWritten(deadline time.Time) error {
+	timer := time.NewTimer(time.Until(deadline))
+	defer timer.Stop()
+	select {
+	case <-t.owner.Outbox().WrittenOrClosed():
+		return nil
+	case <-timer.C:
+		return os.ErrDeadlineExceeded
+	}
+}
