@@ -8,6 +8,7 @@ import (
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/monitor"
+	"vigil/broker/internal/transport"
 	"vigil/internal/wire"
 )
 
@@ -54,7 +55,7 @@ func (b *Broker) startClient(conn net.Conn) {
 // without an -ERR.
 func (b *Broker) startOrReject(c *client) {
 	if !b.admit(c) {
-		_ = c.conn.close()
+		_ = c.conn.Close()
 		return
 	}
 	c.start()
@@ -110,7 +111,7 @@ const maxRejects = 256
 // start starts to serve the client. If this needs a goroutine, the goroutine ends with the
 // connection, and Shutdown waits for it.
 func (c *client) start() {
-	plain, isPlain := c.conn.(*plainTransport)
+	plain, isPlain := c.conn.(*transport.Plain)
 	switch {
 	case c.rejected:
 		c.broker.wg.Go(c.sendRejection)
@@ -122,7 +123,7 @@ func (c *client) start() {
 		c.begin()
 		c.broker.wg.Go(func() { c.readLoop(plain) })
 	}
-	c.startPolling() // does nothing for a plainTransport
+	c.startPolling() // does nothing for a Plain
 }
 
 // sendRejection sends an -ERR to a rejected client, and closes its connection.

@@ -14,6 +14,7 @@ import (
 	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/outbox"
+	"vigil/broker/internal/transport"
 	"vigil/internal/wire"
 )
 
@@ -28,7 +29,7 @@ type client struct {
 	// Fixed after construction.
 	broker      *Broker
 	remote      string // host and port
-	conn        transport
+	conn        transport.Conn
 	connectedAt time.Time
 	connType    string // TypeStandard, for example
 	polled             // the client's socket
@@ -82,7 +83,7 @@ func newClient(b *Broker, id uint64, conn net.Conn, kind string) *client {
 	c.visitor = shown
 	isPolled := c.tryPoll(conn)
 	if !isPolled {
-		c.conn = NewPlain(conn, c, c.mayUseTLS(b.settings.Load()))
+		c.conn = transport.NewPlain(conn, c, c.mayUseTLS(b.settings.Load()))
 	}
 	c.prepare()
 	return c
@@ -123,7 +124,7 @@ func (c *client) begin() {
 func (c *client) sendInfo() { c.sendNow(wire.AppendInfo(mem.Get(mem.MinBuffer), c.broker.infoFor(c))) }
 
 // readLoop reads from a client that the poller does not run, until it is closed.
-func (c *client) readLoop(conn *plainTransport) {
+func (c *client) readLoop(conn *transport.Plain) {
 	var protocolErr *closing.Violation
 	conn.ReadLoop(&c.in, func(n int, err error) (stop bool) {
 		protocolErr, stop = c.handleRead(n, err)
@@ -133,7 +134,7 @@ func (c *client) readLoop(conn *plainTransport) {
 }
 
 // negotiateAndRead is like readLoop, for a client that may use TLS. It also sends INFO, perhaps only after the handshake.
-func (c *client) negotiateAndRead(conn *plainTransport) {
+func (c *client) negotiateAndRead(conn *transport.Plain) {
 	err := conn.Negotiate(c.broker.settings.Load().clientTLS)
 	c.Negotiated(err)
 	if err != nil {
@@ -300,7 +301,7 @@ func (c *client) flushAndClose(linger bool) {
 	flushed := c.Out.Finish()
 	c.in.Release()
 	if linger {
-		c.conn.drain(deadline)
+		c.conn.Drain(deadline)
 	}
 	select {
 	case <-flushed: // usually: everything was written without waiting
@@ -312,7 +313,7 @@ func (c *client) flushAndClose(linger bool) {
 		case <-timer.C:
 		}
 	}
-	_ = c.conn.close()
+	_ = c.conn.Close()
 	c.Out.Discard()
 }
 
@@ -327,7 +328,7 @@ func (c *client) outputEnded(reason closing.Reason) {
 	case reason != closing.Finished:
 		c.close(reason)
 	case c.lingers: // the client must close its side first
-		_ = c.conn.closeWrite()
+		_ = c.conn.CloseWrite()
 	default: // flushAndClose closes conn now
 	}
 }
@@ -335,7 +336,7 @@ func (c *client) outputEnded(reason closing.Reason) {
 // close closes the connection. The read loop then sees an error, and cleans up.
 func (c *client) close(reason closing.Reason) {
 	c.setReason(reason)
-	_ = c.conn.close()
+	_ = c.conn.Close()
 }
 
 // setReason sets why the connection was closed. Only the first call counts.
@@ -366,5 +367,5 @@ func (c *client) Evict() {
 func (c *client) closeWithErr(text string, reason closing.Reason) {
 	c.setReason(reason)
 	c.sendNow(wire.AppendErr(mem.Get(mem.MinBuffer), text))
-	c.conn.interrupt()
+	c.conn.Interrupt()
 }

@@ -8,6 +8,7 @@ import (
 
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/outbox"
+	"vigil/broker/internal/transport"
 )
 
 // This file has the methods of [transport.Owner]: the calls from a connection to its client.
@@ -51,7 +52,7 @@ func (c *client) mayUseTLS(s *settings) bool { return s.TLS != nil && c.connType
 // disconnected, as the health check of a load balancer does, the record has the level Info.
 func (c *client) logTLSFailure(err error) {
 	b, level := c.broker, slog.LevelInfo
-	if !isDisconnect(err) && b.handshakes.warned.Allow(maxRefusedLogs, time.Now()) {
+	if !transport.IsDisconnect(err) && b.handshakes.warned.Allow(maxRefusedLogs, time.Now()) {
 		level = slog.LevelWarn
 	}
 	if b.log.Enabled(context.Background(), level) {

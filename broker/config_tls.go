@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/throttle"
+	"vigil/broker/internal/transport"
 )
 
 // defaultTLSTimeout is the default of TLS.Timeout.
@@ -56,11 +57,11 @@ func (t *TLS) validate() error {
 }
 
 // policy returns t in the form of package transport. nil stays nil.
-func (t *TLS) policy(h *handshakes) *TLSPolicy {
+func (t *TLS) policy(h *handshakes) *transport.TLSPolicy {
 	if t == nil {
 		return nil
 	}
-	return &TLSPolicy{
+	return &transport.TLSPolicy{
 		Config: t.Config, Timeout: t.Timeout, InfoAfter: t.InfoAfter, AllowPlain: t.AllowPlain, HandshakeFirst: t.HandshakeFirst,
 		MaxRate: t.MaxRate, AllowsCert: t.allowsCert, Slots: h.slots, Begun: &h.begun,
 	}

@@ -12,6 +12,7 @@ import (
 
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/delivery"
+	"vigil/broker/internal/transport"
 	"vigil/internal/wire"
 )
 
@@ -49,7 +50,7 @@ type settings struct {
 	leafLogins *logins
 	leafGuest  *User
 	// clientTLS and leafTLS are for Config.TLS and LeafPort.TLS, or nil.
-	clientTLS, leafTLS *TLSPolicy
+	clientTLS, leafTLS *transport.TLSPolicy
 	// initialIdentity is the identity of new clients. If clients need no login, they keep it.
 	initialIdentity *identity
 	identities      map[*User]*identity // of Config.Users and LeafPort.Users

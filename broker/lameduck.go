@@ -123,7 +123,7 @@ func (b *Broker) isConnected(c *client) bool {
 // loop, which then sends the output and closes the connection.
 func (c *client) closeAfterOutput(reason closing.Reason) {
 	c.setReason(reason)
-	c.conn.interrupt()
+	c.conn.Interrupt()
 }
 
 // sendLameDuckInfo sends the INFO with ldm, if the client accepts another INFO.

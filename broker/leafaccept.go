@@ -18,6 +18,7 @@ import (
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/permit"
 	"vigil/broker/internal/service"
+	"vigil/broker/internal/transport"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
@@ -75,7 +76,7 @@ func (b *Broker) acceptLeafNodes() {
 // refuseLeafNode closes a connection and logs the cause. A health check that only connects is not logged.
 func (b *Broker) refuseLeafNode(conn net.Conn, cause error) {
 	_ = conn.Close()
-	if !isDisconnect(cause) && b.refusedLogins.Allow(maxRefusedLogs, time.Now()) {
+	if !transport.IsDisconnect(cause) && b.refusedLogins.Allow(maxRefusedLogs, time.Now()) {
 		b.log.Warn("leaf node refused", "remote", conn.RemoteAddr().String(), "error", fmt.Sprintf("%.300v", cause))
 	}
 }
@@ -110,7 +111,7 @@ func (b *Broker) admitLeafNode(conn *net.TCPConn) (*leafNode, error) {
 		return nil, a.refuse(refusal)
 	}
 	if refusal := b.addLeafNode(n); refusal != nil {
-		defer n.conn.close() // it may have a duplicate of the socket
+		defer n.conn.Close() // it may have a duplicate of the socket
 		return nil, a.refuse(refusal)
 	}
 	n.sendNow(a.own.appendTo(mem.Get(mem.MinBuffer)))
@@ -146,7 +147,7 @@ func (a *leafAdmission) beginLogin() {
 }
 
 func (a *leafAdmission) acceptTLS() error {
-	conn, state, err := AcceptTLS(a.raw, a.settings.leafTLS)
+	conn, state, err := transport.AcceptTLS(a.raw, a.settings.leafTLS)
 	if err == nil {
 		a.stream, a.creds.TLS = conn, state
 	}

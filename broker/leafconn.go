@@ -14,6 +14,7 @@ import (
 	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/permit"
+	"vigil/broker/internal/transport"
 	"vigil/internal/wire"
 )
 
@@ -72,7 +73,7 @@ func newLeafConn(b *Broker, id uint64, s *leafHandshake, terms leafTerms) *leafC
 		lc.tryPoll()
 	}
 	if c.conn == nil {
-		c.conn = NewPlain(leafStream{s.stream, s.raw}, c, false)
+		c.conn = transport.NewPlain(leafStream{s.stream, s.raw}, c, false)
 	}
 	c.prepare()
 	c.connectInfo.Store(&connectInfo{name: s.info.Name})
@@ -96,7 +97,7 @@ func (lc *leafConn) announceLinks() {
 
 // readLoop handles the input, first that in the read buffer. It returns the first error.
 func (lc *leafConn) readLoop() error {
-	plain, isPlain := lc.conn.(*plainTransport)
+	plain, isPlain := lc.conn.(*transport.Plain)
 	if !isPlain {
 		return lc.readPolled()
 	}
@@ -129,7 +130,7 @@ func (s leafStream) CloseWrite() error { return s.socket.tcp.CloseWrite() }
 // serve exchanges subscriptions and messages until the connection ends or ctx is done. It returns the cause,
 // or nil if ctx is done.
 func (lc *leafConn) serve(ctx context.Context) error {
-	defer context.AfterFunc(ctx, lc.conn.interrupt)()
+	defer context.AfterFunc(ctx, lc.conn.Interrupt)()
 	lc.peer.Join()
 	lc.announceLinks()
 	lc.Watch.RTT.PingSent()

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"net"
 	"net/url"
@@ -16,7 +15,6 @@ import (
 	"time"
 
 	"vigil/broker/internal/delivery"
-	"vigil/broker/internal/mem"
 	"vigil/broker/internal/permit"
 	"vigil/internal/wire"
 )
@@ -86,7 +84,8 @@ type leafHandshake struct {
 	encrypted bool
 	info      hubInfo // of a leaf node, only Name is set
 	sentLogin LeafLogin
-	unread    []byte // received after the last INFO, or after CONNECT
+	infos     wire.Reader // reads the INFOs of a hub
+	unread    []byte      // received after the last INFO, or after CONNECT
 }
 
 // connect connects to a hub and logs in.
@@ -187,7 +186,7 @@ func (s *leafHandshake) encrypt(remote *LeafRemote) error {
 	conn := tls.Client(s.raw, cfg)
 	s.stream, s.encrypted = conn, true
 	// The data before the handshake could be forged. The hub repeats its addresses after the login.
-	s.unread, s.info.LeafURLs = nil, nil
+	s.infos, s.info.LeafURLs = wire.Reader{}, nil
 	s.beginStep(remote)
 	if err := conn.Handshake(); err != nil {
 		return fmt.Errorf("TLS handshake: %w", err)
@@ -213,30 +212,24 @@ func (s *leafHandshake) logIn(ctx context.Context, remote *LeafRemote, own *wire
 	if err != nil {
 		return fmt.Errorf("login: %w", err)
 	}
-	s.info.Nonce = nonce
+	s.info.Nonce, s.unread = nonce, s.infos.Unread()
 	return nil
 }
 
 // readInfo reads up to the next INFO, and adds its fields to s.info.
 func (s *leafHandshake) readInfo() error {
-	parser := wire.NewHubParser(-1)
-	var op wire.Op
-	for buf := make([]byte, mem.MinBuffer); ; {
-		n, err := parser.Next(s.unread, &op)
-		s.unread = s.unread[n:]
-		switch {
-		case err != nil:
+	s.infos.Hub, s.infos.From = wire.NewHubParser(-1), s.stream
+	for {
+		var op wire.Op
+		if err := s.infos.Next(&op); err != nil {
 			return err
-		case n == 0:
-			if n, err = io.ReadAtLeast(s.stream, buf, 1); err != nil {
-				return err
-			}
-			s.unread = append(s.unread, buf[:n]...)
-		case op.Kind == wire.Info:
+		}
+		switch op.Kind {
+		case wire.Info:
 			return json.Unmarshal(op.Arg, &s.info)
-		case op.Kind == wire.Err:
+		case wire.Err:
 			return hubError(op.Arg)
-		case op.Kind == wire.OK:
+		case wire.OK:
 			return errors.New("this is a port for clients, not for leaf nodes")
 		}
 	}

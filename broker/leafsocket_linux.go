@@ -7,6 +7,7 @@ import (
 	"unsafe"
 
 	"vigil/broker/internal/netpoll"
+	"vigil/broker/internal/transport"
 )
 
 // limitUnsent limits the output that waits in the kernel, see maxNotSent.
@@ -46,18 +47,18 @@ func (lc *leafConn) tryPoll() {
 	if !ok {
 		return
 	}
-	lc.socket = NewSocket(p, fd, &lc.task, lc, false)
+	lc.socket = transport.NewSocket(p, fd, &lc.task, lc, false)
 	lc.conn, lc.readEnded = countingSocket{lc.socket, &lc.raw.written}, make(chan error, 1)
 }
 
 // countingSocket counts the bytes that the socket has taken.
 type countingSocket struct {
-	*socket
+	*transport.Socket
 	written *atomic.Int64
 }
 
 func (s countingSocket) TryWrite(p []byte) (int, error) {
-	n, err := s.socket.TryWrite(p)
+	n, err := s.Socket.TryWrite(p)
 	s.written.Add(int64(n))
 	return n, err
 }

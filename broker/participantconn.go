@@ -17,7 +17,8 @@ import (
 )
 
 // participantConn is the connection of a participant to an account. For the participant it is a
-// [service.Account], and for the client that represents the participant it is the transport.
+// [service.Account], and for the client that represents the participant it is the
+// connection, as a participantTransport.
 //
 // The caller of Send is the client's read loop. Messages for the participant stay in the client's
 // outbox until Receive handles them there, so they are not copied again.
@@ -50,7 +51,7 @@ func (b *Broker) connectParticipant(account string, ready func()) service.Accoun
 	c := blankClient(b, b.lastID.Add(1), delivery.KindParticipant, id, &net.UnixAddr{Name: "participant"}, typeInProcess)
 	p := &participantConn{client: c, account: a, ready: ready}
 	p.parser = wire.Parser{Side: wire.FromBroker, MaxControlLine: math.MaxInt, MaxPayload: math.MaxInt}
-	c.conn = p
+	c.conn = participantTransport{p}
 	c.prepare()
 	c.parser = wire.Parser{Side: wire.FromParticipant, MaxPayload: math.MaxInt}
 	c.Out.DropAbove(participantPending, func(dropped int64) {
@@ -131,18 +132,19 @@ func (p *participantConn) Listener(subject []byte, queue string, needsAck bool) 
 	})
 }
 
-// The remaining methods implement transport. tryWrite takes nothing, because a publisher must not run
+// participantTransport implements [transport.Conn]. TryWrite takes nothing, because a publisher must not run
 // the participant's code. The outbox then calls CallWritable, and the participant calls Receive.
+type participantTransport struct{ conn *participantConn }
 
-func (p *participantConn) TryWrite([]byte) (int, error)   { return 0, nil }
-func (p *participantConn) CallWritable(bool)              { p.ready() }
-func (p *participantConn) interrupt()                     { _ = p.close() }
-func (p *participantConn) TLSState() *tls.ConnectionState { return nil }
-func (p *participantConn) drain(time.Time)                {}
-func (p *participantConn) closeWrite() error              { return p.close() }
+func (t participantTransport) TryWrite([]byte) (int, error)   { return 0, nil }
+func (t participantTransport) CallWritable(bool)              { t.conn.ready() }
+func (t participantTransport) Interrupt()                     { _ = t.Close() }
+func (t participantTransport) TLSState() *tls.ConnectionState { return nil }
+func (t participantTransport) Drain(time.Time)                {}
+func (t participantTransport) CloseWrite() error              { return t.Close() }
 
-func (p *participantConn) close() error {
-	p.closed.Store(true)
-	p.ready()
+func (t participantTransport) Close() error {
+	t.conn.closed.Store(true)
+	t.conn.ready()
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/netpoll"
+	"vigil/broker/internal/transport"
 )
 
 // This file connects clients with the poller, which waits for data on all sockets and runs
@@ -42,14 +43,14 @@ func (b *Broker) sharedPoller() *netpoll.Poller {
 
 // polled are the fields of a client for the poller.
 type polled struct {
-	socket *socket // nil for a client with a plainTransport
+	socket *transport.Socket // nil for a client with a Plain
 	task   netpoll.Task
 }
 
 // tryPoll makes the poller run the client, with a duplicate of conn's socket, and closes conn. It returns false if that is
 // not possible.
 func (c *client) tryPoll(conn net.Conn) bool {
-	c.socket = TakeOver(conn, c.broker.sharedPoller, &c.task, c, c.mayUseTLS(c.broker.settings.Load()))
+	c.socket = transport.TakeOver(conn, c.broker.sharedPoller, &c.task, c, c.mayUseTLS(c.broker.settings.Load()))
 	if c.socket != nil {
 		c.conn = c.socket
 	}
@@ -58,7 +59,7 @@ func (c *client) tryPoll(conn net.Conn) bool {
 
 // useSocket makes fd the client's connection.
 func (c *client) useSocket(p *netpoll.Poller, fd int) {
-	c.socket = NewSocket(p, fd, &c.task, c, c.mayUseTLS(c.broker.settings.Load()))
+	c.socket = transport.NewSocket(p, fd, &c.task, c, c.mayUseTLS(c.broker.settings.Load()))
 	c.conn = c.socket
 }
 

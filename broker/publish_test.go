@@ -20,11 +20,11 @@ func (d *discardStream) TryWrite(p []byte) (int, error) {
 	return len(p), nil
 }
 func (d *discardStream) CallWritable(bool)              {}
-func (d *discardStream) interrupt()                     {}
+func (d *discardStream) Interrupt()                     {}
 func (d *discardStream) TLSState() *tls.ConnectionState { return nil }
-func (d *discardStream) drain(time.Time)                {}
-func (d *discardStream) closeWrite() error              { return nil }
-func (d *discardStream) close() error                   { return nil }
+func (d *discardStream) Drain(time.Time)                {}
+func (d *discardStream) CloseWrite() error              { return nil }
+func (d *discardStream) Close() error                   { return nil }
 
 // benchBroker returns a broker without listeners, for publishing.
 func benchBroker() *Broker {

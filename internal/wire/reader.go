@@ -9,6 +9,8 @@ import (
 // handle all operations of a read together, and use the Parser themselves.
 type Reader struct {
 	Parser Parser
+	// Hub, if set, is used in place of Parser, for a leaf connection.
+	Hub *HubParser
 	// From may be replaced between two operations, for example after a TLS handshake.
 	From io.Reader
 
@@ -22,7 +24,7 @@ const minRead = 4096
 // Next waits for the next operation. The slices in op are valid until the next call.
 func (r *Reader) Next(op *Op) error {
 	for {
-		n, err := r.Parser.Next(r.Unread(), op)
+		n, err := r.parse(op)
 		if err != nil {
 			return err
 		}
@@ -36,6 +38,13 @@ func (r *Reader) Next(op *Op) error {
 			return nil
 		}
 	}
+}
+
+func (r *Reader) parse(op *Op) (int, error) {
+	if r.Hub != nil {
+		return r.Hub.Next(r.Unread(), op)
+	}
+	return r.Parser.Next(r.Unread(), op)
 }
 
 // Unread returns the bytes that were read after the last operation.

@@ -1,4 +1,4 @@
-package broker
+package transport
 
 import (
 	"crypto/tls"
@@ -9,22 +9,22 @@ import (
 	"vigil/broker/internal/outbox"
 )
 
-// transport is one client's connection. There are two implementations. socket is for sockets
-// on Linux: the poller watches them, and no method except drain waits. plainTransport is for
+// Conn is one client's connection. There are two implementations. socket is for sockets
+// on Linux: the poller watches them, and no method except drain waits. Plain is for
 // any other net.Conn: one goroutine reads from it, and another writes while output is queued.
-type transport interface {
+type Conn interface {
 	outbox.Conn
 
-	// interrupt ends the reading, as if the client had closed its side.
-	interrupt()
-	// drain reads and discards data until the client has closed its side, or until the
+	// Interrupt ends the reading, as if the client had closed its side.
+	Interrupt()
+	// Drain reads and discards data until the client has closed its side, or until the
 	// deadline. It is called after the last regular read.
-	drain(until time.Time)
-	// closeWrite ends the output: the client sees EOF after it. If the connection cannot end
+	Drain(until time.Time)
+	// CloseWrite ends the output: the client sees EOF after it. If the connection cannot end
 	// one direction only, closeWrite closes both.
-	closeWrite() error
-	// close closes both directions, and wakes goroutines that read or write.
-	close() error
+	CloseWrite() error
+	// Close closes both directions, and wakes goroutines that read or write.
+	Close() error
 	// TLSState returns nil if the connection does not use TLS.
 	TLSState() *tls.ConnectionState
 }

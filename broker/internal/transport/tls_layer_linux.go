@@ -1,4 +1,4 @@
-package broker
+package transport
 
 import (
 	"io"
@@ -13,7 +13,7 @@ import (
 // Package tls cannot interrupt a write and continue it later. So the layer takes all of
 // the output at once, and keeps it until the socket has taken it.
 type layer struct {
-	socket *socket
+	socket *Socket
 	// unreported is the size of the plain text that tryWriteThrough has encrypted last.
 	// tryWriteThrough reports these bytes as written only when the socket has taken all of
 	// the encrypted output. The field belongs to the goroutine that writes.
@@ -104,7 +104,7 @@ func (l *layer) Write(p []byte) (int, error) {
 }
 
 // Close closes the socket.
-func (l *layer) Close() error { return l.socket.close() }
+func (l *layer) Close() error { return l.socket.Close() }
 
 // LocalAddr returns the broker's address, for callbacks of a tls.Config.
 func (l *layer) LocalAddr() net.Addr {

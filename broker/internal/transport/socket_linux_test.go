@@ -1,4 +1,4 @@
-package broker
+package transport
 
 import (
 	"sync"
@@ -35,7 +35,7 @@ func TestSocketIsDrainedToItsEnd(t *testing.T) {
 	c.socket.StopReading()
 	c.socket.raw.Start() // without Watch, so that there are no events
 	until := time.Now().Add(testenv.Patience)
-	c.socket.drain(until)
+	c.socket.Drain(until)
 	if !time.Now().Before(until) {
 		t.Errorf("the end is not seen in %v", testenv.Patience)
 	}
@@ -44,7 +44,7 @@ func TestSocketIsDrainedToItsEnd(t *testing.T) {
 // drainingOwner is the owner of a socket whose reading has ended.
 type drainingOwner struct {
 	Owner  // nil: such a socket calls none of its methods
-	socket *socket
+	socket *Socket
 }
 
 func (o *drainingOwner) Turn(events uint32) (left uint32) {

@@ -1,4 +1,4 @@
-package broker
+package transport
 
 import (
 	"io"
@@ -36,7 +36,7 @@ const maxFrame = mem.ReadBuffer
 
 // framedSocket is the polled socket of a framed connection.
 type framedSocket struct {
-	socket *socket
+	socket *Socket
 	conn   framed
 	ended  atomic.Bool // the last frame was written, or is being written
 
@@ -47,7 +47,7 @@ type framedSocket struct {
 }
 
 // useFrames makes s the socket of a framed connection.
-func (s *socket) useFrames(conn framed) {
+func (s *Socket) useFrames(conn framed) {
 	s.framed = &framedSocket{socket: s, conn: conn}
 	conn.Polled(s.framed, func() { s.owner.Outbox().Wake() })
 }

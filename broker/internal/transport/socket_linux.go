@@ -1,4 +1,4 @@
-package broker
+package transport
 
 import (
 	"crypto/tls"
@@ -13,11 +13,11 @@ import (
 	"vigil/broker/internal/netpoll"
 )
 
-// socket is a TCP or Unix socket of a client. The broker's poller watches it in place of the
+// Socket is a TCP or Unix socket of a client. The broker's poller watches it in place of the
 // Go runtime. So an idle client needs no goroutine, stack or buffer. socket is the transport
 // of most clients on Linux. The interface transport describes the methods that have no comment
 // here.
-type socket struct {
+type Socket struct {
 	// Fixed after construction.
 	raw    netpoll.Socket
 	owner  Owner
@@ -38,16 +38,16 @@ type socket struct {
 	unix bool // a Unix socket; fixed after construction
 }
 
-// close closes the socket. A WebSocket connection first sends its close frame, if it can still
+// Close closes the socket. A WebSocket connection first sends its close frame, if it can still
 // write.
-func (s *socket) close() error {
+func (s *Socket) Close() error {
 	if s.framed == nil || s.raw.IsClosed() || !s.owner.Outbox().EndWith(s.framed.end) {
 		s.raw.CloseNow()
 	}
 	return nil
 }
 
-func (s *socket) closeWrite() (err error) {
+func (s *Socket) CloseWrite() (err error) {
 	s.raw.Control(func(fd int) {
 		if s.tls != nil {
 			s.tls.closeWrite()
@@ -60,14 +60,14 @@ func (s *socket) closeWrite() (err error) {
 	return err
 }
 
-func (s *socket) interrupt() {
+func (s *Socket) Interrupt() {
 	s.interrupted.Store(true)
 	s.raw.Post(syscall.EPOLLIN)
 }
 
 // tryRead reads once, without waiting, into the read buffer. It returns 0 and no error if
 // no data has arrived.
-func (s *socket) tryRead(in *mem.Input) (int, error) {
+func (s *Socket) tryRead(in *mem.Input) (int, error) {
 	if s.interrupted.Load() {
 		return 0, os.ErrDeadlineExceeded
 	}
@@ -87,7 +87,7 @@ func (s *socket) tryRead(in *mem.Input) (int, error) {
 	return n, err
 }
 
-func (s *socket) TryWrite(p []byte) (n int, err error) {
+func (s *Socket) TryWrite(p []byte) (n int, err error) {
 	if s.tls != nil && s.tls.conn.Load() != nil {
 		return s.tls.tryWrite(p)
 	}
@@ -98,14 +98,14 @@ func (s *socket) TryWrite(p []byte) (n int, err error) {
 }
 
 // Unwrapped returns the socket for direct writes, or nil if the connection has TLS or WebSocket frames.
-func (s *socket) Unwrapped() *netpoll.Socket {
+func (s *Socket) Unwrapped() *netpoll.Socket {
 	if s.framed != nil || s.tls != nil && s.tls.conn.Load() != nil {
 		return nil
 	}
 	return &s.raw
 }
 
-func (s *socket) CallWritable(yield bool) {
+func (s *Socket) CallWritable(yield bool) {
 	if yield {
 		s.raw.Post(syscall.EPOLLOUT)
 	} else {
@@ -115,8 +115,8 @@ func (s *socket) CallWritable(yield bool) {
 
 // NewSocket returns the connection for a socket that never blocks. After Start, p runs the turns of task, which call
 // owner.Turn. If mayUseTLS is set, the caller must call Negotiate before Start.
-func NewSocket(p *netpoll.Poller, fd int, task *netpoll.Task, owner SocketOwner, mayUseTLS bool) *socket {
-	s := &socket{owner: owner}
+func NewSocket(p *netpoll.Poller, fd int, task *netpoll.Task, owner SocketOwner, mayUseTLS bool) *Socket {
+	s := &Socket{owner: owner}
 	s.raw.Init(p, fd, task, owner)
 	if mayUseTLS {
 		s.tls = &polledTLS{layer: layer{socket: s}}
@@ -132,7 +132,7 @@ type SocketOwner interface {
 
 // TakeOver is like NewSocket, for a duplicate of conn's socket, and closes conn. So the poller watches the socket in place
 // of the Go runtime. TakeOver returns nil if conn is not a socket, if poller returns nil, or if there is no free descriptor.
-func TakeOver(conn net.Conn, poller func() *netpoll.Poller, task *netpoll.Task, owner SocketOwner, mayUseTLS bool) *socket {
+func TakeOver(conn net.Conn, poller func() *netpoll.Poller, task *netpoll.Task, owner SocketOwner, mayUseTLS bool) *Socket {
 	frames, _ := conn.(framed) // a WebSocket connection
 	if frames != nil && frames.Socket() != nil {
 		conn = frames.Socket()
@@ -160,7 +160,7 @@ func TakeOver(conn net.Conn, poller func() *netpoll.Poller, task *netpoll.Task, 
 
 // Start makes the poller watch the socket, and allows its turns. If it cannot watch it, Start first calls failed, which
 // must close the connection.
-func (s *socket) Start(failed func(error)) {
+func (s *Socket) Start(failed func(error)) {
 	err := s.raw.Watch(s.owner.Outbox().IsParked) // the outbox is parked if INFO is not completely written
 	if err != nil {
 		failed(err)
@@ -169,11 +169,11 @@ func (s *socket) Start(failed func(error)) {
 }
 
 // Wake queues a turn, as if data had arrived.
-func (s *socket) Wake() { s.raw.Post(syscall.EPOLLIN) }
+func (s *Socket) Wake() { s.raw.Post(syscall.EPOLLIN) }
 
 // BeginTurn does the parts of a turn that need no parser: it writes queued output, negotiates TLS, or discards input. If
 // mayRead is false, the turn is over, and left is its result. Otherwise left has the events for ReadOnce.
-func (s *socket) BeginTurn(events uint32) (left uint32, mayRead bool) {
+func (s *Socket) BeginTurn(events uint32) (left uint32, mayRead bool) {
 	if events&syscall.EPOLLOUT != 0 {
 		s.owner.Outbox().OnWritable()
 	}
@@ -191,7 +191,7 @@ func (s *socket) BeginTurn(events uint32) (left uint32, mayRead bool) {
 
 // ReadOnce reads once without waiting, and calls handle, even if no data has arrived. left is the result of the turn. If
 // stopped is true, handle has ended the reading.
-func (s *socket) ReadOnce(events uint32, in *mem.Input, handle HandleRead) (left uint32, stopped bool) {
+func (s *Socket) ReadOnce(events uint32, in *mem.Input, handle HandleRead) (left uint32, stopped bool) {
 	n, err := s.tryRead(in)
 	stopped = handle(n, err)
 	if stopped {
@@ -206,21 +206,21 @@ func (s *socket) ReadOnce(events uint32, in *mem.Input, handle HandleRead) (left
 }
 
 // StopReading ends the handling of input. It may be called in a turn, and before Start.
-func (s *socket) StopReading() { s.readEnded = true }
+func (s *Socket) StopReading() { s.readEnded = true }
 
 // IsStopping reports whether Close or Interrupt was called.
-func (s *socket) IsStopping() bool { return s.raw.IsClosed() || s.interrupted.Load() }
+func (s *Socket) IsStopping() bool { return s.raw.IsClosed() || s.interrupted.Load() }
 
 // Worker returns the poller if the client's read loop runs on one of its workers. That is so until the reading has ended.
 // Only the read loop may call it. s may be nil.
-func (s *socket) Worker() *netpoll.Poller {
+func (s *Socket) Worker() *netpoll.Poller {
 	if s == nil || s.readEnded {
 		return nil
 	}
 	return s.raw.Poller()
 }
 
-func (s *socket) TLSState() *tls.ConnectionState {
+func (s *Socket) TLSState() *tls.ConnectionState {
 	if s.tls == nil {
 		return nil
 	}
@@ -232,7 +232,7 @@ func (s *socket) TLSState() *tls.ConnectionState {
 // of the input, or the data after a TCP urgent byte.
 const endEvents = syscall.EPOLLRDHUP | syscall.EPOLLHUP | syscall.EPOLLERR | syscall.EPOLLPRI
 
-func (s *socket) drain(until time.Time) {
+func (s *Socket) Drain(until time.Time) {
 	done := make(chan struct{})
 	s.drainDone.Store(&done)
 	s.raw.Post(syscall.EPOLLIN)
@@ -245,7 +245,7 @@ func (s *socket) drain(until time.Time) {
 }
 
 // drainSome reads once and discards the data, if drain waits.
-func (s *socket) drainSome() (left uint32) {
+func (s *Socket) drainSome() (left uint32) {
 	done := s.drainDone.Load()
 	if done == nil {
 		return 0

@@ -1,4 +1,4 @@
-package broker
+package transport
 
 import (
 	"crypto/tls"
@@ -61,11 +61,11 @@ func (noData) Timeout() bool   { return true }
 func (noData) Temporary() bool { return true }
 
 // MayUseTLS returns the argument of NewSocket.
-func (s *socket) MayUseTLS() bool { return s.tls != nil }
+func (s *Socket) MayUseTLS() bool { return s.tls != nil }
 
 // Negotiate begins the negotiation of TLS, which sends INFO and ends with a call of Owner.Negotiated. Until its handshake
 // begins, the client waits without a goroutine. policy is nil if a reload has just disabled TLS.
-func (s *socket) Negotiate(policy *TLSPolicy) {
+func (s *Socket) Negotiate(policy *TLSPolicy) {
 	t, now := s.tls, time.Now()
 	t.negotiating.Store(true)
 	if policy == nil {
@@ -216,7 +216,7 @@ const maxHello = 4 << 10
 
 // peek returns the first unread byte, or noByte if no data has arrived. whole is set if the
 // first TLS record has arrived, or maxHello bytes of it. Everything stays unread.
-func (s *socket) peek() (first int, whole bool, err error) {
+func (s *Socket) peek() (first int, whole bool, err error) {
 	buf := mem.Get(maxHello)
 	defer mem.Put(buf)
 	b := buf[:maxHello]

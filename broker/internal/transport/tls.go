@@ -1,4 +1,4 @@
-package broker
+package transport
 
 import (
 	"crypto/tls"
@@ -15,10 +15,10 @@ import (
 // wastedHandshake reports whether the CPU time for a handshake that ended with err counts as
 // wasted. After wasted time, Slots delays the next handshakes. If the client disconnected,
 // the time does not count: the client may have had to wait too long.
-func wastedHandshake(err error) bool { return err != nil && !isDisconnect(err) }
+func wastedHandshake(err error) bool { return err != nil && !IsDisconnect(err) }
 
-// isDisconnect reports whether err means that the connection was closed.
-func isDisconnect(err error) bool {
+// IsDisconnect reports whether err means that the connection was closed.
+func IsDisconnect(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, net.ErrClosed)
 }
 

@@ -1,4 +1,4 @@
-package broker
+package transport
 
 import (
 	"crypto/tls"
@@ -11,9 +11,9 @@ import (
 	"vigil/broker/internal/mem"
 )
 
-// plainTransport is a transport for any net.Conn. Writing to a net.Conn may wait. So tryWrite
+// Plain is a transport for any net.Conn. Writing to a net.Conn may wait. So tryWrite
 // writes nothing, and the goroutine of CallWritable writes all output.
-type plainTransport struct {
+type Plain struct {
 	conn  net.Conn
 	owner Owner
 	// size is how many bytes the next read asks for. It is small if little data arrives,
@@ -22,20 +22,20 @@ type plainTransport struct {
 }
 
 // NewPlain returns the connection of owner. If mayUseTLS is set, the caller must call Negotiate.
-func NewPlain(conn net.Conn, owner Owner, mayUseTLS bool) *plainTransport {
+func NewPlain(conn net.Conn, owner Owner, mayUseTLS bool) *Plain {
 	if mayUseTLS {
 		conn = &securableConn{Conn: conn}
 	}
-	return &plainTransport{conn: conn, owner: owner}
+	return &Plain{conn: conn, owner: owner}
 }
 
 // MayUseTLS returns the argument of NewPlain.
-func (t *plainTransport) MayUseTLS() bool {
+func (t *Plain) MayUseTLS() bool {
 	_, ok := t.conn.(*securableConn)
 	return ok
 }
 
-func (t *plainTransport) TLSState() *tls.ConnectionState {
+func (t *Plain) TLSState() *tls.ConnectionState {
 	if s, ok := t.conn.(*securableConn); ok {
 		return s.tlsState()
 	}
@@ -43,14 +43,14 @@ func (t *plainTransport) TLSState() *tls.ConnectionState {
 }
 
 // ReadLoop reads, and calls handle after each read, until that returns true.
-func (t *plainTransport) ReadLoop(in *mem.Input, handle HandleRead) {
+func (t *Plain) ReadLoop(in *mem.Input, handle HandleRead) {
 	for stop := false; !stop; {
 		stop = handle(t.read(in))
 	}
 }
 
 // read waits for data and reads it into the read buffer.
-func (t *plainTransport) read(in *mem.Input) (int, error) {
+func (t *Plain) read(in *mem.Input) (int, error) {
 	space := in.Space(max(t.size, mem.MinBuffer))
 	n, err := t.conn.Read(space)
 	switch {
@@ -65,12 +65,12 @@ func (t *plainTransport) read(in *mem.Input) (int, error) {
 	return 0, err
 }
 
-func (t *plainTransport) TryWrite([]byte) (int, error) { return 0, nil }
+func (t *Plain) TryWrite([]byte) (int, error) { return 0, nil }
 
-// interrupt sets a deadline in the past, so that a read in progress fails.
-func (t *plainTransport) interrupt() { _ = t.conn.SetReadDeadline(time.Unix(1, 0)) }
+// Interrupt sets a deadline in the past, so that a read in progress fails.
+func (t *Plain) Interrupt() { _ = t.conn.SetReadDeadline(time.Unix(1, 0)) }
 
-func (t *plainTransport) close() error {
+func (t *Plain) Close() error {
 	explain(t.conn, t.owner)
 	return t.conn.Close()
 }
@@ -78,7 +78,7 @@ func (t *plainTransport) close() error {
 // CallWritable starts a goroutine that writes, which may take long. The goroutine is owned by
 // the client. It ends when everything is written or the connection fails, and Shutdown waits
 // for it.
-func (t *plainTransport) CallWritable(bool) {
+func (t *Plain) CallWritable(bool) {
 	t.owner.Go(func() { t.owner.Outbox().ResumeWriting(t.write) })
 }
 
@@ -87,11 +87,11 @@ func (t *plainTransport) CallWritable(bool) {
 const writeChunk = 32 << 10
 
 // write writes at most writeChunk bytes, and waits until the connection takes them.
-func (t *plainTransport) write(p []byte) (int, error) {
+func (t *Plain) write(p []byte) (int, error) {
 	return t.conn.Write(p[:min(len(p), writeChunk)])
 }
 
-func (t *plainTransport) drain(until time.Time) {
+func (t *Plain) Drain(until time.Time) {
 	if t.conn.SetReadDeadline(until) != nil {
 		return
 	}
@@ -106,7 +106,7 @@ func (t *plainTransport) drain(until time.Time) {
 	}
 }
 
-func (t *plainTransport) closeWrite() error {
+func (t *Plain) CloseWrite() error {
 	explain(t.conn, t.owner)
 	if half, ok := t.conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
@@ -116,7 +116,7 @@ func (t *plainTransport) closeWrite() error {
 
 // Negotiate sends INFO, and runs the TLS handshake if the client begins one. It waits for the result. It must be called
 // before ReadLoop if MayUseTLS is true. policy is nil if a reload has just disabled TLS.
-func (t *plainTransport) Negotiate(policy *TLSPolicy) error {
+func (t *Plain) Negotiate(policy *TLSPolicy) error {
 	conn := t.conn.(*securableConn)
 	if policy == nil {
 		return errTLSDisabled
@@ -153,7 +153,7 @@ func (t *plainTransport) Negotiate(policy *TLSPolicy) error {
 
 // awaitInfoWritten waits until a queued INFO is written. Another goroutine writes it, and would encrypt
 // it after the handshake. Then a client that begins with TLS could connect without HandshakeFirst.
-func (t *plainTransport) awaitInfoWritten(deadline time.Time) error {
+func (t *Plain) awaitInfoWritten(deadline time.Time) error {
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
 	select {
