@@ -176,7 +176,7 @@ func (a *acceptor) startClients() {
 		// Not set on the listener, because clients may have connected before the acceptor started.
 		_ = syscall.SetsockoptInt(conn.fd, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1)
 		_ = netpoll.LimitUnsent(conn.fd) // see maxNotSent
-		c := blankClient(b, b.lastID.Add(1), delivery.KindClient, nil, tcpAddr(conn.from), TypeStandard)
+		c := b.blankClient(b.clients.newID(), delivery.KindClient, nil, tcpAddr(conn.from), TypeStandard)
 		c.useSocket(a.socket.Poller(), conn.fd)
 		c.prepare()
 		b.startOrReject(c)

@@ -4,13 +4,11 @@ import (
 	"fmt"
 	"strings"
 	"sync"
-	"time"
 
-	"vigil/broker/internal/monitor"
 	"vigil/broker/internal/service"
 )
 
-// accountEvents publishes events in the system account, like nats-server: for example when a client
+// accountEvents is a queue of events that the broker publishes in one account, like nats-server: for example when a client
 // connects, disconnects or fails to log in. If the event has no subscribers, it is not even created.
 // The events go through an in-process connection, like the messages of a Participant.
 // This connection is open only while there are events to send.
@@ -25,23 +23,10 @@ type accountEvents struct {
 // maxQueuedEvents limits the queue. More events are dropped.
 const maxQueuedEvents = 1 << 12
 
-// publishClientEvent queues an event about a client. describe returns the description of the
-// client. It is called only if the event has subscribers.
-func (b *Broker) publishClientEvent(subject string, describe func() *monitor.Conn) {
-	b.publishEvent(subject, func() []byte { return b.monitor.Event(describe()) })
-}
-
-// publishEvent queues an event. It calls create only if the event has subscribers. If create returns
-// nil, there is no event.
-func (b *Broker) publishEvent(subject string, create func() []byte) {
-	if routes := b.accounts.find(b.cfg().SystemAccount); routes != nil {
-		b.events.publish(b, routes, subject, create)
-	}
-}
-
-// publish is like publishEvent, for any account. All calls for e should name the same account.
-func (e *accountEvents) publish(b *Broker, routes *accountState, subject string, create func() []byte) {
-	if !routes.HasSubscribers(subject) && len(b.accounts.linksOf(routes, []byte(subject))) == 0 {
+// publish queues an event in e, for the subscribers in an account. All calls for e should name the same account. It calls
+// create only if the event has subscribers. If create returns nil, there is no event.
+func (a *accounts) publish(e *accountEvents, routes *accountState, subject string, create func() []byte) {
+	if !routes.HasSubscribers(subject) && len(a.linksOf(routes, []byte(subject))) == 0 {
 		return // the subject has no subscriber in the account, and no other account imports it
 	}
 	text := create()
@@ -51,13 +36,13 @@ func (e *accountEvents) publish(b *Broker, routes *accountState, subject string,
 		return
 	}
 	// A participant's MSG has a second subject in place of the sid. That subject selects
-	// the subscribers, see publishForParticipant.
+	// the subscribers.
 	e.queue = append(e.queue, fmt.Sprintf("MSG %s %s %d\r\n%s\r\n", subject, subject, len(text), text))
 	if e.running == nil {
 		e.running = make(chan struct{})
 		// The broker owns this goroutine. It ends when the queue is empty, and Shutdown
 		// waits for it.
-		b.wg.Go(func() { e.run(b.connectParticipant(routes.name, func() {})) })
+		a.spawn(func() { e.run(a.connect(routes.name, func() {})) })
 	}
 }
 
@@ -85,13 +70,4 @@ func (e *accountEvents) sent() <-chan struct{} {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.running
-}
-
-// publishConnected publishes the CONNECT event of a client after its first login.
-func (c *client) publishConnected() {
-	if c.connectEventSent {
-		return
-	}
-	c.connectEventSent = true
-	c.broker.publishClientEvent("$SYS.ACCOUNT."+c.Account()+".CONNECT", func() *monitor.Conn { return c.describe(time.Now()) })
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"vigil/broker/internal/delivery"
+	"vigil/broker/internal/monitor"
 	"vigil/internal/subject"
 )
 
@@ -228,4 +229,27 @@ func newSubjectMappings(list []Mapping) (mappings delivery.Mappings, err error) 
 		}
 	}
 	return mappings, err
+}
+
+// describeRules returns the imports and mappings of an account.
+func (a *accounts) describeRules(name string) monitor.Rules {
+	a.mu.Lock()
+	rules := a.rules[name].AccountRules
+	a.mu.Unlock()
+	described := monitor.Rules{Mappings: make(map[string][]monitor.MappedTo)}
+	for _, i := range rules.Imports {
+		kind := "stream"
+		if i.Service {
+			kind = "service"
+		}
+		described.Imports = append(described.Imports, monitor.Import{
+			Subject: i.Subject, Account: i.Account, To: cmp.Or(i.To, i.Subject), Type: kind, Invalid: i.Problem != "",
+		})
+	}
+	for _, m := range rules.Mappings {
+		for _, to := range m.To {
+			described.Mappings[m.Subject] = append(described.Mappings[m.Subject], monitor.MappedTo{Subject: to.Subject, Weight: to.Percent})
+		}
+	}
+	return described
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"log/slog"
 	"maps"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"vigil/broker/internal/delivery"
+	"vigil/broker/internal/service"
 )
 
 // accountState is an account while the broker runs: its subscriptions, and its links to other accounts.
@@ -29,8 +31,15 @@ type accountState struct {
 // over an [accountLink].
 type accounts struct {
 	// These never change.
-	secret [32]byte // for replyCode
-	log    *slog.Logger
+	secret       [32]byte // for replyCode
+	log          *slog.Logger
+	settings     *liveSettings
+	lifetime     context.Context // ends the loading of accounts
+	participants *participants
+	spawn        func(func())                                       // starts a goroutine for which Shutdown waits
+	connect      func(account string, ready func()) service.Account // connects like a participant, to publish events
+	// rulesLoaded is called after found accounts were loaded, because their links may have changed.
+	rulesLoaded func()
 
 	// These have their own locks.
 	found    foundAccounts
@@ -90,17 +99,17 @@ func (a *accounts) release(t *accountState) {
 // removeUnused removes the accounts that s does not name, and returns their names. With a Login,
 // it removes none, because the Login can have users in any account.
 func (a *accounts) removeUnused(s *settings) (removed []string) {
-	if s.Login != nil {
+	if s.cfg.Login != nil {
 		return nil
 	}
-	used := make(map[string]bool, len(s.Accounts))
-	used[GlobalAccount], used[s.SystemAccount] = true, true
+	used := make(map[string]bool, len(s.cfg.Accounts))
+	used[GlobalAccount], used[s.cfg.SystemAccount] = true, true
 	for _, id := range s.identities {
 		used[id.account.name] = true
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, account := range s.Accounts {
+	for _, account := range s.cfg.Accounts {
 		used[account.Name] = true
 		for _, l := range a.rules[account.Name].links {
 			used[l.exporter] = true

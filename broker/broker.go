@@ -11,7 +11,6 @@ import (
 	"runtime"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -30,62 +29,41 @@ const Version = service.Version
 // Broker is a running broker. Its methods may be called concurrently.
 type Broker struct {
 	// Fixed after Start.
-	info           wire.InfoLine // INFO fields that are the same for all clients
-	listener       net.Listener
-	listeners      []net.Listener // Config.Listeners
-	leafListener   net.Listener   // nil without Config.LeafPort
-	started        time.Time
-	log            *slog.Logger
-	liveness       *stale.Checker
-	memory         *mem.Budget
-	monitor        *monitor.Monitor
-	monitorServer  *monitor.HTTPServer // the monitor's HTTP server; nil without monitoring
-	loginSlots     *throttle.Slots     // limits slow password checks
-	handshakes     handshakes
-	refusedLogins  throttle.Rate // counts log records about refused logins
-	deniedSubjects throttle.Rate // counts log records about subjects that a client may not use
-	participants   []Participant // Config.Participants
-	onReload       func() error  // Config.OnReload
-	joined         []Participant // the participants whose Join has succeeded
-	events         accountEvents
-	// lifetime is the context of logins that are being checked. Shutdown cancels it.
+	info          wire.InfoLine // INFO fields that are the same for all clients
+	listener      net.Listener
+	listeners     []net.Listener // Config.Listeners
+	leafListener  net.Listener   // nil without Config.LeafPort
+	started       time.Time
+	log           *slog.Logger
+	monitor       *monitor.Monitor
+	monitorServer *monitor.HTTPServer // the monitor's HTTP server; nil without monitoring
+	// lifetime is for everything that must end when the broker stops. Shutdown cancels it.
 	lifetime       context.Context
 	cancelLifetime context.CancelFunc
 
-	settings  atomic.Pointer[settings]    // the current configuration; Reload replaces it
-	reloading sync.Mutex                  // held by Reload, so that only one runs at a time
-	leaves    atomic.Pointer[[]*leaf]     // one for each of Config.LeafRemotes
-	accepted  atomic.Pointer[[]*leafNode] // see leafNodes; changes under mu
-	accounts  accounts                    // the routing tables of all accounts
+	// The parts of the broker. Each has its own state and locks, and newBroker gives it what it needs of the others.
+	clients      *clientSet
+	logins       *loginChecks
+	accounts     *accounts
+	leaves       *leaves
+	participants *participants
+	system       *system
+	liveness     *stale.Checker
+	memory       *mem.Budget
+	handshakes   handshakes
+	pollers      // reads from sockets, only on Linux
+
+	settings  liveSettings
+	reloading sync.Mutex // held by Reload, so that only one runs at a time
 
 	// clientWG counts everything that may need the poller: the clients, the acceptor, and the goroutines of leaf
 	// connections. wg counts the other goroutines. Shutdown waits for both.
 	clientWG, wg sync.WaitGroup
-	pollers      // reads from sockets, only on Linux
 	// acceptDone is closed when the broker accepts no more connections. stopped is closed when all
 	// goroutines have ended.
 	acceptDone, stopped chan struct{}
 	closeListener       sync.Once
 	announceShutdown    sync.Once
-	lastID              atomic.Uint64 // the last client ID
-	// noSubscribers counts the published messages that had no subscriber.
-	noSubscribers atomic.Uint64
-	// lameDuck is set by LameDuck and stays set.
-	lameDuck atomic.Bool
-
-	mu sync.Mutex
-	// clients holds all connections by client ID, also the rejected ones that are still open.
-	clients map[uint64]*client
-	// rejects counts the rejected connections in clients.
-	rejects         int
-	closed          closedClients
-	closedLeafConns leafTotals
-	closing         bool // Shutdown was called
-	// connCounts counts the connections of logged-in clients, by account and by user.
-	connCounts map[connCountKey]int
-	// allClosed is made by LameDuck, and closed when the last client has left. It is nil before
-	// LameDuck is called.
-	allClosed chan struct{}
 }
 
 // Start starts a broker. Clients can connect when it returns. If a field of cfg is wrong, it
@@ -98,16 +76,16 @@ func Start(cfg Config) (*Broker, error) {
 		return nil, err
 	}
 	b := newBroker(cfg)
-	b.listener, b.listeners, b.participants = listener, cfg.Listeners, cfg.Participants
-	b.leafListener = leafListener
-	b.memory = mem.NewBudget(cfg.MemoryBudget, b.memoryUsers)
+	b.listener, b.listeners, b.leafListener = listener, cfg.Listeners, leafListener
+	b.memory = mem.NewBudget(cfg.MemoryBudget, b.clients.memoryUsers)
 	b.info = b.newInfo()
 	b.monitor = monitor.New(monitor.Server{
 		ID: b.info.ServerID, Name: b.info.ServerName, Host: b.info.Host, Version: Version,
 		Base: cfg.MonitorPath, JetStream: b.info.JetStream, Domain: b.info.Domain,
 	}, snapshots{b})
+	b.system.monitor = b.monitor
 	b.wg.Go(func() { b.liveness.Run(b.lifetime.Done()) })
-	b.wg.Go(b.publishStatistics)
+	b.wg.Go(func() { b.system.publishStatistics(b.lifetime.Done()) })
 	if monitoring != nil {
 		if cfg.MonitorTLS {
 			monitoring = tls.NewListener(monitoring, &tls.Config{GetConfigForClient: b.monitorTLS})
@@ -118,10 +96,14 @@ func Start(cfg Config) (*Broker, error) {
 	if err := b.joinParticipants(); err != nil {
 		return nil, err // joinParticipants has already shut the broker down
 	}
-	b.updateLeaves(cfg.LeafRemotes)
+	b.leaves.update(cfg.LeafRemotes)
 	// On Linux, the poller accepts the connections to Host and Port. A goroutine accepts them on
 	// other systems, and from a Config.Listener.
-	if cfg.Listener != nil || !b.startAcceptor() {
+	isPolled := false
+	if cfg.Listener == nil {
+		isPolled = b.startAcceptor()
+	}
+	if !isPolled {
 		b.wg.Go(func() {
 			defer close(b.acceptDone)
 			b.accept(listener, b.startClient)
@@ -131,41 +113,52 @@ func Start(cfg Config) (*Broker, error) {
 		b.wg.Go(func() { b.accept(l, b.startClient) })
 	}
 	if leafListener != nil {
-		b.clientWG.Go(b.acceptLeafNodes)
+		b.clientWG.Go(func() { b.accept(leafListener, b.leaves.serveLeafNode) })
 		b.log.Info("listening for leaf nodes", "address", b.LeafAddr().String())
 	}
 	b.log.Info("broker listening", "url", b.URL(), "id", b.info.ServerID)
 	return b, nil
 }
 
-// newBroker creates a broker without its listeners.
+// newBroker creates a broker without its listeners, its memory budget and its monitor.
 func newBroker(cfg Config) *Broker {
-	started := time.Now()
 	b := &Broker{
-		started:    started,
-		log:        cfg.Logger,
-		onReload:   cfg.OnReload,
-		liveness:   stale.NewChecker(cfg.heartbeat()),
-		clients:    make(map[uint64]*client),
-		connCounts: make(map[connCountKey]int),
-		loginSlots: throttle.NewSlots(runtime.GOMAXPROCS(0)/2, throttle.OldestFirst), // one slot for two CPUs
-		handshakes: handshakes{slots: throttle.NewSlots(runtime.GOMAXPROCS(0)/2, throttle.NewestFirst)},
-
-		acceptDone: make(chan struct{}),
-		stopped:    make(chan struct{}),
+		started:      time.Now(),
+		log:          cfg.Logger,
+		participants: &participants{all: cfg.Participants},
+		liveness:     stale.NewChecker(cfg.heartbeat()),
+		acceptDone:   make(chan struct{}),
+		stopped:      make(chan struct{}),
 	}
-
 	b.lifetime, b.cancelLifetime = context.WithCancel(context.Background())
-	b.accounts.table(GlobalAccount)
-	b.accounts.log = cfg.Logger
+	slots := runtime.GOMAXPROCS(0) / 2 // one for two CPUs
+	b.handshakes.slots = throttle.NewSlots(slots, throttle.NewestFirst)
+	b.logins = &loginChecks{log: b.log, lifetime: b.lifetime, slots: throttle.NewSlots(slots, throttle.OldestFirst)}
+	b.clients = newClientSet(&b.settings, &b.clientWG)
+	b.accounts = &accounts{
+		log: b.log, settings: &b.settings, lifetime: b.lifetime, participants: b.participants,
+		spawn: b.wg.Go, connect: b.connectParticipant,
+	}
+	b.system = &system{
+		info: &b.info, settings: &b.settings, accounts: b.accounts, clients: b.clients,
+		onReload: cfg.OnReload, reauthorizeAll: b.reauthorizeAll,
+	}
+	b.leaves = &leaves{
+		info: &b.info, settings: &b.settings, log: b.log, lifetime: b.lifetime, running: &b.clientWG,
+		accounts: b.accounts, logins: b.logins, system: b.system, newID: b.clients.newID, newClient: b.blankClient,
+		handshakes: make(chan struct{}, maxLeafHandshakes),
+	}
+	b.accounts.rulesLoaded = b.leaves.announceLinks
+
 	rand.Read(b.accounts.secret[:]) // never fails
+	b.accounts.table(GlobalAccount)
 	b.accounts.configure(&cfg)
-	b.settings.Store(newSettings(cfg, &b.accounts, &b.handshakes))
+	b.settings.Store(newSettings(cfg, b.accounts, &b.handshakes))
 	return b
 }
 
 // cfg returns the current configuration.
-func (b *Broker) cfg() *Config { return &b.settings.Load().Config }
+func (b *Broker) cfg() *Config { return b.settings.cfg() }
 
 // openListeners validates cfg, and returns the listeners for clients, monitoring and leaf nodes. The last
 // two are nil if they are off. After an error, all listeners are closed, also those in cfg.
@@ -224,13 +217,17 @@ func (b *Broker) Addr() net.Addr { return b.listener.Addr() }
 // ID returns the server ID that clients and monitoring see. Each started broker has a new one.
 func (b *Broker) ID() string { return b.info.ServerID }
 
-// snapshot returns all clients, including the rejected ones.
-func (b *Broker) snapshot() []*client {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	list := make([]*client, 0, len(b.clients))
-	for _, c := range b.clients {
-		list = append(list, c)
+// joinParticipants starts the participants.
+func (b *Broker) joinParticipants() error {
+	_, findsAccounts := b.cfg().Login.(AccountFinder)
+	access := service.Access{Connect: b.connectParticipant, FindsAccounts: findsAccounts, MemoryBudget: b.cfg().MemoryBudget, ServerName: b.info.ServerName,
+		MaxPayload: func() int { return b.cfg().MaxPayload }, SystemAccount: func() string { return b.cfg().SystemAccount }}
+	if err := b.participants.join(access); err != nil {
+		_ = b.Shutdown(context.Background()) // does not block: there are no clients yet
+		return fmt.Errorf("broker: %w", err)
 	}
-	return list
+	if findsAccounts {
+		b.accounts.loadStored()
+	}
+	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/mem"
+	"vigil/broker/internal/monitor"
 	"vigil/broker/internal/outbox"
 	"vigil/broker/internal/transport"
 	"vigil/internal/wire"
@@ -79,7 +80,7 @@ func newClient(b *Broker, id uint64, conn net.Conn, kind string) *client {
 		s := v.Shown()
 		shown, kind = &s, s.Type
 	}
-	c := blankClient(b, id, delivery.KindClient, nil, conn.RemoteAddr(), kind)
+	c := b.blankClient(id, delivery.KindClient, nil, conn.RemoteAddr(), kind)
 	c.visitor = shown
 	isPolled := c.tryPoll(conn)
 	if !isPolled {
@@ -91,11 +92,11 @@ func newClient(b *Broker, id uint64, conn net.Conn, kind string) *client {
 
 // blankClient returns a client without conn. The caller sets conn, and then calls prepare. id is its first identity, or
 // nil for that of new clients.
-func blankClient(b *Broker, clientID uint64, kind delivery.Kind, id *identity, remote net.Addr, connType string) *client {
+func (b *Broker) blankClient(clientID uint64, kind delivery.Kind, id *identity, remote net.Addr, connType string) *client {
 	c := &client{broker: b, remote: remote.String(), connectedAt: time.Now(), connType: connType}
 	s := b.settings.Load()
 	id = cmp.Or(id, s.initialIdentity)
-	c.Init(clientID, kind, c, &id.Grant, s.NoHeaders)
+	c.Init(clientID, kind, c, &id.Grant, s.cfg.NoHeaders)
 	c.Watch.Init(b.liveness, c)
 	if kind == delivery.KindClient { // the memory budget is only for clients
 		c.Memory.Join(b.memory)
@@ -172,7 +173,9 @@ func (c *client) cleanUp(protocolErr *closing.Violation) {
 	c.Watch.Stop()
 	c.finalSubs = c.describeFinalSubs()
 	c.RemoveSubs()
-	c.broker.reportStale(c)
+	if c.reason == closing.StaleConnection {
+		c.broker.participants.reportStale(c.ID)
+	}
 	// After a protocol error, the broker waits until the client has read the -ERR.
 	c.flushAndClose(protocolErr != nil && !errors.Is(protocolErr, closing.ErrPayloadNotDrained))
 	c.Memory.Freed()
@@ -184,7 +187,7 @@ func (c *client) cleanUp(protocolErr *closing.Violation) {
 		}
 		log.Info("client disconnected")
 	}
-	c.broker.remove(c)
+	c.leave()
 }
 
 // cleanUpSoon does the same as cleanUp, for callers that must not wait, such as a worker turn. If
@@ -368,4 +371,56 @@ func (c *client) closeWithErr(text string, reason closing.Reason) {
 	c.setReason(reason)
 	c.sendNow(wire.AppendErr(mem.Get(mem.MinBuffer), text))
 	c.conn.Interrupt()
+}
+
+// closeAfterOutput closes the connection when the queued output is sent. It only stops the read
+// loop, which then sends the output and closes the connection.
+func (c *client) closeAfterOutput(reason closing.Reason) {
+	c.setReason(reason)
+	c.conn.Interrupt()
+}
+
+// start starts to serve the client. If this needs a goroutine, the goroutine ends with the
+// connection, and Shutdown waits for it.
+func (c *client) start() {
+	plain, isPlain := c.conn.(*transport.Plain)
+	switch {
+	case c.rejected:
+		c.broker.wg.Go(c.sendRejection)
+	case !isPlain:
+		c.beginPolled()
+	case plain.MayUseTLS():
+		c.broker.wg.Go(func() { c.negotiateAndRead(plain) })
+	default:
+		c.begin()
+		c.broker.wg.Go(func() { c.readLoop(plain) })
+	}
+	c.startPolling() // does nothing for a Plain
+}
+
+// sendRejection sends an -ERR to a rejected client, and closes its connection.
+func (c *client) sendRejection() {
+	c.setReason(closing.TooManyClients)
+	b := wire.AppendInfo(mem.Get(mem.MinBuffer), c.broker.infoFor(c))
+	c.sendNow(wire.AppendErr(b, closing.TextMaxConnections))
+	c.flushAndClose(true)
+	c.leave()
+}
+
+// leave removes a client whose connection has ended, and publishes the event for that.
+func (c *client) leave() {
+	b, record := c.broker, c.record()
+	describe := func() *monitor.Conn { return record }
+	if c.connectEventSent {
+		b.system.publishAccountEvent(record.Auth.Account, "DISCONNECT", describe)
+	} else if c.reason == closing.Unauthorized {
+		b.system.publishLoginFailure(describe)
+	}
+	b.clients.remove(c, record)
+}
+
+// kick closes the connection, for the system account.
+func (c *client) kick() error {
+	c.closeAfterOutput(closing.Kicked)
+	return nil
 }

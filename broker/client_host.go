@@ -12,13 +12,13 @@ import (
 func (c *client) InSystemAccount() bool { return c.inUse.account.name == c.broker.cfg().SystemAccount }
 
 func (c *client) IsRequest(subject []byte) bool {
-	return c.broker.systemRequest(subject, c.inUse.account.name) != nil
+	return c.broker.system.findRequest(subject, c.inUse.account.name) != nil
 }
 
 func (c *client) AnswerRequest(op wire.Op) {
 	account := c.inUse.account.name
-	if r := c.broker.systemRequest(op.Subject, account); r != nil { // a reload may have just removed it
-		c.answer(r, &op, account)
+	if r := c.broker.system.findRequest(op.Subject, account); r != nil { // a reload may have just removed it
+		c.broker.system.answer(c, r, &op, account)
 	}
 }
 
@@ -28,13 +28,17 @@ func (c *client) LinksOf(subject []byte) delivery.Links {
 	if len(links) == 0 {
 		return nil
 	}
-	return &routeLinks{c, from, links}
+	return &routeLinks{c.broker.accounts, c.broker.system, c, from, links}
 }
 
 func (c *client) Refusal(subject []byte) []byte {
-	return c.broker.refusal(c.inUse.account.name, subject)
+	return c.broker.participants.refusal(c.inUse.account.name, subject)
 }
 
 func (c *client) DescribeServer() json.RawMessage { return c.broker.monitor.DescribeServer() }
 
-func (c *client) CountNoSubscribers(n uint64) { c.broker.noSubscribers.Add(n) }
+func (c *client) CountNoSubscribers(n uint64) { c.broker.clients.noSubscribers.Add(n) }
+
+func (c *client) LogDenied(operation string, subject []byte) {
+	c.broker.logins.warnOfSubject("not allowed to "+operation, c.logAttrs, subject)
+}

@@ -46,7 +46,7 @@ func (c *client) Negotiated(err error) {
 func (c *client) CleanUpSoon() { c.cleanUpSoon(nil) }
 
 // mayUseTLS reports whether a client may or must use TLS.
-func (c *client) mayUseTLS(s *settings) bool { return s.TLS != nil && c.connType == TypeStandard }
+func (c *client) mayUseTLS(s *settings) bool { return s.cfg.TLS != nil && c.connType == TypeStandard }
 
 // logTLSFailure logs a warning, unless there were too many in this second. If the client has only
 // disconnected, as the health check of a load balancer does, the record has the level Info.

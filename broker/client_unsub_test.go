@@ -39,7 +39,7 @@ func TestNoMessageAfterTheEndOfASubscription(t *testing.T) {
 				synctest.Wait()
 			}
 			say(quietConnect + "SUB a 1\r\nPING\r\n")
-			c := b.snapshot()[0]
+			c := b.clients.all()[0]
 			got.Reset()
 			claim := c.Out.TakeTicket() // as a publisher does during its batch
 			say(end + "PING\r\n")

@@ -1,10 +1,6 @@
 package broker
 
 import (
-	"math"
-	"strings"
-	"time"
-
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/monitor"
@@ -23,7 +19,7 @@ const (
 )
 
 // closedClients is the history of closed connections: records of the last ones, and
-// counters of all. It is guarded by Broker.mu.
+// counters of all. It is guarded by clientSet.mu.
 type closedClients struct {
 	// ring has the last maxClosed connections. When it is full, a new connection replaces
 	// the oldest one, which is ring[next].
@@ -86,20 +82,4 @@ func (h *closedClients) find(id uint64) *monitor.Conn {
 		}
 	}
 	return nil
-}
-
-// record returns the description of a client whose connection has ended.
-func (c *client) record() *monitor.Conn {
-	now := time.Now().UTC()
-	info := c.describe(now)
-	info.Pending, info.Unanswered = 0, 0
-	info.Stop, info.Reason = &now, string(c.reason)
-	if final := c.finalSubs; final != nil {
-		info.ClosedSubs, info.NumSubs = final.subs, uint32(min(uint64(final.total), math.MaxUint32))
-	}
-	for _, text := range []*string{&info.Name, &info.Lang, &info.Version, &info.Auth.User} {
-		// Without the clone, a short text could keep a long one in memory.
-		*text = strings.Clone((*text)[:min(len(*text), maxInfoText)])
-	}
-	return info
 }

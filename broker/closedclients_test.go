@@ -88,7 +88,7 @@ func TestClosedReasons(t *testing.T) {
 	}
 	testenv.Eventually(t, "a slow consumer", func() bool { return b.monitor.Varz().SlowConsumers > 0 }) // before it reads anything
 	// The short PING interval is only for clients that connect from now on.
-	cfg := b.settings.Load().Config
+	cfg := b.settings.Load().cfg
 	cfg.PingInterval, cfg.PingMax = 300*time.Millisecond, 1
 	if err := b.Reload(cfg); err != nil {
 		t.Fatal(err)

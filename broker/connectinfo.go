@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"vigil/broker/internal/monitor"
 	"vigil/internal/wire"
 )
 
@@ -27,7 +28,10 @@ func (c *client) afterConnect() {
 	if o.Replaces != nil {
 		c.reportReplacedSilence(o.Replaces)
 	}
-	c.publishConnected()
+	if !c.connectEventSent { // only after the first login
+		c.connectEventSent = true
+		c.broker.system.publishAccountEvent(c.Account(), "CONNECT", func() *monitor.Conn { return c.describe(time.Now()) })
+	}
 	if log := c.broker.log; log.Enabled(context.Background(), slog.LevelInfo) {
 		log.Info("client connected", c.logAttrs()...)
 	}
@@ -67,14 +71,7 @@ func (c *client) reportReplacedSilence(previous *wire.ConnID) {
 	if previous.ServerID != b.info.ServerID || c.Options().Protocol < 1 {
 		return
 	}
-	var lastRead time.Time
-	b.mu.Lock()
-	if old := b.clients[previous.ClientID]; old != nil {
-		lastRead = old.Watch.LastHeard()
-	} else if gone := b.closed.find(previous.ClientID); gone != nil {
-		lastRead = gone.LastActivity
-	}
-	b.mu.Unlock()
+	lastRead := b.clients.lastHeard(previous.ClientID)
 	if lastRead.IsZero() {
 		return
 	}

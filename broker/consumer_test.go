@@ -41,7 +41,7 @@ func startTest(tb testing.TB, cfg Config) *Broker {
 
 // clientOf returns the client of a connection that the test has opened.
 func (b *Broker) clientOf(conn net.Conn) *client {
-	for _, c := range b.snapshot() {
+	for _, c := range b.clients.all() {
 		if c.remote == conn.LocalAddr().String() {
 			return c
 		}
@@ -173,11 +173,11 @@ func awaitCount(t *testing.T, b *Broker, n int) {
 	deadline := time.After(testPatience)
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	for len(b.snapshot()) != n {
+	for len(b.clients.all()) != n {
 		select {
 		case <-tick.C:
 		case <-deadline:
-			t.Fatalf("%d clients, want %d", len(b.snapshot()), n)
+			t.Fatalf("%d clients, want %d", len(b.clients.all()), n)
 		}
 	}
 }

@@ -54,15 +54,6 @@ type StreamLimits struct {
 // SingleTier is the tier of streams with one replica, the only ones that this broker has.
 const SingleTier = "R1"
 
-// accountServer is a Participant that serves the streams of found accounts.
-type accountServer interface {
-	// ServeAccount starts the streams of an account, or changes their limits. It stops them if limits
-	// is nil. It returns when the change is in effect.
-	ServeAccount(name string, limits *StreamLimits)
-	// UnservedAccounts returns the accounts that had stored streams at the start, but no JetStream.
-	UnservedAccounts() []string
-}
-
 // foundAccounts are the accounts that the broker has loaded from an [AccountFinder].
 type foundAccounts struct {
 	// loadedAt has the time.Time of the last load, by name. Logins read it without waiting for a load.
@@ -91,51 +82,42 @@ const maxAccountAge = time.Second
 // retryLoadAfter is the time after which the broker tries again to load an account that will change.
 const retryLoadAfter = 5 * time.Second
 
-// loadAccount loads the account of a client that logs in, so that its streams are ready for the client's
-// first request.
-func (c *client) loadAccount(s *settings, name string) {
-	if _, ok := s.Login.(AccountFinder); !ok {
-		return
+// needsLoad reports whether an account must be loaded for a client that logs in with the settings s.
+func (a *accounts) needsLoad(s *settings, name string) bool {
+	if _, ok := s.cfg.Login.(AccountFinder); !ok {
+		return false
 	}
-	found := &c.broker.accounts.found
-	if at, ok := found.loadedAt.Load(name); ok && time.Since(at.(time.Time)) < maxAccountAge && !found.hasExpired(name) {
-		return
-	}
-	c.PrepareToWait() // a read loop must not wait with staged output
-	c.RunBlocking(func() { c.broker.loadAccounts(name) })
+	at, wasLoaded := a.found.loadedAt.Load(name)
+	return !wasLoaded || time.Since(at.(time.Time)) >= maxAccountAge || a.found.hasExpired(name)
 }
 
-// reloadAccounts loads all known accounts again.
-func (b *Broker) reloadAccounts() {
-	found := &b.accounts.found
+// loadAgain loads all known accounts again.
+func (a *accounts) loadAgain() {
+	found := &a.found
 	found.loading.Lock()
 	names := slices.Sorted(maps.Keys(found.byName))
 	found.loading.Unlock()
-	b.loadAccounts(names...)
+	a.load(names...)
 }
 
-// loadStoredAccounts loads the accounts that have stored streams.
-func (b *Broker) loadStoredAccounts() {
-	for _, p := range b.joined {
-		server, ok := p.(accountServer)
-		if !ok {
-			continue
-		}
-		b.loadAccounts(server.UnservedAccounts()...)
-		found := &b.accounts.found
+// loadStored loads the accounts that have stored streams.
+func (a *accounts) loadStored() {
+	for _, server := range a.participants.accountServers() {
+		a.load(server.UnservedAccounts()...)
+		found := &a.found
 		found.loading.Lock()
 		for _, name := range server.UnservedAccounts() {
 			if !found.byName[name].hasStreams {
-				b.log.Warn("streams are stored but not served: JetStream is not enabled for their account", "account", name)
+				a.log.Warn("streams are stored but not served: JetStream is not enabled for their account", "account", name)
 			}
 		}
 		found.loading.Unlock()
 	}
 }
 
-// loadAccounts loads accounts, and those that they import from.
-func (b *Broker) loadAccounts(names ...string) {
-	found := &b.accounts.found
+// load loads accounts, and those that they import from.
+func (a *accounts) load(names ...string) {
+	found := &a.found
 	found.loading.Lock()
 	defer found.loading.Unlock()
 	seen := make(map[string]bool)
@@ -145,56 +127,55 @@ func (b *Broker) loadAccounts(names ...string) {
 			continue
 		}
 		seen[name] = true
-		for _, i := range b.loadLocked(name) {
+		imports := a.loadLocked(name)
+		for _, i := range imports {
 			if _, known := found.byName[i.Account]; !known && i.Problem == "" {
 				queue = append(queue, i.Account)
 			}
 		}
 	}
-	b.announceLinks()
+	a.rulesLoaded()
 }
 
 // loadLocked loads one account, and returns its imports.
-func (b *Broker) loadLocked(name string) []Import {
-	cfg, found := b.cfg(), &b.accounts.found
+func (a *accounts) loadLocked(name string) []Import {
+	cfg, found := a.settings.cfg(), &a.found
 	account := new(FoundAccount) // without rules and streams, if the account no longer exists
 	finder, ok := cfg.Login.(AccountFinder)
 	if ok {
-		switch current, err := finder.FindAccount(b.lifetime, name); {
+		switch current, err := finder.FindAccount(a.lifetime, name); {
 		case err == nil:
 			account = current
 		case !errors.Is(err, ErrAccountExpired):
-			b.log.Warn("cannot load an account: its rules and streams stay as they are", "account", name, "error", err)
+			a.log.Warn("cannot load an account: its rules and streams stay as they are", "account", name, "error", err)
 			if timer := found.byName[name].timer; timer != nil { // an import must still end
 				timer.Reset(retryLoadAfter)
 			}
 			return nil
 		}
 	}
-	if ok && !slices.ContainsFunc(cfg.Accounts, func(a Account) bool { return a.Name == name }) {
-		b.accounts.setRules(name, &account.Rules)
+	if ok && !slices.ContainsFunc(cfg.Accounts, func(other Account) bool { return other.Name == name }) {
+		a.setRules(name, &account.Rules)
 	}
-	b.accounts.setExpired(name, account.Expired)
+	a.setExpired(name, account.Expired)
 	streams, ignored := account.Streams, account.Ignored
 	if streams != nil && name == cfg.SystemAccount {
 		streams, ignored = nil, append(slices.Clip(ignored), "limits for JetStream: the system account cannot have streams")
 	}
-	for _, p := range b.joined {
-		if server, ok := p.(accountServer); ok {
-			server.ServeAccount(name, streams)
-		}
+	for _, server := range a.participants.accountServers() {
+		server.ServeAccount(name, streams)
 	}
 	old := found.byName[name]
 	for _, setting := range ignored {
 		if !slices.Contains(old.ignored, setting) {
-			b.log.Warn("a setting of an account has no effect", "account", name, "setting", setting)
+			a.log.Warn("a setting of an account has no effect", "account", name, "setting", setting)
 		}
 	}
 	old.stopTimer()
 	loaded := loadedAccount{hasStreams: streams != nil, ignored: ignored}
 	if !account.Changes.IsZero() {
 		// The timer's goroutine ends after the load. stopTimers waits for that load.
-		loaded.timer = time.AfterFunc(time.Until(account.Changes), func() { b.loadAccounts(name) })
+		loaded.timer = time.AfterFunc(time.Until(account.Changes), func() { a.load(name) })
 	}
 	if found.byName == nil {
 		found.byName = make(map[string]loadedAccount)

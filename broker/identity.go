@@ -2,139 +2,13 @@ package broker
 
 import (
 	"cmp"
-	"crypto/rand"
-	"encoding/base64"
+	"context"
 	"errors"
 	"fmt"
-	"os"
 	"sync/atomic"
-	"time"
 
 	"vigil/broker/internal/closing"
-	"vigil/broker/internal/delivery"
-	"vigil/broker/internal/transport"
-	"vigil/internal/wire"
 )
-
-// identity is the user that a client has logged in as, with its account, permissions and limits.
-// Clients with the same user may share an identity, so its fields never change. Instead, a client
-// gets another identity.
-type identity struct {
-	user    *User // nil without a login
-	account *accountState
-	// Grant has the permissions, and the lowest of the limits for subscriptions: that of the broker, the account or the user.
-	delivery.Grant
-	// mustLogIn is set for a client that has not logged in yet.
-	mustLogIn bool
-	// maxPayload is the lowest of these three limits, too. 0 allows only empty messages.
-	maxPayload int
-	// These limit the connections of the account and of the user. 0 is no limit, and a negative
-	// value allows none.
-	maxAccountConns, maxUserConns int
-}
-
-// name returns the user's name, "" without a login.
-func (id *identity) name() string {
-	if id.user == nil {
-		return ""
-	}
-	return id.user.Name
-}
-
-// settings are a Config, and values that are computed from it. They never change: Reload replaces
-// them.
-type settings struct {
-	Config
-	logins *logins // nil if clients need no login
-	// leafLogins are the logins of Config.LeafPort. If leaf nodes need none, they all are leafGuest.
-	leafLogins *logins
-	leafGuest  *User
-	// clientTLS and leafTLS are for Config.TLS and LeafPort.TLS, or nil.
-	clientTLS, leafTLS *transport.TLSPolicy
-	// initialIdentity is the identity of new clients. If clients need no login, they keep it.
-	initialIdentity *identity
-	identities      map[*User]*identity // of Config.Users and LeafPort.Users
-	loaded          time.Time           // for monitoring
-	limits          map[string]Limits   // of accounts, by name
-}
-
-// newSettings computes the settings for a Config. It adds the accounts of its users to accounts.
-func newSettings(cfg Config, accounts *accounts, h *handshakes) *settings {
-	s := &settings{Config: cfg, loaded: time.Now().UTC(), identities: make(map[*User]*identity, len(cfg.Users)), limits: make(map[string]Limits)}
-	for _, a := range cfg.Accounts {
-		if a.Limits != (Limits{}) {
-			s.limits[a.Name] = a.Limits
-		}
-	}
-	s.initialIdentity = s.identityFor(nil, accounts)
-	if s.logins = newLogins(&s.Config); s.logins != nil {
-		s.initialIdentity.mustLogIn = true
-		for _, u := range s.logins.users {
-			s.identities[u] = s.identityFor(u, accounts)
-		}
-	}
-	s.addLeafLogins(accounts)
-	s.clientTLS = cfg.TLS.policy(h)
-	if cfg.LeafPort != nil {
-		s.leafTLS = cfg.LeafPort.TLS.policy(h)
-	}
-	return s
-}
-
-// identityFor returns the identity for a user. u is nil for a client without a login.
-func (s *settings) identityFor(u *User, accounts *accounts) *identity {
-	if id := s.identities[u]; id != nil {
-		return id
-	}
-	id := &identity{user: u}
-	var userLimits Limits
-	account := GlobalAccount
-	if u != nil {
-		userLimits, account, id.Permissions = u.Limits, cmp.Or(u.Account, GlobalAccount), newPermissions(u.Permissions)
-	}
-	accountLimits := s.limits[account]
-	if u != nil && u.AccountLimits != (Limits{}) {
-		accountLimits = u.AccountLimits
-	}
-	id.account = accounts.table(account)
-	id.Table, id.MaxSubTokens = id.account.Table, s.MaxSubTokens
-	// An AccountFinder's rules come from loadAccounts. Those of a slow login could replace newer ones.
-	if _, finds := s.Login.(AccountFinder); u != nil && u.AccountRules != nil && !finds {
-		accounts.setRules(account, u.AccountRules)
-	}
-	id.maxPayload = lowestLimit(s.MaxPayload, userLimits.MaxPayload, accountLimits.MaxPayload)
-	id.MaxSubscriptions = lowestLimit(s.MaxSubscriptions, userLimits.MaxSubscriptions, accountLimits.MaxSubscriptions)
-	id.maxAccountConns, id.maxUserConns = accountLimits.MaxConnections, userLimits.MaxConnections
-	return id
-}
-
-// loginTimeout returns how much time a new client has to log in. If clients need no login, it is
-// the time until the first operation of the client is complete. 0 or less is no limit.
-func (s *settings) loginTimeout() time.Duration {
-	if s.logins != nil {
-		return s.AuthTimeout
-	}
-	return s.HandshakeTimeout
-}
-
-// lowestLimit returns the lowest of several limits. In others, 0 means no limit. A negative value
-// means that nothing is allowed: the result is then 0.
-func lowestLimit(limit int, others ...int) int {
-	for _, other := range others {
-		if other != 0 {
-			limit = min(limit, max(other, 0))
-		}
-	}
-	return limit
-}
-
-// newNonce returns a random text that a client must sign with its key to log in. It has the same
-// form as nats-server's.
-func newNonce() string {
-	b := make([]byte, 11)
-	rand.Read(b) // never fails: crypto/rand ends the program instead
-	return base64.RawURLEncoding.EncodeToString(b)
-}
 
 // loginState is the part of a client that concerns its login.
 type loginState struct {
@@ -157,8 +31,8 @@ type loginState struct {
 	// belongs to the read loop.
 	connectEventSent bool
 
-	// Broker.connCounts counts the client for the user and account of countedAs. It is nil before
-	// the client is counted. Broker.mu guards it.
+	// clientSet.logins counts the client for the user and account of countedAs. It is nil before
+	// the client is counted. clientSet.mu guards it.
 	countedAs *identity
 }
 
@@ -177,14 +51,6 @@ func (c *client) beginWithoutConnect(first byte) *closing.Violation {
 	return loginRefused(errors.New("the client did not send CONNECT first"))
 }
 
-// loginRefused returns the protocol error for a refused login. The client does not learn the cause.
-func loginRefused(cause error) *closing.Violation {
-	if isTimeout(cause) {
-		return &closing.Violation{Text: closing.TextAuthTimeout, Cause: cause}
-	}
-	return &closing.Violation{Text: closing.TextAuthorization, Cause: cause}
-}
-
 // login authenticates the client and sets its identity. The read loop calls it after a CONNECT. If
 // the login needs a slow check, login returns the special value pending, and must be called again
 // later.
@@ -200,20 +66,24 @@ func (c *client) login() *closing.Violation {
 				return pending
 			}
 			if err != nil {
-				c.logRefused(creds, err)
+				b.logins.warnOfRefusal("login refused", "remote", c.remote, "as", fmt.Sprintf("%.80s", creds.String()), "error", err)
 				// For monitoring, which also shows refused clients.
 				o := c.Options()
 				c.connectInfo.CompareAndSwap(nil, &connectInfo{o.Name, o.Lang, o.Version, userOf(o)})
 				return loginRefused(err)
 			}
 			c.loginCredentials.Store(creds)
-			id = s.identityFor(u, &b.accounts)
-			c.loadAccount(s, id.account.name)
+			id = s.identityFor(u, b.accounts)
+			if b.accounts.needsLoad(s, id.account.name) { // its streams must be ready for the client's first request
+				c.PrepareToWait()
+				c.RunBlocking(func() { b.accounts.load(id.account.name) })
+			}
 		}
 		if id.MaxSubscriptions == 0 {
 			return &closing.Violation{Text: closing.TextMaxSubscriptions, Cause: errors.New("the account or the user may have no subscriptions")}
 		}
-		if !b.countConn(c, id) {
+		counted := b.clients.countLogin(c, id)
+		if !counted {
 			return &closing.Violation{Text: closing.TextAccountConnections, Cause: errors.New("the account or the user has reached its maximum number of connections")}
 		}
 		c.setIdentity(id)
@@ -223,25 +93,6 @@ func (c *client) login() *closing.Violation {
 		}
 		// A concurrent Reload may have checked the client's old identity: repeat the login with the
 		// new settings.
-	}
-}
-
-// maxRefusedLogs is how many refused logins are logged per second, and how many denied subjects.
-// Without a limit, a client could fill the disk with log records.
-const maxRefusedLogs = 10
-
-// logRefused logs a refused login, unless there were too many in this second.
-func (c *client) logRefused(creds *Credentials, why error) {
-	if b := c.broker; b.refusedLogins.Allow(maxRefusedLogs, time.Now()) {
-		b.log.Warn("login refused", "remote", c.remote, "as", fmt.Sprintf("%.80s", creds.String()), "error", why)
-	}
-}
-
-// LogDenied logs that the client may not publish or subscribe to a subject, unless there were too many
-// such records in this second.
-func (c *client) LogDenied(operation string, subject []byte) {
-	if b := c.broker; b.deniedSubjects.Allow(maxRefusedLogs, time.Now()) {
-		b.log.Warn("not allowed to "+operation, append(c.logAttrs(), "subject", string(subject[:min(len(subject), maxInfoText)]))...)
 	}
 }
 
@@ -295,70 +146,62 @@ func (c *client) useIdentity(id *identity) {
 	c.UseGrant(&id.Grant)
 }
 
-// countConn counts the client's connection for the account and the user of id. It returns false if
-// one of them already has as many connections as allowed.
-func (b *Broker) countConn(c *client, id *identity) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.uncountConnLocked(c)
-	account := connCountKey{account: id.account.name}
-	user := connCountKey{id.account.name, id.name()}
-	accountFull := id.maxAccountConns != 0 && b.connCounts[account] >= id.maxAccountConns
-	userFull := id.maxUserConns != 0 && b.connCounts[user] >= id.maxUserConns
-	if accountFull || userFull {
+// reauthorize authenticates the client by new settings, and closes its connection if it is no
+// longer allowed. If the client logs in at the same time, its read loop detects that the settings
+// have changed, and authenticates it again.
+func (c *client) reauthorize(s *settings) (stays bool) {
+	old, creds := c.identity.Load(), c.loginCredentials.Load()
+	id := s.initialIdentity // the client's new identity
+	if state := c.conn.TLSState(); state != nil && s.cfg.TLS != nil && !s.cfg.TLS.allowsCert(state) {
+		c.closeAfterOutput(closing.TLSFailed)
 		return false
 	}
-	b.connCounts[account]++
-	if user != account { // they are the same without a user name
-		b.connCounts[user]++
+	switch {
+	case s.logins == nil || creds == nil && (old.mustLogIn || c.Watch.AwaitsFirstOp()):
+		// There are no logins, or the client has not logged in yet.
+	case creds == nil: // the client connected when there were no logins
+		c.closeWithErr(closing.TextAuthorization, closing.Unauthorized)
+		return false
+	default:
+		u := s.logins.users[old.name()]
+		if u == nil && old.name() != "" && s.logins.login == nil { // the user was removed
+			c.closeAfterOutput(closing.ClientClosed) // without an -ERR, as in nats-server
+			return false
+		}
+		// If the user has the same password or key as before, it need not be checked again.
+		sameProof := u != nil && old.user != nil && !creds.empty() && !s.logins.mapUsers && sameLogin(old.user, u)
+		if !sameProof || u.expired() {
+			var err error
+			if u, err = s.logins.authenticate(context.Background(), creds); err != nil {
+				c.closeWithErr(rejection(err))
+				return false
+			}
+		}
+		id = s.identityFor(u, c.broker.accounts)
 	}
-	c.countedAs = id
+	if id.account != old.account {
+		c.closeAfterOutput(closing.ClientClosed) // the client will reconnect, and then be in the other account
+		return false
+	}
+	replaced := c.replaceIdentity(old, id)
+	if !replaced {
+		return true // the client has just logged in
+	}
+	c.setExpiry(id)
+	if id.MaxSubscriptions < old.MaxSubscriptions && c.CountSubs() > id.MaxSubscriptions {
+		c.closeWithErr(closing.TextMaxSubscriptions, closing.TooManySubs)
+		return false
+	}
 	return true
 }
 
-// uncountConnLocked undoes countConn.
-func (b *Broker) uncountConnLocked(c *client) {
-	id := c.countedAs
-	if id == nil {
-		return
+// rejection returns the -ERR text and the close reason for a client that the new configuration no longer allows.
+func rejection(err error) (string, closing.Reason) {
+	switch {
+	case errors.Is(err, ErrRevoked):
+		return closing.TextRevoked, closing.UserRevoked
+	case errors.Is(err, ErrAccountExpired):
+		return closing.TextAccountExpired, closing.UserExpired
 	}
-	c.countedAs = nil
-	account := connCountKey{account: id.account.name}
-	for _, key := range []connCountKey{account, {id.account.name, id.name()}} {
-		if b.connCounts[key]--; b.connCounts[key] == 0 {
-			delete(b.connCounts, key)
-		}
-		if id.name() == "" {
-			break // the second key is the same
-		}
-	}
+	return closing.TextAuthorization, closing.Unauthorized
 }
-
-// connCountKey selects a counter in Broker.connCounts. If user is set, the counter has the number
-// of this user's connections, and otherwise that of the whole account.
-type connCountKey struct{ account, user string }
-
-// nonceFor returns the nonce for a new client, "" if no user needs one.
-func (s *settings) nonceFor() string {
-	if s.logins == nil || !s.logins.nonce {
-		return ""
-	}
-	return newNonce()
-}
-
-// addLoginInfo sets the fields of INFO that describe logins and TLS.
-func (s *settings) addLoginInfo(info *wire.InfoLine, c *client) {
-	// A broker with logins sets auth_required, unless its NoAuthUser has a Proof. With a NoAuthUser
-	// without a Proof, clients need no credentials either. But auth_required is then set, because
-	// some clients send their credentials only if it is.
-	info.AuthRequired = s.logins != nil && (s.logins.noAuthUser == nil || s.logins.noAuthUser.Proof == nil)
-	info.Nonce = c.nonce
-	if c.mayUseTLS(s) {
-		// With HandshakeFirst and no InfoAfter, a client gets INFO only after the TLS handshake.
-		info.TLSRequired = !s.TLS.AllowPlain || s.TLS.HandshakeFirst && s.TLS.InfoAfter == 0
-		info.TLSAvailable = !info.TLSRequired
-		info.TLSVerify = s.TLS.verifiesClients()
-	}
-}
-
-func isTimeout(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) }

@@ -2,10 +2,13 @@ package broker
 
 import (
 	"cmp"
+	"errors"
 	"net"
 	"runtime"
+	"slices"
 	"strconv"
 
+	"vigil/broker/internal/mem"
 	"vigil/broker/internal/service"
 	"vigil/internal/wire"
 )
@@ -24,7 +27,7 @@ func (b *Broker) newInfo() wire.InfoLine {
 		Port:           b.cfg().Port,
 		ReportsSilence: true, // see "Silence reports" in package wire
 	}
-	if r := b.streams(); r != nil {
+	if r := b.participants.streams(); r != nil {
 		info.JetStream, info.Domain = true, r.StreamDomain()
 	}
 	if host, port, err := net.SplitHostPort(b.listener.Addr().String()); err == nil {
@@ -38,15 +41,15 @@ func (b *Broker) newInfo() wire.InfoLine {
 func (b *Broker) infoFor(c *client) *wire.InfoLine {
 	info := b.info // a copy
 	s := b.settings.Load()
-	info.Headers = !s.NoHeaders
-	info.MaxPayload, info.ConnectURLs = int64(s.MaxPayload), s.ConnectURLs
-	if host, text, err := net.SplitHostPort(s.Advertise); err == nil {
+	info.Headers = !s.cfg.NoHeaders
+	info.MaxPayload, info.ConnectURLs = int64(s.cfg.MaxPayload), s.cfg.ConnectURLs
+	if host, text, err := net.SplitHostPort(s.cfg.Advertise); err == nil {
 		info.Host = host
 		if port, _ := strconv.Atoi(text); port != 0 {
 			info.Port = port
 		}
 	}
-	if len(s.LeafRemotes) > 0 { // as in nats-server; clients then expect that a stream may be on another server
+	if len(s.cfg.LeafRemotes) > 0 { // as in nats-server; clients then expect that a stream may be on another server
 		info.Cluster = info.ServerName
 	}
 	s.addLoginInfo(&info, c)
@@ -55,7 +58,7 @@ func (b *Broker) infoFor(c *client) *wire.InfoLine {
 	}
 	info.ClientID = c.ID
 	info.ClientIP, _ = c.address()
-	if b.lameDuck.Load() {
+	if b.clients.isLameDuck() {
 		info.LameDuck = true
 		info.ConnectURLs = b.otherConnectURLs()
 	}
@@ -71,4 +74,58 @@ func (b *Broker) infoAfterPong(c *client) *wire.InfoLine {
 	info.RemoteAccount, info.MaxPayload = id.account.name, int64(id.maxPayload)
 	info.IsSystemAccount = id.account.name == b.cfg().SystemAccount
 	return info
+}
+
+// addLoginInfo sets the fields of INFO that describe logins and TLS.
+func (s *settings) addLoginInfo(info *wire.InfoLine, c *client) {
+	// A broker with logins sets auth_required, unless its NoAuthUser has a Proof. With a NoAuthUser
+	// without a Proof, clients need no credentials either. But auth_required is then set, because
+	// some clients send their credentials only if it is.
+	info.AuthRequired = s.logins != nil && (s.logins.noAuthUser == nil || s.logins.noAuthUser.Proof == nil)
+	info.Nonce = c.nonce
+	if c.mayUseTLS(s) {
+		// With HandshakeFirst and no InfoAfter, a client gets INFO only after the TLS handshake.
+		info.TLSRequired = !s.cfg.TLS.AllowPlain || s.cfg.TLS.HandshakeFirst && s.cfg.TLS.InfoAfter == 0
+		info.TLSAvailable = !info.TLSRequired
+		info.TLSVerify = s.cfg.TLS.verifiesClients()
+	}
+}
+
+// sendLameDuckInfo sends the INFO with ldm, if the client accepts another INFO.
+func (c *client) sendLameDuckInfo() {
+	if c.acceptsInfo.Load() {
+		c.sendNow(wire.AppendInfo(mem.Get(mem.MinBuffer), c.broker.infoFor(c)))
+	}
+}
+
+// sendInfoAfterPong sends the second INFO, after the client's first PONG. Only the read loop may
+// call it.
+func (c *client) sendInfoAfterPong() {
+	announced := c.broker.clients.isLameDuck() // if true, this INFO announces the stop
+	c.Reply(func(b []byte) []byte { return wire.AppendInfo(b, c.broker.infoAfterPong(c)) })
+	// Other goroutines may send an INFO only after the PONG is sent: some clients read one line and
+	// expect the PONG.
+	c.Flush()
+	c.acceptsInfo.Store(true)
+	if !announced && c.broker.clients.isLameDuck() {
+		c.sendLameDuckInfo()
+	}
+}
+
+// otherConnectURLs returns Config.ConnectURLs without this broker's own address.
+func (b *Broker) otherConnectURLs() []string {
+	own := net.JoinHostPort(b.info.Host, strconv.Itoa(b.info.Port))
+	return slices.DeleteFunc(slices.Clone(b.cfg().ConnectURLs), func(url string) bool { return url == own })
+}
+
+// askToMove sends an INFO with lame duck mode to this client only. The client then moves to another server, if it
+// knows one.
+func (c *client) askToMove() error {
+	if !c.acceptsInfo.Load() {
+		return errors.New("the client does not expect another INFO")
+	}
+	info := c.broker.infoFor(c)
+	info.LameDuck = true
+	c.sendNow(wire.AppendInfo(mem.Get(mem.MinBuffer), info))
+	return nil
 }

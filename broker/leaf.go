@@ -12,36 +12,17 @@ import (
 	"vigil/broker/internal/delivery"
 )
 
-// leaf keeps the broker connected to the hub of one LeafRemote. The parts are:
-//
-//	leafconfig.go     LeafRemote and its checks
-//	leaf.go           chooses the next server, and applies a reload
-//	leafdial.go       connects and logs in
-//	leafoverlap.go    warns of subjects that both sides store
-//
-// The broker can also be the hub:
-//
-//	leafport.go       LeafPort and its checks
-//	leafaccept.go     accepts leaf nodes, and checks their logins
-//	leafnodes.go      the connected leaf nodes
-//
-// Both roles use these parts:
-//
-//	leafconn.go       one connection: reads and handles the peer's operations
-//	leafinterest.go   the subscriptions of both sides
-//	leafroute.go      sends messages to the peer
-//	leafwatch.go      detects that the peer is stale
-//	leafmonitor.go    monitoring, log and events
+// leaf keeps the broker connected to the hub of one LeafRemote.
 type leaf struct {
 	// Fixed after construction.
-	broker     *Broker
+	leaves     *leaves
 	configured []hubAddress
 	stop       context.CancelFunc
 	done       chan struct{} // closed when run has returned
 
 	remote atomic.Pointer[LeafRemote] // a reload may replace its login and certificates
 	// hub is the current connection. It is nil until both sides have each other's subscriptions. It changes
-	// under Broker.mu, so that monitoring counts a connection either as open or as closed.
+	// under leaves.mu, so that monitoring counts a connection either as open or as closed.
 	hub     atomic.Pointer[leafConn]
 	problem atomic.Pointer[string] // the last failure; nil while the leaf is connected
 
@@ -63,10 +44,10 @@ const (
 	maxLoggedFailures = 100
 )
 
-// updateLeaves starts and stops leaves, so that there is one for each remote. Only Start and Reload call it.
-func (b *Broker) updateLeaves(remotes []LeafRemote) {
+// update starts and stops leaves, so that there is one for each remote. Only Start and Reload call it.
+func (ls *leaves) update(remotes []LeafRemote) {
 	next := make([]*leaf, len(remotes))
-	for _, l := range b.allLeaves() {
+	for _, l := range ls.allRemotes() {
 		i := slices.IndexFunc(remotes, func(r LeafRemote) bool { return r.sameSettings(l.remote.Load()) })
 		if i >= 0 && l.keepsLogin(&remotes[i]) {
 			l.remote.Store(&remotes[i])
@@ -78,30 +59,10 @@ func (b *Broker) updateLeaves(remotes []LeafRemote) {
 	}
 	for i := range remotes {
 		if next[i] == nil {
-			next[i] = b.startLeaf(&remotes[i])
+			next[i] = ls.startLeaf(&remotes[i])
 		}
 	}
-	b.leaves.Store(&next)
-}
-
-func (b *Broker) allLeaves() []*leaf {
-	if leaves := b.leaves.Load(); leaves != nil {
-		return *leaves
-	}
-	return nil
-}
-
-// leafConns returns the connections to hubs and to leaf nodes.
-func (b *Broker) leafConns() (conns []*leafConn) {
-	for _, l := range b.allLeaves() {
-		if lc := l.hub.Load(); lc != nil {
-			conns = append(conns, lc)
-		}
-	}
-	for _, n := range b.leafNodes() {
-		conns = append(conns, n.leafConn)
-	}
-	return conns
+	ls.remotes.Store(&next)
 }
 
 // keepsLogin reports whether remote gives the login of the current connection. It also returns true if
@@ -111,17 +72,17 @@ func (l *leaf) keepsLogin(remote *LeafRemote) bool {
 	if lc == nil {
 		return true
 	}
-	login, err := remote.login(l.broker.lifetime, lc.addr.url.User, lc.info.Nonce)
+	login, err := remote.login(l.leaves.lifetime, lc.addr.url.User, lc.info.Nonce)
 	return err != nil || login == lc.sentLogin
 }
 
-func (b *Broker) startLeaf(remote *LeafRemote) *leaf {
-	ctx, stop := context.WithCancel(b.lifetime)
-	l := &leaf{broker: b, stop: stop, done: make(chan struct{})}
+func (ls *leaves) startLeaf(remote *LeafRemote) *leaf {
+	ctx, stop := context.WithCancel(ls.lifetime)
+	l := &leaf{leaves: ls, stop: stop, done: make(chan struct{})}
 	l.remote.Store(remote)
 	l.configured, _ = remote.addresses() // the configuration was checked
-	// This goroutine ends with ctx. Shutdown and updateLeaves wait for it.
-	b.clientWG.Go(func() {
+	// This goroutine ends with ctx. Shutdown and leaves.update wait for it.
+	ls.running.Go(func() {
 		defer close(l.done)
 		l.run(ctx)
 	})
@@ -146,7 +107,7 @@ func (l *leaf) run(ctx context.Context) {
 			l.setProblem(address, err)
 			if kind := failureKind(address, err); !logged[kind] && len(logged) < maxLoggedFailures {
 				logged[kind] = true
-				l.broker.log.Warn("cannot connect to the hub", "account", l.remote.Load().account(), "hub", address.url.Host, "error", err)
+				l.leaves.log.Warn("cannot connect to the hub", "account", l.remote.Load().account(), "hub", address.url.Host, "error", err)
 			}
 		}
 		all := slices.Concat(l.configured, l.announced)
@@ -155,7 +116,8 @@ func (l *leaf) run(ctx context.Context) {
 			address = address.next(all)
 		}
 		var wait time.Duration
-		if failures++; errors.Is(err, delivery.ErrLoop) || errors.Is(err, errHubPermissions) {
+		failures++
+		if errors.Is(err, delivery.ErrLoop) || errors.Is(err, errHubPermissions) {
 			wait = leafRetryRefused
 		} else if failures >= len(all) {
 			wait, failures, retry = retry/2+rand.N(retry), 0, min(2*retry, leafRetryLast)
@@ -188,19 +150,13 @@ func (l *leaf) learn(hosts []string, from hubAddress, encrypted bool) {
 			continue
 		}
 		u := *from.url
-		if u.Host = host; encrypted {
+		u.Host = host
+		if encrypted {
 			u.Scheme = "tls"
 		}
 		if net.ParseIP(name) != nil && net.ParseIP(from.tlsName) == nil { // few certificates have IP addresses
 			name = from.tlsName
 		}
 		l.announced = append(l.announced, hubAddress{&u, name})
-	}
-}
-
-// announceLinks informs all peers after the rules of accounts have changed.
-func (b *Broker) announceLinks() {
-	for _, lc := range b.leafConns() {
-		lc.announceLinks()
 	}
 }

@@ -48,43 +48,41 @@ func (i *leafPortInfo) appendTo(b []byte) []byte {
 	return fmt.Appendf(b, "INFO %s\r\n", text)
 }
 
-// acceptLeafNodes serves the leaf port until it is closed.
-func (b *Broker) acceptLeafNodes() {
-	handshakes := make(chan struct{}, maxLeafHandshakes)
-	b.accept(b.leafListener, func(conn net.Conn) {
-		select {
-		case handshakes <- struct{}{}:
-		default:
-			b.refuseLeafNode(conn, fmt.Errorf("%d other handshakes are in progress", maxLeafHandshakes))
+// serveLeafNode starts to serve a new connection to the leaf port.
+func (ls *leaves) serveLeafNode(conn net.Conn) {
+	select {
+	case ls.handshakes <- struct{}{}:
+	default:
+		ls.refuseLeafNode(conn, fmt.Errorf("%d other handshakes are in progress", maxLeafHandshakes))
+		return
+	}
+	// This goroutine ends with the connection, or with ls.lifetime. Shutdown waits for it.
+	ls.running.Go(func() {
+		n, err := ls.admitLeafNode(conn.(*net.TCPConn))
+		<-ls.handshakes
+		if err != nil {
+			ls.refuseLeafNode(conn, err)
 			return
 		}
-		// This goroutine ends with the connection, or with b.lifetime. Shutdown waits for it.
-		b.clientWG.Go(func() {
-			n, err := b.admitLeafNode(conn.(*net.TCPConn))
-			if <-handshakes; err != nil {
-				b.refuseLeafNode(conn, err)
-				return
-			}
-			if at, text := n.user.expiry(); !at.IsZero() {
-				defer time.AfterFunc(time.Until(at), func() { n.closeWithErr(text, closing.UserExpired) }).Stop()
-			}
-			_ = n.serve(b.lifetime) // it has logged the cause
-		})
+		if at, text := n.user.expiry(); !at.IsZero() {
+			defer time.AfterFunc(time.Until(at), func() { n.closeWithErr(text, closing.UserExpired) }).Stop()
+		}
+		_ = n.serve(ls.lifetime) // it has logged the cause
 	})
 }
 
 // refuseLeafNode closes a connection and logs the cause. A health check that only connects is not logged.
-func (b *Broker) refuseLeafNode(conn net.Conn, cause error) {
+func (ls *leaves) refuseLeafNode(conn net.Conn, cause error) {
 	_ = conn.Close()
-	if !transport.IsDisconnect(cause) && b.refusedLogins.Allow(maxRefusedLogs, time.Now()) {
-		b.log.Warn("leaf node refused", "remote", conn.RemoteAddr().String(), "error", fmt.Sprintf("%.300v", cause))
+	if !transport.IsDisconnect(cause) {
+		ls.logins.warnOfRefusal("leaf node refused", "remote", conn.RemoteAddr().String(), "error", fmt.Sprintf("%.300v", cause))
 	}
 }
 
 // leafAdmission is the hub's side of a handshake.
 type leafAdmission struct {
 	leafHandshake
-	broker   *Broker
+	leaves   *leaves
 	settings *settings
 	own      leafPortInfo
 	creds    Credentials
@@ -92,15 +90,15 @@ type leafAdmission struct {
 }
 
 // admitLeafNode runs the handshake, and adds the leaf node to the broker. The caller must then call serve.
-func (b *Broker) admitLeafNode(conn *net.TCPConn) (*leafNode, error) {
-	defer context.AfterFunc(b.lifetime, func() { _ = conn.Close() })()
-	s, socket := b.settings.Load(), newLeafSocket(conn)
-	a := &leafAdmission{leafHandshake: leafHandshake{raw: socket, stream: socket}, broker: b, settings: s, own: leafPortInfo{
+func (ls *leaves) admitLeafNode(conn *net.TCPConn) (*leafNode, error) {
+	defer context.AfterFunc(ls.lifetime, func() { _ = conn.Close() })()
+	s, socket := ls.settings.Load(), newLeafSocket(conn)
+	a := &leafAdmission{leafHandshake: leafHandshake{raw: socket, stream: socket}, leaves: ls, settings: s, own: leafPortInfo{
 		hubInfo: hubInfo{
-			Name: b.info.ServerName, Domain: b.info.Domain, JetStream: b.info.JetStream, Nonce: newNonce(), Headers: true,
-			MaxPayload: s.MaxPayload, TLSRequired: s.LeafPort.TLS != nil, InfoOnConnect: true,
+			Name: ls.info.ServerName, Domain: ls.info.Domain, JetStream: ls.info.JetStream, Nonce: newNonce(), Headers: true,
+			MaxPayload: s.cfg.MaxPayload, TLSRequired: s.cfg.LeafPort.TLS != nil, InfoOnConnect: true,
 		},
-		ServerID: b.info.ServerID, Version: Version, Proto: 1, APILevel: service.APILevel, ClientID: b.lastID.Add(1),
+		ServerID: ls.info.ServerID, Version: Version, Proto: 1, APILevel: service.APILevel, ClientID: ls.newID(),
 		AuthRequired: true, Compression: "off",
 	}}
 	if err := a.sendInfo(); err != nil {
@@ -110,8 +108,8 @@ func (b *Broker) admitLeafNode(conn *net.TCPConn) (*leafNode, error) {
 	if refusal != nil {
 		return nil, a.refuse(refusal)
 	}
-	if refusal := b.addLeafNode(n); refusal != nil {
-		defer n.conn.Close() // it may have a duplicate of the socket
+	if refusal := ls.addLeafNode(n); refusal != nil {
+		defer n.close(closing.Unauthorized) // it may have a duplicate of the socket
 		return nil, a.refuse(refusal)
 	}
 	n.sendNow(a.own.appendTo(mem.Get(mem.MinBuffer)))
@@ -127,7 +125,7 @@ func (a *leafAdmission) refuse(refusal *closing.Violation) error {
 
 // sendInfo sends the first INFO, with the TLS handshake before or after it. Then the time for the login begins.
 func (a *leafAdmission) sendInfo() error {
-	port := a.settings.LeafPort
+	port := a.settings.cfg.LeafPort
 	if port.TLS != nil && port.TLS.HandshakeFirst {
 		if err := a.acceptTLS(); err != nil {
 			return err
@@ -142,7 +140,7 @@ func (a *leafAdmission) sendInfo() error {
 }
 
 func (a *leafAdmission) beginLogin() {
-	a.deadline = time.Now().Add(a.settings.LeafPort.AuthTimeout)
+	a.deadline = time.Now().Add(a.settings.cfg.LeafPort.AuthTimeout)
 	_ = a.raw.SetDeadline(a.deadline) // fails only if the next step fails, too
 }
 
@@ -167,7 +165,7 @@ func (a *leafAdmission) admit() (*leafNode, *closing.Violation) {
 	if err != nil {
 		return nil, loginRefused(fmt.Errorf("%.80s: %w", a.creds.String(), err))
 	}
-	if err := a.settings.checkLeafUser(u); err != nil {
+	if err := a.settings.cfg.checkLeafUser(u); err != nil {
 		return nil, &closing.Violation{Text: err.Error(), Cause: err}
 	}
 	_ = a.raw.SetDeadline(time.Time{}) // if the connection is closed, the first read fails
@@ -218,9 +216,9 @@ func (a *leafAdmission) authenticate(login *LeafLogin) (*User, error) {
 		return a.settings.leafGuest, nil
 	}
 	if how := l.effort(&a.creds); how != quick {
-		return a.broker.checkInTurn(l, &a.creds, how, a.deadline)
+		return a.leaves.logins.checkInTurn(l, &a.creds, how, a.deadline)
 	}
-	return l.authenticate(a.broker.lifetime, &a.creds)
+	return l.authenticate(a.leaves.lifetime, &a.creds)
 }
 
 // newLeafNode returns the leaf node for a login, and adds its account and permissions to a.own.
@@ -231,7 +229,7 @@ func (a *leafAdmission) newLeafNode(connect *leafConnect, id *identity) *leafNod
 		own.Import, own.Export = permit.Subjects(p.Subscribe), permit.Subjects(p.Publish)
 	}
 	a.info.Name = connect.Name
-	lc := newLeafConn(a.broker, own.ClientID, &a.leafHandshake, leafTerms{
+	lc := a.leaves.newConn(own.ClientID, &a.leafHandshake, leafTerms{
 		PeerTerms: delivery.PeerTerms{
 			Imports:          own.Export.With(localSubjects, linkReplyPrefix+">", "$JS.ACK.>"),
 			Exports:          own.Import.With(slices.Concat(connect.DenyImports, localSubjects)),
@@ -244,7 +242,7 @@ func (a *leafAdmission) newLeafNode(connect *leafConnect, id *identity) *leafNod
 		account:       id.account,
 		user:          id.user,
 		maxInput:      cmp.Or(id.maxPayload, -1), // for the parser, -1 allows only empty messages
-		detectionTime: a.settings.LeafPort.DetectionTime,
+		detectionTime: a.settings.cfg.LeafPort.DetectionTime,
 	})
 	lc.ready = true
 	return &leafNode{leafConn: lc, creds: &a.creds, admittedAs: id, ownAccount: connect.Account}

@@ -20,12 +20,13 @@ import (
 
 // leafConn is a connection between a leaf node and its hub. The broker can be either of them, and the other
 // server is the peer. A leafConn has a client for its outbox, publisher and statistics. That client is not in
-// Broker.clients, and the memory budget does not apply to it.
+// the clientSet, and the memory budget does not apply to it.
 type leafConn struct {
 	// Fixed after construction.
 	*client
 	*leafHandshake
 	leafTerms
+	leaves    *leaves
 	leaf      *leaf      // nil if the peer is the leaf node
 	readEnded chan error // gets the result of readPolled
 
@@ -54,20 +55,24 @@ type leafTerms struct {
 // localSubjects never cross the connection, because each side has its own JetStream.
 var localSubjects = []string{"$JS.API.>", "$KV.>", "$OBJ.>"}
 
-// newLeafConn returns the connection for a completed handshake. id is its client ID.
-func newLeafConn(b *Broker, id uint64, s *leafHandshake, terms leafTerms) *leafConn {
-	lc := &leafConn{leafHandshake: s, leafTerms: terms, leafParser: wire.NewHubParser(terms.maxInput)}
-	if domain := b.info.Domain; domain != "" {
+// newConn returns the connection for a completed handshake. id is its client ID.
+func (ls *leaves) newConn(id uint64, s *leafHandshake, terms leafTerms) *leafConn {
+	lc := &leafConn{leaves: ls, leafHandshake: s, leafTerms: terms, leafParser: wire.NewHubParser(terms.maxInput)}
+	if domain := ls.info.Domain; domain != "" {
 		lc.Exports.Deny = append(lc.Exports.Deny, "$JS."+domain+".API.>")
 	}
 	lc.MaxPayload, lc.Warn = s.info.MaxPayload, lc.warnOfSize
-	lc.LoopSubject = fmt.Sprintf("%s%.22s-%d", delivery.LoopPrefix, b.info.ServerID, lc.account.number)
+	lc.LoopSubject = fmt.Sprintf("%s%.22s-%d", delivery.LoopPrefix, ls.info.ServerID, lc.account.number)
 	kind := delivery.KindHub
 	if lc.isLeafNode {
 		kind = delivery.KindLeafNode
 	}
+	connType := TypeStandard
+	if !lc.isLeafNode && s.addr.isWebSocket() {
+		connType = TypeWebSocket
+	}
 	grant := delivery.Grant{Table: lc.account.Table, Permissions: permit.New(lc.Imports, permit.Subjects{}, nil)}
-	c := blankClient(b, id, kind, &identity{user: lc.user, account: lc.account, Grant: grant}, s.raw.RemoteAddr(), TypeStandard)
+	c := ls.newClient(id, kind, &identity{user: lc.user, account: lc.account, Grant: grant}, s.raw.RemoteAddr(), connType)
 	lc.client, lc.peer = c, delivery.NewPeer(&c.Endpoint, lc.PeerTerms)
 	if s.stream == s.raw {
 		lc.tryPoll()
@@ -82,9 +87,7 @@ func newLeafConn(b *Broker, id uint64, s *leafHandshake, terms leafTerms) *leafC
 
 // warnOfSize logs that something is too large for the peer, unless there were too many such records in this second.
 func (lc *leafConn) warnOfSize(text, subject string, size int, limitName string, limit int) {
-	if b := lc.broker; b.deniedSubjects.Allow(maxRefusedLogs, time.Now()) {
-		b.log.Warn(text, append(lc.logAttrs(), "subject", subject[:min(len(subject), maxInfoText)], "size", size, limitName, limit)...)
-	}
+	lc.leaves.logins.warnOfSubject(text, lc.logAttrs, []byte(subject), "size", size, limitName, limit)
 }
 
 // announceLinks announces the subjects that have receivers without a subscription in the account: those that lead to
@@ -92,7 +95,7 @@ func (lc *leafConn) warnOfSize(text, subject string, size int, limitName string,
 func (lc *leafConn) announceLinks() {
 	lc.linking.Lock()
 	defer lc.linking.Unlock()
-	lc.peer.AnnounceLinks(lc.broker.accounts.linkedSubjects(lc.account))
+	lc.peer.AnnounceLinks(lc.leaves.accounts.linkedSubjects(lc.account))
 }
 
 // readLoop handles the input, first that in the read buffer. It returns the first error.
@@ -157,7 +160,7 @@ func (lc *leafConn) serve(ctx context.Context) error {
 	lc.peer.Leave()
 	lc.EndInput()
 	if lc.ready {
-		lc.reportClosed(cause)
+		lc.reportClosed(lc.reason, cause)
 	}
 	linger := cause == nil || errors.Is(cause, delivery.ErrLoop) || isTimeout(err) // the peer must get the last messages, or the -ERR
 	if !linger {

@@ -100,7 +100,7 @@ func (l *leaf) connect(ctx context.Context, address hubAddress) (*leafConn, erro
 	socket := newLeafSocket(conn.(*net.TCPConn))
 	s := &leafHandshake{addr: address, raw: socket, stream: socket}
 	if err = s.open(remote); err == nil {
-		err = s.logIn(ctx, remote, &l.broker.info)
+		err = s.logIn(ctx, remote, l.leaves.info)
 	}
 	if err != nil {
 		_ = conn.Close()
@@ -108,8 +108,8 @@ func (l *leaf) connect(ctx context.Context, address hubAddress) (*leafConn, erro
 	}
 	_ = conn.SetDeadline(time.Time{}) // if the connection is closed, the first read fails
 	l.learn(s.info.LeafURLs, address, s.encrypted)
-	if _, ok := l.broker.cfg().Login.(AccountFinder); ok { // the account may have no clients here
-		l.broker.loadAccounts(remote.account())
+	if _, ok := l.leaves.settings.cfg().Login.(AccountFinder); ok { // the account may have no clients here
+		l.leaves.accounts.load(remote.account())
 	}
 	return l.newConn(remote, s), nil
 }
@@ -119,22 +119,19 @@ func (l *leaf) connect(ctx context.Context, address hubAddress) (*leafConn, erro
 const hubPayloadSlack = 64 << 10
 
 func (l *leaf) newConn(remote *LeafRemote, s *leafHandshake) *leafConn {
-	b := l.broker
-	lc := newLeafConn(b, b.lastID.Add(1), s, leafTerms{
+	ls := l.leaves
+	lc := ls.newConn(ls.newID(), s, leafTerms{
 		PeerTerms: delivery.PeerTerms{
 			Imports:          s.info.Import.With(slices.Concat(remote.DenyImports, localSubjects), linkReplyPrefix+">", "$JS.ACK.>"),
 			Exports:          s.info.Export.With(slices.Concat(remote.DenyExports, localSubjects), linkReplyPrefix+">"),
 			PermittedImports: s.info.Import.With(nil),
 			MaxSubscriptions: math.MaxInt,
 		},
-		account:       b.accounts.table(remote.account()),
-		maxInput:      max(min(s.info.MaxPayload, maxMaxPayload), b.cfg().MaxPayload) + hubPayloadSlack,
+		account:       ls.accounts.table(remote.account()),
+		maxInput:      max(min(s.info.MaxPayload, maxMaxPayload), ls.settings.cfg().MaxPayload) + hubPayloadSlack,
 		detectionTime: remote.detectionTime(),
 	})
 	lc.leaf = l
-	if s.addr.isWebSocket() {
-		lc.connType = TypeWebSocket
-	}
 	return lc
 }
 

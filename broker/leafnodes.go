@@ -22,28 +22,28 @@ type leafNode struct {
 const maxLeafNodes = 1024
 
 // leafNodes returns the connected leaf nodes. The caller must not change the slice.
-func (b *Broker) leafNodes() []*leafNode {
-	if list := b.accepted.Load(); list != nil {
+func (ls *leaves) leafNodes() []*leafNode {
+	if list := ls.accepted.Load(); list != nil {
 		return *list
 	}
 	return nil
 }
 
 // addLeafNode adds a leaf node that has logged in, and closes its earlier connection.
-func (b *Broker) addLeafNode(n *leafNode) *closing.Violation {
-	b.mu.Lock()
-	others := b.leafNodes()
+func (ls *leaves) addLeafNode(n *leafNode) *closing.Violation {
+	ls.mu.Lock()
+	others := ls.leafNodes()
 	var refusal *closing.Violation
 	switch {
 	case len(others) >= maxLeafNodes:
 		refusal = &closing.Violation{Text: closing.TextMaxConnections, Cause: fmt.Errorf("%d leaf nodes are connected", maxLeafNodes)}
-	case !n.allowedBy(b.settings.Load()): // a later reload finds n in the list
+	case !n.allowedBy(ls.settings.Load()): // a later reload finds n in the list
 		refusal = loginRefused(errors.New("a reload has changed the user during the login"))
 	default:
 		list := append(slices.Clip(others), n)
-		b.accepted.Store(&list)
+		ls.accepted.Store(&list)
 	}
-	b.mu.Unlock()
+	ls.mu.Unlock()
 	if refusal != nil {
 		return refusal
 	}
@@ -52,14 +52,14 @@ func (b *Broker) addLeafNode(n *leafNode) *closing.Violation {
 			old.closeWithErr(string(closing.ReplacedByNewer), closing.ReplacedByNewer)
 		}
 	}
-	b.log.Info("a leaf node has connected", n.logAttrs()...)
-	b.publishClientEvent("$SYS.ACCOUNT."+n.account.name+".CONNECT", n.describeLeafConn)
+	ls.log.Info("a leaf node has connected", n.logAttrs()...)
+	ls.system.publishAccountEvent(n.account.name, "CONNECT", n.describeLeafConn)
 	return nil
 }
 
-func (b *Broker) removeLeafNodeLocked(lc *leafConn) {
-	list := slices.DeleteFunc(slices.Clone(b.leafNodes()), func(n *leafNode) bool { return n.leafConn == lc })
-	b.accepted.Store(&list)
+func (ls *leaves) removeLeafNodeLocked(lc *leafConn) {
+	list := slices.DeleteFunc(slices.Clone(ls.leafNodes()), func(n *leafNode) bool { return n.leafConn == lc })
+	ls.accepted.Store(&list)
 }
 
 // replaces reports whether two connections come from the same server, and connect the same accounts.
@@ -68,11 +68,11 @@ func (n *leafNode) replaces(old *leafNode) bool {
 		n.account == old.account && n.ownAccount != "" && n.ownAccount == old.ownAccount
 }
 
-// reauthorizeLeafNodes closes the connections that new settings do not allow.
-func (b *Broker) reauthorizeLeafNodes(s *settings) {
-	b.mu.Lock() // see addLeafNode
-	nodes := b.leafNodes()
-	b.mu.Unlock()
+// reauthorize closes the connections that new settings do not allow.
+func (ls *leaves) reauthorize(s *settings) {
+	ls.mu.Lock() // see addLeafNode
+	nodes := ls.leafNodes()
+	ls.mu.Unlock()
 	for _, n := range nodes {
 		if !n.allowedBy(s) {
 			n.closeWithErr(closing.TextAuthorization, closing.Unauthorized)
@@ -83,7 +83,7 @@ func (b *Broker) reauthorizeLeafNodes(s *settings) {
 // allowedBy reports whether the leaf node's login gives the same user and limits with s. It needs no password
 // check, because the Proof must be the same, too.
 func (n *leafNode) allowedBy(s *settings) bool {
-	if t := s.LeafPort.TLS; t != nil {
+	if t := s.cfg.LeafPort.TLS; t != nil {
 		state := n.creds.TLS
 		if state == nil || !t.allowsCert(state) || t.verifiesClients() && len(state.VerifiedChains) == 0 {
 			return false
@@ -96,6 +96,6 @@ func (n *leafNode) allowedBy(s *settings) bool {
 		u = l.claimedUser(n.creds)
 	}
 	old, id := n.admittedAs, s.identities[u]
-	return id != nil && reflect.DeepEqual(u, old.user) && s.checkLeafUser(u) == nil &&
+	return id != nil && reflect.DeepEqual(u, old.user) && s.cfg.checkLeafUser(u) == nil &&
 		id.account == old.account && id.maxPayload == old.maxPayload && id.MaxSubscriptions == old.MaxSubscriptions
 }

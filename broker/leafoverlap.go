@@ -19,7 +19,7 @@ type overlapCheck struct {
 // checkOverlap asks the hub's JetStream which of its streams have the subjects of local streams. If that is
 // not possible, checkOverlap reports the subjects that the hub subscribes to.
 func (lc *leafConn) checkOverlap() {
-	inbox := "_INBOX." + lc.broker.info.ServerID + "."
+	inbox := "_INBOX." + lc.leaves.info.ServerID + "."
 	api := []byte("$JS." + lc.info.Domain + ".API.STREAM.NAMES")
 	canAsk := lc.info.Domain != "" && lc.Exports.Allows(api) && lc.Imports.Allows([]byte(inbox+"0"))
 	lc.overlap = overlapCheck{[]byte(inbox), make(map[string]delivery.StoredSubject)}
@@ -57,5 +57,5 @@ func (lc *leafConn) handleOverlapAnswer(op *wire.Op) bool {
 }
 
 func (lc *leafConn) warnOfOverlap(text string, s delivery.StoredSubject, attrs ...any) {
-	lc.broker.log.Warn(text, append(append(lc.logAttrs(), "stream", s.Stream, "subject", s.Subject), attrs...)...)
+	lc.leaves.log.Warn(text, append(append(lc.logAttrs(), "stream", s.Stream, "subject", s.Subject), attrs...)...)
 }

@@ -41,14 +41,6 @@ type LeafPort struct {
 	DetectionTime time.Duration
 }
 
-// LeafAddr returns the address for leaf nodes, or nil without Config.LeafPort.
-func (b *Broker) LeafAddr() net.Addr {
-	if b.leafListener == nil {
-		return nil
-	}
-	return b.leafListener.Addr()
-}
-
 // withDefaults returns a copy of p with the defaults, or nil if p is nil.
 func (p *LeafPort) withDefaults() *LeafPort {
 	if p == nil {
@@ -121,21 +113,4 @@ func (c *Config) checkLeafUser(u *User) error {
 		return errors.New("not supported: a leaf node whose user has permissions for queue groups")
 	}
 	return nil
-}
-
-// addLeafLogins sets s.leafLogins or s.leafGuest. s.logins must be set before.
-func (s *settings) addLeafLogins(accounts *accounts) {
-	switch p := s.LeafPort; {
-	case p == nil:
-	case p.Users != nil:
-		s.leafLogins = newLogins(&Config{Users: p.Users})
-		for _, u := range s.leafLogins.users {
-			s.identities[u] = s.identityFor(u, accounts)
-		}
-	case s.logins != nil:
-		s.leafLogins = s.logins
-	default:
-		s.leafGuest = &User{Account: p.Account}
-		s.identities[s.leafGuest] = s.identityFor(s.leafGuest, accounts)
-	}
 }

@@ -6,9 +6,6 @@ import (
 	"os"
 	"runtime/debug"
 	"time"
-
-	"vigil/broker/internal/mem"
-	"vigil/broker/internal/service"
 )
 
 const (
@@ -97,23 +94,9 @@ func (b *Broker) MemoryLimit() int64 {
 	if allowed < 0 || allowed >= largest {
 		return math.MaxInt64
 	}
-	for _, p := range b.joined {
-		if user, ok := p.(service.MemoryUser); ok {
-			allowed += min(user.MaxMemory(), largest-allowed)
-		}
-	}
+	allowed += b.participants.maxMemory(largest - allowed)
 	if allowed == largest {
 		return math.MaxInt64
 	}
 	return allowed + allowed/5 + int64(b.NumClients())*connectionCost
-}
-
-// memoryUsers returns the clients that share the memory budget.
-func (b *Broker) memoryUsers() []mem.User {
-	clients := b.snapshot()
-	users := make([]mem.User, len(clients))
-	for i, c := range clients {
-		users[i] = c
-	}
-	return users
 }

@@ -1,11 +1,6 @@
 package broker
 
 import (
-	"context"
-	"fmt"
-
-	"vigil/broker/internal/closing"
-	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/service"
 )
 
@@ -16,99 +11,63 @@ type Participant interface{ service.Participant }
 // Service is the same type as [Participant], under a clearer name. Use either.
 type Service = Participant
 
-// joinParticipants starts the participants.
-func (b *Broker) joinParticipants() error {
-	_, findsAccounts := b.cfg().Login.(AccountFinder)
-	access := service.Access{Connect: b.connectParticipant, FindsAccounts: findsAccounts, MemoryBudget: b.cfg().MemoryBudget, ServerName: b.info.ServerName,
-		MaxPayload: func() int { return b.cfg().MaxPayload }, SystemAccount: func() string { return b.cfg().SystemAccount }}
-	for _, p := range b.cfg().Participants {
+// participants are the services that run inside a broker. The fields are fixed after Start.
+type participants struct {
+	all    []Participant // Config.Participants
+	joined []Participant // those whose Join has succeeded
+}
+
+// join starts the participants, up to the first one that fails.
+func (ps *participants) join(access service.Access) error {
+	for _, p := range ps.all {
 		if err := p.Join(access); err != nil {
-			_ = b.Shutdown(context.Background()) // does not block: there are no clients yet
-			return fmt.Errorf("broker: %w", err)
+			return err
 		}
-		b.joined = append(b.joined, p)
-	}
-	if findsAccounts {
-		b.loadStoredAccounts()
+		ps.joined = append(ps.joined, p)
 	}
 	return nil
 }
 
-// stopParticipants stops the participants. It waits until they have stopped or ctx is done.
-func (b *Broker) stopParticipants(ctx context.Context) {
-	stopped := make(chan struct{})
-	// Shutdown waits for this goroutine.
-	b.wg.Go(func() {
-		defer close(stopped)
-		for _, p := range b.joined {
-			p.Leave()
-		}
-		b.accounts.found.stopTimers()
-	})
-	select {
-	case <-stopped:
-	case <-ctx.Done():
+// leave stops the participants, and waits until they have stopped.
+func (ps *participants) leave() {
+	for _, p := range ps.joined {
+		p.Leave()
 	}
 }
 
-// subscriber returns the ID of the client that is subscribed to a subject. It returns 0 without a
-// subscriber, and service.Several for more than one. It ignores participants, and subscriptions for
-// which accept returns false.
-//
-// Clients of other accounts can be subscribers, too, and the subject may be different there. So
-// accept gets the subject as it is in the subscription's account.
-//
-// Set needsAck if the subscriber will get a message that must be delivered again if the subscriber
-// fails. The subscriber is then attended, and is stale after 2 s.
-func (b *Broker) subscriber(routes *accountState, subject []byte, needsAck bool, accept func(*delivery.Sub, []byte) bool) (id uint64) {
-	// via is the link to the account in, and path has the accounts before it. Both are nil at first.
-	var find func(in *accountState, subject []byte, via *accountLink, path []*accountState)
-	find = func(in *accountState, subject []byte, via *accountLink, path []*accountState) {
-		if delivery.IsForJetStream(subject) {
-			return // after "no responders", a consumer would deliver again without end
-		}
-		count := func(s *delivery.Sub) {
-			switch c := s.Owner; {
-			case c.IsParticipant() && in == routes || c.ID == id || !accept(s, subject): // in another account, it can be a mirror
-				return
-			case id != 0:
-				id = service.Several
-			default:
-				id = c.ID
-			}
-			if needsAck && !s.Owner.IsParticipant() && !s.Owner.IsPeer() {
-				s.Owner.Watch.Attend()
-			}
-		}
-		in.EachSubOfAll(subject, count)
-		links := b.accounts.linksOf(in, subject)
-		for i := range links {
-			if l := &links[i]; via == nil || via.continuesWith(l, path) {
-				find(l.to, l.subject(subject), l, append(path, in))
-			}
+// accountServers returns the participants that serve the streams of found accounts.
+func (ps *participants) accountServers() (servers []accountServer) {
+	for _, p := range ps.joined {
+		if server, ok := p.(accountServer); ok {
+			servers = append(servers, server)
 		}
 	}
-	find(routes, subject, nil, nil)
-	return id
+	return servers
 }
 
-// reportStale informs the participants if the connection of a client was closed because it was
-// stale.
-func (b *Broker) reportStale(c *client) {
-	if c.reason != closing.StaleConnection {
-		return
+// maxMemory returns the memory that the participants may use together, in bytes, but at most limit.
+func (ps *participants) maxMemory(limit int64) (sum int64) {
+	for _, p := range ps.joined {
+		if user, ok := p.(service.MemoryUser); ok {
+			sum += min(user.MaxMemory(), limit-sum)
+		}
 	}
-	for _, p := range b.joined {
+	return sum
+}
+
+// reportStale informs the participants that the connection of a client was closed because it was stale.
+func (ps *participants) reportStale(clientID uint64) {
+	for _, p := range ps.joined {
 		if w, ok := p.(service.DeathWatcher); ok {
-			w.ClientDied(c.ID)
+			w.ClientDied(clientID)
 		}
 	}
 }
 
 // refusal returns a participant's answer to a request without subscribers, or nil. For example, clients of an account
 // without streams get an error from the JetStream API.
-func (b *Broker) refusal(account string, subject []byte) []byte {
-	for _, participant := range b.joined {
+func (ps *participants) refusal(account string, subject []byte) []byte {
+	for _, participant := range ps.joined {
 		if r, ok := participant.(service.Refuser); ok {
 			if text := r.Refuse(account, subject); text != nil {
 				return text
@@ -116,4 +75,36 @@ func (b *Broker) refusal(account string, subject []byte) []byte {
 		}
 	}
 	return nil
+}
+
+// accountServer is a Participant that serves the streams of found accounts.
+type accountServer interface {
+	// ServeAccount starts the streams of an account, or changes their limits. It stops them if limits
+	// is nil. It returns when the change is in effect.
+	ServeAccount(name string, limits *StreamLimits)
+	// UnservedAccounts returns the accounts that had stored streams at the start, but no JetStream.
+	UnservedAccounts() []string
+}
+
+// streams returns the participant that serves streams, or nil.
+func (ps *participants) streams() service.StreamReporter {
+	for _, p := range ps.all {
+		if r, ok := p.(service.StreamReporter); ok {
+			return r
+		}
+	}
+	return nil
+}
+
+// problem returns the problem of the first participant that has one, or "". down is true if the
+// participant does not work at all.
+func (ps *participants) problem() (problem string, down bool) {
+	for _, p := range ps.all {
+		if r, ok := p.(service.HealthReporter); ok {
+			if h := r.Health(); h.Problem != "" {
+				return h.Problem, h.Down
+			}
+		}
+	}
+	return "", false
 }

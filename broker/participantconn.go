@@ -48,7 +48,7 @@ const (
 func (b *Broker) connectParticipant(account string, ready func()) service.Account {
 	a := b.accounts.keep(account)
 	id := &identity{account: a, Grant: delivery.Grant{Table: a.Table, MaxSubscriptions: math.MaxInt}}
-	c := blankClient(b, b.lastID.Add(1), delivery.KindParticipant, id, &net.UnixAddr{Name: "participant"}, typeInProcess)
+	c := b.blankClient(b.clients.newID(), delivery.KindParticipant, id, &net.UnixAddr{Name: "participant"}, typeInProcess)
 	p := &participantConn{client: c, account: a, ready: ready}
 	p.parser = wire.Parser{Side: wire.FromBroker, MaxControlLine: math.MaxInt, MaxPayload: math.MaxInt}
 	c.conn = participantTransport{p}
@@ -122,12 +122,12 @@ func (p *participantConn) Close() {
 
 // Subscriber implements [service.Account].
 func (p *participantConn) Subscriber(subject []byte, needsAck bool) uint64 {
-	return p.client.broker.subscriber(p.account, subject, needsAck, func(*delivery.Sub, []byte) bool { return true })
+	return p.client.broker.accounts.subscriber(p.account, subject, needsAck, func(*delivery.Sub, []byte) bool { return true })
 }
 
 // Listener implements [service.Account].
 func (p *participantConn) Listener(subject []byte, queue string, needsAck bool) uint64 {
-	return p.client.broker.subscriber(p.account, subject, needsAck, func(s *delivery.Sub, subject []byte) bool {
+	return p.client.broker.accounts.subscriber(p.account, subject, needsAck, func(s *delivery.Sub, subject []byte) bool {
 		return s.Subject() == string(subject) && s.Queue() == queue
 	})
 }

@@ -34,10 +34,6 @@ var (
 	pending    = &closing.Violation{Cause: errPending}
 )
 
-// refusalDelay is how long a client waits for its -ERR if the same wrong password was
-// checked before. So a client that retries all the time uses little CPU time.
-const refusalDelay = 200 * time.Millisecond
-
 // authenticate returns the user of a client that has sent creds. Only a few slow checks run
 // at a time, so a client may have to wait for others with a slow check.
 func (c *client) authenticate(l *logins, creds *Credentials) (*User, error) {
@@ -51,34 +47,7 @@ func (c *client) authenticate(l *logins, creds *Credentials) (*User, error) {
 	c.Watch.LiftFirstOpTimeout() // from now on, the slot's deadline enforces AuthTimeout, and liveness does not
 	c.PrepareToWait()
 	c.in.Shrink() // thousands of clients may wait here, each with a read buffer
-	return c.broker.checkInTurn(l, creds, how, time.Now().Add(c.broker.cfg().AuthTimeout))
-}
-
-// checkInTurn waits for a slot until the deadline, and then does a slow check.
-func (b *Broker) checkInTurn(l *logins, creds *Credentials, how effort, deadline time.Time) (*User, error) {
-	var slot *throttle.Slot
-	if how != knownWrong {
-		var err error
-		if slot, err = b.loginSlots.Await(how == slowHash, deadline); err != nil {
-			return nil, err
-		}
-	}
-	return b.check(l, creds, slot)
-}
-
-// check authenticates a client with creds, and then frees its slot. slot is nil for a password
-// that is known to be wrong: refusing it needs no CPU time, but waits for refusalDelay.
-func (b *Broker) check(l *logins, creds *Credentials, slot *throttle.Slot) (*User, error) {
-	if slot == nil {
-		select {
-		case <-time.After(refusalDelay):
-		case <-b.lifetime.Done():
-		}
-		return l.authenticate(b.lifetime, creds)
-	}
-	u, err := l.authenticate(b.lifetime, creds)
-	slot.End(err != nil)
-	return u, err
+	return c.broker.logins.checkInTurn(l, creds, how, time.Now().Add(c.broker.cfg().AuthTimeout))
 }
 
 // authenticatePolled is like authenticate, but does not wait. It is for clients that the
@@ -100,7 +69,7 @@ func (c *client) authenticatePolled(l *logins, creds *Credentials, how effort) (
 		}
 		// Owned by the client. Ends after the check, and Shutdown waits for it.
 		b.wg.Go(func() {
-			p.user, p.err = b.check(l, creds, slot)
+			p.user, p.err = b.logins.check(l, creds, slot)
 			p.done.Store(true)
 			c.WakeUp()
 		})
@@ -110,6 +79,6 @@ func (c *client) authenticatePolled(l *logins, creds *Credentials, how effort) (
 		return nil, errPending
 	}
 	// The Slot needs no deadline: it is made only after enter has found a free slot.
-	p.waiting = b.loginSlots.Enter(how == slowHash, func() { startCheck(b.loginSlots.Taken(time.Time{})) })
+	p.waiting = b.logins.slots.Enter(how == slowHash, func() { startCheck(b.logins.slots.Taken(time.Time{})) })
 	return nil, errPending
 }

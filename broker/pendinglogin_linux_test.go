@@ -50,7 +50,7 @@ func TestValidLoginsDuringWrongOnes(t *testing.T) {
 		{Name: "attacked", Proof: attacked}, {Name: "ann", Proof: hashed}, {Name: "bob", Proof: hashed},
 		{Name: "plain", Proof: Password("secret")},
 	}})
-	leaveOneSlot(b.loginSlots)
+	leaveOneSlot(b.logins.slots)
 	expect(t, dialAndSend(t, b, connectAs("ann", "right")+"PING\r\n"), "PONG\r\n")
 	first := dialAndSend(t, b, connectAs("attacked", "wrong"))
 	testenv.Eventually(t, "the first wrong password is being checked", func() bool { return attacked.checked.Load() == 1 })
@@ -64,9 +64,9 @@ func TestValidLoginsDuringWrongOnes(t *testing.T) {
 	for n := range 5 {
 		dialAndSend(t, b, connectAs("attacked", fmt.Sprint("wrong ", 3+n)))
 	}
-	testenv.Eventually(t, "the others wait", func() bool { return b.loginSlots.Waiting() == 5 })
+	testenv.Eventually(t, "the others wait", func() bool { return b.logins.slots.Waiting() == 5 })
 	bob := dialAndSend(t, b, connectAs("bob", "right")+"PING\r\n")
-	testenv.Eventually(t, "bob waits", func() bool { return b.loginSlots.Waiting() == 6 })
+	testenv.Eventually(t, "bob waits", func() bool { return b.logins.slots.Waiting() == 6 })
 	attacked.opened <- struct{}{}
 	expect(t, bob, "PONG\r\n")
 
@@ -84,7 +84,7 @@ func TestReloadForgetsCheckedPasswords(t *testing.T) {
 	for range 3 {
 		expect(t, dialAndSend(t, b, connectAs("a", "right")+"PING\r\n"), "PONG\r\n")
 	}
-	cfg := b.settings.Load().Config
+	cfg := b.settings.Load().cfg
 	cfg.Users = []User{{Name: "a", Proof: now}}
 	if err := b.Reload(cfg); err != nil {
 		t.Fatal(err)
@@ -102,7 +102,7 @@ func TestPendingLogins(t *testing.T) {
 	const crowd = 50
 	proof := newBlockedProof()
 	b := startTest(t, Config{Users: []User{{Name: "a", Proof: proof}}, AuthTimeout: testPatience})
-	leaveOneSlot(b.loginSlots)
+	leaveOneSlot(b.logins.slots)
 	first := dialAndSend(t, b, connectAs("a", "right")+"PING\r\n")
 	testenv.Eventually(t, "the first is being checked", func() bool { return proof.checked.Load() == 1 })
 	before := runtime.NumGoroutine()
@@ -110,18 +110,18 @@ func TestPendingLogins(t *testing.T) {
 	for range crowd {
 		leave = append(leave, dialAndSend(t, b, connectAs("a", "wrong")))
 	}
-	testenv.Eventually(t, "all wait", func() bool { return b.loginSlots.Waiting() == crowd })
+	testenv.Eventually(t, "all wait", func() bool { return b.logins.slots.Waiting() == crowd })
 	if more := runtime.NumGoroutine() - before; more > crowd/2 {
 		t.Errorf("%d more goroutines for %d waiting clients", more, crowd)
 	}
 	last := dialAndSend(t, b, connectAs("a", "right"))
 	send(t, last, "SUB x 1\r\nPUB x 2\r\nhi\r\n")
-	testenv.Eventually(t, "the last waits", func() bool { return b.loginSlots.Waiting() == crowd+1 })
+	testenv.Eventually(t, "the last waits", func() bool { return b.logins.slots.Waiting() == crowd+1 })
 	for _, conn := range leave {
 		_ = conn.(*net.TCPConn).SetLinger(0) // a reset
 		conn.Close()
 	}
-	testenv.Eventually(t, "the logins of disconnected clients are removed", func() bool { return b.loginSlots.Waiting() == 1 })
+	testenv.Eventually(t, "the logins of disconnected clients are removed", func() bool { return b.logins.slots.Waiting() == 1 })
 	close(proof.opened)
 	expect(t, first, "PONG\r\n")
 	expect(t, last, "MSG x 1 2\r\nhi\r\n")
@@ -136,7 +136,7 @@ func TestPendingTooLong(t *testing.T) {
 	t.Parallel()
 	proof := blockedHashProof{newBlockedProof()}
 	b := startTest(t, Config{Users: []User{{Name: "a", Proof: proof}}, AuthTimeout: 300 * time.Millisecond})
-	leaveOneSlot(b.loginSlots)
+	leaveOneSlot(b.logins.slots)
 	var first chan error
 	for proof.checked.Load() == 0 { // on a busy machine, the CONNECT may be read too late
 		conn := dialAndSend(t, b, connectAs("a", "right")+"PING\r\n")
@@ -145,7 +145,7 @@ func TestPendingTooLong(t *testing.T) {
 		testenv.Eventually(t, "the first is being checked, or was too late", func() bool { return proof.checked.Load() == 1 || len(first) == 1 })
 	}
 	expect(t, dialAndSend(t, b, connectAs("a", "right")), "-ERR 'Authentication Timeout'\r\n")
-	testenv.Eventually(t, "it no longer waits", func() bool { return b.loginSlots.Waiting() == 0 })
+	testenv.Eventually(t, "it no longer waits", func() bool { return b.logins.slots.Waiting() == 0 })
 	close(proof.opened)
 	if err := <-first; err != nil {
 		t.Error("the check began in time, but the login was refused:", err)

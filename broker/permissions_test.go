@@ -54,7 +54,7 @@ func TestReloadLosesNothing(t *testing.T) {
 				return
 			default:
 			}
-			cfg := b.settings.Load().Config
+			cfg := b.settings.Load().cfg
 			if cfg.Users = []User{user}; reloads.Load()%2 == 0 {
 				cfg.Users = []User{limited, {Name: "b"}}
 			}
@@ -84,7 +84,7 @@ func TestReloadLowersSubscriptions(t *testing.T) {
 	few, many := rawConn(t, b), rawConn(t, b)
 	rawFlush(t, few, "SUB a 1\r\n")
 	rawFlush(t, many, "SUB a 1\r\nSUB b 2\r\n")
-	cfg := b.settings.Load().Config
+	cfg := b.settings.Load().cfg
 	cfg.MaxSubscriptions = 1
 	if err := b.Reload(cfg); err != nil {
 		t.Fatal(err)

@@ -69,7 +69,7 @@ func TestCertificatesAreRenewed(t *testing.T) {
 	b := startTest(t, cfg)
 	first := dialTLS(t, b, old.Client())
 	rawFlush(t, first, "CONNECT {\"verbose\":false}\r\nSUB x 1\r\n")
-	cfg = b.settings.Load().Config
+	cfg = b.settings.Load().cfg
 	cfg.TLS = &TLS{Config: fresh.Server("127.0.0.1"), HandshakeFirst: true}
 	if err := b.Reload(cfg); err != nil {
 		t.Fatal(err)

@@ -1,12 +1,5 @@
 package broker
 
-import (
-	"strings"
-
-	"vigil/broker/internal/monitor"
-	"vigil/internal/wire"
-)
-
 // Registrar is a [Login] that also accepts updates of accounts as messages. The nsc tool sends
 // them.
 type Registrar interface {
@@ -28,33 +21,4 @@ type Registered struct {
 	// Plain, if not nil, has complete answers, one message each. They are sent in place of Data and
 	// Error.
 	Plain [][]byte
-}
-
-// registrarMark is a part of every subject for a [Registrar].
-const registrarMark = ".CLAIMS."
-
-// isForRegistrar reports whether there is a registrar that handles messages to the subject.
-func (b *Broker) isForRegistrar(subject string) bool {
-	r, ok := b.cfg().Login.(Registrar)
-	return ok && strings.Contains(subject, registrarMark) && r.Registers(subject)
-}
-
-// register passes a message to the registrar, and returns the answers.
-func (c *client) register(op *wire.Op) (answers [][]byte) {
-	b := c.broker
-	r, ok := b.cfg().Login.(Registrar)
-	if !ok {
-		return nil // a reload has just removed it
-	}
-	subject, payload := string(op.Subject), append([]byte(nil), op.Payload()...)
-	c.RunBlocking(func() {
-		answer, changed := r.Register(subject, payload)
-		if changed {
-			b.reauthorizeAll()
-		}
-		if answers = answer.Plain; answers == nil {
-			answers = [][]byte{b.monitor.Wrap(monitor.Wrapped{Data: answer.Data, Error: answer.Error})}
-		}
-	})
-	return answers
 }

@@ -18,6 +18,11 @@ type requestClient struct {
 	*clientDetails
 }
 
+// describer is a client that sends a request to another account, or a reply.
+type describer interface {
+	describeForService(withDetails bool) requestClient
+}
+
 // clientDetails are the fields that another account gets only with [Import].Share. Unlike in nats-server, the
 // client's JWT is not included, because it can be a bearer token.
 type clientDetails struct {
@@ -33,25 +38,10 @@ type clientDetails struct {
 	Type    string    `json:"client_type"`
 }
 
-// describeForService describes the client. A participant has no details.
-func (c *client) describeForService(withDetails bool) requestClient {
-	described := requestClient{Account: c.Account(), RTT: c.Watch.RTT.Last()}
-	if !withDetails || c.IsParticipant() {
-		return described
-	}
-	d := &clientDetails{Start: c.connectedAt.UTC(), ID: c.ID, Server: c.broker.info.ServerName, Kind: "Client", Type: connectionType(c.connType)}
-	d.Host, _ = c.address()
-	if info := c.connectInfo.Load(); info != nil {
-		d.User, d.Name, d.Lang, d.Version = info.user, info.name, info.lang, info.version
-	}
-	described.clientDetails = d
-	return described
-}
-
 // identifyRequest returns the request with the header requestInfo, as in nats-server. path has the accounts that
 // the request has passed. If the client has sent such a header itself, that one is replaced.
-func (c *client) identifyRequest(op *wire.Op, path []*accountState, withDetails bool) wire.Op {
-	described := c.describeForService(withDetails)
+func identifyRequest(requester describer, op *wire.Op, path []*accountState, withDetails bool) wire.Op {
+	described := requester.describeForService(withDetails)
 	if len(path) > 1 {
 		described.Service = path[len(path)-1].name
 	}

@@ -77,7 +77,7 @@ var (
 )
 
 // sampleLatency begins to measure a request from the account from. It returns nil if this request is not measured.
-func (c *client) sampleLatency(l *accountLink, from *accountState, op *wire.Op) *latencySample {
+func sampleLatency(requester describer, l *accountLink, from *accountState, op *wire.Op) *latencySample {
 	if l.replies.LatencySubject == "" {
 		return nil
 	}
@@ -87,7 +87,7 @@ func (c *client) sampleLatency(l *accountLink, from *accountState, op *wire.Op) 
 			return nil
 		}
 	}
-	s := &latencySample{exporter: l.to, subject: l.replies.LatencySubject, start: time.Now(), requester: c.describeForService(l.share), header: header, importer: from}
+	s := &latencySample{exporter: l.to, subject: l.replies.LatencySubject, start: time.Now(), requester: requester.describeForService(l.share), header: header, importer: from}
 	if reply := string(op.Reply); reply != "" && from.HasSubscribers(reply) {
 		s.reply = reply
 	}
@@ -96,9 +96,9 @@ func (c *client) sampleLatency(l *accountLink, from *accountState, op *wire.Op) 
 
 // publishLatency publishes the result of a measurement. responder is the client that has replied, or nil. The
 // reply must not be delivered yet, because that can end the requester's subscription.
-func (b *Broker) publishLatency(s *latencySample, status latencyStatus, responder *client) {
+func (a *accounts) publishLatency(s *latencySample, status latencyStatus, responder describer) {
 	now := time.Now()
-	s.exporter.latencies.publish(b, s.exporter, s.subject, func() []byte {
+	a.publish(&s.exporter.latencies, s.exporter, s.subject, func() []byte {
 		result := struct {
 			Type string    `json:"type"`
 			ID   string    `json:"id"`

@@ -3,27 +3,14 @@ package broker
 import (
 	"context"
 	"fmt"
-	"time"
-
-	"vigil/broker/internal/closing"
 )
-
-// isClosing reports whether Shutdown was called.
-func (b *Broker) isClosing() bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.closing
-}
 
 // Shutdown closes all connections and waits until the broker has stopped. If ctx is done before
 // that, Shutdown returns its error, and the broker continues to stop. Shutdown may be called more
 // than once.
 func (b *Broker) Shutdown(ctx context.Context) error {
-	b.announceShutdown.Do(func() { b.publishShutdown(ctx) })
-	b.mu.Lock()
-	first := !b.closing
-	b.closing = true
-	b.mu.Unlock()
+	b.announceShutdown.Do(func() { b.system.publishShutdown(ctx) })
+	first := b.clients.beginClosing()
 	if first {
 		b.stopListening()
 		b.stopParticipants(ctx)
@@ -32,7 +19,7 @@ func (b *Broker) Shutdown(ctx context.Context) error {
 		if b.monitorServer != nil {
 			b.monitorServer.Stop()
 		}
-		closeLate := b.closeClients()
+		closeLate := b.clients.closeAll()
 		b.log.Info("broker stopped")
 		// This goroutine ends when all clients and the other goroutines have ended. They will
 		// end, because their connections are closed.
@@ -53,26 +40,6 @@ func (b *Broker) Shutdown(ctx context.Context) error {
 	}
 }
 
-// lastEventTime is how long Shutdown lets a client of the system account read the last events.
-const lastEventTime = 500 * time.Millisecond
-
-// closeClients closes all connections. Those of the system account first get their queued output,
-// which has the SHUTDOWN event. The returned timer closes them if that takes too long.
-func (b *Broker) closeClients() *time.Timer {
-	for _, c := range b.snapshot() {
-		if !c.rejected && c.Account() == b.cfg().SystemAccount {
-			c.closeAfterOutput(closing.ServerShutdown)
-		} else {
-			c.close(closing.ServerShutdown)
-		}
-	}
-	return time.AfterFunc(lastEventTime, func() {
-		for _, c := range b.snapshot() {
-			c.close(closing.ServerShutdown)
-		}
-	})
-}
-
 // stopListening closes the listeners for clients and leaf nodes. Calls after the first one do nothing.
 func (b *Broker) stopListening() {
 	b.closeListener.Do(func() {
@@ -85,4 +52,19 @@ func (b *Broker) stopListening() {
 		}
 		b.stopAcceptor()
 	})
+}
+
+// stopParticipants stops the participants. It waits until they have stopped or ctx is done.
+func (b *Broker) stopParticipants(ctx context.Context) {
+	stopped := make(chan struct{})
+	// Shutdown waits for this goroutine.
+	b.wg.Go(func() {
+		defer close(stopped)
+		b.participants.leave()
+		b.accounts.found.stopTimers()
+	})
+	select {
+	case <-stopped:
+	case <-ctx.Done():
+	}
 }

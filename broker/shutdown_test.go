@@ -53,7 +53,7 @@ func TestShutdownWithClientsOfAllKinds(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n := len(b.snapshot()); n != 0 {
+	if n := len(b.clients.all()); n != 0 {
 		t.Errorf("%d clients are left", n)
 	}
 	for _, conn := range append(extra, idle, stuck) {
@@ -208,7 +208,7 @@ func TestAcceptBacksOff(t *testing.T) {
 func TestReloadAfterShutdown(t *testing.T) {
 	b := startTest(t, Config{})
 	cfg := Config{Port: RandomPort}
-	b.lameDuck.Store(true)
+	b.clients.lameDuck.Store(true)
 	if err := b.Reload(cfg); err != nil {
 		t.Errorf("in lame duck mode: %v", err)
 	}

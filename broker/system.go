@@ -3,11 +3,25 @@ package broker
 import (
 	"bytes"
 	"strings"
-	"time"
 
 	"vigil/broker/internal/monitor"
 	"vigil/internal/wire"
 )
+
+// system is the broker's side of the subjects below $SYS: it answers requests, and publishes events.
+type system struct {
+	// Fixed after Start.
+	info     *wire.InfoLine
+	settings *liveSettings
+	monitor  *monitor.Monitor
+	accounts *accounts
+	clients  *clientSet
+	onReload func() error // Config.OnReload
+	// reauthorizeAll authenticates all clients again, after a Registrar has changed accounts.
+	reauthorizeAll func()
+
+	events accountEvents // for the system account
+}
 
 // systemRequest is a request to the broker itself: a message to a subject below $SYS.REQ. The nats
 // tool sends such requests, for example for "nats server info". The broker checks for them only when
@@ -50,12 +64,12 @@ func init() {
 		{byPingOrID("EXPVARZ"), systemAccount, query(monitor.ExpvarRequest)},
 		{byPingOrID("PROFILEZ"), systemAccount, query(monitor.ProfileRequest)},
 
-		{byID("KICK"), systemAccount, clientCommand(kick)},
-		{byID("LDM"), systemAccount, clientCommand(sendLameDuckInfo)},
-		{ifReloadable(byID("RELOAD")), systemAccount, command((*client).reload)},
+		{byID("KICK"), systemAccount, clientCommand((*client).kick)},
+		{byID("LDM"), systemAccount, clientCommand((*client).askToMove)},
+		{ifReloadable(byID("RELOAD")), systemAccount, command((*system).reload)},
 
 		// The registrar chooses its subjects itself, and has priority for an account named CLAIMS.
-		{(*Broker).isForRegistrar, systemAccount, command((*client).register)},
+		{(*system).isForRegistrar, systemAccount, command((*system).register)},
 
 		{byAccount("CONNZ"), systemAccount, accountQuery("CONNZ")},
 		{byAccount("SUBSZ"), systemAccount, accountQuery(monitor.AccountSubsRequest)},
@@ -67,9 +81,9 @@ func init() {
 	}
 }
 
-// systemRequest returns the request to the broker that belongs to a subject. It returns nil if the
+// findRequest returns the request to the broker that belongs to a subject. It returns nil if the
 // subject has no request, or if clients of the account may not send it.
-func (b *Broker) systemRequest(subj []byte, account string) *systemRequest {
+func (s *system) findRequest(subj []byte, account string) *systemRequest {
 	if !bytes.HasPrefix(subj, []byte("$SYS.")) {
 		return nil
 	}
@@ -77,11 +91,11 @@ func (b *Broker) systemRequest(subj []byte, account string) *systemRequest {
 		return nil // no row can match; this saves the search for events
 	}
 	subject, from := string(subj), otherAccounts
-	if account == b.cfg().SystemAccount {
+	if account == s.settings.cfg().SystemAccount {
 		from = systemAccount
 	}
 	for i := range systemRequests {
-		if r := &systemRequests[i]; r.from&from != 0 && r.matches(b, subject) {
+		if r := &systemRequests[i]; r.from&from != 0 && r.matches(s, subject) {
 			return r
 		}
 	}
@@ -98,32 +112,32 @@ const (
 )
 
 // subjectTest reports whether a subject belongs to a request.
-type subjectTest func(b *Broker, subject string) bool
+type subjectTest func(s *system, subject string) bool
 
 // exactly matches one subject.
 func exactly(want string) subjectTest {
-	return func(_ *Broker, subject string) bool { return subject == want }
+	return func(_ *system, subject string) bool { return subject == want }
 }
 
 // byID matches $SYS.REQ.SERVER.<server ID>.<name>. Commands need the ID: PING would address all servers.
 func byID(name string) subjectTest {
-	return func(b *Broker, subject string) bool {
+	return func(s *system, subject string) bool {
 		server, ok := cutTarget(subject, serverRequests, name)
-		return ok && server == b.info.ServerID
+		return ok && server == s.info.ServerID
 	}
 }
 
 // byPingOrID is like byID, but also accepts PING in place of the server's ID.
 func byPingOrID(name string) subjectTest {
-	return func(b *Broker, subject string) bool {
+	return func(s *system, subject string) bool {
 		server, ok := cutTarget(subject, serverRequests, name)
-		return ok && (server == "PING" || server == b.info.ServerID)
+		return ok && (server == "PING" || server == s.info.ServerID)
 	}
 }
 
 // byAccount matches $SYS.REQ.ACCOUNT.<account>.<name>.
 func byAccount(name string) subjectTest {
-	return func(_ *Broker, subject string) bool {
+	return func(_ *system, subject string) bool {
 		_, ok := cutTarget(subject, accountRequests, name)
 		return ok
 	}
@@ -131,7 +145,7 @@ func byAccount(name string) subjectTest {
 
 // ifReloadable is like matches, but matches nothing if Config.OnReload is nil.
 func ifReloadable(matches subjectTest) subjectTest {
-	return func(b *Broker, subject string) bool { return b.onReload != nil && matches(b, subject) }
+	return func(s *system, subject string) bool { return s.onReload != nil && matches(s, subject) }
 }
 
 // The prefixes of requests about a server and about an account.
@@ -150,60 +164,60 @@ func cutTarget(subject, prefix, name string) (target string, ok bool) {
 // requestHandler answers a request.
 type requestHandler struct {
 	// run returns the answers; nil ones are not sent. account is the account in which the request was sent.
-	run func(c *client, op *wire.Op, account string) [][]byte
+	run func(s *system, c *client, op *wire.Op, account string) [][]byte
 	// acts is set if the request has an effect even without a reply subject.
 	acts bool
 }
 
 // query answers with the monitor's data. name is the request's name in package monitor.
 func query(name string) requestHandler {
-	return requestHandler{run: func(c *client, op *wire.Op, account string) [][]byte {
-		return [][]byte{c.monitorAnswer(name, string(op.Payload()), account, "")}
+	return requestHandler{run: func(s *system, c *client, op *wire.Op, account string) [][]byte {
+		return [][]byte{s.monitorAnswer(c, name, string(op.Payload()), account, "")}
 	}}
 }
 
 // accountQuery is like query, for the account in the subject. PING there means all accounts.
 func accountQuery(name string) requestHandler {
-	return requestHandler{run: func(c *client, op *wire.Op, account string) [][]byte {
+	return requestHandler{run: func(s *system, c *client, op *wire.Op, account string) [][]byte {
 		about, _, _ := strings.Cut(strings.TrimPrefix(string(op.Subject), accountRequests), ".")
 		if about == "PING" {
 			about = ""
 		}
-		return [][]byte{c.monitorAnswer(name, string(op.Payload()), account, about)}
+		return [][]byte{s.monitorAnswer(c, name, string(op.Payload()), account, about)}
 	}}
 }
 
 // accountConns answers with the event SERVER.CONNS of the account in the subject. As in nats-server,
 // there is no answer for an account without clients.
-func accountConns(c *client, op *wire.Op, _ string) [][]byte {
+func accountConns(s *system, c *client, op *wire.Op, _ string) [][]byte {
 	about, _ := cutTarget(string(op.Subject), accountRequests, "CONNS")
 	var text []byte
-	c.RunBlocking(func() { text = c.broker.monitor.AccountEvent(about) })
+	c.RunBlocking(func() { text = s.monitor.AccountEvent(about) })
 	return [][]byte{text}
 }
 
 // command calls run even if the request has no reply subject.
-func command(run func(*client, *wire.Op) [][]byte) requestHandler {
-	return requestHandler{acts: true, run: func(c *client, op *wire.Op, _ string) [][]byte { return run(c, op) }}
+func command(run func(*system, *client, *wire.Op) [][]byte) requestHandler {
+	return requestHandler{acts: true, run: func(s *system, c *client, op *wire.Op, _ string) [][]byte { return run(s, c, op) }}
 }
 
 // clientCommand is a command that acts on the client that the payload names: {"cid": 7}.
 func clientCommand(act func(*client) error) requestHandler {
-	return command(func(c *client, op *wire.Op) [][]byte {
-		return [][]byte{c.broker.actOnClient(act, op.Payload())}
+	return command(func(s *system, c *client, op *wire.Op) [][]byte {
+		return [][]byte{s.actOnClient(act, op.Payload())}
 	})
 }
 
 // answer carries out a request to the broker, and sends the answers. account is the account in which the
 // request was sent. If the client's account imports the subject, that is the exporting account, such as
 // the system account.
-func (c *client) answer(r *systemRequest, op *wire.Op, account string) {
+func (s *system) answer(c *client, r *systemRequest, op *wire.Op, account string) {
 	if op.Reply == nil && !r.handler.acts {
 		return
 	}
 	c.PrepareToWait() // the handler may wait, and a read loop must not wait with staged output
 	request := *op    // without this copy, the op of every read would be on the heap
-	for _, text := range r.handler.run(c, &request, account) {
+	for _, text := range r.handler.run(s, c, &request, account) {
 		if op.Reply != nil && text != nil {
 			c.SendFromBroker(op.Reply, text)
 		}
@@ -212,33 +226,11 @@ func (c *client) answer(r *systemRequest, op *wire.Op, account string) {
 
 // monitorAnswer returns the monitor's answer to a request. Clients of the system account get data of
 // the account about, or of all accounts if about is "". Other clients get only data of their own account.
-func (c *client) monitorAnswer(name, payload, account, about string) (text []byte) {
+func (s *system) monitorAnswer(c *client, name, payload, account, about string) (text []byte) {
 	from := monitor.Requester{Account: account, Info: c.userInfo}
-	if from.Account == c.broker.cfg().SystemAccount {
+	if from.Account == s.settings.cfg().SystemAccount {
 		from.Account = about
 	}
-	c.RunBlocking(func() { text = c.broker.monitor.Reply(name, payload, from) })
+	c.RunBlocking(func() { text = s.monitor.Reply(name, payload, from) })
 	return text
-}
-
-// userInfo returns the client's user, account and permissions.
-func (c *client) userInfo() *monitor.UserInfo {
-	id := c.identity.Load()
-	info := &monitor.UserInfo{User: id.name(), Account: id.account.name, AccountName: id.account.name}
-	if connect := c.connectInfo.Load(); connect != nil {
-		info.User = connect.user
-	}
-	if id.user == nil {
-		return info
-	}
-	if !id.user.Expires.IsZero() {
-		info.Expires = time.Until(id.user.Expires).Truncate(time.Second)
-	}
-	if p := id.user.Permissions; p != nil {
-		info.Permissions = &monitor.Permissions{Publish: monitor.Subjects(p.Publish), Subscribe: monitor.Subjects(p.Subscribe)}
-		if r := id.Permissions.Responses(); r != nil {
-			info.Permissions.Responses = &monitor.Answers{Max: r.Max, Expires: r.Expires}
-		}
-	}
-	return info
 }

@@ -4,64 +4,70 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"strings"
 
-	"vigil/broker/internal/closing"
-	"vigil/broker/internal/mem"
 	"vigil/broker/internal/monitor"
 	"vigil/internal/wire"
 )
 
-// kick closes a client's connection.
-func kick(c *client) error {
-	c.closeAfterOutput(closing.Kicked)
-	return nil
-}
-
-// sendLameDuckInfo sends an INFO with lame duck mode. The client then moves to another server, if it
-// knows one.
-func sendLameDuckInfo(c *client) error {
-	if !c.acceptsInfo.Load() {
-		return errors.New("the client does not expect another INFO")
-	}
-	info := c.broker.infoFor(c)
-	info.LameDuck = true
-	c.sendNow(wire.AppendInfo(mem.Get(mem.MinBuffer), info))
-	return nil
-}
-
 // reload calls Config.OnReload, and returns one answer.
-func (c *client) reload(*wire.Op) [][]byte {
-	b := c.broker
+func (s *system) reload(c *client, _ *wire.Op) [][]byte {
 	var answer []byte
 	c.RunBlocking(func() {
-		if err := b.onReload(); err != nil {
-			answer = b.monitor.Refusal(http.StatusInternalServerError, err)
+		if err := s.onReload(); err != nil {
+			answer = s.monitor.Refusal(http.StatusInternalServerError, err)
 		} else {
-			answer = b.successAnswer()
+			answer = s.successAnswer()
 		}
 	})
 	return [][]byte{answer}
 }
 
 // successAnswer returns the answer to a command that has succeeded. It only describes the server.
-func (b *Broker) successAnswer() []byte { return b.monitor.Wrap(monitor.Wrapped{}) }
+func (s *system) successAnswer() []byte { return s.monitor.Wrap(monitor.Wrapped{}) }
 
 // actOnClient calls act with the client that the payload names, and returns the answer.
-func (b *Broker) actOnClient(act func(*client) error, payload []byte) []byte {
+func (s *system) actOnClient(act func(*client) error, payload []byte) []byte {
 	var to struct {
 		CID uint64 `json:"cid"`
 	}
 	if err := json.Unmarshal(payload, &to); err != nil {
-		return b.monitor.Refusal(http.StatusBadRequest, err)
+		return s.monitor.Refusal(http.StatusBadRequest, err)
 	}
-	b.mu.Lock()
-	c := b.clients[to.CID]
-	b.mu.Unlock()
+	c := s.clients.find(to.CID)
 	if c == nil {
-		return b.monitor.Refusal(http.StatusInternalServerError, errors.New("no such client or leafnode id")) // as in nats-server
+		return s.monitor.Refusal(http.StatusInternalServerError, errors.New("no such client or leafnode id")) // as in nats-server
 	}
 	if err := act(c); err != nil {
-		return b.monitor.Refusal(http.StatusInternalServerError, err)
+		return s.monitor.Refusal(http.StatusInternalServerError, err)
 	}
-	return b.successAnswer()
+	return s.successAnswer()
+}
+
+// isForRegistrar reports whether there is a registrar that handles messages to the subject.
+func (s *system) isForRegistrar(subject string) bool {
+	r, ok := s.settings.cfg().Login.(Registrar)
+	return ok && strings.Contains(subject, registrarMark) && r.Registers(subject)
+}
+
+// registrarMark is a part of every subject for a [Registrar].
+const registrarMark = ".CLAIMS."
+
+// register passes a message to the registrar, and returns the answers.
+func (s *system) register(c *client, op *wire.Op) (answers [][]byte) {
+	r, ok := s.settings.cfg().Login.(Registrar)
+	if !ok {
+		return nil // a reload has just removed it
+	}
+	subject, payload := string(op.Subject), append([]byte(nil), op.Payload()...)
+	c.RunBlocking(func() {
+		answer, changed := r.Register(subject, payload)
+		if changed {
+			s.reauthorizeAll()
+		}
+		if answers = answer.Plain; answers == nil {
+			answers = [][]byte{s.monitor.Wrap(monitor.Wrapped{Data: answer.Data, Error: answer.Error})}
+		}
+	})
+	return answers
 }

@@ -43,11 +43,11 @@ const (
 
 // trackRequest is called before a request from the account from follows a link. It returns the ID of the
 // open request, or 0 if the request is not tracked.
-func (c *client) trackRequest(l *accountLink, from *accountState, op *wire.Op) (id uint64) {
-	b, sample := c.broker, c.sampleLatency(l, from, op)
+func (a *accounts) trackRequest(requester describer, l *accountLink, from *accountState, op *wire.Op) (id uint64) {
+	sample := sampleLatency(requester, l, from, op)
 	switch {
 	case len(op.Reply) == 0 && sample != nil:
-		b.publishLatency(sample, noReplySubject, nil)
+		a.publishLatency(sample, noReplySubject, nil)
 		return 0
 	case len(op.Reply) == 0 || sample == nil && l.replies.Timeout == 0:
 		return 0
@@ -56,7 +56,7 @@ func (c *client) trackRequest(l *accountLink, from *accountState, op *wire.Op) (
 	if sample != nil {
 		r.size += len(op.Reply) + len(sample.header)*headerOverhead + op.HeaderLen
 	}
-	t := &b.accounts.requests
+	t := &a.requests
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.stopped {
@@ -65,7 +65,7 @@ func (c *client) trackRequest(l *accountLink, from *accountState, op *wire.Op) (
 	if t.size+r.size > maxTrackedSize {
 		if now := time.Now(); now.Sub(t.warned) >= time.Minute {
 			t.warned = now
-			b.log.Warn("too many open requests to other accounts: latency and response_threshold have no effect on further ones", "account", l.to.name)
+			a.log.Warn("too many open requests to other accounts: latency and response_threshold have no effect on further ones", "account", l.to.name)
 		}
 		return 0
 	}
@@ -75,14 +75,13 @@ func (c *client) trackRequest(l *accountLink, from *accountState, op *wire.Op) (
 	t.lastID++
 	r.id, t.size, t.open[t.lastID] = t.lastID, t.size+r.size, r
 	// The timer's goroutine does nothing after stop, which waits for it by the lock.
-	r.timer = time.AfterFunc(r.timeout, func() { b.failRequest(r.id, serviceTimeout) })
+	r.timer = time.AfterFunc(r.timeout, func() { a.failRequest(r.id, serviceTimeout) })
 	return r.id
 }
 
 // acceptReply reports whether a reply to a tracked request may be delivered.
-func (c *client) acceptReply(id uint64, reply *wire.Op) bool {
-	b := c.broker
-	t := &b.accounts.requests
+func (a *accounts) acceptReply(responder describer, id uint64, reply *wire.Op) bool {
+	t := &a.requests
 	t.mu.Lock()
 	r := t.open[id]
 	switch {
@@ -94,14 +93,14 @@ func (c *client) acceptReply(id uint64, reply *wire.Op) bool {
 	}
 	t.mu.Unlock()
 	if r != nil && r.sample != nil {
-		b.publishLatency(r.sample, replied, c)
+		a.publishLatency(r.sample, replied, responder)
 	}
 	return r != nil
 }
 
 // failRequest ends a request without a reply. It does nothing if the request has already ended.
-func (b *Broker) failRequest(id uint64, status latencyStatus) {
-	t := &b.accounts.requests
+func (a *accounts) failRequest(id uint64, status latencyStatus) {
+	t := &a.requests
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := t.open[id]
@@ -110,7 +109,7 @@ func (b *Broker) failRequest(id uint64, status latencyStatus) {
 	}
 	t.removeLocked(r)
 	if r.sample != nil {
-		b.publishLatency(r.sample, status, nil)
+		a.publishLatency(r.sample, status, nil)
 	}
 }
 

@@ -1,0 +1,47 @@
+package broker
+
+import (
+	"vigil/broker/internal/delivery"
+	"vigil/broker/internal/service"
+)
+
+// subscriber returns the ID of the client that is subscribed to a subject. It returns 0 without a
+// subscriber, and service.Several for more than one. It ignores participants, and subscriptions for
+// which accept returns false.
+//
+// Clients of other accounts can be subscribers, too, and the subject may be different there. So
+// accept gets the subject as it is in the subscription's account.
+//
+// Set needsAck if the subscriber will get a message that must be delivered again if the subscriber
+// fails. The subscriber is then attended, and is stale after 2 s.
+func (a *accounts) subscriber(routes *accountState, subject []byte, needsAck bool, accept func(*delivery.Sub, []byte) bool) (id uint64) {
+	// via is the link to the account in, and path has the accounts before it. Both are nil at first.
+	var find func(in *accountState, subject []byte, via *accountLink, path []*accountState)
+	find = func(in *accountState, subject []byte, via *accountLink, path []*accountState) {
+		if delivery.IsForJetStream(subject) {
+			return // after "no responders", a consumer would deliver again without end
+		}
+		count := func(s *delivery.Sub) {
+			switch c := s.Owner; {
+			case c.IsParticipant() && in == routes || c.ID == id || !accept(s, subject): // in another account, it can be a mirror
+				return
+			case id != 0:
+				id = service.Several
+			default:
+				id = c.ID
+			}
+			if needsAck && !s.Owner.IsParticipant() && !s.Owner.IsPeer() {
+				s.Owner.Watch.Attend()
+			}
+		}
+		in.EachSubOfAll(subject, count)
+		links := a.linksOf(in, subject)
+		for i := range links {
+			if l := &links[i]; via == nil || via.continuesWith(l, path) {
+				find(l.to, l.subject(subject), l, append(path, in))
+			}
+		}
+	}
+	find(routes, subject, nil, nil)
+	return id
+}

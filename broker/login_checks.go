@@ -1,0 +1,85 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"slices"
+	"time"
+
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/throttle"
+)
+
+// loginChecks runs the slow checks of logins, a few at a time, and logs refusals. Clients and leaf nodes share it. The
+// users themselves are in settings.logins, which a reload replaces.
+type loginChecks struct {
+	log      *slog.Logger
+	lifetime context.Context // ends the checks in progress
+	slots    *throttle.Slots
+
+	refusals, deniedSubjects throttle.Rate // count log records
+}
+
+// warnOfRefusal logs a refused login, unless there were too many in this second.
+func (checks *loginChecks) warnOfRefusal(text string, attrs ...any) {
+	allowed := checks.refusals.Allow(maxRefusedLogs, time.Now())
+	if allowed {
+		checks.log.Warn(text, attrs...)
+	}
+}
+
+// warnOfSubject logs a subject that a connection may not or cannot use, unless there were too many in this second. who
+// returns the attributes of the connection.
+func (checks *loginChecks) warnOfSubject(text string, who func() []any, subject []byte, attrs ...any) {
+	allowed := checks.deniedSubjects.Allow(maxRefusedLogs, time.Now())
+	if allowed {
+		checks.log.Warn(text, slices.Concat(who(), []any{"subject", string(subject[:min(len(subject), maxInfoText)])}, attrs)...)
+	}
+}
+
+// maxRefusedLogs is how many refused logins are logged per second, and how many denied subjects.
+// Without a limit, a client could fill the disk with log records.
+const maxRefusedLogs = 10
+
+// loginRefused returns the protocol error for a refused login. The client does not learn the cause.
+func loginRefused(cause error) *closing.Violation {
+	if isTimeout(cause) {
+		return &closing.Violation{Text: closing.TextAuthTimeout, Cause: cause}
+	}
+	return &closing.Violation{Text: closing.TextAuthorization, Cause: cause}
+}
+
+func isTimeout(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) }
+
+// refusalDelay is how long a client waits for its -ERR if the same wrong password was
+// checked before. So a client that retries all the time uses little CPU time.
+const refusalDelay = 200 * time.Millisecond
+
+// checkInTurn waits for a slot until the deadline, and then does a slow check.
+func (checks *loginChecks) checkInTurn(l *logins, creds *Credentials, how effort, deadline time.Time) (*User, error) {
+	var slot *throttle.Slot
+	if how != knownWrong {
+		var err error
+		if slot, err = checks.slots.Await(how == slowHash, deadline); err != nil {
+			return nil, err
+		}
+	}
+	return checks.check(l, creds, slot)
+}
+
+// check authenticates a client with creds, and then frees its slot. slot is nil for a password
+// that is known to be wrong: refusing it needs no CPU time, but waits for refusalDelay.
+func (checks *loginChecks) check(l *logins, creds *Credentials, slot *throttle.Slot) (*User, error) {
+	if slot == nil {
+		select {
+		case <-time.After(refusalDelay):
+		case <-checks.lifetime.Done():
+		}
+		return l.authenticate(checks.lifetime, creds)
+	}
+	u, err := l.authenticate(checks.lifetime, creds)
+	slot.End(err != nil)
+	return u, err
+}
