@@ -11,8 +11,8 @@ import (
 )
 
 // acceptor accepts TCP connections, and sends INFO to each client. Like every client, it
-// is a task of the poller: it runs in turns on the poller's worker goroutines (see
-// poller). In one turn, it starts at most clientsPerTurn clients. Then the connected
+// is a task of the poller: it runs in turns on the poller's worker goroutines (see package
+// netpoll). In one turn, it starts at most clientsPerTurn clients. Then the connected
 // clients have their turns. So if thousands of clients connect at once, they get INFO
 // only as fast as the broker can handle their answers.
 //
@@ -175,7 +175,7 @@ func (a *acceptor) startClients() {
 		}
 		// Not set on the listener, because clients may have connected before the acceptor started.
 		_ = syscall.SetsockoptInt(conn.fd, syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1)
-		_ = netpoll.LimitUnsent(conn.fd) // see maxNotSent
+		_ = netpoll.LimitUnsent(conn.fd) // so that a PING can overtake queued output
 		c := b.blankClient(b.clients.newID(), delivery.KindClient, nil, tcpAddr(conn.from), TypeStandard)
 		c.useSocket(a.socket.Poller(), conn.fd)
 		c.prepare()

@@ -267,7 +267,8 @@ func closeAccountSurplus(clients []*client) {
 		if id.maxAccountConns == 0 || id.mustLogIn {
 			continue
 		}
-		if counts[id.account]++; counts[id.account] > id.maxAccountConns {
+		counts[id.account]++
+		if counts[id.account] > id.maxAccountConns {
 			c.closeWithErr(closing.TextAccountConnections, closing.AccountFull)
 		}
 	}

@@ -74,7 +74,7 @@ func (s *settings) identityFor(u *User, accounts *accounts) *identity {
 	}
 	id.account = accounts.table(account)
 	id.Table, id.MaxSubTokens = id.account.Table, s.cfg.MaxSubTokens
-	// An AccountFinder's rules come from loadAccounts. Those of a slow login could replace newer ones.
+	// An AccountFinder's rules come from accounts.load. Those of a slow login could replace newer ones.
 	if _, finds := s.cfg.Login.(AccountFinder); u != nil && u.AccountRules != nil && !finds {
 		accounts.setRules(account, u.AccountRules)
 	}

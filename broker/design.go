@@ -1,6 +1,50 @@
-// This file describes the broker's goroutines, locks and limits, for developers of this package.
-// ARCHITECTURE.md has the overview: the way of a message, and the parts of the broker. The manual for
-// users is in doc.go.
+// This file describes the broker's parts, goroutines, locks and limits, for developers of this package.
+// ARCHITECTURE.md has the overview. The manual for users is in doc.go.
+//
+// # Parts
+//
+// The mechanisms are in packages below internal. They know neither a client nor a Broker, and each package comment defines
+// its words:
+//
+//	stale       sends PINGs, and finds stale clients
+//	delivery    takes a message to its subscribers
+//	sublist     finds the subscriptions for a subject
+//	outbox      queues and writes one client's output
+//	transport   reads and writes plain, TLS and WebSocket connections
+//	netpoll     runs tasks when their sockets are ready
+//	mem         pools buffers, and limits the memory of all clients
+//	permit      checks subjects against permissions
+//	throttle    limits handshakes and password checks
+//	closing     has nats-server's reasons and -ERR texts
+//	monitor     answers monitoring requests
+//
+// This package connects them. Its files have prefixes by subject. Each subject has one struct with its state, which
+// newBroker creates:
+//
+//	prefix        struct         job
+//	broker        Broker         starts, accepts, reloads and stops
+//	config        settings       the configuration, its checks, and what follows from it
+//	client        clientSet      one client (client.go), its calls from the packages above, and the set of all clients
+//	socket        pollers        clients and the acceptor as tasks of the poller
+//	login         loginChecks    users, certificates and slow checks
+//	account       accounts       imports, mappings, found accounts and latencies
+//	leaf          leaves         connections to hubs and leaf nodes; leaf.go lists their parts
+//	participant   participants   services within the broker, such as JetStream
+//	system        system         requests and events below $SYS
+//
+// A new feature gets a struct of its own. It does not add fields to client or Broker.
+//
+// # Facts that concern several parts
+//
+//   - New connections are accepted a few at a time, in their order, and no faster than they can be served.
+//   - A login gives a client its account, permissions and limits: its identity. Each account has its own subscriptions.
+//   - A leafConn is a client that speaks the leaf protocol, as a leaf node or as a hub.
+//   - A client in the same process connects over net.Pipe, which has no buffer.
+//   - Monitoring reads counters that the broker has anyway. Its page shows clients that are slow or receive nothing, as
+//     "vigil doctor" does.
+//   - Package conf reads configuration files. They have nats-server's format, but the parser is Vigil's own. Its errors
+//     name the line and the key, and contain no secrets. It also reads UTF-16 files from Windows. Tests compare the results
+//     with nats-server's.
 //
 // # Read loop and batch
 //
@@ -16,39 +60,39 @@
 // # Which goroutine or lock owns what
 //
 //	session, parser, input, publisher   the client's read loop
-//	which client is read next           poller.mu
-//	router, subscriptions by client     routingTable.mu
+//	which client is read next           the lock of netpoll.Poller
+//	subscriptions of an account         the lock of delivery.Table
 //	delivered, max of a subscription    atomics: all publishers count there
-//	queued output, tickets              outbox.mu, one per client
-//	writing to a connection             the goroutine that has set outbox.writing
-//	memory of each client               atomics; choosing clients to close: memoryLimiter.mu
-//	failure detectors                   liveness.mu; one goroutine checks all clients
-//	open and closed connections         Broker.mu
+//	queued output, tickets              the lock of outbox.Queue, one per client
+//	writing to a connection             the goroutine that is the queue's writer
+//	memory of each client               atomics; choosing clients to close: the lock of mem.Budget
+//	failure detectors                   the lock of stale.Checker; one goroutine checks all clients
+//	open and closed connections         clientSet.mu; for hubs and leaf nodes: leaves.mu
 //
-// Session and router use no clock, socket, lock or goroutine.
+// The session and package sublist use no clock, socket, lock or goroutine.
 //
 // # Locks
 //
 // These locks are the busiest:
 //
-//	Broker.mu         connect, disconnect, Shutdown
-//	routingTable.mu   SUB, UNSUB, disconnect; as a read lock: subjects without a cached route
-//	outbox.mu         once per batch and receiving client, and before and after each write
-//	liveness.mu       connect, disconnect, and when a PING may be due
-//	poller.mu         before and after each read
+//	clientSet.mu     connect, disconnect, Shutdown
+//	delivery.Table   SUB, UNSUB, disconnect; as a read lock: subjects without a cached route
+//	outbox.Queue     once per batch and receiving client, and before and after each write
+//	stale.Checker    connect, disconnect, and when a PING may be due
+//	netpoll.Poller   before and after each read
 //
 // The other locks are held for a few instructions, or are rarely needed. No lock is taken while
 // another one is held, so there is no lock order. There are three exceptions. Other locks are taken
-// after memoryLimiter.mu while clients are chosen for closing, after Broker.reloading during a
-// reload, and after a lock of package broker/internal/monitor while it creates an answer. These
-// three locks are always taken first.
+// after that of mem.Budget while clients are chosen for closing, after Broker.reloading during a
+// reload, and after a lock of package monitor while it creates an answer. These three locks are
+// always taken first.
 //
 // Accounts and leaf nodes add these exceptions:
 //
-//   - The outbox.mu of a leafConn is taken after routingTable.mu. So its peer learns of subscriptions in the
-//     order in which they begin and end. To schedule the write, poller.mu is taken there, too.
+//   - The lock of a leafConn's outbox is taken after that of the delivery.Table. So its peer learns of subscriptions in the
+//     order in which they begin and end. To schedule the write, the poller's lock is taken there, too.
 //   - foundAccounts.loading, leafConn.linking and trackedRequests.mu are taken before the locks of accounts
-//     and routing tables.
+//     and their tables.
 //
 // No lock is held during a read or write on a connection.
 //

@@ -10,7 +10,7 @@ import (
 	"vigil/broker/internal/transport"
 )
 
-// limitUnsent limits the output that waits in the kernel, see maxNotSent.
+// limitUnsent limits the output that waits in the kernel, so that a PING can overtake the rest.
 func limitUnsent(conn *net.TCPConn) {
 	if raw, err := conn.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { _ = netpoll.LimitUnsent(int(fd)) }) // without it, PINGs only wait longer

@@ -16,7 +16,7 @@ import (
 // its read buffer. When the result is available, that input is parsed again.
 type pendingLogin struct {
 	logins  *logins
-	waiting throttle.Waiter // the client's place in the queue of Broker.loginSlots
+	waiting throttle.Waiter // the client's place in the queue of loginChecks.slots
 	// events are the epoll events that arrived for the client during the check. They are
 	// handled afterwards.
 	events uint32

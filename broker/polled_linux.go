@@ -14,7 +14,7 @@ import (
 )
 
 // This file connects clients with the poller, which waits for data on all sockets and runs
-// the clients on a few goroutines. See poller. Clients without a socket do not use it.
+// the clients on a few goroutines. See package netpoll. Clients without a socket do not use it.
 
 // pollers are the fields of a Broker that only Linux needs.
 type pollers struct {
@@ -185,14 +185,14 @@ func (c *client) RunBlocking(f func()) {
 }
 
 // KeepPolling must be called in a client's worker turn before work that takes long, see
-// poller.KeepPolling.
+// netpoll.Poller.KeepPolling.
 func (c *client) KeepPolling() {
 	if p := c.socket.Worker(); p != nil {
 		p.KeepPolling()
 	}
 }
 
-// BeginLargeBatch must be called in a client's worker turn before much input is delivered, see poller.BeginLargeBatch.
+// BeginLargeBatch must be called in a client's worker turn before much input is delivered, see netpoll.Poller.BeginLargeBatch.
 func (c *client) BeginLargeBatch() {
 	if p := c.socket.Worker(); p != nil {
 		p.BeginLargeBatch()

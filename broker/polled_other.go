@@ -4,8 +4,8 @@ package broker
 
 import "net"
 
-// The poller needs Linux. On other systems every client has a plainTransport, with a
-// goroutine that reads from it. polled_linux.go describes these functions.
+// The poller needs Linux. On other systems every client has a transport.Plain, with a
+// goroutine that reads from it. socket_linux.go describes these functions.
 type (
 	pollers struct{}
 	polled  struct{}

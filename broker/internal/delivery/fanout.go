@@ -17,7 +17,7 @@ import (
 //	                    └──► copy for sid 7 ──► the outbox of each client with sid 7
 //
 // Until the copies are sent, the publisher holds a ticket for the outbox of every
-// subscriber: it has announced output (see Ticket). If a message of the batch goes to
+// subscriber: it has announced output (see outbox.Ticket). If a message of the batch goes to
 // other subscribers, splitFanOut first moves the shared output to the subscribers' own
 // buffers. So each subscriber gets a publisher's messages in order.
 type fanOut struct {
@@ -72,12 +72,12 @@ func newFanOut(publisher *Endpoint, r *route) *fanOut {
 	return f
 }
 
-// fanOutTo makes the publisher collect the batch in f. It returns false if f cannot be
+// tryFanOut makes the publisher collect the batch in f. It leaves p.fan nil if f cannot be
 // used: the batch already has messages that were not collected in f, or a subscription
 // has ended or has a maximum number of messages.
-func (p *publisher) fanOutTo(f *fanOut) bool {
+func (p *publisher) tryFanOut(f *fanOut) {
 	if len(p.dirty) > 0 {
-		return false
+		return
 	}
 	for i := range f.copies {
 		for _, t := range f.copies[i].targets {
@@ -91,12 +91,11 @@ func (p *publisher) fanOutTo(f *fanOut) bool {
 	for i := range f.copies {
 		for _, t := range f.copies[i].targets {
 			if !t.sub.IsUnlimited() {
-				return false // the tickets stay, for the separate copies
+				return // the tickets stay, for the separate copies
 			}
 		}
 	}
 	p.fan = f
-	return true
 }
 
 // stageShared appends a message to each copy. If a copy has become large, stageShared

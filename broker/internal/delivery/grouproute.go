@@ -11,7 +11,7 @@ import (
 // groupRoute is a queue group in a cached route. It chooses the member that gets a message: a
 // random one that is not suspect. A member is suspect while it does not answer a PING in time.
 //
-// The members are in the slots of hash tables, see queueGroup. To choose a member, the publisher
+// The members are in the slots of hash tables, see sublist.Group. To choose a member, the publisher
 // looks at random slots. It usually finds a suitable member after a few of them.
 type groupRoute struct {
 	matchedGroup
@@ -158,7 +158,8 @@ func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *Endpoint)
 	if chosen == nil {
 		return false
 	}
-	if p.deliverToMember(chosen, op, sender) {
+	delivered := p.deliverToMember(chosen, op, sender)
+	if delivered {
 		return true
 	}
 	// Try all other members: first those that are not suspect, and then any.
@@ -172,7 +173,11 @@ func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *Endpoint)
 					continue
 				}
 				suitable := (allowSuspect || !s.Owner.Watch.IsSuspect()) && g.permits(s)
-				if suitable && p.deliverToMember(s, op, sender) {
+				if !suitable {
+					continue
+				}
+				delivered = p.deliverToMember(s, op, sender)
+				if delivered {
 					return true
 				}
 			}
@@ -186,8 +191,8 @@ func (p *publisher) deliverToGroup(g *groupRoute, op *wire.Op, sender *Endpoint)
 func (p *publisher) deliverToMember(s *Sub, op *wire.Op, sender *Endpoint) bool {
 	stage := p.memberStage(s.Owner)
 	stage.pingSoon = true
-	if t := stage.member; t != nil && t.sub == s && t.appendNext(op) {
-		return true
+	if t := stage.member; t != nil && t.sub == s {
+		return t.appendNext(op) || p.deliverOnce(stage, s, op, sender)
 	}
 	return p.deliverOnce(stage, s, op, sender)
 }

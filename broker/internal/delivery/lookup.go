@@ -332,7 +332,8 @@ func (p *publisher) stageFor(to *Endpoint) *stage {
 		if p.stages == nil {
 			p.stages = make(map[*Endpoint]*stage)
 		}
-		if s = p.keepStage(to); s == nil {
+		s = p.keepStage(to)
+		if s == nil {
 			s = &stage{to: to}
 		}
 		p.stages[to] = s

@@ -125,8 +125,11 @@ func (p *publisher) route(op *wire.Op) {
 		return
 	}
 	// Most messages are allowed and have no reply subject. They need no other check.
-	if (r.verdict != allowed || op.Reply != nil) && !p.shouldDeliver(r, op) {
-		return
+	if r.verdict != allowed || op.Reply != nil {
+		isHandled := p.refuseOrAnswer(r, op)
+		if isHandled {
+			return
+		}
 	}
 	if s := &p.client.session; s.options.Verbose {
 		replies := p.replyBuffer()
@@ -139,21 +142,29 @@ func (p *publisher) route(op *wire.Op) {
 // that has published it.
 func (p *publisher) deliverRoute(r *route, op *wire.Op, sender *Endpoint) {
 	if r.single && p.fan == nil { // the usual case
-		if t := &r.plain[0]; !t.appendNext(op) && !p.deliver(t, op, sender) {
+		t := &r.plain[0]
+		delivered := t.appendNext(op) || p.deliver(t, op, sender)
+		if !delivered {
 			p.undelivered(op, sender)
 		}
 		return
 	}
 	canShare := r.fan != nil && op.Tail != nil // stageShared builds the shared copy from Tail
-	// The batch already shares copies for this route, or fanOutTo begins the sharing now.
-	if canShare && (p.fan == r.fan || (p.fan == nil && p.fanOutTo(r.fan))) {
+	if canShare && p.fan == nil {
+		p.tryFanOut(r.fan)
+	}
+	if canShare && p.fan == r.fan {
 		p.stageShared(op)
 		return
 	}
 	if p.fan != nil {
 		p.splitFanOut()
 	}
-	if r.small == nil || !p.deliverToSmallGroup(r, op, sender) {
+	delivered := false
+	if r.small != nil {
+		delivered = p.deliverToSmallGroup(r, op, sender)
+	}
+	if !delivered {
 		p.deliverAll(r, op, mayRequest, sender)
 	}
 }
@@ -169,9 +180,9 @@ func (p *publisher) deliverAll(r *route, op *wire.Op, trust trust, sender *Endpo
 		t := &r.plain[i]
 		if limited && !trust.reaches(t.sub, r.trustNeeded) {
 			p.client.host.LogDenied("publish", op.Subject)
-		} else if t.appendNext(op) || p.deliver(t, op, sender) {
-			delivered = true
+			continue
 		}
+		delivered = t.appendNext(op) || p.deliver(t, op, sender) || delivered
 	}
 	if r.acrossLeaf {
 		var allowedQueues []byte
@@ -218,10 +229,9 @@ func (p *publisher) countNoSubscribers() {
 	}
 }
 
-// shouldDeliver reports whether to deliver a message to subscribers. If the client may not publish the
-// message, shouldDeliver returns false and sends an -ERR. If the message is a request to the broker
-// itself, shouldDeliver returns false and sends the answer.
-func (p *publisher) shouldDeliver(r *route, op *wire.Op) bool {
+// refuseOrAnswer sends an -ERR if the client may not publish a message, and the answer if it is a request to the broker
+// itself. It returns false if it has done neither: the caller must then deliver the message.
+func (p *publisher) refuseOrAnswer(r *route, op *wire.Op) (isHandled bool) {
 	mayPublish := r.verdict != denied
 	if r.verdict == repliesOnly {
 		mayPublish = p.client.allowedReplies.Use(op.Subject, p.grant.Permissions) // also counts the reply
@@ -234,14 +244,14 @@ func (p *publisher) shouldDeliver(r *route, op *wire.Op) bool {
 		text = fmt.Sprintf(closing.TextNoReply, op.Reply)
 	case r.verdict == toBroker:
 		p.client.host.AnswerRequest(*op)
-		return false
-	default:
 		return true
+	default:
+		return false
 	}
 	p.client.host.LogDenied("publish", op.Subject)
 	replies := p.replyBuffer()
 	replies.buf = wire.AppendErr(replies.buf, text)
-	return false
+	return true
 }
 
 // deliver stages a message for one subscription. It returns false, and stages nothing, in these cases:
@@ -413,7 +423,8 @@ func (p *publisher) sendStaged() (congested []*Endpoint) {
 		b := s.buf
 		s.dirty, s.buf, s.size = false, nil, len(b)
 		s.count() // before the ticket is used, see Table.countEach
-		if s.to.Out.SendWithTicket(b, s.ticket) {
+		isCongested := s.to.Out.SendWithTicket(b, s.ticket)
+		if isCongested {
 			congested = append(congested, s.to)
 		}
 		if s.pingSoon {
@@ -430,7 +441,7 @@ func (p *publisher) sendStaged() (congested []*Endpoint) {
 }
 
 // stall calls wait, which must return at the deadline or earlier. It does nothing if the batch has
-// no time left. The publisher must hold no tickets, see Ticket.
+// no time left. The publisher must hold no tickets, see outbox.Ticket.
 func (p *publisher) stall(wait func(deadline time.Time)) {
 	if p.stallLeft <= 0 {
 		return
@@ -463,7 +474,7 @@ func (p *publisher) waitForCongested(congested []*Endpoint) {
 // two cases:
 //
 //   - A subscriber is congested: much output is queued for it, and it is not stuck.
-//   - Evicted clients have not returned their memory yet, see Account.MustPause.
+//   - Evicted clients have not returned their memory yet, see mem.Account.MustPause.
 //
 // maxPublisherStall is nats-server's value. With full reads, it slows a publisher down to about 11 MB/s.
 const maxPublisherStall = 10 * time.Millisecond

@@ -21,7 +21,7 @@ type session struct {
 	// headers is set after a CONNECT with "headers": true. The client may then send HPUB, and
 	// gets HMSG.
 	headers bool
-	// noHeaders is set if the broker does not support headers, see Config.NoHeaders.
+	// noHeaders is set if the broker does not support headers, as broker.Config.NoHeaders says.
 	noHeaders bool
 	// connected is set after CONNECT, ponged after the first PONG that follows it.
 	// Clients with protocol 1 expect an INFO after that PONG.

@@ -7,7 +7,7 @@ import "vigil/internal/wire"
 // are groups that clients join all the time.
 type smallGroup struct {
 	members []target // nil until stableMessages were published
-	joins   uint64   // queueGroup.joins when messages was 0
+	joins   uint64   // sublist.Group.Joins when messages was 0
 	// messages counts the messages since a client has joined or left, up to stableMessages.
 	messages int
 	cost     int // estimated size of members, in bytes
@@ -24,7 +24,8 @@ func (p *publisher) deliverToSmallGroup(r *route, op *wire.Op, sender *Endpoint)
 	}
 	if len(g.members) == 0 {
 		if g.messages < stableMessages {
-			if g.messages++; g.messages == stableMessages {
+			g.messages++
+			if g.messages == stableMessages {
 				p.copyMembers(r, group)
 			}
 		}
@@ -35,7 +36,8 @@ func (p *publisher) deliverToSmallGroup(r *route, op *wire.Op, sender *Endpoint)
 		return false
 	}
 	t.stage.pingSoon = true
-	if t.appendNext(op) || p.deliver(t, op, sender) {
+	delivered := t.appendNext(op) || p.deliver(t, op, sender)
+	if delivered {
 		return true
 	}
 	p.resetSmallGroup(r, g.joins) // the member has probably left

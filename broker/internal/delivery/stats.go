@@ -43,7 +43,7 @@ func (t *Traffic) Add(u Traffic) {
 	t.Stalls += u.Stalls
 }
 
-// traffic returns the client's counters.
+// Traffic returns the client's counters.
 func (c *Endpoint) Traffic() Traffic {
 	s := &c.stats
 	return Traffic{s.inMsgs.Load(), s.outMsgs.Load(), s.inBytes.Load(), s.outBytes.Load(), s.stalls.Load()}

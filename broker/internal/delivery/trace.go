@@ -48,7 +48,8 @@ func (p *publisher) routeTraced(op *wire.Op) {
 		op.Subject = m.apply(&p.mapped, op.Subject)
 	}
 	r := p.lookup(op.Subject)
-	if !p.shouldDeliver(r, op) {
+	isHandled := p.refuseOrAnswer(r, op)
+	if isHandled {
 		return
 	}
 	if s := &p.client.session; s.options.Verbose {

@@ -77,7 +77,7 @@ func NewBudget(budget int, clients func() []User) *Budget {
 	return l
 }
 
-// SetLimit changes the budget, in bytes. A negative value is no limit. The caller must call check
+// SetLimit changes the budget, in bytes. A negative value is no limit. The caller must call Check
 // afterwards.
 func (l *Budget) SetLimit(budget int) {
 	limit := int64(budget)
@@ -88,7 +88,7 @@ func (l *Budget) SetLimit(budget int) {
 }
 
 // Charge adds delta bytes, which may be negative, to the memory of the client. The caller may hold
-// locks. After it has released them, it must call check.
+// locks. After it has released them, it must call Check.
 func (a *Account) Charge(delta int) {
 	if a == nil || a.budget == nil || delta == 0 {
 		return
@@ -122,7 +122,7 @@ func (a *Account) Check() {
 	}
 }
 
-// Check is the same as Account.check, for callers without a client.
+// Check is the same as Account.Check, for callers without a client.
 func (l *Budget) Check() {
 	if l.held.Load() <= l.limit.Load() {
 		return
@@ -144,7 +144,7 @@ func (a *Account) Freed() {
 	a.freeing = 0
 }
 
-// MustPause reports whether the read loop must call pause before it reads on. It must pause if both
+// MustPause reports whether the read loop must call Pause before it reads on. It must pause if both
 // of these are true: much memory of evicted clients is not free yet, and its own client uses more
 // memory than at the last call. Without the pause, clients could take memory faster than it becomes
 // free.
@@ -159,7 +159,7 @@ func (a *Account) MustPause() bool {
 func (l *Budget) muchFreeing() bool { return l.freeing.Load() > l.limit.Load()/16 }
 
 // Pause waits until evicted clients have freed most of their memory, or until the deadline. If its own
-// client is evicted, pause returns, so that the read loop can free the client's memory.
+// client is evicted, Pause returns, so that the read loop can free the client's memory.
 func (a *Account) Pause(deadline time.Time) {
 	for !a.IsEvicted() && a.budget.muchFreeing() && time.Now().Before(deadline) {
 		time.Sleep(time.Millisecond)

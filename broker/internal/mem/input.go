@@ -36,8 +36,8 @@ func (in *Input) Space(size int) []byte {
 }
 
 // Shrink replaces a buffer that is much larger than the unparsed data with a smaller one.
-// It keeps a buffer of up to four times the size of the data. Without this margin, space
-// and shrink would copy a large message again and again while it arrives.
+// It keeps a buffer of up to four times the size of the data. Without this margin, Space
+// and Shrink would copy a large message again and again while it arrives.
 func (in *Input) Shrink() {
 	if cap(in.buf) > max(MinBuffer, 4*len(in.buf)) {
 		in.move(len(in.buf))
@@ -63,7 +63,7 @@ func (in *Input) move(size int) {
 }
 
 // Received adds n bytes to the unparsed data, after a read has written them to the slice
-// that space returned.
+// that Space returned.
 func (in *Input) Received(n int) { in.buf = in.buf[:len(in.buf)+n] }
 
 // Consumed removes the first n bytes, which were parsed.

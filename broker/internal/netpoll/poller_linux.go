@@ -25,7 +25,7 @@ import (
 //
 // At most one worker for each CPU is active. One of them at a time calls epoll_wait, and
 // blocks there if no task is ready. A worker that must wait for something else calls
-// runBlocking, and another worker takes its place.
+// RunBlocking, and another worker takes its place.
 type Poller struct {
 	// Fixed after construction.
 	epoll int // descriptor
@@ -37,7 +37,7 @@ type Poller struct {
 	// events belongs to the worker that calls epoll_wait.
 	events [64]syscall.EpollEvent
 
-	// largeBatches counts the calls of beginLargeBatch since the last call of CountSmallBatch.
+	// largeBatches counts the calls of BeginLargeBatch since the last call of CountSmallBatch.
 	largeBatches atomic.Int64
 
 	mu    sync.Mutex
@@ -46,7 +46,7 @@ type Poller struct {
 	// turnsSincePoll counts the turns since the last epoll_wait.
 	turnsSincePoll int
 	// active counts the workers that can run tasks. It does not count those that sleep, or
-	// that wait in epoll_wait or in runBlocking.
+	// that wait in epoll_wait or in RunBlocking.
 	active int
 	// Workers that are not needed wait on idle. sleeping counts them. woken counts those that
 	// were signaled since, but have not run yet.
@@ -61,10 +61,10 @@ type Poller struct {
 type Task struct {
 	handler Handler // fixed after construction
 
-	// Guarded by poller.mu.
+	// Guarded by Poller.mu.
 
 	next *Task // in the queue
-	// queued is set while the task is in the queue or runs, and before poller.start. While it is set,
+	// queued is set while the task is in the queue or runs, and before Socket.Start. While it is set,
 	// new events are only added to the field events, and do not queue the task again. So two turns
 	// of a task never run at the same time.
 	queued bool
@@ -116,7 +116,7 @@ func New(cpus int, spawn func(func())) (*Poller, error) {
 }
 
 // Stop ends the workers. There must be no clients left. After the workers have ended, call
-// close.
+// Close.
 func (p *Poller) Stop() {
 	p.mu.Lock()
 	p.stopped = true
@@ -231,8 +231,8 @@ func (p *Poller) KeepPolling() {
 	p.mu.Unlock()
 }
 
-// BeginLargeBatch is like keepPolling, for a turn with much input. Waking a worker for each such turn would cost
-// more CPU time. So beginLargeBatch does that only if a task is ready, or if clients have recently sent single
+// BeginLargeBatch is like KeepPolling, for a turn with much input. Waking a worker for each such turn would cost
+// more CPU time. So BeginLargeBatch does that only if a task is ready, or if clients have recently sent single
 // messages: they probably wait for answers. Otherwise new events are handled after this turn.
 func (p *Poller) BeginLargeBatch() {
 	p.mu.Lock()
@@ -244,7 +244,7 @@ func (p *Poller) BeginLargeBatch() {
 	p.mu.Unlock()
 }
 
-// CountSmallBatch is called in the turn of a client that sends little at a time, see beginLargeBatch.
+// CountSmallBatch is called in the turn of a client that sends little at a time, see BeginLargeBatch.
 func (p *Poller) CountSmallBatch() {
 	if p.largeBatches.Load() != 0 { // a store would take the cache line from other CPUs
 		p.largeBatches.Store(0)
@@ -252,7 +252,7 @@ func (p *Poller) CountSmallBatch() {
 }
 
 // RunBlocking calls f, which may wait. It must be called in a turn. Until f returns, another
-// worker can run in place of the caller. So when runBlocking returns, more than maxActive
+// worker can run in place of the caller. So when RunBlocking returns, more than maxActive
 // workers may be active, until next puts one to sleep.
 func (p *Poller) RunBlocking(f func()) {
 	p.mu.Lock()
@@ -275,7 +275,8 @@ func (p *Poller) work() {
 	started := time.Now()
 	var lastTurn, yielded time.Duration // since started
 	for {
-		if t, events = p.next(t, events); t == nil {
+		t, events = p.next(t, events)
+		if t == nil {
 			return
 		}
 		events = t.handler.Turn(events)
@@ -298,14 +299,16 @@ func (p *Poller) next(last *Task, left uint32) (*Task, uint32) {
 	defer p.mu.Unlock()
 	if last != nil {
 		last.queued = false
-		if left |= last.events; left != 0 {
+		left |= last.events
+		if left != 0 {
 			p.postLocked(last, left)
 		}
 	}
 	for !p.stopped {
 		switch {
-		case p.active > p.maxActive: // another worker has replaced this one, see runBlocking
-			if !p.sleepLocked() {
+		case p.active > p.maxActive: // another worker has replaced this one, see RunBlocking
+			woken := p.sleepLocked()
+			if !woken {
 				return nil, 0
 			}
 		case p.ready.first != nil && (p.polling || p.turnsSincePoll < turnsPerPoll): // run a task, unless epoll_wait is due
@@ -318,7 +321,8 @@ func (p *Poller) next(last *Task, left uint32) (*Task, uint32) {
 			}
 			return t, events
 		case p.polling: // no task is ready, and another worker waits for events
-			if !p.sleepLocked() {
+			woken := p.sleepLocked()
+			if !woken {
 				return nil, 0
 			}
 		default:
@@ -407,7 +411,8 @@ func (q *taskQueue) pushFirst(t *Task) {
 // pop removes the first task. The queue must not be empty.
 func (q *taskQueue) pop() *Task {
 	t := q.first
-	if q.first = t.next; q.first == nil {
+	q.first = t.next
+	if q.first == nil {
 		q.last = nil
 	}
 	q.count--

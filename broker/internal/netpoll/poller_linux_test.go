@@ -141,7 +141,7 @@ func TestPollerGoesOnWhileTurnsWait(t *testing.T) {
 	}
 }
 
-// During a long turn that has called keepPolling, another worker checks for new events.
+// During a long turn that has called KeepPolling, another worker checks for new events.
 func TestPollerChecksEventsDuringALongRead(t *testing.T) {
 	r := newPollerRig(t, 2)
 	defer r.end()

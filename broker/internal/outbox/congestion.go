@@ -66,7 +66,7 @@ func (q *Queue) WrittenOrClosed() <-chan struct{} {
 // belowLocked returns a channel that is closed when less than lowWater bytes are queued. If another
 // goroutine waits already, its value of lowWater applies.
 func (q *Queue) belowLocked(lowWater int) <-chan struct{} {
-	if q.closed || q.pending < lowWater {
+	if q.phase == closed || q.pending < lowWater {
 		return closedChannel
 	}
 	if q.drained == nil {

@@ -82,7 +82,7 @@ func TestOutboxDeadlinePassesInAStandstill(t *testing.T) {
 		time.Sleep(r.deadline + 2*maxTimerDelay)
 		r.checkDeadline() // called that late
 		r.mu.Lock()
-		if r.closed {
+		if r.phase == closed {
 			t.Error("closed although the broker's process did not run")
 		}
 		r.deadlineTimer.Stop()

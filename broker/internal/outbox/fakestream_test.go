@@ -25,7 +25,7 @@ type fakeStream struct {
 	failing error
 	rig     *outboxRig // its writable is called
 	asked   atomic.Bool
-	// spawn starts a goroutine for writing, as for a plainTransport. It is nil for a
+	// spawn starts a goroutine for writing, as for a transport.Plain. It is nil for a
 	// stream that calls writable.
 	spawn func(func())
 }

@@ -14,7 +14,7 @@ type overload struct {
 	limit int // queued bytes
 	warn  func(dropped int64)
 
-	// Guarded by outbox.mu.
+	// Guarded by Queue.mu.
 	dropped int64 // bytes
 	warned  time.Time
 }

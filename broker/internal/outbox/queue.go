@@ -22,7 +22,7 @@ type Conn interface {
 
 // Queue is a client's write queue.
 //
-// A goroutine with output for the client calls send. If the queue is empty, send writes
+// A goroutine with output for the client calls Send. If the queue is empty, Send writes
 // to the connection itself, without waiting. If the connection does not take everything at
 // once, the rest is queued. The connection calls OnWritable when it can take more. So a
 // publisher needs one system call to send a batch of messages to a client that keeps up,
@@ -52,22 +52,15 @@ type Queue struct {
 	// queuedCap is the capacity of the queued buffers in bytes, and charged is how much of
 	// it is counted in account. Output that is written without waiting is never counted.
 	queuedCap, charged int
-	// writing is set while a goroutine writes, and while the outbox is parked. Only the
-	// goroutine that has set it may write.
-	writing bool
-	// parked is set while the outbox waits for the connection to call OnWritable.
-	// writableCalled is set if that call came during another write.
-	parked, writableCalled bool
-	// woken is set by wake: the next write happens even if nothing is queued.
+	writer             writerState
+	// writableCalled is set if the connection has called OnWritable during a write.
+	writableCalled bool
+	// woken is set by Wake: the next write happens even if nothing is queued.
 	woken bool
 	// deadlineTimer calls checkDeadline while output is queued. It is nil if it is not
 	// running.
 	deadlineTimer *time.Timer
-	// closed is set when all further output is discarded.
-	closed bool
-	// ending is set by finish: the outbox accepts no more output, and closes the client when
-	// the queued output is written.
-	ending bool
+	phase         phase
 	// lastProgress is when the connection last took output. It is valid if pending is not
 	// 0.
 	lastProgress time.Time
@@ -85,19 +78,37 @@ type Queue struct {
 	// endFunc is set by EndWith. The goroutine that writes calls it instead of the next
 	// write.
 	endFunc func()
-	// flushed is made by finish, and closed when the queued output is written or
+	// flushed is made by Finish, and closed when the queued output is written or
 	// discarded.
 	flushed chan struct{}
 
 	// tickets counts the publishers that have collected output for this client and not
-	// sent it yet, see Ticket. Tickets since the last call of settle are counted in
+	// sent it yet, see Ticket. Tickets since the last call of Settle are counted in
 	// tickets[current], earlier ones in the other element.
 	tickets [2]int
 	current Ticket
-	// settled is closed when all earlier tickets are used. It is nil if settle does not
+	// settled is closed when all earlier tickets are used. It is nil if Settle does not
 	// wait.
 	settled chan struct{}
 }
+
+// writerState is whether a goroutine writes the queued output. Only the goroutine that has set writing may write.
+type writerState uint8
+
+const (
+	idle    writerState = iota // nothing is queued
+	writing                    // a goroutine writes
+	parked                     // the queue waits for the connection to call OnWritable
+)
+
+// phase is how far a Queue is on its way to the end.
+type phase uint8
+
+const (
+	open      phase = iota
+	finishing       // after Finish: it accepts no more output, and calls OnClose when the queued output is written
+	closed          // all output is discarded
+)
 
 // Options are the settings of a Queue.
 type Options struct {
@@ -118,7 +129,7 @@ func (q *Queue) Init(conn Conn, options Options) {
 // writesPerTurn is how many queued buffers are written before other clients get a turn.
 const writesPerTurn = 8
 
-// send writes buffers of up to maxDirectWrite bytes without queueing them. That makes requests faster. The limit
+// Send writes buffers of up to maxDirectWrite bytes without queueing them. That makes requests faster. The limit
 // is small because FirstBytes does not count these buffers.
 const maxDirectWrite = mem.MinBuffer
 
@@ -130,16 +141,17 @@ func (q *Queue) Send(b []byte) (congested bool) {
 	return q.sendLocked(b)
 }
 
-// sendLocked is like send, but the caller must hold mu. sendLocked unlocks it.
+// sendLocked is like Send, but the caller must hold mu. sendLocked unlocks it.
 func (q *Queue) sendLocked(b []byte) (congested bool) {
-	if !q.prepareLocked(b) {
+	accepted := q.prepareLocked(b)
+	if !accepted {
 		return false
 	}
-	if q.writing || len(b) > min(maxDirectWrite, q.limit) {
+	if q.writer != idle || len(b) > min(maxDirectWrite, q.limit) {
 		q.push(b)
 		return q.queuedLocked(q.writeNow)
 	}
-	q.writing = true // nothing is queued
+	q.writer = writing // nothing is queued
 	q.mu.Unlock()
 	n, err := q.conn.TryWrite(b)
 	switch {
@@ -154,21 +166,23 @@ func (q *Queue) sendLocked(b []byte) (congested bool) {
 	return false
 }
 
-// SendLater is like send, but the caller never writes to the connection. So it may hold a lock.
+// SendLater is like Send, but the caller never writes to the connection. So it may hold a lock.
 func (q *Queue) SendLater(b []byte) {
 	q.mu.Lock()
-	if q.prepareLocked(b) {
+	accepted := q.prepareLocked(b)
+	if accepted {
 		q.push(b)
 		q.queuedLocked(q.writeLater)
 	}
 }
 
-// SendFirst is like send, but b overtakes queued messages. It is for output such as a PING. b
+// SendFirst is like Send, but b overtakes queued messages. It is for output such as a PING. b
 // is queued after the first buffer, which may be partly written. Every buffer ends with a
 // complete operation, so b does not split one.
 func (q *Queue) SendFirst(b []byte) {
 	q.mu.Lock()
-	if !q.prepareLocked(b) {
+	accepted := q.prepareLocked(b)
+	if !accepted {
 		return
 	}
 	q.pending += len(b)
@@ -190,7 +204,7 @@ func (q *Queue) FirstBytes() int {
 // prepareLocked must be called before b is queued. If the outbox accepts no more output,
 // prepareLocked frees b, unlocks mu and returns false.
 func (q *Queue) prepareLocked(b []byte) bool {
-	if q.closed || q.ending || len(b) == 0 {
+	if q.phase != open || len(b) == 0 {
 		q.mu.Unlock()
 		mem.Put(b)
 		return false
@@ -213,14 +227,14 @@ func (q *Queue) queuedLocked(write func()) (congested bool) {
 		q.onClose(closing.SlowPending)
 		return false
 	}
-	if q.writing {
+	if q.writer != idle {
 		congested = q.pending > q.highWaterLocked() && !q.stuckLocked()
 		q.chargeLocked()
 		q.mu.Unlock()
 		q.account.Check()
 		return congested
 	}
-	q.writing = true
+	q.writer = writing
 	q.mu.Unlock()
 	write()
 	return false
@@ -230,15 +244,14 @@ func (q *Queue) queuedLocked(write func()) (congested bool) {
 // WebSocket connection calls it to answer a ping frame.
 func (q *Queue) Wake() {
 	q.mu.Lock()
-	if q.closed || q.ending {
+	if q.phase != open {
 		q.mu.Unlock()
 		return
 	}
 	q.woken = true
-	writing := q.writing
-	q.writing = true
+	mustWrite := q.claimWriterLocked()
 	q.mu.Unlock()
-	if !writing {
+	if mustWrite {
 		q.writeNow()
 	}
 }
@@ -248,14 +261,14 @@ func (q *Queue) Wake() {
 // connection takes no output: then EndWith returns false, and f is not called.
 func (q *Queue) EndWith(f func()) bool {
 	q.mu.Lock()
-	if q.parked {
+	if q.writer == parked {
 		q.mu.Unlock()
 		return false
 	}
-	writing := q.writing
-	q.endFunc, q.writing = f, true
+	q.endFunc = f
+	mustWrite := q.claimWriterLocked()
 	q.mu.Unlock()
-	if !writing {
+	if mustWrite {
 		q.writeNow()
 	}
 	return true
@@ -281,7 +294,7 @@ func (q *Queue) push(b []byte) {
 // b[sent:] is the part that the connection did not take. progress is true if the connection took a part.
 func (q *Queue) queueFirst(b []byte, sent int, progress bool) {
 	q.mu.Lock()
-	if q.closed {
+	if q.phase == closed {
 		q.mu.Unlock()
 		mem.Put(b)
 		return
@@ -314,10 +327,10 @@ func (q *Queue) chargeLocked() {
 	}
 }
 
-// endLocked closes the outbox if finish was called and everything is written. It unlocks
+// endLocked closes the outbox if Finish was called and everything is written. It unlocks
 // mu.
 func (q *Queue) endLocked() {
-	if !q.ending || q.closed || q.writing {
+	if q.phase != finishing || q.writer != idle {
 		q.mu.Unlock()
 		return
 	}
@@ -330,14 +343,14 @@ func (q *Queue) endLocked() {
 func (q *Queue) IsEmpty() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.pending == 0 && !q.writing
+	return q.pending == 0 && q.writer == idle
 }
 
 // Finish makes the outbox accept no more output. The returned channel is closed when the
 // queued output is written or discarded.
 func (q *Queue) Finish() <-chan struct{} {
 	q.mu.Lock()
-	if q.closed {
+	if q.phase == closed {
 		q.mu.Unlock()
 		return closedChannel
 	}
@@ -345,7 +358,7 @@ func (q *Queue) Finish() <-chan struct{} {
 		q.flushed = make(chan struct{})
 	}
 	flushed := q.flushed
-	q.ending = true
+	q.phase = finishing
 	q.endLocked()
 	return flushed
 }
@@ -357,12 +370,12 @@ func (q *Queue) Discard() {
 	q.mu.Unlock()
 }
 
-// discardLocked is like discard, but the caller must hold mu. It does not return the first
+// discardLocked is like Discard, but the caller must hold mu. It does not return the first
 // buffer to the pool if a goroutine may be writing it.
 func (q *Queue) discardLocked() {
-	q.closed = true
+	q.phase = closed
 	for i, b := range q.queue {
-		if i > 0 || !q.writing || q.parked {
+		if i > 0 || q.writer != writing {
 			mem.Put(b)
 		}
 	}

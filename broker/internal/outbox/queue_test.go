@@ -209,7 +209,7 @@ func TestOutboxCongestion(t *testing.T) {
 	})
 }
 
-// settle waits for the tickets that exist when it is called, and not for later ones.
+// Settle waits for the tickets that exist when it is called, and not for later ones.
 func TestOutboxSettle(t *testing.T) {
 	bothForms(t, func(t *testing.T, calls bool) {
 		r := newOutboxRig(calls, -1, 1000)

@@ -28,7 +28,7 @@ const (
 	minSharedBytes    = 32 << 10
 )
 
-// NewShared returns the output b for a number of clients. The caller must call close.
+// NewShared returns the output b for a number of clients. The caller must call Close.
 func NewShared(b []byte, clients int) Shared {
 	return Shared{buf: b, wantsFile: clients >= minSharingClients && len(b) >= minSharedBytes}
 }

@@ -6,13 +6,13 @@ import (
 )
 
 // While a publisher handles a read, it collects output for a client, and sends it only
-// afterwards. Until then, it holds a ticket for the client's outbox. So settle can wait for
+// afterwards. Until then, it holds a ticket for the client's outbox. So Settle can wait for
 // output that is collected and not sent yet, for example after an UNSUB.
 //
-// Tickets are counted in two groups: those before the last settle, and those after it. So settle
+// Tickets are counted in two groups: those before the last Settle, and those after it. So Settle
 // waits only for the older ones. If it waited for new tickets, too, it might never return.
 
-// Ticket announces output to an outbox. Its value is its group, an index in outbox.tickets.
+// Ticket announces output to an outbox. Its value is its group, an index in Queue.tickets.
 type Ticket uint8
 
 // TakeTicket returns a ticket for output that the caller will send with SendWithTicket or SendShared.
@@ -28,7 +28,7 @@ func (q *Queue) TakeTicket() Ticket {
 // because two clients could then wait for each other.
 func (q *Queue) Settle() {
 	q.mu.Lock()
-	if q.tickets[q.current] == 0 { // the other group is empty, too, since the last settle
+	if q.tickets[q.current] == 0 { // the other group is empty, too, since the last Settle
 		q.mu.Unlock()
 		return
 	}
@@ -39,25 +39,26 @@ func (q *Queue) Settle() {
 	<-settled
 }
 
-// HasTickets reports whether settle would wait.
+// HasTickets reports whether Settle would wait.
 func (q *Queue) HasTickets() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.tickets[q.current] > 0
 }
 
-// SendWithTicket is like send, for announced output, and uses its ticket. b may be empty, if there
+// SendWithTicket is like Send, for announced output, and uses its ticket. b may be empty, if there
 // is no output after all.
 func (q *Queue) SendWithTicket(b []byte, t Ticket) (congested bool) {
 	q.mu.Lock()
-	if settled := q.useTicketLocked(t); settled != nil {
+	settled := q.useTicketLocked(t)
+	if settled != nil {
 		defer close(settled)
 	}
 	return q.sendPublishedLocked(b)
 }
 
-// useTicketLocked ends a ticket. If it was the last one that settle waits for, useTicketLocked
-// returns the channel that wakes settle. The caller closes this channel after it has queued
+// useTicketLocked ends a ticket. If it was the last one that Settle waits for, useTicketLocked
+// returns the channel that wakes Settle. The caller closes this channel after it has queued
 // the ticket's output. So output of the client's read loop, such as a PONG, comes later.
 func (q *Queue) useTicketLocked(t Ticket) (settled chan struct{}) {
 	q.tickets[t]--
@@ -72,13 +73,14 @@ func (q *Queue) useTicketLocked(t Ticket) (settled chan struct{}) {
 func (q *Queue) SendShared(shared *Shared, t Ticket) (congested bool) {
 	b := shared.buf
 	q.mu.Lock()
-	if settled := q.useTicketLocked(t); settled != nil {
+	settled := q.useTicketLocked(t)
+	if settled != nil {
 		defer close(settled)
 	}
-	if q.closed || q.ending || q.writing || len(b) == 0 {
+	if q.phase != open || q.writer != idle || len(b) == 0 {
 		return q.sendPublishedLocked(append(mem.Get(len(b)), b...))
 	}
-	q.writing = true // nothing is queued
+	q.writer = writing // nothing is queued
 	q.mu.Unlock()
 	n, err := shared.tryWrite(q.conn)
 	if err != nil {

@@ -14,7 +14,8 @@ func (q *Queue) writeNow() { q.writeBy(q.conn.TryWrite) }
 
 // writeLater is like writeNow, but another goroutine writes.
 func (q *Queue) writeLater() {
-	if !q.park(true) { // the outbox is closed, so nothing is written
+	isParked := q.park(true)
+	if !isParked { // the outbox is closed, so nothing is written
 		q.writeNow()
 	}
 }
@@ -39,7 +40,8 @@ func (q *Queue) writeBy(write func([]byte) (int, error)) {
 				continue
 			}
 		}
-		if q.park(writes >= writesPerTurn) {
+		isParked := q.park(writes >= writesPerTurn)
+		if isParked {
 			q.account.Check()
 			return
 		}
@@ -56,7 +58,7 @@ func (q *Queue) writeBy(write func([]byte) (int, error)) {
 func (q *Queue) park(yield bool) bool {
 	q.mu.Lock()
 	q.chargeLocked()
-	if q.closed || q.endFunc != nil {
+	if q.phase == closed || q.endFunc != nil {
 		q.mu.Unlock()
 		return false
 	}
@@ -67,7 +69,7 @@ func (q *Queue) park(yield bool) bool {
 		q.mu.Unlock()
 		return false
 	}
-	q.parked = true
+	q.writer = parked
 	q.mu.Unlock()
 	q.conn.CallWritable(yield)
 	return true
@@ -79,12 +81,12 @@ func (q *Queue) OnWritable() { q.ResumeWriting(q.conn.TryWrite) }
 // ResumeWriting is like OnWritable, but writes with the function write, which may wait.
 func (q *Queue) ResumeWriting(write func([]byte) (int, error)) {
 	q.mu.Lock()
-	if !q.parked {
-		q.writableCalled = q.writing // a goroutine that is writing must try again, see park
+	if q.writer != parked {
+		q.writableCalled = q.writer == writing // a goroutine that is writing must try again, see park
 		q.mu.Unlock()
 		return
 	}
-	q.parked = false
+	q.writer = writing
 	q.mu.Unlock()
 	q.writeBy(write)
 }
@@ -93,7 +95,7 @@ func (q *Queue) ResumeWriting(write func([]byte) (int, error)) {
 func (q *Queue) IsParked() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.parked
+	return q.writer == parked
 }
 
 // startDeadlineLocked starts deadlineTimer if output is queued and the timer is not
@@ -119,7 +121,7 @@ const maxTimerDelay = 100 * time.Millisecond
 // then extends the deadline, but only once until the connection takes output.
 func (q *Queue) checkDeadline() {
 	q.mu.Lock()
-	if q.closed || q.pending == 0 && !q.writing {
+	if q.phase == closed || q.pending == 0 && q.writer == idle {
 		q.deadlineTimer = nil
 		q.mu.Unlock()
 		return
@@ -144,8 +146,8 @@ func (q *Queue) checkDeadline() {
 	q.fail(closing.SlowDeadline)
 }
 
-// next returns the next output to write. After a call of wake, b may be empty. If there is
-// nothing to write, next resets writing and returns false: the caller must stop writing. If
+// next returns the next output to write. After a call of Wake, b may be empty. If there is
+// nothing to write, next makes the writer idle and returns false: the caller must stop writing. If
 // EndWith has set endFunc, next calls it.
 func (q *Queue) next() (b []byte, ok bool) {
 	q.mu.Lock()
@@ -155,7 +157,7 @@ func (q *Queue) next() (b []byte, ok bool) {
 		f()
 		q.mu.Lock()
 	}
-	if (len(q.queue) > 0 || q.woken) && !q.closed {
+	if (len(q.queue) > 0 || q.woken) && q.phase != closed {
 		if len(q.queue) > 0 {
 			b = q.queue[0][q.sent:]
 		}
@@ -163,7 +165,7 @@ func (q *Queue) next() (b []byte, ok bool) {
 		q.mu.Unlock()
 		return b, true
 	}
-	q.writing, q.writableCalled = false, false
+	q.writer, q.writableCalled = idle, false
 	q.endLocked()
 	return nil, false
 }
@@ -172,7 +174,7 @@ func (q *Queue) next() (b []byte, ok bool) {
 func (q *Queue) wrote(n int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.closed || n == 0 {
+	if q.phase == closed || n == 0 {
 		return
 	}
 	q.pending -= n
@@ -219,4 +221,14 @@ func (q *Queue) AckedLately(now time.Time) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return now.Sub(q.drainedAt) < drainTime
+}
+
+// claimWriterLocked makes the caller the writer, and returns true. It returns false if there is a writer already, or if the
+// queue is parked.
+func (q *Queue) claimWriterLocked() bool {
+	if q.writer != idle {
+		return false
+	}
+	q.writer = writing
+	return true
 }

@@ -83,14 +83,14 @@ func parseRules(patterns []string) ruleSet {
 }
 
 // MayPublish reports whether the client may publish to a subject at any time. If not, it may still be
-// allowed to reply to a request, see allowedReplies.
+// allowed to reply to a request, see AllowedReplies.
 func (p *Permissions) MayPublish(subj []byte) bool {
 	return p == nil || p.publish.allows(subj, nil)
 }
 
 // MaySubscribe reports whether the client may subscribe to a subject. The queue is empty for a
 // plain subscription. As in nats-server, a wildcard subject is checked like any other subject.
-// mayReceive then checks each message.
+// MayReceive then checks each message.
 func (p *Permissions) MaySubscribe(pattern, queue []byte) bool {
 	return p == nil || p.subscribe.allows(pattern, queue)
 }

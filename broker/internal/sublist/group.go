@@ -6,8 +6,8 @@ import (
 	"unsafe"
 )
 
-// queueGroup has the members of a queue group that are subscribed to the same subject. The list
-// and the cached routes of all publishers refer to the same queueGroup. So the routes stay valid when
+// Group has the members of a queue group that are subscribed to the same subject. The list
+// and the cached routes of all publishers refer to the same Group. So the routes stay valid when
 // a client joins or leaves.
 //
 // The members are in a hash table, at most one in each slot. A member stays in its slot until it

@@ -72,7 +72,8 @@ func (t *hashTable[V]) add(hash uint64, v V) {
 // resize moves the values to n new slots, or to parts if n is above maxSlots.
 func (t *hashTable[V]) resize(n int) {
 	old := t.slots
-	if *t = (hashTable[V]{}); n > maxSlots {
+	*t = hashTable[V]{}
+	if n > maxSlots {
 		t.parts = new([256]hashTable[V])
 	} else {
 		t.slots = make([]hashSlot[V], n)
@@ -106,7 +107,8 @@ func (t *hashTable[V]) remove(hash uint64, matches func(V) bool) bool {
 		}
 	}
 	t.slots[free] = hashSlot[V]{}
-	if t.count--; t.count == 0 {
+	t.count--
+	if t.count == 0 {
 		t.slots = nil
 	} else if t.count < len(t.slots)/8 && len(t.slots) > minSlots {
 		t.resize(len(t.slots) / 2)

@@ -61,9 +61,11 @@ func (m *keyedSet[V, K]) Put(v V) {
 		}
 	} else if i := slices.IndexFunc(m.list, matches); i >= 0 {
 		m.list[i] = v
-	} else if m.list = append(m.list, v); len(m.list) > maxList {
+	} else if len(m.list) < maxList {
+		m.list = append(m.list, v)
+	} else {
 		m.table = new(hashTable[V])
-		for _, v := range m.list {
+		for _, v := range append(m.list, v) {
 			m.table.add(maphash.String(keySeed, k.key(v)), v)
 		}
 		m.list = nil

@@ -8,7 +8,7 @@ import (
 	"vigil/internal/subject"
 )
 
-// router finds the subscriptions that match a subject. It is a plain data structure: callers that
+// List finds the subscriptions that match a subject. It is a plain data structure: callers that
 // share a list need a lock. The zero value is empty and ready to use.
 //
 // Most subscriptions have no wildcards. They are in a map, so a look-up takes one step, however
@@ -19,7 +19,7 @@ import (
 //	      │           └─ y    a.*.y
 //	      └─ b                b.*.z, the only subject that begins with b
 //
-// A message to b.1.z leads to b, and there match compares the other tokens with *.z. So a look-up
+// A message to b.1.z leads to b, and there Find compares the other tokens with *.z. So a look-up
 // takes few steps. That matters because each step can miss the CPU's cache. It also saves memory.
 type List[O any] struct {
 	literal keyedSet[*Sub[O], subjectKey[O]] // without wildcards: the first subscription by subject
@@ -52,7 +52,7 @@ type branch[O any] struct {
 	node *node[O] // nil unless there are several subjects
 }
 
-// match holds the subscriptions that match a subject.
+// Match holds the subscriptions that match a subject.
 type Match[O any] struct {
 	router *List[O]  // where the subscriptions are
 	Plain  []*Sub[O] // those without a queue group
@@ -61,7 +61,7 @@ type Match[O any] struct {
 	byName map[string]int
 }
 
-// matchedGroup is a queue group that matches a subject. Its members may be subscribed to different
+// MatchedGroup is a queue group that matches a subject. Its members may be subscribed to different
 // subjects, such as orders.new and orders.*. There is a part for each of them.
 type MatchedGroup[O any] struct {
 	Name  string
@@ -108,18 +108,23 @@ func (r *List[O]) insertEntry(s *Sub[O]) {
 	r.root.insert(s, 0)
 }
 
-// Remove removes s. It does nothing if s is not in the list. Like insert, it reports whether
+// Remove removes s. It does nothing if s is not in the list. Like Insert, it reports whether
 // cached routes have to change.
 func (r *List[O]) Remove(s *Sub[O]) (changed bool) {
 	if s.Queue() == "" {
-		if changed = r.removeEntry(s); changed {
+		changed = r.removeEntry(s)
+		if changed {
 			r.count--
 		}
 		return changed
 	}
 	var buf [groupKeySize]byte
 	g := r.groups.Get(appendGroupKey(buf[:0], s))
-	if g == nil || !g.remove(s) {
+	if g == nil {
+		return false
+	}
+	wasMember := g.remove(s)
+	if !wasMember {
 		return false
 	}
 	r.count--
@@ -268,19 +273,17 @@ func (n *node[O]) remove(s *Sub[O], pos int) bool {
 	}
 	b := n.branch(token)
 	old := b
+	var found bool
 	switch {
 	case b.node == nil:
-		if !s.unlinkFrom(&b.only) {
-			return false
-		}
+		found = s.unlinkFrom(&b.only)
 	case !more:
-		if !s.unlinkFrom(&b.node.exact) {
-			return false
-		}
+		found = s.unlinkFrom(&b.node.exact)
 	default:
-		if !b.node.remove(s, len(s.Subject())-len(rest)) {
-			return false
-		}
+		found = b.node.remove(s, len(s.Subject())-len(rest))
+	}
+	if !found {
+		return false
 	}
 	if b.node != nil {
 		if first, ok := b.node.single(); ok {

@@ -9,7 +9,7 @@ import (
 	"vigil/internal/wire"
 )
 
-// subscription is one SUB of a client. It fits a cache line of the CPU, because with many
+// Sub is one SUB of a client. It fits a cache line of the CPU, because with many
 // subscriptions most of the routing time is spent on loading them from memory.
 type Sub[O any] struct {
 	// Fixed after construction.
@@ -88,9 +88,9 @@ func (s *Sub[O]) Cost() int {
 }
 
 const (
-	// If subscription.max is ended, the subscription gets no more messages.
+	// If Sub.max is ended, the subscription gets no more messages.
 	ended = -1
-	// If subscription.max is unlimitedCounted, there is no limit yet, but each message is counted at
+	// If Sub.max is unlimitedCounted, there is no limit yet, but each message is counted at
 	// once. An UNSUB sets that before it sets the limit, see PrepareMax.
 	unlimitedCounted = math.MaxInt64
 )

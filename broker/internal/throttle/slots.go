@@ -8,14 +8,14 @@ import (
 )
 
 // Slots limits the CPU time that clients can use before they are logged in. The broker has
-// one Slots for slow password checks and one for TLS handshakes. Each check or handshake
+// Slots for slow password checks, and others for TLS handshakes. Each check or handshake
 // needs a slot, and there are only a few slots.
 //
 // Preferred clients get a slot first: those that log in with a password that is probably correct.
 // After a failed check or handshake, the other clients get no slot for a while. So failures use at
 // most a fifth of the slots' CPU time.
 //
-// A client that waits for a slot needs no goroutine: enter takes a function, which is called when
+// A client that waits for a slot needs no goroutine: Enter takes a function, which is called when
 // there is a slot.
 type Slots struct {
 	total int // how many checks or handshakes may run at a time
@@ -24,7 +24,7 @@ type Slots struct {
 	mu     sync.Mutex
 	free   int       // unused slots
 	resume time.Time // before this time, only preferred clients get a slot
-	// These are the waiting clients, oldest first. The values are the begin functions of enter.
+	// These are the waiting clients, oldest first. The values are the begin functions of Enter.
 	preferred, others list.List
 }
 
@@ -179,7 +179,7 @@ func (s *Slot) Resume() error {
 			s.timedOut = true
 			return os.ErrDeadlineExceeded
 		}
-		// The client got its slot just before the call of cancel.
+		// The client got its slot just before the call of Cancel.
 	}
 	s.held, s.since = true, time.Now()
 	return nil

@@ -98,13 +98,15 @@ func (f *framedSocket) tryWrite(p []byte) (n int, err error) {
 				write = f.socket.raw.WriteMore
 			}
 			m, err := write(f.start)
-			if f.start = f.start[m:]; err != nil || len(f.start) > 0 {
+			f.start = f.start[m:]
+			if err != nil || len(f.start) > 0 {
 				return n, err
 			}
 		}
 		m, err := f.socket.raw.Write(p[n : n+f.contentLeft]) // nothing after a frame of the connection's own
 		n += m
-		if f.contentLeft -= m; err != nil || f.contentLeft > 0 {
+		f.contentLeft -= m
+		if err != nil || f.contentLeft > 0 {
 			return n, err
 		}
 	}

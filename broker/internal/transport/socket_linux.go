@@ -253,7 +253,8 @@ func (s *Socket) drainSome() (left uint32) {
 	b := mem.Get(mem.ReadBuffer)
 	defer mem.Put(b)
 	n, err := s.raw.Read(b[:cap(b)])
-	if s.drainedBytes += int32(n); err != nil || s.drainedBytes > closing.MaxDrained {
+	s.drainedBytes += int32(n)
+	if err != nil || s.drainedBytes > closing.MaxDrained {
 		s.drainDone.Store(nil)
 		close(*done)
 		return 0
