@@ -32,6 +32,9 @@
 //	participant   participants   services within the broker, such as JetStream
 //	system        system         requests and events below $SYS
 //
+// Tests have the same prefixes. Those with "protocol" compare the broker with nats-server, and those with "load" have
+// many clients.
+//
 // A new feature gets a struct of its own. It does not add fields to client or Broker.
 //
 // # Facts that concern several parts

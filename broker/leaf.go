@@ -2,161 +2,81 @@ package broker
 
 import (
 	"context"
-	"errors"
-	"math/rand/v2"
+	"log/slog"
 	"net"
-	"slices"
+	"sync"
 	"sync/atomic"
-	"time"
 
 	"vigil/broker/internal/delivery"
+	"vigil/internal/wire"
 )
 
-// leaf keeps the broker connected to the hub of one LeafRemote.
-type leaf struct {
-	// Fixed after construction.
-	leaves     *leaves
-	configured []hubAddress
-	stop       context.CancelFunc
-	done       chan struct{} // closed when run has returned
+// leaves has the broker's leaf connections. The broker can be a leaf node of hubs:
+//
+//	config_leafremote.go   LeafRemote and its checks
+//	leaf_remote.go         chooses the next server, and applies a reload
+//	leaf_dial.go           connects and logs in
+//	leaf_overlap.go        warns of subjects that both sides store
+//
+// It can also be the hub:
+//
+//	config_leafport.go     LeafPort and its checks
+//	leaf_accept.go         accepts leaf nodes, and checks their logins
+//	leaf_nodes.go          the connected leaf nodes
+//
+// Both roles use these parts:
+//
+//	leaf_conn.go           one connection: reads and handles the peer's operations
+//	leaf_watch.go          sends PINGs, and closes the connection if stale.PeerCheck finds the peer stale
+//	leaf_monitor.go        monitoring, log and events
+//	delivery.Peer          the subscriptions of both sides, and the messages between them
+type leaves struct {
+	// Fixed after Start.
+	info     *wire.InfoLine
+	settings *liveSettings
+	log      *slog.Logger
+	lifetime context.Context // ends all connections
+	running  *sync.WaitGroup // counts their goroutines, for Shutdown
+	accounts *accounts
+	logins   *loginChecks
+	system   *system
+	newID    func() uint64 // returns an unused client ID
+	// newClient returns the client of a connection, see Broker.blankClient.
+	newClient func(clientID uint64, kind delivery.Kind, id *identity, remote net.Addr, connType string) *client
+	// handshakes has an element for each connection to the leaf port that has not logged in.
+	handshakes chan struct{}
 
-	remote atomic.Pointer[LeafRemote] // a reload may replace its login and certificates
-	// hub is the current connection. It is nil until both sides have each other's subscriptions. It changes
-	// under leaves.mu, so that monitoring counts a connection either as open or as closed.
-	hub     atomic.Pointer[leafConn]
-	problem atomic.Pointer[string] // the last failure; nil while the leaf is connected
+	remotes atomic.Pointer[[]*leaf] // one for each of Config.LeafRemotes
 
-	// Owned by run.
-	announced []hubAddress
+	// mu is held while a connection is added or removed. So monitoring counts it either as open or as closed.
+	mu       sync.Mutex
+	accepted atomic.Pointer[[]*leafNode] // may be read without mu
+	closed   leafTotals
 }
 
-const (
-	// When all addresses have failed, the leaf waits before it tries them again: for about
-	// leafRetryFirst, and twice as long after each further round, up to leafRetryLast.
-	leafRetryFirst = 100 * time.Millisecond
-	leafRetryLast  = time.Second
-	// leafRetryRefused is the wait after a loop or a permissions violation, as in nats-server. The next
-	// connection would probably end in the same way, and could duplicate messages until then.
-	leafRetryRefused = 30 * time.Second
-	// maxAnnounced limits the addresses that the leaf learns from the hub.
-	maxAnnounced = 64
-	// maxLoggedFailures limits the different failures that are logged between two connections.
-	maxLoggedFailures = 100
-)
+func (ls *leaves) allRemotes() []*leaf {
+	if list := ls.remotes.Load(); list != nil {
+		return *list
+	}
+	return nil
+}
 
-// update starts and stops leaves, so that there is one for each remote. Only Start and Reload call it.
-func (ls *leaves) update(remotes []LeafRemote) {
-	next := make([]*leaf, len(remotes))
+// conns returns the connections to hubs and to leaf nodes.
+func (ls *leaves) conns() (conns []*leafConn) {
 	for _, l := range ls.allRemotes() {
-		i := slices.IndexFunc(remotes, func(r LeafRemote) bool { return r.sameSettings(l.remote.Load()) })
-		if i >= 0 && l.keepsLogin(&remotes[i]) {
-			l.remote.Store(&remotes[i])
-			next[i] = l
-			continue
-		}
-		l.stop()
-		<-l.done // two connections to the same hub would be a loop
-	}
-	for i := range remotes {
-		if next[i] == nil {
-			next[i] = ls.startLeaf(&remotes[i])
+		if lc := l.hub.Load(); lc != nil {
+			conns = append(conns, lc)
 		}
 	}
-	ls.remotes.Store(&next)
+	for _, n := range ls.leafNodes() {
+		conns = append(conns, n.leafConn)
+	}
+	return conns
 }
 
-// keepsLogin reports whether remote gives the login of the current connection. It also returns true if
-// there is no connection, or if remote.Login fails: the leaf could not connect again.
-func (l *leaf) keepsLogin(remote *LeafRemote) bool {
-	lc := l.hub.Load()
-	if lc == nil {
-		return true
-	}
-	login, err := remote.login(l.leaves.lifetime, lc.addr.url.User, lc.info.Nonce)
-	return err != nil || login == lc.sentLogin
-}
-
-func (ls *leaves) startLeaf(remote *LeafRemote) *leaf {
-	ctx, stop := context.WithCancel(ls.lifetime)
-	l := &leaf{leaves: ls, stop: stop, done: make(chan struct{})}
-	l.remote.Store(remote)
-	l.configured, _ = remote.addresses() // the configuration was checked
-	// This goroutine ends with ctx. Shutdown and leaves.update wait for it.
-	ls.running.Go(func() {
-		defer close(l.done)
-		l.run(ctx)
-	})
-	return l
-}
-
-// run connects to one address after the other, until ctx is done.
-func (l *leaf) run(ctx context.Context) {
-	address, failures, retry := l.configured[0], 0, leafRetryFirst
-	logged := make(map[string]bool) // the kinds of failure since the last connection
-	for ctx.Err() == nil {
-		lc, err := l.connect(ctx, address)
-		if err == nil {
-			err = lc.serve(ctx)
-		}
-		if lc != nil && lc.ready {
-			clear(logged)
-			if time.Since(lc.connectedAt) > leafRetryLast { // otherwise the hub may close each connection at once
-				failures, retry = -1, leafRetryFirst
-			}
-		} else if ctx.Err() == nil {
-			l.setProblem(address, err)
-			if kind := failureKind(address, err); !logged[kind] && len(logged) < maxLoggedFailures {
-				logged[kind] = true
-				l.leaves.log.Warn("cannot connect to the hub", "account", l.remote.Load().account(), "hub", address.url.Host, "error", err)
-			}
-		}
-		all := slices.Concat(l.configured, l.announced)
-		address = address.next(all)
-		if lc != nil && address.url.Host == lc.raw.RemoteAddr().String() { // the lost hub, which was reached by its name
-			address = address.next(all)
-		}
-		var wait time.Duration
-		failures++
-		if errors.Is(err, delivery.ErrLoop) || errors.Is(err, errHubPermissions) {
-			wait = leafRetryRefused
-		} else if failures >= len(all) {
-			wait, failures, retry = retry/2+rand.N(retry), 0, min(2*retry, leafRetryLast)
-		}
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
-		}
-	}
-}
-
-// failureKind returns a string that is the same for repeated failures. So it omits the local port.
-func failureKind(address hubAddress, err error) string {
-	if op, ok := errors.AsType[*net.OpError](err); ok {
-		err = op.Err
-	}
-	return address.url.Host + " " + err.Error()
-}
-
-// learn records the servers of the hub's cluster. They get the login of the address from, and TLS if
-// encrypted is set. The hub announces no addresses for WebSocket.
-func (l *leaf) learn(hosts []string, from hubAddress, encrypted bool) {
-	if len(hosts) == 0 || from.isWebSocket() {
-		return
-	}
-	l.announced = nil
-	for _, host := range hosts[:min(len(hosts), maxAnnounced)] {
-		name, _, err := net.SplitHostPort(host)
-		if err != nil || slices.ContainsFunc(slices.Concat(l.configured, l.announced), func(a hubAddress) bool { return a.url.Host == host }) {
-			continue
-		}
-		u := *from.url
-		u.Host = host
-		if encrypted {
-			u.Scheme = "tls"
-		}
-		if net.ParseIP(name) != nil && net.ParseIP(from.tlsName) == nil { // few certificates have IP addresses
-			name = from.tlsName
-		}
-		l.announced = append(l.announced, hubAddress{&u, name})
+// announceLinks informs all peers after the rules of accounts have changed.
+func (ls *leaves) announceLinks() {
+	for _, lc := range ls.conns() {
+		lc.announceLinks()
 	}
 }
