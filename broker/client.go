@@ -24,7 +24,7 @@ import (
 // worker turn. For any other connection, the client has a goroutine that reads. Either way, the
 // code that reads and handles the input is called the client's read loop.
 type client struct {
-	// endpoint has the client's subscriptions, its outbox and its signs of life, and delivers its messages.
+	// Endpoint has the client's subscriptions, its outbox and its signs of life, and delivers its messages.
 	delivery.Endpoint
 
 	// Fixed after construction.
@@ -324,7 +324,7 @@ func (c *client) flushAndClose(linger bool) {
 // other than the client's read loop.
 func (c *client) sendNow(b []byte) { c.Out.Send(b) }
 
-// outputEnded is called when the outbox will write nothing more. reason is finished if all output
+// outputEnded is called when the outbox will write nothing more. reason is closing.Finished if all output
 // was sent. outputEnded must not wait, because the caller may be a publisher.
 func (c *client) outputEnded(reason closing.Reason) {
 	switch {

@@ -65,7 +65,8 @@ func (s *system) register(c *client, op *wire.Op) (answers [][]byte) {
 		if changed {
 			s.reauthorizeAll()
 		}
-		if answers = answer.Plain; answers == nil {
+		answers = answer.Plain
+		if answers == nil {
 			answers = [][]byte{s.monitor.Wrap(monitor.Wrapped{Data: answer.Data, Error: answer.Error})}
 		}
 	})

@@ -16,7 +16,6 @@ import (
 
 // pickyStream takes a random part of each write, and the rest later.
 type pickyStream struct {
-	discardConn
 	random *rand.Rand
 	got    []byte
 	asked  bool

@@ -23,7 +23,7 @@ type plan struct {
 	firstPing     time.Time
 	firstPingWait time.Duration
 
-	// reportAfter is the interval of silence reports, or 0 for none. Such a PING shows a client that has sent data that
+	// reportAfter is the interval of silence reports, or 0 without them. Such a PING shows a client that has sent data that
 	// this data does not reach the broker. lastReport is when the last one was sent.
 	reportAfter time.Duration
 	lastReport  time.Time

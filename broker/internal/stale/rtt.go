@@ -22,7 +22,7 @@ func (r *RoundTrip) PongReceived() {
 	}
 }
 
-// Estimate sets the result of Last if there is none yet.
+// Estimate sets the result of Last if no time was measured yet.
 func (r *RoundTrip) Estimate(d time.Duration) { r.last.CompareAndSwap(0, int64(max(d, 1))) }
 
 // Last returns the last measured time, or 0.

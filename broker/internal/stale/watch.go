@@ -172,7 +172,7 @@ func (w *Watch) WakeAt(at time.Time) {
 	w.checker.enqueue(w, func() plan { return plan{onlyWakeUp: true, due: at} })
 }
 
-// signs returns what is known about the client now.
+// signs returns the client's current signs of life.
 func (w *Watch) signs() signs {
 	s := signs{heard: w.LastHeard()}
 	if at := w.firstOpHandled.Load(); at != 0 {

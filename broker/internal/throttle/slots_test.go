@@ -89,6 +89,9 @@ func TestSlotsPrefers(t *testing.T) {
 		if !slices.Equal(got, want) {
 			t.Errorf("after a failure these got their slots: %q, want %q", got, want)
 		}
+		if n := l.Waiting(); n != 2 { // its lock also orders the read of got before the timer's writes
+			t.Errorf("%d clients wait, want 2", n)
+		}
 		time.Sleep(failCost * time.Millisecond)
 		synctest.Wait()
 		l.release()

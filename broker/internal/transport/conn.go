@@ -9,8 +9,8 @@ import (
 	"vigil/broker/internal/outbox"
 )
 
-// Conn is one client's connection. There are two implementations. socket is for sockets
-// on Linux: the poller watches them, and no method except drain waits. Plain is for
+// Conn is one client's connection. There are two implementations. Socket is for sockets
+// on Linux: the poller watches them, and no method except Drain waits. Plain is for
 // any other net.Conn: one goroutine reads from it, and another writes while output is queued.
 type Conn interface {
 	outbox.Conn
@@ -35,7 +35,7 @@ type Owner interface {
 	Outbox() *outbox.Queue
 	// Go starts a goroutine. The broker waits for it when it stops.
 	Go(f func())
-	// CloseReason returns why the connection is being closed. The reason cannot change afterwards.
+	// CloseReason returns the reason for closing the connection. It cannot change afterwards.
 	CloseReason() closing.Reason
 	// Addresses returns the broker's address, and the client's host and port.
 	Addresses() (local net.Addr, remote string)

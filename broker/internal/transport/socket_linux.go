@@ -14,8 +14,8 @@ import (
 )
 
 // Socket is a TCP or Unix socket of a client. The broker's poller watches it in place of the
-// Go runtime. So an idle client needs no goroutine, stack or buffer. socket is the transport
-// of most clients on Linux. The interface transport describes the methods that have no comment
+// Go runtime. So an idle client needs no goroutine, stack or buffer. Socket is the Conn
+// of most clients on Linux. The interface Conn describes the methods that have no comment
 // here.
 type Socket struct {
 	// Fixed after construction.
@@ -24,7 +24,7 @@ type Socket struct {
 	tls    *polledTLS    // nil if the client cannot use TLS
 	framed *framedSocket // nil unless it is a WebSocket connection
 
-	// drainDone is set while drain waits. The channel is closed at the end of the input.
+	// drainDone is set while Drain waits. The channel is closed at the end of the input.
 	drainDone atomic.Pointer[chan struct{}]
 
 	// interrupted is set by Interrupt: tryRead then returns an error.
@@ -41,7 +41,11 @@ type Socket struct {
 // Close closes the socket. A WebSocket connection first sends its close frame, if it can still
 // write.
 func (s *Socket) Close() error {
-	if s.framed == nil || s.raw.IsClosed() || !s.owner.Outbox().EndWith(s.framed.end) {
+	closesAfterFrame := false
+	if s.framed != nil && !s.raw.IsClosed() {
+		closesAfterFrame = s.owner.Outbox().EndWith(s.framed.end)
+	}
+	if !closesAfterFrame {
 		s.raw.CloseNow()
 	}
 	return nil
@@ -244,7 +248,7 @@ func (s *Socket) Drain(until time.Time) {
 	}
 }
 
-// drainSome reads once and discards the data, if drain waits.
+// drainSome reads once and discards the data, if Drain waits.
 func (s *Socket) drainSome() (left uint32) {
 	done := s.drainDone.Load()
 	if done == nil {
