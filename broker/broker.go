@@ -11,12 +11,14 @@ import (
 	"runtime"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
+	"vigil/broker/internal/mem"
 	"vigil/broker/internal/monitor"
 	"vigil/broker/internal/service"
+	"vigil/broker/internal/stale"
+	"vigil/broker/internal/throttle"
 	"vigil/internal/wire"
 )
 
@@ -33,61 +35,35 @@ type Broker struct {
 	leafListener  net.Listener   // nil without Config.LeafPort
 	started       time.Time
 	log           *slog.Logger
-	routes        *routingTable // of the global account
-	liveness      *liveness
-	memory        *memoryLimiter
 	monitor       *monitor.Monitor
 	monitorServer *monitor.HTTPServer // the monitor's HTTP server; nil without monitoring
-	// loginSlots limits slow password checks, and tlsSlots limits TLS handshakes.
-	loginSlots, tlsSlots *authLimiter
-	handshakes           rate          // counts TLS handshakes for TLS.MaxRate
-	refusedLogins        rate          // counts log records about refused logins
-	failedHandshakes     rate          // counts warnings about TLS handshakes
-	deniedSubjects       rate          // counts log records about subjects that a client may not use
-	participants         []Participant // Config.Participants
-	onReload             func() error  // Config.OnReload
-	joined               []Participant // the participants whose Join has succeeded
-	events               accountEvents
-	// lifetime is the context of logins that are being checked. Shutdown cancels it.
+	// lifetime is for everything that must end when the broker stops. Shutdown cancels it.
 	lifetime       context.Context
 	cancelLifetime context.CancelFunc
 
-	settings  atomic.Pointer[settings]    // the current configuration; Reload replaces it
-	reloading sync.Mutex                  // held by Reload, so that only one runs at a time
-	leaves    atomic.Pointer[[]*leaf]     // one for each of Config.LeafRemotes
-	accepted  atomic.Pointer[[]*leafNode] // see leafNodes; changes under mu
-	accounts  accounts                    // the routing tables of all accounts
+	// The parts of the broker. Each has its own state and locks, and newBroker gives it what it needs of the others.
+	clients      *clientSet
+	logins       *loginChecks
+	accounts     *accounts
+	leaves       *leaves
+	participants *participants
+	system       *system
+	liveness     *stale.Checker
+	memory       *mem.Budget
+	handshakes   handshakes
+	pollers      // reads from sockets, only on Linux
+
+	settings  liveSettings
+	reloading sync.Mutex // held by Reload, so that only one runs at a time
 
 	// clientWG counts everything that may need the poller: the clients, the acceptor, and the goroutines of leaf
 	// connections. wg counts the other goroutines. Shutdown waits for both.
 	clientWG, wg sync.WaitGroup
-	pollers      // reads from sockets, only on Linux
 	// acceptDone is closed when the broker accepts no more connections. stopped is closed when all
 	// goroutines have ended.
 	acceptDone, stopped chan struct{}
 	closeListener       sync.Once
 	announceShutdown    sync.Once
-	lastID              atomic.Uint64 // the last client ID
-	// noSubscribers counts the published messages that had no subscriber. suspected counts how
-	// often a client became suspect (the answer to a PING was overdue). recovered counts how often
-	// data then arrived from such a client.
-	noSubscribers, suspected, recovered atomic.Uint64
-	// lameDuck is set by LameDuck and stays set.
-	lameDuck atomic.Bool
-
-	mu sync.Mutex
-	// clients holds all connections by client ID, also the rejected ones that are still open.
-	clients map[uint64]*client
-	// rejects counts the rejected connections in clients.
-	rejects         int
-	closed          closedClients
-	closedLeafConns leafTotals
-	closing         bool // Shutdown was called
-	// connCounts counts the connections of logged-in clients, by account and by user.
-	connCounts map[connCountKey]int
-	// allClosed is made by LameDuck, and closed when the last client has left. It is nil before
-	// LameDuck is called.
-	allClosed chan struct{}
 }
 
 // Start starts a broker. Clients can connect when it returns. If a field of cfg is wrong, it
@@ -100,16 +76,16 @@ func Start(cfg Config) (*Broker, error) {
 		return nil, err
 	}
 	b := newBroker(cfg)
-	b.listener, b.listeners, b.participants = listener, cfg.Listeners, cfg.Participants
-	b.leafListener = leafListener
-	b.memory = newMemoryLimiter(cfg.MemoryBudget, b.snapshot)
+	b.listener, b.listeners, b.leafListener = listener, cfg.Listeners, leafListener
+	b.memory = mem.NewBudget(cfg.MemoryBudget, b.clients.memoryUsers)
 	b.info = b.newInfo()
 	b.monitor = monitor.New(monitor.Server{
 		ID: b.info.ServerID, Name: b.info.ServerName, Host: b.info.Host, Version: Version,
 		Base: cfg.MonitorPath, JetStream: b.info.JetStream, Domain: b.info.Domain,
 	}, snapshots{b})
-	b.wg.Go(b.liveness.sweep)
-	b.wg.Go(b.publishStatistics)
+	b.system.monitor = b.monitor
+	b.wg.Go(func() { b.liveness.Run(b.lifetime.Done()) })
+	b.wg.Go(func() { b.system.publishStatistics(b.lifetime.Done()) })
 	if monitoring != nil {
 		if cfg.MonitorTLS {
 			monitoring = tls.NewListener(monitoring, &tls.Config{GetConfigForClient: b.monitorTLS})
@@ -120,10 +96,14 @@ func Start(cfg Config) (*Broker, error) {
 	if err := b.joinParticipants(); err != nil {
 		return nil, err // joinParticipants has already shut the broker down
 	}
-	b.updateLeaves(cfg.LeafRemotes)
+	b.leaves.update(cfg.LeafRemotes)
 	// On Linux, the poller accepts the connections to Host and Port. A goroutine accepts them on
 	// other systems, and from a Config.Listener.
-	if cfg.Listener != nil || !b.startAcceptor() {
+	isPolled := false
+	if cfg.Listener == nil {
+		isPolled = b.startAcceptor()
+	}
+	if !isPolled {
 		b.wg.Go(func() {
 			defer close(b.acceptDone)
 			b.accept(listener, b.startClient)
@@ -133,43 +113,52 @@ func Start(cfg Config) (*Broker, error) {
 		b.wg.Go(func() { b.accept(l, b.startClient) })
 	}
 	if leafListener != nil {
-		b.clientWG.Go(b.acceptLeafNodes)
+		b.clientWG.Go(func() { b.accept(leafListener, b.leaves.serveLeafNode) })
 		b.log.Info("listening for leaf nodes", "address", b.LeafAddr().String())
 	}
 	b.log.Info("broker listening", "url", b.URL(), "id", b.info.ServerID)
 	return b, nil
 }
 
-// newBroker creates a broker without its listeners.
+// newBroker creates a broker without its listeners, its memory budget and its monitor.
 func newBroker(cfg Config) *Broker {
-	started := time.Now()
 	b := &Broker{
-		started:    started,
-		log:        cfg.Logger,
-		onReload:   cfg.OnReload,
-		liveness:   newLiveness(cfg, started),
-		clients:    make(map[uint64]*client),
-		connCounts: make(map[connCountKey]int),
-		loginSlots: newAuthLimiter(runtime.GOMAXPROCS(0) / 2), // one slot for two CPUs
-		tlsSlots:   newAuthLimiter(runtime.GOMAXPROCS(0) / 2),
-
-		acceptDone: make(chan struct{}),
-		stopped:    make(chan struct{}),
+		started:      time.Now(),
+		log:          cfg.Logger,
+		participants: &participants{all: cfg.Participants},
+		liveness:     stale.NewChecker(cfg.heartbeat()),
+		acceptDone:   make(chan struct{}),
+		stopped:      make(chan struct{}),
 	}
-	// A client that has waited long for a slot could not finish its handshake within TLS.Timeout.
-	b.tlsSlots.newestFirst = true
-
 	b.lifetime, b.cancelLifetime = context.WithCancel(context.Background())
-	b.routes = b.accounts.table(GlobalAccount)
-	b.accounts.log = cfg.Logger
+	slots := runtime.GOMAXPROCS(0) / 2 // one for two CPUs
+	b.handshakes.slots = throttle.NewSlots(slots, throttle.NewestFirst)
+	b.logins = &loginChecks{log: b.log, lifetime: b.lifetime, slots: throttle.NewSlots(slots, throttle.OldestFirst)}
+	b.clients = newClientSet(&b.settings, &b.clientWG)
+	b.accounts = &accounts{
+		log: b.log, settings: &b.settings, lifetime: b.lifetime, participants: b.participants,
+		spawn: b.wg.Go, connect: b.connectParticipant,
+	}
+	b.system = &system{
+		info: &b.info, settings: &b.settings, accounts: b.accounts, clients: b.clients,
+		onReload: cfg.OnReload, reauthorizeAll: b.reauthorizeAll,
+	}
+	b.leaves = &leaves{
+		info: &b.info, settings: &b.settings, log: b.log, lifetime: b.lifetime, running: &b.clientWG,
+		accounts: b.accounts, logins: b.logins, system: b.system, newID: b.clients.newID, newClient: b.blankClient,
+		handshakes: make(chan struct{}, maxLeafHandshakes),
+	}
+	b.accounts.rulesLoaded = b.leaves.announceLinks
+
 	rand.Read(b.accounts.secret[:]) // never fails
+	b.accounts.table(GlobalAccount)
 	b.accounts.configure(&cfg)
-	b.settings.Store(newSettings(cfg, &b.accounts))
+	b.settings.Store(newSettings(cfg, b.accounts, &b.handshakes))
 	return b
 }
 
 // cfg returns the current configuration.
-func (b *Broker) cfg() *Config { return &b.settings.Load().Config }
+func (b *Broker) cfg() *Config { return b.settings.cfg() }
 
 // openListeners validates cfg, and returns the listeners for clients, monitoring and leaf nodes. The last
 // two are nil if they are off. After an error, all listeners are closed, also those in cfg.
@@ -228,13 +217,17 @@ func (b *Broker) Addr() net.Addr { return b.listener.Addr() }
 // ID returns the server ID that clients and monitoring see. Each started broker has a new one.
 func (b *Broker) ID() string { return b.info.ServerID }
 
-// snapshot returns all clients, including the rejected ones.
-func (b *Broker) snapshot() []*client {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	list := make([]*client, 0, len(b.clients))
-	for _, c := range b.clients {
-		list = append(list, c)
+// joinParticipants starts the participants.
+func (b *Broker) joinParticipants() error {
+	_, findsAccounts := b.cfg().Login.(AccountFinder)
+	access := service.Access{Connect: b.connectParticipant, FindsAccounts: findsAccounts, MemoryBudget: b.cfg().MemoryBudget, ServerName: b.info.ServerName,
+		MaxPayload: func() int { return b.cfg().MaxPayload }, SystemAccount: func() string { return b.cfg().SystemAccount }}
+	if err := b.participants.join(access); err != nil {
+		_ = b.Shutdown(context.Background()) // does not block: there are no clients yet
+		return fmt.Errorf("broker: %w", err)
 	}
-	return list
+	if findsAccounts {
+		b.accounts.loadStored()
+	}
+	return nil
 }

@@ -1,16 +1,21 @@
 package broker
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"vigil/broker/internal/closing"
+	"vigil/broker/internal/delivery"
+	"vigil/broker/internal/mem"
+	"vigil/broker/internal/monitor"
+	"vigil/broker/internal/outbox"
+	"vigil/broker/internal/transport"
 	"vigil/internal/wire"
 )
 
@@ -19,63 +24,41 @@ import (
 // worker turn. For any other connection, the client has a goroutine that reads. Either way, the
 // code that reads and handles the input is called the client's read loop.
 type client struct {
+	// Endpoint has the client's subscriptions, its outbox and its signs of life, and delivers its messages.
+	delivery.Endpoint
+
 	// Fixed after construction.
 	broker      *Broker
-	id          uint64
 	remote      string // host and port
-	conn        transport
+	conn        transport.Conn
 	connectedAt time.Time
-	// polled has the client's socket, loginState its user, and clientLiveness when data last
-	// arrived. Some of their fields change.
-	polled
+	connType    string // TypeStandard, for example
+	polled             // the client's socket
 	loginState
-	clientLiveness
-	allowedReplies allowedReplies // reply subjects to which the client may publish
-	connType       string         // TypeStandard, for example
-	// rejected is set if the client gets only an -ERR, because MaxConnections is reached. It is set
-	// before the client starts.
-	rejected bool
-	// participant is set if the client is a service within the broker, such as JetStream. See
-	// Participant.
-	participant bool
-	// isLeafConn is set if the client belongs to a leafConn. isLeafNode is set if its peer is the leaf node, and
-	// leafCluster is then the name of the peer's cluster.
-	isLeafConn, isLeafNode bool
-	leafCluster            string
 
 	// Owned by the read loop.
-	in      inputBuffer
-	parser  wire.Parser
-	session session
-	publish publisher
+	in     mem.Input
+	parser wire.Parser
 
-	// subs are the client's subscriptions by sid. They are guarded by routingTable.mu.
-	subs subsBySID
-	// subscribed is set after the client's first SUB. From then on, publishers may have cached
-	// routes to the client. It is guarded by routingTable.mu.
-	subscribed bool
-
-	out outbox // has its own lock
-
-	// headers is set if the client understands HMSG. It is a copy of session.headers that
-	// publishers may read.
-	headers atomic.Bool
 	// connectInfo has fields of the client's CONNECT, for monitoring. It is nil before CONNECT.
 	connectInfo atomic.Pointer[connectInfo]
+	// reportedSilence is for how long the client had received nothing from the broker, in milliseconds. It comes from the
+	// client's last PING with an argument, see "Silence reports" in package wire.
+	reportedSilence atomic.Int64
 	// acceptsInfo is set when the broker may send another INFO: after the first PONG, if
 	// the client's protocol version allows it.
 	acceptsInfo atomic.Bool
 	// tlsFirst is set if the TLS handshake came before INFO.
 	tlsFirst atomic.Bool
-	// memory counts the client's memory for the memory budget.
-	memory memoryAccount
-	stats  clientStats
 
+	// rejected is set if the client gets only an -ERR, because MaxConnections is reached. It is set
+	// before the client starts.
+	rejected bool
 	// lingers is set if the client must close its side of the connection first, see lingerFor. It
 	// is set before the output is finished.
 	lingers   bool
 	closeOnce sync.Once
-	reason    closeReason // set before conn is closed
+	reason    closing.Reason // set before conn is closed
 	// finalSubs are the subscriptions that the client had when it disconnected, for monitoring.
 	finalSubs *closedSubs
 }
@@ -97,84 +80,81 @@ func newClient(b *Broker, id uint64, conn net.Conn, kind string) *client {
 		s := v.Shown()
 		shown, kind = &s, s.Type
 	}
-	c := blankClient(b, id, conn.RemoteAddr(), kind)
+	c := b.blankClient(id, delivery.KindClient, nil, conn.RemoteAddr(), kind)
 	c.visitor = shown
-	if !c.tryPoll(conn) {
-		if c.mayUseTLS(b.settings.Load()) {
-			conn = &securableConn{Conn: conn, slots: b.tlsSlots}
-		}
-		c.conn = &plainTransport{Conn: conn, client: c}
+	isPolled := c.tryPoll(conn)
+	if !isPolled {
+		c.conn = transport.NewPlain(conn, c, c.mayUseTLS(b.settings.Load()))
 	}
 	c.prepare()
 	return c
 }
 
-// blankClient returns a client without conn. The caller sets conn, and then calls
-// prepare.
-func blankClient(b *Broker, id uint64, remote net.Addr, kind string) *client {
-	c := &client{
-		broker:      b,
-		id:          id,
-		remote:      remote.String(),
-		connectedAt: time.Now(),
-		connType:    kind,
-		session:     newSession(),
-	}
-	c.watch.index = -1 // liveness does not watch the client yet
+// blankClient returns a client without conn. The caller sets conn, and then calls prepare. id is its first identity, or
+// nil for that of new clients.
+func (b *Broker) blankClient(clientID uint64, kind delivery.Kind, id *identity, remote net.Addr, connType string) *client {
+	c := &client{broker: b, remote: remote.String(), connectedAt: time.Now(), connType: connType}
 	s := b.settings.Load()
-	c.nonce, c.session.noHeaders = s.nonceFor(), s.NoHeaders
-	c.identity.Store(s.initialIdentity)
+	id = cmp.Or(id, s.initialIdentity)
+	c.Init(clientID, kind, c, &id.Grant, s.cfg.NoHeaders)
+	c.Watch.Init(b.liveness, c)
+	if kind == delivery.KindClient { // the memory budget is only for clients
+		c.Memory.Join(b.memory)
+	}
+	c.in = mem.NewInput(&c.Memory)
+	c.nonce = s.nonceFor()
+	c.identity.Store(id)
+	c.useIdentity(id)
 	return c
 }
 
-// prepare initializes the parts of a client that need its conn.
+// prepare initializes the outbox, which needs conn.
 func (c *client) prepare() {
-	b := c.broker
-	c.publish.init(c)
-	c.useIdentity(c.identity.Load())
-	c.memory.limiter = b.memory
-	c.in.memory = &c.memory
-	c.out = outbox{
-		account:   &c.memory,
-		conn:      c.conn,
-		limit:     b.cfg().MaxPending,
-		highWater: min(congestedBytes, b.cfg().MaxPending/2),
-		deadline:  b.cfg().WriteDeadline,
-		onClose:   c.outputEnded,
-	}
+	cfg := c.broker.cfg()
+	c.Out.Init(c.conn, outbox.Options{MaxPending: cfg.MaxPending, WriteDeadline: cfg.WriteDeadline, Account: &c.Memory, OnClose: c.outputEnded})
 }
 
 // begin sends INFO, and adds the client to the clients that get PINGs.
 func (c *client) begin() {
-	c.markAlive()
+	c.Watch.Heard()
 	c.sendInfo()
-	c.broker.liveness.add(c)
+	c.startChecks()
 }
 
 // sendInfo sends the first INFO.
-func (c *client) sendInfo() { c.sendNow(wire.AppendInfo(getBuffer(minBuffer), c.broker.infoFor(c))) }
+func (c *client) sendInfo() { c.sendNow(wire.AppendInfo(mem.Get(mem.MinBuffer), c.broker.infoFor(c))) }
 
-// readLoop reads from a client with a plainTransport, until it is closed.
-func (c *client) readLoop(conn *plainTransport) {
-	for {
-		n, err := conn.read(&c.in)
-		if protocolErr, stop := c.handleRead(n, err); stop {
-			c.cleanUp(protocolErr)
-			return
-		}
+// readLoop reads from a client that the poller does not run, until it is closed.
+func (c *client) readLoop(conn *transport.Plain) {
+	var protocolErr *closing.Violation
+	conn.ReadLoop(&c.in, func(n int, err error) (stop bool) {
+		protocolErr, stop = c.handleRead(n, err)
+		return stop
+	})
+	c.cleanUp(protocolErr)
+}
+
+// negotiateAndRead is like readLoop, for a client that may use TLS. It also sends INFO, perhaps only after the handshake.
+func (c *client) negotiateAndRead(conn *transport.Plain) {
+	err := conn.Negotiate(c.broker.settings.Load().clientTLS)
+	c.Negotiated(err)
+	if err != nil {
+		c.cleanUp(nil)
+		return
 	}
+	c.readLoop(conn)
 }
 
 // handleRead parses and handles n bytes that were read, or the error of the read. If stop is true,
 // the caller must stop reading and call cleanUp with protocolErr. protocolErr is nil unless the
 // client has violated the protocol.
-func (c *client) handleRead(n int, err error) (protocolErr *violation, stop bool) {
+func (c *client) handleRead(n int, err error) (protocolErr *closing.Violation, stop bool) {
 	if err != nil {
-		c.setReason(readReason(err))
+		c.setReason(closing.ReadReason(err))
 		return nil, true
 	}
-	c.markAlive()
-	c.in.received(n)
+	c.Watch.Heard()
+	c.in.Received(n)
 	protocolErr = c.parse()
 	return protocolErr, protocolErr != nil
 }
@@ -182,36 +162,37 @@ func (c *client) handleRead(n int, err error) (protocolErr *violation, stop bool
 // cleanUp sends the last output, closes the connection and frees everything that the client uses.
 // It is called after the last read. protocolErr is nil unless the client has violated the protocol.
 // cleanUp takes at most lingerFor.
-func (c *client) cleanUp(protocolErr *violation) {
+func (c *client) cleanUp(protocolErr *closing.Violation) {
 	if protocolErr != nil {
-		c.setReason(protocolErr.reason())
-		if protocolErr.text != "" {
-			replies := c.publish.replyBuffer()
-			replies.buf = wire.AppendErr(replies.buf, protocolErr.text)
+		c.setReason(protocolErr.Reason())
+		if protocolErr.Text != "" {
+			c.Reply(func(b []byte) []byte { return wire.AppendErr(b, protocolErr.Text) })
 		}
 	}
-	c.publish.forget()
-	c.publish.flush()
-	c.broker.liveness.remove(c)
-	c.finalSubs = new(c.identity.Load().routes.removeClient(c))
-	c.broker.reportStale(c)
+	c.EndInput()
+	c.Watch.Stop()
+	c.finalSubs = c.describeFinalSubs()
+	c.RemoveSubs()
+	if c.reason == closing.StaleConnection {
+		c.broker.participants.reportStale(c.ID)
+	}
 	// After a protocol error, the broker waits until the client has read the -ERR.
-	c.flushAndClose(protocolErr != nil && !errors.Is(protocolErr, errPayloadNotDrained))
-	c.memory.freed()
+	c.flushAndClose(protocolErr != nil && !errors.Is(protocolErr, closing.ErrPayloadNotDrained))
+	c.Memory.Freed()
 	log := c.broker.log
 	if log.Enabled(context.Background(), slog.LevelInfo) {
 		log = log.With(c.logAttrs()...).With("reason", string(c.reason))
 		if protocolErr != nil {
-			log = log.With("error", protocolErr.cause)
+			log = log.With("error", protocolErr.Cause)
 		}
 		log.Info("client disconnected")
 	}
-	c.broker.remove(c)
+	c.leave()
 }
 
 // cleanUpSoon does the same as cleanUp, for callers that must not wait, such as a worker turn. If
 // cleanUp may have to wait, it runs in a goroutine.
-func (c *client) cleanUpSoon(protocolErr *violation) {
+func (c *client) cleanUpSoon(protocolErr *closing.Violation) {
 	if protocolErr == nil && c.cleansUpFast() {
 		c.cleanUp(nil)
 		return
@@ -227,22 +208,22 @@ const fewSubs = 16
 // cleansUpFast reports whether cleanUp takes little time, and need not wait. The client must have
 // no protocol error.
 func (c *client) cleansUpFast() bool {
-	return c.out.empty() && c.countSubs() <= fewSubs
+	return c.Out.IsEmpty() && c.CountSubs() <= fewSubs
 }
 
 // parse handles the complete operations in the read buffer, a batch. At the end, it sends the
 // output that the batch has caused, for all clients. It returns the client's protocol error, or
 // nil.
-func (c *client) parse() *violation {
+func (c *client) parse() *closing.Violation {
 	var op wire.Op
 	parsed := 0
-	c.publish.stallLeft = maxPublisherStall
-	if id := c.identity.Load(); id != c.publish.identity { // a reload has changed it
+	c.BeginBatch()
+	if id := c.identity.Load(); id != c.inUse { // a reload has changed it
 		c.useIdentity(id)
 	}
 	for {
-		if c.mustLogIn && parsed < len(c.in.buf) {
-			v := c.beginWithoutConnect(c.in.buf[parsed])
+		if c.mustLogIn && parsed < len(c.in.Unparsed()) {
+			v := c.beginWithoutConnect(c.in.Unparsed()[parsed])
 			if v == pending { // the login is being checked; parse is called again afterwards
 				break
 			}
@@ -250,16 +231,16 @@ func (c *client) parse() *violation {
 				return v
 			}
 		}
-		n, err := c.parser.Next(c.in.buf[parsed:], &op)
+		n, err := c.parser.Next(c.in.Unparsed()[parsed:], &op)
 		if err != nil {
-			return c.session.violationIn(&op, err)
+			return c.ViolationIn(&op, err)
 		}
 		if n == 0 { // the next operation has not arrived completely
 			break
 		}
 		parsed += n
-		if c.session.isPlainPub(&op) { // nearly all operations
-			c.publish.route(&op)
+		if c.IsPlainPub(&op) { // nearly all operations
+			c.Publish(&op)
 			continue
 		}
 		if op.Kind == wire.None {
@@ -270,113 +251,48 @@ func (c *client) parse() *violation {
 			parsed -= n // this CONNECT is parsed again when its login has been checked
 			break
 		}
-		if c.firstOpHandled.Load() == 0 {
-			c.firstOpDone.Store(true)
-			c.firstOpHandled.Store(int64(time.Since(c.broker.liveness.started)) + 1)
-		}
+		c.Watch.OpHandled()
 		if v != nil {
 			return v
 		}
 	}
-	c.in.consumed(parsed)
-	c.in.updateMemory()
-	c.publish.dropStale()
-	c.publish.flush()
-	c.memory.check()
-	if c.memory.mustPause() {
-		c.publish.stall(c.memory.pause)
-	}
+	c.in.Consumed(parsed)
+	c.EndBatch()
 	return nil
 }
 
 // handleOp carries out one protocol operation. It returns the client's protocol error, or nil.
 // While a login is being checked, it returns pending.
-func (c *client) handleOp(op *wire.Op) *violation {
-	if op.Kind == wire.Msg || op.Kind == wire.HMsg { // only participants send these
-		c.publish.publishForParticipant(op)
-		return nil
-	}
-	replies := c.publish.replyBuffer()
-	buf, do, protocolErr := c.session.handle(op, replies.buf)
-	replies.buf = buf
+func (c *client) handleOp(op *wire.Op) *closing.Violation {
+	todo, protocolErr := c.Handle(op)
 	if protocolErr != nil {
 		return protocolErr
 	}
-	switch do {
-	case doPublish:
-		c.publish.route(op)
-	case doLogin:
-		if c.session.connected { // a second CONNECT ends the subscriptions: the account may change
-			c.publish.routes.removeAll(c)
-			c.settle()
-		}
-		if v := c.login(); v != nil {
-			return v
-		}
-		if replies.buf, protocolErr = c.session.applyConnect(replies.buf); protocolErr != nil {
-			return protocolErr
-		}
-	case doSubscribe:
-		if text := c.subscribe(op); text != "" {
-			replies.buf = wire.AppendErr(replies.buf, text)
-		} else {
-			replies.buf = c.session.acknowledge(replies.buf)
-		}
-	case doLogDenied:
-		c.logDenied("subscribe", op.Subject)
-	case doUnsubscribe:
-		// An UNSUB with a maximum number of messages needs the exact number of messages that the
-		// subscription has received. Publishers usually count messages only after each batch.
-		// settle waits until they have counted the latest ones.
-		if c.publish.routes.countEach(c, op) {
-			c.publish.ownStage.count()
-			c.settle()
-		}
-		if c.publish.routes.unsubscribe(c, op) { // the subscription has ended
-			c.settle()
-		}
-	case doSendInfo:
+	switch todo {
+	case delivery.LogIn:
+		return c.handleConnect()
+	case delivery.SendInfo:
 		c.sendInfoAfterPong()
 	}
 	switch op.Kind {
-	case wire.Connect:
-		c.headers.Store(c.session.headers)
-		c.afterConnect()
 	case wire.Ping:
 		c.recordReportedSilence(op.Arg)
 	case wire.Pong:
-		c.rtt.pongReceived()
+		c.Watch.RTT.PongReceived()
 	}
 	return nil
 }
 
-// subscribe handles a SUB. If the SUB is refused, it returns the text for the -ERR, and otherwise
-// "".
-func (c *client) subscribe(op *wire.Op) (refusal string) {
-	if tokens := c.broker.cfg().MaxSubTokens; tokens > 0 && !c.participant && 1+bytes.Count(op.Subject, dot) > tokens {
-		return fmt.Sprintf(textTooManyTokens, op.Subject)
+// handleConnect logs the client in, and applies the options of its CONNECT. Its results are those of handleOp.
+func (c *client) handleConnect() *closing.Violation {
+	if v := c.login(); v != nil {
+		return v
 	}
-	refusal = c.publish.routes.subscribe(c, op, c.publish.identity.maxSubscriptions)
-	c.memory.check()
-	return refusal
-}
-
-var dot = []byte(".")
-
-// settle waits for output that other clients' publishers have already staged for this client. It is
-// called after a subscription has ended. So all messages of the subscription arrive before the PONG
-// that follows the UNSUB. After this PONG, the client can use the sid again. And if the client
-// leaves a queue group, none of the group's messages is lost.
-//
-// settle thus waits for the read loops of other clients, but it cannot deadlock. A read loop waits
-// in two places: in settle and in publisher.stall. In both it holds no ticket for an outbox (see
-// sendTicket), so no settle waits for it.
-func (c *client) settle() {
-	if !c.out.hasTickets() {
-		return
+	if v := c.AcceptConnect(); v != nil {
+		return v
 	}
-	c.publish.sendStaged() // while the client waits, it must hold no tickets
-	c.runBlocking(c.out.settle)
+	c.afterConnect()
+	return nil
 }
 
 // flushAndClose sends the queued output, closes the connection and frees the client's buffers. If
@@ -385,10 +301,10 @@ func (c *client) settle() {
 func (c *client) flushAndClose(linger bool) {
 	deadline := time.Now().Add(lingerFor)
 	c.lingers = linger
-	flushed := c.out.finish()
-	c.in.release()
+	flushed := c.Out.Finish()
+	c.in.Release()
 	if linger {
-		c.conn.drain(deadline)
+		c.conn.Drain(deadline)
 	}
 	select {
 	case <-flushed: // usually: everything was written without waiting
@@ -400,33 +316,111 @@ func (c *client) flushAndClose(linger bool) {
 		case <-timer.C:
 		}
 	}
-	_ = c.conn.close()
-	c.out.discard()
+	_ = c.conn.Close()
+	c.Out.Discard()
 }
 
 // sendNow sends b, a pooled buffer that the caller must not use afterwards. It is for goroutines
 // other than the client's read loop.
-func (c *client) sendNow(b []byte) { c.out.send(b) }
+func (c *client) sendNow(b []byte) { c.Out.Send(b) }
 
-// outputEnded is called when the outbox will write nothing more. reason is finished if all output
+// outputEnded is called when the outbox will write nothing more. reason is closing.Finished if all output
 // was sent. outputEnded must not wait, because the caller may be a publisher.
-func (c *client) outputEnded(reason closeReason) {
+func (c *client) outputEnded(reason closing.Reason) {
 	switch {
-	case reason != finished:
+	case reason != closing.Finished:
 		c.close(reason)
 	case c.lingers: // the client must close its side first
-		_ = c.conn.closeWrite()
+		_ = c.conn.CloseWrite()
 	default: // flushAndClose closes conn now
 	}
 }
 
 // close closes the connection. The read loop then sees an error, and cleans up.
-func (c *client) close(reason closeReason) {
+func (c *client) close(reason closing.Reason) {
 	c.setReason(reason)
-	_ = c.conn.close()
+	_ = c.conn.Close()
 }
 
 // setReason sets why the connection was closed. Only the first call counts.
-func (c *client) setReason(reason closeReason) {
+func (c *client) setReason(reason closing.Reason) {
 	c.closeOnce.Do(func() { c.reason = reason })
+}
+
+// Usage implements [mem.User].
+func (c *client) Usage() (id uint64, account *mem.Account) { return c.ID, &c.Memory }
+
+// activeFor is how long a client counts as active after it has sent or received data.
+const activeFor = 50 * time.Millisecond
+
+// IsActive implements [mem.User].
+func (c *client) IsActive(now time.Time) bool {
+	since := now.Add(-activeFor)
+	return c.Watch.LastHeard().After(since) || c.Out.ProgressedSince(since)
+}
+
+// Evict implements [mem.User].
+func (c *client) Evict() {
+	c.close(closing.MemoryBudget)
+	c.Out.Discard()
+}
+
+// closeWithErr sends an -ERR to the client, and ends the reading from it. The connection is closed
+// when the queued output is sent.
+func (c *client) closeWithErr(text string, reason closing.Reason) {
+	c.setReason(reason)
+	c.sendNow(wire.AppendErr(mem.Get(mem.MinBuffer), text))
+	c.conn.Interrupt()
+}
+
+// closeAfterOutput closes the connection when the queued output is sent. It only stops the read
+// loop, which then sends the output and closes the connection.
+func (c *client) closeAfterOutput(reason closing.Reason) {
+	c.setReason(reason)
+	c.conn.Interrupt()
+}
+
+// start starts to serve the client. If this needs a goroutine, the goroutine ends with the
+// connection, and Shutdown waits for it.
+func (c *client) start() {
+	plain, isPlain := c.conn.(*transport.Plain)
+	switch {
+	case c.rejected:
+		c.broker.wg.Go(c.sendRejection)
+	case !isPlain:
+		c.beginPolled()
+	case plain.MayUseTLS():
+		c.broker.wg.Go(func() { c.negotiateAndRead(plain) })
+	default:
+		c.begin()
+		c.broker.wg.Go(func() { c.readLoop(plain) })
+	}
+	c.startPolling() // does nothing for a Plain
+}
+
+// sendRejection sends an -ERR to a rejected client, and closes its connection.
+func (c *client) sendRejection() {
+	c.setReason(closing.TooManyClients)
+	b := wire.AppendInfo(mem.Get(mem.MinBuffer), c.broker.infoFor(c))
+	c.sendNow(wire.AppendErr(b, closing.TextMaxConnections))
+	c.flushAndClose(true)
+	c.leave()
+}
+
+// leave removes a client whose connection has ended, and publishes the event for that.
+func (c *client) leave() {
+	b, record := c.broker, c.record()
+	describe := func() *monitor.Conn { return record }
+	if c.connectEventSent {
+		b.system.publishAccountEvent(record.Auth.Account, "DISCONNECT", describe)
+	} else if c.reason == closing.Unauthorized {
+		b.system.publishLoginFailure(describe)
+	}
+	b.clients.remove(c, record)
+}
+
+// kick closes the connection, for the system account.
+func (c *client) kick() error {
+	c.closeAfterOutput(closing.Kicked)
+	return nil
 }

@@ -1,13 +1,7 @@
 package broker
 
 import (
-	"context"
-	"fmt"
-	"time"
-
 	"vigil/broker/internal/service"
-	"vigil/heartbeat"
-	"vigil/internal/wire"
 )
 
 // Participant is a service for clients that runs inside the broker. Package vigil/broker/jetstream
@@ -17,162 +11,100 @@ type Participant interface{ service.Participant }
 // Service is the same type as [Participant], under a clearer name. Use either.
 type Service = Participant
 
-// joinParticipants starts the participants.
-func (b *Broker) joinParticipants() error {
-	_, findsAccounts := b.cfg().Login.(AccountFinder)
-	access := service.Access{Connect: b.connectParticipant, FindsAccounts: findsAccounts, MemoryBudget: b.cfg().MemoryBudget, ServerName: b.info.ServerName,
-		MaxPayload: func() int { return b.cfg().MaxPayload }, SystemAccount: func() string { return b.cfg().SystemAccount }}
-	for _, p := range b.cfg().Participants {
+// participants are the services that run inside a broker. The fields are fixed after Start.
+type participants struct {
+	all    []Participant // Config.Participants
+	joined []Participant // those whose Join has succeeded
+}
+
+// join starts the participants, up to the first one that fails.
+func (ps *participants) join(access service.Access) error {
+	for _, p := range ps.all {
 		if err := p.Join(access); err != nil {
-			_ = b.Shutdown(context.Background()) // does not block: there are no clients yet
-			return fmt.Errorf("broker: %w", err)
+			return err
 		}
-		b.joined = append(b.joined, p)
-	}
-	if findsAccounts {
-		b.loadStoredAccounts()
+		ps.joined = append(ps.joined, p)
 	}
 	return nil
 }
 
-// stopParticipants stops the participants. It waits until they have stopped or ctx is done.
-func (b *Broker) stopParticipants(ctx context.Context) {
-	stopped := make(chan struct{})
-	// Shutdown waits for this goroutine.
-	b.wg.Go(func() {
-		defer close(stopped)
-		for _, p := range b.joined {
-			p.Leave()
-		}
-		b.accounts.found.stopTimers()
-	})
-	select {
-	case <-stopped:
-	case <-ctx.Done():
+// leave stops the participants, and waits until they have stopped.
+func (ps *participants) leave() {
+	for _, p := range ps.joined {
+		p.Leave()
 	}
 }
 
-// subscriber returns the ID of the client that is subscribed to a subject. It returns 0 without a
-// subscriber, and service.Several for more than one. It ignores participants, and subscriptions for
-// which accept returns false.
-//
-// Clients of other accounts can be subscribers, too, and the subject may be different there. So
-// accept gets the subject as it is in the subscription's account.
-//
-// Set needsAck if the subscriber will get a message that must be delivered again if the subscriber
-// fails. The subscriber is then attended, see attendedHeartbeat.
-func (b *Broker) subscriber(routes *routingTable, subject []byte, needsAck bool, accept func(*subscription, []byte) bool) (id uint64) {
-	// via is the link to the account in, and path has the accounts before it. Both are nil at first.
-	var find func(in *routingTable, subject []byte, via *accountLink, path []*routingTable)
-	find = func(in *routingTable, subject []byte, via *accountLink, path []*routingTable) {
-		if trustNeeded(subject) > mayBeStored {
-			return // JetStream's own subjects: after "no responders", a consumer would deliver again without end
-		}
-		var m match
-		in.match(subject, &m)
-		count := func(s *subscription) {
-			switch c := s.owner; {
-			case c.participant && in == routes || c.id == id || !accept(s, subject): // in another account, it can be a mirror
-				return
-			case id != 0:
-				id = service.Several
-			default:
-				id = c.id
-			}
-			if needsAck && !s.owner.participant && !s.owner.isLeafConn && !s.owner.attended.Load() {
-				b.liveness.markAttended(s.owner, time.Now())
-			}
-		}
-		m.each(count)
-		if len(m.peers) > 0 {
-			in.eachOfPeers(subject, count)
-		}
-		links := b.accounts.linksOf(in, subject)
-		for i := range links {
-			if l := &links[i]; via == nil || via.continuesWith(l, path) {
-				find(l.to, l.subject(subject), l, append(path, in))
-			}
+// accountServers returns the participants that serve the streams of found accounts.
+func (ps *participants) accountServers() (servers []accountServer) {
+	for _, p := range ps.joined {
+		if server, ok := p.(accountServer); ok {
+			servers = append(servers, server)
 		}
 	}
-	find(routes, subject, nil, nil)
-	return id
+	return servers
 }
 
-// publishForParticipant delivers a message of a participant. A participant sends
-// "MSG <subject> <to> …", where <to> is a subject in place of the sid. The message goes to the
-// subscribers of <to>, but they receive it with <subject>. So a stream can send a message that was
-// published to orders.new to a consumer's inbox.
-func (p *publisher) publishForParticipant(op *wire.Op) {
-	r := p.lookup(op.SID)
-	// With a Tail, deliver would begin the MSG with target.start, which has the route's subject <to>.
-	// Without one, deliver builds the MSG from op, with <subject>.
-	op.Tail = nil
-	p.deliverAll(r, op, trustOfParticipant(op), p.client)
-}
-
-// answerFromParticipant answers a request that has no subscribers, if a participant has an answer. For
-// example, clients of an account without streams get an error from the JetStream API. It returns
-// false if there is no answer.
-func (p *publisher) answerFromParticipant(op *wire.Op) bool {
-	if p.client.participant {
-		return false
-	}
-	for _, participant := range p.client.broker.joined {
-		if r, ok := participant.(service.Refuser); ok {
-			if text := r.Refuse(p.routes.account, op.Subject); text != nil {
-				p.sendFromBroker(op.Reply, text)
-				return true
-			}
+// maxMemory returns the memory that the participants may use together, in bytes, but at most limit.
+func (ps *participants) maxMemory(limit int64) (sum int64) {
+	for _, p := range ps.joined {
+		if user, ok := p.(service.MemoryUser); ok {
+			sum += min(user.MaxMemory(), limit-sum)
 		}
 	}
-	return false
+	return sum
 }
 
-// attendedHeartbeat is the failure detector for attended clients. A client is attended once a
-// participant sends it a message that needs an ack, as a JetStream consumer does. If such a client
-// fails, the participant must learn that soon, to deliver the message again. The client stays
-// attended until it disconnects, because the broker does not know when the message is handled.
-var attendedHeartbeat = heartbeat.Within(2 * time.Second)
-
-// markAttended marks a client as attended, and starts a new attendedHeartbeat for it. If the broker's
-// own heartbeat is at least as quick, the client keeps that one.
-func (l *liveness) markAttended(c *client, now time.Time) {
-	l.update(c, func(w *watch) {
-		c.attended.Store(true)
-		if l.usesAttendedHeartbeat(c) {
-			w.detector = heartbeat.NewSchedule(attendedHeartbeat, now)
-		}
-	})
-}
-
-// usesAttendedHeartbeat reports whether a client is attended, and attendedHeartbeat is quicker than
-// the broker's own heartbeat. The caller must hold l.mu.
-func (l *liveness) usesAttendedHeartbeat(c *client) bool {
-	return c.attended.Load() && l.cfg.Bound() > attendedHeartbeat.Bound()
-}
-
-// drainTime is how long a slow connection may need to send the output in the kernel's buffer. A PING
-// is sent only after that output, so its PONG may be late by up to drainTime.
-const drainTime = 5 * time.Second
-
-// ackedLately reports whether the client's TCP has acknowledged output within the last drainTime. The
-// broker does not see TCP's ACKs, but a full socket takes more output only after one (drainedAt).
-// An attended client is then not closed for a late PONG, because its host is alive.
-func (o *outbox) ackedLately(now time.Time) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return now.Sub(o.drainedAt) < drainTime
-}
-
-// reportStale informs the participants if the connection of a client was closed because it was
-// stale.
-func (b *Broker) reportStale(c *client) {
-	if c.reason != staleConnection {
-		return
-	}
-	for _, p := range b.joined {
+// reportStale informs the participants that the connection of a client was closed because it was stale.
+func (ps *participants) reportStale(clientID uint64) {
+	for _, p := range ps.joined {
 		if w, ok := p.(service.DeathWatcher); ok {
-			w.ClientDied(c.id)
+			w.ClientDied(clientID)
 		}
 	}
+}
+
+// refusal returns a participant's answer to a request without subscribers, or nil. For example, clients of an account
+// without streams get an error from the JetStream API.
+func (ps *participants) refusal(account string, subject []byte) []byte {
+	for _, participant := range ps.joined {
+		if r, ok := participant.(service.Refuser); ok {
+			if text := r.Refuse(account, subject); text != nil {
+				return text
+			}
+		}
+	}
+	return nil
+}
+
+// accountServer is a Participant that serves the streams of found accounts.
+type accountServer interface {
+	// ServeAccount starts the streams of an account, or changes their limits. It stops them if limits
+	// is nil. It returns when the change is in effect.
+	ServeAccount(name string, limits *StreamLimits)
+	// UnservedAccounts returns the accounts that had stored streams at the start, but no JetStream.
+	UnservedAccounts() []string
+}
+
+// streams returns the participant that serves streams, or nil.
+func (ps *participants) streams() service.StreamReporter {
+	for _, p := range ps.all {
+		if r, ok := p.(service.StreamReporter); ok {
+			return r
+		}
+	}
+	return nil
+}
+
+// problem returns the problem of the first participant that has one, or "". down is true if the
+// participant does not work at all.
+func (ps *participants) problem() (problem string, down bool) {
+	for _, p := range ps.all {
+		if r, ok := p.(service.HealthReporter); ok {
+			if h := r.Health(); h.Problem != "" {
+				return h.Problem, h.Down
+			}
+		}
+	}
+	return "", false
 }

@@ -11,6 +11,10 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"vigil/broker/internal/mem"
+	"vigil/broker/internal/netpoll"
+	"vigil/internal/testenv"
 )
 
 // listenOn listens on a TCP or Unix socket.
@@ -44,34 +48,36 @@ func dialOn(t *testing.T, l net.Listener, text string) net.Conn {
 
 // oneWorkerBroker is a broker whose poller has a single worker. A test can keep the worker busy.
 // Input that arrives in that time is reported as one event, even if it was sent in pieces.
-type oneWorkerBroker struct {
-	*Broker
-	other  net.Conn // its input keeps the worker busy
-	client *client
-}
+type oneWorkerBroker struct{ *Broker }
 
 func startOneWorker(t *testing.T, l net.Listener) *oneWorkerBroker {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	b := &oneWorkerBroker{Broker: startTest(t, Config{Listener: l}), other: dialOn(t, l, "")}
-	rawFlush(t, b.other, quietConnect) // the poller is running now
-	b.client = b.snapshot()[0]
+	b := &oneWorkerBroker{startTest(t, Config{Listener: l})}
+	rawFlush(t, dialOn(t, l, ""), quietConnect) // the poller is running now
 	return b
+}
+
+// turnFunc is a task of the poller that calls a function.
+type turnFunc func()
+
+func (f turnFunc) Turn(uint32) (left uint32) {
+	f()
+	return 0
 }
 
 // withWorkerBusy keeps the worker busy while f runs.
 func (b *oneWorkerBroker) withWorkerBusy(t *testing.T, f func()) {
 	t.Helper()
-	b.routes.mu.Lock()
-	defer b.routes.mu.Unlock()
-	if _, err := io.WriteString(b.other, "UNSUB 1\r\n"); err != nil {
-		t.Fatal(err)
-	}
-	p := b.poller
-	await(t, "the worker waits for routingTable.mu", func() bool {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		return b.client.task.queued && p.ready.first == nil && p.active == 1 && !p.polling
-	})
+	busy, done := make(chan struct{}), make(chan struct{})
+	defer close(done)
+	var s netpoll.Socket // is never watched, so it needs no descriptor
+	s.Init(b.sharedPoller(), -1, new(netpoll.Task), turnFunc(func() {
+		close(busy)
+		<-done
+	}))
+	s.Post(syscall.EPOLLIN)
+	s.Start()
+	testenv.Await(t, "the turn that keeps the worker busy", busy)
 	f()
 }
 
@@ -131,7 +137,7 @@ func TestSocketReadsOnAfterADescriptor(t *testing.T) {
 			t.Fatalf("after a descriptor: %v", err)
 		}
 	}
-	await(t, "the descriptors are closed", func() bool { return descriptors(t) <= before })
+	testenv.Eventually(t, "the descriptors are closed", func() bool { return descriptors(t) <= before })
 }
 
 // A client violates the protocol and closes its side of the connection. The broker must not wait
@@ -139,7 +145,7 @@ func TestSocketReadsOnAfterADescriptor(t *testing.T) {
 func TestSocketWithJunkIsRemovedAtItsEnd(t *testing.T) {
 	lingerLong(t)
 	for _, network := range []string{"tcp", "unix"} {
-		for _, size := range []int{0, 64 << 10, maxRead + 16<<10} {
+		for _, size := range []int{0, 64 << 10, mem.MaxRead + 16<<10} {
 			t.Run(fmt.Sprintf("%s, %d bytes", network, size), func(t *testing.T) {
 				l := listenOn(t, network)
 				b := startOneWorker(t, l)
@@ -161,32 +167,6 @@ func TestSocketWithJunkIsRemovedAtItsEnd(t *testing.T) {
 	}
 }
 
-// drain reads up to the end of the stream, even if there are no further events and a read returns
-// less than requested.
-func TestSocketIsDrainedToItsEnd(t *testing.T) {
-	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer syscall.Close(pair[0])
-	if _, err := syscall.Write(pair[1], []byte("junk")); err != nil {
-		t.Fatal(err)
-	}
-	if err := syscall.Close(pair[1]); err != nil {
-		t.Fatal(err)
-	}
-	r := newPollerRig(t, 1)
-	defer r.end()
-	c := new(client)
-	c.socket = &socket{fd: pair[0], poller: r.poller, task: &c.task, client: c, readEnded: true}
-	c.task.handler = c.socket
-	until := time.Now().Add(testPatience)
-	c.socket.drain(until)
-	if !time.Now().Before(until) {
-		t.Errorf("the end is not seen in %v", testPatience)
-	}
-}
-
 // A client closes its side of the connection. The broker still handles all input, sends the
 // replies, and then closes its own side.
 func TestSocketHalfClosedIsServedToItsEnd(t *testing.T) {
@@ -196,7 +176,7 @@ func TestSocketHalfClosedIsServedToItsEnd(t *testing.T) {
 		t.Run(network, func(t *testing.T) {
 			l := listenOn(t, network)
 			b := startTest(t, Config{Listener: l})
-			for _, messages := range []int{0, 1, 3 * maxRead / len(unit)} {
+			for _, messages := range []int{0, 1, 3 * mem.MaxRead / len(unit)} {
 				for range 10 {
 					conn := dialOn(t, l, quietConnect+"SUB a 1\r\nPING\r\n"+strings.Repeat(unit, messages)+"PING\r\n")
 					if err := closeWrite(conn); err != nil {

@@ -1,0 +1,101 @@
+package broker
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+)
+
+// Reload replaces the configuration of a running broker. Clients that are still allowed stay
+// connected and lose no message. The broker closes the connections of these clients:
+//
+//   - clients whose user no longer exists, is in another account, or has another password
+//   - clients with more subscriptions than they may have now
+//   - the newest clients, if the broker or an account has more than its MaxConnections
+//   - the clients that use most memory, if all clients together exceed MemoryBudget
+//
+// If a subscription is no longer permitted, the broker ends it and sends an -ERR to the client.
+//
+// The broker connects to new LeafRemotes, and disconnects from those that were removed. It reconnects if the
+// settings or the login of a remote have changed. New certificates apply to the next connection.
+// The broker closes the connection of a leaf node if its user has changed in any way. The address of LeafPort
+// cannot change.
+//
+// PingInterval, PingMax, MaxPending and WriteDeadline apply only to new connections. Host, Port, Name
+// and the fields for monitoring cannot change. If one of them does, or if cfg is invalid, Reload
+// returns a [*ConfigError], and the old configuration stays in effect. Reload ignores Listener,
+// Listeners, Participants, OnReload and Logger. Participants keep the MemoryBudget with which the broker was
+// started. After Shutdown, Reload returns an error.
+//
+// If the broker has logins, Reload also refuses a Config without any settings. It probably comes
+// from an empty file, and would let every client connect. See File.Reread of package
+// vigil/broker/conf.
+func (b *Broker) Reload(cfg Config) error {
+	empty := cfg.isEmpty()
+	cfg = cfg.WithDefaults()
+	b.reloading.Lock()
+	defer b.reloading.Unlock()
+	if b.clients.isClosing() {
+		return fmt.Errorf("broker: reload: %w", errNotReady)
+	}
+	old := b.settings.Load()
+	if empty && old.logins != nil {
+		return &ConfigError{errEmptyConfig}
+	}
+	if err := errors.Join(cfg.validate(), old.checkUnchanged(&cfg)); err != nil {
+		return &ConfigError{err}
+	}
+	b.accounts.configure(&cfg)
+	s := newSettings(cfg, b.accounts, &b.handshakes)
+	b.settings.Store(s)
+	b.liveness.Configure(cfg.heartbeat())
+	b.reauthorizeLocked(s)
+	b.leaves.reauthorize(s)
+	b.leaves.update(cfg.LeafRemotes)
+	b.clients.forgetAccounts(b.accounts.removeUnused(s))
+	b.clients.closeSurplus(s.cfg.MaxConnections)
+	b.memory.SetLimit(s.cfg.MemoryBudget)
+	b.memory.Check()
+	b.log.Info("configuration reloaded")
+	if old.logins != nil && s.logins == nil {
+		b.log.Warn("the new configuration has no logins: every client may connect, and do everything")
+	}
+	return nil
+}
+
+var errEmptyConfig = errors.New("broker: reload refused: the configuration is empty, so every client could connect; is the file empty?")
+
+// isEmpty reports whether c has no settings except addresses, listeners, Logger, OnReload and Participants.
+func (c Config) isEmpty() bool {
+	c.Host, c.MonitorHost, c.Listener, c.Listeners, c.Logger, c.Participants, c.OnReload = "", "", nil, nil, nil, nil, nil
+	return reflect.ValueOf(c).IsZero()
+}
+
+// reauthorizeAll authenticates all clients again with the same settings. It is called after a
+// [Registrar] has changed its accounts.
+func (b *Broker) reauthorizeAll() {
+	b.reloading.Lock()
+	defer b.reloading.Unlock()
+	// A client that is logging in repeats its login if the pointer has changed, see client.login.
+	s := *b.settings.Load()
+	b.settings.Store(&s)
+	b.reauthorizeLocked(&s)
+}
+
+// reauthorizeLocked authenticates all clients with the logins of s. The caller holds b.reloading.
+func (b *Broker) reauthorizeLocked(s *settings) {
+	var clients []*client
+	for _, c := range b.clients.connected("") {
+		stays := c.reauthorize(s)
+		if stays {
+			clients = append(clients, c)
+		}
+	}
+	b.accounts.invalidateRoutes() // they depend on the old permissions
+	for _, c := range clients {
+		c.RemoveForbiddenSubs()
+	}
+	closeAccountSurplus(clients)
+	b.accounts.loadAgain()
+	b.leaves.announceLinks()
+}

@@ -1,0 +1,97 @@
+package broker
+
+import (
+	"bufio"
+	"io"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+)
+
+// The configuration is reloaded again and again while messages are published. Clients that are
+// still allowed lose none.
+func TestReloadLosesNothing(t *testing.T) {
+	may := &Permissions{Subscribe: Subjects{Deny: []string{"y"}}}
+	user := User{Name: "a", Proof: Password("a")}
+	limited := user
+	limited.Permissions = may
+	b := startTest(t, Config{Users: []User{user}})
+	const messages, enough = 20_000, 10 // reloads
+	const hello = "CONNECT {\"verbose\":false,\"user\":\"a\",\"pass\":\"a\"}\r\n"
+	dial := func(text string) net.Conn {
+		conn, err := net.Dial("tcp", b.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		rawFlush(t, conn, text)
+		return conn
+	}
+	sub, pub := dial(hello+"SUB x 1\r\n"), dial(hello)
+	defer sub.Close()
+	defer pub.Close()
+	in := bufio.NewReader(sub)
+	var work sync.WaitGroup
+	var reloads atomic.Int64
+	sent, received := 0, 0
+	work.Go(func() { // ends when all messages are published
+		for ; sent < messages || reloads.Load() < enough && !t.Failed(); sent += 100 {
+			if _, err := pub.Write([]byte(strings.Repeat("PUB x 1\r\n.\r\n", 100))); err != nil {
+				t.Error(err)
+				return
+			}
+		}
+		if _, err := io.WriteString(pub, "PUB x 3\r\nend\r\n"); err != nil {
+			t.Error(err)
+		}
+	})
+	over := make(chan struct{})
+	work.Go(func() { // ends when all messages are received
+		for {
+			select {
+			case <-over:
+				return
+			default:
+			}
+			cfg := b.settings.Load().cfg
+			if cfg.Users = []User{user}; reloads.Load()%2 == 0 {
+				cfg.Users = []User{limited, {Name: "b"}}
+			}
+			if err := b.Reload(cfg); err != nil {
+				t.Error(err)
+				return
+			}
+			reloads.Add(1)
+		}
+	})
+	for got := readMessage(t, in); got != "MSG x 1 3\r\nend\r\n"; got = readMessage(t, in) {
+		if got != "MSG x 1 1\r\n.\r\n" {
+			t.Fatalf("got %q", got)
+		}
+		received++
+	}
+	close(over)
+	work.Wait()
+	if received != sent {
+		t.Errorf("%d of %d messages were received", received, sent)
+	}
+}
+
+// If a reload lowers MaxSubscriptions, only the clients with more subscriptions are closed.
+func TestReloadLowersSubscriptions(t *testing.T) {
+	b := startTest(t, Config{})
+	few, many := rawConn(t, b), rawConn(t, b)
+	rawFlush(t, few, "SUB a 1\r\n")
+	rawFlush(t, many, "SUB a 1\r\nSUB b 2\r\n")
+	cfg := b.settings.Load().cfg
+	cfg.MaxSubscriptions = 1
+	if err := b.Reload(cfg); err != nil {
+		t.Fatal(err)
+	}
+	if err := readUntil(many, "-ERR 'maximum subscriptions exceeded'\r\n"); err != nil {
+		t.Error(err)
+	}
+	awaitCount(t, b, 1)
+	rawFlush(t, few, "")
+}

@@ -1,0 +1,170 @@
+package permit
+
+//vigil:pure
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"vigil/internal/subject"
+)
+
+// Permissions are a user's rules in a form that is quick to check. nil allows everything.
+// Publishers check a subject once and cache the result with its route.
+type Permissions struct {
+	publish, subscribe rules
+	// responses are the limits for publishing to reply subjects. nil allows none.
+	responses *Responses
+}
+
+// rules are the permissions for publishing or for subscribing.
+type rules struct {
+	allow, deny ruleSet
+	// denyByDefault is set if only the subjects in allow are allowed, even if there are none.
+	denyByDefault bool
+}
+
+// ruleSet is an index of rules. The key is the part of a rule's subject before the first wildcard: "orders."
+// for orders.*, and "orders.new" for orders.new. So a check is quick even with thousands of rules.
+type ruleSet map[string][]rule
+
+// rule is a subject, which may have wildcards, and a queue group. Without a queue group it applies
+// to all queue groups and to plain subscriptions.
+type rule struct{ subject, queue string }
+
+// These are the defaults of Responses, as in nats-server.
+const (
+	defaultMaxResponses    = 1
+	defaultResponseExpires = 2 * time.Minute
+)
+
+// Responses limit the replies to one message. A negative value is no limit.
+type Responses struct {
+	Max     int
+	Expires time.Duration
+}
+
+// New returns the permissions of a user. responses is nil without allow_responses, and its zero
+// fields get the defaults. Invalid rules are left out: CheckRule reports them.
+func New(publish, subscribe Subjects, responses *Responses) *Permissions {
+	p := &Permissions{publish: newRules(publish), subscribe: newRules(subscribe)}
+	if responses != nil {
+		p.responses = &Responses{cmp.Or(responses.Max, defaultMaxResponses), cmp.Or(responses.Expires, defaultResponseExpires)}
+		// As in nats-server, allow_responses forbids publishing to other subjects, unless they are
+		// allowed explicitly.
+		p.publish.denyByDefault = true
+	}
+	return p
+}
+
+// Responses returns the limits for replies, or nil if the user has no allow_responses.
+func (p *Permissions) Responses() *Responses {
+	if p == nil {
+		return nil
+	}
+	return p.responses
+}
+
+func newRules(s Subjects) rules {
+	return rules{allow: parseRules(s.Allow), deny: parseRules(s.Deny), denyByDefault: len(s.Allow) > 0}
+}
+
+func parseRules(patterns []string) ruleSet {
+	set := make(ruleSet)
+	for _, text := range patterns {
+		if r, err := parseRule(text); err == nil {
+			prefix := subject.LiteralPrefix(r.subject)
+			set[prefix] = append(set[prefix], r)
+		}
+	}
+	return set
+}
+
+// MayPublish reports whether the client may publish to a subject at any time. If not, it may still be
+// allowed to reply to a request, see AllowedReplies.
+func (p *Permissions) MayPublish(subj []byte) bool {
+	return p == nil || p.publish.allows(subj, nil)
+}
+
+// MaySubscribe reports whether the client may subscribe to a subject. The queue is empty for a
+// plain subscription. As in nats-server, a wildcard subject is checked like any other subject.
+// MayReceive then checks each message.
+func (p *Permissions) MaySubscribe(pattern, queue []byte) bool {
+	return p == nil || p.subscribe.allows(pattern, queue)
+}
+
+// MayReceive reports whether a matching subscription may receive messages of a subject. A wildcard
+// subscription only receives messages of subjects to which the client may also subscribe without a
+// wildcard.
+func (p *Permissions) MayReceive(subj []byte, queue string) bool {
+	return p == nil || p.subscribe.allows(subj, []byte(queue))
+}
+
+// allows reports whether the rules allow a subject. queue is the queue group of a subscription. It is
+// empty for a plain subscription, and for publishing.
+func (r *rules) allows(subj, queue []byte) bool {
+	if r.denyByDefault {
+		plain, grouped, named := r.allow.match(subj, queue)
+		// If a subject has rules for certain queue groups, only these groups are allowed.
+		if allowed := plain && !grouped || named; !allowed {
+			return false
+		}
+	}
+	plain, _, named := r.deny.match(subj, queue)
+	return !plain && !named
+}
+
+// match reports which kinds of rules match a subject: plain are rules without a queue group,
+// grouped are rules with any queue group, and named are rules with this queue group. If queue is
+// empty, grouped and named are false.
+func (s ruleSet) match(subj, queue []byte) (plain, grouped, named bool) {
+	if len(s) == 0 {
+		return false, false, false
+	}
+	for i := range len(subj) + 1 {
+		if i > 0 && i < len(subj) && subj[i-1] != '.' {
+			continue // no prefix ends here
+		}
+		for _, r := range s[string(subj[:i])] {
+			switch {
+			case !subject.Match(r.subject, subj):
+			case r.queue == "":
+				plain = true
+			case len(queue) > 0:
+				grouped = true
+				named = named || r.queue == string(queue) || subject.Match(r.queue, queue)
+			}
+		}
+	}
+	return plain, grouped, named
+}
+
+// parseRule parses a permission: a subject such as "orders.*", or a subject and a queue group such as
+// "orders.* workers".
+func parseRule(text string) (r rule, err error) {
+	fields := strings.Fields(text)
+	if len(fields) == 0 || len(fields) > 2 {
+		return r, fmt.Errorf("%q: want a subject, or a subject and a queue group", text)
+	}
+	for _, field := range fields {
+		if err := subject.CheckPattern(field); err != nil {
+			return r, err
+		}
+	}
+	r.subject = fields[0]
+	if len(fields) == 2 {
+		r.queue = fields[1]
+	}
+	return r, nil
+}
+
+// CheckRule returns an error if text is not a valid rule. Only rules for subscribing may have a queue group.
+func CheckRule(text string, forSubscribing bool) error {
+	r, err := parseRule(text)
+	if err == nil && r.queue != "" && !forSubscribing {
+		return fmt.Errorf("%q: only subscriptions have queue groups", text)
+	}
+	return err
+}

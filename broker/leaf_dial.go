@@ -1,0 +1,247 @@
+package broker
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"vigil/broker/internal/delivery"
+	"vigil/broker/internal/permit"
+	"vigil/internal/wire"
+)
+
+// hubInfo is the INFO of a hub.
+type hubInfo struct {
+	Name         string   `json:"server_name"`
+	Domain       string   `json:"domain"`
+	JetStream    bool     `json:"jetstream"`
+	Nonce        string   `json:"nonce"`
+	Headers      bool     `json:"headers"`
+	MaxPayload   int      `json:"max_payload"`
+	TLSRequired  bool     `json:"tls_required"`
+	TLSAvailable bool     `json:"tls_available"`
+	LeafURLs     []string `json:"leafnode_urls,omitempty"`
+	// A hub with InfoOnConnect sets ConnectInfo in the INFO that confirms the login.
+	InfoOnConnect bool `json:"info_on_connect"`
+	ConnectInfo   bool `json:"connect_info"`
+	// Import has the subjects that the leaf may receive, and Export those that it may send.
+	Import permit.Subjects `json:"import,omitzero"`
+	Export permit.Subjects `json:"export,omitzero"`
+}
+
+// leafConnect is the CONNECT of a leaf node. It must have no "lang": the hub would take the leaf for a client.
+type leafConnect struct {
+	LeafLogin
+	Version  string `json:"version"`
+	ServerID string `json:"server_id"`
+	Name     string `json:"name"`
+	// The hub marks the leaf's subscriptions with Cluster, so that none of its servers sends them back.
+	Cluster     string   `json:"cluster"`
+	Account     string   `json:"remote_account"`
+	Headers     bool     `json:"headers"`
+	JetStream   bool     `json:"jetstream,omitempty"`
+	Domain      string   `json:"domain,omitempty"`
+	DenyImports []string `json:"deny_pub,omitempty"`
+	// The broker only reads the following fields. With Isolate, a leaf node does not get the subscriptions of others.
+	Isolate bool   `json:"isolate,omitempty"`
+	IsHub   bool   `json:"is_hub,omitempty"`
+	Lang    string `json:"lang,omitempty"`
+}
+
+// login returns the login from r.Login and from the user of a URL, which may be nil.
+func (r *LeafRemote) login(ctx context.Context, user *url.Userinfo, nonce string) (login LeafLogin, err error) {
+	ctx, cancel := context.WithTimeout(ctx, r.detectionTime())
+	defer cancel()
+	if r.Login != nil {
+		if login, err = r.Login(ctx, nonce); err != nil {
+			return login, err
+		}
+	}
+	if user != nil {
+		var hasPassword bool
+		login.User = user.Username()
+		if login.Password, hasPassword = user.Password(); !hasPassword {
+			login.Token = login.User
+		}
+	}
+	return login, nil
+}
+
+// leafHandshake is a leafConn until the login is confirmed.
+type leafHandshake struct {
+	addr      hubAddress // zero if the peer is the leaf node
+	raw       *leafSocket
+	stream    net.Conn // raw, or TLS and WebSocket on top of it
+	encrypted bool
+	info      hubInfo // of a leaf node, only Name is set
+	sentLogin LeafLogin
+	infos     wire.Reader // reads the INFOs of a hub
+	unread    []byte      // received after the last INFO, or after CONNECT
+}
+
+// connect connects to a hub and logs in.
+func (l *leaf) connect(ctx context.Context, address hubAddress) (*leafConn, error) {
+	remote := l.remote.Load()
+	dialer := net.Dialer{Timeout: remote.detectionTime(), KeepAlive: -1}
+	conn, err := dialer.DialContext(ctx, "tcp", address.url.Host)
+	if err != nil {
+		return nil, err
+	}
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	socket := newLeafSocket(conn.(*net.TCPConn))
+	s := &leafHandshake{addr: address, raw: socket, stream: socket}
+	if err = s.open(remote); err == nil {
+		err = s.logIn(ctx, remote, l.leaves.info)
+	}
+	if err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	_ = conn.SetDeadline(time.Time{}) // if the connection is closed, the first read fails
+	l.learn(s.info.LeafURLs, address, s.encrypted)
+	if _, ok := l.leaves.settings.cfg().Login.(AccountFinder); ok { // the account may have no clients here
+		l.leaves.accounts.load(remote.account())
+	}
+	return l.newConn(remote, s), nil
+}
+
+// hubPayloadSlack is how much larger than its max_payload a message from the hub may be. The hub adds
+// headers to some messages.
+const hubPayloadSlack = 64 << 10
+
+func (l *leaf) newConn(remote *LeafRemote, s *leafHandshake) *leafConn {
+	ls := l.leaves
+	lc := ls.newConn(ls.newID(), s, leafTerms{
+		PeerTerms: delivery.PeerTerms{
+			Imports:          s.info.Import.With(slices.Concat(remote.DenyImports, localSubjects), linkReplyPrefix+">", "$JS.ACK.>"),
+			Exports:          s.info.Export.With(slices.Concat(remote.DenyExports, localSubjects), linkReplyPrefix+">"),
+			PermittedImports: s.info.Import.With(nil),
+			MaxSubscriptions: math.MaxInt,
+		},
+		account:       ls.accounts.table(remote.account()),
+		maxInput:      max(min(s.info.MaxPayload, maxMaxPayload), ls.settings.cfg().MaxPayload) + hubPayloadSlack,
+		detectionTime: remote.detectionTime(),
+	})
+	lc.leaf = l
+	return lc
+}
+
+// beginStep sets the deadline for the next step of the handshake.
+func (s *leafHandshake) beginStep(remote *LeafRemote) {
+	_ = s.raw.SetDeadline(time.Now().Add(remote.detectionTime())) // fails only if the step fails, too
+}
+
+// open reads the first INFO, and sets up TLS and WebSocket before or after it.
+func (s *leafHandshake) open(remote *LeafRemote) (err error) {
+	scheme, webSocket := s.addr.url.Scheme, s.addr.isWebSocket()
+	wantsTLS := remote.TLS != nil || scheme == "tls" || scheme == "wss"
+	if remote.HandshakeFirst || webSocket && wantsTLS {
+		if err := s.encrypt(remote); err != nil {
+			return err
+		}
+	}
+	s.beginStep(remote)
+	if webSocket {
+		if s.stream, err = remote.WebSocket(s.stream, s.addr.url); err != nil {
+			return err
+		}
+	}
+	switch err := s.readInfo(); {
+	case err != nil:
+		return fmt.Errorf("no INFO: %w", err)
+	case !s.info.Headers:
+		return errors.New("not supported: a hub without headers")
+	case s.encrypted || webSocket || !wantsTLS && !s.info.TLSRequired:
+		return nil
+	case !s.info.TLSRequired && !s.info.TLSAvailable:
+		return errors.New("the remote requires TLS, and the hub does not offer it")
+	}
+	return s.encrypt(remote)
+}
+
+func (s *leafHandshake) encrypt(remote *LeafRemote) error {
+	cfg := new(tls.Config)
+	if remote.TLS != nil {
+		cfg = remote.TLS.Clone()
+	}
+	cfg.ServerName = cmp.Or(cfg.ServerName, s.addr.tlsName)
+	if verify := cfg.VerifyConnection; verify != nil { // crypto/tls passes no name for an IP address
+		cfg.VerifyConnection = func(state tls.ConnectionState) error {
+			state.ServerName = cfg.ServerName
+			return verify(state)
+		}
+	}
+	conn := tls.Client(s.raw, cfg)
+	s.stream, s.encrypted = conn, true
+	// The data before the handshake could be forged. The hub repeats its addresses after the login.
+	s.infos, s.info.LeafURLs = wire.Reader{}, nil
+	s.beginStep(remote)
+	if err := conn.Handshake(); err != nil {
+		return fmt.Errorf("TLS handshake: %w", err)
+	}
+	return nil
+}
+
+// logIn sends CONNECT, and waits for the INFO that confirms it.
+func (s *leafHandshake) logIn(ctx context.Context, remote *LeafRemote, own *wire.InfoLine) (err error) {
+	nonce := s.info.Nonce
+	if s.sentLogin, err = remote.login(ctx, s.addr.url.User, nonce); err != nil {
+		return fmt.Errorf("login: %w", err)
+	}
+	connect, _ := json.Marshal(leafConnect{ // cannot fail with these types
+		LeafLogin: s.sentLogin, Version: Version, ServerID: own.ServerID, Name: own.ServerName, Cluster: own.ServerName,
+		Account: remote.account(), Headers: true, JetStream: own.JetStream, Domain: own.Domain, DenyImports: remote.DenyImports,
+	})
+	s.beginStep(remote)
+	_, err = fmt.Fprintf(s.stream, "CONNECT %s\r\n", connect)
+	for confirmed := false; err == nil && !confirmed; confirmed = s.info.ConnectInfo || !s.info.InfoOnConnect {
+		err = s.readInfo()
+	}
+	if err != nil {
+		return fmt.Errorf("login: %w", err)
+	}
+	s.info.Nonce, s.unread = nonce, s.infos.Unread()
+	return nil
+}
+
+// readInfo reads up to the next INFO, and adds its fields to s.info.
+func (s *leafHandshake) readInfo() error {
+	s.infos.Hub, s.infos.From = wire.NewHubParser(-1), s.stream
+	for {
+		var op wire.Op
+		if err := s.infos.Next(&op); err != nil {
+			return err
+		}
+		switch op.Kind {
+		case wire.Info:
+			return json.Unmarshal(op.Arg, &s.info)
+		case wire.Err:
+			return hubError(op.Arg)
+		case wire.OK:
+			return errors.New("this is a port for clients, not for leaf nodes")
+		}
+	}
+}
+
+// hubError returns the error for the -ERR of a hub or a leaf node.
+func hubError(arg []byte) error {
+	text := fmt.Sprintf("%.200s", arg)
+	switch {
+	case strings.Contains(text, "Loop detected"):
+		return fmt.Errorf("%w: %s", delivery.ErrLoop, text)
+	case strings.Contains(text, "Permissions Violation"):
+		return fmt.Errorf("%w: %s", errHubPermissions, text)
+	}
+	return fmt.Errorf("received -ERR %s", text)
+}
+
+var errHubPermissions = errors.New("the hub does not permit a subject")
