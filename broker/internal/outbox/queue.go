@@ -240,7 +240,7 @@ func (q *Queue) queuedLocked(write func()) (congested bool) {
 	return false
 }
 
-// Wake makes the outbox call the connection's tryWrite, even if nothing is queued. A
+// Wake makes the outbox call the connection's TryWrite, even if nothing is queued. A
 // WebSocket connection calls it to answer a ping frame.
 func (q *Queue) Wake() {
 	q.mu.Lock()

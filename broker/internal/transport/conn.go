@@ -21,7 +21,7 @@ type Conn interface {
 	// deadline. It is called after the last regular read.
 	Drain(until time.Time)
 	// CloseWrite ends the output: the client sees EOF after it. If the connection cannot end
-	// one direction only, closeWrite closes both.
+	// one direction only, CloseWrite closes both.
 	CloseWrite() error
 	// Close closes both directions, and wakes goroutines that read or write.
 	Close() error

@@ -11,7 +11,7 @@ import (
 	"vigil/broker/internal/mem"
 )
 
-// Plain is a transport for any net.Conn. Writing to a net.Conn may wait. So tryWrite
+// Plain is a transport for any net.Conn. Writing to a net.Conn may wait. So TryWrite
 // writes nothing, and the goroutine of CallWritable writes all output.
 type Plain struct {
 	conn  net.Conn
