@@ -1,9 +1,8 @@
 // Package minheap has a heap of any type, so that its users need not write the five methods of package container/heap.
+// An adapter for that package would cost a third more instructions.
 package minheap
 
 //vigil:pure
-
-import "container/heap"
 
 // Heap keeps its smallest item first. It needs the field Before.
 type Heap[T any] struct {
@@ -25,43 +24,61 @@ func (h *Heap[T]) At(index int) T { return h.items[index] }
 // Push adds an item.
 func (h *Heap[T]) Push(item T) {
 	h.items = append(h.items, item)
-	h.moved(item, len(h.items)-1)
 	h.Fix(len(h.items) - 1)
 }
 
 // Fix restores the order after the item with an index has changed.
-func (h *Heap[T]) Fix(index int) { heap.Fix((*adapter[T])(h), index) }
+func (h *Heap[T]) Fix(index int) {
+	item := h.items[index]
+	place := h.down(item, index)
+	if place == index {
+		place = h.up(item, index)
+	}
+	h.put(item, place)
+}
 
 // Remove removes the item with an index, and returns it.
 func (h *Heap[T]) Remove(index int) T {
-	item := h.items[index]
-	heap.Remove((*adapter[T])(h), index)
-	h.moved(item, -1)
+	item, last := h.items[index], len(h.items)-1
+	h.items[index] = h.items[last]
+	clear(h.items[last:])
+	h.items = h.items[:last]
+	if index < last {
+		h.Fix(index)
+	}
+	if h.Moved != nil {
+		h.Moved(item, -1)
+	}
 	return item
 }
 
-func (h *Heap[T]) moved(item T, index int) {
+// down moves the smaller children of a free place up, as long as they come before item. It returns the new free place.
+func (h *Heap[T]) down(item T, free int) int {
+	for child := 2*free + 1; child < len(h.items); child = 2*free + 1 {
+		if child+1 < len(h.items) && h.Before(h.items[child+1], h.items[child]) {
+			child++
+		}
+		if !h.Before(h.items[child], item) {
+			break
+		}
+		h.put(h.items[child], free)
+		free = child
+	}
+	return free
+}
+
+// up moves the parents of a free place down, as long as item comes before them. It returns the new free place.
+func (h *Heap[T]) up(item T, free int) int {
+	for parent := (free - 1) / 2; free > 0 && h.Before(item, h.items[parent]); parent = (free - 1) / 2 {
+		h.put(h.items[parent], free)
+		free = parent
+	}
+	return free
+}
+
+func (h *Heap[T]) put(item T, index int) {
+	h.items[index] = item
 	if h.Moved != nil {
 		h.Moved(item, index)
 	}
-}
-
-// adapter implements heap.Interface. No item passes through an interface value, which could allocate.
-type adapter[T any] Heap[T]
-
-func (a *adapter[T]) Len() int           { return len(a.items) }
-func (a *adapter[T]) Less(i, j int) bool { return a.Before(a.items[i], a.items[j]) }
-func (a *adapter[T]) Push(any)           { panic("minheap: Heap.Push appends the item itself") }
-
-func (a *adapter[T]) Swap(i, j int) {
-	a.items[i], a.items[j] = a.items[j], a.items[i]
-	(*Heap[T])(a).moved(a.items[i], i)
-	(*Heap[T])(a).moved(a.items[j], j)
-}
-
-func (a *adapter[T]) Pop() any {
-	last := len(a.items) - 1
-	clear(a.items[last:])
-	a.items = a.items[:last]
-	return nil
 }
