@@ -62,7 +62,7 @@ func startVigilWith(t testing.TB, text string) *rival {
 	return rivalOf(start(t, configOf(t, text)))
 }
 
-// startPlainWith is startVigilWith for clients with a plainTransport.
+// startPlainWith is startVigilWith for clients with a transport.Plain.
 func startPlainWith(t testing.TB, text string) *rival {
 	t.Helper()
 	cfg := configOf(t, text)

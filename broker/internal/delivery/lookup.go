@@ -76,7 +76,7 @@ type target struct {
 	uncounted   int64
 	countAtOnce bool
 	// tracksReplies is set if the subscriber's user has allow_responses. The reply subjects of its
-	// messages are then recorded, see allowedReplies.
+	// messages are then recorded, see permit.AllowedReplies.
 	tracksReplies bool
 	// checkOnce is set if only the first message in the stage needs the checks of deliver, see appendNext.
 	checkOnce bool
