@@ -272,12 +272,27 @@ func (t *msgTracker) barrierDone(barrier uint64, now time.Time) {
 	}
 }
 
+// isOverdue reports whether a stream should have answered the message.
+func (m *trackedMsg) isOverdue(now time.Time) bool {
+	return !m.confirmedAt.IsZero() && now.Sub(m.confirmedAt) >= streamTimeout
+}
+
+// hasOverdue reports whether expire has a message to handle.
+func (t *msgTracker) hasOverdue(now time.Time) bool {
+	for _, m := range t.sent {
+		if m.isOverdue(now) {
+			return true
+		}
+	}
+	return false
+}
+
 // expire handles the messages that a stream has not answered in time: they count as not received. It returns the names
 // of these streams. The caller must request their subjects again, because a stream may have been deleted, and its
 // subjects may have other receivers.
 func (t *msgTracker) expire(now time.Time) (ask []string) {
 	for _, m := range t.sent {
-		if m.confirmedAt.IsZero() || now.Sub(m.confirmedAt) < streamTimeout {
+		if !m.isOverdue(now) {
 			continue
 		}
 		name := t.streamOf(m.subject)

@@ -285,9 +285,9 @@ func (c *receiverCheck) callOnStored() {
 
 // requestSubjects requests the subjects of a stream for the tracker.
 func (c *receiverCheck) requestSubjects(name string) {
-	// The goroutine belongs to the Publisher. It ends after streamTimeout, or when the client closes; takeLeft waits for it.
+	// The goroutine belongs to the Publisher. It ends when the answer is overdue, or the client closes; takeLeft waits for it.
 	c.goroutines.Go(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), streamTimeout)
+		ctx, cancel := c.p.client.WithAnswerTimeout(context.Background(), streamTimeout)
 		defer cancel()
 		reply, err := c.p.Request(ctx, jsapi.StreamInfoOf(name), nil)
 		if err != nil {
@@ -336,6 +336,11 @@ func (c *receiverCheck) resend(ctx context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
+	if c.tracker.hasOverdue(now) { // the answer may still be on a slow link: the PONG comes after it
+		c.mu.Unlock()
+		_ = c.p.client.Barrier(ctx) // if the connection is lost, so is the answer
+		c.mu.Lock()
+	}
 	for _, name := range c.tracker.expire(now) {
 		c.requestSubjects(name)
 	}

@@ -33,7 +33,7 @@ const (
 // Together with an error, the reply is nil. If the connection is lost, the loop continues, but replies may be missing.
 func (p *Publisher) Replies(ctx context.Context, m *Msg) iter.Seq2[*Msg, error] {
 	return func(yield func(*Msg, error) bool) {
-		q := &replyQueue{ready: make(chan struct{}, 1)}
+		q := newReplyQueue()
 		reply, err := p.register(openRequest{subject: m.Subject, replies: q})
 		if err != nil {
 			yield(nil, err)
@@ -94,6 +94,8 @@ type replyQueue struct {
 	bytes      int
 	overflowed bool // a reply did not fit into the queue; since then, all replies are dropped
 }
+
+func newReplyQueue() *replyQueue { return &replyQueue{ready: make(chan struct{}, 1)} }
 
 // add queues a reply, and reports whether there was space for it.
 func (q *replyQueue) add(a answer) bool {

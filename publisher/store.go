@@ -1,6 +1,7 @@
 package publisher
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,8 +10,10 @@ import (
 	"math"
 	"time"
 
+	"vigil/internal/client"
 	"vigil/internal/client/clienterr"
 	"vigil/internal/jsapi"
+	"vigil/internal/wait"
 )
 
 // Stored is the place of a message in a stream.
@@ -21,20 +24,29 @@ type Stored struct {
 
 // Times for Store, which sends a message again if no answer arrives.
 const (
-	storeTimeout   = 2 * time.Second        // for the answer to one attempt
+	storeTimeout   = 2 * time.Second        // for the answer to the first attempt, without the time on the link
 	storeRetryWait = 250 * time.Millisecond // between two attempts
 	// If the broker reports "no responders" for as long as noStreamAfter, Store returns ErrNoStream. But a cluster
 	// also reports "no responders" while it elects a leader, for up to 9 s. So if the account may not ask the
 	// JetStream API whether there is a stream, Store waits for electionTime.
 	noStreamAfter = time.Second
 	electionTime  = 15 * time.Second
+	// slowestRelay is the rate in bytes a second that Store expects at least between its server and the stream's, such as
+	// the hub of a leaf node. The client cannot see the progress there.
+	slowestRelay = 10_000
 )
+
+// nextStoreTimeout returns the timeout after an attempt without an answer. A large message may still be on its way.
+func nextStoreTimeout(last time.Duration, size int) time.Duration {
+	return min(2*last, storeTimeout+time.Duration(size)*time.Second/slowestRelay)
+}
 
 // Store publishes data to a subject that a stream holds, and returns when the stream has stored it. Give ctx a
 // deadline. Many goroutines may call it at the same time.
 //
 // If no answer arrives, for example because the connection is lost, the message is sent again. It has a Nats-Msg-Id
-// header, so the stream keeps only one copy if both arrive within its duplicate window, usually 2 min.
+// header, so the stream keeps only one copy if both arrive within its duplicate window, usually 2 min. A slow link
+// causes no copies: the time in which the message or the answer crosses it does not count.
 //
 // If the stream refuses the message, for example because it is full, Store returns an error that wraps a
 // *JetStreamError at once. If there is no stream, the error wraps ErrNoStream.
@@ -56,10 +68,12 @@ func (p *Publisher) StoreMsg(ctx context.Context, m *Msg) (Stored, error) {
 		}
 		withID.Header.Set(idHeader, p.ids.text())
 	}
+	call := storeCall{p: p, msg: withID, answers: newReplyQueue(), timeout: storeTimeout}
+	defer call.end()
 	var last error              // why JetStream was not available
 	noStreamSince := time.Now() // since then, the broker has reported only "no responders"
 	for {
-		s, err := p.tryStore(ctx, withID)
+		s, err := call.try(ctx)
 		answer, isAnswer := errors.AsType[*jsapi.Error](err)
 		switch {
 		case err == nil:
@@ -83,16 +97,13 @@ func (p *Publisher) StoreMsg(ctx context.Context, m *Msg) (Stored, error) {
 			if time.Since(noStreamSince) >= timeout {
 				return Stored{}, errNoStreamFor(m.Subject, why)
 			}
-		case errors.Is(err, context.DeadlineExceeded):
+		case errors.Is(err, client.ErrOverdue):
 			// There may be a stream after all, so the wait for ErrNoStream starts again.
 			noStreamSince = time.Now()
 		default:
 			return Stored{}, clienterr.Doing("publisher", "store "+m.Subject, err)
 		}
-		select {
-		case <-time.After(storeRetryWait):
-		case <-ctx.Done():
-		}
+		_ = wait.For(ctx, storeRetryWait) // the next attempt returns the error of ctx
 	}
 }
 
@@ -120,7 +131,7 @@ const noLimit = time.Duration(math.MaxInt64)
 // the JetStream API which stream holds the subject. If there is no such stream, the result is 0. why is
 // the reason if JetStream is not available.
 func (p *Publisher) noStreamTimeout(ctx context.Context, subject string) (timeout time.Duration, why error) {
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
+	ctx, cancel := p.client.WithAnswerTimeout(ctx, storeTimeout)
 	defer cancel()
 	request, err := json.Marshal(map[string]string{"subject": subject})
 	if err != nil {
@@ -153,20 +164,59 @@ func (p *Publisher) noStreamTimeout(ctx context.Context, subject string) (timeou
 	return noLimit, jsapi.ErrAway // the stream exists, or the API does not answer
 }
 
-// tryStore publishes the message once, and waits for the answer of the stream.
-func (p *Publisher) tryStore(ctx context.Context, m *Msg) (s Stored, err error) {
-	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
-	defer cancel()
-	reply, err := p.RequestMsg(ctx, m)
-	if err != nil {
+// storeCall has the attempts to store one message. They share a reply subject, so a late answer to one of them counts.
+type storeCall struct {
+	p       *Publisher
+	msg     *Msg
+	reply   string // empty before the first attempt
+	answers *replyQueue
+	timeout time.Duration // of the next attempt
+}
+
+// end ignores further answers.
+func (c *storeCall) end() {
+	if c.reply != "" {
+		c.p.requests.remove(c.reply)
+	}
+}
+
+// try publishes the message once more, unless a late answer has arrived, and waits for the answer of the stream. If there
+// is none, or the connection is lost, the error is client.ErrOverdue.
+func (c *storeCall) try(ctx context.Context) (s Stored, err error) {
+	a, isLate, _ := c.answers.take()
+	if !isLate {
+		a, err = c.request(ctx)
+	}
+	if err = cmp.Or(err, a.err); err != nil {
 		return s, err
 	}
 	var answer jsapi.Stored
-	if err := jsapi.Decode(reply.Data, &answer); err != nil {
+	if err := jsapi.Decode(a.msg.Data, &answer); err != nil {
 		return s, err
 	}
 	if answer.Stream == "" {
-		return s, fmt.Errorf("the answer %.60q is not that of a stream", reply.Data)
+		return s, fmt.Errorf("the answer %.60q is not that of a stream", a.msg.Data)
 	}
 	return Stored{Stream: answer.Stream, Sequence: answer.Seq}, nil
+}
+
+// request publishes the message, and returns the next answer.
+func (c *storeCall) request(ctx context.Context) (a answer, err error) {
+	p, m := c.p, c.msg
+	if c.reply == "" {
+		if c.reply, err = p.register(openRequest{subject: m.Subject, replies: c.answers}); err != nil {
+			return a, err
+		}
+	}
+	if _, err := p.send(ctx, m.Subject, c.reply, m.Header, m.Data); err != nil {
+		return a, err
+	}
+	attempt, cancel := p.client.WithAnswerTimeout(ctx, c.timeout)
+	defer cancel()
+	a, err = p.nextReply(attempt, c.answers)
+	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
+		c.timeout = nextStoreTimeout(c.timeout, len(m.Data))
+		return a, client.ErrOverdue
+	}
+	return a, err
 }

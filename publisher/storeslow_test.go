@@ -1,0 +1,133 @@
+package publisher_test
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"vigil/heartbeat"
+	"vigil/internal/testbroker/memnet"
+	"vigil/internal/testenv"
+	"vigil/publisher"
+)
+
+// slowStream is a server with a stream. It counts the copies that it gets.
+type slowStream struct {
+	perMessage time.Duration // to read a message from a narrow link
+	answerIn   time.Duration // from then until the stream has stored it
+	backlog    time.Duration // for which other output delays each answer, and all that follows it
+	copies     atomic.Int64
+}
+
+func (s *slowStream) serve(conn net.Conn) {
+	defer conn.Close()
+	var answers sync.WaitGroup
+	defer answers.Wait()
+	turn := make(chan struct{}, 1)
+	send := func(after time.Duration, text string) {
+		turn <- struct{}{}
+		time.Sleep(after)
+		io.WriteString(conn, text)
+		<-turn
+	}
+	send(0, `INFO {"server_id":"S","proto":1,"headers":true,"max_payload":1048576}`+"\r\n")
+	in, sid := bufio.NewReader(conn), ""
+	for {
+		line, err := in.ReadString('\n')
+		if err != nil {
+			return
+		}
+		switch f := strings.Fields(line); f[0] {
+		case "PING":
+			send(0, "PONG\r\n")
+		case "SUB":
+			sid = cmp.Or(sid, f[2]) // a later subscription is for requests to the API
+		case "PUB", "HPUB":
+			size, _ := strconv.Atoi(f[len(f)-1])
+			in.Discard(size + len("\r\n"))
+			if f[1] != "orders" {
+				continue
+			}
+			time.Sleep(s.perMessage)
+			const ack = `{"stream":"ORDERS","seq":1}`
+			s.copies.Add(1)
+			text := fmt.Sprintf("MSG %s %s %d\r\n%s\r\n", f[2], sid, len(ack), ack)
+			answers.Go(func() { time.Sleep(s.answerIn); send(s.backlog, text) })
+		}
+	}
+}
+
+func (s *slowStream) run(t *testing.T, cfg publisher.Config, test func(ctx context.Context, p *publisher.Publisher)) {
+	n := memnet.New()
+	l := testenv.MustGet[net.Listener](t)(n.Listen("broker:4222"))
+	var conns sync.WaitGroup
+	serveAll(l, &conns, s.serve)
+	cfg.Dial, cfg.Heartbeat = n.DialContext, heartbeat.Within(time.Hour)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+	defer cancel()
+	p := testenv.MustGet[*publisher.Publisher](t)(publisher.Connect(ctx, "broker:4222", cfg))
+	test(ctx, p)
+	p.Close()
+	l.Close()
+	conns.Wait()
+}
+
+func TestStoreOverASlowPath(t *testing.T) {
+	for name, tc := range map[string]struct {
+		stream              *slowStream
+		callers, size, want int
+	}{
+		"a large message":        {&slowStream{perMessage: 9 * time.Second}, 1, 900_000, 1},
+		"many callers":           {&slowStream{perMessage: 100 * time.Millisecond}, 200, 100, 200},
+		"a backlog of answers":   {&slowStream{answerIn: 1500 * time.Millisecond, backlog: 9 * time.Second}, 1, 100, 1},
+		"a late answer counts":   {&slowStream{answerIn: 3 * time.Second}, 1, 100, 2},
+		"a slow link to the hub": {&slowStream{answerIn: 25 * time.Second}, 1, 900_000, 4},
+		"an answer in the pause": {&slowStream{answerIn: 2100 * time.Millisecond}, 1, 100, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				tc.stream.run(t, publisher.Config{}, func(ctx context.Context, p *publisher.Publisher) {
+					var callers sync.WaitGroup
+					for range tc.callers {
+						callers.Go(func() {
+							if _, err := p.Store(ctx, "orders", make([]byte, tc.size)); err != nil {
+								t.Error(err)
+							}
+						})
+					}
+					callers.Wait()
+				})
+				if got := tc.stream.copies.Load(); got != int64(tc.want) {
+					t.Errorf("the server got %d copies, want %d", got, tc.want)
+				}
+			})
+		})
+	}
+}
+
+func TestNeedReceiverBehindABacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &slowStream{answerIn: time.Second, backlog: 9 * time.Second}
+		var stored atomic.Int64
+		cfg := publisher.Config{NeedReceiver: true, Confirmed: true, OnStored: func(publisher.Msg, publisher.Stored) { stored.Add(1) }}
+		s.run(t, cfg, func(ctx context.Context, p *publisher.Publisher) {
+			for range 2 { // the first answer shows that a stream holds the subject
+				testenv.Must(t, p.PublishSync(ctx, "orders", nil))
+			}
+			synctest.Wait()
+		})
+		if s.copies.Load() != 2 || stored.Load() != 2 {
+			t.Errorf("the server got %d copies, and OnStored %d; want 2", s.copies.Load(), stored.Load())
+		}
+	})
+}
