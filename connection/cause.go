@@ -45,7 +45,7 @@ const (
 	// only on Linux.
 	CauseStalled
 	// CauseNotDelivering, stale: the broker answers PINGs, but does not deliver messages. Detected only with
-	// Config.RoutedProbe or subscriber.Redundant.
+	// Config.RoutedProbe or subscriber.Redundant, or if Replay or Store reach JetStream only through another server.
 	CauseNotDelivering
 	// CauseStale, stale: the broker does not answer, and this operating system gives no details.
 	CauseStale

@@ -87,14 +87,18 @@ type Status struct {
 	// ProtectionErr is the reason for Unprotected, and otherwise nil.
 	Protection    Protection
 	ProtectionErr error
+
+	// JetStreamAway is the time since which the server answers, but Replay or Store cannot reach JetStream through it. It
+	// is zero otherwise, and while there is no connection.
+	JetStreamAway time.Time
 }
 
 // Deaf reports whether messages may be missed at this moment, and since when. The reason is that there is no
-// connection, or that the broker has not answered a probe in time. Use Deaf for health checks. Before the first
-// connection, since is the zero time.
+// connection, that the broker has not answered a probe in time, or that JetStream is away. Use Deaf for health checks.
+// Before the first connection, since is the zero time.
 func (s Status) Deaf() (since time.Time, deaf bool) {
 	if s.State == StateConnected {
-		return time.Time{}, false
+		return s.JetStreamAway, !s.JetStreamAway.IsZero()
 	}
 	return s.LastHeard, true
 }

@@ -90,7 +90,11 @@ func clients(reports []connection.Report) []clientState {
 		since, deaf := deafSince(r.Status)
 		c := clientState{Client: r.Client, Name: r.Name, State: r.Status.State.String(), Server: r.Status.Server, SecondLine: r.Status.SecondLine,
 			Deaf: deaf, DeafSince: since.UTC().Truncate(time.Millisecond), DeafFor: math.Round(deafFor(r)*1000) / 1000}
-		if loss := currentLoss(r.Status); deaf && loss != nil {
+		loss := currentLoss(r.Status)
+		switch {
+		case deaf && r.Status.State == connection.StateConnected:
+			c.Cause, c.Reason = connection.CauseNotDelivering.Key(), "the server answers, but JetStream does not"
+		case deaf && loss != nil:
 			c.Cause, c.Reason = loss.Cause.Key(), loss.Error()
 		}
 		if r.AttemptErr != nil {

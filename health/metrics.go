@@ -69,7 +69,7 @@ func protected(r connection.Report) float64 {
 	return 0
 }
 
-// connected returns 1 if the client is connected and the broker answers, else 0.
+// connected returns 1 if the client is connected and the broker answers, else 0. It is also 0 while JetStream is away.
 func connected(r connection.Report) float64 {
 	if _, deaf := r.Status.Deaf(); deaf {
 		return 0

@@ -51,9 +51,11 @@ type Client struct {
 	next         *conn    // the connection that will replace conn, once it has all subscriptions; else nil
 	own          ownMessages
 	protection   protection
-	refusals     refusals       // operations that the server has refused
-	lineLimits   map[string]int // by server ID: size of a control line that the server has refused
-	writtenCalls int            // number of calls of AwaitWritten that wait
+	away         awayState
+	probe        *jetStreamProbe // for the next cutOffCheck, or nil
+	refusals     refusals        // operations that the server has refused
+	lineLimits   map[string]int  // by server ID: size of a control line that the server has refused
+	writtenCalls int             // number of calls of AwaitWritten that wait
 	serverLimits
 	lossHistory
 	closingState
@@ -348,6 +350,9 @@ func (cl *Client) status() (s connection.Status, c *conn) {
 	s = cl.lastStatus
 	s.State, s.Since, s.Queued = cl.state, cl.since, cl.out.tally
 	s.Protection, s.ProtectionErr = cl.protection.state, cl.protection.err
+	if cl.established() {
+		s.JetStreamAway = cl.away.since(time.Now())
+	}
 	if c = cl.conn; c != nil {
 		s.LastHeard = c.LastHeard()
 		s.RTT = c.tracker.pongs.RTT

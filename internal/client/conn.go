@@ -48,6 +48,8 @@ type connFlags struct {
 	isPaced    atomic.Bool                     // it is a second line that only brings copies: see pacedSocket
 	inLameDuck atomic.Bool                     // the server is in lame duck mode
 	stale      atomic.Pointer[connection.Loss] // why the connection is stale, or nil
+
+	probeAnswers atomic.Pointer[chan []byte] // gets the answer to a jetStreamProbe; nil before the first one
 }
 
 // lockedState has the fields of a connection that client.mu guards.

@@ -26,6 +26,8 @@ type peer struct {
 	net  *memnet.Network
 	addr string
 	info wire.InfoLine
+	// answer, if set before the start, is the reply to each request.
+	answer string
 	// script, if set, replaces all of the above for a connection. Set it with mu
 	// held once the peer has started.
 	script func(*peerConn)
@@ -232,6 +234,9 @@ func (c *peerConn) act(op *wire.Op) {
 		c.peer.mu.Unlock()
 		if sid, ok := c.subs[string(op.Subject)]; ok && !mum {
 			c.nc.Write(wire.AppendMsg(nil, op, sid, true))
+		}
+		if sid, ok := c.subs[string(op.Reply)]; ok && c.peer.answer != "" {
+			fmt.Fprintf(c.nc, "MSG %s %s %d\r\n%s\r\n", op.Reply, sid, len(c.peer.answer), c.peer.answer)
 		}
 	case wire.Ping:
 		c.ops = append(c.ops, strings.TrimSpace("PING "+string(op.Arg)))

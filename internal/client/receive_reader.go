@@ -58,6 +58,10 @@ func (c *conn) handleAll(b *batch) error {
 		}
 		switch op.Kind {
 		case wire.Msg, wire.HMsg:
+			if string(op.SID) == probeSID && c.probeAnswers.Load() != nil {
+				c.handleProbeAnswer(op)
+				continue
+			}
 			if c.noSubs.Load() { // from a faulty server: it must not get between the messages of the connection in use
 				c.client.counters.unknown.Add(1)
 				continue

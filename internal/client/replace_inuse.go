@@ -37,6 +37,8 @@ func (cl *Client) putIntoUse(c *conn, e connection.Event) (subs []refusedSub, me
 	cl.replyLine.Store(nil)
 	c.wakeWriter() // for queued messages
 	cl.echo.lost = 0
+	cl.away.end()
+	cl.probe = nil
 	cl.counters.connections.Add(1)
 	e.Err, c.notAllowed = errors.Join(c.notAllowed...), nil
 	if e.Kind == connection.EventResumed {

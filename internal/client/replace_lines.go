@@ -233,7 +233,10 @@ func (r *replacement) carryOut(action lineAction, now time.Time) {
 		l.secondChanged()
 	case action == leaveMain:
 		loss := &connection.Loss{Cause: connection.CauseLameDuck}
-		if !l.policy.behindSince.IsZero() {
+		switch {
+		case l.policy.isCutOff:
+			loss = &connection.Loss{Cause: connection.CauseNotDelivering, Err: errCutOff}
+		case !l.policy.behindSince.IsZero():
 			loss = &connection.Loss{Cause: connection.CauseNotDelivering, Err: connection.ErrMainBehind}
 		}
 		if now.Sub(l.policy.leaveSince) >= maxJoin {

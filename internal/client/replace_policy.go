@@ -66,7 +66,11 @@ type linePolicy struct {
 	doubtedAt   time.Time // the last moment of a doubt that needs a second line; zero when that line is not needed any more
 	behindSince time.Time // not zero while the client leaves a main line that is behind: when its first message was due
 	leaveSince  time.Time // since when the second line has leaveScope
+	isCutOff    bool      // the main line is behind because its server cannot reach JetStream
 }
+
+// leaveCutOff makes the client leave a server that has not reached JetStream since the given time. There is a second line.
+func (p *linePolicy) leaveCutOff(since time.Time) { p.behindSince, p.isCutOff = since, true }
 
 // scope returns the subscriptions that need a second line now. If only time passes, the result may change at next, which
 // may be zero.
@@ -83,7 +87,7 @@ func (p *linePolicy) scope(f lineFacts, now time.Time) (s scope, next time.Time)
 		p.falseDoubts.Add(now)
 	}
 	if !f.hasSecond {
-		p.behindSince, p.leaveSince = time.Time{}, time.Time{}
+		p.behindSince, p.leaveSince, p.isCutOff = time.Time{}, time.Time{}, false
 	}
 	switch {
 	case f.inLameDuck || !p.behindSince.IsZero():

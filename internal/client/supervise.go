@@ -47,7 +47,8 @@ type replacement struct {
 	searchFor   searchReason
 	isSearching bool // the search runs, or its result is not received yet
 
-	lines lines
+	lines  lines
+	cutOff cutOffCheck
 }
 
 // searchReason is why the client needs another server.
@@ -76,6 +77,7 @@ func (r *replacement) run() *conn {
 		if next := r.checkLines(time.Now()); !next.IsZero() {
 			timer.Reset(time.Until(next))
 		}
+		r.startCutOffCheck()
 		var found chan *conn // nil without a search, so that select never chooses its case
 		if r.isSearching {
 			found = r.search.found
@@ -88,11 +90,14 @@ func (r *replacement) run() *conn {
 			r.handleHealth(loss)
 		case next := <-found:
 			r.handleFound(next)
+		case next := <-r.cutOff.found:
+			r.handleCutOffCheck(next)
 		case <-cl.wake:
 		case <-cl.silence.timer.C:
 		case <-timer.C:
 		}
 	}
+	r.cutOff.stop()
 	c.wg.Wait()
 	unconfirmed, atRisk, closing := cl.detach(c)
 	if closing {

@@ -21,6 +21,13 @@ const (
 	errNotReady        = 10163 // the last sequence of a subject is not known yet
 )
 
+// IsServed reports whether an answer of the API is from a JetStream that works. A refusal counts, unless it is temporary.
+func IsServed(answer []byte) bool {
+	err := Decode(answer, new(struct{}))
+	e, isRefusal := errors.AsType[*Error](err)
+	return err == nil || isRefusal && !IsTemporary(e) && !Is(err, ErrNotEnabled, ErrDisabled)
+}
+
 // IsTemporary reports whether the cause of e will probably end by itself within seconds. The status 503 does not show
 // that: a full stream and a full disk have it, too.
 func IsTemporary(e *Error) bool {
