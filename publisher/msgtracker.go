@@ -87,7 +87,7 @@ const (
 	askSubjectsEvery = 10 * time.Second
 )
 
-// errNoStreamAnswer: the stream that holds the subject has answered before, but not this time.
+// errNoStreamAnswer: a message for a stream has reached the server, but no answer has come.
 var errNoStreamAnswer = errors.New("the stream that holds the subject does not answer")
 
 func newMsgTracker(resends bool) msgTracker {

@@ -52,9 +52,9 @@ func nextStoreTimeout(last time.Duration, size int) time.Duration {
 // *JetStreamError at once. If there is no stream, the error wraps ErrNoStream.
 //
 // While JetStream is not available, Store tries again until ctx ends, and an EventStoreDelayed has the reason. A
-// cluster may be electing a leader, or the hub of a leaf node may be down. A leaf node that cannot reach the JetStream
-// API answers in the same way if there is no stream, so a Publisher that has stored nothing yet returns ErrNoStream
-// there after 15 s.
+// cluster may be electing a leader, or the hub of a leaf node may be down. If only the publisher's server is cut off from
+// its cluster, the publisher moves to another one. A leaf node that cannot reach the JetStream API answers in the same way
+// if there is no stream, so a Publisher that has stored nothing yet returns ErrNoStream there after 15 s.
 func (p *Publisher) Store(ctx context.Context, subject string, data []byte) (Stored, error) {
 	return p.StoreMsg(ctx, &Msg{Subject: subject, Data: data})
 }
@@ -78,12 +78,15 @@ func (p *Publisher) StoreMsg(ctx context.Context, m *Msg) (Stored, error) {
 		switch {
 		case err == nil:
 			p.hasStored.Store(true)
+			if call.wasAway {
+				p.client.JetStreamBack()
+			}
 			return s, nil
 		case isAnswer && !jsapi.IsTemporary(answer):
 			return Stored{}, clienterr.Doing("publisher", "store "+m.Subject, err)
 		case isAnswer && ctx.Err() == nil:
 			last, noStreamSince = err, time.Now()
-			p.reportDelay(m.Subject, last)
+			call.reportDelay(last)
 		case ctx.Err() != nil && last != nil:
 			return Stored{}, fmt.Errorf("publisher: store %s: %w; the last answer was: %w", m.Subject, ctx.Err(), last)
 		case ctx.Err() != nil:
@@ -92,7 +95,7 @@ func (p *Publisher) StoreMsg(ctx context.Context, m *Msg) (Stored, error) {
 			timeout, why := p.noStreamTimeout(ctx, m.Subject)
 			if why != nil {
 				last = why
-				p.reportDelay(m.Subject, last)
+				call.reportDelay(last)
 			}
 			if time.Since(noStreamSince) >= timeout {
 				return Stored{}, errNoStreamFor(m.Subject, why)
@@ -100,6 +103,9 @@ func (p *Publisher) StoreMsg(ctx context.Context, m *Msg) (Stored, error) {
 		case errors.Is(err, client.ErrOverdue):
 			// There may be a stream after all, so the wait for ErrNoStream starts again.
 			noStreamSince = time.Now()
+			if p.client.Connected() { // otherwise EventLost has the reason
+				call.reportDelay(errNoStreamAnswer)
+			}
 		default:
 			return Stored{}, clienterr.Doing("publisher", "store "+m.Subject, err)
 		}
@@ -117,11 +123,27 @@ func errNoStreamFor(subject string, why error) error {
 	return err
 }
 
-// reportDelay emits an EventStoreDelayed, unless there was one in this second. Thousands of calls may wait together.
-func (p *Publisher) reportDelay(subject string, why error) {
+// reportDelay tells the client that JetStream is away, so that it looks for a better server. It emits an
+// EventStoreDelayed, unless there was one in this second. Thousands of calls may wait together.
+func (c *storeCall) reportDelay(why error) {
+	p, subject := c.p, c.msg.Subject
+	c.wasAway = true
+	p.client.JetStreamAway(jsapi.StreamNames, streamNamesRequest(subject), namesAStream)
 	if now := time.Now(); p.storeReported.Swap(now.Unix()) != now.Unix() {
 		p.client.EmitOpen(Event{Kind: EventStoreDelayed, At: now, Subject: subject, Err: why})
 	}
+}
+
+// streamNamesRequest returns the request for the stream that holds a subject.
+func streamNamesRequest(subject string) []byte {
+	request, _ := json.Marshal(map[string]string{"subject": subject}) // strings cause no error
+	return request
+}
+
+// namesAStream reports whether an answer to streamNamesRequest has a stream.
+func namesAStream(answer []byte) bool {
+	var names jsapi.Names
+	return jsapi.Decode(answer, &names) == nil && len(names.Streams) > 0
 }
 
 // noLimit is the result of noStreamTimeout if Store must try until its context ends.
@@ -133,11 +155,7 @@ const noLimit = time.Duration(math.MaxInt64)
 func (p *Publisher) noStreamTimeout(ctx context.Context, subject string) (timeout time.Duration, why error) {
 	ctx, cancel := p.client.WithAnswerTimeout(ctx, storeTimeout)
 	defer cancel()
-	request, err := json.Marshal(map[string]string{"subject": subject})
-	if err != nil {
-		return noStreamAfter, nil
-	}
-	reply, err := p.Request(ctx, jsapi.StreamNames, request)
+	reply, err := p.Request(ctx, jsapi.StreamNames, streamNamesRequest(subject))
 	if _, refused := errors.AsType[*PermissionError](err); refused {
 		return electionTime, jsapi.ErrAway
 	}
@@ -171,6 +189,7 @@ type storeCall struct {
 	reply   string // empty before the first attempt
 	answers *replyQueue
 	timeout time.Duration // of the next attempt
+	wasAway bool          // reportDelay was called
 }
 
 // end ignores further answers.

@@ -18,6 +18,7 @@ import (
 	"vigil/heartbeat"
 	"vigil/internal/testbroker/memnet"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
 	"vigil/publisher"
 )
 
@@ -26,6 +27,7 @@ type slowStream struct {
 	perMessage time.Duration // to read a message from a narrow link
 	answerIn   time.Duration // from then until the stream has stored it
 	backlog    time.Duration // for which other output delays each answer, and all that follows it
+	isCutOff   bool          // from its cluster: it answers only PINGs
 	copies     atomic.Int64
 }
 
@@ -40,8 +42,12 @@ func (s *slowStream) serve(conn net.Conn) {
 		io.WriteString(conn, text)
 		<-turn
 	}
-	send(0, `INFO {"server_id":"S","proto":1,"headers":true,"max_payload":1048576}`+"\r\n")
-	in, sid := bufio.NewReader(conn), ""
+	send(0, fmt.Sprintf(`INFO {"server_id":"%p","cluster":"c","proto":1,"headers":true,"max_payload":1048576}`+"\r\n", s))
+	in, sids := bufio.NewReader(conn), make(map[string]string)
+	reply := func(inbox, text string) string {
+		sid := cmp.Or(sids[inbox], sids[inbox[:strings.LastIndex(inbox, ".")]+".*"])
+		return fmt.Sprintf("MSG %s %s %d\r\n%s\r\n", inbox, sid, len(text), text)
+	}
 	for {
 		line, err := in.ReadString('\n')
 		if err != nil {
@@ -51,18 +57,20 @@ func (s *slowStream) serve(conn net.Conn) {
 		case "PING":
 			send(0, "PONG\r\n")
 		case "SUB":
-			sid = cmp.Or(sid, f[2]) // a later subscription is for requests to the API
+			sids[f[1]] = f[2]
 		case "PUB", "HPUB":
 			size, _ := strconv.Atoi(f[len(f)-1])
 			in.Discard(size + len("\r\n"))
-			if f[1] != "orders" {
-				continue
+			switch {
+			case s.isCutOff:
+			case f[1] == "$JS.API.STREAM.NAMES":
+				send(0, reply(f[2], `{"streams":["ORDERS"]}`))
+			case f[1] == "orders":
+				time.Sleep(s.perMessage)
+				s.copies.Add(1)
+				ack := reply(f[2], `{"stream":"ORDERS","seq":1}`)
+				answers.Go(func() { time.Sleep(s.answerIn); send(s.backlog, ack) })
 			}
-			time.Sleep(s.perMessage)
-			const ack = `{"stream":"ORDERS","seq":1}`
-			s.copies.Add(1)
-			text := fmt.Sprintf("MSG %s %s %d\r\n%s\r\n", f[2], sid, len(ack), ack)
-			answers.Go(func() { time.Sleep(s.answerIn); send(s.backlog, text) })
 		}
 	}
 }
@@ -130,4 +138,30 @@ func TestNeedReceiverBehindABacklog(t *testing.T) {
 			t.Errorf("the server got %d copies, and OnStored %d; want 2", s.copies.Load(), stored.Load())
 		}
 	})
+}
+
+func TestStoreLeavesAServerThatIsCutOff(t *testing.T) {
+	for _, isElection := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			n := memnet.New()
+			var conns sync.WaitGroup
+			defer conns.Wait()
+			for address, s := range map[string]*slowStream{"a:4222": {isCutOff: true}, "b:4222": {isCutOff: isElection}} {
+				l := testenv.MustGet[net.Listener](t)(n.Listen(address))
+				defer l.Close()
+				serveAll(l, &conns, s.serve)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+			defer cancel()
+			var events eventlog.Log
+			cfg := publisher.Config{Dial: n.DialContext, OnEvent: events.Add}
+			p := testenv.MustGet[*publisher.Publisher](t)(publisher.Connect(ctx, "a:4222,b:4222", cfg))
+			defer p.Close()
+			_, err := p.Store(ctx, "orders", nil)
+			events.Nth(t, publisher.EventStoreDelayed, 1)
+			if hasMoved := len(events.All(publisher.EventLost)) > 0; hasMoved == isElection || (err != nil) != isElection {
+				t.Errorf("election: %t; got %v after\n%s", isElection, err, &events)
+			}
+		})
+	}
 }
