@@ -62,6 +62,7 @@ type check struct {
 	lastStep        time.Time              // when step was last called
 	suspended       time.Duration          // Facts.Suspended at lastStep
 	lastSignOfLife  time.Time              // the server's last sign of life
+	heldAt          time.Time              // the last step at which the program held the reader
 	lastPing        time.Time              // when a PING was last sent or requested
 	acked           int64                  // bytes that the server's kernel had acknowledged at lastStep
 	ackedAt         time.Time              // the first step at which acked had its present value
@@ -87,6 +88,10 @@ const (
 	busyBytes         = 16 << 10
 	busyInterval      = 100 * time.Millisecond
 	maxBusyUnanswered = 32
+
+	// While the program holds the reader, the server's PINGs get no PONG. So we send heldPings times as many PINGs, or a
+	// server with a short ping interval would close the connection.
+	heldPings = 4
 
 	// If the kernel has received data more than readSlack after the last read, the program has not read that data yet.
 	// There must be some slack, since the kernel's clock has ticks of 10 ms.
@@ -142,8 +147,14 @@ func (c *check) step(f Facts) Decision {
 	// In addition to the detector's PINGs, send some at a regular interval, even while data arrives. Their PONGs show
 	// that our data reaches the server, and that no message before them was missed.
 	interval := max(time.Second, c.bound)
+	if isHeld(&f) {
+		c.heldAt = f.Now
+	}
 	result.Loss = c.findLoss(&f, max(interval, result.Promise.Bound))
 	regular := f.Unanswered == 0 || !f.Reading // the server must receive PINGs, even while we do not read
+	if isHeld(&f) {
+		interval /= heldPings
+	}
 	if f.Received >= busyBytes && f.Unanswered < maxBusyUnanswered {
 		interval, regular = busyInterval, true
 	}
@@ -178,6 +189,9 @@ func (c *check) step(f Facts) Decision {
 	c.lastStep, c.suspended = f.Now, f.Suspended
 	return result
 }
+
+// isHeld reports whether the program delays the reader.
+func isHeld(f *Facts) bool { return !f.Reading && f.Now.Sub(f.LastByte) > readSlack }
 
 // findSignOfLife returns the time of the server's last sign of life.
 func (c *check) findSignOfLife(f *Facts) time.Time {
@@ -240,7 +254,7 @@ func (c *check) findLoss(f *Facts, bound time.Duration) *connection.Loss {
 	case waited >= bound && ourDataIsLost:
 		// The detector is late, because it does not count time in which this program did not run.
 		return c.silentLoss(f, e)
-	case waited >= minUnansweredAge && f.Unanswered >= MaxUnanswered && f.Reading:
+	case waited >= minUnansweredAge && f.Unanswered >= MaxUnanswered && f.Reading && f.Now.Sub(c.heldAt) >= minUnansweredAge:
 		return &connection.Loss{Cause: connection.CauseProtocol, At: f.Now, Err: fmt.Errorf("data arrives, but %d PINGs are unanswered", f.Unanswered)}
 	}
 	return nil
