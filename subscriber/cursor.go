@@ -24,7 +24,10 @@ type cursor struct {
 	unacked unackedMsgs // of a durable consumer
 
 	// The position.
-	streamCreated time.Time // when the stream was created; if this changes, it is another stream with the same name
+	streamCreated time.Time // when the stream was created: see isNewStream
+	streamStored  time.Time // when the last message was stored that the stream had at the start of the consumer
+	mayBeNew      bool      // streamCreated has changed, and the message at lastSeq has not confirmed that the stream is the same
+	lastDiffers   bool      // the last consumer has delivered another message with the sequence lastSeq
 	lastSeq       uint64    // sequence of the last message received, or 0
 	lastStored    int64     // when the broker stored that message, in Unix ns; before the first one, when we started
 	checkedSeq    uint64    // up to this sequence, the stream has no more messages for us
@@ -95,8 +98,9 @@ func (c *cursor) consumerConfig(s *jsapi.Stream, existing *jsapi.Consumer) jsapi
 	c.backlog, c.late, c.skippedFrom, c.skipped = 0, 0, 0, 0
 	c.keepsAcked = s.Config.Retention != jsapi.Interest && s.Config.Retention != jsapi.WorkQueue
 	c.reportsCatchUp = !c.streamCreated.IsZero() || existing != nil
-	isNewStream := c.reportsCatchUp && existing == nil && !c.streamCreated.Equal(s.Created)
-	c.streamCreated, c.gapUnknown = s.Created, false
+	isNewStream := existing == nil && c.isNewStream(s)
+	c.mayBeNew = !isNewStream && existing == nil && c.reportsCatchUp && (c.mayBeNew || !c.streamCreated.Equal(s.Created))
+	c.streamCreated, c.streamStored, c.gapUnknown, c.lastDiffers = s.Created, s.State.LastTime, false, false
 	switch {
 	case existing != nil:
 		if c.byTime || c.nextDelivery == 0 || c.nextDelivery != existing.Delivered.Consumer+1 {
@@ -126,6 +130,21 @@ func (c *cursor) consumerConfig(s *jsapi.Stream, existing *jsapi.Consumer) jsapi
 	return config
 }
 
+// isNewStream reports whether s is another stream with the name of the one that we have read. Another creation time does
+// not prove that: nats-server up to 2.14 may change it at a restart. The stream is the same if it still has a message
+// from before our position, and has not become shorter.
+func (c *cursor) isNewStream(s *jsapi.Stream) bool {
+	switch {
+	case c.mayBeNew && c.lastDiffers:
+		return true
+	case c.streamCreated.IsZero() || c.streamCreated.Equal(s.Created):
+		return false
+	}
+	first := s.State.FirstTime
+	hasOldMessage := s.State.Messages > 0 && !first.IsZero() && (!first.After(c.streamStored) || first.UnixNano() <= c.lastStored)
+	return !hasOldMessage || s.State.LastSeq < c.checkedSeq
+}
+
 // startByTime returns the start of a consumer that delivers the messages stored after lastStored.
 func (c *cursor) startByTime() jsapi.ConsumerConfig {
 	c.byTime, c.gapUnknown = true, true
@@ -137,8 +156,7 @@ func (c *cursor) startByTime() jsapi.ConsumerConfig {
 // wouldSkip reports whether an existing durable consumer would skip messages of a stream that was deleted and created
 // again. We may have created it with a position in the old stream, and lost the connection before we detected that.
 func (c *cursor) wouldSkip(s *jsapi.Stream, existing *jsapi.Consumer) bool {
-	isNewStream := !c.streamCreated.IsZero() && !c.streamCreated.Equal(s.Created)
-	return isNewStream && existing.Delivered.Consumer == 0 && existing.Config.DeliverPolicy != jsapi.DeliverAll
+	return c.isNewStream(s) && existing.Delivered.Consumer == 0 && existing.Config.DeliverPolicy != jsapi.DeliverAll
 }
 
 // countDropped counts the messages after checkedSeq that the stream has dropped.
@@ -191,9 +209,10 @@ func (c *cursor) handleDelivery(d *jsapi.Delivery, reply string) deliveryKind {
 		c.expectsLast = false
 		if d.StreamSeq == c.lastSeq {
 			if d.Stored != c.lastStored {
-				c.byTime = true
+				c.byTime, c.lastDiffers = true, true
 				return outOfSync
 			}
+			c.mayBeNew = false
 			c.countBacklog(d)
 			return duplicateDelivery
 		}
@@ -237,7 +256,7 @@ func (c *cursor) resolveSkipped(first uint64) {
 // advance moves the position to a new message.
 func (c *cursor) advance(d *jsapi.Delivery) {
 	c.lastSeq, c.lastStored, c.checkedSeq = d.StreamSeq, d.Stored, d.StreamSeq
-	c.byTime, c.gapUnknown = false, false
+	c.byTime, c.gapUnknown, c.mayBeNew = false, false, false
 	c.hasPending = d.Pending > 0
 	c.mayHavePending = c.hasPending || c.durable || c.awaited == 0
 	if c.backlog > 0 {

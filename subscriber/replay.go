@@ -35,10 +35,12 @@ const (
 	// remain.
 	reservedAfterLoss = time.Second
 
-	// subscribeTimeout limits how long Subscribe waits. It is so long because the JetStream API does not answer for
-	// up to 9 s while a cluster elects a leader. apiTimeout limits each request to the API.
+	// subscribeTimeout is how long Subscribe tries again. It is so long because the JetStream API does not answer for
+	// up to 9 s while a cluster elects a leader. apiTimeout limits each request to the API, without the time on the
+	// link. It doubles with each answer that arrives too late, up to maxAPITimeout.
 	subscribeTimeout = 10 * time.Second
 	apiTimeout       = 2 * time.Second
+	maxAPITimeout    = 16 * time.Second
 	// publishTimeout limits the wait for space in the send queue, for messages that need no answer.
 	publishTimeout = time.Second
 	// The waits between attempts to create a consumer grow from minReplayWait to maxReplayWait.
@@ -57,7 +59,7 @@ const (
 //
 // Without Durable, only the cursor remembers the position in the stream. With Durable, the broker does.
 //
-// Two goroutines use it: run creates the consumers and sends all requests, and the connection's reader calls receive.
+// run creates the consumers and sends the requests, except those of sideChecks. The connection's reader calls receive.
 type replay struct {
 	// Fixed after construction.
 	sub         *Subscription
@@ -70,6 +72,8 @@ type replay struct {
 	ctx         context.Context
 	cancel      context.CancelFunc
 	wake        chan struct{} // holds a token when read must act on a change
+
+	idleErrs errorFilter // owned by checkReachable
 
 	mu sync.Mutex
 
@@ -93,6 +97,14 @@ type replay struct {
 	openRequest    uint64        // the API request that waits for an answer, or 0
 	requestSubject string        // the subject of openRequest
 	answer         chan apiAnswer
+	apiTimeout     time.Duration // for the next API request
+	lastOverdue    uint64        // the latest API request that got no answer in time
+	isAway         bool          // markAway was called, and markReachable not yet
+
+	window     pullWindow
+	deliveries int  // counts the deliveries of all consumers
+	wasLarge   bool // the last pull request was for one large message
+	idle       idleState
 
 	awaitsRedelivery bool      // sub.queue waits for messages that are delivered again: see holdForRedelivery
 	redelivered      int       // how many of them had arrived at the last check
@@ -113,6 +125,7 @@ func newReplay(sub *Subscription, s *Subscriber) *replay {
 		sub: sub, client: s.client, opts: *sub.opts.replay, connSignal: s.startConnSignal(),
 		inbox:       s.cfg.InboxPrefix + "." + rand.Text() + ".",
 		defaultPull: jsapi.Pull{Batch: sub.opts.maxPending, MaxBytes: sub.opts.maxBytes / 2, Expires: pullExpiry},
+		apiTimeout:  apiTimeout,
 		wake:        make(chan struct{}, 1),
 		cursor:      cursor{durable: sub.opts.replay.isDurable, start: sub.opts.replay.start},
 	}
@@ -129,7 +142,8 @@ func newReplay(sub *Subscription, s *Subscriber) *replay {
 // start creates the first consumer while Subscribe waits. Without a connection, or if it is lost meanwhile, run does
 // it later.
 func (r *replay) start() error {
-	ctx, cancel := context.WithTimeout(r.ctx, subscribeTimeout)
+	began := time.Now()
+	ctx, cancel := r.whileReading(subscribeTimeout)
 	defer cancel()
 	connected, lost := r.connSignal.channels()
 	if !isClosed(connected) {
@@ -147,7 +161,8 @@ func (r *replay) start() error {
 		switch {
 		case err == nil, isClosed(lost) && r.ctx.Err() == nil: // after a loss, run creates the consumer
 			return nil
-		case !isTemporary(err) || ctx.Err() != nil:
+		case !isTemporary(err) || ctx.Err() != nil || time.Since(began) >= subscribeTimeout:
+			r.markReachable()
 			return err
 		}
 		r.report(err, &errs)
@@ -158,6 +173,7 @@ func (r *replay) start() error {
 // run is the goroutine of the subscription. It creates consumers and reads from them until the subscription ends.
 func (r *replay) run() {
 	defer r.cleanUp()
+	defer r.markReachable()
 	wait, errs := minReplayWait, errorFilter{}
 	for {
 		connected, lost := r.connSignal.channels()

@@ -39,6 +39,7 @@ func (r *replay) tryStartConsumer(ctx context.Context, lost <-chan struct{}) err
 	r.mu.Lock()
 	if connNumber != r.consumerConn {
 		r.cursor.releasePrefetched() // the broker may deliver them to another program after the loss
+		r.window = pullWindow{}
 	}
 	r.mu.Unlock()
 	stream, err := r.findStream(ctx, lost)
@@ -86,7 +87,7 @@ func (r *replay) tryStartConsumer(ctx context.Context, lost <-chan struct{}) err
 	if existing == nil {
 		r.cursor.releasePrefetched() // the new consumer starts at the current message
 	}
-	if existing == nil || !r.cursor.streamCreated.Equal(stream.Created) {
+	if existing == nil || r.cursor.isNewStream(stream) {
 		r.cursor.unacked.clearAckSubjects() // they were for a consumer that was deleted
 	}
 	r.stream = stream.Config.Name
@@ -114,6 +115,7 @@ func (r *replay) tryStartConsumer(ctx context.Context, lost <-chan struct{}) err
 	r.needsConsumer, r.isActive, r.consumerWorks, r.consumerErr = false, true, false, nil
 	r.pullRequest, r.ackWait = r.defaultPull.Within(&consumer.Config), consumer.Config.AckWait
 	r.generation++
+	r.apiTimeout, r.wasLarge = apiTimeout, false
 	r.consumerConn = connNumber
 	r.isPrefetching, r.soleReaderChecks = false, 0
 	if consumer.Requests == 0 {
@@ -135,6 +137,7 @@ func (r *replay) tryStartConsumer(ctx context.Context, lost <-chan struct{}) err
 		r.sub.queue.holdForRedelivery(unacked)
 	}
 	r.mu.Unlock()
+	r.markReachable()
 	_ = r.publishAll(ackDone, acksToRepeat...) // without its ack, a message is delivered again, and acked then
 	return nil
 }
@@ -273,22 +276,22 @@ func (r *replay) setMaxAckPending(ctx context.Context, lost <-chan struct{}, str
 // adjustPrefetch raises max_ack_pending of the durable consumer if more messages wait in the stream and no other
 // program reads from the consumer. Messages are then prefetched, and we do not wait a round trip for each message.
 // If there is another program, adjustPrefetch sets max_ack_pending to 1, so that messages are handled one at a time.
-func (r *replay) adjustPrefetch(lost <-chan struct{}) {
+func (r *replay) adjustPrefetch(ctx context.Context, lost <-chan struct{}) {
 	r.mu.Lock()
 	stream, waitsForNext := r.stream, r.cursor.hasPending && len(r.cursor.unacked.unhandled) <= 1
 	canPrefetch := r.opts.isDurable && r.maxAckPending > 1
+	unhandledBefore, deliveriesBefore := len(r.cursor.unacked.unhandled), r.deliveries
 	r.mu.Unlock()
 	if !canPrefetch || !waitsForNext {
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.ctx, r.heartbeat/2)
-	defer cancel()
 	consumer := new(jsapi.Consumer)
 	if r.request(ctx, lost, jsapi.ConsumerInfoOf(stream, r.opts.durable), nil, consumer) != nil {
 		return // try again at the next check
 	}
 	r.mu.Lock()
-	ourUnacked := max(1, len(r.cursor.unacked.unhandled)) // one message may be unacked because its ack is in flight
+	// The answer includes the messages that were on their way. One more may be unacked because its ack is in flight.
+	ourUnacked := max(1, len(r.cursor.unacked.unhandled), unhandledBefore+r.deliveries-deliveriesBefore)
 	othersRequest := consumer.Requests > 1
 	othersReceived := consumer.Unacked > ourUnacked || consumer.Delivered.Stream > r.cursor.lastSeq
 	isSoleReader := !othersRequest && !othersReceived

@@ -63,7 +63,10 @@ func (r *replay) handleDelivery(op *wire.Op, d *jsapi.Delivery) {
 	kind := r.cursor.handleDelivery(d, reply)
 	if kind != staleDelivery {
 		r.markWorking()
-		r.cursor.countBytes(len(op.Subject) + len(op.Reply) + len(op.Content) - len("\r\n"))
+		size := len(op.Subject) + len(op.Reply) + len(op.Content) - len("\r\n")
+		r.cursor.countBytes(size)
+		r.window.received += size
+		r.deliveries++
 	}
 	low := r.lowWater()
 	// Request more when the number of awaited messages falls to lowWater or to 0, but not for each delivery between.
@@ -125,10 +128,6 @@ func (r *replay) markWorking() {
 	}
 }
 
-// maxSilentChecks is how many checks in a row may find no data from the consumer. read checks twice per heartbeat, so
-// after more checks two heartbeats are missing.
-const maxSilentChecks = 4
-
 // read sends pull requests until another consumer is needed. For a durable consumer, it also sends naks, in-progress
 // messages and repeated acks. It returns the reason why the consumer cannot be used any more, if that must be reported.
 func (r *replay) read(lost <-chan struct{}) error {
@@ -141,11 +140,21 @@ func (r *replay) read(lost <-chan struct{}) error {
 		defer ticker.Stop()
 		progress = ticker.C
 	}
-	silentChecks := 0  // checks in a row without data from the consumer
+	var side sideChecks
+	defer side.stop()
+	checks := func(ctx context.Context) {
+		_, lost := r.connSignal.channels()
+		r.checkSkipped(ctx, lost)
+		r.adjustPrefetch(ctx, lost)
+		r.checkReachable(ctx, lost)
+	}
+	var silence, redelivery silenceTimeout // for any data of the consumer, and for messages that it delivers again
+	defer silence.stop()
+	defer redelivery.stop()
 	isCheckDue := true // true in the first round, and after each tick of check
 	for {
 		if isCheckDue || r.canEndRedelivery() {
-			r.checkRedelivery()
+			r.checkRedelivery(&redelivery, false)
 		}
 		r.emitCaughtUp(isCheckDue)
 		isCheckDue = false
@@ -171,13 +180,18 @@ func (r *replay) read(lost <-chan struct{}) error {
 			return nil
 		case <-check.C:
 			isCheckDue = true
-			r.checkSkipped(lost)
-			r.adjustPrefetch(lost)
-			silentChecks++
+			side.start(r.ctx, checks)
 			if r.wasActive() {
-				silentChecks = 0
+				silence.stop()
+			} else {
+				silence.start(r, 2*r.heartbeat)
 			}
-			if silentChecks > maxSilentChecks {
+		case <-redelivery.done():
+			isOverdue := redelivery.finish()
+			r.checkRedelivery(&redelivery, isOverdue)
+		case <-silence.done():
+			isOverdue := silence.finish()
+			if isOverdue && !r.wasActive() { // two heartbeats are missing
 				r.restartConsumer()
 				if r.hasWorked() {
 					return nil
@@ -192,15 +206,13 @@ func (r *replay) read(lost <-chan struct{}) error {
 
 // checkSkipped counts the messages that the stream has dropped before we received them. It requests the stream's first
 // sequence, but only if the deliveries have skipped sequences. Skipped messages before the first sequence were dropped.
-func (r *replay) checkSkipped(lost <-chan struct{}) {
+func (r *replay) checkSkipped(ctx context.Context, lost <-chan struct{}) {
 	r.mu.Lock()
 	hasSkipped, name := r.cursor.skipped > 0, r.stream
 	r.mu.Unlock()
 	if !hasSkipped {
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.ctx, r.heartbeat/2)
-	defer cancel()
 	var stream jsapi.Stream
 	if r.request(ctx, lost, jsapi.StreamInfoOf(name), nil, &stream) != nil {
 		return // try again at the next check
@@ -244,18 +256,24 @@ func (r *replay) sendNaks() {
 }
 
 // checkRedelivery is called while the queue waits for the redelivery of messages: see msgQueue.holdForRedelivery. It
-// ends the wait if no more have arrived since the last call, or if a message was delivered for the first time. The
-// missing messages may have gone to other programs, or the stream has dropped them.
-func (r *replay) checkRedelivery() {
+// ends the wait if a message was delivered for the first time. If no more have arrived since the last call, it starts
+// timeout, and ends the wait when that isOverdue. The missing messages may have gone to other programs, or the stream has
+// dropped them.
+func (r *replay) checkRedelivery(timeout *silenceTimeout, isOverdue bool) {
 	arrived := r.sub.queue.countRedelivered()
 	r.mu.Lock()
-	hasStalled := arrived > 0 && arrived == r.redelivered
-	isDone := r.awaitsRedelivery && (hasStalled || r.hasNewMessage)
+	hasStalled := r.awaitsRedelivery && arrived > 0 && arrived == r.redelivered
+	isDone := hasStalled && isOverdue || r.awaitsRedelivery && r.hasNewMessage
 	r.redelivered = arrived
 	if isDone {
 		r.awaitsRedelivery = false
 	}
 	r.mu.Unlock()
+	if hasStalled && !isDone {
+		timeout.start(r, 0) // only for the messages that are on their way
+	} else {
+		timeout.stop()
+	}
 	if isDone {
 		r.sub.queue.holdForRedelivery(0)
 	}
@@ -320,12 +338,16 @@ func (r *replay) requestMore() {
 	}
 	r.mu.Lock()
 	c := &r.cursor
-	if c.awaited > r.lowWater() {
+	now := time.Now()
+	// If a message took ackWait to arrive, the broker would answer the next request with a copy. So its ack goes first.
+	isAckDue := r.opts.isDurable && r.wasLarge && len(c.unacked.unhandled) > 0 && now.Sub(r.window.requestedAt) >= r.ackWait
+	if c.awaited > r.lowWater() || isAckDue {
 		r.mu.Unlock()
 		return
 	}
 	pull := r.pullRequest
 	pull.Batch -= c.awaited
+	pull.MaxBytes, r.wasLarge = r.window.next(pull.MaxBytes, now), r.isNextLarge
 	if r.isNextLarge { // request only this message, without a limit on its size
 		pull.Batch, pull.MaxBytes, r.isNextLarge = 1, 0, false
 	}

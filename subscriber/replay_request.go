@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
+	"vigil/connection"
 	"vigil/internal/client"
 	"vigil/internal/jsapi"
 )
@@ -20,10 +22,8 @@ var (
 )
 
 // request sends a request to the JetStream API and decodes the answer into v. It returns an error if lost is closed
-// first, or after apiTimeout.
+// first, or if the answer is overdue.
 func (r *replay) request(ctx context.Context, lost <-chan struct{}, subject string, request, v any) error {
-	ctx, cancel := context.WithTimeout(ctx, apiTimeout)
-	defer cancel()
 	var body []byte
 	if request != nil {
 		var err error
@@ -31,7 +31,15 @@ func (r *replay) request(ctx context.Context, lost <-chan struct{}, subject stri
 			return err
 		}
 	}
-	subject = r.apiSubject(subject)
+	err := r.exchange(ctx, lost, r.apiSubject(subject), body, v)
+	if isTemporary(err) {
+		r.markAway(subject, body)
+	}
+	return err
+}
+
+// exchange does the work of request. subject includes the domain.
+func (r *replay) exchange(ctx context.Context, lost <-chan struct{}, subject string, body []byte, v any) error {
 	answer := make(chan apiAnswer, 1)
 	r.mu.Lock()
 	if err := r.inboxErr; err != nil && r.inboxErrConn >= r.client.Stats().Connections { // no answer can arrive on this connection
@@ -42,6 +50,7 @@ func (r *replay) request(ctx context.Context, lost <-chan struct{}, subject stri
 	r.lastRequest++
 	r.openRequest, r.requestSubject, r.answer = r.lastRequest, subject, answer
 	reply := r.inbox + apiToken + strconv.FormatUint(r.lastRequest, 10)
+	timeout, began := r.apiTimeout, time.Now()
 	r.mu.Unlock()
 	defer func() {
 		r.mu.Lock()
@@ -51,11 +60,16 @@ func (r *replay) request(ctx context.Context, lost <-chan struct{}, subject stri
 	if err := r.client.Publish(ctx, subject, reply, nil, body); err != nil {
 		return err
 	}
+	ctx, cancel := r.client.WithAnswerTimeout(ctx, timeout)
+	defer cancel()
 	select {
 	case a := <-answer:
 		if a.err != nil {
 			return a.err
 		}
+		r.mu.Lock()
+		r.window.addRoundTrip(time.Since(began))
+		r.mu.Unlock()
 		err := jsapi.Decode(a.data, v)
 		if jsapi.Is(err, jsapi.ErrNotEnabled, jsapi.ErrDisabled) {
 			return fmt.Errorf("%w (%w)", errNoJetStream, err)
@@ -64,11 +78,18 @@ func (r *replay) request(ctx context.Context, lost <-chan struct{}, subject stri
 	case <-lost:
 		return errLost
 	case <-ctx.Done():
-		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-			return errNoAnswer
-		}
-		return ctx.Err()
 	}
+	cause := context.Cause(ctx)
+	if _, isLost := errors.AsType[*connection.InterruptedError](cause); isLost {
+		return errLost
+	}
+	if errors.Is(cause, client.ErrOverdue) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.lastOverdue = r.lastRequest
+		return errNoAnswer
+	}
+	return cause
 }
 
 // apiSubject returns the subject of an API request in the domain of the stream.
@@ -155,6 +176,9 @@ func (r *replay) answerRequest(number uint64, a apiAnswer) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.openRequest == 0 || number != 0 && r.openRequest != number {
+		if number != 0 && number <= r.lastOverdue && a.err == nil && jsapi.IsServed(a.data) { // JetStream is only slow
+			r.apiTimeout = min(2*r.apiTimeout, maxAPITimeout)
+		}
 		return false
 	}
 	r.openRequest = 0

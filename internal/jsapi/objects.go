@@ -98,6 +98,10 @@ type StreamState struct {
 	Messages uint64 `json:"messages"`
 	FirstSeq uint64 `json:"first_seq"`
 	LastSeq  uint64 `json:"last_seq"`
+
+	// When these two messages were stored.
+	FirstTime time.Time `json:"first_ts,omitzero"`
+	LastTime  time.Time `json:"last_ts,omitzero"`
 }
 
 // ConsumerConfig is the configuration of a consumer. Durations are in nanoseconds.

@@ -4,6 +4,7 @@ package jsapi
 
 import (
 	"errors"
+	"strings"
 
 	"vigil/internal/wire"
 )
@@ -20,6 +21,11 @@ const (
 	errConsumerOffline = 10119
 	errNotReady        = 10163 // the last sequence of a subject is not known yet
 )
+
+// OnlyReads reports whether subject is that of a request for stream names, or for the state of a stream or a consumer.
+func OnlyReads(subject string) bool {
+	return subject == StreamNames || strings.HasPrefix(subject, Prefix+"STREAM.INFO.") || strings.HasPrefix(subject, Prefix+"CONSUMER.INFO.")
+}
 
 // IsServed reports whether an answer of the API is from a JetStream that works. A refusal counts, unless it is temporary.
 func IsServed(answer []byte) bool {
