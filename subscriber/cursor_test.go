@@ -171,3 +171,35 @@ func TestCursorDetectsMissingMessages(t *testing.T) {
 		t.Error("the consumer is gone, and it was not noticed")
 	}
 }
+
+// Some versions of nats-server report another creation time for the same stream after a restart.
+func TestCursorWhenCreatedChanges(t *testing.T) {
+	stream := func(created, first int64, lastSeq uint64) *jsapi.Stream {
+		return &jsapi.Stream{Created: time.Unix(created, 0), State: jsapi.StreamState{Messages: lastSeq, FirstSeq: 1, LastSeq: lastSeq, FirstTime: time.Unix(first, 0)}}
+	}
+	deliver := func(c *cursor, stored int64) deliveryKind {
+		c.consumerStarted(&jsapi.Consumer{Name: "c"})
+		return c.handleDelivery(&jsapi.Delivery{Consumer: []byte("c"), ConsumerSeq: 1, StreamSeq: 11, Stored: stored * 1e9}, "")
+	}
+	for name, tc := range map[string]struct {
+		now    *jsapi.Stream
+		stored int64 // when message 11 was stored; 0 if the cursor need not check that
+		isNew  bool
+	}{
+		"the same messages":           {stream(30, 10, 12), 20, false},
+		"only newer messages":         {stream(30, 31, 12), 0, true},
+		"fewer messages":              {stream(5, 6, 3), 0, true},
+		"others, by an earlier clock": {stream(5, 6, 12), 7, true},
+	} {
+		c := cursor{}
+		c.consumerConfig(stream(1, 10, 10), nil)
+		deliver(&c, 20)
+		config := c.consumerConfig(tc.now, nil)
+		if tc.stored > 0 && deliver(&c, tc.stored) == outOfSync {
+			config = c.consumerConfig(tc.now, nil)
+		}
+		if c.recreated != tc.isNew || (config.DeliverPolicy == jsapi.DeliverAll) != tc.isNew || !tc.isNew && config.StartSeq != 11 {
+			t.Errorf("%s: recreated is %v, and the consumer is %+v", name, c.recreated, config)
+		}
+	}
+}

@@ -20,7 +20,7 @@ const (
 // stream is restarted.
 func isTemporary(err error) bool {
 	e, ok := errors.AsType[*jsapi.Error](err)
-	return ok && jsapi.IsTemporary(e) || errors.Is(err, errNoAnswer) || errors.Is(err, jsapi.ErrAway)
+	return ok && jsapi.IsTemporary(e) || errors.Is(err, errNoAnswer) || errors.Is(err, jsapi.ErrAway) || errors.Is(err, errLeaderless)
 }
 
 // errorFilter decides when the errors of a subscription with Replay are reported, and how:
@@ -43,7 +43,7 @@ type errorFilter struct {
 func (f *errorFilter) filter(err error, hasPosition bool, now time.Time) (emit, passOn bool) {
 	_, isRefused := errors.AsType[*PermissionError](err)
 	_, isAnswer := errors.AsType[*jsapi.Error](err)
-	isAnswer = isAnswer || errors.Is(err, ErrNoStream) || errors.Is(err, jsapi.ErrAway)
+	isAnswer = isAnswer || errors.Is(err, ErrNoStream) || errors.Is(err, jsapi.ErrAway) || errors.Is(err, errLeaderless)
 	eventDelay, loopDelay := reportErrorAfter, reportErrorAfter
 	switch {
 	case isRefused, errors.Is(err, ErrBadOption), isAnswer && !hasPosition:

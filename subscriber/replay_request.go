@@ -18,6 +18,7 @@ import (
 var (
 	errLost        = errors.New("the connection was lost")
 	errNoAnswer    = errors.New("JetStream does not answer; a cluster may have no leader at the moment")
+	errLeaderless  = errors.New("the stream has no leader; the cluster elects one, or this server is cut off from the others")
 	errNoJetStream = fmt.Errorf("%w: the broker has no JetStream, or cannot reach it; start it with JetStream, or subscribe without Replay", ErrNoStream)
 )
 
@@ -73,6 +74,9 @@ func (r *replay) exchange(ctx context.Context, lost <-chan struct{}, subject str
 		err := jsapi.Decode(a.data, v)
 		if jsapi.Is(err, jsapi.ErrNotEnabled, jsapi.ErrDisabled) {
 			return fmt.Errorf("%w (%w)", errNoJetStream, err)
+		}
+		if _, isStream := v.(*jsapi.Stream); isStream && jsapi.IsLeaderless(a.data) { // its state may be old
+			return errLeaderless
 		}
 		return err
 	case <-lost:

@@ -133,3 +133,21 @@ func TestDecode(t *testing.T) {
 		t.Errorf("no JSON: %v", err)
 	}
 }
+
+func TestIsServed(t *testing.T) {
+	for answer, want := range map[string]bool{
+		`{"cluster":{"leader":"a","replicas":[{"active":9000000000},{"active":1}]}}`:          true,
+		`{"cluster":{"leader":"a","replicas":[{"active":9000000000},{"active":9000000000}]}}`: false,
+		`{"config":{}}`: true,
+		`{"cluster":{"leader":"a","replicas":[{"name":"b"}]}}`: true,
+		`{"cluster":{"replicas":[{"name":"b"}]}}`:              false,
+		`{"error":{"code":404,"err_code":10059}}`:              true,
+		`{"error":{"code":503,"err_code":10008}}`:              false,
+		`{"error":{"code":503,"err_code":10039}}`:              false,
+		``: false,
+	} {
+		if got := jsapi.IsServed([]byte(answer)); got != want {
+			t.Errorf("%s: %v", answer, got)
+		}
+	}
+}

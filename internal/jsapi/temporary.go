@@ -3,8 +3,10 @@ package jsapi
 //vigil:pure
 
 import (
+	"encoding/json"
 	"errors"
 	"strings"
+	"time"
 
 	"vigil/internal/wire"
 )
@@ -31,8 +33,39 @@ func OnlyReads(subject string) bool {
 func IsServed(answer []byte) bool {
 	err := Decode(answer, new(struct{}))
 	e, isRefusal := errors.AsType[*Error](err)
-	return err == nil || isRefusal && !IsTemporary(e) && !Is(err, ErrNotEnabled, ErrDisabled)
+	if isRefusal {
+		return !IsTemporary(e) && !Is(err, ErrNotEnabled, ErrDisabled)
+	}
+	return err == nil && !IsLeaderless(answer)
 }
+
+// IsLeaderless reports whether an answer describes a stream or a consumer whose replicas have no working leader. A
+// replica that is cut off from the others answers so, with its old state and without an error. If it was the leader, it
+// names itself as that for up to 20 s, but the others are silent.
+func IsLeaderless(answer []byte) bool {
+	var info struct {
+		Cluster struct {
+			Leader   string `json:"leader"`
+			Replicas []struct {
+				Active time.Duration `json:"active"` // the time since its last message
+			} `json:"replicas"`
+		} `json:"cluster"`
+	}
+	if json.Unmarshal(answer, &info) != nil || len(info.Cluster.Replicas) == 0 {
+		return false
+	}
+	others, silent := info.Cluster.Replicas, 0
+	for _, r := range others {
+		if r.Active >= replicaSilence {
+			silent++
+		}
+	}
+	hasMajority := 2*silent < len(others)+1
+	return info.Cluster.Leader == "" || !hasMajority
+}
+
+// replicaSilence is the time after which a replica counts as unreachable. Replicas answer their leader every second.
+const replicaSilence = 5 * time.Second
 
 // IsTemporary reports whether the cause of e will probably end by itself within seconds. The status 503 does not show
 // that: a full stream and a full disk have it, too.

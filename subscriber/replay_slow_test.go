@@ -1,0 +1,218 @@
+package subscriber_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"vigil/broker"
+	"vigil/broker/jetstream"
+	"vigil/internal/testbroker/memnet"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/eventlog"
+	"vigil/publisher"
+	"vigil/subscriber"
+)
+
+// slowPath is a broker with a stream S for the subjects a and b, and the path from there to a subscriber.
+type slowPath struct {
+	*streaming
+	network *memnet.Network
+
+	rate     int           // bytes a second to the subscriber, 0 for no limit
+	delay    time.Duration // in each direction
+	received atomic.Int64  // bytes
+	diverts  atomic.Bool   // requests for streams go to $JS.APX
+}
+
+func onSlowPath(t *testing.T, cfg broker.Config, test func(t *testing.T, p *slowPath)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		p := &slowPath{network: memnet.New()}
+		cfg.Listener = testenv.MustGet[net.Listener](t)(p.network.Listen("broker:4222"))
+		cfg.Participants = []broker.Participant{jetstream.New(jetstream.Config{Dir: t.TempDir()})}
+		b := testenv.MustGet[*broker.Broker](t)(broker.Start(cfg))
+		t.Cleanup(func() { _ = b.Shutdown(context.Background()) })
+		p.streaming = &streaming{url: "broker:4222", pub: connectPublisher(t, "broker:4222", publisher.Config{Dial: p.network.DialContext})}
+		p.add(t, "S", map[string]any{"storage": "memory"}, "a", "b")
+		test(t, p)
+	})
+}
+
+func (p *slowPath) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	c, err := p.network.DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	p.network.Delay(c.LocalAddr().String(), p.delay)
+	return slowConn{c, p}, nil
+}
+
+type slowConn struct {
+	net.Conn
+	path *slowPath
+}
+
+func (c slowConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b[:min(len(b), 4096)])
+	c.path.received.Add(int64(n))
+	if c.path.rate > 0 {
+		time.Sleep(time.Duration(n) * time.Second / time.Duration(c.path.rate))
+	}
+	return n, err
+}
+
+func (c slowConn) Write(b []byte) (int, error) {
+	if c.path.diverts.Load() {
+		b = bytes.ReplaceAll(b, []byte("$JS.API.STREAM."), []byte("$JS.APX.STREAM."))
+	}
+	return c.Conn.Write(b)
+}
+
+// fill stores n messages of this size.
+func (s *streaming) fill(t *testing.T, subject string, n, size int) {
+	for range n {
+		testenv.MustGet[*publisher.Msg](t)(s.pub.Request(t.Context(), subject, make([]byte, size)))
+	}
+}
+
+// takeInOrder receives the sequences 1 to n.
+func takeInOrder(t *testing.T, s *subscriber.Subscription, n int, limit time.Duration) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	defer cancel()
+	got := 0
+	for m, err := range s.Messages(ctx) {
+		if got++; err != nil || m.Sequence != uint64(got) {
+			t.Fatalf("message %d of %d: %v", got, n, err)
+		}
+		if got == n {
+			return
+		}
+	}
+	t.Fatalf("%d of %d messages within %v", got, n, limit)
+}
+
+// Each message crosses the link once, and the link is seldom idle.
+func TestReplayOverASlowPath(t *testing.T) {
+	for _, tc := range []struct {
+		name          string
+		rate, n, size int
+		delay, limit  time.Duration
+	}{
+		{"large messages", 200_000, 3, 900_000, 0, 17 * time.Second},
+		{"longer than ack_wait", 50_000, 3, 600_000, 0, 42 * time.Second},
+		{"many small messages", 50_000, 600, 2000, 0, 32 * time.Second},
+		{"a long delay", 0, 600, 2000, 400 * time.Millisecond, 20 * time.Second},
+	} {
+		for _, durable := range []bool{false, true} {
+			t.Run(fmt.Sprint(tc.name, ", durable ", durable), func(t *testing.T) {
+				onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+					p.rate, p.delay = tc.rate, tc.delay
+					p.fill(t, "a", tc.n, tc.size)
+					opts := []subscriber.ReplayOption{subscriber.FromBeginning()}
+					if durable {
+						opts = append(opts, subscriber.Durable("d"))
+					}
+					sub := connectReplay(t, p.url, subscriber.Config{Dial: p.dial})
+					takeInOrder(t, replaying(t, sub, "a", opts...), tc.n, tc.limit)
+					if got, want := p.received.Load(), int64(tc.n*tc.size); got > want*11/10 || sub.Stats().Connection.Losses > 0 {
+						t.Errorf("%d bytes for %d, and %d losses", got, want, sub.Stats().Connection.Losses)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestReplayBacklogDoesNotStarveOthers(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.rate = 50_000
+		p.fill(t, "a", 200, 10_000) // 40 s
+		sub := connectReplay(t, p.url, subscriber.Config{Dial: p.dial})
+		replaying(t, sub, "a", subscriber.FromBeginning())
+		time.Sleep(5 * time.Second)
+		other := replaying(t, sub, "b")
+		began := time.Now()
+		p.store(t, "b", 0, 1)
+		expect(t, other, 0, 1)
+		if took := time.Since(began); took > 3*time.Second {
+			t.Errorf("the message took %v", took)
+		}
+	})
+}
+
+func TestReplayWithASlowAPI(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.diverts.Store(true)
+		relay := connect(t, p.url, subscriber.Config{Dial: p.network.DialContext})
+		testenv.MustGet[*subscriber.Subscription](t)(relay.SubscribeFunc("$JS.APX.>", func(m *subscriber.Msg) {
+			time.Sleep(3 * time.Second)
+			if answer, err := p.pub.Request(t.Context(), strings.Replace(m.Subject, "APX", "API", 1), m.Data); err == nil {
+				_ = p.pub.Publish(t.Context(), m.Reply, answer.Data)
+			}
+		}, subscriber.Concurrency(4)))
+		synctest.Wait()
+		s := replaying(t, connectReplay(t, p.url, subscriber.Config{Dial: p.dial}), "a")
+		p.store(t, "a", 0, 1)
+		expect(t, s, 0, 1)
+	})
+}
+
+func TestReplayIsDeafWhileJetStreamIsAway(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		events := new(eventlog.Log)
+		sub := connectReplay(t, p.url, subscriber.Config{Dial: p.dial, OnEvent: events.Add})
+		s := replaying(t, sub, "a", subscriber.Durable("d"))
+		synctest.Wait()
+		p.diverts.Store(true)
+		p.api(t, "CONSUMER.DELETE.S.d", nil)
+		events.Next(t, subscriber.EventReplayFailed)
+		time.Sleep(time.Minute)
+		if since, deaf := sub.Status().Deaf(); !deaf || time.Since(since) < 50*time.Second {
+			t.Errorf("Deaf is %v since %v", deaf, since)
+		}
+		p.diverts.Store(false)
+		p.store(t, "a", 0, 1)
+		expect(t, s, 0, 1)
+		if _, deaf := sub.Status().Deaf(); deaf {
+			t.Error("still deaf")
+		}
+	})
+}
+
+// While Block holds the reader, the broker's PINGs get no PONG. The client's own PINGs keep the connection.
+func TestBlockWithAShortPingInterval(t *testing.T) {
+	onSlowPath(t, broker.Config{PingInterval: 500 * time.Millisecond, PingMax: 1}, func(t *testing.T, p *slowPath) {
+		sub := connectReplay(t, p.url, subscriber.Config{Dial: p.dial})
+		s := testenv.MustGet[*subscriber.Subscription](t)(sub.Subscribe("a", subscriber.MaxPending(1, 1<<20), subscriber.Block(time.Hour)))
+		synctest.Wait()
+		p.store(t, "a", 0, 3)
+		time.Sleep(10 * time.Second)
+		expect(t, s, 0, 3)
+		if err := sub.Flush(within(t)); err != nil || sub.Stats().Connection.Losses > 0 {
+			t.Errorf("%d losses: %v", sub.Stats().Connection.Losses, err)
+		}
+	})
+}
+
+// The first requests end at their max_bytes, and some messages are larger than that.
+func TestReplayWithGrowingRequests(t *testing.T) {
+	keepers(t, func(t *testing.T, keep keeper) {
+		b := startStreaming(t, keep)
+		b.add(t, "S", map[string]any{"storage": "memory"}, "a")
+		for range 3 {
+			b.fill(t, "a", 20, 20_000)
+			b.fill(t, "a", 1, 300_000)
+		}
+		sub := connectReplay(t, b.url, subscriber.Config{})
+		takeInOrder(t, replaying(t, sub, "a", subscriber.FromBeginning()), 63, testenv.Patience)
+		takeInOrder(t, replaying(t, sub, "a", subscriber.FromBeginning(), subscriber.Durable("d")), 63, testenv.Patience)
+	})
+}
