@@ -48,6 +48,9 @@ const (
 	// firstTimeout limits the attempts to reach a server at the start of a search. Every round doubles it, up to
 	// lastTimeout, for servers that are far away or busy.
 	firstTimeout, lastTimeout = 500 * time.Millisecond, 2 * time.Second
+	// The time in which the packets of an attempt cross the link does not count. That is two round trips until the INFO
+	// arrives, and up to six for a login with TLS and a WebSocket.
+	infoRoundTrips, loginRoundTrips = 2, 6
 	// Before each attempt, search waits for a random time of up to timeout/pauseDivisor, because all clients of a
 	// paused server may search at the same time.
 	pauseDivisor = 25
@@ -63,7 +66,7 @@ func (g *guard) search(ctx context.Context, old *conn) <-chan *candidate {
 				if err := wait.For(ctx, rand.N(timeout/pauseDivisor)); err != nil {
 					return
 				}
-				next, err := g.tryServer(ctx, t, timeout)
+				next, err := g.tryServer(ctx, t, timeout+g.roundTrips(t)*old.idleRTT())
 				if err != nil {
 					continue
 				}
@@ -78,6 +81,14 @@ func (g *guard) search(ctx context.Context, old *conn) <-chan *candidate {
 		}
 	}()
 	return found
+}
+
+// roundTrips returns how many round trips tryServer needs.
+func (g *guard) roundTrips(t target) time.Duration {
+	if g.clientSpeaksFirst(t.url) {
+		return loginRoundTrips
+	}
+	return infoRoundTrips
 }
 
 // tryServer connects to a server and waits for its INFO. The attempt ends after timeout, or when searchCtx ends.
@@ -144,15 +155,25 @@ func readInfo(nc net.Conn) (info []byte, id string, err error) {
 			return nil, "", errNoInfo
 		}
 	}
-	line, _, _ := bytes.Cut(info, []byte("\n"))
+	fields, err := parseInfo(info)
+	return info, fields.ID, err
+}
+
+// serverInfo has the fields of an INFO that the guard uses.
+type serverInfo struct {
+	ID       string `json:"server_id"`
+	Port     int    `json:"port"`
+	ClientIP string `json:"client_ip"`
+}
+
+// parseInfo parses the first line of data.
+func parseInfo(data []byte) (info serverInfo, err error) {
+	line, _, _ := bytes.Cut(data, []byte("\n"))
 	text, ok := bytes.CutPrefix(line, []byte("INFO "))
-	var fields struct {
-		ID string `json:"server_id"`
+	if !ok || json.Unmarshal(text, &info) != nil {
+		return serverInfo{}, errNoInfo
 	}
-	if !ok || json.Unmarshal(text, &fields) != nil {
-		return nil, "", errNoInfo
-	}
-	return info, fields.ID, nil
+	return info, nil
 }
 
 // clientSpeaksFirst reports whether the client must start a TLS or WebSocket handshake before the server sends its

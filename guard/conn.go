@@ -48,6 +48,8 @@ type conn struct {
 
 	previous *conn // a previous connection whose held messages must still be sent, or nil; guarded by nats.go's lock
 
+	handshake handshake
+
 	watcher *liveness.Watcher // set by watch, before the first PING
 
 	closeOnce   sync.Once // for closeWith
@@ -67,6 +69,7 @@ type conn struct {
 	lastPing  time.Time // when the last PING was sent
 	confirmed int64     // writtenBytes at the last answered PING: the server has received these bytes
 	pongs     liveness.PongTimes
+	path      liveness.Path
 	answers   []liveness.Answer // PONGs since the last call of Facts
 	promise   heartbeat.Promise
 	evidence  heartbeat.Evidence
@@ -96,7 +99,8 @@ func newConn(g *guard, nc net.Conn, server string) *conn {
 	c.mayReport = make(chan struct{})
 	c.allowReport = sync.OnceFunc(func() { close(c.mayReport) })
 	c.pongs.PingSent = time.Now()
-	if !liveness.TCPInfo(nc, c.Activity).Known {
+	c.path = liveness.NewPath(nc, c.Activity)
+	if !c.Activity.KnowsTCP() {
 		// Without TCP_INFO, only finished writes show that the server is alive. With a large send buffer, writes would
 		// also finish if the server were dead.
 		liveness.LimitSendBuffer(nc, c.Activity)
@@ -106,6 +110,14 @@ func newConn(g *guard, nc net.Conn, server string) *conn {
 
 // Read is called by nats.go, TLS or the WebSocket.
 func (c *conn) Read(b []byte) (int, error) {
+	n, err := c.read(b)
+	if n > 0 && !c.handshake.hasLine {
+		c.observeInfo(b[:n])
+	}
+	return n, err
+}
+
+func (c *conn) read(b []byte) (int, error) {
 	if len(c.readAhead) > 0 {
 		n := copy(b, c.readAhead)
 		c.readAhead = c.readAhead[n:]
@@ -126,8 +138,11 @@ func (c *conn) Read(b []byte) (int, error) {
 
 // Write is called by nats.go, TLS or the WebSocket.
 func (c *conn) Write(b []byte) (written int, err error) {
-	if !c.loginTried.Load() && bytes.HasPrefix(b, []byte("CONNECT ")) {
-		c.plain.Store(true) // with TLS or a WebSocket, this text would be encoded
+	if !c.loginTried.Load() {
+		c.handshake.lastWrite = time.Now()
+		if bytes.HasPrefix(b, []byte("CONNECT ")) {
+			c.plain.Store(true) // with TLS or a WebSocket, this text would be encoded
+		}
 	}
 	c.writing.Store(true)
 	defer c.writing.Store(false)
@@ -190,7 +205,8 @@ func (c *conn) writeResult(b []byte, written int, err error) (int, error) {
 // SetDeadline is called by nats.go before the login, to limit its time. After the login, nats.go calls it with the
 // zero time.
 func (c *conn) SetDeadline(t time.Time) error {
-	if t.IsZero() {
+	if t.IsZero() && !c.loginTried.Load() {
+		c.observeLogin()
 		c.loginTried.Store(true)
 	}
 	return c.Conn.SetDeadline(t)

@@ -20,7 +20,7 @@
 //     message was missed. nats.go does not reconnect.
 //   - Another server answers: the guard moves nats.go to it at once. But if the old server's machine still acknowledges
 //     data, its process may only be paused. Then the guard first waits up to 5 s for the old server: see
-//     Config.PausedWait.
+//     Config.PausedWait. It does not wait if it has evidence that a proxy acknowledges the data.
 //   - The same server answers on a new connection: the guard gives TCP the time to send the queued messages again. It
 //     changes to the new connection sooner if a NAT or a firewall has forgotten the old one.
 //   - No server answers for 8 s: the guard closes the connection. nats.go then buffers published messages, calls its
@@ -62,6 +62,11 @@
 //
 // The guard needs nats.go 1.44 or later. Before 1.49, it cannot choose the next server: nats.go tries its servers in
 // order, which takes longer if several are dead.
+//
+// If one server of a cluster is cut off for some seconds, the guard changes to another one. The messages that the old
+// server had queued are then lost. Without the guard, nats.go would wait, and receive them late.
+//
+// In a cluster, set MaxResetAttempts to 1 for ordered consumers of package jetstream: see [ConsumeErrHandler].
 //
 // Core NATS delivers at most once. Without a connection a subscriber misses messages, and data that nats.go had
 // written when the server died may be lost. On systems without TCP_INFO, such as macOS or gVisor, the guard does not

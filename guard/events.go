@@ -87,6 +87,9 @@ func (g *guard) queryServer(c *conn) {
 	if err == nil && u.Host != "" && c.address != inProcess {
 		c.rename(u.Scheme + "://" + u.Host) // without user, password and token
 	}
+	if ip, err := nc.GetClientIP(); err == nil && !c.hasEnded() {
+		c.addInfo(serverInfo{ClientIP: ip.String()})
+	}
 	g.learnServers(c)
 	g.mu.Lock()
 	if g.inUse == c {
@@ -120,7 +123,7 @@ func (g *guard) onLost(c *conn, loss *connection.Loss) {
 		return
 	}
 	g.emitConnected(c)
-	g.inUse = nil
+	g.inUse, g.lostRTT = nil, c.idleRTT()
 	g.current.LastHeard, g.current.RTT, g.current.Loss = c.Activity.LastHeard(), c.roundTrip(), loss
 	if g.isClosed() || g.current.State == connection.StateClosed {
 		return // EventClosed reports it

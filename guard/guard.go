@@ -22,6 +22,9 @@ type Config struct {
 	// PausedWait is for a server that is paused while another server answers: the guard waits this long for the paused
 	// one before it changes to the other. 0 means 5 s. With a negative value it does not wait. The guard detects a
 	// paused server only on Linux: the process does not answer, but its kernel still acknowledges data.
+	//
+	// A TCP proxy also acknowledges data for a dead server. So the guard does not wait if it has evidence of a proxy. It
+	// cannot detect a proxy on another machine that is close to the servers, such as a load balancer: set -1 there.
 	PausedWait time.Duration
 
 	// OnEvent is called with each event, one after another. The connection does not wait for it. If OnEvent is slow and
@@ -123,6 +126,7 @@ type guard struct {
 	conn           *conn             // the transport that was dialled last
 	inUse          *conn             // the transport in use; nil if it is stale or lost
 	learned        liveness.Learned  // round trips that the detector of the last connection has measured
+	lostRTT        time.Duration     // conn.idleRTT of the last transport that was lost
 	current        connection.Status // without the fields that conn.describe sets
 	nextResumed    connection.Event  // the next EventResumed, with the fields that are known since the loss
 	connectedEvent *connection.Event // the EventConnected or EventResumed of inUse, until it is emitted

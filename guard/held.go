@@ -42,12 +42,14 @@ const (
 )
 
 // holdIfBlocked starts to hold writes if the server's kernel does not acknowledge data, or if the queue in our kernel
-// is long.
-func (c *conn) holdIfBlocked(cause connection.Cause, tcp connection.TCPEvidence) {
+// is long. A proxy may acknowledge data for a dead server. So behind one, writes are held if they can be sent on another
+// connection.
+func (c *conn) holdIfBlocked(cause connection.Cause, tcp connection.TCPEvidence, hasProxy bool) {
 	acknowledges := cause == connection.CauseFrozen || cause == connection.CauseNotReading // the server's kernel does
 	retransmitting := tcp.Unacked != 0 && tcp.Backoff != 0
 	mayBlock := !acknowledges || retransmitting || tcp.Unsent > maxUnsent
-	if !mayBlock && !c.holding.Load() {
+	mayGetLost := hasProxy && c.plain.Load()
+	if !mayBlock && !mayGetLost && !c.holding.Load() {
 		return
 	}
 	c.holding.Store(true)

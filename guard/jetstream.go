@@ -23,9 +23,15 @@ import (
 // reconnects at once, and the consumer sends its request on the new connection. If that does not help either, the guard
 // closes the connection again after a minute, and then at growing intervals.
 //
+// A missed heartbeat does not count while other data delays it, for example a large message on a slow link. The guard
+// checks that with a PING, so handler may be called up to a round trip plus 250 ms later.
+//
 // This helps if a server or a connection has lost the consumer's request. It does not help if the consumer was deleted,
 // or if its stream has no leader: then the errors continue. While nats.go drains, or with nats.NoReconnect, the guard
 // does nothing, since there would be no new connection. handler gets all errors. It may be nil.
+//
+// For an ordered consumer in a cluster, also set jetstream.OrderedConsumerConfig.MaxResetAttempts to 1. Without it,
+// the consumer may stay silent after its server has died, and nats.go reports no error.
 func ConsumeErrHandler(nc *nats.Conn, handler func(jetstream.ConsumeContext, error)) jetstream.ConsumeErrHandler {
 	report := ConsumerErrors(nc)
 	return func(c jetstream.ConsumeContext, err error) {
@@ -52,18 +58,17 @@ func ConsumerErrors(nc *nats.Conn) func(err error) (renewed bool) {
 		if g == nil {
 			return false
 		}
-		c := g.connInUse()
-		if c == nil { // without a connection, every consumer misses heartbeats
-			return false
-		}
 		if !g.willReconnect() {
 			return false
 		}
+		// Without a connection, every consumer misses heartbeats. The connection may become stale during isCongested.
+		c := g.connInUse()
+		counts := c != nil && !c.isCongested() && g.isInUse(c)
 		mu.Lock()
-		if c != lastConn { // heartbeats missed on an earlier connection do not count
+		if c != lastConn || !counts { // only heartbeats that are missed in a row on one working connection count
 			lastConn, missed.last = c, time.Time{}
 		}
-		renew := missed.add(time.Now())
+		renew := counts && missed.add(time.Now())
 		mu.Unlock()
 		if renew {
 			g.preferOtherServer()

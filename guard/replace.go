@@ -24,8 +24,9 @@ func (g *guard) handleStale(c *conn, loss *connection.Loss) (alive bool) {
 	c.markStale(loss)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+	path := c.knownPath()
 	// r decides when to close c after another server has answered.
-	r := liveness.Replacement{Old: g.idOf(c), Cause: loss.Cause, SilentSince: loss.Evidence.LastHeard, MaxPause: g.cfg.PausedWait}
+	r := liveness.Replacement{Old: g.idOf(c), Cause: loss.Cause, SilentSince: loss.Evidence.LastHeard, MaxPause: path.PausedWait(g.cfg.PausedWait)}
 	searchResult, searchSince := g.search(ctx, c), time.Now() // the channel is set to nil when a server has answered
 	var next *candidate                                       // the server that has answered; nil before an answer, or if the answer is too old
 	tick := time.NewTicker(checkInterval)
@@ -55,7 +56,7 @@ func (g *guard) handleStale(c *conn, loss *connection.Loss) (alive bool) {
 		}
 		due := !r.Answered.IsZero() && r.Due(now, tcp) // it is time to change to the other server
 		if !draining {
-			c.holdIfBlocked(loss.Cause, tcp)
+			c.holdIfBlocked(loss.Cause, tcp, path.HasProxy())
 		}
 		searching := searchResult != nil
 		searchTimedOut := now.Sub(searchSince) > maxSearch

@@ -156,8 +156,9 @@ func (g *guard) lookUp(ctx context.Context, u *url.URL) []string {
 // dialTimeout returns how long an attempt to dial address may take. timeout is the limit from nats.go's options. As in
 // nats.go, the addresses of one host name share this limit.
 //
-// After a loss, until every address was tried once, the result is at most shortDialTimeout. nats.go holds its lock
-// while it dials, and Publish waits for that lock. So a dead server must not delay the attempt to reach the next one.
+// After a loss, until every address was tried once, the result is at most a round trip plus shortDialTimeout. nats.go
+// holds its lock while it dials, and Publish waits for that lock. So a dead server must not delay the attempt to reach
+// the next one.
 func (g *guard) dialTimeout(address string, timeout time.Duration) time.Duration {
 	host, _, _ := net.SplitHostPort(address)
 	g.mu.Lock()
@@ -170,8 +171,9 @@ func (g *guard) dialTimeout(address string, timeout time.Duration) time.Duration
 		}
 	}
 	hasUntriedAddress := g.current.Attempt > 0 && g.current.Attempt <= others // Attempt is 0 before a loss
-	if hasUntriedAddress && (timeout == 0 || timeout > shortDialTimeout) {
-		return shortDialTimeout
+	short := g.lostRTT + shortDialTimeout
+	if hasUntriedAddress && (timeout == 0 || timeout > short) {
+		return short
 	}
 	return timeout
 }

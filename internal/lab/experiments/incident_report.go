@@ -33,8 +33,11 @@ func (i Incident) About(reason error) string {
 	i = i.withDefaults()
 	about := fmt.Sprintf("The host of the subscribers' server loses power for %g s, while %d messages a second are published. nats-server runs as a cluster of three, with the publisher at another server. With Vigil's broker, the publisher continues at once on a second one, whose address the clients know.",
 		i.Outage.Seconds(), time.Second/i.Interval)
-	if reason != nil {
+	switch {
+	case reason != nil:
 		about += fmt.Sprintf(" Packets cannot be dropped here (%s), so a proxy simulates the power loss: %s", strings.ReplaceAll(reason.Error(), "\n", "; "), fault.Proxied.Limits())
+	case i.Mode == fault.Proxied:
+		about += " A proxy simulates the power loss: " + fault.Proxied.Limits()
 	}
 	return about
 }
@@ -44,7 +47,16 @@ func WriteResults(w io.Writer, results []Result) {
 	writeTables(w, []string{"noticed after", "receives again after", "missed"}, results, func(r Result) (string, table.Row) { return r.Broker, r.row() })
 	fmt.Fprintf(w, "%q needs a cluster, and Vigil's broker has none.\n\n", clientNames[lab.RedundantName])
 	report.WriteText(w, summary(results), 80, "")
+	if slices.ContainsFunc(results, func(r Result) bool { return r.Mode == fault.Proxied }) {
+		fmt.Fprintln(w)
+		report.WriteText(w, proxyNote, 80, "")
+	}
 }
+
+// proxyNote follows the results that were measured with the proxy.
+const proxyNote = "These results were measured with a proxy. Its kernel acknowledges data for the dead server, so TCP keep-alive " +
+	"detects nothing, and the server looks paused. A client that does not detect the proxy waits up to 5 s for a paused " +
+	"server. Config.PausedWait = -1 turns that off."
 
 // writeTables writes a table for each broker. row returns the broker of a result, and its table row.
 func writeTables[R any](w io.Writer, columns []string, results []R, row func(R) (broker string, row table.Row)) {

@@ -1,0 +1,58 @@
+package guard
+
+import (
+	"bytes"
+	"time"
+
+	"vigil/internal/client/liveness"
+)
+
+// handshake has what the guard observes while nats.go logs in. Only the goroutine that logs in changes it.
+type handshake struct {
+	firstLine []byte    // the server's first line, as far as it has arrived
+	hasLine   bool      // the first line is complete, or is no INFO
+	lastWrite time.Time // the last write of a login ends with a PING
+}
+
+// observeInfo is called with the data that nats.go reads, until the first line is complete. With TLSHandshakeFirst or
+// a WebSocket, that line is no INFO: queryServer then gets client_ip from nats.go, and the port stays unknown.
+func (c *conn) observeInfo(data []byte) {
+	h := &c.handshake
+	h.firstLine = append(h.firstLine, data...)
+	mayContinue := len(h.firstLine) <= maxInfo && bytes.HasPrefix(h.firstLine, []byte("I"))
+	if mayContinue && !bytes.Contains(data, []byte("\n")) {
+		return
+	}
+	info, _ := parseInfo(h.firstLine) // nats.go reports an INFO that is not valid
+	h.firstLine, h.hasLine = nil, true
+	c.addInfo(info)
+}
+
+func (c *conn) addInfo(info serverInfo) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.path.AddInfo(info.Port, info.ClientIP)
+}
+
+// observeLogin records the round trip of the PING that ends the login. It is the only PING that never waits for
+// messages.
+func (c *conn) observeLogin() {
+	if sent := c.handshake.lastWrite; !sent.IsZero() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.path.AddPong(time.Since(sent))
+	}
+}
+
+// knownPath returns what is known about the path to the server.
+func (c *conn) knownPath() liveness.Path {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.path
+}
+
+// maxIdleRTT limits idleRTT. If all PONGs took longer, the reason was a busy server and not the distance.
+const maxIdleRTT = time.Second
+
+// idleRTT returns the round trip to the server when no data is queued, or 0 if it is not known yet.
+func (c *conn) idleRTT() time.Duration { return min(c.knownPath().MinRTT, maxIdleRTT) }
