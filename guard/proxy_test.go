@@ -1,0 +1,46 @@
+package guard_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/nats-io/nats.go"
+
+	"vigil/broker/brokertest/natstest"
+	"vigil/connection"
+	"vigil/guard"
+	"vigil/internal/lab/fault"
+	"vigil/internal/testenv"
+)
+
+// A proxy acknowledges data for a dead server. The guard does not wait for that server.
+func TestDeadServerBehindProxy(t *testing.T) {
+	t.Parallel()
+	first, second := natstest.Start(t), natstest.Start(t)
+	proxy := testenv.MustGet[*fault.Proxy](t)(fault.NewProxy(func() (string, error) { return strings.TrimPrefix(first.URL(), "nats://"), nil }))
+	defer proxy.Close()
+	nc, r := connectWith(t, proxy.Addr()+","+second.URL(), guard.Config{Heartbeat: quick, PausedWait: 10 * patience}, nats.DontRandomize())
+	r.await(connection.EventConnected, 1)
+	testenv.Must(t, proxy.Vanish())
+	if r.awaitGap(); nc.ConnectedUrl() != second.URL() {
+		t.Errorf("not connected to the other server:\n%v", r)
+	}
+}
+
+// While a connection through a proxy is stale, published messages are kept for the next connection.
+func TestPublishedBehindProxy(t *testing.T) {
+	t.Parallel()
+	first, second := natstest.Start(t), natstest.Start(t)
+	proxy := testenv.MustGet[*fault.Proxy](t)(fault.NewProxy(func() (string, error) { return strings.TrimPrefix(first.URL(), "nats://"), nil }))
+	defer proxy.Close()
+	second.Freeze(t)
+	nc, r := connectWith(t, proxy.Addr()+","+second.URL(), guard.Config{Heartbeat: quick}, nats.DontRandomize())
+	r.await(connection.EventConnected, 1)
+	sub := testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync("orders"))
+	testenv.Must(t, proxy.Vanish())
+	attempts := r.count(connection.EventRetrying)
+	r.await(connection.EventRetrying, attempts+2) // the guard has checked the stale connection by now
+	publish(t, nc, 1, 10)
+	second.Thaw(t)
+	expect(t, sub, 10)
+}

@@ -1,0 +1,59 @@
+package liveness
+
+import (
+	"testing"
+	"time"
+)
+
+func TestProxyByAddresses(t *testing.T) {
+	for name, tc := range map[string]struct {
+		loopback bool
+		port     int
+		clientIP string
+		want     bool
+	}{
+		"server on this machine":      {true, 4222, "127.0.0.1", false},
+		"the same with IPv6":          {true, 4222, "::1", false},
+		"the same with a mapped IPv4": {true, 4222, "::ffff:127.0.0.1", false},
+		"INFO without the fields":     {true, 0, "", false},
+		"client_ip is not valid":      {true, 4222, "pipe", false},
+		"sidecar":                     {true, 4222, "10.0.0.7", true},
+		"tunnel from another port":    {true, 14222, "127.0.0.1", true},
+		"NAT":                         {false, 14222, "203.0.113.9", false},
+		"proxy on the server's host":  {false, 4222, "127.0.0.6", false},
+	} {
+		p := Path{PeerIsLoopback: tc.loopback, PeerPort: 4222}
+		p.AddInfo(tc.port, tc.clientIP)
+		p.AddInfo(0, "") // a later INFO may lack the fields
+		if got := p.HasProxy(); got != tc.want {
+			t.Errorf("%s: HasProxy is %v", name, got)
+		}
+		if wait := p.PausedWait(time.Second); (wait == 0) != tc.want {
+			t.Errorf("%s: PausedWait is %v", name, wait)
+		}
+	}
+}
+
+func TestProxyByRoundTrips(t *testing.T) {
+	const us, ms = time.Microsecond, time.Millisecond
+	for name, tc := range map[string]struct {
+		connect time.Duration
+		pongs   []time.Duration
+		want    bool
+	}{
+		"near proxy, far server": {100 * us, []time.Duration{30 * ms, 20 * ms, 21 * ms, 25 * ms}, true},
+		"too few PONGs":          {100 * us, []time.Duration{30 * ms, 20 * ms, 21 * ms}, false},
+		"busy server":            {100 * us, []time.Duration{30 * ms, 300 * us, 90 * ms, 25 * ms}, false},
+		"local network":          {50 * us, []time.Duration{ms, ms, ms, ms}, false},
+		"far server":             {80 * ms, []time.Duration{95 * ms, 90 * ms, 99 * ms, 90 * ms}, false},
+		"no TCP_INFO":            {0, []time.Duration{30 * ms, 20 * ms, 21 * ms, 25 * ms}, false},
+	} {
+		p := Path{ConnectRTT: tc.connect}
+		for _, rtt := range tc.pongs {
+			p.AddPong(rtt)
+		}
+		if got := p.HasProxy(); got != tc.want {
+			t.Errorf("%s: HasProxy is %v", name, got)
+		}
+	}
+}
