@@ -5,9 +5,14 @@ import (
 	"net/netip"
 )
 
-// NewPath returns the Path of a connection that was just dialled.
+// NewPath returns the Path of a connection that was just dialled. Without the kernel's data, the Path is empty: no
+// server looks paused then, so a proxy makes no difference.
 func NewPath(nc net.Conn, a *Activity) Path {
-	p := Path{ConnectRTT: TCPInfo(nc, a).RTT}
+	tcp := TCPInfo(nc, a)
+	if !tcp.Known {
+		return Path{}
+	}
+	p := Path{ConnectRTT: tcp.RTT}
 	if peer, ok := nc.RemoteAddr().(*net.TCPAddr); ok && peer != nil {
 		p.PeerIsLoopback, p.PeerPort = peer.IP.IsLoopback(), peer.Port
 	}
