@@ -44,7 +44,7 @@ func (c *conn) observeLogin() {
 	}
 }
 
-// knownPath returns what is known about the path to the server.
+// knownPath returns a copy of c.path.
 func (c *conn) knownPath() liveness.Path {
 	c.mu.Lock()
 	defer c.mu.Unlock()
