@@ -13,7 +13,7 @@ import (
 // accept gets the subject as it is in the subscription's account.
 //
 // Set needsAck if the subscriber will get a message that must be delivered again if the subscriber
-// fails. The subscriber is then attended, and is stale after 2 s.
+// fails. The subscriber is then attended: the broker detects within 2 s if its machine is gone.
 func (a *accounts) subscriber(routes *accountState, subject []byte, needsAck bool, accept func(*delivery.Sub, []byte) bool) (id uint64) {
 	// via is the link to the account in, and path has the accounts before it. Both are nil at first.
 	var find func(in *accountState, subject []byte, via *accountLink, path []*accountState)

@@ -50,6 +50,8 @@ type client struct {
 	acceptsInfo atomic.Bool
 	// tlsFirst is set if the TLS handshake came before INFO.
 	tlsFirst atomic.Bool
+	// hostGone is set if the client may have unacked messages, and TCP has shown that its machine is gone.
+	hostGone atomic.Bool
 
 	// rejected is set if the client gets only an -ERR, because MaxConnections is reached. It is set
 	// before the client starts.
@@ -173,8 +175,8 @@ func (c *client) cleanUp(protocolErr *closing.Violation) {
 	c.Watch.Stop()
 	c.finalSubs = c.describeFinalSubs()
 	c.RemoveSubs()
-	if c.reason == closing.StaleConnection {
-		c.broker.participants.reportStale(c.ID)
+	if c.hostGone.Load() {
+		c.handOverWork()
 	}
 	// After a protocol error, the broker waits until the client has read the -ERR.
 	c.flushAndClose(protocolErr != nil && !errors.Is(protocolErr, closing.ErrPayloadNotDrained))

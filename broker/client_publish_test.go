@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/mem"
+	"vigil/internal/failover"
 	"vigil/internal/testenv"
 )
 
@@ -120,3 +121,5 @@ func BenchmarkPublish(b *testing.B) {
 		})
 	}
 }
+
+func (*discardStream) TCP() failover.TCP { return failover.TCP{} }

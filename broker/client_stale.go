@@ -1,10 +1,9 @@
 package broker
 
 import (
-	"time"
-
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/stale"
+	"vigil/internal/failover"
 )
 
 // This file connects a client with package stale, which decides when it gets a PING and when it is stale.
@@ -15,13 +14,19 @@ func (c *client) startChecks() { c.Watch.Start(c.broker.settings.Load().loginTim
 // SendPing implements [stale.Conn].
 func (c *client) SendPing(line []byte) { c.Out.SendFirst(line) }
 
-// AckedLately implements [stale.Conn].
-func (c *client) AckedLately(now time.Time) bool { return c.Out.AckedLately(now) }
+// TCP implements [stale.Conn].
+func (c *client) TCP() failover.TCP { return c.conn.TCP() }
+
+// SuspicionChanged implements [stale.Conn].
+func (c *client) SuspicionChanged() { c.AnnounceSuspicion() }
 
 // CloseFor implements [stale.Conn].
 func (c *client) CloseFor(cause stale.Cause) {
 	switch {
 	case cause == stale.NoAnswer:
+		c.closeWithErr(closing.TextStale, closing.StaleConnection)
+	case cause == stale.HostGone:
+		c.hostGone.Store(true)
 		c.closeWithErr(closing.TextStale, closing.StaleConnection)
 	case cause == stale.Expired:
 		_, text := c.identity.Load().user.expiry()
@@ -31,6 +36,12 @@ func (c *client) CloseFor(cause stale.Cause) {
 	default:
 		c.close(closing.AuthTimeout)
 	}
+}
+
+// handOverWork lets other clients have the unacked messages and the pins of a client whose machine is gone.
+func (c *client) handOverWork() {
+	c.broker.log.Warn("a client's machine no longer acknowledges TCP data: its unacked messages and pins go to other clients", c.logAttrs()...)
+	c.broker.participants.reportStale(c.ID)
 }
 
 // setExpiry schedules the end of the connection for the time when the user of id expires.

@@ -39,6 +39,9 @@ type LeafPort struct {
 	AuthTimeout time.Duration
 	// DetectionTime is the time in which the broker detects that a leaf node is stale. 0 is 2 s.
 	DetectionTime time.Duration
+	// PausedWait is how long the broker keeps the connection to a stale leaf node whose kernel acknowledges data. 0 is
+	// 5 s. With a negative value, the broker does not wait. Set that behind a TCP proxy, where a dead leaf node looks paused.
+	PausedWait time.Duration
 }
 
 // withDefaults returns a copy of p with the defaults, or nil if p is nil.

@@ -39,9 +39,13 @@ type LeafRemote struct {
 	// DenyImports are subjects that the broker does not receive from the hub, and DenyExports subjects that
 	// it does not send there. They may have wildcards.
 	DenyImports, DenyExports []string
-	// DetectionTime is the time in which the broker detects that the hub is stale. It also limits each
-	// step of an attempt to connect. 0 is 2 s.
+	// DetectionTime is the time in which the broker detects that the hub is stale. It also limits the time
+	// without data in an attempt to connect. 0 is 2 s.
 	DetectionTime time.Duration
+	// PausedWait is how long the broker keeps the connection to a paused hub while another server answers. A hub is
+	// paused if it is stale, but its kernel acknowledges data. 0 is 5 s. With a negative value, the broker does not
+	// wait. Set that behind a TCP proxy, where a dead hub looks paused.
+	PausedWait time.Duration
 }
 
 // LeafLogin is the login of a leaf node at its hub. Set only the fields that the hub needs.
@@ -113,7 +117,7 @@ func (r *LeafRemote) sameHub(other *LeafRemote) bool {
 func (r *LeafRemote) sameSettings(other *LeafRemote) bool {
 	return r.sameHub(other) && (r.TLS == nil) == (other.TLS == nil) && r.HandshakeFirst == other.HandshakeFirst &&
 		slices.Equal(r.DenyImports, other.DenyImports) && slices.Equal(r.DenyExports, other.DenyExports) &&
-		r.DetectionTime == other.DetectionTime
+		r.DetectionTime == other.DetectionTime && r.PausedWait == other.PausedWait
 }
 
 // validateLeafRemotes returns the first error in c.LeafRemotes.

@@ -28,6 +28,7 @@ import (
 //
 //	leaf_conn.go           one connection: reads and handles the peer's operations
 //	leaf_watch.go          sends PINGs, and closes the connection if stale.PeerCheck finds the peer stale
+//	leaf_pause.go          keeps the connection to a stale peer that is only paused
 //	leaf_monitor.go        monitoring, log and events
 //	delivery.Peer          the subscriptions of both sides, and the messages between them
 type leaves struct {

@@ -33,7 +33,6 @@ const (
 // leafPortInfo is the INFO that the broker sends to leaf nodes.
 type leafPortInfo struct {
 	hubInfo
-	ServerID     string `json:"server_id"`
 	Version      string `json:"version"`
 	Proto        int    `json:"proto"`
 	APILevel     int    `json:"api_lvl"`
@@ -95,10 +94,10 @@ func (ls *leaves) admitLeafNode(conn *net.TCPConn) (*leafNode, error) {
 	s, socket := ls.settings.Load(), newLeafSocket(conn)
 	a := &leafAdmission{leafHandshake: leafHandshake{raw: socket, stream: socket}, leaves: ls, settings: s, own: leafPortInfo{
 		hubInfo: hubInfo{
-			Name: ls.info.ServerName, Domain: ls.info.Domain, JetStream: ls.info.JetStream, Nonce: newNonce(), Headers: true,
+			ID: ls.info.ServerID, Name: ls.info.ServerName, Domain: ls.info.Domain, JetStream: ls.info.JetStream, Nonce: newNonce(), Headers: true,
 			MaxPayload: s.cfg.MaxPayload, TLSRequired: s.cfg.LeafPort.TLS != nil, InfoOnConnect: true,
 		},
-		ServerID: ls.info.ServerID, Version: Version, Proto: 1, APILevel: service.APILevel, ClientID: ls.newID(),
+		Version: Version, Proto: 1, APILevel: service.APILevel, ClientID: ls.newID(),
 		AuthRequired: true, Compression: "off",
 	}}
 	if err := a.sendInfo(); err != nil {
@@ -243,6 +242,7 @@ func (a *leafAdmission) newLeafNode(connect *leafConnect, id *identity) *leafNod
 		user:          id.user,
 		maxInput:      cmp.Or(id.maxPayload, -1), // for the parser, -1 allows only empty messages
 		detectionTime: a.settings.cfg.LeafPort.DetectionTime,
+		pausedWait:    cmp.Or(a.settings.cfg.LeafPort.PausedWait, defaultPausedWait),
 	})
 	lc.ready = true
 	return &leafNode{leafConn: lc, creds: &a.creds, admittedAs: id, ownAccount: connect.Account}

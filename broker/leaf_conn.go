@@ -50,6 +50,7 @@ type leafTerms struct {
 	user          *User // of a leaf node that has logged in here, or nil
 	maxInput      int   // the largest payload that the broker accepts from the peer, as in wire.Parser
 	detectionTime time.Duration
+	pausedWait    time.Duration // negative if the broker does not wait for a paused peer
 }
 
 // localSubjects never cross the connection, because each side has its own JetStream.
@@ -127,6 +128,7 @@ type leafStream struct {
 	socket *leafSocket
 }
 
+func (s leafStream) NetConn() net.Conn { return s.socket.tcp }
 func (s leafStream) Close() error      { return s.socket.Close() }
 func (s leafStream) CloseWrite() error { return s.socket.tcp.CloseWrite() }
 

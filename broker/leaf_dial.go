@@ -12,7 +12,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"time"
 
 	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/permit"
@@ -21,6 +20,8 @@ import (
 
 // hubInfo is the INFO of a hub.
 type hubInfo struct {
+	ID           string   `json:"server_id"`
+	Port         int      `json:"port,omitempty"` // for leaf nodes; only nats-server sends it
 	Name         string   `json:"server_name"`
 	Domain       string   `json:"domain"`
 	JetStream    bool     `json:"jetstream"`
@@ -88,9 +89,8 @@ type leafHandshake struct {
 	unread    []byte      // received after the last INFO, or after CONNECT
 }
 
-// connect connects to a hub and logs in.
-func (l *leaf) connect(ctx context.Context, address hubAddress) (*leafConn, error) {
-	remote := l.remote.Load()
+// dialHub connects to a hub, and reads its first INFO.
+func dialHub(ctx context.Context, remote *LeafRemote, address hubAddress) (*leafHandshake, error) {
 	dialer := net.Dialer{Timeout: remote.detectionTime(), KeepAlive: -1}
 	conn, err := dialer.DialContext(ctx, "tcp", address.url.Host)
 	if err != nil {
@@ -99,14 +99,26 @@ func (l *leaf) connect(ctx context.Context, address hubAddress) (*leafConn, erro
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	socket := newLeafSocket(conn.(*net.TCPConn))
 	s := &leafHandshake{addr: address, raw: socket, stream: socket}
-	if err = s.open(remote); err == nil {
-		err = s.logIn(ctx, remote, l.leaves.info)
-	}
-	if err != nil {
+	if err := s.open(remote); err != nil {
 		_ = conn.Close()
 		return nil, err
 	}
-	_ = conn.SetDeadline(time.Time{}) // if the connection is closed, the first read fails
+	return s, nil
+}
+
+// connect connects to a hub and logs in.
+func (l *leaf) connect(ctx context.Context, address hubAddress) (*leafConn, error) {
+	remote := l.remote.Load()
+	s, err := dialHub(ctx, remote, address)
+	if err != nil {
+		return nil, err
+	}
+	defer context.AfterFunc(ctx, func() { _ = s.raw.Close() })()
+	if err := s.logIn(ctx, remote, l.leaves.info); err != nil {
+		_ = s.raw.Close()
+		return nil, err
+	}
+	s.raw.endSteps()
 	l.learn(s.info.LeafURLs, address, s.encrypted)
 	if _, ok := l.leaves.settings.cfg().Login.(AccountFinder); ok { // the account may have no clients here
 		l.leaves.accounts.load(remote.account())
@@ -130,14 +142,10 @@ func (l *leaf) newConn(remote *LeafRemote, s *leafHandshake) *leafConn {
 		account:       ls.accounts.table(remote.account()),
 		maxInput:      max(min(s.info.MaxPayload, maxMaxPayload), ls.settings.cfg().MaxPayload) + hubPayloadSlack,
 		detectionTime: remote.detectionTime(),
+		pausedWait:    cmp.Or(remote.PausedWait, defaultPausedWait),
 	})
 	lc.leaf = l
 	return lc
-}
-
-// beginStep sets the deadline for the next step of the handshake.
-func (s *leafHandshake) beginStep(remote *LeafRemote) {
-	_ = s.raw.SetDeadline(time.Now().Add(remote.detectionTime())) // fails only if the step fails, too
 }
 
 // open reads the first INFO, and sets up TLS and WebSocket before or after it.
@@ -149,7 +157,7 @@ func (s *leafHandshake) open(remote *LeafRemote) (err error) {
 			return err
 		}
 	}
-	s.beginStep(remote)
+	s.raw.beginStep(remote.detectionTime())
 	if webSocket {
 		if s.stream, err = remote.WebSocket(s.stream, s.addr.url); err != nil {
 			return err
@@ -184,7 +192,7 @@ func (s *leafHandshake) encrypt(remote *LeafRemote) error {
 	s.stream, s.encrypted = conn, true
 	// The data before the handshake could be forged. The hub repeats its addresses after the login.
 	s.infos, s.info.LeafURLs = wire.Reader{}, nil
-	s.beginStep(remote)
+	s.raw.beginStep(remote.detectionTime())
 	if err := conn.Handshake(); err != nil {
 		return fmt.Errorf("TLS handshake: %w", err)
 	}
@@ -201,7 +209,7 @@ func (s *leafHandshake) logIn(ctx context.Context, remote *LeafRemote, own *wire
 		LeafLogin: s.sentLogin, Version: Version, ServerID: own.ServerID, Name: own.ServerName, Cluster: own.ServerName,
 		Account: remote.account(), Headers: true, JetStream: own.JetStream, Domain: own.Domain, DenyImports: remote.DenyImports,
 	})
-	s.beginStep(remote)
+	s.raw.beginStep(remote.detectionTime())
 	_, err = fmt.Fprintf(s.stream, "CONNECT %s\r\n", connect)
 	for confirmed := false; err == nil && !confirmed; confirmed = s.info.ConnectInfo || !s.info.InfoOnConnect {
 		err = s.readInfo()

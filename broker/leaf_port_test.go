@@ -273,7 +273,7 @@ func TestLeafPortClosesConnections(t *testing.T) {
 
 func TestLeafPortTimeouts(t *testing.T) {
 	cfg := hubConfig(t, "", "")
-	cfg.LeafPort.DetectionTime = 100 * time.Millisecond
+	cfg.LeafPort.DetectionTime, cfg.LeafPort.PausedWait = 100*time.Millisecond, 100*time.Millisecond
 	hub, log := startLeaf(t, cfg)
 	dialRaw(t, hub.LeafAddr().String()).write("CONNECT {\"headers\":true}\r\n")
 	log.await(t, "Stale Connection", 1)

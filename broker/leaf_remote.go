@@ -25,9 +25,8 @@ type leaf struct {
 	// under leaves.mu, so that monitoring counts a connection either as open or as closed.
 	hub     atomic.Pointer[leafConn]
 	problem atomic.Pointer[string] // the last failure; nil while the leaf is connected
-
-	// Owned by run.
-	announced []hubAddress
+	// announced has the other servers of the hub's cluster.
+	announced atomic.Pointer[[]hubAddress]
 }
 
 const (
@@ -110,7 +109,7 @@ func (l *leaf) run(ctx context.Context) {
 				l.leaves.log.Warn("cannot connect to the hub", "account", l.remote.Load().account(), "hub", address.url.Host, "error", err)
 			}
 		}
-		all := slices.Concat(l.configured, l.announced)
+		all := slices.Concat(l.configured, l.announcedHubs())
 		address = address.next(all)
 		if lc != nil && address.url.Host == lc.raw.RemoteAddr().String() { // the lost hub, which was reached by its name
 			address = address.next(all)
@@ -143,10 +142,10 @@ func (l *leaf) learn(hosts []string, from hubAddress, encrypted bool) {
 	if len(hosts) == 0 || from.isWebSocket() {
 		return
 	}
-	l.announced = nil
+	var announced []hubAddress
 	for _, host := range hosts[:min(len(hosts), maxAnnounced)] {
 		name, _, err := net.SplitHostPort(host)
-		if err != nil || slices.ContainsFunc(slices.Concat(l.configured, l.announced), func(a hubAddress) bool { return a.url.Host == host }) {
+		if err != nil || slices.ContainsFunc(slices.Concat(l.configured, announced), func(a hubAddress) bool { return a.url.Host == host }) {
 			continue
 		}
 		u := *from.url
@@ -157,6 +156,14 @@ func (l *leaf) learn(hosts []string, from hubAddress, encrypted bool) {
 		if net.ParseIP(name) != nil && net.ParseIP(from.tlsName) == nil { // few certificates have IP addresses
 			name = from.tlsName
 		}
-		l.announced = append(l.announced, hubAddress{&u, name})
+		announced = append(announced, hubAddress{&u, name})
 	}
+	l.announced.Store(&announced)
+}
+
+func (l *leaf) announcedHubs() []hubAddress {
+	if list := l.announced.Load(); list != nil {
+		return *list
+	}
+	return nil
 }

@@ -281,9 +281,12 @@ func TestLeafQueueGroupWithSuspectMembers(t *testing.T) {
 	b, _ := startLeaf(t, cfg)
 	p := newLeafPair(t, b.URL(), hub.ClientURL())
 	silent := dialRaw(t, b.Addr().String())
-	silent.write("CONNECT {\"verbose\":false}\r\nSUB work q 1\r\n")
-	if !poll(func() bool { return hub.GlobalAccount().SubscriptionInterest("work") }) {
+	silent.write("CONNECT {\"verbose\":false}\r\nSUB work q 1\r\nSUB subscribed 2\r\n")
+	if !poll(func() bool { return hub.GlobalAccount().SubscriptionInterest("subscribed") }) {
 		t.Fatal("the local member has not subscribed")
+	}
+	if !poll(func() bool { return !hub.GlobalAccount().SubscriptionInterest("work") }) {
+		t.Fatal("the broker still announces the group")
 	}
 	remote := p.subscribe(p.hub, "work", "q")
 	if !poll(func() bool {

@@ -20,6 +20,11 @@ type leafSocket struct {
 	opened   time.Time
 	lastRead atomic.Int64 // nanoseconds since opened
 	written  atomic.Int64 // bytes
+
+	// During a step of the handshake with a hub, each read moves the deadline by stepTimeout, but not beyond stepLimit.
+	// stepTimeout is 0 afterwards. Both are owned by the goroutine that reads.
+	stepTimeout time.Duration
+	stepLimit   time.Time
 }
 
 func newLeafSocket(conn *net.TCPConn) *leafSocket {
@@ -32,7 +37,29 @@ func (s *leafSocket) Read(b []byte) (int, error) {
 	if n > 0 {
 		s.markRead()
 	}
+	if n > 0 && s.stepTimeout > 0 {
+		s.extendStep()
+	}
 	return n, err
+}
+
+// maxStepTimeouts limits a step of the handshake to this many timeouts, for a hub that sends data but never an answer.
+const maxStepTimeouts = 15
+
+// beginStep sets the deadline for the next step of the handshake with a hub. timeout is the longest time without data.
+func (s *leafSocket) beginStep(timeout time.Duration) {
+	s.stepTimeout, s.stepLimit = timeout, time.Now().Add(maxStepTimeouts*timeout)
+	s.extendStep()
+}
+
+func (s *leafSocket) extendStep() {
+	_ = s.SetDeadline(time.Now().Add(min(s.stepTimeout, time.Until(s.stepLimit)))) // fails only if the step fails, too
+}
+
+// endSteps removes the deadline after the handshake.
+func (s *leafSocket) endSteps() {
+	s.stepTimeout = 0
+	_ = s.SetDeadline(time.Time{}) // if the connection is closed, the first read fails
 }
 
 func (s *leafSocket) markRead() { s.lastRead.Store(int64(time.Since(s.opened))) }
@@ -59,20 +86,38 @@ func (lc *leafConn) watchUntil(ended <-chan struct{}) {
 		}
 		first, written := lc.Out.FirstBytes(), s.written.Load()
 		unread, unacknowledged := lc.kernelQueues() // before lastReadTime, so that a read in between is not missed
+		lastRead := s.lastReadTime()
 		action, next := check.Step(time.Now(), stale.PeerActivity{
-			LastRead: s.lastReadTime(),
+			LastRead: lastRead,
 			Unread:   unread > 0,
 			Acked:    written - unacknowledged,
 			Queued:   written + int64(first),
 		})
 		switch action {
 		case heartbeat.Dead:
-			lc.close(closing.StaleConnection)
-			return
+			resumed := lc.awaitPausedPeer(lastRead, ended)
+			if !resumed {
+				lc.closeStale(ended)
+				return
+			}
+			check, next = stale.NewPeerCheck(lc.detectionTime, time.Now()), time.Now()
 		case heartbeat.Probe:
-			lc.Watch.RTT.PingSent()
-			lc.Out.SendFirst(append(mem.Get(mem.MinBuffer), wire.PingLine...))
+			lc.sendPing()
 		}
 		timer.Reset(time.Until(next))
+	}
+}
+
+func (lc *leafConn) sendPing() {
+	lc.Watch.RTT.PingSent()
+	lc.Out.SendFirst(append(mem.Get(mem.MinBuffer), wire.PingLine...))
+}
+
+// closeStale closes the connection, unless it has ended for another reason.
+func (lc *leafConn) closeStale(ended <-chan struct{}) {
+	select {
+	case <-ended:
+	default:
+		lc.close(closing.StaleConnection)
 	}
 }

@@ -55,7 +55,7 @@ func (ps *participants) maxMemory(limit int64) (sum int64) {
 	return sum
 }
 
-// reportStale informs the participants that the connection of a client was closed because it was stale.
+// reportStale informs the participants that the connection of a client was closed because its machine is gone.
 func (ps *participants) reportStale(clientID uint64) {
 	for _, p := range ps.joined {
 		if w, ok := p.(service.DeathWatcher); ok {

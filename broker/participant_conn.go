@@ -13,6 +13,7 @@ import (
 	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/service"
+	"vigil/internal/failover"
 	"vigil/internal/wire"
 )
 
@@ -148,3 +149,5 @@ func (t participantTransport) Close() error {
 	t.conn.ready()
 	return nil
 }
+
+func (participantTransport) TCP() failover.TCP { return failover.TCP{} }

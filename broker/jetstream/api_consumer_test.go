@@ -175,7 +175,7 @@ func TestPauseAndResetSurviveRestart(t *testing.T) {
 	}
 }
 
-// Another client gets the work of a pinned client with a stale connection, long before
+// Another client gets the work of a pinned client whose machine is gone, long before
 // priority_timeout. That is so even if the messages need no acks.
 func TestStalePinnedClient(t *testing.T) {
 	testenv.NeedAll(t)
@@ -210,7 +210,7 @@ func TestStalePinnedClient(t *testing.T) {
 		return m.Header.Get("Nats-Pin-Id")
 	}
 	first := next(pinned, "one")
-	network.cut.Store(true)
+	network.losePower(t)
 	cutAt := time.Now()
 	if second := next(standby, "two"); first == "" || second == "" || second == first {
 		t.Errorf("the pin IDs are %q and %q", first, second)

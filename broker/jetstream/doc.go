@@ -52,7 +52,7 @@
 //
 // # Failures
 //
-//   - The broker checks a client more often after a consumer has sent it a message. If the client's connection is stale,
+//   - The broker checks a client more often after a consumer has sent it a message. If the client's machine is gone,
 //     another client of the same consumer gets the message.
 //   - If a write to the store fails, the streams on disk are suspended. The session opens the store again, and continues
 //     with the same consumers.

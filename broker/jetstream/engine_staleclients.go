@@ -25,7 +25,7 @@ func (x *staleClients) start(env *environment, streams *catalog) {
 	x.scheduler.Add(&x.timer)
 }
 
-// add must be called after the connection of a client was closed because it was stale.
+// add must be called after the connection of a client was closed because its machine is gone.
 func (x *staleClients) add(client uint64) {
 	if x.latest == nil {
 		x.latest = make(map[uint64]bool)

@@ -13,12 +13,24 @@ import (
 	"vigil/internal/testenv/natsserver"
 )
 
-// silentNetwork is a network on which connections can stop working without being closed.
-type silentNetwork struct{ cut atomic.Bool }
+// silentNetwork is a network for one client, which can stop without closing its connection.
+type silentNetwork struct {
+	conn *net.TCPConn
+	cut  atomic.Bool // the client neither reads nor writes, but its kernel still acknowledges data
+}
 
 func (l *silentNetwork) Dial(network, address string) (net.Conn, error) {
 	c, err := net.Dial(network, address)
+	l.conn, _ = c.(*net.TCPConn)
 	return &silentConn{Conn: c, line: l, closed: make(chan struct{})}, err
+}
+
+// losePower stops the client and its kernel. It skips the test where that is not possible.
+func (l *silentNetwork) losePower(t *testing.T) {
+	l.cut.Store(true)
+	if err := dropPackets(l.conn); err != nil {
+		t.Skip("cannot drop packets:", err)
+	}
 }
 
 type silentConn struct {
@@ -49,8 +61,8 @@ func (c *silentConn) Close() error {
 	return c.Conn.Close()
 }
 
-// The unacked messages of a client with a stale connection are redelivered within 2 s, long before
-// ack_wait. Those of a slow client, or of one that has closed its connection, are not.
+// The unacked messages of a client whose machine is gone are redelivered within 2 s, long before
+// ack_wait. Those of a busy client, or of one that has closed its connection, are not.
 func TestStaleClient(t *testing.T) {
 	t.Parallel()
 	b := start(t, "")
@@ -93,19 +105,26 @@ func TestStaleClient(t *testing.T) {
 		}
 		return m
 	}
-	if m := first(stale); sequence(t, m) != 1 {
+	busyNetwork := new(silentNetwork)
+	busy, err := natsserver.Connect(b.URL(), nats.SetCustomDialer(busyNetwork), nats.NoReconnect())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer busy.Close()
+	if m := first(busy); sequence(t, m) != 1 {
 		t.Fatalf("the first client received message %d", sequence(t, m))
 	}
-	slow := connect(t, b.URL())
-	if m := first(slow); sequence(t, m) != 2 {
+	busyNetwork.cut.Store(true) // it is silent for longer than the other client
+	if m := first(stale); sequence(t, m) != 2 {
 		t.Fatalf("the second client received message %d", sequence(t, m))
 	}
-	l.cut.Store(true)
-	m := first(connect(t, b.URL()))
-	if sequence(t, m) != 1 {
-		t.Errorf("message %d was redelivered, want 1", sequence(t, m))
+	l.losePower(t)
+	lostAt := time.Now()
+	if m := first(connect(t, b.URL())); sequence(t, m) != 2 {
+		t.Errorf("message %d was redelivered, want 2", sequence(t, m))
 	}
-	slow.Close()
+	t.Logf("another client got the message after %v", time.Since(lostAt))
+	busy.Close()
 	if m, err := next(connect(t, b.URL()), 300*time.Millisecond); err == nil {
 		t.Errorf("message %d was redelivered after its client had closed the connection", sequence(t, m))
 	}

@@ -237,3 +237,6 @@ func (c *conn) Close() error {
 func closeFrame(code ws.StatusCode, reason string) ws.Frame {
 	return ws.NewCloseFrame(ws.NewCloseFrameBody(code, reason))
 }
+
+// NetConn returns the connection below the frames. The broker reads the state of TCP from it.
+func (c *conn) NetConn() net.Conn { return c.Conn }

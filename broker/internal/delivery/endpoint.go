@@ -36,6 +36,9 @@ type Endpoint struct {
 	// publishers may have cached routes to the client. The lock of the client's Table guards both.
 	subs       subsBySID
 	subscribed bool
+	// withdrawn is set while peers are not informed of the client's queue subscriptions, because it is suspect.
+	// removingSubs is set while removeAll runs: withdrawn must not change then. The same lock guards both.
+	withdrawn, removingSubs bool
 
 	kind Kind // fixed after Init
 	// headers is set if the client understands HMSG. It is a copy of session.headers that publishers may read.

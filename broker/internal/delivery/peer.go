@@ -91,7 +91,11 @@ func (peer *Peer) Join() {
 	defer t.mu.Unlock()
 	peer.announced = make(map[interest]int)
 	peer.announce(interest{subject: peer.terms.LoopSubject}, 1)
-	t.router.Each(func(s *Sub) { peer.announce(interest{s.Subject(), s.Queue()}, 1) })
+	t.router.Each(func(s *Sub) {
+		if peer.gets(s) {
+			peer.announce(interest{s.Subject(), s.Queue()}, 1)
+		}
+	})
 	for _, other := range t.peers {
 		for s := range other.client.subs.Values() {
 			if peer.gets(s) {
@@ -131,11 +135,35 @@ func (t *Table) announceLocked(s *Sub, n int) {
 	}
 }
 
+// AnnounceSuspicion withdraws the queue subscriptions of a suspect client from the peers, or announces them again after it
+// has answered. A peer then sends nothing for a group whose members here are all suspect. Any goroutine may call it.
+func (e *Endpoint) AnnounceSuspicion() {
+	t := e.lockTable()
+	defer t.mu.Unlock()
+	isSuspect := e.Watch.IsSuspect()
+	if isSuspect == e.withdrawn || e.removingSubs {
+		return
+	}
+	e.withdrawn = isSuspect
+	change := 1
+	if isSuspect {
+		change = -1
+	}
+	for _, peer := range t.peers {
+		for s := range e.subs.Values() {
+			if s.Queue() != "" {
+				peer.announce(interest{s.Subject(), s.Queue()}, change)
+			}
+		}
+		peer.sendChanges()
+	}
+}
+
 // gets reports whether the broker passes a subscription on to the peer.
 func (peer *Peer) gets(s *Sub) bool {
 	switch from := s.Owner; {
 	case !from.IsPeer():
-		return true
+		return s.Queue() == "" || !from.withdrawn
 	case peer.sameSide(from):
 		return false
 	case isLoopSubject(s.Subject()):

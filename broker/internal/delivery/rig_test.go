@@ -36,13 +36,21 @@ func (c *testClient) CountNoSubscribers(uint64) {}
 func (c *testClient) RunBlocking(f func())      { f() }
 func (c *testClient) KeepPolling()              {}
 
+// watchedClient is the part of stale.Conn that the tests need.
+type watchedClient struct {
+	stale.Conn
+	client *testClient
+}
+
+func (w watchedClient) SuspicionChanged() { w.client.AnnounceSuspicion() }
+
 const connectLine = "CONNECT {\"verbose\":false,\"pedantic\":false,\"headers\":true}\r\n"
 
 // addClient returns a client that has sent input. Its output is discarded.
 func addClient(t testing.TB, a *testAccount, id uint64, input string) *testClient {
 	c := new(testClient)
 	c.Init(id, KindClient, c, &Grant{Table: a.table, MaxSubscriptions: math.MaxInt}, false)
-	c.Watch.Init(a.checker, nil)
+	c.Watch.Init(a.checker, watchedClient{client: c})
 	c.useConn(discardConn{})
 	c.feed(t, input)
 	return c

@@ -107,3 +107,15 @@ func (e *Endpoint) rlockTable() *Table {
 		t.mu.RUnlock()
 	}
 }
+
+// lockTable is like rlockTable, but locks the table for writing.
+func (e *Endpoint) lockTable() *Table {
+	for {
+		t := e.grant.Load().Table
+		t.mu.Lock()
+		if e.grant.Load().Table == t {
+			return t
+		}
+		t.mu.Unlock()
+	}
+}

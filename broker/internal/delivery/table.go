@@ -195,7 +195,8 @@ func (t *Table) removeAll(c *Endpoint) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	subs := c.subs
-	c.subs = subsBySID{}
+	c.subs, c.removingSubs = subsBySID{}, true
+	defer func() { c.withdrawn, c.removingSubs = false, false }()
 	n := 0
 	for s := range subs.Values() {
 		t.endLocked(s)

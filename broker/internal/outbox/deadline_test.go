@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"vigil/broker/internal/closing"
+	"vigil/broker/internal/mem"
+	"vigil/internal/failover"
 )
 
 // If a connection has taken all queued output and then stalls again, it gets the whole
@@ -142,4 +144,27 @@ func (r *outboxRig) endsAs(t *testing.T, want closing.Reason) {
 		_ = r.stream.close()
 	}
 	r.writers.Wait()
+}
+
+// slowNetwork is a full socket whose TCP still sends data, until a time.
+type slowNetwork struct{ until time.Time }
+
+func (slowNetwork) TryWrite([]byte) (int, error) { return 0, nil }
+func (slowNetwork) CallWritable(bool)            {}
+func (n slowNetwork) TCP() failover.TCP {
+	return failover.TCP{Known: true, Unsent: 1000, Unacked: 1, SinceAck: max(0, time.Since(n.until))}
+}
+
+// The write deadline counts from the last acknowledgement, even if the socket takes no output for longer.
+func TestWriteDeadlineOnSlowNetwork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network, ended := slowNetwork{time.Now().Add(25 * time.Second)}, make(chan closing.Reason, 1)
+		var q Queue
+		q.Init(network, Options{MaxPending: 1 << 20, WriteDeadline: 10 * time.Second, OnClose: func(r closing.Reason) { ended <- r }})
+		q.Send(append(mem.Get(mem.MinBuffer), "waits"...))
+		reason := <-ended
+		if took := time.Since(network.until); reason != closing.SlowDeadline || took != 10*time.Second {
+			t.Errorf("ended as %q, %v after the last acknowledgement", reason, took)
+		}
+	})
 }

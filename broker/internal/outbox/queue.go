@@ -67,10 +67,6 @@ type Queue struct {
 	// extended is when the deadline was last extended because the broker's process had
 	// not run.
 	extended time.Time
-	// drainedAt is when the connection last took output that had waited. That shows that the
-	// client's kernel has acknowledged earlier output: otherwise the connection would still
-	// have no space.
-	drainedAt time.Time
 	// drained is closed when pending falls below lowWater. It is nil if no publisher
 	// waits for that.
 	drained  chan struct{}

@@ -5,6 +5,7 @@ import (
 
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
+	"vigil/internal/failover"
 )
 
 // This file has the part of the outbox that writes the queue to the connection.
@@ -119,7 +120,13 @@ const maxTimerDelay = 100 * time.Millisecond
 // no output for the duration o.deadline. If the timer fires more than maxTimerDelay late, the
 // broker's process did not run, so the connection had no chance to take output. checkDeadline
 // then extends the deadline, but only once until the connection takes output.
+//
+// TCP's progress on a slow network counts, too. A full socket takes output again only when 128 KiB are free.
 func (q *Queue) checkDeadline() {
+	var tcp failover.TCP
+	if conn, ok := q.conn.(interface{ TCP() failover.TCP }); ok {
+		tcp = conn.TCP()
+	}
 	q.mu.Lock()
 	if q.phase == closed || q.pending == 0 && q.writer == idle {
 		q.deadlineTimer = nil
@@ -129,6 +136,9 @@ func (q *Queue) checkDeadline() {
 	now := time.Now()
 	if q.lastProgress.IsZero() {
 		q.lastProgress = now
+	}
+	if acked := now.Add(-tcp.SinceAck); tcp.IsSending(q.deadline) && acked.After(q.lastProgress) {
+		q.lastProgress = acked
 	}
 	left := q.deadline - now.Sub(q.lastProgress)
 	switch {
@@ -191,7 +201,7 @@ func (q *Queue) wrote(n int) {
 		q.inline = [2][]byte{}
 		q.queue = q.inline[:0]
 	} else {
-		q.recordProgressLocked(time.Now())
+		q.lastProgress = time.Now()
 	}
 	if q.charged > 0 {
 		q.chargeLocked()
@@ -200,27 +210,6 @@ func (q *Queue) wrote(n int) {
 		close(q.drained)
 		q.drained = nil
 	}
-}
-
-// recordProgressLocked is called when the connection has taken output and more is queued.
-func (q *Queue) recordProgressLocked(now time.Time) {
-	if !q.lastProgress.IsZero() {
-		q.drainedAt = now
-	}
-	q.lastProgress = now
-}
-
-// drainTime is how long a slow connection may need to send the output in the kernel's buffer. A PING
-// is sent only after that output, so its PONG may be late by up to drainTime.
-const drainTime = 5 * time.Second
-
-// AckedLately reports whether the client's TCP has acknowledged output within the last drainTime. The
-// broker does not see TCP's ACKs, but a full socket takes more output only after one (drainedAt).
-// An attended client is then not closed for a late PONG, because its host is alive.
-func (q *Queue) AckedLately(now time.Time) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return now.Sub(q.drainedAt) < drainTime
 }
 
 // claimWriterLocked makes the caller the writer, and returns true. It returns false if there is a writer already, or if the

@@ -20,7 +20,8 @@ type Participant interface {
 }
 
 // DeathWatcher is a Participant that must know when the broker has closed a client's connection
-// because it was stale. The broker does not call it for clients that disconnect themselves.
+// because the client's machine is gone. The broker does not call it for clients that disconnect
+// themselves, or that only answer no PINGs: they may still work on their messages.
 type DeathWatcher interface {
 	// ClientDied is called with the client's ID. It must not block.
 	ClientDied(client uint64)
@@ -105,7 +106,7 @@ type Account interface {
 	// Subscriber returns the ID of the client that subscribes to a subject. It returns 0 if no
 	// client does, and Several if more than one does. Set needsAck if the client will get a message
 	// that must be delivered again if this client fails. The broker then detects within 2 s if the
-	// client's connection is stale, and calls ClientDied of the [DeathWatcher].
+	// client's machine is gone, and calls ClientDied of the [DeathWatcher].
 	Subscriber(subject []byte, needsAck bool) (client uint64)
 	// Listener does the same as Subscriber, but ignores subscriptions with wildcards, and
 	// subscriptions that are not in the given queue group. queue is "" for subscriptions without a

@@ -7,6 +7,7 @@ import (
 
 	"vigil/broker/internal/mem"
 	"vigil/heartbeat"
+	"vigil/internal/failover"
 	"vigil/internal/minheap"
 	"vigil/internal/wire"
 )
@@ -88,13 +89,23 @@ func (c *Checker) checkDue(now time.Time) time.Duration {
 			w.conn.WakeUp()
 			continue
 		}
+		var tcp failover.TCP
+		if w.plan.needsTCP(now) {
+			c.mu.Unlock()
+			tcp = w.conn.TCP()
+			c.mu.Lock()
+		}
+		if w.index == notQueued { // the client has left during the system call
+			c.mu.Unlock()
+			continue
+		}
 		s := w.signs()
+		s.tcp = tcp
 		d := w.plan.check(now, s)
-		c.queue.Fix(0)
-		isAttended := w.attended.Load() && c.attendingIsQuickerLocked()
+		c.queue.Fix(w.index)
 		c.mu.Unlock()
 
-		w.carryOut(d, now, isAttended)
+		w.carryOut(d, now)
 		if d.suspect {
 			w.MarkSuspect()
 			if !w.LastHeard().Equal(s.heard) { // data arrived before the mark was set
@@ -104,18 +115,13 @@ func (c *Checker) checkDue(now time.Time) time.Duration {
 	}
 }
 
-// carryOut closes the connection or sends a PING, as decided. isAttended is set if attendedHeartbeat has decided.
-func (w *Watch) carryOut(d decision, now time.Time, isAttended bool) {
+// carryOut closes the connection or sends a PING, as decided.
+func (w *Watch) carryOut(d decision, now time.Time) {
 	switch {
-	case d.closeFor == NoAnswer && isAttended && w.conn.AckedLately(now):
-		// The client's host is alive, and the PING may only be waiting behind other output. 2 s are too short for that.
-		w.restartAttended(now)
+	case d.closeFor == NoAnswer:
+		w.handleNoAnswer(d.unansweredFor, now)
 	case d.closeFor != noCause:
-		w.Stop()
-		if d.closeFor == NoAnswer {
-			w.MarkSuspect() // usually it is suspect already, but not if earlier checks were late
-		}
-		w.conn.CloseFor(d.closeFor)
+		w.closeFor(d.closeFor)
 	case d.ping:
 		w.RTT.PingSent()
 		w.conn.SendPing(pingLine(d.silence))
@@ -123,6 +129,26 @@ func (w *Watch) carryOut(d decision, now time.Time, isAttended bool) {
 	if d.memberAnswered {
 		w.pingScheduled.Store(false)
 	}
+}
+
+// handleNoAnswer closes a client that has answered no PING for some time, unless the PINGs may still be on their way.
+func (w *Watch) handleNoAnswer(unansweredFor time.Duration, now time.Time) {
+	switch tcp := w.conn.TCP(); {
+	case tcp.IsSending(unansweredFor / 2):
+		w.checker.update(w, func(p *plan) { p.detector = heartbeat.NewSchedule(w.checker.usual, now) })
+	case w.attended.Load() && tcp.Known && !tcp.Acknowledges(unansweredFor): // the usual heartbeat was quicker than hostCheck
+		w.closeFor(HostGone)
+	default:
+		w.closeFor(NoAnswer)
+	}
+}
+
+func (w *Watch) closeFor(cause Cause) {
+	w.Stop()
+	if cause == NoAnswer || cause == HostGone {
+		w.MarkSuspect() // queue groups avoid the client until it is removed
+	}
+	w.conn.CloseFor(cause)
 }
 
 // pingLine returns a PING in a pooled buffer. It reports the silence, unless that is negative.
@@ -133,8 +159,6 @@ func pingLine(silence time.Duration) []byte {
 	}
 	return wire.AppendPing(line, silence)
 }
-
-func (c *Checker) attendingIsQuickerLocked() bool { return attendedHeartbeat.Bound() < c.usual.Bound() }
 
 // enqueue gives a client a new plan, and adds it to the queue if necessary. It calls create with the lock held.
 func (c *Checker) enqueue(w *Watch, create func() plan) {

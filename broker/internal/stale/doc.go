@@ -14,12 +14,14 @@
 //
 //   - A member of a queue group that was sent a message and stays silent gets an early PING. If it does not answer in time,
 //     it is suspect until it answers. That takes at most 2.5 s from its last byte. See [Watch.PingSoon].
-//   - An attended client has received a message that needs an ack. It is stale after 2 s. See [Watch.Attend].
+//   - An attended client has received a message that needs an ack. It is closed within 2 s if TCP shows that its machine
+//     is gone. A client that is only busy has the usual time, because its kernel acknowledges the PINGs. See [Watch.Attend].
 //
 // Read the files in this order:
 //
 //	watch.go     Watch: one client, and what the rest of the broker reports about it
 //	plan.go      decides what is due for one client, without a clock or a lock
+//	host.go      decides whether the machine of an attended client is gone
 //	checker.go   Checker: one goroutine that checks all clients, and carries out the decisions
 //	rtt.go       the time from a PING to its PONG
 //	peer.go      the decisions for a leaf connection, whose PINGs can wait behind much output

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"vigil/heartbeat"
+	"vigil/internal/failover"
 )
 
 // plan has the failure detectors of one client, and the times at which something is due for it. A zero time means never.
@@ -17,6 +18,8 @@ type plan struct {
 	// only make the client suspect. It is nil again when that has happened, or when data has arrived.
 	memberDetector *heartbeat.Schedule
 	memberSince    time.Time
+
+	host *hostCheck // nil unless the client is attended, and the kernel has data about its connection
 
 	// firstPing is when the client gets its first PING, even if data arrives from it. That measures the round-trip time.
 	// firstPingWait is the time from the client's first operation to that PING.
@@ -37,9 +40,10 @@ type plan struct {
 
 // signs are what the broker knows about a client at a check.
 type signs struct {
-	heard          time.Time // when data last arrived
-	firstOpHandled time.Time // zero if that has not happened yet
-	firstOpInTime  bool      // firstOpDeadline no longer applies
+	heard          time.Time    // when data last arrived
+	firstOpHandled time.Time    // zero if that has not happened yet
+	firstOpInTime  bool         // firstOpDeadline no longer applies
+	tcp            failover.TCP // set only if plan.needsTCP
 }
 
 // decision is the result of a check.
@@ -51,6 +55,8 @@ type decision struct {
 	suspect bool // the answer to a PING is overdue
 	// memberAnswered is set if data has arrived after the client was sent a message for a queue group.
 	memberAnswered bool
+	// unansweredFor is the time since the first unanswered PING. It is set only with NoAnswer.
+	unansweredFor time.Duration
 }
 
 const (
@@ -92,6 +98,8 @@ func (p *plan) check(now time.Time, s signs) decision {
 	p.checkReport(now, s, stalled, &d)
 	p.checkFirstPing(now, s, &d)
 	p.checkMember(now, s, &d)
+	hostAction := p.checkHost(now, s)
+	d.ping = d.ping || hostAction == heartbeat.Probe
 	p.updateFirstOpDeadline(now, s, stalled)
 
 	switch {
@@ -99,8 +107,10 @@ func (p *plan) check(now time.Time, s signs) decision {
 		d.closeFor = FirstOpLate
 	case hasCome(p.expires, now):
 		d.closeFor = Expired
+	case hostAction == heartbeat.Dead:
+		d.closeFor = HostGone
 	case action == heartbeat.Dead:
-		d.closeFor = NoAnswer
+		d.closeFor, d.unansweredFor = NoAnswer, now.Sub(p.detector.Evidence(now).FirstProbe)
 	case d.ping: // one PING serves all purposes
 		p.firstPing, p.lastReport = time.Time{}, now
 	}
@@ -170,6 +180,21 @@ func (p *plan) checkMember(now time.Time, s signs, d *decision) {
 	}
 }
 
+// needsTCP reports whether a check at now needs signs.tcp.
+func (p *plan) needsTCP(now time.Time) bool { return p.host != nil && hasCome(p.host.due, now) }
+
+// checkHost returns the action of the hostCheck, if that is due.
+func (p *plan) checkHost(now time.Time, s signs) heartbeat.Action {
+	if !p.needsTCP(now) {
+		return heartbeat.None
+	}
+	if !s.tcp.Known { // a busy client and a dead one look the same
+		p.host = nil
+		return heartbeat.None
+	}
+	return p.host.step(now, s.heard, s.tcp)
+}
+
 // updateFirstOpDeadline removes the deadline when it no longer applies, and moves it after a stall.
 func (p *plan) updateFirstOpDeadline(now time.Time, s signs, stalled bool) {
 	if s.firstOpInTime {
@@ -183,7 +208,10 @@ func (p *plan) updateFirstOpDeadline(now time.Time, s signs, stalled bool) {
 
 // nextDue returns the time of the next check.
 func (p *plan) nextDue() time.Time {
-	var report, member time.Time
+	var report, member, host time.Time
+	if p.host != nil {
+		host = p.host.due
+	}
 	if p.reportAfter > 0 {
 		report = p.nextReport()
 	}
@@ -191,7 +219,7 @@ func (p *plan) nextDue() time.Time {
 		member = p.memberDetector.Next()
 	}
 	next := p.detector.Next()
-	for _, due := range [...]time.Time{report, member, p.firstPing, p.firstOpDeadline, p.expires} {
+	for _, due := range [...]time.Time{report, member, host, p.firstPing, p.firstOpDeadline, p.expires} {
 		if !due.IsZero() && due.Before(next) {
 			next = due
 		}

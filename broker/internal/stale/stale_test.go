@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"vigil/heartbeat"
+	"vigil/internal/failover"
 	"vigil/internal/testenv"
 )
 
@@ -17,21 +18,27 @@ var defaults = heartbeat.Config{Idle: 10 * time.Second, Interval: 10 * time.Seco
 // fakeConn is a client that answers no PING.
 type fakeConn struct {
 	Watch
-	acks   bool // its TCP acknowledges output
-	pings  atomic.Int64
-	closed chan Cause
+	tcp      func(*fakeConn) failover.TCP
+	pings    atomic.Int64
+	lastPing atomic.Int64 // Unix nanoseconds
+	closed   chan Cause
 }
 
-func (c *fakeConn) SendPing([]byte)            { c.pings.Add(1) }
-func (c *fakeConn) AckedLately(time.Time) bool { return c.acks }
-func (c *fakeConn) CloseFor(cause Cause)       { c.closed <- cause }
-func (c *fakeConn) WakeUp()                    {}
+func (c *fakeConn) SendPing([]byte) {
+	c.lastPing.Store(time.Now().UnixNano())
+	c.pings.Add(1)
+}
+
+func (c *fakeConn) TCP() failover.TCP    { return c.tcp(c) }
+func (c *fakeConn) SuspicionChanged()    {}
+func (c *fakeConn) CloseFor(cause Cause) { c.closed <- cause }
+func (c *fakeConn) WakeUp()              {}
 
 // connect starts a Checker with one client that has sent its first operation. It needs virtual time.
-func connect(t *testing.T, cfg heartbeat.Config, acks bool) *fakeConn {
+func connect(t *testing.T, cfg heartbeat.Config, tcp func(*fakeConn) failover.TCP) *fakeConn {
 	checker := NewChecker(cfg)
 	go checker.Run(t.Context().Done())
-	c := &fakeConn{acks: acks, closed: make(chan Cause, 1)}
+	c := &fakeConn{tcp: tcp, closed: make(chan Cause, 1)}
 	c.Init(checker, c)
 	c.Heard()
 	c.Start(time.Second)
@@ -51,7 +58,7 @@ func (c *fakeConn) closesAfter(t *testing.T, want Cause, least, most time.Durati
 
 func TestSilentClientIsStale(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := connect(t, defaults, false)
+		c := connect(t, defaults, unknownTCP)
 		time.Sleep(19 * time.Second)
 		if c.IsSuspect() {
 			t.Error("suspect before the answer is overdue")
@@ -69,7 +76,7 @@ func TestSilentClientIsStale(t *testing.T) {
 
 func TestMemberIsSuspectUntilItAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := connect(t, defaults, false)
+		c := connect(t, defaults, unknownTCP)
 		c.PingSoon()
 		time.Sleep(memberIdle + memberInterval + time.Millisecond)
 		if !c.IsSuspect() || c.pings.Load() != 1 {
@@ -82,27 +89,55 @@ func TestMemberIsSuspectUntilItAnswers(t *testing.T) {
 	})
 }
 
-// An attended client is stale after 2 s, unless its TCP still acknowledges output.
-func TestAttendedClient(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := connect(t, defaults, false)
-		c.Attend()
-		c.closesAfter(t, NoAnswer, time.Second, 2*time.Second)
+func unknownTCP(*fakeConn) failover.TCP { return failover.TCP{} }
 
-		c = connect(t, defaults, true)
-		c.Attend()
-		c.ExpireAt(time.Now().Add(time.Minute))
-		c.closesAfter(t, Expired, time.Minute, time.Minute)
+// acksUntil is a machine that acknowledges every PING for some time, and is gone afterwards.
+func acksUntil(d time.Duration) func(*fakeConn) failover.TCP {
+	lastAck, end, acked := time.Now(), time.Now().Add(d), int64(0)
+	return func(c *fakeConn) failover.TCP {
+		pings := c.pings.Load()
+		if at := time.Unix(0, c.lastPing.Load()); pings > acked && at.Before(end) {
+			lastAck, acked = at, pings
+		}
+		unacked := int(pings - acked)
+		return failover.TCP{Known: true, Acked: acked, SinceAck: time.Since(lastAck), Unacked: unacked, Backoff: unacked}
+	}
+}
+
+// An attended client is closed early only if TCP shows that its machine is gone.
+func TestAttendedClient(t *testing.T) {
+	const usual = 30 * time.Second
+	constant := func(tcp failover.TCP) func(*fakeConn) failover.TCP {
+		return func(*fakeConn) failover.TCP { return tcp }
+	}
+	quick := heartbeat.Config{Idle: 100 * time.Millisecond, Interval: 100 * time.Millisecond, Probes: 2}
+	synctest.Test(t, func(t *testing.T) {
+		expect := func(cfg heartbeat.Config, tcp func(*fakeConn) failover.TCP, want Cause, least, most time.Duration) {
+			t.Helper()
+			c := connect(t, cfg, tcp)
+			c.Attend()
+			c.closesAfter(t, want, least, most)
+		}
+		expect(defaults, acksUntil(0), HostGone, time.Second, 2*time.Second)
+		expect(defaults, acksUntil(10*time.Second), HostGone, 10*time.Second, 12*time.Second) // busy, then a power loss
+		expect(defaults, acksUntil(time.Hour), NoAnswer, usual, usual+idleSlack)
+		expect(defaults, unknownTCP, NoAnswer, usual, usual+idleSlack)
+		expect(quick, acksUntil(0), HostGone, 300*time.Millisecond, 300*time.Millisecond+idleSlack)
+		expect(quick, acksUntil(time.Hour), NoAnswer, 300*time.Millisecond, 300*time.Millisecond+idleSlack)
+
+		fullBuffer := failover.TCP{Known: true, Unsent: 1000, Backoff: 5, Probes: 1, SinceAck: 5 * time.Second}
+		expect(defaults, constant(fullBuffer), NoAnswer, usual, usual+idleSlack)
+		fullBuffer.Probes = 2
+		expect(defaults, constant(fullBuffer), HostGone, time.Second, 2*time.Second)
 	})
 }
 
-// A client is closed as stale, even if it is attended and its TCP still acknowledges data, if the usual heartbeat is
-// quicker than that for attended clients.
-func TestAttendedClientWithQuickHeartbeat(t *testing.T) {
+// On a slow network, a PING can wait in the kernel for longer than the heartbeat allows.
+func TestPingBehindOutput(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := connect(t, heartbeat.Config{Idle: 100 * time.Millisecond, Interval: 100 * time.Millisecond, Probes: 2}, true)
-		c.Attend()
-		c.closesAfter(t, NoAnswer, 300*time.Millisecond, 300*time.Millisecond+idleSlack)
+		c := connect(t, defaults, func(*fakeConn) failover.TCP { return failover.TCP{Known: true, Unsent: 1000, Unacked: 1} })
+		c.ExpireAt(time.Now().Add(40 * time.Second))
+		c.closesAfter(t, Expired, 40*time.Second, 40*time.Second)
 	})
 }
 

@@ -5,15 +5,17 @@ import (
 	"sync/atomic"
 	"time"
 
-	"vigil/heartbeat"
+	"vigil/internal/failover"
 )
 
 // Conn is the connection of a client. Its methods must not wait. The Checker holds no lock when it calls them.
 type Conn interface {
 	// SendPing sends a PING before the queued messages. line is a pooled buffer, and now belongs to the connection.
 	SendPing(line []byte)
-	// AckedLately reports whether the client's TCP has recently acknowledged output that had to wait.
-	AckedLately(now time.Time) bool
+	// TCP returns the kernel's data about the connection, if there is any.
+	TCP() failover.TCP
+	// SuspicionChanged is called after the result of [Watch.IsSuspect] has changed.
+	SuspicionChanged()
 	// CloseFor closes the connection. The client is no longer checked.
 	CloseFor(cause Cause)
 	// WakeUp is called at the time that was passed to [Watch.WakeAt].
@@ -26,6 +28,7 @@ type Cause uint8
 const (
 	noCause     Cause = iota
 	NoAnswer          // the connection is stale
+	HostGone          // the client is attended, and its machine acknowledges nothing
 	FirstOpLate       // the client's first operation is not complete in time
 	Expired           // the time that was passed to Watch.ExpireAt has come
 )
@@ -91,6 +94,7 @@ func (w *Watch) MarkSuspect() {
 	wasSuspect := w.suspect.Swap(true)
 	if !wasSuspect {
 		w.checker.suspected.Add(1)
+		w.conn.SuspicionChanged()
 	}
 }
 
@@ -98,6 +102,7 @@ func (w *Watch) clearSuspect() {
 	w.suspect.Store(false)
 	w.checker.recovered.Add(1)   // after the Store, see Recoveries
 	w.pingScheduled.Store(false) // the next message for a queue group schedules an early PING again
+	w.conn.SuspicionChanged()
 }
 
 // Recoveries returns how often any client of the same Checker has ceased to be suspect. As long as the number is the same,
@@ -116,24 +121,16 @@ func (w *Watch) PingSoon() {
 	}
 }
 
-// attendedHeartbeat is the failure detector for attended clients.
-var attendedHeartbeat = heartbeat.Within(2 * time.Second)
-
-// Attend is called when the client is sent a message that needs an ack, as from a JetStream consumer. If the client
-// fails, the consumer must soon deliver the message again. So the client gets attendedHeartbeat, unless the usual one is at
-// least as quick. It stays attended until it disconnects, because the broker does not know when the message is handled.
+// Attend is called when the client is sent a message that needs an ack, as from a JetStream consumer. If the client's
+// machine fails, the consumer must soon deliver the message again. So the client gets a hostCheck. It stays attended until
+// it disconnects, because the broker does not know when the message is handled.
 func (w *Watch) Attend() {
-	if !w.attended.Load() {
-		w.restartAttended(time.Now())
+	if w.attended.Load() {
+		return
 	}
-}
-
-func (w *Watch) restartAttended(now time.Time) {
 	w.checker.update(w, func(p *plan) {
 		w.attended.Store(true)
-		if w.checker.attendingIsQuickerLocked() {
-			p.detector = heartbeat.NewSchedule(attendedHeartbeat, now)
-		}
+		p.host = newHostCheck(time.Now())
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/outbox"
+	"vigil/internal/failover"
 )
 
 // Conn is one client's connection. There are two implementations. Socket is for sockets
@@ -27,6 +28,8 @@ type Conn interface {
 	Close() error
 	// TLSState returns nil if the connection does not use TLS.
 	TLSState() *tls.ConnectionState
+	// TCP returns the kernel's data about the connection, if there is any.
+	TCP() failover.TCP
 }
 
 // Owner is the client to which a connection belongs. Its methods must not wait.

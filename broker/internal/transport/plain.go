@@ -5,10 +5,12 @@ import (
 	"errors"
 	"net"
 	"os"
+	"syscall"
 	"time"
 
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
+	"vigil/internal/failover"
 )
 
 // Plain is a transport for any net.Conn. Writing to a net.Conn may wait. So TryWrite
@@ -40,6 +42,28 @@ func (t *Plain) TLSState() *tls.ConnectionState {
 		return s.tlsState()
 	}
 	return nil
+}
+
+func (t *Plain) TCP() (tcp failover.TCP) {
+	socket, ok := socketBelow(t.conn).(syscall.Conn)
+	if !ok {
+		return tcp
+	}
+	if raw, err := socket.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { tcp = failover.ReadTCP(int(fd)) }) // fails if the socket is closed
+	}
+	return tcp
+}
+
+// socketBelow returns the lowest connection below TLS and WebSocket.
+func socketBelow(conn net.Conn) net.Conn {
+	for {
+		wrapper, ok := conn.(interface{ NetConn() net.Conn })
+		if !ok {
+			return conn
+		}
+		conn = wrapper.NetConn()
+	}
 }
 
 // ReadLoop reads, and calls handle after each read, until that returns true.

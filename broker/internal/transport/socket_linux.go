@@ -11,6 +11,7 @@ import (
 	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/netpoll"
+	"vigil/internal/failover"
 )
 
 // Socket is a TCP or Unix socket of a client. The broker's poller watches it in place of the
@@ -229,6 +230,11 @@ func (s *Socket) TLSState() *tls.ConnectionState {
 		return nil
 	}
 	return s.tls.tlsState()
+}
+
+func (s *Socket) TCP() (tcp failover.TCP) {
+	s.raw.Control(func(fd int) { tcp = failover.ReadTCP(fd) })
+	return tcp
 }
 
 // endEvents are the events that require another read, even if the last read did not fill its

@@ -145,3 +145,6 @@ func (b belowTLS) Read(p []byte) (int, error) {
 
 // Write sends encrypted data.
 func (b belowTLS) Write(p []byte) (int, error) { return b.Conn.Write(p) }
+
+// NetConn returns the connection below TLS.
+func (s *securableConn) NetConn() net.Conn { return s.Conn }

@@ -6,32 +6,14 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/failover"
 )
 
 // ServerID identifies the server process at the other end of a connection.
-type ServerID struct {
-	Address string // host and port, as dialled
-	ID      string // server_id in its INFO, empty if unknown
-}
+type ServerID = failover.ServerID
 
-// isSame reports whether both are the same process. If an ID is unknown, the address decides.
-func (s ServerID) isSame(other ServerID) bool {
-	if s.ID == "" || other.ID == "" {
-		return s.Address == other.Address
-	}
-	return s.ID == other.ID
-}
-
-// Replacement decides when to close a stale connection after a server has answered on a new one.
-//
-// The stale connection may work again: its server may be paused, or the network interrupted for a moment. Both
-// closing and waiting can cost messages:
-//
-//   - If the client closes the stale connection too early, it loses the messages that the server has queued for it.
-//   - While the client waits, it misses messages that are published on other servers, because it subscribes on the new
-//     connection only after it has closed the stale one.
-//
-// The decision depends on which server has answered.
+// Replacement decides when to close a stale connection after a server has answered on a new one. It is
+// [failover.Replacement] with the types of package connection, which the broker must not import.
 type Replacement struct {
 	// Fixed before the first Due.
 	Old, New    ServerID
@@ -40,53 +22,17 @@ type Replacement struct {
 	Answered    time.Time        // when the server answered on the new one
 	MaxPause    time.Duration    // how long to wait for a paused server while another one answers
 
-	begun        bool
-	resentBefore int       // TCPEvidence.Resent at the first call of Due
-	unackedSince time.Time // when Due first saw that data is unacknowledged although TCP has sent it again; or zero
+	decision failover.Replacement
 }
-
-const (
-	// maxResendWait limits the wait for data that the server has to send again.
-	maxResendWait = 15 * time.Second
-	// ackWait is how long the acknowledgement may take after TCP has sent data again. That is short, because the
-	// network works: the new connection was just made.
-	ackWait = 100 * time.Millisecond
-)
 
 // Due reports whether to close the old connection now. tcp is the kernel's data about it. Call Due about every 20 ms
 // until it returns true or data arrives on the old connection.
 func (r *Replacement) Due(now time.Time, tcp connection.TCPEvidence) bool {
-	switch {
-	case r.Old.isSame(r.New):
-		// TCP doubles the time between two attempts to send. So after an interruption of 5 s, the server's kernel may
-		// need another 5 s until it sends the queued data again.
-		silence := r.Answered.Sub(r.SilentSince)
-		return r.isForgotten(now, tcp) || now.Sub(r.Answered) >= min(silence+time.Second, maxResendWait)
-	case r.Old.Address == r.New.Address: // another process at the same address: the old one has ended
-		return true
-	default: // another server has answered: wait only if the old one is paused
-		return !r.isPaused(tcp) || now.Sub(r.Answered) >= r.MaxPause
-	}
-}
-
-// isForgotten reports whether only packets of new connections pass the network, because a NAT or a firewall has
-// forgotten the old connection. Call it repeatedly: it measures how long data stays unacknowledged.
-func (r *Replacement) isForgotten(now time.Time, tcp connection.TCPEvidence) bool {
-	if !r.begun {
-		r.begun, r.resentBefore = true, tcp.Resent
-	}
-	if !tcp.Known || tcp.Unacked == 0 || tcp.Resent == r.resentBefore {
-		r.unackedSince = time.Time{}
-		return false
-	}
-	if r.unackedSince.IsZero() {
-		r.unackedSince = now
-	}
-	return now.Sub(r.unackedSince) >= max(ackWait, 2*tcp.RTT)
-}
-
-// isPaused reports whether only the old server's process is stopped: its kernel still acknowledges data.
-func (r *Replacement) isPaused(tcp connection.TCPEvidence) bool {
-	acknowledges := r.Cause == connection.CauseFrozen || r.Cause == connection.CauseNotReading
-	return acknowledges && tcp.Known && (tcp.Unacked == 0 || tcp.Backoff == 0)
+	d := &r.decision
+	d.Old, d.New, d.SilentSince, d.Answered, d.MaxPause = r.Old, r.New, r.SilentSince, r.Answered, r.MaxPause
+	d.Acknowledged = r.Cause == connection.CauseFrozen || r.Cause == connection.CauseNotReading
+	return d.Due(now, failover.TCP{
+		Known: tcp.Known, Unacked: tcp.Unacked, Unsent: tcp.Unsent, Acked: tcp.Acked, Resent: tcp.Resent,
+		Backoff: tcp.Backoff, Probes: tcp.Probes, SinceAck: tcp.SinceAck, RTT: tcp.RTT,
+	})
 }

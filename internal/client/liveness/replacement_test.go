@@ -8,7 +8,7 @@ import (
 )
 
 func TestReplacement(t *testing.T) {
-	a, b := ServerID{"10.0.0.1:4222", "A"}, ServerID{"10.0.0.2:4222", "B"}
+	a, b := ServerID{Address: "10.0.0.1:4222", ID: "A"}, ServerID{Address: "10.0.0.2:4222", ID: "B"}
 	acked := connection.TCPEvidence{Known: true, RTT: time.Millisecond}
 	lost := connection.TCPEvidence{Known: true, RTT: time.Millisecond, Unacked: 1, Backoff: 3}
 	start := time.Now()
@@ -25,7 +25,7 @@ func TestReplacement(t *testing.T) {
 		{"same server, no TCP data", a, connection.CauseStale, 2 * time.Second,
 			func(time.Duration) connection.TCPEvidence { return connection.TCPEvidence{} }, 3 * time.Second},
 		{"same server after a long cut", a, connection.CauseHostGone, time.Minute,
-			func(time.Duration) connection.TCPEvidence { return lost }, maxResendWait},
+			func(time.Duration) connection.TCPEvidence { return lost }, 15 * time.Second},
 		{"same server, but only new connections pass", a, connection.CauseHostGone, 2 * time.Second,
 			func(since time.Duration) connection.TCPEvidence {
 				tcp := lost
@@ -43,11 +43,11 @@ func TestReplacement(t *testing.T) {
 				tcp.Resent++
 				return tcp
 			}, 3 * time.Second},
-		{"another process at the address", ServerID{a.Address, "C"}, connection.CauseFrozen, 2 * time.Second,
+		{"another process at the address", ServerID{Address: a.Address, ID: "C"}, connection.CauseFrozen, 2 * time.Second,
 			func(time.Duration) connection.TCPEvidence { return acked }, 0},
-		{"same server at another address", ServerID{b.Address, a.ID}, connection.CauseStale, 2 * time.Second,
+		{"same server at another address", ServerID{Address: b.Address, ID: a.ID}, connection.CauseStale, 2 * time.Second,
 			func(time.Duration) connection.TCPEvidence { return acked }, 3 * time.Second},
-		{"the same address, and the new server's ID is unknown", ServerID{a.Address, ""}, connection.CauseFrozen, 2 * time.Second,
+		{"the same address, and the new server's ID is unknown", ServerID{Address: a.Address, ID: ""}, connection.CauseFrozen, 2 * time.Second,
 			func(time.Duration) connection.TCPEvidence { return acked }, 3 * time.Second},
 		{"another server, old host gone", b, connection.CauseHostGone, 2 * time.Second,
 			func(time.Duration) connection.TCPEvidence { return lost }, 0},

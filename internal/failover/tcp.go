@@ -1,0 +1,39 @@
+package failover
+
+//vigil:pure
+
+import "time"
+
+// TCP is the kernel's data about a connection.
+type TCP struct {
+	// Known is false if there is no usable data: on systems other than Linux, in gVisor, and for connections that are
+	// not TCP. All other fields are zero then.
+	Known bool
+
+	Unacked int   // segments that were sent and are not acknowledged yet
+	Unsent  int   // bytes that wait in the local kernel
+	Acked   int64 // grows with each acknowledged byte
+	Resent  int   // all segments that were sent again
+	// Backoff is how often the kernel has doubled its wait before it sends a segment, or a window probe, again.
+	Backoff int
+	// Probes counts the window probes in a row that got no answer. The kernel sends them while the peer's buffer is full.
+	Probes int
+
+	SinceAck time.Duration // since the last acknowledgement arrived
+	RTT      time.Duration
+}
+
+// IsUnanswered reports whether the kernel has repeated a segment or a window probe, and still has no answer. One
+// unanswered window probe is normal, because Linux answers at most two a second.
+func (t TCP) IsUnanswered() bool { return t.Unacked > 0 && t.Backoff > 0 || t.Probes >= 2 }
+
+// IsSending reports whether output waits only because the network is slow: the peer has buffer space, and has
+// acknowledged data within the given time.
+func (t TCP) IsSending(within time.Duration) bool {
+	return t.Unsent > 0 && t.Unacked > 0 && t.SinceAck < within && !t.IsUnanswered()
+}
+
+// Acknowledges reports whether the peer's kernel has acknowledged all data, or some within the given time.
+func (t TCP) Acknowledges(within time.Duration) bool {
+	return t.Known && !t.IsUnanswered() && (t.Unacked == 0 || t.SinceAck < within)
+}

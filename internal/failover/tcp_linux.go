@@ -1,0 +1,32 @@
+//go:build !386
+
+package failover
+
+import (
+	"syscall"
+	"time"
+	"unsafe"
+)
+
+// tcpInfo is struct tcp_info of Linux 4.6. Package syscall has only its older fields.
+type tcpInfo struct {
+	syscall.TCPInfo
+	_, _, bytesAcked, _    uint64
+	_, segmentsIn, notSent uint32
+}
+
+// ReadTCP returns the kernel's data about a socket. It takes about a microsecond, and does not wait for a blocked write.
+func ReadTCP(fd int) TCP {
+	var info tcpInfo
+	size := uint32(unsafe.Sizeof(info))
+	_, _, errno := syscall.Syscall6(syscall.SYS_GETSOCKOPT, uintptr(fd), syscall.IPPROTO_TCP, syscall.TCP_INFO,
+		uintptr(unsafe.Pointer(&info)), uintptr(unsafe.Pointer(&size)), 0)
+	if errno != 0 || info.segmentsIn == 0 || info.Snd_mss == 0 { // the handshake sets both, but not in gVisor
+		return TCP{}
+	}
+	return TCP{
+		Known: true, Unacked: int(info.Unacked), Unsent: int(info.notSent), Acked: int64(info.bytesAcked),
+		Resent: int(info.Total_retrans), Backoff: int(info.Backoff), Probes: int(info.Probes),
+		SinceAck: time.Duration(info.Last_ack_recv) * time.Millisecond, RTT: time.Duration(info.Rtt) * time.Microsecond,
+	}
+}
