@@ -58,6 +58,9 @@
 // sent a message and then sends nothing for 1 s, it gets a PING. If it does not answer within half a
 // second, the other members get the messages until data from it arrives again.
 //
+// A client with unacked JetStream messages is closed within 2 s if TCP shows that its machine is gone.
+// Other clients then get these messages. A client that is only busy keeps them until ack_wait.
+//
 // # Slow consumers
 //
 // If a client reads more slowly than its messages arrive, the broker queues them, up to

@@ -33,6 +33,9 @@ func startPausedHub(t *testing.T, fields string, isAlone bool) pausedHub {
 			t.Cleanup(func() { _ = conn.Close() })
 			fmt.Fprintf(conn, `INFO {%s"headers":true,"server_id":%q}`+"\r\n", fields, hub.url)
 			for lines := bufio.NewScanner(conn); lines.Scan(); {
+				if strings.HasPrefix(lines.Text(), "CONNECT") {
+					fmt.Fprint(conn, "INFO {}\r\n")
+				}
 				if lines.Text() == "PING" {
 					fmt.Fprint(conn, "PONG\r\n")
 					hub.loggedIn <- conn

@@ -18,22 +18,27 @@ type TCP struct {
 	Backoff int
 	// Probes counts the window probes in a row that got no answer. The kernel sends them while the peer's buffer is full.
 	Probes int
+	// WindowClosed is set if the peer has announced that its buffer is full. Linux reports that since 5.4.
+	WindowClosed bool
 
 	SinceAck time.Duration // since the last acknowledgement arrived
 	RTT      time.Duration
 }
 
 // IsUnanswered reports whether the kernel has repeated a segment or a window probe, and still has no answer. One
-// unanswered window probe is normal, because Linux answers at most two a second.
-func (t TCP) IsUnanswered() bool { return t.Unacked > 0 && t.Backoff > 0 || t.Probes >= 2 }
+// unanswered window probe is normal, because Linux answers at most two a second. So are repeated segments while
+// the window is closed: a peer with a full buffer drops them.
+func (t TCP) IsUnanswered() bool {
+	return t.Unacked > 0 && t.Backoff > 0 && !t.WindowClosed || t.Probes >= 2
+}
 
 // IsSending reports whether output waits only because the network is slow: the peer has buffer space, and has
 // acknowledged data within the given time.
 func (t TCP) IsSending(within time.Duration) bool {
-	return t.Unsent > 0 && t.Unacked > 0 && t.SinceAck < within && !t.IsUnanswered()
+	return t.Unsent > 0 && t.Unacked > 0 && !t.WindowClosed && t.SinceAck < within && !t.IsUnanswered()
 }
 
-// Acknowledges reports whether the peer's kernel has acknowledged all data, or some within the given time.
+// Acknowledges reports whether the peer's kernel has acknowledged all data that it has space for, or some within the given time.
 func (t TCP) Acknowledges(within time.Duration) bool {
-	return t.Known && !t.IsUnanswered() && (t.Unacked == 0 || t.SinceAck < within)
+	return t.Known && !t.IsUnanswered() && (t.Unacked == 0 || t.WindowClosed || t.SinceAck < within)
 }

@@ -8,11 +8,13 @@ import (
 	"unsafe"
 )
 
-// tcpInfo is struct tcp_info of Linux 4.6. Package syscall has only its older fields.
+// tcpInfo is struct tcp_info of Linux 5.4. Package syscall has only its older fields.
 type tcpInfo struct {
 	syscall.TCPInfo
 	_, _, bytesAcked, _    uint64
 	_, segmentsIn, notSent uint32
+	_                      [20]uint32
+	sendWindow             uint32
 }
 
 // ReadTCP returns the kernel's data about a socket. It takes about a microsecond, and does not wait for a blocked write.
@@ -27,6 +29,7 @@ func ReadTCP(fd int) TCP {
 	return TCP{
 		Known: true, Unacked: int(info.Unacked), Unsent: int(info.notSent), Acked: int64(info.bytesAcked),
 		Resent: int(info.Total_retrans), Backoff: int(info.Backoff), Probes: int(info.Probes),
-		SinceAck: time.Duration(info.Last_ack_recv) * time.Millisecond, RTT: time.Duration(info.Rtt) * time.Microsecond,
+		WindowClosed: uintptr(size) == unsafe.Sizeof(info) && info.sendWindow == 0,
+		SinceAck:     time.Duration(info.Last_ack_recv) * time.Millisecond, RTT: time.Duration(info.Rtt) * time.Microsecond,
 	}
 }

@@ -32,7 +32,10 @@ func newHostCheck(now time.Time) *hostCheck {
 
 // step returns the action for now. heard is when data last arrived from the client.
 func (c *hostCheck) step(now, heard time.Time, tcp failover.TCP) heartbeat.Action {
-	if acked := now.Add(-tcp.SinceAck); tcp.Acked > c.acked && acked.After(heard) {
+	// SinceAck also counts acknowledgements without progress. It is close to the time of the progress only while the steps
+	// are close together, after the first PING.
+	isProbing := c.detector.Evidence(now).Probes > 0
+	if acked := now.Add(-tcp.SinceAck); isProbing && tcp.Acked > c.acked && acked.After(heard) {
 		heard = acked
 	}
 	c.acked = tcp.Acked
@@ -45,7 +48,7 @@ func (c *hostCheck) step(now, heard time.Time, tcp failover.TCP) heartbeat.Actio
 		return action
 	}
 	c.due = now.Add(hostRecheck)
-	if tcp.IsUnanswered() && tcp.SinceAck >= hostHeartbeat.Idle { // after packet loss, acknowledgements leave Acked as it is
+	if tcp.IsUnanswered() {
 		return heartbeat.Dead
 	}
 	return heartbeat.None

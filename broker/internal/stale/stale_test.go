@@ -127,6 +127,8 @@ func TestAttendedClient(t *testing.T) {
 
 		fullBuffer := failover.TCP{Known: true, Unsent: 1000, Backoff: 5, Probes: 1, SinceAck: 5 * time.Second}
 		expect(defaults, constant(fullBuffer), NoAnswer, usual, usual+idleSlack)
+		dropsSegments := failover.TCP{Known: true, Unacked: 1, Backoff: 5, WindowClosed: true, SinceAck: time.Minute}
+		expect(defaults, constant(dropsSegments), NoAnswer, usual, usual+idleSlack)
 		fullBuffer.Probes = 2
 		expect(defaults, constant(fullBuffer), HostGone, time.Second, 2*time.Second)
 	})
