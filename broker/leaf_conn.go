@@ -34,6 +34,8 @@ type leafConn struct {
 	// linking is held by announceLinks, so that old rules cannot replace newer ones. It is taken before the lock of the routing table.
 	linking sync.Mutex
 
+	receiving receivingTime // for mirrors and sources; has its own lock
+
 	// Owned by the read loop.
 	leafParser *wire.HubParser
 	// ready is set when monitoring shows the connection. With a hub, that is after the first PONG: each side
@@ -185,6 +187,7 @@ func (lc *leafConn) parse() error {
 	for parsed := 0; ; {
 		n, err := lc.leafParser.Next(lc.in.Unparsed()[parsed:], &op)
 		if err == nil && n == 0 {
+			lc.receiving.record(lc.raw.lastReadTime(), parsed < len(lc.in.Unparsed()))
 			lc.in.Consumed(parsed)
 			lc.EndBatch()
 			return nil

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"vigil/broker/internal/service"
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
@@ -34,6 +35,8 @@ type environment struct {
 	// findListener is like findSubscriber. It counts only subscriptions without wildcards, and only those in the given
 	// queue group. Push consumers use it for their deliver subject.
 	findListener func(subject []byte, queue string, needsAck bool) uint64
+	// findLink returns the leaf connections that carry a message to a subject, or nil.
+	findLink func(subject []byte) service.Link
 
 	// limits are Config.Limits, with the account's MaxAckPending if that is lower.
 	limits api.Limits
@@ -49,6 +52,7 @@ func newEnvironment(account, domain string, meter *store.Meter, subscriber func(
 		warn:           func(string, ...any) {},
 		randomName:     func() string { return rand.Text()[:12] },
 		findSubscriber: subscriber,
+		findLink:       func([]byte) service.Link { return nil },
 		findListener:   func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) },
 	}
 	e.out.Dropped = e.dropWarner()

@@ -28,11 +28,21 @@ type remoteReader struct {
 	// unsubscribe ends the subscription for the answer or for the messages. It is nil in remoteWaiting.
 	unsubscribe    func()
 	deliverSubject string
+	// unsubscribeSilent ends the subscription of a temporary consumer that has become silent, or is nil. The subscription
+	// stays until the origin answers a new request: the messages may be delayed beyond the broker's own connections.
+	unsubscribeSilent func()
+	// isTemporary is set if the consumer needs no acks. A new request does not change such a consumer.
+	isTemporary bool
 	// requested is the filter of the consumer that the reader has created. The broker does not check the subjects of
 	// its deliveries against the permissions of a leaf node.
 	requested store.Filter
-	// deadline is the time at which the state ends.
+	// deadline is the time at which the state ends, unless link explains the silence.
 	deadline int64
+	link     originLink
+	// requestSubject and requestedAt are from the last request for the consumer. answerTime is how long the last answer took.
+	requestSubject []byte
+	requestedAt    int64
+	answerTime     time.Duration
 	// withoutSourcing is set for an attempt with an older nats-server, which has no sourcing consumers.
 	withoutSourcing bool
 	// delivered is the number of the consumer's last delivery, and pending its number of further
@@ -40,6 +50,8 @@ type remoteReader struct {
 	delivered, pending uint64
 	// stalls counts the heartbeats in a row that show a flow control request without an answer.
 	stalls int
+	// nextStall is the time from which a heartbeat can count as a stall.
+	nextStall int64
 	// attempt identifies the current attempt. Waiting messages of an earlier attempt are dropped.
 	attempt int
 }
@@ -54,8 +66,13 @@ const (
 
 const (
 	// remoteTimeout limits the wait for an answer, and for the next message or heartbeat. The origin
-	// sends a heartbeat every second.
+	// sends a heartbeat every second. The wait continues while a leaf connection is too narrow for its data.
 	remoteTimeout = 5 * time.Second
+	// linkCheckInterval is the time between the checks of such a connection.
+	linkCheckInterval = remoteTimeout / 2
+	// stallInterval is the least time between two stalls. Heartbeats that have waited after large messages
+	// arrive together, and the origin has sent them before it could have an answer.
+	stallInterval = 500 * time.Millisecond
 	// remoteRetryDelay is the longest wait after a problem. Each attempt can make the origin send
 	// megabytes.
 	remoteRetryDelay = 8 * time.Second
@@ -70,6 +87,28 @@ const (
 func (r *remoteReader) lag() uint64 { return r.pending }
 
 func (r *remoteReader) close() {
+	r.forgetSilent()
+	r.endState()
+}
+
+// forgetSilent ends the subscription of a silent consumer, if there is one.
+func (r *remoteReader) forgetSilent() {
+	if r.unsubscribeSilent != nil {
+		r.unsubscribeSilent()
+	}
+	r.unsubscribeSilent = nil
+}
+
+// resumeSilent continues with the silent consumer, because a message from it has arrived after all. A consumer that was
+// requested meanwhile has no subscriber. So it sends nothing, and ends by itself.
+func (r *remoteReader) resumeSilent() {
+	r.endState()
+	r.state, r.unsubscribe, r.unsubscribeSilent = remoteReceiving, r.unsubscribeSilent, nil
+	r.scheduler.Set(&r.timer, r.clock.In(remoteTimeout))
+}
+
+// endState ends the subscription of the current state, and drops its waiting messages.
+func (r *remoteReader) endState() {
 	if r.unsubscribe != nil {
 		r.unsubscribe()
 	}
@@ -79,21 +118,43 @@ func (r *remoteReader) close() {
 
 func (r *remoteReader) run() (next int64) {
 	switch {
-	case r.clock.Now < r.deadline:
-	case r.state == remoteWaiting:
+	case r.state == remoteWaiting && r.clock.Now >= r.deadline:
 		r.requestConsumer()
-	case r.state == remoteRequested:
-		r.fail(r.errCannotCopy("no answer from %s within %v", r.config.External.API, remoteTimeout))
+	case r.state == remoteWaiting:
+	case r.clock.Now < r.deadline:
+		r.link.isOld = true
 	default:
-		r.fail(r.errCannotCopy("no message or heartbeat from the origin on %s.* for %v", r.deliverPrefix(), remoteTimeout))
+		r.handleSilence()
 	}
 	return r.deadline
 }
 
+// handleSilence ends the attempt, unless the origin's data or the request may still be on its way.
+func (r *remoteReader) handleSilence() {
+	now := r.clock.Now
+	wasSending := r.link.checkOutput()
+	switch {
+	case r.state == remoteRequested && wasSending:
+		r.deadline = r.clock.In(remoteTimeout)
+		r.link.restart(now)
+	case r.link.wasReceiving(now):
+		r.deadline = r.clock.In(linkCheckInterval)
+		r.link.restart(now)
+	case r.state == remoteRequested:
+		r.fail(r.errCannotCopy("no answer from %s within %v", r.config.External.API, remoteTimeout))
+	default:
+		if r.isTemporary {
+			r.unsubscribeSilent, r.unsubscribe = r.unsubscribe, nil
+		}
+		r.fail(r.errCannotCopy("no message or heartbeat from the origin on %s.* for %v", r.deliverPrefix(), remoteTimeout))
+	}
+}
+
 // enter changes to a state with a subscription.
 func (r *remoteReader) enter(state remoteState, subject string, handle func(*wire.Op)) {
-	r.close()
+	r.endState()
 	r.state, r.unsubscribe, r.deadline = state, r.target.set.subs.listen(subject, handle), r.clock.In(remoteTimeout)
+	r.link.use(r.findLink(r.requestSubject), r.clock.Now)
 	r.scheduler.Set(&r.timer, r.deadline)
 }
 
@@ -105,7 +166,7 @@ func (r *remoteReader) fail(err *api.Error) {
 
 // retry ends the attempt, and schedules the next one.
 func (r *remoteReader) retry() {
-	r.close()
+	r.endState()
 	r.deadline, r.withoutSourcing = r.retryLater(remoteRetryDelay), false
 	r.scheduler.Set(&r.timer, r.deadline)
 }
@@ -143,8 +204,10 @@ func (r *remoteReader) requestConsumer() {
 		header = fmt.Appendf(nil, "NATS/1.0\r\nNats-Required-Api-Level: 4\r\n%s: %s\r\n\r\n", headerOriginID, expected)
 	}
 	reply := sourceReplyPrefix + r.randomName()
+	r.requestSubject, r.requestedAt = []byte(target), r.clock.Now
 	r.enter(remoteRequested, reply, r.receiveAnswer)
-	r.out.Message([]byte(target), []byte(target), []byte(reply), header, payload)
+	r.link.markRequest()
+	r.out.Message(r.requestSubject, r.requestSubject, []byte(reply), header, payload)
 }
 
 // createRequest returns the request for a consumer. With "sourcing", the origin chooses its kind: a
@@ -152,7 +215,8 @@ func (r *remoteReader) requestConsumer() {
 func (r *remoteReader) createRequest() (target string, payload []byte) {
 	config := r.consumerConfig()
 	r.requested = r.config.Filter()
-	config.DeliverSubject, config.InactiveThreshold = r.deliverSubject, 2*remoteTimeout
+	// The consumer must last until its answer has arrived here, and the subscription there.
+	config.DeliverSubject, config.InactiveThreshold = r.deliverSubject, 2*(remoteTimeout+r.answerTime.Truncate(time.Second))
 	config.AckPolicy, config.MaxDeliver = api.AckNone, 1
 	if r.withoutSourcing {
 		config.Name += "_" + r.randomName()
@@ -173,6 +237,7 @@ func (r *remoteReader) deleteConsumer() {
 
 // handleAnswer handles the answer to requestConsumer.
 func (r *remoteReader) handleAnswer(op *wire.Op) {
+	r.forgetSilent() // its messages would have arrived before the answer
 	var head api.Head
 	var answer jsapi.Consumer
 	err := cmp.Or(json.Unmarshal(op.Payload(), &head), json.Unmarshal(op.Payload(), &answer))
@@ -207,6 +272,7 @@ func (r *remoteReader) handleConsumer(info *jsapi.Consumer, originID string) {
 		r.skipTo(info.Delivered.Stream)
 	}
 	r.delivered, r.pending, r.stalls = 0, info.NumPending, 0
+	r.isTemporary = info.Config.AckPolicy == api.AckNone
 	r.enter(remoteReceiving, r.deliverSubject, r.receive)
 }
 
@@ -227,8 +293,16 @@ func (r *remoteReader) handleRefusal(err *api.Error) {
 
 // receive calls handleDelivery, now or in its turn. Flow control waits, too: its answer acks the messages before it.
 func (r *remoteReader) receive(op *wire.Op) {
+	if r.state != remoteReceiving {
+		r.resumeSilent()
+	}
 	now := r.clock.Now
 	r.lastContact, r.deadline = now, clock.After(now, remoteTimeout) // the timer is set again when it fires
+	if r.link.isOld {
+		r.link.use(r.findLink(r.requestSubject), now)
+	} else {
+		r.link.restart(now)
+	}
 	q := r.target.queue
 	ready := q.IsOpen() && r.prepare(op.Subject)
 	if ready {
@@ -254,6 +328,7 @@ func (r *remoteReader) receive(op *wire.Op) {
 
 // receiveAnswer calls handleAnswer, now or in its turn.
 func (r *remoteReader) receiveAnswer(op *wire.Op) {
+	r.answerTime = time.Duration(r.clock.Now - r.requestedAt)
 	attempt := r.attempt
 	r.target.queue.HandleInTurn(op, func(op *wire.Op) {
 		if r.attempt == attempt {
@@ -303,14 +378,23 @@ func (r *remoteReader) handleControl(op *wire.Op) {
 	case last > 0 && last != r.delivered:
 		r.fail(r.errMissed())
 	case len(stalled) <= api.MaxSubject && subject.ValidPublish(stalled):
-		r.confirm(stalled)
-		r.stalls++
-		if r.stalls >= maxStalls {
-			r.setProblem(api.Errorf(500, 10228, "stream source consumer stalled on flow control"))
-		}
+		r.handleStall(stalled)
 	default:
 		r.stalls, r.retryDelay = 0, 0
 		r.working()
+	}
+}
+
+// handleStall handles a heartbeat that shows a flow control request without an answer. It repeats the answer, unless the
+// last one is still on its way.
+func (r *remoteReader) handleStall(reply []byte) {
+	if r.stalls > 0 && (r.clock.Now < r.nextStall || r.link.isRequestQueued()) {
+		return
+	}
+	r.confirm(reply)
+	r.stalls++
+	if r.stalls >= maxStalls {
+		r.setProblem(api.Errorf(500, 10228, "stream source consumer stalled on flow control"))
 	}
 }
 
@@ -321,6 +405,8 @@ func (r *remoteReader) confirm(reply []byte) {
 		return
 	}
 	header := fmt.Appendf(nil, "NATS/1.0\r\nNats-Last-Consumer: %d\r\nNats-Last-Stream: %d\r\n\r\n", r.delivered, r.copied())
+	r.nextStall = r.clock.In(stallInterval)
+	r.link.markRequest()
 	r.out.Respond(reply, header, nil)
 }
 

@@ -101,6 +101,9 @@ type Account interface {
 	Receive(handle func(*wire.Op)) error
 	// Close ends the subscriptions, and drops the queued operations.
 	Close()
+	// LinkTo returns the leaf connections that now carry a message to a subject, or nil. The result does
+	// not include connections that are opened later.
+	LinkTo(subject []byte) Link
 
 	// Subscriber returns the ID of the client that subscribes to a subject. It returns 0 if no
 	// client does, and Several if more than one does. Set needsAck if the client will get a message

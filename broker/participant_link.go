@@ -1,0 +1,92 @@
+package broker
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"vigil/broker/internal/delivery"
+	"vigil/broker/internal/service"
+)
+
+// LinkTo implements [service.Account].
+func (p *participantConn) LinkTo(subject []byte) service.Link {
+	b := p.client.broker
+	var peers []uint64
+	b.accounts.eachSub(p.account, subject, func(s *delivery.Sub) {
+		if s.Owner.IsPeer() {
+			peers = append(peers, s.Owner.ID)
+		}
+	})
+	if len(peers) == 0 {
+		return nil
+	}
+	return leafLink(slices.DeleteFunc(b.leaves.conns(), func(lc *leafConn) bool { return !slices.Contains(peers, lc.Endpoint.ID) }))
+}
+
+// eachSub calls f for the subscriptions that get a message, including those of peers and of other accounts. f must not
+// use a routing table.
+func (a *accounts) eachSub(from *accountState, subject []byte, f func(*delivery.Sub)) {
+	// via is the link to the account in, and path has the accounts before it. Both are nil at first.
+	var find func(in *accountState, subject []byte, via *accountLink, path []*accountState)
+	find = func(in *accountState, subject []byte, via *accountLink, path []*accountState) {
+		in.EachSubOfAll(subject, f)
+		links := a.linksOf(in, subject)
+		for i := range links {
+			if l := &links[i]; via == nil || via.continuesWith(l, path) {
+				find(l.to, l.subject(subject), l, append(path, in))
+			}
+		}
+	}
+	find(from, subject, nil, nil)
+}
+
+// leafLink implements [service.Link] with the sums of its connections.
+type leafLink []*leafConn
+
+func (l leafLink) Receiving() (sum time.Duration) {
+	for _, lc := range l {
+		sum += lc.receiving.until(lc.raw.lastReadTime())
+	}
+	return sum
+}
+
+func (l leafLink) Output() (written, queued int64) {
+	for _, lc := range l {
+		written += lc.raw.written.Load()
+		queued += int64(lc.Out.PendingBytes())
+	}
+	return written, queued
+}
+
+// receivingTime measures for how long the read buffer of a connection has ended within an operation. The peer has
+// written the rest of that operation, so the connection was waiting for the network.
+type receivingTime struct {
+	mu sync.Mutex
+	// Guarded by mu.
+	total time.Duration // before since
+	since time.Time     // zero while no operation is incomplete
+}
+
+// record must be called after the input of each read was parsed.
+func (r *receivingTime) record(lastRead time.Time, isIncomplete bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.since.IsZero() {
+		r.total += lastRead.Sub(r.since)
+	}
+	r.since = time.Time{}
+	if isIncomplete {
+		r.since = lastRead
+	}
+}
+
+// until returns the time up to the socket's last read. With TLS, that read can be later than the last call of record.
+func (r *receivingTime) until(lastRead time.Time) time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.since.IsZero() {
+		return r.total
+	}
+	return r.total + max(lastRead.Sub(r.since), 0)
+}
