@@ -16,14 +16,15 @@ import (
 type attemptResult uint8
 
 const (
-	noAnswer     attemptResult = iota // the host did not answer
-	notListening                      // the host refused or closed the connection at once, or the name has no address
-	noRoom                            // the server has its maximum of clients: it sends INFO and an error, or closes
-	noInfo                            // no INFO arrived: the server hangs, or new connections wait in its queue
-	infoLate                          // INFO came so late that the client left before the TLS handshake
-	unfinished                        // the server began the handshake or the login, and did not finish in time
-	rejected                          // the server refuses the login or the certificate, or an account has no room
-	unsuitable                        // the login has worked, but the server cannot be a second one: see canReplace
+	noAnswer      attemptResult = iota // the host did not answer
+	notListening                       // the host refused or closed the connection at once, or the name has no address
+	noRoom                             // the server has its maximum of clients: it sends INFO and an error, or closes
+	noInfo                             // no INFO arrived: the server hangs, or new connections wait in its queue
+	infoLate                           // INFO came so late that the client left before the TLS handshake
+	unfinishedTLS                      // like unfinished, with a TLS handshake: the server may still be working on it
+	unfinished                         // the server began the handshake or the login, and did not finish in time
+	rejected                           // the server refuses the login or the certificate, or an account has no room
+	unsuitable                         // the login has worked, but the server cannot be a second one: see canReplace
 )
 
 // longestWait has, for each result, the limit to which the waits between attempts may grow.
@@ -38,7 +39,7 @@ var longestWait = [...]time.Duration{
 	// Before it refuses a login, the server spends 1 ms on a TLS handshake, and 100 ms on a bcrypt password.
 	rejected: 10 * time.Second,
 	// The server did as much work as for rejected, and did not finish in time. With more attempts, it would finish none.
-	unfinished: 15 * time.Second,
+	unfinished: 15 * time.Second, unfinishedTLS: 15 * time.Second,
 	// A whole login is wasted. But behind a load balancer, the next attempt may reach another server.
 	unsuitable: 30 * time.Second,
 }
@@ -49,6 +50,7 @@ type attemptEnd struct {
 	took     time.Duration // from when TCP connected until the loss
 	info     bool          // INFO has arrived
 	tlsFirst bool          // the TLS handshake comes before INFO
+	usesTLS  bool          // the attempt includes a TLS handshake
 }
 
 // outcome returns the result of the attempt.
@@ -73,6 +75,8 @@ func (e attemptEnd) outcome() attemptResult {
 		return notListening
 	case !e.info && !e.tlsFirst: // such as a proxy that has not reached its server
 		return noInfo
+	case e.usesTLS:
+		return unfinishedTLS
 	}
 	return unfinished
 }
@@ -113,7 +117,7 @@ func (b backoff) waitAfterLoss(shortLived int, rng *rand.Rand) time.Duration {
 func (b backoff) retryWait(result attemptResult, since time.Duration, times int, rng *rand.Rand) time.Duration {
 	maximum := longestWait[result]
 	switch result {
-	case infoLate, unfinished: // the limit begins with 1 s, and doubles after every second attempt
+	case infoLate, unfinishedTLS, unfinished: // the limit begins with 1 s, and doubles after every second attempt
 		return random(b.limit(maximum, time.Second<<min((times-1)/2, 10)), rng)
 	case unsuitable: // the limit doubles with each attempt
 		return random(b.limit(maximum, b.base<<min(times-1, 20)), rng)
@@ -125,6 +129,23 @@ func (b backoff) retryWait(result attemptResult, since time.Duration, times int,
 	limit := b.limit(maximum, 2*since)
 	return limit/2 + random(limit/2, rng) // at least half of the limit: an immediate attempt would fail, too
 }
+
+// crowdWait returns the wait after repeated attempts with unfinishedTLS. times is their number, at least 2.
+//
+// One such attempt can be an accident, so the next one follows soon. Two show that the server has more handshakes than it
+// can finish. It also signs for the clients that have left, so each early attempt fails, and delays all others. So the
+// wait is more than 3/5 of its limit: the server first works off its queue, and then gets the clients one by one.
+func (b backoff) crowdWait(times int, rng *rand.Rand) time.Duration {
+	span := longestWait[unfinishedTLS]
+	if times == 2 {
+		span = firstCrowdWait
+	}
+	limit := b.limit(longestWait[unfinishedTLS], span)
+	return limit - random(limit*2/5, rng)
+}
+
+// firstCrowdWait is the first limit of crowdWait. It suits a crowd whose handshakes take the server up to 8 s.
+const firstCrowdWait = 13 * time.Second
 
 // limit returns span, raised to base if it is less, and lowered to cap if it is more. If the user has set no cap,
 // maximum takes its place.

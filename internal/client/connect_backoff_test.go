@@ -37,6 +37,7 @@ func TestOutcome(t *testing.T) {
 		{"no time for the login", attemptEnd{loss: &connection.Loss{Cause: connection.CauseAuth, Text: "Authentication Timeout"}, took: late, info: true}, unfinished, 15 * time.Second},
 		{"no time for TLS", attemptEnd{loss: reset, took: late, info: true}, unfinished, 15 * time.Second},
 		{"no time for TLS before INFO", attemptEnd{loss: reset, took: late, tlsFirst: true}, unfinished, 15 * time.Second},
+		{"no time for a signature", attemptEnd{loss: reset, took: late, info: true, usesTLS: true}, unfinishedTLS, 15 * time.Second},
 		{"no PONG", attemptEnd{loss: &connection.Loss{Cause: connection.CauseTimeout, Err: errOverdue}, took: late, info: true}, unfinished, 15 * time.Second},
 	} {
 		if got := tc.end.outcome(); got != tc.want || longestWait[got] != tc.most {

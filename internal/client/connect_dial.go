@@ -233,6 +233,7 @@ func (d *dialer) dialAddress(ctx context.Context, a *attempt, address string) re
 		c.loss.Err = fmt.Errorf("%s within %s", stage, humantime.Text(d.exceededLimit(a)))
 	}
 	end := attemptEnd{loss: c.loss, took: c.loss.At.Sub(connected), info: c.info != nil, tlsFirst: d.cfg.TLSFirst}
+	end.usesTLS = d.client.requiresTLS() || end.info && c.info.TLSRequired
 	return result{attempt: a, loss: c.loss, outcome: end.outcome()}
 }
 

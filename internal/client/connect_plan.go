@@ -49,6 +49,7 @@ type planEntry struct {
 	lastResult  attemptResult // result of the last attempt
 	sameSince   time.Time     // when the first attempt with that result began, zero before it
 	sameResults int           // number of attempts in a row with that result
+	handshakes  int           // number of these attempts with unfinishedTLS
 }
 
 const (
@@ -151,16 +152,22 @@ func (p *plan) failAttempt(address string, result attemptResult, now time.Time, 
 	e := p.entries[i]
 	isSame := e.lastResult == result || e.lastResult.isBusy() && result.isBusy() // all busy results count as one
 	if e.sameResults == 0 || !isSame {
-		e.sameSince, e.sameResults = e.started, 0
+		e.sameSince, e.sameResults, e.handshakes = e.started, 0, 0
 	}
 	e.lastResult = result
 	e.sameResults++
+	if result == unfinishedTLS {
+		e.handshakes++
+	}
 	if result == rejected && len(e.logins) > 0 { // try another login next time
 		e.server, e.logins = e.logins[0], append(slices.Clone(e.logins[1:]), e.server)
 	}
 	e.due = now.Add(p.backoff.retryWait(result, now.Sub(e.sameSince), e.sameResults, rng))
-	if result == noAnswer { // the wait counts from the beginning of the attempt
+	switch {
+	case result == noAnswer: // the wait counts from the beginning of the attempt
 		e.due = e.due.Add(e.started.Sub(now))
+	case result == unfinishedTLS && e.handshakes > 1:
+		e.due = now.Add(p.backoff.crowdWait(e.handshakes, rng))
 	}
 	p.entries = append(slices.Delete(p.entries, i, i+1), e)
 }
