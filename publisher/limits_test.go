@@ -3,8 +3,11 @@ package publisher_test
 import (
 	"context"
 	"errors"
+	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 
@@ -76,6 +79,27 @@ func TestLongSubjects(t *testing.T) {
 				})
 			}
 		}
+	}
+}
+
+// The client drops the long message when it reconnects. That is no error for a message that waits with it.
+func TestMessageAfterLongSubject(t *testing.T) {
+	t.Parallel()
+	url := natsserver.Start(t, server.Options{}).ClientURL()
+	var pub *publisher.Publisher
+	var refused atomic.Bool
+	pub = connect(t, url, publisher.Config{Confirmed: true, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+		for refused.Load() && pub.Stats().OutMessages < 2 && ctx.Err() == nil { // until the valid message is queued
+			time.Sleep(time.Millisecond)
+		}
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}})
+	refused.Store(true)
+	if err := pub.PublishSync(within(t), strings.Repeat("x", 5000), nil); err == nil || !strings.Contains(err.Error(), "maximum control line") {
+		t.Errorf("the long subject: %.80v", err)
+	}
+	if err := pub.PublishSync(within(t), "a", nil); err != nil {
+		t.Errorf("the next message: %v", err)
 	}
 }
 

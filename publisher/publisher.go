@@ -105,7 +105,7 @@ func (p *Publisher) PublishSync(ctx context.Context, subject string, data []byte
 
 // PublishMsgSync does the same as PublishSync, for a message with a reply subject or a header.
 func (p *Publisher) PublishMsgSync(ctx context.Context, m *Msg) error {
-	before, refusals := p.client.Stats(), p.client.Refusals() // to see what changes during this call
+	before, refusals, drops := p.client.Stats(), p.client.Refusals(), p.client.UnnamedDrops() // to see what changes during this call
 	result, err := p.publish(ctx, m)
 	if err != nil {
 		return err
@@ -129,7 +129,7 @@ func (p *Publisher) PublishMsgSync(ctx context.Context, m *Msg) error {
 		switch {
 		case err == nil && after.Unconfirmed != before.Unconfirmed: // the connection was lost before Barrier was called
 			err = &InterruptedError{Loss: p.client.Status().Loss}
-		case err == nil && after.Dropped != before.Dropped: // perhaps this message
+		case err == nil && p.client.UnnamedDrops() != drops: // perhaps this message
 			return ErrDropped
 		}
 		if err != nil {

@@ -54,3 +54,11 @@ func (cl *Client) emitDropped(dropped connection.Tally, now time.Time, why error
 	cl.events.Emit(connection.Event{Kind: connection.EventDropped, At: now, Server: cl.lastStatus.Server, Dropped: dropped, Err: why})
 	cl.broadcast()
 }
+
+// UnnamedDrops returns the number of dropped messages, except those that RefusedSince reports by their subject. If the
+// number changes while a message is queued, that message may be one of them.
+func (cl *Client) UnnamedDrops() int64 {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	return cl.dropped.Messages - cl.refusals.dropped
+}
