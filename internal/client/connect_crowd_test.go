@@ -93,7 +93,7 @@ func TestCrowdComesBack(t *testing.T) {
 	}
 }
 
-// Only repeated TLS handshakes that do not finish are taken for a crowd.
+// Only repeated TLS handshakes that do not finish are treated as a crowd.
 func TestSingleClientComesBackSoon(t *testing.T) {
 	for _, tc := range []struct {
 		why     string
