@@ -62,7 +62,7 @@ var layers = [][]string{
 	// The clients.
 	{"internal/client/clienterr", "internal/client/merge", "internal/client/sockerr"},
 	{"connection"},
-	{"health", "internal/client/eventfilter"},
+	{"health", "internal/client/eventfilter", "internal/overdue"},
 	{"internal/client/liveness"},
 	{"guard", "internal/client"},
 	{"publisher"},

@@ -62,11 +62,14 @@ func (g *growth) testMoveKilled(t *testing.T) {
 	w.check(t, g)
 }
 
-// requestFunc is a move.Requester.
-type requestFunc func(ctx context.Context, subject string, data []byte) (*publisher.Msg, error)
+// intercepted is a move.Requester whose requests go to a function.
+type intercepted struct {
+	move.Requester
+	request func(ctx context.Context, subject string, data []byte) (*publisher.Msg, error)
+}
 
-func (f requestFunc) Request(ctx context.Context, subject string, data []byte) (*publisher.Msg, error) {
-	return f(ctx, subject, data)
+func (r intercepted) Request(ctx context.Context, subject string, data []byte) (*publisher.Msg, error) {
+	return r.request(ctx, subject, data)
 }
 
 // moveOptions returns the options for a move in this process.
@@ -119,8 +122,8 @@ func (g *growth) testMoveInterrupted(t *testing.T) {
 	firstNew := sequenceOf(t, nextMessage(t, onlyNew))
 
 	o, seen, dead, errDead := g.moveOptions(t), map[string]bool{}, false, errors.New("the process has ended")
-	mortal := func(side string, r move.Requester) requestFunc {
-		return func(ctx context.Context, subject string, data []byte) (*publisher.Msg, error) {
+	mortal := func(side string, r move.Requester) intercepted {
+		return intercepted{r, func(ctx context.Context, subject string, data []byte) (*publisher.Msg, error) {
 			if dead {
 				return nil, errDead
 			}
@@ -130,7 +133,7 @@ func (g *growth) testMoveInterrupted(t *testing.T) {
 				return nil, errDead
 			}
 			return answer, err
-		}
+		}}
 	}
 	o.Broker, o.Cluster = mortal("broker", o.Broker), mortal("cluster", o.Cluster)
 	for err = errDead; errors.Is(err, errDead); {

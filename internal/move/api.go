@@ -5,20 +5,23 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"vigil/internal/jsapi"
-	"vigil/internal/wait"
+	"vigil/internal/overdue"
 	"vigil/publisher"
 )
 
 // Requester sends requests to a server. A *publisher.Publisher is one.
 type Requester interface {
+	overdue.Conn
 	Request(ctx context.Context, subject string, data []byte) (*publisher.Msg, error)
 }
 
 const (
-	// attemptTimeout is the time after which a request is sent again. A cluster drops requests during an election.
+	// attemptTimeout is the time after which a request is sent again, unless its answer is arriving. A cluster drops
+	// requests during an election.
 	attemptTimeout = 5 * time.Second
 	// retryInterval is the time between two attempts, and between two looks at a state that changes slowly.
 	retryInterval = 50 * time.Millisecond
@@ -33,23 +36,26 @@ type api struct {
 }
 
 // call sends a request, and parses the answer into response. Both may be nil. It repeats a request without an answer
-// until a.timeout has passed, so the request must be idempotent.
+// until a.timeout has passed, so the request must be idempotent. A late answer to an earlier attempt counts.
 func (a api) call(ctx context.Context, subject string, request, response any) error {
-	ctx, cancel := context.WithTimeout(ctx, a.timeout)
-	defer cancel()
-	for {
-		err := a.callOnce(ctx, subject, request, response)
-		if !temporary(err) {
-			return err
-		}
-		if ended := wait.For(ctx, retryInterval); ended != nil {
-			return err // of the last attempt
-		}
-	}
+	return a.exchange(ctx, subject, request, response, true)
 }
 
-// callOnce is like call, but sends the request only once.
-func (a api) callOnce(ctx context.Context, subject string, request, response any) (err error) {
+// callOnce is like call, but sends the request only once, and waits for attemptTimeout.
+func (a api) callOnce(ctx context.Context, subject string, request, response any) error {
+	a.timeout = attemptTimeout
+	return a.exchange(ctx, subject, request, response, false)
+}
+
+// result is the result of one attempt.
+type result struct {
+	attempt int
+	answer  *publisher.Msg
+	err     error
+}
+
+// exchange does the work of call and callOnce. Its timeouts do not end while an answer is arriving.
+func (a api) exchange(ctx context.Context, subject string, request, response any, repeat bool) (err error) {
 	var data []byte
 	if request != nil {
 		if data, err = json.Marshal(request); err != nil {
@@ -59,11 +65,56 @@ func (a api) callOnce(ctx context.Context, subject string, request, response any
 	if response == nil {
 		response = &struct{}{}
 	}
-	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	var attempts sync.WaitGroup
+	defer attempts.Wait()
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	answer, err := a.conn.Request(ctx, a.prefix+subject, data)
-	if err == nil {
-		err = jsapi.Decode(answer.Data, response)
+	timedOut := make(chan struct{})
+	defer overdue.AfterFunc(a.conn, a.timeout, func() { close(timedOut) })()
+
+	results := make(chan result)
+	send := func(attempt int) {
+		answer, err := a.conn.Request(ctx, a.prefix+subject, data)
+		select {
+		case results <- result{attempt, answer, err}:
+		case <-ctx.Done():
+		}
+	}
+	// await returns again == true if attempt is overdue, or was refused for now.
+	await := func(attempt int) (again bool, err error) {
+		isOverdue := make(chan struct{})
+		if repeat {
+			defer overdue.AfterFunc(a.conn, attemptTimeout, func() { close(isOverdue) })()
+		}
+		for {
+			select {
+			case r := <-results:
+				if r.err == nil {
+					r.err = jsapi.Decode(r.answer.Data, response)
+				}
+				if r.attempt == attempt || !temporary(r.err) {
+					return repeat && temporary(r.err), r.err
+				}
+			case <-isOverdue:
+				return true, context.DeadlineExceeded
+			case <-timedOut:
+				return false, context.DeadlineExceeded
+			case <-ctx.Done():
+				return false, ctx.Err()
+			}
+		}
+	}
+	for attempt, again := 0, true; again; attempt++ {
+		attempts.Go(func() { send(attempt) }) // ends with ctx; exchange waits for it
+		if again, err = await(attempt); again {
+			select {
+			case <-time.After(retryInterval):
+			case <-timedOut:
+				again = false
+			case <-ctx.Done():
+				again = false
+			}
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %s: %w", a.name, subject, err)

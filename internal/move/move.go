@@ -194,12 +194,18 @@ const progressInterval = 5 * time.Second
 
 // copyRound waits until the mirror has the messages that the origin has now.
 func (m *mover) copyRound(ctx context.Context) error {
-	var reached uint64
+	var reached, newest uint64
+	var nextLook time.Time // at the origin's newest message
 	advanced, printed := time.Now(), time.Now()
 	for goal := ^uint64(0); ; {
-		newest, err := m.broker.newest(ctx, m.name)
-		if err != nil {
-			return err
+		if start := time.Now(); !start.Before(nextLook) {
+			var err error
+			if newest, err = m.broker.newest(ctx, m.name); err != nil {
+				return err
+			}
+			// The answer contains the whole message. It may share a narrow link with the mirror, so it gets at most a
+			// fifth of the time.
+			nextLook = start.Add(5 * time.Since(start))
 		}
 		goal = min(goal, newest) // the message may be deleted before the mirror has it
 		mirror, err := m.cluster.stream(ctx, m.name)

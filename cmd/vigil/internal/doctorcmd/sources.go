@@ -14,6 +14,7 @@ import (
 	"vigil/cmd/vigil/internal/output"
 	"vigil/internal/cli"
 	"vigil/internal/doctor"
+	"vigil/internal/overdue"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -205,7 +206,7 @@ const nextAnswerTimeout = 250 * time.Millisecond
 
 // ask sends a request and returns all answers. It implements doctor.Ask. Requests with PING in their
 // subject go to all servers of a cluster. Their number is unknown, so ask stops when no other answer
-// arrives in time.
+// begins to arrive in time.
 func (src *sources) ask(ctx context.Context, subj, data string) (answers [][]byte, _ error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -214,7 +215,8 @@ func (src *sources) ask(ctx context.Context, subj, data string) (answers [][]byt
 	if src.waitLonger {
 		wait = max(wait, src.flags.timeout/3)
 	}
-	var timer *time.Timer // ends the loop; nil until the first answer
+	stopTimer := func() {} // the timer that ends the loop starts with the first answer
+	defer func() { stopTimer() }()
 	for reply, err := range src.pub.Replies(ctx, &publisher.Msg{Subject: subj, Data: []byte(data)}) {
 		switch {
 		case err == nil:
@@ -229,12 +231,8 @@ func (src *sources) ask(ctx context.Context, subj, data string) (answers [][]byt
 		if !strings.Contains(subj, ".PING.") {
 			break // only one server answers
 		}
-		if timer == nil {
-			timer = time.AfterFunc(max(wait, 3*time.Since(start)), cancel)
-			defer timer.Stop()
-		} else {
-			timer.Reset(max(wait, 3*time.Since(start)))
-		}
+		stopTimer()
+		stopTimer = overdue.AfterFunc(src.pub, max(wait, 3*time.Since(start)), cancel)
 	}
 	return answers, nil
 }

@@ -38,7 +38,7 @@ type replyFlags struct {
 const replyQueue = "NATS-RPLY-22"
 
 // drainTimeout limits how long the command still answers requests after a signal, and how long it
-// waits until the last replies are sent.
+// waits for a connection on which to send the last replies.
 const drainTimeout = 5 * time.Second
 
 // Reply returns the command vigil reply.
@@ -135,9 +135,26 @@ func (f *replyFlags) run(ctx context.Context, pattern string, args []string) err
 			break
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
+	return flushReplies(ctx, sub)
+}
+
+// flushReplies waits until the broker has the replies. A slow link may take any time for them, because the heartbeat
+// detects a dead broker. It checks the connection every drainTimeout, and returns an error if there is none.
+func flushReplies(ctx context.Context, sub *subscriber.Subscriber) error {
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	return sub.Flush(ctx)
+	flushed := make(chan error, 1)
+	go func() { flushed <- sub.Flush(ctx) }() // ends with ctx; nothing waits for it after a timeout
+	for {
+		select {
+		case err := <-flushed:
+			return err
+		case <-time.After(drainTimeout):
+			if sub.Status().State == subscriber.StateReconnecting {
+				return context.DeadlineExceeded
+			}
+		}
+	}
 }
 
 // options returns the options of a subscription. n is the number of requests that were answered before.

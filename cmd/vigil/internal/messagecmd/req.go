@@ -14,6 +14,7 @@ import (
 	"vigil/cmd/vigil/internal/connect"
 	"vigil/cmd/vigil/internal/output"
 	"vigil/internal/cli"
+	"vigil/internal/overdue"
 	"vigil/publisher"
 )
 
@@ -40,7 +41,7 @@ request is everything that is piped to standard input; with -, each line of it i
 request. SUBJECT and DATA can contain the placeholders that 'vigil pub --help' lists.
 
 With --replies N, the first N replies are printed; with 0, all of them. --timeout is
-the limit for the first reply, --reply-timeout for each further one.
+the limit for the first reply, --reply-timeout for the start of each further one.
 
 Exit status 3 means that too few replies arrived in time or, with --wait-for-empty,
 no empty one. Exit status 4 means that SUBJECT has no subscribers.`,
@@ -59,7 +60,7 @@ no empty one. Exit status 4 means that SUBJECT has no subscribers.`,
 	flags := cmd.Flags()
 	flags.Var(cli.Time(&f.timeout, 5*time.Second), "timeout", "how long to wait for the first reply")
 	flags.IntVar(&f.replies, "replies", 1, "print this many replies to each request; 0 is all")
-	flags.Var(cli.Time(&f.replyTimeout, 300*time.Millisecond), "reply-timeout", "how long to wait for each further reply")
+	flags.Var(cli.Time(&f.replyTimeout, 300*time.Millisecond), "reply-timeout", "how long to wait for the start of each further reply")
 	flags.BoolVar(&f.untilEmpty, "wait-for-empty", false, "print replies until an empty one arrives; not with --replies")
 	flags.BoolVarP(&f.raw, "raw", "r", false, "print only the reply's payload, without headers and round-trip time")
 	return cmd
@@ -106,11 +107,13 @@ func (f *reqFlags) ask(ctx context.Context, pub *publisher.Publisher, m *publish
 	// context, with DeadlineExceeded as the cause.
 	repliesCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	timer := time.AfterFunc(f.timeout, func() { cancel(context.DeadlineExceeded) })
-	defer timer.Stop()
+	timeOut := func() { cancel(context.DeadlineExceeded) }
+	first := time.AfterFunc(f.timeout, timeOut)
+	stopTimer := func() { first.Stop() }
+	defer func() { stopTimer() }()
 	start, n := time.Now(), 0
 	for reply, err := range pub.Replies(repliesCtx, m) {
-		timer.Stop() // the time for printing does not count
+		stopTimer() // the time for printing does not count
 		took := time.Since(start)
 		if err != nil {
 			return f.endOfReplies(repliesCtx, err, m.Subject, n, want)
@@ -123,7 +126,7 @@ func (f *reqFlags) ask(ctx context.Context, pub *publisher.Publisher, m *publish
 		if n == want || isEndMarker {
 			return nil
 		}
-		timer.Reset(f.replyTimeout)
+		stopTimer = overdue.AfterFunc(pub, f.replyTimeout, timeOut)
 	}
 	return nil
 }

@@ -1,0 +1,96 @@
+package slowlinks
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/url"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"vigil/broker"
+	streams "vigil/broker/jetstream"
+	"vigil/internal/testenv"
+)
+
+// cluster starts two servers with a fast route, and returns their URLs by way of two links.
+func (s *scene) cluster() (firstURL, secondURL string) {
+	options := server.ClusterOpts{Name: "far", Host: "127.0.0.1", Port: server.RANDOM_PORT, PoolSize: -1}
+	first := s.startServer(server.Options{Cluster: options})
+	second := s.startServer(server.Options{Cluster: options, Routes: server.RoutesFromStr("nats://" + first.ClusterAddr().String())})
+	testenv.Eventually(s.t, "the route", func() bool { return first.NumRoutes() > 0 && second.NumRoutes() > 0 })
+	return s.linkTo(first), s.linkTo(second)
+}
+
+// uncompressed keeps nats-server from compressing a leaf connection: the messages would take no time.
+var uncompressed = server.CompressionOpts{Mode: server.CompressionOff}
+
+// hub starts a hub with the domain "hub", and returns the URL for leaf nodes by way of a link.
+func (s *scene) hub() *url.URL {
+	port := testenv.Port(s.t)
+	s.startServer(server.Options{JetStream: true, JetStreamDomain: "hub", LeafNode: server.LeafNodeOpts{
+		Host: "127.0.0.1", Port: port, NoAdvertise: true, Compression: uncompressed, AuthTimeout: testenv.Patience.Seconds(),
+	}})
+	address := s.addLink(func() (net.Conn, error) { return net.Dial("tcp", fmt.Sprint("127.0.0.1:", port)) })
+	return &url.URL{Scheme: "nats-leaf", Host: address}
+}
+
+// leafNode starts a leaf node of a hub, and returns a client of it.
+type leafNode func(s *scene, hub *url.URL) *nats.Conn
+
+func natsLeaf(s *scene, hub *url.URL) *nats.Conn {
+	remote := &server.RemoteLeafOpts{URLs: []*url.URL{hub}, Compression: uncompressed, FirstInfoTimeout: time.Minute}
+	return s.connectDirectly(s.startServer(server.Options{
+		JetStream: true, JetStreamDomain: "edge", LeafNode: server.LeafNodeOpts{Remotes: []*server.RemoteLeafOpts{remote}},
+	}))
+}
+
+func vigilLeaf(s *scene, hub *url.URL) *nats.Conn {
+	b, err := broker.Start(broker.Config{
+		Port:         broker.RandomPort,
+		LeafRemotes:  []broker.LeafRemote{{URLs: []string{hub.String()}}},
+		Participants: []broker.Participant{streams.New(streams.Config{Domain: "edge"})},
+	})
+	s.must(err)
+	s.t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		_ = b.Shutdown(ctx) // after a failure, the link may still be full
+	})
+	return s.connectDirectly(b)
+}
+
+func receiveAtLeaf(start leafNode) func(*scene) {
+	return func(s *scene) {
+		s.receiveAt(start(s, s.hub()))
+		s.awaitInterest(s.far)
+		s.publishFrom(s.far)
+	}
+}
+
+func sendFromLeaf(start leafNode) func(*scene) {
+	return func(s *scene) {
+		near := start(s, s.hub())
+		s.receiveAt(s.far)
+		s.awaitInterest(near)
+		s.publishFrom(near)
+	}
+}
+
+func mirror(start leafNode) func(*scene) {
+	return func(s *scene) {
+		near := start(s, s.hub())
+		s.createStream(s.far, jetstream.StreamConfig{Subjects: []string{subject}})
+		// nats-server waits for many seconds if the first request of a mirror finds no hub.
+		testenv.Eventually(s.t, "the hub's JetStream", func() bool {
+			_, err := near.RequestWithContext(s.ctx, "$JS.hub.API.INFO", nil)
+			return err == nil
+		})
+		s.createStream(near, jetstream.StreamConfig{Mirror: &jetstream.StreamSource{Name: stream, Domain: "hub"}})
+		s.readStreamAt(near)
+		s.publishFrom(s.far)
+	}
+}
