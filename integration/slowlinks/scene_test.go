@@ -26,6 +26,8 @@ import (
 const (
 	subject = "data"
 	stream  = "DATA"
+	// maxStall is shorter than testenv.Patience, because many scenes can fail for one mistake.
+	maxStall = 40 * time.Second
 )
 
 // scene is one run of one way. The far end of its link has a nats-server, and a client with a fast connection to it.
@@ -34,7 +36,7 @@ type scene struct {
 	// Fixed after construction.
 	load
 	t       *testing.T
-	ctx     context.Context         // ends with the test, or if no message has arrived for testenv.Patience
+	ctx     context.Context         // ends with the test, or if no message has arrived for maxStall
 	abort   context.CancelCauseFunc // ends ctx
 	shape   shape
 	network *memnet.Network // nil with real sockets
@@ -55,7 +57,7 @@ type scene struct {
 func newScene(t *testing.T, sockets bool, shape shape, load load) *scene {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	s := &scene{load: load, t: t, ctx: ctx, abort: cancel, shape: shape, complete: make(chan struct{})}
-	s.stalled = time.AfterFunc(testenv.Patience, func() { cancel(errors.New("no more messages arrive")) })
+	s.stalled = time.AfterFunc(maxStall, func() { cancel(errors.New("no more messages arrive")) })
 	t.Cleanup(func() { s.stalled.Stop() })
 	if !sockets {
 		s.network = memnet.New()
@@ -105,7 +107,9 @@ func (s *scene) addLink(dial func() (net.Conn, error)) string {
 }
 
 // linkTo returns the URL of a server by way of a new link.
-func (s *scene) linkTo(srv *server.Server) string { return "nats://" + s.addLink(srv.InProcessConn) }
+func (s *scene) linkTo(srv nats.InProcessConnProvider) string {
+	return "nats://" + s.addLink(srv.InProcessConn)
+}
 
 // coreServer starts a server without JetStream, and returns its URL by way of a link.
 func (s *scene) coreServer() string { return s.linkTo(s.startServer(server.Options{})) }
@@ -184,7 +188,7 @@ func (s *scene) record(data []byte) {
 	if !bytes.Equal(data, s.message(number)) {
 		number = -1
 	}
-	s.stalled.Reset(testenv.Patience)
+	s.stalled.Reset(maxStall)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.arrived = append(s.arrived, number)

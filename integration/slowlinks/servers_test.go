@@ -49,18 +49,42 @@ func natsLeaf(s *scene, hub *url.URL) *nats.Conn {
 }
 
 func vigilLeaf(s *scene, hub *url.URL) *nats.Conn {
-	b, err := broker.Start(broker.Config{
+	return s.connectDirectly(s.startBroker(broker.Config{
 		Port:         broker.RandomPort,
 		LeafRemotes:  []broker.LeafRemote{{URLs: []string{hub.String()}}},
 		Participants: []broker.Participant{streams.New(streams.Config{Domain: "edge"})},
-	})
+	}))
+}
+
+func (s *scene) startBroker(cfg broker.Config) *broker.Broker {
+	b, err := broker.Start(cfg)
 	s.must(err)
 	s.t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		_ = b.Shutdown(ctx) // after a failure, the link may still be full
 	})
-	return s.connectDirectly(b)
+	return b
+}
+
+func natsAsServer(s *scene) string { return s.coreServer() }
+
+func vigilAsServer(s *scene) string {
+	listener, err := s.network.Listen("broker:4222")
+	s.must(err)
+	b := s.startBroker(broker.Config{Listener: listener})
+	s.far = s.connectNATS("nats://broker:4222", plain) // the broker delays publishers, so this one needs a buffer
+	return s.linkTo(b)
+}
+
+// serveBacklog makes a server send 6 MB to nats.go. On the narrow link, that takes longer than the broker waits for a
+// PONG. start returns the server's URL.
+func serveBacklog(start func(*scene) string) func(*scene) {
+	return func(s *scene) {
+		s.count = 6_000_000 / s.size
+		s.receiveAt(s.connectNATS(start(s), plain))
+		s.publishFrom(s.far)
+	}
 }
 
 func receiveAtLeaf(start leafNode) func(*scene) {

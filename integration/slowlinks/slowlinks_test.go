@@ -41,6 +41,7 @@ var tasks = []task{
 	{name: "subscribe", reference: natsSubscribe(plain), ways: []way{
 		{"handler", subscribeFunc}, {"Block", subscribeAndBlock}, {"guard", natsSubscribe(guarded)},
 	}},
+	{name: "backlog", reference: serveBacklog(natsAsServer), ways: []way{{"broker", serveBacklog(vigilAsServer)}}},
 	{name: "two servers", sockets: true, reference: natsSubscribeTwice, ways: []way{{"Redundant", subscribeRedundant}}},
 	{name: "read a stream", reference: natsReadStream, ways: []way{{"Replay", replay}}},
 	{name: "consume", reference: natsConsume(plain), ways: []way{

@@ -24,10 +24,10 @@ func TestCallWaitsForSlowServers(t *testing.T) {
 		requests int64
 		timesOut bool
 	}{
-		{name: "the answer takes 100 s on the link", size: 1_000_000, requests: 1},
+		{name: "the answer takes 25 s on the link", size: 250_000, requests: 1},
 		{name: "each answer is late", delay: 7 * time.Second, requests: 2},
 		{name: "a request is dropped", ignored: 1, requests: 2},
-		{name: "no answer", ignored: 100, requests: 12, timesOut: true},
+		{name: "no answer", ignored: 100, requests: 4, timesOut: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -49,11 +49,11 @@ func TestCallWaitsForSlowServers(t *testing.T) {
 				b.Client("move").SlowReader(t, 10_000)
 
 				start := time.Now()
-				err = api{conn: conn, timeout: time.Minute}.call(t.Context(), "INFO", nil, nil)
+				err = api{conn: conn, timeout: 20 * time.Second}.call(t.Context(), "INFO", nil, nil)
 				if !c.timesOut {
 					testenv.Must(t, err)
-				} else if took := time.Since(start); !errors.Is(err, context.DeadlineExceeded) || took.Round(time.Second) != time.Minute {
-					t.Errorf("got %v after %v, want a timeout after a minute", err, took)
+				} else if took := time.Since(start); !errors.Is(err, context.DeadlineExceeded) || took.Round(time.Second) != 20*time.Second {
+					t.Errorf("got %v after %v, want a timeout after 20 s", err, took)
 				}
 				if n := requests.Load(); n != c.requests {
 					t.Errorf("%d requests, want %d", n, c.requests)
