@@ -8,12 +8,17 @@ import (
 	"vigil/subscriber"
 )
 
-// logEvent shows the events of a client if the test fails.
-func (s *scene) logEvent(e subscriber.Event) { s.t.Log(e) }
+// onEvent logs the events of a client. Only a paused server is a reason for EventLost.
+func (s *scene) onEvent(e subscriber.Event) {
+	s.t.Log(e)
+	if e.Kind == subscriber.EventLost && s.shape.pause == 0 {
+		s.t.Errorf("a healthy connection was reported as %v", e)
+	}
+}
 
 // subscribe connects a Subscriber over a link, and waits until the server has its subscription.
 func (s *scene) subscribe(url string, handler func(*subscriber.Msg), options ...subscriber.Option) *subscriber.Subscriber {
-	sub, err := subscriber.Connect(s.ctx, url, subscriber.Config{Dial: s.dialFunc(), IgnoreAnnounced: true, OnEvent: s.logEvent})
+	sub, err := subscriber.Connect(s.ctx, url, subscriber.Config{Dial: s.dialFunc(), IgnoreAnnounced: true, OnEvent: s.onEvent})
 	s.must(err)
 	s.t.Cleanup(func() { sub.Close() })
 	_, err = sub.SubscribeFunc(subject, handler, options...)
@@ -61,7 +66,7 @@ func replayDurable(s *scene) {
 
 // connectPublisher connects a Publisher over a link.
 func (s *scene) connectPublisher(url string, cfg publisher.Config) *publisher.Publisher {
-	cfg.Dial, cfg.OnEvent = s.dialFunc(), s.logEvent
+	cfg.Dial, cfg.OnEvent = s.dialFunc(), s.onEvent
 	pub, err := publisher.Connect(s.ctx, url, cfg)
 	s.must(err)
 	s.t.Cleanup(func() { pub.Close() })
@@ -72,7 +77,6 @@ func (s *scene) publishWith(cfg publisher.Config) {
 	pub := s.connectPublisher(s.coreServer(), cfg)
 	s.receiveAt(s.far)
 	s.sendInOrder(func(data []byte) error { return pub.Publish(s.ctx, subject, data) })
-	s.must(pub.Flush(s.ctx))
 }
 
 func publish(s *scene)          { s.publishWith(publisher.Config{}) }
@@ -88,7 +92,6 @@ func publishToStream(s *scene) {
 	pub := s.connectPublisher(s.streamServer(), publisher.Config{NeedReceiver: true, Confirmed: true})
 	s.readStreamAt(s.far)
 	s.sendInOrder(func(data []byte) error { return pub.Publish(s.ctx, subject, data) })
-	s.must(pub.Flush(s.ctx))
 }
 
 func request(s *scene) {

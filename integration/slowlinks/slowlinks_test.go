@@ -5,6 +5,7 @@ package slowlinks
 
 import (
 	"os"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,7 +16,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testenv.SideBySide(128) // the tests with sockets mostly wait for their links
+	testenv.SideBySide(256) // the tests with sockets mostly wait for their links
 	os.Exit(testenv.Run(m))
 }
 
@@ -88,11 +89,18 @@ func TestSlowIsNotDead(t *testing.T) {
 	}
 }
 
+// virtual lets one scene in virtual time run at a time. They use a whole CPU, and the scenes in real time need the other.
+var virtual sync.Mutex
+
 // compare runs the reference and each way in a scene of its own, and compares the bytes on their links.
 func (k task) compare(t *testing.T, shape shape, load load) {
-	if k.sockets {
+	if k.sockets || load.count > 2 {
 		testenv.NeedAll(t)
-		t.Parallel()
+	}
+	t.Parallel()
+	if !k.sockets {
+		virtual.Lock()
+		defer virtual.Unlock()
 	}
 	ways := append([]way{{"reference", k.reference}}, k.ways...)
 	carried := make([]int, len(ways)) // 0 for a way that has failed, or that -run has not selected
