@@ -8,10 +8,11 @@ import (
 	"vigil/subscriber"
 )
 
-// onEvent logs the events of a client. Only a paused server is a reason for EventLost.
+// onEvent logs the events of a client. A narrow link is no reason for EventLost. A long delay is one, until the
+// heartbeat has learned it: the client then keeps its connection, so the messages must still arrive.
 func (s *scene) onEvent(e subscriber.Event) {
 	s.t.Log(e)
-	if e.Kind == subscriber.EventLost && s.shape.pause == 0 {
+	if e.Kind == subscriber.EventLost && s.shape.rate > 0 {
 		s.t.Errorf("a healthy connection was reported as %v", e)
 	}
 }
