@@ -3,6 +3,7 @@ package slowlinks
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/url"
 	"time"
@@ -57,6 +58,7 @@ func vigilLeaf(s *scene, hub *url.URL) *nats.Conn {
 }
 
 func (s *scene) startBroker(cfg broker.Config) *broker.Broker {
+	cfg.Logger = slog.New(slog.NewTextHandler(s.t.Output(), nil))
 	b, err := broker.Start(cfg)
 	s.must(err)
 	s.t.Cleanup(func() {

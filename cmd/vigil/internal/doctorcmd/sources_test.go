@@ -1,0 +1,38 @@
+package doctorcmd
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"vigil/broker/brokertest"
+	"vigil/internal/testenv"
+	"vigil/publisher"
+	"vigil/subscriber"
+)
+
+// The first server has a short answer. The answer of the second one takes 2 s on the link.
+func TestAskWaitsForAnArrivingAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := brokertest.Start(t)
+		servers, err := subscriber.Connect(t.Context(), b.URL(), subscriber.Config{Dial: b.Dial})
+		testenv.Must(t, err)
+		defer servers.Close()
+		_, err = servers.SubscribeFunc("servers.PING.CONNZ", func(m *subscriber.Msg) {
+			_ = m.Respond(t.Context(), []byte("{}"))
+			_ = m.Respond(t.Context(), make([]byte, 200_000))
+		})
+		testenv.Must(t, err)
+		testenv.Must(t, servers.Flush(t.Context()))
+		pub, err := publisher.Connect(t.Context(), b.URL(), publisher.Config{Name: "doctor", Dial: b.Dial})
+		testenv.Must(t, err)
+		defer pub.Close()
+		b.Client("doctor").SlowReader(t, 100_000)
+
+		src := sources{flags: &doctorFlags{timeout: 5 * time.Second}, pub: pub}
+		answers, err := src.ask(t.Context(), "servers.PING.CONNZ", "")
+		if err != nil || len(answers) != 2 {
+			t.Errorf("got %d answers and the error %v, want 2 answers", len(answers), err)
+		}
+	})
+}
