@@ -32,10 +32,11 @@ var uncompressed = server.CompressionOpts{Mode: server.CompressionOff}
 // hub starts a hub with the domain "hub", and returns the URL for leaf nodes by way of a link.
 func (s *scene) hub() *url.URL {
 	port := testenv.Port(s.t)
+	address := s.addLink(func() (net.Conn, error) { return net.Dial("tcp", fmt.Sprint("127.0.0.1:", port)) })
 	s.startServer(server.Options{JetStream: true, JetStreamDomain: "hub", LeafNode: server.LeafNodeOpts{
 		Host: "127.0.0.1", Port: port, NoAdvertise: true, Compression: uncompressed, AuthTimeout: testenv.Patience.Seconds(),
+		Advertise: address, // with another port in its INFO, the link would look like a proxy, and the pause like a dead hub
 	}})
-	address := s.addLink(func() (net.Conn, error) { return net.Dial("tcp", fmt.Sprint("127.0.0.1:", port)) })
 	return &url.URL{Scheme: "nats-leaf", Host: address}
 }
 
