@@ -86,6 +86,7 @@ func newConn(cl *Client, nc net.Conn, s server) *conn {
 	c.stream = c.socket()
 	c.tls, _ = nc.(*tls.Conn) // Config.Dial may return a TLS connection
 	liveness.LimitSendBuffer(nc, c.Activity)
+	c.tracker.path = liveness.NewPath(nc, c.Activity)
 	c.in.init()
 	return c
 }

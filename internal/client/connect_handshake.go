@@ -141,6 +141,7 @@ func (c *conn) awaitInfo() error {
 		return c.failProtocol(err)
 	}
 	c.info, c.serverID = info, liveness.ServerID{Address: c.address, ID: info.ServerID}
+	c.tracker.path.AddInfo(info.Port, info.ClientIP)
 	return nil
 }
 

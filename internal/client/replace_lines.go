@@ -256,9 +256,12 @@ func (r *replacement) carryOut(action lineAction, now time.Time) {
 func (r *replacement) isStaleWaitOver(now time.Time) bool {
 	l, next := &r.lines, r.second.conn
 	if l.staleWait == nil {
+		r.client.mu.Lock()
+		pausedWait := r.old.tracker.path.PausedWait(r.client.cfg.PausedWait)
+		r.client.mu.Unlock()
 		l.staleWait = &liveness.Replacement{
 			Old: r.old.serverID, New: next.serverID, Cause: r.loss.Cause, SilentSince: r.loss.Evidence.LastHeard,
-			Answered: latest(next.confirmedAt, r.loss.At), MaxPause: r.client.cfg.PausedWait,
+			Answered: latest(next.confirmedAt, r.loss.At), MaxPause: pausedWait,
 		}
 	}
 	return l.compared.isComplete() || r.ctx.Err() != nil || l.staleWait.Due(now, r.old.TCP())

@@ -23,6 +23,7 @@ type pongTracker struct {
 	pingedAt     time.Time          // when the last PING was sent
 	pongs        liveness.PongTimes // the times of the last PONG
 	answered     merge.Answers      // the same, as the merge needs them
+	path         liveness.Path      // the evidence of a proxy
 	rate         int64              // bytes of messages that are confirmed in a second; 0 before the first measurement
 	measuredAt   time.Time          // time of the last PONG that was measured
 	unmeasured   int64              // bytes confirmed since measuredAt
@@ -100,6 +101,7 @@ func (t *pongTracker) handlePong(now time.Time, received int64) waitingPing {
 	t.acceptedSize = max(t.acceptedSize, p.longestLine.size)
 	t.pongs = liveness.PongTimes{PingSent: p.sent, RTT: now.Sub(p.sent), Received: received}
 	t.answered.Add(p.sent, now)
+	t.path.AddPong(t.pongs.RTT)
 	if len(t.answers) < maxAnswers {
 		t.answers = append(t.answers, liveness.Answer{Sent: p.sent, At: now})
 	}

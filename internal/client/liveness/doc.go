@@ -36,6 +36,7 @@
 //	activity       counts the data that the reader and the writer transfer
 //	pongs          the time from which messages may be missed
 //	learned        passes the measurements of a detector to the next one
+//	proxy          decides whether the connection ends at a proxy; proxy_socket collects the facts
 //	replacement    decides when to close a stale connection
 //	eventhub       passes events to all receivers
 //	eventstats     computes statistics from the events, for reports
