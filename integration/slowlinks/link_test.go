@@ -98,9 +98,8 @@ type packet struct {
 
 // forward starts two goroutines that copy one direction of a connection. They end with the connection.
 func (l *link) forward(direction int, from, to net.Conn) {
-	if tcp, ok := from.(*net.TCPConn); ok {
-		// Otherwise the kernel would acknowledge megabytes that have not crossed the link.
-		_ = tcp.SetReadBuffer(64 << 10)
+	if tcp, ok := from.(*net.TCPConn); ok && direction == 1 {
+		_ = tcp.SetReadBuffer(64 << 10) // as limitReadBuffer does for the near end
 	}
 	size := 4096
 	if l.delay == 0 {

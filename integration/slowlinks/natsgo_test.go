@@ -101,9 +101,9 @@ func natsSubscribe(p protection) func(*scene) {
 // natsSubscribeTwice subscribes at both servers of a cluster, and ignores the messages from the second.
 func natsSubscribeTwice(s *scene) {
 	first, second := s.cluster()
-	s.receiveAt(s.connectNATS(first, plain))
 	s.subscribeAt(s.connectNATS(second, plain), func(m *nats.Msg) { s.probed.Store(true) })
 	s.awaitInterest(s.far)
+	s.receiveAt(s.connectNATS(first, plain))
 	s.publishFrom(s.far)
 }
 

@@ -94,7 +94,7 @@ func (s *scene) addLink(dial func() (net.Conn, error)) string {
 	if s.network != nil {
 		listener, err = s.network.Listen("link:0")
 	} else {
-		listener, err = net.Listen("tcp", "127.0.0.1:0")
+		listener, err = (&net.ListenConfig{Control: limitReadBuffer}).Listen(s.ctx, "tcp", "127.0.0.1:0")
 	}
 	s.must(err)
 	ctx, cancel := context.WithCancel(context.Background()) // the clients close before their link
