@@ -182,13 +182,13 @@ func (g *growth) testMoveLosesCluster(t *testing.T) {
 	o, silent := g.moveOptions(t), false
 	cluster := o.Cluster
 	o.Print = func(_, line string) { silent = silent || strings.HasPrefix(line, "switching") }
-	o.Cluster = requestFunc(func(ctx context.Context, subject string, data []byte) (*publisher.Msg, error) {
+	o.Cluster = intercepted{o.Cluster, func(ctx context.Context, subject string, data []byte) (*publisher.Msg, error) {
 		if silent {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
 		return cluster.Request(ctx, subject, data)
-	})
+	}}
 	o.MaxPause = 300 * time.Millisecond
 	testenv.Eventually(t, "the error for the pause", func() bool { // on a slow machine, the mirror can be too late for a switch
 		return errors.Is(move.Run(t.Context(), o, []string{stream}), context.DeadlineExceeded)
