@@ -168,7 +168,9 @@ func (r *replay) read(lost <-chan struct{}) error {
 		case <-r.wake:
 		case <-r.sub.queue.space:
 		case <-lost:
-			if r.isConnected() { // lost was closed late, for an earlier connection
+			isLate := r.isConnected() // lost was closed for an earlier connection
+			isKept := isLate || r.awaitSameConnection()
+			if isKept {
 				_, lost = r.connSignal.channels()
 				continue
 			}
@@ -475,4 +477,21 @@ func isClosed(ch <-chan struct{}) bool {
 	default:
 		return false
 	}
+}
+
+// awaitSameConnection waits for the end of a loss, and reports whether the stale connection works again. The consumer's
+// messages then continue to arrive on it, and a new consumer would send them a second time.
+func (r *replay) awaitSameConnection() bool {
+	number := r.client.Stats().Connections
+	connected, _ := r.connSignal.channels()
+	if r.client.Connected() { // number may be that of the next connection
+		return false
+	}
+	select {
+	case <-connected:
+		return r.client.Stats().Connections == number
+	case <-r.sub.queue.finished:
+	case <-r.ctx.Done():
+	}
+	return false
 }

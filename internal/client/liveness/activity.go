@@ -61,10 +61,23 @@ func (s *Socket) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func (s *Socket) Write(b []byte) (int, error) {
-	n, err := s.Conn.Write(b)
-	s.Activity.Sent.Add(int64(n))
-	return n, err
+// maxBlindWrite limits one write if the kernel has no data about the connection. A completed write is then the only sign
+// of progress, and a large message would take longer than the heartbeat's bound on a narrow link.
+const maxBlindWrite = 32 << 10
+
+func (s *Socket) Write(b []byte) (written int, err error) {
+	for {
+		piece := b[written:]
+		if !s.Activity.KnowsTCP() {
+			piece = piece[:min(len(piece), maxBlindWrite)]
+		}
+		n, err := s.Conn.Write(piece)
+		s.Activity.Sent.Add(int64(n))
+		written += n
+		if err != nil || written == len(b) {
+			return written, err
+		}
+	}
 }
 
 // Below returns the transport below nc if nc is a TLS connection, and otherwise nc.
