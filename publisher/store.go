@@ -103,7 +103,7 @@ func (p *Publisher) StoreMsg(ctx context.Context, m *Msg) (Stored, error) {
 		case errors.Is(err, client.ErrOverdue):
 			// There may be a stream after all, so the wait for ErrNoStream starts again.
 			noStreamSince = time.Now()
-			if p.client.Connected() { // otherwise EventLost has the reason
+			if call.isOverdue { // otherwise EventLost has the reason
 				call.reportDelay(errNoStreamAnswer)
 			}
 		default:
@@ -184,12 +184,13 @@ func (p *Publisher) noStreamTimeout(ctx context.Context, subject string) (timeou
 
 // storeCall has the attempts to store one message. They share a reply subject, so a late answer to one of them counts.
 type storeCall struct {
-	p       *Publisher
-	msg     *Msg
-	reply   string // empty before the first attempt
-	answers *replyQueue
-	timeout time.Duration // of the next attempt
-	wasAway bool          // reportDelay was called
+	p         *Publisher
+	msg       *Msg
+	reply     string // empty before the first attempt
+	answers   *replyQueue
+	timeout   time.Duration // of the next attempt
+	isOverdue bool          // the last attempt without an answer has kept its connection
+	wasAway   bool          // reportDelay was called
 }
 
 // end ignores further answers.
@@ -235,6 +236,7 @@ func (c *storeCall) request(ctx context.Context) (a answer, err error) {
 	a, err = p.nextReply(attempt, c.answers)
 	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
 		c.timeout = nextStoreTimeout(c.timeout, len(m.Data))
+		c.isOverdue = errors.Is(context.Cause(attempt), client.ErrOverdue)
 		return a, client.ErrOverdue
 	}
 	return a, err

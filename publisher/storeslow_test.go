@@ -97,6 +97,7 @@ func TestStoreOverASlowPath(t *testing.T) {
 	}{
 		"a large message":        {&slowStream{perMessage: 9 * time.Second}, 1, 900_000, 1},
 		"many callers":           {&slowStream{perMessage: 100 * time.Millisecond}, 200, 100, 200},
+		"5,000 callers":          {&slowStream{backlog: 5 * time.Millisecond}, 5000, 100, 5000},
 		"a backlog of answers":   {&slowStream{answerIn: 1500 * time.Millisecond, backlog: 9 * time.Second}, 1, 100, 1},
 		"a late answer counts":   {&slowStream{answerIn: 3 * time.Second}, 1, 100, 2},
 		"a slow link to the hub": {&slowStream{answerIn: 25 * time.Second}, 1, 900_000, 4},

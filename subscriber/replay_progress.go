@@ -85,12 +85,13 @@ func (r *replay) checkReachable(ctx context.Context, lost <-chan struct{}) {
 	if r.deliveries != r.idle.deliveries || r.idle.since.IsZero() {
 		r.idle = idleState{r.deliveries, now}
 	}
-	isDue, name := r.isAway || now.Sub(r.idle.since) >= idleCheckInterval, r.stream
+	isAway, name := r.isAway, r.stream
+	isDue := isAway || now.Sub(r.idle.since) >= idleCheckInterval
 	if isDue {
 		r.idle.since = now
 	}
 	r.mu.Unlock()
-	if !isDue || !r.client.HasPeers() {
+	if !isDue || !isAway && !r.client.HasPeers() {
 		return
 	}
 	err := r.request(ctx, lost, jsapi.StreamInfoOf(name), nil, new(jsapi.Stream))

@@ -59,6 +59,8 @@ type Client struct {
 	serverLimits
 	lossHistory
 	closingState
+
+	sharedBarrier sharedBarrier // has its own lock, which is never held with another one
 }
 
 // serverLimits has the limits of the server that was used last.

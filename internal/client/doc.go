@@ -93,6 +93,7 @@
 //	receive_subscriptions  Subscribe and Unsubscribe
 //	receive_registry *     the subscriptions
 //	receive_reader         reads from the socket, and handles PONG, INFO and -ERR
+//	receive_overdue        decides when the answer to a request is overdue
 //	receive_buffer *       bytes that were read and not parsed yet
 //	receive_delivery       passes messages of both lines through the merge to the handlers
 //	receive_ownmessages    Config.NoEcho on two lines

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"vigil/connection"
@@ -11,6 +12,8 @@ import (
 
 // ErrOverdue is the cause of a context from WithAnswerTimeout whose answer has not come.
 var ErrOverdue = errors.New("no answer from the server")
+
+var errReplaced = errors.New("the connection was replaced before the answer came")
 
 // WithAnswerTimeout returns a context for a request that was just queued, or that is queued next. The context ends with
 // the cause ErrOverdue if the server has had the request for timeout/2, and no answer is on its way. On a fast link, that
@@ -22,8 +25,9 @@ var ErrOverdue = errors.New("no answer from the server")
 // is answered within timeout/2 causes no PING, and needs no goroutine.
 func (cl *Client) WithAnswerTimeout(parent context.Context, timeout time.Duration) (ctx context.Context, cancel func()) {
 	ctx, end := context.WithCancelCause(parent)
+	number := cl.counters.connections.Load()
 	// The timer's goroutine ends with ctx. Nothing waits for it.
-	timer := time.AfterFunc(timeout/2, func() { end(cl.awaitOverdue(ctx, timeout/2)) })
+	timer := time.AfterFunc(timeout/2, func() { end(cl.awaitOverdue(ctx, timeout/2, number)) })
 	return ctx, func() {
 		timer.Stop()
 		end(nil)
@@ -31,8 +35,8 @@ func (cl *Client) WithAnswerTimeout(parent context.Context, timeout time.Duratio
 }
 
 // awaitOverdue returns ErrOverdue when all has arrived that the server has sent within d after it had the client's queued
-// messages. It returns another error if ctx or the connection ends first.
-func (cl *Client) awaitOverdue(ctx context.Context, d time.Duration) error {
+// messages. It returns another error if ctx or the connection with this number ends first.
+func (cl *Client) awaitOverdue(ctx context.Context, d time.Duration, number int64) error {
 	if err := cl.barrierPastPause(ctx); err != nil {
 		return err
 	}
@@ -42,6 +46,9 @@ func (cl *Client) awaitOverdue(ctx context.Context, d time.Duration) error {
 	if err := cl.barrierPastPause(ctx); err != nil {
 		return err
 	}
+	if cl.counters.connections.Load() != number {
+		return errReplaced
+	}
 	return ErrOverdue
 }
 
@@ -50,7 +57,7 @@ func (cl *Client) barrierPastPause(ctx context.Context) error {
 	number := cl.counters.connections.Load()
 	var interrupted error
 	for {
-		err := cl.Barrier(ctx)
+		err := cl.sharedBarrier.await(ctx, cl)
 		if interrupted != nil && cl.counters.connections.Load() != number {
 			return interrupted
 		}
@@ -58,5 +65,52 @@ func (cl *Client) barrierPastPause(ctx context.Context) error {
 			return err
 		}
 		interrupted = err
+	}
+}
+
+// sharedBarrier lets many goroutines wait for a PONG with one PING in flight. Thousands of requests may be late at once,
+// and the watcher closes a connection with thousands of unanswered PINGs.
+type sharedBarrier struct {
+	mu        sync.Mutex
+	next      *barrierCall // has not begun, so its PING will follow all that is queued now; nil if no goroutine waits for one
+	isRunning bool
+}
+
+type barrierCall struct {
+	done chan struct{}
+	err  error // set before done is closed
+}
+
+// await is like Client.Barrier.
+func (b *sharedBarrier) await(ctx context.Context, cl *Client) error {
+	b.mu.Lock()
+	if b.next == nil {
+		b.next = &barrierCall{done: make(chan struct{})}
+	}
+	call := b.next
+	if !b.isRunning {
+		b.isRunning = true
+		go b.run(cl) // Ends when no goroutine waits, at the latest with the client. Nothing waits for it.
+	}
+	b.mu.Unlock()
+	select {
+	case <-call.done:
+		return call.err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (b *sharedBarrier) run(cl *Client) {
+	for {
+		b.mu.Lock()
+		call := b.next
+		b.next, b.isRunning = nil, call != nil
+		b.mu.Unlock()
+		if call == nil {
+			return
+		}
+		call.err = cl.Barrier(cl.ctx)
+		close(call.done)
 	}
 }

@@ -25,11 +25,11 @@ type TCP struct {
 	RTT      time.Duration
 }
 
-// IsUnanswered reports whether the kernel has repeated a segment or a window probe, and still has no answer. One
-// unanswered window probe is normal, because Linux answers at most two a second. So are repeated segments while
+// IsUnanswered reports whether the kernel has repeated a segment or a window probe, and still has no answer. Two
+// unanswered window probes are normal: Linux answers at most two a second, and the next one needs a round trip. So are repeated segments while
 // the window is closed: a peer with a full buffer drops them.
 func (t TCP) IsUnanswered() bool {
-	return t.Unacked > 0 && t.Backoff > 0 && !t.WindowClosed || t.Probes >= 2
+	return t.Unacked > 0 && t.Backoff > 0 && !t.WindowClosed || t.Probes >= 3
 }
 
 // IsSending reports whether output waits only because the network is slow: the peer has buffer space, and has

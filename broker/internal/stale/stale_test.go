@@ -129,7 +129,7 @@ func TestAttendedClient(t *testing.T) {
 		expect(defaults, constant(fullBuffer), NoAnswer, usual, usual+idleSlack)
 		dropsSegments := failover.TCP{Known: true, Unacked: 1, Backoff: 5, WindowClosed: true, SinceAck: time.Minute}
 		expect(defaults, constant(dropsSegments), NoAnswer, usual, usual+idleSlack)
-		fullBuffer.Probes = 2
+		fullBuffer.Probes = 3
 		expect(defaults, constant(fullBuffer), HostGone, time.Second, 2*time.Second)
 	})
 }
