@@ -88,10 +88,15 @@ func TestDeafConsumerOnBusyLink(t *testing.T) {
 					time.Sleep(100 * time.Millisecond)
 					testenv.Must(t, nc.Publish("orders", make([]byte, 5000)))
 				}
+				if want {
+					// nats.go holds its lock while it waits for INFO, and virtual time stops while a goroutine waits for that lock.
+					b.Latency(t, 0)
+				}
 				if renewed := report(jetstream.ErrNoHeartbeat); renewed != want {
 					t.Errorf("latency %v: renewed is %v", latency, renewed)
 				}
 			}
+			time.Sleep(10 * time.Second) // the reconnect ends before Close needs that lock
 		})
 	}
 }
@@ -109,18 +114,18 @@ func (d farDialer) Dial(network, address string) (net.Conn, error) {
 
 // The first attempt of a search reaches a server that is far away.
 func TestSearchOnLongLink(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const latency = 300 * time.Millisecond
-		b := natstest.Start(t)
-		b.Latency(t, latency)
-		nc, r := connectWith(t, "nats://127.0.0.1:4222", guard.Config{}, nats.SetCustomDialer(farDialer{inMemory{b}, 2 * latency}))
-		r.await(connection.EventConnected, 1)
-		b.Conn(testenv.MustGet[uint64](t)(nc.GetClientID())).Freeze(t)
-		r.awaitGap()
-		for _, e := range r.All(connection.EventRetrying) {
-			if loss, ok := errors.AsType[*connection.Loss](e.Err); ok && loss.Cause == connection.CauseTimeout {
-				t.Fatalf("an attempt has timed out:\n%v", r)
-			}
+	// It needs real time. nats.go holds its lock while it reconnects, and virtual time stops while a PING waits for that lock.
+	testenv.NeedLong(t)
+	const latency = 300 * time.Millisecond
+	b := natstest.Start(t)
+	b.Latency(t, latency)
+	nc, r := connectWith(t, "nats://127.0.0.1:4222", guard.Config{}, nats.SetCustomDialer(farDialer{inMemory{b}, 2 * latency}))
+	r.await(connection.EventConnected, 1)
+	b.Conn(testenv.MustGet[uint64](t)(nc.GetClientID())).Freeze(t)
+	r.awaitGap()
+	for _, e := range r.All(connection.EventRetrying) {
+		if loss, ok := errors.AsType[*connection.Loss](e.Err); ok && loss.Cause == connection.CauseTimeout {
+			t.Fatalf("an attempt has timed out:\n%v", r)
 		}
-	})
+	}
 }
