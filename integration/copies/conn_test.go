@@ -7,12 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"vigil/internal/testenv"
 	"vigil/internal/testenv/rawconn"
 )
-
-// patience limits every wait for the broker.
-const patience = testenv.Patience
 
 // conn is a connection that speaks the NATS protocol itself. Only one goroutine may read.
 type conn struct {
