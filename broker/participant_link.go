@@ -9,7 +9,9 @@ import (
 	"vigil/broker/internal/service"
 )
 
-// LinkTo implements [service.Account].
+var _ service.LinkFinder = (*participantConn)(nil)
+
+// LinkTo implements [service.LinkFinder].
 func (p *participantConn) LinkTo(subject []byte) service.Link {
 	b := p.client.broker
 	var peers []uint64

@@ -73,7 +73,9 @@ func (s *session) addAccount(account Account) error {
 	e := s.shared.newEngine(account, s.service.cfg.Domain, c.Subscriber, clock.Monotonic(now))
 	c.engine, s.conns = e, append(s.conns, c)
 	e.findListener, e.serverName = c.Listener, s.service.access.ServerName
-	e.findLink = c.LinkTo
+	if links, ok := c.Account.(service.LinkFinder); ok {
+		e.findLink = links.LinkTo
+	}
 	e.setTime(now)
 	s.setLimits(e, account)
 	e.restore(e.disk)

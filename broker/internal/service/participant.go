@@ -102,9 +102,6 @@ type Account interface {
 	Receive(handle func(*wire.Op)) error
 	// Close ends the subscriptions, and drops the queued operations.
 	Close()
-	// LinkTo returns the leaf connections that now carry a message to a subject, or nil. The result does
-	// not include connections that are opened later.
-	LinkTo(subject []byte) Link
 
 	// Subscriber returns the ID of the client that subscribes to a subject. It returns 0 if no
 	// client does, and Several if more than one does. Set needsAck if the client will get a message
@@ -119,3 +116,11 @@ type Account interface {
 
 // Several is the result of Account.Subscriber if more than one client subscribes to the subject.
 const Several = math.MaxUint64
+
+// LinkFinder is implemented by the broker's Accounts. It is not a part of Account, because programs can reach that
+// interface through broker.Participant, and a new method would break their implementations.
+type LinkFinder interface {
+	// LinkTo returns the leaf connections that now carry a message to a subject, or nil. The result does
+	// not include connections that are opened later.
+	LinkTo(subject []byte) Link
+}
