@@ -88,8 +88,15 @@ func (l leafLog) check(t *testing.T, fault string, stopped time.Time) {
 	if l == nil {
 		return
 	}
-	lost := l.await(t, "lost the hub")
-	took := lost.reported.Sub(stopped)
+	var lost, detected logLine
+	if fault == "hangs" { // as the clients do, the leaf node reports a paused server at once, and then waits for it
+		detected = l.await(t, "waiting for the paused server")
+		lost = l.await(t, "lost the hub")
+	} else {
+		lost = l.await(t, "lost the hub")
+		detected = lost
+	}
+	took := detected.reported.Sub(stopped)
 	if took < 0 || took > promised || !strings.Contains(lost.text, "Stale Connection") {
 		t.Errorf("hub %s: the leaf node reported it after %v, promised are %v: %s", fault, took, promised, lost.text)
 	}
