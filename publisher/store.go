@@ -200,8 +200,8 @@ func (c *storeCall) end() {
 	}
 }
 
-// try publishes the message once more, unless a late answer has arrived, and waits for the answer of the stream. If there
-// is none, or the connection is lost, the error is client.ErrOverdue.
+// try publishes the message once more, unless a late answer has arrived, and waits for the answer of the stream. If no
+// answer comes, or the connection is lost, the error is client.ErrOverdue.
 func (c *storeCall) try(ctx context.Context) (s Stored, err error) {
 	a, isLate, _ := c.answers.take()
 	if !isLate {

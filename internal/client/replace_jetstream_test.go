@@ -12,7 +12,7 @@ import (
 func TestJetStreamAway(t *testing.T) {
 	for _, tt := range []struct {
 		name       string
-		own, other string // the answers; empty for none
+		own, other string // the answers; empty means no answer
 		leaves     bool
 	}{
 		{"cut off and silent", "", "good", true},

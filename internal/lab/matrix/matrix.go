@@ -182,7 +182,7 @@ func (m Matrix) plan() (trials []*trial, omittedLines []string, err error) {
 	if len(all) == 0 || len(all) > maxClients {
 		return nil, nil, fmt.Errorf("lab: matrix: %d contenders: want 1 to %d", len(all), maxClients)
 	}
-	// Make a trial for each repeat, fault, broker and activity, or record why there is none.
+	// Make a trial for each repeat, fault, broker and activity, or record why it is left out.
 	var omitted leftOut
 	for run := range m.Repeat {
 		for _, k := range faultKinds() {

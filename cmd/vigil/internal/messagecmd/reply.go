@@ -139,7 +139,7 @@ func (f *replyFlags) run(ctx context.Context, pattern string, args []string) err
 }
 
 // flushReplies waits until the broker has the replies. A slow link may take any time for them, because the heartbeat
-// detects a dead broker. It checks the connection every drainTimeout, and returns an error if there is none.
+// detects a dead broker. It checks the connection every drainTimeout, and returns an error while disconnected.
 func flushReplies(ctx context.Context, sub *subscriber.Subscriber) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
