@@ -130,22 +130,23 @@ func (b backoff) retryWait(result attemptResult, since time.Duration, times int,
 	return limit/2 + random(limit/2, rng) // at least half of the limit: an immediate attempt would fail, too
 }
 
-// crowdWait returns the wait after repeated attempts with unfinishedTLS. times is their number, at least 2.
+// crowdWait returns the wait after repeated attempts with unfinishedTLS, counted from the beginning of the last one.
+// times is their number, at least 2.
 //
 // One such attempt can be an accident, so the next one follows soon. Two show that the server has more handshakes than it
 // can finish. It also signs for the clients that have left, so each early attempt fails, and delays all others. So the
-// wait is more than 3/5 of its limit: the server first works off its queue, and then gets the clients one by one.
+// wait is more than 2/3 of its limit: the server first works off its queue, and then gets the clients one by one.
 func (b backoff) crowdWait(times int, rng *rand.Rand) time.Duration {
 	span := longestWait[unfinishedTLS]
 	if times == 2 {
 		span = firstCrowdWait
 	}
 	limit := b.limit(longestWait[unfinishedTLS], span)
-	return limit - random(limit*2/5, rng)
+	return limit - random(limit/3, rng)
 }
 
 // firstCrowdWait is the first limit of crowdWait. It suits a crowd whose handshakes take the server up to 8 s.
-const firstCrowdWait = 13 * time.Second
+const firstCrowdWait = 14 * time.Second
 
 // limit returns span, raised to base if it is less, and lowered to cap if it is more. If the user has set no cap,
 // maximum takes its place.

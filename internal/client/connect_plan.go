@@ -166,8 +166,8 @@ func (p *plan) failAttempt(address string, result attemptResult, now time.Time, 
 	switch {
 	case result == noAnswer: // the wait counts from the beginning of the attempt
 		e.due = e.due.Add(e.started.Sub(now))
-	case result == unfinishedTLS && e.handshakes > 1:
-		e.due = now.Add(p.backoff.crowdWait(e.handshakes, rng))
+	case result == unfinishedTLS && e.handshakes > 1: // here, too: a client that waited long in the server's queue waits less
+		e.due = e.started.Add(p.backoff.crowdWait(e.handshakes, rng))
 	}
 	p.entries = append(slices.Delete(p.entries, i, i+1), e)
 }
