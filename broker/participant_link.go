@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"vigil/broker/internal/delivery"
+	"vigil/broker/internal/mem"
 	"vigil/broker/internal/service"
+	"vigil/internal/wire"
 )
 
 var _ service.LinkFinder = (*participantConn)(nil)
@@ -61,9 +63,64 @@ func (l leafLink) Output() (written, queued int64) {
 	return written, queued
 }
 
+func (l leafLink) HasDrained(d time.Duration) bool {
+	hasDrained := true
+	for _, lc := range l {
+		if !lc.hasDrained(d) {
+			hasDrained = false
+		}
+	}
+	return hasDrained
+}
+
+// hasDrained implements [service.Link.HasDrained] for one connection.
+func (lc *leafConn) hasDrained(d time.Duration) bool {
+	// nats-server queues a PONG after its data, and Vigil before it. Only the INFO of a hub shows which one the peer is.
+	if lc.isLeafNode || lc.info.Port == 0 {
+		return false
+	}
+	now := time.Now()
+	hasDrained, mustPing := lc.receiving.drain.check(now, d, lc.Watch.RTT.Unanswered(now) > 0)
+	if mustPing {
+		lc.Watch.RTT.PingSent()
+		lc.sendNow(append(mem.Get(mem.MinBuffer), wire.PingLine...)) // it must not overtake a request to the origin
+	}
+	return hasDrained
+}
+
+// drainCheck has the PINGs that find the end of a peer's queue. All mirrors and sources of a connection share them.
+type drainCheck struct {
+	mu sync.Mutex
+	// Guarded by mu.
+	pending  time.Time // when the PING without a PONG was sent, or zero
+	answered time.Time // when the last PING with a PONG was sent
+}
+
+// drainPingAge is the age from which a PING without a PONG is certain to show as unanswered.
+const drainPingAge = 2 * time.Second
+
+// check reports whether a PING of the last d has its PONG, and whether the caller must send a PING.
+func (c *drainCheck) check(now time.Time, d time.Duration, isUnanswered bool) (hasDrained, mustPing bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.pending.IsZero() && now.Sub(c.pending) >= drainPingAge && !isUnanswered {
+		c.answered, c.pending = c.pending, time.Time{}
+	}
+	if now.Sub(c.answered) <= d {
+		return true, false
+	}
+	if !c.pending.IsZero() || isUnanswered { // the PONG of the earlier PING would count for the new one
+		return false, false
+	}
+	c.pending = now
+	return false, true
+}
+
 // receivingTime measures for how long the read buffer of a connection has ended within an operation. The peer has
 // written the rest of that operation, so the connection was waiting for the network.
 type receivingTime struct {
+	drain drainCheck // has its own lock
+
 	mu sync.Mutex
 	// Guarded by mu.
 	total time.Duration // before since

@@ -16,7 +16,11 @@ type narrowLink struct {
 	*testEngine
 	receiving       time.Duration
 	written, queued int64
+	hasDrained      bool
+	probes          int // requests for the consumer's state; pass does not return them
 }
+
+func (l *narrowLink) HasDrained(time.Duration) bool { return l.hasDrained }
 
 func (l *narrowLink) Receiving() time.Duration        { return l.receiving }
 func (l *narrowLink) Output() (written, queued int64) { return l.written, l.queued }
@@ -31,7 +35,11 @@ func newNarrowLink(t *testing.T, queued int64) *narrowLink {
 
 // answer answers the last request, and returns the SID of the subscription for the messages.
 func (l *narrowLink) answer(ackPolicy string) (sid string) {
-	l.send(fmt.Sprint(l.engine.subs.lastNumber), "reply", "", `{"config":{"ack_policy":"`+ackPolicy+`"}}`)
+	request := l.engine.subs.lastNumber
+	if len(l.engine.subs.listeners) == 2 && l.probes > 0 { // the last subscription is for the probe
+		request, l.probes = request-1, 0
+	}
+	l.send(fmt.Sprint(request), "reply", "", `{"config":{"ack_policy":"`+ackPolicy+`"}}`)
 	return fmt.Sprint(l.engine.subs.lastNumber)
 }
 
@@ -46,7 +54,13 @@ func (l *narrowLink) pass(d time.Duration, percent int) (sent []string) {
 		l.receiving += step * time.Duration(percent) / 100
 		written := min(l.queued, 100)
 		l.written, l.queued = l.written+written, l.queued-written
-		sent = append(sent, l.advance(step)...)
+		for _, line := range l.advance(step) {
+			if strings.Contains(line, ".CONSUMER.INFO.O.") {
+				l.probes++
+			} else {
+				sent = append(sent, line)
+			}
+		}
 	}
 	return sent
 }
@@ -82,6 +96,43 @@ func TestDeadOriginIsDetectedOnAWorkingLink(t *testing.T) {
 		l.pass(100*time.Millisecond, percent)
 		l.expectError("1:m")
 	}
+}
+
+func TestDeadOriginIsDetectedOnAFullLink(t *testing.T) {
+	for name, prove := range map[string]func(*narrowLink){
+		"PONG":             func(l *narrowLink) { l.hasDrained = true },
+		"answer":           func(l *narrowLink) { l.send(fmt.Sprint(l.engine.subs.lastNumber), "reply", "", `{"error":{}}`) },
+		"no more interest": func(l *narrowLink) { l.engine.findLink = func([]byte) service.Link { return nil } },
+	} {
+		for _, hasConsumer := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, "/", hasConsumer), func(t *testing.T) {
+				l := newNarrowLink(t, 0)
+				if hasConsumer {
+					l.answer("none")
+				}
+				l.pass(time.Minute, 100)
+				l.expectNoError("")
+				if l.probes != 1 {
+					t.Errorf("%d probes, want 1", l.probes)
+				}
+				prove(l)
+				l.pass(linkCheckInterval, 100)
+				l.expectError("")
+			})
+		}
+	}
+}
+
+func TestAnswerToAnEarlierProbeProvesNothing(t *testing.T) {
+	l := newNarrowLink(t, 0)
+	sid := l.answer("none")
+	l.pass(time.Minute, 100)
+	probe := fmt.Sprint(l.engine.subs.lastNumber)
+	l.deliver(sid, 1)
+	l.pass(time.Minute, 100)
+	l.send(probe, "reply", "", "{}")
+	l.pass(time.Minute, 100)
+	l.expectNoError("1:m")
 }
 
 func TestOriginDiesWithinAMessage(t *testing.T) {

@@ -39,6 +39,7 @@ type remoteReader struct {
 	// deadline is the time at which the state ends, unless link explains the silence.
 	deadline int64
 	link     originLink
+	probe    originProbe
 	// requestSubject and requestedAt are from the last request for the consumer. answerTime is how long the last answer took.
 	requestSubject []byte
 	requestedAt    int64
@@ -112,6 +113,7 @@ func (r *remoteReader) endState() {
 	if r.unsubscribe != nil {
 		r.unsubscribe()
 	}
+	r.probe.end()
 	r.state, r.unsubscribe = remoteWaiting, nil
 	r.attempt++
 }
@@ -137,7 +139,7 @@ func (r *remoteReader) handleSilence() {
 	case r.state == remoteRequested && wasSending:
 		r.deadline = r.clock.In(remoteTimeout)
 		r.link.restart(now)
-	case r.link.wasReceiving(now):
+	case r.link.wasReceiving(now) && r.probeOrigin():
 		r.deadline = r.clock.In(linkCheckInterval)
 		r.link.restart(now)
 	case r.state == remoteRequested:
@@ -298,6 +300,7 @@ func (r *remoteReader) receive(op *wire.Op) {
 	}
 	now := r.clock.Now
 	r.lastContact, r.deadline = now, clock.After(now, remoteTimeout) // the timer is set again when it fires
+	r.probe.end()
 	if r.link.isOld {
 		r.link.use(r.findLink(r.requestSubject), now)
 	} else {

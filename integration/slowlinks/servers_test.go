@@ -51,9 +51,13 @@ func natsLeaf(s *scene, hub *url.URL) *nats.Conn {
 }
 
 func vigilLeaf(s *scene, hub *url.URL) *nats.Conn {
+	return s.startLeaf(broker.LeafRemote{URLs: []string{hub.String()}})
+}
+
+func (s *scene) startLeaf(remote broker.LeafRemote) *nats.Conn {
 	return s.connectDirectly(s.startBroker(broker.Config{
 		Port:         broker.RandomPort,
-		LeafRemotes:  []broker.LeafRemote{{URLs: []string{hub.String()}}},
+		LeafRemotes:  []broker.LeafRemote{remote},
 		Participants: []broker.Participant{streams.New(streams.Config{Domain: "edge"})},
 	}))
 }
@@ -108,15 +112,29 @@ func sendFromLeaf(start leafNode) func(*scene) {
 }
 
 func mirror(start leafNode) func(*scene) {
+	return copyFromHub(start, jetstream.StreamConfig{Mirror: &jetstream.StreamSource{Name: stream, Domain: "hub"}})
+}
+
+func source(start leafNode) func(*scene) {
+	return copyFromHub(start, jetstream.StreamConfig{Sources: []*jetstream.StreamSource{{Name: stream, Domain: "hub"}}})
+}
+
+// awaitDomain waits until nc reaches the JetStream of another server. nats-server waits for many seconds if the first
+// request of a mirror finds no responders.
+func (s *scene) awaitDomain(nc *nats.Conn, domain string) {
+	testenv.Eventually(s.t, "the JetStream of "+domain, func() bool {
+		_, err := nc.RequestWithContext(s.ctx, "$JS."+domain+".API.INFO", nil)
+		return err == nil
+	})
+}
+
+// copyFromHub creates a stream at the leaf node that copies the hub's stream.
+func copyFromHub(start leafNode, cfg jetstream.StreamConfig) func(*scene) {
 	return func(s *scene) {
 		near := start(s, s.hub())
 		s.createStream(s.far, jetstream.StreamConfig{Subjects: []string{subject}})
-		// nats-server waits for many seconds if the first request of a mirror finds no hub.
-		testenv.Eventually(s.t, "the hub's JetStream", func() bool {
-			_, err := near.RequestWithContext(s.ctx, "$JS.hub.API.INFO", nil)
-			return err == nil
-		})
-		s.createStream(near, jetstream.StreamConfig{Mirror: &jetstream.StreamSource{Name: stream, Domain: "hub"}})
+		s.awaitDomain(near, "hub")
+		s.createStream(near, cfg)
 		s.readStreamAt(near)
 		s.publishFrom(s.far)
 	}

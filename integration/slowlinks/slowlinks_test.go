@@ -1,6 +1,6 @@
 // Package slowlinks tests that slow is not dead. It runs each way to receive and to send over a narrow link, over a
-// link with a long delay, and past a paused server. All of Vigil's timeouts have their defaults. Plain nats.go or
-// nats-server does the same work, and shows that the task is possible and how many bytes it needs.
+// link with a long delay, and past a paused server. All of Vigil's timeouts have their defaults, except that of a
+// move. Plain nats.go or nats-server does the same work, and shows that the task is possible and how many bytes it needs.
 package slowlinks
 
 import (
@@ -59,7 +59,8 @@ var tasks = []task{
 	{name: "many callers", anyOrder: true, reference: natsStore((*scene).sendAtOnce), ways: []way{{"Store", store((*scene).sendAtOnce)}}},
 	{name: "from the hub", sockets: true, reference: receiveAtLeaf(natsLeaf), ways: []way{{"leaf node", receiveAtLeaf(vigilLeaf)}}},
 	{name: "to the hub", sockets: true, reference: sendFromLeaf(natsLeaf), ways: []way{{"leaf node", sendFromLeaf(vigilLeaf)}}},
-	{name: "copy a stream", sockets: true, reference: mirror(natsLeaf), ways: []way{{"mirror", mirror(vigilLeaf)}}},
+	{name: "copy a stream", sockets: true, reference: mirror(natsLeaf), ways: []way{{"mirror", mirror(vigilLeaf)}, {"source", source(vigilLeaf)}}},
+	{name: "copy to the hub", sockets: true, reference: mirrorAtHub, ways: []way{{"move", moveToHub}}},
 }
 
 var shapes = []shape{

@@ -17,7 +17,7 @@ type Options struct {
 	Broker, Cluster Requester
 	// Replicas is the number of replicas of a new stream in the cluster.
 	Replicas int
-	// Timeout is how long a server may not answer, or the mirror may get no message.
+	// Timeout is how long a server may not answer, or the mirror may make no progress.
 	Timeout time.Duration
 	// MaxPause is how long the publishers may wait for the mirror. After it, the origin gets its subjects back.
 	MaxPause time.Duration
@@ -113,9 +113,8 @@ func (m *mover) check(ctx context.Context) error {
 // checkLeaf returns an error if the cluster does not reach the origin over the leaf connection.
 func (m *mover) checkLeaf(ctx context.Context) error {
 	const remedy = "The remote in the broker's leafnodes must connect the account of the stream with the account of the login for --to"
-	overLeaf := api{conn: m.Cluster, name: "the broker, over the leaf connection", prefix: domainAPI(m.domain) + ".", timeout: m.Timeout}
 	for start := time.Now(); ; {
-		seen, err := overLeaf.findStream(ctx, m.name)
+		seen, err := m.overLeaf().findStream(ctx, m.name)
 		switch {
 		case errors.Is(err, publisher.ErrNoResponders) && time.Since(start) < min(leafWait, m.Timeout):
 			if err := wait.For(ctx, retryInterval); err != nil {
@@ -196,7 +195,8 @@ const progressInterval = 5 * time.Second
 func (m *mover) copyRound(ctx context.Context) error {
 	var reached, newest uint64
 	var nextLook time.Time // at the origin's newest message
-	advanced, printed := time.Now(), time.Now()
+	deadline, printed := time.Now().Add(m.Timeout), time.Now()
+	hasDrained := false // the leaf connection has delivered its queue since the mirror's last message
 	for goal := ^uint64(0); ; {
 		if start := time.Now(); !start.Before(nextLook) {
 			var err error
@@ -215,9 +215,15 @@ func (m *mover) copyRound(ctx context.Context) error {
 		case mirror.State.LastSeq >= goal && mirror.Mirror.Active > 0: // the first contact sets the sequence of an empty stream
 			return nil
 		case mirror.State.LastSeq > reached:
-			reached, advanced = mirror.State.LastSeq, time.Now()
-		case time.Since(advanced) > m.Timeout:
+			reached, deadline, hasDrained = mirror.State.LastSeq, time.Now().Add(m.Timeout), false
+		case time.Now().Before(deadline):
+		case hasDrained:
 			return stalled(mirror, goal, m.Timeout)
+		default:
+			if err := m.awaitLeafQueue(ctx, reached); err != nil {
+				return err
+			}
+			deadline, hasDrained = time.Now().Add(min(storeWait, m.Timeout)), true
 		}
 		if time.Since(printed) > progressInterval {
 			m.printf("the mirror is at sequence %d of %d", reached, newest)

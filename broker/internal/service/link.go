@@ -11,4 +11,8 @@ type Link interface {
 	Receiving() time.Duration
 	// Output returns the number of bytes that were written so far, and of those that are queued.
 	Output() (written, queued int64)
+	// HasDrained reports whether all data has arrived that the other server had queued at some time within
+	// the last d. If not, it sends a PING to find that out for a later call. The result is always false for
+	// a server whose PONG may overtake its data.
+	HasDrained(d time.Duration) bool
 }

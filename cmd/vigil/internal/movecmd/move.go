@@ -55,7 +55,7 @@ NATS_ variables and the selected context are only for the broker.`,
 	flags.IntVar(&f.options.Replicas, "replicas", 3, "number of replicas of each stream in the cluster")
 	flags.Var(cli.Time(&f.options.MaxPause, 5*time.Second), "max-pause", "undo the switch if the mirror does not get the last messages within this time")
 	flags.Var(cli.Time(&f.options.AckWait, 5*time.Second), "ack-wait", "how long to wait for the acks of delivered messages before consumers are moved")
-	flags.Var(cli.Time(&f.options.Timeout, time.Minute), "timeout", "stop if a server does not answer, or the mirror gets no message, for this long")
+	flags.Var(cli.Time(&f.options.Timeout, time.Minute), "timeout", "stop if a server does not answer, or the mirror makes no progress, for this long")
 	return cmd
 }
 
