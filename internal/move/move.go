@@ -242,7 +242,8 @@ func stalled(mirror *Stream, goal uint64, d time.Duration) error {
 		reason = " (" + e.Description + ")"
 	}
 	return fmt.Errorf("the mirror has stayed at sequence %d of %d for %v%s; check the leaf connection, its permissions for $JS.>, "+
-		"and the cluster's storage and max_payload. Then run the command again: %w", mirror.State.LastSeq, goal, d, reason, context.DeadlineExceeded)
+		"and the cluster's storage and max_payload. The link must carry each message within 10 s. "+
+		"Then run the command again: %w", mirror.State.LastSeq, goal, d, reason, context.DeadlineExceeded)
 }
 
 // finish seals the origin, and prints the report.
