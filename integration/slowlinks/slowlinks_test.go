@@ -81,6 +81,7 @@ func TestSlowIsNotDead(t *testing.T) {
 	// All nats-servers of a process share one goroutine. If a server in virtual time started it, that clock would stop.
 	ats.Register()
 	t.Cleanup(ats.Unregister)
+	t.Parallel()
 	for _, task := range tasks {
 		for _, shape := range shapes {
 			for _, load := range loads {
