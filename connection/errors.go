@@ -28,8 +28,8 @@ var (
 	// ErrTooOld: messages were dropped after waiting for a connection for longer than
 	// publisher.Config.AwayAge. It is Event.Err of an EventDropped.
 	ErrTooOld = errors.New("no connection for longer than messages may wait")
-	// ErrDropped: while PublishSync waited, queued messages were dropped, perhaps also the message of this call. An
-	// EventDropped has their number and the reason.
+	// ErrDropped: the message of PublishSync was dropped from the queue. An EventDropped has the reason. With
+	// publisher.Config.Confirmed, the broker may have received an earlier copy on a connection that was lost.
 	ErrDropped error = clienterr.New("publish: messages that waited for a connection were dropped")
 	// ErrNoStream: no stream of the broker holds the subject.
 	ErrNoStream = errors.New("no stream holds the subject")

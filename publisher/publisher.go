@@ -83,7 +83,7 @@ func Connect(ctx context.Context, url string, cfg Config) (*Publisher, error) {
 // ErrAwayBufferFull.
 func (p *Publisher) Publish(ctx context.Context, subject string, data []byte) error {
 	if p.cfg.Confirmed || p.receiverCheck != nil {
-		_, err := p.send(ctx, subject, "", nil, data)
+		_, err := p.send(ctx, subject, "", nil, data, nil)
 		return err
 	}
 	// A shortcut: for small messages, the calls of send and enqueue would be a tenth of the cost.
@@ -105,8 +105,9 @@ func (p *Publisher) PublishSync(ctx context.Context, subject string, data []byte
 
 // PublishMsgSync does the same as PublishSync, for a message with a reply subject or a header.
 func (p *Publisher) PublishMsgSync(ctx context.Context, m *Msg) error {
-	before, refusals, drops := p.client.Stats(), p.client.Refusals(), p.client.UnnamedDrops() // to see what changes during this call
-	result, err := p.publish(ctx, m)
+	before, refusals := p.client.Stats(), p.client.Refusals() // to see what changes during this call
+	watch := new(client.DropWatch)
+	result, err := p.publish(ctx, m, watch)
 	if err != nil {
 		return err
 	}
@@ -125,40 +126,42 @@ func (p *Publisher) PublishMsgSync(ctx context.Context, m *Msg) error {
 		if interrupted && p.cfg.Confirmed {
 			continue // the client sends the message again on the next connection
 		}
-		after := p.client.Stats()
 		switch {
-		case err == nil && after.Unconfirmed != before.Unconfirmed: // the connection was lost before Barrier was called
-			err = &InterruptedError{Loss: p.client.Status().Loss}
-		case err == nil && p.client.UnnamedDrops() != drops: // perhaps this message
+		case err == nil && watch.IsDropped():
 			return ErrDropped
+		case err == nil && p.client.Stats().Unconfirmed != before.Unconfirmed: // the connection was lost before Barrier was called
+			err = &InterruptedError{Loss: p.client.Status().Loss}
 		}
 		if err != nil {
 			return clienterr.Doing("publisher", "publish "+m.Subject+": not confirmed", err)
 		}
-		return result.await(ctx)
+		if err = result.await(ctx); err == nil && watch.IsDropped() { // NeedReceiver has queued the message after the PING
+			return ErrDropped
+		}
+		return err
 	}
 }
 
 // PublishMsg does the same as Publish, for a message with a reply subject or a header. You may reuse m after it has
 // returned.
 func (p *Publisher) PublishMsg(ctx context.Context, m *Msg) error {
-	_, err := p.publish(ctx, m)
+	_, err := p.publish(ctx, m, nil)
 	return err
 }
 
 // publish checks the reply subject and publishes m. The result is nil without Config.NeedReceiver.
-func (p *Publisher) publish(ctx context.Context, m *Msg) (*pendingResult, error) {
+func (p *Publisher) publish(ctx context.Context, m *Msg, watch *client.DropWatch) (*pendingResult, error) {
 	if m.Reply != "" {
 		if err := checkSubject(m.Reply); err != nil {
 			return nil, err
 		}
 	}
-	return p.send(ctx, m.Subject, m.Reply, m.Header, m.Data)
+	return p.send(ctx, m.Subject, m.Reply, m.Header, m.Data, watch)
 }
 
 // send checks subject and header, encodes the header and publishes the message. The caller has checked reply. The
-// result is nil without Config.NeedReceiver.
-func (p *Publisher) send(ctx context.Context, subj, reply string, header Header, data []byte) (*pendingResult, error) {
+// result is nil without Config.NeedReceiver. watch may be nil.
+func (p *Publisher) send(ctx context.Context, subj, reply string, header Header, data []byte, watch *client.DropWatch) (*pendingResult, error) {
 	if err := checkSubject(subj); err != nil {
 		return nil, err
 	}
@@ -168,7 +171,7 @@ func (p *Publisher) send(ctx context.Context, subj, reply string, header Header,
 		if p.cfg.Confirmed {
 			block = p.ids.appendBlock(block)
 		}
-		return p.enqueue(ctx, subj, reply, block, data)
+		return p.enqueue(ctx, subj, reply, block, data, watch)
 	}
 	if err := header.Check(); err != nil {
 		return nil, fmt.Errorf("publisher: publish: %w: %w", ErrBadHeader, err)
@@ -183,16 +186,16 @@ func (p *Publisher) send(ctx context.Context, subj, reply string, header Header,
 		// Remove the empty line at the end of the block. appendLine adds it again after the ID.
 		*block = p.ids.appendLine((*block)[:len(*block)-len("\r\n")])
 	}
-	return p.enqueue(ctx, subj, reply, *block, data)
+	return p.enqueue(ctx, subj, reply, *block, data, watch)
 }
 
 // enqueue passes a message to the client. With Config.NeedReceiver, the message goes through receiverCheck, unless it
 // has a reply subject already.
-func (p *Publisher) enqueue(ctx context.Context, subj, reply string, block, data []byte) (*pendingResult, error) {
+func (p *Publisher) enqueue(ctx context.Context, subj, reply string, block, data []byte, watch *client.DropWatch) (*pendingResult, error) {
 	if p.receiverCheck != nil && reply == "" {
-		return p.receiverCheck.publish(ctx, subj, block, data)
+		return p.receiverCheck.publish(ctx, subj, block, data, watch)
 	}
-	return nil, p.client.Publish(ctx, subj, reply, block, data)
+	return nil, p.client.PublishWatched(ctx, subj, reply, block, data, watch)
 }
 
 func checkSubject(s string) error {

@@ -40,7 +40,7 @@ func (p *Publisher) Replies(ctx context.Context, m *Msg) iter.Seq2[*Msg, error] 
 			return
 		}
 		defer p.requests.remove(reply)
-		if _, err := p.send(ctx, m.Subject, reply, m.Header, m.Data); err != nil {
+		if _, err := p.send(ctx, m.Subject, reply, m.Header, m.Data, nil); err != nil {
 			yield(nil, err)
 			return
 		}

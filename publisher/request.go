@@ -61,7 +61,7 @@ func (p *Publisher) RequestMsg(ctx context.Context, m *Msg) (*Msg, error) {
 		return nil, err
 	}
 	defer p.requests.remove(reply)
-	if _, err := p.send(ctx, m.Subject, reply, m.Header, m.Data); err != nil {
+	if _, err := p.send(ctx, m.Subject, reply, m.Header, m.Data, nil); err != nil {
 		return nil, err
 	}
 	select {

@@ -228,7 +228,7 @@ func (c *storeCall) request(ctx context.Context) (a answer, err error) {
 			return a, err
 		}
 	}
-	if _, err := p.send(ctx, m.Subject, c.reply, m.Header, m.Data); err != nil {
+	if _, err := p.send(ctx, m.Subject, c.reply, m.Header, m.Data, nil); err != nil {
 		return a, err
 	}
 	attempt, cancel := p.client.WithAnswerTimeout(ctx, c.timeout)

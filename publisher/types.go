@@ -152,6 +152,6 @@ var (
 	ErrNoTLS          = connection.ErrNoTLS                                      // TLS is required, but the broker does not offer it
 	ErrAwayBufferFull = clienterr.For("publisher", connection.ErrAwayBufferFull) // a message was not accepted: there is no connection, and the reconnect buffer is full
 	ErrTooOld         = connection.ErrTooOld                                     // Event.Err of an EventDropped: messages waited longer than Config.AwayAge
-	ErrDropped        = clienterr.For("publisher", connection.ErrDropped)        // messages were dropped while PublishSync waited
+	ErrDropped        = clienterr.For("publisher", connection.ErrDropped)        // the message of PublishSync was dropped from the queue
 	ErrNoHeaders      = clienterr.For("publisher", connection.ErrNoHeaders)      // the broker does not support headers
 )

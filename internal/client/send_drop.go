@@ -1,6 +1,7 @@
 package client
 
 import (
+	"sync/atomic"
 	"time"
 
 	"vigil/connection"
@@ -8,6 +9,12 @@ import (
 )
 
 // The client drops queued messages that are too old, or that the server does not support. EventDropped reports them.
+
+// DropWatch records whether the client has dropped one particular message. Pass it to PublishWatched or Offer.
+type DropWatch struct{ isDropped atomic.Bool }
+
+// IsDropped reports whether the message was dropped. With Resend, a lost connection may have carried an earlier copy.
+func (w *DropWatch) IsDropped() bool { return w.isDropped.Load() }
 
 // dropExpired drops messages that have waited for a connection for longer than AwayAge, and reports them. It is called
 // before each attempt to connect, before another message is queued, and before anything is sent. It drops whole chunks,
@@ -53,12 +60,4 @@ func (cl *Client) emitDropped(dropped connection.Tally, now time.Time, why error
 	cl.dropped = cl.dropped.Plus(dropped)
 	cl.events.Emit(connection.Event{Kind: connection.EventDropped, At: now, Server: cl.lastStatus.Server, Dropped: dropped, Err: why})
 	cl.broadcast()
-}
-
-// UnnamedDrops returns the number of dropped messages, except those that RefusedSince reports by their subject. If the
-// number changes while a message is queued, that message may be one of them.
-func (cl *Client) UnnamedDrops() int64 {
-	cl.mu.Lock()
-	defer cl.mu.Unlock()
-	return cl.dropped.Messages - cl.refusals.dropped
 }

@@ -155,7 +155,6 @@ func (cl *Client) dropLongLines(now time.Time) (all []*connection.PermissionErro
 		return true
 	})
 	if len(all) > 0 {
-		cl.refusals.dropped += dropped.Messages
 		cl.emitDropped(dropped, now, all[0])
 	}
 	return all

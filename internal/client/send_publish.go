@@ -21,11 +21,16 @@ const pubOverhead = len("HPUB ") + 4*len(" ") + 2*9 + 2*len("\r\n")
 // Publish returns ErrAwayBufferFull. A nil error means that the message was queued, not that it was delivered. Flush
 // reports whether the server has received it, and Event.Unconfirmed counts the messages for which that is not known.
 func (cl *Client) Publish(ctx context.Context, subject, reply string, header, payload []byte) error {
+	return cl.PublishWatched(ctx, subject, reply, header, payload, nil)
+}
+
+// PublishWatched is like Publish. If the client drops the message later, it records that in watch, which may be nil.
+func (cl *Client) PublishWatched(ctx context.Context, subject, reply string, header, payload []byte, watch *DropWatch) error {
 	for {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		_, full, err := cl.Offer(subject, reply, header, payload)
+		_, full, err := cl.Offer(subject, reply, header, payload, watch)
 		if full == nil {
 			return err
 		}
@@ -36,10 +41,10 @@ func (cl *Client) Publish(ctx context.Context, subject, reply string, header, pa
 	}
 }
 
-// Offer is like Publish, but does not wait. If there is no space, the message is not queued, and Offer returns a
+// Offer is like PublishWatched, but does not wait. If there is no space, the message is not queued, and Offer returns a
 // channel, full, that is closed when there may be space again. If the message was queued, Offer returns its number. The
 // first message has number 1.
-func (cl *Client) Offer(subject, reply string, header, payload []byte) (number int64, full <-chan struct{}, err error) {
+func (cl *Client) Offer(subject, reply string, header, payload []byte, watch *DropWatch) (number int64, full <-chan struct{}, err error) {
 	n := len(subject) + len(reply) + len(header) + len(payload) + pubOverhead
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
@@ -65,6 +70,9 @@ func (cl *Client) Offer(subject, reply string, header, payload []byte) (number i
 	}
 	before := cl.out.size
 	cl.out.addMessage(n, subject, reply, header, payload)
+	if watch != nil {
+		cl.out.watchLast(watch)
+	}
 	cl.counters.outMessages++
 	cl.counters.outBytes += int64(cl.out.size - before)
 	if cl.conn != nil && cl.conn.writer == writerIdle { // a writer that collects messages continues by itself

@@ -26,7 +26,14 @@ type chunk struct {
 	tally   connection.Tally // the messages in buf
 	longest messageLine      // the longest control line of a message in buf: see send_linelimit.go
 	pings   []ping           // the PINGs in buf, in order
+	watched []watchedMessage // in order
 	since   time.Time        // the messages began to wait for a connection at this time or later; zero while connected
+}
+
+// watchedMessage is a message of a chunk that has a DropWatch.
+type watchedMessage struct {
+	end   int // the offset of the message's end
+	watch *DropWatch
 }
 
 // ping is a PING that waits to be sent.
@@ -39,7 +46,8 @@ type ping struct {
 func (c *chunk) reset() {
 	c.buf, c.tally, c.longest, c.since = c.buf[:0], connection.Tally{}, messageLine{}, time.Time{}
 	clear(c.pings)
-	c.pings = c.pings[:0]
+	clear(c.watched)
+	c.pings, c.watched = c.pings[:0], c.watched[:0]
 }
 
 // outQueue has the messages that wait to be sent, and PINGs between them, in order. The caller must hold the client's
@@ -103,6 +111,12 @@ func (q *outQueue) addMessage(n int, subject, reply string, header, payload []by
 	c.tally.Bytes += int64(grown)
 	q.tally.Messages++
 	q.tally.Bytes += int64(grown)
+}
+
+// watchLast sets the DropWatch of the message that addMessage has just appended.
+func (q *outQueue) watchLast(w *DropWatch) {
+	c := q.chunks[len(q.chunks)-1]
+	c.watched = append(c.watched, watchedMessage{len(c.buf), w})
 }
 
 // addPing appends a PING.
@@ -187,12 +201,21 @@ func (c *chunk) countUnwritten(written int) (t connection.Tally) {
 // message's end.
 func (c *chunk) keep(want func(end int) bool) {
 	kept, tally, longest := c.buf[:0], connection.Tally{}, messageLine{}
+	watched := c.watched
+	c.watched = nil
 	c.each(func(start, end int, op *wire.Op) {
+		var watch *DropWatch
+		if len(watched) > 0 && watched[0].end == end {
+			watch, watched = watched[0].watch, watched[1:]
+		}
 		if want(end) {
 			if size := lengthOf(op); size > longest.size {
 				longest = messageLine{size, len(kept)}
 			}
 			kept = append(kept, c.buf[start:end]...)
+			if watch != nil {
+				c.watched = append(c.watched, watchedMessage{len(kept), watch})
+			}
 			tally.Messages++
 			tally.Bytes += int64(end - start)
 		}
@@ -251,6 +274,9 @@ func (q *outQueue) dropWhile(mustDrop func(*chunk) bool) (dropped connection.Tal
 		c := q.pop()
 		dropped = dropped.Plus(c.tally)
 		pings = append(pings, c.pings...)
+		for _, m := range c.watched {
+			m.watch.isDropped.Store(true)
+		}
 		q.recycle(c)
 	}
 	q.pingAgain(pings)
@@ -276,6 +302,11 @@ func (q *outQueue) dropMessages(mustDrop func(op *wire.Op) bool) (dropped connec
 		})
 		if len(isDropped) == 0 {
 			continue
+		}
+		for _, m := range c.watched {
+			if isDropped[m.end] {
+				m.watch.isDropped.Store(true)
+			}
 		}
 		sizeBefore, tallyBefore := len(c.buf), c.tally
 		pings = append(pings, c.pings...)

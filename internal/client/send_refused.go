@@ -14,7 +14,6 @@ import (
 type refusals struct {
 	count    int64     // all refusals so far
 	reported int64     // count when Flush or Refused was last called
-	dropped  int64     // refused messages that the client has dropped from its queue
 	latest   []refusal // at most maxRefusals
 	// recent and older have, for each subject, the number of the last refused message. When recent is full, it replaces
 	// older. So at least the latest maxRefusals subjects are known.
