@@ -11,8 +11,12 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"reflect"
 	"strings"
+	"sync/atomic"
 	"time"
+
+	"github.com/nats-io/nats.go"
 
 	"vigil/connection"
 	"vigil/internal/client/liveness"
@@ -45,8 +49,8 @@ func (n *candidate) close() {
 }
 
 const (
-	// firstTimeout limits the attempts to reach a server at the start of a search. Every round doubles it, up to
-	// lastTimeout, for servers that are far away or busy.
+	// firstTimeout is how long a search waits for an attempt before it starts the next one. Every round doubles it, up
+	// to lastTimeout. With maxSearch, that limits the open attempts to about five for each address.
 	firstTimeout, lastTimeout = 500 * time.Millisecond, 2 * time.Second
 	// The time in which the packets of an attempt cross the link does not count. That is two round trips until the INFO
 	// arrives, and up to six for a login with TLS and a WebSocket.
@@ -56,26 +60,49 @@ const (
 	pauseDivisor = 25
 )
 
-// search tries one server after another until one answers, and sends it to the returned channel.
+// search tries one server after another until one answers, and sends it to the returned channel. An attempt that is
+// late continues during the next ones, so its answer still counts.
 func (g *guard) search(ctx context.Context, old *conn) <-chan *candidate {
 	found := make(chan *candidate)
-	// Owned by the guard. Ends when ctx does, or when a server has answered.
+	ctx, endSearch := context.WithCancel(ctx)
+	var hasAnswer atomic.Bool
+	try := func(t target) {
+		next, err := g.tryServer(ctx, t)
+		switch {
+		case err != nil && ctx.Err() == nil:
+			g.attemptFailed(err)
+		case err != nil:
+		case hasAnswer.Swap(true):
+			next.close()
+		default:
+			defer endSearch()
+			select {
+			case found <- next:
+			case <-ctx.Done():
+				next.close()
+			}
+		}
+	}
+	// Owned by the guard. Ends when ctx does, or when a server has answered. So do the goroutines of the attempts.
 	go func() {
+		defer endSearch()
 		for timeout := firstTimeout; ctx.Err() == nil; timeout = min(2*timeout, lastTimeout) {
 			for _, t := range g.targets(ctx, old) {
-				if err := wait.For(ctx, rand.N(timeout/pauseDivisor)); err != nil {
+				if wait.For(ctx, rand.N(timeout/pauseDivisor)) != nil || ctx.Err() != nil {
 					return
 				}
-				next, err := g.tryServer(ctx, t, timeout+g.roundTrips(t)*old.idleRTT())
-				if err != nil {
-					continue
-				}
+				g.emitRetrying(eventName(t.address))
+				ended := make(chan struct{})
+				go func() { // see above
+					defer close(ended)
+					try(t)
+				}()
 				select {
-				case found <- next:
+				case <-ended:
 				case <-ctx.Done():
-					next.close()
+				case now := <-time.After(timeout + g.roundTrips(t)*old.idleRTT()):
+					g.attemptFailed(&connection.Loss{Cause: connection.CauseTimeout, Server: eventName(t.address), At: now})
 				}
-				return
 			}
 			_ = wait.For(ctx, timeout/5+rand.N(timeout/5)) // if all servers refuse connections at once, the loop must not spin
 		}
@@ -91,28 +118,17 @@ func (g *guard) roundTrips(t target) time.Duration {
 	return infoRoundTrips
 }
 
-// tryServer connects to a server and waits for its INFO. The attempt ends after timeout, or when searchCtx ends.
-func (g *guard) tryServer(searchCtx context.Context, t target, timeout time.Duration) (next *candidate, err error) {
-	ctx, cancel := context.WithTimeout(searchCtx, timeout)
-	defer cancel()
-	g.dialing.Lock()
-	defer g.dialing.Unlock()
-	if ctx.Err() != nil { // ctx has ended while another attempt held the lock
-		return nil, ctx.Err()
-	}
-	g.emitRetrying(eventName(t.address))
+// tryServer connects to a server and waits for its INFO, until ctx ends.
+func (g *guard) tryServer(ctx context.Context, t target) (next *candidate, err error) {
 	defer func() {
-		if errors.Is(err, context.DeadlineExceeded) {
+		if errors.Is(err, context.DeadlineExceeded) { // the timeout of the program's dialer
 			err = &connection.Loss{Cause: connection.CauseTimeout, Server: eventName(t.address), At: time.Now()}
-		}
-		if err != nil && searchCtx.Err() == nil {
-			g.attemptFailed(err)
 		}
 	}()
 	if g.clientSpeaksFirst(t.url) {
 		return g.logIn(ctx, t)
 	}
-	nc, err := g.open(ctx, "tcp", t.address)
+	nc, err := g.open(ctx, "tcp", t.address, searchDialTimeout)
 	if err != nil {
 		return nil, err
 	}
@@ -127,6 +143,9 @@ func (g *guard) tryServer(searchCtx context.Context, t target, timeout time.Dura
 	}
 	return &candidate{target: t, id: liveness.ServerID{Address: addressOf(nc), ID: id}, answered: time.Now(), conn: nc, info: info}, nil
 }
+
+// searchDialTimeout keeps the program's timeout for a TCP connect. In a search, a silent address does not delay the others.
+func searchDialTimeout(_ string, timeout time.Duration) time.Duration { return timeout }
 
 // addressOf returns the address of the server at the other end of nc.
 func addressOf(nc net.Conn) string {
@@ -199,9 +218,8 @@ func (g *guard) logIn(ctx context.Context, t target) (*candidate, error) {
 	o.ConnectedCB, o.ClosedCB, o.DisconnectedCB, o.DisconnectedErrCB, o.AsyncErrorCB = nil, nil, nil, nil, nil
 	o.ReconnectedCB, o.ReconnectErrCB, o.DiscoveredServersCB, o.LameDuckModeHandler = nil, nil, nil, nil
 	o.TLSConfig = g.tlsConfigFor(t.url, o.TLSConfig)
-	if deadline, ok := ctx.Deadline(); ok {
-		o.Timeout = time.Until(deadline)
-	}
+	o.Timeout = maxSearch // ctx ends the attempt
+	g.serializeLoginCallbacks(&o)
 	dialer := &loginDialer{guard: g, ctx: ctx, address: t.address}
 	defer dialer.close()
 	o.CustomDialer = dialer
@@ -211,6 +229,23 @@ func (g *guard) logIn(ctx context.Context, t target) (*candidate, error) {
 	}
 	defer nc.Close()
 	return &candidate{target: t, id: liveness.ServerID{Address: addressOf(dialer.conn), ID: nc.ConnectedServerId()}, answered: time.Now()}, nil
+}
+
+// serializeLoginCallbacks makes the program's callbacks for a login run one at a time, as they do in nats.go. The logins
+// of a search overlap. Older versions of nats.go lack some of these options.
+func (g *guard) serializeLoginCallbacks(o *nats.Options) {
+	for _, name := range []string{"UserJWT", "SignatureCB", "TokenHandler", "UserInfo", "TLSCertCB", "RootCAsCB", "WebSocketConnectionHeadersHandler"} {
+		field := optionField(o, name)
+		if !field.IsValid() || field.IsNil() {
+			continue
+		}
+		callback := reflect.ValueOf(field.Interface())
+		field.Set(reflect.MakeFunc(field.Type(), func(args []reflect.Value) []reflect.Value {
+			g.dialing <- struct{}{}
+			defer func() { <-g.dialing }()
+			return callback.Call(args)
+		}))
+	}
 }
 
 // tlsConfigFor returns cfg for a connection to server. If server has only an IP address, it sets ServerName to the
@@ -247,7 +282,7 @@ type loginDialer struct {
 
 // Dial connects to the address that logIn tries. It ignores the address from nats.go.
 func (p *loginDialer) Dial(network, _ string) (net.Conn, error) {
-	nc, err := p.guard.open(p.ctx, network, p.address)
+	nc, err := p.guard.open(p.ctx, network, p.address, searchDialTimeout)
 	if err == nil {
 		p.conn, p.stop = nc, context.AfterFunc(p.ctx, func() { nc.Close() })
 	}

@@ -115,7 +115,7 @@ type guard struct {
 
 	followed chan struct{} // closed when follow has set ncDrains
 
-	dialing sync.Mutex // held while a server is dialled, so that the program's own dialer runs once at a time
+	dialing chan struct{} // holds a token while the program's own dialer or a callback of logIn runs: one at a time
 
 	mu sync.Mutex
 
@@ -146,7 +146,7 @@ func newGuard(cfg Config) (*guard, error) {
 	if cfg.PausedWait == 0 {
 		cfg.PausedWait = 5 * time.Second
 	}
-	g := &guard{cfg: cfg, followed: make(chan struct{}), eventsUnused: cfg.OnEvent == nil && cfg.Logger == nil, current: connection.Status{Since: time.Now()}}
+	g := &guard{cfg: cfg, followed: make(chan struct{}), dialing: make(chan struct{}, 1), eventsUnused: cfg.OnEvent == nil && cfg.Logger == nil, current: connection.Status{Since: time.Now()}}
 	g.queue = g.hub.Add()
 	return g, nil
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"reflect"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -175,10 +176,8 @@ func (g *guard) dial(network, address string) (net.Conn, error) {
 		g.onDialled(c)
 		return c, nil
 	}
-	g.dialing.Lock()
-	defer g.dialing.Unlock()
 	g.emitRetrying(eventName(address))
-	nc, err := g.open(context.Background(), network, address)
+	nc, err := g.open(context.Background(), network, address, g.dialTimeout)
 	if err != nil {
 		g.attemptFailed(err)
 		return nil, err
@@ -189,9 +188,19 @@ func (g *guard) dial(network, address string) (net.Conn, error) {
 }
 
 // open connects to an address as nats.go would without the guard. With the program's own dialer or an in-process
-// server, the end of ctx does not interrupt it.
-func (g *guard) open(ctx context.Context, network, address string) (net.Conn, error) {
+// server, the end of ctx does not interrupt it. Otherwise adjust gets the program's timeout, and returns the one to use.
+func (g *guard) open(ctx context.Context, network, address string, adjust func(address string, timeout time.Duration) time.Duration) (net.Conn, error) {
 	o := g.hooks.options
+	if address == inProcess || g.hooks.dialer != nil {
+		select {
+		case g.dialing <- struct{}{}:
+			defer func() { <-g.dialing }()
+		case <-ctx.Done():
+		}
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+	}
 	switch {
 	case address == inProcess:
 		return g.hooks.server.InProcessConn()
@@ -205,6 +214,6 @@ func (g *guard) open(ctx context.Context, network, address string) (net.Conn, er
 	if allow := optionField(o, "AllowMultipathTCP"); allow.IsValid() && !allow.IsNil() { // since nats.go 1.54
 		d.SetMultipathTCP(allow.Elem().Bool())
 	}
-	d.Timeout = g.dialTimeout(address, d.Timeout)
+	d.Timeout = adjust(address, d.Timeout)
 	return d.DialContext(ctx, network, address)
 }

@@ -129,3 +129,42 @@ func TestSearchOnLongLink(t *testing.T) {
 		}
 	}
 }
+
+// lateDialer delays the first data of each connection, as a busy server does.
+type lateDialer struct {
+	inMemory
+	delay *atomic.Int64
+}
+
+func (d lateDialer) Dial(network, address string) (net.Conn, error) {
+	nc, err := d.inMemory.Dial(network, address)
+	if err != nil {
+		return nil, err
+	}
+	return lateConn{nc, time.Now().Add(time.Duration(d.delay.Load()))}, nil
+}
+
+type lateConn struct {
+	net.Conn
+	readable time.Time
+}
+
+func (c lateConn) Read(b []byte) (int, error) {
+	time.Sleep(time.Until(c.readable))
+	return c.Conn.Read(b)
+}
+
+// Each INFO takes longer than a search waits before its next attempt. The late answer to the first attempt counts.
+func TestSearchTakesALateAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const delay = 3 * time.Second
+		b := natstest.Start(t)
+		dialer := lateDialer{inMemory{b}, new(atomic.Int64)}
+		nc, r := connectWith(t, "nats://127.0.0.1:4222", guard.Config{}, nats.SetCustomDialer(dialer), nats.Timeout(delay/2))
+		r.await(connection.EventConnected, 1)
+		dialer.delay.Store(int64(delay))
+		b.Conn(testenv.MustGet[uint64](t)(nc.GetClientID())).Freeze(t)
+		r.awaitGap() // a dial of nats.go itself would time out
+		time.Sleep(delay) // the other attempts end
+	})
+}
