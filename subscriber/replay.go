@@ -36,8 +36,8 @@ const (
 	reservedAfterLoss = time.Second
 
 	// subscribeTimeout is how long Subscribe tries again. It is so long because the JetStream API does not answer for
-	// up to 9 s while a cluster elects a leader. apiTimeout limits each request to the API, without the time on the
-	// link. It doubles with each answer that arrives too late, up to maxAPITimeout.
+	// up to 9 s while a cluster elects a leader. apiTimeout is the time after which a request to the API is sent
+	// again, without the time on the link. A late answer raises it, up to maxAPITimeout.
 	subscribeTimeout = 10 * time.Second
 	apiTimeout       = 2 * time.Second
 	maxAPITimeout    = 16 * time.Second
@@ -73,7 +73,7 @@ type replay struct {
 	cancel      context.CancelFunc
 	wake        chan struct{} // holds a token when read must act on a change
 
-	idleErrs errorFilter // owned by checkReachable
+	idleErrs errorFilter // owned by sideChecks
 
 	mu sync.Mutex
 
@@ -93,12 +93,9 @@ type replay struct {
 	inboxErrConn   int64         // the number of the connection on which inboxErr was set
 	consumerConn   int64         // the number of the connection on which the consumer delivers
 	generation     uint64        // number of the consumer; part of the reply subject of pull requests
-	lastRequest    uint64        // number of the latest API request
-	openRequest    uint64        // the API request that waits for an answer, or 0
-	requestSubject string        // the subject of openRequest
-	answer         chan apiAnswer
-	apiTimeout     time.Duration // for the next API request
-	lastOverdue    uint64        // the latest API request that got no answer in time
+	lastRequest    uint64        // number of the latest attempt of an API request
+	openRequest    *apiRequest   // nil if no request waits for an answer
+	apiTimeout     time.Duration // for the first attempt of the next API request
 	isAway         bool          // markAway was called, and markReachable not yet
 
 	window     pullWindow
@@ -116,8 +113,9 @@ type replay struct {
 
 // apiAnswer is the answer to an API request, or the error in place of one.
 type apiAnswer struct {
-	data []byte
-	err  error
+	number uint64 // of the attempt
+	data   []byte
+	err    error
 }
 
 func newReplay(sub *Subscription, s *Subscriber) *replay {
@@ -157,7 +155,7 @@ func (r *replay) start() error {
 	}
 	var errs errorFilter
 	for {
-		err := r.startConsumer(ctx, lost)
+		err := r.startConsumer(ctx, r.newCaller(lost, &errs, subscribeTimeout))
 		switch {
 		case err == nil, isClosed(lost) && r.ctx.Err() == nil: // after a loss, run creates the consumer
 			return nil
@@ -193,7 +191,7 @@ func (r *replay) run() {
 				}
 				return
 			}
-			err = r.startConsumer(r.ctx, lost)
+			err = r.startConsumer(r.ctx, r.newCaller(lost, &errs, maxRequestTime))
 		}
 		began, lasted := time.Now(), false // lasted: the consumer has worked for some seconds
 		if err == nil {

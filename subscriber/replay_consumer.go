@@ -14,8 +14,8 @@ import (
 )
 
 // startConsumer creates a consumer that delivers from the current position, or continues with the durable one.
-func (r *replay) startConsumer(ctx context.Context, lost <-chan struct{}) error {
-	if err := r.tryStartConsumer(ctx, lost); err != nil {
+func (r *replay) startConsumer(ctx context.Context, caller apiCaller) error {
+	if err := r.tryStartConsumer(ctx, caller); err != nil {
 		if r.ctx.Err() != nil {
 			return cmp.Or[error](r.client.Err(), ErrClosed)
 		}
@@ -25,7 +25,7 @@ func (r *replay) startConsumer(ctx context.Context, lost <-chan struct{}) error 
 }
 
 // tryStartConsumer does the work of startConsumer, which adds context to its errors.
-func (r *replay) tryStartConsumer(ctx context.Context, lost <-chan struct{}) error {
+func (r *replay) tryStartConsumer(ctx context.Context, caller apiCaller) error {
 	r.mu.Lock()
 	oldConsumer, name := r.cursor.consumer, r.stream
 	if !r.opts.isDurable {
@@ -42,7 +42,7 @@ func (r *replay) tryStartConsumer(ctx context.Context, lost <-chan struct{}) err
 		r.window = pullWindow{}
 	}
 	r.mu.Unlock()
-	stream, err := r.findStream(ctx, lost)
+	stream, err := r.findStream(ctx, caller)
 	if err == nil && r.client.Stats().Connections != connNumber {
 		return errLost // the client has reconnected meanwhile
 	}
@@ -62,7 +62,7 @@ func (r *replay) tryStartConsumer(ctx context.Context, lost <-chan struct{}) err
 	r.mu.Unlock()
 	var existing *jsapi.Consumer
 	if r.opts.isDurable {
-		if existing, err = r.existingConsumer(ctx, lost, stream); err != nil {
+		if existing, err = r.existingConsumer(ctx, caller, stream); err != nil {
 			return err
 		}
 	}
@@ -79,7 +79,7 @@ func (r *replay) tryStartConsumer(ctx context.Context, lost <-chan struct{}) err
 		stillOurs = true // if another program had started to read, it would have set max_ack_pending to 1
 		// Get the unacked messages first, and then one message at a time, until it is known that no other program
 		// reads from this consumer.
-		if err := r.setMaxAckPending(ctx, lost, stream.Config.Name, existing, 1); err != nil {
+		if err := r.setMaxAckPending(ctx, caller, stream.Config.Name, existing, 1); err != nil {
 			return err
 		}
 	}
@@ -96,18 +96,18 @@ func (r *replay) tryStartConsumer(ctx context.Context, lost <-chan struct{}) err
 	r.mu.Unlock()
 	consumer := existing
 	if existing == nil {
-		if consumer, err = r.createConsumer(ctx, lost, stream, config); err != nil {
+		if consumer, err = r.createConsumer(ctx, caller, stream, config); err != nil {
 			return err
 		}
 		// If the stream was replaced meanwhile, the consumer is on the new stream, with a position in the old one.
-		if replaced, err := r.isReplaced(ctx, lost, stream); replaced || err != nil {
+		if replaced, err := r.isReplaced(ctx, caller, stream); replaced || err != nil {
 			if !r.opts.isDurable { // existingConsumer deletes a durable one in the next attempt
 				r.deleteConsumer(stream.Config.Name, consumer.Name)
 			}
 			if err != nil {
 				return err
 			}
-			return r.tryStartConsumer(ctx, lost)
+			return r.tryStartConsumer(ctx, caller)
 		}
 	}
 	r.mu.Lock()
@@ -115,7 +115,7 @@ func (r *replay) tryStartConsumer(ctx context.Context, lost <-chan struct{}) err
 	r.needsConsumer, r.isActive, r.consumerWorks, r.consumerErr = false, true, false, nil
 	r.pullRequest, r.ackWait = r.defaultPull.Within(&consumer.Config), consumer.Config.AckWait
 	r.generation++
-	r.apiTimeout, r.wasLarge = apiTimeout, false
+	r.wasLarge = false
 	r.consumerConn = connNumber
 	r.isPrefetching, r.soleReaderChecks = false, 0
 	if consumer.Requests == 0 {
@@ -143,9 +143,9 @@ func (r *replay) tryStartConsumer(ctx context.Context, lost <-chan struct{}) err
 }
 
 // isReplaced reports whether the stream was deleted since findStream returned it. It may have been created again.
-func (r *replay) isReplaced(ctx context.Context, lost <-chan struct{}, stream *jsapi.Stream) (bool, error) {
+func (r *replay) isReplaced(ctx context.Context, caller apiCaller, stream *jsapi.Stream) (bool, error) {
 	var now jsapi.Stream
-	err := r.request(ctx, lost, jsapi.StreamInfoOf(stream.Config.Name), nil, &now)
+	err := r.request(ctx, caller, jsapi.StreamInfoOf(stream.Config.Name), nil, &now)
 	if jsapi.Is(err, jsapi.ErrNoStream) {
 		return true, nil
 	}
@@ -164,23 +164,23 @@ func coversAll(pattern string, subjects []string) bool {
 
 // findStream returns the stream to read: the one from FromStream, the one read before, or the only one that holds the
 // subject.
-func (r *replay) findStream(ctx context.Context, lost <-chan struct{}) (*jsapi.Stream, error) {
+func (r *replay) findStream(ctx context.Context, caller apiCaller) (*jsapi.Stream, error) {
 	r.mu.Lock()
 	name := cmp.Or(r.opts.stream, r.stream)
 	r.mu.Unlock()
 	stream := new(jsapi.Stream)
 	err := error(&jsapi.Error{ErrCode: jsapi.ErrNoStream})
 	if name != "" {
-		err = r.request(ctx, lost, jsapi.StreamInfoOf(name), nil, stream)
+		err = r.request(ctx, caller, jsapi.StreamInfoOf(name), nil, stream)
 	}
 	if jsapi.Is(err, jsapi.ErrNoStream) {
 		if r.opts.isStream {
 			return nil, fmt.Errorf("%w: no stream has the name %s", ErrNoStream, name)
 		}
-		if name, err = r.searchStream(ctx, lost); err != nil {
+		if name, err = r.searchStream(ctx, caller); err != nil {
 			return nil, err
 		}
-		err = r.request(ctx, lost, jsapi.StreamInfoOf(name), nil, stream)
+		err = r.request(ctx, caller, jsapi.StreamInfoOf(name), nil, stream)
 	}
 	if err != nil {
 		return nil, err
@@ -192,9 +192,9 @@ func (r *replay) findStream(ctx context.Context, lost <-chan struct{}) (*jsapi.S
 }
 
 // searchStream asks the JetStream API for the stream that holds the subject.
-func (r *replay) searchStream(ctx context.Context, lost <-chan struct{}) (name string, err error) {
+func (r *replay) searchStream(ctx context.Context, caller apiCaller) (name string, err error) {
 	var names jsapi.Names
-	if err := r.request(ctx, lost, jsapi.StreamNames, map[string]string{"subject": r.sub.subject}, &names); err != nil {
+	if err := r.request(ctx, caller, jsapi.StreamNames, map[string]string{"subject": r.sub.subject}, &names); err != nil {
 		return "", err
 	}
 	switch len(names.Streams) {
@@ -224,9 +224,9 @@ func (r *replay) checkStream(stream *jsapi.Stream) error {
 
 // existingConsumer returns the durable consumer with the name of this subscription, or nil. It deletes a consumer
 // that would skip messages, and then returns nil.
-func (r *replay) existingConsumer(ctx context.Context, lost <-chan struct{}, s *jsapi.Stream) (*jsapi.Consumer, error) {
+func (r *replay) existingConsumer(ctx context.Context, caller apiCaller, s *jsapi.Stream) (*jsapi.Consumer, error) {
 	stream, c := s.Config.Name, new(jsapi.Consumer)
-	err := r.request(ctx, lost, jsapi.ConsumerInfoOf(stream, r.opts.durable), nil, c)
+	err := r.request(ctx, caller, jsapi.ConsumerInfoOf(stream, r.opts.durable), nil, c)
 	if jsapi.Is(err, jsapi.ErrNoConsumer) {
 		return nil, nil
 	}
@@ -242,7 +242,7 @@ func (r *replay) existingConsumer(ctx context.Context, lost <-chan struct{}, s *
 	if !wouldSkip {
 		return c, nil
 	}
-	err = r.request(ctx, lost, jsapi.DeleteConsumer(stream, r.opts.durable), nil, new(jsapi.Consumer))
+	err = r.request(ctx, caller, jsapi.DeleteConsumer(stream, r.opts.durable), nil, new(jsapi.Consumer))
 	if jsapi.Is(err, jsapi.ErrNoConsumer) {
 		return nil, nil
 	}
@@ -265,18 +265,18 @@ func (r *replay) mismatch(c *jsapi.ConsumerConfig) string {
 }
 
 // setMaxAckPending sets how many unacked messages a durable consumer may have.
-func (r *replay) setMaxAckPending(ctx context.Context, lost <-chan struct{}, stream string, consumer *jsapi.Consumer, n int) error {
+func (r *replay) setMaxAckPending(ctx context.Context, caller apiCaller, stream string, consumer *jsapi.Consumer, n int) error {
 	update, err := consumer.Update(stream, n)
 	if err != nil {
 		return err
 	}
-	return r.request(ctx, lost, jsapi.CreateConsumer(stream, r.opts.durable, r.sub.subject), update, new(jsapi.Consumer))
+	return r.request(ctx, caller, jsapi.CreateConsumer(stream, r.opts.durable, r.sub.subject), update, new(jsapi.Consumer))
 }
 
 // adjustPrefetch raises max_ack_pending of the durable consumer if more messages wait in the stream and no other
 // program reads from the consumer. Messages are then prefetched, and we do not wait a round trip for each message.
 // If there is another program, adjustPrefetch sets max_ack_pending to 1, so that messages are handled one at a time.
-func (r *replay) adjustPrefetch(ctx context.Context, lost <-chan struct{}) {
+func (r *replay) adjustPrefetch(ctx context.Context, caller apiCaller) {
 	r.mu.Lock()
 	stream, waitsForNext := r.stream, r.cursor.hasPending && len(r.cursor.unacked.unhandled) <= 1
 	canPrefetch := r.opts.isDurable && r.maxAckPending > 1
@@ -286,7 +286,7 @@ func (r *replay) adjustPrefetch(ctx context.Context, lost <-chan struct{}) {
 		return
 	}
 	consumer := new(jsapi.Consumer)
-	if r.request(ctx, lost, jsapi.ConsumerInfoOf(stream, r.opts.durable), nil, consumer) != nil {
+	if r.request(ctx, caller, jsapi.ConsumerInfoOf(stream, r.opts.durable), nil, consumer) != nil {
 		return // try again at the next check
 	}
 	r.mu.Lock()
@@ -311,14 +311,14 @@ func (r *replay) adjustPrefetch(ctx context.Context, lost <-chan struct{}) {
 	if n == consumer.Config.MaxAckPending {
 		return
 	}
-	err := r.setMaxAckPending(ctx, lost, stream, consumer, n)
+	err := r.setMaxAckPending(ctx, caller, stream, consumer, n)
 	for n > 1 && jsapi.Is(err, jsapi.ErrAckPending) {
 		// The server or the account has a lower limit. The error does not contain it.
 		n /= 2
 		r.mu.Lock()
 		r.maxAckPending = n
 		r.mu.Unlock()
-		err = r.setMaxAckPending(ctx, lost, stream, consumer, n)
+		err = r.setMaxAckPending(ctx, caller, stream, consumer, n)
 	}
 	if err != nil {
 		r.mu.Lock()
@@ -328,7 +328,7 @@ func (r *replay) adjustPrefetch(ctx context.Context, lost <-chan struct{}) {
 }
 
 // createConsumer creates a consumer: a durable one with explicit acks, or one in memory without acks.
-func (r *replay) createConsumer(ctx context.Context, lost <-chan struct{}, stream *jsapi.Stream, c jsapi.ConsumerConfig) (*jsapi.Consumer, error) {
+func (r *replay) createConsumer(ctx context.Context, caller apiCaller, stream *jsapi.Stream, c jsapi.ConsumerConfig) (*jsapi.Consumer, error) {
 	c.Filter, c.ReplayPolicy = r.sub.subject, jsapi.ReplayInstant
 	if r.opts.isDurable {
 		c.Name, c.Durable, c.AckPolicy = r.opts.durable, r.opts.durable, jsapi.AckExplicit
@@ -337,14 +337,26 @@ func (r *replay) createConsumer(ctx context.Context, lost <-chan struct{}, strea
 			c.DeliverPolicy, c.StartSeq, c.StartTime = jsapi.DeliverAll, 0, nil // the only policy for a work queue
 		}
 	} else {
-		c.Name, c.AckPolicy = "vigil-"+rand.Text(), jsapi.AckNone
+		c.AckPolicy = jsapi.AckNone
 		c.InactiveThreshold, c.Replicas, c.Memory = consumerInactive, 1, true
 	}
 	made := new(jsapi.Consumer)
 	c = c.Within(&stream.Config)
-	err := r.request(ctx, lost, jsapi.CreateConsumer(stream.Config.Name, c.Name, c.Filter), jsapi.Create{Stream: stream.Config.Name, Config: c}, made)
+	var names []string // of the attempts for a consumer that is not durable
+	err := r.requestEach(ctx, caller, func() (string, any) {
+		if !r.opts.isDurable { // a cluster may have assigned the last name to a dead server
+			c.Name = "vigil-" + rand.Text()
+			names = append(names, c.Name)
+		}
+		return jsapi.CreateConsumer(stream.Config.Name, c.Name, c.Filter), jsapi.Create{Stream: stream.Config.Name, Config: c}
+	}, made)
 	if err != nil {
 		return nil, err
+	}
+	for _, name := range names {
+		if name != made.Name {
+			r.deleteConsumer(stream.Config.Name, name)
+		}
 	}
 	return made, nil
 }

@@ -79,7 +79,7 @@ const idleCheckInterval = 10 * time.Second
 
 // checkReachable requests the state of the stream while no messages arrive in a cluster. The consumer may be on a server
 // that is cut off from the others. Its heartbeats then continue, but it gets no new messages.
-func (r *replay) checkReachable(ctx context.Context, lost <-chan struct{}) {
+func (r *replay) checkReachable(ctx context.Context, caller apiCaller) {
 	now := time.Now()
 	r.mu.Lock()
 	if r.deliveries != r.idle.deliveries || r.idle.since.IsZero() {
@@ -94,7 +94,7 @@ func (r *replay) checkReachable(ctx context.Context, lost <-chan struct{}) {
 	if !isDue || !isAway && !r.client.HasPeers() {
 		return
 	}
-	err := r.request(ctx, lost, jsapi.StreamInfoOf(name), nil, new(jsapi.Stream))
+	err := r.request(ctx, caller, jsapi.StreamInfoOf(name), nil, new(jsapi.Stream))
 	switch {
 	case isTemporary(err):
 		r.report(&replayError{r.sub.subject, err}, &r.idleErrs)

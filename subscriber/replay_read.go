@@ -2,6 +2,7 @@ package subscriber
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -29,14 +30,14 @@ func (r *replay) receive(op *wire.Op) {
 		if err != nil {
 			return
 		}
-		a := apiAnswer{data: bytes.Clone(op.Payload())}
+		a := apiAnswer{number: number, data: bytes.Clone(op.Payload())}
 		if len(a.data) == 0 { // "no responders" has no payload
 			a.err = errNoJetStream
 			if r.hasPosition() { // JetStream has answered before
 				a.err = jsapi.ErrAway
 			}
 		}
-		r.answerRequest(number, a)
+		r.answerRequest(a)
 		return
 	}
 	r.handleStatus(op)
@@ -133,7 +134,8 @@ func (r *replay) markWorking() {
 func (r *replay) read(lost <-chan struct{}) error {
 	check := time.NewTicker(r.heartbeat / 2)
 	defer check.Stop()
-	defer r.stopReading()
+	var lostAt time.Time // zero unless a loss ends read
+	defer func() { r.stopReading(cmp.Or(lostAt, time.Now())) }()
 	var progress <-chan time.Time
 	if r.opts.isDurable {
 		ticker := time.NewTicker(r.progressInterval())
@@ -144,9 +146,10 @@ func (r *replay) read(lost <-chan struct{}) error {
 	defer side.stop()
 	checks := func(ctx context.Context) {
 		_, lost := r.connSignal.channels()
-		r.checkSkipped(ctx, lost)
-		r.adjustPrefetch(ctx, lost)
-		r.checkReachable(ctx, lost)
+		caller := r.newCaller(lost, &r.idleErrs, maxRequestTime)
+		r.checkSkipped(ctx, caller)
+		r.adjustPrefetch(ctx, caller)
+		r.checkReachable(ctx, caller)
 	}
 	var silence, redelivery silenceTimeout // for any data of the consumer, and for messages that it delivers again
 	defer silence.stop()
@@ -168,12 +171,12 @@ func (r *replay) read(lost <-chan struct{}) error {
 		case <-r.wake:
 		case <-r.sub.queue.space:
 		case <-lost:
-			isLate := r.isConnected() // lost was closed for an earlier connection
-			isKept := isLate || r.awaitSameConnection()
-			if isKept {
-				_, lost = r.connSignal.channels()
+			now := time.Now()
+			var isKept bool
+			if lost, isKept = r.awaitSameConnection(); isKept {
 				continue
 			}
+			lostAt = now
 			r.restartConsumer()
 			return nil
 		case <-r.sub.queue.finished:
@@ -208,7 +211,7 @@ func (r *replay) read(lost <-chan struct{}) error {
 
 // checkSkipped counts the messages that the stream has dropped before we received them. It requests the stream's first
 // sequence, but only if the deliveries have skipped sequences. Skipped messages before the first sequence were dropped.
-func (r *replay) checkSkipped(ctx context.Context, lost <-chan struct{}) {
+func (r *replay) checkSkipped(ctx context.Context, caller apiCaller) {
 	r.mu.Lock()
 	hasSkipped, name := r.cursor.skipped > 0, r.stream
 	r.mu.Unlock()
@@ -216,7 +219,7 @@ func (r *replay) checkSkipped(ctx context.Context, lost <-chan struct{}) {
 		return
 	}
 	var stream jsapi.Stream
-	if r.request(ctx, lost, jsapi.StreamInfoOf(name), nil, &stream) != nil {
+	if r.request(ctx, caller, jsapi.StreamInfoOf(name), nil, &stream) != nil {
 		return // try again at the next check
 	}
 	r.mu.Lock()
@@ -290,11 +293,12 @@ func (r *replay) canEndRedelivery() bool {
 
 // stopReading is called when read ends. If the connection is lost, it releases the prefetched messages of a durable
 // consumer: we must not handle them, since the broker will soon deliver them again, to another program or to us.
-func (r *replay) stopReading() {
+// at is when the in-progress messages have ended.
+func (r *replay) stopReading(at time.Time) {
 	lost := !r.isConnected()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.needsConsumer, r.stoppedAt = true, time.Now()
+	r.needsConsumer, r.stoppedAt = true, at
 	if lost {
 		r.cursor.releasePrefetched()
 	}
@@ -448,7 +452,7 @@ func (r *replay) handleUnsubscribe() {
 // cleanUp deletes the consumer. A durable consumer stays; its unhandled messages are released for other programs.
 func (r *replay) cleanUp() {
 	if r.opts.isDurable && r.client.Connected() {
-		r.stopReading()
+		r.stopReading(time.Now())
 		_ = r.client.SendUnsub(r.sub.sid)
 		ctx, cancel := context.WithTimeout(context.Background(), ackTimeout)
 		defer cancel()
@@ -479,19 +483,27 @@ func isClosed(ch <-chan struct{}) bool {
 	}
 }
 
-// awaitSameConnection waits for the end of a loss, and reports whether the stale connection works again. The consumer's
-// messages then continue to arrive on it, and a new consumer would send them a second time.
-func (r *replay) awaitSameConnection() bool {
-	number := r.client.Stats().Connections
-	connected, _ := r.connSignal.channels()
-	if r.client.Connected() { // number may be that of the next connection
-		return false
+// awaitSameConnection waits for the end of a loss, and reports whether the consumer's connection works again. Its
+// messages then continue to arrive, and a new consumer would send them a second time. lost is for the next loss.
+//
+// It does not wait while a durable consumer has prefetched messages. The program must not handle them without a
+// connection, because the broker soon delivers them to another program.
+func (r *replay) awaitSameConnection() (lost <-chan struct{}, isKept bool) {
+	connected, lost := r.connSignal.channels() // before the check, so that no later loss is missed
+	if r.client.Connected() || r.hasPrefetched() {
+		return lost, r.isConnected()
 	}
 	select {
 	case <-connected:
-		return r.client.Stats().Connections == number
 	case <-r.sub.queue.finished:
 	case <-r.ctx.Done():
 	}
-	return false
+	return lost, r.isConnected()
+}
+
+// hasPrefetched reports whether messages of a durable consumer wait after the current one.
+func (r *replay) hasPrefetched() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.cursor.unacked.unhandled) > 1
 }

@@ -29,6 +29,8 @@ type slowPath struct {
 	delay    time.Duration // in each direction
 	received atomic.Int64  // bytes
 	diverts  atomic.Bool   // requests for streams go to $JS.APX
+
+	divertsCreate atomic.Bool // so do requests that create a consumer
 }
 
 func onSlowPath(t *testing.T, cfg broker.Config, test func(t *testing.T, p *slowPath)) {
@@ -71,6 +73,9 @@ func (c slowConn) Read(b []byte) (int, error) {
 func (c slowConn) Write(b []byte) (int, error) {
 	if c.path.diverts.Load() {
 		b = bytes.ReplaceAll(b, []byte("$JS.API.STREAM."), []byte("$JS.APX.STREAM."))
+	}
+	if c.path.divertsCreate.Load() {
+		b = bytes.ReplaceAll(b, []byte("$JS.API.CONSUMER.CREATE."), []byte("$JS.APX.CONSUMER.CREATE."))
 	}
 	return c.Conn.Write(b)
 }
@@ -148,20 +153,88 @@ func TestReplayBacklogDoesNotStarveOthers(t *testing.T) {
 	})
 }
 
+// Each answer of the API comes after the request was sent again.
 func TestReplayWithASlowAPI(t *testing.T) {
+	for _, delay := range []time.Duration{3 * time.Second, 9 * time.Second} {
+		for _, opts := range [][]subscriber.ReplayOption{nil, {subscriber.Durable("d")}} {
+			t.Run(fmt.Sprint(delay, ", durable ", opts != nil), func(t *testing.T) {
+				onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+					p.diverts.Store(true)
+					requests := p.relay(t, "$JS.APX.>", delay)
+					s := replaying(t, connectReplay(t, p.url, subscriber.Config{Dial: p.dial}), "a", opts...)
+					p.store(t, "a", 0, 1)
+					expect(t, s, 0, 1)
+					// Only the first of the three requests is repeated.
+					if got, want := requests.Load(), 3+int64(delay/(2*time.Second)); got > want {
+						t.Errorf("%d requests, want %d", got, want)
+					}
+					time.Sleep(delay)
+				})
+			})
+		}
+	}
+}
+
+// relay passes the diverted requests to the API, and each answer back after delay. It counts the requests.
+func (p *slowPath) relay(t *testing.T, subject string, delay time.Duration) *atomic.Int64 {
+	requests := new(atomic.Int64)
+	relay := connect(t, p.url, subscriber.Config{Dial: p.network.DialContext})
+	testenv.MustGet[*subscriber.Subscription](t)(relay.SubscribeFunc(subject, func(m *subscriber.Msg) {
+		requests.Add(1)
+		if answer, err := p.pub.Request(t.Context(), strings.Replace(m.Subject, "APX", "API", 1), m.Data); err == nil {
+			time.Sleep(delay)
+			_ = p.pub.Publish(t.Context(), m.Reply, answer.Data)
+		}
+	}, subscriber.Concurrency(16)))
+	synctest.Wait()
+	return requests
+}
+
+// The consumer of the first attempt is used, and those of the later attempts are deleted.
+func TestReplayWithASlowConsumerCreation(t *testing.T) {
 	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
-		p.diverts.Store(true)
-		relay := connect(t, p.url, subscriber.Config{Dial: p.network.DialContext})
-		testenv.MustGet[*subscriber.Subscription](t)(relay.SubscribeFunc("$JS.APX.>", func(m *subscriber.Msg) {
-			time.Sleep(3 * time.Second)
-			if answer, err := p.pub.Request(t.Context(), strings.Replace(m.Subject, "APX", "API", 1), m.Data); err == nil {
-				_ = p.pub.Publish(t.Context(), m.Reply, answer.Data)
-			}
-		}, subscriber.Concurrency(4)))
-		synctest.Wait()
+		p.divertsCreate.Store(true)
+		p.relay(t, "$JS.APX.>", 7*time.Second)
 		s := replaying(t, connectReplay(t, p.url, subscriber.Config{Dial: p.dial}), "a")
 		p.store(t, "a", 0, 1)
 		expect(t, s, 0, 1)
+		time.Sleep(7 * time.Second)
+		names := testenv.MustGet[*publisher.Msg](t)(p.pub.Request(t.Context(), "$JS.API.CONSUMER.NAMES.S", nil))
+		if bytes.Count(names.Data, []byte("vigil-")) != 1 {
+			t.Errorf("consumers: %s", names.Data)
+		}
+	})
+}
+
+// Without a connection, the broker delivers the prefetched messages to other programs.
+func TestPrefetchedMessagesAreNotHandledAfterALoss(t *testing.T) {
+	onSlowPath(t, broker.Config{}, func(t *testing.T, p *slowPath) {
+		p.fill(t, "a", 200, 10)
+		var isCut atomic.Bool
+		var conn atomic.Value
+		sub := connectReplay(t, p.url, subscriber.Config{Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+			if isCut.Load() {
+				return nil, net.ErrClosed
+			}
+			c, err := p.dial(ctx, network, address)
+			if err == nil {
+				conn.Store(c)
+			}
+			return c, err
+		}})
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		defer cancel()
+		handled := 0
+		for range replaying(t, sub, "a", subscriber.FromBeginning(), subscriber.Durable("d")).Messages(ctx) {
+			if handled++; handled == 50 {
+				isCut.Store(true)
+				conn.Load().(net.Conn).Close()
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		if handled < 50 || handled > 51 {
+			t.Errorf("%d messages were handled, and the connection was lost at the 50th", handled)
+		}
 	})
 }
 

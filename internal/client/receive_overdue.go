@@ -13,7 +13,8 @@ import (
 // ErrOverdue is the cause of a context from WithAnswerTimeout whose answer has not come.
 var ErrOverdue = errors.New("no answer from the server")
 
-var errReplaced = errors.New("the connection was replaced before the answer came")
+// ErrReplaced is the cause of a context from WithAnswerTimeout if the client has another connection than at the start.
+var ErrReplaced = errors.New("the connection was replaced before the answer came")
 
 // WithAnswerTimeout returns a context for a request that was just queued, or that is queued next. The context ends with
 // the cause ErrOverdue if the server has had the request for timeout/2, and no answer is on its way. On a fast link, that
@@ -47,7 +48,7 @@ func (cl *Client) awaitOverdue(ctx context.Context, d time.Duration, number int6
 		return err
 	}
 	if cl.counters.connections.Load() != number {
-		return errReplaced
+		return ErrReplaced
 	}
 	return ErrOverdue
 }
