@@ -164,7 +164,7 @@ func TestSearchTakesALateAnswer(t *testing.T) {
 		r.await(connection.EventConnected, 1)
 		dialer.delay.Store(int64(delay))
 		b.Conn(testenv.MustGet[uint64](t)(nc.GetClientID())).Freeze(t)
-		r.awaitGap() // a dial of nats.go itself would time out
+		r.awaitGap()      // a dial of nats.go itself would time out
 		time.Sleep(delay) // the other attempts end
 	})
 }
