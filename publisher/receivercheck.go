@@ -284,11 +284,15 @@ func (c *receiverCheck) callOnStored() {
 	}
 }
 
+// subjectsTimeout is how long the answer to requestSubjects counts. The tracker asks again sooner, but a slow API
+// would answer that request late, too.
+const subjectsTimeout = 16 * time.Second
+
 // requestSubjects requests the subjects of a stream for the tracker.
 func (c *receiverCheck) requestSubjects(name string) {
 	// The goroutine belongs to the Publisher. It ends when the answer is overdue, or the client closes; takeLeft waits for it.
 	c.goroutines.Go(func() {
-		ctx, cancel := c.p.client.WithAnswerTimeout(context.Background(), streamTimeout)
+		ctx, cancel := c.p.client.WithAnswerTimeout(context.Background(), subjectsTimeout)
 		defer cancel()
 		reply, err := c.p.Request(ctx, jsapi.StreamInfoOf(name), nil)
 		if err != nil {
