@@ -40,7 +40,8 @@ type LeafPort struct {
 	// DetectionTime is the time in which the broker detects that a leaf node is stale. 0 is 2 s.
 	DetectionTime time.Duration
 	// PausedWait is how long the broker keeps the connection to a stale leaf node whose kernel acknowledges data. 0 is
-	// 5 s. With a negative value, the broker does not wait. Set that behind a TCP proxy, where a dead leaf node looks paused.
+	// 5 s. With a negative value, the broker does not wait. Set that behind a TCP proxy that the broker cannot detect,
+	// where a dead leaf node looks paused.
 	PausedWait time.Duration
 }
 

@@ -92,10 +92,12 @@ type leafAdmission struct {
 func (ls *leaves) admitLeafNode(conn *net.TCPConn) (*leafNode, error) {
 	defer context.AfterFunc(ls.lifetime, func() { _ = conn.Close() })()
 	s, socket := ls.settings.Load(), newLeafSocket(conn)
+	port, clientIP := socket.ownView()
 	a := &leafAdmission{leafHandshake: leafHandshake{raw: socket, stream: socket}, leaves: ls, settings: s, own: leafPortInfo{
 		hubInfo: hubInfo{
 			ID: ls.info.ServerID, Name: ls.info.ServerName, Domain: ls.info.Domain, JetStream: ls.info.JetStream, Nonce: newNonce(), Headers: true,
 			MaxPayload: s.cfg.MaxPayload, TLSRequired: s.cfg.LeafPort.TLS != nil, InfoOnConnect: true,
+			Port: port, ClientIP: clientIP, ClosesStale: true,
 		},
 		Version: Version, Proto: 1, APILevel: service.APILevel, ClientID: ls.newID(),
 		AuthRequired: true, Compression: "off",
@@ -228,6 +230,7 @@ func (a *leafAdmission) newLeafNode(connect *leafConnect, id *identity) *leafNod
 		own.Import, own.Export = permit.Subjects(p.Subscribe), permit.Subjects(p.Publish)
 	}
 	a.info.Name = connect.Name
+	a.raw.path.addPeerView(connect.LocalPort, connect.HubIP)
 	lc := a.leaves.newConn(own.ClientID, &a.leafHandshake, leafTerms{
 		PeerTerms: delivery.PeerTerms{
 			Imports:          own.Export.With(localSubjects, linkReplyPrefix+">", "$JS.ACK.>"),

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"vigil/broker/internal/closing"
@@ -36,6 +37,11 @@ type leafConn struct {
 
 	receiving receivingTime // for mirrors and sources; has its own lock
 
+	// isCutOff is set while the hub is reported as lost, but the connection is kept because the network may work again.
+	isCutOff atomic.Bool
+	// next is the server that has answered while the hub was stale. The watcher sets it; read it after serve.
+	next nextHub
+
 	// Owned by the read loop.
 	leafParser *wire.HubParser
 	// ready is set when monitoring shows the connection. With a hub, that is after the first PONG: each side
@@ -52,7 +58,7 @@ type leafTerms struct {
 	user          *User // of a leaf node that has logged in here, or nil
 	maxInput      int   // the largest payload that the broker accepts from the peer, as in wire.Parser
 	detectionTime time.Duration
-	pausedWait    time.Duration // negative if the broker does not wait for a paused peer
+	pausedWait    time.Duration // negative if the broker does not keep a stale connection
 }
 
 // localSubjects never cross the connection, because each side has its own JetStream.
@@ -219,7 +225,10 @@ func (lc *leafConn) handleOp(op *wire.Op) error {
 	case wire.Ping:
 		lc.Out.SendFirst(append(mem.Get(mem.MinBuffer), wire.PongLine...))
 	case wire.Pong:
-		lc.Watch.RTT.PongReceived()
+		rtt := lc.Watch.RTT.PongReceived()
+		if rtt > 0 {
+			lc.raw.path.addPong(rtt)
+		}
 		if !lc.ready {
 			lc.becomeReady()
 		}

@@ -21,7 +21,8 @@ import (
 // hubInfo is the INFO of a hub.
 type hubInfo struct {
 	ID           string   `json:"server_id"`
-	Port         int      `json:"port,omitempty"` // for leaf nodes; only nats-server sends it
+	Port         int      `json:"port,omitempty"`      // for leaf nodes
+	ClientIP     string   `json:"client_ip,omitempty"` // only Vigil sends it to leaf nodes
 	Name         string   `json:"server_name"`
 	Domain       string   `json:"domain"`
 	JetStream    bool     `json:"jetstream"`
@@ -34,6 +35,8 @@ type hubInfo struct {
 	// A hub with InfoOnConnect sets ConnectInfo in the INFO that confirms the login.
 	InfoOnConnect bool `json:"info_on_connect"`
 	ConnectInfo   bool `json:"connect_info"`
+	// A hub with ClosesStale closes the connection within seconds if the network is cut. Only Vigil sends it.
+	ClosesStale bool `json:"closes_stale,omitempty"`
 	// Import has the subjects that the leaf may receive, and Export those that it may send.
 	Import permit.Subjects `json:"import,omitzero"`
 	Export permit.Subjects `json:"export,omitzero"`
@@ -52,6 +55,9 @@ type leafConnect struct {
 	JetStream   bool     `json:"jetstream,omitempty"`
 	Domain      string   `json:"domain,omitempty"`
 	DenyImports []string `json:"deny_pub,omitempty"`
+	// LocalPort and HubIP are from the leaf node's socket, and show the hub a proxy. Only Vigil sends and reads them.
+	LocalPort int    `json:"local_port,omitempty"`
+	HubIP     string `json:"hub_ip,omitempty"`
 	// The broker only reads the following fields. With Isolate, a leaf node does not get the subscriptions of others.
 	Isolate bool   `json:"isolate,omitempty"`
 	IsHub   bool   `json:"is_hub,omitempty"`
@@ -106,12 +112,13 @@ func dialHub(ctx context.Context, remote *LeafRemote, address hubAddress) (*leaf
 	return s, nil
 }
 
-// connect connects to a hub and logs in.
-func (l *leaf) connect(ctx context.Context, address hubAddress) (*leafConn, error) {
+// connect connects to a hub and logs in. If s is not nil, it is a new connection to that address.
+func (l *leaf) connect(ctx context.Context, address hubAddress, s *leafHandshake) (_ *leafConn, err error) {
 	remote := l.remote.Load()
-	s, err := dialHub(ctx, remote, address)
-	if err != nil {
-		return nil, err
+	if s == nil {
+		if s, err = dialHub(ctx, remote, address); err != nil {
+			return nil, err
+		}
 	}
 	defer context.AfterFunc(ctx, func() { _ = s.raw.Close() })()
 	if err := s.logIn(ctx, remote, l.leaves.info); err != nil {
@@ -205,9 +212,11 @@ func (s *leafHandshake) logIn(ctx context.Context, remote *LeafRemote, own *wire
 	if s.sentLogin, err = remote.login(ctx, s.addr.url.User, nonce); err != nil {
 		return fmt.Errorf("login: %w", err)
 	}
+	port, hubIP := s.raw.ownView()
 	connect, _ := json.Marshal(leafConnect{ // cannot fail with these types
 		LeafLogin: s.sentLogin, Version: Version, ServerID: own.ServerID, Name: own.ServerName, Cluster: own.ServerName,
 		Account: remote.account(), Headers: true, JetStream: own.JetStream, Domain: own.Domain, DenyImports: remote.DenyImports,
+		LocalPort: port, HubIP: hubIP,
 	})
 	s.raw.beginStep(remote.detectionTime())
 	_, err = fmt.Fprintf(s.stream, "CONNECT %s\r\n", connect)
@@ -217,6 +226,7 @@ func (s *leafHandshake) logIn(ctx context.Context, remote *LeafRemote, own *wire
 	if err != nil {
 		return fmt.Errorf("login: %w", err)
 	}
+	s.raw.path.addPeerView(s.info.Port, s.info.ClientIP)
 	s.info.Nonce, s.unread = nonce, s.infos.Unread()
 	return nil
 }

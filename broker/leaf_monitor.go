@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"math"
 	"time"
 
@@ -18,7 +19,7 @@ func (ls *leaves) describe() []monitor.Leaf {
 		for _, a := range l.configured {
 			state.Hosts = append(state.Hosts, a.url.Host)
 		}
-		if lc := l.hub.Load(); lc != nil {
+		if lc := l.hub.Load(); lc != nil && !lc.isCutOff.Load() {
 			state.Conn = lc.describeLeafConn()
 			state.Conn.SomeSubs = lc.someSubs
 		} else if problem := l.problem.Load(); problem != nil {
@@ -46,6 +47,7 @@ func (lc *leafConn) reportConnected() {
 	ls := lc.leaves
 	ls.mu.Lock()
 	lc.leaf.hub.Store(lc)
+	lc.isCutOff.Store(false)
 	ls.mu.Unlock()
 	earlierProblem := lc.leaf.problem.Swap(nil)
 	if earlierProblem != nil { // every log that has the failure must have its end, too
@@ -58,10 +60,9 @@ func (lc *leafConn) reportConnected() {
 
 // reportClosed undoes reportConnected or addLeafNode. cause is nil if the broker has stopped the connection.
 func (lc *leafConn) reportClosed(reason closing.Reason, cause error) {
-	ls, record := lc.leaves, lc.describeLeafConn()
-	now := time.Now().UTC()
-	record.Stop, record.Reason = &now, string(reason)
+	ls, record, isReported := lc.leaves, lc.describeClosed(reason), lc.isCutOff.Load()
 	switch {
+	case isReported:
 	case lc.isLeafNode && cause == nil:
 		ls.log.Info("disconnected from a leaf node", lc.logAttrs()...)
 	case lc.isLeafNode:
@@ -69,8 +70,7 @@ func (lc *leafConn) reportClosed(reason closing.Reason, cause error) {
 	case cause == nil:
 		ls.log.Info("disconnected from the hub", lc.logAttrs()...)
 	default:
-		lc.leaf.setProblem(lc.addr, cause)
-		ls.log.Warn("lost the hub", append(lc.logAttrs(), "error", cause)...)
+		lc.logLostHub(cause)
 	}
 	ls.mu.Lock()
 	if lc.isLeafNode {
@@ -80,7 +80,31 @@ func (lc *leafConn) reportClosed(reason closing.Reason, cause error) {
 	}
 	ls.closed.add(lc.Traffic(), reason)
 	ls.mu.Unlock()
-	ls.system.publishAccountEvent(lc.account.name, "DISCONNECT", func() *monitor.Conn { return record })
+	if !isReported {
+		lc.publishDisconnect(record)
+	}
+}
+
+// reportCutOff reports the hub as lost, although its connection stays open. reportConnected undoes that.
+func (lc *leafConn) reportCutOff() {
+	lc.isCutOff.Store(true)
+	lc.logLostHub(errors.New(string(closing.StaleConnection)))
+	lc.publishDisconnect(lc.describeClosed(closing.StaleConnection))
+}
+
+func (lc *leafConn) describeClosed(reason closing.Reason) *monitor.Conn {
+	record, now := lc.describeLeafConn(), time.Now().UTC()
+	record.Stop, record.Reason = &now, string(reason)
+	return record
+}
+
+func (lc *leafConn) logLostHub(cause error) {
+	lc.leaf.setProblem(lc.addr, cause)
+	lc.leaves.log.Warn("lost the hub", append(lc.logAttrs(), "error", cause)...)
+}
+
+func (lc *leafConn) publishDisconnect(record *monitor.Conn) {
+	lc.leaves.system.publishAccountEvent(lc.account.name, "DISCONNECT", func() *monitor.Conn { return record })
 }
 
 func (l *leaf) setProblem(address hubAddress, cause error) {
@@ -109,12 +133,16 @@ func (ls *leaves) addCounters(v *monitor.Varz) {
 	ls.mu.Lock()
 	total, conns := ls.closed, ls.conns()
 	ls.mu.Unlock()
+	connected := 0
 	for _, lc := range conns {
 		total.Traffic.Add(lc.Traffic())
+		if !lc.isCutOff.Load() {
+			connected++
+		}
 	}
 	v.InClientMsgs, v.InClientBytes, v.OutClientMsgs, v.OutClientBytes = v.InMsgs, v.InBytes, v.OutMsgs, v.OutBytes
 	v.SlowConsumerStats.Clients, v.StaleStats.Clients = uint64(v.SlowConsumers), uint64(v.StaleConnections)
-	v.SlowConsumerStats.Leafs, v.StaleStats.Leafs, v.Leafs = total.slow, total.stale, len(conns)
+	v.SlowConsumerStats.Leafs, v.StaleStats.Leafs, v.Leafs = total.slow, total.stale, connected
 	v.InMsgs += total.InMsgs
 	v.InBytes += total.InBytes
 	v.OutMsgs += total.OutMsgs

@@ -2,97 +2,137 @@ package broker
 
 import (
 	"context"
-	"net"
 	"slices"
 	"sync"
 	"time"
 
+	"vigil/broker/internal/stale"
 	"vigil/internal/failover"
 )
 
-// This file decides about a peer that answers no PINGs while its kernel acknowledges them. Its process is paused, and will
-// deliver all messages afterwards, unless the broker closes the connection.
+// This file keeps the connection to a stale peer whose process is paused, or to a hub while the network is cut. The peer
+// will deliver all messages afterwards, unless the broker closes the connection.
 
 const (
 	// defaultPausedWait is the default of PausedWait, as in Vigil's clients.
 	defaultPausedWait = 5 * time.Second
-	// maxLonePause limits the wait for a paused hub while no other server answers. It is the time that a silent client
-	// has by default. Afterwards, requests get "no responders", and monitoring shows the problem.
-	maxLonePause = 30 * time.Second
 	// During a pause, the broker decides every pauseStep, and sends a PING every pausePingInterval. Without new data, TCP
 	// would not show that the machine has failed, too.
 	pauseStep, pausePingInterval = 20 * time.Millisecond, 300 * time.Millisecond
 )
 
-// awaitPausedPeer is called when the peer is stale. It waits if the peer is only paused, and reports whether data has
-// arrived after silentSince. It returns false when ended is closed.
-func (lc *leafConn) awaitPausedPeer(silentSince time.Time, ended <-chan struct{}) (resumed bool) {
-	acknowledges := func(tcp failover.TCP) bool { return tcp.Acknowledges(lc.detectionTime / 2) }
-	if lc.pausedWait < 0 || lc.isBehindProxy() || !acknowledges(lc.TCP()) {
-		return false
+// awaitStalePeer is called when the peer is stale. It waits if the connection may work again, and reports whether data
+// has arrived after silentSince. It returns false when ended is closed.
+func (lc *leafConn) awaitStalePeer(silentSince time.Time, ended <-chan struct{}) (resumed bool) {
+	wait := stale.PeerWait{
+		Replacement: failover.Replacement{
+			Old: failover.ServerID{Address: lc.remote, ID: lc.info.ID}, SilentSince: silentSince, MaxPause: lc.pausedWait,
+			Acknowledged: lc.TCP().Acknowledges(lc.detectionTime / 2),
+		},
+		Began: time.Now(), DetectionTime: lc.detectionTime,
 	}
-	lc.leaves.log.Warn("a leaf connection is silent, but the other machine acknowledges data: waiting for the paused server", lc.logAttrs()...)
+	switch {
+	case lc.pausedWait < 0, wait.Acknowledged && lc.raw.path.get().HasProxy():
+		return false
+	case wait.Acknowledged:
+		lc.leaves.log.Warn("a leaf connection is silent, but the other machine acknowledges data: waiting for the paused server", lc.logAttrs()...)
+		resumed = lc.awaitData(&wait, ended)
+		if resumed {
+			lc.leaves.log.Warn("the paused server of a leaf connection answers again", lc.logAttrs()...)
+		}
+	case lc.mayOutlastCut():
+		lc.reportCutOff()
+		resumed = lc.awaitData(&wait, ended)
+		if resumed {
+			lc.reportConnected()
+		}
+	}
+	return resumed
+}
 
+// mayOutlastCut reports whether to keep a connection whose data is not acknowledged. Only a leaf node does that, and only
+// if the hub keeps its end, too. The account must have no other peer: its members of a queue group would get only a
+// share of the messages.
+func (lc *leafConn) mayOutlastCut() bool {
+	isConnectedHub := !lc.isLeafNode && lc.leaf.hub.Load() == lc
+	isOtherPeer := func(other *leafConn) bool { return other != lc && other.account == lc.account }
+	return isConnectedHub && !lc.info.ClosesStale && !slices.ContainsFunc(lc.leaves.conns(), isOtherPeer)
+}
+
+// awaitData reports whether data arrives before the wait is over. Meanwhile, a leaf node searches for a hub.
+func (lc *leafConn) awaitData(wait *stale.PeerWait, ended <-chan struct{}) bool {
 	ctx, cancel := context.WithCancel(lc.leaves.lifetime)
 	var search sync.WaitGroup
 	defer search.Wait()
 	defer cancel()
-	found := make(chan failover.ServerID, 1)
+	found := make(chan *leafHandshake)
 	if lc.isLeafNode {
-		found <- failover.ServerID{} // a hub has nothing to search for, so the time begins at once
+		wait.Answered = wait.Began // a hub has nothing to search for, so the time begins at once
 	} else {
 		search.Go(func() { lc.leaf.findHub(ctx, lc.addr, found) }) // ends, and is waited for, when this function returns
 	}
 
-	decision := failover.Replacement{
-		Old: failover.ServerID{Address: lc.remote, ID: lc.info.ID}, Acknowledged: true, SilentSince: silentSince, MaxPause: lc.pausedWait,
-	}
 	steps, pings := time.NewTicker(pauseStep), time.NewTicker(pausePingInterval)
 	defer steps.Stop()
 	defer pings.Stop()
+	var next nextHub
+	defer next.closeConn()
 	for {
 		select {
 		case <-ended:
 			return false
-		case decision.New = <-found:
-			decision.Answered = time.Now()
+		case s := <-found:
+			next = nextHub{s.addr, s}
+			wait.New, wait.Answered = failover.ServerID{Address: s.raw.RemoteAddr().String(), ID: s.info.ID}, time.Now()
 		case <-pings.C:
 			lc.sendPing()
 		case <-steps.C:
 		}
 		unread, _ := lc.kernelQueues()
-		if unread > 0 || lc.raw.lastReadTime().After(decision.SilentSince) {
-			lc.leaves.log.Warn("the paused server of a leaf connection answers again", lc.logAttrs()...)
+		if unread > 0 || lc.raw.lastReadTime().After(wait.SilentSince) {
 			return true
 		}
-		now, tcp := time.Now(), lc.TCP()
-		isOver := !acknowledges(tcp) || now.Sub(decision.SilentSince) >= max(maxLonePause, lc.pausedWait)
-		if !decision.Answered.IsZero() {
-			isOver = decision.Due(now, tcp) || tcp.IsUnanswered()
-		}
+		isOver := wait.Step(time.Now(), lc.TCP())
 		if isOver {
+			lc.next, next = next, nextHub{}
 			return false
 		}
+		next.closeConn() // the server would not wait long for the login
 	}
 }
 
-// isBehindProxy reports whether the acknowledgements come from a proxy on this machine, and say nothing about the hub: the
-// connection goes to a loopback address, but the hub's INFO has another port.
-func (lc *leafConn) isBehindProxy() bool {
-	to, ok := lc.raw.RemoteAddr().(*net.TCPAddr)
-	return ok && to.IP.IsLoopback() && lc.info.Port != 0 && lc.info.Port != to.Port
+// nextHub is a server that has answered while the hub was stale. It is zero if there is none.
+type nextHub struct {
+	address hubAddress
+	conn    *leafHandshake // before the login; nil if it is closed
 }
 
-// findHub tries the addresses after a paused one in turn, and sends the first server that answers to found. It does not
-// log in, because two connections to the same cluster would be a loop.
-func (l *leaf) findHub(ctx context.Context, paused hubAddress, found chan<- failover.ServerID) {
+func (n *nextHub) closeConn() {
+	if n.conn != nil {
+		_ = n.conn.raw.Close()
+		n.conn = nil
+	}
+}
+
+// findHub tries the addresses after a stale one in turn, and sends the first connection with an INFO to found. It does
+// not log in, because two connections to the same cluster would be a loop.
+func (l *leaf) findHub(ctx context.Context, old hubAddress, found chan<- *leafHandshake) {
 	all := slices.Concat(l.configured, l.announcedHubs())
-	for address := paused.next(all); ctx.Err() == nil; address = address.next(all) {
+	if !slices.ContainsFunc(all, old.equal) { // the cluster has stopped announcing it
+		all = append(all, old)
+	}
+	for address := old.next(all); ctx.Err() == nil; address = address.next(all) {
 		s, err := dialHub(ctx, l.remote.Load(), address)
 		if err == nil {
-			_ = s.raw.Close()
-			found <- failover.ServerID{Address: s.raw.RemoteAddr().String(), ID: s.info.ID}
+			select {
+			case found <- s:
+			case <-ctx.Done():
+				_ = s.raw.Close()
+			}
 			return
+		}
+		if !address.equal(old) { // wait only after a whole round
+			continue
 		}
 		select {
 		case <-time.After(leafRetryFirst):

@@ -92,10 +92,14 @@ func (ls *leaves) startLeaf(remote *LeafRemote) *leaf {
 func (l *leaf) run(ctx context.Context) {
 	address, failures, retry := l.configured[0], 0, leafRetryFirst
 	logged := make(map[string]bool) // the kinds of failure since the last connection
+	var next nextHub
+	defer next.closeConn()
 	for ctx.Err() == nil {
-		lc, err := l.connect(ctx, address)
+		lc, err := l.connect(ctx, address, next.conn)
+		next = nextHub{}
 		if err == nil {
 			err = lc.serve(ctx)
+			next = lc.next
 		}
 		if lc != nil && lc.ready {
 			clear(logged)
@@ -113,6 +117,9 @@ func (l *leaf) run(ctx context.Context) {
 		address = address.next(all)
 		if lc != nil && address.url.Host == lc.raw.RemoteAddr().String() { // the lost hub, which was reached by its name
 			address = address.next(all)
+		}
+		if next.address.url != nil {
+			address = next.address
 		}
 		var wait time.Duration
 		failures++

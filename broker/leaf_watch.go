@@ -20,6 +20,7 @@ type leafSocket struct {
 	opened   time.Time
 	lastRead atomic.Int64 // nanoseconds since opened
 	written  atomic.Int64 // bytes
+	path     leafPath
 
 	// During a step of the handshake with a hub, each read moves the deadline by stepTimeout, but not beyond stepLimit.
 	// stepTimeout is 0 afterwards. Both are owned by the goroutine that reads.
@@ -29,7 +30,7 @@ type leafSocket struct {
 
 func newLeafSocket(conn *net.TCPConn) *leafSocket {
 	limitUnsent(conn)
-	return &leafSocket{Conn: conn, tcp: conn, opened: time.Now()}
+	return &leafSocket{Conn: conn, tcp: conn, opened: time.Now(), path: leafPath{path: newPath(conn)}}
 }
 
 func (s *leafSocket) Read(b []byte) (int, error) {
@@ -78,7 +79,7 @@ func (lc *leafConn) watchUntil(ended <-chan struct{}) {
 	check := stale.NewPeerCheck(lc.detectionTime, time.Now())
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	for s := lc.raw; ; {
+	for s, lastStep := lc.raw, time.Now(); ; lastStep = time.Now() {
 		select {
 		case <-ended:
 			return
@@ -95,7 +96,7 @@ func (lc *leafConn) watchUntil(ended <-chan struct{}) {
 		})
 		switch action {
 		case heartbeat.Dead:
-			resumed := lc.awaitPausedPeer(lastRead, ended)
+			resumed := lc.awaitStalePeer(lastRead, ended)
 			if !resumed {
 				lc.closeStale(ended)
 				return
@@ -103,6 +104,10 @@ func (lc *leafConn) watchUntil(ended <-chan struct{}) {
 			check, next = stale.NewPeerCheck(lc.detectionTime, time.Now()), time.Now()
 		case heartbeat.Probe:
 			lc.sendPing()
+		default:
+			if lastRead.After(lastStep) && s.path.get().NeedsPong() { // the check sends no PINGs while data arrives
+				lc.sendPing()
+			}
 		}
 		timer.Reset(time.Until(next))
 	}

@@ -1,8 +1,10 @@
 package conf
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
+	"time"
 
 	"vigil/auth"
 	"vigil/broker"
@@ -31,6 +33,7 @@ func (r *reader) leafNodes(in item) {
 		{names: "port", read: func(r *reader, i item) { port.Port = r.port(i) }},
 		{names: "tls", read: func(r *reader, i item) { port.TLS = r.tlsConfig(i) }},
 		{names: "authorization", read: func(r *reader, i item) { r.leafAuthorization(i, port) }},
+		{names: "paused_wait", read: func(r *reader, i item) { port.PausedWait = r.pausedWait(i) }},
 		{names: "no_advertise", read: func(r *reader, i item) { r.boolean(i) }}, // the broker never announces an address
 		{names: "advertise leafnode_advertise", fatal: true, unsupported: "leaf nodes use only the URLs in their configuration"},
 		{names: "min_version minimum_version", fatal: true, unsupported: "older leaf nodes could connect"},
@@ -66,6 +69,7 @@ func (r *reader) leafRemote(in item) broker.LeafRemote {
 		{names: "tls", read: func(r *reader, i item) { r.leafTLS(i, &remote) }},
 		{names: "deny_imports deny_import", read: func(r *reader, i item) { remote.DenyImports = r.texts(i) }},
 		{names: "deny_exports deny_export", read: func(r *reader, i item) { remote.DenyExports = r.texts(i) }},
+		{names: "paused_wait", read: func(r *reader, i item) { remote.PausedWait = r.pausedWait(i) }},
 		{names: "no_randomize dont_randomize", read: onlyTrue("the broker always tries the URLs in their order")},
 
 		{names: "hub", fatal: true, unsupported: "the server that connects is always the leaf node"},
@@ -82,6 +86,9 @@ func (r *reader) leafRemote(in item) broker.LeafRemote {
 	})
 	return remote
 }
+
+// pausedWait reads paused_wait, which nats-server does not have. 0 means no wait, like -1.
+func (r *reader) pausedWait(i item) time.Duration { return cmp.Or(r.durationOrNone(i), -1) }
 
 // leafTLS reads the tls map of a remote.
 func (r *reader) leafTLS(in item, remote *broker.LeafRemote) {

@@ -14,12 +14,15 @@ type RoundTrip struct {
 // PingSent begins a measurement, unless one is in progress.
 func (r *RoundTrip) PingSent() { r.pingTime.CompareAndSwap(0, time.Now().UnixNano()) }
 
-// PongReceived ends the measurement.
-func (r *RoundTrip) PongReceived() {
+// PongReceived ends the measurement, and returns its result. It returns 0 if none was in progress.
+func (r *RoundTrip) PongReceived() time.Duration {
 	sent := r.pingTime.Swap(0)
-	if sent != 0 {
-		r.last.Store(max(time.Now().UnixNano()-sent, 1))
+	if sent == 0 {
+		return 0
 	}
+	rtt := max(time.Now().UnixNano()-sent, 1)
+	r.last.Store(rtt)
+	return time.Duration(rtt)
 }
 
 // Estimate sets the result of Last if no time was measured yet.

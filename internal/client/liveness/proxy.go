@@ -1,58 +1,20 @@
 package liveness
 
-//vigil:pure
+import (
+	"net"
 
-import "time"
-
-// Path has what a client knows about the path from its socket to the server. A zero field means unknown.
-type Path struct {
-	PeerIsLoopback bool // the socket's remote address is a loopback address
-	PeerPort       int  // the socket's remote port
-
-	ServerPort     int  // port in the server's INFO
-	ClientIsRemote bool // client_ip in the server's INFO is not a loopback address
-
-	// ConnectRTT is the kernel's round trip right after the TCP handshake. Later values are of no use: a proxy's kernel
-	// delays its acknowledgement of a PING, and often sends it together with the PONG.
-	ConnectRTT time.Duration
-	MinRTT     time.Duration // the shortest time that a PONG has taken
-	Pongs      int           // number of PONGs that MinRTT includes
-}
-
-const (
-	// A round trip shows a proxy if each of at least minProxyPongs PONGs has taken proxyFactor times as long as the TCP
-	// handshake, and proxyMargin longer. A few slow PONGs are normal if the server or this machine is busy.
-	minProxyPongs = 4
-	proxyFactor   = 4
-	proxyMargin   = 5 * time.Millisecond
+	"vigil/internal/failover"
 )
 
-// AddPong records the time from a PING to its PONG.
-func (p *Path) AddPong(rtt time.Duration) {
-	if p.Pongs == 0 || rtt < p.MinRTT {
-		p.MinRTT = rtt
-	}
-	p.Pongs++
-}
+// Path has the evidence of a proxy between a client and its server.
+type Path = failover.Path
 
-// HasProxy reports whether there is evidence that the TCP connection ends at a proxy. The proxy's kernel also
-// acknowledges data for a dead server, so an acknowledgement does not show that the server is only paused.
-//
-// If the peer is on another machine, a different address or port in the INFO is no evidence. A NAT changes both, and
-// passes on the server's own acknowledgements.
-func (p Path) HasProxy() bool {
-	hasOtherPort := p.ServerPort != 0 && p.ServerPort != p.PeerPort
-	if p.PeerIsLoopback && (p.ClientIsRemote || hasOtherPort) {
-		return true
+// NewPath returns the Path of a connection that was just dialled. Without the kernel's data, the Path is empty: no
+// server looks paused then, so a proxy makes no difference.
+func NewPath(nc net.Conn, a *Activity) Path {
+	tcp := TCPInfo(nc, a)
+	if !tcp.Known {
+		return Path{}
 	}
-	hasRoundTrips := p.ConnectRTT > 0 && p.Pongs >= minProxyPongs
-	return hasRoundTrips && p.MinRTT >= max(proxyFactor*p.ConnectRTT, p.ConnectRTT+proxyMargin)
-}
-
-// PausedWait returns how long to wait for a server that seems paused: configured, or 0 behind a proxy.
-func (p Path) PausedWait(configured time.Duration) time.Duration {
-	if p.HasProxy() {
-		return 0
-	}
-	return configured
+	return failover.NewPath(nc.RemoteAddr(), tcp.RTT)
 }

@@ -1,19 +1,15 @@
-package liveness
+package failover
 
 import (
 	"net"
 	"net/netip"
+	"time"
 )
 
-// NewPath returns the Path of a connection that was just dialled. Without the kernel's data, the Path is empty: no
-// server looks paused then, so a proxy makes no difference.
-func NewPath(nc net.Conn, a *Activity) Path {
-	tcp := TCPInfo(nc, a)
-	if !tcp.Known {
-		return Path{}
-	}
-	p := Path{ConnectRTT: tcp.RTT}
-	if peer, ok := nc.RemoteAddr().(*net.TCPAddr); ok && peer != nil {
+// NewPath returns the Path of a new connection to peer. connectRTT is the kernel's round trip, or 0 if it is unknown.
+func NewPath(peer net.Addr, connectRTT time.Duration) Path {
+	p := Path{ConnectRTT: connectRTT}
+	if peer, ok := peer.(*net.TCPAddr); ok && peer != nil {
 		p.PeerIsLoopback, p.PeerPort = peer.IP.IsLoopback(), peer.Port
 	}
 	return p

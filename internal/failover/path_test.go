@@ -1,4 +1,4 @@
-package liveness
+package failover
 
 import (
 	"testing"
@@ -51,6 +51,9 @@ func TestProxyByRoundTrips(t *testing.T) {
 		p := Path{ConnectRTT: tc.connect}
 		for _, rtt := range tc.pongs {
 			p.AddPong(rtt)
+		}
+		if got := p.NeedsPong(); got != (tc.want || name == "too few PONGs") {
+			t.Errorf("%s: NeedsPong is %v", name, got)
 		}
 		if got := p.HasProxy(); got != tc.want {
 			t.Errorf("%s: HasProxy is %v", name, got)
