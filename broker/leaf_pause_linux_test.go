@@ -27,7 +27,9 @@ const pongDelay = 50 * time.Millisecond
 
 // startPausedHub starts a hub whose INFO has the given further fields. If isAlone is set, it accepts only one connection.
 func startPausedHub(t *testing.T, fields string, isAlone bool) pausedHub {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	var lc net.ListenConfig
+	lc.SetMultipathTCP(false) // packet filters do not work on MPTCP sockets
+	listener, err := lc.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	testenv.Must(t, err)
 	t.Cleanup(func() { _ = listener.Close() })
 	hub := pausedHub{"nats-leaf://" + listener.Addr().String(), make(chan net.Conn, 1)}
