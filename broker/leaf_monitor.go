@@ -87,9 +87,10 @@ func (lc *leafConn) reportClosed(reason closing.Reason, cause error) {
 
 // reportCutOff reports the hub as lost, although its connection stays open. reportConnected undoes that.
 func (lc *leafConn) reportCutOff() {
+	reason := closing.StaleConnection
 	lc.isCutOff.Store(true)
-	lc.logLostHub(errors.New(string(closing.StaleConnection)))
-	lc.publishDisconnect(lc.describeClosed(closing.StaleConnection))
+	lc.logLostHub(errors.New(string(reason)))
+	lc.publishDisconnect(lc.describeClosed(reason))
 }
 
 func (lc *leafConn) describeClosed(reason closing.Reason) *monitor.Conn {
