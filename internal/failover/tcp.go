@@ -27,10 +27,15 @@ type TCP struct {
 
 // IsUnanswered reports whether the kernel has repeated a segment or a window probe, and still has no answer. Two
 // unanswered window probes are normal: Linux answers at most two a second, and the next one needs a round trip. So are repeated segments while
-// the window is closed: a peer with a full buffer drops them.
+// the window is closed: a peer with a full buffer drops them. When the window opens, Backoff keeps its value until
+// new data is acknowledged, so it does not count right after an acknowledgement.
 func (t TCP) IsUnanswered() bool {
-	return t.Unacked > 0 && t.Backoff > 0 && !t.WindowClosed || t.Probes >= 3
+	isRepeated := t.Unacked > 0 && t.Backoff > 0 && t.SinceAck >= minResendWait+t.RTT
+	return isRepeated && !t.WindowClosed || t.Probes >= 3
 }
+
+// minResendWait is the shortest time that Linux adds to the round trip before it repeats a segment.
+const minResendWait = 200 * time.Millisecond
 
 // IsSending reports whether output waits only because the network is slow: the peer has buffer space, and has
 // acknowledged data within the given time.
