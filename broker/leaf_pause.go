@@ -69,7 +69,7 @@ func (lc *leafConn) awaitData(wait *stale.PeerWait, ended <-chan struct{}) bool 
 	if lc.isLeafNode {
 		wait.Answered = wait.Began // a hub has nothing to search for, so the time begins at once
 	} else {
-		search.Go(func() { lc.leaf.findHub(ctx, lc.addr, found) }) // ends, and is waited for, when this function returns
+		search.Go(func() { lc.leaf.findHub(ctx, lc.addr, lc.raw.RemoteAddr().String(), found) }) // ends, and is waited for, when this function returns
 	}
 
 	steps, pings := time.NewTicker(pauseStep), time.NewTicker(pausePingInterval)
@@ -115,9 +115,10 @@ func (n *nextHub) closeConn() {
 }
 
 // findHub tries the addresses after a stale one in turn, and sends the first connection with an INFO to found. It does
-// not log in, because two connections to the same cluster would be a loop.
-func (l *leaf) findHub(ctx context.Context, old hubAddress, found chan<- *leafHandshake) {
-	all := slices.Concat(l.configured, l.announcedHubs())
+// not log in, because two connections to the same cluster would be a loop. oldIP is the IP address and port of old.
+func (l *leaf) findHub(ctx context.Context, old hubAddress, oldIP string, found chan<- *leafHandshake) {
+	isAlias := func(a hubAddress) bool { return a.url.Host == oldIP && !a.equal(old) } // old was reached by its name
+	all := slices.DeleteFunc(slices.Concat(l.configured, l.announcedHubs()), isAlias)
 	if !slices.ContainsFunc(all, old.equal) { // the cluster has stopped announcing it
 		all = append(all, old)
 	}

@@ -105,7 +105,8 @@ func (lc *leafConn) watchUntil(ended <-chan struct{}) {
 		case heartbeat.Probe:
 			lc.sendPing()
 		default:
-			if lastRead.After(lastStep) && s.path.get().NeedsPong() { // the check sends no PINGs while data arrives
+			// The check sends no PINGs while data arrives. With two unanswered ones, a PONG would end the wrong measurement.
+			if lastRead.After(lastStep) && s.path.get().NeedsPong() && !lc.Watch.RTT.IsMeasuring() {
 				lc.sendPing()
 			}
 		}

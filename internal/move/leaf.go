@@ -14,6 +14,10 @@ const (
 	storeWait = time.Second
 )
 
+// maxLeafQueueWait ends awaitLeafQueue if a server drops the probes. A longer wait would not help: nats-server's mirror
+// starts again after 20 s without a complete message.
+const maxLeafQueueWait = time.Minute
+
 // overLeaf returns the broker's API as the cluster reaches it.
 func (m *mover) overLeaf() api {
 	return api{conn: m.Cluster, name: "the broker, over the leaf connection", prefix: domainAPI(m.domain) + ".", timeout: m.Timeout}
@@ -28,17 +32,17 @@ func (m *mover) awaitLeafQueue(ctx context.Context, reached uint64) error {
 	inbox := m.clusterInbox(ctx)
 	var probes sync.WaitGroup
 	defer probes.Wait()
-	probeCtx, endProbes := context.WithCancel(ctx)
+	probeCtx, endProbes := context.WithTimeout(ctx, maxLeafQueueWait)
 	defer endProbes()
 	for nextProbe := time.Now(); inbox != ""; {
 		if !time.Now().Before(nextProbe) { // a reconnect may have lost the earlier ones
 			nextProbe = time.Now().Add(max(m.Timeout, attemptTimeout))
 			probes.Go(func() { // ends with probeCtx
-				_, _ = m.Cluster.Request(probeCtx, m.overLeaf().prefix+"INFO", nil) // any result ends the wait
+				_, _ = m.Cluster.Request(probeCtx, m.overLeaf().prefix+"STREAM.INFO."+m.name, nil) // checkLeaf has shown that it is permitted
 				endProbes()
 			})
 		}
-		if !m.isLeafConnected(probeCtx, inbox) {
+		if !m.isLeafConnected(probeCtx, inbox) || probeCtx.Err() != nil {
 			break
 		}
 		if _, err := m.broker.account(ctx); err != nil { // a stopped broker would seem connected

@@ -14,6 +14,9 @@ type RoundTrip struct {
 // PingSent begins a measurement, unless one is in progress.
 func (r *RoundTrip) PingSent() { r.pingTime.CompareAndSwap(0, time.Now().UnixNano()) }
 
+// IsMeasuring reports whether a PING is unanswered.
+func (r *RoundTrip) IsMeasuring() bool { return r.pingTime.Load() != 0 }
+
 // PongReceived ends the measurement, and returns its result. It returns 0 if none was in progress.
 func (r *RoundTrip) PongReceived() time.Duration {
 	sent := r.pingTime.Swap(0)
