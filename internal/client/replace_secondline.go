@@ -24,6 +24,8 @@ type secondLine struct {
 
 	merged []*subscription // the subscriptions that have a merge
 	subs   []*subscription // reused by compare
+
+	ownUnconfirmedAt time.Time // when prepareGroups last saw that the main line might have own messages
 }
 
 // subAtSecond is the state of a subscription at the second server. It is changed with Client.mu held, and
@@ -215,7 +217,7 @@ func (l *secondLine) applyScope(main *conn, in scope) {
 	cl, before, now := l.client, len(l.merged), time.Now()
 	var unsent []*subscription
 	l.subs = l.subs[:0]
-	mayJoinGroups := l.prepareGroups(main, in)
+	mayJoinGroups := l.prepareGroups(main, in, now)
 	for _, s := range cl.subs.bySID {
 		if s.unsubSent && !s.second.isSubscribed() {
 			continue
@@ -262,15 +264,19 @@ func (l *secondLine) applyScope(main *conn, in scope) {
 
 // prepareGroups reports whether the second line may join queue groups. With NoEcho, the client first stops publishing
 // on the main line. Otherwise its member on the second line could get its own messages, which no other member gets then.
+// A confirmed message may still be on a route between the servers, so the client also waits for merge.Overlap.
 // Client.mu is held.
-func (l *secondLine) prepareGroups(main *conn, in scope) bool {
+func (l *secondLine) prepareGroups(main *conn, in scope, now time.Time) bool {
 	cl := l.client
 	mustPause := cl.cfg.NoEcho && in == leaveScope && l.conn != nil && cl.subs.inGroups > 0
+	if !main.isPaused || main.tracker.unconfirmed().Messages > 0 {
+		l.ownUnconfirmedAt = now
+	}
 	if main.isPaused != mustPause {
 		main.isPaused = mustPause
 		main.requestPing()
 	}
-	return !mustPause || main.tracker.unconfirmed().Messages == 0
+	return !mustPause || now.Sub(l.ownUnconfirmedAt) >= merge.Overlap
 }
 
 // sendSubs subscribes at the second server. delivery.mu and Client.mu are held.
