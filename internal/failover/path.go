@@ -17,7 +17,7 @@ type Path struct {
 	// delays its acknowledgement of a PING, and often sends it together with the PONG.
 	ConnectRTT time.Duration
 	MinRTT     time.Duration // the shortest time that a PONG has taken
-	Pongs      int           // number of PONGs that MinRTT includes
+	Pongs      int           // number of PONGs that have taken about MinRTT: see AddPong
 }
 
 const (
@@ -28,12 +28,16 @@ const (
 	proxyMargin   = 5 * time.Millisecond
 )
 
-// AddPong records the time from a PING to its PONG.
+// AddPong records the time from a PING to its PONG. A distance delays all PONGs alike, and a busy machine delays each
+// by another time. So a PONG counts only if it has taken at most half as long again as the quickest one.
 func (p *Path) AddPong(rtt time.Duration) {
-	if p.Pongs == 0 || rtt < p.MinRTT {
-		p.MinRTT = rtt
+	isAlike := func(short, long time.Duration) bool { return long <= short+short/2 }
+	switch {
+	case p.Pongs == 0 || !isAlike(rtt, p.MinRTT):
+		p.MinRTT, p.Pongs = rtt, 1
+	case isAlike(p.MinRTT, rtt):
+		p.MinRTT, p.Pongs = min(p.MinRTT, rtt), p.Pongs+1
 	}
-	p.Pongs++
 }
 
 // HasProxy reports whether there is evidence that the TCP connection ends at a proxy. The proxy's kernel also
@@ -46,18 +50,17 @@ func (p Path) HasProxy() bool {
 	if p.PeerIsLoopback && (p.ClientIsRemote || hasOtherPort) {
 		return true
 	}
-	return p.hasSlowPongs()
+	return p.Pongs >= minProxyPongs && p.hasOnlySlowPongs()
 }
 
-// NeedsPong reports whether another PONG could change the evidence: there are too few, or a quick one would show that
-// the slow ones came from a busy server.
+// NeedsPong reports whether another PONG could change the evidence: there is none yet, or only slow ones. One quick PONG
+// shows that the slow ones came from a busy server.
 func (p Path) NeedsPong() bool {
-	return p.ConnectRTT > 0 && p.Pongs < minProxyPongs || p.hasSlowPongs()
+	return p.ConnectRTT > 0 && p.Pongs == 0 || p.hasOnlySlowPongs()
 }
 
-func (p Path) hasSlowPongs() bool {
-	hasRoundTrips := p.ConnectRTT > 0 && p.Pongs >= minProxyPongs
-	return hasRoundTrips && p.MinRTT >= max(proxyFactor*p.ConnectRTT, p.ConnectRTT+proxyMargin)
+func (p Path) hasOnlySlowPongs() bool {
+	return p.ConnectRTT > 0 && p.MinRTT >= max(proxyFactor*p.ConnectRTT, p.ConnectRTT+proxyMargin)
 }
 
 // PausedWait returns how long to wait for a server that seems paused: configured, or 0 behind a proxy.

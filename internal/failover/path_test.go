@@ -44,6 +44,7 @@ func TestProxyByRoundTrips(t *testing.T) {
 		"near proxy, far server": {100 * us, []time.Duration{30 * ms, 20 * ms, 21 * ms, 25 * ms}, true},
 		"too few PONGs":          {100 * us, []time.Duration{30 * ms, 20 * ms, 21 * ms}, false},
 		"busy server":            {100 * us, []time.Duration{30 * ms, 300 * us, 90 * ms, 25 * ms}, false},
+		"overloaded machine":     {100 * us, []time.Duration{45 * ms, 19 * ms, 90 * ms, 24 * ms, 60 * ms}, false},
 		"local network":          {50 * us, []time.Duration{ms, ms, ms, ms}, false},
 		"far server":             {80 * ms, []time.Duration{95 * ms, 90 * ms, 99 * ms, 90 * ms}, false},
 		"no TCP_INFO":            {0, []time.Duration{30 * ms, 20 * ms, 21 * ms, 25 * ms}, false},
@@ -52,7 +53,7 @@ func TestProxyByRoundTrips(t *testing.T) {
 		for _, rtt := range tc.pongs {
 			p.AddPong(rtt)
 		}
-		if got := p.NeedsPong(); got != (tc.want || name == "too few PONGs") {
+		if got := p.NeedsPong(); got != (tc.want || name == "too few PONGs" || name == "overloaded machine") {
 			t.Errorf("%s: NeedsPong is %v", name, got)
 		}
 		if got := p.HasProxy(); got != tc.want {
