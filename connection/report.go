@@ -18,8 +18,9 @@ type Report struct {
 
 	At     time.Time // when the report was made
 	Status Status
-	// Stats counts what happened since Connect. For a guarded connection, it does not count messages sent or dropped,
-	// ServerErrors and Unknown, and Unconfirmed has only the bytes.
+	// Stats counts what happened since Connect. For a guarded connection, it does not count messages sent,
+	// ServerErrors and Unknown, and Unconfirmed has only the bytes. There, Dropped counts the received messages that were
+	// dropped for slow subscriptions, without their bytes.
 	Stats Stats
 
 	// Losses counts the lost connections by cause. It has every cause that a loss can have, with 0 if there was no such

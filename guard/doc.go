@@ -40,7 +40,8 @@
 // finds nats.ErrStaleConnection in it.
 //
 // Use [Status] for health checks of your own. Or pass [Client] to package health, which serves health checks, and
-// metrics for Prometheus.
+// metrics for Prometheus. Its Stats.Dropped counts the messages that nats.go drops for slow subscriptions. The guard
+// learns of those through the error handler. If the program sets one after guard.Option, that takes a few seconds.
 //
 // # Options and methods of nats.go that the guard changes
 //

@@ -97,6 +97,7 @@ func (g *guard) queryServer(c *conn) {
 		g.emitConnected(c)
 	}
 	g.mu.Unlock()
+	g.refreshDrops()
 	g.targets(context.Background(), c) // stores the addresses of all servers, in case DNS fails during a later search
 }
 

@@ -86,6 +86,7 @@ func (r reporter) Report() connection.Report {
 	report := connection.Report{Client: client, Name: r.nc.Opts.Name, Stats: g.hub.Stats()}
 	report.Stats.InMessages = int64(atomic.LoadUint64(&r.nc.InMsgs))
 	report.Stats.InBytes = int64(atomic.LoadUint64(&r.nc.InBytes))
+	report.Stats.Dropped.Messages = g.drops.update()
 	report.Status = g.status()
 	return g.hub.Complete(report, time.Now())
 }
@@ -112,6 +113,8 @@ type guard struct {
 	queue      *liveness.Queue // events of hub that are not delivered yet
 	delivering atomic.Bool     // a goroutine runs deliver now
 	log        *liveness.Log   // used only by that goroutine
+
+	drops dropCounter
 
 	followed chan struct{} // closed when follow has set ncDrains
 

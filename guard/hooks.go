@@ -49,6 +49,7 @@ func (g *guard) hook(o *nats.Options) error {
 		}
 	}).call
 	g.checkLogin(o)
+	g.hookErrors(o)
 	continueAfterRefusals(o)
 	// The guard sends PINGs sooner. With a short interval, nats.go itself would close slow connections as stale.
 	if o.PingInterval > 0 {

@@ -28,6 +28,7 @@ func (c *conn) sendPing() {
 		switch {
 		case answered && c.mayHaveNewServers():
 			c.guard.learnServers(c)
+			c.guard.refreshDrops()
 		case answered:
 			c.postponeCheck()
 		}

@@ -1,0 +1,44 @@
+package guard_test
+
+import (
+	"reflect"
+	"sync/atomic"
+	"testing"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+
+	"vigil/guard"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
+)
+
+func TestDroppedMessagesAreCounted(t *testing.T) {
+	t.Parallel()
+	url := natsserver.Start(t, server.Options{}).ClientURL()
+	for _, setsHandlerLater := range []bool{false, true} {
+		var reports atomic.Int64
+		handler := func(*nats.Conn, *nats.Subscription, error) { reports.Add(1) }
+		nc, _ := connectWith(t, url, guard.Config{Heartbeat: quick}, nats.ErrorHandler(handler))
+		if setsHandlerLater {
+			nc.SetErrorHandler(handler)
+			testenv.Eventually(t, "the guard's handler", func() bool {
+				return reflect.ValueOf(nc.ErrorHandler()).Pointer() != reflect.ValueOf(handler).Pointer()
+			})
+		}
+		sub := testenv.MustGet[*nats.Subscription](t)(nc.SubscribeSync("orders"))
+		testenv.Must(t, sub.SetPendingLimits(10, -1))
+		dropped := func() int64 { return guard.Client(nc).Report().Stats.Dropped.Messages }
+		for _, want := range []int64{90, 190} {
+			for range 100 {
+				testenv.Must(t, nc.Publish("orders", nil))
+			}
+			testenv.Eventually(t, "the count and the report", func() bool { return dropped() == want && reports.Load() == 1 })
+		}
+		testenv.Must(t, sub.Unsubscribe())
+		if n := dropped(); n != 190 {
+			t.Errorf("%d dropped messages after Unsubscribe, want 190", n)
+		}
+		nc.Close()
+	}
+}
