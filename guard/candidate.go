@@ -209,17 +209,8 @@ func (g *guard) clientSpeaksFirst(u *url.URL) bool {
 // logIn makes nats.go connect to a server, with the program's own options but without its callbacks, to get the
 // server's ID. Then it closes the connection.
 func (g *guard) logIn(ctx context.Context, t target) (*candidate, error) {
-	o := *g.hooks.options
-	o.Url, o.Servers, o.SkipHostLookup = g.loginURL(t.url), nil, true
-	if ignore := optionField(&o, "IgnoreDiscoveredServers"); ignore.IsValid() { // since nats.go 1.49
-		ignore.SetBool(true)
-	}
-	o.AllowReconnect, o.RetryOnFailedConnect = false, false
-	o.ConnectedCB, o.ClosedCB, o.DisconnectedCB, o.DisconnectedErrCB, o.AsyncErrorCB = nil, nil, nil, nil, nil
-	o.ReconnectedCB, o.ReconnectErrCB, o.DiscoveredServersCB, o.LameDuckModeHandler = nil, nil, nil, nil
-	o.TLSConfig = g.tlsConfigFor(t.url, o.TLSConfig)
+	o := g.loginOptions(t)
 	o.Timeout = maxSearch // ctx ends the attempt
-	g.serializeLoginCallbacks(&o)
 	dialer := &loginDialer{guard: g, ctx: ctx, address: t.address}
 	defer dialer.close()
 	o.CustomDialer = dialer
@@ -229,6 +220,21 @@ func (g *guard) logIn(ctx context.Context, t target) (*candidate, error) {
 	}
 	defer nc.Close()
 	return &candidate{target: t, id: liveness.ServerID{Address: addressOf(dialer.conn), ID: nc.ConnectedServerId()}, answered: time.Now()}, nil
+}
+
+// loginOptions returns the program's options for one connection to t, without its handlers. The caller sets the dialer.
+func (g *guard) loginOptions(t target) nats.Options {
+	o := *g.hooks.options
+	o.Url, o.Servers, o.SkipHostLookup = g.loginURL(t.url), nil, true
+	if ignore := optionField(&o, "IgnoreDiscoveredServers"); ignore.IsValid() { // since nats.go 1.49
+		ignore.SetBool(true)
+	}
+	o.AllowReconnect, o.RetryOnFailedConnect = false, false
+	o.ConnectedCB, o.ClosedCB, o.DisconnectedCB, o.DisconnectedErrCB, o.AsyncErrorCB = nil, nil, nil, nil, nil
+	o.ReconnectedCB, o.ReconnectErrCB, o.DiscoveredServersCB, o.LameDuckModeHandler = nil, nil, nil, nil
+	o.TLSConfig = g.tlsConfigFor(t.url, o.TLSConfig)
+	g.serializeLoginCallbacks(&o)
+	return o
 }
 
 // serializeLoginCallbacks makes the program's callbacks for a login run one at a time, as they do in nats.go. The logins
@@ -271,7 +277,7 @@ func isIP(u *url.URL) bool {
 	return err == nil
 }
 
-// loginDialer is the nats.CustomDialer of logIn. It closes its connection when ctx ends.
+// loginDialer is the nats.CustomDialer of logIn and connectExtra. It closes its connection when ctx ends.
 type loginDialer struct {
 	guard   *guard
 	ctx     context.Context
@@ -280,7 +286,7 @@ type loginDialer struct {
 	stop    func() bool // after this call, the end of ctx no longer closes conn
 }
 
-// Dial connects to the address that logIn tries. It ignores the address from nats.go.
+// Dial connects to p.address. It ignores the address from nats.go.
 func (p *loginDialer) Dial(network, _ string) (net.Conn, error) {
 	nc, err := p.guard.open(p.ctx, network, p.address, searchDialTimeout)
 	if err == nil {

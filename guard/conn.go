@@ -16,6 +16,7 @@ import (
 	"vigil/connection"
 	"vigil/heartbeat"
 	"vigil/internal/client/liveness"
+	"vigil/internal/client/merge"
 )
 
 // conn is the transport that nats.go uses, below its TLS and WebSocket. With it, the guard sees when data arrives, and
@@ -69,6 +70,7 @@ type conn struct {
 	lastPing  time.Time // when the last PING was sent
 	confirmed int64     // writtenBytes at the last answered PING: the server has received these bytes
 	pongs     liveness.PongTimes
+	answered  merge.Answers // for the merger
 	path      liveness.Path
 	answers   []liveness.Answer // PONGs since the last call of Facts
 	promise   heartbeat.Promise
@@ -80,8 +82,9 @@ type conn struct {
 
 // ping is an unanswered PING.
 type ping struct {
-	sent time.Time
-	end  int64 // writtenBytes up to the end of the PING; 0 until it is written
+	requested time.Time // before the PING was written
+	sent      time.Time
+	end       int64 // writtenBytes up to the end of the PING; 0 until it is written
 }
 
 const (

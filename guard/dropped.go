@@ -20,7 +20,7 @@ type dropCounter struct {
 	slow map[*nats.Subscription]int // the part of each subscription's count that is in total
 }
 
-// add adds a subscription that nats.go has reported as slow.
+// add adds a subscription that was reported as slow.
 func (d *dropCounter) add(sub *nats.Subscription) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -28,8 +28,7 @@ func (d *dropCounter) add(sub *nats.Subscription) {
 		d.slow = make(map[*nats.Subscription]int)
 	}
 	if _, isKnown := d.slow[sub]; !isKnown {
-		d.slow[sub] = 1 // it may have ended already, and then has no count
-		d.total.Add(1)
+		d.slow[sub] = 0
 	}
 	d.updateLocked(sub)
 }

@@ -115,6 +115,7 @@ func (g *guard) onAlive(c *conn, now time.Time) {
 
 // onLost is called when c becomes stale or is closed. It emits EventLost if c was in use.
 func (g *guard) onLost(c *conn, loss *connection.Loss) {
+	defer g.wakeMerger()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.inUse != c {
@@ -180,6 +181,7 @@ func (g *guard) onClosed(nc *nats.Conn) {
 	now := time.Now()
 	e := connection.Event{Kind: connection.EventClosed, At: now, Err: endReason(lastError, len(g.ncDrains) > 0, nc.Opts.IgnoreAuthErrorAbort, g.current, g.lastErr, now)}
 	g.current.State, g.current.Since = connection.StateClosed, now
+	close(g.closed)
 	g.emit(e)
 	if g.eventsUnused && e.Err != nil && errorHandler != nil {
 		// Owned by the guard. Ends when the program's handler returns.

@@ -121,6 +121,13 @@ func (g *guard) follow(nc *nats.Conn) {
 	g.onClosed(nc)
 }
 
+// hasConnected reports whether nats.go has ever connected through the guard.
+func (g *guard) hasConnected() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.nc != nil
+}
+
 // isInUse reports whether c is the connection in use.
 func (g *guard) isInUse(c *conn) bool {
 	g.mu.Lock()
@@ -148,5 +155,8 @@ func (g *guard) onDialled(c *conn) {
 			c.previous = previous
 		}
 		previous.Close() // nats.go leaves it open if the handshake on it failed during a reconnect
+	}
+	if m := g.merger.Load(); m != nil {
+		m.do(func() { m.ownDialled(c) })
 	}
 }

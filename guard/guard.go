@@ -87,6 +87,7 @@ func (r reporter) Report() connection.Report {
 	report.Stats.InMessages = int64(atomic.LoadUint64(&r.nc.InMsgs))
 	report.Stats.InBytes = int64(atomic.LoadUint64(&r.nc.InBytes))
 	report.Stats.Dropped.Messages = g.drops.update()
+	report.Stats.SecondLines = g.secondLines.Load()
 	report.Status = g.status()
 	return g.hub.Complete(report, time.Now())
 }
@@ -116,6 +117,11 @@ type guard struct {
 
 	drops dropCounter
 
+	merger      atomic.Pointer[merger] // nil without a Subscription; changed with mu held
+	secondLines atomic.Int64           // extra connections that mergers have used
+	parent      *guard                 // for an extra connection, the guard of the program's connection; else nil
+
+	closed   chan struct{} // closed with EventClosed
 	followed chan struct{} // closed when follow has set ncDrains
 
 	dialing chan struct{} // holds a token while the program's own dialer or a callback of logIn runs: one at a time
@@ -149,7 +155,7 @@ func newGuard(cfg Config) (*guard, error) {
 	if cfg.PausedWait == 0 {
 		cfg.PausedWait = 5 * time.Second
 	}
-	g := &guard{cfg: cfg, followed: make(chan struct{}), dialing: make(chan struct{}, 1), eventsUnused: cfg.OnEvent == nil && cfg.Logger == nil, current: connection.Status{Since: time.Now()}}
+	g := &guard{cfg: cfg, closed: make(chan struct{}), followed: make(chan struct{}), dialing: make(chan struct{}, 1), eventsUnused: cfg.OnEvent == nil && cfg.Logger == nil, current: connection.Status{Since: time.Now()}}
 	g.queue = g.hub.Add()
 	return g, nil
 }

@@ -68,7 +68,8 @@ func (f connectedCB) call(nc *nats.Conn) { f(nc) }
 // option has replaced the guard's dialer. The login then fails with errOtherDialer.
 func (g *guard) checkLogin(o *nats.Options) {
 	check := func() error {
-		if c := g.latestConn(); c == nil || c.hasEnded() {
+		// The extra connection of a Subscription logs in with these callbacks, too, while c may have ended.
+		if c := g.latestConn(); c == nil || c.hasEnded() && !g.hasConnected() {
 			return g.reportMisuse(errOtherDialer)
 		}
 		return nil

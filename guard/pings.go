@@ -17,7 +17,8 @@ func (c *conn) sendPing() {
 		return
 	}
 	c.pingWaits = true
-	p := &ping{sent: time.Now()}
+	now := time.Now()
+	p := &ping{requested: now, sent: now}
 	c.pings = append(c.pings, p)
 	// Owned by the connection. Ends when the PONG arrives, or when the connection has ended and no write holds
 	// nats.go's lock.
@@ -119,6 +120,7 @@ func (c *conn) pingAnswered(p *ping, answered bool) {
 				p.sent = heard
 			}
 			c.confirmed = p.end
+			c.answered.Add(p.requested, now)
 			c.pongs = liveness.PongTimes{PingSent: p.sent, RTT: now.Sub(p.sent), Received: c.Activity.Received.Load()}
 			c.path.AddPong(c.pongs.RTT)
 			c.answers = append(c.answers, liveness.Answer{Sent: p.sent, At: now})
@@ -131,6 +133,7 @@ func (c *conn) pingAnswered(p *ping, answered bool) {
 	c.mu.Unlock()
 	if answered {
 		c.guard.onConnected(c, now)
+		c.guard.wakeMerger()
 	}
 }
 

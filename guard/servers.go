@@ -19,6 +19,7 @@ type serverList struct {
 	servers   []*url.URL          // only scheme, host and port
 	inUse     string              // URL of the connected server
 	id        string              // server_id of the connected server, empty if it is not known yet
+	cluster   string              // the name of that server's cluster, or empty
 	addresses map[string][]string // IP addresses of each host name, from the last DNS lookup that worked
 }
 
@@ -36,11 +37,11 @@ func (g *guard) learnServers(c *conn) {
 		scheme, host, _ := strings.Cut(s, "://")
 		servers = append(servers, &url.URL{Scheme: scheme, Host: host})
 	}
-	inUse, id := g.nc.ConnectedUrl(), g.nc.ConnectedServerId()
+	inUse, cluster, id := g.nc.ConnectedUrl(), g.nc.ConnectedClusterName(), g.nc.ConnectedServerId()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.inUse == c && id != "" {
-		g.known.servers, g.known.inUse, g.known.id = servers, inUse, id
+		g.known.servers, g.known.inUse, g.known.id, g.known.cluster = servers, inUse, id, cluster
 	}
 }
 

@@ -26,10 +26,36 @@ func KeyOf(subject, reply, header, payload []byte) Key {
 	if len(reply) > 0 {
 		sum ^= maphash.Bytes(seeds.reply, reply)
 	}
-	for line := range bytes.Lines(header) {
+	for len(header) > 0 { // the guard's module may be built with a Go that lacks bytes.Lines
+		line := header
+		if end := bytes.IndexByte(header, '\n'); end >= 0 {
+			line = header[:end+1]
+		}
+		header = header[len(line):]
 		if !bytes.HasPrefix(line, []byte(hopHeader)) {
 			sum = bits.RotateLeft64(sum, 1) + maphash.Bytes(seeds.header, line)
 		}
+	}
+	return Key(sum)
+}
+
+// KeyOfParsed is KeyOf for a message whose headers are parsed, as in nats.go. The order of their names is lost there, so
+// the keys of the two functions cannot be compared.
+func KeyOfParsed(subject, reply string, header map[string][]string, payload []byte) Key {
+	sum := maphash.String(seeds.subject, subject) ^ maphash.Bytes(seeds.payload, payload)
+	if reply != "" {
+		sum ^= maphash.String(seeds.reply, reply)
+	}
+	for name, values := range header {
+		if name == hopHeader[:len(hopHeader)-1] {
+			continue
+		}
+		field := maphash.String(seeds.header, name)
+		for _, value := range values {
+			// The odd factor ties a value to its name and its position.
+			field = bits.RotateLeft64(field*0x9e3779b97f4a7c15, 31) ^ maphash.String(seeds.header, value)
+		}
+		sum += field
 	}
 	return Key(sum)
 }

@@ -1,0 +1,204 @@
+package guard
+
+import (
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/client/merge"
+)
+
+const (
+	// steadyInterval is the longest time between two comparisons, and joinInterval that while the lines get in step.
+	steadyInterval, joinInterval = merge.Overlap, merge.Overlap / 4
+	// countsInterval is the time between two PINGs while a merge has counts. Only PONGs make it forget them.
+	countsInterval = time.Second
+	// maxBehind is how long a main line may lack messages that the second one has brought.
+	maxBehind = 10 * time.Second
+	// maxJoin limits the wait for lines to get in step that are at the same server.
+	maxJoin = 2 * time.Second
+)
+
+// check looks at both lines, and does all that is due.
+func (m *merger) check() {
+	now := time.Now()
+	m.checkAt = time.Time{}
+	ownChanged, extraChanged := m.lines[ownSide].observe(now), m.lines[extraSide].observe(now)
+	m.catchUp() // a PONG counts only after the messages before it
+	if ownChanged || extraChanged || !now.Before(m.compareAt) {
+		m.compare(now)
+	}
+	m.checkBy(m.compareAt)
+	for i := range m.lines {
+		m.checkBy(m.lines[i].askEarly(now))
+	}
+}
+
+// comparison sums up the standings of all subscriptions. The arrays have a value for each side.
+type comparison struct {
+	protection protectionFacts
+	owes       [2]int
+	isCovered  [2]bool
+	needsPong  [2]bool
+	lacksSince [2]time.Time // when the oldest message arrived that is held for this main line, or zero
+	needsExtra bool         // the extra connection is a main line, and the program's is not in step with it
+}
+
+// compare advances all subscriptions, replaces lines, and reports the protection.
+func (m *merger) compare(now time.Time) {
+	server := m.guard.serverInUse()
+	obstacle := m.obstacle(server)
+	mayPair := obstacle == nil && server.id != ""
+	var c comparison
+	for _, s := range m.active() {
+		m.confirm(s, mayPair, &c, now)
+		m.compareSub(s, &c, now)
+	}
+	m.compareAt = now.Add(steadyInterval)
+	for i := range m.lines {
+		l := &m.lines[i]
+		l.isCovered = c.isCovered[i]
+		age := now.Sub(l.answers.Sent)
+		if c.needsPong[i] && age >= joinInterval || c.owes[ownSide]+c.owes[extraSide] > 0 && age >= countsInterval {
+			l.ping(now)
+		}
+		if c.needsPong[i] && !l.isDown {
+			m.compareAt = now.Add(joinInterval)
+		}
+	}
+	m.replaceLines(c, server, now)
+	if mayPair && m.extra == nil && c.protection.subs > 0 {
+		m.startSearch(server)
+	}
+
+	f := c.protection
+	if obstacle != nil {
+		f.err = obstacle
+	}
+	isOwnDown := m.lines[ownSide].isDown
+	isPair := m.extra != nil && !isOwnDown && m.extra.canPairWith(server)
+	if !isPair {
+		f.inStep = 0
+	}
+	f.isJoining, f.server = isPair, server.name
+	if m.extra != nil {
+		f.extra = m.extra.name
+	}
+	m.publishProtection(m.protection.update(f, now))
+}
+
+// obstacle returns the reason why no extra connection can help, or nil.
+func (m *merger) obstacle(server serverFacts) error {
+	switch {
+	case m.guard.hooks.options.NoEcho:
+		return errNoEcho
+	case server.id != "" && server.cluster == "":
+		return connection.ErrNoCluster
+	}
+	return nil
+}
+
+// confirm takes the next step to get s confirmed on both sides.
+func (m *merger) confirm(s *mergedSub, mayPair bool, c *comparison, now time.Time) {
+	for i := range s.at {
+		at := &s.at[i]
+		switch {
+		case at.sub == nil || !at.confirmedAt.IsZero():
+		case m.lines[i].answers.Sent.After(at.sentAt):
+			at.confirmedAt = now
+			if side(i) != s.main {
+				s.merge.Subscribed(now)
+			}
+		default:
+			c.needsPong[i] = true
+		}
+	}
+	own, extra := s.at[ownSide], s.at[extraSide]
+	if !mayPair || extra.isRequested {
+		return
+	}
+	s.merge.Expect()
+	// A second line that began before the main one would hold older messages, and a doubt would deliver them late.
+	if m.extra != nil && !own.confirmedAt.IsZero() && now.Sub(own.confirmedAt) >= merge.Overlap {
+		m.subscribeExtra(s)
+	}
+}
+
+// compareSub compares the lines of s, and lets the second one deliver while the main one is in doubt.
+func (m *merger) compareSub(s *mergedSub, c *comparison, now time.Time) {
+	main, second := s.main, s.main.other()
+	standing := s.merge.Compare(m.lines[main].answers, m.lines[second].answers)
+	if standing.InStep && m.lines[main].inDoubt && !m.lines[second].isDown { // before a handler gets a held request
+		m.replyVia(s, second)
+	} else {
+		m.replyVia(s, main)
+	}
+	s.merge.SetDoubt(m.lines[main].inDoubt, m.deliverTo(s))
+
+	hasSecond, held := !standing.SubscribedAt.IsZero(), standing.OldestHeld
+	c.isCovered[main] = c.isCovered[main] || hasSecond
+	c.needsPong[main] = c.needsPong[main] || hasSecond && !standing.InStep || !held.IsZero() && now.Sub(held) >= merge.Overlap
+	c.needsExtra = c.needsExtra || main == extraSide && !standing.InStep
+	c.owes[main] += standing.MainOwes
+	c.owes[second] += standing.SecondOwes
+	if !held.IsZero() && (c.lacksSince[main].IsZero() || held.Before(c.lacksSince[main])) {
+		c.lacksSince[main] = held
+	}
+	isProtected := c.protection.add(s.subject, main, standing, s.at[extraSide].refusal)
+	s.isProtected.Store(isProtected && !m.lines[ownSide].isDown && !m.lines[extraSide].isDown && m.extra.sharedSince.IsZero())
+}
+
+// replaceLines closes a line that is useless, or past a limit.
+func (m *merger) replaceLines(c comparison, server serverFacts, now time.Time) {
+	x := m.extra
+	if x == nil {
+		return
+	}
+	if x.canPairWith(server) {
+		x.sharedSince = time.Time{}
+	} else if x.sharedSince.IsZero() {
+		x.sharedSince = now
+	}
+	isTooFarBehind := func(i side) bool {
+		l, since := &m.lines[i], c.lacksSince[i]
+		if since.IsZero() {
+			return c.owes[i] > merge.MaxCounts
+		}
+		isLacking := l.inDoubt || l.answers.Sent.Sub(since) >= merge.Overlap
+		isOverdue := l.answers.Sent.Sub(since) >= maxBehind && !l.inDoubt
+		return c.owes[i] > merge.MaxCounts || isOverdue || m.memory.IsFull() && isLacking
+	}
+	isOwnBehind := isTooFarBehind(ownSide)
+	switch {
+	case m.lines[extraSide].conn.hasEnded(), m.lines[extraSide].conn.stale.Load() != nil, isTooFarBehind(extraSide):
+		m.search.lostAddress = m.lines[extraSide].conn.address
+		m.dropExtra()
+	case isOwnBehind && m.guard.willReconnect() && !m.lines[ownSide].conn.hasEnded():
+		m.leaveOwnServer()
+	case c.owes[ownSide] > 2*merge.MaxCounts, m.memory.IsFull() && !m.lines[ownSide].conn.hasEnded():
+		m.dropExtra()
+	case !x.sharedSince.IsZero() && (!c.needsExtra || now.Sub(x.sharedSince) >= maxJoin):
+		m.dropExtra()
+	case m.memory.IsFull(): // nats.go has not dialled yet, and its old transport brings nothing more
+		m.ownDialled(m.lines[ownSide].conn)
+	}
+}
+
+// leaveOwnServer makes nats.go connect to another server, because its own does not get the messages.
+func (m *merger) leaveOwnServer() {
+	m.guard.preferOtherServer()
+	m.lines[ownSide].conn.closeWith(&connection.Loss{Cause: connection.CauseNotDelivering, Err: connection.ErrMainBehind})
+}
+
+// publishProtection updates the guard's status, and emits e unless it is nil.
+func (m *merger) publishProtection(e *connection.Event) {
+	g := m.guard
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.current.Protection, g.current.ProtectionErr, g.current.SecondLine = m.protection.state, m.protection.err, ""
+	if m.extra != nil {
+		g.current.SecondLine = m.extra.name
+	}
+	if e != nil && !g.isClosed() && g.current.State != connection.StateClosed {
+		g.emit(*e)
+	}
+}
