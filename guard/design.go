@@ -22,6 +22,20 @@
 // to one, it closes the old transport. nats.go then dials again, and gets this new connection. The disconnect handler of
 // nats.go gets the cause as the error.
 //
+// # Subscriptions at two servers
+//
+//	program's connection ─┐                          ┌─► queue ─► handler
+//	                      ├─► input ─► merger.run ───┤
+//	extra connection ─────┘            merge.Merge   └─► the program's channel
+//
+// nats.go puts the messages of both connections into one channel, so one goroutine owns all merges and needs no lock
+// (subscribe_merger.go). A message is in that channel before nats.go handles a later PONG, or dials again. So the merger
+// first empties the channel, and then draws conclusions from such an event (subscribe_compare.go).
+//
+// Either connection can be the main line of a subscription. When the program's transport ends, the extra connection
+// becomes the main line, and nats.go's next transport the second one. The extra connection never reconnects: the merger
+// replaces it (subscribe_extra.go).
+//
 // # What the guard needs from nats.go
 //
 // relies_test.go tests everything that the guard needs from nats.go and that is not in its documentation. .ci/long runs

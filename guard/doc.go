@@ -31,6 +31,19 @@
 // WebSockets it cannot move messages to another connection. Then Publish may wait for up to 2 s, and the messages
 // published in these seconds may be lost.
 //
+// # Missing nothing in a cluster
+//
+// Until nats.go is at another server, its subscriptions miss messages. Call [Subscribe] or [ChanSubscribe] in place of
+// the methods of nats.Conn to subscribe at two servers from the start:
+//
+//	sub, err := guard.Subscribe(nc, "orders.>", func(m *nats.Msg) { ... })
+//
+// These subscriptions share one extra connection. It has the program's options, but none of its handlers. If one server
+// fails, each message that reaches the other one is delivered once, after a gap of about 50 ms. The price is twice the
+// traffic. The events Protected, Unprotected and LinesDiffer, and Status.Protection, show whether that holds now. The
+// events Lost and Resumed still describe the program's connection: its deaf window does not apply to a protected
+// subscription. If its server lacks messages for 10 s that the second one has, the guard moves nats.go to another.
+//
 // # Events and errors
 //
 // Config.OnEvent gets the events of package connection: Connected, Suspect, Alive, Lost with its cause, Retrying,

@@ -11,16 +11,19 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"vigil/connection"
+	"vigil/guard"
 	"vigil/internal/testenv"
 	"vigil/subscriber"
 )
 
 // The clients that BenchmarkReceiveCPU compares. The names are used in units.
 const (
-	natsGo         = "nats.go"
-	vigilOneLine   = "NoSecondLine"
-	vigilDefault   = "default"
-	vigilRedundant = "Redundant"
+	natsGo           = "nats.go"
+	natsGoTwoServers = "guard.Subscribe"
+	vigilOneLine     = "NoSecondLine"
+	vigilDefault     = "default"
+	vigilRedundant   = "Redundant"
 )
 
 // BenchmarkReceiveCPU measures the CPU time that a subscriber's process needs for a message of 128 bytes. Each iteration
@@ -33,7 +36,7 @@ func BenchmarkReceiveCPU(b *testing.B) {
 	defer nc.Close()
 	for _, l := range []load{{"paced", 150_000, 50_000}, {"flat-out", 2_000_000, 0}} {
 		b.Run(l.name, func(b *testing.B) {
-			clients := []string{natsGo, vigilOneLine, vigilDefault, vigilRedundant}
+			clients := []string{natsGo, natsGoTwoServers, vigilOneLine, vigilDefault, vigilRedundant}
 			cpu, rounds := make(map[string]time.Duration), 0
 			for b.Loop() {
 				for i := range clients {
@@ -154,6 +157,9 @@ func subscribeCounter(cfg counterConfig, handle func([]byte)) (problem func() st
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), testenv.Patience)
 	defer cancel()
+	if cfg.Client == natsGoTwoServers {
+		return subscribeGuardedCounter(ctx, cfg, handle)
+	}
 	sub, err := subscriber.Connect(ctx, cfg.URLs, subscriber.Config{NoSecondLine: cfg.Client == vigilOneLine, IgnoreAnnounced: true})
 	if err != nil {
 		return nil, err
@@ -173,6 +179,29 @@ func subscribeCounter(cfg counterConfig, handle func([]byte)) (problem func() st
 		status, stats := sub.Status(), sub.Stats().Connection
 		if stats.Losses > 0 || isRedundant && (status.Protection != subscriber.Protected || stats.SecondLines != 1) {
 			return fmt.Sprintf("%d losses, %d second lines, protection %v (%v)", stats.Losses, stats.SecondLines, status.Protection, status.ProtectionErr)
+		}
+		return ""
+	}, ctx.Err()
+}
+
+// subscribeGuardedCounter is subscribeCounter for guard.Subscribe.
+func subscribeGuardedCounter(ctx context.Context, cfg counterConfig, handle func([]byte)) (problem func() string, err error) {
+	// The guard tries the servers in this order, so it does not choose the publisher's.
+	nc, err := nats.Connect(cfg.URLs, nats.Timeout(testenv.Patience), nats.DontRandomize(), guard.Option(guard.Config{}))
+	if err != nil {
+		return nil, err
+	}
+	sub, err := guard.Subscribe(nc, "count", func(m *nats.Msg) { handle(m.Data) })
+	if err != nil {
+		return nil, err
+	}
+	for !sub.IsProtected() && ctx.Err() == nil {
+		time.Sleep(10 * time.Millisecond)
+	}
+	return func() string {
+		r := guard.Client(nc).Report()
+		if r.Stats.Losses > 0 || r.Status.Protection != connection.Protected || r.Stats.SecondLines != 1 {
+			return fmt.Sprintf("%d losses, %d second lines, protection %v (%v)", r.Stats.Losses, r.Stats.SecondLines, r.Status.Protection, r.Status.ProtectionErr)
 		}
 		return ""
 	}, ctx.Err()

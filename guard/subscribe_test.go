@@ -1,0 +1,119 @@
+package guard_test
+
+import (
+	"errors"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+
+	"vigil/connection"
+	"vigil/guard"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
+)
+
+// These tests have one server. Those with a cluster are in integration/twoservers.
+
+func publishNumbers(t *testing.T, nc *nats.Conn, n int) {
+	t.Helper()
+	for i := range n {
+		testenv.Must(t, nc.Publish("numbers", []byte(strconv.Itoa(i))))
+	}
+	testenv.Must(t, nc.FlushTimeout(patience))
+}
+
+func TestSubscribeErrors(t *testing.T) {
+	t.Parallel()
+	url, ignore := natsserver.Start(t, server.Options{}).ClientURL(), func(*nats.Msg) {}
+	plain := testenv.MustGet[*nats.Conn](t)(natsConnect(url))
+	defer plain.Close()
+	if _, err := guard.Subscribe(plain, "a", ignore); err == nil || !strings.Contains(err.Error(), "guard.Option") {
+		t.Errorf("without a guard: %v", err)
+	}
+	nc, _ := connect(t, url)
+	if _, err := guard.ChanSubscribe(nc, "a b", make(chan *nats.Msg)); !errors.Is(err, nats.ErrBadSubject) {
+		t.Errorf("with a bad subject: %v", err)
+	}
+	if _, err := guard.Subscribe(nc, "a", nil); !errors.Is(err, nats.ErrBadSubscription) {
+		t.Errorf("without a handler: %v", err)
+	}
+	nc.Close()
+	if _, err := guard.Subscribe(nc, "a", ignore); !errors.Is(err, nats.ErrConnectionClosed) {
+		t.Errorf("after Close: %v", err)
+	}
+}
+
+func TestSubscriptionEnds(t *testing.T) {
+	t.Parallel()
+	url := natsserver.Start(t, server.Options{}).ClientURL()
+	for _, c := range []struct {
+		name string
+		end  func(*nats.Conn, *guard.Subscription) error
+		want int64
+	}{
+		{"Unsubscribe", func(_ *nats.Conn, s *guard.Subscription) error { return s.Unsubscribe() }, 1},
+		{"nc.Close", func(nc *nats.Conn, _ *guard.Subscription) error { nc.Close(); return nil }, 1},
+		{"Drain", func(_ *nats.Conn, s *guard.Subscription) error { return s.Drain() }, 100},
+		{"nc.Drain", func(nc *nats.Conn, _ *guard.Subscription) error {
+			err := nc.Drain()
+			testenv.Eventually(t, "that only the handler delays the drain", func() bool { return nc.NumSubscriptions() <= 1 })
+			return err
+		}, 100},
+	} {
+		nc, events := connectWith(t, url, guard.Config{Heartbeat: never})
+		var handled atomic.Int64
+		proceed := make(chan struct{})
+		sub := testenv.MustGet[*guard.Subscription](t)(guard.Subscribe(nc, "numbers", func(m *nats.Msg) {
+			if want := handled.Add(1) - 1; string(m.Data) != strconv.FormatInt(want, 10) {
+				t.Errorf("%s: got %s, want %d", c.name, m.Data, want)
+			}
+			<-proceed
+		}))
+		publishNumbers(t, nc, 100)
+		if e := events.await(connection.EventUnprotected, 1); e.Err != connection.ErrNoCluster || sub.IsProtected() {
+			t.Errorf("%s: got %v", c.name, e)
+		}
+		testenv.Eventually(t, "the first call", func() bool { return handled.Load() == 1 })
+		testenv.Must(t, c.end(nc, sub))
+		close(proceed)
+		<-sub.Done()
+		if n := handled.Load(); n != c.want || sub.IsValid() {
+			t.Errorf("%s: %d messages were handled, want %d; valid: %v", c.name, n, c.want, sub.IsValid())
+		}
+		if c.name == "nc.Drain" {
+			events.await(connection.EventClosed, 1)
+		}
+		nc.Close()
+	}
+}
+
+func TestSlowSubscription(t *testing.T) {
+	t.Parallel()
+	url := natsserver.Start(t, server.Options{}).ClientURL()
+	for _, hasChannel := range []bool{false, true} {
+		var reports atomic.Int64
+		nc, _ := connectWith(t, url, guard.Config{Heartbeat: never}, nats.ErrorHandler(func(_ *nats.Conn, sub *nats.Subscription, err error) {
+			if err == nats.ErrSlowConsumer && sub.Subject == "numbers" {
+				reports.Add(1)
+			}
+		}))
+		var sub *guard.Subscription
+		proceed := make(chan struct{})
+		if hasChannel {
+			sub = testenv.MustGet[*guard.Subscription](t)(guard.ChanSubscribe(nc, "numbers", make(chan *nats.Msg, 10)))
+		} else {
+			sub = testenv.MustGet[*guard.Subscription](t)(guard.Subscribe(nc, "numbers", func(*nats.Msg) { <-proceed }))
+			testenv.Must(t, sub.SetPendingLimits(10, -1))
+		}
+		publishNumbers(t, nc, 100)
+		testenv.Eventually(t, "90 dropped messages and one report", func() bool {
+			return sub.Dropped() == 90 && reports.Load() == 1 && guard.Client(nc).Report().Stats.Dropped.Messages == 90
+		})
+		close(proceed)
+		nc.Close()
+	}
+}
