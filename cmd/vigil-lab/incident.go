@@ -15,10 +15,10 @@ their connections look healthy. Until a client is subscribed at another server, 
 misses messages. Later, the host starts again. The lab tries Vigil's broker and
 nats-server at the same time.
 
-nats-server runs as a cluster of three, and the publisher's server does not fail. One of
-its six subscribers is subscribed at two servers from the start (vigil-redundant).
-Vigil's broker has no cluster, so it lacks that subscriber. The clients know the address
-of a second broker, and the publisher continues there at once.
+nats-server runs as a cluster of three, and the publisher's server does not fail. Two of
+its seven subscribers are subscribed at two servers from the start (vigil-redundant and
+nats.go-redundant). Vigil's broker has no cluster, so it lacks them. The clients know the
+address of a second broker, and the publisher continues there at once.
 
 One subscriber reads a stream, which stores the messages. For nats-server, the stream is
 in a cluster of three servers. For Vigil's broker, it is on the server that failed, and
@@ -35,7 +35,7 @@ are milliseconds since the host lost power; null means "not within the run".
   cause           the reason that the client reported
   reconnected_ms  when the client was connected again
   resumed         whether it received messages again
-  resumed_ms      when it did; for vigil-redundant, this is before detected_ms
+  resumed_ms      when it did; at two servers, this is before detected_ms
   missed          number of messages that were published before the host was back, and
                   that the client never received
   deaf_ms         longest time without a message; 0 if it is below 500 ms

@@ -86,7 +86,7 @@ const MaxNATSDetection = 3 * 2 * time.Minute
 // ForIncident lists the clients of the command "vigil-lab incident", which simulates that a server's host loses power.
 // They are in the order of the report.
 func ForIncident() []Contender {
-	return []Contender{vigilRedundant(), vigilDefault(), vigilReplay(), guardedContender(), natsFast(), natsDefault()}
+	return []Contender{vigilRedundant(), vigilDefault(), vigilReplay(), guardedRedundant(), guardedContender(), natsFast(), natsDefault()}
 }
 
 // ForAlarms lists the clients whose false alarms are measured.

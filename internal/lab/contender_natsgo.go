@@ -49,6 +49,26 @@ func guardedContender() Contender {
 	return Contender{Name: name, About: "nats.go with its defaults and Vigil's guard", MaxDetection: maxDetection, MaxDetectionText: fmt.Sprintf("%g s", maxDetection.Seconds()), Join: join}
 }
 
+// GuardedRedundantName is the name of nats.go with guard.Subscribe.
+const GuardedRedundantName = "nats.go-redundant"
+
+// guardedRedundant returns nats.go with the guard, subscribed at two servers. Without a cluster, it would be the same as
+// guardedContender.
+func guardedRedundant() Contender {
+	c := guardedContender()
+	c.Name, c.About = GuardedRedundantName, "nats.go with guard.Subscribe: subscribed at two servers of a cluster"
+	c.Redundant, c.Only = true, NATSCluster
+	c.Join = func(_ context.Context, p JoinConfig) (Client, error) {
+		subscribe := func(nc *nats.Conn, handler nats.MsgHandler) error {
+			_, err := guard.Subscribe(nc, Subject, handler)
+			return err
+		}
+		return joinNATSWith(subscribe, c.Name, p, nats.MaxReconnects(-1),
+			guard.Option(guard.Config{OnEvent: func(e connection.Event) { p.reportLoss(e); p.reportDeaf(e); p.reportProtection(e) }}))
+	}
+	return c
+}
+
 // connectNATS is nats.Connect, but tries again for StartTimeout: many processes start at the same time, and the broker
 // may answer late. A longer nats.Timeout would also change how the client reconnects, which the lab measures.
 func connectNATS(url string, options ...nats.Option) (*nats.Conn, error) {
@@ -62,6 +82,15 @@ func connectNATS(url string, options ...nats.Option) (*nats.Conn, error) {
 
 // joinNATS connects with nats.go and subscribes.
 func joinNATS(name string, p JoinConfig, options ...nats.Option) (Client, error) {
+	subscribe := func(nc *nats.Conn, handler nats.MsgHandler) error {
+		_, err := nc.Subscribe(Subject, handler)
+		return err
+	}
+	return joinNATSWith(subscribe, name, p, options...)
+}
+
+// joinNATSWith is joinNATS with another function that subscribes.
+func joinNATSWith(subscribe func(*nats.Conn, nats.MsgHandler) error, name string, p JoinConfig, options ...nats.Option) (Client, error) {
 	tlsConfig, err := p.Security.clientTLS()
 	if err != nil {
 		return nil, err
@@ -74,7 +103,7 @@ func joinNATS(name string, p JoinConfig, options ...nats.Option) (Client, error)
 	if err != nil {
 		return nil, fmt.Errorf("lab: %s: connect: %w", name, err)
 	}
-	_, err = nc.Subscribe(Subject, func(m *nats.Msg) { p.received(m.Data) })
+	err = subscribe(nc, func(m *nats.Msg) { p.received(m.Data) })
 	if err == nil {
 		err = nc.FlushTimeout(StartTimeout)
 	}

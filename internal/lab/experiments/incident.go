@@ -83,7 +83,7 @@ func (r Result) resumedInOutage() bool {
 }
 
 // Run runs the incident with all brokers at the same time and returns a result for each broker and
-// client, in order. There is none for the subscriber at two servers with Vigil's broker.
+// client, in order. There is none for the subscribers at two servers with Vigil's broker.
 func (i Incident) Run(ctx context.Context) ([]Result, error) {
 	i = i.withDefaults()
 	powerLoss := lab.Fault{
@@ -175,7 +175,7 @@ func IncidentVerdict(results []Result) error {
 		if r.Broken == "" {
 			continue
 		}
-		if r.Contender == lab.RedundantName {
+		if r.Contender == lab.RedundantName || r.Contender == lab.GuardedRedundantName {
 			r.Broken += " (" + r.Contender + ")"
 		}
 		errs = append(errs, fmt.Errorf("lab: vigil's subscriber on %s: %s", r.Broker, r.Broken))

@@ -17,14 +17,15 @@ import (
 
 // clientNames has the clients' names for the tables.
 var clientNames = map[string]string{
-	lab.RedundantName: "Vigil, two servers",
-	"vigil":           "Vigil",
-	"vigil-1s":        "Vigil, within 1 s",
-	"vigil-10s":       "Vigil, within 10 s",
-	"vigil-replay":    "Vigil, reading a stream",
-	"nats.go-guarded": "nats.go with the guard",
-	"nats.go-1s":      "nats.go, PING 1 s × 2",
-	"nats.go":         "nats.go as installed",
+	lab.RedundantName:        "Vigil, two servers",
+	"vigil":                  "Vigil",
+	"vigil-1s":               "Vigil, within 1 s",
+	"vigil-10s":              "Vigil, within 10 s",
+	"vigil-replay":           "Vigil, reading a stream",
+	lab.GuardedRedundantName: "nats.go, two servers",
+	"nats.go-guarded":        "nats.go with the guard",
+	"nats.go-1s":             "nats.go, PING 1 s × 2",
+	"nats.go":                "nats.go as installed",
 }
 
 // About returns a text for the user that describes the run. reason is the error if the lab cannot drop packets on this
@@ -45,7 +46,7 @@ func (i Incident) About(reason error) string {
 // WriteResults writes a table for each broker, and below them sentences that compare Vigil's subscriber with nats.go.
 func WriteResults(w io.Writer, results []Result) {
 	writeTables(w, []string{"noticed after", "receives again after", "missed"}, results, func(r Result) (string, table.Row) { return r.Broker, r.row() })
-	fmt.Fprintf(w, "%q needs a cluster, and Vigil's broker has none.\n\n", clientNames[lab.RedundantName])
+	fmt.Fprint(w, "The rows with two servers need a cluster, and Vigil's broker has none.\n\n")
 	report.WriteText(w, summary(results), 80, "")
 	if slices.ContainsFunc(results, func(r Result) bool { return r.Mode == fault.Proxied }) {
 		fmt.Fprintln(w)

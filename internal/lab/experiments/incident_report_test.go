@@ -110,7 +110,8 @@ func TestWriteResults(t *testing.T) {
 		" Vigil, reading a stream │         1.8 s │                 12.3 s │         360\n",
 		" nats.go as installed    │             – │ still receives nothing │ 2400 so far\n",
 		"┼─────────────\n Vigil, two servers      │         1.8 s │                 0.05 s │           0\n",
-		`"Vigil, two servers" needs a cluster, and Vigil's broker has none.`,
+		" nats.go, two servers    │         1.8 s │                 0.05 s │           0\n",
+		"The rows with two servers need a cluster, and Vigil's broker has none.",
 		"missed 0 messages\nif it was subscribed at two servers, and 360 with its defaults.",
 		"was back after 12 s.\n",
 	} {
