@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -48,6 +49,7 @@ func TestDoctor(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	missing := filepath.Join(t.TempDir(), "missing")
 	for _, tc := range []struct {
 		name   string
 		args   []string
@@ -64,6 +66,14 @@ func TestDoctor(t *testing.T) {
 		{"a user without permission for monitoring requests", []string{"orders.new", "-s", nats, "--user=blind", "--password=p"}, 3, "not seen: the subscribers"},
 		{"a user without permission to subscribe", []string{"orders.new", "-s", nats, "--user=narrow", "--password=p"}, 2, "user narrow has no permission to subscribe"},
 		{"the port for clients as monitoring", []string{"orders.new", "--monitor", strings.TrimPrefix(b.URL(), "nats://")}, 3, "monitoring"},
+		{"a broker that has just started", []string{"orders", monitor}, 2, "started or restarted"},
+		{"a user who cannot see restarts", []string{"orders.new", "-s", nats, "--user=app", "--password=p"}, 0, "not seen: whether the server has restarted"},
+		{"a text that controls a terminal", []string{"audit\u009b\u202e", monitor, "--json"}, 2, `"subject":"audit\u009b\u202e"`},
+		{"a missing credentials file", []string{"orders.new", "-s", nats, "--creds", missing}, 3, missing},
+		{"a missing CA for the monitoring", []string{"orders.new", monitor, "--tlsca", missing}, 3, missing},
+		{"an invalid monitoring URL", []string{"orders.new", monitor + ",ftp://n2"}, 3, "want a URL"},
+		{"an invalid inbox prefix", []string{"orders.new", "-s", b.URL(), "--inbox-prefix=a.*"}, 3, "--inbox-prefix"},
+		{"a wrong password", []string{"orders.new", "-s", nats, "--user=app", "--password=wrong"}, 3, "not authorized"},
 		{"no subject", nil, 3, "doctor"},
 		{"a probe to a wildcard subject", []string{"orders.*", "--probe"}, 3, "wildcard"},
 	} {

@@ -82,7 +82,8 @@ func stateOf(server *Server, c, previous *Client) (state, why string) {
 	case previous != nil && c.InMsgs > previous.InMsgs: // the client has sent messages
 		return alive, ""
 	case c.Socket != nil && c.Socket.Unsent == 0 && previous != nil && c.OutMsgs > previous.OutMsgs:
-		return alive, "" // its host has acknowledged the data
+		// The kernel acknowledges data for a stopped program, too, until its receive buffer is full.
+		return quiet, "its host acknowledges data; whether its program reads is unknown"
 	}
 	return quiet, ""
 }

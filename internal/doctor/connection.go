@@ -45,6 +45,7 @@ func QueryNATS(ctx context.Context, ask Ask) *Snapshot {
 	case s.Servers[0].query == nil && s.SystemAccount == "" && len(others) == 0:
 		s.OwnAccountOnly, s.Account = true, cmp.Or(s.Account, globalAccount)
 		s.Unseen = append(s.Unseen, "accounts other than "+printable(s.Account)+"; "+seeAllAccounts)
+		s.noteUnseenServers()
 	case s.Servers[0].query == nil:
 		s.addGap("the streams and accounts", "check that this user may publish to $SYS.REQ.SERVER.>, or try again with a longer --timeout")
 		fallthrough

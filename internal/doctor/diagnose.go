@@ -34,9 +34,7 @@ func Diagnose(subject, account string, current, previous *Snapshot) Report {
 	d := diagnosis{subject: subject, account: account, current: current, previous: previous, report: Report{
 		Time: current.At, Subject: subject, Findings: []Finding{}, Subscribers: []Subscriber{}, Unseen: slices.Clone(current.Unseen),
 	}}
-	for _, failure := range current.Unreachable {
-		d.add(Finding{Level: Warning, Kind: kindServer, Text: failure, Remedy: "check that the server runs; its clients are missing from this report"})
-	}
+	d.checkServers()
 	if current.ConnectionLoss != "" {
 		// Without a connection, no server lists its clients. The finding below has the reason, so remove
 		// subscribersUnknown, which blames the user's permissions.
@@ -52,6 +50,8 @@ func Diagnose(subject, account string, current, previous *Snapshot) Report {
 	d.checkSimilar()
 	d.checkStreams()
 	d.checkAbsence()
+	d.explainAbsence()
+	d.adviseRoutePings()
 	// Failed logins come last, because they may have nothing to do with the subject.
 	d.report.Findings = append(d.report.Findings, failedLogins...)
 	d.finish()
@@ -86,7 +86,7 @@ func (d *diagnosis) finish() {
 		}
 	}
 	if quietCount > 0 {
-		r.Unseen = append(r.Unseen, "whether the quiet subscribers still read: nats-server detects a dead client only after minutes; run this command on the server's host with --probe, and the kernel shows it within seconds")
+		r.Unseen = append(r.Unseen, "whether the quiet subscribers still read: nats-server detects a dead client only after minutes; run this command on the server's host with --probe, and the kernel shows a dead host within seconds, but not a stopped program")
 	}
 	// Without a list of the clients, the result of --probe also shows whether there is a subscriber.
 	subscribersKnown := len(d.current.Servers) > 0 || d.probe() != nil

@@ -66,7 +66,8 @@ critical gone: shipping disconnected 7.1 s ago and has not reconnected: stale co
 warning consumer: consumer reports of stream ORDERS has 100 messages to deliver, but no program requests them
 ok account: stranger is subscribed in another account, OTHER
 ok near: audit is subscribed to orders.nwe, not orders.new: probably a typo
-ok stream: stream ORDERS stores the messages: it has 100 messages, the last 712 ms ago`)
+ok stream: stream ORDERS stores the messages: it has 100 messages, the last 712 ms ago
+ok queue: if a server loses power, queue group billing can lose messages for a minute or more: the others still route to its members there`)
 	if len(r.Subscribers) != 2 || r.Subscribers[0].Name != "billing-2" || r.Subscribers[0].State != stuck || r.Subscribers[1].State != quiet {
 		t.Errorf("subscribers %+v", r.Subscribers)
 	}
@@ -78,7 +79,8 @@ critical gone: shipping disconnected 19.1 s ago and has not reconnected: stale c
 warning consumer: consumer reports of stream ORDERS has 100 messages to deliver, but no program requests them
 ok account: stranger is subscribed in another account, OTHER
 ok near: audit is subscribed to orders.nwe, not orders.new: probably a typo
-ok stream: stream ORDERS stores the messages: it has 100 messages, the last 12.8 s ago`)
+ok stream: stream ORDERS stores the messages: it has 100 messages, the last 12.8 s ago
+ok queue: if a server loses power, queue group billing can lose messages for a minute or more: the others still route to its members there`)
 
 	checkReport(t, Diagnose("invoices", "", second, first), Critical, `
 critical nobody: there are no subscribers to invoices
@@ -132,7 +134,7 @@ func TestClientStates(t *testing.T) {
 			want: "critical stuck: a has read nothing for 1.0 s: 2.0 MiB are queued for it; its host still answers"},
 		{name: "it reads slowly", client: Client{Name: "a", Pending: 1 << 20, OutBytes: 9 << 20}, was: &Client{Pending: 1 << 20, OutBytes: 8 << 20}, state: slow,
 			want: "warning slow: a has been slow for 1.0 s: 1.0 MiB are queued for it"},
-		{name: "it reads everything", client: Client{Name: "a", OutMsgs: 2, Socket: &Socket{}}, was: &Client{OutMsgs: 1}, state: alive},
+		{name: "only its host acknowledges", client: Client{Name: "a", OutMsgs: 2, Socket: &Socket{}}, was: &Client{OutMsgs: 1}, state: quiet},
 		{name: "denied", client: Client{Name: "a", JWT: token}, state: quiet,
 			want: "critical forbidden: a is subscribed, but has no permission to receive orders.new: its JWT denies orders.new"},
 		{name: "a name with control characters", client: Client{Name: "a\x1b[2J\n\u202eb", Pending: 1 << 20}, state: slow,

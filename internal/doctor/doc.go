@@ -22,6 +22,7 @@
 // So the doctor uses two other sources:
 //
 //   - On the server's host, [Snapshot.Sockets] reads the kernel's table of TCP connections. It shows
-//     within seconds that a client's host does not acknowledge data.
+//     within seconds that a client's host does not acknowledge data. An acknowledgement says nothing about
+//     the client's program.
 //   - Vigil's broker reports how long a PING has been unanswered.
 package doctor

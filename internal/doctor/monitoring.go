@@ -36,17 +36,28 @@ func QueryMonitoring(ctx context.Context, client *http.Client, urls []string) (*
 		})
 	}
 	queries.Wait()
-	for i, err := range failures {
-		if err != nil {
-			snapshot.addUnreachable(err)
-		} else {
-			snapshot.add(*servers[i])
+	for i, server := range servers {
+		if server != nil {
+			u, _ := ParseMonitoringURL(urls[i]) // it is valid, because the server has answered
+			server.monitorHost = u.Hostname()
+			snapshot.add(*server)
 		}
 	}
 	if len(snapshot.Servers) == 0 {
 		return nil, errors.Join(failures...)
 	}
-	snapshot.addUnseenServers()
+	unseen := snapshot.unseenPeers()
+	failures = slices.DeleteFunc(failures, func(err error) bool { return err == nil })
+	for _, err := range failures {
+		// A URL does not show the server's name. But its peers have it, until they close their routes.
+		if len(unseen) == len(failures) {
+			err = fmt.Errorf("%w; this is probably server %s, to which the cluster still has routes", err, strings.Join(unseen, " or "))
+		}
+		snapshot.addUnreachable(err)
+	}
+	if len(unseen) > len(failures) {
+		snapshot.addGap(fmt.Sprintf("%s of the cluster: %s", units.Count(len(unseen), "other server"), strings.Join(unseen, ", ")), seeAllServers)
+	}
 	snapshot.addUnseenClusters()
 	return snapshot, nil
 }
@@ -73,18 +84,30 @@ func (r request) path() string {
 	return r.name + "?" + query.Encode()
 }
 
+// ParseMonitoringURL parses the monitoring URL of a server. The default scheme is http.
+func ParseMonitoringURL(text string) (*url.URL, error) {
+	if !strings.Contains(text, "://") {
+		text = "http://" + text
+	}
+	u, err := url.Parse(text)
+	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+		return nil, errors.New("monitoring: want a URL such as http://host:8222") // without text, which can contain a password
+	}
+	return u, nil
+}
+
+// errTimeout replaces context.DeadlineExceeded.
+var errTimeout = errors.New("no complete answer in time; pass a longer --timeout")
+
 // get requests path below the monitoring URL base, and decodes the JSON into answer. software is the name
 // in the HTTP header Server, "" for nats-server.
 func get(ctx context.Context, client *http.Client, base, path string, answer any) (software string, err error) {
-	if !strings.Contains(base, "://") {
-		base = "http://" + base
-	}
-	u, err := url.Parse(base)
-	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return "", fmt.Errorf("monitoring: want a URL such as http://host:8222")
+	u, err := ParseMonitoringURL(base)
+	if err != nil {
+		return "", err
 	}
 	redactedURL := u.Redacted()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(base, "/")+"/"+path, nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(u.String(), "/")+"/"+path, nil)
 	if err != nil {
 		return "", fmt.Errorf("monitoring %s: %w", redactedURL, err)
 	}
@@ -92,6 +115,9 @@ func get(ctx context.Context, client *http.Client, base, path string, answer any
 	if err != nil {
 		if failed, ok := errors.AsType[*url.Error](err); ok {
 			err = failed.Err // without the URL, which can contain a password
+		}
+		if errors.Is(err, context.DeadlineExceeded) {
+			err = errTimeout
 		}
 		if errors.Is(err, syscall.ECONNREFUSED) {
 			err = errors.New("connection refused; does the server run, with monitoring turned on (-m 8222)?")
@@ -108,30 +134,34 @@ func get(ctx context.Context, client *http.Client, base, path string, answer any
 	if response.StatusCode != http.StatusOK {
 		return "", fmt.Errorf("monitoring %s: %s", redactedURL, response.Status)
 	}
-	if err := json.NewDecoder(io.LimitReader(response.Body, maxAnswer)).Decode(answer); err != nil {
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer))
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = errTimeout
+	}
+	if err != nil {
+		return "", fmt.Errorf("monitoring %s: %w", redactedURL, err)
+	}
+	if err := json.Unmarshal(body, answer); err != nil {
 		return "", fmt.Errorf("monitoring %s: not the answer of a NATS server: %w", redactedURL, err)
 	}
 	return response.Header.Get("Server"), nil
 }
 
-// addUnseenServers records a gap if the snapshot lacks servers of the cluster.
-func (s *Snapshot) addUnseenServers() {
+// unseenPeers returns the names of the servers to which routes lead, and which are not in the snapshot.
+func (s *Snapshot) unseenPeers() (names []string) {
 	known := make(map[string]bool)
 	for _, server := range s.Servers {
 		known[server.ID] = true
 	}
-	var names []string
 	for _, server := range s.Servers {
 		for _, peer := range server.Peers {
 			if !known[peer.ID] {
 				known[peer.ID] = true
-				names = append(names, fmt.Sprintf("%s (%s)", printable(peer.Name), peer.IP))
+				names = append(names, fmt.Sprintf("%s (%s)", shortServerName(peer.Name), printable(peer.IP)))
 			}
 		}
 	}
-	if len(names) > 0 {
-		s.addGap(fmt.Sprintf("%s of the cluster: %s", units.Count(len(names), "other server"), strings.Join(names, ", ")), seeAllServers)
-	}
+	return names
 }
 
 // addUnseenClusters records a gap if a gateway leads to a cluster of which the snapshot has no server.

@@ -110,6 +110,7 @@ type Survey struct {
 	snapshot       *Snapshot
 	clients        []surveyedClient // sorted by state, the worst first
 	losses         []Loss
+	missingServers []string
 	notReconnected int // clients that were disconnected in the last hour and have not reconnected
 }
 
@@ -128,7 +129,7 @@ var states = []string{deaf, stuck, slow, quiet, alive}
 // StuckSince and SlowSince of the clients in current. To keep these times, pass current as previous in
 // the next call.
 func NewSurvey(current, previous *Snapshot) *Survey {
-	s := &Survey{snapshot: current}
+	s := &Survey{snapshot: current, missingServers: current.missingServers()}
 	d := diagnosis{current: current, previous: previous}
 	for i := range current.Servers {
 		server := &current.Servers[i]
@@ -259,14 +260,12 @@ func (c *Client) disconnectReason() (why string, level Level) {
 func (s *Survey) Overview(search string, limit int) *Overview {
 	o := &Overview{
 		Time: s.snapshot.At, States: make(map[string]int), Clients: []ClientState{}, Losses: append([]Loss{}, s.losses...),
-		Servers: []ServerState{}, Rates: []Rate{}, Unseen: slices.Concat(s.snapshot.Unreachable, s.snapshot.Unseen),
+		Servers: []ServerState{}, Rates: []Rate{}, Unseen: slices.Concat(s.snapshot.Unreachable, s.missingServers, s.snapshot.Unseen),
 	}
 	wanted := newSearch(search)
-	quietUnknown := false // whether the kernel's data is missing for a quiet client
 	for i := range s.clients {
 		c := &s.clients[i]
 		o.States[c.state]++
-		quietUnknown = quietUnknown || c.state == quiet && c.client.Socket == nil
 		if !wanted.matches(c) {
 			continue
 		}
@@ -279,8 +278,8 @@ func (s *Survey) Overview(search string, limit int) *Overview {
 		o.Servers = append(o.Servers, s.snapshot.Servers[i].toServerState())
 	}
 	o.Streams = s.snapshot.streamStates()
-	if quietUnknown {
-		o.Unseen = append(o.Unseen, "whether the quiet clients still read: nats-server detects a dead client only after minutes; run vigil doctor on the server's host, where the kernel shows it within seconds")
+	if o.States[quiet] > 0 {
+		o.Unseen = append(o.Unseen, "whether the quiet clients still read: nats-server detects a dead client only after minutes; on the server's host, vigil doctor sees a dead host within seconds, but not a stopped program")
 	}
 	o.Status, o.Summary = s.summary(o.States)
 	return o
@@ -308,6 +307,9 @@ func (s *Survey) summary(states map[string]int) (Level, string) {
 		level = max(level, Warning)
 		unreachable := len(s.snapshot.Unreachable)
 		parts = append(parts, fmt.Sprintf("%d of %d servers do not answer", unreachable, unreachable+len(s.snapshot.Servers)))
+	} else if len(s.missingServers) > 0 {
+		level = max(level, Warning)
+		parts = append(parts, "a server is missing from the cluster")
 	}
 	clients := thousands(all) + " clients"
 	switch all {

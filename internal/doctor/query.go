@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"vigil/internal/units"
 )
@@ -67,6 +68,9 @@ func queryServer(ctx context.Context, query querier) (*Server, error) {
 		Gateway       struct {
 			Name string `json:"name"`
 		} `json:"gateway"`
+		Cluster      clusterConfig `json:"cluster"`
+		PingInterval time.Duration `json:"ping_interval"`
+		PingMax      int           `json:"ping_max"`
 		Statistics
 	}
 	if _, err := query(ctx, request{name: "varz"}, &varz); err != nil {
@@ -74,6 +78,7 @@ func queryServer(ctx context.Context, query querier) (*Server, error) {
 	}
 	server.Vigil, server.Name, server.Statistics = software == vigilSoftware, varz.Name, &varz.Statistics
 	server.systemAccount, server.cluster = varz.SystemAccount, varz.Gateway.Name
+	server.config, server.staleAfter = varz.Cluster, varz.PingInterval*time.Duration(varz.PingMax+1)
 	server.queryLinks(ctx, varz.Leafs > 0)
 	server.queryStreams(ctx)
 	return server, nil
@@ -91,6 +96,7 @@ func (s *Server) queryPart(ctx context.Context, what string, r request, answer a
 // queryLinks queries the connections to other servers.
 func (s *Server) queryLinks(ctx context.Context, hasLeafs bool) {
 	var links struct {
+		ServerID string `json:"server_id"`
 		Routes   []Peer `json:"routes"`
 		Leafs    []Leaf `json:"leafs"`
 		Gateways map[string]struct {
@@ -100,6 +106,7 @@ func (s *Server) queryLinks(ctx context.Context, hasLeafs bool) {
 		} `json:"outbound_gateways"`
 	}
 	s.queryPart(ctx, "routes", request{name: "routez"}, &links)
+	s.answeredRoutez = links.ServerID != ""
 	if s.cluster != "" {
 		s.queryPart(ctx, "gateways", request{name: "gatewayz"}, &links)
 	}

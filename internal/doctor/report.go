@@ -77,7 +77,9 @@ const (
 	kindConsumer  = "consumer"  // a stream's consumer that does not deliver
 	kindLogin     = "login"     // a login failed
 	kindIdle      = "idle"      // clients without any subscription
-	kindServer    = "server"    // a server that does not answer
+	kindServer    = "server"    // a server that does not answer, or is missing from the cluster
+	kindRestart   = "restart"   // a server has started in the last minutes
+	kindQueue     = "queue"     // advice for a queue group in a cluster
 	kindProbe     = "probe"     // the result of --probe
 )
 
@@ -105,7 +107,7 @@ type Subscriber struct {
 
 // States of a subscriber.
 const (
-	alive        = "alive" // it answers, or its host acknowledges data
+	alive        = "alive" // it answers PINGs, or sends messages
 	quiet        = "quiet" // there is no sign of a problem, and none that it still reads
 	slow         = "slow"  // it reads, but much is queued for it
 	stuck        = "stuck" // it reads nothing although data is queued

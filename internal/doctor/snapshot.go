@@ -61,12 +61,16 @@ type Server struct {
 	Refused  *uint64 `json:"-"`
 	DiskFree *int64  `json:"-"`
 
-	answeredJSZ   bool
-	systemAccount string
-	cluster       string            // the name of its gateway
-	gateways      map[string]string // by the name of another cluster: the ID of the server to which it is connected
-	query         querier           // nil if the server answers no monitoring requests
-	gaps          []Gap             // questions that it did not answer
+	answeredJSZ    bool
+	answeredRoutez bool
+	config         clusterConfig
+	monitorHost    string        // the host in its monitoring URL, "" without one
+	staleAfter     time.Duration // after which ping_interval and ping_max close a stale connection, 0 if unknown
+	systemAccount  string
+	cluster        string            // the name of its gateway
+	gateways       map[string]string // by the name of another cluster: the ID of the server to which it is connected
+	query          querier           // nil if the server answers no monitoring requests
+	gaps           []Gap             // questions that it did not answer
 }
 
 // Client is an open or closed connection.
@@ -111,6 +115,9 @@ type Peer struct {
 	ID   string `json:"remote_id"`
 	Name string `json:"remote_name"`
 	IP   string `json:"ip"`
+	Port int    `json:"port"`
+	// IsConfigured means that the peer is in the server's configuration, and was not only announced by another one.
+	IsConfigured bool `json:"is_configured"`
 }
 
 // Leaf is a connection to a leaf node, or from a leaf node to its hub.

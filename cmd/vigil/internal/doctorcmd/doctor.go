@@ -39,6 +39,7 @@ func Doctor() *cobra.Command {
 		Long: `Find out why a subscriber to SUBJECT receives nothing. The report has the worst
 finding first, and lists
 
+  - servers that have restarted, do not answer, or are missing from the cluster;
   - the subscribers, with the state of their connections: deaf (it does not answer),
     stuck (it reads nothing), slow, quiet (nothing is known), alive;
   - clients that disconnected in the last hour and have not reconnected;
@@ -57,11 +58,11 @@ Which clients the command sees depends on how you run it:
 
 The last lines of the report list what the command could not see.
 
-The command takes a second or two. Subscribers to SUBJECT receive no message from it,
-except with --probe.
+The command takes a second or two, and about 3 s if a server is dead. Subscribers to
+SUBJECT receive no message from it, except with --probe.
 
 The exit status is that of a Nagios plugin: 0 no problem, 1 warning, 2 critical, 3 the
-command could not see enough.`,
+command could not see enough, or its flags, files or login are wrong.`,
 		Example: `  vigil doctor orders.new
   vigil doctor orders.new --creds system.creds
   vigil doctor orders.new --monitor http://n1:8222,http://n2:8222,http://n3:8222
@@ -79,7 +80,7 @@ command could not see enough.`,
 	flags.BoolVar(&f.probe, "probe", false, "publish a test message to SUBJECT; all its subscribers receive it")
 	flags.BoolVar(&f.watch, "watch", false, "repeat the report until interrupted")
 	flags.VarP(cli.Time(&f.interval, 2*time.Second), "interval", "i", "time between reports with --watch")
-	flags.Var(cli.Time(&f.timeout, 5*time.Second), "timeout", "timeout for the answers of the servers")
+	flags.Var(cli.Time(&f.timeout, 5*time.Second), "timeout", "timeout for the answers of the servers; a server without any sign of life gets 40% of it")
 	f.registerServe(cmd)
 	return cmd
 }
@@ -118,13 +119,14 @@ func (f *doctorFlags) run(ctx context.Context, subj string) error {
 	}
 	src.keepGoing = f.watch // set only now: if no server answers the first time, the command ends
 	var probe *doctor.Probe
+	interval := firstInterval - time.Since(previous.At) // the wait for a dead server is a part of it
 	if f.probe {
 		f.PrintNote(time.Now(), "--probe publishes a message to "+subj+"; all its subscribers receive it")
-		probe = src.probe(ctx)
+		probe, interval = src.probe(ctx), firstInterval
 	}
 	// A report compares two snapshots. If no server listed its clients, there is nothing to compare, so the
 	// first snapshot is used for both.
-	for interval := firstInterval; ; interval = f.interval {
+	for ; ; interval = f.interval {
 		current := previous
 		if len(previous.Servers) > 0 || f.watch {
 			if err := wait.For(ctx, interval); err != nil {
@@ -137,7 +139,7 @@ func (f *doctorFlags) run(ctx context.Context, subj string) error {
 		current.Probe = probe
 		report := doctor.Diagnose(subj, f.account, current, previous)
 		if err := f.print(&report); err != nil {
-			return err
+			return doctorError(ctx, err)
 		}
 		if !f.watch {
 			// Report.Status is the exit status. doctor.Note is 0: no problem was found.
@@ -147,6 +149,7 @@ func (f *doctorFlags) run(ctx context.Context, subj string) error {
 			return nil
 		}
 		previous = current
+		src.retrySilent()
 	}
 }
 
@@ -169,9 +172,9 @@ func (f *doctorFlags) print(r *doctor.Report) error {
 		if err != nil {
 			return fmt.Errorf("write the report: %w", err)
 		}
-		return output.PrintLine(string(text))
+		return output.PrintLine(cli.Visible(string(text))) // also in a pipe, which often ends in a terminal; the values stay the same
 	}
-	text := strings.TrimSuffix(r.Text(), "\n")
+	text := cli.Visible(strings.TrimSuffix(r.Text(), "\n"))
 	switch {
 	case f.watch && cli.Terminal(os.Stdout):
 		text = output.ClearScreen + cli.Fit(os.Stdout, text)

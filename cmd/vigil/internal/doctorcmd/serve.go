@@ -106,6 +106,7 @@ func (f *doctorFlags) serve(cmd *cobra.Command, address string) error {
 	// With --monitor, a snapshot is possible although the connection was lost. The page shows the loss as an
 	// error.
 	takeSnapshot := func(ctx context.Context) (*doctor.Snapshot, error) {
+		src.retrySilent()
 		snapshot, err := src.takeSnapshot(ctx)
 		if err == nil && snapshot.ConnectionLoss != "" {
 			return nil, errors.New(snapshot.ConnectionLoss)

@@ -1,13 +1,16 @@
 package doctorcmd
 
 import (
+	"cmp"
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"vigil/cmd/vigil/internal/connect"
@@ -15,6 +18,7 @@ import (
 	"vigil/internal/cli"
 	"vigil/internal/doctor"
 	"vigil/internal/overdue"
+	"vigil/internal/subject"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -33,46 +37,84 @@ type sources struct {
 	tracer      *subscriber.Subscriber // receives traces; nil until the first one
 	cannotTrace bool                   // the server or the user's permissions allow no trace
 	waitLonger  bool                   // ask waits for slow servers
+	hasWaited   bool                   // a longer wait was tried for this report
+
+	silence    silence
+	watchedAsk doctor.Ask // ask, with the limit of silence
 }
 
 // connectSources connects to a server. With --monitor, it connects only if the flags also have a server,
 // a context, a login or --probe.
 func (f *doctorFlags) connectSources(ctx context.Context, subj string) (*sources, error) {
-	src := &sources{flags: f, subject: subj, http: &http.Client{Transport: &http.Transport{Proxy: http.ProxyFromEnvironment}}}
+	for _, url := range f.monitor {
+		if _, err := doctor.ParseMonitoringURL(url); err != nil {
+			return nil, &cli.UsageError{Err: err}
+		}
+	}
+	src := &sources{flags: f, subject: subj}
+	src.silence.limit = max(f.timeout*2/5, connect.AttemptTimeout) // 2 s by default, so that the report comes within 3 s
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment}
+	src.http = &http.Client{Transport: watchedTransport{transport, &src.silence}}
 	wantsConnection := f.NamesServerOrLogin() || f.probe
 	if len(f.monitor) > 0 && !wantsConnection {
 		s, err := f.WithoutContext() // for the certificates
+		if err == nil {
+			transport.TLSClientConfig, err = s.TLSConfig()
+		}
 		if err != nil {
 			return nil, doctorError(ctx, err)
 		}
-		tlsConfig, err := s.TLSConfig()
-		src.http.Transport.(*http.Transport).TLSClientConfig = tlsConfig
-		return src, err
+		return src, nil
 	}
 	conn, err := f.Connector()
+	if err == nil {
+		err = conn.CheckLogin(ctx)
+	}
 	if err != nil {
 		return nil, doctorError(ctx, err)
 	}
-	src.http.Transport.(*http.Transport).TLSClientConfig = conn.TLS.Clone()
+	if err := subject.Check(conn.InboxPrefix()); err != nil {
+		return nil, cli.Usagef("--inbox-prefix: %v", err)
+	}
+	transport.TLSClientConfig = conn.TLS.Clone()
 	// With this name, snapshots leave out the doctor's own connections. Events are not printed, because the
 	// report shows a lost connection.
 	conn.Name, conn.OnEvent = doctor.Name, nil
 	src.conn = conn
-	connectCtx, cancel := context.WithTimeout(ctx, f.timeout)
+	if err := src.connect(ctx); err != nil {
+		src.close()
+		return nil, connectFailure(ctx, err)
+	}
+	src.watchedAsk = src.silence.watchedAsk(src.pub, src.ask)
+	return src, nil
+}
+
+// connect sets pub and refusal. Its two connections are made at the same time, because each may wait for a dead server
+// before it tries the next one.
+func (src *sources) connect(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, src.flags.timeout)
 	defer cancel()
-	if subj != "" {
-		src.refusal, err = subscribeRefusal(connectCtx, conn, subj)
+	var check sync.WaitGroup
+	var checkErr, err error
+	if src.subject != "" {
+		// Ends with ctx at the latest; connect waits for it below.
+		check.Go(func() { src.refusal, checkErr = subscribeRefusal(ctx, src.conn, src.subject) })
 	}
-	if err == nil {
-		src.pub, err = conn.Publisher(connectCtx, doctor.Name)
-	}
+	src.pub, err = src.conn.Publisher(ctx, doctor.Name)
+	check.Wait()
+	return cmp.Or(err, checkErr)
+}
+
+// connectFailure gives an exit status to the error of connect. It is critical, because subscribers probably cannot
+// connect, either. But the doctor's own URL, login and CAs say nothing about the subscribers.
+func connectFailure(ctx context.Context, err error) error {
 	_, isUsageError := errors.AsType[*cli.UsageError](err)
-	interrupted := ctx.Err() != nil
-	if err == nil || isUsageError || interrupted {
-		return src, err
+	_, isLoginRefused := errors.AsType[*subscriber.AuthError](err)
+	_, lacksCA := errors.AsType[x509.UnknownAuthorityError](err)
+	if isUsageError || isLoginRefused || lacksCA || ctx.Err() != nil {
+		return doctorError(ctx, err)
 	}
-	// Every other error is critical: if the doctor cannot connect, subscribers probably cannot, either.
-	return nil, &cli.StatusError{Status: output.StatusCritical, Err: err}
+	return &cli.StatusError{Status: output.StatusCritical, Err: err}
 }
 
 // subscribeRefusal checks whether the user may subscribe to subj: it subscribes, and unsubscribes at
@@ -143,7 +185,7 @@ func (src *sources) queryMonitoring(ctx context.Context) (snapshot *doctor.Snaps
 		return nil, err
 	}
 	if src.pub != nil {
-		src.step(ctx, func(ctx context.Context) { snapshot.SetUser(doctor.CurrentUser(ctx, src.ask)) })
+		src.step(ctx, func(ctx context.Context) { snapshot.SetUser(doctor.CurrentUser(ctx, src.watchedAsk)) })
 	}
 	src.addDetails(ctx, snapshot)
 	return snapshot, nil
@@ -153,17 +195,25 @@ func (src *sources) queryMonitoring(ctx context.Context) (snapshot *doctor.Snaps
 // messages reach. If a receiver seems to be missing, queryNATS therefore asks the server for a trace, and waits
 // longer for the other servers of a cluster.
 func (src *sources) queryNATS(ctx context.Context) (snapshot *doctor.Snapshot) {
-	src.step(ctx, func(ctx context.Context) { snapshot = doctor.QueryNATS(ctx, src.ask) })
+	src.step(ctx, func(ctx context.Context) { snapshot = doctor.QueryNATS(ctx, src.watchedAsk) })
 	src.addDetails(ctx, snapshot)
 	if src.subject == "" || !snapshot.OwnAccountOnly || !snapshot.LacksReceiver(src.subject, src.flags.account) {
 		return snapshot
 	}
 	src.step(ctx, func(ctx context.Context) { snapshot.Trace = src.trace(ctx) })
-	if snapshot.InCluster && !src.waitLonger && (snapshot.Trace == nil || len(snapshot.Trace.Receivers) > 0) {
-		src.waitLonger = true
-		return src.queryNATS(ctx)
+	if snapshot.InCluster && !src.waitLonger && !src.hasWaited && (snapshot.Trace == nil || len(snapshot.Trace.Receivers) > 0) {
+		quickServers := len(snapshot.Servers)
+		src.waitLonger, src.hasWaited = true, true
+		snapshot = src.queryNATS(ctx)
+		src.waitLonger = len(snapshot.Servers) > quickServers
 	}
 	return snapshot
+}
+
+// retrySilent makes the next snapshot wait again for the servers that did not answer.
+func (src *sources) retrySilent() {
+	src.silence.forget()
+	src.hasWaited = false
 }
 
 // addDetails adds the accounts and streams that a diagnosis of the subject needs.
@@ -174,7 +224,7 @@ func (src *sources) addDetails(ctx context.Context, snapshot *doctor.Snapshot) {
 	src.step(ctx, func(ctx context.Context) {
 		snapshot.QueryAccounts(ctx, src.flags.account)
 		if src.pub != nil {
-			snapshot.AskStreams(ctx, src.ask, src.subject)
+			snapshot.AskStreams(ctx, src.watchedAsk, src.subject)
 		}
 	})
 }

@@ -1,0 +1,117 @@
+package doctorcmd
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"vigil/broker/brokertest"
+	"vigil/internal/testenv"
+	"vigil/internal/wait"
+	"vigil/publisher"
+)
+
+const testLimit = 2 * time.Second
+
+// checkSilence makes a request twice. A dead server must cost testLimit once, and again after forget.
+func checkSilence(t *testing.T, s *silence, isDead bool, request func() error) {
+	t.Helper()
+	for round := range 2 {
+		start := time.Now()
+		first, second := request(), request()
+		switch took := time.Since(start); {
+		case !isDead && errors.Join(first, second) != nil:
+			t.Errorf("errors %v and %v from a slow server", first, second)
+		case isDead && (!errors.Is(first, errSilent) || !errors.Is(second, errSilent) || took != testLimit):
+			t.Errorf("round %d: errors %v and %v after %v", round, first, second, took)
+		}
+		s.forget()
+	}
+}
+
+func TestSilenceOverHTTP(t *testing.T) {
+	const header = "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n"
+	for name, serve := range map[string]func(ctx context.Context, w io.Writer, path string){
+		"dead": func(ctx context.Context, _ io.Writer, _ string) { <-ctx.Done() },
+		"dead within its answer": func(ctx context.Context, w io.Writer, path string) {
+			if path == "/connz" {
+				_, _ = io.WriteString(w, header+"{")
+			}
+			<-ctx.Done()
+		},
+		"slow to list its clients": func(ctx context.Context, w io.Writer, path string) {
+			if path == "/connz" {
+				_ = wait.For(ctx, 2*testLimit)
+			}
+			_, _ = io.WriteString(w, header+"{}")
+		},
+		"slow link": func(ctx context.Context, w io.Writer, path string) {
+			if path != "/connz" {
+				<-ctx.Done()
+			}
+			for _, part := range []string{header, "{", " ", "}"} {
+				_ = wait.For(ctx, testLimit*3/4)
+				_, _ = io.WriteString(w, part)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := &silence{limit: testLimit}
+				dial := func(context.Context, string, string) (net.Conn, error) {
+					client, server := net.Pipe()
+					go func() { // ends with the test
+						defer server.Close()
+						if r, err := http.ReadRequest(bufio.NewReader(server)); err == nil {
+							serve(t.Context(), server, r.URL.Path)
+						}
+					}()
+					return client, nil
+				}
+				client := &http.Client{Transport: watchedTransport{&http.Transport{DialContext: dial}, s}}
+				checkSilence(t, s, strings.HasPrefix(name, "dead"), func() error {
+					response, err := client.Get("http://n1/connz")
+					if err != nil {
+						return err
+					}
+					defer response.Body.Close()
+					_, err = io.ReadAll(response.Body)
+					return err
+				})
+			})
+		})
+	}
+}
+
+func TestSilenceOverNATS(t *testing.T) {
+	for name, delays := range map[string]struct{ statsz, varz, connz time.Duration }{
+		"dead":        {time.Hour, time.Hour, time.Hour},
+		"busy server": {0, 2 * testLimit, 2 * testLimit},
+		"slow route":  {time.Hour, testLimit * 3 / 4, 2 * testLimit},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := brokertest.Start(t)
+				pub, err := publisher.Connect(t.Context(), b.URL(), publisher.Config{Dial: b.Dial})
+				testenv.Must(t, err)
+				defer pub.Close()
+				s := &silence{limit: testLimit}
+				ask := s.watchedAsk(pub, func(ctx context.Context, subj, _ string) ([][]byte, error) {
+					delay := map[string]time.Duration{"N.STATSZ": delays.statsz, "N.VARZ": delays.varz, "N.CONNZ": delays.connz}
+					return nil, wait.For(ctx, delay[strings.TrimPrefix(subj, serverRequests)])
+				})
+				checkSilence(t, s, name == "dead", func() error {
+					_, err := ask(t.Context(), serverRequests+"N.CONNZ", "")
+					return err
+				})
+			})
+		})
+	}
+}

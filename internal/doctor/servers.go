@@ -1,0 +1,133 @@
+package doctor
+
+//vigil:pure
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"vigil/internal/units"
+)
+
+// This file has the findings about the servers themselves.
+
+const (
+	// recentStart is how long the doctor reports the start of a server. With their defaults, the common client
+	// libraries detect a stale connection within 6 minutes.
+	recentStart = 10 * time.Minute
+	// quickRouteTimeout is the longest time until a stale route is closed for which the doctor gives no advice.
+	quickRouteTimeout = 10 * time.Second
+	// maxServerNames is the maximum number of names in one text.
+	maxServerNames = 5
+)
+
+const (
+	lateDetection = "clients without a heartbeat detect that only after minutes"
+	reconnectNow  = "restart the program that should subscribe, and give it a heartbeat: Vigil's guard or clients"
+)
+
+// checkServers reports the servers that do not answer, and those that have left the cluster.
+func (d *diagnosis) checkServers() {
+	for _, failure := range d.current.Unreachable {
+		d.add(Finding{Level: Warning, Kind: kindServer, Text: failure,
+			Remedy: "check that the server runs; its clients are missing from this report; if it is only slow, pass a longer --timeout"})
+	}
+	for _, text := range d.current.missingServers() {
+		d.add(Finding{Level: Warning, Kind: kindServer, Text: text,
+			Remedy: "check that the server runs and can reach the others; if it was removed, remove it from their routes"})
+	}
+}
+
+// recentStarts describes the servers that have just started, such as "server n1 started 5.0 s ago". It returns ""
+// if there are none. A server does not report whether it ran before.
+func (s *Snapshot) recentStarts() string {
+	var names []string
+	latest := recentStart
+	for i := range s.Servers {
+		server := &s.Servers[i]
+		if stats := server.Statistics; stats != nil && !stats.Start.IsZero() && server.Now.Sub(stats.Start) < recentStart {
+			names = append(names, server.label())
+			latest = min(latest, server.Now.Sub(stats.Start))
+		}
+	}
+	switch len(names) {
+	case 0:
+		return ""
+	case 1:
+		return fmt.Sprintf("server %s started or restarted %s ago", names[0], formatDuration(latest))
+	}
+	return fmt.Sprintf("servers %s started or restarted recently, the last one %s ago", listNames(names), formatDuration(latest))
+}
+
+// explainAbsence adds the state of the servers to the findings about a missing subscriber. After a restart, its
+// program may run and have the right subject, but no server knows its connection.
+func (d *diagnosis) explainAbsence() {
+	s := d.current
+	starts := s.recentStarts()
+	hasLostServer := len(s.Unreachable) > 0 || len(s.missingServers()) > 0
+	isExplained := false
+	for i := range d.report.Findings {
+		f := &d.report.Findings[i]
+		isAbsence := f.Kind == kindNobody || f.Kind == kindProbe && f.Level == Critical
+		switch {
+		case !isAbsence:
+		case starts != "":
+			f.Text += "; " + starts
+			f.Remedy = "a subscriber may still wait on its connection from before the restart: " + lateDetection + "; " + reconnectNow +
+				"; if that does not help, check its subject, its account and its server"
+			isExplained = true
+		case hasLostServer:
+			f.Remedy = "a subscriber may still wait on its connection to the server that is missing: " + lateDetection + "; " + reconnectNow
+		case s.OwnAccountOnly || len(s.Servers) == 0:
+			f.Remedy += "; if its server has restarted, it may still wait on its old connection: " + lateDetection
+		}
+	}
+	if starts != "" && !isExplained {
+		d.add(Finding{Kind: kindRestart, Text: starts,
+			Remedy: "if a program is missing here, it may still wait on its old connection: " + lateDetection + "; restart it"})
+	}
+}
+
+// adviseRoutePings gives advice for queue groups in a cluster. nats-server does not report the ping_interval of its
+// block "cluster", so the finding is only a note.
+func (d *diagnosis) adviseRoutePings() {
+	member := slices.IndexFunc(d.report.Subscribers, func(s Subscriber) bool { return s.Queue != "" })
+	hasSlowRoutes := slices.ContainsFunc(d.current.Servers, func(s Server) bool {
+		isQuick := s.staleAfter > 0 && s.staleAfter <= quickRouteTimeout
+		return len(s.Peers) > 0 && !isQuick
+	})
+	if member < 0 || !hasSlowRoutes && !d.current.InCluster {
+		return
+	}
+	d.add(Finding{Kind: kindQueue,
+		Text:   "if a server loses power, queue group " + printable(d.report.Subscribers[member].Queue) + " can lose messages for a minute or more: the others still route to its members there",
+		Remedy: `set cluster { ping_interval: "1s", ping_max: 2 } on each server; the doctor cannot see whether this is set`})
+}
+
+// noteUnseenServers lists what a user outside the system account cannot find out about the servers.
+func (s *Snapshot) noteUnseenServers() {
+	what := "whether the server has restarted"
+	if s.InCluster {
+		var names []string
+		for i := range s.Servers {
+			names = append(names, s.Servers[i].label())
+		}
+		slices.Sort(names)
+		what = fmt.Sprintf("whether a server of the cluster is missing or has restarted (%s answered: %s)", units.Count(len(names), "server"), listNames(names))
+	}
+	s.Unseen = append(s.Unseen, what+"; "+seeAllAccounts)
+}
+
+// label returns the server's name for a text.
+func (s *Server) label() string { return shortServerName(cmp.Or(s.Name, s.ID)) }
+
+// listNames joins the first maxServerNames names.
+func listNames(names []string) string {
+	if more := len(names) - maxServerNames; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxServerNames], ", "), more)
+	}
+	return strings.Join(names, ", ")
+}
