@@ -30,8 +30,8 @@ func TestNoAdviceWithQuickPings(t *testing.T) {
 	for i := range s.Servers {
 		s.Servers[i].staleAfter = 3 * time.Second
 	}
-	if text := Diagnose("orders.new", "APP", s, nil).Text(); strings.Contains(text, "ping_interval") {
-		t.Error(text)
+	if r := Diagnose("orders.new", "APP", s, nil); strings.Contains(r.Text(), "ping_interval") {
+		t.Error(r.Text())
 	}
 }
 
