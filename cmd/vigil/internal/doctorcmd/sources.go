@@ -83,7 +83,7 @@ func (f *doctorFlags) connectSources(ctx context.Context, subj string) (*sources
 	src.conn = conn
 	if err := src.connect(ctx); err != nil {
 		src.close()
-		return nil, connectFailure(ctx, err)
+		return nil, connectFailure(ctx, err, f.timeout)
 	}
 	src.watchedAsk = src.silence.watchedAsk(src.pub, src.ask)
 	return src, nil
@@ -107,7 +107,11 @@ func (src *sources) connect(ctx context.Context) error {
 
 // connectFailure gives an exit status to the error of connect. It is critical, because subscribers probably cannot
 // connect, either. But the doctor's own URL, login and CAs say nothing about the subscribers.
-func connectFailure(ctx context.Context, err error) error {
+func connectFailure(ctx context.Context, err error, timeout time.Duration) error {
+	if _, namesServer := errors.AsType[*subscriber.ConnectError](err); !namesServer && errors.Is(err, context.DeadlineExceeded) {
+		// The server has accepted the login, so it may only be slow.
+		return doctorError(ctx, fmt.Errorf("the server has not confirmed a subscription within %v; pass a longer --timeout", timeout))
+	}
 	_, isUsageError := errors.AsType[*cli.UsageError](err)
 	_, isLoginRefused := errors.AsType[*subscriber.AuthError](err)
 	_, lacksCA := errors.AsType[x509.UnknownAuthorityError](err)

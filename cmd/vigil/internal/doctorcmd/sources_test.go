@@ -1,15 +1,27 @@
 package doctorcmd
 
 import (
+	"context"
+	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"vigil/broker/brokertest"
+	"vigil/cmd/vigil/internal/output"
+	"vigil/internal/cli"
 	"vigil/internal/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
+
+func TestSlowConfirmationIsUnknown(t *testing.T) {
+	err := connectFailure(t.Context(), context.DeadlineExceeded, 5*time.Second)
+	if e, ok := errors.AsType[*cli.StatusError](err); !ok || e.Status != output.StatusUnknown || !strings.Contains(e.Err.Error(), "--timeout") {
+		t.Errorf("got %#v", err)
+	}
+}
 
 // The first server has a short answer. The answer of the second one takes 2 s on the link.
 func TestAskWaitsForAnArrivingAnswer(t *testing.T) {
