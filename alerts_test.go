@@ -5,6 +5,8 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
@@ -19,7 +21,7 @@ import (
 	"vigil/subscriber"
 )
 
-// rules is a file with alerting rules for Prometheus. It has all fields that the page uses.
+// rules is a file with alerting rules for Prometheus. It has all fields that the files in monitoring use.
 type rules struct {
 	Groups []struct {
 		Name  string
@@ -28,6 +30,59 @@ type rules struct {
 			Labels, Annotations map[string]string
 		}
 	}
+}
+
+// The files in monitoring.
+const (
+	clientRules = "monitoring/clients.rules.yml"
+	brokerRules = "monitoring/broker.rules.yml"
+	dashboard   = "monitoring/clients.dashboard.json"
+)
+
+// readRules reads a file of rules. Each rule must have a severity, texts, and a test for promtool.
+func readRules(t *testing.T, name string) (file rules) {
+	t.Helper()
+	read := yaml.NewDecoder(strings.NewReader(readFile(t, name)))
+	read.KnownFields(true)
+	if err := read.Decode(&file); err != nil {
+		t.Fatal(err)
+	}
+	tests := readFile(t, testsOf(name))
+	for _, rule := range file.Groups[0].Rules {
+		if severity := rule.Labels["severity"]; severity != "warning" && severity != "critical" {
+			t.Errorf("%s has the severity %q", rule.Alert, severity)
+		}
+		if rule.Annotations["summary"] == "" || rule.Annotations["description"] == "" {
+			t.Errorf("%s needs a summary and a description", rule.Alert)
+		}
+		if !strings.Contains(tests, "alertname: "+rule.Alert+"\n") {
+			t.Errorf("%s has no test in %s", rule.Alert, testsOf(name))
+		}
+	}
+	return file
+}
+
+// testsOf returns the file with promtool's tests for a file of rules.
+func testsOf(rules string) string {
+	return strings.NewReplacer("monitoring/", "monitoring/testdata/", ".rules.", ".test.").Replace(rules)
+}
+
+// promtool runs Prometheus's tool, which must succeed. If it is not installed, the test is skipped. If
+// VIGIL_REQUIRE_PROMTOOL is set, as in CI, the test fails.
+func promtool(t *testing.T, args ...string) {
+	t.Helper()
+	if _, err := exec.LookPath("promtool"); err != nil && os.Getenv("VIGIL_REQUIRE_PROMTOOL") == "" {
+		t.Skip("SKIP: .ci/install installs promtool: ", err)
+	}
+	if out, err := exec.CommandContext(t.Context(), "promtool", args...).CombinedOutput(); err != nil {
+		t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
+	}
+}
+
+// Prometheus accepts the rules, and each of them fires when it should.
+func TestRulesWithPromtool(t *testing.T) {
+	promtool(t, "check", "rules", clientRules, brokerRules)
+	promtool(t, "test", "rules", testsOf(clientRules), testsOf(brokerRules))
 }
 
 // addConsumer creates a stream with a consumer.
@@ -50,7 +105,7 @@ func addConsumer(t *testing.T, url string, options ...nats.Option) {
 	}
 }
 
-// The alerting rules for clients in docs/alerts.md are valid, and use metrics that a subscriber has.
+// The alerting rules for clients are valid, and use metrics that a subscriber has.
 func TestClientAlerts(t *testing.T) {
 	b, err := broker.Start(broker.Config{Port: broker.RandomPort})
 	if err != nil {
@@ -76,12 +131,7 @@ func TestClientAlerts(t *testing.T) {
 	if !regexp.MustCompile(`(?m)^vigil_client_protected\{.*\} 0$`).MatchString(metrics()) {
 		t.Error("Unprotected would not fire with one server")
 	}
-	read := yaml.NewDecoder(strings.NewReader(blocks(readFile(t, "docs/alerts.md"), "yaml")[0]))
-	read.KnownFields(true)
-	var file rules
-	if err := read.Decode(&file); err != nil {
-		t.Fatal(err)
-	}
+	file := readRules(t, clientRules)
 	metric := regexp.MustCompile(`\bvigil_client_[a-z_]+`)
 	for _, rule := range file.Groups[0].Rules {
 		name := metric.FindString(rule.Expr)
@@ -94,7 +144,7 @@ func TestClientAlerts(t *testing.T) {
 	}
 }
 
-// The alerting rules in docs/alerts.md are valid, and use metrics that the broker has.
+// The alerting rules are valid, and use metrics that the broker has.
 func TestAlerts(t *testing.T) {
 	ca := pki.New(t)
 	b, err := broker.Start(broker.Config{
@@ -117,21 +167,15 @@ func TestAlerts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page := readFile(t, "docs/alerts.md")
-	files := blocks(page, "yaml")
-	read := yaml.NewDecoder(strings.NewReader(files[len(files)-1]))
-	read.KnownFields(true)
-	var file rules
-	if err := read.Decode(&file); err != nil {
-		t.Fatal(err)
-	}
+	page := readFile(t, "docs/monitoring.md")
+	file := readRules(t, brokerRules)
 	metric := regexp.MustCompile(`\b(vigil_broker|jetstream_consumer)_[a-z_]+`)
 	reasons := regexp.MustCompile(`reason=~?"([a-z|]+)"`)
 	alerts := 0
 	for _, rule := range file.Groups[0].Rules {
 		alerts++
 		names := metric.FindAllString(rule.Expr, -1)
-		if rule.Alert == "" || rule.Annotations["summary"] == "" || len(names) == 0 && !strings.HasPrefix(rule.Expr, "up{") { // "up" is a metric of Prometheus itself
+		if rule.Alert == "" || len(names) == 0 && !strings.HasPrefix(rule.Expr, "up{") { // "up" is a metric of Prometheus itself
 			t.Errorf("%+v", rule)
 		}
 		for _, found := range reasons.FindAllStringSubmatch(rule.Expr, -1) {
@@ -150,7 +194,7 @@ func TestAlerts(t *testing.T) {
 	}
 	for _, name := range regexp.MustCompile(`\bvigil_broker_[a-z_]+`).FindAll(metrics, -1) {
 		if !bytes.Contains([]byte(page), name) {
-			t.Errorf("docs/alerts.md does not explain %s", name)
+			t.Errorf("docs/monitoring.md does not explain %s", name)
 		}
 	}
 }

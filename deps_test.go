@@ -62,7 +62,7 @@ var layers = [][]string{
 	// The clients.
 	{"internal/client/clienterr", "internal/client/merge", "internal/client/sockerr"},
 	{"connection"},
-	{"health", "internal/client/eventfilter", "internal/overdue"},
+	{"health/...", "internal/client/eventfilter", "internal/overdue"},
 	{"internal/client/liveness"},
 	{"guard", "internal/client"},
 	{"publisher"},
@@ -129,7 +129,7 @@ type ban struct {
 }
 
 var (
-	clientPackages = []string{"connection", "guard", "health", "internal/client/...", "publisher", "subscriber"}
+	clientPackages = []string{"connection", "guard", "health/...", "internal/client/...", "publisher", "subscriber"}
 	brokerPackages = []string{"broker/..."}
 )
 
@@ -147,11 +147,17 @@ var bans = []ban{
 	{"only the lab and natstest link nats-server", []string{"guard"}, oneOf("github.com/nats-io/nats-server/...")},
 	{
 		"only the guard, the lab and natstest link nats-server or nats.go",
-		[]string{"broker/brokertest", "cmd/vigil", "health", "subscriber"}, // these import all other packages for users
+		[]string{"broker/brokertest", "cmd/vigil", "health/...", "subscriber"}, // these import all other packages for users
 		oneOf("github.com/nats-io/nats-server/...", "github.com/nats-io/nats.go/..."),
 	},
 	// 3. Programs that embed the broker choose what else they link.
 	{"it needs only the standard library", []string{"broker", "heartbeat/..."}, func(path string) bool { return !isOurs(path) && !isStandard(path) }},
+	// 4. Programs choose their libraries for metrics and traces.
+	{
+		"only health/collector links Prometheus's library, and only tests link OpenTelemetry",
+		[]string{"broker/...", "cmd/...", "guard", "health", "publisher", "subscriber"},
+		oneOf("github.com/prometheus/...", "go.opentelemetry.io/..."),
+	},
 }
 
 func TestBans(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/health/internal/metric"
 )
 
 // The values of response.Status. "Deaf" means that a client may miss messages.
@@ -62,15 +63,12 @@ func readiness(reports []connection.Report) response {
 func protection(reports []connection.Report) response {
 	c := readiness(reports)
 	for _, r := range reports {
-		if c.Status == statusOK && hasRedundant(r) && r.Status.Protection != connection.Protected {
+		if c.Status == statusOK && metric.HasRedundant(r) && r.Status.Protection != connection.Protected {
 			c.Status = statusUnprotected
 		}
 	}
 	return c
 }
-
-// hasRedundant reports whether a client has a subscription with subscriber.Redundant.
-func hasRedundant(r connection.Report) bool { return r.Status.Protection != connection.ProtectionOff }
 
 // liveness returns the response for livez. Its status is "ok" if no client has stopped reconnecting.
 func liveness(reports []connection.Report) response {
@@ -87,9 +85,9 @@ func liveness(reports []connection.Report) response {
 func clients(reports []connection.Report) []clientState {
 	all := make([]clientState, len(reports))
 	for i, r := range reports {
-		since, deaf := deafSince(r.Status)
+		since, deaf := metric.DeafSince(r.Status)
 		c := clientState{Client: r.Client, Name: r.Name, State: r.Status.State.String(), Server: r.Status.Server, SecondLine: r.Status.SecondLine,
-			Deaf: deaf, DeafSince: since.UTC().Truncate(time.Millisecond), DeafFor: math.Round(deafFor(r)*1000) / 1000}
+			Deaf: deaf, DeafSince: since.UTC().Truncate(time.Millisecond), DeafFor: math.Round(metric.DeafFor(r)*1000) / 1000}
 		loss := currentLoss(r.Status)
 		switch {
 		case deaf && r.Status.State == connection.StateConnected:
@@ -103,7 +101,7 @@ func clients(reports []connection.Report) []clientState {
 		if r.GaveUp != nil {
 			c.GaveUp = r.GaveUp.Error()
 		}
-		if hasRedundant(r) {
+		if metric.HasRedundant(r) {
 			c.Protection = r.Status.Protection.String()
 		}
 		if r.Status.ProtectionErr != nil {
@@ -121,23 +119,4 @@ func currentLoss(s connection.Status) *connection.Loss {
 		return &connection.Loss{Cause: connection.CauseOfSilence(s.Evidence, s.TCP), Evidence: s.Evidence}
 	}
 	return s.Loss
-}
-
-// deafSince reports whether a client is deaf, which means that it may miss messages, and since when.
-// Before its first connection, a client is deaf since it was created.
-func deafSince(s connection.Status) (since time.Time, deaf bool) {
-	since, deaf = s.Deaf()
-	if deaf && since.IsZero() {
-		since = s.Since
-	}
-	return since, deaf
-}
-
-// deafFor returns for how many seconds a client has been deaf. If it is not deaf, the result is 0.
-func deafFor(r connection.Report) float64 {
-	since, deaf := deafSince(r.Status)
-	if !deaf || since.IsZero() {
-		return 0
-	}
-	return max(0, r.At.Sub(since).Seconds())
 }

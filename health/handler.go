@@ -24,6 +24,9 @@
 //
 //	http.Handle("/nats/", health.Handler(sub, pub)) // /nats/readyz
 //
+// If the program has a registry of prometheus/client_golang, use package [vigil/health/collector]
+// for the metrics.
+//
 // It shows the names of brokers and clients, and no credentials.
 package health
 
@@ -33,19 +36,13 @@ import (
 	"path"
 
 	"vigil/connection"
+	"vigil/health/internal/metric"
 )
 
 // Handler returns a handler that serves readyz, livez, protectedz and metrics of the clients, as the
 // package comment describes. Pass only clients that stay open. A closed one counts as deaf (it misses
 // messages), so readyz fails.
 func Handler(clients ...connection.Reporter) http.Handler {
-	reports := func() []connection.Report {
-		all := make([]connection.Report, len(clients))
-		for i, c := range clients {
-			all[i] = c.Report()
-		}
-		return all
-	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
 			w.Header().Set("Allow", "GET, HEAD")
@@ -55,14 +52,14 @@ func Handler(clients ...connection.Reporter) http.Handler {
 		w.Header().Set("Cache-Control", "no-store")
 		switch path.Base(r.URL.Path) {
 		case "readyz":
-			writeCheck(w, readiness(reports()))
+			writeCheck(w, readiness(metric.Reports(clients)))
 		case "livez":
-			writeCheck(w, liveness(reports()))
+			writeCheck(w, liveness(metric.Reports(clients)))
 		case "protectedz":
-			writeCheck(w, protection(reports()))
+			writeCheck(w, protection(metric.Reports(clients)))
 		case "metrics":
 			w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-			_, _ = w.Write(metrics(reports())) // fails only if the HTTP caller has disconnected
+			_, _ = w.Write(metrics(metric.Reports(clients))) // fails only if the HTTP caller has disconnected
 		default:
 			http.Error(w, "not found: use readyz, livez, protectedz or metrics", http.StatusNotFound)
 		}

@@ -10,14 +10,14 @@ import (
 
 // The manual names every metric.
 func TestManual(t *testing.T) {
-	page, err := os.ReadFile("../docs/clients.md")
+	page, err := os.ReadFile("../docs/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(metrics(nil))) {
-		name, found := strings.CutPrefix(line, "# TYPE "+metricPrefix)
+		name, found := strings.CutPrefix(line, "# TYPE vigil_client_")
 		if name, _, _ = strings.Cut(name, " "); found && !strings.Contains(string(page), "`"+name+"`") {
-			t.Errorf("docs/clients.md does not name %s", name)
+			t.Errorf("docs/monitoring.md does not name %s", name)
 		}
 	}
 }
@@ -29,9 +29,9 @@ func TestLabels(t *testing.T) {
 		reports = append(reports, connection.Report{Client: "subscriber", Name: name})
 	}
 	want := []string{`""`, `"2"`, `"a"`, `"a 2"`, `"a 3"`, `"x\n\"\\` + "�" + `"`}
-	for i, labels := range labelsOf(reports) {
-		if labels != `client="subscriber",name=`+want[i] {
-			t.Errorf("%s, want %s", labels, want[i])
+	for _, name := range want {
+		if series := `vigil_client_connected{client="subscriber",name=` + name + "} "; !strings.Contains(string(metrics(reports)), series) {
+			t.Errorf("no series %s", series)
 		}
 	}
 	seen := make(map[string]bool)

@@ -85,6 +85,7 @@ func TestGrowing(t *testing.T) {
 	for run := range testenv.Pick(0, 1, 5) {
 		t.Run("move", func(t *testing.T) { g.testMove(t, fmt.Sprint("ORDERS", run)) })
 	}
+	t.Run("move on a terminal", g.testMoveOnTerminal)
 	t.Run("move killed", g.testMoveKilled)
 	t.Run("move interrupted after each change", g.testMoveInterrupted)
 	t.Run("move loses the cluster", g.testMoveLosesCluster)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"regexp"
 	"strings"
 	"testing"
@@ -21,8 +22,12 @@ import (
 // startMove starts vigil move, with times that a slow machine does not exceed.
 func (g *growth) startMove(t *testing.T, args ...string) *program {
 	t.Helper()
-	return start(t, nil, "vigil", append([]string{"move", "--server", g.leaf.url, "--to", "tls://" + g.hubs[1].addr, "--to-tlsca", g.caFile,
-		"--to-user", "app", "--to-password", "secret", "--within", "lesson", "--max-pause", "2m", "--timeout", "2m"}, args...)...)
+	return start(t, nil, "vigil", g.moveArgs(args...)...)
+}
+
+func (g *growth) moveArgs(args ...string) []string {
+	return append([]string{"move", "--server", g.leaf.url, "--to", "tls://" + g.hubs[1].addr, "--to-tlsca", g.caFile,
+		"--to-user", "app", "--to-password", "secret", "--within", "relaxed", "--max-pause", "2m", "--timeout", "2m"}, args...)
 }
 
 // move runs vigil move, which must succeed, and returns its output.
@@ -32,7 +37,23 @@ func (g *growth) move(t *testing.T, args ...string) string {
 	if status := p.status(t); status != 0 {
 		t.Fatalf("vigil move: exit status %d", status)
 	}
+	if all := p.out.String() + p.err.String(); strings.Contains(all, "% copied") {
+		t.Errorf("vigil move shows its progress without a terminal:\n%q", all)
+	}
 	return p.out.String()
+}
+
+// A terminal shows the progress in one line, which is cleared before the next step is printed.
+func (g *growth) testMoveOnTerminal(t *testing.T) {
+	screen, terminal := testenv.Terminal(t)
+	g.addStream(t, jetstream.StreamConfig{Name: "WATCHED"}, 100)
+	p := startOn(t, terminal, nil, "vigil", g.moveArgs("WATCHED")...)
+	testenv.Must(t, terminal.Close())
+	shown, _ := io.ReadAll(screen) // fails with EIO when the program has ended
+	const want = "100% copied: sequence 100 of 100\r\x1b[KWATCHED: switching"
+	if status := p.status(t); status != 0 || !strings.Contains(string(shown), want) {
+		t.Errorf("exit status %d, and the terminal got %q", status, shown)
+	}
 }
 
 func (g *growth) testMove(t *testing.T, stream string) {

@@ -52,6 +52,12 @@ type program struct {
 // start starts a program. It is killed at the end of the test. stdin may be nil.
 func start(t *testing.T, stdin io.Reader, name string, args ...string) *program {
 	t.Helper()
+	return startOn(t, nil, stdin, name, args...)
+}
+
+// startOn is start with a terminal for both outputs. If terminal is nil, they go to the program's transcripts.
+func startOn(t *testing.T, terminal *os.File, stdin io.Reader, name string, args ...string) *program {
+	t.Helper()
 	testenv.NeedAll(t) // linking the programs takes seconds
 	dir, err := programs()
 	testenv.Must(t, err)
@@ -60,6 +66,9 @@ func start(t *testing.T, stdin io.Reader, name string, args ...string) *program 
 	// Without the contexts of the user who runs the tests.
 	p.cmd.Env, p.cmd.Stdin = append(withoutOurs(), "XDG_CONFIG_HOME="+dir), stdin
 	p.cmd.Stdout, p.cmd.Stderr = &p.out, &p.err
+	if terminal != nil {
+		p.cmd.Stdout, p.cmd.Stderr = terminal, terminal
+	}
 	p.cmd.SysProcAttr = attributes()
 	started := make(chan error, 1)
 	// Owned by p; ends with the process; the cleanup waits for it. The goroutine keeps its thread: the kernel kills a

@@ -155,9 +155,10 @@ func compile(dir string, env ...string) error {
 var programs = []string{"vigil", "vigil-lab"}
 
 // writeTexts writes the files that are the same on all systems into dir, and returns dir. These are the
-// docs, and the manual pages and shell completions, which the programs print themselves.
+// docs, the alert rules, the dashboard, and the manual pages and shell completions, which the programs
+// print themselves.
 func writeTexts(dir string) (string, error) {
-	for _, pattern := range []string{"LICENSE", "*.md", "docs/*.md"} {
+	for _, pattern := range []string{"LICENSE", "*.md", "docs/*.md", "monitoring/*.yml", "monitoring/*.json"} {
 		files, err := filepath.Glob(filepath.Join(root, pattern))
 		if err != nil {
 			return "", err

@@ -27,6 +27,7 @@ contents:
   - {src: "${DIR}/completions/vigil-lab.zsh", dst: /usr/share/zsh/vendor-completions/_vigil-lab, expand: true, packager: deb}
   - {src: "${DIR}/completions/vigil.zsh", dst: /usr/share/zsh/site-functions/_vigil, expand: true, packager: rpm}
   - {src: "${DIR}/completions/vigil-lab.zsh", dst: /usr/share/zsh/site-functions/_vigil-lab, expand: true, packager: rpm}
+  - {src: "${DIR}/monitoring", dst: /usr/share/vigil/monitoring, type: tree, expand: true}
   - {src: "${DIR}/LICENSE", dst: /usr/share/doc/vigil/copyright, expand: true}
   - {src: "${DIR}/licenses", dst: /usr/share/doc/vigil/licenses, type: tree, expand: true}
 scripts:

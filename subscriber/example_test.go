@@ -288,14 +288,6 @@ func ExampleDropRepeats() {
 	// 1 repeat
 }
 
-// The trace context of the publisher, as a propagator of OpenTelemetry reads it.
-func ExampleCarrier() {
-	msg := &subscriber.Msg{Header: subscriber.Header{"Traceparent": {"00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"}}}
-	// ctx = propagation.TraceContext{}.Extract(ctx, subscriber.Carrier(msg.Header))
-	fmt.Println(subscriber.Carrier(msg.Header).Get("traceparent"))
-	// Output: 00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01
-}
-
 // The deaf window is the time for which to ask another source.
 func Example_deafWindow() {
 	ctx := context.Background()

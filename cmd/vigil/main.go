@@ -20,6 +20,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	_ "time/tzdata" // schedules of streams need time zones, and the image has none
 
@@ -39,13 +40,13 @@ func main() {
 	os.Exit(cli.Run(root))
 }
 
-func rootCommand() *cobra.Command {
-	root := &cobra.Command{
-		Use:   "vigil",
-		Short: "A NATS broker, and clients that detect a dead broker within 2 seconds",
-		Long: `A NATS broker, and clients that detect a dead broker within 2 seconds.
+// problem is the beginning of vigil --help.
+const problem = `When a NATS server loses power, its subscribers get no error. They can miss messages
+for minutes. Vigil detects a dead server within 2 seconds, and finds out why a
+subscriber receives nothing.`
 
-The clients work with this broker and with any other NATS server. They accept the
+// details is the end of vigil --help.
+const details = `The clients work with Vigil's broker and any other NATS server. They accept the
 flags, the environment variables and the contexts of the nats tool. A context is a
 server and a login under a name; contexts are files in ~/.config/nats/context. A flag
 overrides the environment, and the environment overrides the context.
@@ -59,14 +60,39 @@ Times are written as 500ms, 5s or 1m30s; a bare number is in seconds.
 
 Exit statuses: 0 success, 1 failure, 2 invalid command line, 3 timeout, 4 no
 subscriber for a request, 130 interrupted. vigil check and vigil doctor use the
-statuses of Nagios plugins instead.`,
+statuses of Nagios plugins instead.`
+
+func rootCommand() *cobra.Command {
+	root := &cobra.Command{
+		Use:     "vigil",
+		Short:   "A NATS broker, and clients that detect a dead broker within 2 seconds",
+		Long:    problem + "\n\n" + details, // for the manual page
 		Version: cli.Version(),
 		Args:    cobra.NoArgs,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	root.AddCommand(brokercmd.Broker(),
-		messagecmd.Sub(), messagecmd.Pub(), messagecmd.Req(), messagecmd.Reply(), messagecmd.Ping(), messagecmd.Check(),
-		doctorcmd.Doctor(), movecmd.Move(), connect.ContextCommand(), brokercmd.BrokerForTests(),
-		versionCommand(), cli.ManCommand(root))
+	addGroup(root, "Find a problem, with any NATS server:", doctorcmd.Doctor(), messagecmd.Ping(), messagecmd.Check(), brokercmd.BrokerForTests())
+	addGroup(root, "Send and receive, with any NATS server:", messagecmd.Sub(), messagecmd.Pub(), messagecmd.Req(), messagecmd.Reply(), connect.ContextCommand())
+	addGroup(root, "Vigil's broker:", brokercmd.Broker(), movecmd.Move())
+	root.AddCommand(versionCommand(), cli.ManCommand(root))
+
+	// Cobra would print all of Long before the commands.
+	usualHelp := root.HelpFunc()
+	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
+		if cmd != root {
+			usualHelp(cmd, args)
+			return
+		}
+		fmt.Fprintf(cmd.OutOrStdout(), "%s\n\n%s\n%s\n", problem, cmd.UsageString(), details)
+	})
 	return root
+}
+
+// addGroup adds commands that --help lists under a title.
+func addGroup(root *cobra.Command, title string, commands ...*cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: title, Title: title})
+	for _, cmd := range commands {
+		cmd.GroupID = title
+		root.AddCommand(cmd)
+	}
 }

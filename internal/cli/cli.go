@@ -186,6 +186,9 @@ func Run(root *cobra.Command) int {
 		return status.Status
 	}
 	text := inOneLine(Text(err))
+	if unknown := unknownCommand(cmd); !started && unknown != "" {
+		text = unknown
+	}
 	switch {
 	case !started || errors.As(err, &usage):
 		return printError(cmd, usageStatusOf(cmd), text+" (see '"+cmd.CommandPath()+" --help')")

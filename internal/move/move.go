@@ -12,7 +12,7 @@ import (
 	"vigil/publisher"
 )
 
-// Options are the settings of Run. All fields must be set.
+// Options are the settings of Run. All fields except OnProgress must be set.
 type Options struct {
 	Broker, Cluster Requester
 	// Replicas is the number of replicas of a new stream in the cluster.
@@ -25,6 +25,9 @@ type Options struct {
 	AckWait time.Duration
 	// Print is called with a line for each step.
 	Print func(stream, line string)
+	// OnProgress is called several times a second while the mirror copies. The next call of Print ends that step, or
+	// interrupts it.
+	OnProgress func(Progress)
 }
 
 // leafWait is how long a move waits for the leaf connection. The broker may have just started.
@@ -209,9 +212,13 @@ func (m *mover) copyRound(ctx context.Context) error {
 		}
 		goal = min(goal, newest) // the message may be deleted before the mirror has it
 		mirror, err := m.cluster.stream(ctx, m.name)
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
+		}
+		if m.OnProgress != nil {
+			m.OnProgress(Progress{First: m.origin.State.FirstSeq, Reached: mirror.State.LastSeq, Goal: goal})
+		}
+		switch {
 		case mirror.State.LastSeq >= goal && mirror.Mirror.Active > 0: // the first contact sets the sequence of an empty stream
 			return nil
 		case mirror.State.LastSeq > reached:

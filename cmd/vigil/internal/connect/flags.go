@@ -23,7 +23,7 @@ import (
 type Flags struct {
 	settings Settings
 	context  string // name or file of a context of the nats tool
-	within   string // time in which to detect a dead broker; "lesson" selects heartbeat.Lesson, which needs 19 s
+	within   string // time in which to detect a dead broker; "relaxed" selects heartbeat.Relaxed, which needs 19 s
 	Name     string // the client's name in the broker's monitoring
 	JSON     bool   // print events, and the command's output, as JSON
 	// noSecondLine is subscriber.Config.NoSecondLine. Only sub and reply have the flag.
@@ -48,7 +48,7 @@ func (f *Flags) Register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.context, "context", "", "`name` or file of a context of the nats tool (default $NATS_CONTEXT, or the selected context)")
 	flags.StringVar(&f.Name, "connection-name", "", "`name` of this client in the broker's monitoring (default the command's name)")
-	flags.StringVar(&f.within, "within", "2s", `detect a dead broker within this `+"`time`"+`; "lesson" sends few PINGs and needs 19 s`)
+	flags.StringVar(&f.within, "within", "2s", `detect a dead broker within this `+"`time`"+`; "relaxed" sends few PINGs and needs 19 s`)
 	_ = cmd.RegisterFlagCompletionFunc("context", completeContexts)
 }
 
@@ -242,13 +242,13 @@ func (f *Flags) PrintNote(at time.Time, text string) {
 
 // heartbeat returns the heartbeat settings for --within.
 func (f *Flags) heartbeat() (heartbeat.Config, error) {
-	if f.within == "lesson" {
-		return heartbeat.Lesson(), nil
+	if f.within == "relaxed" || f.within == "lesson" { // scripts may use the older name
+		return heartbeat.Relaxed(), nil
 	}
 	d, err := cli.ParseTime(f.within)
 	switch {
 	case err != nil:
-		return heartbeat.Config{}, cli.Usagef("--within %q: want a time such as 2s or 500ms, or lesson", f.within)
+		return heartbeat.Config{}, cli.Usagef("--within %q: want a time such as 2s or 500ms, or relaxed", f.within)
 	case d < minWithin:
 		return heartbeat.Config{}, cli.Usagef("--within %q: want at least %v, such as 2s", f.within, minWithin)
 	}

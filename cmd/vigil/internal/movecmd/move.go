@@ -38,6 +38,8 @@ afterwards. The broker keeps a sealed copy of the stream.
 
 The stream of a key-value bucket is KV_BUCKET, that of an object store OBJ_BUCKET.
 
+If standard error is a terminal, it shows the progress of the copy in percent.
+
 After an error or an interruption, run the same command again: it continues the move.
 
 The flags that begin with --to are for the cluster. The other flags for the login, the
@@ -85,8 +87,13 @@ func (f *moveFlags) run(cmd *cobra.Command, streams []string) error {
 
 	o := f.options
 	o.Broker, o.Cluster = broker, cluster
-	o.Print = func(stream, line string) { fmt.Fprintln(cmd.OutOrStdout(), cli.Visible(stream+": "+line)) }
+	o.Print = func(stream, line string) {
+		f.Console.SetStatus("") // both outputs may be the same terminal
+		fmt.Fprintln(cmd.OutOrStdout(), cli.Visible(stream+": "+line))
+	}
+	o.OnProgress = func(p move.Progress) { f.Console.SetStatus(p.String()) }
 	err = move.Run(ctx, o, streams)
+	f.Console.SetStatus("")
 	switch {
 	case err != nil && ctx.Err() != nil:
 		f.PrintNote(time.Now(), "interrupted; run the command again to continue: "+err.Error())

@@ -1,0 +1,41 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"vigil/internal/cli"
+)
+
+// The help begins with the problem and the commands. The details follow, and only in the help of the program itself.
+func TestHelpOrder(t *testing.T) {
+	help := func(args ...string) string {
+		var out strings.Builder
+		root := rootCommand()
+		root.SetOut(&out)
+		root.SetArgs(args)
+		if err := root.Execute(); err != nil {
+			t.Fatal(err)
+		}
+		return out.String()
+	}
+	for _, first := range []string{"--help", "help"} {
+		before, after, _ := strings.Cut(help(first), "\n  doctor ")
+		if !strings.HasPrefix(before, problem) || strings.Count(before, "\n") > 12 || !strings.Contains(after, "NATS_URL") {
+			t.Errorf("vigil %s:\n%s", first, help(first))
+		}
+	}
+	if text := help("sub", "--help"); strings.Contains(text, problem) || !strings.Contains(text, "--within") {
+		t.Errorf("vigil sub --help:\n%s", text)
+	}
+}
+
+func TestMistypedCommand(t *testing.T) {
+	for line, want := range map[string]string{"docter --json orders": "doctor", "context ad": "add"} {
+		p := start(t, nil, "", strings.Fields(line)...)
+		<-p.ended
+		if p.status != cli.Usage || !strings.Contains(p.stderr.String(), "did you mean "+want+"?") {
+			t.Errorf("vigil %s: status %d, %s", line, p.status, p.stderr)
+		}
+	}
+}

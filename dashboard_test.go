@@ -1,0 +1,72 @@
+package vigil
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"vigil/health"
+	"vigil/internal/testenv"
+)
+
+// dashboardQueries returns the queries of the dashboard's panels and variables, with values for Grafana's variables.
+func dashboardQueries(t *testing.T) (queries []string) {
+	t.Helper()
+	var file struct {
+		Panels     []struct{ Targets []struct{ Expr string } }
+		Templating struct {
+			List []struct{ Type, Query string }
+		}
+	}
+	testenv.Must(t, json.Unmarshal([]byte(readFile(t, dashboard)), &file))
+	values := strings.NewReplacer("$__rate_interval", "1m", "$__range", "6h", "$job", ".*", "$name", ".*")
+	for _, panel := range file.Panels {
+		for _, target := range panel.Targets {
+			queries = append(queries, values.Replace(target.Expr))
+		}
+	}
+	labelValues := regexp.MustCompile(`^label_values\((.*), \w+\)$`) // Grafana's function, around a query
+	for _, variable := range file.Templating.List {
+		if variable.Type == "query" {
+			queries = append(queries, values.Replace(labelValues.ReplaceAllString(variable.Query, "$1")))
+		}
+	}
+	if len(queries) < 10 {
+		t.Fatalf("the dashboard has %d queries", len(queries))
+	}
+	return queries
+}
+
+func TestDashboardUsesExistingMetrics(t *testing.T) {
+	answer := httptest.NewRecorder()
+	health.Handler().ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	selector := regexp.MustCompile(`(\w+)(?:\{|$)`)
+	for _, query := range dashboardQueries(t) {
+		names := selector.FindAllStringSubmatch(query, -1)
+		if len(names) == 0 {
+			t.Errorf("%s names no metric", query)
+		}
+		for _, name := range names {
+			if !strings.Contains(answer.Body.String(), "# TYPE "+name[1]+" ") {
+				t.Errorf("%s: there is no metric %s", query, name[1])
+			}
+		}
+	}
+}
+
+// Prometheus can parse the dashboard's queries. Its tool reads queries only as parts of rules.
+func TestDashboardWithPromtool(t *testing.T) {
+	text := "groups:\n- name: dashboard\n  rules:\n"
+	for i, query := range dashboardQueries(t) {
+		text += fmt.Sprintf("  - {record: query%d, expr: %q}\n", i, query)
+	}
+	file := filepath.Join(t.TempDir(), "queries.yml")
+	testenv.Must(t, os.WriteFile(file, []byte(text), 0o600))
+	promtool(t, "check", "rules", file)
+}

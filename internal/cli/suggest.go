@@ -1,0 +1,37 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// unknownCommand returns the text of an error if the first argument of cmd should be a subcommand, otherwise "". This
+// error replaces one about a flag: after a mistyped command, all of its flags are unknown, too.
+func unknownCommand(cmd *cobra.Command) string {
+	args := cmd.Flags().Args() // after an error in a flag, only the arguments before it
+	if !cmd.HasAvailableSubCommands() || len(args) == 0 || cmd.ValidateArgs(args[:1]) == nil {
+		return ""
+	}
+	text := fmt.Sprintf("unknown command %q for %q", args[0], cmd.CommandPath())
+	if names := similarCommands(cmd, args[0]); len(names) > 0 {
+		text += "; did you mean " + strings.Join(names, " or ") + "?"
+	}
+	return text
+}
+
+// similarCommands returns the subcommands of cmd that are most similar to typed.
+func similarCommands(cmd *cobra.Command, typed string) []string {
+	var names []string
+	for _, sub := range cmd.Commands() {
+		if sub.IsAvailableCommand() && strings.HasPrefix(typed, sub.Name()) { // "subscribe" for "sub"
+			names = append(names, sub.Name())
+		}
+	}
+	for edits := 1; edits <= 2 && len(names) == 0; edits++ { // two swapped letters are two edits
+		cmd.SuggestionsMinimumDistance = edits
+		names = cmd.SuggestionsFor(typed)
+	}
+	return names
+}

@@ -1,0 +1,70 @@
+# Alert rules for Vigil's broker. VigilBrokerGone needs a scrape job with the name vigil.
+groups:
+  - name: vigil
+    rules:
+      - alert: VigilBrokerGone
+        expr: up{job="vigil"} == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "The broker at {{ $labels.instance }} does not answer"
+          description: "Its clients receive no messages, unless they have another broker."
+
+      - alert: VigilClientsLost
+        expr: increase(vigil_broker_clients_ended_total{reason="stale"}[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients of {{ $labels.instance }} have vanished"
+          description: "They answered no PING, so the broker closed their connections: a machine or a network is gone. The broker's page at / lists them."
+
+      - alert: VigilClientsTooSlow
+        expr: sum without (reason) (increase(vigil_broker_clients_ended_total{reason=~"slow|memory"}[5m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has closed connections of slow clients"
+          description: "They miss messages until they have reconnected. Make them faster, or add members to their queue group."
+
+      - alert: VigilNetworkInDoubt
+        expr: increase(vigil_broker_clients_suspected_total[1m]) > 2 and increase(vigil_broker_clients_suspected_total[1m]) > 0.1 * vigil_broker_clients
+        labels: {severity: critical}
+        annotations:
+          summary: "Many clients of {{ $labels.instance }} do not answer"
+          description: "More than a tenth left a PING unanswered within a minute: check the network between them and the broker."
+
+      - alert: VigilMessagesToNobody
+        expr: rate(vigil_broker_messages_to_nobody_total[5m]) > 0.5 * rate(vigil_broker_messages_received_total[5m])
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Half of the messages at {{ $labels.instance }} have no subscriber"
+          description: "A subscriber is missing, or subscribed to another subject: run vigil doctor SUBJECT."
+
+      - alert: VigilConsumerBehind
+        expr: jetstream_consumer_num_pending > 1000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The consumer {{ $labels.consumer_name }} of {{ $labels.stream_name }} is behind"
+          description: "For 10 minutes, more than 1,000 messages were waiting for it: its clients are too slow, or not running."
+
+      - alert: VigilDiskFull
+        expr: predict_linear(vigil_broker_disk_free_bytes[1h], 4 * 3600) < 0 or vigil_broker_disk_free_bytes == 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is full within 4 hours"
+          description: "Streams then refuse new messages. Delete messages, limit the streams, or use a larger disk."
+
+      - alert: VigilLoginsRefused
+        expr: increase(vigil_broker_clients_ended_total{reason="refused"}[5m]) > 10
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses clients"
+          description: "The broker's log names the clients and the cause."
+
+      - alert: VigilCertificateExpires
+        expr: vigil_broker_certificate_expires_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires within 14 days"
+          description: "Clients cannot connect after that. Replace the files, and reload the broker."
