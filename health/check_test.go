@@ -27,7 +27,7 @@ func TestSuspect(t *testing.T) {
 
 // Only protectedz fails for a client that is not protected. All checks and the metrics show the state.
 func TestProtection(t *testing.T) {
-	const series = metricPrefix + `protected{client="subscriber",name=""} `
+	const series = `vigil_client_protected{client="subscriber",name=""} `
 	for _, c := range []struct {
 		status            connection.Status
 		ready, protected  string // statuses of the two checks

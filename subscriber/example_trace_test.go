@@ -51,10 +51,7 @@ func ExampleCarrier() {
 		log.Fatal(err)
 	}
 
-	msg, err := orders.Next(ctx)
-	if err != nil {
-		log.Fatal(err)
-	}
+	msg := <-orders.Channel()
 	receiving := propagation.TraceContext{}.Extract(ctx, subscriber.Carrier(msg.Header))
 	parent := trace.SpanContextFromContext(receiving)
 	fmt.Println("trace", parent.TraceID(), "span", parent.SpanID())

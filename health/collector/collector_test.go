@@ -3,6 +3,8 @@ package collector_test
 import (
 	"net/http"
 	"net/http/httptest"
+	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -18,6 +20,9 @@ import (
 type fixed struct{ report connection.Report }
 
 func (f *fixed) Report() connection.Report { return f.report }
+
+// causeLast matches labels that end with the cause. A registry sorts labels by name; their order has no meaning.
+var causeLast = regexp.MustCompile(`\{(.*),(cause="\w+")\}`)
 
 // A pedantic registry accepts the Collector, and returns the same metrics as the handler.
 func TestSameAsHandler(t *testing.T) {
@@ -36,7 +41,8 @@ func TestSameAsHandler(t *testing.T) {
 	for range 2 { // each scrape has current values
 		answer := httptest.NewRecorder()
 		health.Handler(clients...).ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/metrics", nil))
-		if err := testutil.GatherAndCompare(registry, answer.Body); err != nil {
+		sorted := causeLast.ReplaceAllString(answer.Body.String(), "{$2,$1}")
+		if err := testutil.GatherAndCompare(registry, strings.NewReader(sorted)); err != nil {
 			t.Error(err)
 		}
 		busy.report.Suspicions++
