@@ -46,7 +46,7 @@ func dashboardQueries(t *testing.T) (queries []string) {
 func TestDashboardUsesExistingMetrics(t *testing.T) {
 	answer := httptest.NewRecorder()
 	health.Handler().ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/metrics", nil))
-	selector := regexp.MustCompile(`(\w+)(?:\{|$)`)
+	selector := regexp.MustCompile(`([a-z_]\w*)(?:\{|$)`)
 	for _, query := range dashboardQueries(t) {
 		names := selector.FindAllStringSubmatch(query, -1)
 		if len(names) == 0 {
