@@ -1,7 +1,7 @@
 # A container image of the broker, with the files that `go run -C packaging .` has built:
 #
-#	docker build -f packaging/Dockerfile -t vigil:0.1.0 dist
-#	docker run -p 4222:4222 vigil:0.1.0
+#	docker build -f packaging/Dockerfile -t vigil:local dist
+#	docker run -p 4222:4222 vigil:local
 FROM scratch
 ARG TARGETARCH
 COPY linux_${TARGETARCH}/vigil /usr/bin/vigil

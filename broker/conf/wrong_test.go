@@ -343,7 +343,7 @@ func TestManualsFile(t *testing.T) {
 
 // The manual lists each top-level key as served, as a warning or as an error.
 func TestManualHasAllKeys(t *testing.T) {
-	text, err := os.ReadFile("../../docs/broker.md")
+	text, err := os.ReadFile("../../docs/compatibility.md")
 	if err != nil {
 		t.Fatal(err)
 	}

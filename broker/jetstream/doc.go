@@ -4,6 +4,31 @@
 // Requests for replicas are refused. Compression, secure deletion and persist_mode "async" are
 // accepted, but have no effect on the disk.
 //
+// # Delays
+//
+// A stream waits until its own long work is complete: its publishers, its consumers with their heartbeats, and its mirrors
+// and sources. The time grows with the number of messages that the work concerns. Such work is:
+//
+//   - a purge, a roll-up, a lowered limit, the expiry of many messages, or the cleanup of an interest stream
+//   - a search for a message, or a list of subjects or deleted messages
+//   - counting many messages for a consumer: at its start, reset or changed filter, and after the broker's start. Until
+//     then, the monitoring can show too low a num_pending.
+//   - an ack or a redelivery of many messages
+//
+// No stream waits for backups, restores, compaction, saving the states, or reports for the monitoring. Other streams can
+// wait for more than 20 ms in these cases:
+//
+//   - One sync takes that long, or one commit has tens of megabytes. All streams share each sync.
+//   - The broker repairs a damaged file, or frees space on a full disk. A repair takes seconds for a million messages.
+//   - The waiting input exceeds 64 MiB for an account, or about a second of work for a stream. The work is then done at once.
+//   - A reload adds an account with stored streams, or removes one with unfinished operations.
+//   - One stream has more than about 20,000 consumers. One step of a backup visits all of them, and a message visits all
+//     that select it.
+//   - One subject has millions of messages, and the stream has max_msgs_per_subject. The list of their sequences is
+//     sometimes copied at once.
+//   - An atomic batch depends on the last message of a subject, and that message was deleted. The search for the previous
+//     one is done at once.
+//
 // The rest of this comment describes the implementation.
 //
 // # The path of a stored message
@@ -48,7 +73,9 @@
 //   - A record describes a task that must not stay half done. It is stored in the same commit as the task's cause, and
 //     the next start completes the task. A message that the engine sends to a busy stream waits in the same way.
 //
-// Package internal/tasks gives the reasons for this design. "Delays" in docs/streams.md lists the limits.
+// Package internal/tasks gives the reasons for this design. If the input for one stream causes more than about 4 ms of work
+// in a row, its further input waits. Requests for no single stream, such as STREAM.NAMES, have such a queue, too. On
+// Linux, large files are synced and removed in pieces, so that the sync for an acknowledgement does not wait for them.
 //
 // # Failures
 //

@@ -113,7 +113,7 @@ func checkImage(t *testing.T, clone shell) {
 	// If the image did not have the directory, a new volume would belong to the container's user with Podman, and to
 	// root with Docker. Without a volume, the broker could not create the directory.
 	const wait = "\ncurl --retry 7 --retry-all-errors http://127.0.0.1:8222/healthz"
-	m.run(t, "/", "docker rm --force vigil\ndocker run -d --name vigil vigil:0.1.0 broker --jetstream --http_port 8222"+wait)
+	m.run(t, "/", "docker rm --force vigil\ndocker run -d --name vigil vigil:local broker --jetstream --http_port 8222"+wait)
 	m.store(t, vigil)
 	m.run(t, "/", "docker restart vigil"+wait)
 	m.checkStored(t, vigil)
