@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -38,6 +39,20 @@ func TestProgramsOfThePages(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// The examples that docs/clients.md links to as complete programs run as such. They have no output to compare, so
+// go test only compiles them.
+func TestProgramsOfTheExamples(t *testing.T) {
+	testenv.NeedAll(t) // linking takes seconds
+	packageLine, function := regexp.MustCompile(`^package \w+`), regexp.MustCompile(`func Example\w*`)
+	for _, name := range []string{"subscriber/example_program_test.go", "publisher/example_program_test.go", "publisher/example_from_test.go"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			text := packageLine.ReplaceAllString(readFile(t, name), "package main")
+			checkProgram(t, function.ReplaceAllString(text, "func main"))
+		})
 	}
 }
 

@@ -36,7 +36,9 @@
 //   - [Within] and [Config] use fixed times. They are right for almost all programs, and the detection time is known in advance.
 //   - [Objective] takes two values: how soon a dead peer must be detected, and how rarely a living one may be declared dead. It measures the network, chooses the times, and reports when the network is too bad for them.
 //
-// Package heartbeat/research has detectors from the literature, for comparison.
+// Package heartbeat/research has detectors from the literature, for comparison. They compute their
+// timeouts from the arrival times of answers. So they must send probes at a steady rate, even while
+// messages arrive, and their detection time depends on the network. That is why they are not the default.
 //
 // # Watch a connection of your own
 //

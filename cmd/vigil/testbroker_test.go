@@ -69,7 +69,37 @@ func ask(t *testing.T, method, url, body string) (status int, text string) {
 	return response.StatusCode, string(read)
 }
 
-// The curl commands in docs/test-kit.md work, one after the other.
+// otherCommands has the operations that docs/test-kit.md leaves to the OpenAPI file.
+const otherCommands = `
+curl $CONTROL/v1/broker
+curl -d '{"subject": "orders.1", "data": "hello"}' $CONTROL/v1/publish
+curl -d '{"quiet": "50ms"}' $CONTROL/v1/await/idle
+curl -d '{"subject": "orders.>", "ids": [1]}' $CONTROL/v1/assert/delivered
+curl "$CONTROL/v1/missed?subject=orders.%3E"
+curl -d '' $CONTROL/v1/freeze
+curl -d '' $CONTROL/v1/thaw
+curl -d '{"client": "orders", "direction": "from_broker"}' $CONTROL/v1/black-hole
+curl -d '{"client": "orders"}' $CONTROL/v1/heal
+curl -d '{"delay": "20ms"}' $CONTROL/v1/latency
+curl -d '{"bytes_per_second": 10000}' $CONTROL/v1/bandwidth
+curl -d '{"client": "orders", "bytes_per_second": 1000}' $CONTROL/v1/slow-reader
+curl -d '{"client": "orders"}' $CONTROL/v1/heal
+curl -d '' $CONTROL/v1/refuse-connects
+curl -d '' $CONTROL/v1/heal
+curl -d '' $CONTROL/v1/accept-and-say-nothing
+curl -d '' $CONTROL/v1/heal
+curl -d '{"client": "orders", "bytes": 25}' $CONTROL/v1/cut-at
+curl -d '{"within": "10s"}' $CONTROL/v1/await/connect
+curl -d '' $CONTROL/v1/reset
+curl -d '' $CONTROL/v1/kill
+curl -d '' $CONTROL/v1/restart
+curl -d '' $CONTROL/v1/lame-duck
+curl -d '' $CONTROL/v1/restart
+curl $CONTROL/v1/timeline
+curl "$CONTROL/v1/transcript?client=orders"
+`
+
+// The curl commands in docs/test-kit.md and otherCommands work, one after the other.
 func TestCommandsOfThePage(t *testing.T) {
 	t.Parallel()
 	broker, control := runTestBroker(t)
@@ -83,7 +113,7 @@ func TestCommandsOfThePage(t *testing.T) {
 		t.Fatal(err)
 	}
 	commands := 0
-	for line := range strings.Lines(read(t, "../../docs/test-kit.md")) {
+	for line := range strings.Lines(read(t, "../../docs/test-kit.md") + otherCommands) {
 		command, ok := strings.CutPrefix(strings.TrimSpace(line), "curl ")
 		if !ok {
 			continue
@@ -98,8 +128,8 @@ func TestCommandsOfThePage(t *testing.T) {
 		for runPageCommand(t, control, method, url, body) {
 		}
 	}
-	if commands < 30 {
-		t.Errorf("the page has %d commands", commands)
+	if onPage := commands - strings.Count(otherCommands, "curl "); onPage < 5 {
+		t.Errorf("the page has %d commands", onPage)
 	}
 }
 

@@ -45,7 +45,12 @@
 // The deaf window is the time in which a subscriber may have missed messages. The client has received everything that
 // the server sent before its last PONG. So the window begins when the client sent the PING for that PONG. It ends with
 // the PONG that confirms the subscriptions on the new connection, or 250 ms after an early one on a second line. While
-// much data arrives, the client sends up to ten PINGs a second. They keep the window short.
+// much data arrives, the client sends up to ten PINGs a second. Detection does not need them, but they keep the window
+// short. The window cannot begin at the last byte that arrived, because that byte may have waited long in a queue of
+// the server.
+//
+// While a slow program holds the reader, the client cannot answer the server's PINGs. It then sends its own four times
+// as often, so that the server keeps the connection.
 //
 // # Parts and files
 //
