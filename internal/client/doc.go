@@ -49,9 +49,6 @@
 // short. The window cannot begin at the last byte that arrived, because that byte may have waited long in a queue of
 // the server.
 //
-// While a slow program holds the reader, the client cannot answer the server's PINGs. It then sends its own four times
-// as often, so that the server keeps the connection.
-//
 // # Parts and files
 //
 //	supervisor: replaces the connection in use ──► connection: socket, reader, writer
