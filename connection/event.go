@@ -75,14 +75,14 @@ const (
 	// once a second. Sets Subject and Err.
 	EventStoreDelayed
 	// EventProtected: a second server brings the messages of all subscriptions with Redundant, too. They miss nothing
-	// if one server fails. Only subscribers emit it. Sets Server to the second server.
+	// if one server fails. The guard emits it for its own subscriptions, too. Sets Server to the second server.
 	EventProtected
 	// EventUnprotected: a subscription with Redundant depends on one server. It occurs once for each reason, until the
-	// next EventProtected. Only subscribers emit it. Sets Server, and Err to the reason: ErrNoCluster or
+	// next EventProtected. Sets Server, and Err to the reason: ErrNoCluster or
 	// ErrNoSecondServer, with the server in use, or a *PermissionError, with the second server and Subject.
 	EventUnprotected
 	// EventLinesDiffer: both servers of a subscription with Redundant answer, but one of them lacks messages. The
-	// subscription is not protected. Only subscribers emit it. Sets Server to the server that lacks messages, Subject,
+	// subscription is not protected. Sets Server to the server that lacks messages, Subject,
 	// and Err to ErrMainBehind or ErrSecondBehind.
 	EventLinesDiffer
 )

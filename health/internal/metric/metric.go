@@ -32,7 +32,7 @@ var clientMetrics = []struct {
 		value: func(r connection.Report) float64 { return float64(r.Stats.Reconnects) }},
 	{name: "protected", help: "1 while a second server brings the messages of all subscriptions with Redundant, too; else 0.",
 		appliesTo: HasRedundant, value: protected},
-	{name: "second_lines_total", help: "Connections on which the client has subscribed while another one was still open.", appliesTo: isNotGuard,
+	{name: "second_lines_total", help: "Connections on which the client has subscribed while another one was still open.",
 		value: func(r connection.Report) float64 { return float64(r.Stats.SecondLines) }},
 	{name: "round_trip_seconds", help: "How long the broker took to answer the last PING.",
 		value: func(r connection.Report) float64 { return r.Status.RTT.Seconds() }},
