@@ -18,6 +18,9 @@ var errNoGuard = errors.New("guard: subscribe: the connection has no guard; pass
 // and the connection's error handler gets nats.ErrSlowConsumer. Msg.Respond uses a connection that answers. End the
 // subscription with the methods of the result, not with those of Msg.Sub.
 //
+// After a failover, Msg.Respond may use the second connection: Drain waits for these replies, and nc.Flush does not. The
+// function of nc.Barrier may run only after the subscription has ended.
+//
 // Without a second server, or with nats.NoEcho, the subscription works, but is not protected. Errors of nats.go are
 // returned unchanged.
 func Subscribe(nc *nats.Conn, subject string, handler nats.MsgHandler) (*Subscription, error) {
@@ -167,6 +170,9 @@ func (s *Subscription) Subject() string { return s.subject }
 // Unsubscribe ends the subscription at both servers, and discards the messages that wait. It does not wait for a running
 // handler. Its errors are those of nats.Subscription.Unsubscribe.
 func (s *Subscription) Unsubscribe() error {
+	if s.nc.IsDraining() {
+		return nats.ErrConnectionDraining
+	}
 	isDraining := s.hasEnded.Load() && s.IsValid()
 	s.isStopped.Store(true)
 	if isDraining {
@@ -176,7 +182,8 @@ func (s *Subscription) Unsubscribe() error {
 }
 
 // Drain ends the subscription after the messages that have arrived are handled. It returns at once: see Done. nc.Drain
-// does the same for all subscriptions, and waits for their handlers before it closes the connection.
+// does the same for all subscriptions, and waits for their handlers before it closes the connection. It cannot wait for a
+// subscription whose messages have all come on the second connection: to be sure, call Drain and wait for Done first.
 func (s *Subscription) Drain() error { return s.own.Drain() }
 
 // Done returns a channel that is closed when the subscription has ended, and its handler has returned for the last time.

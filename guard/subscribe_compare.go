@@ -66,7 +66,8 @@ func (m *merger) compare(now time.Time) {
 		}
 	}
 	m.replaceLines(c, server, now)
-	if mayPair && m.extra == nil && c.protection.subs > 0 {
+	isOwnDown := m.lines[ownSide].isDown
+	if mayPair && !isOwnDown && m.extra == nil && c.protection.subs > 0 {
 		m.startSearch(server)
 	}
 
@@ -74,7 +75,6 @@ func (m *merger) compare(now time.Time) {
 	if obstacle != nil {
 		f.err = obstacle
 	}
-	isOwnDown := m.lines[ownSide].isDown
 	isPair := m.extra != nil && !isOwnDown && m.extra.canPairWith(server)
 	if !isPair {
 		f.inStep = 0

@@ -58,8 +58,11 @@ func TestSubscriptionEnds(t *testing.T) {
 		{"Unsubscribe", func(_ *nats.Conn, s *guard.Subscription) error { return s.Unsubscribe() }, 1},
 		{"nc.Close", func(nc *nats.Conn, _ *guard.Subscription) error { nc.Close(); return nil }, 1},
 		{"Drain", func(_ *nats.Conn, s *guard.Subscription) error { return s.Drain() }, 100},
-		{"nc.Drain", func(nc *nats.Conn, _ *guard.Subscription) error {
+		{"nc.Drain", func(nc *nats.Conn, s *guard.Subscription) error {
 			err := nc.Drain()
+			if err := s.Unsubscribe(); !errors.Is(err, nats.ErrConnectionDraining) { // it must not discard the queue
+				t.Errorf("Unsubscribe during nc.Drain: %v", err)
+			}
 			testenv.Eventually(t, "that only the handler delays the drain", func() bool { return nc.NumSubscriptions() <= 1 })
 			return err
 		}, 100},

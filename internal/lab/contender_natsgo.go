@@ -63,8 +63,9 @@ func guardedRedundant() Contender {
 			_, err := guard.Subscribe(nc, Subject, handler)
 			return err
 		}
+		// The guard's deaf window is for ordinary subscriptions. Without it, the lab accepts no missed message.
 		return joinNATSWith(subscribe, c.Name, p, nats.MaxReconnects(-1),
-			guard.Option(guard.Config{OnEvent: func(e connection.Event) { p.reportLoss(e); p.reportDeaf(e); p.reportProtection(e) }}))
+			guard.Option(guard.Config{OnEvent: func(e connection.Event) { p.reportLoss(e); p.reportProtection(e) }}))
 	}
 	return c
 }
