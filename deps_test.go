@@ -60,9 +60,9 @@ var layers = [][]string{
 	{"auth", "internal/cli", "internal/doctor/...", "internal/jsapi", "internal/renamemodule", "internal/testenv/pki"},
 
 	// The clients.
-	{"internal/client/clienterr", "internal/client/merge", "internal/client/sockerr"},
+	{"internal/client/clienterr", "internal/client/sockerr"},
 	{"connection"},
-	{"health/...", "internal/client/eventfilter", "internal/overdue"},
+	{"health/...", "internal/client/eventfilter", "internal/client/merge", "internal/overdue"},
 	{"internal/client/liveness"},
 	{"guard", "internal/client"},
 	{"publisher"},

@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"errors"
 	"time"
 
 	"vigil/connection"
@@ -35,7 +36,7 @@ func (m *merger) check() {
 
 // comparison sums up the standings of all subscriptions. The arrays have a value for each side.
 type comparison struct {
-	protection protectionFacts
+	protection merge.Facts
 	owes       [2]int
 	isCovered  [2]bool
 	needsPong  [2]bool
@@ -67,24 +68,28 @@ func (m *merger) compare(now time.Time) {
 	}
 	m.replaceLines(c, server, now)
 	isOwnDown := m.lines[ownSide].isDown
-	if mayPair && !isOwnDown && m.extra == nil && c.protection.subs > 0 {
+	if mayPair && !isOwnDown && m.extra == nil && c.protection.Subs > 0 {
 		m.startSearch(server)
 	}
 
 	f := c.protection
 	if obstacle != nil {
-		f.err = obstacle
+		f.RuleOut(obstacle)
 	}
 	isPair := m.extra != nil && !isOwnDown && m.extra.canPairWith(server)
 	if !isPair {
-		f.inStep = 0
+		f.InStep = 0
 	}
-	f.isJoining, f.server = isPair, server.name
+	f.IsJoining, f.Own = isPair, server.name
 	if m.extra != nil {
-		f.extra = m.extra.name
+		f.Extra = m.extra.name
 	}
-	m.publishProtection(m.protection.update(f, now))
+	m.publishProtection(m.protection.Update(f, now))
 }
+
+// A server keeps a message away only from the connection that has sent it, and beneath TLS the guard cannot read what the
+// program publishes.
+var errNoEcho = errors.New("with nats.NoEcho, a second server would send the program its own messages; publish on another connection, or remove that option")
 
 // obstacle returns the reason why no extra connection can help, or nil.
 func (m *merger) obstacle(server serverFacts) error {
@@ -143,7 +148,8 @@ func (m *merger) compareSub(s *mergedSub, c *comparison, now time.Time) {
 	if !held.IsZero() && (c.lacksSince[main].IsZero() || held.Before(c.lacksSince[main])) {
 		c.lacksSince[main] = held
 	}
-	isProtected := c.protection.add(s.subject, main, standing, s.at[extraSide].refusal)
+	c.protection.Subs++
+	isProtected := c.protection.Add(s.subject, standing, s.at[extraSide].refusal, main == extraSide)
 	s.isProtected.Store(isProtected && !m.lines[ownSide].isDown && !m.lines[extraSide].isDown && m.extra.sharedSince.IsZero())
 }
 
@@ -189,16 +195,16 @@ func (m *merger) leaveOwnServer() {
 	m.lines[ownSide].conn.closeWith(&connection.Loss{Cause: connection.CauseNotDelivering, Err: connection.ErrMainBehind})
 }
 
-// publishProtection updates the guard's status, and emits e unless it is nil.
-func (m *merger) publishProtection(e *connection.Event) {
+// publishProtection updates the guard's status, and emits e if hasEvent is true.
+func (m *merger) publishProtection(e connection.Event, hasEvent bool) {
 	g := m.guard
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.current.Protection, g.current.ProtectionErr, g.current.SecondLine = m.protection.state, m.protection.err, ""
+	g.current.Protection, g.current.ProtectionErr, g.current.SecondLine = m.protection.State, m.protection.Err, ""
 	if m.extra != nil {
 		g.current.SecondLine = m.extra.name
 	}
-	if e != nil && !g.isClosed() && g.current.State != connection.StateClosed {
-		g.emit(*e)
+	if hasEvent && !g.isClosed() && g.current.State != connection.StateClosed {
+		g.emit(e)
 	}
 }

@@ -233,7 +233,7 @@ func (m *merger) handleExtraError(nc *nats.Conn, err error) {
 			m.endLine(s, extraSide)
 			m.unsubscribeExtra(s)
 			m.replyVia(s, ownSide)
-			s.at[extraSide] = source{isRequested: true, refusal: refusalError{err}}
+			s.at[extraSide] = source{isRequested: true, refusal: err}
 		}
 	}
 	m.compareSoon()

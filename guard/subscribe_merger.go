@@ -50,7 +50,7 @@ type merger struct {
 	lines      [2]line
 	extra      *extraConn // nil without one
 	search     extraSearch
-	protection protection
+	protection merge.Protection
 	checkAt    time.Time // when check is due
 	compareAt  time.Time // when compare is due
 	isUnused   bool      // the last subscription has finished
@@ -268,8 +268,8 @@ func (m *merger) add(sub *Subscription) {
 	s.at[ownSide] = source{sub: sub.own, isRequested: true, sentAt: now}
 	s.replyVia.Store(sub.own)
 	m.subs[sub], m.bySource[sub.own] = s, s
-	m.protection.expect(now)
-	m.publishProtection(nil)
+	m.protection.Expect(now)
+	m.publishProtection(connection.Event{}, false)
 	m.subscribed()
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/liveness"
+	"vigil/internal/client/merge"
 	"vigil/internal/wire"
 )
 
@@ -50,7 +51,7 @@ type Client struct {
 	second       *conn    // the second line, or nil
 	next         *conn    // the connection that will replace conn, once it has all subscriptions; else nil
 	own          ownMessages
-	protection   protection
+	protection   merge.Protection
 	away         awayState
 	probe        *jetStreamProbe // for the next cutOffCheck, or nil
 	refusals     refusals        // operations that the server has refused
@@ -301,7 +302,7 @@ func (cl *Client) finishClosing() {
 	cl.dialer.dns.wait()
 	cl.mu.Lock()
 	cl.setState(connection.StateClosed, time.Now())
-	cl.protection = protection{}
+	cl.protection = merge.Protection{}
 	cl.silence.timer.Stop()
 	unsent, why := cl.unsent.Queued.Plus(cl.unsent.Unconfirmed), cl.reason
 	for _, p := range cl.out.removePings() { // a Flush that waits for the next connection, after lame duck mode
@@ -351,7 +352,7 @@ func (cl *Client) status() (s connection.Status, c *conn) {
 	defer cl.mu.Unlock()
 	s = cl.lastStatus
 	s.State, s.Since, s.Queued = cl.state, cl.since, cl.out.tally
-	s.Protection, s.ProtectionErr = cl.protection.state, cl.protection.err
+	s.Protection, s.ProtectionErr = cl.protection.State, cl.protection.Err
 	if cl.established() {
 		s.JetStreamAway = cl.away.since(time.Now())
 	}

@@ -106,7 +106,6 @@
 //	replace_unheard        Vigil's broker and the client report to each other when they last received data
 //	replace_silence        wakes the supervisor when the main line is silent for unusually long
 //	replace_policy *       the scope of the second line, when to change to it, and the deaf window
-//	replace_protection *   Status.Protection and its events
 //	replace_lines          collects the facts about both lines, and closes or leaves one
 //	replace_secondline     subscribes at the second server, and compares the lines
 //	replace_doubtlogins    limits the logins of a process that doubts cause

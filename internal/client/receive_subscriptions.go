@@ -42,7 +42,7 @@ func (cl *Client) SubscribeOn(lines Lines, subject, queue string, handler func(*
 	s.refused, s.sentAt = refused, time.Now()
 	cl.enqueueControl(func(dst []byte) []byte { return wire.AppendSub(dst, subject, queue, s.sid) })
 	if lines == Always {
-		cl.protection.expect(s.sentAt)
+		cl.protection.Expect(s.sentAt)
 		if cl.conn != nil {
 			cl.conn.requestPing() // the second line gets the subscription only after this PONG
 		}

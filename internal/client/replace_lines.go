@@ -76,7 +76,7 @@ func (r *replacement) checkLines(now time.Time) (next time.Time) {
 	if in == noScope && r.second.conn == nil && len(r.second.merged) == 0 {
 		// There is nothing to compare, and no need for delivery.mu, which a slow program may hold for long.
 		l.compared, l.scope = comparison{}, noScope
-		r.client.updateProtection(r.old, protectionFacts{}, anySID)
+		r.client.updateProtection(r.old, merge.Facts{}, anySID)
 		return next
 	}
 	action := keepLines
@@ -170,7 +170,7 @@ func (r *replacement) askEarly(f lineFacts, now time.Time) {
 func (r *replacement) compare(f lineFacts, in scope, now time.Time) {
 	l := &r.lines
 	l.comparedAt, l.scope, l.inDoubt, l.answered = now, in, f.inDoubt(now), f.answers.Sent
-	var protection protectionFacts
+	var protection merge.Facts
 	l.compared, protection, l.lastSID = r.second.compare(r.old, in, l.inDoubt)
 	if !r.old.isClosed() { // it may have ended while a slow program held delivery.mu; EventLost must come first
 		r.client.updateProtection(r.old, protection, l.lastSID)
@@ -272,20 +272,20 @@ const anySID = math.MaxInt64
 
 // updateProtection updates Status.Protection, and emits its events. It does nothing if there is a subscription with
 // Always after lastSID, which f does not include.
-func (cl *Client) updateProtection(main *conn, f protectionFacts, lastSID int64) {
+func (cl *Client) updateProtection(main *conn, f merge.Facts, lastSID int64) {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	if cl.subs.lastAlways > lastSID || cl.closing {
 		return
 	}
-	f.subs, f.main = cl.subs.withLines[Always], main.server.String()
+	f.Subs, f.Own = cl.subs.withLines[Always], main.server.String()
 	if cl.delivery.second != nil {
-		f.second = cl.lastStatus.SecondLine
+		f.Extra, f.IsJoining = cl.lastStatus.SecondLine, cl.lastStatus.SecondLine != ""
 	}
 	if main.info.Cluster == "" {
-		f.err = connection.ErrNoCluster
+		f.RuleOut(connection.ErrNoCluster)
 	}
-	e, hasEvent := cl.protection.update(f, time.Now())
+	e, hasEvent := cl.protection.Update(f, time.Now())
 	if hasEvent {
 		cl.events.Emit(e)
 	}

@@ -39,6 +39,14 @@ type subAtSecond struct {
 // isSubscribed reports whether the second server has the subscription, or will have it.
 func (s subAtSecond) isSubscribed() bool { return s.isSent && s.refused == nil }
 
+// refusal returns refused as an error that is nil without a refusal.
+func (s subAtSecond) refusal() error {
+	if s.refused == nil {
+		return nil
+	}
+	return s.refused
+}
+
 // adopt makes c the second line. It has no subscriptions yet.
 func (l *secondLine) adopt(c *conn) {
 	l.conn, l.since, l.stop = c, time.Now(), make(chan struct{})
@@ -148,7 +156,7 @@ func (l *secondLine) forgetMerges() {
 
 // compare gives the second line the subscriptions of a scope, and compares it with main. If inDoubt is true, the second
 // line then delivers for the subscriptions with Always that are in step. lastSID is that of the newest subscription that the results include.
-func (l *secondLine) compare(main *conn, in scope, inDoubt bool) (c comparison, p protectionFacts, lastSID int64) {
+func (l *secondLine) compare(main *conn, in scope, inDoubt bool) (c comparison, p merge.Facts, lastSID int64) {
 	cl := l.client
 	b := batch{client: cl}
 	b.open()
@@ -185,7 +193,7 @@ func (l *secondLine) compare(main *conn, in scope, inDoubt bool) (c comparison, 
 			c.unconfirmed++
 		}
 		if s.lines == Always {
-			p.add(s.subject, standing, s.second.refused)
+			p.Add(s.subject, standing, s.second.refusal(), false)
 			mayOpen = mayOpen || standing.InStep
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/client/merge"
 )
 
 // supervise replaces the connection in use whenever that is necessary. It ends when the client is closed.
@@ -193,7 +194,7 @@ func (r *replacement) promote() (next *conn, deafFrom, deafTo time.Time) {
 	cl, c := r.client, r.old
 	compared := r.compareAtEnd()
 	next, deafFrom = r.second.promote(), c.deafFrom()
-	cl.updateProtection(c, protectionFacts{}, anySID)
+	cl.updateProtection(c, merge.Facts{}, anySID)
 	if next == nil {
 		return nil, deafFrom, deafTo
 	}

@@ -1,0 +1,96 @@
+package merge
+
+//vigil:pure
+
+import (
+	"time"
+
+	"vigil/connection"
+)
+
+// maxPending is how long the search for a second server may take before the subscriptions count as unprotected.
+const maxPending = 2 * time.Second
+
+// Facts describes all subscriptions of a client that should be at two servers.
+type Facts struct {
+	Subs, InStep int
+	IsJoining    bool // there are two lines, so the subscriptions may soon be in step
+	// Own is the server of the connection that the program knows, and Extra that of the other one.
+	Own, Extra string
+
+	// Err is why a subscription is not protected, if that is known. It has the subject Subject.
+	Err       error
+	Subject   string
+	IsAtExtra bool // the extra server causes Err
+	IsRefusal bool // that server has refused the subscription
+}
+
+// Add adds the standing of a subscription, and reports whether it is protected. refusal is the extra server's error for
+// it, or nil. isExtraMain is true if the extra connection is its main line.
+func (f *Facts) Add(subject string, s Standing, refusal error, isExtraMain bool) (isProtected bool) {
+	err, isAtExtra := refusal, true
+	switch {
+	case s.MainBehind:
+		err, isAtExtra = connection.ErrMainBehind, isExtraMain
+	case refusal != nil:
+	case s.SecondBehind:
+		err, isAtExtra = connection.ErrSecondBehind, !isExtraMain
+	case s.InStep:
+		f.InStep++
+		return true
+	}
+	isMoreUrgent := s.MainBehind && f.Err != connection.ErrMainBehind // messages are missing now
+	if err != nil && (f.Err == nil || isMoreUrgent) {
+		f.Err, f.Subject, f.IsAtExtra, f.IsRefusal = err, subject, isAtExtra, refusal != nil && !s.MainBehind
+	}
+	return false
+}
+
+// RuleOut records a reason for which no subscription can be protected.
+func (f *Facts) RuleOut(err error) { f.Err, f.IsAtExtra, f.IsRefusal = err, false, false }
+
+// Protection is the state behind Status.Protection, and decides on its events. The zero value has no subscriptions.
+type Protection struct {
+	State connection.Protection
+	Err   error
+
+	isRefusal    bool // all refusals need only one event
+	pendingSince time.Time
+}
+
+// Expect is called for each new subscription.
+func (p *Protection) Expect(now time.Time) {
+	if p.State == connection.ProtectionOff || p.State == connection.Protected {
+		p.State, p.pendingSince = connection.ProtectionPending, now
+	}
+}
+
+// Update changes the state. ok is true if there is an event to emit.
+func (p *Protection) Update(f Facts, now time.Time) (e connection.Event, ok bool) {
+	isSearching := p.State == connection.ProtectionPending && now.Sub(p.pendingSince) < maxPending
+	switch {
+	case f.Subs == 0:
+		*p = Protection{}
+		return e, false
+	case f.Err != nil:
+	case f.InStep == f.Subs:
+		isNew := p.State != connection.Protected
+		*p = Protection{State: connection.Protected}
+		return connection.Event{Kind: connection.EventProtected, At: now, Server: f.Extra}, isNew
+	case f.IsJoining || isSearching:
+		p.Expect(now)
+		return e, false
+	default:
+		f.Err = connection.ErrNoSecondServer
+	}
+	isSame := p.State == connection.Unprotected && (p.Err == f.Err || p.isRefusal && f.IsRefusal)
+	*p = Protection{State: connection.Unprotected, Err: f.Err, isRefusal: f.IsRefusal}
+	e = connection.Event{Kind: connection.EventUnprotected, At: now, Server: f.Own, Subject: f.Subject, Err: f.Err}
+	if f.IsAtExtra {
+		e.Server = f.Extra
+	}
+	if f.Err == connection.ErrMainBehind || f.Err == connection.ErrSecondBehind {
+		e.Kind = connection.EventLinesDiffer
+	}
+	return e, !isSame
+}
