@@ -19,7 +19,7 @@ type inflater struct {
 	frames     wsutil.Reader
 	control    func(op ws.OpCode, payload []byte) error // handles a control frame, such as a ping
 	compressed wsflate.MessageState                     // whether the message in progress is compressed
-	flate      *wsflate.Reader                          // nil until the first compressed message
+	flate      *decompressor                            // nil until the first compressed message
 	message    io.Reader                                // the message in progress, nil between two messages
 }
 
@@ -70,10 +70,9 @@ func (r *inflater) next() error {
 		r.message = &r.frames
 		return nil
 	case r.flate == nil:
-		r.flate = wsflate.NewReader(&r.frames, func(in io.Reader) wsflate.Decompressor { return flate.NewReader(in) })
-	default:
-		r.flate.Reset(&r.frames)
+		r.flate = newDecompressor()
 	}
+	r.flate.begin(&r.frames)
 	r.message = r.flate
 	return nil
 }
@@ -85,6 +84,18 @@ func (r *inflater) handleControl(header ws.Header, in io.Reader) error {
 		return err
 	}
 	return r.control(header.OpCode, payload)
+}
+
+// declineInvalid returns a function that negotiates like negotiate, but declines an offer with an unknown, repeated or
+// invalid parameter. The handshake then continues with the next offer, or without compression (RFC 7692, section 7).
+func declineInvalid[Option any](negotiate func(Option) (Option, error)) func(Option) (Option, error) {
+	return func(offer Option) (declined Option, _ error) {
+		accepted, err := negotiate(offer)
+		if err != nil {
+			return declined, nil
+		}
+		return accepted, nil
+	}
 }
 
 // minCompressSize is the minimum size of a message that is compressed, in bytes. Compressing a smaller one

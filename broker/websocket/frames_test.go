@@ -2,6 +2,7 @@ package websocket
 
 import (
 	"bytes"
+	"compress/flate"
 	"errors"
 	"io"
 	"math/rand/v2"
@@ -10,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/gobwas/ws"
-	"github.com/gobwas/ws/wsflate"
 )
 
 // pieces is a reader that returns its bytes in pieces of random lengths, as a network does.
@@ -28,6 +28,22 @@ func (r *pieces) Read(p []byte) (int, error) {
 	return n, nil
 }
 
+// randomBlocks compresses a message. Any of its blocks can be a final one, as RFC 7692 allows.
+func randomBlocks(r *rand.Rand, message []byte) []byte {
+	var out bytes.Buffer
+	w, _ := flate.NewWriter(&out, r.IntN(2)) // stored or compressed
+	for r.IntN(2) == 0 {
+		cut := min(len(message), r.IntN(2*len(message)+1))
+		_, _ = w.Write(message[:cut])
+		_ = w.Close()
+		w.Reset(&out)
+		message = message[cut:]
+	}
+	_, _ = w.Write(message)
+	_ = w.Flush()
+	return out.Bytes()[:out.Len()-4]
+}
+
 // randomFrames returns frames of a client, the content of its messages and the payloads of its pings.
 func randomFrames(r *rand.Rand, compressed bool) (frames, content []byte, pings []string) {
 	var out bytes.Buffer
@@ -41,7 +57,7 @@ func randomFrames(r *rand.Rand, compressed bool) (frames, content []byte, pings 
 		content = append(content, message...)
 		packed := compressed && r.IntN(2) == 0
 		if packed {
-			message, _ = wsflate.DefaultHelper.Compress(message)
+			message = randomBlocks(r, message)
 		}
 		op := ws.OpBinary
 		for cut := 0; ; op, packed = ws.OpContinuation, false {
@@ -90,6 +106,19 @@ func TestContent(t *testing.T) {
 	}
 }
 
+// A compressed message can have any number of empty fragments.
+func TestEmptyFragments(t *testing.T) {
+	first := ws.NewFrame(ws.OpBinary, false, randomBlocks(rand.New(rand.NewPCG(1, 0)), []byte("text")))
+	first.Header.Rsv = ws.Rsv(true, false, false)
+	frames := ws.MustCompileFrame(ws.MaskFrame(first))
+	for i := range 300 {
+		frames = append(frames, ws.MustCompileFrame(ws.MaskFrame(ws.NewFrame(ws.OpContinuation, i == 299, nil)))...)
+	}
+	if got, err := io.ReadAll(newInflater(bytes.NewReader(frames), nil)); string(got) != "text" || err != nil {
+		t.Errorf("read %q (%v)", got, err)
+	}
+}
+
 // Nothing is read after a close frame, even if data came with it: a browser keeps the connection open until the
 // broker closes it.
 func TestNothingAfterClose(t *testing.T) {
@@ -107,6 +136,24 @@ func TestNothingAfterClose(t *testing.T) {
 			t.Errorf("compression %t: read %q, then %d bytes (%v)", compressed, p[:n], rest, err)
 		}
 	}
+}
+
+// The content of a compressed message does not depend on how its payload arrives, and no payload is left unread.
+func FuzzDecompressor(f *testing.F) {
+	for seed := range uint64(5) {
+		f.Add(randomBlocks(rand.New(rand.NewPCG(seed, 0)), []byte("PING\r\nPING\r\nPING\r\n")), seed)
+	}
+	f.Fuzz(func(t *testing.T, payload []byte, seed uint64) {
+		d := newDecompressor()
+		d.begin(bytes.NewReader(payload))
+		want, wantErr := io.ReadAll(d)
+		in := &pieces{rand.New(rand.NewPCG(seed, 0)), payload}
+		d.begin(in)
+		got, err := io.ReadAll(d)
+		if !bytes.Equal(got, want) || err != wantErr || err == nil && len(in.rest) > 0 {
+			t.Errorf("content %q (%v), %d bytes unread; want %q (%v)", got, err, len(in.rest), want, wantErr)
+		}
+	})
 }
 
 // Both readers take the same input for the same messages, and refuse the same frames.

@@ -181,7 +181,7 @@ func (l *Listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	compression := wsflate.Extension{Parameters: wsflate.DefaultParameters}
 	upgrader := ws.HTTPUpgrader{Timeout: cfg.HandshakeTimeout}
 	if cfg.Compression {
-		upgrader.Negotiate = compression.Negotiate
+		upgrader.Negotiate = declineInvalid(compression.Negotiate)
 	}
 	netConn, buffers, _, err := upgrader.Upgrade(r, w)
 	if err != nil { // the client has received the error

@@ -93,6 +93,29 @@ func TestMessages(t *testing.T) {
 	}
 }
 
+// An invalid offer of compression is declined, and the handshake continues.
+func TestInvalidOffers(t *testing.T) {
+	_, addr := start(t, broker.Config{}, websocket.Config{Compression: true})
+	for offer, wantCompression := range map[string]bool{
+		"permessage-deflate; future=1":                                       false,
+		"permessage-deflate; client_max_window_bits=7":                       false,
+		"permessage-deflate; client_max_window_bits; client_max_window_bits": false,
+		"permessage-deflate; future=1, permessage-deflate":                   true,
+	} {
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+addr, nil)
+		testenv.Must(t, err)
+		request.Header = http.Header{"Upgrade": {"websocket"}, "Connection": {"Upgrade"}, "Sec-Websocket-Version": {"13"},
+			"Sec-Websocket-Key": {"MDEyMzQ1Njc4OWFiY2RlZg=="}, "Sec-Websocket-Extensions": {offer}}
+		answer, err := new(http.Transport).RoundTrip(request)
+		testenv.Must(t, err)
+		answer.Body.Close()
+		accepted := answer.Header.Get("Sec-WebSocket-Extensions")
+		if answer.StatusCode != http.StatusSwitchingProtocols || (accepted != "") != wantCompression {
+			t.Errorf("%s: status %d, extensions %q", offer, answer.StatusCode, accepted)
+		}
+	}
+}
+
 // Origins decide which pages may connect, and cookies contain the login.
 func TestWhoComes(t *testing.T) {
 	users := []broker.User{
