@@ -33,6 +33,19 @@ func TestRedelivery(t *testing.T) {
 	r.expect("no third delivery", r.pull("C", `{"no_wait":true}`), "C: 404 No Messages")
 }
 
+func TestNoWaitAtMaxAckPending(t *testing.T) {
+	const request = `{"batch":9,"no_wait":true,"expires":5000000000,"idle_heartbeat":1000000000}`
+	r := newTestEngine(t)
+	r.consumer(`"ack_policy":"explicit","max_ack_pending":1`)
+	r.publish("one", "two", "three")
+	got := r.pull("A", request)
+	r.expect("before the heartbeat", r.advance(900*time.Millisecond))
+	r.expect("an ack", r.ack(got[0], "+ACK"), "A: two")
+	r.expect("in place of the heartbeat", r.advance(1100*time.Millisecond), "A: 404 No Messages")
+	r.pull("B", request)
+	r.expect("a request without a message waits", r.advance(1100*time.Millisecond), "B: 100 Idle Heartbeat")
+}
+
 func TestNak(t *testing.T) {
 	const naked = "advisory MSG_NAKED"
 	r := newTestEngine(t)

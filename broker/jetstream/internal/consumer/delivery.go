@@ -48,7 +48,10 @@ func (c *State) DeliverPending() (next int64) {
 		}
 	}
 	if c.Config.DeliverSubject == "" {
-		next = min(next, c.pull.expireRequests(c, result == endOfStream), c.pull.pin.deadline())
+		// At max_ack_pending, a request with no_wait waits for acks. As in nats-server, it does so only until the next
+		// heartbeat or expiry of any request.
+		endNoWait := result == endOfStream || result == ackLimitReached && c.pull.hasDue(c.env.Clock.Now)
+		next = min(next, c.pull.expireRequests(c, endNoWait), c.pull.pin.deadline())
 	} else {
 		next = min(next, c.push.sendHeartbeat(c), c.push.rate.deadline(c.env.Clock.Now))
 	}

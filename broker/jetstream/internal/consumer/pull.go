@@ -253,10 +253,17 @@ func (p *pullQueue) messageSent(env *Env) {
 	p.requests = p.requests[1:]
 }
 
-// expireRequests ends the requests that are expired. atEnd is set if the consumer has reached the
-// end of the stream: expireRequests then also ends requests with noWait. To the other requests, it
-// sends the heartbeats that are due. It returns the time of its next call.
-func (p *pullQueue) expireRequests(c *State, atEnd bool) (next int64) {
+// hasDue reports whether a request is expired, or needs a heartbeat.
+func (p *pullQueue) hasDue(now int64) bool {
+	return slices.ContainsFunc(p.requests, func(r *pullRequest) bool {
+		return r.expires > 0 && r.expires <= now || r.heartbeat > 0 && r.nextHeartbeat <= now
+	})
+}
+
+// expireRequests ends the requests that are expired. With endNoWait, it also ends requests with
+// noWait. To the other requests, it sends the heartbeats that are due. It returns the time of its
+// next call.
+func (p *pullQueue) expireRequests(c *State, endNoWait bool) (next int64) {
 	next = math.MaxInt64
 	remaining := p.requests[:0]
 	for _, r := range p.requests {
@@ -265,7 +272,7 @@ func (p *pullQueue) expireRequests(c *State, atEnd bool) (next int64) {
 			c.env.Out.Status(r.reply, "408 Request Timeout", r.pendingHeaders())
 			c.lastActive = c.env.Clock.Now
 			continue
-		case atEnd && r.noWait && (r.expires == 0 || r.delivered):
+		case endNoWait && r.noWait && (r.expires == 0 || r.delivered):
 			c.env.Out.Status(r.reply, "404 No Messages", "")
 			c.lastActive = c.env.Clock.Now
 			continue
