@@ -68,7 +68,7 @@ func (e *engine) handleRequest(op *wire.Op) {
 		}
 		return
 	}
-	r := &api.Request{Reply: op.Reply, Header: op.Header(), Payload: op.Payload()}
+	r := &api.Request{Subject: subject, Reply: op.Reply, Header: op.Header(), Payload: op.Payload()}
 	// These two requests are answered with messages, not with a JSON object.
 	for _, h := range []struct {
 		verb string
@@ -83,9 +83,8 @@ func (e *engine) handleRequest(op *wire.Op) {
 	if len(op.Reply) == 0 {
 		return // the client expects no answer
 	}
-	e.requests++
 	if text, ok := wire.FindHeader(op.Header(), "Nats-Required-Api-Level"); ok && !api.HasLevel(string(text)) {
-		e.refuse(op, api.Errorf(412, 10185, "JetStream minimum h level required"))
+		e.refuse(r, api.Errorf(412, 10185, "JetStream minimum api level required"))
 		return
 	}
 	for _, h := range apiHandlers {
@@ -108,11 +107,11 @@ func (e *engine) handleRequest(op *wire.Op) {
 	}
 	switch {
 	case clusterRequests.MatchString(subject):
-		e.refuse(op, api.ErrNoCluster)
+		e.refuse(r, api.ErrNoCluster)
 	case strings.HasPrefix(subject, purgeVerb):
-		e.refuse(op, api.Errorf(400, api.ErrBadRequest.ErrCode, "%s is only for the system account", subject))
+		e.refuse(r, api.Errorf(400, api.ErrBadRequest.ErrCode, "%s is only for the system account", subject))
 	default:
-		e.refuse(op, api.Errorf(400, api.ErrBadRequest.ErrCode, "%s is not supported", subject))
+		e.refuse(r, api.Errorf(400, api.ErrBadRequest.ErrCode, "%s is not supported", subject))
 	}
 }
 
@@ -194,21 +193,25 @@ func (e *engine) answer(r *api.Request, answer any, err *api.Error) {
 		err = api.ErrUnreadable
 	}
 	if err != nil {
-		e.errors++
 		h := api.NewHead(r.Kind)
 		h.Error = err
 		answer = h
 	}
-	switch text, inParts := answer.(api.EncodedJSON); {
+	if answer == answersLater {
+		return
+	}
+	text, inParts := answer.(api.EncodedJSON)
+	switch {
 	case len(text) > longAnswerParts && !e.subscribesTo(r.Reply):
 		e.longAnswers = append(e.longAnswers, longAnswer{e.accountName, bytes.Clone(r.Reply), text})
 	case inParts:
 		e.out.RespondInParts(r.Reply, text)
-	case answer != answersLater:
-		before := len(e.out.Data)
-		e.out.JSONWithHeader(r.Reply, r.AnswerHeader, answer)
-		e.meter.Add((len(e.out.Data) - before) / jsonBytesPerWork)
+	default:
+		text = api.EncodedJSON{api.Encode(answer)}
+		e.out.Respond(r.Reply, r.AnswerHeader, text[0])
+		e.meter.Add(len(text[0]) / jsonBytesPerWork)
 	}
+	e.audit(r, text, err != nil)
 }
 
 // jsonBytesPerWork is the length of the JSON that is encoded for one unit of work.
@@ -218,11 +221,9 @@ const jsonBytesPerWork = 32
 var clusterRequests = regexp.MustCompile(`^(META|SERVER|ACCOUNT\.STREAM)\.`)
 
 // refuse sends an error as the answer to a request. It is for requests that have no handler.
-func (e *engine) refuse(op *wire.Op, err *api.Error) {
-	e.errors++
-	h := api.NewHead("system")
-	h.Error = err
-	e.out.JSON(op.Reply, h)
+func (e *engine) refuse(r *api.Request, err *api.Error) {
+	r.Kind, r.Names = "system", nil
+	e.answer(r, nil, err)
 }
 
 // stream returns the stream that the request's subject names.

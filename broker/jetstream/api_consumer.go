@@ -34,7 +34,7 @@ func (c *streamConsumer) info() service.ConsumerInfo {
 
 func (c *streamConsumer) infoWithoutConfig() service.ConsumerInfo {
 	info := c.Describe()
-	info.Created, info.Cluster = c.created, c.stream.engine.cluster()
+	info.Created = c.created
 	return info
 }
 

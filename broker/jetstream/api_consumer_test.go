@@ -38,7 +38,7 @@ func withoutTimes(answer any) any {
 	if e := fields["error"]; e != nil {
 		return withoutTimes(e)
 	}
-	for _, key := range []string{"created", "ts", "last_active", "cluster", "metadata", "pause_remaining"} {
+	for _, key := range []string{"created", "ts", "last_active", "metadata", "pause_remaining"} {
 		delete(fields, key)
 	}
 	for _, value := range fields {

@@ -3,7 +3,6 @@ package jetstream
 //vigil:pure
 
 import (
-	"bytes"
 	"cmp"
 	"math"
 	"slices"
@@ -20,7 +19,7 @@ import (
 // info returns the stream's configuration and state for the API.
 func (s *stream) info() api.StreamInfo {
 	state := s.stored.State()
-	info := api.StreamInfo{Config: s.config.WithLevels(), Created: s.created, Domain: s.domain, Cluster: s.engine.cluster(), Now: s.clock.Date(), State: service.StreamState{
+	info := api.StreamInfo{Config: s.config.WithLevels(), Created: s.created, Domain: s.domain, Now: s.clock.Date(), State: service.StreamState{
 		Messages: state.Messages, Bytes: state.Bytes,
 		FirstSeq: state.First, FirstTime: clock.UnixTime(state.FirstTime),
 		LastSeq: state.Last, LastTime: clock.UnixTime(state.LastTime),
@@ -148,7 +147,7 @@ func (e *engine) streamDelete(r *api.Request) (any, *api.Error) {
 		return nil, err
 	}
 	disk := e.disk
-	r.Reply = bytes.Clone(r.Reply) // it is in a read buffer
+	r.Detach()
 	e.removeStream(s)
 	s.queue.Then(tasks.Task{Step: tasks.Once(func() {
 		if s.config.Storage == api.StorageFile && (e.disk != disk || e.suspended.isActive()) { // the store has failed, so the stream may be back

@@ -109,10 +109,13 @@ func (l *stateLists) answer() (any, *api.Error) {
 	if l.total > 0 {
 		p = api.Page{Total: l.total, Offset: min(l.offset, l.total), Limit: subjectsLimit}
 	}
+	// A single nats-server has the field "cluster" in no other answer.
+	info := l.stream.info()
+	info.Cluster = l.stream.engine.cluster()
 	text, _ := json.Marshal(struct { // can always be encoded
 		api.StreamResponse
 		api.Page
-	}{api.StreamResponse{Head: api.NewHead("stream_info"), StreamInfo: l.stream.info()}, p})
+	}{api.StreamResponse{Head: api.NewHead("stream_info"), StreamInfo: info}, p})
 	// This is the last field of the state. Only the configuration, which is before the state, can have
 	// a key with the same name.
 	i := bytes.LastIndex(text, []byte(`"consumer_count":`))

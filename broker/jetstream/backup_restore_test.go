@@ -25,7 +25,6 @@ import (
 // newTransferEngine returns an engine for backups and restores.
 func newTransferEngine(t testing.TB) *testEngine {
 	r := newTestEngine(t)
-	r.engine.maxPayload = func() int { return 1 << 20 }
 	t.Cleanup(r.engine.transfers.endAll)
 	return r
 }

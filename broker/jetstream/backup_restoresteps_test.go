@@ -30,7 +30,6 @@ func (r *testEngine) step() []byte {
 func TestRestoreDoesNotRebuildIDsAndTTLs(t *testing.T) {
 	const n = 500
 	r, crash := newDiskEngine(t)
-	r.engine.maxPayload = func() int { return 1 << 20 }
 	r.receiveArchive(`,"storage":"file","allow_msg_ttl":true`, compress(entriesOf(t, fmt.Sprintf(`{"first_seq":1,"last_seq":%d}`, n), func(w *archive.Writer) {
 		for seq := uint64(1); seq <= n; seq++ {
 			w.Message(&archive.Message{Seq: seq, Time: r.engine.clock.Now, Subject: []byte("B"), Header: fmt.Appendf(nil, "NATS/1.0\r\nNats-Msg-Id: id%d\r\nNats-TTL: 1h\r\n\r\n", seq)})

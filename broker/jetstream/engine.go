@@ -52,7 +52,7 @@ type engine struct {
 
 	consumerBuffers consumer.Buffers
 	longAnswers     []longAnswer // output that is not in out
-	// requests and errors count the requests to the API, and those that failed.
+	// requests and errors count the answered requests to the API, and those that failed. audit selects them.
 	requests, errors uint64
 	// flushed is set after stop, when the broker has read all output.
 	flushed bool
@@ -124,8 +124,8 @@ func (e *engine) runTimers() (next int64) {
 	return next
 }
 
-// cluster returns the field "cluster" for answers about streams and consumers. It names this broker
-// as their leader. cluster returns nil if the broker has no name.
+// cluster returns the field "cluster" for STREAM.INFO and for reports. It names this broker as the
+// leader. cluster returns nil if the broker has no name.
 func (e *engine) cluster() *service.Cluster {
 	if e.serverName == "" {
 		return nil

@@ -9,8 +9,7 @@ import "vigil/broker/jetstream/internal/api"
 // about max_deliver.
 func (e *engine) advise(eventSubject, kind string, fields map[string]any) {
 	target := []byte(eventSubject)
-	streams := e.streamsOf(target)
-	if len(streams) == 0 && e.findSubscriber(target, false) == 0 { // encoding is slow, and each nak causes an event
+	if !e.hasReceiver(target) { // encoding is slow, and each nak causes an event
 		return
 	}
 	fields["type"], fields["id"], fields["timestamp"] = "io.nats.jetstream."+kind, e.randomName(), e.clock.Date()
@@ -20,7 +19,12 @@ func (e *engine) advise(eventSubject, kind string, fields map[string]any) {
 	text := api.Encode(fields)
 	e.meter.Add(len(text) / 8) // a map is slow to encode
 	e.out.Message(target, target, nil, nil, text)
-	e.capture(streams, &newMessage{subject: target, payload: text})
+	e.capture(e.streamsOf(target), &newMessage{subject: target, payload: text})
+}
+
+// hasReceiver reports whether a client or a stream would get an event.
+func (e *engine) hasReceiver(eventSubject []byte) bool {
+	return len(e.streamsOf(eventSubject)) > 0 || e.findSubscriber(eventSubject, false) != 0
 }
 
 // adviseStream publishes the advisory that a stream was created, updated or deleted.

@@ -13,7 +13,6 @@ import (
 // newBusyEngine returns an engine with the usual budgets, and the stream S.
 func newBusyEngine(t *testing.T, config string) *diskEngine {
 	d := openDiskEngine(t, newCopyableFS(), 0, virtualStart)
-	d.maxPayload = func() int { return 1 << 20 }
 	d.mustRequest("STREAM.CREATE.S", `{"name":"S","subjects":["s.>"],"allow_rollup_hdrs":true`+config+`}`)
 	return d
 }

@@ -94,6 +94,8 @@ func (e *engine) undo(op *wire.Op) bool {
 		// later.
 	case bytes.HasPrefix(op.SID, []byte("$JS.FC.")):
 		// The answer of a mirror or source to flow control. It would ack messages whose copies are lost.
+	case string(op.SID) == auditSubject:
+		// It may report a success, but the client gets an error.
 	case bytes.HasPrefix(op.Reply, []byte(sourceReplyPrefix)): // a request to an origin
 		return false
 	case bytes.HasPrefix(header, []byte("NATS/1.0 ")), bytes.HasPrefix(op.SID, []byte("$JS.EVENT.")): // a status, or an event

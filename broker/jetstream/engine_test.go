@@ -28,7 +28,7 @@ func newTestEngine(t testing.TB) *testEngine {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &testEngine{t: t, unsubscribed: make(map[string]bool)}
+	r := &testEngine{t: t, unsubscribed: map[string]bool{auditSubject: true}}
 	shared := &sharedState{memory: memory, allUsage: brokerUsage{limit: byteUsage{math.MaxInt64, math.MaxInt64, math.MaxInt64}}}
 	r.engine = shared.newEngine(Account{Name: "A"}, "", func(s []byte, _ bool) uint64 {
 		if r.unsubscribed[string(s)] {
@@ -36,6 +36,7 @@ func newTestEngine(t testing.TB) *testEngine {
 		}
 		return 1
 	}, int64(time.Hour))
+	r.engine.maxPayload = func() int { return 1 << 20 }
 	r.engine.randomName = func() string { return "random" }
 	r.api("STREAM.CREATE.S", `{"name":"S","subjects":["s.>"],"storage":"memory"}`)
 	return r

@@ -147,14 +147,18 @@ func (r *report) account(e *engine, info api.AccountInfo) service.AccountReport 
 // stream describes a stream, and adds a part for each of its consumers.
 func (r *report) stream(s *stream, detail *service.StreamDetail) {
 	info := s.info()
-	*detail = service.StreamDetail{Name: s.config.Name, Created: s.created, State: info.State, Cluster: info.Cluster, Mirror: info.Mirror, Sources: info.Sources}
+	*detail = service.StreamDetail{Name: s.config.Name, Created: s.created, State: info.State, Cluster: s.engine.cluster(), Mirror: info.Mirror, Sources: info.Sources}
 	describe := (*streamConsumer).infoWithoutConfig
 	if r.query.Config {
 		detail.Config, describe = &info.Config, (*streamConsumer).info
 	}
 	for _, c := range s.consumers.inOrder {
 		if r.query.Consumers && !c.Config.Direct {
-			r.parts = append(r.parts, func() { detail.Consumers = append(detail.Consumers, describe(c)) })
+			r.parts = append(r.parts, func() {
+				info := describe(c)
+				info.Cluster = detail.Cluster
+				detail.Consumers = append(detail.Consumers, info)
+			})
 		}
 	}
 }

@@ -117,12 +117,7 @@ func OpenHeader(header []byte) []byte {
 }
 
 // JSON appends an answer with a JSON object.
-func (o *Buffer) JSON(reply []byte, v any) { o.JSONWithHeader(reply, nil, v) }
-
-// JSONWithHeader is like JSON, with a header block.
-func (o *Buffer) JSONWithHeader(reply, header []byte, v any) {
-	o.Respond(reply, header, api.Encode(v))
-}
+func (o *Buffer) JSON(reply []byte, v any) { o.Respond(reply, nil, api.Encode(v)) }
 
 // Enough is the amount of output, in bytes, at which the engine stops its work until the output is sent. The acks of
 // publishers wait after it.
