@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"unicode"
 )
 
 // Method is a function that returns the login for one attempt to connect. It is the type of Config.Auth
@@ -42,15 +43,30 @@ func (id Identity) LogValue() slog.Value { return slog.StringValue(id.Source) }
 // Password logs in with a user and a password.
 func Password(user, password string) Method {
 	return func(context.Context, string) (Identity, error) {
-		return Identity{User: user, Password: password, Source: fmt.Sprintf("the password of user %q", user)}, nil
+		return Identity{User: user, Password: password, Source: fmt.Sprintf("the password of user %q", user) + spaceHint(password)}, nil
 	}
 }
 
 // Token logs in with a token.
 func Token(token string) Method {
 	return func(context.Context, string) (Identity, error) {
-		return Identity{Token: token, Source: "the token"}, nil
+		return Identity{Token: token, Source: "the token" + spaceHint(token)}, nil
 	}
+}
+
+// spaceHint returns the end of Identity.Source for a secret with spaces around it, and "" for others. A secret
+// from a file often has them by mistake. They are sent nevertheless, because they can be part of it.
+func spaceHint(secret string) string {
+	const remedy = "; remove that from its file or variable, unless it is intended"
+	switch {
+	case strings.TrimRight(secret, "\r\n") != secret:
+		return ", which ends with a line break" + remedy
+	case strings.TrimRightFunc(secret, unicode.IsSpace) != secret:
+		return ", which ends with a space or tab" + remedy
+	case strings.TrimLeftFunc(secret, unicode.IsSpace) != secret:
+		return ", which begins with a space, tab or line break" + remedy
+	}
+	return ""
 }
 
 // NKey logs in with an NKey. The file at path must have the seed of this key, which begins with "SU".
