@@ -19,7 +19,12 @@ type compiledRules struct {
 
 	links  []importedLink
 	mapped delivery.Mappings
+	// services has the service imports among links, by their exported subjects, for the search for cycles.
+	services subject.Tree[importedService]
 }
+
+// importedService has the fields of an importedLink that decide whether it is part of a cycle.
+type importedService struct{ exporter, exported, pattern string }
 
 // importedLink is the link for an import. Its field accountLink.to is nil: replaceLocked sets it
 // in a copy.
@@ -49,6 +54,9 @@ func compileRules(name string, rules *AccountRules) (r compiledRules, errs []err
 			continue
 		}
 		r.links = append(r.links, importedLink{i.Account, i.Subject, l})
+		if l.service {
+			r.services.Add(i.Subject, importedService{i.Account, i.Subject, l.pattern})
+		}
 	}
 	var err error
 	if r.mapped, err = newSubjectMappings(rules.Mappings); err != nil {
@@ -77,6 +85,7 @@ func (r *compiledRules) removeCycles(name string, others map[string]compiledRule
 	r.links = slices.DeleteFunc(r.links, func(l importedLink) bool {
 		cycle := l.service && leadsBack(name, l, others)
 		if cycle {
+			r.services.Remove(l.exported, importedService{l.exporter, l.exported, l.pattern})
 			errs = append(errs, fmt.Errorf("import of %q from account %q: import forms a cycle", l.exported, l.exporter))
 		}
 		return cycle
@@ -90,11 +99,8 @@ func leadsBack(importer string, first importedLink, rules map[string]compiledRul
 	type step struct{ account, pattern string }
 	seen := make(map[step]bool)
 	for queue := []step{{first.exporter, first.pattern}}; len(queue) > 0; queue = queue[1:] {
-		for _, l := range rules[queue[0].account].links {
+		for _, l := range rules[queue[0].account].servicesOverlapping(queue[0].pattern) {
 			next := step{l.exporter, queue[0].pattern}
-			if !l.service || !subject.Overlap(next.pattern, l.exported) {
-				continue
-			}
 			if l.exporter == importer {
 				return true
 			}
@@ -107,6 +113,17 @@ func leadsBack(importer string, first importedLink, rules map[string]compiledRul
 		}
 	}
 	return false
+}
+
+// servicesOverlapping returns the service imports whose exported subjects overlap with a pattern.
+func (r compiledRules) servicesOverlapping(pattern string) (found []importedService) {
+	subject.VisitOverlapping(&r.services, pattern, func(s importedService) bool {
+		if subject.Overlap(pattern, s.exported) { // the tree compares only the first tokens
+			found = append(found, s)
+		}
+		return true
+	})
+	return found
 }
 
 // equal reports whether the rules are the same.
@@ -142,14 +159,16 @@ func (a *accounts) configure(cfg *Config) {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	changed := make(changedLinks)
 	for name, r := range a.rules {
 		if _, stays := next[name]; !stays && (r.fromConfig || cfg.Login == nil) {
-			a.replaceLocked(name, compiledRules{})
+			a.replaceLocked(name, compiledRules{}, changed)
 		}
 	}
 	for name, r := range next {
-		a.replaceLocked(name, r)
+		a.replaceLocked(name, r, changed)
 	}
+	changed.applyLocked()
 }
 
 // setRules sets the rules of one account, for a Login. It logs rules that cannot have an effect.
@@ -163,7 +182,9 @@ func (a *accounts) setRules(name string, rules *AccountRules) {
 	r, errs := compileRules(name, rules)
 	a.mu.Lock()
 	errs = append(errs, r.removeCycles(name, a.rules)...)
-	a.replaceLocked(name, r)
+	changed := make(changedLinks)
+	a.replaceLocked(name, r, changed)
+	changed.applyLocked()
 	a.mu.Unlock()
 	for _, err := range errs {
 		a.log.Warn("a rule of an account has no effect", "account", name, "error", err)
@@ -171,8 +192,8 @@ func (a *accounts) setRules(name string, rules *AccountRules) {
 }
 
 // replaceLocked replaces the rules of an account, and updates the links of its imports. These may
-// be stored in other accounts.
-func (a *accounts) replaceLocked(name string, r compiledRules) {
+// be stored in other accounts. It adds the accounts whose links it changes to changed.
+func (a *accounts) replaceLocked(name string, r compiledRules, changed changedLinks) {
 	old := a.rules[name]
 	if old.equal(&r.AccountRules) {
 		return
@@ -182,7 +203,6 @@ func (a *accounts) replaceLocked(name string, r compiledRules) {
 	}
 	a.rules[name] = r
 	importer := a.tableLocked(name)
-	changed := make(map[*accountState]bool)
 	// For messages, the link is in the exporting account. For requests, it is in the importing one.
 	place := func(l *importedLink) (in, to *accountState) {
 		if l.service {
@@ -205,6 +225,15 @@ func (a *accounts) replaceLocked(name string, r compiledRules) {
 		in.linksFrom[name] = append(in.linksFrom[name], l)
 		changed[in] = true
 	}
+	importer.SetMappings(r.mapped)
+}
+
+// changedLinks are accounts whose linksFrom have changed. Thousands of accounts may import from one, so
+// its list of links is built only once for all of them.
+type changedLinks map[*accountState]bool
+
+// applyLocked makes messages use the new links. The caller must hold accounts.mu.
+func (changed changedLinks) applyLocked() {
 	for t := range changed {
 		var links []accountLink
 		for _, list := range t.linksFrom {
@@ -213,7 +242,6 @@ func (a *accounts) replaceLocked(name string, r compiledRules) {
 		t.links.Store(&links)
 		t.Invalidate() // cached routes have the old links
 	}
-	importer.SetMappings(r.mapped)
 }
 
 // newSubjectMappings checks and converts the mappings of an account. It leaves out invalid mappings, and
