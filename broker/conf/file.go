@@ -36,6 +36,8 @@ type File struct {
 	// MonitorApart is set if the file has a separate host for monitoring. If it is false,
 	// Broker.MonitorHost is a copy of Broker.Host: change both together.
 	MonitorApart bool
+	// Empty is set if the file has no keys. The broker then accepts every client, on all interfaces.
+	Empty bool
 	// Warnings are settings that have no effect, or that are probably a mistake.
 	Warnings []Problem
 
@@ -74,6 +76,7 @@ func (s *sources) configuration(path string) (*File, error) {
 		return nil, &Error{r.problems}
 	}
 	f := r.file
+	f.Empty = len(t.names) == 0
 	f.Warnings = append(s.warnings, f.Warnings...)
 	f.fieldKeys, f.path, f.files = r.fieldKeys, path, s.record
 	if err := f.Broker.Validate(); err != nil {

@@ -2,7 +2,6 @@ package conf
 
 import (
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -20,32 +19,6 @@ type export struct {
 	position int
 	replies  broker.Replies
 	latency  item // the key latency, if there is one
-}
-
-// isPublic reports whether every account may import the subject.
-func (e export) isPublic() bool { return e.position == 0 && len(e.importers) == 0 }
-
-// allows reports whether an export that covers the subject of an import is for the importing account.
-func (e export) allows(i importEntry) bool {
-	if e.position > 0 { // has priority over importers, as in nats-server
-		tokens := strings.Split(i.Subject, ".")
-		return e.position <= len(tokens) && tokens[e.position-1] == i.importer
-	}
-	return e.isPublic() || slices.Contains(e.importers, i.importer)
-}
-
-// isExported reports whether the exports allow an import. If exactly its subject is exported, exports with
-// wildcards do not count. If a subject is exported twice, a restriction has priority.
-func isExported(exports []export, i importEntry) bool {
-	covering := slices.DeleteFunc(slices.Clone(exports), func(e export) bool {
-		return e.account != i.Account || e.service != i.Service || !subject.Covers(e.subject, i.Subject)
-	})
-	hasExact := slices.ContainsFunc(covering, func(e export) bool { return e.subject == i.Subject })
-	return slices.ContainsFunc(covering, func(e export) bool {
-		restricts := func(other export) bool { return other.subject == e.subject && !other.isPublic() }
-		overruled := hasExact && e.subject != i.Subject || e.isPublic() && slices.ContainsFunc(covering, restricts)
-		return !overruled && e.allows(i)
-	})
 }
 
 // importEntry is an entry of an account's imports.
@@ -135,7 +108,7 @@ func (r *reader) sampling(i item) int {
 }
 
 // checkLatency checks latency of an export, after the whole file was read. earlier are the exports up to this one.
-func (r *reader) checkLatency(e export, earlier []export) {
+func (r *reader) checkLatency(e export, earlier exportIndex) {
 	results := e.replies.LatencySubject
 	switch err := subject.Check(results); {
 	case err != nil:
@@ -144,20 +117,9 @@ func (r *reader) checkLatency(e export, earlier []export) {
 		r.errorf(e.latency, "is only for a service with a single reply")
 	case r.logins.noSystem:
 		r.errorf(e.latency, "needs a system account")
-	case serviceExport(earlier, e.account, results) != nil:
+	case earlier.service(e.account, results) != nil:
 		r.errorf(e.latency, "the subject %s must not be an exported service", results)
 	}
-}
-
-// serviceExport returns the account's service export that covers a subject, or nil. An export of exactly this
-// subject has priority.
-func serviceExport(exports []export, account, covered string) (found *export) {
-	for n, e := range exports {
-		if e.service && e.account == account && subject.Covers(e.subject, covered) && (found == nil || e.subject == covered) {
-			found = &exports[n]
-		}
-	}
-	return found
 }
 
 func (r *reader) imports(i item, account string) {
@@ -209,10 +171,16 @@ func (r *reader) eachMap(i item, wanted string, read func(item)) {
 // finishImports adds the imports to the accounts, after the whole file was read. It reports an
 // error for an import without a matching export.
 func (r *reader) finishImports() {
-	for n, e := range r.logins.exports {
+	exports := make(exportIndex)
+	for _, e := range r.logins.exports {
+		exports.add(e)
 		if e.service && e.latency.node != nil {
-			r.checkLatency(e, r.logins.exports[:n+1])
+			r.checkLatency(e, exports)
 		}
+	}
+	accounts := make(map[string]*broker.Account)
+	for n, a := range r.file.Broker.Accounts {
+		accounts[a.Name] = &r.file.Broker.Accounts[n]
 	}
 	for _, i := range r.logins.imports {
 		kind := "stream"
@@ -223,19 +191,18 @@ func (r *reader) finishImports() {
 		case r.logins.accounts[i.Account].node == nil:
 			r.errorf(i.item, "there is no account %q", i.Account)
 			continue
-		case !isExported(r.logins.exports, i):
+		case !exports.allows(i):
 			r.errorf(i.item, "account %s does not export the %s %q to this account", i.Account, kind, i.Subject)
 			continue
 		}
 		if i.Service {
-			i.Replies = serviceExport(r.logins.exports, i.Account, i.Subject).replies
+			i.Replies = *exports.service(i.Account, i.Subject)
 		}
 		r.checkRules(i.item, i.importer, broker.AccountRules{Imports: []broker.Import{i.Import}})
-		accounts := r.file.Broker.Accounts
-		n := slices.IndexFunc(accounts, func(a broker.Account) bool { return a.Name == i.importer })
-		if accounts[n].Rules == nil {
-			accounts[n].Rules = new(broker.AccountRules)
+		importer := accounts[i.importer]
+		if importer.Rules == nil {
+			importer.Rules = new(broker.AccountRules)
 		}
-		accounts[n].Rules.Imports = append(accounts[n].Rules.Imports, i.Import)
+		importer.Rules.Imports = append(importer.Rules.Imports, i.Import)
 	}
 }

@@ -78,10 +78,11 @@ var topKeys = keys{
 	{names: "jetstream", read: (*reader).jetstream},
 	{names: "store_dir storedir", read: (*reader).storeDir},
 	{names: "default_js_domain", unsupported: "set domain in jetstream"},
-	{names: "cluster", fatal: true, unsupported: "the broker runs as a single server, and clients of other servers would miss its messages"},
+	{names: "cluster", fatal: true, harmless: "name no_advertise compression pool_size connect_retries",
+		unsupported: "the broker runs as a single server, and clients of other servers would miss its messages"},
 	{names: "gateway", fatal: true, unsupported: "the broker runs as a single server, and clients of other servers would miss its messages"},
 	{names: "leafnodes leaf", read: (*reader).leafNodes},
-	{names: "mqtt", fatal: true, unsupported: "MQTT clients could not connect"},
+	{names: "mqtt", fatal: true, harmless: "ack_wait max_ack_pending", unsupported: "MQTT clients could not connect"},
 	{names: "mappings maps", read: func(r *reader, i item) {
 		r.file.Broker.Accounts = append(r.file.Broker.Accounts, broker.Account{Name: broker.GlobalAccount, Rules: &broker.AccountRules{Mappings: r.mappings(i)}})
 	}},

@@ -35,13 +35,13 @@ func (r *reader) leafNodes(in item) {
 		{names: "authorization", read: func(r *reader, i item) { r.leafAuthorization(i, port) }},
 		{names: "paused_wait", read: func(r *reader, i item) { port.PausedWait = r.pausedWait(i) }},
 		{names: "no_advertise", read: func(r *reader, i item) { r.boolean(i) }}, // the broker never announces an address
-		{names: "advertise leafnode_advertise", fatal: true, unsupported: "leaf nodes use only the URLs in their configuration"},
+		{names: "advertise leafnode_advertise", unsupported: "leaf nodes use only the URLs in their configuration"},
 		{names: "min_version minimum_version", fatal: true, unsupported: "older leaf nodes could connect"},
 		{names: "isolate_leafnode_interest isolate", fatal: true, unsupported: "set request_isolation in the remotes of the leaf nodes"},
-		{names: "reconnect reconnect_delay reconnect_interval", fatal: true, unsupported: "the broker tries the next server at once"},
-		{names: "dial_timeout", fatal: true, unsupported: "each step of an attempt to connect may take 2 s"},
-		{names: "compression", fatal: true, unsupported: "connections to hubs and leaf nodes are not compressed"},
-		{names: "write_deadline write_timeout", fatal: true, unsupported: "write_deadline at the top level applies to hubs and leaf nodes, too"},
+		{names: "reconnect reconnect_delay reconnect_interval", unsupported: "the broker tries the next server at once"},
+		{names: "dial_timeout", unsupported: "each step of an attempt to connect may take 2 s"},
+		{names: "compression", unsupported: "connections to hubs and leaf nodes are not compressed"},
+		{names: "write_deadline write_timeout", unsupported: "write_deadline at the top level applies to hubs and leaf nodes, too"},
 	})
 }
 
@@ -73,16 +73,16 @@ func (r *reader) leafRemote(in item) broker.LeafRemote {
 		{names: "no_randomize dont_randomize", read: onlyTrue("the broker always tries the URLs in their order")},
 
 		{names: "hub", fatal: true, unsupported: "the server that connects is always the leaf node"},
-		{names: "ignore_discovered_servers", fatal: true, unsupported: "the broker also tries the servers that the hub announces"},
+		{names: "ignore_discovered_servers", unsupported: "the broker also tries the servers that the hub announces"},
 		{names: "isolate_leafnode_interest isolate request_isolation", fatal: true, unsupported: "the broker does not ask for isolation; set it at the hub"},
-		{names: "compression ws_compress ws_compression websocket_compress websocket_compression", fatal: true,
+		{names: "compression ws_compress ws_compression websocket_compress websocket_compression",
 			unsupported: "the connection to the hub is not compressed"},
-		{names: "ws_no_masking websocket_no_masking", fatal: true, unsupported: "the broker always masks its WebSocket frames"},
-		{names: "first_info_timeout dial_timeout", fatal: true, unsupported: "each step of an attempt to connect may take 2 s"},
-		{names: "jetstream_cluster_migrate js_cluster_migrate", fatal: true, unsupported: "the broker's streams have no replicas"},
+		{names: "ws_no_masking websocket_no_masking", unsupported: "the broker always masks its WebSocket frames"},
+		{names: "first_info_timeout dial_timeout", unsupported: "each step of an attempt to connect may take 2 s"},
+		{names: "jetstream_cluster_migrate js_cluster_migrate", unsupported: "the broker's streams have no replicas"},
 		{names: "proxy", fatal: true, unsupported: "the broker connects to the hub directly"},
 		{names: "disabled", fatal: true, unsupported: "remove the remote from the list"},
-		{names: "name", fatal: true, unsupported: "a remote is identified by its account and URLs"},
+		{names: "name", unsupported: "a remote is identified by its account and URLs"},
 	})
 	return remote
 }
@@ -113,11 +113,11 @@ func (r *reader) leafTLS(in item, remote *broker.LeafRemote) {
 				r.warnf(i, "the hub's certificate is not checked, so any server can get the login and the messages")
 			}
 		}},
-		{names: "timeout", fatal: true, unsupported: "the handshake may take 2 s"},
-		{names: "verify verify_and_map verify_cert_and_check_known_urls connection_rate_limit", fatal: true,
+		{names: "timeout", unsupported: "the handshake may take 2 s"},
+		{names: "verify verify_and_map verify_cert_and_check_known_urls connection_rate_limit",
 			unsupported: "it is for servers that accept connections"},
 		{names: "pinned_certs ocsp_peer", fatal: true, unsupported: "the hub's certificate is only checked with ca_file"},
-		{names: "allow_insecure_cipher_suites", fatal: true, unsupported: "the connection to the hub uses only secure cipher suites"},
+		{names: "allow_insecure_cipher_suites", unsupported: "the connection to the hub uses only secure cipher suites"},
 		{names: "certs certificates cert_store cert_match cert_match_by cert_match_skip_invalid ca_certs_match", fatal: true,
 			unsupported: "the certificate is read only from cert_file and key_file"},
 	})

@@ -61,11 +61,14 @@ type sources struct {
 	files    int                               // how many files were loaded
 	warnings []Problem
 	record   *filesRead // for File.Reread
+	// envValues are the environment variables that were parsed, by name. Variables can refer to others, so
+	// parsing one at each use could take exponential time.
+	envValues map[string]*node
 }
 
 func newSources() *sources {
 	record := newFilesRead()
-	return &sources{read: record.read, env: os.LookupEnv, record: record}
+	return &sources{read: record.read, env: os.LookupEnv, record: record, envValues: make(map[string]*node)}
 }
 
 // load parses a file. including are the files that include it, the outermost first.

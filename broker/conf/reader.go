@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -19,8 +20,18 @@ type key struct {
 	read  func(*reader, item) // sets the fields that depend on the key
 	// unsupported is the explanation for users if read is nil: what happens without the setting.
 	unsupported string
-	// fatal is set if an unsupported key is an error. Otherwise it is only a warning.
+	// fatal is set if ignoring an unsupported key could lose or misdirect messages, or change who can connect.
+	// The key is then an error, otherwise only a warning.
 	fatal bool
+	// harmless are entries of a fatal key's map, separated by spaces. A map that has no others is only a warning.
+	harmless string
+}
+
+// isHarmless reports whether the value of a fatal key can be ignored.
+func (k *key) isHarmless(i item) bool {
+	t, ok := i.value.(*table)
+	harmless := strings.Fields(k.harmless)
+	return ok && !slices.ContainsFunc(t.names, func(name string) bool { return !slices.Contains(harmless, strings.ToLower(name)) })
 }
 
 // onlyTrue returns the read function of a boolean key if the broker always behaves as for true. Such a
@@ -148,6 +159,8 @@ func (r *reader) readMap(in item, known keys) {
 		case k.read != nil:
 			k.read(r, i)
 		case i.isOff(): // the file turns the unsupported feature off
+		case k.isHarmless(i):
+			r.warnf(i, "has no effect: the broker does not use it")
 		case k.fatal:
 			r.errorf(i, "not supported: %s", k.unsupported)
 		default:

@@ -29,7 +29,8 @@ func (r *reader) jetstream(i item) {
 		{names: "max_buffered_size max_buffered_msgs request_queue_limit info_queue_limit max_outstanding_catchup max_concurrent_io " +
 			"meta_compact meta_compact_size meta_compact_sync unique_tag extension_hint",
 			unsupported: "the broker does not use it"},
-		{names: "encryption_key key ek tpm prev_encryption_key prev_key prev_ek cipher", fatal: true, unsupported: "messages would be stored unencrypted"},
+		{names: "encryption_key key ek tpm", fatal: true, unsupported: "messages would be stored unencrypted"},
+		{names: "cipher prev_encryption_key prev_key prev_ek", unsupported: "messages are stored unencrypted"}, // as in nats-server without a key
 	})
 }
 

@@ -77,7 +77,10 @@ func (p *parser) list(key string) (*node, error) {
 
 // block parses the text between ( and a line that has only ).
 func (p *parser) block(key string) (*node, error) {
-	end := strings.Index(p.rest+"\n", "\n)\n") // the last line of a file may have no line end
+	end := strings.Index(p.rest, "\n)\n")
+	if end < 0 && strings.HasSuffix(p.rest, "\n)") { // the last line of a file may have no line end
+		end = len(p.rest) - len("\n)")
+	}
 	if end < 0 {
 		return nil, p.errorf(key, "( is not closed; want a line with only )")
 	}
@@ -278,6 +281,9 @@ func (p *parser) variable(key, name string, line int) (*node, error) {
 			return &node{position: position{p.file, line}, value: n.value}, nil
 		}
 	}
+	if n := p.envValues[name]; n != nil {
+		return &node{position: position{p.file, line}, value: n.value}, nil
+	}
 	text, ok := p.env(name)
 	switch {
 	case !ok:
@@ -291,6 +297,6 @@ func (p *parser) variable(key, name string, line int) (*node, error) {
 	if inner.skipSpace(true); err != nil || inner.rest != "" {
 		return nil, p.errorAt(line, key, "the environment variable %s is not a valid value; if it has spaces, brackets or quotes, put double quotes around it, inside the variable", name)
 	}
-	n.line = line
+	n.line, p.envValues[name] = line, n
 	return n, nil
 }

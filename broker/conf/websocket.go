@@ -39,7 +39,7 @@ func (r *reader) websocket(i item) {
 		{names: "token_cookie", read: text(&ws.cfg.TokenCookie)},
 		{names: "jwt_cookie", read: func(r *reader, i item) { ws.cfg.JWTCookie, ws.jwtCookieKey = r.text(i), i }},
 		{names: "no_auth_user", read: func(r *reader, i item) { ws.noAuthUserKey = i }},
-		{names: "authorization authentication", fatal: true, unsupported: "WebSocket clients use the users of the broker"},
+		{names: "authorization authentication", fatal: true, harmless: "timeout", unsupported: "WebSocket clients use the users of the broker"},
 		{names: "advertise", unsupported: "the web page must contain the address to connect to"},
 		{names: "headers", unsupported: "responses have the standard headers"},
 		{names: "ping_interval", unsupported: "the broker's ping_interval applies"},

@@ -101,8 +101,10 @@ func TestWrongFiles(t *testing.T) {
 		{"* leafnodes { port: 7422 }, accounts { A { limits { max_leafnodes: 1 } } }", "max_leafnodes: not supported"},
 		{`* leafnodes { remotes [{url: "leaf://h", hub: true}] }`, "leafnodes.remotes.hub: not supported"},
 		{`* leafnodes { remotes [{url: "http://a:` + secret + `@h"}] }`, ":1: leafnodes.remotes: remote 1: URL 1: want a URL such as"},
-		{`* leafnodes { remotes [{url: "leaf://h", tls {timeout: 5}}] }`, "leafnodes.remotes.tls.timeout: not supported"},
-		{`* leafnodes { remotes [{url: "leaf://h", tls {verify: true}}] }`, "leafnodes.remotes.tls.verify: not supported"},
+		{`* leafnodes { remotes [{url: "leaf://h", tls {pinned_certs: [a]}}] }`, "leafnodes.remotes.tls.pinned_certs: not supported"},
+		{`* leafnodes { remotes [{url: "leaf://h", disabled: true}] }`, "leafnodes.remotes.disabled: not supported"},
+		{"* cluster { name: a, port: 6222 }", "cluster: not supported"},
+		{"* websocket { port: 8080, no_tls: true, authorization {timeout: 1, tokn: a} }", "websocket.authorization: not supported"},
 		{`* leafnodes { remotes [{url: "leaf://h", account: A}] }`, `remote 1: there is no account "A"`},
 		{`* leafnodes { remotes [{url: "leaf://h", account: "$SYS"}] }`, "not supported: a remote for the system account"},
 		{`* leafnodes { remotes [{url: "leaf://h", nkey: "` + secret + `"}] }`, ":1: leafnodes.remotes.nkey: "},
@@ -367,6 +369,31 @@ func TestManualHasAllKeys(t *testing.T) {
 		for kind, row := range rows {
 			if strings.Contains(row, name) != (kind == want) {
 				t.Errorf("%s: want it in the manual's row %q alone", name, want)
+			}
+		}
+	}
+}
+
+// An unsupported key is only a warning if ignoring it is safe.
+func TestHarmlessKeys(t *testing.T) {
+	for within, entries := range map[string][]string{
+		"%s":                                    {"cluster {Name: edge}", "mqtt {ack_wait: 1m}"},
+		"jetstream {store_dir: x, %s}":          {"cipher: aes", "prev_key: a"},
+		"websocket {port: 1, no_tls: true, %s}": {"authorization {timeout: 2}"},
+		"leafnodes {port: 1, %s}":               {"advertise: h", "reconnect: 1", "dial_timeout: 5", "compression: s2_auto", "write_deadline: 5"},
+		"leafnodes {remotes [{url: 'leaf://h', %s}]}": {"name: a", "ws_compression: true", "ws_no_masking: true", "compression: s2_fast",
+			"first_info_timeout: 5", "ignore_discovered_servers: true", "jetstream_cluster_migrate: true"},
+		"leafnodes {remotes [{url: 'leaf://h', tls {%s}}]}": {"timeout: 5", "verify: true", "allow_insecure_cipher_suites: true"},
+	} {
+		for _, entry := range entries {
+			f, err := Read(write(t, "test.conf", strings.Replace(within, "%s", entry, 1)))
+			if err != nil {
+				t.Errorf("%s: %v", entry, err)
+				continue
+			}
+			name := strings.TrimSuffix(strings.Fields(entry)[0], ":")
+			if len(f.Warnings) != 1 || !strings.Contains(f.Warnings[0].String(), name+": has no effect") {
+				t.Errorf("%s: warnings %v", entry, f.Warnings)
 			}
 		}
 	}
