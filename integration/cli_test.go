@@ -69,8 +69,9 @@ func TestCommandLine(t *testing.T) {
 	if status := broker.status(t); status != 0 {
 		t.Errorf("vigil broker ended by SIGTERM with status %d, want 0", status)
 	}
-	const open = "vigil: no login configured: every user of this machine can publish and subscribe\n"
-	if told := broker.err.String(); told != open {
+	started := "vigil: no login configured: every user of this machine can publish and subscribe\n" +
+		"vigil: Listening for client connections on 127.0.0.1:" + port(url) + "\nvigil: Server is ready\n"
+	if told := broker.err.String(); told != started {
 		t.Errorf("vigil broker said on standard error: %s", told)
 	}
 }

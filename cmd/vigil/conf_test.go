@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -41,6 +42,42 @@ func TestCheckConfiguration(t *testing.T) {
 	}
 }
 
+// -t prints its warnings also if there is a log file, and creates no file.
+func TestCheckCreatesNothing(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	text := "syslog: true\nlog_file: 'DIR/log'\npid_file: 'DIR/pid'\nports_file_dir: 'DIR'\njetstream {store_dir: 'DIR/data'}"
+	if out := runProgram(t, 0, "broker", "-t", "-c", writeConf(t, "", strings.ReplaceAll(text, "DIR", dir))); !strings.Contains(out, "syslog: has no effect") {
+		t.Errorf("printed %q", out)
+	}
+	if files, err := os.ReadDir(dir); err != nil || len(files) > 0 {
+		t.Errorf("created %v (error %v)", files, err)
+	}
+}
+
+// A file without settings fails the check. The broker starts with it, as nats-server does, and warns.
+func TestEmptyConfiguration(t *testing.T) {
+	t.Parallel()
+	path := writeConf(t, "", "# port: 4222\n")
+	if out := runProgram(t, 1, "broker", "-t", "-c", path); !strings.Contains(out, path+" has no settings") {
+		t.Errorf("printed %q", out)
+	}
+	runBroker(t, "-c", path, "-a", "127.0.0.1", "-p", "-1").errors.awaitText(t, "warning: the configuration file has no settings")
+}
+
+func TestPortsFileHasWebSocket(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	r := runBroker(t, "--ports_file_dir", dir, "-c", writeConf(t, "", "listen: '127.0.0.1:-1'\nwebsocket {listen: '127.0.0.1:-1', no_tls: true}"))
+	r.errors.awaitText(t, "Server is ready")
+	_, rest, _ := strings.Cut(r.errors.String(), "websocket: ")
+	url, _, _ := strings.Cut(rest, "\n")
+	got := read(t, filepath.Join(dir, fmt.Sprintf("%s_%d.ports", filepath.Base(os.Args[0]), r.cmd.Process.Pid)))
+	if want := fmt.Sprintf(`{"nats":[%q],"websocket":[%q]}`, r.url, url); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
 // With log_file, the broker writes its notices to the file instead of standard error.
 func TestLogFile(t *testing.T) {
 	t.Parallel()
@@ -64,5 +101,23 @@ func TestLogFile(t *testing.T) {
 	}
 	if strings.Contains(text, "sesame") || strings.Contains(text, "time=") {
 		t.Errorf("the log has a secret, or the time: %s", text)
+	}
+}
+
+// If the broker refuses a secret from a file with spaces at its end, the error names them.
+func TestSecretFileWithSpaces(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ broker, client []string }{
+		{[]string{"--user", "ann", "--pass", "sesame"}, []string{"--user", "ann", "--password"}},
+		{[]string{"--auth", "sesame"}, []string{"--token"}},
+	} {
+		r := runBroker(t, append(c.broker, "-p", "-1")...)
+		for text, want := range map[string]string{"sesame  \n": "ends with a space", " sesame\n": "begins with a space", "sesame2\n": ""} {
+			args := append([]string{"pub", "a", "b", "-s", r.url}, c.client...)
+			out := runProgram(t, 1, append(args, "file://"+writeConf(t, "", text))...)
+			if !strings.Contains(out, want) || strings.Contains(out, "space") != (want != "") || strings.Contains(out, "sesame") {
+				t.Errorf("%q: printed %q, want %q", text, out, want)
+			}
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"sync"
 	"time"
@@ -34,7 +35,7 @@ file. Without a file, the broker listens on 127.0.0.1; with a file, it listens o
 all interfaces unless the file or --addr names an address.
 
 Some settings of nats-server are not supported. The broker does not start if
-ignoring one could lose messages or let in clients that should be refused. For the
+ignoring one could lose or misdirect messages, or change who can connect. For the
 others it logs a warning.
 
 Set users, passwords and TLS in the file: other users of the machine can read a
@@ -82,16 +83,15 @@ are powers of 1024.`,
 			if err != nil {
 				return err
 			}
+			if flags.check {
+				return reportCheck(cmd.Root().Name(), flags.path, config)
+			}
 			log, err := openLog(cmd.Root().Name(), config)
 			if err != nil {
 				return err
 			}
 			defer log.close()
 			log.warn(config)
-			if flags.check {
-				fmt.Fprintf(os.Stderr, "%s: configuration file %s is valid\n", cmd.Root().Name(), flags.path)
-				return nil
-			}
 			return serve(cmd, flags, config, log)
 		},
 	}
@@ -99,6 +99,18 @@ are powers of 1024.`,
 	cmd.SetFlagErrorFunc(explainFlagError)
 	cmd.SetUsageFunc(func(cmd *cobra.Command) error { return writeUsage(cmd, flags.limits) })
 	return cmd
+}
+
+// reportCheck prints the result of -t for a file without errors. It does not open the log file: after a
+// check by root, a broker that runs as another user could not write to it.
+func reportCheck(program, path string, config *brokerConfig) error {
+	if config.file.Empty {
+		return fmt.Errorf("configuration file %s has no settings; write some, such as port: 4222, or start the broker without -c", path)
+	}
+	stderr := &brokerLog{program: program}
+	stderr.warn(config)
+	stderr.notice("configuration file " + path + " is valid")
+	return nil
 }
 
 // writeUsage writes the usage of a command. The flags in group have a section of their own.
@@ -137,7 +149,7 @@ func serve(cmd *cobra.Command, flags *brokerFlags, config *brokerConfig, log *br
 	if err != nil {
 		return err
 	}
-	if err := config.files.write(s.Broker); err != nil {
+	if err := config.files.write(s.ports(config)); err != nil {
 		return errors.Join(err, stop(s.Broker))
 	}
 	defer func() { err = errors.Join(err, s.config.files.remove()) }() // s.config: a reload may have replaced config
@@ -148,23 +160,19 @@ func serve(cmd *cobra.Command, flags *brokerFlags, config *brokerConfig, log *br
 	defer cancel() // runs before Wait, and ends ManageMemory
 	fmt.Fprintln(cmd.OutOrStdout(), s.URL())
 	if addr := s.MonitorAddr(); addr != nil { // not to standard output, where scripts read one line
-		scheme := "http"
-		if config.MonitorTLS {
-			scheme = "https"
-		}
-		log.notice(fmt.Sprintf("monitoring: %s://%s%s", scheme, addr, config.WithDefaults().MonitorPath))
+		log.notice(fmt.Sprintf("monitoring: %s://%s%s", config.monitorScheme(), addr, config.WithDefaults().MonitorPath))
 	}
 	if s.websocket != nil {
-		scheme := "ws"
-		if config.websocket.TLS != nil {
-			scheme = "wss"
-		}
-		log.notice(fmt.Sprintf("websocket: %s://%s", scheme, s.websocket.Addr()))
+		log.notice(fmt.Sprintf("websocket: %s://%s", config.websocketScheme(), s.websocket.Addr()))
 	}
 	if flags.nats.trace {
 		log.notice("--trace has no effect: messages are never logged")
 	}
 	log.notice(describeAccess(config))
+	// These two lines have nats-server's text, which launchers such as Testcontainers wait for.
+	_, port, _ := net.SplitHostPort(s.Addr().String())
+	log.notice("Listening for client connections on " + net.JoinHostPort(config.WithDefaults().Host, port))
+	log.notice("Server is ready")
 	if err := notifyReady(); err != nil {
 		log.notice("could not notify systemd that the broker is ready: " + err.Error())
 	}

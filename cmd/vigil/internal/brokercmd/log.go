@@ -95,6 +95,9 @@ func (b *brokerLog) warn(config *brokerConfig) {
 	if config.file == nil {
 		return
 	}
+	if config.file.Empty {
+		b.notice("warning: the configuration file has no settings")
+	}
 	for _, w := range config.file.Warnings {
 		b.notice("warning: " + w.String())
 	}

@@ -50,9 +50,9 @@ func (s *service) apply(next *brokerConfig) error {
 	}
 	_ = log.open("") // closes the file
 	// Write the pid file and the ports file.
-	if err := next.files.write(s.Broker); err != nil {
+	if err := next.files.write(s.ports(next)); err != nil {
 		// The failed write may have replaced or removed one of the old files, so write them again.
-		return errors.Join(err, old.files.write(s.Broker))
+		return errors.Join(err, old.files.write(s.ports(old)))
 	}
 	err := s.reloadBroker(next)
 	if err != nil {

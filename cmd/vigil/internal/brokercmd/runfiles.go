@@ -5,13 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 
-	"vigil/broker"
 	"vigil/cmd/vigil/internal/output"
 )
 
@@ -32,7 +30,7 @@ type runFile struct {
 
 // write writes the files. If it can write only one of them, it removes that one again and returns an
 // error.
-func (f *runFiles) write(b *broker.Broker) error {
+func (f *runFiles) write(ports portsFile) error {
 	if f.pid != "" {
 		if err := f.add("pid file", f.pid, []byte(strconv.Itoa(os.Getpid()))); err != nil {
 			return err
@@ -41,16 +39,8 @@ func (f *runFiles) write(b *broker.Broker) error {
 	if f.ports == "" {
 		return nil
 	}
-	// name and content are those of nats-server's ports file.
+	// The name is that of nats-server's ports file.
 	name := fmt.Sprintf("%s_%d.ports", filepath.Base(os.Args[0]), os.Getpid())
-	var ports struct {
-		NATS       []string `json:"nats,omitempty"`
-		Monitoring []string `json:"monitoring,omitempty"`
-	}
-	ports.NATS = listenerURLs("nats", b.Addr())
-	if addr := b.MonitorAddr(); addr != nil {
-		ports.Monitoring = listenerURLs("http", addr)
-	}
 	text, err := json.Marshal(ports)
 	if err == nil {
 		err = f.add("ports file", filepath.Join(f.ports, name), text)
@@ -108,29 +98,4 @@ func (f *runFiles) remove() error {
 	}
 	f.written = nil
 	return all
-}
-
-// listenerURLs returns the URLs of a listener. If it listens on all interfaces, there is one for
-// each address of the machine.
-func listenerURLs(scheme string, addr net.Addr) []string {
-	tcp, ok := addr.(*net.TCPAddr)
-	if !ok {
-		return []string{scheme + "://" + addr.String()}
-	}
-	ips := []net.IP{tcp.IP}
-	if tcp.IP.IsUnspecified() {
-		if local, err := net.InterfaceAddrs(); err == nil {
-			ips = nil
-			for _, a := range local {
-				if n, ok := a.(*net.IPNet); ok {
-					ips = append(ips, n.IP)
-				}
-			}
-		}
-	}
-	var list []string
-	for _, ip := range ips {
-		list = append(list, scheme+"://"+net.JoinHostPort(ip.String(), strconv.Itoa(tcp.Port)))
-	}
-	return list
 }

@@ -4,8 +4,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-
-	"vigil/broker"
 )
 
 func read(t *testing.T, path string) string {
@@ -28,20 +26,15 @@ func wantEmpty(t *testing.T, dir string) {
 // If the second file cannot be written, the first is removed. A file that another process has
 // replaced stays.
 func TestRunFiles(t *testing.T) {
-	b, err := broker.Start(broker.Config{Port: broker.RandomPort})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = stop(b) }()
 	dir := t.TempDir()
 	pid := filepath.Join(dir, "pid")
 	files := runFiles{pid: pid, ports: filepath.Join(dir, "missing")}
-	if err := files.write(b); err == nil {
+	if err := files.write(portsFile{}); err == nil {
 		t.Error("no error for a directory that does not exist")
 	}
 	wantEmpty(t, dir)
 	files = runFiles{pid: pid}
-	if err := files.write(b); err != nil {
+	if err := files.write(portsFile{}); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.WriteFile(pid, []byte("1"), 0o600); err != nil {
