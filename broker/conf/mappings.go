@@ -41,7 +41,8 @@ func (r *reader) checkRules(i item, account string, rules broker.AccountRules) {
 	if len(r.problems) > 0 {
 		return
 	}
-	cfg := broker.Config{Accounts: []broker.Account{{Name: account, Rules: &rules}}}
+	// The default of MemoryBudget would read files of the system, for each rule.
+	cfg := broker.Config{MemoryBudget: -1, Accounts: []broker.Account{{Name: account, Rules: &rules}}}
 	if err := cfg.Validate(); err != nil {
 		r.errorf(i, "%s", strings.TrimPrefix(err.Error(), fmt.Sprintf("broker: Accounts: %q: ", account)))
 	}
