@@ -127,7 +127,7 @@ func (g *growth) newWriter(t *testing.T, stream string, messages uint64) *writer
 			if errors.Is(err, context.DeadlineExceeded) {
 				w.timeouts = append(w.timeouts, n)
 				// On a slow machine, the broker's acknowledgement may only be late. The cluster would not detect the repeat.
-				if _, missing := origin.GetMsg(ctx, n); missing == nil {
+				if info, errInfo := origin.Info(ctx); errInfo == nil && info.State.LastSeq >= n {
 					ack, err = &jetstream.PubAck{Sequence: n}, nil
 				}
 			}

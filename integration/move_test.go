@@ -171,8 +171,8 @@ func (g *growth) testMoveInterrupted(t *testing.T) {
 		if got := sequenceOf(t, nextMessage(t, consumer)); got != c.next {
 			t.Errorf("consumer %s continues at %d, want %d", c.config.Durable, got, c.next)
 		}
-		if _, err := g.broker.Consumer(t.Context(), stream, c.config.Durable); !errors.Is(err, jetstream.ErrConsumerNotFound) {
-			t.Errorf("consumer %s in the broker: %v, want that it is deleted", c.config.Durable, err)
+		if _, err := g.broker.Consumer(t.Context(), stream, c.config.Durable); err == nil || !strings.Contains(err.Error(), "was moved") {
+			t.Errorf("consumer %s in the broker: %v, want that it is moved", c.config.Durable, err)
 		}
 	}
 	onlyNew, err = g.cluster.Consumer(t.Context(), stream, "new")

@@ -210,7 +210,11 @@ func (r *replay) searchStream(ctx context.Context, caller apiCaller) (name strin
 func (r *replay) checkStream(stream *jsapi.Stream) error {
 	name, holds := stream.Config.Name, stream.Config.Subjects
 	switch {
+	case jsapi.IsMoved(stream.Config.Sealed, stream.Config.Metadata):
+		return jsapi.Moved(name, stream.Config.Metadata)
 	case r.opts.isStream:
+	case stream.Config.Metadata[jsapi.MoveConfigKey] != "":
+		return fmt.Errorf("stream %s is being moved to a NATS cluster; if this lasts, run vigil move again", name)
 	case stream.Config.Transform != nil:
 		return fmt.Errorf("stream %s changes the subjects of its messages; choose it with Replay(FromStream(%q)), and subscribe to the changed subjects", name, name)
 	case !jsapi.Covers(holds, r.sub.subject):

@@ -60,6 +60,9 @@ func (e *engine) consumerOfEmptyRequest(r *api.Request) (*streamConsumer, *api.E
 
 func (e *engine) consumerInfo(r *api.Request) (any, *api.Error) {
 	c, err := e.consumerOfEmptyRequest(r)
+	if s := e.streams[r.Names[0]]; err == api.ErrNoConsumer && s.isMoved() {
+		return nil, s.errMoved()
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -138,6 +141,11 @@ func (e *engine) pullNext(r *api.Request) {
 	s := e.streams[r.Names[0]]
 	if s == nil {
 		s = e.suspended.stream(r.Names[0]) // the request waits until resume
+	}
+	if s.isMoved() && len(r.Names) == 2 && !s.hasMessagesFor(r.Names[1]) {
+		e.out.Status(r.Reply, s.movedStatus(), "")
+		e.out.Status(r.Reply, consumerDeleted, "") // only this status ends the loops of nats.go
+		return
 	}
 	if s != nil && len(r.Names) == 2 && s.consumers.byName[r.Names[1]] != nil {
 		c := s.consumers.byName[r.Names[1]]

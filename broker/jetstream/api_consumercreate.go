@@ -25,6 +25,9 @@ func (e *engine) consumerCreate(r *api.Request) (any, *api.Error) {
 	if err != nil {
 		return nil, err
 	}
+	if s.isMoved() && s.consumerNamed(request.Config.Name) == nil {
+		return nil, s.errMoved()
+	}
 	if request.Config.IsForSourcing() {
 		if err := s.checkIdentity(r.Header); err != nil {
 			return nil, err

@@ -29,6 +29,17 @@ func (s *stream) adaptSourcing(c *api.ConsumerConfig) {
 		c.Direct, c.Durable, c.AckPolicy = false, c.Name, api.AckFlowControl
 		c.AckWait, c.MaxDeliver, c.InactiveThreshold = 0, 0, 0
 	}
+	if !c.Direct {
+		return
+	}
+	// The server does not know the stream's consumer_limits either, and a user cannot change its request.
+	limits := s.config.ConsumerLimits
+	if limits.MaxAckPending > 0 && c.MaxAckPending == 0 && c.AckPolicy == api.AckNone {
+		c.MaxAckPending = -1 // 0 would become the limit, which is not valid without acks
+	}
+	if api.Exceeds(c.InactiveThreshold, limits.InactiveThreshold) {
+		c.InactiveThreshold = limits.InactiveThreshold
+	}
 }
 
 // identityHeader returns a header block with the stream's identity. With it, a source detects that the

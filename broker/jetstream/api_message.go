@@ -66,6 +66,9 @@ func (e *engine) messageGet(r *api.Request) (any, *api.Error) {
 	if err != nil {
 		return nil, err
 	}
+	if s.isMoved() {
+		return nil, s.errMoved()
+	}
 	q := s.newSearch(&request)
 	return s.answerAfter(r, q.step, q.answer)
 }
@@ -127,6 +130,10 @@ func (e *engine) messageDelete(r *api.Request) (any, *api.Error) {
 // that contains it.
 func (e *engine) directGet(r *api.Request) {
 	s := e.streams[r.Names[0]]
+	if s.isMoved() && len(r.Reply) > 0 {
+		e.out.Status(r.Reply, s.movedStatus(), "")
+		return
+	}
 	if s == nil || !s.config.AllowDirect {
 		s = e.copiers.directMirror(r.Names[0])
 	}

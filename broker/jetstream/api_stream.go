@@ -139,6 +139,9 @@ func (e *engine) streamUpdate(r *api.Request) (any, *api.Error) {
 		return nil, err
 	}
 	s.update(config)
+	if s.isMoved() {
+		s.removeDirectConsumers()
+	}
 	return s.answerLast(r, func() any { return api.StreamResponse{Head: api.NewHead("stream_update"), StreamInfo: s.info()} })
 }
 
@@ -211,6 +214,9 @@ func (e *engine) listStreams(r *api.Request) (list []*stream, offset int, err *a
 		list = sorted(e.streams)
 	} else {
 		list = slices.DeleteFunc(e.streamsOverlapping(request.Subject), (*stream).isUnreadable)
+		if len(list) == 0 {
+			list = e.movedStreamsOverlapping(request.Subject)
+		}
 	}
 	e.meter.Add(2 * len(list)) // for sorting
 	return list, request.Offset, nil

@@ -121,6 +121,8 @@ type ConsumerConfig struct {
 	Filters           []string      `json:"filter_subjects,omitempty"`
 	DeliverSubject    string        `json:"deliver_subject,omitempty"`
 	InactiveThreshold time.Duration `json:"inactive_threshold,omitempty"`
+	Heartbeat         time.Duration `json:"idle_heartbeat,omitempty"` // of a push consumer
+	FlowControl       bool          `json:"flow_control,omitempty"`
 	Replicas          int           `json:"num_replicas"`
 	Memory            bool          `json:"mem_storage,omitempty"`
 	PauseUntil        time.Time     `json:"pause_until,omitzero"`
@@ -259,6 +261,7 @@ const (
 	ErrUnavailable  = 10008 // the cluster has no leader
 	ErrNoMessage    = 10037
 	ErrNotClustered = 10074 // a single server cannot have replicas
+	ErrSealed       = 10109
 	ErrInvalidReset = 10204
 )
 

@@ -122,6 +122,21 @@ func (a api) exchange(ctx context.Context, subject string, request, response any
 	return nil
 }
 
+// checkPermitted returns an error if the login may not publish to the subject of a request. It sends an invalid one,
+// which JetStream refuses.
+func (a api) checkPermitted(ctx context.Context, subject string) error {
+	if err := a.call(ctx, subject, fields{"description": "checks a permission"}, nil); !isRefusal(err) {
+		return err
+	}
+	return nil
+}
+
+// isRefusal reports whether err is a server's answer that would be the same for another attempt.
+func isRefusal(err error) bool {
+	refusal, ok := errors.AsType[*jsapi.Error](err)
+	return ok && !jsapi.IsTemporary(refusal)
+}
+
 // temporary reports whether a request may succeed if it is sent again.
 func temporary(err error) bool {
 	return errors.Is(err, context.DeadlineExceeded) || hasCode(err, jsapi.ErrUnavailable)
@@ -163,26 +178,4 @@ func (a api) newest(ctx context.Context, stream string) (uint64, error) {
 		return 0, nil
 	}
 	return response.Message.Seq, err
-}
-
-// listing is the response to STREAM.LIST or CONSUMER.LIST.
-type listing struct {
-	Total     int
-	Streams   []Stream
-	Consumers []Consumer
-}
-
-// list returns all pages of a list.
-func (a api) list(ctx context.Context, subject string) (all listing, err error) {
-	for {
-		var page listing
-		offset := len(all.Streams) + len(all.Consumers)
-		if err := a.call(ctx, subject, fields{"offset": offset}, &page); err != nil {
-			return all, err
-		}
-		all.Streams, all.Consumers = append(all.Streams, page.Streams...), append(all.Consumers, page.Consumers...)
-		if n := len(page.Streams) + len(page.Consumers); n == 0 || offset+n >= page.Total {
-			return all, nil
-		}
-	}
 }

@@ -26,9 +26,14 @@ func (c *Consumer) UnmarshalJSON(data []byte) (err error) {
 	return err
 }
 
-// durable reports whether the consumer is meant to outlive its clients.
-func (c *Consumer) durable() bool {
-	return !c.Config.Sourcing && (c.Config.Durable != "" || c.Config.InactiveThreshold == 0)
+// movable reports whether the consumer is created in the cluster. That is so if it is meant to outlive its clients. A
+// push consumer is moved, too: it reaches its subscriber over the leaf connection, and could not send it an error. An
+// ordered one is not, because its client creates another one when the heartbeats end.
+func (c *Consumer) movable() bool {
+	config := &c.Config
+	isDurable := config.Durable != "" || config.InactiveThreshold == 0
+	isOrdered := config.FlowControl && config.AckPolicy == jsapi.AckNone
+	return !config.Sourcing && (isDurable || config.DeliverSubject != "" && !isOrdered)
 }
 
 // pausedByMove reports whether a move has paused the consumer.
@@ -61,6 +66,15 @@ func (c *Consumer) forCluster(next uint64) fields {
 	f["pause_until"] = movePause
 	if !c.keepsPolicy() {
 		f["deliver_policy"], f["opt_start_seq"] = jsapi.DeliverSeq, next
+	}
+	return f
+}
+
+// forReservation is like forCluster, for the time in which the broker's consumer still delivers.
+func (c *Consumer) forReservation() fields {
+	f := c.forCluster(c.Delivered.Stream + 1)
+	if c.Config.Heartbeat > 0 { // a paused consumer sends heartbeats, and its clients would see wrong sequences
+		f["deliver_subject"] = "_VIGIL.reserved." + c.Name
 	}
 	return f
 }

@@ -4,12 +4,12 @@
 // A move has these steps:
 //
 //  1. The cluster creates a mirror of the broker's stream, the origin, under the same name.
-//  2. The mirror catches up.
+//  2. The consumers are created on the mirror, paused. The mirror catches up.
 //  3. The origin gives up its subjects. From now on, publishers get no acknowledgements.
 //  4. The mirror gets the last messages, and both streams are compared.
 //  5. The mirror becomes an ordinary stream with the origin's subjects. Publishers continue.
-//  6. The durable consumers are created in the cluster, and deleted in the broker.
-//  7. The origin is sealed.
+//  6. The origin is sealed. The broker refuses new readers, with an error that names the cluster.
+//  7. The consumers get their positions in the cluster, and are deleted in the broker.
 //
 // The two streams never have the subjects at the same time, so only one of them stores a message. A move has no state
 // of its own: each step changes a stream or a consumer with one request, and [PhaseOf] finds the next step from them.

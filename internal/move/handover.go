@@ -1,6 +1,7 @@
 package move
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -9,39 +10,87 @@ import (
 	"vigil/internal/wait"
 )
 
-// moveConsumers moves the durable consumers. It first pauses all of them, so that they share one wait for acks.
+// moveConsumers moves or deletes all consumers of the sealed origin, which accepts no new ones. A consumer that it
+// cannot move continues in the broker.
 func (m *mover) moveConsumers(ctx context.Context) error {
 	all, err := m.broker.list(ctx, "CONSUMER.LIST."+m.name)
 	if err != nil {
 		return err
 	}
+	h := handover{mover: m, mayResume: map[string]bool{}}
+	if err := h.run(ctx, all.Consumers); err != nil {
+		if errResume := h.resume(context.WithoutCancel(ctx)); errResume != nil {
+			err = fmt.Errorf("%w; consumers are still paused: %w", err, errResume)
+		}
+		return fmt.Errorf("the stream is switched, but %w; run the command again", err)
+	}
+	return m.deleteReservations(ctx, nil) // their consumers were deleted meanwhile
+}
+
+// handover is one attempt to move the consumers.
+type handover struct {
+	*mover
+	// mayResume has the consumers whose pause in the broker ends after an error. A consumer whose copy may have
+	// started is not among them: both would deliver the same messages.
+	mayResume map[string]bool
+}
+
+// run first pauses all consumers, so that they share one wait for acks. A refused one does not stop the others.
+func (h *handover) run(ctx context.Context, consumers []Consumer) error {
 	var names []string
-	for _, c := range all.Consumers {
-		if !c.durable() {
-			m.printf("warning: the consumer %s is not durable, and is not moved; connect its client to the cluster", c.Name)
-			continue
-		}
-		names = append(names, c.Name)
-		if c.Paused {
-			continue
-		}
-		if err := m.broker.call(ctx, m.consumerSubject("PAUSE", c.Name), fields{"pause_until": movePause}, nil); err != nil {
-			return err
-		}
-	}
-	newest, err := m.broker.newest(ctx, m.name)
-	if err != nil {
-		return err
-	}
-	deadline := time.Now().Add(m.AckWait)
-	for _, name := range names {
-		c, err := m.awaitAcks(ctx, name, deadline)
-		if err == nil {
-			err = m.moveConsumer(ctx, c, c.Next(newest))
+	for _, c := range consumers {
+		var err error
+		switch {
+		case !c.movable():
+			h.printf("warning: the consumer %s is not durable, and is deleted; connect its client to the cluster", c.Name)
+			err = h.deleteConsumer(ctx, h.broker, c.Name)
+		case c.Paused:
+			names = append(names, c.Name)
+		default:
+			names, h.mayResume[c.Name] = append(names, c.Name), true
+			err = h.pause(ctx, c.Name, fields{"pause_until": movePause})
 		}
 		if err != nil {
-			return fmt.Errorf("the stream is switched, but its consumer %s is not moved: %w; run the command again, "+
-				"or create the consumer in the cluster yourself first", name, err)
+			return fmt.Errorf("its consumers are not moved: %w", err)
+		}
+	}
+	var refused []string
+	var firstRefusal error
+	deadline := time.Now().Add(h.AckWait)
+	for i, name := range names {
+		c, err := h.awaitAcks(ctx, name, deadline)
+		if hasCode(err, jsapi.ErrNoConsumer, jsapi.ErrSealed) { // it was deleted, or has expired
+			continue
+		}
+		if err == nil {
+			err = h.moveConsumer(ctx, c, c.Next(h.origin.newest()))
+		}
+		switch {
+		case isRefusal(err):
+			refused, firstRefusal = append(refused, name), cmp.Or(firstRefusal, err)
+		case err != nil:
+			return fmt.Errorf("these consumers are not moved: %s: %w", someOf(append(refused, names[i:]...)), err)
+		}
+	}
+	if len(refused) > 0 {
+		return fmt.Errorf("these consumers are not moved: %s: %w; change them in the broker, or raise the cluster's limits", someOf(refused), firstRefusal)
+	}
+	return nil
+}
+
+// pause sends a request to pause or resume a consumer of the broker, which may have been deleted.
+func (h *handover) pause(ctx context.Context, name string, request fields) error {
+	if err := h.broker.call(ctx, h.consumerSubject("PAUSE", name), request, nil); !hasCode(err, jsapi.ErrNoConsumer) {
+		return err
+	}
+	return nil
+}
+
+// resume ends the pauses in mayResume.
+func (h *handover) resume(ctx context.Context) error {
+	for name := range h.mayResume {
+		if err := h.pause(ctx, name, fields{}); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -64,34 +113,31 @@ func (m *mover) awaitAcks(ctx context.Context, name string, deadline time.Time) 
 	}
 }
 
-// moveConsumer creates c in the cluster, where it starts at the sequence next. It then deletes c in the broker: so its
-// clients get an error there, and do not wait for messages that never come.
-func (m *mover) moveConsumer(ctx context.Context, c *Consumer, next uint64) error {
-	var target Consumer
-	err := m.cluster.call(ctx, m.consumerSubject("INFO", c.Name), nil, &target)
-	if hasCode(err, jsapi.ErrNoConsumer) {
-		err = m.cluster.call(ctx, m.consumerSubject("CREATE", c.Name), fields{"stream_name": m.name, "config": c.forCluster(next)}, &target)
+// moveConsumer starts c in the cluster at the sequence next. It then deletes c in the broker: so its clients get an
+// error there, and do not wait for messages that never come.
+func (h *handover) moveConsumer(ctx context.Context, c *Consumer, next uint64) error {
+	isReserved, err := h.putConsumer(ctx, c.Name, c.forCluster(next))
+	if c.pausedByMove() && (isReserved || isRefusal(err)) { // no earlier run has started the copy
+		h.mayResume[c.Name] = true
 	}
 	switch {
 	case err != nil:
 		return err
-	case target.pausedByMove():
-		if err := m.startConsumer(ctx, c, next); err != nil {
+	case isReserved:
+		if err := h.startConsumer(ctx, c, next); err != nil {
 			return err
 		}
 	default: // clients may have used it since
-		m.printf("the consumer %s is in the cluster already, and keeps its position there; in the broker it was at sequence %d", c.Name, next)
+		delete(h.mayResume, c.Name)
+		h.printf("the consumer %s is in the cluster already, and keeps its position there; in the broker it was at sequence %d", c.Name, next)
 	}
-	if err := m.broker.call(ctx, m.consumerSubject("DELETE", c.Name), nil, nil); !hasCode(err, jsapi.ErrNoConsumer) {
-		return err
-	}
-	return nil
+	return h.deleteConsumer(ctx, h.broker, c.Name)
 }
 
-// startConsumer gives the cluster's paused copy of c its position, and ends the pause.
-func (m *mover) startConsumer(ctx context.Context, c *Consumer, next uint64) error {
+// startConsumer gives the reservation for c its position, and ends the pause.
+func (h *handover) startConsumer(ctx context.Context, c *Consumer, next uint64) error {
 	if c.needsReset(next) {
-		err := m.cluster.call(ctx, m.consumerSubject("RESET", c.Name), fields{"seq": next}, nil)
+		err := h.cluster.call(ctx, h.consumerSubject("RESET", c.Name), fields{"seq": next}, nil)
 		// The cluster refuses a sequence before the first message since the start time. That happens if the message
 		// at next has expired. The new consumer then already starts at the right message.
 		startsLater := c.Config.DeliverPolicy == jsapi.DeliverTime && hasCode(err, jsapi.ErrInvalidReset)
@@ -99,15 +145,16 @@ func (m *mover) startConsumer(ctx context.Context, c *Consumer, next uint64) err
 			return err
 		}
 	}
-	if err := m.cluster.call(ctx, m.consumerSubject("PAUSE", c.Name), c.finalPause(), nil); err != nil {
+	delete(h.mayResume, c.Name) // a request without an answer may take effect
+	if err := h.cluster.call(ctx, h.consumerSubject("PAUSE", c.Name), c.finalPause(), nil); err != nil {
 		return err
 	}
-	m.printf("moved the consumer %s; it continues at sequence %d", c.Name, next)
+	h.printf("moved the consumer %s; it continues at sequence %d", c.Name, next)
 	if c.Unacked > 0 {
-		m.printf("warning: %s had %d unacked messages; it delivers them again, and also the acked ones after them", c.Name, c.Unacked)
+		h.printf("warning: %s had %d unacked messages; it delivers them again, and also the acked ones after them", c.Name, c.Unacked)
 	}
 	if !c.keepsPolicy() {
-		m.printf("warning: %s now has the deliver policy %s instead of %s; programs that create it must not change that", c.Name, jsapi.DeliverSeq, c.Config.DeliverPolicy)
+		h.printf("warning: %s now has the deliver policy %s instead of %s; programs that create it must not change that", c.Name, jsapi.DeliverSeq, c.Config.DeliverPolicy)
 	}
 	return nil
 }

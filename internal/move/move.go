@@ -12,9 +12,11 @@ import (
 	"vigil/publisher"
 )
 
-// Options are the settings of Run. All fields except OnProgress must be set.
+// Options are the settings of Run. All fields except Address and OnProgress must be set.
 type Options struct {
 	Broker, Cluster Requester
+	// Address is that of a server of the cluster, without a login. The broker shows it to programs that read a moved stream.
+	Address string
 	// Replicas is the number of replicas of a new stream in the cluster.
 	Replicas int
 	// Timeout is how long a server may not answer, or the mirror may make no progress.
@@ -52,11 +54,11 @@ func Run(ctx context.Context, o Options, streams []string) error {
 	if err := CheckAccounts(brokerAccount, clusterAccount); err != nil {
 		return err
 	}
-	base.domain = brokerAccount.Domain
+	base.domain, base.clusterDomain = brokerAccount.Domain, clusterAccount.Domain
 	for _, step := range []func(*mover, context.Context) error{(*mover).check, (*mover).move} {
 		for _, name := range streams {
 			m := base
-			m.name = name
+			m.name, m.reserved = name, map[string]string{}
 			if err := step(&m, ctx); err != nil {
 				return fmt.Errorf("%s: %w", name, err)
 			}
@@ -70,7 +72,10 @@ type mover struct {
 	Options
 	broker, cluster api
 	domain          string // the broker's
+	clusterDomain   string
 	name            string // the stream's
+	// reserved has the configurations of the consumers for which this run has made reservations, by name.
+	reserved map[string]string
 
 	// Set by read.
 	origin, target *Stream // nil if the stream does not exist
@@ -141,8 +146,7 @@ func (m *mover) move(ctx context.Context) error {
 		return err
 	}
 	if m.phase == Done {
-		m.printf("already moved")
-		return nil
+		return m.complete(ctx)
 	}
 	if m.phase != NotStarted {
 		m.printf("continuing an earlier move")
@@ -151,8 +155,9 @@ func (m *mover) move(ctx context.Context) error {
 		until Phase // the last phase that needs the step
 		take  func(context.Context) error
 	}{
-		{NotStarted, m.createMirror}, {Copying, m.catchUp}, {Switching, m.switchSubjects},
-		{Switched, m.moveConsumers}, {Switched, m.finish},
+		{NotStarted, m.createMirror}, {Copying, m.checkUpdate}, {Copying, m.reserveConsumers}, {Copying, m.catchUp},
+		{Copying, m.reserveConsumers}, // again, because the copy can take hours
+		{Switching, m.switchSubjects}, {Switched, m.seal}, {Switched, m.moveConsumers}, {Switched, m.report},
 	} {
 		if m.phase <= step.until {
 			if err := step.take(ctx); err != nil {
@@ -161,6 +166,33 @@ func (m *mover) move(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// complete moves the consumers that an earlier run has left on the sealed origin.
+func (m *mover) complete(ctx context.Context) error {
+	if m.origin != nil {
+		left, err := m.broker.list(ctx, "CONSUMER.LIST."+m.name)
+		if err != nil {
+			return err
+		}
+		if len(left.Consumers) > 0 {
+			m.printf("continuing an earlier move")
+			if err := m.moveConsumers(ctx); err != nil {
+				return err
+			}
+			return m.report(ctx)
+		}
+	}
+	if err := m.deleteReservations(ctx, nil); err != nil {
+		return err
+	}
+	m.printf("already moved")
+	return nil
+}
+
+// checkUpdate returns an error if the cluster's login may not send the request of the switch.
+func (m *mover) checkUpdate(ctx context.Context) error {
+	return m.cluster.checkPermitted(ctx, "STREAM.UPDATE."+m.name)
 }
 
 func (m *mover) createMirror(ctx context.Context) error {
@@ -253,8 +285,8 @@ func stalled(mirror *Stream, goal uint64, d time.Duration) error {
 		"Then run the command again: %w", mirror.State.LastSeq, goal, d, reason, context.DeadlineExceeded)
 }
 
-// finish seals the origin, and prints the report.
-func (m *mover) finish(ctx context.Context) error {
+// seal seals the origin, and updates m.origin. From then on, the broker refuses new consumers and gets.
+func (m *mover) seal(ctx context.Context) error {
 	origin, err := m.broker.stream(ctx, m.name)
 	if err != nil {
 		return err
@@ -262,6 +294,16 @@ func (m *mover) finish(ctx context.Context) error {
 	if !origin.closed() || origin.State.LastSeq != m.origin.State.LastSeq {
 		return errBothStore
 	}
+	newest, err := m.broker.newest(ctx, m.name)
+	if err != nil {
+		return err
+	}
+	m.origin = new(Stream)
+	return m.broker.call(ctx, "STREAM.UPDATE."+m.name, origin.Config.forSealed(m.clusterDomain, m.Address, newest), m.origin)
+}
+
+// report prints the last lines of a move.
+func (m *mover) report(ctx context.Context) error {
 	local, err := m.broker.list(ctx, "STREAM.LIST")
 	if err != nil {
 		return err
@@ -270,11 +312,8 @@ func (m *mover) finish(ctx context.Context) error {
 		m.printf("warning: the broker's stream %s copies this one, and gets no new messages; create it again in the cluster", name)
 	}
 	if strings.HasPrefix(m.name, "KV_") || strings.HasPrefix(m.name, "OBJ_") {
-		m.printf("warning: connect the clients of this bucket to the cluster now; in the broker, they find only old values")
+		m.printf("warning: connect the clients of this bucket to the cluster now; in the broker, they get errors")
 	}
-	if err := m.broker.call(ctx, "STREAM.UPDATE."+m.name, origin.Config.forSealed(), nil); err != nil {
-		return err
-	}
-	m.printf("moved; the broker keeps a sealed copy up to sequence %d, which you can delete", origin.State.LastSeq)
+	m.printf("moved; the broker keeps a sealed copy up to sequence %d, which you can delete", m.origin.State.LastSeq)
 	return nil
 }

@@ -20,7 +20,7 @@ const (
 	Copying                 // the cluster has a mirror, and the origin has its subjects
 	Switching               // no stream has the subjects
 	Switched                // the cluster's stream has the subjects
-	Done                    // the consumers are moved, and the origin is sealed or deleted
+	Done                    // the origin is sealed or deleted; only consumers may be left to move
 )
 
 // PhaseOf returns the phase of a move. origin is the stream in the broker, and target the one in the cluster; nil

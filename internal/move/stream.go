@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"strconv"
 	"strings"
 	"time"
 
@@ -18,7 +19,9 @@ const (
 	// with the same name.
 	originKey = "vigil.move.origin"
 	// configKey is in an origin that has given up its subjects. It has the configuration from before, as JSON.
-	configKey = "vigil.move.config"
+	configKey = jsapi.MoveConfigKey
+	// newestKey is in a sealed origin, which answers no gets. It has the result of api.newest.
+	newestKey = "vigil.move.newest"
 )
 
 // Stream is the response to STREAM.INFO.
@@ -119,12 +122,22 @@ func (c *Config) forClosed() (fields, error) {
 }
 
 // forSealed returns the last configuration of a closed origin. A program that updates its streams at each start
-// cannot give a sealed stream its subjects again. Without allow_direct, a client that has opened a bucket gets errors
-// instead of old values.
-func (c *Config) forSealed() fields {
+// cannot give a sealed stream its subjects again. The broker refuses new readers, and names the cluster's domain and
+// address in the error.
+func (c *Config) forSealed(domain, address string, newest uint64) fields {
+	metadata := c.metadataWith(newestKey, strconv.FormatUint(newest, 10))
+	metadata[jsapi.MoveDomainKey], metadata[jsapi.MoveAddressKey] = domain, address
 	f := c.all.without("allow_direct")
-	f["sealed"] = true
+	f["sealed"], f["metadata"] = true, metadata
 	return f
+}
+
+// newest returns the sequence of a sealed origin's last message that is not deleted.
+func (s *Stream) newest() uint64 {
+	if seq, err := strconv.ParseUint(s.Config.Metadata[newestKey], 10, 64); err == nil {
+		return seq
+	}
+	return s.State.LastSeq
 }
 
 // domainAPI returns the prefix of the JetStream API in a domain, without the last dot.

@@ -313,6 +313,14 @@ func (p *pullQueue) removeUnsubscribed(env *Env) {
 	p.requests = remaining
 }
 
+// NotifyRequests sends a status to all open pull requests. They stay open.
+func (c *State) NotifyRequests(status string) {
+	c.env.Meter.Add(pullWork * len(c.pull.requests))
+	for _, r := range c.pull.requests {
+		c.env.Out.Status(r.reply, status, "")
+	}
+}
+
 // EndRequests ends all pull requests. It sends a status such as "409 Consumer Deleted" to their clients.
 func (c *State) EndRequests(status string) {
 	c.env.Meter.Add(pullWork * len(c.pull.requests))

@@ -34,7 +34,8 @@ The cluster mirrors each stream, and takes over its subjects when it has all mes
 Messages keep their sequences and times. During this switch, publishers get no
 acknowledgements, and must send their messages again. Durable consumers continue in
 the cluster at their first unacked message: connect their clients to the cluster
-afterwards. The broker keeps a sealed copy of the stream.
+afterwards. The broker keeps a sealed copy of the stream. Programs that try to read
+it get an error that names the cluster.
 
 The stream of a key-value bucket is KV_BUCKET, that of an object store OBJ_BUCKET.
 
@@ -86,7 +87,7 @@ func (f *moveFlags) run(cmd *cobra.Command, streams []string) error {
 	defer cluster.Close()
 
 	o := f.options
-	o.Broker, o.Cluster = broker, cluster
+	o.Broker, o.Cluster, o.Address = broker, cluster, cluster.Status().Server
 	o.Print = func(stream, line string) {
 		f.Console.SetStatus("") // both outputs may be the same terminal
 		fmt.Fprintln(cmd.OutOrStdout(), cli.Visible(stream+": "+line))

@@ -1,0 +1,104 @@
+package move
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"vigil/internal/jsapi"
+)
+
+// A reservation is the cluster's copy of a consumer while it is paused and has delivered nothing. Creating it before
+// the switch is the only complete check: the API does not show the limits of the cluster's servers. It also keeps a
+// program that connects to the cluster early from creating the consumer at the first message.
+
+// reserveConsumers creates or updates the reservations. If the cluster refuses one, it deletes all of them.
+func (m *mover) reserveConsumers(ctx context.Context) error {
+	all, err := m.broker.list(ctx, "CONSUMER.LIST."+m.name)
+	if err != nil {
+		return err
+	}
+	if err := m.deleteReservations(ctx, all.Consumers); err != nil { // they would count for the limits
+		return err
+	}
+	for _, c := range all.Consumers {
+		if !c.movable() || m.reserved[c.Name] == string(c.Whole) {
+			continue
+		}
+		err := m.reserveConsumer(ctx, &c)
+		if isRefusal(err) {
+			_ = m.deleteReservations(ctx, nil) // the next run does it, too
+			return fmt.Errorf("not switched: the cluster refuses the consumer %s: %w; change or delete consumers in the broker, "+
+				"or raise the cluster's limits, and run the command again", c.Name, err)
+		}
+		if err != nil {
+			return err
+		}
+		m.reserved[c.Name] = string(c.Whole)
+	}
+	return nil
+}
+
+// reserveConsumer creates one reservation, and tries the requests that will start it: the login may not permit them.
+func (m *mover) reserveConsumer(ctx context.Context, c *Consumer) error {
+	isReserved, err := m.putConsumer(ctx, c.Name, c.forReservation())
+	if err != nil || !isReserved {
+		return err
+	}
+	if err := m.cluster.checkPermitted(ctx, m.consumerSubject("DELETE", c.Name)); err != nil {
+		return err
+	}
+	if c.keepsPolicy() {
+		if err := m.cluster.call(ctx, m.consumerSubject("RESET", c.Name), nil, nil); err != nil {
+			return err
+		}
+	}
+	return m.cluster.call(ctx, m.consumerSubject("PAUSE", c.Name), fields{"pause_until": movePause}, nil)
+}
+
+// putConsumer gives a reservation this configuration. It changes nothing and returns false if the cluster has a
+// consumer with the name that is no reservation.
+func (m *mover) putConsumer(ctx context.Context, name string, config fields) (isReserved bool, err error) {
+	var target Consumer
+	err = m.cluster.call(ctx, m.consumerSubject("INFO", name), nil, &target)
+	exists := !hasCode(err, jsapi.ErrNoConsumer)
+	if exists && (err != nil || !target.pausedByMove()) {
+		return false, err
+	}
+	create := func() error {
+		return m.cluster.call(ctx, m.consumerSubject("CREATE", name), fields{"stream_name": m.name, "config": config}, &target)
+	}
+	err = create()
+	if exists && isRefusal(err) { // an update cannot change the start, for example
+		if err := m.deleteConsumer(ctx, m.cluster, name); err != nil {
+			return false, err
+		}
+		err = create()
+	}
+	return target.pausedByMove(), err
+}
+
+// deleteReservations deletes all reservations except those for the broker's consumers in keep.
+func (m *mover) deleteReservations(ctx context.Context, keep []Consumer) error {
+	all, err := m.cluster.list(ctx, "CONSUMER.LIST."+m.name)
+	if err != nil {
+		return err
+	}
+	for _, r := range all.Consumers {
+		if !r.pausedByMove() || slices.ContainsFunc(keep, func(c Consumer) bool { return c.Name == r.Name && c.movable() }) {
+			continue
+		}
+		delete(m.reserved, r.Name)
+		if err := m.deleteConsumer(ctx, m.cluster, r.Name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *mover) deleteConsumer(ctx context.Context, side api, name string) error {
+	if err := side.call(ctx, m.consumerSubject("DELETE", name), nil, nil); !hasCode(err, jsapi.ErrNoConsumer) {
+		return err
+	}
+	return nil
+}
