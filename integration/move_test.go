@@ -149,7 +149,9 @@ func (g *growth) testMoveInterrupted(t *testing.T) {
 				return nil, errDead
 			}
 			answer, err := r.Request(ctx, subject, data)
-			if key := side + subject + string(data); changes.MatchString(subject) && !seen[key] {
+			onlyChecks := bytes.Contains(data, []byte("checks a permission")) || strings.Contains(subject, ".RESET.") && data == nil ||
+				side == "cluster" && strings.Contains(subject, ".PAUSE.") && bytes.Contains(data, []byte("2222-"))
+			if key := side + subject + string(data); changes.MatchString(subject) && !onlyChecks && !seen[key] {
 				seen[key], dead = true, true
 				return nil, errDead
 			}

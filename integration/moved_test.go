@@ -31,7 +31,8 @@ func TestMoveConsumers(t *testing.T) {
 	leafAddr := fmt.Sprint("127.0.0.1:", testenv.Port(t))
 	o, err := server.ProcessConfigFile(writeConfig(t, fmt.Sprintf(`server_name: hub, leafnodes { listen: %q }
 		jetstream { store_dir: %q, domain: hub }
-		accounts { APP { jetstream { max_ack_pending: 100 }, users: [ { user: app, password: secret } ] } }`, leafAddr, t.TempDir())))
+		accounts { APP { jetstream { max_ack_pending: 100 }, users: [ { user: app, password: secret },
+			{ user: limited, password: secret, permissions { publish { deny: "$JS.API.STREAM.UPDATE.>" } } } ] } }`, leafAddr, t.TempDir())))
 	testenv.Must(t, err)
 	g := &smallGrowth{hubURL: strings.Replace(natsserver.Start(t, *o).ClientURL(), "nats://", withPassword, 1)}
 	g.leaf = newLeaf(t, "leaf", streamsIn(t, "vigil")+remote(fmt.Sprintf("url: %q", withPassword+leafAddr)))
@@ -41,6 +42,7 @@ func TestMoveConsumers(t *testing.T) {
 	testenv.Must(t, err)
 	newBothWays(t, g.broker.Conn(), g.cluster.Conn()).await(t)
 	t.Run("refused before the switch", g.testRefusedEarly)
+	t.Run("no permission to switch", g.testNoPermission)
 	t.Run("refused after the switch", g.testRefusedLate)
 	t.Run("readers at the old place", g.testReaders)
 }
@@ -98,6 +100,19 @@ func (g *smallGrowth) testRefusedEarly(t *testing.T) {
 	g.checkNext(t, stream, "b", 1)
 }
 
+// The second move shows that the mirror's consumer works with a low inactive_threshold.
+func (g *smallGrowth) testNoPermission(t *testing.T) {
+	const stream = "DENIED"
+	g.addStream(t, jetstream.StreamConfig{Name: stream, ConsumerLimits: jetstream.StreamConsumerLimits{InactiveThreshold: 3 * time.Second}}, 3)
+	limited := *g
+	limited.hubURL = strings.Replace(g.hubURL, "app:", "limited:", 1)
+	checkErrorText(t, "the move", limited.run(t, stream, func(string) {}), "STREAM.UPDATE")
+	if ack, err := g.broker.PublishMsg(t.Context(), numbered(stream, 4)); err != nil || ack.Domain != "vigil" {
+		t.Errorf("the next message: %+v, %v; want that the broker stores it", ack, err)
+	}
+	testenv.Must(t, g.run(t, stream, func(string) {}))
+}
+
 // Consumers are created and deleted after the last check.
 func (g *smallGrowth) testRefusedLate(t *testing.T) {
 	const stream = "LATE"
@@ -150,7 +165,11 @@ func (g *smallGrowth) testReaders(t *testing.T) {
 	testenv.Must(t, err)
 	_, err = legacy.SubscribeSync(subject, nats.OrderedConsumer(), nats.IdleHeartbeat(200*time.Millisecond)) // as the watcher of a bucket
 	testenv.Must(t, err)
-	pushed, err := legacy.SubscribeSync(subject, nats.MaxAckPending(10), nats.InactiveThreshold(patience))
+	pushed, err := legacy.SubscribeSync(subject, nats.MaxAckPending(10), nats.InactiveThreshold(patience), nats.IdleHeartbeat(patience))
+	testenv.Must(t, err)
+	_, err = legacyConn.Request("$JS.API.CONSUMER.CREATE.READ.mirror", []byte(`{"stream_name":"READ","config":{"direct":true,"deliver_subject":"mirrored","inactive_threshold":600000000000}}`), patience)
+	testenv.Must(t, err)
+	_, err = legacy.ConsumerInfo(stream, "mirror")
 	testenv.Must(t, err)
 	sub, err := subscriber.Connect(ctx, g.leaf.url, subscriber.Config{Heartbeat: heartbeat.Within(patience), OnEvent: func(e subscriber.Event) {
 		if e.Kind == subscriber.EventReplayFailed {
@@ -181,8 +200,9 @@ func (g *smallGrowth) testReaders(t *testing.T) {
 		for what, err := range map[string]error{
 			"create":         errOf(g.broker.CreateOrUpdateConsumer(ctx, stream, jetstream.ConsumerConfig{Durable: "billing"})),
 			"look up":        errOf(g.broker.Consumer(ctx, stream, "billing")),
+			"of a mirror":    errOf(legacy.ConsumerInfo(stream, "mirror")),
 			"pull":           errOf(durable.Next(jetstream.FetchMaxWait(patience))),
-			"ordered":        errOf(origin.OrderedConsumer(ctx, jetstream.OrderedConsumerConfig{MaxResetAttempts: 1})),
+			"ordered":        errOf(origin.OrderedConsumer(ctx, jetstream.OrderedConsumerConfig{})),
 			"by subject":     errOf(legacy.PullSubscribe(subject, "billing")),
 			"direct get":     errOf(bucket.Get(ctx, "key")),
 			"get":            errOf(reopened.Get(ctx, "key")),

@@ -8,7 +8,7 @@
 //  3. The origin gives up its subjects. From now on, publishers get no acknowledgements.
 //  4. The mirror gets the last messages, and both streams are compared.
 //  5. The mirror becomes an ordinary stream with the origin's subjects. Publishers continue.
-//  6. The origin is sealed. The broker refuses new readers, with an error that names the cluster.
+//  6. The consumers are paused, and the origin is sealed. The broker refuses new readers, and names the cluster.
 //  7. The consumers get their positions in the cluster, and are deleted in the broker.
 //
 // The two streams never have the subjects at the same time, so only one of them stores a message. A move has no state

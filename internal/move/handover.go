@@ -3,6 +3,7 @@ package move
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -10,17 +11,16 @@ import (
 	"vigil/internal/wait"
 )
 
-// moveConsumers moves or deletes all consumers of the sealed origin, which accepts no new ones. A consumer that it
-// cannot move continues in the broker.
+// moveConsumers seals the origin, and moves or deletes all its consumers. A consumer that it cannot move continues in
+// the broker.
 func (m *mover) moveConsumers(ctx context.Context) error {
-	all, err := m.broker.list(ctx, "CONSUMER.LIST."+m.name)
-	if err != nil {
-		return err
-	}
-	h := handover{mover: m, mayResume: map[string]bool{}}
-	if err := h.run(ctx, all.Consumers); err != nil {
+	h := handover{mover: m, mayResume: map[string]bool{}, ackDeadlines: map[string]time.Time{}}
+	if err := h.run(ctx); err != nil {
 		if errResume := h.resume(context.WithoutCancel(ctx)); errResume != nil {
 			err = fmt.Errorf("%w; consumers are still paused: %w", err, errResume)
+		}
+		if errors.Is(err, errBothStore) { // another run does not help
+			return errBothStore
 		}
 		return fmt.Errorf("the stream is switched, but %w; run the command again", err)
 	}
@@ -33,32 +33,80 @@ type handover struct {
 	// mayResume has the consumers whose pause in the broker ends after an error. A consumer whose copy may have
 	// started is not among them: both would deliver the same messages.
 	mayResume map[string]bool
+	// ackDeadlines has the end of the wait for each paused consumer's acks.
+	ackDeadlines map[string]time.Time
 }
 
-// run first pauses all consumers, so that they share one wait for acks. A refused one does not stop the others.
-func (h *handover) run(ctx context.Context, consumers []Consumer) error {
-	var names []string
-	for _, c := range consumers {
-		var err error
-		switch {
-		case !c.movable():
-			h.printf("warning: the consumer %s is not durable, and is deleted; connect its client to the cluster", c.Name)
-			err = h.deleteConsumer(ctx, h.broker, c.Name)
-		case c.Paused:
-			names = append(names, c.Name)
-		default:
-			names, h.mayResume[c.Name] = append(names, c.Name), true
-			err = h.pause(ctx, c.Name, fields{"pause_until": movePause})
+// run seals the origin after the wait for acks, so that programs can start until then. It must do so before it deletes a
+// consumer, which its program would create again.
+func (h *handover) run(ctx context.Context) error {
+	if !h.origin.Config.Sealed {
+		if err := h.quiesce(ctx); err != nil {
+			return fmt.Errorf("its consumers are not moved: %w", err)
 		}
-		if err != nil {
+		if err := h.seal(ctx); err != nil {
+			return fmt.Errorf("it is not sealed: %w", err)
+		}
+	}
+	names, others, err := h.pauseAll(ctx) // this list is final
+	if err != nil {
+		return fmt.Errorf("its consumers are not moved: %w", err)
+	}
+	for _, name := range others {
+		h.printf("warning: the consumer %s is not durable, and is deleted; connect its client to the cluster", name)
+		if err := h.deleteConsumer(ctx, h.broker, name); err != nil {
 			return fmt.Errorf("its consumers are not moved: %w", err)
 		}
 	}
+	return h.moveAll(ctx, names)
+}
+
+// quiesce pauses the consumers, and waits for their acks.
+func (h *handover) quiesce(ctx context.Context) error {
+	names, _, err := h.pauseAll(ctx)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if _, err := h.awaitAcks(ctx, name, h.ackDeadlines[name]); err != nil && !hasCode(err, jsapi.ErrNoConsumer) {
+			return err
+		}
+	}
+	return nil
+}
+
+// pauseAll pauses all movable consumers, so that they share one wait for acks. It returns their names, and those of the
+// other consumers.
+func (h *handover) pauseAll(ctx context.Context) (names, others []string, _ error) {
+	all, err := h.broker.list(ctx, "CONSUMER.LIST."+h.name)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, c := range all.Consumers {
+		if !c.movable() {
+			others = append(others, c.Name)
+			continue
+		}
+		names = append(names, c.Name)
+		if !c.Paused {
+			h.mayResume[c.Name] = true
+			if err := h.pause(ctx, c.Name, fields{"pause_until": movePause}); err != nil {
+				return nil, nil, err
+			}
+		}
+		if _, isWaiting := h.ackDeadlines[c.Name]; !isWaiting || !c.Paused {
+			h.ackDeadlines[c.Name] = time.Now().Add(h.AckWait)
+		}
+	}
+	return names, others, nil
+}
+
+// moveAll moves paused consumers. A refused one does not stop the others.
+func (h *handover) moveAll(ctx context.Context, names []string) error {
 	var refused []string
 	var firstRefusal error
-	deadline := time.Now().Add(h.AckWait)
 	for i, name := range names {
-		c, err := h.awaitAcks(ctx, name, deadline)
+		c, err := h.awaitAcks(ctx, name, h.ackDeadlines[name])
 		if hasCode(err, jsapi.ErrNoConsumer, jsapi.ErrSealed) { // it was deleted, or has expired
 			continue
 		}

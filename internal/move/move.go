@@ -157,7 +157,7 @@ func (m *mover) move(ctx context.Context) error {
 	}{
 		{NotStarted, m.createMirror}, {Copying, m.checkUpdate}, {Copying, m.reserveConsumers}, {Copying, m.catchUp},
 		{Copying, m.reserveConsumers}, // again, because the copy can take hours
-		{Switching, m.switchSubjects}, {Switched, m.seal}, {Switched, m.moveConsumers}, {Switched, m.report},
+		{Switching, m.switchSubjects}, {Switched, m.moveConsumers}, {Switched, m.report},
 	} {
 		if m.phase <= step.until {
 			if err := step.take(ctx); err != nil {

@@ -57,7 +57,7 @@ func (m *mover) reserveConsumer(ctx context.Context, c *Consumer) error {
 }
 
 // putConsumer gives a reservation this configuration. It changes nothing and returns false if the cluster has a
-// consumer with the name that is no reservation.
+// consumer with the name that is not a reservation.
 func (m *mover) putConsumer(ctx context.Context, name string, config fields) (isReserved bool, err error) {
 	var target Consumer
 	err = m.cluster.call(ctx, m.consumerSubject("INFO", name), nil, &target)
