@@ -155,10 +155,11 @@ func (g *smallGrowth) testReaders(t *testing.T) {
 	durable := g.putConsumer(t, stream, "billing", 10)
 	ordered, err := origin.OrderedConsumer(ctx, jetstream.OrderedConsumerConfig{MaxResetAttempts: 1})
 	testenv.Must(t, err)
+	var loops []jetstream.ConsumeContext
 	for name, c := range map[string]jetstream.Consumer{"durable": durable, "ordered": ordered} {
 		consuming, err := c.Consume(func(jetstream.Msg) {}, jetstream.ConsumeErrHandler(func(_ jetstream.ConsumeContext, err error) { keepMoved(name, err) }))
 		testenv.Must(t, err)
-		defer consuming.Stop()
+		loops = append(loops, consuming)
 	}
 	legacyConn := connectTo(t, g.leaf.url, nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { keepMoved("push", err) }))
 	legacy, err := legacyConn.JetStream(nats.MaxWait(patience))
@@ -214,6 +215,9 @@ func (g *smallGrowth) testReaders(t *testing.T) {
 		}
 	}
 	tryAll()
+	for _, loop := range loops { // after the restart, Stop could wait 10 s for a lost request
+		loop.Stop()
+	}
 	g.leaf.restart(t)
 	for _, conn := range []*nats.Conn{g.broker.Conn(), legacyConn} {
 		testenv.Eventually(t, "the reconnect", func() bool { return conn.Stats().Reconnects > 0 && conn.IsConnected() })
