@@ -100,3 +100,26 @@ func TestLeafWarnsOfSubjectsStoredTwice(t *testing.T) {
 		t.Errorf("a warning for a subject that only the leaf stores:\n%s", p.log)
 	}
 }
+
+func TestLeafWithDefaultDomain(t *testing.T) {
+	eachLeafKind(t, func(t *testing.T, startLeaf func(testing.TB, string) string) {
+		hub := startHub(t, fmt.Sprintf("jetstream { domain: hub, store_dir: %q }", t.TempDir()), "")
+		p := newLeafPair(t, startLeaf(t, hub.remote("", "")+`default_js_domain { "$G": hub }`), hub.ClientURL())
+		js := streamsOf(t, p.leaf, "")
+		bucket, err := js.CreateKeyValue(&nats.KeyValueConfig{Bucket: "b", Storage: nats.MemoryStorage})
+		testenv.Must(t, err)
+		_, err = bucket.PutString("key", "value")
+		testenv.Must(t, err)
+		if keys, err := bucket.Keys(); err != nil || !slices.Equal(keys, []string{"key"}) {
+			t.Errorf("the keys: %q, %v", keys, err)
+		}
+		objects, err := js.CreateObjectStore(&nats.ObjectStoreConfig{Bucket: "o", Storage: nats.MemoryStorage})
+		testenv.Must(t, err)
+		p.sync() // the subjects of the new stream
+		_, err = objects.PutString("name", "content")
+		testenv.Must(t, err)
+		if content, err := objects.GetString("name"); content != "content" {
+			t.Errorf("the object: %q, %v", content, err)
+		}
+	})
+}

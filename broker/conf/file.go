@@ -95,6 +95,7 @@ func (r *reader) finish() {
 	r.finishWebSocket()
 	r.finishLeafPort()
 	r.finishStreams()
+	r.finishDefaultDomains()
 }
 
 // finishMonitoring sets host and TLS of the monitoring port.

@@ -77,7 +77,7 @@ var topKeys = keys{
 
 	{names: "jetstream", read: (*reader).jetstream},
 	{names: "store_dir storedir", read: (*reader).storeDir},
-	{names: "default_js_domain", unsupported: "set domain in jetstream"},
+	{names: "default_js_domain", read: func(r *reader, i item) { r.defaultDomainsKey = i }},
 	{names: "cluster", fatal: true, unsupported: "the broker runs as a single server, and clients of other servers would miss its messages"},
 	{names: "gateway", fatal: true, unsupported: "the broker runs as a single server, and clients of other servers would miss its messages"},
 	{names: "leafnodes leaf", read: (*reader).leafNodes},

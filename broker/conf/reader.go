@@ -72,6 +72,7 @@ type reader struct {
 	// streamAccounts are the accounts that have streams, streamAccountKeys the keys that enable them.
 	streamAccounts    []jetstream.Account
 	streamAccountKeys []item
+	defaultDomainsKey item // default_js_domain
 	// monitorKeys are the keys that enable monitoring, by "http" and "https".
 	monitorKeys map[string]item
 	// fieldKeys are the keys that set a field of broker.Config, by the field's name.
