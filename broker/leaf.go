@@ -27,6 +27,7 @@ import (
 // Both roles use these parts:
 //
 //	leaf_conn.go           one connection: reads and handles the peer's operations
+//	leaf_errors.go         handles the peer's -ERR
 //	leaf_watch.go          sends PINGs, and closes the connection if stale.PeerCheck finds the peer stale
 //	leaf_pause.go          keeps the connection to a stale peer that is only paused
 //	leaf_monitor.go        monitoring, log and events

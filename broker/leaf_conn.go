@@ -48,6 +48,7 @@ type leafConn struct {
 	// then has the other's subscriptions.
 	ready   bool
 	overlap overlapCheck
+	errs    peerErrors
 }
 
 // leafTerms are the account, the permissions and the limits of a leafConn.
@@ -158,10 +159,17 @@ func (lc *leafConn) serve(ctx context.Context) error {
 	watcher.Wait()
 
 	cause := err
-	if ctx.Err() != nil {
+	switch {
+	case ctx.Err() != nil:
 		lc.setReason(closing.ServerShutdown)
 		cause = nil
-	} else {
+	case lc.errs.last != nil:
+		lc.setReason(closing.ProtocolError)
+		cause = lc.errs.last
+		if lc.reason == closing.StaleConnection { // the -ERR may have been harmless
+			cause = errors.New(string(lc.reason))
+		}
+	default:
 		lc.setReason(closing.ReadReason(err))
 		if errors.Is(err, net.ErrClosed) || isTimeout(err) { // the broker has closed it
 			cause = errors.New(string(lc.reason))
@@ -192,6 +200,7 @@ func (lc *leafConn) logAttrs() []any {
 func (lc *leafConn) parse() error {
 	var op wire.Op
 	lc.BeginBatch()
+	lc.peer.ExpireGatewayReplies(lc.raw.lastReadTime())
 	for parsed := 0; ; {
 		n, err := lc.leafParser.Next(lc.in.Unparsed()[parsed:], &op)
 		if err == nil && n == 0 {
@@ -212,6 +221,9 @@ func (lc *leafConn) parse() error {
 }
 
 func (lc *leafConn) handleOp(op *wire.Op) error {
+	if lc.errs.last != nil && op.Kind != wire.Err {
+		lc.logPeerError()
+	}
 	switch op.Kind {
 	case wire.Msg, wire.HMsg:
 		handled := lc.handleOverlapAnswer(op)
@@ -240,9 +252,9 @@ func (lc *leafConn) handleOp(op *wire.Op) error {
 		if err := json.Unmarshal(op.Arg, &info); err != nil {
 			return fmt.Errorf("INFO: %w", err)
 		}
-		lc.leaf.learn(info.LeafURLs, lc.addr, lc.encrypted)
+		lc.leaf.learn(&info, lc.addr, lc.encrypted)
 	case wire.Err:
-		return hubError(op.Arg)
+		return lc.handlePeerError(op.Arg)
 	}
 	return nil
 }

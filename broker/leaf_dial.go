@@ -40,6 +40,8 @@ type hubInfo struct {
 	// Import has the subjects that the leaf may receive, and Export those that it may send.
 	Import permit.Subjects `json:"import,omitzero"`
 	Export permit.Subjects `json:"export,omitzero"`
+	// WebSocketURLs replace LeafURLs for a leaf node that connects over WebSocket.
+	WebSocketURLs []string `json:"ws_connect_urls,omitempty"`
 }
 
 // leafConnect is the CONNECT of a leaf node. It must have no "lang": the hub would take the leaf for a client.
@@ -126,7 +128,7 @@ func (l *leaf) connect(ctx context.Context, address hubAddress, s *leafHandshake
 		return nil, err
 	}
 	s.raw.endSteps()
-	l.learn(s.info.LeafURLs, address, s.encrypted)
+	l.learn(&s.info, address, s.encrypted)
 	if _, ok := l.leaves.settings.cfg().Login.(AccountFinder); ok { // the account may have no clients here
 		l.leaves.accounts.load(remote.account())
 	}

@@ -144,9 +144,13 @@ func failureKind(address hubAddress, err error) string {
 }
 
 // learn records the servers of the hub's cluster. They get the login of the address from, and TLS if
-// encrypted is set. The hub announces no addresses for WebSocket.
-func (l *leaf) learn(hosts []string, from hubAddress, encrypted bool) {
-	if len(hosts) == 0 || from.isWebSocket() {
+// encrypted is set. With WebSocket, they keep its scheme and path.
+func (l *leaf) learn(info *hubInfo, from hubAddress, encrypted bool) {
+	hosts := info.LeafURLs
+	if from.isWebSocket() {
+		hosts = info.WebSocketURLs
+	}
+	if len(hosts) == 0 {
 		return
 	}
 	var announced []hubAddress
@@ -157,7 +161,7 @@ func (l *leaf) learn(hosts []string, from hubAddress, encrypted bool) {
 		}
 		u := *from.url
 		u.Host = host
-		if encrypted {
+		if encrypted && !from.isWebSocket() {
 			u.Scheme = "tls"
 		}
 		if net.ParseIP(name) != nil && net.ParseIP(from.tlsName) == nil { // few certificates have IP addresses

@@ -143,15 +143,26 @@ func isAckSubject(subject []byte) bool {
 	return len(subject) > len(ackPrefix) && string(subject[:len(ackPrefix)]) == ackPrefix
 }
 
+// CutGatewayPrefix returns a reply subject without the prefix and the two hashes that a cluster with gateways may put
+// before it. found is false if it has none.
+func CutGatewayPrefix(reply []byte) (rest []byte, found bool) {
+	const prefix, length = "_GR_.", len("_GR_.123456.123456.")
+	if len(reply) > length && string(reply[:len(prefix)]) == prefix {
+		return reply[length:], true
+	}
+	return reply, false
+}
+
 // splitAckSubject sets op.SID. If a subject follows the ack subject in op.Reply, it becomes op.Subject.
 func splitAckSubject(op *Op) {
 	op.SID = op.Subject
-	if !isAckSubject(op.Reply) {
+	ack, _ := CutGatewayPrefix(op.Reply)
+	if !isAckSubject(ack) {
 		return
 	}
 	dots := 0
-	for i, c := range op.Reply[:len(op.Reply)-1] {
-		if c == '.' {
+	for i := len(op.Reply) - len(ack); i < len(op.Reply)-1; i++ {
+		if c := op.Reply[i]; c == '.' {
 			dots++
 		} else if c == '@' && dots >= ackDots {
 			op.Reply, op.Subject, op.Tail = op.Reply[:i:i], op.Reply[i+1:], nil

@@ -49,6 +49,8 @@ var hubSamples = map[string]string{
 	"HMSG a 2 1\r\n":                             ErrArguments.Error(),
 	"LMSG a 1001\r\n":                            ErrMaxPayload.Error(),
 	"MSG a 1 0\r\n\r\n":                          ErrUnknownOperation.Error(),
+
+	"LMSG a _GR_.123456.123456.$JS.ACK.S.c@.1.1.1.1.0@b 0\r\n\r\n": `b to a reply _GR_.123456.123456.$JS.ACK.S.c@.1.1.1.1.0 queues  "" "";`,
 }
 
 func TestHubParser(t *testing.T) {

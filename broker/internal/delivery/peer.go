@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"vigil/broker/internal/closing"
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/permit"
 	"vigil/broker/internal/sublist"
@@ -24,7 +25,8 @@ type Peer struct {
 	routes *Table
 	terms  PeerTerms
 
-	leafInterest // guarded by routes.mu
+	leafInterest                  // guarded by routes.mu
+	gatewayReplies gatewayReplies // owned by the read loop
 	// sinceLastPing counts the bytes of messages to the peer, see pingEveryBytes.
 	sinceLastPing atomic.Int64
 }
@@ -277,7 +279,7 @@ func (peer *Peer) StoredSubjects() (list []StoredSubject) {
 	return list
 }
 
-// Subscribe handles an LS+.
+// Subscribe handles an LS+. Like nats-server, it answers one that it refuses with an -ERR, and keeps the connection.
 func (peer *Peer) Subscribe(op *wire.Op) error {
 	pattern := string(op.Subject)
 	if isLoopSubject(pattern) && pattern == peer.terms.LoopSubject {
@@ -287,25 +289,41 @@ func (peer *Peer) Subscribe(op *wire.Op) error {
 	t := peer.routes
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	count, size := peer.client.subs.Len()-len(peer.gatewayReplies.list)+1, peer.subBytes+len(op.SID) // with this one
 	switch {
 	case peer.client.subs.Get(op.SID) != nil: // a queue group has another number of members
 		return nil
 	case !subject.ValidSubscribe(op.Subject):
-		return fmt.Errorf("LS+ with the invalid subject %.80q", op.Subject)
+		peer.refuse("Invalid Subscription")
+		return nil
 	case peer.client.kind == KindLeafNode && !isLoopSubject(pattern) && !peer.terms.Exports.AllowsSome(pattern):
 		return nil // other servers must not send messages for it, or choose its queue group
-	case peer.client.subs.Len() >= peer.terms.MaxSubscriptions:
-		return fmt.Errorf("more than %d subscriptions", peer.terms.MaxSubscriptions)
-	case peer.subBytes+len(op.SID) > maxLeafSubBytes:
-		return fmt.Errorf("the subjects of the subscriptions have more than %d MiB", maxLeafSubBytes>>20)
+	case count > peer.terms.MaxSubscriptions:
+		peer.terms.Warn("a leaf connection has too many subscriptions: this one gets no messages", pattern, count, "max_subscriptions", peer.terms.MaxSubscriptions)
+		peer.refuse(closing.TextMaxSubscriptions)
+		return nil
+	case size > maxLeafSubBytes:
+		peer.terms.Warn("the subscriptions of a leaf connection have too many bytes: this one gets no messages", pattern, size, "limit", maxLeafSubBytes)
+		peer.refuse(closing.TextMaxSubscriptions)
+		return nil
 	}
+	peer.addLocked(op)
+	return nil
+}
+
+// refuse sends an -ERR. The caller may hold routes.mu.
+func (peer *Peer) refuse(text string) {
+	peer.client.Out.SendLater(wire.AppendErr(mem.Get(mem.MinBuffer), text))
+}
+
+// addLocked adds a subscription of the peer.
+func (peer *Peer) addLocked(op *wire.Op) {
 	peer.subBytes += len(op.SID)
 	s := sublist.NewSub(peer.client, op)
 	peer.client.subs.Put(s)
 	peer.router.Insert(s)
-	t.invalidateRoutes(s.Subject())
-	t.announceLocked(s, 1)
-	return nil
+	peer.routes.invalidateRoutes(s.Subject())
+	peer.routes.announceLocked(s, 1)
 }
 
 // Unsubscribe handles an LS-.
@@ -313,7 +331,7 @@ func (peer *Peer) Unsubscribe(op *wire.Op) {
 	t := peer.routes
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if s := peer.client.subs.Get(op.SID); s != nil {
+	if s := peer.client.subs.Get(op.SID); s != nil && s.Subject() == string(op.Subject) { // an LS- cannot end a gateway reply
 		peer.subBytes -= len(op.SID)
 		peer.client.subs.Remove(s.SID())
 		peer.router.Remove(s)

@@ -2,9 +2,11 @@ package delivery
 
 import (
 	"bytes"
-	"math"
 	"strings"
 	"testing"
+
+	"vigil/internal/testenv"
+	"vigil/internal/wire"
 )
 
 // recordingConn keeps all output. The test calls Out.OnWritable.
@@ -13,20 +15,64 @@ type recordingConn struct{ bytes.Buffer }
 func (c *recordingConn) TryWrite(p []byte) (int, error) { return c.Write(p) }
 func (c *recordingConn) CallWritable(bool)              {}
 
-// joinHub adds a hub to the account. expect checks the lines that the hub has got since the last call.
-func joinHub(t *testing.T, a *testAccount) (expect func(lines ...string)) {
-	hub, conn := new(testClient), new(recordingConn)
-	hub.Init(100, KindHub, hub, &Grant{Table: a.table}, false)
-	hub.useConn(conn)
-	NewPeer(&hub.Endpoint, PeerTerms{MaxSubscriptions: math.MaxInt, LoopSubject: LoopPrefix + "own"}).Join()
-	return func(lines ...string) {
-		t.Helper()
-		hub.Out.OnWritable()
-		if got, want := strings.TrimSpace(conn.String()), strings.Join(lines, "\r\n"); got != want {
-			t.Errorf("the hub has got %q, want %q", got, want)
+// testPeer is a peer without a socket.
+type testPeer struct {
+	*Peer
+	t    *testing.T
+	conn *recordingConn
+}
+
+// joinPeer adds a hub or a leaf node to the account.
+func joinPeer(t *testing.T, a *testAccount, kind Kind, terms PeerTerms) testPeer {
+	c, conn := new(testClient), new(recordingConn)
+	c.Init(100, kind, c, &Grant{Table: a.table}, false)
+	c.useConn(conn)
+	terms.LoopSubject, terms.Warn = LoopPrefix+"own", func(string, string, int, string, int) {}
+	p := testPeer{NewPeer(&c.Endpoint, terms), t, conn}
+	p.Join()
+	return p
+}
+
+// send handles input from the peer as one batch.
+func (p testPeer) send(input string) {
+	p.t.Helper()
+	p.client.BeginBatch()
+	defer p.client.EndBatch()
+	var op wire.Op
+	for parser, rest := wire.NewHubParser(1000), []byte(input); len(rest) > 0; {
+		n, err := parser.Next(rest, &op)
+		if err != nil || n == 0 {
+			p.t.Fatalf("%.100q: %v", rest, err)
 		}
-		conn.Reset()
+		rest = rest[n:]
+		switch op.Kind {
+		case wire.Sub:
+			testenv.Must(p.t, p.Subscribe(&op))
+		case wire.Unsub:
+			p.Unsubscribe(&op)
+		default:
+			p.Publish(&op)
+		}
 	}
+}
+
+// expect checks the lines that the peer has got since the last call.
+func (p testPeer) expect(lines ...string) {
+	p.t.Helper()
+	p.client.Out.OnWritable()
+	if got, want := strings.TrimSpace(p.conn.String()), strings.Join(lines, "\r\n"); got != want {
+		p.t.Errorf("the peer has got %q, want %q", got, want)
+	}
+	p.conn.Reset()
+}
+
+func TestRefusedSubscriptionKeepsThePeer(t *testing.T) {
+	a := newTestAccount()
+	leaf := joinPeer(t, a, KindLeafNode, PeerTerms{MaxSubscriptions: 1})
+	leaf.send("LS+ a..b\r\nLS+ a\r\nLS+ b\r\n")
+	leaf.expect("LS+ $LDS.own", "-ERR 'Invalid Subscription'", "-ERR 'maximum subscriptions exceeded'")
+	addClient(t, a, 1, connectLine+"PUB b 1\r\nx\r\nPUB a 1\r\ny\r\n")
+	leaf.expect("LMSG a 1", "y")
 }
 
 // A peer must not choose this broker for a queue group whose members are all suspect.
@@ -34,7 +80,7 @@ func TestSuspectMembersAreNotAnnounced(t *testing.T) {
 	a := newTestAccount()
 	first := addClient(t, a, 1, connectLine+"SUB jobs q 1\r\n")
 	first.Watch.MarkSuspect()
-	expect := joinHub(t, a)
+	expect := joinPeer(t, a, KindHub, PeerTerms{}).expect
 	expect("LS+ $LDS.own")
 
 	second := addClient(t, a, 2, connectLine+"SUB jobs q 1\r\nSUB news 2\r\n")

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"math/rand/v2"
 	"slices"
+	"time"
 
 	"vigil/internal/wire"
 )
@@ -32,6 +33,8 @@ type leafRoute struct {
 	peer   *Peer
 	plain  bool     // some subscribers have no queue group
 	queues []string // the names of the queue groups
+	// viaGateway replaces the destination, unless it is nil. It is the same subject with the prefix of a gateway.
+	viaGateway []byte
 }
 
 // matchPeersLocked sets m.peers to the peers that have subscribers for a subject, and may get it. m must be empty.
@@ -41,7 +44,7 @@ func (t *Table) matchPeersLocked(published []byte, m *match) {
 		peer.router.Find(published, found)
 		hasSubscribers := len(found.Plain)+len(found.Groups) > 0
 		if hasSubscribers && peer.terms.Exports.Allows(published) {
-			r := leafRoute{peer: peer, plain: len(found.Plain) > 0}
+			r := leafRoute{peer: peer, plain: len(found.Plain) > 0, viaGateway: gatewaySubject(found.Plain)}
 			for _, g := range found.Groups {
 				r.queues = append(r.queues, g.Name)
 			}
@@ -81,7 +84,11 @@ func (p *publisher) deliverAcrossLeaf(groups []groupRoute, peers []leafRoute, de
 		served = r.addQueues(served, allowedQueues)
 		queuesOfPeer := served[first:]
 		if r.plain || len(queuesOfPeer) > 0 {
-			delivered = p.deliverToPeer(r.peer, op, destination, queuesOfPeer) || delivered
+			to := destination
+			if r.viaGateway != nil {
+				to = r.viaGateway
+			}
+			delivered = p.deliverToPeer(r.peer, op, to, queuesOfPeer) || delivered
 		}
 	}
 	return delivered
@@ -155,13 +162,17 @@ func (p *publisher) deliverToPeer(peer *Peer, op *wire.Op, destination []byte, q
 func (peer *Peer) Publish(op *wire.Op) {
 	p := &peer.client.publish
 	p.published.addMessage(op.Content)
-	removeGatewayPrefix(op)
 	r := p.lookup(op.SID)
 	if r.verdict == denied {
 		if peer.client.kind == KindLeafNode { // it has got its permissions in INFO, so this is a fault
 			peer.client.host.LogDenied("publish", op.SID)
 		}
 		return
+	}
+	if reply, found := wire.CutGatewayPrefix(op.Reply); found {
+		peer.expectGatewayReply(reply, op.Reply, time.Now())
+		op.Reply = reply // clients must not see the prefix
+		op.Tail = nil    // it has the rest of the line as received, with the old reply subject
 	}
 	if m := p.routes.mappings.Load(); m != nil {
 		mapped := m.apply(&p.mapped, op.SID)
@@ -174,20 +185,6 @@ func (peer *Peer) Publish(op *wire.Op) {
 		p.deliverAll(r, op, trust, peer.client) // only this slower function checks the trust for each receiver
 	} else {
 		p.deliverRoute(r, op, peer.client)
-	}
-}
-
-// A cluster with gateways puts this prefix and two hashes before reply subjects.
-const (
-	gatewayReplyPrefix = "_GR_."
-	gatewayReplyLength = len("_GR_.123456.123456.")
-)
-
-// removeGatewayPrefix restores the reply subject that the requester has chosen. Clients must not see the prefix.
-func removeGatewayPrefix(op *wire.Op) {
-	if len(op.Reply) > gatewayReplyLength && hasPrefix(op.Reply, gatewayReplyPrefix) {
-		op.Reply = op.Reply[gatewayReplyLength:]
-		op.Tail = nil // it has the rest of the line as received, with the old reply subject
 	}
 }
 

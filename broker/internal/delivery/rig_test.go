@@ -32,6 +32,7 @@ type testClient struct {
 
 func (c *testClient) LinksOf([]byte) Links      { return nil }
 func (c *testClient) LogDenied(string, []byte)  {}
+func (c *testClient) Refusal([]byte) []byte     { return nil }
 func (c *testClient) CountNoSubscribers(uint64) {}
 func (c *testClient) RunBlocking(f func())      { f() }
 func (c *testClient) KeepPolling()              {}
