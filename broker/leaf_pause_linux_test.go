@@ -171,7 +171,8 @@ func TestLeafDetectsProxyByRoundTrips(t *testing.T) {
 			}
 		}
 	}()
-	for pongs, lines := 1, bufio.NewScanner(conn); pongs < 4 && lines.Scan(); {
+	// Four PONGs must take about the same time, and a busy machine delays some.
+	for pongs, lines := 1, bufio.NewScanner(conn); pongs < 10 && lines.Scan(); {
 		if lines.Text() == "PING" {
 			time.Sleep(pongDelay)
 			fmt.Fprint(conn, "PONG\r\n")

@@ -98,6 +98,7 @@ func (r *reader) finish() {
 	r.finishWebSocket()
 	r.finishLeafPort()
 	r.finishStreams()
+	r.finishDefaultDomains()
 }
 
 // finishMonitoring sets host and TLS of the monitoring port.
