@@ -121,7 +121,8 @@ func (h *handover) moveAll(ctx context.Context, names []string) error {
 		}
 	}
 	if len(refused) > 0 {
-		return fmt.Errorf("these consumers are not moved: %s: %w; change them in the broker, or raise the cluster's limits", someOf(refused), firstRefusal)
+		return fmt.Errorf("these consumers are not moved: %s: %w; do not connect their programs to the cluster yet; "+
+			"change them in the broker, or raise the cluster's limits", someOf(refused), firstRefusal)
 	}
 	return nil
 }
@@ -182,14 +183,25 @@ func (h *handover) moveConsumer(ctx context.Context, c *Consumer, next uint64) e
 	return h.deleteConsumer(ctx, h.broker, c.Name)
 }
 
+// reserveAgain replaces the reservation for c with a new one.
+func (h *handover) reserveAgain(ctx context.Context, c *Consumer, next uint64) error {
+	if err := h.deleteConsumer(ctx, h.cluster, c.Name); err != nil {
+		return err
+	}
+	_, err := h.putConsumer(ctx, c.Name, c.forCluster(next))
+	return err
+}
+
 // startConsumer gives the reservation for c its position, and ends the pause.
 func (h *handover) startConsumer(ctx context.Context, c *Consumer, next uint64) error {
 	if c.needsReset(next) {
 		err := h.cluster.call(ctx, h.consumerSubject("RESET", c.Name), fields{"seq": next}, nil)
 		// The cluster refuses a sequence before the first message since the start time. That happens if the message
-		// at next has expired. The new consumer then already starts at the right message.
-		startsLater := c.Config.DeliverPolicy == jsapi.DeliverTime && hasCode(err, jsapi.ErrInvalidReset)
-		if err != nil && !startsLater {
+		// at next has expired. A new consumer then starts at the right message, but the reservation is from before the copy.
+		if c.Config.DeliverPolicy == jsapi.DeliverTime && hasCode(err, jsapi.ErrInvalidReset) {
+			err = h.reserveAgain(ctx, c, next)
+		}
+		if err != nil {
 			return err
 		}
 	}

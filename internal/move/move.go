@@ -183,6 +183,15 @@ func (m *mover) complete(ctx context.Context) error {
 			return m.report(ctx)
 		}
 	}
+	all, err := m.cluster.list(ctx, "CONSUMER.LIST."+m.name)
+	if err != nil {
+		return err
+	}
+	for _, c := range all.Consumers {
+		if c.pausedByMove() {
+			m.printf("warning: the broker does not have the position of the consumer %s; its paused copy is deleted", c.Name)
+		}
+	}
 	if err := m.deleteReservations(ctx, nil); err != nil {
 		return err
 	}
