@@ -19,10 +19,11 @@ type peerErrors struct {
 // subscriptions, a hub sends one for each further subscription.
 const peerErrorInterval = time.Minute
 
-// handlePeerError handles an -ERR. It returns an error only for a loop, which duplicates messages while it lasts.
+// handlePeerError handles an -ERR. It returns an error for a loop, which duplicates messages while it lasts, and for a
+// permissions violation, after which the hub may send more data before it closes the connection.
 func (lc *leafConn) handlePeerError(arg []byte) error {
 	lc.errs.last = hubError(arg)
-	if errors.Is(lc.errs.last, delivery.ErrLoop) {
+	if errors.Is(lc.errs.last, delivery.ErrLoop) || errors.Is(lc.errs.last, errHubPermissions) {
 		return lc.errs.last
 	}
 	return nil

@@ -44,6 +44,7 @@ func TestMoveConsumers(t *testing.T) {
 	t.Run("refused before the switch", g.testRefusedEarly)
 	t.Run("no permission to switch", g.testNoPermission)
 	t.Run("refused after the switch", g.testRefusedLate)
+	t.Run("start time", g.testStartTime)
 	t.Run("readers at the old place", g.testReaders)
 }
 
@@ -98,6 +99,26 @@ func (g *smallGrowth) testRefusedEarly(t *testing.T) {
 	g.putConsumer(t, stream, "b", 10)
 	testenv.Must(t, g.run(t, stream, func(string) {}))
 	g.checkNext(t, stream, "b", 1)
+}
+
+// The message at a consumer's start time is deleted, and earlier ones are not.
+func (g *smallGrowth) testStartTime(t *testing.T) {
+	const stream = "TIMED"
+	ctx := t.Context()
+	origin := g.addStream(t, jetstream.StreamConfig{Name: stream}, 0)
+	for n := range uint64(5) { // one at a time, so that each has a time of its own
+		_, err := g.broker.PublishMsg(ctx, numbered(stream, n+1))
+		testenv.Must(t, err)
+	}
+	third, err := origin.GetMsg(ctx, 3)
+	testenv.Must(t, err)
+	_, err = origin.CreateConsumer(ctx, jetstream.ConsumerConfig{
+		Durable: "a", MaxAckPending: 10, DeliverPolicy: jetstream.DeliverByStartTimePolicy, OptStartTime: &third.Time,
+	})
+	testenv.Must(t, err)
+	testenv.Must(t, origin.DeleteMsg(ctx, 3))
+	testenv.Must(t, g.run(t, stream, func(string) {}))
+	g.checkNext(t, stream, "a", 4)
 }
 
 // The second move shows that the mirror's consumer works with a low inactive_threshold.

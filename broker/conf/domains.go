@@ -29,7 +29,8 @@ func (r *reader) finishDefaultDomains() {
 // defaultDomain reads the default domain of one account, by the rules of nats-server.
 func (r *reader) defaultDomain(i item, account string) {
 	domain, isGlobal := r.text(i), account == broker.GlobalAccount
-	hasStreams := slices.ContainsFunc(r.streamAccounts, func(a jetstream.Account) bool { return a.Name == account })
+	isAccount := func(a jetstream.Account) bool { return a.Name == account }
+	hasStreams := slices.ContainsFunc(r.streamAccounts, isAccount)
 	switch {
 	case account == cmp.Or(r.file.Broker.SystemAccount, broker.DefaultSystemAccount):
 		r.errorf(i, "the system account cannot have a default domain")
@@ -44,6 +45,9 @@ func (r *reader) defaultDomain(i item, account string) {
 	case hasStreams:
 		r.errorf(i, "the account has streams of its own: remove either its key jetstream or its default domain")
 	default:
+		if r.file.JetStream != nil && slices.ContainsFunc(r.file.StreamAccounts, isAccount) {
+			r.warnf(i, "hides the broker's own streams from programs that name no domain")
+		}
 		r.addMappings(account, domainMappings(domain))
 	}
 }

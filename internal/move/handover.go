@@ -194,14 +194,18 @@ func (h *handover) reserveAgain(ctx context.Context, c *Consumer, next uint64) e
 
 // startConsumer gives the reservation for c its position, and ends the pause.
 func (h *handover) startConsumer(ctx context.Context, c *Consumer, next uint64) error {
+	hasStartTime := c.Config.DeliverPolicy == jsapi.DeliverTime
+	if hasStartTime { // the cluster has looked that time up before it had the messages
+		if err := h.reserveAgain(ctx, c, next); err != nil {
+			return err
+		}
+	}
 	if c.needsReset(next) {
 		err := h.cluster.call(ctx, h.consumerSubject("RESET", c.Name), fields{"seq": next}, nil)
 		// The cluster refuses a sequence before the first message since the start time. That happens if the message
-		// at next has expired. A new consumer then starts at the right message, but the reservation is from before the copy.
-		if c.Config.DeliverPolicy == jsapi.DeliverTime && hasCode(err, jsapi.ErrInvalidReset) {
-			err = h.reserveAgain(ctx, c, next)
-		}
-		if err != nil {
+		// at next has expired. The new consumer then already starts at the right message.
+		startsLater := hasStartTime && hasCode(err, jsapi.ErrInvalidReset)
+		if err != nil && !startsLater {
 			return err
 		}
 	}

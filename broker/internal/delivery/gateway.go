@@ -36,7 +36,9 @@ const (
 // expectGatewayReply makes the broker send messages for the subject reply to the peer, with the subject prefixed.
 func (peer *Peer) expectGatewayReply(reply, prefixed []byte, now time.Time) {
 	g := &peer.gatewayReplies
-	isKnown, isFull := peer.client.subs.Get(prefixed) != nil, g.bytes+len(prefixed) > maxGatewayReplyBytes
+	// A subject with a real subscription needs no prefix, and a wrong one would take its messages away.
+	isKnown := peer.client.subs.Get(prefixed) != nil || peer.client.subs.Get(reply) != nil
+	isFull := g.bytes+len(prefixed) > maxGatewayReplyBytes
 	if isKnown || isFull || !subject.ValidPublish(reply) || !peer.terms.Exports.Allows(reply) {
 		return
 	}
