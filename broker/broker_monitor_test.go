@@ -70,7 +70,18 @@ func (m monitorClient) connz(query string) (c server.Connz) {
 	return c
 }
 
-func (m monitorClient) varz() (v server.Varz) {
+// varzPage repeats the fields that older nats-servers lack, so that the tests compile with them.
+type varzPage struct {
+	server.Varz
+	InClientMsgs         int64                                              `json:"in_client_msgs"`
+	InClientBytes        int64                                              `json:"in_client_bytes"`
+	OutClientMsgs        int64                                              `json:"out_client_msgs"`
+	OutClientBytes       int64                                              `json:"out_client_bytes"`
+	StaleConnections     int64                                              `json:"stale_connections"`
+	StaleConnectionStats *struct{ Clients, Routes, Gateways, Leafs uint64 } `json:"stale_connection_stats"`
+}
+
+func (m monitorClient) varz() (v varzPage) {
 	m.t.Helper()
 	m.into("/varz", &v)
 	return v

@@ -49,6 +49,8 @@ type leaves struct {
 
 	remotes atomic.Pointer[[]*leaf] // one for each of Config.LeafRemotes
 
+	earlyCloses earlyCloses // has its own lock
+
 	// mu is held while a connection is added or removed. So monitoring counts it either as open or as closed.
 	mu       sync.Mutex
 	accepted atomic.Pointer[[]*leafNode] // may be read without mu

@@ -11,6 +11,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"sync"
 	"time"
 
 	"vigil/broker/internal/closing"
@@ -28,6 +29,10 @@ const (
 	// goroutine, and may send up to maxLeafConnect bytes.
 	maxLeafHandshakes = 256
 	maxLeafConnect    = 64 << 10
+
+	// maxEarlyCloses limits the hosts in earlyCloses, and so the log records of a period.
+	maxEarlyCloses   = 100
+	earlyClosePeriod = time.Hour
 )
 
 // leafPortInfo is the INFO that the broker sends to leaf nodes.
@@ -40,6 +45,8 @@ type leafPortInfo struct {
 	AuthRequired bool   `json:"auth_required"`
 	Compression  string `json:"compression"`
 	Account      string `json:"remote_account,omitempty"`
+	// LeafURLs is always sent, as an empty list. Without it, nats-server before 2.15 takes the port for a client port.
+	LeafURLs [0]string `json:"leafnode_urls"`
 }
 
 func (i *leafPortInfo) appendTo(b []byte) []byte {
@@ -70,12 +77,45 @@ func (ls *leaves) serveLeafNode(conn net.Conn) {
 	})
 }
 
-// refuseLeafNode closes a connection and logs the cause. A health check that only connects is not logged.
+// refuseLeafNode closes a connection and logs the cause.
 func (ls *leaves) refuseLeafNode(conn net.Conn, cause error) {
 	_ = conn.Close()
+	remote := conn.RemoteAddr().String()
 	if !transport.IsDisconnect(cause) {
-		ls.logins.warnOfRefusal("leaf node refused", "remote", conn.RemoteAddr().String(), "error", fmt.Sprintf("%.300v", cause))
+		ls.logins.warnOfRefusal("leaf node refused", "remote", remote, "error", fmt.Sprintf("%.300v", cause))
+		return
 	}
+	if ls.lifetime.Err() != nil { // the broker has closed the connection
+		return
+	}
+	host, _, _ := net.SplitHostPort(remote)
+	isNew := ls.earlyCloses.add(host, time.Now())
+	if isNew {
+		ls.log.Info("a connection to the leaf port ended before its login; unless it is a health check, the log of that server has the cause",
+			"remote", remote)
+	}
+}
+
+// earlyCloses has the hosts that have closed a connection to the leaf port before the login. A server that rejects the
+// broker's INFO does this, but so does each health check. So a host is logged only once in earlyClosePeriod.
+type earlyCloses struct {
+	mu    sync.Mutex
+	since time.Time // the start of the period
+	hosts []string
+}
+
+// add reports whether host is new in this period, and within the limit.
+func (e *earlyCloses) add(host string, now time.Time) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if now.Sub(e.since) >= earlyClosePeriod {
+		e.since, e.hosts = now, nil
+	}
+	if len(e.hosts) == maxEarlyCloses || slices.Contains(e.hosts, host) {
+		return false
+	}
+	e.hosts = append(e.hosts, host)
+	return true
 }
 
 // leafAdmission is the hub's side of a handshake.

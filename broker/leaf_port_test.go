@@ -284,6 +284,19 @@ func TestLeafPortTimeouts(t *testing.T) {
 	log.await(t, "i/o timeout", 1)
 }
 
+// nats-server before 2.15 needs both fields, and closes the connection without a word if it rejects the INFO.
+func TestLeafPortFirstInfo(t *testing.T) {
+	hub, log := startLeaf(t, hubConfig(t, "", ""))
+	c := dialRaw(t, hub.LeafAddr().String())
+	info, err := c.line()
+	testenv.Must(t, err)
+	if !strings.Contains(info, `"leafnode_urls":[]`) || strings.Contains(info, `"client_id":0`) {
+		t.Errorf("no leafnode_urls or no client_id in %s", info)
+	}
+	testenv.Must(t, c.Conn.Close())
+	log.await(t, "ended before its login", 1)
+}
+
 // Shutdown does not wait for the handshakes, whose number is limited.
 func TestLeafPortLimitsHandshakes(t *testing.T) {
 	testenv.NeedAll(t)

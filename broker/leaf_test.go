@@ -429,18 +429,25 @@ func TestLeafTrace(t *testing.T) {
 	hub := startHub(t, "server_name: far", "")
 	b, _ := startLeaf(t, leafConfig(t, hub.remote("", "")))
 	p := newLeafPair(t, b.URL(), hub.ClientURL())
+	type traceEvent struct { // nats-server 2.10 has no such type
+		Server struct{ Name string }
+		Events []struct { // the ingress, and then each egress
+			Kind int
+			Name string
+		}
+	}
 	traces, subs := p.subscribe(p.leaf, "trace", ""), []*nats.Subscription{p.subscribe(p.hub, "a", ""), p.subscribe(p.hub, "a", "q")}
 	p.sync()
 	for only, want := range map[string]int{"true": 0, "false": 1} {
 		testenv.Must(t, p.leaf.PublishMsg(&nats.Msg{Subject: "a", Header: nats.Header{"Nats-Trace-Dest": {"trace"}, "Nats-Trace-Only": {only}}}))
-		var trace server.MsgTraceEvent
+		var trace traceEvent
 		for trace.Server.Name == "" || trace.Server.Name == "far" { // the hub may add a trace of its own
 			m, err := traces.NextMsg(patience)
 			testenv.Must(t, err)
-			trace = server.MsgTraceEvent{}
+			trace = traceEvent{}
 			testenv.Must(t, json.Unmarshal(m.Data, &trace))
 		}
-		if e := trace.Egresses(); len(e) != 1 || e[0].Kind != server.LEAF || e[0].Name != "far" {
+		if e := trace.Events[1:]; len(e) != 1 || e[0].Kind != server.LEAF || e[0].Name != "far" {
 			t.Errorf("trace: %+v", trace)
 		}
 		p.expect(p.leaf, "", subs, want, want)

@@ -79,8 +79,10 @@ func rivalOf(b *broker.Broker) *rival {
 
 func stockOptions(t testing.TB, text string) *stock.Options {
 	t.Helper()
+	path := filepath.Join(t.TempDir(), "nats.conf") // nats-server 2.10 only reads files
+	testenv.Must(t, os.WriteFile(path, []byte(text), 0o600))
 	o := new(stock.Options)
-	testenv.Must(t, o.ProcessConfigString(text))
+	testenv.Must(t, o.ProcessConfigFile(path))
 	// A busy machine can miss the default of 2 s.
 	o.AuthTimeout = cmp.Or(o.AuthTimeout, patience.Seconds())
 	return o

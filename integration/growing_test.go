@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 	"vigil/internal/testenv/pki"
 )
 
@@ -82,6 +83,10 @@ func TestGrowing(t *testing.T) {
 		leaf := newLeaf(t, "nkey", remote(g.hubs.leafURLs("tls://"), g.trust(), "nkey: "+g.seed))
 		newBothWays(t, connectTo(t, leaf.url), g.cluster.Conn()).await(t)
 	})
+	if !natsserver.AtLeast("2.14") {
+		t.Run("move refuses an old cluster", g.testMoveToOldCluster)
+		return
+	}
 	for run := range testenv.Pick(0, 1, 5) {
 		t.Run("move", func(t *testing.T) { g.testMove(t, fmt.Sprint("ORDERS", run)) })
 	}
@@ -93,6 +98,17 @@ func TestGrowing(t *testing.T) {
 	t.Run("move buckets", g.testMoveBuckets)
 	t.Run("move special streams", g.testMoveSpecialStreams)
 	t.Run("move refused", g.testMoveRefused)
+}
+
+// A cluster before 2.14 cannot take over the consumers. The move must say so before it changes anything.
+func (g *growth) testMoveToOldCluster(t *testing.T) {
+	g.addStream(t, jetstream.StreamConfig{Name: "OLD"}, 1)
+	checkOneLine(t, g.startMove(t, "OLD"), 1, "upgrade it to nats-server 2.14")
+	if _, err := g.cluster.Stream(t.Context(), "OLD"); !errors.Is(err, jetstream.ErrStreamNotFound) {
+		t.Errorf("the stream in the cluster: %v, want none", err)
+	}
+	_, err := g.broker.PublishMsg(t.Context(), numbered("OLD", 2))
+	testenv.Must(t, err)
 }
 
 // writer publishes the numbers from 1 to a stream of the broker, each until it is acknowledged. So the message with the

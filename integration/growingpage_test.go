@@ -16,12 +16,14 @@ import (
 
 	"vigil/internal/lab"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 // The configuration files and the vigil commands come from docs/growing.md, with other ports. nats.go does the work
 // of the nats tool.
 func TestGrowingPage(t *testing.T) {
 	testenv.NeedAll(t)
+	natsserver.Need(t, "2.14", "vigil move")
 	t.Parallel()
 	text, err := os.ReadFile("../docs/growing.md")
 	testenv.Must(t, err)

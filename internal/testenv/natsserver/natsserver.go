@@ -4,6 +4,8 @@ package natsserver
 import (
 	"cmp"
 	"errors"
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -46,6 +48,28 @@ func Run(o *server.Options) (*server.Server, error) {
 		return nil, errors.New("nats-server does not start")
 	}
 	return s, nil
+}
+
+// AtLeast reports whether nats-server has this version, such as "2.11", or a later one. The script .ci/older-servers
+// links older servers into the tests.
+func AtLeast(version string) bool {
+	return slices.Compare(majorAndMinor(server.VERSION), majorAndMinor(version)) >= 0
+}
+
+func majorAndMinor(version string) []int {
+	var major, minor int
+	if _, err := fmt.Sscanf(version, "%d.%d", &major, &minor); err != nil {
+		panic(fmt.Sprintf("natsserver: version %q: %v", version, err))
+	}
+	return []int{major, minor}
+}
+
+// Need skips a test if nats-server is older than version, which has introduced the feature.
+func Need(t testing.TB, version, feature string) {
+	t.Helper()
+	if !AtLeast(version) {
+		t.Skipf("UNSUPPORTED: %s needs nats-server %s, and this is %s", feature, version, server.VERSION)
+	}
 }
 
 // Stop stops a server and waits until its goroutines have ended.
