@@ -17,6 +17,7 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 // monitorClient sends requests to the monitoring port of a broker.
@@ -58,7 +59,9 @@ func (m monitorClient) into(path string, v any) {
 		m.t.Errorf("%s: status %d, header %v", path, answer.StatusCode, answer.Header)
 	}
 	d := json.NewDecoder(bytes.NewReader(body))
-	d.DisallowUnknownFields()
+	if natsserver.AtLeast("2.15") { // the types of older servers lack fields that the broker has
+		d.DisallowUnknownFields()
+	}
 	if err := d.Decode(v); err != nil {
 		m.t.Errorf("%s: %v in %s", path, err, body)
 	}

@@ -16,6 +16,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/jetstream"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 	"vigil/internal/testenv/pki"
 )
 
@@ -135,7 +136,7 @@ func TestLeafPortLogins(t *testing.T) {
 	} {
 		hub, _ := startLeaf(t, hubConfig(t, c.text, c.leafKeys))
 		addrs := map[string]string{"vigil": hub.LeafAddr().String()}
-		if testenv.Pick(false, true, true) {
+		if testenv.All() && natsserver.AtLeast("2.15") { // 2.10 has other rules, and admits more
 			addrs["nats-server"] = startHub(t, c.text, c.leafKeys).leafAddr
 		}
 		for name, addr := range addrs {

@@ -282,7 +282,7 @@ func TestTransports(t *testing.T) {
 			t.Parallel()
 			o.Host, o.Port = "127.0.0.1", server.RANDOM_PORT
 			s := natsserver.Start(t, server.Options{Websocket: o})
-			_, address, _ := strings.Cut(s.WebsocketURL(), "://")
+			_, address, _ := strings.Cut(s.PortsInfo(testenv.Patience).WebSocket[0], "://")
 			vanishBehindProxy(t, scheme, address, secure)
 		})
 	}

@@ -43,7 +43,7 @@ func serve(file string) error {
 	}
 	url := s.ClientURL()
 	if o.Websocket.Port != 0 {
-		url = s.WebsocketURL()
+		url = s.PortsInfo(testenv.Patience).WebSocket[0]
 	}
 	fmt.Println(url)
 	select {}

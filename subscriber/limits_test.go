@@ -260,6 +260,9 @@ func TestReplayRefused(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			if name == "Priority Group" {
+				natsserver.Need(t, "2.11", "a priority group")
+			}
 			b := startStreaming(t, func(t testing.TB, dir string, _ int) (string, func()) {
 				s := natsserver.Start(t, server.Options{JetStream: true, StoreDir: dir})
 				return urlOf(s), func() { natsserver.Stop(s) }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"vigil/internal/jsapi"
@@ -112,12 +113,21 @@ func (r *replay) handleStatus(op *wire.Op) {
 	} else {
 		r.needsConsumer, r.serverStopping = true, s.Kind == jsapi.Leaving
 		if s.Kind != jsapi.Leaving && s.Kind != jsapi.Idle {
-			r.consumerErr = fmt.Errorf("consumer %s answers a request for messages with: %s", r.cursor.consumer, s.Text)
+			r.consumerErr = refusedPullError(r.cursor.consumer, s.Text)
 		}
 	}
 	if r.needsConsumer || s.Kind != jsapi.Idle {
 		signal(r.wake)
 	}
+}
+
+// refusedPullError returns the error for the status with which a consumer has refused a pull request.
+func refusedPullError(consumer, status string) error {
+	cause := ""
+	if strings.Contains(status, "Exceeded MaxWaiting") { // from nats-server 2.10; for 2.15, see errNoConsumerAnswer
+		cause = "; other programs have used up its limit of open requests (max_waiting)"
+	}
+	return fmt.Errorf("consumer %s answers a request for messages with: %s%s", consumer, status, cause)
 }
 
 // markWorking records that the consumer delivers or accepts requests. If the program's loop over the messages has not
