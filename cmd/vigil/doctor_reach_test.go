@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -90,6 +91,9 @@ func TestDoctorFollowsMessages(t *testing.T) {
 		{"far", admin, 0, "there is a subscriber"},
 		{"nothing", app, 2, "there are no subscribers"},
 	} {
+		if slices.Equal(tc.args, app) && !natsserver.AtLeast("2.11") { // an ordinary user needs traces to follow a message
+			tc.status, tc.want = 3, "could not see whether the messages pass to another account"
+		}
 		t.Run(tc.subject, func(t *testing.T) {
 			t.Parallel()
 			c := start(t, nil, "", append([]string{"doctor", tc.subject}, tc.args...)...)

@@ -256,7 +256,8 @@ func serveNATSServer(host string, port int, secure *tls.Config, o ServeOptions) 
 		return s.ClientURL(), s.LameDuckShutdown, nil
 	}
 	if o.WebSocket {
-		return s.WebsocketURL(), s.Shutdown, nil
+		// Start has put the port into options. nats-server 2.10, with which the tests also run, has no WebsocketURL.
+		return "ws://" + net.JoinHostPort(host, strconv.Itoa(options.Websocket.Port)), s.Shutdown, nil
 	}
 	return s.ClientURL(), s.Shutdown, nil
 }
