@@ -131,8 +131,8 @@ func (c hubCluster) awaitRoutes(t *testing.T) {
 }
 
 // awaitLeaf waits until exactly one hub has a connection from the named leaf node. It returns the index of this hub,
-// and the ID of the connection.
-func (c hubCluster) awaitLeaf(t *testing.T, name string) (index int, id uint64) {
+// and the port of the leaf node, which identifies the connection.
+func (c hubCluster) awaitLeaf(t *testing.T, name string) (index, port int) {
 	t.Helper()
 	testenv.Eventually(t, "the leaf connection of "+name, func() bool {
 		found := 0
@@ -143,13 +143,13 @@ func (c hubCluster) awaitLeaf(t *testing.T, name string) (index int, id uint64) 
 			}
 			for _, leaf := range page.Leafs {
 				if leaf.Name == name {
-					index, id, found = i, leaf.ID, found+1
+					index, port, found = i, leaf.Port, found+1
 				}
 			}
 		}
 		return found == 1
 	})
-	return index, id
+	return index, port
 }
 
 // leafURLs returns the key urls of a remote. prefix is the part of each URL before the address.

@@ -83,7 +83,7 @@ func TestLeafOnASlowLine(t *testing.T) {
 	const messages, size = 300, 10_000
 	hubs := newHubs(t, fault.PacketsDropped, hubConfig{})
 	leaf := newLeaf(t, "leaf", remote(hubs.leafURLs(withPassword)))
-	current, id := hubs.awaitLeaf(t, "leaf")
+	current, port := hubs.awaitLeaf(t, "leaf")
 	atLeaf, atHub := connectTo(t, leaf.url), connectTo(t, withPassword+hubs[current].addr)
 	received, err := atHub.SubscribeSync("bulk")
 	testenv.Must(t, err)
@@ -104,7 +104,7 @@ func TestLeafOnASlowLine(t *testing.T) {
 		}
 	}
 	t.Logf("%d bytes arrived in %.1f s", messages*size, time.Since(began).Seconds())
-	if now, nowID := hubs.awaitLeaf(t, "leaf"); now != current || nowID != id {
-		t.Errorf("the leaf node has reconnected: from connection %d at hub %d to %d at hub %d", id, current, nowID, now)
+	if now, nowPort := hubs.awaitLeaf(t, "leaf"); now != current || nowPort != port {
+		t.Errorf("the leaf node has reconnected: from port %d at hub %d to %d at hub %d", port, current, nowPort, now)
 	}
 }
