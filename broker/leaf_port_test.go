@@ -136,7 +136,7 @@ func TestLeafPortLogins(t *testing.T) {
 	} {
 		hub, _ := startLeaf(t, hubConfig(t, c.text, c.leafKeys))
 		addrs := map[string]string{"vigil": hub.LeafAddr().String()}
-		if testenv.All() && natsserver.AtLeast("2.15") { // 2.10 has other rules, and admits more
+		if testenv.All() && natsserver.AtLeast("2.15") { // 2.10 has other rules for logins
 			addrs["nats-server"] = startHub(t, c.text, c.leafKeys).leafAddr
 		}
 		for name, addr := range addrs {
