@@ -83,6 +83,7 @@ func stockOptions(t testing.TB, text string) *stock.Options {
 	testenv.Must(t, os.WriteFile(path, []byte(text), 0o600))
 	o := new(stock.Options)
 	testenv.Must(t, o.ProcessConfigFile(path))
+	o.ConfigFile = "" // a reload may not change it
 	// A busy machine can miss the default of 2 s.
 	o.AuthTimeout = cmp.Or(o.AuthTimeout, patience.Seconds())
 	return o
