@@ -17,6 +17,7 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 )
 
 // monitorClient sends requests to the monitoring port of a broker.
@@ -58,7 +59,9 @@ func (m monitorClient) into(path string, v any) {
 		m.t.Errorf("%s: status %d, header %v", path, answer.StatusCode, answer.Header)
 	}
 	d := json.NewDecoder(bytes.NewReader(body))
-	d.DisallowUnknownFields()
+	if natsserver.AtLeast("2.15") { // the types of older servers lack fields that the broker has
+		d.DisallowUnknownFields()
+	}
 	if err := d.Decode(v); err != nil {
 		m.t.Errorf("%s: %v in %s", path, err, body)
 	}
@@ -70,7 +73,18 @@ func (m monitorClient) connz(query string) (c server.Connz) {
 	return c
 }
 
-func (m monitorClient) varz() (v server.Varz) {
+// varzPage repeats the fields that older nats-servers lack, so that the tests compile with them.
+type varzPage struct {
+	server.Varz
+	InClientMsgs         int64                                              `json:"in_client_msgs"`
+	InClientBytes        int64                                              `json:"in_client_bytes"`
+	OutClientMsgs        int64                                              `json:"out_client_msgs"`
+	OutClientBytes       int64                                              `json:"out_client_bytes"`
+	StaleConnections     int64                                              `json:"stale_connections"`
+	StaleConnectionStats *struct{ Clients, Routes, Gateways, Leafs uint64 } `json:"stale_connection_stats"`
+}
+
+func (m monitorClient) varz() (v varzPage) {
 	m.t.Helper()
 	m.into("/varz", &v)
 	return v

@@ -16,6 +16,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/jetstream"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 	"vigil/internal/testenv/pki"
 )
 
@@ -135,7 +136,7 @@ func TestLeafPortLogins(t *testing.T) {
 	} {
 		hub, _ := startLeaf(t, hubConfig(t, c.text, c.leafKeys))
 		addrs := map[string]string{"vigil": hub.LeafAddr().String()}
-		if testenv.Pick(false, true, true) {
+		if testenv.All() && natsserver.AtLeast("2.15") { // 2.10 has other rules for logins
 			addrs["nats-server"] = startHub(t, c.text, c.leafKeys).leafAddr
 		}
 		for name, addr := range addrs {
@@ -282,6 +283,19 @@ func TestLeafPortTimeouts(t *testing.T) {
 	testenv.Must(t, hub.Reload(cfg))
 	_, _ = io.Copy(io.Discard, dialRaw(t, hub.LeafAddr().String()).Conn.Conn) // until the broker closes it
 	log.await(t, "i/o timeout", 1)
+}
+
+// nats-server before 2.15 needs both fields, and closes the connection without a word if it rejects the INFO.
+func TestLeafPortFirstInfo(t *testing.T) {
+	hub, log := startLeaf(t, hubConfig(t, "", ""))
+	c := dialRaw(t, hub.LeafAddr().String())
+	info, err := c.line()
+	testenv.Must(t, err)
+	if !strings.Contains(info, `"leafnode_urls":[]`) || strings.Contains(info, `"client_id":0`) {
+		t.Errorf("no leafnode_urls or no client_id in %s", info)
+	}
+	testenv.Must(t, c.Conn.Close())
+	log.await(t, "ended before its login", 1)
 }
 
 // Shutdown does not wait for the handshakes, whose number is limited.
