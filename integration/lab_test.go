@@ -27,7 +27,8 @@ var labKeys = []string{
 // labRows are the brokers and clients in the output, in order.
 var labRows = []string{
 	"vigil vigil", "vigil vigil-replay", "vigil nats.go-guarded", "vigil nats.go-1s", "vigil nats.go",
-	"nats-server vigil-redundant", "nats-server vigil", "nats-server vigil-replay", "nats-server nats.go-guarded", "nats-server nats.go-1s", "nats-server nats.go",
+	"nats-server vigil-redundant", "nats-server vigil", "nats-server vigil-replay",
+	"nats-server nats.go-redundant", "nats-server nats.go-guarded", "nats-server nats.go-1s", "nats-server nats.go",
 }
 
 // The lab runs as users run it, in each mode. It isolates itself, wherever these tests run.
@@ -106,7 +107,7 @@ func checkLabLine(t *testing.T, line string, mode fault.Mode, broker, contender 
 	if contender == "nats.go" { // it detects nothing before the host is back
 		ok = r.DetectedMS == nil || *r.DetectedMS >= 8000
 	}
-	missesNothing := contender == "vigil-replay" || contender == lab.RedundantName
+	missesNothing := contender == "vigil-replay" || contender == lab.RedundantName || contender == lab.GuardedRedundantName
 	if !ok || (r.Missed == 0) != missesNothing {
 		t.Errorf("%s", line)
 	}
