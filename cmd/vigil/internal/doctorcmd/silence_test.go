@@ -75,7 +75,10 @@ func TestSilenceOverHTTP(t *testing.T) {
 					}()
 					return client, nil
 				}
-				client := &http.Client{Transport: watchedTransport{&http.Transport{DialContext: dial}, s}}
+				transport := &http.Transport{DialContext: dial}
+				defer transport.CloseIdleConnections() // a cancelled request can leave its unused connection
+				defer synctest.Wait()
+				client := &http.Client{Transport: watchedTransport{transport, s}}
 				checkSilence(t, s, strings.HasPrefix(name, "dead"), func() error {
 					response, err := client.Get("http://n1/connz")
 					if err != nil {
