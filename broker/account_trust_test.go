@@ -59,7 +59,11 @@ func TestStreamImportDoesNotReachTheAPI(t *testing.T) {
 
 			testenv.Must(t, exporter.PublishRequest(c.published, "inbox", nil))
 			testenv.Must(t, exporter.Flush())
-			if m, err := watcher.NextMsg(patience); err != nil || !strings.HasSuffix(m.Subject, "DELETE.KEPT") {
+			m, err := watcher.NextMsg(patience)
+			for err == nil && strings.HasPrefix(m.Subject, "$JS.EVENT.") { // for the requests that created the streams
+				m, err = watcher.NextMsg(patience)
+			}
+			if err != nil || !strings.HasSuffix(m.Subject, "DELETE.KEPT") {
 				t.Errorf("a subscriber got %+v, %v; want the imported request", m, err)
 			}
 			wantStream(t, js)
