@@ -101,7 +101,7 @@ func (lc *leafConn) awaitData(wait *stale.PeerWait, ended <-chan struct{}) bool 
 	}
 }
 
-// nextHub is a server that has answered while the hub was stale. It is zero if there is none.
+// nextHub is a server that has answered while the hub was stale. It is zero if no server has answered.
 type nextHub struct {
 	address hubAddress
 	conn    *leafHandshake // before the login; nil if it is closed

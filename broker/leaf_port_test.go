@@ -285,7 +285,7 @@ func TestLeafPortTimeouts(t *testing.T) {
 	log.await(t, "i/o timeout", 1)
 }
 
-// nats-server before 2.15 needs both fields, and closes the connection without a word if it rejects the INFO.
+// nats-server before 2.15 needs both fields, and silently closes the connection if it rejects the INFO.
 func TestLeafPortFirstInfo(t *testing.T) {
 	hub, log := startLeaf(t, hubConfig(t, "", ""))
 	c := dialRaw(t, hub.LeafAddr().String())

@@ -100,7 +100,7 @@ func TestGrowing(t *testing.T) {
 	t.Run("move refused", g.testMoveRefused)
 }
 
-// A cluster before 2.14 cannot take over the consumers. The move must say so before it changes anything.
+// A cluster before 2.14 cannot take over the consumers. The move must report that before it changes anything.
 func (g *growth) testMoveToOldCluster(t *testing.T) {
 	g.addStream(t, jetstream.StreamConfig{Name: "OLD"}, 1)
 	checkOneLine(t, g.startMove(t, "OLD"), 1, "upgrade it to nats-server 2.14")

@@ -29,7 +29,7 @@ const (
 )
 
 // AddPong records the time from a PING to its PONG. A distance delays all PONGs alike, and a busy machine delays each
-// by another time. So a PONG counts only if it has taken at most half as long again as the quickest one.
+// by another time. So a PONG counts only if it has taken at most 1.5 times as long as the quickest one.
 func (p *Path) AddPong(rtt time.Duration) {
 	isAlike := func(short, long time.Duration) bool { return long <= short+short/2 }
 	switch {
@@ -53,7 +53,7 @@ func (p Path) HasProxy() bool {
 	return p.Pongs >= minProxyPongs && p.hasOnlySlowPongs()
 }
 
-// NeedsPong reports whether another PONG could change the evidence: there is none yet, or only slow ones. One quick PONG
+// NeedsPong reports whether another PONG could change the evidence: no PONG has arrived, or only slow ones. One quick PONG
 // shows that the slow ones came from a busy server.
 func (p Path) NeedsPong() bool {
 	return p.ConnectRTT > 0 && p.Pongs == 0 || p.hasOnlySlowPongs()
