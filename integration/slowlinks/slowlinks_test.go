@@ -36,8 +36,6 @@ type task struct {
 	sockets bool
 	// anyOrder is set if several goroutines send.
 	anyOrder bool
-	// hubRequests is set if nats-server requests the messages. After a pause, it may request them once more.
-	hubRequests bool
 }
 
 var tasks = []task{
@@ -62,7 +60,7 @@ var tasks = []task{
 	{name: "from the hub", sockets: true, reference: receiveAtLeaf(natsLeaf), ways: []way{{"leaf node", receiveAtLeaf(vigilLeaf)}}},
 	{name: "to the hub", sockets: true, reference: sendFromLeaf(natsLeaf), ways: []way{{"leaf node", sendFromLeaf(vigilLeaf)}}},
 	{name: "copy a stream", sockets: true, reference: mirror(natsLeaf), ways: []way{{"mirror", mirror(vigilLeaf)}, {"source", source(vigilLeaf)}}},
-	{name: "copy to the hub", sockets: true, hubRequests: true, reference: mirrorAtHub, ways: []way{{"move", moveToHub}}},
+	{name: "copy to the hub", sockets: true, reference: mirrorAtHub, ways: []way{{"move", moveToHub}}},
 }
 
 var shapes = []shape{
@@ -126,9 +124,6 @@ func (k task) compare(t *testing.T, shape shape, load load) {
 	t.Cleanup(func() { // runs after the parallel subtests
 		// The margin is for headers, reply subjects and PINGs. It is less than one more large message.
 		limit := carried[0] + carried[0]/5 + 50_000
-		if k.hubRequests && shape.pause > 0 {
-			limit += carried[0]
-		}
 		for i, bytes := range carried {
 			if carried[0] > 0 && bytes > limit {
 				t.Errorf("%s: the link has carried %d kB, and %d kB for the reference", ways[i].name, bytes/1000, carried[0]/1000)
