@@ -88,6 +88,7 @@ type replay struct {
 	isNextLarge    bool          // the next message is larger than max_bytes of the last request
 	isActive       bool          // data from the consumer has arrived since the last call of wasActive
 	consumerWorks  bool          // the consumer has delivered, or accepted a request
+	hasEverWorked  bool          // consumerWorks was true for this consumer or an earlier one
 	consumerErr    error         // why the consumer cannot be used any more, if that must be reported
 	inboxErr       error         // set if the broker does not allow our subscription to the inbox
 	inboxErrConn   int64         // the number of the connection on which inboxErr was set

@@ -4,6 +4,8 @@ package subscriber
 
 import (
 	"errors"
+	"fmt"
+	"strings"
 	"time"
 
 	"vigil/internal/jsapi"
@@ -23,6 +25,24 @@ func isTemporary(err error) bool {
 	return ok && jsapi.IsTemporary(e) || errors.Is(err, errNoAnswer) || errors.Is(err, jsapi.ErrAway) || errors.Is(err, errLeaderless)
 }
 
+// errNoPullResponders is the error if pull requests have no responders, and none was ever answered.
+var errNoPullResponders = errors.New("requests for messages have no responders; the cluster may be electing the consumer's leader, or the account does not import CONSUMER.MSG.NEXT.> of the JetStream API")
+
+// refusedPullError returns the error for the status with which a pull request was refused. hasWorked is true if an
+// earlier pull request of the subscription was answered, which shows that no import is missing.
+func refusedPullError(consumer string, s *jsapi.Status, hasWorked bool) error {
+	cause := ""
+	switch {
+	case s.Kind == jsapi.Nobody && hasWorked: // in a cluster, only the consumer's leader subscribes to pull requests
+		return fmt.Errorf("consumer %s: %w", consumer, jsapi.ErrAway)
+	case s.Kind == jsapi.Nobody:
+		return errNoPullResponders
+	case strings.Contains(s.Text, "Exceeded MaxWaiting"): // from nats-server 2.10; for 2.15, see errNoConsumerAnswer
+		cause = "; other programs have used up its limit of open requests (max_waiting)"
+	}
+	return fmt.Errorf("consumer %s answers a request for messages with: %s%s", consumer, s.Text, cause)
+}
+
 // errorFilter decides when the errors of a subscription with Replay are reported, and how:
 //
 //	error                           EventReplayFailed   error for the loop
@@ -30,6 +50,7 @@ func isTemporary(err error) bool {
 //	a temporary answer              at once             never
 //	any other answer of JetStream   at once             at once without a position, otherwise after 3 s
 //	no answer                       after 15 s          never
+//	errNoPullResponders             after 3 s           after 15 s
 //	others                          after 3 s           after 3 s
 //
 // Most loops end at their first error. A subscription that has a position has worked before, so its loop gets the
@@ -52,6 +73,8 @@ func (f *errorFilter) filter(err error, hasPosition bool, now time.Time) (emit, 
 		eventDelay = 0
 	case errors.Is(err, errNoAnswer):
 		eventDelay = electionTime
+	case errors.Is(err, errNoPullResponders):
+		loopDelay = electionTime
 	}
 	emit = f.event.isDue(err, eventDelay, now)
 	if isTemporary(err) {

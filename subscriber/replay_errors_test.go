@@ -11,6 +11,7 @@ func TestErrorFilter(t *testing.T) {
 	const never = time.Duration(-1)
 	noSpace := &jsapi.Error{Code: 503, ErrCode: 10023, Description: "insufficient resources"}
 	noLeader := &jsapi.Error{Code: 503, ErrCode: 10008, Description: "JetStream system temporarily unavailable"}
+	noResponders := &jsapi.Status{Kind: jsapi.Nobody}
 	for _, c := range []struct {
 		err         error
 		hasPosition bool
@@ -24,6 +25,8 @@ func TestErrorFilter(t *testing.T) {
 		{jsapi.ErrAway, true, 0, never},
 		{errNoAnswer, true, electionTime, never},
 		{errNoConsumerAnswer, true, reportErrorAfter, reportErrorAfter},
+		{refusedPullError("billing", noResponders, true), true, 0, never},
+		{refusedPullError("billing", noResponders, false), true, reportErrorAfter, electionTime},
 	} {
 		var f errorFilter
 		event, loop := never, never

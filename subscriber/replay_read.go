@@ -6,9 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"strconv"
-	"strings"
 	"time"
 
 	"vigil/internal/jsapi"
@@ -113,7 +111,7 @@ func (r *replay) handleStatus(op *wire.Op) {
 	} else {
 		r.needsConsumer, r.serverStopping = true, s.Kind == jsapi.Leaving
 		if s.Kind != jsapi.Leaving && s.Kind != jsapi.Idle {
-			r.consumerErr = refusedPullError(r.cursor.consumer, s.Text)
+			r.consumerErr = refusedPullError(r.cursor.consumer, &s, r.hasEverWorked)
 		}
 	}
 	if r.needsConsumer || s.Kind != jsapi.Idle {
@@ -121,20 +119,11 @@ func (r *replay) handleStatus(op *wire.Op) {
 	}
 }
 
-// refusedPullError returns the error for the status with which a consumer has refused a pull request.
-func refusedPullError(consumer, status string) error {
-	cause := ""
-	if strings.Contains(status, "Exceeded MaxWaiting") { // from nats-server 2.10; for 2.15, see errNoConsumerAnswer
-		cause = "; other programs have used up its limit of open requests (max_waiting)"
-	}
-	return fmt.Errorf("consumer %s answers a request for messages with: %s%s", consumer, status, cause)
-}
-
 // markWorking records that the consumer delivers or accepts requests. If the program's loop over the messages has not
 // returned an earlier error yet, that error is removed. The caller holds mu.
 func (r *replay) markWorking() {
 	if !r.consumerWorks {
-		r.consumerWorks = true
+		r.consumerWorks, r.hasEverWorked = true, true
 		r.sub.queue.setLoopErr(nil)
 	}
 }
