@@ -64,8 +64,9 @@ var layers = [][]string{
 	{"connection"},
 	{"health/...", "internal/client/eventfilter", "internal/client/merge", "internal/overdue"},
 	{"internal/client/liveness"},
+	{"internal/client/standby"},
 	{"guard", "internal/client"},
-	{"publisher"},
+	{"internal/proxy", "publisher"},
 	{"internal/move", "subscriber"},
 
 	// The broker.
@@ -82,7 +83,7 @@ var layers = [][]string{
 	{"internal/lab/fault", "internal/lab/natsjs", "internal/lab/report"},
 	{"cmd/vigil/internal/control", "cmd/vigil/internal/output", "internal/lab"},
 	{"cmd/vigil/internal/connect", "internal/lab/..."},
-	{"cmd/vigil/internal/brokercmd", "cmd/vigil/internal/doctorcmd", "cmd/vigil/internal/messagecmd", "cmd/vigil/internal/movecmd"},
+	{"cmd/vigil/internal/brokercmd", "cmd/vigil/internal/doctorcmd", "cmd/vigil/internal/messagecmd", "cmd/vigil/internal/movecmd", "cmd/vigil/internal/proxycmd"},
 	{"cmd/vigil", "cmd/vigil-lab", "integration/..."},
 }
 

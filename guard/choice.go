@@ -101,7 +101,7 @@ func (g *guard) choose(server *url.URL) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	next := g.nextServer
-	if next == nil || next.chosen || server != nil && server.Host != next.url.Host {
+	if next == nil || next.chosen || server != nil && server.Host != next.URL.Host {
 		return false
 	}
 	next.chosen = true

@@ -8,6 +8,7 @@ const (
 	maxQueueTime = 250 * time.Millisecond
 	// minCongestionBytes is more than PINGs, PONGs and a consumer's request need.
 	minCongestionBytes = 1 << 10
+	pongPollInterval   = 10 * time.Millisecond
 )
 
 // isCongested reports whether other data delays a PING or its PONG. That data also delays a consumer's requests and
@@ -32,7 +33,7 @@ func (c *conn) isCongested() bool {
 		case now.Sub(start) > limit:
 			return newBytes >= minCongestionBytes
 		}
-		time.Sleep(checkInterval)
+		time.Sleep(pongPollInterval)
 	}
 }
 

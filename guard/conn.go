@@ -17,6 +17,7 @@ import (
 	"vigil/heartbeat"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
+	"vigil/internal/client/standby"
 )
 
 // conn is the transport that nats.go uses, below its TLS and WebSocket. With it, the guard sees when data arrives, and
@@ -219,7 +220,7 @@ func (c *conn) SetDeadline(t time.Time) error {
 func (c *conn) Close() error {
 	// A stale connection may work again, and nats.go may drain and close it before handleStale detects that. So check
 	// now, to report that no message was missed.
-	if s, now := c.stale.Load(), time.Now(); s != nil && !c.hasEnded() && c.isAlive(s.loss, liveness.TCPInfo(c.Conn, c.Activity), now) {
+	if s, now := c.stale.Load(), time.Now(); s != nil && !c.hasEnded() && standby.IsAlive(c.Activity, s.loss, liveness.TCPInfo(c.Conn, c.Activity), now) {
 		c.markAlive(now)
 	}
 	c.closeWith(&connection.Loss{Cause: connection.CauseUnknown, Err: errByNATS})

@@ -18,9 +18,9 @@
 //
 // # Replacing a stale transport
 //
-// A stale transport stays open while the guard looks for a server that answers (replace.go). When the guard has connected
-// to one, it closes the old transport. nats.go then dials again, and gets this new connection. The disconnect handler of
-// nats.go gets the cause as the error.
+// A stale transport stays open while the guard looks for a server that answers (replace.go, and package standby). When
+// the guard has connected to one, it closes the old transport. nats.go then dials again, and gets this new connection.
+// The disconnect handler of nats.go gets the cause as the error.
 //
 // # Subscriptions at two servers
 //

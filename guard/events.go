@@ -11,6 +11,7 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/client/standby"
 )
 
 // emitRetrying is called before each attempt to connect. It emits EventRetrying, except for the very first attempt.
@@ -88,7 +89,7 @@ func (g *guard) queryServer(c *conn) {
 		c.rename(u.Scheme + "://" + u.Host) // without user, password and token
 	}
 	if ip, err := nc.GetClientIP(); err == nil && !c.hasEnded() {
-		c.addInfo(serverInfo{ClientIP: ip.String()})
+		c.addInfo(standby.Info{ClientIP: ip.String()})
 	}
 	g.learnServers(c)
 	g.mu.Lock()

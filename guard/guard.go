@@ -12,6 +12,7 @@ import (
 	"vigil/connection"
 	"vigil/heartbeat"
 	"vigil/internal/client/liveness"
+	"vigil/internal/client/standby"
 )
 
 // Config configures a guard. The zero value of each field is its default. Do not change a Config after passing it on.
@@ -115,7 +116,8 @@ type guard struct {
 	delivering atomic.Bool     // a goroutine runs deliver now
 	log        *liveness.Log   // used only by that goroutine
 
-	drops dropCounter
+	drops    dropCounter
+	resolver standby.Resolver
 
 	merger      atomic.Pointer[merger] // nil without a Subscription; changed with mu held
 	secondLines atomic.Int64           // extra connections that mergers have used
@@ -153,7 +155,7 @@ func newGuard(cfg Config) (*guard, error) {
 		return nil, fmt.Errorf("guard: %w", err)
 	}
 	if cfg.PausedWait == 0 {
-		cfg.PausedWait = 5 * time.Second
+		cfg.PausedWait = standby.DefaultPausedWait
 	}
 	g := &guard{cfg: cfg, closed: make(chan struct{}), followed: make(chan struct{}), dialing: make(chan struct{}, 1), eventsUnused: cfg.OnEvent == nil && cfg.Logger == nil, current: connection.Status{Since: time.Now()}}
 	g.queue = g.hub.Add()

@@ -173,8 +173,8 @@ func (g *guard) dial(network, address string) (net.Conn, error) {
 	}
 	g.mu.Unlock()
 	if next := g.takeCandidate(address); next != nil { // the guard has already connected to this server
-		c := newConn(g, next.conn, eventName(next.address))
-		c.readAhead = next.info
+		c := newConn(g, next.Conn, eventName(next.Address))
+		c.readAhead = next.Info
 		g.onDialled(c)
 		return c, nil
 	}

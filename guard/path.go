@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"vigil/internal/client/liveness"
+	"vigil/internal/client/standby"
 )
 
 // handshake has what the guard observes while nats.go logs in. Only the goroutine that logs in changes it.
@@ -19,16 +20,16 @@ type handshake struct {
 func (c *conn) observeInfo(data []byte) {
 	h := &c.handshake
 	h.firstLine = append(h.firstLine, data...)
-	mayContinue := len(h.firstLine) <= maxInfo && bytes.HasPrefix(h.firstLine, []byte("I"))
+	mayContinue := len(h.firstLine) <= standby.MaxInfo && bytes.HasPrefix(h.firstLine, []byte("I"))
 	if mayContinue && !bytes.Contains(data, []byte("\n")) {
 		return
 	}
-	info, _ := parseInfo(h.firstLine) // nats.go reports an INFO that is not valid
+	info, _ := standby.ParseInfo(h.firstLine) // nats.go reports an INFO that is not valid
 	h.firstLine, h.hasLine = nil, true
 	c.addInfo(info)
 }
 
-func (c *conn) addInfo(info serverInfo) {
+func (c *conn) addInfo(info standby.Info) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.path.AddInfo(info.Port, info.ClientIP)

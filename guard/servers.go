@@ -2,32 +2,23 @@ package guard
 
 import (
 	"context"
-	"math/rand/v2"
 	"net"
-	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
 	"time"
 
 	"vigil/internal/client/liveness"
+	"vigil/internal/client/standby"
 )
 
 // serverList is the guard's copy of nats.go's list of servers. The guard needs this copy while a write is blocked: the
 // write holds nats.go's lock, so methods such as nats.Conn.Servers would wait.
 type serverList struct {
-	servers   []*url.URL          // only scheme, host and port
-	inUse     string              // URL of the connected server
-	id        string              // server_id of the connected server, empty if it is not known yet
-	cluster   string              // the name of that server's cluster, or empty
-	addresses map[string][]string // IP addresses of each host name, from the last DNS lookup that worked
-}
-
-// target is an address to dial for one of nats.go's servers. A host name with several IP addresses gives several
-// targets.
-type target struct {
-	url     *url.URL // the server in nats.go's list
-	address string   // host and port to dial
+	servers []*url.URL // only scheme, host and port
+	inUse   string     // URL of the connected server
+	id      string     // server_id of the connected server, empty if it is not known yet
+	cluster string     // the name of that server's cluster, or empty
 }
 
 // learnServers copies the list of servers from nats.go. If a write is blocked, it waits until the write ends.
@@ -87,7 +78,7 @@ func (g *guard) preferOtherServer() {
 	defer g.mu.Unlock()
 	inUse, err := url.Parse(g.known.inUse)
 	for _, s := range g.known.servers {
-		g.nextServer = &candidate{target: target{url: s}}
+		g.nextServer = &candidate{Candidate: standby.Candidate{Target: standby.Target{URL: s}}}
 		if err != nil || s.Host != inUse.Host { // else continue: there may be another one
 			return
 		}
@@ -96,20 +87,22 @@ func (g *guard) preferOtherServer() {
 
 // targets returns all addresses of all servers, in nats.go's order, except that the address of the stale connection
 // old comes last.
-func (g *guard) targets(ctx context.Context, old *conn) (all []target) {
+func (g *guard) targets(ctx context.Context, old *conn) (all []standby.Target) {
 	g.mu.Lock()
 	servers := g.known.servers
 	g.mu.Unlock()
-	for _, s := range servers {
-		if old.address == inProcess {
-			return []target{{s, inProcess}}
+	switch {
+	case old.address == inProcess && len(servers) > 0:
+		return []standby.Target{{URL: servers[0], Address: inProcess}}
+	case g.nc.Opts.SkipHostLookup:
+		for _, s := range servers {
+			all = append(all, standby.Target{URL: s, Address: s.Host})
 		}
-		for _, a := range g.lookUp(ctx, s) {
-			all = append(all, target{s, a})
-		}
+	default:
+		all = g.resolver.Targets(ctx, servers, !g.nc.Opts.NoRandomize)
 	}
-	isOld := func(t target) bool { return eventName(t.address) == old.address }
-	slices.SortStableFunc(all, func(a, b target) int {
+	isOld := func(t standby.Target) bool { return eventName(t.Address) == old.address }
+	slices.SortStableFunc(all, func(a, b standby.Target) int {
 		switch {
 		case isOld(a) == isOld(b):
 			return 0
@@ -118,39 +111,6 @@ func (g *guard) targets(ctx context.Context, old *conn) (all []target) {
 		}
 		return -1
 	})
-	return all
-}
-
-// lookupTimeout limits a DNS lookup. If DNS does not answer, the addresses of the last lookup are used.
-const lookupTimeout = 500 * time.Millisecond
-
-// lookUp returns the addresses, with their port, that nats.go would dial for a server.
-func (g *guard) lookUp(ctx context.Context, u *url.URL) []string {
-	if _, err := netip.ParseAddr(u.Hostname()); err == nil || g.nc.Opts.SkipHostLookup {
-		return []string{u.Host}
-	}
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
-	defer cancel()
-	hosts, err := net.DefaultResolver.LookupHost(ctx, u.Hostname())
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if err != nil {
-		hosts = g.known.addresses[u.Hostname()]
-	}
-	if len(hosts) == 0 {
-		return []string{u.Host}
-	}
-	if g.known.addresses == nil {
-		g.known.addresses = make(map[string][]string)
-	}
-	g.known.addresses[u.Hostname()] = hosts
-	all := make([]string, len(hosts))
-	for i, host := range hosts {
-		all[i] = net.JoinHostPort(host, u.Port())
-	}
-	if !g.nc.Opts.NoRandomize {
-		rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-	}
 	return all
 }
 
@@ -165,7 +125,7 @@ func (g *guard) dialTimeout(address string, timeout time.Duration) time.Duration
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	others := len(g.known.servers) - 1 // number of addresses, without the first one
-	for _, hosts := range g.known.addresses {
+	for _, hosts := range g.resolver.Known() {
 		others += len(hosts) - 1
 		if slices.Contains(hosts, host) {
 			timeout /= time.Duration(len(hosts))

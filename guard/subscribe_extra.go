@@ -11,6 +11,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"vigil/internal/client/standby"
 	"vigil/internal/wait"
 )
 
@@ -103,7 +104,7 @@ func (m *merger) findExtra(own serverFacts, transport *conn, search extraSearch)
 	for round := 0; wait.For(ctx, max(pause, 0)) == nil && ctx.Err() == nil; round++ {
 		// The address in use comes last, but is tried: it may be that of a load balancer.
 		targets := m.guard.targets(ctx, transport)
-		if i := slices.IndexFunc(targets, func(t target) bool { return eventName(t.address) == search.lostAddress }); i >= 0 {
+		if i := slices.IndexFunc(targets, func(t standby.Target) bool { return eventName(t.Address) == search.lostAddress }); i >= 0 {
 			lost := targets[i]
 			targets = append(slices.Delete(targets, i, i+1), lost)
 		}
@@ -124,7 +125,7 @@ func (m *merger) findExtra(own serverFacts, transport *conn, search extraSearch)
 }
 
 // connectExtra logs in at a server. If isHurried is true, a silent address does not delay the others for long.
-func (m *merger) connectExtra(search context.Context, t target, isHurried bool) (*extraConn, error) {
+func (m *merger) connectExtra(search context.Context, t standby.Target, isHurried bool) (*extraConn, error) {
 	g := m.guard
 	if err := search.Err(); err != nil {
 		return nil, err
@@ -132,11 +133,11 @@ func (m *merger) connectExtra(search context.Context, t target, isHurried bool) 
 	ctx, cut := context.WithCancel(context.Background())
 	defer context.AfterFunc(search, cut)()
 	if isHurried {
-		defer time.AfterFunc(firstTimeout+loginRoundTrips*g.latestConn().idleRTT(), cut).Stop()
+		defer time.AfterFunc(standby.FirstTimeout+loginRoundTrips*g.latestConn().idleRTT(), cut).Stop()
 	}
 	x := &extraConn{cut: cut}
 	o := g.loginOptions(t)
-	o.CustomDialer, o.InProcessServer = &loginDialer{guard: g, ctx: ctx, address: t.address}, nil
+	o.CustomDialer, o.InProcessServer = &loginDialer{guard: g, ctx: ctx, address: t.Address}, nil
 	o.AsyncErrorCB = func(nc *nats.Conn, _ *nats.Subscription, err error) { m.do(func() { m.handleExtraError(nc, err) }) }
 	watcher, err := newGuard(Config{Heartbeat: g.cfg.Heartbeat})
 	if err == nil {
@@ -151,7 +152,7 @@ func (m *merger) connectExtra(search context.Context, t target, isHurried bool) 
 		return nil, err
 	}
 	x.transport = watcher.latestConn()
-	x.serverFacts = serverFacts{x.nc.ConnectedServerId(), x.nc.ConnectedClusterName(), t.url.String()}
+	x.serverFacts = serverFacts{x.nc.ConnectedServerId(), x.nc.ConnectedClusterName(), t.URL.String()}
 	return x, nil
 }
 

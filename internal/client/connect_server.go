@@ -62,6 +62,17 @@ func parseServers(list string) ([]server, error) {
 	return servers, nil
 }
 
+// ServerURLs parses a comma-separated list of server URLs. Each result has only a scheme, a host and a port. hasLogin is
+// true if the list had a user, a password or a token.
+func ServerURLs(list string) (urls []*url.URL, hasLogin bool, err error) {
+	servers, err := parseServers(list)
+	for _, s := range servers {
+		urls = append(urls, &url.URL{Scheme: s.scheme, Host: s.address})
+		hasLogin = hasLogin || s.user != "" || s.pass != "" || s.token != ""
+	}
+	return urls, hasLogin, err
+}
+
 // splitsPassword reports whether the comma before rest may be part of a password, and not separate two URLs.
 func splitsPassword(rest string) bool {
 	next, _, _ := strings.Cut(rest, ",")

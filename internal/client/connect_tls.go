@@ -60,13 +60,13 @@ func (c *conn) trustedAddresses(announced []string) []string {
 		if err != nil {
 			return true
 		}
-		return !isTrustedHost(s.name, c.server.name, certificates)
+		return !IsTrustedHost(s.name, c.server.name, certificates)
 	})
 }
 
-// isTrustedHost reports whether the client may connect to an announced host. announcer is the host of the server that
+// IsTrustedHost reports whether the client may connect to an announced host. announcer is the host of the server that
 // announced it, and certificates are that server's. Each of the two hosts is a DNS name or an IP address.
-func isTrustedHost(host, announcer string, certificates []*x509.Certificate) bool {
+func IsTrustedHost(host, announcer string, certificates []*x509.Certificate) bool {
 	switch {
 	case isIP(host) && !isIP(announcer): // host will have to show a certificate for announcer, see plan.requireTLS
 		return true
