@@ -79,14 +79,13 @@ func IsTrustedHost(host, announcer string, certificates []*x509.Certificate) boo
 // errBeforeTLS is the error if an -ERR arrives instead of the server's part of the TLS handshake.
 var errBeforeTLS = errors.New("the server refused the connection before TLS: it may have reached max_connections")
 
-// handshake makes the TLS handshake on c. From then on, the client requires TLS for all connections.
-func (d *dialer) handshake(c *conn) error {
-	cfg := new(tls.Config)
-	if d.cfg.TLS != nil {
-		cfg = d.cfg.TLS.Clone()
+// TLSConfigFor returns a copy of cfg, which may be nil, for the server with this name.
+func TLSConfigFor(name string, cfg *tls.Config) *tls.Config {
+	if cfg = cfg.Clone(); cfg == nil {
+		cfg = new(tls.Config)
 	}
 	if cfg.ServerName == "" {
-		cfg.ServerName = c.server.name
+		cfg.ServerName = name
 	}
 	if verify := cfg.VerifyConnection; verify != nil {
 		cfg.VerifyConnection = func(state tls.ConnectionState) error {
@@ -94,7 +93,12 @@ func (d *dialer) handshake(c *conn) error {
 			return verify(state)
 		}
 	}
-	tlsConn := tls.Client(c.socket(), cfg)
+	return cfg
+}
+
+// handshake makes the TLS handshake on c. From then on, the client requires TLS for all connections.
+func (d *dialer) handshake(c *conn) error {
+	tlsConn := tls.Client(c.socket(), TLSConfigFor(c.server.name, d.cfg.TLS))
 	// There is no timeout here: if the attempt to connect ends, it closes the socket, and Handshake returns.
 	if err := tlsConn.Handshake(); err != nil {
 		if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && string(plain.RecordHeader[:]) == "-ERR " {

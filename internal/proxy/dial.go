@@ -1,0 +1,178 @@
+package proxy
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/client"
+	"vigil/internal/client/liveness"
+	"vigil/internal/client/standby"
+	"vigil/internal/wire"
+)
+
+// server is a connection to a server whose INFO has arrived. The proxy does not log in.
+type server struct {
+	*peer
+	url     string // for events
+	address string // as in standby.Target
+	name    string // for which its certificate must be valid
+	id      liveness.ServerID
+	info    *wire.InfoLine
+	infoArg []byte // the JSON of info
+	early   []byte // what has arrived together with the INFO
+}
+
+// dialer connects to the servers of a list.
+type dialer struct {
+	servers  *serverList
+	tls      *tls.Config // may be nil
+	tlsFirst bool
+	own      netip.AddrPort // the address at which the proxy listens
+	status   *status
+}
+
+// search returns a search for a server. The Conn of its candidate is a *server.
+func (d *dialer) search() standby.Search {
+	return standby.Search{Targets: d.servers.targets, Try: d.try, Begin: d.servers.linkTime, Failed: d.fail}
+}
+
+// find returns the first server that answers, or nil if ctx ends before.
+func (d *dialer) find(ctx context.Context) *server {
+	search := d.search()
+	search.AtOnce = true
+	select {
+	case next := <-search.Start(ctx):
+		return next.Conn.(*server)
+	case <-ctx.Done():
+		return nil
+	}
+}
+
+func (d *dialer) fail(t standby.Target, err error) {
+	d.servers.markFailed(t.Address)
+	loss := &connection.Loss{Cause: connection.CauseOfError(err), Server: urlOf(t), At: time.Now(), Err: err}
+	_, isTLS := errors.AsType[*connection.TLSError](err)
+	switch {
+	case errors.Is(err, context.DeadlineExceeded):
+		loss.Cause, loss.Err = connection.CauseTimeout, errLateInfo
+	case isTLS, errors.Is(err, connection.ErrNoTLS):
+		loss.Cause = connection.CauseTLS
+	case errors.Is(err, standby.ErrNoInfo):
+		loss.Cause = connection.CauseProtocol
+	}
+	d.status.attemptFailed(loss)
+}
+
+func urlOf(t standby.Target) string { return t.URL.Scheme + "://" + t.Address }
+
+var (
+	errLateInfo   = errors.New("no INFO; the server is gone or busy, or it expects TLS first (--tlsfirst)")
+	errOwnAddress = errors.New("this is the proxy's own address; pass the addresses of the NATS servers with --server")
+	errLameDuck   = errors.New("the server is in lame duck mode")
+	errPlainData  = errors.New("the server has sent more than INFO before the TLS handshake; it may have reached max_connections")
+)
+
+// try connects to a server, until ctx ends.
+func (d *dialer) try(ctx context.Context, t standby.Target) (*standby.Candidate, error) {
+	if d.isOwn(t.Address) { // each connection would cause another one
+		return nil, errOwnAddress
+	}
+	began := time.Now()
+	nc, err := new(net.Dialer).DialContext(ctx, "tcp", t.Address)
+	if err != nil {
+		return nil, err
+	}
+	s := &server{peer: newPeer(nc), url: urlOf(t), address: t.Address}
+	stopClosing := context.AfterFunc(ctx, func() { nc.Close() })
+	err = d.handshake(s, t)
+	if !stopClosing() || err != nil {
+		nc.Close()
+		return nil, cmp.Or(ctx.Err(), err)
+	}
+	liveness.LimitSendBuffer(nc, s.Activity)
+	s.id = liveness.ServerID{Address: nc.RemoteAddr().String(), ID: s.info.ServerID}
+	s.path.AddInfo(s.info.Port, s.info.ClientIP)
+	d.servers.markWorking(t.Address, time.Since(began), s.tlsState() != nil)
+	d.status.serverAnswered(s.url)
+	return &standby.Candidate{Target: t, ID: s.id, Answered: time.Now(), Conn: s}, nil
+}
+
+// isOwn reports whether the proxy itself listens at address.
+func (d *dialer) isOwn(address string) bool {
+	target, err := netip.ParseAddrPort(address)
+	if err != nil || target.Port() != d.own.Port() {
+		return false
+	}
+	ip, ownIP := target.Addr().Unmap(), d.own.Addr().Unmap()
+	if !ownIP.IsUnspecified() {
+		return ip == ownIP || ip.IsUnspecified() && ownIP.IsLoopback()
+	}
+	local, _ := net.InterfaceAddrs()
+	return ip.IsLoopback() || ip.IsUnspecified() || slices.ContainsFunc(local, func(a net.Addr) bool {
+		prefix, err := netip.ParsePrefix(a.String())
+		return err == nil && prefix.Addr() == ip
+	})
+}
+
+// handshake reads the INFO, and begins TLS before or after that.
+func (d *dialer) handshake(s *server, t standby.Target) (err error) {
+	var requireTLS bool
+	requireTLS, s.name = d.servers.tlsFor(t.URL)
+	if d.tlsFirst {
+		if err := d.encrypt(s); err != nil {
+			return err
+		}
+	}
+	data, _, err := standby.ReadInfo(s.stream)
+	if err != nil {
+		return err
+	}
+	s.infoArg, s.early, _ = bytes.Cut(data[len("INFO "):], []byte("\n"))
+	if s.info, err = wire.ParseInfo(s.infoArg); err != nil {
+		return standby.ErrNoInfo
+	}
+	var isTrusted func(host string) bool
+	switch {
+	case s.info.LameDuck:
+		return errLameDuck
+	case d.tlsFirst, !requireTLS && !s.info.TLSRequired:
+	case !s.info.TLSRequired && !s.info.TLSAvailable:
+		return connection.ErrNoTLS
+	case len(s.early) > 0: // someone on the network may have added it
+		return errPlainData
+	default:
+		if err := d.encrypt(s); err != nil {
+			return err
+		}
+		// INFO was not encrypted. Someone on the network could have added a server of his own, to get the clients' logins.
+		isTrusted = func(host string) bool { return client.IsTrustedHost(host, s.name, s.tlsState().PeerCertificates) }
+	}
+	d.servers.announce(s.info.ConnectURLs, s.name, isTrusted)
+	return nil
+}
+
+func (d *dialer) encrypt(s *server) error {
+	secure := tls.Client(&s.Socket, client.TLSConfigFor(s.name, d.tls))
+	if err := secure.Handshake(); err != nil {
+		return &connection.TLSError{Err: fmt.Errorf("handshake: %w", err)}
+	}
+	s.stream = secure
+	return nil
+}
+
+// tlsState returns nil without TLS.
+func (s *server) tlsState() *tls.ConnectionState {
+	if secure, ok := s.stream.(*tls.Conn); ok {
+		return new(secure.ConnectionState())
+	}
+	return nil
+}

@@ -1,0 +1,32 @@
+// Package proxy is "vigil proxy": it detects a dead server for NATS clients in any language.
+//
+//	client ═══ peer ─► relay ─► peer ═══ server
+//	           │    ◄─ relay ◄─   │
+//	     does it hang?       is it stale? ─► package standby finds another server
+//
+// Each client gets a connection of its own to a server: together they are a session. The proxy passes operations on
+// unchanged, except INFO. It adds PINGs in both directions, and removes their PONGs.
+//
+// When the server must be replaced, the proxy closes the client's connection. The client reconnects to the proxy, and
+// logs in and subscribes by itself. So the proxy needs no secret, and the client knows that it may have missed messages.
+// If the proxy hid the reconnect, a flush could succeed although messages were lost, and consumers would not repeat
+// their requests.
+//
+// A relay reads again only after its write has ended. So a slow client slows only its own connection, and a session
+// holds at most one message, or maxBatch bytes, in each direction.
+//
+// # Files
+//
+//	proxy      accepts clients, and stops
+//	session    one client and its server, from INFO to the end
+//	watch      what a session does about a stale server, a client that hangs, and lame duck mode
+//	relay      passes operations from one peer to the other
+//	peer       one connection: writes whole operations, and is a liveness.Conn
+//	pings      decides who gets a PONG
+//	servers    the list of servers
+//	dial       connects to a server
+//	info       changes a server's INFO for the client
+//	refusal    the errors for input that the proxy does not accept
+//	status     follows each client from one session to the next, and emits events
+//	report     the state of all clients, for package health
+package proxy

@@ -1,0 +1,182 @@
+package proxy
+
+import (
+	"crypto/tls"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"vigil/connection"
+	"vigil/heartbeat"
+	"vigil/internal/client/liveness"
+)
+
+// peer is a connection to a client or to a server.
+type peer struct {
+	// Fixed before the relays start.
+	liveness.Socket
+	stream          net.Conn // Socket, or TLS on top of it
+	suspendedBefore time.Duration
+
+	writeMu   sync.Mutex // held during a write, so that a PING never lands inside a message
+	writeErr  error      // ends all writes, because a failed one may have cut an operation; guarded by writeMu
+	isWriting atomic.Bool
+
+	mu sync.Mutex
+
+	// Guarded by mu.
+	pings           pingList
+	waiting         *ownPing // waits for writeMu; nil if none does
+	lastPing        time.Time
+	answers         []liveness.Answer // since the last call of facts
+	pongs           liveness.PongTimes
+	path            liveness.Path
+	sent, confirmed connection.Tally
+}
+
+func newPeer(nc net.Conn) *peer {
+	now := time.Now()
+	p := &peer{Socket: liveness.Socket{Conn: nc, Activity: liveness.NewActivity(now)}, suspendedBefore: liveness.Suspended(), lastPing: now}
+	p.stream, p.path, p.pongs.PingSent = &p.Socket, liveness.NewPath(nc, p.Activity), now
+	return p
+}
+
+// batch has whole operations for one write.
+type batch struct {
+	data     []byte
+	pings    int
+	messages connection.Tally
+}
+
+// send writes a batch.
+func (p *peer) send(b batch) error {
+	p.writeMu.Lock()
+	defer p.writeMu.Unlock()
+	p.mu.Lock()
+	p.pings.addRelayed(b.pings)
+	p.sent = p.sent.Plus(b.messages)
+	p.mu.Unlock()
+	return p.write(b.data)
+}
+
+// write writes data. The caller holds writeMu.
+func (p *peer) write(data []byte) error {
+	if p.writeErr == nil {
+		p.isWriting.Store(true)
+		_, p.writeErr = p.stream.Write(data)
+		p.isWriting.Store(false)
+	}
+	return p.writeErr
+}
+
+// closeWrite ends the output after all that was sent. Close would send a reset if input is unread, and a reset discards
+// the data that has not arrived yet.
+func (p *peer) closeWrite() {
+	p.writeMu.Lock()
+	defer p.writeMu.Unlock()
+	if secure, ok := p.stream.(*tls.Conn); ok && p.writeErr == nil {
+		_ = secure.CloseWrite() // the FIN follows in any case
+	}
+	if tcp, ok := p.Conn.(interface{ CloseWrite() error }); ok {
+		_ = tcp.CloseWrite() // fails only if the connection has ended
+	}
+	p.writeErr = net.ErrClosed
+}
+
+var pingLine = []byte("PING\r\n")
+
+// ping sends a PING without waiting for a blocked write. The channel is closed when all that the peer has sent before
+// its PONG was relayed.
+func (p *peer) ping() (answered <-chan struct{}) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.waiting == nil {
+		p.waiting = &ownPing{sent: time.Now(), end: liveness.NotWritten, answered: make(chan struct{})}
+		// Owned by the peer. Ends with the write, at the latest when the connection is closed.
+		go p.writePing(p.waiting)
+	}
+	return p.waiting.answered
+}
+
+func (p *peer) writePing(ping *ownPing) {
+	p.writeMu.Lock()
+	defer p.writeMu.Unlock()
+	p.mu.Lock()
+	p.waiting, p.lastPing = nil, time.Now()
+	ping.sent, ping.confirms = p.lastPing, p.sent
+	p.pings.addOwn(ping)
+	p.mu.Unlock()
+	_ = p.write(pingLine) // the reader finds out why the connection has ended
+	p.mu.Lock()
+	ping.end = p.Activity.Sent.Load()
+	p.mu.Unlock()
+}
+
+// takePong is called for each PONG. It returns nil if the PONG is for the other peer. Otherwise call confirm.
+func (p *peer) takePong() *ownPing {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pings.answer()
+}
+
+// confirm records a PONG that has arrived at this time.
+func (p *peer) confirm(ping *ownPing, at time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.pongs = liveness.PongTimes{PingSent: ping.sent, RTT: at.Sub(ping.sent), Received: p.Activity.Received.Load()}
+	p.path.AddPong(p.pongs.RTT)
+	p.answers = append(p.answers, liveness.Answer{Sent: ping.sent, At: at})
+	p.confirmed = ping.confirms
+	close(ping.answered)
+}
+
+// evidence has what the PONGs of a peer have shown.
+type evidence struct {
+	deafFrom    time.Time // later messages may have been missed
+	rtt         time.Duration
+	unconfirmed connection.Tally
+	path        liveness.Path
+}
+
+func (p *peer) evidence() evidence {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return evidence{p.pongs.DeafFrom(liveness.Suspended() - p.suspendedBefore), p.pongs.RTT, p.sent.Minus(p.confirmed), p.path}
+}
+
+// watcher returns a Watcher for the peer. Silence before this call does not count. onDecision may be nil.
+func (p *peer) watcher(method heartbeat.Method, onDecision func(liveness.Decision)) *liveness.Watcher {
+	return &liveness.Watcher{Conn: watchedPeer{p, method, onDecision}, Transport: p.Conn, Activity: p.Activity, Heartbeat: method, Bound: method.Bound(), Align: true}
+}
+
+// watchedPeer is a peer as a liveness.Conn.
+type watchedPeer struct {
+	*peer
+	method     heartbeat.Method
+	onDecision func(liveness.Decision)
+}
+
+// Detector returns a new detector.
+func (p watchedPeer) Detector() heartbeat.Detector { return p.method.Detector(time.Now()) }
+
+// Facts returns the state of the PINGs. Writing matters because some clients do not read while their own write is blocked.
+func (p watchedPeer) Facts(time.Time) liveness.Facts {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	f := liveness.Facts{Reading: !p.Activity.Busy.Load(), Writing: p.isWriting.Load(), Suspended: liveness.Suspended()}
+	f.Last, f.Answers, f.Received = p.lastPing, p.answers, p.Activity.Received.Load()-p.pongs.Received
+	p.pings.describe(&f.Pings, p.waiting)
+	p.answers = nil
+	return f
+}
+
+// Apply sends a PING if one is due.
+func (p watchedPeer) Apply(d liveness.Decision, _ time.Time) {
+	if d.Ping {
+		p.ping()
+	}
+	if p.onDecision != nil {
+		p.onDecision(d)
+	}
+}

@@ -1,0 +1,57 @@
+package proxy
+
+import (
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/client/liveness"
+)
+
+// pingList has the unanswered PINGs of one connection. Some are the proxy's own, and the others are relayed. PONGs arrive
+// in the same order, so a number is enough for each relayed PING.
+type pingList struct {
+	written, answered int64
+	own               []*ownPing // the oldest first
+}
+
+// ownPing is a PING of the proxy.
+type ownPing struct {
+	number   int64            // pingList.written after this PING
+	sent     time.Time        // when it was requested, until its write begins
+	end      int64            // liveness.Pings.OldestEnd for this PING
+	confirms connection.Tally // all messages that were written before it
+	answered chan struct{}    // closed at its PONG
+}
+
+// addRelayed adds n PINGs of the other peer.
+func (l *pingList) addRelayed(n int) { l.written += int64(n) }
+
+// addOwn adds a PING of the proxy.
+func (l *pingList) addOwn(p *ownPing) {
+	l.written++
+	p.number = l.written
+	l.own = append(l.own, p)
+}
+
+// answer removes the oldest PING, and returns it if it is the proxy's own. A PONG without a PING is for the other peer.
+func (l *pingList) answer() *ownPing {
+	l.answered = min(l.answered+1, l.written)
+	if len(l.own) == 0 || l.own[0].number != l.answered {
+		return nil
+	}
+	p := l.own[0]
+	l.own = l.own[1:]
+	return p
+}
+
+// describe sets the fields of f for unanswered PINGs of the proxy. waiting is one that is not written yet, or nil.
+func (l *pingList) describe(f *liveness.Pings, waiting *ownPing) {
+	f.Unanswered = len(l.own)
+	if waiting != nil {
+		f.Unanswered++
+		f.Oldest, f.OldestEnd = waiting.sent, waiting.end
+	}
+	if len(l.own) > 0 {
+		f.Oldest, f.OldestEnd = l.own[0].sent, l.own[0].end
+	}
+}

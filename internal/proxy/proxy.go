@@ -1,0 +1,172 @@
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+
+	"vigil/heartbeat"
+	"vigil/internal/client/standby"
+	"vigil/internal/wait"
+)
+
+// Config configures a Proxy. Only Servers and Listen are required.
+type Config struct {
+	Servers string // URLs, separated by commas
+	Listen  string // host and port for clients
+	Name    string // for reports
+
+	TLS      *tls.Config // for the servers; if it is set, they must offer TLS
+	TLSFirst bool
+
+	Heartbeat  heartbeat.Method // nil means 2 s
+	PausedWait time.Duration    // as in guard.Config
+
+	// OnEvent is called with each event, one after another. No connection waits for it.
+	OnEvent func(Event)
+}
+
+const (
+	// MaxStopTime limits the wait for queued data when the proxy stops. Kubernetes kills a container after 30 s.
+	MaxStopTime = 25 * time.Second
+	// checkInterval is how often the proxy tries a server while no client has one.
+	checkInterval = 5 * time.Second
+	// acceptPause is the wait after a failed accept, for example without free file descriptors.
+	acceptPause = time.Second
+)
+
+// Proxy accepts clients, and connects each to a server.
+type Proxy struct {
+	cfg    Config
+	dialer *dialer
+	status *status
+	// listener is for the address in the clients' URLs. second has another port on loopback: see needsSecondAddress.
+	listener, second net.Listener
+
+	// Set by Serve.
+	stopping, aborted context.Context
+	tasks             sync.WaitGroup
+}
+
+// Listen opens the proxy's ports. Call Serve next.
+func Listen(cfg Config) (*Proxy, error) {
+	if cfg.Heartbeat == nil {
+		cfg.Heartbeat = heartbeat.Default()
+	}
+	cfg.PausedWait = cmp.Or(cfg.PausedWait, standby.DefaultPausedWait)
+	servers, hasLogin, err := newServerList(cfg.Servers, cfg.TLS != nil)
+	if err != nil {
+		return nil, err
+	}
+	p := &Proxy{cfg: cfg, status: newStatus()}
+	if p.listener, err = net.Listen("tcp", cfg.Listen); err != nil {
+		return nil, err
+	}
+	if p.second, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
+		p.listener.Close()
+		return nil, err
+	}
+	p.dialer = &dialer{servers: servers, tls: cfg.TLS, tlsFirst: cfg.TLSFirst, own: p.Addr(), status: p.status}
+	if hasLogin {
+		p.status.emit(noteOf("", "the login in the server's URL is not used: each client logs in by itself"))
+	}
+	return p, nil
+}
+
+// Addr returns the address at which the proxy listens.
+func (p *Proxy) Addr() netip.AddrPort { return p.listener.Addr().(*net.TCPAddr).AddrPort() }
+
+func ipOf(a net.Addr) netip.Addr { return a.(*net.TCPAddr).AddrPort().Addr().Unmap() }
+
+// addressesFor returns the addresses to announce to a client, or nil. Clients on other machines get none: a NAT or a
+// firewall could make them wait even longer.
+func (p *Proxy) addressesFor(id identity, client *peer) []string {
+	local := ipOf(client.LocalAddr())
+	if !id.needsSecondAddress() || !local.IsLoopback() {
+		return nil
+	}
+	if ip := p.Addr().Addr().Unmap(); ip.IsLoopback() {
+		local = ip // the client may have connected to the second address
+	}
+	return []string{netip.AddrPortFrom(local, p.Addr().Port()).String(), p.second.Addr().String()}
+}
+
+// Serve serves clients until ctx ends. Then it lets queued data leave, and closes all connections. It returns an error if
+// it had to drop data, after MaxStopTime.
+func (p *Proxy) Serve(ctx context.Context) (err error) {
+	aborted, abort := context.WithCancel(context.Background())
+	defer abort()
+	p.stopping, p.aborted = ctx, aborted
+	p.tasks.Go(func() { p.accept(p.listener) })
+	p.tasks.Go(func() { p.accept(p.second) })
+	p.tasks.Go(p.checkServers)
+	stopped := make(chan struct{})
+	// Owned by this call. Ends when all sessions have ended.
+	go func() {
+		defer close(stopped)
+		<-ctx.Done()
+		p.listener.Close()
+		p.second.Close()
+		limit := time.AfterFunc(MaxStopTime, abort)
+		p.tasks.Wait()
+		if !limit.Stop() {
+			err = errors.New("not all queued data has left in time")
+		}
+	}()
+	p.deliverEvents(stopped)
+	return err
+}
+
+// deliverEvents calls OnEvent, until stopped is closed and no event is left.
+func (p *Proxy) deliverEvents(stopped <-chan struct{}) {
+	for {
+		select {
+		case e := <-p.status.events:
+			if p.cfg.OnEvent != nil {
+				p.cfg.OnEvent(*e)
+			}
+		case <-stopped:
+			if len(p.status.events) == 0 {
+				return
+			}
+		}
+	}
+}
+
+func (p *Proxy) accept(l net.Listener) {
+	for {
+		nc, err := l.Accept()
+		switch {
+		case errors.Is(err, net.ErrClosed):
+			return
+		case err != nil:
+			p.status.note("", "cannot accept a client: "+err.Error())
+			_ = wait.For(p.stopping, acceptPause)
+		default:
+			p.tasks.Go(newSession(p, nc).run)
+		}
+	}
+}
+
+// checkServers tries the servers while no client has one. So the log and the health checks show a wrong setting before the
+// first client connects, and a lasting failure after the last one has given up.
+func (p *Proxy) checkServers() {
+	for p.stopping.Err() == nil {
+		if hasWorkingClient := p.status.forgetAbsent(time.Now()); !hasWorkingClient {
+			search, endSearch := context.WithTimeout(p.stopping, standby.MaxSearch)
+			found := p.dialer.find(search)
+			endSearch()
+			if found == nil {
+				p.status.noServerAnswers()
+				continue
+			}
+			found.Close()
+		}
+		_ = wait.For(p.stopping, checkInterval)
+	}
+}

@@ -1,0 +1,151 @@
+package proxy
+
+import (
+	"math"
+	"sync/atomic"
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/wire"
+)
+
+const (
+	// A relay's buffer begins with minBatch bytes, and doubles when a read fills it. It grows beyond maxBatch only for
+	// one large message. It shrinks again if it was mostly unused for shrinkAfter.
+	minBatch, maxBatch = 4 << 10, 256 << 10
+	shrinkAfter        = 5 * time.Second
+	// maxLine limits a control line. A server's own limit is lower, but its INFO does not have it.
+	maxLine = 256 << 10
+)
+
+// relay passes operations from one peer to the other. It writes all operations of a read together, from the buffer into
+// which it has read them.
+type relay struct {
+	from, to   *peer
+	parser     wire.Parser
+	maxPayload *atomic.Int64 // the server's limit; nil for the server's own messages
+	// onSend is called after each write. The relay continues after an error, so that the sender is not blocked.
+	onSend func(messages connection.Tally, err error)
+
+	buf      []byte
+	neededAt time.Time // when more than a quarter of buf was last used
+	// buf[unsent:parsed] has whole operations that are not written yet. The last of them begins at last.
+	unsent, last, parsed int
+	pending              batch // counts these operations
+	op                   wire.Op
+	lastKind             wire.Kind // of the last whole operation
+}
+
+func newRelay(from *peer, side wire.Side) *relay {
+	return &relay{from: from, parser: wire.Parser{Side: side, MaxControlLine: maxLine, MaxPayload: math.MaxInt32}, buf: make([]byte, 0, minBatch)}
+}
+
+// next relays until it finds an operation that is not a message, and not a PONG for the proxy. That operation is
+// relayed, too, unless the caller calls drop. The result is valid until the next call.
+func (r *relay) next() (*wire.Op, error) {
+	r.applyLimit()
+	for {
+		before := r.parser
+		n, err := r.parser.Next(r.buf[r.parsed:], &r.op)
+		if n > 0 && r.op.Kind == wire.None { // the parser would skip the first part of a line, but we must pass it on
+			if n > maxLine {
+				err = wire.ErrControlLine
+			}
+			r.parser, n = before, 0
+		}
+		if n == 0 || err != nil {
+			r.flush()
+			if err == nil {
+				err = r.fill()
+			}
+			if err != nil {
+				return nil, err
+			}
+			r.applyLimit()
+			continue
+		}
+		r.last, r.parsed, r.lastKind = r.parsed, r.parsed+n, r.op.Kind
+		switch r.op.Kind {
+		case wire.Pub, wire.HPub, wire.Msg, wire.HMsg:
+			r.pending.messages.Messages++
+			r.pending.messages.Bytes += int64(n)
+			continue
+		case wire.Ping:
+			r.pending.pings++
+		case wire.Pong:
+			if ping := r.from.takePong(); ping != nil {
+				at := time.Now()
+				r.drop()
+				r.from.confirm(ping, at)
+				continue
+			}
+		}
+		return &r.op, nil
+	}
+}
+
+// drop removes the last operation, which must not be a message or a PING. It writes the earlier ones.
+func (r *relay) drop() {
+	r.writeUpTo(r.last)
+	r.unsent = r.parsed
+}
+
+// flush writes all operations, also the last one.
+func (r *relay) flush() { r.writeUpTo(r.parsed) }
+
+func (r *relay) writeUpTo(end int) {
+	if end > r.unsent {
+		r.pending.data = r.buf[r.unsent:end]
+		r.send(r.pending)
+		r.unsent, r.pending = end, batch{}
+	}
+}
+
+// send writes a batch. Meanwhile the relay does not read, so the sender's silence does not count.
+func (r *relay) send(b batch) {
+	r.from.Activity.Busy.Store(true)
+	err := r.to.send(b)
+	r.from.Activity.Busy.Store(false)
+	r.onSend(b.messages, err)
+}
+
+// fill reads more data. All whole operations must be written.
+func (r *relay) fill() error {
+	rest := r.buf[r.parsed:]
+	switch size := r.nextSize(len(rest)); {
+	case size != cap(r.buf):
+		r.buf = append(make([]byte, 0, size), rest...)
+	case r.parsed > 0:
+		r.buf = r.buf[:copy(r.buf, rest)]
+	}
+	r.unsent, r.last, r.parsed, r.op = 0, 0, 0, wire.Op{} // op would keep an old buffer alive
+	n, err := r.from.stream.Read(r.buf[len(r.buf):cap(r.buf)])
+	r.buf = r.buf[:len(r.buf)+n]
+	if n > 0 { // the next read returns the error again
+		return nil
+	}
+	return err
+}
+
+// applyLimit passes the server's limit to the parser. A later INFO can change it.
+func (r *relay) applyLimit() {
+	if r.maxPayload != nil {
+		r.parser.MaxPayload = int(min(r.maxPayload.Load(), math.MaxInt32))
+	}
+}
+
+// nextSize returns the size of the buffer for the next read. rest is the length of the operation that is not complete.
+func (r *relay) nextSize(rest int) int {
+	used, size := len(r.buf), cap(r.buf)
+	switch {
+	case used == size && (size < maxBatch || rest == size):
+		r.neededAt = time.Now()
+		return 2 * size
+	case size == minBatch:
+	case used > size/4:
+		r.neededAt = time.Now()
+	case rest < minBatch && time.Since(r.neededAt) > shrinkAfter:
+		return minBatch
+	}
+	return size
+}

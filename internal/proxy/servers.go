@@ -1,0 +1,127 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/client"
+	"vigil/internal/client/standby"
+)
+
+// maxAnnounced limits the announced servers that the proxy remembers.
+const maxAnnounced = 1024
+
+// serverList has the servers for all sessions, and the order in which to try them: as given, and then the announced ones.
+// An address that has failed comes last, until it answers again. So a client that reconnects gets the server that the
+// search has found.
+type serverList struct {
+	given    []*url.URL
+	resolver standby.Resolver
+
+	mu sync.Mutex
+
+	// Guarded by mu.
+	announced   []*url.URL
+	announcer   string               // the name in the certificate of the server that has announced them
+	failedAt    map[string]time.Time // by address
+	requireTLS  bool                 // never becomes false again, so that nobody on the network can turn TLS off
+	connectTime time.Duration        // of the last attempt that worked
+}
+
+// newServerList returns the list for comma-separated URLs. hasLogin is true if they had a login, which is not kept.
+func newServerList(urls string, requireTLS bool) (l *serverList, hasLogin bool, err error) {
+	for text := range strings.SplitSeq(strings.ToLower(urls), ",") {
+		if scheme, _, ok := strings.Cut(strings.TrimSpace(text), "://"); ok && (scheme == "ws" || scheme == "wss") {
+			return nil, false, &connection.URLError{URL: scheme + "://", Err: errors.New("vigil proxy does not support WebSocket; name the server's client port, such as nats://host:4222")}
+		}
+	}
+	given, hasLogin, err := client.ServerURLs(urls)
+	requireTLS = requireTLS || slices.ContainsFunc(given, func(u *url.URL) bool { return u.Scheme == "tls" })
+	return &serverList{given: given, requireTLS: requireTLS, failedAt: make(map[string]time.Time)}, hasLogin, err
+}
+
+// targets returns all addresses, in the order in which to try them.
+func (l *serverList) targets(ctx context.Context) []standby.Target {
+	l.mu.Lock()
+	urls := slices.Concat(l.given, l.announced)
+	l.mu.Unlock()
+	resolved := l.resolver.Targets(ctx, urls, false)
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var all []standby.Target
+	failedAt := make(map[string]time.Time) // without the addresses that are gone
+	for _, t := range resolved {
+		if _, isListed := failedAt[t.Address]; !isListed {
+			all, failedAt[t.Address] = append(all, t), l.failedAt[t.Address]
+		}
+	}
+	l.failedAt = failedAt
+	slices.SortStableFunc(all, func(a, b standby.Target) int { return failedAt[a.Address].Compare(failedAt[b.Address]) })
+	return all
+}
+
+// markFailed moves an address to the end.
+func (l *serverList) markFailed(address string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.failedAt[address] = time.Now()
+}
+
+// markWorking records that an attempt to connect has worked, and how long it took.
+func (l *serverList) markWorking(address string, took time.Duration, hasTLS bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.failedAt, address)
+	l.connectTime, l.requireTLS = took, l.requireTLS || hasTLS
+}
+
+// linkTime returns the time that an attempt is expected to take.
+func (l *serverList) linkTime(standby.Target) time.Duration {
+	const maxLinkTime = time.Second // if an attempt took longer, the reason was a busy server and not the distance
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return min(l.connectTime, maxLinkTime)
+}
+
+// tlsFor returns whether a connection must have TLS, and the name that the server's certificate must have. As in NATS
+// clients, an announced IP address must show a certificate for the name of the server that has announced it.
+func (l *serverList) tlsFor(u *url.URL) (isRequired bool, name string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if isIP(u.Hostname()) && !slices.Contains(l.given, u) && !isIP(l.announcer) {
+		return l.requireTLS, l.announcer
+	}
+	return l.requireTLS, u.Hostname()
+}
+
+func isIP(host string) bool {
+	_, err := netip.ParseAddr(host)
+	return err == nil
+}
+
+// announce replaces the announced servers, unless there is no valid one. isTrusted may be nil.
+func (l *serverList) announce(addresses []string, announcer string, isTrusted func(host string) bool) {
+	var urls []*url.URL
+	for _, a := range addresses[:min(len(addresses), maxAnnounced)] {
+		if parsed, _, _ := client.ServerURLs(a); len(parsed) == 1 && (isTrusted == nil || isTrusted(parsed[0].Hostname())) {
+			urls = append(urls, parsed[0])
+		}
+	}
+	if len(urls) == 0 {
+		return
+	}
+	// The proxies of a cluster must not all choose the same server.
+	rand.Shuffle(len(urls), func(i, j int) { urls[i], urls[j] = urls[j], urls[i] })
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.announced, l.announcer = urls, announcer
+}

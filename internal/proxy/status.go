@@ -1,0 +1,277 @@
+package proxy
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/client/eventfilter"
+	"vigil/internal/client/liveness"
+)
+
+// Event is an event of a client's connection, or a note.
+type Event struct {
+	connection.Event        // a note has only At
+	Client           string // the client's name; empty for the proxy itself
+	Note             string
+}
+
+const (
+	// forgetAfter is how long a client may take to reconnect while a server answers. After that, its program has ended or
+	// has given up, and the proxy's health does not depend on it.
+	forgetAfter = 20 * time.Second
+	// maxQueuedEvents is enough if 10,000 clients lose their server at the same moment.
+	maxQueuedEvents = 1 << 15
+)
+
+// status follows the clients from one session to the next. It emits their events.
+type status struct {
+	events         chan *Event
+	hub            liveness.Hub // only counts the events
+	sent, received tally
+	serverErrors   atomic.Int64
+
+	mu sync.Mutex
+
+	// Guarded by mu.
+	clients  map[*session]*clientState // nil for a session before its login; without those that have ended
+	absent   map[identity][]*gap       // clients that have lost their server and must reconnect, the oldest first
+	missed   int                       // events that were dropped since the last one
+	attempts eventfilter.Filter
+	servers  connection.Status // of the latest attempts to connect: State, Since, Server and LastHeard
+	lastErr  error             // of the latest attempt
+}
+
+// clientState is the state of a client that has logged in.
+type clientState struct {
+	id       identity
+	server   *server
+	decision liveness.Decision // the latest of the server's watcher
+	since    time.Time         // of the login or the last resume
+	stale    *gap              // of this connection; nil if it is not stale
+	earlier  *gap              // of an earlier connection; nil when the subscriptions are confirmed again
+}
+
+// gap is a deaf window that has begun.
+type gap struct {
+	loss      *connection.Loss
+	server    *server
+	from      time.Time
+	lastHeard time.Time
+	absentAt  time.Time // when the session ended
+}
+
+// tally is a connection.Tally for several goroutines.
+type tally struct{ messages, bytes atomic.Int64 }
+
+func (t *tally) add(n connection.Tally) {
+	t.messages.Add(n.Messages)
+	t.bytes.Add(n.Bytes)
+}
+
+func newStatus() *status {
+	return &status{
+		events: make(chan *Event, maxQueuedEvents), clients: make(map[*session]*clientState), absent: make(map[identity][]*gap),
+		servers: connection.Status{Since: time.Now()},
+	}
+}
+
+// emit queues an event without waiting. The caller holds mu.
+func (st *status) emit(e Event) {
+	if e.Note == "" {
+		st.hub.Emit(e.Event)
+	}
+	e.Missed = st.missed
+	select {
+	case st.events <- &e:
+		st.missed = 0
+	default:
+		st.missed++
+	}
+}
+
+func noteOf(client, text string) Event {
+	return Event{Event: connection.Event{At: time.Now()}, Client: client, Note: text}
+}
+
+func (st *status) note(client, text string) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.emit(noteOf(client, text))
+}
+
+// attemptFailed records why a server cannot be used. A cause that repeats is noted once a minute.
+func (st *status) attemptFailed(loss *connection.Loss) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.lastErr = loss
+	if st.attempts.Selects(connection.Event{Kind: connection.EventRetrying, At: loss.At, Server: loss.Server, Err: loss}) {
+		st.emit(noteOf("", fmt.Sprintf("cannot connect to %s: %v", loss.Server, loss)))
+	}
+}
+
+// serverAnswered records that a server accepts connections.
+func (st *status) serverAnswered(url string) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	now := time.Now()
+	if st.servers.State != connection.StateConnected {
+		st.servers.State, st.servers.Since = connection.StateConnected, now
+		st.emit(noteOf("", url+" answers"))
+	}
+	st.servers.Server, st.servers.LastHeard, st.lastErr = url, now, nil
+	st.attempts.Selects(connection.Event{Kind: connection.EventConnected, At: now})
+}
+
+// noServerAnswers records that a search has failed.
+func (st *status) noServerAnswers() {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.servers.State == connection.StateConnected {
+		st.servers.State, st.servers.Since = connection.StateReconnecting, time.Now()
+	}
+}
+
+// begin adds a session.
+func (st *status) begin(s *session) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.clients[s] = nil
+}
+
+// login is called when the server has accepted a client. If a client with this identity is absent, it is that one.
+func (st *status) login(s *session, id identity) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if _, isOpen := st.clients[s]; !isOpen {
+		return
+	}
+	c := &clientState{id: id, server: s.server, since: time.Now()}
+	st.clients[s] = c
+	if gaps := st.absent[id]; len(gaps) > 0 {
+		c.earlier, st.absent[id] = gaps[0], gaps[1:]
+		return
+	}
+	st.emit(Event{Client: id.String(), Event: connection.Event{Kind: connection.EventConnected, At: c.since, Server: c.server.url}})
+}
+
+// update calls change for the client of a session, if it is logged in.
+func (st *status) update(s *session, change func(c *clientState)) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if c := st.clients[s]; c != nil {
+		change(c)
+	}
+}
+
+// decide records a decision of the server's watcher.
+func (st *status) decide(s *session, d liveness.Decision) {
+	st.update(s, func(c *clientState) {
+		c.decision = d
+		for _, e := range d.Events {
+			e.Server = c.server.url
+			st.emit(Event{Client: c.id.String(), Event: e})
+		}
+	})
+}
+
+// hang is called when the client hangs, and its server is not watched.
+func (st *status) hang(s *session) {
+	st.update(s, func(c *clientState) {
+		c.decision = liveness.Decision{}
+		st.emit(noteOf(c.id.String(), "the client does not answer PINGs; its server may close the connection"))
+	})
+}
+
+// lose is called when a connection is stale.
+func (st *status) lose(s *session, loss *connection.Loss) {
+	st.update(s, func(c *clientState) { st.beginGap(c, loss) })
+}
+
+// beginGap emits an EventLost, unless the connection is stale already. The caller holds mu.
+func (st *status) beginGap(c *clientState, loss *connection.Loss) {
+	if c.stale != nil {
+		return
+	}
+	loss.Server = c.server.url
+	known := c.server.evidence()
+	c.stale = &gap{loss: loss, server: c.server, from: known.deafFrom, lastHeard: c.server.Activity.LastHeard()}
+	st.emit(Event{Client: c.id.String(), Event: connection.Event{Kind: connection.EventLost, At: loss.At, Server: loss.Server, Loss: loss, Unconfirmed: known.unconfirmed}})
+}
+
+// alive is called when a stale connection works again.
+func (st *status) alive(s *session) {
+	st.update(s, func(c *clientState) {
+		c.since, c.decision = time.Now(), liveness.Decision{}
+		if c.earlier == nil {
+			st.emit(Event{Client: c.id.String(), Event: connection.Event{Kind: connection.EventResumed, At: c.since, Server: c.server.url, Loss: c.stale.loss, DeafFrom: c.since, DeafTo: c.since}})
+		}
+		c.stale = nil
+	})
+}
+
+// resume is called when the server has confirmed the client's subscriptions.
+func (st *status) resume(s *session) {
+	st.update(s, func(c *clientState) {
+		if g := c.earlier; g != nil {
+			c.since, c.earlier = time.Now(), nil
+			st.emit(Event{Client: c.id.String(), Event: connection.Event{
+				Kind: connection.EventResumed, At: c.since, Server: c.server.url, Loss: g.loss, DeafFrom: g.from, DeafTo: c.since,
+				Unconfirmed: g.server.evidence().unconfirmed,
+			}})
+		}
+	})
+}
+
+// end removes a session. loss is nil if the client has ended it. Only the first call has an effect.
+func (st *status) end(s *session, loss *connection.Loss) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	c, isOpen := st.clients[s]
+	delete(st.clients, s)
+	if c == nil {
+		if isOpen && loss != nil {
+			st.emit(noteOf(s.identity.Load().String(), fmt.Sprintf("login at %s failed: %v", s.server.url, loss)))
+		}
+		return
+	}
+	if loss != nil {
+		st.beginGap(c, loss)
+	}
+	if c.stale == nil {
+		st.emit(noteOf(c.id.String(), "the client has closed its connection"))
+		return
+	}
+	g := c.stale
+	if c.earlier != nil {
+		g.from = c.earlier.from
+	}
+	g.absentAt = time.Now()
+	st.absent[c.id] = append(st.absent[c.id], g)
+}
+
+// forgetAbsent removes the clients that have not reconnected. It reports whether any client has a server that answers.
+func (st *status) forgetAbsent(now time.Time) (hasWorkingClient bool) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	hadServer := st.servers.State == connection.StateConnected && now.Sub(st.servers.Since) > forgetAfter
+	for id, gaps := range st.absent {
+		st.absent[id] = slices.DeleteFunc(gaps, func(g *gap) bool {
+			isGone := hadServer && now.Sub(g.absentAt) > forgetAfter
+			if isGone {
+				st.emit(noteOf(id.String(), fmt.Sprintf("the client has not reconnected, and has missed all messages since %s; let it reconnect without limit", g.from.Format(time.TimeOnly))))
+			}
+			return isGone
+		})
+		if len(st.absent[id]) == 0 {
+			delete(st.absent, id)
+		}
+	}
+	for _, c := range st.clients {
+		hasWorkingClient = hasWorkingClient || c != nil && c.stale == nil
+	}
+	return hasWorkingClient
+}

@@ -1,0 +1,167 @@
+package proxy
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"vigil/connection"
+	"vigil/heartbeat"
+	"vigil/internal/client/liveness"
+	"vigil/internal/client/standby"
+	"vigil/internal/wait"
+)
+
+const (
+	// hangTime is how long a client may show no sign of life before the proxy stops sending PINGs to its server.
+	hangTime = 3 * time.Second
+	// lameDuckSpread is the longest random wait before a client leaves a server in lame duck mode, so that not all
+	// clients log in at the same moment.
+	lameDuckSpread = time.Second
+	// A client that has reconnected has sent all its SUBs if none has arrived for subscribeTime. Some clients subscribe
+	// all the time, so the proxy waits at most maxSubscribeWaits times.
+	subscribeTime, maxSubscribeWaits = 100 * time.Millisecond, 10
+	// flushSilence is how long the proxy waits for more data from a client that it must close.
+	flushSilence = 500 * time.Millisecond
+)
+
+// watch watches both peers, from the login until the session ends.
+//
+// A server sends no PING to a client from which it gets PINGs. So the proxy's PINGs would hide a client that hangs. While
+// it does, the proxy is silent, too: the server's own settings then decide when to close the connection.
+func (s *session) watch() {
+	if !s.await(s.loggedIn) {
+		return
+	}
+	s.tasks.Go(s.confirmSubscriptions)
+	s.tasks.Go(s.followLameDuck)
+	for s.ctx.Err() == nil {
+		awake, markHanging := context.WithCancel(s.ctx)
+		var silentSince time.Time
+		s.tasks.Go(func() {
+			defer markHanging()
+			silentSince = s.awaitHang()
+		})
+		s.watchServer(awake.Done())
+		<-awake.Done()
+		if s.ctx.Err() == nil {
+			s.proxy.status.hang(s)
+			s.client.Activity.AwaitByte(silentSince.Add(time.Millisecond), s.ctx.Done()) // LastHeard varies by some nanoseconds
+		}
+	}
+}
+
+// await waits until done is closed, and returns false if the session ends before.
+func (s *session) await(done <-chan struct{}) bool {
+	select {
+	case <-done:
+		return true
+	case <-s.ctx.Done():
+		return false
+	}
+}
+
+// awaitHang returns when the client hangs, or the session ends. The result is when the client's last data has arrived.
+func (s *session) awaitHang() (silentSince time.Time) {
+	for {
+		loss := s.client.watcher(heartbeat.Within(hangTime), nil).Run(s.ctx.Done())
+		silentSince = s.client.Activity.LastHeard()
+		isWaitingForServer := s.client.Activity.Busy.Load() // the client's PONG cannot be read
+		if loss == nil || !isWaitingForServer {
+			return silentSince
+		}
+	}
+}
+
+// watchServer returns when stop is closed, or after it has ended the session.
+func (s *session) watchServer(stop <-chan struct{}) {
+	status, dialer := s.proxy.status, s.proxy.dialer
+	w := s.server.watcher(s.proxy.cfg.Heartbeat, func(d liveness.Decision) { status.decide(s, d) })
+	for {
+		loss := w.Run(stop)
+		if loss == nil {
+			return
+		}
+		status.lose(s, loss)
+		dialer.servers.markFailed(s.server.address)
+		stale := standby.Stale{
+			Socket: &s.server.Socket, Server: s.server.id, Loss: loss, Ended: s.ctx.Done(), Search: dialer.search(),
+			PausedWait: s.server.evidence().path.PausedWait(s.proxy.cfg.PausedWait),
+			OnCandidate: func(next *standby.Candidate) {
+				if next != nil {
+					next.Close() // its address is now the first in the list, for the client's next connection
+				}
+			},
+		}
+		if alive := loss.Cause.Stale() && stale.Await(); !alive {
+			s.end(loss)
+			s.server.Close()
+			return
+		}
+		status.alive(s)
+	}
+}
+
+// confirmSubscriptions ends the deaf window of a client that has reconnected.
+func (s *session) confirmSubscriptions() {
+	for range maxSubscribeWaits {
+		before := s.subs.Load()
+		if wait.For(s.ctx, subscribeTime) != nil || s.subs.Load() == before {
+			break
+		}
+	}
+	if s.ctx.Err() == nil && s.await(s.server.ping()) {
+		s.proxy.status.resume(s)
+	}
+}
+
+// followLameDuck makes the client leave a server in lame duck mode, as soon as another server answers.
+func (s *session) followLameDuck() {
+	if !s.await(s.lameDuck) || wait.For(s.ctx, rand.N(lameDuckSpread)) != nil {
+		return
+	}
+	next := s.proxy.dialer.find(s.ctx)
+	if next == nil {
+		return
+	}
+	next.Close()
+	if s.flush() {
+		s.proxy.status.end(s, &connection.Loss{Cause: connection.CauseLameDuck, At: time.Now()})
+		s.closeClient()
+	}
+}
+
+// awaitStop closes the client's connection when the proxy stops.
+func (s *session) awaitStop() {
+	if !s.await(s.proxy.stopping.Done()) {
+		return
+	}
+	select {
+	case <-s.loggedIn:
+		s.flush()
+	default:
+	}
+	s.closeClient()
+}
+
+// flush waits until the data that both peers have queued was relayed. It returns false if the session ends before.
+func (s *session) flush() bool {
+	answered, activity := s.client.ping(), s.client.Activity
+	for isSending := true; isSending; {
+		select {
+		case <-s.ctx.Done():
+			return false
+		case <-answered:
+			isSending = false
+		case <-time.After(flushSilence):
+			isSending = activity.Busy.Load() || time.Since(activity.LastHeard()) < flushSilence
+		}
+	}
+	return s.await(s.server.ping())
+}
+
+// closeClient makes the client close its connection. What it sends until then still reaches the server.
+func (s *session) closeClient() {
+	s.startLinger()
+	s.client.closeWrite()
+}
