@@ -45,8 +45,8 @@ func (r *reader) defaultDomain(i item, account string) {
 	case hasStreams:
 		r.errorf(i, "the account has streams of its own: remove either its key jetstream or its default domain")
 	default:
-		if r.file.JetStream != nil && slices.ContainsFunc(r.file.StreamAccounts, isAccount) {
-			r.warnf(i, "hides the broker's own streams from programs that name no domain")
+		if r.file.JetStream != nil && slices.ContainsFunc(r.file.StreamAccounts, isAccount) && domain != r.file.JetStream.Domain {
+			r.warnf(i, "hides the broker's own streams from programs that name no domain: give jetstream a domain, and name it in those that need these streams")
 		}
 		r.addMappings(account, domainMappings(domain))
 	}

@@ -34,3 +34,15 @@ func TestDefaultDomains(t *testing.T) {
 		}
 	}
 }
+
+func TestDefaultDomainWarnsIfItHidesStreams(t *testing.T) {
+	for streams, want := range map[string]bool{"": false, "jetstream {}": true, "jetstream { domain: edge }": true, "jetstream { domain: hub }": false} {
+		f, err := Read(write(t, "nats.conf", `default_js_domain { "$G": hub }`+"\n"+streams))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(f.Warnings); strings.Contains(got, "hides the broker's own streams") != want {
+			t.Errorf("%q: the warnings are %s", streams, got)
+		}
+	}
+}
