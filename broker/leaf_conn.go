@@ -180,7 +180,9 @@ func (lc *leafConn) serve(ctx context.Context) error {
 	if lc.ready {
 		lc.reportClosed(lc.reason, cause)
 	}
-	linger := cause == nil || errors.Is(cause, delivery.ErrLoop) || isTimeout(err) // the peer must get the last messages, or the -ERR
+	_, isViolation := errors.AsType[*closing.Violation](err)
+	sentErr := isViolation || errors.Is(cause, delivery.ErrLoop) || isTimeout(err)
+	linger := cause == nil || sentErr // the peer must get the last messages, or the -ERR
 	if !linger {
 		lc.Out.Discard()
 	}
@@ -212,6 +214,8 @@ func (lc *leafConn) parse() error {
 		parsed += n
 		if err == nil {
 			err = lc.handleOp(&op)
+		} else {
+			err = lc.peer.RefuseInput(err)
 		}
 		if err != nil {
 			lc.setReason(closing.ProtocolError)

@@ -215,8 +215,10 @@ func (s *leafHandshake) logIn(ctx context.Context, remote *LeafRemote, own *wire
 		return fmt.Errorf("login: %w", err)
 	}
 	port, hubIP := s.raw.ownView()
+	// nats-server refuses a cluster name with spaces.
+	cluster := strings.Join(strings.Fields(own.ServerName), "_")
 	connect, _ := json.Marshal(leafConnect{ // cannot fail with these types
-		LeafLogin: s.sentLogin, Version: Version, ServerID: own.ServerID, Name: own.ServerName, Cluster: own.ServerName,
+		LeafLogin: s.sentLogin, Version: Version, ServerID: own.ServerID, Name: own.ServerName, Cluster: cluster,
 		Account: remote.account(), Headers: true, JetStream: own.JetStream, Domain: own.Domain, DenyImports: remote.DenyImports,
 		LocalPort: port, HubIP: hubIP,
 	})
@@ -245,23 +247,9 @@ func (s *leafHandshake) readInfo() error {
 		case wire.Info:
 			return json.Unmarshal(op.Arg, &s.info)
 		case wire.Err:
-			return hubError(op.Arg)
+			return peerError(op.Arg)
 		case wire.OK:
 			return errors.New("this is a port for clients, not for leaf nodes")
 		}
 	}
 }
-
-// hubError returns the error for the -ERR of a hub or a leaf node.
-func hubError(arg []byte) error {
-	text := fmt.Sprintf("%.200s", arg)
-	switch {
-	case strings.Contains(text, "Loop detected"):
-		return fmt.Errorf("%w: %s", delivery.ErrLoop, text)
-	case strings.Contains(text, "Permissions Violation"):
-		return fmt.Errorf("%w: %s", errHubPermissions, text)
-	}
-	return fmt.Errorf("received -ERR %s", text)
-}
-
-var errHubPermissions = errors.New("the hub does not permit a subject")

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
-
-	"vigil/broker/internal/delivery"
 )
 
 // leaf keeps the broker connected to the hub of one LeafRemote.
@@ -34,9 +32,6 @@ const (
 	// leafRetryFirst, and twice as long after each further round, up to leafRetryLast.
 	leafRetryFirst = 100 * time.Millisecond
 	leafRetryLast  = time.Second
-	// leafRetryRefused is the wait after a loop or a permissions violation, as in nats-server. The next
-	// connection would probably end in the same way, and could duplicate messages until then.
-	leafRetryRefused = 30 * time.Second
 	// maxAnnounced limits the addresses that the leaf learns from the hub.
 	maxAnnounced = 64
 	// maxLoggedFailures limits the different failures that are logged between two connections.
@@ -121,11 +116,9 @@ func (l *leaf) run(ctx context.Context) {
 		if next.address.url != nil {
 			address = next.address
 		}
-		var wait time.Duration
+		wait := waitAfterRefusal(err)
 		failures++
-		if errors.Is(err, delivery.ErrLoop) || errors.Is(err, errHubPermissions) {
-			wait = leafRetryRefused
-		} else if failures >= len(all) {
+		if wait == 0 && failures >= len(all) {
 			wait, failures, retry = retry/2+rand.N(retry), 0, min(2*retry, leafRetryLast)
 		}
 		select {

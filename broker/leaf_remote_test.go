@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/url"
 	"testing"
+	"time"
 
 	"vigil/internal/testenv"
 )
@@ -21,6 +22,20 @@ func TestLeafLearnsAddressesOfItsOwnKind(t *testing.T) {
 		l.learn(&info, hubAddress{u, "a"}, true)
 		if got := l.announcedHubs(); len(got) != 1 || got[0].url.String() != want {
 			t.Errorf("%s: got %v, want %s", from, got, want)
+		}
+	}
+}
+
+func TestLeafWaitsAfterRefusals(t *testing.T) {
+	for text, want := range map[string]time.Duration{
+		`'Loop detected for leafnode account="$G". Delaying attempt to reconnect for 30s'`: 30 * time.Second,
+		`'remote leafnode has same cluster name'`:                                          30 * time.Second,
+		`'connection rejected since minimum version required is "3.0.0"'`:                  5 * time.Second,
+		`'Permissions Violation for Publish to "Loop detected"'`:                           0,
+		`'Authorization Violation'`:                                                        0,
+	} {
+		if got := waitAfterRefusal(peerError([]byte(text))); got != want {
+			t.Errorf("%s: got %v, want %v", text, got, want)
 		}
 	}
 }

@@ -311,6 +311,17 @@ func (peer *Peer) Subscribe(op *wire.Op) error {
 	return nil
 }
 
+// RefuseInput sends nats-server's -ERR for an error of the parser, so that the peer can log why its connection ends. It
+// returns a *closing.Violation. If there is no such -ERR, it returns err.
+func (peer *Peer) RefuseInput(err error) error {
+	violation := violationOf(err)
+	if violation.Text == "" {
+		return err
+	}
+	peer.refuse(violation.Text)
+	return violation
+}
+
 // refuse sends an -ERR. The caller may hold routes.mu.
 func (peer *Peer) refuse(text string) {
 	peer.client.Out.SendLater(wire.AppendErr(mem.Get(mem.MinBuffer), text))
