@@ -21,7 +21,8 @@ import (
 //
 // The prefix is used only until the requester's own subscription has arrived, because it has costs. The temporary
 // subscription allocates, and takes the table's write lock. And the requester's server sends a reply with the prefix back
-// through the gateways, so a subscriber of > here gets it twice.
+// through the gateways, so a subscriber of > here gets it twice. As in nats-server, the prefix cannot be checked: a wrong one
+// takes the subject away from the peer's wider subscriptions and queue groups, but not from any other receiver.
 type gatewayReplies struct {
 	list  []gatewayReply          // the oldest first
 	bytes int                     // the length of their sids
