@@ -41,8 +41,8 @@ func TestLastErrorOfALeafNodeIsTheCause(t *testing.T) {
 
 // The hub answers a trace to a forbidden destination with a permissions violation, and keeps the connection.
 func TestLeafStaysAfterAPermissionsViolation(t *testing.T) {
-	natsserver.Need(t, "2.15", "the check of a trace's destination")
-	hub := startHub(t, `accounts { A { users [{user: a, password: x}, {user: edge, password: x, permissions {publish {deny: secret}}}] } }
+	natsserver.Need(t, "2.12", "the check of a trace's destination")
+	hub := startHub(t, `accounts { A { users [{user: a, password: x}, {user: edge, password: x, permissions {publish {deny: secret}, subscribe {deny: secret}}}] } }
 		no_auth_user: a`, "")
 	b, log := startLeaf(t, leafConfig(t, hub.remote("edge:x@", "")))
 	p := newLeafPair(t, b.URL(), hub.ClientURL())
