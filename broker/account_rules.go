@@ -135,8 +135,14 @@ func (r *AccountRules) equal(other *AccountRules) bool {
 
 // validateAccounts returns the first error in the imports and mappings of all accounts.
 func (c *Config) validateAccounts() error {
-	earlier := make(map[string]compiledRules)
+	groups := importGroups(c.Accounts)
+	byGroup := make(map[int]map[string]compiledRules) // a search among all accounts would follow each chain to its end
 	for _, a := range c.Accounts {
+		earlier := byGroup[groups[a.Name]]
+		if earlier == nil {
+			earlier = make(map[string]compiledRules)
+			byGroup[groups[a.Name]] = earlier
+		}
 		r, errs := compileRules(a.Name, a.Rules)
 		if errs = append(errs, r.removeCycles(a.Name, earlier)...); len(errs) > 0 {
 			return fmt.Errorf("broker: Accounts: %q: %w", a.Name, errs[0])
