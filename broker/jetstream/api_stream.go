@@ -33,6 +33,13 @@ func (s *stream) info() api.StreamInfo {
 	return info
 }
 
+// infoAfterCreate is like info, for the answers to a create and a restore. nats-server leaves the domain out of them.
+func (s *stream) infoAfterCreate() api.StreamInfo {
+	info := s.info()
+	info.Domain = ""
+	return info
+}
+
 // numDeleted returns the number of sequences between the first and the last one that have no message.
 func numDeleted(state store.State) uint64 { return state.Last + 1 - state.First - state.Messages }
 
@@ -99,7 +106,7 @@ func (e *engine) streamCreate(r *api.Request) (any, *api.Error) {
 		if !s.config.Equal(&config) {
 			return nil, api.Errorf(400, 10058, "stream name already in use with a different configuration")
 		}
-		return api.StreamResponse{Head: api.NewHead("stream_create"), StreamInfo: s.info(), DidCreate: true}, nil
+		return api.StreamResponse{Head: api.NewHead("stream_create"), StreamInfo: s.infoAfterCreate(), DidCreate: true}, nil
 	}
 	if e.isBeingRestored(config.Name) {
 		return nil, api.Errorf(400, 10058, "stream name already in use by a restore")
@@ -117,7 +124,7 @@ func (e *engine) streamCreate(r *api.Request) (any, *api.Error) {
 		e.warn("compression is not supported: messages of the stream are stored uncompressed", "stream", config.Name)
 	}
 	e.adviseStream(s, "CREATED", "create")
-	return api.StreamResponse{Head: api.NewHead("stream_create"), StreamInfo: s.info(), DidCreate: true}, nil
+	return api.StreamResponse{Head: api.NewHead("stream_create"), StreamInfo: s.infoAfterCreate(), DidCreate: true}, nil
 }
 
 func (e *engine) streamUpdate(r *api.Request) (any, *api.Error) {

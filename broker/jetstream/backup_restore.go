@@ -203,7 +203,7 @@ func (x *restore) complete(reply []byte) {
 	}
 	s := x.draft.publish()
 	x.draft = nil // so that release does not remove it
-	x.out.JSON(reply, api.StreamResponse{Head: api.NewHead("stream_create"), StreamInfo: s.info()})
+	x.out.JSON(reply, api.StreamResponse{Head: api.NewHead("stream_create"), StreamInfo: s.infoAfterCreate()})
 }
 
 // fail removes everything that was restored so far. It does nothing after an earlier error.
