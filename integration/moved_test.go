@@ -25,9 +25,7 @@ type smallGrowth struct {
 	hubURL string
 }
 
-func TestMoveConsumers(t *testing.T) {
-	testenv.NeedAll(t)
-	t.Parallel()
+func newSmallGrowth(t *testing.T) *smallGrowth {
 	leafAddr := fmt.Sprint("127.0.0.1:", testenv.Port(t))
 	o, err := server.ProcessConfigFile(writeConfig(t, fmt.Sprintf(`server_name: hub, leafnodes { listen: %q }
 		jetstream { store_dir: %q, domain: hub }
@@ -41,6 +39,13 @@ func TestMoveConsumers(t *testing.T) {
 	g.cluster, err = jetstream.New(connectTo(t, g.hubURL), jetstream.WithDefaultTimeout(patience))
 	testenv.Must(t, err)
 	newBothWays(t, g.broker.Conn(), g.cluster.Conn()).await(t)
+	return g
+}
+
+func TestMoveConsumers(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	g := newSmallGrowth(t)
 	t.Run("refused before the switch", g.testRefusedEarly)
 	t.Run("no permission to switch", g.testNoPermission)
 	t.Run("refused after the switch", g.testRefusedLate)

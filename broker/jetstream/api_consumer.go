@@ -143,8 +143,7 @@ func (e *engine) pullNext(r *api.Request) {
 		s = e.suspended.stream(r.Names[0]) // the request waits until resume
 	}
 	if s.isMoved() && len(r.Names) == 2 && !s.hasMessagesFor(r.Names[1]) {
-		e.out.Status(r.Reply, s.movedStatus(), "")
-		e.out.Status(r.Reply, consumerDeleted, "") // only this status ends the loops of nats.go
+		s.refuseMovedPull(r.Names[1], r.Reply)
 		return
 	}
 	if s != nil && len(r.Names) == 2 && s.consumers.byName[r.Names[1]] != nil {

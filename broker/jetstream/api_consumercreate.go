@@ -26,7 +26,7 @@ func (e *engine) consumerCreate(r *api.Request) (any, *api.Error) {
 		return nil, err
 	}
 	if s.isMoved() && s.consumerNamed(request.Config.Name) == nil {
-		return nil, s.errMoved()
+		return s.createMovedConsumer(r, request.Config)
 	}
 	if request.Config.IsForSourcing() {
 		if err := s.checkIdentity(r.Header); err != nil {

@@ -113,8 +113,8 @@ func (c *streamConsumer) remove() {
 
 // close ends the pull requests of a consumer that is deleted, and stops its timer and its subscriptions.
 func (c *streamConsumer) close() {
-	if c.stream.isMoved() { // nats.go shows the text of the first status, and ends its loops only at the second
-		c.NotifyRequests(c.stream.movedStatus())
+	if c.stream.isMoved() {
+		c.notifyMoved()
 	}
 	c.EndRequests(consumerDeleted)
 	c.stream.scheduler.Remove(&c.timer)

@@ -48,6 +48,7 @@ type stream struct {
 	// swept is set by the first sweep, the search for messages that no consumer needs. The first one examines the whole
 	// stream: before a restart, consumers in memory may have needed further messages.
 	swept bool
+	moved movedReaders // the readers that are left after vigil move
 
 	// expiry calls runDue, which removes expired messages and idle batches, and runs schedules.
 	expiry tasks.Timer

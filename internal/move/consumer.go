@@ -28,11 +28,11 @@ func (c *Consumer) UnmarshalJSON(data []byte) (err error) {
 
 // movable reports whether the consumer is created in the cluster. That is so if it is meant to outlive its clients. A
 // push consumer is moved, too: it reaches its subscriber over the leaf connection, and could not send it an error. An
-// ordered one is not, because its client creates another one when the heartbeats end.
+// ordered one is not, because its client creates another one, and gets the error then.
 func (c *Consumer) movable() bool {
 	config := &c.Config
 	isDurable := config.Durable != "" || config.InactiveThreshold == 0
-	isOrdered := config.FlowControl && config.AckPolicy == jsapi.AckNone
+	isOrdered := config.FlowControl && config.AckPolicy == jsapi.AckNone && config.MaxDeliver == 1
 	return !config.Sourcing && (isDurable || config.DeliverSubject != "" && !isOrdered)
 }
 

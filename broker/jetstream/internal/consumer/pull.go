@@ -320,12 +320,13 @@ func (p *pullQueue) removeUnsubscribed(env *Env) {
 	p.requests = remaining
 }
 
-// NotifyRequests sends a status to all open pull requests. They stay open.
-func (c *State) NotifyRequests(status string) {
+// RequestReplies returns the reply subjects of all open pull requests.
+func (c *State) RequestReplies() (replies [][]byte) {
 	c.env.Meter.Add(pullWork * len(c.pull.requests))
 	for _, r := range c.pull.requests {
-		c.env.Out.Status(r.reply, status, "")
+		replies = append(replies, r.reply)
 	}
+	return replies
 }
 
 // EndRequests ends all pull requests. It sends a status such as "409 Consumer Deleted" to their clients.
