@@ -21,6 +21,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 	"vigil/internal/testenv/pki"
 	"vigil/subscriber"
 )
@@ -129,6 +130,9 @@ func TestGivenNodeOfSecureClusterIsGone(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			if strings.HasPrefix(name, "names without a domain") { // such a name in a plain INFO is not trusted
+				natsserver.Need(t, "2.12.0", "an INFO after the TLS handshake")
+			}
 			ca := pki.New(t)
 			all := cluster(t, ca, nodes(label(t)+domain)...)
 			s, events := connectSubscriber(t, at(all[0].host, all[0].port), subscriber.Config{TLS: ca.Client()})
