@@ -8,6 +8,7 @@
 //	vigil ping                   measure round-trip times, show the connection's state
 //	vigil check connection       check a connection, for Nagios or Prometheus
 //	vigil doctor orders.new      find out why a subscriber receives nothing
+//	vigil proxy --server URL     detect a dead server for clients in any language
 //	vigil move --to URL ORDERS   move a stream to a NATS cluster
 //	vigil context                manage named servers and logins
 //	vigil test-broker            start a broker for tests; HTTP requests make it fail
@@ -31,6 +32,7 @@ import (
 	"vigil/cmd/vigil/internal/doctorcmd"
 	"vigil/cmd/vigil/internal/messagecmd"
 	"vigil/cmd/vigil/internal/movecmd"
+	"vigil/cmd/vigil/internal/proxycmd"
 	"vigil/internal/cli"
 )
 
@@ -73,6 +75,7 @@ func rootCommand() *cobra.Command {
 	}
 	addGroup(root, "Find a problem, with any NATS server:", doctorcmd.Doctor(), messagecmd.Ping(), messagecmd.Check(), brokercmd.BrokerForTests())
 	addGroup(root, "Send and receive, with any NATS server:", messagecmd.Sub(), messagecmd.Pub(), messagecmd.Req(), messagecmd.Reply(), connect.ContextCommand())
+	addGroup(root, "Detect a dead server for programs in other languages:", proxycmd.Proxy())
 	addGroup(root, "Vigil's broker:", brokercmd.Broker(), movecmd.Move())
 	root.AddCommand(versionCommand(), cli.ManCommand(root))
 

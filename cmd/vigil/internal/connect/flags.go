@@ -42,12 +42,17 @@ const defaultURL = "nats://127.0.0.1:4222"
 
 // Register adds the flags to cmd.
 func (f *Flags) Register(cmd *cobra.Command) {
+	f.settings.register(cmd)
+	f.registerCommon(cmd)
+	cmd.Flags().StringVar(&f.Name, "connection-name", "", "`name` of this client in the broker's monitoring (default the command's name)")
+}
+
+// registerCommon adds the flags that the proxy has, too.
+func (f *Flags) registerCommon(cmd *cobra.Command) {
 	f.Console, f.isSet = cli.NewConsole(os.Stderr), cmd.Flags().Changed
 	cmd.ValidArgsFunction = cobra.NoFileCompletions // arguments are subjects, not files
-	f.settings.register(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&f.context, "context", "", "`name` or file of a context of the nats tool (default $NATS_CONTEXT, or the selected context)")
-	flags.StringVar(&f.Name, "connection-name", "", "`name` of this client in the broker's monitoring (default the command's name)")
 	flags.StringVar(&f.within, "within", "2s", `detect a dead broker within this `+"`time`"+`; "relaxed" sends few PINGs and needs 19 s`)
 	_ = cmd.RegisterFlagCompletionFunc("context", completeContexts)
 }
@@ -66,12 +71,23 @@ func (f *Settings) register(cmd *cobra.Command) {
 	flags.StringVar(&f.Token, "token", "", "token ($NATS_TOKEN)")
 	flags.StringVar(&f.Creds, "creds", "", "`file` with a user's JWT and seed ($NATS_CREDS)")
 	flags.StringVar(&f.NKey, "nkey", "", "`file` with a user's seed ($NATS_NKEY)")
+	f.registerTLS(cmd)
+	flags.StringVar(&f.InboxPrefix, "inbox-prefix", "", "`prefix` of the reply subjects ($NATS_INBOX_PREFIX, default _INBOX)")
+	markFileFlags(cmd, "creds", "nkey")
+}
+
+// registerTLS adds the flags for TLS.
+func (f *Settings) registerTLS(cmd *cobra.Command) {
+	flags := cmd.Flags()
 	flags.StringVar(&f.Cert, "tlscert", "", "`file` with the client's certificate ($NATS_CERT)")
 	flags.StringVar(&f.Key, "tlskey", "", "`file` with the certificate's private key ($NATS_KEY)")
 	flags.StringVar(&f.CA, "tlsca", "", "`file` with the CAs to trust ($NATS_CA)")
 	flags.BoolVar(&f.TLSFirst, "tlsfirst", false, "start the TLS handshake at once, for servers that expect it before they send INFO")
-	flags.StringVar(&f.InboxPrefix, "inbox-prefix", "", "`prefix` of the reply subjects ($NATS_INBOX_PREFIX, default _INBOX)")
-	for _, name := range []string{"creds", "nkey", "tlscert", "tlskey", "tlsca"} {
+	markFileFlags(cmd, "tlscert", "tlskey", "tlsca")
+}
+
+func markFileFlags(cmd *cobra.Command, names ...string) {
+	for _, name := range names {
 		_ = cmd.MarkFlagFilename(name) // fails only for an unknown flag
 	}
 }

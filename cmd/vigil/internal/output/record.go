@@ -12,7 +12,7 @@ import (
 // Record is a line of --json output. Which fields are set depends on Type. Some fields are pointers: nil
 // leaves the field out, while 0 or an empty text is printed. Times are in RFC 3339.
 type Record struct {
-	Type string    `json:"type"` // message, reply, subject, ping, summary, event or note
+	Type string    `json:"type"` // message, reply, subject, ping, summary, event, note or listening
 	Time time.Time `json:"time,omitzero"`
 
 	// For messages and replies. Data is the payload as text. If the payload is not
@@ -49,6 +49,7 @@ type Record struct {
 	// For events. Messages may have been missed between DeafFrom and DeafTo.
 	Event       string    `json:"event,omitempty"` // such as "lost"
 	Server      string    `json:"server,omitempty"`
+	Client      string    `json:"client,omitempty"` // the name of a client of vigil proxy
 	Cause       string    `json:"cause,omitempty"`
 	Attempt     int       `json:"attempt,omitempty"` // number of the attempt to connect
 	DeafFrom    time.Time `json:"deaf_from,omitzero"`

@@ -1,0 +1,185 @@
+// Package proxycmd has the command vigil proxy.
+package proxycmd
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"path"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"vigil/cmd/vigil/internal/connect"
+	"vigil/cmd/vigil/internal/output"
+	"vigil/connection"
+	"vigil/health"
+	"vigil/internal/cli"
+	"vigil/internal/client/standby"
+	"vigil/internal/proxy"
+)
+
+// proxyFlags are the flags of vigil proxy.
+type proxyFlags struct {
+	connect.Flags
+	listen, health string
+	pausedWait     time.Duration
+}
+
+// Proxy returns the command vigil proxy.
+func Proxy() *cobra.Command {
+	var f proxyFlags
+	cmd := &cobra.Command{
+		Use:   "proxy --server URL,URL,URL",
+		Short: "Run beside a program in any language, and detect a dead server for it",
+		Long: `Run beside a program in any language. The program connects to the proxy in place of
+its NATS servers: only its URL changes. The proxy detects a dead server within 2 s. When
+another server answers, it closes the program's connection. The program then reconnects
+to the proxy, and gets that server. Let the program reconnect without limit.
+
+Standard output has the URL for the program. Standard error has each loss, with its cause
+and the time in which messages may have been missed.
+
+The program logs in by itself, so the proxy needs no login. TLS ends at the proxy: give it
+the TLS settings, and let the program use nats://. WebSocket is not supported.
+
+After SIGTERM, the proxy lets queued data leave for up to 25 s.`,
+		Example: `  vigil proxy --server nats://n1:4222,nats://n2:4222,nats://n3:4222
+  vigil proxy --server tls://nats.example --tlsca ca.pem --listen 4223
+  vigil proxy --context production --health :8223`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
+	}
+	f.RegisterWithoutLogin(cmd)
+	f.RegisterJSON(cmd)
+	flags := cmd.Flags()
+	flags.StringVar(&f.listen, "listen", "127.0.0.1:4222", "`address` for the program: HOST:PORT, or a port on 127.0.0.1; 0 is any free port")
+	flags.StringVar(&f.health, "health", "", "serve /readyz, /livez and /metrics at this `address`: HOST:PORT, :PORT for all interfaces, or a port on 127.0.0.1")
+	flags.StringVar(&f.Name, "name", "", "`name` of this proxy in health checks and metrics")
+	flags.Var(cli.Time(&f.pausedWait, standby.DefaultPausedWait), "paused-wait", "how long to wait for a paused server while another one answers; use 0 behind a load balancer")
+	return cmd
+}
+
+func (f *proxyFlags) run(cmd *cobra.Command) error {
+	servers, err := f.Servers()
+	if err != nil {
+		return err
+	}
+	cfg := proxy.Config{Servers: servers.URLs, Name: f.Name, TLS: servers.TLS, TLSFirst: servers.TLSFirst, Heartbeat: servers.Heartbeat, PausedWait: f.pausedWait, OnEvent: f.printEvent}
+	if f.pausedWait == 0 {
+		cfg.PausedWait = -1
+	}
+	if cfg.Listen, err = listenAddress("--listen", f.listen); err != nil {
+		return err
+	}
+	healthListener, err := f.listenForHealth()
+	if err != nil {
+		return err
+	}
+	p, err := proxy.Listen(cfg)
+	if wrong, ok := errors.AsType[*connection.URLError](err); ok {
+		return &cli.UsageError{Err: wrong}
+	}
+	if err != nil {
+		return fmt.Errorf("%w; pass another address, such as --listen 4223", err)
+	}
+	if healthListener != nil {
+		server := &http.Server{Handler: healthHandler(p), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
+		defer server.Close()
+		go server.Serve(healthListener) // ends with Close
+		f.PrintNote(time.Now(), fmt.Sprintf("health checks and metrics at http://%s", healthListener.Addr()))
+	}
+	f.printAddress(cmd, p.Addr(), servers.TLS != nil && (len(servers.TLS.Certificates) > 0 || servers.TLS.GetClientCertificate != nil))
+	return p.Serve(cmd.Context())
+}
+
+// listenAddress returns the address for the value of a flag. It also accepts a URL, as the program has it.
+func listenAddress(flag, text string) (string, error) {
+	address := strings.Trim(text, " \t\r\n\"'")
+	if scheme, rest, ok := strings.Cut(address, "://"); ok {
+		if scheme != "nats" && scheme != "http" {
+			return "", cli.Usagef("%s: vigil proxy accepts neither TLS nor WebSocket from clients; want HOST:PORT", flag)
+		}
+		address = strings.TrimSuffix(rest[strings.LastIndexByte(rest, '@')+1:], "/")
+	}
+	if !strings.Contains(address, ":") {
+		address = "127.0.0.1:" + address
+	}
+	_, port, _ := net.SplitHostPort(address)
+	if _, err := strconv.ParseUint(port, 10, 16); err != nil {
+		return "", cli.Usagef("%s: want HOST:PORT or a port, such as 127.0.0.1:4223 or 4223", flag)
+	}
+	return address, nil
+}
+
+// listenForHealth returns nil without --health.
+func (f *proxyFlags) listenForHealth() (net.Listener, error) {
+	if f.health == "" {
+		return nil, nil
+	}
+	address, err := listenAddress("--health", f.health)
+	if err != nil {
+		return nil, err
+	}
+	l, err := net.Listen("tcp", address)
+	if err != nil {
+		return nil, fmt.Errorf("%w; pass another address with --health", err)
+	}
+	return l, nil
+}
+
+// healthHandler adds the number of clients to the metrics of package health. Only it shows that a program is missing.
+func healthHandler(p *proxy.Proxy) http.Handler {
+	checks := health.Handler(p)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		checks.ServeHTTP(w, r)
+		if r.Method == http.MethodGet && path.Base(r.URL.Path) == "metrics" {
+			fmt.Fprintf(w, "# HELP vigil_proxy_clients Clients that are logged in.\n# TYPE vigil_proxy_clients gauge\nvigil_proxy_clients %d\n", p.Clients())
+		}
+	})
+}
+
+// printAddress prints the URL for the program, and a warning if other machines can use it.
+func (f *proxyFlags) printAddress(cmd *cobra.Command, addr netip.AddrPort, hasCertificate bool) {
+	ip := addr.Addr().Unmap()
+	if !ip.IsLoopback() {
+		warning := fmt.Sprintf("warning: other machines can reach port %d. Their logins and messages are not encrypted on the way to the proxy, and the servers see the proxy's address", addr.Port())
+		if hasCertificate {
+			warning += " and accept its certificate"
+		}
+		f.PrintNote(time.Now(), warning+". Listen on 127.0.0.1 if you can")
+	}
+	if ip.IsUnspecified() {
+		ip = netip.AddrFrom4([4]byte{127, 0, 0, 1})
+	}
+	url := "nats://" + netip.AddrPortFrom(ip, addr.Port()).String()
+	if f.JSON {
+		url = string(output.Encode(output.Record{Type: "listening", Time: time.Now(), Server: url}))
+	}
+	fmt.Fprintln(cmd.OutOrStdout(), url)
+}
+
+func (f *proxyFlags) printEvent(e proxy.Event) {
+	record := output.Record{Type: "note", Time: e.At, Text: e.Note, Missed: e.Missed}
+	if e.Note == "" {
+		record = output.EventOf(e.Event)
+	}
+	record.Client = e.Client
+	switch {
+	case f.JSON:
+		f.Console.Println(string(output.Encode(record)))
+	case e.Client == "":
+		f.PrintNote(e.At, printable(record.Text))
+	default:
+		f.PrintNote(e.At, printable(e.Client+": "+record.Text))
+	}
+}
+
+// printable keeps a client's name or a server's error from adding lines or commands for a terminal to the log.
+func printable(text string) string {
+	return strings.ReplaceAll(cli.Visible(text), "\n", `\n`)
+}
