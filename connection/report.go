@@ -13,7 +13,7 @@ type Reporter interface {
 
 // Report describes a client at one moment. Package health uses it for health checks and metrics.
 type Report struct {
-	Client string // "subscriber", "publisher" or "guard"
+	Client string // "subscriber", "publisher", "guard" or "proxy"
 	Name   string // its Config.Name; for a guarded connection, the name set with nats.Name
 
 	At     time.Time // when the report was made
