@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"strings"
 	"sync/atomic"
 	"time"
 
+	"vigil/broker/internal/closing"
 	"vigil/broker/internal/delivery"
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/service"
@@ -130,6 +132,16 @@ func (p *participantConn) Subscriber(subject []byte, needsAck bool) uint64 {
 func (p *participantConn) Listener(subject []byte, queue string, needsAck bool) uint64 {
 	return p.client.broker.accounts.subscriber(p.account, subject, needsAck, func(s *delivery.Sub, subject []byte) bool {
 		return s.Subject() == string(subject) && s.Queue() == queue
+	})
+}
+
+// SendError implements [service.ErrorSender].
+func (p *participantConn) SendError(inbox []byte, text string) {
+	p.account.EachSubOfAll(inbox, func(s *delivery.Sub) {
+		isObserver := strings.HasSuffix(s.Subject(), ">")
+		if c := s.Owner; !c.IsParticipant() && !c.IsPeer() && !isObserver {
+			c.Out.Send(wire.AppendErr(mem.Get(mem.MinBuffer), closing.TextRefused+text))
+		}
 	})
 }
 

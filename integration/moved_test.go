@@ -26,6 +26,7 @@ type smallGrowth struct {
 }
 
 func newSmallGrowth(t *testing.T) *smallGrowth {
+	natsserver.Need(t, "2.14", "vigil move")
 	leafAddr := fmt.Sprint("127.0.0.1:", testenv.Port(t))
 	o, err := server.ProcessConfigFile(writeConfig(t, fmt.Sprintf(`server_name: hub, leafnodes { listen: %q }
 		jetstream { store_dir: %q, domain: hub }

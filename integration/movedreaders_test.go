@@ -18,15 +18,18 @@ type oldPlace struct {
 	legacy  nats.JetStreamContext
 	stream  string
 	durable string     // a name that no other reader uses
-	results chan error // nil for a message; the errors include those of the connection's error handler
+	results chan error // nil for a message
+	handled chan error // the first error for the connection's error handler
 }
 
 // A read is the part of a program that waits for messages. It passes its results to oldPlace.report.
 type read func()
 
-func (p *oldPlace) report(err error) {
+func (p *oldPlace) report(err error) { keepFirst(p.results, err) }
+
+func keepFirst(results chan<- error, err error) {
 	select {
-	case p.results <- err:
+	case results <- err:
 	default: // the test needs only the first result
 	}
 }
@@ -152,12 +155,13 @@ func opened[T any](open func(jetstream.JetStream, context.Context, string) (T, e
 	}
 }
 
-// Each way to read with nats.go works after a move, or fails. The error names the new place if nats.go can pass a text.
+// Each way to read with nats.go works after a move, or fails. The error names the new place. If nats.go cannot pass
+// that text to the reader, the connection's error handler gets it.
 func TestMovedReaders(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
 	g := newSmallGrowth(t)
-	const works, deleted, noGroup = "", "consumer deleted", "priority group is required"
+	const works, deleted, inHandler = "", "consumer deleted", "only in the error handler"
 	const unused = "unused"
 	place := "connect to the cluster at " + strings.Replace(g.hubURL, withPassword, "nats://", 1)
 	kv, objects := jetstream.JetStream.KeyValue, jetstream.JetStream.ObjectStore
@@ -175,23 +179,24 @@ func TestMovedReaders(t *testing.T) {
 		{"ephemeralConsume", pulled(false, byConsume), place, unused},
 		{"ephemeralMessages", pulled(false, byMessages), deleted, unused},
 		{"orderedConsume", inOrder(0, byConsume), place, place},
-		{"orderedMessages", inOrder(0, byMessages), noGroup, noGroup},
-		{"orderedMessagesWithLimit", inOrder(3, byMessages), place, place},
-		{"orderedFetch", inOrder(0, byFetch), place, place},
-		{"orderedNext", inOrder(0, byNext), place, place},
+		{"orderedMessages", inOrder(0, byMessages), inHandler, inHandler},
+		{"orderedMessagesWithLimit", inOrder(1, byMessages), place, place},
+		{"orderedFetch", inOrder(0, byFetch), place, unused}, // nothing could end its attempts: they are those of orderedMessages
+		{"orderedFetchWithLimit", inOrder(1, byFetch), place, place},
+		{"orderedNextWithLimit", inOrder(1, byNext), place, place},
 		{"push", pushedTo(jetstream.ConsumerConfig{Durable: "pushed", MaxAckPending: 10}), works, unused},
 		{"pushFlowControl", pushedTo(jetstream.ConsumerConfig{AckPolicy: jetstream.AckNonePolicy, FlowControl: true, IdleHeartbeat: patience}), works, unused},
 		{"Subscribe", subscribed(nats.MaxAckPending(10), nats.InactiveThreshold(patience)), works, unused},
 		{"SubscribeDurable", subscribed(nats.MaxAckPending(10), nats.Durable("subscribed")), works, unused},
-		{"SubscribeOrdered", subscribed(nats.OrderedConsumer(), nats.IdleHeartbeat(patience)), place, unused},
+		{"SubscribeOrdered", subscribed(nats.OrderedConsumer(), nats.IdleHeartbeat(patience)), inHandler, unused},
 		{"PullSubscribe", pullSubscribed, place, place},
 		{"GetMsg", opened(jetstream.JetStream.Stream, func(ctx context.Context, s jetstream.Stream) error { return errorOf(s.GetMsg(ctx, 1)) }), unused, place},
 		{"KV_Get", opened(kv, func(ctx context.Context, b jetstream.KeyValue) error { return errorOf(b.Get(ctx, "k")) }), unused, place},
 		{"KV_Keys", opened(kv, func(ctx context.Context, b jetstream.KeyValue) error { return errorOf(b.Keys(ctx)) }), unused, place},
-		{"KV_Watch", opened(kv, func(ctx context.Context, b jetstream.KeyValue) error { return errorOf(b.WatchAll(ctx)) }), place, place},
+		{"KV_Watch", opened(kv, func(ctx context.Context, b jetstream.KeyValue) error { return errorOf(b.WatchAll(ctx)) }), inHandler, place},
 		{"OBJ_Get", opened(objects, func(ctx context.Context, b jetstream.ObjectStore) error { return errorOf(b.Get(ctx, "k")) }), unused, place},
 		{"OBJ_List", opened(objects, func(ctx context.Context, b jetstream.ObjectStore) error { return errorOf(b.List(ctx)) }), unused, place},
-		{"OBJ_Watch", opened(objects, func(ctx context.Context, b jetstream.ObjectStore) error { return errorOf(b.Watch(ctx)) }), place, place},
+		{"OBJ_Watch", opened(objects, func(ctx context.Context, b jetstream.ObjectStore) error { return errorOf(b.Watch(ctx)) }), inHandler, place},
 	}
 
 	ctx := t.Context()
@@ -201,14 +206,21 @@ func TestMovedReaders(t *testing.T) {
 	testenv.Must(t, errorOf(g.broker.CreateObjectStore(ctx, jetstream.ObjectStoreConfig{Bucket: "b"})))
 	var afterMove, checks []func()
 	newReader := func(way, use, want string) *oldPlace {
-		p := &oldPlace{t: t, stream: "S", durable: way + "-" + use, results: make(chan error, 1)}
+		p := &oldPlace{t: t, stream: "S", durable: way + "-" + use, results: make(chan error, 1), handled: make(chan error, 1)}
 		if kind, _, isBucket := strings.Cut(way, "_"); isBucket {
 			p.stream = kind + "_b"
 		}
-		conn := connectTo(t, g.leaf.url, nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { p.report(err) }))
+		conn := connectTo(t, g.leaf.url, nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { keepFirst(p.handled, err) }))
 		p.js = testenv.MustGet[jetstream.JetStream](t)(jetstream.New(conn, jetstream.WithDefaultTimeout(patience)))
 		p.legacy = testenv.MustGet[nats.JetStreamContext](t)(conn.JetStream(nats.MaxWait(patience)))
 		checks = append(checks, func() {
+			if want == deleted || want == inHandler {
+				checkErrorText(t, p.durable, testenv.Await(t, "the handled error of "+p.durable, p.handled), place)
+				testenv.Must(t, conn.Flush()) // the connection stays open
+			}
+			if want == inHandler {
+				return
+			}
 			if err := testenv.Await(t, "the result of "+p.durable, p.results); want != works {
 				checkErrorText(t, p.durable, err, want)
 			} else if err != nil {

@@ -22,11 +22,15 @@ const (
 // stream is restarted.
 func isTemporary(err error) bool {
 	e, ok := errors.AsType[*jsapi.Error](err)
-	return ok && jsapi.IsTemporary(e) || errors.Is(err, errNoAnswer) || errors.Is(err, jsapi.ErrAway) || errors.Is(err, errLeaderless)
+	isAway := errors.Is(err, jsapi.ErrAway) || errors.Is(err, errLeaderless) || errors.Is(err, errConsumerAway)
+	return ok && jsapi.IsTemporary(e) || errors.Is(err, errNoAnswer) || isAway
 }
 
-// errNoPullResponders is the error if pull requests have no responders, and none was ever answered.
-var errNoPullResponders = errors.New("requests for messages have no responders; the cluster may be electing the consumer's leader, or the account does not import CONSUMER.MSG.NEXT.> of the JetStream API")
+// The errors if pull requests have no responders. With errNoPullResponders, none was ever answered.
+var (
+	errConsumerAway     = errors.New("the consumer has no responders; the cluster may be electing its leader, or it was deleted")
+	errNoPullResponders = errors.New("requests for messages have no responders; the cluster may be electing the consumer's leader, or the account does not import CONSUMER.MSG.NEXT.> of the JetStream API")
+)
 
 // refusedPullError returns the error for the status with which a pull request was refused. hasWorked is true if an
 // earlier pull request of the subscription was answered, which shows that no import is missing.
@@ -34,7 +38,7 @@ func refusedPullError(consumer string, s *jsapi.Status, hasWorked bool) error {
 	cause := ""
 	switch {
 	case s.Kind == jsapi.Nobody && hasWorked: // in a cluster, only the consumer's leader subscribes to pull requests
-		return fmt.Errorf("consumer %s: %w", consumer, jsapi.ErrAway)
+		return errConsumerAway
 	case s.Kind == jsapi.Nobody:
 		return errNoPullResponders
 	case strings.Contains(s.Text, "Exceeded MaxWaiting"): // from nats-server 2.10; for 2.15, see errNoConsumerAnswer
@@ -50,6 +54,7 @@ func refusedPullError(consumer string, s *jsapi.Status, hasWorked bool) error {
 //	a temporary answer              at once             never
 //	any other answer of JetStream   at once             at once without a position, otherwise after 3 s
 //	no answer                       after 15 s          never
+//	errConsumerAway                 after 3 s           never
 //	errNoPullResponders             after 3 s           after 15 s
 //	others                          after 3 s           after 3 s
 //

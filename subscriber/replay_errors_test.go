@@ -25,7 +25,7 @@ func TestErrorFilter(t *testing.T) {
 		{jsapi.ErrAway, true, 0, never},
 		{errNoAnswer, true, electionTime, never},
 		{errNoConsumerAnswer, true, reportErrorAfter, reportErrorAfter},
-		{refusedPullError("billing", noResponders, true), true, 0, never},
+		{refusedPullError("billing", noResponders, true), true, reportErrorAfter, never},
 		{refusedPullError("billing", noResponders, false), true, reportErrorAfter, electionTime},
 	} {
 		var f errorFilter

@@ -26,7 +26,7 @@ func (e *engine) consumerCreate(r *api.Request) (any, *api.Error) {
 		return nil, err
 	}
 	if s.isMoved() && s.consumerNamed(request.Config.Name) == nil {
-		return s.createMovedConsumer(r, request.Config)
+		return nil, s.refuseMovedCreate(&request.Config, r.Reply)
 	}
 	if request.Config.IsForSourcing() {
 		if err := s.checkIdentity(r.Header); err != nil {

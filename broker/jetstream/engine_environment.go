@@ -37,6 +37,8 @@ type environment struct {
 	findListener func(subject []byte, queue string, needsAck bool) uint64
 	// findLink returns the leaf connections that carry a message to a subject, or nil.
 	findLink func(subject []byte) service.Link
+	// sendError is service.ErrorSender.SendError. It does not wait for a commit.
+	sendError func(inbox []byte, text string)
 
 	// limits are Config.Limits, with the account's MaxAckPending if that is lower.
 	limits api.Limits
@@ -53,6 +55,7 @@ func newEnvironment(account, domain string, meter *store.Meter, subscriber func(
 		randomName:     func() string { return rand.Text()[:12] },
 		findSubscriber: subscriber,
 		findLink:       func([]byte) service.Link { return nil },
+		sendError:      func([]byte, string) {},
 		findListener:   func(subject []byte, _ string, needsAck bool) uint64 { return subscriber(subject, needsAck) },
 	}
 	e.out.Dropped = e.dropWarner()

@@ -76,6 +76,9 @@ func (s *session) addAccount(account Account) error {
 	if links, ok := c.Account.(service.LinkFinder); ok {
 		e.findLink = links.LinkTo
 	}
+	if sender, ok := c.Account.(service.ErrorSender); ok {
+		e.sendError = sender.SendError
+	}
 	e.setTime(now)
 	s.setLimits(e, account)
 	e.restore(e.disk)

@@ -7,25 +7,21 @@ import (
 	"strconv"
 	"strings"
 
-	"vigil/broker/internal/service"
 	"vigil/broker/jetstream/internal/api"
 )
 
 // The readers of nats.go differ in which answers of a server reach their program. This file has the answers for those
 // that an error in the API does not reach.
 
-const (
-	// maxMovedReaders limits each map in movedReaders, because clients choose the names.
-	maxMovedReaders = 1024
-	// refusedResets is how often the reset of an ordered consumer gets errMoved. nats.go passes that error on only after
-	// MaxResetAttempts, which has no limit by default. Its fourth attempt comes after 7 s.
-	refusedResets = 3
-)
+// maxMovedReaders limits movedReaders, because clients choose the names.
+const maxMovedReaders = 1024
 
-// movedReaders has the readers that still use a moved stream at its old place.
-type movedReaders struct {
-	refusals map[string]int  // by the name of an ordered consumer, which is the same in each attempt
-	logged   map[string]bool // names without their serial numbers
+// movedReaders has the readers that still use a moved stream at its old place, and were told the new one.
+type movedReaders map[movedReader]bool
+
+type movedReader struct {
+	consumer string // without its serial number
+	client   uint64
 }
 
 // cutSerial splits the name of an ordered consumer. A reader names its consumers NAME_1, NAME_2 and so on.
@@ -46,31 +42,19 @@ func isOrderedReset(c *api.ConsumerConfig) bool {
 	return serial > 1 && c.Durable == "" && c.DeliverSubject == "" && c.AckPolicy == api.AckNone && c.MemoryStorage
 }
 
-// createMovedConsumer answers a request for a new consumer of a moved stream. It creates none.
-func (s *stream) createMovedConsumer(r *api.Request, config api.ConsumerConfig) (any, *api.Error) {
-	if !isOrderedReset(&config) {
-		return nil, s.errMoved()
+// refuseMovedCreate returns the error for a new consumer of a moved stream. If that replaces an ordered consumer, nats.go
+// passes the error on only after MaxResetAttempts, which has no limit by default.
+func (s *stream) refuseMovedCreate(config *api.ConsumerConfig, reply []byte) *api.Error {
+	if isOrderedReset(config) {
+		s.tellMovedReader(config.Name, reply)
 	}
-	s.logMovedReader(config.Name, r.Reply)
-	if s.moved.refusals == nil {
-		s.moved.refusals = make(map[string]int)
-	}
-	if n := s.moved.refusals[config.Name]; n < refusedResets && len(s.moved.refusals) < maxMovedReaders {
-		s.moved.refusals[config.Name] = n + 1
-		return nil, s.errMoved()
-	}
-	delete(s.moved.refusals, config.Name)
-	// Only a success ends the attempts. Fetch and Next then send a pull request, and get errMoved. Messages and Consume
-	// would start another reset, but the priority group makes them fail.
-	config.PriorityGroups = []string{"moved"}
-	info := service.ConsumerInfo{Stream: s.config.Name, Name: config.Name, Config: &config}
-	return api.ConsumerResponse{Head: api.NewHead(r.Kind), ConsumerInfo: info}, nil
+	return s.errMoved()
 }
 
 // refuseMovedPull ends a pull request. nats.go shows the text of the first status, but ends its loops only at the
-// second. Its Messages returns only constant errors, so the log must name the new place.
+// second. Its Messages returns only constant errors, so tellMovedReader must name the new place.
 func (s *stream) refuseMovedPull(name string, reply []byte) {
-	s.logMovedReader(name, reply)
+	s.tellMovedReader(name, reply)
 	s.out.Status(reply, s.movedStatus(), "")
 	s.out.Status(reply, consumerDeleted, "")
 }
@@ -79,7 +63,7 @@ func (s *stream) refuseMovedPull(name string, reply []byte) {
 func (c *streamConsumer) notifyMoved() {
 	s := c.stream
 	for _, reply := range c.RequestReplies() {
-		s.logMovedReader(c.Name, reply)
+		s.tellMovedReader(c.Name, reply)
 		s.out.Status(reply, s.movedStatus(), "")
 	}
 	config := &c.Config
@@ -87,21 +71,24 @@ func (c *streamConsumer) notifyMoved() {
 		// An ordered push consumer, such as a watcher. If a heartbeat shows a gap, its client creates another consumer
 		// at once, and gets errMoved. Otherwise it would wait for 10 to 20 s.
 		target, delivered := []byte(config.DeliverSubject), c.Describe().Delivered
-		s.logMovedReader(c.Name, target)
+		s.tellMovedReader(c.Name, target)
 		s.out.Status(target, "100 Idle Heartbeat", fmt.Sprintf("Nats-Last-Consumer: %d\r\nNats-Last-Stream: %d\r\n", delivered.Consumer+1, delivered.Stream))
 	}
 }
 
-// logMovedReader logs a reader and the new place once. inbox is a subject to which its client subscribes.
-func (s *stream) logMovedReader(name string, inbox []byte) {
-	key, _ := cutSerial(name)
-	if s.moved.logged[key] || len(s.moved.logged) >= maxMovedReaders {
+// tellMovedReader passes the new place to a reader's error handler and to the log, once. inbox is a subject to which the
+// reader subscribes.
+func (s *stream) tellMovedReader(name string, inbox []byte) {
+	reader := movedReader{client: s.findSubscriber(inbox, false)}
+	reader.consumer, _ = cutSerial(name)
+	if s.moved[reader] || len(s.moved) >= maxMovedReaders {
 		return
 	}
-	if s.moved.logged == nil {
-		s.moved.logged = make(map[string]bool)
+	if s.moved == nil {
+		s.moved = make(movedReaders)
 	}
-	s.moved.logged[key] = true
-	s.warn("a client reads a moved stream at its old place", "consumer", fmt.Sprintf("%.255s", name), "cid", s.findSubscriber(inbox, false),
-		"account", s.accountName, "error", s.errMoved().Description)
+	s.moved[reader] = true
+	text := s.errMoved().Description
+	s.sendError(inbox, text)
+	s.warn("a client reads a moved stream at its old place", "consumer", fmt.Sprintf("%.255s", name), "cid", reader.client, "account", s.accountName, "error", text)
 }

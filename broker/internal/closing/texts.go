@@ -44,6 +44,9 @@ const (
 	TextNoSubscription = "Permissions Violation for Subscription to %q"
 	TextNoQueue        = "Permissions Violation for Subscription to %q using queue %q"
 	TextStale          = "Stale Connection"
+
+	// TextRefused is the beginning of other refusals. With any other beginning, clients would close the connection.
+	TextRefused = "Permissions Violation: "
 )
 
 // ErrPeerError is the cause of the violation if a client sends an -ERR.

@@ -117,6 +117,12 @@ type Account interface {
 // Several is the result of Account.Subscriber if more than one client subscribes to the subject.
 const Several = math.MaxUint64
 
+// ErrorSender is implemented by the broker's Accounts. Like LinkFinder, it is not a part of Account.
+type ErrorSender interface {
+	// SendError passes a text to the error handler of the client that subscribes to inbox. Its connection stays open.
+	SendError(inbox []byte, text string)
+}
+
 // LinkFinder is implemented by the broker's Accounts. It is not a part of Account, because programs can reach that
 // interface through broker.Participant, and a new method would break their implementations.
 type LinkFinder interface {
