@@ -13,7 +13,7 @@
 // their requests.
 //
 // A relay reads again only after its write has ended. So a slow client slows only its own connection, and a session
-// holds at most one message, or maxBatch bytes, in each direction.
+// has one buffer in each direction: of maxBatch bytes at most, or twice the size of a larger message.
 //
 // # Files
 //
@@ -28,5 +28,6 @@
 //	info       changes a server's INFO for the client
 //	refusal    the errors for input that the proxy does not accept
 //	status     follows each client from one session to the next, and emits events
+//	absent     pairs a client that reconnects with its deaf window
 //	report     the state of all clients, for package health
 package proxy

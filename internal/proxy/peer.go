@@ -145,16 +145,17 @@ func (p *peer) evidence() evidence {
 	return evidence{p.pongs.DeafFrom(liveness.Suspended() - p.suspendedBefore), p.pongs.RTT, p.sent.Minus(p.confirmed), p.path}
 }
 
-// watcher returns a Watcher for the peer. Silence before this call does not count. onDecision may be nil.
-func (p *peer) watcher(method heartbeat.Method, onDecision func(liveness.Decision)) *liveness.Watcher {
-	return &liveness.Watcher{Conn: watchedPeer{p, method, onDecision}, Transport: p.Conn, Activity: p.Activity, Heartbeat: method, Bound: method.Bound(), Align: true}
+// watcher returns a Watcher for the peer. Silence before this call does not count. apply gets each decision, and sends the
+// PINGs.
+func (p *peer) watcher(method heartbeat.Method, apply func(liveness.Decision)) *liveness.Watcher {
+	return &liveness.Watcher{Conn: watchedPeer{p, method, apply}, Transport: p.Conn, Activity: p.Activity, Heartbeat: method, Bound: method.Bound(), Align: true}
 }
 
 // watchedPeer is a peer as a liveness.Conn.
 type watchedPeer struct {
 	*peer
-	method     heartbeat.Method
-	onDecision func(liveness.Decision)
+	method heartbeat.Method
+	apply  func(liveness.Decision)
 }
 
 // Detector returns a new detector.
@@ -171,12 +172,5 @@ func (p watchedPeer) Facts(time.Time) liveness.Facts {
 	return f
 }
 
-// Apply sends a PING if one is due.
-func (p watchedPeer) Apply(d liveness.Decision, _ time.Time) {
-	if d.Ping {
-		p.ping()
-	}
-	if p.onDecision != nil {
-		p.onDecision(d)
-	}
-}
+// Apply passes a decision on.
+func (p watchedPeer) Apply(d liveness.Decision, _ time.Time) { p.apply(d) }

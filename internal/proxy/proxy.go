@@ -83,17 +83,13 @@ func (p *Proxy) Addr() netip.AddrPort { return p.listener.Addr().(*net.TCPAddr).
 
 func ipOf(a net.Addr) netip.Addr { return a.(*net.TCPAddr).AddrPort().Addr().Unmap() }
 
-// addressesFor returns the addresses to announce to a client, or nil. Clients on other machines get none: a NAT or a
-// firewall could make them wait even longer.
+// addressesFor returns the addresses to announce to a client, or nil. The client keeps the address of its URL. Clients on
+// other machines get none, because they cannot reach the second port.
 func (p *Proxy) addressesFor(id identity, client *peer) []string {
-	local := ipOf(client.LocalAddr())
-	if !id.needsSecondAddress() || !local.IsLoopback() {
+	if !id.needsSecondAddress() || !ipOf(client.LocalAddr()).IsLoopback() {
 		return nil
 	}
-	if ip := p.Addr().Addr().Unmap(); ip.IsLoopback() {
-		local = ip // the client may have connected to the second address
-	}
-	return []string{netip.AddrPortFrom(local, p.Addr().Port()).String(), p.second.Addr().String()}
+	return []string{p.second.Addr().String()}
 }
 
 // Serve serves clients until ctx ends. Then it lets queued data leave, and closes all connections. It returns an error if
@@ -157,7 +153,8 @@ func (p *Proxy) accept(l net.Listener) {
 // first client connects, and a lasting failure after the last one has given up.
 func (p *Proxy) checkServers() {
 	for p.stopping.Err() == nil {
-		if hasWorkingClient := p.status.forgetAbsent(time.Now()); !hasWorkingClient {
+		p.status.forgetAbsent(time.Now())
+		if !p.status.hasWorkingClient() {
 			search, endSearch := context.WithTimeout(p.stopping, standby.MaxSearch)
 			found := p.dialer.find(search)
 			endSearch()

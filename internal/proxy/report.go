@@ -48,13 +48,13 @@ func (st *status) worst() (worst connection.Status, attemptErr error) {
 			worst, hasClient = s, true
 		}
 	}
-	for _, gaps := range st.absent {
-		for _, g := range gaps {
+	for _, a := range st.absent {
+		for _, g := range a.gaps {
 			add(g.status())
 		}
 	}
 	for _, c := range st.clients {
-		if c != nil {
+		if c != nil && (!c.hangs || c.earlier != nil) { // nothing is known about the server of a client that hangs
 			add(c.status())
 		}
 	}

@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	// linger is how long the peers may take to read the rest of their data, after one of them has ended the session.
+	// linger is how long the peers may take to read the rest of their data, after one of them has ended the session. It
+	// begins again with each write to the server.
 	linger = 10 * time.Second
 	// loginPingWait is how long the proxy waits for the PING that ends a login. Handwritten clients may send none.
 	loginPingWait = time.Second
@@ -30,15 +31,16 @@ type session struct {
 	client *peer
 	server *server // fixed before the relays start
 
-	ctx          context.Context // ends with the call of end
-	cancel       context.CancelFunc
-	startLinger  func()
-	tasks        sync.WaitGroup
-	loggedIn     chan struct{}
-	markLoggedIn func()
-	lameDuck     chan struct{} // has a token if the server is in lame duck mode
+	ctx            context.Context // ends with the call of end
+	cancel         context.CancelFunc
+	tasks          sync.WaitGroup
+	loggedIn       chan struct{}
+	hasReconnected bool // set before loggedIn is closed
+	markLoggedIn   func()
+	lameDuck       chan struct{} // has a token if the server is in lame duck mode
 
 	identity   atomic.Pointer[identity]
+	lingers    atomic.Bool
 	hasPinged  atomic.Bool  // the client has sent a PING
 	subs       atomic.Int64 // counts the client's SUBs
 	maxPayload atomic.Int64 // from the server's latest INFO
@@ -49,13 +51,8 @@ func newSession(p *Proxy, nc net.Conn) *session {
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.identity.Store(&identity{host: ipOf(nc.RemoteAddr()).String()})
 	s.markLoggedIn = sync.OnceFunc(func() {
-		p.status.login(s, *s.identity.Load())
+		s.hasReconnected = p.status.login(s, *s.identity.Load())
 		close(s.loggedIn)
-	})
-	s.startLinger = sync.OnceFunc(func() {
-		deadline := time.Now().Add(linger)
-		_ = s.client.SetDeadline(deadline) // fails only if the connection is closed
-		_ = s.server.SetDeadline(deadline)
 	})
 	return s
 }
@@ -87,7 +84,9 @@ func (s *session) run() {
 			err = refusal("vigil proxy finds no NATS server that answers; its log has the causes")
 		}
 		_ = s.client.SetDeadline(time.Now().Add(time.Second))
-		s.finishClient(err)
+		if s.refuse(err) {
+			s.discardInput()
+		}
 		return
 	}
 	defer s.server.Close()
@@ -106,27 +105,51 @@ func (s *session) run() {
 		err = s.relayClient(input)
 	}
 	s.end(nil)
+	isRefused := s.refuse(err) // first, because the end of the server's connection closes the client's
 	s.tasks.Go(s.server.closeWrite)
-	s.finishClient(err)
+	if isRefused {
+		s.discardInput()
+	}
 	s.tasks.Wait()
 }
 
 // end is called when a peer has ended the session. loss is nil if that was the client. Only the first call counts.
 func (s *session) end(loss *connection.Loss) {
-	s.proxy.status.end(s, loss)
+	wasLoggingIn := s.proxy.status.end(s, loss)
+	if wasLoggingIn && (loss != nil || s.hasPinged.Load()) {
+		// The server sends INFO, but it may have reached max_connections, or hang. The client must get another one next.
+		s.proxy.dialer.servers.markFailed(s.server.address)
+	}
 	s.cancel()
 	s.startLinger()
 }
 
-// finishClient tells the client why its input is refused, if err is such a reason. Then it reads the rest of the input.
-func (s *session) finishClient(err error) {
-	if reason, ok := refusalOf(err); ok {
+// startLinger limits the rest of the session. Only the first call counts.
+func (s *session) startLinger() {
+	if !s.lingers.Swap(true) {
+		s.setDeadlines()
+	}
+}
+
+func (s *session) setDeadlines() {
+	deadline := time.Now().Add(linger)
+	_ = s.client.SetDeadline(deadline) // fails only if the connection is closed
+	_ = s.server.SetDeadline(deadline)
+}
+
+// refuse sends an error to the client and to the log, if err is a reason to refuse the client's input.
+func (s *session) refuse(err error) (isRefused bool) {
+	reason, ok := refusalOf(err)
+	if ok {
 		s.proxy.status.note(s.identity.Load().String(), "refused: "+reason.Error())
 		_ = s.client.send(batch{data: reason.reply()}) // the client may be gone
 		s.client.closeWrite()
-		_, _ = io.Copy(io.Discard, s.client.stream)
 	}
+	return ok
 }
+
+// discardInput reads until the client closes its connection. Unread input would cause a reset, which can discard the error.
+func (s *session) discardInput() { _, _ = io.Copy(io.Discard, s.client.stream) }
 
 // relayClient passes the client's operations to the server, and returns the error that has ended them.
 func (s *session) relayClient(r *relay) error {
@@ -135,6 +158,8 @@ func (s *session) relayClient(r *relay) error {
 		s.proxy.status.sent.add(messages)
 		if err != nil {
 			s.startLinger() // relayServer may wait for the client, and cannot see that the server is gone
+		} else if s.lingers.Load() {
+			s.setDeadlines()
 		}
 	}
 	// A client that is logging in expects only its PONG. So if it has sent a PING, only its own timeout limits the login.

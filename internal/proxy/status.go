@@ -1,8 +1,8 @@
 package proxy
 
 import (
+	"cmp"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,13 +19,8 @@ type Event struct {
 	Note             string
 }
 
-const (
-	// forgetAfter is how long a client may take to reconnect while a server answers. After that, its program has ended or
-	// has given up, and the proxy's health does not depend on it.
-	forgetAfter = 20 * time.Second
-	// maxQueuedEvents is enough if 10,000 clients lose their server at the same moment.
-	maxQueuedEvents = 1 << 15
-)
+// maxQueuedEvents is enough if 10,000 clients lose their server at the same moment.
+const maxQueuedEvents = 1 << 15
 
 // status follows the clients from one session to the next. It emits their events.
 type status struct {
@@ -38,8 +33,8 @@ type status struct {
 
 	// Guarded by mu.
 	clients  map[*session]*clientState // nil for a session before its login; without those that have ended
-	absent   map[identity][]*gap       // clients that have lost their server and must reconnect, the oldest first
-	missed   int                       // events that were dropped since the last one
+	absent   absentees
+	missed   int // events that were dropped since the last one
 	attempts eventfilter.Filter
 	servers  connection.Status // of the latest attempts to connect: State, Since, Server and LastHeard
 	lastErr  error             // of the latest attempt
@@ -50,18 +45,10 @@ type clientState struct {
 	id       identity
 	server   *server
 	decision liveness.Decision // the latest of the server's watcher
+	hangs    bool              // so its server is not watched
 	since    time.Time         // of the login or the last resume
 	stale    *gap              // of this connection; nil if it is not stale
 	earlier  *gap              // of an earlier connection; nil when the subscriptions are confirmed again
-}
-
-// gap is a deaf window that has begun.
-type gap struct {
-	loss      *connection.Loss
-	server    *server
-	from      time.Time
-	lastHeard time.Time
-	absentAt  time.Time // when the session ended
 }
 
 // tally is a connection.Tally for several goroutines.
@@ -74,7 +61,7 @@ func (t *tally) add(n connection.Tally) {
 
 func newStatus() *status {
 	return &status{
-		events: make(chan *Event, maxQueuedEvents), clients: make(map[*session]*clientState), absent: make(map[identity][]*gap),
+		events: make(chan *Event, maxQueuedEvents), clients: make(map[*session]*clientState), absent: make(absentees),
 		servers: connection.Status{Since: time.Now()},
 	}
 }
@@ -143,19 +130,24 @@ func (st *status) begin(s *session) {
 }
 
 // login is called when the server has accepted a client. If a client with this identity is absent, it is that one.
-func (st *status) login(s *session, id identity) {
+func (st *status) login(s *session, id identity) (hasReconnected bool) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if _, isOpen := st.clients[s]; !isOpen {
-		return
+		return false
 	}
-	c := &clientState{id: id, server: s.server, since: time.Now()}
+	c := &clientState{id: id, server: s.server, since: time.Now(), earlier: st.absent.take(id)}
 	st.clients[s] = c
-	if gaps := st.absent[id]; len(gaps) > 0 {
-		c.earlier, st.absent[id] = gaps[0], gaps[1:]
-		return
+	if c.earlier == nil {
+		st.emitFor(c, connection.Event{Kind: connection.EventConnected, At: c.since})
 	}
-	st.emit(Event{Client: id.String(), Event: connection.Event{Kind: connection.EventConnected, At: c.since, Server: c.server.url}})
+	return c.earlier != nil
+}
+
+// emitFor emits an event of a client. The caller holds mu.
+func (st *status) emitFor(c *clientState, e connection.Event) {
+	e.Server = c.server.url
+	st.emit(Event{Client: c.id.String(), Event: e})
 }
 
 // update calls change for the client of a session, if it is logged in.
@@ -170,10 +162,9 @@ func (st *status) update(s *session, change func(c *clientState)) {
 // decide records a decision of the server's watcher.
 func (st *status) decide(s *session, d liveness.Decision) {
 	st.update(s, func(c *clientState) {
-		c.decision = d
+		c.decision, c.hangs = d, false
 		for _, e := range d.Events {
-			e.Server = c.server.url
-			st.emit(Event{Client: c.id.String(), Event: e})
+			st.emitFor(c, e)
 		}
 	})
 }
@@ -181,7 +172,7 @@ func (st *status) decide(s *session, d liveness.Decision) {
 // hang is called when the client hangs, and its server is not watched.
 func (st *status) hang(s *session) {
 	st.update(s, func(c *clientState) {
-		c.decision = liveness.Decision{}
+		c.decision, c.hangs = liveness.Decision{}, true
 		st.emit(noteOf(c.id.String(), "the client does not answer PINGs; its server may close the connection"))
 	})
 }
@@ -199,7 +190,7 @@ func (st *status) beginGap(c *clientState, loss *connection.Loss) {
 	loss.Server = c.server.url
 	known := c.server.evidence()
 	c.stale = &gap{loss: loss, server: c.server, from: known.deafFrom, lastHeard: c.server.Activity.LastHeard()}
-	st.emit(Event{Client: c.id.String(), Event: connection.Event{Kind: connection.EventLost, At: loss.At, Server: loss.Server, Loss: loss, Unconfirmed: known.unconfirmed}})
+	st.emitFor(c, connection.Event{Kind: connection.EventLost, At: loss.At, Loss: loss, Unconfirmed: known.unconfirmed})
 }
 
 // alive is called when a stale connection works again.
@@ -207,27 +198,26 @@ func (st *status) alive(s *session) {
 	st.update(s, func(c *clientState) {
 		c.since, c.decision = time.Now(), liveness.Decision{}
 		if c.earlier == nil {
-			st.emit(Event{Client: c.id.String(), Event: connection.Event{Kind: connection.EventResumed, At: c.since, Server: c.server.url, Loss: c.stale.loss, DeafFrom: c.since, DeafTo: c.since}})
+			st.emitFor(c, connection.Event{Kind: connection.EventResumed, At: c.since, Loss: c.stale.loss, DeafFrom: c.since, DeafTo: c.since})
 		}
 		c.stale = nil
 	})
 }
 
-// resume is called when the server has confirmed the client's subscriptions.
+// resume is called when the server has confirmed the subscriptions of a client that has reconnected.
 func (st *status) resume(s *session) {
 	st.update(s, func(c *clientState) {
-		if g := c.earlier; g != nil {
-			c.since, c.earlier = time.Now(), nil
-			st.emit(Event{Client: c.id.String(), Event: connection.Event{
-				Kind: connection.EventResumed, At: c.since, Server: c.server.url, Loss: g.loss, DeafFrom: g.from, DeafTo: c.since,
-				Unconfirmed: g.server.evidence().unconfirmed,
-			}})
-		}
+		g := c.earlier
+		c.since, c.earlier = time.Now(), nil
+		st.emitFor(c, connection.Event{
+			Kind: connection.EventResumed, At: c.since, Loss: g.loss, DeafFrom: g.from, DeafTo: c.since,
+			Unconfirmed: g.server.evidence().unconfirmed,
+		})
 	})
 }
 
 // end removes a session. loss is nil if the client has ended it. Only the first call has an effect.
-func (st *status) end(s *session, loss *connection.Loss) {
+func (st *status) end(s *session, loss *connection.Loss) (wasLoggingIn bool) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	c, isOpen := st.clients[s]
@@ -236,42 +226,36 @@ func (st *status) end(s *session, loss *connection.Loss) {
 		if isOpen && loss != nil {
 			st.emit(noteOf(s.identity.Load().String(), fmt.Sprintf("login at %s failed: %v", s.server.url, loss)))
 		}
-		return
+		return isOpen
 	}
 	if loss != nil {
 		st.beginGap(c, loss)
 	}
-	if c.stale == nil {
-		st.emit(noteOf(c.id.String(), "the client has closed its connection"))
-		return
+	if g := cmp.Or(c.earlier, c.stale); g != nil { // an earlier deaf window continues
+		st.absent.add(c.id, g, time.Now())
+	} else {
+		st.emit(noteOf(c.id.String(), "disconnected"))
 	}
-	g := c.stale
-	if c.earlier != nil {
-		g.from = c.earlier.from
-	}
-	g.absentAt = time.Now()
-	st.absent[c.id] = append(st.absent[c.id], g)
+	return false
 }
 
-// forgetAbsent removes the clients that have not reconnected. It reports whether any client has a server that answers.
-func (st *status) forgetAbsent(now time.Time) (hasWorkingClient bool) {
+// forgetAbsent removes the clients that have not reconnected.
+func (st *status) forgetAbsent(now time.Time) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	hadServer := st.servers.State == connection.StateConnected && now.Sub(st.servers.Since) > forgetAfter
-	for id, gaps := range st.absent {
-		st.absent[id] = slices.DeleteFunc(gaps, func(g *gap) bool {
-			isGone := hadServer && now.Sub(g.absentAt) > forgetAfter
-			if isGone {
-				st.emit(noteOf(id.String(), fmt.Sprintf("the client has not reconnected, and has missed all messages since %s; let it reconnect without limit", g.from.Format(time.TimeOnly))))
-			}
-			return isGone
-		})
-		if len(st.absent[id]) == 0 {
-			delete(st.absent, id)
+	st.absent.forget(now, st.servers, func(id identity, g *gap) {
+		st.emit(noteOf(id.String(), fmt.Sprintf("the client has not reconnected, and has missed all messages since %s; let it reconnect without limit", g.from.Format(time.TimeOnly))))
+	})
+}
+
+// hasWorkingClient reports whether the server of any client is known to answer.
+func (st *status) hasWorkingClient() bool {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	for _, c := range st.clients {
+		if c != nil && c.stale == nil && !c.hangs {
+			return true
 		}
 	}
-	for _, c := range st.clients {
-		hasWorkingClient = hasWorkingClient || c != nil && c.stale == nil
-	}
-	return hasWorkingClient
+	return false
 }

@@ -33,7 +33,9 @@ func (s *session) watch() {
 	if !s.await(s.loggedIn) {
 		return
 	}
-	s.tasks.Go(s.confirmSubscriptions)
+	if s.hasReconnected {
+		s.tasks.Go(s.confirmSubscriptions)
+	}
 	s.tasks.Go(s.followLameDuck)
 	for s.ctx.Err() == nil {
 		awake, markHanging := context.WithCancel(s.ctx)
@@ -63,12 +65,20 @@ func (s *session) await(done <-chan struct{}) bool {
 
 // awaitHang returns when the client hangs, or the session ends. The result is when the client's last data has arrived.
 func (s *session) awaitHang() (silentSince time.Time) {
+	// Only a silent client gets PINGs. One that publishes may have closed its socket already. Its kernel would answer with
+	// a reset, and discard the messages that it has not sent yet.
+	apply := func(d liveness.Decision) {
+		if d.Ping && d.Evidence.Probes > 0 {
+			s.client.ping()
+		}
+	}
 	for {
-		loss := s.client.watcher(heartbeat.Within(hangTime), nil).Run(s.ctx.Done())
-		silentSince = s.client.Activity.LastHeard()
-		isWaitingForServer := s.client.Activity.Busy.Load() // the client's PONG cannot be read
-		if loss == nil || !isWaitingForServer {
-			return silentSince
+		loss := s.client.watcher(heartbeat.Within(hangTime), apply).Run(s.ctx.Done())
+		if loss == nil {
+			return time.Time{}
+		}
+		if isWaitingForServer := s.client.Activity.Busy.Load(); !isWaitingForServer { // otherwise its PONG cannot be read
+			return loss.Evidence.LastHeard
 		}
 	}
 }
@@ -76,7 +86,12 @@ func (s *session) awaitHang() (silentSince time.Time) {
 // watchServer returns when stop is closed, or after it has ended the session.
 func (s *session) watchServer(stop <-chan struct{}) {
 	status, dialer := s.proxy.status, s.proxy.dialer
-	w := s.server.watcher(s.proxy.cfg.Heartbeat, func(d liveness.Decision) { status.decide(s, d) })
+	w := s.server.watcher(s.proxy.cfg.Heartbeat, func(d liveness.Decision) {
+		if d.Ping {
+			s.server.ping()
+		}
+		status.decide(s, d)
+	})
 	for {
 		loss := w.Run(stop)
 		if loss == nil {
@@ -104,6 +119,11 @@ func (s *session) watchServer(stop <-chan struct{}) {
 
 // confirmSubscriptions ends the deaf window of a client that has reconnected.
 func (s *session) confirmSubscriptions() {
+	select { // a busy client may subscribe late, but most do so before they answer a PING
+	case <-s.client.ping():
+	case <-time.After(hangTime):
+	case <-s.ctx.Done():
+	}
 	for range maxSubscribeWaits {
 		before := s.subs.Load()
 		if wait.For(s.ctx, subscribeTime) != nil || s.subs.Load() == before {

@@ -104,8 +104,9 @@ func listenAddress(flag, text string) (string, error) {
 		if scheme != "nats" && scheme != "http" {
 			return "", cli.Usagef("%s: vigil proxy accepts neither TLS nor WebSocket from clients; want HOST:PORT", flag)
 		}
-		address = strings.TrimSuffix(rest[strings.LastIndexByte(rest, '@')+1:], "/")
+		address = strings.TrimSuffix(rest, "/")
 	}
+	address = address[strings.LastIndexByte(address, '@')+1:] // an error must not show a login
 	if !strings.Contains(address, ":") {
 		address = "127.0.0.1:" + address
 	}

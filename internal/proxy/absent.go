@@ -1,0 +1,77 @@
+package proxy
+
+//vigil:pure
+
+import (
+	"slices"
+	"time"
+
+	"vigil/connection"
+)
+
+// forgetAfter is how long a client may take to reconnect while a server answers. After that, its program has ended or
+// has given up, and the proxy's health does not depend on it.
+const forgetAfter = 20 * time.Second
+
+// gap is a deaf window that has begun.
+type gap struct {
+	loss      *connection.Loss
+	server    *server
+	from      time.Time
+	lastHeard time.Time
+	absentAt  time.Time // when the session ended
+}
+
+// absentees has the clients that have lost their server and must reconnect.
+type absentees map[identity]absence
+
+// absence has the gaps of the clients with one identity.
+type absence struct {
+	gaps []*gap    // the oldest first
+	from time.Time // the earliest of all gaps: any of them may be that of the next client that reconnects
+}
+
+// add adds a client whose session has ended.
+func (all absentees) add(id identity, g *gap, now time.Time) {
+	a := all[id]
+	if len(a.gaps) == 0 || g.from.Before(a.from) {
+		a.from = g.from
+	}
+	g.absentAt, a.gaps = now, append(a.gaps, g)
+	all[id] = a
+}
+
+// take removes and returns the gap of a client that has logged in. It returns nil for a new client.
+func (all absentees) take(id identity) *gap {
+	a, ok := all[id]
+	if !ok {
+		return nil
+	}
+	g := a.gaps[0]
+	g.from = a.from
+	all.keep(id, a.gaps[1:])
+	return g
+}
+
+func (all absentees) keep(id identity, gaps []*gap) {
+	all[id] = absence{gaps, all[id].from}
+	if len(gaps) == 0 {
+		delete(all, id)
+	}
+}
+
+// forget removes the clients that have had a server for forgetAfter, and calls gone for each.
+func (all absentees) forget(now time.Time, servers connection.Status, gone func(identity, *gap)) {
+	if servers.State != connection.StateConnected || now.Sub(servers.Since) <= forgetAfter {
+		return
+	}
+	for id, a := range all {
+		all.keep(id, slices.DeleteFunc(a.gaps, func(g *gap) bool {
+			isGone := now.Sub(g.absentAt) > forgetAfter
+			if isGone {
+				gone(id, g)
+			}
+			return isGone
+		}))
+	}
+}

@@ -1,0 +1,166 @@
+package proxy
+
+import (
+	"crypto/tls"
+	"errors"
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/nats-io/jwt/v2"
+	natsd "github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nkeys"
+
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testenv/pki"
+	"vigil/internal/testenv/rawconn"
+)
+
+func newKey(t *testing.T, create func() (nkeys.KeyPair, error)) (key nkeys.KeyPair, public string) {
+	key = testenv.MustGet[nkeys.KeyPair](t)(create())
+	return key, testenv.MustGet[string](t)(key.PublicKey())
+}
+
+func TestLoginsPassThrough(t *testing.T) {
+	t.Parallel()
+	text := testenv.MustGet[string](t)
+	operator, operatorID := newKey(t, nkeys.CreateOperator)
+	account, accountID := newKey(t, nkeys.CreateAccount)
+	user, userID := newKey(t, nkeys.CreateUser)
+	stranger, _ := newKey(t, nkeys.CreateUser)
+	accounts := new(natsd.MemAccResolver)
+	testenv.Must(t, accounts.Store(accountID, text(jwt.NewAccountClaims(accountID).Encode(operator))))
+	userJWT := text(jwt.NewUserClaims(userID).Encode(account))
+	getJWT := func() (string, error) { return userJWT, nil }
+	for name, c := range map[string]struct {
+		server       *natsd.Options
+		right, wrong nats.Option
+	}{
+		"password": {&natsd.Options{Username: "u", Password: "secret1"}, nats.UserInfo("u", "secret1"), nats.UserInfo("u", "secret2")},
+		"token":    {&natsd.Options{Authorization: "secret1"}, nats.Token("secret1"), nats.Token("secret2")},
+		"NKey":     {&natsd.Options{Nkeys: []*natsd.NkeyUser{{Nkey: userID}}}, nats.Nkey(userID, user.Sign), nats.Nkey(userID, stranger.Sign)},
+		"JWT":      {&natsd.Options{TrustedKeys: []string{operatorID}, AccountResolver: accounts}, nats.UserJWT(getJWT, user.Sign), nats.UserJWT(getJWT, stranger.Sign)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c.server.AuthTimeout = 60
+			p := start(t, Config{Servers: "nats://u:secret3@" + natsserver.Start(t, *c.server).Addr().String()})
+			wantEcho(t, connect(t, p.url, c.right))
+			if _, err := natsserver.Connect(p.url, c.wrong); !errors.Is(err, nats.ErrAuthorization) {
+				t.Errorf("wrong login: %v", err)
+			}
+			p.awaitLog(t, "failed: server error: 'Authorization Violation'")
+			p.awaitLog(t, "the login in the server's URL is not used")
+			_, ready := p.get("readyz")
+			_, metrics := p.get("metrics")
+			if all := p.log() + ready + metrics; strings.Contains(all, "secret") || strings.Contains(all, userJWT[len(userJWT)-20:]) {
+				t.Errorf("a secret in\n%s", all)
+			}
+		})
+	}
+}
+
+func TestTLS(t *testing.T) {
+	t.Parallel()
+	ca := pki.New(t)
+	withCertificate := ca.Client()
+	withCertificate.Certificates = []tls.Certificate{ca.Issue("client")}
+	for name, c := range map[string]struct {
+		proxy                     Config
+		plain, first, wantsClient bool   // the server's settings
+		log                       string // empty if it works
+	}{
+		"after INFO":            {proxy: Config{TLS: ca.Client()}},
+		"first":                 {proxy: Config{TLS: ca.Client(), TLSFirst: true}, first: true},
+		"client certificate":    {proxy: Config{TLS: withCertificate}, wantsClient: true},
+		"no client certificate": {proxy: Config{TLS: ca.Client()}, wantsClient: true, log: "failed"},
+		"unknown CA":            {proxy: Config{TLS: pki.New(t).Client()}, log: "certificate signed by unknown authority"},
+		"only the server first": {proxy: Config{TLS: ca.Client()}, first: true, log: "--tlsfirst"},
+		"only the proxy first":  {proxy: Config{TLS: ca.Client(), TLSFirst: true}, log: "TLS"},
+		"the server has no TLS": {proxy: Config{TLS: ca.Client()}, plain: true, log: "TLS"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			o := natsd.Options{TLSTimeout: 60, TLSHandshakeFirst: c.first, TLSVerify: c.wantsClient}
+			if !c.plain {
+				o.TLSConfig = ca.Server("127.0.0.1")
+			}
+			if c.wantsClient {
+				o.TLSConfig.ClientAuth, o.TLSConfig.ClientCAs = tls.RequireAndVerifyClientCert, ca.Pool()
+			}
+			c.proxy.Servers = natsserver.Start(t, o).Addr().String()
+			p := start(t, c.proxy)
+			if c.log == "" {
+				wantEcho(t, connect(t, p.url))
+				return
+			}
+			testenv.Must(t, rawconn.Dial(t, p.url).Send(hello+"PING\r\n"))
+			p.awaitLog(t, c.log)
+			if n := p.Clients(); n > 0 {
+				t.Errorf("%d clients", n)
+			}
+			t.Log(p.log())
+		})
+	}
+}
+
+func TestTLSIsNeverTurnedOff(t *testing.T) {
+	t.Parallel()
+	l, _, err := newServerList("127.0.0.1:1", false)
+	testenv.Must(t, err)
+	l.markWorking("127.0.0.1:1", 0, true)
+	l.markWorking("127.0.0.1:1", 0, false)
+	if isRequired, _ := l.tlsFor(l.given[0]); !isRequired {
+		t.Error("TLS is not required after a server with TLS")
+	}
+
+	ca, plain := pki.New(t), startFake(t, plainInfo, nil)
+	secure := natsserver.Start(t, natsd.Options{TLSConfig: ca.Server("127.0.0.1"), TLSTimeout: 60})
+	p := start(t, Config{Servers: secure.ClientURL() + "," + plain.url, TLS: ca.Client()})
+	wantEcho(t, connect(t, p.url))
+	secure.Shutdown()
+	p.awaitLog(t, "cannot connect to "+plain.url)
+	select {
+	case <-plain.conns:
+		t.Error("the server without TLS has got the client's login")
+	default:
+	}
+}
+
+func TestPlainInfoIsNotTrusted(t *testing.T) {
+	t.Parallel()
+	ca := pki.New(t)
+	cfg := ca.Server("127.0.0.1", "known.invalid")
+	secure := func(nc net.Conn) net.Conn { return tls.Server(nc, cfg) }
+	t.Run("foreign name", func(t *testing.T) {
+		t.Parallel()
+		s := startFake(t, "INFO {\"tls_required\":true,\"connect_urls\":[\"foreign.invalid:1\",\"known.invalid:1\"]}\r\n", secure)
+		// Without Serve, nothing looks these names up.
+		p := testenv.MustGet[*Proxy](t)(Listen(Config{Servers: s.url, Listen: "127.0.0.1:0", TLS: ca.Client()}))
+		p.listener.Close()
+		p.second.Close()
+		found, err := p.dialer.try(t.Context(), p.dialer.servers.targets(t.Context())[0])
+		testenv.Must(t, err)
+		found.Close()
+		if got := p.dialer.servers.announced; len(got) != 1 || got[0].Host != "known.invalid:1" {
+			t.Errorf("announced: %v", got)
+		}
+	})
+	t.Run("data before the handshake", func(t *testing.T) {
+		t.Parallel()
+		s := startFake(t, "INFO {\"tls_required\":true}\r\n"+msg(1), secure)
+		start(t, Config{Servers: s.url, TLS: ca.Client()}).awaitLog(t, errPlainData.Error())
+	})
+}
+
+func TestAnnouncedAddressNeedsTheAnnouncersCertificate(t *testing.T) {
+	l, _, err := newServerList("tls://127.0.0.1:1", false)
+	testenv.Must(t, err)
+	l.announce([]string{"127.0.0.2:1"}, "nats.invalid", nil)
+	isRequired, announced := l.tlsFor(l.announced[0])
+	if _, given := l.tlsFor(l.given[0]); !isRequired || announced != "nats.invalid" || given != "127.0.0.1" {
+		t.Errorf("required: %v; names %q and %q", isRequired, announced, given)
+	}
+}
