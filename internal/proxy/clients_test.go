@@ -115,16 +115,27 @@ func readSlowly(c *rawconn.Conn, pause time.Duration) (n int) {
 
 // The program ends while its kernel still has messages. A PING would make that kernel discard them.
 func TestClientThatEndsWithoutFlushLosesNothing(t *testing.T) {
+	testenv.NeedAll(t)
 	t.Parallel()
-	s := startFake(t, plainInfo, nil)
-	client, server := s.login(t, start(t, Config{Servers: s.url}))
-	const count, size = 100, 64 << 10
-	inBackground(func() {
-		_ = client.Send(strings.Repeat(pub("a", size), count))
-		client.Close()
-	})
-	if n := readSlowly(server, 25*time.Millisecond); n != count*size {
-		t.Errorf("%d of %d bytes have arrived", n, count*size)
+	for _, stops := range []bool{false, true} {
+		t.Run(fmt.Sprint("the proxy stops=", stops), func(t *testing.T) {
+			t.Parallel()
+			s := startFake(t, plainInfo, nil)
+			p := start(t, Config{Servers: s.url})
+			client, server := s.login(t, p)
+			const count, size = 100, 64 << 10
+			inBackground(func() {
+				_ = client.Send(strings.Repeat(pub("a", size), count))
+				client.Close()
+				if stops {
+					_ = p.stop()
+				}
+			})
+			if n := readSlowly(server, 25*time.Millisecond); n != count*size {
+				t.Errorf("%d of %d bytes have arrived", n, count*size)
+			}
+			server.Close()
+		})
 	}
 }
 
@@ -252,7 +263,7 @@ func TestStopLetsQueuedDataLeave(t *testing.T) {
 	for _, upload := range []bool{false, true} {
 		t.Run(fmt.Sprint("upload=", upload), func(t *testing.T) {
 			t.Parallel()
-			run(t, 150, 10*time.Millisecond, upload)
+			run(t, 150, testenv.Pick[time.Duration](3, 10, 100)*time.Millisecond, upload)
 		})
 	}
 }

@@ -369,6 +369,7 @@ func TestCrashWhileBothDirectionsAreBlocked(t *testing.T) {
 }
 
 func TestManyClientsLoseTheirServer(t *testing.T) {
+	t.Parallel()
 	n := testenv.Pick(50, 1000, 1000)
 	if testenv.Race {
 		n = min(n, 200)

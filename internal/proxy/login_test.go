@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nkeys"
 
+	"vigil/connection"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsserver"
 	"vigil/internal/testenv/pki"
@@ -75,11 +76,11 @@ func TestTLS(t *testing.T) {
 		"after INFO":            {proxy: Config{TLS: ca.Client()}},
 		"first":                 {proxy: Config{TLS: ca.Client(), TLSFirst: true}, first: true},
 		"client certificate":    {proxy: Config{TLS: withCertificate}, wantsClient: true},
-		"no client certificate": {proxy: Config{TLS: ca.Client()}, wantsClient: true, log: "failed"},
+		"no client certificate": {proxy: Config{TLS: ca.Client()}, wantsClient: true, log: "failed: TLS failed"},
 		"unknown CA":            {proxy: Config{TLS: pki.New(t).Client()}, log: "certificate signed by unknown authority"},
 		"only the server first": {proxy: Config{TLS: ca.Client()}, first: true, log: "--tlsfirst"},
-		"only the proxy first":  {proxy: Config{TLS: ca.Client(), TLSFirst: true}, log: "TLS"},
-		"the server has no TLS": {proxy: Config{TLS: ca.Client()}, plain: true, log: "TLS"},
+		"only the proxy first":  {proxy: Config{TLS: ca.Client(), TLSFirst: true}, log: "the answer is not TLS"},
+		"the server has no TLS": {proxy: Config{TLS: ca.Client()}, plain: true, log: "does not offer TLS"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -101,58 +102,46 @@ func TestTLS(t *testing.T) {
 			if n := p.Clients(); n > 0 {
 				t.Errorf("%d clients", n)
 			}
-			t.Log(p.log())
 		})
 	}
 }
 
-func TestTLSIsNeverTurnedOff(t *testing.T) {
-	t.Parallel()
-	l, _, err := newServerList("127.0.0.1:1", false)
+// tryEach lets one dialer try each of the servers. It does not require TLS at first, but it trusts ca.
+func tryEach(t *testing.T, ca *pki.Authority, servers ...*fakeServer) (l *serverList, lastErr error) {
+	var urls []string
+	for _, s := range servers {
+		urls = append(urls, s.url)
+	}
+	l, _, err := newServerList(strings.Join(urls, ","), false)
 	testenv.Must(t, err)
-	l.markWorking("127.0.0.1:1", 0, true)
-	l.markWorking("127.0.0.1:1", 0, false)
-	if isRequired, _ := l.tlsFor(l.given[0]); !isRequired {
-		t.Error("TLS is not required after a server with TLS")
+	d := &dialer{servers: l, tls: ca.Client(), status: newStatus()}
+	for _, target := range l.targets(t.Context()) {
+		found, err := d.try(t.Context(), target)
+		if lastErr = err; err == nil {
+			found.Close()
+		}
 	}
-
-	ca, plain := pki.New(t), startFake(t, plainInfo, nil)
-	secure := natsserver.Start(t, natsd.Options{TLSConfig: ca.Server("127.0.0.1"), TLSTimeout: 60})
-	p := start(t, Config{Servers: secure.ClientURL() + "," + plain.url, TLS: ca.Client()})
-	wantEcho(t, connect(t, p.url))
-	secure.Shutdown()
-	p.awaitLog(t, "cannot connect to "+plain.url)
-	select {
-	case <-plain.conns:
-		t.Error("the server without TLS has got the client's login")
-	default:
-	}
+	return l, lastErr
 }
 
 func TestPlainInfoIsNotTrusted(t *testing.T) {
 	t.Parallel()
 	ca := pki.New(t)
 	cfg := ca.Server("127.0.0.1", "known.invalid")
-	secure := func(nc net.Conn) net.Conn { return tls.Server(nc, cfg) }
-	t.Run("foreign name", func(t *testing.T) {
-		t.Parallel()
-		s := startFake(t, "INFO {\"tls_required\":true,\"connect_urls\":[\"foreign.invalid:1\",\"known.invalid:1\"]}\r\n", secure)
-		// Without Serve, nothing looks these names up.
-		p := testenv.MustGet[*Proxy](t)(Listen(Config{Servers: s.url, Listen: "127.0.0.1:0", TLS: ca.Client()}))
-		p.listener.Close()
-		p.second.Close()
-		found, err := p.dialer.try(t.Context(), p.dialer.servers.targets(t.Context())[0])
-		testenv.Must(t, err)
-		found.Close()
-		if got := p.dialer.servers.announced; len(got) != 1 || got[0].Host != "known.invalid:1" {
-			t.Errorf("announced: %v", got)
-		}
-	})
-	t.Run("data before the handshake", func(t *testing.T) {
-		t.Parallel()
-		s := startFake(t, "INFO {\"tls_required\":true}\r\n"+msg(1), secure)
-		start(t, Config{Servers: s.url, TLS: ca.Client()}).awaitLog(t, errPlainData.Error())
-	})
+	secure := func(info string) *fakeServer {
+		return startFake(t, info, func(nc net.Conn) net.Conn { return tls.Server(nc, cfg) })
+	}
+	const tlsInfo = "INFO {\"tls_required\":true}\r\n"
+	if _, err := tryEach(t, ca, secure(tlsInfo), startFake(t, plainInfo, nil)); !errors.Is(err, connection.ErrNoTLS) {
+		t.Errorf("a server without TLS after one with TLS: %v", err)
+	}
+	if _, err := tryEach(t, ca, secure(tlsInfo+msg(1))); !errors.Is(err, errPlainData) {
+		t.Errorf("data before the handshake: %v", err)
+	}
+	l, err := tryEach(t, ca, secure("INFO {\"tls_required\":true,\"connect_urls\":[\"foreign.invalid:1\",\"known.invalid:1\"]}\r\n"))
+	if got := l.announced; err != nil || len(got) != 1 || got[0].Host != "known.invalid:1" {
+		t.Errorf("announced: %v; %v", got, err)
+	}
 }
 
 func TestAnnouncedAddressNeedsTheAnnouncersCertificate(t *testing.T) {

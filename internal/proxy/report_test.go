@@ -36,14 +36,23 @@ func TestNoServerAndThenOne(t *testing.T) {
 func TestClientGetsAnErrorWithoutAServer(t *testing.T) {
 	testenv.NeedAll(t)
 	t.Parallel()
-	b := natstest.Start(t)
-	p := start(t, Config{Servers: b.URL()})
-	p.awaitReady(t, http.StatusOK, "")
-	b.Kill(t)
+	p := start(t, Config{Servers: testenv.RefusingURL(t)})
 	if got := readRest(t, rawconn.Dial(t, p.url)); !strings.HasPrefix(got, "-ERR 'vigil proxy finds no NATS server") {
 		t.Errorf("got %q", got)
 	}
-	p.awaitReady(t, http.StatusServiceUnavailable, "connection refused")
+}
+
+func TestServerIsCheckedWithoutAWorkingClient(t *testing.T) {
+	testenv.NeedLong(t)
+	t.Parallel()
+	b := natstest.Start(t)
+	p := start(t, Config{Servers: b.URL()})
+	login(t, p.url, "")
+	p.awaitLog(t, "does not answer PINGs")
+	p.awaitReady(t, http.StatusOK, "")
+	b.Crash(t)
+	p.awaitReady(t, http.StatusServiceUnavailable, "no INFO")
+	b.Restart(t)
 }
 
 func TestHealthFollowsAClient(t *testing.T) {

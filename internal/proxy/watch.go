@@ -158,10 +158,21 @@ func (s *session) awaitStop() {
 	}
 	select {
 	case <-s.loggedIn:
+		s.awaitBacklog()
 		s.flush()
 	default:
 	}
 	s.closeClient()
+}
+
+// awaitBacklog waits while the client's data is queued, at most for linger. The program may have ended, and the PING of
+// flush would make its kernel discard the rest.
+func (s *session) awaitBacklog() {
+	ctx, cancel := context.WithTimeout(s.ctx, linger)
+	defer cancel()
+	for c := s.client; ctx.Err() == nil && (liveness.TCPInfo(c.Conn, c.Activity).Unread > 0 || c.Activity.Busy.Load()); {
+		_ = wait.For(ctx, flushSilence/10)
+	}
 }
 
 // flush waits until the data that both peers have queued was relayed. It returns false if the session ends before.

@@ -101,7 +101,7 @@ func (f *proxyFlags) run(cmd *cobra.Command) error {
 func listenAddress(flag, text string) (string, error) {
 	address := strings.Trim(text, " \t\r\n\"'")
 	if scheme, rest, ok := strings.Cut(address, "://"); ok {
-		if scheme != "nats" && scheme != "http" {
+		if !strings.EqualFold(scheme, "nats") && !strings.EqualFold(scheme, "http") {
 			return "", cli.Usagef("%s: vigil proxy accepts neither TLS nor WebSocket from clients; want HOST:PORT", flag)
 		}
 		address = strings.TrimSuffix(rest, "/")
@@ -170,14 +170,17 @@ func (f *proxyFlags) printEvent(e proxy.Event) {
 		record = output.EventOf(e.Event)
 	}
 	record.Client = e.Client
-	switch {
-	case f.JSON:
+	if f.JSON {
 		f.Console.Println(string(output.Encode(record)))
-	case e.Client == "":
-		f.PrintNote(e.At, printable(record.Text))
-	default:
-		f.PrintNote(e.At, printable(e.Client+": "+record.Text))
+		return
 	}
+	if e.Missed > 0 && e.Note != "" { // the text of an event has this number
+		f.PrintNote(e.At, fmt.Sprintf("the log was too slow; missing events: %d", e.Missed))
+	}
+	if e.Client != "" {
+		record.Text = e.Client + ": " + record.Text
+	}
+	f.PrintNote(e.At, printable(record.Text))
 }
 
 // printable keeps a client's name or a server's error from adding lines or commands for a terminal to the log.

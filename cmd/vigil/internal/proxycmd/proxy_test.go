@@ -1,0 +1,26 @@
+package proxycmd
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestListenAddress(t *testing.T) {
+	for text, want := range map[string]string{
+		"4223": "127.0.0.1:4223", " '4223'\n": "127.0.0.1:4223", "0": "127.0.0.1:0", ":4223": ":4223", "[::1]:4223": "[::1]:4223",
+		"localhost:4223": "localhost:4223", "nats://u:secret@localhost:4223/": "localhost:4223", "secret@localhost:4223": "localhost:4223",
+		"NATS://localhost:4223": "localhost:4223", "http://127.0.0.1:8223": "127.0.0.1:8223",
+		"": "", "localhost": "", "::1": "", "65536": "", "-1": "", "u:secret": "", "tls://localhost:4223": "", "ws://secret@localhost:80": "",
+	} {
+		got, err := listenAddress("--listen", text)
+		if got != want || (err != nil) != (want == "") || err != nil && strings.Contains(err.Error(), "secret") {
+			t.Errorf("%q: got %q, %v; want %q", text, got, err, want)
+		}
+	}
+}
+
+func TestNamesCannotForgeLogLines(t *testing.T) {
+	if got := printable("a\nb\r\x1b[2J"); strings.ContainsAny(got, "\n\r\x1b") {
+		t.Errorf("got %q", got)
+	}
+}
