@@ -51,7 +51,7 @@ func TestProxyLogsALoss(t *testing.T) {
 	c.Exchange(t, proxyLogin, "PONG\r\n")
 	testenv.MustGet[[]byte](t)(c.In.Peek(len("PING\r\n")))
 	c.Exchange(t, "PING\r\n", "PONG\r\n") // answers the proxy's PING
-	p.stderr.awaitText(t, "deaf")
+	p.stderr.awaitText(t, "may be missing")
 	_, metrics := ask(t, http.MethodGet, health+"/metrics", "")
 	for _, want := range []string{"\nvigil_proxy_clients 1\n", `vigil_client_reconnects_total{client="proxy",name="sidecar"} 1`} {
 		if !strings.Contains(metrics, want) {

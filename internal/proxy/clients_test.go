@@ -1,17 +1,18 @@
 package proxy
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"net"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	natsd "github.com/nats-io/nats-server/v2/server"
-	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
@@ -122,10 +123,12 @@ func TestClientThatEndsWithoutFlushLosesNothing(t *testing.T) {
 			t.Parallel()
 			s := startFake(t, plainInfo, nil)
 			p := start(t, Config{Servers: s.url})
-			client, server := s.login(t, p)
 			const count, size = 100, 64 << 10
+			data := strings.Repeat(pub("a", size), count)
+			client, server := s.login(t, p)
+			inBackground(func() { countLines(client, "") })
 			inBackground(func() {
-				_ = client.Send(strings.Repeat(pub("a", size), count))
+				_ = client.Send(data)
 				client.Close()
 				if stops {
 					_ = p.stop()
@@ -203,18 +206,42 @@ func TestSlownessIsNoLoss(t *testing.T) {
 			t.Error(lost[0])
 		}
 	}
-	t.Run("link", func(t *testing.T) {
+	const size, piece, pause = 8 << 20, 64 << 10, 25 * time.Millisecond // over 3 s for a message
+	t.Run("upload", func(t *testing.T) {
 		t.Parallel()
-		const size = 8 << 20
-		b := natstest.Start(t, natstest.Config{Server: func(o *natsd.Options) { o.MaxPayload, o.WriteDeadline = size, time.Minute }})
-		p := start(t, Config{Servers: b.URL(), Heartbeat: heartbeat.Default()})
-		nc := connect(t, p.url, nats.FlusherTimeout(testenv.Patience))
-		sub := subscribe(t, nc, "a")
-		b.Bandwidth(t, size/3) // 3 s in each direction
-		payload := strings.Repeat("x", size)
-		testenv.Must(t, nc.Publish("a", []byte(payload)))
-		if string(receive(t, sub)) != payload {
-			t.Error("the message was changed")
+		s := startFake(t, "INFO {\"max_payload\":8388608}\r\n", func(nc net.Conn) net.Conn {
+			_ = nc.(*net.TCPConn).SetReadBuffer(2 * piece) // as on a slow link, the data waits at the sender
+			return nc
+		})
+		p := start(t, Config{Servers: s.url, Heartbeat: heartbeat.Default()})
+		client, server := s.login(t, p)
+		inBackground(func() { _ = client.Send(pub("a", size)) })
+		server.Exchange(t, "", "PUB a")
+		buf := make([]byte, piece)
+		for range size / piece {
+			time.Sleep(pause)
+			if _, err := io.ReadFull(server.In, buf); err != nil || bytes.Count(buf, []byte("x")) != piece {
+				t.Fatalf("the message was changed; %v", err)
+			}
+		}
+		wantNoLoss(t, p)
+	})
+	t.Run("download", func(t *testing.T) {
+		t.Parallel()
+		s := startFake(t, plainInfo, nil)
+		p := start(t, Config{Servers: s.url, Heartbeat: heartbeat.Default()})
+		data := msg(size)
+		client, server := s.login(t, p)
+		inBackground(func() {
+			for part := range slices.Chunk([]byte(data), piece) {
+				time.Sleep(pause)
+				_, _ = server.Write(part)
+			}
+			countLines(server, "")
+		})
+		client.Exchange(t, "", "MSG a")
+		if payload, err := client.Line(); err != nil || len(payload) != size+2 {
+			t.Errorf("%d bytes; %v", len(payload), err)
 		}
 		wantNoLoss(t, p)
 	})

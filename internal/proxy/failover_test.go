@@ -184,8 +184,12 @@ func TestPauseCostsNoMessage(t *testing.T) {
 	time.Sleep(300 * time.Millisecond) // b answers meanwhile
 	a.Client("orders").Thaw(t)
 	e := p.events.Next(t, connection.EventResumed)
-	if numbers := missed(t, sub, len(end())); e.Deaf() != 0 || len(numbers) > 0 || nc.Stats().Reconnects > 0 {
-		t.Errorf("%v; missed %v, with %d reconnects", e, numbers, nc.Stats().Reconnects)
+	published := len(end())
+	if e.Deaf() != 0 || nc.Stats().Reconnects > 0 {
+		t.Fatalf("the connection was replaced: %v", e)
+	}
+	if numbers := missed(t, sub, published); len(numbers) > 0 {
+		t.Errorf("missed %v", numbers)
 	}
 	p.awaitReady(t, http.StatusOK, "")
 }
@@ -357,14 +361,28 @@ func TestCrashWhileBothDirectionsAreBlocked(t *testing.T) {
 	s, other := startFake(t, plainInfo, nil), natstest.Start(t)
 	other.RefuseConnects(t)
 	p := start(t, Config{Servers: s.url + "," + other.URL(), Heartbeat: short, PausedWait: -1})
+	download, upload := strings.Repeat(msg(64<<10), 256), strings.Repeat(pub("a", 64<<10), 256)
 	client, server := s.login(t, p)
 	other.Heal(t)
 	// The server does not read any more. The client reads only after its write.
-	inBackground(func() { _ = server.Send(strings.Repeat(msg(64<<10), 256)) })
-	testenv.Must(t, client.Send(strings.Repeat(pub("a", 64<<10), 256)))
+	inBackground(func() { _ = server.Send(download) })
+	testenv.Must(t, client.Send(upload))
 	readRest(t, client)
-	if e := p.events.Next(t, connection.EventLost); !e.Loss.Cause.Stale() || e.Unconfirmed.Messages == 0 {
-		t.Errorf("%v, with %v unconfirmed", e, e.Unconfirmed)
+	if e := p.events.Next(t, connection.EventLost); !e.Loss.Cause.Stale() {
+		t.Error(e)
+	}
+}
+
+func TestLossCountsUnconfirmedMessages(t *testing.T) {
+	t.Parallel()
+	s := startFake(t, plainInfo, nil)
+	p := start(t, Config{Servers: s.url})
+	client, server := s.login(t, p)
+	testenv.Must(t, client.Send(pub("a", 1)+pub("b", 1)))
+	awaitLine(t, server, "PUB b")
+	server.Close()
+	if e := p.events.Next(t, connection.EventLost); e.Unconfirmed.Messages != 2 {
+		t.Error(e)
 	}
 }
 

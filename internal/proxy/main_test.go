@@ -218,8 +218,8 @@ type fakeServer struct {
 	conns chan net.Conn // on which data has arrived, so without the proxy's checks
 }
 
-// startFake starts a fakeServer. secure may be nil, or begin TLS after the INFO.
-func startFake(t *testing.T, info string, secure func(net.Conn) net.Conn) *fakeServer {
+// startFake starts a fakeServer. prepare may be nil. It gets each connection after the INFO, and may begin TLS.
+func startFake(t *testing.T, info string, prepare func(net.Conn) net.Conn) *fakeServer {
 	l := testenv.MustGet[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
 	s := &fakeServer{url: "nats://" + l.Addr().String(), conns: make(chan net.Conn)}
 	var tasks sync.WaitGroup
@@ -227,8 +227,8 @@ func startFake(t *testing.T, info string, secure func(net.Conn) net.Conn) *fakeS
 		context.AfterFunc(t.Context(), func() { nc.Close() })
 		_, _ = io.WriteString(nc, info)
 		c := bufferedConn{Conn: nc}
-		if secure != nil {
-			c.Conn = secure(nc)
+		if prepare != nil {
+			c.Conn = prepare(nc)
 		}
 		c.in = bufio.NewReader(c.Conn)
 		if _, err := c.in.Peek(1); err != nil {

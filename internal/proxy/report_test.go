@@ -11,6 +11,7 @@ import (
 
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
+	"vigil/heartbeat"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/rawconn"
 )
@@ -60,7 +61,7 @@ func TestHealthFollowsAClient(t *testing.T) {
 	var cfg natstest.Config
 	cfg.DropPackets = runtime.GOOS == "linux"
 	b := natstest.Start(t, cfg)
-	p := start(t, Config{Servers: b.URL(), Heartbeat: short})
+	p := start(t, Config{Servers: b.URL(), Heartbeat: heartbeat.Within(time.Second)}) // TCP needs time to send a PING again
 	p.awaitReady(t, http.StatusOK, "") // before the first client
 	nc := connect(t, p.url)
 	wantEcho(t, nc)
