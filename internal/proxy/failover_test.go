@@ -15,6 +15,7 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
+	"vigil/heartbeat"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/natsserver"
 	"vigil/internal/testenv/rawconn"
@@ -171,17 +172,24 @@ func TestPauseCostsNoMessage(t *testing.T) {
 	t.Parallel()
 	a, b := natstest.Start(t), natstest.Start(t)
 	b.RefuseConnects(t) // so that the client begins at a
-	p := start(t, Config{Servers: urlsOf(a, b), Heartbeat: short, PausedWait: time.Minute})
+	// With a shorter heartbeat, a late acknowledgement could make the paused server look dead.
+	p := start(t, Config{Servers: urlsOf(a, b), Heartbeat: heartbeat.Within(time.Second), PausedWait: time.Minute})
 	nc := connect(t, p.url)
 	sub := subscribe(t, nc, "feed")
-	if runtime.GOOS == "linux" { // only its kernel shows that a server is paused
-		b.Heal(t)
-	}
 	end := feed(t, a.URL())
 	a.Client("orders").Freeze(t)
+	a.AcceptAndSayNothing(t)
 	p.events.Next(t, connection.EventLost)
 	p.awaitReady(t, http.StatusServiceUnavailable, "stale connection")
-	time.Sleep(300 * time.Millisecond) // b answers meanwhile
+	if runtime.GOOS == "linux" { // only its kernel shows that a server is paused
+		b.Heal(t)
+		testenv.Eventually(t, "an answer of the other server", func() bool {
+			p.status.mu.Lock()
+			defer p.status.mu.Unlock()
+			return p.status.servers.Server == b.URL()
+		})
+		time.Sleep(100 * time.Millisecond)
+	}
 	a.Client("orders").Thaw(t)
 	e := p.events.Next(t, connection.EventResumed)
 	published := len(end())

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/testenv"
 	"vigil/internal/wire"
 )
 
@@ -86,7 +87,7 @@ func randomStream(random *rand.Rand, side wire.Side, pings *pingList) (stream, w
 
 func TestRelayRemovesOnlyItsOwnPongs(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(300) {
+	for seed := range testenv.Pick[uint64](100, 100, 2000) {
 		random, side := rand.New(rand.NewPCG(seed, 0)), wire.Side(seed%2)
 		longest := 1 << random.IntN(16)
 		from, out := &stubConn{nextRead: func() int { return 1 + random.IntN(longest) }}, new(strings.Builder)
