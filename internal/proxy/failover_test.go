@@ -400,21 +400,20 @@ func TestManyClientsLoseTheirServer(t *testing.T) {
 	if testenv.Race {
 		n = min(n, 200)
 	}
-	a, b := natsserver.Start(t, natsd.Options{}), natsserver.Start(t, natsd.Options{})
-	p := start(t, Config{Servers: a.ClientURL() + "," + b.ClientURL()})
+	a, port := natsserver.Start(t, natsd.Options{}), testenv.Port(t)
+	p := start(t, Config{Servers: fmt.Sprint(a.ClientURL(), ",127.0.0.1:", port)})
 	for range n {
 		_, err := connect(t, p.url).SubscribeSync("a")
 		testenv.Must(t, err)
 	}
 	p.awaitClients(t, n)
-	affected := a.NumClients() // less than n if a was late once
+	b := natsserver.Start(t, natsd.Options{Port: port})
 	a.Shutdown()
 	testenv.Eventually(t, "all clients at the other server", func() bool {
 		return b.GlobalAccount().Interest("a") == n && p.Report().Status.State == connection.StateConnected
 	})
-	losses := int(p.Report().Stats.Losses)
-	p.events.Nth(t, connection.EventResumed, min(affected, losses))
-	if lost := len(p.events.All(connection.EventLost)); lost != losses || lost < affected-1 { // one may have been the proxy's check
-		t.Errorf("%d losses in the log and %d in the report, want %d", lost, losses, affected)
+	p.events.Nth(t, connection.EventResumed, n)
+	if lost, counted := len(p.events.All(connection.EventLost)), p.Report().Stats.Losses; lost != n || int(counted) != n {
+		t.Errorf("%d losses in the log and %d in the report, want %d", lost, counted, n)
 	}
 }

@@ -62,7 +62,7 @@ func TestHealthFollowsAClient(t *testing.T) {
 	cfg.DropPackets = runtime.GOOS == "linux"
 	b := natstest.Start(t, cfg)
 	p := start(t, Config{Servers: b.URL(), Heartbeat: heartbeat.Within(time.Second)}) // TCP needs time to send a PING again
-	p.awaitReady(t, http.StatusOK, "") // before the first client
+	p.awaitReady(t, http.StatusOK, "")                                                // before the first client
 	nc := connect(t, p.url)
 	wantEcho(t, nc)
 	testenv.Eventually(t, "counted messages", func() bool {

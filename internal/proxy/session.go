@@ -184,7 +184,7 @@ func (s *session) relayClient(r *relay) error {
 	}
 }
 
-// relayServer passes the server's operations to the client, and returns why the connection has ended.
+// relayServer passes the server's operations to the client, and returns the loss that has ended them.
 func (s *session) relayServer() *connection.Loss {
 	r := newRelay(s.server.peer, wire.FromBroker)
 	r.to, r.buf = s.client, append(r.buf, s.server.early...)

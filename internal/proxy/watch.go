@@ -191,7 +191,7 @@ func (s *session) flush() bool {
 	return s.await(s.server.ping())
 }
 
-// closeClient makes the client close its connection. What it sends until then still reaches the server.
+// closeClient makes the client close its connection. Its data still reaches the server until then.
 func (s *session) closeClient() {
 	s.startLinger()
 	s.client.closeWrite()
