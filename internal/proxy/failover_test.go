@@ -403,7 +403,9 @@ func TestManyClientsLoseTheirServer(t *testing.T) {
 	a, port := natsserver.Start(t, natsd.Options{}), testenv.Port(t)
 	p := start(t, Config{Servers: fmt.Sprint(a.ClientURL(), ",127.0.0.1:", port)})
 	for range n {
-		_, err := connect(t, p.url).SubscribeSync("a")
+		nc := connect(t, p.url)
+		defer nc.Close() // before b stops: Close would wait for each attempt to reconnect
+		_, err := nc.SubscribeSync("a")
 		testenv.Must(t, err)
 	}
 	p.awaitClients(t, n)
