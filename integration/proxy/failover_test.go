@@ -98,12 +98,12 @@ func TestNoServer(t *testing.T) {
 		testenv.Must(t, site.Cut(fault.Both))
 	}
 	lostAt := time.Now()
+	p.stop()
 	time.Sleep(3 * standby.MaxSearch)
 	for _, site := range servers.sites {
 		testenv.Must(t, site.Restore())
 	}
 	backAt := time.Now()
-	p.stop()
 	servers.startServers(t)
 	p.resume(t, servers)
 	p.serve(t, clients)

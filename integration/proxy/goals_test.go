@@ -34,7 +34,7 @@ type goal struct {
 }
 
 // TestGoals prints each goal's values for each library, behind the proxy and without it. It needs a quiet machine, and
-// takes about 4 minutes. Add -run Goals//proxy to leave out the comparison.
+// takes about 5 minutes. Add -run Goals//proxy to leave out the comparison.
 func TestGoals(t *testing.T) {
 	testenv.NeedLong(t)
 	var table []string

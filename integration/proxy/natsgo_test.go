@@ -38,14 +38,6 @@ func beGoClient(args []string) error {
 
 func report(kind, value string) { fmt.Fprintln(os.Stderr, kind, value, time.Now().UnixMilli()) }
 
-// every calls f with 1, 2, 3 ... It catches up after a delay, so that the rate is right.
-func every(interval time.Duration, f func(n string)) {
-	for n, began := 1, time.Now(); ; n++ {
-		f(strconv.Itoa(n))
-		time.Sleep(time.Until(began.Add(time.Duration(n) * interval)))
-	}
-}
-
 // startTask ignores the errors of single messages: the test sees which are missing.
 func startTask(nc *nats.Conn, name, task string) error {
 	ctx := context.Background()
@@ -55,19 +47,19 @@ func startTask(nc *nats.Conn, name, task string) error {
 	}
 	switch task {
 	case "publish":
-		go every(taskInterval, func(n string) {
-			report("sent", n)
-			_ = nc.Publish("out."+name, []byte(n))
+		go every(ctx, taskInterval, func(n int) {
+			report("sent", strconv.Itoa(n))
+			_ = nc.Publish("out."+name, payload(n))
 		})
 	case "flood":
 		data := make([]byte, 25_000)
-		go every(5*time.Millisecond, func(string) { _ = nc.Publish("flood", data) })
+		go every(ctx, 5*time.Millisecond, func(int) { _ = nc.Publish("flood", data) })
 	case "request":
-		go every(taskInterval, func(n string) {
-			switch reply, err := nc.Request("echo", []byte(n), time.Second); {
+		go every(ctx, taskInterval, func(n int) {
+			switch reply, err := nc.Request("echo", payload(n), time.Second); {
 			case err != nil:
-			case string(reply.Data) == n:
-				report("reply", n)
+			case string(reply.Data) == strconv.Itoa(n):
+				report("reply", strconv.Itoa(n))
 			default:
 				report("error", "wrong-reply")
 			}

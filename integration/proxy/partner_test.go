@@ -26,30 +26,31 @@ type partner struct {
 	record
 	nc      *nats.Conn
 	ctx     context.Context
+	cancel  context.CancelFunc
 	running sync.WaitGroup
-	stop    func()
 }
 
 // startPartner starts the feed.
 func startPartner(t *testing.T, c *cluster) *partner {
 	t.Helper()
 	p := new(partner)
-	t.Cleanup(func() { p.stop() })
 	p.resume(t, c)
 	return p
+}
+
+// stop ends all flows, and closes the connection.
+func (p *partner) stop() {
+	p.cancel()
+	p.running.Wait()
+	p.nc.Close()
 }
 
 // resume connects, and continues the feed. Call it again only after stop.
 func (p *partner) resume(t *testing.T, c *cluster) {
 	t.Helper()
-	ctx, cancel := context.WithCancel(t.Context())
-	p.stop = cancel
-	p.ctx, p.nc = ctx, connect(t, c.url(1))
-	p.stop = func() {
-		cancel()
-		p.running.Wait()
-		p.nc.Close()
-	}
+	p.nc = connect(t, c.url(1))
+	p.ctx, p.cancel = context.WithCancel(t.Context())
+	t.Cleanup(p.stop)
 	before := p.last(feed).n
 	p.repeat(feedInterval, func(i int) {
 		p.add(feed, message{before + i, time.Now()})
@@ -63,14 +64,15 @@ func payload(n int) []byte { return []byte(strconv.Itoa(n)) }
 
 // repeat calls send with 1, 2, 3 ... until stop.
 func (p *partner) repeat(interval time.Duration, send func(n int)) {
-	p.running.Go(func() {
-		ticker := time.NewTicker(interval)
-		defer ticker.Stop()
-		for n := 1; p.ctx.Err() == nil; n++ {
-			send(n)
-			<-ticker.C
-		}
-	})
+	p.running.Go(func() { every(p.ctx, interval, send) })
+}
+
+// every calls f with 1, 2, 3 ... until ctx ends. It catches up after a delay, so that the rate is right.
+func every(ctx context.Context, interval time.Duration, f func(n int)) {
+	for n, began := 1, time.Now(); ctx.Err() == nil; n++ {
+		f(n)
+		time.Sleep(time.Until(began.Add(time.Duration(n) * interval)))
+	}
 }
 
 // serve is the other side of the tasks publish, request and respond.
