@@ -72,7 +72,8 @@ type client struct {
 
 	// Guarded by record.mu.
 	reconnects []string // the addresses
-	problems   []string // the lines that are neither a message nor a reconnect
+	known      []string // the addresses of the servers that the client knew after each reconnect
+	problems   []string // all other lines that are not messages
 }
 
 // startClients starts a program for each library, each with a proxy of its own.
@@ -110,9 +111,12 @@ func (c *client) addLine(line string) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if kind == "reconnected" {
-		c.reconnects = append(c.reconnects, value[strings.LastIndexAny(value, "/@")+1:])
-	} else {
+	switch address := value[strings.LastIndexAny(value, "/@")+1:]; kind {
+	case "reconnected":
+		c.reconnects = append(c.reconnects, address)
+	case "known":
+		c.known = append(c.known, address)
+	default:
 		c.problems = append(c.problems, line)
 	}
 }

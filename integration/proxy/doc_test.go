@@ -13,7 +13,7 @@
 //
 //	task      what the program does                                  its lines
 //	          receives the feed                                      feed N
-//	          reconnects                                             reconnected URL
+//	          reconnects                                             known URL for each of its servers, reconnected URL
 //	publish   publishes 1, 2, 3 ... to "out.NAME", every 20 ms       sent N
 //	request   sends 1, 2, 3 ... to "echo", one request at a time     reply N, or error TEXT for a wrong reply
 //	respond   replies to "ask.NAME" with the request's payload

@@ -184,20 +184,20 @@ func (c *client) checkStored(t *testing.T, last int) {
 	}
 }
 
-// checkStayed checks that the client has reconnected only to its proxy, although it can reach the servers. Its password
+// checkStayed checks that the client knows only its proxy, although it can reach the servers. Its password
 // must work at the proxy's second address, and must not be in the log.
 func (c *client) checkStayed(t *testing.T) {
 	t.Helper()
-	var reconnects, problems []string
+	var addresses, problems []string
 	c.await(t, "the line reconnected", func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		reconnects, problems = c.reconnects, c.problems
-		return len(reconnects) > 0
+		addresses, problems = slices.Concat(c.reconnects, c.known), c.problems
+		return len(c.reconnects) > 0
 	})
-	for _, address := range reconnects {
+	for _, address := range addresses {
 		if !strings.HasPrefix(address, "127.0.0.1:") {
-			t.Errorf("the client has left the proxy for %s", address)
+			t.Errorf("the client knows %s, and can leave the proxy", address)
 		}
 	}
 	if log := c.sidecar.logText(); strings.Contains(log, password) || strings.Contains(log, "Authorization") {

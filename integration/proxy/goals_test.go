@@ -4,8 +4,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/nats-io/nats.go"
 
 	"vigil/internal/lab/fault"
 	"vigil/internal/testenv"
@@ -40,7 +43,7 @@ func TestGoals(t *testing.T) {
 	var table []string
 	for _, g := range []goal{
 		{"power-loss", nil, recoveryGoal.Seconds(), measureRecovery, formatRecovery},
-		{"power-loss-5MBps", []string{"flood"}, recoveryGoal.Seconds(), measureRecovery, formatRecovery},
+		{"power-loss-5MBps", []string{"flood"}, recoveryGoal.Seconds(), measureRecoveryInFlood, formatRecovery},
 		{"pause-4s", nil, 0, measurePause, func(n float64) string { return fmt.Sprintf("%.0f missed", n) }},
 	} {
 		t.Run(g.name, func(t *testing.T) {
@@ -108,6 +111,20 @@ func measureRecovery(t *testing.T, servers *cluster, p *partner, clients []*clie
 		seconds = append(seconds, took.Seconds())
 	}
 	return seconds
+}
+
+// measureRecoveryInFlood first checks that the clients really publish about 5 MB a second each.
+func measureRecoveryInFlood(t *testing.T, servers *cluster, p *partner, clients []*client) []float64 {
+	var bytes atomic.Int64
+	began := time.Now()
+	sub, err := p.nc.Subscribe("flood", func(m *nats.Msg) { bytes.Add(int64(len(m.Data))) })
+	testenv.Must(t, err)
+	time.Sleep(time.Second)
+	testenv.Must(t, sub.Unsubscribe())
+	if rate := float64(bytes.Load()) / time.Since(began).Seconds() / float64(len(clients)); rate < 4e6 {
+		t.Errorf("each client publishes only %.1f MB a second; is the machine busy?", rate/1e6)
+	}
+	return measureRecovery(t, servers, p, clients)
 }
 
 func formatRecovery(seconds float64) string {

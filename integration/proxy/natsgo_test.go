@@ -22,7 +22,12 @@ func beGoClient(args []string) error {
 		return err
 	}
 	closed := nc.StatusChanged(nats.CLOSED)
-	nc.SetReconnectHandler(func(*nats.Conn) { report("reconnected", nc.ConnectedAddr()) })
+	nc.SetReconnectHandler(func(*nats.Conn) {
+		for _, url := range nc.Servers() {
+			report("known", url)
+		}
+		report("reconnected", nc.ConnectedAddr())
+	})
 	if _, err := nc.Subscribe("feed", func(m *nats.Msg) { report("feed", string(m.Data)) }); err != nil {
 		return err
 	}

@@ -113,7 +113,14 @@ static void on_feed(natsConnection *nc, natsSubscription *sub, natsMsg *m, void 
 }
 
 static void on_reconnect(natsConnection *nc, void *unused) {
-	char url[256] = "";
+	char url[256] = "", **servers;
+	int count;
+	must(natsConnection_GetServers(nc, &servers, &count));
+	for (int i = 0; i < count; i++) {
+		report("known", servers[i]);
+		free(servers[i]);
+	}
+	free(servers);
 	natsConnection_GetConnectedUrl(nc, url, sizeof url);
 	report("reconnected", url);
 }

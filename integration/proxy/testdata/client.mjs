@@ -53,6 +53,8 @@ nc.subscribe("feed", { callback: (_, m) => report("feed", m.string()) });
 for (const task of chosen) tasks[task](); // an error ends the program
 console.log("ready");
 for await (const status of nc.status()) {
-  if (status.type === "reconnect") report("reconnected", status.server);
+  if (status.type !== "reconnect") continue;
+  for (const server of nc.getServers()) report("known", server.listen);
+  report("reconnected", status.server);
 }
 throw (await nc.closed()) ?? new Error("the connection is closed");
