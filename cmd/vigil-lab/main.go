@@ -36,7 +36,7 @@ func rootCommand() *cobra.Command {
 	root.AddCommand(incidentCommand(), alarmsCommand(), idleCommand(), queueCommand(), matrixCommand(), benchCommand(), growthCommand(), delaysCommand(),
 		detectorsCommand(), lessonCommand(), cli.ManCommand(root))
 	// Hidden: the commands above start these as processes.
-	root.AddCommand(serveCommand(), clientCommand(), contendCommand(), watchCommand(), relayCommand(), redisCommand(), companionCommand())
+	root.AddCommand(serveCommand(), clientCommand(), contendCommand(), vigilProxyCommand(), watchCommand(), relayCommand(), redisCommand(), companionCommand())
 	return root
 }
 

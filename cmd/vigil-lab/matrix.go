@@ -244,6 +244,13 @@ func contendCommand() *cobra.Command {
 	})
 }
 
+// vigilProxyCommand runs "vigil proxy" on the host of a client, for the matrix.
+func vigilProxyCommand() *cobra.Command {
+	return hiddenCommand(lab.VigilProxyCommand+" ADDRESS", "Run vigil proxy; prints its address, then events on standard error", cobra.ExactArgs(1), func(_ *cobra.Command, args []string) error {
+		return lab.RunVigilProxy(args[0], os.Stdout, os.Stderr)
+	})
+}
+
 // watchCommand watches the connections of a program of --exec, for the matrix.
 func watchCommand() *cobra.Command {
 	return hiddenCommand(matrix.WatchCommand+" ADDRESS", "Watch this host's connections; prints a line when there is one, then events on standard error", cobra.ExactArgs(1), func(cmd *cobra.Command, args []string) error {

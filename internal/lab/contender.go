@@ -144,6 +144,7 @@ func ForMatrix() []Contender {
 		jetStreamContender(),
 		natsJSContender("nats.js", "the JavaScript client, defaults: PING every 2 min, 2 outstanding", MaxNATSDetection, "240–360 s", natsJSOptions{}),
 		natsJSContender("nats.js-1s", "pingInterval 1 s, maxPingOut 2", 3*time.Second, "2–3 s", natsJSOptions{PingInterval: 1000, MaxPingOut: 2}),
+		vigilProxyContender(),
 		goKeepAliveContender(),
 		keepaliveContender("keepalive-1/1/3", "only TCP keep-alive: 3 probes, 1 s apart, after 1 s without data", 4*time.Second, "4 s",
 			net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 3}}),
@@ -201,8 +202,12 @@ func errorText(err error) string {
 
 // natsJSOptions are options of nats.js. Zero means the default of nats.js.
 type natsJSOptions struct {
-	PingInterval int64 `json:"pingInterval,omitempty"` // in milliseconds
-	MaxPingOut   int   `json:"maxPingOut,omitempty"`
+	PingInterval int64  `json:"pingInterval,omitempty"` // in milliseconds
+	MaxPingOut   int    `json:"maxPingOut,omitempty"`
+	User         string `json:"user,omitempty"`
+	Password     string `json:"pass,omitempty"`
+	// BehindProxy is not passed to nats.js. If it is set, the client connects to "vigil proxy", which reports the losses.
+	BehindProxy bool `json:"behindProxy,omitempty"`
 }
 
 // natsJSContender returns nats.js, the official JavaScript client, in Node. It is tested only with nats-server, so that the

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"sync"
@@ -69,24 +70,43 @@ const (
 
 // Write implements io.Writer for the standard error of one process.
 func (r *Record) Write(b []byte) (int, error) {
+	r.addLines(&r.unfinished, b)
+	return len(b), nil
+}
+
+// NewWriter returns a writer for the standard error of another process. If two processes shared a writer, the parts of
+// their lines could mix.
+func (r *Record) NewWriter() io.Writer { return &recordWriter{record: r} }
+
+type recordWriter struct {
+	record     *Record
+	unfinished []byte // guarded by record.mu
+}
+
+func (w *recordWriter) Write(b []byte) (int, error) {
+	w.record.addLines(&w.unfinished, b)
+	return len(b), nil
+}
+
+// addLines appends b to a writer's unfinished line, and moves all complete lines to the record.
+func (r *Record) addLines(unfinished *[]byte, b []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.unfinished = append(r.unfinished, b...)
+	data := append(*unfinished, b...)
 	for {
-		line, rest, whole := bytes.Cut(r.unfinished, []byte("\n"))
+		line, rest, whole := bytes.Cut(data, []byte("\n"))
 		if !whole {
 			break
 		}
 		r.add(line)
-		r.unfinished = rest
+		data = rest
 	}
-	r.unfinished = bytes.Clone(r.unfinished) // frees the memory of the complete lines
-	if len(r.unfinished) > maxLine {
-		r.unfinished = nil
+	if len(data) > maxLine {
+		data = nil
 	}
+	*unfinished = bytes.Clone(data) // frees the memory of the complete lines
 	close(r.changed)
 	r.changed = make(chan struct{})
-	return len(b), nil
 }
 
 // add adds a complete line. The caller must hold r.mu.

@@ -120,7 +120,8 @@ func Commands() map[string]func(args []string) error {
 			}
 			return Serve(args[0], args[1], o, os.Stdout)
 		},
-		ContendCommand: func(args []string) error { return Contend(args, os.Stdout, os.Stderr) },
+		ContendCommand:    func(args []string) error { return Contend(args, os.Stdout, os.Stderr) },
+		VigilProxyCommand: func(args []string) error { return RunVigilProxy(args[0], os.Stdout, os.Stderr) },
 	}
 }
 

@@ -52,11 +52,13 @@ type Stage struct {
 // ClientProcess is a client of a [Stage].
 type ClientProcess struct {
 	Contender
-	Host   *fault.Host // nil in proxy mode
-	Proc   *fault.Process
-	Record *Record
-	Trace  Trace // complete when Play returns
-	// Repair ends a fault that affects only this process, such as a CPU limit. The fault sets it.
+	Host *fault.Host // nil in proxy mode
+	Proc *fault.Process
+	// VigilProxy is the process of "vigil proxy", on the same host. It is nil if the client connects directly.
+	VigilProxy *fault.Process
+	Record     *Record
+	Trace      Trace // complete when Play returns
+	// Repair ends a fault that affects only this client, such as a CPU limit. The fault sets it.
 	Repair func() error
 	// PacketsPerS and BytesPerS are the traffic of the client's host, set by CountTraffic.
 	PacketsPerS, BytesPerS float64
@@ -114,6 +116,14 @@ func (s *Stage) security() Security {
 	return Security(s.Dir)
 }
 
+// Login returns the login for the broker. Both strings are empty if it requires none.
+func (s *Stage) Login() (user, password string) {
+	if s.security() == "" {
+		return "", ""
+	}
+	return loginUser, loginPassword
+}
+
 // connectFeed connects the feed and the receiver.
 func (s *Stage) connectFeed(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, StartTimeout)
@@ -160,6 +170,14 @@ func (s *Stage) startClient(ctx context.Context, c *ClientProcess) (err error) {
 		return err
 	}
 	return c.Record.awaitFirst(ctx)
+}
+
+// Processes returns the client's process, and that of its proxy if it has one.
+func (c *ClientProcess) Processes() []*fault.Process {
+	if c.VigilProxy == nil {
+		return []*fault.Process{c.Proc}
+	}
+	return []*fault.Process{c.Proc, c.VigilProxy}
 }
 
 // PublishesTo returns the subject to which the client publishes.

@@ -2,6 +2,7 @@ package lab
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strconv"
@@ -16,7 +17,8 @@ const ethernetHeader = 14
 
 // traffic returns how many packets the host of a process has sent and received, and their bytes
 // with Ethernet headers. It reads the counters of the IP layer. So it does not count frames that a switch sends to all
-// hosts, which have nothing to do with the client's connection.
+// hosts, which have nothing to do with the client's connection. Packets on loopback, between a client and its
+// proxy, do not count either.
 func traffic(pid int) (packets, bytes uint64, err error) {
 	// Each file has one group of counters. The numbers of both directions are added.
 	for _, count := range []struct {
@@ -40,7 +42,27 @@ func traffic(pid int) (packets, bytes uint64, err error) {
 			*count.sum += n
 		}
 	}
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/dev", pid))
+	if err != nil {
+		return 0, 0, fmt.Errorf("lab: count bytes: %w", err)
+	}
+	localPackets, localBytes, err := readLoopback(string(text))
+	if err != nil {
+		return 0, 0, fmt.Errorf("lab: count bytes: %w", err)
+	}
+	packets, bytes = packets-2*localPackets, bytes-2*localBytes // the host has sent and received each of them
 	return packets, bytes + packets*ethernetHeader, nil
+}
+
+// readLoopback returns the packets and bytes that the loopback interface has received, from the text of /proc/net/dev. The
+// bytes have no Ethernet headers.
+func readLoopback(text string) (packets, bytes uint64, err error) {
+	for line := range strings.Lines(text) {
+		if _, err := fmt.Sscanf(line, " lo:%d %d", &bytes, &packets); err == nil {
+			return packets, bytes, nil
+		}
+	}
+	return 0, 0, errors.New("no counters of the loopback interface")
 }
 
 // CountTraffic waits for d, and counts the packets that each client's host sends and receives meanwhile.

@@ -7,6 +7,9 @@
 // OPTIONS are the options of connect() as JSON. The program writes a line to standard output once the
 // subscription is in effect, and each event as a line of JSON to standard error. It ends when it receives
 // SIGTERM, or when its standard input is closed.
+//
+// If OPTIONS has "behindProxy", ADDRESS is that of vigil proxy. The proxy then reports when the connection is
+// lost and when it works again, because only the proxy knows the cause.
 import { webcrypto } from "node:crypto";
 
 globalThis.crypto ??= webcrypto; // nats.js needs it, and Node 18 does not define it
@@ -28,7 +31,8 @@ const report = (kind, more = {}) => {
 
 process.stdin.on("end", () => process.exit()).resume();
 
-const nc = await connect({ servers: `nats://${address}`, name, ...JSON.parse(options) });
+const { behindProxy, ...settings } = JSON.parse(options);
+const nc = await connect({ servers: `nats://${address}`, name, ...settings });
 nc.subscribe(subject, {
   callback: (err, m) => {
     const number = err ? null : /^(\d{1,9})(?: |$)/.exec(m.string());
@@ -41,7 +45,7 @@ await nc.flush();
 // later. Only the first of the two is reported as a loss.
 let lost = false;
 let reason = "";
-(async () => {
+const reportLosses = async () => {
   for await (const s of nc.status()) {
     switch (s.type) {
       case "staleConnection":
@@ -61,7 +65,8 @@ let reason = "";
         report("connected");
     }
   }
-})();
+};
+if (!behindProxy) reportLosses();
 
 // nats.js accepts messages without limit, even if its socket is full. The program stops publishing while
 // more than maxUnconfirmed bytes are not confirmed by a flush, so that they do not fill the memory.

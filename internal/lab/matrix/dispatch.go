@@ -16,9 +16,9 @@ type dispatcher struct {
 	matrix  Matrix
 	pending []*trial // not started yet
 	// How many trials are in progress, how many hosts and clients they have, and how many of them are heavy (see isHeavy).
-	running, hosts, clients, heavy int
-	found                          Findings
-	fatalErr                       error // ends the run without findings
+	running, hosts, clients, nodeClients, heavy int
+	found                                       Findings
+	fatalErr                                    error // ends the run without findings
 }
 
 // trialResult has the cells of a trial that has ended, or its error.
@@ -93,7 +93,7 @@ func (d *dispatcher) fits(t *trial) bool {
 		return true
 	}
 	hostsFit := d.hosts+t.hosts() <= lab.MaxHosts
-	clientsFit := d.clients+len(t.Clients) <= maxClients
+	clientsFit := d.clients+len(t.Clients) <= maxClients && d.nodeClients+t.nodeClients() <= maxNodeClients
 	loadFits := !t.isHeavy() || d.heavy < d.matrix.maxHeavyTrials()
 	return hostsFit && clientsFit && loadFits
 }
@@ -103,6 +103,7 @@ func (d *dispatcher) addRunning(t *trial, n int) {
 	d.running += n
 	d.hosts += n * t.hosts()
 	d.clients += n * len(t.Clients)
+	d.nodeClients += n * t.nodeClients()
 	if t.isHeavy() {
 		d.heavy += n
 	}

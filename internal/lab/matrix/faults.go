@@ -127,9 +127,9 @@ func faultKinds() []faultKind {
 			relayed: true,
 			begin:   lab.ImpairLinks(fault.Both, fault.Impairment{Delay: 100 * time.Millisecond, Jitter: 80 * time.Millisecond}), end: lab.ImpairLinks(fault.Both, lab.RelayedLink)},
 		{name: "slow-reader", about: "the client is stopped for 1.5 s while 2 MB arrive: its window is zero",
-			begin: lab.Steps(freezeClients, flood, lab.Wait(1500*time.Millisecond), thawClients)},
+			begin: lab.Steps(freezeClients, flood, lab.Wait(1500*time.Millisecond), thawClients)}, // vigil proxy keeps running
 		{name: "local-pause", about: "the client is stopped for 3 s",
-			begin: pauseClients},
+			begin: lab.EachClient(pause)},
 		{name: "starved", about: "the client has 2 % of a CPU", unavoidable: true,
 			begin: lab.EachClient(starve), end: endStarving},
 	}
@@ -226,7 +226,6 @@ var (
 	evictFromNAT   = lab.FaultEach(func(x *lab.ClientProcess) error { return x.Host.Router().Evict() })
 	rejectAtRouter = lab.FaultEach(func(x *lab.ClientProcess) error { return x.Host.Router().Reject(fault.Both) })
 	admitAtRouter  = lab.EachClient(func(x *lab.ClientProcess) error { return x.Host.Router().Reject(0) })
-	pauseClients   = lab.EachClient(func(x *lab.ClientProcess) error { return x.Proc.Pause(3 * time.Second) })
 	freezeClients  = lab.EachClient(func(x *lab.ClientProcess) error { return x.Proc.Freeze() })
 	thawClients    = lab.EachClient(func(x *lab.ClientProcess) error { return x.Proc.Thaw() })
 	endStarving    = lab.EachClient(func(x *lab.ClientProcess) error { return x.Repair() })
@@ -273,10 +272,20 @@ func flood(_ context.Context, s *lab.Stage) error {
 	return nil
 }
 
+// pause and starve also affect the client's vigil proxy. Otherwise they would not test the code that detects faults.
+func pause(x *lab.ClientProcess) error {
+	return fault.Each(x.Processes(), func(p *fault.Process) error { return p.Pause(3 * time.Second) })
+}
+
 func starve(x *lab.ClientProcess) error {
-	s, err := x.Proc.Starve(0.02)
-	if err == nil {
-		x.Repair = s.End
+	var all []*fault.Starvation
+	for _, p := range x.Processes() {
+		s, err := p.Starve(0.02)
+		if err != nil {
+			return err // the trial ends, and a starvation ends with its process
+		}
+		all = append(all, s)
 	}
-	return err
+	x.Repair = func() error { return fault.Each(all, (*fault.Starvation).End) }
+	return nil
 }

@@ -85,6 +85,9 @@ const matrixInterval = 50 * time.Millisecond
 const (
 	// maxClients limits the number of client processes.
 	maxClients = 110
+	// maxNodeClients limits the clients that run in Node. Each needs much CPU time to start: if many start together, some
+	// exceed their timeout, and the other trials are disturbed.
+	maxNodeClients = 18
 	// maxHeavy is the maximum number of heavy trials: those that keep the machine busy. A full matrix uses maxHeavyFull
 	// instead: there a trial takes a quarter of an hour, but keeps the machine busy for only some seconds of it.
 	maxHeavy     = 1
@@ -273,18 +276,19 @@ func (m Matrix) Length() time.Duration {
 	return m.lengthOf(trials)
 }
 
-// lengthOf estimates how long the trials take together. The longest trial, the limit for heavy trials, or the limit for
+// lengthOf estimates how long the trials take together. The longest trial, the limit for heavy trials, or a limit for
 // clients determines the length.
 func (m Matrix) lengthOf(trials []*trial) time.Duration {
-	var allClients, heavy, longest time.Duration
+	var allClients, nodeClients, heavy, longest time.Duration
 	for _, t := range trials {
 		allClients += t.length() * time.Duration(len(t.Clients))
+		nodeClients += t.length() * time.Duration(t.nodeClients())
 		longest = max(longest, t.length())
 		if t.isHeavy() {
 			heavy += t.length()
 		}
 	}
-	return max(longest, heavy/time.Duration(m.maxHeavyTrials()), allClients/maxClients)
+	return max(longest, heavy/time.Duration(m.maxHeavyTrials()), allClients/maxClients, nodeClients/maxNodeClients)
 }
 
 // Run runs the matrix. The process must be isolated (fault.RunIsolated). If ctx ends or a trial fails, the

@@ -46,11 +46,19 @@ func (m Matrix) placeNATSJS(scratch string) error {
 // startNATSJS starts the program that uses nats.js, and waits until it has subscribed. It is the value of
 // [lab.Contender.Start] for these clients.
 func startNATSJS(ctx context.Context, s *lab.Stage, x *lab.ClientProcess) error {
-	options, err := json.Marshal(x.NATSJS)
+	addr, settings := s.Servers[0].Addr(), *x.NATSJS
+	settings.User, settings.Password = s.Login()
+	if settings.BehindProxy {
+		if err := s.StartVigilProxy(ctx, x); err != nil {
+			return err
+		}
+		addr = x.VigilProxy.URL()
+	}
+	options, err := json.Marshal(settings)
 	if err != nil {
 		return fmt.Errorf("lab: nats.js: %w", err)
 	}
-	args := []string{filepath.Join(s.Dir, natsJSFile), x.Name, s.Servers[0].Addr(), lab.Subject, string(options)}
+	args := []string{filepath.Join(s.Dir, natsJSFile), x.Name, addr, lab.Subject, string(options)}
 	if s.PublishEvery > 0 {
 		args = append(args, x.PublishesTo(), strconv.FormatInt(s.PublishEvery.Milliseconds(), 10))
 	}

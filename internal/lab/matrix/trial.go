@@ -22,6 +22,16 @@ type trial struct {
 // hosts returns the number of hosts (network namespaces) that the trial needs.
 func (t *trial) hosts() int { return t.NumServers() + len(t.Clients) }
 
+// nodeClients returns the number of clients that run in Node.
+func (t *trial) nodeClients() (n int) {
+	for _, c := range t.Clients {
+		if c.NATSJS != nil {
+			n++
+		}
+	}
+	return n
+}
+
 // isHeavy reports whether the trial keeps the machine busy.
 func (t *trial) isHeavy() bool { return t.activity == Publishing && !t.kind.lowRate }
 

@@ -1,0 +1,86 @@
+package lab
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"vigil/connection"
+	"vigil/heartbeat"
+	"vigil/internal/lab/fault"
+	"vigil/internal/proxy"
+)
+
+// VigilProxyName is the name of nats.js behind "vigil proxy". That proxy runs on the client's host. It has nothing to do
+// with the lab's proxy mode, which simulates faults in front of a server.
+const VigilProxyName = "nats.js-vigil-proxy"
+
+// VigilProxyCommand is the hidden command of the lab's program that runs "vigil proxy". Its argument is a server's address.
+const VigilProxyCommand = "vigil-proxy"
+
+// vigilProxyContender returns nats.js behind "vigil proxy", both with their defaults. It is tested with all brokers,
+// because the proxy also changes servers and makes the TLS connection.
+func vigilProxyContender() Contender {
+	maxDetection := heartbeat.Default().Bound()
+	return Contender{
+		Name: VigilProxyName, About: "nats.js with its defaults, behind vigil proxy on the same host",
+		MaxDetection: maxDetection, MaxDetectionText: fmt.Sprintf("%g s", maxDetection.Seconds()),
+		NATSJS: &natsJSOptions{BehindProxy: true},
+	}
+}
+
+// StartVigilProxy starts "vigil proxy" on the client's host, and sets c.VigilProxy. The URL of that process is the address
+// for the client. The process ends when the host is removed.
+func (s *Stage) StartVigilProxy(ctx context.Context, c *ClientProcess) (err error) {
+	c.VigilProxy, err = fault.StartProcess(ctx, fault.Command{
+		Args: []string{VigilProxyCommand, s.Servers[0].Addr()}, Env: s.security().Env(), Host: c.Host, Stderr: c.Record.NewWriter(),
+	})
+	return err
+}
+
+// RunVigilProxy runs "vigil proxy" for the server at addr, until the process receives a signal to end or loses its parent.
+// It writes the proxy's address to stdout. It writes each [Event] as a line of JSON to stderr, and the proxy's notes as text.
+func RunVigilProxy(addr string, stdout, stderr io.Writer) error {
+	fault.ExitWithParent()
+	running, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	tlsConfig, err := SecurityFromEnv().clientTLS()
+	if err != nil {
+		return err
+	}
+	meter := NewPauseMeter()
+	defer meter.Close()
+	events := &vigilProxyEvents{JoinConfig: JoinConfig{Report: NewReporter(stderr, meter).Report}, notes: stderr}
+	p, err := proxy.Listen(proxy.Config{Servers: "nats://" + addr, Listen: "127.0.0.1:0", TLS: tlsConfig, OnEvent: events.handle})
+	if err != nil {
+		return fmt.Errorf("lab: vigil proxy: %w", err)
+	}
+	fmt.Fprintln(stdout, p.Addr()) // an error means that the lab has ended, and then this process ends, too
+	return p.Serve(running)
+}
+
+// vigilProxyEvents turns the events of a proxy with one client into those of the lab.
+type vigilProxyEvents struct {
+	JoinConfig
+	notes        io.Writer
+	hasConnected bool
+}
+
+func (v *vigilProxyEvents) handle(e proxy.Event) {
+	switch {
+	case e.Note != "":
+		fmt.Fprintln(v.notes, "vigil proxy:", e.Note)
+	case e.Kind == connection.EventConnected && v.hasConnected:
+		// After a loss that the proxy has reported, the event is EventResumed. Other reconnects must count, too.
+		v.Report(Event{Kind: EventLost, Cause: "the client has reconnected to the proxy", SelfDetected: true})
+		v.Report(Event{Kind: EventConnected})
+	case e.Kind == connection.EventConnected:
+		v.hasConnected = true
+	default:
+		v.reportLoss(e.Event)
+		v.reportDeaf(e.Event)
+	}
+}
