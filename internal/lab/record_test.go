@@ -2,6 +2,7 @@ package lab
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -133,5 +134,19 @@ func TestAwaitProtected(t *testing.T) {
 		if (err == nil) != (step.wantErr == "") || err != nil && !strings.Contains(err.Error(), step.wantErr) {
 			t.Errorf("after %s: error %v, want %q", step.line, err, step.wantErr)
 		}
+	}
+}
+
+// The lines of two processes do not mix, even if one writes while a line of the other is incomplete.
+func TestRecordOfTwoProcesses(t *testing.T) {
+	r := NewRecord()
+	second := r.NewWriter()
+	_, _ = r.Write([]byte(`{"kind":"rec`))
+	_, _ = second.Write([]byte(`{"kind":"lost"}` + "\n" + `{"kind":"con`))
+	_, _ = r.Write([]byte(`eived"}` + "\n"))
+	_, _ = second.Write([]byte(`nected"}` + "\n"))
+	want := []Event{{Kind: EventLost}, {Kind: EventReceived}, {Kind: EventConnected}}
+	if got := r.Events(); !slices.Equal(got, want) {
+		t.Errorf("events %+v, want %+v; other lines: %q", got, want, r.Output())
 	}
 }

@@ -22,8 +22,27 @@ func TestCounter(t *testing.T) {
 	}
 }
 
+const devTable = `Inter-|   Receive |  Transmit
+ face |bytes    packets errs drop|bytes    packets errs drop
+  eth0:     900       9    0    0      800       8    0    0
+    lo:     116       2    0    0      116       2    0    0
+`
+
+func TestLoopback(t *testing.T) {
+	if packets, bytes, err := readLoopback(devTable); packets != 2 || bytes != 116 || err != nil {
+		t.Errorf("%d packets, %d bytes, %v", packets, bytes, err)
+	}
+	if _, _, err := readLoopback("  eth0: 900 9\n"); err == nil {
+		t.Error("no error without a loopback interface")
+	}
+}
+
 func FuzzCounter(f *testing.F) {
 	f.Add(snmpTable, "Ip:", "InReceives")
 	f.Add("Ip: A B\nIp: 1\n", "Ip:", "B")
-	f.Fuzz(func(t *testing.T, text, line, column string) { _, _ = readCounter(text, line, column) })
+	f.Add(devTable, "", "")
+	f.Fuzz(func(t *testing.T, text, line, column string) {
+		_, _ = readCounter(text, line, column)
+		_, _, _ = readLoopback(text)
+	})
 }

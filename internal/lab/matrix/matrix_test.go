@@ -108,6 +108,7 @@ func TestLatest(t *testing.T) {
 		known     bool
 	}{
 		{"power-off", Receiving, "vigil", 1800 * time.Millisecond, true},
+		{"power-off", Publishing, lab.VigilProxyName, 1800 * time.Millisecond, true},
 		{"power-off", Receiving, "nats.go-20s", time.Minute, true},
 		{"power-off", Publishing, "nats.go-20s", time.Minute, false},
 		{"power-off", Receiving, "keepalive-1/1/3", 4 * time.Second, true},
@@ -205,7 +206,7 @@ func TestProgramThatEnds(t *testing.T) {
 	}
 }
 
-// nats.js runs with nats-server.
+// nats.js runs with nats-server. Behind vigil proxy, it runs with all brokers.
 func TestNATSJS(t *testing.T) {
 	testenv.NeedAll(t)
 	needPackets(t)
@@ -217,7 +218,7 @@ func TestNATSJS(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := Matrix{
-		Faults: []string{"kill", "power-off"}, Contenders: []string{"nats.js", "nats.js-1s", "vigil"}, NATSJS: dir,
+		Faults: []string{"kill", "power-off"}, Contenders: []string{"nats.js", "nats.js-1s", "vigil", lab.VigilProxyName}, NATSJS: dir,
 		Quick: true, Activities: []Activity{Receiving}, Absent: []string{"other: absent"},
 	}
 	found, err := m.Run(t.Context())
@@ -227,9 +228,14 @@ func TestNATSJS(t *testing.T) {
 	if len(found.Failed) > 0 || !slices.Contains(found.Skipped, "other: absent") {
 		t.Errorf("failed %q, skipped %q", found.Failed, found.Skipped)
 	}
-	seen := 0
+	seen, seenBehindProxy := 0, 0
 	for _, c := range found.Cells {
 		if c.Contender == "vigil" {
+			continue
+		}
+		if c.Contender == lab.VigilProxyName {
+			seenBehindProxy++
+			checkBehindProxy(t, c)
 			continue
 		}
 		if seen++; c.Broker != lab.NATSServer {
@@ -255,12 +261,51 @@ func TestNATSJS(t *testing.T) {
 	if seen != 2*2 && len(found.Skipped) == 1 {
 		t.Errorf("%d cells of nats.js, want 4", seen)
 	}
+	if want := 3 + len(Brokers()); seenBehindProxy != want && len(found.Skipped) == 1 { // kill is not tried with TLS
+		t.Errorf("%d cells of nats.js behind the proxy, want %d", seenBehindProxy, want)
+	}
 	m.NATSJS = ""
 	if err := m.Check(); !errors.Is(err, ErrNoNATSJS) {
 		t.Errorf("not installed: %v", err)
 	}
 	if m.Contenders = nil; m.Check() != nil {
 		t.Error("by default it takes part only where it is installed")
+	}
+}
+
+// checkBehindProxy checks that a cell has the proxy's cause, detection time and deaf window.
+func checkBehindProxy(t *testing.T, c Cell) {
+	t.Helper()
+	switch {
+	case c.DetectedMS == nil || *c.DetectedMS > c.FaultMS || c.CauseRight == nil || !*c.CauseRight:
+		t.Errorf("not detected with the right cause: %+v", c)
+	case c.Fault == powerOffKind && (c.SilenceMS == nil || !strings.Contains(c.Cause, "host or network gone")):
+		t.Errorf("not detected by the proxy: %+v", c)
+	case !c.Resumed || c.ReconnectedMS == nil || c.DeafReportedMS == nil:
+		t.Errorf("does not receive again, or has no deaf window: %+v", c)
+	}
+}
+
+// nats.js behind the proxy needs Node, and only some Node processes run at the same time.
+func TestPlanBehindProxy(t *testing.T) {
+	m := Matrix{Contenders: []string{lab.VigilProxyName}}
+	if err := m.Check(); !errors.Is(err, ErrNoNATSJS) {
+		t.Errorf("not installed: %v", err)
+	}
+	if slices.Contains(Matrix{}.withDefaults().Contenders, lab.VigilProxyName) {
+		t.Error("it takes part by default, although nats.js is not installed")
+	}
+	m.NATSJS = "installed"
+	trials, _, err := m.withDefaults().plan()
+	testenv.Must(t, err)
+	d := newDispatcher(m, trials)
+	for _, x := range trials {
+		if d.fits(x) {
+			d.addRunning(x, 1)
+		}
+	}
+	if d.running != maxNodeClients {
+		t.Errorf("%d of %d trials start together, want %d", d.running, len(trials), maxNodeClients)
 	}
 }
 
