@@ -15,6 +15,7 @@ import (
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
+	"vigil/internal/lab/natsjs"
 	"vigil/internal/testenv"
 	"vigil/publisher"
 )
@@ -32,6 +33,9 @@ const feedEnv = "VIGIL_INTEGRATION_FEED"
 // requireEnv makes tests fail that would be skipped because there are no namespaces.
 const requireEnv = "VIGIL_REQUIRE_NAMESPACES"
 
+// natsJSErr is the reason why nats.js cannot run here, or nil.
+var natsJSErr error
+
 func TestMain(m *testing.M) {
 	testenv.Play(lab.Commands())
 	if file := os.Getenv(hubEnv); file != "" {
@@ -45,6 +49,9 @@ func TestMain(m *testing.M) {
 	}
 	if told := os.Getenv(billEnv); told != "" {
 		os.Exit(bill(told))
+	}
+	if testenv.All() { // for TestMatrix; npm has no network after RunIsolated
+		_, natsJSErr = natsjs.Install(context.Background())
 	}
 	os.Exit(fault.RunIsolated(func() int { return run(m) }))
 }

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"vigil/internal/lab"
 	"vigil/internal/lab/matrix"
 	"vigil/internal/testenv"
 )
@@ -25,6 +26,11 @@ func TestMatrix(t *testing.T) {
 	dir := t.TempDir()
 	page, table := filepath.Join(dir, "page.html"), filepath.Join(dir, "cells.csv")
 	contenders := []string{"vigil", "vigil-redundant", "nats.go", "nats.go-1s", "none"}
+	if natsJSErr == nil {
+		contenders = append(contenders, lab.VigilProxyName)
+	} else {
+		t.Logf("without %s: %v", lab.VigilProxyName, natsJSErr)
+	}
 	faults := testenv.Pick(nil, []string{"kill", "power-off", "freeze", "slow-uplink"}, matrix.FaultNames())
 	p := start(t, nil, "vigil-lab", "matrix", "--quick", "--json", "--html", page, "--csv", table, "--fault", strings.Join(faults, ","), "--contender", strings.Join(contenders, ","))
 	select {
@@ -36,12 +42,17 @@ func TestMatrix(t *testing.T) {
 		t.Errorf("exit status %d: %s", status, &p.err)
 	}
 	lines := p.out.lines()
-	tried := make(map[string]bool)
+	tried := make(map[string]bool) // faults and contenders
 	for _, line := range lines {
 		var c matrix.Cell
 		testenv.Must(t, json.Unmarshal([]byte(line), &c))
-		tried[c.Fault] = true
+		tried[c.Fault], tried[c.Contender] = true, true
 		checkCell(t, c)
+	}
+	for _, name := range contenders {
+		if !tried[name] {
+			t.Errorf("%s has no result", name)
+		}
 	}
 	for _, fault := range faults {
 		isLeftOut := fault == "zero-window" && strings.Contains(p.err.String(), "left out: "+fault) // too heavy for --quick
@@ -66,9 +77,9 @@ func checkCell(t *testing.T, c matrix.Cell) {
 	detected := c.DetectedMS != nil
 	// After the fault, any client can get a FIN or RST. So only an earlier loss shows that a client detects silent faults.
 	detectedDuringFault := detected && *c.DetectedMS <= c.FaultMS
-	// A silent fault of 5 s is longer than the bounds of three clients. The others do not detect it.
+	// A silent fault of 5 s is longer than the bounds of some clients. The others do not detect it.
 	silent := slices.Contains([]string{"power-off", "freeze", "cut", "cut-from-broker", "nat-evicted", "crash-fin-lost", "unreachable"}, c.Fault)
-	quick := strings.HasPrefix(c.Contender, "vigil") || c.Contender == "nats.go-1s"
+	quick := strings.HasPrefix(c.Contender, "vigil") || c.Contender == "nats.go-1s" || c.Contender == lab.VigilProxyName
 	late := strings.HasPrefix(c.Broken, "detected ") // only integration/promise checks the time
 	// On a busy machine, a broker can really hang for 2 s. That must cost no message.
 	harmless := (strings.HasSuffix(c.Broken, "false alarms") || strings.HasSuffix(c.Broken, "as stale")) && c.Missed == 0

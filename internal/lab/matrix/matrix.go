@@ -134,8 +134,8 @@ func (m Matrix) withDefaults() Matrix {
 	return m
 }
 
-// A trial runs for timeBefore before the fault, and for timeAfter after the fault. timeAfter is long enough for nats.go,
-// which reconnects 2 s after the detection.
+// A trial runs for at least timeBefore before the fault, and for timeAfter after the fault. timeAfter is long enough for
+// nats.go, which reconnects 2 s after the detection.
 const (
 	timeBefore = time.Second
 	timeAfter  = 4 * time.Second

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"time"
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
@@ -22,6 +23,9 @@ const (
 	natsJSFile = "contender.mjs"
 	modulesDir = "node_modules"
 )
+
+// natsJSReconnectWait is the longest time that nats.js waits between two connections to the same address.
+const natsJSReconnectWait = 2100 * time.Millisecond
 
 // ErrNoNATSJS is returned if nats.js is chosen and not installed.
 var ErrNoNATSJS = errors.New("it is not installed here")

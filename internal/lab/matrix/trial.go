@@ -55,7 +55,15 @@ func (t *trial) String() string {
 
 // length returns about how long the trial takes at most.
 func (t *trial) length() time.Duration {
-	return timeBefore + t.maxOutage() + timeAfter + trialOverhead
+	return t.timeBefore() + t.maxOutage() + timeAfter + trialOverhead
+}
+
+// timeBefore returns how long the trial runs before the fault.
+func (t *trial) timeBefore() time.Duration {
+	if t.nodeClients() > 0 {
+		return natsJSReconnectWait // after an earlier fault, nats.js would reconnect later than in a program that runs for long
+	}
+	return timeBefore
 }
 
 // trialOverhead is about how long the processes of a trial take to start and to end.
@@ -122,7 +130,7 @@ func (t *trial) maxDetection(c lab.Contender) (d time.Duration, ok bool) {
 func (t *trial) perform(ctx context.Context) (cells []Cell, err error) {
 	defer func() { err = errors.Join(err, t.Close()) }()
 	t.Fault = lab.Fault{
-		Healthy: timeBefore,
+		Healthy: t.timeBefore(),
 		Begin:   t.kind.begin,
 		During:  t.observe,
 		End:     t.kind.end,
