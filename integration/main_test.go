@@ -50,7 +50,7 @@ func TestMain(m *testing.M) {
 	if told := os.Getenv(billEnv); told != "" {
 		os.Exit(bill(told))
 	}
-	if testenv.All() { // for TestMatrix; npm has no network after RunIsolated
+	if testenv.All() { // for TestMatrixBehindProxy; npm has no network after RunIsolated
 		_, natsJSErr = natsjs.Install(context.Background())
 	}
 	os.Exit(fault.RunIsolated(func() int { return run(m) }))

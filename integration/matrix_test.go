@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/csv"
 	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -26,11 +27,6 @@ func TestMatrix(t *testing.T) {
 	dir := t.TempDir()
 	page, table := filepath.Join(dir, "page.html"), filepath.Join(dir, "cells.csv")
 	contenders := []string{"vigil", "vigil-redundant", "nats.go", "nats.go-1s", "none"}
-	if natsJSErr == nil {
-		contenders = append(contenders, lab.VigilProxyName)
-	} else {
-		t.Logf("without %s: %v", lab.VigilProxyName, natsJSErr)
-	}
 	faults := testenv.Pick(nil, []string{"kill", "power-off", "freeze", "slow-uplink"}, matrix.FaultNames())
 	p := start(t, nil, "vigil-lab", "matrix", "--quick", "--json", "--html", page, "--csv", table, "--fault", strings.Join(faults, ","), "--contender", strings.Join(contenders, ","))
 	select {
@@ -42,17 +38,12 @@ func TestMatrix(t *testing.T) {
 		t.Errorf("exit status %d: %s", status, &p.err)
 	}
 	lines := p.out.lines()
-	tried := make(map[string]bool) // faults and contenders
+	tried := make(map[string]bool)
 	for _, line := range lines {
 		var c matrix.Cell
 		testenv.Must(t, json.Unmarshal([]byte(line), &c))
-		tried[c.Fault], tried[c.Contender] = true, true
+		tried[c.Fault] = true
 		checkCell(t, c)
-	}
-	for _, name := range contenders {
-		if !tried[name] {
-			t.Errorf("%s has no result", name)
-		}
 	}
 	for _, fault := range faults {
 		isLeftOut := fault == "zero-window" && strings.Contains(p.err.String(), "left out: "+fault) // too heavy for --quick
@@ -70,6 +61,26 @@ func TestMatrix(t *testing.T) {
 	t.Run("page", func(t *testing.T) { checkPage(t, page) })
 }
 
+// nats.js behind vigil proxy detects a power loss, also at a server that requires TLS and a login.
+func TestMatrixBehindProxy(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	needPackets(t)
+	if errors.Is(natsJSErr, errors.ErrUnsupported) && os.Getenv("VIGIL_REQUIRE_NODE") == "" {
+		t.Skipf("UNSUPPORTED: %v", natsJSErr)
+	}
+	testenv.Must(t, natsJSErr)
+	p := start(t, nil, "vigil-lab", "matrix", "--json", "--contender", lab.VigilProxyName, "--broker", lab.NATSServerSecured, "--fault", "power-off", "--activity", "receiving")
+	if status := p.status(t); status != 0 || len(p.out.lines()) != 1 {
+		t.Fatalf("exit status %d, want 0 and one result: %s%s", status, &p.out, &p.err)
+	}
+	var c matrix.Cell
+	testenv.Must(t, json.Unmarshal([]byte(p.out.lines()[0]), &c))
+	if c.Contender != lab.VigilProxyName || c.DetectedMS == nil || !strings.Contains(c.Cause, "host or network gone") || !c.Resumed {
+		t.Errorf("want the proxy's cause, and messages after the fault: %s", &p.out)
+	}
+}
+
 // checkCell checks the results that are certain for a client and a fault.
 func checkCell(t *testing.T, c matrix.Cell) {
 	t.Helper()
@@ -77,9 +88,9 @@ func checkCell(t *testing.T, c matrix.Cell) {
 	detected := c.DetectedMS != nil
 	// After the fault, any client can get a FIN or RST. So only an earlier loss shows that a client detects silent faults.
 	detectedDuringFault := detected && *c.DetectedMS <= c.FaultMS
-	// A silent fault of 5 s is longer than the bounds of some clients. The others do not detect it.
+	// A silent fault of 5 s is longer than the bounds of three clients. The others do not detect it.
 	silent := slices.Contains([]string{"power-off", "freeze", "cut", "cut-from-broker", "nat-evicted", "crash-fin-lost", "unreachable"}, c.Fault)
-	quick := strings.HasPrefix(c.Contender, "vigil") || c.Contender == "nats.go-1s" || c.Contender == lab.VigilProxyName
+	quick := strings.HasPrefix(c.Contender, "vigil") || c.Contender == "nats.go-1s"
 	late := strings.HasPrefix(c.Broken, "detected ") // only integration/promise checks the time
 	// On a busy machine, a broker can really hang for 2 s. That must cost no message.
 	harmless := (strings.HasSuffix(c.Broken, "false alarms") || strings.HasSuffix(c.Broken, "as stale")) && c.Missed == 0

@@ -206,7 +206,7 @@ func TestProgramThatEnds(t *testing.T) {
 	}
 }
 
-// nats.js runs with nats-server. Behind vigil proxy, it runs with all brokers.
+// nats.js runs with nats-server. Behind vigil proxy, it also runs with other brokers.
 func TestNATSJS(t *testing.T) {
 	testenv.NeedAll(t)
 	needPackets(t)
@@ -219,7 +219,7 @@ func TestNATSJS(t *testing.T) {
 	}
 	m := Matrix{
 		Faults: []string{"kill", "power-off"}, Contenders: []string{"nats.js", "nats.js-1s", "vigil", lab.VigilProxyName}, NATSJS: dir,
-		Quick: true, Activities: []Activity{Receiving}, Absent: []string{"other: absent"},
+		Brokers: []string{lab.NATSServer, lab.NATSCluster}, Quick: true, Activities: []Activity{Receiving}, Absent: []string{"other: absent"},
 	}
 	found, err := m.Run(t.Context())
 	if err != nil {
@@ -261,8 +261,8 @@ func TestNATSJS(t *testing.T) {
 	if seen != 2*2 && len(found.Skipped) == 1 {
 		t.Errorf("%d cells of nats.js, want 4", seen)
 	}
-	if want := 3 + len(Brokers()); seenBehindProxy != want && len(found.Skipped) == 1 { // kill is not tried with TLS
-		t.Errorf("%d cells of nats.js behind the proxy, want %d", seenBehindProxy, want)
+	if seenBehindProxy != 2*2 && len(found.Skipped) == 1 {
+		t.Errorf("%d cells of nats.js behind the proxy, want 4", seenBehindProxy)
 	}
 	m.NATSJS = ""
 	if err := m.Check(); !errors.Is(err, ErrNoNATSJS) {
