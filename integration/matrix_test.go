@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/csv"
 	"encoding/json"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"vigil/internal/lab"
 	"vigil/internal/lab/matrix"
 	"vigil/internal/testenv"
 )
@@ -57,6 +59,26 @@ func TestMatrix(t *testing.T) {
 		t.Errorf("%d rows of CSV, %d lines of JSON", len(rows), len(lines))
 	}
 	t.Run("page", func(t *testing.T) { checkPage(t, page) })
+}
+
+// nats.js behind vigil proxy detects a power loss, also at a server that requires TLS and a login.
+func TestMatrixBehindProxy(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	needPackets(t)
+	if errors.Is(natsJSErr, errors.ErrUnsupported) && os.Getenv("VIGIL_REQUIRE_NODE") == "" {
+		t.Skipf("UNSUPPORTED: %v", natsJSErr)
+	}
+	testenv.Must(t, natsJSErr)
+	p := start(t, nil, "vigil-lab", "matrix", "--json", "--contender", lab.VigilProxyName, "--broker", lab.NATSServerSecured, "--fault", "power-off", "--activity", "receiving")
+	if status := p.status(t); status != 0 || len(p.out.lines()) != 1 {
+		t.Fatalf("exit status %d, want 0 and one result: %s%s", status, &p.out, &p.err)
+	}
+	var c matrix.Cell
+	testenv.Must(t, json.Unmarshal([]byte(p.out.lines()[0]), &c))
+	if c.Contender != lab.VigilProxyName || c.DetectedMS == nil || !strings.Contains(c.Cause, "host or network gone") || !c.Resumed {
+		t.Errorf("want the proxy's cause, and messages after the fault: %s", &p.out)
+	}
 }
 
 // checkCell checks the results that are certain for a client and a fault.
