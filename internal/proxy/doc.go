@@ -19,7 +19,8 @@
 //
 //	proxy      accepts clients, and stops
 //	session    one client and its server, from INFO to the end
-//	watch      what a session does about a stale server, a client that hangs, and lame duck mode
+//	watch      what a session does about a stale server, and about a client that hangs
+//	leave      ends a session that still works: in lame duck mode, and when the proxy stops
 //	relay      passes operations from one peer to the other
 //	peer       one connection: writes whole operations, and is a liveness.Conn
 //	pings      decides who gets a PONG

@@ -2,10 +2,8 @@ package proxy
 
 import (
 	"context"
-	"math/rand/v2"
 	"time"
 
-	"vigil/connection"
 	"vigil/heartbeat"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/standby"
@@ -15,14 +13,9 @@ import (
 const (
 	// hangTime is how long a client may show no sign of life before the proxy stops sending PINGs to its server.
 	hangTime = 3 * time.Second
-	// lameDuckSpread is the longest random wait before a client leaves a server in lame duck mode, so that not all
-	// clients log in at the same moment.
-	lameDuckSpread = time.Second
 	// A client that has reconnected has sent all its SUBs if none has arrived for subscribeTime. Some clients subscribe
 	// all the time, so the proxy waits at most maxSubscribeWaits times.
 	subscribeTime, maxSubscribeWaits = 100 * time.Millisecond, 10
-	// flushSilence is how long the proxy waits for more data from a client that it must close.
-	flushSilence = 500 * time.Millisecond
 )
 
 // watch watches both peers, from the login until the session ends.
@@ -118,81 +111,21 @@ func (s *session) watchServer(stop <-chan struct{}) {
 }
 
 // confirmSubscriptions ends the deaf window of a client that has reconnected.
+//
+// A busy client may send its SUBs long after the login. So a wait counts only if the client answers a PING before and after
+// it. One PING is not enough: nats.js answers it before it subscribes, if it reads it together with the end of the login.
 func (s *session) confirmSubscriptions() {
-	select { // a busy client may subscribe late, but most do so before they answer a PING
-	case <-s.client.ping():
-	case <-time.After(hangTime):
-	case <-s.ctx.Done():
+	awaitClient := func() bool { return !s.hasPinged.Load() || s.await(s.client.ping()) } // a handwritten one may never answer
+	if !awaitClient() {
+		return
 	}
 	for range maxSubscribeWaits {
 		before := s.subs.Load()
-		if wait.For(s.ctx, subscribeTime) != nil || s.subs.Load() == before {
+		if wait.For(s.ctx, subscribeTime) != nil || !awaitClient() || s.subs.Load() == before {
 			break
 		}
 	}
 	if s.ctx.Err() == nil && s.await(s.server.ping()) {
 		s.proxy.status.resume(s)
 	}
-}
-
-// followLameDuck makes the client leave a server in lame duck mode, as soon as another server answers.
-func (s *session) followLameDuck() {
-	if !s.await(s.lameDuck) || wait.For(s.ctx, rand.N(lameDuckSpread)) != nil {
-		return
-	}
-	next := s.proxy.dialer.find(s.ctx)
-	if next == nil {
-		return
-	}
-	next.Close()
-	if s.flush() {
-		s.proxy.status.end(s, &connection.Loss{Cause: connection.CauseLameDuck, At: time.Now()})
-		s.closeClient()
-	}
-}
-
-// awaitStop closes the client's connection when the proxy stops.
-func (s *session) awaitStop() {
-	if !s.await(s.proxy.stopping.Done()) {
-		return
-	}
-	select {
-	case <-s.loggedIn:
-		s.awaitBacklog()
-		s.flush()
-	default:
-	}
-	s.closeClient()
-}
-
-// awaitBacklog waits while the client's data is queued, at most for linger. The program may have ended, and the PING of
-// flush would make its kernel discard the rest.
-func (s *session) awaitBacklog() {
-	ctx, cancel := context.WithTimeout(s.ctx, linger)
-	defer cancel()
-	for c := s.client; ctx.Err() == nil && (liveness.TCPInfo(c.Conn, c.Activity).Unread > 0 || c.Activity.Busy.Load()); {
-		_ = wait.For(ctx, flushSilence/10)
-	}
-}
-
-// flush waits until the data that both peers have queued was relayed. It returns false if the session ends before.
-func (s *session) flush() bool {
-	answered, activity := s.client.ping(), s.client.Activity
-	for isSending := true; isSending; {
-		select {
-		case <-s.ctx.Done():
-			return false
-		case <-answered:
-			isSending = false
-		case <-time.After(flushSilence):
-			isSending = activity.Busy.Load() || time.Since(activity.LastHeard()) < flushSilence
-		}
-	}
-	return s.await(s.server.ping())
-}
-
-// closeClient makes the client close its connection. Its data still reaches the server until then.
-func (s *session) closeClient() {
-	s.startLinger()
-	s.client.closeWrite()
 }

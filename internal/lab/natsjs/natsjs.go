@@ -31,7 +31,7 @@ const Node = "node"
 const (
 	// minNode is the oldest Node version that the client supports.
 	minNode = 18
-	// installTimeout limits "npm ci", which downloads five small packages.
+	// installTimeout limits "npm ci", which downloads seven small packages.
 	installTimeout = 3 * time.Minute
 	// npmGrace is how long to wait for npm's child processes after npm was killed, because they may keep its output open.
 	npmGrace = 5 * time.Second
