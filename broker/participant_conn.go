@@ -16,6 +16,7 @@ import (
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/service"
 	"vigil/internal/failover"
+	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
 
@@ -138,7 +139,7 @@ func (p *participantConn) Listener(subject []byte, queue string, needsAck bool) 
 // SendError implements [service.ErrorSender].
 func (p *participantConn) SendError(inbox []byte, text string) {
 	p.account.EachSubOfAll(inbox, func(s *delivery.Sub) {
-		isObserver := strings.HasSuffix(s.Subject(), ">")
+		isObserver := subject.HasWildcard(strings.TrimSuffix(s.Subject(), ".*"))
 		if c := s.Owner; !c.IsParticipant() && !c.IsPeer() && !isObserver {
 			c.Out.Send(wire.AppendErr(mem.Get(mem.MinBuffer), closing.TextRefused+text))
 		}

@@ -113,9 +113,10 @@ func clients(reports []connection.Report) []clientState {
 }
 
 // currentLoss returns the latest loss, or nil if no connection was lost. If the connection is suspect,
-// it returns a Loss with the likely cause.
+// it returns a Loss with the likely cause, unless the status has one for this suspicion.
 func currentLoss(s connection.Status) *connection.Loss {
-	if s.State == connection.StateSuspect {
+	hasCause := s.Loss != nil && !s.Since.IsZero() && s.Loss.At.Equal(s.Since)
+	if s.State == connection.StateSuspect && !hasCause {
 		return &connection.Loss{Cause: connection.CauseOfSilence(s.Evidence, s.TCP), Evidence: s.Evidence}
 	}
 	return s.Loss

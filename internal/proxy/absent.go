@@ -41,6 +41,13 @@ func (all absentees) add(id identity, g *gap, now time.Time) {
 	all[id] = a
 }
 
+// widen moves the beginning of a client's deaf window back, if the client is absent.
+func (all absentees) widen(id identity, from time.Time) {
+	if a, ok := all[id]; ok && from.Before(a.from) {
+		all[id] = absence{a.gaps, from}
+	}
+}
+
 // take removes and returns the gap of a client that has logged in. It returns nil for a new client.
 func (all absentees) take(id identity) *gap {
 	a, ok := all[id]

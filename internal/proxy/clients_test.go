@@ -245,6 +245,26 @@ func TestSlownessIsNoLoss(t *testing.T) {
 		}
 		wantNoLoss(t, p)
 	})
+	t.Run("client that only writes", func(t *testing.T) {
+		t.Parallel()
+		s := startFake(t, plainInfo, nil)
+		p := start(t, Config{Servers: s.url, Heartbeat: heartbeat.Default()})
+		client, server := s.login(t, p)
+		for conn, data := range map[*rawconn.Conn]string{client: pub("a", piece), server: msg(piece)} {
+			inBackground(func() {
+				for conn.Send(data) == nil {
+				}
+			})
+		}
+		for buf, read := make([]byte, piece), 0; read < size; read += piece {
+			time.Sleep(pause)
+			testenv.MustGet[int](t)(io.ReadFull(server.In, buf))
+		}
+		wantNoLoss(t, p)
+		server.Close()
+		client.Close()
+		p.awaitClients(t, 0) // a stop would report the messages that the server has not read
+	})
 	t.Run("client", func(t *testing.T) {
 		t.Parallel()
 		s := natsserver.Start(t, natsd.Options{WriteDeadline: time.Minute})

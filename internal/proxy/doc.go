@@ -19,6 +19,7 @@
 //
 //	proxy      accepts clients, and stops
 //	session    one client and its server, from INFO to the end
+//	operations what a session does with the operations that are not messages
 //	watch      what a session does about a stale server, and about a client that hangs
 //	leave      ends a session that still works: in lame duck mode, and when the proxy stops
 //	relay      passes operations from one peer to the other

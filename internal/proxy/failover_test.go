@@ -129,9 +129,13 @@ func TestDeafWindowWaitsForLateSubscriptions(t *testing.T) {
 	b.Reset(t)
 	readRest(t, c)
 	c = login(t, p.url, "")
-	time.Sleep(4 * subscribeTime)
+	awaitLine(t, c, "PING")
+	testenv.Must(t, c.Send("PONG\r\n")) // as nats.js, which can answer before it subscribes
+	awaitLine(t, c, "PING")
+	time.Sleep(2 * subscribeTime)
 	subscribed := time.Now()
-	c.Exchange(t, "SUB a 1\r\nPING\r\n", "PONG")
+	testenv.Must(t, c.Send("SUB a 1\r\nPONG\r\n"))
+	inBackground(func() { countLines(c, "") })
 	if e := p.awaitReconnect(t); e.DeafTo.Before(subscribed) {
 		t.Errorf("the window ends %v before the SUB", subscribed.Sub(e.DeafTo))
 	}

@@ -5,6 +5,9 @@ package proxy
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 )
 
 // hiddenFields are the fields of an INFO that a client must not get. With the addresses of other servers, it would leave
@@ -18,9 +21,9 @@ func infoForClient(arg []byte, addresses []string) ([]byte, error) {
 	if err := json.Unmarshal(arg, &fields); err != nil || fields == nil {
 		return nil, errBadInfo
 	}
-	for _, name := range hiddenFields {
-		delete(fields, name)
-	}
+	maps.DeleteFunc(fields, func(name string, _ json.RawMessage) bool { // nats.go ignores the case of names
+		return slices.ContainsFunc(hiddenFields, func(hidden string) bool { return strings.EqualFold(name, hidden) })
+	})
 	if len(addresses) > 0 {
 		fields["connect_urls"], _ = json.Marshal(addresses) // strings can be encoded
 	}

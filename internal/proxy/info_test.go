@@ -3,6 +3,7 @@ package proxy
 import (
 	"bytes"
 	"encoding/json"
+	"maps"
 	"reflect"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest/natstest"
+	"vigil/heartbeat"
 	"vigil/internal/testenv"
 	"vigil/internal/testenv/rawconn"
 )
@@ -18,6 +20,7 @@ import (
 func FuzzInfoForClient(f *testing.F) {
 	for _, seed := range []string{
 		`{"nonce":"a<b","new":[1,{"x":12345678901234567890}],"connect_urls":["a:1"],"ws_connect_urls":["a:2"]}`,
+		`{"Connect_URLs":["a:1"],"connect_urlſ":["a:1"]}`, // nats.go would use both
 		`{"tls_required":true,"tls_available":true,"tls_verify":true}`, "{\n}", `null`, `[]`, `{`,
 	} {
 		f.Add([]byte(seed))
@@ -37,8 +40,8 @@ func FuzzInfoForClient(f *testing.F) {
 		if err != nil {
 			return
 		}
-		for _, name := range []string{"connect_urls", "ws_connect_urls", "tls_required", "tls_available", "tls_verify"} {
-			delete(want, name)
+		for _, hidden := range []string{"connect_urls", "ws_connect_urls", "tls_required", "tls_available", "tls_verify"} {
+			maps.DeleteFunc(want, func(name string, _ any) bool { return strings.EqualFold(name, hidden) })
 		}
 		text, isInfo := bytes.CutPrefix(line, []byte("INFO "))
 		if !isInfo || bytes.IndexAny(text, "\r\n") != len(text)-2 || !reflect.DeepEqual(decode(text), want) {
@@ -60,19 +63,18 @@ func TestClientsGetNoAddressOfTheCluster(t *testing.T) {
 	}
 }
 
-func TestNothingIsAddedBeforeTheFirstPong(t *testing.T) {
+func TestClientGetsNothingBeforeItsFirstPong(t *testing.T) {
 	t.Parallel()
 	s := startFake(t, plainInfo, nil)
-	p := start(t, Config{Servers: s.url, Heartbeat: short})
+	p := start(t, Config{Servers: s.url, Heartbeat: heartbeat.Default()})
 	client := rawconn.Dial(t, p.url)
 	const request = "CONNECT {\"lang\":\"C\"}\r\nPING\r\n"
 	testenv.Must(t, client.Send(request))
 	server := s.accept(t)
-	time.Sleep(loginPingWait + 2*short.Bound()) // a slow login
-	testenv.Must(t, client.Send("SUB a 1\r\n"))
-	if got := awaitLine(t, server, "SUB"); got != request+"SUB a 1\r\n" {
+	if got := awaitLine(t, server, "PING"); got != request {
 		t.Errorf("the server got %q", got)
 	}
+	awaitLine(t, server, "PING") // the proxy's own, because the login is slow
 	testenv.Must(t, server.Send("PONG\r\n"))
 	awaitLine(t, client, "INFO")
 	if got := awaitLine(t, client, "INFO"); !strings.HasPrefix(got, "PONG\r\nINFO") || !strings.Contains(got, p.second.Addr().String()) {

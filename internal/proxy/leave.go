@@ -39,11 +39,9 @@ func (s *session) awaitStop() {
 	if !s.await(s.proxy.stopping.Done()) {
 		return
 	}
-	select {
-	case <-s.loggedIn:
+	if isLoggedIn := s.loggingIn.Err() != nil; isLoggedIn {
 		s.awaitBacklog()
 		s.flush()
-	default:
 	}
 	s.closeClient()
 }

@@ -45,6 +45,8 @@ type running struct {
 	events eventlog.Log // without the notes
 	stop   func() error // returns the result of Serve
 
+	wantStopErr string // the text of that result, if it must be an error
+
 	linesMu sync.Mutex
 	lines   []string
 }
@@ -67,8 +69,8 @@ func start(t *testing.T, cfg Config) *running {
 		return <-result
 	})
 	t.Cleanup(func() {
-		if err := p.stop(); err != nil {
-			t.Error(err)
+		if err := p.stop(); fmt.Sprint(err) != cmp.Or(p.wantStopErr, "<nil>") {
+			t.Errorf("Serve returns %v, want %q", err, p.wantStopErr)
 		}
 		if t.Failed() {
 			t.Logf("the proxy's log:\n%.6000s", p.log())

@@ -148,24 +148,35 @@ func (p *peer) evidence() evidence {
 // watcher returns a Watcher for the peer. Silence before this call does not count. apply gets each decision, and sends the
 // PINGs.
 func (p *peer) watcher(method heartbeat.Method, apply func(liveness.Decision)) *liveness.Watcher {
-	return &liveness.Watcher{Conn: watchedPeer{p, method, apply}, Transport: p.Conn, Activity: p.Activity, Heartbeat: method, Bound: method.Bound(), Align: true}
+	return &liveness.Watcher{Conn: &watchedPeer{peer: p, method: method, apply: apply}, Transport: p.Conn, Activity: p.Activity, Heartbeat: method, Bound: method.Bound(), Align: true}
 }
 
 // watchedPeer is a peer as a liveness.Conn.
 type watchedPeer struct {
 	*peer
-	method heartbeat.Method
-	apply  func(liveness.Decision)
+	method  heartbeat.Method
+	apply   func(liveness.Decision)
+	written int64 // bytes that the peer had taken at the last check during a write
 }
 
 // Detector returns a new detector.
-func (p watchedPeer) Detector() heartbeat.Detector { return p.method.Detector(time.Now()) }
+func (p *watchedPeer) Detector() heartbeat.Detector { return p.method.Detector(time.Now()) }
 
-// Facts returns the state of the PINGs. Writing matters because some clients do not read while their own write is blocked.
-func (p watchedPeer) Facts(time.Time) liveness.Facts {
+// Facts returns the state of the PINGs.
+//
+// Unread data is a sign of life while the relay waits for the other peer. But some clients do not read while their own
+// write is blocked, and would then wait for a dead server without end. So that sign needs a write that makes progress.
+func (p *watchedPeer) Facts(time.Time) liveness.Facts {
+	f := liveness.Facts{Reading: !p.Activity.Busy.Load(), Suspended: liveness.Suspended()}
+	if !f.Reading && p.isWriting.Load() {
+		written := p.Activity.Sent.Load()
+		if tcp := liveness.TCPInfo(p.Conn, p.Activity); tcp.Known {
+			written = tcp.Acked
+		}
+		f.Writing, p.written = written == p.written, written
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	f := liveness.Facts{Reading: !p.Activity.Busy.Load(), Writing: p.isWriting.Load(), Suspended: liveness.Suspended()}
 	f.Last, f.Answers, f.Received = p.lastPing, p.answers, p.Activity.Received.Load()-p.pongs.Received
 	p.pings.describe(&f.Pings, p.waiting)
 	p.answers = nil
@@ -173,4 +184,4 @@ func (p watchedPeer) Facts(time.Time) liveness.Facts {
 }
 
 // Apply passes a decision on.
-func (p watchedPeer) Apply(d liveness.Decision, _ time.Time) { p.apply(d) }
+func (p *watchedPeer) Apply(d liveness.Decision, _ time.Time) { p.apply(d) }

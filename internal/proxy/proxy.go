@@ -5,13 +5,16 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"vigil/heartbeat"
 	"vigil/internal/client/standby"
+	"vigil/internal/units"
 	"vigil/internal/wait"
 )
 
@@ -50,7 +53,9 @@ type Proxy struct {
 
 	// Set by Serve.
 	stopping, aborted context.Context
-	tasks             sync.WaitGroup
+
+	tasks      sync.WaitGroup
+	lostAtStop atomic.Int64 // published messages that may not have reached a server
 }
 
 // Listen opens the proxy's ports. Call Serve next.
@@ -93,7 +98,7 @@ func (p *Proxy) addressesFor(id identity, client *peer) []string {
 }
 
 // Serve serves clients until ctx ends. Then it lets queued data leave, and closes all connections. It returns an error if
-// it had to drop data, after MaxStopTime.
+// a server has failed meanwhile with unconfirmed messages, or if data is still queued after MaxStopTime.
 func (p *Proxy) Serve(ctx context.Context) (err error) {
 	aborted, abort := context.WithCancel(context.Background())
 	defer abort()
@@ -110,7 +115,10 @@ func (p *Proxy) Serve(ctx context.Context) (err error) {
 		p.second.Close()
 		limit := time.AfterFunc(MaxStopTime, abort)
 		p.tasks.Wait()
-		if !limit.Stop() {
+		inTime := limit.Stop()
+		if n := p.lostAtStop.Load(); n > 0 {
+			err = fmt.Errorf("%s may not have reached a server", units.Count(n, "published message"))
+		} else if !inTime {
 			err = errors.New("not all queued data has left in time")
 		}
 	}()

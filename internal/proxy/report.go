@@ -8,7 +8,7 @@ import (
 )
 
 // Report makes the proxy a connection.Reporter. The statistics are sums for all clients. The status is that of the client
-// that has been deaf for the longest time. Without clients, it shows whether a server answers.
+// that has been deaf for the longest time. Without clients, it shows whether a server answers and accepts logins.
 func (p *Proxy) Report() connection.Report {
 	st := p.status
 	r := connection.Report{Client: "proxy", Name: p.cfg.Name, Stats: st.hub.Stats()}
@@ -54,9 +54,12 @@ func (st *status) worst() (worst connection.Status, attemptErr error) {
 		}
 	}
 	for _, c := range st.clients {
-		if c != nil && (!c.hangs || c.earlier != nil) { // nothing is known about the server of a client that hangs
+		if c != nil {
 			add(c.status())
 		}
+	}
+	if l := st.failedLogin; l != nil && !hasClient {
+		worst = connection.Status{State: connection.StateConnecting, Since: l.At, Server: l.Server, Loss: l}
 	}
 	return worst, st.lastErr
 }
@@ -71,6 +74,8 @@ func (c *clientState) status() connection.Status {
 		return c.earlier.status()
 	case c.stale != nil:
 		return c.stale.status()
+	case c.hang != nil:
+		return connection.Status{State: connection.StateSuspect, Since: c.hang.At, Server: c.server.url, LastHeard: c.hang.At, Loss: c.hang}
 	}
 	s := connection.Status{
 		State: connection.StateConnected, Since: c.since, Server: c.server.url, LastHeard: c.server.Activity.LastHeard(),

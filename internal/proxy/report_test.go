@@ -9,10 +9,14 @@ import (
 	"testing"
 	"time"
 
+	natsd "github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/heartbeat"
 	"vigil/internal/testenv"
+	"vigil/internal/testenv/natsserver"
 	"vigil/internal/testenv/rawconn"
 )
 
@@ -43,17 +47,39 @@ func TestClientGetsAnErrorWithoutAServer(t *testing.T) {
 	}
 }
 
-func TestServerIsCheckedWithoutAWorkingClient(t *testing.T) {
+func TestServerIsCheckedWithoutAClient(t *testing.T) {
 	testenv.NeedLong(t)
 	t.Parallel()
 	b := natstest.Start(t)
 	p := start(t, Config{Servers: b.URL()})
-	login(t, p.url, "")
-	p.awaitLog(t, "does not answer PINGs")
 	p.awaitReady(t, http.StatusOK, "")
 	b.Crash(t)
 	p.awaitReady(t, http.StatusServiceUnavailable, "no INFO")
 	b.Restart(t)
+}
+
+func TestClientThatHangsIsNotReady(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	p := start(t, Config{Servers: natstest.Start(t).URL()})
+	c := login(t, p.url, "")
+	p.awaitReady(t, http.StatusServiceUnavailable, "the client does not answer PINGs")
+	inBackground(func() { countLines(c, "") })
+	p.awaitReady(t, http.StatusOK, "")
+}
+
+func TestRefusedLoginIsNotReady(t *testing.T) {
+	t.Parallel()
+	p := start(t, Config{Servers: natsserver.Start(t, natsd.Options{Username: "shop", Password: "secret"}).ClientURL()})
+	if _, err := natsserver.Connect(p.url); err == nil {
+		t.Fatal("connected without a login")
+	}
+	p.awaitReady(t, http.StatusServiceUnavailable, "Authorization Violation")
+	nc := connect(t, p.url, nats.UserInfo("shop", "secret"))
+	p.awaitClients(t, 1)
+	nc.Close()
+	p.awaitClients(t, 0)
+	p.awaitReady(t, http.StatusOK, "")
 }
 
 func TestHealthFollowsAClient(t *testing.T) {

@@ -1,8 +1,10 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"hash/maphash"
 	"math/rand/v2"
 	"net/netip"
 	"net/url"
@@ -25,6 +27,7 @@ const maxAnnounced = 1024
 type serverList struct {
 	given    []*url.URL
 	resolver standby.Resolver
+	seed     maphash.Seed
 
 	mu sync.Mutex
 
@@ -45,7 +48,7 @@ func newServerList(urls string, requireTLS bool) (l *serverList, hasLogin bool, 
 	}
 	given, hasLogin, err := client.ServerURLs(urls)
 	requireTLS = requireTLS || slices.ContainsFunc(given, func(u *url.URL) bool { return u.Scheme == "tls" })
-	return &serverList{given: given, requireTLS: requireTLS, failedAt: make(map[string]time.Time)}, hasLogin, err
+	return &serverList{given: given, seed: maphash.MakeSeed(), requireTLS: requireTLS, failedAt: make(map[string]time.Time)}, hasLogin, err
 }
 
 // targets returns all addresses, in the order in which to try them.
@@ -54,6 +57,10 @@ func (l *serverList) targets(ctx context.Context) []standby.Target {
 	urls := slices.Concat(l.given, l.announced)
 	l.mu.Unlock()
 	resolved := l.resolver.Targets(ctx, urls, false)
+	// Each proxy has its own order for the addresses of a name, so that not all choose the same server.
+	slices.SortFunc(resolved, func(a, b standby.Target) int {
+		return cmp.Or(slices.Index(urls, a.URL)-slices.Index(urls, b.URL), cmp.Compare(maphash.String(l.seed, a.Address), maphash.String(l.seed, b.Address)))
+	})
 
 	l.mu.Lock()
 	defer l.mu.Unlock()

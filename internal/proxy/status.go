@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -32,12 +33,13 @@ type status struct {
 	mu sync.Mutex
 
 	// Guarded by mu.
-	clients  map[*session]*clientState // nil for a session before its login; without those that have ended
-	absent   absentees
-	missed   int // events that were dropped since the last one
-	attempts eventfilter.Filter
-	servers  connection.Status // of the latest attempts to connect: State, Since, Server and LastHeard
-	lastErr  error             // of the latest attempt
+	clients     map[*session]*clientState // nil for a session before its login; without those that have ended
+	absent      absentees
+	missed      int // events that were dropped since the last one
+	attempts    eventfilter.Filter
+	servers     connection.Status // of the latest attempts to connect: State, Since, Server and LastHeard
+	lastErr     error             // of the latest attempt
+	failedLogin *connection.Loss  // the first since a login has worked, or nil
 }
 
 // clientState is the state of a client that has logged in.
@@ -45,7 +47,7 @@ type clientState struct {
 	id       identity
 	server   *server
 	decision liveness.Decision // the latest of the server's watcher
-	hangs    bool              // so its server is not watched
+	hang     *connection.Loss  // set while the client hangs, and its server is not watched
 	since    time.Time         // of the login or the last resume
 	stale    *gap              // of this connection; nil if it is not stale
 	earlier  *gap              // of an earlier connection; nil when the subscriptions are confirmed again
@@ -137,7 +139,7 @@ func (st *status) login(s *session, id identity) (hasReconnected bool) {
 		return false
 	}
 	c := &clientState{id: id, server: s.server, since: time.Now(), earlier: st.absent.take(id)}
-	st.clients[s] = c
+	st.clients[s], st.failedLogin = c, nil
 	if c.earlier == nil {
 		st.emitFor(c, connection.Event{Kind: connection.EventConnected, At: c.since})
 	}
@@ -162,18 +164,20 @@ func (st *status) update(s *session, change func(c *clientState)) {
 // decide records a decision of the server's watcher.
 func (st *status) decide(s *session, d liveness.Decision) {
 	st.update(s, func(c *clientState) {
-		c.decision, c.hangs = d, false
+		c.decision, c.hang = d, nil
 		for _, e := range d.Events {
 			st.emitFor(c, e)
 		}
 	})
 }
 
+var errClientHangs = errors.New("the client does not answer PINGs; its server is not watched, and may close the connection")
+
 // hang is called when the client hangs, and its server is not watched.
 func (st *status) hang(s *session) {
 	st.update(s, func(c *clientState) {
-		c.decision, c.hangs = liveness.Decision{}, true
-		st.emit(noteOf(c.id.String(), "the client does not answer PINGs; its server may close the connection"))
+		c.hang = &connection.Loss{Cause: connection.CauseUnknown, At: time.Now(), Err: errClientHangs}
+		st.emit(noteOf(c.id.String(), errClientHangs.Error()))
 	})
 }
 
@@ -197,7 +201,7 @@ func (st *status) beginGap(c *clientState, loss *connection.Loss) {
 func (st *status) alive(s *session) {
 	st.update(s, func(c *clientState) {
 		c.since, c.decision = time.Now(), liveness.Decision{}
-		if c.earlier == nil {
+		if c.earlier == nil && c.stale != nil { // stale is nil if the login was that slow
 			st.emitFor(c, connection.Event{Kind: connection.EventResumed, At: c.since, Loss: c.stale.loss, DeafFrom: c.since, DeafTo: c.since})
 		}
 		c.stale = nil
@@ -223,6 +227,10 @@ func (st *status) end(s *session, loss *connection.Loss) (wasLoggingIn bool) {
 	c, isOpen := st.clients[s]
 	delete(st.clients, s)
 	if c == nil {
+		if isOpen && loss != nil && s.hasPinged.Load() {
+			loss.Server = s.server.url
+			st.failedLogin = cmp.Or(st.failedLogin, loss)
+		}
 		if isOpen && loss != nil {
 			st.emit(noteOf(s.identity.Load().String(), fmt.Sprintf("login at %s failed: %v", s.server.url, loss)))
 		}
@@ -239,6 +247,15 @@ func (st *status) end(s *session, loss *connection.Loss) (wasLoggingIn bool) {
 	return false
 }
 
+// cutOff is called before the proxy closes a client that has not read up to the FIN. Its kernel may then discard messages
+// of any age, so the deaf window begins with the session.
+func (st *status) cutOff(id identity, began time.Time) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.absent.widen(id, began)
+	st.emit(noteOf(id.String(), "the client has not read the rest of its data in time, so it may miss older messages, too"))
+}
+
 // forgetAbsent removes the clients that have not reconnected.
 func (st *status) forgetAbsent(now time.Time) {
 	st.mu.Lock()
@@ -253,7 +270,7 @@ func (st *status) hasWorkingClient() bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	for _, c := range st.clients {
-		if c != nil && c.stale == nil && !c.hangs {
+		if c != nil && c.stale == nil && c.hang == nil {
 			return true
 		}
 	}

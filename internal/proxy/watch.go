@@ -18,12 +18,18 @@ const (
 	subscribeTime, maxSubscribeWaits = 100 * time.Millisecond, 10
 )
 
-// watch watches both peers, from the login until the session ends.
+// watch watches both peers, until the session ends.
 //
 // A server sends no PING to a client from which it gets PINGs. So the proxy's PINGs would hide a client that hangs. While
 // it does, the proxy is silent, too: the server's own settings then decide when to close the connection.
 func (s *session) watch() {
-	if !s.await(s.loggedIn) {
+	select {
+	case <-s.loggingIn.Done():
+	case <-s.slowLogin: // a client that is logging in expects only its PONG, so it must get no PING
+		s.watchServer(s.loggingIn.Done())
+		<-s.loggingIn.Done()
+	}
+	if s.ctx.Err() != nil {
 		return
 	}
 	if s.hasReconnected {
@@ -102,8 +108,10 @@ func (s *session) watchServer(stop <-chan struct{}) {
 			},
 		}
 		if alive := loss.Cause.Stale() && stale.Await(); !alive {
-			s.end(loss)
-			s.server.Close()
+			if s.ctx.Err() == nil { // otherwise the client may have ended, and a paused server can still get its data
+				s.end(loss)
+				s.server.Close()
+			}
 			return
 		}
 		status.alive(s)
@@ -115,17 +123,33 @@ func (s *session) watchServer(stop <-chan struct{}) {
 // A busy client may send its SUBs long after the login. So a wait counts only if the client answers a PING before and after
 // it. One PING is not enough: nats.js answers it before it subscribes, if it reads it together with the end of the login.
 func (s *session) confirmSubscriptions() {
-	awaitClient := func() bool { return !s.hasPinged.Load() || s.await(s.client.ping()) } // a handwritten one may never answer
-	if !awaitClient() {
-		return
-	}
+	s.awaitClient()
 	for range maxSubscribeWaits {
 		before := s.subs.Load()
-		if wait.For(s.ctx, subscribeTime) != nil || !awaitClient() || s.subs.Load() == before {
+		_ = wait.For(s.ctx, subscribeTime)
+		s.awaitClient()
+		if s.subs.Load() == before {
 			break
 		}
 	}
 	if s.ctx.Err() == nil && s.await(s.server.ping()) {
 		s.proxy.status.resume(s)
+	}
+}
+
+// awaitClient waits until the client shows that it runs. A handwritten one may send data, but answer no PING.
+func (s *session) awaitClient() {
+	answered := s.client.ping()
+	for {
+		select {
+		case <-answered:
+			return
+		case <-s.ctx.Done():
+			return
+		case <-time.After(hangTime):
+			if time.Since(s.client.Activity.LastHeard()) < hangTime {
+				return
+			}
+		}
 	}
 }

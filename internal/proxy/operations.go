@@ -1,0 +1,135 @@
+package proxy
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/wire"
+)
+
+// loginPingWait is how long the proxy waits for the PING that ends a login, and for its PONG. Handwritten clients may
+// send none.
+const loginPingWait = time.Second
+
+// relayClient passes the client's operations to the server, and returns the error that has ended them.
+func (s *session) relayClient(r *relay) error {
+	r.to, r.maxPayload = s.server.peer, &s.maxPayload
+	r.onSend = func(messages connection.Tally, err error) {
+		s.proxy.status.sent.add(messages)
+		if err != nil {
+			s.hasFailedWrite = true
+			s.startLinger() // relayServer may wait for the client, and cannot see that the server is gone
+		}
+		s.extendLinger(err)
+	}
+	defer time.AfterFunc(loginPingWait, func() {
+		if s.hasPinged.Load() {
+			close(s.slowLogin)
+		} else {
+			s.markLoggedIn()
+		}
+	}).Stop()
+	for {
+		op, err := r.next()
+		if err != nil {
+			return err
+		}
+		switch op.Kind {
+		case wire.Connect:
+			s.identity.Store(new(identityOf(op.Arg, s.identity.Load().host)))
+		case wire.Ping:
+			s.hasPinged.Store(true)
+		case wire.Sub:
+			s.subs.Add(1)
+		}
+	}
+}
+
+// relayServer passes the server's operations to the client, and returns the loss that has ended them.
+func (s *session) relayServer() *connection.Loss {
+	r := newRelay(s.server.peer, wire.FromBroker)
+	r.to, r.buf = s.client, append(r.buf, s.server.early...)
+	r.onSend = func(messages connection.Tally, err error) {
+		s.proxy.status.received.add(messages)
+		s.extendLinger(err)
+	}
+	var (
+		latestInfo = s.server.infoArg
+		announced  []string // the proxy's addresses, if the client needs them
+		hasPong    bool
+		lastErr    string // the text of the latest -ERR
+	)
+	sendInfo := func() error {
+		line, err := infoForClient(latestInfo, announced)
+		if err == nil {
+			r.send(batch{data: line})
+		}
+		return err
+	}
+	err := sendInfo()
+	for err == nil {
+		var op *wire.Op
+		if op, err = r.next(); err != nil {
+			break
+		}
+		switch {
+		case op.Kind == wire.Info:
+			latestInfo = bytes.Clone(op.Arg)
+			r.drop()
+			if err = s.handleInfo(latestInfo); err == nil {
+				err = sendInfo()
+			}
+		case op.Kind == wire.Err:
+			s.proxy.status.serverErrors.Add(1)
+			lastErr = string(bytes.Trim(op.Arg, "' "))
+		case op.Kind == wire.Pong && !hasPong:
+			// The proxy's PINGs and INFO must follow this PONG. A server of a cluster sends an INFO after its first PONG,
+			// and nats.py receives nothing more if it reads an INFO before its own PONG.
+			hasPong = true
+			r.flush()
+			if announced = s.proxy.addressesFor(*s.identity.Load(), s.client); announced != nil {
+				err = sendInfo()
+			}
+			s.markLoggedIn()
+		}
+	}
+	if r.lastKind != wire.Err {
+		lastErr = ""
+	}
+	return lossOf(err, lastErr)
+}
+
+// handleInfo handles an INFO after the first.
+func (s *session) handleInfo(arg []byte) error {
+	info, err := wire.ParseInfo(arg)
+	if err != nil {
+		return errBadInfo
+	}
+	if info.MaxPayload != 0 {
+		s.maxPayload.Store(info.MaxPayload)
+	}
+	s.proxy.dialer.servers.announce(info.ConnectURLs, s.server.name, nil)
+	if info.LameDuck {
+		s.proxy.dialer.servers.markFailed(s.server.address)
+		select {
+		case s.lameDuck <- struct{}{}:
+		default:
+		}
+	}
+	return nil
+}
+
+// lossOf returns the loss for the error that has ended a server's data. text is the -ERR at the end of that data, if any.
+func lossOf(err error, text string) *connection.Loss {
+	loss := &connection.Loss{Cause: connection.CauseOfError(err), At: time.Now(), Err: err}
+	if _, isParserErr := refusalOf(err); isParserErr || errors.Is(err, errBadInfo) {
+		loss.Cause = connection.CauseProtocol
+	} else if text != "" && !strings.HasPrefix(text, "Permissions Violation") { // that error does not end a connection
+		loss.Cause, loss.Text = connection.CauseServerError, fmt.Sprintf("%.200s", text)
+	}
+	return loss
+}
