@@ -49,8 +49,7 @@ func TestProxyLogsALoss(t *testing.T) {
 
 	c := rawconn.Dial(t, url)
 	c.Exchange(t, proxyLogin, "PONG\r\n")
-	testenv.MustGet[[]byte](t)(c.In.Peek(len("PING\r\n")))
-	c.Exchange(t, "PING\r\n", "PONG\r\n") // answers the proxy's PING
+	go c.Line() // answers the proxy's PINGs, until the test closes the connection
 	p.stderr.awaitText(t, "may be missing")
 	_, metrics := ask(t, http.MethodGet, health+"/metrics", "")
 	for _, want := range []string{"\nvigil_proxy_clients 1\n", `vigil_client_reconnects_total{client="proxy",name="sidecar"} 1`} {

@@ -77,9 +77,10 @@ func (c *clientState) status() connection.Status {
 	case c.hang != nil:
 		return connection.Status{State: connection.StateSuspect, Since: c.hang.At, Server: c.server.url, LastHeard: c.hang.At, Loss: c.hang}
 	}
+	known := c.server.evidence()
 	s := connection.Status{
 		State: connection.StateConnected, Since: c.since, Server: c.server.url, LastHeard: c.server.Activity.LastHeard(),
-		RTT: c.server.evidence().rtt, Promise: c.decision.Promise, Evidence: c.decision.Evidence,
+		RTT: known.rtt, Unconfirmed: known.unconfirmed, Promise: c.decision.Promise, Evidence: c.decision.Evidence,
 	}
 	if c.decision.State == heartbeat.StateSuspect {
 		s.State = connection.StateSuspect

@@ -91,9 +91,10 @@ func TestHealthFollowsAClient(t *testing.T) {
 	p.awaitReady(t, http.StatusOK, "")                                                // before the first client
 	nc := connect(t, p.url)
 	wantEcho(t, nc)
-	testenv.Eventually(t, "counted messages", func() bool {
-		stats := p.Report().Stats
-		return stats.InMessages == 1 && stats.OutMessages == 1 && stats.Connections > 0
+	testenv.Eventually(t, "counted and confirmed messages", func() bool {
+		r := p.Report()
+		isConfirmed := r.Status.State == connection.StateConnected && r.Status.Unconfirmed.Messages == 0
+		return r.Stats.InMessages == 1 && r.Stats.OutMessages == 1 && r.Stats.Connections > 0 && isConfirmed
 	})
 
 	b.Crash(t)
