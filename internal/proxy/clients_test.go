@@ -262,8 +262,8 @@ func TestSlownessIsNoLoss(t *testing.T) {
 		}
 		wantNoLoss(t, p)
 		server.Close()
+		_, _ = io.Copy(io.Discard, client.In) // the loss comes before the stop, which would report the unread messages
 		client.Close()
-		p.awaitClients(t, 0) // a stop would report the messages that the server has not read
 	})
 	t.Run("client", func(t *testing.T) {
 		t.Parallel()
