@@ -16,7 +16,7 @@ import (
 // maxMovedReaders limits movedReaders, because clients choose the names.
 const maxMovedReaders = 1024
 
-// movedReaders has the readers that still use a moved stream at its old place, and were told the new one.
+// movedReaders has the readers that still use a moved stream at its old place, and have got the new one.
 type movedReaders map[movedReader]bool
 
 type movedReader struct {

@@ -52,7 +52,7 @@ func refusalOf(err error) (r refusal, ok bool) {
 	return errors.AsType[refusal](err)
 }
 
-// reply returns what the client gets.
+// reply returns the bytes to send to the client.
 func (r refusal) reply() []byte {
 	if r == errWebSocket {
 		return fmt.Appendf(nil, "HTTP/1.1 501 Not Implemented\r\nConnection: close\r\n\r\n%s\n", r)

@@ -35,7 +35,7 @@ type serverList struct {
 	announced   []*url.URL
 	announcer   string               // the name in the certificate of the server that has announced them
 	failedAt    map[string]time.Time // by address
-	requireTLS  bool                 // never becomes false again, so that nobody on the network can turn TLS off
+	requireTLS  bool                 // never becomes false again, so that an attacker on the network cannot turn TLS off
 	connectTime time.Duration        // of the last attempt that worked
 }
 

@@ -35,8 +35,8 @@ func Proxy() *cobra.Command {
 	var f proxyFlags
 	cmd := &cobra.Command{
 		Use:   "proxy --server URL,URL,URL",
-		Short: "Run beside a program in any language, and detect a dead server for it",
-		Long: `Run beside a program in any language. The program connects to the proxy in place of
+		Short: "Run next to a program in any language, and detect a dead server for it",
+		Long: `Run next to a program in any language. The program connects to the proxy in place of
 its NATS servers: only its URL changes. The proxy detects a dead server within 2 s. When
 another server answers, it closes the program's connection. The program then reconnects
 to the proxy, and gets that server. Let the program reconnect without limit.
