@@ -90,6 +90,9 @@ func BenchmarkCPU(b *testing.B) {
 					b.ReportMetric(float64(cpu["proxy"])/float64(used), "proxy/"+name)
 				}
 			}
+			if cpu["proxy"] > 2*cpu[readWrite] {
+				b.Errorf("the proxy needs %v, and a plain relay %v", cpu["proxy"], cpu[readWrite])
+			}
 		})
 	}
 }

@@ -262,7 +262,7 @@ func TestSlownessIsNoLoss(t *testing.T) {
 		}
 		wantNoLoss(t, p)
 		server.Close()
-		_, _ = io.Copy(io.Discard, client.In) // the loss comes before the stop, which would report the unread messages
+		_, _ = io.Copy(io.Discard, client.In) // lets the relay see the end
 		client.Close()
 	})
 	t.Run("client", func(t *testing.T) {

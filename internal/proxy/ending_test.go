@@ -27,7 +27,10 @@ func TestServerThatHangsDuringTheLogin(t *testing.T) {
 
 func TestPausedServerGetsTheDataOfAClientThatHasEnded(t *testing.T) {
 	t.Parallel()
-	s := startFake(t, plainInfo, nil)
+	s := startFake(t, plainInfo, func(nc net.Conn) net.Conn {
+		_ = nc.(*net.TCPConn).SetReadBuffer(32 << 10)
+		return nc
+	})
 	p := start(t, Config{Servers: s.url, Heartbeat: heartbeat.Default()})
 	client, server := s.login(t, p)
 	inBackground(func() { countLines(client, "") })
@@ -56,6 +59,23 @@ func TestStopReportsUnconfirmedMessages(t *testing.T) {
 	testenv.Must(t, client.Send(strings.Repeat(pub("a", 10), 5)))
 	p.wantStopErr = "5 published messages may not have reached a server"
 	_ = p.stop() // while the connections are open; the cleanup checks the result
+}
+
+// The program publishes, and ends before its server's failure is detected.
+func TestUnconfirmedMessagesOfAnEndedClientAreLogged(t *testing.T) {
+	t.Parallel()
+	s := startFake(t, plainInfo, nil)
+	p := start(t, Config{Servers: s.url})
+	client, server := s.login(t, p)
+	testenv.Must(t, client.Send(pub("a", 1)+pub("a", 1)+"PING\r\n"+pub("a", 1)))
+	awaitLine(t, server, "PING")
+	testenv.Must(t, server.Send("PONG\r\n")) // confirms two messages
+	awaitLine(t, client, "PONG")
+	client.Close()
+	p.awaitLog(t, "disconnected")
+	testenv.Must(t, server.Conn.(bufferedConn).Conn.(*net.TCPConn).SetLinger(0))
+	server.Close() // a reset
+	p.awaitLog(t, "raw: 1 published message may not have reached a server")
 }
 
 func TestDeafWindowCoversABacklogThatIsCutOff(t *testing.T) {

@@ -69,7 +69,11 @@ func start(t *testing.T, cfg Config) *running {
 		return <-result
 	})
 	t.Cleanup(func() {
-		if err := p.stop(); fmt.Sprint(err) != cmp.Or(p.wantStopErr, "<nil>") {
+		// The end of a test closes its servers in any state. Only a test that has stopped the proxy itself can lose nothing.
+		wasStopped := ctx.Err() != nil
+		err := p.stop()
+		isExcused := !wasStopped && p.lostAtStop.Load() > 0
+		if !isExcused && fmt.Sprint(err) != cmp.Or(p.wantStopErr, "<nil>") {
 			t.Errorf("Serve returns %v, want %q", err, p.wantStopErr)
 		}
 		if t.Failed() {

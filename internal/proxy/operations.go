@@ -21,7 +21,6 @@ func (s *session) relayClient(r *relay) error {
 	r.onSend = func(messages connection.Tally, err error) {
 		s.proxy.status.sent.add(messages)
 		if err != nil {
-			s.hasFailedWrite = true
 			s.startLinger() // relayServer may wait for the client, and cannot see that the server is gone
 		}
 		s.extendLinger(err)

@@ -19,20 +19,21 @@ type peer struct {
 	stream          net.Conn // Socket, or TLS on top of it
 	suspendedBefore time.Duration
 
-	writeMu   sync.Mutex // held during a write, so that a PING never lands inside a message
-	writeErr  error      // ends all writes, because a failed one may have cut an operation; guarded by writeMu
-	isWriting atomic.Bool
+	writeMu    sync.Mutex // held during a write, so that a PING never lands inside a message
+	writeErr   error      // ends all writes, because a failed one may have cut an operation; guarded by writeMu
+	isWriting  atomic.Bool
+	hasSentAll atomic.Bool // closeWrite was called, and no write had failed
 
 	mu sync.Mutex
 
 	// Guarded by mu.
-	pings           pingList
-	waiting         *ownPing // waits for writeMu; nil if none does
-	lastPing        time.Time
-	answers         []liveness.Answer // since the last call of facts
-	pongs           liveness.PongTimes
-	path            liveness.Path
-	sent, confirmed connection.Tally
+	pings    pingList
+	waiting  *ownPing // waits for writeMu; nil if none does
+	lastPing time.Time
+	answers  []liveness.Answer // since the last call of facts
+	pongs    liveness.PongTimes
+	path     liveness.Path
+	sent     connection.Tally
 }
 
 func newPeer(nc net.Conn) *peer {
@@ -44,9 +45,10 @@ func newPeer(nc net.Conn) *peer {
 
 // batch has whole operations for one write.
 type batch struct {
-	data     []byte
-	pings    int
-	messages connection.Tally
+	data       []byte
+	pings      int
+	messages   connection.Tally
+	beforePing connection.Tally // the messages before the last PING
 }
 
 // send writes a batch.
@@ -54,7 +56,9 @@ func (p *peer) send(b batch) error {
 	p.writeMu.Lock()
 	defer p.writeMu.Unlock()
 	p.mu.Lock()
-	p.pings.addRelayed(b.pings)
+	if b.pings > 0 {
+		p.pings.addRelayed(b.pings, p.sent.Plus(b.beforePing))
+	}
 	p.sent = p.sent.Plus(b.messages)
 	p.mu.Unlock()
 	return p.write(b.data)
@@ -75,6 +79,9 @@ func (p *peer) write(data []byte) error {
 func (p *peer) closeWrite() {
 	p.writeMu.Lock()
 	defer p.writeMu.Unlock()
+	if p.writeErr == nil {
+		p.hasSentAll.Store(true)
+	}
 	if secure, ok := p.stream.(*tls.Conn); ok && p.writeErr == nil {
 		_ = secure.CloseWrite() // the FIN follows in any case
 	}
@@ -127,7 +134,6 @@ func (p *peer) confirm(ping *ownPing, at time.Time) {
 	p.pongs = liveness.PongTimes{PingSent: ping.sent, RTT: at.Sub(ping.sent), Received: p.Activity.Received.Load()}
 	p.path.AddPong(p.pongs.RTT)
 	p.answers = append(p.answers, liveness.Answer{Sent: ping.sent, At: at})
-	p.confirmed = ping.confirms
 	close(ping.answered)
 }
 
@@ -142,7 +148,7 @@ type evidence struct {
 func (p *peer) evidence() evidence {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return evidence{p.pongs.DeafFrom(liveness.Suspended() - p.suspendedBefore), p.pongs.RTT, p.sent.Minus(p.confirmed), p.path}
+	return evidence{p.pongs.DeafFrom(liveness.Suspended() - p.suspendedBefore), p.pongs.RTT, p.sent.Minus(p.pings.confirmed), p.path}
 }
 
 // watcher returns a Watcher for the peer. Silence before this call does not count. apply gets each decision, and sends the

@@ -12,6 +12,11 @@ import (
 type pingList struct {
 	written, answered int64
 	own               []*ownPing // the oldest first
+
+	confirmed connection.Tally // the messages that the peer is known to have read
+	// The latest relayed PING, and the messages before it. Its PONG confirms them.
+	lastRelayed   int64
+	beforeRelayed connection.Tally
 }
 
 // ownPing is a PING of the proxy.
@@ -23,8 +28,11 @@ type ownPing struct {
 	answered chan struct{}    // closed at its PONG
 }
 
-// addRelayed adds n PINGs of the other peer.
-func (l *pingList) addRelayed(n int) { l.written += int64(n) }
+// addRelayed adds n PINGs of the other peer. before has all messages before the last of them.
+func (l *pingList) addRelayed(n int, before connection.Tally) {
+	l.written += int64(n)
+	l.lastRelayed, l.beforeRelayed = l.written, before
+}
 
 // addOwn adds a PING of the proxy.
 func (l *pingList) addOwn(p *ownPing) {
@@ -35,12 +43,17 @@ func (l *pingList) addOwn(p *ownPing) {
 
 // answer removes the oldest PING, and returns it if it is the proxy's own. A PONG without a PING is for the other peer.
 func (l *pingList) answer() *ownPing {
-	l.answered = min(l.answered+1, l.written)
+	if l.answered == l.written {
+		return nil
+	}
+	if l.answered++; l.answered == l.lastRelayed {
+		l.confirmed = l.beforeRelayed
+	}
 	if len(l.own) == 0 || l.own[0].number != l.answered {
 		return nil
 	}
 	p := l.own[0]
-	l.own = l.own[1:]
+	l.own, l.confirmed = l.own[1:], p.confirms
 	return p
 }
 

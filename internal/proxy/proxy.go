@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"net"
 	"net/netip"
 	"sync"
@@ -14,7 +13,6 @@ import (
 
 	"vigil/heartbeat"
 	"vigil/internal/client/standby"
-	"vigil/internal/units"
 	"vigil/internal/wait"
 )
 
@@ -117,7 +115,7 @@ func (p *Proxy) Serve(ctx context.Context) (err error) {
 		p.tasks.Wait()
 		inTime := limit.Stop()
 		if n := p.lostAtStop.Load(); n > 0 {
-			err = fmt.Errorf("%s may not have reached a server", units.Count(n, "published message"))
+			err = errUnconfirmed(n)
 		} else if !inTime {
 			err = errors.New("not all queued data has left in time")
 		}
@@ -162,7 +160,7 @@ func (p *Proxy) accept(l net.Listener) {
 func (p *Proxy) checkServers() {
 	for p.stopping.Err() == nil {
 		p.status.forgetAbsent(time.Now())
-		if !p.status.hasWorkingClient() {
+		if !p.status.hasWorkingServer() {
 			search, endSearch := context.WithTimeout(p.stopping, standby.MaxSearch)
 			found := p.dialer.find(search)
 			endSearch()

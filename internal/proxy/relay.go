@@ -72,6 +72,7 @@ func (r *relay) next() (*wire.Op, error) {
 			continue
 		case wire.Ping:
 			r.pending.pings++
+			r.pending.beforePing = r.pending.messages
 		case wire.Pong:
 			if ping := r.from.takePong(); ping != nil {
 				at := time.Now()

@@ -72,7 +72,7 @@ func randomStream(random *rand.Rand, side wire.Side, pings *pingList) (stream, w
 			op = fmt.Sprintf("H%s a%s b 12 %d\r\nNATS/1.0\r\n\r\n%s\r\n", verb, sid, 12+len(payload), payload)
 		case 2:
 			op = fmt.Sprintf("PONG %d\r\n", all.Len()) // shows which PONG is kept
-			pings.addRelayed(1)
+			pings.addRelayed(1, connection.Tally{})
 		case 3:
 			op, isOwn = "PONG\r\n", true
 			pings.addOwn(&ownPing{answered: make(chan struct{})})
@@ -114,7 +114,7 @@ func FuzzRelay(f *testing.F) {
 		run := func(nextRead func() int) (string, error) {
 			out := new(strings.Builder)
 			r := stubRelay(wire.Side(seed%2), &stubConn{in: stream, nextRead: nextRead}, out)
-			r.from.pings.addRelayed(int(seed / 2 % 2))
+			r.from.pings.addRelayed(int(seed/2%2), connection.Tally{})
 			r.from.pings.addOwn(&ownPing{answered: make(chan struct{})})
 			err := drain(r)
 			return out.String(), err

@@ -58,8 +58,8 @@ func (st *status) worst() (worst connection.Status, attemptErr error) {
 			add(c.status())
 		}
 	}
-	if l := st.failedLogin; l != nil && !hasClient {
-		worst = connection.Status{State: connection.StateConnecting, Since: l.At, Server: l.Server, Loss: l}
+	if st.failedLogins != nil && !hasClient {
+		worst = *st.failedLogins
 	}
 	return worst, st.lastErr
 }

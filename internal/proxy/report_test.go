@@ -82,6 +82,19 @@ func TestRefusedLoginIsNotReady(t *testing.T) {
 	p.awaitReady(t, http.StatusOK, "")
 }
 
+func TestFullServerIsNotReadyUntilTheClientGivesUp(t *testing.T) {
+	t.Parallel()
+	s := natsserver.Start(t, natsd.Options{MaxConn: 1})
+	connect(t, s.ClientURL())
+	p := start(t, Config{Servers: s.ClientURL()})
+	readRest(t, rawconn.Dial(t, p.url))
+	p.awaitReady(t, http.StatusServiceUnavailable, "maximum connections exceeded")
+	p.status.forgetAbsent(time.Now().Add(2 * forgetAfter))
+	if r := p.Report(); r.Status.Loss != nil {
+		t.Errorf("still reported: %v", r.Status.Loss)
+	}
+}
+
 func TestHealthFollowsAClient(t *testing.T) {
 	t.Parallel()
 	var cfg natstest.Config

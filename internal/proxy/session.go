@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -12,6 +13,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/standby"
+	"vigil/internal/units"
 	"vigil/internal/wire"
 )
 
@@ -25,8 +27,6 @@ type session struct {
 	client *peer
 	server *server // fixed before the relays start
 	began  time.Time
-
-	hasFailedWrite bool // to the server; owned by run
 
 	ctx            context.Context // ends with the call of end
 	cancel         context.CancelFunc
@@ -97,10 +97,11 @@ func (s *session) run() {
 	s.proxy.status.begin(s)
 	s.tasks.Go(s.watch)
 	s.tasks.Go(s.awaitStop)
-	var serverEnd *connection.Loss
+	var hasReadAll bool
 	s.tasks.Go(func() {
-		serverEnd = s.relayServer()
-		s.end(serverEnd)
+		loss := s.relayServer()
+		hasReadAll = loss.Cause == connection.CauseClosed && s.server.hasSentAll.Load() // with unread data, it would be a reset
+		s.end(loss)
 		s.client.closeWrite()
 	})
 	err := <-firstRead
@@ -117,16 +118,30 @@ func (s *session) run() {
 		s.discardInput()
 	}
 	s.tasks.Wait()
-	// A server that has not read all data ends with a reset, not with a FIN.
-	hasReadAll := serverEnd.Cause == connection.CauseClosed && !s.hasFailedWrite
-	if !hasReadAll && s.proxy.stopping.Err() != nil && !s.wasLostBeforeStop.Load() {
-		s.proxy.lostAtStop.Add(s.server.evidence().unconfirmed.Messages)
+	if !hasReadAll && !s.wasLostBeforeStop.Load() { // otherwise the EventLost has the number
+		s.reportUnconfirmed()
 	}
+}
+
+// reportUnconfirmed reports the messages that the client has published, and that the server may not have received.
+func (s *session) reportUnconfirmed() {
+	n := s.server.evidence().unconfirmed.Messages
+	if n == 0 {
+		return
+	}
+	s.proxy.status.note(s.identity.Load().String(), errUnconfirmed(n).Error())
+	if s.proxy.stopping.Err() != nil {
+		s.proxy.lostAtStop.Add(n)
+	}
+}
+
+func errUnconfirmed(n int64) error {
+	return fmt.Errorf("%s may not have reached a server", units.Count(n, "published message"))
 }
 
 // end is called when a peer has ended the session. loss is nil if that was the client. Only the first call counts.
 func (s *session) end(loss *connection.Loss) {
-	if loss != nil && s.proxy.stopping.Err() == nil {
+	if isFirst := s.ctx.Err() == nil; isFirst && loss != nil && s.proxy.stopping.Err() == nil {
 		s.wasLostBeforeStop.Store(true)
 	}
 	wasLoggingIn := s.proxy.status.end(s, loss)

@@ -33,13 +33,13 @@ type status struct {
 	mu sync.Mutex
 
 	// Guarded by mu.
-	clients     map[*session]*clientState // nil for a session before its login; without those that have ended
-	absent      absentees
-	missed      int // events that were dropped since the last one
-	attempts    eventfilter.Filter
-	servers     connection.Status // of the latest attempts to connect: State, Since, Server and LastHeard
-	lastErr     error             // of the latest attempt
-	failedLogin *connection.Loss  // the first since a login has worked, or nil
+	clients      map[*session]*clientState // nil for a session before its login; without those that have ended
+	absent       absentees
+	missed       int // events that were dropped since the last one
+	attempts     eventfilter.Filter
+	servers      connection.Status  // of the latest attempts to connect: State, Since, Server and LastHeard
+	lastErr      error              // of the latest attempt
+	failedLogins *connection.Status // nil if the last login has worked, or none has failed for forgetAfter
 }
 
 // clientState is the state of a client that has logged in.
@@ -139,7 +139,7 @@ func (st *status) login(s *session, id identity) (hasReconnected bool) {
 		return false
 	}
 	c := &clientState{id: id, server: s.server, since: time.Now(), earlier: st.absent.take(id)}
-	st.clients[s], st.failedLogin = c, nil
+	st.clients[s], st.failedLogins = c, nil
 	if c.earlier == nil {
 		st.emitFor(c, connection.Event{Kind: connection.EventConnected, At: c.since})
 	}
@@ -227,11 +227,11 @@ func (st *status) end(s *session, loss *connection.Loss) (wasLoggingIn bool) {
 	c, isOpen := st.clients[s]
 	delete(st.clients, s)
 	if c == nil {
-		if isOpen && loss != nil && s.hasPinged.Load() {
-			loss.Server = s.server.url
-			st.failedLogin = cmp.Or(st.failedLogin, loss)
-		}
 		if isOpen && loss != nil {
+			// A server at max_connections sends its -ERR before the client's PING. A port scan sends no PING either.
+			if s.hasPinged.Load() || loss.Text != "" && loss.Text != "Authentication Timeout" {
+				st.failLogin(loss, s.server.url)
+			}
 			st.emit(noteOf(s.identity.Load().String(), fmt.Sprintf("login at %s failed: %v", s.server.url, loss)))
 		}
 		return isOpen
@@ -247,6 +247,14 @@ func (st *status) end(s *session, loss *connection.Loss) (wasLoggingIn bool) {
 	return false
 }
 
+// failLogin records a failed login. The caller holds mu.
+func (st *status) failLogin(loss *connection.Loss, url string) {
+	if st.failedLogins == nil {
+		st.failedLogins = &connection.Status{State: connection.StateConnecting, Since: loss.At}
+	}
+	st.failedLogins.Server, st.failedLogins.Loss = url, loss
+}
+
 // cutOff is called before the proxy closes a client that has not read up to the FIN. Its kernel may then discard messages
 // of any age, so the deaf window begins with the session.
 func (st *status) cutOff(id identity, began time.Time) {
@@ -256,22 +264,25 @@ func (st *status) cutOff(id identity, began time.Time) {
 	st.emit(noteOf(id.String(), "the client has not read the rest of its data in time, so it may miss older messages, too"))
 }
 
-// forgetAbsent removes the clients that have not reconnected.
+// forgetAbsent removes the clients that have not reconnected, or do not try to log in any more.
 func (st *status) forgetAbsent(now time.Time) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
+	if st.failedLogins != nil && now.Sub(st.failedLogins.Loss.At) > forgetAfter {
+		st.failedLogins = nil
+	}
 	st.absent.forget(now, st.servers, func(id identity, g *gap) {
 		st.emit(noteOf(id.String(), fmt.Sprintf("the client has not reconnected, and has missed all messages since %s; let it reconnect without limit", g.from.Format(time.TimeOnly))))
 	})
 }
 
-// hasWorkingClient reports whether the server of any client is known to answer.
-func (st *status) hasWorkingClient() bool {
+// hasWorkingServer reports whether the server of a client answers, and the last search has found one.
+func (st *status) hasWorkingServer() bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	for _, c := range st.clients {
 		if c != nil && c.stale == nil && c.hang == nil {
-			return true
+			return st.servers.State == connection.StateConnected
 		}
 	}
 	return false

@@ -47,7 +47,8 @@ and the time in which messages may have been missed.
 The program logs in by itself, so the proxy needs no login. TLS ends at the proxy: give it
 the TLS settings, and let the program use nats://. WebSocket is not supported.
 
-After SIGTERM, the proxy lets queued data leave for up to 25 s.`,
+After SIGTERM, the proxy lets queued data leave for up to 25 s. It exits with 1 if that
+is not enough, or if published messages may be lost meanwhile.`,
 		Example: `  vigil proxy --server nats://n1:4222,nats://n2:4222,nats://n3:4222
   vigil proxy --server tls://nats.example --tlsca ca.pem --listen 4223
   vigil proxy --context production --health :8223`,
