@@ -75,7 +75,7 @@ func TestFailover(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a, b := natstest.Start(t), natstest.Start(t)
-			p := start(t, Config{Servers: urlsOf(a, b), Heartbeat: short, PausedWait: -1})
+			p := start(t, Config{Servers: urlsOf(a, b), Heartbeat: heartbeat.Default(), PausedWait: -1})
 			nc := connect(t, p.url)
 			sub, first, other := subscribe(t, nc, "a"), a, b
 			if nc.ConnectedServerId() != natstest.Server(t, a).ID() { // a was late
