@@ -33,7 +33,8 @@ func (p *leafPath) addPeerView(port int, brokerIP string) {
 func (p *leafPath) addPong(rtt time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.path.AddPong(rtt)
+	now := time.Now()
+	p.path.AddPong(now.Add(-rtt), now)
 }
 
 func (p *leafPath) get() failover.Path {

@@ -41,7 +41,7 @@ func (c *conn) observeLogin() {
 	if sent := c.handshake.lastWrite; !sent.IsZero() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.path.AddPong(time.Since(sent))
+		c.path.AddPong(sent, time.Now())
 	}
 }
 

@@ -122,7 +122,7 @@ func (c *conn) pingAnswered(p *ping, answered bool) {
 			c.confirmed = p.end
 			c.answered.Add(p.requested, now)
 			c.pongs = liveness.PongTimes{PingSent: p.sent, RTT: now.Sub(p.sent), Received: c.Activity.Received.Load()}
-			c.path.AddPong(c.pongs.RTT)
+			c.path.AddPong(p.sent, now)
 			c.answers = append(c.answers, liveness.Answer{Sent: p.sent, At: now})
 			c.pings = c.pings[i+1:]
 		} else {

@@ -101,7 +101,7 @@ func (t *pongTracker) handlePong(now time.Time, received int64) waitingPing {
 	t.acceptedSize = max(t.acceptedSize, p.longestLine.size)
 	t.pongs = liveness.PongTimes{PingSent: p.sent, RTT: now.Sub(p.sent), Received: received}
 	t.answered.Add(p.sent, now)
-	t.path.AddPong(t.pongs.RTT)
+	t.path.AddPong(p.sent, now)
 	if len(t.answers) < maxAnswers {
 		t.answers = append(t.answers, liveness.Answer{Sent: p.sent, At: now})
 	}

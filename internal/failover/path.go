@@ -18,6 +18,7 @@ type Path struct {
 	ConnectRTT time.Duration
 	MinRTT     time.Duration // the shortest time that a PONG has taken
 	Pongs      int           // number of PONGs that have taken about MinRTT: see AddPong
+	countedAt  time.Time     // when the last of them has arrived
 }
 
 const (
@@ -28,15 +29,19 @@ const (
 	proxyMargin   = 5 * time.Millisecond
 )
 
-// AddPong records the time from a PING to its PONG. A distance delays all PONGs alike, and a busy machine delays each
-// by another time. So a PONG counts only if it has taken at most 1.5 times as long as the quickest one.
-func (p *Path) AddPong(rtt time.Duration) {
+// AddPong records when a PING was sent, and when its PONG has arrived. A distance delays all PONGs alike, and a busy
+// machine delays each by another time. So a PONG counts only if it has taken at most 1.5 times as long as the quickest one.
+// One stall delays all PINGs that are on their way alike, too. So PINGs that overlap count once.
+func (p *Path) AddPong(sent, at time.Time) {
+	rtt := at.Sub(sent)
 	isAlike := func(short, long time.Duration) bool { return long <= short+short/2 }
 	switch {
 	case p.Pongs == 0 || !isAlike(rtt, p.MinRTT):
-		p.MinRTT, p.Pongs = rtt, 1
+		p.MinRTT, p.Pongs, p.countedAt = rtt, 1, at
+	case sent.Before(p.countedAt):
+		p.MinRTT = min(p.MinRTT, rtt)
 	case isAlike(p.MinRTT, rtt):
-		p.MinRTT, p.Pongs = min(p.MinRTT, rtt), p.Pongs+1
+		p.MinRTT, p.Pongs, p.countedAt = min(p.MinRTT, rtt), p.Pongs+1, at
 	}
 }
 

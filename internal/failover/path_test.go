@@ -50,8 +50,9 @@ func TestProxyByRoundTrips(t *testing.T) {
 		"no TCP_INFO":            {0, []time.Duration{30 * ms, 20 * ms, 21 * ms, 25 * ms}, false},
 	} {
 		p := Path{ConnectRTT: tc.connect}
-		for _, rtt := range tc.pongs {
-			p.AddPong(rtt)
+		for i, rtt := range tc.pongs {
+			sent := time.Unix(int64(i), 0)
+			p.AddPong(sent, sent.Add(rtt))
 		}
 		if got := p.NeedsPong(); got != (tc.want || name == "too few PONGs" || name == "overloaded machine") {
 			t.Errorf("%s: NeedsPong is %v", name, got)
@@ -59,5 +60,20 @@ func TestProxyByRoundTrips(t *testing.T) {
 		if got := p.HasProxy(); got != tc.want {
 			t.Errorf("%s: HasProxy is %v", name, got)
 		}
+	}
+}
+
+func TestPingsThatOverlapCountOnce(t *testing.T) {
+	const ms = time.Millisecond
+	start := time.Unix(1, 0)
+	stalled, far := Path{ConnectRTT: ms}, Path{ConnectRTT: ms}
+	for i := range time.Duration(12) {
+		if i < 5 {
+			stalled.AddPong(start.Add(i*75*ms), start.Add(1500*ms))
+		}
+		far.AddPong(start.Add(i*100*ms), start.Add(i*100*ms+250*ms))
+	}
+	if stalled.HasProxy() || !far.HasProxy() {
+		t.Errorf("HasProxy is %v after one stall, and %v with a far server", stalled.HasProxy(), far.HasProxy())
 	}
 }

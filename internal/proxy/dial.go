@@ -125,6 +125,7 @@ func (d *dialer) isOwn(address string) bool {
 
 // handshake reads the INFO, and begins TLS before or after that.
 func (d *dialer) handshake(s *server, t standby.Target) (err error) {
+	connected := time.Now()
 	var requireTLS bool
 	requireTLS, s.name = d.servers.tlsFor(t.URL)
 	if d.tlsFirst {
@@ -136,6 +137,7 @@ func (d *dialer) handshake(s *server, t standby.Target) (err error) {
 	if err != nil {
 		return err
 	}
+	s.path.AddPong(connected, time.Now()) // a quick INFO shows that the server is as near as its TCP
 	s.infoArg, s.early, _ = bytes.Cut(data[len("INFO "):], []byte("\n"))
 	if s.info, err = wire.ParseInfo(s.infoArg); err != nil {
 		return standby.ErrNoInfo

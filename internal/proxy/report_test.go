@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"net/netip"
@@ -71,9 +72,10 @@ func TestClientThatHangsIsNotReady(t *testing.T) {
 func TestRefusedLoginIsNotReady(t *testing.T) {
 	t.Parallel()
 	p := start(t, Config{Servers: natsserver.Start(t, natsd.Options{Username: "shop", Password: "secret"}).ClientURL()})
-	if _, err := natsserver.Connect(p.url); err == nil {
-		t.Fatal("connected without a login")
-	}
+	testenv.Eventually(t, "a refused login", func() bool { // on a busy machine, the server's timeout may come first
+		_, err := natsserver.Connect(p.url)
+		return errors.Is(err, nats.ErrAuthorization)
+	})
 	p.awaitReady(t, http.StatusServiceUnavailable, "Authorization Violation")
 	nc := connect(t, p.url, nats.UserInfo("shop", "secret"))
 	p.awaitClients(t, 1)
