@@ -57,10 +57,7 @@ func (l *serverList) targets(ctx context.Context) []standby.Target {
 	urls := slices.Concat(l.given, l.announced)
 	l.mu.Unlock()
 	resolved := l.resolver.Targets(ctx, urls, false)
-	// Each proxy has its own order for the addresses of a name, so that not all choose the same server.
-	slices.SortFunc(resolved, func(a, b standby.Target) int {
-		return cmp.Or(slices.Index(urls, a.URL)-slices.Index(urls, b.URL), cmp.Compare(maphash.String(l.seed, a.Address), maphash.String(l.seed, b.Address)))
-	})
+	mixAddresses(resolved, l.seed)
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -74,6 +71,21 @@ func (l *serverList) targets(ctx context.Context) []standby.Target {
 	l.failedAt = failedAt
 	slices.SortStableFunc(all, func(a, b standby.Target) int { return failedAt[a.Address].Compare(failedAt[b.Address]) })
 	return all
+}
+
+// mixAddresses gives the addresses of each name an order that depends only on seed. So not all proxies choose the same
+// server, but each keeps its choice. The names stay in their order.
+func mixAddresses(targets []standby.Target, seed maphash.Seed) {
+	for len(targets) > 0 {
+		n := 1
+		for n < len(targets) && targets[n].URL == targets[0].URL {
+			n++
+		}
+		slices.SortFunc(targets[:n], func(a, b standby.Target) int {
+			return cmp.Compare(maphash.String(seed, a.Address), maphash.String(seed, b.Address))
+		})
+		targets = targets[n:]
+	}
 }
 
 // markFailed moves an address to the end.
