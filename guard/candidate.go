@@ -122,6 +122,7 @@ func (g *guard) loginOptions(t standby.Target) nats.Options {
 	if ignore := optionField(&o, "IgnoreDiscoveredServers"); ignore.IsValid() { // since nats.go 1.49
 		ignore.SetBool(true)
 	}
+	o.Secure = o.Secure || g.nc.Opts.Secure // nats.go sets it in its own copy if any URL has tls:// or wss://
 	o.AllowReconnect, o.RetryOnFailedConnect = false, false
 	o.ConnectedCB, o.ClosedCB, o.DisconnectedCB, o.DisconnectedErrCB, o.AsyncErrorCB = nil, nil, nil, nil, nil
 	o.ReconnectedCB, o.ReconnectErrCB, o.DiscoveredServersCB, o.LameDuckModeHandler = nil, nil, nil, nil
