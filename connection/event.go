@@ -28,16 +28,15 @@ const (
 	// silence that has ended.
 	EventAlive
 	// EventLost: the connection has ended, or is stale. A stale connection may work again, if its server was only
-	// paused. Then an EventResumed without a deaf window follows: no message was missed. Sets Server, Loss,
-	// Unconfirmed, AtRisk.
+	// paused. An EventResumed follows then, too. Sets Server, Loss, Unconfirmed, AtRisk.
 	EventLost
 	// EventRetrying: the next attempt to connect is planned. Sets Server, Attempt, Next, and Err to the reason why the
 	// previous attempt failed. Before the first attempt, Err is nil.
 	EventRetrying
 	// EventResumed: there is a connection again, and the broker has confirmed all subscriptions, except those that it
-	// does not allow. Sets Server, DeafFrom, DeafTo, Loss, PeerHeard, Unconfirmed, Attempt, QueueGroupsAtRisk and
-	// ConfirmedAtRisk. If the broker has refused subscriptions, it also sets Err, which wraps a *PermissionError for
-	// each of them.
+	// does not allow. Sets Server, DeafFrom, DeafTo, Loss, PeerHeard, Unconfirmed, Attempt, PublishersAtRisk,
+	// QueueGroupsAtRisk and ConfirmedAtRisk. If the broker has refused subscriptions, it also sets Err, which wraps a
+	// *PermissionError for each of them.
 	EventResumed
 	// EventLameDuck: the broker entered lame duck mode: it will stop soon. If the client knows another broker, it moves
 	// there. Sets Server.
@@ -152,16 +151,23 @@ type Event struct {
 	//
 	// DeafFrom is when the client sent the last PING that the broker has answered on the lost connection. Some of the
 	// messages published since then may have arrived. DeafTo is when the broker confirmed the subscriptions on the new
-	// connection. If no message was missed, both times are the same. In a cluster, the other servers learn of the
-	// subscriptions some milliseconds after DeafTo, so fetch a little more than the window.
+	// connection. If no message was missed, both times are the same.
+	//
+	// In a cluster, DeafTo is 250 ms later, because the other servers must learn of the subscriptions. A stale connection
+	// that works again has a window there, too: its server may have lost its routes, and needs up to 2 s more for new
+	// ones. So DeafTo can be after At. Wait until then before you fetch the missed data.
 	//
 	// If the client had subscribed at a second server before the loss, the window ends there. It is empty if all
 	// subscriptions were protected.
 	DeafFrom, DeafTo time.Time
+	// PublishersAtRisk is true if messages of publishers at the server that was left may be missing, even after DeafTo or
+	// with an empty window. That server may not have passed them on. If it is cut off, it learns of the new subscriptions
+	// only after the cut. Set for Resumed.
+	PublishersAtRisk bool
 	// QueueGroupsAtRisk is true if this client's members of queue groups may miss messages even after DeafTo. The other
 	// servers of a cluster continue to send a share to the silent server, until they close their routes to it. That takes
-	// from 10 s to more than a minute, or a few seconds with cluster { ping_interval: "1s", ping_max: 2 }. Set for
-	// Resumed.
+	// from 10 s to more than a minute. docs/clients.md has settings of the servers that shorten it, and their prices. Set
+	// for Resumed.
 	QueueGroupsAtRisk bool
 	// ConfirmedAtRisk is true if a publisher with Config.Confirmed has lost a server of a cluster. A confirmation proves
 	// that this server had a message, not that it has passed it on. Set for Resumed.
@@ -247,14 +253,9 @@ func (e Event) String() string {
 			fmt.Fprintf(&b, " (%v)", e.Err)
 		}
 	case EventResumed:
-		if e.Deaf() == 0 {
-			fmt.Fprintf(&b, ": %s: no message was missed", e.Server)
-		} else {
-			fmt.Fprintf(&b, ": %s: messages published from %s to %s may be missing", e.Server,
-				e.DeafFrom.Format(timeOfDay), e.DeafTo.Format(timeOfDay))
-		}
+		fmt.Fprintf(&b, ": %s: %s", e.Server, e.missing())
 		if e.QueueGroupsAtRisk {
-			b.WriteString("; queue groups may miss more, until the cluster closes its routes to the old server (a short ping_interval in its cluster block makes that sooner)")
+			b.WriteString("; queue groups may miss more, until the cluster closes its routes to the old server")
 		}
 		if e.ConfirmedAtRisk {
 			b.WriteString("; the old server may not have passed on all messages that it has confirmed")
@@ -302,6 +303,20 @@ func (e Event) String() string {
 		fmt.Fprintf(&b, " (dropped before this: %s)", units.Count(int64(e.Missed), "event"))
 	}
 	return b.String()
+}
+
+// missing describes the messages that may have been missed.
+func (e Event) missing() string {
+	window := fmt.Sprintf("messages published from %s to %s may be missing", e.DeafFrom.Format(timeOfDay), e.DeafTo.Format(timeOfDay))
+	switch {
+	case e.Deaf() == 0 && e.PublishersAtRisk:
+		return "no message was missed, except perhaps from publishers at the old server"
+	case e.Deaf() == 0:
+		return "no message was missed"
+	case e.PublishersAtRisk:
+		return window + ", and later ones from publishers at the old server"
+	}
+	return window
 }
 
 func (e Event) writeUnconfirmed(b *strings.Builder) {

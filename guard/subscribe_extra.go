@@ -239,3 +239,15 @@ func (m *merger) handleExtraError(nc *nats.Conn, err error) {
 	}
 	m.compareSoon()
 }
+
+// yieldSecondLine closes the extra connection, because the program's connection needs its place at the servers. It
+// reports whether there was one. The caller must not hold mu.
+func (g *guard) yieldSecondLine() (hadOne bool) {
+	if m := g.merger.Load(); m != nil {
+		m.do(func() {
+			hadOne = m.extra != nil
+			m.dropExtra()
+		})
+	}
+	return hadOne
+}

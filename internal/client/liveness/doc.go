@@ -38,6 +38,9 @@
 //	learned        passes the measurements of a detector to the next one
 //	proxy          decides whether the connection ends at a proxy; proxy_socket collects the facts
 //	replacement    decides when to close a stale connection
+//	halfclose      leaves a paused server, so that it still reads what was published
+//	servers        which servers to avoid, and whether there can be a second one
+//	outage         decides on the deaf window and the risks that an EventResumed reports
 //	eventhub       passes events to all receivers
 //	eventstats     computes statistics from the events, for reports
 //	log            writes events to a log

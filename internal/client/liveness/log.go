@@ -88,11 +88,13 @@ func attributes(e connection.Event) []slog.Attr {
 		add(true, slog.String("cause", e.Cause.Key()))
 	}
 	add(evidence.Silence > 0, slog.Duration("silent_for", evidence.Silence))
-	if e.Kind == connection.EventResumed {
+	if e.Kind == connection.EventResumed || e.Deaf() > 0 {
 		add(true, slog.Time("deaf_from", e.DeafFrom))
 		add(true, slog.Time("deaf_to", e.DeafTo))
 		add(true, slog.Duration("deaf_for", e.Deaf()))
 	}
+	add(e.PublishersAtRisk, slog.Bool("publishers_at_risk", true))
+	add(e.QueueGroupsAtRisk, slog.Bool("queue_groups_at_risk", true))
 	// These events have the key unconfirmed even for 0 messages, unless only the number of bytes is known.
 	counts := e.Kind == connection.EventLost || e.Kind == connection.EventResumed || e.Kind == connection.EventClosed
 	add(e.Unconfirmed.Messages > 0 || counts && e.Unconfirmed.Bytes == 0, slog.Int64("unconfirmed", e.Unconfirmed.Messages))

@@ -3,6 +3,7 @@ package merge
 //vigil:pure
 
 import (
+	"fmt"
 	"time"
 
 	"vigil/connection"
@@ -17,6 +18,7 @@ type Facts struct {
 	IsJoining    bool // there are two lines, so the subscriptions may soon be in step
 	// Own is the server of the connection that the program knows, and Extra that of the other one.
 	Own, Extra string
+	SearchErr  error // why the last login at a second server has failed, or nil
 
 	// Err is why a subscription is not protected, if that is known. It has the subject Subject.
 	Err       error
@@ -80,6 +82,8 @@ func (p *Protection) Update(f Facts, now time.Time) (e connection.Event, ok bool
 	case f.IsJoining || isSearching:
 		p.Expect(now)
 		return e, false
+	case f.SearchErr != nil:
+		f.Err, f.IsRefusal = fmt.Errorf("%w: %w", connection.ErrNoSecondServer, f.SearchErr), true
 	default:
 		f.Err = connection.ErrNoSecondServer
 	}

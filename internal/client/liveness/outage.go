@@ -1,0 +1,56 @@
+package liveness
+
+//vigil:pure
+
+import (
+	"time"
+
+	"vigil/connection"
+)
+
+const (
+	// SubscriptionSpread is the time in which a SUB or UNSUB reaches all servers of a cluster. A PONG speaks only for one.
+	SubscriptionSpread = 250 * time.Millisecond
+	// routeRecovery is the time in which a server that was silent has its routes again. nats-server waits a second before
+	// it dials a lost route, and an attempt that began in the silence takes another one.
+	routeRecovery = 2 * time.Second
+)
+
+// Outage describes the time between an EventLost and its EventResumed. It decides what that event may claim.
+type Outage struct {
+	Cause connection.Cause
+	From  time.Time // PongTimes.DeafFrom at the loss
+	To    time.Time // when a server confirmed the subscriptions, or when data arrived again
+
+	HasPeers bool // the old or the new server is in a cluster, or is a leaf node
+	HasSubs  bool // the program has subscriptions, or may have
+	InGroups bool // one of them is in a queue group
+
+	IsRevived bool // the stale connection works again
+	HasMoved  bool // the new connection goes to another server process
+	HasLeft   bool // the old server has confirmed the UNSUBs
+	IsCovered bool // a second line has brought all messages of all subscriptions
+}
+
+// Describe sets the deaf window and the risks of an EventResumed.
+func (o Outage) Describe(e *connection.Event) {
+	// A connection that survives has lost nothing. But its server may have lost its routes meanwhile.
+	dependsOnRoutes := o.HasPeers && o.HasSubs
+	e.DeafFrom, e.DeafTo = o.From, o.To
+	switch {
+	case o.IsCovered, o.IsRevived && !dependsOnRoutes:
+		e.DeafFrom = o.To
+	case o.IsRevived:
+		e.DeafTo = o.To.Add(routeRecovery + SubscriptionSpread)
+	case dependsOnRoutes:
+		e.DeafTo = o.To.Add(SubscriptionSpread)
+	}
+	if e.DeafFrom.After(o.To) {
+		e.DeafFrom = o.To
+	}
+	if dependsOnRoutes && o.HasMoved {
+		isProved := o.IsCovered && o.HasLeft // the old server has passed its messages on until the end
+		e.PublishersAtRisk = !isProved
+		e.QueueGroupsAtRisk = o.InGroups && o.Cause.Stale() && !o.HasLeft
+	}
+}

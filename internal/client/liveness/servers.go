@@ -1,0 +1,48 @@
+package liveness
+
+//vigil:pure
+
+import (
+	"maps"
+	"strings"
+	"time"
+)
+
+// silentMemory is how long the routes to a silent server can hold messages. nats-server closes a stalled route sooner.
+const silentMemory = 2 * time.Minute
+
+// SilentServers has the addresses of servers that were left because they were silent. They are the last choice for a
+// while: their routes may still hold messages for the old subscriptions, and a client that returns would get those twice.
+// The zero value is empty.
+type SilentServers struct{ leftAt map[string]time.Time }
+
+// Add records that a connection to address was closed because it was stale.
+func (s *SilentServers) Add(address string, now time.Time) {
+	if s.leftAt == nil {
+		s.leftAt = make(map[string]time.Time)
+	}
+	maps.DeleteFunc(s.leftAt, func(a string, _ time.Time) bool { return !s.Has(a, now) })
+	s.leftAt[address] = now
+}
+
+// Has reports whether other servers should be tried before the one at address.
+func (s *SilentServers) Has(address string, now time.Time) bool {
+	at, ok := s.leftAt[address]
+	return ok && now.Sub(at) < silentMemory
+}
+
+// MayHaveSecond reports whether a server may be one of several in a cluster. A single leaf node sends its own name as that
+// of the cluster. A real cluster can have the name of one of its servers, too, so the number of known addresses counts.
+func MayHaveSecond(cluster, serverName string, addresses int) bool {
+	return cluster != "" && (cluster != serverName || addresses > 1)
+}
+
+// IsConnectionLimit reports whether a server has refused a login because it, or the account, has too many connections.
+// Only the text of the -ERR shows that.
+func IsConnectionLimit(err error) bool {
+	if err == nil {
+		return false
+	}
+	text := strings.ToLower(err.Error())
+	return strings.Contains(text, "maximum connections") || strings.Contains(text, "maximum account active connections")
+}
