@@ -1,5 +1,5 @@
 // Package standby looks for another server while a stale connection stays open. The guard and the proxy use it. Both
-// watch a connection on which another client logs in, so a server counts as answering when its INFO has arrived.
+// watch a connection on which another client logs in, so each has its own test for a server that answers: Search.Try.
 //
 //	stale      keeps the stale connection until data arrives on it, or until liveness.Replacement ends it
 //	search     tries one address after another, without waiting long for any

@@ -16,6 +16,7 @@ var ErrNoInfo = errors.New("the server did not send INFO first")
 // Info has the fields of an INFO that identify the server, and the path to it.
 type Info struct {
 	ID       string `json:"server_id"`
+	Cluster  string `json:"cluster"`
 	Port     int    `json:"port"`
 	ClientIP string `json:"client_ip"`
 }

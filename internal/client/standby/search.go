@@ -47,7 +47,7 @@ const (
 type Search struct {
 	// Targets returns the addresses in the order in which to try them. It is called for each round.
 	Targets func(ctx context.Context) []Target
-	// Try connects to a server and waits for its INFO, until ctx ends.
+	// Try connects to a server and checks that it can be used, until ctx ends.
 	Try func(ctx context.Context, t Target) (*Candidate, error)
 	// Begin is called before each attempt. It returns how long the attempt's packets need to cross the link. That time
 	// does not count for its timeout.
@@ -56,6 +56,8 @@ type Search struct {
 	Failed func(t Target, err error)
 	// AtOnce omits the random wait before the first attempt.
 	AtOnce bool
+	// Backoff, if set, returns an additional wait after a round.
+	Backoff func(now time.Time) time.Duration
 }
 
 // Start tries one server after another until one answers or ctx ends. It sends that server to the returned channel. An
@@ -108,6 +110,9 @@ func (s Search) Start(ctx context.Context) <-chan *Candidate {
 				}
 			}
 			_ = wait.For(ctx, timeout/5+rand.N(timeout/5)) // if all servers refuse connections at once, the loop must not spin
+			if s.Backoff != nil {
+				_ = wait.For(ctx, s.Backoff(time.Now()))
+			}
 		}
 	}()
 	return found

@@ -34,6 +34,9 @@ type Stale struct {
 	// OnCheck, if set, is called at each check at which the connection is still stale. If it returns false, the search
 	// ends, and Await only waits for data or for the end of the connection.
 	OnCheck func(tcp connection.TCPEvidence) (mayReplace bool)
+	// MustKeep, if set, reports whether to keep the connection, and to continue the search, after MaxSearch.
+	// Search.Try then needs a timeout of its own.
+	MustKeep func(now time.Time) bool
 }
 
 // Await keeps the connection open while it searches for a server that answers. It returns true when data arrives on the
@@ -73,15 +76,29 @@ func (s *Stale) Await() (alive bool) {
 		due := !r.Answered.IsZero() && r.Due(now, tcp) // it is time to change to the other server
 		mayReplace := s.OnCheck == nil || s.OnCheck(tcp)
 		searching := searchResult != nil
+		isSearchOver := searching && now.Sub(searchSince) > MaxSearch && (s.MustKeep == nil || !s.MustKeep(now))
 		switch {
 		case !mayReplace:
 			cancel()
-		case due && next != nil, searching && now.Sub(searchSince) > MaxSearch:
-			return false
+		case due && next != nil, isSearchOver:
+			if !s.hasNewData() {
+				return false
+			}
 		case due && !searching: // next is nil, because the server answered too long ago: search again
 			searchResult, searchSince = s.Search.Start(ctx), now
 		}
 	}
+}
+
+// maxReadDelay is how long data that the kernel has received keeps a stale connection open before it is read. The reader
+// may wait for a blocked write, which only closing the connection ends.
+const maxReadDelay = time.Second
+
+// hasNewData is the last check before the connection is closed. It also counts data that is not read yet.
+func (s *Stale) hasNewData() bool {
+	tcp, now := liveness.TCPInfo(s.Socket.Conn, s.Socket.Activity), time.Now()
+	hasArrived := tcp.Known && tcp.SinceData < min(now.Sub(s.Loss.At)+arrivalTolerance, maxReadDelay)
+	return hasArrived && s.Loss.Cause != connection.CauseUnheard || IsAlive(s.Socket.Activity, s.Loss, tcp, now)
 }
 
 // arrivalTolerance is more than the possible error of connection.TCPEvidence.SinceData: the kernel's clock has
