@@ -51,6 +51,7 @@ func (g *guard) hookServerCallback(o *nats.Options) {
 				return choice
 			}
 		}
+		g.followPlan(urls)
 		for i, u := range urls {
 			if g.choose(u) {
 				return []reflect.Value{servers.Index(i).Addr(), noDelay}

@@ -33,16 +33,18 @@ type conn struct {
 	ended           chan struct{} // closed when the connection is closed or lost
 	mayReport       chan struct{} // closed when Read may return the loss to nats.go: see letDrain
 
-	loginTried   atomic.Bool  // nats.go has tried to log in
-	watched      atomic.Bool  // nats.go has finished the handshake, and the guard watches the connection
-	reading      atomic.Bool  // nats.go waits in Read
-	writing      atomic.Bool  // a write is in progress
-	writtenBytes atomic.Int64 // bytes that nats.go has written
+	loginTried    atomic.Bool  // nats.go has tried to log in
+	isServerFull  atomic.Bool  // the server has refused the login in plain text, because of a connection limit
+	watched       atomic.Bool  // nats.go has finished the handshake, and the guard watches the connection
+	reading       atomic.Bool  // nats.go waits in Read
+	writing       atomic.Bool  // a write is in progress
+	writtenBytes  atomic.Int64 // bytes that nats.go has written
+	writeDeadline atomic.Int64 // that nats.go has set, in Unix nanoseconds; 0 for none
 
 	stale       atomic.Pointer[staleness] // nil if the connection is not stale
 	plain       atomic.Bool               // without TLS and WebSocket
 	holding     atomic.Bool               // Write puts data into held, not into the socket
-	interrupted atomic.Bool               // holdIfBlocked has interrupted a write with a deadline
+	interrupted atomic.Bool               // startHolding has interrupted a write with a deadline
 	held        heldWrites                // data that the socket has not accepted
 	// partlyWritten is set if the socket has accepted only a part of the last write. keptUnflushed is set when
 	// keepUnflushed has added nats.go's buffer to held.
@@ -64,7 +66,8 @@ type conn struct {
 	mu sync.Mutex
 
 	// Guarded by mu.
-	server    string    // name or URL of the server for events
+	server    string // name or URL of the server for events
+	identity  serverIdentity
 	pingWaits bool      // a PING waits for nats.go's lock
 	slowLink  bool      // a write has delayed a PING for longer than slowWrite
 	pings     []*ping   // unanswered, the oldest first
@@ -118,6 +121,9 @@ func (c *conn) Read(b []byte) (int, error) {
 	if n > 0 && !c.handshake.hasLine {
 		c.observeInfo(b[:n])
 	}
+	if !c.loginTried.Load() && hasLimitError(b[:n]) {
+		c.isServerFull.Store(true)
+	}
 	return n, err
 }
 
@@ -157,17 +163,26 @@ func (c *conn) Write(b []byte) (written int, err error) {
 	}
 	c.writtenBytes.Add(int64(len(b)))
 	for {
+		if len(b) > 0 && written == 0 && c.holding.Load() {
+			if err := c.awaitHeldSpace(); err != nil {
+				c.writtenBytes.Add(-int64(len(b)))
+				return 0, err
+			}
+		}
 		if len(b) > 0 && c.holding.Load() && c.hold(b, written) {
 			return len(b), nil
 		}
 		n, err := c.writeSocket(b[written:])
 		written += n
 		if errors.Is(err, os.ErrDeadlineExceeded) && (c.holding.Load() || c.interrupted.Swap(false)) {
-			continue // holdIfBlocked has set the deadline: hold the rest, or write it if the connection is alive again
+			continue // startHolding has set the deadline: hold the rest, or write it if the connection is alive again
 		}
 		if written > 0 && errors.Is(err, os.ErrDeadlineExceeded) && c.loginTried.Load() {
 			// A timeout of nats.go has cut an operation, so the connection cannot be used any more.
 			err = fmt.Errorf("write timeout after %d of %d bytes", written, len(b))
+		}
+		if err == nil && written > 0 {
+			c.delayIfStale()
 		}
 		return c.writeResult(b, written, err)
 	}
@@ -216,12 +231,25 @@ func (c *conn) SetDeadline(t time.Time) error {
 	return c.Conn.SetDeadline(t)
 }
 
+// SetWriteDeadline is called by nats.go before and after each write, for nats.FlusherTimeout.
+func (c *conn) SetWriteDeadline(t time.Time) error {
+	if t.IsZero() {
+		c.writeDeadline.Store(0)
+	} else {
+		c.writeDeadline.Store(t.UnixNano())
+	}
+	return c.Conn.SetWriteDeadline(t)
+}
+
 // Close is called by nats.go: the program closes the connection, or nats.go has found an error.
 func (c *conn) Close() error {
 	// A stale connection may work again, and nats.go may drain and close it before handleStale detects that. So check
-	// now, to report that no message was missed.
+	// now, to report that it has resumed.
 	if s, now := c.stale.Load(), time.Now(); s != nil && !c.hasEnded() && standby.IsAlive(c.Activity, s.loss, liveness.TCPInfo(c.Conn, c.Activity), now) {
 		c.markAlive(now)
+	}
+	if c.guard.isClosedForGood() {
+		c.sendHeldBeforeClose()
 	}
 	c.closeWith(&connection.Loss{Cause: connection.CauseUnknown, Err: errByNATS})
 	c.keepUnflushed() // after closeWith, which ends a write of release
@@ -255,10 +283,14 @@ func (c *conn) closeWith(loss *connection.Loss) {
 		stale := c.stale.Load()
 		if stale != nil {
 			loss = stale.loss
+			c.guard.addStaleWritesToOutage(c)
 		} else {
 			c.fillMissing(loss)
 		}
 		c.loss = loss
+		if loss.Cause.Stale() {
+			c.avoidServer()
+		}
 		if c.draining {
 			// Owned by the connection. Ends when nats.go has drained its subscriptions, or is closed.
 			go c.letDrain()
@@ -270,10 +302,7 @@ func (c *conn) closeWith(loss *connection.Loss) {
 		if stale == nil || c.guard.isInUse(c) {
 			c.guard.onLost(c, loss)
 		}
-		// Close the socket first. If the program's dialer has returned a TLS connection, its Close sends an alert, and
-		// could block because the socket is full.
-		liveness.Below(c.Conn).Close()
-		c.Conn.Close()
+		c.closeSocket(loss.Cause)
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/client/liveness"
 	"vigil/internal/client/standby"
 )
 
@@ -49,6 +50,10 @@ func (g *guard) reportMisuse(err error) error {
 // onConnected is called after the first connect, and for each PONG on c. After a reconnect, the first PONG shows
 // that the subscriptions are in effect, because nats.go has sent them before the PING.
 func (g *guard) onConnected(c *conn, at time.Time) {
+	if g.isInUse(c) {
+		return
+	}
+	g.addSubscriptionsToOutage()
 	g.mu.Lock()
 	reported := g.inUse == c
 	// The first connection is reported even if it has already ended. onFirstConnect then reports its loss.
@@ -57,10 +62,9 @@ func (g *guard) onConnected(c *conn, at time.Time) {
 		g.mu.Unlock()
 		return
 	}
-	e := g.nextResumed // zero before the first loss
-	e.Kind, e.At = connection.EventConnected, at
+	e := connection.Event{Kind: connection.EventConnected, At: at}
 	if g.current.Loss != nil {
-		e.Kind, e.DeafTo, e.Attempt = connection.EventResumed, at, g.current.Attempt
+		e.Kind, e.Loss, e.Attempt = connection.EventResumed, g.current.Loss, g.current.Attempt
 	}
 	g.inUse, g.lastErr, g.connectedEvent = c, nil, &e
 	g.current.State, g.current.Since, g.current.Attempt, g.current.Next = connection.StateConnected, at, 0, time.Time{}
@@ -74,6 +78,9 @@ func (g *guard) onConnected(c *conn, at time.Time) {
 func (g *guard) emitConnected(c *conn) {
 	if e := g.connectedEvent; e != nil && g.inUse == c {
 		e.Server = c.name()
+		if e.Kind == connection.EventResumed {
+			g.outage.describe(e, c)
+		}
 		g.connectedEvent = nil
 		g.emit(*e)
 	}
@@ -102,14 +109,18 @@ func (g *guard) queryServer(c *conn) {
 	g.targets(context.Background(), c) // stores the addresses of all servers, in case DNS fails during a later search
 }
 
-// onAlive is called when c is alive again after it was stale. No message was missed.
+// onAlive is called when c is alive again after it was stale.
 func (g *guard) onAlive(c *conn, now time.Time) {
+	g.addSubscriptionsToOutage()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if c.hasEnded() || g.current.State != connection.StateReconnecting {
 		return
 	}
-	g.emit(connection.Event{Kind: connection.EventResumed, At: now, Server: c.name(), Loss: g.current.Loss, Attempt: g.current.Attempt, DeafFrom: now, DeafTo: now})
+	e := connection.Event{Kind: connection.EventResumed, At: now, Server: c.name(), Loss: g.current.Loss, Attempt: g.current.Attempt}
+	g.outage.IsRevived = true
+	g.outage.describe(&e, c)
+	g.emit(e)
 	g.inUse, g.lastErr = c, nil
 	g.current.State, g.current.Since, g.current.Loss, g.current.Attempt, g.current.Next = connection.StateConnected, now, nil, 0, time.Time{}
 }
@@ -133,7 +144,8 @@ func (g *guard) onLost(c *conn, loss *connection.Loss) {
 	}
 	g.current.State, g.current.Since = connection.StateReconnecting, loss.At
 	unconfirmed := c.unconfirmed()
-	g.nextResumed = connection.Event{DeafFrom: c.deafFrom(), Loss: loss, Unconfirmed: unconfirmed}
+	g.outage = outage{Outage: liveness.Outage{Cause: loss.Cause, From: c.deafFrom()}, server: c.knownIdentity(), unconfirmed: unconfirmed}
+	g.order.lost, g.order.plan = c, nil
 	lost := connection.Event{Kind: connection.EventLost, At: loss.At, Server: loss.Server, Loss: loss, Unconfirmed: unconfirmed}
 	if g.ncClosed == nil && errors.Is(loss, errByNATS) { // see emitDeferredLoss
 		g.deferredLoss = &lost

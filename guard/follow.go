@@ -31,6 +31,13 @@ func (g *guard) isUsedTwice() bool {
 // isClosed reports whether the program, or nats.go itself, has closed nc for good. The caller holds mu.
 func (g *guard) isClosed() bool { return len(g.ncClosed) > 0 }
 
+// isClosedForGood is isClosed for callers that do not hold mu.
+func (g *guard) isClosedForGood() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.isClosed()
+}
+
 // isDraining reports whether the program has called Drain.
 func (g *guard) isDraining() bool {
 	g.mu.Lock()
@@ -149,6 +156,9 @@ func (g *guard) onDialled(c *conn) {
 	previous := g.conn
 	g.conn, g.known.id = c, ""
 	g.mu.Unlock()
+	if g.parent != nil {
+		g.parent.onExtraDialled(c)
+	}
 	if previous != nil {
 		c.previous = previous.previous
 		if previous.holdsData() {
@@ -158,5 +168,7 @@ func (g *guard) onDialled(c *conn) {
 	}
 	if m := g.merger.Load(); m != nil {
 		m.do(func() { m.ownDialled(c) })
+		// Owned by c. Ends when nats.go has tried to log in.
+		go g.yieldIfRefused(c)
 	}
 }

@@ -126,7 +126,7 @@ type guard struct {
 	closed   chan struct{} // closed with EventClosed
 	followed chan struct{} // closed when follow has set ncDrains
 
-	dialing chan struct{} // holds a token while the program's own dialer or a callback of logIn runs: one at a time
+	dialing chan struct{} // holds a token while the program's own dialer or a login callback runs: one at a time
 
 	mu sync.Mutex
 
@@ -139,12 +139,13 @@ type guard struct {
 	learned        liveness.Learned  // round trips that the detector of the last connection has measured
 	lostRTT        time.Duration     // conn.idleRTT of the last transport that was lost
 	current        connection.Status // without the fields that conn.describe sets
-	nextResumed    connection.Event  // the next EventResumed, with the fields that are known since the loss
+	outage         outage            // since the last loss
 	connectedEvent *connection.Event // the EventConnected or EventResumed of inUse, until it is emitted
 	deferredLoss   *connection.Event // an EventLost that is not emitted yet: see emitDeferredLoss
 	lastErr        error             // of the last attempt to connect
 	known          serverList        // nats.go's servers
-	nextServer     *candidate        // the server that nats.go must dial next; nil if nats.go chooses
+	order          serverOrder
+	nextServer     *candidate // the server that nats.go must dial next; nil if nats.go chooses
 }
 
 func newGuard(cfg Config) (*guard, error) {

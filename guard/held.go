@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"slices"
 	"strconv"
@@ -13,7 +14,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"vigil/connection"
+	"vigil/internal/client/standby"
 )
 
 // heldWrites has data of nats.go that the socket has not accepted: writes on a stale or lost connection, and what
@@ -31,46 +32,65 @@ type heldWrites struct {
 	head []byte
 }
 
-const (
-	// If the kernel has more than maxUnsent unsent bytes, writes are held. A write to the socket could soon be
-	// blocked, and would keep nats.go's lock, which Publish, Close and other methods need.
-	maxUnsent = 64 << 10
-	// maxHold is how long a write waits for the connection to become alive before its data is held. It waits only in
-	// two cases: with TLS or a WebSocket, because held messages cannot be sent on another connection, and if too much
-	// data is held already. nats.go keeps its lock for the same time while it dials.
-	maxHold = 2 * time.Second
-)
+// maxHold is how long a write waits for a stale connection to become alive or to end, if its data cannot be held or too
+// much is held already. nats.go keeps its lock for the same time while it dials.
+const maxHold = 2 * time.Second
 
-// holdIfBlocked starts to hold writes if the server's kernel does not acknowledge data, or if the queue in our kernel
-// is long. A proxy may acknowledge data for a dead server. So behind one, writes are held if they can be sent on another
-// connection.
-func (c *conn) holdIfBlocked(cause connection.Cause, tcp connection.TCPEvidence, hasProxy bool) {
-	acknowledges := cause == connection.CauseFrozen || cause == connection.CauseNotReading // the server's kernel does
-	retransmitting := tcp.Unacked != 0 && tcp.Backoff != 0
-	mayBlock := !acknowledges || retransmitting || tcp.Unsent > maxUnsent
-	mayGetLost := hasProxy && c.plain.Load()
-	if !mayBlock && !mayGetLost && !c.holding.Load() {
-		return
-	}
+// startHolding makes writes go to held, also a write that is blocked now.
+func (c *conn) startHolding() {
 	c.holding.Store(true)
 	c.interrupted.Store(true)
 	_ = c.Conn.SetWriteDeadline(time.Unix(1, 0)) // ends a blocked write
 }
 
+// awaitHeldSpace delays a write while too much data is held. In the first MaxSearch of the stale time, it waits only for
+// maxHold, so that Close gets nats.go's lock. Later it acts as a full socket: it fails at nats.go's deadline.
+func (c *conn) awaitHeldSpace() error {
+	s := c.stale.Load()
+	if s == nil || !c.isHeldFull() {
+		return nil
+	}
+	if time.Since(s.loss.At) < standby.MaxSearch {
+		c.awaitEndOfStale(s, maxHold)
+		return nil
+	}
+	if isOver := c.awaitEndOfStale(s, c.untilWriteDeadline()); !isOver {
+		return os.ErrDeadlineExceeded
+	}
+	return nil
+}
+
+// delayIfStale is called after a write to the socket. If that data is probably lost, it delays the next messages, so that
+// most of them use the next connection. The delay must not make nats.go's write time out: TLS could not continue then.
+func (c *conn) delayIfStale() {
+	if s := c.stale.Load(); s != nil && s.delaysWrites && c.untilWriteDeadline() > 2*maxHold {
+		c.awaitEndOfStale(s, maxHold)
+	}
+}
+
+func (c *conn) untilWriteDeadline() time.Duration {
+	if deadline := c.writeDeadline.Load(); deadline != 0 {
+		return time.Until(time.Unix(0, deadline))
+	}
+	return math.MaxInt64
+}
+
+// awaitEndOfStale waits until the connection is alive again or has ended. It returns false after timeout.
+func (c *conn) awaitEndOfStale(s *staleness, timeout time.Duration) (isOver bool) {
+	select {
+	case <-s.aliveAgain:
+	case <-c.ended:
+	case <-time.After(timeout):
+		return false
+	}
+	return true
+}
+
 // hold adds b[written:] to the held data; the socket has accepted the bytes before. hold returns false if writes are
 // no longer held. The caller must then write to the socket.
 func (c *conn) hold(b []byte, written int) bool {
-	s := c.stale.Load()
-	if s == nil {
-		c.release()
-		return false
-	}
-	if !c.plain.Load() || c.isHeldFull() {
-		select {
-		case <-s.aliveAgain:
-		case <-c.ended:
-		case <-time.After(maxHold):
-		}
+	if c.stale.Load() == nil {
+		c.release(time.Time{})
 	}
 	h := &c.held
 	h.mu.Lock()
@@ -110,14 +130,14 @@ func (c *conn) isHeldFull() bool {
 
 // release writes the held data to the socket. If that succeeds, later writes are no longer held. If the connection
 // becomes stale again meanwhile, a deadline ends the write, and the rest of the data stays held.
-func (c *conn) release() {
+func (c *conn) release(deadline time.Time) {
 	h := &c.held
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !c.holding.Load() {
 		return
 	}
-	_ = c.Conn.SetWriteDeadline(time.Time{})
+	_ = c.Conn.SetWriteDeadline(deadline)
 	n, err := c.writeSocket(h.data)
 	h.dropSent(n)
 	switch {

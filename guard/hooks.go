@@ -172,8 +172,10 @@ func (g *guard) dial(network, address string) (net.Conn, error) {
 		continueAfterRefusals(&g.nc.Opts)
 	}
 	g.mu.Unlock()
-	if next := g.takeCandidate(address); next != nil { // the guard has already connected to this server
-		c := newConn(g, next.Conn, eventName(next.Address))
+	next := g.takeCandidate(address)
+	address = next.Address
+	if next.Conn != nil { // the guard has already connected to this server
+		c := newConn(g, next.Conn, eventName(address))
 		c.readAhead = next.Info
 		g.onDialled(c)
 		return c, nil

@@ -27,6 +27,7 @@ func (c *conn) observeInfo(data []byte) {
 	info, _ := standby.ParseInfo(h.firstLine) // nats.go reports an INFO that is not valid
 	h.firstLine, h.hasLine = nil, true
 	c.addInfo(info)
+	c.identify(info.ID, info.Cluster)
 }
 
 func (c *conn) addInfo(info standby.Info) {

@@ -2,6 +2,7 @@ package guard
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"vigil/connection"
@@ -34,6 +35,14 @@ func (c *conn) sendPing() {
 			c.postponeCheck()
 		}
 	}()
+}
+
+// hasSentPing reports whether the socket has accepted a PING since data was last read.
+func (c *conn) hasSentPing() bool {
+	heard, sent := c.Activity.LastHeard(), c.Activity.Sent.Load()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.ContainsFunc(c.pings, func(p *ping) bool { return p.end != 0 && p.end <= sent && p.sent.After(heard) })
 }
 
 // mayHaveNewServers is called after each PONG. It reports whether an INFO may have changed nats.go's list of servers:

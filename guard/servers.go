@@ -15,33 +15,30 @@ import (
 // serverList is the guard's copy of nats.go's list of servers. The guard needs this copy while a write is blocked: the
 // write holds nats.go's lock, so methods such as nats.Conn.Servers would wait.
 type serverList struct {
-	servers []*url.URL // only scheme, host and port
-	inUse   string     // URL of the connected server
-	id      string     // server_id of the connected server, empty if it is not known yet
-	cluster string     // the name of that server's cluster, or empty
+	serverPool
+	hasTLS  bool   // nats.go uses TLS with the connected server
+	inUse   string // URL of the connected server
+	id      string // server_id of the connected server, empty if it is not known yet
+	cluster string // the name of that server's cluster, or empty
 }
 
 // learnServers copies the list of servers from nats.go. If a write is blocked, it waits until the write ends.
 func (g *guard) learnServers(c *conn) {
-	var servers []*url.URL
-	for _, s := range g.nc.Servers() {
-		scheme, host, _ := strings.Cut(s, "://")
-		servers = append(servers, &url.URL{Scheme: scheme, Host: host})
+	pool := readPool(g.nc, true)
+	if len(pool.servers) == 0 {
+		for _, s := range g.nc.Servers() {
+			scheme, host, _ := strings.Cut(s, "://")
+			pool.servers = append(pool.servers, &url.URL{Scheme: scheme, Host: host})
+		}
 	}
+	hasTLS := tlsVersion(g.nc) != ""
 	inUse, cluster, id := g.nc.ConnectedUrl(), g.nc.ConnectedClusterName(), g.nc.ConnectedServerId()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.inUse == c && id != "" {
-		g.known.servers, g.known.inUse, g.known.id, g.known.cluster = servers, inUse, id, cluster
+		g.known = serverList{serverPool: pool, hasTLS: hasTLS, inUse: inUse, id: id, cluster: cluster}
+		c.identify(id, cluster)
 	}
-}
-
-// loginURL returns the URL with which nats.go logs in to a server of the list. It may have a password or a token.
-func (g *guard) loginURL(server *url.URL) string {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	o := g.hooks.options
-	return completeURL(server, g.known.inUse, slices.Concat(o.Servers, []string{o.Url}))
 }
 
 // completeURL returns the URL for server that the program has given. A server that nats.go has discovered has none. It
@@ -71,26 +68,20 @@ func (g *guard) idOf(c *conn) liveness.ServerID {
 	return liveness.ServerID{Address: addressOf(c.Conn), ID: g.known.id}
 }
 
-// preferOtherServer makes nats.go dial a server other than the one in use next, without a delay. If there is no other,
-// nats.go dials the same one.
-func (g *guard) preferOtherServer() {
+// targets returns all addresses of all servers, the best first. The address of the connection old comes last.
+func (g *guard) targets(ctx context.Context, old *conn) []standby.Target {
+	pool := readPool(g.nc, false) // the program may have called SetServerPool since the last PONG
 	g.mu.Lock()
-	defer g.mu.Unlock()
-	inUse, err := url.Parse(g.known.inUse)
-	for _, s := range g.known.servers {
-		g.nextServer = &candidate{Candidate: standby.Candidate{Target: standby.Target{URL: s}}}
-		if err != nil || s.Host != inUse.Host { // else continue: there may be another one
-			return
-		}
+	if len(pool.servers) > 0 {
+		g.known.serverPool = pool
 	}
-}
-
-// targets returns all addresses of all servers, in nats.go's order, except that the address of the stale connection
-// old comes last.
-func (g *guard) targets(ctx context.Context, old *conn) (all []standby.Target) {
-	g.mu.Lock()
 	servers := g.known.servers
 	g.mu.Unlock()
+	return g.targetsOf(ctx, servers, old)
+}
+
+// targetsOf returns the addresses of servers by their rank, and within a rank in nats.go's order.
+func (g *guard) targetsOf(ctx context.Context, servers []*url.URL, old *conn) (all []standby.Target) {
 	switch {
 	case old.address == inProcess && len(servers) > 0:
 		return []standby.Target{{URL: servers[0], Address: inProcess}}
@@ -101,16 +92,10 @@ func (g *guard) targets(ctx context.Context, old *conn) (all []standby.Target) {
 	default:
 		all = g.resolver.Targets(ctx, servers, !g.nc.Opts.NoRandomize)
 	}
-	isOld := func(t standby.Target) bool { return eventName(t.Address) == old.address }
-	slices.SortStableFunc(all, func(a, b standby.Target) int {
-		switch {
-		case isOld(a) == isOld(b):
-			return 0
-		case isOld(a):
-			return 1
-		}
-		return -1
-	})
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	rankOf := g.ranking(old.address)
+	slices.SortStableFunc(all, func(a, b standby.Target) int { return rankOf(a.Address) - rankOf(b.Address) })
 	return all
 }
 

@@ -196,7 +196,9 @@ func TestPausedServerOfCluster(t *testing.T) {
 			r.awaitNow(connection.EventRetrying)
 			brokers[0].Thaw(t)
 			expect(t, sub, 10)
-			neverDeaf(t, nc, r, lost)
+			if e := r.awaitResumed(lost); nc.Stats().Reconnects > 0 || !e.DeafFrom.Before(lost.At) || !e.DeafTo.After(e.At) || e.PublishersAtRisk {
+				t.Errorf("want the same connection, and a deaf window, because the routes may have ended:\n%v", r)
+			}
 		})
 	}
 }

@@ -3,7 +3,6 @@ package guard
 import (
 	"crypto/tls"
 	"reflect"
-	"sync"
 
 	"github.com/nats-io/nats.go"
 )
@@ -14,12 +13,10 @@ import (
 // nats.Conn.TLSConnectionState reads the connection's status without the lock. That is a data race if the connection
 // is lost or closed at the same time. So tlsVersion takes the lock and reads the field itself.
 func tlsVersion(nc *nats.Conn) string {
-	fields := reflect.ValueOf(nc).Elem()
-	lock, transport := fields.FieldByName("mu"), fields.FieldByName("conn")
-	if !lock.IsValid() || lock.Type() != reflect.TypeFor[sync.RWMutex]() || transport.Kind() != reflect.Interface {
+	mu, transport := privateLock(nc, "mu"), reflect.ValueOf(nc).Elem().FieldByName("conn")
+	if mu == nil || transport.Kind() != reflect.Interface {
 		return ""
 	}
-	mu := (*sync.RWMutex)(lock.Addr().UnsafePointer())
 	mu.RLock()
 	transport = transport.Elem()
 	mu.RUnlock()

@@ -37,7 +37,7 @@ func (c *conn) keepUnflushed() {
 	c.guard.mu.Lock()
 	nc, closed := c.guard.nc, c.guard.isClosed() // after the program's Close, nats.go does not hold its lock
 	c.guard.mu.Unlock()
-	if nc == nil || closed || !c.plain.Load() || c.isHeldFull() || c.keptUnflushed.Swap(true) {
+	if nc == nil || closed || !c.plain.Load() || c.guard.hooks.options.ReconnectBufSize < 0 || c.keptUnflushed.Swap(true) {
 		return
 	}
 	c.held.add(unflushed(nc), 0)

@@ -1,0 +1,50 @@
+package guard
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/client/liveness"
+)
+
+// closeSocket closes the transport. A server that may be paused gets a half-close, so that it still reads the published
+// messages when it continues.
+func (c *conn) closeSocket(cause connection.Cause) {
+	if g := c.guard.root(); liveness.MayBePaused(cause) && !g.isClosedForGood() {
+		drain := liveness.HalfClose(c.Conn)
+		ctx, cancel := context.WithCancel(context.Background())
+		// Owned by the program's connection. Ends with it, when the server closes the socket, or after 2 minutes.
+		go func() {
+			defer cancel()
+			drain(ctx)
+		}()
+		// Owned by the program's connection. Ends with it, or with the drain.
+		go func() {
+			select {
+			case <-g.closed:
+				cancel()
+			case <-ctx.Done():
+			}
+		}()
+	}
+	// Close the socket first. If the program's dialer has returned a TLS connection, its Close sends an alert, and
+	// could block because the socket is full.
+	liveness.Below(c.Conn).Close()
+	c.Conn.Close()
+}
+
+// sendHeldBeforeClose writes the held data to the socket, because there is no next connection. If the socket is full, it
+// waits as long as a write of nats.go would, but only for maxHold if the server's machine seems to be gone.
+func (c *conn) sendHeldBeforeClose() {
+	timeout := cmp.Or(c.guard.hooks.options.FlusherTimeout, time.Minute)
+	if s := c.stale.Load(); s != nil && !kernelAcknowledges(s.loss.Cause) {
+		timeout = min(timeout, maxHold)
+	}
+	deadline := time.Now().Add(timeout)
+	for c.holding.Load() && !c.hasEnded() && time.Now().Before(deadline) { // a late startHolding can interrupt the write
+		_ = c.Conn.SetWriteDeadline(deadline) // for a release that is in progress
+		c.release(deadline)
+	}
+}

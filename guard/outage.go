@@ -1,0 +1,71 @@
+package guard
+
+import (
+	"cmp"
+
+	"vigil/connection"
+	"vigil/internal/client/liveness"
+)
+
+// serverIdentity has the server_id and the cluster from a server's INFO. id is empty while they are not known.
+type serverIdentity struct{ id, cluster string }
+
+// mayHavePeers reports whether the server may be in a cluster. A leaf node sends its own name as that of the cluster.
+func (s serverIdentity) mayHavePeers() bool { return s.id == "" || s.cluster != "" }
+
+func (c *conn) identify(id, cluster string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.identity = serverIdentity{id, cluster}
+}
+
+func (c *conn) knownIdentity() serverIdentity {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.identity
+}
+
+// outage collects the facts for an EventResumed, from the loss of the connection in use. Attempts that fail do not
+// change it.
+type outage struct {
+	liveness.Outage
+	server      serverIdentity // of the lost connection
+	unconfirmed connection.Tally
+	withHeld    connection.Tally // unconfirmed with the writes of the stale time; zero if the connection was not stale
+}
+
+// describe sets the deaf window and the risks of e. c is the connection in use now.
+func (o outage) describe(e *connection.Event, c *conn) {
+	server := c.knownIdentity()
+	o.To = e.At
+	o.HasPeers = o.server.mayHavePeers() || server.mayHavePeers()
+	o.HasMoved = !o.IsRevived && (server.id == "" || server.id != o.server.id)
+	switch {
+	case o.IsRevived:
+	case c.plain.Load():
+		e.Unconfirmed = o.unconfirmed
+	default: // c cannot send held messages
+		e.Unconfirmed = cmp.Or(o.withHeld, o.unconfirmed)
+	}
+	o.Describe(e)
+}
+
+// addSubscriptionsToOutage records the kinds of subscriptions that the program has now. The caller must not hold mu:
+// nats.go calls handlers of the program while it holds the lock of its subscriptions.
+func (g *guard) addSubscriptionsToOutage() {
+	hasSubs, inGroups := subscriptionKinds(g.nc)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.outage.HasSubs = g.outage.HasSubs || hasSubs
+	g.outage.InGroups = g.outage.InGroups || inGroups
+}
+
+// addStaleWritesToOutage is called when the stale connection c is closed. Writes that were not held are unconfirmed, too.
+func (g *guard) addStaleWritesToOutage(c *conn) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.outage.withHeld = c.unconfirmed()
+	if !c.holding.Load() {
+		g.outage.unconfirmed = g.outage.withHeld
+	}
+}

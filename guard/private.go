@@ -1,0 +1,89 @@
+package guard
+
+import (
+	"net/url"
+	"reflect"
+	"sync"
+
+	"github.com/nats-io/nats.go"
+)
+
+// nats.go has no methods for the facts in this file, so the guard reads its private fields by reflection.
+
+// privateLock returns a lock of nc, or nil if this release of nats.go does not have it.
+func privateLock(nc *nats.Conn, name string) *sync.RWMutex {
+	return privateField[sync.RWMutex](reflect.ValueOf(nc), name)
+}
+
+// privateField returns a field of the struct that owner points to, or nil if there is none with this name and type.
+func privateField[T any](owner reflect.Value, name string) *T {
+	if owner.Kind() != reflect.Pointer || owner.Elem().Kind() != reflect.Struct {
+		return nil
+	}
+	field := owner.Elem().FieldByName(name)
+	if !field.IsValid() || field.Type() != reflect.TypeFor[T]() {
+		return nil
+	}
+	return (*T)(field.Addr().UnsafePointer())
+}
+
+// serverPool is a copy of nats.go's list of servers.
+type serverPool struct {
+	servers []*url.URL             // only scheme, host and port
+	logins  map[string]serverLogin // by host and port; nil if this release of nats.go has other fields
+}
+
+// serverLogin has the settings that nats.go stores for each server.
+type serverLogin struct {
+	url     string // may have a password or a token
+	tlsName string // for a discovered IP address: the host name of the server that has announced it
+}
+
+// readPool copies nats.go's list of servers. The result is empty if this release has other fields, or if the lock is held
+// and mayWait is false.
+func readPool(nc *nats.Conn, mayWait bool) serverPool {
+	mu, list := privateLock(nc, "mu"), reflect.ValueOf(nc).Elem().FieldByName("srvPool")
+	if mu == nil || list.Kind() != reflect.Slice {
+		return serverPool{}
+	}
+	if mayWait {
+		mu.RLock()
+	} else if isLocked := mu.TryRLock(); !isLocked {
+		return serverPool{}
+	}
+	defer mu.RUnlock()
+	pool := serverPool{logins: make(map[string]serverLogin)}
+	for i := range list.Len() {
+		server := list.Index(i)
+		field, tlsName := privateField[*url.URL](server, "URL"), privateField[string](server, "tlsName")
+		if field == nil {
+			field = privateField[*url.URL](server, "url") // before nats.go 1.49
+		}
+		if field == nil || tlsName == nil {
+			return serverPool{}
+		}
+		u := *field
+		pool.servers = append(pool.servers, &url.URL{Scheme: u.Scheme, Host: u.Host})
+		if _, isListed := pool.logins[u.Host]; !isListed {
+			pool.logins[u.Host] = serverLogin{u.String(), *tlsName}
+		}
+	}
+	return pool
+}
+
+// subscriptionKinds reports whether nc has subscriptions, and whether one is in a queue group. If this release of nats.go
+// has other fields, both may be so. A blocked write does not delay it.
+func subscriptionKinds(nc *nats.Conn) (hasSubs, inGroups bool) {
+	mu, subs := privateLock(nc, "subsMu"), privateField[map[int64]*nats.Subscription](reflect.ValueOf(nc), "subs")
+	if mu == nil || subs == nil {
+		return true, true
+	}
+	mu.RLock()
+	defer mu.RUnlock()
+	for _, sub := range *subs {
+		if sub.Queue != "" {
+			return true, true
+		}
+	}
+	return len(*subs) > 0, false
+}

@@ -1,0 +1,98 @@
+package guard
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"vigil/internal/client/liveness"
+	"vigil/internal/client/standby"
+)
+
+// maxTrialClose, plus a round trip, limits the wait until a server has closed the connection of a trial login.
+const maxTrialClose = 250 * time.Millisecond
+
+// trialLogin finds out whether nats.go could log in at a server.
+type trialLogin struct {
+	// Fixed after construction.
+	guard    *guard
+	target   standby.Target
+	rtt      time.Duration
+	onAnswer func() // called when the server's first data arrives
+
+	hasAnswer, isServerFull atomic.Bool
+}
+
+// run logs in and closes the connection. It waits until the server has closed it, too, because the connection counts for
+// max_connections until then.
+func (l *trialLogin) run(ctx context.Context) (*standby.Candidate, error) {
+	socket, err := l.guard.open(ctx, "tcp", l.target.Address, searchDialTimeout)
+	if err != nil {
+		return nil, err
+	}
+	defer socket.Close()
+	defer context.AfterFunc(ctx, func() { socket.Close() })()
+	c := &trialConn{Conn: socket, login: l}
+	o := l.guard.reconnectOptions(l.target)
+	o.CustomDialer, o.Timeout = c, standby.MaxSearch
+	o.AsyncErrorCB = func(*nats.Conn, *nats.Subscription, error) {} // the default prints
+	nc, err := o.Connect()
+	if err != nil {
+		c.awaitClose(ctx, 0)
+		if l.isServerFull.Load() {
+			err = nats.ErrMaxConnectionsExceeded
+		}
+		return nil, cmp.Or(ctx.Err(), err)
+	}
+	id := liveness.ServerID{Address: addressOf(socket), ID: nc.ConnectedServerId()}
+	nc.Close()
+	c.awaitClose(ctx, l.rtt+maxTrialClose)
+	return &standby.Candidate{Target: l.target, ID: id, Answered: time.Now()}, nil
+}
+
+// trialConn is the transport of a trial login, and the nats.CustomDialer that returns it.
+type trialConn struct {
+	net.Conn
+	login *trialLogin
+
+	closeOnce sync.Once
+	drain     func(context.Context) // set by Close
+}
+
+// Dial returns c.
+func (c *trialConn) Dial(_, _ string) (net.Conn, error) { return c, nil }
+
+// SkipTLSHandshake returns the result of the program's own dialer.
+func (c *trialConn) SkipTLSHandshake() bool { return (&dialer{c.login.guard}).SkipTLSHandshake() }
+
+// Read records whether the server answers.
+func (c *trialConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if n > 0 && !c.login.hasAnswer.Load() {
+		c.login.hasAnswer.Store(true)
+		c.login.onAnswer()
+	}
+	if hasLimitError(b[:n]) {
+		c.login.isServerFull.Store(true)
+	}
+	return n, err
+}
+
+// Close closes only the direction to the server.
+func (c *trialConn) Close() error {
+	c.closeOnce.Do(func() { c.drain = liveness.HalfClose(c.Conn) })
+	return nil
+}
+
+// awaitClose closes the socket when the server has done so, or after timeout.
+func (c *trialConn) awaitClose(ctx context.Context, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	c.Close()
+	c.drain(ctx)
+}
