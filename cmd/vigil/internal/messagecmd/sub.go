@@ -55,12 +55,15 @@ most messages: every second at a terminal, and at the end.
 
 Connection events go to standard error: connected; suspect, if the broker is late with
 an answer; lost, with the cause; resumed, with the time in which the subscriber may
-have missed messages. The command reconnects without limit.
+have missed messages. In a cluster, that time can end up to 2.25 s after the event, and
+later messages of publishers at the old server may be missing, too. The command
+reconnects without limit.
 
 --redundant subscribes at two servers of a cluster. If one fails, no message that
 reaches the other is missed. Three more events show the state: protected; unprotected,
-with the reason; lines differ, if one of the two servers lacks messages. If the server
-is not in a cluster, the command reports that once and receives as usual.
+with the reason; lines differ, if one of the two servers lacks messages, with the time
+in which messages may be missing if some were discarded. If the server is not in a
+cluster, the command reports that once and receives as usual.
 
 Without --redundant, the command subscribes at a second server only when messages were
 flowing and the first one is 300 ms late with an answer. --no-second-line turns that off.
@@ -68,7 +71,8 @@ flowing and the first one is 300 ms late with an answer. --no-second-line turns 
 With --json, a message is an object with type, time, subject, reply, header, status
 and data, or base64 in place of data if the payload is not UTF-8. Empty fields are
 left out. An event has type, time, event, server and text and, if they apply, cause,
-deaf_from, deaf_to, queue_groups_at_risk, unconfirmed, attempt, subject and error.
+deaf_from, deaf_to, publishers_at_risk, queue_groups_at_risk, dropped, unconfirmed,
+attempt, subject and error.
 
 With --wait and --count, exit status 3 means that too few messages arrived in time.`,
 		Example: `  vigil sub 'orders.>' 'returns.>'

@@ -46,7 +46,7 @@ type Record struct {
 	P50      *float64 `json:"rtt_p50_ms,omitempty"`
 	P99      *float64 `json:"rtt_p99_ms,omitempty"`
 
-	// For events. Messages may have been missed between DeafFrom and DeafTo.
+	// For events. Messages may have been missed between DeafFrom and DeafTo. DeafTo can be after Time.
 	Event       string    `json:"event,omitempty"` // such as "lost"
 	Server      string    `json:"server,omitempty"`
 	Client      string    `json:"client,omitempty"` // the name of a client of vigil proxy
@@ -61,6 +61,10 @@ type Record struct {
 
 	// For the event "resumed": members of queue groups may miss messages even after DeafTo.
 	QueueGroupsAtRisk bool `json:"queue_groups_at_risk,omitempty"`
+	// For the event "resumed": messages of publishers at the server that was left may be missing even after DeafTo.
+	PublishersAtRisk bool `json:"publishers_at_risk,omitempty"`
+	// For events such as "lines differ": the number of messages that were discarded.
+	Dropped int64 `json:"dropped,omitempty"`
 }
 
 // Encode returns a record as one line of JSON, without a line end.
@@ -97,7 +101,7 @@ func MessageOf(m *subscriber.Msg, at time.Time) Record {
 func EventOf(e subscriber.Event) Record {
 	r := Record{Type: "event", Time: e.At, Event: e.Kind.String(), Server: e.Server, Attempt: e.Attempt,
 		DeafFrom: e.DeafFrom, DeafTo: e.DeafTo, Unconfirmed: e.Unconfirmed.Messages, Missed: e.Missed, Subject: e.Subject, Text: e.String(),
-		QueueGroupsAtRisk: e.QueueGroupsAtRisk}
+		QueueGroupsAtRisk: e.QueueGroupsAtRisk, PublishersAtRisk: e.PublishersAtRisk, Dropped: e.Dropped.Messages}
 	switch {
 	case e.Loss != nil:
 		r.Cause = e.Loss.Cause.String()

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"vigil/connection"
 	"vigil/subscriber"
 )
 
@@ -39,7 +40,12 @@ func TestRecordsOfSecondLineEvents(t *testing.T) {
 		`"event":"protected","server":"nats://b:1"`: {Kind: subscriber.EventProtected, Server: "nats://b:1"},
 		`"subject":"a","event":"lines differ","server":"nats://a:1"`: {
 			Kind: subscriber.EventLinesDiffer, Server: "nats://a:1", Subject: "a", Err: subscriber.ErrMainBehind},
-		`"queue_groups_at_risk":true`: {Kind: subscriber.EventResumed, QueueGroupsAtRisk: true},
+		`"queue_groups_at_risk":true`:  {Kind: subscriber.EventResumed, QueueGroupsAtRisk: true},
+		`"publishers_at_risk":true`:    {Kind: subscriber.EventResumed, PublishersAtRisk: true},
+		`publishers at the old server`: {Kind: subscriber.EventResumed, PublishersAtRisk: true},
+		`"dropped":3`:                  {Kind: subscriber.EventLinesDiffer, Dropped: connection.Tally{Messages: 3}},
+		`"deaf_from":"1970-01-01T00:00:01Z","deaf_to":"1970-01-01T00:00:02Z"`: {
+			Kind: subscriber.EventLinesDiffer, DeafFrom: time.Unix(1, 0).UTC(), DeafTo: time.Unix(2, 0).UTC()},
 	} {
 		if got := string(Encode(EventOf(e))); !strings.Contains(got, want) {
 			t.Errorf("got %s, want %s in it", got, want)
