@@ -13,15 +13,6 @@ import (
 // has given up, and the proxy's health does not depend on it.
 const forgetAfter = 20 * time.Second
 
-// gap is a deaf window that has begun.
-type gap struct {
-	loss      *connection.Loss
-	server    *server
-	from      time.Time
-	lastHeard time.Time
-	absentAt  time.Time // when the session ended
-}
-
 // absentees has the clients that have lost their server and must reconnect.
 type absentees map[identity]absence
 
@@ -34,8 +25,8 @@ type absence struct {
 // add adds a client whose session has ended.
 func (all absentees) add(id identity, g *gap, now time.Time) {
 	a := all[id]
-	if len(a.gaps) == 0 || g.from.Before(a.from) {
-		a.from = g.from
+	if len(a.gaps) == 0 || g.outage.From.Before(a.from) {
+		a.from = g.outage.From
 	}
 	g.absentAt, a.gaps = now, append(a.gaps, g)
 	all[id] = a
@@ -55,7 +46,7 @@ func (all absentees) take(id identity) *gap {
 		return nil
 	}
 	g := a.gaps[0]
-	g.from = a.from
+	g.outage.From = a.from
 	all.keep(id, a.gaps[1:])
 	return g
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/client/liveness"
 )
 
 func second(n int64) time.Time { return time.Unix(n, 0) }
@@ -12,22 +13,22 @@ func second(n int64) time.Time { return time.Unix(n, 0) }
 func TestEqualClientsGetTheEarliestDeafWindow(t *testing.T) {
 	all, orders := make(absentees), identity{Name: "orders"}
 	for _, from := range []int64{5, 3, 4} {
-		all.add(orders, &gap{from: second(from)}, second(9))
+		all.add(orders, &gap{outage: liveness.Outage{From: second(from)}}, second(9))
 	}
 	if g := all.take(identity{Name: "other"}); g != nil {
 		t.Errorf("another client got %v", g)
 	}
 	for range 3 {
-		if g := all.take(orders); g == nil || g.from != second(3) {
+		if g := all.take(orders); g == nil || g.outage.From != second(3) {
 			t.Fatalf("got %v, want a window from second 3", g)
 		}
 	}
 	if g := all.take(orders); g != nil || len(all) > 0 {
 		t.Errorf("a fourth client got %v; left: %v", g, all)
 	}
-	all.add(orders, &gap{from: second(20)}, second(22))
-	if g := all.take(orders); g.from != second(20) {
-		t.Errorf("the next window begins at %v", g.from)
+	all.add(orders, &gap{outage: liveness.Outage{From: second(20)}}, second(22))
+	if g := all.take(orders); g.outage.From != second(20) {
+		t.Errorf("the next window begins at %v", g.outage.From)
 	}
 }
 

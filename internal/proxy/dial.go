@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"vigil/connection"
@@ -29,6 +30,15 @@ type server struct {
 	info    *wire.InfoLine
 	infoArg []byte // the JSON of info
 	early   []byte // what has arrived together with the INFO
+
+	hasPeers atomic.Bool // an INFO has shown that the server is in a cluster, or is a leaf node
+}
+
+// addInfo is called for each INFO.
+func (s *server) addInfo(info *wire.InfoLine) {
+	if info.Cluster != "" {
+		s.hasPeers.Store(true)
+	}
 }
 
 // dialer connects to the servers of a list.
@@ -100,6 +110,7 @@ func (d *dialer) try(ctx context.Context, t standby.Target) (*standby.Candidate,
 	}
 	liveness.LimitSendBuffer(nc, s.Activity)
 	s.id = liveness.ServerID{Address: nc.RemoteAddr().String(), ID: s.info.ServerID}
+	s.addInfo(s.info)
 	s.path.AddInfo(s.info.Port, s.info.ClientIP)
 	d.servers.markWorking(t.Address, time.Since(began), s.tlsState() != nil)
 	d.status.serverAnswered(s.url)
@@ -163,7 +174,7 @@ func (d *dialer) handshake(s *server, t standby.Target) (err error) {
 }
 
 func (d *dialer) encrypt(s *server) error {
-	secure := tls.Client(&s.Socket, client.TLSConfigFor(s.name, d.tls))
+	secure := tls.Client(&s.spool, client.TLSConfigFor(s.name, d.tls))
 	if err := secure.Handshake(); err != nil {
 		return &connection.TLSError{Err: fmt.Errorf("handshake: %w", err)}
 	}

@@ -24,12 +24,14 @@
 //	leave      ends a session that still works: in lame duck mode, and when the proxy stops
 //	relay      passes operations from one peer to the other
 //	peer       one connection: writes whole operations, and is a liveness.Conn
+//	spool      keeps a client's last data for a paused server that was left
 //	pings      decides who gets a PONG
 //	servers    the list of servers
 //	dial       connects to a server
 //	info       changes a server's INFO for the client
 //	refusal    the errors for input that the proxy does not accept
 //	status     follows each client from one session to the next, and emits events
+//	gap        collects the facts of a deaf window; subscriptions has those of the SUBs and UNSUBs
 //	absent     pairs a client that reconnects with its deaf window
 //	report     the state of all clients, for package health
 package proxy

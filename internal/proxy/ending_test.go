@@ -99,3 +99,21 @@ func TestDeafWindowCoversABacklogThatIsCutOff(t *testing.T) {
 		t.Errorf("the window begins %v after the unread message", e.DeafFrom.Sub(sent))
 	}
 }
+
+func TestClientThatClosesAtAnErrorBeforeTheServer(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]string{
+		"User Authentication Expired":            "server error: 'User Authentication Expired'",
+		"Permissions Violation for Publish to a": "disconnected",
+		"maximum subscriptions exceeded":         "disconnected",
+		"Invalid Subject":                        "disconnected",
+	} {
+		s := startFake(t, plainInfo, nil)
+		p := start(t, Config{Servers: s.url})
+		client, server := s.login(t, p)
+		testenv.Must(t, server.Send("-ERR '"+text+"'\r\n"))
+		awaitLine(t, client, "-ERR")
+		client.Close()
+		p.awaitLog(t, want)
+	}
+}

@@ -3,6 +3,7 @@ package proxy
 import (
 	"fmt"
 	"net/http"
+	"regexp"
 	"runtime"
 	"strconv"
 	"strings"
@@ -221,7 +222,7 @@ func TestRestartAtTheSameAddress(t *testing.T) {
 
 func TestFindsAServer(t *testing.T) {
 	t.Parallel()
-	b, silent := natstest.Start(t), natstest.Start(t)
+	silent := natstest.Start(t)
 	silent.AcceptAndSayNothing(t)
 	for name, c := range map[string]struct{ first, log string }{
 		"refusing": {testenv.RefusingURL(t), "connection refused"},
@@ -231,8 +232,13 @@ func TestFindsAServer(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			b := natstest.Start(t)
+			b.RefuseConnects(t) // if the first server is late, an answer of b would end the search before the cause is known
 			p := start(t, Config{Servers: c.first + "," + strings.Replace(b.URL(), "127.0.0.1", "localhost", 1)})
-			p.awaitLog(t, c.log)
+			testenv.Eventually(t, "the first server's cause in the log", func() bool {
+				return regexp.MustCompile(regexp.QuoteMeta(c.first) + ": .*" + c.log).MatchString(p.log())
+			})
+			b.Heal(t)
 			wantEcho(t, connect(t, p.url))
 		})
 	}

@@ -6,6 +6,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nats-io/jwt/v2"
 	natsd "github.com/nats-io/nats-server/v2/server"
@@ -61,6 +62,19 @@ func TestLoginsPassThrough(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestLateConnectIsAwaited(t *testing.T) {
+	t.Parallel()
+	s := startFake(t, plainInfo, nil)
+	p := start(t, Config{Servers: s.url})
+	c := rawconn.Dial(t, p.url)
+	awaitLine(t, c, "INFO")
+	testenv.Must(t, c.Send(hello[:5]))
+	time.Sleep(loginPingWait * 3 / 2)
+	testenv.Must(t, c.Send(hello[5:]+"PING\r\n"))
+	answerPings(s.accept(t))
+	p.awaitLog(t, "raw: connected")
 }
 
 func TestTLS(t *testing.T) {

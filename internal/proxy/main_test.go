@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -222,6 +223,8 @@ func inBackground(f func()) (done <-chan struct{}) {
 type fakeServer struct {
 	url   string
 	conns chan net.Conn // on which data has arrived, so without the proxy's checks
+
+	isSilent atomic.Bool // new connections get no INFO
 }
 
 // startFake starts a fakeServer. prepare may be nil. It gets each connection after the INFO, and may begin TLS.
@@ -231,6 +234,9 @@ func startFake(t *testing.T, info string, prepare func(net.Conn) net.Conn) *fake
 	var tasks sync.WaitGroup
 	serve := func(nc net.Conn) {
 		context.AfterFunc(t.Context(), func() { nc.Close() })
+		if s.isSilent.Load() {
+			return
+		}
 		_, _ = io.WriteString(nc, info)
 		c := bufferedConn{Conn: nc}
 		if prepare != nil {
@@ -275,8 +281,14 @@ func (s *fakeServer) accept(t *testing.T) *rawconn.Conn {
 // login returns both ends of a session whose client has logged in. The server has not sent anything after its PONG.
 func (s *fakeServer) login(t *testing.T, p *running) (client, server *rawconn.Conn) {
 	t.Helper()
+	return s.loginWith(t, p, "")
+}
+
+// loginWith is login for a client that sends these operations before its PING.
+func (s *fakeServer) loginWith(t *testing.T, p *running, operations string) (client, server *rawconn.Conn) {
+	t.Helper()
 	client = rawconn.Dial(t, p.url)
-	testenv.Must(t, client.Send(hello+"PING\r\n"))
+	testenv.Must(t, client.Send(hello+operations+"PING\r\n"))
 	server = s.accept(t)
 	awaitLine(t, server, "PING")
 	testenv.Must(t, server.Send("PONG\r\n"))

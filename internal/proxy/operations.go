@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/wait"
 	"vigil/internal/wire"
 )
 
@@ -18,20 +20,19 @@ const loginPingWait = time.Second
 // relayClient passes the client's operations to the server, and returns the error that has ended them.
 func (s *session) relayClient(r *relay) error {
 	r.to, r.maxPayload = s.server.peer, &s.maxPayload
+	// The wait begins after the first operations are parsed. Otherwise a stall of the proxy would look like a client
+	// without CONNECT and PING.
+	startLoginWait := sync.OnceFunc(func() { s.tasks.Go(s.awaitLoginPing) })
 	r.onSend = func(messages connection.Tally, err error) {
+		startLoginWait()
 		s.proxy.status.sent.add(messages)
 		if err != nil {
 			s.startLinger() // relayServer may wait for the client, and cannot see that the server is gone
 		}
-		s.extendLinger(err)
-	}
-	defer time.AfterFunc(loginPingWait, func() {
-		if s.hasPinged.Load() {
-			close(s.slowLogin)
-		} else {
-			s.markLoggedIn()
+		if !s.server.spool.isLeft.Load() { // otherwise a client that ignores the FIN would never reconnect
+			s.extendLinger(err)
 		}
-	}).Stop()
+	}
 	for {
 		op, err := r.next()
 		if err != nil {
@@ -43,8 +44,22 @@ func (s *session) relayClient(r *relay) error {
 		case wire.Ping:
 			s.hasPinged.Store(true)
 		case wire.Sub:
-			s.subs.Add(1)
+			s.withSubs(func(subs *subscriptions) { subs.add(op.SID, len(op.Queue) > 0) })
+		case wire.Unsub:
+			s.withSubs(func(subs *subscriptions) { subs.remove(op.SID, op.Max) })
 		}
+	}
+}
+
+// awaitLoginPing handles a login that has not ended after loginPingWait.
+func (s *session) awaitLoginPing() {
+	if wait.For(s.loggingIn, loginPingWait) != nil {
+		return
+	}
+	if s.hasPinged.Load() {
+		close(s.slowLogin)
+	} else {
+		s.markLoggedIn()
 	}
 }
 
@@ -54,6 +69,9 @@ func (s *session) relayServer() *connection.Loss {
 	r.to, r.buf = s.client, append(r.buf, s.server.early...)
 	r.onSend = func(messages connection.Tally, err error) {
 		s.proxy.status.received.add(messages)
+		if r.lastKind != wire.Err {
+			s.fatalErr.Store(nil)
+		}
 		s.extendLinger(err)
 	}
 	var (
@@ -85,6 +103,12 @@ func (s *session) relayServer() *connection.Loss {
 		case op.Kind == wire.Err:
 			s.proxy.status.serverErrors.Add(1)
 			lastErr = string(bytes.Trim(op.Arg, "' "))
+			if endsConnection(lastErr) {
+				s.fatalErr.Store(new(lastErr))
+			}
+			if refusesSubscription(lastErr) {
+				s.withSubs(func(subs *subscriptions) { subs.refusal = fmt.Errorf("a subscription was refused: %.200s", lastErr) })
+			}
 		case op.Kind == wire.Pong && !hasPong:
 			// The proxy's PINGs and INFO must follow this PONG. A server of a cluster sends an INFO after its first PONG,
 			// and nats.py receives nothing more if it reads an INFO before its own PONG.
@@ -102,12 +126,25 @@ func (s *session) relayServer() *connection.Loss {
 	return lossOf(err, lastErr)
 }
 
+// endsConnection reports whether a server closes the connection after an -ERR with this text.
+func endsConnection(text string) bool {
+	isBadSubject := strings.HasPrefix(text, "Invalid") && strings.HasSuffix(text, "Subject")
+	return text != "" && !isBadSubject && !refusesSubscription(text) && !strings.HasPrefix(text, "Permissions Violation")
+}
+
+// refusesSubscription reports whether text is that of an -ERR for a SUB.
+func refusesSubscription(text string) bool {
+	text = strings.ToLower(text)
+	return strings.HasPrefix(text, "permissions violation for subscription") || strings.HasPrefix(text, "maximum subscriptions exceeded")
+}
+
 // handleInfo handles an INFO after the first.
 func (s *session) handleInfo(arg []byte) error {
 	info, err := wire.ParseInfo(arg)
 	if err != nil {
 		return errBadInfo
 	}
+	s.server.addInfo(info)
 	if info.MaxPayload != 0 {
 		s.maxPayload.Store(info.MaxPayload)
 	}
@@ -127,7 +164,7 @@ func lossOf(err error, text string) *connection.Loss {
 	loss := &connection.Loss{Cause: connection.CauseOfError(err), At: time.Now(), Err: err}
 	if _, isParserErr := refusalOf(err); isParserErr || errors.Is(err, errBadInfo) {
 		loss.Cause = connection.CauseProtocol
-	} else if text != "" && !strings.HasPrefix(text, "Permissions Violation") { // that error does not end a connection
+	} else if endsConnection(text) {
 		loss.Cause, loss.Text = connection.CauseServerError, fmt.Sprintf("%.200s", text)
 	}
 	return loss

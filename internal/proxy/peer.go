@@ -16,7 +16,8 @@ import (
 type peer struct {
 	// Fixed before the relays start.
 	liveness.Socket
-	stream          net.Conn // Socket, or TLS on top of it
+	spool           spool    // on top of Socket
+	stream          net.Conn // spool, or TLS on top of it
 	suspendedBefore time.Duration
 
 	writeMu    sync.Mutex // held during a write, so that a PING never lands inside a message
@@ -39,7 +40,8 @@ type peer struct {
 func newPeer(nc net.Conn) *peer {
 	now := time.Now()
 	p := &peer{Socket: liveness.Socket{Conn: nc, Activity: liveness.NewActivity(now)}, suspendedBefore: liveness.Suspended(), lastPing: now}
-	p.stream, p.path, p.pongs.PingSent = &p.Socket, liveness.NewPath(nc, p.Activity), now
+	p.spool.Socket = &p.Socket
+	p.stream, p.path, p.pongs.PingSent = &p.spool, liveness.NewPath(nc, p.Activity), now
 	return p
 }
 
@@ -85,7 +87,7 @@ func (p *peer) closeWrite() {
 	if secure, ok := p.stream.(*tls.Conn); ok && p.writeErr == nil {
 		_ = secure.CloseWrite() // the FIN follows in any case
 	}
-	if tcp, ok := p.Conn.(interface{ CloseWrite() error }); ok {
+	if tcp, ok := p.Conn.(interface{ CloseWrite() error }); ok && !p.spool.isLeft.Load() {
 		_ = tcp.CloseWrite() // fails only if the connection has ended
 	}
 	p.writeErr = net.ErrClosed

@@ -15,15 +15,20 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client"
+	"vigil/internal/client/liveness"
 	"vigil/internal/client/standby"
 )
 
 // maxAnnounced limits the announced servers that the proxy remembers.
 const maxAnnounced = 1024
 
+// recentFailure is how long an address that has failed comes even after the servers that were left for their silence.
+// Otherwise a server that refuses all logins would keep the clients from one that works again.
+const recentFailure = 10 * time.Second
+
 // serverList has the servers for all sessions, and the order in which to try them: as given, and then the announced ones.
 // An address that has failed comes last, until it answers again. So a client that reconnects gets the server that the
-// search has found.
+// search has found. A server that was left for its silence comes after the others for a while, even if it answers.
 type serverList struct {
 	given    []*url.URL
 	resolver standby.Resolver
@@ -33,7 +38,9 @@ type serverList struct {
 
 	// Guarded by mu.
 	announced   []*url.URL
-	announcer   string               // the name in the certificate of the server that has announced them
+	announcer   string            // the name in the certificate of the server that has announced them last
+	tlsNames    map[string]string // by announced address: the name of the server that has announced it first
+	silent      liveness.SilentServers
 	failedAt    map[string]time.Time // by address
 	requireTLS  bool                 // never becomes false again, so that an attacker on the network cannot turn TLS off
 	connectTime time.Duration        // of the last attempt that worked
@@ -69,8 +76,22 @@ func (l *serverList) targets(ctx context.Context) []standby.Target {
 		}
 	}
 	l.failedAt = failedAt
-	slices.SortStableFunc(all, func(a, b standby.Target) int { return failedAt[a.Address].Compare(failedAt[b.Address]) })
+	now := time.Now()
+	slices.SortStableFunc(all, func(a, b standby.Target) int {
+		return cmp.Or(l.rank(a.Address, now)-l.rank(b.Address, now), failedAt[a.Address].Compare(failedAt[b.Address]))
+	})
 	return all
+}
+
+// rank is lower for an address that should be tried earlier. The caller holds mu.
+func (l *serverList) rank(address string, now time.Time) int {
+	switch {
+	case now.Sub(l.failedAt[address]) < recentFailure:
+		return 2
+	case l.silent.Has(address, now):
+		return 1
+	}
+	return 0
 }
 
 // mixAddresses gives the addresses of each name an order that depends only on seed. So not all proxies choose the same
@@ -95,6 +116,13 @@ func (l *serverList) markFailed(address string) {
 	l.failedAt[address] = time.Now()
 }
 
+// markSilent records that a client has left a server because its connection was stale.
+func (l *serverList) markSilent(address string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.silent.Add(address, time.Now())
+}
+
 // markWorking records that an attempt to connect has worked, and how long it took.
 func (l *serverList) markWorking(address string, took time.Duration, hasTLS bool) {
 	l.mu.Lock()
@@ -116,8 +144,9 @@ func (l *serverList) linkTime(standby.Target) time.Duration {
 func (l *serverList) tlsFor(u *url.URL) (isRequired bool, name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if isIP(u.Hostname()) && !slices.Contains(l.given, u) && !isIP(l.announcer) {
-		return l.requireTLS, l.announcer
+	announcer := cmp.Or(l.tlsNames[u.Host], l.announcer)
+	if isIP(u.Hostname()) && !slices.Contains(l.given, u) && !isIP(announcer) {
+		return l.requireTLS, announcer
 	}
 	return l.requireTLS, u.Hostname()
 }
@@ -142,5 +171,9 @@ func (l *serverList) announce(addresses []string, announcer string, isTrusted fu
 	rand.Shuffle(len(urls), func(i, j int) { urls[i], urls[j] = urls[j], urls[i] })
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.announced, l.announcer = urls, announcer
+	names := make(map[string]string, len(urls))
+	for _, u := range urls {
+		names[u.Host] = cmp.Or(l.tlsNames[u.Host], announcer)
+	}
+	l.announced, l.announcer, l.tlsNames = urls, announcer, names
 }

@@ -38,11 +38,31 @@ type session struct {
 	lameDuck       chan struct{} // has a token if the server is in lame duck mode
 
 	identity          atomic.Pointer[identity]
+	fatalErr          atomic.Pointer[string] // the text of the server's last operation, if that is an -ERR before a close
 	lingers           atomic.Bool
 	wasLostBeforeStop atomic.Bool
 	hasPinged         atomic.Bool  // the client has sent a PING
-	subs              atomic.Int64 // counts the client's SUBs
 	maxPayload        atomic.Int64 // from the server's latest INFO
+
+	subsMu sync.Mutex
+	subs   subscriptions // guarded by subsMu
+}
+
+// withSubs calls f with the client's subscriptions. The caller may hold status.mu.
+func (s *session) withSubs(f func(*subscriptions)) {
+	s.subsMu.Lock()
+	defer s.subsMu.Unlock()
+	f(&s.subs)
+}
+
+func (s *session) interest() (i interest) {
+	s.withSubs(func(subs *subscriptions) { i = subs.interest() })
+	return i
+}
+
+func (s *session) countSUBs() (n int64) {
+	s.withSubs(func(subs *subscriptions) { n = subs.added })
+	return n
 }
 
 func newSession(p *Proxy, nc net.Conn) *session {
@@ -108,7 +128,7 @@ func (s *session) run() {
 	if err == nil {
 		err = s.relayClient(input)
 	}
-	s.end(nil)
+	s.end(s.announcedLoss())
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		s.proxy.status.cutOff(*s.identity.Load(), s.began)
 	}
@@ -118,9 +138,22 @@ func (s *session) run() {
 		s.discardInput()
 	}
 	s.tasks.Wait()
-	if !hasReadAll && !s.wasLostBeforeStop.Load() { // otherwise the EventLost has the number
+	if !hasReadAll && !s.wasLostBeforeStop.Load() { // otherwise the client's events have the number
 		s.reportUnconfirmed()
 	}
+	if s.server.spool.isLeft.Load() {
+		s.client.Close()
+		s.server.spool.deliver(s.proxy.stopping)
+	}
+}
+
+// announcedLoss returns the loss if the server has sent an -ERR that ends the connection, and otherwise nil. A client may
+// close its connection at that error, before the server's FIN arrives.
+func (s *session) announcedLoss() *connection.Loss {
+	if text := s.fatalErr.Load(); text != nil {
+		return lossOf(io.EOF, *text)
+	}
+	return nil
 }
 
 // reportUnconfirmed reports the messages that the client has published, and that the server may not have received.
@@ -170,7 +203,7 @@ func (s *session) extendLinger(err error) {
 func (s *session) setDeadlines() {
 	deadline := time.Now().Add(linger)
 	_ = s.client.SetDeadline(deadline) // fails only if the connection is closed
-	_ = s.server.SetDeadline(deadline)
+	_ = s.server.spool.SetDeadline(deadline)
 }
 
 // refuse sends an error to the client and to the log, if err is a reason to refuse the client's input.

@@ -183,17 +183,18 @@ func (st *status) hang(s *session) {
 
 // lose is called when a connection is stale.
 func (st *status) lose(s *session, loss *connection.Loss) {
-	st.update(s, func(c *clientState) { st.beginGap(c, loss) })
+	st.update(s, func(c *clientState) { st.beginGap(s, c, loss) })
 }
 
 // beginGap emits an EventLost, unless the connection is stale already. The caller holds mu.
-func (st *status) beginGap(c *clientState, loss *connection.Loss) {
+func (st *status) beginGap(s *session, c *clientState, loss *connection.Loss) {
 	if c.stale != nil {
 		return
 	}
 	loss.Server = c.server.url
 	known := c.server.evidence()
-	c.stale = &gap{loss: loss, server: c.server, from: known.deafFrom, lastHeard: c.server.Activity.LastHeard()}
+	c.stale = &gap{loss: loss, server: c.server, lastHeard: c.server.Activity.LastHeard(), outage: liveness.Outage{Cause: loss.Cause, From: known.deafFrom}}
+	c.stale.include(c.server, s.interest())
 	st.emitFor(c, connection.Event{Kind: connection.EventLost, At: loss.At, Loss: loss, Unconfirmed: known.unconfirmed})
 }
 
@@ -201,8 +202,12 @@ func (st *status) beginGap(c *clientState, loss *connection.Loss) {
 func (st *status) alive(s *session) {
 	st.update(s, func(c *clientState) {
 		c.since, c.decision = time.Now(), liveness.Decision{}
-		if c.earlier == nil && c.stale != nil { // stale is nil if the login was that slow
-			st.emitFor(c, connection.Event{Kind: connection.EventResumed, At: c.since, Loss: c.stale.loss, DeafFrom: c.since, DeafTo: c.since})
+		switch {
+		case c.earlier != nil:
+			c.earlier.wasSilentAgain = true
+		case c.stale != nil: // nil if the login was that slow
+			c.stale.include(c.server, s.interest())
+			st.emitFor(c, c.stale.resumed(c.server, c.since))
 		}
 		c.stale = nil
 	})
@@ -213,10 +218,11 @@ func (st *status) resume(s *session) {
 	st.update(s, func(c *clientState) {
 		g := c.earlier
 		c.since, c.earlier = time.Now(), nil
-		st.emitFor(c, connection.Event{
-			Kind: connection.EventResumed, At: c.since, Loss: g.loss, DeafFrom: g.from, DeafTo: c.since,
-			Unconfirmed: g.server.evidence().unconfirmed,
-		})
+		g.include(c.server, s.interest())
+		e := g.resumed(c.server, c.since)
+		e.Unconfirmed = g.server.evidence().unconfirmed
+		s.withSubs(func(subs *subscriptions) { e.Err = subs.refusal })
+		st.emitFor(c, e)
 	})
 }
 
@@ -237,9 +243,13 @@ func (st *status) end(s *session, loss *connection.Loss) (wasLoggingIn bool) {
 		return isOpen
 	}
 	if loss != nil {
-		st.beginGap(c, loss)
+		st.beginGap(s, c, loss)
 	}
 	if g := cmp.Or(c.earlier, c.stale); g != nil { // an earlier deaf window continues
+		g.include(c.server, s.interest())
+		if c.stale != nil && c.stale.loss.Cause.Stale() { // this server, too, keeps its share of a queue group
+			g.outage.Cause = c.stale.loss.Cause
+		}
 		st.absent.add(c.id, g, time.Now())
 	} else {
 		st.emit(noteOf(c.id.String(), "disconnected"))
@@ -272,7 +282,10 @@ func (st *status) forgetAbsent(now time.Time) {
 		st.failedLogins = nil
 	}
 	st.absent.forget(now, st.servers, func(id identity, g *gap) {
-		st.emit(noteOf(id.String(), fmt.Sprintf("the client has not reconnected, and has missed all messages since %s; let it reconnect without limit", g.from.Format(time.TimeOnly))))
+		st.emit(noteOf(id.String(), fmt.Sprintf("the client has not reconnected, and has missed all messages since %s; let it reconnect without limit", g.outage.From.Format(time.TimeOnly))))
+		if n := g.server.evidence().unconfirmed.Messages; n > 0 { // the EventLost lacks those that were published after it
+			st.emit(noteOf(id.String(), errUnconfirmed(n).Error()))
+		}
 	})
 }
 

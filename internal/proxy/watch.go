@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"vigil/connection"
 	"vigil/heartbeat"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/standby"
@@ -108,13 +109,26 @@ func (s *session) watchServer(stop <-chan struct{}) {
 			},
 		}
 		if alive := loss.Cause.Stale() && stale.Await(); !alive {
-			if s.ctx.Err() == nil { // otherwise the client may have ended, and a paused server can still get its data
-				s.end(loss)
-				s.server.Close()
-			}
+			s.leaveServer(loss)
 			return
 		}
 		status.alive(s)
+	}
+}
+
+// leaveServer ends a session whose server has failed.
+func (s *session) leaveServer(loss *connection.Loss) {
+	if loss.Cause.Stale() {
+		s.proxy.dialer.servers.markSilent(s.server.address)
+	}
+	if s.ctx.Err() != nil { // the client may have ended, and a paused server can still get its data
+		return
+	}
+	s.end(loss)
+	if liveness.MayBePaused(loss.Cause) {
+		s.server.spool.leave()
+	} else {
+		s.server.Close()
 	}
 }
 
@@ -125,10 +139,10 @@ func (s *session) watchServer(stop <-chan struct{}) {
 func (s *session) confirmSubscriptions() {
 	s.awaitClient()
 	for range maxSubscribeWaits {
-		before := s.subs.Load()
+		before := s.countSUBs()
 		_ = wait.For(s.ctx, subscribeTime)
 		s.awaitClient()
-		if s.subs.Load() == before {
+		if s.countSUBs() == before {
 			break
 		}
 	}
