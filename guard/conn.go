@@ -39,7 +39,7 @@ type conn struct {
 	reading       atomic.Bool  // nats.go waits in Read
 	writing       atomic.Bool  // a write is in progress
 	writtenBytes  atomic.Int64 // bytes that nats.go has written
-	writeDeadline atomic.Int64 // that nats.go has set, in Unix nanoseconds; 0 for none
+	writeDeadline atomic.Int64 // that nats.go has set, in Unix nanoseconds; 0 means no deadline
 
 	stale       atomic.Pointer[staleness] // nil if the connection is not stale
 	plain       atomic.Bool               // without TLS and WebSocket

@@ -14,22 +14,24 @@
 //
 // The program gets the event Lost, with the cause. The connection is stale now, but the guard keeps it open: if the
 // server is only paused, or the network interrupted for a moment, the server has queued messages for it. Meanwhile the
-// guard looks for a server that answers, and tries other servers first. What happens next:
+// guard tries to log in, at other servers first. What happens next:
 //
-//   - Data arrives on the stale connection: the guard keeps it. The event is Resumed, with an empty deaf window: no
-//     message was missed. nats.go does not reconnect.
-//   - Another server answers: the guard moves nats.go to it at once. But if the old server's machine still acknowledges
+//   - Data arrives on the stale connection: the guard keeps it, and the event is Resumed. With a single server, no message
+//     was missed. In a cluster the event has a deaf window, because the server may have lost its routes.
+//   - A login works at another server: the guard moves nats.go to it. But if the old server's machine still acknowledges
 //     data, its process may only be paused. Then the guard first waits up to 5 s for the old server: see
 //     Config.PausedWait. It does not wait if it has evidence that a proxy acknowledges the data.
 //   - The same server answers on a new connection: the guard gives TCP the time to send the queued messages again. It
 //     changes to the new connection sooner if a NAT or a firewall has forgotten the old one.
+//   - Servers answer, but no login works: the guard keeps the stale connection, and keeps trying. The event Retrying has
+//     the reason.
 //   - No server answers for 8 s: the guard closes the connection. nats.go then buffers published messages, calls its
 //     handlers, and tries to reconnect.
 //
-// While the connection is stale, Publish does not wait. If the server's machine does not acknowledge data, the guard
-// keeps the messages, up to nats.ReconnectBufSize, and sends them when a connection works again. With TLS and
-// WebSockets it cannot move messages to another connection. Then Publish may wait for up to 2 s, and the messages
-// published in these seconds may be lost.
+// After Lost, the guard holds published messages, up to nats.ReconnectBufSize, and sends them when a connection works
+// again. Above that size, Publish waits. With TLS and WebSockets the guard cannot move messages to another connection:
+// they go to the stale one, and Publish may wait. A paused server that the guard has left can still read its connection
+// for 2 minutes. Those messages arrive late, after newer ones.
 //
 // # Missing nothing in a cluster
 //
@@ -69,21 +71,22 @@
 // nats.ErrNkeyAndUser; importing this package adds the remedy to its text. All these options work as usual before
 // guard.Option.
 //
-// With nats.TLSHandshakeFirst or WebSockets, the guard logs in to a server to get its ID, closes that connection, and
-// lets nats.go connect again. So your functions for credentials are called twice.
+// The guard closes its trial login, and lets nats.go log in again. So your functions for credentials are called more
+// than once. A token that works only once must come from nats.TokenHandler: the trial would use up a fixed one.
 //
 // # Limits
 //
 // The guard needs nats.go 1.44 or later. Before 1.49, it cannot choose the next server: nats.go tries its servers in
 // order, which takes longer if several are dead.
 //
-// If one server of a cluster is cut off for some seconds, the guard changes to another one. The messages that the old
-// server had queued are then lost. Without the guard, nats.go would wait, and receive them late.
+// If one server of a cluster is cut off, or paused beyond Config.PausedWait, the guard changes to another one. A cut of
+// 1.2 s can be enough, because TCP waits before it sends again. An ordinary subscription then misses the messages that
+// the old server had queued. Without the guard, nats.go would wait, and receive them late.
 //
 // In a cluster, set MaxResetAttempts to 1 for ordered consumers of package jetstream: see [ConsumeErrHandler].
 //
 // Core NATS delivers at most once. Without a connection a subscriber misses messages, and data that nats.go had
 // written when the server died may be lost. On systems without TCP_INFO, such as macOS or gVisor, the guard does not
-// know why a server is silent. There it changes to another server as soon as one answers. While a write is blocked,
+// know why a server is silent. There it changes to another server as soon as a login works. While a write is blocked,
 // only the progress of that write shows that the server is alive.
 package guard

@@ -15,7 +15,7 @@ func privateLock(nc *nats.Conn, name string) *sync.RWMutex {
 	return privateField[sync.RWMutex](reflect.ValueOf(nc), name)
 }
 
-// privateField returns a field of the struct that owner points to, or nil if there is none with this name and type.
+// privateField returns a field of the struct that owner points to, or nil if no field has this name and type.
 func privateField[T any](owner reflect.Value, name string) *T {
 	if owner.Kind() != reflect.Pointer || owner.Elem().Kind() != reflect.Struct {
 		return nil

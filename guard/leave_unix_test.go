@@ -1,0 +1,96 @@
+//go:build unix
+
+package guard_test
+
+import (
+	"bufio"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"vigil/broker/brokertest/natstest"
+	"vigil/connection"
+	"vigil/internal/testenv"
+	"vigil/internal/testenv/pki"
+)
+
+// startPausingServer starts a server that accepts one login, and then reads nothing. The test continues on the connection
+// from the channel. With a nil secure, it has no TLS.
+func startPausingServer(t *testing.T, secure *tls.Config) (url string, paused <-chan net.Conn) {
+	l := testenv.MustGet[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
+	t.Cleanup(func() { l.Close() })
+	conns := make(chan net.Conn, 1)
+	go func() {
+		c, err := l.Accept()
+		if err != nil {
+			return
+		}
+		_ = c.SetDeadline(time.Now().Add(3 * patience))
+		fmt.Fprintf(c, `INFO {"server_id":"paused","max_payload":1000,"port":%d,"tls_required":%t}`+"\r\n", l.Addr().(*net.TCPAddr).Port, secure != nil)
+		if secure != nil {
+			c = tls.Server(c, secure)
+		}
+		for lines := bufio.NewScanner(c); lines.Scan(); {
+			if lines.Text() == "PING" {
+				break
+			}
+		}
+		fmt.Fprint(c, "PONG\r\n")
+		conns <- c
+	}()
+	return "nats://" + l.Addr().String(), conns
+}
+
+// expectPublished reads c to its end, and checks the number of messages.
+func expectPublished(t *testing.T, c net.Conn, want int) {
+	t.Helper()
+	data, err := io.ReadAll(c)
+	if got := strings.Count(string(data), "PUB orders"); got != want {
+		t.Errorf("the server has read %d of %d messages: %v", got, want, err)
+	}
+}
+
+// A paused server continues after the guard has left it. It can write, and reads what was published, with TLS also
+// after EventLost. The socket ends with the program's connection.
+func TestPausedServerReadsLater(t *testing.T) {
+	t.Parallel()
+	ca := pki.New(t)
+	url, paused := startPausingServer(t, ca.Server("127.0.0.1"))
+	nc, r, allowOthers := connectAtHome(t, []string{url, natstest.Start(t).URL()}, func(o *nats.Options) error {
+		o.TLSConfig = ca.Client()
+		return nil
+	})
+	c := testenv.Await(t, "the login", paused)
+	defer c.Close()
+	publish(t, nc, 1, 5)
+	r.awaitNow(connection.EventLost)
+	publish(t, nc, 6, 6)
+	_ = nc.FlushTimeout(time.Millisecond) // only empties nats.go's buffer
+	allowOthers()
+	r.awaitMove(url)
+	testenv.MustGet[int](t)(c.Write(make([]byte, 8<<20))) // more than the kernel buffers, so a reset would end it
+	expectPublished(t, c, 6)
+	nc.Close()
+	testenv.Eventually(t, "the end of the socket", func() bool {
+		_, err := fmt.Fprint(c, "PING\r\n")
+		return err != nil
+	})
+}
+
+func TestCloseSendsHeldMessages(t *testing.T) {
+	t.Parallel()
+	url, paused := startPausingServer(t, nil)
+	nc, r := connectQuick(t, url)
+	c := testenv.Await(t, "the login", paused)
+	defer c.Close()
+	r.awaitNow(connection.EventLost)
+	publish(t, nc, 1, 10)
+	nc.Close()
+	expectPublished(t, c, 10)
+}
