@@ -24,24 +24,28 @@
 //
 // # Subscriptions at two servers
 //
-//	program's connection ─┐                          ┌─► queue ─► handler
-//	                      ├─► input ─► merger.run ───┤
-//	extra connection ─────┘            merge.Merge   └─► the program's channel
+//	program's connection ─► input ─┐                 ┌─► queue ─► handler
+//	                               ├─► merge.Merge ──┤
+//	extra connection ─────► input ─┘                 └─► the program's channel
 //
-// nats.go puts the messages of both connections into one channel, so one goroutine owns all merges and needs no lock
-// (subscribe_merger.go). A message is in that channel before nats.go handles a later PONG, or dials again. So the merger
-// first empties the channel, and then draws conclusions from such an event (subscribe_compare.go).
+// A Subscription has one ordinary subscription of nats.go on each connection: an input (subscribe_input.go). Its callback
+// merges the messages under the merger's lock (subscribe_merger.go). A message is in its input before nats.go handles a
+// later PONG, or dials again. So the merger first waits for the inputs, and then draws conclusions from such an event
+// (subscribe_compare.go).
 //
-// Either connection can be the main line of a subscription. When the program's transport ends, the extra connection
-// becomes the main line, and nats.go's next transport the second one. The extra connection never reconnects: the merger
-// replaces it (subscribe_extra.go).
+// When the program's transport ends, the extra connection becomes the main line, and nats.go's next transport the second
+// one. As soon as they are in step, that transport takes over, and the extra connection is replaced: it has the old login
+// (subscribe_extra.go, subscribe_search.go). The extra connection never reconnects.
 //
 // # What the guard needs from nats.go
 //
 // relies_test.go tests everything that the guard needs from nats.go and that is not in its documentation. .ci/long runs
 // the guard's tests with the two newest releases of nats.go.
 //
-// The guard reads two private fields of nats.go by reflection: its write buffer (unflushed.go) and its TLS connection
-// (tlsversion.go). If a release renames these fields, their tests fail.
+// The guard reads private fields of nats.go by reflection: its write buffer (unflushed.go), its TLS connection
+// (tlsversion.go), and its lists of servers and subscriptions (private.go). If a release renames these fields, tests fail.
+//
+// Subscribe also writes private fields of nats.Subscription, under that subscription's lock (subscribe_fields.go): the
+// counts of pending and dropped messages, and the connection for replies. If a release lacks one, Subscribe returns an error.
 
 package guard

@@ -28,6 +28,9 @@ func (d *dropCounter) add(sub *nats.Subscription) {
 		d.slow = make(map[*nats.Subscription]int)
 	}
 	if _, isKnown := d.slow[sub]; !isKnown {
+		if !sub.IsValid() { // total may have its count already
+			return
+		}
 		d.slow[sub] = 0
 	}
 	d.updateLocked(sub)
@@ -45,25 +48,30 @@ func (d *dropCounter) update() int64 {
 
 func (d *dropCounter) updateLocked(sub *nats.Subscription) {
 	n, err := sub.Dropped()
-	switch {
-	case err != nil: // the subscription has ended
-		delete(d.slow, sub)
-	case n > d.slow[sub]:
+	hasEnded := err != nil
+	if hasEnded && hasSubFields {
+		n = fieldsOf(sub).droppedCount()
+	}
+	if n > d.slow[sub] {
 		d.total.Add(int64(n - d.slow[sub]))
 		d.slow[sub] = n
+	}
+	if hasEnded {
+		delete(d.slow, sub)
 	}
 }
 
 // countingHandler is the guard's nats.ErrHandler. It passes all errors on to the program's own.
 type countingHandler struct {
-	drops *dropCounter
+	guard *guard
 	own   nats.ErrHandler
 }
 
 func (h countingHandler) call(nc *nats.Conn, sub *nats.Subscription, err error) {
 	if sub != nil && errors.Is(err, nats.ErrSlowConsumer) {
-		h.drops.add(sub)
+		h.guard.drops.add(sub)
 	}
+	h.guard.onRefusal(nc, err)
 	if h.own != nil {
 		h.own(nc, sub, err)
 	}
@@ -81,27 +89,31 @@ func printError(nc *nats.Conn, sub *nats.Subscription, err error) {
 	fmt.Fprintln(os.Stderr, text)
 }
 
-// hookErrors makes nats.go report slow subscriptions to the guard, too.
+// hookErrors makes nats.go report slow and refused subscriptions to the guard, too.
 func (g *guard) hookErrors(o *nats.Options) {
 	own := o.AsyncErrorCB
 	if own == nil {
 		own = printError
 	}
-	o.AsyncErrorCB = newCountingHandler(&g.drops, own)
+	o.AsyncErrorCB = newCountingHandler(g, own)
 }
 
-// refreshDrops is called every few seconds. It reads the counts before their subscriptions end, and hooks an error handler
-// that the program has set after guard.Option. It may wait for nats.go's lock.
+// refreshDrops is called every few seconds. It may wait for nats.go's lock.
 func (g *guard) refreshDrops() {
 	g.drops.update()
-	own := g.nc.ErrorHandler()
+	g.rehookErrors(g.nc)
+}
+
+// rehookErrors hooks an error handler that the program has set after guard.Option.
+func (g *guard) rehookErrors(nc *nats.Conn) {
+	own := nc.ErrorHandler()
 	isHooked := reflect.ValueOf(own).Pointer() == reflect.ValueOf(newCountingHandler(nil, nil)).Pointer()
 	if !isHooked {
-		g.nc.SetErrorHandler(newCountingHandler(&g.drops, own))
+		nc.SetErrorHandler(newCountingHandler(g, own))
 	}
 }
 
 // newCountingHandler returns a function that has the same code address for every guard.
-func newCountingHandler(drops *dropCounter, own nats.ErrHandler) nats.ErrHandler {
-	return countingHandler{drops, own}.call
+func newCountingHandler(g *guard, own nats.ErrHandler) nats.ErrHandler {
+	return countingHandler{g, own}.call
 }

@@ -2,9 +2,11 @@ package guard
 
 import (
 	"errors"
+	"fmt"
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
 )
 
@@ -15,7 +17,7 @@ const (
 	countsInterval = time.Second
 	// maxBehind is how long a main line may lack messages that the second one has brought.
 	maxBehind = 10 * time.Second
-	// maxJoin limits the wait for lines to get in step that are at the same server.
+	// maxJoin limits the wait for nats.go's new transport to get in step with an outdated extra connection.
 	maxJoin = 2 * time.Second
 )
 
@@ -23,9 +25,13 @@ const (
 func (m *merger) check() {
 	now := time.Now()
 	m.checkAt = time.Time{}
+	if len(m.subs) == 0 && m.extra == nil {
+		return
+	}
 	ownChanged, extraChanged := m.lines[ownSide].observe(now), m.lines[extraSide].observe(now)
-	m.catchUp() // a PONG counts only after the messages before it
 	if ownChanged || extraChanged || !now.Before(m.compareAt) {
+		m.routeReplies() // before a handler gets a held request
+		m.catchUp()      // a PONG counts only after the messages before it
 		m.compare(now)
 	}
 	m.checkBy(m.compareAt)
@@ -42,6 +48,8 @@ type comparison struct {
 	needsPong  [2]bool
 	lacksSince [2]time.Time // when the oldest message arrived that is held for this main line, or zero
 	needsExtra bool         // the extra connection is a main line, and the program's is not in step with it
+	wantsExtra bool         // a subscription is old enough for a second line; a short one must not cost a login
+	refused    *mergedSub   // a subscription that the program's own server has refused, or nil
 }
 
 // compare advances all subscriptions, replaces lines, and reports the protection.
@@ -50,9 +58,17 @@ func (m *merger) compare(now time.Time) {
 	obstacle := m.obstacle(server)
 	mayPair := obstacle == nil && server.id != ""
 	var c comparison
-	for _, s := range m.active() {
-		m.confirm(s, mayPair, &c, now)
-		m.compareSub(s, &c, now)
+	for s := range m.subs {
+		// A drain has unsubscribed on the program's connection. With messages from the other one, it might never end.
+		isDraining := s.own.sub.IsDraining()
+		if isDraining || s.hasGap {
+			s.hasGap = false
+			m.leaveExtra(s)
+		}
+		if !isDraining {
+			m.confirm(s, mayPair, &c, now)
+			m.compareSub(s, &c, now)
+		}
 	}
 	m.compareAt = now.Add(steadyInterval)
 	for i := range m.lines {
@@ -66,21 +82,25 @@ func (m *merger) compare(now time.Time) {
 			m.compareAt = now.Add(joinInterval)
 		}
 	}
-	m.replaceLines(c, server, now)
+	m.replaceLines(c, now)
 	isOwnDown := m.lines[ownSide].isDown
-	if mayPair && !isOwnDown && m.extra == nil && c.protection.Subs > 0 {
-		m.startSearch(server)
+	if mayPair && !isOwnDown && m.extra == nil && c.wantsExtra {
+		m.startSearch(server, now)
 	}
 
 	f := c.protection
 	if obstacle != nil {
 		f.RuleOut(obstacle)
 	}
-	isPair := m.extra != nil && !isOwnDown && m.extra.canPairWith(server)
+	if s := c.refused; s != nil {
+		f.Err, f.Subject, f.IsAtExtra, f.IsRefusal = s.at[ownSide].refusal, s.subject, false, true
+	}
+	isPair := m.extra != nil && !isOwnDown && !m.extra.isOutdated
 	if !isPair {
 		f.InStep = 0
 	}
-	f.IsJoining, f.Own = isPair, server.name
+	areAllNew := m.extra == nil && !isOwnDown && !c.wantsExtra // no search has been tried for them
+	f.IsJoining, f.Own, f.SearchErr = isPair || areAllNew, server.name, m.search.err
 	if m.extra != nil {
 		f.Extra = m.extra.name
 	}
@@ -91,13 +111,17 @@ func (m *merger) compare(now time.Time) {
 // program publishes.
 var errNoEcho = errors.New("with nats.NoEcho, a second server would send the program its own messages; publish on another connection, or remove that option")
 
+var errInProcess = fmt.Errorf("%w: nats.InProcessServer reaches only one server", connection.ErrNoSecondServer)
+
 // obstacle returns the reason why no extra connection can help, or nil.
 func (m *merger) obstacle(server serverFacts) error {
 	switch {
 	case m.guard.hooks.options.NoEcho:
 		return errNoEcho
-	case server.id != "" && server.cluster == "":
+	case server.id != "" && !liveness.MayHaveSecond(server.cluster, m.search.ownName, server.addresses):
 		return connection.ErrNoCluster
+	case server.id != "" && m.guard.hooks.server != nil:
+		return errInProcess
 	}
 	return nil
 }
@@ -107,7 +131,7 @@ func (m *merger) confirm(s *mergedSub, mayPair bool, c *comparison, now time.Tim
 	for i := range s.at {
 		at := &s.at[i]
 		switch {
-		case at.sub == nil || !at.confirmedAt.IsZero():
+		case at.input == nil || !at.confirmedAt.IsZero():
 		case m.lines[i].answers.Sent.After(at.sentAt):
 			at.confirmedAt = now
 			if side(i) != s.main {
@@ -117,13 +141,22 @@ func (m *merger) confirm(s *mergedSub, mayPair bool, c *comparison, now time.Tim
 			c.needsPong[i] = true
 		}
 	}
+	m.checkPermissions(s)
 	own, extra := s.at[ownSide], s.at[extraSide]
+	if own.refusal != nil {
+		c.refused = s
+		return
+	}
 	if !mayPair || extra.isRequested {
 		return
 	}
 	s.merge.Expect()
 	// A second line that began before the main one would hold older messages, and a doubt would deliver them late.
-	if m.extra != nil && !own.confirmedAt.IsZero() && now.Sub(own.confirmedAt) >= merge.Overlap {
+	if own.confirmedAt.IsZero() || now.Sub(own.confirmedAt) < merge.Overlap {
+		return
+	}
+	c.wantsExtra = true
+	if m.extra != nil && !m.extra.isOutdated {
 		m.subscribeExtra(s)
 	}
 }
@@ -132,10 +165,8 @@ func (m *merger) confirm(s *mergedSub, mayPair bool, c *comparison, now time.Tim
 func (m *merger) compareSub(s *mergedSub, c *comparison, now time.Time) {
 	main, second := s.main, s.main.other()
 	standing := s.merge.Compare(m.lines[main].answers, m.lines[second].answers)
-	if standing.InStep && m.lines[main].inDoubt && !m.lines[second].isDown { // before a handler gets a held request
-		m.replyVia(s, second)
-	} else {
-		m.replyVia(s, main)
+	if standing.InStep {
+		s.at[main].isAccepted, s.at[second].isAccepted = true, true
 	}
 	s.merge.SetDoubt(m.lines[main].inDoubt, m.deliverTo(s))
 
@@ -150,19 +181,19 @@ func (m *merger) compareSub(s *mergedSub, c *comparison, now time.Time) {
 	}
 	c.protection.Subs++
 	isProtected := c.protection.Add(s.subject, standing, s.at[extraSide].refusal, main == extraSide)
-	s.isProtected.Store(isProtected && !m.lines[ownSide].isDown && !m.lines[extraSide].isDown && m.extra.sharedSince.IsZero())
+	s.isProtected.Store(isProtected && !m.lines[ownSide].isDown && !m.lines[extraSide].isDown && !m.extra.isOutdated)
 }
 
 // replaceLines closes a line that is useless, or past a limit.
-func (m *merger) replaceLines(c comparison, server serverFacts, now time.Time) {
+func (m *merger) replaceLines(c comparison, now time.Time) {
 	x := m.extra
 	if x == nil {
 		return
 	}
-	if x.canPairWith(server) {
-		x.sharedSince = time.Time{}
-	} else if x.sharedSince.IsZero() {
-		x.sharedSince = now
+	own := &m.lines[ownSide]
+	mayHandOver := x.isOutdated && !own.inDoubt && !own.answers.Sent.IsZero()
+	if mayHandOver && x.handoverSince.IsZero() {
+		x.handoverSince = now
 	}
 	isTooFarBehind := func(i side) bool {
 		l, since := &m.lines[i], c.lacksSince[i]
@@ -182,7 +213,9 @@ func (m *merger) replaceLines(c comparison, server serverFacts, now time.Time) {
 		m.leaveOwnServer()
 	case c.owes[ownSide] > 2*merge.MaxCounts, m.memory.IsFull() && !m.lines[ownSide].conn.hasEnded():
 		m.dropExtra()
-	case !x.sharedSince.IsZero() && (!c.needsExtra || now.Sub(x.sharedSince) >= maxJoin):
+	case mayHandOver && (!c.needsExtra || now.Sub(x.handoverSince) >= maxJoin):
+		m.dropExtra()
+	case len(m.subs) == 0 && now.Sub(m.removedAt) >= idleWait:
 		m.dropExtra()
 	case m.memory.IsFull(): // nats.go has not dialled yet, and its old transport brings nothing more
 		m.ownDialled(m.lines[ownSide].conn)
@@ -201,7 +234,7 @@ func (m *merger) publishProtection(e connection.Event, hasEvent bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.current.Protection, g.current.ProtectionErr, g.current.SecondLine = m.protection.State, m.protection.Err, ""
-	if m.extra != nil {
+	if m.extra != nil && len(m.subs) > 0 {
 		g.current.SecondLine = m.extra.name
 	}
 	if hasEvent && !g.isClosed() && g.current.State != connection.StateClosed {

@@ -2,33 +2,29 @@ package guard
 
 import (
 	"context"
-	"errors"
-	"math/rand/v2"
-	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
-
-	"vigil/internal/client/standby"
-	"vigil/internal/wait"
 )
 
 const (
-	// The wait after a round of attempts doubles from firstSearchWait to lastSearchWait.
-	firstSearchWait, lastSearchWait = 250 * time.Millisecond, 4 * time.Second
-	// replyWait is how long an extra connection that is not needed any more stays open for replies.
+	// replyWait is how long an extra connection that is not needed any more stays open for replies. Later replies use the
+	// program's connection, where allow_responses may not permit them.
 	replyWait = 5 * time.Second
+	// idleWait is how long the extra connection waits for a new subscription after the last one.
+	idleWait = 2 * time.Second
 )
 
 // serverFacts describes the server of a connection. id is empty while it is not known.
-type serverFacts struct{ id, cluster, name string }
+type serverFacts struct {
+	id, cluster, name string
+	addresses         int // the length of nats.go's list of servers
+}
 
 func (g *guard) serverInUse() serverFacts {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return serverFacts{g.known.id, g.known.cluster, g.current.Server}
+	return serverFacts{g.known.id, g.known.cluster, g.current.Server, len(g.known.servers)}
 }
 
 // extraConn is the connection to a second server. It has a guard of its own, and never reconnects.
@@ -38,10 +34,14 @@ type extraConn struct {
 	nc        *nats.Conn
 	transport *conn
 	cut       context.CancelFunc // closes the socket
+	replies   *replyRoute
+	dropped   chan struct{} // closed by dropExtra
 
-	// Owned by the merger.
-	hasReplies  bool      // the program may have messages whose replies use nc
-	sharedSince time.Time // since when canPairWith is false for the program's server, or zero
+	// Guarded by merger.mu, and fixed after dropExtra.
+	hasRequests bool // the program may have messages whose replies use nc
+	// isOutdated is set when nats.go dials again. Its new login may have other permissions, or belong to another account.
+	isOutdated    bool
+	handoverSince time.Time // since when nats.go is connected again, or zero
 }
 
 // canPairWith reports whether x may be another server of the same cluster.
@@ -57,103 +57,37 @@ func (x *extraConn) close() {
 	x.cut()
 }
 
-// extraSearch is the merger's state for the search of a second server.
-type extraSearch struct {
-	isRunning   bool
-	lostAddress string    // conn.address of the last line that has failed; it is tried late
-	notBefore   time.Time // a server that closes each connection at once must not cause a busy loop
+// adoptExtra makes x the extra connection.
+func (m *merger) adoptExtra(x *extraConn) {
+	m.extra, m.lines[extraSide], m.open[x] = x, line{conn: x.transport}, struct{}{}
+	m.guard.secondLines.Add(1)
+	// Owned by the guard. Ends at most replyWait and a second after dropExtra, or with the program's connection.
+	go func() {
+		x.awaitEnd(m.guard.closed)
+		x.replies.use(m.nc)
+		x.close()
+		m.do(func() { delete(m.open, x) })
+	}()
 }
 
-// startSearch looks for a server that is not own, unless a search is running.
-func (m *merger) startSearch(own serverFacts) {
-	if m.search.isRunning {
+// awaitEnd waits until x has failed, or is needed neither for messages nor for replies.
+func (x *extraConn) awaitEnd(closed <-chan struct{}) {
+	select {
+	case <-x.dropped:
+	case <-x.transport.ended:
+		return
+	case <-closed:
 		return
 	}
-	m.search.isRunning = true
-	search, transport := m.search, m.lines[ownSide].conn
-	// Owned by the merger. Ends with it, when the program's transport has ended, or when a server is found.
-	go func() {
-		x := m.findExtra(own, transport, search)
-		adopt := func() {
-			m.search.isRunning, m.search.notBefore = false, time.Now().Add(firstSearchWait)
-			if x != nil {
-				m.extra, m.lines[extraSide] = x, line{conn: x.transport}
-				m.guard.secondLines.Add(1)
-			}
-			m.compareSoon()
-		}
-		if wasAdopted := m.do(adopt); !wasAdopted && x != nil {
-			x.close()
-		}
-	}()
-}
-
-// findExtra returns a connection to another server of the cluster, or nil if transport or the merger ends first.
-func (m *merger) findExtra(own serverFacts, transport *conn, search extraSearch) *extraConn {
-	ctx, cancel := context.WithCancel(m.ctx)
-	defer cancel()
-	// Owned by the search. Ends with it.
-	go func() {
+	for end := time.Now().Add(replyWait); x.hasRequests && x.transport.stale.Load() == nil && time.Now().Before(end); {
 		select {
-		case <-transport.ended:
-			cancel()
-		case <-ctx.Done():
+		case <-time.After(steadyInterval):
+		case <-x.transport.ended:
+			return
+		case <-closed:
+			return
 		}
-	}()
-	pause := time.Until(search.notBefore)
-	for round := 0; wait.For(ctx, max(pause, 0)) == nil && ctx.Err() == nil; round++ {
-		// The address in use comes last, but is tried: it may be that of a load balancer.
-		targets := m.guard.targets(ctx, transport)
-		if i := slices.IndexFunc(targets, func(t standby.Target) bool { return eventName(t.Address) == search.lostAddress }); i >= 0 {
-			lost := targets[i]
-			targets = append(slices.Delete(targets, i, i+1), lost)
-		}
-		for _, t := range targets {
-			x, err := m.connectExtra(ctx, t, round == 0)
-			if err != nil {
-				continue
-			}
-			if x.canPairWith(own) {
-				return x
-			}
-			x.close()
-		}
-		pause = min(firstSearchWait<<min(round, 8), lastSearchWait)
-		pause += rand.N(pause / 4)
 	}
-	return nil
-}
-
-// connectExtra logs in at a server. If isHurried is true, a silent address does not delay the others for long.
-func (m *merger) connectExtra(search context.Context, t standby.Target, isHurried bool) (*extraConn, error) {
-	g := m.guard
-	if err := search.Err(); err != nil {
-		return nil, err
-	}
-	ctx, cut := context.WithCancel(context.Background())
-	defer context.AfterFunc(search, cut)()
-	if isHurried {
-		defer time.AfterFunc(standby.FirstTimeout+loginRoundTrips*g.latestConn().idleRTT(), cut).Stop()
-	}
-	x := &extraConn{cut: cut}
-	o := g.loginOptions(t)
-	o.CustomDialer, o.InProcessServer = &loginDialer{guard: g, ctx: ctx, address: t.Address}, nil
-	o.AsyncErrorCB = func(nc *nats.Conn, _ *nats.Subscription, err error) { m.do(func() { m.handleExtraError(nc, err) }) }
-	watcher, err := newGuard(Config{Heartbeat: g.cfg.Heartbeat})
-	if err == nil {
-		watcher.parent, watcher.eventsUnused = g, false
-		err = watcher.hook(&o)
-	}
-	if err == nil {
-		x.nc, err = o.Connect()
-	}
-	if err != nil {
-		cut()
-		return nil, err
-	}
-	x.transport = watcher.latestConn()
-	x.serverFacts = serverFacts{x.nc.ConnectedServerId(), x.nc.ConnectedClusterName(), t.URL.String()}
-	return x, nil
 }
 
 // dropExtra ends the extra connection. The program's connection is the main line of all subscriptions afterwards.
@@ -162,26 +96,18 @@ func (m *merger) dropExtra() {
 	if x == nil {
 		return
 	}
-	for _, s := range m.active() {
-		m.endLine(s, extraSide)
-		m.unsubscribeExtra(s)
+	for s := range m.subs {
+		m.leaveExtra(s)
 	}
-	for _, s := range m.subs {
-		m.replyVia(s, ownSide)
-	}
-	mayHaveReplies := x.hasReplies && !m.lines[extraSide].isDown
 	m.extra, m.lines[extraSide] = nil, line{}
+	close(x.dropped)
 	m.compareSoon()
-	// Owned by the guard. Ends after replyWait and a second, or sooner with the program's connection.
-	go func() {
-		if mayHaveReplies {
-			select {
-			case <-time.After(replyWait):
-			case <-m.guard.closed:
-			}
-		}
-		x.close()
-	}()
+}
+
+// leaveExtra makes the program's connection the only line of s.
+func (m *merger) leaveExtra(s *mergedSub) {
+	m.endLine(s, extraSide)
+	m.unsubscribeExtra(s)
 }
 
 // subscribeExtra subscribes on the extra connection.
@@ -190,63 +116,53 @@ func (m *merger) subscribeExtra(s *mergedSub) {
 	s.at[extraSide].isRequested = true
 	s.requests++
 	request := s.requests
-	m.subscribing.Add(1)
 	// Owned by the merger. Ends when no write holds the lock of the extra connection.
 	go func() {
-		sub, err := x.nc.ChanSubscribe(s.subject, m.input)
+		in, err := m.subscribeInput(x.nc, s, extraSide)
+		if err != nil { // the connection is closed
+			return
+		}
 		isWanted := false
 		m.do(func() {
-			at := &s.at[extraSide]
-			isWanted = err == nil && s.requests == request
+			isWanted = s.requests == request
 			if isWanted {
-				at.sub, at.sentAt, m.bySource[sub] = sub, time.Now(), s
+				s.at[extraSide].input, s.at[extraSide].sentAt = in, time.Now()
+				s.limitInputs()
 			}
-			m.subscribed()
+			close(in.ready)
+			m.compareSoon()
 		})
-		if err == nil && !isWanted {
-			_ = sub.Unsubscribe() // the connection may be closed
+		if !isWanted {
+			_ = in.sub.Unsubscribe() // the connection may be closed
 		}
 	}()
 }
 
 // unsubscribeExtra ends s on the extra connection. Its later messages are ignored.
 func (m *merger) unsubscribeExtra(s *mergedSub) {
-	sub := s.at[extraSide].sub
+	in := s.at[extraSide].input
 	s.at[extraSide] = source{}
 	s.requests++
-	if sub != nil {
-		delete(m.bySource, sub)
+	if in != nil {
 		// Owned by the merger. Ends when no write holds the lock of the extra connection.
-		go func() { _ = sub.Unsubscribe() }()
+		go func() { _ = in.sub.Unsubscribe() }()
 	}
 }
 
-// handleExtraError marks the subscriptions that the second server has refused. The program's connection still has them.
-func (m *merger) handleExtraError(nc *nats.Conn, err error) {
-	if m.extra == nil || m.extra.nc != nc {
-		return
-	}
-	for _, s := range m.active() {
-		isDenied := strings.Contains(err.Error(), "Subscription to "+strconv.Quote(s.subject))
-		// This error does not name the subscription. It arrives long before a new one is in step.
-		mayBeOverLimit := errors.Is(err, nats.ErrMaxSubscriptionsExceeded) && s.main == ownSide && !s.merge.Standing().InStep
-		if s.at[extraSide].isRequested && (isDenied || mayBeOverLimit) {
-			m.endLine(s, extraSide)
-			m.unsubscribeExtra(s)
-			m.replyVia(s, ownSide)
-			s.at[extraSide] = source{isRequested: true, refusal: err}
-		}
-	}
-	m.compareSoon()
-}
-
-// yieldSecondLine closes the extra connection, because the program's connection needs its place at the servers. It
-// reports whether there was one. The caller must not hold mu.
+// yieldSecondLine closes all extra connections at once, because the program's connection needs their place at the servers.
+// It reports whether there was one. No search begins while the program's transport is down. The caller must not hold mu.
 func (g *guard) yieldSecondLine() (hadOne bool) {
 	if m := g.merger.Load(); m != nil {
 		m.do(func() {
-			hadOne = m.extra != nil
+			hadOne = len(m.open) > 0 || m.search.cancel != nil
+			m.search.reset()
+			m.catchUp()
 			m.dropExtra()
+			for x := range m.open {
+				x.replies.use(m.nc)
+				x.cut()
+			}
+			clear(m.open)
 		})
 	}
 	return hadOne

@@ -46,7 +46,7 @@ func (l *line) endBatch(now time.Time) (pingAt time.Time) {
 }
 
 // observe reads the state of the transport, and reports whether it has changed. The messages from before the latest PONG
-// may still be in the merger's input.
+// may still wait in the inputs.
 func (l *line) observe(now time.Time) (hasChanged bool) {
 	before, c, d := *l, l.conn, &l.doubt
 	l.isDown = c == nil || !c.watched.Load() || c.hasEnded() || c.stale.Load() != nil

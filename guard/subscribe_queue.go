@@ -2,7 +2,6 @@ package guard
 
 import (
 	"sync"
-	"sync/atomic"
 
 	"github.com/nats-io/nats.go"
 )
@@ -10,72 +9,97 @@ import (
 // maxIdleBatch is the largest batch whose memory the queue reuses. A burst must not keep its memory.
 const maxIdleBatch = 4096
 
-// messageQueue has the merged messages that wait for a handler. One goroutine adds, and one takes.
+// messageQueue has the merged messages that wait for the program. It counts them in the subscription on the program's
+// connection, whichever line has brought them. So Drain, Pending and Dropped of nats.go include them.
 type messageQueue struct {
-	messages, bytes atomic.Int64 // added and not handled yet
+	// Fixed after construction.
+	own *input
+	ch  chan *nats.Msg // the program's channel, which replaces waiting; nil for a handler
 
-	mu      sync.Mutex
 	changed sync.Cond
 
-	// Guarded by mu.
-	waiting               []*nats.Msg
-	maxMessages, maxBytes int64 // negative for no limit
-	isClosed              bool
+	// Guarded by own.mu.
+	waiting               []delivery
+	bytes                 int // of the own.queued messages that are not handled yet
+	maxMessages, maxBytes int // negative for no limit
 }
 
-func newMessageQueue() *messageQueue {
-	q := &messageQueue{maxMessages: nats.DefaultSubPendingMsgsLimit, maxBytes: nats.DefaultSubPendingBytesLimit}
-	q.changed.L = &q.mu
+func newMessageQueue(own *input, ch chan *nats.Msg) *messageQueue {
+	q := &messageQueue{own: own, ch: ch, maxMessages: nats.DefaultSubPendingMsgsLimit, maxBytes: nats.DefaultSubPendingBytesLimit}
+	if ch != nil {
+		q.maxMessages, q.maxBytes = cap(ch), -1
+	}
+	q.changed.L = own.mu
 	return q
 }
 
 func (q *messageQueue) setLimits(messages, bytes int) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.maxMessages, q.maxBytes = int64(messages), int64(bytes)
+	q.own.mu.Lock()
+	defer q.own.mu.Unlock()
+	q.maxMessages, q.maxBytes = messages, bytes
 }
 
-// add adds a message, and reports whether the limits allow it.
-func (q *messageQueue) add(msg *nats.Msg) bool {
-	size := int64(len(msg.Data))
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.maxMessages > 0 && q.messages.Load() >= q.maxMessages || q.maxBytes > 0 && q.bytes.Load()+size > q.maxBytes {
+func (q *messageQueue) limits() (messages, bytes int) {
+	q.own.mu.Lock()
+	defer q.own.mu.Unlock()
+	return q.maxMessages, q.maxBytes
+}
+
+// add adds a message without waiting, or counts it as dropped. After the end of the subscription, it does nothing.
+func (q *messageQueue) add(d delivery) (isDropped bool) {
+	size := len(d.msg.Data)
+	q.own.mu.Lock()
+	defer q.own.mu.Unlock()
+	switch {
+	case *q.own.isClosed:
+		return false
+	case q.ch != nil:
+		select {
+		case q.ch <- d.bind(q.own.sub):
+			return false
+		default:
+		}
+	case (q.maxMessages < 0 || q.own.queued < q.maxMessages) && (q.maxBytes < 0 || q.bytes+size <= q.maxBytes):
+		q.count(1, size)
+		q.waiting = append(q.waiting, d)
+		q.changed.Signal()
 		return false
 	}
-	q.messages.Add(1)
-	q.bytes.Add(size)
-	q.waiting = append(q.waiting, msg)
-	if len(q.waiting) == 1 {
-		q.changed.Signal()
-	}
+	q.own.droppedAtQueue++
+	*q.own.dropped++
 	return true
 }
 
-// take waits for messages, and returns all. It reuses the memory of the previous batch. After close, the last result is
-// empty.
-func (q *messageQueue) take(previous []*nats.Msg) (batch []*nats.Msg) {
+// count changes the counts of pending messages. The caller holds own.mu.
+func (q *messageQueue) count(messages, bytes int) {
+	q.own.queued += messages
+	q.bytes += bytes
+	*q.own.messages += messages
+	*q.own.bytes += bytes
+}
+
+// take waits for messages, and returns all. It reuses the memory of the previous batch. After the end of the subscription,
+// the result is empty.
+func (q *messageQueue) take(previous []delivery) (batch []delivery) {
 	if cap(previous) > maxIdleBatch {
 		previous = nil
 	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for len(q.waiting) == 0 && !q.isClosed {
+	q.own.mu.Lock()
+	defer q.own.mu.Unlock()
+	for len(q.waiting) == 0 && !*q.own.isClosed {
 		q.changed.Wait()
 	}
 	batch, q.waiting = q.waiting, previous[:0]
+	if *q.own.isClosed {
+		return nil
+	}
 	return batch
 }
 
-// handled is called for each message, with the size of its payload.
-func (q *messageQueue) handled(size int) {
-	q.messages.Add(-1)
-	q.bytes.Add(-int64(size))
-}
-
-func (q *messageQueue) close() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.isClosed = true
-	q.changed.Signal()
+// handled is called for each message, with the size of its payload. It reports whether the subscription has ended.
+func (q *messageQueue) handled(size int) (hasEnded bool) {
+	q.own.mu.Lock()
+	defer q.own.mu.Unlock()
+	q.count(-1, -size)
+	return *q.own.isClosed
 }
