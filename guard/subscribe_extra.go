@@ -99,6 +99,9 @@ func (m *merger) dropExtra() {
 	for s := range m.subs {
 		m.leaveExtra(s)
 	}
+	if x.transport.hasEnded() {
+		x.replies.use(m.nc)
+	}
 	m.extra, m.lines[extraSide] = nil, line{}
 	close(x.dropped)
 	m.compareSoon()

@@ -89,7 +89,7 @@ func (m *merger) routeReplies() {
 		return
 	}
 	x.replies.isPreferred.Store(own.inDoubt || x.isOutdated)
-	if extra.isDown || extra.inDoubt && !own.inDoubt {
+	if extra.isDown || x.transport.hasEnded() || extra.inDoubt && !own.inDoubt {
 		x.replies.use(m.nc)
 	} else {
 		x.replies.use(x.nc)

@@ -120,3 +120,40 @@ func TestSlowSubscription(t *testing.T) {
 		nc.Close()
 	}
 }
+
+func TestErrorHandlerSeesCounts(t *testing.T) {
+	t.Parallel()
+	reported, proceed := make(chan *nats.Subscription, 1), make(chan struct{})
+	defer close(proceed)
+	nc, _ := connectWith(t, natsserver.Start(t, server.Options{}).ClientURL(), guard.Config{Heartbeat: never},
+		nats.ErrorHandler(func(_ *nats.Conn, sub *nats.Subscription, _ error) { reported <- sub }))
+	sub := testenv.MustGet[*guard.Subscription](t)(guard.Subscribe(nc, "numbers", func(*nats.Msg) { <-proceed }))
+	testenv.Must(t, sub.SetPendingLimits(-1, 20))
+	publishNumbers(t, nc, 100)
+	slow := testenv.Await(t, "the report", reported)
+	testenv.Eventually(t, "15 pending and 85 dropped messages", func() bool {
+		messages, bytes, _ := slow.Pending()
+		dropped, _ := slow.Dropped()
+		return messages == 15 && bytes == 20 && dropped == 85
+	})
+}
+
+func TestNoSearchWithoutSecondServer(t *testing.T) {
+	t.Parallel()
+	for cluster, want := range map[string]error{"edge": connection.ErrNoCluster, "in-process": connection.ErrNoSecondServer} {
+		// A single leaf node sends its own name as that of the cluster.
+		s := natsserver.Start(t, server.Options{ServerName: "edge", Cluster: server.ClusterOpts{Name: cluster, Host: "127.0.0.1", Port: -1}})
+		var options []nats.Option
+		if cluster == "in-process" {
+			options = append(options, nats.InProcessServer(s))
+		}
+		nc, events := connectWith(t, s.ClientURL(), guard.Config{Heartbeat: never}, options...)
+		logins := func() uint64 { return testenv.MustGet[*server.Varz](t)(s.Varz(nil)).TotalConnections }
+		before := logins()
+		testenv.MustGet[*guard.Subscription](t)(guard.Subscribe(nc, "numbers", func(*nats.Msg) {}))
+		e := events.await(connection.EventUnprotected, 1)
+		if n := logins() - before; !errors.Is(e.Err, want) || n > 0 {
+			t.Errorf("%s: got %v after %d logins, want %v and none", cluster, e.Err, n, want)
+		}
+	}
+}
