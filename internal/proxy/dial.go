@@ -70,11 +70,10 @@ func (d *dialer) find(ctx context.Context) *server {
 func (d *dialer) fail(t standby.Target, err error) {
 	d.servers.markFailed(t.Address)
 	loss := &connection.Loss{Cause: connection.CauseOfError(err), Server: urlOf(t), At: time.Now(), Err: err}
-	_, isTLS := errors.AsType[*connection.TLSError](err)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		loss.Cause, loss.Err = connection.CauseTimeout, errLateInfo
-	case isTLS, errors.Is(err, connection.ErrNoTLS):
+	case isTLSFailure(err):
 		loss.Cause = connection.CauseTLS
 	case errors.Is(err, standby.ErrNoInfo):
 		loss.Cause = connection.CauseProtocol

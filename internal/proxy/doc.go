@@ -21,6 +21,7 @@
 //	session    one client and its server, from INFO to the end
 //	operations what a session does with the operations that are not messages
 //	watch      what a session does about a stale server, and about a client that hangs
+//	keep       keeps a stale connection while TLS with the other servers fails
 //	leave      ends a session that still works: in lame duck mode, and when the proxy stops
 //	relay      passes operations from one peer to the other
 //	peer       one connection: writes whole operations, and is a liveness.Conn

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -116,6 +117,37 @@ func TestTLS(t *testing.T) {
 			if n := p.Clients(); n > 0 {
 				t.Errorf("%d clients", n)
 			}
+		})
+	}
+}
+
+func TestStaleConnectionStaysWhileCertificatesFail(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	for _, end := range []string{"the server continues", "the certificate is replaced"} {
+		t.Run(end, func(t *testing.T) {
+			t.Parallel()
+			ca := pki.New(t)
+			valid := ca.Server("127.0.0.1")
+			var other atomic.Pointer[tls.Config]
+			other.Store(pki.New(t).Server("127.0.0.1"))
+			const info = "INFO {\"tls_required\":true}\r\n"
+			a := startFake(t, info, func(nc net.Conn) net.Conn { return tls.Server(nc, valid) })
+			b := startFake(t, info, func(nc net.Conn) net.Conn { return tls.Server(nc, other.Load()) })
+			p := start(t, Config{Servers: a.url + "," + b.url, TLS: ca.Client(), Heartbeat: short, PausedWait: -1})
+			client, server := a.login(t, p)
+			a.isSilent.Store(true)
+			answerPings(client)
+			p.awaitLog(t, "raw: the stale connection stays open: "+b.url+" answers")
+			p.awaitLog(t, "unknown authority")
+			if end == "the server continues" {
+				answerPings(server)
+				p.events.Next(t, connection.EventResumed)
+				return
+			}
+			other.Store(valid)
+			p.awaitClients(t, 0)
+			b.login(t, p)
 		})
 	}
 }

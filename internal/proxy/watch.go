@@ -99,8 +99,10 @@ func (s *session) watchServer(stop <-chan struct{}) {
 		}
 		status.lose(s, loss)
 		dialer.servers.markFailed(s.server.address)
+		failures := &tlsFailures{session: s, byAddress: make(map[string]error)}
 		stale := standby.Stale{
-			Socket: &s.server.Socket, Server: s.server.id, Loss: loss, Ended: s.ctx.Done(), Search: dialer.search(),
+			Socket: &s.server.Socket, Server: s.server.id, Loss: loss, Ended: s.ctx.Done(),
+			Search: failures.search(), MustKeep: failures.mustKeep,
 			PausedWait: s.server.evidence().path.PausedWait(s.proxy.cfg.PausedWait),
 			OnCandidate: func(next *standby.Candidate) {
 				if next != nil {
