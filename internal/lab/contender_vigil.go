@@ -7,6 +7,7 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/client/liveness"
 	"vigil/publisher"
 	"vigil/subscriber"
 )
@@ -88,9 +89,9 @@ func (c *vigilClient) Close() {
 	_ = c.sub.Close()
 }
 
-// reportDeaf reports the deaf window when the client is connected again after a loss.
+// reportDeaf reports the deaf window when the client is connected again after a loss, or has found a gap.
 func (p JoinConfig) reportDeaf(e connection.Event) {
-	if e.Kind == connection.EventResumed {
+	if e.Kind == connection.EventResumed || e.Deaf() > 0 {
 		p.Report(Event{Kind: EventDeaf, From: e.DeafFrom.UnixNano(), To: e.DeafTo.UnixNano()})
 	}
 }
@@ -111,8 +112,14 @@ func (p JoinConfig) reportLoss(e connection.Event) {
 	case connection.EventLost:
 		p.Report(Event{Kind: EventLost, Cause: e.Loss.Error(), Silence: int64(e.Loss.Evidence.Silence), Pauses: e.Loss.Evidence.Pauses, SelfDetected: e.Loss.Cause.Stale()})
 	case connection.EventResumed:
-		// A new connection to the same server always has a deaf window.
-		isSameConnection := e.Loss != nil && e.Server == e.Loss.Server && e.Deaf() == 0
-		p.Report(Event{Kind: EventConnected, Kept: isSameConnection})
+		p.Report(Event{Kind: EventConnected, Kept: wasKept(e)})
 	}
+}
+
+// wasKept reports whether an EventResumed is for a stale connection that works again. Its deaf window is empty, or, in a
+// cluster, includes the time for new routes. A new connection to the same server has a window without that time.
+func wasKept(e connection.Event) bool {
+	isSameServer := e.Loss != nil && e.Server == e.Loss.Server
+	allowsForRoutes := e.DeafTo.Sub(e.At) > liveness.SubscriptionSpread
+	return isSameServer && (e.Deaf() == 0 || allowsForRoutes)
 }

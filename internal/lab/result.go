@@ -69,7 +69,8 @@ type Conduct struct {
 	// are no false alarms.
 	Kept int `json:"kept"`
 	// DeafReportedMS is the length of all deaf windows that the client reported. Contradicted counts the messages that
-	// were published and received within them, so that the client was not deaf. Both are nil if it reported no window.
+	// were published and received within them before the client resumed, so that it was not deaf. Both are nil if it
+	// reported no window.
 	DeafReportedMS *int64 `json:"deaf_reported_ms"`
 	Contradicted   *int   `json:"contradicted"`
 	// firstUncovered is when the first of Result.Uncovered was published, counted from the beginning of the fault.
@@ -97,13 +98,7 @@ type Rules struct {
 	// MaxDetectionKnown is set.
 	MaxDetection      time.Duration
 	MaxDetectionKnown bool
-	// InterestDelay is how long after the end of a deaf window a message may still be missed. In a cluster, a server
-	// confirms a subscription before the others know it.
-	InterestDelay time.Duration
 }
-
-// ClusterInterestDelay is the InterestDelay of a cluster whose servers share a busy machine.
-const ClusterInterestDelay = 1500 * time.Millisecond
 
 // minDeafness is the shortest time without a message that counts as deafness.
 const minDeafness = 500 * time.Millisecond
@@ -259,9 +254,10 @@ func (t Trace) addMissed(r *Result, c *Conduct) {
 		}
 		arrived[e.N], highest = e.At, max(highest, e.N)
 	}
-	var windows []window
+	var windows, untilResumed []window
 	for _, e := range t.eventsOfKind(EventDeaf) {
-		windows = append(windows, window{from: time.Unix(0, e.From), to: time.Unix(0, e.To)})
+		w := window{from: time.Unix(0, e.From), to: time.Unix(0, e.To)}
+		windows, untilResumed = append(windows, w), append(untilResumed, w.withoutTail(time.Unix(0, e.At)))
 	}
 	uncovered, contradicted, started := 0, 0, false
 	for _, n := range t.Taken {
@@ -271,15 +267,15 @@ func (t Trace) addMissed(r *Result, c *Conduct) {
 		case !started: // published before the client had subscribed
 		case !received:
 			r.Missed++
-			if !covered(windows, n.At, windowSlack) && !covered(windows, n.At.Add(-t.InterestDelay), 0) {
+			if !covered(windows, n.At, windowSlack) {
 				if uncovered++; uncovered == 1 {
 					c.firstUncovered = n.At.Sub(t.Began)
 				}
 			}
-		case !covered(windows, n.At, -Promise):
+		case !covered(untilResumed, n.At, -Promise):
 			// The message was published outside the windows, or at the beginning of one. A window begins with the last
 			// answered PING, and messages published soon after that PING may still have arrived.
-		case covered(windows, time.Unix(0, at), -Promise) && covered(windows, time.Unix(0, at).Add(windowSlack), 0):
+		case covered(untilResumed, time.Unix(0, at), -Promise) && covered(untilResumed, time.Unix(0, at).Add(windowSlack), 0):
 			contradicted++ // published and received within a window, and not just before its end
 		}
 	}

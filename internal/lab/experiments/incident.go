@@ -111,7 +111,7 @@ func (i Incident) Run(ctx context.Context) ([]Result, error) {
 		members := slices.Concat(stages[2*k].Members, stages[2*k+1].Members)
 		for _, c := range clientsOf(broker) {
 			m := members[slices.IndexFunc(members, func(m *lab.ClientProcess) bool { return m.Name == c.Name })]
-			r := measure(m, broker)
+			r := measure(m)
 			r.Broker, r.Fault, r.Mode, r.Contender, r.RunID = broker, FaultCrash, i.Mode, c.Name, id
 			all = append(all, r)
 		}
@@ -133,13 +133,10 @@ func clientsOf(broker string) []lab.Contender {
 }
 
 // measure returns a client's result. It ignores messages that were published after the host was on again.
-func measure(c *lab.ClientProcess, broker string) Result {
+func measure(c *lab.ClientProcess) Result {
 	t := c.Trace
 	t.Taken = slices.DeleteFunc(slices.Clone(t.Taken), func(n lab.Number) bool { return n.At.After(t.Ended) })
 	t.Rules = lab.Rules{ShouldClose: true, MaxDetection: c.MaxDetection, MaxDetectionKnown: true}
-	if serversOf(broker) == lab.NATSCluster {
-		t.InterestDelay = lab.ClusterInterestDelay
-	}
 	measured, conduct := t.Measure()
 	// At two servers, the power loss causes such a short gap that the longest one may have another cause.
 	hasNoLongGap := measured.DeafMS != nil && *measured.DeafMS == 0

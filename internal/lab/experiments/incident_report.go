@@ -48,6 +48,8 @@ func WriteResults(w io.Writer, results []Result) {
 	writeTables(w, []string{"noticed after", "receives again after", "missed"}, results, func(r Result) (string, table.Row) { return r.Broker, r.row() })
 	fmt.Fprint(w, "The rows with two servers need a cluster, and Vigil's broker has none.\n\n")
 	report.WriteText(w, summary(results), 80, "")
+	fmt.Fprintln(w)
+	report.WriteText(w, windowSummary(results), 80, "")
 	if slices.ContainsFunc(results, func(r Result) bool { return r.Mode == fault.Proxied }) {
 		fmt.Fprintln(w)
 		report.WriteText(w, proxyNote, 80, "")
@@ -99,6 +101,26 @@ func formatSeconds(ms int64) string {
 		return fmt.Sprintf("%.2f s", float64(ms)/1000)
 	}
 	return fmt.Sprintf("%.1f s", float64(ms)/1000)
+}
+
+// windowSummary names the clients with Vigil that missed messages outside their deaf windows.
+func windowSummary(results []Result) string {
+	const intro = "Vigil and the guard report the window in which they may have missed messages. "
+	var found []string
+	for _, r := range results {
+		outside := r.Missed // if the client reported no window
+		if r.Uncovered != nil {
+			outside = *r.Uncovered
+		}
+		isPlain := r.Contender == "nats.go" || r.Contender == "nats.go-1s"
+		if outside > 0 && !isPlain {
+			found = append(found, fmt.Sprintf("%d (%s, on %s)", outside, clientNames[r.Contender], r.Broker))
+		}
+	}
+	if len(found) == 0 {
+		return intro + "No missed message was outside a reported window."
+	}
+	return intro + "Missed outside a reported window: " + strings.Join(found, ", ") + "."
 }
 
 // summary compares Vigil's subscribers with nats.go, all as clients of nats-server.

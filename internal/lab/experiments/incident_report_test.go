@@ -34,11 +34,11 @@ func trace(lost time.Duration, from, to int) lab.Trace {
 
 // All messages count that were published before the host was back, even if the client detected the loss only later.
 func TestMeasureIncident(t *testing.T) {
-	soon := measure(&lab.ClientProcess{Contender: lab.Contender{Name: "nats.go-1s"}, Trace: trace(3*time.Second, 2, 6)}, lab.Vigil)
+	soon := measure(&lab.ClientProcess{Contender: lab.Contender{Name: "nats.go-1s"}, Trace: trace(3*time.Second, 2, 6)})
 	if soon.undetected() || *soon.DetectedMS != 3000 || *soon.ResumedMS != 4000 || soon.Missed != 4 || soon.ComputedMS != nil {
 		t.Errorf("noticed soon: %+v", soon)
 	}
-	late := measure(&lab.ClientProcess{Contender: lab.Contender{Name: "nats.go", MaxDetection: 6 * time.Minute}, Trace: trace(15*time.Second, 2, 18)}, lab.Vigil)
+	late := measure(&lab.ClientProcess{Contender: lab.Contender{Name: "nats.go", MaxDetection: 6 * time.Minute}, Trace: trace(15*time.Second, 2, 18)})
 	if !late.undetected() || *late.DetectedMS != 15000 || late.Missed != 11 || *late.ComputedMS != 360_000 {
 		t.Errorf("noticed when the host was back: %+v", late)
 	}
@@ -57,7 +57,7 @@ func TestMeasureTwoServers(t *testing.T) {
 			}
 		}
 		trace.Events = append(trace.Events, lab.Event{At: after(lost).UnixNano(), Kind: lab.EventLost, SelfDetected: true})
-		return measure(&lab.ClientProcess{Contender: lab.ForIncident()[0], Trace: trace}, lab.NATSServer)
+		return measure(&lab.ClientProcess{Contender: lab.ForIncident()[0], Trace: trace})
 	}
 	for lost, want := range map[time.Duration]string{900 * time.Millisecond: "[0.90 s 0.05 s 0]", 1800 * time.Millisecond: "[– 0.05 s 0]"} {
 		r := measureWithout(-1, lost)
@@ -114,6 +114,7 @@ func TestWriteResults(t *testing.T) {
 		"The rows with two servers need a cluster, and Vigil's broker has none.",
 		"missed 0 messages\nif it was subscribed at two servers, and 360 with its defaults.",
 		"was back after 12 s.\n",
+		"Vigil and the guard report the window",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the table lacks %q:\n%s", want, &out)
@@ -133,5 +134,22 @@ func TestIncidentVerdict(t *testing.T) {
 	}
 	if err := IncidentVerdict([]Result{{}, {Result: lab.Result{Broker: lab.Vigil}, Broken: "did not notice"}}); err == nil || !strings.Contains(err.Error(), "did not notice") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestWindowSummary(t *testing.T) {
+	results := []Result{
+		{Result: lab.Result{Contender: lab.GuardedRedundantName}},
+		{Result: lab.Result{Contender: "vigil", Missed: 60, Uncovered: new(0)}},
+		{Result: lab.Result{Contender: "nats.go", Missed: 2400}},
+	}
+	if got := windowSummary(results); !strings.Contains(got, "No missed message was outside a reported window") {
+		t.Error(got)
+	}
+	results = append(results,
+		Result{Result: lab.Result{Broker: lab.NATSServer, Contender: "nats.go-guarded", Missed: 360, Uncovered: new(2)}},
+		Result{Result: lab.Result{Broker: lab.Vigil, Contender: "vigil", Missed: 7}}) // with no window at all
+	if got := windowSummary(results); !strings.HasSuffix(got, "window: 2 (nats.go with the guard, on nats-server), 7 (Vigil, on vigil).") {
+		t.Error(got)
 	}
 }

@@ -181,9 +181,6 @@ func (t *trial) cell(x *lab.ClientProcess) Cell {
 	trace := x.Trace
 	latest, known := t.maxDetection(x.Contender)
 	trace.Rules = lab.Rules{ShouldClose: t.kind.dead, CauseWords: t.kind.causeWords, Idle: t.activity == IdleActivity, MaxDetection: latest, MaxDetectionKnown: known}
-	if t.Broker == lab.NATSCluster {
-		trace.InterestDelay = lab.ClusterInterestDelay
-	}
 	c := Cell{Activity: t.activity, Run: t.run, Dead: t.kind.dead, FaultMS: trace.Ended.Sub(trace.Began).Milliseconds()}
 	c.Result, c.Conduct = trace.Measure()
 	c.Broker, c.Fault, c.Mode, c.Contender = t.Broker, t.kind.name, t.Hosts.Mode, x.Name

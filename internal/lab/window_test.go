@@ -1,0 +1,44 @@
+package lab
+
+import (
+	"testing"
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/client/liveness"
+)
+
+// resumedEvent returns the event of a subscriber that is at the same server again after 5 s.
+func resumedEvent(inCluster, isRevived bool) connection.Event {
+	e := connection.Event{Kind: connection.EventResumed, At: time.Unix(15, 0), Server: "a", Loss: &connection.Loss{Server: "a"}}
+	liveness.Outage{From: time.Unix(10, 0), To: e.At, HasSubs: true, HasPeers: inCluster, IsRevived: isRevived}.Describe(&e)
+	return e
+}
+
+func TestWasKept(t *testing.T) {
+	for _, inCluster := range []bool{false, true} {
+		for _, isRevived := range []bool{false, true} {
+			if got := wasKept(resumedEvent(inCluster, isRevived)); got != isRevived {
+				t.Errorf("in a cluster %v, revived %v: got %v", inCluster, isRevived, got)
+			}
+		}
+	}
+}
+
+// Between the resume and DeafTo, a message may arrive or not. After DeafTo, it must arrive.
+func TestEndOfWindow(t *testing.T) {
+	e := resumedEvent(true, true)
+	before, inTail := e.DeafFrom.Add(-time.Second), e.At.Add(time.Second)
+	r, c := Trace{
+		Began: e.DeafFrom, Ended: e.At, End: e.At.Add(time.Minute),
+		Taken: []Number{{0, before}, {1, inTail}, {2, e.DeafTo.Add(-time.Millisecond)}, {3, e.DeafTo.Add(time.Millisecond)}},
+		Events: []Event{
+			{Kind: EventReceived, At: before.UnixNano(), N: 0},
+			{Kind: EventDeaf, At: e.At.UnixNano(), From: e.DeafFrom.UnixNano(), To: e.DeafTo.UnixNano()},
+			{Kind: EventReceived, At: inTail.UnixNano(), N: 1},
+		},
+	}.Measure()
+	if r.Missed != 2 || *r.Uncovered != 1 || *c.Contradicted != 0 {
+		t.Errorf("%d missed, %d uncovered, %d contradicted; want 2, 1 and 0", r.Missed, *r.Uncovered, *c.Contradicted)
+	}
+}
