@@ -95,7 +95,18 @@ func (c *cable) dropFlags(dir Direction, flags Flags) error {
 	return c.replace("drop/flags", rules...)
 }
 
-// heal ends drop and dropFlags.
+// dropPort drops segments in direction dir from or to a port. It replaces the rules of earlier calls.
+func (c *cable) dropPort(dir Direction, port uint16) error {
+	var rules []*nftables.Rule
+	for _, direction := range dir.split() {
+		rules = append(rules,
+			c.rule("drop/port", direction, tcpPort(sourcePortOffset, port)...),
+			c.rule("drop/port", direction, tcpPort(destinationPortOffset, port)...))
+	}
+	return c.replace("drop/port", rules...)
+}
+
+// heal ends drop, dropFlags and dropPort.
 func (c *cable) heal() error {
 	if err := c.replace("drop"); err != nil {
 		return err
@@ -117,7 +128,7 @@ func (c *cable) replace(tag string, rules ...*nftables.Rule) error {
 	return err
 }
 
-// dropped returns how many packets were dropped by drop, dropFlags and impair.
+// dropped returns how many packets were dropped by drop, dropFlags, dropPort and impair.
 func (c *cable) dropped() (packets uint64, err error) {
 	packets, err = c.sw.filter.count(portPrefix(c.hostNumber))
 	if err == nil && c.arrivalFilter != nil {

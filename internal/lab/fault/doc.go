@@ -40,6 +40,7 @@
 //	fault                                   begin                  end
 //	packets dropped, one way or both        Site.Cut, Host.Drop    Mend, Heal
 //	only FIN or RST dropped                 Host.DropFlags         Heal
+//	only one TCP port dropped               Host.DropPort          Heal
 //	frames lost at random                   Host.Impair, Loss      Impair
 //	long packets lost, without ICMP         Host.Impair, MTU       Impair
 //	a slow link with a limited queue        Host.Impair, Rate      Impair

@@ -12,8 +12,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// flagsOffset is the offset of the flags in a TCP header.
-const flagsOffset = 13
+// The offsets of fields in a TCP header.
+const (
+	sourcePortOffset      = 0
+	destinationPortOffset = 2
+	flagsOffset           = 13
+)
 
 // filter is one nftables chain in a namespace. Its rules drop or reject packets, and count them. Each rule
 // has a tag, by which it can be found again. A tag is a path such as "p2-/drop/all": a call for "p2-/drop"
@@ -178,18 +182,29 @@ func longerThan(size int) []expr.Any {
 	}
 }
 
-// tcpFlags matches TCP segments over IPv4 that have any of the flags (expr.CmpOpNeq) or none of
-// them (expr.CmpOpEq).
-func tcpFlags(op expr.CmpOp, flags Flags) []expr.Any {
+// tcpField matches TCP segments over IPv4, and loads a field of their header into the first register.
+func tcpField(offset, length uint32) []expr.Any {
 	return []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyPROTOCOL, Register: unix.NFT_REG_1},
 		equal(binary.BigEndian.AppendUint16(nil, unix.ETH_P_IP)),
 		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: unix.NFT_REG_1},
 		equal([]byte{unix.IPPROTO_TCP}),
-		&expr.Payload{DestRegister: unix.NFT_REG_1, Base: expr.PayloadBaseTransportHeader, Offset: flagsOffset, Len: 1},
+		&expr.Payload{DestRegister: unix.NFT_REG_1, Base: expr.PayloadBaseTransportHeader, Offset: offset, Len: length},
+	}
+}
+
+// tcpFlags matches TCP segments over IPv4 that have any of the flags (expr.CmpOpNeq) or none of
+// them (expr.CmpOpEq).
+func tcpFlags(op expr.CmpOp, flags Flags) []expr.Any {
+	return append(tcpField(flagsOffset, 1),
 		&expr.Bitwise{SourceRegister: unix.NFT_REG_1, DestRegister: unix.NFT_REG_1, Len: 1, Mask: []byte{byte(flags)}, Xor: []byte{0}},
 		&expr.Cmp{Op: op, Register: unix.NFT_REG_1, Data: []byte{0}},
-	}
+	)
+}
+
+// tcpPort matches TCP segments over IPv4 whose header has the port at offset.
+func tcpPort(offset uint32, port uint16) []expr.Any {
+	return append(tcpField(offset, 2), equal(binary.BigEndian.AppendUint16(nil, port)))
 }
 
 // equal matches if the value that was loaded into the first register begins with data.

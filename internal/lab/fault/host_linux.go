@@ -63,7 +63,13 @@ func (h *Host) DropFlags(dir Direction, flags Flags) error {
 	return h.do("drop segments", func() error { return h.cable.dropFlags(dir, flags) })
 }
 
-// Heal ends Drop and DropFlags, in both directions. It does not change the impairments of the link.
+// DropPort makes the switch drop the TCP segments in direction dir whose source or destination is the port. It
+// replaces earlier calls. Heal ends it. So a server can lose only its clients, or only its routes.
+func (h *Host) DropPort(dir Direction, port uint16) error {
+	return h.do("drop a port", func() error { return h.cable.dropPort(dir, port) })
+}
+
+// Heal ends Drop, DropFlags and DropPort, in both directions. It does not change the impairments of the link.
 func (h *Host) Heal() error {
 	return h.do("heal", h.cable.heal)
 }
@@ -98,7 +104,7 @@ func (h *Host) do(operation string, change func() error) error {
 }
 
 // Dropped returns how many packets to and from the host were dropped since the host was created. It
-// counts packets that were dropped by Drop, by DropFlags, and by the Loss and MTU of an Impairment. It
+// counts packets that were dropped by Drop, DropFlags and DropPort, and by the Loss and MTU of an Impairment. It
 // does not count packets that were dropped because of a full queue. A large segment that the kernel has
 // not split into frames counts as one packet.
 func (h *Host) Dropped() (packets uint64, err error) {

@@ -50,6 +50,12 @@ func (*Host) Drop(Direction) error { return errPlatform }
 // DropFlags returns an *UnsupportedError.
 func (*Host) DropFlags(Direction, Flags) error { return errPlatform }
 
+// DropPort returns an *UnsupportedError.
+func (*Host) DropPort(Direction, uint16) error { return errPlatform }
+
+// SetTCPRetries returns an *UnsupportedError.
+func (*Host) SetTCPRetries(int) error { return errPlatform }
+
 // Impair returns an *UnsupportedError.
 func (*Host) Impair(Direction, Impairment) error { return errPlatform }
 

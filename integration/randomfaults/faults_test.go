@@ -1,0 +1,106 @@
+package randomfaults
+
+import (
+	"slices"
+	"time"
+
+	"vigil/connection"
+	"vigil/integration/internal/cluster"
+	"vigil/internal/lab/fault"
+	"vigil/internal/testenv"
+)
+
+// spreadTime is enough for a message or a subscription to reach all servers.
+const spreadTime = 500 * time.Millisecond
+
+// apply returns when the fault is over, and the routes work again.
+func (r *run) apply(planned plannedFault) appliedFault {
+	f := appliedFault{plannedFault: planned, server: r.serverFor(planned)}
+	if f.kind.endsServer() {
+		r.isDown[f.server].Store(true)
+		time.Sleep(spreadTime)
+	}
+	for _, c := range r.clients {
+		if c.status().Protection == connection.Protected {
+			f.protected = append(f.protected, c.kind)
+		}
+	}
+	f.start = r.now()
+	r.logf("FAULT at server %d: %s for %v; protected: %v", f.server, f.kind, f.length, f.protected)
+	testenv.Must(r.t, r.begin(f))
+	time.Sleep(f.length)
+	testenv.Must(r.t, r.repair(f))
+	r.logf("REPAIRED")
+	r.servers.AwaitRoutes()
+	r.logf("ROUTES WORK")
+	if f.kind.endsServer() {
+		time.Sleep(spreadTime)
+		r.isDown[f.server].Store(false)
+	}
+	return f
+}
+
+// serverFor returns the server that the target of f uses now, or server 0 if there is none.
+func (r *run) serverFor(f plannedFault) int {
+	status := r.clients[slices.Index(clientKinds, f.target)].status()
+	url := status.Server
+	if f.atSecondLine {
+		url = status.SecondLine
+	}
+	return max(0, slices.IndexFunc(r.servers[:], func(s *cluster.Server) bool { return s.URL() == url }))
+}
+
+func (r *run) begin(f appliedFault) error {
+	s := r.servers[f.server]
+	switch f.kind {
+	case powerLoss:
+		testenv.Must(r.t, s.Host.Drop(fault.Both))
+		s.Host.Kill()
+	case kill:
+		s.Host.Kill()
+	case lameDuck:
+		return s.Process.Terminate()
+	case pause:
+		return s.Process.Freeze()
+	case isolation:
+		return s.Host.Drop(fault.Both)
+	case cutClients:
+		return s.Host.DropPort(fault.Both, cluster.ClientPort)
+	case cutToServer:
+		return s.Host.DropPort(fault.ToHost, cluster.ClientPort)
+	case cutFromServer:
+		return s.Host.DropPort(fault.FromHost, cluster.ClientPort)
+	case cutRoutes:
+		return s.Host.DropPort(fault.Both, cluster.RoutePort)
+	case delay:
+		r.setDelay(f.server, f.length/16) // a round trip of up to a second: late, but not stale
+	case slowHandlers:
+		r.slowUntil.Store(int64(f.start + f.length))
+	}
+	return nil
+}
+
+func (r *run) repair(f appliedFault) error {
+	s := r.servers[f.server]
+	switch f.kind {
+	case powerLoss:
+		testenv.Must(r.t, s.Host.Reboot())
+		s.Start()
+	case kill, lameDuck:
+		s.Host.Kill()
+		s.Start()
+	case pause:
+		return s.Process.Thaw()
+	case delay:
+		r.setDelay(f.server, 0)
+	}
+	return s.Host.Heal()
+}
+
+// setDelay delays the packets of a server in each direction. The distant server keeps at least its lag.
+func (r *run) setDelay(server int, d time.Duration) {
+	if server == r.distantServer {
+		d = max(d, r.lag)
+	}
+	testenv.Must(r.t, r.servers[server].Host.Impair(fault.Both, fault.Impairment{Delay: d}))
+}

@@ -1,0 +1,49 @@
+package randomfaults
+
+//vigil:pure
+
+import "time"
+
+// history has the facts of a run that are the same for all clients. All times count from the start of the run.
+type history struct {
+	schedule
+	applied []appliedFault
+	sent    []message // each publisher's are in order
+}
+
+type appliedFault struct {
+	plannedFault
+	server    int
+	start     time.Duration
+	protected []clientKind // the clients that reported protection at start
+}
+
+type message struct {
+	payload  string
+	server   int // of its publisher
+	at       time.Duration
+	isUnsure bool // its server was about to end, or had no routes yet
+}
+
+// observation has the facts about one client.
+type observation struct {
+	kind             clientKind
+	lasting          reception
+	short            []reception
+	windows          []window
+	publishersAtRisk []time.Duration // the times of the events with this flag
+
+	// After the faults.
+	problem     string // why the client has not recovered, or ""
+	connections int    // at all servers together
+}
+
+// reception has the facts about one subscription.
+type reception struct {
+	payloads    []string
+	maxMessages int  // 0 for no limit
+	isStuck     bool // Drain or Unsubscribe has not ended it
+}
+
+// window is a deaf window.
+type window struct{ from, to time.Duration }

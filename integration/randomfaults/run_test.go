@@ -1,0 +1,189 @@
+package randomfaults
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"vigil/integration/internal/cluster"
+	"vigil/internal/lab/fault"
+	"vigil/internal/testenv"
+)
+
+// recoveryTimeout is the time that a client gets to end a subscription, or to recover from the faults. It allows for
+// TCP's backoff after the longest cut.
+const recoveryTimeout = 30 * time.Second
+
+// run carries out one schedule.
+type run struct {
+	// Fixed after construction.
+	schedule
+	t       *testing.T
+	start   time.Time
+	servers cluster.Cluster
+	clients []*client // in the order of clientKinds
+
+	isDown    [cluster.Size]atomic.Bool // the server may lose the messages of its publisher
+	slowUntil atomic.Int64              // handlers block until this time
+
+	mu         sync.Mutex
+	transcript strings.Builder // guarded by mu; t.Log would panic for an event after the end of the test
+}
+
+func play(t *testing.T, s schedule) (history, []observation) {
+	r, h := newRun(t, s), history{schedule: s}
+	stopPublishing := background(t, func(ctx context.Context) { h.sent = r.publish(ctx) })
+	stopShortSubs := background(t, r.makeShortSubs)
+	time.Sleep(time.Second)
+	for _, f := range s.faults {
+		time.Sleep(f.wait)
+		h.applied = append(h.applied, r.apply(f))
+	}
+	stopShortSubs()
+	time.Sleep(2 * time.Second) // a client may not have detected the last fault yet
+	for _, c := range r.clients {
+		problem := c.awaitHealth()
+		var connections int
+		becomesTrue(func() bool {
+			connections = c.connections()
+			return connections == c.kind.lines() || c.kind == plainNATS
+		})
+		c.update(func(o *observation) { o.problem, o.connections = problem, connections })
+	}
+	time.Sleep(time.Second) // the last deaf windows end
+	stopPublishing()
+
+	var observations []observation
+	for _, c := range r.clients {
+		if !c.receivesFromAll() {
+			c.update(func(o *observation) { o.problem = "receives nothing from one of the servers" })
+		}
+		observations = append(observations, c.snapshot())
+	}
+	return h, observations
+}
+
+// newRun starts the cluster and the clients, and waits until these are ready.
+func newRun(t *testing.T, s schedule) *run {
+	r := &run{schedule: s, t: t, servers: cluster.Start(t, ""), start: time.Now()}
+	t.Cleanup(r.printTranscript)
+	for i, server := range r.servers {
+		r.logf("server %d is %s", i, server.URL())
+		r.setDelay(i, 0)
+		if s.hasBystanders {
+			_, err := server.Local.Subscribe("to.>", func(*nats.Msg) {})
+			testenv.Must(t, err)
+		}
+	}
+	for _, kind := range clientKinds {
+		r.clients = append(r.clients, newClient(r, kind))
+	}
+	time.Sleep(time.Second) // no event shows that all servers have the subscriptions
+	for _, c := range r.clients {
+		if problem := c.awaitHealth(); problem != "" {
+			t.Fatalf("%s before the faults: %s", c.kind, problem)
+		}
+	}
+	return r
+}
+
+func (r *run) now() time.Duration { return time.Since(r.start) }
+
+func (r *run) logf(format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	fmt.Fprintf(&r.transcript, "\n%7.3f %s", r.now().Seconds(), fmt.Sprintf(format, args...))
+}
+
+func (r *run) printTranscript() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.t.Logf("seconds since %s:%s", r.start.Format("15:04:05.000"), &r.transcript)
+}
+
+// awaitHandlers blocks during the fault slowHandlers.
+func (r *run) awaitHandlers() { time.Sleep(time.Duration(r.slowUntil.Load()) - r.now()) }
+
+// makeShortSubs gives all clients the same short subscriptions, until ctx ends.
+func (r *run) makeShortSubs(ctx context.Context) {
+	if !r.hasShortSubs {
+		return
+	}
+	var all sync.WaitGroup
+	for _, c := range r.clients {
+		all.Go(func() { c.makeShortSubs(ctx, rand.New(rand.NewPCG(r.seed, 1))) })
+	}
+	all.Wait()
+}
+
+// publish sends each message to all clients, from the publishers in turn, until ctx ends.
+func (r *run) publish(ctx context.Context) (sent []message) {
+	random := rand.New(rand.NewPCG(r.seed, 2))
+	for n := 0; fault.Wait(ctx, r.load.waitBefore(n, random)) == nil; n++ {
+		server := r.publishers[n%len(r.publishers)]
+		m := message{payload: r.load.payload(n, server, random), server: server, at: r.now(), isUnsure: r.isDown[server].Load()}
+		if m.isUnsure && r.load.hasEqualMessages() {
+			continue // it would make the count less exact
+		}
+		sent = append(sent, m)
+		for _, c := range r.clients {
+			err := r.servers[server].Local.Publish(c.subject(), []byte(m.payload))
+			if err != nil && !m.isUnsure {
+				r.t.Errorf("publish at server %d: %v", server, err)
+			}
+		}
+	}
+	return sent
+}
+
+func (l load) waitBefore(n int, random *rand.Rand) time.Duration {
+	const burstLength = 40
+	switch {
+	case l == sparse:
+		return 2 * time.Second
+	case l == bursts && n%burstLength == 0:
+		return upTo(random, 2*burstLength*interval)
+	case l == bursts:
+		return 0
+	}
+	return interval
+}
+
+func (l load) payload(n, server int, random *rand.Rand) string {
+	switch l {
+	case oneValue:
+		return "tick"
+	case fewValues:
+		return oneOf(random, "red", "yellow", "green")
+	}
+	return fmt.Sprintf("%d@server%d", n, server)
+}
+
+// background runs work in a goroutine. stop, or the end of the test, cancels its context and waits for it.
+func background(t *testing.T, work func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { work(ctx) })
+	t.Cleanup(running.Wait)
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+// becomesTrue waits for up to recoveryTimeout. Unlike testenv.Eventually, it leaves the verdict to the checker.
+func becomesTrue(holds func() bool) bool {
+	for start := time.Now(); time.Since(start) < recoveryTimeout; time.Sleep(interval) {
+		if holds() {
+			return true
+		}
+	}
+	return false
+}
