@@ -152,12 +152,12 @@ func (c *client) awaitFlows(t *testing.T, after time.Time, flows ...flow) {
 	}
 }
 
-// awaitResume returns the first deaf window that ends after a time.
+// awaitResume returns the first deaf window that is reported after a time.
 func (c *client) awaitResume(t *testing.T, after time.Time) (resumed event) {
 	t.Helper()
 	c.await(t, "the event resumed", func() bool {
 		windows := c.sidecar.deafWindows()
-		i := slices.IndexFunc(windows, func(e event) bool { return e.DeafTo.After(after) })
+		i := slices.IndexFunc(windows, func(e event) bool { return e.Time.After(after) })
 		if i >= 0 {
 			resumed = windows[i]
 		}

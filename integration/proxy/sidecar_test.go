@@ -34,6 +34,7 @@ func (w *lineWriter) Write(p []byte) (int, error) {
 // event is a line of "vigil proxy --json".
 type event struct {
 	Event, Server, Cause, Text string
+	Time                       time.Time
 	DeafFrom                   time.Time `json:"deaf_from"`
 	DeafTo                     time.Time `json:"deaf_to"`
 }

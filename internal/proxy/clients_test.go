@@ -207,6 +207,9 @@ func TestSlownessIsNoLoss(t *testing.T) {
 		}
 	}
 	const size, piece, pause = 8 << 20, 64 << 10, 25 * time.Millisecond // over 3 s for a message
+	// A late reader catches up, so its rate does not depend on the machine's load. On loopback, TCP shows progress only
+	// after several pieces, and a reader that is ten times slower looks like one that has stopped.
+	awaitPiece := func(began time.Time, i int) { time.Sleep(time.Until(began.Add(time.Duration(i+1) * pause))) }
 	t.Run("upload", func(t *testing.T) {
 		t.Parallel()
 		s := startFake(t, "INFO {\"max_payload\":8388608}\r\n", func(nc net.Conn) net.Conn {
@@ -214,12 +217,13 @@ func TestSlownessIsNoLoss(t *testing.T) {
 			return nc
 		})
 		p := start(t, Config{Servers: s.url, Heartbeat: heartbeat.Default()})
+		data := pub("a", size)
 		client, server := s.login(t, p)
-		inBackground(func() { _ = client.Send(pub("a", size)) })
+		inBackground(func() { _ = client.Send(data) })
 		server.Exchange(t, "", "PUB a")
-		buf := make([]byte, piece)
-		for range size / piece {
-			time.Sleep(pause)
+		buf, began := make([]byte, piece), time.Now()
+		for i := range size / piece {
+			awaitPiece(began, i)
 			if _, err := io.ReadFull(server.In, buf); err != nil || bytes.Count(buf, []byte("x")) != piece {
 				t.Fatalf("the message was changed; %v", err)
 			}
@@ -256,8 +260,9 @@ func TestSlownessIsNoLoss(t *testing.T) {
 				}
 			})
 		}
-		for buf, read := make([]byte, piece), 0; read < size; read += piece {
-			time.Sleep(pause)
+		buf, began := make([]byte, piece), time.Now()
+		for i := range size / piece {
+			awaitPiece(began, i)
 			testenv.MustGet[int](t)(io.ReadFull(server.In, buf))
 		}
 		wantNoLoss(t, p)

@@ -286,9 +286,9 @@ func TestFollowsAnnouncedServers(t *testing.T) {
 	testenv.Eventually(t, "announced servers", func() bool { return len(p.dialer.servers.targets(t.Context())) == 2 })
 	wantEcho(t, nc)
 	cluster[0].Crash(t)
-	if e := p.awaitReconnect(t); e.Server != cluster[1].URL() {
-		t.Errorf("resumed at %s", e.Server)
-	}
+	p.events.NextThat(t, "resume at the announced server", func(e connection.Event) bool { // a false alarm has a window, too
+		return e.Kind == connection.EventResumed && e.Server == cluster[1].URL()
+	})
 }
 
 func TestLameDuck(t *testing.T) {
