@@ -60,13 +60,20 @@
 // the local clock. The missing messages reached the broker between them, but may have been published
 // slightly earlier. EventResumed comes when the broker has confirmed all subscriptions again.
 //
+// Wait until DeafTo before you fetch. In a cluster, it is 250 ms after that confirmation, because
+// the other servers must learn the subscriptions. A stale connection that works again has a window
+// there, too, which ends 2.25 s later: its server may have lost its routes. With
+// Event.PublishersAtRisk, messages of publishers at the server that was left may be missing even
+// after DeafTo, or with an empty window.
+//
 // In a cluster, the Subscriber shortens the deaf window by default: if messages were flowing and the
 // server is 300 ms late with an answer, it also subscribes at a second server. Config.NoSecondLine
 // turns that off.
 //
 // A queue group misses messages even after EventResumed, which then has QueueGroupsAtRisk: the other
 // servers of a cluster route to the dead member for another 10 to 27 s, and sometimes for longer.
-// With cluster { ping_interval: "1s", ping_max: 2 } on the servers, that ends within seconds.
+// Two settings of the servers shorten that, each at a price: see "A server with a member of a queue
+// group failed" in docs/clients.md.
 //
 // # Slow consumers
 //

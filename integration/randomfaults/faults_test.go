@@ -40,7 +40,7 @@ func (r *run) apply(planned plannedFault) appliedFault {
 	return f
 }
 
-// serverFor returns the server that the target of f uses now, or server 0 if there is none.
+// serverFor returns the server that the target of f uses now, or server 0 if it lacks that line.
 func (r *run) serverFor(f plannedFault) int {
 	status := r.clients[slices.Index(clientKinds, f.target)].status()
 	url := status.Server

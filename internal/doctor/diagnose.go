@@ -51,7 +51,7 @@ func Diagnose(subject, account string, current, previous *Snapshot) Report {
 	d.checkStreams()
 	d.checkAbsence()
 	d.explainAbsence()
-	d.adviseRoutePings()
+	d.adviseQueueGroups()
 	// Failed logins come last, because they may have nothing to do with the subject.
 	d.report.Findings = append(d.report.Findings, failedLogins...)
 	d.finish()

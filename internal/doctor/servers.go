@@ -91,9 +91,9 @@ func (d *diagnosis) explainAbsence() {
 	}
 }
 
-// adviseRoutePings gives advice for queue groups in a cluster. nats-server does not report the ping_interval of its
-// block "cluster", so the finding is only a note.
-func (d *diagnosis) adviseRoutePings() {
+// adviseQueueGroups gives advice for queue groups in a cluster. nats-server reports neither the ping_interval of its
+// block "cluster" nor the settings of its kernel, so the finding is only a note.
+func (d *diagnosis) adviseQueueGroups() {
 	member := slices.IndexFunc(d.report.Subscribers, func(s Subscriber) bool { return s.Queue != "" })
 	hasSlowRoutes := slices.ContainsFunc(d.current.Servers, func(s Server) bool {
 		isQuick := s.staleAfter > 0 && s.staleAfter <= quickRouteTimeout
@@ -104,7 +104,8 @@ func (d *diagnosis) adviseRoutePings() {
 	}
 	d.add(Finding{Kind: kindQueue,
 		Text:   "if a server loses power, queue group " + printable(d.report.Subscribers[member].Queue) + " can lose messages for a minute or more: the others still route to its members there",
-		Remedy: `set cluster { ping_interval: "1s", ping_max: 2 } on each server; the doctor cannot see whether this is set`})
+		Remedy: "tcp_retries2 on the hosts or the cluster's ping_interval can shorten that, at a price: short cuts or pauses then lose messages; " +
+			`see "A server with a member of a queue group failed" in docs/clients.md; the doctor cannot see these settings`})
 }
 
 // noteUnseenServers lists what a user outside the system account cannot find out about the servers.

@@ -25,6 +25,15 @@ func TestRestart(t *testing.T) {
 	checkReport(t, Diagnose("prices.old.eu", "", startedBefore(recentStart), nil), Critical, "critical nobody: there are no subscribers to prices.old.eu")
 }
 
+func TestAdviceForQueueGroupsNamesPrice(t *testing.T) {
+	r := Diagnose("orders.new", "APP", snapshotOf(t, "second", "n1", "n2", "n3"), nil)
+	for _, want := range []string{"price", "docs/clients.md"} {
+		if !strings.Contains(r.Text(), want) {
+			t.Errorf("the report lacks %q:\n%s", want, r.Text())
+		}
+	}
+}
+
 func TestNoAdviceWithQuickPings(t *testing.T) {
 	s := snapshotOf(t, "second", "n1", "n2", "n3")
 	for i := range s.Servers {
