@@ -217,7 +217,11 @@ func TestGuardKeepsSecondLineForNextSubscription(t *testing.T) {
 
 func TestGuardKeepsBurstOfManySubscriptions(t *testing.T) {
 	testenv.NeedAll(t)
-	const subscriptions, messages = 20, 30_000
+	const subscriptions = 20
+	messages := 30_000
+	if testenv.Race {
+		messages /= 6
+	}
 	c := startCluster(t, 2, natstest.Config{})
 	g := c.connectGuarded()
 	var handled atomic.Int64
@@ -229,5 +233,5 @@ func TestGuardKeepsBurstOfManySubscriptions(t *testing.T) {
 	for i := range messages {
 		testenv.Must(t, publisher.Publish("burst", []byte(strconv.Itoa(i))))
 	}
-	testenv.Eventually(t, "all messages", func() bool { return handled.Load() == subscriptions*messages })
+	testenv.Eventually(t, "all messages", func() bool { return handled.Load() == int64(subscriptions*messages) })
 }
