@@ -82,7 +82,8 @@ const (
 	EventUnprotected
 	// EventLinesDiffer: both servers of a subscription with Redundant answer, but one of them lacks messages. The
 	// subscription is not protected. Sets Server to the server that lacks messages, Subject,
-	// and Err to ErrMainBehind or ErrSecondBehind.
+	// and Err to ErrMainBehind, ErrSecondBehind or ErrEqualMessages. If the client has discarded messages that the server
+	// in use may never bring, the event also has DeafFrom, DeafTo and Dropped.
 	EventLinesDiffer
 )
 
@@ -147,7 +148,7 @@ type Event struct {
 	Err error
 
 	// DeafFrom and DeafTo are the deaf window: messages published between these times may have been missed. Set for
-	// Resumed.
+	// Resumed, and for a LinesDiffer that reports a gap.
 	//
 	// DeafFrom is when the client sent the last PING that the broker has answered on the lost connection. Some of the
 	// messages published since then may have arrived. DeafTo is when the broker confirmed the subscriptions on the new
@@ -190,7 +191,7 @@ type Event struct {
 	AtRisk []Message
 	// Dropped counts the messages that were dropped and will not be sent. Set for Dropped. For CaughtUp it counts,
 	// without their bytes, the messages that the stream had dropped before they were received, because of its limits or
-	// a purge. Some of them may have been on other subjects.
+	// a purge. Some of them may have been on other subjects. For LinesDiffer it counts the discarded messages.
 	Dropped Tally
 
 	// Late counts the messages that were received late, from the stream. Set for CaughtUp.
@@ -203,7 +204,7 @@ type Event struct {
 }
 
 // Deaf returns the time from DeafFrom to DeafTo, in which messages may have been missed. It is
-// 0 for all kinds but Resumed.
+// 0 for all kinds but Resumed and LinesDiffer.
 func (e Event) Deaf() time.Duration { return e.DeafTo.Sub(e.DeafFrom) }
 
 // CutFromBroker reports, for a Resumed event, whether the network was cut only in the direction from the broker to the
@@ -283,6 +284,9 @@ func (e Event) String() string {
 		fmt.Fprintf(&b, ": also subscribed at %s", e.Server)
 	case EventLinesDiffer:
 		fmt.Fprintf(&b, ": %s: %s: %v", e.Server, e.Subject, e.Err)
+		if e.Deaf() > 0 {
+			fmt.Fprintf(&b, "; %s", e.missing())
+		}
 	case EventServerError, EventUnprotected:
 		fmt.Fprintf(&b, ": %s: %v", e.Server, e.Err)
 	case EventDropped:

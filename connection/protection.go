@@ -39,11 +39,16 @@ func (p Protection) String() string {
 var (
 	// ErrNoCluster: the server is not in a cluster, so no other server has the same messages.
 	ErrNoCluster = errors.New("the server is not in a cluster")
-	// ErrNoSecondServer: the client is not subscribed at a second server at the moment. It keeps trying.
+	// ErrNoSecondServer: the client is not subscribed at a second server at the moment. It keeps trying. If a server
+	// has refused the login, the reason wraps this error and that of the server.
 	ErrNoSecondServer = errors.New("no connection to a second server of the cluster")
 	// ErrMainBehind: the server in use answers, but only the second server brings some of the messages. The client holds
-	// them. After 10 s it changes to the second server, and delivers them.
+	// them. If that continues for 10 s, and the second server has brought all other messages, too, the client changes to it,
+	// and delivers them. Otherwise it discards them, and an EventLinesDiffer has their deaf window.
 	ErrMainBehind = errors.New("messages arrive only from the second server; a route of the cluster may be down")
 	// ErrSecondBehind: the second server answers, but lacks messages that the server in use has brought.
 	ErrSecondBehind = errors.New("messages do not arrive from the second server; a route of the cluster may be down")
+	// ErrEqualMessages: the client could not tell new messages from copies, because their content is equal. It may have
+	// dropped some. An EventLinesDiffer has their deaf window.
+	ErrEqualMessages = errors.New("a new message may have been taken for the copy of an equal one; a Nats-Msg-Id header prevents that")
 )

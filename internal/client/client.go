@@ -26,8 +26,9 @@ type Client struct {
 	releaseContext func() bool   // stops waiting for the end of Config.Context
 	done           chan struct{} // closed when all goroutines except that of eventLoop have ended
 
-	dialer    dialer
-	eventLoop eventLoop
+	dialer     dialer
+	eventLoop  eventLoop
+	halfClosed sync.WaitGroup // the connections that paused servers may still read
 
 	counters counters // atomic, or guarded by mu
 
@@ -300,6 +301,7 @@ func (cl *Client) Err() error {
 func (cl *Client) finishClosing() {
 	cl.releaseContext()
 	cl.dialer.dns.wait()
+	cl.halfClosed.Wait()
 	cl.mu.Lock()
 	cl.setState(connection.StateClosed, time.Now())
 	cl.protection = merge.Protection{}

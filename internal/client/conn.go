@@ -63,9 +63,12 @@ type lockedState struct {
 	writer       writerState       // what the writer does at the moment
 	replies      outQueue          // messages that only this connection sends: see Reply
 	leaving      *connection.Loss  // if set, send no more messages, and close with this loss when all are confirmed
+	leftAt       time.Time         // when leaving was set
 	isPaused     bool              // send no messages for now: see prepareGroups
+	isSettling   bool              // the same: see settle
 	wakeOnPong   bool              // the supervisor waits for a PONG
 	lenientUntil time.Time         // until then, ignore unanswered PINGs: the connection was stale a moment ago
+	staleFrom    time.Time         // deafFrom when the connection last became stale
 	echoDue      time.Time         // when the next echo probe is due
 	unheard      *connection.Loss  // set if the server reports that it does not receive our data; for the watcher
 
@@ -100,19 +103,36 @@ func (c *conn) socket() *liveness.Socket {
 	return &liveness.Socket{Conn: nc, Activity: c.Activity}
 }
 
-// deafFrom returns the time from which messages may have been missed. The connection must have ended.
+// deafFrom returns the time from which messages may have been missed. mu is held, or the connection has ended.
 func (c *conn) deafFrom() time.Time {
 	return c.tracker.pongs.DeafFrom(c.client.cfg.suspended() - c.suspendedAtStart)
 }
 
 // close closes the connection. Only the first call counts, and its loss is the reason. A Read or Write in progress
 // returns an error.
-func (c *conn) close(loss *connection.Loss) {
+func (c *conn) close(loss *connection.Loss) { c.end(loss, false) }
+
+// abandon closes a stale connection. If its server is only paused, it can still read the unconfirmed messages later. That
+// must not happen if the client or the program sends them again.
+func (c *conn) abandon(loss *connection.Loss) {
+	cl := c.client
+	cl.mu.Lock()
+	hasOnlyCopy := c.tracker.unconfirmed().Messages > 0 && cl.cfg.KeepUnconfirmed == 0
+	cl.mu.Unlock()
+	c.end(loss, hasOnlyCopy && liveness.MayBePaused(loss.Cause))
+}
+
+func (c *conn) end(loss *connection.Loss, halfClose bool) {
 	c.closeOnce.Do(func() {
 		c.completeLoss(loss)
 		c.loss = loss
 		close(c.closed)
 		signal(c.client.wake) // it may be the second line
+		if halfClose {
+			drain := liveness.HalfClose(c.nc)
+			// Owned by the Client. Ends at the latest when Close cancels ctx; finishClosing waits for it.
+			c.client.halfClosed.Go(func() { drain(c.client.ctx) })
+		}
 		// The socket is closed first: if Config.Dial returned a TLS connection, its Close sends an alert, and could
 		// block because the socket is full. Errors do not matter here.
 		liveness.Below(c.nc).Close()

@@ -10,6 +10,9 @@ import (
 	"time"
 
 	"golang.org/x/net/publicsuffix"
+
+	"vigil/connection"
+	"vigil/internal/client/liveness"
 )
 
 // plan decides which server to try, and when, until a connection is in use. It has no clock and does no I/O: callers
@@ -21,6 +24,7 @@ import (
 type plan struct {
 	entries          []planEntry // in the order of preference
 	backoff          backoff
+	silent           liveness.SilentServers
 	tls              bool // every connection must be encrypted; never becomes false again
 	ignoreDiscovered bool // use only the servers given by the user
 	running          int  // number of attempts in progress
@@ -81,6 +85,18 @@ func (p *plan) beginSearch(now time.Time, wait time.Duration) {
 	for i := range p.entries {
 		e := &p.entries[i]
 		e.due, e.trying, e.sameSince, e.sameResults = now.Add(wait), false, time.Time{}, 0
+	}
+	for _, e := range slices.Clone(p.entries) {
+		if p.silent.Has(e.address, now) {
+			p.moveLast(e.address)
+		}
+	}
+}
+
+// recordLoss is called when a connection with subscriptions has ended.
+func (p *plan) recordLoss(address string, loss *connection.Loss) {
+	if loss.Cause.Stale() {
+		p.silent.Add(address, loss.At)
 	}
 }
 

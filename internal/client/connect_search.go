@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"vigil/connection"
@@ -18,6 +19,8 @@ type serverSearch struct {
 	found         chan *conn // gets the connection, or nil if ctx has ended or each server was tried once
 	ctx           context.Context
 	cancel        context.CancelFunc
+
+	refusal atomic.Pointer[connection.Loss] // why a server that answers has last refused the login
 
 	// Owned by run until it sends to found, and then by the goroutine that has received the value.
 	attempts int                     // number of attempts that began while there was no connection
@@ -93,6 +96,7 @@ func (c *conn) isInClusterWith(other *conn) bool {
 // closeFailed closes next, a connection that failed after the login, and records the failed attempt.
 func (s *serverSearch) closeFailed(next *conn) {
 	next.dismiss()
+	s.refusal.Store(nil)
 	cl := s.client
 	cl.mu.Lock()
 	cl.plan.failAttempt(next.server.address, unfinished, time.Now(), cl.rng)
@@ -107,6 +111,14 @@ func (s *serverSearch) recordError(failed server, loss *connection.Loss, servers
 	if more := len(s.lastErrs.Errs) - servers; more > 0 {
 		s.lastErrs.Servers, s.lastErrs.Errs = s.lastErrs.Servers[more:], s.lastErrs.Errs[more:]
 	}
+}
+
+// lastRefusal returns why a server has refused the login or TLS has failed, or nil. The search may be running.
+func (s *serverSearch) lastRefusal() error {
+	if loss := s.refusal.Load(); loss != nil {
+		return loss
+	}
+	return nil
 }
 
 // dialParallel makes the attempts that the plan wants, several at a time. It returns the first connection on which a
@@ -162,6 +174,9 @@ func (cl *Client) dialParallel(ctx context.Context, s *serverSearch) *conn {
 			servers := cl.plan.len()
 			cl.mu.Unlock()
 			s.recordError(r.server, r.loss, servers)
+			if r.outcome == rejected || r.outcome == noRoom {
+				s.refusal.Store(r.loss)
+			}
 		case <-timer.C:
 		case <-ctx.Done():
 			return nil

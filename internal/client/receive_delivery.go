@@ -116,24 +116,30 @@ func (b *batch) handle(c *conn, op *wire.Op) {
 		b.count++
 		cl.counters.unknown.Add(1)
 	case s.merge == nil && isSecond && s.queue == "": // the subscription has just left the second line
+	case s.merge != nil && isSecond && isNoResponders(op): // it sends no requests, so a program has published this
 	case s.merge == nil || isNoResponders(op):
 		b.deliver(op)
 	case isSecond:
 		b.handleSecond(op)
 	default:
-		isNew := s.merge.FromMain(keyOf(op))
+		isNew := s.merge.FromMain(keyOf(op), b.now())
 		if isNew {
 			b.deliver(op)
 		}
 	}
 }
 
-// handleSecond handles a message of the second line.
-func (b *batch) handleSecond(op *wire.Op) {
+// now returns one time for all messages of the batch.
+func (b *batch) now() time.Time {
 	if b.began.IsZero() {
 		b.began = time.Now()
 	}
-	deliver, hold := b.sub.merge.FromSecond(keyOf(op), len(op.Subject)+len(op.Reply)+len(op.Content), b.began)
+	return b.began
+}
+
+// handleSecond handles a message of the second line.
+func (b *batch) handleSecond(op *wire.Op) {
+	deliver, hold := b.sub.merge.FromSecond(keyOf(op), len(op.Subject)+len(op.Reply)+len(op.Content), b.now())
 	if deliver {
 		b.deliver(op)
 	}

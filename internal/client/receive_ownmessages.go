@@ -1,6 +1,8 @@
 package client
 
 import (
+	"time"
+
 	"vigil/internal/client/merge"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
@@ -61,9 +63,10 @@ func (cl *Client) passOwnMessages() {
 	}
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
+	now := time.Now()
 	for _, m := range cl.own.sent {
 		if m.sub.merge != nil {
-			m.sub.merge.Published(m.key, m.line != cl.delivery.second)
+			m.sub.merge.Published(m.key, m.line != cl.delivery.second, now)
 		}
 	}
 	clear(cl.own.sent)

@@ -1,11 +1,13 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/client/liveness"
 )
 
 // attach brings a connection into use, emits the event, and starts its watcher. From now on the writer sends the queued
@@ -68,8 +70,8 @@ func (cl *Client) takeOutOfUse(c *conn, loss *connection.Loss) connection.Tally 
 }
 
 // revive brings a stale connection back into use, because data has arrived on it. tries is the number of attempts to
-// connect that were made meanwhile.
-func (cl *Client) revive(c *conn, loss *connection.Loss, tries int) {
+// connect that were made meanwhile. isCovered is true if the second line had all messages.
+func (cl *Client) revive(c *conn, loss *connection.Loss, tries int, isCovered bool) {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	now := time.Now()
@@ -83,8 +85,19 @@ func (cl *Client) revive(c *conn, loss *connection.Loss, tries int) {
 	cl.counters.reconnects++
 	cl.setState(connection.StateConnected, now)
 	c.wakeWriter()
-	// No message was missed, so the deaf window is empty.
-	cl.events.Emit(connection.Event{Kind: connection.EventResumed, At: now, Server: loss.Server, Attempt: tries, Loss: loss, DeafFrom: now, DeafTo: now})
+	e := connection.Event{Kind: connection.EventResumed, At: now, Server: loss.Server, Attempt: tries, Loss: loss}
+	cl.describe(liveness.Outage{From: c.staleFrom, To: now, IsRevived: true, IsCovered: isCovered}, c, c, &e)
+	cl.counters.deaf += e.Deaf()
+	cl.events.Emit(e)
+}
+
+// describe sets the deaf window and the risks of an EventResumed, for a change from old to next. mu is held.
+func (cl *Client) describe(o liveness.Outage, old, next *conn, e *connection.Event) {
+	o.Cause, o.HasMoved, o.HasLeft = e.Loss.Cause, next.serverID.ID != old.serverID.ID, old.hasLeft(e.Loss)
+	o.HasPeers = o.HasPeers || old.info.Cluster != "" || next.info.Cluster != ""
+	o.HasSubs, o.InGroups = len(cl.subs.bySID) > 0, cl.subs.inGroups > 0
+	o.Describe(e)
+	e.ConfirmedAtRisk = old.info.Cluster != "" && o.HasMoved && !o.HasLeft && cl.cfg.Resend
 }
 
 // detach counts, reports and queues the messages of a connection whose goroutines have ended. Messages that were not
@@ -96,6 +109,7 @@ func (cl *Client) detach(c *conn) (unconfirmed connection.Tally, atRisk []connec
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	cl.conn = nil
+	cl.plan.recordLoss(c.server.address, cmp.Or(c.stale.Load(), c.loss))
 	cl.takeBackReplies(c)
 	if c.stale.Load() == nil {
 		cl.endUse(c, c.loss)

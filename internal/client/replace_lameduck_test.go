@@ -174,6 +174,7 @@ func TestLameDuckWithABacklog(t *testing.T) {
 	inCluster(t, Config{}, func(c *cluster) {
 		c.moving()
 		const messages = 100
+		c.other.conn(0).send("MSG s 1 3\r\n099\r\n") // only the last one is from after the second line's start
 		for n := range messages {
 			c.peer.conn(0).send(fmt.Sprintf("MSG s 1 3\r\n%03d\r\n", n))
 			time.Sleep(100 * time.Millisecond)

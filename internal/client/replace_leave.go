@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/client/liveness"
 	"vigil/internal/humantime"
 )
 
@@ -35,10 +36,23 @@ func (cl *Client) leave(c *conn, loss *connection.Loss, lastSID int64) bool {
 	if cl.subs.lastSID > lastSID {
 		return false
 	}
-	c.leaving = loss
+	c.leaving, c.leftAt = loss, time.Now()
 	c.enqueue(cl.subs.appendUnsubs)
 	c.requestPing()
 	return true
+}
+
+// settle delays the first messages on c, after a member of a queue group with NoEcho has left another server. The PONG for
+// the UNSUB speaks only for that server. The new one would still send it the client's own messages, and they would come
+// back, or get lost. mu is held.
+func (c *conn) settle() {
+	c.isSettling = true
+	time.AfterFunc(liveness.SubscriptionSpread, func() {
+		c.client.mu.Lock()
+		defer c.client.mu.Unlock()
+		c.isSettling = false
+		c.wakeWriter()
+	})
 }
 
 // hasLeft reports whether c has ended with the PONG after its UNSUBs. mu is held, or the goroutines of c have ended.

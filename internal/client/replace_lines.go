@@ -68,7 +68,7 @@ func (r *replacement) checkLines(now time.Time) (next time.Time) {
 		r.stopSearch()
 		r.second.drop()
 		l.secondChanged()
-	case in < leaveScope && !r.second.conn.isInClusterWith(r.old):
+	case in < leaveScope && !f.hasPeer:
 		in = noScope // it gets the subscriptions when the stale connection is closed
 	}
 	r.askEarly(f, now)
@@ -122,9 +122,10 @@ func (r *replacement) lineFacts(now time.Time) lineFacts {
 		Doubt: cl.silence.doubt(c.LastHeard()), isStale: r.loss != nil, inLameDuck: c.inLameDuck.Load(),
 		hasSecond: r.second.conn != nil, hasSecondAnswer: cl.delivery.hasAnswer.Load(), isFull: cl.delivery.isFull.Load(),
 	}
+	f.hasPeer = f.hasSecond && r.second.conn.isInClusterWith(c)
 	cl.mu.Lock()
-	f.hasAlways = c.info.Cluster != "" && cl.subs.withLines[Always] > 0
-	f.hasOnDoubt = c.info.Cluster != "" && cl.subs.withLines[OnDoubt] > 0 && cl.cfg.SecondLine
+	f.hasAlways = c.mayHaveSecond() && cl.subs.withLines[Always] > 0
+	f.hasOnDoubt = c.mayHaveSecond() && cl.subs.withLines[OnDoubt] > 0 && cl.cfg.SecondLine
 	f.answers, f.MinRTT, f.Asked = c.tracker.answered, c.tracker.answered.MinRTT, c.askedAt(now)
 	isOn := f.hasAlways || f.hasOnDoubt
 	c.wakeOnPong = (isOn || f.hasSecond) && !f.Asked.IsZero()
@@ -135,6 +136,11 @@ func (r *replacement) lineFacts(now time.Time) lineFacts {
 		f.Heard = now // this program is late, not the server
 	}
 	return f
+}
+
+// mayHaveSecond reports whether another server may have the same messages as that of c. mu is held.
+func (c *conn) mayHaveSecond() bool {
+	return liveness.MayHaveSecond(c.info.Cluster, c.info.ServerName, len(c.client.plan.entries))
 }
 
 // askedAt returns since when a PING is unanswered, or the zero time. A PING that the writer has not taken yet counts only
@@ -172,6 +178,9 @@ func (r *replacement) compare(f lineFacts, in scope, now time.Time) {
 	l.comparedAt, l.scope, l.inDoubt, l.answered = now, in, f.inDoubt(now), f.answers.Sent
 	var protection merge.Facts
 	l.compared, protection, l.lastSID = r.second.compare(r.old, in, l.inDoubt)
+	if r.search != nil {
+		protection.SearchErr = r.search.lastRefusal()
+	}
 	if !r.old.isClosed() { // it may have ended while a slow program held delivery.mu; EventLost must come first
 		r.client.updateProtection(r.old, protection, l.lastSID)
 	}
@@ -222,7 +231,7 @@ func (r *replacement) carryOut(action lineAction, now time.Time) {
 	cl, l, c := r.client, &r.lines, r.old
 	switch {
 	case action == closeMain:
-		c.close(cmp.Or(r.loss, &connection.Loss{Cause: connection.CauseNotDelivering, Err: errTooManyHeld}))
+		c.abandon(cmp.Or(r.loss, &connection.Loss{Cause: connection.CauseNotDelivering, Err: errTooManyHeld}))
 	case l.isLeaving():
 		timeout := cmp.Or(cl.cfg.AttemptTimeout, DefaultAttemptTimeout)
 		if loss := l.leaving.check(cl.exchangeCount(c), c.Busy.Load(), timeout, now); loss != nil {
@@ -248,7 +257,7 @@ func (r *replacement) carryOut(action lineAction, now time.Time) {
 			l.wasComplete = l.compared.missing+l.compared.incomplete == 0
 		}
 	case r.loss != nil && r.isStaleWaitOver(now):
-		c.close(r.loss)
+		c.abandon(r.loss)
 	}
 }
 
@@ -264,7 +273,12 @@ func (r *replacement) isStaleWaitOver(now time.Time) bool {
 			Answered: latest(next.confirmedAt, r.loss.At), MaxPause: pausedWait,
 		}
 	}
-	return l.compared.isComplete() || r.ctx.Err() != nil || l.staleWait.Due(now, r.old.TCP())
+	tcp := r.old.TCP()
+	hasData := tcp.Unread > 0 || r.old.LastHeard().After(r.loss.Evidence.LastHeard)
+	if hasData && r.loss.Cause != connection.CauseUnheard { // the watcher is about to report it
+		return false
+	}
+	return l.compared.isComplete() || r.ctx.Err() != nil || l.staleWait.Due(now, tcp)
 }
 
 // anySID is higher than all sids.
@@ -282,7 +296,7 @@ func (cl *Client) updateProtection(main *conn, f merge.Facts, lastSID int64) {
 	if cl.delivery.second != nil {
 		f.Extra, f.IsJoining = cl.lastStatus.SecondLine, cl.lastStatus.SecondLine != ""
 	}
-	if main.info.Cluster == "" {
+	if !main.mayHaveSecond() {
 		f.RuleOut(connection.ErrNoCluster)
 	}
 	e, hasEvent := cl.protection.Update(f, time.Now())

@@ -5,6 +5,7 @@ package client
 import (
 	"time"
 
+	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
 )
 
@@ -39,8 +40,8 @@ func (s scope) includes(l Lines) bool {
 const (
 	// lingerAfterDoubt is how long the second line stays after the last doubt.
 	lingerAfterDoubt = 2 * time.Second
-	// maxBehind is how long the main line may lack messages that the second one has brought.
-	maxBehind = 10 * time.Second
+	// lingerAfterAlways is the same after the last subscription with Always, so that short ones do not cost a login each.
+	lingerAfterAlways = 2 * merge.Overlap
 	// maxJoin limits the wait for the lines to get in step, before the client leaves a server in lame duck mode.
 	maxJoin = 2 * time.Second
 )
@@ -56,6 +57,7 @@ type lineFacts struct {
 	lastSID    int64 // of the newest subscription
 
 	hasSecond       bool // a second line is open
+	hasPeer         bool // it goes to another server of the same cluster
 	hasSecondAnswer bool // since the last comparison, it has confirmed or refused a subscription, or sent an awaited PONG
 	isFull          bool // since the last comparison, its held messages have passed their limit
 }
@@ -64,6 +66,7 @@ type lineFacts struct {
 type linePolicy struct {
 	falseDoubts merge.FalseDoubts
 	doubtedAt   time.Time // the last moment of a doubt that needs a second line; zero when that line is not needed any more
+	alwaysAt    time.Time // the last moment with a subscription with Always
 	behindSince time.Time // not zero while the client leaves a main line that is behind: when its first message was due
 	leaveSince  time.Time // since when the second line has leaveScope
 	isCutOff    bool      // the main line is behind because its server cannot reach JetStream
@@ -98,6 +101,9 @@ func (p *linePolicy) scope(f lineFacts, now time.Time) (s scope, next time.Time)
 	case !p.doubtedAt.IsZero():
 		return doubtScope, next
 	case f.hasAlways:
+		p.alwaysAt = now
+		return alwaysScope, next
+	case now.Sub(p.alwaysAt) < lingerAfterAlways:
 		return alwaysScope, next
 	}
 	return noScope, next
@@ -111,25 +117,25 @@ type lineAction uint8
 
 const (
 	keepLines   lineAction = iota
-	closeSecond            // it is past a limit of memory
-	closeMain              // it is past a limit of memory
+	closeSecond            // the merges are past a limit of memory, or the client should move to another server
+	closeMain              // the merges are past a limit of memory, and the client was about to close it anyway
 	leaveMain              // unsubscribe there, and close it when all its messages have arrived
 )
 
 // decide returns the action for the lines, after they were compared.
 func (p *linePolicy) decide(f lineFacts, c comparison, now time.Time) lineAction {
-	// A main line that neither answers nor is in doubt has data that the program is too slow to take.
-	answersWithout := !c.oldestHeld.IsZero() && f.answers.Sent.Sub(c.oldestHeld) >= merge.Overlap
 	switch {
-	case c.isFull && (answersWithout || f.inDoubt(now) || !p.leaveSince.IsZero()), c.mainOwes > merge.MaxCounts:
+	case c.isFull && (f.isStale || !p.leaveSince.IsZero()):
 		return closeMain
-	case c.isFull, c.secondOwes > merge.MaxCounts:
+	case c.isFull:
 		return closeSecond
 	case f.isStale:
 	case p.leaveSince.IsZero():
-		if !c.behindSince.IsZero() && f.answers.Sent.Sub(c.behindSince) >= maxBehind {
+		if c.mayLeave && !c.mustStay {
 			p.behindSince = c.behindSince
 		}
+	case c.secondLacks && f.hasPeer && p.behindSince.IsZero(): // the server in lame duck mode is still the better one
+		return closeSecond
 	case c.unconfirmed > 0:
 	case c.firstJoining.IsZero():
 		return leaveMain
@@ -159,9 +165,10 @@ type comparison struct {
 	oldestHeld     time.Time // when the oldest held message arrived, or zero
 	behindSince    time.Time // the same, only for subscriptions whose main line is behind
 
-	mainOwes, secondOwes int
-	isFull               bool // the held messages are past their limit
-	hasLeft              bool // the main line has ended with the PONG after its UNSUBs
+	mayLeave, mustStay, secondLacks bool // as in the merge.Standing of any subscription
+
+	isFull  bool // the merges are past a limit of memory
+	hasLeft bool // the main line has ended with the PONG after its UNSUBs
 }
 
 // add adds a subscription that the second server has confirmed.
@@ -170,13 +177,14 @@ func (c *comparison) add(s merge.Standing) {
 	if s.SubscribedAt.After(c.lastSubscribed) {
 		c.lastSubscribed = s.SubscribedAt
 	}
-	switch {
-	case !s.InStep:
+	if !s.InStep {
 		c.incomplete++
 		c.firstJoining = earliest(c.firstJoining, s.SubscribedAt)
-	case s.SecondBehind:
+	}
+	if s.SecondLacks {
 		c.missing++
 	}
+	c.mayLeave, c.mustStay, c.secondLacks = c.mayLeave || s.MayLeave, c.mustStay || s.MustStay, c.secondLacks || s.SecondLacks
 	c.oldestHeld = earliest(c.oldestHeld, s.OldestHeld)
 	if s.MainBehind {
 		c.behindSince = earliest(c.behindSince, s.OldestHeld)
@@ -194,30 +202,28 @@ func (c comparison) needsPong(now time.Time) bool {
 	return !oldest.IsZero() && now.Sub(oldest) >= merge.Overlap
 }
 
-// deafWindow returns the time in which messages may have been missed, when the second line replaces the main one. The
-// main line had brought all that its server had at the time from, and ended at ended. The second server confirmed the
-// remaining subscriptions at resumed.
-func (c comparison) deafWindow(from, ended, resumed time.Time) (deafFrom, deafTo time.Time) {
+// narrow shortens an outage by the time that the second line has covered. gap has the messages that it could not deliver.
+func (c comparison) narrow(o liveness.Outage, gap merge.Gap) liveness.Outage {
 	// The server itself may have lacked messages. Then all subscriptions did that were not on the second line yet.
 	lackedSince := c.behindSince
 	if c.incomplete > 0 {
 		lackedSince = c.oldestHeld
 	}
-	hasLacked := !lackedSince.IsZero() && lackedSince.Before(from)
+	hasLacked := !lackedSince.IsZero() && lackedSince.Before(o.From)
 	if hasLacked {
-		from = lackedSince.Add(-merge.Overlap)
+		o.From = lackedSince.Add(-merge.Overlap)
 	}
+	o.From = earliest(o.From, gap.From)
 	switch {
-	case c.subscribed == 0 && !c.hasLeft || c.missing > 0:
-		deafTo = resumed
+	case c.subscribed == 0 && !c.hasLeft, c.missing > 0, !gap.To.IsZero():
+	case c.incomplete > 0 && c.hasLeft: // the lines had the time to get in step, so the second one may lack messages
+		o.From = earliest(o.From, c.lastSubscribed)
 	case c.incomplete > 0 || hasLacked && c.lastSubscribed.After(lackedSince):
-		// The other servers have the subscriptions only after the overlap.
-		deafTo = earliest(c.lastSubscribed.Add(merge.Overlap), latest(ended, c.lastSubscribed))
-		from = earliest(from, c.lastSubscribed)
+		o.To, o.HasPeers = c.lastSubscribed, true // the second line relies on routes
 	default:
-		return resumed, resumed
+		o.IsCovered = true
 	}
-	return earliest(from, deafTo), deafTo
+	return o
 }
 
 // earliest returns the earlier of two times. It ignores a zero time.

@@ -111,6 +111,7 @@ func (l *secondLine) drop() *conn {
 	defer cl.mu.Unlock()
 	cl.delivery.second = nil
 	cl.endSecond()
+	cl.plan.recordLoss(c.server.address, c.loss)
 	cl.takeBackReplies(c)
 	if replies := c.tracker.unconfirmed(); replies.Messages > 0 {
 		cl.unconfirmedTotal, cl.interruptedBy = cl.unconfirmedTotal.Plus(replies), c.loss
@@ -127,18 +128,19 @@ func (cl *Client) endSecond() {
 }
 
 // promote delivers the held messages, after the main line has ended. It returns the second line, which delivers from now
-// on, or nil. The caller must pass it to Client.subscribe.
-func (l *secondLine) promote() *conn {
+// on, or nil. The caller must pass it to Client.subscribe. gap has the messages that the merges could not deliver.
+func (l *secondLine) promote() (next *conn, gap merge.Gap) {
 	b := batch{client: l.client}
 	b.open()
 	defer b.close()
 	for _, s := range l.merged {
-		s.merge.Promote(b.deliverTo(s))
+		s.merge.Promote(b.deliverTo(s), b.now())
+		gap.Add(s.merge.TakeGap(s.subject))
 	}
 	l.client.mu.Lock()
 	l.client.delivery.second = nil
 	l.client.mu.Unlock()
-	return l.release()
+	return l.release(), gap
 }
 
 // forgetMerges removes all merges, before a new connection gets all subscriptions at once. It owes no copies.
@@ -165,9 +167,15 @@ func (l *secondLine) compare(main *conn, in scope, inDoubt bool) (c comparison, 
 	cl.delivery.isFull.Store(false)
 	cl.delivery.hasAnswer.Store(false)
 	cl.mu.Lock()
+	for _, s := range l.merged {
+		cl.protection.Gap.Add(s.merge.TakeGap(s.subject))
+	}
 	cl.applyRefusals()
 	l.applyScope(main, in)
 	mainAnswers, secondAnswers := main.tracker.answered, merge.Answers{}
+	if main.leaving != nil { // a later PONG must not make the main line lack the messages after its UNSUBs
+		mainAnswers.Sent = earliest(mainAnswers.Sent, main.leftAt)
+	}
 	if l.conn != nil {
 		secondAnswers = l.conn.tracker.answered
 		l.conn.isPaced.Store(in != leaveScope && !inDoubt)
@@ -175,10 +183,14 @@ func (l *secondLine) compare(main *conn, in scope, inDoubt bool) (c comparison, 
 	lastSID = cl.subs.lastSID
 	cl.mu.Unlock()
 
+	mainOwes, secondOwes, needsPong := 0, 0, false
 	for _, s := range l.merged {
 		standing := s.merge.Compare(mainAnswers, secondAnswers)
-		c.mainOwes += standing.MainOwes
-		c.secondOwes += standing.SecondOwes
+		mainOwes, secondOwes = mainOwes+standing.MainOwes, secondOwes+standing.SecondOwes
+		needsPong = needsPong || standing.NeedsSecondPong
+	}
+	if needsPong && !inDoubt {
+		l.askSecond()
 	}
 	mayOpen := false
 	for _, s := range l.subs {
@@ -194,11 +206,11 @@ func (l *secondLine) compare(main *conn, in scope, inDoubt bool) (c comparison, 
 		}
 		if s.lines == Always {
 			p.Add(s.subject, standing, s.second.refusal(), false)
-			mayOpen = mayOpen || standing.InStep
+			mayOpen = mayOpen || standing.IsComplete()
 		}
 	}
 	clear(l.subs)
-	c.isFull = cl.delivery.memory.IsFull()
+	c.isFull = cl.delivery.memory.IsFull() || max(mainOwes, secondOwes) > merge.MaxCounts
 
 	cl.setReplyLine(l.conn, inDoubt && mayOpen) // before a handler can get a request
 	for _, s := range l.merged {
@@ -207,6 +219,15 @@ func (l *secondLine) compare(main *conn, in scope, inDoubt bool) (c comparison, 
 		s.merge.SetDoubt(inDoubt && s.lines == Always, b.deliverTo(s))
 	}
 	return c, p, lastSID
+}
+
+// askSecond sends a PING on the second line, unless one is unanswered or recent.
+func (l *secondLine) askSecond() {
+	l.client.mu.Lock()
+	defer l.client.mu.Unlock()
+	if c := l.conn; len(c.tracker.waiting) == 0 && time.Since(c.tracker.pingedAt) >= merge.Overlap/2 {
+		c.requestPing()
+	}
 }
 
 // standing returns the result of the last comparison for s. delivery.mu is held.
@@ -233,7 +254,7 @@ func (l *secondLine) applyScope(main *conn, in scope) {
 		l.subs = append(l.subs, s)
 		isWanted := in.includes(s.lines) && s.second.refused == nil && (s.queue == "" || mayJoinGroups)
 		switch {
-		case isWanted && s.queue == "":
+		case isWanted && s.queue == "" && s.subject != cl.echo.subject: // a probe concerns only its own line
 			if s.merge == nil {
 				s.merge, s.countsDiffer = merge.New[heldMessage](&cl.delivery.memory), true
 				l.merged = append(l.merged, s)

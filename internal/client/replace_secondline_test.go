@@ -308,7 +308,7 @@ func TestMainLineIsBehind(t *testing.T) {
 	withTwoServers(t, Config{}, Always, func(c *twoServers) {
 		c.feed(time.Second, 20*time.Millisecond)
 		cut := time.Now()
-		c.feed(maxBehind-time.Second, 20*time.Millisecond, c.other)
+		c.feed(merge.MaxBehind-time.Second, 20*time.Millisecond, c.other)
 		if e := c.last(connection.EventLinesDiffer); e.At.Sub(cut) > 3*time.Second || e.Err != connection.ErrMainBehind || e.Subject != "s" {
 			t.Errorf("%v after the cut: %v", e.At.Sub(cut), e)
 		}
@@ -328,15 +328,15 @@ func TestMainLineIsBehindForOthers(t *testing.T) {
 		c.subscribe(OnDoubt, "plain")
 		c.feed(time.Second, 20*time.Millisecond)
 		cut := time.Now()
-		c.feed(maxBehind+2*time.Second, 20*time.Millisecond, c.other)
+		c.feed(merge.MaxBehind+2*time.Second, 20*time.Millisecond, c.other)
 		c.wantAll()
-		if e := c.last(connection.EventResumed); e.DeafFrom.After(cut) || e.DeafTo.Sub(cut) < maxBehind {
+		if e := c.last(connection.EventResumed); e.DeafFrom.After(cut) || e.DeafTo.Sub(cut) < merge.MaxBehind {
 			t.Errorf("cut at %s; %v", cut.Format(clock), e)
 		}
 	})
 }
 
-// When the held messages reach their limit, the client changes at once to the server that has them.
+// When the held messages reach their limit, there is no proof yet that the other server is the better one.
 func TestMainLineIsBehindByTooMuch(t *testing.T) {
 	withTwoServers(t, Config{}, Always, func(c *twoServers) {
 		c.feed(time.Second, 20*time.Millisecond)
@@ -346,9 +346,9 @@ func TestMainLineIsBehindByTooMuch(t *testing.T) {
 			c.sendPadded(size, c.other)
 			time.Sleep(10 * time.Millisecond)
 		}
-		c.wantAll()
-		if e := c.last(connection.EventLost); !errors.Is(e.Loss, errTooManyHeld) || e.At.Sub(cut) >= maxBehind {
-			t.Errorf("event %v", e)
+		time.Sleep(time.Second)
+		if e := c.last(connection.EventLinesDiffer); e.DeafFrom.After(cut) || e.Dropped.Messages < merge.MaxHeld/size || strings.Contains(c.kinds(), "lost") {
+			t.Errorf("events %s; %v", c.kinds(), e)
 		}
 	})
 }
@@ -365,7 +365,7 @@ func TestSecondLineIsBehind(t *testing.T) {
 		for n := first; n < len(c.sent); n++ {
 			c.other.conn(0).send(fmt.Sprintf("MSG s 1 %d\r\n%d\r\n", len(fmt.Sprint(n)), n))
 		}
-		c.feed(2*maxBehind, 50*time.Millisecond)
+		c.feed(2*merge.MaxBehind, 50*time.Millisecond)
 		c.wantAll()
 		c.wantKinds("the route works again", "connected, protected, lines differ, protected")
 	})

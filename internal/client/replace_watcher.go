@@ -20,9 +20,12 @@ func (c *conn) watch() {
 			return
 		}
 		if !c.mayRecover(loss) {
-			c.close(loss)
+			c.abandon(loss)
 			return
 		}
+		c.client.mu.Lock()
+		c.staleFrom = c.deafFrom()
+		c.client.mu.Unlock()
 		c.reportHealth(loss)
 		if loss.Cause == connection.CauseUnheard {
 			c.awaitAck(loss.TCP.Acked)

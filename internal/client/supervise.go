@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
 )
 
@@ -13,7 +14,7 @@ import (
 func (cl *Client) supervise(c *conn) {
 	defer cl.finishClosing()
 	second := &secondLine{client: cl}
-	// shortLived counts the connections in a row that ended soon. firstWait sets it to 0 after one that lasted.
+	// shortLived counts the connections in a row that ended soon.
 	for shortLived := 0; c != nil; shortLived++ {
 		r := replacement{client: cl, old: c, second: second, since: time.Now(), shortLived: shortLived}
 		r.ctx, r.cancel = context.WithCancel(cl.ctx)
@@ -98,6 +99,7 @@ func (r *replacement) run() *conn {
 		case <-timer.C:
 		}
 	}
+	r.forgetShortLived()
 	r.cutOff.stop()
 	c.wg.Wait()
 	unconfirmed, atRisk, closing := cl.detach(c)
@@ -134,7 +136,7 @@ func (r *replacement) handleHealth(loss *connection.Loss) {
 	case loss != nil:
 		r.reportLoss(loss, cl.takeOutOfUse(c, loss), nil)
 	default:
-		cl.revive(c, r.loss, r.stopSearch())
+		cl.revive(c, r.loss, r.stopSearch(), r.second.conn != nil && r.lines.compared.isComplete())
 		r.loss, r.lines.staleWait = nil, nil
 		r.stopGiveUpTimer()
 		r.cancel() // GiveUpAfter may have ended this context already
@@ -168,48 +170,51 @@ func (r *replacement) resume(unconfirmed connection.Tally) *conn {
 		loss.Answering = r.second.conn.server.String()
 		e.Loss = &loss
 	}
-	var next *conn
-	next, e.DeafFrom, e.DeafTo = r.promote()
+	next, outage := r.promote()
 	if next == nil {
 		next = r.reconnect()
 		if next == nil {
 			cl.startClosing(&connection.GaveUpError{After: cl.cfg.GiveUpAfter, Attempts: r.search.attempts, Last: r.search.lastErrs.Latest()})
 			return nil
 		}
-		e.DeafFrom, e.DeafTo = earliest(e.DeafFrom, next.confirmedAt), next.confirmedAt
+		outage.To = next.confirmedAt
 	}
 	e.At, e.Server, e.PeerHeard, e.Attempt = next.confirmedAt, next.server.String(), next.peerHeard(), r.stopSearch()
 	cl.mu.Lock()
-	hasLostPeer := c.info.Cluster != "" && next.serverID.ID != c.serverID.ID && !c.hasLeft(r.loss)
-	e.QueueGroupsAtRisk = hasLostPeer && r.loss.Cause.Stale() && cl.subs.inGroups > 0
-	e.ConfirmedAtRisk = hasLostPeer && cl.cfg.Resend
+	cl.describe(outage, c, next, &e)
+	if cl.cfg.NoEcho && cl.subs.inGroups > 0 && c.info.Cluster != "" {
+		next.settle()
+	}
 	cl.mu.Unlock()
 	cl.attach(next, e)
 	return next
 }
 
-// promote makes the second line the next connection, and returns the deaf window. next is nil if there is no second
-// line, or if it has ended as well. Then only the start of the window is known.
-func (r *replacement) promote() (next *conn, deafFrom, deafTo time.Time) {
+// promote makes the second line the next connection, and returns the time of the outage. next is nil if there is no
+// second line, or if it has ended as well. Then only the start of the outage is known.
+func (r *replacement) promote() (*conn, liveness.Outage) {
 	cl, c := r.client, r.old
 	compared := r.compareAtEnd()
-	next, deafFrom = r.second.promote(), c.deafFrom()
+	next, gap := r.second.promote()
+	from := c.deafFrom()
+	if c.stale.Load() != nil { // a PONG may have arrived since then
+		from = c.staleFrom
+	}
 	cl.updateProtection(c, merge.Facts{}, anySID)
 	if next == nil {
-		return nil, deafFrom, deafTo
+		return nil, liveness.Outage{From: earliest(from, gap.From)}
 	}
 	isConfirmed := cl.subscribe(cl.ctx, next)
 	if isConfirmed {
-		deafFrom, deafTo = compared.deafWindow(deafFrom, c.loss.At, next.confirmedAt)
-		return next, deafFrom, deafTo
+		return next, compared.narrow(liveness.Outage{From: from, To: next.confirmedAt}, gap)
 	}
 	if compared.isComplete() { // messages have arrived until the end of next
-		deafFrom = next.deafFrom()
+		from = next.deafFrom()
 	} else if compared.subscribed > 0 {
-		deafFrom = earliest(deafFrom, next.deafFrom())
+		from = earliest(from, next.deafFrom())
 	}
 	r.searchAfter(next)
-	return nil, deafFrom, deafTo
+	return nil, liveness.Outage{From: earliest(from, gap.From)}
 }
 
 // reconnect returns the first connection on which a server confirms the subscriptions, or nil.
@@ -222,12 +227,17 @@ func (r *replacement) reconnect() *conn {
 	return r.search.connect(r.client.ctx)
 }
 
-// firstWait returns a random wait before the first attempt. It grows with the number of connections in a row that were
-// in use for less than minLasting.
-func (r *replacement) firstWait() time.Duration {
+// forgetShortLived ends a series of short-lived connections if the old one has lasted.
+func (r *replacement) forgetShortLived() {
 	if time.Since(r.since) >= minLasting {
 		r.shortLived = 0
 	}
+}
+
+// firstWait returns a random wait before the first attempt. It grows with the number of connections in a row that were
+// in use for less than minLasting.
+func (r *replacement) firstWait() time.Duration {
+	r.forgetShortLived()
 	cl := r.client
 	cl.mu.Lock()
 	defer cl.mu.Unlock()

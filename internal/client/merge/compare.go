@@ -5,29 +5,24 @@ package merge
 import "time"
 
 const (
-	// copyWait is the time in which a copy arrives on a line that answers. It is the length of a generation of counts.
+	// copyWait is the time in which a copy arrives on a line that answers.
 	copyWait = 2 * time.Second
-	// earlyWait is the same for messages from before the lines were in step. The main line may never have had those.
-	earlyWait = time.Second
 	// startLength is the time after Subscribed in which a message may be on only one line. A subscription can be as new
 	// on the main line as on the second one, and the last such message still has to cross a route.
 	startLength = 2 * Overlap
-	// longLife is the number of generations for which an overdue copy is recognized: 2 minutes. nats-server closes a
-	// stalled route sooner, and drops what it has queued there.
-	longLife = 60
+	// MaxBehind is how long the main line must lack messages before the client leaves its server.
+	MaxBehind = 10 * time.Second
+	// routeLife is how long an overdue copy may still come. nats-server closes a stalled route sooner.
+	routeLife = 2 * time.Minute
 	// maxPrompt is the longest time for a PONG that counts as prompt.
 	maxPrompt = time.Second
 )
 
 // Answers describes the PONGs of a line. The zero value is for a line without any.
 type Answers struct {
-	// Sent is when the last answered PING was sent. The line has brought all that its server had at that time.
-	Sent time.Time
-	// PromptSince is when the last late PONG arrived. The server was paused or overloaded then, so its routes may still
-	// have had older messages.
-	PromptSince time.Time
-	// MinRTT is the shortest time that a PONG has taken.
-	MinRTT time.Duration
+	Sent        time.Time     // of the last answered PING; the line has brought all that its server had at that time
+	PromptSince time.Time     // when the last late PONG arrived; the server's routes may still have had older messages
+	MinRTT      time.Duration // the shortest time that a PONG has taken
 }
 
 // Add records the PONG for a PING that was sent at the time sent.
@@ -42,148 +37,240 @@ func (a *Answers) Add(sent, now time.Time) {
 	a.Sent = sent
 }
 
-// promptFor returns for how long after t the line has answered promptly.
-func (a Answers) promptFor(t time.Time) time.Duration {
-	if a.PromptSince.After(t) {
-		t = a.PromptSince
+// covers returns the time before which each message has had the time wait to arrive on the line, or the zero time.
+func (a Answers) covers(wait time.Duration) time.Time {
+	if t := a.Sent.Add(1 - wait); t.After(a.PromptSince) {
+		return t
 	}
-	return a.Sent.Sub(t)
+	return time.Time{}
 }
 
 // Standing is the result of comparing the lines.
 type Standing struct {
-	// SubscribedAt is when the second line confirmed the subscription, zero if it has not.
-	SubscribedAt time.Time
-	// InStep is true if the main line has delivered all messages from before the second line's start.
-	InStep bool
-	// OldestHeld is when the oldest held message arrived, zero without one.
-	OldestHeld time.Time
-	// MainBehind and SecondBehind are true if that line answers, but lacks messages that the other one brought at least
-	// 2 s ago.
+	SubscribedAt time.Time // when the second line confirmed the subscription, zero if it has not
+	OldestHeld   time.Time // when the oldest held message arrived, zero without one
+
+	InStep                   bool
 	MainBehind, SecondBehind bool
-	// MainOwes and SecondOwes are the numbers of keys that are counted for each line.
-	MainOwes, SecondOwes int
+	SecondLacks              bool // it is behind, or will be if the copies do not come soon
+	NeedsSecondPong          bool // only a PONG of the second line can show whether it lacks messages
+	MayLeave                 bool // the lines are one flow, and the main one has lacked messages for MaxBehind
+	MustStay                 bool // the main line has brought messages that the second one never had
+	MainOwes, SecondOwes     int  // the numbers of copies
 }
 
 // IsComplete reports whether the second line has all messages that the main line has not delivered.
-func (s Standing) IsComplete() bool { return s.InStep && !s.SecondBehind }
+func (s Standing) IsComplete() bool { return s.InStep && !s.SecondLacks }
 
 // Compare draws the conclusions from the latest PONGs of both lines. Call it a few times a second. The lines get in step
 // only if the main line answers a PING that was sent at least Overlap after Standing.SubscribedAt.
 func (m *Merge[M]) Compare(main, second Answers) Standing {
-	if m.main.age(main, copyWait) {
-		m.main.owes.age()
-		m.main.echoes.age()
+	m.main.answers, m.second.answers = main, second
+	for m.main.owes.hasBefore(main.covers(copyWait)) {
+		owed, _ := m.main.owes.take(m.main.owes.oldest().key)
+		*m.main.overdue.add(owed.key, 0, owed.at) = owed.value
 	}
-	switch m.phase {
-	case expected: // only the latest messages can have a copy
-		if m.second.age(main, Overlap) {
-			m.second.owes.age()
-			m.second.echoes.age()
+	for m.phase == expected && m.early.hasBefore(main.covers(startLength)) { // only the latest can have a copy
+		m.early.take(m.early.oldest().key)
+	}
+	if m.phase >= joining {
+		m.ageSecond()
+		m.dropLateCopies(main.covers(Overlap / 2))
+		m.discardHeld()
+		m.join()
+	}
+	for _, q := range [...]*queue[debt]{&m.main.overdue, &m.second.overdue, &m.early, &m.discarded} {
+		for q.hasBefore(main.Sent.Add(-routeLife)) {
+			// Equal messages take each other's places, so a copy from the start shows only when their flow ends.
+			if e, _ := q.take(q.oldest().key); q == &m.early && e.value.isRepeated && main.Sent.Sub(m.equalAt) < copyWait {
+				*q.add(e.key, 0, main.Sent) = debt{isRepeated: true}
+			}
 		}
-	case joining:
-		m.join(main)
-	case inStep, open:
-		m.discardStrays(main, Overlap)
-		m.discardEarly(main, startLength)
-		m.ageSecond(main, second)
-		m.isStarting = m.isStarting && main.Sent.Sub(m.subscribedAt) < startLength
+		q.shrink()
+	}
+	if main.Sent.Sub(m.deliveredAt) >= copyWait {
+		m.main.owes.shrink()
+		m.second.owes.shrink()
 	}
 	m.held.shrink()
-	if m.held.isEmpty() {
-		m.firstInStep = 0 // the numbers may begin again
-	}
-	m.mainIsBehind = !m.held.isEmpty() && main.promptFor(m.held.oldest().at) >= copyWait
 	return m.Standing()
 }
 
 // Standing returns the result of the last Compare, with the present counts.
 func (m *Merge[M]) Standing() Standing {
 	s := Standing{
-		SubscribedAt: m.subscribedAt, InStep: m.phase >= inStep, MainBehind: m.mainIsBehind, SecondBehind: m.secondIsBehind,
-		MainOwes:   m.main.owes.len() + m.main.echoes.len(),
-		SecondOwes: m.second.owes.len() + m.second.echoes.len() + len(m.strays.counts),
+		SubscribedAt: m.subscribedAt, InStep: m.phase >= inStep, MayLeave: m.mayLeave(), MustStay: m.unpaid > 0,
+		MainBehind: !m.behindSince.IsZero() || m.hasLacked(&m.main), SecondBehind: m.unpaid > 0 && m.hasLacked(&m.second) && (m.second.overdue.len() == 0 || m.second.overdue.hasBefore(m.second.answers.Sent.Add(1-copyWait))),
+		SecondLacks: m.secondLacks(), NeedsSecondPong: m.phase >= joining && m.second.owes.hasBefore(m.aliveAt().Add(-Overlap)),
+		MainOwes: m.main.owes.len() + m.main.overdue.len(), SecondOwes: m.second.owes.len() + m.second.overdue.len() + m.early.len() + m.discarded.len(),
 	}
-	if !m.held.isEmpty() {
+	if m.held.len() > 0 {
 		s.OldestHeld = m.held.oldest().at
 	}
 	return s
 }
 
-// age reports whether the line's next generation begins: a has been prompt for the length of one.
-func (l *line) age(a Answers, length time.Duration) bool {
-	isDue := !l.agedAt.IsZero() && a.promptFor(l.agedAt) >= length
-	if isDue || l.agedAt.IsZero() {
-		l.agedAt = a.Sent
-	}
-	return isDue
+// aliveAt returns the last time at which the main server is known to have worked.
+func (m *Merge[M]) aliveAt() time.Time { return later(m.main.answers.Sent, m.deliveredAt) }
+
+func (m *Merge[M]) isStart(t time.Time) bool { return m.startEnd.IsZero() || !t.After(m.startEnd) }
+
+// hasLacked reports whether l has lacked a message recently, or the lines have had none in common since then.
+func (m *Merge[M]) hasLacked(l *line) bool {
+	return !l.lackedAt.IsZero() && (!m.matchedAt.After(l.lackedAt) || l.answers.Sent.Sub(l.lackedAt) < 2*copyWait)
 }
 
-// join decides whether the lines are in step. They are not while the main line lags: it may then still have to bring
-// messages from before the second line's start.
-func (m *Merge[M]) join(main Answers) {
-	if main.Sent.Sub(m.subscribedAt) < Overlap {
-		return
-	}
-	secondLags := m.discardStrays(main, Overlap/2) // more of these copies may follow
-	m.discardEarly(main, copyWait)
-	if secondLags || m.holdsFromBefore(main.Sent.Add(-Overlap/2)) {
-		return
-	}
-	m.second.owes.age() // the old generation is empty since Subscribed
-	m.phase, m.firstInStep, m.second.agedAt = inStep, m.held.next, main.Sent
+func (m *Merge[M]) mainLacks() bool {
+	return m.held.hasBefore(later(m.main.answers.Sent, m.matchedAt).Add(-Overlap)) || m.hasLacked(&m.main) && !m.hasAgreed
 }
 
-// discardEarly discards overdue held messages, if they have all arrived within a time after the subscription. A new line
-// may begin with messages that the main line never had, or has delivered before Expect. If later messages are overdue as
-// well, the main line is behind. A message from before Expect that arrives later than that makes it seem behind, too.
-func (m *Merge[M]) discardEarly(main Answers, within time.Duration) {
-	overdue, end := main.Sent.Add(-Overlap/2), m.subscribedAt.Add(within)
-	if !m.holdsFromBefore(overdue) || !m.holdsFromBefore(end) {
-		return
-	}
-	newest := m.held.newestBefore(overdue)
-	if !newest.Before(end) || main.promptFor(newest) < earlyWait {
-		return
-	}
-	for m.holdsFromBefore(overdue) {
-		m.held.remove(m.held.oldest().key)
-	}
+// secondLacks excuses the main server's last moments: it does not pass on the messages of its own publishers any more.
+func (m *Merge[M]) secondLacks() bool {
+	owed, _ := m.second.owes.newestBefore(earlier(m.aliveAt().Add(-Overlap), m.second.answers.covers(Overlap)))
+	return owed != nil && !owed.value.isEcho && !m.early.has(owed.key) || m.unpaid > 0 && m.hasLacked(&m.second)
 }
 
-// holdsFromBefore reports whether a held message has arrived before t.
-func (m *Merge[M]) holdsFromBefore(t time.Time) bool {
-	return !m.held.isEmpty() && m.held.oldest().at.Before(t)
+// mayLeave needs a held message from MaxBehind after the oldest: one foreign message must not move a client.
+func (m *Merge[M]) mayLeave() bool {
+	h, _ := m.held.newestBefore(m.main.answers.covers(Overlap / 2))
+	return h != nil && h.at.Sub(m.held.oldest().at) >= MaxBehind && m.hasAgreed && m.unpaid == 0 && !m.secondLacks()
 }
 
-// discardStrays discards held messages that are late copies: they are among the strays, and the main line has not
-// brought them again within the time wait. It reports whether there were any.
-func (m *Merge[M]) discardStrays(main Answers, wait time.Duration) (hasDiscarded bool) {
-	for !m.held.isEmpty() && main.promptFor(m.held.oldest().at) >= wait {
-		key := m.held.oldest().key
-		if !m.strays.take(key) {
-			break
+// join decides whether the lines are in step, and whether they have agreed.
+func (m *Merge[M]) join() {
+	main := m.main.answers
+	hasReadRoutes := !main.covers(Overlap).IsZero() || !m.matchedAt.IsZero() // after a pause, PONGs come first
+	if main.Sent.Sub(m.subscribedAt) < Overlap || !hasReadRoutes {
+		return
+	}
+	if m.startEnd.IsZero() { // the main line has brought its backlog
+		m.startEnd = later(m.subscribedAt.Add(startLength), m.deliveredAt)
+	}
+	if m.hasAgreed || m.held.hasBefore(main.Sent.Add(-Overlap/2)) || m.mainLacks() || m.secondLacks() {
+		return
+	}
+	if m.phase >= inStep {
+		m.hasAgreed = !m.matchedAt.IsZero() && m.unpaid == 0
+		return
+	}
+	due := main.Sent.Add(-Overlap/2 - m.second.answers.MinRTT)
+	owed, _ := m.second.owes.newestBefore(due)
+	mayLack := owed != nil && owed.value == debt{} && due.Sub(owed.at) < Overlap && main.Sent.Sub(m.startEnd) < copyWait
+	isSilent := m.matchedAt.IsZero() && m.deliveredAt.After(m.subscribedAt) && (main.Sent.Sub(m.deliveredAt) < maxPrompt || !m.isStart(m.deliveredAt))
+	if mayLack || isSilent {
+		return
+	}
+	m.phase, m.startEnd = inStep, later(m.startEnd, m.aliveAt())
+	for n := m.second.owes.first; n < m.second.owes.next; n++ { // the count of equal messages begins here
+		if e := m.second.owes.get(n); !e.isRemoved && e.value.isRepeated {
+			m.second.owes.take(e.key)
+			*m.second.overdue.add(e.key, 0, e.at) = e.value
 		}
-		arrived, _ := m.held.remove(key)
-		m.paired(key, arrived)
-		hasDiscarded = true
 	}
-	return hasDiscarded
 }
 
-// ageSecond decides whether the second line is behind. Both lines must have answered: a paused main server does not
-// pass on the messages of its own publishers.
-func (m *Merge[M]) ageSecond(main, second Answers) {
-	if main.promptFor(m.second.agedAt) < copyWait || !m.second.age(second, copyWait) {
-		return
+// ageSecond stops waiting for overdue copies. Both lines must have answered: a paused main server does not pass on the
+// messages of its own publishers. A repeated message has less time, since later ones would pay its debt, and be dropped.
+func (m *Merge[M]) ageSecond() {
+	for owes := &m.second.owes; owes.len() > 0; {
+		wait, e := copyWait, owes.oldest()
+		if e.value.isRepeated {
+			wait = Overlap
+		}
+		if !e.at.Before(earlier(m.main.answers.covers(wait), m.second.answers.covers(wait))) {
+			return
+		}
+		for e, _ = owes.take(e.key); e != nil; e, _ = owes.take(e.key) {
+			*m.second.overdue.add(e.key, 0, e.at) = e.value
+			switch discarded, _ := m.discarded.take(e.key); {
+			case e.value.isEcho, discarded != nil:
+			case m.excuses > 0 && m.early.has(e.key):
+				m.excuses--
+			default:
+				m.unpaid, m.second.lackedAt = m.unpaid+1, e.at
+			}
+		}
 	}
-	overdue := m.second.owes.age()
-	m.secondIsBehind = false
-	for key, c := range overdue {
-		isExcused := m.strays.excuse(key, c.messages())
-		m.secondIsBehind = m.secondIsBehind || !isExcused && c&repeated == 0
+}
+
+// dropLateCopies drops held messages from before due that the second line has owed. They are not new messages with equal
+// content, because the main line would have brought those, too.
+func (m *Merge[M]) dropLateCopies(due time.Time) {
+	for before := -1; m.held.hasBefore(due) && m.held.len() != before; {
+		before = m.held.len()
+		key, at := m.held.oldest().key, m.held.oldest().at
+		// While equal messages flow, a stalled route to the main server is more likely than a copy from the start.
+		c, _ := m.held.find(key)
+		early, isEarly := m.early.find(key)
+		hasEnded := m.held.get(c.last).at.Before(due.Add(-maxPrompt))
+		isEarly = isEarly && (hasEnded || m.isStart(at.Add(-Overlap)) || m.early.get(early.first).value.isEcho)
+		for m.held.has(key) && (m.second.overdue.has(key) || isEarly && m.early.has(key)) {
+			switch owed, _ := m.second.overdue.take(key); {
+			case owed != nil && m.unpaid > 0:
+				m.unpaid--
+			case owed != nil:
+				m.excuses++
+			case hasEnded:
+				m.early.take(key)
+			}
+			m.held.take(key)
+			if !m.guessedAt.After(m.matchedAt) {
+				m.guessedAt = at
+			}
+		}
 	}
-	m.strays.age()
-	m.strays.add(overdue)
-	m.strays.add(m.second.echoes.age())
+}
+
+// discardHeld discards the held messages that the main line will not bring. They are lost to it if it has brought all
+// later ones for a while: a route that was only stalled would have held some of those back, too.
+func (m *Merge[M]) discardHeld() {
+	main := m.main.answers
+	if h, n := m.held.newestBefore(earlier(m.subscribedAt.Add(startLength), main.covers(maxPrompt))); h != nil && (n < m.passed || n+1 == m.held.next) {
+		m.discardBefore(n + 1)
+	}
+	if h, n := m.held.newestBefore(main.covers(Overlap / 2)); h != nil {
+		if earlier(m.matchedAt, main.covers(Overlap/2)).Sub(h.at) > Overlap {
+			m.lost = n + 1
+		}
+		maxHold := MaxBehind
+		if m.hasAgreed && m.unpaid == 0 { // the client may still change to the second line
+			maxHold = routeLife
+		}
+		isPassedOver := n < m.passed && h.at.Before(main.covers(copyWait))
+		if isPassedOver || !m.behindSince.IsZero() && main.Sent.Sub(m.behindSince) >= maxHold {
+			m.discardBefore(n + 1)
+		}
+	}
+	if !m.held.hasBefore(main.covers(copyWait)) {
+		m.behindSince = time.Time{}
+	} else if m.behindSince.IsZero() {
+		m.behindSince = m.held.oldest().at
+	}
+}
+
+// discardBefore discards the held messages before a number, as a gap. But a new line may begin with messages that are
+// older than the subscription, or were delivered before Expect.
+func (m *Merge[M]) discardBefore(n uint64) {
+	for m.held.first < n {
+		h, _ := m.held.take(m.held.oldest().key)
+		m.discarded.add(h.key, 0, h.at)
+		if h.at.Sub(m.subscribedAt) >= startLength {
+			m.gap.Add(Gap{From: h.at.Add(-Overlap), To: h.at, Discarded: 1})
+			m.main.lackedAt = h.at
+		}
+	}
+}
+
+func earlier(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
+}
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
 }

@@ -24,7 +24,10 @@
 //	in doubt  The main line has not answered a PING in time: see Doubt. That is much sooner than it is stale, and it
 //	          closes nothing.
 //	open      The second line delivers, too. That is so while the lines are in step and the main line is in doubt.
-//	behind    A line answers PINGs, but lacks messages that the other one has brought. A route between servers is down.
+//	lacks     A line answers PINGs, but a message of the other line is more than Overlap late. After 2 s it is behind.
+//	passed    The main line has passed over a held message if it has brought a later one.
+//	one flow  The lines have agreed, and the second one has brought all messages of the main one. The name of the cluster
+//	          does not prove that: standby clusters, route permissions and leaf nodes differ on purpose.
 //
 // Only PONGs make a Merge forget, never the clock. While a line is silent, its copies may still come.
 package merge

@@ -2,13 +2,17 @@ package merge
 
 //vigil:pure
 
-import "time"
+import (
+	"time"
+
+	"vigil/internal/client/liveness"
+)
 
 const (
 	// Overlap is the time in which a new subscription reaches all servers of a cluster.
-	Overlap = 250 * time.Millisecond
-	// MaxHeld is the limit of the held messages in bytes, and MaxCounts that of the counted keys. Both are for all
-	// merges of a client together. Past a limit, the caller must close the line that is behind.
+	Overlap = liveness.SubscriptionSpread
+	// MaxHeld is the limit of the held messages in bytes, and MaxCounts that of the copies that a line owes. Both are for
+	// all merges of a client together. Past a limit, the caller must close the second line.
 	MaxHeld   = 64 << 20
 	MaxCounts = 1 << 20
 )
@@ -30,152 +34,240 @@ const (
 	open
 )
 
-// line has the copies that will arrive on one line, and must not be delivered.
-type line struct {
-	owes   ledger    // of messages that the other line has delivered
-	echoes ledger    // of messages that the client has published on the other line: see Published
-	agedAt time.Time // when the young generations began
+// debt is a copy that a line owes.
+type debt struct {
+	isEcho     bool // the client has published the message itself
+	isRepeated bool // an equal message came shortly before
 }
 
-// isCopy reports whether the line was expected to bring a message, and removes its count.
-func (l *line) isCopy(key Key, s *strays) bool { return l.owes.take(key, s) || l.echoes.take(key, s) }
+// line is the state of one line.
+type line struct {
+	owes     queue[debt]
+	overdue  queue[debt] // these copies wait in a stalled route, or never come
+	answers  Answers
+	lackedAt time.Time // when the newest message arrived for which the merge has stopped waiting on this line
+}
 
 // Merge merges the two lines of one subscription. M is a held message. A Merge is not safe for concurrent use.
 type Merge[M any] struct {
-	phase        phase
-	main, second line
-	held         heldQueue[M]
-	strays       strays
+	main   line
+	held   queue[M]
+	gap    Gap
+	recent [32]Key // of delivered messages, by their lowest bits
+	pair
+}
 
-	subscribedAt   time.Time // when the second line confirmed the subscription
-	firstInStep    uint64    // held messages with a lower number have arrived before the lines were in step
-	isStarting     bool      // the main line may still bring messages that the second one never had
-	mainIsBehind   bool
-	secondIsBehind bool
+// pair is the state that ends with the second line.
+type pair struct {
+	phase     phase
+	second    line
+	early     queue[debt] // delivered while the second line began, so it may never have had them
+	discarded queue[debt] // the main line may bring them after all
+
+	subscribedAt time.Time // when the second line confirmed the subscription
+	startEnd     time.Time // later messages must be on both lines; zero until a PONG of the main line shows that
+	deliveredAt  time.Time // when the main line last brought a new message
+	equalAt      time.Time // the same, for a repeated message right after another message
+	matchedAt    time.Time // when the second line brought the newest message that both have brought
+	behindSince  time.Time // since when held messages are overdue without a break, or zero
+	guessedAt    time.Time // when the first held message since matchedAt arrived that was taken for a late copy
+	openedAt     time.Time
+
+	passed, lost uint64 // held messages before these numbers are passed over; see discardHeld for lost
+	unpaid       int    // the copies that the second line has never brought, also forgotten ones
+	excuses      int    // the number of missing copies that the start can explain
+	hasAgreed    bool   // both lines have brought the same messages for a while, at least one
 }
 
 // New returns a merge without a second line. It counts its held messages in memory.
-func New[M any](memory *Memory) *Merge[M] {
-	return &Merge[M]{held: heldQueue[M]{memory: memory}}
-}
+func New[M any](memory *Memory) *Merge[M] { return &Merge[M]{held: queue[M]{bytes: &memory.held}} }
 
 // Expect prepares for a second line. Call it as early as possible before the SUB: from now on, the merge recognizes the
 // copies of delivered messages that the new line may still bring.
-func (m *Merge[M]) Expect() {
-	if m.phase == alone {
-		m.phase = expected
-	}
-}
+func (m *Merge[M]) Expect() { m.phase = max(m.phase, expected) }
 
 // Subscribed is called when the second server has confirmed the subscription.
 func (m *Merge[M]) Subscribed(now time.Time) {
-	if m.phase != expected {
-		return
+	if m.phase == expected {
+		m.phase, m.subscribedAt, m.excuses = joining, now, m.early.len()
 	}
-	for range 2 {
-		m.strays.add(m.second.owes.age())
-	}
-	m.phase, m.subscribedAt, m.isStarting = joining, now, true
 }
 
 // FromMain handles a message of the main line, and reports whether to deliver it.
-func (m *Merge[M]) FromMain(key Key) (deliver bool) {
-	if m.main.isCopy(key, &m.strays) {
+func (m *Merge[M]) FromMain(key Key, now time.Time) (deliver bool) {
+	if owed, _ := m.main.owes.take(key); owed != nil {
 		return false
 	}
-	if m.phase == alone {
-		return true
+	held, n := m.held.take(key)
+	if held == nil && m.takeLateCopy(&m.main.overdue, key, now) {
+		return false
 	}
-	m.strays.renew(key, m.isStarting)
-	if arrived, wasHeld := m.held.remove(key); wasHeld {
-		m.paired(key, arrived)
+	d := m.newDebt(key)
+	if held != nil {
+		m.passed, m.matchedAt = max(m.passed, n), later(m.matchedAt, held.at)
+		if m.isStart(held.at) { // it may only be equal
+			m.addEarly(key, debt{isRepeated: true}, now)
+		}
 	} else {
-		m.second.owes.add(key)
+		m.oweSecond(key, d, now)
+	}
+	if d.isRepeated && now.Sub(m.deliveredAt) < startLength {
+		m.equalAt = now
+	}
+	// The main line may have skipped messages. An open second line would deliver them after this one.
+	m.phase, m.deliveredAt = min(m.phase, inStep), now
+	return true
+}
+
+// oweSecond records that the second line will bring a copy, or at its start, that it may.
+func (m *Merge[M]) oweSecond(key Key, d debt, now time.Time) {
+	if m.phase >= joining {
+		*m.second.owes.add(key, 0, now) = d
+	}
+	if m.phase != alone && m.isStart(now) {
+		m.addEarly(key, d, now)
+	}
+}
+
+func (m *Merge[M]) addEarly(key Key, d debt, at time.Time) {
+	*m.early.add(key, 0, at), m.excuses = d, m.excuses+1
+}
+
+// FromSecond handles a message of the second line, and reports whether to deliver it. If hold is not nil, the caller
+// must store the message there, and may reuse the memory of the value that it finds. size is that of the message.
+func (m *Merge[M]) FromSecond(key Key, size int, now time.Time) (deliver bool, hold *M) {
+	if m.phase == alone {
+		return false, nil
+	}
+	if owed, _ := m.second.owes.take(key); owed != nil {
+		if !owed.value.isEcho {
+			m.passed, m.matchedAt = m.held.next, now
+		}
+		return false, nil
+	}
+	if m.phase == open {
+		return m.admit(key, now), nil
+	}
+	return false, m.held.add(key, size+heldOverhead, now)
+}
+
+// admit reports whether the second line delivers a message in place of the main one.
+func (m *Merge[M]) admit(key Key, at time.Time) bool {
+	isCopy := m.takeLateCopy(&m.second.overdue, key, at) || at.Sub(m.subscribedAt) < copyWait && m.takeLateCopy(&m.early, key, at)
+	if !isCopy {
+		*m.main.owes.add(key, 0, at) = m.newDebt(key)
+	}
+	return !isCopy
+}
+
+// newDebt is called for each delivered message.
+func (m *Merge[M]) newDebt(key Key) (d debt) {
+	last := &m.recent[key%Key(len(m.recent))]
+	d.isRepeated, *last = *last == key, key
+	return d
+}
+
+// takeLateCopy guesses whether a message is an overdue copy, or new and only equal. A repeat is better than a loss, so
+// content that is known to repeat counts as new. The other guess can drop a message, so it is a gap.
+func (m *Merge[M]) takeLateCopy(overdue *queue[debt], key Key, at time.Time) bool {
+	c, ok := overdue.find(key)
+	if !ok || overdue.get(c.last).value.isRepeated {
+		return false
+	}
+	if owed, _ := overdue.take(key); !owed.value.isEcho {
+		m.gap.Add(Gap{From: at.Add(-Overlap), To: at})
 	}
 	return true
 }
 
-// paired is called when a message of the second line is treated as a copy. At the start, it may be an earlier message that
-// is only equal. The real copy is then one too many.
-func (m *Merge[M]) paired(key Key, arrived time.Time) {
-	if m.phase == expected || arrived.Sub(m.subscribedAt) < startLength {
-		m.strays.addOne(key)
-	}
-}
-
-// FromSecond handles a message of the second line, and reports whether to deliver it. If hold is not nil, the caller
-// must store the message there. It may reuse the memory of the value that it finds there. size is the memory that the
-// message needs.
-func (m *Merge[M]) FromSecond(key Key, size int, now time.Time) (deliver bool, hold *M) {
-	switch {
-	case m.phase == alone:
-		return false, nil
-	case m.phase == expected && m.second.echoes.take(key, &m.strays),
-		m.phase != expected && m.second.isCopy(key, &m.strays): // what it owes earlier may never come: see Subscribed
-		m.paired(key, now)
-		return false, nil
-	case m.phase == open:
-		m.main.owes.add(key)
-		return true, nil
-	}
-	return false, m.held.add(key, size, now)
-}
-
 // Published records a message that the client has published on one line, and must not receive. The server keeps it away
 // only from the connection that has sent it.
-func (m *Merge[M]) Published(key Key, onMain bool) {
-	switch {
-	case !onMain:
-		m.main.echoes.add(key)
-	case m.phase != alone:
-		m.second.echoes.add(key)
-		m.strays.renew(key, m.isStarting)
+func (m *Merge[M]) Published(key Key, onMain bool, now time.Time) {
+	if d := (debt{isEcho: true}); onMain {
+		m.oweSecond(key, d, now)
+	} else {
+		*m.main.owes.add(key, 0, now) = d
 	}
 }
 
 // SetDoubt is called with true while the main line is in doubt, and with false afterwards. If the merge opens, SetDoubt
-// calls deliver for each held message. It reports whether the merge is open.
+// calls deliver for each held message. The doubt may be false, so the merge opens only if no line lacks messages.
 //
-// The merge does not open while a line is behind. That line would bring its copies after their counts were forgotten.
+// After a long doubt the server may have to dial its routes again. So the merge then stays open for up to copyWait.
 func (m *Merge[M]) SetDoubt(inDoubt bool, deliver func(*M)) (isOpen bool) {
+	a := m.main.answers
 	switch {
-	case inDoubt && m.phase == inStep && !m.mainIsBehind && !m.secondIsBehind:
-		m.DeliverHeld(deliver)
-		m.phase = open
-	case !inDoubt && m.phase == open:
+	case inDoubt && m.phase == inStep && m.DeliverHeld(deliver):
+		m.phase, m.openedAt = open, a.Sent
+	case !inDoubt && m.phase == open && a.Sent.After(m.openedAt) && !a.covers(copyWait).IsZero():
 		m.phase = inStep
 	}
 	return m.phase == open
 }
 
-// DeliverHeld calls deliver for each held message. If the lines are not in step, the main line must have ended.
-func (m *Merge[M]) DeliverHeld(deliver func(*M)) {
-	for !m.held.isEmpty() {
+// DeliverHeld calls deliver for each held message, unless a line lacks messages. It reports whether it did. If the lines
+// are not in step, the main line must have ended.
+func (m *Merge[M]) DeliverHeld(deliver func(*M)) bool {
+	m.dropLateCopies(m.aliveAt().Add(-Overlap / 2))
+	if m.mainLacks() || m.secondLacks() {
+		return false
+	}
+	m.flush(deliver)
+	return true
+}
+
+func (m *Merge[M]) flush(deliver func(*M)) {
+	for m.held.len() > 0 {
 		h := m.held.oldest()
-		isFromStart := m.phase < inStep || m.held.first < m.firstInStep
-		isOldCopy := isFromStart && m.strays.take(h.key)
-		if !isOldCopy {
-			deliver(&h.message)
-			m.main.owes.add(h.key)
+		if m.admit(h.key, h.at) {
+			deliver(&h.value)
 		}
-		m.held.remove(h.key)
+		m.held.take(h.key)
 	}
 }
 
-// Promote makes the second line the main one, after the main line has ended. It calls deliver for each held message.
-func (m *Merge[M]) Promote(deliver func(*M)) {
-	m.DeliverHeld(deliver)
-	m.main = line{owes: m.second.owes, echoes: m.second.echoes}
-	m.DropSecond()
+// Promote makes the second line the main one, after the main line has ended. It calls deliver for each held message that
+// cannot come after a newer one of its publisher.
+func (m *Merge[M]) Promote(deliver func(*M), now time.Time) {
+	m.dropLateCopies(m.aliveAt().Add(-Overlap / 2))
+	if m.mainLacks() && m.guessedAt.After(m.matchedAt) {
+		m.gap.Add(Gap{From: m.guessedAt.Add(-Overlap), To: now})
+	}
+	switch {
+	case m.mayLeave(): // the main line still lacks a route, so it has only brought messages of other publishers
+		m.discardBefore(m.lost)
+	case m.mainLacks():
+		if h, n := m.held.newestBefore(m.deliveredAt); h != nil && m.unpaid+m.second.owes.len() > 0 {
+			m.passed = max(m.passed, n+1) // the second line does not show the place of the last messages
+		}
+		m.discardBefore(m.passed)
+	}
+	owesEqual := m.second.owes.len() > 0 && m.second.owes.oldest().value.isRepeated
+	if owesEqual || !m.equalAt.IsZero() && m.aliveAt().Sub(m.equalAt) < copyWait {
+		m.gap.Add(Gap{From: m.deliveredAt.Add(-Overlap), To: now}) // a count of equal messages is a guess
+	}
+	m.flush(deliver)
+	m.main, m.pair = line{owes: m.second.owes, overdue: m.second.overdue}, pair{}
 }
 
 // DropSecond forgets the second line, and discards the held messages. The main line still owes its copies.
 func (m *Merge[M]) DropSecond() {
-	m.held.clear()
-	*m = Merge[M]{main: m.main, held: m.held}
+	if m.mainLacks() {
+		m.discardBefore(m.held.next)
+	}
+	for m.held.len() > 0 {
+		m.held.take(m.held.oldest().key)
+	}
+	m.pair, m.main.lackedAt = pair{}, time.Time{}
+}
+
+// TakeGap returns the messages that may have been missed since the last call.
+func (m *Merge[M]) TakeGap(subject string) (g Gap) {
+	g, m.gap, g.Subject = m.gap, Gap{}, subject
+	return g
 }
 
 // IsIdle reports whether the merge would pass every message on: it is not needed any more.
 func (m *Merge[M]) IsIdle() bool {
-	return m.phase == alone && m.main.owes.len()+m.main.echoes.len() == 0
+	return m.phase == alone && m.main.owes.len()+m.main.overdue.len() == 0
 }

@@ -40,38 +40,38 @@ func TestKeyOf(t *testing.T) {
 
 func TestHeldQueueGrowsAndWrapsAround(t *testing.T) {
 	for _, c := range []struct{ before, burst, ring int }{{0, 4, 4}, {3, 4, 4}, {3, 5, 8}, {1001, 100, 128}} {
-		q := heldQueue[int]{memory: new(Memory)}
+		q := queue[int]{bytes: new(int)}
 		for range c.before { // moves the start of the ring
 			q.add(0, 10, epoch)
-			q.remove(0)
+			q.take(0)
 		}
 		var want, got []int
 		for i := range c.burst {
 			*q.add(Key(i%2), 10, epoch) = i
 			want = append(want, i)
 		}
-		q.remove(1) // the oldest with this key, which is not the oldest of all
+		q.take(1) // the oldest with this key, which is not the oldest of all
 		want = slices.Delete(want, 1, 2)
-		for !q.isEmpty() {
-			got = append(got, q.oldest().message)
-			q.remove(q.oldest().key)
+		for q.len() > 0 {
+			got = append(got, q.oldest().value)
+			q.take(q.oldest().key)
 		}
-		if !slices.Equal(got, want) || len(q.ring) != c.ring || q.memory.held != 0 || len(q.byKey) != 0 {
-			t.Errorf("%+v: got %v, a ring of %d, %d bytes and %d keys", c, got, len(q.ring), q.memory.held, len(q.byKey))
+		if !slices.Equal(got, want) || len(q.ring) != c.ring || *q.bytes != 0 || len(q.byKey) != 0 {
+			t.Errorf("%+v: got %v, a ring of %d, %d bytes and %d keys", c, got, len(q.ring), *q.bytes, len(q.byKey))
 		}
 	}
 }
 
 func TestHeldQueueFreesMemory(t *testing.T) {
-	q := heldQueue[[]byte]{memory: new(Memory)}
+	q := queue[[]byte]{bytes: new(int)}
 	q.add(0, 0, epoch)
 	large := q.add(1, MaxHeld, epoch)
 	*large = []byte("large")
-	if !q.memory.IsFull() {
+	if *q.bytes < MaxHeld {
 		t.Error("the memory is not full")
 	}
-	q.remove(1)
-	if *large != nil || q.memory.IsFull() {
+	q.take(1)
+	if *large != nil || *q.bytes > heldOverhead {
 		t.Error("a large message stays while an older one is held")
 	}
 	for range maxIdleRing {
@@ -79,13 +79,13 @@ func TestHeldQueueFreesMemory(t *testing.T) {
 	}
 	q.shrink()
 	for range maxIdleRing + 1 {
-		if _, ok := q.remove(0); !ok {
+		if e, _ := q.take(0); e == nil {
 			t.Fatal("shrink has removed a message")
 		}
 	}
 	q.shrink()
-	if q.ring != nil || q.memory.held != 0 {
-		t.Errorf("a ring of %d and %d bytes remain", len(q.ring), q.memory.held)
+	if q.ring != nil || *q.bytes != 0 {
+		t.Errorf("a ring of %d and %d bytes remain", len(q.ring), *q.bytes)
 	}
 }
 
@@ -117,7 +117,7 @@ func (s *steady) pair() {
 	}
 	s.next++
 	s.now = s.now.Add(gap)
-	s.merge.FromMain(onMain)
+	s.merge.FromMain(onMain, s.now)
 	if _, hold := s.merge.FromSecond(onSecond, len(s.payload), s.now); hold != nil {
 		*hold = append((*hold)[:0], s.payload...)
 	}

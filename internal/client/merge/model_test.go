@@ -178,10 +178,10 @@ func (w *world) beginFlow() {
 func (w *world) endFlow() { w.flow++ }
 
 func (w *world) publish(p int) {
-	m := &message{publisher: p, key: Key(len(w.published)), at: w.now, isOwn: p == w.publishers}
+	m := &message{publisher: p, key: Key(1 + len(w.published)), at: w.now, isOwn: p == w.publishers}
 	m.isPromised = w.servers[0].isSubscribed && w.servers[0].interestAt[p] <= w.now
 	if w.keys > 0 {
-		m.key = Key(w.rand.IntN(w.keys))
+		m.key = Key(1 + w.rand.IntN(w.keys))
 	}
 	w.published = append(w.published, m)
 	var origin *server
@@ -191,7 +191,7 @@ func (w *world) publish(p int) {
 		if w.merge.phase == open { // replies go to the line that delivers
 			origin = w.second
 		}
-		w.merge.Published(m.key, origin == w.main)
+		w.merge.Published(m.key, origin == w.main, w.time())
 		if origin.isDead {
 			return
 		}
@@ -222,7 +222,7 @@ func (w *world) receive(s *server, m *message) {
 	var deliver bool
 	if s == w.main {
 		w.fromMain = append(w.fromMain, m)
-		deliver = w.merge.FromMain(m.key)
+		deliver = w.merge.FromMain(m.key, w.time())
 	} else {
 		var hold **message
 		deliver, hold = w.merge.FromSecond(m.key, 10, w.time())
@@ -272,7 +272,7 @@ func (w *world) dropSecond() {
 
 func (w *world) promote() {
 	w.main.isDead = true
-	w.merge.Promote(w.deliver)
+	w.merge.Promote(w.deliver, w.time())
 	w.main, w.second, w.doubtUntil = w.second, nil, 0
 }
 
@@ -298,7 +298,7 @@ func (w *world) tick() {
 	now := w.time()
 	for _, s := range []*server{w.main, w.second} {
 		interval := w.pingInterval
-		if s == w.main && w.needsPong() {
+		if s == w.main && w.needsPong() || s == w.second && w.standing.NeedsSecondPong {
 			interval = Overlap / 4
 		}
 		if s != nil && len(s.pings) == 0 && now.Sub(s.answers.Sent) >= interval {

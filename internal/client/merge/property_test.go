@@ -14,8 +14,9 @@ type trial struct {
 	*world
 	failure string // the first one
 
-	isNew  bool               // the first main line has subscribed together with the second one
-	starts [][2]time.Duration // from when and until when a message can be published during the start of a second line
+	reported Gap                // the messages of this time may be missing
+	isNew    bool               // the first main line has subscribed together with the second one
+	starts   [][2]time.Duration // from when and until when a message can be published during the start of a second line
 }
 
 var faults = []struct {
@@ -104,9 +105,12 @@ var faults = []struct {
 		if !r.await(maxRouteLag+maxLinkLag+copyWait+r.pongWait(), func() bool { return r.standing.MainBehind }) {
 			r.failf("the main line is not behind")
 		}
-		r.run(r.between(0, 8*time.Second))
+		mayLeave := r.await(r.between(0, 3*MaxBehind), func() bool { return r.standing.MayLeave })
 		r.promote()
 		r.finish()
+		if isDense := r.gap <= 20*ms || cut == r.publishers; !mayLeave || !isDense || r.keys > 0 {
+			r.reported = r.merge.TakeGap("")
+		}
 		r.checkDelivered()
 	}},
 	{"main loses power", func(r *trial) {
@@ -194,7 +198,7 @@ func (r *trial) begin() {
 		}
 		r.beginFlow()
 	case r.isNew: // in this time, a doubt can deliver a message from before the main line's start
-		r.run(2*Overlap + earlyWait + r.pongWait())
+		r.run(2*Overlap + maxPrompt + r.pongWait())
 	}
 	r.run(r.between(0, oneOf(r.world, 100*ms, 8*time.Second)))
 }
@@ -211,7 +215,7 @@ func (r *trial) join(s *server) {
 	r.beginSecond(s)
 	r.standing = r.merge.Standing()
 	r.starts = append(r.starts, [2]time.Duration{beganAt - maxRouteLag - maxLinkLag, r.now + 2*maxLinkLag + startLength})
-	if !r.await(2*Overlap+earlyWait+2*r.pongWait(), func() bool { return r.standing.InStep }) {
+	if !r.await(2*Overlap+maxPrompt+2*r.pongWait(), func() bool { return r.standing.InStep }) {
 		r.failf("the lines are not in step")
 	}
 }
@@ -221,7 +225,8 @@ func (r *trial) flowAround(d time.Duration) {
 	flowing := r.between(0, d+3*time.Second)
 	r.run(flowing)
 	r.endFlow()
-	r.run(max(d-flowing, 0))
+	r.run(max(d-flowing, 0) + 2*copyWait)
+	r.publish(0) // only a common message shows that the lines agree again
 }
 
 func (r *trial) failOver() {
@@ -281,7 +286,7 @@ func (r *trial) checkDelivered() {
 	for _, m := range r.published {
 		switch {
 		case m.isOwn || !m.hasArrived:
-		case m.isPromised:
+		case m.isPromised && (epoch.Add(m.at).Before(r.reported.From) || epoch.Add(m.at).After(r.reported.To)):
 			required[m.key]++
 			want = append(want, m.key)
 		default:
@@ -320,14 +325,14 @@ func (r *trial) checkDelivered() {
 func (r *trial) checkForgets() {
 	if r.second != nil && r.oneIn(10) {
 		isEmpty := func() bool { return r.standing.MainOwes+r.standing.SecondOwes == 0 }
-		if !r.await((longLife+2)*(copyWait+r.pongWait()), isEmpty) {
+		if !r.await(2*(routeLife+r.pongWait()), isEmpty) {
 			r.failf("counts remain: %+v", r.standing)
 		}
 	}
 	if r.second != nil {
 		r.dropSecond()
 	}
-	if !r.await(2*(copyWait+r.pongWait()), r.merge.IsIdle) || r.memory.held != 0 {
+	if !r.await(routeLife+r.pongWait(), r.merge.IsIdle) || r.memory.held != 0 {
 		r.failf("the merge is not idle, and holds %d bytes: %+v", r.memory.held, r.standing)
 	}
 }

@@ -12,6 +12,22 @@ import (
 // maxPending is how long the search for a second server may take before the subscriptions count as unprotected.
 const maxPending = 2 * time.Second
 
+// Gap describes messages that the program may have missed although the second line had them. The zero value has none.
+type Gap struct {
+	From, To  time.Time // when they were published
+	Discarded int64     // the held messages among them; 0 if new messages may have been taken for copies
+	Subject   string
+}
+
+// Add extends g, so that it includes other.
+func (g *Gap) Add(other Gap) {
+	if g.To.IsZero() {
+		*g = other
+	} else if !other.To.IsZero() {
+		g.From, g.To, g.Discarded = earlier(g.From, other.From), later(g.To, other.To), g.Discarded+other.Discarded
+	}
+}
+
 // Facts describes all subscriptions of a client that should be at two servers.
 type Facts struct {
 	Subs, InStep int
@@ -55,9 +71,11 @@ func (f *Facts) RuleOut(err error) { f.Err, f.IsAtExtra, f.IsRefusal = err, fals
 type Protection struct {
 	State connection.Protection
 	Err   error
+	Gap   Gap // not reported yet
 
 	isRefusal    bool // all refusals need only one event
 	pendingSince time.Time
+	gapAt        time.Time // of the last event with a gap
 }
 
 // Expect is called for each new subscription.
@@ -71,13 +89,23 @@ func (p *Protection) Expect(now time.Time) {
 func (p *Protection) Update(f Facts, now time.Time) (e connection.Event, ok bool) {
 	isSearching := p.State == connection.ProtectionPending && now.Sub(p.pendingSince) < maxPending
 	switch {
+	case !p.Gap.To.IsZero() && (now.Sub(p.gapAt) >= copyWait || f.Subs == 0):
+		e = connection.Event{Kind: connection.EventLinesDiffer, At: now, Server: f.Own, Subject: p.Gap.Subject, Err: connection.ErrMainBehind,
+			DeafFrom: p.Gap.From, DeafTo: p.Gap.To, Dropped: connection.Tally{Messages: p.Gap.Discarded}}
+		if p.Gap.Discarded == 0 {
+			e.Err = connection.ErrEqualMessages
+		}
+		if *p = (Protection{}); f.Subs > 0 {
+			*p = Protection{State: connection.Unprotected, Err: e.Err, gapAt: now}
+		}
+		return e, true
 	case f.Subs == 0:
 		*p = Protection{}
 		return e, false
 	case f.Err != nil:
 	case f.InStep == f.Subs:
 		isNew := p.State != connection.Protected
-		*p = Protection{State: connection.Protected}
+		p.State, p.Err = connection.Protected, nil
 		return connection.Event{Kind: connection.EventProtected, At: now, Server: f.Extra}, isNew
 	case f.IsJoining || isSearching:
 		p.Expect(now)
@@ -88,7 +116,7 @@ func (p *Protection) Update(f Facts, now time.Time) (e connection.Event, ok bool
 		f.Err = connection.ErrNoSecondServer
 	}
 	isSame := p.State == connection.Unprotected && (p.Err == f.Err || p.isRefusal && f.IsRefusal)
-	*p = Protection{State: connection.Unprotected, Err: f.Err, isRefusal: f.IsRefusal}
+	p.State, p.Err, p.isRefusal = connection.Unprotected, f.Err, f.IsRefusal
 	e = connection.Event{Kind: connection.EventUnprotected, At: now, Server: f.Own, Subject: f.Subject, Err: f.Err}
 	if f.IsAtExtra {
 		e.Server = f.Extra

@@ -28,7 +28,7 @@ func (s *script) deliver(key *Key) { s.delivered = append(s.delivered, *key) }
 
 func (s *script) onMain(keys ...Key) {
 	for _, key := range keys {
-		if s.FromMain(key) {
+		if s.FromMain(key, s.now) {
 			s.deliver(&key)
 		}
 	}
@@ -65,7 +65,7 @@ func (s *script) flowOn() {
 func (s *script) checkFailover(t *testing.T, late, want []Key) {
 	t.Helper()
 	s.delivered = nil
-	s.Promote(s.deliver)
+	s.Promote(s.deliver, s.now)
 	s.onMain(late...)
 	if !slices.Equal(s.delivered, want) {
 		t.Errorf("the failover has delivered %v, want %v", s.delivered, want)
@@ -128,7 +128,7 @@ func TestLateCopyFromTheStart(t *testing.T) {
 		s := &script{Merge: New[Key](new(Memory)), now: epoch}
 		s.Expect()
 		if isOwn {
-			s.Published(on, true)
+			s.Published(on, true, s.now)
 		} else {
 			s.onMain(on)
 		}
