@@ -115,6 +115,7 @@ var (
 	ErrNoSecondServer = connection.ErrNoSecondServer
 	ErrMainBehind     = connection.ErrMainBehind
 	ErrSecondBehind   = connection.ErrSecondBehind
+	ErrEqualMessages  = connection.ErrEqualMessages
 )
 
 // Status describes the connection at one moment. See [connection.Status] for its fields.

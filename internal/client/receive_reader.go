@@ -112,6 +112,9 @@ func (c *conn) handlePong() {
 		loss = c.leaving
 	}
 	refused, number, isSecond := cl.takeRefusedSubs(c, ping.subs), cl.connNumber(c), cl.second == c
+	if isSecond {
+		cl.broadcast() // for awaitReplies
+	}
 	if c.wakeOnPong {
 		if isSecond {
 			cl.delivery.hasAnswer.Store(true)

@@ -434,7 +434,7 @@ func TestLameDuckDiesInTheOverlap(t *testing.T) {
 			t.Errorf("received %q", got)
 		}
 		// There was no PONG to confirm that all messages had arrived.
-		if e, lost := c.last(connection.EventResumed), c.last(connection.EventLost); !e.DeafTo.Equal(lost.At) || e.Deaf() <= 0 || e.Deaf() > time.Second || e.Attempt != 0 {
+		if e, lost := c.last(connection.EventResumed), c.last(connection.EventLost); e.DeafTo.Before(lost.At) || e.DeafTo.Sub(lost.At) > merge.Overlap || e.Deaf() <= 0 || e.Deaf() > time.Second || e.Attempt != 0 {
 			t.Errorf("event %v, attempt %d", e, e.Attempt)
 		}
 		if n := c.other.count(); n != 1 {

@@ -122,6 +122,7 @@ func (l *secondLine) drop() *conn {
 // endSecond is called when the second line is closed, or has become the next connection. mu is held.
 func (cl *Client) endSecond() {
 	cl.second, cl.lastStatus.SecondLine = nil, ""
+	cl.broadcast() // for awaitReplies
 	for _, s := range cl.subs.bySID {
 		s.second = subAtSecond{}
 	}

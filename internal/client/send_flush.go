@@ -65,6 +65,9 @@ func (cl *Client) Settle(ctx context.Context) error {
 	cl.mu.Lock()
 	before := cl.unconfirmedTotal.Minus(cl.unconfirmedNow) // while disconnected, the last loss counts as a new one
 	cl.mu.Unlock()
+	if err := cl.awaitReplies(ctx); err != nil {
+		return err
+	}
 	for cl.unsettled() {
 		err := cl.Barrier(ctx)
 		if _, lost := errors.AsType[*connection.InterruptedError](err); err != nil && !lost {

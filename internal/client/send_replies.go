@@ -39,6 +39,25 @@ func (cl *Client) offerReply(subject string, header, payload []byte) bool {
 	return true
 }
 
+// awaitReplies waits until the second line has no unconfirmed replies, or has ended.
+func (cl *Client) awaitReplies(ctx context.Context) error {
+	for {
+		cl.mu.Lock()
+		c := cl.second
+		if c == nil || cl.closing || c.replies.size == 0 && c.tracker.unconfirmed().Messages == 0 {
+			cl.mu.Unlock()
+			return nil
+		}
+		changed := cl.nextChange()
+		cl.mu.Unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
 // setReplyLine makes Reply use c, or ends that.
 func (cl *Client) setReplyLine(c *conn, isOn bool) {
 	if !isOn {

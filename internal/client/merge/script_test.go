@@ -158,3 +158,124 @@ func TestCopyFromTheStartAfterThePing(t *testing.T) {
 	}
 	s.checkFailover(t, nil, nil)
 }
+
+// flow passes a new message to the chosen lines every 50 ms.
+func (s *script) flow(d time.Duration, lines ...func(...Key)) {
+	for range d / (50 * ms) {
+		for _, bring := range lines {
+			bring(Key(s.now.UnixNano()) + Key(len(lines)))
+		}
+		s.wait(50 * ms)
+	}
+}
+
+// newAgreed returns a script whose lines have agreed.
+func newAgreed() *script {
+	s := newScript()
+	s.flow(3*time.Second, s.onMain, s.onSecond)
+	return s
+}
+
+func TestPassedMessageIsDiscarded(t *testing.T) {
+	for _, untilFailover := range []time.Duration{300 * ms, time.Second, time.Minute} {
+		s := newAgreed()
+		published := s.now
+		s.onSecond(on, off)
+		s.onMain(off)
+		s.wait(untilFailover)
+		s.SetDoubt(true, s.deliver)
+		s.Promote(s.deliver, s.now)
+		if g := s.TakeGap(""); slices.Contains(s.delivered, on) || g.Discarded != 1 || g.From.After(published) || g.To.Before(published) {
+			t.Errorf("failover after %v: the last message is %v, the gap %+v", untilFailover, s.delivered[len(s.delivered)-1], g)
+		}
+	}
+}
+
+func TestLeaveNeedsProof(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		before   func(*script)
+		flow     time.Duration
+		mayLeave bool
+	}{
+		{"one flow", func(s *script) { s.flow(time.Second, s.onMain, s.onSecond) }, 11 * time.Second, true},
+		{"too short", func(s *script) { s.flow(time.Second, s.onMain, s.onSecond) }, 9 * time.Second, false},
+		{"no common message", func(*script) {}, 11 * time.Second, false},
+		{"the second line has lacked a message, long ago", func(s *script) {
+			s.flow(time.Second, s.onMain, s.onSecond)
+			s.onMain(on)
+			s.flow(2*routeLife, s.onMain, s.onSecond)
+		}, 11 * time.Second, false},
+	} {
+		s := newScript()
+		s.wait(time.Second)
+		c.before(s)
+		s.flow(c.flow, s.onSecond)
+		s.wait(5 * time.Second)
+		if got := s.Standing(); got.MayLeave != c.mayLeave || !got.MainBehind {
+			t.Errorf("%s: %+v", c.name, got)
+		}
+	}
+}
+
+func TestSilentSecondLineIsNotInStep(t *testing.T) {
+	s := newScript()
+	s.flow(5*time.Second, s.onMain)
+	s.wait(time.Minute)
+	if got := s.Standing(); got.InStep || !got.SecondBehind {
+		t.Errorf("got %+v", got)
+	}
+}
+
+// The second line delivers in a doubt, and the copy waits in a stalled route to the main server.
+func TestLateCopyOnTheMainLine(t *testing.T) {
+	s := newAgreed()
+	s.delivered = nil
+	s.onSecond(on)
+	s.SetDoubt(true, s.deliver)
+	s.wait(time.Minute)
+	s.SetDoubt(false, s.deliver)
+	s.onMain(on)
+	if g := s.TakeGap(""); len(s.delivered) != 1 || g.To.IsZero() {
+		t.Errorf("delivered %v, and the guess has the gap %+v", s.delivered, g)
+	}
+}
+
+// After a pause, the main server has lost its routes. It answers, and continues with a later message.
+func TestOrderAfterLostRoutes(t *testing.T) {
+	s := newAgreed()
+	s.delivered = nil
+	s.SetDoubt(true, s.deliver)
+	s.onSecond(299)
+	s.now = s.now.Add(4 * time.Second)
+	s.Compare(Answers{Sent: s.now, PromptSince: s.now}, Answers{Sent: s.now})
+	s.SetDoubt(false, s.deliver)
+	s.onSecond(300)
+	s.onMain(302)
+	s.onSecond(301, 302)
+	s.wait(3 * time.Second)
+	if g := s.TakeGap(""); !slices.Equal(s.delivered, []Key{299, 300, 302}) || g.Discarded != 1 {
+		t.Errorf("delivered %v, with the gap %+v", s.delivered, g)
+	}
+}
+
+func TestEqualMessagesInAStalledRoute(t *testing.T) {
+	for _, isToMain := range []bool{true, false} {
+		s := newScript()
+		s.flowOn()
+		ahead, stalled := s.onMain, s.onSecond
+		if isToMain {
+			ahead, stalled = stalled, ahead
+		}
+		for range 100 {
+			ahead(on)
+			s.wait(50 * ms)
+		}
+		stalled(slices.Repeat([]Key{on}, 100)...)
+		s.wait(200 * ms)
+		s.checkFailover(t, []Key{on, on}, []Key{on, on})
+		if s.TakeGap("").To.IsZero() {
+			t.Error("the count is a guess, but there is no gap")
+		}
+	}
+}

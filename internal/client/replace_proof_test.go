@@ -1,0 +1,138 @@
+package client
+
+import (
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/client/merge"
+	"vigil/internal/wire"
+)
+
+// The server pauses, and has lost its routes when it continues.
+func TestPauseInAClusterHasADeafWindow(t *testing.T) {
+	withTwoServers(t, Config{}, OnDoubt, func(c *twoServers) {
+		c.feed(time.Second, 10*time.Millisecond)
+		c.net.Cut(c.other.addr)
+		c.net.Freeze(address)
+		c.feed(3*time.Second, 10*time.Millisecond, c.other)
+		c.net.Thaw(address)
+		c.feed(time.Second, 10*time.Millisecond, c.other)
+		c.feed(time.Second, 10*time.Millisecond)
+		if missed, e := c.wantMissedInWindow(), c.last(connection.EventResumed); missed != 400 || e.PublishersAtRisk || c.client.Stats().Deaf != e.Deaf() {
+			t.Errorf("%d messages were missed; %v", missed, e)
+		}
+	})
+}
+
+func TestDeafWindowIncludesTheOtherServers(t *testing.T) {
+	withTwoServers(t, Config{}, OnDoubt, func(c *twoServers) {
+		c.net.Vanish(address)
+		time.Sleep(3 * time.Second)
+		if e := c.last(connection.EventResumed); e.DeafTo.Sub(e.At) != merge.Overlap || !e.PublishersAtRisk {
+			t.Errorf("at %s: %v", e.At.Format(clock), e)
+		}
+	})
+}
+
+// The only other server is cut off from the cluster, so the one in lame duck mode is better until it has messages, too.
+func TestLameDuckWaitsForAServerWithMessages(t *testing.T) {
+	for _, lines := range []Lines{Always, OnDoubt} {
+		withTwoServers(t, Config{}, lines, func(c *twoServers) {
+			c.feed(time.Second, 10*time.Millisecond, c.peer)
+			c.peer.conn(0).send(lameDuckInfo)
+			c.feed(8*time.Second, 10*time.Millisecond, c.peer)
+			if kinds := c.kinds(); strings.Contains(kinds, "lost") {
+				t.Errorf("events %s", kinds)
+			}
+			c.feed(20*time.Second, 10*time.Millisecond)
+			c.wantAll()
+			if e := c.last(connection.EventResumed); e.Deaf() != 0 || e.PublishersAtRisk {
+				t.Errorf("event %v", e)
+			}
+		})
+	}
+}
+
+// One subscription has proof for the second server, but another one has messages only at the first.
+func TestOneSubscriptionKeepsTheClientAtItsServer(t *testing.T) {
+	withTwoServers(t, Config{}, Always, func(c *twoServers) {
+		sid := c.subscribe(Always, "local")
+		c.feed(2*time.Second, 20*time.Millisecond)
+		c.peer.conn(0).send("MSG local " + sid + " 0\r\n\r\n")
+		c.feed(3*merge.MaxBehind, 20*time.Millisecond, c.other)
+		if s := c.client.Status(); strings.Contains(c.kinds(), "lost") || s.Protection != connection.Unprotected {
+			t.Errorf("events %s, status %+v", c.kinds(), s)
+		}
+	})
+}
+
+// Logins expire, so the servers close both lines shortly after each other, again and again.
+func TestTakeoverEndsASeriesOfShortConnections(t *testing.T) {
+	withTwoServers(t, Config{}, Always, func(c *twoServers) {
+		for range 20 {
+			time.Sleep(6 * time.Second)
+			main, second := c.peer, c.other
+			if c.client.Status().Server == "nats://"+c.other.addr {
+				main, second = second, main
+			}
+			expiring := second.conn(second.count() - 1)
+			main.conn(main.count() - 1).nc.Close()
+			time.Sleep(10 * time.Millisecond)
+			expiring.nc.Close()
+			time.Sleep(4*DefaultRetryBase + 50*time.Millisecond)
+			if !c.client.Connected() {
+				t.Errorf("the client still waits: %v", c.last(connection.EventRetrying))
+			}
+		}
+	})
+}
+
+func TestShortSubscriptionsShareASecondLine(t *testing.T) {
+	withTwoServers(t, Config{}, OnDoubt, func(c *twoServers) {
+		for range 20 {
+			sid := c.subscribe(Always, "short")
+			time.Sleep(100 * time.Millisecond)
+			c.client.Unsubscribe(sid, 0)
+			time.Sleep(300 * time.Millisecond)
+		}
+		if n := c.other.count(); n != 1 {
+			t.Errorf("%d logins at the second server", n)
+		}
+	})
+}
+
+func TestSilentServerIsTheLastChoice(t *testing.T) {
+	servers, _ := parseServers("a,b,c")
+	now := time.Now()
+	for after, want := range map[time.Duration]string{time.Second: "c:4222", time.Hour: "a:4222"} {
+		p := newPlan(servers, backoff{base: time.Millisecond})
+		p.recordLoss("a:4222", &connection.Loss{Cause: connection.CauseHostGone, At: now})
+		p.failAttempt("c:4222", noAnswer, now, rand.New(rand.NewPCG(1, 1)))
+		p.beginSearch(now.Add(after), 0)
+		p.moveLast("b:4222")
+		if s, _, _ := p.next(false); s.address != want {
+			t.Errorf("after %v, the first choice is %s, want %s", after, s.address, want)
+		}
+	}
+}
+
+// The new server must have learned of the UNSUB at the old one. Otherwise it sends the client's jobs there.
+func TestMemberWithNoEchoWaitsAfterAMove(t *testing.T) {
+	withTwoServers(t, Config{NoEcho: true}, OnDoubt, func(c *twoServers) {
+		if _, err := c.client.Subscribe("jobs", "workers", func(*wire.Op) {}); err != nil {
+			t.Fatal(err)
+		}
+		c.peer.conn(0).send(lameDuckInfo)
+		for !strings.Contains(c.kinds(), "resumed") {
+			time.Sleep(time.Millisecond)
+		}
+		c.publish("job")
+		c.flush()
+		if waited := time.Since(c.last(connection.EventLost).At); waited < merge.Overlap || waited > 2*merge.Overlap {
+			t.Errorf("the job was sent %v after the UNSUB", waited)
+		}
+	})
+}
