@@ -85,8 +85,7 @@ func checkProgram(t *testing.T, text string) {
 			t.Fatal(err)
 		}
 		defer func() { _, _ = program.Process.Kill(), program.Wait() }()
-		// guard.Subscribe subscribes twice, and only the second subscription feeds the handler.
-		b.AwaitSubscribers(t, "orders.>", 1+strings.Count(text, "guard.Subscribe("))
+		b.AwaitSubscribers(t, "orders.>", 1)
 		b.Publish(t, "orders.new", []byte("3 apples"))
 		if line, err := bufio.NewReader(stdout).ReadString('\n'); line != "orders.new: 3 apples\n" {
 			t.Errorf("the program prints %q, %v", line, err)

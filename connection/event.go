@@ -163,7 +163,7 @@ type Event struct {
 	DeafFrom, DeafTo time.Time
 	// PublishersAtRisk is true if messages of publishers at the server that was left may be missing, even after DeafTo or
 	// with an empty window. That server may not have passed them on. If it is cut off, it learns of the new subscriptions
-	// only after the cut. Set for Resumed.
+	// only after the cut, when TCP has caught up. That can be after the next EventResumed. Set for Resumed.
 	PublishersAtRisk bool
 	// QueueGroupsAtRisk is true if this client's members of queue groups may miss messages even after DeafTo. The other
 	// servers of a cluster continue to send a share to the silent server, until they close their routes to it. That takes

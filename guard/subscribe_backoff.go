@@ -49,15 +49,11 @@ func (b *searchBackoff) isDue(address string, now time.Time) bool {
 	return f.logins < quickLogins || now.Sub(f.at) >= doubled(lastSearchWait, f.logins-quickLogins, lastLoginWait)
 }
 
-// reason returns the latest error, or nil. It prefers a server's refusal or a TLS error to an address without an answer.
+// reason returns the latest refusal of a server or TLS error, or nil. An address without an answer needs no explanation.
 func (b *searchBackoff) reason() error {
 	var best searchFailure
 	for _, f := range b.failures {
-		isBetter := f.at.After(best.at)
-		if (f.logins > 0) != (best.logins > 0) {
-			isBetter = f.logins > 0
-		}
-		if f.err != nil && isBetter {
+		if f.err != nil && f.logins > 0 && f.at.After(best.at) {
 			best = f
 		}
 	}

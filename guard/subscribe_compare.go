@@ -15,8 +15,6 @@ const (
 	steadyInterval, joinInterval = merge.Overlap, merge.Overlap / 4
 	// countsInterval is the time between two PINGs while a merge has counts. Only PONGs make it forget them.
 	countsInterval = time.Second
-	// maxBehind is how long a main line may lack messages that the second one has brought.
-	maxBehind = 10 * time.Second
 	// maxJoin limits the wait for nats.go's new transport to get in step with an outdated extra connection.
 	maxJoin = 2 * time.Second
 )
@@ -46,10 +44,11 @@ type comparison struct {
 	owes       [2]int
 	isCovered  [2]bool
 	needsPong  [2]bool
-	lacksSince [2]time.Time // when the oldest message arrived that is held for this main line, or zero
-	needsExtra bool         // the extra connection is a main line, and the program's is not in step with it
-	wantsExtra bool         // a subscription is old enough for a second line; a short one must not cost a login
-	refused    *mergedSub   // a subscription that the program's own server has refused, or nil
+	mayLeave   bool       // a subscription has proof that the program's server lacks messages
+	mustStay   bool       // a subscription has messages only at that server
+	needsExtra bool       // the extra connection is a main line, and the program's is not in step with it
+	wantsExtra bool       // a subscription is old enough for a second line; a short one must not cost a login
+	refused    *mergedSub // a subscription that the program's own server has refused, or nil
 }
 
 // compare advances all subscriptions, replaces lines, and reports the protection.
@@ -176,9 +175,9 @@ func (m *merger) compareSub(s *mergedSub, c *comparison, now time.Time) {
 	c.needsExtra = c.needsExtra || main == extraSide && !standing.InStep
 	c.owes[main] += standing.MainOwes
 	c.owes[second] += standing.SecondOwes
-	if !held.IsZero() && (c.lacksSince[main].IsZero() || held.Before(c.lacksSince[main])) {
-		c.lacksSince[main] = held
-	}
+	c.needsPong[second] = c.needsPong[second] || standing.NeedsSecondPong
+	c.mayLeave, c.mustStay = c.mayLeave || standing.MayLeave && main == ownSide, c.mustStay || standing.MustStay
+	m.protection.Gap.Add(s.merge.TakeGap(s.subject))
 	c.protection.Subs++
 	isProtected := c.protection.Add(s.subject, standing, s.at[extraSide].refusal, main == extraSide)
 	s.isProtected.Store(isProtected && !m.lines[ownSide].isDown && !m.lines[extraSide].isDown && !m.extra.isOutdated)
@@ -195,29 +194,20 @@ func (m *merger) replaceLines(c comparison, now time.Time) {
 	if mayHandOver && x.handoverSince.IsZero() {
 		x.handoverSince = now
 	}
-	isTooFarBehind := func(i side) bool {
-		l, since := &m.lines[i], c.lacksSince[i]
-		if since.IsZero() {
-			return c.owes[i] > merge.MaxCounts
-		}
-		isLacking := l.inDoubt || l.answers.Sent.Sub(since) >= merge.Overlap
-		isOverdue := l.answers.Sent.Sub(since) >= maxBehind && !l.inDoubt
-		return c.owes[i] > merge.MaxCounts || isOverdue || m.memory.IsFull() && isLacking
-	}
-	isOwnBehind := isTooFarBehind(ownSide)
+	isFull := m.memory.IsFull() || max(c.owes[ownSide], c.owes[extraSide]) > merge.MaxCounts
 	switch {
-	case m.lines[extraSide].conn.hasEnded(), m.lines[extraSide].conn.stale.Load() != nil, isTooFarBehind(extraSide):
+	case m.lines[extraSide].conn.hasEnded(), m.lines[extraSide].conn.stale.Load() != nil:
 		m.search.lostAddress = m.lines[extraSide].conn.address
 		m.dropExtra()
-	case isOwnBehind && m.guard.willReconnect() && !m.lines[ownSide].conn.hasEnded():
+	case c.mayLeave && !c.mustStay && !own.inDoubt && !m.lines[extraSide].inDoubt && m.guard.willReconnect():
 		m.leaveOwnServer()
-	case c.owes[ownSide] > 2*merge.MaxCounts, m.memory.IsFull() && !m.lines[ownSide].conn.hasEnded():
+	case isFull && !own.conn.hasEnded():
 		m.dropExtra()
 	case mayHandOver && (!c.needsExtra || now.Sub(x.handoverSince) >= maxJoin):
 		m.dropExtra()
 	case len(m.subs) == 0 && now.Sub(m.removedAt) >= idleWait:
 		m.dropExtra()
-	case m.memory.IsFull(): // nats.go has not dialled yet, and its old transport brings nothing more
+	case isFull: // nats.go has not dialled yet, and its old transport brings nothing more
 		m.ownDialled(m.lines[ownSide].conn)
 	}
 }

@@ -186,7 +186,7 @@ func (m *merger) handle(s *mergedSub, from side, msg *nats.Msg, now time.Time) {
 	case isNoResponders(msg):
 		isNew = from == ownSide
 	case from == s.main:
-		isNew = s.merge.FromMain(keyOf(msg))
+		isNew = s.merge.FromMain(keyOf(msg), now)
 	default:
 		var hold **nats.Msg
 		isNew, hold = s.merge.FromSecond(keyOf(msg), msg.Size(), now)
@@ -310,11 +310,13 @@ func (m *merger) endLine(s *mergedSub, ended side) {
 		s.merge.DropSecond()
 	case ended == ownSide && s.at[extraSide].confirmedAt.IsZero(): // nats.go's next connection owes no copies
 		s.merge.DropSecond()
+		m.protection.Gap.Add(s.merge.TakeGap(s.subject))
 		s.merge = merge.New[*nats.Msg](&m.memory)
 	default:
 		s.main = ended.other()
 		s.merge.Subscribed(time.Now()) // without its PONG, a line may hold copies of delivered messages, too
-		s.merge.Promote(m.deliverTo(s))
+		s.merge.Promote(m.deliverTo(s), time.Now())
 	}
+	m.protection.Gap.Add(s.merge.TakeGap(s.subject))
 	s.isProtected.Store(false)
 }

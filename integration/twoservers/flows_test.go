@@ -62,12 +62,16 @@ func withFlows(t *testing.T, test func(t *testing.T, f *flows)) {
 	}
 }
 
-// awaitEvent returns the first event for which matches returns true.
-func (f *flows) awaitEvent(what string, matches func(connection.Event) bool) connection.Event {
+// awaitEvent returns an EventResumed or EventLinesDiffer for which matches returns true.
+func (f *flows) awaitEvent(what string, matches func(connection.Event) bool) (found connection.Event) {
 	f.t.Helper()
-	testenv.Eventually(f.t, what, func() bool { return slices.ContainsFunc(f.events.All(), matches) })
-	all := f.events.All()
-	return all[slices.IndexFunc(all, matches)]
+	testenv.Eventually(f.t, what, func() bool {
+		return slices.ContainsFunc(slices.Concat(f.events.All(connection.EventResumed), f.events.All(connection.EventLinesDiffer)), func(e eventlog.Entry) bool {
+			found = e.Event
+			return matches(found)
+		})
+	})
+	return found
 }
 
 // feedSecond publishes at the second server. The messages for which isLocal returns true do not reach the main one.
