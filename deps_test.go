@@ -62,9 +62,9 @@ var layers = [][]string{
 	// The clients.
 	{"internal/client/clienterr", "internal/client/sockerr"},
 	{"connection"},
-	{"health/...", "internal/client/eventfilter", "internal/client/merge", "internal/overdue"},
+	{"health/...", "internal/client/eventfilter", "internal/overdue"},
 	{"internal/client/liveness"},
-	{"internal/client/standby"},
+	{"internal/client/merge", "internal/client/standby"},
 	{"guard", "internal/client"},
 	{"internal/proxy", "publisher"},
 	{"internal/move", "subscriber"},

@@ -47,7 +47,7 @@
 //	Unprotected         EventLinesDiffer   both servers answer, but one of them lacks messages
 //
 // If the server in use fails while all subscriptions are protected, EventLost and EventResumed still occur, and the deaf
-// window from DeafFrom to DeafTo is empty.
+// window from DeafFrom to DeafTo is empty. An EventLinesDiffer has a window if the client has discarded messages.
 //
 // # What to do with events and states
 //
@@ -55,7 +55,8 @@
 // published between DeafFrom and DeafTo may not have arrived, and must be fetched from elsewhere. EventLost has a
 // [Loss], whose [Cause] is the reason.
 //
-// In a cluster, two more fields of EventResumed report a possible loss. With QueueGroupsAtRisk, queue groups may miss
+// In a cluster, more fields of EventResumed report a possible loss. With PublishersAtRisk, messages of publishers at the
+// old server may be missing, even after DeafTo. With QueueGroupsAtRisk, queue groups may miss
 // messages even after DeafTo, because the other servers still route to the dead member. With ConfirmedAtRisk, the
 // failed server may not have passed on all messages that it has confirmed to a publisher.
 //

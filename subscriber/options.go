@@ -62,8 +62,8 @@ func Queue(group string) Option {
 // The subscription is protected from EventProtected until EventUnprotected or EventLinesDiffer. Status.Protection has the
 // present state. With a server that is not in a cluster, the subscription works as it does without the option.
 //
-// Messages are compared by their content. If equal ones flow while a second connection begins, a failover can lose or
-// repeat as many as are on their way between the servers. A Nats-Msg-Id header makes them different.
+// Messages are compared by their content. If equal ones flow, a failover can lose or repeat as many as are on their
+// way between the servers, and reports a deaf window. A Nats-Msg-Id header makes them different.
 //
 // Redundant excludes Queue and Replay.
 func Redundant() Option { return Option{func(o *options) { o.isRedundant = true }} }

@@ -17,8 +17,7 @@
 //	                     the search begins with EventLost
 //
 // A stale connection stays open, because its server may only be paused, or the network cut for a moment. The server
-// then sends what it has queued, and no message is missed. The type replacement, in supervise.go, implements this
-// diagram.
+// then sends what it has queued. The type replacement, in supervise.go, implements this diagram.
 //
 // # Two lines
 //
@@ -30,7 +29,7 @@
 //	a subscription has Always                 those subscriptions            the last of them
 //	the main line is in doubt, or stale       also those with OnDoubt        2 s without a doubt
 //	the server is in lame duck mode, or has   all, also queue groups         the main line, after UNSUBs there
-//	lacked messages for 10 s
+//	lacked messages for 10 s, with proof
 //
 // There is only one way to replace a connection. When the main line has ended, the second line delivers the messages
 // that it has held, gets the remaining subscriptions, and comes into use. A stale main line stays open until
@@ -44,7 +43,8 @@
 //
 // The deaf window is the time in which a subscriber may have missed messages. The client has received everything that
 // the server sent before its last PONG. So the window begins when the client sent the PING for that PONG. It ends with
-// the PONG that confirms the subscriptions on the new connection, or 250 ms after an early one on a second line. While
+// the PONG that confirms the subscriptions on the new connection, or with an early one on a second line. In a cluster,
+// liveness.Outage adds the time that the other servers need. While
 // much data arrives, the client sends up to ten PINGs a second. Detection does not need them, but they keep the window
 // short. The window cannot begin at the last byte that arrived, because that byte may have waited long in a queue of
 // the server.

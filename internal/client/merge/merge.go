@@ -171,7 +171,7 @@ func (m *Merge[M]) newDebt(key Key) (d debt) {
 // content that is known to repeat counts as new. The other guess can drop a message, so it is a gap.
 func (m *Merge[M]) takeLateCopy(overdue *queue[debt], key Key, at time.Time) bool {
 	c, ok := overdue.find(key)
-	if !ok || overdue.get(c.last).value.isRepeated {
+	if !ok || overdue.get(c.last).value.isRepeated || c.first != c.last && !overdue.get(c.last).value.isEcho {
 		return false
 	}
 	if owed, _ := overdue.take(key); !owed.value.isEcho {
