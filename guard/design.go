@@ -46,6 +46,7 @@
 // (tlsversion.go), and its lists of servers and subscriptions (private.go). If a release renames these fields, tests fail.
 //
 // Subscribe also writes private fields of nats.Subscription, under that subscription's lock (subscribe_fields.go): the
-// counts of pending and dropped messages, and the connection for replies. If a release lacks one, Subscribe returns an error.
+// counts of pending and dropped messages, the connection for replies, and the list from which it takes barriers
+// (subscribe_barrier.go). If a release lacks one, Subscribe is nc.Subscribe, and not protected (subscribe_plain.go).
 
 package guard

@@ -121,6 +121,7 @@ type guard struct {
 
 	merger      atomic.Pointer[merger] // nil without a Subscription; changed with mu held
 	secondLines atomic.Int64           // extra connections that mergers have used
+	plainSubs   atomic.Int64           // subscriptions from startPlain that have not ended
 	parent      *guard                 // for an extra connection, the guard of the program's connection; else nil
 
 	closed   chan struct{} // closed with EventClosed

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/nats-io/nats.go"
 )
@@ -18,103 +19,121 @@ var errNoGuard = errors.New("guard: subscribe: the connection has no guard; pass
 // and the connection's error handler gets nats.ErrSlowConsumer, with a nats.Subscription for Pending and Dropped. Set
 // limits and end the subscription with the methods of the result, not with those of that subscription or of Msg.Sub.
 //
-// Msg.Respond works however late it is called. After a failover, it may use the second connection: Drain waits for these
-// replies, and nc.Flush does not. nc.Barrier does not wait for handler.
+// Msg.Respond works however late it is called. After a failover, it may use the second connection: Drain and nc.Barrier
+// wait for these replies, and nc.Flush does not.
 //
-// Without a second server, or with nats.NoEcho, the subscription works, but is not protected. Errors of nats.go are
-// returned unchanged.
+// Without a second server, with nats.NoEcho, or with a release of nats.go that the guard does not support, the
+// subscription works, but is not protected. Errors of nats.go are returned unchanged.
 func Subscribe(nc *nats.Conn, subject string, handler nats.MsgHandler) (*Subscription, error) {
 	if handler == nil {
 		return nil, nats.ErrBadSubscription
 	}
-	s := &Subscription{nc: nc, subject: subject}
-	if err := s.start(nil); err != nil {
-		return nil, err
-	}
-	// Owned by the subscription. Ends after it, when the handler has returned.
-	go s.callHandler(handler)
-	return s, nil
+	return subscribe(nc, subject, handler, nil)
 }
 
 // ChanSubscribe is [Subscribe] for a channel. As with nc.ChanSubscribe, a message is dropped if ch is full. The messages
 // of the first 50 ms after a failure arrive at once, so ch needs space for them. Nothing is sent to ch after Unsubscribe
-// or nc.Close has returned, and ch is never closed.
+// or nc.Close has returned, and ch is never closed. To wait until ch has the messages that have arrived, use nc.Barrier:
+// nc.Flush is not enough.
 func ChanSubscribe(nc *nats.Conn, subject string, ch chan *nats.Msg) (*Subscription, error) {
 	if ch == nil {
 		return nil, nats.ErrBadSubscription
 	}
-	s := &Subscription{nc: nc, subject: subject}
-	if err := s.start(ch); err != nil {
-		return nil, err
-	}
-	return s, nil
+	return subscribe(nc, subject, nil, ch)
 }
 
 // Subscription is the result of [Subscribe] and [ChanSubscribe]. Its methods are safe for concurrent use. A handler may
 // call them.
 type Subscription struct {
-	// Fixed after start.
-	nc      *nats.Conn
-	subject string
-	merger  *merger
-	merged  *mergedSub
-	own     *input // on the program's connection; its end is the end of the subscription
-	queue   *messageQueue
-	done    chan struct{}
+	// Fixed after construction.
+	nc         *nats.Conn
+	subject    string
+	hasChannel bool
+	own        *input // on the program's connection; its end is the end of the subscription
+	done       chan struct{}
+
+	// Fixed after construction, and nil after startPlain.
+	merger *merger
+	merged *mergedSub
+	queue  *messageQueue
 
 	replies     atomic.Pointer[replyRoute] // of the last request that had one, or nil
 	isProtected atomic.Bool
 }
 
-// start subscribes on the program's connection. ch is nil for a handler.
-func (s *Subscription) start(ch chan *nats.Msg) (err error) {
-	g := guardOf(s.nc)
-	switch {
-	case g == nil:
-		return errNoGuard
-	case !hasSubFields:
-		return errUnknownRelease
+// subscribe subscribes on the program's connection. Either handler or ch is nil.
+func subscribe(nc *nats.Conn, subject string, handler nats.MsgHandler, ch chan *nats.Msg) (*Subscription, error) {
+	g := guardOf(nc)
+	if g == nil {
+		return nil, errNoGuard
 	}
+	s := &Subscription{nc: nc, subject: subject, hasChannel: ch != nil, done: make(chan struct{})}
+	start := s.startMerged
+	if !hasSubFields {
+		start = s.startPlain
+	}
+	if err := start(g, handler, ch); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// startMerged starts a subscription that can have a second line.
+func (s *Subscription) startMerged(g *guard, handler nats.MsgHandler, ch chan *nats.Msg) (err error) {
 	g.rehookErrors(s.nc) // the server may refuse the subscription
 	m := g.mergerFor(s.nc)
 	merged, limitErrors := &mergedSub{Subscription: s}, m.limitErrors.Load()
 	if s.own, err = m.subscribeInput(s.nc, merged, ownSide); err != nil {
 		return err
 	}
-	s.merger, s.merged, s.queue, s.done = m, merged, newMessageQueue(s.own, ch), make(chan struct{})
+	s.merger, s.merged, s.queue = m, merged, newMessageQueue(s.own, ch)
+	s.own.forwardBarriers(s.queue)
 	m.do(func() {
 		m.add(merged)
 		if m.limitErrors.Load() != limitErrors { // the error has arrived before add
 			m.refuse(merged, ownSide, errMayBeOverLimit)
 		}
 	})
-	end := sync.OnceFunc(func() {
+	s.onEnd(func() {
 		s.queue.changed.Signal()
 		m.do(func() { m.remove(merged) })
-		if ch != nil {
-			s.finish()
-		}
 	})
+	// Owned by the subscription. Ends after it, when the handler has returned.
+	go s.callHandler(handler)
+	return nil
+}
+
+// onEnd calls f once, when the subscription has ended on the program's connection.
+func (s *Subscription) onEnd(f func()) {
+	end := sync.OnceFunc(f)
 	s.own.sub.SetClosedHandler(func(string) { end() })
 	if !s.IsValid() { // it has ended before it had the handler
 		end()
 	}
-	return nil
 }
 
-// callHandler calls handler for each message, until the subscription has ended.
+// callHandler handles the queue until the subscription has ended. The queue of a channel has only barriers.
 func (s *Subscription) callHandler(handler nats.MsgHandler) {
 	defer s.finish()
-	for batch := s.queue.take(nil); len(batch) > 0; batch = s.queue.take(batch) {
+	var batch []delivery
+	for isLast := false; !isLast; {
+		batch, isLast = s.queue.take(batch)
+		hasEnded := isLast
 		for i, d := range batch {
-			size := len(d.msg.Data)
 			batch[i] = delivery{}
-			handler(d.bind(s.own.sub))
-			if r := s.replies.Load(); r != nil && i == len(batch)-1 && s.own.sub.IsDraining() {
-				r.flush() // nc.Drain waits only while a message is pending
-			}
-			if hasEnded := s.queue.handled(size); hasEnded {
-				break
+			switch {
+			case d.barrier != nil: // as in nats.go, also after the end
+				s.replies.Load().flush() // the barrier's function may end the program
+				d.barrier.pass()
+				hasEnded = !s.IsValid()
+			case !hasEnded:
+				size := pendingSize(d.msg)
+				handler(d.bind(s.own.sub))
+				isMessageNext := i+1 < len(batch) && batch[i+1].msg != nil
+				if r := s.replies.Load(); r != nil && !isMessageNext && s.own.sub.IsDraining() {
+					r.flush() // nc.Drain waits only while a message is pending
+				}
+				hasEnded = s.queue.handled(size)
 			}
 		}
 	}
@@ -124,6 +143,9 @@ func (s *Subscription) callHandler(handler nats.MsgHandler) {
 func (s *Subscription) finish() {
 	s.replies.Load().flush() // the program may exit right after a drain
 	s.merger.do(func() { s.merger.remove(s.merged) })
+	if r := s.replies.Load(); r != nil {
+		time.AfterFunc(replyWait, func() { r.forget(s.own.sub, s.nc) })
+	}
 	close(s.done)
 }
 
@@ -149,13 +171,19 @@ func (s *Subscription) IsValid() bool { return s.own.sub.IsValid() }
 func (s *Subscription) IsProtected() bool { return s.isProtected.Load() && s.IsValid() }
 
 // Dropped returns the number of messages that were dropped because the program was too slow.
-func (s *Subscription) Dropped() int64 { return int64(s.own.droppedCount()) }
+func (s *Subscription) Dropped() int64 {
+	if s.isPlain() {
+		n, _ := s.own.sub.Dropped() // -1 after the end
+		return int64(max(n, 0))
+	}
+	return int64(s.own.droppedCount())
+}
 
-// Pending returns the number of messages that the handler has not finished, and the bytes of their payloads. For a channel
-// both are 0.
+// Pending returns the number of messages that the handler has not finished, and the bytes of their payloads and headers.
+// For a channel both are 0.
 func (s *Subscription) Pending() (messages, bytes int) {
 	messages, bytes, err := s.own.sub.Pending()
-	if err != nil || s.queue.ch != nil {
+	if err != nil || s.hasChannel {
 		return 0, 0
 	}
 	return messages, bytes
@@ -165,10 +193,12 @@ func (s *Subscription) Pending() (messages, bytes int) {
 // nats.ErrInvalidArg for a limit of 0, and nats.ErrTypeSubscription for a channel.
 func (s *Subscription) SetPendingLimits(messages, bytes int) error {
 	switch {
-	case s.queue.ch != nil:
+	case s.hasChannel:
 		return fmt.Errorf("guard: set pending limits: the limit of a channel is its capacity: %w", nats.ErrTypeSubscription)
 	case messages == 0 || bytes == 0:
 		return fmt.Errorf("guard: set pending limits: a limit is 0; use -1 for no limit: %w", nats.ErrInvalidArg)
+	case s.isPlain():
+		return s.own.sub.SetPendingLimits(messages, bytes)
 	}
 	s.queue.setLimits(messages, bytes)
 	s.merger.do(s.merged.limitInputs)

@@ -1,17 +1,14 @@
 package guard
 
 import (
-	"errors"
 	"reflect"
 	"sync"
 
 	"github.com/nats-io/nats.go"
 )
 
-var errUnknownRelease = errors.New("guard: subscribe: this release of nats.go is not supported; update Vigil, or use nc.Subscribe")
-
 // subFields points to private fields of a nats.Subscription. nats.go has no method to count a message as pending after
-// its callback has returned, or to change the connection of Msg.Respond.
+// its callback has returned, to delay a barrier, or to change the connection of Msg.Respond.
 type subFields struct {
 	mu *sync.Mutex // guards the other fields; nats.go does no I/O while it holds this lock
 
@@ -20,12 +17,16 @@ type subFields struct {
 	messages, bytes *int // for Pending; a drain waits until messages is 0
 	dropped         *int
 	denial          *error // the server's permission violation, until the next reconnect
+
+	head, tail  **nats.Msg // of the list of messages and barriers that wait for the callback
+	listChanged **sync.Cond
 }
 
 // hasSubFields is false if a release of nats.go has changed the name or the type of a field.
 var hasSubFields = func() bool {
 	f := fieldsOf(new(nats.Subscription))
-	return f.mu != nil && f.conn != nil && f.isClosed != nil && f.messages != nil && f.bytes != nil && f.dropped != nil && f.denial != nil
+	return f.mu != nil && f.conn != nil && f.isClosed != nil && f.messages != nil && f.bytes != nil && f.dropped != nil && f.denial != nil &&
+		f.head != nil && f.tail != nil && f.listChanged != nil && hasBarrierFields()
 }()
 
 func fieldsOf(sub *nats.Subscription) subFields {
@@ -38,7 +39,17 @@ func fieldsOf(sub *nats.Subscription) subFields {
 		bytes:    privateField[int](v, "pBytes"),
 		dropped:  privateField[int](v, "dropped"),
 		denial:   privateField[error](v, "permissionsErr"),
+
+		head:        privateField[*nats.Msg](v, "pHead"),
+		tail:        privateField[*nats.Msg](v, "pTail"),
+		listChanged: privateField[*sync.Cond](v, "pCond"),
 	}
+}
+
+// addPending changes the counts of Pending. The caller holds mu.
+func (f subFields) addPending(messages, bytes int) {
+	*f.messages += messages
+	*f.bytes += bytes
 }
 
 // droppedCount is nats.Subscription.Dropped, but also works after the end of the subscription.

@@ -24,6 +24,8 @@ type input struct {
 	merge func(in *input, batch []*nats.Msg, hasGap bool)
 	ready chan struct{} // the callback waits until this is closed
 
+	barriersTo *messageQueue // nil on the extra connection; set before ready is closed
+
 	merged atomic.Int64
 
 	// The parts of nats.go's counts that a messageQueue has added. Guarded by mu.
@@ -52,8 +54,11 @@ func (m *merger) subscribeInput(nc *nats.Conn, s *mergedSub, from side) (*input,
 func (in *input) collect(msg *nats.Msg) {
 	if len(in.batch) == 0 {
 		<-in.ready
-		waiting, lost := in.backlog()
-		in.batchSize, in.hasGap, in.lost = min(waiting, maxBatch), lost > in.lost, lost
+		in.beginBatch()
+	}
+	if msg.Sub == nil { // from forwardBarriers
+		in.awaitMessage(true)
+		return
 	}
 	in.batch = append(in.batch, msg)
 	if len(in.batch) < in.batchSize {
@@ -62,29 +67,43 @@ func (in *input) collect(msg *nats.Msg) {
 	in.merge(in, in.batch, in.hasGap)
 	in.merged.Add(int64(len(in.batch)))
 	clear(in.batch)
-	in.batch = in.batch[:0]
+	in.batch, in.hasGap = in.batch[:0], false
+	in.awaitMessage(false)
 }
 
-// backlog returns the number of messages whose callback has not returned, and the number that nats.go has dropped.
-func (in *input) backlog() (waiting, lost int) {
+// beginBatch sets the size of the batch, which ends before a barrier.
+func (in *input) beginBatch() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if !*in.isClosed {
-		waiting = *in.messages - in.queued
+	in.batchSize = 1
+	for msg := *in.head; msg != nil && !isMarker(msg) && in.batchSize < maxBatch; msg = nextInList(msg) {
+		in.batchSize++
 	}
-	return waiting, *in.dropped - in.droppedAtQueue
+	if lost := *in.dropped - in.droppedAtQueue; lost > in.lost {
+		in.hasGap, in.lost = true, lost
+	}
+}
+
+// backlog returns the number of messages that the callback has not finished.
+func (in *input) backlog() int {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if *in.isClosed {
+		return 0
+	}
+	return *in.messages - in.queued
 }
 
 // awaitMerged waits until the messages that have arrived at the inputs are merged.
 func awaitMerged(inputs []*input) {
 	goals := make(map[*input]int64)
 	for _, in := range inputs {
-		if waiting, _ := in.backlog(); waiting > 0 {
+		if waiting := in.backlog(); waiting > 0 {
 			goals[in] = in.merged.Load() + int64(waiting) + maxBatch // an incomplete batch is in neither count
 		}
 	}
 	for in, goal := range goals {
-		for waiting, _ := in.backlog(); waiting > 0 && in.merged.Load() < goal; waiting, _ = in.backlog() {
+		for in.backlog() > 0 && in.merged.Load() < goal {
 			time.Sleep(backlogPoll)
 		}
 	}

@@ -14,14 +14,15 @@ const maxIdleBatch = 4096
 type messageQueue struct {
 	// Fixed after construction.
 	own *input
-	ch  chan *nats.Msg // the program's channel, which replaces waiting; nil for a handler
+	ch  chan *nats.Msg // the program's channel, which gets the messages in place of waiting; nil for a handler
 
 	changed sync.Cond
 
 	// Guarded by own.mu.
 	waiting               []delivery
-	bytes                 int // of the own.queued messages that are not handled yet
-	maxMessages, maxBytes int // negative for no limit
+	bytes                 int  // of the own.queued messages that are not handled yet
+	maxMessages, maxBytes int  // negative for no limit
+	isFinished            bool // take has returned its last batch
 }
 
 func newMessageQueue(own *input, ch chan *nats.Msg) *messageQueue {
@@ -45,9 +46,12 @@ func (q *messageQueue) limits() (messages, bytes int) {
 	return q.maxMessages, q.maxBytes
 }
 
+// pendingSize returns the size of the payload and the headers.
+func pendingSize(msg *nats.Msg) int { return msg.Size() - len(msg.Subject) - len(msg.Reply) }
+
 // add adds a message without waiting, or counts it as dropped. After the end of the subscription, it does nothing.
 func (q *messageQueue) add(d delivery) (isDropped bool) {
-	size := len(d.msg.Data)
+	size := pendingSize(d.msg)
 	q.own.mu.Lock()
 	defer q.own.mu.Unlock()
 	switch {
@@ -61,8 +65,7 @@ func (q *messageQueue) add(d delivery) (isDropped bool) {
 		}
 	case (q.maxMessages < 0 || q.own.queued < q.maxMessages) && (q.maxBytes < 0 || q.bytes+size <= q.maxBytes):
 		q.count(1, size)
-		q.waiting = append(q.waiting, d)
-		q.changed.Signal()
+		q.push(d)
 		return false
 	}
 	q.own.droppedAtQueue++
@@ -70,17 +73,22 @@ func (q *messageQueue) add(d delivery) (isDropped bool) {
 	return true
 }
 
+// push appends to the queue. The caller holds own.mu.
+func (q *messageQueue) push(d delivery) {
+	q.waiting = append(q.waiting, d)
+	q.changed.Signal()
+}
+
 // count changes the counts of pending messages. The caller holds own.mu.
 func (q *messageQueue) count(messages, bytes int) {
 	q.own.queued += messages
 	q.bytes += bytes
-	*q.own.messages += messages
-	*q.own.bytes += bytes
+	q.own.addPending(messages, bytes)
 }
 
-// take waits for messages, and returns all. It reuses the memory of the previous batch. After the end of the subscription,
-// the result is empty.
-func (q *messageQueue) take(previous []delivery) (batch []delivery) {
+// take waits for messages or barriers, and returns all. It reuses the memory of the previous batch. After the end of the
+// subscription, it returns the last batch, of which only the barriers count.
+func (q *messageQueue) take(previous []delivery) (batch []delivery, isLast bool) {
 	if cap(previous) > maxIdleBatch {
 		previous = nil
 	}
@@ -90,13 +98,11 @@ func (q *messageQueue) take(previous []delivery) (batch []delivery) {
 		q.changed.Wait()
 	}
 	batch, q.waiting = q.waiting, previous[:0]
-	if *q.own.isClosed {
-		return nil
-	}
-	return batch
+	q.isFinished = *q.own.isClosed
+	return batch, q.isFinished
 }
 
-// handled is called for each message, with the size of its payload. It reports whether the subscription has ended.
+// handled is called for each message, with its pendingSize. It reports whether the subscription has ended.
 func (q *messageQueue) handled(size int) (hasEnded bool) {
 	q.own.mu.Lock()
 	defer q.own.mu.Unlock()

@@ -8,17 +8,18 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// delivery is a merged message.
+// delivery is a merged message, or a barrier.
 type delivery struct {
-	msg   *nats.Msg
-	route *replyRoute // set for a request that the extra connection has got, too
+	msg     *nats.Msg
+	route   *replyRoute // set for a request that the extra connection has got, too
+	barrier *barrier    // set in place of msg
 }
 
 // bind sets Msg.Sub, which selects the connection of Msg.Respond. With allow_responses, a server accepts a reply only on
 // a connection that has got the request. So a reply uses the connection that has brought it, as long as that one works.
 func (d delivery) bind(own *nats.Subscription) *nats.Msg {
 	if d.route != nil && (d.msg.Sub != own || d.route.isPreferred.Load()) {
-		d.msg.Sub = d.route.subFor(own.Subject)
+		d.msg.Sub = d.route.subFor(own)
 	} else {
 		d.msg.Sub = own
 	}
@@ -35,25 +36,35 @@ type replyRoute struct {
 
 	// Guarded by mu.
 	via  *nats.Conn
-	subs map[string]*nats.Subscription // by subject
+	subs map[*nats.Subscription]*nats.Subscription // by the subscription on the program's connection
 }
 
 func newReplyRoute(extra *nats.Conn) *replyRoute {
-	return &replyRoute{extra: extra, via: extra, subs: make(map[string]*nats.Subscription)}
+	return &replyRoute{extra: extra, via: extra, subs: make(map[*nats.Subscription]*nats.Subscription)}
 }
 
 // subFor returns a value for Msg.Sub. It is a closed subscription that no connection has.
-func (r *replyRoute) subFor(subject string) *nats.Subscription {
+func (r *replyRoute) subFor(own *nats.Subscription) *nats.Subscription {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	sub := r.subs[subject]
+	sub := r.subs[own]
 	if sub == nil {
-		sub = &nats.Subscription{Subject: subject}
+		sub = &nats.Subscription{Subject: own.Subject}
 		fields := fieldsOf(sub)
 		*fields.conn, *fields.isClosed = r.via, true
-		r.subs[subject] = sub
+		r.subs[own] = sub
 	}
 	return sub
+}
+
+// forget frees the memory for a subscription that has ended. Its later replies use nc.
+func (r *replyRoute) forget(own *nats.Subscription, nc *nats.Conn) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if sub := r.subs[own]; sub != nil {
+		fieldsOf(sub).setConn(nc)
+		delete(r.subs, own)
+	}
 }
 
 // use selects the connection for all later replies.

@@ -157,3 +157,46 @@ func TestNoSearchWithoutSecondServer(t *testing.T) {
 		}
 	}
 }
+
+func TestHeadersCountAsPending(t *testing.T) {
+	t.Parallel()
+	nc, _ := connectWith(t, natsserver.Start(t, server.Options{}).ClientURL(), guard.Config{Heartbeat: never},
+		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
+	proceed := make(chan struct{})
+	sub := testenv.MustGet[*guard.Subscription](t)(guard.Subscribe(nc, "numbers", func(*nats.Msg) { <-proceed }))
+	testenv.Must(t, sub.SetPendingLimits(-1, 2500))
+	for range 5 {
+		testenv.Must(t, nc.PublishMsg(&nats.Msg{Subject: "numbers", Header: nats.Header{"A": {strings.Repeat("x", 1000)}}}))
+	}
+	testenv.Eventually(t, "3 dropped messages", func() bool { return sub.Dropped() == 3 })
+	close(proceed)
+	testenv.Eventually(t, "that nothing is pending", func() bool {
+		messages, bytes := sub.Pending()
+		return messages == 0 && bytes == 0
+	})
+}
+
+func TestSubscribeWithUnknownRelease(t *testing.T) {
+	guard.SimulateUnknownRelease(t)
+	nc, events := connectWith(t, natsserver.Start(t, server.Options{}).ClientURL(), guard.Config{Heartbeat: never})
+	messages := make(chan *nats.Msg, 2)
+	withHandler := testenv.MustGet[*guard.Subscription](t)(guard.Subscribe(nc, "numbers", func(m *nats.Msg) { messages <- m }))
+	withChannel := testenv.MustGet[*guard.Subscription](t)(guard.ChanSubscribe(nc, "numbers", messages))
+	testenv.Must(t, withHandler.SetPendingLimits(10, -1))
+	publishNumbers(t, nc, 1)
+	reason := events.await(connection.EventUnprotected, 1).Err
+	for _, sub := range []*guard.Subscription{withHandler, withChannel} {
+		testenv.Await(t, "the message", messages)
+		if err := guard.Status(nc).ProtectionErr; err != reason || !strings.Contains(err.Error(), "release of nats.go") || sub.IsProtected() {
+			t.Errorf("protected: %v, with the reason %v", sub.IsProtected(), err)
+		}
+		testenv.Must(t, sub.Drain())
+		testenv.Await(t, "the end", sub.Done())
+		if n, _ := sub.Pending(); n != 0 || sub.Dropped() != 0 {
+			t.Errorf("%d pending and %d dropped messages, want none", n, sub.Dropped())
+		}
+	}
+	if p := guard.Status(nc).Protection; p != connection.ProtectionOff {
+		t.Errorf("without subscriptions, the protection is %v", p)
+	}
+}

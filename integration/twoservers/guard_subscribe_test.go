@@ -235,3 +235,37 @@ func TestGuardKeepsBurstOfManySubscriptions(t *testing.T) {
 	}
 	testenv.Eventually(t, "all messages", func() bool { return handled.Load() == int64(subscriptions*messages) })
 }
+
+// A barrier waits for a blocked handler. Meanwhile the lines are still merged, also in a failover.
+func TestGuardMergesWhileBarrierWaits(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3, natstest.Config{})
+	g := c.connectGuarded()
+	proceed, seen := make(chan struct{}), make(chan int64, 2)
+	var handled atomic.Int64
+	sub := testenv.MustGet[*guard.Subscription](t)(guard.Subscribe(g.nc, "jobs", func(*nats.Msg) {
+		<-proceed
+		handled.Add(1)
+	}))
+	own, extra := g.awaitProtected()
+	publisher := c.direct(extra)
+	addJobAndBarrier := func(n int) {
+		testenv.Must(t, publisher.Publish("jobs", []byte(strconv.Itoa(n))))
+		testenv.Eventually(t, "the job in the queue", func() bool {
+			pending, _ := sub.Pending()
+			return pending == n
+		})
+		testenv.Must(t, g.nc.Barrier(func() { seen <- handled.Load() }))
+	}
+	addJobAndBarrier(1)
+	own.Kill(t)
+	addJobAndBarrier(2)
+	g.events.Nth(t, connection.EventResumed, 1)
+	g.awaitProtected()
+	close(proceed)
+	for want := int64(1); want <= 2; want++ {
+		if got := testenv.Await(t, "the barrier", seen); got < want {
+			t.Errorf("a barrier has run after %d jobs, want %d", got, want)
+		}
+	}
+}
