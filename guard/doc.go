@@ -40,11 +40,14 @@
 //
 //	sub, err := guard.Subscribe(nc, "orders.>", func(m *nats.Msg) { ... })
 //
-// These subscriptions share one extra connection. It has the program's options, but none of its handlers. If one server
-// fails, each message that reaches the other one is delivered once, after a gap of about 50 ms. The price is twice the
-// traffic. The events Protected, Unprotected and LinesDiffer, and Status.Protection, show whether that holds now. The
-// events Lost and Resumed still describe the program's connection: its deaf window does not apply to a protected
-// subscription. If its server lacks messages for 10 s that the second one has, the guard moves nats.go to another.
+// These subscriptions share one extra connection. It has the program's options, but none of its handlers, and is replaced
+// after each reconnect. If one server fails, each message that reaches the other one is delivered once, after a gap of
+// about 50 ms. The price is twice the traffic. The events Protected, Unprotected and LinesDiffer, and Status.Protection,
+// show whether that holds now. Status.ProtectionErr has the reason if not, such as a refused subscription or login.
+//
+// The deaf window of Resumed describes the connection's ordinary subscriptions. A LinesDiffer with a deaf window reports
+// discarded messages, or a guess about equal ones. The guard moves nats.go away from a server that answers only with proof
+// that both connections carry one flow of messages: see docs/detection.md#two-servers.
 //
 // # Events and errors
 //

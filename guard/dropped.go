@@ -110,6 +110,7 @@ func (g *guard) rehookErrors(nc *nats.Conn) {
 	isHooked := reflect.ValueOf(own).Pointer() == reflect.ValueOf(newCountingHandler(nil, nil)).Pointer()
 	if !isHooked {
 		nc.SetErrorHandler(newCountingHandler(g, own))
+		g.onRefusal(nc, nc.LastError()) // only the program's handler may have got it
 	}
 }
 

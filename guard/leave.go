@@ -9,10 +9,18 @@ import (
 	"vigil/internal/client/liveness"
 )
 
+// lingerTime is how long a socket stays half-closed after the program's Close.
+const lingerTime = 2 * time.Minute
+
 // closeSocket closes the transport. A server that may be paused gets a half-close, so that it still reads the published
 // messages when it continues.
 func (c *conn) closeSocket(cause connection.Cause) {
-	if g := c.guard.root(); liveness.MayBePaused(cause) && !g.isClosedForGood() {
+	switch g := c.guard.root(); {
+	case g.isClosedForGood():
+		if c.mayBeReadLater() {
+			c.linger()
+		}
+	case liveness.MayBePaused(cause):
 		drain := liveness.HalfClose(c.Conn)
 		ctx, cancel := context.WithCancel(context.Background())
 		// Owned by the program's connection. Ends with it, when the server closes the socket, or after 2 minutes.
@@ -33,6 +41,24 @@ func (c *conn) closeSocket(cause connection.Cause) {
 	// could block because the socket is full.
 	liveness.Below(c.Conn).Close()
 	c.Conn.Close()
+}
+
+// mayBeReadLater reports whether the server is late with a PONG, and may still have published messages to read.
+func (c *conn) mayBeReadLater() bool {
+	_, asked := c.pingState()
+	isLate := c.stale.Load() != nil || !asked.IsZero() && time.Since(asked) > c.idleRTT()+slowWrite
+	return isLate && c.unconfirmed().Bytes > 0
+}
+
+// linger half-closes the socket. On a closed one, the PONG for the guard's PING would cause a reset, which discards the
+// messages after that PING. The kernel buffers the PONGs, so no goroutine outlives the program's Close.
+func (c *conn) linger() {
+	drain := liveness.HalfClose(c.Conn)
+	time.AfterFunc(lingerTime, func() {
+		ctx, cancel := context.WithCancel(context.Background())
+		cancel()
+		drain(ctx)
+	})
 }
 
 // sendHeldBeforeClose writes the held data to the socket, because there is no next connection. If the socket is full, it

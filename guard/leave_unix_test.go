@@ -83,6 +83,7 @@ func TestPausedServerReadsLater(t *testing.T) {
 	})
 }
 
+// The server answers the guard's PINGs after Close. That must not cause a reset.
 func TestCloseSendsHeldMessages(t *testing.T) {
 	t.Parallel()
 	url, paused := startPausingServer(t, nil)
@@ -90,7 +91,10 @@ func TestCloseSendsHeldMessages(t *testing.T) {
 	c := testenv.Await(t, "the login", paused)
 	defer c.Close()
 	r.awaitNow(connection.EventLost)
-	publish(t, nc, 1, 10)
+	publish(t, nc, 1, 500)
 	nc.Close()
-	expectPublished(t, c, 10)
+	for range 100 {
+		testenv.MustGet[int](t)(fmt.Fprint(c, "PONG\r\n"))
+	}
+	expectPublished(t, c, 500)
 }

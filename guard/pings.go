@@ -33,6 +33,9 @@ func (c *conn) sendPing() {
 			c.guard.refreshDrops()
 		case answered:
 			c.postponeCheck()
+			if c.guard.merger.Load() != nil { // a refusal must be known before its subscription counts as protected
+				c.guard.rehookErrors(c.guard.nc)
+			}
 		}
 	}()
 }

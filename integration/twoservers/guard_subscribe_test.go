@@ -170,6 +170,22 @@ func TestGuardReportsOwnRefusal(t *testing.T) {
 	}
 }
 
+func TestGuardReportsRefusalWithLaterErrorHandler(t *testing.T) {
+	t.Parallel()
+	c := startClusterWithService(t, 2, func(o *server.Options, _ *server.User) {
+		if o.ServerName == "server-1" {
+			o.MaxSubs = 1
+		}
+	})
+	g := c.connectGuarded(withoutErrorOutput)
+	g.awaitProtected()
+	testenv.MustGet[*guard.Subscription](t)(guard.Subscribe(g.nc, "refused", func(*nats.Msg) {}))
+	g.nc.SetErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})
+	testenv.Eventually(t, "the refusal", func() bool {
+		return errors.Is(guard.Status(g.nc).ProtectionErr, nats.ErrMaxSubscriptionsExceeded)
+	})
+}
+
 func TestGuardReportsRefusalAtReload(t *testing.T) {
 	t.Parallel()
 	var options *server.Options
