@@ -168,6 +168,9 @@ func (m *merger) compareSub(s *mergedSub, c *comparison, now time.Time) {
 		s.at[main].isAccepted, s.at[second].isAccepted = true, true
 	}
 	s.merge.SetDoubt(m.lines[main].inDoubt, m.deliverTo(s))
+	if m.lines[main].isDown && standing.InStep { // no mere doubt, and nats.go may not find a server for long
+		s.merge.DeliverHeld(m.deliverTo(s))
+	}
 
 	hasSecond, held := !standing.SubscribedAt.IsZero(), standing.OldestHeld
 	c.isCovered[main] = c.isCovered[main] || hasSecond
@@ -176,7 +179,7 @@ func (m *merger) compareSub(s *mergedSub, c *comparison, now time.Time) {
 	c.owes[main] += standing.MainOwes
 	c.owes[second] += standing.SecondOwes
 	c.needsPong[second] = c.needsPong[second] || standing.NeedsSecondPong
-	c.mayLeave, c.mustStay = c.mayLeave || standing.MayLeave && main == ownSide, c.mustStay || standing.MustStay
+	c.mayLeave, c.mustStay = c.mayLeave || standing.MayLeave && main == ownSide, c.mustStay || standing.MustStay || s.at[extraSide].refusal != nil
 	m.protection.Gap.Add(s.merge.TakeGap(s.subject))
 	c.protection.Subs++
 	isProtected := c.protection.Add(s.subject, standing, s.at[extraSide].refusal, main == extraSide)

@@ -272,7 +272,7 @@ func (s *Subscriber) Drain(ctx context.Context) error {
 	for _, sub := range subs {
 		_ = s.client.SendUnsub(sub.sid) // awaitArrival returns the error if the client is closed
 	}
-	err := s.awaitArrival(ctx)
+	err := s.client.AwaitArrival(ctx)
 	unhandled := 0
 	for _, sub := range subs {
 		unhandled += sub.finish(ctx)
@@ -291,19 +291,6 @@ func (s *Subscriber) Drain(ctx context.Context) error {
 		return cmp.Or(err, s.client.Refused(), closeErr)
 	}
 	return cmp.Or(err, closeErr)
-}
-
-// awaitArrival waits until all messages that the broker has sent have arrived. Without a connection it returns at
-// once: messages that were in flight are lost.
-func (s *Subscriber) awaitArrival(ctx context.Context) error {
-	if !s.client.Connected() {
-		return ctx.Err()
-	}
-	err := s.client.Barrier(ctx)
-	if _, lost := errors.AsType[*InterruptedError](err); lost {
-		return nil
-	}
-	return err
 }
 
 // handleRefused is called when the broker has refused a message or a subscription. The loops over a refused

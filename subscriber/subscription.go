@@ -235,12 +235,12 @@ func (s *Subscription) Drain(ctx context.Context) error {
 	if err := s.subscriber.client.SendUnsub(s.sid); err != nil {
 		return err
 	}
-	arrivalErr := s.subscriber.awaitArrival(ctx)
+	arrivalErr := s.subscriber.client.AwaitArrival(ctx)
 	if unhandled := s.finish(ctx); unhandled > 0 {
 		return &UnhandledError{Messages: unhandled, Err: ctx.Err()}
 	}
 	if s.replay != nil && s.replay.opts.isDurable {
-		return s.subscriber.awaitArrival(ctx) // until the broker has the last ack
+		return s.subscriber.client.AwaitArrival(ctx) // until the broker has the last ack
 	}
 	return arrivalErr
 }

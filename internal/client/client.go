@@ -422,6 +422,24 @@ func (cl *Client) nextChange() <-chan struct{} {
 	return cl.changed
 }
 
+// await waits until isDone returns true, or the client is closing. It calls isDone with mu held, after each change.
+func (cl *Client) await(ctx context.Context, isDone func() bool) error {
+	for {
+		cl.mu.Lock()
+		if cl.closing || isDone() {
+			cl.mu.Unlock()
+			return nil
+		}
+		changed := cl.nextChange()
+		cl.mu.Unlock()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
 // established reports whether messages are sent on a connection now. mu is held.
 func (cl *Client) established() bool {
 	return cl.state == connection.StateConnected || cl.state == connection.StateSuspect

@@ -65,7 +65,7 @@ type lockedState struct {
 	leaving      *connection.Loss  // if set, send no more messages, and close with this loss when all are confirmed
 	leftAt       time.Time         // when leaving was set
 	isPaused     bool              // send no messages for now: see prepareGroups
-	isSettling   bool              // the same: see settle
+	isDelayed    bool              // the same, until all servers know that the client has left its queue groups elsewhere
 	wakeOnPong   bool              // the supervisor waits for a PONG
 	lenientUntil time.Time         // until then, ignore unanswered PINGs: the connection was stale a moment ago
 	staleFrom    time.Time         // deafFrom when the connection last became stale

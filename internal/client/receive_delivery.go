@@ -189,20 +189,20 @@ func isNoResponders(op *wire.Op) bool {
 	return op.HeaderLen > 0 && len(op.Payload()) == 0 && bytes.HasPrefix(op.Header(), []byte("NATS/1.0 503"))
 }
 
-// DeliverHeld delivers the messages of a subscription that have arrived only on the second line. Call it between
-// SendUnsub and Unsubscribe, after the Flush. A handler must not call it.
+// DeliverHeld delivers the messages of a subscription that have arrived only on the second line, if the main one is
+// lost. Call it between SendUnsub and Unsubscribe, after the Flush. A handler must not call it.
 func (cl *Client) DeliverHeld(sid string) {
 	cl.mu.Lock()
 	s := cl.subs.bySID[sid]
 	isMerged, isLost := s != nil && s.merge != nil, !cl.established()
 	cl.mu.Unlock()
-	if !isMerged {
+	if !isMerged || !isLost {
 		return
 	}
 	b := batch{client: cl}
 	b.open()
 	defer b.close()
-	if s.merge != nil && (isLost || s.merge.Standing().InStep) {
+	if s.merge != nil {
 		s.merge.DeliverHeld(b.deliverTo(s))
 	}
 }

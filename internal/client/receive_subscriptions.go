@@ -1,6 +1,8 @@
 package client
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -137,6 +139,22 @@ func (cl *Client) endIfDelivered(s *subscription, delivered int64) {
 		cl.dropSubscription(s)
 		if s.countsDiffer || s.max-s.deliveredBefore > wire.MaxUnsub { // the server does not end it: see Unsubscribe
 			cl.sendUnsub(s)
+		}
+	}
+}
+
+// AwaitArrival waits until all messages that the server has sent have arrived. Without a connection it returns at once:
+// messages that were in flight are lost. But while there is a second line, it waits until the client has kept or left a
+// stale connection. That server may have older messages than the held ones.
+func (cl *Client) AwaitArrival(ctx context.Context) error {
+	for {
+		err := cl.await(ctx, func() bool { return cl.established() || cl.second == nil })
+		if err != nil || !cl.Connected() {
+			return ctx.Err()
+		}
+		err = cl.Barrier(ctx)
+		if _, isLost := errors.AsType[*connection.InterruptedError](err); !isLost {
+			return err
 		}
 	}
 }

@@ -42,15 +42,15 @@ func (cl *Client) leave(c *conn, loss *connection.Loss, lastSID int64) bool {
 	return true
 }
 
-// settle delays the first messages on c, after a member of a queue group with NoEcho has left another server. The PONG for
+// delayPublishing delays the first messages on c, after a member of a queue group with NoEcho has left another server. The PONG for
 // the UNSUB speaks only for that server. The new one would still send it the client's own messages, and they would come
 // back, or get lost. mu is held.
-func (c *conn) settle() {
-	c.isSettling = true
+func (c *conn) delayPublishing() {
+	c.isDelayed = true
 	time.AfterFunc(liveness.SubscriptionSpread, func() {
 		c.client.mu.Lock()
 		defer c.client.mu.Unlock()
-		c.isSettling = false
+		c.isDelayed = false
 		c.wakeWriter()
 	})
 }

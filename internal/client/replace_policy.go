@@ -134,12 +134,13 @@ func (p *linePolicy) decide(f lineFacts, c comparison, now time.Time) lineAction
 		if c.mayLeave && !c.mustStay {
 			p.behindSince = c.behindSince
 		}
-	case c.secondLacks && f.hasPeer && p.behindSince.IsZero(): // the server in lame duck mode is still the better one
+	case !p.isCutOff && f.hasPeer && (c.secondLacks || c.mustStay && !f.inLameDuck): // the present server is still the better one
 		return closeSecond
 	case c.unconfirmed > 0:
+	case c.hadMessages && !c.hasMatched && f.hasPeer && !p.isCutOff: // the next message shows whether the server has them
 	case c.firstJoining.IsZero():
 		return leaveMain
-	case !p.behindSince.IsZero() && f.answers.Sent.Sub(c.lastSubscribed) >= merge.Overlap: // it would never get in step
+	case p.isCutOff && f.answers.Sent.Sub(c.lastSubscribed) >= merge.Overlap: // it would never get in step
 		return leaveMain
 	}
 	if !f.isStale && !p.leaveSince.IsZero() && now.Sub(p.leaveSince) >= maxJoin {
@@ -165,7 +166,8 @@ type comparison struct {
 	oldestHeld     time.Time // when the oldest held message arrived, or zero
 	behindSince    time.Time // the same, only for subscriptions whose main line is behind
 
-	mayLeave, mustStay, secondLacks bool // as in the merge.Standing of any subscription
+	mayLeave, mustStay, secondLacks, hasMatched bool // as in the merge.Standing of any subscription
+	hadMessages                                 bool // a merged subscription has ever got one
 
 	isFull  bool // the merges are past a limit of memory
 	hasLeft bool // the main line has ended with the PONG after its UNSUBs
@@ -185,6 +187,7 @@ func (c *comparison) add(s merge.Standing) {
 		c.missing++
 	}
 	c.mayLeave, c.mustStay, c.secondLacks = c.mayLeave || s.MayLeave, c.mustStay || s.MustStay, c.secondLacks || s.SecondLacks
+	c.hasMatched = c.hasMatched || s.HasMatched
 	c.oldestHeld = earliest(c.oldestHeld, s.OldestHeld)
 	if s.MainBehind {
 		c.behindSince = earliest(c.behindSince, s.OldestHeld)

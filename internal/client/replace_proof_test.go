@@ -1,7 +1,9 @@
 package client
 
 import (
+	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -133,6 +135,42 @@ func TestMemberWithNoEchoWaitsAfterAMove(t *testing.T) {
 		c.flush()
 		if waited := time.Since(c.last(connection.EventLost).At); waited < merge.Overlap || waited > 2*merge.Overlap {
 			t.Errorf("the job was sent %v after the UNSUB", waited)
+		}
+	})
+}
+
+func TestOrdinarySubscriptionKeepsTheClientAtItsServer(t *testing.T) {
+	withTwoServers(t, Config{}, Always, func(c *twoServers) {
+		sid := c.subscribe(OnDoubt, "local")
+		c.feed(2*time.Second, 20*time.Millisecond)
+		for i := range 200 {
+			c.peer.conn(0).send(fmt.Sprintf("MSG local %s 3\r\n%03d\r\n", sid, i))
+			c.feed(100*time.Millisecond, 20*time.Millisecond, c.other)
+		}
+		if kinds := c.kinds(); strings.Contains(kinds, "lost") {
+			t.Errorf("events %s", kinds)
+		}
+	})
+}
+
+// No message falls into the time in which the lines get in step.
+func TestLameDuckWithFewMessages(t *testing.T) {
+	withTwoServers(t, Config{}, OnDoubt, func(c *twoServers) {
+		c.feed(100*time.Millisecond, 100*time.Millisecond, c.peer)
+		c.peer.conn(0).send(lameDuckInfo)
+		time.Sleep(900 * time.Millisecond)
+		c.feed(2*time.Second, time.Second, c.peer)
+		c.wantAll()
+	})
+}
+
+func TestArrivalAwaitsTheFailover(t *testing.T) {
+	withTwoServers(t, Config{SecondLine: true}, OnDoubt, func(c *twoServers) {
+		c.feed(time.Second, 10*time.Millisecond)
+		c.net.Vanish(address)
+		c.feed(time.Second, 10*time.Millisecond)
+		if err := c.client.AwaitArrival(c.t.Context()); err != nil || !slices.Contains(c.received(), "199") {
+			t.Errorf("got %v after %d messages", err, len(c.received()))
 		}
 	})
 }

@@ -205,6 +205,8 @@ func (l *secondLine) compare(main *conn, in scope, inDoubt bool) (c comparison, 
 		if in.includes(s.lines) && s.second.confirmedAt.IsZero() && s.second.refused == nil {
 			c.unconfirmed++
 		}
+		c.mustStay = c.mustStay || s.second.refused != nil
+		c.hadMessages = c.hadMessages || s.merge != nil && s.delivered.Load() > 0
 		if s.lines == Always {
 			p.Add(s.subject, standing, s.second.refusal(), false)
 			mayOpen = mayOpen || standing.IsComplete()

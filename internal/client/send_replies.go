@@ -41,21 +41,10 @@ func (cl *Client) offerReply(subject string, header, payload []byte) bool {
 
 // awaitReplies waits until the second line has no unconfirmed replies, or has ended.
 func (cl *Client) awaitReplies(ctx context.Context) error {
-	for {
-		cl.mu.Lock()
+	return cl.await(ctx, func() bool {
 		c := cl.second
-		if c == nil || cl.closing || c.replies.size == 0 && c.tracker.unconfirmed().Messages == 0 {
-			cl.mu.Unlock()
-			return nil
-		}
-		changed := cl.nextChange()
-		cl.mu.Unlock()
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
+		return c == nil || c.replies.size == 0 && c.tracker.unconfirmed().Messages == 0
+	})
 }
 
 // setReplyLine makes Reply use c, or ends that.

@@ -89,7 +89,7 @@ func (c *conn) nextWrite() bool {
 	}
 	for !c.isClosed() {
 		c.takeControl()
-		publishesHere := cl.conn == c && c.leaving == nil && !c.isPaused && !c.isSettling && c.stale.Load() == nil
+		publishesHere := cl.conn == c && c.leaving == nil && !c.isPaused && !c.isDelayed && c.stale.Load() == nil
 		switch {
 		case cl.closing:
 		case c.replies.size > 0:

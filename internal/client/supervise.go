@@ -183,7 +183,7 @@ func (r *replacement) resume(unconfirmed connection.Tally) *conn {
 	cl.mu.Lock()
 	cl.describe(outage, c, next, &e)
 	if cl.cfg.NoEcho && cl.subs.inGroups > 0 && c.info.Cluster != "" {
-		next.settle()
+		next.delayPublishing()
 	}
 	cl.mu.Unlock()
 	cl.attach(next, e)

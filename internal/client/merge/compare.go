@@ -37,9 +37,9 @@ func (a *Answers) Add(sent, now time.Time) {
 	a.Sent = sent
 }
 
-// covers returns the time before which each message has had the time wait to arrive on the line, or the zero time.
-func (a Answers) covers(wait time.Duration) time.Time {
-	if t := a.Sent.Add(1 - wait); t.After(a.PromptSince) {
+// dueBefore returns the time before which each message has had the time wait to arrive on the line, or the zero time.
+func (a Answers) dueBefore(wait time.Duration) time.Time {
+	if t := a.Sent.Add(time.Nanosecond - wait); t.After(a.PromptSince) {
 		return t
 	}
 	return time.Time{}
@@ -51,12 +51,13 @@ type Standing struct {
 	OldestHeld   time.Time // when the oldest held message arrived, zero without one
 
 	InStep                   bool
+	HasMatched               bool // the lines have had a message in common
 	MainBehind, SecondBehind bool
 	SecondLacks              bool // it is behind, or will be if the copies do not come soon
 	NeedsSecondPong          bool // only a PONG of the second line can show whether it lacks messages
 	MayLeave                 bool // the lines are one flow, and the main one has lacked messages for MaxBehind
 	MustStay                 bool // the main line has brought messages that the second one never had
-	MainOwes, SecondOwes     int  // the numbers of copies
+	MainOwes, SecondOwes     int  // the places that the copies need
 }
 
 // IsComplete reports whether the second line has all messages that the main line has not delivered.
@@ -66,23 +67,24 @@ func (s Standing) IsComplete() bool { return s.InStep && !s.SecondLacks }
 // only if the main line answers a PING that was sent at least Overlap after Standing.SubscribedAt.
 func (m *Merge[M]) Compare(main, second Answers) Standing {
 	m.main.answers, m.second.answers = main, second
-	for m.main.owes.hasBefore(main.covers(copyWait)) {
+	for m.main.owes.hasBefore(main.dueBefore(copyWait)) {
 		owed, _ := m.main.owes.take(m.main.owes.oldest().key)
 		*m.main.overdue.add(owed.key, 0, owed.at) = owed.value
 	}
-	for m.phase == expected && m.early.hasBefore(main.covers(startLength)) { // only the latest can have a copy
+	for m.phase == expected && m.early.hasBefore(main.dueBefore(startLength)) { // only the latest can have a copy
 		m.early.take(m.early.oldest().key)
 	}
 	if m.phase >= joining {
 		m.ageSecond()
-		m.dropLateCopies(main.covers(Overlap / 2))
+		m.dropLateCopies(main.dueBefore(Overlap / 2))
 		m.discardHeld()
 		m.join()
 	}
 	for _, q := range [...]*queue[debt]{&m.main.overdue, &m.second.overdue, &m.early, &m.discarded} {
 		for q.hasBefore(main.Sent.Add(-routeLife)) {
 			// Equal messages take each other's places, so a copy from the start shows only when their flow ends.
-			if e, _ := q.take(q.oldest().key); q == &m.early && e.value.isRepeated && main.Sent.Sub(m.equalAt) < copyWait {
+			e, _ := q.take(q.oldest().key)
+			if q == &m.early && e.value.isRepeated && main.Sent.Sub(m.repeatedAt) < copyWait {
 				*q.add(e.key, 0, main.Sent) = debt{isRepeated: true}
 			}
 		}
@@ -98,9 +100,11 @@ func (m *Merge[M]) Compare(main, second Answers) Standing {
 
 // Standing returns the result of the last Compare, with the present counts.
 func (m *Merge[M]) Standing() Standing {
+	isLongOverdue := m.second.overdue.len() == 0 || m.second.overdue.hasBefore(m.second.answers.Sent.Add(time.Nanosecond-copyWait))
 	s := Standing{
-		SubscribedAt: m.subscribedAt, InStep: m.phase >= inStep, MayLeave: m.mayLeave(), MustStay: m.unpaid > 0,
-		MainBehind: !m.behindSince.IsZero() || m.hasLacked(&m.main), SecondBehind: m.unpaid > 0 && m.hasLacked(&m.second) && (m.second.overdue.len() == 0 || m.second.overdue.hasBefore(m.second.answers.Sent.Add(1-copyWait))),
+		SubscribedAt: m.subscribedAt, InStep: m.phase >= inStep, HasMatched: !m.matchedAt.IsZero(),
+		MayLeave: m.mayLeave(), MustStay: m.missing > 0,
+		MainBehind: !m.behindSince.IsZero() || m.hasLacked(&m.main), SecondBehind: m.missing > 0 && m.hasLacked(&m.second) && isLongOverdue,
 		SecondLacks: m.secondLacks(), NeedsSecondPong: m.phase >= joining && m.second.owes.hasBefore(m.aliveAt().Add(-Overlap)),
 		MainOwes: m.main.owes.len() + m.main.overdue.len(), SecondOwes: m.second.owes.len() + m.second.overdue.len() + m.early.len() + m.discarded.len(),
 	}
@@ -126,20 +130,30 @@ func (m *Merge[M]) mainLacks() bool {
 
 // secondLacks excuses the main server's last moments: it does not pass on the messages of its own publishers any more.
 func (m *Merge[M]) secondLacks() bool {
-	owed, _ := m.second.owes.newestBefore(earlier(m.aliveAt().Add(-Overlap), m.second.answers.covers(Overlap)))
-	return owed != nil && !owed.value.isEcho && !m.early.has(owed.key) || m.unpaid > 0 && m.hasLacked(&m.second)
+	owed := m.owedBefore(earlier(m.aliveAt().Add(-Overlap), m.second.answers.dueBefore(Overlap)))
+	return owed != nil && !m.early.has(owed.key) || m.missing > 0 && m.hasLacked(&m.second)
+}
+
+// owedBefore returns the second line's newest debt from before t, or nil. Echoes do not count: they may be refused.
+func (m *Merge[M]) owedBefore(t time.Time) *entry[debt] {
+	for q, n := &m.second.owes, m.second.owes.next; q.hasBefore(t) && n > q.first; n-- {
+		if e := q.get(n - 1); !e.isRemoved && !e.value.isEcho && e.at.Before(t) {
+			return e
+		}
+	}
+	return nil
 }
 
 // mayLeave needs a held message from MaxBehind after the oldest: one foreign message must not move a client.
 func (m *Merge[M]) mayLeave() bool {
-	h, _ := m.held.newestBefore(m.main.answers.covers(Overlap / 2))
-	return h != nil && h.at.Sub(m.held.oldest().at) >= MaxBehind && m.hasAgreed && m.unpaid == 0 && !m.secondLacks()
+	h, _ := m.held.newestBefore(m.main.answers.dueBefore(2 * Overlap))
+	return h != nil && h.at.Sub(m.held.oldest().at) >= MaxBehind && m.hasAgreed && m.missing == 0 && !m.secondLacks()
 }
 
 // join decides whether the lines are in step, and whether they have agreed.
 func (m *Merge[M]) join() {
 	main := m.main.answers
-	hasReadRoutes := !main.covers(Overlap).IsZero() || !m.matchedAt.IsZero() // after a pause, PONGs come first
+	hasReadRoutes := !main.dueBefore(Overlap).IsZero() || !m.matchedAt.IsZero() // after a pause, PONGs come first
 	if main.Sent.Sub(m.subscribedAt) < Overlap || !hasReadRoutes {
 		return
 	}
@@ -150,14 +164,14 @@ func (m *Merge[M]) join() {
 		return
 	}
 	if m.phase >= inStep {
-		m.hasAgreed = !m.matchedAt.IsZero() && m.unpaid == 0
+		m.hasAgreed = !m.matchedAt.IsZero() && m.missing == 0
 		return
 	}
 	due := main.Sent.Add(-Overlap/2 - m.second.answers.MinRTT)
-	owed, _ := m.second.owes.newestBefore(due)
-	mayLack := owed != nil && owed.value == debt{} && due.Sub(owed.at) < Overlap && main.Sent.Sub(m.startEnd) < copyWait
-	isSilent := m.matchedAt.IsZero() && m.deliveredAt.After(m.subscribedAt) && (main.Sent.Sub(m.deliveredAt) < maxPrompt || !m.isStart(m.deliveredAt))
-	if mayLack || isSilent {
+	owed := m.owedBefore(due)
+	mayLack := owed != nil && !owed.value.isRepeated && due.Sub(owed.at) < Overlap && main.Sent.Sub(m.startEnd) < copyWait
+	hasBroughtNothing := m.matchedAt.IsZero() && m.deliveredAt.After(m.subscribedAt) && (main.Sent.Sub(m.deliveredAt) < maxPrompt || !m.isStart(m.deliveredAt))
+	if mayLack || hasBroughtNothing {
 		return
 	}
 	m.phase, m.startEnd = inStep, later(m.startEnd, m.aliveAt())
@@ -177,17 +191,18 @@ func (m *Merge[M]) ageSecond() {
 		if e.value.isRepeated {
 			wait = Overlap
 		}
-		if !e.at.Before(earlier(m.main.answers.covers(wait), m.second.answers.covers(wait))) {
+		if !e.at.Before(earlier(m.main.answers.dueBefore(wait), m.second.answers.dueBefore(wait))) {
 			return
 		}
 		for e, _ = owes.take(e.key); e != nil; e, _ = owes.take(e.key) {
 			*m.second.overdue.add(e.key, 0, e.at) = e.value
-			switch discarded, _ := m.discarded.take(e.key); {
+			discarded, _ := m.discarded.take(e.key)
+			switch {
 			case e.value.isEcho, discarded != nil:
-			case m.excuses > 0 && m.early.has(e.key):
-				m.excuses--
+			case m.allowedMissing > 0 && m.early.has(e.key):
+				m.allowedMissing--
 			default:
-				m.unpaid, m.second.lackedAt = m.unpaid+1, e.at
+				m.missing, m.second.lackedAt = m.missing+1, e.at
 			}
 		}
 	}
@@ -205,13 +220,17 @@ func (m *Merge[M]) dropLateCopies(due time.Time) {
 		hasEnded := m.held.get(c.last).at.Before(due.Add(-maxPrompt))
 		isEarly = isEarly && (hasEnded || m.isStart(at.Add(-Overlap)) || m.early.get(early.first).value.isEcho)
 		for m.held.has(key) && (m.second.overdue.has(key) || isEarly && m.early.has(key)) {
-			switch owed, _ := m.second.overdue.take(key); {
-			case owed != nil && m.unpaid > 0:
-				m.unpaid--
+			owed, _ := m.second.overdue.take(key)
+			switch {
+			case owed != nil && m.missing > 0:
+				m.missing--
 			case owed != nil:
-				m.excuses++
+				m.allowedMissing++
 			case hasEnded:
-				m.early.take(key)
+				e, _ := m.early.take(key)
+				if !e.value.isEcho && at.Sub(m.subscribedAt) >= copyWait {
+					m.gap.addMessage(at, 0)
+				}
 			}
 			m.held.take(key)
 			if !m.guessedAt.After(m.matchedAt) {
@@ -225,23 +244,23 @@ func (m *Merge[M]) dropLateCopies(due time.Time) {
 // later ones for a while: a route that was only stalled would have held some of those back, too.
 func (m *Merge[M]) discardHeld() {
 	main := m.main.answers
-	if h, n := m.held.newestBefore(earlier(m.subscribedAt.Add(startLength), main.covers(maxPrompt))); h != nil && (n < m.passed || n+1 == m.held.next) {
+	if h, n := m.held.newestBefore(earlier(m.subscribedAt.Add(startLength), main.dueBefore(maxPrompt))); h != nil && (n < m.passedBefore || n+1 == m.held.next) {
 		m.discardBefore(n + 1)
 	}
-	if h, n := m.held.newestBefore(main.covers(Overlap / 2)); h != nil {
-		if earlier(m.matchedAt, main.covers(Overlap/2)).Sub(h.at) > Overlap {
-			m.lost = n + 1
+	if h, n := m.held.newestBefore(main.dueBefore(Overlap / 2)); h != nil {
+		if earlier(m.matchedAt, main.dueBefore(Overlap/2)).Sub(h.at) > Overlap {
+			m.lostBefore = n + 1
 		}
 		maxHold := MaxBehind
-		if m.hasAgreed && m.unpaid == 0 { // the client may still change to the second line
+		if m.hasAgreed && m.missing == 0 { // the client may still change to the second line
 			maxHold = routeLife
 		}
-		isPassedOver := n < m.passed && h.at.Before(main.covers(copyWait))
+		isPassedOver := n < m.passedBefore && h.at.Before(main.dueBefore(copyWait))
 		if isPassedOver || !m.behindSince.IsZero() && main.Sent.Sub(m.behindSince) >= maxHold {
 			m.discardBefore(n + 1)
 		}
 	}
-	if !m.held.hasBefore(main.covers(copyWait)) {
+	if !m.held.hasBefore(main.dueBefore(copyWait)) {
 		m.behindSince = time.Time{}
 	} else if m.behindSince.IsZero() {
 		m.behindSince = m.held.oldest().at
@@ -255,9 +274,11 @@ func (m *Merge[M]) discardBefore(n uint64) {
 		h, _ := m.held.take(m.held.oldest().key)
 		m.discarded.add(h.key, 0, h.at)
 		if h.at.Sub(m.subscribedAt) >= startLength {
-			m.gap.Add(Gap{From: h.at.Add(-Overlap), To: h.at, Discarded: 1})
 			m.main.lackedAt = h.at
+		} else if !m.hasAgreed {
+			continue
 		}
+		m.gap.addMessage(h.at, 1)
 	}
 }
 

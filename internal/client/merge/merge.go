@@ -50,10 +50,11 @@ type line struct {
 
 // Merge merges the two lines of one subscription. M is a held message. A Merge is not safe for concurrent use.
 type Merge[M any] struct {
-	main   line
-	held   queue[M]
-	gap    Gap
-	recent [32]Key // of delivered messages, by their lowest bits
+	main       line
+	held       queue[M]
+	gap        Gap
+	promotedAt time.Time
+	recent     [32]Key // of delivered messages, by their lowest bits
 	pair
 }
 
@@ -67,16 +68,19 @@ type pair struct {
 	subscribedAt time.Time // when the second line confirmed the subscription
 	startEnd     time.Time // later messages must be on both lines; zero until a PONG of the main line shows that
 	deliveredAt  time.Time // when the main line last brought a new message
-	equalAt      time.Time // the same, for a repeated message right after another message
+	repeatedAt   time.Time // the same, for a repeated message right after another message
 	matchedAt    time.Time // when the second line brought the newest message that both have brought
 	behindSince  time.Time // since when held messages are overdue without a break, or zero
 	guessedAt    time.Time // when the first held message since matchedAt arrived that was taken for a late copy
-	openedAt     time.Time
+	openedAt     time.Time // Answers.Sent of the main line at that time; other data can end a doubt before the late PONG
+	droppedAt    time.Time // when a message of the main line was last taken for a late copy
+	dropped      Key       // its key
 
-	passed, lost uint64 // held messages before these numbers are passed over; see discardHeld for lost
-	unpaid       int    // the copies that the second line has never brought, also forgotten ones
-	excuses      int    // the number of missing copies that the start can explain
-	hasAgreed    bool   // both lines have brought the same messages for a while, at least one
+	passedBefore   uint64 // the number before which held messages are passed over
+	lostBefore     uint64 // the same, for those after which the main line has brought all for Overlap
+	missing        int    // the copies that the second line has never brought, also forgotten ones
+	allowedMissing int    // the number of missing copies that the start can explain
+	hasAgreed      bool   // both lines have brought the same messages, at least one
 }
 
 // New returns a merge without a second line. It counts its held messages in memory.
@@ -89,30 +93,39 @@ func (m *Merge[M]) Expect() { m.phase = max(m.phase, expected) }
 // Subscribed is called when the second server has confirmed the subscription.
 func (m *Merge[M]) Subscribed(now time.Time) {
 	if m.phase == expected {
-		m.phase, m.subscribedAt, m.excuses = joining, now, m.early.len()
+		m.phase, m.subscribedAt, m.allowedMissing = joining, now, m.early.len()
 	}
 }
 
 // FromMain handles a message of the main line, and reports whether to deliver it.
 func (m *Merge[M]) FromMain(key Key, now time.Time) (deliver bool) {
-	if owed, _ := m.main.owes.take(key); owed != nil {
+	owed, _ := m.main.owes.take(key)
+	if owed != nil {
+		if !owed.at.After(m.promotedAt) && !owed.value.isEcho && now.Sub(owed.at) > startLength { // it may only be equal
+			m.gap.addMessage(now, 0)
+		}
 		return false
 	}
 	held, n := m.held.take(key)
-	if held == nil && m.takeLateCopy(&m.main.overdue, key, now) {
+	isLateCopy := held == nil && m.takeLateCopy(&m.main.overdue, key, now)
+	if isLateCopy {
+		m.dropped, m.droppedAt = key, now
 		return false
 	}
 	d := m.newDebt(key)
 	if held != nil {
-		m.passed, m.matchedAt = max(m.passed, n), later(m.matchedAt, held.at)
+		m.passedBefore, m.matchedAt = max(m.passedBefore, n), later(m.matchedAt, held.at)
 		if m.isStart(held.at) { // it may only be equal
 			m.addEarly(key, debt{isRepeated: true}, now)
 		}
 	} else {
 		m.oweSecond(key, d, now)
+		if m.discarded.has(key) {
+			m.matchedAt = now
+		}
 	}
 	if d.isRepeated && now.Sub(m.deliveredAt) < startLength {
-		m.equalAt = now
+		m.repeatedAt = now
 	}
 	// The main line may have skipped messages. An open second line would deliver them after this one.
 	m.phase, m.deliveredAt = min(m.phase, inStep), now
@@ -130,7 +143,7 @@ func (m *Merge[M]) oweSecond(key Key, d debt, now time.Time) {
 }
 
 func (m *Merge[M]) addEarly(key Key, d debt, at time.Time) {
-	*m.early.add(key, 0, at), m.excuses = d, m.excuses+1
+	*m.early.add(key, 0, at), m.allowedMissing = d, m.allowedMissing+1
 }
 
 // FromSecond handles a message of the second line, and reports whether to deliver it. If hold is not nil, the caller
@@ -139,11 +152,16 @@ func (m *Merge[M]) FromSecond(key Key, size int, now time.Time) (deliver bool, h
 	if m.phase == alone {
 		return false, nil
 	}
-	if owed, _ := m.second.owes.take(key); owed != nil {
+	owed, _ := m.second.owes.take(key)
+	if owed != nil {
 		if !owed.value.isEcho {
-			m.passed, m.matchedAt = m.held.next, now
+			m.passedBefore, m.matchedAt = m.held.next, now
 		}
 		return false, nil
+	}
+	if key == m.dropped && m.droppedAt.After(m.deliveredAt) && now.Sub(m.droppedAt) < Overlap { // so it was new
+		m.deliveredAt, m.matchedAt = now, now
+		return true, nil
 	}
 	if m.phase == open {
 		return m.admit(key, now), nil
@@ -163,7 +181,7 @@ func (m *Merge[M]) admit(key Key, at time.Time) bool {
 // newDebt is called for each delivered message.
 func (m *Merge[M]) newDebt(key Key) (d debt) {
 	last := &m.recent[key%Key(len(m.recent))]
-	d.isRepeated, *last = *last == key, key
+	d.isRepeated, *last = *last == key || m.phase >= joining && m.early.has(key), key
 	return d
 }
 
@@ -174,8 +192,9 @@ func (m *Merge[M]) takeLateCopy(overdue *queue[debt], key Key, at time.Time) boo
 	if !ok || overdue.get(c.last).value.isRepeated || c.first != c.last && !overdue.get(c.last).value.isEcho {
 		return false
 	}
-	if owed, _ := overdue.take(key); !owed.value.isEcho {
-		m.gap.Add(Gap{From: at.Add(-Overlap), To: at})
+	owed, _ := overdue.take(key)
+	if !owed.value.isEcho {
+		m.gap.addMessage(at, 0)
 	}
 	return true
 }
@@ -191,15 +210,18 @@ func (m *Merge[M]) Published(key Key, onMain bool, now time.Time) {
 }
 
 // SetDoubt is called with true while the main line is in doubt, and with false afterwards. If the merge opens, SetDoubt
-// calls deliver for each held message. The doubt may be false, so the merge opens only if no line lacks messages.
+// calls deliver for each held message. The doubt may be false, so the merge opens only if the lines have had a
+// message in common, and neither lacks one.
 //
 // After a long doubt the server may have to dial its routes again. So the merge then stays open for up to copyWait.
 func (m *Merge[M]) SetDoubt(inDoubt bool, deliver func(*M)) (isOpen bool) {
-	a := m.main.answers
 	switch {
-	case inDoubt && m.phase == inStep && m.DeliverHeld(deliver):
-		m.phase, m.openedAt = open, a.Sent
-	case !inDoubt && m.phase == open && a.Sent.After(m.openedAt) && !a.covers(copyWait).IsZero():
+	case inDoubt && m.phase == inStep && !m.matchedAt.IsZero() && !m.hasLacked(&m.main):
+		hasDelivered := m.DeliverHeld(deliver)
+		if hasDelivered {
+			m.phase, m.openedAt = open, m.main.answers.Sent
+		}
+	case !inDoubt && m.phase == open && m.main.answers.Sent.After(m.openedAt) && !m.main.answers.dueBefore(copyWait).IsZero():
 		m.phase = inStep
 	}
 	return m.phase == open
@@ -233,21 +255,23 @@ func (m *Merge[M]) Promote(deliver func(*M), now time.Time) {
 	if m.mainLacks() && m.guessedAt.After(m.matchedAt) {
 		m.gap.Add(Gap{From: m.guessedAt.Add(-Overlap), To: now})
 	}
+	newest, n := m.held.newestBefore(m.main.answers.dueBefore(Overlap / 2))
+	isRouteBack := newest != nil && n < m.passedBefore && newest.at.Before(m.main.answers.dueBefore(Overlap+Overlap/2))
 	switch {
-	case m.mayLeave(): // the main line still lacks a route, so it has only brought messages of other publishers
-		m.discardBefore(m.lost)
+	case m.mayLeave() && !isRouteBack: // the main line has only brought messages that came on other routes
+		m.discardBefore(m.lostBefore)
 	case m.mainLacks():
-		if h, n := m.held.newestBefore(m.deliveredAt); h != nil && m.unpaid+m.second.owes.len() > 0 {
-			m.passed = max(m.passed, n+1) // the second line does not show the place of the last messages
+		if h, n := m.held.newestBefore(m.deliveredAt); h != nil && m.missing+m.second.owes.len() > 0 {
+			m.passedBefore = max(m.passedBefore, n+1) // the second line does not show the place of the last messages
 		}
-		m.discardBefore(m.passed)
+		m.discardBefore(m.passedBefore)
 	}
 	owesEqual := m.second.owes.len() > 0 && m.second.owes.oldest().value.isRepeated
-	if owesEqual || !m.equalAt.IsZero() && m.aliveAt().Sub(m.equalAt) < copyWait {
+	if owesEqual || !m.repeatedAt.IsZero() && m.aliveAt().Sub(m.repeatedAt) < copyWait {
 		m.gap.Add(Gap{From: m.deliveredAt.Add(-Overlap), To: now}) // a count of equal messages is a guess
 	}
 	m.flush(deliver)
-	m.main, m.pair = line{owes: m.second.owes, overdue: m.second.overdue}, pair{}
+	m.main, m.pair, m.promotedAt = line{owes: m.second.owes, overdue: m.second.overdue}, pair{}, now
 }
 
 // DropSecond forgets the second line, and discards the held messages. The main line still owes its copies.

@@ -28,6 +28,11 @@ func (g *Gap) Add(other Gap) {
 	}
 }
 
+// addMessage adds a message that has arrived at the time at.
+func (g *Gap) addMessage(at time.Time, discarded int64) {
+	g.Add(Gap{From: at.Add(-Overlap), To: at, Discarded: discarded})
+}
+
 // Facts describes all subscriptions of a client that should be at two servers.
 type Facts struct {
 	Subs, InStep int

@@ -279,3 +279,96 @@ func TestEqualMessagesInAStalledRoute(t *testing.T) {
 		}
 	}
 }
+
+func TestDoubtDeliversNoForeignMessage(t *testing.T) {
+	quiet, differing := newScript(), newAgreed()
+	quiet.wait(time.Minute)
+	differing.onSecond(off)
+	differing.flow(3*time.Second, differing.onMain, differing.onSecond)
+	for _, s := range []*script{quiet, differing} {
+		s.onSecond(on)
+		s.SetDoubt(true, s.deliver)
+		if slices.Contains(s.delivered, on) {
+			t.Errorf("delivered with %+v", s.Standing())
+		}
+	}
+}
+
+// In each script, the last "on" may be a copy, or older than the subscription.
+func TestNoMessageIsDroppedWithoutAGap(t *testing.T) {
+	for name, run := range map[string]func(s *script){
+		"the old server has not passed an equal one on": func(s *script) {
+			s.wait(time.Second)
+			s.onMain(on)
+			s.Promote(s.deliver, s.now)
+			s.wait(time.Second)
+			s.onMain(on)
+		},
+		"an equal one came at the start": func(s *script) {
+			s.onMain(on)
+			s.onSecond(on)
+			s.wait(time.Minute)
+			s.onSecond(on)
+		},
+		"the protection has just begun": func(s *script) {
+			s.flow(350*ms, s.onMain, s.onSecond)
+			s.onSecond(on)
+		},
+	} {
+		s := newScript()
+		run(s)
+		s.wait(3 * time.Second)
+		if s.TakeGap("").To.IsZero() {
+			t.Errorf("%s: there is no gap", name)
+		}
+	}
+}
+
+// The main server has lost two messages in a pause. A minute later, one of them is published again.
+func TestSecondLineShowsThatAMessageIsNew(t *testing.T) {
+	s := newAgreed()
+	s.delivered = nil
+	s.SetDoubt(true, s.deliver)
+	s.onSecond(on, off)
+	s.wait(time.Minute)
+	s.SetDoubt(false, s.deliver)
+	s.onMain(on)
+	s.onSecond(on)
+	if !slices.Equal(s.delivered, []Key{on, off, on}) {
+		t.Errorf("delivered %v", s.delivered)
+	}
+}
+
+// Many sensors repeat their values every second. The second line has missed some at its start.
+func TestManyRepeatedValues(t *testing.T) {
+	s := newScript()
+	var all []Key
+	for i := range 200 {
+		all = append(all, Key(1000+i))
+	}
+	for skipped := 10; s.now.Sub(epoch) < time.Minute; skipped = 0 {
+		s.onMain(all...)
+		s.onSecond(all[skipped:]...)
+		s.wait(time.Second)
+	}
+	s.checkFailover(t, all, all)
+}
+
+func TestRouteIsBackBeforeTheMove(t *testing.T) {
+	s := newAgreed()
+	s.flow(MaxBehind, s.onSecond)
+	s.onSecond(on, off)
+	s.onMain(off)
+	s.wait(time.Second)
+	s.checkFailover(t, nil, nil)
+}
+
+func TestSecondLineThatIsCutOffIsNotComplete(t *testing.T) {
+	equal, noEcho := newScript(), newAgreed()
+	equal.flowOn()
+	equal.flow(5*time.Second, func(...Key) { equal.onMain(on) })
+	noEcho.flow(time.Second, noEcho.onMain, func(keys ...Key) { noEcho.Published(^keys[0], true, noEcho.now) })
+	if a, b := equal.Standing(), noEcho.Standing(); !a.SecondBehind || b.IsComplete() {
+		t.Errorf("with equal messages %+v, with NoEcho %+v", a, b)
+	}
+}
