@@ -66,19 +66,20 @@ type conn struct {
 	mu sync.Mutex
 
 	// Guarded by mu.
-	server    string // name or URL of the server for events
-	identity  serverIdentity
-	pingWaits bool      // a PING waits for nats.go's lock
-	slowLink  bool      // a write has delayed a PING for longer than slowWrite
-	pings     []*ping   // unanswered, the oldest first
-	lastPing  time.Time // when the last PING was sent
-	confirmed int64     // writtenBytes at the last answered PING: the server has received these bytes
-	pongs     liveness.PongTimes
-	answered  merge.Answers // for the merger
-	path      liveness.Path
-	answers   []liveness.Answer // PONGs since the last call of Facts
-	promise   heartbeat.Promise
-	evidence  heartbeat.Evidence
+	server     string // name or URL of the server for events
+	identity   serverIdentity
+	pingWaits  bool      // a PING waits for nats.go's lock
+	slowLink   bool      // a write has delayed a PING for longer than slowWrite
+	pings      []*ping   // unanswered, the oldest first
+	lastPing   time.Time // when the last PING was sent
+	confirmed  int64     // writtenBytes at the last answered PING: the server has received these bytes
+	pongs      liveness.PongTimes
+	lacksSince time.Time
+	answered   merge.Answers // for the merger
+	path       liveness.Path
+	answers    []liveness.Answer // PONGs since the last call of Facts
+	promise    heartbeat.Promise
+	evidence   heartbeat.Evidence
 
 	numPongs        int
 	receivedAtPongs [2]int64 // Activity.Received at the last two PONGs, the older first
@@ -386,7 +387,19 @@ func (c *conn) watch() {
 func (c *conn) deafFrom() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.pongs.DeafFrom(liveness.Suspended() - c.suspendedBefore)
+	from := c.pongs.DeafFrom(liveness.Suspended() - c.suspendedBefore)
+	if !c.lacksSince.IsZero() && c.lacksSince.Before(from) {
+		return c.lacksSince.Add(-merge.Overlap)
+	}
+	return from
+}
+
+// setLacksSince records since when only a second server has some messages, or the zero time. The ordinary subscriptions
+// may have missed messages since then, too.
+func (c *conn) setLacksSince(t time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lacksSince = t
 }
 
 func (c *conn) roundTrip() time.Duration {

@@ -44,6 +44,7 @@ type comparison struct {
 	owes       [2]int
 	isCovered  [2]bool
 	needsPong  [2]bool
+	lacksSince time.Time  // when the oldest message arrived for which the program's server is behind, or zero
 	mayLeave   bool       // a subscription has proof that the program's server lacks messages
 	mustStay   bool       // a subscription has messages only at that server
 	needsExtra bool       // the extra connection is a main line, and the program's is not in step with it
@@ -80,6 +81,9 @@ func (m *merger) compare(now time.Time) {
 		if c.needsPong[i] && !l.isDown {
 			m.compareAt = now.Add(joinInterval)
 		}
+	}
+	if own := m.lines[ownSide]; !own.isDown {
+		own.conn.setLacksSince(c.lacksSince)
 	}
 	m.replaceLines(c, now)
 	isOwnDown := m.lines[ownSide].isDown
@@ -179,6 +183,9 @@ func (m *merger) compareSub(s *mergedSub, c *comparison, now time.Time) {
 	c.owes[main] += standing.MainOwes
 	c.owes[second] += standing.SecondOwes
 	c.needsPong[second] = c.needsPong[second] || standing.NeedsSecondPong
+	if standing.MainBehind && main == ownSide && !held.IsZero() && (c.lacksSince.IsZero() || held.Before(c.lacksSince)) {
+		c.lacksSince = held
+	}
 	c.mayLeave, c.mustStay = c.mayLeave || standing.MayLeave && main == ownSide, c.mustStay || standing.MustStay || s.at[extraSide].refusal != nil
 	m.protection.Gap.Add(s.merge.TakeGap(s.subject))
 	c.protection.Subs++

@@ -122,11 +122,15 @@ func TestClientLeavesWithProof(t *testing.T) {
 	testenv.NeedAll(t)
 	withFlows(t, func(t *testing.T, f *flows) {
 		feed := f.feedSecond(func(n int) bool { return n >= 50 })
-		if e := f.awaitEvent("the change of servers", isResumed); !errors.Is(e.Loss, connection.ErrMainBehind) || e.Server == f.main.URL() {
+		e := f.awaitEvent("the change of servers", isResumed)
+		if !errors.Is(e.Loss, connection.ErrMainBehind) || e.Server == f.main.URL() {
 			t.Errorf("%v, after %v", e, e.Loss)
 		}
 		f.awaitMore(50)
 		f.wantAll(feed.stop())
+		if e.Deaf() > 0 && e.DeafFrom.After(feed.after[100]) { // the guard's window is for ordinary subscriptions
+			t.Errorf("the server has lacked messages since %s; %v", feed.before[50].Format(timeOfDay), e)
+		}
 	})
 }
 
