@@ -50,5 +50,5 @@ var (
 	ErrSecondBehind = errors.New("messages do not arrive from the second server; a route of the cluster may be down")
 	// ErrEqualMessages: the client could not tell new messages from copies, because their content is equal. It may have
 	// dropped some. An EventLinesDiffer has their deaf window.
-	ErrEqualMessages = errors.New("a new message may have been taken for the copy of an equal one; a Nats-Msg-Id header prevents that")
+	ErrEqualMessages = errors.New("a new message may have been mistaken for the copy of an equal one; a Nats-Msg-Id header prevents that")
 )

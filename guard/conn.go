@@ -75,7 +75,7 @@ type conn struct {
 	confirmed  int64     // writtenBytes at the last answered PING: the server has received these bytes
 	pongs      liveness.PongTimes
 	lacksSince time.Time
-	answered   merge.Answers // for the merger
+	answered   liveness.Answers // for the merger
 	path       liveness.Path
 	answers    []liveness.Answer // PONGs since the last call of Facts
 	promise    heartbeat.Promise

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"vigil/internal/client/liveness"
-	"vigil/internal/client/merge"
 )
 
 // line is the merger's state for one side.
@@ -12,11 +11,11 @@ type line struct {
 	conn *conn // the latest transport, or nil
 
 	// From the last call of observe.
-	answers merge.Answers
+	answers liveness.Answers
 	isDown  bool // the transport is missing, not logged in, stale or closed
 	inDoubt bool
 
-	doubt merge.Doubt
+	doubt liveness.Doubt
 	// isCovered is set if this is the main line of a subscription that has a second one. Only then does it get early PINGs.
 	isCovered bool
 
@@ -36,8 +35,8 @@ func (l *line) endBatch(now time.Time) (pingAt time.Time) {
 			pingAt = now.Add(silence)
 		}
 	}
-	if isBehind && (!d.AheadSince.After(d.Last) || now.Sub(d.AheadSince) >= merge.DoubtWithSecond) {
-		d.AheadSince, pingAt = now, now.Add(merge.AheadSilence)
+	if isBehind && (!d.AheadSince.After(d.Last) || now.Sub(d.AheadSince) >= liveness.DoubtWithSecond) {
+		d.AheadSince, pingAt = now, now.Add(liveness.AheadSilence)
 	}
 	if !l.isCovered {
 		return time.Time{}
@@ -54,7 +53,7 @@ func (l *line) observe(now time.Time) (hasChanged bool) {
 		l.answers, d.Asked = c.pingState()
 		d.Heard, d.MinRTT = c.Activity.LastHeard(), l.answers.MinRTT
 	}
-	isLate := !l.isDown && isDue(d.At(merge.DoubtWithSecond), now)
+	isLate := !l.isDown && isDue(d.At(liveness.DoubtWithSecond), now)
 	if isLate && (!c.reading.Load() || liveness.TCPInfo(c.Conn, c.Activity).Unread > 0) {
 		d.Heard, isLate = now, false // this program is late, not the server
 	}
@@ -80,18 +79,18 @@ func (l *line) askEarly(now time.Time) (next time.Time) {
 	}
 	switch {
 	case l.inDoubt: // any byte ends the doubt
-		return now.Add(merge.DoubtWithSecond)
+		return now.Add(liveness.DoubtWithSecond)
 	case l.doubt.Asked.IsZero():
 		return l.doubt.PingAt()
 	}
-	return l.doubt.At(merge.DoubtWithSecond)
+	return l.doubt.At(liveness.DoubtWithSecond)
 }
 
 // isDue reports whether t is set, and has come.
 func isDue(t, now time.Time) bool { return !t.IsZero() && !now.Before(t) }
 
 // pingState returns the PONGs of c, and since when a PING is unanswered, or the zero time.
-func (c *conn) pingState() (answers merge.Answers, asked time.Time) {
+func (c *conn) pingState() (answers liveness.Answers, asked time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.pings) > 0 {

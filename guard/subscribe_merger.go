@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/connection"
+	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
 )
 
@@ -134,7 +135,7 @@ func (m *merger) checkBy(t time.Time) {
 // compareSoon is called after a change. The short wait lets one comparison serve many new subscriptions.
 func (m *merger) compareSoon() {
 	m.compareAt = time.Time{}
-	m.checkBy(time.Now().Add(merge.AheadSilence))
+	m.checkBy(time.Now().Add(liveness.AheadSilence))
 }
 
 // catchUp waits until the messages that have arrived are merged. Only receive runs meanwhile.

@@ -113,7 +113,7 @@ func (s *serverSearch) recordError(failed server, loss *connection.Loss, servers
 	}
 }
 
-// lastRefusal returns why a server has refused the login or TLS has failed, or nil. The search may be running.
+// lastRefusal returns the error of a refused login or of TLS, or nil. The search may be running.
 func (s *serverSearch) lastRefusal() error {
 	if loss := s.refusal.Load(); loss != nil {
 		return loss

@@ -22,7 +22,7 @@ type pacedSocket struct {
 }
 
 const (
-	// readInterval is the shortest time between two rounds. It is far below merge.DoubtWithSecond.
+	// readInterval is the shortest time between two rounds. It is far below liveness.DoubtWithSecond.
 	readInterval = 5 * time.Millisecond
 	// largeRound is the size of a round after which the next one begins at once. So pacing never limits the rate.
 	largeRound = 48 << 10

@@ -92,7 +92,7 @@ func (r *replacement) checkLines(now time.Time) (next time.Time) {
 	case f.hasSecond && f.isStale:
 		next = now.Add(checkInterval)
 	case f.hasSecond && !f.inDoubt(now):
-		next = earliest(next, f.At(merge.DoubtWithSecond))
+		next = earliest(next, f.At(liveness.DoubtWithSecond))
 	}
 	return earliest(next, l.compareAt(f, in, now))
 }
@@ -132,7 +132,7 @@ func (r *replacement) lineFacts(now time.Time) lineFacts {
 	f.lastSID = cl.subs.lastSID
 	cl.mu.Unlock()
 	cl.silence.isOn.Store(isOn)
-	if (isOn || f.hasSecond) && isDue(f.At(merge.DoubtWithSecond), now) && (c.Busy.Load() || c.TCP().Unread > 0) {
+	if (isOn || f.hasSecond) && isDue(f.At(liveness.DoubtWithSecond), now) && (c.Busy.Load() || c.TCP().Unread > 0) {
 		f.Heard = now // this program is late, not the server
 	}
 	return f

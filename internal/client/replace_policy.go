@@ -48,8 +48,8 @@ const (
 
 // lineFacts describes the lines at one moment.
 type lineFacts struct {
-	merge.Doubt
-	answers    merge.Answers
+	liveness.Doubt
+	answers    liveness.Answers
 	isStale    bool
 	inLameDuck bool
 	hasAlways  bool  // the server is in a cluster, and a subscription has Always
@@ -64,7 +64,7 @@ type lineFacts struct {
 
 // linePolicy decides which subscriptions need a second line, and when the client changes to it.
 type linePolicy struct {
-	falseDoubts merge.FalseDoubts
+	falseDoubts liveness.FalseDoubts
 	doubtedAt   time.Time // the last moment of a doubt that needs a second line; zero when that line is not needed any more
 	alwaysAt    time.Time // the last moment with a subscription with Always
 	behindSince time.Time // not zero while the client leaves a main line that is behind: when its first message was due
@@ -151,7 +151,7 @@ func (p *linePolicy) decide(f lineFacts, c comparison, now time.Time) lineAction
 
 // inDoubt reports whether a second line that is in step should deliver.
 func (f lineFacts) inDoubt(now time.Time) bool {
-	return f.hasSecond && (f.isStale || isDue(f.At(merge.DoubtWithSecond), now))
+	return f.hasSecond && (f.isStale || isDue(f.At(liveness.DoubtWithSecond), now))
 }
 
 // comparison sums up the standings of all subscriptions.

@@ -173,7 +173,7 @@ func (l *secondLine) compare(main *conn, in scope, inDoubt bool) (c comparison, 
 	}
 	cl.applyRefusals()
 	l.applyScope(main, in)
-	mainAnswers, secondAnswers := main.tracker.answered, merge.Answers{}
+	mainAnswers, secondAnswers := main.tracker.answered, liveness.Answers{}
 	if main.leaving != nil { // a later PONG must not make the main line lack the messages after its UNSUBs
 		mainAnswers.Sent = earliest(mainAnswers.Sent, main.leftAt)
 	}
@@ -234,7 +234,7 @@ func (l *secondLine) askSecond() {
 }
 
 // standing returns the result of the last comparison for s. delivery.mu is held.
-func (s *subscription) standing(main merge.Answers) merge.Standing {
+func (s *subscription) standing(main liveness.Answers) merge.Standing {
 	if s.merge != nil {
 		return s.merge.Standing()
 	}

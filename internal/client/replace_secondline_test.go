@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
 	"vigil/internal/wire"
 )
@@ -215,7 +216,7 @@ func TestSecondLineOnDoubt(t *testing.T) {
 		isOn     bool
 		min, max time.Duration // of missed messages
 	}{
-		{true, merge.DoubtWithoutSecond, 420 * time.Millisecond},
+		{true, liveness.DoubtWithoutSecond, 420 * time.Millisecond},
 		{false, 1800 * time.Millisecond, 2 * time.Second},
 	} {
 		withTwoServers(t, Config{SecondLine: tc.isOn}, OnDoubt, func(c *twoServers) {

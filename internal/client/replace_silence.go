@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"vigil/internal/client/merge"
+	"vigil/internal/client/liveness"
 )
 
 // silenceTimer wakes the supervisor when the main line has been silent for unusually long. The readers move the timer,
@@ -15,7 +15,7 @@ type silenceTimer struct {
 	timer *time.Timer
 
 	mu         sync.Mutex
-	flow       merge.Flow
+	flow       liveness.Flow
 	aheadSince time.Time // when the second line began to hold messages while the main line was silent
 }
 
@@ -33,9 +33,9 @@ func (t *silenceTimer) recordRead(isSecond, isAhead bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if isSecond {
-		if !t.aheadSince.After(t.flow.Last) || now.Sub(t.aheadSince) >= merge.DoubtWithSecond {
+		if !t.aheadSince.After(t.flow.Last) || now.Sub(t.aheadSince) >= liveness.DoubtWithSecond {
 			t.aheadSince = now
-			t.timer.Reset(merge.AheadSilence)
+			t.timer.Reset(liveness.AheadSilence)
 		}
 		return
 	}
@@ -46,8 +46,8 @@ func (t *silenceTimer) recordRead(isSecond, isAhead bool) {
 }
 
 // doubt returns the facts that the readers have recorded. heard is when data last arrived on the main line.
-func (t *silenceTimer) doubt(heard time.Time) merge.Doubt {
+func (t *silenceTimer) doubt(heard time.Time) liveness.Doubt {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return merge.Doubt{Flow: t.flow, AheadSince: t.aheadSince, Heard: heard}
+	return liveness.Doubt{Flow: t.flow, AheadSince: t.aheadSince, Heard: heard}
 }

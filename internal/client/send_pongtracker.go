@@ -5,7 +5,6 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/liveness"
-	"vigil/internal/client/merge"
 )
 
 // pongTracker records the messages that were passed to the socket of a connection, and which of them a PONG has
@@ -22,7 +21,7 @@ type pongTracker struct {
 	waiting      []waitingPing      // the PINGs without a PONG, in order
 	pingedAt     time.Time          // when the last PING was sent
 	pongs        liveness.PongTimes // the times of the last PONG
-	answered     merge.Answers      // the same, as the merge needs them
+	answered     liveness.Answers   // the same, as the merge needs them
 	path         liveness.Path      // the evidence of a proxy
 	rate         int64              // bytes of messages that are confirmed in a second; 0 before the first measurement
 	measuredAt   time.Time          // time of the last PONG that was measured

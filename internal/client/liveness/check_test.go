@@ -69,7 +69,6 @@ func (l *line) until(d time.Duration) *connection.Loss {
 // On every line, a server that stops is detected within the bound after its last byte, and a server that answers in
 // time is never reported. A pause of this program only delays the detection.
 func TestServerStops(t *testing.T) {
-	const ms = time.Millisecond
 	bound := heartbeat.Default().Bound()
 	for seed := range uint64(2000) {
 		rng := rand.New(rand.NewPCG(seed, 0))

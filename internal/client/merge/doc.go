@@ -21,7 +21,7 @@
 //	owes      A line owes the copy of a message that the other line has delivered.
 //	in step   The main line has delivered all messages from before the second line's start. Only then can the second line
 //	          deliver without a change of order.
-//	in doubt  The main line has not answered a PING in time: see Doubt. That is much sooner than it is stale, and it
+//	in doubt  The main line has not answered a PING in time: see liveness.Doubt. That is long before it is stale, and
 //	          closes nothing.
 //	open      The second line delivers, too. That is so while the lines are in step and the main line is in doubt.
 //	lacks     A line answers PINGs, but a message of the other line is more than Overlap late. After 2 s it is behind.

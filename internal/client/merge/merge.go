@@ -44,7 +44,7 @@ type debt struct {
 type line struct {
 	owes     queue[debt]
 	overdue  queue[debt] // these copies wait in a stalled route, or never come
-	answers  Answers
+	answers  liveness.Answers
 	lackedAt time.Time // when the newest message arrived for which the merge has stopped waiting on this line
 }
 
@@ -71,9 +71,9 @@ type pair struct {
 	repeatedAt   time.Time // the same, for a repeated message right after another message
 	matchedAt    time.Time // when the second line brought the newest message that both have brought
 	behindSince  time.Time // since when held messages are overdue without a break, or zero
-	guessedAt    time.Time // when the first held message since matchedAt arrived that was taken for a late copy
+	guessedAt    time.Time // when the first held message since matchedAt arrived that was treated as a late copy
 	openedAt     time.Time // Answers.Sent of the main line at that time; other data can end a doubt before the late PONG
-	droppedAt    time.Time // when a message of the main line was last taken for a late copy
+	droppedAt    time.Time // when a message of the main line was last treated as a late copy
 	dropped      Key       // its key
 
 	passedBefore   uint64 // the number before which held messages are passed over
@@ -221,7 +221,7 @@ func (m *Merge[M]) SetDoubt(inDoubt bool, deliver func(*M)) (isOpen bool) {
 		if hasDelivered {
 			m.phase, m.openedAt = open, m.main.answers.Sent
 		}
-	case !inDoubt && m.phase == open && m.main.answers.Sent.After(m.openedAt) && !m.main.answers.dueBefore(copyWait).IsZero():
+	case !inDoubt && m.phase == open && m.main.answers.Sent.After(m.openedAt) && !m.main.answers.DueBefore(copyWait).IsZero():
 		m.phase = inStep
 	}
 	return m.phase == open
@@ -255,8 +255,8 @@ func (m *Merge[M]) Promote(deliver func(*M), now time.Time) {
 	if m.mainLacks() && m.guessedAt.After(m.matchedAt) {
 		m.gap.Add(Gap{From: m.guessedAt.Add(-Overlap), To: now})
 	}
-	newest, n := m.held.newestBefore(m.main.answers.dueBefore(Overlap / 2))
-	isRouteBack := newest != nil && n < m.passedBefore && newest.at.Before(m.main.answers.dueBefore(Overlap+Overlap/2))
+	newest, n := m.held.newestBefore(m.main.answers.DueBefore(Overlap / 2))
+	isRouteBack := newest != nil && n < m.passedBefore && newest.at.Before(m.main.answers.DueBefore(Overlap+Overlap/2))
 	switch {
 	case m.mayLeave() && !isRouteBack: // the main line has only brought messages that came on other routes
 		m.discardBefore(m.lostBefore)

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"vigil/internal/client/liveness"
 )
 
 func TestKeyOf(t *testing.T) {
@@ -122,7 +124,7 @@ func (s *steady) pair() {
 		*hold = append((*hold)[:0], s.payload...)
 	}
 	if s.next%Key(Overlap/gap) == 0 {
-		s.merge.Compare(Answers{Sent: s.now}, Answers{Sent: s.now})
+		s.merge.Compare(liveness.Answers{Sent: s.now}, liveness.Answers{Sent: s.now})
 	}
 }
 

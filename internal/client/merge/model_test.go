@@ -4,6 +4,8 @@ import (
 	"container/heap"
 	"math/rand/v2"
 	"time"
+
+	"vigil/internal/client/liveness"
 )
 
 // This file has a model of publishers, servers and a client that drives a Merge. It runs on a simulated clock.
@@ -88,7 +90,7 @@ type server struct {
 	isSubscribed bool
 	isDead       bool // it has lost power, or the client has closed the connection
 
-	answers Answers
+	answers liveness.Answers
 	pings   []time.Time // unanswered
 	heard   time.Time
 }
@@ -305,7 +307,7 @@ func (w *world) tick() {
 			w.ping(s, func() {})
 		}
 	}
-	var second Answers
+	var second liveness.Answers
 	if w.second != nil {
 		second = w.second.answers
 	}
@@ -313,8 +315,8 @@ func (w *world) tick() {
 
 	inDoubt := w.now < w.doubtUntil
 	if len(w.main.pings) > 0 {
-		d := Doubt{Heard: w.main.heard, Asked: w.main.pings[0], MinRTT: w.main.answers.MinRTT}
-		inDoubt = inDoubt || now.After(d.At(DoubtWithSecond))
+		d := liveness.Doubt{Heard: w.main.heard, Asked: w.main.pings[0], MinRTT: w.main.answers.MinRTT}
+		inDoubt = inDoubt || now.After(d.At(liveness.DoubtWithSecond))
 	}
 	isOpen := w.merge.SetDoubt(inDoubt, w.deliver)
 

@@ -198,7 +198,7 @@ func (r *trial) begin() {
 		}
 		r.beginFlow()
 	case r.isNew: // in this time, a doubt can deliver a message from before the main line's start
-		r.run(2*Overlap + maxPrompt + r.pongWait())
+		r.run(2*Overlap + flowPause + r.pongWait())
 	}
 	r.run(r.between(0, oneOf(r.world, 100*ms, 8*time.Second)))
 }
@@ -215,7 +215,7 @@ func (r *trial) join(s *server) {
 	r.beginSecond(s)
 	r.standing = r.merge.Standing()
 	r.starts = append(r.starts, [2]time.Duration{beganAt - maxRouteLag - maxLinkLag, r.now + 2*maxLinkLag + startLength})
-	if !r.await(2*Overlap+maxPrompt+2*r.pongWait(), func() bool { return r.standing.InStep }) {
+	if !r.await(2*Overlap+flowPause+2*r.pongWait(), func() bool { return r.standing.InStep }) {
 		r.failf("the lines are not in step")
 	}
 }

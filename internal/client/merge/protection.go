@@ -15,7 +15,7 @@ const maxPending = 2 * time.Second
 // Gap describes messages that the program may have missed although the second line had them. The zero value has none.
 type Gap struct {
 	From, To  time.Time // when they were published
-	Discarded int64     // the held messages among them; 0 if new messages may have been taken for copies
+	Discarded int64     // the held messages among them; 0 if new messages may have been mistaken for copies
 	Subject   string
 }
 

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"vigil/internal/client/liveness"
 )
 
 // These tests have cases that the model reaches too seldom.
@@ -48,7 +50,7 @@ func (s *script) onSecond(keys ...Key) {
 func (s *script) wait(d time.Duration) {
 	for range d / (50 * ms) {
 		s.now = s.now.Add(50 * ms)
-		s.Compare(Answers{Sent: s.now}, Answers{Sent: s.now})
+		s.Compare(liveness.Answers{Sent: s.now}, liveness.Answers{Sent: s.now})
 	}
 }
 
@@ -150,7 +152,7 @@ func TestCopyFromTheStartAfterThePing(t *testing.T) {
 	s.Expect()
 	s.onMain(on)
 	s.Subscribed(s.now)
-	pinged := Answers{Sent: s.now.Add(Overlap)}
+	pinged := liveness.Answers{Sent: s.now.Add(Overlap)}
 	s.now = s.now.Add(time.Second)
 	s.onSecond(on)
 	if !s.Compare(pinged, pinged).InStep {
@@ -248,7 +250,7 @@ func TestOrderAfterLostRoutes(t *testing.T) {
 	s.SetDoubt(true, s.deliver)
 	s.onSecond(299)
 	s.now = s.now.Add(4 * time.Second)
-	s.Compare(Answers{Sent: s.now, PromptSince: s.now}, Answers{Sent: s.now})
+	s.Compare(liveness.Answers{Sent: s.now, PromptSince: s.now}, liveness.Answers{Sent: s.now})
 	s.SetDoubt(false, s.deliver)
 	s.onSecond(300)
 	s.onMain(302)

@@ -1,9 +1,11 @@
-package merge
+package liveness
 
 import (
 	"testing"
 	"time"
 )
+
+const ms = time.Millisecond
 
 func at(d time.Duration) time.Time { return epoch.Add(d) }
 

@@ -1,0 +1,104 @@
+package merge
+
+//vigil:pure
+
+import "time"
+
+// ageSecond stops waiting for overdue copies. Both lines must have answered: a paused main server does not pass on the
+// messages of its own publishers. A repeated message has less time, since later ones would pay its debt, and be dropped.
+func (m *Merge[M]) ageSecond() {
+	for owes := &m.second.owes; owes.len() > 0; {
+		wait, e := copyWait, owes.oldest()
+		if e.value.isRepeated {
+			wait = Overlap
+		}
+		if !e.at.Before(earlier(m.main.answers.DueBefore(wait), m.second.answers.DueBefore(wait))) {
+			return
+		}
+		for e, _ = owes.take(e.key); e != nil; e, _ = owes.take(e.key) {
+			*m.second.overdue.add(e.key, 0, e.at) = e.value
+			discarded, _ := m.discarded.take(e.key)
+			switch {
+			case e.value.isEcho, discarded != nil:
+			case m.allowedMissing > 0 && m.early.has(e.key):
+				m.allowedMissing--
+			default:
+				m.missing, m.second.lackedAt = m.missing+1, e.at
+			}
+		}
+	}
+}
+
+// dropLateCopies drops held messages from before due that the second line has owed. They are not new messages with equal
+// content, because the main line would have brought those, too.
+func (m *Merge[M]) dropLateCopies(due time.Time) {
+	for before := -1; m.held.hasBefore(due) && m.held.len() != before; {
+		before = m.held.len()
+		key, at := m.held.oldest().key, m.held.oldest().at
+		// While equal messages flow, a stalled route to the main server is more likely than a copy from the start.
+		c, _ := m.held.find(key)
+		early, isEarly := m.early.find(key)
+		hasEnded := m.held.get(c.last).at.Before(due.Add(-flowPause))
+		isEarly = isEarly && (hasEnded || m.isStart(at.Add(-Overlap)) || m.early.get(early.first).value.isEcho)
+		for m.held.has(key) && (m.second.overdue.has(key) || isEarly && m.early.has(key)) {
+			owed, _ := m.second.overdue.take(key)
+			switch {
+			case owed != nil && m.missing > 0:
+				m.missing--
+			case owed != nil:
+				m.allowedMissing++
+			case hasEnded:
+				e, _ := m.early.take(key)
+				if !e.value.isEcho && at.Sub(m.subscribedAt) >= copyWait {
+					m.gap.addMessage(at, 0)
+				}
+			}
+			m.held.take(key)
+			if !m.guessedAt.After(m.matchedAt) {
+				m.guessedAt = at
+			}
+		}
+	}
+}
+
+// discardHeld discards the held messages that the main line will not bring. They are lost to it if it has brought all
+// later ones for a while: a route that was only stalled would have held some of those back, too.
+func (m *Merge[M]) discardHeld() {
+	main := m.main.answers
+	if h, n := m.held.newestBefore(earlier(m.subscribedAt.Add(startLength), main.DueBefore(flowPause))); h != nil && (n < m.passedBefore || n+1 == m.held.next) {
+		m.discardBefore(n + 1)
+	}
+	if h, n := m.held.newestBefore(main.DueBefore(Overlap / 2)); h != nil {
+		if earlier(m.matchedAt, main.DueBefore(Overlap/2)).Sub(h.at) > Overlap {
+			m.lostBefore = n + 1
+		}
+		maxHold := MaxBehind
+		if m.hasAgreed && m.missing == 0 { // the client may still change to the second line
+			maxHold = routeLife
+		}
+		isPassedOver := n < m.passedBefore && h.at.Before(main.DueBefore(copyWait))
+		if isPassedOver || !m.behindSince.IsZero() && main.Sent.Sub(m.behindSince) >= maxHold {
+			m.discardBefore(n + 1)
+		}
+	}
+	if !m.held.hasBefore(main.DueBefore(copyWait)) {
+		m.behindSince = time.Time{}
+	} else if m.behindSince.IsZero() {
+		m.behindSince = m.held.oldest().at
+	}
+}
+
+// discardBefore discards the held messages before a number, as a gap. But a new line may begin with messages that are
+// older than the subscription, or were delivered before Expect.
+func (m *Merge[M]) discardBefore(n uint64) {
+	for m.held.first < n {
+		h, _ := m.held.take(m.held.oldest().key)
+		m.discarded.add(h.key, 0, h.at)
+		if h.at.Sub(m.subscribedAt) >= startLength {
+			m.main.lackedAt = h.at
+		} else if !m.hasAgreed {
+			continue
+		}
+		m.gap.addMessage(h.at, 1)
+	}
+}
