@@ -56,7 +56,7 @@ func isOurs(path string) bool { return strings.HasPrefix(path, "vigil/") }
 // that ends with "/..." is for a folder and all packages in it, which may import each other. The longest pattern applies.
 var layers = [][]string{
 	// Words and formats that all parts share.
-	{"heartbeat/...", "internal/failover", "internal/humantime", "internal/minheap", "internal/nkey", "internal/subject", "internal/units", "internal/wait", "internal/wire"},
+	{"heartbeat/...", "internal/failover", "internal/humantime", "internal/minheap", "internal/moment", "internal/nkey", "internal/subject", "internal/units", "internal/wait", "internal/wire"},
 	{"auth", "internal/cli", "internal/doctor/...", "internal/jsapi", "internal/renamemodule", "internal/testenv/pki"},
 
 	// The clients.

@@ -156,7 +156,7 @@ type Event struct {
 	//
 	// In a cluster, DeafTo is 250 ms later, because the other servers must learn of the subscriptions. A stale connection
 	// that works again has a window there, too: its server may have lost its routes, and needs up to 2 s more for new
-	// ones. So DeafTo can be after At. Wait until then before you fetch the missed data.
+	// ones. So does a server that has restarted. So DeafTo can be after At: wait until then before you fetch the missed data.
 	//
 	// If the client had subscribed at a second server before the loss, the window ends there. It is empty if all
 	// subscriptions were protected.

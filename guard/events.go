@@ -144,7 +144,7 @@ func (g *guard) onLost(c *conn, loss *connection.Loss) {
 	}
 	g.current.State, g.current.Since = connection.StateReconnecting, loss.At
 	unconfirmed := c.unconfirmed()
-	g.outage = outage{Outage: liveness.Outage{Cause: loss.Cause, From: c.deafFrom()}, server: c.knownIdentity(), unconfirmed: unconfirmed}
+	g.outage = outage{Outage: liveness.Outage{Cause: loss.Cause, From: c.deafFrom()}, server: c.knownIdentity(), address: c.address, unconfirmed: unconfirmed}
 	g.order.lost, g.order.plan = c, nil
 	lost := connection.Event{Kind: connection.EventLost, At: loss.At, Server: loss.Server, Loss: loss, Unconfirmed: unconfirmed}
 	if g.ncClosed == nil && errors.Is(loss, errByNATS) { // see emitDeferredLoss

@@ -30,6 +30,7 @@ func (c *conn) knownIdentity() serverIdentity {
 type outage struct {
 	liveness.Outage
 	server      serverIdentity // of the lost connection
+	address     string         // its conn.address
 	unconfirmed connection.Tally
 	withHeld    connection.Tally // unconfirmed with the writes of the stale time; zero if the connection was not stale
 }
@@ -37,7 +38,7 @@ type outage struct {
 // describe sets the deaf window and the risks of e. c is the connection in use now.
 func (o outage) describe(e *connection.Event, c *conn) {
 	server := c.knownIdentity()
-	o.To = e.At
+	o.To, o.IsSameAddress = e.At, c.address == o.address
 	o.HasPeers = o.server.mayHavePeers() || server.mayHavePeers()
 	o.HasMoved = !o.IsRevived && (server.id == "" || server.id != o.server.id)
 	switch {

@@ -8,6 +8,7 @@ import (
 	"vigil/connection"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
+	"vigil/internal/moment"
 )
 
 const (
@@ -183,8 +184,8 @@ func (m *merger) compareSub(s *mergedSub, c *comparison, now time.Time) {
 	c.owes[main] += standing.MainOwes
 	c.owes[second] += standing.SecondOwes
 	c.needsPong[second] = c.needsPong[second] || standing.NeedsSecondPong
-	if standing.MainBehind && main == ownSide && !held.IsZero() && (c.lacksSince.IsZero() || held.Before(c.lacksSince)) {
-		c.lacksSince = held
+	if standing.MainBehind && main == ownSide {
+		c.lacksSince = moment.First(c.lacksSince, held)
 	}
 	c.mayLeave, c.mustStay = c.mayLeave || standing.MayLeave && main == ownSide, c.mustStay || standing.MustStay || s.at[extraSide].refusal != nil
 	m.protection.Gap.Add(s.merge.TakeGap(s.subject))

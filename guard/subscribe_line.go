@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"vigil/internal/client/liveness"
+	"vigil/internal/moment"
 )
 
 // line is the merger's state for one side.
@@ -53,7 +54,7 @@ func (l *line) observe(now time.Time) (hasChanged bool) {
 		l.answers, d.Asked = c.pingState()
 		d.Heard, d.MinRTT = c.Activity.LastHeard(), l.answers.MinRTT
 	}
-	isLate := !l.isDown && isDue(d.At(liveness.DoubtWithSecond), now)
+	isLate := !l.isDown && moment.IsDue(d.At(liveness.DoubtWithSecond), now)
 	if isLate && (!c.reading.Load() || liveness.TCPInfo(c.Conn, c.Activity).Unread > 0) {
 		d.Heard, isLate = now, false // this program is late, not the server
 	}
@@ -74,7 +75,7 @@ func (l *line) askEarly(now time.Time) (next time.Time) {
 	if !l.isCovered || l.isDown {
 		return time.Time{}
 	}
-	if isDue(l.doubt.PingAt(), now) {
+	if moment.IsDue(l.doubt.PingAt(), now) {
 		l.ping(now)
 	}
 	switch {
@@ -85,9 +86,6 @@ func (l *line) askEarly(now time.Time) (next time.Time) {
 	}
 	return l.doubt.At(liveness.DoubtWithSecond)
 }
-
-// isDue reports whether t is set, and has come.
-func isDue(t, now time.Time) bool { return !t.IsZero() && !now.Before(t) }
 
 // pingState returns the PONGs of c, and since when a PING is unanswered, or the zero time.
 func (c *conn) pingState() (answers liveness.Answers, asked time.Time) {

@@ -94,6 +94,7 @@ func (cl *Client) revive(c *conn, loss *connection.Loss, tries int, isCovered bo
 // describe sets the deaf window and the risks of an EventResumed, for a change from old to next. mu is held.
 func (cl *Client) describe(o liveness.Outage, old, next *conn, e *connection.Event) {
 	o.Cause, o.HasMoved, o.HasLeft = e.Loss.Cause, next.serverID.ID != old.serverID.ID, old.hasLeft(e.Loss)
+	o.IsSameAddress = next.address == old.address
 	o.HasPeers = o.HasPeers || old.info.Cluster != "" || next.info.Cluster != ""
 	o.HasSubs, o.InGroups = len(cl.subs.bySID) > 0, cl.subs.inGroups > 0
 	o.Describe(e)

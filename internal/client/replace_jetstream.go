@@ -8,6 +8,7 @@ import (
 	mathrand "math/rand/v2"
 	"time"
 
+	"vigil/internal/moment"
 	"vigil/internal/wait"
 	"vigil/internal/wire"
 )
@@ -113,7 +114,7 @@ func (r *replacement) handleCutOffCheck(next *conn) {
 	r.cutOff.found = nil
 	cl.mu.Lock()
 	cl.away.checked(now)
-	since := earliest(cl.away.since(now), now)
+	since := moment.First(cl.away.since(now), now)
 	cl.mu.Unlock()
 	if next == nil || r.isReplacing() {
 		next.dismiss()

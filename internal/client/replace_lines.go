@@ -8,6 +8,7 @@ import (
 	"vigil/connection"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
+	"vigil/internal/moment"
 )
 
 // lines is the supervisor's state for the two lines, while the old connection is open.
@@ -80,7 +81,7 @@ func (r *replacement) checkLines(now time.Time) (next time.Time) {
 		return next
 	}
 	action := keepLines
-	if isDue(l.compareAt(f, in, now), now) {
+	if moment.IsDue(l.compareAt(f, in, now), now) {
 		r.compare(f, in, now)
 		f.isFull, f.hasSecondAnswer, f.lastSID = false, false, l.lastSID
 		action = r.checkSecond(l.policy.decide(f, l.compared, now), now)
@@ -92,9 +93,9 @@ func (r *replacement) checkLines(now time.Time) (next time.Time) {
 	case f.hasSecond && f.isStale:
 		next = now.Add(checkInterval)
 	case f.hasSecond && !f.inDoubt(now):
-		next = earliest(next, f.At(liveness.DoubtWithSecond))
+		next = moment.First(next, f.At(liveness.DoubtWithSecond))
 	}
-	return earliest(next, l.compareAt(f, in, now))
+	return moment.First(next, l.compareAt(f, in, now))
 }
 
 // searchReasonFor returns the reason to search for a second line with this scope.
@@ -132,7 +133,7 @@ func (r *replacement) lineFacts(now time.Time) lineFacts {
 	f.lastSID = cl.subs.lastSID
 	cl.mu.Unlock()
 	cl.silence.isOn.Store(isOn)
-	if (isOn || f.hasSecond) && isDue(f.At(liveness.DoubtWithSecond), now) && (c.Busy.Load() || c.TCP().Unread > 0) {
+	if (isOn || f.hasSecond) && moment.IsDue(f.At(liveness.DoubtWithSecond), now) && (c.Busy.Load() || c.TCP().Unread > 0) {
 		f.Heard = now // this program is late, not the server
 	}
 	return f
@@ -164,7 +165,7 @@ func (r *replacement) askEarly(f lineFacts, now time.Time) {
 	}
 	needsPong := f.Asked.IsZero() && r.lines.compared.needsPong(now) && now.Sub(f.answers.Sent) >= merge.Overlap/4
 	switch {
-	case needsPong || isDue(at, now):
+	case needsPong || moment.IsDue(at, now):
 		r.old.ping()
 		signal(cl.wake) // the next check begins the wait for the PONG
 	case !at.IsZero():
@@ -270,7 +271,7 @@ func (r *replacement) isStaleWaitOver(now time.Time) bool {
 		r.client.mu.Unlock()
 		l.staleWait = &liveness.Replacement{
 			Old: r.old.serverID, New: next.serverID, Cause: r.loss.Cause, SilentSince: r.loss.Evidence.LastHeard,
-			Answered: latest(next.confirmedAt, r.loss.At), MaxPause: pausedWait,
+			Answered: moment.Max(next.confirmedAt, r.loss.At), MaxPause: pausedWait,
 		}
 	}
 	tcp := r.old.TCP()

@@ -7,6 +7,7 @@ import (
 
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
+	"vigil/internal/moment"
 )
 
 // Lines selects when a subscription is also made at a second server.
@@ -82,7 +83,7 @@ func (p *linePolicy) scope(f lineFacts, now time.Time) (s scope, next time.Time)
 		next = f.At(p.falseDoubts.Wait(now))
 	}
 	switch {
-	case f.hasOnDoubt && f.isStale, isDue(next, now):
+	case f.hasOnDoubt && f.isStale, moment.IsDue(next, now):
 		p.doubtedAt, next = now, time.Time{}
 	case p.doubtedAt.IsZero():
 	case !f.hasSecond || now.Sub(p.doubtedAt) >= lingerAfterDoubt: // a login that is not finished ends at once
@@ -108,9 +109,6 @@ func (p *linePolicy) scope(f lineFacts, now time.Time) (s scope, next time.Time)
 	}
 	return noScope, next
 }
-
-// isDue reports whether t is set, and has come.
-func isDue(t, now time.Time) bool { return !t.IsZero() && !now.Before(t) }
 
 // lineAction is a decision about the two lines.
 type lineAction uint8
@@ -151,7 +149,7 @@ func (p *linePolicy) decide(f lineFacts, c comparison, now time.Time) lineAction
 
 // inDoubt reports whether a second line that is in step should deliver.
 func (f lineFacts) inDoubt(now time.Time) bool {
-	return f.hasSecond && (f.isStale || isDue(f.At(liveness.DoubtWithSecond), now))
+	return f.hasSecond && (f.isStale || moment.IsDue(f.At(liveness.DoubtWithSecond), now))
 }
 
 // comparison sums up the standings of all subscriptions.
@@ -181,16 +179,16 @@ func (c *comparison) add(s merge.Standing) {
 	}
 	if !s.InStep {
 		c.incomplete++
-		c.firstJoining = earliest(c.firstJoining, s.SubscribedAt)
+		c.firstJoining = moment.First(c.firstJoining, s.SubscribedAt)
 	}
 	if s.SecondLacks {
 		c.missing++
 	}
 	c.mayLeave, c.mustStay, c.secondLacks = c.mayLeave || s.MayLeave, c.mustStay || s.MustStay, c.secondLacks || s.SecondLacks
 	c.hasMatched = c.hasMatched || s.HasMatched
-	c.oldestHeld = earliest(c.oldestHeld, s.OldestHeld)
+	c.oldestHeld = moment.First(c.oldestHeld, s.OldestHeld)
 	if s.MainBehind {
-		c.behindSince = earliest(c.behindSince, s.OldestHeld)
+		c.behindSince = moment.First(c.behindSince, s.OldestHeld)
 	}
 }
 
@@ -201,7 +199,7 @@ func (c comparison) isComplete() bool {
 
 // needsPong reports whether only a PONG of the main line can decide the comparison.
 func (c comparison) needsPong(now time.Time) bool {
-	oldest := earliest(c.firstJoining, c.oldestHeld)
+	oldest := moment.First(c.firstJoining, c.oldestHeld)
 	return !oldest.IsZero() && now.Sub(oldest) >= merge.Overlap
 }
 
@@ -216,31 +214,15 @@ func (c comparison) narrow(o liveness.Outage, gap merge.Gap) liveness.Outage {
 	if hasLacked {
 		o.From = lackedSince.Add(-merge.Overlap)
 	}
-	o.From = earliest(o.From, gap.From)
+	o.From = moment.First(o.From, gap.From)
 	switch {
 	case c.subscribed == 0 && !c.hasLeft, c.missing > 0, !gap.To.IsZero():
 	case c.incomplete > 0 && c.hasLeft: // the lines had the time to get in step, so the second one may lack messages
-		o.From = earliest(o.From, c.lastSubscribed)
+		o.From = moment.First(o.From, c.lastSubscribed)
 	case c.incomplete > 0 || hasLacked && c.lastSubscribed.After(lackedSince):
 		o.To, o.HasPeers = c.lastSubscribed, true // the second line relies on routes
 	default:
 		o.IsCovered = true
 	}
 	return o
-}
-
-// earliest returns the earlier of two times. It ignores a zero time.
-func earliest(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
-		return b
-	}
-	return a
-}
-
-// latest returns the later of two times.
-func latest(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
 }

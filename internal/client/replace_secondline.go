@@ -10,6 +10,7 @@ import (
 	"vigil/heartbeat"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
+	"vigil/internal/moment"
 	"vigil/internal/wire"
 )
 
@@ -175,7 +176,7 @@ func (l *secondLine) compare(main *conn, in scope, inDoubt bool) (c comparison, 
 	l.applyScope(main, in)
 	mainAnswers, secondAnswers := main.tracker.answered, liveness.Answers{}
 	if main.leaving != nil { // a later PONG must not make the main line lack the messages after its UNSUBs
-		mainAnswers.Sent = earliest(mainAnswers.Sent, main.leftAt)
+		mainAnswers.Sent = moment.First(mainAnswers.Sent, main.leftAt)
 	}
 	if l.conn != nil {
 		secondAnswers = l.conn.tracker.answered

@@ -8,6 +8,7 @@ import (
 	"vigil/connection"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
+	"vigil/internal/moment"
 )
 
 // supervise replaces the connection in use whenever that is necessary. It ends when the client is closed.
@@ -202,7 +203,7 @@ func (r *replacement) promote() (*conn, liveness.Outage) {
 	}
 	cl.updateProtection(c, merge.Facts{}, anySID)
 	if next == nil {
-		return nil, liveness.Outage{From: earliest(from, gap.From)}
+		return nil, liveness.Outage{From: moment.First(from, gap.From)}
 	}
 	isConfirmed := cl.subscribe(cl.ctx, next)
 	if isConfirmed {
@@ -211,10 +212,10 @@ func (r *replacement) promote() (*conn, liveness.Outage) {
 	if compared.isComplete() { // messages have arrived until the end of next
 		from = next.deafFrom()
 	} else if compared.subscribed > 0 {
-		from = earliest(from, next.deafFrom())
+		from = moment.First(from, next.deafFrom())
 	}
 	r.searchAfter(next)
-	return nil, liveness.Outage{From: earliest(from, gap.From)}
+	return nil, liveness.Outage{From: moment.First(from, gap.From)}
 }
 
 // reconnect returns the first connection on which a server confirms the subscriptions, or nil.

@@ -117,9 +117,9 @@ func (p JoinConfig) reportLoss(e connection.Event) {
 }
 
 // wasKept reports whether an EventResumed is for a stale connection that works again. Its deaf window is empty, or, in a
-// cluster, includes the time for new routes. A new connection to the same server has a window without that time.
+// cluster, includes the time for new routes. In a cluster, a new connection after a stale one goes to another process.
 func wasKept(e connection.Event) bool {
-	isSameServer := e.Loss != nil && e.Server == e.Loss.Server
+	isSameServer := e.Loss != nil && e.Server == e.Loss.Server && !e.PublishersAtRisk
 	allowsForRoutes := e.DeafTo.Sub(e.At) > liveness.SubscriptionSpread
 	return isSameServer && (e.Deaf() == 0 || allowsForRoutes)
 }

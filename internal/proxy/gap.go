@@ -26,6 +26,7 @@ func (g *gap) include(s *server, subs interest) {
 	o := &g.outage
 	o.HasPeers = o.HasPeers || s.hasPeers.Load()
 	o.HasMoved = o.HasMoved || s.id.ID != g.server.id.ID
+	o.IsSameAddress = s != g.server && s.address == g.server.address
 	o.HasSubs, o.InGroups = o.HasSubs || subs.hasSubs, o.InGroups || subs.inGroups
 }
 

@@ -11,7 +11,7 @@ import (
 const (
 	// SubscriptionSpread is the time in which a SUB or UNSUB reaches all servers of a cluster. A PONG speaks only for one.
 	SubscriptionSpread = 250 * time.Millisecond
-	// routeRecovery is the time in which a server that was silent has its routes again. nats-server waits a second before
+	// routeRecovery is the time in which a silent or restarted server has its routes again. nats-server waits a second before
 	// it dials a lost route, and an attempt that began in the silence takes another one.
 	routeRecovery = 2 * time.Second
 )
@@ -26,10 +26,11 @@ type Outage struct {
 	HasSubs  bool // the program has subscriptions, or may have
 	InGroups bool // one of them is in a queue group
 
-	IsRevived bool // the stale connection works again
-	HasMoved  bool // the new connection goes to another server process
-	HasLeft   bool // the old server has confirmed the UNSUBs
-	IsCovered bool // a second line has brought all messages of all subscriptions
+	IsRevived     bool // the stale connection works again
+	HasMoved      bool // the new connection goes to another server process
+	IsSameAddress bool // it goes to the address of the old one
+	HasLeft       bool // the old server has confirmed the UNSUBs
+	IsCovered     bool // a second line has brought all messages of all subscriptions
 }
 
 // Describe sets the deaf window and the risks of an EventResumed.
@@ -40,7 +41,7 @@ func (o Outage) Describe(e *connection.Event) {
 	switch {
 	case o.IsCovered, o.IsRevived && !dependsOnRoutes:
 		e.DeafFrom = o.To
-	case o.IsRevived:
+	case o.IsRevived, dependsOnRoutes && o.IsSameAddress && (o.HasMoved || o.Cause.Stale()): // restarted, or was cut off
 		e.DeafTo = o.To.Add(routeRecovery + SubscriptionSpread)
 	case dependsOnRoutes:
 		e.DeafTo = o.To.Add(SubscriptionSpread)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"vigil/internal/client/liveness"
+	"vigil/internal/moment"
 )
 
 const (
@@ -92,7 +93,7 @@ func (m *Merge[M]) Standing() Standing {
 }
 
 // aliveAt returns the last time at which the main server is known to have worked.
-func (m *Merge[M]) aliveAt() time.Time { return later(m.main.answers.Sent, m.deliveredAt) }
+func (m *Merge[M]) aliveAt() time.Time { return moment.Max(m.main.answers.Sent, m.deliveredAt) }
 
 func (m *Merge[M]) isStart(t time.Time) bool { return m.startEnd.IsZero() || !t.After(m.startEnd) }
 
@@ -102,12 +103,12 @@ func (m *Merge[M]) hasLacked(l *line) bool {
 }
 
 func (m *Merge[M]) mainLacks() bool {
-	return m.held.hasBefore(later(m.main.answers.Sent, m.matchedAt).Add(-Overlap)) || m.hasLacked(&m.main) && !m.hasAgreed
+	return m.held.hasBefore(moment.Max(m.main.answers.Sent, m.matchedAt).Add(-Overlap)) || m.hasLacked(&m.main) && !m.hasAgreed
 }
 
 // secondLacks excuses the main server's last moments: it does not pass on the messages of its own publishers any more.
 func (m *Merge[M]) secondLacks() bool {
-	owed := m.owedBefore(earlier(m.aliveAt().Add(-Overlap), m.second.answers.DueBefore(Overlap)))
+	owed := m.owedBefore(moment.Min(m.aliveAt().Add(-Overlap), m.second.answers.DueBefore(Overlap)))
 	return owed != nil && !m.early.has(owed.key) || m.missing > 0 && m.hasLacked(&m.second)
 }
 
@@ -135,7 +136,7 @@ func (m *Merge[M]) join() {
 		return
 	}
 	if m.startEnd.IsZero() { // the main line has brought its backlog
-		m.startEnd = later(m.subscribedAt.Add(startLength), m.deliveredAt)
+		m.startEnd = moment.Max(m.subscribedAt.Add(startLength), m.deliveredAt)
 	}
 	if m.hasAgreed || m.held.hasBefore(main.Sent.Add(-Overlap/2)) || m.mainLacks() || m.secondLacks() {
 		return
@@ -151,25 +152,11 @@ func (m *Merge[M]) join() {
 	if mayLack || hasBroughtNothing {
 		return
 	}
-	m.phase, m.startEnd = inStep, later(m.startEnd, m.aliveAt())
+	m.phase, m.startEnd = inStep, moment.Max(m.startEnd, m.aliveAt())
 	for n := m.second.owes.first; n < m.second.owes.next; n++ { // the count of equal messages begins here
 		if e := m.second.owes.get(n); !e.isRemoved && e.value.isRepeated {
 			m.second.owes.take(e.key)
 			*m.second.overdue.add(e.key, 0, e.at) = e.value
 		}
 	}
-}
-
-func earlier(a, b time.Time) time.Time {
-	if b.Before(a) {
-		return b
-	}
-	return a
-}
-
-func later(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"vigil/internal/client/liveness"
+	"vigil/internal/moment"
 )
 
 const (
@@ -107,14 +108,17 @@ func (m *Merge[M]) FromMain(key Key, now time.Time) (deliver bool) {
 		return false
 	}
 	held, n := m.held.take(key)
+	isOwedByOneLine := !m.main.overdue.hasBefore(m.subscribedAt) // a later second line may bring the late copy, too
 	isLateCopy := held == nil && m.takeLateCopy(&m.main.overdue, key, now)
 	if isLateCopy {
-		m.dropped, m.droppedAt = key, now
+		if isOwedByOneLine {
+			m.dropped, m.droppedAt = key, now
+		}
 		return false
 	}
 	d := m.newDebt(key)
 	if held != nil {
-		m.passedBefore, m.matchedAt = max(m.passedBefore, n), later(m.matchedAt, held.at)
+		m.passedBefore, m.matchedAt = max(m.passedBefore, n), moment.Max(m.matchedAt, held.at)
 		if m.isStart(held.at) { // it may only be equal
 			m.addEarly(key, debt{isRepeated: true}, now)
 		}
@@ -202,10 +206,10 @@ func (m *Merge[M]) takeLateCopy(overdue *queue[debt], key Key, at time.Time) boo
 // Published records a message that the client has published on one line, and must not receive. The server keeps it away
 // only from the connection that has sent it.
 func (m *Merge[M]) Published(key Key, onMain bool, now time.Time) {
-	if d := (debt{isEcho: true}); onMain {
-		m.oweSecond(key, d, now)
+	if onMain {
+		m.oweSecond(key, debt{isEcho: true}, now)
 	} else {
-		*m.main.owes.add(key, 0, now) = d
+		*m.main.owes.add(key, 0, now) = debt{isEcho: true}
 	}
 }
 
@@ -214,7 +218,7 @@ func (m *Merge[M]) Published(key Key, onMain bool, now time.Time) {
 // message in common, and neither lacks one.
 //
 // After a long doubt the server may have to dial its routes again. So the merge then stays open for up to copyWait.
-func (m *Merge[M]) SetDoubt(inDoubt bool, deliver func(*M)) (isOpen bool) {
+func (m *Merge[M]) SetDoubt(inDoubt bool, deliver func(*M)) {
 	switch {
 	case inDoubt && m.phase == inStep && !m.matchedAt.IsZero() && !m.hasLacked(&m.main):
 		hasDelivered := m.DeliverHeld(deliver)
@@ -224,7 +228,6 @@ func (m *Merge[M]) SetDoubt(inDoubt bool, deliver func(*M)) (isOpen bool) {
 	case !inDoubt && m.phase == open && m.main.answers.Sent.After(m.openedAt) && !m.main.answers.DueBefore(copyWait).IsZero():
 		m.phase = inStep
 	}
-	return m.phase == open
 }
 
 // DeliverHeld calls deliver for each held message, unless a line lacks messages. It reports whether it did. If the lines

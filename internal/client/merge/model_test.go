@@ -318,9 +318,9 @@ func (w *world) tick() {
 		d := liveness.Doubt{Heard: w.main.heard, Asked: w.main.pings[0], MinRTT: w.main.answers.MinRTT}
 		inDoubt = inDoubt || now.After(d.At(liveness.DoubtWithSecond))
 	}
-	isOpen := w.merge.SetDoubt(inDoubt, w.deliver)
+	w.merge.SetDoubt(inDoubt, w.deliver)
 
-	w.hasOpened = w.hasOpened || isOpen
+	w.hasOpened = w.hasOpened || w.merge.phase == open
 	w.secondWasBehind = w.secondWasBehind || w.standing.SecondBehind
 	switch {
 	case !w.standing.MainBehind:

@@ -2,7 +2,11 @@ package merge
 
 //vigil:pure
 
-import "time"
+import (
+	"time"
+
+	"vigil/internal/moment"
+)
 
 // ageSecond stops waiting for overdue copies. Both lines must have answered: a paused main server does not pass on the
 // messages of its own publishers. A repeated message has less time, since later ones would pay its debt, and be dropped.
@@ -12,7 +16,7 @@ func (m *Merge[M]) ageSecond() {
 		if e.value.isRepeated {
 			wait = Overlap
 		}
-		if !e.at.Before(earlier(m.main.answers.DueBefore(wait), m.second.answers.DueBefore(wait))) {
+		if !e.at.Before(moment.Min(m.main.answers.DueBefore(wait), m.second.answers.DueBefore(wait))) {
 			return
 		}
 		for e, _ = owes.take(e.key); e != nil; e, _ = owes.take(e.key) {
@@ -65,11 +69,11 @@ func (m *Merge[M]) dropLateCopies(due time.Time) {
 // later ones for a while: a route that was only stalled would have held some of those back, too.
 func (m *Merge[M]) discardHeld() {
 	main := m.main.answers
-	if h, n := m.held.newestBefore(earlier(m.subscribedAt.Add(startLength), main.DueBefore(flowPause))); h != nil && (n < m.passedBefore || n+1 == m.held.next) {
+	if h, n := m.held.newestBefore(moment.Min(m.subscribedAt.Add(startLength), main.DueBefore(flowPause))); h != nil && (n < m.passedBefore || n+1 == m.held.next) {
 		m.discardBefore(n + 1)
 	}
 	if h, n := m.held.newestBefore(main.DueBefore(Overlap / 2)); h != nil {
-		if earlier(m.matchedAt, main.DueBefore(Overlap/2)).Sub(h.at) > Overlap {
+		if moment.Min(m.matchedAt, main.DueBefore(Overlap/2)).Sub(h.at) > Overlap {
 			m.lostBefore = n + 1
 		}
 		maxHold := MaxBehind

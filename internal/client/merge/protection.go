@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/moment"
 )
 
 // maxPending is how long the search for a second server may take before the subscriptions count as unprotected.
@@ -24,7 +25,7 @@ func (g *Gap) Add(other Gap) {
 	if g.To.IsZero() {
 		*g = other
 	} else if !other.To.IsZero() {
-		g.From, g.To, g.Discarded = earlier(g.From, other.From), later(g.To, other.To), g.Discarded+other.Discarded
+		g.From, g.To, g.Discarded = moment.Min(g.From, other.From), moment.Max(g.To, other.To), g.Discarded+other.Discarded
 	}
 }
 

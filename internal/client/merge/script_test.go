@@ -109,15 +109,15 @@ func TestEarlyMessageThatArrivesInStepIsDiscarded(t *testing.T) {
 
 func TestDoubtDoesNotOpenWhileALineIsBehind(t *testing.T) {
 	for _, isMainBehind := range []bool{true, false} {
-		s := newScript()
-		s.wait(time.Second)
+		s := newAgreed()
 		if isMainBehind {
 			s.onSecond(on)
 		} else {
 			s.onMain(on)
 		}
 		s.wait(2 * copyWait)
-		isOpen := s.SetDoubt(true, s.deliver)
+		s.SetDoubt(true, s.deliver)
+		isOpen := s.phase == open
 		if got := s.Standing(); isOpen || got.MainBehind != isMainBehind || got.SecondBehind == isMainBehind {
 			t.Errorf("open: %t, %+v", isOpen, got)
 		}
@@ -372,5 +372,23 @@ func TestSecondLineThatIsCutOffIsNotComplete(t *testing.T) {
 	noEcho.flow(time.Second, noEcho.onMain, func(keys ...Key) { noEcho.Published(^keys[0], true, noEcho.now) })
 	if a, b := equal.Standing(), noEcho.Standing(); !a.SecondBehind || b.IsComplete() {
 		t.Errorf("with equal messages %+v, with NoEcho %+v", a, b)
+	}
+}
+
+// A message of a publisher at the old server has waited in its routes. It arrives on both new lines.
+func TestLateCopyOnBothLines(t *testing.T) {
+	s := newAgreed()
+	s.delivered = nil
+	s.onMain(on)
+	s.wait(50 * ms)
+	s.Promote(s.deliver, s.now)
+	s.Expect()
+	s.Subscribed(s.now)
+	s.wait(3 * time.Second)
+	s.onMain(on)
+	s.onSecond(on)
+	s.flow(3*time.Second, s.onMain, s.onSecond)
+	if slices.Contains(s.delivered[1:], on) {
+		t.Error("the message was delivered twice")
 	}
 }
