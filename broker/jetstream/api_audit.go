@@ -4,9 +4,6 @@ package jetstream
 
 import "vigil/broker/jetstream/internal/api"
 
-// auditSubject gets an advisory for each answered request to the API.
-const auditSubject = api.AdvisoryPrefix + "API"
-
 // maxAuditText limits the request and the answer in an advisory, in bytes. An answer can have hundreds of megabytes, and
 // all streams wait while an advisory is encoded.
 const maxAuditText = 64 << 10

@@ -4,6 +4,9 @@ import "vigil/broker/jetstream/internal/api"
 
 // Advisories tell clients and streams that something has happened, such as the deletion of a stream.
 
+// auditSubject gets an advisory for each answered request to the API.
+const auditSubject = api.AdvisoryPrefix + "API"
+
 // advise publishes an event. Its field "type" is "io.nats.jetstream." followed by kind. Streams
 // that store the subject get the event, too: for example, a dead-letter stream stores the events
 // about max_deliver.

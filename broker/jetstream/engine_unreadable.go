@@ -12,20 +12,7 @@ import (
 // stops until the broker is restarted, and keeps its name and its subjects. Other streams still work.
 //
 // A read can fail in the middle of an operation. From then on, the store returns no messages of the stream and drops
-// its changes. So code that would confirm a change, or report that a message does not exist, checks isUnreadable first.
-// Before the next commit, the session stops the stream.
-
-// isUnreadable reports whether the stream is stopped, or will be before the next commit.
-func (s *stream) isUnreadable() bool { return s.stopped || s.stored.Err() != nil }
-
-// checkStored returns an error if the stream has become unreadable. The changes since p are then not stored.
-func (s *stream) checkStored(p store.Savepoint) *api.Error {
-	if s.stored.Err() == nil {
-		return nil
-	}
-	s.stored.RollBack(p)
-	return api.ErrUnreadable
-}
+// its changes. The method isUnreadable reports this at once. Before the next commit, the session stops the stream.
 
 // stopStream stops a served stream. It keeps its subscriptions, so that publishers get an error.
 func (e *engine) stopStream(s *stream) {

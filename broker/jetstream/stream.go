@@ -63,6 +63,20 @@ func (s *stream) saveConfig(limits store.Limits) {
 	s.stored.Configure(limits, storedConfig[api.StreamConfig]{s.config, s.created}.encode())
 }
 
+// isUnreadable reports whether the stream is stopped, or will be before the next commit. A read can fail in the
+// middle of an operation, and the store then drops the stream's changes. So call it before you confirm a change, or report
+// that a message does not exist.
+func (s *stream) isUnreadable() bool { return s.stopped || s.stored.Err() != nil }
+
+// checkStored returns an error if the stream has become unreadable. The changes since p are then not stored.
+func (s *stream) checkStored(p store.Savepoint) *api.Error {
+	if s.stored.Err() == nil {
+		return nil
+	}
+	s.stored.RollBack(p)
+	return api.ErrUnreadable
+}
+
 // runDue removes expired messages, runs the schedules that are due, and ends idle batches. It returns the time at which
 // it must be called again.
 func (s *stream) runDue() (next int64) {
