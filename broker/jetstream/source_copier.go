@@ -60,7 +60,7 @@ func (c *copier) start(from *sourcePosition) {
 		c.position = *from
 		c.position.attach()
 	} else {
-		c.position.load(c.target, c.key)
+		c.position.load(c.target.stored, c.target.config, c.key)
 	}
 	c.timer = tasks.Timer{At: c.clock.Now, Run: c.run, Owner: c.target.config.Name}
 	if c.isLocal(c.config) {

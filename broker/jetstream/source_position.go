@@ -30,12 +30,13 @@ type sourcePosition struct {
 // positionName returns the name under which a position is stored. No real consumer can have this name.
 func positionName(key api.SourceKey) string { return "*from " + api.ShortHash(key.String()) }
 
-// load reads the stored position of a source or mirror.
-func (p *sourcePosition) load(s *streamSources, key api.SourceKey) {
-	*p = sourcePosition{stream: s.stored, name: positionName(key), volatile: s.config.Storage == api.StorageMemory}
-	p.stored = s.stored.Consumer(p.name)
+// load reads the stored position of a source or mirror. target is the stream with the copies, and config is its
+// configuration.
+func (p *sourcePosition) load(target *store.Stream, config *api.StreamConfig, key api.SourceKey) {
+	*p = sourcePosition{stream: target, name: positionName(key), volatile: config.Storage == api.StorageMemory}
+	p.stored = target.Consumer(p.name)
 	if p.stored == nil {
-		if state := s.stored.State(); s.config.Mirror == nil && state.Messages > 0 {
+		if state := target.State(); config.Mirror == nil && state.Messages > 0 {
 			p.searchEnd = state.Last + 1
 		}
 		return

@@ -44,7 +44,7 @@ func TestPositionSearchEndsWithItsBudget(t *testing.T) {
 		s.stored.Append(1, []byte("s.a"), nil, make([]byte, 1100<<10)) // too large for the cache
 	}
 	var p sourcePosition
-	p.load(&s.sources, api.SourceKey{})
+	p.load(s.stored, &s.config, api.SourceKey{})
 	if p.recover(r.engine.meter, api.SourceKey{}) || p.searchNext != 2 {
 		t.Errorf("after one step, the search continues at message %d, want 2", p.searchNext)
 	}
