@@ -18,7 +18,6 @@ import (
 // stream stores a copy of it under another subject. A subject has at most one schedule.
 
 const (
-	headerSchedule       = "Nats-Schedule"
 	headerScheduleTarget = "Nats-Schedule-Target"
 	headerScheduleSource = "Nats-Schedule-Source"
 	headerScheduleTTL    = "Nats-Schedule-TTL"

@@ -10,6 +10,9 @@ import (
 	"vigil/broker/jetstream/internal/clock"
 )
 
+// headerSchedule makes a message a schedule. Its value is the pattern.
+const headerSchedule = "Nats-Schedule"
+
 // schedulePattern has the times at which a schedule publishes. Exactly one of at, every and cron
 // applies.
 type schedulePattern struct {
