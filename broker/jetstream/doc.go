@@ -105,6 +105,10 @@
 //	           account from the store, and any other one through a push consumer. A copy and its position
 //	           are committed together.
 //
+// The third group uses the second in only three places: the engine passes requests to the API, it has the list of
+// backups and restores in progress, and a draft uses the API's checks. The code that stores and delivers messages needs
+// neither the API nor the code that creates, loads or suspends streams.
+//
 // The packages in the folder internal know neither an engine nor a stream:
 //
 //	api        the API's objects, defaults, checks and errors
