@@ -72,9 +72,13 @@ func (m *merger) compare(now time.Time) {
 		}
 	}
 	m.compareAt = now.Add(steadyInterval)
+	isQuiet := c.protection.InStep == len(m.subs) && c.owes == [2]int{} && c.needsPong == [2]bool{}
+	if isQuiet {
+		m.compareAt = now.Add(liveness.QuietInterval(len(m.subs)))
+	}
 	for i := range m.lines {
 		l := &m.lines[i]
-		l.isCovered = c.isCovered[i]
+		l.isCovered, l.isQuiet = c.isCovered[i], isQuiet
 		age := now.Sub(l.answers.Sent)
 		if c.needsPong[i] && age >= joinInterval || c.owes[ownSide]+c.owes[extraSide] > 0 && age >= countsInterval {
 			l.ping(now)

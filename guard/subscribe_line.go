@@ -19,6 +19,7 @@ type line struct {
 	doubt liveness.Doubt
 	// isCovered is set if this is the main line of a subscription that has a second one. Only then does it get early PINGs.
 	isCovered bool
+	isQuiet   bool // at the last comparison, no subscription waited for a copy or a PONG
 
 	// For the messages of one batch.
 	hasMessages bool
@@ -45,7 +46,7 @@ func (l *line) endBatch(now time.Time) (pingAt time.Time) {
 	return pingAt
 }
 
-// observe reads the state of the transport, and reports whether it has changed. The messages from before the latest PONG
+// observe reads the state of the transport, and reports whether a comparison needs the change. The messages from before the latest PONG
 // may still wait in the inputs.
 func (l *line) observe(now time.Time) (hasChanged bool) {
 	before, c, d := *l, l.conn, &l.doubt
@@ -59,7 +60,7 @@ func (l *line) observe(now time.Time) (hasChanged bool) {
 		d.Heard, isLate = now, false // this program is late, not the server
 	}
 	l.inDoubt = l.isDown || isLate
-	return l.inDoubt != before.inDoubt || l.isDown != before.isDown || !l.answers.Sent.Equal(before.answers.Sent)
+	return l.inDoubt != before.inDoubt || l.isDown != before.isDown || !l.isQuiet && !l.answers.Sent.Equal(before.answers.Sent)
 }
 
 // ping sends a PING, unless one is unanswered.

@@ -10,6 +10,7 @@ import (
 	"vigil/connection"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
+	"vigil/internal/moment"
 )
 
 // side selects one of the two connections.
@@ -134,8 +135,9 @@ func (m *merger) checkBy(t time.Time) {
 
 // compareSoon is called after a change. The short wait lets one comparison serve many new subscriptions.
 func (m *merger) compareSoon() {
-	m.compareAt = time.Time{}
-	m.checkBy(time.Now().Add(liveness.AheadSilence))
+	wait := max(liveness.AheadSilence, time.Duration(len(m.subs))*10*time.Microsecond)
+	m.compareAt = moment.Min(m.compareAt, time.Now().Add(wait))
+	m.checkBy(time.Now().Add(wait))
 }
 
 // catchUp waits until the messages that have arrived are merged. Only receive runs meanwhile.

@@ -50,6 +50,8 @@ func (l *lines) compareAt(f lineFacts, in scope, now time.Time) time.Time {
 		return now
 	case f.lastSID != l.lastSID, f.hasSecondAnswer, hasAwaitedPong:
 		return l.comparedAt.Add(checkInterval)
+	case l.compared.isQuiet && in == alwaysScope:
+		return l.comparedAt.Add(liveness.QuietInterval(l.compared.subscribed))
 	}
 	return l.comparedAt.Add(steadyInterval)
 }

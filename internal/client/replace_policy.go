@@ -167,6 +167,7 @@ type comparison struct {
 	mayLeave, mustStay, secondLacks, hasMatched bool // as in the merge.Standing of any subscription
 	hadMessages                                 bool // a merged subscription has ever got one
 
+	isQuiet bool // no subscription waits for a copy or a PONG
 	isFull  bool // the merges are past a limit of memory
 	hasLeft bool // the main line has ended with the PONG after its UNSUBs
 }

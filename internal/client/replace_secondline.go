@@ -214,6 +214,7 @@ func (l *secondLine) compare(main *conn, in scope, inDoubt bool) (c comparison, 
 		}
 	}
 	clear(l.subs)
+	c.isQuiet = mainOwes+secondOwes+c.unconfirmed+c.incomplete == 0 && c.oldestHeld.IsZero()
 	c.isFull = cl.delivery.memory.IsFull() || max(mainOwes, secondOwes) > merge.MaxCounts
 
 	cl.setReplyLine(l.conn, inDoubt && mayOpen) // before a handler can get a request

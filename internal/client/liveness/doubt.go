@@ -106,3 +106,9 @@ func (f FalseDoubts) Wait(now time.Time) time.Duration {
 	}
 	return DoubtWithoutSecond << min(f.until.Sub(now)/falseDoubtMemory, maxDoublings)
 }
+
+// QuietInterval returns the time between two comparisons of the lines while no subscription waits for a copy or a PONG.
+// A comparison takes time for each subscription. A doubt does not wait for the next one.
+func QuietInterval(subscriptions int) time.Duration {
+	return min(max(SubscriptionSpread, time.Duration(subscriptions)*200*time.Microsecond), time.Second)
+}
