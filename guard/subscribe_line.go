@@ -46,8 +46,8 @@ func (l *line) endBatch(now time.Time) (pingAt time.Time) {
 	return pingAt
 }
 
-// observe reads the state of the transport, and reports whether a comparison needs the change. The messages from before the latest PONG
-// may still wait in the inputs.
+// observe reads the state of the transport, and reports whether a comparison needs the change. The messages from before
+// the latest PONG may still wait in the inputs.
 func (l *line) observe(now time.Time) (hasChanged bool) {
 	before, c, d := *l, l.conn, &l.doubt
 	l.isDown = c == nil || !c.watched.Load() || c.hasEnded() || c.stale.Load() != nil

@@ -44,10 +44,9 @@
 // The deaf window is the time in which a subscriber may have missed messages. The client has received everything that
 // the server sent before its last PONG. So the window begins when the client sent the PING for that PONG. It ends with
 // the PONG that confirms the subscriptions on the new connection, or with an early one on a second line. In a cluster,
-// liveness.Outage adds the time that the other servers need. While
-// much data arrives, the client sends up to ten PINGs a second. Detection does not need them, but they keep the window
-// short. The window cannot begin at the last byte that arrived, because that byte may have waited long in a queue of
-// the server.
+// liveness.Outage adds the time that the other servers need. While much data arrives, the client sends up to ten PINGs
+// a second. Detection does not need them, but they keep the window short. The window cannot begin at the last byte that
+// arrived, because that byte may have waited long in a queue of the server.
 //
 // # Parts and files
 //

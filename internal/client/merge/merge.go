@@ -214,8 +214,8 @@ func (m *Merge[M]) Published(key Key, onMain bool, now time.Time) {
 }
 
 // SetDoubt is called with true while the main line is in doubt, and with false afterwards. If the merge opens, SetDoubt
-// calls deliver for each held message. The doubt may be false, so the merge opens only if the lines have had a
-// message in common, and neither lacks one.
+// calls deliver for each held message. The doubt may be false, so the merge opens only if the lines have had a message
+// in common, and neither lacks one.
 //
 // After a long doubt the server may have to dial its routes again. So the merge then stays open for up to copyWait.
 func (m *Merge[M]) SetDoubt(inDoubt bool, deliver func(*M)) {
