@@ -103,7 +103,7 @@ func (d *diagnosis) adviseQueueGroups() {
 		return
 	}
 	d.add(Finding{Kind: kindQueue,
-		Text:   "if a server loses power, queue group " + printable(d.report.Subscribers[member].Queue) + " can lose messages for a minute or more: the others still route to its members there",
+		Text: "if a server loses power, queue group " + printable(d.report.Subscribers[member].Queue) + " can lose messages for a minute or more: the others still route to its members there",
 		Remedy: "tcp_retries2 on the hosts or the cluster's ping_interval can shorten that, at a price: short cuts or pauses then lose messages; " +
 			`see "A server with a member of a queue group failed" in docs/clients.md; the doctor cannot see these settings`})
 }
