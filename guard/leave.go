@@ -9,9 +9,6 @@ import (
 	"vigil/internal/client/liveness"
 )
 
-// lingerTime is how long a socket stays half-closed after the program's Close.
-const lingerTime = 2 * time.Minute
-
 // closeSocket closes the transport. A server that may be paused gets a half-close, so that it still reads the published
 // messages when it continues.
 func (c *conn) closeSocket(cause connection.Cause) {
@@ -46,19 +43,19 @@ func (c *conn) closeSocket(cause connection.Cause) {
 // mayBeReadLater reports whether the server is late with a PONG, and may still have published messages to read.
 func (c *conn) mayBeReadLater() bool {
 	_, asked := c.pingState()
-	isLate := c.stale.Load() != nil || !asked.IsZero() && time.Since(asked) > c.idleRTT()+slowWrite
+	isLate := !asked.IsZero() && time.Since(asked) > c.idleRTT()+slowWrite
+	if s := c.stale.Load(); s != nil {
+		isLate = liveness.MayBePaused(s.loss.Cause)
+	}
 	return isLate && c.unconfirmed().Bytes > 0
 }
 
 // linger half-closes the socket. On a closed one, the PONG for the guard's PING would cause a reset, which discards the
-// messages after that PING. The kernel buffers the PONGs, so no goroutine outlives the program's Close.
+// messages after that PING.
 func (c *conn) linger() {
 	drain := liveness.HalfClose(c.Conn)
-	time.AfterFunc(lingerTime, func() {
-		ctx, cancel := context.WithCancel(context.Background())
-		cancel()
-		drain(ctx)
-	})
+	// Outlives the program's Close. Ends when the server closes the socket, or after 2 minutes.
+	go drain(context.Background())
 }
 
 // sendHeldBeforeClose writes the held data to the socket, because there is no next connection. If the socket is full, it
