@@ -215,6 +215,9 @@ func (c comparison) narrow(o liveness.Outage, gap merge.Gap) liveness.Outage {
 	if hasLacked {
 		o.From = lackedSince.Add(-merge.Overlap)
 	}
+	if c.hasLeft && !hasLacked && gap.Discarded == 0 { // both lines have worked until the end, so their counts hold
+		gap = merge.Gap{}
+	}
 	o.From = moment.First(o.From, gap.From)
 	switch {
 	case c.subscribed == 0 && !c.hasLeft, c.missing > 0, !gap.To.IsZero():

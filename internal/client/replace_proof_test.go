@@ -174,3 +174,17 @@ func TestArrivalAwaitsTheFailover(t *testing.T) {
 		}
 	})
 }
+
+func TestLameDuckWithEqualMessages(t *testing.T) {
+	withTwoServers(t, Config{}, OnDoubt, func(c *twoServers) {
+		c.peer.conn(0).send(lameDuckInfo)
+		const sent = 200
+		for range sent {
+			c.send(7)
+			time.Sleep(10 * time.Millisecond)
+		}
+		if e, got := c.last(connection.EventResumed), len(c.received()); e.Deaf() != 0 || got < sent || got > sent+1 {
+			t.Errorf("%d of %d messages; %v", got, sent, e)
+		}
+	})
+}
