@@ -215,7 +215,8 @@ func (c comparison) narrow(o liveness.Outage, gap merge.Gap) liveness.Outage {
 	if hasLacked {
 		o.From = lackedSince.Add(-merge.Overlap)
 	}
-	if c.hasLeft && !hasLacked && gap.Discarded == 0 { // both lines have worked until the end, so their counts hold
+	// A covered move keeps its empty window, although a count of equal messages can be off by the lag between the lines.
+	if c.hasLeft && !hasLacked && gap.Discarded == 0 {
 		gap = merge.Gap{}
 	}
 	o.From = moment.First(o.From, gap.From)
