@@ -64,5 +64,5 @@
 // A file that exists but cannot be read is not damaged. Its stream is unreadable until the next
 // Open: the store drops the stream's changes from then on, and keeps its files (unreadable.go).
 //
-// The files are described in STREAM-FORMAT.md. Package vfs has the file systems.
+// The files are described in docs/dev/STREAM-FORMAT.md. Package vfs has the file systems.
 package store

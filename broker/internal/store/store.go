@@ -22,7 +22,7 @@ type Config struct {
 	// CompactionFailed is called if a compaction cannot write its file. The store still works. It is
 	// not called again until a compaction has succeeded. It can be nil.
 	CompactionFailed func(stream string, err error)
-	// Key is the key for the checksums of a new store, see STREAM-FORMAT.md. 0 selects a
+	// Key is the key for the checksums of a new store, see docs/dev/STREAM-FORMAT.md. 0 selects a
 	// random key.
 	Key uint32
 

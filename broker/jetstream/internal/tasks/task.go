@@ -73,7 +73,7 @@ const (
 )
 
 // Record describes a task. The fields that its kind does not need are empty. It is stored as
-// JSON, which STREAM-FORMAT.md describes.
+// JSON, which docs/dev/STREAM-FORMAT.md describes.
 type Record struct {
 	Kind Kind `json:"kind"`
 	// Subject is the subject of a message, or the filter of a purge. Like Consumer, it need not be valid UTF-8.
