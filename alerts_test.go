@@ -17,7 +17,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/jetstream"
 	"vigil/health"
-	"vigil/internal/testenv/pki"
+	"vigil/internal/testsupport/testenv/pki"
 	"vigil/subscriber"
 )
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"vigil/health"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // dashboardQueries returns the queries of the dashboard's panels and variables, with values for Grafana's variables.

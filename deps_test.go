@@ -57,7 +57,7 @@ func isOurs(path string) bool { return strings.HasPrefix(path, "vigil/") }
 var layers = [][]string{
 	// Words and formats that all parts share.
 	{"heartbeat/...", "internal/failover", "internal/humantime", "internal/minheap", "internal/moment", "internal/nkey", "internal/subject", "internal/units", "internal/wait", "internal/wire"},
-	{"auth", "internal/cli", "internal/doctor/...", "internal/jsapi", "internal/renamemodule", "internal/testenv/pki"},
+	{"auth", "internal/programs/cli", "internal/programs/doctor/...", "internal/jsapi", "internal/renamemodule", "internal/testsupport/testenv/pki"},
 
 	// The clients.
 	{"internal/client/clienterr", "internal/client/sockerr"},
@@ -66,8 +66,8 @@ var layers = [][]string{
 	{"internal/client/liveness"},
 	{"internal/client/merge", "internal/client/standby"},
 	{"guard", "internal/client"},
-	{"internal/proxy", "publisher"},
-	{"internal/move", "subscriber"},
+	{"internal/programs/proxy", "publisher"},
+	{"internal/programs/move", "subscriber"},
 
 	// The broker.
 	{"broker/internal/archive", "broker/internal/service", "broker/internal/store/..."},
@@ -78,8 +78,8 @@ var layers = [][]string{
 	{"broker/conf"},
 
 	// The test kit, the lab and the programs.
-	{"internal/testbroker/..."},
-	{"broker/brokertest/...", "internal/testenv/..."},
+	{"internal/testsupport/testbroker/..."},
+	{"broker/brokertest/...", "internal/testsupport/testenv/..."},
 	{"internal/lab/fault", "internal/lab/natsjs", "internal/lab/report"},
 	{"cmd/vigil/internal/control", "cmd/vigil/internal/output", "internal/lab"},
 	{"cmd/vigil/internal/connect", "internal/lab/..."},

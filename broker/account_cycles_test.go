@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 func serviceImport(exporter int, subject string) Import {

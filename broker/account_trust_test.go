@@ -10,7 +10,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // startWithStreams starts a broker whose accounts A and B have streams in the domain "here". Each has a user with its

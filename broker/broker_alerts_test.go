@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"vigil/broker"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // counted returns the metrics that only Vigil has, by name and label.

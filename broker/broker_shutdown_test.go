@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/service"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // Shutdown does not wait for clients, whatever they are doing: idle, being closed after a protocol

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"vigil/broker"
-	"vigil/internal/testbroker/memnet"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testbroker/memnet"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/wire"
 )
 

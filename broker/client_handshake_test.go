@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"vigil/broker"
-	"vigil/internal/testbroker/memnet"
+	"vigil/internal/testsupport/testbroker/memnet"
 )
 
 // A connection is closed without an -ERR if its first operation is not complete in time,

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/closing"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // testPatience is the timeout for things that must happen.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"vigil/broker"
-	"vigil/internal/testbroker/memnet"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testbroker/memnet"
+	"vigil/internal/testsupport/testenv"
 )
 
 const memAddress = "broker:4222"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"vigil/broker"
-	"vigil/internal/testbroker/memnet"
+	"vigil/internal/testsupport/testbroker/memnet"
 )
 
 // A member of a queue group vanishes. Its messages are lost only until it is suspect. Then the

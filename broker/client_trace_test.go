@@ -3,8 +3,8 @@ package broker_test
 import (
 	"encoding/json"
 	"testing"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
 
 	"github.com/nats-io/nats.go"
 )

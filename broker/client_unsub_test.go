@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 
 	"vigil/broker/internal/mem"
-	"vigil/internal/testbroker/memnet"
+	"vigil/internal/testsupport/testbroker/memnet"
 )
 
 // An UNSUB or a second CONNECT ends a subscription. A message that was already staged for it must

@@ -12,7 +12,7 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"vigil/broker/conf"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // The leaf logs in with a credentials file. Its own account has a JWT, too, and no clients at first.

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"vigil/broker"
-	"vigil/internal/testbroker/faultproxy"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testbroker/faultproxy"
+	"vigil/internal/testsupport/testenv"
 )
 
 // pausedHub accepts leaf nodes, and answers only their first PING. Its kernel acknowledges the others.

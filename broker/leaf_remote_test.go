@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 func TestLeafLearnsAddressesOfItsOwnKind(t *testing.T) {

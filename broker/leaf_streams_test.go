@@ -11,7 +11,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // streamPair is a leafPair with streams on both sides: the domain "edge" in Vigil, and "hub" in nats-server.

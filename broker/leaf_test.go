@@ -15,9 +15,9 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"vigil/broker"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/natsserver"
-	"vigil/internal/testenv/pki"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/pki"
 )
 
 // testHub is a nats-server with a port for leaf nodes.

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/pki"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/pki"
 )
 
 // During an attack, the broker's memory stays near the budget. A correct pair of clients

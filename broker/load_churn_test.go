@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // TestChurn connects, subscribes and disconnects in all possible ways. Nothing may be

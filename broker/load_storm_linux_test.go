@@ -14,7 +14,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // TestStorm connects and disconnects clients of all kinds as fast as possible, with one, two and

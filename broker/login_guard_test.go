@@ -11,7 +11,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/login"
-	"vigil/internal/testbroker/memnet"
+	"vigil/internal/testsupport/testbroker/memnet"
 )
 
 // A client that does not log in in time gets an -ERR, whatever else it has sent.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"vigil/broker/internal/throttle"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/pki"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/pki"
 )
 
 // blockedProof accepts the password "right". Its checks block until opened is closed or receives a

@@ -10,7 +10,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/conf"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // TestLogins plays the scripts in testdata/logins to nats-server and to Vigil, with the

@@ -8,7 +8,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 func TestLimitsOfClientsDoNotApplyToStreams(t *testing.T) {

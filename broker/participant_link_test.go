@@ -12,7 +12,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // startNarrowLink forwards one connection to an address, at about 40 kB/s in each direction. It returns its own address.

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"vigil/internal/testbroker/memnet"
+	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/wire"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/wire"
 )
 

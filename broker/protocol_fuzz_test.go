@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // fuzzLimits make sure that closing is longer than the rest of any unfinished operation.

@@ -10,7 +10,7 @@ import (
 	stock "github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // rival is a running broker that is compared with the other one: Vigil's or nats-server.

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // A script is a recorded dialogue between clients and a broker. A file in testdata contains one

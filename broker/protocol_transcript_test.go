@@ -4,7 +4,7 @@ import (
 	"net"
 	"testing"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // TestTranscripts runs every script against Vigil, with its own sockets and with a plain net.Conn.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"vigil/internal/testenv/rawconn"
+	"vigil/internal/testsupport/testenv/rawconn"
 )
 
 // rawClient sends and expects lines of the protocol. If something else arrives, the test fails.

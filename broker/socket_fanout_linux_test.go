@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/pki"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/pki"
 )
 
 // While the broker delivers one message to thousands of subscribers, another client's

@@ -14,7 +14,7 @@ import (
 
 	"vigil/broker/internal/mem"
 	"vigil/broker/internal/netpoll"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // listenOn listens on a TCP or Unix socket.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testenv/pki"
+	"vigil/internal/testsupport/testenv/pki"
 )
 
 // dialTLS connects to a broker with HandshakeFirst.

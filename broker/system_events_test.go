@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"vigil/broker"
-	"vigil/internal/testbroker/memnet"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testbroker/memnet"
+	"vigil/internal/testsupport/testenv"
 )
 
 // systemClientGets runs f in virtual time, with a broker named hub and a client of its system account

@@ -8,7 +8,7 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // nats.go removes a server that has reached MaxReconnects from its list, and continues with the others.

@@ -13,7 +13,7 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // While nats.go drains, it does not reconnect, and it drops the received messages when the connection is lost. With the

@@ -20,7 +20,7 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/client/standby"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // homeDialer is a program's own dialer. Until mayLeave is set, it reaches only one server, so a false alarm on a busy

@@ -24,10 +24,10 @@ import (
 	"vigil/guard"
 	"vigil/heartbeat"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testbroker/faultproxy"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/natsserver"
-	"vigil/internal/testenv/pki"
+	"vigil/internal/testsupport/testbroker/faultproxy"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/pki"
 )
 
 // flood publishes as fast as it can, until stop is called. It returns when the first messages were published. stop

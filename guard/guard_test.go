@@ -10,8 +10,8 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/testbroker/faultproxy"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testbroker/faultproxy"
+	"vigil/internal/testsupport/testenv"
 )
 
 // brokers are the two brokers with which a guarded connection must work.

@@ -15,7 +15,7 @@ import (
 
 	"vigil/guard"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // Idle guarded connections cost at most 1.5 times the CPU time of nats.go with a PING every second. The server runs in

@@ -20,9 +20,9 @@ import (
 	streams "vigil/broker/jetstream"
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/testbroker/embedded"
-	"vigil/internal/testbroker/faultproxy"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testbroker/embedded"
+	"vigil/internal/testsupport/testbroker/faultproxy"
+	"vigil/internal/testsupport/testenv"
 )
 
 // numbers collects the numbers that a consumer receives.

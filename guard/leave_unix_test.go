@@ -16,8 +16,8 @@ import (
 
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/pki"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/pki"
 )
 
 // startPausingServer starts a server that accepts one login, and then reads nothing. The test continues on the connection

@@ -12,7 +12,7 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // deadPlacement imitates a cluster that has assigned a consumer to a dead server: requests to create a consumer with

@@ -10,7 +10,7 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // A proxy acknowledges data for a dead server. The guard does not wait for that server.

@@ -17,7 +17,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // wire is a program's own dialer. Its connections count the data that nats.go writes.

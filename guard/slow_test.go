@@ -19,7 +19,7 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/heartbeat"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // inMemory is a program's own dialer for tests in virtual time.

@@ -8,8 +8,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/guard"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // Each barrier runs after the messages before it. The handler blocks until all are queued.

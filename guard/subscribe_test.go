@@ -12,8 +12,8 @@ import (
 
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // These tests have one server. Those with a cluster are in integration/twoservers.

@@ -7,7 +7,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // This test needs the race detector to find a missing lock. TestTransports checks the result with TLS.

@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // lateDialer is a program's own dialer. Its connections fail after onFail, which publishes a message.

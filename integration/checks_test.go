@@ -9,7 +9,7 @@ import (
 
 	"vigil/heartbeat"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv/eventlog"
+	"vigil/internal/testsupport/testenv/eventlog"
 	"vigil/subscriber"
 )
 

@@ -17,8 +17,8 @@ import (
 	"vigil/heartbeat"
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -9,7 +9,7 @@ import (
 
 	"vigil/heartbeat"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 	"vigil/subscriber"
 )
 

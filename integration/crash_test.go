@@ -8,7 +8,7 @@ import (
 
 	"vigil/heartbeat"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

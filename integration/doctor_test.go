@@ -7,7 +7,7 @@ import (
 
 	"vigil/broker"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // thisHost is the address at which other hosts reach this one.

@@ -10,7 +10,7 @@ import (
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // onLoopback is for a broker on a loopback address. It can be killed, frozen and started again, but it cannot vanish.

@@ -18,8 +18,8 @@ import (
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // hubEnv makes this binary run a nats-server with this configuration file.

@@ -5,8 +5,8 @@ import (
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/eventlog"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/eventlog"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

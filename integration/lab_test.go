@@ -15,7 +15,7 @@ import (
 	"vigil/internal/lab"
 	"vigil/internal/lab/experiments"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // labKeys are the keys of each object from `vigil-lab --json`, which must not change.

@@ -11,7 +11,7 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // The hub of a leaf node fails. Requests work again in both directions over another hub, with the subscriptions from

@@ -16,7 +16,7 @@ import (
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
 	"vigil/internal/lab/natsjs"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 	"vigil/publisher"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/matrix"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // The matrix runs as users run it, with every fault in its quickest form, and writes a page. It does not run parallel

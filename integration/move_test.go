@@ -14,8 +14,8 @@ import (
 
 	"vigil/auth"
 	"vigil/heartbeat"
-	"vigil/internal/move"
-	"vigil/internal/testenv"
+	"vigil/internal/programs/move"
+	"vigil/internal/testsupport/testenv"
 	"vigil/publisher"
 )
 

@@ -15,8 +15,8 @@ import (
 	"testing"
 
 	// The programs are built offline. This import makes sure that their modules are in the cache.
-	_ "vigil/internal/cli"
-	"vigil/internal/testenv"
+	_ "vigil/internal/programs/cli"
+	"vigil/internal/testsupport/testenv"
 )
 
 // programs builds Vigil's programs into a directory, which removePrograms removes.

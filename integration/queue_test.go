@@ -9,7 +9,7 @@ import (
 	"vigil/internal/lab"
 	"vigil/internal/lab/experiments"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // lossKeys are the keys of each object from `vigil-lab queue --json`, which must not change.

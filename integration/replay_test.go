@@ -16,7 +16,7 @@ import (
 	"vigil/heartbeat"
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"vigil/internal/lab"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/pki"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/pki"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

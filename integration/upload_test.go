@@ -15,8 +15,8 @@ import (
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/pki"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/pki"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

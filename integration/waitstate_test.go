@@ -5,7 +5,7 @@ import (
 	"sync"
 	"testing"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // patience is how long a test waits for an event before it fails. That is far longer than any machine needs.

@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"vigil/internal/testbroker/memnet"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testbroker/memnet"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/wire"
 	"vigil/publisher"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/publisher"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"vigil/internal/testbroker/memnet"
+	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/publisher"
 	"vigil/subscriber"
 

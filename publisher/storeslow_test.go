@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"vigil/heartbeat"
-	"vigil/internal/testbroker/memnet"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/eventlog"
+	"vigil/internal/testsupport/testbroker/memnet"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/eventlog"
 	"vigil/publisher"
 )
 

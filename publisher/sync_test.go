@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"vigil/internal/testbroker/memnet"
+	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/wire"
 	"vigil/publisher"
 )

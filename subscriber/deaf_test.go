@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 	"vigil/subscriber"
 )
 

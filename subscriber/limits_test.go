@@ -16,10 +16,10 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
-	"vigil/internal/testbroker/memnet"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/eventlog"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testbroker/memnet"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/eventlog"
+	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -13,9 +13,9 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
-	"vigil/internal/testbroker/memnet"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/eventlog"
+	"vigil/internal/testsupport/testbroker/memnet"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/eventlog"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

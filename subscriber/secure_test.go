@@ -23,10 +23,10 @@ import (
 
 	"vigil/auth"
 	"vigil/broker"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/eventlog"
-	"vigil/internal/testenv/natsserver"
-	"vigil/internal/testenv/pki"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/eventlog"
+	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/pki"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -11,8 +11,8 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/brokertest"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // The cost of a broker for one test. The cleanups of the benchmark itself would only run at its end, so

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testbroker/embedded"
-	"vigil/internal/testbroker/faultproxy"
+	"vigil/internal/testsupport/testbroker/embedded"
+	"vigil/internal/testsupport/testbroker/faultproxy"
 )
 
 // Broker is a broker for one test. Its fault methods, such as Crash, affect all clients. The same

@@ -2,7 +2,7 @@ package brokertest
 
 import (
 	"vigil/broker"
-	"vigil/internal/testbroker/faultproxy"
+	"vigil/internal/testsupport/testbroker/faultproxy"
 )
 
 // Config configures the broker of a test. All fields are optional: the zero Config means a broker with

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testenv/rawconn"
+	"vigil/internal/testsupport/testenv/rawconn"
 )
 
 var update = flag.Bool("update", false, "write the golden files")

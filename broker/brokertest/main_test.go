@@ -6,7 +6,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 func TestMain(m *testing.M) {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testenv/rawconn"
+	"vigil/internal/testsupport/testenv/rawconn"
 )
 
 // enter returns a client in memory that is subscribed to orders.>.

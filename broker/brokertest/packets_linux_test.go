@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testbroker/faultproxy"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testbroker/faultproxy"
+	"vigil/internal/testsupport/testenv"
 )
 
 // unacknowledged returns how many segments the client's kernel has sent without an acknowledgement.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/rawconn"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/rawconn"
 )
 
 // testTimeout is the timeout for everything that must happen.

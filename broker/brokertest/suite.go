@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"vigil/internal/humantime"
-	"vigil/internal/testbroker/faultproxy"
+	"vigil/internal/testsupport/testbroker/faultproxy"
 )
 
 // Client describes a client for [Suite].

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // numbered returns n lines. In each, # is replaced by the line's number.

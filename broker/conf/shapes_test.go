@@ -18,8 +18,8 @@ import (
 	stock "github.com/nats-io/nats-server/v2/server"
 
 	"vigil/broker"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/pki"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/pki"
 )
 
 // testTimeout is the timeout for everything that must happen.

@@ -12,8 +12,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/jetstream/internal/api"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // Both servers count and publish the same requests, and have "cluster" in the same answers.

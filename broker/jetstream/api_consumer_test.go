@@ -12,8 +12,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker/jetstream/internal/api"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // askAPI sends a request to the API. It returns the decoded answer, or else its status or error.

@@ -18,7 +18,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream/internal/api"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // A small max_bytes gives nats-server small blocks, and it compresses the full ones.

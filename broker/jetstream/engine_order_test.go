@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"vigil/broker/internal/store"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // comparison passes the same random operations to two engines.

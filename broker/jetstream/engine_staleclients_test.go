@@ -10,7 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // silentNetwork is a network for one client, which can stop without closing its connection.

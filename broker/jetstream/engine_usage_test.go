@@ -14,8 +14,8 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/msgids"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // Messages above the memory limit are refused. After a purge, new ones are accepted.

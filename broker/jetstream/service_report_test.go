@@ -10,7 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/broker"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // Tools for nats-server read the streams from /jsz, and find out from the other answers that there are streams.

@@ -8,7 +8,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/broker"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // An account that loses JetStream keeps its streams on disk, with their consumers and message IDs. The

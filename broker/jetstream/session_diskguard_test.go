@@ -18,7 +18,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/internal/store/vfs"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 const mb = 1 << 20

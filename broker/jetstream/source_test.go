@@ -14,7 +14,7 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/internal/jsapi"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/wire"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/internal/subject"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // Streams with TTLs, transforms, schedules, counters and batches answer like those of nats-server, and

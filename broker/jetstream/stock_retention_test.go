@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // With the retention policies workqueue and interest, streams have the same messages as in

@@ -16,7 +16,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/login"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // rules has every field of the JWTs of operators, accounts and users, and how the broker follows it:

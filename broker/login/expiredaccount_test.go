@@ -10,7 +10,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/login"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // As in nats-server, an account that expires keeps its imports and exports. An account that has expired

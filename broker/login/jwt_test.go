@@ -16,8 +16,8 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/login"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // authority is an operator with two accounts.

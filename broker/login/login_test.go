@@ -18,7 +18,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/conf"
 	"vigil/broker/login"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 const testTimeout = testenv.Patience

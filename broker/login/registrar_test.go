@@ -18,8 +18,8 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/login"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // apiResponse is the part of a response that is the same for both brokers.

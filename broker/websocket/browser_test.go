@@ -13,7 +13,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/websocket"
 	"vigil/internal/lab/natsjs"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 //go:embed testdata/browser.html

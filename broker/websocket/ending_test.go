@@ -17,7 +17,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/websocket"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // However a connection ends, the last words and a close frame arrive, with the code that nats-server sends.

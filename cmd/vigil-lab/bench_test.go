@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/cli"
+	"vigil/internal/programs/cli"
 )
 
 // A wrong command line returns an error of one line, before the measurement begins.

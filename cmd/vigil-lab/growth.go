@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"vigil/internal/cli"
 	"vigil/internal/lab/growth"
+	"vigil/internal/programs/cli"
 )
 
 const growthHelp = `Does an operation cost more if the broker stores more? Each operation is measured at two

@@ -3,8 +3,8 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"vigil/internal/cli"
 	"vigil/internal/lab/experiments"
+	"vigil/internal/programs/cli"
 )
 
 func idleCommand() *cobra.Command {

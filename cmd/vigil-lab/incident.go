@@ -5,9 +5,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"vigil/internal/cli"
 	"vigil/internal/lab/experiments"
 	"vigil/internal/lab/fault"
+	"vigil/internal/programs/cli"
 )
 
 const incidentHelp = `Simulate that a server's host loses power. The clients receive no FIN and no RST, so

@@ -3,8 +3,8 @@ package main
 import (
 	"os"
 
-	"vigil/internal/cli"
 	"vigil/internal/lab/fault"
+	"vigil/internal/programs/cli"
 )
 
 // runIsolated runs f in a new network namespace, if the kernel allows it. Only a new process can have one. So the first

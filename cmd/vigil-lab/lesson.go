@@ -14,9 +14,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"vigil/internal/cli"
 	"vigil/internal/lab/lesson"
 	"vigil/internal/lab/report"
+	"vigil/internal/programs/cli"
 )
 
 const lessonHelp = `Show a simple heartbeat over TCP. If the client has received nothing for 10 s, it sends

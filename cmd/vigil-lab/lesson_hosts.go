@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"vigil/internal/cli"
 	"vigil/internal/lab/lesson"
+	"vigil/internal/programs/cli"
 )
 
 const keepAliveHelp = `Try TCP keep-alive, the kernel's own heartbeat, in four cases: the peer is alive, it has

@@ -10,9 +10,9 @@ import (
 
 	"github.com/jedib0t/go-pretty/v6/text"
 
-	"vigil/internal/cli"
 	"vigil/internal/lab/bench"
 	"vigil/internal/lab/detectorsim"
+	"vigil/internal/programs/cli"
 )
 
 // showSteps returns a function that shows the progress of a benchmark, as [showBar] does.

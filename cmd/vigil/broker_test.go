@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"vigil/cmd/vigil/internal/connect"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // programEnv makes the test binary run the vigil program.

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"vigil/internal/testenv/rawconn"
+	"vigil/internal/testsupport/testenv/rawconn"
 )
 
 func writeConf(t *testing.T, path, text string) string {

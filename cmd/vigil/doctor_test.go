@@ -11,8 +11,8 @@ import (
 
 	"vigil/auth"
 	"vigil/broker"
-	"vigil/internal/doctor"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/programs/doctor"
+	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/subscriber"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/cli"
+	"vigil/internal/programs/cli"
 )
 
 // The help begins with the problem and the commands. The details follow, and only in the help of the program itself.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // The command prints a hint while it waits for standard input. A signal stops it.

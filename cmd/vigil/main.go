@@ -33,7 +33,7 @@ import (
 	"vigil/cmd/vigil/internal/messagecmd"
 	"vigil/cmd/vigil/internal/movecmd"
 	"vigil/cmd/vigil/internal/proxycmd"
-	"vigil/internal/cli"
+	"vigil/internal/programs/cli"
 )
 
 func main() {

@@ -3,7 +3,7 @@ package main
 import (
 	"strings"
 	"testing"
-	"vigil/internal/testenv/rawconn"
+	"vigil/internal/testsupport/testenv/rawconn"
 )
 
 // The flags for a login work as in nats-server.

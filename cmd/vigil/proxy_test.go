@@ -15,10 +15,10 @@ import (
 
 	"vigil/broker/brokertest/natstest"
 	"vigil/cmd/vigil/internal/output"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/natsserver"
-	"vigil/internal/testenv/pki"
-	"vigil/internal/testenv/rawconn"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testsupport/testenv/rawconn"
 )
 
 // startProxy starts vigil proxy on any free port, and returns its first line.

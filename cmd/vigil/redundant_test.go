@@ -7,7 +7,7 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // startTwoServers starts a cluster of two nats-servers, and returns them with the value for --server.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 
-	"vigil/internal/testenv/natsserver"
-	"vigil/internal/testenv/rawconn"
+	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/rawconn"
 )
 
 // SIGHUP applies the changed file. Clients that are still allowed stay connected and miss no

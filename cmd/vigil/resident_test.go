@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/rawconn"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/rawconn"
 )
 
 // resident returns the resident memory of the broker, in bytes.

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"testing"
 
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/rawconn"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/rawconn"
 )
 
 var stopSignals = []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGUSR2}

@@ -26,11 +26,11 @@ import (
 
 	"vigil/broker"
 	"vigil/cmd/vigil/internal/output"
-	"vigil/internal/cli"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/natsserver"
-	"vigil/internal/testenv/pki"
-	"vigil/internal/testenv/rawconn"
+	"vigil/internal/programs/cli"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testsupport/testenv/rawconn"
 )
 
 // brokers runs a test with Vigil's broker and with nats-server.

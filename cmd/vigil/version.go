@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"vigil/broker"
-	"vigil/internal/cli"
+	"vigil/internal/programs/cli"
 )
 
 func versionCommand() *cobra.Command {

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"vigil/internal/testenv/rawconn"
+	"vigil/internal/testsupport/testenv/rawconn"
 )
 
 // conn is a connection that speaks the NATS protocol itself. Only one goroutine may read.

@@ -15,8 +15,8 @@ import (
 	"go.uber.org/goleak"
 
 	"vigil/broker"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

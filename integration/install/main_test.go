@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 func TestMain(m *testing.M) {

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // The packages, which one command builds, can be installed and work.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // By default, systemd restarts a service after 100 ms, and gives up after 5 starts within 10 s.

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"testing"
 	"time"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 
 	"github.com/nats-io/nats.go"
 )

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"vigil/internal/lab/natsjs"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // requireNodeEnv makes the tests fail that would be skipped because there is no Node.

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"testing"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 
 	"github.com/nats-io/nats.go"
 )

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 
 	"github.com/nats-io/nats.go"
 )

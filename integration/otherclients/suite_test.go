@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // The official JavaScript client passes all tests of the suite, with its defaults, which send a PING every 2 min, and

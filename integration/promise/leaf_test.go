@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"vigil/broker"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/pki"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/pki"
 )
 
 // leafLog receives the log of a broker that is a leaf node.

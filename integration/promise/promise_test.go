@@ -22,9 +22,9 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/natsserver"
-	"vigil/internal/testenv/pki"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/pki"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

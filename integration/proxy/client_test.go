@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // flow is a series of numbered messages. The names are those of the program's lines.

@@ -14,8 +14,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // The only login that the servers accept.

@@ -30,7 +30,7 @@ import (
 
 	"vigil/internal/lab/fault"
 	"vigil/internal/lab/natsjs"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 func TestMain(m *testing.M) {

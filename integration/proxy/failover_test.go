@@ -9,7 +9,7 @@ import (
 	"vigil/connection"
 	"vigil/internal/client/standby"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 var (

@@ -11,10 +11,10 @@ import (
 	"testing"
 
 	// vigil is built offline. This import makes sure that its modules are in the cache.
-	_ "vigil/internal/cli"
 	"vigil/internal/lab/fault"
 	"vigil/internal/lab/natsjs"
-	"vigil/internal/testenv"
+	_ "vigil/internal/programs/cli"
+	"vigil/internal/testsupport/testenv"
 )
 
 // programDir has the programs that the tests have built.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // lineWriter calls handle with each complete line.

@@ -13,7 +13,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // client records the messages and events of one subscriber.

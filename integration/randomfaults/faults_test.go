@@ -7,7 +7,7 @@ import (
 	"vigil/connection"
 	"vigil/integration/internal/cluster"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // spreadTime is enough for a message or a subscription to reach all servers.

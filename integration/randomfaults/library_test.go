@@ -9,7 +9,7 @@ import (
 	"vigil/connection"
 	"vigil/guard"
 	"vigil/integration/internal/cluster"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 	"vigil/subscriber"
 )
 

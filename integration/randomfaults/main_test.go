@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"vigil/integration/internal/cluster"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 var (

@@ -14,7 +14,7 @@ import (
 
 	"vigil/integration/internal/cluster"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // recoveryTimeout is the time that a client gets to end a subscription, or to recover from the faults. It allows for

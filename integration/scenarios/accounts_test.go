@@ -20,8 +20,8 @@ import (
 
 	"vigil/auth"
 	"vigil/connection"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/eventlog"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/eventlog"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

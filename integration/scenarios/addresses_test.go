@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 	"vigil/subscriber"
 )
 

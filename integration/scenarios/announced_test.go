@@ -11,7 +11,7 @@ import (
 
 	"vigil/broker"
 	"vigil/connection"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 	"vigil/subscriber"
 )
 

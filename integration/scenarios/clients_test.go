@@ -4,8 +4,8 @@ import (
 	"context"
 	"testing"
 
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/eventlog"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/eventlog"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

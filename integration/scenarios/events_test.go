@@ -11,7 +11,7 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/connection"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

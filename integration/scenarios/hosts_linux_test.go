@@ -7,8 +7,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"vigil/internal/testbroker/faultproxy"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testbroker/faultproxy"
+	"vigil/internal/testsupport/testenv"
 )
 
 // silent makes an address that does not answer SYNs, like a host that is down: a socket filter drops all packets.

@@ -11,9 +11,9 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/connection"
-	"vigil/internal/testbroker/memnet"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/eventlog"
+	"vigil/internal/testsupport/testbroker/memnet"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/eventlog"
 	"vigil/subscriber"
 )
 

@@ -22,8 +22,8 @@ import (
 	"vigil/connection"
 	"vigil/heartbeat"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/eventlog"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/eventlog"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

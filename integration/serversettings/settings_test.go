@@ -13,7 +13,7 @@ import (
 
 	"vigil/integration/internal/cluster"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 func TestMain(m *testing.M) { cluster.Main(m, len(settings)*len(links)) }

@@ -15,7 +15,7 @@ import (
 
 	"vigil/broker"
 	streams "vigil/broker/jetstream"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // newNarrowScene returns a scene with sockets and a narrow link, for a test of its own.

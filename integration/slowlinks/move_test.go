@@ -8,7 +8,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/broker"
-	"vigil/internal/move"
+	"vigil/internal/programs/move"
 	"vigil/publisher"
 )
 

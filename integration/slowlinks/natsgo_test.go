@@ -11,8 +11,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/guard"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // protection selects nats.go with or without the guard.

@@ -14,7 +14,7 @@ import (
 
 	"vigil/broker"
 	streams "vigil/broker/jetstream"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // cluster starts two servers with a fast route, and returns their URLs by way of two links.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server/ats"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 func TestMain(m *testing.M) {

@@ -14,8 +14,8 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testbroker/faultproxy"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testbroker/faultproxy"
+	"vigil/internal/testsupport/testenv"
 )
 
 // cluster is a group of nats-servers. Each is behind a proxy that injects faults.

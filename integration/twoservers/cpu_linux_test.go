@@ -13,7 +13,7 @@ import (
 
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 	"vigil/subscriber"
 )
 

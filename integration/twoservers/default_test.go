@@ -6,7 +6,7 @@ import (
 
 	"vigil/broker/brokertest/natstest"
 	"vigil/heartbeat"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

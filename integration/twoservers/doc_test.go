@@ -13,7 +13,7 @@ import (
 	"os"
 	"testing"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // roles has the programs that tests start as other processes, by name.

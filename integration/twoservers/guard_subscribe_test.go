@@ -17,7 +17,7 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // startClusterWithService starts servers with the user "app", which may do everything, and the user "service".

@@ -13,8 +13,8 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/auth"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/pki"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/pki"
 	"vigil/subscriber"
 )
 

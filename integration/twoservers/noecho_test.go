@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -14,7 +14,7 @@ import (
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
 	"vigil/heartbeat"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 	"vigil/subscriber"
 )
 

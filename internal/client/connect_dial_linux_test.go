@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"vigil/heartbeat"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // The kernel queues as little data for a connection from Config.Dial as for the client's own.

@@ -13,7 +13,7 @@ import (
 	"vigil/auth"
 	"vigil/connection"
 	"vigil/internal/client/liveness"
-	"vigil/internal/testenv/pki"
+	"vigil/internal/testsupport/testenv/pki"
 	"vigil/internal/wire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 func init() { testenv.InitLikeGVisor(fault.LikeGVisor) }

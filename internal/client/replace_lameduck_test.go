@@ -12,7 +12,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/merge"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/wire"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"vigil/auth"
 	"vigil/connection"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/wire"
 )
 

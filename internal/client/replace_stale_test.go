@@ -12,7 +12,7 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
-	"vigil/internal/testbroker/memnet"
+	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/wire"
 )
 

@@ -12,9 +12,9 @@ import (
 	"vigil/broker"
 	"vigil/connection"
 	"vigil/heartbeat"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/natsserver"
-	"vigil/internal/testenv/pki"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/pki"
 )
 
 // A server refuses a client because of max_connections. The client is connected soon after another one has left, also

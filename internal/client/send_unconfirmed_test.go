@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/wire"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
-	"vigil/internal/testenv"
-	"vigil/internal/testenv/pki"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/pki"
 	"vigil/internal/wire"
 )
 

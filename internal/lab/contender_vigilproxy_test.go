@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"vigil/connection"
-	"vigil/internal/proxy"
+	"vigil/internal/programs/proxy"
 )
 
 // If the client reconnects although the proxy has reported no loss, the lab counts a loss.

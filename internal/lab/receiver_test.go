@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"vigil/broker"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/wire"
 )
 

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"vigil/internal/testenv/pki"
+	"vigil/internal/testsupport/testenv/pki"
 )
 
 // Security is the path of a directory with the certificates for a broker that requires a login and TLS. "" is for brokers

@@ -24,7 +24,7 @@ import (
 	streams "vigil/broker/jetstream"
 	"vigil/broker/websocket"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv/pki"
+	"vigil/internal/testsupport/testenv/pki"
 )
 
 // The brokers that the lab knows.

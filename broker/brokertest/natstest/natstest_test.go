@@ -11,7 +11,7 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"vigil/internal/doctor/status"
+	"vigil/internal/programs/doctor/status"
 )
 
 // HTTPServer serves the answers of a Monitor over HTTP. It is read-only.

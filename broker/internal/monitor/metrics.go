@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"unicode/utf8"
 
-	"vigil/internal/doctor/status"
+	"vigil/internal/programs/doctor/status"
 )
 
 const metricsPath = "/metrics"

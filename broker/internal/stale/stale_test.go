@@ -9,7 +9,7 @@ import (
 
 	"vigil/heartbeat"
 	"vigil/internal/failover"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // defaults is the broker's default heartbeat.

@@ -8,7 +8,7 @@ import (
 
 	"vigil/broker/internal/store/vfs"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // onDisk opens a store in a directory of the operating system.

@@ -10,7 +10,7 @@ import (
 
 	"vigil/broker/internal/store/vfs"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // Messages are deleted, and the store is opened again, while compactions are in progress.

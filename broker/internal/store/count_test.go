@@ -8,7 +8,7 @@ import (
 
 	"vigil/broker/internal/store/vfs"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // The remembered numbers stay correct while messages are added and removed.

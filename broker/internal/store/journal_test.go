@@ -9,7 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // scheduler runs a committer and a checkpoint one at a time. Each one waits before it renames or

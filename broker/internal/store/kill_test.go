@@ -17,7 +17,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 const writerVariable = "VIGIL_STORE_WRITER"

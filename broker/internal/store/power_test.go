@@ -8,7 +8,7 @@ import (
 
 	"vigil/broker/internal/store/vfs"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // small returns a configuration in which a few messages fill a chunk, a segment or a journal file.

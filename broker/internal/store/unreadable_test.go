@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"vigil/broker/internal/store/vfs"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // blockedStore is a store in a real directory. Its stream A has a state and several files, and so has B.

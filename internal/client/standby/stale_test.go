@@ -8,7 +8,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/liveness"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // Data arrives just when another server has answered, and the client reads it only at the next check.

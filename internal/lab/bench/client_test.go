@@ -14,7 +14,7 @@ import (
 	"vigil/internal/lab/bench/client"
 	"vigil/internal/lab/bench/load"
 	"vigil/internal/lab/bench/worker"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // TestClients measures the client libraries briefly, in all roles.

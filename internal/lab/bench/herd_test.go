@@ -12,7 +12,7 @@ import (
 	"vigil/internal/lab/bench/herd"
 	"vigil/internal/lab/bench/worker"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // The clients of both libraries reconnect to a broker that was killed and started again.

@@ -12,7 +12,7 @@ import (
 	"vigil/internal/lab/bench/client"
 	"vigil/internal/lab/bench/herd"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // The bench starts the test binary as its contenders.

@@ -10,7 +10,7 @@ import (
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // choose returns the scenarios with these names.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"vigil/internal/lab"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // TestStored runs scenarios with streams on both brokers. Afterwards no files may be left.

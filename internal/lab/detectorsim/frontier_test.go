@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // above returns the points of other that are better than the frontier of ours: about the same

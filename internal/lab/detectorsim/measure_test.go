@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"vigil/heartbeat"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // skipWithRaceDetector skips a test under the race detector if it simulates many days in one goroutine.

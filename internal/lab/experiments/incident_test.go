@@ -9,7 +9,7 @@ import (
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // Vigil's clients keep a stale connection until there is a better one. So they miss no messages when the broker pauses,

@@ -6,7 +6,7 @@ import (
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // The test binary is also started as servers and clients. The tests run isolated, if the kernel allows it.

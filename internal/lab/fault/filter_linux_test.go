@@ -5,7 +5,7 @@ import (
 	"sync"
 	"testing"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // The hosts of a switch share a filter. A host that mends its cut must find its rules, even while

@@ -4,7 +4,7 @@ import (
 	"io"
 	"testing"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 func TestDropPort(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // roleEnv makes the test binary run as another program: see roles.

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // backend is a TCP server that passes its connections to the test.

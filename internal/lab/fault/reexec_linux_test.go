@@ -12,7 +12,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 
 	"golang.org/x/sys/unix"
 )

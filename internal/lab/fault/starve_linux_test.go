@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // flood writes until the peer's window and our buffer are full, and returns the number of bytes.

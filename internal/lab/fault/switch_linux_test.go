@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 
 	"golang.org/x/sys/unix"
 )

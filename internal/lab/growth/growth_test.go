@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"vigil/internal/lab"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 func TestMain(m *testing.M) {

@@ -17,7 +17,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // Both experiments on real sockets, ten times as fast.

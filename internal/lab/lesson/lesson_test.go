@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"vigil/internal/testbroker/memnet"
+	"vigil/internal/testsupport/testbroker/memnet"
 )
 
 const address = "server:43211"

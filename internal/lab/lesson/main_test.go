@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // The test binary also runs as the companion on other hosts. The tests run in an isolated process

@@ -7,7 +7,7 @@ import (
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // liars are clients that report wrong things: Vigil's subscriber, whose events are changed.

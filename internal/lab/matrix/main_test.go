@@ -9,7 +9,7 @@ import (
 	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
 	"vigil/internal/lab/natsjs"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // The matrix starts the test binary as a broker, a client or a watcher. The tests run isolated, if the kernel allows

@@ -12,7 +12,7 @@ import (
 
 	"vigil/internal/lab"
 	"vigil/internal/lab/natsjs"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 func TestPlan(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 // requireEnv makes the test fail instead of skipping it if Node is missing.

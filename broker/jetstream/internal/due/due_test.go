@@ -9,7 +9,7 @@ import (
 
 	"vigil/broker/internal/store"
 	"vigil/broker/internal/store/vfs"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 func byTime(a, b Time) int { return cmp.Or(cmp.Compare(a.At, b.At), cmp.Compare(a.Seq, b.Seq)) }

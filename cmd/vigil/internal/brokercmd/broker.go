@@ -16,7 +16,7 @@ import (
 	"vigil/broker/conf"
 	"vigil/broker/jetstream"
 	"vigil/broker/websocket"
-	"vigil/internal/cli"
+	"vigil/internal/programs/cli"
 )
 
 // stopTimeout limits a graceful shutdown.

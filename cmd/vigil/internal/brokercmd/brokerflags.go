@@ -10,7 +10,7 @@ import (
 	"vigil/broker/conf"
 	"vigil/broker/jetstream"
 	"vigil/broker/websocket"
-	"vigil/internal/cli"
+	"vigil/internal/programs/cli"
 )
 
 // brokerFlags holds the flags of vigil broker.

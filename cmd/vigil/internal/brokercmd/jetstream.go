@@ -10,7 +10,7 @@ import (
 	"vigil/broker"
 	"vigil/broker/conf"
 	"vigil/broker/jetstream"
-	"vigil/internal/cli"
+	"vigil/internal/programs/cli"
 )
 
 // streamFlags are nats-server's flags for JetStream, and --disk_reserve of Vigil.

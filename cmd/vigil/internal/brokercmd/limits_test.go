@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"vigil/broker"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 )
 
 func TestLimitFlags(t *testing.T) {

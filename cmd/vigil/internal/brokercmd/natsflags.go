@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"vigil/broker"
-	"vigil/internal/cli"
+	"vigil/internal/programs/cli"
 )
 
 // natsFlags are flags for people who have a command line for nats-server.

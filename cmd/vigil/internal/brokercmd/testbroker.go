@@ -13,9 +13,9 @@ import (
 
 	"vigil/broker"
 	"vigil/cmd/vigil/internal/control"
-	"vigil/internal/cli"
-	"vigil/internal/testbroker/embedded"
-	"vigil/internal/testbroker/faultproxy"
+	"vigil/internal/programs/cli"
+	"vigil/internal/testsupport/testbroker/embedded"
+	"vigil/internal/testsupport/testbroker/faultproxy"
 )
 
 // testBroker holds the flags of vigil test-broker. The command runs a broker behind a proxy

@@ -13,7 +13,7 @@ import (
 	"unicode/utf8"
 
 	"vigil/auth"
-	"vigil/internal/cli"
+	"vigil/internal/programs/cli"
 )
 
 // contextSuffix is the extension of a context's file. A context is a server and a login under a name,

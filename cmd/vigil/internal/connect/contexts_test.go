@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"vigil/internal/cli"
+	"vigil/internal/programs/cli"
 )
 
 // runInProcess runs a command line in this process and returns its standard output.

@@ -13,8 +13,8 @@ import (
 	"vigil/auth"
 	"vigil/cmd/vigil/internal/output"
 	"vigil/heartbeat"
-	"vigil/internal/cli"
 	"vigil/internal/client/eventfilter"
+	"vigil/internal/programs/cli"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"vigil/auth"
-	"vigil/internal/cli"
+	"vigil/internal/programs/cli"
 )
 
 // Settings are the server to connect to and the login. The JSON names are those in the nats tool's

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/cli"
+	"vigil/internal/programs/cli"
 )
 
 // writeContexts creates a home directory with contexts and selects one of them, or none if selected

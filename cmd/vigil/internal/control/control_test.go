@@ -19,9 +19,9 @@ import (
 	"go.uber.org/goleak"
 
 	"vigil/broker"
-	"vigil/internal/testbroker/embedded"
-	"vigil/internal/testbroker/faultproxy"
-	"vigil/internal/testenv/natsserver"
+	"vigil/internal/testsupport/testbroker/embedded"
+	"vigil/internal/testsupport/testbroker/faultproxy"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 var update = flag.Bool("update", false, "write openapi.json")

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"vigil/internal/testbroker/faultproxy"
+	"vigil/internal/testsupport/testbroker/faultproxy"
 )
 
 // operation is one operation of the API.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/testbroker/faultproxy"
+	"vigil/internal/testsupport/testbroker/faultproxy"
 )
 
 const (

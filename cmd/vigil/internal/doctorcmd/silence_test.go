@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"vigil/broker/brokertest"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/wait"
 	"vigil/publisher"
 )

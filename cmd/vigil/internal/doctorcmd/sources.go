@@ -15,9 +15,9 @@ import (
 
 	"vigil/cmd/vigil/internal/connect"
 	"vigil/cmd/vigil/internal/output"
-	"vigil/internal/cli"
-	"vigil/internal/doctor"
 	"vigil/internal/overdue"
+	"vigil/internal/programs/cli"
+	"vigil/internal/programs/doctor"
 	"vigil/internal/subject"
 	"vigil/publisher"
 	"vigil/subscriber"

@@ -10,8 +10,8 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/cmd/vigil/internal/output"
-	"vigil/internal/cli"
-	"vigil/internal/testenv"
+	"vigil/internal/programs/cli"
+	"vigil/internal/testsupport/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

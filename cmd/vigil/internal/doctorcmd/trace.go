@@ -5,7 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 
-	"vigil/internal/doctor"
+	"vigil/internal/programs/doctor"
 	"vigil/internal/subject"
 	"vigil/publisher"
 )

@@ -13,7 +13,7 @@ import (
 
 	"vigil/cmd/vigil/internal/connect"
 	"vigil/cmd/vigil/internal/output"
-	"vigil/internal/cli"
+	"vigil/internal/programs/cli"
 	"vigil/subscriber"
 )
 

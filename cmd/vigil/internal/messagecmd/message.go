@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"vigil/internal/cli"
+	"vigil/internal/programs/cli"
 	"vigil/publisher"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"vigil/cmd/vigil/internal/output"
-	"vigil/internal/cli"
+	"vigil/internal/programs/cli"
 	"vigil/publisher"
 )
 

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"vigil/cmd/vigil/internal/output"
-	"vigil/internal/cli"
+	"vigil/internal/programs/cli"
 	"vigil/subscriber"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"vigil/internal/cli"
+	"vigil/internal/programs/cli"
 )
 
 // progress shows on a terminal how many messages were sent. The methods of a nil *progress do

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"vigil/cmd/vigil/internal/connect"
-	"vigil/internal/cli"
+	"vigil/internal/programs/cli"
 	"vigil/internal/subject"
 	"vigil/publisher"
 )

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"vigil/cmd/vigil/internal/output"
-	"vigil/internal/cli"
+	"vigil/internal/programs/cli"
 )
 
 // report counts messages by subject, for vigil sub --report-subjects.

@@ -9,7 +9,7 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/heartbeat"
-	"vigil/internal/testenv"
+	"vigil/internal/testsupport/testenv"
 	"vigil/publisher"
 	"vigil/subscriber"
 )

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/cli"
+	"vigil/internal/programs/cli"
 )
 
 // A wrong command line is refused before the command connects.

@@ -18,9 +18,9 @@ import (
 	"vigil/cmd/vigil/internal/output"
 	"vigil/connection"
 	"vigil/health"
-	"vigil/internal/cli"
 	"vigil/internal/client/standby"
-	"vigil/internal/proxy"
+	"vigil/internal/programs/cli"
+	"vigil/internal/programs/proxy"
 )
 
 // proxyFlags are the flags of vigil proxy.

@@ -1,0 +1,341 @@
+package proxy
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net"
+	"runtime"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	natsd "github.com/nats-io/nats-server/v2/server"
+
+	"vigil/broker/brokertest/natstest"
+	"vigil/connection"
+	"vigil/heartbeat"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/testsupport/testenv/rawconn"
+)
+
+func TestBadInputEndsOnlyItsConnection(t *testing.T) {
+	t.Parallel()
+	s := natsserver.Start(t, natsd.Options{MaxPayload: 1000})
+	for name, c := range map[string]struct {
+		input string
+		want  refusal
+	}{
+		"garbage":             {"secret\r\n", errProtocol},
+		"garbage after login": {hello + "PING\r\nPUB a 1\r\nsecret\r\n", errProtocol},
+		"endless line":        {hello + "PUB " + strings.Repeat("secret", 100_000), errLine},
+		"endless PING":        {hello + "PING " + strings.Repeat("secret", 100_000), errLine},
+		"large payload":       {hello + pub("secret", 500_000), errPayload},
+		"WebSocket":           {"GET /secret HTTP/1.1\r\nUpgrade: websocket\r\n\r\n", errWebSocket},
+		"TLS":                 {"\x16\x03\x01\x00\x06secret", errClientTLS},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := start(t, Config{Servers: s.ClientURL()})
+			other := connect(t, p.url)
+			const rounds = 10 // the error races with the server's INFO, and with its FIN
+			for round := range rounds {
+				bad := rawconn.Dial(t, p.url)
+				if round%2 == 0 {
+					awaitLine(t, bad, "INFO")
+				}
+				testenv.Must(t, bad.Send(c.input))
+				if got := readRest(t, bad); !strings.HasSuffix(got, string(c.want.reply())) {
+					t.Fatalf("round %d: got %q", round, got)
+				}
+			}
+			testenv.Eventually(t, "each refusal in the log", func() bool { return strings.Count(p.log(), "refused: "+c.want.Error()) == rounds })
+			wantEcho(t, other)
+			if log := p.log(); other.Stats().Reconnects > 0 || strings.Contains(log, "secret") || len(p.events.All(connection.EventLost)) > 0 {
+				t.Errorf("%d reconnects of the other client", other.Stats().Reconnects)
+			}
+		})
+	}
+}
+
+func TestLaterInfoChangesMaxPayload(t *testing.T) {
+	t.Parallel()
+	s := startFake(t, "INFO {\"max_payload\":10}\r\n", nil)
+	client, server := s.login(t, start(t, Config{Servers: s.url}))
+	testenv.Must(t, server.Send("INFO {\"max_payload\":100}\r\n"))
+	client.Exchange(t, "", "INFO")
+	testenv.Must(t, client.Send(pub("a", 100)))
+	server.Exchange(t, "", "PUB a 100")
+}
+
+func TestServerThatSendsGarbageIsLeft(t *testing.T) {
+	t.Parallel()
+	for _, garbage := range []string{"garbage\r\n", "INFO {\r\n"} {
+		s := startFake(t, plainInfo, nil)
+		p := start(t, Config{Servers: s.url})
+		client, server := s.login(t, p)
+		testenv.Must(t, server.Send(msg(1)+garbage))
+		got := strings.ReplaceAll(readRest(t, client), "PING\r\n", "")
+		if e := p.events.Next(t, connection.EventLost); got != msg(1) || e.Loss.Cause != connection.CauseProtocol {
+			t.Errorf("%v; the client got %q", e, got)
+		}
+	}
+}
+
+func TestHalfCloseLosesNothing(t *testing.T) {
+	t.Parallel()
+	s := natsserver.Start(t, natsd.Options{})
+	p := start(t, Config{Servers: s.ClientURL()})
+	sub := subscribe(t, connect(t, s.ClientURL()), "a")
+	for _, n := range []int{1, 1, 1, 1000} {
+		c := rawconn.Dial(t, p.url)
+		testenv.Must(t, c.Send(hello+strings.Repeat(pub("a", 1000), n)+"PING\r\n"))
+		testenv.Must(t, c.Conn.(*net.TCPConn).CloseWrite())
+		if got := readRest(t, c); !strings.Contains(got, "PONG") {
+			t.Errorf("got %q", got)
+		}
+		for range n {
+			receive(t, sub)
+		}
+	}
+}
+
+// readSlowly reads until the connection ends, and returns the number of payload bytes.
+func readSlowly(c *rawconn.Conn, pause time.Duration) (n int) {
+	for line, err := c.Line(); err == nil; line, err = c.Line() {
+		if line[0] == 'x' {
+			n += len(line) - 2
+			time.Sleep(pause)
+		}
+	}
+	return n
+}
+
+// The program ends while its kernel still has messages. A PING would make that kernel discard them.
+func TestClientThatEndsWithoutFlushLosesNothing(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	for _, stops := range []bool{false, true} {
+		t.Run(fmt.Sprint("the proxy stops=", stops), func(t *testing.T) {
+			t.Parallel()
+			s := startFake(t, plainInfo, nil)
+			p := start(t, Config{Servers: s.url})
+			const count, size = 100, 64 << 10
+			data := strings.Repeat(pub("a", size), count)
+			client, server := s.login(t, p)
+			inBackground(func() { countLines(client, "") })
+			inBackground(func() {
+				_ = client.Send(data)
+				client.Close()
+				if stops {
+					_ = p.stop()
+				}
+			})
+			if n := readSlowly(server, 25*time.Millisecond); n != count*size {
+				t.Errorf("%d of %d bytes have arrived", n, count*size)
+			}
+			server.Close()
+		})
+	}
+}
+
+func TestHangingClientIsClosedByItsServer(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	s := natsserver.Start(t, natsd.Options{PingInterval: 500 * time.Millisecond, MaxPingsOut: 2})
+	p := start(t, Config{Servers: s.ClientURL(), Heartbeat: short})
+	c := login(t, p.url, "")
+	p.awaitLog(t, "Stale Connection")
+	if got := readRest(t, c); !strings.HasSuffix(got, "-ERR 'Stale Connection'\r\n") {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestClientThatWakesUpIsWatchedAgain(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	b := natstest.Start(t)
+	p := start(t, Config{Servers: b.URL(), Heartbeat: short})
+	c := login(t, p.url, "")
+	p.awaitLog(t, "does not answer PINGs")
+	b.Crash(t)
+	p.awaitClients(t, 1)
+	crashed := time.Now()
+	inBackground(func() { countLines(c, "") })
+	p.events.NextThat(t, "loss", func(e connection.Event) bool { return e.Kind == connection.EventLost && e.At.After(crashed) })
+	b.Restart(t)
+}
+
+func heapSize() int64 {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&m)
+	return int64(m.HeapAlloc)
+}
+
+func TestSlowClientSlowsOnlyItself(t *testing.T) {
+	s := startFake(t, plainInfo, nil)
+	p := start(t, Config{Servers: s.url})
+	_, slowServer := s.login(t, p)
+	client, server := s.login(t, p)
+	chunk := strings.Repeat(msg(1000), 100)
+	before := heapSize()
+	var sent atomic.Int64
+	inBackground(func() {
+		for sent.Add(int64(len(chunk))) < 1<<30 && slowServer.Send(chunk) == nil {
+		}
+	})
+	for last := int64(-1); last != sent.Load(); time.Sleep(100 * time.Millisecond) {
+		last = sent.Load()
+	}
+	if grown := heapSize() - before; grown > 4<<20 || sent.Load() > 100<<20 {
+		t.Errorf("the heap has grown by %d bytes, and the proxy has read %d", grown, sent.Load())
+	}
+	testenv.Must(t, server.Send(msg(1)))
+	client.Exchange(t, "", "MSG")
+}
+
+func TestSlownessIsNoLoss(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	wantNoLoss := func(t *testing.T, p *running) {
+		if lost := p.events.All(connection.EventLost); len(lost) > 0 {
+			t.Error(lost[0])
+		}
+	}
+	const size, piece, pause = 8 << 20, 64 << 10, 25 * time.Millisecond // over 3 s for a message
+	// A late reader catches up, so its rate does not depend on the machine's load. On loopback, TCP shows progress only
+	// after several pieces, and a reader that is ten times slower looks like one that has stopped.
+	awaitPiece := func(began time.Time, i int) { time.Sleep(time.Until(began.Add(time.Duration(i+1) * pause))) }
+	t.Run("upload", func(t *testing.T) {
+		t.Parallel()
+		s := startFake(t, "INFO {\"max_payload\":8388608}\r\n", func(nc net.Conn) net.Conn {
+			_ = nc.(*net.TCPConn).SetReadBuffer(2 * piece) // as on a slow link, the data waits at the sender
+			return nc
+		})
+		p := start(t, Config{Servers: s.url, Heartbeat: heartbeat.Default()})
+		data := pub("a", size)
+		client, server := s.login(t, p)
+		inBackground(func() { _ = client.Send(data) })
+		server.Exchange(t, "", "PUB a")
+		buf, began := make([]byte, piece), time.Now()
+		for i := range size / piece {
+			awaitPiece(began, i)
+			if _, err := io.ReadFull(server.In, buf); err != nil || bytes.Count(buf, []byte("x")) != piece {
+				t.Fatalf("the message was changed; %v", err)
+			}
+		}
+		wantNoLoss(t, p)
+	})
+	t.Run("download", func(t *testing.T) {
+		t.Parallel()
+		s := startFake(t, plainInfo, nil)
+		p := start(t, Config{Servers: s.url, Heartbeat: heartbeat.Default()})
+		data := msg(size)
+		client, server := s.login(t, p)
+		inBackground(func() {
+			for part := range slices.Chunk([]byte(data), piece) {
+				time.Sleep(pause)
+				_, _ = server.Write(part)
+			}
+			countLines(server, "")
+		})
+		client.Exchange(t, "", "MSG a")
+		if payload, err := client.Line(); err != nil || len(payload) != size+2 {
+			t.Errorf("%d bytes; %v", len(payload), err)
+		}
+		wantNoLoss(t, p)
+	})
+	t.Run("client that only writes", func(t *testing.T) {
+		t.Parallel()
+		s := startFake(t, plainInfo, nil)
+		p := start(t, Config{Servers: s.url, Heartbeat: heartbeat.Default()})
+		client, server := s.login(t, p)
+		for conn, data := range map[*rawconn.Conn]string{client: pub("a", piece), server: msg(piece)} {
+			inBackground(func() {
+				for conn.Send(data) == nil {
+				}
+			})
+		}
+		buf, began := make([]byte, piece), time.Now()
+		for i := range size / piece {
+			awaitPiece(began, i)
+			testenv.MustGet[int](t)(io.ReadFull(server.In, buf))
+		}
+		wantNoLoss(t, p)
+		server.Close()
+		_, _ = io.Copy(io.Discard, client.In) // lets the relay see the end
+		client.Close()
+	})
+	t.Run("client", func(t *testing.T) {
+		t.Parallel()
+		s := natsserver.Start(t, natsd.Options{WriteDeadline: time.Minute})
+		p := start(t, Config{Servers: s.ClientURL(), Heartbeat: heartbeat.Default()})
+		c, publisher := login(t, p.url, "SUB a 1\r\n"), login(t, s.ClientURL(), "")
+		testenv.Must(t, publisher.Send(strings.Repeat(pub("a", 64<<10), 256)))
+		for range 8 { // the client does not read, but it does not hang
+			time.Sleep(500 * time.Millisecond)
+			testenv.Must(t, c.Send(pub("b", 1)))
+		}
+		for range 256 {
+			c.Exchange(t, "", "MSG a")
+		}
+		wantNoLoss(t, p)
+	})
+}
+
+func TestStopLetsQueuedDataLeave(t *testing.T) {
+	t.Parallel()
+	const size = 64 << 10
+	run := func(t *testing.T, count int, pause time.Duration, upload bool) {
+		s := startFake(t, plainInfo, nil)
+		p := start(t, Config{Servers: s.url})
+		client, server := s.login(t, p)
+		p.awaitClients(t, 1)
+		from, to, data := server, client, strings.Repeat(msg(size), count)
+		if upload {
+			from, to, data = client, server, strings.Repeat(pub("a", size), count)
+		}
+		inBackground(func() {
+			_ = from.Send(data)
+			countLines(from, "")
+			from.Close()
+		})
+		testenv.MustGet[[]byte](t)(to.In.Peek(100))
+		inBackground(func() { _ = p.stop() })
+		n := readSlowly(to, pause)
+		to.Close()
+		if err := p.stop(); err != nil || n != count*size {
+			t.Errorf("%d of %d bytes have arrived; %v", n, count*size, err)
+		}
+	}
+	for _, upload := range []bool{false, true} {
+		t.Run(fmt.Sprint("upload=", upload), func(t *testing.T) {
+			t.Parallel()
+			run(t, 150, testenv.Pick[time.Duration](3, 10, 100)*time.Millisecond, upload)
+		})
+	}
+}
+
+func TestDataAfterTheProxysFinLeavesOnASlowLink(t *testing.T) {
+	testenv.NeedLong(t)
+	t.Parallel()
+	s := startFake(t, plainInfo, nil)
+	p := start(t, Config{Servers: s.url})
+	client, server := s.login(t, p)
+	p.awaitClients(t, 1)
+	const count, size = 200, 64 << 10
+	inBackground(func() { _ = p.stop() })
+	inBackground(func() {
+		countLines(client, "")
+		_, _ = io.WriteString(client, strings.Repeat(pub("a", size), count))
+		client.Close()
+	})
+	if n := readSlowly(server, 3*linger/2/count); n != count*size {
+		t.Errorf("%d of %d bytes have arrived", n, count*size)
+	}
+	server.Close()
+}

@@ -1,0 +1,66 @@
+package proxy
+
+import (
+	"crypto/tls"
+	"fmt"
+	"net"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"vigil/connection"
+	"vigil/heartbeat"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/pki"
+)
+
+func TestPausedServerThatWasLeftGetsAllMessages(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("no half-close")
+	}
+	t.Parallel()
+	ca := pki.New(t)
+	certificate := ca.Server("127.0.0.1")
+	for _, c := range []struct {
+		hasTLS bool
+		count  int // 8000 messages are more than the sockets take
+	}{{false, 10}, {false, 8000}, {true, 10}, {true, 8000}} {
+		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
+			t.Parallel()
+			startServer := func(id string) *fakeServer {
+				if !c.hasTLS {
+					return startFake(t, clusterInfo(id), nil)
+				}
+				info := strings.Replace(clusterInfo(id), "{", `{"tls_required":true,`, 1)
+				return startFake(t, info, func(nc net.Conn) net.Conn { return tls.Server(nc, certificate) })
+			}
+			a, b := startServer("a"), startServer("b")
+			cfg := Config{Servers: a.url, Heartbeat: heartbeat.Within(time.Second), PausedWait: -1}
+			if c.hasTLS {
+				cfg.TLS = ca.Client()
+			}
+			data := strings.Repeat(pub("a", 1000), c.count-1)
+			p := start(t, cfg)
+			client, paused := a.login(t, p)
+			a.isSilent.Store(true)
+			announce(t, paused, b)
+			testenv.Must(t, client.Send(data))
+			countLines(client, "")
+			testenv.Must(t, client.Send(pub("a", 1))) // the program has not seen the FIN yet
+			client.Close()
+
+			testenv.Must(t, paused.Send(msg(1))) // a closed socket would answer with a reset
+			if got := countLines(paused, "PUB"); got != c.count {
+				t.Errorf("%d of %d messages have arrived", got, c.count)
+			}
+			client, server := b.login(t, p)
+			answerPings(client, server)
+			e := p.events.NextThat(t, "resume at b", func(e connection.Event) bool { return e.Kind == connection.EventResumed && e.Server == b.url })
+			if e.Unconfirmed.Messages != int64(c.count) {
+				t.Error(e)
+			}
+			testenv.Must(t, p.stop()) // although the old server has not closed its connection
+		})
+	}
+}
