@@ -1,4 +1,5 @@
-package vigil
+// Package monitoring tests the alerting rules and the dashboard in this directory.
+package monitoring
 
 import (
 	"bytes"
@@ -21,7 +22,7 @@ import (
 	"vigil/subscriber"
 )
 
-// rules is a file with alerting rules for Prometheus. It has all fields that the files in monitoring use.
+// rules is a file with alerting rules for Prometheus. It has all fields that the files in this directory use.
 type rules struct {
 	Groups []struct {
 		Name  string
@@ -32,12 +33,21 @@ type rules struct {
 	}
 }
 
-// The files in monitoring.
+// The files in this directory.
 const (
-	clientRules = "monitoring/clients.rules.yml"
-	brokerRules = "monitoring/broker.rules.yml"
-	dashboard   = "monitoring/clients.dashboard.json"
+	clientRules = "clients.rules.yml"
+	brokerRules = "broker.rules.yml"
+	dashboard   = "clients.dashboard.json"
 )
+
+func readFile(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
 
 // readRules reads a file of rules. Each rule must have a severity, texts, and a test for promtool.
 func readRules(t *testing.T, name string) (file rules) {
@@ -64,7 +74,7 @@ func readRules(t *testing.T, name string) (file rules) {
 
 // testsOf returns the file with promtool's tests for a file of rules.
 func testsOf(rules string) string {
-	return strings.NewReplacer("monitoring/", "monitoring/testdata/", ".rules.", ".test.").Replace(rules)
+	return "testdata/" + strings.Replace(rules, ".rules.", ".test.", 1)
 }
 
 // promtool runs Prometheus's tool, which must succeed. If it is not installed, the test is skipped. If
@@ -167,7 +177,7 @@ func TestAlerts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page := readFile(t, "docs/monitoring.md")
+	page := readFile(t, "../docs/monitoring.md")
 	file := readRules(t, brokerRules)
 	metric := regexp.MustCompile(`\b(vigil_broker|jetstream_consumer)_[a-z_]+`)
 	reasons := regexp.MustCompile(`reason=~?"([a-z|]+)"`)

@@ -1,4 +1,4 @@
-package vigil_test
+package docs_test
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 	"vigil/subscriber"
 )
 
-// docs/broker.md shows a part of embed, word for word: see readme_test.go.
+// docs/broker.md shows a part of embed, word for word: see pages_test.go.
 
 // receive prints the messages on orders.> that send publishes, and replies to its request.
 func receive(ctx context.Context, url string) error {

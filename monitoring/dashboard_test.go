@@ -1,4 +1,4 @@
-package vigil
+package monitoring
 
 import (
 	"encoding/json"

@@ -1,19 +1,22 @@
-package vigil
+// Package docs tests that the code and the commands in the README and on these pages work.
+package docs
 
 import (
 	"io/fs"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 )
 
+// repository has the files of the module. All names of files in these tests are relative to it.
+var repository = os.DirFS("..")
+
 // pages returns the pages for users.
 func pages(t *testing.T) []string {
 	t.Helper()
-	docs, err := filepath.Glob("docs/*.md")
+	docs, err := fs.Glob(repository, "docs/*.md")
 	if err != nil || len(docs) == 0 {
 		t.Fatalf("there are no pages under docs: %v", err)
 	}
@@ -22,7 +25,7 @@ func pages(t *testing.T) []string {
 
 func readFile(t *testing.T, name string) string {
 	t.Helper()
-	text, err := os.ReadFile(name)
+	text, err := fs.ReadFile(repository, name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +69,7 @@ func unindented(text string) string {
 // TestProgramsOfThePages checks the blocks that are complete files.
 func TestGoOfThePages(t *testing.T) {
 	var tests []string
-	err := filepath.WalkDir(".", func(name string, _ fs.DirEntry, err error) error {
+	err := fs.WalkDir(repository, ".", func(name string, _ fs.DirEntry, err error) error {
 		if err == nil && strings.HasSuffix(name, "_test.go") {
 			tests = append(tests, unindented(readFile(t, name)))
 		}

@@ -1,4 +1,5 @@
-package vigil
+// Package layers tests the rules of ARCHITECTURE.md: which package may import which, and which files are pure.
+package layers
 
 import (
 	"encoding/json"
@@ -15,6 +16,9 @@ import (
 	"testing"
 )
 
+// root is the directory of the module.
+const root = "../.."
+
 // listed is a package in the output of `go list -json`.
 type listed struct {
 	ImportPath string
@@ -28,6 +32,7 @@ type listed struct {
 func list(t *testing.T, args ...string) map[string]listed {
 	t.Helper()
 	cmd := exec.Command("go", append([]string{"list", "-json=ImportPath,Imports,Deps,GoFiles,Standard"}, args...)...)
+	cmd.Dir = root
 	out, err := cmd.Output()
 	if err != nil {
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
@@ -183,7 +188,7 @@ func TestPure(t *testing.T) {
 	marked := 0
 	for path, p := range list(t, "./...") {
 		for _, file := range p.GoFiles {
-			name := filepath.Join(strings.TrimPrefix(path, "vigil/"), file)
+			name := filepath.Join(root, strings.TrimPrefix(path, "vigil/"), file)
 			source, err := os.ReadFile(name)
 			if err != nil {
 				t.Fatal(err)
