@@ -38,6 +38,7 @@ type Replacement struct {
 
 	begun        bool
 	resentBefore int       // TCP.Resent at the first call of Due
+	ackedBefore  int64     // TCP.Acked at that call
 	unackedSince time.Time // when Due first saw that data is unacknowledged although TCP has sent it again; or zero
 }
 
@@ -69,9 +70,10 @@ func (r *Replacement) Due(now time.Time, tcp TCP) bool {
 // forgotten the old connection. Call it repeatedly: it measures how long data stays unacknowledged.
 func (r *Replacement) isForgotten(now time.Time, tcp TCP) bool {
 	if !r.begun {
-		r.begun, r.resentBefore = true, tcp.Resent
+		r.begun, r.resentBefore, r.ackedBefore = true, tcp.Resent, tcp.Acked
 	}
-	if !tcp.Known || tcp.Unacked == 0 || tcp.Resent == r.resentBefore {
+	hasProgress := tcp.Acked > r.ackedBefore // during an upload, some segments are always unacknowledged
+	if !tcp.Known || hasProgress || tcp.Unacked == 0 || tcp.Resent == r.resentBefore {
 		r.unackedSince = time.Time{}
 		return false
 	}
