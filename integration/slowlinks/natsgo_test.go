@@ -128,7 +128,9 @@ func natsConsume(p protection) func(*scene) {
 
 func guardedIterator(s *scene) {
 	nc := s.connectNATS(s.streamServer(), guarded)
-	messages, err := s.durableConsumer(nc).Messages(pullHeartbeat)
+	// After a missed heartbeat, nats.go requests a second batch, with or without the guard. Its iterator buffers only one,
+	// and drops the rest if the reader is late. So one batch must have space for all messages, and for the heartbeats.
+	messages, err := s.durableConsumer(nc).Messages(pullHeartbeat, jetstream.PullMaxMessages(s.count+100))
 	s.must(err)
 	report, done := guard.ConsumerErrors(nc), make(chan struct{})
 	go func() { // The cleanup ends this goroutine, and waits for it.
