@@ -8,25 +8,40 @@ import (
 	"strings"
 	"time"
 
+	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
-	"vigil/internal/client/standby"
+	"vigil/internal/client/search"
 )
 
 // candidate is the server that nats.go must connect to next. Most often a loginSearch has found it, while the
 // connection in use was stale.
 type candidate struct {
-	standby.Candidate      // without a connection if the guard has not tried the server; the address may be empty then
-	chosen            bool // the guard has made nats.go dial now: see choice.go
+	search.Target // the address is empty if only the URL is chosen
+
+	// Zero unless the guard has tried the server.
+	id       liveness.ServerID
+	answered time.Time
+	conn     net.Conn // nil if it is closed already
+	info     []byte   // what the server has sent on conn
+
+	chosen bool // the guard has made nats.go dial now: see choice.go
+}
+
+func (c *candidate) close() {
+	if c.conn != nil {
+		c.conn.Close()
+	}
 }
 
 // awaitInfo connects to a server and waits for its INFO, until ctx ends. nats.go can log in on that connection.
-func (g *guard) awaitInfo(ctx context.Context, t standby.Target) (*standby.Candidate, error) {
+func (g *guard) awaitInfo(ctx context.Context, t search.Attempt) (*candidate, error) {
 	nc, err := g.open(ctx, "tcp", t.Address, searchDialTimeout)
 	if err != nil {
 		return nil, err
 	}
+	t.Connected()
 	stopClosing := context.AfterFunc(ctx, func() { nc.Close() })
-	data, info, err := standby.ReadInfo(nc)
+	data, info, err := search.ReadInfo(nc)
 	if !stopClosing() && err == nil { // ctx has ended, and nc was closed
 		err = ctx.Err()
 	}
@@ -34,7 +49,7 @@ func (g *guard) awaitInfo(ctx context.Context, t standby.Target) (*standby.Candi
 		nc.Close()
 		return nil, cmp.Or(ctx.Err(), err) // prefer the error of ctx: if ctx has ended, err only reports the closed connection
 	}
-	return &standby.Candidate{Target: t, ID: liveness.ServerID{Address: addressOf(nc), ID: info.ID}, Answered: time.Now(), Conn: nc, Info: data}, nil
+	return &candidate{Target: t.Target, id: liveness.ServerID{Address: addressOf(nc), ID: info.ID}, answered: time.Now(), conn: nc, info: data}, nil
 }
 
 // searchDialTimeout keeps the program's timeout for a TCP connect. In a search, a silent address does not delay the others.
@@ -58,22 +73,19 @@ func (g *guard) clientSpeaksFirst(u *url.URL) bool {
 	return o.Secure && o.TLSHandshakeFirst && !(&dialer{g}).SkipTLSHandshake()
 }
 
-// setNextServer makes nats.go dial this server next, without a delay. With nil, nats.go chooses the server.
-func (g *guard) setNextServer(next *standby.Candidate) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+// setNextServer makes nats.go dial this server next, without a delay. With nil, nats.go chooses the server. The caller
+// holds mu.
+func (g *guard) setNextServer(next *candidate) {
 	if g.nextServer != nil {
-		g.nextServer.Close()
+		// Owned by the guard. Ends with Close, which may block if the program's dialer has made the connection.
+		go g.nextServer.close()
 	}
-	g.nextServer = nil
-	if next != nil {
-		g.nextServer = &candidate{Candidate: *next}
-	}
+	g.nextServer = next
 }
 
 // takeCandidate is called when nats.go dials address. It returns the address to use, which may be another one of the same
 // host name. The result has a connection if the guard has made one that can still be used.
-func (g *guard) takeCandidate(address string) standby.Candidate {
+func (g *guard) takeCandidate(address string) candidate {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	next := g.nextServer
@@ -83,13 +95,13 @@ func (g *guard) takeCandidate(address string) standby.Candidate {
 		if !canChooseServer {
 			dialsIt = address == next.Address
 		}
-		if dialsIt && next.IsFresh(time.Now()) {
-			return next.Candidate
+		if dialsIt && time.Since(next.answered) < lines.ProbeLife {
+			return *next
 		}
-		next.Close()
+		next.close()
 		if dialsIt {
 			address = cmp.Or(next.Address, address)
 		}
 	}
-	return standby.Candidate{Target: standby.Target{Address: address}}
+	return candidate{Target: search.Target{Address: address}}
 }

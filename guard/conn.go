@@ -15,9 +15,8 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
-	"vigil/internal/client/merge"
-	"vigil/internal/client/standby"
 )
 
 // conn is the transport that nats.go uses, below its TLS and WebSocket. With it, the guard sees when data arrives, and
@@ -66,20 +65,19 @@ type conn struct {
 	mu sync.Mutex
 
 	// Guarded by mu.
-	server     string // name or URL of the server for events
-	identity   serverIdentity
-	pingWaits  bool      // a PING waits for nats.go's lock
-	slowLink   bool      // a write has delayed a PING for longer than slowWrite
-	pings      []*ping   // unanswered, the oldest first
-	lastPing   time.Time // when the last PING was sent
-	confirmed  int64     // writtenBytes at the last answered PING: the server has received these bytes
-	pongs      liveness.PongTimes
-	lacksSince time.Time
-	answered   liveness.Answers // for the merger
-	path       liveness.Path
-	answers    []liveness.Answer // PONGs since the last call of Facts
-	promise    heartbeat.Promise
-	evidence   heartbeat.Evidence
+	server    string // name or URL of the server for events
+	identity  serverIdentity
+	pingWaits bool      // a PING waits for nats.go's lock
+	slowLink  bool      // a write has delayed a PING for longer than slowWrite
+	pings     []*ping   // unanswered, the oldest first
+	lastPing  time.Time // when the last PING was sent
+	confirmed int64     // writtenBytes at the last answered PING: the server has received these bytes
+	pongs     liveness.PongTimes
+	answered  liveness.Answers // for the merger
+	path      liveness.Path
+	answers   []liveness.Answer // PONGs since the last call of Facts
+	promise   heartbeat.Promise
+	evidence  heartbeat.Evidence
 
 	numPongs        int
 	receivedAtPongs [2]int64 // Activity.Received at the last two PONGs, the older first
@@ -135,7 +133,7 @@ func (c *conn) read(b []byte) (int, error) {
 		return n, nil
 	}
 	c.reading.Store(true)
-	n, err := c.Socket.Read(b)
+	n, err := c.readSocket(b)
 	c.reading.Store(false)
 	if n == 0 {
 		// If the program has called Drain, letDrain delays the report of the loss.
@@ -145,6 +143,18 @@ func (c *conn) read(b []byte) (int, error) {
 		return 0, err
 	}
 	return n, nil
+}
+
+// maxOldData is the time after a loss in which nats.go may still read data that arrived before it.
+const maxOldData = time.Second
+
+// readSocket reads from the socket. nats.go's reader may have waited for a blocked write until the connection became
+// stale. Without TCP_INFO, only a read that waits shows that its data has arrived after the loss.
+func (c *conn) readSocket(b []byte) (int, error) {
+	if s := c.stale.Load(); s != nil && !s.loss.TCP.Known && time.Since(s.loss.At) < maxOldData {
+		return c.Socket.ReadOld(b)
+	}
+	return c.Socket.Read(b)
 }
 
 // Write is called by nats.go, TLS or the WebSocket.
@@ -244,10 +254,10 @@ func (c *conn) SetWriteDeadline(t time.Time) error {
 
 // Close is called by nats.go: the program closes the connection, or nats.go has found an error.
 func (c *conn) Close() error {
-	// A stale connection may work again, and nats.go may drain and close it before handleStale detects that. So check
+	// A stale connection may work again, and nats.go may drain and close it before awaitRecovery detects that. So check
 	// now, to report that it has resumed.
-	if s, now := c.stale.Load(), time.Now(); s != nil && !c.hasEnded() && standby.IsAlive(c.Activity, s.loss, liveness.TCPInfo(c.Conn, c.Activity), now) {
-		c.markAlive(now)
+	if s, now := c.stale.Load(), time.Now(); s != nil && !c.hasEnded() && liveness.IsAlive(c.Activity, s.loss, liveness.TCPInfo(c.Conn, c.Activity), now) {
+		c.guard.onAlive(c)
 	}
 	if c.guard.isClosedForGood() {
 		c.sendHeldBeforeClose()
@@ -299,10 +309,7 @@ func (c *conn) closeWith(loss *connection.Loss) {
 			c.allowReport()
 		}
 		close(c.ended)
-		// markStale has reported the loss of a stale connection. Report it again only if c is in use again since then.
-		if stale == nil || c.guard.isInUse(c) {
-			c.guard.onLost(c, loss)
-		}
+		c.guard.onLoss(c, lines.Ended, loss)
 		c.closeSocket(loss.Cause)
 	})
 }
@@ -375,7 +382,8 @@ func (c *conn) watch() {
 				c.closeWith(loss)
 				return
 			}
-			if alive := c.guard.handleStale(c, loss); !alive {
+			isAlive := c.awaitRecovery(loss)
+			if !isAlive {
 				return
 			}
 		}
@@ -387,19 +395,7 @@ func (c *conn) watch() {
 func (c *conn) deafFrom() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	from := c.pongs.DeafFrom(liveness.Suspended() - c.suspendedBefore)
-	if !c.lacksSince.IsZero() && c.lacksSince.Before(from) {
-		return c.lacksSince.Add(-merge.Overlap)
-	}
-	return from
-}
-
-// setLacksSince records since when only a second server has some messages, or the zero time. The ordinary subscriptions
-// may have missed messages since then, too.
-func (c *conn) setLacksSince(t time.Time) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.lacksSince = t
+	return c.pongs.DeafFrom(liveness.Suspended() - c.suspendedBefore)
 }
 
 func (c *conn) roundTrip() time.Duration {

@@ -11,8 +11,9 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
-	"vigil/internal/client/standby"
+	"vigil/internal/client/search"
 )
 
 // emitRetrying is called before each attempt to connect. It emits EventRetrying, except for the very first attempt.
@@ -62,11 +63,8 @@ func (g *guard) onConnected(c *conn, at time.Time) {
 		g.mu.Unlock()
 		return
 	}
-	e := connection.Event{Kind: connection.EventConnected, At: at}
-	if g.current.Loss != nil {
-		e.Kind, e.Loss, e.Attempt = connection.EventResumed, g.current.Loss, g.current.Attempt
-	}
-	g.inUse, g.lastErr, g.connectedEvent = c, nil, &e
+	g.inUse, g.lastErr, g.connectedEvent = c, nil, &connection.Event{Kind: connection.EventConnected, At: at}
+	g.driver.open(c, at)
 	g.current.State, g.current.Since, g.current.Attempt, g.current.Next = connection.StateConnected, at, 0, time.Time{}
 	g.current.Server = c.name()
 	g.mu.Unlock()
@@ -96,7 +94,7 @@ func (g *guard) queryServer(c *conn) {
 		c.rename(u.Scheme + "://" + u.Host) // without user, password and token
 	}
 	if ip, err := nc.GetClientIP(); err == nil && !c.hasEnded() {
-		c.addInfo(standby.Info{ClientIP: ip.String()})
+		c.addInfo(search.Info{ClientIP: ip.String()})
 	}
 	g.learnServers(c)
 	g.mu.Lock()
@@ -105,37 +103,56 @@ func (g *guard) queryServer(c *conn) {
 		g.emitConnected(c)
 	}
 	g.mu.Unlock()
+	g.tickForMerger()
 	g.refreshDrops()
 	g.targets(context.Background(), c) // stores the addresses of all servers, in case DNS fails during a later search
 }
 
-// onAlive is called when c is alive again after it was stale.
-func (g *guard) onAlive(c *conn, now time.Time) {
+// onAlive is called when data has arrived on c after it was stale.
+func (g *guard) onAlive(c *conn) {
 	g.addSubscriptionsToOutage()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if c.hasEnded() || g.current.State != connection.StateReconnecting {
+	if g.driver.own == c && !c.hasEnded() {
+		g.driver.step(lines.Event{Kind: lines.Alive})
+	}
+}
+
+// reportResumed carries out lines.ReportResumed. The event of a new connection waits for queryServer. The caller holds mu.
+func (g *guard) reportResumed(c *conn, loss *connection.Loss, o liveness.Outage) {
+	e := connection.Event{Kind: connection.EventResumed, At: o.To, Server: c.name(), Loss: loss, Attempt: g.current.Attempt}
+	if !o.IsRevived {
+		g.connectedEvent = &e
 		return
 	}
-	e := connection.Event{Kind: connection.EventResumed, At: now, Server: c.name(), Loss: g.current.Loss, Attempt: g.current.Attempt}
+	c.markAlive()
+	if g.current.State != connection.StateReconnecting { // the program has called Close
+		return
+	}
 	g.outage.IsRevived = true
 	g.outage.describe(&e, c)
 	g.emit(e)
 	g.inUse, g.lastErr = c, nil
-	g.current.State, g.current.Since, g.current.Loss, g.current.Attempt, g.current.Next = connection.StateConnected, now, nil, 0, time.Time{}
+	g.current.State, g.current.Since, g.current.Loss, g.current.Attempt, g.current.Next = connection.StateConnected, e.At, nil, 0, time.Time{}
 }
 
-// onLost is called when c becomes stale or is closed. It emits EventLost if c was in use.
-func (g *guard) onLost(c *conn, loss *connection.Loss) {
-	defer g.wakeMerger()
+// onLoss is called with lines.Stale when c becomes stale, and with lines.Ended when it is closed.
+func (g *guard) onLoss(c *conn, kind lines.EventKind, loss *connection.Loss) {
+	if g.parent != nil {
+		defer g.parent.tick()
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.inUse != c {
-		if c.watched.Load() { // c was lost before its subscriptions were confirmed: a failed attempt
-			g.lastErr = loss
-		}
-		return
+	switch {
+	case g.driver.own == c:
+		g.driver.lose(kind, loss)
+	case c.watched.Load(): // c was lost before its subscriptions were confirmed: a failed attempt
+		g.lastErr = loss
 	}
+}
+
+// reportLost carries out lines.ReportLost. The caller holds mu.
+func (g *guard) reportLost(c *conn, loss *connection.Loss, o liveness.Outage) {
 	g.emitConnected(c)
 	g.inUse, g.lostRTT = nil, c.idleRTT()
 	g.current.LastHeard, g.current.RTT, g.current.Loss = c.Activity.LastHeard(), c.roundTrip(), loss
@@ -144,7 +161,7 @@ func (g *guard) onLost(c *conn, loss *connection.Loss) {
 	}
 	g.current.State, g.current.Since = connection.StateReconnecting, loss.At
 	unconfirmed := c.unconfirmed()
-	g.outage = outage{Outage: liveness.Outage{Cause: loss.Cause, From: c.deafFrom()}, server: c.knownIdentity(), address: c.address, unconfirmed: unconfirmed}
+	g.outage = outage{Outage: o, server: c.knownIdentity(), address: c.address, unconfirmed: unconfirmed}
 	g.order.lost, g.order.plan = c, nil
 	lost := connection.Event{Kind: connection.EventLost, At: loss.At, Server: loss.Server, Loss: loss, Unconfirmed: unconfirmed}
 	if g.ncClosed == nil && errors.Is(loss, errByNATS) { // see emitDeferredLoss
@@ -154,10 +171,10 @@ func (g *guard) onLost(c *conn, loss *connection.Loss) {
 	g.emit(lost)
 }
 
-// emitDeferredLoss emits the EventLost that onLost has deferred, if there is one. The caller holds mu.
+// emitDeferredLoss emits the EventLost that reportLost has deferred, if there is one. The caller holds mu.
 //
-// If the program has called Close, there must be no EventLost. But until the goroutine guard.follow runs, onLost
-// cannot know whether it has. So onLost defers the event if nats.go closes the connection that early.
+// If the program has called Close, there must be no EventLost. But until the goroutine guard.follow runs, reportLost
+// cannot know whether it has. So reportLost defers the event if nats.go closes the connection that early.
 func (g *guard) emitDeferredLoss() {
 	if g.deferredLoss != nil {
 		g.emit(*g.deferredLoss)
@@ -181,7 +198,7 @@ func (g *guard) onState(c *conn, state heartbeat.State, now time.Time) {
 // onClosed emits EventClosed when nats.go has closed the connection for good. The event has the reason, unless the
 // program itself has closed the connection.
 func (g *guard) onClosed(nc *nats.Conn) {
-	g.setNextServer(nil)
+	g.resolver.Close()
 	lastError, errorHandler := nc.LastError(), nc.ErrorHandler()
 	if errors.Is(lastError, nats.ErrNoServers) && len(nc.Servers()) > 0 {
 		lastError = nil // not the reason: nats.go also sets ErrNoServers if the program calls Close between two attempts
@@ -195,6 +212,7 @@ func (g *guard) onClosed(nc *nats.Conn) {
 	e := connection.Event{Kind: connection.EventClosed, At: now, Err: endReason(lastError, len(g.ncDrains) > 0, nc.Opts.IgnoreAuthErrorAbort, g.current, g.lastErr, now)}
 	g.current.State, g.current.Since = connection.StateClosed, now
 	close(g.closed)
+	g.setNextServer(nil)
 	g.emit(e)
 	if g.eventsUnused && e.Err != nil && errorHandler != nil {
 		// Owned by the guard. Ends when the program's handler returns.

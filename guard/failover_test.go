@@ -19,7 +19,7 @@ import (
 	"vigil/broker/brokertest/natstest"
 	"vigil/connection"
 	"vigil/guard"
-	"vigil/internal/client/standby"
+	"vigil/internal/client/lines"
 	"vigil/internal/testsupport/testenv"
 )
 
@@ -84,7 +84,7 @@ func TestStaysWithoutLoginElsewhere(t *testing.T) {
 			lost := r.awaitNow(connection.EventLost)
 			publish(t, nc, 1, 10)
 			retry := r.awaitRetryFor(reason)
-			for testenv.All() && retry.At.Sub(lost.At) < standby.MaxSearch+time.Second {
+			for testenv.All() && retry.At.Sub(lost.At) < lines.MaxSearch+time.Second {
 				retry = r.awaitRetryFor(reason)
 			}
 			first.Thaw(t)

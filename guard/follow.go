@@ -6,6 +6,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/connection"
+	"vigil/internal/client/lines"
 )
 
 // isUsedTwice is called when nats.go dials. It reports whether another *nats.Conn uses this guard, for example because
@@ -87,7 +88,7 @@ func (g *guard) onFirstConnect(nc *nats.Conn) {
 	c.watch()
 	g.onConnected(c, time.Now())
 	if c.hasEnded() { // if it ended before onConnected, the loss was not reported
-		g.onLost(c, c.loss)
+		g.onLoss(c, lines.Ended, c.loss)
 	}
 	// Owned by nc. Ends when nc is closed.
 	go g.follow(nc)
@@ -156,9 +157,6 @@ func (g *guard) onDialled(c *conn) {
 	previous := g.conn
 	g.conn, g.known.id = c, ""
 	g.mu.Unlock()
-	if g.parent != nil {
-		g.parent.onExtraDialled(c)
-	}
 	if previous != nil {
 		c.previous = previous.previous
 		if previous.holdsData() {

@@ -11,8 +11,9 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
-	"vigil/internal/client/standby"
+	"vigil/internal/client/search"
 )
 
 // Config configures a guard. The zero value of each field is its default. Do not change a Config after passing it on.
@@ -88,7 +89,9 @@ func (r reporter) Report() connection.Report {
 	report.Stats.InMessages = int64(atomic.LoadUint64(&r.nc.InMsgs))
 	report.Stats.InBytes = int64(atomic.LoadUint64(&r.nc.InBytes))
 	report.Stats.Dropped.Messages = g.drops.update()
-	report.Stats.SecondLines = g.secondLines.Load()
+	if m := g.merger.Load(); m != nil {
+		report.Stats.SecondLines = m.adopted.Load()
+	}
 	report.Status = g.status()
 	return g.hub.Complete(report, time.Now())
 }
@@ -117,12 +120,10 @@ type guard struct {
 	log        *liveness.Log   // used only by that goroutine
 
 	drops    dropCounter
-	resolver standby.Resolver
+	resolver search.Resolver
 
-	merger      atomic.Pointer[merger] // nil without a Subscription; changed with mu held
-	secondLines atomic.Int64           // extra connections that mergers have used
-	plainSubs   atomic.Int64           // subscriptions from startPlain that have not ended
-	parent      *guard                 // for an extra connection, the guard of the program's connection; else nil
+	merger atomic.Pointer[merger] // nil without a Subscription; changed with mu held
+	parent *guard                 // for an extra connection, the guard of the program's connection; else nil
 
 	closed   chan struct{} // closed with EventClosed
 	followed chan struct{} // closed when follow has set ncDrains
@@ -146,6 +147,7 @@ type guard struct {
 	lastErr        error             // of the last attempt to connect
 	known          serverList        // nats.go's servers
 	order          serverOrder
+	driver         driver
 	nextServer     *candidate // the server that nats.go must dial next; nil if nats.go chooses
 }
 
@@ -157,9 +159,9 @@ func newGuard(cfg Config) (*guard, error) {
 		return nil, fmt.Errorf("guard: %w", err)
 	}
 	if cfg.PausedWait == 0 {
-		cfg.PausedWait = standby.DefaultPausedWait
+		cfg.PausedWait = lines.DefaultPausedWait
 	}
 	g := &guard{cfg: cfg, closed: make(chan struct{}), followed: make(chan struct{}), dialing: make(chan struct{}, 1), eventsUnused: cfg.OnEvent == nil && cfg.Logger == nil, current: connection.Status{Since: time.Now()}}
-	g.queue = g.hub.Add()
+	g.queue, g.driver = g.hub.Add(), newDriver(g)
 	return g, nil
 }

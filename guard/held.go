@@ -12,9 +12,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/nats-io/nats.go"
+	"vigil/internal/client/lines"
 
-	"vigil/internal/client/standby"
+	"github.com/nats-io/nats.go"
 )
 
 // heldWrites has data of nats.go that the socket has not accepted: writes on a stale or lost connection, and what
@@ -50,7 +50,7 @@ func (c *conn) awaitHeldSpace() error {
 	if s == nil || !c.isHeldFull() {
 		return nil
 	}
-	if time.Since(s.loss.At) < standby.MaxSearch {
+	if time.Since(s.loss.At) < lines.MaxSearch {
 		c.awaitEndOfStale(s, maxHold)
 		return nil
 	}

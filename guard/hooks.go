@@ -174,9 +174,9 @@ func (g *guard) dial(network, address string) (net.Conn, error) {
 	g.mu.Unlock()
 	next := g.takeCandidate(address)
 	address = next.Address
-	if next.Conn != nil { // the guard has already connected to this server
-		c := newConn(g, next.Conn, eventName(address))
-		c.readAhead = next.Info
+	if next.conn != nil { // the guard has already connected to this server
+		c := newConn(g, next.conn, eventName(address))
+		c.readAhead = next.info
 		g.onDialled(c)
 		return c, nil
 	}

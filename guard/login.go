@@ -7,9 +7,9 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/nats-io/nats.go"
+	"vigil/internal/client/search"
 
-	"vigil/internal/client/standby"
+	"github.com/nats-io/nats.go"
 )
 
 // handlerOptions are the fields of nats.Options with the program's handlers. nats.go changes some of them under its lock.
@@ -31,7 +31,7 @@ func withoutHandlers(o *nats.Options) (result nats.Options) {
 
 // reconnectOptions returns options for one connection to t that logs in as a reconnect of nats.go would do now. They have
 // no handlers. The caller sets the dialer.
-func (g *guard) reconnectOptions(t standby.Target) nats.Options {
+func (g *guard) reconnectOptions(t search.Target) nats.Options {
 	g.mu.Lock()
 	o := withoutHandlers(&g.nc.Opts)
 	login, isKnown := g.known.logins[t.URL.Host]
@@ -51,7 +51,7 @@ func (g *guard) reconnectOptions(t standby.Target) nats.Options {
 
 // loginOptions returns the options for a second line to t. If the program's server demands TLS, they demand it of t, too.
 // The caller sets the dialer.
-func (g *guard) loginOptions(t standby.Target) nats.Options {
+func (g *guard) loginOptions(t search.Target) nats.Options {
 	o := g.reconnectOptions(t)
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -90,15 +90,17 @@ func (g *guard) serializeLoginCallbacks(o *nats.Options) {
 
 // loginDialer is the nats.CustomDialer of the guard's own logins. It closes its connection when ctx ends.
 type loginDialer struct {
-	guard   *guard
-	ctx     context.Context
-	address string
+	guard     *guard
+	ctx       context.Context
+	address   string
+	connected func()
 }
 
 // Dial connects to p.address. It ignores the address from nats.go.
 func (p *loginDialer) Dial(network, _ string) (net.Conn, error) {
 	nc, err := p.guard.open(p.ctx, network, p.address, searchDialTimeout)
 	if err == nil {
+		p.connected()
 		context.AfterFunc(p.ctx, func() { nc.Close() })
 	}
 	return nc, err

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"vigil/internal/client/liveness"
-	"vigil/internal/client/standby"
+	"vigil/internal/client/search"
 )
 
 // The ranks of addresses for the next connection, the best first.
@@ -21,11 +21,10 @@ const (
 // serverOrder has the facts that change nats.go's order of servers. Its addresses have the form of eventName.
 type serverOrder struct {
 	silent    liveness.SilentServers
-	hasSilent bool  // silent was used
-	second    *conn // the transport of the extra connection that was dialled last, or nil
+	hasSilent bool // silent was used
 
-	lost *conn            // the last transport that was lost, until plan is made for it
-	plan []standby.Target // nats.go tries each of these once, and then chooses itself
+	lost *conn           // the last transport that was lost, until plan is made for it
+	plan []search.Target // nats.go tries each of these once, and then chooses itself
 }
 
 // dialledAddress returns the eventName of the address that c leads to. For an extra connection, c.address has the host
@@ -54,20 +53,13 @@ func (c *conn) avoidServer() {
 	g.order.hasSilent = true
 }
 
-// onExtraDialled is called with the transport of each extra connection.
-func (g *guard) onExtraDialled(c *conn) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.order.second = c
-}
-
 // secondLineAddress returns the address of the second line, or "" if none works. The caller holds mu.
 func (g *guard) secondLineAddress() string {
-	c := g.order.second
-	if g.current.SecondLine == "" || c == nil || c.hasEnded() || c.stale.Load() != nil {
+	x := g.driver.spare
+	if g.current.SecondLine == "" || x == nil || x.hasFailed() {
 		return ""
 	}
-	return c.dialledAddress()
+	return x.transport.dialledAddress()
 }
 
 // ranking returns a function that ranks a host and port. The caller holds mu, also while it uses the function.
@@ -101,9 +93,9 @@ func (g *guard) planReconnect(servers []*url.URL) {
 	defer g.mu.Unlock()
 	g.order.lost = nil
 	rankOf := g.ranking("")
-	if slices.ContainsFunc(all, func(t standby.Target) bool { return rankOf(t.Address) != rankOther }) {
+	if slices.ContainsFunc(all, func(t search.Target) bool { return rankOf(t.Address) != rankOther }) {
 		rankOf = g.ranking(lost.address)
-		g.order.plan = slices.DeleteFunc(all, func(t standby.Target) bool { return rankOf(t.Address) > rankOther })
+		g.order.plan = slices.DeleteFunc(all, func(t search.Target) bool { return rankOf(t.Address) > rankOther })
 	}
 }
 
@@ -117,7 +109,7 @@ func (g *guard) followPlan(servers []*url.URL) {
 		t := g.order.plan[0]
 		g.order.plan = g.order.plan[1:]
 		if slices.ContainsFunc(servers, func(u *url.URL) bool { return u.Host == t.URL.Host }) {
-			g.nextServer = &candidate{Candidate: standby.Candidate{Target: t}}
+			g.nextServer = &candidate{Target: t}
 		}
 	}
 }
@@ -126,14 +118,14 @@ func (g *guard) followPlan(servers []*url.URL) {
 // nats.go dials the same one. followPlan replaces this choice if the ranks of the addresses differ.
 func (g *guard) preferOtherServer() {
 	g.mu.Lock()
+	defer g.mu.Unlock()
 	inUse, err := url.Parse(g.known.inUse)
-	var next *standby.Candidate
+	var next *candidate
 	for _, s := range g.known.servers {
-		next = &standby.Candidate{Target: standby.Target{URL: s}}
+		next = &candidate{Target: search.Target{URL: s}}
 		if err != nil || s.Host != inUse.Host {
 			break
 		}
 	}
-	g.mu.Unlock()
 	g.setNextServer(next)
 }

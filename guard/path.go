@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"vigil/internal/client/liveness"
-	"vigil/internal/client/standby"
+	"vigil/internal/client/search"
 )
 
 // handshake has what the guard observes while nats.go logs in. Only the goroutine that logs in changes it.
@@ -20,17 +20,17 @@ type handshake struct {
 func (c *conn) observeInfo(data []byte) {
 	h := &c.handshake
 	h.firstLine = append(h.firstLine, data...)
-	mayContinue := len(h.firstLine) <= standby.MaxInfo && bytes.HasPrefix(h.firstLine, []byte("I"))
+	mayContinue := len(h.firstLine) <= search.MaxInfo && bytes.HasPrefix(h.firstLine, []byte("I"))
 	if mayContinue && !bytes.Contains(data, []byte("\n")) {
 		return
 	}
-	info, _ := standby.ParseInfo(h.firstLine) // nats.go reports an INFO that is not valid
+	info, _ := search.ParseInfo(h.firstLine) // nats.go reports an INFO that is not valid
 	h.firstLine, h.hasLine = nil, true
 	c.addInfo(info)
 	c.identify(info.ID, info.Cluster)
 }
 
-func (c *conn) addInfo(info standby.Info) {
+func (c *conn) addInfo(info search.Info) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.path.AddInfo(info.Port, info.ClientIP)

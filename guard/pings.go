@@ -145,7 +145,7 @@ func (c *conn) pingAnswered(p *ping, answered bool) {
 	c.mu.Unlock()
 	if answered {
 		c.guard.onConnected(c, now)
-		c.guard.wakeMerger()
+		c.guard.root().tickForMerger()
 	}
 }
 
@@ -158,4 +158,14 @@ func (c *conn) unconfirmed() connection.Tally {
 		return connection.Tally{Bytes: n}
 	}
 	return connection.Tally{}
+}
+
+// pingState returns the PONGs of c, and since when a PING is unanswered, or the zero time.
+func (c *conn) pingState() (answers liveness.Answers, asked time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.pings) > 0 {
+		asked = c.pings[0].sent
+	}
+	return c.answered, asked
 }

@@ -4,49 +4,38 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/standby"
+	"vigil/internal/client/lines"
 )
 
-// handleStale keeps a stale connection open while it searches for a server that accepts the login. It returns true when data
-// arrives on the stale connection again. It returns false when the connection has ended, for example because
-// handleStale has closed it in favour of another server.
-func (g *guard) handleStale(c *conn, loss *connection.Loss) (alive bool) {
-	hasSentPing := c.hasSentPing()
+// awaitRecovery is called when the connection in use is stale. It returns true when data arrives again, and false when the
+// connection has ended, for example because the driver has closed it in favour of another server.
+func (c *conn) awaitRecovery(loss *connection.Loss) (isAlive bool) {
+	g, hasSentPing := c.guard, c.hasSentPing()
 	holds := c.markStale(loss)
-	path, began, search := c.knownPath(), time.Now(), newLoginSearch(c)
-	stale := standby.Stale{
-		Socket: &c.Socket, Server: g.idOf(c), Loss: loss, PausedWait: path.PausedWait(g.cfg.PausedWait), Ended: c.ended,
-		Search: search.steps(), MustKeep: search.mustKeep, OnCandidate: g.setNextServer,
-		OnCheck: func(tcp connection.TCPEvidence) (mayReplace bool) {
-			if g.isClosedForGood() { // Close sends the held data
-				return false
-			}
-			hasTakenAll := tcp.Acked > loss.TCP.Acked && tcp.Unacked == 0 && tcp.Unsent == 0
-			if holds && !hasSentPing && hasTakenAll {
-				// The server reads again, but has nothing to answer: the PING waited for a blocked write, and is held.
-				holds = false
-				// Owned by the connection. Ends when the socket has accepted the held data, or is closed.
-				go c.release(time.Time{})
-			}
-			if holds {
-				c.startHolding() // again, because nats.go may have replaced the deadline
-			}
-			if !g.isDraining() {
-				return true
-			}
-			// nats.go would not connect again. Its own timeouts end the drain, unless a write holds its lock.
-			if c.writing.Load() && time.Since(began) > standby.MaxSearch {
-				c.closeWith(loss)
-			}
-			return false
-		},
+	isAlive = c.watcher.AwaitRecovery(loss, c.ended, func(tcp connection.TCPEvidence) {
+		g.tick()                 // the program may have called Drain or Close
+		if g.isClosedForGood() { // Close sends the held data
+			return
+		}
+		hasTakenAll := tcp.Acked > loss.TCP.Acked && tcp.Unacked == 0 && tcp.Unsent == 0
+		if holds && !hasSentPing && hasTakenAll {
+			// The server reads again, but has nothing to answer: the PING waited for a blocked write, and is held.
+			holds = false
+			// Owned by the connection. Ends when the socket has accepted the held data, or is closed.
+			go c.release(time.Time{})
+		}
+		if holds {
+			c.startHolding() // again, because nats.go may have replaced the deadline
+		}
+		// nats.go's own timeouts end a drain, unless a write holds its lock.
+		if g.isDraining() && c.writing.Load() && time.Since(loss.At) > lines.MaxSearch {
+			c.closeWith(loss)
+		}
+	})
+	if isAlive {
+		c.guard.onAlive(c)
 	}
-	if alive = stale.Await(); alive {
-		c.markAlive(time.Now())
-	} else {
-		c.closeWith(loss)
-	}
-	return alive
+	return c.stale.Load() == nil
 }
 
 // staleness is the state of a connection while it is stale.
@@ -67,10 +56,10 @@ func (c *conn) markStale(loss *connection.Loss) (holds bool) {
 	if holds {
 		c.startHolding()
 	}
-	if g.parent != nil { // the merger may close the extra connection at any time
+	if g.parent != nil { // its parent may close the extra connection at any time
 		c.avoidServer()
 	}
-	g.onLost(c, loss)
+	g.onLoss(c, lines.Stale, loss)
 	g.addSubscriptionsToOutage()
 	return holds
 }
@@ -80,15 +69,9 @@ func kernelAcknowledges(cause connection.Cause) bool {
 	return cause == connection.CauseFrozen || cause == connection.CauseNotReading
 }
 
-// markAlive ends the stale state, emits EventResumed, and sends the held data. If another
-// goroutine has already done so, markAlive does nothing.
-func (c *conn) markAlive(now time.Time) {
-	c.guard.onAlive(c, now) // emits the event, unless the guard's state is already "connected"
-	s := c.stale.Swap(nil)
-	if s == nil {
-		return
-	}
-	close(s.aliveAgain)
-	// This goroutine belongs to the connection. It ends when the socket has accepted the held data.
+// markAlive ends the stale state, and sends the held data.
+func (c *conn) markAlive() {
+	close(c.stale.Swap(nil).aliveAgain)
+	// Owned by the connection. Ends when the socket has accepted the held data.
 	go c.release(time.Time{})
 }

@@ -8,8 +8,9 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
-	"vigil/internal/client/standby"
+	"vigil/internal/client/search"
 )
 
 const (
@@ -19,8 +20,6 @@ const (
 	// maxLoginAge is how long a trial login counts for its address. A load balancer may pass every second connection to the
 	// dead server, so an attempt cannot always need two that work.
 	maxLoginAge = 3 * time.Second
-	// maxLoginBackoff limits the wait between two rounds of refused logins, which is a quarter of the search's age.
-	maxLoginBackoff = 5 * time.Second
 	// answerMemory is how long a server counts as answering. It covers a round with ten silent addresses, and the backoff.
 	answerMemory = 30 * time.Second
 )
@@ -28,9 +27,9 @@ const (
 // loginSearch looks for a server that accepts the program's login, and so can replace a stale connection.
 type loginSearch struct {
 	// Fixed after construction.
+	*search.Search[*candidate]
 	guard *guard
 	old   *conn
-	began time.Time
 
 	mu sync.Mutex
 
@@ -40,25 +39,36 @@ type loginSearch struct {
 	refusal  error                // why the last login at a server that answers has failed; nil after a login has worked
 }
 
-func newLoginSearch(old *conn) *loginSearch {
-	return &loginSearch{guard: old.guard, old: old, began: time.Now(), loggedIn: make(map[string]time.Time)}
+func newLoginSearch(r search.Request, old *conn) *loginSearch {
+	g := old.guard
+	s := &loginSearch{guard: g, old: old, loggedIn: make(map[string]time.Time)}
+	s.Search = search.New(context.Background(), r, search.Host[*candidate]{
+		Timing: search.ProbeTiming((loginRoundTrips + closeRoundTrips + infoRoundTrips) * old.idleRTT()), Overlaps: true,
+		Targets: func(ctx context.Context) []search.Target { return g.targets(ctx, old) },
+		Try:     s.try, Discard: (*candidate).close, Failed: s.failed,
+		Planned: func(t search.Target, wait time.Duration) {
+			if wait == 0 {
+				g.emitRetrying(eventName(t.Address))
+			}
+		},
+	})
+	return s
 }
 
-// steps returns the search in the form that package standby runs.
-func (s *loginSearch) steps() standby.Search {
-	return standby.Search{
-		Targets: func(ctx context.Context) []standby.Target { return s.guard.targets(ctx, s.old) },
-		Begin: func(t standby.Target) time.Duration {
-			s.guard.emitRetrying(eventName(t.Address))
-			return (loginRoundTrips + closeRoundTrips + infoRoundTrips) * s.old.idleRTT()
-		},
-		Try: s.try, Failed: s.failed, Backoff: s.backoff,
+// failureOf returns the result of an attempt, or nil if err is. wasAnswered is true if the server has sent data.
+func failureOf(err error, wasAnswered bool) *search.Failure {
+	switch {
+	case err == nil:
+		return nil
+	case wasAnswered:
+		return &search.Failure{Outcome: search.Rejected, Err: err}
 	}
+	return &search.Failure{Outcome: search.NotListening, Err: err}
 }
 
 // try logs in at a server. If that works, it makes the connection for nats.go.
-func (s *loginSearch) try(ctx context.Context, t standby.Target) (*standby.Candidate, error) {
-	ctx, cancel := context.WithTimeout(ctx, standby.MaxSearch)
+func (s *loginSearch) try(ctx context.Context, t search.Attempt) (*candidate, *search.Failure) {
+	ctx, cancel := context.WithTimeout(ctx, lines.MaxSearch)
 	defer cancel()
 	if s.guard.clientSpeaksFirst(t.URL) {
 		return s.logIn(ctx, t)
@@ -66,16 +76,17 @@ func (s *loginSearch) try(ctx context.Context, t standby.Target) (*standby.Candi
 	s.mu.Lock()
 	isProved := time.Since(s.loggedIn[t.Address]) < maxLoginAge
 	s.mu.Unlock()
-	if isExtra := s.guard.parent != nil; !isProved && !isExtra { // an extra connection never reconnects
-		if _, err := s.logIn(ctx, t); err != nil {
-			return nil, err
+	if !isProved {
+		if _, failure := s.logIn(ctx, t); failure != nil {
+			return nil, failure
 		}
 	}
-	return s.guard.awaitInfo(ctx, t)
+	next, err := s.guard.awaitInfo(ctx, t)
+	return next, failureOf(err, false)
 }
 
 // logIn makes a trial login, and records its result.
-func (s *loginSearch) logIn(ctx context.Context, t standby.Target) (*standby.Candidate, error) {
+func (s *loginSearch) logIn(ctx context.Context, t search.Attempt) (*candidate, *search.Failure) {
 	trial := &trialLogin{guard: s.guard, target: t, rtt: s.old.idleRTT(), onAnswer: func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -93,11 +104,12 @@ func (s *loginSearch) logIn(ctx context.Context, t standby.Target) (*standby.Can
 	case trial.hasAnswer.Load() && !errors.Is(err, context.Canceled):
 		s.refusal = fmt.Errorf("guard: log in at %s: %w", eventName(t.Address), err)
 	}
-	return found, err
+	return found, failureOf(err, trial.hasAnswer.Load())
 }
 
 // failed records the reason for the next EventRetrying. A refused login is a more useful one than a silent address.
-func (s *loginSearch) failed(t standby.Target, err error) {
+func (s *loginSearch) failed(t search.Target, f search.Failure) {
+	err := f.Err
 	if refusal := s.recentRefusal(time.Now()); refusal != nil {
 		err = refusal
 	} else if errors.Is(err, context.DeadlineExceeded) { // the timeout of the search, or of the program's dialer
@@ -115,16 +127,9 @@ func (s *loginSearch) recentRefusal(now time.Time) error {
 	return s.refusal
 }
 
-func (s *loginSearch) backoff(now time.Time) time.Duration {
-	if s.recentRefusal(now) == nil {
-		return 0
-	}
-	return min(now.Sub(s.began)/4, maxLoginBackoff)
-}
-
-// mustKeep reports whether servers answer, but no login works. The program might then never get another connection.
-func (s *loginSearch) mustKeep(now time.Time) bool {
+// isRefused is lines.Facts.IsRefused. A login that hangs counts, too.
+func (s *loginSearch) isRefused(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.guard.parent == nil && now.Sub(s.answered) < answerMemory
+	return now.Sub(s.answered) < answerMemory
 }

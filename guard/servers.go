@@ -2,14 +2,12 @@ package guard
 
 import (
 	"context"
-	"net"
 	"net/url"
 	"slices"
 	"strings"
 	"time"
 
-	"vigil/internal/client/liveness"
-	"vigil/internal/client/standby"
+	"vigil/internal/client/search"
 )
 
 // serverList is the guard's copy of nats.go's list of servers. The guard needs this copy while a write is blocked: the
@@ -19,6 +17,7 @@ type serverList struct {
 	hasTLS  bool   // nats.go uses TLS with the connected server
 	inUse   string // URL of the connected server
 	id      string // server_id of the connected server, empty if it is not known yet
+	name    string // its server_name
 	cluster string // the name of that server's cluster, or empty
 }
 
@@ -31,12 +30,12 @@ func (g *guard) learnServers(c *conn) {
 			pool.servers = append(pool.servers, &url.URL{Scheme: scheme, Host: host})
 		}
 	}
-	hasTLS := tlsVersion(g.nc) != ""
+	hasTLS, name := tlsVersion(g.nc) != "", g.nc.ConnectedServerName()
 	inUse, cluster, id := g.nc.ConnectedUrl(), g.nc.ConnectedClusterName(), g.nc.ConnectedServerId()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.inUse == c && id != "" {
-		g.known = serverList{serverPool: pool, hasTLS: hasTLS, inUse: inUse, id: id, cluster: cluster}
+		g.known = serverList{serverPool: pool, hasTLS: hasTLS, inUse: inUse, id: id, name: name, cluster: cluster}
 		c.identify(id, cluster)
 	}
 }
@@ -61,15 +60,8 @@ func completeURL(server *url.URL, inUse string, given []string) string {
 	return discovered.String()
 }
 
-// idOf returns the ID of the server to which c is connected.
-func (g *guard) idOf(c *conn) liveness.ServerID {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return liveness.ServerID{Address: addressOf(c.Conn), ID: g.known.id}
-}
-
 // targets returns all addresses of all servers, the best first. The address of the connection old comes last.
-func (g *guard) targets(ctx context.Context, old *conn) []standby.Target {
+func (g *guard) targets(ctx context.Context, old *conn) []search.Target {
 	pool := readPool(g.nc, false) // the program may have called SetServerPool since the last PONG
 	g.mu.Lock()
 	if len(pool.servers) > 0 {
@@ -81,13 +73,13 @@ func (g *guard) targets(ctx context.Context, old *conn) []standby.Target {
 }
 
 // targetsOf returns the addresses of servers by their rank, and within a rank in nats.go's order.
-func (g *guard) targetsOf(ctx context.Context, servers []*url.URL, old *conn) (all []standby.Target) {
+func (g *guard) targetsOf(ctx context.Context, servers []*url.URL, old *conn) (all []search.Target) {
 	switch {
 	case old.address == inProcess && len(servers) > 0:
-		return []standby.Target{{URL: servers[0], Address: inProcess}}
+		return []search.Target{{URL: servers[0], Address: inProcess}}
 	case g.nc.Opts.SkipHostLookup:
 		for _, s := range servers {
-			all = append(all, standby.Target{URL: s, Address: s.Host})
+			all = append(all, search.Target{URL: s, Address: s.Host})
 		}
 	default:
 		all = g.resolver.Targets(ctx, servers, !g.nc.Opts.NoRandomize)
@@ -95,7 +87,7 @@ func (g *guard) targetsOf(ctx context.Context, servers []*url.URL, old *conn) (a
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	rankOf := g.ranking(old.address)
-	slices.SortStableFunc(all, func(a, b standby.Target) int { return rankOf(a.Address) - rankOf(b.Address) })
+	slices.SortStableFunc(all, func(a, b search.Target) int { return rankOf(a.Address) - rankOf(b.Address) })
 	return all
 }
 
@@ -106,14 +98,13 @@ func (g *guard) targetsOf(ctx context.Context, servers []*url.URL, old *conn) (a
 // holds its lock while it dials, and Publish waits for that lock. So a dead server must not delay the attempt to reach
 // the next one.
 func (g *guard) dialTimeout(address string, timeout time.Duration) time.Duration {
-	host, _, _ := net.SplitHostPort(address)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	others := len(g.known.servers) - 1 // number of addresses, without the first one
-	for _, hosts := range g.resolver.Known() {
-		others += len(hosts) - 1
-		if slices.Contains(hosts, host) {
-			timeout /= time.Duration(len(hosts))
+	for _, addresses := range g.resolver.Known() {
+		others += len(addresses) - 1
+		if slices.Contains(addresses, address) {
+			timeout /= time.Duration(len(addresses))
 		}
 	}
 	hasUntriedAddress := g.current.Attempt > 0 && g.current.Attempt <= others // Attempt is 0 before a loss

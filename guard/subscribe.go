@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"vigil/internal/client/merge"
+
 	"github.com/nats-io/nats.go"
 )
 
@@ -83,7 +85,7 @@ func (s *Subscription) startMerged(g *guard, handler nats.MsgHandler, ch chan *n
 	g.rehookErrors(s.nc) // the server may refuse the subscription
 	m := g.mergerFor(s.nc)
 	merged, limitErrors := &mergedSub{Subscription: s}, m.limitErrors.Load()
-	if s.own, err = m.subscribeInput(s.nc, merged, ownSide); err != nil {
+	if s.own, err = m.subscribeInput(s.nc, merged, merge.Own); err != nil {
 		return err
 	}
 	s.merger, s.merged, s.queue = m, merged, newMessageQueue(s.own, ch)
@@ -91,7 +93,7 @@ func (s *Subscription) startMerged(g *guard, handler nats.MsgHandler, ch chan *n
 	m.do(func() {
 		m.add(merged)
 		if m.limitErrors.Load() != limitErrors { // the error has arrived before add
-			m.refuse(merged, ownSide, errMayBeOverLimit)
+			m.refuse(merged, merge.Own, errMayBeOverLimit)
 		}
 	})
 	s.onEnd(func() {

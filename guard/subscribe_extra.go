@@ -4,33 +4,21 @@ import (
 	"context"
 	"time"
 
+	"vigil/internal/client/lines"
+	"vigil/internal/client/merge"
+
 	"github.com/nats-io/nats.go"
 )
 
-const (
-	// replyWait is how long an extra connection that is not needed any more stays open for replies. Later replies use the
-	// program's connection, where allow_responses may not permit them.
-	replyWait = 5 * time.Second
-	// idleWait is how long the extra connection waits for a new subscription after the last one.
-	idleWait = 2 * time.Second
-)
+// replyWait is how long an extra connection that is not needed any more stays open for replies. Later replies use the
+// program's connection, where allow_responses may not permit them.
+const replyWait = 5 * time.Second
 
-// serverFacts describes the server of a connection. id is empty while it is not known.
-type serverFacts struct {
-	id, cluster, name string
-	addresses         int // the length of nats.go's list of servers
-}
-
-func (g *guard) serverInUse() serverFacts {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return serverFacts{g.known.id, g.known.cluster, g.current.Server, len(g.known.servers)}
-}
-
-// extraConn is the connection to a second server. It has a guard of its own, and never reconnects.
+// extraConn is the spare line. It has a guard of its own, and never reconnects.
 type extraConn struct {
 	// Fixed after construction.
-	serverFacts
+	server    lines.Server
+	name      string
 	nc        *nats.Conn
 	transport *conn
 	cut       context.CancelFunc // closes the socket
@@ -39,14 +27,11 @@ type extraConn struct {
 
 	// Guarded by merger.mu, and fixed after dropExtra.
 	hasRequests bool // the program may have messages whose replies use nc
-	// isOutdated is set when nats.go dials again. Its new login may have other permissions, or belong to another account.
-	isOutdated    bool
-	handoverSince time.Time // since when nats.go is connected again, or zero
+	isOutdated  bool // nats.go has dialled again since it began
 }
 
-// canPairWith reports whether x may be another server of the same cluster.
-func (x *extraConn) canPairWith(own serverFacts) bool {
-	return own.id == "" || own.id != x.id && own.cluster == x.cluster
+func (x *extraConn) hasFailed() bool {
+	return x.transport.hasEnded() || x.transport.stale.Load() != nil
 }
 
 // close sends the buffered replies, if that takes less than a second.
@@ -59,8 +44,8 @@ func (x *extraConn) close() {
 
 // adoptExtra makes x the extra connection.
 func (m *merger) adoptExtra(x *extraConn) {
-	m.extra, m.lines[extraSide], m.open[x] = x, line{conn: x.transport}, struct{}{}
-	m.guard.secondLines.Add(1)
+	m.extra, m.open[x] = x, struct{}{}
+	m.adopted.Add(1)
 	// Owned by the guard. Ends at most replyWait and a second after dropExtra, or with the program's connection.
 	go func() {
 		x.awaitEnd(m.guard.closed)
@@ -81,7 +66,7 @@ func (x *extraConn) awaitEnd(closed <-chan struct{}) {
 	}
 	for end := time.Now().Add(replyWait); x.hasRequests && x.transport.stale.Load() == nil && time.Now().Before(end); {
 		select {
-		case <-time.After(steadyInterval):
+		case <-time.After(merge.Overlap):
 		case <-x.transport.ended:
 			return
 		case <-closed:
@@ -96,32 +81,40 @@ func (m *merger) dropExtra() {
 	if x == nil {
 		return
 	}
-	for s := range m.subs {
-		m.leaveExtra(s)
-	}
-	if x.transport.hasEnded() {
+	if x.hasFailed() {
 		x.replies.use(m.nc)
 	}
-	m.extra, m.lines[extraSide] = nil, line{}
+	m.subs.WakeAll()
+	m.catchUp()
+	m.subs.DropSpare(time.Now())
+	for _, s := range m.subs.All() {
+		m.unsubscribeExtra(s.Host)
+	}
+	m.extra = nil
 	close(x.dropped)
-	m.compareSoon()
+}
+
+// promoteExtra carries out lines.Promote.
+func (m *merger) promoteExtra() {
+	if m.own.hasEnded() { // it brings nothing more
+		m.ownDialled(m.own)
+	}
 }
 
 // leaveExtra makes the program's connection the only line of s.
 func (m *merger) leaveExtra(s *mergedSub) {
-	m.endLine(s, extraSide)
+	s.sub.LeaveSpare(time.Now())
 	m.unsubscribeExtra(s)
 }
 
 // subscribeExtra subscribes on the extra connection.
 func (m *merger) subscribeExtra(s *mergedSub) {
 	x := m.extra
-	s.at[extraSide].isRequested = true
 	s.requests++
 	request := s.requests
 	// Owned by the merger. Ends when no write holds the lock of the extra connection.
 	go func() {
-		in, err := m.subscribeInput(x.nc, s, extraSide)
+		in, err := m.subscribeInput(x.nc, s, merge.Spare)
 		if err != nil { // the connection is closed
 			return
 		}
@@ -129,7 +122,8 @@ func (m *merger) subscribeExtra(s *mergedSub) {
 		m.do(func() {
 			isWanted = s.requests == request
 			if isWanted {
-				s.at[extraSide].input, s.at[extraSide].sentAt = in, time.Now()
+				s.at[merge.Spare].input = in
+				s.sub.Sent(merge.Spare, nextPing())
 				s.limitInputs()
 			}
 			close(in.ready)
@@ -143,8 +137,9 @@ func (m *merger) subscribeExtra(s *mergedSub) {
 
 // unsubscribeExtra ends s on the extra connection. Its later messages are ignored.
 func (m *merger) unsubscribeExtra(s *mergedSub) {
-	in := s.at[extraSide].input
-	s.at[extraSide] = source{}
+	in := s.at[merge.Spare].input
+	s.at[merge.Spare] = source{}
+	s.isProtected.Store(false)
 	s.requests++
 	if in != nil {
 		// Owned by the merger. Ends when no write holds the lock of the extra connection.
@@ -153,13 +148,10 @@ func (m *merger) unsubscribeExtra(s *mergedSub) {
 }
 
 // yieldSecondLine closes all extra connections at once, because the program's connection needs their place at the servers.
-// It reports whether there was one. No search begins while the program's transport is down. The caller must not hold mu.
-func (g *guard) yieldSecondLine() (hadOne bool) {
+// No search begins while the program's transport is down. The caller must not hold mu.
+func (g *guard) yieldSecondLine() {
 	if m := g.merger.Load(); m != nil {
 		m.do(func() {
-			hadOne = len(m.open) > 0 || m.search.cancel != nil
-			m.search.reset()
-			m.catchUp()
 			m.dropExtra()
 			for x := range m.open {
 				x.replies.use(m.nc)
@@ -168,5 +160,4 @@ func (g *guard) yieldSecondLine() (hadOne bool) {
 			clear(m.open)
 		})
 	}
-	return hadOne
 }

@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"vigil/internal/client/merge"
+
 	"github.com/nats-io/nats.go"
 )
 
@@ -39,7 +41,7 @@ type input struct {
 }
 
 // subscribeInput subscribes for s. The caller must close ready when the merger has the result.
-func (m *merger) subscribeInput(nc *nats.Conn, s *mergedSub, from side) (*input, error) {
+func (m *merger) subscribeInput(nc *nats.Conn, s *mergedSub, from merge.Side) (*input, error) {
 	in := &input{ready: make(chan struct{})}
 	in.merge = func(in *input, batch []*nats.Msg, hasGap bool) { m.receive(s, from, in, batch, hasGap) }
 	sub, err := nc.Subscribe(s.subject, in.collect)

@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -10,18 +11,7 @@ import (
 	"vigil/connection"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
-	"vigil/internal/moment"
 )
-
-// side selects one of the two connections.
-type side uint8
-
-const (
-	ownSide   side = iota // the program's connection
-	extraSide             // the connection that the guard has opened
-)
-
-func (s side) other() side { return 1 - s }
 
 // merger serves all Subscriptions of one connection. While it is locked, it takes no lock of a nats.Conn and calls no code
 // of the program. So nats.go may wait for it while it holds that lock. Its methods run within do, unless they call it.
@@ -30,34 +20,31 @@ type merger struct {
 	guard *guard
 	nc    *nats.Conn
 
-	isWoken     atomic.Bool  // a goroutine is about to call check
-	limitErrors atomic.Int64 // counts nats.ErrMaxSubscriptionsExceeded on the program's connection
-	reporting   sync.Mutex   // held while the program's error handler is called for a slow subscription
+	silence [2]*liveness.SilenceTimer // by merge.Side
+
+	hasSubs, hasNews, isFull atomic.Bool  // for lines.Facts
+	adopted                  atomic.Int64 // the number of extra connections so far
+	limitErrors              atomic.Int64 // counts nats.ErrMaxSubscriptionsExceeded on the program's connection
+	reporting                sync.Mutex   // held while the program's error handler is called for a slow subscription
 
 	doing sync.Mutex // held by do, also while catchUp releases mu
 	mu    sync.Mutex
 
 	// Guarded by mu.
-	subs       map[*mergedSub]struct{}
-	memory     merge.Memory
-	lines      [2]line
+	subs       *merge.Set[*mergedSub, *nats.Msg]
+	plainSubs  int                     // subscriptions from startPlain that have not ended
+	own        *conn                   // nats.go's latest transport
 	extra      *extraConn              // nil without one
 	open       map[*extraConn]struct{} // extra, and earlier ones that are still open for replies
-	search     extraSearch
 	protection merge.Protection
-	timer      *time.Timer // calls check at checkAt
-	checkAt    time.Time
-	compareAt  time.Time // when compare is due
-	removedAt  time.Time // when a subscription last ended
+
+	posted []func() // the first one runs; guarded by guard.mu
 }
 
 // mergedSub is the merger's state for a Subscription.
 type mergedSub struct {
 	*Subscription
-	merge *merge.Merge[*nats.Msg]
-	// main is the side that is the main line of merge. It is extraSide only from the end of the program's transport until
-	// the next one is in step.
-	main     side
+	sub      *merge.Sub[*mergedSub, *nats.Msg] // nil after remove
 	at       [2]source
 	requests int  // numbers the SUBs and UNSUBs on the extra connection, so that an outdated SUB is undone
 	hasGap   bool // nats.go has dropped messages before the merge, so the counts are wrong
@@ -68,12 +55,8 @@ type mergedSub struct {
 
 // source is a subscription on one side.
 type source struct {
-	input       *input // nil until Subscribe has returned
-	isRequested bool
-	sentAt      time.Time // the SUB is before all PINGs that were requested later
-	confirmedAt time.Time // zero until the PONG for such a PING has arrived
-	isAccepted  bool      // a message has arrived, or the lines have got in step without a refusal
-	refusal     error     // of the server, or nil
+	input      *input // nil until Subscribe has returned
+	isAccepted bool   // a message has arrived, or the subscription was protected
 }
 
 // limitInputs applies the limits of the queue to both sides.
@@ -91,29 +74,12 @@ func (g *guard) mergerFor(nc *nats.Conn) *merger {
 	defer g.mu.Unlock()
 	m := g.merger.Load()
 	if m == nil {
-		m = &merger{guard: g, nc: nc, subs: make(map[*mergedSub]struct{}), open: make(map[*extraConn]struct{})}
-		m.timer = time.AfterFunc(time.Hour, g.wakeMerger)
-		m.timer.Stop()
-		m.lines[ownSide].conn = g.conn
+		m = &merger{guard: g, nc: nc, own: g.conn, open: make(map[*extraConn]struct{})}
+		m.subs = merge.NewSet(func(s *mergedSub, held **nats.Msg) { m.deliver(s, *held) })
+		m.silence = [...]*liveness.SilenceTimer{liveness.NewSilenceTimer(g.tick), liveness.NewSilenceTimer(g.tick)}
 		g.merger.Store(m)
 	}
 	return m
-}
-
-// wakeMerger is called after a PONG or a loss on a connection of g. It does not wait.
-func (g *guard) wakeMerger() {
-	if g.parent != nil {
-		g = g.parent
-	}
-	m := g.merger.Load()
-	if m == nil || m.isWoken.Swap(true) {
-		return
-	}
-	// Owned by the merger. Ends after one check.
-	go m.do(func() {
-		m.isWoken.Store(false)
-		m.check()
-	})
 }
 
 // do calls f with the merger locked.
@@ -125,26 +91,47 @@ func (m *merger) do(f func()) {
 	f()
 }
 
-// checkBy makes check run at t or earlier. It ignores the zero time.
-func (m *merger) checkBy(t time.Time) {
-	if !t.IsZero() && (m.checkAt.IsZero() || t.Before(m.checkAt)) {
-		m.checkAt = t
-		m.timer.Reset(time.Until(t))
+// post is like do, but does not wait. The calls keep their order. The caller holds guard.mu.
+func (m *merger) post(f func()) {
+	m.posted = append(m.posted, f)
+	if len(m.posted) > 1 {
+		return
+	}
+	// Owned by the merger. Ends when no call is left.
+	go func() {
+		for ; f != nil; f = m.nextPosted() {
+			m.do(f)
+		}
+	}()
+}
+
+func (m *merger) nextPosted() func() {
+	m.guard.mu.Lock()
+	defer m.guard.mu.Unlock()
+	m.posted = slices.Delete(m.posted, 0, 1)
+	if len(m.posted) == 0 {
+		return nil
+	}
+	return m.posted[0]
+}
+
+// compareSoon is called after a change.
+func (m *merger) compareSoon() {
+	hadNews := m.hasNews.Swap(true)
+	if !hadNews {
+		m.guard.tick()
 	}
 }
 
-// compareSoon is called after a change. The short wait lets one comparison serve many new subscriptions.
-func (m *merger) compareSoon() {
-	wait := max(liveness.AheadSilence, time.Duration(len(m.subs))*10*time.Microsecond)
-	m.compareAt = moment.Min(m.compareAt, time.Now().Add(wait))
-	m.checkBy(time.Now().Add(wait))
-}
+// nextPing returns a time that no earlier PING has, even on a coarse clock.
+func nextPing() time.Time { return time.Now().Add(time.Nanosecond) }
 
-// catchUp waits until the messages that have arrived are merged. Only receive runs meanwhile.
+// catchUp waits until the messages are merged that have arrived for subscriptions that are awake. Only receive runs
+// meanwhile.
 func (m *merger) catchUp() {
-	inputs := make([]*input, 0, 2*len(m.subs))
-	for s := range m.subs {
-		for _, at := range s.at {
+	inputs := make([]*input, 0, 2*len(m.subs.Awake()))
+	for _, s := range m.subs.Awake() {
+		for _, at := range s.Host.at {
 			if at.input != nil {
 				inputs = append(inputs, at.input)
 			}
@@ -156,58 +143,61 @@ func (m *merger) catchUp() {
 }
 
 // receive merges a batch of messages. The callback of in calls it, without do.
-func (m *merger) receive(s *mergedSub, from side, in *input, batch []*nats.Msg, hasGap bool) {
+func (m *merger) receive(s *mergedSub, from merge.Side, in *input, batch []*nats.Msg, hasGap bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	at, now := &s.at[from], time.Now()
 	if at.input != in {
 		return
 	}
-	at.isAccepted, m.lines[from].hasMessages = true, true
-	if at.refusal == errMayBeOverLimit {
-		at.refusal = nil
+	at.isAccepted = true
+	if from == merge.Own && s.sub.At(from).Refusal == errMayBeOverLimit {
+		s.sub.Accept()
 	}
+	holds := false
 	for _, msg := range batch {
-		m.handle(s, from, msg, now)
+		isHeld := m.handle(s, from, msg, now)
+		holds = holds || isHeld
 	}
-	for i := range m.lines {
-		m.checkBy(m.lines[i].endBatch(now))
+	switch main := s.sub.Main(); {
+	case holds:
+		m.silence[main].AddAhead(now)
+	case from == main && m.extra != nil:
+		m.silence[main].AddMessages(now)
 	}
-	s.hasGap = s.hasGap || hasGap
-	if hasGap || m.memory.IsFull() {
-		m.compareAt = time.Time{}
-		m.checkBy(now)
+	hasWoken := m.subs.TakeWoken()
+	s.hasGap = s.hasGap || hasGap && s.sub.IsMerged()
+	if hasWoken || s.hasGap {
+		m.compareSoon()
+	}
+	if holds && m.subs.IsFull() {
+		m.isFull.Store(true)
+		m.guard.tick()
 	}
 }
 
 // handle passes a message to its merge.
-func (m *merger) handle(s *mergedSub, from side, msg *nats.Msg, now time.Time) {
-	var isNew bool
-	switch {
-	case from == s.main && s.merge.IsIdle():
-		isNew = true
-	case isNoResponders(msg):
-		isNew = from == ownSide
-	case from == s.main:
-		isNew = s.merge.FromMain(keyOf(msg), now)
-	default:
-		var hold **nats.Msg
-		isNew, hold = s.merge.FromSecond(keyOf(msg), msg.Size(), now)
-		if hold != nil {
-			*hold, m.lines[s.main].isBehind = msg, true
-		}
+func (m *merger) handle(s *mergedSub, from merge.Side, msg *nats.Msg, now time.Time) (isHeld bool) {
+	var hold **nats.Msg
+	isNew, needsKey := s.sub.Sort(from, isNoResponders(msg))
+	if needsKey {
+		isNew, hold = s.sub.Receive(from, keyOf(msg), msg.Size(), now)
 	}
 	if isNew {
 		m.deliver(s, msg)
 	}
+	if hold != nil {
+		*hold = msg
+	}
+	return hold != nil
 }
 
 func keyOf(msg *nats.Msg) merge.Key {
 	return merge.KeyOfParsed(msg.Subject, msg.Reply, msg.Header, msg.Data)
 }
 
-// isNoResponders reports whether a message is a server's status 503. It has no copy: it comes only on the line that has
-// sent the request. nats.go shows a status as the header Status, which a publisher can set, too. Only the sizes differ.
+// isNoResponders reports whether a message is a server's status 503. nats.go shows a status as the header Status,
+// which a publisher can set, too. Only the sizes differ.
 func isNoResponders(msg *nats.Msg) bool {
 	if len(msg.Data) > 0 || msg.Header.Get("Status") != "503" {
 		return false
@@ -250,76 +240,49 @@ func (m *merger) reportSlow(s *mergedSub) {
 	}()
 }
 
-// deliverTo returns a function that delivers held messages of s.
-func (m *merger) deliverTo(s *mergedSub) func(**nats.Msg) {
-	return func(held **nats.Msg) { m.deliver(s, *held) }
-}
-
 // add adds a subscription that the program's connection has.
 func (m *merger) add(s *mergedSub) {
-	now := time.Now()
-	s.merge = merge.New[*nats.Msg](&m.memory)
-	s.at[ownSide] = source{input: s.own, isRequested: true, sentAt: now}
+	s.sub, s.at[merge.Own].input = m.subs.Add(s, merge.Kind{Subject: s.subject, Lines: merge.Always}), s.own
+	s.sub.Sent(merge.Own, nextPing())
 	s.limitInputs()
 	close(s.own.ready)
-	m.subs[s] = struct{}{}
-	m.protection.Expect(now)
+	m.hasSubs.Store(true)
+	m.protection.Expect(time.Now())
 	m.publishProtection(connection.Event{}, false)
 	m.compareSoon()
 }
 
 // remove is called when a subscription has ended on the program's connection. A second call does nothing.
 func (m *merger) remove(s *mergedSub) {
-	if _, ok := m.subs[s]; !ok {
+	if s.sub == nil {
 		return
 	}
 	m.leaveExtra(s)
-	delete(m.subs, s)
-	m.removedAt = time.Now()
-	if len(m.subs) == 0 {
-		m.publishProtection(m.protection.Update(merge.Facts{}, m.removedAt))
+	m.subs.Remove(s.sub)
+	s.sub, s.at[merge.Own] = nil, source{}
+	if len(m.subs.All()) == 0 {
+		m.hasSubs.Store(false)
+		m.protection.Gap.Add(m.subs.TakeGap())
+		m.publishProtection(m.protection.Update(merge.Facts{}, time.Now()))
 	}
 	m.compareSoon()
 }
 
 // ownDialled is called when nats.go has a new transport. All messages of the previous one have arrived, and none of c.
 func (m *merger) ownDialled(c *conn) {
+	m.subs.WakeAll()
 	m.catchUp()
-	m.search.reset()
-	if old := m.lines[ownSide].conn; old != nil && old.loginTried.Load() {
-		m.search.lostAddress = old.address
-	}
-	m.lines[ownSide] = line{conn: c, isDown: true, inDoubt: true}
+	m.own = c
 	if m.extra != nil {
-		m.extra.isOutdated, m.extra.handoverSince = true, time.Time{}
+		m.extra.isOutdated = true
 	}
-	m.routeReplies()
-	for s := range m.subs {
-		m.endLine(s, ownSide)
-		if s.main == extraSide {
-			s.merge.Expect()
-		} else {
-			m.unsubscribeExtra(s) // a second line must begin after the main one
-		}
-		s.at[ownSide] = source{input: s.own, isRequested: true, sentAt: s.at[ownSide].sentAt}
+	m.routeReplies([2]bool{merge.Own: true})
+	for _, s := range m.subs.Redial(time.Now()) {
+		m.unsubscribeExtra(s)
+	}
+	for _, s := range m.subs.All() {
+		s.Host.at[merge.Own].isAccepted = false
+		s.Host.isProtected.Store(false)
 	}
 	m.compareSoon()
-}
-
-// endLine is called when no more messages of s arrive from a side.
-func (m *merger) endLine(s *mergedSub, ended side) {
-	switch {
-	case s.main != ended:
-		s.merge.DropSecond()
-	case ended == ownSide && s.at[extraSide].confirmedAt.IsZero(): // nats.go's next connection owes no copies
-		s.merge.DropSecond()
-		m.protection.Gap.Add(s.merge.TakeGap(s.subject))
-		s.merge = merge.New[*nats.Msg](&m.memory)
-	default:
-		s.main = ended.other()
-		s.merge.Subscribed(time.Now()) // without its PONG, a line may hold copies of delivered messages, too
-		s.merge.Promote(m.deliverTo(s), time.Now())
-	}
-	m.protection.Gap.Add(s.merge.TakeGap(s.subject))
-	s.isProtected.Store(false)
 }

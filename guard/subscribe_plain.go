@@ -40,8 +40,10 @@ func (s *Subscription) isPlain() bool { return s.merger == nil }
 // countPlain changes the number of subscriptions from startPlain, and reports that they are not protected.
 func (m *merger) countPlain(change int) {
 	m.do(func() {
-		g := m.guard
-		facts := merge.Facts{Subs: int(g.plainSubs.Add(int64(change))), Own: g.serverInUse().name, Err: errUnknownRelease}
+		m.plainSubs += change
+		m.guard.mu.Lock()
+		facts := merge.Facts{Subs: m.plainSubs, Own: m.guard.current.Server, Err: errUnknownRelease}
+		m.guard.mu.Unlock()
 		m.publishProtection(m.protection.Update(facts, time.Now()))
 	})
 }

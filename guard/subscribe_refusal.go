@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"vigil/internal/client/merge"
+
 	"github.com/nats-io/nats.go"
 )
 
@@ -23,25 +25,28 @@ func (g *guard) onRefusal(nc *nats.Conn, err error) {
 	case errors.Is(err, nats.ErrMaxSubscriptionsExceeded):
 		m.do(func() { m.onSubscriptionLimit(nc) })
 	case errors.Is(err, nats.ErrPermissionViolation):
-		m.do(m.compareSoon)
+		m.do(func() {
+			m.subs.WakeAll() // the error does not lead to its subscription
+			m.compareSoon()
+		})
 	}
 }
 
 // onSubscriptionLimit is called when the server of nc has refused a subscription because there are too many.
 func (m *merger) onSubscriptionLimit(nc *nats.Conn) {
-	from := ownSide
+	from := merge.Own
 	switch {
 	case nc == m.nc:
 		m.limitErrors.Add(1)
 	case m.extra != nil && nc == m.extra.nc:
-		from = extraSide
+		from = merge.Spare
 	default:
 		return
 	}
-	for s := range m.subs {
-		at := &s.at[from]
-		isNew := at.confirmedAt.IsZero() || time.Since(at.confirmedAt) < refusalWait
-		if at.isRequested && at.refusal == nil && isNew && !at.isAccepted {
+	for _, sub := range m.subs.All() {
+		s, at := sub.Host, sub.At(from)
+		isNew := at.ConfirmedAt.IsZero() || time.Since(at.ConfirmedAt) < refusalWait
+		if at.IsRequested && at.Refusal == nil && isNew && !s.at[from].isAccepted {
 			m.refuse(s, from, errMayBeOverLimit)
 		}
 	}
@@ -51,19 +56,18 @@ func (m *merger) onSubscriptionLimit(nc *nats.Conn) {
 // checkPermissions looks for a permission violation on both sides. A server also sends one when it reloads its users.
 func (m *merger) checkPermissions(s *mergedSub) {
 	for i := range s.at {
-		at := &s.at[i]
-		if at.confirmedAt.IsZero() { // nats.go may still have the error of its previous server
+		at := s.sub.At(merge.Side(i))
+		if at.ConfirmedAt.IsZero() { // nats.go may still have the error of its previous server
 			continue
 		}
-		if err := at.input.permissionErr(); err != nil && err != at.refusal {
-			m.refuse(s, side(i), err)
+		if err := s.at[i].input.permissionErr(); err != nil && err != at.Refusal {
+			m.refuse(s, merge.Side(i), err)
 		}
 	}
 }
 
-// refuse records a server's refusal. In both cases only the program's connection keeps s: a second server must not deliver
-// messages that the program's own server refuses.
-func (m *merger) refuse(s *mergedSub, by side, err error) {
-	m.leaveExtra(s)
-	s.at[by].isRequested, s.at[by].refusal = true, err
+// refuse records a server's refusal.
+func (m *merger) refuse(s *mergedSub, by merge.Side, err error) {
+	s.sub.Refuse(by, err, time.Now())
+	m.unsubscribeExtra(s)
 }

@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"vigil/internal/client/merge"
+
 	"github.com/nats-io/nats.go"
 )
 
@@ -94,13 +96,13 @@ func (r *replyRoute) flush() {
 }
 
 // routeReplies selects the connection for replies, by the state of both lines.
-func (m *merger) routeReplies() {
-	x, own, extra := m.extra, &m.lines[ownSide], &m.lines[extraSide]
+func (m *merger) routeReplies(inDoubt [2]bool) {
+	x := m.extra
 	if x == nil {
 		return
 	}
-	x.replies.isPreferred.Store(own.inDoubt || x.isOutdated)
-	if extra.isDown || x.transport.hasEnded() || extra.inDoubt && !own.inDoubt {
+	x.replies.isPreferred.Store(inDoubt[merge.Own] || x.isOutdated)
+	if x.hasFailed() || inDoubt[merge.Spare] && !inDoubt[merge.Own] {
 		x.replies.use(m.nc)
 	} else {
 		x.replies.use(x.nc)

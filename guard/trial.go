@@ -10,8 +10,9 @@ import (
 
 	"github.com/nats-io/nats.go"
 
+	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
-	"vigil/internal/client/standby"
+	"vigil/internal/client/search"
 )
 
 // maxTrialClose, plus a round trip, limits the wait until a server has closed the connection of a trial login.
@@ -21,7 +22,7 @@ const maxTrialClose = 250 * time.Millisecond
 type trialLogin struct {
 	// Fixed after construction.
 	guard    *guard
-	target   standby.Target
+	target   search.Attempt
 	rtt      time.Duration
 	onAnswer func() // called when the server's first data arrives
 
@@ -30,16 +31,17 @@ type trialLogin struct {
 
 // run logs in and closes the connection. It waits until the server has closed it, too, because the connection counts for
 // max_connections until then.
-func (l *trialLogin) run(ctx context.Context) (*standby.Candidate, error) {
+func (l *trialLogin) run(ctx context.Context) (*candidate, error) {
 	socket, err := l.guard.open(ctx, "tcp", l.target.Address, searchDialTimeout)
 	if err != nil {
 		return nil, err
 	}
+	l.target.Connected()
 	defer socket.Close()
 	defer context.AfterFunc(ctx, func() { socket.Close() })()
 	c := &trialConn{Conn: socket, login: l}
-	o := l.guard.reconnectOptions(l.target)
-	o.CustomDialer, o.Timeout = c, standby.MaxSearch
+	o := l.guard.reconnectOptions(l.target.Target)
+	o.CustomDialer, o.Timeout = c, lines.MaxSearch
 	o.AsyncErrorCB = func(*nats.Conn, *nats.Subscription, error) {} // the default prints
 	nc, err := o.Connect()
 	if err != nil {
@@ -52,7 +54,7 @@ func (l *trialLogin) run(ctx context.Context) (*standby.Candidate, error) {
 	id := liveness.ServerID{Address: addressOf(socket), ID: nc.ConnectedServerId()}
 	nc.Close()
 	c.awaitClose(ctx, l.rtt+maxTrialClose)
-	return &standby.Candidate{Target: l.target, ID: id, Answered: time.Now()}, nil
+	return &candidate{Target: l.target.Target, id: id, answered: time.Now()}, nil
 }
 
 // trialConn is the transport of a trial login, and the nats.CustomDialer that returns it.

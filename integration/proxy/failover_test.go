@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/standby"
+	"vigil/internal/client/lines"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 )
@@ -99,7 +99,7 @@ func TestNoServer(t *testing.T) {
 	}
 	lostAt := time.Now()
 	p.stop()
-	time.Sleep(3 * standby.MaxSearch)
+	time.Sleep(3 * lines.MaxSearch)
 	for _, site := range servers.sites {
 		testenv.Must(t, site.Restore())
 	}

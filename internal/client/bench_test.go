@@ -45,15 +45,14 @@ func TestPublishAllocatesNothing(t *testing.T) {
 }
 
 func TestReceiveAllocatesNothing(t *testing.T) {
-	c, stream := receiver(t)
-	last := batch{client: c.client}
-	if n := testing.AllocsPerRun(50, func() { feed(t, c, stream, &last) }); n > 0 {
+	c, stream := readerWithStream(t)
+	if n := testing.AllocsPerRun(50, func() { feed(t, c, stream) }); n > 0 {
 		t.Errorf("%v allocations for a read of %d bytes", n, len(stream))
 	}
 }
 
-// receiver returns a connection whose reader is the test, and a stream of messages for two subscriptions in turn.
-func receiver(t testing.TB) (*conn, []byte) {
+// readerWithStream returns a reader that the test runs, and a stream of messages for two subscriptions in turn.
+func readerWithStream(t testing.TB) (*reader, []byte) {
 	servers, err := parseServers("a")
 	if err != nil {
 		t.Fatal(err)
@@ -64,7 +63,7 @@ func receiver(t testing.TB) (*conn, []byte) {
 	for range 2 {
 		cl.subs.add("orders.new", "", OnDoubt, func(op *wire.Op) { handled += len(op.Payload()) })
 	}
-	c := newConn(cl, nil, servers[0])
+	c := cl.readerFor(newConn(cl.core, nil, servers[0]))
 	var stream []byte
 	for i := range 200 {
 		stream = fmt.Appendf(stream, "MSG orders.new %d 128\r\n%s\r\n", 1+i%2, bytes.Repeat([]byte("x"), 128))
@@ -72,12 +71,12 @@ func receiver(t testing.TB) (*conn, []byte) {
 	return c, stream
 }
 
-func feed(t testing.TB, c *conn, stream []byte, last *batch) {
+func feed(t testing.TB, c *reader, stream []byte) {
 	for rest := stream; len(rest) > 0; {
-		n := copy(c.in.freeSpace(), rest)
-		c.in.add(n)
+		n := copy(c.in.buffer.freeSpace(), rest)
+		c.in.buffer.add(n)
 		rest = rest[n:]
-		if err := c.handleAll(last); err != nil {
+		if err := c.handleAll(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -106,12 +105,11 @@ func BenchmarkPublish(b *testing.B) {
 
 // BenchmarkReceive measures the parser and the search for the subscription, without a socket.
 func BenchmarkReceive(b *testing.B) {
-	c, stream := receiver(b)
-	last := batch{client: c.client}
+	c, stream := readerWithStream(b)
 	b.SetBytes(int64(len(stream)))
 	b.ReportAllocs()
 	for b.Loop() {
-		feed(b, c, stream, &last)
+		feed(b, c, stream)
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/200, "ns/msg")
 }

@@ -2,108 +2,61 @@ package client
 
 import (
 	"context"
+	"crypto/rand"
+	"errors"
 	"fmt"
 	"iter"
-	"math/rand/v2"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"vigil/connection"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
-	"vigil/internal/wire"
+	"vigil/internal/client/search"
 )
 
 // Client keeps a connection to a NATS server, and replaces it when it is lost. All methods may be called concurrently.
 type Client struct {
-	// Fixed after construction.
-	cfg            Config
-	base           time.Time       // atomic fields store times as durations since base
-	events         *liveness.Hub   // passes events to eventLoop and to loops over Events
-	ctx            context.Context // done as soon as the client begins to close
-	cancel         context.CancelFunc
+	*core
+	*sender
+	*receiver
+	dialer *dialer
+
+	eventLoop      eventLoop
 	releaseContext func() bool   // stops waiting for the end of Config.Context
 	done           chan struct{} // closed when all goroutines except that of eventLoop have ended
 
-	dialer     dialer
-	eventLoop  eventLoop
-	halfClosed sync.WaitGroup // the connections that paused servers may still read
-
-	counters counters // atomic, or guarded by mu
-
-	wake      chan struct{} // has a value when the supervisor must check the lines
-	silence   silenceTimer
-	delivery  delivery
-	replyLine atomic.Pointer[conn] // the second line while it delivers, or nil
-
-	// mu guards the fields below. It is held only for short operations in memory, never during I/O and never while
-	// waiting.
-	mu           sync.Mutex
-	rng          *rand.Rand
-	state        connection.State
-	since        time.Time     // when state was entered
-	changed      chan struct{} // closed when buffer space becomes free or the state changes; nil if no goroutine waits
-	plan         plan
-	subs         registry
-	echo         echoProbe
-	out          outQueue // messages to send
-	conn         *conn    // the connection in use, which may be stale; nil while disconnected
-	second       *conn    // the second line, or nil
-	next         *conn    // the connection that will replace conn, once it has all subscriptions; else nil
-	own          ownMessages
-	protection   merge.Protection
-	away         awayState
-	probe        *jetStreamProbe // for the next cutOffCheck, or nil
-	refusals     refusals        // operations that the server has refused
-	lineLimits   map[string]int  // by server ID: size of a control line that the server has refused
-	writtenCalls int             // number of calls of AwaitWritten that wait
-	serverLimits
-	lossHistory
-	closingState
-
-	sharedBarrier sharedBarrier // has its own lock, which is never held with another one
-}
-
-// serverLimits has the limits of the server that was used last.
-type serverLimits struct {
-	maxPayload int64 // 0 for unlimited
-	headers    bool  // messages may have headers
-	maxLine    int   // the server refuses control lines of this size and more; 0 if unknown
-	hasPeers   bool  // the server is in a cluster, or is a leaf node
-}
-
-// lossHistory describes the connections that were lost.
-type lossHistory struct {
-	lastStatus       connection.Status // the fields of a Status that Client.status does not compute
-	toReplace        *wire.ConnID      // the latest connection that was suspect or lost, or nil; for CONNECT
-	learned          liveness.Learned  // the detector's measurements, for the next connection to the same server
-	unconfirmedTotal connection.Tally  // messages that were unconfirmed when their connection was lost, for all connections
-	unconfirmedNow   connection.Tally  // the same for the last connection only; zero while connected
-	interruptedBy    *connection.Loss  // of the last connection in use, or of a later second line with unconfirmed replies
-	dropped          connection.Tally  // messages accepted by Publish that will not be sent
-}
-
-// closingState describes how the client was closed.
-type closingState struct {
-	closing        bool                   // the client is closing or closed
-	reason         error                  // nil if the program called Close
+	// Guarded by mu.
+	learned        liveness.Learned // the detector's measurements, for the next connection to the same server
+	away           awayState
+	probe          *jetStreamProbe        // for the next cutOffCheck, or nil
 	unsent         connection.UnsentError // messages that were not sent or not confirmed when closing began
 	unsentReported bool                   // Close has returned unsent
 }
 
-// counters has the numbers for Stats.
-type counters struct {
-	inMessages, inBytes, connections, losses, serverErrors atomic.Int64
+func newClient(servers []server, cfg Config) *Client {
+	co := newCore(cfg)
+	cl := &Client{core: co, receiver: newReceiver(co), done: make(chan struct{})}
+	cl.sender = newSender(co, cl.published.record)
+	cl.dialer = newDialer(co, servers, func(c *conn) {
+		c.wg.Go(cl.readerFor(c).run)
+		c.wg.Go(writer{c, cl.sender}.run)
+	})
+	cl.releaseContext = func() bool { return true }
+	if ctx := cfg.Context; ctx != nil {
+		// AfterFunc calls startClosing in a goroutine, which ends at once. After finishClosing has called
+		// releaseContext, the end of ctx has no effect.
+		cl.releaseContext = context.AfterFunc(ctx, func() { cl.startClosing(contextError(ctx)) })
+	}
+	if cfg.RoutedProbe > 0 {
+		cl.echo.subject = cfg.InboxPrefix + "." + rand.Text()
+		cl.subs.add(cl.echo.subject, "", OnLeave, cl.echo.handleMessage).isLocal = true
+	}
+	cl.eventLoop.start(cl.events, liveness.NewLog(cfg.Logger, cfg.Errors.Client, cfg.Name), cfg.OnEvent)
+	return cl
+}
 
-	unknown     atomic.Int64 // messages for which there is no subscription
-	subsDropped atomic.Int64 // subscriptions that were removed; a change invalidates the subscription that a batch has found
-
-	// Guarded by mu.
-	outMessages, outBytes int64
-	reconnects            int64
-	secondLines           int64
-	deaf                  time.Duration // sum of the deaf windows
+func (cl *Client) readerFor(c *conn) *reader {
+	return &reader{conn: c, tx: cl.sender, rx: cl.receiver, dialer: cl.dialer, batch: batch{rx: cl.receiver}}
 }
 
 // Connect tries the servers in the order given, and connects to the first one that answers. The client then reconnects
@@ -149,10 +102,26 @@ func connect(ctx context.Context, servers string, cfg Config) (*Client, error) {
 		cl.eventLoop.wait(eventCtx)
 		return nil, err
 	}
-	cl.attach(c, connection.Event{Kind: connection.EventConnected, At: c.confirmedAt, Server: c.server.String()})
+	cl.attach(c, connection.Event{Kind: connection.EventConnected, At: c.login.confirmedAt, Server: c.server.String()})
 	// Owned by the Client. Ends when Close cancels cl.ctx; Close waits for it.
 	go cl.supervise(c)
 	return cl, nil
+}
+
+// connectFirst makes the first connection. Unless KeepTrying is set, it tries each server once.
+func (cl *Client) connectFirst(ctx context.Context) (*conn, error) {
+	s := cl.newSearch(ctx, search.Request{Once: !cl.cfg.KeepTrying}, nil)
+	cl.mu.Lock()
+	s.quietAttempts, s.lastErrs.Client = cl.dialer.servers.len(), cl.cfg.Errors.Client
+	cl.mu.Unlock()
+	c := cl.connectWith(ctx, s)
+	if c != nil {
+		return c, nil
+	}
+	if ctx.Err() != nil {
+		s.lastErrs.Ended = contextError(ctx)
+	}
+	return nil, &s.lastErrs
 }
 
 // connectInBackground makes the first connection of a client with Config.NoWait, and then calls supervise.
@@ -162,50 +131,33 @@ func (cl *Client) connectInBackground() {
 		ctx, cancel = context.WithTimeout(cl.ctx, cl.cfg.GiveUpAfter)
 	}
 	defer cancel()
-	s := cl.newSearch(ctx, nil, 0)
-	// Owned by this call. Ends when s.connect has received its result.
-	go s.run()
-	c := s.connect(ctx)
+	s := cl.newSearch(ctx, search.Request{}, nil)
+	c := cl.connectWith(ctx, s)
 	if c == nil {
-		cl.startClosing(&connection.GaveUpError{After: cl.cfg.GiveUpAfter, Attempts: s.attempts, Last: s.lastErrs.Latest()})
+		cl.startClosing(s.gaveUp(cl.cfg.GiveUpAfter))
 		cl.finishClosing()
 		return
 	}
-	cl.attach(c, connection.Event{Kind: connection.EventConnected, At: c.confirmedAt, Server: c.server.String()})
+	cl.attach(c, connection.Event{Kind: connection.EventConnected, At: c.login.confirmedAt, Server: c.server.String()})
 	cl.supervise(c)
 }
 
-func newClient(servers []server, cfg Config) *Client {
-	now := time.Now()
-	cl := &Client{
-		cfg:          cfg,
-		base:         now,
-		events:       &liveness.Hub{Keep: int64(cfg.KeepUnconfirmed)},
-		done:         make(chan struct{}),
-		wake:         make(chan struct{}, 1),
-		delivery:     delivery{mu: make(fairMutex, 1)},
-		rng:          rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
-		plan:         newPlan(servers, backoff{cfg.RetryBase, cfg.RetryCap}),
-		since:        now,
-		serverLimits: serverLimits{headers: true},
+// connectWith returns the first connection on which a server has confirmed the subscriptions, or nil.
+func (cl *Client) connectWith(ctx context.Context, s *serverSearch) *conn {
+	defer s.Stop()
+	for c := s.find(); c != nil; c = s.find() {
+		isConfirmed := cl.subscribeAll(ctx, c)
+		if isConfirmed {
+			return c
+		}
+		s.recordError(c.server.String(), c.loss)
 	}
-	cl.silence.init()
-	cl.plan.tls = cl.plan.tls || cfg.TLS != nil
-	cl.plan.ignoreDiscovered = cfg.IgnoreAnnounced
-	cl.ctx, cl.cancel = context.WithCancel(context.Background())
-	cl.dialer = dialer{client: cl, cfg: &cl.cfg, dns: resolver{ctx: cl.ctx, isOn: cfg.resolves, results: make(map[string]*dnsResult)}}
-	cl.releaseContext = func() bool { return true }
-	if ctx := cfg.Context; ctx != nil {
-		// AfterFunc calls startClosing in a goroutine, which ends at once. After finishClosing has called
-		// releaseContext, the end of ctx has no effect.
-		cl.releaseContext = context.AfterFunc(ctx, func() { cl.startClosing(contextError(ctx)) })
-	}
-	cl.out.extraFree = cfg.KeepUnconfirmed / chunkSize // one PONG may confirm all chunks that were kept
-	if cfg.RoutedProbe > 0 {
-		cl.echo.subscribe(&cl.subs, cfg.InboxPrefix)
-	}
-	cl.eventLoop.start(cl.events, liveness.NewLog(cfg.Logger, cfg.Errors.Client, cfg.Name), cfg.OnEvent)
-	return cl
+	return nil
+}
+
+// newSearch prepares a search for a server that can replace old, which may be nil.
+func (cl *Client) newSearch(ctx context.Context, r search.Request, old *conn) *serverSearch {
+	return cl.dialer.newSearch(ctx, r, old, cl.dropExpired)
 }
 
 // Close closes the connection, waits until all goroutines have ended, and emits EventClosed as the last event. If
@@ -259,8 +211,8 @@ func (cl *Client) unfinished() connection.UnsentError {
 		return cl.unsent
 	}
 	unsent := connection.UnsentError{Queued: cl.out.tally}
-	if cl.conn != nil && cl.conn.stale.Load() == nil { // if it is stale, EventLost has reported its messages
-		unsent.Unconfirmed = cl.conn.tracker.unconfirmed()
+	if cl.own != nil && cl.own.stale.Load() == nil { // if it is stale, EventLost has reported its messages
+		unsent.Unconfirmed = cl.own.tracker.unconfirmed()
 	}
 	return unsent
 }
@@ -275,14 +227,6 @@ func (cl *Client) startClosing(why error) {
 	cl.unsent = cl.unfinished()
 	cl.closing, cl.reason = true, why
 	cl.cancel()
-}
-
-// closedError returns ErrClosed, which wraps the reason if the client was not closed by Close. mu is held.
-func (cl *Client) closedError() error {
-	if cl.reason == nil {
-		return cl.cfg.Errors.Closed
-	}
-	return fmt.Errorf("%w: %w", cl.cfg.Errors.Closed, cl.reason)
 }
 
 // Err returns nil while the client is open, and then ErrClosed, which wraps the reason if the client was not closed by
@@ -300,12 +244,12 @@ func (cl *Client) Err() error {
 // connections' goroutines must have ended.
 func (cl *Client) finishClosing() {
 	cl.releaseContext()
-	cl.dialer.dns.wait()
+	cl.dialer.dns.Close()
 	cl.halfClosed.Wait()
 	cl.mu.Lock()
 	cl.setState(connection.StateClosed, time.Now())
 	cl.protection = merge.Protection{}
-	cl.silence.timer.Stop()
+	cl.silence.Stop()
 	unsent, why := cl.unsent.Queued.Plus(cl.unsent.Unconfirmed), cl.reason
 	for _, p := range cl.out.removePings() { // a Flush that waits for the next connection, after lame duck mode
 		answerFlush(p.done, cl.closedError())
@@ -339,134 +283,18 @@ func (cl *Client) EmitOpen(e connection.Event) bool {
 	return !cl.closing
 }
 
-// Status returns the state of the connection. It never waits for the connection.
-func (cl *Client) Status() connection.Status {
-	s, c := cl.status()
-	if c != nil {
-		s.TCP = c.TCP() // its Known is false if c was closed meanwhile
-	}
-	return s
-}
-
-// status returns the Status without its field TCP, and the connection in use, which may be nil.
-func (cl *Client) status() (s connection.Status, c *conn) {
-	cl.mu.Lock()
-	defer cl.mu.Unlock()
-	s = cl.lastStatus
-	s.State, s.Since, s.Queued = cl.state, cl.since, cl.out.tally
-	s.Protection, s.ProtectionErr = cl.protection.State, cl.protection.Err
-	if cl.established() {
-		s.JetStreamAway = cl.away.since(time.Now())
-	}
-	if c = cl.conn; c != nil {
-		s.LastHeard = c.LastHeard()
-		s.RTT = c.tracker.pongs.RTT
-		if oldest := c.tracker.oldestPingAt(); !oldest.IsZero() {
-			s.PongAge = time.Since(oldest)
-		}
-		s.Unconfirmed = c.tracker.unconfirmed()
-	}
-	return s, c
-}
-
-// HasPeers reports whether the server that was used last is in a cluster, or is a leaf node. "No responders" may then
-// mean that another server is down.
-func (cl *Client) HasPeers() bool {
-	cl.mu.Lock()
-	defer cl.mu.Unlock()
-	return cl.hasPeers
-}
-
-// Stats returns the counts since Connect.
-func (cl *Client) Stats() connection.Stats {
-	n := &cl.counters
-	cl.mu.Lock()
-	defer cl.mu.Unlock()
-	return connection.Stats{
-		InMessages: n.inMessages.Load(), InBytes: n.inBytes.Load(),
-		OutMessages: n.outMessages, OutBytes: n.outBytes,
-		Connections: n.connections.Load(), Losses: n.losses.Load(),
-		Reconnects: n.reconnects, SecondLines: n.secondLines, Deaf: n.deaf,
-		Unconfirmed: cl.unconfirmedTotal, Dropped: cl.dropped, ServerErrors: n.serverErrors.Load(), Unknown: n.unknown.Load(),
-	}
-}
-
-// Report returns the status and the statistics of the client. Like Status, it never waits for the connection.
-func (cl *Client) Report() connection.Report {
-	r := connection.Report{Client: cl.cfg.Errors.Client, Name: cl.cfg.Name, Stats: cl.Stats()}
-	r.Status = cl.Status()
-	return cl.events.Complete(r, time.Now())
-}
-
-// setState sets the state, and wakes the goroutines that wait for a change. mu is held.
-func (cl *Client) setState(s connection.State, now time.Time) {
-	if cl.state != s {
-		cl.state, cl.since = s, now
-	}
-	cl.broadcast()
-}
-
-// broadcast wakes the goroutines that wait for buffer space or for a state. mu is held.
-func (cl *Client) broadcast() {
-	if cl.changed != nil {
-		close(cl.changed)
-		cl.changed = nil
-	}
-}
-
-// nextChange returns a channel that is closed at the next change. mu is held.
-func (cl *Client) nextChange() <-chan struct{} {
-	if cl.changed == nil {
-		cl.changed = make(chan struct{})
-	}
-	return cl.changed
-}
-
-// await waits until isDone returns true, or the client is closing. It calls isDone with mu held, after each change.
-func (cl *Client) await(ctx context.Context, isDone func() bool) error {
+// AwaitArrival waits until all messages that the server has sent have arrived. Without a connection it returns at once:
+// messages that were in flight are lost. But while there is a second line, it waits until the client has kept or left a
+// stale connection. That server may have older messages than the held ones.
+func (cl *Client) AwaitArrival(ctx context.Context) error {
 	for {
-		cl.mu.Lock()
-		if cl.closing || isDone() {
-			cl.mu.Unlock()
-			return nil
-		}
-		changed := cl.nextChange()
-		cl.mu.Unlock()
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		err := cl.await(ctx, func() bool { return cl.established() || cl.spare == nil })
+		if err != nil || !cl.Connected() {
 			return ctx.Err()
 		}
-	}
-}
-
-// established reports whether messages are sent on a connection now. mu is held.
-func (cl *Client) established() bool {
-	return cl.state == connection.StateConnected || cl.state == connection.StateSuspect
-}
-
-// whyEnded returns the cause and the error of an attempt whose context has ended.
-func (cl *Client) whyEnded(ctx context.Context) (connection.Cause, error) {
-	if cl.ctx.Err() != nil {
-		return connection.CauseUser, connection.ErrClosed
-	}
-	if context.Cause(ctx) == errOverdue {
-		return connection.CauseTimeout, errOverdue
-	}
-	return connection.CauseTimeout, contextError(ctx)
-}
-
-// Connected reports whether there is a connection, even if it is suspect.
-func (cl *Client) Connected() bool {
-	cl.mu.Lock()
-	defer cl.mu.Unlock()
-	return cl.established() && !cl.closing
-}
-
-// signal puts a value into a channel with a buffer of one, unless there is one already.
-func signal(ch chan<- struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
+		err = cl.Barrier(ctx)
+		if _, isLost := errors.AsType[*connection.InterruptedError](err); !isLost {
+			return err
+		}
 	}
 }

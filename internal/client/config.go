@@ -13,26 +13,26 @@ import (
 	"vigil/auth"
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
+	"vigil/internal/client/search"
 )
 
 // Defaults for [Config].
 const (
 	// DefaultAttemptTimeout is the longest time without progress in an attempt to connect. If a server's process hangs,
 	// its kernel still accepts connections, but no INFO arrives.
-	DefaultAttemptTimeout = 2 * time.Second
-	// DefaultRetryBase is the limit of the first random wait before another attempt. It is short, since after most
-	// losses the client can reconnect at once.
-	DefaultRetryBase = 50 * time.Millisecond
+	DefaultAttemptTimeout = search.FirstProgressTimeout
+	// DefaultRetryBase is the limit of the first random wait before another attempt.
+	DefaultRetryBase = search.DefaultBase
 	// DefaultOutBuffer is the maximum number of bytes queued for the socket while connected. A longer queue would only
 	// delay messages.
 	DefaultOutBuffer = 1 << 20
 	// DefaultAwayBuffer is the maximum number of bytes queued while there is no connection. nats.go has the same
 	// default.
 	DefaultAwayBuffer = 8 << 20
-	// DefaultPausedWait is the default of Config.PausedWait. Most pauses are shorter, for example those of a virtual
-	// machine that is moved to another host or saved.
-	DefaultPausedWait = 5 * time.Second
+	// DefaultPausedWait is the default of Config.PausedWait.
+	DefaultPausedWait = lines.DefaultPausedWait
 	// DefaultInboxPrefix is the usual prefix of reply subjects.
 	DefaultInboxPrefix = "_INBOX"
 )
@@ -101,7 +101,7 @@ type Config struct {
 	// RetryBase and RetryCap limit the random waits between attempts. While attempts fail, the limit grows from
 	// RetryBase to RetryCap. If RetryBase is 0, it is DefaultRetryBase. If RetryCap is 0, the limit depends on why the
 	// attempts fail. If no server listens, it grows to half a second, and within 12 minutes to 2 s. If the server is
-	// too busy, it grows to 15 s. See connect_backoff.go.
+	// too busy, it grows to 15 s. See package search.
 	RetryBase, RetryCap time.Duration
 
 	// IgnoreAnnounced ignores discovered servers: those whose addresses the connected server announces. Use it where
@@ -187,14 +187,11 @@ type Config struct {
 	// silence of the server. AfterRead may be nil.
 	AfterRead func()
 
-	// resolves is true if Dial is the default one. The client then makes the DNS lookups, and Dial gets an IP address.
-	resolves bool
+	// Spread is the time over which clients leave a server in lame duck mode. 0 is search.MoveSpread.
+	Spread time.Duration
 
-	// spread is the time over which clients leave a server in lame duck mode: moveSpread, or less in tests.
-	spread time.Duration
-
-	// suspended returns how long the machine has been suspended. Tests replace it.
-	suspended func() time.Duration
+	// Suspended returns how long the machine has been suspended. Nil is liveness.Suspended.
+	Suspended func() time.Duration
 }
 
 // minKeep is the minimum of Config.KeepUnconfirmed.
@@ -205,18 +202,15 @@ const minEchoProbe = 10 * time.Millisecond
 
 func (c Config) withDefaults() Config {
 	c.Errors = c.Errors.withDefaults()
-	c.spread = cmp.Or(c.spread, moveSpread)
+	c.Spread = cmp.Or(c.Spread, search.MoveSpread)
 	if c.Heartbeat == nil {
 		c.Heartbeat = heartbeat.Default()
-	}
-	if c.Dial == nil {
-		c.Dial, c.resolves = (&net.Dialer{KeepAlive: -1}).DialContext, true
 	}
 	if c.TLSFirst && c.TLS == nil {
 		c.TLS = new(tls.Config)
 	}
-	if c.suspended == nil {
-		c.suspended = liveness.Suspended
+	if c.Suspended == nil {
+		c.Suspended = liveness.Suspended
 	}
 	if c.InboxPrefix == "" {
 		c.InboxPrefix = DefaultInboxPrefix

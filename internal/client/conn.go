@@ -3,109 +3,146 @@ package client
 import (
 	"crypto/tls"
 	"fmt"
+	"io"
 	"net"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
+	"vigil/internal/wire"
 )
 
-// conn is one network connection, from the dial until it is lost or closed. A Client uses one at a time. Another one
-// may be open: see secondLine.
+// conn is one network connection, from the dial until it is lost or closed.
 type conn struct {
 	// Fixed after construction.
-	client  *Client
-	nc      net.Conn // only for its state and Close; stream reads and writes
-	server  server
-	address string // the address that was dialled
-	signals
-	suspendedAtStart time.Duration // Config.suspended when the connection began
-	closed           chan struct{} // closed by close
-	wg               sync.WaitGroup
+	core             *core
+	nc               net.Conn // only for its state and Close; stream reads and writes
+	server           server
+	suspendedAtStart time.Duration // Config.Suspended when the connection began
+	*liveness.Activity
 
+	// Set by the handshake before the reader starts.
+	stream io.ReadWriter // the TLS connection, or the socket
+	login  login
+	// info is the server's INFO. Until the connection is in use, the reader updates it with later INFOs, holding core.mu.
+	info *wire.InfoLine
+
+	wg        sync.WaitGroup
 	closeOnce sync.Once
+	closed    chan struct{}    // closed by close
 	loss      *connection.Loss // why the connection ended; set before closed is closed
 
-	*liveness.Activity // atomic
-	connFlags          // atomic
-	serverInfo         // set by the handshake before the reader starts
-	reading            // owned by the handshake, then by the reader
-	writing            // owned by the writer; the supervisor reads it after the writer has ended
-	lockedState        // guarded by client.mu
-}
-
-// signals wake goroutines of a connection, or the supervisor.
-type signals struct {
-	wake   chan struct{}         // has a value when the idle writer must check the queues
-	health chan *connection.Loss // has the reason when the connection is stale, or nil when it is alive again
-}
-
-// connFlags has atomic fields that the connection's goroutines share. Those for the watcher are in liveness.Activity.
-type connFlags struct {
-	noSubs     atomic.Bool                     // the connection has no subscriptions yet: drop messages
-	isPaced    atomic.Bool                     // it is a second line that only brings copies: see pacedSocket
-	inLameDuck atomic.Bool                     // the server is in lame duck mode
+	inLameDuck atomic.Bool                     // the server has entered lame duck mode
 	stale      atomic.Pointer[connection.Loss] // why the connection is stale, or nil
 
+	// Guarded by core.mu, except where their types say otherwise.
+	control controlQueue // operations to send before messages
+	tracker pongTracker  // which messages the server has confirmed
+	out     outbound
+	in      inbound
+	watch   watchState
+}
+
+// login describes the server and the connection, as far as the handshake shows them.
+type login struct {
+	address      string // the address that was dialled
+	serverID     liveness.ServerID
+	infoLateness time.Duration // the time from the TCP connect to INFO, minus one round trip: see lateInfo
+	tls          *tls.Conn     // nil for plain text
+	tlsVersion   string        // "TLS 1.3" or the like, "" for plain text
+	identity     string        // source of the credentials, for error texts
+	connectLine  int           // size of the CONNECT line, 0 before it is made
+	confirmedAt  time.Time     // when the PONG arrived
+	peerHeardAt  time.Time     // when the broker last received data on the previous connection, or zero; guarded by core.mu
+}
+
+// outbound is the sender's part of a connection.
+type outbound struct {
+	writer      writerState
+	wake        chan struct{}     // has a value when the idle writer must check the queues
+	current     *chunk            // the chunk being written
+	unconfirmed unconfirmedChunks // the messages that the server has not confirmed
+	replies     outQueue          // messages that only this connection sends: see Reply
+	leaving     *connection.Loss  // if set, send no more messages, and close with this loss when all are confirmed
+	leftAt      time.Time         // when leaving was set
+	isPaused    bool              // send no messages for now: see prepareGroups
+	isDelayed   bool              // the same, until all servers know that the client has left its queue groups elsewhere
+
+	// Owned by the writer. The supervisor reads them after the writer has ended.
+	front        []byte      // control operations, which are written before the current chunk
+	written      int         // how many bytes of current were written; set when a write fails
+	collectTimer *time.Timer // fires after collectTime
+}
+
+// writerState describes what the writer does at the moment.
+type writerState int8
+
+const (
+	writerBusy       writerState = iota // it writes, or is about to check the queues
+	writerIdle                          // it waits for any operation
+	writerCollecting                    // it lets messages collect; only control operations and a full queue wake it
+)
+
+// inbound is the receiver's part of a connection.
+type inbound struct {
+	buffer       readBuffer                  // owned by the handshake, then by the reader
+	noSubs       atomic.Bool                 // the connection has no subscriptions yet: drop messages
+	isPaced      atomic.Bool                 // it is a spare line that only brings copies: see pacedSocket
 	probeAnswers atomic.Pointer[chan []byte] // gets the answer to a jetStreamProbe; nil before the first one
+
+	wakeOnPong  bool                                    // the supervisor waits for a PONG
+	notAllowed  []error                                 // subscriptions that the server refused before the connection came into use
+	overLimit   int                                     // SUBs refused since the last PONG because of the limit on subscriptions
+	refusedSubs map[subName]*connection.PermissionError // of a spare line, until applyRefusals
 }
 
-// lockedState has the fields of a connection that client.mu guards.
-type lockedState struct {
-	control      controlQueue      // operations to send before messages
-	tracker      pongTracker       // which messages the server has confirmed
-	unconfirmed  unconfirmedChunks // the messages that the server has not confirmed
-	peerHeardAt  time.Time         // when the broker last received data on the previous connection, zero if unknown
-	notAllowed   []error           // subscriptions that the server refused before the connection came into use
-	overLimit    int               // SUBs refused since the last PONG because of the limit on subscriptions
-	writer       writerState       // what the writer does at the moment
-	replies      outQueue          // messages that only this connection sends: see Reply
-	leaving      *connection.Loss  // if set, send no more messages, and close with this loss when all are confirmed
-	leftAt       time.Time         // when leaving was set
-	isPaused     bool              // send no messages for now: see prepareGroups
-	isDelayed    bool              // the same, until all servers know that the client has left its queue groups elsewhere
-	wakeOnPong   bool              // the supervisor waits for a PONG
-	lenientUntil time.Time         // until then, ignore unanswered PINGs: the connection was stale a moment ago
-	staleFrom    time.Time         // deafFrom when the connection last became stale
-	echoDue      time.Time         // when the next echo probe is due
-	unheard      *connection.Loss  // set if the server reports that it does not receive our data; for the watcher
+// subName is the name of a subscription in an -ERR. Some of them leave out the queue group.
+type subName struct{ subject, queue string }
 
-	refusedSubs map[subName]*connection.PermissionError // of a second line, until applyRefusals
+// watchState is the watcher's part of a connection.
+type watchState struct {
+	health       chan *connection.Loss // has the reason when the connection is stale, or nil when it is alive again
+	lenientUntil time.Time             // until then, ignore unanswered PINGs: the connection was stale a moment ago
+	staleFrom    time.Time             // deafFrom when the connection last became stale
+	echoDue      time.Time             // when the next echo probe is due
+	unheard      *connection.Loss      // set if the server reports that it does not receive our data
 }
 
-func newConn(cl *Client, nc net.Conn, s server) *conn {
-	c := &conn{
-		client: cl, nc: nc, server: s,
-		signals: signals{
-			wake: make(chan struct{}, 1), health: make(chan *connection.Loss, 1),
-		},
-		Activity:         liveness.NewActivity(cl.base),
-		suspendedAtStart: cl.cfg.suspended(),
-		closed:           make(chan struct{}),
-	}
-	c.unconfirmed.limit = cl.cfg.KeepUnconfirmed
+func newConn(co *core, nc net.Conn, s server) *conn {
+	c := &conn{core: co, nc: nc, server: s, suspendedAtStart: co.cfg.Suspended(), Activity: liveness.NewActivity(co.base), closed: make(chan struct{})}
+	c.out.wake, c.watch.health = make(chan struct{}, 1), make(chan *connection.Loss, 1)
+	c.out.unconfirmed.limit = co.cfg.KeepUnconfirmed
 	c.stream = c.socket()
-	c.tls, _ = nc.(*tls.Conn) // Config.Dial may return a TLS connection
+	c.login.tls, _ = nc.(*tls.Conn) // Config.Dial may return a TLS connection
 	liveness.LimitSendBuffer(nc, c.Activity)
 	c.tracker.path = liveness.NewPath(nc, c.Activity)
-	c.in.init()
+	c.in.buffer.init()
 	return c
 }
+
+// describeServer returns the facts about the server. mu is held.
+func (c *conn) describeServer() lines.Server {
+	return lines.Server{ServerID: c.login.serverID, Cluster: c.info.Cluster, InLameDuck: c.inLameDuck.Load()}
+}
+
+// TCP returns the kernel's information about the connection.
+func (c *conn) TCP() connection.TCPEvidence { return liveness.TCPInfo(c.nc, c.Activity) }
 
 // socket returns nc with the layers that are below TLS.
 func (c *conn) socket() *liveness.Socket {
 	nc := c.nc
 	if _, isTCP := nc.(*net.TCPConn); isTCP {
-		nc = &pacedSocket{Conn: nc, isOn: &c.isPaced}
+		nc = &pacedSocket{Conn: nc, isOn: &c.in.isPaced}
 	}
 	return &liveness.Socket{Conn: nc, Activity: c.Activity}
 }
 
 // deafFrom returns the time from which messages may have been missed. mu is held, or the connection has ended.
 func (c *conn) deafFrom() time.Time {
-	return c.tracker.pongs.DeafFrom(c.client.cfg.suspended() - c.suspendedAtStart)
+	return c.tracker.pongs.DeafFrom(c.core.cfg.Suspended() - c.suspendedAtStart)
 }
 
 // close closes the connection. Only the first call counts, and its loss is the reason. A Read or Write in progress
@@ -115,10 +152,9 @@ func (c *conn) close(loss *connection.Loss) { c.end(loss, false) }
 // abandon closes a stale connection. If its server is only paused, it can still read the unconfirmed messages later. That
 // must not happen if the client or the program sends them again.
 func (c *conn) abandon(loss *connection.Loss) {
-	cl := c.client
-	cl.mu.Lock()
-	hasOnlyCopy := c.tracker.unconfirmed().Messages > 0 && cl.cfg.KeepUnconfirmed == 0
-	cl.mu.Unlock()
+	c.core.mu.Lock()
+	hasOnlyCopy := c.tracker.unconfirmed().Messages > 0 && c.core.cfg.KeepUnconfirmed == 0
+	c.core.mu.Unlock()
 	c.end(loss, hasOnlyCopy && liveness.MayBePaused(loss.Cause))
 }
 
@@ -127,11 +163,11 @@ func (c *conn) end(loss *connection.Loss, halfClose bool) {
 		c.completeLoss(loss)
 		c.loss = loss
 		close(c.closed)
-		signal(c.client.wake) // it may be the second line
+		signal(c.core.wake) // it may be the second line
 		if halfClose {
 			drain := liveness.HalfClose(c.nc)
 			// Owned by the Client. Ends at the latest when Close cancels ctx; finishClosing waits for it.
-			c.client.halfClosed.Go(func() { drain(c.client.ctx) })
+			c.core.halfClosed.Go(func() { drain(c.core.ctx) })
 		}
 		// The socket is closed first: if Config.Dial returned a TLS connection, its Close sends an alert, and could
 		// block because the socket is full. Errors do not matter here.

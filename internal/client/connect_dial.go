@@ -5,21 +5,57 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/client/search"
 	"vigil/internal/humantime"
+	"vigil/internal/wire"
 )
 
 // dialer carries out attempts: from the DNS lookup to the PONG that confirms the login. Several attempts may run at the
-// same time. The plan decides which ones to make.
+// same time. Package search decides which ones to make.
 type dialer struct {
-	client *Client // gets the connections; the dialer only calls its methods
-	cfg    *Config
-	dns    resolver
+	*core
+	// start starts the reader and the writer. The connection owns both. They end when its socket is closed.
+	start   func(*conn)
+	connect func(ctx context.Context, network, address string) (net.Conn, error) // Config.Dial, or the default
+	dns     search.Resolver
+
+	// Guarded by mu.
+	servers   serverList
+	rng       *rand.Rand
+	toReplace *wire.ConnID // the latest connection that was suspect or lost, or nil; for CONNECT
+}
+
+func newDialer(co *core, servers []server, start func(*conn)) *dialer {
+	d := &dialer{core: co, start: start, connect: co.cfg.Dial, servers: newServerList(servers), rng: rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))}
+	d.servers.tls, d.servers.ignoreDiscovered = d.servers.tls || co.cfg.TLS != nil, co.cfg.IgnoreAnnounced
+	if d.connect == nil {
+		d.connect = (&net.Dialer{KeepAlive: -1}).DialContext
+	}
+	return d
+}
+
+// applyInfo applies an INFO that arrived on c: the limits, and the addresses of other servers. mu is held.
+func (d *dialer) applyInfo(c *conn, info *wire.InfoLine) {
+	if info.MaxPayload != 0 {
+		d.limits.maxPayload = max(info.MaxPayload, 0)
+	}
+	d.limits.headers = info.Headers
+	d.servers.discover(info.ConnectURLs, c.server, d.rng)
+}
+
+// lookUp is search.Resolver.LookUp. A custom Config.Dial gets the name, and makes the lookup.
+func (d *dialer) lookUp(s server) (addresses []string, ended <-chan struct{}) {
+	if d.cfg.Dial != nil {
+		return []string{s.address}, nil
+	}
+	return d.dns.LookUp(s.address)
 }
 
 // attempt is one attempt to connect to a server, up to the first PONG.
@@ -39,20 +75,14 @@ type result struct {
 	*attempt
 	conn    *conn
 	loss    *connection.Loss
-	outcome attemptResult
+	outcome search.Outcome
 }
 
-// dnsWait is how long the client waits for a DNS lookup before it tries an address from an earlier one.
-const dnsWait = 50 * time.Millisecond
-
 // silentAddressWait is how long dial waits for TCP to connect to the last address, if another address has failed.
-const silentAddressWait = parallelDelayConnected
+const silentAddressWait = search.ParallelDelayConnected
 
 // errNoAddress is the error if the server's name has no address.
 var errNoAddress = errors.New("the name has no address")
-
-// errOverdue is the cause of a context that ended because an attempt took too long.
-var errOverdue = errors.New("the attempt took too long")
 
 // dial tries to connect to a server, at the addresses of its name. It tries the next address when one has failed, or in
 // parallel if one does not answer (RFC 8305). Only a PONG shows that the server is alive: the kernel of a stopped
@@ -72,14 +102,14 @@ func (d *dialer) dial(ctx context.Context, a *attempt) result {
 			(<-results).conn.dismiss()
 		}
 	}()
-	untried, lookedUp := d.dns.lookUp(a.server) // lookedUp is nil if no DNS lookup is running
+	untried, lookedUp := d.lookUp(a.server) // lookedUp is nil if no DNS lookup is running
 	if len(untried) > 0 && lookedUp != nil {
 		// New addresses are better than old ones, but the DNS server may not answer.
 		select {
 		case <-lookedUp:
-			untried, _ = d.dns.result(a.server)
+			untried, _ = d.dns.Result(a.address)
 			lookedUp = nil
-		case <-time.After(dnsWait):
+		case <-time.After(search.DNSWait):
 		case <-ctx.Done():
 		}
 	}
@@ -88,7 +118,7 @@ func (d *dialer) dial(ctx context.Context, a *attempt) result {
 	var latestBegan time.Time
 	var ticked time.Duration     // since latestBegan, counted in ticks: a pause of this process is at most one tick
 	var anyConnected atomic.Bool // TCP has connected to one of the addresses since latestBegan
-	tick := time.NewTicker(parallelDelay)
+	tick := time.NewTicker(search.ParallelDelay)
 	defer tick.Stop()
 	for next := true; ; { // next is true if the next address should be tried now
 		if next && len(untried) > 0 {
@@ -109,9 +139,9 @@ func (d *dialer) dial(ctx context.Context, a *attempt) result {
 			go func() { results <- d.dialAddress(ctx, &forAddress, address) }()
 		}
 		if len(tried)+len(untried) == 0 && lookedUp == nil { // the DNS lookup found no address
-			_, err := d.dns.result(a.server)
+			_, err := d.dns.Result(a.address)
 			// The error is that of the lookup. The text about the name server replaces it only after a timeout.
-			return d.failedResult(ctx, a, cmp.Or(err, errNoAddress), notListening, "the name server does not answer", d.exceededLimit(a))
+			return d.failedResult(ctx, a, cmp.Or(err, errNoAddress), search.NotListening, "the name server does not answer", d.exceededLimit(a))
 		}
 		allTried, someFailed := len(untried) == 0, furthest.loss != nil
 		allEnded := allTried && running == 0
@@ -128,7 +158,7 @@ func (d *dialer) dial(ctx context.Context, a *attempt) result {
 		case r := <-results:
 			running--
 			if r.conn != nil {
-				d.dns.preferAddress(a.server, r.conn.address)
+				d.dns.Prefer(a.address, r.conn.login.address)
 				return r
 			}
 			if furthest.loss == nil || r.outcome >= furthest.outcome {
@@ -137,13 +167,13 @@ func (d *dialer) dial(ctx context.Context, a *attempt) result {
 			next = true
 		case <-ctx.Done():
 			if running == 0 {
-				return d.failedResult(ctx, a, ctx.Err(), noAnswer, "the name server does not answer", d.exceededLimit(a))
+				return d.failedResult(ctx, a, ctx.Err(), search.NoAnswer, "the name server does not answer", d.exceededLimit(a))
 			}
 			running--
 			return <-results // it comes at once, since ctx is done
 		case <-lookedUp:
 			lookedUp = nil
-			addresses, _ := d.dns.result(a.server)
+			addresses, _ := d.dns.Result(a.address)
 			for _, address := range addresses {
 				if !slices.Contains(tried, address) && !slices.Contains(untried, address) {
 					untried = append(untried, address)
@@ -151,11 +181,11 @@ func (d *dialer) dial(ctx context.Context, a *attempt) result {
 			}
 			next = running == 0
 		case <-ticks:
-			delay := parallelDelay
+			delay := search.ParallelDelay
 			if anyConnected.Load() {
-				delay = parallelDelayConnected
+				delay = search.ParallelDelayConnected
 			}
-			ticked += parallelDelay
+			ticked += search.ParallelDelay
 			waited := min(time.Since(latestBegan), ticked)
 			next = waited >= delay
 			latestIsSilent := !anyConnected.Load() && waited >= silentAddressWait
@@ -174,7 +204,7 @@ func (d *dialer) dialAddress(ctx context.Context, a *attempt, address string) re
 	dialCtx := ctx
 	// TCP must connect within progressTimeout. The exception is a custom Config.Dial with an AttemptTimeout: then only
 	// ctx limits the dial.
-	if d.cfg.resolves { // the default Dial
+	if d.cfg.Dial == nil {
 		var stop func()
 		dialCtx, stop = withTimeoutWhileRunning(ctx, a.progressTimeout)
 		defer stop()
@@ -185,11 +215,11 @@ func (d *dialer) dialAddress(ctx context.Context, a *attempt, address string) re
 	}
 	nc, err := d.open(dialCtx, address)
 	if err != nil {
-		outcome := notListening
+		outcome := search.NotListening
 		netErr, ok := errors.AsType[net.Error](err)
 		timedOut := dialCtx.Err() != nil || ok && netErr.Timeout()
 		if timedOut || unreachable(err) {
-			outcome = noAnswer
+			outcome = search.NoAnswer
 		}
 		limit := a.progressTimeout
 		if ctx.Err() != nil {
@@ -198,8 +228,8 @@ func (d *dialer) dialAddress(ctx context.Context, a *attempt, address string) re
 		return d.failedResult(dialCtx, a, err, outcome, "the address does not answer", limit)
 	}
 	connected := time.Now()
-	c := newConn(d.client, nc, a.server)
-	c.address = address
+	c := newConn(d.core, nc, a.server)
+	c.login.address = address
 	if a.connected != nil {
 		a.connected()
 	}
@@ -212,11 +242,8 @@ func (d *dialer) dialAddress(ctx context.Context, a *attempt, address string) re
 	connect, stage, err := d.prepare(ctx, c, a, connected, connected.Sub(began))
 	if err == nil {
 		stage = "INFO came, but no PONG"
-		c.noSubs.Store(true)
-		// The connection owns both goroutines. They end when close closes the socket. If the attempt fails, dialAddress
-		// waits for them; otherwise the function that ends the connection later does.
-		c.wg.Go(c.read)
-		c.wg.Go(c.write)
+		c.in.noSubs.Store(true)
+		d.start(c)
 		err = c.confirm(func(dst []byte) []byte { return append(dst, connect...) })
 	}
 	stop()
@@ -227,13 +254,15 @@ func (d *dialer) dialAddress(ctx context.Context, a *attempt, address string) re
 	c.fail(err) // no effect if it was closed before
 	c.wg.Wait()
 	if errors.Is(c.loss.Err, errLateInfo) {
-		d.client.recordLateInfo(a.server, c.infoLateness)
+		d.mu.Lock()
+		d.servers.recordLateInfo(a.address, c.login.infoLateness)
+		d.mu.Unlock()
 	}
 	if errors.Is(c.loss.Err, errOverdue) {
 		c.loss.Err = fmt.Errorf("%s within %s", stage, humantime.Text(d.exceededLimit(a)))
 	}
 	end := attemptEnd{loss: c.loss, took: c.loss.At.Sub(connected), info: c.info != nil, tlsFirst: d.cfg.TLSFirst}
-	end.usesTLS = d.client.requiresTLS() || end.info && c.info.TLSRequired
+	end.usesTLS = d.requiresTLS() || end.info && c.info.TLSRequired
 	return result{attempt: a, loss: c.loss, outcome: end.outcome()}
 }
 
@@ -263,10 +292,10 @@ func withTimeoutWhileRunning(parent context.Context, timeout time.Duration) (ctx
 
 // failedResult returns the result of an attempt that did not connect. If ctx has ended, its cause replaces err.
 // After a timeout, the error's text is "<stage> within <limit>", such as "the address does not answer within 2 s".
-func (d *dialer) failedResult(ctx context.Context, a *attempt, err error, outcome attemptResult, stage string, limit time.Duration) result {
+func (d *dialer) failedResult(ctx context.Context, a *attempt, err error, outcome search.Outcome, stage string, limit time.Duration) result {
 	loss := &connection.Loss{Cause: connection.CauseOfError(err), Server: a.String(), At: time.Now(), Err: err}
 	if ctx.Err() != nil {
-		loss.Cause, loss.Err = d.client.whyEnded(ctx)
+		loss.Cause, loss.Err = d.whyEnded(ctx)
 		if errors.Is(loss.Err, errOverdue) {
 			loss.Err = fmt.Errorf("%s within %s", stage, humantime.Text(limit))
 		}

@@ -21,7 +21,7 @@ func TestOwnDialHasTheSameSendLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer cl.Close()
-		_, c := cl.status()
+		_, c := cl.snapshot()
 		option := [2]int{unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT}
 		if !c.TCP().Known { // see liveness.LimitSendBuffer
 			option = [2]int{unix.SOL_SOCKET, unix.SO_SNDBUF}

@@ -3,10 +3,8 @@ package client
 import (
 	"bytes"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"vigil/connection"
@@ -14,37 +12,20 @@ import (
 	"vigil/internal/wire"
 )
 
-// serverInfo describes the server and the connection, as far as they are known after the login.
-type serverInfo struct {
-	serverID     liveness.ServerID
-	infoLateness time.Duration // the time from the TCP connect to INFO, minus one round trip: see lateInfo
-	stream       io.ReadWriter // the TLS connection, or the socket
-	tls          *tls.Conn     // nil for plain text
-	identity     string        // source of the credentials, for error texts
-	connectLine  int           // size of the CONNECT line, 0 before it is made
-
-	// info is the server's INFO. Until the connection is in use, the reader updates it with later INFOs, holding
-	// client.mu.
-	info *wire.InfoLine
-
-	confirmedAt time.Time // when the PONG arrived
-	tlsVersion  string    // "TLS 1.3" or the like, "" for plain text
-}
-
 // prepare does everything that comes before CONNECT: INFO, the TLS handshake and the credentials. It returns the
 // CONNECT line. connected is when TCP connected, and connectTime is how long that took: about one round trip.
 //
 // If prepare fails, stage describes how far the attempt came. After a timeout, the caller appends the limit to it:
 // "connected, but no INFO came within 2 s".
 func (d *dialer) prepare(ctx context.Context, c *conn, a *attempt, connected time.Time, connectTime time.Duration) (connect []byte, stage string, err error) {
-	if d.cfg.TLSFirst && c.tls == nil {
+	if d.cfg.TLSFirst && c.login.tls == nil {
 		if err := d.handshake(c); err != nil {
 			return nil, "connected, but the TLS handshake did not end", err
 		}
 	}
 	if err := c.awaitInfo(); err != nil {
 		stage = "connected, but no INFO came"
-		mayWantTLSFirst := d.client.requiresTLS() && !d.cfg.TLSFirst // the server may be waiting for a TLS handshake
+		mayWantTLSFirst := d.requiresTLS() && !d.cfg.TLSFirst // the server may be waiting for a TLS handshake
 		if mayWantTLSFirst {
 			// Give the same hint in both cases.
 			stage += ", as with a broker that wants TLS first," // after a timeout; " within 2 s" follows
@@ -52,7 +33,7 @@ func (d *dialer) prepare(ctx context.Context, c *conn, a *attempt, connected tim
 		}
 		return nil, stage, err
 	}
-	c.infoLateness = max(0, c.LastHeard().Sub(connected)-connectTime)
+	c.login.infoLateness = max(0, c.LastHeard().Sub(connected)-connectTime)
 	if a.leaveIfInfoLate && c.isTooBusyForTLS(a) {
 		c.close(&connection.Loss{Cause: connection.CauseTimeout, Err: errLateInfo})
 		return nil, "", c.loss
@@ -61,7 +42,7 @@ func (d *dialer) prepare(ctx context.Context, c *conn, a *attempt, connected tim
 		return nil, "INFO came, but the TLS handshake did not end", err
 	}
 	connect, err = d.makeConnect(ctx, c)
-	c.connectLine = len(connect) - len("CONNECT \r\n")
+	c.login.connectLine = len(connect) - len("CONNECT \r\n")
 	if err != nil {
 		return nil, "INFO came, but Config.Auth returned no credentials", err
 	}
@@ -71,13 +52,13 @@ func (d *dialer) prepare(ctx context.Context, c *conn, a *attempt, connected tim
 // isTooBusyForTLS reports whether the client should spare the server a TLS handshake, because its INFO was late: see
 // lateInfo.
 func (c *conn) isTooBusyForTLS(a *attempt) bool {
-	needsHandshake := c.tls == nil && c.info.TLSRequired
+	needsHandshake := c.login.tls == nil && c.info.TLSRequired
 	isVigil := c.info.ReportsSilence // only Vigil's broker sets it
 	if !needsHandshake || isVigil {  // Vigil's broker limits the number of handshakes itself
 		return false
 	}
-	isUnusuallyLate := c.infoLateness > max(lateInfo, 4*a.usualLateness)
-	return isUnusuallyLate && !isSameLateness(c.infoLateness, a.latenessWhenLeft)
+	isUnusuallyLate := c.login.infoLateness > max(lateInfo, 4*a.usualLateness)
+	return isUnusuallyLate && !isSameLateness(c.login.infoLateness, a.latenessWhenLeft)
 }
 
 // lateInfo is the delay of INFO that is still normal. INFO should arrive one round trip after TCP has connected. If it
@@ -113,20 +94,20 @@ func (e *endBeforeInfo) Unwrap() error { return e.error }
 
 // awaitInfo reads INFO, which the server sends first.
 func (c *conn) awaitInfo() error {
-	op := &c.in.op
+	op := &c.in.buffer.op
 	for {
-		ok, err := c.in.next(op)
+		ok, err := c.in.buffer.next(op)
 		if err != nil {
 			return c.failProtocol(err)
 		}
 		if ok {
 			break
 		}
-		n, err := c.stream.Read(c.in.freeSpace())
+		n, err := c.stream.Read(c.in.buffer.freeSpace())
 		if n == 0 && err != nil {
 			return err
 		}
-		c.in.add(n)
+		c.in.buffer.add(n)
 	}
 	switch op.Kind {
 	case wire.Info:
@@ -140,7 +121,7 @@ func (c *conn) awaitInfo() error {
 	if err != nil {
 		return c.failProtocol(err)
 	}
-	c.info, c.serverID = info, liveness.ServerID{Address: c.address, ID: info.ServerID}
+	c.info, c.login.serverID = info, liveness.ServerID{Address: c.login.address, ID: info.ServerID}
 	c.tracker.path.AddInfo(info.Port, info.ClientIP)
 	return nil
 }
@@ -150,3 +131,6 @@ func (c *conn) failProtocol(err error) error {
 	c.close(&connection.Loss{Cause: connection.CauseProtocol, Err: err})
 	return err
 }
+
+// Remark returns the text that Loss.Error appends to the cause.
+func (e *endBeforeInfo) Remark() string { return e.Error() }

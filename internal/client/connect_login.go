@@ -20,7 +20,7 @@ func (d *dialer) makeConnect(ctx context.Context, c *conn) ([]byte, error) {
 		return nil, err
 	}
 	if c.info.ReportsSilence {
-		d.client.requestSilenceReports(&connect)
+		d.requestSilenceReports(&connect)
 	}
 	return wire.AppendConnect(nil, &connect), nil
 }
@@ -31,7 +31,7 @@ func (d *dialer) addCredentials(ctx context.Context, c *conn, connect *wire.Conn
 	if id == (auth.Identity{}) && d.cfg.Auth != nil {
 		id, err = d.callAuth(ctx, c)
 	}
-	c.identity = id.Source
+	c.login.identity = id.Source
 	if err != nil {
 		c.close(&connection.Loss{Cause: connection.CauseAuth, Err: &connection.AuthError{Source: id.Source, Err: err}})
 		return c.loss
@@ -62,25 +62,14 @@ func (d *dialer) callAuth(ctx context.Context, c *conn) (auth.Identity, error) {
 	return id, err
 }
 
-// identity returns the credentials in the URL.
-func (s server) identity() auth.Identity {
-	switch {
-	case s.token != "":
-		return auth.Identity{Token: s.token, Source: "the token in the URL"}
-	case s.user != "":
-		return auth.Identity{User: s.user, Password: s.pass, Source: "the user and password in the URL"}
-	}
-	return auth.Identity{}
-}
-
 // serverErrorLoss returns the loss for an -ERR after which the server closes the connection. err is the error of the
 // read that failed after it, or nil.
 func (c *conn) serverErrorLoss(text string, err error) *connection.Loss {
 	if isAboutAuth(text) {
-		return &connection.Loss{Cause: connection.CauseAuth, Text: text, Err: &connection.AuthError{Source: c.identity, Text: text}}
+		return &connection.Loss{Cause: connection.CauseAuth, Text: text, Err: &connection.AuthError{Source: c.login.identity, Text: text}}
 	}
 	if isLineLimit(text) && c.wasConnectRefused() {
-		err = connectLineError(c.connectLine)
+		err = connectLineError(c.login.connectLine)
 	}
 	return &connection.Loss{Cause: connection.CauseServerError, Text: text, Err: err}
 }
@@ -91,4 +80,19 @@ func (c *conn) serverErrorLoss(text string, err error) *connection.Loss {
 func isAboutAuth(text string) bool {
 	text = strings.ToLower(text)
 	return strings.Contains(text, "authorization violation") || strings.Contains(text, "authentication ")
+}
+
+// requestSilenceReports adds the fields for these reports to a CONNECT.
+func (d *dialer) requestSilenceReports(connect *wire.ConnectLine) {
+	// The broker reports if it receives nothing for this time. It is twice the longest time between two of our
+	// PINGs, so that a late PING does not cause a report.
+	connect.ReportSilenceAfter = (2 * d.maxPingInterval()).Milliseconds()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	connect.Replaces = d.toReplace
+}
+
+// recordReplaced records c as the connection that the next one replaces. CONNECT then contains its ID. mu is held.
+func (d *dialer) recordReplaced(c *conn) {
+	d.toReplace = &wire.ConnID{ServerID: c.info.ServerID, ClientID: c.info.ClientID}
 }

@@ -47,7 +47,7 @@ func (d *dialer) open(ctx context.Context, address string) (net.Conn, error) {
 			// Owned by this call, which waits for it. Ends when its dial has ended, at the latest when
 			// ctx is done.
 			dials.Go(func() {
-				nc, err := d.cfg.Dial(ctx, "tcp", address)
+				nc, err := d.connect(ctx, "tcp", address)
 				answers <- answer{nc, err}
 			})
 		}

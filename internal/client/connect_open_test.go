@@ -105,7 +105,10 @@ func TestDialTimeoutIsNamed(t *testing.T) {
 	for attempt, want := range map[time.Duration]time.Duration{0: DefaultAttemptTimeout, time.Minute: DefaultAttemptTimeout, time.Second: time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			began := time.Now()
-			_, err := Connect(t.Context(), "127.0.0.1:4222", Config{Dial: silent, resolves: true, AttemptTimeout: attempt})
+			cl := newClient([]server{{address: "127.0.0.1:4222"}}, Config{AttemptTimeout: attempt}.withDefaults())
+			defer cl.finishClosing()
+			cl.dialer.connect = silent
+			_, err := cl.connectFirst(t.Context())
 			text := "the address does not answer within " + humantime.Text(want)
 			if took := time.Since(began); err == nil || !strings.HasSuffix(err.Error(), text) || took != want {
 				t.Errorf("AttemptTimeout %v: %v after %v, want %q", attempt, err, took, text)

@@ -32,7 +32,7 @@ func (c *conn) expectProgress(ctx context.Context, timeout time.Duration, hasFix
 			case <-c.closed:
 				return
 			case <-ctx.Done():
-				cause, err := c.client.whyEnded(ctx)
+				cause, err := c.core.whyEnded(ctx)
 				c.close(&connection.Loss{Cause: cause, Err: err})
 				return
 			case <-tick.C:

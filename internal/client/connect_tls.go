@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"vigil/connection"
+	"vigil/internal/client/search"
 	"vigil/internal/wire"
 )
 
@@ -21,20 +22,20 @@ import (
 
 // encrypt makes the TLS handshake if the client or the server requires TLS.
 func (d *dialer) encrypt(c *conn) error {
-	if c.tls != nil {
+	if c.login.tls != nil {
 		return nil // already encrypted: TLSFirst is set, or Config.Dial has returned a TLS connection
 	}
-	required := d.client.requiresTLS() || c.server.scheme == schemeTLS // a discovered server may have tls://
+	required := d.requiresTLS() || c.server.scheme == schemeTLS // a discovered server may have tls://
 	switch {
 	case !required && !c.info.TLSRequired:
 		return nil
 	case !c.info.TLSRequired && !c.info.TLSAvailable:
 		c.close(&connection.Loss{Cause: connection.CauseTLS, Err: connection.ErrNoTLS})
 		return c.loss
-	case !c.in.empty(): // more than INFO has arrived
-		ok, _ := c.in.next(&c.in.op)
-		if ok && c.in.op.Kind == wire.Err { // the server refuses the connection, for example at max_connections
-			c.close(c.serverErrorLoss(string(bytes.Trim(c.in.op.Arg, "' ")), nil))
+	case !c.in.buffer.empty(): // more than INFO has arrived
+		ok, _ := c.in.buffer.next(&c.in.buffer.op)
+		if ok && c.in.buffer.op.Kind == wire.Err { // the server refuses the connection, for example at max_connections
+			c.close(c.serverErrorLoss(string(bytes.Trim(c.in.buffer.op.Arg, "' ")), nil))
 			return c.loss
 		}
 		// An attacker on the network may have added this data, so that the client handles it as if TLS had protected
@@ -54,7 +55,7 @@ func (d *dialer) encrypt(c *conn) error {
 // once, in plain text before the handshake. An attacker on the network could add a server of his own, with a valid
 // certificate, and would get the client's credentials.
 func (c *conn) trustedAddresses(announced []string) []string {
-	certificates := c.tls.ConnectionState().PeerCertificates
+	certificates := c.login.tls.ConnectionState().PeerCertificates
 	return slices.DeleteFunc(slices.Clone(announced), func(address string) bool {
 		s, err := parseServer(address)
 		if err != nil {
@@ -68,7 +69,7 @@ func (c *conn) trustedAddresses(announced []string) []string {
 // announced it, and certificates are that server's. Each of the two hosts is a DNS name or an IP address.
 func IsTrustedHost(host, announcer string, certificates []*x509.Certificate) bool {
 	switch {
-	case isIP(host) && !isIP(announcer): // host will have to show a certificate for announcer, see plan.requireTLS
+	case search.IsIP(host) && !search.IsIP(announcer): // host will have to show a certificate for announcer, see serverList.requireTLS
 		return true
 	case haveSameOwner(host, announcer): // the same domain or private network
 		return true
@@ -107,19 +108,28 @@ func (d *dialer) handshake(c *conn) error {
 		c.close(&connection.Loss{Cause: connection.CauseTLS, Err: &connection.TLSError{Err: fmt.Errorf("handshake: %w", err)}})
 		return c.loss
 	}
-	c.tls, c.stream = tlsConn, tlsConn
-	d.client.requireTLS()
+	c.login.tls, c.stream = tlsConn, tlsConn
+	d.requireTLS()
 	return nil
 }
 
 // recordTLSVersion records which version of TLS is in use.
 func (c *conn) recordTLSVersion() {
-	if c.tls != nil {
-		c.tlsVersion = tls.VersionName(c.tls.ConnectionState().Version)
+	if c.login.tls != nil {
+		c.login.tlsVersion = tls.VersionName(c.login.tls.ConnectionState().Version)
 	}
 }
 
-// anyTLS reports whether one of the servers has a tls:// URL.
-func anyTLS(servers []server) bool {
-	return slices.ContainsFunc(servers, func(s server) bool { return s.scheme == schemeTLS })
+// requiresTLS reports whether the client allows only encrypted connections.
+func (d *dialer) requiresTLS() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.servers.tls
+}
+
+// requireTLS makes the client allow only encrypted connections, to all servers.
+func (d *dialer) requireTLS() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.servers.tls = true
 }

@@ -185,7 +185,7 @@ func connectTrusting(t *testing.T, r *rig, url string, ca *pki.Authority, cfg Co
 	if err != nil {
 		t.Fatal(err)
 	}
-	cl.attach(c, connection.Event{Kind: connection.EventConnected, At: c.confirmedAt, Server: c.server.String()})
+	cl.attach(c, connection.Event{Kind: connection.EventConnected, At: c.login.confirmedAt, Server: c.server.String()})
 	go cl.supervise(c)
 	return cl
 }
@@ -624,7 +624,7 @@ func (c *closing) Close() error {
 // When the client closes a stale connection, it does not wait for a TLS alert that the server will not read.
 func TestStaleConnectionIsClosedWithoutTLSAlert(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newConn(&Client{base: time.Now(), cfg: Config{}.withDefaults()}, &polite{below: &closing{closed: make(chan struct{})}}, server{})
+		c := newConn(newCore(Config{}.withDefaults()), &polite{below: &closing{closed: make(chan struct{})}}, server{})
 		c.close(&connection.Loss{Cause: connection.CauseHostGone})
 	})
 }

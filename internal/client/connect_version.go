@@ -14,7 +14,7 @@ var version = sync.OnceValue(func() string {
 	if !ok {
 		return unversioned
 	}
-	return versionIn(info, strings.TrimSuffix(reflect.TypeFor[Client]().PkgPath(), "/internal/client"))
+	return versionIn(info, strings.TrimSuffix(reflect.TypeFor[Config]().PkgPath(), "/internal/client"))
 })
 
 // unversioned is what Go reports for a module without a known version.

@@ -9,12 +9,6 @@ import (
 	"vigil/connection"
 )
 
-// errTooManyHeld is the error if the client closes the main line because the merge is past a limit of memory.
-var errTooManyHeld = errors.New("too many messages have arrived only from the second server")
-
-// Remark returns the text that Loss.Error appends to the cause.
-func (e *endBeforeInfo) Remark() string { return e.Error() }
-
 // contextError returns the cause of ctx as an error that also matches ctx.Err(). Programs compare errors with
 // context.Canceled and DeadlineExceeded, but some causes do not wrap them, such as that of signal.NotifyContext.
 func contextError(ctx context.Context) error {
@@ -61,3 +55,6 @@ func (e Errors) addName(err error) error {
 	}
 	return fmt.Errorf("%s: %w", e.Client, err)
 }
+
+// errOverdue is the cause of a context that ended because an attempt took too long.
+var errOverdue = errors.New("the attempt took too long")

@@ -318,7 +318,7 @@ func newRig(t *testing.T) *rig {
 }
 
 func (r *rig) config(cfg Config) Config {
-	cfg.Dial, cfg.spread = r.net.DialContext, 1
+	cfg.Dial, cfg.Spread = r.net.DialContext, 1
 	cfg.OnEvent = func(e connection.Event) {
 		r.mu.Lock()
 		defer r.mu.Unlock()

@@ -12,13 +12,26 @@ import (
 // delivery lets one goroutine at a time call the handlers: the reader of either line, or the supervisor with held
 // messages. Each locks mu once for a batch of messages.
 type delivery struct {
-	mu     fairMutex
-	second *conn // the second line, or nil; changed with Client.mu held, too
-	memory merge.Memory
+	mu fairMutex
+	// Guarded by mu.
+	spare  *conn // the spare line until it is promoted, or nil; changed with core.mu held, too
+	merges *merge.Set[*subscription, heldMessage]
+	batch  *batch // the one that holds mu
 
-	// These are set for the supervisor, and cleared when it compares the lines.
-	isFull    atomic.Bool // memory is full
-	hasAnswer atomic.Bool // the second server has confirmed or refused a subscription, or sent an awaited PONG
+	// These are set for the supervisor, and cleared when it compares the lines: see lines.Facts.
+	hasNews, isFull atomic.Bool
+}
+
+func (d *delivery) forgetMerges() {
+	d.merges = merge.NewSet(func(s *subscription, m *heldMessage) { d.batch.deliverHeld(s, m) })
+}
+
+// sideOf returns the side of a connection with subscriptions. mu is held.
+func (d *delivery) sideOf(c *conn) merge.Side {
+	if c == d.spare {
+		return merge.Spare
+	}
+	return merge.Own
 }
 
 // fairMutex is a lock that goroutines get in the order of their calls. It is held while a slow program delays a reader.
@@ -28,22 +41,16 @@ type fairMutex chan struct{}
 func (m fairMutex) Lock()   { m <- struct{}{} }
 func (m fairMutex) Unlock() { <-m }
 
-// heldMessage is a message of the second line, with memory of its own.
-type heldMessage struct {
-	bytes                  []byte // subject, reply subject and content
-	subject, reply, header int    // their lengths
-}
-
 // batch delivers several messages, and then calls AfterRead. One goroutine uses it.
 type batch struct {
-	client *Client
+	rx     *receiver
 	began  time.Time // when the batch locked delivery.mu, if it has needed the time
 	isOpen bool      // the batch holds delivery.mu
 	count  int64     // messages for Stats.InMessages
 	holds  bool      // a message was held
 	line   *conn     // the connection on which the messages have arrived; nil for held ones
 
-	// Most messages are for the same subscription as the previous one, so the batch seldom needs Client.mu to find it.
+	// Most messages are for the same subscription as the previous one, so the batch seldom needs core.mu to find it.
 	sub         *subscription
 	sid         []byte
 	subsDropped int64 // counters.subsDropped when sub was found; sub is valid while that is the same
@@ -53,9 +60,9 @@ type batch struct {
 // open locks delivery.mu, unless the batch holds it.
 func (b *batch) open() {
 	if !b.isOpen {
-		b.client.delivery.mu.Lock()
-		b.isOpen, b.began = true, time.Time{}
-		b.client.passOwnMessages()
+		b.rx.delivery.mu.Lock()
+		b.isOpen, b.began, b.rx.delivery.batch = true, time.Time{}, b
+		b.rx.passOwnMessages()
 	}
 }
 
@@ -64,33 +71,41 @@ func (b *batch) close() {
 	if !b.isOpen {
 		return
 	}
-	cl := b.client
+	rx := b.rx
 	b.addDelivered()
-	if b.line != nil {
-		cl.silence.recordRead(b.line == cl.delivery.second, b.holds)
+	switch {
+	case b.line == nil || !rx.mayDoubt.Load():
+	case b.line != rx.delivery.spare:
+		rx.silence.AddMessages(time.Now())
+	case b.holds:
+		rx.silence.AddAhead(time.Now())
 	}
 	if b.count > 0 {
-		cl.counters.inMessages.Add(b.count)
-		cl.cfg.AfterRead()
+		rx.counters.inMessages.Add(b.count)
+		rx.cfg.AfterRead()
 	}
-	if b.holds && cl.delivery.memory.IsFull() {
-		cl.delivery.isFull.Store(true)
-		signal(cl.wake)
+	hasWoken := rx.delivery.merges.TakeWoken()
+	if hasWoken {
+		rx.reportNews()
+	}
+	if b.holds && rx.delivery.merges.IsFull() {
+		rx.delivery.isFull.Store(true)
+		signal(rx.wake)
 	}
 	b.isOpen, b.count, b.holds, b.line = false, 0, false, nil
-	cl.delivery.mu.Unlock()
+	rx.delivery.mu.Unlock()
 }
 
 // find returns the subscription with a sid, or nil.
 func (b *batch) find(sid []byte) *subscription {
-	cl := b.client
-	dropped := cl.counters.subsDropped.Load()
+	rx := b.rx
+	dropped := rx.counters.subsDropped.Load()
 	isCached := b.sub != nil && dropped == b.subsDropped && bytes.Equal(sid, b.sid)
 	if !isCached {
 		b.addDelivered()
-		cl.mu.Lock()
-		b.sub = cl.subs.bySID[string(sid)]
-		cl.mu.Unlock()
+		rx.mu.Lock()
+		b.sub = rx.subs.bySID[string(sid)]
+		rx.mu.Unlock()
 		b.sid, b.subsDropped = append(b.sid[:0], sid...), dropped
 	}
 	return b.sub
@@ -106,26 +121,35 @@ func (b *batch) addDelivered() {
 
 // handle handles a message that has arrived on c, a connection with subscriptions.
 func (b *batch) handle(c *conn, op *wire.Op) {
-	cl := b.client
 	b.open()
 	b.line = c
-	s, isSecond := b.find(op.SID), c == cl.delivery.second
+	s, from := b.find(op.SID), b.rx.delivery.sideOf(c)
 	switch {
-	case s == nil && isSecond: // the main line counts it
+	case s != nil && s.merged != nil:
+		b.merge(from, op)
+	case from == merge.Spare: // the subscription has ended, or is not made there
 	case s == nil:
 		b.count++
-		cl.counters.unknown.Add(1)
-	case s.merge == nil && isSecond && s.queue == "": // the subscription has just left the second line
-	case s.merge != nil && isSecond && isNoResponders(op): // it sends no requests, so a program has published this
-	case s.merge == nil || isNoResponders(op):
-		b.deliver(op)
-	case isSecond:
-		b.handleSecond(op)
+		b.rx.counters.unknown.Add(1)
 	default:
-		isNew := s.merge.FromMain(keyOf(op), b.now())
-		if isNew {
-			b.deliver(op)
-		}
+		b.deliver(op)
+	}
+}
+
+// merge handles a message of a subscription that may be on two lines.
+func (b *batch) merge(from merge.Side, op *wire.Op) {
+	var hold *heldMessage
+	isNew, needsKey := b.sub.merged.Sort(from, isNoResponders(op))
+	if needsKey {
+		isNew, hold = b.sub.merged.Receive(from, keyOf(op), len(op.Subject)+len(op.Reply)+len(op.Content), b.now())
+	}
+	if isNew {
+		b.deliver(op)
+	}
+	if hold != nil {
+		hold.bytes = append(append(append(hold.bytes[:0], op.Subject...), op.Reply...), op.Content...)
+		hold.subject, hold.reply, hold.header = len(op.Subject), len(op.Reply), op.HeaderLen
+		b.holds = true
 	}
 }
 
@@ -137,19 +161,6 @@ func (b *batch) now() time.Time {
 	return b.began
 }
 
-// handleSecond handles a message of the second line.
-func (b *batch) handleSecond(op *wire.Op) {
-	deliver, hold := b.sub.merge.FromSecond(keyOf(op), len(op.Subject)+len(op.Reply)+len(op.Content), b.now())
-	if deliver {
-		b.deliver(op)
-	}
-	if hold != nil {
-		hold.bytes = append(append(append(hold.bytes[:0], op.Subject...), op.Reply...), op.Content...)
-		hold.subject, hold.reply, hold.header = len(op.Subject), len(op.Reply), op.HeaderLen
-		b.holds = true
-	}
-}
-
 // deliver calls the handler of the subscription that find has returned.
 func (b *batch) deliver(op *wire.Op) {
 	s := b.sub
@@ -158,24 +169,21 @@ func (b *batch) deliver(op *wire.Op) {
 	s.handler(op)
 	if s.limited.Load() {
 		b.addDelivered()
-		b.client.endIfDelivered(s, s.delivered.Load())
+		b.rx.endIfDelivered(s, s.delivered.Load())
 	}
 }
 
-// deliverTo returns a function that delivers held messages of s. The batch must be open.
-func (b *batch) deliverTo(s *subscription) func(*heldMessage) {
-	return func(m *heldMessage) {
-		op := &wire.Op{Kind: wire.Msg, SID: []byte(s.sid), HeaderLen: m.header}
-		op.Subject, op.Content = m.bytes[:m.subject], m.bytes[m.subject+m.reply:]
-		if m.reply > 0 {
-			op.Reply = m.bytes[m.subject:][:m.reply]
-		}
-		if m.header > 0 {
-			op.Kind = wire.HMsg
-		}
-		if b.find(op.SID) == s { // it may have got its maximum
-			b.deliver(op)
-		}
+func (b *batch) deliverHeld(s *subscription, m *heldMessage) {
+	op := &wire.Op{Kind: wire.Msg, SID: []byte(s.sid), HeaderLen: m.header}
+	op.Subject, op.Content = m.bytes[:m.subject], m.bytes[m.subject+m.reply:]
+	if m.reply > 0 {
+		op.Reply = m.bytes[m.subject:][:m.reply]
+	}
+	if m.header > 0 {
+		op.Kind = wire.HMsg
+	}
+	if b.find(op.SID) == s { // it may have got its maximum
+		b.deliver(op)
 	}
 }
 
@@ -183,26 +191,25 @@ func keyOf(op *wire.Op) merge.Key {
 	return merge.KeyOf(op.Subject, op.Reply, op.Header(), op.Payload())
 }
 
-// isNoResponders reports whether a message is the status 503. It has no copy: it comes only on the line that has sent
-// the request.
+// isNoResponders reports whether a message is the status 503.
 func isNoResponders(op *wire.Op) bool {
 	return op.HeaderLen > 0 && len(op.Payload()) == 0 && bytes.HasPrefix(op.Header(), []byte("NATS/1.0 503"))
 }
 
 // DeliverHeld delivers the messages of a subscription that have arrived only on the second line, if the main one is
 // lost. Call it between SendUnsub and Unsubscribe, after the Flush. A handler must not call it.
-func (cl *Client) DeliverHeld(sid string) {
-	cl.mu.Lock()
-	s := cl.subs.bySID[sid]
-	isMerged, isLost := s != nil && s.merge != nil, !cl.established()
-	cl.mu.Unlock()
+func (rx *receiver) DeliverHeld(sid string) {
+	rx.mu.Lock()
+	s := rx.subs.bySID[sid]
+	isMerged, isLost := s != nil && s.isMerged, !rx.established()
+	rx.mu.Unlock()
 	if !isMerged || !isLost {
 		return
 	}
-	b := batch{client: cl}
+	b := batch{rx: rx}
 	b.open()
 	defer b.close()
-	if s.merge != nil {
-		s.merge.DeliverHeld(b.deliverTo(s))
+	if s.merged != nil {
+		s.merged.DeliverHeld()
 	}
 }

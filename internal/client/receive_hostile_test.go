@@ -88,7 +88,7 @@ func TestBadStreams(t *testing.T) {
 				r.flush()
 				r.client.mu.Lock()
 				defer r.client.mu.Unlock()
-				if n := r.client.plan.len(); n > maxServers {
+				if n := r.client.dialer.servers.len(); n > maxServers {
 					t.Errorf("%d servers", n)
 				}
 			})

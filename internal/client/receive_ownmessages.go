@@ -10,7 +10,7 @@ import (
 
 // ownMessages makes Config.NoEcho hold on two lines. A server keeps a message away only from the connection that has
 // sent it. So the writers record each message that a merged subscription matches, and the merge drops it when it arrives
-// on the other line. Client.mu guards ownMessages.
+// on the other line. core.mu guards ownMessages.
 type ownMessages struct {
 	bySubject map[string][]*subscription // the merged subscriptions without wildcards
 	wildcards []*subscription            // the other merged subscriptions
@@ -23,13 +23,15 @@ type ownMessage struct {
 	line *conn // on which it is sent
 }
 
-// setSubs sets the merged subscriptions.
-func (o *ownMessages) setSubs(merged []*subscription) {
+// setSubs selects the merged subscriptions.
+func (o *ownMessages) setSubs(all map[string]*subscription) {
 	o.bySubject, o.wildcards = make(map[string][]*subscription), nil
-	for _, s := range merged {
-		if subject.HasWildcard(s.subject) {
+	for _, s := range all {
+		switch {
+		case !s.isMerged:
+		case subject.HasWildcard(s.subject):
 			o.wildcards = append(o.wildcards, s)
-		} else {
+		default:
 			o.bySubject[s.subject] = append(o.bySubject[s.subject], s)
 		}
 	}
@@ -57,18 +59,18 @@ func (o *ownMessages) record(c *conn, ch *chunk) {
 }
 
 // passOwnMessages passes the recorded messages to the merges. delivery.mu is held.
-func (cl *Client) passOwnMessages() {
-	if !cl.cfg.NoEcho {
+func (rx *receiver) passOwnMessages() {
+	if !rx.cfg.NoEcho {
 		return
 	}
-	cl.mu.Lock()
-	defer cl.mu.Unlock()
+	rx.mu.Lock()
+	defer rx.mu.Unlock()
 	now := time.Now()
-	for _, m := range cl.own.sent {
-		if m.sub.merge != nil {
-			m.sub.merge.Published(m.key, m.line != cl.delivery.second, now)
+	for _, m := range rx.published.sent {
+		if m.sub.merged != nil {
+			m.sub.merged.Published(rx.delivery.sideOf(m.line), m.key, now)
 		}
 	}
-	clear(cl.own.sent)
-	cl.own.sent = cl.own.sent[:0]
+	clear(rx.published.sent)
+	rx.published.sent = rx.published.sent[:0]
 }

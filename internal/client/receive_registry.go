@@ -18,7 +18,8 @@ type subscription struct {
 	sid     string
 	subject string
 	queue   string
-	lines   Lines
+	lines   merge.Lines
+	isLocal bool // its messages concern only the own line
 	handler func(*wire.Op)
 	refused func(*connection.PermissionError, int64) // as Config.OnRefused; may be nil
 
@@ -28,10 +29,11 @@ type subscription struct {
 	deliveredBefore int64     // value of delivered when the SUB was sent on the present connection
 	unsubSent       bool      // SendUnsub was called
 	countsDiffer    bool      // the server counts other messages than the client, because of a merge: it gets no maximum
+	spare           subAtSpare
+	isMerged        bool // as merged.IsMerged
+	isChanged       bool // it is in registry.changed
 
-	// Changed with delivery.mu and the client's mu held. Only a goroutine that holds delivery.mu may use the merge.
-	merge  *merge.Merge[heldMessage] // nil unless the subscription is, or recently was, on two lines
-	second subAtSecond
+	merged *mergedSub // its part of delivery.merges, or nil; guarded by delivery.mu
 
 	// limited is true if max is set. The reader checks it without the lock.
 	limited atomic.Bool
@@ -40,26 +42,54 @@ type subscription struct {
 	delivered atomic.Int64
 }
 
+type mergedSub = merge.Sub[*subscription, heldMessage]
+
+// heldMessage is a message of the second line, with memory of its own.
+type heldMessage struct {
+	bytes                  []byte // subject, reply subject and content
+	subject, reply, header int    // their lengths
+}
+
+// subAtSpare is the state of a subscription on the spare line.
+type subAtSpare struct {
+	isSent  bool
+	refused *connection.PermissionError // the server does not have the subscription
+}
+
+// isSubscribed reports whether the second server has the subscription, or will have it.
+func (s subAtSpare) isSubscribed() bool { return s.isSent && s.refused == nil }
+
 // registry has the subscriptions. The reader looks them up for each message, and each new connection gets them all. The
 // caller must hold the client's lock.
 type registry struct {
 	lastSID int64 // the sid of the newest subscription
 	bySID   map[string]*subscription
 
-	withLines  [OnLeave + 1]int // the number of subscriptions, by their Lines
-	inGroups   int              // the number of members of queue groups
-	lastAlways int64            // the sid of the newest subscription with Always
+	withLines  [merge.OnLeave + 1]int // the number of subscriptions, by their Lines
+	inGroups   int                    // the number of members of queue groups
+	lastAlways int64                  // the sid of the newest subscription with Always
+
+	// A slow program can hold the lock of the merges. So they get the changes only with the next comparison.
+	hasMerges bool
+	changed   []*subscription
+}
+
+// markChanged records a change that the merges must get.
+func (r *registry) markChanged(s *subscription) {
+	if r.hasMerges && !s.isChanged {
+		s.isChanged, r.changed = true, append(r.changed, s)
+	}
 }
 
 // add adds a subscription with a new sid.
-func (r *registry) add(subject, queue string, lines Lines, handler func(*wire.Op)) *subscription {
+func (r *registry) add(subject, queue string, lines merge.Lines, handler func(*wire.Op)) *subscription {
 	if r.bySID == nil {
 		r.bySID = make(map[string]*subscription)
 	}
 	r.lastSID++
 	s := &subscription{sid: strconv.FormatInt(r.lastSID, 10), subject: subject, queue: queue, lines: lines, handler: handler}
 	r.bySID[s.sid] = s
-	if lines == Always {
+	if lines == merge.Always {
 		r.lastAlways = r.lastSID
 	}
 	r.count(s, 1)
@@ -88,10 +118,6 @@ func (s *subscription) length() int {
 	}
 	return n
 }
-
-// longSub is the size from which a server may refuse a SUB as too long. Such SUBs are sent last, the shortest of them
-// first, each followed by a PING. So the first one that the server refuses shows its limit: see send_linelimit.go.
-const longSub = 1024
 
 // appendSubs appends the operations that make subscriptions, which it sorts: a SUB for each, the oldest first, except that long
 // ones come last. If a subscription ends after a number of messages, an UNSUB with the remaining number follows, since

@@ -3,7 +3,6 @@ package client
 //vigil:pure
 
 import (
-	"math/rand/v2"
 	"time"
 )
 
@@ -50,15 +49,4 @@ func (a *awayState) checked(now time.Time) {
 	}
 	a.checkWait = min(max(2*a.checkWait, minCheckWait), maxCheckWait)
 	a.nextCheck = now.Add(a.checkWait)
-}
-
-// sample returns up to n servers other than inUse in random order, and then inUse: its address may be a load balancer.
-func (p *plan) sample(inUse server, n int, rng *rand.Rand) []server {
-	var servers []server
-	for _, i := range rng.Perm(len(p.entries)) {
-		if s := p.entries[i].server; s.address != inUse.address && len(servers) < n {
-			servers = append(servers, s)
-		}
-	}
-	return append(servers, inUse)
 }

@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"errors"
-	"slices"
 	"time"
 
 	"vigil/connection"
@@ -25,36 +24,36 @@ func (cl *Client) attach(c *conn, e connection.Event) {
 func (cl *Client) putIntoUse(c *conn, e connection.Event) (subs []refusedSub, messages []*connection.PermissionError, number int64) {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
-	cl.applyInfo(c, c.info)
-	cl.maxLine, cl.hasPeers = cl.lineLimits[c.info.ServerID], c.info.Cluster != ""
-	cl.dropExpired(c.confirmedAt)
-	cl.dropUnsupported(c.confirmedAt)
-	messages = cl.dropLongLines(c.confirmedAt)
+	cl.dialer.applyInfo(c, c.info)
+	cl.limits.maxLine, cl.limits.hasPeers = cl.limits.maxLines[c.info.ServerID], c.info.Cluster != ""
+	cl.dropExpired(c.login.confirmedAt)
+	cl.dropUnsupported(c.login.confirmedAt)
+	messages = cl.dropLongLines(c.login.confirmedAt)
 	subs = cl.subsWithLongLines()
 	for _, s := range subs {
-		c.notAllowed = append(c.notAllowed, s.err)
+		c.in.notAllowed = append(c.in.notAllowed, s.err)
 	}
 	cl.out.clearWaiting()
-	cl.conn, cl.next, cl.unconfirmedNow = c, nil, connection.Tally{}
+	cl.own, cl.next, cl.unconfirmedNow = c, nil, connection.Tally{}
 	cl.replyLine.Store(nil)
 	c.wakeWriter() // for queued messages
 	cl.echo.lost = 0
 	cl.away.end()
 	cl.probe = nil
 	cl.counters.connections.Add(1)
-	e.Err, c.notAllowed = errors.Join(c.notAllowed...), nil
+	e.Err, c.in.notAllowed = errors.Join(c.in.notAllowed...), nil
 	if e.Kind == connection.EventResumed {
 		cl.counters.reconnects++
 		cl.counters.deaf += e.Deaf()
 	}
-	cl.plan.markInUse(c.server.address, c.infoLateness)
-	cl.lastStatus.Server, cl.lastStatus.ServerName, cl.lastStatus.ServerVersion = c.server.String(), c.info.ServerName, c.info.Version
-	cl.lastStatus.TLS = c.tlsVersion
-	cl.lastStatus.Attempt, cl.lastStatus.Next = 0, time.Time{}
-	cl.setState(connection.StateConnected, c.confirmedAt)
+	cl.dialer.servers.markInUse(c.server.address, c.login.infoLateness)
+	cl.status.Server, cl.status.ServerName, cl.status.ServerVersion = c.server.String(), c.info.ServerName, c.info.Version
+	cl.status.TLS = c.login.tlsVersion
+	cl.status.Attempt, cl.status.Next = 0, time.Time{}
+	cl.setState(connection.StateConnected, c.login.confirmedAt)
 	cl.events.Emit(e) // before the watcher can emit an event; Emit does not block
 	// Owned by the connection. Ended by close; the supervisor waits for it with wg.
-	c.wg.Go(c.watch)
+	c.wg.Go(watcher{c, cl}.run)
 	return subs, messages, cl.counters.connections.Load()
 }
 
@@ -70,98 +69,106 @@ func (cl *Client) takeOutOfUse(c *conn, loss *connection.Loss) connection.Tally 
 }
 
 // revive brings a stale connection back into use, because data has arrived on it. tries is the number of attempts to
-// connect that were made meanwhile. isCovered is true if the second line had all messages.
-func (cl *Client) revive(c *conn, loss *connection.Loss, tries int, isCovered bool) {
+// connect that were made meanwhile.
+func (cl *Client) revive(c *conn, loss *connection.Loss, tries int, o liveness.Outage) {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
-	now := time.Now()
+	now := o.To
 	c.stale.Store(nil)
 	// PONGs may still be late. After a silence of 5 s, TCP may need another 5 s until it sends unacknowledged data again.
-	c.lenientUntil = now.Add(now.Sub(loss.Evidence.LastHeard) + time.Second)
+	c.watch.lenientUntil = now.Add(now.Sub(loss.Evidence.LastHeard) + time.Second)
 	cl.dropExpired(now)
 	cl.out.clearWaiting()
-	cl.plan.markInUse(c.server.address, c.infoLateness)
-	cl.lastStatus.Attempt, cl.lastStatus.Next = 0, time.Time{}
+	cl.dialer.servers.markInUse(c.server.address, c.login.infoLateness)
+	cl.status.Attempt, cl.status.Next = 0, time.Time{}
 	cl.counters.reconnects++
 	cl.setState(connection.StateConnected, now)
 	c.wakeWriter()
 	e := connection.Event{Kind: connection.EventResumed, At: now, Server: loss.Server, Attempt: tries, Loss: loss}
-	cl.describe(liveness.Outage{From: c.staleFrom, To: now, IsRevived: true, IsCovered: isCovered}, c, c, &e)
+	cl.describe(o, c, c, &e)
 	cl.counters.deaf += e.Deaf()
 	cl.events.Emit(e)
 }
 
+// resume brings the next connection into use after the old one has ended.
+func (cl *Client) resume(old *endedLine, next *conn, loss *connection.Loss, tries int, o liveness.Outage) {
+	if old.spare != nil && loss.Cause.Stale() && !o.HasLeft {
+		loss = new(*loss) // a copy: other goroutines may read the original
+		loss.Answering = old.spare.server.String()
+	}
+	e := connection.Event{
+		Kind: connection.EventResumed, At: next.login.confirmedAt, Server: next.server.String(), Loss: loss,
+		Unconfirmed: old.unconfirmed, PeerHeard: next.peerHeard(), Attempt: tries,
+	}
+	cl.mu.Lock()
+	cl.describe(o, old.conn, next, &e)
+	if cl.cfg.NoEcho && cl.subs.inGroups > 0 && old.conn.info.Cluster != "" {
+		next.delayPublishing()
+	}
+	cl.mu.Unlock()
+	cl.attach(next, e)
+}
+
 // describe sets the deaf window and the risks of an EventResumed, for a change from old to next. mu is held.
 func (cl *Client) describe(o liveness.Outage, old, next *conn, e *connection.Event) {
-	o.Cause, o.HasMoved, o.HasLeft = e.Loss.Cause, next.serverID.ID != old.serverID.ID, old.hasLeft(e.Loss)
-	o.IsSameAddress = next.address == old.address
+	o.HasMoved = next.login.serverID.ID != old.login.serverID.ID
+	o.IsSameAddress = next.login.address == old.login.address
 	o.HasPeers = o.HasPeers || old.info.Cluster != "" || next.info.Cluster != ""
 	o.HasSubs, o.InGroups = len(cl.subs.bySID) > 0, cl.subs.inGroups > 0
 	o.Describe(e)
 	e.ConfirmedAtRisk = old.info.Cluster != "" && o.HasMoved && !o.HasLeft && cl.cfg.Resend
 }
 
-// detach counts, reports and queues the messages of a connection whose goroutines have ended. Messages that were not
-// written completely are queued again, for the next connection. With Resend, so are the unconfirmed ones.
-//
-// unconfirmed counts the messages that were written and not confirmed, and atRisk has those that KeepUnconfirmed has
-// kept. closing is true if the client is being closed.
-func (cl *Client) detach(c *conn) (unconfirmed connection.Tally, atRisk []connection.Message, closing bool) {
+// detach is called when the goroutines of the own line have ended. Its results are those of sender.takeBack.
+func (cl *Client) detach(c *conn) (unconfirmed connection.Tally, atRisk []connection.Message) {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
-	cl.conn = nil
-	cl.plan.recordLoss(c.server.address, cmp.Or(c.stale.Load(), c.loss))
+	cl.own = nil
+	cl.dialer.servers.recordLoss(c.server.address, cmp.Or(c.stale.Load(), c.loss))
 	cl.takeBackReplies(c)
 	if c.stale.Load() == nil {
 		cl.endUse(c, c.loss)
 	}
-	unconfirmed = c.tracker.unconfirmed()
-	if cl.cfg.Resend {
-		if c.current != nil { // without the messages that were not written completely
-			unconfirmed = unconfirmed.Minus(c.current.countUnwritten(c.written))
-		}
-		for _, ch := range slices.Backward(c.unconfirmed.takeUnconfirmed(c.tracker.confirmed)) {
-			cl.out.pushFront(ch)
-		}
-	} else {
-		atRisk = c.unconfirmed.unconfirmed(c.tracker.confirmed, c.current, c.written)
-		if ch := c.current; ch != nil { // messages that were not written completely are queued again
-			ch.keepUnwritten(c.written)
-			c.tracker.unsend(ch.tally)
-			cl.out.pushFront(ch)
-		}
-		unconfirmed = c.tracker.unconfirmed()
-		cl.unconfirmedTotal, cl.unconfirmedNow = cl.unconfirmedTotal.Plus(unconfirmed), unconfirmed
-	}
-	cl.out.markWaiting(time.Now())
-	return unconfirmed, atRisk, cl.closing
+	return cl.takeBack(c)
 }
 
-// endUse ends the use of a connection: a Flush that waits for a PONG fails, and messages wait for another connection.
-// mu is held.
+// endUse ends the use of a connection. mu is held.
 func (cl *Client) endUse(c *conn, loss *connection.Loss) {
 	now := time.Now()
-	cl.recordReplaced(c)
-	cl.interruptedBy = loss
-	cl.lastStatus.Loss, cl.lastStatus.LastHeard, cl.lastStatus.RTT = loss, c.LastHeard(), c.tracker.pongs.RTT
-	var interrupted error = &connection.InterruptedError{Loss: loss, Client: cl.cfg.Errors.Client}
-	if cl.closing {
-		interrupted = cl.closedError()
-	} else {
+	cl.dialer.recordReplaced(c)
+	cl.status.Loss, cl.status.LastHeard, cl.status.RTT = loss, c.LastHeard(), c.tracker.pongs.RTT
+	if !cl.closing {
 		cl.counters.losses.Add(1)
 		cl.setState(connection.StateReconnecting, now)
 	}
-	for i := range c.tracker.waiting {
-		p := &c.tracker.waiting[i]
-		answerFlush(p.done, interrupted)
-		p.done = nil
+	cl.interrupt(c, loss, now)
+}
+
+// leave sends an UNSUB for each subscription on c, and then a PING. The reader closes c with loss when the PONG arrives.
+// The server sends all messages for the client before that PONG, which also confirms all published messages.
+//
+// leave does nothing and returns false if there is a subscription after lastSID: the second line does not have it yet.
+func (cl *Client) leave(c *conn, loss *connection.Loss, lastSID int64) bool {
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	if cl.subs.lastSID > lastSID {
+		return false
 	}
-	for _, p := range cl.out.removePings() {
-		if c.hasLeft(loss) && !cl.closing {
-			cl.out.addPing(p.done) // all sent messages are confirmed, so the Flush can wait for the next connection
-			continue
-		}
-		answerFlush(p.done, interrupted)
-	}
-	cl.out.markWaiting(now)
+	c.out.leaving, c.out.leftAt = loss, time.Now()
+	c.enqueue(cl.subs.appendUnsubs)
+	c.requestPing()
+	return true
+}
+
+// delayPublishing delays the first messages on c, after a member of a queue group with NoEcho has left another server. The PONG for
+// the UNSUB speaks only for that server. The new one would still send it the client's own messages, and they would come
+// back, or get lost. mu is held.
+func (c *conn) delayPublishing() {
+	c.out.isDelayed = true
+	time.AfterFunc(liveness.SubscriptionSpread, func() {
+		c.core.mu.Lock()
+		defer c.core.mu.Unlock()
+		c.out.isDelayed = false
+		c.wakeWriter()
+	})
 }

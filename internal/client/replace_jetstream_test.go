@@ -1,7 +1,7 @@
 package client
 
 import (
-	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -54,7 +54,7 @@ func TestJetStreamAway(t *testing.T) {
 				}
 				r.wantKinds("a better server", "connected, lost, resumed")
 				e := r.last(connection.EventResumed)
-				if e.Server != "nats://other:4222" || e.Loss.Cause != connection.CauseNotDelivering || !errors.Is(e.Loss.Err, errCutOff) || took > 2*time.Second {
+				if e.Server != "nats://other:4222" || e.Loss.Cause != connection.CauseNotDelivering || !strings.Contains(e.Loss.Error(), "cannot reach JetStream") || took > 2*time.Second {
 					t.Errorf("after %v: %v", took, e)
 				}
 			})

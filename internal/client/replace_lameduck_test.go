@@ -135,7 +135,7 @@ func TestLameDuckThatNeverConfirms(t *testing.T) {
 		c.moving()
 		for range 6 { // until the client has unsubscribed
 			c.peer.conn(0).send("+OK\r\n")
-			time.Sleep(maxJoin / 10)
+			time.Sleep(200 * time.Millisecond)
 		}
 		c.publish("x")
 		flushed := make(chan error, 1)
@@ -412,7 +412,7 @@ func TestAllServersInLameDuckMode(t *testing.T) {
 		time.Sleep(length)
 		n := r.peer.count() + other.count()
 		r.wantKinds("no better server", "connected, lame duck")
-		if most := int(2 * length / maxWaitAtFirst); n < 3 || n > most {
+		if most := int(2 * length / (500 * time.Millisecond)); n < 3 || n > most {
 			t.Errorf("%d connections in %v, want no more than %d", n, length, most)
 		}
 	})
@@ -461,7 +461,7 @@ func TestOtherServerDiesInTheOverlap(t *testing.T) {
 		time.Sleep(time.Second)
 		c.wantKinds("still there", "connected, lame duck")
 		c.client.mu.Lock()
-		if c.client.second != nil {
+		if c.client.spare != nil {
 			t.Error("the server that died is still the next one")
 		}
 		c.client.mu.Unlock()

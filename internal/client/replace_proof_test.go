@@ -2,7 +2,6 @@ package client
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +9,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/merge"
+	"vigil/internal/client/search"
 	"vigil/internal/wire"
 )
 
@@ -110,12 +110,12 @@ func TestSilentServerIsTheLastChoice(t *testing.T) {
 	servers, _ := parseServers("a,b,c")
 	now := time.Now()
 	for after, want := range map[time.Duration]string{time.Second: "c:4222", time.Hour: "a:4222"} {
-		p := newPlan(servers, backoff{base: time.Millisecond})
+		p := newServerList(servers)
 		p.recordLoss("a:4222", &connection.Loss{Cause: connection.CauseHostGone, At: now})
-		p.failAttempt("c:4222", noAnswer, now, rand.New(rand.NewPCG(1, 1)))
-		p.beginSearch(now.Add(after), 0)
+		p.recordFailure("c:4222", search.NoAnswer)
+		p.avoidSilent(now.Add(after))
 		p.moveLast("b:4222")
-		if s, _, _ := p.next(false); s.address != want {
+		if s := p.entries[0]; s.address != want {
 			t.Errorf("after %v, the first choice is %s, want %s", after, s.address, want)
 		}
 	}

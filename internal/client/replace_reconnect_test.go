@@ -84,8 +84,8 @@ func TestReconnectsWithoutLimit(t *testing.T) {
 			if e.Kind != connection.EventRetrying {
 				continue
 			}
-			if wait := e.Next.Sub(e.At); wait > maxWaitLater {
-				t.Fatalf("attempt %d waits %v, more than %v", e.Attempt, wait, maxWaitLater)
+			if wait := e.Next.Sub(e.At); wait > 2*time.Second {
+				t.Fatalf("attempt %d waits %v, more than %v", e.Attempt, wait, 2*time.Second)
 			}
 			if e.Attempt > 1 && !strings.Contains(e.String(), "connection refused") {
 				t.Fatalf("event %v", e)
@@ -314,7 +314,7 @@ func TestServersThatFailAtTheSubscriptions(t *testing.T) {
 		r.peer.mu.Lock()
 		r.peer.script = nil
 		r.peer.mu.Unlock()
-		time.Sleep(2 * longestWait[unfinished])
+		time.Sleep(30 * time.Second)
 		r.wantKinds("a server is well again", "connected, lost, resumed")
 	})
 }

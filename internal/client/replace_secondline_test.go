@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"vigil/connection"
 	"vigil/internal/client/liveness"
 	"vigil/internal/client/merge"
+	"vigil/internal/client/search"
 	"vigil/internal/wire"
 )
 
@@ -257,9 +259,13 @@ func TestOrderAfterAPause(t *testing.T) {
 
 // While other clients of the process use all slots, a doubt causes no login. A loss still does.
 func TestDoubtWaitsForASlot(t *testing.T) {
-	doubtLogins.used.Add(maxDoubtLogins)
-	defer doubtLogins.used.Add(-maxDoubtLogins)
 	withTwoServers(t, Config{SecondLine: true}, OnDoubt, func(c *twoServers) {
+		noServers := search.Host[*conn]{Targets: func(context.Context) []search.Target { return nil }}
+		for range 100 {
+			other := search.New(context.Background(), search.Request{NeedsSlot: true}, noServers)
+			defer other.Stop()
+			go other.Find()
+		}
 		c.feed(2*time.Second, 5*time.Millisecond)
 		c.net.Vanish(address)
 		c.feed(time.Second, 5*time.Millisecond)
@@ -400,7 +406,7 @@ func TestAlwaysWithoutACluster(t *testing.T) {
 	})
 }
 
-// Only subscriptions with Always are at the second server. It is left with the last of them.
+// Only subscriptions with Always are at the second server. It is left 2 s after the last of them.
 func TestScopeOfSecondLine(t *testing.T) {
 	withTwoServers(t, Config{SecondLine: true}, Always, func(c *twoServers) {
 		c.subscribe(OnDoubt, "plain")
@@ -415,7 +421,7 @@ func TestScopeOfSecondLine(t *testing.T) {
 		if err := c.client.Unsubscribe(c.sid, 0); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Second)
+		time.Sleep(2100 * time.Millisecond)
 		if s := c.client.Status(); c.other.open() != 0 || s.Protection != connection.ProtectionOff {
 			t.Errorf("%d open connections, status %+v", c.other.open(), s)
 		}

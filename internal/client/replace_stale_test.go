@@ -12,6 +12,7 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/client/liveness"
 	"vigil/internal/testsupport/testbroker/memnet"
 	"vigil/internal/wire"
 )
@@ -48,7 +49,7 @@ func TestAnotherServerTakesOver(t *testing.T) {
 		r.wantKinds("the broker vanished", "connected, suspect, lost, resumed")
 		lost, resumed := r.last(connection.EventLost), r.last(connection.EventResumed)
 		// The dial, the login and the subscriptions take a round trip each, and INFO half of one.
-		if d := resumed.At.Sub(lost.At); d > DefaultRetryBase+7*way+checkInterval {
+		if d := resumed.At.Sub(lost.At); d > DefaultRetryBase+7*way+liveness.PollInterval {
 			t.Errorf("back %v after the loss", d)
 		}
 		if resumed.Attempt != 1 || resumed.Loss.Answering != "nats://other:4222" {

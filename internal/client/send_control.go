@@ -1,12 +1,13 @@
 package client
 
 import (
+	"context"
 	"time"
 
 	"vigil/internal/wire"
 )
 
-// controlQueue has the operations that are sent before waiting messages, beginning with CONNECT. client.mu guards it.
+// controlQueue has the operations that are sent before waiting messages, beginning with CONNECT. core.mu guards it.
 type controlQueue struct {
 	ops     []byte         // CONNECT, SUB, UNSUB, and PINGs whose PONGs confirm them
 	waiters []chan<- error // one for each PING in ops, in order; gets a value when the PONG arrives; may be nil
@@ -29,13 +30,13 @@ func (c *conn) enqueue(encode func(dst []byte) []byte) {
 // encode appends the operations, and is called with mu held. confirm sets confirmedAt to the time of the PONG.
 func (c *conn) confirm(encode func(dst []byte) []byte) error {
 	answered := make(chan error, 1)
-	c.client.mu.Lock()
+	c.core.mu.Lock()
 	c.enqueue(func(dst []byte) []byte { return append(encode(dst), wire.PingLine...) })
 	c.control.waiters = append(c.control.waiters, answered)
-	c.client.mu.Unlock()
+	c.core.mu.Unlock()
 	select {
 	case <-answered:
-		c.confirmedAt = c.LastHeard()
+		c.login.confirmedAt = c.LastHeard()
 		return nil
 	case <-c.closed:
 		return c.loss
@@ -52,59 +53,41 @@ func (c *conn) requestPing() {
 
 // ping is like requestPing, for callers that do not hold mu.
 func (c *conn) ping() {
-	c.client.mu.Lock()
-	defer c.client.mu.Unlock()
+	c.core.mu.Lock()
+	defer c.core.mu.Unlock()
 	c.requestPing()
-}
-
-// takeControl moves the control queue to the front of the next write. mu is held.
-func (c *conn) takeControl() {
-	c.front = c.front[:0]
-	if cap(c.front) > chunkSize { // it had a long list of subscriptions: free the memory
-		c.front = nil
-	}
-	q := &c.control
-	for ; q.pongs > 0; q.pongs-- {
-		c.front = append(c.front, wire.PongLine...)
-	}
-	now := time.Now()
-	if len(q.ops) > 0 {
-		c.tracker.addControl(now, q.ops, q.waiters)
-		if len(c.front) == 0 { // swap the buffers instead of copying
-			c.front, q.ops = q.ops, c.front
-		} else {
-			c.front, q.ops = append(c.front, q.ops...), q.ops[:0]
-		}
-		clear(q.waiters)
-		q.waiters = q.waiters[:0]
-	}
-	if !q.ping.IsZero() {
-		q.ping = time.Time{}
-		c.front = c.appendPing(c.front, now)
-		c.tracker.addPing(now, nil)
-	}
-	if q.echo {
-		q.echo = false
-		if c.leaving == nil { // a leaving connection has no subscription for the probe any more
-			c.front = c.appendEcho(c.front, now)
-		}
-	}
-}
-
-// appendEcho appends a message of the echo probe, and the PING whose PONG must come after it. mu is held.
-func (c *conn) appendEcho(dst []byte, now time.Time) []byte {
-	dst, number, lineSize := c.client.echo.appendMessage(dst)
-	c.tracker.recordLine(lineSize, nil)
-	dst = c.appendPing(dst, now)
-	c.tracker.addPing(now, nil)
-	c.tracker.waiting[len(c.tracker.waiting)-1].echo = number
-	return dst
 }
 
 // wakeWriter makes the writer check the queues if it waits. mu is held.
 func (c *conn) wakeWriter() {
-	if c.writer != writerBusy {
-		c.writer = writerBusy
-		c.wake <- struct{}{} // does not block: the writer empties it before it waits again
+	if c.out.writer != writerBusy {
+		c.out.writer = writerBusy
+		c.out.wake <- struct{}{} // does not block: the writer empties it before it waits again
 	}
+}
+
+// roundTrip sends a PING after the queued control operations, and reports whether its PONG has arrived.
+func (c *conn) roundTrip(ctx context.Context) bool {
+	answered := make(chan error, 1)
+	c.core.mu.Lock()
+	c.enqueue(func(dst []byte) []byte { return append(dst, wire.PingLine...) })
+	c.control.waiters = append(c.control.waiters, answered)
+	c.core.mu.Unlock()
+	select {
+	case err := <-answered:
+		return err == nil
+	case <-c.closed:
+	case <-ctx.Done():
+	}
+	return false
+}
+
+// queuePong makes the writer send a PONG.
+func (c *conn) queuePong() {
+	c.core.mu.Lock()
+	defer c.core.mu.Unlock()
+	if c.control.pongs < maxOwedPongs {
+		c.control.pongs++
+	}
+	c.wakeWriter()
 }

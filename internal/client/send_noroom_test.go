@@ -12,6 +12,7 @@ import (
 	"vigil/broker"
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/client/search"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/pki"
@@ -58,15 +59,13 @@ func TestNoRoom(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer cl.Close()
-				result := infoLate // on a slow machine, attempts may fail in this way first
-				for result.isBusy() {
-					for waitFor(t, events, connection.EventRetrying).Err == nil {
-					}
-					cl.mu.Lock()
-					result = cl.plan.entries[0].lastResult
-					cl.mu.Unlock()
+				for waitFor(t, events, connection.EventRetrying).Err == nil {
 				}
-				if result != noRoom {
+				result := search.NoInfo // on a slow machine, attempts may fail in such ways first
+				for result >= search.NoInfo && result <= search.Unfinished {
+					result = cl.dialer.dial(t.Context(), &attempt{server: listOf(t, url).entries[0].server, progressTimeout: testenv.Patience}).outcome
+				}
+				if result != search.NoRoom {
 					t.Errorf("outcome %d", result)
 				}
 				first.Close()

@@ -1,10 +1,12 @@
 package client
 
 import (
+	"bytes"
 	"time"
 
 	"vigil/connection"
 	"vigil/internal/client/liveness"
+	"vigil/internal/wire"
 )
 
 // pongTracker records the messages that were passed to the socket of a connection, and which of them a PONG has
@@ -162,3 +164,51 @@ func (t *pongTracker) sentSincePing() connection.Tally { return t.sent.Minus(t.p
 
 // unconfirmed returns the messages that were sent and not confirmed.
 func (t *pongTracker) unconfirmed() connection.Tally { return t.sent.Minus(t.confirmed) }
+
+// controlLine is the longest control line of several operations.
+type controlLine struct {
+	size    int    // of its arguments: servers do not count the name, such as "PUB "
+	subject string // if the operation publishes a message, else empty
+}
+
+// addControl records operations that are not messages. waiters has a channel for each PING among them.
+func (t *pongTracker) addControl(now time.Time, ops []byte, waiters []chan<- error) {
+	for op := range bytes.Lines(ops) {
+		if string(op) == wire.PingLine {
+			t.addPing(now, waiters[0])
+			waiters = waiters[1:]
+			continue
+		}
+		name, arguments, _ := bytes.Cut(bytes.TrimSuffix(op, []byte("\r\n")), []byte(" "))
+		if string(name) == "SUB" {
+			t.subs = append(t.subs, string(arguments[bytes.LastIndexByte(arguments, ' ')+1:]))
+		}
+		t.recordLine(len(arguments), nil)
+	}
+}
+
+// recordMessageLine records the longest control line of the messages in a chunk.
+func (t *pongTracker) recordMessageLine(c *chunk, m messageLine) {
+	t.recordLine(m.size, c.buf[m.offset:])
+}
+
+// recordLine records a control line if it is longer than all others since the last PING, and longer than all that the
+// server has accepted. op is the message, or nil for other operations. Its subject is copied only if the line is
+// recorded.
+func (t *pongTracker) recordLine(size int, op []byte) {
+	if size <= max(t.acceptedSize, t.longestLine.size) {
+		return
+	}
+	_, arguments, _ := bytes.Cut(op, []byte(" "))
+	subject, _, _ := bytes.Cut(arguments, []byte(" "))
+	t.longestLine = controlLine{size, string(subject)}
+}
+
+// refusedLine returns the line that the server has reported as too long: the longest one between the last answered PING
+// and the next one.
+func (t *pongTracker) refusedLine() controlLine {
+	if len(t.waiting) > 0 {
+		return t.waiting[0].longestLine
+	}
+	return t.longestLine
+}

@@ -20,17 +20,17 @@ const pubOverhead = len("HPUB ") + 4*len(" ") + 2*9 + 2*len("\r\n")
 // connection, the message is queued, and sent in order after the subscriptions were restored. If AwayBuffer is full,
 // Publish returns ErrAwayBufferFull. A nil error means that the message was queued, not that it was delivered. Flush
 // reports whether the server has received it, and Event.Unconfirmed counts the messages for which that is not known.
-func (cl *Client) Publish(ctx context.Context, subject, reply string, header, payload []byte) error {
-	return cl.PublishWatched(ctx, subject, reply, header, payload, nil)
+func (tx *sender) Publish(ctx context.Context, subject, reply string, header, payload []byte) error {
+	return tx.PublishWatched(ctx, subject, reply, header, payload, nil)
 }
 
 // PublishWatched is like Publish. If the client drops the message later, it records that in watch, which may be nil.
-func (cl *Client) PublishWatched(ctx context.Context, subject, reply string, header, payload []byte, watch *DropWatch) error {
+func (tx *sender) PublishWatched(ctx context.Context, subject, reply string, header, payload []byte, watch *DropWatch) error {
 	for {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		_, full, err := cl.Offer(subject, reply, header, payload, watch)
+		_, full, err := tx.Offer(subject, reply, header, payload, watch)
 		if full == nil {
 			return err
 		}
@@ -44,41 +44,41 @@ func (cl *Client) PublishWatched(ctx context.Context, subject, reply string, hea
 // Offer is like PublishWatched, but does not wait. If there is no space, the message is not queued, and Offer returns a
 // channel, full, that is closed when there may be space again. If the message was queued, Offer returns its number. The
 // first message has number 1.
-func (cl *Client) Offer(subject, reply string, header, payload []byte, watch *DropWatch) (number int64, full <-chan struct{}, err error) {
+func (tx *sender) Offer(subject, reply string, header, payload []byte, watch *DropWatch) (number int64, full <-chan struct{}, err error) {
 	n := len(subject) + len(reply) + len(header) + len(payload) + pubOverhead
-	cl.mu.Lock()
-	defer cl.mu.Unlock()
-	hasMaxAge := cl.cfg.AwayAge > 0 && !cl.established()
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	hasMaxAge := tx.cfg.AwayAge > 0 && !tx.established()
 	if hasMaxAge {
-		cl.dropExpired(time.Now()) // frees space
+		tx.dropExpired(time.Now()) // frees space
 	}
-	fits, err := cl.checkSpace(n, int64(len(header)+len(payload)), len(header) > 0)
+	fits, err := tx.checkSpace(n, int64(len(header)+len(payload)), len(header) > 0)
 	if err != nil {
 		return 0, nil, err
 	}
 	if !fits {
-		full = cl.nextChange()
-		cl.requestPong() // both calls make space soon
-		cl.wakeWriter()
+		full = tx.nextChange()
+		tx.requestPong() // both calls make space soon
+		tx.wakeWriter()
 		return 0, full, nil
 	}
-	if cl.maxLine > 0 && cl.isTooLong(lengthOfPub(len(subject), len(reply), len(header), len(payload))) {
-		return 0, nil, cl.cfg.Errors.addName(fmt.Errorf("publish: %w", lineError(subject)))
+	if tx.limits.maxLine > 0 && tx.isTooLong(lengthOfPub(len(subject), len(reply), len(header), len(payload))) {
+		return 0, nil, tx.cfg.Errors.addName(fmt.Errorf("publish: %w", lineError(subject)))
 	}
 	if hasMaxAge {
-		cl.out.splitByAge(time.Now(), cl.cfg.AwayAge/agingSteps)
+		tx.out.splitByAge(time.Now(), tx.cfg.AwayAge/agingSteps)
 	}
-	before := cl.out.size
-	cl.out.addMessage(n, subject, reply, header, payload)
+	before := tx.out.size
+	tx.out.addMessage(n, subject, reply, header, payload)
 	if watch != nil {
-		cl.out.watchLast(watch)
+		tx.out.watchLast(watch)
 	}
-	cl.counters.outMessages++
-	cl.counters.outBytes += int64(cl.out.size - before)
-	if cl.conn != nil && cl.conn.writer == writerIdle { // a writer that collects messages continues by itself
-		cl.conn.wakeWriter()
+	tx.counters.outMessages++
+	tx.counters.outBytes += int64(tx.out.size - before)
+	if tx.own != nil && tx.own.out.writer == writerIdle { // a writer that collects messages continues by itself
+		tx.own.wakeWriter()
 	}
-	return cl.counters.outMessages, nil, nil
+	return tx.counters.outMessages, nil, nil
 }
 
 // agingSteps sets how exactly messages expire after AwayAge. While there is no connection, the client starts a new chunk
@@ -87,37 +87,37 @@ const agingSteps = 8
 
 // checkSpace reports whether a message of n bytes can be queued now. size is the size of header and payload. If it
 // returns false without an error, the queue is full, and the caller must wait. mu is held.
-func (cl *Client) checkSpace(n int, size int64, hasHeader bool) (bool, error) {
+func (tx *sender) checkSpace(n int, size int64, hasHeader bool) (bool, error) {
 	switch {
-	case cl.closing:
-		return false, cl.closedError()
+	case tx.closing:
+		return false, tx.closedError()
 	case size > maxInbound:
-		return false, &connection.PayloadError{Size: size, Max: maxInbound, Client: cl.cfg.Errors.Client}
-	case cl.maxPayload > 0 && size > cl.maxPayload:
-		return false, &connection.PayloadError{Size: size, Max: cl.maxPayload, Client: cl.cfg.Errors.Client}
-	case hasHeader && !cl.headers:
-		return false, cl.cfg.Errors.NoHeaders
-	case cl.established():
-		fits := cl.out.size == 0 || cl.out.size+n <= cl.cfg.OutBuffer
-		kept := cl.out.size + cl.conn.unconfirmed.size // bytes that Resend keeps until they are confirmed
-		return fits && (!cl.cfg.Resend || kept == 0 || kept+n <= cl.cfg.KeepUnconfirmed), nil
-	case cl.out.size+n > cl.cfg.AwayBuffer:
-		return false, cl.cfg.Errors.AwayBufferFull
+		return false, &connection.PayloadError{Size: size, Max: maxInbound, Client: tx.cfg.Errors.Client}
+	case tx.limits.maxPayload > 0 && size > tx.limits.maxPayload:
+		return false, &connection.PayloadError{Size: size, Max: tx.limits.maxPayload, Client: tx.cfg.Errors.Client}
+	case hasHeader && !tx.limits.headers:
+		return false, tx.cfg.Errors.NoHeaders
+	case tx.established():
+		fits := tx.out.size == 0 || tx.out.size+n <= tx.cfg.OutBuffer
+		kept := tx.out.size + tx.own.out.unconfirmed.size // bytes that Resend keeps until they are confirmed
+		return fits && (!tx.cfg.Resend || kept == 0 || kept+n <= tx.cfg.KeepUnconfirmed), nil
+	case tx.out.size+n > tx.cfg.AwayBuffer:
+		return false, tx.cfg.Errors.AwayBufferFull
 	}
 	return true, nil
 }
 
 // wakeWriter wakes the writer of the connection in use. mu is held.
-func (cl *Client) wakeWriter() {
-	if cl.conn != nil {
-		cl.conn.wakeWriter()
+func (tx *sender) wakeWriter() {
+	if tx.own != nil {
+		tx.own.wakeWriter()
 	}
 }
 
 // requestPong sends a PING at once if a publisher waits for space that only a PONG can free. mu is held.
-func (cl *Client) requestPong() {
-	c := cl.conn
-	publisherMayWait := cl.cfg.Resend && cl.changed != nil
+func (tx *sender) requestPong() {
+	c := tx.own
+	publisherMayWait := tx.cfg.Resend && tx.changed != nil
 	if !publisherMayWait || c == nil {
 		return
 	}

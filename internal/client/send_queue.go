@@ -24,7 +24,7 @@ const maxFreeChunks = 6
 type chunk struct {
 	buf     []byte
 	tally   connection.Tally // the messages in buf
-	longest messageLine      // the longest control line of a message in buf: see send_linelimit.go
+	longest messageLine      // the longest control line of a message in buf: see linelimit.go
 	pings   []ping           // the PINGs in buf, in order
 	watched []watchedMessage // in order
 	since   time.Time        // the messages began to wait for a connection at this time or later; zero while connected
@@ -317,4 +317,36 @@ func (q *outQueue) dropMessages(mustDrop func(op *wire.Op) bool) (dropped connec
 	}
 	q.pingAgain(pings)
 	return dropped
+}
+
+// messageLine is the longest control line of the messages in a chunk.
+type messageLine struct {
+	size   int // as controlLine.size
+	offset int // offset of its message in the chunk
+}
+
+// lengthOfPub returns the size of the line that publishes a message, given the sizes of its parts.
+func lengthOfPub(subject, reply, header, payload int) int {
+	n := subject + len(" ") + countDigits(header+payload)
+	if reply > 0 {
+		n += reply + len(" ")
+	}
+	if header > 0 {
+		n += countDigits(header) + len(" ")
+	}
+	return n
+}
+
+// lengthOf returns the size of a message's control line.
+func lengthOf(op *wire.Op) int {
+	return lengthOfPub(len(op.Subject), len(op.Reply), op.HeaderLen, len(op.Payload()))
+}
+
+// countDigits returns the number of decimal digits of n.
+func countDigits(n int) int {
+	d := 1
+	for ; n >= 10; n /= 10 {
+		d++
+	}
+	return d
 }

@@ -7,60 +7,60 @@ import (
 
 // Reply publishes the answer to a request, as Publish does. While the second line delivers, the answer is sent there:
 // the server in use may be dead. It can then overtake messages that were published before.
-func (cl *Client) Reply(ctx context.Context, subject string, header, payload []byte) error {
+func (tx *sender) Reply(ctx context.Context, subject string, header, payload []byte) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	isQueued := cl.offerReply(subject, header, payload)
+	isQueued := tx.offerReply(subject, header, payload)
 	if isQueued {
 		return nil
 	}
-	return cl.Publish(ctx, subject, "", header, payload)
+	return tx.Publish(ctx, subject, "", header, payload)
 }
 
 // offerReply queues a message on the second line, if that delivers and can take the message.
-func (cl *Client) offerReply(subject string, header, payload []byte) bool {
-	c := cl.replyLine.Load()
+func (tx *sender) offerReply(subject string, header, payload []byte) bool {
+	c := tx.replyLine.Load()
 	if c == nil {
 		return false
 	}
-	cl.mu.Lock()
-	defer cl.mu.Unlock()
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
 	n := len(subject) + len(header) + len(payload) + pubOverhead
 	isAccepted := int64(len(header)+len(payload)) <= c.info.MaxPayload && (len(header) == 0 || c.info.Headers) && len(subject) < longSub
-	if cl.replyLine.Load() != c || cl.closing || !isAccepted || c.replies.size >= cl.cfg.OutBuffer {
+	if tx.replyLine.Load() != c || tx.closing || !isAccepted || c.out.replies.size >= tx.cfg.OutBuffer {
 		return false
 	}
-	before := c.replies.size
-	c.replies.addMessage(n, subject, "", header, payload)
-	cl.counters.outMessages++
-	cl.counters.outBytes += int64(c.replies.size - before)
+	before := c.out.replies.size
+	c.out.replies.addMessage(n, subject, "", header, payload)
+	tx.counters.outMessages++
+	tx.counters.outBytes += int64(c.out.replies.size - before)
 	c.wakeWriter()
 	return true
 }
 
 // awaitReplies waits until the second line has no unconfirmed replies, or has ended.
-func (cl *Client) awaitReplies(ctx context.Context) error {
-	return cl.await(ctx, func() bool {
-		c := cl.second
-		return c == nil || c.replies.size == 0 && c.tracker.unconfirmed().Messages == 0
+func (tx *sender) awaitReplies(ctx context.Context) error {
+	return tx.await(ctx, func() bool {
+		c := tx.spare
+		return c == nil || c.out.replies.size == 0 && c.tracker.unconfirmed().Messages == 0
 	})
 }
 
-// setReplyLine makes Reply use c, or ends that.
-func (cl *Client) setReplyLine(c *conn, isOn bool) {
-	if !isOn {
-		c = nil
+// takeBackReplies queues the replies that c has not sent for the connection in use. c has ended. mu is held.
+func (tx *sender) takeBackReplies(c *conn) {
+	tx.replyLine.CompareAndSwap(c, nil)
+	for _, ch := range slices.Backward(c.out.replies.chunks) {
+		tx.out.pushFront(ch)
 	}
-	cl.replyLine.Store(c)
+	c.out.replies = outQueue{}
+	tx.wakeWriter()
 }
 
-// takeBackReplies queues the replies that c has not sent for the connection in use. c has ended. mu is held.
-func (cl *Client) takeBackReplies(c *conn) {
-	cl.replyLine.CompareAndSwap(c, nil)
-	for _, ch := range slices.Backward(c.replies.chunks) {
-		cl.out.pushFront(ch)
+// endReplies is called when c, a spare line, is closed. It counts the replies that may be lost. mu is held.
+func (tx *sender) endReplies(c *conn) {
+	tx.takeBackReplies(c)
+	if replies := c.tracker.unconfirmed(); replies.Messages > 0 {
+		tx.unconfirmedTotal, tx.interruptedBy = tx.unconfirmedTotal.Plus(replies), c.loss
 	}
-	c.replies = outQueue{}
-	cl.wakeWriter()
 }

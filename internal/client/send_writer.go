@@ -7,32 +7,30 @@ import (
 	"vigil/internal/wire"
 )
 
-// writing has the fields of a connection that its writer uses.
-type writing struct {
-	front        []byte      // control operations, which are written before the current chunk
-	current      *chunk      // the chunk being written; changed with client.mu held
-	written      int         // how many bytes of current were written; set when a write fails
-	collectTimer *time.Timer // fires after collectTime
+// writer is the goroutine that writes to a connection.
+type writer struct {
+	*conn
+	tx *sender
 }
 
-// write writes the queued operations, without holding a lock. It runs from the CONNECT until the connection is closed.
-func (c *conn) write() {
-	c.collectTimer = time.NewTimer(collectTime)
-	defer c.collectTimer.Stop()
-	for c.nextWrite() {
-		if len(c.front) > 0 {
-			if _, err := c.stream.Write(c.front); err != nil {
-				c.failWrite(err)
+// run writes the queued operations, without holding a lock. It runs from the CONNECT until the connection is closed.
+func (w writer) run() {
+	w.out.collectTimer = time.NewTimer(collectTime)
+	defer w.out.collectTimer.Stop()
+	for w.nextWrite() {
+		if len(w.out.front) > 0 {
+			if _, err := w.stream.Write(w.out.front); err != nil {
+				w.failWrite(err)
 				return
 			}
 		}
-		if c.current == nil {
+		if w.out.current == nil {
 			continue
 		}
-		n, err := c.stream.Write(c.current.buf)
+		n, err := w.stream.Write(w.out.current.buf)
 		if err != nil {
-			c.written = n
-			c.failWrite(err)
+			w.out.written = n
+			w.failWrite(err)
 			return
 		}
 	}
@@ -43,24 +41,15 @@ func (c *conn) write() {
 const readerGrace = 50 * time.Millisecond
 
 // failWrite closes the connection after a failed write.
-func (c *conn) failWrite(err error) {
+func (w writer) failWrite(err error) {
 	timer := time.NewTimer(readerGrace)
 	defer timer.Stop()
 	select {
-	case <-c.closed:
+	case <-w.closed:
 	case <-timer.C:
-		c.fail(err)
+		w.fail(err)
 	}
 }
-
-// writerState describes what the writer does at the moment.
-type writerState int8
-
-const (
-	writerBusy       writerState = iota // it writes, or is about to check the queues
-	writerIdle                          // it waits for any operation
-	writerCollecting                    // it lets messages collect; only control operations and a full queue wake it
-)
 
 // collectTime is how long the writer waits for more messages while many are published. Fewer and larger writes take up
 // to a third less CPU time. Control operations, such as the PING of a Flush, end the wait.
@@ -77,118 +66,162 @@ func shouldCollect(written connection.Tally, queued int) bool {
 // operations. current gets a chunk of messages, but only while the client publishes on this connection: a stale
 // connection, for example, gets no messages. The previous chunk must have been written. nextWrite returns false if the
 // connection was closed.
-func (c *conn) nextWrite() bool {
-	cl := c.client
-	cl.mu.Lock()
-	defer cl.mu.Unlock()
-	collect := c.current != nil && shouldCollect(c.current.tally, cl.out.size)
-	c.finishChunk()
-	if collect && cl.changed == nil { // if changed is not nil, a Publish may wait for space
-		c.collectTimer.Reset(collectTime)
-		c.awaitWork(writerCollecting, c.collectTimer.C)
+func (w writer) nextWrite() bool {
+	tx := w.tx
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	collect := w.out.current != nil && shouldCollect(w.out.current.tally, tx.out.size)
+	w.finishChunk()
+	if collect && tx.changed == nil { // if changed is not nil, a Publish may wait for space
+		w.out.collectTimer.Reset(collectTime)
+		w.awaitWork(writerCollecting, w.out.collectTimer.C)
 	}
-	for !c.isClosed() {
-		c.takeControl()
-		publishesHere := cl.conn == c && c.leaving == nil && !c.isPaused && !c.isDelayed && c.stale.Load() == nil
+	for !w.isClosed() {
+		w.takeControl()
+		publishesHere := tx.own == w.conn && w.out.leaving == nil && !w.out.isPaused && !w.out.isDelayed && w.stale.Load() == nil
 		switch {
-		case cl.closing:
-		case c.replies.size > 0:
-			c.takeChunk(&c.replies)
-			c.requestPing() // a second line may be closed at any time, and no Flush sends a PING on it
+		case tx.closing:
+		case w.out.replies.size > 0:
+			w.takeChunk(&w.out.replies)
+			w.requestPing() // a second line may be closed at any time, and no Flush sends a PING on it
 		case publishesHere:
-			c.takeChunk(&cl.out)
+			w.takeChunk(&tx.out)
 		}
-		if len(c.front) > 0 || c.current != nil {
+		if len(w.out.front) > 0 || w.out.current != nil {
 			return true
 		}
-		c.awaitWork(writerIdle, nil)
+		w.awaitWork(writerIdle, nil)
 	}
 	return false
 }
 
 // awaitWork waits for wakeWriter, for timeout, or until the connection is closed. It releases mu meanwhile.
-func (c *conn) awaitWork(state writerState, timeout <-chan time.Time) {
-	c.writer = state
-	c.client.mu.Unlock()
+func (w writer) awaitWork(state writerState, timeout <-chan time.Time) {
+	w.out.writer = state
+	w.core.mu.Unlock()
 	woken := false
 	select {
-	case <-c.wake:
+	case <-w.out.wake:
 		woken = true
 	case <-timeout:
-	case <-c.closed:
+	case <-w.closed:
 	}
-	c.client.mu.Lock()
-	if c.writer == writerBusy && !woken {
+	w.core.mu.Lock()
+	if w.out.writer == writerBusy && !woken {
 		// After the select and before the Lock, wakeWriter has sent a value. Remove it: the channel must be empty
 		// before the next wait.
-		<-c.wake
+		<-w.out.wake
 	}
-	c.writer = writerBusy
+	w.out.writer = writerBusy
 }
 
 // finishChunk is called when the current chunk was written. unconfirmed may keep the chunk until a PONG confirms it. If
 // not, finishChunk frees its memory for reuse. mu is held.
-func (c *conn) finishChunk() {
-	cl, done := c.client, c.current
-	c.current = nil
-	c.tracker.recordWritten(c.Sent.Load())
+func (w writer) finishChunk() {
+	tx, done := w.tx, w.out.current
+	w.out.current = nil
+	w.tracker.recordWritten(w.Sent.Load())
 	switch {
 	case done == nil:
-	case !c.unconfirmed.endsWith(done):
-		cl.out.recycle(done)
+	case !w.out.unconfirmed.endsWith(done):
+		tx.out.recycle(done)
 	default:
-		cl.recycle(c.unconfirmed.removeConfirmed(c.tracker.confirmed, nil))
-		if !cl.cfg.Resend {
-			cl.recycle(c.unconfirmed.dropOldest(nil))
+		tx.recycle(w.out.unconfirmed.removeConfirmed(w.tracker.confirmed, nil))
+		if !tx.cfg.Resend {
+			tx.recycle(w.out.unconfirmed.dropOldest(nil))
 		}
 	}
-	if done != nil && cl.writtenCalls > 0 {
-		cl.broadcast() // for AwaitWritten
+	if done != nil && tx.writtenCalls > 0 {
+		tx.broadcast() // for AwaitWritten
 	}
 }
 
 // takeChunk takes the next chunk from a queue. It adds a PING at the end of the chunk if at least bytesPerPing bytes
 // were sent since the last PING. mu is held.
-func (c *conn) takeChunk(q *outQueue) {
-	cl := c.client
+func (w writer) takeChunk(q *outQueue) {
+	tx := w.tx
 	ch := q.pop()
 	if ch == nil {
 		return
 	}
 	now := time.Now()
-	c.tracker.addChunk(now, ch)
-	cl.own.record(c, ch)
-	if c.tracker.sentSincePing().Bytes >= c.tracker.bytesPerPing(cl.maxBytesPerPing()) {
+	w.tracker.addChunk(now, ch)
+	tx.onWrite(w.conn, ch)
+	if w.tracker.sentSincePing().Bytes >= w.tracker.bytesPerPing(tx.maxBytesPerPing()) {
 		ch.buf = append(ch.buf, wire.PingLine...)
-		c.tracker.addPing(now, nil)
+		w.tracker.addPing(now, nil)
 	}
-	c.current, c.written = ch, 0
+	w.out.current, w.out.written = ch, 0
 	if ch.tally.Messages > 0 {
-		c.unconfirmed.add(ch)
+		w.out.unconfirmed.add(ch)
 	}
-	if cl.out.shouldWakePublishers(cl.cfg.OutBuffer) {
-		cl.broadcast()
+	if tx.out.shouldWakePublishers(tx.cfg.OutBuffer) {
+		tx.broadcast()
 	}
 }
 
 // recycle keeps chunks for reuse, and wakes publishers that wait for space. mu is held.
-func (cl *Client) recycle(chunks []*chunk) {
+func (tx *sender) recycle(chunks []*chunk) {
 	for _, c := range chunks {
-		cl.out.recycle(c)
+		tx.out.recycle(c)
 	}
 	if len(chunks) > 0 {
-		cl.broadcast() // there is space again
+		tx.broadcast() // there is space again
 	}
 }
 
 // maxBytesPerPing returns how many bytes of messages may be sent before the writer adds a PING. The watcher also sends
 // PINGs, when nothing has arrived for the heartbeat's Idle.
-func (cl *Client) maxBytesPerPing() int64 {
-	if cl.cfg.KeepUnconfirmed > 0 {
-		return min(maxUnpinged, int64(cl.cfg.KeepUnconfirmed)/4)
+func (tx *sender) maxBytesPerPing() int64 {
+	if tx.cfg.KeepUnconfirmed > 0 {
+		return min(maxUnpinged, int64(tx.cfg.KeepUnconfirmed)/4)
 	}
 	return maxUnpinged
 }
 
 // maxUnpinged is the maximum of bytesPerPing.
 const maxUnpinged = 1 << 20
+
+// takeControl moves the control queue to the front of the next write. mu is held.
+func (w writer) takeControl() {
+	w.out.front = w.out.front[:0]
+	if cap(w.out.front) > chunkSize { // it had a long list of subscriptions: free the memory
+		w.out.front = nil
+	}
+	q := &w.control
+	for ; q.pongs > 0; q.pongs-- {
+		w.out.front = append(w.out.front, wire.PongLine...)
+	}
+	now := time.Now()
+	if len(q.ops) > 0 {
+		w.tracker.addControl(now, q.ops, q.waiters)
+		if len(w.out.front) == 0 { // swap the buffers instead of copying
+			w.out.front, q.ops = q.ops, w.out.front
+		} else {
+			w.out.front, q.ops = append(w.out.front, q.ops...), q.ops[:0]
+		}
+		clear(q.waiters)
+		q.waiters = q.waiters[:0]
+	}
+	if !q.ping.IsZero() {
+		q.ping = time.Time{}
+		w.out.front = w.appendPing(w.out.front, now)
+		w.tracker.addPing(now, nil)
+	}
+	if q.echo {
+		q.echo = false
+		if w.out.leaving == nil { // a leaving connection has no subscription for the probe any more
+			w.out.front = w.appendEcho(w.out.front, now)
+		}
+	}
+}
+
+// appendEcho appends a message of the echo probe, and the PING whose PONG must come after it. mu is held.
+func (w writer) appendEcho(dst []byte, now time.Time) []byte {
+	dst, number, lineSize := w.tx.echo.appendMessage(dst)
+	w.tracker.recordLine(lineSize, nil)
+	dst = w.appendPing(dst, now)
+	w.tracker.addPing(now, nil)
+	w.tracker.waiting[len(w.tracker.waiting)-1].echo = number
+	return dst
+}

@@ -15,3 +15,12 @@ func For(ctx context.Context, d time.Duration) error {
 		return ctx.Err()
 	}
 }
+
+// SetTimer makes t fire at the time at, or stops it if at is zero.
+func SetTimer(t *time.Timer, at time.Time) {
+	if at.IsZero() {
+		t.Stop()
+	} else {
+		t.Reset(time.Until(at))
+	}
+}

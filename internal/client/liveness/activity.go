@@ -90,3 +90,14 @@ func Below(nc net.Conn) net.Conn {
 		nc = wrapper.NetConn()
 	}
 }
+
+// ReadOld is like Read, but data that is already there is no sign of life.
+func (s *Socket) ReadOld(b []byte) (int, error) {
+	began := time.Now()
+	n, err := s.Conn.Read(b)
+	s.Activity.Received.Add(int64(n))
+	if n > 0 && time.Since(began) > readSlack {
+		s.Activity.lastByte.Store(int64(time.Since(s.Activity.base)))
+	}
+	return n, err
+}

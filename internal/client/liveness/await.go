@@ -1,6 +1,10 @@
 package liveness
 
-import "time"
+import (
+	"time"
+
+	"vigil/connection"
+)
 
 // AwaitByte waits until data arrives after the time since, or until gone is closed. No Watcher may run meanwhile.
 func (a *Activity) AwaitByte(since time.Time, gone <-chan struct{}) {
@@ -12,4 +16,67 @@ func (a *Activity) AwaitByte(since time.Time, gone <-chan struct{}) {
 		case <-a.wake:
 		}
 	}
+}
+
+// PollInterval is how often the kernel's data about a stale connection is read.
+const PollInterval = 20 * time.Millisecond
+
+// AwaitRecovery is called after Run has returned loss. It returns true when the connection works again, and false when
+// gone is closed. If poll is not nil, it gets the kernel's data every PollInterval meanwhile.
+func (w *Watcher) AwaitRecovery(loss *connection.Loss, gone <-chan struct{}, poll func(connection.TCPEvidence)) bool {
+	isUnheard := loss.Cause == connection.CauseUnheard
+	w.Activity.wakeOnData.Store(!isUnheard)
+	var ticks <-chan time.Time
+	if isUnheard || poll != nil {
+		ticker := time.NewTicker(PollInterval)
+		defer ticker.Stop()
+		ticks = ticker.C
+	}
+	for {
+		select {
+		case <-gone: // a closed socket has no data of the kernel
+			return false
+		default:
+		}
+		tcp := TCPInfo(w.Transport, w.Activity)
+		if IsAlive(w.Activity, loss, tcp, time.Now()) {
+			return true
+		}
+		if poll != nil {
+			poll(tcp)
+		}
+		select {
+		case <-gone:
+		case <-w.Activity.wake:
+		case <-ticks:
+		}
+	}
+}
+
+// maxReadDelay is how long data that the kernel has received keeps a stale connection open before it is read. The reader
+// may wait for a blocked write, which only closing the connection ends.
+const maxReadDelay = time.Second
+
+// IsRecovering is like IsAlive, but also counts data that is not read yet. It is the last check before a stale connection
+// is closed.
+func IsRecovering(a *Activity, loss *connection.Loss, tcp connection.TCPEvidence, now time.Time) bool {
+	hasArrived := tcp.Known && tcp.SinceData < min(now.Sub(loss.At)+arrivalTolerance, maxReadDelay)
+	return hasArrived && loss.Cause != connection.CauseUnheard || IsAlive(a, loss, tcp, now)
+}
+
+// arrivalTolerance is more than the possible error of connection.TCPEvidence.SinceData: the kernel's clock has
+// ticks of 10 ms.
+const arrivalTolerance = 50 * time.Millisecond
+
+// IsAlive reports whether a stale connection works again, because a byte has arrived. With CauseUnheard, only the
+// direction to the server is cut, and bytes arrive all the time. Such a connection works again when the server's
+// kernel acknowledges more data than before the loss.
+func IsAlive(a *Activity, loss *connection.Loss, tcp connection.TCPEvidence, now time.Time) bool {
+	if loss.Cause == connection.CauseUnheard {
+		return tcp.Acked > loss.TCP.Acked
+	}
+	// LastHeard is the time of the last read, and a recent read can return data that arrived before the loss.
+	// So also check that the kernel's last data is more recent than the loss.
+	arrived := !tcp.Known || tcp.SinceData < now.Sub(loss.At)+arrivalTolerance
+	return arrived && a.LastHeard().After(loss.Evidence.LastHeard)
 }

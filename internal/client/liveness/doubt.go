@@ -2,7 +2,11 @@ package liveness
 
 //vigil:pure
 
-import "time"
+import (
+	"time"
+
+	"vigil/internal/moment"
+)
 
 // How long the PONG may take before the main line is in doubt.
 const (
@@ -15,8 +19,8 @@ const (
 const (
 	minSilence = 20 * time.Millisecond  // before a PING
 	maxSilence = 900 * time.Millisecond // from here on, the heartbeat sends the PINGs
-	// AheadSilence is the silence of the main line before a PING, if a message has arrived only on the second line.
-	AheadSilence = 10 * time.Millisecond
+	// aheadSilence is the silence of the main line before a PING, if a message has arrived only on the second line.
+	aheadSilence = 10 * time.Millisecond
 	// flowEnd is the time after the last message at which messages no longer count as flowing.
 	flowEnd = 2 * time.Second
 )
@@ -54,6 +58,21 @@ type Doubt struct {
 	MinRTT     time.Duration // the shortest time that a PONG has taken
 }
 
+// AddMessages records a read with messages. It returns the silence after which a PING may be due; ok is false if none is.
+func (d *Doubt) AddMessages(now time.Time) (silence time.Duration, ok bool) {
+	d.Add(now)
+	return d.Silence(now)
+}
+
+// AddAhead is like AddMessages, for messages that have arrived only on the second line.
+func (d *Doubt) AddAhead(now time.Time) (silence time.Duration, ok bool) {
+	if d.AheadSince.After(d.Last) && now.Sub(d.AheadSince) < DoubtWithSecond {
+		return 0, false
+	}
+	d.AheadSince = now
+	return aheadSilence, true
+}
+
 // PingAt returns when to send a PING. It returns the zero time if none is needed.
 func (d Doubt) PingAt() time.Time {
 	silence, ok := d.Silence(d.Heard)
@@ -61,7 +80,7 @@ func (d Doubt) PingAt() time.Time {
 	case !d.Asked.IsZero():
 		return time.Time{}
 	case d.AheadSince.After(d.Heard):
-		return d.AheadSince.Add(AheadSilence)
+		return d.AheadSince.Add(aheadSilence)
 	case ok:
 		return d.Heard.Add(silence)
 	}
@@ -79,6 +98,14 @@ func (d Doubt) At(wait time.Duration) time.Time {
 		since = d.Heard
 	}
 	return since.Add(max(wait, 4*d.MinRTT))
+}
+
+// Excuse ends a doubt if this program is late, and not the server. isUnread is called only during a doubt, since it may
+// need a system call.
+func (d *Doubt) Excuse(now time.Time, isUnread func() bool) {
+	if moment.IsDue(d.At(DoubtWithSecond), now) && isUnread() {
+		d.Heard = now
+	}
 }
 
 // WasFlowing reports whether messages were arriving when the silence began.
@@ -105,10 +132,4 @@ func (f FalseDoubts) Wait(now time.Time) time.Duration {
 		return DoubtWithoutSecond
 	}
 	return DoubtWithoutSecond << min(f.until.Sub(now)/falseDoubtMemory, maxDoublings)
-}
-
-// QuietInterval returns the time between two comparisons of the lines while no subscription waits for a copy or a PONG.
-// A comparison takes time for each subscription. A doubt does not wait for the next one.
-func QuietInterval(subscriptions int) time.Duration {
-	return min(max(SubscriptionSpread, time.Duration(subscriptions)*200*time.Microsecond), time.Second)
 }

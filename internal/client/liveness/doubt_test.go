@@ -49,7 +49,7 @@ func TestDoubt(t *testing.T) {
 		{"idle", Doubt{Heard: epoch}, none, none, false},
 		{"flowing", Doubt{Flow: fast, Heard: epoch}, at(minSilence), none, true},
 		{"flow has ended", Doubt{Flow: fast, Heard: at(flowEnd)}, none, none, false},
-		{"second is ahead", Doubt{Heard: epoch, AheadSince: at(ms)}, at(ms + AheadSilence), none, false},
+		{"second is ahead", Doubt{Heard: epoch, AheadSince: at(ms)}, at(ms + aheadSilence), none, false},
 		{"data after the second was ahead", Doubt{Heard: at(ms), AheadSince: epoch}, none, none, false},
 		{"PING", Doubt{Flow: fast, Heard: epoch, Asked: at(20 * ms)}, none, at(50 * ms), true},
 		{"data after the PING", Doubt{Heard: at(25 * ms), Asked: epoch}, none, at(55 * ms), false},

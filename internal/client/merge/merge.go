@@ -220,7 +220,7 @@ func (m *Merge[M]) Published(key Key, onMain bool, now time.Time) {
 // After a long doubt the server may have to dial its routes again. So the merge then stays open for up to copyWait.
 func (m *Merge[M]) SetDoubt(inDoubt bool, deliver func(*M)) {
 	switch {
-	case inDoubt && m.phase == inStep && !m.matchedAt.IsZero() && !m.hasLacked(&m.main):
+	case inDoubt && m.phase == inStep && !m.matchedAt.IsZero() && !m.hasLacked(&m.main) && !m.holdsOlderStart():
 		hasDelivered := m.DeliverHeld(deliver)
 		if hasDelivered {
 			m.phase, m.openedAt = open, m.main.answers.Sent
@@ -228,6 +228,12 @@ func (m *Merge[M]) SetDoubt(inDoubt bool, deliver func(*M)) {
 	case !inDoubt && m.phase == open && m.main.answers.Sent.After(m.openedAt) && !m.main.answers.DueBefore(copyWait).IsZero():
 		m.phase = inStep
 	}
+}
+
+// holdsOlderStart reports whether the main line has passed over a message from the start. The cluster may have learned of
+// the subscription later there, and the message would come after newer ones.
+func (m *Merge[M]) holdsOlderStart() bool {
+	return m.held.first < m.passedBefore && m.held.hasBefore(m.subscribedAt.Add(Overlap))
 }
 
 // DeliverHeld calls deliver for each held message, unless a line lacks messages. It reports whether it did. If the lines
@@ -297,4 +303,12 @@ func (m *Merge[M]) TakeGap(subject string) (g Gap) {
 // IsIdle reports whether the merge would pass every message on: it is not needed any more.
 func (m *Merge[M]) IsIdle() bool {
 	return m.phase == alone && m.main.owes.len()+m.main.overdue.len() == 0
+}
+
+// isAtRest reports whether later comparisons would change nothing, until a message arrives or a doubt begins.
+func (m *Merge[M]) isAtRest() bool {
+	s := m.Standing()
+	hasWork := s.MainOwes+s.SecondOwes+m.held.len() > 0 || s.MainBehind || s.MustStay || !m.gap.To.IsZero()
+	isSettled := m.phase == expected || m.phase == inStep && m.hasAgreed == s.HasMatched
+	return isSettled && !hasWork && m.main.answers.Sent.Sub(m.deliveredAt) >= copyWait
 }

@@ -49,29 +49,35 @@ type Facts struct {
 	IsRefusal bool // that server has refused the subscription
 }
 
-// Add adds the standing of a subscription, and reports whether it is protected. refusal is the extra server's error for
-// it, or nil. isExtraMain is true if the extra connection is its main line.
-func (f *Facts) Add(subject string, s Standing, refusal error, isExtraMain bool) (isProtected bool) {
+// addProblem records why a subscription is not protected, and reports whether there is such a reason. refusal is the extra
+// server's error for it, or nil.
+func (f *Facts) addProblem(subject string, s Standing, refusal error, main Side) (hasProblem bool) {
 	err, isAtExtra := refusal, true
 	switch {
 	case s.MainBehind:
-		err, isAtExtra = connection.ErrMainBehind, isExtraMain
+		err, isAtExtra = connection.ErrMainBehind, main == Spare
 	case refusal != nil:
 	case s.SecondBehind:
-		err, isAtExtra = connection.ErrSecondBehind, !isExtraMain
-	case s.InStep:
-		f.InStep++
-		return true
+		err, isAtExtra = connection.ErrSecondBehind, main == Own
+	default:
+		return false
 	}
 	isMoreUrgent := s.MainBehind && f.Err != connection.ErrMainBehind // messages are missing now
-	if err != nil && (f.Err == nil || isMoreUrgent) {
+	if f.Err == nil || isMoreUrgent && !f.isOwnRefusal() {
 		f.Err, f.Subject, f.IsAtExtra, f.IsRefusal = err, subject, isAtExtra, refusal != nil && !s.MainBehind
 	}
-	return false
+	return true
 }
 
+// isOwnRefusal reports whether the program's own server has refused a subscription. No other reason is as urgent.
+func (f *Facts) isOwnRefusal() bool { return f.IsRefusal && !f.IsAtExtra }
+
 // RuleOut records a reason for which no subscription can be protected.
-func (f *Facts) RuleOut(err error) { f.Err, f.IsAtExtra, f.IsRefusal = err, false, false }
+func (f *Facts) RuleOut(err error) {
+	if !f.isOwnRefusal() {
+		f.Err, f.IsAtExtra, f.IsRefusal = err, false, false
+	}
+}
 
 // Protection is the state behind Status.Protection, and decides on its events. The zero value has no subscriptions.
 type Protection struct {
@@ -89,6 +95,11 @@ func (p *Protection) Expect(now time.Time) {
 	if p.State == connection.ProtectionOff || p.State == connection.Protected {
 		p.State, p.pendingSince = connection.ProtectionPending, now
 	}
+}
+
+// IsWaiting reports whether a later Update may change the state, even with the same facts.
+func (p *Protection) IsWaiting(now time.Time) bool {
+	return p.State == connection.ProtectionPending || !p.Gap.To.IsZero() || now.Sub(p.gapAt) < copyWait
 }
 
 // Update changes the state. ok is true if there is an event to emit.

@@ -15,8 +15,9 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client"
+	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
-	"vigil/internal/client/standby"
+	"vigil/internal/client/search"
 	"vigil/internal/wire"
 )
 
@@ -24,7 +25,7 @@ import (
 type server struct {
 	*peer
 	url     string // for events
-	address string // as in standby.Target
+	address string // as in search.Target
 	name    string // for which its certificate must be valid
 	id      liveness.ServerID
 	info    *wire.InfoLine
@@ -50,38 +51,49 @@ type dialer struct {
 	status   *status
 }
 
-// search returns a search for a server. The Conn of its candidate is a *server.
-func (d *dialer) search() standby.Search {
-	return standby.Search{Targets: d.servers.targets, Try: d.try, Begin: d.servers.linkTime, Failed: d.fail}
+func (d *dialer) newSearch(ctx context.Context, r search.Request) *search.Search[*server] {
+	return search.New(ctx, r, search.Host[*server]{
+		Timing: search.ProbeTiming(d.servers.linkTime()), Overlaps: true,
+		Targets: d.servers.targets, Try: d.try, Failed: d.fail, Discard: func(s *server) { s.Close() },
+	})
 }
 
 // find returns the first server that answers, or nil if ctx ends before.
 func (d *dialer) find(ctx context.Context) *server {
-	search := d.search()
-	search.AtOnce = true
-	select {
-	case next := <-search.Start(ctx):
-		return next.Conn.(*server)
-	case <-ctx.Done():
-		return nil
-	}
+	s := d.newSearch(ctx, search.Request{})
+	defer s.Stop()
+	return s.Find()
 }
 
-func (d *dialer) fail(t standby.Target, err error) {
+func (d *dialer) try(ctx context.Context, a search.Attempt) (*server, *search.Failure) {
+	ctx, cancel := context.WithTimeout(ctx, lines.MaxSearch) // the search itself may have no end
+	defer cancel()
+	s, err := d.connect(ctx, a)
+	switch {
+	case isTLSFailure(err):
+		return nil, &search.Failure{Outcome: search.Rejected, Err: err}
+	case err != nil:
+		return nil, &search.Failure{Outcome: search.NotListening, Err: err}
+	}
+	return s, nil
+}
+
+func (d *dialer) fail(t search.Target, f search.Failure) {
 	d.servers.markFailed(t.Address)
+	err := f.Err
 	loss := &connection.Loss{Cause: connection.CauseOfError(err), Server: urlOf(t), At: time.Now(), Err: err}
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		loss.Cause, loss.Err = connection.CauseTimeout, errLateInfo
 	case isTLSFailure(err):
 		loss.Cause = connection.CauseTLS
-	case errors.Is(err, standby.ErrNoInfo):
+	case errors.Is(err, search.ErrNoInfo):
 		loss.Cause = connection.CauseProtocol
 	}
 	d.status.attemptFailed(loss)
 }
 
-func urlOf(t standby.Target) string { return t.URL.Scheme + "://" + t.Address }
+func urlOf(t search.Target) string { return t.URL.Scheme + "://" + t.Address }
 
 var (
 	errLateInfo   = errors.New("no INFO; the server is gone or busy, or it expects TLS first (--tlsfirst)")
@@ -90,8 +102,9 @@ var (
 	errPlainData  = errors.New("the server has sent more than INFO before the TLS handshake; it may have reached max_connections")
 )
 
-// try connects to a server, until ctx ends.
-func (d *dialer) try(ctx context.Context, t standby.Target) (*standby.Candidate, error) {
+// connect connects to a server, until ctx ends.
+func (d *dialer) connect(ctx context.Context, a search.Attempt) (*server, error) {
+	t := a.Target
 	if d.isOwn(t.Address) { // each connection would cause another one
 		return nil, errOwnAddress
 	}
@@ -100,6 +113,7 @@ func (d *dialer) try(ctx context.Context, t standby.Target) (*standby.Candidate,
 	if err != nil {
 		return nil, err
 	}
+	a.Connected()
 	s := &server{peer: newPeer(nc), url: urlOf(t), address: t.Address}
 	stopClosing := context.AfterFunc(ctx, func() { nc.Close() })
 	err = d.handshake(s, t)
@@ -113,7 +127,7 @@ func (d *dialer) try(ctx context.Context, t standby.Target) (*standby.Candidate,
 	s.path.AddInfo(s.info.Port, s.info.ClientIP)
 	d.servers.markWorking(t.Address, time.Since(began), s.tlsState() != nil)
 	d.status.serverAnswered(s.url)
-	return &standby.Candidate{Target: t, ID: s.id, Answered: time.Now(), Conn: s}, nil
+	return s, nil
 }
 
 // isOwn reports whether the proxy itself listens at address.
@@ -134,7 +148,7 @@ func (d *dialer) isOwn(address string) bool {
 }
 
 // handshake reads the INFO, and begins TLS before or after that.
-func (d *dialer) handshake(s *server, t standby.Target) (err error) {
+func (d *dialer) handshake(s *server, t search.Target) (err error) {
 	connected := time.Now()
 	var requireTLS bool
 	requireTLS, s.name = d.servers.tlsFor(t.URL)
@@ -143,14 +157,14 @@ func (d *dialer) handshake(s *server, t standby.Target) (err error) {
 			return err
 		}
 	}
-	data, _, err := standby.ReadInfo(s.stream)
+	data, _, err := search.ReadInfo(s.stream)
 	if err != nil {
 		return err
 	}
 	s.path.AddPong(connected, time.Now()) // a quick INFO shows that the server is as near as its TCP
 	s.infoArg, s.early, _ = bytes.Cut(data[len("INFO "):], []byte("\n"))
 	if s.info, err = wire.ParseInfo(s.infoArg); err != nil {
-		return standby.ErrNoInfo
+		return search.ErrNoInfo
 	}
 	var isTrusted func(host string) bool
 	switch {
@@ -187,4 +201,9 @@ func (s *server) tlsState() *tls.ConnectionState {
 		return new(secure.ConnectionState())
 	}
 	return nil
+}
+
+func isTLSFailure(err error) bool {
+	_, isTLS := errors.AsType[*connection.TLSError](err)
+	return isTLS || errors.Is(err, connection.ErrNoTLS)
 }

@@ -2,7 +2,7 @@
 //
 //	client ═══ peer ─► relay ─► peer ═══ server
 //	           │    ◄─ relay ◄─   │
-//	     does it hang?       is it stale? ─► package standby finds another server
+//	     does it hang?       is it stale? ─► driver ─► lines.Machine
 //
 // Each client gets a connection of its own to a server: together they are a session. The proxy passes operations on
 // unchanged, except INFO. It adds PINGs in both directions, and removes their PONGs.
@@ -20,8 +20,8 @@
 //	proxy      accepts clients, and stops
 //	session    one client and its server, from INFO to the end
 //	operations what a session does with the operations that are not messages
-//	watch      what a session does about a stale server, and about a client that hangs
-//	keep       keeps a stale connection while TLS with the other servers fails
+//	watch      detects a stale server, and a client that hangs
+//	driver     carries out the decisions of package lines: to search for a server, and to leave one
 //	leave      ends a session that still works: in lame duck mode, and when the proxy stops
 //	relay      passes operations from one peer to the other
 //	peer       one connection: writes whole operations, and is a liveness.Conn

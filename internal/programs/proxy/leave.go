@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"context"
-	"math/rand/v2"
 	"time"
 
 	"vigil/connection"
@@ -10,26 +9,15 @@ import (
 	"vigil/internal/wait"
 )
 
-const (
-	// lameDuckSpread is the longest random wait before a client leaves a server in lame duck mode, so that not all
-	// clients log in at the same moment.
-	lameDuckSpread = time.Second
-	// flushSilence is how long the proxy waits for more data from a client that it must close.
-	flushSilence = 500 * time.Millisecond
-)
+// flushSilence is how long the proxy waits for more data from a client that it must close.
+const flushSilence = 500 * time.Millisecond
 
-// followLameDuck makes the client leave a server in lame duck mode, as soon as another server answers.
-func (s *session) followLameDuck() {
-	if !s.await(s.lameDuck) || wait.For(s.ctx, rand.N(lameDuckSpread)) != nil {
-		return
-	}
-	next := s.proxy.dialer.find(s.ctx)
-	if next == nil {
-		return
-	}
-	next.Close()
-	if s.flush() {
-		s.proxy.status.end(s, &connection.Loss{Cause: connection.CauseLameDuck, At: time.Now()})
+// leaveLameDuck makes the client leave a server that still works.
+func (s *session) leaveLameDuck(loss *connection.Loss) {
+	isFlushed := s.flush()
+	if isFlushed {
+		loss.At = time.Now()
+		s.proxy.status.end(s, loss)
 		s.closeClient()
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nkeys"
 
 	"vigil/connection"
+	"vigil/internal/client/search"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 	"vigil/internal/testsupport/testenv/pki"
@@ -162,7 +163,7 @@ func tryEach(t *testing.T, ca *pki.Authority, servers ...*fakeServer) (l *server
 	testenv.Must(t, err)
 	d := &dialer{servers: l, tls: ca.Client(), status: newStatus()}
 	for _, target := range l.targets(t.Context()) {
-		found, err := d.try(t.Context(), target)
+		found, err := d.connect(t.Context(), search.Attempt{Target: target, Connected: func() {}})
 		if lastErr = err; err == nil {
 			found.Close()
 		}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"vigil/heartbeat"
-	"vigil/internal/client/standby"
+	"vigil/internal/client/lines"
 	"vigil/internal/wait"
 )
 
@@ -61,7 +61,7 @@ func Listen(cfg Config) (*Proxy, error) {
 	if cfg.Heartbeat == nil {
 		cfg.Heartbeat = heartbeat.Default()
 	}
-	cfg.PausedWait = cmp.Or(cfg.PausedWait, standby.DefaultPausedWait)
+	cfg.PausedWait = cmp.Or(cfg.PausedWait, lines.DefaultPausedWait)
 	servers, hasLogin, err := newServerList(cfg.Servers, cfg.TLS != nil)
 	if err != nil {
 		return nil, err
@@ -113,6 +113,7 @@ func (p *Proxy) Serve(ctx context.Context) (err error) {
 		p.second.Close()
 		limit := time.AfterFunc(MaxStopTime, abort)
 		p.tasks.Wait()
+		p.dialer.servers.resolver.Close()
 		inTime := limit.Stop()
 		if n := p.lostAtStop.Load(); n > 0 {
 			err = errUnconfirmed(n)
@@ -161,7 +162,7 @@ func (p *Proxy) checkServers() {
 	for p.stopping.Err() == nil {
 		p.status.forgetAbsent(time.Now())
 		if !p.status.hasWorkingServer() {
-			search, endSearch := context.WithTimeout(p.stopping, standby.MaxSearch)
+			search, endSearch := context.WithTimeout(p.stopping, lines.MaxSearch)
 			found := p.dialer.find(search)
 			endSearch()
 			if found == nil {

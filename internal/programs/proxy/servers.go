@@ -6,7 +6,6 @@ import (
 	"errors"
 	"hash/maphash"
 	"math/rand/v2"
-	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -16,7 +15,7 @@ import (
 	"vigil/connection"
 	"vigil/internal/client"
 	"vigil/internal/client/liveness"
-	"vigil/internal/client/standby"
+	"vigil/internal/client/search"
 )
 
 // maxAnnounced limits the announced servers that the proxy remembers.
@@ -31,7 +30,7 @@ const recentFailure = 10 * time.Second
 // search has found. A server that was left for its silence comes after the others for a while, even if it answers.
 type serverList struct {
 	given    []*url.URL
-	resolver standby.Resolver
+	resolver search.Resolver
 	seed     maphash.Seed
 
 	mu sync.Mutex
@@ -59,7 +58,7 @@ func newServerList(urls string, requireTLS bool) (l *serverList, hasLogin bool, 
 }
 
 // targets returns all addresses, in the order in which to try them.
-func (l *serverList) targets(ctx context.Context) []standby.Target {
+func (l *serverList) targets(ctx context.Context) []search.Target {
 	l.mu.Lock()
 	urls := slices.Concat(l.given, l.announced)
 	l.mu.Unlock()
@@ -68,7 +67,7 @@ func (l *serverList) targets(ctx context.Context) []standby.Target {
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var all []standby.Target
+	var all []search.Target
 	failedAt := make(map[string]time.Time) // without the addresses that are gone
 	for _, t := range resolved {
 		if _, isListed := failedAt[t.Address]; !isListed {
@@ -77,7 +76,7 @@ func (l *serverList) targets(ctx context.Context) []standby.Target {
 	}
 	l.failedAt = failedAt
 	now := time.Now()
-	slices.SortStableFunc(all, func(a, b standby.Target) int {
+	slices.SortStableFunc(all, func(a, b search.Target) int {
 		return cmp.Or(l.rank(a.Address, now)-l.rank(b.Address, now), failedAt[a.Address].Compare(failedAt[b.Address]))
 	})
 	return all
@@ -96,13 +95,13 @@ func (l *serverList) rank(address string, now time.Time) int {
 
 // mixAddresses gives the addresses of each name an order that depends only on seed. So not all proxies choose the same
 // server, but each keeps its choice. The names stay in their order.
-func mixAddresses(targets []standby.Target, seed maphash.Seed) {
+func mixAddresses(targets []search.Target, seed maphash.Seed) {
 	for len(targets) > 0 {
 		n := 1
 		for n < len(targets) && targets[n].URL == targets[0].URL {
 			n++
 		}
-		slices.SortFunc(targets[:n], func(a, b standby.Target) int {
+		slices.SortFunc(targets[:n], func(a, b search.Target) int {
 			return cmp.Compare(maphash.String(seed, a.Address), maphash.String(seed, b.Address))
 		})
 		targets = targets[n:]
@@ -132,7 +131,7 @@ func (l *serverList) markWorking(address string, took time.Duration, hasTLS bool
 }
 
 // linkTime returns the time that an attempt is expected to take.
-func (l *serverList) linkTime(standby.Target) time.Duration {
+func (l *serverList) linkTime() time.Duration {
 	const maxLinkTime = time.Second // if an attempt took longer, the reason was a busy server and not the distance
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -145,15 +144,10 @@ func (l *serverList) tlsFor(u *url.URL) (isRequired bool, name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	announcer := cmp.Or(l.tlsNames[u.Host], l.announcer)
-	if isIP(u.Hostname()) && !slices.Contains(l.given, u) && !isIP(announcer) {
+	if search.IsIP(u.Hostname()) && !slices.Contains(l.given, u) && !search.IsIP(announcer) {
 		return l.requireTLS, announcer
 	}
 	return l.requireTLS, u.Hostname()
-}
-
-func isIP(host string) bool {
-	_, err := netip.ParseAddr(host)
-	return err == nil
 }
 
 // announce replaces the announced servers, unless there is no valid one. isTrusted may be nil.

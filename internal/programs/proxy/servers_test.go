@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"vigil/internal/client/standby"
+	"vigil/internal/client/search"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/pki"
 )
@@ -18,7 +18,7 @@ func TestProxiesSpreadOverTheAddressesOfAName(t *testing.T) {
 	first, second := new(url.URL), new(url.URL)
 	chosen := make(map[string]bool)
 	for range 100 {
-		targets := []standby.Target{{URL: first, Address: "a"}, {URL: first, Address: "b"}, {URL: first, Address: "c"}, {URL: second, Address: "d"}}
+		targets := []search.Target{{URL: first, Address: "a"}, {URL: first, Address: "b"}, {URL: first, Address: "c"}, {URL: second, Address: "d"}}
 		again, seed := slices.Clone(targets), maphash.MakeSeed()
 		slices.Reverse(again[:3]) // as in another answer of DNS
 		mixAddresses(targets, seed)

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"vigil/connection"
-	"vigil/internal/client/standby"
+	"vigil/internal/client/lines"
 	"vigil/internal/units"
 	"vigil/internal/wire"
 )
@@ -85,7 +85,7 @@ func (s *session) run() {
 	defer s.cancel()
 
 	// Only a read shows whether the client has given up during the search.
-	search, endSearch := context.WithTimeout(s.proxy.stopping, standby.MaxSearch)
+	search, endSearch := context.WithTimeout(s.proxy.stopping, lines.MaxSearch)
 	defer endSearch()
 	input, firstRead := newRelay(s.client, wire.FromClient), make(chan error, 1)
 	s.tasks.Go(func() {

@@ -6,8 +6,8 @@ import (
 
 	"vigil/connection"
 	"vigil/heartbeat"
+	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
-	"vigil/internal/client/standby"
 	"vigil/internal/wait"
 )
 
@@ -24,10 +24,12 @@ const (
 // A server sends no PING to a client from which it gets PINGs. So the proxy's PINGs would hide a client that hangs. While
 // it does, the proxy is silent, too: the server's own settings then decide when to close the connection.
 func (s *session) watch() {
+	d := newDriver(s)
+	defer d.stop()
 	select {
 	case <-s.loggingIn.Done():
 	case <-s.slowLogin: // a client that is logging in expects only its PONG, so it must get no PING
-		s.watchServer(s.loggingIn.Done())
+		s.watchServer(d, s.loggingIn.Done())
 		<-s.loggingIn.Done()
 	}
 	if s.ctx.Err() != nil {
@@ -36,7 +38,7 @@ func (s *session) watch() {
 	if s.hasReconnected {
 		s.tasks.Go(s.confirmSubscriptions)
 	}
-	s.tasks.Go(s.followLameDuck)
+	s.tasks.Go(d.followLameDuck)
 	for s.ctx.Err() == nil {
 		awake, markHanging := context.WithCancel(s.ctx)
 		var silentSince time.Time
@@ -44,7 +46,7 @@ func (s *session) watch() {
 			defer markHanging()
 			silentSince = s.awaitHang()
 		})
-		s.watchServer(awake.Done())
+		s.watchServer(d, awake.Done())
 		<-awake.Done()
 		if s.ctx.Err() == nil {
 			s.proxy.status.hang(s)
@@ -83,38 +85,31 @@ func (s *session) awaitHang() (silentSince time.Time) {
 	}
 }
 
-// watchServer returns when stop is closed, or after it has ended the session.
-func (s *session) watchServer(stop <-chan struct{}) {
-	status, dialer := s.proxy.status, s.proxy.dialer
+// watchServer returns when stop is closed, or when the session has ended.
+func (s *session) watchServer(driver *driver, stop <-chan struct{}) {
 	w := s.server.watcher(s.proxy.cfg.Heartbeat, func(d liveness.Decision) {
 		if d.Ping {
 			s.server.ping()
 		}
-		status.decide(s, d)
+		s.proxy.status.decide(s, d)
 	})
 	for {
 		loss := w.Run(stop)
 		if loss == nil {
 			return
 		}
-		status.lose(s, loss)
-		dialer.servers.markFailed(s.server.address)
-		failures := &tlsFailures{session: s, byAddress: make(map[string]error)}
-		stale := standby.Stale{
-			Socket: &s.server.Socket, Server: s.server.id, Loss: loss, Ended: s.ctx.Done(),
-			Search: failures.search(), MustKeep: failures.mustKeep,
-			PausedWait: s.server.evidence().path.PausedWait(s.proxy.cfg.PausedWait),
-			OnCandidate: func(next *standby.Candidate) {
-				if next != nil {
-					next.Close() // its address is now the first in the list, for the client's next connection
-				}
-			},
-		}
-		if alive := loss.Cause.Stale() && stale.Await(); !alive {
+		if !loss.Cause.Stale() {
+			driver.handle(lines.Event{Kind: lines.Ended, Loss: loss})
 			s.leaveServer(loss)
 			return
 		}
-		status.alive(s)
+		driver.handle(lines.Event{Kind: lines.Stale, Loss: loss})
+		isAlive := w.AwaitRecovery(loss, s.ctx.Done(), nil)
+		if !isAlive {
+			s.leaveServer(loss)
+			return
+		}
+		driver.handle(lines.Event{Kind: lines.Alive})
 	}
 }
 

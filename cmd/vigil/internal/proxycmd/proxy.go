@@ -18,7 +18,7 @@ import (
 	"vigil/cmd/vigil/internal/output"
 	"vigil/connection"
 	"vigil/health"
-	"vigil/internal/client/standby"
+	"vigil/internal/client/lines"
 	"vigil/internal/programs/cli"
 	"vigil/internal/programs/proxy"
 )
@@ -61,7 +61,7 @@ is not enough, or if published messages may be lost meanwhile.`,
 	flags.StringVar(&f.listen, "listen", "127.0.0.1:4222", "`address` for the program: HOST:PORT, or a port on 127.0.0.1; 0 is any free port")
 	flags.StringVar(&f.health, "health", "", "serve /readyz, /livez and /metrics at this `address`: HOST:PORT, :PORT for all interfaces, or a port on 127.0.0.1")
 	flags.StringVar(&f.Name, "name", "", "`name` of this proxy in health checks and metrics")
-	flags.Var(cli.Time(&f.pausedWait, standby.DefaultPausedWait), "paused-wait", "how long to wait for a paused server while another one answers; use 0 behind a load balancer")
+	flags.Var(cli.Time(&f.pausedWait, lines.DefaultPausedWait), "paused-wait", "how long to wait for a paused server while another one answers; use 0 behind a load balancer")
 	return cmd
 }
 

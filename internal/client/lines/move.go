@@ -1,0 +1,137 @@
+package lines
+
+//vigil:pure
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/client/merge"
+	"vigil/internal/humantime"
+	"vigil/internal/moment"
+)
+
+// The Err of a loss with connection.CauseNotDelivering.
+var (
+	errCutOff      = errors.New("it cannot reach JetStream, but another server can; a route of the cluster may be down")
+	errTooManyHeld = errors.New("too many messages have arrived only from the second server")
+)
+
+// move is the change to the spare line, from a server that still answers. It ends with that line.
+type move struct {
+	behindSince time.Time // when the first message that the own server lacks was due; zero in lame duck mode
+	isCutOff    bool      // that server cannot reach JetStream
+	since       time.Time // since when the spare line covers all subscriptions
+	readyAt     time.Time // since when only a PONG of the spare line is missing, or zero
+}
+
+func (v move) loss() *connection.Loss {
+	switch {
+	case v.isCutOff:
+		return &connection.Loss{Cause: connection.CauseNotDelivering, Err: errCutOff}
+	case !v.behindSince.IsZero():
+		return &connection.Loss{Cause: connection.CauseNotDelivering, Err: connection.ErrMainBehind}
+	}
+	return &connection.Loss{Cause: connection.CauseLameDuck}
+}
+
+func (m *Machine) mustMove() bool {
+	isUpToHost := !m.cfg.Adopts && m.own.leaveLoss != nil
+	return m.facts.Lines[merge.Own].Server.InLameDuck && !isUpToHost || !m.spare.move.behindSince.IsZero()
+}
+
+// judge chooses between the two lines after a comparison.
+func (m *Machine) judge() {
+	sum, round := m.merges.summary, m.merges.round
+	switch {
+	case m.cfg.Adopts && m.own.state != open:
+	case sum.IsFull:
+		m.freeMemory()
+	case !m.works(merge.Own), m.own.leaving.hasBegun():
+		m.spare.move.readyAt = time.Time{}
+	case round.Scope == merge.LeaveScope:
+		m.continueMove()
+	case m.spare.isOutdated:
+		m.handOver()
+	case !sum.MayLeave || sum.MustStay:
+	case m.cfg.Adopts:
+		m.spare.move.behindSince = sum.BehindSince
+	case round.InDoubt == [2]bool{}:
+		m.leave(move{behindSince: m.now}.loss(), true)
+	}
+}
+
+// freeMemory ends one line, because the merges are past a limit. That is the own line only if it would end anyway.
+func (m *Machine) freeMemory() {
+	switch {
+	case m.cfg.Adopts && (m.isStale() || m.mustMove()):
+		m.closeOwn(cmp.Or(m.outage.loss, &connection.Loss{Cause: connection.CauseNotDelivering, Err: errTooManyHeld}))
+	case m.own.state == absent && !m.merges.summary.IsSpareMain: // the client library has not dialled yet
+		m.do(Action{Kind: Promote})
+	default:
+		m.closeSpare(true)
+	}
+}
+
+// handOver closes an outdated spare line as soon as the own line is in step with it.
+func (m *Machine) handOver() {
+	if m.merges.round.InDoubt[merge.Own] {
+		return
+	}
+	m.spare.handoverSince = moment.First(m.spare.handoverSince, m.now)
+	if !m.merges.summary.NeedsSpare || m.now.Sub(m.spare.handoverSince) >= patience {
+		m.closeSpare(false)
+	}
+}
+
+func (m *Machine) continueMove() {
+	v, sum, own := &m.spare.move, m.merges.summary, m.facts.Lines[merge.Own]
+	v.since = moment.First(v.since, m.merges.began)
+	canCompare, isForced := m.hasPeer() && !v.isCutOff, m.now.Sub(v.since) >= patience
+	if canCompare && (sum.SecondLacks || sum.MustStay && !own.Server.InLameDuck) { // the own server is still the better one
+		m.closeSpare(true)
+		return
+	}
+	lacksProof := canCompare && sum.Used > 0 && sum.Matched == 0 // the next message shows whether the server has them
+	// A server that is cut off would never get in step.
+	isInStep := sum.Incomplete == 0 || v.isCutOff && own.Answered.Sub(sum.LastSubscribed) >= merge.Overlap
+	if !isForced && (sum.Unconfirmed > 0 || lacksProof || !isInStep) {
+		v.readyAt = time.Time{}
+		return
+	}
+	// The second server may have failed since its last PONG, and the own line still works.
+	v.readyAt = moment.First(v.readyAt, m.now)
+	if !m.facts.Lines[merge.Spare].Answered.Before(v.readyAt) {
+		m.leave(v.loss(), isForced)
+	}
+}
+
+func (m *Machine) leave(loss *connection.Loss, isForced bool) {
+	m.own.leaveLoss = loss
+	m.do(Action{Kind: Leave, Loss: loss, IsForced: isForced})
+}
+
+// leaving is the wait for the PONG after the UNSUBs.
+type leaving struct {
+	began, checkedAt time.Time
+	exchanged        int64 // Facts.Exchanged at checkedAt
+	hadAll           bool  // at its beginning, the spare line had all subscriptions in step
+}
+
+func (l *leaving) hasBegun() bool { return !l.began.IsZero() }
+
+// check returns a loss if nothing was exchanged for the time timeout.
+func (l *leaving) check(f Facts, timeout time.Duration, now time.Time) *connection.Loss {
+	if now.Sub(l.checkedAt) < timeout {
+		return nil
+	}
+	isStuck := f.Exchanged == l.exchanged && !f.IsBusy
+	l.checkedAt, l.exchanged = now, f.Exchanged
+	if waited := now.Sub(l.began); isStuck || waited >= maxLeaving {
+		return &connection.Loss{Cause: connection.CauseTimeout, Err: fmt.Errorf("the client is leaving the server, which did not confirm UNSUB: no PONG for %s", humantime.Text(waited))}
+	}
+	return nil
+}

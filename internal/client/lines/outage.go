@@ -1,0 +1,82 @@
+package lines
+
+//vigil:pure
+
+import (
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/client/liveness"
+	"vigil/internal/client/merge"
+	"vigil/internal/moment"
+)
+
+// outage is the time from ReportLost until ReportResumed. It decides on the deaf window.
+type outage struct {
+	loss    *connection.Loss // nil without an outage
+	since   time.Time
+	from    time.Time // from when messages may have been missed
+	hasLeft bool      // the own line has ended with the PONG after its UNSUBs
+
+	// Of the spare line that is being promoted.
+	spare      merge.Summary
+	isCovering bool // it has had subscriptions, or there were none to cover
+}
+
+// recordSpare records the last comparison. behindSince is that of a move, and hadAll as in leaving.
+func (o *outage) recordSpare(sum merge.Summary, behindSince time.Time, hadAll bool) {
+	if !behindSince.IsZero() {
+		sum.BehindSince = behindSince
+	}
+	switch {
+	case o.hasLeft && hadAll:
+		sum.Missing, sum.Incomplete = 0, 0 // later subscriptions were never in effect on the own line
+	case !o.hasLeft:
+		sum.Missing += sum.Groups // the old server may have had messages for them
+	}
+	o.spare, o.isCovering = sum, sum.Subscribed > 0 || o.hasLeft && hadAll
+}
+
+// recordFailedSpare is called if the spare line ends before it is in use.
+func (o *outage) recordFailedSpare(deafFrom time.Time, gap merge.Gap) {
+	if o.isCovering && o.spare.HasAll() { // messages have arrived until its end
+		o.from = deafFrom
+	} else if o.isCovering {
+		o.from = moment.First(o.from, deafFrom)
+	}
+	o.from = moment.First(o.from, gap.From)
+}
+
+// end returns the outage, without the time that the spare line has covered. gap has the messages that it could not deliver.
+func (o *outage) end(to time.Time, gap merge.Gap) liveness.Outage {
+	// The server itself may have lacked messages. Then all subscriptions did that were not on the spare line yet.
+	sum := o.spare
+	lackedSince := sum.BehindSince
+	if sum.Incomplete > 0 {
+		lackedSince = sum.OldestHeld
+	}
+	from, hasLacked := widen(o.from, lackedSince)
+	// A covered move keeps its empty window, although a count of equal messages can be off by the lag between the lines.
+	if o.hasLeft && !hasLacked && gap.Discarded == 0 {
+		gap = merge.Gap{}
+	}
+	result := liveness.Outage{Cause: o.loss.Cause, From: moment.First(from, gap.From), To: to, HasLeft: o.hasLeft}
+	switch {
+	case !o.isCovering, sum.Missing > 0, !gap.To.IsZero():
+	case sum.Incomplete > 0 && o.hasLeft: // the lines had the time to get in step, so the spare may lack messages
+		result.From = moment.First(result.From, sum.LastSubscribed)
+	case sum.Incomplete > 0, hasLacked && sum.LastSubscribed.After(lackedSince):
+		result.To, result.HasPeers = sum.LastSubscribed, true // the spare line relies on routes
+	default:
+		result.IsCovered = true
+	}
+	return result
+}
+
+// widen moves the beginning of a deaf window back if the server has lacked messages before. lackedSince may be zero.
+func widen(from, lackedSince time.Time) (_ time.Time, hasLacked bool) {
+	if !lackedSince.IsZero() && lackedSince.Before(from) {
+		return lackedSince.Add(-merge.Overlap), true
+	}
+	return from, false
+}

@@ -1,0 +1,200 @@
+package lines
+
+//vigil:pure
+
+import (
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/client/liveness"
+	"vigil/internal/client/merge"
+	"vigil/internal/client/search"
+	"vigil/internal/moment"
+)
+
+type ownState uint8
+
+const (
+	absent    ownState = iota
+	open               // it may be stale
+	closing            // from CloseOwn until Ended
+	promoting          // from Promote until Opened or Ended
+)
+
+// ownLine is the connection on which the program publishes.
+type ownLine struct {
+	state     ownState
+	since     time.Time
+	leaveLoss *connection.Loss // of the last Leave, or nil
+	leaving   leaving
+	// replacement decides when to close the line. It is nil unless the line is stale, and a server has answered.
+	replacement *liveness.Replacement
+}
+
+// probe shows that a server answers, for a host that does not adopt. The zero value is no probe.
+type probe struct {
+	server     Server
+	answeredAt time.Time
+}
+
+func (p probe) isOpen() bool { return !p.answeredAt.IsZero() }
+
+func (m *Machine) isLost() bool  { return m.outage.loss != nil }
+func (m *Machine) isStale() bool { return m.own.state == open && m.isLost() }
+
+func (m *Machine) recordOpened(e Event) {
+	if m.isLost() {
+		m.shortLived++
+		m.resume(m.outage.end(e.At, e.Gap))
+	}
+	m.own, m.need, m.merges.isOutdated = ownLine{state: open, since: m.now}, need{}, true
+}
+
+func (m *Machine) recordStale(e Event) {
+	switch {
+	case m.own.state != open:
+	case m.own.leaving.hasBegun():
+		m.closeOwn(e.Loss)
+	default:
+		m.lose(e)
+	}
+}
+
+func (m *Machine) recordAlive() {
+	if !m.isStale() {
+		return
+	}
+	m.own.replacement = nil
+	m.closeProbe()
+	m.resume(liveness.Outage{Cause: m.outage.loss.Cause, From: m.outage.from, To: m.now, IsRevived: true, IsCovered: m.spareHasAll()})
+}
+
+func (m *Machine) recordEnded(e Event) {
+	if m.own.state == promoting {
+		m.outage.recordFailedSpare(e.DeafFrom, e.Gap)
+		m.own = ownLine{}
+		return
+	}
+	m.lose(e)
+	m.outage.hasLeft = m.own.leaving.hasBegun() && e.Loss == m.own.leaveLoss
+	m.own.state, m.probe = absent, probe{} // the client library may use the probe's connection
+	m.spare.isOutdated, m.spare.handoverSince = m.spare.isOpen() && !m.cfg.Adopts, time.Time{}
+	m.merges.isOutdated = true
+}
+
+// lose begins an outage, unless one has begun.
+func (m *Machine) lose(e Event) {
+	if m.isLost() {
+		return
+	}
+	m.outage = outage{loss: e.Loss, since: m.now, from: e.DeafFrom}
+	if !m.cfg.Adopts { // the subscriptions that the host does not know may have lacked messages, too
+		m.outage.from, _ = widen(e.DeafFrom, m.merges.summary.BehindSince)
+	}
+	m.do(Action{Kind: ReportLost, Loss: e.Loss, Outage: liveness.Outage{Cause: e.Loss.Cause, From: m.outage.from}})
+}
+
+func (m *Machine) resume(o liveness.Outage) {
+	m.stopSearch()
+	m.do(Action{Kind: ReportResumed, Loss: m.outage.loss, Outage: o})
+	m.outage = outage{}
+}
+
+// spareHasAll reports whether the own line is not needed for any message. Only a host that adopts can know that.
+func (m *Machine) spareHasAll() bool {
+	return m.cfg.Adopts && m.spare.isOpen() && m.merges.summary.Subscribed > 0 && m.merges.summary.HasAll()
+}
+
+// endOwn closes or leaves the own line, if it is time.
+func (m *Machine) endOwn() {
+	switch {
+	case m.own.state != open:
+	case m.own.leaving.hasBegun():
+		loss := m.own.leaving.check(m.facts, m.cfg.LeaveTimeout, m.now)
+		if loss != nil {
+			m.closeOwn(loss)
+		}
+	case m.isStale():
+		m.endStale()
+	case m.mustMove() && m.probe.isOpen():
+		m.closeProbe()
+		m.leave(&connection.Loss{Cause: connection.CauseLameDuck}, true)
+	}
+}
+
+// endStale keeps a stale line until a better one works: its server may still send what it has queued.
+func (m *Machine) endStale() {
+	m.updateReplacement()
+	r := m.own.replacement
+	isSearchOver := !m.cfg.Adopts && m.search.isRunning && m.isDue(m.search.since.Add(MaxSearch))
+	isOver := m.hasGivenUp() || isSearchOver && !m.facts.IsRefused
+	if r != nil || isSearchOver || isOver {
+		m.wakeAt(m.now.Add(liveness.PollInterval))
+	}
+	if m.facts.IsRecovering || m.facts.IsEnding || m.cfg.Adopts && m.merges.isRunning {
+		return
+	}
+	isDue := r != nil && r.Due(m.now, m.facts.TCP)
+	switch {
+	case isOver, m.spareHasAll(), isDue && (m.cfg.Adopts || m.probe.isOpen()):
+		m.closeOwn(m.outage.loss)
+	case isDue && !m.search.isRunning: // the server answered too long ago
+		m.stopSearch()
+		m.startSearch(search.Request{Reason: search.ForLoss})
+	}
+}
+
+// updateReplacement passes the server that has answered to the replacement. The wait counts from the first answer.
+func (m *Machine) updateReplacement() {
+	if m.probe.isOpen() && m.now.Sub(m.probe.answeredAt) >= ProbeLife {
+		m.closeProbe()
+	}
+	answer, loss := m.probe, m.outage.loss
+	if m.cfg.Adopts {
+		answer = probe{m.facts.Lines[merge.Spare].Server, m.spare.since}
+	}
+	if !answer.isOpen() {
+		return
+	}
+	if m.own.replacement == nil {
+		m.own.replacement = &liveness.Replacement{
+			Old: m.facts.Lines[merge.Own].Server.ServerID, Cause: loss.Cause, SilentSince: loss.Evidence.LastHeard,
+			Answered: moment.Max(answer.answeredAt, loss.At), MaxPause: m.facts.PausedWait,
+		}
+	}
+	m.own.replacement.New = answer.server.ServerID
+}
+
+func (m *Machine) hasGivenUp() bool {
+	return m.cfg.GiveUpAfter > 0 && m.isDue(m.outage.since.Add(m.cfg.GiveUpAfter))
+}
+
+func (m *Machine) closeOwn(loss *connection.Loss) {
+	m.own.state = closing
+	m.do(Action{Kind: CloseOwn, Loss: loss})
+}
+
+func (m *Machine) closeProbe() {
+	if m.probe.isOpen() {
+		m.probe = probe{}
+		m.do(Action{Kind: CloseProbe})
+	}
+}
+
+// replaceOwn gives a host that adopts its next own line.
+func (m *Machine) replaceOwn() {
+	switch {
+	case !m.isLost(), m.merges.isRunning:
+	case m.spare.isOpen() && m.merges.isOutdated:
+		m.startComparison(m.merges.round)
+	case m.spare.isOpen():
+		m.outage.recordSpare(m.merges.summary, m.spare.move.behindSince, m.own.leaving.hadAll)
+		m.own, m.spare, m.merges.summary = ownLine{state: promoting}, spareLine{}, merge.Summary{}
+		m.do(Action{Kind: Promote})
+	case m.hasGivenUp():
+		m.stopSearch()
+		m.do(Action{Kind: GiveUp})
+	default:
+		m.startSearch(search.Request{Reason: search.ForLoss, ShortLived: m.shortLived})
+	}
+}

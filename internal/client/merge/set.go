@@ -1,0 +1,188 @@
+package merge
+
+//vigil:pure
+
+import (
+	"slices"
+	"time"
+
+	"vigil/internal/client/liveness"
+)
+
+// Set has the subscriptions of a host, on its two lines. H is the host's state for a subscription, and M is a held
+// message. A Set is not safe for concurrent use.
+//
+// A comparison has four steps, so that a host can take its locks between them: Begin, Cover, Compare and Finish. They need
+// time only for the subscriptions that are awake. The others rest until a message arrives or a line changes.
+type Set[H, M any] struct {
+	deliver func(H, *M)
+	memory  Memory
+
+	all     []*Sub[H, M]
+	awake   []*Sub[H, M] // may have removed ones, until the next Begin
+	resting Counts
+
+	round          Round
+	answers        [2]liveness.Answers
+	gap            Gap
+	lastSubscribed time.Time
+	hasWoken       bool
+}
+
+// NewSet returns an empty Set. It calls deliver for a held message that the program must get.
+func NewSet[H, M any](deliver func(H, *M)) *Set[H, M] { return &Set[H, M]{deliver: deliver} }
+
+// Add adds a subscription. Call Sub.Sent for its own line next.
+func (t *Set[H, M]) Add(host H, kind Kind) *Sub[H, M] {
+	s := &Sub[H, M]{Host: host, kind: kind, set: t, index: len(t.all)}
+	t.all = append(t.all, s)
+	s.Wake()
+	return s
+}
+
+// Remove removes a subscription that has ended, and discards its held messages.
+func (t *Set[H, M]) Remove(s *Sub[H, M]) {
+	s.Wake()
+	s.collectGap()
+	if s.merge != nil {
+		s.merge.DropSecond()
+	}
+	last := len(t.all) - 1
+	t.all[s.index], t.all[last].index = t.all[last], s.index
+	t.all = slices.Delete(t.all, last, last+1)
+	s.merge, s.isRemoved = nil, true
+}
+
+// All returns all subscriptions. The result is valid until Add or Remove.
+func (t *Set[H, M]) All() []*Sub[H, M] { return t.all }
+
+// Awake returns the subscriptions of the comparison that has begun.
+func (t *Set[H, M]) Awake() []*Sub[H, M] { return t.awake }
+
+// WakeAll includes all subscriptions in the next comparison.
+func (t *Set[H, M]) WakeAll() {
+	for _, s := range t.all {
+		s.Wake()
+	}
+}
+
+// TakeWoken reports whether the rest of the whole Set has ended since the last call. Comparisons must begin again then.
+func (t *Set[H, M]) TakeWoken() (hasWoken bool) {
+	hasWoken, t.hasWoken = t.hasWoken, false
+	return hasWoken
+}
+
+// IsFull reports whether the held messages are past their limit.
+func (t *Set[H, M]) IsFull() bool { return t.memory.IsFull() }
+
+// TakeGap returns the messages that may have been missed, and that no Summary has had.
+func (t *Set[H, M]) TakeGap() (g Gap) {
+	g, t.gap = t.gap, Gap{}
+	return g
+}
+
+// Begin begins a comparison. answers has the PONGs of each Side. The host must pass on all messages from before these PONGs
+// before it calls Compare.
+func (t *Set[H, M]) Begin(r Round, answers [2]liveness.Answers, now time.Time) {
+	if r != t.round {
+		t.WakeAll()
+	}
+	t.round, t.answers = r, answers
+	t.awake = slices.DeleteFunc(t.awake, func(s *Sub[H, M]) bool { return s.isRemoved })
+	for _, s := range t.awake {
+		s.collectGap()
+		for side, at := range s.at {
+			if at.awaitsPong() && !answers[side].Sent.Before(at.sentAt) {
+				s.Confirm(Side(side), now)
+			}
+		}
+	}
+}
+
+// Cover applies the scope. It returns the subscriptions for which the host must send a SUB or an UNSUB on the spare line.
+// After a SUB, the host calls Sub.Sent or Sub.Confirm.
+func (t *Set[H, M]) Cover(now time.Time) (subscribe, unsubscribe []H) {
+	for _, s := range t.awake {
+		isWanted, spare := s.isWanted(), &s.at[Spare]
+		switch {
+		case s.main == Spare: // it stays there until the spare line ends
+			continue
+		case isWanted && !spare.IsRequested && t.round.HasSpare && s.isDue(now):
+			spare.IsRequested, subscribe = true, append(subscribe, s.Host)
+		case !isWanted && spare.isSubscribed():
+			*spare, unsubscribe = Source{}, append(unsubscribe, s.Host)
+		}
+		s.provideMerge(isWanted && !s.kind.IsGroup && !s.kind.IsLocal)
+	}
+	return subscribe, unsubscribe
+}
+
+// Compare draws the conclusions from the PONGs. It delivers nothing.
+func (t *Set[H, M]) Compare(now time.Time) Summary {
+	sum := Summary{Counts: t.resting, Gap: t.TakeGap(), LastSubscribed: t.lastSubscribed, Awake: len(t.awake)}
+	var owes [2]int
+	for _, s := range t.awake {
+		standing := s.compare()
+		owes[s.main] += standing.MainOwes
+		owes[s.main.other()] += standing.SecondOwes
+		s.addTo(&sum, standing, now)
+	}
+	sum.Protection.Subs, sum.Protection.InStep = sum.Always, sum.Protected
+	sum.IsFull = t.IsFull() || max(owes[Own], owes[Spare]) > MaxCounts
+	return sum
+}
+
+// Finish lets the second line deliver while the main line is in doubt, and ends the comparison.
+func (t *Set[H, M]) Finish() {
+	for _, s := range t.awake {
+		s.applyDoubt()
+	}
+	t.hasWoken = false
+	t.awake = slices.DeleteFunc(t.awake, func(s *Sub[H, M]) bool {
+		s.isAwake = s.hasWork || s.merge != nil && !s.merge.isAtRest()
+		if !s.isAwake {
+			t.resting.add(s.counts, 1)
+		}
+		return !s.isAwake
+	})
+}
+
+// DropSpare is called when the spare line has ended.
+func (t *Set[H, M]) DropSpare(now time.Time) {
+	for _, s := range t.all {
+		s.LeaveSpare(now)
+	}
+	t.lastSubscribed, t.answers[Spare] = time.Time{}, liveness.Answers{}
+}
+
+// Promote makes the spare line the own one, after that has ended. It delivers the held messages, and returns those that it
+// could not deliver.
+func (t *Set[H, M]) Promote(now time.Time) Gap {
+	for _, s := range t.all {
+		s.Wake()
+		if s.merge != nil {
+			s.merge.Promote(s.deliverHeld, now)
+		}
+		s.collectGap()
+		s.at[Spare] = Source{}
+	}
+	t.lastSubscribed, t.answers = time.Time{}, [2]liveness.Answers{}
+	return t.TakeGap()
+}
+
+// Redial is for a host that cannot promote. Call it when all messages of the own line have arrived, and none of the next
+// one. The spare line becomes the main line of the subscriptions that it has confirmed, and the next own line joins it.
+// The host must unsubscribe the others there, because a second line must begin after the main one.
+func (t *Set[H, M]) Redial(now time.Time) (unsubscribe []H) {
+	for _, s := range t.all {
+		s.endLine(Own, now)
+		if s.main == Spare {
+			s.merge.Expect()
+		} else if s.at[Spare].IsRequested {
+			s.at[Spare], unsubscribe = Source{}, append(unsubscribe, s.Host)
+		}
+		s.at[Own] = Source{IsRequested: true, sentAt: now}
+	}
+	t.answers[Own] = liveness.Answers{}
+	return unsubscribe
+}

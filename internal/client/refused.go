@@ -1,0 +1,164 @@
+package client
+
+import (
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+
+	"vigil/connection"
+)
+
+// refusals has the operations that the server refused without closing the connection. If a PING follows an operation,
+// the -ERR arrives before the PONG. So after a Flush, all refusals are known. core.mu guards refusals.
+type refusals struct {
+	count    int64     // all refusals so far
+	reported int64     // count when Flush or Refused was last called
+	latest   []refusal // at most maxRefusals
+	// recent and older have, for each subject, the number of the last refused message. When recent is full, it replaces
+	// older. So at least the latest maxRefusals subjects are known.
+	recent, older map[string]int64
+}
+
+// refusal is a refused operation.
+type refusal struct {
+	number int64 // the first one has number 1
+	err    *connection.PermissionError
+}
+
+// maxRefusals limits the memory for refusals, for clients that publish to new subjects all the time.
+const maxRefusals = 1024
+
+// add records a refusal.
+func (r *refusals) add(e *connection.PermissionError) {
+	r.count++
+	if len(r.latest) == maxRefusals {
+		r.latest = slices.Delete(r.latest, 0, 1)
+	}
+	r.latest = append(r.latest, refusal{r.count, e})
+	if e.Subscription {
+		return
+	}
+	if r.recent == nil || len(r.recent) >= maxRefusals {
+		r.recent, r.older = make(map[string]int64), r.recent
+	}
+	r.recent[e.Subject] = r.count
+}
+
+// takeSince returns the errors of all refusals whose number is higher than previous, and marks all as reported.
+func (r *refusals) takeSince(previous int64) error {
+	r.reported = r.count
+	var all []error
+	for _, refused := range r.latest {
+		if refused.number > previous {
+			all = append(all, refused.err)
+		}
+	}
+	return errors.Join(all...)
+}
+
+// handleRefusal handles an -ERR about a single operation: it records the refusal, and calls Config.OnRefused. It
+// returns nil for any other text.
+func (co *core) handleRefusal(c *conn, text string) *connection.PermissionError {
+	e := parsePermission(text)
+	if isLineLimit(text) {
+		e = co.recordLineLimit(c)
+	}
+	if e == nil {
+		return nil
+	}
+	co.mu.Lock()
+	co.refusals.add(e)
+	if isSubLimit(text) {
+		c.in.overLimit++
+		c.requestPing() // when its PONG arrives, takeRefusedSubs finds out which subscriptions were refused
+	}
+	number := co.connNumber(c)
+	co.mu.Unlock()
+	co.cfg.OnRefused(e, number)
+	return e
+}
+
+// parsePermission parses an -ERR of nats-server:
+//
+//	Permissions Violation for Publish to "a.b"
+//	Permissions Violation for Publish with Reply of "a.b"
+//	Permissions Violation for Subscription to "a.b" using queue "q" (sid "1")
+//	maximum subscriptions exceeded
+//
+// It returns nil for anything else.
+func parsePermission(text string) *connection.PermissionError {
+	const violation = "permissions violation for "
+	if isSubLimit(text) {
+		return &connection.PermissionError{Err: &connection.ServerError{Text: text}, Subscription: true}
+	}
+	if len(text) < len(violation) || !strings.EqualFold(text[:len(violation)], violation) {
+		return nil
+	}
+	what, rest, _ := strings.Cut(text[len(violation):], `"`)
+	e := &connection.PermissionError{Err: &connection.ServerError{Text: text}, Subscription: strings.HasPrefix(strings.ToLower(what), "subscription")}
+	e.Subject, rest = quoted(`"` + rest)
+	// The queue group comes before the sid.
+	if before, queue, ok := strings.Cut(rest, "using queue "); ok && !strings.Contains(before, "sid") {
+		e.Queue, _ = quoted(queue)
+	}
+	return e
+}
+
+// isSubLimit reports whether an -ERR means that the account has its maximum number of subscriptions. The -ERR does not
+// name the refused subscription.
+func isSubLimit(text string) bool {
+	return strings.HasPrefix(strings.ToLower(text), subLimitText)
+}
+
+// subLimitText is the -ERR for a subscription above the maximum number.
+const subLimitText = "maximum subscriptions exceeded"
+
+// IsLimit reports whether e is about a limit of the server or the account, and not about a permission.
+func IsLimit(e *connection.PermissionError) bool {
+	return isSubLimit(e.Err.Text) || isLineLimit(e.Err.Text)
+}
+
+// quoted returns the quoted string at the beginning of s, without its quotes, and the rest of s.
+func quoted(s string) (text, rest string) {
+	prefix, err := strconv.QuotedPrefix(s)
+	if err != nil {
+		return "", s
+	}
+	text, _ = strconv.Unquote(prefix) // cannot fail: prefix is valid
+	return text, s[len(prefix):]
+}
+
+// Refusals returns how many operations the server has refused so far. Pass the number to RefusedSince.
+func (co *core) Refusals() int64 {
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	return co.refusals.count
+}
+
+// RefusedSince returns a *PermissionError if the server has refused a message to subject since Refusals returned count.
+// Flush does not return that error again.
+func (co *core) RefusedSince(subject string, count int64) error {
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	r := &co.refusals
+	if max(r.recent[subject], r.older[subject]) <= count {
+		return nil
+	}
+	i := slices.IndexFunc(r.latest, func(refused refusal) bool {
+		return refused.number > count && !refused.err.Subscription && refused.err.Subject == subject
+	})
+	if i < 0 { // the error itself is not kept any more
+		return &connection.PermissionError{Subject: subject, Err: &connection.ServerError{Text: "Permissions Violation for Publish to " + strconv.Quote(subject)}}
+	}
+	err := r.latest[i].err
+	r.latest = slices.Delete(r.latest, i, i+1)
+	return err
+}
+
+// Refused returns the operations that the server has refused since the previous Flush: one or several *PermissionError.
+func (co *core) Refused() error {
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	return co.refusals.takeSince(co.refusals.reported)
+}

@@ -1,0 +1,147 @@
+package client
+
+import (
+	"sync"
+	"time"
+
+	"vigil/heartbeat"
+	"vigil/internal/client/liveness"
+	"vigil/internal/client/merge"
+)
+
+// spareLine is the connection that will replace the own line. It may have subscriptions before that. The supervisor owns it.
+type spareLine struct {
+	client  *Client
+	conn    *conn         // nil without a spare line
+	stop    chan struct{} // closed to end the watcher
+	watcher sync.WaitGroup
+
+	lastSID          int64     // of the newest subscription that the last comparison includes
+	ownUnconfirmedAt time.Time // when prepareGroups last saw that the own line might have own messages
+}
+
+// adopt makes c the spare line. It needs a watcher unless it is promoted at once.
+func (l *spareLine) adopt(c *conn, needsWatcher bool) {
+	l.conn, l.stop = c, make(chan struct{})
+	l.client.setSpare(c)
+	if !needsWatcher {
+		return
+	}
+	beat := l.client.cfg.Heartbeat
+	w := &liveness.Watcher{Conn: spareWatcher{watcher{c, l.client}}, Transport: c.nc, Activity: c.Activity, Heartbeat: beat, Bound: beat.Bound()}
+	// Owned by the spareLine. Ends at the latest with release, which waits for it.
+	l.watcher.Go(func() {
+		if loss := w.Run(l.stop); loss != nil {
+			c.close(loss)
+		}
+	})
+}
+
+// spareWatcher sends PINGs, but has no events.
+type spareWatcher struct{ watcher }
+
+func (w spareWatcher) Detector() heartbeat.Detector {
+	return w.core.cfg.Heartbeat.Detector(w.LastHeard())
+}
+
+func (w spareWatcher) Apply(d liveness.Decision, _ time.Time) {
+	if d.Ping {
+		w.ping()
+	}
+}
+
+// release ends the watcher, and returns the connection.
+func (l *spareLine) release() (c *conn) {
+	c, l.conn = l.conn, nil
+	c.in.isPaced.Store(false)
+	close(l.stop)
+	l.watcher.Wait()
+	return c
+}
+
+// drop closes the spare line, discards its held messages, and returns it. Without one, it returns nil.
+func (l *spareLine) drop() *conn {
+	if l.conn == nil {
+		return nil
+	}
+	c, cl := l.release(), l.client
+	c.dismiss()
+	b := batch{rx: cl.receiver}
+	b.open()
+	defer b.close()
+	cl.delivery.merges.DropSpare(b.now())
+	cl.mu.Lock()
+	defer cl.mu.Unlock()
+	cl.delivery.spare = nil
+	cl.endSpare()
+	cl.endReplies(c)
+	cl.dialer.servers.recordLoss(c.server.address, c.loss)
+	return c
+}
+
+// promote delivers the held messages, after the own line has ended. It returns the spare line, which delivers from now
+// on. gap has the messages that the merges could not deliver.
+func (l *spareLine) promote() (next *conn, gap merge.Gap) {
+	cl := l.client
+	b := batch{rx: cl.receiver}
+	b.open()
+	defer b.close()
+	gap = cl.delivery.merges.Promote(b.now())
+	cl.mu.Lock()
+	cl.delivery.spare = nil
+	cl.mu.Unlock()
+	return l.release(), gap
+}
+
+// compare gives the spare line the subscriptions of a round, and compares it with own.
+func (l *spareLine) compare(own *conn, round merge.Round) merge.Summary {
+	cl, isNeeded := l.client, round != merge.Round{}
+	cl.mu.Lock()
+	cl.delivery.hasNews.Store(false)
+	hasMerges := cl.subs.hasMerges
+	l.lastSID = cl.subs.lastSID
+	cl.mu.Unlock()
+	if !isNeeded && !hasMerges { // so there is no need for delivery.mu, which a slow program may hold for long
+		return merge.Summary{}
+	}
+
+	b := batch{rx: cl.receiver}
+	b.open()
+	defer b.close()
+	cl.delivery.isFull.Store(false)
+	cl.mu.Lock()
+	round.DelaysGroups = !l.prepareGroups(own, round.Scope, b.now())
+	cl.cover(own, round, b.now())
+	l.lastSID = cl.subs.lastSID
+	cl.mu.Unlock()
+
+	merges := cl.delivery.merges
+	sum := merges.Compare(b.now())
+	var replyLine *conn
+	if round.InDoubt[merge.Own] && sum.Complete > 0 {
+		replyLine = l.conn
+	}
+	cl.replyLine.Store(replyLine) // before a handler can get a request
+	merges.Finish()
+	if !isNeeded && len(merges.Awake()) == 0 {
+		cl.removeMerges()
+	}
+	return sum
+}
+
+// prepareGroups reports whether the spare line may join queue groups. With NoEcho, the client first stops publishing
+// on the own line. Otherwise its member on the spare line could get its own messages, which no other member gets then.
+// A confirmed message may still be on a route between the servers, so the client also waits for merge.Overlap.
+// core.mu is held.
+func (l *spareLine) prepareGroups(own *conn, scope merge.Scope, now time.Time) bool {
+	cl := l.client
+	mustPause := cl.cfg.NoEcho && scope == merge.LeaveScope && l.conn != nil && cl.subs.inGroups > 0
+	if !own.out.isPaused || own.tracker.unconfirmed().Messages > 0 {
+		l.ownUnconfirmedAt = now
+	}
+	if own.out.isPaused != mustPause {
+		own.out.isPaused = mustPause
+		own.requestPing()
+	}
+	return !mustPause || now.Sub(l.ownUnconfirmedAt) >= merge.Overlap
+}

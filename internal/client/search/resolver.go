@@ -1,0 +1,256 @@
+package search
+
+import (
+	"context"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"net/url"
+	"slices"
+	"sync"
+	"time"
+)
+
+// Resolver looks up the names of servers, and remembers the results. So an attempt can use the earlier addresses of a
+// server while the DNS server does not answer. The zero value is ready to use.
+type Resolver struct {
+	lookUps sync.WaitGroup // the lookups in progress
+
+	mu sync.Mutex
+	// Guarded by mu.
+	results  map[string]*dnsResult // by host and port
+	isClosed bool
+}
+
+// dnsResult has the result of the DNS lookups for a server. Resolver.mu guards it.
+type dnsResult struct {
+	addresses  []string  // the one that worked last comes first
+	err        error     // the error of the last lookup
+	lookedUpAt time.Time // when the last lookup ended, or the present one began
+	cancel     context.CancelFunc
+	ended      chan struct{} // closed when the lookup has ended; nil if none is in progress
+}
+
+const (
+	// DNSWait is how long an attempt waits for a lookup before it uses an address from an earlier one.
+	DNSWait = 50 * time.Millisecond
+	// lookUpEvery is the minimum time between two lookups of a name.
+	lookUpEvery = 2 * time.Second
+	// lookUpFor limits a lookup. It is long, because a lookup takes some seconds if the first of several DNS servers
+	// does not answer.
+	lookUpFor = 20 * time.Second
+	// lookUpAgain is the time after which IPv4 and IPv6 addresses are also looked up separately.
+	lookUpAgain = time.Second
+)
+
+// LookUp returns the known addresses of a server, which is a host and a port. It also begins a DNS lookup, unless the last
+// one was less than lookUpEvery ago. ended is closed when the lookup has ended; Result then returns the new addresses. ended
+// is nil if no lookup is in progress. A lookup continues even if the attempt that needs it ends.
+func (r *Resolver) LookUp(server string) (addresses []string, ended <-chan struct{}) {
+	dns := r.refresh(server)
+	return slices.Clone(dns.addresses), dns.ended
+}
+
+// refresh begins a lookup if one is due, and returns a copy of the server's state.
+func (r *Resolver) refresh(server string) dnsResult {
+	host, port, err := net.SplitHostPort(server)
+	if err != nil || IsIP(host) {
+		return dnsResult{addresses: []string{server}}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.results == nil {
+		r.results = make(map[string]*dnsResult)
+	}
+	dns := r.results[server]
+	if dns == nil {
+		dns = new(dnsResult)
+		r.results[server] = dns
+	}
+	if dns.ended == nil && time.Since(dns.lookedUpAt) >= lookUpEvery && !r.isClosed {
+		ctx, cancel := context.WithTimeout(context.Background(), lookUpFor)
+		dns.ended, dns.lookedUpAt, dns.cancel = make(chan struct{}), time.Now(), cancel
+		r.lookUps.Add(1)
+		// Owned by the Resolver. Ends with the DNS server's answer, at the latest with Close, which waits for it.
+		go func() {
+			defer r.lookUps.Done()
+			defer cancel()
+			r.lookUpName(ctx, dns, host, port)
+		}()
+	}
+	return *dns
+}
+
+// IsIP reports whether host is an IP address, and not a name.
+func IsIP(host string) bool {
+	_, err := netip.ParseAddr(host)
+	return err == nil
+}
+
+// Targets returns a target for each address of the servers, in their order. With shuffle, the addresses of each name are
+// in random order. A name without a known address is its own target.
+func (r *Resolver) Targets(ctx context.Context, servers []*url.URL, shuffle bool) (all []Target) {
+	states := make([]dnsResult, len(servers))
+	for i, u := range servers { // all lookups run in parallel
+		states[i] = r.refresh(u.Host)
+	}
+	for i, u := range servers {
+		addresses := r.await(ctx, u.Host, states[i])
+		if len(addresses) == 0 {
+			addresses = []string{u.Host}
+		}
+		if shuffle {
+			rand.Shuffle(len(addresses), func(i, j int) { addresses[i], addresses[j] = addresses[j], addresses[i] })
+		}
+		for _, address := range addresses {
+			all = append(all, Target{Address: address, URL: u})
+		}
+	}
+	return all
+}
+
+// await returns the addresses of a server. A lookup in progress delays it only at its beginning.
+func (r *Resolver) await(ctx context.Context, server string, dns dnsResult) []string {
+	if dns.ended == nil {
+		return slices.Clone(dns.addresses)
+	}
+	wait := DNSWait
+	if len(dns.addresses) == 0 {
+		wait = ParallelDelay
+	}
+	select {
+	case <-dns.ended:
+	case <-ctx.Done():
+	case <-time.After(time.Until(dns.lookedUpAt.Add(wait))):
+	}
+	addresses, _ := r.Result(server)
+	return addresses
+}
+
+// Known returns the addresses of each name that has some. Do not change them.
+func (r *Resolver) Known() (addresses [][]string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, dns := range r.results {
+		if len(dns.addresses) > 0 {
+			addresses = append(addresses, dns.addresses)
+		}
+	}
+	return addresses
+}
+
+// Close ends all lookups, and waits for them.
+func (r *Resolver) Close() {
+	r.mu.Lock()
+	r.isClosed = true
+	for _, dns := range r.results {
+		if dns.ended != nil {
+			dns.cancel()
+		}
+	}
+	r.mu.Unlock()
+	r.lookUps.Wait()
+}
+
+// lookUpName looks up a server's name, and stores the result in dns.
+func (r *Resolver) lookUpName(ctx context.Context, dns *dnsResult, host, port string) {
+	ips, err := lookUpIPs(ctx, host)
+	var found []string
+	for _, ip := range alternate(ips) {
+		found = append(found, net.JoinHostPort(ip.String(), port))
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	dns.err = err
+	if err == nil {
+		if len(dns.addresses) > 0 && slices.Contains(found, dns.addresses[0]) {
+			found = inFront(dns.addresses[0], found)
+		}
+		dns.addresses = found
+	}
+	dns.lookedUpAt = time.Now()
+	close(dns.ended)
+	dns.ended = nil
+}
+
+// lookUpIPs looks up all addresses of a host. Go's resolver sends two queries at once, for IPv4 and IPv6 addresses, and
+// waits for both answers. Some DNS servers and firewalls do not answer queries for IPv6, or lose one of two queries
+// that arrive together. So if a lookup takes long, lookUpIPs also looks up each kind separately. The first answer with
+// an address counts.
+func lookUpIPs(ctx context.Context, host string) ([]netip.Addr, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	var queries sync.WaitGroup
+	defer queries.Wait()
+	defer cancel()
+	type answer struct {
+		ips []netip.Addr
+		err error
+	}
+	both, separate := make(chan answer, 1), make(chan answer, 2)
+	query := func(kind string, answers chan<- answer) {
+		queries.Add(1)
+		// Owned by this call, which waits for it. Ends with the lookup, at the latest with ctx.
+		go func() {
+			defer queries.Done()
+			ips, err := net.DefaultResolver.LookupNetIP(ctx, kind, host)
+			answers <- answer{ips, err}
+		}()
+	}
+	query("ip", both)
+	long := time.After(lookUpAgain)
+	for {
+		select {
+		case a := <-both:
+			return a.ips, a.err
+		case a := <-separate:
+			if len(a.ips) > 0 {
+				return a.ips, nil
+			}
+		case <-long:
+			query("ip4", separate)
+			query("ip6", separate)
+		}
+	}
+}
+
+// Result returns the result of the last lookup of a name.
+func (r *Resolver) Result(server string) ([]string, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	dns := r.results[server]
+	return slices.Clone(dns.addresses), dns.err
+}
+
+// alternate returns the addresses with IPv4 and IPv6 in turn, beginning with the kind of the first one. So if one kind
+// does not work, the client soon tries the other.
+func alternate(ips []netip.Addr) []netip.Addr {
+	var same, other, all []netip.Addr
+	for _, ip := range ips {
+		ip = ip.Unmap()
+		if ip.Is4() == ips[0].Unmap().Is4() {
+			same = append(same, ip)
+		} else {
+			other = append(other, ip)
+		}
+	}
+	// min makes an empty slice after the end of the shorter list.
+	for i := range max(len(same), len(other)) {
+		all = append(all, same[min(i, len(same)):min(i+1, len(same))]...)
+		all = append(all, other[min(i, len(other)):min(i+1, len(other))]...)
+	}
+	return all
+}
+
+// Prefer records which address of a server has worked. That address is tried first from now on.
+func (r *Resolver) Prefer(server, address string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if dns := r.results[server]; dns != nil && slices.Contains(dns.addresses, address) {
+		dns.addresses = inFront(address, dns.addresses)
+	}
+}
+
+// inFront returns a copy of list with one of its elements moved to the front.
+func inFront(first string, list []string) []string {
+	return append([]string{first}, slices.DeleteFunc(slices.Clone(list), func(s string) bool { return s == first })...)
+}
