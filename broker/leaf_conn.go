@@ -147,7 +147,7 @@ func (lc *leafConn) serve(ctx context.Context) error {
 	defer context.AfterFunc(ctx, lc.conn.Interrupt)()
 	lc.peer.Join()
 	lc.announceLinks()
-	lc.Watch.RTT.PingSent()
+	lc.recordPing()
 	lc.sendNow(append(mem.Get(mem.MinBuffer), wire.PingLine...)) // its PONG makes the connection ready
 
 	var watcher sync.WaitGroup
@@ -241,10 +241,8 @@ func (lc *leafConn) handleOp(op *wire.Op) error {
 	case wire.Ping:
 		lc.Out.SendFirst(append(mem.Get(mem.MinBuffer), wire.PongLine...))
 	case wire.Pong:
-		rtt := lc.Watch.RTT.PongReceived()
-		if rtt > 0 {
-			lc.raw.path.addPong(rtt)
-		}
+		lc.Watch.RTT.PongReceived()
+		lc.raw.path.addPong(time.Now())
 		if !lc.ready {
 			lc.becomeReady()
 		}

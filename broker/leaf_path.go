@@ -10,8 +10,10 @@ import (
 
 // leafPath has the evidence of a proxy between the broker and a peer. Its methods may be called concurrently.
 type leafPath struct {
-	mu   sync.Mutex
-	path failover.Path
+	mu         sync.Mutex
+	path       failover.Path
+	unanswered int       // PINGs
+	sentAt     time.Time // of the PING that the next PONG answers; zero if that is not known
 }
 
 // newPath returns the Path of a connection right after its TCP handshake.
@@ -30,11 +32,31 @@ func (p *leafPath) addPeerView(port int, brokerIP string) {
 	p.path.AddInfo(port, brokerIP)
 }
 
-func (p *leafPath) addPong(rtt time.Duration) {
+// addPing measures a PING only if no other is unanswered. An earlier PONG would end the measurement too soon, and one short
+// round trip rules out a proxy for good.
+func (p *leafPath) addPing(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now := time.Now()
-	p.path.AddPong(now.Add(-rtt), now)
+	if p.unanswered == 0 {
+		p.sentAt = now
+	}
+	p.unanswered++
+}
+
+func (p *leafPath) addPong(now time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.sentAt.IsZero() {
+		p.path.AddPong(p.sentAt, now)
+	}
+	p.unanswered, p.sentAt = max(p.unanswered-1, 0), time.Time{}
+}
+
+// needsPing reports whether another PING would be measured, and could change the evidence.
+func (p *leafPath) needsPing() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.unanswered == 0 && p.path.NeedsPong()
 }
 
 func (p *leafPath) get() failover.Path {

@@ -22,8 +22,9 @@ type pausedHub struct {
 	loggedIn chan net.Conn
 }
 
-// pongDelay is far more than a round trip on loopback.
-const pongDelay = 50 * time.Millisecond
+// pongDelay is far more than a round trip on loopback. PONGs count as alike if a busy machine delays them by less than
+// half of it.
+const pongDelay = 150 * time.Millisecond
 
 // startPausedHub starts a hub whose INFO has the given further fields. If isAlone is set, it accepts only one connection.
 func startPausedHub(t *testing.T, fields string, isAlone bool) pausedHub {

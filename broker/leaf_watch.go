@@ -105,8 +105,8 @@ func (lc *leafConn) watchUntil(ended <-chan struct{}) {
 		case heartbeat.Probe:
 			lc.sendPing()
 		default:
-			// The check sends no PINGs while data arrives. With two unanswered ones, a PONG would end the wrong measurement.
-			if lastRead.After(lastStep) && s.path.get().NeedsPong() && !lc.Watch.RTT.IsMeasuring() {
+			// The check sends no PINGs while data arrives.
+			if lastRead.After(lastStep) && s.path.needsPing() {
 				lc.sendPing()
 			}
 		}
@@ -114,8 +114,13 @@ func (lc *leafConn) watchUntil(ended <-chan struct{}) {
 	}
 }
 
-func (lc *leafConn) sendPing() {
+func (lc *leafConn) recordPing() {
 	lc.Watch.RTT.PingSent()
+	lc.raw.path.addPing(time.Now())
+}
+
+func (lc *leafConn) sendPing() {
+	lc.recordPing()
 	lc.Out.SendFirst(append(mem.Get(mem.MinBuffer), wire.PingLine...))
 }
 

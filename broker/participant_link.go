@@ -83,7 +83,7 @@ func (lc *leafConn) hasDrained(d time.Duration) bool {
 	now := time.Now()
 	hasDrained, mustPing := lc.receiving.drain.check(now, d, lc.Watch.RTT.Unanswered(now) > 0)
 	if mustPing {
-		lc.Watch.RTT.PingSent()
+		lc.recordPing()
 		lc.sendNow(append(mem.Get(mem.MinBuffer), wire.PingLine...)) // it must not overtake a request to the origin
 	}
 	return hasDrained

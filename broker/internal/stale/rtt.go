@@ -14,18 +14,11 @@ type RoundTrip struct {
 // PingSent begins a measurement, unless one is in progress.
 func (r *RoundTrip) PingSent() { r.pingTime.CompareAndSwap(0, time.Now().UnixNano()) }
 
-// IsMeasuring reports whether a PING is unanswered.
-func (r *RoundTrip) IsMeasuring() bool { return r.pingTime.Load() != 0 }
-
-// PongReceived ends the measurement, and returns its result. It returns 0 if none was in progress.
-func (r *RoundTrip) PongReceived() time.Duration {
-	sent := r.pingTime.Swap(0)
-	if sent == 0 {
-		return 0
+// PongReceived ends the measurement, if one is in progress.
+func (r *RoundTrip) PongReceived() {
+	if sent := r.pingTime.Swap(0); sent != 0 {
+		r.last.Store(max(time.Now().UnixNano()-sent, 1))
 	}
-	rtt := max(time.Now().UnixNano()-sent, 1)
-	r.last.Store(rtt)
-	return time.Duration(rtt)
 }
 
 // Estimate sets the result of Last if no time was measured yet.
