@@ -76,7 +76,7 @@ func (h *history) check() (wrong []string) {
 // check returns the errors in the messages of one subscription.
 func (s *subscription) check() (wrong []string) {
 	say := func(what string, p, n int) {
-		wrong = append(wrong, fmt.Sprintf("%s: %s: message %d of %d", s.name, what, n, p))
+		wrong = append(wrong, fmt.Sprintf("%s: %s: message %d of %d (%s, %d of at most %d, may %v, must %v)", s.name, what, n, p, s.pattern, len(s.copies), s.max, s.may, s.must))
 	}
 	// If more than max messages arrived, the broker had not read the UNSUB in time. The subscription then ended when it
 	// did, before the PONG.
