@@ -18,14 +18,16 @@
 //
 // # Replacing a stale transport
 //
-// A stale transport stays open while the guard looks for a server that answers (replace.go, and package standby). When
+// A lines.Machine decides about both connections, and driver.go carries out its actions.
+//
+// A stale transport stays open while the guard looks for a server that answers (replace.go, search.go). When
 // the guard has connected to one, it closes the old transport. nats.go then dials again, and gets this new connection.
 // The disconnect handler of nats.go gets the cause as the error.
 //
 // # Subscriptions at two servers
 //
 //	program's connection ─► input ─┐                 ┌─► queue ─► handler
-//	                               ├─► merge.Merge ──┤
+//	                               ├─► merge.Set ────┤
 //	extra connection ─────► input ─┘                 └─► the program's channel
 //
 // A Subscription has one ordinary subscription of nats.go on each connection: an input (subscribe_input.go). Its callback

@@ -122,7 +122,9 @@ func (d *driver) do(a lines.Action) {
 	case lines.Compare:
 		m.post(func() { m.compare(a.Round) })
 	case lines.Ping:
-		d.transport(a.Side).sendPing()
+		if c := d.transport(a.Side); c.watched.Load() { // otherwise watch sends one soon
+			c.sendPing()
+		}
 	case lines.AwaitSilence:
 		m.silence[a.Side].WakeAt(a.At)
 	case lines.Leave:

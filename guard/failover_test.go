@@ -21,6 +21,7 @@ import (
 	"vigil/guard"
 	"vigil/internal/client/lines"
 	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
 )
 
 // homeDialer is a program's own dialer. Until mayLeave is set, it reaches only one server, so a false alarm on a busy
@@ -237,4 +238,20 @@ func TestSecondLineIsFirstChoice(t *testing.T) {
 			}
 		})
 	}
+}
+
+// After a failover, the search for a second server must not use the name of the previous cluster.
+func TestSecondLineInAnotherCluster(t *testing.T) {
+	testenv.NeedAll(t)
+	t.Parallel()
+	start := func(cluster string) *server.Server {
+		return natsserver.Start(t, server.Options{Cluster: server.ClusterOpts{Name: cluster, Host: "127.0.0.1", Port: -1}})
+	}
+	first := start("east")
+	nc, r := connect(t, first.ClientURL()+","+start("west").ClientURL()+","+start("west").ClientURL(), nats.DontRandomize())
+	_, err := guard.Subscribe(nc, "s", func(*nats.Msg) {})
+	testenv.Must(t, err)
+	r.await(connection.EventUnprotected, 1)
+	first.Shutdown()
+	r.await(connection.EventProtected, 1)
 }

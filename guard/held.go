@@ -12,9 +12,9 @@ import (
 	"sync"
 	"time"
 
-	"vigil/internal/client/lines"
-
 	"github.com/nats-io/nats.go"
+
+	"vigil/internal/client/lines"
 )
 
 // heldWrites has data of nats.go that the socket has not accepted: writes on a stale or lost connection, and what

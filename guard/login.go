@@ -7,9 +7,9 @@ import (
 	"reflect"
 	"slices"
 
-	"vigil/internal/client/search"
-
 	"github.com/nats-io/nats.go"
+
+	"vigil/internal/client/search"
 )
 
 // handlerOptions are the fields of nats.Options with the program's handlers. nats.go changes some of them under its lock.

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"vigil/internal/client/merge"
-
 	"github.com/nats-io/nats.go"
+
+	"vigil/internal/client/merge"
 )
 
 var errNoGuard = errors.New("guard: subscribe: the connection has no guard; pass guard.Option to nats.Connect as the last option")

@@ -25,6 +25,10 @@ func (m *merger) compare(round merge.Round) {
 	round.HasSpare = round.HasSpare && m.extra != nil // it may have given up its place
 	m.routeReplies(round.InDoubt)                     // before a handler gets a held request
 
+	if m.hasDenial {
+		m.hasDenial = false
+		m.subs.WakeAll()
+	}
 	now := time.Now()
 	m.subs.Begin(round, answers, now)
 	m.catchUp()

@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"vigil/internal/client/lines"
 	"vigil/internal/client/merge"
-
-	"github.com/nats-io/nats.go"
 )
 
 // replyWait is how long an extra connection that is not needed any more stays open for replies. Later replies use the

@@ -37,6 +37,7 @@ type merger struct {
 	extra      *extraConn              // nil without one
 	open       map[*extraConn]struct{} // extra, and earlier ones that are still open for replies
 	protection merge.Protection
+	hasDenial  bool // a permission violation has arrived since the last comparison; it does not lead to its subscription
 
 	posted []func() // the first one runs; guarded by guard.mu
 }

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"vigil/internal/client/merge"
-
 	"github.com/nats-io/nats.go"
+
+	"vigil/internal/client/merge"
 )
 
 // refusalWait is how long after a subscription's PONG an error handler may still get its refusal. nats.go calls the
@@ -26,7 +26,7 @@ func (g *guard) onRefusal(nc *nats.Conn, err error) {
 		m.do(func() { m.onSubscriptionLimit(nc) })
 	case errors.Is(err, nats.ErrPermissionViolation):
 		m.do(func() {
-			m.subs.WakeAll() // the error does not lead to its subscription
+			m.hasDenial = true
 			m.compareSoon()
 		})
 	}

@@ -5,9 +5,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"vigil/internal/client/merge"
-
 	"github.com/nats-io/nats.go"
+
+	"vigil/internal/client/merge"
 )
 
 // delivery is a merged message, or a barrier.

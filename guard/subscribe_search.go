@@ -7,10 +7,10 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/nats-io/nats.go"
+
 	"vigil/internal/client/lines"
 	"vigil/internal/client/search"
-
-	"github.com/nats-io/nats.go"
 )
 
 // extraSearch is the guard's part of the search for a second server.
@@ -48,7 +48,8 @@ func (s extraSearch) try(ctx context.Context, a search.Attempt) (*extraConn, *se
 		x.close()
 		return nil, &search.Failure{Outcome: search.Unsuitable}
 	case !wasAnswered && g.hooks.dialer != nil && time.Since(began) > search.ParallelDelay:
-		// The program's dialer runs one call at a time. So this attempt could have delayed nats.go's next connection.
+		// The program's dialer runs one call at a time. So this attempt could have delayed nats.go's next connection, and
+		// gets the long waits of an expensive one.
 		return nil, &search.Failure{Outcome: search.Unfinished, Err: err}
 	}
 	return nil, failureOf(searchError(a.Target, err), wasAnswered)

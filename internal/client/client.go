@@ -284,7 +284,7 @@ func (cl *Client) EmitOpen(e connection.Event) bool {
 }
 
 // AwaitArrival waits until all messages that the server has sent have arrived. Without a connection it returns at once:
-// messages that were in flight are lost. But while there is a second line, it waits until the client has kept or left a
+// messages that were in flight are lost. But while there is a spare line, it waits until the client has kept or left a
 // stale connection. That server may have older messages than the held ones.
 func (cl *Client) AwaitArrival(ctx context.Context) error {
 	for {

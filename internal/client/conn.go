@@ -149,7 +149,7 @@ func (c *conn) deafFrom() time.Time {
 // returns an error.
 func (c *conn) close(loss *connection.Loss) { c.end(loss, false) }
 
-// abandon closes a stale connection. If its server is only paused, it can still read the unconfirmed messages later. That
+// abandon closes the own line. If its server is only paused, it can still read the unconfirmed messages later. That
 // must not happen if the client or the program sends them again.
 func (c *conn) abandon(loss *connection.Loss) {
 	c.core.mu.Lock()
@@ -163,7 +163,7 @@ func (c *conn) end(loss *connection.Loss, halfClose bool) {
 		c.completeLoss(loss)
 		c.loss = loss
 		close(c.closed)
-		signal(c.core.wake) // it may be the second line
+		signal(c.core.wake) // it may be the spare line
 		if halfClose {
 			drain := liveness.HalfClose(c.nc)
 			// Owned by the Client. Ends at the latest when Close cancels ctx; finishClosing waits for it.

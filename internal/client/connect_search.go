@@ -75,7 +75,7 @@ func (s *serverSearch) host(targets func() []search.Target) search.Host[*conn] {
 }
 
 // isSilentOrStopping reports whether c must be replaced by one to another server: it is stale, its server is in lame
-// duck mode, or it is still open and needs a second line.
+// duck mode, or it is still open and needs a spare line.
 func (c *conn) isSilentOrStopping() bool {
 	return !c.isClosed() || c.inLameDuck.Load() || c.loss.Cause.Stale()
 }

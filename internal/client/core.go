@@ -147,7 +147,7 @@ func signal(ch chan<- struct{}) {
 }
 
 // isCurrentOrNext reports whether c is in use, or has the subscriptions and will be used next. It is false for a
-// second line. mu is held.
+// spare line. mu is held.
 func (co *core) isCurrentOrNext(c *conn) bool { return co.own == c || co.next == c }
 
 // connNumber returns the number of a connection, as Stats.Connections counts. mu is held.

@@ -17,23 +17,15 @@
 //	                     the search begins with EventLost
 //
 // A stale connection stays open, because its server may only be paused, or the network cut for a moment. The server
-// then sends what it has queued. The type replacement, in supervise.go, implements this diagram.
+// then sends what it has queued. Package lines makes these decisions, and supervise.go carries them out.
 //
 // # Two lines
 //
-// The connection in use is the main line. A connection that a search finds while the main line is open is the second
-// line. It may get subscriptions before it replaces the main line, and package merge then drops the copies of messages.
-// Which subscriptions it gets is its scope:
+// The connection in use is the own line. A connection that a search finds is the spare line. It may get subscriptions
+// while the own line is open, and package merge then drops the copies of messages.
 //
-//	reason                                    scope                          ends with
-//	a subscription has Always                 those subscriptions            the last of them
-//	the main line is in doubt, or stale       also those with OnDoubt        2 s without a doubt
-//	the server is in lame duck mode, or has   all, also queue groups         the main line, after UNSUBs there
-//	lacked messages for 10 s, with proof
-//
-// There is only one way to replace a connection. When the main line has ended, the second line delivers the messages
-// that it has held, gets the remaining subscriptions, and comes into use. A stale main line stays open until
-// liveness.Replacement decides to close it, unless the second line has all its messages.
+// There is only one way to replace a connection. When the own line has ended, the spare line delivers the messages that it
+// has held, gets the remaining subscriptions, and comes into use.
 //
 // Each subscription has its own merge, because each begins at its own time. The first copy of a message does not win, as
 // it does in protocols with numbered packets: a new line or a stalled route would then cause duplicates while nothing has
@@ -43,42 +35,44 @@
 //
 // The deaf window is the time in which a subscriber may have missed messages. The client has received everything that
 // the server sent before its last PONG. So the window begins when the client sent the PING for that PONG. It ends with
-// the PONG that confirms the subscriptions on the new connection, or with an early one on a second line. In a cluster,
+// the PONG that confirms the subscriptions on the new connection, or with an early one on a spare line. In a cluster,
 // liveness.Outage adds the time that the other servers need. While much data arrives, the client sends up to ten PINGs
 // a second. Detection does not need them, but they keep the window short. The window cannot begin at the last byte that
 // arrived, because that byte may have waited long in a queue of the server.
 //
 // # Parts and files
 //
-//	supervisor: replaces the connection in use ──► connection: socket, reader, writer
-//	  │  search: finds a server that answers         ├─ control queue   CONNECT, SUB, UNSUB, PING: before messages
-//	  │  plan: which server to try, and when         ├─ messages        the publisher's queue
-//	  │  second line: subscribes there early         ├─ watcher         stale or not
-//	  └─ events, status                              └─ merge           drops the copies of the other line
+//	Client, supervisor, reader, watcher     know all parts
+//	   │          │          │
+//	sender     receiver    dialer           do not know each other
+//	   └──────────┼──────────┘
+//	          core, conn                    the lock, the state, and the connections
 //
-// Read supervise.go first. docs/detection.md describes a connection's life for users. The files with a star make
-// decisions: they do no I/O and read no clock. The others carry out the decisions.
+// Each part has the files with its prefix. docs/detection.md describes a connection's life for users. The files with a star
+// make decisions: they do no I/O and read no clock.
 //
-//	client, conn           the Client, and one connection
+//	client, status         Connect and Close; Status and Stats
+//	core, conn             the state that the parts share; one connection
+//	reader                 reads from the socket, and passes each operation to its part
 //	config, errors         the options, and the client's name in errors
 //	events                 calls OnEvent
+//	refused, linelimit     operations that the server has refused; control lines that are too long for it
+//	unheard                Vigil's broker and the client report to each other when they last received data
 //	share                  lets publisher.From use the client of a subscriber; neither package imports the other
-//	supervise              replaces the connection in use
 //
-//	connect_plan *         which server to try
-//	connect_backoff *      how long to wait before an attempt
-//	connect_search         makes the attempts that the plan wants
-//	connect_server         the URLs of servers
-//	connect_dial           one attempt, at all addresses of a server's name
-//	connect_resolve        DNS lookups
+//	connect_dial           the dialer: one attempt, at all addresses of a server's name
+//	connect_search         the client's part of a search, with its events
+//	connect_servers *      the order of the servers
+//	connect_outcome *      how much work a failed attempt has cost the server
+//	connect_url            the URLs of servers
 //	connect_open           TCP, with parallel dials while the host does not answer
 //	connect_progress       ends an attempt that makes no progress
 //	connect_handshake      everything before CONNECT, and the check for a late INFO
 //	connect_tls            TLS, and which announced servers to trust
 //	connect_login          CONNECT and its credentials
 //	connect_version        the client's version, for CONNECT
-//	connect_subscribe      makes all subscriptions on a new connection
 //
+//	send                   the sender: what a PONG and a loss mean for published messages
 //	send_publish           Publish: queues a message, or waits for space
 //	send_flush             Flush, and the other waits for published messages
 //	send_queue *           the messages to send, and which of them the next connection gets
@@ -87,29 +81,26 @@
 //	send_pongtracker *     which messages a PONG has confirmed
 //	send_unconfirmed *     messages that were sent and are not confirmed
 //	send_drop              drops queued messages that are too old, or that the server does not support
-//	send_refused           operations that the server has refused
-//	send_linelimit         control lines that are too long for the server
-//	send_replies           answers on the second line while it delivers
+//	send_replies           answers on the spare line while it delivers
+//	send_overdue           decides when the answer to a request is overdue
+//	send_echoprobe         checks that the server delivers messages: Config.RoutedProbe
 //
+//	receive                the receiver
 //	receive_subscriptions  Subscribe and Unsubscribe
 //	receive_registry *     the subscriptions
-//	receive_reader         reads from the socket, and handles PONG, INFO and -ERR
-//	receive_overdue        decides when the answer to a request is overdue
+//	receive_restore        makes all subscriptions on a new connection
+//	receive_spare          subscribes at the second server
 //	receive_buffer *       bytes that were read and not parsed yet
 //	receive_delivery       passes messages of both lines through the merge to the handlers
 //	receive_ownmessages    Config.NoEcho on two lines
-//	receive_pacedsocket    reads a second line in larger pieces
+//	receive_pacedsocket    reads a spare line in larger pieces
 //
+//	supervise              the driver of lines.Machine
+//	replace_facts          collects its facts, and reports the protection
 //	replace_watcher        connects package liveness, which detects a stale connection
-//	replace_echoprobe      checks that the server delivers messages: Config.RoutedProbe
-//	replace_unheard        Vigil's broker and the client report to each other when they last received data
-//	replace_silence        wakes the supervisor when the main line is silent for unusually long
-//	replace_policy *       the scope of the second line, when to change to it, and the deaf window
-//	replace_lines          collects the facts about both lines, and closes or leaves one
-//	replace_secondline     subscribes at the second server, and compares the lines
-//	replace_doubtlogins    limits the logins of a process that doubts cause
-//	replace_leave          ends the subscriptions at a server that still answers
-//	replace_inuse          brings a connection into use, and counts and queues its messages after its loss
+//	replace_spare          adopts, compares, drops and promotes the spare line
+//	replace_inuse          brings a connection into use, and ends its use
+//	replace_jetstream      finds a server that reaches JetStream; replace_away * limits these checks
 //
 // # Goroutines
 //
@@ -117,11 +108,12 @@
 //	events       Connect       EventClosed               Close
 //	supervisor   Connect       Close                     Close
 //	search       supervisor    a server, or stop         supervisor
+//	comparison   supervisor    its result                supervisor
 //	attempts     search        the first PONG            search
 //	reader       an attempt    the connection's end      the attempt, then the supervisor
 //	writer       an attempt    the connection's end      the attempt, then the supervisor
 //	watcher      attach        the connection's end      supervisor
-//	watcher      adopt         the second line's end     supervisor
+//	watcher      adopt         the spare line's end      supervisor
 //
 // The reader blocks in Read and the writer in Write, without a lock. So the watcher detects a stale connection in time,
 // even if the socket is full and publishers wait. When the reader, the writer or the watcher closes the connection, the
@@ -132,13 +124,11 @@
 // A goroutine takes these locks only in this order:
 //
 //  1. delivery.mu: the merges, and the right to call handlers.
-//  2. Client.mu: state, subscriptions, the out queue, the pongTracker of each connection.
-//  3. liveness.Hub's lock: queues of events. Or silenceTimer.mu.
-//
-// resolver.mu is never held together with another lock.
+//  2. core.mu: state, subscriptions, the out queue, the pongTracker of each connection.
+//  3. liveness.Hub's lock: queues of events. Or that of liveness.SilenceTimer.
 //
 // No lock is held during I/O. While a handler or AfterRead is called, only delivery.mu is held. AfterRead may wait for a
-// slow program. The other reader then waits, too, and so does the supervisor if it needs the merges.
+// slow program. The other reader then waits, too, and so does a comparison. The supervisor waits only to change the spare line.
 //
 // # How a message is sent
 //

@@ -29,7 +29,7 @@ type receiver struct {
 func newReceiver(co *core) *receiver {
 	rx := &receiver{core: co, silence: liveness.NewSilenceTimer(func() { signal(co.wake) })}
 	rx.delivery.mu = make(fairMutex, 1)
-	rx.delivery.forgetMerges()
+	rx.delivery.resetMerges()
 	return rx
 }
 

@@ -22,7 +22,7 @@ type delivery struct {
 	hasNews, isFull atomic.Bool
 }
 
-func (d *delivery) forgetMerges() {
+func (d *delivery) resetMerges() {
 	d.merges = merge.NewSet(func(s *subscription, m *heldMessage) { d.batch.deliverHeld(s, m) })
 }
 
@@ -196,7 +196,7 @@ func isNoResponders(op *wire.Op) bool {
 	return op.HeaderLen > 0 && len(op.Payload()) == 0 && bytes.HasPrefix(op.Header(), []byte("NATS/1.0 503"))
 }
 
-// DeliverHeld delivers the messages of a subscription that have arrived only on the second line, if the main one is
+// DeliverHeld delivers the messages of a subscription that have arrived only on the spare line, if the own one is
 // lost. Call it between SendUnsub and Unsubscribe, after the Flush. A handler must not call it.
 func (rx *receiver) DeliverHeld(sid string) {
 	rx.mu.Lock()

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// pacedSocket makes fewer and larger reads while isOn is set. It is for a second line that only brings copies. A wake-up
+// pacedSocket makes fewer and larger reads while isOn is set. It is for a spare line that only brings copies. A wake-up
 // costs far more CPU time than a message, and a copy that arrives after its original need not be held.
 //
 // Conn must be a plain socket. TLS and tunnels return one record at a time, so a short read does not show that the socket

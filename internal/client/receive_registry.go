@@ -24,7 +24,7 @@ type subscription struct {
 	refused func(*connection.PermissionError, int64) // as Config.OnRefused; may be nil
 
 	// Guarded by the client's mu.
-	sentAt          time.Time // when the SUB was queued for a connection that was not a second line
+	sentAt          time.Time // when the SUB was queued for a connection that was not a spare line
 	max             int64     // number of messages after which the subscription ends, 0 for no limit
 	deliveredBefore int64     // value of delivered when the SUB was sent on the present connection
 	unsubSent       bool      // SendUnsub was called
@@ -44,7 +44,7 @@ type subscription struct {
 
 type mergedSub = merge.Sub[*subscription, heldMessage]
 
-// heldMessage is a message of the second line, with memory of its own.
+// heldMessage is a message of the spare line, with memory of its own.
 type heldMessage struct {
 	bytes                  []byte // subject, reply subject and content
 	subject, reply, header int    // their lengths

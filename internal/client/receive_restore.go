@@ -11,7 +11,7 @@ import (
 // subscribeAll makes all subscriptions that a connection does not have yet. If the PONG after them does not arrive, it
 // closes the connection and returns false.
 func (rx *receiver) subscribeAll(ctx context.Context, c *conn) bool {
-	// On a second line with subscriptions, the PONG comes after all messages that a slow program has not taken yet.
+	// On a spare line with subscriptions, the PONG comes after all messages that a slow program has not taken yet.
 	hasFixedTimeout := rx.cfg.AttemptTimeout > 0 && c.in.noSubs.Load()
 	if hasFixedTimeout {
 		var cancel context.CancelFunc

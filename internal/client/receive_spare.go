@@ -129,7 +129,7 @@ func (rx *receiver) removeMerges() {
 	for _, m := range rx.delivery.merges.All() {
 		m.Host.merged = nil
 	}
-	rx.delivery.forgetMerges()
+	rx.delivery.resetMerges()
 	rx.subs.hasMerges, rx.subs.changed = false, nil
 }
 
@@ -158,8 +158,8 @@ func (rx *receiver) handleSparePong(c *conn, sids []string, refused []refusedSub
 }
 
 // handleSpareRefusal handles an -ERR of the second server about a subscription. It does not concern the program, since
-// the main line has the subscription. If the second line becomes the main one, it gets the SUB again. The result is false
-// if c is not the second line any more.
+// the own line has the subscription. If the spare line becomes the own one, it gets the SUB again. The result is false
+// if c is not the spare line any more.
 func (rx *receiver) handleSpareRefusal(c *conn, e *connection.PermissionError) bool {
 	rx.mu.Lock()
 	defer rx.mu.Unlock()

@@ -44,7 +44,7 @@ func (rx *receiver) SubscribeOn(lines Lines, subject, queue string, handler func
 	if lines == Always {
 		rx.protection.Expect(s.sentAt)
 		if rx.own != nil {
-			rx.own.requestPing() // the second line gets the subscription only after this PONG
+			rx.own.requestPing() // the spare line gets the subscription only after this PONG
 		}
 	}
 	rx.reportChange(s)

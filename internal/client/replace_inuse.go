@@ -147,7 +147,7 @@ func (cl *Client) endUse(c *conn, loss *connection.Loss) {
 // leave sends an UNSUB for each subscription on c, and then a PING. The reader closes c with loss when the PONG arrives.
 // The server sends all messages for the client before that PONG, which also confirms all published messages.
 //
-// leave does nothing and returns false if there is a subscription after lastSID: the second line does not have it yet.
+// leave does nothing and returns false if there is a subscription after lastSID: the spare line does not have it yet.
 func (cl *Client) leave(c *conn, loss *connection.Loss, lastSID int64) bool {
 	cl.mu.Lock()
 	defer cl.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 
 // A server that has lost the routes of its cluster answers PINGs, but cannot reach JetStream. During an election, no
 // server can. To tell these apart, the client sends the same request to its own server and to another one. The connection
-// to the other one becomes the second line if only that server has an answer.
+// to the other one becomes the spare line if only that server has an answer.
 
 const (
 	// probeWait is how long a server has for its answer. The time on the link does not count.
@@ -115,12 +115,12 @@ func (v *supervisor) handleCutOffCheck(next *conn) {
 }
 
 // findServing returns a connection to another server of the cluster, if that server reaches JetStream and the server of
-// main does not. Otherwise it returns nil.
-func (cl *Client) findServing(ctx context.Context, main *conn, probe *jetStreamProbe) *conn {
+// own does not. Otherwise it returns nil.
+func (cl *Client) findServing(ctx context.Context, own *conn, probe *jetStreamProbe) *conn {
 	if wait.For(ctx, mathrand.N(search.MoveSpread)) != nil || cl.awaySince().IsZero() {
 		return nil
 	}
-	other := cl.dialer.findPeer(ctx, main)
+	other := cl.dialer.findPeer(ctx, own)
 	if other == nil {
 		return nil
 	}
@@ -130,7 +130,7 @@ func (cl *Client) findServing(ctx context.Context, main *conn, probe *jetStreamP
 		return other.isServing(ctx, probe)
 	}
 	// The other server must answer before and after ours fails. Otherwise an election may have begun or ended in between.
-	if askOther() && !main.isServing(ctx, probe) && askOther() {
+	if askOther() && !own.isServing(ctx, probe) && askOther() {
 		return other
 	}
 	other.dismiss()

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -185,6 +186,29 @@ func TestLameDuckWithEqualMessages(t *testing.T) {
 		}
 		if e, got := c.last(connection.EventResumed), len(c.received()); e.Deaf() != 0 || got < sent || got > sent+1 {
 			t.Errorf("%d of %d messages; %v", got, sent, e)
+		}
+	})
+}
+
+// A comparison waits for a slow program. The client must still report a loss in time, and change its server.
+func TestSlowProgramDoesNotHideALoss(t *testing.T) {
+	withTwoServers(t, Config{}, OnDoubt, func(c *twoServers) {
+		c.client.Unsubscribe(c.sid, 0)
+		var delay atomic.Int64
+		defer delay.Store(0)
+		if _, err := c.client.SubscribeOn(Always, "s", "", func(*wire.Op) { time.Sleep(time.Duration(delay.Load())) }, nil); err != nil {
+			t.Fatal(err)
+		}
+		c.feed(3*time.Second, 200*time.Millisecond)
+		delay.Store(int64(300 * time.Millisecond))
+		c.net.Vanish(address)
+		c.feed(2*time.Second, 200*time.Millisecond)
+		if n := c.client.Stats().Losses; n != 1 {
+			t.Errorf("%d losses after 2 s", n)
+		}
+		c.feed(20*time.Second, 200*time.Millisecond)
+		if n := c.client.Stats().Reconnects; n != 1 {
+			t.Errorf("%d reconnects", n)
 		}
 	})
 }

@@ -16,12 +16,14 @@ type spareLine struct {
 	stop    chan struct{} // closed to end the watcher
 	watcher sync.WaitGroup
 
-	lastSID          int64     // of the newest subscription that the last comparison includes
-	ownUnconfirmedAt time.Time // when prepareGroups last saw that the own line might have own messages
+	comparing        sync.WaitGroup // the goroutine that calls compare; it owns the fields below
+	lastSID          int64          // of the newest subscription that the last comparison includes
+	ownUnconfirmedAt time.Time      // when prepareGroups last saw that the own line might have own messages
 }
 
 // adopt makes c the spare line. It needs a watcher unless it is promoted at once.
 func (l *spareLine) adopt(c *conn, needsWatcher bool) {
+	l.comparing.Wait()
 	l.conn, l.stop = c, make(chan struct{})
 	l.client.setSpare(c)
 	if !needsWatcher {
@@ -61,6 +63,7 @@ func (l *spareLine) release() (c *conn) {
 
 // drop closes the spare line, discards its held messages, and returns it. Without one, it returns nil.
 func (l *spareLine) drop() *conn {
+	l.comparing.Wait()
 	if l.conn == nil {
 		return nil
 	}

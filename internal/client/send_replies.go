@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Reply publishes the answer to a request, as Publish does. While the second line delivers, the answer is sent there:
+// Reply publishes the answer to a request, as Publish does. While the spare line delivers, the answer is sent there:
 // the server in use may be dead. It can then overtake messages that were published before.
 func (tx *sender) Reply(ctx context.Context, subject string, header, payload []byte) error {
 	if err := ctx.Err(); err != nil {
@@ -18,7 +18,7 @@ func (tx *sender) Reply(ctx context.Context, subject string, header, payload []b
 	return tx.Publish(ctx, subject, "", header, payload)
 }
 
-// offerReply queues a message on the second line, if that delivers and can take the message.
+// offerReply queues a message on the spare line, if that delivers and can take the message.
 func (tx *sender) offerReply(subject string, header, payload []byte) bool {
 	c := tx.replyLine.Load()
 	if c == nil {
@@ -39,7 +39,7 @@ func (tx *sender) offerReply(subject string, header, payload []byte) bool {
 	return true
 }
 
-// awaitReplies waits until the second line has no unconfirmed replies, or has ended.
+// awaitReplies waits until the spare line has no unconfirmed replies, or has ended.
 func (tx *sender) awaitReplies(ctx context.Context) error {
 	return tx.await(ctx, func() bool {
 		c := tx.spare

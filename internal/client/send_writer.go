@@ -83,7 +83,7 @@ func (w writer) nextWrite() bool {
 		case tx.closing:
 		case w.out.replies.size > 0:
 			w.takeChunk(&w.out.replies)
-			w.requestPing() // a second line may be closed at any time, and no Flush sends a PING on it
+			w.requestPing() // a spare line may be closed at any time, and no Flush sends a PING on it
 		case publishesHere:
 			w.takeChunk(&tx.out)
 		}

@@ -24,6 +24,7 @@ type supervisor struct {
 	staleLoss *connection.Loss // set while own is stale and open
 	ended     *endedLine       // from the end of own until EventResumed; else nil
 	spare     spareLine
+	compared  chan lines.Event // gets the result of a comparison
 
 	search          *serverSearch // the latest one since EventResumed, or nil
 	isSearchStopped bool
@@ -44,6 +45,7 @@ func (cl *Client) supervise(c *conn) {
 	defer cl.finishClosing()
 	cfg := lines.Config{Adopts: true, GiveUpAfter: cl.cfg.GiveUpAfter, LeaveTimeout: cmp.Or(cl.cfg.AttemptTimeout, DefaultAttemptTimeout)}
 	v := &supervisor{client: cl, machine: lines.New(cfg), timer: time.NewTimer(time.Hour), own: c, spare: spareLine{client: cl}}
+	v.compared = make(chan lines.Event, 1)
 	defer v.timer.Stop()
 	v.step(lines.Event{Kind: lines.Opened})
 	for cl.ctx.Err() == nil {
@@ -68,6 +70,8 @@ func (v *supervisor) awaitEvent() {
 		v.handleHealth(loss)
 	case next := <-v.found:
 		v.handleFound(next)
+	case e := <-v.compared:
+		v.step(e)
 	case next := <-v.cutOff.found:
 		v.handleCutOffCheck(next)
 	case <-v.client.wake: // also at the end of a connection
@@ -207,19 +211,25 @@ func (v *supervisor) recordFailure(c *conn) {
 	}
 }
 
-// compare waits while a slow program holds delivery.mu.
+// compare does not wait, because a slow program can hold delivery.mu for long.
 func (v *supervisor) compare(round merge.Round) {
-	cl, sum := v.client, v.spare.compare(v.own, round)
+	cl, own := v.client, v.own
+	var searchErr error
 	if v.found != nil {
-		_, sum.Protection.SearchErr = v.search.Refusal()
+		_, searchErr = v.search.Refusal()
 	}
-	cl.mu.Lock()
-	defer cl.mu.Unlock()
-	cl.protection.Gap.Add(sum.Gap)
-	if !v.own.isClosed() { // EventLost must come first
-		cl.updateProtection(v.own, sum.Protection, v.spare.lastSID)
-	}
-	v.answer(lines.Event{Kind: lines.Compared, Summary: sum, IsWaiting: cl.protection.IsWaiting(time.Now())})
+	// Owned by the spareLine, which waits for it before it changes. The machine starts one at a time.
+	v.spare.comparing.Go(func() {
+		sum := v.spare.compare(own, round)
+		sum.Protection.SearchErr = searchErr
+		cl.mu.Lock()
+		defer cl.mu.Unlock()
+		cl.protection.Gap.Add(sum.Gap)
+		if !own.isClosed() { // EventLost must come first
+			cl.updateProtection(own, sum.Protection, v.spare.lastSID)
+		}
+		v.compared <- lines.Event{Kind: lines.Compared, Summary: sum, IsWaiting: cl.protection.IsWaiting(time.Now())}
+	})
 }
 
 func (v *supervisor) ping(c *conn) {

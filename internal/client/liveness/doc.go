@@ -33,6 +33,8 @@
 //
 //	check          decides, from the facts and the time, whether the connection is stale, and when to send a PING
 //	doubt          decides much sooner that a PONG is late, for a client with a second line
+//	silence        wakes a driver when a line is silent for unusually long
+//	await          waits until a stale connection works again
 //	watcher        collects the facts, calls check, and applies its decision
 //	activity       counts the data that the reader and the writer transfer
 //	pongs          the time from which messages may be missed

@@ -82,14 +82,18 @@ func (b Backoff) retryWait(result Outcome, since time.Duration, times int, rng *
 	case InfoLate, UnfinishedTLS, Unfinished: // the limit begins with 1 s, and doubles after every second attempt
 		return random(b.limit(maximum, time.Second<<min((times-1)/2, 10)), rng)
 	case Unsuitable: // the limit doubles with each attempt
-		return random(b.limit(maximum, b.Base<<min(times-1, 20)), rng)
+		return upperHalf(b.limit(maximum, b.Base<<min(times-1, 20)), rng)
 	case Rejected: // the limit grows from 2 s to 10 s within 8 minutes
 		return random(b.limit(min(maxWaitLater+since/60, maximum), 2*since), rng)
 	case NoAnswer, NotListening, NoInfo:
 		maximum = min(maxWaitAtFirst+since/500, maximum)
 	}
-	limit := b.limit(maximum, 2*since)
-	return limit/2 + random(limit/2, rng) // at least half of the limit: an immediate attempt would fail, too
+	return upperHalf(b.limit(maximum, 2*since), rng) // an immediate attempt would fail, too
+}
+
+// upperHalf returns a duration from half of limit to less than limit.
+func upperHalf(limit time.Duration, rng *rand.Rand) time.Duration {
+	return limit/2 + random(limit/2, rng)
 }
 
 // crowdWait returns the wait after repeated attempts with UnfinishedTLS, counted from the beginning of the last one.
