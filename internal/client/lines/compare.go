@@ -16,17 +16,17 @@ const compareCost = 20 * time.Microsecond
 
 // merges describes the last comparison.
 type merges struct {
-	round      merge.Round
-	began      time.Time
-	answered   [2]time.Time // Line.Answered at that time
-	isRunning  bool
-	isOutdated bool // a line has begun or ended since it began
-	isAwake    bool // later comparisons may have another result, even without news
-	summary    merge.Summary
+	round        merge.Round
+	began, ended time.Time
+	answered     [2]time.Time // Line.Answered when it began
+	isRunning    bool
+	isOutdated   bool // a line has begun or ended since it began
+	isAwake      bool // later comparisons may have another result, even without news
+	summary      merge.Summary
 }
 
-func (c *merges) record(e Event) {
-	c.isRunning, c.isAwake = false, e.Summary.Awake > 0 || e.IsWaiting
+func (c *merges) record(e Event, now time.Time) {
+	c.ended, c.isRunning, c.isAwake = now, false, e.Summary.Awake > 0 || e.IsWaiting
 	if !c.isOutdated {
 		c.summary = e.Summary
 	}
@@ -102,14 +102,18 @@ func (m *Machine) compare(scope merge.Scope) {
 // compareAt returns when the next comparison is due, or the zero time.
 func (m *Machine) compareAt(r merge.Round) time.Time {
 	c := &m.merges
-	soon := c.began.Add(min(max(liveness.PollInterval, time.Duration(c.summary.Awake)*compareCost), merge.Overlap))
+	soon := c.ended.Add(min(max(liveness.PollInterval, time.Duration(c.summary.Awake)*compareCost), merge.Overlap))
 	switch {
 	case r != c.round, m.facts.IsFull, c.isOutdated && r != merge.Round{}:
 		return m.now
 	case m.facts.HasNews, m.hasAwaitedPong(merge.Own), m.hasAwaitedPong(merge.Spare):
 		return soon
 	case c.isAwake, r.Scope == merge.LeaveScope, r.Scope != merge.NoScope && !r.HasSpare:
-		return moment.Max(soon, moment.First(c.summary.DueAt, c.began.Add(merge.Overlap)))
+		at := moment.First(c.summary.DueAt, c.began.Add(merge.Overlap))
+		if forcedAt := m.spare.move.since.Add(patience); forcedAt.After(c.ended) {
+			at = moment.Min(at, forcedAt)
+		}
+		return moment.Max(soon, at)
 	}
 	return time.Time{}
 }

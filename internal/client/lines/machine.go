@@ -35,7 +35,7 @@ type Config struct {
 	LeaveTimeout time.Duration // the longest time without progress after Left
 }
 
-// Machine decides about the lines of one host. Its first event is Opened. It is not safe for concurrent use.
+// Machine decides about the lines of one host. It is not safe for concurrent use.
 type Machine struct {
 	cfg        Config
 	own        ownLine
@@ -95,7 +95,7 @@ func (m *Machine) record(e Event) {
 	case Found:
 		m.recordFound(e)
 	case Compared:
-		m.merges.record(e)
+		m.merges.record(e, m.now)
 	case Left:
 		m.own.leaving = leaving{began: m.now, checkedAt: m.now, exchanged: m.facts.Exchanged, hadAll: m.merges.summary.HasAll()}
 	}

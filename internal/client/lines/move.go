@@ -69,7 +69,7 @@ func (m *Machine) freeMemory() {
 	switch {
 	case m.cfg.Adopts && (m.isStale() || m.mustMove()):
 		m.closeOwn(cmp.Or(m.outage.loss, &connection.Loss{Cause: connection.CauseNotDelivering, Err: errTooManyHeld}))
-	case m.own.state == absent && !m.merges.summary.IsSpareMain: // the client library has not dialled yet
+	case m.own.state == absent: // the spare is the only line that works
 		m.do(Action{Kind: Promote})
 	default:
 		m.closeSpare(true)

@@ -48,6 +48,7 @@ func (m *Machine) recordOpened(e Event) {
 		m.resume(m.outage.end(e.At, e.Gap))
 	}
 	m.own, m.need, m.merges.isOutdated = ownLine{state: open, since: m.now}, need{}, true
+	m.merges.summary.Waiting = 0 // they are new at this server
 }
 
 func (m *Machine) recordStale(e Event) {
@@ -114,6 +115,9 @@ func (m *Machine) endOwn() {
 		if loss != nil {
 			m.closeOwn(loss)
 		}
+		m.wakeAt(m.own.leaving.checkedAt.Add(m.cfg.LeaveTimeout))
+	case m.isStale() && m.hasGivenUp():
+		m.closeOwn(m.outage.loss)
 	case m.isStale():
 		m.endStale()
 	case m.mustMove() && m.probe.isOpen():
@@ -127,8 +131,7 @@ func (m *Machine) endStale() {
 	m.updateReplacement()
 	r := m.own.replacement
 	isSearchOver := !m.cfg.Adopts && m.search.isRunning && m.isDue(m.search.since.Add(MaxSearch))
-	isOver := m.hasGivenUp() || isSearchOver && !m.facts.IsRefused
-	if r != nil || isSearchOver || isOver {
+	if r != nil || isSearchOver {
 		m.wakeAt(m.now.Add(liveness.PollInterval))
 	}
 	if m.facts.IsRecovering || m.facts.IsEnding || m.cfg.Adopts && m.merges.isRunning {
@@ -136,7 +139,7 @@ func (m *Machine) endStale() {
 	}
 	isDue := r != nil && r.Due(m.now, m.facts.TCP)
 	switch {
-	case isOver, m.spareHasAll(), isDue && (m.cfg.Adopts || m.probe.isOpen()):
+	case isSearchOver && !m.facts.IsRefused, m.spareHasAll(), isDue && (m.cfg.Adopts || m.probe.isOpen()):
 		m.closeOwn(m.outage.loss)
 	case isDue && !m.search.isRunning: // the server answered too long ago
 		m.stopSearch()

@@ -66,7 +66,7 @@ func (t *Set[H, M]) WakeAll() {
 	}
 }
 
-// TakeWoken reports whether the rest of the whole Set has ended since the last call. Comparisons must begin again then.
+// TakeWoken reports whether, since the last call, a subscription has woken while all rested. Comparisons must begin again then.
 func (t *Set[H, M]) TakeWoken() (hasWoken bool) {
 	hasWoken, t.hasWoken = t.hasWoken, false
 	return hasWoken

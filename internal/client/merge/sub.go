@@ -193,9 +193,20 @@ func (s *Sub[H, M]) isWanted() bool {
 // isDue reports whether the spare line may get the subscription now. A second line that began before the main one would
 // hold older messages, and a doubt would deliver them late.
 func (s *Sub[H, M]) isDue(now time.Time) bool {
-	own := s.at[Own]
-	isOnMain := s.kind.Lines != Always || !own.awaitsPong()
-	return s.set.round.Scope == LeaveScope || isOnMain && now.Sub(own.sentAt) >= Overlap
+	return s.set.round.Scope == LeaveScope || moment.IsDue(s.dueAt(), now)
+}
+
+// dueAt returns the zero time until a subscription with Always is confirmed. The others cannot wait for that: their server
+// is in doubt.
+func (s *Sub[H, M]) dueAt() time.Time {
+	switch own := s.at[Own]; {
+	case s.kind.Lines != Always:
+		return own.sentAt.Add(Overlap)
+	case own.awaitsPong():
+		return time.Time{}
+	default:
+		return own.ConfirmedAt.Add(Overlap)
+	}
 }
 
 // provideMerge creates the merge, or removes it when no line owes a copy any more.
@@ -253,7 +264,7 @@ func (s *Sub[H, M]) addTo(sum *Summary, st Standing, now time.Time) {
 	for side, at := range pongAt {
 		sum.PongAt[side] = moment.First(sum.PongAt[side], at)
 	}
-	if due := s.at[Own].sentAt.Add(Overlap); s.counts.Unconfirmed > 0 && due.After(now) {
+	if due := s.dueAt(); s.counts.Unconfirmed > 0 && due.After(now) {
 		sum.DueAt = moment.First(sum.DueAt, due)
 	}
 	s.hasWork = pongAt != [2]time.Time{} || s.counts.Unconfirmed > s.counts.Waiting || s.isRefused() || s.main == Spare
