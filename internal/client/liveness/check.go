@@ -52,14 +52,15 @@ type Decision struct {
 	Promise  heartbeat.Promise  // the time within which a dead server is detected
 }
 
-// check decides when a connection is stale: when the server has shown no sign of life within the heartbeat's bound.
+// Check decides when a connection is stale: when the server has shown no sign of life within the heartbeat's bound.
 // There are two signs: data has arrived, or the server has read data that we sent before an unanswered PING. Time in
 // which this program did not run or did not read does not count.
-type check struct {
-	bound           time.Duration // of the heartbeat as configured
+type Check struct {
+	Bound time.Duration // of the heartbeat as configured
+
 	detector        heartbeat.Detector
 	countFrom       time.Time              // a PING counts as unanswered from this time at the earliest
-	lastStep        time.Time              // when step was last called
+	lastStep        time.Time              // when Step was last called
 	suspended       time.Duration          // Facts.Suspended at lastStep
 	lastSignOfLife  time.Time              // the server's last sign of life
 	heldAt          time.Time              // the last step at which the program held the reader
@@ -105,10 +106,10 @@ const (
 	alarmMemory = time.Minute
 )
 
-// restart begins with a new detector. wasFalseAlarm is true if data has arrived after the connection was found stale,
+// Restart begins with a new detector. wasFalseAlarm is true if data has arrived after the connection was found stale,
 // for example because answers take longer than the heartbeat's bound on this network. Each false alarm adds
 // alarmMemory to alarmsUntil. After several false alarms the heartbeat slows down, so that they do not repeat without limit.
-func (c *check) restart(d heartbeat.Detector, now time.Time, wasFalseAlarm bool) {
+func (c *Check) Restart(d heartbeat.Detector, now time.Time, wasFalseAlarm bool) {
 	if wasFalseAlarm {
 		if c.alarmsUntil.Before(now) {
 			c.alarmsUntil = now
@@ -123,8 +124,8 @@ func (c *check) restart(d heartbeat.Detector, now time.Time, wasFalseAlarm bool)
 	}
 }
 
-// step returns the decision at the time f.Now.
-func (c *check) step(f Facts) Decision {
+// Step returns the decision at the time f.Now.
+func (c *Check) Step(f Facts) Decision {
 	d := c.detector
 	stateBefore, evidenceBefore := d.State(), d.Evidence(f.Now)
 	if slow, ok := d.(interface{ Calm(on bool) }); ok { // such a detector can slow down
@@ -146,7 +147,7 @@ func (c *check) step(f Facts) Decision {
 
 	// In addition to the detector's PINGs, send some at a regular interval, even while data arrives. Their PONGs show
 	// that our data reaches the server, and that no message before them was missed.
-	interval := max(time.Second, c.bound)
+	interval := max(time.Second, c.Bound)
 	if isHeld(&f) {
 		c.heldAt = f.Now
 	}
@@ -194,7 +195,7 @@ func (c *check) step(f Facts) Decision {
 func isHeld(f *Facts) bool { return !f.Reading && f.Now.Sub(f.LastByte) > readSlack }
 
 // findSignOfLife returns the time of the server's last sign of life.
-func (c *check) findSignOfLife(f *Facts) time.Time {
+func (c *Check) findSignOfLife(f *Facts) time.Time {
 	last := f.LastByte
 	arrived := f.Now.Add(-f.TCP.SinceData) // when the kernel last received data
 	notReadYet := f.TCP.Known && arrived.Sub(last) > readSlack
@@ -233,7 +234,7 @@ func (c *check) findSignOfLife(f *Facts) time.Time {
 
 // findLoss returns the reason if the connection is stale, and otherwise nil. bound is how long a PING may be unanswered
 // while data arrives.
-func (c *check) findLoss(f *Facts, bound time.Duration) *connection.Loss {
+func (c *Check) findLoss(f *Facts, bound time.Duration) *connection.Loss {
 	e, since := c.detector.Evidence(f.Now), f.Oldest
 	if since.Before(c.countFrom) { // the connection was stale, and TCP may still be sending our data again
 		since = c.countFrom
@@ -261,7 +262,7 @@ func (c *check) findLoss(f *Facts, bound time.Duration) *connection.Loss {
 }
 
 // silentLoss returns the loss of a connection on which nothing arrives.
-func (c *check) silentLoss(f *Facts, e heartbeat.Evidence) *connection.Loss {
+func (c *Check) silentLoss(f *Facts, e heartbeat.Evidence) *connection.Loss {
 	e.LastHeard, e.Silence = f.LastByte, f.Now.Sub(f.LastByte)
 	tcp := f.TCP.Since(c.tcpAtPing)
 	return &connection.Loss{Cause: connection.CauseOfSilence(e, tcp), At: f.Now, Evidence: e, TCP: tcp}

@@ -14,7 +14,7 @@ const never = 1000 * time.Hour
 
 // line is a model of a connection. Its server answers every PING in order, until its process stops.
 type line struct {
-	check
+	Check
 	start, now time.Time
 	way        func() time.Duration // how long a PING and its PONG take
 	stops      time.Duration        // when the process stops, never if it does not
@@ -27,8 +27,8 @@ type line struct {
 func newLine(way func() time.Duration) *line {
 	l := &line{start: time.Now(), way: way, stops: never, paused: never}
 	l.now, l.last = l.start, l.start
-	l.bound = heartbeat.Default().Bound()
-	l.restart(heartbeat.Default().Detector(l.start), l.start, false)
+	l.Bound = heartbeat.Default().Bound()
+	l.Restart(heartbeat.Default().Detector(l.start), l.start, false)
 	return l
 }
 
@@ -44,7 +44,7 @@ func (l *line) until(d time.Duration) *connection.Loss {
 		if f.LastByte, f.Unanswered = l.last, len(l.pings); f.Unanswered > 0 {
 			f.Oldest = l.pings[0].Sent
 		}
-		next := l.step(f)
+		next := l.Step(f)
 		if next.Ping {
 			at := l.now.Add(l.way())
 			if n := len(l.pings); n > 0 && at.Before(l.pings[n-1].At) {
@@ -105,7 +105,7 @@ func TestFalseAlarmsDoNotRepeat(t *testing.T) {
 			alarms++
 			l.now = l.pings[0].At // the byte that shows that the verdict was wrong
 			l.last = l.now
-			l.restart(heartbeat.Default().Detector(l.now), l.now, true)
+			l.Restart(heartbeat.Default().Detector(l.now), l.now, true)
 		}
 		if alarms < 1 || alarms > most {
 			t.Errorf("answers take %v: %d wrong verdicts in 10 minutes", way, alarms)
@@ -132,7 +132,7 @@ func TestServerReadsOurData(t *testing.T) {
 		"only our kernel tells, and has it all": {[2]look{{1000, 0, 9000}, {9000, 0, 9000}}, false, false},
 	} {
 		start := time.Now()
-		var c check
+		var c Check
 		var last time.Time
 		for i, k := range tc.looks {
 			f := Facts{Now: start.Add(time.Duration(i+1) * time.Second), LastByte: start, Reading: true, Sent: k.acked,
@@ -170,7 +170,7 @@ func TestReaderIsLate(t *testing.T) {
 	} {
 		f := Facts{Now: now, LastByte: now.Add(-time.Second), Reading: tc.reading, Writing: tc.writing,
 			TCP: connection.TCPEvidence{Known: tc.known, Unread: tc.unread, SinceData: tc.data}}
-		if got := now.Sub(new(check).findSignOfLife(&f)); got != tc.want {
+		if got := now.Sub(new(Check).findSignOfLife(&f)); got != tc.want {
 			t.Errorf("%s: last sign %v ago, want %v", name, got, tc.want)
 		}
 	}
@@ -198,10 +198,10 @@ func TestOurDataDoesNotArrive(t *testing.T) {
 		"it answers no PING at all":                      {time.Hour, 2 * time.Hour, 0, 0, MaxUnanswered, 0, connection.CauseProtocol},
 		"many callers of Flush wait for the first PONG":  {time.Second, time.Hour, 0, 0, MaxUnanswered, 0, 0},
 	} {
-		var c check
-		c.restart(heartbeat.Default().Detector(ago(time.Millisecond)), ago(tc.began), false)
+		var c Check
+		c.Restart(heartbeat.Default().Detector(ago(time.Millisecond)), ago(tc.began), false)
 		c.ackedAt = ago(2 * time.Second)
-		d := c.step(Facts{Now: now, LastByte: now, Reading: true, Pings: Pings{Last: now, Unanswered: tc.many, Oldest: ago(tc.oldest)},
+		d := c.Step(Facts{Now: now, LastByte: now, Reading: true, Pings: Pings{Last: now, Unanswered: tc.many, Oldest: ago(tc.oldest)},
 			TCP: connection.TCPEvidence{Known: true, Unacked: tc.unacked, Backoff: tc.backoff, SinceData: tc.data, SinceAck: 2 * time.Second}})
 		if d.Loss == nil && tc.want != 0 || d.Loss != nil && d.Loss.Cause != tc.want {
 			t.Errorf("%s: %v", name, d.Loss)
@@ -218,9 +218,9 @@ func TestPingsWhileDataArrives(t *testing.T) {
 		want       time.Duration // after the last PING
 	}{{0, 0, 1800 * time.Millisecond}, {busyBytes - 1, 1, never}, {busyBytes, 1, busyInterval}, {busyBytes, maxBusyUnanswered, never}} {
 		for _, early := range []time.Duration{1, 0} {
-			c := check{bound: heartbeat.Default().Bound()}
-			c.restart(heartbeat.Default().Detector(now), now, false)
-			d := c.step(Facts{Now: now, LastByte: now, Reading: true,
+			c := Check{Bound: heartbeat.Default().Bound()}
+			c.Restart(heartbeat.Default().Detector(now), now, false)
+			d := c.Step(Facts{Now: now, LastByte: now, Reading: true,
 				Pings: Pings{Last: now.Add(early - tc.want), Oldest: now, Unanswered: tc.unanswered, Received: tc.received}})
 			if d.Ping != (early == 0 && tc.want < never) {
 				t.Errorf("%+v, %v early: ping %t", tc, early, d.Ping)

@@ -20,7 +20,7 @@ type Conn interface {
 	Apply(d Decision, now time.Time)
 }
 
-// Watcher detects when a connection is stale. It collects the facts, lets check decide, and applies the decision. It
+// Watcher detects when a connection is stale. It collects the facts, lets Check decide, and applies the decision. It
 // needs no lock that is held during I/O, so it detects a stale connection in time even while a write is blocked.
 type Watcher struct {
 	// Fixed before the first Run.
@@ -31,15 +31,15 @@ type Watcher struct {
 	Bound     time.Duration // the time without a sign of life after which Heartbeat finds a connection stale
 	Align     bool          // check a healthy connection at the same moments as others, to save CPU time: see aligned
 
-	check check
+	check Check
 	timer atomic.Pointer[time.Timer] // for the next check of Run; nil before the first Run
 }
 
 // Run returns the reason as soon as the connection is stale, or nil when the channel gone is closed. If data arrives
 // after that, the connection is not stale any more: call Run again.
 func (w *Watcher) Run(gone <-chan struct{}) *connection.Loss {
-	w.check.bound = w.Bound
-	w.check.restart(w.Conn.Detector(), time.Now(), w.check.detector != nil)
+	w.check.Bound = w.Bound
+	w.check.Restart(w.Conn.Detector(), time.Now(), w.check.detector != nil)
 	cfg, ok := w.Heartbeat.(heartbeat.Config)
 	eager := ok && cfg.Nearer() // with this heartbeat, arriving data may make the next check due earlier
 	w.Activity.wakeOnData.Store(eager)
@@ -57,7 +57,7 @@ func (w *Watcher) Run(gone <-chan struct{}) *connection.Loss {
 		f := w.Conn.Facts(now)
 		f.Now, f.LastByte, f.Sent = now, w.Activity.LastHeard(), w.Activity.Sent.Load()
 		f.TCP, f.Window = tcpInfo(w.Transport, w.Activity)
-		d := w.check.step(f)
+		d := w.check.Step(f)
 		w.Conn.Apply(d, now)
 		if d.Loss != nil {
 			return d.Loss
