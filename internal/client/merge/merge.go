@@ -280,7 +280,19 @@ func (m *Merge[M]) Promote(deliver func(*M), now time.Time) {
 		m.gap.Add(Gap{From: m.deliveredAt.Add(-Overlap), To: now}) // a count of equal messages is a guess
 	}
 	m.flush(deliver)
-	m.main, m.pair, m.promotedAt = line{owes: m.second.owes, overdue: m.second.overdue}, pair{}, now
+	m.main, m.pair, m.promotedAt = line{owes: m.second.owes, overdue: m.overdueAfterPromotion()}, pair{}, now
+}
+
+// overdueAfterPromotion adds the copies that the main line has owed since an earlier Promote to those of the second line.
+// They may still wait in a route from the failed server, and both lines may go to the same server.
+func (m *Merge[M]) overdueAfterPromotion() (all queue[debt]) {
+	for _, q := range [...]*queue[debt]{&m.main.overdue, &m.main.owes, &m.second.overdue} {
+		for q.hasBefore(m.promotedAt) || q == &m.second.overdue && q.len() > 0 {
+			e, _ := q.take(q.oldest().key)
+			*all.add(e.key, 0, e.at) = e.value
+		}
+	}
+	return all
 }
 
 // DropSecond forgets the second line, and discards the held messages. The main line still owes its copies.
@@ -308,7 +320,7 @@ func (m *Merge[M]) IsIdle() bool {
 // isAtRest reports whether later comparisons would change nothing, until a message arrives or a doubt begins.
 func (m *Merge[M]) isAtRest() bool {
 	s := m.Standing()
-	hasWork := s.MainOwes+s.SecondOwes+m.held.len() > 0 || s.MainBehind || s.MustStay || !m.gap.To.IsZero()
-	isSettled := m.phase == expected || m.phase == inStep && m.hasAgreed == s.HasMatched
+	hasWork := s.MainOwes+s.SecondOwes+m.held.len() > 0 || s.MainBehind || s.SecondLacks || !m.gap.To.IsZero()
+	isSettled := m.phase == expected || m.phase == inStep && (m.hasAgreed == s.HasMatched || s.MustStay)
 	return isSettled && !hasWork && m.main.answers.Sent.Sub(m.deliveredAt) >= copyWait
 }

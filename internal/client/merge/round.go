@@ -62,6 +62,7 @@ type Counts struct {
 	Waiting     int // they are old enough for a spare line, and there is none
 	Groups      int // members of queue groups
 	Matched     int // their lines have had a message in common
+	Differing   int // their main line has brought messages that the second one never had
 	Used        int // they are merged, and have ever got a message
 
 	Always    int // they should be at two servers
@@ -78,6 +79,7 @@ func (c *Counts) add(other Counts, sign int) {
 	c.Waiting += sign * other.Waiting
 	c.Groups += sign * other.Groups
 	c.Matched += sign * other.Matched
+	c.Differing += sign * other.Differing
 	c.Used += sign * other.Used
 	c.Always += sign * other.Always
 	c.Complete += sign * other.Complete

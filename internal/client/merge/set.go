@@ -43,10 +43,10 @@ func (t *Set[H, M]) Add(host H, kind Kind) *Sub[H, M] {
 // Remove removes a subscription that has ended, and discards its held messages.
 func (t *Set[H, M]) Remove(s *Sub[H, M]) {
 	s.Wake()
-	s.collectGap()
 	if s.merge != nil {
 		s.merge.DropSecond()
 	}
+	s.collectGap()
 	last := len(t.all) - 1
 	t.all[s.index], t.all[last].index = t.all[last], s.index
 	t.all = slices.Delete(t.all, last, last+1)
@@ -128,6 +128,7 @@ func (t *Set[H, M]) Compare(now time.Time) Summary {
 		s.addTo(&sum, standing, now)
 	}
 	sum.Protection.Subs, sum.Protection.InStep = sum.Always, sum.Protected
+	sum.MustStay = sum.MustStay || sum.Differing > 0
 	sum.IsFull = t.IsFull() || max(owes[Own], owes[Spare]) > MaxCounts
 	return sum
 }

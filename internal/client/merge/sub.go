@@ -249,7 +249,7 @@ func (s *Sub[H, M]) addTo(sum *Summary, st Standing, now time.Time) {
 	sum.Counts.add(s.counts, 1)
 
 	sum.OldestHeld = moment.First(sum.OldestHeld, st.OldestHeld)
-	sum.MustStay = sum.MustStay || st.MustStay || s.at[Spare].Refusal != nil
+	sum.MustStay = sum.MustStay || s.at[Spare].Refusal != nil
 	sum.SecondLacks = sum.SecondLacks || st.SecondLacks
 	if s.main == Spare {
 		sum.IsSpareMain, sum.NeedsSpare = true, sum.NeedsSpare || !st.InStep
@@ -281,6 +281,7 @@ func (s *Sub[H, M]) count(st Standing, now time.Time) Counts {
 		Waiting:     oneIf(!r.HasSpare && !s.at[Spare].IsRequested && s.isWanted() && s.isDue(now)),
 		Groups:      oneIf(s.kind.IsGroup),
 		Matched:     oneIf(hasSecond && st.HasMatched),
+		Differing:   oneIf(st.MustStay),
 		Used:        oneIf(s.merge != nil && s.kind.IsUsed),
 	}
 }
