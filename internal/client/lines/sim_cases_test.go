@@ -1,0 +1,57 @@
+package lines_test
+
+import (
+	"strings"
+	"testing"
+)
+
+// cases must keep all rules. Their events, which end with a full stop, must begin with want. Run one with -v for its transcript.
+var cases = []struct {
+	name   string
+	script script
+	want   string
+}{
+	{"false doubt", script{1, subscriber, ms, ms, "b", idleEnd, []fault{{3 * sec, pause, own, 1400 * ms}}},
+		"."},
+	{"power loss", script{1, subscriber, ms, ms, "b", 0, []fault{{3 * sec, powerLoss, own, 9 * sec}}},
+		"lost a1, resumed at b1 early with a window."},
+	{"power loss without a second line", script{1, noSecondLine, ms, ms, "b", 0, []fault{{3 * sec, powerLoss, own, 9 * sec}}},
+		"lost a1, resumed at b1 with a window."},
+	{"stalled route", script{1, redundant, ms, ms, "b", twoServers, []fault{{3 * sec, stallRoute, own, 20 * sec}}},
+		"protected by b1, main behind, lost a1, unprotected, resumed at b1,"},
+	{"kill", script{1, redundant, ms, ms, "c", 0, []fault{{3 * sec, kill, own, 9 * sec}}},
+		"protected by b1, lost a1, unprotected, resumed at b1, protected by c1."},
+	{"second server fails first", script{1, redundant, ms, ms, "c", 0, []fault{{3 * sec, powerLoss, spare, 20 * sec}, {9 * sec, powerLoss, own, 20 * sec}}},
+		"protected by b1, unprotected, protected by c1, lost a1, unprotected, resumed at c1,"},
+	{"long round trip", script{1, redundant, 100 * ms, ms, "c", 0, []fault{{3 * sec, powerLoss, own, 9 * sec}}},
+		"protected by b1, lost a1, unprotected, resumed at b1, protected by c1."},
+	{"guard waits for a paused server", script{1, guardOption, ms, ms, "b", 0, []fault{{3 * sec, pause, own, 5 * sec}}},
+		"lost a1, revived with a window."},
+	{"guard moves to the second server", script{1, guardSubscribe, ms, ms, "b", twoServers, []fault{{3 * sec, kill, own, 9 * sec}}},
+		"protected by b1, lost a1, unprotected, resumed at b1 with a window,"},
+	{"cut heals", script{1, guardOption, ms, ms, "a", twoServers, []fault{{sec, kill, spare, 20 * sec}, {3 * sec, cut, own, 4 * sec}}},
+		"lost a1, revived with a window."},
+	{"proxy waits for a paused server", script{1, proxy, ms, ms, "a", 0, []fault{{3 * sec, pause, own, 5 * sec}}},
+		"lost a1, revived with a window."},
+	{"restart at the same address", script{1, proxy, ms, ms, "a", twoServers, []fault{{sec, kill, spare, 20 * sec}, {3 * sec, powerLoss, own, 3500 * ms}}},
+		"lost a1, resumed at a2 with a window."},
+
+	{"rest after the lines have differed", script{776, redundant, ms, 10 * ms, "abc", idleEnd, []fault{{9233 * ms, dropRoute, own, 95 * ms}}}, ""},
+	{"late copy after a handover", script{12228, guardSubscribe, ms, 50 * ms, "abc", 0, []fault{{6977 * ms, isolate, own, 2992 * ms}}}, ""},
+	{"subscription ends with held messages", script{13891, redundant, ms, ms, "abc", shortSubs | plainSub | queueGroup,
+		[]fault{{1812 * ms, refuseLogins, own, 13982 * ms}, {19794 * ms, dropRoute, own, 511 * ms}}}, ""},
+}
+
+func TestScripts(t *testing.T) {
+	for _, c := range cases {
+		t.Run(c.name, func(t *testing.T) {
+			w := run(c.script)
+			t.Log(w.transcript())
+			if got := strings.Join(w.story, ", ") + "."; w.broken != "" {
+				t.Errorf("the script breaks the rule %q", w.broken)
+			} else if !strings.HasPrefix(got, c.want) {
+				t.Errorf("the events are\n%s\nwant\n%s", got, c.want)
+			}
+		})
+	}
+}

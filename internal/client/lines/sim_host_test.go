@@ -1,0 +1,220 @@
+package lines_test
+
+import (
+	"slices"
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/client/lines"
+	"vigil/internal/client/liveness"
+	"vigil/internal/client/merge"
+	"vigil/internal/client/search"
+)
+
+// driver has what differs between the hosts.
+type driver interface {
+	tick()
+	addFacts(*lines.Facts)
+	do(lines.Action)
+	hasLine(merge.Side) bool // the machine has got its beginning, and not its end
+
+	probed(*conn) // the heartbeat has sent a PING because of a silence
+	ponged(*conn)
+	healthChanged(*conn)
+	closed(*conn)
+}
+
+// host has what all drivers share: the machine, the merges and the reports.
+type host struct {
+	*world
+	driver   driver
+	config   lines.Config
+	machine  *lines.Machine
+	nextTick timer
+	facts    lines.Facts // of the last step
+
+	own, spare *conn // as the merges see them; own stays after its end
+	isLeaving  bool  // own has got the UNSUBs
+	order      []*server
+	search     *finder
+
+	subjects        subjects
+	merges          *merge.Set[*subscription, arrival]
+	protection      merge.Protection
+	hasNews, isFull bool
+	flows           [2]liveness.Doubt // with silences, a liveness.SilenceTimer for each side
+	silences        [2]timer
+}
+
+func (w *world) startHost() {
+	h := &host{world: w, order: slices.Clone(w.servers), own: w.servers[0].accept()}
+	h.merges = merge.NewSet(func(_ *subscription, a *arrival) { w.deliver(*a) })
+	h.nextTick = timer{clock: &w.clock, f: func() {
+		w.wokeAt = w.elapsed
+		h.driver.tick()
+	}}
+	h.silences = [2]timer{h.nextTick, h.nextTick}
+	if w.script.host < guardOption {
+		h.driver, h.config = newClientDriver(h), lines.Config{Adopts: true, LeaveTimeout: search.FirstProgressTimeout}
+	} else {
+		h.driver = newLibraryDriver(h)
+	}
+	w.host, h.machine = h, lines.New(h.config)
+	h.step(lines.Event{Kind: lines.Opened})
+}
+
+func (h *host) step(e lines.Event) {
+	h.checkProgress()
+	f := &h.facts
+	*f = lines.Facts{HasNews: h.hasNews, IsFull: h.isFull, PausedWait: lines.DefaultPausedWait}
+	for _, s := range h.merges.All() {
+		f.HasAlways = f.HasAlways || s.Host.Lines == merge.Always
+		f.HasOnDoubt = f.HasOnDoubt || s.Host.Lines == merge.OnDoubt && h.script.host != noSecondLine
+	}
+	h.driver.addFacts(f)
+	e.Facts = *f
+	actions, next := h.machine.Step(h.now(), e)
+	h.nextTick.set(next)
+	for _, a := range actions {
+		h.checkAction(a)
+		h.driver.do(a)
+	}
+}
+
+func (h *host) describe(side merge.Side, c *conn) lines.Line {
+	d := h.flows[side]
+	d.Heard, d.Asked, d.MinRTT = c.heard, c.askedAt(), c.answers.MinRTT
+	d.Excuse(h.now(), h.isProgramSlow)
+	return lines.Line{Server: c.info, Doubt: d, Answered: c.answers.Sent, HasFailed: !c.isOpen() || c.stale != nil}
+}
+
+func (h *host) reportNews() {
+	h.hasNews = true
+	h.driver.tick()
+}
+
+func (h *host) subscribe(s *subscription) {
+	h.subjects |= s.subject
+	if !h.isLeaving {
+		h.own.subscribe(s.subject)
+	}
+	if s.Lines == merge.Always {
+		h.protection.Expect(h.now())
+	}
+	if h.config.Adopts || s.Lines == merge.Always {
+		s.merged = h.merges.Add(s, s.Kind)
+		s.merged.Sent(merge.Own, h.now())
+		h.reportNews()
+	}
+}
+
+func (h *host) unsubscribe(s *subscription) {
+	h.subjects &^= s.subject
+	h.own.unsubscribe(s.subject)
+	h.leaveSpare(s)
+	if s.merged != nil {
+		h.merges.Remove(s.merged)
+		s.merged = nil
+		h.reportNews()
+	}
+}
+
+func (h *host) leaveSpare(subs ...*subscription) {
+	for _, s := range subs {
+		if h.spare != nil {
+			h.spare.unsubscribe(s.subject)
+		}
+	}
+}
+
+func (h *host) receive(c *conn, a arrival) {
+	s, from := a.sub.merged, merge.Own
+	if c != h.own {
+		from = merge.Spare
+	}
+	if h.subjects&a.sub.subject == 0 || from == merge.Spare && !s.At(from).IsRequested {
+		return
+	}
+	h.recordArrival(a, from)
+	if s == nil {
+		h.deliver(a)
+		return
+	}
+	var hold *arrival
+	isNew, needsKey := s.Sort(from, false)
+	if needsKey {
+		isNew, hold = s.Receive(from, a.key, h.messageSize(), h.now())
+	}
+	if isNew {
+		h.deliver(a)
+	}
+	if hold != nil {
+		*hold = a
+		h.recordFlow(s.Main(), (*liveness.Doubt).AddAhead)
+	} else if from == s.Main() {
+		h.recordFlow(from, (*liveness.Doubt).AddMessages)
+	}
+	if h.merges.TakeWoken() {
+		h.reportNews()
+	}
+	if hold != nil && h.merges.IsFull() {
+		h.isFull, h.wasFull = true, true
+		h.driver.tick()
+	}
+}
+
+func (h *host) recordFlow(side merge.Side, add func(*liveness.Doubt, time.Time) (time.Duration, bool)) {
+	if silence, ok := add(&h.flows[side], h.now()); ok && (h.facts.HasAlways || h.facts.HasOnDoubt) {
+		h.silences[side].set(h.now().Add(silence))
+	}
+}
+
+// compare makes a comparison. subscribed is called after each SUB on the spare line.
+func (h *host) compare(r merge.Round, own liveness.Answers, subscribed func(*subscription)) merge.Summary {
+	h.hasNews, h.isFull, h.wokeAt = false, false, h.elapsed
+	answers := [2]liveness.Answers{merge.Own: own}
+	if h.spare != nil {
+		answers[merge.Spare] = h.spare.answers
+	}
+	h.merges.Begin(r, answers, h.now())
+	subscribe, unsubscribe := h.merges.Cover(h.now())
+	h.leaveSpare(unsubscribe...)
+	for _, s := range subscribe {
+		h.spare.subscribe(s.subject)
+		subscribed(s)
+	}
+	sum := h.merges.Compare(h.now())
+	h.merges.Finish()
+	h.comparedUntil, h.holds = own.Sent, !sum.OldestHeld.IsZero()
+	h.protection.Gap.Add(sum.Gap)
+	return sum
+}
+
+func (h *host) compared(sum merge.Summary) lines.Event {
+	return lines.Event{Kind: lines.Compared, Summary: sum, IsWaiting: h.protection.IsWaiting(h.now())}
+}
+
+func (h *host) dropSpare() {
+	c := h.spare
+	h.spare, c.comparedUntil = nil, h.comparedUntil
+	c.dismiss()
+	h.merges.DropSpare(h.now())
+}
+
+func (h *host) updateProtection(f merge.Facts) {
+	if e, ok := h.protection.Update(f, h.now()); ok {
+		h.emit(e)
+	}
+}
+
+func (h *host) reportLost(loss *connection.Loss) {
+	h.emit(connection.Event{Kind: connection.EventLost, Loss: loss})
+}
+
+func (h *host) reportResumed(o liveness.Outage) {
+	o.HasMoved, o.IsSameAddress = h.own.info.ID != h.lost.info.ID, h.own.server == h.lost.server
+	o.HasPeers, o.HasSubs, o.InGroups = true, h.subjects != 0, h.script.has(queueGroup)
+	e := connection.Event{Kind: connection.EventResumed}
+	o.Describe(&e)
+	h.emit(e)
+}

@@ -1,0 +1,183 @@
+package lines_test
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/client/lines"
+	"vigil/internal/client/merge"
+)
+
+// This file has the rules about lines and events.
+
+// record is what the rules remember of a run.
+type record struct {
+	reports   []report
+	lost      *conn    // from EventLost until EventResumed
+	story     []string // the events, without times
+	logins    int
+	delivered int64
+	wasFull   bool
+	wokeAt    time.Duration // the last timer or comparison
+	steps     int
+
+	// Of the last comparison.
+	comparedUntil time.Time
+	holds         bool
+}
+
+// report is an event that may have a deaf window.
+type report struct {
+	connection.Event
+	left, next *server // only for EventResumed
+}
+
+func (w *world) emit(e connection.Event) {
+	e.At = w.now()
+	c, text := w.host.own, ""
+	switch e.Kind {
+	case connection.EventLost:
+		w.require(w.lost == nil, "events", "Lost follows Lost")
+		w.require(w.hasIncident(func(i *incident) bool {
+			return i.hits(c.server) || i.harmsRoutes() && e.Loss.Cause == connection.CauseNotDelivering
+		}),
+			"worse", "a server without a fault is lost")
+		w.lost, text = c, "lost "+c.info.ID
+		w.logf("  %v", e.Loss.Cause)
+	case connection.EventResumed:
+		w.require(e.DeafTo.After(e.DeafFrom) || !w.isCountUncertain(), "count", "no window, although equal messages were flowing")
+		text = "resumed at " + c.info.ID
+		if c == w.lost {
+			text = "revived"
+		} else if e.DeafTo.Sub(e.At) < -merge.Overlap {
+			text += " early"
+		}
+		w.reports, w.lost = append(w.reports, report{e, w.lost.server, c.server}), nil
+	case connection.EventProtected:
+		w.require(!w.isSpareSilent(), "protected", "the second line has brought nothing, although messages flow")
+		text = "protected by " + w.host.spare.info.ID
+	case connection.EventUnprotected:
+		text = "unprotected"
+	case connection.EventLinesDiffer:
+		w.reports = append(w.reports, report{Event: e})
+		text = map[error]string{connection.ErrMainBehind: "main behind", connection.ErrSecondBehind: "second behind", connection.ErrEqualMessages: "guess"}[e.Err]
+	}
+	if e.DeafTo.After(e.DeafFrom) {
+		text += " with a window"
+		w.logf("%s from %v to %v", text, e.DeafFrom.Sub(epoch).Round(ms), e.DeafTo.Sub(epoch).Round(ms))
+	} else {
+		w.logf("%s", text)
+	}
+	w.story = append(w.story, text)
+}
+
+func (w *world) hasIncident(f func(*incident) bool) bool { return slices.ContainsFunc(w.incidents, f) }
+
+func (w *world) openConns() (n int) {
+	for _, c := range w.conns {
+		if c.isOpen() {
+			n++
+		}
+	}
+	return n
+}
+
+func (w *world) checkProgress() {
+	w.steps++
+	w.require(w.steps < 1000+int(w.elapsed/ms), "idle", "more than one step in a millisecond")
+}
+
+var actionNames = map[lines.ActionKind]string{
+	lines.Search: "Search", lines.Leave: "Leave", lines.CloseOwn: "CloseOwn", lines.CloseSpare: "CloseSpare", lines.Promote: "Promote",
+}
+
+// checkAction is called at the moment of the decision.
+func (h *host) checkAction(a lines.Action) {
+	if name, ok := actionNames[a.Kind]; ok {
+		h.logf("  %s", name)
+	}
+	switch a.Kind {
+	case lines.Ping:
+		h.require(h.driver.hasLine(a.Side), "actions", "Ping on a line that has ended")
+	case lines.CloseSpare, lines.Promote:
+		h.require(h.driver.hasLine(merge.Spare), "actions", "there is no spare line")
+	case lines.Search:
+		h.require(!h.config.Adopts || h.openConns() <= 3, "lines", "more than two lines and the result of a search")
+	case lines.Leave, lines.CloseOwn:
+		h.require(h.driver.hasLine(merge.Own), "actions", "the own line has ended already")
+		h.checkReasonToEnd(a.Loss)
+	case lines.ReportResumed:
+		h.require(h.lost != nil, "events", "Resumed without Lost")
+	}
+}
+
+// checkReasonToEnd checks that the host does not give up a line with which plain nats.go would be better off.
+func (h *host) checkReasonToEnd(loss *connection.Loss) {
+	c, last := h.own, h.incidents[len(h.incidents)-1]
+	switch {
+	case h.isLeaving, c.info.InLameDuck:
+	case loss.Cause == connection.CauseNotDelivering:
+		h.require(h.hasIncident(func(i *incident) bool { return i.harmsRoutes() && h.elapsed-i.at >= 10*sec-sec/2 }),
+			"worse", "a server that answers is left before it has lacked messages for 10 s")
+		isSplit := last.isAlone && last.kind == dropRoute && last.hits(c.server) && last.hits(h.spare.server) && last.own == c
+		h.require(!isSplit || !slices.Contains(h.publishers, c.server), "worse", "a server is left for one that lacks its messages")
+	case h.wasFull:
+	default:
+		h.require(!c.isRecovering(loss), "worse", "a line is closed that works again")
+		h.require(h.config.Adopts || h.search == nil || !h.search.isRefused, "worse", "a line is closed although no login works")
+		mustWait := last.isAlone && c.server.isPaused() && c.tcp().Known && !(h.config.Adopts && h.script.hasAlways())
+		h.require(!mustWait || h.now().Sub(loss.At) >= lines.DefaultPausedWait || h.spare != nil && h.spare.subjects != 0,
+			"worse", "a paused server is left before PausedWait")
+	}
+}
+
+// expectReaction checks how soon the host reacts to a single fault.
+func (w *world) expectReaction(i *incident) {
+	h, c := w.host, i.own
+	within := func(d time.Duration, text string, isDone func() bool) {
+		if i.isAlone && i.length > d {
+			w.after(d, func() { w.require(isDone(), "late", fmt.Sprint(text, " after ", d)) })
+		}
+	}
+	hasMoved := func() bool { return h.own != c && w.lost == nil }
+	switch {
+	case i.is(dropRoute, stallRoute) && i.wasProtected:
+		a, b := i.servers[0], i.servers[1]
+		lacks := func(s, origin *server) bool {
+			return (s == c.server || s == h.spare.server) && slices.Contains(w.publishers, origin)
+		}
+		if h.spare != nil && (lacks(a, b) || lacks(b, a)) {
+			second := h.spare
+			within(4500*ms, "still protected", func() bool { return h.protection.State != connection.Protected || h.spare != second })
+		}
+	case !i.hits(c.server):
+	case i.is(powerLoss, isolate, cut, cutDown, kill):
+		within(2*sec, "not lost", func() bool { return w.lost != nil || h.own != c })
+		within(4*sec, "not resumed", hasMoved)
+	case i.is(pause, pauseEndsRoutes):
+		within(2*sec, "not lost", func() bool { return w.lost != nil || h.own != c })
+		within(4*sec+lines.DefaultPausedWait, "not resumed", hasMoved)
+	case i.is(lameDuck) && (h.config.Adopts || w.script.host == proxy):
+		within(5*sec, "still in lame duck mode", hasMoved)
+	}
+}
+
+func (w *world) hasRecovered() bool {
+	if w.script.hasAlways() {
+		return w.lost == nil && w.openConns() == 2 && (w.host.protection.State == connection.Protected || w.mayStayMiscounted())
+	}
+	return w.lost == nil && w.openConns() == 1
+}
+
+func (w *world) checkLogins() {
+	limit := 1
+	for _, f := range w.script.faults {
+		limit += 15 + int(f.length/sec)
+		if f.kind == refuseLogins { // each server gets about one a second, and more at first
+			limit += 30 + 5*int(f.length/sec)
+		}
+	}
+	w.require(w.logins <= limit, "logins", fmt.Sprint(w.logins, " logins"))
+}
