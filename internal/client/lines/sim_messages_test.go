@@ -14,7 +14,7 @@ func (w *world) recordArrival(a arrival, side merge.Side) {
 	a.conn.hasMessages = true
 	if s := a.sub.merged; s == nil || side == s.Main() {
 		a.onMain = a
-	} else if at := s.At(side).ConfirmedAt; !at.IsZero() && a.readAt.Sub(at) >= sec/2 {
+	} else if at := s.At(side).ConfirmedAt; a.onSecond.conn == nil && !at.IsZero() && a.readAt.Sub(at) >= sec/2 {
 		a.onSecond = a // "Held messages from its first half second can be discarded without a report"
 	}
 }

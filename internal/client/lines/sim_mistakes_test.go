@@ -1,0 +1,87 @@
+package lines_test
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"vigil/internal/testsupport/testenv"
+)
+
+// mistakes are replacements in the files below internal/client. The named script must find each one, or else the default
+// number of random schedules.
+var mistakes = []struct{ name, script, file, right, wrong string }{
+	{"a revived line proves that nothing was missed", "", "liveness/outage.go", "o.IsRevived && !dependsOnRoutes:", "o.IsRevived:"},
+	{"the window ends with the PONG", "", "liveness/outage.go", "o.To.Add(SubscriptionSpread)", "o.To"},
+	{"a restarted server has its routes at once", "", "liveness/outage.go", "dependsOnRoutes && o.IsSameAddress &&", "false &&"},
+	{"no warning of publishers that stay behind", "", "liveness/outage.go", "= !isProved", "= !isProved && false"},
+	{"no warning for queue groups", "", "liveness/outage.go", "= o.InGroups &&", "= false &&"},
+	{"a line that works again is closed", "", "lines/own.go", "m.facts.IsRecovering || ", ""},
+	{"a line is closed before a login works", "", "lines/own.go", " && !m.facts.IsRefused", ""},
+	{"the window omits the time of a lost route", "", "lines/own.go", "widen(e.DeafFrom, m.merges.summary.BehindSince)", "e.DeafFrom, 0"},
+	{"a second line outlives its login", "", "lines/own.go", "m.spare.isOpen() && !m.cfg.Adopts, time", "false, time"},
+	{"a server is left without proof", "", "lines/move.go", "!sum.MayLeave || sum.MustStay:", "sum.BehindSince.IsZero() || m.now.Sub(sum.BehindSince) < merge.MaxBehind:"},
+	{"a limit of memory closes the own line", "", "lines/move.go", " && (m.isStale() || m.mustMove())", ""},
+	{"late copies of the main line are forgotten", "", "merge/compare.go", "*m.main.overdue.add(owed.key, 0, owed.at) = owed.value", "_ = owed"},
+	{"a silent second line is in step", "", "merge/compare.go", "if mayLack || hasBroughtNothing {", "if false && (mayLack || hasBroughtNothing) {"},
+	{"a failover delivers messages that were passed over", "", "merge/merge.go", "m.discardBefore(m.passedBefore)", ""},
+	{"the second line stays open after a pause", "", "merge/merge.go", "min(m.phase, inStep), now", "m.phase, now"},
+	{"a count of equal messages is certain", "", "merge/merge.go", "m.gap.Add(Gap{From: m.deliveredAt.Add(-Overlap), To: now})", ""},
+
+	{"the line of a doubt stays", "false doubt", "lines/spare.go", "&& !m.lingers(n.doubtedAt)", "&& false"},
+	{"a doubt opens no line", "power loss", "lines/spare.go", "doubt.WasFlowing() &&", "false &&"},
+	{"the window begins with the loss", "power loss without a second line", "lines/own.go", "from: e.DeafFrom}", "from: m.now}"},
+	{"a server that lacks messages is kept", "stalled route", "lines/move.go", "m.spare.move.behindSince = sum.BehindSince", ""},
+	{"a move drops the held messages", "stalled route", "merge/set.go", "Promote(s.deliverHeld,", "Promote(func(*M) {},"},
+	{"the spare line ends with the own one", "kill", "lines/spare.go", "!hasLatestMessages && (spare.HasFailed ||", "(hasLatestMessages || spare.HasFailed ||"},
+	{"a failed spare line is kept", "second server fails first", "lines/spare.go", "spare.HasFailed || ", ""},
+	{"the guard leaves a paused server", "guard waits for a paused server", "lines/own.go", "m.facts.PausedWait", "0"},
+	{"both lines stay at one server", "guard moves to the second server", "lines/move.go", "\t\tm.handOver()", ""},
+	{"no wait for the same server", "cut heals", "../failover/replacement.go", "min(silence+time.Second,", "min(silence*0,"},
+	{"the proxy leaves a paused server", "proxy waits for a paused server", "lines/own.go", "m.facts.PausedWait", "0"},
+	{"lines that have differed never rest", "rest after the lines have differed", "merge/merge.go", "s.MainBehind || s.SecondLacks", "s.MainBehind || s.MustStay"},
+	{"a handover forgets late copies", "late copy after a handover", "merge/merge.go", "m.overdueAfterPromotion()", "m.second.overdue"},
+	{"the last gap of a subscription is lost", "subscription ends with held messages", "merge/set.go", "s.collectGap()\n\tlast", "last"},
+}
+
+func TestMistakesAreFound(t *testing.T) {
+	testenv.NeedLong(t)
+	finding := regexp.MustCompile(`(seed \d+ )?(breaks the rule|the events are\n).*`)
+	for _, m := range mistakes {
+		t.Run(m.name, func(t *testing.T) {
+			tests := "TestSimulation"
+			if m.script != "" {
+				tests = "TestScripts/^" + m.script + "$"
+			}
+			cmd := exec.Command("go", "test", "-vet=off", "-overlay", overlay(t, m.file, m.right, m.wrong), "-run", tests)
+			cmd.Env = append(os.Environ(), testenv.Env+"=")
+			out, err := cmd.CombinedOutput()
+			if err == nil || !finding.Match(out) {
+				t.Fatalf("not found:\n%s", out)
+			}
+			t.Logf("%s", finding.Find(out))
+		})
+	}
+}
+
+// overlay returns the argument for go test -overlay that makes one replacement.
+func overlay(t *testing.T, file, right, wrong string) string {
+	original, dir := filepath.Join("..", file), t.TempDir()
+	code := string(testenv.MustGet[[]byte](t)(os.ReadFile(original)))
+	if n := strings.Count(code, right); n != 1 {
+		t.Fatalf("%s has %q %d times, want once", file, right, n)
+	}
+	write := func(name string, content []byte) string {
+		path := filepath.Join(dir, name)
+		if err := os.WriteFile(path, content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	replace := map[string]string{original: write("wrong.go", []byte(strings.Replace(code, right, wrong, 1)))}
+	return write("overlay.json", testenv.MustGet[[]byte](t)(json.Marshal(map[string]any{"Replace": replace})))
+}
