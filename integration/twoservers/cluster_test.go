@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -104,7 +103,6 @@ func (c *cluster) subjects(b *brokertest.Broker) (subjects []string) {
 // relay forwards TCP connections to its targets in turn, like a load balancer.
 type relay struct {
 	address string
-	isCut   atomic.Bool // data is discarded, and the connections stay open
 }
 
 func startRelay(t *testing.T, targets ...string) *relay {
@@ -141,7 +139,7 @@ func (r *relay) forward(t *testing.T, from net.Conn, target string) {
 	ended := make(chan struct{}, 2)
 	for _, pair := range [][2]net.Conn{{from, to}, {to, from}} {
 		running.Go(func() {
-			io.Copy(cuttable{pair[0], &r.isCut}, pair[1])
+			io.Copy(pair[0], pair[1])
 			ended <- struct{}{}
 		})
 	}
@@ -151,17 +149,4 @@ func (r *relay) forward(t *testing.T, from net.Conn, target string) {
 	}
 	from.Close()
 	to.Close()
-}
-
-// cuttable discards data while isCut is set.
-type cuttable struct {
-	w     io.Writer
-	isCut *atomic.Bool
-}
-
-func (c cuttable) Write(p []byte) (int, error) {
-	if c.isCut.Load() {
-		return len(p), nil
-	}
-	return c.w.Write(p)
 }

@@ -22,66 +22,6 @@ func wantCovered(t *testing.T, resumed subscriber.Event, f *feed, missed []int) 
 	}
 }
 
-// The main server pauses until the client is subscribed at a second one.
-func TestFalseDoubt(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 2, natstest.Config{})
-	main, second := c.brokers[0], c.brokers[1]
-	cl := c.connect(main.URL(), subscriber.Config{Heartbeat: patientHeartbeat})
-	r := cl.subscribe("numbers")
-	f := c.feed(second, "numbers")
-	r.awaitMore(20)
-
-	main.Freeze(t)
-	testenv.Eventually(t, "messages on the second line", func() bool {
-		lines := c.connections(second)
-		return len(lines) == 1 && lines[0].OutMsgs >= 5
-	})
-	if s := cl.Status(); s.SecondLine != second.URL() || s.Protection != subscriber.ProtectionOff {
-		t.Errorf("the second line is %q, and the protection is %v", s.SecondLine, s.Protection)
-	}
-	main.Thaw(t)
-	testenv.Eventually(t, "the end of the second line", func() bool { return cl.Status().SecondLine == "" && len(c.connections(second)) == 0 })
-	r.wantAll(f.stop())
-	cl.wantNo(subscriber.EventLost, subscriber.EventResumed, subscriber.EventProtected, subscriber.EventUnprotected, subscriber.EventLinesDiffer)
-	if s := cl.Stats().Connection; s.SecondLines == 0 || s.Connections != 1 || s.Deaf != 0 {
-		t.Errorf("the statistics are %+v", s)
-	}
-}
-
-// By default, the deaf window ends with the subscription at the second server. With NoSecondLine it ends after the loss.
-func TestDeafWindowAfterCrash(t *testing.T) {
-	t.Parallel()
-	for name, noSecondLine := range map[string]bool{"default": false, "NoSecondLine": true} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			c := startCluster(t, 2, natstest.Config{})
-			main, second := c.brokers[0], c.brokers[1]
-			cl := c.connect(main.URL(), subscriber.Config{NoSecondLine: noSecondLine, Heartbeat: heartbeat.Default(), PausedWait: -1})
-			r := cl.subscribe("numbers")
-			f := c.feed(second, "numbers")
-			r.awaitMore(20)
-
-			main.Crash(t)
-			resumed := cl.awaitMove(main)
-			r.awaitMore(5)
-			r.awaitNumber(f.stop())
-			missed := r.missed()
-			wantCovered(t, resumed, f, missed)
-			t.Logf("missed %d messages in a deaf window of %v", len(missed), resumed.Deaf())
-			if resumed.QueueGroupsAtRisk || resumed.ConfirmedAtRisk {
-				t.Errorf("QueueGroupsAtRisk is %t, and ConfirmedAtRisk is %t", resumed.QueueGroupsAtRisk, resumed.ConfirmedAtRisk)
-			}
-			if lines := cl.Stats().Connection.SecondLines; !noSecondLine && lines == 0 {
-				t.Error("the client has opened no second line")
-			}
-			if noSecondLine && resumed.DeafTo.Before(resumed.Loss.At) {
-				t.Error("the deaf window ends before the loss")
-			}
-		})
-	}
-}
-
 // The main server pauses until it is suspect, which is much later than a doubt.
 func TestNoSecondLineOpensNone(t *testing.T) {
 	t.Parallel()

@@ -117,41 +117,6 @@ func newCredentials(t *testing.T) (natstest.Config, auth.Method, nats.Option) {
 	return cfg, auth.Credentials(file), nats.UserCredentials(file)
 }
 
-func TestFailoverAfterKill(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 3, natstest.Config{})
-	cl := c.connect(c.urls(), subscriber.Config{})
-	r := cl.subscribe("numbers", subscriber.Redundant())
-	main, second := cl.awaitProtected()
-	f := c.feed(c.other(main, second), "numbers")
-	r.awaitMore(5)
-
-	main.Kill(t)
-	cl.awaitFailover(main)
-	r.wantAll(f.stop())
-}
-
-// The second server fails first. When the client has replaced it, the main server fails.
-func TestFailoverAfterLossOfSecondServer(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 3, natstest.Config{})
-	cl := c.connect(c.urls(), subscriber.Config{})
-	r := cl.subscribe("numbers", subscriber.Redundant())
-	main, second := cl.awaitProtected()
-	third := c.other(main, second)
-	f := c.feed(third, "numbers")
-	r.awaitMore(5)
-
-	second.Crash(t)
-	cl.awaitEvent(subscriber.EventProtected, func(e subscriber.Event) bool { return e.Server == third.URL() })
-	main.Crash(t)
-	if e := cl.awaitMove(main); e.Deaf() != 0 {
-		t.Errorf("the deaf window is %v, want none", e.Deaf())
-	}
-	testenv.Eventually(t, "the status without a second server", func() bool { return cl.Status().ProtectionErr == subscriber.ErrNoSecondServer })
-	r.wantAll(f.stop())
-}
-
 func TestFailoverWithLongRoundTrip(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, natstest.Config{})

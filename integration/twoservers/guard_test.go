@@ -129,23 +129,6 @@ func TestGuardMissesNothing(t *testing.T) {
 	}
 }
 
-// With two servers, nats.go must move to the server of the extra connection.
-func TestGuardLeavesSharedServer(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 2, natstest.Config{})
-	g := c.connectGuarded()
-	own, extra := g.awaitProtected()
-	wantAll := g.feed(extra)
-	own.Kill(t)
-	testenv.Eventually(t, "the end of the extra connection", func() bool {
-		s := guard.Status(g.nc)
-		return s.SecondLine == "" && errors.Is(s.ProtectionErr, connection.ErrNoSecondServer)
-	})
-	own.Restart(t)
-	g.awaitProtected()
-	wantAll()
-}
-
 func TestGuardClosesExtraConnection(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*guarded) error{

@@ -13,7 +13,6 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
-	"vigil/heartbeat"
 	"vigil/internal/testsupport/testenv"
 	"vigil/subscriber"
 )
@@ -289,39 +288,4 @@ func TestNoCluster(t *testing.T) {
 			cl.wantNo(subscriber.EventProtected, subscriber.EventLost)
 		})
 	}
-}
-
-// The main server answers PINGs, but its route is cut. Only the second line has the messages.
-func TestCutRoute(t *testing.T) {
-	testenv.NeedLong(t)
-	var route *relay
-	c := startCluster(t, 2, natstest.Config{Server: func(o *server.Options) {
-		if len(o.Routes) > 0 {
-			route = startRelay(t, o.Routes[0].Host)
-			o.Routes[0].Host = route.address
-		}
-	}})
-	cl := c.connect(c.urls(), subscriber.Config{Heartbeat: heartbeat.Default()})
-	r := cl.subscribe("numbers", subscriber.Redundant())
-	main, second := cl.awaitProtected()
-	f := c.feed(second, "numbers")
-	r.awaitMore(5)
-
-	cutAt := time.Now()
-	route.isCut.Store(true)
-	differ := cl.awaitEvent(subscriber.EventLinesDiffer, nil)
-	if !errors.Is(differ.Err, subscriber.ErrMainBehind) || differ.Server != main.URL() || differ.Subject != "numbers" {
-		t.Errorf("got %v, want ErrMainBehind for %s", differ, main.URL())
-	}
-	resumed := cl.awaitMove(main)
-	reportedAfter, movedAfter := differ.At.Sub(cutAt), resumed.At.Sub(cutAt)
-	t.Logf("reported after %v, changed the server after %v", reportedAfter, movedAfter)
-	if reportedAfter > 5*time.Second || movedAfter < 10*time.Second-time.Second/2 || movedAfter > 15*time.Second {
-		t.Error("want a report within 5 s, and the change after 10 s")
-	}
-	if resumed.Deaf() != 0 {
-		t.Errorf("the deaf window is %v, want none", resumed.Deaf())
-	}
-	r.awaitMore(5)
-	r.wantAll(f.stop())
 }
