@@ -26,7 +26,7 @@ const (
 	DefaultPausedWait = 5 * time.Second
 )
 
-// Config says what a host can do.
+// Config describes the abilities of a host.
 type Config struct {
 	// Adopts is set if the spare line can become the own line. Such a host knows all subscriptions. Otherwise a client
 	// library dials again when the own line has ended, and a probe shows before that a server answers.
@@ -47,7 +47,7 @@ type Machine struct {
 	outage     outage
 	shortLived int // how many own lines in a row have ended within minLasting
 
-	// Of the present Step.
+	// The state of the present Step.
 	now, next time.Time
 	facts     Facts
 	actions   []Action
@@ -56,7 +56,7 @@ type Machine struct {
 // New returns a machine without lines.
 func New(cfg Config) *Machine { return &Machine{cfg: cfg} }
 
-// Step records an event, and returns what to do, in order. Send a Tick at next, unless that is zero.
+// Step records an event, and returns the actions, in order. Send a Tick at next, unless that is zero.
 func (m *Machine) Step(now time.Time, e Event) (actions []Action, next time.Time) {
 	m.now, m.next, m.facts, m.actions = now, time.Time{}, e.Facts, nil
 	m.record(e)

@@ -18,7 +18,7 @@ type outage struct {
 	from    time.Time // from when messages may have been missed
 	hasLeft bool      // the own line has ended with the PONG after its UNSUBs
 
-	// Of the spare line that is being promoted.
+	// These describe the spare line that is being promoted.
 	spare      merge.Summary
 	isCovering bool // it has had subscriptions, or there were none to cover
 }

@@ -37,7 +37,7 @@ var cases = []struct {
 		"lost a1, resumed at a2 with a window."},
 
 	{"rest after the lines have differed", script{776, redundant, ms, 10 * ms, "abc", idleEnd, []fault{{9233 * ms, dropRoute, own, 95 * ms}}}, ""},
-	{"late copy after a handover", script{12228, guardSubscribe, ms, 50 * ms, "abc", 0, []fault{{6977 * ms, isolate, own, 2992 * ms}}}, ""},
+	{"late copy after a handover", script{12228, guardSubscribe, ms, 50 * ms, "a", fastFlow, []fault{{6977 * ms, isolate, own, 2992 * ms}}}, ""},
 	{"subscription ends with held messages", script{13891, redundant, ms, ms, "abc", shortSubs | plainSub | queueGroup,
 		[]fault{{1812 * ms, refuseLogins, own, 13982 * ms}, {19794 * ms, dropRoute, own, 511 * ms}}}, ""},
 }

@@ -9,12 +9,16 @@ import (
 	"vigil/internal/moment"
 )
 
-// clientDriver follows the supervisor of package client. It finishes all actions and their answers before the next input.
+// clientDriver follows the supervisor of package client. It finishes all actions and their answers before the next input,
+// except for a comparison.
 type clientDriver struct {
 	*host
 	inputs, work queue
-	hasTick      bool // in inputs
-	needsLock    bool // work has a comparison, which waits for a slow program
+	hasTick      bool  // in inputs
+	comparing    queue // it waits for a slow program
+	round        merge.Round
+	isComparing  bool
+	changesSpare bool // so work waits for the comparison
 	wakeOnPong   [2]bool
 
 	staleLoss    *connection.Loss
@@ -26,9 +30,10 @@ type clientDriver struct {
 
 func newClientDriver(h *host) *clientDriver {
 	d := &clientDriver{host: h}
-	d.work.isBlocked = func() bool { return d.needsLock && h.isProgramSlow() }
+	d.work.isBlocked = func() bool { return d.changesSpare && d.isComparing }
+	d.comparing.isBlocked = func() bool { return d.round != merge.Round{} && h.isProgramSlow() }
 	d.inputs.isBlocked = func() bool { return len(d.work.calls) > 0 || d.promoted != nil || h.isActive(lateDriver) }
-	h.queues = append(h.queues, &d.work, &d.inputs)
+	h.queues = append(h.queues, &d.comparing, &d.inputs)
 	return d
 }
 
@@ -113,8 +118,14 @@ func (d *clientDriver) addFacts(f *lines.Facts) {
 }
 
 func (d *clientDriver) do(a lines.Action) {
-	d.needsLock = d.needsLock || a.Round != merge.Round{}
+	if a.Kind == lines.CloseSpare {
+		d.awaitComparison()
+	}
 	d.work.push(func() { d.carryOut(a) })
+}
+
+func (d *clientDriver) awaitComparison() {
+	d.work.push(func() { d.changesSpare = true }, func() { d.changesSpare = false })
 }
 
 func (d *clientDriver) carryOut(a lines.Action) {
@@ -124,7 +135,8 @@ func (d *clientDriver) carryOut(a lines.Action) {
 	case lines.StopSearch:
 		d.stopSearch()
 	case lines.Compare:
-		d.compareLines(a.Round)
+		d.round, d.isComparing = a.Round, true
+		d.after(ms, func() { d.comparing.push(d.compareLines) })
 	case lines.Ping:
 		d.wakeOnPong[a.Side] = true
 		[...]*conn{d.own, d.spare}[a.Side].ping()
@@ -164,16 +176,17 @@ func (d *clientDriver) found(s *server) {
 			c.dismiss()
 			return
 		}
-		d.spare = c
-		d.step(lines.Event{Kind: lines.Found, At: at})
+		d.awaitComparison()
+		d.work.push(func() { d.spare = c })
+		d.answer(lines.Event{Kind: lines.Found, At: at})
 	})
 }
 
-func (d *clientDriver) compareLines(r merge.Round) {
-	d.needsLock, d.comparedSubs = false, len(d.subs)
+func (d *clientDriver) compareLines() {
+	d.isComparing, d.comparedSubs = false, len(d.subs)
 	own, spare := d.own.answers, d.spare
 	own.Sent = moment.First(own.Sent, d.leftAt)
-	sum := d.compare(r, own, func(s *subscription) {
+	sum := d.compare(d.round, own, func(s *subscription) {
 		spare.flush(func() {
 			if spare == d.spare && s.merged != nil && s.merged.At(merge.Spare).IsRequested {
 				s.merged.Confirm(merge.Spare, d.now())
@@ -185,7 +198,9 @@ func (d *clientDriver) compareLines(r merge.Round) {
 		sum.Protection.IsJoining = spare != nil
 		d.updateProtection(sum.Protection)
 	}
-	d.answer(d.compared(sum))
+	e := d.compared(sum)
+	d.work.run()
+	d.input(func() { d.step(e) })
 }
 
 func (d *clientDriver) promote() {

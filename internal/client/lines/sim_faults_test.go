@@ -18,7 +18,7 @@ type fault struct {
 type faultKind int
 
 const (
-	// Of a server and its routes.
+	// Faults of a server and its routes.
 	pause           faultKind = iota
 	pauseEndsRoutes           // the peers have a short ping interval
 	powerLoss
@@ -26,11 +26,11 @@ const (
 	lameDuck // at its end, the server restarts
 	isolate
 
-	// Of the route from the target to the server with the next role.
+	// Faults of the route from the target to the server with the next role.
 	dropRoute  // it loses its messages
 	stallRoute // it keeps them
 
-	// Of the network between the host and a server.
+	// Faults of the network between the host and a server.
 	cut
 	cutUp
 	cutDown

@@ -59,9 +59,12 @@ func (w *world) mayRepeat(a arrival, old *conn) bool {
 func (w *world) mayBeLate(a arrival, newer *message) bool {
 	looksLikeLag := newer.first.readAt.Sub(a.readAt) < merge.Overlap && a.onMain.conn == nil
 	mayDiffer := w.during(a.message, (*incident).harmsRoutes) && !w.isGuaranteed(a.message)
-	// "One failure at a time": the second line has delivered during a doubt, and has lacked this message.
-	haveBothFailed := a.conn == a.onMain.conn && w.during(a.message, func(i *incident) bool { return !i.isAlone })
-	return a.sub.IsGroup || w.mayRepeat(a, newer.first.conn) || mayDiffer && (looksLikeLag || haveBothFailed || w.isRouteJustBack(a.message))
+	// "One failure at a time": the second line has delivered during a doubt, and has lacked this message. Or it is "a change
+	// with proof, if two routes were down, and one is back".
+	old := newer.first.conn
+	hasChanged := !old.isOpen() && old.loss.Cause == connection.CauseNotDelivering
+	haveBothFailed := (a.conn == a.onMain.conn || hasChanged) && w.during(a.message, func(i *incident) bool { return !i.isAlone })
+	return a.sub.IsGroup || w.mayRepeat(a, old) || mayDiffer && (looksLikeLag || haveBothFailed || w.isRouteJustBack(a.message))
 }
 
 // during reports whether a message was in flight during an incident for which f is true.

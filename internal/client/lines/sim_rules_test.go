@@ -23,7 +23,7 @@ type record struct {
 	wokeAt    time.Duration // the last timer or comparison
 	steps     int
 
-	// Of the last comparison.
+	// From the last comparison.
 	comparedUntil time.Time
 	holds         bool
 }

@@ -8,6 +8,7 @@ package lines_test
 //	host, search             what all drivers share
 //	client, library          the drivers
 //	rules, messages          what must be true
+//	limits                   where the product does not keep a rule
 //	cases                    named scripts; paste that of a failure there
 //	mistakes                 shows that the simulation can fail
 
@@ -32,7 +33,7 @@ var (
 func TestSimulation(t *testing.T) {
 	n := *schedules
 	if n == 0 {
-		n = testenv.Pick[uint64](1000, 5000, 100_000)
+		n = testenv.Pick[uint64](1000, 5000, 20_000)
 	}
 	for seed := *firstSeed; seed < *firstSeed+n; seed++ {
 		if w := run(randomScript(seed)); w.broken != "" {

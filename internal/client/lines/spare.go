@@ -78,8 +78,8 @@ func (m *Machine) closeSpare(hasFailed bool) {
 	m.setSpare(spareLine{})
 }
 
-// provideSpare searches for a spare line or a probe, or closes a line that is not needed. It returns what the spare line
-// must cover.
+// provideSpare searches for a spare line or a probe, or closes a line that is not needed. It returns the scope of the
+// spare line.
 func (m *Machine) provideSpare() merge.Scope {
 	scope := m.neededScope()
 	if m.spare.isOpen() && scope == merge.NoScope && !m.isStale() {

@@ -59,7 +59,7 @@ type Counts struct {
 	Incomplete  int // of those: the second line may lack messages from before its start
 	Unconfirmed int // they are in the scope, and the second server has neither confirmed nor refused them
 	Missing     int // they would miss messages until the host has reconnected
-	Waiting     int // they are old enough for a spare line, and there is none
+	Waiting     int // they are old enough for a spare line, which does not exist
 	Groups      int // members of queue groups
 	Matched     int // their lines have had a message in common
 	Differing   int // their main line has brought messages that the second one never had
