@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"runtime/debug"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -54,6 +55,47 @@ func BenchmarkReceiveCPU(b *testing.B) {
 			}
 		})
 	}
+}
+
+// BenchmarkManySubscriptions measures the CPU time until subscriptions of the guard are protected, and while they are idle.
+func BenchmarkManySubscriptions(b *testing.B) {
+	servers := startServerProcesses(b, "", "")
+	const idleTime = 3 * time.Second
+	start, idle := make(map[int]time.Duration), make(map[int]time.Duration)
+	for b.Loop() {
+		for _, n := range []int{1000, 10_000} {
+			nc, err := nats.Connect(servers[0].url, nats.Timeout(testenv.Patience), guard.Option(guard.Config{}))
+			testenv.Must(b, err)
+			before := settledCPU()
+			for i := range n {
+				_, err := guard.Subscribe(nc, fmt.Sprint("idle.", i), func(*nats.Msg) {})
+				testenv.Must(b, err)
+			}
+			testenv.Eventually(b, "protection", func() bool { return guard.Status(nc).Protection == subscriber.Protected })
+			start[n] += ownCPU() - before
+			before = settledCPU()
+			time.Sleep(idleTime)
+			idle[n] += ownCPU() - before
+			nc.Close()
+		}
+	}
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(start[10_000].Seconds()/float64(b.N), "s-for-10000")
+	b.ReportMetric(float64(start[10_000])/float64(start[1000]), "10000/1000")
+	b.ReportMetric(100*float64(idle[10_000])/float64(idleTime)/float64(b.N), "%-idle")
+}
+
+// settledCPU returns ownCPU after the earlier work has ended.
+func settledCPU() time.Duration {
+	time.Sleep(time.Second)
+	debug.FreeOSMemory()
+	return ownCPU()
+}
+
+func ownCPU() time.Duration {
+	var usage syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // fails only for invalid arguments
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 // load is a number of messages, and their rate per second. A rate of 0 is as fast as the subscriber receives them.
@@ -135,13 +177,11 @@ func beCounter(cfg counterConfig) (func(count int) (counterStats, error), error)
 				return counterStats{}, fmt.Errorf("%s has received %d of %d messages", cfg.Client, count.Load(), want)
 			}
 		}
-		var usage syscall.Rusage
-		err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage)
-		s := counterStats{CPU: time.Duration(usage.Utime.Nano() + usage.Stime.Nano()), HasProbe: hasProbe.Load(), Problem: problem()}
+		s := counterStats{CPU: ownCPU(), HasProbe: hasProbe.Load(), Problem: problem()}
 		if n := misplaced.Load(); n > 0 {
 			s.Problem = fmt.Sprintf("%d messages were not in their place", n)
 		}
-		return s, err
+		return s, nil
 	}, err
 }
 
