@@ -3,6 +3,7 @@ package guard
 import (
 	"reflect"
 	"sync/atomic"
+	"unsafe"
 
 	"github.com/nats-io/nats.go"
 )
@@ -11,7 +12,7 @@ import (
 // That is too early for an input, whose messages still wait for the handler. So the callback on the program's connection
 // returns only when a message is next in the list, and moves the markers to the handler's queue.
 
-// The private fields of nats.Msg. A lookup by name would be too slow for each message.
+// The private fields of nats.Msg. Reflection would be too slow for each message.
 var (
 	nextField, _    = reflect.TypeFor[nats.Msg]().FieldByName("next")
 	barrierField, _ = reflect.TypeFor[nats.Msg]().FieldByName("barrier")
@@ -19,7 +20,8 @@ var (
 
 // hasBarrierFields reports whether this release of nats.go has the fields that this file uses.
 func hasBarrierFields() bool {
-	if nextField.Type != reflect.TypeFor[*nats.Msg]() || barrierField.Type == nil || barrierField.Type.Kind() != reflect.Pointer {
+	areDirect := len(nextField.Index) == 1 && len(barrierField.Index) == 1 // otherwise their offsets are not those in Msg
+	if !areDirect || nextField.Type != reflect.TypeFor[*nats.Msg]() || barrierField.Type == nil || barrierField.Type.Kind() != reflect.Pointer {
 		return false
 	}
 	b := barrierOf(reflect.New(barrierField.Type.Elem()))
@@ -28,14 +30,18 @@ func hasBarrierFields() bool {
 
 // nextInList returns the entry after msg in nats.go's list, or nil. The caller holds the lock of the subscription.
 func nextInList(msg *nats.Msg) *nats.Msg {
-	return (*nats.Msg)(reflect.ValueOf(msg).Elem().FieldByIndex(nextField.Index).UnsafePointer())
+	return (*nats.Msg)(pointerField(msg, nextField.Offset))
+}
+
+func pointerField(msg *nats.Msg, offset uintptr) unsafe.Pointer {
+	return *(*unsafe.Pointer)(unsafe.Add(unsafe.Pointer(msg), offset))
 }
 
 func barrierInfo(msg *nats.Msg) reflect.Value {
 	return reflect.ValueOf(msg).Elem().FieldByIndex(barrierField.Index)
 }
 
-func isMarker(msg *nats.Msg) bool { return !barrierInfo(msg).IsNil() }
+func isMarker(msg *nats.Msg) bool { return pointerField(msg, barrierField.Offset) != nil }
 
 // barrier points to nats.go's state for one call of nc.Barrier.
 type barrier struct {

@@ -155,11 +155,8 @@ func (m *merger) receive(s *mergedSub, from merge.Side, in *input, batch []*nats
 	if from == merge.Own && s.sub.At(from).Refusal == errMayBeOverLimit {
 		s.sub.Accept()
 	}
-	holds := false
-	for _, msg := range batch {
-		isHeld := m.handle(s, from, msg, now)
-		holds = holds || isHeld
-	}
+	fresh, holds := s.mergeBatch(from, batch, now)
+	m.deliver(s, fresh...)
 	switch main := s.sub.Main(); {
 	case holds:
 		m.silence[main].AddAhead(now)
@@ -177,20 +174,23 @@ func (m *merger) receive(s *mergedSub, from merge.Side, in *input, batch []*nats
 	}
 }
 
-// handle passes a message to its merge.
-func (m *merger) handle(s *mergedSub, from merge.Side, msg *nats.Msg, now time.Time) (isHeld bool) {
-	var hold **nats.Msg
-	isNew, needsKey := s.sub.Sort(from, isNoResponders(msg))
-	if needsKey {
-		isNew, hold = s.sub.Receive(from, keyOf(msg), msg.Size(), now)
+// mergeBatch returns the messages to deliver, in the memory of batch. holds is true if the merge has kept one.
+func (s *mergedSub) mergeBatch(from merge.Side, batch []*nats.Msg, now time.Time) (fresh []*nats.Msg, holds bool) {
+	fresh = batch[:0]
+	for _, msg := range batch {
+		var hold **nats.Msg
+		isNew, needsKey := s.sub.Sort(from, isNoResponders(msg))
+		if needsKey {
+			isNew, hold = s.sub.Receive(from, keyOf(msg), msg.Size(), now)
+		}
+		if isNew {
+			fresh = append(fresh, msg)
+		}
+		if hold != nil {
+			*hold, holds = msg, true
+		}
 	}
-	if isNew {
-		m.deliver(s, msg)
-	}
-	if hold != nil {
-		*hold = msg
-	}
-	return hold != nil
+	return fresh, holds
 }
 
 func keyOf(msg *nats.Msg) merge.Key {
@@ -210,16 +210,21 @@ func isNoResponders(msg *nats.Msg) bool {
 	return msg.Size() == size
 }
 
-// deliver passes a merged message to the program, or drops it.
-func (m *merger) deliver(s *mergedSub, msg *nats.Msg) {
-	d := delivery{msg: msg}
-	if msg.Reply != "" && m.extra != nil && (msg.Sub != s.own.sub || s.isProtected.Load()) {
-		d.route, m.extra.hasRequests = m.extra.replies, true
-		s.replies.Store(d.route)
+// deliver passes merged messages to the program, or drops them.
+func (m *merger) deliver(s *mergedSub, messages ...*nats.Msg) {
+	hasBecomeSlow := false
+	s.own.mu.Lock()
+	for _, msg := range messages {
+		d := delivery{msg: msg}
+		if msg.Reply != "" && m.extra != nil && (msg.Sub != s.own.sub || s.isProtected.Load()) {
+			d.route, m.extra.hasRequests = m.extra.replies, true
+			s.replies.Store(d.route)
+		}
+		isDropped := s.queue.add(d)
+		hasBecomeSlow, s.isSlow = hasBecomeSlow || isDropped && !s.isSlow, isDropped
 	}
-	wasSlow := s.isSlow
-	s.isSlow = s.queue.add(d)
-	if s.isSlow && !wasSlow {
+	s.own.mu.Unlock()
+	if hasBecomeSlow {
 		m.reportSlow(s)
 	}
 }

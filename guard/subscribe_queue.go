@@ -49,11 +49,10 @@ func (q *messageQueue) limits() (messages, bytes int) {
 // pendingSize returns the size of the payload and the headers.
 func pendingSize(msg *nats.Msg) int { return msg.Size() - len(msg.Subject) - len(msg.Reply) }
 
-// add adds a message without waiting, or counts it as dropped. After the end of the subscription, it does nothing.
+// add adds a message without waiting, or counts it as dropped. After the end of the subscription, it does nothing. The
+// caller holds own.mu.
 func (q *messageQueue) add(d delivery) (isDropped bool) {
 	size := pendingSize(d.msg)
-	q.own.mu.Lock()
-	defer q.own.mu.Unlock()
 	switch {
 	case *q.own.isClosed:
 		return false
