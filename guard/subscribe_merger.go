@@ -179,7 +179,7 @@ func (s *mergedSub) mergeBatch(from merge.Side, batch []*nats.Msg, now time.Time
 	fresh = batch[:0]
 	for _, msg := range batch {
 		var hold **nats.Msg
-		isNew, needsKey := s.sub.Sort(from, isNoResponders(msg))
+		isNew, needsKey := s.sub.Classify(from, isNoResponders(msg))
 		if needsKey {
 			isNew, hold = s.sub.Receive(from, keyOf(msg), msg.Size(), now)
 		}

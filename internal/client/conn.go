@@ -113,7 +113,7 @@ type watchState struct {
 
 func newConn(co *core, nc net.Conn, s server) *conn {
 	c := &conn{core: co, nc: nc, server: s, suspendedAtStart: co.cfg.Suspended(), Activity: liveness.NewActivity(co.base), closed: make(chan struct{})}
-	c.out.wake, c.watch.health = make(chan struct{}, 1), make(chan *connection.Loss, 1)
+	c.out.wake, c.watch.health = make(chan struct{}, 1), make(chan *connection.Loss, 2)
 	c.out.unconfirmed.limit = co.cfg.KeepUnconfirmed
 	c.stream = c.socket()
 	c.login.tls, _ = nc.(*tls.Conn) // Config.Dial may return a TLS connection

@@ -139,7 +139,7 @@ func (b *batch) handle(c *conn, op *wire.Op) {
 // merge handles a message of a subscription that may be on two lines.
 func (b *batch) merge(from merge.Side, op *wire.Op) {
 	var hold *heldMessage
-	isNew, needsKey := b.sub.merged.Sort(from, isNoResponders(op))
+	isNew, needsKey := b.sub.merged.Classify(from, isNoResponders(op))
 	if needsKey {
 		isNew, hold = b.sub.merged.Receive(from, keyOf(op), len(op.Subject)+len(op.Reply)+len(op.Content), b.now())
 	}

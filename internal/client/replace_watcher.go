@@ -55,12 +55,12 @@ func (w watcher) mayRecover(loss *connection.Loss) bool {
 	return loss.Cause.Stale() && canDetectRecovery && mayConfirmLater && !cfg.NoStandby
 }
 
-// reportHealth sends the supervisor the reason why the connection is stale, or nil if it is alive again.
+// reportHealth sends the supervisor the reason why the connection is stale, or nil if it is alive again. A late
+// supervisor must get both reports: the server may have lost its routes in between.
 func (w watcher) reportHealth(loss *connection.Loss) {
 	select {
-	case <-w.watch.health: // the supervisor has not received the last report, which this one cancels
-	default:
-		w.watch.health <- loss // does not block: only the watcher sends
+	case w.watch.health <- loss:
+	case <-w.closed:
 	}
 }
 

@@ -88,7 +88,7 @@ func (m *Machine) askEarly() {
 
 // compare starts a comparison if one is due.
 func (m *Machine) compare(scope merge.Scope) {
-	r := merge.Round{Scope: scope, HasSpare: m.spare.isOpen() && !m.spare.isOutdated}
+	r := merge.Round{Scope: scope, HasSpare: m.spare.isOpen() && !m.spare.hasOldLogin}
 	if m.spare.isOpen() {
 		r.InDoubt[merge.Own] = !m.works(merge.Own) || m.isLate(merge.Own)
 		r.InDoubt[merge.Spare] = !m.cfg.Adopts && m.isLate(merge.Spare) // otherwise it is never a main line
@@ -110,7 +110,7 @@ func (m *Machine) compareAt(r merge.Round) time.Time {
 		return soon
 	case c.isAwake, r.Scope == merge.LeaveScope, r.Scope != merge.NoScope && !r.HasSpare:
 		at := moment.First(c.summary.DueAt, c.began.Add(merge.Overlap))
-		if forcedAt := m.spare.move.since.Add(patience); forcedAt.After(c.ended) {
+		if forcedAt := m.spare.move.since.Add(settleTime); forcedAt.After(c.ended) {
 			at = moment.Min(at, forcedAt)
 		}
 		return moment.Max(soon, at)

@@ -9,18 +9,18 @@ import (
 )
 
 const (
-	// patience is the time for two lines to get in step, and for which a spare line stays after its last use. It does not
+	// settleTime is the time for two lines to get in step, and for which a spare line stays after its last use. It does not
 	// depend on the heartbeat: a fast heartbeat must not hurry a login.
-	patience = 2 * time.Second
+	settleTime = 2 * time.Second
 	// minLasting separates lasting connections from short-lived ones, whose server may end every connection at once.
-	minLasting = 2 * patience
+	minLasting = 2 * settleTime
 	// MaxSearch is how long a host that does not adopt keeps a stale line if no server answers. With the default
 	// heartbeat, its client library learns of the loss within 10 s, calls the program's handlers, and buffers messages.
-	MaxSearch = 4 * patience
+	MaxSearch = 4 * settleTime
 	// maxLeaving limits the wait for the last PONG, since published messages are queued meanwhile.
-	maxLeaving = 10 * patience
+	maxLeaving = 10 * settleTime
 	// ProbeLife is how long a probe counts. Servers soon close connections on which no client logs in.
-	ProbeLife = patience / 2
+	ProbeLife = settleTime / 2
 	// DefaultPausedWait is the default of Facts.PausedWait. Most pauses are shorter, for example those of a virtual
 	// machine that is moved to another host or saved.
 	DefaultPausedWait = 5 * time.Second
@@ -103,7 +103,8 @@ func (m *Machine) record(e Event) {
 
 func (m *Machine) do(a Action) { m.actions = append(m.actions, a) }
 
-// isDue reports whether t is set and has come. If it will come, the Step asks for a Tick.
+// isDue reports whether t is set and has come. If it will come, the Step asks for a Tick. So each rule that has
+// depended on the time runs again when its result can change.
 func (m *Machine) isDue(t time.Time) bool {
 	m.wakeAt(t)
 	return moment.IsDue(t, m.now)

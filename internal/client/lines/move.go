@@ -39,8 +39,8 @@ func (v move) loss() *connection.Loss {
 }
 
 func (m *Machine) mustMove() bool {
-	isUpToHost := !m.cfg.Adopts && m.own.leaveLoss != nil
-	return m.facts.Lines[merge.Own].Server.InLameDuck && !isUpToHost || !m.spare.move.behindSince.IsZero()
+	hasRequestedLeave := !m.cfg.Adopts && m.own.leaveLoss != nil
+	return m.facts.Lines[merge.Own].Server.InLameDuck && !hasRequestedLeave || !m.spare.move.behindSince.IsZero()
 }
 
 // judge chooses between the two lines after a comparison.
@@ -54,7 +54,7 @@ func (m *Machine) judge() {
 		m.spare.move.readyAt = time.Time{}
 	case round.Scope == merge.LeaveScope:
 		m.continueMove()
-	case m.spare.isOutdated:
+	case m.spare.hasOldLogin:
 		m.handOver()
 	case !sum.MayLeave || sum.MustStay:
 	case m.cfg.Adopts:
@@ -76,13 +76,13 @@ func (m *Machine) freeMemory() {
 	}
 }
 
-// handOver closes an outdated spare line as soon as the own line is in step with it.
+// handOver closes a spare line with an old login as soon as the own line is in step with it.
 func (m *Machine) handOver() {
 	if m.merges.round.InDoubt[merge.Own] {
 		return
 	}
 	m.spare.handoverSince = moment.First(m.spare.handoverSince, m.now)
-	if !m.merges.summary.NeedsSpare || m.now.Sub(m.spare.handoverSince) >= patience {
+	if !m.merges.summary.NeedsSpare || m.now.Sub(m.spare.handoverSince) >= settleTime {
 		m.closeSpare(false)
 	}
 }
@@ -90,7 +90,7 @@ func (m *Machine) handOver() {
 func (m *Machine) continueMove() {
 	v, sum, own := &m.spare.move, m.merges.summary, m.facts.Lines[merge.Own]
 	v.since = moment.First(v.since, m.merges.began)
-	canCompare, isForced := m.hasPeer() && !v.isCutOff, m.now.Sub(v.since) >= patience
+	canCompare, isForced := m.hasPeer() && !v.isCutOff, m.now.Sub(v.since) >= settleTime
 	if canCompare && (sum.SecondLacks || sum.MustStay && !own.Server.InLameDuck) { // the own server is still the better one
 		m.closeSpare(true)
 		return

@@ -79,7 +79,7 @@ func (m *Machine) recordEnded(e Event) {
 	m.lose(e)
 	m.outage.hasLeft = m.own.leaving.hasBegun() && e.Loss == m.own.leaveLoss
 	m.own.state, m.probe = absent, probe{} // the client library may use the probe's connection
-	m.spare.isOutdated, m.spare.handoverSince = m.spare.isOpen() && !m.cfg.Adopts, time.Time{}
+	m.spare.hasOldLogin, m.spare.handoverSince = m.spare.isOpen() && !m.cfg.Adopts, time.Time{}
 	m.merges.isOutdated = true
 }
 

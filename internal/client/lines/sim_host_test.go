@@ -141,7 +141,7 @@ func (h *host) receive(c *conn, a arrival) {
 		return
 	}
 	var hold *arrival
-	isNew, needsKey := s.Sort(from, false)
+	isNew, needsKey := s.Classify(from, false)
 	if needsKey {
 		isNew, hold = s.Receive(from, a.key, h.messageSize(), h.now())
 	}

@@ -45,7 +45,7 @@ var mistakes = []struct{ name, script, file, right, wrong string }{
 	{"the proxy leaves a paused server", "proxy waits for a paused server", "lines/own.go", "m.facts.PausedWait", "0"},
 	{"lines that have differed never rest", "rest after the lines have differed", "merge/merge.go", "s.MainBehind || s.SecondLacks", "s.MainBehind || s.MustStay"},
 	{"a handover forgets late copies", "late copy after a handover", "merge/merge.go", "m.overdueAfterPromotion()", "m.second.overdue"},
-	{"the last gap of a subscription is lost", "subscription ends with held messages", "merge/set.go", "s.collectGap()\n\tlast", "last"},
+	{"the last gap of a subscription is lost", "subscription ends with held messages", "merge/set.go", "if !s.isDraining {", "if false {"},
 }
 
 func TestMistakesAreFound(t *testing.T) {

@@ -14,9 +14,9 @@ import (
 type spareLine struct {
 	since time.Time
 	move  move
-	// isOutdated is set when a client library must dial again. Its new login may have other permissions, or belong to
+	// hasOldLogin is set when a client library must dial again. Its new login may have other permissions, or belong to
 	// another account. So this line stays only until the next own line is in step.
-	isOutdated    bool
+	hasOldLogin   bool
 	handoverSince time.Time // since when that own line answers, or zero
 }
 
@@ -63,7 +63,7 @@ func (m *Machine) setSpare(s spareLine) {
 func (m *Machine) dropUselessSpare() {
 	own, spare := m.facts.Lines[merge.Own], m.facts.Lines[merge.Spare]
 	hasLatestMessages := m.cfg.Adopts && (m.own.state != open || m.own.leaving.hasBegun())
-	isSuitable := m.spare.isOutdated || spare.Server.CanReplace(own.Server, m.isLost())
+	isSuitable := m.spare.hasOldLogin || spare.Server.CanReplace(own.Server, m.isLost())
 	if m.spare.isOpen() && !hasLatestMessages && (spare.HasFailed || !isSuitable) {
 		m.closeSpare(true)
 	}
@@ -81,7 +81,7 @@ func (m *Machine) closeSpare(hasFailed bool) {
 // provideSpare searches for a spare line or a probe, or closes a line that is not needed. It returns the scope of the
 // spare line.
 func (m *Machine) provideSpare() merge.Scope {
-	scope := m.neededScope()
+	scope := m.updateScope()
 	if m.spare.isOpen() && scope == merge.NoScope && !m.isStale() {
 		m.closeSpare(false)
 	}
@@ -93,7 +93,7 @@ func (m *Machine) provideSpare() merge.Scope {
 	case !m.probe.isOpen() && m.own.replacement == nil:
 		m.startSearch(request)
 	}
-	if m.spare.isOpen() && scope < merge.LeaveScope && !m.spare.isOutdated && !m.hasPeer() {
+	if m.spare.isOpen() && scope < merge.LeaveScope && !m.spare.hasOldLogin && !m.hasPeer() {
 		return merge.NoScope // it gets the subscriptions when the stale line is closed
 	}
 	return scope
@@ -103,7 +103,7 @@ func (m *Machine) hasPeer() bool {
 	return m.facts.Lines[merge.Spare].Server.IsPeerOf(m.facts.Lines[merge.Own].Server)
 }
 
-func (m *Machine) neededScope() merge.Scope {
+func (m *Machine) updateScope() merge.Scope {
 	n, f, doubt := &m.need, &m.facts, m.facts.Lines[merge.Own].Doubt
 	hasDoubt := f.HasOnDoubt && (m.isStale() || doubt.WasFlowing() && m.isDue(doubt.At(n.falseDoubts.Wait(m.now))))
 	if hasDoubt || n.hasDoubt {
@@ -122,7 +122,7 @@ func (m *Machine) neededScope() merge.Scope {
 		return merge.LeaveScope
 	case !n.doubtedAt.IsZero():
 		return merge.DoubtScope
-	case f.HasAlways, m.lingers(n.alwaysAt), m.isSearchingForAlways() && !m.isDue(n.alwaysAt.Add(patience)):
+	case f.HasAlways, m.lingers(n.alwaysAt), m.isSearchingForAlways() && !m.isDue(n.alwaysAt.Add(settleTime)):
 		return merge.AlwaysScope // also between short subscriptions, so that they do not cost a login each
 	}
 	return merge.NoScope
@@ -130,7 +130,7 @@ func (m *Machine) neededScope() merge.Scope {
 
 // lingers reports whether there is a spare line that stays, although it was last needed at the given time.
 func (m *Machine) lingers(neededAt time.Time) bool {
-	return m.spare.isOpen() && !m.isDue(neededAt.Add(patience))
+	return m.spare.isOpen() && !m.isDue(neededAt.Add(settleTime))
 }
 
 func (m *Machine) isSearchingForAlways() bool { return m.search.reason == search.ForAlways }

@@ -16,6 +16,8 @@
 // be wrong to deliver the copy that arrives first: the lines begin at different messages, and a route between two
 // servers can stall for a long time. Both would cause duplicates while nothing has failed.
 //
+// A Merge is for one subscription. A Set has those of a host, and sums them up for package lines.
+//
 // # Words
 //
 //	owes      A line owes the copy of a message that the other line has delivered.

@@ -43,10 +43,13 @@ func (t *Set[H, M]) Add(host H, kind Kind) *Sub[H, M] {
 // Remove removes a subscription that has ended, and discards its held messages.
 func (t *Set[H, M]) Remove(s *Sub[H, M]) {
 	s.Wake()
+	s.collectGap()
 	if s.merge != nil {
 		s.merge.DropSecond()
 	}
-	s.collectGap()
+	if !s.isDraining { // otherwise the lines have ended at different messages
+		s.collectGap()
+	}
 	last := len(t.all) - 1
 	t.all[s.index], t.all[last].index = t.all[last], s.index
 	t.all = slices.Delete(t.all, last, last+1)

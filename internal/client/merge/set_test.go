@@ -43,7 +43,7 @@ func (h *host) compare(scope Scope) Summary {
 
 func (h *host) receive(sub int, key Key, from ...Side) {
 	for _, side := range from {
-		if _, needsKey := h.All()[sub].Sort(side, false); needsKey {
+		if _, needsKey := h.All()[sub].Classify(side, false); needsKey {
 			h.All()[sub].Receive(side, key, 100, h.now)
 		}
 	}

@@ -134,10 +134,10 @@ func (s *Sub[H, M]) endLine(ended Side, now time.Time) {
 	s.collectGap()
 }
 
-// Sort decides about a message without its key, which costs time. If needsKey is true, call Receive.
+// Classify decides about a message without its key, which costs time. If needsKey is true, call Receive.
 //
 // isNoResponders is true for the status 503. It has no copy: a server sends it only on the line of the request.
-func (s *Sub[H, M]) Sort(from Side, isNoResponders bool) (deliver, needsKey bool) {
+func (s *Sub[H, M]) Classify(from Side, isNoResponders bool) (deliver, needsKey bool) {
 	s.kind.IsUsed = true
 	if s.merge == nil || isNoResponders {
 		return from == Own || s.kind.IsGroup, false
@@ -145,7 +145,7 @@ func (s *Sub[H, M]) Sort(from Side, isNoResponders bool) (deliver, needsKey bool
 	return false, true
 }
 
-// Receive handles a message for which Sort needs the key. The results are those of Merge.FromSecond.
+// Receive handles a message for which Classify needs the key. The results are those of Merge.FromSecond.
 func (s *Sub[H, M]) Receive(from Side, key Key, size int, now time.Time) (deliver bool, hold *M) {
 	if !s.isAwake { // saves the call
 		s.Wake()
