@@ -81,13 +81,13 @@ func (d *clientDriver) healthChanged(c *conn) {
 		c.close(c.stale)
 		return
 	}
-	from := c.answers.Sent
+	loss, from := c.stale, c.answers.Sent
 	d.input(func() {
-		if !c.isOpen() || (c.stale == nil) == (d.staleLoss == nil) { // a report cancels one that still waits
+		if !c.isOpen() {
 			return
 		}
-		d.staleLoss = c.stale
-		d.step(healthEvent(c.stale, from))
+		d.staleLoss = loss
+		d.step(healthEvent(loss, from))
 	})
 }
 
