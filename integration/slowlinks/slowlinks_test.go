@@ -5,6 +5,7 @@ package slowlinks
 
 import (
 	"os"
+	"runtime"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -94,6 +95,25 @@ func TestSlowIsNotDead(t *testing.T) {
 // virtual lets one scene in virtual time run at a time. They use a whole CPU, and the scenes in real time need the other.
 var virtual sync.Mutex
 
+// starting is held in awaitSpareCPU.
+var starting sync.Mutex
+
+// awaitSpareCPU lets scenes start one at a time, and more slowly while goroutines wait for a CPU. If all started at once,
+// a server could wait for seconds in Go's run queue, and its clients would be right to report that it hangs.
+func awaitSpareCPU() {
+	const step, maxLag, maxSteps = 30 * time.Millisecond, 10 * time.Millisecond, 10
+	starting.Lock()
+	defer starting.Unlock()
+	for range maxSteps {
+		due := time.Now().Add(step)
+		time.Sleep(step)
+		runtime.Gosched() // a timer puts its goroutine at the front of the run queue
+		if time.Since(due) < maxLag {
+			return
+		}
+	}
+}
+
 // compare runs the reference and each way in a scene of its own, and compares the bytes on their links.
 func (k task) compare(t *testing.T, shape shape, load load) {
 	if k.sockets || load.count > 2 {
@@ -103,6 +123,7 @@ func (k task) compare(t *testing.T, shape shape, load load) {
 	if !k.sockets {
 		virtual.Lock()
 		defer virtual.Unlock()
+		awaitSpareCPU()
 	}
 	ways := append([]way{{"reference", k.reference}}, k.ways...)
 	carried := make([]int, len(ways)) // 0 for a way that has failed, or that -run has not selected
@@ -115,6 +136,7 @@ func (k task) compare(t *testing.T, shape shape, load load) {
 		t.Run(w.name, func(t *testing.T) {
 			if k.sockets {
 				t.Parallel()
+				awaitSpareCPU()
 				play(t)
 			} else {
 				synctest.Test(t, play)
