@@ -59,6 +59,7 @@ func TestCopies(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for k := range times {
 				h := record(t, start(t), messages, uint64(k))
+				h.unsubClearsMax = name == "nats-server"
 				wrong := h.check()
 				for _, w := range wrong[:min(len(wrong), 10)] {
 					t.Error(w)

@@ -41,13 +41,16 @@ type bounds struct{ from, to counts }
 type history struct {
 	messages      int // of each publisher
 	subscriptions []*subscription
+	// unsubClearsMax is set for nats-server. At an UNSUB without a maximum, it clears the earlier maximum, and releases
+	// its lock before it ends the subscription. Any number of messages can arrive in between.
+	unsubClearsMax bool
 }
 
 // check returns the errors in a history.
 func (h *history) check() (wrong []string) {
 	groups := map[string]map[message]int{}
 	for _, s := range h.subscriptions {
-		wrong = append(wrong, s.check()...)
+		wrong = append(wrong, s.check(h.unsubClearsMax)...)
 		if s.queue == "" {
 			continue
 		}
@@ -74,13 +77,16 @@ func (h *history) check() (wrong []string) {
 }
 
 // check returns the errors in the messages of one subscription.
-func (s *subscription) check() (wrong []string) {
+func (s *subscription) check(unsubClearsMax bool) (wrong []string) {
 	say := func(what string, p, n int) {
 		wrong = append(wrong, fmt.Sprintf("%s: %s: message %d of %d (%s, %d of at most %d, may %v, must %v)", s.name, what, n, p, s.pattern, len(s.copies), s.max, s.may, s.must))
 	}
 	// If more than max messages arrived, the broker had not read the UNSUB in time. The subscription then ended when it
 	// did, before the PONG.
 	over := s.max > 0 && len(s.copies) > s.max
+	if over && unsubClearsMax { // only a message that was confirmed before the last UNSUB is too many
+		over = slices.ContainsFunc(s.copies[s.max:], func(c message) bool { return c.n < s.must.to[c.p] })
+	}
 	for p, got := range s.byPublisher() {
 		seen := map[int]bool{}
 		last := -1

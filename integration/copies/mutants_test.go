@@ -55,7 +55,7 @@ func TestMutants(t *testing.T) {
 					spans = append(spans, member)
 				}
 			}
-			wrong := strings.Join((&history{h.messages, spans}).check(), "\n")
+			wrong := strings.Join((&history{messages: h.messages, subscriptions: spans}).check(), "\n")
 			if !slices.ContainsFunc(m.words, func(w string) bool { return strings.Contains(wrong, ": "+w) }) {
 				t.Errorf("%s in a %s subscription is not found (%q)", name, kind, wrong)
 			}
