@@ -170,7 +170,7 @@ func (f *Feed) ackHandler(next int) func(*wire.Op) {
 		switch {
 		case op.Kind == wire.Pong && !f.Stored:
 			next++
-		case op.Kind == wire.Msg && bytes.Contains(op.Payload(), []byte(`"seq"`)): // a stream's error has no sequence number
+		case op.Kind == wire.Msg && bytes.Contains(op.Payload(), []byte(`"seq"`)) && !bytes.Contains(op.Payload(), []byte(`"error"`)):
 			n, _ = strconv.Atoi(strings.TrimPrefix(string(op.Subject), ackPrefix))
 		default:
 			return

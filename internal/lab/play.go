@@ -3,6 +3,7 @@ package lab
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"vigil/internal/lab/fault"
@@ -54,6 +55,9 @@ func (s *Stage) Play(ctx context.Context) error {
 	s.endClients()
 	for _, c := range s.Members {
 		c.Trace.Events, c.Trace.Taken, c.Trace.Ended, c.Trace.End = c.Record.Events(), taken, ended, end
+		if c.Streams {
+			c.Trace.Taken = takenWhileReading(c.Trace)
+		}
 	}
 	return nil
 }
@@ -202,4 +206,16 @@ func StartServer(ctx context.Context, s *Stage) error {
 		return nil
 	}
 	return s.connectFeed(ctx)
+}
+
+// takenWhileReading returns the messages that a reader of the stream must receive: its first one, and all that were
+// published after that had arrived. The numbers do not show where the reader began. The feed repeats messages that were
+// lost in an election, so the stream may have low numbers after the reader's start, and higher ones before it.
+func takenWhileReading(t Trace) []Number {
+	k := slices.IndexFunc(t.Events, func(e Event) bool { return e.Kind == EventReceived })
+	if k < 0 {
+		return t.Taken
+	}
+	first := t.Events[k]
+	return slices.DeleteFunc(slices.Clone(t.Taken), func(n Number) bool { return n.N != first.N && n.At.UnixNano() < first.At })
 }

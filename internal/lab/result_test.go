@@ -66,3 +66,29 @@ func TestLateAtTheEnd(t *testing.T) {
 		t.Errorf("with the last message: %+v", r)
 	}
 }
+
+// A reader has not missed the messages that the stream stored before its start, even if a lower number arrives later.
+func TestMissedByStreamReader(t *testing.T) {
+	for _, c := range []struct {
+		received []int // the first of them arrives between the publication of 3 and 4
+		missed   int
+	}{
+		{[]int{3, 0, 4, 5, 6}, 0},
+		{[]int{0, 4, 5, 6}, 0},
+		{[]int{3, 0, 5, 6}, 1},
+		{[]int{3}, 3},
+	} {
+		trace := Trace{Began: time.Unix(45, 0), Ended: time.Unix(100, 0), End: time.Unix(200, 0)}
+		for n := range 7 {
+			trace.Taken = append(trace.Taken, Number{N: n, At: time.Unix(int64(10*n), 0)})
+		}
+		for k, n := range c.received {
+			trace.Events = append(trace.Events, Event{Kind: EventReceived, N: n, At: time.Unix(int64(35+10*k), 0).UnixNano()})
+		}
+		trace.Taken = takenWhileReading(trace)
+		r, _ := trace.Measure()
+		if r.Missed != c.missed {
+			t.Errorf("received %v: %d missed, want %d", c.received, r.Missed, c.missed)
+		}
+	}
+}

@@ -136,9 +136,6 @@ func clientsOf(broker string) []lab.Contender {
 func measure(c *lab.ClientProcess) Result {
 	t := c.Trace
 	t.Taken = slices.DeleteFunc(slices.Clone(t.Taken), func(n lab.Number) bool { return n.At.After(t.Ended) })
-	if c.Streams {
-		t.Taken = takenWhileReading(t)
-	}
 	t.Rules = lab.Rules{ShouldClose: true, MaxDetection: c.MaxDetection, MaxDetectionKnown: true}
 	measured, conduct := t.Measure()
 	// At two servers, the power loss causes such a short gap that the longest one may have another cause.
@@ -151,18 +148,6 @@ func measure(c *lab.ClientProcess) Result {
 		r.Broken = lab.Broken(true, measured, conduct, lab.Exceptions{Protected: c.Redundant})
 	}
 	return r
-}
-
-// takenWhileReading returns the messages that a reader of the stream must receive: its first one, and all that were
-// published after that had arrived. The numbers do not show where the reader began. The feed repeats messages that were
-// lost in an election, so the stream may have low numbers after the reader's start, and higher ones before it.
-func takenWhileReading(t lab.Trace) []lab.Number {
-	k := slices.IndexFunc(t.Events, func(e lab.Event) bool { return e.Kind == lab.EventReceived })
-	if k < 0 {
-		return t.Taken
-	}
-	first := t.Events[k]
-	return slices.DeleteFunc(slices.Clone(t.Taken), func(n lab.Number) bool { return n.N != first.N && n.At.UnixNano() < first.At })
 }
 
 // firstArrival returns the milliseconds from the power loss until the client received a message that was published after
