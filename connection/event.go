@@ -34,7 +34,7 @@ const (
 	// previous attempt failed. Before the first attempt, Err is nil.
 	EventRetrying
 	// EventResumed: there is a connection again, and the broker has confirmed all subscriptions, except those that it
-	// does not allow. Sets Server, DeafFrom, DeafTo, Loss, PeerHeard, Unconfirmed, Attempt, PublishersAtRisk,
+	// does not allow. Sets Server, DeafFrom, DeafTo, Loss, PeerHeard, Unconfirmed, TakenBack, Attempt, PublishersAtRisk,
 	// QueueGroupsAtRisk and ConfirmedAtRisk. If the broker has refused subscriptions, it also sets Err, which wraps a
 	// *PermissionError for each of them.
 	EventResumed
@@ -183,6 +183,9 @@ type Event struct {
 	// that in Lost may be higher. For Closed it also counts messages that were not sent at all. For NoReceiver it
 	// counts the messages without a subscriber.
 	Unconfirmed Tally
+	// TakenBack counts the messages that had never left this machine, and are sent on the new connection. They are not in
+	// Unconfirmed. With the guard's ResendUnacknowledged, it includes messages that may arrive twice. Set for Resumed.
+	TakenBack Tally
 	// AtRisk has the unconfirmed messages themselves, in order. Set for Lost and NoReceiver, by publishers with
 	// Config.KeepUnconfirmed and without Config.Confirmed.
 	//
@@ -326,5 +329,8 @@ func (e Event) missing() string {
 func (e Event) writeUnconfirmed(b *strings.Builder) {
 	if e.Unconfirmed != (Tally{}) {
 		fmt.Fprintf(b, "; %v unconfirmed", e.Unconfirmed)
+	}
+	if e.TakenBack != (Tally{}) {
+		fmt.Fprintf(b, "; %v taken back and sent again", e.TakenBack)
 	}
 }

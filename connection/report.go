@@ -19,7 +19,8 @@ type Report struct {
 	At     time.Time // when the report was made
 	Status Status
 	// Stats counts what happened since Connect. For a guarded connection, it does not count messages sent,
-	// ServerErrors and Unknown, and Unconfirmed has only the bytes. There, Dropped counts the received messages that were
+	// ServerErrors and Unknown, and Unconfirmed is the sum of those in EventLost, before any are taken back. There,
+	// Dropped counts the received messages that were
 	// dropped for slow subscriptions, without their bytes.
 	Stats Stats
 

@@ -118,6 +118,7 @@ type Stats struct {
 	Deaf        time.Duration // total time in which messages may have been missed: the sum of Event.Deaf
 
 	Unconfirmed Tally // messages sent on connections that were lost, and never confirmed
+	TakenBack   Tally // messages that were taken back from lost connections, and sent again
 	Dropped     Tally // messages accepted by Publish that will not be sent
 
 	ServerErrors int64 // errors that the broker reported with -ERR

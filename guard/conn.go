@@ -17,6 +17,7 @@ import (
 	"vigil/heartbeat"
 	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
+	"vigil/internal/client/takeback"
 )
 
 // conn is the transport that nats.go uses, below its TLS and WebSocket. With it, the guard sees when data arrives, and
@@ -45,6 +46,7 @@ type conn struct {
 	holding     atomic.Bool               // Write puts data into held, not into the socket
 	interrupted atomic.Bool               // startHolding has interrupted a write with a deadline
 	held        heldWrites                // data that the socket has not accepted
+	published   published                 // messages that it has accepted
 	// partlyWritten is set if the socket has accepted only a part of the last write. keptUnflushed is set when
 	// keepUnflushed has added nats.go's buffer to held.
 	partlyWritten, keptUnflushed atomic.Bool
@@ -87,7 +89,8 @@ type conn struct {
 type ping struct {
 	requested time.Time // before the PING was written
 	sent      time.Time
-	end       int64 // writtenBytes up to the end of the PING; 0 until it is written
+	before    connection.Tally // the messages that its PONG confirms; guarded by published.mu
+	end       int64            // writtenBytes up to the end of the PING; 0 until it is written
 }
 
 const (
@@ -106,6 +109,7 @@ func newConn(g *guard, nc net.Conn, server string) *conn {
 	c.allowReport = sync.OnceFunc(func() { close(c.mayReport) })
 	c.pongs.PingSent = time.Now()
 	c.path = liveness.NewPath(nc, c.Activity)
+	c.published.log = takeback.NewLog(nc, &c.Activity.Sent, g.cfg.ResendUnacknowledged)
 	if !c.Activity.KnowsTCP() {
 		// Without TCP_INFO, only finished writes show that the server is alive. With a large send buffer, writes would
 		// also finish if the server were dead.
@@ -199,8 +203,21 @@ func (c *conn) Write(b []byte) (written int, err error) {
 	}
 }
 
-// writeSocket writes b to the socket, in chunks if the kernel has no TCP_INFO.
+// writeSocket writes b to the socket, and records its messages.
 func (c *conn) writeSocket(b []byte) (written int, err error) {
+	if !c.plain.Load() {
+		return c.writeChunks(b)
+	}
+	c.published.writing.Lock()
+	defer c.published.writing.Unlock()
+	offset := c.Activity.Sent.Load()
+	written, err = c.writeChunks(b)
+	c.published.add(b, written, offset)
+	return written, err
+}
+
+// writeChunks writes b in chunks if the kernel has no TCP_INFO.
+func (c *conn) writeChunks(b []byte) (written int, err error) {
 	if c.Activity.KnowsTCP() {
 		return c.Socket.Write(b)
 	}
@@ -294,7 +311,7 @@ func (c *conn) closeWith(loss *connection.Loss) {
 		stale := c.stale.Load()
 		if stale != nil {
 			loss = stale.loss
-			c.guard.addStaleWritesToOutage(c)
+			c.guard.addStaleWritesToOutage(c, c.takeBack())
 		} else {
 			c.fillMissing(loss)
 		}

@@ -53,7 +53,8 @@
 //
 // Config.OnEvent gets the events of package connection: Connected, Suspect, Alive, Lost with its cause, Retrying,
 // Resumed with the deaf window (the time in which messages may have been missed), Promise (the detection time has
-// changed) and Closed. Event.Unconfirmed counts only bytes, not messages. nats.go calls the program's own handlers when
+// changed) and Closed. With TLS or a WebSocket, Event.Unconfirmed counts only bytes.
+// nats.go calls the program's own handlers when
 // the connection is closed. nats.DisconnectErrHandler gets a *connection.Loss. For a stale connection, errors.Is also
 // finds nats.ErrStaleConnection in it.
 //

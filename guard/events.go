@@ -148,6 +148,7 @@ func (g *guard) onLoss(c *conn, kind lines.EventKind, loss *connection.Loss) {
 		g.driver.lose(kind, loss)
 	case c.watched.Load(): // c was lost before its subscriptions were confirmed: a failed attempt
 		g.lastErr = loss
+		g.outage.unconfirmed = g.outage.unconfirmed.Plus(c.published.unconfirmed()) // it has sent the held messages
 	}
 }
 

@@ -29,6 +29,13 @@ type Config struct {
 	// cannot detect a proxy on another machine that is close to the servers, such as a load balancer: set -1 there.
 	PausedWait time.Duration
 
+	// ResendUnacknowledged saves the last one or two messages before a power loss, and can cause duplicates.
+	//
+	// When the guard leaves a server whose machine does not acknowledge, it always publishes those messages again that have
+	// never left this machine. With this field, it adds those that have left, but were not acknowledged by TCP. They arrive
+	// twice if only the acknowledgement was lost. Both need Linux, and a connection without TLS, WebSocket or a proxy.
+	ResendUnacknowledged bool
+
 	// OnEvent is called with each event, one after another. The connection does not wait for it. If OnEvent is slow and
 	// more than 256 events are queued, the oldest are dropped and counted in Event.Missed.
 	OnEvent func(connection.Event)
@@ -57,8 +64,8 @@ func Option(cfg Config) nats.Option {
 //
 //	if since, deaf := guard.Status(nc).Deaf(); deaf {
 //
-// In the result, Unconfirmed counts only bytes. For a connection without a guard, Status returns the zero Status, whose
-// Deaf returns true.
+// With TLS or a WebSocket, Unconfirmed counts only bytes. For a connection without a guard, Status returns the zero Status,
+// whose Deaf returns true.
 func Status(nc *nats.Conn) connection.Status {
 	if g := guardOf(nc); g != nil {
 		return g.status()

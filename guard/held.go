@@ -8,13 +8,13 @@ import (
 	"math"
 	"os"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
 
 	"vigil/internal/client/lines"
+	"vigil/internal/client/takeback"
 )
 
 // heldWrites has data of nats.go that the socket has not accepted: writes on a stale or lost connection, and what
@@ -118,7 +118,7 @@ func (h *heldWrites) addLocked(b []byte, written int) {
 func (c *conn) holdsData() bool {
 	c.held.mu.Lock()
 	defer c.held.mu.Unlock()
-	return len(c.held.data) > 0
+	return len(c.held.data) > 0 || len(c.published.takenBackMessages()) > 0
 }
 
 // isHeldFull reports whether more data is held than nats.go would buffer while it reconnects.
@@ -153,7 +153,7 @@ func (c *conn) release(deadline time.Time) {
 func (h *heldWrites) dropSent(n int) {
 	start, end := 0, h.restLen
 	for end < n { // find the operation that contains the last of these bytes
-		length, _ := operation(h.data[end:])
+		length, _ := takeback.Operation(h.data[end:])
 		start, end = end, end+length
 		h.head = nil
 	}
@@ -163,18 +163,18 @@ func (h *heldWrites) dropSent(n int) {
 	}
 }
 
-// unsent returns the messages that are held on c and on earlier connections, the oldest first. A message of which only
+// unsent returns the messages that were taken back or are held on c and on earlier connections, the oldest first. A message of which only
 // the first part was sent is included, because the server cannot have it.
 func (c *conn) unsent() (all []byte) {
 	if c == nil {
 		return nil
 	}
-	all = c.previous.unsent()
+	all = append(c.previous.unsent(), c.published.takenBackMessages()...)
 	h := &c.held
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for data := slices.Concat(h.head, h.data); len(data) > 0; {
-		length, publishes := operation(data)
+		length, publishes := takeback.Operation(data)
 		if publishes {
 			all = append(all, data[:length]...)
 		}
@@ -183,30 +183,12 @@ func (c *conn) unsent() (all []byte) {
 	return all
 }
 
-// operation returns the length of the first operation of the NATS protocol in data, and whether it publishes a
-// message.
-func operation(data []byte) (length int, publishes bool) {
-	end := bytes.IndexByte(data, '\n') + 1
-	if end == 0 {
-		return len(data), false
-	}
-	line := bytes.TrimRight(data[:end], "\r\n")
-	if !bytes.HasPrefix(line, []byte("PUB ")) && !bytes.HasPrefix(line, []byte("HPUB ")) {
-		return end, false
-	}
-	size, err := strconv.ParseUint(string(line[bytes.LastIndexByte(line, ' ')+1:]), 10, 31)
-	if length = end + int(size) + len("\r\n"); err != nil || length > len(data) {
-		return len(data), false
-	}
-	return length, true
-}
-
 // sendUnsent publishes the messages that were held on earlier connections. It is called before each write; next is the
 // data of that write. After the login, nats.go first writes its subscriptions, one in each write, and then the
 // messages from its reconnect buffer. The held messages are older than the buffered ones. So sendUnsent sends them
 // after the subscriptions and before that buffer.
 func (c *conn) sendUnsent(next []byte) error {
-	length, _ := operation(next)
+	length, _ := takeback.Operation(next)
 	subscribes := bytes.HasPrefix(next, []byte("SUB ")) || bytes.HasPrefix(next, []byte("UNSUB "))
 	if !c.loginTried.Load() || subscribes && length == len(next) {
 		return nil

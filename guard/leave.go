@@ -71,3 +71,17 @@ func (c *conn) sendHeldBeforeClose() {
 		c.release(deadline)
 	}
 }
+
+// takeBack is called when a stale connection ends. It does nothing unless another connection can send the messages.
+func (c *conn) takeBack() connection.Tally {
+	if !c.canResend() || c.guard.isClosedForGood() {
+		return connection.Tally{}
+	}
+	return c.published.takeBack()
+}
+
+// canResend reports whether the messages of c can be sent on the next connection.
+func (c *conn) canResend() bool {
+	o := c.guard.hooks.options
+	return o.AllowReconnect && o.ReconnectBufSize >= 0 && c.plain.Load() && !c.guard.isDraining()
+}

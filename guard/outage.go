@@ -25,13 +25,13 @@ func (c *conn) knownIdentity() serverIdentity {
 	return c.identity
 }
 
-// outage collects the facts for an EventResumed, from the loss of the connection in use. Attempts that fail do not
-// change it.
+// outage collects the facts for an EventResumed, from the loss of the connection in use.
 type outage struct {
 	liveness.Outage
 	server      serverIdentity // of the lost connection
 	address     string         // its conn.address
 	unconfirmed connection.Tally
+	takenBack   connection.Tally
 	withHeld    connection.Tally // unconfirmed with the writes of the stale time; zero if the connection was not stale
 }
 
@@ -44,7 +44,7 @@ func (o outage) describe(e *connection.Event, c *conn) {
 	switch {
 	case o.IsRevived:
 	case c.plain.Load():
-		e.Unconfirmed = o.unconfirmed
+		e.Unconfirmed, e.TakenBack = o.unconfirmed, o.takenBack
 	default: // c cannot send held messages
 		e.Unconfirmed = cmp.Or(o.withHeld, o.unconfirmed)
 	}
@@ -62,11 +62,8 @@ func (g *guard) addSubscriptionsToOutage() {
 }
 
 // addStaleWritesToOutage is called when the stale connection c is closed. Writes that were not held are unconfirmed, too.
-func (g *guard) addStaleWritesToOutage(c *conn) {
+func (g *guard) addStaleWritesToOutage(c *conn, takenBack connection.Tally) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.outage.withHeld = c.unconfirmed()
-	if !c.holding.Load() {
-		g.outage.unconfirmed = g.outage.withHeld
-	}
+	g.outage.unconfirmed, g.outage.withHeld, g.outage.takenBack = c.unconfirmed(), c.unconfirmedBytes(), takenBack
 }

@@ -21,6 +21,7 @@ func (c *conn) sendPing() {
 	now := time.Now()
 	p := &ping{requested: now, sent: now}
 	c.pings = append(c.pings, p)
+	c.published.expectPing(&p.before)
 	// Owned by the connection. Ends when the PONG arrives, or when the connection has ended and no write holds
 	// nats.go's lock.
 	go func() {
@@ -132,6 +133,7 @@ func (c *conn) pingAnswered(p *ping, answered bool) {
 				p.sent = heard
 			}
 			c.confirmed = p.end
+			c.published.confirm(&p.before)
 			c.answered.Add(p.requested, now)
 			c.pongs = liveness.PongTimes{PingSent: p.sent, RTT: now.Sub(p.sent), Received: c.Activity.Received.Load()}
 			c.path.AddPong(p.sent, now)
@@ -149,9 +151,17 @@ func (c *conn) pingAnswered(p *ping, answered bool) {
 	}
 }
 
-// unconfirmed returns the number of bytes that the server may not have received. It returns zero if they are so few
-// that they may all belong to PINGs.
+// unconfirmed returns the messages that the server may or may not have, or with TLS and WebSocket only their bytes.
 func (c *conn) unconfirmed() connection.Tally {
+	if c.plain.Load() {
+		return c.published.unconfirmed()
+	}
+	return c.unconfirmedBytes()
+}
+
+// unconfirmedBytes returns the number of bytes that the server may not have received, also held ones. It returns zero if
+// they are so few that they may all belong to PINGs.
+func (c *conn) unconfirmedBytes() connection.Tally {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if n := c.writtenBytes.Load() - c.confirmed; n > int64(len(c.pings)+1)*maxPingSize {

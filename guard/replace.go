@@ -51,7 +51,7 @@ func (c *conn) markStale(loss *connection.Loss) (holds bool) {
 	g, o := c.guard, c.guard.hooks.options
 	c.fillMissing(loss)
 	reconnects := o.AllowReconnect && !g.isDraining()
-	holds = reconnects && c.plain.Load() && o.ReconnectBufSize >= 0
+	holds = c.canResend()
 	c.stale.Store(&staleness{loss: loss, aliveAgain: make(chan struct{}), delaysWrites: reconnects && !holds && !kernelAcknowledges(loss.Cause)})
 	if holds {
 		c.startHolding()

@@ -21,7 +21,8 @@
 //
 //   - queued. If the connection is lost now, the message is sent on the next connection, before later messages;
 //   - sent, but not confirmed. If the connection is lost now, the broker may or may not have
-//     received the message. By default it is not sent again, and it is counted in Event.Unconfirmed;
+//     received the message. By default it is not sent again, and it is counted in Event.Unconfirmed. On Linux, a message
+//     that has provably never left this machine is queued again, and counted in Event.TakenBack;
 //   - confirmed: the server has the message. With the default heartbeat this usually takes less than a second.
 //
 // A confirmation does not prove that the server has passed the message on. If a server of a cluster fails, confirmed

@@ -126,10 +126,11 @@ func (p *Publisher) PublishMsgSync(ctx context.Context, m *Msg) error {
 		if interrupted && p.cfg.Confirmed {
 			continue // the client sends the message again on the next connection
 		}
-		switch {
+		switch after := p.client.Stats(); {
 		case err == nil && watch.IsDropped():
 			return ErrDropped
-		case err == nil && p.client.Stats().Unconfirmed != before.Unconfirmed: // the connection was lost before Barrier was called
+		case err == nil && (after.Unconfirmed != before.Unconfirmed || after.TakenBack != before.TakenBack):
+			// The connection was lost before Barrier was called. A message that was taken back has no watch any more.
 			err = &InterruptedError{Loss: p.client.Status().Loss}
 		}
 		if err != nil {

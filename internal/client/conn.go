@@ -12,6 +12,7 @@ import (
 	"vigil/connection"
 	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
+	"vigil/internal/client/takeback"
 	"vigil/internal/wire"
 )
 
@@ -72,9 +73,10 @@ type outbound struct {
 	isDelayed   bool              // the same, until all servers know that the client has left its queue groups elsewhere
 
 	// Owned by the writer. The supervisor reads them after the writer has ended.
-	front        []byte      // control operations, which are written before the current chunk
-	written      int         // how many bytes of current were written; set when a write fails
-	collectTimer *time.Timer // fires after collectTime
+	log          *takeback.Log // the messages that may still be in the kernel; may be nil
+	front        []byte        // control operations, which are written before the current chunk
+	written      int           // how many bytes of current were written; set when a write fails
+	collectTimer *time.Timer   // fires after collectTime
 }
 
 // writerState describes what the writer does at the moment.
@@ -119,6 +121,9 @@ func newConn(co *core, nc net.Conn, s server) *conn {
 	c.login.tls, _ = nc.(*tls.Conn) // Config.Dial may return a TLS connection
 	liveness.LimitSendBuffer(nc, c.Activity)
 	c.tracker.path = liveness.NewPath(nc, c.Activity)
+	if !co.cfg.Resend { // which sends them again in any case
+		c.out.log = takeback.NewLog(nc, &c.Sent, false)
+	}
 	c.in.buffer.init()
 	return c
 }
@@ -147,7 +152,7 @@ func (c *conn) deafFrom() time.Time {
 
 // close closes the connection. Only the first call counts, and its loss is the reason. A Read or Write in progress
 // returns an error.
-func (c *conn) close(loss *connection.Loss) { c.end(loss, false) }
+func (c *conn) close(loss *connection.Loss) { c.end(loss, false, false) }
 
 // abandon closes the own line. If its server is only paused, it can still read the unconfirmed messages later. That
 // must not happen if the client or the program sends them again.
@@ -155,16 +160,20 @@ func (c *conn) abandon(loss *connection.Loss) {
 	c.core.mu.Lock()
 	hasOnlyCopy := c.tracker.unconfirmed().Messages > 0 && c.core.cfg.KeepUnconfirmed == 0
 	c.core.mu.Unlock()
-	c.end(loss, hasOnlyCopy && liveness.MayBePaused(loss.Cause))
+	c.end(loss, true, hasOnlyCopy && liveness.MayBePaused(loss.Cause))
 }
 
-func (c *conn) end(loss *connection.Loss, halfClose bool) {
+func (c *conn) end(loss *connection.Loss, isAbandoned, halfClose bool) {
 	c.closeOnce.Do(func() {
 		c.completeLoss(loss)
 		c.loss = loss
+		isStopped := false
+		if hasFailed := isAbandoned || c.stale.Load() != nil; hasFailed && c.core.ctx.Err() == nil {
+			isStopped = c.out.log.Stop() // sender.requeue calls Take
+		}
 		close(c.closed)
 		signal(c.core.wake) // it may be the spare line
-		if halfClose {
+		if halfClose && !isStopped {
 			drain := liveness.HalfClose(c.nc)
 			// Owned by the Client. Ends at the latest when Close cancels ctx; finishClosing waits for it.
 			c.core.halfClosed.Go(func() { drain(c.core.ctx) })

@@ -142,8 +142,8 @@
 //   - confirmed: a PONG came after it.
 //   - unconfirmed: it was written to the socket, and no PONG came. The server may have it. It is reported, and sent
 //     again only with Config.Resend.
-//   - queued: it was not written completely, so the server cannot have it. The next connection sends it, after the
-//     subscriptions.
+//   - queued: it was not written completely, or package takeback has found it in our kernel. So the server cannot have
+//     it. The next connection sends it, after the subscriptions.
 //
 // # Which server, and when
 //

@@ -98,7 +98,7 @@ func (cl *Client) resume(old *endedLine, next *conn, loss *connection.Loss, trie
 	}
 	e := connection.Event{
 		Kind: connection.EventResumed, At: next.login.confirmedAt, Server: next.server.String(), Loss: loss,
-		Unconfirmed: old.unconfirmed, PeerHeard: next.peerHeard(), Attempt: tries,
+		Unconfirmed: old.unconfirmed, TakenBack: old.takenBack, PeerHeard: next.peerHeard(), Attempt: tries,
 	}
 	cl.mu.Lock()
 	cl.describe(o, old.conn, next, &e)
@@ -119,17 +119,18 @@ func (cl *Client) describe(o liveness.Outage, old, next *conn, e *connection.Eve
 	e.ConfirmedAtRisk = old.info.Cluster != "" && o.HasMoved && !o.HasLeft && cl.cfg.Resend
 }
 
-// detach is called when the goroutines of the own line have ended. Its results are those of sender.takeBack.
-func (cl *Client) detach(c *conn) (unconfirmed connection.Tally, atRisk []connection.Message) {
+// detach is called when the goroutines of the own line have ended.
+func (cl *Client) detach(c *conn) leftovers {
+	unsent, _ := c.out.log.Take()
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	cl.own = nil
 	cl.dialer.servers.recordLoss(c.server.address, cmp.Or(c.stale.Load(), c.loss))
-	cl.takeBackReplies(c)
+	cl.requeueReplies(c)
 	if c.stale.Load() == nil {
 		cl.endUse(c, c.loss)
 	}
-	return cl.takeBack(c)
+	return cl.requeue(c, unsent)
 }
 
 // endUse ends the use of a connection. mu is held.

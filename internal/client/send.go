@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -20,6 +21,7 @@ type sender struct {
 	unconfirmedTotal connection.Tally // messages that were unconfirmed when their connection was lost, for all connections
 	unconfirmedNow   connection.Tally // the same for the last connection only; zero while connected
 	interruptedBy    *connection.Loss // of the last connection in use, or of a later spare line with unconfirmed replies
+	takenBack        connection.Tally // for all connections
 	dropped          connection.Tally // messages accepted by Publish that will not be sent
 
 	replyLine     atomic.Pointer[conn] // the spare line while it delivers, or nil
@@ -74,29 +76,42 @@ func (tx *sender) interrupt(c *conn, loss *connection.Loss, now time.Time) {
 	tx.out.markWaiting(now)
 }
 
-// takeBack queues the messages again that c has not written completely, and with Resend also the unconfirmed ones. The
-// goroutines of c have ended. mu is held.
-//
-// unconfirmed counts the messages that were written and not confirmed. atRisk has those that KeepUnconfirmed has kept.
-func (tx *sender) takeBack(c *conn) (unconfirmed connection.Tally, atRisk []connection.Message) {
-	unconfirmed = c.tracker.unconfirmed()
+// leftovers describes the messages of a connection that has ended.
+type leftovers struct {
+	unconfirmed connection.Tally     // the server may or may not have them
+	atRisk      []connection.Message // those that KeepUnconfirmed has kept
+	takenBack   connection.Tally     // they were written, but never left this machine
+}
+
+// requeue queues the messages of c again that its server cannot have, and with Resend also the unconfirmed ones. unsent is
+// the result of takeback.Log.Take. The goroutines of c have ended. mu is held.
+func (tx *sender) requeue(c *conn, unsent []byte) (left leftovers) {
+	defer tx.out.markWaiting(time.Now())
 	if tx.cfg.Resend {
+		left.unconfirmed = c.tracker.unconfirmed()
 		if c.out.current != nil { // without the messages that were not written completely
-			unconfirmed = unconfirmed.Minus(c.out.current.countUnwritten(c.out.written))
+			left.unconfirmed = left.unconfirmed.Minus(c.out.current.countUnwritten(c.out.written))
 		}
 		for _, ch := range slices.Backward(c.out.unconfirmed.takeUnconfirmed(c.tracker.confirmed)) {
 			tx.out.pushFront(ch)
 		}
-	} else {
-		atRisk = c.out.unconfirmed.unconfirmed(c.tracker.confirmed, c.out.current, c.out.written)
-		if ch := c.out.current; ch != nil { // messages that were not written completely are queued again
-			ch.keepUnwritten(c.out.written)
-			c.tracker.unsend(ch.tally)
-			tx.out.pushFront(ch)
-		}
-		unconfirmed = c.tracker.unconfirmed()
-		tx.unconfirmedTotal, tx.unconfirmedNow = tx.unconfirmedTotal.Plus(unconfirmed), unconfirmed
+		return left
 	}
-	tx.out.markWaiting(time.Now())
-	return unconfirmed, atRisk
+	left.atRisk = c.out.unconfirmed.unconfirmed(c.tracker.confirmed, c.out.current, c.out.written)
+	if ch := c.out.current; ch != nil {
+		ch.keepUnwritten(c.out.written)
+		c.tracker.unsend(ch.tally)
+		tx.out.pushFront(ch)
+	}
+	if len(unsent) > 0 {
+		ch := &chunk{buf: unsent, since: cmp.Or(c.stale.Load(), c.loss).At}
+		ch.keepUnwritten(0) // counts them
+		c.tracker.unsend(ch.tally)
+		tx.out.pushFront(ch)
+		left.takenBack, left.atRisk = ch.tally, left.atRisk[:max(0, len(left.atRisk)-int(ch.tally.Messages))]
+	}
+	left.unconfirmed = c.tracker.unconfirmed()
+	tx.unconfirmedTotal, tx.unconfirmedNow = tx.unconfirmedTotal.Plus(left.unconfirmed), left.unconfirmed
+	tx.takenBack = tx.takenBack.Plus(left.takenBack)
+	return left
 }

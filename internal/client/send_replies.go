@@ -47,8 +47,8 @@ func (tx *sender) awaitReplies(ctx context.Context) error {
 	})
 }
 
-// takeBackReplies queues the replies that c has not sent for the connection in use. c has ended. mu is held.
-func (tx *sender) takeBackReplies(c *conn) {
+// requeueReplies queues the replies that c has not sent for the connection in use. c has ended. mu is held.
+func (tx *sender) requeueReplies(c *conn) {
 	tx.replyLine.CompareAndSwap(c, nil)
 	for _, ch := range slices.Backward(c.out.replies.chunks) {
 		tx.out.pushFront(ch)
@@ -59,7 +59,7 @@ func (tx *sender) takeBackReplies(c *conn) {
 
 // endReplies is called when c, a spare line, is closed. It counts the replies that may be lost. mu is held.
 func (tx *sender) endReplies(c *conn) {
-	tx.takeBackReplies(c)
+	tx.requeueReplies(c)
 	if replies := c.tracker.unconfirmed(); replies.Messages > 0 {
 		tx.unconfirmedTotal, tx.interruptedBy = tx.unconfirmedTotal.Plus(replies), c.loss
 	}

@@ -25,9 +25,12 @@ func (w writer) run() {
 			}
 		}
 		if w.out.current == nil {
+			w.out.log.Add(nil, 0)
 			continue
 		}
+		offset := w.Sent.Load()
 		n, err := w.stream.Write(w.out.current.buf)
+		w.out.log.Add(w.out.current.buf[:n], offset)
 		if err != nil {
 			w.out.written = n
 			w.failWrite(err)

@@ -54,7 +54,8 @@ func (cl *Client) Stats() connection.Stats {
 		OutMessages: n.outMessages, OutBytes: n.outBytes,
 		Connections: n.connections.Load(), Losses: n.losses.Load(),
 		Reconnects: n.reconnects, SecondLines: n.secondLines, Deaf: n.deaf,
-		Unconfirmed: cl.unconfirmedTotal, Dropped: cl.dropped, ServerErrors: n.serverErrors.Load(), Unknown: n.unknown.Load(),
+		Unconfirmed: cl.unconfirmedTotal, TakenBack: cl.takenBack, Dropped: cl.dropped,
+		ServerErrors: n.serverErrors.Load(), Unknown: n.unknown.Load(),
 	}
 }
 

@@ -34,10 +34,9 @@ type supervisor struct {
 
 // endedLine has the facts for EventLost and EventResumed.
 type endedLine struct {
-	conn        *conn
-	unconfirmed connection.Tally
-	atRisk      []connection.Message
-	spare       *conn // at its end; may be nil
+	conn *conn
+	leftovers
+	spare *conn // at its end; may be nil
 }
 
 // supervise replaces the connection in use whenever that is necessary. It ends when the client is closed.
@@ -119,7 +118,7 @@ func (v *supervisor) handleEnd() {
 	v.cutOff.stop()
 	c.wg.Wait()
 	v.ended, v.staleLoss = &endedLine{conn: c, spare: v.spare.conn}, nil
-	v.ended.unconfirmed, v.ended.atRisk = v.client.detach(c)
+	v.ended.leftovers = v.client.detach(c)
 	if v.client.ctx.Err() == nil {
 		v.step(lines.Event{Kind: lines.Ended, Loss: c.loss, DeafFrom: c.deafFrom()})
 	}
@@ -205,7 +204,7 @@ func (v *supervisor) recordFailure(c *conn) {
 	cl := v.client
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
-	cl.takeBackReplies(c)
+	cl.requeueReplies(c)
 	if c.server.address != v.own.server.address {
 		cl.dialer.servers.moveLast(c.server.address)
 	}

@@ -68,7 +68,7 @@ var layers = [][]string{
 	{"internal/client/clienterr", "internal/client/sockerr"},
 	{"connection"},
 	{"health/...", "internal/client/eventfilter", "internal/overdue"},
-	{"internal/client/liveness"},
+	{"internal/client/liveness", "internal/client/takeback"},
 	{"internal/client/merge", "internal/client/search"},
 	{"internal/client/lines"},
 	{"guard", "internal/client"},

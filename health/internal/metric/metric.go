@@ -56,6 +56,8 @@ var clientMetrics = []struct {
 		value: func(r connection.Report) float64 { return float64(r.Stats.Unconfirmed.Messages) }},
 	{name: "unconfirmed_bytes_total", help: "Bytes sent on connections that were lost, and never confirmed.",
 		value: func(r connection.Report) float64 { return float64(r.Stats.Unconfirmed.Bytes) }},
+	{name: "taken_back_messages_total", help: "Messages taken back from connections that were lost, and sent again.",
+		value: func(r connection.Report) float64 { return float64(r.Stats.TakenBack.Messages) }},
 }
 
 // isNotGuard reports whether a client is Vigil's own, and not a connection of nats.go that package guard watches.

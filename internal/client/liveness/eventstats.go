@@ -31,6 +31,7 @@ func (n *eventStats) add(e connection.Event) {
 		n.attemptErr = nil
 		n.stats.Connections++
 		n.stats.Reconnects++
+		n.stats.TakenBack = n.stats.TakenBack.Plus(e.TakenBack)
 		n.stats.Deaf += e.Deaf()
 	case connection.EventSuspect:
 		n.suspicions++

@@ -99,6 +99,7 @@ func attributes(e connection.Event) []slog.Attr {
 	counts := e.Kind == connection.EventLost || e.Kind == connection.EventResumed || e.Kind == connection.EventClosed
 	add(e.Unconfirmed.Messages > 0 || counts && e.Unconfirmed.Bytes == 0, slog.Int64("unconfirmed", e.Unconfirmed.Messages))
 	add(e.Unconfirmed.Bytes > 0, slog.Int64("unconfirmed_bytes", e.Unconfirmed.Bytes))
+	add(e.TakenBack.Messages > 0, slog.Int64("taken_back", e.TakenBack.Messages))
 	add(e.Dropped.Messages > 0, slog.Int64("dropped", e.Dropped.Messages))
 	add(e.Late > 0, slog.Int64("late", e.Late))
 	add(e.Attempt > 0, slog.Int("attempt", e.Attempt))

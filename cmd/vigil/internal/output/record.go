@@ -55,6 +55,7 @@ type Record struct {
 	DeafFrom    time.Time `json:"deaf_from,omitzero"`
 	DeafTo      time.Time `json:"deaf_to,omitzero"`
 	Unconfirmed int64     `json:"unconfirmed,omitempty"`   // messages that the broker has not confirmed
+	TakenBack   int64     `json:"taken_back,omitempty"`    // messages that had never left, and are sent again
 	Missed      int       `json:"events_missed,omitempty"` // events that were dropped before this one
 	Text        string    `json:"text,omitempty"`          // the event as a line of text
 	Error       string    `json:"error,omitempty"`
@@ -100,7 +101,8 @@ func MessageOf(m *subscriber.Msg, at time.Time) Record {
 // EventOf returns the record of an event.
 func EventOf(e subscriber.Event) Record {
 	r := Record{Type: "event", Time: e.At, Event: e.Kind.String(), Server: e.Server, Attempt: e.Attempt,
-		DeafFrom: e.DeafFrom, DeafTo: e.DeafTo, Unconfirmed: e.Unconfirmed.Messages, Missed: e.Missed, Subject: e.Subject, Text: e.String(),
+		DeafFrom: e.DeafFrom, DeafTo: e.DeafTo, Unconfirmed: e.Unconfirmed.Messages, TakenBack: e.TakenBack.Messages,
+		Missed: e.Missed, Subject: e.Subject, Text: e.String(),
 		QueueGroupsAtRisk: e.QueueGroupsAtRisk, PublishersAtRisk: e.PublishersAtRisk, Dropped: e.Dropped.Messages}
 	switch {
 	case e.Loss != nil:
