@@ -121,6 +121,9 @@ type Stats struct {
 	TakenBack   Tally // messages that were taken back from lost connections, and sent again
 	Dropped     Tally // messages accepted by Publish that will not be sent
 
+	Repeats int64 // attempts of guard.Repeat or publisher.Repeat, without the first one of each call
+	Saved   int64 // messages that a second line has delivered while the main line could not
+
 	ServerErrors int64 // errors that the broker reported with -ERR
 	Unknown      int64 // messages received for a subscription that has ended
 }

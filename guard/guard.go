@@ -13,6 +13,7 @@ import (
 	"vigil/heartbeat"
 	"vigil/internal/client/lines"
 	"vigil/internal/client/liveness"
+	"vigil/internal/client/repeat"
 	"vigil/internal/client/search"
 )
 
@@ -96,6 +97,7 @@ func (r reporter) Report() connection.Report {
 	report.Stats.InMessages = int64(atomic.LoadUint64(&r.nc.InMsgs))
 	report.Stats.InBytes = int64(atomic.LoadUint64(&r.nc.InBytes))
 	report.Stats.Dropped.Messages = g.drops.update()
+	report.Stats.Repeats = g.repeater.Repeats()
 	if m := g.merger.Load(); m != nil {
 		report.Stats.SecondLines = m.adopted.Load()
 	}
@@ -128,6 +130,7 @@ type guard struct {
 
 	drops    dropCounter
 	resolver search.Resolver
+	repeater repeat.Repeater
 
 	merger atomic.Pointer[merger] // nil without a Subscription; changed with mu held
 	parent *guard                 // for an extra connection, the guard of the program's connection; else nil

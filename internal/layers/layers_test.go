@@ -65,7 +65,7 @@ var layers = [][]string{
 	{"auth", "internal/programs/cli", "internal/programs/doctor/...", "internal/jsapi", "internal/renamemodule", "internal/testsupport/testenv/pki"},
 
 	// The clients.
-	{"internal/client/clienterr", "internal/client/sockerr"},
+	{"internal/client/clienterr", "internal/client/repeat", "internal/client/sockerr"},
 	{"connection"},
 	{"health/...", "internal/client/eventfilter", "internal/overdue"},
 	{"internal/client/liveness", "internal/client/takeback"},

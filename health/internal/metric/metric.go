@@ -34,6 +34,8 @@ var clientMetrics = []struct {
 		appliesTo: HasRedundant, value: protected},
 	{name: "second_lines_total", help: "Connections on which the client has subscribed while another one was still open.",
 		value: func(r connection.Report) float64 { return float64(r.Stats.SecondLines) }},
+	{name: "saved_messages_total", help: "Messages that a second line has delivered while the main line could not.",
+		value: func(r connection.Report) float64 { return float64(r.Stats.Saved) }},
 	{name: "round_trip_seconds", help: "How long the broker took to answer the last PING.",
 		value: func(r connection.Report) float64 { return r.Status.RTT.Seconds() }},
 	{name: "received_messages_total", help: "Messages received.",
@@ -58,6 +60,8 @@ var clientMetrics = []struct {
 		value: func(r connection.Report) float64 { return float64(r.Stats.Unconfirmed.Bytes) }},
 	{name: "taken_back_messages_total", help: "Messages taken back from connections that were lost, and sent again.",
 		value: func(r connection.Report) float64 { return float64(r.Stats.TakenBack.Messages) }},
+	{name: "repeats_total", help: "Attempts of Repeat, without the first one of each call.",
+		value: func(r connection.Report) float64 { return float64(r.Stats.Repeats) }},
 }
 
 // isNotGuard reports whether a client is Vigil's own, and not a connection of nats.go that package guard watches.

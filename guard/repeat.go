@@ -1,0 +1,102 @@
+package guard
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"vigil/connection"
+	"vigil/internal/client/repeat"
+	"vigil/internal/jsapi"
+)
+
+// Repeat runs call, and runs it again while there is no result: after wait, after twice that, and then every four times
+// that. Earlier attempts continue, and the first result wins. So a request, a read of a bucket or a write to a stream
+// survives the death of any server of a cluster, also with TLS or behind a proxy:
+//
+//	entry, err := guard.Repeat(ctx, nc, 250*time.Millisecond, func(ctx context.Context) (jetstream.KeyValueEntry, error) {
+//		return kv.Get(ctx, "price")
+//	})
+//
+// Choose wait above the usual time of the call. If it is 0 or less, call runs once. Give ctx a deadline of 15 s: JetStream
+// can need 12 s to elect a leader. For a connection without a guard, Repeat returns an error and does not run call.
+//
+// # Which calls are safe
+//
+// Use Repeat only if a second or late execution does no harm. Give a write to a stream an ID with jetstream.WithMsgID,
+// the same for all attempts. KeyValue.Put has no ID, so a late copy could overwrite a newer value: publish to
+// "$KV.BUCKET.KEY" with an ID instead. KeyValue.Create and Update may report a conflict with their own first copy.
+//
+// Attempts run concurrently, so they must not share a *nats.Msg. Repeat cancels their context when it returns, and does
+// not wait for them. So do not change their data afterwards, and return nothing that still needs this context, such as a
+// watcher. If call panics, Repeat panics with an error that has the value and the stack. If Repeat has already returned,
+// that panic ends the program.
+//
+// # Errors
+//
+// An error of call is a result, except for: no responders, no response from a stream, a timeout, a lost connection, and
+// JetStream's temporary errors, such as "temporarily unavailable" and "duplicate message id is in process". So a request
+// to a service that does not exist fails only when ctx ends. Then errors.Is finds both the error of ctx and the latest of
+// those errors. A call that has failed may still have been executed.
+//
+// Repeats wait while the connection is lost. After Drain or Close, only the running attempts can bring a result.
+//
+// # Load
+//
+// All calls on a connection share a budget: n calls make at most 3n + 256 attempts. Retries within call are not counted:
+// turn those of Publish off with jetstream.WithRetryAttempts(0). If the budget is used up, a call is still repeated
+// twice: after wait, and after nine tenths of its time, or 15 s if that is sooner. Without a deadline, it then ends when
+// all its attempts have failed. Stats.Repeats of [Client] counts the repeats.
+func Repeat[T any](ctx context.Context, nc *nats.Conn, wait time.Duration, call func(context.Context) (T, error)) (T, error) {
+	g := guardOf(nc)
+	if g == nil {
+		var none T
+		return none, errors.New("guard: repeat: the connection has no guard; add guard.Option to nats.Connect")
+	}
+	return repeat.Do(ctx, &g.repeater, repeatConn{g}, wait, call)
+}
+
+// repeatConn is a repeat.Conn. It calls no method of nats.Conn, since those may wait for a blocked write.
+type repeatConn struct{ g *guard }
+
+func (c repeatConn) State() repeat.State {
+	if c.g.isDraining() || c.g.isClosedForGood() {
+		return repeat.Closing
+	}
+	if s := c.g.status().State; s == connection.StateConnected || s == connection.StateSuspect {
+		return repeat.Connected
+	}
+	return repeat.Lost
+}
+
+func (c repeatConn) Done() <-chan struct{} { return c.g.closed }
+
+func (c repeatConn) ErrClosed() error {
+	if c.g.isDraining() {
+		return nats.ErrConnectionDraining
+	}
+	return nats.ErrConnectionClosed
+}
+
+// temporaryErrors do not end a call of Repeat.
+var temporaryErrors = []error{
+	nats.ErrNoResponders, nats.ErrNoStreamResponse, jetstream.ErrNoStreamResponse,
+	nats.ErrTimeout, nats.ErrAsyncPublishTimeout, jetstream.ErrAsyncPublishTimeout,
+	nats.ErrDisconnected, nats.ErrReconnectBufExceeded, nats.ErrStaleConnection,
+	nats.ErrConnectionDraining, // an earlier attempt may still get its answer
+}
+
+func (repeatConn) IsTemporary(err error) bool {
+	if e := (*jetstream.APIError)(nil); errors.As(err, &e) {
+		return jsapi.IsTemporary(&jsapi.Error{Code: e.Code, ErrCode: int(e.ErrorCode), Description: e.Description})
+	}
+	if e := (*nats.APIError)(nil); errors.As(err, &e) {
+		return jsapi.IsTemporary(&jsapi.Error{Code: e.Code, ErrCode: int(e.ErrorCode), Description: e.Description})
+	}
+	var loss *connection.Loss // of a write that has failed
+	return errors.As(err, &loss) || slices.ContainsFunc(temporaryErrors, func(e error) bool { return errors.Is(err, e) })
+}

@@ -1,0 +1,53 @@
+package repeat
+
+import (
+	"sync"
+	"sync/atomic"
+)
+
+// State shows whether a connection can carry repeats.
+type State uint8
+
+// The states.
+const (
+	Connected State = iota
+	Lost            // repeats wait
+	Closing         // closed or draining: there are no more repeats
+)
+
+// Conn is the connection that the attempts use. Its methods must not wait.
+type Conn interface {
+	State() State
+	// Done returns a channel that is closed when the connection is closed for good.
+	Done() <-chan struct{}
+	// ErrClosed returns the error for a call that the state Closing has ended.
+	ErrClosed() error
+	// IsTemporary reports whether another attempt may succeed after err.
+	IsTemporary(err error) bool
+}
+
+// Repeater is the state that all calls on one connection share. The zero value is ready to use.
+type Repeater struct {
+	repeats atomic.Int64
+
+	once    sync.Once
+	spent   chan struct{} // the pool: a send takes a repeat, so calls wait for one in order
+	watcher chan struct{} // has a token while a call polls a lost connection; the other calls wait here
+}
+
+// Repeats returns the number of attempts so far, without the first one of each call.
+func (r *Repeater) Repeats() int64 { return r.repeats.Load() }
+
+func (r *Repeater) init() {
+	r.spent, r.watcher = make(chan struct{}, poolSize), make(chan struct{}, 1)
+}
+
+// refill puts n repeats into the pool, as far as it has space.
+func (r *Repeater) refill(n int) {
+	for range n {
+		select {
+		case <-r.spent:
+		default:
+		}
+	}
+}
