@@ -1,0 +1,142 @@
+package takeback
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"vigil/internal/failover"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/wire"
+)
+
+func TestMain(m *testing.M) {
+	testenv.SideBySide(64) // they wait for TCP's timers
+	m.Run()
+}
+
+// link is a TCP connection with a Log at the client.
+type link struct {
+	*Log
+	t              *testing.T
+	client, server *net.TCPConn
+	sent           atomic.Int64
+}
+
+func newLink(t *testing.T, unacknowledged bool) *link {
+	listener := testenv.MustGet[net.Listener](t)(net.Listen("tcp", "127.0.0.1:0"))
+	defer listener.Close()
+	l := &link{t: t, client: testenv.MustGet[net.Conn](t)(net.Dial("tcp", listener.Addr().String())).(*net.TCPConn)}
+	l.server = testenv.MustGet[net.Conn](t)(listener.Accept()).(*net.TCPConn)
+	t.Cleanup(func() { l.client.Close(); l.server.Close() })
+	if l.Log = NewLog(l.client, &l.sent, unacknowledged); l.Log == nil {
+		t.Skip("UNSUPPORTED: the kernel has no TCP_INFO")
+	}
+	return l
+}
+
+func (l *link) write(ops []byte) {
+	n, err := l.client.Write(ops)
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	l.Add(ops, l.sent.Add(int64(n))-int64(n))
+}
+
+func (l *link) isUnanswered() (is bool) {
+	_ = l.socket.raw.Control(func(fd uintptr) { is = failover.ReadTCP(int(fd)).IsUnanswered() })
+	return is
+}
+
+// setCut makes c drop all packets that arrive, or ends that.
+func (l *link) setCut(c *net.TCPConn, isCut bool) {
+	filter := unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: 1 << 50} // the number of bytes to accept
+	if isCut {
+		filter.K = 0
+	}
+	raw, _ := c.SyscallConn()
+	_ = raw.Control(func(fd uintptr) { // Stop may have closed it
+		if err := unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: 1, Filter: &filter}); err != nil {
+			l.t.Skipf("UNSUPPORTED: no packet filters: %v", err)
+		}
+	})
+}
+
+// The cut heals at the worst moment: after the unsent bytes were counted, and before the socket is closed.
+func TestServerNeverGetsWhatIsTakenBack(t *testing.T) {
+	for seed := range uint64(60) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			rng, l := rand.New(rand.NewPCG(seed, 1)), newLink(t, false)
+			cut := []*net.TCPConn{l.server, l.client}[seed%2] // data or acknowledgements
+			var all []byte
+			for i, cutAt := 0, rng.IntN(20); i < 100; i++ {
+				l.setCut(cut, i >= cutAt)
+				if i == 50 { // until then, a tail loss probe can send all: segments on loopback are large
+					testenv.Eventually(t, "a retransmission", l.isUnanswered)
+				}
+				op := wire.AppendPub(nil, fmt.Sprint(i), "", make([]byte, rng.IntN(600)))
+				l.write(op)
+				all = append(all, op...)
+			}
+			testenv.Eventually(t, "the stop", l.Stop)
+			taken, count := messagesAfter(l.blocks, l.sent.Load()-l.socket.unreachable(false))
+			l.setCut(cut, false)
+			_, _ = l.server.Write([]byte(wire.PingLine))
+			_ = l.server.SetReadDeadline(time.Now().Add(time.Duration(rng.IntN(1000)) * time.Millisecond))
+			got, _ := io.ReadAll(l.server)
+			l.socket.release(true)
+
+			if count.Messages < 30 || !bytes.HasSuffix(all, taken) {
+				t.Fatalf("took %v back, want at least the last 50", count)
+			}
+			if first, _ := Operation(taken); len(got) >= len(all)-len(taken)+first {
+				t.Errorf("the server has %d of %d bytes, but %d were taken back", len(got), len(all), len(taken))
+			}
+		})
+	}
+}
+
+func TestUnacknowledged(t *testing.T) {
+	t.Parallel()
+	l := newLink(t, true)
+	l.write(wire.AppendPub(nil, "before", "", nil))
+	testenv.Eventually(t, "the acknowledgement", func() bool { n, _ := l.socket.queued(true); return n == 0 })
+	if l.Stop() {
+		t.Fatal("a connection that works was stopped")
+	}
+	l.setCut(l.server, true)
+	want := wire.AppendPub(nil, "after", "", nil)
+	l.write(append([]byte(wire.PingLine), want...))
+	testenv.Eventually(t, "a retransmission", l.Stop)
+	if got, count := l.Take(); !bytes.Equal(got, want) || count.Messages != 1 {
+		t.Errorf("took %q back (%v), want %q", got, count, want)
+	}
+}
+
+func TestLogAllocatesNothingAndShrinks(t *testing.T) {
+	l := newLink(t, false)
+	op, buf := wire.AppendPub(nil, "s", "", make([]byte, 1000)), make([]byte, 2000)
+	allocs := testing.AllocsPerRun(2000, func() {
+		l.write(op)
+		_, _ = io.ReadFull(l.server, buf[:len(op)])
+	})
+	if allocs > 0 || len(l.blocks) > 1 {
+		t.Errorf("%v allocations for a write, %d blocks are left", allocs, len(l.blocks))
+	}
+}
+
+// Below a wrapper, the kernel may count other bytes, such as those of TLS.
+func TestNoLogForAWrapper(t *testing.T) {
+	l := newLink(t, false)
+	if NewLog(struct{ *net.TCPConn }{l.client}, &l.sent, false) != nil {
+		t.Error("a wrapper has a Log")
+	}
+}
