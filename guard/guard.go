@@ -99,7 +99,7 @@ func (r reporter) Report() connection.Report {
 	report.Stats.Dropped.Messages = g.drops.update()
 	report.Stats.Repeats = g.repeater.Repeats()
 	if m := g.merger.Load(); m != nil {
-		report.Stats.SecondLines = m.adopted.Load()
+		report.Stats.SecondLines, report.Stats.Saved = m.adopted.Load(), m.saved.Load()
 	}
 	report.Status = g.status()
 	return g.hub.Complete(report, time.Now())

@@ -24,6 +24,7 @@ type merger struct {
 
 	hasSubs, hasNews, isFull atomic.Bool  // for lines.Facts
 	adopted                  atomic.Int64 // the number of extra connections so far
+	saved                    atomic.Int64 // for Stats
 	limitErrors              atomic.Int64 // counts nats.ErrMaxSubscriptionsExceeded on the program's connection
 	reporting                sync.Mutex   // held while the program's error handler is called for a slow subscription
 
@@ -286,6 +287,7 @@ func (m *merger) ownDialled(c *conn) {
 	for _, s := range m.subs.Redial(time.Now()) {
 		m.unsubscribeExtra(s)
 	}
+	m.saved.Add(m.subs.TakeSaved())
 	for _, s := range m.subs.All() {
 		s.Host.at[merge.Own].isAccepted = false
 		s.Host.isProtected.Store(false)

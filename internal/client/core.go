@@ -68,7 +68,7 @@ type counters struct {
 	// Guarded by mu.
 	outMessages, outBytes int64
 	reconnects            int64
-	secondLines           int64
+	secondLines, saved    int64
 	deaf                  time.Duration // sum of the deaf windows
 }
 

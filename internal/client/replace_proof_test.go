@@ -212,3 +212,19 @@ func TestSlowProgramDoesNotHideALoss(t *testing.T) {
 		}
 	})
 }
+
+// Only messages count that the main line never brings.
+func TestSavedMessages(t *testing.T) {
+	withTwoServers(t, Config{}, Always, func(c *twoServers) {
+		c.feed(time.Second, 10*time.Millisecond)
+		c.stall(500 * time.Millisecond)
+		c.feed(3*time.Second, 10*time.Millisecond)
+		c.net.Vanish(address)
+		c.feed(time.Second, 10*time.Millisecond)
+		time.Sleep(2 * time.Second)
+		c.wantAll()
+		if n := c.client.Stats().Saved; n != 100 {
+			t.Errorf("%d messages were saved, want 100", n)
+		}
+	})
+}

@@ -92,6 +92,7 @@ func (l *spareLine) promote() (next *conn, gap merge.Gap) {
 	gap = cl.delivery.merges.Promote(b.now())
 	cl.mu.Lock()
 	cl.delivery.spare = nil
+	cl.counters.saved += cl.delivery.merges.TakeSaved()
 	cl.mu.Unlock()
 	return l.release(), gap
 }

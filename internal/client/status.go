@@ -53,7 +53,7 @@ func (cl *Client) Stats() connection.Stats {
 		InMessages: n.inMessages.Load(), InBytes: n.inBytes.Load(),
 		OutMessages: n.outMessages, OutBytes: n.outBytes,
 		Connections: n.connections.Load(), Losses: n.losses.Load(),
-		Reconnects: n.reconnects, SecondLines: n.secondLines, Deaf: n.deaf,
+		Reconnects: n.reconnects, SecondLines: n.secondLines, Saved: n.saved, Deaf: n.deaf,
 		Unconfirmed: cl.unconfirmedTotal, TakenBack: cl.takenBack, Dropped: cl.dropped,
 		ServerErrors: n.serverErrors.Load(), Unknown: n.unknown.Load(),
 	}

@@ -258,8 +258,8 @@ func (m *Merge[M]) flush(deliver func(*M)) {
 }
 
 // Promote makes the second line the main one, after the main line has ended. It calls deliver for each held message that
-// cannot come after a newer one of its publisher.
-func (m *Merge[M]) Promote(deliver func(*M), now time.Time) {
+// cannot come after a newer one of its publisher. saved counts the delivered messages that the main line never brought.
+func (m *Merge[M]) Promote(deliver func(*M), now time.Time) (saved int64) {
 	m.dropLateCopies(m.aliveAt().Add(-Overlap / 2))
 	if m.mainLacks() && m.guessedAt.After(m.matchedAt) {
 		m.gap.Add(Gap{From: m.guessedAt.Add(-Overlap), To: now})
@@ -280,7 +280,21 @@ func (m *Merge[M]) Promote(deliver func(*M), now time.Time) {
 		m.gap.Add(Gap{From: m.deliveredAt.Add(-Overlap), To: now}) // a count of equal messages is a guess
 	}
 	m.flush(deliver)
+	saved = m.countSaved()
 	m.main, m.pair, m.promotedAt = line{owes: m.second.owes, overdue: m.overdueAfterPromotion()}, pair{}, now
+	return saved
+}
+
+// countSaved leaves out the debts from an earlier Promote: a main line has delivered those messages.
+func (m *Merge[M]) countSaved() (saved int64) {
+	for _, q := range [...]*queue[debt]{&m.main.owes, &m.main.overdue} {
+		for n := q.first; n < q.next; n++ {
+			if e := q.get(n); !e.isRemoved && !e.value.isEcho && e.at.After(m.promotedAt) {
+				saved++
+			}
+		}
+	}
+	return saved
 }
 
 // overdueAfterPromotion adds the copies that the main line has owed since an earlier Promote to those of the second line.

@@ -25,6 +25,7 @@ type Set[H, M any] struct {
 	round          Round
 	answers        [2]liveness.Answers
 	gap            Gap
+	saved          int64
 	lastSubscribed time.Time
 	hasWoken       bool
 }
@@ -82,6 +83,13 @@ func (t *Set[H, M]) IsFull() bool { return t.memory.IsFull() }
 func (t *Set[H, M]) TakeGap() (g Gap) {
 	g, t.gap = t.gap, Gap{}
 	return g
+}
+
+// TakeSaved returns how many messages only the spare line has brought, for the own lines that have ended since the last
+// call. Before that end, the own line may still bring them.
+func (t *Set[H, M]) TakeSaved() (n int64) {
+	n, t.saved = t.saved, 0
+	return n
 }
 
 // Begin begins a comparison. answers has the PONGs of each Side. The host must pass on all messages from before these PONGs
@@ -165,7 +173,7 @@ func (t *Set[H, M]) Promote(now time.Time) Gap {
 	for _, s := range t.all {
 		s.Wake()
 		if s.merge != nil {
-			s.merge.Promote(s.deliverHeld, now)
+			t.saved += s.merge.Promote(s.deliverHeld, now)
 		}
 		s.collectGap()
 		s.at[Spare] = Source{}

@@ -129,7 +129,10 @@ func (s *Sub[H, M]) endLine(ended Side, now time.Time) {
 	default:
 		s.main = ended.other()
 		s.merge.Subscribed(now) // without its PONG, a line may hold copies of delivered messages, too
-		s.merge.Promote(s.deliverHeld, now)
+		saved := s.merge.Promote(s.deliverHeld, now)
+		if ended == Own {
+			s.set.saved += saved
+		}
 	}
 	s.collectGap()
 }

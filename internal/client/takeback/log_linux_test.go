@@ -12,7 +12,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"vigil/internal/failover"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/wire"
 )
@@ -51,13 +50,13 @@ func (l *link) write(ops []byte) {
 }
 
 func (l *link) isUnanswered() (is bool) {
-	_ = l.socket.raw.Control(func(fd uintptr) { is = failover.ReadTCP(int(fd)).IsUnanswered() })
+	_ = l.socket.raw.Control(func(fd uintptr) { is = isCutOff(int(fd)) })
 	return is
 }
 
 // setCut makes c drop all packets that arrive, or ends that.
 func (l *link) setCut(c *net.TCPConn, isCut bool) {
-	filter := unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: 1 << 50} // the number of bytes to accept
+	filter := unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: 1 << 30} // the number of bytes to accept
 	if isCut {
 		filter.K = 0
 	}
@@ -94,7 +93,7 @@ func TestServerNeverGetsWhatIsTakenBack(t *testing.T) {
 			got, _ := io.ReadAll(l.server)
 			l.socket.release(true)
 
-			if count.Messages < 30 || !bytes.HasSuffix(all, taken) {
+			if count.Messages < 50 || !bytes.HasSuffix(all, taken) {
 				t.Fatalf("took %v back, want at least the last 50", count)
 			}
 			if first, _ := Operation(taken); len(got) >= len(all)-len(taken)+first {

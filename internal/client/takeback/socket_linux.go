@@ -61,8 +61,7 @@ func (s *socket) stop() (isStopped bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	_ = s.raw.Control(func(fd uintptr) { // fails if the connection is closed
-		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-		if err != nil || info.State != unix.BPF_TCP_CLOSE && !failover.ReadTCP(int(fd)).IsUnanswered() {
+		if !isCutOff(int(fd)) {
 			return
 		}
 		second, err := unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0)
@@ -80,6 +79,14 @@ func (s *socket) stop() (isStopped bool) {
 		s.conn.Close()
 	}
 	return isStopped
+}
+
+// isCutOff reports whether our data does not reach the server's kernel. That kernel may still send packets. One with a
+// full buffer drops segments, too, but its server may only be paused.
+func isCutOff(fd int) bool {
+	info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+	tcp := failover.ReadTCP(fd)
+	return err == nil && (info.State == unix.BPF_TCP_CLOSE || info.Retransmits > 0 && !tcp.WindowClosed || tcp.IsUnanswered())
 }
 
 // unreachable returns how many of the last bytes can be taken back: 0 without stop.
