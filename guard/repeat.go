@@ -91,10 +91,10 @@ var temporaryErrors = []error{
 }
 
 func (repeatConn) IsTemporary(err error) bool {
-	if e := (*jetstream.APIError)(nil); errors.As(err, &e) {
+	if e, ok := errors.AsType[*jetstream.APIError](err); ok {
 		return jsapi.IsTemporary(&jsapi.Error{Code: e.Code, ErrCode: int(e.ErrorCode), Description: e.Description})
 	}
-	if e := (*nats.APIError)(nil); errors.As(err, &e) {
+	if e, ok := errors.AsType[*nats.APIError](err); ok {
 		return jsapi.IsTemporary(&jsapi.Error{Code: e.Code, ErrCode: int(e.ErrorCode), Description: e.Description})
 	}
 	var loss *connection.Loss // of a write that has failed

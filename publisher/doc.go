@@ -41,6 +41,8 @@
 // A broker that was paused may process old messages when it continues, so unconfirmed messages can
 // arrive after later ones.
 //
+// A request is sent once. If it is safe to send it again, use [Repeat]: it then survives the death of a server.
+//
 // # Events
 //
 // Every change of the connection is reported as an [Event]: to Config.OnEvent, to Config.Logger and

@@ -13,6 +13,7 @@ import (
 	"vigil/connection"
 	"vigil/internal/client"
 	"vigil/internal/client/clienterr"
+	"vigil/internal/client/repeat"
 	"vigil/internal/subject"
 	"vigil/internal/wire"
 )
@@ -35,6 +36,7 @@ type Publisher struct {
 	cfg           Config
 	client        *client.Client
 	requests      openRequests
+	repeater      repeat.Repeater
 	ids           ids
 	receiverCheck *receiverCheck // nil without Config.NeedReceiver
 	subscriber    Subscriber     // owns client; nil unless From has made the Publisher
@@ -216,11 +218,16 @@ func (p *Publisher) Flush(ctx context.Context) error { return p.client.Flush(ctx
 func (p *Publisher) Status() Status { return p.client.Status() }
 
 // Stats returns the counts since Connect.
-func (p *Publisher) Stats() ConnectionStats { return p.client.Stats() }
+func (p *Publisher) Stats() ConnectionStats {
+	s := p.client.Stats()
+	s.Repeats = p.repeater.Repeats()
+	return s
+}
 
 // Report returns Status and Stats in the form that package health uses. It does not wait.
 func (p *Publisher) Report() connection.Report {
 	r := p.client.Report()
+	r.Stats.Repeats = p.repeater.Repeats()
 	r.Client = "publisher" // with From, two reports with the same labels would make the metrics invalid
 	return r
 }

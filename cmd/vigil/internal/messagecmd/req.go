@@ -2,9 +2,11 @@ package messagecmd
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"time"
@@ -25,6 +27,7 @@ type reqFlags struct {
 	timeout      time.Duration // for the first reply
 	replies      int           // how many to print; 0 is all
 	replyTimeout time.Duration // for each further reply
+	repeatAfter  time.Duration // 0 sends each request once
 	untilEmpty   bool          // --wait-for-empty
 	raw          bool
 }
@@ -42,6 +45,10 @@ request. SUBJECT and DATA can contain the placeholders that 'vigil pub --help' l
 
 With --replies N, the first N replies are printed; with 0, all of them. --timeout is
 the limit for the first reply, --reply-timeout for the start of each further one.
+
+With --repeat-after, a request without a reply is sent again: after that time, after
+twice that, and then every four times that, until --timeout. This includes a SUBJECT
+without subscribers. Use it only if a second execution of the request does no harm.
 
 Exit status 3 means that too few replies arrived in time or, with --wait-for-empty,
 no empty one. Exit status 4 means that SUBJECT has no subscribers.`,
@@ -61,6 +68,7 @@ no empty one. Exit status 4 means that SUBJECT has no subscribers.`,
 	flags.Var(cli.Time(&f.timeout, 5*time.Second), "timeout", "how long to wait for the first reply")
 	flags.IntVar(&f.replies, "replies", 1, "print this many replies to each request; 0 is all")
 	flags.Var(cli.Time(&f.replyTimeout, 300*time.Millisecond), "reply-timeout", "how long to wait for the start of each further reply")
+	flags.Var(cli.Time(&f.repeatAfter, 0), "repeat-after", "send the request again after this time without a reply; 0 is never")
 	flags.BoolVar(&f.untilEmpty, "wait-for-empty", false, "print replies until an empty one arrives; not with --replies")
 	flags.BoolVarP(&f.raw, "raw", "r", false, "print only the reply's payload, without headers and round-trip time")
 	return cmd
@@ -80,6 +88,10 @@ func (f *reqFlags) run(cmd *cobra.Command, subj string, args []string) error {
 		return cli.Usagef("--replies %d, --reply-timeout %v: want 0 or more replies, and a timeout above 0", f.replies, f.replyTimeout)
 	case f.untilEmpty && cmd.Flags().Changed("replies"):
 		return cli.Usagef("--wait-for-empty prints all replies up to an empty one; leave out --replies")
+	case f.repeatAfter < 0 || f.repeatAfter >= f.timeout:
+		return cli.Usagef("--repeat-after %v: want 0 or more, and less than --timeout (%v)", f.repeatAfter, f.timeout)
+	case f.repeatAfter > 0 && (f.replies != 1 || f.untilEmpty):
+		return cli.Usagef("--repeat-after prints only the first reply; leave out --replies and --wait-for-empty")
 	case f.raw && f.JSON:
 		return cli.Usagef("--raw prints only the payload; leave out --json")
 	}
@@ -99,6 +111,9 @@ func (f *reqFlags) run(cmd *cobra.Command, subj string, args []string) error {
 
 // ask sends a request and prints the replies.
 func (f *reqFlags) ask(ctx context.Context, pub *publisher.Publisher, m *publisher.Msg, out *printer) error {
+	if f.repeatAfter > 0 {
+		return f.askRepeatedly(ctx, pub, m, out)
+	}
 	want := f.replies
 	if f.untilEmpty {
 		want = 0
@@ -131,11 +146,33 @@ func (f *reqFlags) ask(ctx context.Context, pub *publisher.Publisher, m *publish
 	return nil
 }
 
+// askRepeatedly sends a request until a reply arrives, and prints that reply.
+func (f *reqFlags) askRepeatedly(ctx context.Context, pub *publisher.Publisher, m *publisher.Msg, out *printer) error {
+	ctx, cancel := context.WithTimeout(ctx, f.timeout)
+	defer cancel()
+	// An attempt may still run when the caller reuses m.
+	request := &publisher.Msg{Subject: m.Subject, Header: maps.Clone(m.Header), Data: bytes.Clone(m.Data)}
+	for name, values := range request.Header {
+		request.Header[name] = slices.Clone(values)
+	}
+	start := time.Now()
+	reply, err := publisher.Repeat(ctx, pub, f.repeatAfter, func(ctx context.Context) (*publisher.Msg, error) {
+		return pub.RequestMsg(ctx, request)
+	})
+	if errors.Is(err, context.Canceled) { // by the user; err may also wrap ErrNoResponders
+		return context.Canceled
+	}
+	if err != nil {
+		return f.endOfReplies(ctx, err, m.Subject, 0, 1)
+	}
+	return f.print(out, reply, start, time.Since(start))
+}
+
 // endOfReplies returns the error of the command after n replies, or nil if these are enough. err is the
 // error that ended the loop over the replies, and ctx the context of that loop. want is the number of
 // replies that the user asked for; 0 is all.
 func (f *reqFlags) endOfReplies(ctx context.Context, err error, subject string, n, want int) error {
-	timedOut := errors.Is(err, context.Canceled) && context.Cause(ctx) == context.DeadlineExceeded // the timer in ask has canceled ctx
+	timedOut := errors.Is(err, ctx.Err()) && context.Cause(ctx) == context.DeadlineExceeded
 	switch {
 	case errors.Is(err, publisher.ErrNoResponders):
 		return &cli.StatusError{Status: cli.NoResponders, Err: fmt.Errorf("no responders: %s has no subscribers; 'vigil doctor SUBJECT' lists similar subscriptions", subject)}
