@@ -49,6 +49,12 @@
 // discarded messages, or a guess about equal ones. The guard moves nats.go away from a server that answers only with proof
 // that both connections carry one flow of messages: see docs/detection.md#two-servers.
 //
+// # Requests, buckets and streams
+//
+// A dead server also harms the clients of the other servers: it keeps its share of requests for a while, and its streams
+// need new leaders. Wrap calls that are safe to repeat in [Repeat]. Give watches and pull consumers a heartbeat of 500 ms,
+// as in the examples Watch and PullHeartbeat.
+//
 // # Events and errors
 //
 // Config.OnEvent gets the events of package connection: Connected, Suspect, Alive, Lost with its cause, Retrying,

@@ -2,6 +2,7 @@ package guard
 
 import (
 	"errors"
+	"reflect"
 	"sync"
 	"time"
 
@@ -23,6 +24,9 @@ import (
 // reconnects at once, and the consumer sends its request on the new connection. If that does not help either, the guard
 // closes the connection again after a minute, and then at growing intervals.
 //
+// The guard waits for at least two misses in a row, and for 18 s of silence, which is longer than an election. So it is
+// safe to add jetstream.PullHeartbeat(500*time.Millisecond), with which nats.go repeats a lost request after 1 s.
+//
 // A missed heartbeat does not count while other data delays it, for example a large message on a slow link. The guard
 // checks that with a PING, so handler may be called up to a round trip plus 250 ms later.
 //
@@ -33,9 +37,9 @@ import (
 // For an ordered consumer in a cluster, also set jetstream.OrderedConsumerConfig.MaxResetAttempts to 1. Without it,
 // the consumer may stay silent after its server has died, and nats.go reports no error.
 func ConsumeErrHandler(nc *nats.Conn, handler func(jetstream.ConsumeContext, error)) jetstream.ConsumeErrHandler {
-	report := ConsumerErrors(nc)
+	report := consumerErrors(nc, time.Now)
 	return func(c jetstream.ConsumeContext, err error) {
-		report(err)
+		report(err, pullHeartbeat(c))
 		if handler != nil {
 			handler(c, err)
 		}
@@ -46,11 +50,35 @@ func ConsumeErrHandler(nc *nats.Conn, handler func(jetstream.ConsumeContext, err
 // for each consumer, and pass all errors of that consumer to the returned function: the errors of Next and Fetch, or
 // those that nats.ErrorHandler gets for a push consumer of the older API. The function returns true if it has closed
 // the connection. It may be called concurrently.
+//
+// Errors do not show the consumer's heartbeat, so the function estimates it from the time between them. A single miss,
+// and another one 9 to 65 s later, look like a stuck consumer with a long heartbeat, and close the connection.
 func ConsumerErrors(nc *nats.Conn) func(err error) (renewed bool) {
+	report := consumerErrors(nc, time.Now)
+	return func(err error) bool { return report(err, 0) }
+}
+
+// pullHeartbeat returns the heartbeat of c from a private field that never changes, or 0 if nats.go has no such field.
+func pullHeartbeat(c jetstream.ConsumeContext) time.Duration {
+	v := reflect.ValueOf(c)
+	for _, name := range []string{"consumeOpts", "Heartbeat"} {
+		if v = reflect.Indirect(v); v.Kind() != reflect.Struct {
+			return 0
+		}
+		v = v.FieldByName(name)
+	}
+	if !v.CanInt() {
+		return 0
+	}
+	return time.Duration(v.Int())
+}
+
+// consumerErrors is ConsumerErrors with the consumer's heartbeat, which is 0 if it is unknown.
+func consumerErrors(nc *nats.Conn, now func() time.Time) func(err error, heartbeat time.Duration) (renewed bool) {
 	var mu sync.Mutex
 	var missed missedHeartbeats
 	var lastConn *conn // the connection on which the last heartbeat was missed
-	return func(err error) bool {
+	return func(err error, heartbeat time.Duration) bool {
 		if !errors.Is(err, jetstream.ErrNoHeartbeat) && !errors.Is(err, nats.ErrNoHeartbeat) && !errors.Is(err, nats.ErrConsumerNotActive) {
 			return false
 		}
@@ -66,9 +94,9 @@ func ConsumerErrors(nc *nats.Conn) func(err error) (renewed bool) {
 		counts := c != nil && !c.isCongested() && g.isInUse(c)
 		mu.Lock()
 		if c != lastConn || !counts { // only heartbeats that are missed in a row on one working connection count
-			lastConn, missed.last = c, time.Time{}
+			lastConn, missed.run = c, missRun{}
 		}
-		renew := counts && missed.add(time.Now())
+		renew := counts && missed.add(now(), 2*heartbeat)
 		mu.Unlock()
 		if renew {
 			g.preferOtherServer()
@@ -91,35 +119,7 @@ var errDeafConsumer error = deafConsumer{}
 
 type deafConsumer struct{}
 
-func (deafConsumer) Error() string { return "a JetStream consumer got no heartbeat twice in a row" }
+func (deafConsumer) Error() string {
+	return "a JetStream consumer got no heartbeat several times in a row"
+}
 func (deafConsumer) Unwrap() error { return nats.ErrStaleConnection }
-
-// missedHeartbeats decides when missed heartbeats of a consumer are a reason to close the connection.
-type missedHeartbeats struct {
-	last      time.Time     // when the last heartbeat was missed; zero after a new connection
-	notBefore time.Time     // do not close another connection before this time
-	pause     time.Duration // from the last closed connection to notBefore
-}
-
-const (
-	// maxMissGap is the longest time between two missed heartbeats that count as consecutive. nats.go reports a missed
-	// heartbeat after twice the consumer's interval, and that interval is 30 s at most.
-	maxMissGap = 65 * time.Second
-	// minPause and maxPause limit the time between two connections that are closed because of the same consumer.
-	minPause, maxPause = time.Minute, time.Hour
-)
-
-// add records a missed heartbeat. It returns true if the connection must be closed now.
-func (h *missedHeartbeats) add(now time.Time) bool {
-	again := !h.last.IsZero() && now.Sub(h.last) <= maxMissGap
-	h.last = now
-	if !again || now.Before(h.notBefore) {
-		return false
-	}
-	if now.Sub(h.notBefore) > maxPause { // the consumer has worked for long: begin with short pauses again
-		h.pause = 0
-	}
-	h.pause = min(max(2*h.pause, minPause), maxPause)
-	h.last, h.notBefore = time.Time{}, now.Add(h.pause)
-	return true
-}

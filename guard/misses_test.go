@@ -1,8 +1,11 @@
 package guard
 
 import (
+	"slices"
 	"testing"
 	"time"
+
+	"github.com/nats-io/nats.go"
 )
 
 // If a consumer misses heartbeats all the time, it gets new connections at growing intervals. A single missed heartbeat
@@ -13,7 +16,7 @@ func TestMisses(t *testing.T) {
 	start := now
 	var renewed []time.Duration
 	for now.Sub(start) < 4*time.Hour { // a heartbeat is missed every 10 s
-		if m.add(now) {
+		if m.add(now, 0) {
 			renewed = append(renewed, now.Sub(start))
 		}
 		now = now.Add(10 * time.Second)
@@ -28,8 +31,53 @@ func TestMisses(t *testing.T) {
 	}
 	m = missedHeartbeats{}
 	for range 100 {
-		if now = now.Add(2 * time.Minute); m.add(now) {
+		if now = now.Add(2 * time.Minute); m.add(now, 0) {
 			t.Fatal("a new connection for heartbeats that were missed now and then")
 		}
 	}
+}
+
+func TestMissesAndElections(t *testing.T) {
+	everySecond := func(from, to int) (seconds []int) {
+		for s := from; s <= to; s++ {
+			seconds = append(seconds, s)
+		}
+		return seconds
+	}
+	for name, tc := range map[string]struct {
+		periods []time.Duration
+		misses  []int
+		closeAt int
+	}{
+		"elections":          {[]time.Duration{0, time.Second}, slices.Concat(everySecond(1, 14), everySecond(30, 44)), 0},
+		"close elections":    {[]time.Duration{time.Second}, slices.Concat(everySecond(1, 12), everySecond(17, 29)), 0},
+		"single misses":      {[]time.Duration{time.Second}, []int{1, 31, 41, 51}, 0},
+		"stuck":              {[]time.Duration{0, time.Second}, everySecond(1, 30), 18},
+		"default of Consume": {[]time.Duration{0, 30 * time.Second}, []int{30, 60, 90}, 60},
+		"default of Fetch":   {[]time.Duration{0, 10 * time.Second}, []int{10, 20, 30}, 20},
+		"concurrent Fetch":   {[]time.Duration{0}, []int{10, 10, 20, 20}, 20},
+		"staggered Fetch":    {[]time.Duration{0}, []int{10, 13, 20, 23, 30, 33}, 33},
+	} {
+		for _, period := range tc.periods {
+			var m missedHeartbeats
+			for i, s := range tc.misses {
+				if closes := m.add(time.Unix(int64(s), 0), period); closes != (i == slices.Index(tc.misses, tc.closeAt)) {
+					t.Errorf("%s, period %v: add returns %v after %d s", name, period, closes, s)
+				}
+			}
+		}
+	}
+}
+
+// PullHeartbeat is for the tests of package guard_test.
+var PullHeartbeat = pullHeartbeat
+
+// SpacedConsumerErrors is ConsumerErrors with a clock that advances by 10 s for each miss.
+func SpacedConsumerErrors(nc *nats.Conn) func(error) bool {
+	now := time.Now()
+	report := consumerErrors(nc, func() time.Time {
+		now = now.Add(10 * time.Second)
+		return now
+	})
+	return func(err error) bool { return report(err, 0) }
 }
