@@ -11,7 +11,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/repeat"
-	"vigil/internal/jsapi"
+	"vigil/internal/wire"
 )
 
 // Repeat runs call, and runs it again while there is no result: after wait, after twice that, and then every four times
@@ -92,11 +92,23 @@ var temporaryErrors = []error{
 
 func (repeatConn) IsTemporary(err error) bool {
 	if e, ok := errors.AsType[*jetstream.APIError](err); ok {
-		return jsapi.IsTemporary(&jsapi.Error{Code: e.Code, ErrCode: int(e.ErrorCode), Description: e.Description})
+		return isTemporaryAnswer(e.Code, int(e.ErrorCode), e.Description)
 	}
 	if e, ok := errors.AsType[*nats.APIError](err); ok {
-		return jsapi.IsTemporary(&jsapi.Error{Code: e.Code, ErrCode: int(e.ErrorCode), Description: e.Description})
+		return isTemporaryAnswer(e.Code, int(e.ErrorCode), e.Description)
 	}
 	var loss *connection.Loss // of a write that has failed
 	return errors.As(err, &loss) || slices.ContainsFunc(temporaryErrors, func(e error) bool { return errors.Is(err, e) })
+}
+
+// isTemporaryAnswer is jsapi.IsTemporary, which explains the codes. That package needs a newer Go than the guard does, so
+// a test compares the two.
+func isTemporaryAnswer(status, code int, description string) bool {
+	switch code {
+	case 10004, 10008, 10118, 10119, 10158, 10163:
+		return true
+	case 10077:
+		return description == "store is closed"
+	}
+	return code == 0 && status == wire.StatusNoResponders
 }

@@ -23,7 +23,7 @@ type plan struct {
 	own       int // repeats of its own that the call still has
 }
 
-// newPlan returns the plan for a call that starts now. deadline is zero if there is none.
+// newPlan returns the plan for a call that starts now. deadline is zero for a call without one.
 func newPlan(now, deadline time.Time, wait time.Duration) plan {
 	keep := maxReserveWait
 	if !deadline.IsZero() {

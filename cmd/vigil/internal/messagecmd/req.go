@@ -24,12 +24,17 @@ import (
 type reqFlags struct {
 	connect.Flags
 	sourceFlags
-	timeout      time.Duration // for the first reply
-	replies      int           // how many to print; 0 is all
-	replyTimeout time.Duration // for each further reply
-	repeatAfter  time.Duration // 0 sends each request once
-	untilEmpty   bool          // --wait-for-empty
-	raw          bool
+	wait       reqWaits
+	replies    int  // how many to print; 0 is all
+	untilEmpty bool // --wait-for-empty
+	raw        bool
+}
+
+// reqWaits are the times that vigil req waits.
+type reqWaits struct {
+	first   time.Duration // for the first reply
+	further time.Duration // for each further reply
+	repeat  time.Duration // before it sends a request again; 0 is never
 }
 
 // Req returns the command vigil req.
@@ -65,10 +70,10 @@ no empty one. Exit status 4 means that SUBJECT has no subscribers.`,
 	f.RegisterJSON(cmd)
 	f.sourceFlags.register(cmd, "send the request")
 	flags := cmd.Flags()
-	flags.Var(cli.Time(&f.timeout, 5*time.Second), "timeout", "how long to wait for the first reply")
+	flags.Var(cli.Time(&f.wait.first, 5*time.Second), "timeout", "how long to wait for the first reply")
 	flags.IntVar(&f.replies, "replies", 1, "print this many replies to each request; 0 is all")
-	flags.Var(cli.Time(&f.replyTimeout, 300*time.Millisecond), "reply-timeout", "how long to wait for the start of each further reply")
-	flags.Var(cli.Time(&f.repeatAfter, 0), "repeat-after", "send the request again after this time without a reply; 0 is never")
+	flags.Var(cli.Time(&f.wait.further, 300*time.Millisecond), "reply-timeout", "how long to wait for the start of each further reply")
+	flags.Var(cli.Time(&f.wait.repeat, 0), "repeat-after", "send the request again after this time without a reply; 0 is never")
 	flags.BoolVar(&f.untilEmpty, "wait-for-empty", false, "print replies until an empty one arrives; not with --replies")
 	flags.BoolVarP(&f.raw, "raw", "r", false, "print only the reply's payload, without headers and round-trip time")
 	return cmd
@@ -82,15 +87,15 @@ func (f *reqFlags) run(cmd *cobra.Command, subj string, args []string) error {
 		return err
 	}
 	switch {
-	case f.timeout <= 0:
-		return cli.Usagef("--timeout %v: want more than 0", f.timeout)
-	case f.replies < 0 || f.replyTimeout <= 0:
-		return cli.Usagef("--replies %d, --reply-timeout %v: want 0 or more replies, and a timeout above 0", f.replies, f.replyTimeout)
+	case f.wait.first <= 0:
+		return cli.Usagef("--timeout %v: want more than 0", f.wait.first)
+	case f.replies < 0 || f.wait.further <= 0:
+		return cli.Usagef("--replies %d, --reply-timeout %v: want 0 or more replies, and a timeout above 0", f.replies, f.wait.further)
 	case f.untilEmpty && cmd.Flags().Changed("replies"):
 		return cli.Usagef("--wait-for-empty prints all replies up to an empty one; leave out --replies")
-	case f.repeatAfter < 0 || f.repeatAfter >= f.timeout:
-		return cli.Usagef("--repeat-after %v: want 0 or more, and less than --timeout (%v)", f.repeatAfter, f.timeout)
-	case f.repeatAfter > 0 && (f.replies != 1 || f.untilEmpty):
+	case f.wait.repeat < 0 || f.wait.repeat >= f.wait.first:
+		return cli.Usagef("--repeat-after %v: want 0 or more, and less than --timeout (%v)", f.wait.repeat, f.wait.first)
+	case f.wait.repeat > 0 && (f.replies != 1 || f.untilEmpty):
 		return cli.Usagef("--repeat-after prints only the first reply; leave out --replies and --wait-for-empty")
 	case f.raw && f.JSON:
 		return cli.Usagef("--raw prints only the payload; leave out --json")
@@ -111,7 +116,7 @@ func (f *reqFlags) run(cmd *cobra.Command, subj string, args []string) error {
 
 // ask sends a request and prints the replies.
 func (f *reqFlags) ask(ctx context.Context, pub *publisher.Publisher, m *publisher.Msg, out *printer) error {
-	if f.repeatAfter > 0 {
+	if f.wait.repeat > 0 {
 		return f.askRepeatedly(ctx, pub, m, out)
 	}
 	want := f.replies
@@ -123,7 +128,7 @@ func (f *reqFlags) ask(ctx context.Context, pub *publisher.Publisher, m *publish
 	repliesCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timeOut := func() { cancel(context.DeadlineExceeded) }
-	first := time.AfterFunc(f.timeout, timeOut)
+	first := time.AfterFunc(f.wait.first, timeOut)
 	stopTimer := func() { first.Stop() }
 	defer func() { stopTimer() }()
 	start, n := time.Now(), 0
@@ -141,14 +146,14 @@ func (f *reqFlags) ask(ctx context.Context, pub *publisher.Publisher, m *publish
 		if n == want || isEndMarker {
 			return nil
 		}
-		stopTimer = overdue.AfterFunc(pub, f.replyTimeout, timeOut)
+		stopTimer = overdue.AfterFunc(pub, f.wait.further, timeOut)
 	}
 	return nil
 }
 
 // askRepeatedly sends a request until a reply arrives, and prints that reply.
 func (f *reqFlags) askRepeatedly(ctx context.Context, pub *publisher.Publisher, m *publisher.Msg, out *printer) error {
-	ctx, cancel := context.WithTimeout(ctx, f.timeout)
+	ctx, cancel := context.WithTimeout(ctx, f.wait.first)
 	defer cancel()
 	// An attempt may still run when the caller reuses m.
 	request := &publisher.Msg{Subject: m.Subject, Header: maps.Clone(m.Header), Data: bytes.Clone(m.Data)}
@@ -156,7 +161,7 @@ func (f *reqFlags) askRepeatedly(ctx context.Context, pub *publisher.Publisher, 
 		request.Header[name] = slices.Clone(values)
 	}
 	start := time.Now()
-	reply, err := publisher.Repeat(ctx, pub, f.repeatAfter, func(ctx context.Context) (*publisher.Msg, error) {
+	reply, err := publisher.Repeat(ctx, pub, f.wait.repeat, func(ctx context.Context) (*publisher.Msg, error) {
 		return pub.RequestMsg(ctx, request)
 	})
 	if errors.Is(err, context.Canceled) { // by the user; err may also wrap ErrNoResponders
@@ -179,11 +184,11 @@ func (f *reqFlags) endOfReplies(ctx context.Context, err error, subject string, 
 	case !timedOut:
 		return err
 	case n == 0:
-		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("no reply on %s within %v (--timeout)", subject, f.timeout)}
+		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("no reply on %s within %v (--timeout)", subject, f.wait.first)}
 	case f.untilEmpty:
-		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("got %d replies on %s, none of them empty, then no other within %v (--reply-timeout)", n, subject, f.replyTimeout)}
+		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("got %d replies on %s, none of them empty, then no other within %v (--reply-timeout)", n, subject, f.wait.further)}
 	case want > 0:
-		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("got %d of %d replies on %s, then no other within %v (--reply-timeout)", n, want, subject, f.replyTimeout)}
+		return &cli.StatusError{Status: cli.Timeout, Err: fmt.Errorf("got %d of %d replies on %s, then no other within %v (--reply-timeout)", n, want, subject, f.wait.further)}
 	}
 	return nil
 }
