@@ -33,7 +33,7 @@ func TestReqWaitsForAnArrivingReply(t *testing.T) {
 		defer pub.Close()
 		b.Client("req").SlowReader(t, 100_000)
 
-		f := reqFlags{timeout: 5 * time.Second, replyTimeout: 300 * time.Millisecond, replies: 3, raw: true}
+		f := reqFlags{wait: reqWaits{first: 5 * time.Second, further: 300 * time.Millisecond}, replies: 3, raw: true}
 		testenv.Must(t, f.ask(t.Context(), pub, &publisher.Msg{Subject: "help"}, &printer{out: bufio.NewWriter(io.Discard)}))
 	})
 }
