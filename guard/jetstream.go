@@ -120,6 +120,6 @@ var errDeafConsumer error = deafConsumer{}
 type deafConsumer struct{}
 
 func (deafConsumer) Error() string {
-	return "a JetStream consumer got no heartbeat several times in a row"
+	return "a JetStream consumer got no heartbeat twice in a row"
 }
 func (deafConsumer) Unwrap() error { return nats.ErrStaleConnection }

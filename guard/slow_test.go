@@ -53,7 +53,7 @@ func TestConsumerOnSlowLink(t *testing.T) {
 				nc, r := connectInMemory(t, b, guard.Config{Heartbeat: tc.beat})
 				js := testenv.MustGet[jetstream.JetStream](t)(jetstream.New(nc))
 				stream := testenv.MustGet[jetstream.Stream](t)(js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "S", Storage: jetstream.MemoryStorage}))
-				const messages = 3
+				const messages = 10
 				for range messages {
 					testenv.MustGet[*jetstream.PubAck](t)(js.Publish(t.Context(), "S", make([]byte, tc.size)))
 				}
@@ -65,7 +65,7 @@ func TestConsumerOnSlowLink(t *testing.T) {
 					jetstream.PullHeartbeat(time.Second), jetstream.PullMaxMessages(1),
 					guard.ConsumeErrHandler(nc, func(jetstream.ConsumeContext, error) { misses.Add(1) })))
 				defer running.Stop()
-				time.Sleep(20 * time.Second)
+				time.Sleep(60 * time.Second)
 				if received.Load() != messages || misses.Load() < 2 || r.count(connection.EventLost) > 0 {
 					t.Errorf("%d messages, %d missed heartbeats:\n%v", received.Load(), misses.Load(), r)
 				}
@@ -82,7 +82,7 @@ func TestDeafConsumerOnBusyLink(t *testing.T) {
 			b.Latency(t, latency)
 			nc, _ := connectInMemory(t, b, guard.Config{})
 			testenv.MustGet[*nats.Subscription](t)(nc.Subscribe("orders", func(*nats.Msg) {}))
-			report := guard.ConsumerErrors(nc)
+			report := guard.SpacedConsumerErrors(nc)
 			for _, want := range []bool{false, true} {
 				for range 20 {
 					time.Sleep(100 * time.Millisecond)
