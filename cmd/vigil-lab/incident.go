@@ -63,7 +63,7 @@ func incidentCommand() *cobra.Command {
 		Args:  cobra.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return runIncident(cmd.Context(), run, asJSON) },
 	}
-	cmd.Flags().StringVar((*string)(&run.Mode), "mode", "", "how to simulate the power loss: packets-dropped, or proxy, which needs no network namespaces (default packets-dropped if the kernel allows it)")
+	registerMode(cmd, &run.Mode)
 	registerJSON(cmd, &asJSON)
 	cmd.Flags().Var(cli.Time(&run.Outage, 0), "outage", "how long the host is away (default 12s)")
 	return cmd
@@ -71,26 +71,14 @@ func incidentCommand() *cobra.Command {
 
 // runIncident runs the incident. If its Mode is "", it chooses the best mode that works here.
 func runIncident(ctx context.Context, incident experiments.Incident, asJSON bool) error {
-	mode := incident.Mode
-	if mode != "" && mode != fault.PacketsDropped && mode != fault.Proxied {
-		return cli.Usagef("unknown mode %q: want %s or %s", mode, fault.PacketsDropped, fault.Proxied)
-	}
 	if err := checkWindow("outage", incident.Outage); err != nil {
 		return err
 	}
-	measure := func() error {
-		mode, reason, err := experiments.ChooseMode(mode)
-		if err != nil {
-			return err
-		}
+	return runInMode(incident.Mode, func(mode fault.Mode, reason error) error {
 		incident.Mode = mode
 		return measurement[[]experiments.Result]{
 			about: incident.About(reason), length: incident.Length(), run: incident.Run, writeJSON: writeJSONLines[experiments.Result],
 			writeText: experiments.WriteResults, verdict: experiments.IncidentVerdict,
 		}.measure(ctx, asJSON)
-	}
-	if mode == fault.Proxied {
-		return measure()
-	}
-	return runIsolated(measure)
+	})
 }

@@ -51,6 +51,11 @@ func (s *Stage) startCluster(ctx context.Context) error {
 	}
 	// The first server will fail during the run. If it led the cluster or the stream, an election would follow. That takes
 	// seconds and has nothing to do with the clients. After a restart, the first server leads neither.
+	return RestartServer(ctx, s)
+}
+
+// RestartServer ends the first server of a cluster, in lame duck mode with Stage.LameDuck, and starts it again.
+func RestartServer(ctx context.Context, s *Stage) error {
 	first := s.Servers[0]
 	if err := first.Proc.Terminate(); err != nil {
 		return err

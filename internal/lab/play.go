@@ -154,11 +154,13 @@ func (s *Stage) MarkFault() {
 // LeaveServer disconnects the feed and the receiver from the first server, if they use it. Call it before the server ends.
 // If the feed or the receiver lost its connection, the run would fail.
 func (s *Stage) LeaveServer() {
-	if s.Feed.Addr == s.Servers[0].Addr() {
+	if s.feedsFirstServer() {
 		s.Feed.Disconnect()
 		s.Receiver.Disconnect()
 	}
 }
+
+func (s *Stage) feedsFirstServer() bool { return s.Feed != nil && s.Feed.Addr == s.Servers[0].Addr() }
 
 // PowerOff simulates a power loss of the first server's host. It drops all packets before it kills the process, so no
 // FIN or RST arrives anywhere. With Stage.Pair, the feed and the receiver continue at the second server. In a cluster,
@@ -198,11 +200,10 @@ func PowerOn(_ context.Context, s *Stage) error {
 
 // StartServer starts the first server again, with the streams that its host kept.
 func StartServer(ctx context.Context, s *Stage) error {
-	first := s.Servers[0]
-	if err := first.start(ctx); err != nil {
+	if err := s.Servers[0].start(ctx); err != nil {
 		return err
 	}
-	if s.Feed.Addr != first.Addr() {
+	if !s.feedsFirstServer() {
 		return nil
 	}
 	return s.connectFeed(ctx)

@@ -2,6 +2,7 @@ package lab
 
 import (
 	"context"
+	"os"
 	"path/filepath"
 	"strconv"
 
@@ -38,8 +39,15 @@ func (s *Stage) NumServers() int {
 	return 1
 }
 
-// startServers starts the servers, and adds a stream if a client needs one.
-func (s *Stage) startServers(ctx context.Context) error {
+// StartServers is the first part of Start: it starts the servers, and adds a stream if the stage needs one. A caller with
+// its own clients calls it in place of Start, and then calls steps such as [PowerOff] in place of Play.
+func (s *Stage) StartServers(ctx context.Context) error {
+	if s.needsStream() {
+		var err error
+		if s.streamsDir, err = os.MkdirTemp(s.Dir, "streams-"); err != nil {
+			return err
+		}
+	}
 	if s.Broker == NATSCluster {
 		return s.startCluster(ctx)
 	}

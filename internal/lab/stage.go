@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -31,6 +30,8 @@ type Stage struct {
 	// PublishEvery is the time between two messages of each client. 0 means that clients only
 	// subscribe.
 	PublishEvery time.Duration
+	// JetStream turns JetStream on, even if no element of Clients needs it.
+	JetStream bool
 	// Dir is a directory for streams and for the certificates of [NewSecurity].
 	Dir string
 	// With LameDuck, the first server enters lame duck mode before it ends. With Routed, each client is behind a
@@ -70,13 +71,7 @@ type ClientProcess struct {
 // message. The caller must call Close, even after an error.
 func (s *Stage) Start(ctx context.Context) error {
 	ctx, s.stop = context.WithCancel(ctx)
-	if s.needsStream() {
-		var err error
-		if s.streamsDir, err = os.MkdirTemp(s.Dir, "streams-"); err != nil {
-			return err
-		}
-	}
-	if err := s.startServers(ctx); err != nil {
+	if err := s.StartServers(ctx); err != nil {
 		return err
 	}
 	feedAddr := s.Servers[0].Addr()
@@ -103,9 +98,9 @@ func (s *Stage) Start(ctx context.Context) error {
 	})
 }
 
-// needsStream reports whether a client needs a JetStream stream.
+// needsStream reports whether the stage needs a JetStream stream.
 func (s *Stage) needsStream() bool {
-	return slices.ContainsFunc(s.Clients, func(c Contender) bool { return c.Streams })
+	return s.JetStream || slices.ContainsFunc(s.Clients, func(c Contender) bool { return c.Streams })
 }
 
 // security returns the certificates for the broker, or "" if it requires none. They are in s.Dir.
