@@ -167,7 +167,7 @@ type Event struct {
 	PublishersAtRisk bool
 	// QueueGroupsAtRisk is true if this client's members of queue groups may miss messages even after DeafTo. The other
 	// servers of a cluster continue to send a share to the silent server, until they close their routes to it. That takes
-	// from 10 s to more than a minute. docs/clients.md has settings of the servers that shorten it, and their prices. Set
+	// from 10 s to more than a minute. docs/production.md has settings of the servers that shorten it, and their prices. Set
 	// for Resumed.
 	QueueGroupsAtRisk bool
 	// ConfirmedAtRisk is true if a publisher with Config.Confirmed has lost a server of a cluster. A confirmation proves
