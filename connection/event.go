@@ -183,7 +183,7 @@ type Event struct {
 	// that in Lost may be higher. For Closed it also counts messages that were not sent at all. For NoReceiver it
 	// counts the messages without a subscriber.
 	Unconfirmed Tally
-	// TakenBack counts the messages that had never left this machine, and are sent on the new connection. They are not in
+	// TakenBack counts the messages that had never left this machine, and are queued for the new connection. They are not in
 	// Unconfirmed. With the guard's ResendUnacknowledged, it includes messages that may arrive twice. Set for Resumed.
 	TakenBack Tally
 	// AtRisk has the unconfirmed messages themselves, in order. Set for Lost and NoReceiver, by publishers with
@@ -331,6 +331,6 @@ func (e Event) writeUnconfirmed(b *strings.Builder) {
 		fmt.Fprintf(b, "; %v unconfirmed", e.Unconfirmed)
 	}
 	if e.TakenBack != (Tally{}) {
-		fmt.Fprintf(b, "; %v taken back and sent again", e.TakenBack)
+		fmt.Fprintf(b, "; %v taken back and queued again", e.TakenBack)
 	}
 }

@@ -122,7 +122,7 @@ type Stats struct {
 	Dropped     Tally // messages accepted by Publish that will not be sent
 
 	Repeats int64 // attempts of guard.Repeat or publisher.Repeat, without the first one of each call
-	Saved   int64 // messages that a second line has delivered while the main line could not
+	Saved   int64 // messages that only a second line has brought, counted when the failed connection is replaced
 
 	ServerErrors int64 // errors that the broker reported with -ERR
 	Unknown      int64 // messages received for a subscription that has ended

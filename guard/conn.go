@@ -311,7 +311,7 @@ func (c *conn) closeWith(loss *connection.Loss) {
 		stale := c.stale.Load()
 		if stale != nil {
 			loss = stale.loss
-			c.guard.addStaleWritesToOutage(c, c.takeBack())
+			c.guard.addStaleWritesToOutage(c, c.takeBack(loss.Cause))
 		} else {
 			c.fillMissing(loss)
 		}

@@ -143,12 +143,15 @@ func (g *guard) onLoss(c *conn, kind lines.EventKind, loss *connection.Loss) {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	switch {
-	case g.driver.own == c:
+	if g.driver.own == c {
 		g.driver.lose(kind, loss)
-	case c.watched.Load(): // c was lost before its subscriptions were confirmed: a failed attempt
+		return
+	}
+	if c.watched.Load() { // c was lost before its subscriptions were confirmed: a failed attempt
 		g.lastErr = loss
-		g.outage.unconfirmed = g.outage.unconfirmed.Plus(c.published.unconfirmed()) // it has sent the held messages
+	}
+	if sent := c.published.unconfirmed(); kind == lines.Ended && sent.Messages > 0 { // those that were taken back came first
+		g.outage.unconfirmed, g.outage.takenBack = g.outage.unconfirmed.Plus(sent), connection.Tally{}
 	}
 }
 

@@ -255,3 +255,25 @@ func TestSecondLineInAnotherCluster(t *testing.T) {
 	first.Shutdown()
 	r.await(connection.EventProtected, 1)
 }
+
+func TestSavedMessages(t *testing.T) {
+	t.Parallel()
+	b := natstest.StartCluster(t, 2)
+	nc, r := connectWith(t, b[0].URL()+","+b[1].URL(), guard.Config{PausedWait: patience}, nats.DontRandomize())
+	received := make(chan *nats.Msg, 3)
+	sub := testenv.MustGet[*guard.Subscription](t)(guard.ChanSubscribe(nc, "s", received))
+	testenv.Eventually(t, "protection", sub.IsProtected)
+	b[1].Publish(t, "s", []byte("on both lines"))
+	testenv.Await(t, "the first message", received)
+	testenv.Must(t, nc.FlushTimeout(patience))
+	b[0].BlackHole(t, brokertest.Both)
+	b[1].RefuseConnects(t) // so that nats.go does not reconnect before the message
+	b[1].Publish(t, "s", []byte("only on the second one"))
+	testenv.Await(t, "the second message", received)
+	b[1].Heal(t)
+	b[0].Kill(t)
+	r.awaitMove(b[0].URL())
+	if n := guard.Client(nc).Report().Stats.Saved; n != 1 {
+		t.Errorf("%d messages were saved, want 1:\n%v", n, r)
+	}
+}

@@ -72,9 +72,10 @@ func (c *conn) sendHeldBeforeClose() {
 	}
 }
 
-// takeBack is called when a stale connection ends. It does nothing unless another connection can send the messages.
-func (c *conn) takeBack() connection.Tally {
-	if !c.canResend() || c.guard.isClosedForGood() {
+// takeBack is called when a stale connection ends. It does nothing unless another connection can send the messages. A
+// paused server keeps its half-close: after a reset, it would discard the messages that it has not read.
+func (c *conn) takeBack(cause connection.Cause) connection.Tally {
+	if liveness.MayBePaused(cause) || !c.canResend() || c.guard.isClosedForGood() {
 		return connection.Tally{}
 	}
 	return c.published.takeBack()

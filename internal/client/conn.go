@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -68,6 +69,7 @@ type outbound struct {
 	unconfirmed unconfirmedChunks // the messages that the server has not confirmed
 	replies     outQueue          // messages that only this connection sends: see Reply
 	leaving     *connection.Loss  // if set, send no more messages, and close with this loss when all are confirmed
+	isOwn       atomic.Bool       // the connection has come into use
 	leftAt      time.Time         // when leaving was set
 	isPaused    bool              // send no messages for now: see prepareGroups
 	isDelayed   bool              // the same, until all servers know that the client has left its queue groups elsewhere
@@ -121,7 +123,7 @@ func newConn(co *core, nc net.Conn, s server) *conn {
 	c.login.tls, _ = nc.(*tls.Conn) // Config.Dial may return a TLS connection
 	liveness.LimitSendBuffer(nc, c.Activity)
 	c.tracker.path = liveness.NewPath(nc, c.Activity)
-	if !co.cfg.Resend { // which sends them again in any case
+	if !co.cfg.Resend && co.cfg.AwayBuffer > 0 { // Resend sends them again in any case
 		c.out.log = takeback.NewLog(nc, &c.Sent, false)
 	}
 	c.in.buffer.init()
@@ -152,7 +154,7 @@ func (c *conn) deafFrom() time.Time {
 
 // close closes the connection. Only the first call counts, and its loss is the reason. A Read or Write in progress
 // returns an error.
-func (c *conn) close(loss *connection.Loss) { c.end(loss, false, false) }
+func (c *conn) close(loss *connection.Loss) { c.end(loss, false) }
 
 // abandon closes the own line. If its server is only paused, it can still read the unconfirmed messages later. That
 // must not happen if the client or the program sends them again.
@@ -160,20 +162,19 @@ func (c *conn) abandon(loss *connection.Loss) {
 	c.core.mu.Lock()
 	hasOnlyCopy := c.tracker.unconfirmed().Messages > 0 && c.core.cfg.KeepUnconfirmed == 0
 	c.core.mu.Unlock()
-	c.end(loss, true, hasOnlyCopy && liveness.MayBePaused(loss.Cause))
+	c.end(loss, hasOnlyCopy && liveness.MayBePaused(loss.Cause))
 }
 
-func (c *conn) end(loss *connection.Loss, isAbandoned, halfClose bool) {
+func (c *conn) end(loss *connection.Loss, halfClose bool) {
 	c.closeOnce.Do(func() {
 		c.completeLoss(loss)
 		c.loss = loss
-		isStopped := false
-		if hasFailed := isAbandoned || c.stale.Load() != nil; hasFailed && c.core.ctx.Err() == nil {
-			isStopped = c.out.log.Stop() // sender.requeue calls Take
+		if c.mayTakeBack(loss) {
+			c.out.log.Stop() // detach calls Take
 		}
 		close(c.closed)
 		signal(c.core.wake) // it may be the spare line
-		if halfClose && !isStopped {
+		if halfClose {
 			drain := liveness.HalfClose(c.nc)
 			// Owned by the Client. Ends at the latest when Close cancels ctx; finishClosing waits for it.
 			c.core.halfClosed.Go(func() { drain(c.core.ctx) })
@@ -183,6 +184,13 @@ func (c *conn) end(loss *connection.Loss, isAbandoned, halfClose bool) {
 		liveness.Below(c.nc).Close()
 		c.nc.Close()
 	})
+}
+
+// mayTakeBack reports whether the end of c should stop its socket. A paused server must not get a reset: it would discard
+// the messages that it has not read.
+func (c *conn) mayTakeBack(loss *connection.Loss) bool {
+	cause := cmp.Or(c.stale.Load(), loss).Cause
+	return c.out.isOwn.Load() && cause.Stale() && !liveness.MayBePaused(cause) && c.core.ctx.Err() == nil
 }
 
 // completeLoss fills in the fields of a loss that are known from the connection, unless that was done before.

@@ -35,6 +35,7 @@ func (cl *Client) putIntoUse(c *conn, e connection.Event) (subs []refusedSub, me
 	}
 	cl.out.clearWaiting()
 	cl.own, cl.next, cl.unconfirmedNow = c, nil, connection.Tally{}
+	c.out.isOwn.Store(true)
 	cl.replyLine.Store(nil)
 	c.wakeWriter() // for queued messages
 	cl.echo.lost = 0

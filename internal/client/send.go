@@ -103,13 +103,9 @@ func (tx *sender) requeue(c *conn, unsent []byte) (left leftovers) {
 		c.tracker.unsend(ch.tally)
 		tx.out.pushFront(ch)
 	}
-	if len(unsent) > 0 {
-		ch := &chunk{buf: unsent, since: cmp.Or(c.stale.Load(), c.loss).At}
-		ch.keepUnwritten(0) // counts them
-		c.tracker.unsend(ch.tally)
-		tx.out.pushFront(ch)
-		left.takenBack, left.atRisk = ch.tally, left.atRisk[:max(0, len(left.atRisk)-int(ch.tally.Messages))]
-	}
+	left.takenBack = tx.out.prepend(unsent, cmp.Or(c.stale.Load(), c.loss).At)
+	left.atRisk = left.atRisk[:max(0, len(left.atRisk)-int(left.takenBack.Messages))]
+	c.tracker.unsend(left.takenBack)
 	left.unconfirmed = c.tracker.unconfirmed()
 	tx.unconfirmedTotal, tx.unconfirmedNow = tx.unconfirmedTotal.Plus(left.unconfirmed), left.unconfirmed
 	tx.takenBack = tx.takenBack.Plus(left.takenBack)

@@ -150,6 +150,19 @@ func (q *outQueue) pushFront(c *chunk) {
 	q.tally = q.tally.Plus(c.tally)
 }
 
+// prepend puts encoded messages at the front, in chunks of the usual size. They have waited since the given time.
+func (q *outQueue) prepend(messages []byte, since time.Time) connection.Tally {
+	front := outQueue{limit: q.limit}
+	(&chunk{buf: messages}).each(func(start, end int, op *wire.Op) {
+		front.addMessage(end-start, string(op.Subject), string(op.Reply), op.Header(), op.Payload())
+	})
+	front.markWaiting(since)
+	for _, c := range slices.Backward(front.chunks) {
+		q.pushFront(c)
+	}
+	return front.tally
+}
+
 // shouldWakePublishers reports whether to wake the publishers that wait for space. maxSize is the maximum size of the
 // queue in bytes. The result is true if half of maxSize is free, or if two more chunks fit. To wake the publishers
 // after each chunk would cost more CPU time.

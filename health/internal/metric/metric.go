@@ -34,7 +34,7 @@ var clientMetrics = []struct {
 		appliesTo: HasRedundant, value: protected},
 	{name: "second_lines_total", help: "Connections on which the client has subscribed while another one was still open.",
 		value: func(r connection.Report) float64 { return float64(r.Stats.SecondLines) }},
-	{name: "saved_messages_total", help: "Messages that a second line has delivered while the main line could not.",
+	{name: "saved_messages_total", help: "Messages that only a second line has brought, counted when the failed connection is replaced.",
 		value: func(r connection.Report) float64 { return float64(r.Stats.Saved) }},
 	{name: "round_trip_seconds", help: "How long the broker took to answer the last PING.",
 		value: func(r connection.Report) float64 { return r.Status.RTT.Seconds() }},

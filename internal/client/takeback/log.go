@@ -19,6 +19,9 @@ import (
 // blockSize is the amount of data after which a Log asks the kernel how much has left.
 const blockSize = 16 << 10
 
+// maxReused has room for a message of the usual max_payload. A quiet connection may keep one block.
+const maxReused = 2 << 20
+
 // block has the operations of some writes.
 type block struct {
 	data   []byte
@@ -85,9 +88,10 @@ func (l *Log) trim() (hasAllLeft bool) {
 	queued, ok := l.socket.queued(l.unacknowledged)
 	n := 0
 	for ; ok && n < len(l.blocks) && l.blocks[n].end <= accepted-queued; n++ {
-		b := l.blocks[n]
-		b.data, b.writes = b.data[:0], b.writes[:0]
-		blocks.Put(b)
+		if b := l.blocks[n]; cap(b.data) <= maxReused {
+			b.data, b.writes = b.data[:0], b.writes[:0]
+			blocks.Put(b)
+		}
 	}
 	l.blocks = slices.Delete(l.blocks, 0, n)
 	return ok && queued == 0
