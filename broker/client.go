@@ -45,9 +45,9 @@ type client struct {
 	// reportedSilence is for how long the client had received nothing from the broker, in milliseconds. It comes from the
 	// client's last PING with an argument, see "Silence reports" in package wire.
 	reportedSilence atomic.Int64
-	// acceptsInfo is set when the broker may send another INFO: after the first PONG, if
+	// infoState is not 0 when the broker may send another INFO: after the first PONG, if
 	// the client's protocol version allows it.
-	acceptsInfo atomic.Bool
+	infoState atomic.Int32
 	// tlsFirst is set if the TLS handshake came before INFO.
 	tlsFirst atomic.Bool
 	// hostGone is set if the client may have unacked messages, and TCP has shown that its machine is gone.

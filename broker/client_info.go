@@ -91,9 +91,16 @@ func (s *settings) addLoginInfo(info *wire.InfoLine, c *client) {
 	}
 }
 
-// sendLameDuckInfo sends the INFO with ldm, if the client accepts another INFO.
+// The values of client.infoState after the first PONG.
+const (
+	acceptsInfo = iota + 1
+	hasLameDuckInfo
+)
+
+// sendLameDuckInfo sends the INFO with ldm, if the client accepts another INFO. It does so only once:
+// if the mode begins during the first PONG, the read loop calls it, too.
 func (c *client) sendLameDuckInfo() {
-	if c.acceptsInfo.Load() {
+	if c.infoState.CompareAndSwap(acceptsInfo, hasLameDuckInfo) {
 		c.sendNow(wire.AppendInfo(mem.Get(mem.MinBuffer), c.broker.infoFor(c)))
 	}
 }
@@ -101,13 +108,17 @@ func (c *client) sendLameDuckInfo() {
 // sendInfoAfterPong sends the second INFO, after the client's first PONG. Only the read loop may
 // call it.
 func (c *client) sendInfoAfterPong() {
-	announced := c.broker.clients.isLameDuck() // if true, this INFO announces the stop
-	c.Reply(func(b []byte) []byte { return wire.AppendInfo(b, c.broker.infoAfterPong(c)) })
+	info := c.broker.infoAfterPong(c)
+	c.Reply(func(b []byte) []byte { return wire.AppendInfo(b, info) })
 	// Other goroutines may send an INFO only after the PONG is sent: some clients read one line and
 	// expect the PONG.
 	c.Flush()
-	c.acceptsInfo.Store(true)
-	if !announced && c.broker.clients.isLameDuck() {
+	if info.LameDuck {
+		c.infoState.Store(hasLameDuckInfo)
+		return
+	}
+	c.infoState.Store(acceptsInfo)
+	if c.broker.clients.isLameDuck() {
 		c.sendLameDuckInfo()
 	}
 }
@@ -121,7 +132,7 @@ func (b *Broker) otherConnectURLs() []string {
 // askToMove sends an INFO with lame duck mode to this client only. The client then moves to another server, if it
 // knows one.
 func (c *client) askToMove() error {
-	if !c.acceptsInfo.Load() {
+	if c.infoState.Load() < acceptsInfo {
 		return errors.New("the client does not expect another INFO")
 	}
 	info := c.broker.infoFor(c)
