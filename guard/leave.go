@@ -18,26 +18,28 @@ func (c *conn) closeSocket(cause connection.Cause) {
 			c.linger()
 		}
 	case liveness.MayBePaused(cause):
-		drain := liveness.HalfClose(c.Conn)
-		ctx, cancel := context.WithCancel(context.Background())
-		// Owned by the program's connection. Ends with it, when the server closes the socket, or after 2 minutes.
-		go func() {
-			defer cancel()
-			drain(ctx)
-		}()
-		// Owned by the program's connection. Ends with it, or with the drain.
-		go func() {
-			select {
-			case <-g.closed:
-				cancel()
-			case <-ctx.Done():
-			}
-		}()
+		g.goUntilClosed(liveness.HalfClose(c.Conn))
 	}
 	// Close the socket first. If the program's dialer has returned a TLS connection, its Close sends an alert, and
 	// could block because the socket is full.
 	liveness.Below(c.Conn).Close()
 	c.Conn.Close()
+}
+
+// goUntilClosed calls f in a goroutine. Its context ends with the program's connection.
+func (g *guard) goUntilClosed(f func(context.Context)) {
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() {
+		defer cancel()
+		f(ctx)
+	}()
+	go func() {
+		select {
+		case <-g.closed:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
 }
 
 // mayBeReadLater reports whether the server is late with a PONG, and may still have published messages to read.
@@ -78,7 +80,11 @@ func (c *conn) takeBack(cause connection.Cause) connection.Tally {
 	if liveness.MayBePaused(cause) || !c.canResend() || c.guard.isClosedForGood() {
 		return connection.Tally{}
 	}
-	return c.published.takeBack()
+	count := c.published.takeBack()
+	if count.Messages > 0 {
+		c.guard.goUntilClosed(c.published.log.RepeatReset)
+	}
+	return count
 }
 
 // canResend reports whether the messages of c can be sent on the next connection.

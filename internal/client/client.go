@@ -245,7 +245,7 @@ func (cl *Client) Err() error {
 func (cl *Client) finishClosing() {
 	cl.releaseContext()
 	cl.dialer.dns.Close()
-	cl.halfClosed.Wait()
+	cl.leftBehind.Wait()
 	cl.mu.Lock()
 	cl.setState(connection.StateClosed, time.Now())
 	cl.protection = merge.Protection{}

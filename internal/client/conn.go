@@ -177,7 +177,7 @@ func (c *conn) end(loss *connection.Loss, halfClose bool) {
 		if halfClose {
 			drain := liveness.HalfClose(c.nc)
 			// Owned by the Client. Ends at the latest when Close cancels ctx; finishClosing waits for it.
-			c.core.halfClosed.Go(func() { drain(c.core.ctx) })
+			c.core.leftBehind.Go(func() { drain(c.core.ctx) })
 		}
 		// The socket is closed first: if Config.Dial returned a TLS connection, its Close sends an alert, and could
 		// block because the socket is full. Errors do not matter here.

@@ -21,7 +21,7 @@ type core struct {
 	cancel context.CancelFunc
 	wake   chan struct{} // has a value when the supervisor must check the lines
 
-	halfClosed sync.WaitGroup // the connections that paused servers may still read
+	leftBehind sync.WaitGroup // the connections that paused servers may still read, or that need a reset
 	counters   counters       // atomic, or guarded by mu
 
 	// mu guards the fields below, and most fields of the parts. It is held only for short operations in memory, never

@@ -123,6 +123,10 @@ func (cl *Client) describe(o liveness.Outage, old, next *conn, e *connection.Eve
 // detach is called when the goroutines of the own line have ended.
 func (cl *Client) detach(c *conn) leftovers {
 	unsent, _ := c.out.log.Take()
+	if len(unsent) > 0 {
+		// Owned by the Client. Ends at the latest when Close cancels ctx; finishClosing waits for it.
+		cl.leftBehind.Go(func() { c.out.log.RepeatReset(cl.ctx) })
+	}
 	cl.mu.Lock()
 	defer cl.mu.Unlock()
 	cl.own = nil

@@ -42,6 +42,7 @@ var blocks = sync.Pool{New: func() any { return new(block) }}
 type Log struct {
 	// Fixed after construction.
 	socket         *socket
+	local, remote  net.Addr
 	accepted       *atomic.Int64
 	unacknowledged bool
 
@@ -55,7 +56,7 @@ func NewLog(nc net.Conn, accepted *atomic.Int64, unacknowledged bool) *Log {
 	if s == nil {
 		return nil
 	}
-	return &Log{socket: s, accepted: accepted, unacknowledged: unacknowledged}
+	return &Log{socket: s, local: nc.LocalAddr(), remote: nc.RemoteAddr(), accepted: accepted, unacknowledged: unacknowledged}
 }
 
 // Add is called after a write, with its operations, and the count of accepted bytes before it. Pass no operations if there

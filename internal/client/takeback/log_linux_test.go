@@ -2,6 +2,7 @@ package takeback
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -117,6 +118,23 @@ func TestUnacknowledged(t *testing.T) {
 	testenv.Eventually(t, "a retransmission", l.Stop)
 	if got, count := l.Take(); !bytes.Equal(got, want) || count.Messages != 1 {
 		t.Errorf("took %q back (%v), want %q", got, count, want)
+	}
+}
+
+// The first reset is lost in the cut. The server learns of the end although it sends nothing.
+func TestResetArrivesAfterTheCut(t *testing.T) {
+	t.Parallel()
+	l := newLink(t, true)
+	testenv.Must(t, l.server.SetKeepAlive(false))
+	l.setCut(l.server, true)
+	l.write(wire.AppendPub(nil, "s", "", nil))
+	testenv.Eventually(t, "a retransmission", l.Stop)
+	l.Take()
+	time.AfterFunc(3*firstResetWait, func() { l.setCut(l.server, false) })
+	l.RepeatReset(t.Context())
+	testenv.Must(t, l.server.SetReadDeadline(time.Now().Add(testenv.Patience)))
+	if _, err := l.server.Read(make([]byte, 1)); !errors.Is(err, unix.ECONNRESET) {
+		t.Errorf("the server has read with the error %v, want a reset", err)
 	}
 }
 
