@@ -214,7 +214,7 @@ func (d *driver) stopSearch() {
 	d.forProbe, d.forSpare = nil, nil
 }
 
-// searchErr returns why a second server refuses the login, or nil.
+// searchErr returns the error of a second server that refuses the login, or nil.
 func (d *driver) searchErr() (err error) {
 	if d.forSpare != nil && d.spare == nil {
 		_, err = d.forSpare.Refusal()

@@ -242,7 +242,8 @@ func (c *Check) findLoss(f *Facts, bound time.Duration) *connection.Loss {
 	waited := f.Now.Sub(since)
 	ourDataIsLost := f.TCP.Unacked > 0 && f.TCP.Backoff >= unheardBackoff
 	arrived := f.Now.Add(-f.TCP.SinceData) // when data from the server last arrived
-	serverStillSends := arrived.After(since) && arrived.After(c.ackedAt)
+	// The last data of a server that has died can come just after its last acknowledgement. So it must also be recent.
+	serverStillSends := arrived.After(since) && arrived.After(c.ackedAt) && f.TCP.SinceData < bound*3/4
 	switch state := c.detector.State(); {
 	case state == heartbeat.StateDead:
 		return c.silentLoss(f, e)

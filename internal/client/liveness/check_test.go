@@ -275,3 +275,17 @@ func TestRun(t *testing.T) {
 		}
 	})
 }
+
+// The server's last PONG has come just after its last acknowledgement, and the detector is late.
+func TestLastDataIsNoCutInOneDirection(t *testing.T) {
+	for silence, isUnheard := range map[time.Duration]bool{1600 * time.Millisecond: false, 100 * time.Millisecond: true} {
+		l := newLine(nil)
+		now := l.start.Add(2 * time.Second)
+		l.ackedAt = now.Add(-1650 * time.Millisecond)
+		f := Facts{Now: now, LastByte: now.Add(-silence), Reading: true, Pings: Pings{Unanswered: 1, Oldest: l.start}}
+		f.TCP = connection.TCPEvidence{Known: true, Unacked: 1, Backoff: unheardBackoff, SinceData: silence, SinceAck: silence}
+		if loss := l.findLoss(&f, l.Bound); loss == nil || (loss.Cause == connection.CauseUnheard) != isUnheard {
+			t.Errorf("after a silence of %v: %v", silence, loss)
+		}
+	}
+}
