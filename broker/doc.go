@@ -86,7 +86,7 @@
 //
 // If Config.MonitorPort is set, the broker answers HTTP requests in the form of nats-server, so that
 // its tools work. The page at / is for browsers, and links to the other paths. The section
-// "Monitoring" of docs/broker.md lists all paths. The same requests work as messages to
+// "Monitoring" of docs/broker/README.md lists all paths. The same requests work as messages to
 // $SYS.REQ.SERVER.PING and the subjects below it, for users of the system account. In addition:
 //
 //   - /connz takes subs=1|detail and state=open|closed|all, as in /connz?subs=1&limit=10. It has

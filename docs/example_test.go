@@ -13,7 +13,7 @@ import (
 	"vigil/subscriber"
 )
 
-// docs/broker.md shows a part of embed, word for word: see pages_test.go.
+// docs/broker/README.md shows a part of embed, word for word: see pages_test.go.
 
 // receive prints the messages on orders.> that send publishes, and replies to its request.
 func receive(ctx context.Context, url string) error {

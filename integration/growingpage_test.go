@@ -19,13 +19,13 @@ import (
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
-// The configuration files and the vigil commands come from docs/growing.md, with other ports. nats.go does the work
+// The configuration files and the vigil commands come from docs/broker/growing.md, with other ports. nats.go does the work
 // of the nats tool.
 func TestGrowingPage(t *testing.T) {
 	testenv.NeedAll(t)
 	natsserver.Need(t, "2.14", "vigil move")
 	t.Parallel()
-	text, err := os.ReadFile("../docs/growing.md")
+	text, err := os.ReadFile("../docs/broker/growing.md")
 	testenv.Must(t, err)
 	page, dir, addrs := string(text), t.TempDir(), map[string]string{}
 	localize := func(text string) string {

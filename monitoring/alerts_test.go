@@ -177,7 +177,7 @@ func TestAlerts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page := readFile(t, "../docs/monitoring.md")
+	page := readFile(t, "../docs/monitoring.md") + readFile(t, "../docs/broker/monitoring.md")
 	file := readRules(t, brokerRules)
 	metric := regexp.MustCompile(`\b(vigil_broker|jetstream_consumer)_[a-z_]+`)
 	reasons := regexp.MustCompile(`reason=~?"([a-z|]+)"`)

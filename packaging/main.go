@@ -158,7 +158,7 @@ var programs = []string{"vigil", "vigil-lab"}
 // docs, the alert rules, the dashboard, and the manual pages and shell completions, which the programs
 // print themselves.
 func writeTexts(dir string) (string, error) {
-	for _, pattern := range []string{"LICENSE", "*.md", "docs/*.md", "docs/dev/*.md", "monitoring/*.yml", "monitoring/*.json"} {
+	for _, pattern := range []string{"LICENSE", "*.md", "docs/*.md", "docs/*/*.md", "monitoring/*.yml", "monitoring/*.json"} {
 		files, err := filepath.Glob(filepath.Join(root, pattern))
 		if err != nil {
 			return "", err

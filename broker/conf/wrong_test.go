@@ -327,7 +327,7 @@ func TestWrongCertificates(t *testing.T) {
 func TestManualsFile(t *testing.T) {
 	t.Setenv("SHOP_PASSWORD", "sesame")
 	dir, _, _ := certificates(t)
-	text, err := os.ReadFile("../../docs/broker.md")
+	text, err := os.ReadFile("../../docs/broker/README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -345,7 +345,7 @@ func TestManualsFile(t *testing.T) {
 
 // The manual lists each top-level key as served, as a warning or as an error.
 func TestManualHasAllKeys(t *testing.T) {
-	text, err := os.ReadFile("../../docs/compatibility.md")
+	text, err := os.ReadFile("../../docs/broker/compatibility.md")
 	if err != nil {
 		t.Fatal(err)
 	}

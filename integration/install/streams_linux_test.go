@@ -14,7 +14,7 @@ import (
 // commandsOf returns the shell blocks of a section of the install page.
 func commandsOf(t *testing.T, section string, want int) []string {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join(root, "docs", "install.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "broker", "install.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
