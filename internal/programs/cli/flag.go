@@ -110,16 +110,31 @@ func flagError(_ *cobra.Command, err error) error {
 	if !ok {
 		return err
 	}
-	flag, want := wrong.GetFlag(), errors.Unwrap(wrong).Error()
+	flag := wrong.GetFlag()
+	return fmt.Errorf("--%s %q: %s", flag.Name, wrong.GetValue(), wantedValue(flag, errors.Unwrap(wrong)))
+}
+
+// wantedValue describes a valid value of a flag whose Set has returned err.
+func wantedValue(flag *pflag.Flag, err error) string {
 	switch flag.Value.Type() {
 	case "int", "int64", "uint", "uint64":
-		want = "want a whole number such as 10"
+		return "want a whole number such as 10"
 	case "float64":
-		want = "want a number such as 1.5"
+		return "want a number such as 1.5"
 	case "bool":
-		want = "want true or false"
+		return "want true or false"
 	case timeKind: // also pflag's own durations
-		want = errTime.Error()
+		return errTime.Error()
 	}
-	return fmt.Errorf("--%s %q: %s", flag.Name, wrong.GetValue(), want)
+	return err.Error()
+}
+
+// Unquoted removes spaces, a byte order mark and quotes around a text. A shell removes quotes itself, but other
+// programs that set variables from a file keep them.
+func Unquoted(text string) string {
+	text = strings.TrimSpace(strings.TrimPrefix(text, "\ufeff"))
+	if n := len(text); n >= 2 && text[0] == text[n-1] && (text[0] == '"' || text[0] == '\'') {
+		return strings.TrimSpace(text[1 : n-1])
+	}
+	return text
 }

@@ -18,7 +18,7 @@ type ClusterFlags struct {
 // Register adds the flags to cmd.
 func (f *ClusterFlags) Register(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&f.settings.URL, "to", "", "`URL` of the cluster for clients, or several separated by commas; tls:// for TLS")
+	flags.Var(cli.List(&f.settings.URL), "to", "`URL` of the cluster for clients, or several separated by commas; may be repeated; tls:// for TLS")
 	flags.StringVar(&f.context, "to-context", "", "`name` or file of a context with the cluster's URL and login")
 	flags.StringVar(&f.settings.User, "to-user", "", "user name in the cluster")
 	flags.StringVar(&f.settings.Password, "to-password", "", "password in the cluster; other users of the machine can read a command line, so prefer env://NAME or file:///path")

@@ -43,7 +43,7 @@ func selectedContext(dir string) (string, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}
-	return unquoted(string(text)), err
+	return cli.Unquoted(string(text)), err
 }
 
 // contextNames returns the names of all contexts.

@@ -106,7 +106,6 @@ file.`,
   vigil context add test --server nats://test:4222 --user app --password env://TEST_PASSWORD`,
 		Args: oneContextName,
 		RunE: func(_ *cobra.Command, args []string) error {
-			s.URL = unquoted(s.URL)
 			if err := errors.Join(checkURLs(s.URL), s.checkSingleLogin()); err != nil {
 				return err
 			}

@@ -28,7 +28,7 @@ type Flags struct {
 	JSON     bool   // print events, and the command's output, as JSON
 	// noSecondLine is subscriber.Config.NoSecondLine. Only sub and reply have the flag.
 	noSecondLine bool
-	// isSet reports whether a flag was given on the command line.
+	// isSet reports whether a flag was given, on the command line or by its variable.
 	isSet func(flag string) bool
 
 	// The other fields are not flags. They are for printing events of the connection.
@@ -65,7 +65,7 @@ func completeContexts(*cobra.Command, []string, string) ([]string, cobra.ShellCo
 // register adds the flags for the server and the login. "vigil context add" has the same flags.
 func (f *Settings) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVarP(&f.URL, "server", "s", "", "server `URL`, or several separated by commas; tls:// for TLS (default $NATS_URL, the context's URL, or "+defaultURL+")")
+	flags.VarP(cli.List(&f.URL), "server", "s", "server `URL`, or several separated by commas; may be repeated; tls:// for TLS (default $NATS_URL, the context's URL, or "+defaultURL+")")
 	flags.StringVar(&f.User, "user", "", "user name or, without a password, a token ($NATS_USER)")
 	flags.StringVar(&f.Password, "password", "", "password; other users of the machine can read a command line, so prefer $NATS_PASSWORD or --creds")
 	flags.StringVar(&f.Token, "token", "", "token ($NATS_TOKEN)")
@@ -83,8 +83,10 @@ func (f *Settings) registerTLS(cmd *cobra.Command) {
 	flags.StringVar(&f.Key, "tlskey", "", "`file` with the certificate's private key ($NATS_KEY)")
 	flags.StringVar(&f.CA, "tlsca", "", "`file` with the CAs to trust ($NATS_CA)")
 	flags.BoolVar(&f.TLSFirst, "tlsfirst", false, "start the TLS handshake at once, for servers that expect it before they send INFO")
-	markFileFlags(cmd, "tlscert", "tlskey", "tlsca")
+	markFileFlags(cmd, tlsFileFlags...)
 }
+
+var tlsFileFlags = []string{"tlscert", "tlskey", "tlsca"}
 
 func markFileFlags(cmd *cobra.Command, names ...string) {
 	for _, name := range names {
@@ -171,7 +173,8 @@ func (s Settings) TLSConfig() (*tls.Config, error) {
 	if s.CA != "" {
 		files.CAs = []string{s.CA}
 	}
-	return auth.TLS(files)
+	config, err := auth.TLS(files)
+	return config, cli.BlameFlags(err, tlsFileFlags...)
 }
 
 // AttemptTimeout is 0, the clients' default. Tests set a long one, because a slow machine could look like a broker that hangs.

@@ -13,7 +13,7 @@ import (
 
 // RegisterWithoutLogin adds the flags for a command that does not log in, in place of Register.
 func (f *Flags) RegisterWithoutLogin(cmd *cobra.Command) {
-	cmd.Flags().StringVarP(&f.settings.URL, "server", "s", "", "server `URL`, or several separated by commas; tls:// for TLS (default $NATS_URL, or the context's URL)")
+	cmd.Flags().VarP(cli.List(&f.settings.URL), "server", "s", "server `URL`, or several separated by commas; may be repeated; tls:// for TLS (default $NATS_URL, or the context's URL)")
 	f.settings.registerTLS(cmd)
 	f.registerCommon(cmd)
 }
@@ -35,15 +35,18 @@ func (f *Flags) Servers() (servers Servers, err error) {
 	all := f.settings.withFallback(environment())
 	fromContext, err := loadContext(cmp.Or(f.context, os.Getenv("NATS_CONTEXT")), all.URL != "")
 	if err != nil {
-		return servers, err
+		return servers, cli.BlameFlags(err, "context")
 	}
 	all = all.withFallback(fromContext)
+	if f.isSet("tlsfirst") { // false overrides the context, too
+		all.TLSFirst = f.settings.TLSFirst
+	}
 	s := Settings{URL: all.URL, Cert: all.Cert, Key: all.Key, CA: all.CA, SocksProxy: all.SocksProxy, CertStore: all.CertStore}
 	if err := s.resolve(); err != nil {
 		return servers, err
 	}
 	if s.URL == "" {
-		return servers, cli.Usagef("want the NATS servers, such as --server nats://n1:4222,nats://n2:4222, or a context that has a URL")
+		return servers, cli.Usagef("want the NATS servers, such as --server nats://n1:4222,nats://n2:4222, the same list in VIGIL_PROXY_SERVER, or a context that has a URL")
 	}
 	servers.URLs, servers.TLSFirst = s.URL, all.TLSFirst
 	servers.TLS, err = s.TLSConfig()

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -161,25 +162,46 @@ func (s *Settings) resolve() error {
 	for _, f := range []struct {
 		what  string
 		value *string
-	}{{"url", &s.URL}, {"user", &s.User}, {"password", &s.Password}, {"token", &s.Token}, {"user_jwt", &s.JWT}, {"user_seed", &s.Seed}} {
+	}{{"user", &s.User}, {"password", &s.Password}, {"token", &s.Token}, {"user_jwt", &s.JWT}, {"user_seed", &s.Seed}} {
 		if err := resolveValue(f.value); err != nil {
 			return fmt.Errorf("%s: %w", f.what, err)
 		}
 	}
 	for _, f := range []struct {
 		what string
+		flag string
 		path *string
 		text []*string // settings for the file's content, if the user gave that instead of a path; nil if only a path is allowed
 	}{
-		{"creds", &s.Creds, []*string{&s.JWT, &s.Seed}}, {"nkey", &s.NKey, []*string{&s.Seed}},
-		{"cert", &s.Cert, nil}, {"key", &s.Key, nil}, {"ca", &s.CA, nil},
+		{"creds", "creds", &s.Creds, []*string{&s.JWT, &s.Seed}}, {"nkey", "nkey", &s.NKey, []*string{&s.Seed}},
+		{"cert", "tlscert", &s.Cert, nil}, {"key", "tlskey", &s.Key, nil}, {"ca", "tlsca", &s.CA, nil},
 	} {
 		if err := resolvePath(f.path, f.text); err != nil {
-			return fmt.Errorf("%s: %w", f.what, err)
+			return cli.BlameFlags(fmt.Errorf("%s: %w", f.what, err), f.flag)
 		}
 	}
-	s.URL = unquoted(s.URL)
-	return checkURLs(s.URL)
+	if err := resolveURLs(&s.URL); err != nil {
+		return cli.BlameFlags(fmt.Errorf("url: %w", err), "server")
+	}
+	return cli.BlameFlags(checkURLs(s.URL), "server")
+}
+
+// listItem matches an item of a list of URLs. The comma of a data: reference does not end the item.
+var listItem = regexp.MustCompile(`(?i:data:[^,]*base64,)?[^,]+`)
+
+// resolveURLs replaces the references in a list of URLs. A repeated flag can put several into one list.
+func resolveURLs(urls *string) (err error) {
+	resolveItem := func(item string) string {
+		if scheme, rest := parseReference(item); scheme == "" || rest == "" { // "file" is the name of a host
+			return item
+		}
+		err = errors.Join(err, resolveValue(&item))
+		return cli.Unquoted(item)
+	}
+	list := resolveItem(cli.Unquoted(*urls)) // first as a whole, because the path of a file can contain commas
+	err = nil                                // an item that is wrong fails again
+	*urls = listItem.ReplaceAllStringFunc(list, resolveItem)
+	return err
 }
 
 // parseReference splits a reference of the nats tool, such as env://NAME, file:///path or
@@ -233,7 +255,7 @@ func resolveValue(value *string) error {
 // references, such as env://CREDS, have the content of the file: resolvePath stores the whole content in
 // each setting in text, and sets *path to "". Package auth finds the JWT or the seed in it.
 func resolvePath(path *string, text []*string) error {
-	*path = unquoted(*path)
+	*path = cli.Unquoted(*path)
 	scheme, rest := parseReference(*path)
 	if scheme == "" || scheme == "file" {
 		*path = rest // package auth replaces ~ and $VARIABLES
@@ -250,16 +272,6 @@ func resolvePath(path *string, text []*string) error {
 	}
 	*path = ""
 	return nil
-}
-
-// unquoted removes spaces and quotes around a text. A shell removes quotes itself, but other programs
-// that set variables from a file keep them.
-func unquoted(text string) string {
-	text = strings.TrimSpace(text)
-	if n := len(text); n >= 2 && text[0] == text[n-1] && (text[0] == '"' || text[0] == '\'') {
-		return strings.TrimSpace(text[1 : n-1])
-	}
-	return text
 }
 
 // checkURLs returns an error if URLs are separated by a semicolon, a space or "|" instead of a comma. It

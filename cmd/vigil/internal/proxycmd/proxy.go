@@ -48,7 +48,10 @@ The program logs in by itself, so the proxy needs no login. TLS ends at the prox
 the TLS settings, and let the program use nats://. WebSocket is not supported.
 
 After SIGTERM, the proxy lets queued data leave for up to 25 s. It exits with 1 if that
-is not enough, or if published messages may be lost meanwhile.`,
+is not enough, or if published messages may be lost meanwhile.
+
+Each flag has a variable, shown in brackets. A setting comes from the first of these that
+has it: the flag, its variable, a variable such as NATS_URL, the context.`,
 		Example: `  vigil proxy --server nats://n1:4222,nats://n2:4222,nats://n3:4222
   vigil proxy --server tls://nats.example --tlsca ca.pem --listen 4223
   vigil proxy --context production --health :8223`,
@@ -62,6 +65,7 @@ is not enough, or if published messages may be lost meanwhile.`,
 	flags.StringVar(&f.health, "health", "", "serve /readyz, /livez and /metrics at this `address`: HOST:PORT, :PORT for all interfaces, or a port on 127.0.0.1")
 	flags.StringVar(&f.Name, "name", "", "`name` of this proxy in health checks and metrics")
 	flags.Var(cli.Time(&f.pausedWait, lines.DefaultPausedWait), "paused-wait", "how long to wait for a paused server while another one answers; use 0 behind a load balancer")
+	cli.AddVariables(cmd, "VIGIL_PROXY_") // after all flags
 	return cmd
 }
 
@@ -83,7 +87,7 @@ func (f *proxyFlags) run(cmd *cobra.Command) error {
 	}
 	p, err := proxy.Listen(cfg)
 	if wrong, ok := errors.AsType[*connection.URLError](err); ok {
-		return &cli.UsageError{Err: wrong}
+		return cli.BlameFlags(&cli.UsageError{Err: wrong}, "server")
 	}
 	if err != nil {
 		return fmt.Errorf("%w; pass another address, such as --listen 4223", err)

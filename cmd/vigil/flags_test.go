@@ -1,0 +1,75 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"vigil/broker/brokertest/natstest"
+	"vigil/cmd/vigil/internal/proxycmd"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/pki"
+	"vigil/internal/testsupport/testenv/rawconn"
+)
+
+// A flag adds up if its help describes a list. For the others, the last value wins.
+func TestFlagsGivenTwice(t *testing.T) {
+	for commands := []*cobra.Command{rootCommand()}; len(commands) > 0; commands = commands[1:] {
+		cmd := commands[0]
+		commands = append(commands, cmd.Commands()...)
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			isList := strings.Contains(f.Usage, "commas") || strings.Contains(f.Usage, ",...") || strings.Contains(f.Usage, "may be repeated")
+			err := cmd.Flags().Parse([]string{"--" + f.Name + "=first:1", "--" + f.Name + "=second:2"})
+			if isText := err == nil && f.NoOptDefVal == ""; !isText && !isList { // a number or a switch
+				return
+			}
+			if got := f.Value.String(); strings.Contains(got, "first") != isList || !strings.Contains(got, "second") {
+				t.Errorf("%s --%s is %q, error %v", cmd.CommandPath(), f.Name, got, err)
+			}
+		})
+	}
+}
+
+func TestEachFlagOfTheProxyHasAVariable(t *testing.T) {
+	proxycmd.Proxy().Flags().VisitAll(func(f *pflag.Flag) {
+		if !strings.Contains(f.Usage, "$VIGIL_PROXY_") {
+			t.Errorf("--%s: %s", f.Name, f.Usage)
+		}
+	})
+}
+
+func TestProxyTakesVariablesAsPeopleSaveThem(t *testing.T) {
+	t.Parallel()
+	p, url := startProxy(t, []string{
+		"VIGIL_PROXY_SERVER=\ufeff\"" + natstest.Start(t).URL() + "\"\r", "VIGIL_PROXY_HEALTH= '0' ", "VIGIL_PROXY_PAUSED_WAIT=5 s\r",
+		"VIGIL_PROXY_JSON=Off", `VIGIL_PROXY_TLSFIRST=""`, "VIGIL_PROXY_WITHIN=replaced by the flag",
+		"VIGIL_PROXY_PORT=tcp://127.0.0.1:1", "VIGIL_PROXY_SERVICE_HOST=127.0.0.1", // from Kubernetes
+	})
+	rawconn.Dial(t, url).Exchange(t, proxyLogin, "PONG")
+	p.stderr.awaitText(t, "health checks")
+}
+
+func TestProxyNamesAWrongVariable(t *testing.T) {
+	t.Parallel()
+	ca := pki.New(t)
+	cert, key := ca.Write(ca.Issue("orders"))
+	keyText := string(testenv.MustGet[[]byte](t)(os.ReadFile(key)))
+	valid := []string{"VIGIL_PROXY_SERVER=" + testenv.RefusingURL(t), "VIGIL_PROXY_LISTEN=0", "VIGIL_PROXY_JSON=yes"}
+	for setting, status := range map[string]int{
+		"SERVER=nats://u:secret@127.0.0.1:x": 2, "SERVER=a;b": 2, "SERVER=env://VIGIL_NOT_SET": 1,
+		"PAUSED_WAIT=secret": 2, "WITHIN=secret": 2, "TLSFIRST=secret": 2, "LISTEN=secret": 2, "HEALTH=secret": 2,
+		"CONTEXT=missing": 2, "TLSCA=missing": 1, "TLSCA=env://CA": 1, "TLSCERT=" + cert: 2, "TLSCA=" + keyText: 1,
+	} {
+		p := start(t, append(valid, "VIGIL_PROXY_"+setting), "", "proxy")
+		testenv.Await(t, "the exit", p.ended)
+		name, _, _ := strings.Cut(setting, "=")
+		log := p.stderr.String()
+		hasSecret := strings.Contains(log, "secret") || strings.Contains(log, strings.Split(keyText, "\n")[1])
+		if p.status != status || !strings.Contains(log, `"error":"VIGIL_PROXY_`+name+": ") || hasSecret {
+			t.Errorf("%s: status %d, %s", setting, p.status, log)
+		}
+	}
+}
