@@ -14,12 +14,13 @@ import (
 const maxAppRate = 100
 
 const appHelp = `Run a small application in a cluster of three nats-servers, and simulate that its
-server's host loses power. The application runs three times, side by side:
+server's host loses power. The application runs four times, side by side:
 
-  nats.go          with its defaults
-  nats.go-tuned    with a PING every second, and a heartbeat of 500 ms for the watch and
-                   the pull consumer
-  nats.go-guarded  with the guard, guard.Subscribe, guard.Repeat, and the same heartbeat
+  nats.go              with its defaults
+  nats.go-tuned        with a PING every second, and a heartbeat of 500 ms for the watch
+                       and the pull consumer
+  nats.go-guarded      with the guard, guard.Subscribe, guard.Repeat, and that heartbeat
+  nats.go-vigil-proxy  behind vigil proxy, with its defaults and unlimited reconnects
 
 All use the same stream and bucket, and their calls have the same deadline. The failing
 server leads the stream, the bucket and all consumers, unless you set --leader-survives.

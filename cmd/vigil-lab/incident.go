@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"io"
 
 	"github.com/spf13/cobra"
 
@@ -56,22 +57,27 @@ or if the lab failed, 2 for a wrong command line, 130 if interrupted.`
 func incidentCommand() *cobra.Command {
 	var run experiments.Incident
 	var asJSON bool
+	var svg string
 	cmd := &cobra.Command{
 		Use:   "incident",
 		Short: "Measure what clients miss when a server's host loses power; same as vigil-lab without a command",
 		Long:  incidentHelp,
 		Args:  cobra.NoArgs,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return runIncident(cmd.Context(), run, asJSON) },
+		RunE:  func(cmd *cobra.Command, _ []string) error { return runIncident(cmd.Context(), run, asJSON, svg) },
 	}
 	registerMode(cmd, &run.Mode)
 	registerJSON(cmd, &asJSON)
 	cmd.Flags().Var(cli.Time(&run.Outage, 0), "outage", "how long the host is away (default 12s)")
+	cmd.Flags().StringVar(&svg, "svg", "", "also write a chart to this file: what nats.go misses without and with the guard")
 	return cmd
 }
 
 // runIncident runs the incident. If its Mode is "", it chooses the best mode that works here.
-func runIncident(ctx context.Context, incident experiments.Incident, asJSON bool) error {
+func runIncident(ctx context.Context, incident experiments.Incident, asJSON bool, svg string) error {
 	if err := checkWindow("outage", incident.Outage); err != nil {
+		return err
+	}
+	if err := checkFiles(svg); err != nil {
 		return err
 	}
 	return runInMode(incident.Mode, func(mode fault.Mode, reason error) error {
@@ -79,6 +85,9 @@ func runIncident(ctx context.Context, incident experiments.Incident, asJSON bool
 		return measurement[[]experiments.Result]{
 			about: incident.About(reason), length: incident.Length(), run: incident.Run, writeJSON: writeJSONLines[experiments.Result],
 			writeText: experiments.WriteResults, verdict: experiments.IncidentVerdict,
+			save: func(results []experiments.Result) error {
+				return writeFile(svg, func(w io.Writer) error { return incident.WriteChart(w, results) })
+			},
 		}.measure(ctx, asJSON)
 	})
 }

@@ -246,7 +246,7 @@ func contendCommand() *cobra.Command {
 
 // vigilProxyCommand runs "vigil proxy" on the host of a client, for the matrix.
 func vigilProxyCommand() *cobra.Command {
-	return hiddenCommand(lab.VigilProxyCommand+" ADDRESS", "Run vigil proxy; prints its address, then events on standard error", cobra.ExactArgs(1), func(_ *cobra.Command, args []string) error {
+	return hiddenCommand(lab.VigilProxyCommand+" ADDRESSES", "Run vigil proxy; prints its address, then events on standard error", cobra.ExactArgs(1), func(_ *cobra.Command, args []string) error {
 		return lab.RunVigilProxy(args[0], os.Stdout, os.Stderr)
 	})
 }

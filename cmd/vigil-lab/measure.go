@@ -24,6 +24,7 @@ type measurement[R any] struct {
 	run       func(context.Context) (R, error)
 	writeJSON func(R) error      // writes the results as JSON
 	writeText func(io.Writer, R) // writes the results for people
+	save      func(R) error      // writes the results to files; may be nil
 	verdict   func(R) error      // returns an error if the results are not as expected; may be nil
 }
 
@@ -44,6 +45,11 @@ func (m measurement[R]) measure(ctx context.Context, asJSON bool) error {
 		}
 	}
 	m.writeText(out, results)
+	if m.save != nil {
+		if err := m.save(results); err != nil {
+			return err
+		}
+	}
 	if m.verdict == nil {
 		return nil
 	}

@@ -89,6 +89,11 @@ func ForIncident() []Contender {
 	return []Contender{vigilRedundant(), vigilDefault(), vigilReplay(), guardedRedundant(), guardedContender(), natsFast(), natsDefault()}
 }
 
+// ForRestart lists the clients whose losses in a rolling restart are measured.
+func ForRestart() []Contender {
+	return []Contender{vigilRedundant(), vigilDefault(), guardedRedundant(), guardedContender(), proxiedNATSContender(), natsDefault()}
+}
+
 // ForAlarms lists the clients whose false alarms are measured.
 func ForAlarms() []Contender {
 	return []Contender{vigilWithin(time.Second), vigilDefault(), vigilWithin(10 * time.Second), guardedContender(), natsFast(), natsDefault()}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 
 	"vigil/connection"
@@ -18,7 +19,8 @@ import (
 // with the lab's proxy mode, which simulates faults in front of a server.
 const VigilProxyName = "nats.js-vigil-proxy"
 
-// VigilProxyCommand is the hidden command of the lab's program that runs "vigil proxy". Its argument is a server's address.
+// VigilProxyCommand is the hidden command of the lab's program that runs "vigil proxy". Its argument has the servers'
+// addresses, separated by commas.
 const VigilProxyCommand = "vigil-proxy"
 
 // vigilProxyContender returns nats.js behind "vigil proxy", both with their defaults. It is tested with all brokers,
@@ -32,6 +34,23 @@ func vigilProxyContender() Contender {
 	}
 }
 
+// ProxiedNATSName is the name of nats.go behind "vigil proxy". It represents the clients of other languages, and needs no Node.
+const ProxiedNATSName = "nats.go-vigil-proxy"
+
+// proxiedNATSContender returns nats.go behind "vigil proxy", both with their defaults. It only subscribes.
+func proxiedNATSContender() Contender {
+	start := func(ctx context.Context, s *Stage, c *ClientProcess) (err error) {
+		if err := s.StartVigilProxy(ctx, c); err != nil {
+			return err
+		}
+		c.Proc, err = fault.StartProcess(ctx, fault.Command{
+			Args: []string{ContendCommand, natsDefault().Name, c.VigilProxy.URL()}, Host: c.Host, Stderr: c.Record,
+		})
+		return err
+	}
+	return Contender{Name: ProxiedNATSName, About: "nats.go with its defaults, behind vigil proxy on the same host", Start: start}
+}
+
 // StartVigilProxy starts "vigil proxy" on the client's host, and sets c.VigilProxy. The URL of that process is the address
 // for the client. The process ends when the host is removed.
 func (s *Stage) StartVigilProxy(ctx context.Context, c *ClientProcess) (err error) {
@@ -41,9 +60,9 @@ func (s *Stage) StartVigilProxy(ctx context.Context, c *ClientProcess) (err erro
 	return err
 }
 
-// RunVigilProxy runs "vigil proxy" for the server at addr, until the process receives a signal to end or loses its parent.
+// RunVigilProxy runs "vigil proxy" for the servers at addrs, until the process receives a signal to end or loses its parent.
 // It writes the proxy's address to stdout. It writes each [Event] as a line of JSON to stderr, and the proxy's notes as text.
-func RunVigilProxy(addr string, stdout, stderr io.Writer) error {
+func RunVigilProxy(addrs string, stdout, stderr io.Writer) error {
 	fault.ExitWithParent()
 	running, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -54,7 +73,8 @@ func RunVigilProxy(addr string, stdout, stderr io.Writer) error {
 	meter := NewPauseMeter()
 	defer meter.Close()
 	events := &vigilProxyEvents{JoinConfig: JoinConfig{Report: NewReporter(stderr, meter).Report}, notes: stderr}
-	p, err := proxy.Listen(proxy.Config{Servers: "nats://" + addr, Listen: "127.0.0.1:0", TLS: tlsConfig, OnEvent: events.handle})
+	servers := "nats://" + strings.ReplaceAll(addrs, ",", ",nats://")
+	p, err := proxy.Listen(proxy.Config{Servers: servers, Listen: "127.0.0.1:0", TLS: tlsConfig, OnEvent: events.handle})
 	if err != nil {
 		return fmt.Errorf("lab: vigil proxy: %w", err)
 	}

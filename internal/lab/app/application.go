@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"vigil/guard"
+	"vigil/internal/lab"
 )
 
 // contender is one way to write the application. This file has all differences between the contenders.
@@ -18,12 +19,14 @@ type contender struct {
 	frequentPings  bool
 	shortHeartbeat bool // needs no guard, so tuned nats.go has it, too
 	guarded        bool
+	behindProxy    bool // each instance has its own "vigil proxy"
 }
 
 var contenders = []contender{
 	{name: "nats.go"},
 	{name: "nats.go-tuned", frequentPings: true, shortHeartbeat: true},
 	{name: "nats.go-guarded", shortHeartbeat: true, guarded: true},
+	{name: lab.ProxiedNATSName, behindProxy: true},
 }
 
 const (
@@ -36,6 +39,9 @@ func (c contender) options(ctx context.Context) []nats.Option {
 		return []nats.Option{nats.MaxReconnects(-1), guard.Option(guard.Config{})}
 	}
 	options := []nats.Option{nats.SetCustomDialer(closingDialer{ctx})}
+	if c.behindProxy {
+		options = append(options, nats.MaxReconnects(-1))
+	}
 	if c.frequentPings {
 		options = append(options, nats.PingInterval(time.Second), nats.MaxPingsOutstanding(2))
 	}
@@ -65,8 +71,12 @@ type application struct {
 
 func (c contender) connect(ctx context.Context, to *cluster) (a *application, err error) {
 	a = &application{contender: c}
+	connect := to.connect
+	if c.behindProxy {
+		connect = to.connectThroughProxy
+	}
 	for server := range to.servers {
-		nc, err := to.connect(ctx, server, c.options(ctx)...)
+		nc, err := connect(ctx, server, c.options(ctx)...)
 		if err != nil {
 			return nil, err
 		}

@@ -28,25 +28,35 @@ const (
 type cluster struct {
 	servers []*lab.Server
 	conns   []*nats.Conn
+	proxies []*fault.Process
 	partner jetstream.JetStream
 	leader  string // name of the server that must lead all streams and consumers
 }
 
+// addrsFrom returns the addresses of all servers, beginning with the one with this index.
+func (c *cluster) addrsFrom(server int) (addrs []string) {
+	for i := range c.servers {
+		addrs = append(addrs, c.servers[(server+i)%len(c.servers)].Addr())
+	}
+	return addrs
+}
+
+// quiet replaces the default handler, which prints each missed heartbeat.
+var quiet = nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})
+
+var errOtherServer = errors.New("only another server has answered")
+
 // connect connects to the server with this index. The client knows the others, too.
 func (c *cluster) connect(ctx context.Context, server int, options ...nats.Option) (nc *nats.Conn, err error) {
-	var urls []string
-	for i := range c.servers {
-		urls = append(urls, "nats://"+c.servers[(server+i)%len(c.servers)].Addr())
-	}
-	quiet := nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}) // the default prints each missed heartbeat
+	addrs := c.addrsFrom(server)
 	options = append([]nats.Option{nats.DontRandomize(), quiet}, options...)
-	err = retry(ctx, "connect to "+urls[0], func(context.Context) error {
-		if nc, err = nats.Connect(strings.Join(urls, ","), options...); err != nil {
+	err = retry(ctx, "connect to "+addrs[0], func(context.Context) error {
+		if nc, err = nats.Connect(strings.Join(addrs, ","), options...); err != nil {
 			return err
 		}
-		if nc.ConnectedUrl() != urls[0] {
+		if nc.ConnectedUrl() != "nats://"+addrs[0] {
 			nc.Close()
-			return errors.New("only another server has answered")
+			return errOtherServer
 		}
 		c.conns = append(c.conns, nc)
 		return nil
@@ -54,25 +64,67 @@ func (c *cluster) connect(ctx context.Context, server int, options ...nats.Optio
 	return nc, err
 }
 
+// connectThroughProxy is like connect, but starts a "vigil proxy". The client knows only that.
+func (c *cluster) connectThroughProxy(ctx context.Context, server int, options ...nats.Option) (nc *nats.Conn, err error) {
+	name, err := c.serverName(ctx, server)
+	if err != nil {
+		return nil, err
+	}
+	command := fault.Command{Args: []string{lab.VigilProxyCommand, strings.Join(c.addrsFrom(server), ",")}}
+	options = append([]nats.Option{quiet}, options...)
+	// Each attempt has a new proxy, because a proxy avoids a server that was too slow once.
+	err = retry(ctx, "connect through a proxy to "+name, func(context.Context) error {
+		starting, cancel := context.WithTimeout(ctx, lab.StartTimeout)
+		defer cancel()
+		proxy, err := fault.StartProcess(starting, command)
+		if err != nil {
+			return err
+		}
+		nc, err = nats.Connect(proxy.URL(), options...)
+		if err == nil && nc.ConnectedServerName() != name {
+			nc.Close()
+			err = errOtherServer
+		}
+		if err != nil {
+			proxy.Kill()
+			return err
+		}
+		c.conns, c.proxies = append(c.conns, nc), append(c.proxies, proxy)
+		return nil
+	})
+	return nc, err
+}
+
+func (c *cluster) serverName(ctx context.Context, server int) (string, error) {
+	nc, err := c.connect(ctx, server)
+	if err != nil {
+		return "", err
+	}
+	defer nc.Close()
+	return nc.ConnectedServerName(), nil
+}
+
+// closeConnections also ends their proxies.
 func (c *cluster) closeConnections() {
 	for _, nc := range c.conns {
 		nc.Close()
 	}
+	for _, proxy := range c.proxies {
+		proxy.Kill()
+	}
 }
 
 // prepare connects the partner, and creates the stream and the bucket.
-func (c *cluster) prepare(ctx context.Context, leaderSurvives bool) error {
+func (c *cluster) prepare(ctx context.Context, leaderSurvives bool) (err error) {
 	leader := 0
 	if leaderSurvives {
 		leader = 1
 	}
-	nc, err := c.connect(ctx, leader)
-	if err != nil {
+	if c.leader, err = c.serverName(ctx, leader); err != nil {
 		return err
 	}
-	c.leader = nc.ConnectedServerName()
-	nc.Close()
-	if nc, err = c.connect(ctx, len(c.servers)-1); err != nil {
+	nc, err := c.connect(ctx, len(c.servers)-1)
+	if err != nil {
 		return err
 	}
 	if c.partner, err = jetstream.New(nc); err != nil {

@@ -58,7 +58,7 @@ func WriteResults(w io.Writer, results []Result) {
 	fmt.Fprintf(w, "\nThe guard: repeats of calls: %d; messages saved by the second server: %d; messages taken back: %d.\n", guard.Repeats, guard.Saved, guard.TakenBack)
 }
 
-const cellFormat = "%5v %5v %5v %8v"
+const cellFormat = "%4v %4v %5v %7v"
 
 const legend = `lost:  messages that did not arrive, and calls that failed. A watch or a consumer can still catch up.
 twice: extra copies of messages, and extra executions of requests.

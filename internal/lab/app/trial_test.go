@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"vigil/internal/lab"
 	"vigil/internal/lab/fault"
 	"vigil/internal/testsupport/testenv"
 )
@@ -37,6 +38,10 @@ func TestGuardKeepsItsPromises(t *testing.T) {
 			harmed := r.Lost + r.Failed
 			if harmed == r.Sent {
 				t.Errorf("the activity has never worked: %+v", r)
+			}
+			isProxiedSubscriber := r.Contender == lab.ProxiedNATSName && r.Activity == "subscribe"
+			if !restart && isProxiedSubscriber && (harmed == 0 || r.StillStalled) {
+				t.Errorf("the proxy was not at the failed server, or has not left it: %+v", r)
 			}
 			if !restart && r.Contender == "nats.go" && harmed == 0 {
 				t.Errorf("the power loss had no effect: %+v", r)

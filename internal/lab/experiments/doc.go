@@ -2,6 +2,7 @@
 // results as a table:
 //
 //   - [Incident] measures how many messages clients miss when a server's host loses power.
+//   - [Restart] measures how many they miss when their server restarts in lame duck mode.
 //   - [Alarms] measures the cost of a short detection time with a live broker: on an overloaded link, and when it pauses.
 //   - [Queue] measures the messages that a queue group loses when the host of one member loses power. The broker
 //     delivers to that member until it detects the loss.

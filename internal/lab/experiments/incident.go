@@ -70,7 +70,12 @@ type Result struct {
 	// Broken describes how Vigil's subscriber differed from its documented behaviour. It is "" if there
 	// was no difference, and for other clients.
 	Broken string `json:"-"`
+
+	gaps []period // when the missed messages were published
 }
+
+// period is a span of time. Both ends count from the power loss.
+type period struct{ from, to time.Duration }
 
 // undetected reports whether the client had not detected the power loss when the host was on again.
 func (r Result) undetected() bool {
@@ -143,11 +148,33 @@ func measure(c *lab.ClientProcess) Result {
 	if measured.Resumed && (c.Redundant && hasNoLongGap || measured.ResumedMS == nil) {
 		measured.ResumedMS = firstArrival(t)
 	}
-	r := Result{Result: measured, Outage: t.Ended.Sub(t.Began)}
+	r := Result{Result: measured, Outage: t.Ended.Sub(t.Began), gaps: gapsOf(t)}
 	if c.Name == "vigil" || c.Redundant {
 		r.Broken = lab.Broken(true, measured, conduct, lab.Exceptions{Protected: c.Redundant})
 	}
 	return r
+}
+
+// gapsOf returns a period for each series of missed messages. It lasts until the next received message was published,
+// or until the host was on again.
+func gapsOf(t lab.Trace) (gaps []period) {
+	received := make(map[int]bool)
+	for _, e := range t.Events {
+		if e.Kind == lab.EventReceived {
+			received[e.N] = true
+		}
+	}
+	wasReceiving := false
+	for _, n := range t.Taken {
+		switch {
+		case wasReceiving && !received[n.N]:
+			gaps = append(gaps, period{n.At.Sub(t.Began), t.Ended.Sub(t.Began)})
+		case !wasReceiving && received[n.N] && len(gaps) > 0:
+			gaps[len(gaps)-1].to = n.At.Sub(t.Began)
+		}
+		wasReceiving = received[n.N]
+	}
+	return gaps
 }
 
 // firstArrival returns the milliseconds from the power loss until the client received a message that was published after

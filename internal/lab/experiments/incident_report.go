@@ -24,6 +24,7 @@ var clientNames = map[string]string{
 	"vigil-replay":           "Vigil, reading a stream",
 	lab.GuardedRedundantName: "nats.go, two servers",
 	"nats.go-guarded":        "nats.go with the guard",
+	lab.ProxiedNATSName:      "nats.go behind the proxy",
 	"nats.go-1s":             "nats.go, PING 1 s × 2",
 	"nats.go":                "nats.go as installed",
 }
@@ -63,7 +64,7 @@ const proxyNote = "These results were measured with a proxy. Its kernel acknowle
 
 // writeTables writes a table for each broker. row returns the broker of a result, and its table row.
 func writeTables[R any](w io.Writer, columns []string, results []R, row func(R) (broker string, row table.Row)) {
-	for _, server := range []struct{ broker, title string }{{lab.Vigil, "Vigil's broker"}, {lab.NATSServer, lab.NATSServer}} {
+	for _, server := range []struct{ broker, title string }{{lab.NATSServer, lab.NATSServer}, {lab.Vigil, "Vigil's broker"}} {
 		header, align := []any{server.title}, []table.ColumnConfig{}
 		for k, column := range columns { // column numbers start at 1, and column 1 has the clients
 			header = append(header, column)

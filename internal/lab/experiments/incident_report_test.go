@@ -120,6 +120,9 @@ func TestWriteResults(t *testing.T) {
 			t.Errorf("the table lacks %q:\n%s", want, &out)
 		}
 	}
+	if !strings.HasPrefix(out.String(), " nats-server ") {
+		t.Errorf("nats-server's table is not the first:\n%s", &out)
+	}
 	for line := range strings.Lines(out.String()) {
 		if n := text.StringWidthWithoutEscSequences(strings.TrimSuffix(line, "\n")); n > 80 {
 			t.Errorf("a line of %d characters on a terminal of 80: %s", n, line)

@@ -1,0 +1,125 @@
+package experiments
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"vigil/internal/lab"
+	"vigil/internal/lab/fault"
+	"vigil/internal/lab/report"
+)
+
+// chartRows are the clients of nats-server that the chart shows, from the top.
+var chartRows = []struct{ contender, label string }{
+	{"nats.go", "nats.go as installed"},
+	{"nats.go-1s", "with a PING every second"},
+	{"nats.go-guarded", "with guard.Option"},
+	{lab.GuardedRedundantName, "with guard.Subscribe"},
+}
+
+// The layout of the chart, in pixels.
+const (
+	chartWidth, chartHeight = 900, 224
+	barsLeft, barsRight     = 220.0, 650.0
+	barsTop, barsBottom     = 40.0, 164.0
+	barHeight, rowHeight    = 20.0, 32.0
+	textOffset              = 15.0 // from the top of a bar to the baseline of its text
+	legendTop               = 194.0
+)
+
+// The colours of the bars also differ in brightness, for readers who cannot distinguish hues.
+const (
+	receivedColour = "#2b7bba"
+	missedColour   = "#f8d3cd"
+	faultColour    = "#b3261e"
+	smallText      = `font-size="13" fill="#555"`
+)
+
+// chart draws on an axis of time, on which the power loss is at 0.
+type chart struct {
+	*report.Drawing
+	axis period
+}
+
+// WriteChart draws the results of [Incident.Run] as SVG: which messages nats.go has missed, without and with the guard.
+// The title has the same numbers, so it can serve as the picture's alternative text.
+func (i Incident) WriteChart(w io.Writer, results []Result) error {
+	i = i.withDefaults()
+	var shown []Result
+	var counts []string
+	for _, row := range chartRows {
+		k := slices.IndexFunc(results, func(r Result) bool { return r.Broker == lab.NATSServer && r.Contender == row.contender })
+		if k < 0 {
+			return fmt.Errorf("lab: chart: there is no result of %s", row.contender)
+		}
+		shown = append(shown, results[k])
+		counts = append(counts, fmt.Sprintf("%s %d", row.label, results[k].Missed))
+	}
+	title := fmt.Sprintf("Missed messages in the %g s after a server's power loss: %s", i.Outage.Seconds(), strings.Join(counts, ", "))
+
+	attributes := fmt.Sprintf(`width="%d" height="%d" font-family="sans-serif" font-size="15" fill="#1f2328"`, chartWidth, chartHeight)
+	c := chart{report.NewDrawing(chartWidth, chartHeight, attributes), period{-i.Healthy, i.Outage}}
+	c.Add("<title>%s</title>", report.Escape(title))
+	c.Add(`<rect width="%d" height="%d" rx="6" fill="#fff"/>`, chartWidth, chartHeight) // the page may be dark
+	for k, r := range shown {
+		c.drawRow(barsTop+float64(k)*rowHeight, chartRows[k].label, r)
+	}
+	c.drawAxis()
+	c.drawLegend(i)
+	_, err := io.WriteString(w, c.End())
+	return err
+}
+
+// x returns the position of a time. A time outside the axis is at its nearest end.
+func (c chart) x(t time.Duration) float64 {
+	share := float64(t-c.axis.from) / float64(c.axis.to-c.axis.from)
+	return barsLeft + min(max(share, 0), 1)*(barsRight-barsLeft)
+}
+
+func (c chart) drawBar(left, right, top float64, colour string) {
+	c.Add(`<rect x="%.1f" y="%.1f" width="%.1f" height="%.1f" fill="%s" shape-rendering="crispEdges"/>`, left, top, right-left, barHeight, colour)
+}
+
+func (c chart) drawRow(top float64, label string, r Result) {
+	c.Text(barsLeft-10, top+textOffset, `text-anchor="end"`, label)
+	c.drawBar(barsLeft, barsRight, top, receivedColour)
+	for _, gap := range r.gaps {
+		left := c.x(gap.from)
+		c.drawBar(left, max(c.x(gap.to), left+1), top, missedColour) // even a single message is visible
+	}
+	count, style := fmt.Sprintf("%d missed", r.Missed), ""
+	switch {
+	case r.Missed == 0:
+		style = `font-weight="bold"`
+	case !r.resumedInOutage():
+		count += ", and still waiting"
+	}
+	c.Text(barsRight+10, top+textOffset, style, count)
+}
+
+func (c chart) drawAxis() {
+	c.Add(`<path d="M%.1f %.1fV%.1f" stroke="%s" stroke-width="2"/>`, c.x(0), barsTop-12, barsBottom, faultColour)
+	c.Text(c.x(0), barsTop-18, `text-anchor="middle" fill="`+faultColour+`"`, "the server loses power")
+	const steps = 6
+	step := max(time.Second, (c.axis.to / steps).Round(time.Second))
+	for t := time.Duration(0); t <= c.axis.to; t += step {
+		c.Text(c.x(t), barsBottom+textOffset, `text-anchor="middle" `+smallText, fmt.Sprintf("%g s", t.Seconds()))
+	}
+}
+
+func (c chart) drawLegend(i Incident) {
+	left := barsLeft
+	for _, key := range []struct{ colour, text string }{{receivedColour, "received"}, {missedColour, "missed"}} {
+		c.drawBar(left, left+barHeight, legendTop, key.colour)
+		c.Text(left+barHeight+6, legendTop+textOffset, smallText, key.text)
+		left += 100
+	}
+	about := fmt.Sprintf("%d messages a second, three nats-servers", time.Second/i.Interval)
+	if i.Mode == fault.Proxied {
+		about += ", simulated by a proxy"
+	}
+	c.Text(left, legendTop+textOffset, smallText, about)
+}
