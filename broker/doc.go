@@ -42,6 +42,17 @@
 // Set Config.TLS to encrypt connections. [Broker.Reload] changes users, limits and certificates
 // while the broker runs. Clients that are still allowed stay connected and lose no message.
 //
+// # Where to find a setting
+//
+//   - A user without a secret needs [NoPassword]: empty secrets are an error.
+//   - User.Limits and Config.Accounts have the limits of users and accounts. Account.Rules has imports
+//     and mappings.
+//   - TLS.MapUsers lets clients log in with certificates.
+//   - Config.Listeners takes the result of Listen in package broker/websocket.
+//   - Read and File.Reread in package broker/conf read a configuration file.
+//   - With streams, a reload also needs jetstream.SetAccounts. A broker with logins refuses a reload
+//     with an empty Config.
+//
 // # Order
 //
 // A subscription receives the messages of one connection in the order in which they were sent.
@@ -85,8 +96,8 @@
 // # Monitoring
 //
 // If Config.MonitorPort is set, the broker answers HTTP requests in the form of nats-server, so that
-// its tools work. The page at / is for browsers, and links to the other paths. The section
-// "Monitoring" of docs/broker/README.md lists all paths. The same requests work as messages to
+// its tools work. The page at / is for browsers, and links to the other paths. Config.MonitorTLS
+// adds HTTPS. docs/broker/monitoring.md lists all paths. The same requests work as messages to
 // $SYS.REQ.SERVER.PING and the subjects below it, for users of the system account. In addition:
 //
 //   - /connz takes subs=1|detail and state=open|closed|all, as in /connz?subs=1&limit=10. It has

@@ -63,6 +63,29 @@
 // [Status] describes the connection at one moment, and [Stats] counts what happened since Connect. Package health
 // makes both available to Kubernetes and Prometheus.
 //
+// # Finding a server
+//
+// A nats-server before 2.12 announces the other servers only before TLS begins. A client then uses such a name only if it
+// is in the same domain or certificate as the server's own.
+//
+// While a Config.Dial has not returned, it is called again every 250 ms, up to 4 calls at a time. Set
+// Config.IgnoreAnnounced if it cannot reach the announced servers. After two unfinished TLS handshakes the server is probably
+// overloaded, so attempts are 9 to 15 s apart.
+//
+// While Replay or Store cannot reach JetStream, the client checks another server of its cluster every 1 to 8 s, on a
+// separate connection. It moves only if that server is served and its own is not. A consumer on a server that is cut off may
+// still send heartbeats, so an idle subscription in a cluster or at a leaf node checks its stream every 10 s.
+//
+// # Errors
+//
+// Compare errors with errors.Is and errors.As. The texts of [AuthError], [TLSError] and [URLError] suggest what to check,
+// and contain no secret.
+//
+// A [PermissionError] means that the broker does not allow a subject, or that max_subscriptions or max_control_line is
+// exceeded. The client tries a refused subscription again on the next connection. max_control_line, 4,096 bytes by default,
+// limits a subject together with its reply subject or queue group. The client learns this limit only by exceeding it, which
+// costs one reconnect. It tries such a subject again only with another or a restarted broker.
+//
 // # Connections of your own
 //
 // If you watch a connection of your own with package heartbeat, [CauseOfSilence] and

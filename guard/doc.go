@@ -23,15 +23,50 @@
 //     Config.PausedWait. It does not wait if it has evidence that a proxy acknowledges the data.
 //   - The same server answers on a new connection: the guard gives TCP the time to send the queued messages again. It
 //     changes to the new connection sooner if a NAT or a firewall has forgotten the old one.
-//   - Servers answer, but no login works: the guard keeps the stale connection, and keeps trying. The event Retrying has
-//     the reason.
+//   - Servers answer, but no login works: the guard keeps the stale connection, until nats.go's own PINGs end it after 4 to
+//     6 minutes. It keeps trying, with waits of up to 6 s. The event Retrying has the reason.
 //   - No server answers for 8 s: the guard closes the connection. nats.go then buffers published messages, calls its
 //     handlers, and tries to reconnect.
 //
+// # The next server
+//
+// The server of the extra connection of [Subscribe] is the first choice. A server that was left for silence is the last one
+// for 2 minutes, because its routes could deliver messages a second time. If a server does not answer within 0.5 s, the
+// guard also tries the next one. Your own dialer is called one at a time: while it waits, no other server is dialled. If
+// your ReconnectToServerCB chooses a server, nats.go dials that one, without a trial login there.
+//
+// The trial login has the options that nats.go has now, also after a change of Conn.Opts or SetServerPool. The guard closes
+// it, and waits up to a round trip plus 250 ms until the server has freed its place. Then nats.go logs in.
+//
+//   - A failover has two logins, and three after Config.PausedWait. The trial adds about four round trips, more with TLS.
+//   - A token that works only once must come from nats.TokenHandler: the trial would use up a fixed one.
+//   - A refused trial calls none of nats.go's handlers. Renew credentials in their own callbacks, not after a disconnect.
+//
+// # Published messages
+//
 // After Lost, the guard holds published messages, up to nats.ReconnectBufSize, and sends them when a connection works
-// again. Above that size, Publish waits. With TLS and WebSockets the guard cannot move messages to another connection:
-// they go to the stale one, and Publish may wait. A paused server that the guard has left can still read its connection
-// for 2 minutes. Those messages arrive late, after newer ones.
+// again. Above that size, Publish waits. Config.ResendUnacknowledged describes what happens to earlier messages.
+//
+// With TLS, a WebSocket or no reconnect buffer, messages go to the stale connection instead. Publish then waits if the
+// socket is full. It also waits up to 2 s for each write, unless the server's machine is known to acknowledge data. With
+// TLS or a WebSocket, a change of connections also drops nats.go's write buffer, up to 32 KiB. As without the guard, a
+// write that finds no space fails after nats.FlusherTimeout, and Publish or the error handler gets the error.
+//
+// The guard leaves a paused server with a half-close. If that server continues within 2 minutes, and before Conn.Close, it
+// still reads what was sent to it. Those messages arrive late, after newer ones. On Windows, and if your dialer hides the
+// socket, the close is a full one, and they may be lost.
+//
+// # Close and Drain
+//
+// Conn.Close writes the held messages to the stale connection, if that is still open. If the socket is full, it waits for up
+// to nats.FlusherTimeout, or 2 s if the server's machine seems to be gone.
+//
+// If a PONG is more than 200 ms late and messages are unconfirmed, the socket then stays half-closed, so that a paused
+// server can read them. It keeps one goroutine until the server closes it, for at most 2 minutes. If the process exits
+// before that, the answer to the guard's PING causes a reset, and the messages may be lost. So call Conn.Flush first.
+//
+// If the connection is lost during Conn.Drain, the messages that have arrived are still handled. nats.go then waits 10 s
+// for the subscriptions, or nats.DrainTimeout if that is shorter, and 5 s for the last flush.
 //
 // # Missing nothing in a cluster
 //
@@ -48,6 +83,17 @@
 // The deaf window of Resumed describes the connection's ordinary subscriptions. A LinesDiffer with a deaf window reports
 // discarded messages, or a guess about equal ones. The guard moves nats.go away from a server that answers only with proof
 // that both connections carry one flow of messages: see docs/detection.md#two-servers.
+//
+// # The extra connection
+//
+//   - It is replaced after a reconnect because the new login may have other permissions.
+//   - The guard closes it if a connection limit refuses the trial login or nats.go.
+//   - It calls your functions for credentials, possibly while nats.go reconnects. It also calls your dialer: give that a
+//     short timeout, because a reconnect waits for the call.
+//   - If logins at an address are refused, or reach the program's own server, the wait there doubles from 50 ms to 30 s.
+//   - Each server sees one subscription. The second server does not deliver what the program's own server refuses. An error
+//     for max_subscriptions names no subject, so each new subscription then counts as refused until it gets a message.
+//   - With allow_responses, only a connection that got a request can reply. So a replaced one stays open for 5 s.
 //
 // # Requests, buckets and streams
 //
@@ -73,21 +119,23 @@
 //   - nats.PingInterval: intervals below nats.go's default are ignored, since they cause false alarms.
 //   - nats.ReconnectWait: nats.go does not wait if the guard has already found a server that answers.
 //   - nats.IgnoreAuthErrorAbort: nats.MaxReconnects(-1) also sets it, because a server may not know a user for a while.
-//   - Conn.Drain: if the connection is lost meanwhile, the messages that had arrived are still handled.
 //   - Conn.Publish: on a slow link, it waits sooner, because the guard limits the unsent data in the kernel.
 //
 // Put guard.Option after all other options. nats.Connect returns an error if a later one replaces a hook of the guard:
 // nats.SetCustomDialer, nats.InProcessServer or nats.ConnectHandler. With a later nats.Nkey the error is
 // nats.ErrNkeyAndUser; importing this package adds the remedy to its text. All these options work as usual before
-// guard.Option.
-//
-// The guard closes its trial login, and lets nats.go log in again. So your functions for credentials are called more
-// than once. A token that works only once must come from nats.TokenHandler: the trial would use up a fixed one.
+// guard.Option. A later nats.PingInterval below 2 minutes is an error, too, and so is a second guard.Option.
 //
 // # Limits
 //
 // The guard needs nats.go 1.44 or later. Before 1.49, it cannot choose the next server: nats.go tries its servers in
-// order, which takes longer if several are dead.
+// order. That matters only if several are dead. Each adds 0.5 s, or nats.Timeout if only its process hangs, and nats.go may
+// wait for nats.ReconnectWait. With these releases, put nats.CustomReconnectDelay before guard.Option, or nats.go also
+// waits when the guard has found a server.
+//
+// The guard reads private fields of nats.go by reflection: the write buffer, the TLS version, the login and TLS name of each
+// server, and the subscriptions. If a release lacks one, the guard works without it. [Subscribe] also writes private fields
+// of its subscription. Without them, it is an unprotected Conn.Subscribe.
 //
 // If one server of a cluster is cut off, or paused beyond Config.PausedWait, the guard changes to another one. A cut of
 // 1.2 s can be enough, because TCP waits before it sends again. An ordinary subscription then misses the messages that

@@ -36,6 +36,8 @@ import (
 //
 // For an ordered consumer in a cluster, also set jetstream.OrderedConsumerConfig.MaxResetAttempts to 1. Without it,
 // the consumer may stay silent after its server has died, and nats.go reports no error.
+//
+// With a heartbeat of about 4.5 s or more, two separate misses within 65 s can close the connection, too.
 func ConsumeErrHandler(nc *nats.Conn, handler func(jetstream.ConsumeContext, error)) jetstream.ConsumeErrHandler {
 	report := consumerErrors(nc, time.Now)
 	return func(c jetstream.ConsumeContext, err error) {

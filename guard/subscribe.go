@@ -20,6 +20,8 @@ var errNoGuard = errors.New("guard: subscribe: the connection has no guard; pass
 // The calls of handler do not overlap. Up to 500,000 messages or 64 MiB wait for it. Beyond that, messages are dropped,
 // and the connection's error handler gets nats.ErrSlowConsumer, with a nats.Subscription for Pending and Dropped. Set
 // limits and end the subscription with the methods of the result, not with those of that subscription or of Msg.Sub.
+// Its PendingLimits are 500,000 messages and 64 MiB above yours. This call of the error handler can overlap with nats.go's
+// other handlers.
 //
 // Msg.Respond works however late it is called. After a failover, it may use the second connection: Drain and nc.Barrier
 // wait for these replies, and nc.Flush does not.

@@ -21,6 +21,8 @@ type Subscriber interface {
 //   - They have the same events and the same Status. The Config of sub applies, for example OnEvent and InboxPrefix.
 //   - Flush of either returns the messages and subscriptions that the broker has refused for both.
 //   - The subscriptions of sub receive the Publisher's messages, unless its Config has NoEcho.
+//   - The error of Close counts unsent acks, too.
+//   - Pass only sub to health.Handler.
 //
 // Replies do not wait for handlers, so a handler may call Request and Store. If the queue of a subscription is full,
 // replies are delayed by up to 150 ms, with the default heartbeat. With the option Block they could be delayed for much

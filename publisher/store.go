@@ -55,6 +55,7 @@ func nextStoreTimeout(last time.Duration, size int) time.Duration {
 // cluster may be electing a leader, or the hub of a leaf node may be down. If only the publisher's server is cut off from
 // its cluster, the publisher moves to another one. A leaf node that cannot reach the JetStream API answers in the same way
 // if there is no stream, so a Publisher that has stored nothing yet returns ErrNoStream there after 15 s.
+// A nats-server needs a server_name for that wait. With a single server, ErrNoStream comes after 1 s.
 func (p *Publisher) Store(ctx context.Context, subject string, data []byte) (Stored, error) {
 	return p.StoreMsg(ctx, &Msg{Subject: subject, Data: data})
 }

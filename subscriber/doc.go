@@ -71,9 +71,8 @@
 // turns that off.
 //
 // A queue group misses messages even after EventResumed, which then has QueueGroupsAtRisk: the other
-// servers of a cluster route to the dead member for another 10 to 27 s, and sometimes for longer.
-// Two settings of the servers shorten that, each at a price: see "A server with a member of a queue
-// group failed" in docs/clients.md.
+// servers of a cluster continue to route a share to the dead member. docs/production.md#queue-groups
+// has the duration, and what helps.
 //
 // # Slow consumers
 //

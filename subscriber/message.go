@@ -58,6 +58,8 @@ func (m *Msg) Clone() *Msg {
 //
 // The result shares Header and Data with m. It keeps the reply subject, so its receiver can respond to the original
 // sender. It also keeps a Nats-Msg-Id header: a stream that has stored this ID does not store the message again.
+//
+// Headers such as Nats-Expected-Stream apply again, too.
 func (m *Msg) Message() *connection.Message {
 	return &connection.Message{Subject: m.Subject, Reply: m.Reply, Header: m.Header, Data: m.Data}
 }

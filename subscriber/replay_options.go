@@ -30,6 +30,14 @@ import (
 // messages that the stream dropped before they were received.
 //
 // Replay cannot be combined with Queue, DropNewest, DropOldest and Block.
+//
+// The subscription keeps the server's limits, such as max_request_batch and max_ack_pending. If one makes reading
+// impossible, the error names it. On a slow link, a message may take any time while its bytes arrive. A backlog
+// delays the other subscriptions by about a second, or by the time of one large message.
+//
+// A stream that was deleted and created again is read from its beginning, and EventCaughtUp has an error. Some
+// nats-servers change a stream's creation time at a restart. If no older message is left, the client then reports a
+// new stream, but delivers nothing twice.
 func Replay(opts ...ReplayOption) Option {
 	return Option{func(o *options) {
 		o.replay = &replayOptions{}
@@ -78,6 +86,8 @@ type replayOptions struct {
 //
 // Messages that are queued when the subscription ends stay in the stream for the next time. Channel and Concurrency
 // are not available.
+//
+// FromSequence and FromTime are refused for a work queue.
 func Durable(name string) ReplayOption {
 	return ReplayOption{func(o *replayOptions) { o.durable, o.isDurable = name, true }}
 }

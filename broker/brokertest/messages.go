@@ -22,6 +22,10 @@ func (b *Broker) Publish(t testing.TB, subject string, data []byte) (id int) {
 //
 // Messages are recognized by their subject and payload, so use a different payload for each message.
 // Only the last 65,536 messages are remembered.
+//
+// A message that a fault has cut off is missed, too. With TLS, a message counts as sent only with the whole record
+// that has its end, because a client cannot decrypt a part. If a test fails in your own code, its log lists the
+// missed messages.
 func (b *Broker) Missed(subject string) []int { return b.proxy.Missed(subject) }
 
 // AssertDelivered fails the test unless the client got each message published with Publish exactly

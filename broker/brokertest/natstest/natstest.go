@@ -47,7 +47,8 @@ type Config struct {
 	File string
 
 	// Server, if set, is called before each start and can change the options of nats-server, except
-	// the port for clients, TLS and the handling of signals.
+	// the port for clients, TLS and the handling of signals. The faults have no effect on a listener that
+	// it adds, such as one for WebSocket.
 	Server func(*server.Options)
 }
 
