@@ -39,6 +39,12 @@ func (e *engine) consumerCreate(r *api.Request) (any, *api.Error) {
 		return nil, err
 	}
 	c := s.consumers.byName[config.Name]
+	if err := e.checkConsumerMemory(request.Action, &config, c); err != nil { // first, because Check needs memory for the filters
+		return nil, err
+	}
+	if err := config.Check(&s.config, &s.limits, s.meter); err != nil {
+		return nil, err
+	}
 	switch {
 	case c != nil && request.Action == "create" && !c.Config.Equal(&config):
 		return nil, api.Errorf(400, 10148, "consumer already exists")
@@ -49,9 +55,12 @@ func (e *engine) consumerCreate(r *api.Request) (any, *api.Error) {
 		return nil, err
 	}
 	if c == nil {
+		var promised assetMemory // other streams can create consumers during the search
+		promised.count(&s.usage.assets, config.Size(), 0)
 		start := s.newStart(&config)
 		s.then(start.Step)
 		s.then(tasks.Once(func() {
+			promised.release()
 			c = s.createConsumer(config, start)
 			c.adviseCreated()
 		}))
@@ -63,7 +72,19 @@ func (e *engine) consumerCreate(r *api.Request) (any, *api.Error) {
 	return s.answerLast(r, func() any { return api.ConsumerResponse{Head: api.NewHead(r.Kind), ConsumerInfo: c.info()} })
 }
 
-// completeConsumerConfig returns the checked configuration for a request, with a name and defaults.
+// checkConsumerMemory returns an error if a request would exceed the memory budget. existing is the consumer with the
+// same name, or nil.
+func (e *engine) checkConsumerMemory(action string, config *api.ConsumerConfig, existing *streamConsumer) *api.Error {
+	switch budget := &e.allUsage.assets; {
+	case existing == nil && action != "update":
+		return budget.checkNewConsumer(config)
+	case existing != nil && action != "create":
+		return budget.checkUpdate(&existing.memory, config.Size())
+	}
+	return nil // the request changes nothing, and clients rely on its usual answer
+}
+
+// completeConsumerConfig returns the configuration for a request, with a name and defaults.
 func (s *stream) completeConsumerConfig(request *api.ConsumerRequest) (api.ConsumerConfig, *api.Error) {
 	config := request.Config
 	s.adaptSourcing(&config)
@@ -82,7 +103,7 @@ func (s *stream) completeConsumerConfig(request *api.ConsumerRequest) (api.Consu
 	if config.Name == "" {
 		config.Name = s.randomName()
 	}
-	return config, config.Check(&s.config, &s.limits, s.meter)
+	return config, nil
 }
 
 // checkNewConsumer returns an error if the stream cannot have a consumer with that configuration.

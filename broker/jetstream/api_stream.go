@@ -57,6 +57,9 @@ func (e *engine) checkedConfig(request *api.StreamRequest) (api.StreamConfig, *a
 
 // checkNewStream returns an error if the account cannot have another stream with that configuration.
 func (e *engine) checkNewStream(config *api.StreamConfig) *api.Error {
+	if err := e.allUsage.assets.check(config.Size().Memory); err != nil {
+		return err
+	}
 	if err := e.checkSubjectsAreFree(config); err != nil {
 		return err
 	}
@@ -138,6 +141,9 @@ func (e *engine) streamUpdate(r *api.Request) (any, *api.Error) {
 	}
 	s, errStream := e.stream(r)
 	if err := cmp.Or(errStream, err); err != nil {
+		return nil, err
+	}
+	if err := e.allUsage.assets.checkUpdate(&s.usage.own, config.Size()); err != nil {
 		return nil, err
 	}
 	if err := cmp.Or(config.CheckUpdate(&s.config), config.CheckMirrorUpdate(&s.config.SourcesConfig), s.checkConsumerLimits(config.ConsumerLimits),

@@ -7,7 +7,7 @@ import (
 
 	"vigil/broker/internal/archive"
 	"vigil/broker/internal/store"
-	"vigil/broker/jetstream/internal/consumer"
+	"vigil/broker/jetstream/internal/api"
 )
 
 // archiveOfConsumers returns an archive without messages. Each of its n consumers has the given fields after its
@@ -66,7 +66,7 @@ func TestRestoreRefusesLargeConsumersEarly(t *testing.T) {
 // Otherwise, a client could restore one archive again and again.
 func TestRestoreCountsExistingConsumers(t *testing.T) {
 	r, compressed := newTransferEngine(t), archiveOfConsumers(t, 20, `"state":{}`)
-	r.engine.allUsage.limit.index = 30 * consumer.MinMemory
+	r.engine.allUsage.limit.index = 30 * api.MinConsumerMemory
 	for i := range 20 {
 		r.api(fmt.Sprint("CONSUMER.CREATE.S.c", i), fmt.Sprintf(`{"stream_name":"S","config":{"durable_name":"c%d"}}`, i))
 	}

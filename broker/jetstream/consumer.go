@@ -16,6 +16,7 @@ type streamConsumer struct {
 	stream  *stream
 	created time.Time
 	timer   tasks.Timer
+	memory  assetMemory
 	// refiltered is set if the consumer may hold messages that match only its earlier filters. The index of consumers
 	// then finds it for every subject.
 	refiltered bool
@@ -26,10 +27,19 @@ type streamConsumer struct {
 // wake makes the next call of runTimers run the consumer.
 func (c *streamConsumer) wake() { c.stream.scheduler.SetBy(&c.timer, c.stream.clock.Now) }
 
+// countMemory counts the consumer in the memory budget, after its configuration or its stream has changed.
+func (c *streamConsumer) countMemory() {
+	c.memory.count(&c.stream.usage.assets, c.Config.Size(), c.MessageMemory())
+}
+
+// countMessageMemory is like countMemory, after other changes. It is fast enough for each ack.
+func (c *streamConsumer) countMessageMemory() { c.memory.setMessages(c.MessageMemory()) }
+
 // saveChanges stages the consumer's changes in the store. It also deletes the messages that are no longer needed after
 // these changes.
 func (c *streamConsumer) saveChanges() {
 	c.Save()
+	c.countMessageMemory()
 	if finished := c.TakeFinished(); len(finished) > 0 {
 		c.stream.deleteFinished(finished)
 	}

@@ -30,6 +30,7 @@ func (s *stream) serveConsumer(c *streamConsumer) {
 	c.Open()
 	c.timer = tasks.Timer{At: s.clock.Now, Run: c.run, Owner: s.config.Name}
 	s.consumers.add(c)
+	c.countMemory()
 	c.subscribeAcks()
 	s.scheduler.Add(&c.timer)
 }
@@ -39,6 +40,7 @@ func (s *stream) createConsumer(config api.ConsumerConfig, start *consumer.Start
 	c := s.newConsumer(config, s.clock.Date())
 	s.serveConsumer(c)
 	c.StartAt(start)
+	c.countMessageMemory()
 	c.AddToStore(c.encodeConfig())
 	c.count()
 	return c
@@ -71,6 +73,7 @@ func (c *streamConsumer) update(config api.ConsumerConfig) *api.Error {
 	}
 	c.SaveConfig(c.encodeConfig())
 	c.FinishUpdate(&old)
+	c.countMemory()
 	c.wake()
 	return nil
 }
@@ -119,6 +122,7 @@ func (c *streamConsumer) close() {
 	c.EndRequests(consumerDeleted)
 	c.stream.scheduler.Remove(&c.timer)
 	c.unsubscribeAcks()
+	c.memory.release()
 }
 
 // adviseAction publishes the advisory that the consumer was created or deleted.

@@ -45,11 +45,13 @@ func (e *engine) restore(from *store.Store) {
 			saved.Config.ApplyLimits(&e.limits)
 			c := s.addConsumer(saved)
 			c.Load(stored)
+			c.countMessageMemory()
 			c.wake()
 		}
 		if s.stopped {
 			continue
 		}
+		e.allUsage.assets.loaded = e.allUsage.assets.used
 		// These operations come before all input, so that no client sees a wrong count or an expired message.
 		s.countLoaded()
 		if err := s.resumeTasks(); err != nil {

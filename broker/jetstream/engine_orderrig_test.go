@@ -197,6 +197,7 @@ func messagesOf(s *stream) (list []store.Message) {
 
 // describe returns the state of all streams and consumers, in lines. It also checks each num_pending.
 func (d *diskEngine) describe() (lines []string) {
+	checkAssetTotal(d.t, d.engine)
 	d.t.Helper()
 	for _, s := range sorted(d.streams) {
 		name, messages, state := s.config.Name, messagesOf(s), s.stored.State()

@@ -169,6 +169,7 @@ func (s *stream) takeOver(old *streamConsumer) {
 		old.Rewind(&s.consumerEnv)
 		old.count()
 		s.consumers.add(old)
+		old.countMemory()
 		old.timer.At = s.clock.Now
 		s.scheduler.Add(&old.timer)
 		return

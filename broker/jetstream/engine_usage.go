@@ -40,6 +40,7 @@ func (u *byteUsage) forStorage(storage string) int64 {
 type brokerUsage struct {
 	used, limit byteUsage
 	reserved    byteUsage // the sum of max_bytes
+	assets      assetBudget
 	// takeDisk reserves disk space for a message of size bytes. It returns false if the disk is full. nil means no limit.
 	takeDisk func(size int) bool
 
@@ -49,6 +50,11 @@ type brokerUsage struct {
 	measuredAt        int64
 	// lastWarned is the time of the last log line about a limit, on the monotonic clock.
 	lastWarned int64
+}
+
+// newBrokerUsage returns the usage without streams. The assets have the same limit as the index: the memory budget.
+func newBrokerUsage(limit byteUsage) brokerUsage {
+	return brokerUsage{limit: limit, assets: assetBudget{limit: limit.index}}
 }
 
 // streamSet is a set of streams. The zero value is empty.
@@ -149,9 +155,15 @@ type streamUsage struct {
 	account  *accountUsage
 	measured byteUsage // at the last call of measure
 	reserved byteUsage // by max_bytes
+	// assets is the memory for the stream and its consumers, and own is the stream's part of it.
+	assets assetGroup
+	own    assetMemory
 	// isListed is set while the stream is in brokerUsage.changed, and after it has released its space.
 	isListed bool
 }
+
+// countConfig counts the memory for a new or changed configuration.
+func (u *streamUsage) countConfig(config *api.StreamConfig) { u.own.count(&u.assets, config.Size(), 0) }
 
 // reserve sets the space that the stream reserves. maxBytes can be -1, for no limit.
 func (s *stream) reserve(maxBytes int64) {
@@ -166,6 +178,7 @@ func (s *stream) releaseSpace() {
 	u := &s.usage
 	u.account.add(u.measured, -1)
 	s.reserve(0)
+	u.assets.leave()
 	delete(s.engine.batchStreams, s)
 	delete(u.account.all.changed, s)
 	delete(u.account.all.expiring, s)

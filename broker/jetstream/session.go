@@ -55,7 +55,7 @@ type session struct {
 // newSession opens the store and connects to the broker. When it returns, all subscriptions are in
 // effect.
 func (s *streamService) newSession() (*session, error) {
-	sess := &session{service: s, shared: sharedState{memory: s.memory, allUsage: brokerUsage{limit: s.usageLimit()}, logWarning: s.log.Warn, maxPayload: s.access.MaxPayload},
+	sess := &session{service: s, shared: sharedState{memory: s.memory, allUsage: newBrokerUsage(s.usageLimit()), logWarning: s.log.Warn, maxPayload: s.access.MaxPayload},
 		maxStaged: defaultMaxStaged, commitJobs: make(chan commitJob, 1), commitResults: make(chan commitResult, 1),
 		longAnswers: make(chan longAnswer, maxLongAnswers), lastCommit: time.Now()}
 	sess.shared.undecodable, sess.loggedUnreadable = s.reportUndecodable, make(map[*store.Stream]bool)

@@ -9,7 +9,6 @@ import (
 	"vigil/broker/internal/store"
 	"vigil/broker/jetstream/internal/api"
 	"vigil/broker/jetstream/internal/clock"
-	"vigil/broker/jetstream/internal/consumer"
 	"vigil/internal/wire"
 )
 
@@ -75,7 +74,7 @@ func (e *engine) newDraft(config api.StreamConfig) (*draft, error) {
 	created := e.clock.Date()
 	saved := storedStream{storedConfig: storedConfig[api.StreamConfig]{config, created}, Restoring: true}
 	s := e.newStream(config, created, target.Create(e.account.storedName(config.Name), store.Limits{}, saved.encode()))
-	return &draft{stream: s, store: target, memory: draftMemory{usage: &e.usage, measureServed: e.memoryOfAllConsumers}}, nil
+	return &draft{stream: s, store: target, memory: draftMemory{usage: &e.usage}}, nil
 }
 
 // newDecoder returns a decoder that fills the draft.
@@ -107,7 +106,7 @@ func (d *draft) Reserve(bytes uint64, consumers int) error {
 	if consumers == 0 {
 		return nil
 	}
-	return d.memory.check(int64(min(consumers, math.MaxInt32)) * consumer.MinMemory)
+	return d.memory.check(int64(min(consumers, math.MaxInt32)) * api.MinConsumerMemory)
 }
 
 // UseMemory counts the memory for the consumers that the decoder keeps.
@@ -247,7 +246,7 @@ func (d *draft) checkAgain() error {
 	if err := d.stream.engine.checkNewStream(&d.stream.config); err != nil {
 		return err
 	}
-	return d.memory.checkAgain()
+	return d.memory.checkAgain(d.stream.config.Size().Memory)
 }
 
 // publish makes the engine serve the stream. The draft must not be used after that.

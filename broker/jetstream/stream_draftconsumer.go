@@ -18,7 +18,9 @@ func (d *draft) checkArchived(a *archive.Consumer) (config api.ConsumerConfig, e
 	if err := (&api.Request{Payload: a.Config}).Parse(&config); err != nil {
 		return config, err
 	}
-	if err := d.memory.take(consumer.ConfigMemory(&config) + int64(len(a.Config))); err != nil { // the checks need memory for the filters, too
+	size := config.Size()
+	otherJSON := max(int64(len(a.Config))-size.JSON, 0)            // the draft keeps a.Config, and size has only its strings
+	if err := d.memory.take(size.Memory + otherJSON); err != nil { // the checks need memory for the filters, too
 		return config, err
 	}
 	config.Name = cmp.Or(config.Name, a.Name)

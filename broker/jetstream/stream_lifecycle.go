@@ -50,6 +50,8 @@ func (e *engine) serveStream(s *stream) {
 	s.expiry = tasks.Timer{At: e.clock.Now, Run: s.runDue, Owner: config.Name}
 	e.scheduler.Add(&s.expiry)
 	e.streams[config.Name] = s
+	s.usage.countConfig(config)
+	s.usage.assets.join(&e.allUsage.assets)
 	s.reserve(config.MaxBytes)
 	s.usageChanged()
 	s.measure()
@@ -62,6 +64,7 @@ func (s *stream) update(config api.StreamConfig) {
 	e := s.engine
 	subjectsChanged, oldRetention := !slices.Equal(s.config.Subjects, config.Subjects), s.config.Retention
 	s.config = config
+	s.usage.countConfig(&config)
 	s.reserve(config.MaxBytes)
 	s.transforms = newTransforms(&config)
 	if !config.AllowAtomic {

@@ -180,9 +180,12 @@ func (c StreamConfig) WithLevels() StreamConfig {
 func addLevels(metadata map[string]string, required int) map[string]string {
 	m := make(map[string]string, len(metadata)+3)
 	maps.Copy(m, metadata)
-	m["_nats.ver"], m["_nats.level"], m["_nats.req.level"] = service.Version, strconv.Itoa(service.APILevel), strconv.Itoa(required)
+	m[keyVersion], m[keyLevel], m[keyRequiredLevel] = service.Version, strconv.Itoa(service.APILevel), strconv.Itoa(required)
 	return m
 }
+
+// The keys of the metadata that addLevels sets.
+const keyVersion, keyLevel, keyRequiredLevel = "_nats.ver", "_nats.level", "_nats.req.level"
 
 // Equal reports whether two configurations are equal. It ignores metadata that servers add.
 func (c *StreamConfig) Equal(other *StreamConfig) bool {

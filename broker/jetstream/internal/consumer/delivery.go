@@ -110,7 +110,7 @@ func (c *State) nextMessage(budget store.Budget) (*store.Message, nextResult) {
 		if ok {
 			return c.applyReplayPolicy(m)
 		}
-		c.selected = c.selected[1:]
+		c.dropFirstSelected()
 	}
 	c.skipToUpcoming()
 	ok, next := c.env.Messages.ReadNext(m, c.nextSeq, c.Filter, budget)
@@ -226,7 +226,7 @@ func (c *State) recordDelivery(m *store.Message, d *delivery, client uint64, now
 		c.unacked.setDeliveries(d, d.deliveries+1)
 		d.queued = false
 	case len(c.selected) > 0: // m was the first message in selected
-		c.selected = c.selected[1:]
+		c.dropFirstSelected()
 		c.decrementPending()
 		c.lastMsgTime = m.Time
 	default:
@@ -256,4 +256,12 @@ func withPayloadSize(header []byte, payload int) []byte {
 	b := append(output.OpenHeader(header), "Nats-Msg-Size: "...)
 	b = strconv.AppendInt(b, int64(payload), 10)
 	return append(b, "\r\n\r\n"...)
+}
+
+// dropFirstSelected frees the list after its last element, because the memory budget no longer counts it.
+func (c *State) dropFirstSelected() {
+	c.selected = c.selected[1:]
+	if len(c.selected) == 0 {
+		c.selected = nil
+	}
 }
