@@ -59,6 +59,8 @@ type report struct {
 	query service.StreamQuery
 	// parts has a function for each stream and consumer that is not described yet.
 	parts []func()
+	// length is the minimum length of the selected streams in JSON. It is only counted if the query has a limit.
+	length int64
 }
 
 // fill describes the next streams and consumers.
@@ -119,11 +121,52 @@ func (r *report) begin(s *session) {
 			continue
 		}
 		if index >= q.Offset && len(r.Accounts) < q.Limit {
+			r.addLength(e)
+			if r.TooLong {
+				r.Accounts, r.parts = nil, nil
+				return
+			}
 			r.Accounts = append(r.Accounts, r.account(e, info))
 		}
 		index++
 	}
 	r.fill(s)
+}
+
+// The minimum lengths in JSON, without the strings and lists that clients choose, in bytes.
+const (
+	minStreamLength, minStreamConfigLength     = 200, 400
+	minConsumerLength, minConsumerConfigLength = 280, 180
+)
+
+// addLength adds the streams of an account to length, and sets TooLong. It describes nothing, so a refusal is cheap.
+func (r *report) addLength(e *engine) {
+	q := &r.query
+	if q.MaxLength == 0 || !q.Streams {
+		return
+	}
+	leader := len(e.serverName)
+	add := func(state, config int64) {
+		r.length += state + int64(leader)
+		if q.Config {
+			r.length += config
+		}
+		r.TooLong = r.length > q.MaxLength
+	}
+	for name, s := range e.streams {
+		add(int64(minStreamLength+len(name))+s.config.InfoLength(), minStreamConfigLength+s.usage.own.config.JSON)
+		for _, c := range s.consumers.inOrder {
+			if !q.Consumers || r.TooLong {
+				break
+			}
+			if !c.Config.Direct {
+				add(int64(minConsumerLength+len(name)+len(c.Name)), minConsumerConfigLength+c.memory.config.JSON)
+			}
+		}
+		if r.TooLong {
+			return
+		}
+	}
 }
 
 // account describes an account, and adds a part for each of its streams.

@@ -125,7 +125,7 @@ func (m *Monitor) Connz(q url.Values) (*Connz, error) {
 		if o.auth {
 			c.addAuth()
 		}
-		if !space.reserve(connCost, c.Name, c.Lang, c.Version) {
+		if !space.reserveConn(c) {
 			answer.Conns = answer.Conns[:i]
 			break
 		}

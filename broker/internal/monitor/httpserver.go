@@ -1,7 +1,6 @@
 package monitor
 
 import (
-	"encoding/json"
 	"errors"
 	"log/slog"
 	"net"
@@ -183,6 +182,9 @@ func (h *HTTPServer) text(q url.Values, answer answerer) (int, []byte, error) {
 	if text, ok := value.(plainText); ok {
 		return status, text, nil
 	}
-	text, err := json.MarshalIndent(value, "", "  ")
-	return status, text, err
+	text, err := encode(value)
+	if err != nil {
+		return 0, nil, err
+	}
+	return status, indent(text), nil
 }

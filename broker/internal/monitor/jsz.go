@@ -27,13 +27,19 @@ func (m *Monitor) jsz(q url.Values) (jszAnswer, error) {
 		p.boolean(name)
 	}
 	o := service.StreamQuery{Account: q.Get("acc"), Accounts: p.boolean("accounts"), Streams: p.boolean("streams"),
-		Consumers: p.boolean("consumers"), Config: p.boolean("config")}
+		Consumers: p.boolean("consumers"), Config: p.boolean("config"), MaxLength: maxAnswer}
 	o.Offset, o.Limit = p.page()
 	o.Streams = o.Streams || o.Consumers
 	o.Accounts = o.Accounts || o.Streams
+	if p.err != nil {
+		return jszAnswer{}, p.err
+	}
 	report := m.source.Streams(o)
+	if report != nil && report.TooLong {
+		return jszAnswer{}, errTooLong
+	}
 	answer := jszAnswer{ID: m.server.ID, Now: now(), Disabled: report == nil, StreamReport: cmp.Or(report, new(service.StreamReport))}
-	return answer, p.err
+	return answer, nil
 }
 
 // accountStreams returns the answer to AccountStreamsRequest: the part of /jsz about one account.

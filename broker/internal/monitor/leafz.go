@@ -57,6 +57,7 @@ func (m *Monitor) leafz(q url.Values) (*leafz, error) {
 	p := query{values: q}
 	subs, account := p.boolean("subs"), q.Get("acc")
 	answer := &leafz{ID: m.server.ID, Now: now(), Leafs: []leafInfo{}}
+	space := answerSpace(maxAnswer)
 	for _, l := range m.source.Leaves() {
 		c := l.Conn
 		if c == nil || account != "" && account != l.Account {
@@ -69,6 +70,10 @@ func (m *Monitor) leafz(q url.Values) (*leafz, error) {
 		}
 		if subs {
 			for _, s := range c.SomeSubs(maxLeafSubs) {
+				fits := space.reserve(len(`"",`), s.Subject)
+				if !fits {
+					return nil, errTooLong
+				}
 				info.Subs = append(info.Subs, s.Subject)
 			}
 		}

@@ -99,12 +99,16 @@ type Wrapped struct {
 	Error any `json:"error,omitempty"`
 }
 
-// Wrap returns an answer as JSON, together with a description of the server.
+// Wrap returns an answer as JSON, together with a description of the server. It returns a refusal
+// if the answer is too long.
 func (m *Monitor) Wrap(w Wrapped) []byte {
-	text, _ := json.Marshal(struct { // cannot fail with these types
+	text, err := encode(struct {
 		Server serverInfo `json:"server"`
 		Wrapped
 	}{m.describe(), w})
+	if err != nil {
+		return m.Refusal(http.StatusInternalServerError, err)
+	}
 	return text
 }
 

@@ -42,7 +42,7 @@ func New(server Server, source Source) *Monitor {
 }
 
 // answerer handles a request with the query q. It returns the HTTP status, and the answer, which is
-// sent as JSON unless it is a plainText. An error means that the query is invalid.
+// sent as JSON unless it is a plainText. An error means that the query is invalid, or asks for too much.
 type answerer func(q url.Values) (status int, answer any, err error)
 
 // answerers returns the functions that answer requests, by path.

@@ -28,6 +28,8 @@ type StreamQuery struct {
 	// Streams, Consumers and Config add the streams of these accounts, their consumers, and the
 	// configurations of both.
 	Streams, Consumers, Config bool
+	// MaxLength saves the work for a report whose JSON is certain to have more bytes. 0 is no limit.
+	MaxLength int64
 }
 
 // StreamReport describes all streams. It has the JSON fields of nats-server's /jsz.
@@ -44,6 +46,8 @@ type StreamReport struct {
 	// DiskFree is the free space for messages on the disk, in bytes. It is -1 if it is unknown, or if streams are
 	// only in memory. nats-server does not have this field.
 	DiskFree int64 `json:"-"`
+	// TooLong is set if the report would exceed the query's MaxLength. The other fields are incomplete then.
+	TooLong bool `json:"-"`
 }
 
 // StreamUsage is the space that streams use, in bytes, and the number of API requests. The reserved
