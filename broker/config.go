@@ -77,7 +77,7 @@ type Config struct {
 	// "Memory" in the package comment lists what is counted. Above the limit, the broker closes the
 	// connections that use most. 0 is a quarter of the memory of the machine, or of its control
 	// group (cgroup) if that has less. A negative value is no limit. It must be at least 4 ×
-	// MaxPayload.
+	// MaxPayload. Streams and consumers may use the same amount again; further ones are refused.
 	MemoryBudget int
 
 	// PingInterval is how long a client may send nothing before the broker sends it a PING, and the
