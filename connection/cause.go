@@ -59,7 +59,8 @@ const (
 	CauseTLS
 	// CauseProtocol: the data that arrived is not the NATS protocol.
 	CauseProtocol
-	// CauseLameDuck: the broker entered lame duck mode: it will stop soon. So the client moved to another broker.
+	// CauseLameDuck: the broker entered lame duck mode: it will stop soon. So the client moved to another broker. With
+	// the guard, the broker has closed the connection.
 	CauseLameDuck
 	// CauseUser: Close was called.
 	CauseUser

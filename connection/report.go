@@ -33,6 +33,18 @@ type Report struct {
 	// count. Deaf never decreases.
 	Deaf time.Duration
 
+	// Began is when the counts began: the time of the first event or report.
+	Began time.Time
+	// Refusals counts the subscriptions and messages that a server has refused, because of a permission or a limit. The
+	// proxy also counts its clients' refused logins.
+	Refusals int64
+	// Gaps counts the events that report missed messages without a lost connection: EventCaughtUp with dropped messages,
+	// and EventLinesDiffer with a deaf window.
+	Gaps int64
+	// HangsSince is set if messages wait for a subscription, and the program has taken none since an earlier report. It is
+	// the time of that report. For the proxy, it is that of the last data from a client that does not answer PINGs.
+	HangsSince time.Time
+
 	// Pending counts the messages that have arrived and that the program has not received yet, in a loop, a handler or
 	// a channel. Overflowed counts the messages that were dropped because such a queue was full. Only subscribers set
 	// them.

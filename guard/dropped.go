@@ -14,7 +14,8 @@ import (
 // dropCounter counts the messages that were dropped because the program was too slow. nats.go has a count for each
 // subscription, but no list of them. So the guard learns of slow subscriptions from the error handler.
 type dropCounter struct {
-	total atomic.Int64
+	total    atomic.Int64
+	refusals atomic.Int64 // subscriptions and messages that a server has refused
 
 	mu   sync.Mutex
 	slow map[*nats.Subscription]int // the part of each subscription's count that is in total

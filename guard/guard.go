@@ -96,11 +96,12 @@ func (r reporter) Report() connection.Report {
 	report := connection.Report{Client: client, Name: r.nc.Opts.Name, Stats: g.hub.Stats()}
 	report.Stats.InMessages = int64(atomic.LoadUint64(&r.nc.InMsgs))
 	report.Stats.InBytes = int64(atomic.LoadUint64(&r.nc.InBytes))
-	report.Stats.Dropped.Messages = g.drops.update()
+	report.Stats.Dropped.Messages, report.Refusals = g.drops.update(), g.drops.refusals.Load()
 	report.Stats.Repeats = g.repeater.Repeats()
 	if m := g.merger.Load(); m != nil {
 		report.Stats.SecondLines, report.Stats.Saved = m.adopted.Load(), m.saved.Load()
 	}
+	report.HangsSince = g.stalls.since(r.nc, time.Now())
 	report.Status = g.status()
 	return g.hub.Complete(report, time.Now())
 }
@@ -129,6 +130,7 @@ type guard struct {
 	log        *liveness.Log   // used only by that goroutine
 
 	drops    dropCounter
+	stalls   stallFinder
 	resolver search.Resolver
 	repeater repeat.Repeater
 

@@ -50,12 +50,29 @@ func (g *guard) hook(o *nats.Options) error {
 	}).call
 	g.checkLogin(o)
 	g.hookErrors(o)
+	g.hookLameDuck(o)
 	continueAfterRefusals(o)
 	// The guard sends PINGs sooner. With a short interval, nats.go itself would close slow connections as stale.
 	if o.PingInterval > 0 {
 		o.PingInterval = max(o.PingInterval, nats.DefaultPingInterval)
 	}
 	return nil
+}
+
+// hookLameDuck makes nats.go report lame duck mode to the guard, too. So a planned restart does not look like a crash. If a
+// later option replaces the handler, only that distinction is lost.
+func (g *guard) hookLameDuck(o *nats.Options) {
+	own := o.LameDuckModeHandler
+	o.LameDuckModeHandler = func(nc *nats.Conn) {
+		if c := g.latestConn(); c != nil {
+			c.mu.Lock()
+			c.identity.inLameDuck = true
+			c.mu.Unlock()
+		}
+		if own != nil {
+			own(nc)
+		}
+	}
 }
 
 // connectedCB is the type of the guard's nats.Options.ConnectedCB. Its method call has the same code address for

@@ -8,7 +8,10 @@ import (
 )
 
 // serverIdentity has the server_id and the cluster from a server's INFO. id is empty while they are not known.
-type serverIdentity struct{ id, cluster string }
+type serverIdentity struct {
+	id, cluster string
+	inLameDuck  bool
+}
 
 // mayHavePeers reports whether the server may be in a cluster. A leaf node sends its own name as that of the cluster.
 func (s serverIdentity) mayHavePeers() bool { return s.id == "" || s.cluster != "" }
@@ -16,13 +19,23 @@ func (s serverIdentity) mayHavePeers() bool { return s.id == "" || s.cluster != 
 func (c *conn) identify(id, cluster string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.identity = serverIdentity{id, cluster}
+	c.identity.id, c.identity.cluster = id, cluster
 }
 
 func (c *conn) knownIdentity() serverIdentity {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.identity
+}
+
+// causeOf returns the cause for an error of the socket.
+func (c *conn) causeOf(err error) connection.Cause {
+	cause := connection.CauseOfError(err)
+	isByServer := cause == connection.CauseClosed || cause == connection.CauseReset
+	if isByServer && c.knownIdentity().inLameDuck {
+		return connection.CauseLameDuck
+	}
+	return cause
 }
 
 // outage collects the facts for an EventResumed, from the loss of the connection in use.

@@ -1,8 +1,10 @@
 package guard
 
 import (
+	"maps"
 	"net/url"
 	"reflect"
+	"slices"
 	"sync"
 
 	"github.com/nats-io/nats.go"
@@ -13,6 +15,14 @@ import (
 // privateLock returns a lock of nc, or nil if this release of nats.go does not have it.
 func privateLock(nc *nats.Conn, name string) *sync.RWMutex {
 	return privateField[sync.RWMutex](reflect.ValueOf(nc), name)
+}
+
+func readLock(mu *sync.RWMutex, mayWait bool) (isLocked bool) {
+	if !mayWait {
+		return mu.TryRLock()
+	}
+	mu.RLock()
+	return true
 }
 
 // privateField returns a field of the struct that owner points to, or nil if no field has this name and type.
@@ -46,9 +56,7 @@ func readPool(nc *nats.Conn, mayWait bool) serverPool {
 	if mu == nil || list.Kind() != reflect.Slice {
 		return serverPool{}
 	}
-	if mayWait {
-		mu.RLock()
-	} else if isLocked := mu.TryRLock(); !isLocked {
+	if isLocked := readLock(mu, mayWait); !isLocked {
 		return serverPool{}
 	}
 	defer mu.RUnlock()
@@ -71,19 +79,25 @@ func readPool(nc *nats.Conn, mayWait bool) serverPool {
 	return pool
 }
 
-// subscriptionKinds reports whether nc has subscriptions, and whether one is in a queue group. If this release of nats.go
-// has other fields, both may be so. A blocked write does not delay it.
-func subscriptionKinds(nc *nats.Conn) (hasSubs, inGroups bool) {
+// subscriptionsOf returns the subscriptions of nc. ok is false if this release of nats.go has other fields, or if the lock is
+// held and mayWait is false. A blocked write does not hold it, but a program's handler for closed subscriptions may.
+func subscriptionsOf(nc *nats.Conn, mayWait bool) (all []*nats.Subscription, ok bool) {
 	mu, subs := privateLock(nc, "subsMu"), privateField[map[int64]*nats.Subscription](reflect.ValueOf(nc), "subs")
 	if mu == nil || subs == nil {
+		return nil, false
+	}
+	if isLocked := readLock(mu, mayWait); !isLocked {
+		return nil, false
+	}
+	defer mu.RUnlock()
+	return slices.Collect(maps.Values(*subs)), true
+}
+
+// subscriptionKinds reports whether nc may have subscriptions, and whether one may be in a queue group.
+func subscriptionKinds(nc *nats.Conn) (hasSubs, inGroups bool) {
+	subs, ok := subscriptionsOf(nc, true)
+	if !ok {
 		return true, true
 	}
-	mu.RLock()
-	defer mu.RUnlock()
-	for _, sub := range *subs {
-		if sub.Queue != "" {
-			return true, true
-		}
-	}
-	return len(*subs) > 0, false
+	return len(subs) > 0, slices.ContainsFunc(subs, func(sub *nats.Subscription) bool { return sub.Queue != "" })
 }

@@ -98,7 +98,9 @@ func (s *Subscription) startMerged(g *guard, handler nats.MsgHandler, ch chan *n
 			m.refuse(merged, merge.Own, errMayBeOverLimit)
 		}
 	})
+	g.stalls.add(s.own.sub, s.queue.handledCount)
 	s.onEnd(func() {
+		g.stalls.remove(s.own.sub)
 		s.queue.changed.Signal()
 		m.do(func() { m.remove(merged) })
 	})

@@ -20,8 +20,9 @@ type messageQueue struct {
 
 	// Guarded by own.mu.
 	waiting               []delivery
-	bytes                 int  // of the own.queued messages that are not handled yet
-	maxMessages, maxBytes int  // negative for no limit
+	bytes                 int // of the own.queued messages that are not handled yet
+	maxMessages, maxBytes int // negative for no limit
+	numHandled            int64
 	isFinished            bool // take has returned its last batch
 }
 
@@ -106,5 +107,12 @@ func (q *messageQueue) handled(size int) (hasEnded bool) {
 	q.own.mu.Lock()
 	defer q.own.mu.Unlock()
 	q.count(-1, -size)
+	q.numHandled++
 	return *q.own.isClosed
+}
+
+func (q *messageQueue) handledCount() int64 {
+	q.own.mu.Lock()
+	defer q.own.mu.Unlock()
+	return q.numHandled
 }

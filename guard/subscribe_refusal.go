@@ -19,6 +19,9 @@ var errMayBeOverLimit = fmt.Errorf("the server has refused this subscription, or
 
 // onRefusal gets the errors of the program's connection and of the extra one.
 func (g *guard) onRefusal(nc *nats.Conn, err error) {
+	if errors.Is(err, nats.ErrMaxSubscriptionsExceeded) || errors.Is(err, nats.ErrPermissionViolation) {
+		g.drops.refusals.Add(1)
+	}
 	m := g.merger.Load()
 	switch {
 	case m == nil:

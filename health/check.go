@@ -14,6 +14,7 @@ import (
 const (
 	statusOK          = "ok"
 	statusDeaf        = "deaf"
+	statusHangs       = "program hangs"
 	statusGaveUp      = "gave up"
 	statusUnprotected = "unprotected"
 )
@@ -33,10 +34,11 @@ type clientState struct {
 	Deaf      bool      `json:"deaf"`
 	DeafSince time.Time `json:"deaf_since,omitzero"`
 	DeafFor   float64   `json:"deaf_for_seconds,omitempty"`
-	Cause     string    `json:"cause,omitempty"`   // why the connection was lost, or is suspected: Cause.Key
-	Reason    string    `json:"reason,omitempty"`  // Cause as a sentence
-	Attempt   string    `json:"attempt,omitempty"` // why the last attempt to connect failed
-	GaveUp    string    `json:"gave_up,omitempty"` // why the client has stopped reconnecting
+	HangsFor  float64   `json:"hangs_for_seconds,omitempty"` // of a program behind the proxy
+	Cause     string    `json:"cause,omitempty"`             // why the connection was lost, or is suspected: Cause.Key
+	Reason    string    `json:"reason,omitempty"`            // Cause as a sentence
+	Attempt   string    `json:"attempt,omitempty"`           // why the last attempt to connect failed
+	GaveUp    string    `json:"gave_up,omitempty"`           // why the client has stopped reconnecting
 
 	Protection       string `json:"protection,omitempty"`        // left out without a subscription with subscriber.Redundant
 	ProtectionReason string `json:"protection_reason,omitempty"` // why it is "unprotected"
@@ -53,6 +55,8 @@ func readiness(reports []connection.Report) response {
 	for _, client := range c.Clients {
 		if client.Deaf {
 			c.Status = statusDeaf
+		} else if client.HangsFor > 0 && c.Status == statusOK {
+			c.Status = statusHangs
 		}
 	}
 	return c
@@ -88,12 +92,17 @@ func clients(reports []connection.Report) []clientState {
 		since, deaf := metric.DeafSince(r.Status)
 		c := clientState{Client: r.Client, Name: r.Name, State: r.Status.State.String(), Server: r.Status.Server, SecondLine: r.Status.SecondLine,
 			Deaf: deaf, DeafSince: since.UTC().Truncate(time.Millisecond), DeafFor: math.Round(metric.DeafFor(r)*1000) / 1000}
+		if r.Client == "proxy" { // otherwise it may be only one slow handler, and the program answers this check
+			c.HangsFor = math.Round(metric.HangsFor(r)*1000) / 1000
+		}
 		loss := currentLoss(r.Status)
 		switch {
 		case deaf && r.Status.State == connection.StateConnected:
 			c.Cause, c.Reason = connection.CauseNotDelivering.Key(), "the server answers, but JetStream does not"
 		case deaf && loss != nil:
 			c.Cause, c.Reason = loss.Cause.Key(), loss.Error()
+		case c.HangsFor > 0:
+			c.Reason = "the client does not answer PINGs: its program is busy, or hangs"
 		}
 		if r.AttemptErr != nil {
 			c.Attempt = r.AttemptErr.Error()

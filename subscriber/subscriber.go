@@ -16,6 +16,7 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client"
+	"vigil/internal/client/stall"
 	"vigil/internal/subject"
 )
 
@@ -33,6 +34,7 @@ type Subscriber struct {
 	pauseBudget pauseBudget
 	subsInRead  []*Subscription // subscriptions with messages in the current read
 
+	stalls    stall.Tracker[*Subscription]
 	pausedFor atomic.Int64 // total time for which the reader waited for space in queues, in ns
 
 	handlers sync.WaitGroup // the goroutines of subscriptions with a handler
@@ -258,6 +260,13 @@ func (s *Subscriber) Report() connection.Report {
 	stats := s.Stats()
 	r := s.client.Report()
 	r.Pending, r.Overflowed = stats.Pending, stats.Dropped
+	r.HangsSince = s.stalls.Since(r.At, func(yield func(*Subscription, int64) bool) {
+		for _, sub := range s.allSubs() {
+			if n := sub.Stats(); n.Pending > 0 && !yield(sub, n.Delivered) {
+				return
+			}
+		}
+	})
 	return r
 }
 

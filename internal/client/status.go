@@ -61,7 +61,7 @@ func (cl *Client) Stats() connection.Stats {
 
 // Report returns the status and the statistics of the client. Like Status, it never waits for the connection.
 func (cl *Client) Report() connection.Report {
-	r := connection.Report{Client: cl.cfg.Errors.Client, Name: cl.cfg.Name, Stats: cl.Stats()}
+	r := connection.Report{Client: cl.cfg.Errors.Client, Name: cl.cfg.Name, Stats: cl.Stats(), Refusals: cl.Refusals()}
 	r.Status = cl.Status()
 	return cl.events.Complete(r, time.Now())
 }

@@ -67,7 +67,7 @@ var layers = [][]string{
 	// The clients.
 	{"internal/client/clienterr", "internal/client/repeat", "internal/client/sockerr"},
 	{"connection"},
-	{"health/...", "internal/client/eventfilter", "internal/overdue"},
+	{"health/...", "internal/client/eventfilter", "internal/client/stall", "internal/overdue"},
 	{"internal/client/liveness", "internal/client/takeback"},
 	{"internal/client/merge", "internal/client/search"},
 	{"internal/client/lines"},

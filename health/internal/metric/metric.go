@@ -62,6 +62,14 @@ var clientMetrics = []struct {
 		value: func(r connection.Report) float64 { return float64(r.Stats.TakenBack.Messages) }},
 	{name: "repeats_total", help: "Attempts of Repeat, without the first one of each call.",
 		value: func(r connection.Report) float64 { return float64(r.Stats.Repeats) }},
+	{name: "refusals_total", help: "Subscriptions and messages that the broker has refused; for the proxy, also logins.",
+		value: func(r connection.Report) float64 { return float64(r.Refusals) }},
+	{name: "gaps_total", help: "How often messages were missed without a lost connection, such as those that a stream had dropped.",
+		value: func(r connection.Report) float64 { return float64(r.Gaps) }},
+	{name: "uptime_seconds", help: "Time since the client began to count.",
+		value: func(r connection.Report) float64 { return secondsSince(r.Began, r.At) }},
+	{name: "hangs_for_seconds", help: "Time for which the program has taken no waiting message, or has not answered the proxy; else 0.",
+		value: HangsFor},
 }
 
 // isNotGuard reports whether a client is Vigil's own, and not a connection of nats.go that package guard watches.

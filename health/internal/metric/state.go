@@ -24,8 +24,19 @@ func DeafSince(s connection.Status) (since time.Time, deaf bool) {
 // DeafFor returns for how many seconds a client has been deaf. If it is not deaf, the result is 0.
 func DeafFor(r connection.Report) float64 {
 	since, deaf := DeafSince(r.Status)
-	if !deaf || since.IsZero() {
+	if !deaf {
 		return 0
 	}
-	return max(0, r.At.Sub(since).Seconds())
+	return secondsSince(since, r.At)
+}
+
+// HangsFor returns for how many seconds the program has hung, or 0.
+func HangsFor(r connection.Report) float64 { return secondsSince(r.HangsSince, r.At) }
+
+// secondsSince returns 0 for the zero time.
+func secondsSince(t, now time.Time) float64 {
+	if t.IsZero() {
+		return 0
+	}
+	return max(0, now.Sub(t).Seconds())
 }

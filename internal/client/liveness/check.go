@@ -14,11 +14,12 @@ import (
 // sets the rest.
 type Facts struct {
 	Pings
-	Reading   bool             // the reader waits for data
-	Writing   bool             // a write is in progress, and the reader may have to wait for it: see findSignOfLife
-	Unheard   *connection.Loss // the server has reported that it does not receive our data
-	Wake      time.Time        // the latest time for the next check, zero for no limit
-	Suspended time.Duration    // how long the machine has been suspended since its start
+	Reading    bool             // the reader waits for data
+	Writing    bool             // a write is in progress, and the reader may have to wait for it: see findSignOfLife
+	CannotPing bool             // a PING must wait for the rest of a message, from another connection: silence does not count
+	Unheard    *connection.Loss // the server has reported that it does not receive our data
+	Wake       time.Time        // the latest time for the next check, zero for no limit
+	Suspended  time.Duration    // how long the machine has been suspended since its start
 
 	Now      time.Time
 	LastByte time.Time // when the last byte was read
@@ -201,6 +202,9 @@ func (c *Check) findSignOfLife(f *Facts) time.Time {
 	notReadYet := f.TCP.Known && arrived.Sub(last) > readSlack
 	if notReadYet && arrived.Sub(c.lastSignOfLife) > readSlack {
 		last = arrived
+	}
+	if f.CannotPing {
+		last = f.Now
 	}
 	if !f.Reading {
 		// During a write, the reader may be waiting because the server does not read. That is not a sign of life.

@@ -7,20 +7,23 @@ import (
 	"time"
 
 	"vigil/connection"
+	"vigil/internal/moment"
 )
 
 // eventStats has the statistics that follow from the events of a connection.
 type eventStats struct {
-	stats      connection.Stats // the fields that follow from events
-	losses     map[connection.Cause]int64
-	suspicions int64
-	deaf       time.Duration // the highest Report.Deaf so far
-	attemptErr error         // error of the last attempt to connect
-	gaveUp     error
+	stats            connection.Stats // the fields that follow from events
+	losses           map[connection.Cause]int64
+	suspicions, gaps int64
+	began            time.Time
+	deaf             time.Duration // the highest Report.Deaf so far
+	attemptErr       error         // error of the last attempt to connect
+	gaveUp           error
 }
 
 // add counts an event.
 func (n *eventStats) add(e connection.Event) {
+	n.began = moment.First(n.began, e.At)
 	switch e.Kind {
 	case connection.EventRetrying:
 		n.attemptErr = e.Err
@@ -42,6 +45,10 @@ func (n *eventStats) add(e connection.Event) {
 			n.losses = zeroLosses()
 		}
 		n.losses[e.Loss.Cause]++
+	case connection.EventCaughtUp, connection.EventLinesDiffer:
+		if e.Dropped.Messages > 0 || e.Deaf() > 0 {
+			n.gaps++
+		}
 	case connection.EventClosed:
 		n.gaveUp = gaveUpError(e)
 	}
@@ -88,6 +95,8 @@ func (h *Hub) Complete(r connection.Report, now time.Time) connection.Report {
 	}
 	n.deaf = max(n.deaf, deaf) // never decreases, although EventResumed may report a slightly shorter window
 	r.At, r.Deaf, r.Suspicions, r.AttemptErr, r.GaveUp = now, n.deaf, n.suspicions, n.attemptErr, n.gaveUp
+	n.began = moment.First(n.began, now)
+	r.Began, r.Gaps = n.began, n.gaps
 	if r.Losses = maps.Clone(n.losses); r.Losses == nil {
 		r.Losses = zeroLosses()
 	}

@@ -45,7 +45,7 @@ func (l *Log) level(e connection.Event) slog.Level {
 	isNews, bad := l.filter.Selects(e), false
 	switch e.Kind {
 	case connection.EventLost:
-		bad = e.Loss.Cause != connection.CauseLameDuck // the client has moved to another server in time
+		bad = e.Loss.Cause != connection.CauseLameDuck || e.Loss.Err != nil // otherwise the client has moved to another server in time
 	case connection.EventResumed, connection.EventCaughtUp:
 		bad = e.Err != nil || e.Dropped.Messages > 0
 	case connection.EventPromise:
