@@ -102,6 +102,21 @@ func TestProxyRefusesWrongSettings(t *testing.T) {
 	}
 }
 
+func TestProxyCheck(t *testing.T) {
+	t.Parallel()
+	works, down := natsserver.Start(t, server.Options{Authorization: "secret"}).ClientURL(), testenv.RefusingURL(t)
+	taken := natsserver.Start(t, server.Options{}).Addr().String() // as by a proxy that runs
+	stdout, _ := run(t, 0, "proxy", "--check", "-s", down, "-s", works, "--listen", taken, "--health", taken)
+	if want := "cannot connect to " + down + ": connection refused\n" + works + " answers, without TLS\n"; stdout != want {
+		t.Errorf("got %q, want %q", stdout, want)
+	}
+	stdout, _ = run(t, 1, "proxy", "--check", "--json", "-s", down)
+	var record output.Record
+	if err := json.Unmarshal([]byte(stdout), &record); err != nil || record.Server != down || record.Error == "" {
+		t.Errorf("got %q: %v", stdout, err)
+	}
+}
+
 // Reading any of these logins would fail.
 func TestProxyTakesSettingsButNoLogin(t *testing.T) {
 	t.Parallel()

@@ -302,3 +302,17 @@ func (p *Parser) parsePayload(buf []byte, pos, size int, op *Op) (int, error) {
 	}
 	return 0, nil
 }
+
+// MessageLength returns the length of the whole message that begins in buf, for which Next has returned 0 without an
+// error. The result is 0 if its control line is not complete.
+func MessageLength(side Side, buf []byte) int {
+	line, _, isComplete := bytes.Cut(buf, []byte("\n"))
+	o, _ := findOperation(operations[side], line)
+	if !isComplete || o == nil {
+		return 0
+	}
+	arg := bytes.TrimSuffix(bytes.TrimLeft(line[len(o.name):], " \t"), []byte("\r"))
+	var op Op
+	size, _ := parseMessage(o.kind, arg, &op) // Next has accepted the line
+	return len(line) + len("\n") + size + len("\r\n")
+}

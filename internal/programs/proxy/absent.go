@@ -39,6 +39,12 @@ func (all absentees) widen(id identity, from time.Time) {
 	}
 }
 
+// isMoving reports whether a client is absent because a server at another address has failed. An -ERR does not count: it
+// may have ended the client's login.
+func (all absentees) isMoving(id identity, address string) bool {
+	return slices.ContainsFunc(all[id].gaps, func(g *gap) bool { return g.server.address != address && g.loss.Text == "" })
+}
+
 // take removes and returns the gap of a client that has logged in. It returns nil for a new client.
 func (all absentees) take(id identity) *gap {
 	a, ok := all[id]
@@ -71,5 +77,30 @@ func (all absentees) forget(now time.Time, servers connection.Status, gone func(
 			}
 			return isGone
 		}))
+	}
+}
+
+// missingTime is how long a client that has not reconnected counts as missing. Its program may have a new name by then.
+const missingTime = 15 * time.Minute
+
+// missingClients has the times at which absentees were forgotten, the oldest first.
+type missingClients map[identity][]time.Time
+
+func (all missingClients) add(id identity, now time.Time) { all[id] = append(all[id], now) }
+
+// remove is called when a client has logged in.
+func (all missingClients) remove(id identity) {
+	if times := all[id]; len(times) > 1 {
+		all[id] = times[1:]
+	} else {
+		delete(all, id)
+	}
+}
+
+func (all missingClients) forget(now time.Time) {
+	for id := range all {
+		for len(all[id]) > 0 && now.Sub(all[id][0]) > missingTime {
+			all.remove(id)
+		}
 	}
 }

@@ -149,7 +149,8 @@ func TestHangingClientIsClosedByItsServer(t *testing.T) {
 	p := start(t, Config{Servers: s.ClientURL(), Heartbeat: short})
 	c := login(t, p.url, "")
 	p.awaitLog(t, "Stale Connection")
-	if got := readRest(t, c); !strings.HasSuffix(got, "-ERR 'Stale Connection'\r\n") {
+	// The proxy sends PINGs of its own until it has read the server's FIN, so one may follow the error.
+	if got := strings.ReplaceAll(readRest(t, c), "PING\r\n", ""); !strings.HasSuffix(got, "-ERR 'Stale Connection'\r\n") {
 		t.Errorf("got %q", got)
 	}
 }

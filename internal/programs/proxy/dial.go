@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"net"
 	"net/netip"
 	"slices"
@@ -47,14 +48,32 @@ type dialer struct {
 	servers  *serverList
 	tls      *tls.Config // may be nil
 	tlsFirst bool
+	shuffle  bool
 	own      netip.AddrPort // the address at which the proxy listens
 	status   *status
 }
 
+// newDialer returns a dialer whose field own is not set yet.
+func newDialer(cfg Config, st *status) (*dialer, error) {
+	servers, hasLogin, err := newServerList(cfg.Servers, cfg.TLS != nil)
+	if err != nil {
+		return nil, err
+	}
+	if hasLogin {
+		st.note("", "the login in the server's URL is not used: each client logs in by itself")
+	}
+	return &dialer{servers: servers, tls: cfg.TLS, tlsFirst: cfg.TLSFirst, shuffle: cfg.Shuffle, status: st}, nil
+}
+
 func (d *dialer) newSearch(ctx context.Context, r search.Request) *search.Search[*server] {
+	targets := d.servers.targets
+	if d.shuffle {
+		seed := maphash.MakeSeed()
+		targets = func(ctx context.Context) []search.Target { return d.servers.shuffledTargets(ctx, seed) }
+	}
 	return search.New(ctx, r, search.Host[*server]{
 		Timing: search.ProbeTiming(d.servers.linkTime()), Overlaps: true,
-		Targets: d.servers.targets, Try: d.try, Failed: d.fail, Discard: func(s *server) { s.Close() },
+		Targets: targets, Try: d.try, Failed: d.fail, Discard: func(s *server) { s.Close() },
 	})
 }
 
@@ -80,7 +99,11 @@ func (d *dialer) try(ctx context.Context, a search.Attempt) (*server, *search.Fa
 
 func (d *dialer) fail(t search.Target, f search.Failure) {
 	d.servers.markFailed(t.Address)
-	err := f.Err
+	d.status.attemptFailed(attemptLoss(t, f.Err))
+}
+
+// attemptLoss returns the loss for an error of connect.
+func attemptLoss(t search.Target, err error) *connection.Loss {
 	loss := &connection.Loss{Cause: connection.CauseOfError(err), Server: urlOf(t), At: time.Now(), Err: err}
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
@@ -90,14 +113,14 @@ func (d *dialer) fail(t search.Target, f search.Failure) {
 	case errors.Is(err, search.ErrNoInfo):
 		loss.Cause = connection.CauseProtocol
 	}
-	d.status.attemptFailed(loss)
+	return loss
 }
 
 func urlOf(t search.Target) string { return t.URL.Scheme + "://" + t.Address }
 
 var (
 	errLateInfo   = errors.New("no INFO; the server is gone or busy, or it expects TLS first (--tlsfirst)")
-	errOwnAddress = errors.New("this is the proxy's own address; pass the addresses of the NATS servers with --server")
+	errOwnAddress = errors.New("this is the proxy's own address; pass the addresses of the NATS servers with --server, or another one with --listen")
 	errLameDuck   = errors.New("the server is in lame duck mode")
 	errPlainData  = errors.New("the server has sent more than INFO before the TLS handshake; it may have reached max_connections")
 )

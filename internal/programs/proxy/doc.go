@@ -13,11 +13,18 @@
 // their requests.
 //
 // A relay reads again only after its write has ended. So a slow client slows only its own connection, and a session
-// has one buffer in each direction: of maxBatch bytes at most, or twice the size of a larger message.
+// has one buffer in each direction: of maxBatch bytes at most. A larger message passes in pieces. No PING can be sent in
+// the middle of it, so the receiver's silence does not count while the relay waits for the sender.
+//
+// The proxy recognizes a client that reconnects by its name, language, version and IP address. nats.c and nats.go wait
+// 2 s before they reconnect if they know only one address. So the proxy announces a second port of 127.0.0.1 to them.
+//
+// Each attempt of a search counts for the server's max_connections for a moment.
 //
 // # Files
 //
-//	proxy      accepts clients, and stops
+//	proxy      accepts clients
+//	stop       counts what a stop loses
 //	session    one client and its server, from INFO to the end
 //	operations what a session does with the operations that are not messages
 //	watch      detects a stale server, and a client that hangs
@@ -26,9 +33,11 @@
 //	relay      passes operations from one peer to the other
 //	peer       one connection: writes whole operations, and is a liveness.Conn
 //	spool      keeps a client's last data for a paused server that was left
+//	memory     the limits for all sessions together
 //	pings      decides who gets a PONG
 //	servers    the list of servers
-//	dial       connects to a server
+//	failure    decides which failures count against a server, and for how long
+//	dial       connects to a server; check does that once, for --check
 //	info       changes a server's INFO for the client
 //	refusal    the errors for input that the proxy does not accept
 //	status     follows each client from one session to the next, and emits events

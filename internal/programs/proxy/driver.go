@@ -100,6 +100,7 @@ func (d *driver) do(a lines.Action) {
 		s.proxy.dialer.servers.markFailed(s.server.address)
 	case lines.ReportResumed:
 		d.loss = nil
+		s.proxy.dialer.servers.markServing(s.server.address)
 		s.proxy.status.alive(s)
 	}
 }
@@ -111,7 +112,7 @@ func (d *driver) startSearch(r search.Request) {
 	running := d.search
 	d.session.tasks.Go(func() {
 		running.Run(func(next *server) {
-			next.Close() // its address is now the first in the list, for the client's next connection
+			next.Close() // the client's next connection makes its own search, with the failed servers last
 			d.mu.Lock()
 			defer d.mu.Unlock()
 			if d.search == running {
@@ -123,7 +124,7 @@ func (d *driver) startSearch(r search.Request) {
 
 // refusal returns the error of a server that answers, but with which TLS fails. A proxy that stops cannot wait for that.
 func (d *driver) refusal() error {
-	if d.search == nil || d.session.proxy.stopping.Err() != nil {
+	if d.search == nil || d.session.proxy.shutdown.hasBegun() {
 		return nil
 	}
 	t, err := d.search.Refusal()

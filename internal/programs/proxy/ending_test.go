@@ -57,6 +57,9 @@ func TestStopReportsUnconfirmedMessages(t *testing.T) {
 		client.Close()
 	})
 	testenv.Must(t, client.Send(strings.Repeat(pub("a", 10), 5)))
+	inBackground(func() { _ = p.stop() })
+	p.awaitClients(t, 0)
+	p.shutdown.abort() // the proxy would wait for the paused server
 	p.wantStopErr = "5 published messages may not have reached a server"
 	_ = p.stop() // while the connections are open; the cleanup checks the result
 }

@@ -12,30 +12,36 @@ import (
 // flushSilence is how long the proxy waits for more data from a client that it must close.
 const flushSilence = 500 * time.Millisecond
 
-// leaveLameDuck makes the client leave a server that still works.
+// leaveLameDuck makes the client leave a server that still works. A busy client stays until it can reconnect.
 func (s *session) leaveLameDuck(loss *connection.Loss) {
-	isFlushed := s.flush()
+	s.awaitClient()
+	s.flushClient()
+	isFlushed := s.await(s.server.ping())
 	if isFlushed {
 		loss.At = time.Now()
 		s.proxy.status.end(s, loss)
+		s.unsubscribe()
+		s.await(s.server.ping())
 		s.closeClient()
 	}
 }
 
 // awaitStop closes the client's connection when the proxy stops.
 func (s *session) awaitStop() {
-	if !s.await(s.proxy.stopping.Done()) {
+	if !s.await(s.proxy.shutdown.begun.Done()) {
 		return
 	}
 	if isLoggedIn := s.loggingIn.Err() != nil; isLoggedIn {
 		s.awaitBacklog()
-		s.flush()
+		s.flushClient()
+		s.unsubscribe()
+		s.await(s.server.ping())
 	}
 	s.closeClient()
 }
 
 // awaitBacklog waits while the client's data is queued, at most for linger. The program may have ended, and the PING of
-// flush would make its kernel discard the rest.
+// flushClient would make its kernel discard the rest.
 func (s *session) awaitBacklog() {
 	ctx, cancel := context.WithTimeout(s.ctx, linger)
 	defer cancel()
@@ -44,20 +50,27 @@ func (s *session) awaitBacklog() {
 	}
 }
 
-// flush waits until the data that both peers have queued was relayed. It returns false if the session ends before.
-func (s *session) flush() bool {
+// flushClient waits until the data that the client has queued was relayed.
+func (s *session) flushClient() {
 	answered, activity := s.client.ping(), s.client.Activity
 	for isSending := true; isSending; {
 		select {
 		case <-s.ctx.Done():
-			return false
+			return
 		case <-answered:
 			isSending = false
 		case <-time.After(flushSilence):
 			isSending = activity.Busy.Load() || time.Since(activity.LastHeard()) < flushSilence
 		}
 	}
-	return s.await(s.server.ping())
+}
+
+// unsubscribe ends the client's subscriptions. Otherwise the server would send messages after the proxy's FIN, until the
+// client closes. Other members of a queue group can get those.
+func (s *session) unsubscribe() {
+	var unsubs []byte
+	s.withSubs(func(subs *subscriptions) { unsubs = subs.unsubAll() })
+	_ = s.server.send(batch{data: unsubs}) // the reader finds out why the connection has ended
 }
 
 // closeClient makes the client close its connection. Its data still reaches the server until then.

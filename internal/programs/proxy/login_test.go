@@ -108,6 +108,9 @@ func TestTLS(t *testing.T) {
 				o.TLSConfig.ClientAuth, o.TLSConfig.ClientCAs = tls.RequireAndVerifyClientCert, ca.Pool()
 			}
 			c.proxy.Servers = natsserver.Start(t, o).Addr().String()
+			if testenv.All() || !c.first || c.proxy.TLSFirst { // otherwise it waits for its timeout
+				wantCheck(t, c.proxy, strings.TrimPrefix(c.log, "failed: "))
+			}
 			p := start(t, c.proxy)
 			if c.log == "" {
 				wantEcho(t, connect(t, p.url))
@@ -120,6 +123,24 @@ func TestTLS(t *testing.T) {
 			}
 		})
 	}
+}
+
+// wantCheck checks the only server of cfg. An empty reason means that it must work.
+func wantCheck(t *testing.T, cfg Config, reason string) {
+	t.Helper()
+	loss := testenv.MustGet[[]CheckResult](t)(Check(t.Context(), cfg))[0].Loss
+	if (loss == nil) != (reason == "") || loss != nil && !strings.Contains(loss.Error(), reason) {
+		t.Errorf("Check returns %v, want %q", loss, reason)
+	}
+}
+
+func TestCheckNeedsNoLoginButRoom(t *testing.T) {
+	t.Parallel()
+	wantCheck(t, Config{Servers: natsserver.Start(t, natsd.Options{Authorization: "secret"}).ClientURL()}, "")
+	full := natsserver.Start(t, natsd.Options{MaxConn: 1})
+	connect(t, full.ClientURL())
+	wantCheck(t, Config{Servers: full.ClientURL()}, "maximum connections")
+	wantCheck(t, Config{Servers: full.ClientURL(), Listen: full.Addr().String()}, "own address")
 }
 
 func TestStaleConnectionStaysWhileCertificatesFail(t *testing.T) {

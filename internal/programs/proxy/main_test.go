@@ -22,7 +22,6 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/connection"
-	"vigil/health"
 	"vigil/heartbeat"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/eventlog"
@@ -73,7 +72,7 @@ func start(t *testing.T, cfg Config) *running {
 		// The end of a test closes its servers in any state. Only a test that has stopped the proxy itself can lose nothing.
 		wasStopped := ctx.Err() != nil
 		err := p.stop()
-		isExcused := !wasStopped && p.lostAtStop.Load() > 0
+		isExcused := !wasStopped && p.shutdown.unconfirmed.Load()+p.shutdown.undelivered.Load() > 0
 		if !isExcused && fmt.Sprint(err) != cmp.Or(p.wantStopErr, "<nil>") {
 			t.Errorf("Serve returns %v, want %q", err, p.wantStopErr)
 		}
@@ -120,7 +119,7 @@ func (p *running) awaitReconnect(t *testing.T) connection.Event {
 // get returns a page of package health.
 func (p *running) get(page string) (status int, body string) {
 	w := httptest.NewRecorder()
-	health.Handler(p).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/"+page, nil))
+	p.HealthHandler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/"+page, nil))
 	return w.Code, w.Body.String()
 }
 

@@ -13,10 +13,6 @@ import (
 	"vigil/internal/wire"
 )
 
-// loginPingWait is how long the proxy waits for the PING that ends a login, and for its PONG. Handwritten clients may
-// send none.
-const loginPingWait = time.Second
-
 // relayClient passes the client's operations to the server, and returns the error that has ended them.
 func (s *session) relayClient(r *relay) error {
 	r.to, r.maxPayload = s.server.peer, &s.maxPayload
@@ -65,10 +61,14 @@ func (s *session) awaitLoginPing() {
 
 // relayServer passes the server's operations to the client, and returns the loss that has ended them.
 func (s *session) relayServer() *connection.Loss {
-	r := newRelay(s.server.peer, wire.FromBroker)
+	r := newRelay(s.server.peer, wire.FromBroker, &s.proxy.buffers)
+	defer r.release()
 	r.to, r.buf = s.client, append(r.buf, s.server.early...)
 	r.onSend = func(messages connection.Tally, err error) {
 		s.proxy.status.received.add(messages)
+		if err == errAfterFIN && s.proxy.shutdown.hasBegun() {
+			s.proxy.shutdown.undelivered.Add(messages.Messages)
+		}
 		if r.lastKind != wire.Err {
 			s.fatalErr.Store(nil)
 		}
@@ -105,6 +105,8 @@ func (s *session) relayServer() *connection.Loss {
 			lastErr = string(bytes.Trim(op.Arg, "' "))
 			if endsConnection(lastErr) {
 				s.fatalErr.Store(new(lastErr))
+			} else {
+				s.proxy.status.refusals.Add(1)
 			}
 			if refusesSubscription(lastErr) {
 				s.withSubs(func(subs *subscriptions) { subs.refusal = fmt.Errorf("a subscription was refused: %.200s", lastErr) })
@@ -113,6 +115,9 @@ func (s *session) relayServer() *connection.Loss {
 			// The proxy's PINGs and INFO must follow this PONG. A server of a cluster sends an INFO after its first PONG,
 			// and nats.py receives nothing more if it reads an INFO before its own PONG.
 			hasPong = true
+			if s.ctx.Err() == nil {
+				s.proxy.dialer.servers.markServing(s.server.address)
+			}
 			r.flush()
 			if announced = s.proxy.addressesFor(*s.identity.Load(), s.client); announced != nil {
 				err = sendInfo()

@@ -1,7 +1,9 @@
 package proxy
 
 import (
+	"cmp"
 	"crypto/tls"
+	"errors"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -23,6 +25,7 @@ type peer struct {
 	writeMu    sync.Mutex // held during a write, so that a PING never lands inside a message
 	writeErr   error      // ends all writes, because a failed one may have cut an operation; guarded by writeMu
 	isWriting  atomic.Bool
+	inMessage  atomic.Bool // between beginMessage and endMessage
 	hasSentAll atomic.Bool // closeWrite was called, and no write had failed
 
 	mu sync.Mutex
@@ -66,6 +69,22 @@ func (p *peer) send(b batch) error {
 	return p.write(b.data)
 }
 
+// beginMessage begins a message that the caller writes in pieces. It holds writeMu until endMessage.
+func (p *peer) beginMessage(message connection.Tally) {
+	p.writeMu.Lock()
+	p.inMessage.Store(true)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.sent = p.sent.Plus(message)
+}
+
+// endMessage ends such a message. If it is not complete, err is the reason, and nothing more is written.
+func (p *peer) endMessage(err error) {
+	p.writeErr = cmp.Or(p.writeErr, err)
+	p.inMessage.Store(false)
+	p.writeMu.Unlock()
+}
+
 // write writes data. The caller holds writeMu.
 func (p *peer) write(data []byte) error {
 	if p.writeErr == nil {
@@ -87,11 +106,13 @@ func (p *peer) closeWrite() {
 	if secure, ok := p.stream.(*tls.Conn); ok && p.writeErr == nil {
 		_ = secure.CloseWrite() // the FIN follows in any case
 	}
-	if tcp, ok := p.Conn.(interface{ CloseWrite() error }); ok && !p.spool.isLeft.Load() {
-		_ = tcp.CloseWrite() // fails only if the connection has ended
+	if !p.spool.isLeft.Load() {
+		p.spool.sendFIN()
 	}
-	p.writeErr = net.ErrClosed
+	p.writeErr = cmp.Or(p.writeErr, errAfterFIN)
 }
+
+var errAfterFIN = errors.New("the proxy has ended its output")
 
 var pingLine = []byte("PING\r\n")
 
@@ -145,13 +166,17 @@ type evidence struct {
 	rtt         time.Duration
 	unconfirmed connection.Tally
 	path        liveness.Path
+	hasPong     bool
 }
 
 func (p *peer) evidence() evidence {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return evidence{p.pongs.DeafFrom(liveness.Suspended() - p.suspendedBefore), p.pongs.RTT, p.sent.Minus(p.pings.confirmed), p.path}
+	return evidence{p.pongs.DeafFrom(liveness.Suspended() - p.suspendedBefore), p.pongs.RTT, p.sent.Minus(p.pings.confirmed), p.path, p.pings.answered > 0}
 }
+
+// unconfirmed returns the number of messages that the peer may not have read.
+func (p *peer) unconfirmed() int64 { return p.evidence().unconfirmed.Messages }
 
 // watcher returns a Watcher for the peer. Silence before this call does not count. apply gets each decision, and sends the
 // PINGs.
@@ -187,6 +212,7 @@ func (p *watchedPeer) Facts(time.Time) liveness.Facts {
 	defer p.mu.Unlock()
 	f.Last, f.Answers, f.Received = p.lastPing, p.answers, p.Activity.Received.Load()-p.pongs.Received
 	p.pings.describe(&f.Pings, p.waiting)
+	f.CannotPing = p.inMessage.Load() && !p.isWriting.Load() && len(p.pings.own) == 0
 	p.answers = nil
 	return f
 }

@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/netip"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"vigil/heartbeat"
@@ -21,6 +20,7 @@ type Config struct {
 	Servers string // URLs, separated by commas
 	Listen  string // host and port for clients
 	Name    string // for reports
+	Shuffle bool   // each client gets the servers in an order of its own
 
 	TLS      *tls.Config // for the servers; if it is set, they must offer TLS
 	TLSFirst bool
@@ -33,8 +33,6 @@ type Config struct {
 }
 
 const (
-	// MaxStopTime limits the wait for queued data when the proxy stops. Kubernetes kills a container after 30 s.
-	MaxStopTime = 25 * time.Second
 	// checkInterval is how often the proxy tries a server while no client has one.
 	checkInterval = 5 * time.Second
 	// acceptPause is the wait after a failed accept, for example without free file descriptors.
@@ -49,11 +47,9 @@ type Proxy struct {
 	// listener is for the address in the clients' URLs. second has another port on loopback: see needsSecondAddress.
 	listener, second net.Listener
 
-	// Set by Serve.
-	stopping, aborted context.Context
-
-	tasks      sync.WaitGroup
-	lostAtStop atomic.Int64 // published messages that may not have reached a server
+	buffers, spools budget
+	shutdown        shutdown
+	tasks           sync.WaitGroup
 }
 
 // Listen opens the proxy's ports. Call Serve next.
@@ -62,11 +58,11 @@ func Listen(cfg Config) (*Proxy, error) {
 		cfg.Heartbeat = heartbeat.Default()
 	}
 	cfg.PausedWait = cmp.Or(cfg.PausedWait, lines.DefaultPausedWait)
-	servers, hasLogin, err := newServerList(cfg.Servers, cfg.TLS != nil)
-	if err != nil {
+	p := &Proxy{cfg: cfg, status: newStatus(), buffers: budget{limit: maxBuffers}, spools: budget{limit: maxSpools}}
+	var err error
+	if p.dialer, err = newDialer(cfg, p.status); err != nil {
 		return nil, err
 	}
-	p := &Proxy{cfg: cfg, status: newStatus()}
 	if p.listener, err = net.Listen("tcp", cfg.Listen); err != nil {
 		return nil, err
 	}
@@ -74,10 +70,8 @@ func Listen(cfg Config) (*Proxy, error) {
 		p.listener.Close()
 		return nil, err
 	}
-	p.dialer = &dialer{servers: servers, tls: cfg.TLS, tlsFirst: cfg.TLSFirst, own: p.Addr(), status: p.status}
-	if hasLogin {
-		p.status.emit(noteOf("", "the login in the server's URL is not used: each client logs in by itself"))
-	}
+	p.dialer.own = p.Addr()
+	p.shutdown.aborted, p.shutdown.abort = context.WithCancel(context.Background())
 	return p, nil
 }
 
@@ -96,11 +90,10 @@ func (p *Proxy) addressesFor(id identity, client *peer) []string {
 }
 
 // Serve serves clients until ctx ends. Then it lets queued data leave, and closes all connections. It returns an error if
-// a server has failed meanwhile with unconfirmed messages, or if data is still queued after MaxStopTime.
+// the stop may have lost a message, in either direction.
 func (p *Proxy) Serve(ctx context.Context) (err error) {
-	aborted, abort := context.WithCancel(context.Background())
-	defer abort()
-	p.stopping, p.aborted = ctx, aborted
+	defer p.shutdown.abort()
+	p.shutdown.begun = ctx
 	p.tasks.Go(func() { p.accept(p.listener) })
 	p.tasks.Go(func() { p.accept(p.second) })
 	p.tasks.Go(p.checkServers)
@@ -111,15 +104,11 @@ func (p *Proxy) Serve(ctx context.Context) (err error) {
 		<-ctx.Done()
 		p.listener.Close()
 		p.second.Close()
-		limit := time.AfterFunc(MaxStopTime, abort)
+		limit := time.AfterFunc(MaxStopTime, p.shutdown.abort)
 		p.tasks.Wait()
 		p.dialer.servers.resolver.Close()
-		inTime := limit.Stop()
-		if n := p.lostAtStop.Load(); n > 0 {
-			err = errUnconfirmed(n)
-		} else if !inTime {
-			err = errors.New("not all queued data has left in time")
-		}
+		limit.Stop()
+		err = p.shutdown.result()
 	}()
 	p.deliverEvents(stopped)
 	return err
@@ -149,7 +138,7 @@ func (p *Proxy) accept(l net.Listener) {
 			return
 		case err != nil:
 			p.status.note("", "cannot accept a client: "+err.Error())
-			_ = wait.For(p.stopping, acceptPause)
+			_ = wait.For(p.shutdown.begun, acceptPause)
 		default:
 			p.tasks.Go(newSession(p, nc).run)
 		}
@@ -159,10 +148,10 @@ func (p *Proxy) accept(l net.Listener) {
 // checkServers tries the servers while no client has one. So the log and the health checks show a wrong setting before the
 // first client connects, and a lasting failure after the last one has given up.
 func (p *Proxy) checkServers() {
-	for p.stopping.Err() == nil {
+	for !p.shutdown.hasBegun() {
 		p.status.forgetAbsent(time.Now())
 		if !p.status.hasWorkingServer() {
-			search, endSearch := context.WithTimeout(p.stopping, lines.MaxSearch)
+			search, endSearch := context.WithTimeout(p.shutdown.begun, lines.MaxSearch)
 			found := p.dialer.find(search)
 			endSearch()
 			if found == nil {
@@ -171,6 +160,6 @@ func (p *Proxy) checkServers() {
 			}
 			found.Close()
 		}
-		_ = wait.For(p.stopping, checkInterval)
+		_ = wait.For(p.shutdown.begun, checkInterval)
 	}
 }

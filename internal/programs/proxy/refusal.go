@@ -17,7 +17,7 @@ func (r refusal) Error() string { return string(r) }
 
 const (
 	errWebSocket refusal = "vigil proxy does not support WebSocket or HTTP; connect to it with nats://"
-	errClientTLS refusal = "vigil proxy does not accept TLS from clients; connect to it with nats://, and give the TLS settings to the proxy"
+	errClientTLS refusal = "vigil proxy does not accept TLS from clients; connect to it with nats:// and without a TLS option, and give the TLS settings to the proxy"
 
 	// These begin with nats-server's texts, which clients recognize.
 	errPayload  refusal = "Maximum Payload Violation"

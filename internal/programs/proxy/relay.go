@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// A relay's buffer begins with minBatch bytes, and doubles when a read fills it. It grows beyond maxBatch only for
-	// one large message. It shrinks again if it was mostly unused for shrinkAfter.
+	// A relay's buffer begins with minBatch bytes, and doubles when a read fills it, up to maxBatch. It shrinks again if
+	// it was mostly unused for shrinkAfter.
 	minBatch, maxBatch = 4 << 10, 256 << 10
 	shrinkAfter        = 5 * time.Second
 	// maxLine limits a control line. A server's own limit is lower, but its INFO does not have it.
@@ -19,7 +19,7 @@ const (
 )
 
 // relay passes operations from one peer to the other. It writes all operations of a read together, from the buffer into
-// which it has read them.
+// which it has read them. A message that is larger than the buffer passes in pieces.
 type relay struct {
 	from, to   *peer
 	parser     wire.Parser
@@ -27,7 +27,9 @@ type relay struct {
 	// onSend is called after each write. The relay continues after an error, so that the sender is not blocked.
 	onSend func(messages connection.Tally, err error)
 
+	memory   *budget
 	buf      []byte
+	reserved int       // in memory
 	neededAt time.Time // when more than a quarter of buf was last used
 	// buf[unsent:parsed] has whole operations that are not written yet. The last of them begins at last.
 	unsent, last, parsed int
@@ -36,8 +38,15 @@ type relay struct {
 	lastKind             wire.Kind // of the last whole operation
 }
 
-func newRelay(from *peer, side wire.Side) *relay {
-	return &relay{from: from, parser: wire.Parser{Side: side, MaxControlLine: maxLine, MaxPayload: math.MaxInt32}, buf: make([]byte, 0, minBatch)}
+// newRelay returns a relay without its fields to and onSend. Call release in the end.
+func newRelay(from *peer, side wire.Side, memory *budget) *relay {
+	return &relay{from: from, memory: memory, parser: wire.Parser{Side: side, MaxControlLine: maxLine, MaxPayload: math.MaxInt32}, buf: make([]byte, 0, minBatch)}
+}
+
+// release returns the buffer's memory to the budget.
+func (r *relay) release() {
+	r.memory.add(-r.reserved)
+	r.reserved = 0
 }
 
 // next relays until it finds an operation that is not a message, and not a PONG for the proxy. That operation is
@@ -112,19 +121,53 @@ func (r *relay) send(b batch) {
 
 // fill reads more data. All whole operations must be written.
 func (r *relay) fill() error {
-	rest := r.buf[r.parsed:]
-	switch size := r.nextSize(len(rest)); {
+	rest, size := r.buf[r.parsed:], r.nextSize()
+	if len(rest) == size { // one operation fills the buffer
+		if length := wire.MessageLength(r.parser.Side, rest); length > 0 {
+			return r.passInPieces(length)
+		}
+		r.memory.add(size) // a control line must be whole; maxLine limits it
+		r.reserved, size = r.reserved+size, 2*size
+	}
+	switch {
 	case size != cap(r.buf):
 		r.buf = append(make([]byte, 0, size), rest...)
 	case r.parsed > 0:
 		r.buf = r.buf[:copy(r.buf, rest)]
 	}
 	r.unsent, r.last, r.parsed, r.op = 0, 0, 0, wire.Op{} // op would keep an old buffer alive
-	n, err := r.from.stream.Read(r.buf[len(r.buf):cap(r.buf)])
+	return r.read(cap(r.buf))
+}
+
+// read appends data to buf, at most up to the index end.
+func (r *relay) read(end int) error {
+	n, err := r.from.stream.Read(r.buf[len(r.buf):end])
 	r.buf = r.buf[:len(r.buf)+n]
 	if n > 0 { // the next read returns the error again
 		return nil
 	}
+	return err
+}
+
+// passInPieces relays the message that begins in buf, and has this length. If the sender fails in it, the receiver gets the
+// first part and then the end of the connection, as it would without the proxy.
+func (r *relay) passInPieces(length int) (err error) {
+	r.lastKind, r.neededAt = wire.Msg, time.Now()
+	message := connection.Tally{Messages: 1, Bytes: int64(length)}
+	r.from.Activity.Busy.Store(true)
+	r.to.beginMessage(message)
+	for err == nil {
+		r.from.Activity.Busy.Store(true)
+		writeErr := r.to.write(r.buf)
+		r.from.Activity.Busy.Store(false)
+		r.onSend(message, writeErr)
+		length, r.buf, message = length-len(r.buf), r.buf[:0], connection.Tally{}
+		if length == 0 {
+			break
+		}
+		err = r.read(min(length, cap(r.buf)))
+	}
+	r.to.endMessage(err)
 	return err
 }
 
@@ -135,17 +178,21 @@ func (r *relay) applyLimit() {
 	}
 }
 
-// nextSize returns the size of the buffer for the next read. rest is the length of the operation that is not complete.
-func (r *relay) nextSize(rest int) int {
+// nextSize returns the size of the buffer for the next read, and reserves its memory.
+func (r *relay) nextSize() int {
 	used, size := len(r.buf), cap(r.buf)
 	switch {
-	case used == size && (size < maxBatch || rest == size):
+	case used == size && size < maxBatch:
 		r.neededAt = time.Now()
-		return 2 * size
+		if isFree := r.memory.take(size); isFree {
+			r.reserved += size
+			return 2 * size
+		}
 	case size == minBatch:
 	case used > size/4:
 		r.neededAt = time.Now()
-	case rest < minBatch && time.Since(r.neededAt) > shrinkAfter:
+	case used-r.parsed < minBatch && time.Since(r.neededAt) > shrinkAfter:
+		r.release()
 		return minBatch
 	}
 	return size

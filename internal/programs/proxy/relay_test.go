@@ -41,7 +41,7 @@ func (c *stubConn) RemoteAddr() net.Addr        { return new(net.TCPAddr) }
 func unlimited() int { return 1 << 30 }
 
 func stubRelay(side wire.Side, from *stubConn, out io.Writer) *relay {
-	r := newRelay(newPeer(from), side)
+	r := newRelay(newPeer(from), side, &budget{limit: maxBuffers})
 	r.to, r.onSend = newPeer(&stubConn{out: out}), func(connection.Tally, error) {}
 	return r
 }
@@ -92,6 +92,7 @@ func TestRelayRemovesOnlyItsOwnPongs(t *testing.T) {
 		longest := 1 << random.IntN(16)
 		from, out := &stubConn{nextRead: func() int { return 1 + random.IntN(longest) }}, new(strings.Builder)
 		r := stubRelay(side, from, out)
+		r.memory.limit = int64(seed/2%2) * maxBuffers // without memory, many messages pass in pieces
 		stream, want := randomStream(random, side, &r.from.pings)
 		from.in = []byte(stream)
 		if err := drain(r); err != io.EOF || out.String() != want || len(r.from.pings.own) > 0 {
@@ -129,7 +130,7 @@ func FuzzRelay(f *testing.F) {
 }
 
 func TestRelayAllocatesNothing(t *testing.T) {
-	stream := []byte(strings.Repeat(msg(128), 5000) + "PING\r\n")
+	stream := []byte(strings.Repeat(msg(128), 5000) + msg(1<<20) + "PING\r\n")
 	from := &stubConn{in: stream, nextRead: func() int { return 10_000 }}
 	r := stubRelay(wire.FromBroker, from, io.Discard)
 	allocations := testing.AllocsPerRun(20, func() {
@@ -158,12 +159,12 @@ func TestBufferGrowsAndShrinks(t *testing.T) {
 			t.Errorf("%d bytes for small messages, want %d", size, maxBatch)
 		}
 		large := sizeAfter(msg(3 << 20))
-		if size := sizeAfter("PING\r\n"); size != large || size > 6<<20 {
+		if size := sizeAfter("PING\r\n"); size != large || size != maxBatch {
 			t.Errorf("%d bytes soon after a large message, which needed %d", size, large)
 		}
 		time.Sleep(shrinkAfter + time.Second)
-		if size := sizeAfter("PING\r\n"); size != minBatch {
-			t.Errorf("%d bytes in the end, want %d", size, minBatch)
+		if size := sizeAfter("PING\r\n"); size != minBatch || r.memory.used.Load() != 0 {
+			t.Errorf("%d bytes in the end, want %d; %d are reserved", size, minBatch, r.memory.used.Load())
 		}
 	})
 }

@@ -1,10 +1,15 @@
 package proxy
 
 import (
+	"fmt"
+	"net/http"
+	"path"
 	"time"
 
 	"vigil/connection"
+	"vigil/health"
 	"vigil/heartbeat"
+	"vigil/internal/moment"
 )
 
 // Report makes the proxy a connection.Reporter. The statistics are sums for all clients. The status is that of the client
@@ -15,6 +20,7 @@ func (p *Proxy) Report() connection.Report {
 	r.Stats.InMessages, r.Stats.InBytes = st.received.messages.Load(), st.received.bytes.Load()
 	r.Stats.OutMessages, r.Stats.OutBytes = st.sent.messages.Load(), st.sent.bytes.Load()
 	r.Stats.ServerErrors = st.serverErrors.Load()
+	r.Refusals, r.HangsSince = st.refusals.Load(), st.census().hangsSince
 	status, attemptErr := st.worst()
 	r.Status = status
 	r = st.hub.Complete(r, time.Now())
@@ -25,13 +31,39 @@ func (p *Proxy) Report() connection.Report {
 }
 
 // Clients returns the number of clients that are logged in.
-func (p *Proxy) Clients() (n int) {
-	p.status.mu.Lock()
-	defer p.status.mu.Unlock()
-	for _, c := range p.status.clients {
-		if c != nil {
-			n++
+func (p *Proxy) Clients() int { return p.status.census().loggedIn }
+
+// HealthHandler serves the pages of package health, with the numbers of clients in the metrics.
+func (p *Proxy) HealthHandler() http.Handler {
+	checks := health.Handler(p)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		checks.ServeHTTP(w, r)
+		if r.Method == http.MethodGet && path.Base(r.URL.Path) == "metrics" {
+			const gauge = "# HELP %[1]s %s\n# TYPE %[1]s gauge\n%[1]s %[3]d\n"
+			n := p.status.census()
+			fmt.Fprintf(w, gauge, "vigil_proxy_clients", "Clients that are logged in.", n.loggedIn)
+			fmt.Fprintf(w, gauge, "vigil_proxy_missing_clients", "Clients that have not reconnected after a loss, although a server answers.", n.missing)
 		}
+	})
+}
+
+// census describes the programs, whereas the status describes their connections.
+type census struct {
+	loggedIn, missing int
+	hangsSince        time.Time // of the client that has hung for the longest time
+}
+
+func (st *status) census() (n census) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	for _, c := range st.clients {
+		if c != nil {
+			n.loggedIn++
+			n.hangsSince = moment.First(n.hangsSince, c.hangsSince)
+		}
+	}
+	for _, times := range st.missing {
+		n.missing += len(times)
 	}
 	return n
 }
@@ -54,8 +86,12 @@ func (st *status) worst() (worst connection.Status, attemptErr error) {
 		}
 	}
 	for _, c := range st.clients {
-		if c != nil {
+		switch {
+		case c == nil:
+		case c.hangsSince.IsZero() || c.stale != nil:
 			add(c.status())
+		default: // the proxy checks the servers in its place
+			add(st.servers)
 		}
 	}
 	if st.failedLogins != nil && !hasClient {
@@ -74,8 +110,6 @@ func (c *clientState) status() connection.Status {
 		return c.earlier.status()
 	case c.stale != nil:
 		return c.stale.status()
-	case c.hang != nil:
-		return connection.Status{State: connection.StateSuspect, Since: c.hang.At, Server: c.server.url, LastHeard: c.hang.At, Loss: c.hang}
 	}
 	known := c.server.evidence()
 	s := connection.Status{

@@ -65,6 +65,9 @@ func TestClientThatHangsIsNotReady(t *testing.T) {
 	p := start(t, Config{Servers: natstest.Start(t).URL()})
 	c := login(t, p.url, "")
 	p.awaitReady(t, http.StatusServiceUnavailable, "the client does not answer PINGs")
+	if deaf, hangs := p.metric(t, "deaf_for_seconds", ""), p.metric(t, "hangs_for_seconds", ""); deaf != 0 || hangs == 0 {
+		t.Errorf("deaf for %v s, hangs for %v s", deaf, hangs)
+	}
 	inBackground(func() { countLines(c, "") })
 	p.awaitReady(t, http.StatusOK, "")
 }
@@ -129,6 +132,11 @@ func TestHealthFollowsAClient(t *testing.T) {
 	p.status.forgetAbsent(time.Now().Add(2 * forgetAfter))
 	p.awaitLog(t, "orders: the client has not reconnected")
 	p.awaitReady(t, http.StatusOK, "")
+	if _, text := p.get("metrics"); !strings.Contains(text, "\nvigil_proxy_missing_clients 1\n") {
+		t.Errorf("the alert ProgramMissing cannot fire:\n%s", text)
+	}
+	connect(t, p.url)
+	testenv.Eventually(t, "no missing client", func() bool { return p.status.census().missing == 0 })
 }
 
 func TestClientThatEndsIsNoLoss(t *testing.T) {

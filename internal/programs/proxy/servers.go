@@ -21,12 +21,8 @@ import (
 // maxAnnounced limits the announced servers that the proxy remembers.
 const maxAnnounced = 1024
 
-// recentFailure is how long an address that has failed comes even after the servers that were left for their silence.
-// Otherwise a server that refuses all logins would keep the clients from one that works again.
-const recentFailure = 10 * time.Second
-
 // serverList has the servers for all sessions, and the order in which to try them: as given, and then the announced ones.
-// An address that has failed comes last, until it answers again. So a client that reconnects gets the server that the
+// An address that has failed comes last for a while. So a client that reconnects gets the server that the
 // search has found. A server that was left for its silence comes after the others for a while, even if it answers.
 type serverList struct {
 	given    []*url.URL
@@ -40,9 +36,9 @@ type serverList struct {
 	announcer   string            // the name in the certificate of the server that has announced them last
 	tlsNames    map[string]string // by announced address: the name of the server that has announced it first
 	silent      liveness.SilentServers
-	failedAt    map[string]time.Time // by address
-	requireTLS  bool                 // never becomes false again, so that an attacker on the network cannot turn TLS off
-	connectTime time.Duration        // of the last attempt that worked
+	failures    map[string]failure // by address
+	requireTLS  bool               // never becomes false again, so that an attacker on the network cannot turn TLS off
+	connectTime time.Duration      // of the last attempt that worked
 }
 
 // newServerList returns the list for comma-separated URLs. hasLogin is true if they had a login, which is not kept.
@@ -54,30 +50,48 @@ func newServerList(urls string, requireTLS bool) (l *serverList, hasLogin bool, 
 	}
 	given, hasLogin, err := client.ServerURLs(urls)
 	requireTLS = requireTLS || slices.ContainsFunc(given, func(u *url.URL) bool { return u.Scheme == "tls" })
-	return &serverList{given: given, seed: maphash.MakeSeed(), requireTLS: requireTLS, failedAt: make(map[string]time.Time)}, hasLogin, err
+	return &serverList{given: given, seed: maphash.MakeSeed(), requireTLS: requireTLS, failures: make(map[string]failure)}, hasLogin, err
 }
 
 // targets returns all addresses, in the order in which to try them.
 func (l *serverList) targets(ctx context.Context) []search.Target {
+	all := l.resolve(ctx)
+	mixAddresses(all, l.seed)
+	return l.sortByHealth(all, time.Now())
+}
+
+// shuffledTargets is targets with an order that depends on seed. As in NATS clients, the given servers come before the
+// announced ones, which may not be reachable from here.
+func (l *serverList) shuffledTargets(ctx context.Context, seed maphash.Seed) []search.Target {
+	all, given := l.resolve(ctx), 0
+	for given < len(all) && slices.Contains(l.given, all[given].URL) {
+		given++
+	}
+	mix(all[:given], seed)
+	mix(all[given:], seed)
+	return l.sortByHealth(all, time.Now())
+}
+
+func (l *serverList) resolve(ctx context.Context) []search.Target {
 	l.mu.Lock()
 	urls := slices.Concat(l.given, l.announced)
 	l.mu.Unlock()
-	resolved := l.resolver.Targets(ctx, urls, false)
-	mixAddresses(resolved, l.seed)
+	return l.resolver.Targets(ctx, urls, false)
+}
 
+// sortByHealth returns each address once, and those that have failed last. It forgets the failures of all others.
+func (l *serverList) sortByHealth(targets []search.Target, now time.Time) (all []search.Target) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var all []search.Target
-	failedAt := make(map[string]time.Time) // without the addresses that are gone
-	for _, t := range resolved {
-		if _, isListed := failedAt[t.Address]; !isListed {
-			all, failedAt[t.Address] = append(all, t), l.failedAt[t.Address]
+	failures := make(map[string]failure)
+	for _, t := range targets {
+		if _, isListed := failures[t.Address]; !isListed {
+			all, failures[t.Address] = append(all, t), l.failures[t.Address]
 		}
 	}
-	l.failedAt = failedAt
-	now := time.Now()
+	l.failures = failures
 	slices.SortStableFunc(all, func(a, b search.Target) int {
-		return cmp.Or(l.rank(a.Address, now)-l.rank(b.Address, now), failedAt[a.Address].Compare(failedAt[b.Address]))
+		return cmp.Or(l.rank(a.Address, now)-l.rank(b.Address, now), failures[a.Address].latest(now).Compare(failures[b.Address].latest(now)))
 	})
 	return all
 }
@@ -85,7 +99,8 @@ func (l *serverList) targets(ctx context.Context) []search.Target {
 // rank is lower for an address that should be tried earlier. The caller holds mu.
 func (l *serverList) rank(address string, now time.Time) int {
 	switch {
-	case now.Sub(l.failedAt[address]) < recentFailure:
+	// A server that refuses all logins must not keep the clients from a silent one that works again.
+	case now.Sub(l.failures[address].at) < firstPenalty:
 		return 2
 	case l.silent.Has(address, now):
 		return 1
@@ -101,18 +116,29 @@ func mixAddresses(targets []search.Target, seed maphash.Seed) {
 		for n < len(targets) && targets[n].URL == targets[0].URL {
 			n++
 		}
-		slices.SortFunc(targets[:n], func(a, b search.Target) int {
-			return cmp.Compare(maphash.String(seed, a.Address), maphash.String(seed, b.Address))
-		})
+		mix(targets[:n], seed)
 		targets = targets[n:]
 	}
+}
+
+func mix(targets []search.Target, seed maphash.Seed) {
+	slices.SortStableFunc(targets, func(a, b search.Target) int {
+		return cmp.Compare(maphash.String(seed, a.Address), maphash.String(seed, b.Address))
+	})
 }
 
 // markFailed moves an address to the end.
 func (l *serverList) markFailed(address string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.failedAt[address] = time.Now()
+	l.failures[address] = l.failures[address].add(time.Now())
+}
+
+// markServing records that a server answers a client, and not only with its INFO.
+func (l *serverList) markServing(address string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.failures, address)
 }
 
 // markSilent records that a client has left a server because its connection was stale.
@@ -126,7 +152,7 @@ func (l *serverList) markSilent(address string) {
 func (l *serverList) markWorking(address string, took time.Duration, hasTLS bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.failedAt, address)
+	l.failures[address] = failure{penalty: l.failures[address].penalty} // the login may fail again
 	l.connectTime, l.requireTLS = took, l.requireTLS || hasTLS
 }
 

@@ -3,7 +3,6 @@ package proxy
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
@@ -13,7 +12,6 @@ import (
 
 	"vigil/connection"
 	"vigil/internal/client/lines"
-	"vigil/internal/units"
 	"vigil/internal/wire"
 )
 
@@ -81,13 +79,14 @@ func newSession(p *Proxy, nc net.Conn) *session {
 // run returns when both connections are closed.
 func (s *session) run() {
 	defer s.client.Close()
-	defer context.AfterFunc(s.proxy.aborted, func() { s.client.Close() })()
+	defer context.AfterFunc(s.proxy.shutdown.aborted, func() { s.client.Close() })()
 	defer s.cancel()
 
 	// Only a read shows whether the client has given up during the search.
-	search, endSearch := context.WithTimeout(s.proxy.stopping, lines.MaxSearch)
+	search, endSearch := context.WithTimeout(s.proxy.shutdown.begun, lines.MaxSearch)
 	defer endSearch()
-	input, firstRead := newRelay(s.client, wire.FromClient), make(chan error, 1)
+	input, firstRead := newRelay(s.client, wire.FromClient, &s.proxy.buffers), make(chan error, 1)
+	defer input.release()
 	s.tasks.Go(func() {
 		err := input.fill()
 		if err == nil {
@@ -111,15 +110,22 @@ func (s *session) run() {
 		return
 	}
 	defer s.server.Close()
-	defer context.AfterFunc(s.proxy.aborted, func() { s.server.Close() })()
+	defer context.AfterFunc(s.proxy.shutdown.aborted, func() { s.server.Close() })()
+	s.serve(input, firstRead)
+}
 
+// serve relays in both directions, and then reports the data that has not arrived.
+func (s *session) serve(input *relay, firstRead <-chan error) {
 	s.maxPayload.Store(s.server.info.MaxPayload)
 	s.proxy.status.begin(s)
 	s.tasks.Go(s.watch)
 	s.tasks.Go(s.awaitStop)
-	var hasReadAll bool
+	var (
+		loss       *connection.Loss
+		hasReadAll bool
+	)
 	s.tasks.Go(func() {
-		loss := s.relayServer()
+		loss = s.relayServer()
 		hasReadAll = loss.Cause == connection.CauseClosed && s.server.hasSentAll.Load() // with unread data, it would be a reset
 		s.end(loss)
 		s.client.closeWrite()
@@ -127,10 +133,12 @@ func (s *session) run() {
 	err := <-firstRead
 	if err == nil {
 		err = s.relayClient(input)
+	} else if err == io.EOF && s.announcedLoss() == nil && !s.lingers.Load() {
+		s.proxy.status.hintAtTLS(*s.identity.Load(), time.Now())
 	}
-	s.end(s.announcedLoss())
-	if errors.Is(err, os.ErrDeadlineExceeded) {
-		s.proxy.status.cutOff(*s.identity.Load(), s.began)
+	login := s.end(s.announcedLoss())
+	if errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, net.ErrClosed) {
+		s.reportCutOff()
 	}
 	isRefused := s.refuse(err) // first, because the end of the server's connection closes the client's
 	s.tasks.Go(s.server.closeWrite)
@@ -138,12 +146,35 @@ func (s *session) run() {
 		s.discardInput()
 	}
 	s.tasks.Wait()
-	if !hasReadAll && !s.wasLostBeforeStop.Load() { // otherwise the client's events have the number
+	if login != nil && login.wasImpatient(s.server.evidence().hasPong, loss, time.Since(s.began)) {
+		s.proxy.dialer.servers.markServing(s.server.address)
+	}
+	switch {
+	case s.server.spool.isLeft.Load():
+		s.deliverSpool()
+	case !hasReadAll && !s.wasLostBeforeStop.Load(): // otherwise the client's events have the number
 		s.reportUnconfirmed()
 	}
-	if s.server.spool.isLeft.Load() {
-		s.client.Close()
-		s.server.spool.deliver(s.proxy.stopping)
+}
+
+// deliverSpool waits for a paused server that was left. A stop waits with it, if messages depend on that.
+func (s *session) deliverSpool() {
+	s.client.Close()
+	ctx := s.proxy.shutdown.begun
+	if s.server.unconfirmed() > 0 {
+		ctx = s.proxy.shutdown.aborted
+	}
+	hasReadAll := s.server.spool.deliver(ctx) && s.server.hasSentAll.Load()
+	if !hasReadAll && s.proxy.shutdown.hasBegun() {
+		s.reportUnconfirmed()
+	}
+}
+
+// reportCutOff is called if the proxy closes a client that has not read up to the FIN.
+func (s *session) reportCutOff() {
+	s.proxy.status.cutOff(*s.identity.Load(), s.began)
+	if s.proxy.shutdown.hasBegun() {
+		s.proxy.shutdown.undelivered.Add(s.client.unconfirmed())
 	}
 }
 
@@ -158,32 +189,29 @@ func (s *session) announcedLoss() *connection.Loss {
 
 // reportUnconfirmed reports the messages that the client has published, and that the server may not have received.
 func (s *session) reportUnconfirmed() {
-	n := s.server.evidence().unconfirmed.Messages
+	n := s.server.unconfirmed()
 	if n == 0 {
 		return
 	}
 	s.proxy.status.note(s.identity.Load().String(), errUnconfirmed(n).Error())
-	if s.proxy.stopping.Err() != nil {
-		s.proxy.lostAtStop.Add(n)
+	if s.proxy.shutdown.hasBegun() {
+		s.proxy.shutdown.unconfirmed.Add(n)
 	}
 }
 
-func errUnconfirmed(n int64) error {
-	return fmt.Errorf("%s may not have reached a server", units.Count(n, "published message"))
-}
-
-// end is called when a peer has ended the session. loss is nil if that was the client. Only the first call counts.
-func (s *session) end(loss *connection.Loss) {
-	if isFirst := s.ctx.Err() == nil; isFirst && loss != nil && s.proxy.stopping.Err() == nil {
+// end is called when a peer has ended the session. loss is nil if that was the client. Only the first call counts. It
+// returns nil if the client had logged in.
+func (s *session) end(loss *connection.Loss) *failedLogin {
+	if isFirst := s.ctx.Err() == nil; isFirst && loss != nil && !s.proxy.shutdown.hasBegun() {
 		s.wasLostBeforeStop.Store(true)
 	}
-	wasLoggingIn := s.proxy.status.end(s, loss)
-	if wasLoggingIn && (loss != nil || s.hasPinged.Load()) {
-		// The server sends INFO, but it may have reached max_connections, or hang. The client must get another one next.
+	login := s.proxy.status.end(s, loss)
+	if login != nil && login.blamesServer() {
 		s.proxy.dialer.servers.markFailed(s.server.address)
 	}
 	s.cancel()
 	s.startLinger()
+	return login
 }
 
 // startLinger limits the rest of the session. Only the first call counts.
@@ -202,6 +230,9 @@ func (s *session) extendLinger(err error) {
 
 func (s *session) setDeadlines() {
 	deadline := time.Now().Add(linger)
+	if s.proxy.shutdown.hasBegun() && s.client.unconfirmed()+s.server.unconfirmed() > 0 {
+		deadline = time.Time{} // a busy peer gets all of MaxStopTime
+	}
 	_ = s.client.SetDeadline(deadline) // fails only if the connection is closed
 	_ = s.server.spool.SetDeadline(deadline)
 }

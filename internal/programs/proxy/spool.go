@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"io"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 const (
 	// maxSpooled limits the memory for one client. It is more than the sockets between the client and the proxy usually hold.
 	maxSpooled = 16 << 20
+	spoolBlock = 32 << 10
 	// maxSpoolTime is how long a paused server has the time to read the client's data.
 	maxSpoolTime = 2 * time.Minute
 )
@@ -26,14 +28,20 @@ type spool struct {
 
 	deadlineMu sync.Mutex // keeps a new deadline from replacing the one that leave has set
 	isLeft     atomic.Bool
-	rest       []byte // owned by the writer, and then by deliver
+	memory     *budget // set before isLeft
+
+	// Owned by the writer, and then by deliver.
+	rest net.Buffers // blocks of spoolBlock bytes
 }
 
 // leave ends all reads, and makes a blocked write return. Call deliver after the last write.
-func (s *spool) leave() {
+func (s *spool) leave(memory *budget) {
 	s.deadlineMu.Lock()
 	defer s.deadlineMu.Unlock()
-	s.isLeft.Store(true)
+	if !s.isLeft.Load() {
+		s.memory = memory
+		s.isLeft.Store(true)
+	}
 	_ = s.Socket.SetDeadline(time.Unix(1, 0)) // fails only if the connection is closed
 }
 
@@ -54,21 +62,39 @@ func (s *spool) Write(b []byte) (n int, err error) {
 			return n, err
 		}
 	}
-	if len(s.rest)+len(b[n:]) > maxSpooled {
-		return n, net.ErrClosed
+	for n < len(b) {
+		if len(s.rest) == 0 || len(s.rest[len(s.rest)-1]) == spoolBlock {
+			isFree := len(s.rest) < maxSpooled/spoolBlock && s.memory.take(spoolBlock)
+			if !isFree {
+				return n, io.ErrShortWrite
+			}
+			s.rest = append(s.rest, make([]byte, 0, spoolBlock))
+		}
+		last := &s.rest[len(s.rest)-1]
+		piece := b[n:min(len(b), n+spoolBlock-len(*last))]
+		*last, n = append(*last, piece...), n+len(piece)
 	}
-	s.rest = append(s.rest, b[n:]...)
-	return len(b), nil
+	return n, nil
 }
 
-// deliver sends the rest of the output. It returns when the server has read it, when ctx ends, or after maxSpoolTime.
-func (s *spool) deliver(ctx context.Context) {
+// deliver sends the rest of the output, and returns true when the server has read it. It gives up when ctx ends, or after
+// maxSpoolTime.
+func (s *spool) deliver(ctx context.Context) (isRead bool) {
 	ctx, cancel := context.WithTimeout(ctx, maxSpoolTime)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { s.Close() })()
 	_ = s.Conn.SetDeadline(time.Time{})
-	_, _ = s.Conn.Write(s.rest) // the events count these messages as unconfirmed
+	reserved := len(s.rest) * spoolBlock
+	_, writeErr := s.rest.WriteTo(s.Conn)
 	s.rest = nil
-	drain := liveness.HalfClose(s.Conn)
-	drain(ctx)
+	s.memory.add(-reserved)
+	s.sendFIN()
+	_, readErr := io.Copy(io.Discard, s.Conn) // with unread data, the server would send a reset
+	return writeErr == nil && readErr == nil
+}
+
+func (s *spool) sendFIN() {
+	if tcp, ok := s.Conn.(interface{ CloseWrite() error }); ok {
+		_ = tcp.CloseWrite() // fails only if the connection has ended
+	}
 }

@@ -60,7 +60,11 @@ func TestPausedServerThatWasLeftGetsAllMessages(t *testing.T) {
 			if e.Unconfirmed.Messages != int64(c.count) {
 				t.Error(e)
 			}
-			testenv.Must(t, p.stop()) // although the old server has not closed its connection
+			paused.Close()
+			testenv.Must(t, p.stop())
+			if buffers, spools := p.buffers.used.Load(), p.spools.used.Load(); buffers != 0 || spools != 0 {
+				t.Errorf("%d and %d bytes are still reserved", buffers, spools)
+			}
 		})
 	}
 }

@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -25,16 +24,18 @@ const maxQueuedEvents = 1 << 15
 
 // status follows the clients from one session to the next. It emits their events.
 type status struct {
-	events         chan *Event
-	hub            liveness.Hub // only counts the events
-	sent, received tally
-	serverErrors   atomic.Int64
+	events                 chan *Event
+	hub                    liveness.Hub // only counts the events
+	sent, received         tally
+	serverErrors, refusals atomic.Int64
 
 	mu sync.Mutex
 
 	// Guarded by mu.
 	clients      map[*session]*clientState // nil for a session before its login; without those that have ended
 	absent       absentees
+	missing      missingClients
+	hintedAt     time.Time
 	missed       int // events that were dropped since the last one
 	attempts     eventfilter.Filter
 	servers      connection.Status  // of the latest attempts to connect: State, Since, Server and LastHeard
@@ -44,13 +45,13 @@ type status struct {
 
 // clientState is the state of a client that has logged in.
 type clientState struct {
-	id       identity
-	server   *server
-	decision liveness.Decision // the latest of the server's watcher
-	hang     *connection.Loss  // set while the client hangs, and its server is not watched
-	since    time.Time         // of the login or the last resume
-	stale    *gap              // of this connection; nil if it is not stale
-	earlier  *gap              // of an earlier connection; nil when the subscriptions are confirmed again
+	id         identity
+	server     *server
+	decision   liveness.Decision // the latest of the server's watcher
+	hangsSince time.Time         // set while the client hangs, and its server is not watched
+	since      time.Time         // of the login or the last resume
+	stale      *gap              // of this connection; nil if it is not stale
+	earlier    *gap              // of an earlier connection; nil when the subscriptions are confirmed again
 }
 
 // tally is a connection.Tally for several goroutines.
@@ -63,7 +64,7 @@ func (t *tally) add(n connection.Tally) {
 
 func newStatus() *status {
 	return &status{
-		events: make(chan *Event, maxQueuedEvents), clients: make(map[*session]*clientState), absent: make(absentees),
+		events: make(chan *Event, maxQueuedEvents), clients: make(map[*session]*clientState), absent: make(absentees), missing: make(missingClients),
 		servers: connection.Status{Since: time.Now()},
 	}
 }
@@ -141,6 +142,7 @@ func (st *status) login(s *session, id identity) (hasReconnected bool) {
 	c := &clientState{id: id, server: s.server, since: time.Now(), earlier: st.absent.take(id)}
 	st.clients[s], st.failedLogins = c, nil
 	if c.earlier == nil {
+		st.missing.remove(id)
 		st.emitFor(c, connection.Event{Kind: connection.EventConnected, At: c.since})
 	}
 	return c.earlier != nil
@@ -164,20 +166,18 @@ func (st *status) update(s *session, change func(c *clientState)) {
 // decide records a decision of the server's watcher.
 func (st *status) decide(s *session, d liveness.Decision) {
 	st.update(s, func(c *clientState) {
-		c.decision, c.hang = d, nil
+		c.decision, c.hangsSince = d, time.Time{}
 		for _, e := range d.Events {
 			st.emitFor(c, e)
 		}
 	})
 }
 
-var errClientHangs = errors.New("the client does not answer PINGs; its server is not watched, and may close the connection")
-
 // hang is called when the client hangs, and its server is not watched.
-func (st *status) hang(s *session) {
+func (st *status) hang(s *session, since time.Time) {
 	st.update(s, func(c *clientState) {
-		c.hang = &connection.Loss{Cause: connection.CauseUnknown, At: time.Now(), Err: errClientHangs}
-		st.emit(noteOf(c.id.String(), errClientHangs.Error()))
+		c.hangsSince = since
+		st.emit(noteOf(c.id.String(), "the client does not answer PINGs; its server is not watched, and may close the connection"))
 	})
 }
 
@@ -226,21 +226,18 @@ func (st *status) resume(s *session) {
 	})
 }
 
-// end removes a session. loss is nil if the client has ended it. Only the first call has an effect.
-func (st *status) end(s *session, loss *connection.Loss) (wasLoggingIn bool) {
+// end removes a session. loss is nil if the client has ended it. Only the first call has an effect. It returns nil if the
+// client had logged in.
+func (st *status) end(s *session, loss *connection.Loss) *failedLogin {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	c, isOpen := st.clients[s]
 	delete(st.clients, s)
+	if !isOpen {
+		return nil
+	}
 	if c == nil {
-		if isOpen && loss != nil {
-			// A server at max_connections sends its -ERR before the client's PING. A port scan sends no PING either.
-			if s.hasPinged.Load() || loss.Text != "" && loss.Text != "Authentication Timeout" {
-				st.failLogin(loss, s.server.url)
-			}
-			st.emit(noteOf(s.identity.Load().String(), fmt.Sprintf("login at %s failed: %v", s.server.url, loss)))
-		}
-		return isOpen
+		return st.failLogin(s, loss)
 	}
 	if loss != nil {
 		st.beginGap(s, c, loss)
@@ -254,15 +251,35 @@ func (st *status) end(s *session, loss *connection.Loss) (wasLoggingIn bool) {
 	} else {
 		st.emit(noteOf(c.id.String(), "disconnected"))
 	}
-	return false
+	return nil
 }
 
 // failLogin records a failed login. The caller holds mu.
-func (st *status) failLogin(loss *connection.Loss, url string) {
-	if st.failedLogins == nil {
-		st.failedLogins = &connection.Status{State: connection.StateConnecting, Since: loss.At}
+func (st *status) failLogin(s *session, loss *connection.Loss) *failedLogin {
+	id := *s.identity.Load()
+	login := &failedLogin{loss: loss, hasPinged: s.hasPinged.Load(), isMoving: st.absent.isMoving(id, s.server.address)}
+	if loss != nil {
+		st.emit(noteOf(id.String(), fmt.Sprintf("login at %s failed: %v", s.server.url, loss)))
 	}
-	st.failedLogins.Server, st.failedLogins.Loss = url, loss
+	if login.isRefusal() {
+		st.failedLogins = cmp.Or(st.failedLogins, &connection.Status{State: connection.StateConnecting, Since: loss.At})
+		st.failedLogins.Server, st.failedLogins.Loss = s.server.url, loss
+		if loss.Text != "" {
+			st.refusals.Add(1)
+		}
+	}
+	return login
+}
+
+// hintAtTLS is called for a client that has read the INFO, and has left without a byte. A port check can look the same, so
+// the log gets the hint at most once a minute.
+func (st *status) hintAtTLS(id identity, now time.Time) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if now.Sub(st.hintedAt) >= time.Minute {
+		st.hintedAt = now
+		st.emit(noteOf(id.String(), "the client has left before its login, perhaps because it wants TLS. "+errClientTLS.Error()))
+	}
 }
 
 // cutOff is called before the proxy closes a client that has not read up to the FIN. Its kernel may then discard messages
@@ -281,9 +298,11 @@ func (st *status) forgetAbsent(now time.Time) {
 	if st.failedLogins != nil && now.Sub(st.failedLogins.Loss.At) > forgetAfter {
 		st.failedLogins = nil
 	}
+	st.missing.forget(now)
 	st.absent.forget(now, st.servers, func(id identity, g *gap) {
+		st.missing.add(id, now)
 		st.emit(noteOf(id.String(), fmt.Sprintf("the client has not reconnected, and has missed all messages since %s; let it reconnect without limit", g.outage.From.Format(time.TimeOnly))))
-		if n := g.server.evidence().unconfirmed.Messages; n > 0 { // the EventLost lacks those that were published after it
+		if n := g.server.unconfirmed(); n > 0 { // the EventLost lacks those that were published after it
 			st.emit(noteOf(id.String(), errUnconfirmed(n).Error()))
 		}
 	})
@@ -294,7 +313,8 @@ func (st *status) hasWorkingServer() bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	for _, c := range st.clients {
-		if c != nil && c.stale == nil && c.hang == nil {
+		if c != nil && c.stale == nil && c.hangsSince.IsZero() {
+			st.servers.LastHeard = time.Now()
 			return st.servers.State == connection.StateConnected
 		}
 	}

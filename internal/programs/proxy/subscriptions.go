@@ -48,3 +48,11 @@ func (s *subscriptions) interest() interest {
 	}
 	return all
 }
+
+// unsubAll returns an UNSUB for each subscription that is tracked.
+func (s *subscriptions) unsubAll() (operations []byte) {
+	for sid := range s.bySID {
+		operations = append(operations, "UNSUB "+sid+"\r\n"...)
+	}
+	return operations
+}

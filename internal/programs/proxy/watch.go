@@ -49,7 +49,7 @@ func (s *session) watch() {
 		s.watchServer(d, awake.Done())
 		<-awake.Done()
 		if s.ctx.Err() == nil {
-			s.proxy.status.hang(s)
+			s.proxy.status.hang(s, silentSince)
 			s.client.Activity.AwaitByte(silentSince.Add(time.Millisecond), s.ctx.Done()) // LastHeard varies by some nanoseconds
 		}
 	}
@@ -123,7 +123,7 @@ func (s *session) leaveServer(loss *connection.Loss) {
 	}
 	s.end(loss)
 	if liveness.MayBePaused(loss.Cause) {
-		s.server.spool.leave()
+		s.server.spool.leave(&s.proxy.spools)
 	} else {
 		s.server.Close()
 	}

@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"path"
 	"strconv"
 	"strings"
 	"time"
@@ -17,7 +16,6 @@ import (
 	"vigil/cmd/vigil/internal/connect"
 	"vigil/cmd/vigil/internal/output"
 	"vigil/connection"
-	"vigil/health"
 	"vigil/internal/client/lines"
 	"vigil/internal/programs/cli"
 	"vigil/internal/programs/proxy"
@@ -28,6 +26,7 @@ type proxyFlags struct {
 	connect.Flags
 	listen, health string
 	pausedWait     time.Duration
+	shuffle, check bool
 }
 
 // Proxy returns the command vigil proxy.
@@ -37,23 +36,24 @@ func Proxy() *cobra.Command {
 		Use:   "proxy --server URL,URL,URL",
 		Short: "Run next to a program in any language, and detect a dead server for it",
 		Long: `Run next to a program in any language. The program connects to the proxy in place of
-its NATS servers: only its URL changes. The proxy detects a dead server within 2 s. When
-another server answers, it closes the program's connection. The program then reconnects
-to the proxy, and gets that server. Let the program reconnect without limit.
+its NATS servers. The proxy detects a dead server within 2 s. When another server answers,
+it closes the program's connection. The program then reconnects to the proxy, and gets
+that server. So the program must reconnect without limit.
 
 Standard output has the URL for the program. Standard error has each loss, with its cause
 and the time in which messages may have been missed.
 
 The program logs in by itself, so the proxy needs no login. TLS ends at the proxy: give it
-the TLS settings, and let the program use nats://. WebSocket is not supported.
+the TLS settings, and remove them from the program. WebSocket is not supported.
 
-After SIGTERM, the proxy lets queued data leave for up to 25 s. It exits with 1 if that
-is not enough, or if published messages may be lost meanwhile.
+After SIGTERM, the proxy lets queued data leave for up to 25 s. It exits with 1 if the
+stop may have lost a message, in either direction.
 
 Each flag has a variable, shown in brackets. A setting comes from the first of these that
 has it: the flag, its variable, a variable such as NATS_URL, the context.`,
-		Example: `  vigil proxy --server nats://n1:4222,nats://n2:4222,nats://n3:4222
+		Example: `  vigil proxy --shuffle --server nats://n1:4222,nats://n2:4222,nats://n3:4222
   vigil proxy --server tls://nats.example --tlsca ca.pem --listen 4223
+  vigil proxy --server tls://nats.example --tlsca ca.pem --check
   vigil proxy --context production --health :8223`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
@@ -65,6 +65,8 @@ has it: the flag, its variable, a variable such as NATS_URL, the context.`,
 	flags.StringVar(&f.health, "health", "", "serve /readyz, /livez and /metrics at this `address`: HOST:PORT, :PORT for all interfaces, or a port on 127.0.0.1")
 	flags.StringVar(&f.Name, "name", "", "`name` of this proxy in health checks and metrics")
 	flags.Var(cli.Time(&f.pausedWait, lines.DefaultPausedWait), "paused-wait", "how long to wait for a paused server while another one answers; use 0 behind a load balancer")
+	flags.BoolVar(&f.shuffle, "shuffle", false, "spread the clients over the servers, in place of trying them in the given order")
+	flags.BoolVar(&f.check, "check", false, "only connect to the servers, with TLS but without a login; exit with 0 if one can be used, else 1")
 	cli.AddVariables(cmd, "VIGIL_PROXY_") // after all flags
 	return cmd
 }
@@ -74,32 +76,40 @@ func (f *proxyFlags) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	cfg := proxy.Config{Servers: servers.URLs, Name: f.Name, TLS: servers.TLS, TLSFirst: servers.TLSFirst, Heartbeat: servers.Heartbeat, PausedWait: f.pausedWait, OnEvent: f.printEvent}
+	cfg := proxy.Config{Servers: servers.URLs, Name: f.Name, Shuffle: f.shuffle, TLS: servers.TLS, TLSFirst: servers.TLSFirst, Heartbeat: servers.Heartbeat, PausedWait: f.pausedWait, OnEvent: f.printEvent}
 	if f.pausedWait == 0 {
 		cfg.PausedWait = -1
 	}
 	if cfg.Listen, err = listenAddress("--listen", f.listen); err != nil {
 		return err
 	}
+	if f.check {
+		return f.runCheck(cmd, cfg)
+	}
 	healthListener, err := f.listenForHealth()
 	if err != nil {
 		return err
 	}
 	p, err := proxy.Listen(cfg)
-	if wrong, ok := errors.AsType[*connection.URLError](err); ok {
-		return cli.BlameFlags(&cli.UsageError{Err: wrong}, "server")
-	}
 	if err != nil {
-		return fmt.Errorf("%w; pass another address, such as --listen 4223", err)
+		return explain(err)
 	}
 	if healthListener != nil {
-		server := &http.Server{Handler: healthHandler(p), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
+		server := &http.Server{Handler: p.HealthHandler(), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
 		defer server.Close()
 		go server.Serve(healthListener) // ends with Close
 		f.PrintNote(time.Now(), fmt.Sprintf("health checks and metrics at http://%s", healthListener.Addr()))
 	}
 	f.printAddress(cmd, p.Addr(), servers.TLS != nil && (len(servers.TLS.Certificates) > 0 || servers.TLS.GetClientCertificate != nil))
 	return p.Serve(cmd.Context())
+}
+
+// explain adds the flag to an error of proxy.Listen or proxy.Check.
+func explain(err error) error {
+	if wrong, ok := errors.AsType[*connection.URLError](err); ok {
+		return cli.BlameFlags(&cli.UsageError{Err: wrong}, "server")
+	}
+	return fmt.Errorf("%w; pass another address, such as --listen 4223", err)
 }
 
 // listenAddress returns the address for the value of a flag. It also accepts a URL, as the program has it.
@@ -136,17 +146,6 @@ func (f *proxyFlags) listenForHealth() (net.Listener, error) {
 		return nil, fmt.Errorf("%w; pass another address with --health", err)
 	}
 	return l, nil
-}
-
-// healthHandler adds the number of clients to the metrics of package health. Only it shows that a program is missing.
-func healthHandler(p *proxy.Proxy) http.Handler {
-	checks := health.Handler(p)
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		checks.ServeHTTP(w, r)
-		if r.Method == http.MethodGet && path.Base(r.URL.Path) == "metrics" {
-			fmt.Fprintf(w, "# HELP vigil_proxy_clients Clients that are logged in.\n# TYPE vigil_proxy_clients gauge\nvigil_proxy_clients %d\n", p.Clients())
-		}
-	})
 }
 
 // printAddress prints the URL for the program, and a warning if other machines can use it.

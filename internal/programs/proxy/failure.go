@@ -1,0 +1,74 @@
+package proxy
+
+//vigil:pure
+
+import (
+	"time"
+
+	"vigil/connection"
+	"vigil/internal/client/liveness"
+)
+
+// An address that has failed comes last for firstPenalty. That time doubles with each further failure, until a login works
+// there. With a fixed time, a client that waits longer between its attempts would always get the same full server.
+const firstPenalty, maxPenalty = 10 * time.Second, 10 * time.Minute
+
+// failure has the failures of one address. The zero value has none.
+type failure struct {
+	at      time.Time // of the latest; zero if the server has answered since
+	penalty time.Duration
+}
+
+// add returns f with another failure. Those within the penalty count as one, because many clients fail together.
+func (f failure) add(now time.Time) failure {
+	if f.latest(now).IsZero() {
+		f.penalty = min(max(2*f.penalty, firstPenalty), maxPenalty)
+	}
+	return failure{now, f.penalty}
+}
+
+// latest returns the time of the latest failure, or the zero time if its penalty is over.
+func (f failure) latest(now time.Time) time.Time {
+	if now.Sub(f.at) >= f.penalty {
+		return time.Time{}
+	}
+	return f.at
+}
+
+// failedLogin describes a session that has ended before the server's first PONG.
+type failedLogin struct {
+	loss      *connection.Loss // nil if the client has given up
+	hasPinged bool             // the client has sent its whole login
+	isMoving  bool             // the client was logged in at another server, until that one failed
+}
+
+// loginPingWait is how long the proxy waits for the PING that ends a login, and for its PONG. Handwritten clients may
+// send none.
+const loginPingWait = time.Second
+
+const authTimeout = "Authentication Timeout"
+
+// isRefusal reports whether the server has ended a real attempt, and not a port scan. A full server sends its -ERR before
+// the client's PING.
+func (l failedLogin) isRefusal() bool {
+	return l.loss != nil && (l.hasPinged || l.loss.Text != "" && l.loss.Text != authTimeout)
+}
+
+// blamesServer reports whether the next clients should get another server. One client's mistake must not send all others
+// to a standby, where they would not reach those that are connected.
+func (l failedLogin) blamesServer() bool {
+	switch {
+	case l.loss == nil, l.loss.Text == authTimeout: // the server hangs, or the client was too slow
+		return l.hasPinged
+	case l.loss.Text == "", liveness.IsConnectionLimit(l.loss):
+		return true
+	}
+	return l.isMoving // then its credentials are right
+}
+
+// wasImpatient reports whether the server was blamed wrongly: the client has ended, and the answer came soon after. loss
+// has ended the server's connection, after the time took.
+func (l failedLogin) wasImpatient(hasPong bool, loss *connection.Loss, took time.Duration) bool {
+	hasAnswered := hasPong || !failedLogin{loss: loss}.blamesServer()
+	return l.loss == nil && l.hasPinged && hasAnswered && took < loginPingWait
+}

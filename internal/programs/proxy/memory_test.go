@@ -1,0 +1,82 @@
+package proxy
+
+import (
+	"bytes"
+	"crypto/rand"
+	"io"
+	"net"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	natsd "github.com/nats-io/nats-server/v2/server"
+
+	"vigil/connection"
+	"vigil/heartbeat"
+	"vigil/internal/client/liveness"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/internal/wire"
+)
+
+func TestLargeMessageNeedsNoLargeBuffer(t *testing.T) {
+	t.Parallel()
+	p := start(t, Config{Servers: natsserver.Start(t, natsd.Options{MaxPayload: 8 << 20}).ClientURL()})
+	data := make([]byte, 8<<20)
+	rand.Read(data)
+	for _, free := range []int64{maxBuffers, 0} {
+		p.buffers.used.Store(maxBuffers - free)
+		nc := connect(t, p.url)
+		sub := subscribe(t, nc, "a")
+		testenv.Must(t, nc.Publish("a", data))
+		if !bytes.Equal(receive(t, sub), data) {
+			t.Error("the message has changed")
+		}
+		if taken := p.buffers.used.Load() - (maxBuffers - free); taken > min(free+2*minBatch, 2*maxBatch) {
+			t.Errorf("the session takes %d bytes, with %d free", taken, free)
+		}
+		nc.Close()
+		testenv.Eventually(t, "free memory", func() bool { return p.buffers.used.Load() == maxBuffers-free })
+	}
+}
+
+func TestNothingFollowsAPartOfAMessage(t *testing.T) {
+	part, out := msg(1 << 20)[:3*maxBatch], new(strings.Builder)
+	r := stubRelay(wire.FromBroker, &stubConn{in: []byte(part), nextRead: unlimited}, out)
+	err := drain(r)
+	if sendErr := r.to.send(batch{data: pingLine}); err != io.EOF || sendErr == nil || out.String() != part {
+		t.Errorf("%d of %d bytes; %v, and then %v", out.Len(), len(part), err, sendErr)
+	}
+}
+
+// The server cannot get a PING while its client pauses in the middle of a message.
+func TestPauseInsideAMessageIsNoLoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server, lost := newPeer(&stubConn{out: io.Discard}), make(chan *connection.Loss)
+		server.beginMessage(connection.Tally{})
+		inBackground(func() { lost <- server.watcher(heartbeat.Default(), func(liveness.Decision) {}).Run(nil) })
+		time.Sleep(time.Minute)
+		server.endMessage(nil)
+		ended := time.Now()
+		if took := (<-lost).At.Sub(ended); took <= 0 || took > 2*time.Second {
+			t.Errorf("a silent server is stale %v after the message", took)
+		}
+	})
+}
+
+func TestSpoolsShareALimit(t *testing.T) {
+	memory, kept, data := &budget{limit: 5 * spoolBlock}, 0, make([]byte, 2*spoolBlock)
+	for range 4 {
+		nc, _ := net.Pipe()
+		s := &newPeer(nc).spool
+		s.leave(memory)
+		n, err := s.Write(data)
+		if kept += n; (err == nil) != (n == len(data)) {
+			t.Errorf("%d bytes, %v", n, err)
+		}
+	}
+	if kept != 5*spoolBlock {
+		t.Errorf("%d bytes are kept", kept)
+	}
+}
