@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"os/exec"
 	"regexp"
@@ -17,9 +16,7 @@ import (
 
 	"vigil/broker"
 	"vigil/broker/jetstream"
-	"vigil/health"
 	"vigil/internal/testsupport/testenv/pki"
-	"vigil/subscriber"
 )
 
 // rules is a file with alerting rules for Prometheus. It has all fields that the files in this directory use.
@@ -37,6 +34,7 @@ type rules struct {
 const (
 	clientRules = "clients.rules.yml"
 	brokerRules = "broker.rules.yml"
+	brokerTests = "testdata/broker.test.yml"
 	dashboard   = "clients.dashboard.json"
 )
 
@@ -49,7 +47,7 @@ func readFile(t *testing.T, name string) string {
 	return string(text)
 }
 
-// readRules reads a file of rules. Each rule must have a severity, texts, and a test for promtool.
+// readRules reads a file of rules. Each rule must have a severity and texts.
 func readRules(t *testing.T, name string) (file rules) {
 	t.Helper()
 	read := yaml.NewDecoder(strings.NewReader(readFile(t, name)))
@@ -57,7 +55,6 @@ func readRules(t *testing.T, name string) (file rules) {
 	if err := read.Decode(&file); err != nil {
 		t.Fatal(err)
 	}
-	tests := readFile(t, testsOf(name))
 	for _, rule := range file.Groups[0].Rules {
 		if severity := rule.Labels["severity"]; severity != "warning" && severity != "critical" {
 			t.Errorf("%s has the severity %q", rule.Alert, severity)
@@ -65,16 +62,8 @@ func readRules(t *testing.T, name string) (file rules) {
 		if rule.Annotations["summary"] == "" || rule.Annotations["description"] == "" {
 			t.Errorf("%s needs a summary and a description", rule.Alert)
 		}
-		if !strings.Contains(tests, "alertname: "+rule.Alert+"\n") {
-			t.Errorf("%s has no test in %s", rule.Alert, testsOf(name))
-		}
 	}
 	return file
-}
-
-// testsOf returns the file with promtool's tests for a file of rules.
-func testsOf(rules string) string {
-	return "testdata/" + strings.Replace(rules, ".rules.", ".test.", 1)
 }
 
 // promtool runs Prometheus's tool, which must succeed. If it is not installed, the test is skipped. If
@@ -89,10 +78,10 @@ func promtool(t *testing.T, args ...string) {
 	}
 }
 
-// Prometheus accepts the rules, and each of them fires when it should.
+// Prometheus accepts the rules, and each of the broker's fires when it should.
 func TestRulesWithPromtool(t *testing.T) {
 	promtool(t, "check", "rules", clientRules, brokerRules)
-	promtool(t, "test", "rules", testsOf(clientRules), testsOf(brokerRules))
+	promtool(t, "test", "rules", brokerTests)
 }
 
 // addConsumer creates a stream with a consumer.
@@ -112,45 +101,6 @@ func addConsumer(t *testing.T, url string, options ...nats.Option) {
 	}
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-// The alerting rules for clients are valid, and use metrics that a subscriber has.
-func TestClientAlerts(t *testing.T) {
-	b, err := broker.Start(broker.Config{Port: broker.RandomPort})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = b.Shutdown(t.Context()) }()
-	sub, err := subscriber.Connect(t.Context(), b.URL(), subscriber.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer sub.Close()
-	metrics := func() string {
-		answer := httptest.NewRecorder()
-		health.Handler(sub).ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/metrics", nil))
-		return answer.Body.String()
-	}
-	if strings.Contains(metrics(), "\nvigil_client_protected{") {
-		t.Error("Unprotected would fire for a subscriber without Redundant")
-	}
-	if _, err := sub.Subscribe("orders", subscriber.Redundant()); err != nil {
-		t.Fatal(err)
-	}
-	if !regexp.MustCompile(`(?m)^vigil_client_protected\{.*\} 0$`).MatchString(metrics()) {
-		t.Error("Unprotected would not fire with one server")
-	}
-	file := readRules(t, clientRules)
-	metric := regexp.MustCompile(`\bvigil_client_[a-z_]+`)
-	for _, rule := range file.Groups[0].Rules {
-		name := metric.FindString(rule.Expr)
-		if rule.Alert == "" || name == "" || !strings.Contains(metrics(), "\n"+name+"{") {
-			t.Errorf("%+v has no name, or uses no metric of the subscriber", rule)
-		}
-	}
-	if alerts := len(file.Groups[0].Rules); alerts != 4 {
-		t.Errorf("%d alerts", alerts)
 	}
 }
 
@@ -177,13 +127,16 @@ func TestAlerts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page := readFile(t, "../docs/monitoring.md") + readFile(t, "../docs/broker/monitoring.md")
+	page := readFile(t, "../docs/broker/monitoring.md")
 	file := readRules(t, brokerRules)
 	metric := regexp.MustCompile(`\b(vigil_broker|jetstream_consumer)_[a-z_]+`)
 	reasons := regexp.MustCompile(`reason=~?"([a-z|]+)"`)
 	alerts := 0
 	for _, rule := range file.Groups[0].Rules {
 		alerts++
+		if !strings.Contains(readFile(t, brokerTests), "alertname: "+rule.Alert+"\n") {
+			t.Errorf("%s has no test in %s", rule.Alert, brokerTests)
+		}
 		names := metric.FindAllString(rule.Expr, -1)
 		if rule.Alert == "" || len(names) == 0 && !strings.HasPrefix(rule.Expr, "up{") { // "up" is a metric of Prometheus itself
 			t.Errorf("%+v", rule)
@@ -204,7 +157,7 @@ func TestAlerts(t *testing.T) {
 	}
 	for _, name := range regexp.MustCompile(`\bvigil_broker_[a-z_]+`).FindAll(metrics, -1) {
 		if !bytes.Contains([]byte(page), name) {
-			t.Errorf("docs/monitoring.md does not explain %s", name)
+			t.Errorf("docs/broker/monitoring.md does not explain %s", name)
 		}
 	}
 }

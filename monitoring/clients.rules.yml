@@ -1,4 +1,7 @@
-# Alert rules for Vigil's clients, and for nats.go with the guard. They work with any NATS server.
+# Alert rules for nats.go with the guard, for vigil proxy, and for Vigil's clients. They work with any NATS server.
+#
+# increase() misses what a program has counted before its first scrape. So in the first 5 minutes of a client, the rules
+# also use the counter itself.
 groups:
   - name: vigil-clients
     rules:
@@ -6,22 +9,58 @@ groups:
         expr: vigil_client_deaf_for_seconds > 30
         labels: {severity: critical}
         annotations:
-          summary: "The {{ $labels.client }} {{ $labels.name }} at {{ $labels.instance }} has had no working NATS server for 30 s"
+          summary: "The {{ $labels.client }} {{ $labels.name }} at {{ $labels.instance }} has had no working connection to NATS for 30 s"
           description: "It may miss messages. The program's /readyz and its log name the cause."
 
       - alert: BrokerVanished
-        expr: increase(vigil_client_losses_total{cause="host_gone"}[5m]) > 0
+        expr: >-
+          increase(vigil_client_losses_total{cause=~"host_gone|frozen|not_reading|unheard|stalled|not_delivering|stale"}[5m]) > 0
+          or vigil_client_losses_total{cause=~"host_gone|frozen|not_reading|unheard|stalled|not_delivering|stale"} > 0
+          and ignoring(cause) vigil_client_uptime_seconds < 300
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.client }} {{ $labels.name }} at {{ $labels.instance }} has lost a NATS server"
-          description: "The server's machine or network stopped answering. The program's log names the server, and the time in which messages may have been missed."
+          description: "The server, its machine or the network fell silent. The program's log names the server, and the time in which messages may have been missed."
+
+      # All other causes. A restart in lame duck mode is planned: it counts only if the deaf windows exceed 5 s on average.
+      - alert: ConnectionLost
+        expr: >-
+          increase(vigil_client_losses_total{cause!~"host_gone|frozen|not_reading|unheard|stalled|not_delivering|stale|lame_duck"}[5m]) > 0
+          or vigil_client_losses_total{cause!~"host_gone|frozen|not_reading|unheard|stalled|not_delivering|stale|lame_duck"} > 0
+          and ignoring(cause) vigil_client_uptime_seconds < 300
+          or (5 * increase(vigil_client_losses_total{cause="lame_duck"}[5m]) > 0)
+          < ignoring(cause) group_left increase(vigil_client_deaf_seconds_total[5m])
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.client }} {{ $labels.name }} at {{ $labels.instance }} has lost its connection to NATS: {{ $labels.cause }}"
+          description: "For example, the server was stopped, or has closed a slow client. The program's log has the reason, and the time in which messages may have been missed."
+
+      - alert: Refused
+        expr: >-
+          increase(vigil_client_refusals_total[5m]) > 0
+          or vigil_client_refusals_total > 0 and vigil_client_uptime_seconds < 300
+        labels: {severity: warning}
+        annotations:
+          summary: "A NATS server has refused a subscription, message or login of the {{ $labels.client }} {{ $labels.name }} at {{ $labels.instance }}"
+          description: "Check credentials, permissions and limits. A refused subscription receives nothing, also after this alert has ended."
 
       - alert: MessagesDropped
-        expr: increase(vigil_client_dropped_messages_total[5m]) > 0
+        expr: >-
+          increase(vigil_client_dropped_messages_total[5m]) > 0
+          or vigil_client_dropped_messages_total > 0 and vigil_client_uptime_seconds < 300
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.client }} {{ $labels.name }} at {{ $labels.instance }} has dropped messages"
           description: "Too many messages waited, or they waited too long. Make the program faster, raise its limits, or check its connection."
+
+      - alert: MessagesMissed
+        expr: >-
+          increase(vigil_client_gaps_total[5m]) > 0
+          or vigil_client_gaps_total > 0 and vigil_client_uptime_seconds < 300
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.client }} {{ $labels.name }} at {{ $labels.instance }} may have missed messages"
+          description: "A stream has dropped them before they were read, or one of two servers has not delivered them. The program's log has the subject."
 
       # The metric is 0 for a moment after each failover. "for" ignores that.
       - alert: Unprotected
@@ -31,3 +70,46 @@ groups:
         annotations:
           summary: "The {{ $labels.client }} {{ $labels.name }} at {{ $labels.instance }} depends on one NATS server"
           description: "A redundant subscription has no second server. Read protection_reason in the program's /readyz."
+
+      # Raise the time if a handler may need longer for one message.
+      - alert: ProgramHangs
+        expr: vigil_client_hangs_for_seconds > 120
+        labels: {severity: critical}
+        annotations:
+          summary: "The program of the {{ $labels.client }} {{ $labels.name }} at {{ $labels.instance }} has hung for 2 minutes"
+          description: "It takes no messages. Look for a handler that blocks."
+
+      - alert: ProgramDown
+        expr: up == 0 and on(job, instance) last_over_time(vigil_client_connected{client!="proxy"}[1d])
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The program at {{ $labels.instance }} does not answer Prometheus"
+          description: "It has ended, hangs, or cannot be reached."
+
+      # Without a server, the program cannot connect: that is the alert Deaf.
+      - alert: ProgramMissing
+        expr: >-
+          vigil_client_connected{client="proxy"} == 1
+          and on(job, instance) (vigil_proxy_clients == 0 or vigil_proxy_missing_clients > 0)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "A program is not connected to the proxy {{ $labels.name }} at {{ $labels.instance }}"
+          description: "It has ended, hangs, has stopped reconnecting, or has never connected. Check its URL and its TLS option, and read the proxy's log."
+
+      # Only the name of the job shows a proxy that has never started.
+      - alert: ProxyDown
+        expr: up{job="vigil-proxy"} == 0 or up == 0 and on(job, instance) last_over_time(vigil_proxy_clients[1d])
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The proxy at {{ $labels.instance }} does not answer Prometheus"
+          description: "If it has ended or hangs, its programs receive nothing."
+
+      - alert: ProxyRestarted
+        expr: resets(vigil_client_uptime_seconds{client="proxy"}[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The proxy {{ $labels.name }} at {{ $labels.instance }} has restarted"
+          description: "Its programs had no connection meanwhile, and may have missed messages."

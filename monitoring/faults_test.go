@@ -1,0 +1,247 @@
+package monitoring
+
+import (
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+
+	"vigil/broker/brokertest"
+	"vigil/broker/brokertest/natstest"
+	"vigil/connection"
+	"vigil/heartbeat"
+	"vigil/internal/testsupport/testenv"
+	"vigil/internal/testsupport/testenv/natsserver"
+	"vigil/subscriber"
+)
+
+const (
+	// long is more than any rule waits or remembers.
+	long = 6 * time.Minute
+
+	connected = "client_connected"
+	all       = "guard subscriber publisher proxy"
+	redundant = "redundant-guard redundant-subscriber"
+)
+
+// situation is a fault or a healthy state, with all alerts that it must fire.
+type situation struct {
+	name, kinds    string
+	fired, lasting string
+	inCluster      bool // with two servers
+	isSilent       bool // needs a short heartbeat, and takes seconds
+	isEarly        bool // happens before the first scrape
+	config         natstest.Config
+	run            func(t *testing.T, p *program)
+}
+
+var situations = []situation{
+	{name: "healthy", kinds: all, run: func(*testing.T, *program) {}},
+	{name: "lame duck", kinds: all + " " + redundant, inCluster: true, config: natstest.Config{Server: longGrace}, run: lameDuck},
+	{name: "busy", kinds: "guard subscriber proxy", run: func(t *testing.T, p *program) { hang(t, p, time.Minute) }},
+	{name: "hang", kinds: "guard subscriber proxy " + redundant, inCluster: true, fired: "ProgramHangs", run: func(t *testing.T, p *program) { hang(t, p, long) }},
+
+	{name: "power loss", kinds: all, fired: "BrokerVanished", inCluster: true, isSilent: true,
+		config: natstest.Config{Config: brokertest.Config{DropPackets: runtime.GOOS == "linux"}},
+		run: func(t *testing.T, p *program) {
+			p.servers[0].Crash(t)
+			p.keep(long, "client_reconnects", connected)
+		}},
+	{name: "server hangs", kinds: all, fired: "BrokerVanished Deaf", isSilent: true, run: func(t *testing.T, p *program) {
+		p.servers[0].Freeze(t)
+		p.keep(time.Minute, "client_losses", "no "+connected)
+		p.servers[0].Thaw(t)
+		p.keep(long, connected)
+	}},
+	{name: "reset", kinds: all, fired: "ConnectionLost", run: reset},
+	{name: "early reset", kinds: "guard", fired: "ConnectionLost", isEarly: true, run: reset},
+	{name: "no server", kinds: all, fired: "ConnectionLost Deaf", lasting: "Deaf", run: func(t *testing.T, p *program) {
+		p.servers[0].Kill(t)
+		p.keep(long, "client_losses", "no "+connected)
+	}},
+	{name: "login revoked", kinds: "guard subscriber publisher", fired: "ConnectionLost Deaf", lasting: "Deaf", run: revoke},
+	{name: "login revoked", kinds: "proxy", fired: "ConnectionLost Deaf Refused", lasting: "Deaf", run: revoke},
+	{name: "no permission", kinds: all, fired: "Refused", isEarly: true, config: natstest.Config{Server: denySecrets}, run: func(_ *testing.T, p *program) {
+		p.use("secrets")
+		p.keep(long, "client_refusals")
+	}},
+	{name: "one server", kinds: redundant, fired: "Unprotected", lasting: "Unprotected", run: func(*testing.T, *program) {}},
+	{name: "slow consumer", kinds: "guard", fired: "MessagesDropped", run: func(t *testing.T, p *program) {
+		testenv.MustGet[*nats.Subscription](t)(p.nc.ChanSubscribe("many", make(chan *nats.Msg)))
+		testenv.Must(t, p.nc.Publish("many", nil))
+		p.keep(long, "client_dropped")
+	}},
+	{name: "stream too short", kinds: "subscriber", fired: "MessagesMissed", config: natstest.Config{JetStream: true}, run: readTooLate},
+
+	{name: "down", kinds: "guard subscriber publisher", fired: "ProgramDown", lasting: "ProgramDown", run: down},
+	{name: "down", kinds: "proxy", fired: "ProxyDown", lasting: "ProxyDown", run: down},
+	{name: "never started", kinds: "unused-proxy", fired: "ProxyDown", lasting: "ProxyDown", isEarly: true, run: func(t *testing.T, p *program) {
+		p.job = "vigil-proxy"
+		down(t, p)
+	}},
+	{name: "proxy restarts", kinds: "proxy", fired: "ProxyRestarted", run: func(_ *testing.T, p *program) {
+		kinds["proxy"](p)
+		p.keep(long, "proxy_clients")
+	}},
+	{name: "never connected", kinds: "unused-proxy", fired: "ProgramMissing", lasting: "ProgramMissing", run: func(*testing.T, *program) {}},
+	{name: "program ends", kinds: "proxy", fired: "ProgramMissing", lasting: "ProgramMissing", run: func(_ *testing.T, p *program) {
+		p.nc.Close()
+		p.keep(long, "no proxy_clients")
+	}},
+	{name: "program restarts", kinds: "proxy", run: func(_ *testing.T, p *program) {
+		p.nc.Close()
+		p.keep(time.Minute, "no proxy_clients")
+		p.connect(p.proxyURL, nats.Name("new"))
+		p.keep(long, "proxy_clients")
+	}},
+}
+
+func longGrace(o *server.Options) {
+	o.LameDuckGracePeriod, o.LameDuckDuration = time.Minute, 2*time.Minute
+}
+
+func lameDuck(t *testing.T, p *program) {
+	p.servers[0].LameDuck(t)
+	if isGuard := p.nc != nil && p.proxyURL == ""; isGuard { // nats.go stays until the server closes the connection
+		testenv.Eventually(t, "the announcement", p.hasSeenLameDuck.Load)
+		p.servers[0].Kill(t)
+	}
+	p.await("client_reconnects", connected)
+	p.keep(time.Minute, connected)
+	p.servers[0].Restart(t)
+	p.keepHealthy()
+}
+
+func hang(t *testing.T, p *program, d time.Duration) {
+	p.servers[0].AwaitSubscribers(t, "orders", 1)
+	func() {
+		p.work.Lock()
+		defer p.work.Unlock()
+		for range 3 {
+			p.servers[0].Publish(t, "orders", nil)
+		}
+		p.keep(d, "client_hangs_for")
+	}()
+	p.keepHealthy()
+}
+
+func reset(t *testing.T, p *program) {
+	p.servers[0].Reset(t)
+	p.keep(long, "client_reconnects", connected)
+}
+
+func revoke(t *testing.T, p *program) {
+	natstest.Reload(t, p.servers[0], func(o *server.Options) { o.Authorization = "new" })
+	if p.proxyURL != "" {
+		p.await("client_refusals")
+	}
+	p.keep(long, "client_losses", "no "+connected)
+}
+
+func denySecrets(o *server.Options) {
+	deny := &server.SubjectPermission{Deny: []string{"secrets"}}
+	o.NoAuthUser, o.Users = "app", []*server.User{{Username: "app", Permissions: &server.Permissions{Publish: deny, Subscribe: deny}}}
+}
+
+func readTooLate(t *testing.T, p *program) {
+	nc := testenv.MustGet[*nats.Conn](t)(natsserver.Connect(p.servers[0].URL()))
+	defer nc.Close()
+	js := testenv.MustGet[nats.JetStreamContext](t)(nc.JetStream(nats.MaxWait(testenv.Patience)))
+	testenv.MustGet[*nats.StreamInfo](t)(js.AddStream(&nats.StreamConfig{Name: "stored", MaxMsgs: 1}))
+	for range 5 {
+		testenv.MustGet[*nats.PubAck](t)(js.Publish("stored", nil))
+	}
+	testenv.MustGet[*subscriber.Subscription](t)(p.sub.SubscribeFunc("stored", func(*subscriber.Msg) {}, subscriber.Replay(subscriber.FromSequence(2))))
+	p.keep(long, "client_gaps")
+}
+
+func down(_ *testing.T, p *program) {
+	p.handler = nil
+	p.keep(long)
+}
+
+// keepHealthy waits until the program is healthy, and records a long time of that.
+func (p *program) keepHealthy() {
+	metrics := []string{connected, "no client_hangs_for"}
+	if p.isRedundant && len(p.servers) > 1 {
+		metrics = append(metrics, "client_protected")
+	}
+	if p.proxyURL != "" && p.nc != nil {
+		metrics = append(metrics, "proxy_clients")
+	}
+	p.keep(long, metrics...)
+}
+
+// start returns a program of this kind, before the situation begins.
+func (s situation) start(t *testing.T, kind string) *program {
+	p := &program{recording: recording{t: t, job: "orders"}, heartbeat: heartbeat.Within(time.Minute), isRedundant: strings.HasPrefix(kind, "redundant")}
+	if s.isSilent {
+		p.heartbeat = heartbeat.Default()
+	}
+	if s.inCluster {
+		p.servers = natstest.StartCluster(t, 2, s.config)
+	} else {
+		p.servers = append(p.servers, natstest.Start(t, s.config))
+	}
+	kinds[kind](p)
+	p.use("orders")
+	p.await(connected)
+	if !s.isEarly {
+		p.keepHealthy()
+	}
+	return p
+}
+
+// Each fault of a real program fires its alerts and no others. A healthy program fires none.
+func TestAlertsOfRealPrograms(t *testing.T) {
+	testenv.NeedAll(t)
+	for _, s := range situations {
+		for kind := range strings.FieldsSeq(s.kinds) {
+			t.Run(s.name+"/"+kind, func(t *testing.T) {
+				t.Parallel()
+				p := s.start(t, kind)
+				s.run(t, p)
+				p.check(s.fired, s.lasting)
+			})
+		}
+	}
+}
+
+// Some causes need a kernel's faults, or minutes. Here a real program's counter of each cause is raised by the test.
+func TestEachCauseHasItsAlert(t *testing.T) {
+	healthy := situation{}.start(t, "subscriber")
+	try := func(cause connection.Cause, deafSeconds float64, want string) {
+		r, s := healthy.recording, healthy.scrape()
+		s[fmt.Sprintf(`vigil_client_losses_total{client="subscriber",name="",cause=%q}`, cause.Key())]++
+		s[`vigil_client_deaf_seconds_total{client="subscriber",name=""}`] += deafSeconds
+		s[`vigil_client_uptime_seconds{client="subscriber",name=""}`] += r.skipped
+		r.scrapes = append(slices.Clone(r.scrapes), s)
+		r.check(want, want)
+	}
+	for cause := range healthy.sub.Report().Losses {
+		switch {
+		case cause.Stale():
+			try(cause, 2, "BrokerVanished")
+		case cause == connection.CauseLameDuck:
+			try(cause, 2, "")
+			try(cause, 20, "ConnectionLost")
+		default:
+			try(cause, 2, "ConnectionLost")
+		}
+	}
+}
+
+func TestEachAlertIsTestedAndExplained(t *testing.T) {
+	page := readFile(t, "../docs/monitoring.md")
+	for _, rule := range readRules(t, clientRules).Groups[0].Rules {
+		isTested := slices.ContainsFunc(situations, func(s situation) bool { return slices.Contains(strings.Fields(s.fired), rule.Alert) })
+		if isExplained := strings.Contains(page, "| `"+rule.Alert+"` | "+rule.Labels["severity"]); !isTested || !isExplained {
+			t.Errorf("%s: has a situation: %v; is in the docs: %v", rule.Alert, isTested, isExplained)
+		}
+	}
+}
