@@ -14,7 +14,7 @@ import (
 func (d *dialer) makeConnect(ctx context.Context, c *conn) ([]byte, error) {
 	connect := wire.ConnectLine{
 		Echo: !d.cfg.NoEcho, Headers: c.info.Headers, NoResponders: c.info.Headers, Protocol: 1,
-		Lang: "go", Version: version(), Name: d.cfg.Name,
+		Lang: "go", Version: d.versionFor(c), Name: d.cfg.Name,
 	}
 	if err := d.addCredentials(ctx, c, &connect); err != nil {
 		return nil, err
@@ -23,6 +23,16 @@ func (d *dialer) makeConnect(ctx context.Context, c *conn) ([]byte, error) {
 		d.requestSilenceReports(&connect)
 	}
 	return wire.AppendConnect(nil, &connect), nil
+}
+
+// versionFor returns the version for the CONNECT of c. It has a mark if the client is also connected to another server.
+func (d *dialer) versionFor(c *conn) string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if own := d.own; own != nil && !own.isClosed() && own.info.ServerID != c.info.ServerID {
+		return wire.MarkSecond(version(), wire.ConnID{ServerID: own.info.ServerID, ClientID: own.info.ClientID})
+	}
+	return version()
 }
 
 // addCredentials puts the credentials into connect: those in the server's URL, or else those from Config.Auth.
