@@ -32,6 +32,9 @@ const (
 	tryAgain        = "check that the server runs, and try again with a longer --timeout"
 )
 
+// subscribersUnknown is the text in Snapshot.Unseen if no server lists its clients for this user.
+const subscribersUnknown = "the subscribers: this server does not list them for this user; pass --monitor http://HOST:8222, or log in as a user of the system account"
+
 // checkAbsence reports that the messages have no receiver, or that this is unknown.
 func (d *diagnosis) checkAbsence() {
 	probe := cmp.Or(d.probe(), &Probe{Nobody: true})
@@ -88,10 +91,13 @@ func (d *diagnosis) findGaps() []Gap {
 func (d *diagnosis) leafGaps() (gaps []Gap) {
 	for _, server := range d.current.Servers {
 		for _, leaf := range server.Leafs {
-			isSeen := slices.ContainsFunc(d.current.Servers, func(s Server) bool { return s.Name == leaf.Name })
+			// The leaf node may have another name for the account. Its clients were not checked then.
+			isSeen := slices.ContainsFunc(d.current.Servers, func(s Server) bool {
+				return s.Name == leaf.Name && slices.ContainsFunc(s.Leafs, func(back Leaf) bool { return back.Name == server.Name && len(d.targets[back.Account]) > 0 })
+			})
 			if !isSeen && slices.ContainsFunc(leaf.Subjects, func(subject string) bool { return d.arrivesAs(leaf.Account, subject) != "" }) {
 				gaps = append(gaps, Gap{"the clients of the leaf node " + shortServerName(leaf.Name) + ", which has subscribed to it",
-					"run this command with that server, or add it to --monitor"})
+					"run this command with that server, or add it to --monitor and leave out --account"})
 			}
 		}
 	}

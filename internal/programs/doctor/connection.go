@@ -44,7 +44,7 @@ func QueryNATS(ctx context.Context, ask Ask) *Snapshot {
 		s.Unseen = append(s.Unseen, subscribersUnknown)
 	case s.Servers[0].query == nil && s.SystemAccount == "" && len(others) == 0:
 		s.OwnAccountOnly, s.Account = true, cmp.Or(s.Account, globalAccount)
-		s.Unseen = append(s.Unseen, "accounts other than "+printable(s.Account)+"; "+seeAllAccounts)
+		s.Unseen = append(s.Unseen, "accounts other than "+printable(s.Account)+", and the rules of mappings; "+seeAllAccounts)
 		s.noteUnseenServers()
 	case s.Servers[0].query == nil:
 		s.addGap("the streams and accounts", "check that this user may publish to $SYS.REQ.SERVER.>, or try again with a longer --timeout")
@@ -65,9 +65,6 @@ func briefly(ctx context.Context, f func(context.Context)) {
 	}
 	f(ctx)
 }
-
-// subscribersUnknown is the text in Snapshot.Unseen if no server lists its clients for this user.
-const subscribersUnknown = "the subscribers: this server does not list them for this user; pass --monitor http://HOST:8222, or log in as a user of the system account"
 
 // answer is a server's answer to a monitoring request over NATS.
 type answer struct {
@@ -205,6 +202,7 @@ func (s *Snapshot) queryOwnAccount(ctx context.Context, ask Ask) {
 			s.addGap(fmt.Sprintf("all clients of %s (%v)", shortServerName(first.Server.Name), err), tryAgain)
 		}
 		server.ID, server.Name, server.Vigil = first.Server.ID, first.Server.Name, first.Server.Software == vigilSoftware
+		server.config.Name = first.Server.Cluster
 		s.InCluster = s.InCluster || first.Server.Cluster != ""
 		s.add(server)
 	}

@@ -18,9 +18,12 @@ type diagnosis struct {
 
 	targets map[string][]string // by account: the subjects with which the messages arrive there
 	gaps    []Gap               // found by the diagnosis, in addition to those of the snapshot
-	matched int                 // number of subscriptions that get the messages
-	streams []string            // names of the streams that store the messages
-	readers int                 // number of consumers for the messages; a stream that publishes them again counts as one
+	shares  []share             // results of the rules that have several
+	checked map[interest]bool   // by checkReach
+	owners  owners
+	matched int      // number of subscriptions that get the messages
+	streams []string // names of the streams that store the messages
+	readers int      // number of consumers for the messages; a stream that publishes them again counts as one
 }
 
 // Diagnose reports why subscribers to subject may receive nothing. subject may contain wildcards.
@@ -34,6 +37,7 @@ func Diagnose(subject, account string, current, previous *Snapshot) Report {
 	d := diagnosis{subject: subject, account: account, current: current, previous: previous, report: Report{
 		Time: current.At, Subject: subject, Findings: []Finding{}, Subscribers: []Subscriber{}, Unseen: slices.Clone(current.Unseen),
 	}}
+	d.checked, d.owners = make(map[interest]bool), current.findOwners()
 	d.checkServers()
 	if current.ConnectionLoss != "" {
 		// Without a connection, no server lists its clients. The finding below has the reason, so remove
@@ -43,12 +47,16 @@ func Diagnose(subject, account string, current, previous *Snapshot) Report {
 			Remedy: "check that the server runs and can be reached; other clients have probably lost their connection, too"})
 	}
 	d.findTargets()
+	d.checkSubscribers()
 	d.checkPermissions()
 	d.reportProbe()
-	d.checkSubscribers()
 	failedLogins := d.checkDisconnected()
 	d.checkSimilar()
 	d.checkStreams()
+	d.checkStreamReach()
+	d.checkShares()
+	d.checkTracedMapping()
+	d.checkTracedRoutes()
 	d.checkAbsence()
 	d.explainAbsence()
 	d.adviseQueueGroups()

@@ -67,7 +67,7 @@ warning consumer: consumer reports of stream ORDERS has 100 messages to deliver,
 ok account: stranger is subscribed in another account, OTHER
 ok near: audit is subscribed to orders.nwe, not orders.new: probably a typo
 ok stream: stream ORDERS stores the messages: it has 100 messages, the last 712 ms ago
-ok queue: if a server loses power, queue group billing can lose messages for a minute or more: the others still route to its members there`)
+ok queue: if a server loses power, queue group billing can lose messages: the others still route to its members there`)
 	if len(r.Subscribers) != 2 || r.Subscribers[0].Name != "billing-2" || r.Subscribers[0].State != stuck || r.Subscribers[1].State != quiet {
 		t.Errorf("subscribers %+v", r.Subscribers)
 	}
@@ -80,7 +80,7 @@ warning consumer: consumer reports of stream ORDERS has 100 messages to deliver,
 ok account: stranger is subscribed in another account, OTHER
 ok near: audit is subscribed to orders.nwe, not orders.new: probably a typo
 ok stream: stream ORDERS stores the messages: it has 100 messages, the last 12.8 s ago
-ok queue: if a server loses power, queue group billing can lose messages for a minute or more: the others still route to its members there`)
+ok queue: if a server loses power, queue group billing can lose messages: the others still route to its members there`)
 
 	checkReport(t, Diagnose("invoices", "", second, first), Critical, `
 critical nobody: there are no subscribers to invoices

@@ -36,6 +36,7 @@ var disconnectReasons = []struct {
 func (d *diagnosis) checkDisconnected() (failedLogins []Finding) {
 	latest := make(map[string]Finding) // by kind, client and subject
 	var order []string                 // the keys of latest, in the order in which they were found
+	isConnected := d.owners.connected()
 	for s := range d.current.Servers {
 		server := &d.current.Servers[s]
 		for c := range server.Clients {
@@ -43,7 +44,7 @@ func (d *diagnosis) checkDisconnected() (failedLogins []Finding) {
 			if client.Stop == nil || server.Now.Sub(*client.Stop) > maxDisconnectAge {
 				continue
 			}
-			f, ok := d.disconnectFinding(server, client)
+			f, ok := d.disconnectFinding(server, client, isConnected[d.owners[client]])
 			if !ok {
 				continue
 			}
@@ -68,8 +69,8 @@ func (d *diagnosis) checkDisconnected() (failedLogins []Finding) {
 }
 
 // disconnectFinding returns the finding about a closed connection. ok is false if there is nothing
-// to report.
-func (d *diagnosis) disconnectFinding(server *Server, c *Client) (_ Finding, ok bool) {
+// to report. hasOther means that the client had two connections, and is still connected.
+func (d *diagnosis) disconnectFinding(server *Server, c *Client, hasOther bool) (_ Finding, ok bool) {
 	ago := formatDuration(server.Now.Sub(*c.Stop)) + " ago"
 	if strings.HasPrefix(c.Reason, "Authentication") && len(c.Subs) == 0 {
 		client := newSubscriber(server, c, Subscription{})
@@ -91,7 +92,10 @@ func (d *diagnosis) disconnectFinding(server *Server, c *Client) (_ Finding, ok 
 			f := Finding{Level: r.level, Kind: kindGone, Client: &client,
 				Text:   fmt.Sprintf("%s disconnected %s and has not reconnected: %s", c.name(), ago, r.why),
 				Remedy: "check that its program runs and can reach a server"}
-			if newConnection := d.newConnectionOf(c, sub.Subject); newConnection != nil {
+			if hasOther {
+				f.Level, f.Kind, f.Remedy = Note, kindBack, "its own events show whether it missed messages"
+				f.Text = fmt.Sprintf("%s lost a connection %s, and has another one: %s", c.name(), ago, r.why)
+			} else if newConnection := d.newConnectionOf(c, sub.Subject); newConnection != nil {
 				f.Level, f.Kind, f.Remedy = Note, kindBack, "if it must get every message, store the subject in a stream and read from there"
 				f.Text = fmt.Sprintf("%s disconnected %s and has reconnected; it missed the messages in between: %s", c.name(), ago, r.why)
 			} else if len(d.current.Gaps) > 0 && f.Level > Note {
@@ -108,8 +112,8 @@ func (d *diagnosis) disconnectFinding(server *Server, c *Client) (_ Finding, ok 
 
 // identity returns a key that stays the same when a client reconnects.
 func identity(c *Client) string {
-	if c.Name != "" {
-		return c.account() + "\n" + c.User + "\n" + c.Name
+	if name := c.programName(); name != "" {
+		return c.account() + "\n" + c.User + "\n" + name
 	}
 	return c.account() + "\n" + c.User + "\n" + c.IP
 }

@@ -13,6 +13,19 @@
 // "There are no subscribers" is true only if the doctor has seen every place that the messages reach. Each
 // query that fails or is incomplete records a [Gap]. With a gap, the result is [Unknown] and not [Critical].
 //
+// A missing server is not a gap: its subscribers are either gone or cut off, and both are faults. The doctor follows the imports
+// and mappings of up to 256 accounts, and the mirrors and sources within an account.
+//
+// A user outside the system account sees neither these rules nor the routes. The command requests a [Trace] for such a
+// user, and waits a third of its timeout for slow servers if a receiver is missing. An older server would deliver the traced
+// message, so the first one goes to the doctor's own inbox.
+//
+// # When a subscriber is no proof
+//
+// A listed subscriber may still get nothing: its permissions drop the messages (permissions.go), a mapping sends them
+// elsewhere (shares.go), or they do not pass between the servers (links.go). The doctor does not know the publisher's
+// server. So a connection that is down is [Critical], but the permissions of a route are [Unknown]: they may be intended.
+//
 // # How a dead client is detected
 //
 // If the queue for a client does not shrink from one snapshot to the next, the client reads nothing. This
@@ -24,5 +37,6 @@
 //   - On the server's host, [Snapshot.Sockets] reads the kernel's table of TCP connections. It shows
 //     within seconds that a client's host does not acknowledge data. An acknowledgement says nothing about
 //     the client's program.
-//   - Vigil's broker reports how long a PING has been unanswered.
+//   - Vigil's broker reports how long a PING has been unanswered. It sends silent clients a PING every 10 s, so a
+//     stopped program is alive there for about 15 s, and then deaf.
 package doctor

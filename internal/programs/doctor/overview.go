@@ -97,8 +97,7 @@ type ServerState struct {
 
 // Limits of an Overview.
 const (
-	maxSubjects  = 8   // subscriptions of a client
-	maxLabel     = 100 // characters in a name or subject
+	maxSubjects  = 8 // subscriptions of a client
 	maxLosses    = 20
 	maxLossNames = 3 // names in a Loss
 	// lossGap is the longest time between the first and the last disconnect of one Loss.
@@ -121,9 +120,6 @@ type surveyedClient struct {
 	state, why string
 	flow       *Flow
 }
-
-// states are the states of a connected client, the worst first.
-var states = []string{deaf, stuck, slow, quiet, alive}
 
 // NewSurvey determines the state of all clients. previous is an earlier snapshot, or nil. NewSurvey sets
 // StuckSince and SlowSince of the clients in current. To keep these times, pass current as previous in
@@ -175,11 +171,6 @@ func (c *Client) flow(previous *Client, span time.Duration) *Flow {
 	return &Flow{perSecond(c.InMsgs-previous.InMsgs, span), perSecond(c.OutMsgs-previous.OutMsgs, span)}
 }
 
-// perSecond returns n per second, rounded to one decimal. A negative n counts as 0.
-func perSecond(n int64, span time.Duration) float64 {
-	return float64(int64(10*float64(max(n, 0))/span.Seconds()+0.5)) / 10
-}
-
 // collectLosses groups the closed connections into s.losses, and counts the clients that have not
 // reconnected.
 func (s *Survey) collectLosses() {
@@ -206,10 +197,12 @@ func (s *Survey) collectLosses() {
 	}
 	// The latest first, as lossOf needs it.
 	slices.SortStableFunc(disconnects, func(a, b disconnect) int { return b.client.Stop.Compare(*a.client.Stop) })
+	owners := s.snapshot.findOwners()
+	isConnected := owners.connected()
 	counted := make(map[string]bool) // clients that are in notReconnected, by identity
 	for _, d := range disconnects {
 		key := identity(d.client)
-		reconnected := lastStart[key].After(d.client.Start)
+		reconnected := lastStart[key].After(d.client.Start) || isConnected[owners[d.client]]
 		if !reconnected && d.age <= maxDisconnectAge && !counted[key] {
 			counted[key] = true
 			s.notReconnected++
@@ -309,7 +302,7 @@ func (s *Survey) summary(states map[string]int) (Level, string) {
 		parts = append(parts, fmt.Sprintf("%d of %d servers do not answer", unreachable, unreachable+len(s.snapshot.Servers)))
 	} else if len(s.missingServers) > 0 {
 		level = max(level, Warning)
-		parts = append(parts, "a server is missing from the cluster")
+		parts = append(parts, "a server is missing or cut off")
 	}
 	clients := thousands(all) + " clients"
 	switch all {

@@ -5,38 +5,100 @@ package doctor
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"strings"
 )
 
-// checkPermissions reports whether the current user lacks the permission to subscribe or to publish to
-// the subject.
+// This file has the findings about the permissions of users. The doctor tries only a subscription without a queue group:
+// as a member, it would take messages from the others. So a refusal does not prove that the user receives nothing.
+
+const (
+	changePermissions = "change its permissions on the server, or log in as another user"
+	silentRefusal     = "a client whose subscription is refused stays connected, but receives nothing"
+)
+
+// checkPermissions reports whether the current user lacks the permission to subscribe or to publish to the subject.
+// Call it after checkSubscribers.
 func (d *diagnosis) checkPermissions() {
 	if !d.loggedInToAccount() {
 		return // the permissions are for the subjects of another account
 	}
-	name, permissions := "this user", &Permissions{} // empty permissions allow everything
-	if u := d.current.User; u != nil {
-		if u.Name != "" {
-			name = "user " + printable(u.Name)
+	user, name := d.current.userName(), "this user"
+	if user != "" {
+		name = "user " + printable(user)
+	}
+	isSubscribed := slices.ContainsFunc(d.report.Subscribers, func(s Subscriber) bool { return user != "" && s.User == user })
+	if f := d.subscribeFinding(isSubscribed); f.Text != "" {
+		f.Kind, f.Text = kindForbidden, name+" "+f.Text
+		d.add(f)
+	}
+	if rule := d.current.permissions().Publish.ban(d.subject); rule != "" {
+		f := Finding{Level: Warning, Kind: kindForbidden, Remedy: changePermissions,
+			Text: fmt.Sprintf("%s has no permission to publish to %s: %s", name, printable(d.subject), rule)}
+		if isSubscribed {
+			f.Level, f.Remedy = Note, "a subscriber does not need it; to check the publisher, log in as its user"
 		}
-		if u.Permissions != nil {
-			permissions = u.Permissions
-		}
+		d.add(f)
 	}
-	const remedy = "change its permissions on the server, or log in as another user"
-	refused := d.current.Refused
-	if ok, rule := permissions.Subscribe.allows(d.subject); !ok {
-		refused = rule
+}
+
+// subscribeFinding returns the finding about the user's permission to subscribe. Its Text is "" without one.
+// isSubscribed means that the user has a subscription that gets the messages.
+func (d *diagnosis) subscribeFinding(isSubscribed bool) Finding {
+	s, subject := d.current, printable(d.subject)
+	rules := s.permissions().Subscribe
+	ban, limits := rules.ban(d.subject), cmp.Or(rules.limits(d.subject), s.Refused)
+	if s.User != nil && s.User.MaySubscribe { // older versions of nats-server report a rule without its queue group
+		ban = ""
 	}
-	if refused != "" {
-		d.add(Finding{Level: Critical, Kind: kindForbidden,
-			Text:   fmt.Sprintf("%s has no permission to subscribe to %s: %s", name, printable(d.subject), refused),
-			Remedy: remedy + "; a client whose subscription is refused stays connected, but receives nothing"})
+	// After a mapping, the user needs the permission for another subject.
+	readsOtherSubject := isSubscribed && slices.ContainsFunc(d.targets[d.account], func(t string) bool { return rules.ban(t) == "" })
+	seesAll := len(s.Servers) > 0 && len(s.Gaps) == 0 && s.userName() != ""
+	forbidden := Finding{Level: Critical, Remedy: changePermissions + "; " + silentRefusal,
+		Text: fmt.Sprintf("has no permission to subscribe to %s: %s", subject, cmp.Or(ban, s.Refused))}
+	limited := Finding{Text: fmt.Sprintf("may not make every subscription to %s: %s", subject, limits),
+		Remedy: "check the subject and the queue group of its programs; " + silentRefusal}
+	switch {
+	case ban != "" && !readsOtherSubject:
+		return forbidden
+	case limits == "":
+		return Finding{}
+	case isSubscribed:
+	case !seesAll:
+		limited.Level = Unknown
+		limited.Text += "; the doctor could not see whether it has an allowed one, such as in a queue group"
+		limited.Remedy = "keep this login, and add the monitoring URL of each server: --monitor http://HOST:8222,http://HOST:8222"
+	case s.User == nil: // the rules are unknown, but the server has accepted no subscription of this user
+		return forbidden
+	default:
+		limited.Level = Warning
+		limited.Text += "; it has no subscription"
 	}
-	if ok, rule := permissions.Publish.allows(d.subject); !ok {
-		d.add(Finding{Level: Warning, Kind: kindForbidden,
-			Text:   fmt.Sprintf("%s has no permission to publish to %s: %s", name, printable(d.subject), rule),
-			Remedy: remedy})
+	return limited
+}
+
+// checkDenial reports a subscription that the server has accepted, but for which it drops the messages.
+func (d *diagnosis) checkDenial(server *Server, c *Client, sub *Subscriber) {
+	subject, trace := d.arrivesAs(c.account(), sub.Subject), d.current.Trace
+	f := Finding{Level: Critical, Kind: kindForbidden, Client: sub, Remedy: "change its permissions",
+		Text: fmt.Sprintf("%s is subscribed, but has no permission to receive %s: ", c.name(), printable(subject))}
+	inJWT := (&Subjects{Deny: c.deniedByJWT()}).denial(subject, sub.Queue)
+	ofUser := d.current.permissions().Subscribe.denial(subject, sub.Queue)
+	isForGroup := func(entry string) bool { return strings.Contains(entry, " ") }
+	switch {
+	case inJWT != "" && !isForGroup(inJWT):
+		f.Text, f.Remedy = f.Text+"its JWT denies "+describeEntries(inJWT), "change the permissions in its JWT"
+	case isForGroup(ofUser) && c.User == d.current.userName() && d.inAccount(c): // checkPermissions reports the other entries
+		f.Text += describeEntries(ofUser) + " is denied"
+	case trace != nil && trace.serverID == server.ID && slices.Contains(trace.denied, c.CID):
+		f.Text += "the server has denied it a traced message"
+	case inJWT != "":
+		f.Level, f.Text = Unknown, f.Text+"its JWT denies "+describeEntries(inJWT)+"; an older server may still deliver it"
+		f.Remedy = "change the permissions in its JWT, or run this command with its credentials"
+	default:
+		return
 	}
+	d.add(f)
 }
 
 // loggedInToAccount reports whether the current user is in the account in which the messages are published.

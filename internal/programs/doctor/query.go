@@ -66,8 +66,12 @@ func queryServer(ctx context.Context, query querier) (*Server, error) {
 		SystemAccount string `json:"system_account"`
 		Leafs         int    `json:"leafnodes"`
 		Gateway       struct {
-			Name string `json:"name"`
+			Name    string          `json:"name"`
+			Remotes []remoteGateway `json:"gateways"`
 		} `json:"gateway"`
+		Leaf struct {
+			Remotes []remoteHub `json:"remotes"`
+		} `json:"leaf"`
 		Cluster      clusterConfig `json:"cluster"`
 		PingInterval time.Duration `json:"ping_interval"`
 		PingMax      int           `json:"ping_max"`
@@ -79,6 +83,7 @@ func queryServer(ctx context.Context, query querier) (*Server, error) {
 	server.Vigil, server.Name, server.Statistics = software == vigilSoftware, varz.Name, &varz.Statistics
 	server.systemAccount, server.cluster = varz.SystemAccount, varz.Gateway.Name
 	server.config, server.staleAfter = varz.Cluster, varz.PingInterval*time.Duration(varz.PingMax+1)
+	server.links.gateways, server.links.hubs = varz.Gateway.Remotes, varz.Leaf.Remotes
 	server.queryLinks(ctx, varz.Leafs > 0)
 	server.queryStreams(ctx)
 	return server, nil
@@ -104,9 +109,10 @@ func (s *Server) queryLinks(ctx context.Context, hasLeafs bool) {
 				ServerID string `json:"name"`
 			} `json:"connection"`
 		} `json:"outbound_gateways"`
+		RouteRules
 	}
 	s.queryPart(ctx, "routes", request{name: "routez"}, &links)
-	s.answeredRoutez = links.ServerID != ""
+	s.answeredRoutez, s.links.routes = links.ServerID != "", links.RouteRules
 	if s.cluster != "" {
 		s.queryPart(ctx, "gateways", request{name: "gatewayz"}, &links)
 	}
@@ -238,8 +244,9 @@ func (s *Snapshot) add(server Server) {
 		s.addGap(gap.What, gap.Remedy)
 	}
 	for i := range server.Clients {
-		if c := &server.Clients[i]; c.Name == Name && c.Stop == nil && !slices.Contains(s.doctorAccounts, c.account()) {
-			s.doctorAccounts = append(s.doctorAccounts, c.account())
+		c := &server.Clients[i]
+		if login := (User{Name: c.User, Account: c.account()}); c.Name == Name && c.Stop == nil && !slices.Contains(s.doctors, login) {
+			s.doctors = append(s.doctors, login)
 		}
 	}
 	server.Clients = slices.DeleteFunc(server.Clients, func(c Client) bool { return c.Name == Name })

@@ -98,3 +98,8 @@ func (s *Snapshot) Count() map[string]Statistics {
 
 // All returns the rates, the oldest first. The caller must not change them.
 func (r *Rates) All() []Rate { return r.rates }
+
+// perSecond returns n per second, rounded to one decimal. A negative n counts as 0.
+func perSecond(n int64, span time.Duration) float64 {
+	return float64(int64(10*float64(max(n, 0))/span.Seconds()+0.5)) / 10
+}

@@ -22,7 +22,14 @@ func TestRename(t *testing.T) {
 		{"a.>", "a.*.>", "x.$1.>", "x.*.>", true},
 		{"a.*", "a.b", "", "a.b", true},
 		{"a.b.c", "a.*.*", "x.*.*", "x.b.c", false},
-		{"a.b", "a.*", "x.{{partition(3,1)}}", "x.>", false},
+		{"a.b", "a.*", "x.{{partition(2,1)}}", "x.1", true},
+		{"a.b.*.c", "a.*.*.>", "{{partition(2,1)}}.$2.>", "1.*.c", true},
+		{"a.*", "a.*", "x.{{partition(2,1)}}.y", "x.*.y", false},
+		{"a.b", "a.*", "x.{{random(1)}}.$1", "x.*.b", false},
+		{"a.b-c", "a.*", "x.{{split(1,-)}}", "x.b.c", true},
+		{"a.*", "a.*", "x.{{split(1,-)}}", "x.>", false},
+		{"a.b", "a.*", "x.{{future(1)}}", "x.>", false},
+		{"a.b.c", "a.*.*", "x.a.*.*", "x.a.b.c", true},
 	} {
 		if got, exact := rename(tc.subject, tc.from, tc.to); got != tc.want || exact != tc.exact {
 			t.Errorf("%+v: got %s, %t", tc, got, exact)
@@ -183,6 +190,41 @@ func FuzzParseTrace(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if trace, err := ParseTrace(data); trace != nil && err != nil {
 			t.Errorf("both a trace and an error: %+v, %v", trace, err)
+		}
+	})
+}
+
+// One of a client's two connections is deaf. The other one still gets the messages.
+func TestDeafSecondConnection(t *testing.T) {
+	for name, want := range map[string]Level{"a (second to N:1)": Warning, "a (second to N:2)": Critical, "a (second to M:5)": Critical, "a": Critical} {
+		s := oneClient(Client{CID: 1, Name: "a"})
+		other := oneClient(Client{CID: 5, Name: name, Unanswered: 6000}).Servers[0]
+		other.ID, other.Name = "M", "n2"
+		s.Servers = append(s.Servers, other)
+		if r := Diagnose("orders.new", "", s, nil); r.Status != want {
+			t.Errorf("%s:\n%s", name, r.Text())
+		}
+	}
+}
+
+// A server does not report whether an import changes the order of two tokens.
+func TestImportWithUnknownOrder(t *testing.T) {
+	for pattern, want := range map[string]Level{"y.a.b": Unknown, "y.b.a": Unknown, "y.*.*": Note} {
+		s := oneClient(Client{Account: "B", Subs: []Subscription{{Subject: pattern}}})
+		s.Accounts = map[string]Account{"B": {Imports: []Import{{Type: "stream", Account: "A", Remote: "x.*.*", Local: "y.*.*"}}}}
+		if r := Diagnose("x.a.b", "A", s, nil); r.Status != want {
+			t.Errorf("%s:\n%s", pattern, r.Text())
+		}
+	}
+}
+
+// Whatever rule a server sends, the doctor does not panic.
+func FuzzRename(f *testing.F) {
+	f.Add("a.*.c", "a.*.>", "{{partition(3,1)}}.{{split(1,-)}}.>")
+	f.Add("a.b", "{{x(1)}}.*", "{{left(1,1)}}")
+	f.Fuzz(func(_ *testing.T, subject, from, to string) {
+		for _, result := range partitions(subject, from, to) {
+			rename(subject, from, result)
 		}
 	})
 }

@@ -63,7 +63,7 @@ type Finding struct {
 // Kinds of findings.
 const (
 	kindNobody    = "nobody"    // no subscription matches
-	kindUnknown   = "unknown"   // no subscriber was found, but the doctor could not see everything
+	kindUnknown   = "unknown"   // a subscriber may be in a place that the doctor could not see
 	kindMapping   = "mapping"   // a mapping or an import changes the subject or the account of the messages
 	kindDeaf      = "deaf"      // a subscriber's host does not answer
 	kindStuck     = "stuck"     // a subscriber reads nothing
@@ -78,6 +78,7 @@ const (
 	kindLogin     = "login"     // a login failed
 	kindIdle      = "idle"      // clients without any subscription
 	kindServer    = "server"    // a server that does not answer, or is missing from the cluster
+	kindRoute     = "route"     // messages from another server may not reach a subscriber or stream
 	kindRestart   = "restart"   // a server has started in the last minutes
 	kindQueue     = "queue"     // advice for a queue group in a cluster
 	kindProbe     = "probe"     // the result of --probe
@@ -101,6 +102,8 @@ type Subscriber struct {
 	Pending  int64      `json:"pending_bytes"`   // queued for the client
 	Messages int64      `json:"messages"`        // number of messages sent to the subscription
 	State    string     `json:"state"`           // one of the states below
+	// SecondServer is the server of the client's other connection, if it has this subscription at two servers.
+	SecondServer string `json:"second_server,omitempty"`
 
 	now time.Time // the time of the snapshot, on the server's clock
 }
@@ -114,3 +117,6 @@ const (
 	deaf         = "deaf"  // its host does not answer
 	disconnected = "gone"  // its connection was closed
 )
+
+// states are the states of a connected client, the worst first.
+var states = []string{deaf, stuck, slow, quiet, alive}

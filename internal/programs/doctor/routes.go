@@ -17,12 +17,13 @@ import (
 
 // clusterConfig is the block "cluster" of a server's answer to varz.
 type clusterConfig struct {
+	Name   string   `json:"name"`
 	Host   string   `json:"addr"` // on which the server listens for routes, such as 0.0.0.0
 	Port   int      `json:"cluster_port"`
 	Routes []string `json:"urls"` // HOST:PORT
 }
 
-// missingServers describes the configured routes that lead to no running server.
+// missingServers describes the configured routes that lead to no running server, and then the missingLinks.
 func (s *Snapshot) missingServers() (texts []string) {
 	listedBy := make(map[string][]*Server) // by address
 	for i := range s.Servers {
@@ -69,7 +70,7 @@ func (s *Snapshot) missingServers() (texts []string) {
 		texts = append(texts, fmt.Sprintf("a server is missing from the cluster: the routes have the addresses %s, but only %d of these can be connected",
 			listNames(unclear), len(candidates)))
 	}
-	return texts
+	return append(texts, s.missingLinks()...)
 }
 
 // ownerOf returns the ID of the running server that has this address for routes, or "" if it is unknown.

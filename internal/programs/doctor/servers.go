@@ -31,13 +31,16 @@ const (
 
 // checkServers reports the servers that do not answer, and those that have left the cluster.
 func (d *diagnosis) checkServers() {
+	if all := d.current.Servers; len(all) == 1 && all[0].isLoneSeed() {
+		d.report.Unseen = append(d.report.Unseen, "whether other servers are cut off: "+all[0].label()+" has no route; if there are others, list them in its routes or in --monitor")
+	}
 	for _, failure := range d.current.Unreachable {
 		d.add(Finding{Level: Warning, Kind: kindServer, Text: failure,
 			Remedy: "check that the server runs; its clients are missing from this report; if it is only slow, pass a longer --timeout"})
 	}
 	for _, text := range d.current.missingServers() {
 		d.add(Finding{Level: Warning, Kind: kindServer, Text: text,
-			Remedy: "check that the server runs and can reach the others; if it was removed, remove it from their routes"})
+			Remedy: "check that the server runs and can reach the others; if it was removed, remove it from their configurations"})
 	}
 }
 
@@ -72,6 +75,9 @@ func (d *diagnosis) explainAbsence() {
 	for i := range d.report.Findings {
 		f := &d.report.Findings[i]
 		isAbsence := f.Kind == kindNobody || f.Kind == kindProbe && f.Level == Critical
+		if isAbsence && hasLostServer {
+			f.Text += " on the servers that are still connected"
+		}
 		switch {
 		case !isAbsence:
 		case starts != "":
@@ -83,6 +89,9 @@ func (d *diagnosis) explainAbsence() {
 			f.Remedy = "a subscriber may still wait on its connection to the server that is missing: " + lateDetection + "; " + reconnectNow
 		case s.OwnAccountOnly || len(s.Servers) == 0:
 			f.Remedy += "; if its server has restarted, it may still wait on its old connection: " + lateDetection
+			if s.InCluster {
+				f.Remedy += "; its server may also be cut off from this one"
+			}
 		}
 	}
 	if starts != "" && !isExplained {
@@ -103,9 +112,9 @@ func (d *diagnosis) adviseQueueGroups() {
 		return
 	}
 	d.add(Finding{Kind: kindQueue,
-		Text: "if a server loses power, queue group " + printable(d.report.Subscribers[member].Queue) + " can lose messages for a minute or more: the others still route to its members there",
+		Text: "if a server loses power, queue group " + printable(d.report.Subscribers[member].Queue) + " can lose messages: the others still route to its members there",
 		Remedy: "tcp_retries2 on the hosts or the cluster's ping_interval can shorten that, at a price: short cuts or pauses then lose messages; " +
-			`see "A server with a member of a queue group failed" in docs/clients.md; the doctor cannot see these settings`})
+			"see docs/production.md#queue-groups; the doctor cannot see these settings"})
 }
 
 // noteUnseenServers lists what a user outside the system account cannot find out about the servers.
@@ -120,6 +129,9 @@ func (s *Snapshot) noteUnseenServers() {
 		what = fmt.Sprintf("whether a server of the cluster is missing or has restarted (%s answered: %s)", units.Count(len(names), "server"), listNames(names))
 	}
 	s.Unseen = append(s.Unseen, what+"; "+seeAllAccounts)
+	if s.InCluster {
+		s.Unseen = append(s.Unseen, "whether route permissions stop messages that are published at another server; "+seeAllAccounts)
+	}
 }
 
 // label returns the server's name for a text.

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"vigil/internal/wire"
 )
 
 // Snapshot is the state of the servers at one time.
@@ -39,7 +41,7 @@ type Snapshot struct {
 	Unseen []string
 	Gaps   []Gap
 
-	doctorAccounts []string // the accounts of the open connections that have the doctor's name
+	doctors []User // the logins of the open connections that have the doctor's name
 }
 
 // Server is the state of one server. The fields with JSON keys are from its answer to connz, the
@@ -64,6 +66,7 @@ type Server struct {
 	answeredJSZ    bool
 	answeredRoutez bool
 	config         clusterConfig
+	links          linkConfig
 	monitorHost    string        // the host in its monitoring URL, "" without one
 	staleAfter     time.Duration // after which ping_interval and ping_max close a stale connection, 0 if unknown
 	systemAccount  string
@@ -89,6 +92,7 @@ type Client struct {
 	InBytes  int64          `json:"in_bytes"`
 	OutBytes int64          `json:"out_bytes"`
 	Name     string         `json:"name"`
+	Version  string         `json:"version"`
 	User     string         `json:"authorized_user"`
 	Account  string         `json:"account"`
 	JWT      string         `json:"jwt"`
@@ -117,13 +121,19 @@ type Peer struct {
 	IP   string `json:"ip"`
 	Port int    `json:"port"`
 	// IsConfigured means that the peer is in the server's configuration, and was not only announced by another one.
-	IsConfigured bool `json:"is_configured"`
+	IsConfigured bool  `json:"is_configured"`
+	InMsgs       int64 `json:"in_msgs"` // from the peer
+	OutMsgs      int64 `json:"out_msgs"`
+	RouteRules         // of the peer
 }
 
 // Leaf is a connection to a leaf node, or from a leaf node to its hub.
 type Leaf struct {
 	Name     string   `json:"name"` // of the other server
 	Account  string   `json:"account"`
+	IP       string   `json:"ip"`
+	Port     int      `json:"port"`
+	IsSpoke  bool     `json:"is_spoke"`           // the other server is the hub
 	Subjects []string `json:"subscriptions_list"` // to which the other server has subscribed
 }
 
@@ -132,18 +142,14 @@ type User struct {
 	Name        string       `json:"user"`
 	Account     string       `json:"account"`
 	Permissions *Permissions `json:"permissions"`
+	// MaySubscribe means that the server has accepted the doctor's subscription to the subject.
+	MaySubscribe bool `json:"-"`
 }
 
 // Permissions are the permissions of a user. nil allows everything.
 type Permissions struct {
 	Publish   *Subjects `json:"publish"`
 	Subscribe *Subjects `json:"subscribe"`
-}
-
-// Subjects are allowed and denied subjects. An empty Allow allows all subjects that are not denied.
-type Subjects struct {
-	Allow []string `json:"allow"`
-	Deny  []string `json:"deny"`
 }
 
 // SetUser sets the current user and its account. u is nil if the server does not report the user, as
@@ -153,8 +159,8 @@ func (s *Snapshot) SetUser(u *User) {
 	account := ""
 	if u != nil {
 		account = u.Account
-	} else if len(s.doctorAccounts) == 1 { // with more, other doctors are connected, too
-		account = s.doctorAccounts[0]
+	} else if len(s.doctors) > 0 && !slices.ContainsFunc(s.doctors, func(other User) bool { return other.Account != s.doctors[0].Account }) {
+		account = s.doctors[0].Account
 	}
 	if account == "" {
 		return
@@ -165,6 +171,28 @@ func (s *Snapshot) SetUser(u *User) {
 		s.Account = account
 	}
 }
+
+// userName returns the name of the current user, or "" if it is unknown.
+func (s *Snapshot) userName() string {
+	switch {
+	case s.User != nil:
+		return s.User.Name
+	case len(s.doctors) == 1: // with more, other doctors are connected, too
+		return s.doctors[0].Name
+	}
+	return ""
+}
+
+// permissions returns the permissions of the current user. They allow everything if they are unknown.
+func (s *Snapshot) permissions() Permissions {
+	if s.User == nil || s.User.Permissions == nil {
+		return Permissions{}
+	}
+	return *s.User.Permissions
+}
+
+// MayPublish reports whether the permissions of the current user allow subject, or are unknown.
+func (s *Snapshot) MayPublish(subject string) bool { return s.permissions().Publish.allowsAll(subject) }
 
 // Name is the name of the doctor's own connections. Snapshots leave them out.
 const Name = "vigil doctor"
@@ -195,33 +223,21 @@ func (c *Client) address() string {
 	return ip + ":" + strconv.Itoa(c.Port)
 }
 
+// programName returns the name that the program has chosen, without the mark of a second connection.
+func (c *Client) programName() string {
+	name, _ := wire.CutSecond(c.Name)
+	return name
+}
+
 // name returns the client's name or, if it has none, its user or address. The result is safe
 // to print.
 func (c *Client) name() string {
-	for _, name := range []string{c.Name, c.User} {
+	for _, name := range []string{c.programName(), c.User} {
 		if name != "" {
 			return printable(name)
 		}
 	}
 	return c.address()
-}
-
-// maxName is the maximum length of a name, in characters.
-const maxName = 40
-
-// printable makes a text that a client chose safe to print. The result is one line without control
-// characters, at most maxName characters long.
-func printable(text string) string { return printableUpTo(text, maxName) }
-
-// printableUpTo is like printable, but max is the maximum length.
-func printableUpTo(text string, max int) string {
-	if len(text) > max {
-		if runes := []rune(text); len(runes) > max {
-			text = string(runes[:max-1]) + "…"
-		}
-	}
-	quoted := strconv.Quote(text)
-	return strings.ReplaceAll(quoted[1:len(quoted)-1], `\"`, `"`)
 }
 
 // deniedByJWT returns the subjects that the client's JWT denies for subscriptions. If orders.secret is
@@ -245,25 +261,4 @@ func (c *Client) deniedByJWT() []string {
 		return nil
 	}
 	return claims.NATS.Sub.Deny
-}
-
-// allows reports whether subject is allowed. If ok is false, rule is the reason, such as "orders.* is
-// denied".
-func (s *Subjects) allows(subject string) (ok bool, rule string) {
-	if s == nil {
-		return true, ""
-	}
-	for _, denied := range s.Deny {
-		pattern, queue, _ := strings.Cut(denied, " ") // an entry such as "orders.* workers" is only for that queue group
-		if queue == "" && covers(pattern, subject) {
-			return false, printable(pattern) + " is denied"
-		}
-	}
-	if len(s.Allow) == 0 || slices.ContainsFunc(s.Allow, func(allowed string) bool {
-		pattern, _, _ := strings.Cut(allowed, " ")
-		return covers(pattern, subject)
-	}) {
-		return true, ""
-	}
-	return false, "only " + printable(strings.Join(s.Allow, ", ")) + " is allowed"
 }

@@ -10,9 +10,18 @@ import (
 	"strings"
 )
 
+// subscribed is an open connection with subscriptions that get the messages.
+type subscribed struct {
+	server     *Server
+	client     *Client
+	matching   []Subscriber
+	state, why string
+}
+
 // checkSubscribers checks all connected clients with a matching subscription.
 func (d *diagnosis) checkSubscribers() {
-	accounts := make(map[string]int) // number of matching subscriptions by account
+	accounts := make(map[string]bool) // with a matching subscription
+	var found []subscribed
 	for s := range d.current.Servers {
 		server := &d.current.Servers[s]
 		for c := range server.Clients {
@@ -30,9 +39,9 @@ func (d *diagnosis) checkSubscribers() {
 			}
 			switch {
 			case len(matching) > 0:
-				accounts[client.account()] += len(matching)
-				d.matched += len(matching)
-				d.checkClient(server, client, matching)
+				accounts[client.account()] = true
+				state, why := stateOf(server, client, d.compareWithPrevious(server, client))
+				found = append(found, subscribed{server, client, matching, state, why})
 			case len(sameSubject) > 0 && !d.inAccount(client):
 				d.add(Finding{Kind: kindAccount, Client: &sameSubject[0],
 					Text:   fmt.Sprintf("%s is subscribed in another account, %s", client.name(), printable(client.account())),
@@ -44,6 +53,7 @@ func (d *diagnosis) checkSubscribers() {
 			}
 		}
 	}
+	d.listSubscribers(found)
 	if d.account == "" && len(accounts) > 1 {
 		names := slices.Sorted(maps.Keys(accounts))
 		d.add(Finding{Kind: kindAccount,
@@ -56,20 +66,54 @@ func (d *diagnosis) checkSubscribers() {
 // newSubscriber describes one subscription of a client, for a report.
 func newSubscriber(server *Server, c *Client, sub Subscription) Subscriber {
 	return Subscriber{
-		Name: c.Name, User: c.User, Account: c.account(), Address: c.address(), Server: cmp.Or(server.Name, server.ID), CID: c.CID,
+		Name: c.programName(), User: c.User, Account: c.account(), Address: c.address(), Server: cmp.Or(server.Name, server.ID), CID: c.CID,
 		Subject: sub.Subject, Queue: sub.Queue, Since: c.Start, Active: c.Active, Ended: c.Stop, Pending: c.Pending, Messages: sub.Msgs,
 		now: server.Now,
 	}
 }
 
-// checkClient checks the connection of a client, and whether its JWT allows it to receive the subject.
-// matching has the client's subscriptions that match the subject.
-func (d *diagnosis) checkClient(server *Server, c *Client, matching []Subscriber) {
-	state, why := stateOf(server, c, d.compareWithPrevious(server, c))
-	for i := range matching {
-		matching[i].State = state
+// listSubscribers checks the connections, and adds their subscriptions to the report. A subscription that a client has
+// at two servers is listed once, with the better state.
+func (d *diagnosis) listSubscribers(found []subscribed) {
+	type key struct{ owner, subject, queue string }
+	single := make(map[key][]int) // indexes of the subscribers that have no second server yet
+	slices.SortStableFunc(found, func(a, b subscribed) int {
+		return cmp.Compare(slices.Index(states, b.state), slices.Index(states, a.state))
+	})
+	for _, conn := range found {
+		leaf := conn.server.leafOf(conn.client)
+		isBehindLeaf := func(other subscribed) bool {
+			return other.server.Name == leaf.Name && other.server.leafOf(other.client) == nil
+		}
+		if leaf != nil && slices.ContainsFunc(found, isBehindLeaf) { // the list has the subscribers themselves
+			d.checkState(conn, false)
+			continue
+		}
+		isCovered := true
+		for _, sub := range conn.matching {
+			sub.State = conn.state
+			d.checkDenial(conn.server, conn.client, &sub)
+			d.checkReach(conn.client.name(), interest{conn.server, sub.Account, sub.Subject, d.arrivesAs(sub.Account, sub.Subject), leaf}, &sub)
+			k := key{d.owners[conn.client], sub.Subject, sub.Queue}
+			if listed := single[k]; len(listed) > 0 && d.report.Subscribers[listed[0]].Server != sub.Server {
+				first := &d.report.Subscribers[listed[0]]
+				first.SecondServer, single[k] = sub.Server, listed[1:]
+				isCovered = isCovered && sub.Queue == "" && first.State != deaf && first.State != stuck
+				continue
+			}
+			isCovered, single[k] = false, append(single[k], len(d.report.Subscribers))
+			d.report.Subscribers = append(d.report.Subscribers, sub)
+		}
+		d.checkState(conn, isCovered)
 	}
-	d.report.Subscribers = append(d.report.Subscribers, matching...)
+	d.matched = len(d.report.Subscribers)
+}
+
+// checkState reports a connection that is deaf, stuck or slow. isCovered means that another connection of the client
+// gets the same messages, and is neither deaf nor stuck.
+func (d *diagnosis) checkState(conn subscribed, isCovered bool) {
+	c, matching, state, why := conn.client, conn.matching, conn.state, conn.why
+	matching[0].State = state
 	// The Kind of such a finding is the state itself, such as "deaf".
 	f := Finding{Level: Critical, Kind: state, Client: &matching[0], Text: c.name() + " " + why}
 	switch state {
@@ -77,6 +121,9 @@ func (d *diagnosis) checkClient(server *Server, c *Client, matching []Subscriber
 		f.Remedy = "check its program, its host and the network"
 		if slices.ContainsFunc(matching, func(s Subscriber) bool { return s.Queue != "" }) {
 			f.Remedy += "; until the server disconnects it, the server sends it part of the queue group's messages, and they are lost"
+		}
+		if isCovered {
+			f.Level, f.Text = Warning, f.Text+"; it also subscribes at another server"
 		}
 	case stuck:
 		f.Remedy = "its program hangs, perhaps in a message handler, or its host is down: check both"
@@ -88,13 +135,5 @@ func (d *diagnosis) checkClient(server *Server, c *Client, matching []Subscriber
 	}
 	if state == deaf || state == stuck || state == slow {
 		d.add(f)
-	}
-	subject := d.arrivesAs(c.account(), matching[0].Subject)
-	for _, denied := range c.deniedByJWT() {
-		if pattern, queue, _ := strings.Cut(denied, " "); queue == "" && covers(pattern, subject) {
-			d.add(Finding{Level: Critical, Kind: kindForbidden, Client: &matching[0],
-				Text:   fmt.Sprintf("%s is subscribed, but has no permission to receive %s: its JWT denies %s", c.name(), printable(subject), printable(pattern)),
-				Remedy: "change the permissions in its JWT"})
-		}
 	}
 }

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
-	"strings"
 )
 
 // This file finds where the messages arrive. A mapping gives them another subject, and imports pass them to
@@ -23,7 +21,7 @@ type Account struct {
 // Destination is a new subject of a mapping.
 type Destination struct {
 	Subject string `json:"subject"`
-	Weight  int    `json:"weight"`  // its share of the messages, in percent
+	Weight  int    `json:"weight"`  // in percent; nats-server includes the weights of the earlier destinations
 	Cluster string `json:"cluster"` // the mapping is only for this cluster; "" for all
 }
 
@@ -93,32 +91,54 @@ func (s *Snapshot) accountsInUse() map[string]bool {
 
 // mapped returns the subjects that messages to published have after the mappings of account.
 func (d *diagnosis) mapped(account, published string) (subjects []string) {
-	mappings, replaced := d.current.Accounts[account].Mappings, false
-	if t := d.current.Trace; t != nil && t.MappedTo != "" {
-		// The trace shows one destination. Other messages may keep their subject.
-		mappings = map[string][]Destination{published: {{Subject: t.MappedTo}}}
+	report := func(subject string) {
+		if subjects = append(subjects, subject); subject != published {
+			d.addOnce(Finding{Kind: kindMapping, Text: fmt.Sprintf("a mapping%s changes the subject to %s", accountSuffix(account), printable(subject)),
+				Remedy: "subscribers and streams need the new subject"})
+		}
 	}
-	for _, from := range slices.Sorted(maps.Keys(mappings)) {
-		if !overlap(from, published) {
-			continue
-		}
-		share := 0 // of the messages that this mapping handles in every cluster
+	if t := d.current.Trace; t != nil && t.MappedTo != "" {
+		report(t.MappedTo) // other messages may keep their subject
+	}
+	mappings, replaced := d.current.Accounts[account].Mappings, false
+	sources := slices.DeleteFunc(slices.Sorted(maps.Keys(mappings)), func(from string) bool { return !overlap(from, published) })
+	for _, from := range sources {
+		doubt := mappingDoubt(mappings, published, from)
+		weight := 0 // of the messages that this mapping passes on in every cluster
 		for _, to := range mappings[from] {
+			if to.Weight == 0 {
+				continue
+			}
 			if to.Cluster == "" {
-				share += to.Weight
+				weight = max(weight, to.Weight)
 			}
-			subject := d.rename(published, from, to.Subject)
-			if subjects = append(subjects, subject); subject != published {
-				d.addOnce(Finding{Kind: kindMapping, Text: fmt.Sprintf("a mapping%s changes the subject to %s", accountSuffix(account), printable(subject)),
-					Remedy: "subscribers and streams need the new subject"})
-			}
+			subject, _ := rename(published, from, to.Subject) // unknown tokens are wildcards, so no receiver is overlooked
+			report(subject)
+			d.addShares(account, published, from, to.Subject, doubt, doubt != "" || len(mappings[from]) > 1)
 		}
-		replaced = replaced || share >= 100 && covers(from, published)
+		if weight > 0 && weight < 100 {
+			d.addOnce(Finding{Level: Warning, Kind: kindMapping, Remedy: "unless that is intended, make its weights add up to 100%",
+				Text: fmt.Sprintf("the mapping of %s%s drops %d%% of the messages", printable(from), accountSuffix(account), 100-weight)})
+		}
+		replaced = replaced || len(mappings[from]) > 0 && covers(from, published)
 	}
 	if !replaced {
 		subjects = append(subjects, published)
 	}
 	return subjects
+}
+
+// mappingDoubt returns the doubt of the shares of the mapping from.
+func mappingDoubt(mappings map[string][]Destination, published, from string) string {
+	if slices.ContainsFunc(mappings[from], func(to Destination) bool { return to.Cluster != "" }) {
+		return "in which cluster they are published"
+	}
+	for other := range mappings {
+		if other != from && covers(other, published) { // a server uses the first one, and does not report their order
+			return "which of several mappings the server uses"
+		}
+	}
+	return ""
 }
 
 // follow records that the messages arrive in account with subject, and follows the imports from there.
@@ -131,7 +151,7 @@ func (d *diagnosis) follow(account, subject string) {
 		// The server itself adds imports for its own services, such as $JS.API.
 		if i.Type == "service" && !i.Invalid && !isInternal(i.Local) && overlap(cmp.Or(i.Local, i.Remote), subject) {
 			// The mappings of the exporting account apply to a request, too.
-			for _, request := range d.mapped(i.Account, d.rename(subject, cmp.Or(i.Local, i.Remote), i.Remote)) {
+			for _, request := range d.mapped(i.Account, d.rename(i.Account, subject, cmp.Or(i.Local, i.Remote), i.Remote)) {
 				d.pass(i.Account, request, account+" imports the service")
 			}
 		}
@@ -139,7 +159,7 @@ func (d *diagnosis) follow(account, subject string) {
 	for _, importer := range slices.Sorted(maps.Keys(d.current.Accounts)) {
 		for _, i := range d.current.Accounts[importer].Imports {
 			if i.Type == "stream" && !i.Invalid && i.Account == account && overlap(i.Remote, subject) {
-				d.pass(importer, d.rename(subject, i.Remote, i.Local), "it imports them from "+account)
+				d.pass(importer, d.rename(importer, subject, i.Remote, i.Local), "it imports them from "+account)
 			}
 		}
 	}
@@ -159,68 +179,14 @@ func (d *diagnosis) addOnce(f Finding) {
 	}
 }
 
-// rename is like the function rename. It records a gap if the result is not exact.
-func (d *diagnosis) rename(subject, from, to string) string {
+// rename returns the subject with which an import passes the messages to account. If that is a guess, neither the
+// presence nor the absence of a subscriber to it is proof.
+func (d *diagnosis) rename(account, subject, from, to string) string {
 	renamed, exact := rename(subject, from, to)
 	if !exact {
-		d.gaps = append(d.gaps, Gap{fmt.Sprintf("which subject the rule from %s to %s makes", printable(from), printable(to)),
-			"run this command with the new subject and its --account, or use --probe"})
+		d.gaps = append(d.gaps, Gap{unknownResult(from, to), "run this command with the new subject and its --account, or use --probe"})
+		anyOrder, _ := rename(from, from, to)
+		d.shares = append(d.shares, share{account: account, subject: anyOrder, doubt: unknownResult(from, to), isVague: true})
 	}
 	return renamed
-}
-
-// rename returns the subject that a rule from one wildcard subject to another makes of subject, which must
-// overlap from. If to is "", the subject stays. If exact is false, renamed is a guess.
-func rename(subject, from, to string) (renamed string, exact bool) {
-	stars, rest := wildcardValues(subject, from)
-	to = cmp.Or(to, from)
-	// A server reports an import with * in place of $1 and $2, so their order is unknown.
-	exact = to == from || len(stars) < 2 || !slices.Contains(strings.Split(to, "."), "*")
-	var tokens []string
-	next := 0 // index of the value for the next *
-	for token := range strings.SplitSeq(to, ".") {
-		switch n := wildcardNumber(token); {
-		case token == "*" && next < len(stars):
-			token = stars[next]
-			next++
-		case token == ">":
-			token = rest
-		case n >= 1 && n <= len(stars):
-			token = stars[n-1]
-		case strings.HasPrefix(token, "{{"): // a function such as partition or split
-			return strings.Join(append(tokens, ">"), "."), false
-		}
-		tokens = append(tokens, token)
-	}
-	return strings.Join(tokens, "."), exact
-}
-
-// wildcardValues returns the tokens of subject for each * of pattern, and those for its >.
-func wildcardValues(subject, pattern string) (stars []string, rest string) {
-	tokens := strings.Split(subject, ".")
-	for i, want := range strings.Split(pattern, ".") {
-		i = min(i, len(tokens)-1) // a shorter subject ends with >
-		switch {
-		case want == ">":
-			return stars, strings.Join(tokens[i:], ".")
-		case want == "*" && tokens[i] == ">":
-			stars = append(stars, "*")
-		case want == "*":
-			stars = append(stars, tokens[i])
-		}
-	}
-	return stars, ">"
-}
-
-// wildcardNumber returns 2 for the tokens $2 and {{wildcard(2)}}, and 0 for tokens of other forms.
-func wildcardNumber(token string) int {
-	digits, ok := strings.CutPrefix(token, "$")
-	if !ok {
-		digits, ok = strings.CutPrefix(strings.ToLower(strings.ReplaceAll(token, " ", "")), "{{wildcard(")
-		digits = strings.TrimSuffix(digits, ")}}")
-	}
-	if n, err := strconv.Atoi(digits); ok && err == nil {
-		return n
-	}
-	return 0
 }

@@ -84,22 +84,17 @@ func (r *Report) table(b *strings.Builder) {
 		if name == "" {
 			name = s.User
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\n", dash(printable(name)), s.State, s.Address, shortServerName(s.Server), printable(s.Subject), dash(printable(s.Queue)),
+		servers := shortServerName(s.Server)
+		if s.SecondServer != "" {
+			servers += "+" + shortServerName(s.SecondServer)
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\n", dash(printable(name)), s.State, s.Address, servers, printable(s.Subject), dash(printable(s.Queue)),
 			formatDuration(s.now.Sub(s.Since)), formatDuration(s.now.Sub(s.Active))+" ago", s.Messages, formatSize(s.Pending))
 	}
 	_ = w.Flush() // a Builder returns no errors
 	if n := len(r.Subscribers) - maxSubscribers; n > 0 {
 		fmt.Fprintf(b, "and %d more; --json prints all\n", n)
 	}
-}
-
-// shortServerName returns the server's name. If the name is a generated ID, which has 56 characters and
-// begins with N, it returns only the first 8.
-func shortServerName(name string) string {
-	if len(name) == 56 && name[0] == 'N' {
-		return name[:8] + "…"
-	}
-	return printable(name)
 }
 
 // dash returns "-" for an empty cell of the table.

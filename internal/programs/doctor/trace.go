@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"strings"
 )
 
 // Trace is a server's answer to the question where a message to the subject would go. The server does not
@@ -13,6 +14,13 @@ import (
 type Trace struct {
 	MappedTo  string   // the subject after a mapping; "" without one
 	Receivers []string // each completes "the doctor could not see …"
+
+	serverID, serverName, cluster string // of the server that has traced the message
+
+	routes        []string // names of the peers that would get it
+	queues        []string // groups with a member at this server that would get it
+	denied        []uint64 // clients whose permissions deny it
+	leavesCluster bool     // a gateway or leaf connection would get it
 }
 
 // Kinds of connections in a trace.
@@ -20,13 +28,21 @@ const (
 	traceClient  = 0
 	traceRouter  = 1
 	traceGateway = 2
+	traceLeaf    = 4
 )
 
 // ParseTrace parses the trace of the server that got the message from a client. It returns nil for other data,
 // such as the trace of the next server. It returns an error if the server has refused the message.
 func ParseTrace(data []byte) (*Trace, error) {
 	var answer struct {
+		Server struct {
+			ID      string `json:"id"`
+			Name    string `json:"name"`
+			Cluster string `json:"cluster"`
+		} `json:"server"`
 		Events []struct {
+			CID     uint64 `json:"cid"`
+			Queue   string `json:"queue"`
 			Type    string `json:"type"`
 			Kind    int    `json:"kind"`
 			Name    string `json:"name"`
@@ -39,7 +55,7 @@ func ParseTrace(data []byte) (*Trace, error) {
 	if json.Unmarshal(data, &answer) != nil || len(answer.Events) == 0 {
 		return nil, nil
 	}
-	var t Trace
+	t := Trace{serverID: answer.Server.ID, serverName: answer.Server.Name, cluster: answer.Server.Cluster}
 	for _, e := range answer.Events {
 		receiver := ""
 		switch {
@@ -56,12 +72,23 @@ func ParseTrace(data []byte) (*Trace, error) {
 			receiver = "the subscribers in account " + printable(e.Account) + ", to which an import passes the messages"
 		case e.Type == "js":
 			receiver = "stream " + printable(e.Stream) + ", which stores the messages"
+		case strings.Contains(e.Error, "denies"), strings.Contains(e.Error, "denied"):
+			t.denied = append(t.denied, e.CID)
+			continue
 		case e.Kind == traceRouter, e.Kind == traceGateway:
 			receiver = "the clients of " + shortServerName(e.Name) + ", to which the server passes the messages"
 		default:
 			receiver = printable(cmp.Or(e.Name, "a client")) + ", to which the server sends the messages"
 		}
 		t.Receivers = append(t.Receivers, receiver)
+		switch e.Kind {
+		case traceRouter:
+			t.routes = append(t.routes, e.Name)
+		case traceGateway, traceLeaf:
+			t.leavesCluster = true
+		case traceClient:
+			t.queues = append(t.queues, e.Queue)
+		}
 	}
 	return &t, nil
 }

@@ -44,7 +44,8 @@ finding first, and lists
     stuck (it reads nothing), slow, quiet (nothing is known), alive;
   - clients that disconnected in the last hour and have not reconnected;
   - subscriptions to a similar subject, or in another account;
-  - permissions that forbid the subject;
+  - permissions that forbid the subject, for a user or on a route;
+  - routes, gateways and leaf connections that are down;
   - imports and mappings that pass the messages on;
   - streams that store or copy the messages, and consumers that do not deliver.
 
@@ -71,6 +72,13 @@ command could not see enough, or its flags, files or login are wrong.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return f.run(cmd.Context(), args[0]) },
 	}
 	cli.SetUsageStatus(cmd, output.StatusUnknown)
+	f.register(cmd)
+	f.registerServe(cmd)
+	return cmd
+}
+
+// register adds the flags to cmd, except --serve.
+func (f *doctorFlags) register(cmd *cobra.Command) {
 	f.Register(cmd)
 	f.RegisterJSON(cmd)
 	flags := cmd.Flags()
@@ -81,8 +89,6 @@ command could not see enough, or its flags, files or login are wrong.`,
 	flags.BoolVar(&f.watch, "watch", false, "repeat the report until interrupted")
 	flags.VarP(cli.Time(&f.interval, 2*time.Second), "interval", "i", "time between reports with --watch")
 	flags.Var(cli.Time(&f.timeout, 5*time.Second), "timeout", "timeout for the answers of the servers; a server without any sign of life gets 40% of it")
-	f.registerServe(cmd)
-	return cmd
 }
 
 // firstInterval is the time between the first two snapshots. A client whose queue does not shrink in

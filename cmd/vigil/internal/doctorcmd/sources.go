@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -31,6 +32,7 @@ type sources struct {
 	http      *http.Client         // for the monitoring URLs
 	pub       *publisher.Publisher // the connection; nil if only the monitoring is used
 	refusal   string               // the server's error for a subscription to subject, "" if it is allowed
+	rules     string               // the permissions with which refusal was found; "" before the first snapshot
 	keepGoing bool                 // if no server answers, takeSnapshot returns a snapshot that contains the errors
 
 	conn        connect.Connector      // for tracer
@@ -141,6 +143,26 @@ func subscribeRefusal(ctx context.Context, conn connect.Connector, subj string) 
 	return "", errors.Join(err, sub.Flush(ctx))
 }
 
+// renewRefusal tries the subscription again if the user's permissions have changed during --watch. user may be nil.
+func (src *sources) renewRefusal(ctx context.Context, user *doctor.User) {
+	if user == nil || src.subject == "" {
+		return
+	}
+	rules := "all"
+	if p := user.Permissions; p != nil && p.Subscribe != nil {
+		rules = fmt.Sprintf("%q %q", slices.Sorted(slices.Values(p.Subscribe.Allow)), slices.Sorted(slices.Values(p.Subscribe.Deny)))
+	}
+	src.rules = cmp.Or(src.rules, rules)
+	if rules == src.rules {
+		return
+	}
+	src.step(ctx, func(ctx context.Context) {
+		if refusal, err := subscribeRefusal(ctx, src.conn, src.subject); err == nil { // otherwise the next snapshot tries again
+			src.refusal, src.rules, src.cannotTrace = refusal, rules, false
+		}
+	})
+}
+
 func (src *sources) close() {
 	src.http.CloseIdleConnections()
 	if src.pub != nil {
@@ -173,7 +195,11 @@ func (src *sources) takeSnapshot(ctx context.Context) (*doctor.Snapshot, error) 
 			return nil, err
 		}
 	}
+	src.renewRefusal(ctx, snapshot.User)
 	snapshot.Refused, snapshot.ConnectionLoss = src.refusal, src.connectionLoss()
+	if snapshot.User != nil {
+		snapshot.User.MaySubscribe = src.refusal == ""
+	}
 	for _, table := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
 		if text, err := os.ReadFile(table); err == nil { // exists only on Linux
 			snapshot.Sockets(string(text))
@@ -196,16 +222,19 @@ func (src *sources) queryMonitoring(ctx context.Context) (snapshot *doctor.Snaps
 }
 
 // queryNATS takes a snapshot with NATS requests. A user outside the system account cannot see all places that the
-// messages reach. If a receiver seems to be missing, queryNATS therefore asks the server for a trace, and waits
+// messages reach. So queryNATS asks the server for a trace. If a receiver seems to be missing, it waits
 // longer for the other servers of a cluster.
 func (src *sources) queryNATS(ctx context.Context) (snapshot *doctor.Snapshot) {
 	src.step(ctx, func(ctx context.Context) { snapshot = doctor.QueryNATS(ctx, src.watchedAsk) })
 	src.addDetails(ctx, snapshot)
-	if src.subject == "" || !snapshot.OwnAccountOnly || !snapshot.LacksReceiver(src.subject, src.flags.account) {
+	if src.subject == "" || !snapshot.OwnAccountOnly {
 		return snapshot
 	}
-	src.step(ctx, func(ctx context.Context) { snapshot.Trace = src.trace(ctx) })
-	if snapshot.InCluster && !src.waitLonger && !src.hasWaited && (snapshot.Trace == nil || len(snapshot.Trace.Receivers) > 0) {
+	if snapshot.MayPublish(src.subject) { // the server would log a violation
+		src.step(ctx, func(ctx context.Context) { snapshot.Trace = src.trace(ctx) })
+	}
+	mayHaveSlowServer := snapshot.InCluster && (snapshot.Trace == nil || len(snapshot.Trace.Receivers) > 0)
+	if mayHaveSlowServer && !src.waitLonger && !src.hasWaited && snapshot.LacksReceiver(src.subject, src.flags.account) {
 		quickServers := len(snapshot.Servers)
 		src.waitLonger, src.hasWaited = true, true
 		snapshot = src.queryNATS(ctx)
