@@ -143,7 +143,7 @@ type members []atomic.Pointer[net.TCPAddr]
 
 // join sets the options for member i of the cluster: its name, its cluster port, and routes to the
 // members that were started before. At the first start the port is any free one. A Restart uses the same
-// port again.
+// port again, unless another socket has taken it meanwhile.
 func (m members) join(i int, o *server.Options) {
 	o.ServerName = fmt.Sprintf("server-%d", i+1)
 	o.Cluster = server.ClusterOpts{Name: "brokertest", Host: "127.0.0.1", Port: server.RANDOM_PORT, PoolSize: -1}
@@ -152,11 +152,20 @@ func (m members) join(i int, o *server.Options) {
 		switch {
 		case other == nil:
 		case k == i:
-			o.Cluster.Port = other.Port
+			o.Cluster.Port = portIfFree(other)
 		default:
 			o.Routes = append(o.Routes, &url.URL{Scheme: "nats-route", Host: other.String()})
 		}
 	}
+}
+
+func portIfFree(addr *net.TCPAddr) int {
+	l, err := net.ListenTCP("tcp", addr)
+	if err != nil {
+		return server.RANDOM_PORT
+	}
+	l.Close()
+	return addr.Port
 }
 
 // awaitRoutes waits until a server has n routes. There is no event for new routes, so it polls their

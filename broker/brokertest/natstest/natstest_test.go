@@ -1,6 +1,7 @@
 package natstest_test
 
 import (
+	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,6 +12,7 @@ import (
 
 	"vigil/broker/brokertest"
 	"vigil/broker/brokertest/natstest"
+	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
 )
 
@@ -127,4 +129,15 @@ func TestServerOptions(t *testing.T) {
 	if nc.MaxPayload() != 100 {
 		t.Errorf("the payload is limited to %d bytes, want 100", nc.MaxPayload())
 	}
+}
+
+func TestRestartAfterTheRoutePortWasTaken(t *testing.T) {
+	b := natstest.StartCluster(t, 2)[0]
+	routes := natstest.Server(t, b).ClusterAddr()
+	b.Kill(t)
+	if l, err := net.ListenTCP("tcp", routes); err == nil { // otherwise it is taken already
+		defer l.Close()
+	}
+	b.Restart(t)
+	testenv.Eventually(t, "a route", func() bool { return natstest.Server(t, b).NumRoutes() > 0 })
 }
