@@ -10,7 +10,6 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/internal/client/search"
-	"vigil/internal/wire"
 )
 
 // handlerOptions are the fields of nats.Options with the program's handlers. nats.go changes some of them under its lock.
@@ -57,7 +56,6 @@ func (g *guard) loginOptions(t search.Target) nats.Options {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	o.Secure = o.Secure || g.known.hasTLS
-	o.Name = wire.MarkSecond(o.Name, wire.ConnID{ServerID: g.known.id, ClientID: g.known.clientID})
 	return o
 }
 

@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"github.com/nats-io/nats.go"
+
+	"vigil/internal/wire"
 )
 
 // nats.go has no methods for the facts in this file, so the guard reads its private fields by reflection.
@@ -100,4 +102,13 @@ func subscriptionKinds(nc *nats.Conn) (hasSubs, inGroups bool) {
 		return true, true
 	}
 	return len(subs) > 0, slices.ContainsFunc(subs, func(sub *nats.Subscription) bool { return sub.Queue != "" })
+}
+
+// markAsSecond lets monitoring recognize the subscriptions of a new extra connection.
+func markAsSecond(nc *nats.Conn) {
+	if mu, sid := privateLock(nc, "subsMu"), privateField[int64](reflect.ValueOf(nc), "ssid"); mu != nil && sid != nil {
+		mu.Lock()
+		defer mu.Unlock()
+		*sid = wire.SecondSIDs
+	}
 }

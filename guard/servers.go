@@ -14,12 +14,11 @@ import (
 // write holds nats.go's lock, so methods such as nats.Conn.Servers would wait.
 type serverList struct {
 	serverPool
-	hasTLS   bool   // nats.go uses TLS with the connected server
-	inUse    string // URL of the connected server
-	id       string // server_id of the connected server, empty if it is not known yet
-	name     string // its server_name
-	cluster  string // the name of that server's cluster, or empty
-	clientID uint64 // of the connection in use
+	hasTLS  bool   // nats.go uses TLS with the connected server
+	inUse   string // URL of the connected server
+	id      string // server_id of the connected server, empty if it is not known yet
+	name    string // its server_name
+	cluster string // the name of that server's cluster, or empty
 }
 
 // learnServers copies the list of servers from nats.go. If a write is blocked, it waits until the write ends.
@@ -33,11 +32,10 @@ func (g *guard) learnServers(c *conn) {
 	}
 	hasTLS, name := tlsVersion(g.nc) != "", g.nc.ConnectedServerName()
 	inUse, cluster, id := g.nc.ConnectedUrl(), g.nc.ConnectedClusterName(), g.nc.ConnectedServerId()
-	clientID, _ := g.nc.GetClientID() // 0 if the server sends none
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.inUse == c && id != "" {
-		g.known = serverList{serverPool: pool, hasTLS: hasTLS, inUse: inUse, id: id, name: name, cluster: cluster, clientID: clientID}
+		g.known = serverList{serverPool: pool, hasTLS: hasTLS, inUse: inUse, id: id, name: name, cluster: cluster}
 		c.identify(id, cluster)
 	}
 }

@@ -87,6 +87,7 @@ func (g *guard) connectExtra(attempt context.Context, a search.Attempt) (x *extr
 		return nil, x.transport != nil && x.transport.Activity.Received.Load() > 0, err
 	}
 	x.server.ID, x.server.Cluster, x.name = x.nc.ConnectedServerId(), x.nc.ConnectedClusterName(), t.URL.String()
+	markAsSecond(x.nc)
 	x.replies = newReplyRoute(x.nc)
 	return x, true, nil
 }

@@ -87,7 +87,7 @@ func (c *cluster) connections(b *brokertest.Broker) []*server.ConnInfo {
 	c.t.Helper()
 	all, err := natstest.Server(c.t, b).Connz(&server.ConnzOptions{Subscriptions: true})
 	testenv.Must(c.t, err)
-	return slices.DeleteFunc(all.Conns, func(info *server.ConnInfo) bool { return !strings.HasPrefix(info.Name, clientName) })
+	return slices.DeleteFunc(all.Conns, func(info *server.ConnInfo) bool { return info.Name != clientName })
 }
 
 // subjects returns the sorted subjects that the client under test is subscribed to at a server.

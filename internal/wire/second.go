@@ -6,8 +6,14 @@ import (
 )
 
 // A client that subscribes at two servers marks its second connection, so that monitoring can count it as one subscriber.
-// The guard marks the name, because nats.go offers no other field. Vigil's clients mark the version: their second
-// connection can become the only one, and must then have the program's name.
+// The name stays as it is, because auth callouts and dashboards rely on it. Vigil's clients mark the version. nats.go does
+// not allow that, so the guard numbers its subscriptions from SecondSIDs.
+
+// SecondSIDs comes before the first sid of the guard's second connection. Each message repeats its sid, so it is short.
+const SecondSIDs = 970_000_000
+
+// IsSecondSID reports whether a sid is one of the ten million after SecondSIDs.
+func IsSecondSID(sid string) bool { return len(sid) == 9 && strings.HasPrefix(sid, "97") }
 
 const (
 	secondMark = "(second to "

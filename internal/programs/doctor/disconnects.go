@@ -112,7 +112,7 @@ func (d *diagnosis) disconnectFinding(server *Server, c *Client, hasOther bool) 
 
 // identity returns a key that stays the same when a client reconnects.
 func identity(c *Client) string {
-	if name := c.programName(); name != "" {
+	if name := c.Name; name != "" {
 		return c.account() + "\n" + c.User + "\n" + name
 	}
 	return c.account() + "\n" + c.User + "\n" + c.IP

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -132,6 +133,10 @@ func get(ctx context.Context, client *http.Client, base, path string, answer any
 		return "", fmt.Errorf("monitoring %s: %s: %w", redactedURL, response.Status, errUnsupported)
 	}
 	if response.StatusCode != http.StatusOK {
+		reason, _ := io.ReadAll(io.LimitReader(response.Body, 1024))
+		if bytes.Contains(reason, []byte(errTooLong.Error())) {
+			return "", fmt.Errorf("monitoring %s: %w", redactedURL, errTooLong)
+		}
 		return "", fmt.Errorf("monitoring %s: %s", redactedURL, response.Status)
 	}
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer))

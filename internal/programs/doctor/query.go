@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -27,6 +28,9 @@ type querier func(ctx context.Context, r request, answer any) (software string, 
 
 // errUnsupported is the error of a querier if the server does not know the request.
 var errUnsupported = errors.New("the server does not know this request")
+
+// errTooLong is a refusal of Vigil's broker.
+var errTooLong = errors.New("the answer would exceed the limit")
 
 const (
 	// maxClients is the maximum number of connections that one request to a server asks for.
@@ -94,7 +98,11 @@ func queryServer(ctx context.Context, query querier) (*Server, error) {
 func (s *Server) queryPart(ctx context.Context, what string, r request, answer any) {
 	// Earlier versions of Vigil's broker do not know some requests, such as jsz.
 	if _, err := s.query(ctx, r, answer); err != nil && !errors.Is(err, errUnsupported) {
-		s.gaps = append(s.gaps, Gap{fmt.Sprintf("the %s of %s (%v)", what, shortServerName(s.Name), err), tryAgain})
+		remedy := tryAgain
+		if strings.Contains(err.Error(), errTooLong.Error()) { // the answer to a system request has only the text
+			remedy = "leave out --monitor, and log in as a user of the publishers' account"
+		}
+		s.gaps = append(s.gaps, Gap{fmt.Sprintf("the %s of %s (%v)", what, shortServerName(s.Name), err), remedy})
 	}
 }
 

@@ -196,13 +196,13 @@ func FuzzParseTrace(f *testing.F) {
 
 // One of a client's two connections is deaf. The other one still gets the messages.
 func TestDeafSecondConnection(t *testing.T) {
-	for name, want := range map[string]Level{"a (second to N:1)": Warning, "a (second to N:2)": Critical, "a (second to M:5)": Critical, "a": Critical} {
+	for version, want := range map[string]Level{"a (second to N:1)": Warning, "a (second to N:2)": Critical, "a (second to M:5)": Critical, "a": Critical} {
 		s := oneClient(Client{CID: 1, Name: "a"})
-		other := oneClient(Client{CID: 5, Name: name, Unanswered: 6000}).Servers[0]
+		other := oneClient(Client{CID: 5, Name: "a", Version: version, Unanswered: 6000}).Servers[0]
 		other.ID, other.Name = "M", "n2"
 		s.Servers = append(s.Servers, other)
 		if r := Diagnose("orders.new", "", s, nil); r.Status != want {
-			t.Errorf("%s:\n%s", name, r.Text())
+			t.Errorf("%s:\n%s", version, r.Text())
 		}
 	}
 }

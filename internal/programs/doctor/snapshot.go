@@ -9,8 +9,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"vigil/internal/wire"
 )
 
 // Snapshot is the state of the servers at one time.
@@ -111,7 +109,8 @@ type Client struct {
 type Subscription struct {
 	Subject string `json:"subject"`
 	Queue   string `json:"qgroup"` // queue group, "" without one
-	Msgs    int64  `json:"msgs"`   // number of messages sent to it
+	SID     string `json:"sid"`
+	Msgs    int64  `json:"msgs"` // number of messages sent to it
 }
 
 // Peer is another server of the cluster.
@@ -223,16 +222,10 @@ func (c *Client) address() string {
 	return ip + ":" + strconv.Itoa(c.Port)
 }
 
-// programName returns the name that the program has chosen, without the mark of a second connection.
-func (c *Client) programName() string {
-	name, _ := wire.CutSecond(c.Name)
-	return name
-}
-
 // name returns the client's name or, if it has none, its user or address. The result is safe
 // to print.
 func (c *Client) name() string {
-	for _, name := range []string{c.programName(), c.User} {
+	for _, name := range []string{c.Name, c.User} {
 		if name != "" {
 			return printable(name)
 		}

@@ -66,7 +66,7 @@ func (d *diagnosis) checkSubscribers() {
 // newSubscriber describes one subscription of a client, for a report.
 func newSubscriber(server *Server, c *Client, sub Subscription) Subscriber {
 	return Subscriber{
-		Name: c.programName(), User: c.User, Account: c.account(), Address: c.address(), Server: cmp.Or(server.Name, server.ID), CID: c.CID,
+		Name: c.Name, User: c.User, Account: c.account(), Address: c.address(), Server: cmp.Or(server.Name, server.ID), CID: c.CID,
 		Subject: sub.Subject, Queue: sub.Queue, Since: c.Start, Active: c.Active, Ended: c.Stop, Pending: c.Pending, Messages: sub.Msgs,
 		now: server.Now,
 	}

@@ -79,8 +79,7 @@ func (r *record) beforeSend(now time.Time, d Direction, op *operation) {
 	case wire.Connect:
 		connect := wire.DefaultConnect()
 		if connect.Merge([]byte(op.arg)) == nil {
-			r.hasConnect, r.isVigil = true, connect.ReportSilenceAfter > 0
-			r.name, _ = wire.CutSecond(connect.Name) // a fault for a client includes its second connection
+			r.hasConnect, r.name, r.isVigil = true, connect.Name, connect.ReportSilenceAfter > 0
 		}
 	case wire.Sub, wire.Pub, wire.HPub:
 		r.used = true
