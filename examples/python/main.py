@@ -1,0 +1,64 @@
+"""Publishes a number every second, and prints the numbers of all examples. It connects to vigil proxy."""
+
+import asyncio
+import os
+import signal
+import sys
+
+import nats
+
+
+async def on_message(msg):
+    print("received", msg.subject, msg.data.decode(errors="replace"))
+
+
+async def on_disconnect():
+    print("disconnected")
+
+
+async def on_reconnect():
+    print("reconnected")
+
+
+async def on_error(err):
+    print(f"error: {err!r}", file=sys.stderr)
+
+
+async def main():
+    nc = await nats.connect(
+        os.environ.get("NATS_URL") or "nats://127.0.0.1:4222",
+        name="python-example",  # shown in the proxy's log
+        max_reconnect_attempts=-1,  # also for the first connection: the proxy or the servers may start later
+        reconnect_time_wait=0.25,
+        disconnected_cb=on_disconnect,
+        reconnected_cb=on_reconnect,
+        error_cb=on_error,
+        # A login belongs here. A tls option does not: TLS ends at the proxy.
+    )
+    print("connected")
+    await nc.subscribe("ticks.*", cb=on_message)
+
+    stop = asyncio.Event()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, lambda *_: stop.set())
+
+    count = 0
+    while not stop.is_set():
+        count += 1
+        try:
+            await nc.publish("ticks.python", str(count).encode())
+        except nats.errors.OutboundBufferLimitError as err:  # after a long time without a server
+            await on_error(err)
+        await asyncio.sleep(1)
+
+    # Handles the messages that are on their way, sends the published ones, and closes the connection.
+    drain = asyncio.create_task(nc.drain())
+    await asyncio.wait([drain], timeout=5)  # not wait_for: drain continues after it is cancelled
+    if not drain.done():
+        sys.exit("not drained within 5 s")
+    if drain.exception():
+        sys.exit(f"not drained: {drain.exception()}")
+    print("drained")
+
+
+asyncio.run(main())
