@@ -1,10 +1,12 @@
-# A container image of the broker, with the files that `go run -C packaging .` has built:
+# A container image for the proxy and the broker, with the files that `go run -C packaging .` has built:
 #
 #	docker build -f packaging/Dockerfile -t vigil:local dist
 #	docker run -p 4222:4222 vigil:local
 FROM scratch
 ARG TARGETARCH
 COPY linux_${TARGETARCH}/vigil /usr/bin/vigil
+# The public CAs. Go always reads /etc/ssl/certs, so SSL_CERT_FILE could not replace a file there.
+COPY image/cert.pem /etc/ssl/cert.pem
 # Docker gives a new volume at /data the owner and mode of this empty directory.
 COPY --chown=65532:65532 data /data
 ENV VIGIL_STORE_DIR=/data

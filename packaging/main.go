@@ -13,6 +13,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -52,6 +53,9 @@ func run(wanted []string, out string, args []string) error {
 		return err
 	}
 	if err := os.Mkdir(filepath.Join(out, "data"), 0o755); err != nil { // the Dockerfile copies this empty directory
+		return err
+	}
+	if err := writeFile(filepath.Join(out, "image", "cert.pem"), publicCAs()); err != nil {
 		return err
 	}
 	texts, err := writeTexts(filepath.Join(out, "texts"))
@@ -154,21 +158,26 @@ func compile(dir string, env ...string) error {
 // programs are the installed programs.
 var programs = []string{"vigil", "vigil-lab"}
 
-// writeTexts writes the files that are the same on all systems into dir, and returns dir. These are the
-// docs, the alert rules, the dashboard, and the manual pages and shell completions, which the programs
-// print themselves.
+// textFiles has patterns for the files of the repository that the archives contain.
+var textFiles = []string{
+	"LICENSE", "*.md", "docs/*.md", "docs/*.png", "docs/*.svg", "docs/*/*.md", "monitoring/*.yml", "monitoring/*.json",
+	"examples/*.md", "examples/*.y*ml", "examples/*/main.*", "examples/*/Dockerfile", "examples/*/package.json", "examples/*/requirements.txt",
+}
+
+// writeTexts writes the files that are the same on all systems into dir, and returns dir. These are
+// textFiles, and the manual pages and shell completions, which the programs print themselves.
 func writeTexts(dir string) (string, error) {
-	for _, pattern := range []string{"LICENSE", "*.md", "docs/*.md", "docs/*/*.md", "monitoring/*.yml", "monitoring/*.json"} {
-		files, err := filepath.Glob(filepath.Join(root, pattern))
+	for _, pattern := range textFiles {
+		files, err := fs.Glob(os.DirFS(root), pattern)
 		if err != nil {
 			return "", err
 		}
 		for _, file := range files {
-			text, err := os.ReadFile(file)
+			text, err := os.ReadFile(filepath.Join(root, file))
 			if err != nil {
 				return "", err
 			}
-			if err := writeFile(filepath.Join(dir, filepath.Dir(pattern), filepath.Base(file)), text); err != nil {
+			if err := writeFile(filepath.Join(dir, file), text); err != nil {
 				return "", err
 			}
 		}

@@ -1,7 +1,8 @@
 #!/bin/sh
-# Makes systemd read the new unit file, and restarts a running broker with the new version.
+# Makes systemd read the new unit files, and restarts the running services with the new version.
 set -e
 if [ -z "$DPKG_ROOT" ] && [ -d /run/systemd/system ]; then
 	systemctl daemon-reload
-	systemctl try-restart vigil.service
+	# A service with wrong settings must not leave the package half installed. systemctl prints the failure.
+	systemctl try-restart vigil.service vigil-proxy.service || true
 fi

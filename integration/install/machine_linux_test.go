@@ -17,8 +17,10 @@ import (
 
 // In CI, these environment variables make tests fail that would otherwise be skipped.
 const (
-	requireSystemd = "VIGIL_REQUIRE_SYSTEMD"
-	requirePodman  = "VIGIL_REQUIRE_PODMAN"
+	requireSystemd    = "VIGIL_REQUIRE_SYSTEMD"
+	requirePodman     = "VIGIL_REQUIRE_PODMAN"
+	requirePrometheus = "VIGIL_REQUIRE_PROMETHEUS"
+	requireNode       = "VIGIL_REQUIRE_NODE"
 )
 
 // unsupported skips a test, or fails it if the environment variable is set.
@@ -38,6 +40,9 @@ func boot(t *testing.T, clone string) machine {
 	t.Helper()
 	if os.Getuid() != 0 {
 		unsupported(t, requireSystemd, errors.New("systemd needs root"))
+	}
+	if _, err := exec.LookPath("dpkg"); err != nil {
+		unsupported(t, requireSystemd, err)
 	}
 	script, err := filepath.Abs("testdata/machine.sh")
 	if err != nil {
@@ -69,6 +74,12 @@ func boot(t *testing.T, clone string) machine {
 			t.Errorf("the machine ended with %v\n%s", err, &log)
 		}
 	})
+	t.Cleanup(func() {
+		if t.Failed() {
+			journal, _ := exec.Command("nsenter", "--target", m.pid, "--mount", "--pid", "journalctl", "--lines", "60").CombinedOutput()
+			t.Logf("the end of the journal:\n%s", journal)
+		}
+	})
 	return m
 }
 
@@ -87,4 +98,10 @@ func (m machine) run(t *testing.T, dir, commands string) string {
 		t.Fatalf("%s\n%v\n%s%s", commands, err, out, &log)
 	}
 	return string(out)
+}
+
+// await repeats a command until it succeeds.
+func (m machine) await(t *testing.T, command string) {
+	t.Helper()
+	m.run(t, "/", "until "+command+"; do sleep 0.5; done")
 }

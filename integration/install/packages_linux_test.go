@@ -19,6 +19,8 @@ func TestPackages(t *testing.T) {
 	testenv.NeedLong(t) // it compiles everything again
 	repo := repository(t)
 	repo.run(t, "go", "run", "-C", "packaging", ".", "--target", "linux/"+runtime.GOARCH)
+	static := shell{repo.dir, []string{"CGO_ENABLED=0"}}
+	static.run(t, "go", "build", "-trimpath", "-o", "bin/", "github.com/nats-io/nats-server/v2", "./integration/install/testdata/trusts")
 	t.Parallel() // only now, so that the other tests find the dependencies in the build cache
 	dist := shell{dir: filepath.Join(repo.dir, "dist")}
 	t.Run("checksums", func(t *testing.T) {
@@ -30,6 +32,9 @@ func TestPackages(t *testing.T) {
 	t.Run("archive", func(t *testing.T) { t.Parallel(); checkArchive(t, dist) })
 	t.Run("service", func(t *testing.T) { t.Parallel(); checkService(t, repo) })
 	t.Run("image", func(t *testing.T) { t.Parallel(); checkImage(t, repo) })
+	t.Run("proxy service", func(t *testing.T) { t.Parallel(); checkProxyService(t, repo) })
+	t.Run("proxy image", func(t *testing.T) { t.Parallel(); checkProxyImage(t, repo) })
+	t.Run("power loss", func(t *testing.T) { checkPowerLoss(t, repo) }) // not parallel: the proxy has its default of 2 s
 	t.Run("rpm", func(t *testing.T) { checkRPM(t, dist) })
 }
 
@@ -76,6 +81,8 @@ func checkArchive(t *testing.T, dist shell) {
 		there.one(t, "*/man/"+name+".1")
 		there.one(t, "*/completions/"+name+".ps1")
 	}
+	there.one(t, "*/docs/broker/install.md")
+	there.one(t, "*/examples/compose.yaml")
 	empty := t.TempDir()
 	cmd := exec.CommandContext(t.Context(), there.one(t, "*/vigil-lab"), "--json", "--outage", "3s")
 	cmd.Dir, cmd.Env = empty, []string{"PATH=/nowhere"}
@@ -102,7 +109,8 @@ func checkRPM(t *testing.T, dist shell) {
 		t.Skip("UNSUPPORTED: ", err)
 	}
 	files := dist.run(t, "rpm", "--query", "--list", "--package", dist.one(t, "vigil-0.1.0-*.rpm"))
-	for _, want := range []string{"/usr/bin/vigil\n", "/usr/bin/vigil-lab\n", "/usr/lib/systemd/system/vigil.service\n", "/usr/share/man/man1/vigil.1\n"} {
+	for _, want := range []string{"/usr/bin/vigil\n", "/usr/bin/vigil-lab\n", "/usr/lib/systemd/system/vigil.service\n",
+		"/usr/lib/systemd/system/vigil-proxy.service\n", "/etc/default/vigil-proxy\n", "/usr/share/man/man1/vigil.1\n"} {
 		if !strings.Contains(files, want) {
 			t.Errorf("it lacks %s:\n%s", want, files)
 		}

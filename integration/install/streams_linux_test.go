@@ -11,10 +11,15 @@ import (
 	"testing"
 )
 
-// commandsOf returns the shell blocks of a section of the install page.
-func commandsOf(t *testing.T, section string, want int) []string {
+const (
+	installPage = "docs/install.md"
+	brokerPage  = "docs/broker/install.md"
+)
+
+// commandsOf returns the shell blocks of a section of a page.
+func commandsOf(t *testing.T, file, section string, want int) []string {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join(root, "docs", "broker", "install.md"))
+	page, err := os.ReadFile(filepath.Join(root, file))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,10 +56,7 @@ func (m machine) checkStored(t *testing.T, vigil string) {
 // The service keeps its streams when it restarts, when it gets a configuration file or another user, and when the
 // package is updated or removed.
 func checkService(t *testing.T, clone shell) {
-	if _, err := exec.LookPath("dpkg"); err != nil {
-		unsupported(t, requireSystemd, err)
-	}
-	commands := commandsOf(t, "The service", 3)
+	commands := commandsOf(t, brokerPage, "The service", 3)
 	install, flags, file := commands[0], commands[1], commands[2]
 	m := boot(t, clone.dir)
 	m.run(t, "/clone/dist", install)
@@ -98,10 +100,11 @@ func checkImage(t *testing.T, clone shell) {
 	if _, err := exec.LookPath("podman"); err != nil {
 		unsupported(t, requirePodman, err)
 	}
-	commands := commandsOf(t, "The image", 2)
+	commands := commandsOf(t, brokerPage, "The image", 2)
 	flags, file := commands[0], commands[1]
 	m := boot(t, clone.dir)
-	m.run(t, "/clone", flags)
+	build := commandsOf(t, installPage, "The image", 2)[0]
+	m.run(t, "/clone", build+flags)
 	const vigil = "docker exec vigil vigil"
 	m.store(t, vigil)
 	const outside = "curl --fail http://192.0.2.1:8222/healthz" // an address that other machines use
