@@ -24,6 +24,12 @@ async def on_error(err):
     print(f"error: {err!r}", file=sys.stderr)
 
 
+def fail(reason):
+    sys.stdout.flush()
+    print(reason, file=sys.stderr)
+    os._exit(1)  # sys.exit would wait for the drain, which continues after it is cancelled
+
+
 async def main():
     nc = await nats.connect(
         os.environ.get("NATS_URL") or "nats://127.0.0.1:4222",
@@ -52,12 +58,11 @@ async def main():
         await asyncio.sleep(1)
 
     # Handles the messages that are on their way, sends the published ones, and closes the connection.
-    drain = asyncio.create_task(nc.drain())
-    await asyncio.wait([drain], timeout=5)  # not wait_for: drain continues after it is cancelled
-    if not drain.done():
-        sys.exit("not drained within 5 s")
-    if drain.exception():
-        sys.exit(f"not drained: {drain.exception()}")
+    asyncio.get_running_loop().call_later(5, fail, "not drained within 5 s")
+    try:
+        await nc.drain()
+    except nats.errors.Error as err:
+        fail(f"not drained: {err}")
     print("drained")
 
 
