@@ -60,7 +60,7 @@ const (
 	// CauseProtocol: the data that arrived is not the NATS protocol.
 	CauseProtocol
 	// CauseLameDuck: the broker entered lame duck mode: it will stop soon. So the client moved to another broker. With
-	// the guard, the broker has closed the connection.
+	// the guard or the proxy, the broker may have closed the connection.
 	CauseLameDuck
 	// CauseUser: Close was called.
 	CauseUser

@@ -41,8 +41,8 @@ type Report struct {
 	// Gaps counts the events that report missed messages without a lost connection: EventCaughtUp with dropped messages,
 	// and EventLinesDiffer with a deaf window.
 	Gaps int64
-	// HangsSince is set if messages wait for a subscription, and the program has taken none since an earlier report. It is
-	// the time of that report. For the proxy, it is that of the last data from a client that does not answer PINGs.
+	// HangsSince is set if a subscription has unfinished messages, and the program has taken none since an earlier
+	// report. It is the time of that report. For the proxy, it is that of the last data from a client that answers no PING.
 	HangsSince time.Time
 
 	// Pending counts the messages that have arrived and that the program has not received yet, in a loop, a handler or

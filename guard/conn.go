@@ -293,7 +293,8 @@ func (c *conn) closeOnError(err error) error {
 	if err == nil || errors.Is(err, os.ErrDeadlineExceeded) { // nats.go has set a deadline; the connection works
 		return err
 	}
-	c.closeWith(&connection.Loss{Cause: c.causeOf(err), Err: err})
+	cause := liveness.CauseOfEnd(connection.CauseOfError(err), c.knownIdentity().inLameDuck)
+	c.closeWith(&connection.Loss{Cause: cause, Err: err})
 	if c.watched.Load() { // the handshake has finished: the program's handlers get this error
 		return c.loss
 	}

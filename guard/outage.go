@@ -28,16 +28,6 @@ func (c *conn) knownIdentity() serverIdentity {
 	return c.identity
 }
 
-// causeOf returns the cause for an error of the socket.
-func (c *conn) causeOf(err error) connection.Cause {
-	cause := connection.CauseOfError(err)
-	isByServer := cause == connection.CauseClosed || cause == connection.CauseReset
-	if isByServer && c.knownIdentity().inLameDuck {
-		return connection.CauseLameDuck
-	}
-	return cause
-}
-
 // outage collects the facts for an EventResumed, from the loss of the connection in use.
 type outage struct {
 	liveness.Outage

@@ -44,7 +44,7 @@ func (f *stallFinder) since(nc *nats.Conn, now time.Time) time.Time {
 	return f.tracker.Since(now, func(yield func(*nats.Subscription, int64) bool) {
 		for _, sub := range subs {
 			pending, _, _ := sub.Pending() // includes the handler's present message
-			if pending > 1 && sub.Type() == nats.AsyncSubscription && !yield(sub, f.taken(sub)) {
+			if pending > 0 && sub.Type() == nats.AsyncSubscription && !yield(sub, f.taken(sub)) {
 				return
 			}
 		}

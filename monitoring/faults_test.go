@@ -122,9 +122,7 @@ func hang(t *testing.T, p *program, d time.Duration) {
 	func() {
 		p.work.Lock()
 		defer p.work.Unlock()
-		for range 3 {
-			p.servers[0].Publish(t, "orders", nil)
-		}
+		p.servers[0].Publish(t, "orders", nil) // only one, as for a consumer without prefetch
 		p.keep(d, "client_hangs_for")
 	}()
 	p.keepHealthy()

@@ -262,7 +262,7 @@ func (s *Subscriber) Report() connection.Report {
 	r.Pending, r.Overflowed = stats.Pending, stats.Dropped
 	r.HangsSince = s.stalls.Since(r.At, func(yield func(*Subscription, int64) bool) {
 		for _, sub := range s.allSubs() {
-			if n := sub.Stats(); n.Pending > 0 && !yield(sub, n.Delivered) {
+			if waiting, _, busy := sub.queue.size(); waiting+busy > 0 && !yield(sub, sub.queue.getCounts().delivered) {
 				return
 			}
 		}

@@ -68,7 +68,7 @@ var clientMetrics = []struct {
 		value: func(r connection.Report) float64 { return float64(r.Gaps) }},
 	{name: "uptime_seconds", help: "Time since the client began to count.",
 		value: func(r connection.Report) float64 { return secondsSince(r.Began, r.At) }},
-	{name: "hangs_for_seconds", help: "Time for which the program has taken no waiting message, or has not answered the proxy; else 0.",
+	{name: "hangs_for_seconds", help: "Time for which the program has made no progress with a subscription, or has not answered the proxy; else 0.",
 		value: HangsFor},
 }
 

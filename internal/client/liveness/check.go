@@ -203,7 +203,7 @@ func (c *Check) findSignOfLife(f *Facts) time.Time {
 	if notReadYet && arrived.Sub(c.lastSignOfLife) > readSlack {
 		last = arrived
 	}
-	if f.CannotPing {
+	if isStuck := f.TCP.Backoff > 0; f.CannotPing && !isStuck { // TCP backs off without acknowledgements, and at a closed window
 		last = f.Now
 	}
 	if !f.Reading {

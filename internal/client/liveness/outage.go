@@ -55,3 +55,12 @@ func (o Outage) Describe(e *connection.Event) {
 		e.QueueGroupsAtRisk = o.InGroups && o.Cause.Stale() && !o.HasLeft
 	}
 }
+
+// CauseOfEnd returns the cause for a host that may stay at a server until that one closes the connection. A planned restart
+// must not look like a crash.
+func CauseOfEnd(cause connection.Cause, inLameDuck bool) connection.Cause {
+	if inLameDuck && (cause == connection.CauseClosed || cause == connection.CauseReset) {
+		return connection.CauseLameDuck
+	}
+	return cause
+}

@@ -1,5 +1,5 @@
-// Package stall finds the subscriptions whose program hangs: messages wait, and it takes none. It compares the counts
-// of one report with those of the next, so it costs nothing for a message.
+// Package stall finds the subscriptions whose program hangs: it has unfinished messages, and takes no other.
+// It compares the counts of one report with those of the next, so it costs nothing for a message.
 package stall
 
 import (
@@ -22,7 +22,7 @@ type progress struct {
 }
 
 // Since returns since when a subscription has made no progress, or the zero time. backlogs has the subscriptions with
-// waiting messages, each with the number of messages that the program has taken from it.
+// unfinished messages, each with the number of messages that the program has taken from it.
 func (t *Tracker[S]) Since(now time.Time, backlogs iter.Seq2[S, int64]) (since time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

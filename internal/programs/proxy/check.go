@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"bytes"
 	"context"
 	"io"
 	"net"
@@ -77,9 +76,7 @@ func (d *dialer) check(ctx context.Context, t search.Target) CheckResult {
 func (s *server) awaitRefusal() *connection.Loss {
 	s.closeWrite()
 	rest, err := io.ReadAll(io.LimitReader(s.stream, maxLine))
-	_, line, _ := bytes.Cut(append(s.early, rest...), []byte("-ERR "))
-	line, _, _ = bytes.Cut(line, []byte("\r\n"))
-	loss := lossOf(err, string(bytes.Trim(line, "' ")))
+	loss := lossOf(err, errorIn(append(s.early, rest...)))
 	if loss.Cause == connection.CauseTLS || (failedLogin{loss: loss}).isRefusal() {
 		return loss
 	}

@@ -33,13 +33,18 @@ type server struct {
 	infoArg []byte // the JSON of info
 	early   []byte // what has arrived together with the INFO
 
-	hasPeers atomic.Bool // an INFO has shown that the server is in a cluster, or is a leaf node
+	hasPeers   atomic.Bool // an INFO has shown that the server is in a cluster, or is a leaf node
+	inLameDuck atomic.Bool
+	ownOKs     atomic.Int64 // the +OKs for the proxy's UNSUBs that are still to come, if the client is verbose
 }
 
 // addInfo is called for each INFO.
 func (s *server) addInfo(info *wire.InfoLine) {
 	if info.Cluster != "" {
 		s.hasPeers.Store(true)
+	}
+	if info.LameDuck {
+		s.inLameDuck.Store(true)
 	}
 }
 
@@ -82,6 +87,40 @@ func (d *dialer) find(ctx context.Context) *server {
 	s := d.newSearch(ctx, search.Request{})
 	defer s.Stop()
 	return s.Find()
+}
+
+// findWithRoom is find for a client, and skips full servers: nats.js would wait there for 20 s. If all are full, it returns
+// one of them, so that the client gets its error.
+func (d *dialer) findWithRoom(ctx context.Context) *server {
+	var skipped []string
+	for {
+		s := d.find(ctx)
+		if s == nil || slices.Contains(skipped, s.address) {
+			return s
+		}
+		if len(s.early) == 0 && d.servers.hasFailedBefore(s.address) {
+			s.readEarly()
+		}
+		loss := lossOf(nil, errorIn(s.early))
+		if !liveness.IsConnectionLimit(loss) {
+			return s
+		}
+		s.Close()
+		skipped, loss.Server = append(skipped, s.address), s.url
+		d.servers.markFailed(s.address)
+		d.status.attemptFailed(loss)
+	}
+}
+
+// earlyWait is how long after its INFO a full server may need for its -ERR.
+const earlyWait = 50 * time.Millisecond
+
+func (s *server) readEarly() {
+	_ = s.SetReadDeadline(time.Now().Add(earlyWait)) // fails only if the connection is closed
+	s.early = make([]byte, 256)
+	n, _ := s.stream.Read(s.early) // the relay finds the end of the connection again
+	s.early = s.early[:n]
+	_ = s.SetReadDeadline(time.Time{})
 }
 
 func (d *dialer) try(ctx context.Context, a search.Attempt) (*server, *search.Failure) {

@@ -39,7 +39,7 @@
 //	failure    decides which failures count against a server, and for how long
 //	dial       connects to a server; check does that once, for --check
 //	info       changes a server's INFO for the client
-//	refusal    the errors for input that the proxy does not accept
+//	refusal    the errors for input that the proxy does not accept; servererror reads those of a server
 //	status     follows each client from one session to the next, and emits events
 //	gap        collects the facts of a deaf window; subscriptions has those of the SUBs and UNSUBs
 //	absent     pairs a client that reconnects with its deaf window

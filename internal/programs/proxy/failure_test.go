@@ -3,6 +3,7 @@ package proxy
 import (
 	"crypto/tls"
 	"errors"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"vigil/connection"
+	"vigil/heartbeat"
 	"vigil/internal/client/search"
 	"vigil/internal/testsupport/testenv"
 	"vigil/internal/testsupport/testenv/natsserver"
@@ -129,5 +131,43 @@ func TestHintForAClientThatWantsTLS(t *testing.T) {
 	testenv.Must(t, p.stop())
 	if n := strings.Count(p.log(), "wants TLS"); n != 1 {
 		t.Errorf("%d hints", n)
+	}
+}
+
+func TestClientDoesNotSeeAFullServer(t *testing.T) {
+	t.Parallel()
+	full := startFake(t, plainInfo+"-ERR 'maximum connections exceeded'\r\n", nil)
+	p := start(t, Config{Servers: full.url + "," + natsserver.Start(t, natsd.Options{}).ClientURL()})
+	p.awaitLog(t, " answers")
+	testenv.Eventually(t, "a client that has skipped it", func() bool { // a late INFO changes the order
+		c := rawconn.Dial(t, p.url)
+		defer c.Close()
+		isOther := !strings.Contains(awaitLine(t, c, "INFO"), `"fake"`)
+		return isOther && strings.Contains(p.log(), "cannot connect to "+full.url+": server error")
+	})
+}
+
+func TestLoginWithoutAnAnswerIsNotReady(t *testing.T) {
+	t.Parallel()
+	s := startFake(t, plainInfo, nil)
+	p := start(t, Config{Servers: s.url, Heartbeat: heartbeat.Within(5 * time.Second)})
+	client := rawconn.Dial(t, p.url)
+	testenv.Must(t, client.Send(hello+"PING\r\n"))
+	server := s.accept(t)
+	awaitLine(t, server, "PING")
+	awaitLine(t, server, "PING") // the proxy's own, because the login is slow
+	client.Close()
+	p.awaitReady(t, http.StatusServiceUnavailable, "the client has given up")
+}
+
+func TestLameDuckThatClosesFirstKeepsItsCause(t *testing.T) {
+	t.Parallel()
+	s := startFake(t, plainInfo, nil)
+	p := start(t, Config{Servers: s.url})
+	_, server := s.login(t, p)
+	testenv.Must(t, server.Send("INFO {\"ldm\":true}\r\n"))
+	server.Close()
+	if e := p.events.Next(t, connection.EventLost); e.Loss.Cause != connection.CauseLameDuck {
+		t.Error(e)
 	}
 }

@@ -36,6 +36,9 @@ func (s *session) awaitStop() {
 		s.flushClient()
 		s.unsubscribe()
 		s.await(s.server.ping())
+		if s.client.unconfirmed() > 0 { // its acks and replies for the last messages
+			s.flushClient()
+		}
 	}
 	s.closeClient()
 }
@@ -69,7 +72,10 @@ func (s *session) flushClient() {
 // client closes. Other members of a queue group can get those.
 func (s *session) unsubscribe() {
 	var unsubs []byte
-	s.withSubs(func(subs *subscriptions) { unsubs = subs.unsubAll() })
+	s.withSubs(func(subs *subscriptions) {
+		unsubs = subs.unsubAll()
+		s.server.ownOKs.Add(int64(len(subs.bySID)))
+	})
 	_ = s.server.send(batch{data: unsubs}) // the reader finds out why the connection has ended
 }
 

@@ -2,13 +2,11 @@ package proxy
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
-	"strings"
 	"sync"
-	"time"
 
 	"vigil/connection"
+	"vigil/internal/client/liveness"
 	"vigil/internal/wait"
 	"vigil/internal/wire"
 )
@@ -60,14 +58,15 @@ func (s *session) awaitLoginPing() {
 }
 
 // relayServer passes the server's operations to the client, and returns the loss that has ended them.
-func (s *session) relayServer() *connection.Loss {
+// discarded counts the messages that came after the FIN of a stop.
+func (s *session) relayServer() (loss *connection.Loss, discarded int64) {
 	r := newRelay(s.server.peer, wire.FromBroker, &s.proxy.buffers)
 	defer r.release()
 	r.to, r.buf = s.client, append(r.buf, s.server.early...)
 	r.onSend = func(messages connection.Tally, err error) {
 		s.proxy.status.received.add(messages)
 		if err == errAfterFIN && s.proxy.shutdown.hasBegun() {
-			s.proxy.shutdown.undelivered.Add(messages.Messages)
+			discarded += messages.Messages
 		}
 		if r.lastKind != wire.Err {
 			s.fatalErr.Store(nil)
@@ -111,6 +110,9 @@ func (s *session) relayServer() *connection.Loss {
 			if refusesSubscription(lastErr) {
 				s.withSubs(func(subs *subscriptions) { subs.refusal = fmt.Errorf("a subscription was refused: %.200s", lastErr) })
 			}
+		case op.Kind == wire.OK && s.server.ownOKs.Load() > 0:
+			s.server.ownOKs.Add(-1)
+			r.drop()
 		case op.Kind == wire.Pong && !hasPong:
 			// The proxy's PINGs and INFO must follow this PONG. A server of a cluster sends an INFO after its first PONG,
 			// and nats.py receives nothing more if it reads an INFO before its own PONG.
@@ -128,19 +130,9 @@ func (s *session) relayServer() *connection.Loss {
 	if r.lastKind != wire.Err {
 		lastErr = ""
 	}
-	return lossOf(err, lastErr)
-}
-
-// endsConnection reports whether a server closes the connection after an -ERR with this text.
-func endsConnection(text string) bool {
-	isBadSubject := strings.HasPrefix(text, "Invalid") && strings.HasSuffix(text, "Subject")
-	return text != "" && !isBadSubject && !refusesSubscription(text) && !strings.HasPrefix(text, "Permissions Violation")
-}
-
-// refusesSubscription reports whether text is that of an -ERR for a SUB.
-func refusesSubscription(text string) bool {
-	text = strings.ToLower(text)
-	return strings.HasPrefix(text, "permissions violation for subscription") || strings.HasPrefix(text, "maximum subscriptions exceeded")
+	loss = lossOf(err, lastErr)
+	loss.Cause = liveness.CauseOfEnd(loss.Cause, s.server.inLameDuck.Load())
+	return loss, discarded
 }
 
 // handleInfo handles an INFO after the first.
@@ -162,15 +154,4 @@ func (s *session) handleInfo(arg []byte) error {
 		}
 	}
 	return nil
-}
-
-// lossOf returns the loss for the error that has ended a server's data. text is the -ERR at the end of that data, if any.
-func lossOf(err error, text string) *connection.Loss {
-	loss := &connection.Loss{Cause: connection.CauseOfError(err), At: time.Now(), Err: err}
-	if _, isParserErr := refusalOf(err); isParserErr || errors.Is(err, errBadInfo) {
-		loss.Cause = connection.CauseProtocol
-	} else if endsConnection(text) {
-		loss.Cause, loss.Text = connection.CauseServerError, fmt.Sprintf("%.200s", text)
-	}
-	return loss
 }

@@ -12,6 +12,7 @@ import (
 	"vigil/connection"
 	"vigil/heartbeat"
 	"vigil/internal/client/liveness"
+	"vigil/internal/client/sockerr"
 )
 
 // peer is a connection to a client or to a server.
@@ -173,6 +174,14 @@ func (p *peer) evidence() evidence {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return evidence{p.pongs.DeafFrom(liveness.Suspended() - p.suspendedBefore), p.pongs.RTT, p.sent.Minus(p.pings.confirmed), p.path, p.pings.answered > 0}
+}
+
+// wasReset reports whether the peer has closed its socket with unread data. The kernel reports that only once: to the read
+// that has ended with readErr, or to a write.
+func (p *peer) wasReset(readErr error) bool {
+	p.writeMu.Lock()
+	defer p.writeMu.Unlock()
+	return sockerr.IsReset(readErr) || sockerr.IsReset(p.writeErr)
 }
 
 // unconfirmed returns the number of messages that the peer may not have read.

@@ -134,6 +134,13 @@ func (l *serverList) markFailed(address string) {
 	l.failures[address] = l.failures[address].add(time.Now())
 }
 
+// hasFailedBefore reports whether an address has failed since its last login that worked.
+func (l *serverList) hasFailedBefore(address string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.failures[address].penalty > 0
+}
+
 // markServing records that a server answers a client, and not only with its INFO.
 func (l *serverList) markServing(address string) {
 	l.mu.Lock()

@@ -97,7 +97,7 @@ func (s *session) run() {
 			endSearch()
 		}
 	})
-	if s.server = s.proxy.dialer.find(search); s.server == nil {
+	if s.server = s.proxy.dialer.findWithRoom(search); s.server == nil {
 		_ = s.client.SetReadDeadline(time.Unix(1, 0)) // ends the first read
 		err := <-firstRead
 		if errors.Is(search.Err(), context.DeadlineExceeded) {
@@ -123,10 +123,11 @@ func (s *session) serve(input *relay, firstRead <-chan error) {
 	var (
 		loss       *connection.Loss
 		hasReadAll bool
+		discarded  int64
 	)
 	s.tasks.Go(func() {
-		loss = s.relayServer()
-		hasReadAll = loss.Cause == connection.CauseClosed && s.server.hasSentAll.Load() // with unread data, it would be a reset
+		loss, discarded = s.relayServer()
+		hasReadAll = loss.Text == "" && connection.CauseOfError(loss.Err) == connection.CauseClosed && s.server.hasSentAll.Load() // with unread data, it would be a reset
 		s.end(loss)
 		s.client.closeWrite()
 	})
@@ -137,15 +138,22 @@ func (s *session) serve(input *relay, firstRead <-chan error) {
 		s.proxy.status.hintAtTLS(*s.identity.Load(), time.Now())
 	}
 	login := s.end(s.announcedLoss())
-	if errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, net.ErrClosed) {
-		s.reportCutOff()
+	isCutOff := errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, net.ErrClosed) // it has not read up to the FIN
+	if isCutOff {
+		s.proxy.status.cutOff(*s.identity.Load(), s.began)
 	}
+	isStopping := s.proxy.shutdown.hasBegun()
 	isRefused := s.refuse(err) // first, because the end of the server's connection closes the client's
 	s.tasks.Go(s.server.closeWrite)
 	if isRefused {
 		s.discardInput()
 	}
 	s.tasks.Wait()
+	if isStopping && (isCutOff || s.client.wasReset(err)) {
+		s.proxy.shutdown.undelivered.Add(s.client.unconfirmed())
+	} else {
+		s.proxy.shutdown.undelivered.Add(discarded)
+	}
 	if login != nil && login.wasImpatient(s.server.evidence().hasPong, loss, time.Since(s.began)) {
 		s.proxy.dialer.servers.markServing(s.server.address)
 	}
@@ -167,14 +175,6 @@ func (s *session) deliverSpool() {
 	hasReadAll := s.server.spool.deliver(ctx) && s.server.hasSentAll.Load()
 	if !hasReadAll && s.proxy.shutdown.hasBegun() {
 		s.reportUnconfirmed()
-	}
-}
-
-// reportCutOff is called if the proxy closes a client that has not read up to the FIN.
-func (s *session) reportCutOff() {
-	s.proxy.status.cutOff(*s.identity.Load(), s.began)
-	if s.proxy.shutdown.hasBegun() {
-		s.proxy.shutdown.undelivered.Add(s.client.unconfirmed())
 	}
 }
 

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -258,10 +259,14 @@ func (st *status) end(s *session, loss *connection.Loss) *failedLogin {
 func (st *status) failLogin(s *session, loss *connection.Loss) *failedLogin {
 	id := *s.identity.Load()
 	login := &failedLogin{loss: loss, hasPinged: s.hasPinged.Load(), isMoving: st.absent.isMoving(id, s.server.address)}
+	hasWaited := loss == nil && login.hasPinged && time.Since(s.began) >= loginPingWait
+	if hasWaited {
+		loss = &connection.Loss{Cause: connection.CauseTimeout, At: time.Now(), Err: errors.New("the client has given up")}
+	}
 	if loss != nil {
 		st.emit(noteOf(id.String(), fmt.Sprintf("login at %s failed: %v", s.server.url, loss)))
 	}
-	if login.isRefusal() {
+	if login.isRefusal() || hasWaited {
 		st.failedLogins = cmp.Or(st.failedLogins, &connection.Status{State: connection.StateConnecting, Since: loss.At})
 		st.failedLogins.Server, st.failedLogins.Loss = s.server.url, loss
 		if loss.Text != "" {
@@ -301,7 +306,11 @@ func (st *status) forgetAbsent(now time.Time) {
 	st.missing.forget(now)
 	st.absent.forget(now, st.servers, func(id identity, g *gap) {
 		st.missing.add(id, now)
-		st.emit(noteOf(id.String(), fmt.Sprintf("the client has not reconnected, and has missed all messages since %s; let it reconnect without limit", g.outage.From.Format(time.TimeOnly))))
+		advice := "let it reconnect without limit"
+		if g.loss.Text != "" {
+			advice = fmt.Sprintf("its server had closed it with '%s'", g.loss.Text)
+		}
+		st.emit(noteOf(id.String(), fmt.Sprintf("the client has not reconnected, and has missed all messages since %s; %s", g.outage.From.Format(time.TimeOnly), advice)))
 		if n := g.server.unconfirmed(); n > 0 { // the EventLost lacks those that were published after it
 			st.emit(noteOf(id.String(), errUnconfirmed(n).Error()))
 		}

@@ -22,7 +22,7 @@ func stopWithBusyClient(t *testing.T) (p *running, client, server *rawconn.Conn)
 	testenv.Eventually(t, "relayed messages", func() bool { return p.Report().Stats.InMessages == 3 })
 	inBackground(func() { _ = p.stop() })
 	lines := awaitLine(t, server, "UNSUB 1") + awaitLine(t, server, "PING")
-	testenv.Must(t, server.Send(strings.Repeat("PONG\r\n", strings.Count(lines, "PING"))))
+	testenv.Must(t, server.Send("+OK\r\n"+strings.Repeat("PONG\r\n", strings.Count(lines, "PING"))))
 	answerPings(server)
 	return p, client, server
 }
@@ -41,16 +41,24 @@ func TestStopWaitsForABusyClient(t *testing.T) {
 
 func TestStopReportsUnreadMessages(t *testing.T) {
 	t.Parallel()
-	p, _, _ := stopWithBusyClient(t)
-	p.shutdown.abort()
-	p.wantStopErr = "3 messages may not have reached a client"
-	_ = p.stop() // the cleanup checks the result
+	for _, isKilled := range []bool{false, true} {
+		p, client, _ := stopWithBusyClient(t)
+		if isKilled {
+			client.Close()
+		} else {
+			p.shutdown.abort()
+		}
+		p.wantStopErr = "3 messages may not have reached a client"
+		_ = p.stop() // the cleanup checks the result
+	}
 }
 
 func TestStopReportsMessagesAfterTheFIN(t *testing.T) {
 	t.Parallel()
 	p, client, server := stopWithBusyClient(t)
-	countLines(client, "")
+	if n := countLines(client, "+OK"); n > 0 {
+		t.Error("the client got the answer to the proxy's UNSUB")
+	}
 	testenv.Must(t, server.Send(msg(10)))
 	client.Close()
 	p.wantStopErr = "1 message may not have reached a client"

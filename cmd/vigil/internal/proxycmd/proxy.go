@@ -47,7 +47,8 @@ The program logs in by itself, so the proxy needs no login. TLS ends at the prox
 the TLS settings, and remove them from the program. WebSocket is not supported.
 
 After SIGTERM, the proxy lets queued data leave for up to 25 s. It exits with 1 if the
-stop may have lost a message, in either direction.
+stop may have lost a message that was on its way, in either direction. Like any reconnect,
+the stop also ends open requests.
 
 Each flag has a variable, shown in brackets. A setting comes from the first of these that
 has it: the flag, its variable, a variable such as NATS_URL, the context.`,
@@ -82,6 +83,11 @@ func (f *proxyFlags) run(cmd *cobra.Command) error {
 	}
 	if cfg.Listen, err = listenAddress("--listen", f.listen); err != nil {
 		return err
+	}
+	if f.health != "" {
+		if f.health, err = listenAddress("--health", f.health); err != nil {
+			return err
+		}
 	}
 	if f.check {
 		return f.runCheck(cmd, cfg)
@@ -137,11 +143,7 @@ func (f *proxyFlags) listenForHealth() (net.Listener, error) {
 	if f.health == "" {
 		return nil, nil
 	}
-	address, err := listenAddress("--health", f.health)
-	if err != nil {
-		return nil, err
-	}
-	l, err := net.Listen("tcp", address)
+	l, err := net.Listen("tcp", f.health)
 	if err != nil {
 		return nil, fmt.Errorf("%w; pass another address with --health", err)
 	}
