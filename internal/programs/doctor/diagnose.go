@@ -19,7 +19,7 @@ type diagnosis struct {
 	targets map[string][]string // by account: the subjects with which the messages arrive there
 	gaps    []Gap               // found by the diagnosis, in addition to those of the snapshot
 	shares  []share             // results of the rules that have several
-	checked map[interest]bool   // by checkReach
+	checked map[string]bool     // by checkReach
 	owners  owners
 	matched int      // number of subscriptions that get the messages
 	streams []string // names of the streams that store the messages
@@ -37,7 +37,7 @@ func Diagnose(subject, account string, current, previous *Snapshot) Report {
 	d := diagnosis{subject: subject, account: account, current: current, previous: previous, report: Report{
 		Time: current.At, Subject: subject, Findings: []Finding{}, Subscribers: []Subscriber{}, Unseen: slices.Clone(current.Unseen),
 	}}
-	d.checked, d.owners = make(map[interest]bool), current.findOwners()
+	d.checked, d.owners = make(map[string]bool), current.findOwners()
 	d.checkServers()
 	if current.ConnectionLoss != "" {
 		// Without a connection, no server lists its clients. The finding below has the reason, so remove

@@ -43,6 +43,11 @@ type interest struct {
 	account, pattern string
 	subject          string // of the messages
 	leaf             *Leaf  // the connection that has subscribed for its clients; nil for other subscriptions
+	isRelay          bool   // it leads to a server in the snapshot, perhaps back to the publisher
+	queue            string
+	// membersAt has the IDs of the servers with a member of the queue group. A message needs to reach only one of them.
+	// That is not so for a guard: while its first server answers, it delivers only the messages from there.
+	membersAt []string
 }
 
 // barrier is a reason why messages from another server may not reach a subscription.
@@ -106,7 +111,7 @@ func (s *Snapshot) server(id string) *Server {
 
 // barrierTo returns the worst barrier that the monitoring shows, or nil. previous may be nil.
 func (s *Snapshot) barrierTo(in interest, previous *Snapshot) *barrier {
-	return cmp.Or(s.split(in.server), s.routeDenial(in), s.stalledRoute(in.server, previous), s.missingPath(in))
+	return cmp.Or(s.split(in), s.routeDenial(in), s.stalledRoute(in.server, previous), s.missingPath(in))
 }
 
 // isLoneSeed reports whether s listens for routes, but neither has nor dials any. Its peers may be cut off. But many single
@@ -115,12 +120,14 @@ func (s *Server) isLoneSeed() bool {
 	return s.config.Port != 0 && len(s.config.Routes) == 0 && s.answeredRoutez && len(s.Peers) == 0
 }
 
-// split returns a barrier if a running server has lost its route or gateway to the server to.
-func (s *Snapshot) split(to *Server) *barrier {
+// split returns a barrier if a running server has lost its route or gateway to the subscription's server.
+func (s *Snapshot) split(in interest) *barrier {
+	to := in.server
 	for i := range s.Servers {
 		from := &s.Servers[i]
 		needsGateway := slices.Contains(from.links.gateways, remoteGateway{to.cluster}) || slices.Contains(to.links.gateways, remoteGateway{from.cluster})
 		switch {
+		case slices.Contains(in.membersAt, from.ID), slices.ContainsFunc(in.membersAt, from.hasRoute):
 		case from.lacksRoute(to):
 			return &barrier{Critical, from.label(), "there is no route between these servers", checkNetwork}
 		case needsGateway && from.lacksGateway(to.cluster):
@@ -137,7 +144,10 @@ func (s *Snapshot) routeDenial(in interest) *barrier {
 	imports := in.server.links.routes.Import
 	for _, peer := range in.server.Peers {
 		from := shortServerName(cmp.Or(peer.Name, peer.ID))
+		// A server that knows a remote member of a queue group may choose it, and then drop the message.
+		mayChoose := imports.allowsAll(in.pattern) && peer.Export.allowsAll(in.pattern)
 		switch {
+		case slices.Contains(in.membersAt, peer.ID) && !mayChoose:
 		case !imports.allowsAll(in.pattern): // only the exporting server filters single messages
 			return &barrier{Unknown, from, "the route permissions of " + in.server.label() + " do not import them", remedy}
 		case !peer.Export.allowsAll(in.pattern), peer.Export.denial(in.subject, "") != "":
@@ -189,6 +199,9 @@ func (s *Snapshot) missingPath(in interest) *barrier {
 		return nil
 	}
 	reached := []*Server{in.server}
+	for _, id := range in.membersAt {
+		reached = append(reached, s.server(id))
+	}
 	for i := 0; i < len(reached); i++ { // reached grows
 		for k := range s.Servers {
 			if from := &s.Servers[k]; !slices.Contains(reached, from) && s.mayPass(from, reached[i], in) {

@@ -13,13 +13,14 @@ import (
 // checkReach reports a barrier between a possible publisher and the subscription of who. sub is nil for a stream.
 // Equal subscriptions at one server get one finding.
 func (d *diagnosis) checkReach(who string, in interest, sub *Subscriber) {
-	if d.checked[in] {
+	key := fmt.Sprintf("%q %q %q %q %p %q", in.server.ID, in.account, in.pattern, in.queue, in.leaf, in.membersAt)
+	if d.checked[key] {
 		return
 	}
-	d.checked[in] = true
+	d.checked[key] = true
 	b := d.current.barrierTo(in, d.previous)
 	if b == nil && sub != nil {
-		b = d.tracedBarrier(in, sub.Queue)
+		b = d.tracedBarrier(in)
 	}
 	if b == nil {
 		return
@@ -42,7 +43,7 @@ func (d *diagnosis) checkStreamReach() {
 			}
 			for _, pattern := range stream.Config.Subjects {
 				if subject := d.arrivesAs(stream.Account, pattern); subject != "" {
-					d.checkReach("stream "+printable(stream.name()), interest{server, stream.Account, pattern, subject, nil}, nil)
+					d.checkReach("stream "+printable(stream.name()), interest{server: server, account: stream.Account, pattern: pattern, subject: subject}, nil)
 				}
 			}
 		}
@@ -50,15 +51,15 @@ func (d *diagnosis) checkStreamReach() {
 }
 
 // tracedBarrier returns a barrier if the doctor's server has not passed the traced message on to the subscription's server.
-func (d *diagnosis) tracedBarrier(in interest, queue string) *barrier {
+func (d *diagnosis) tracedBarrier(in interest) *barrier {
 	t := d.current.Trace
-	if t == nil || t.serverID == in.server.ID || !overlap(in.pattern, cmp.Or(t.MappedTo, d.subject)) {
+	if t == nil || in.isRelay || t.serverID == in.server.ID || !overlap(in.pattern, cmp.Or(t.MappedTo, d.subject)) {
 		return nil
 	}
 	isPassed := t.leavesCluster || len(t.routes) > 0 // a peer may have the leaf connection
 	switch {
-	case queue != "": // the server chooses one member
-		isPassed = isPassed || slices.Contains(t.queues, queue)
+	case in.queue != "": // the server chooses one member
+		isPassed = isPassed || slices.Contains(t.queues, in.queue)
 	case t.cluster != "" && t.cluster == in.server.config.Name:
 		isPassed = slices.Contains(t.routes, in.server.Name)
 	}

@@ -51,47 +51,98 @@ type placed struct {
 }
 
 // pairGuards returns the first connection for each second one of a guard. The mark does not name it, so equal replicas on
-// one machine may get each other's. Their number is right in any case.
+// one machine may get each other's.
 func (s *Snapshot) pairGuards() map[*Client]*Client {
 	var seconds []placed
-	firsts := make(map[program][]placed)
+	p := pairing{make(map[program][]placed), make(map[clientSubject]bool), make(map[*Client]placed)}
 	for _, server := range s.Servers {
 		for i := range server.Clients {
 			c := placed{&server.Clients[i], server.ID}
 			if len(c.Subs) > 0 && wire.IsSecondSID(c.Subs[0].SID) {
 				seconds = append(seconds, c)
-				continue
-			}
-			for _, sub := range c.Subs {
-				if p := c.program(sub.Subject); sub.Queue == "" {
-					firsts[p] = append(firsts[p], c)
-				}
+			} else {
+				p.addFirst(c)
 			}
 		}
 	}
-	pairs, isTaken := make(map[*Client]*Client), make(map[*Client]bool)
+	pairs, tried := make(map[*Client]*Client), make(map[*Client]bool)
+	hasSurvivor := make(map[*Client]bool) // closed first connections with an open second one
 	for _, second := range seconds {
-		isOpen := second.Stop == nil // a first connection has one open second, and any number of closed ones
-		first := bestFirst(firsts[second.program(second.Subs[0].Subject)], second, func(c placed) bool { return !isOpen || !isTaken[c.Client] })
-		if first != nil {
-			pairs[second.Client], isTaken[first] = first, isTaken[first] || isOpen
+		if second.Stop == nil {
+			isAssigned := p.assign(second, tried)
+			if isAssigned {
+				clear(tried) // only now can the failed attempts have another result
+				continue
+			}
 		}
+		// The guard may have lost one of its connections, and still have the other.
+		firsts := p.candidates(second)
+		isOther := func(first placed) bool {
+			return (first.Stop == nil) != (second.Stop == nil) && !hasSurvivor[first.Client]
+		}
+		if i := slices.IndexFunc(firsts, isOther); i >= 0 {
+			pairs[second.Client] = firsts[i].Client
+			hasSurvivor[firsts[i].Client] = second.Stop == nil
+		}
+	}
+	for first, second := range p.secondOf {
+		pairs[second.Client] = first
 	}
 	return pairs
 }
 
-// bestFirst prefers a connection that is open, and at another server. It returns nil if none is free.
-func bestFirst(candidates []placed, second placed, isFree func(placed) bool) *Client {
-	for _, fits := range []func(placed) bool{
-		func(c placed) bool { return c.Stop == nil && c.server != second.server && isFree(c) },
-		func(c placed) bool { return c.Stop == nil && isFree(c) },
-		isFree,
-	} {
-		if i := slices.IndexFunc(candidates, fits); i >= 0 {
-			return candidates[i].Client
+// pairing finds as many pairs of open connections as possible.
+type pairing struct {
+	firsts       map[program][]placed
+	isSubscribed map[clientSubject]bool
+	secondOf     map[*Client]placed
+}
+
+type clientSubject struct {
+	client  *Client
+	subject string
+}
+
+func (p pairing) addFirst(c placed) {
+	for _, sub := range c.Subs {
+		if key := c.program(sub.Subject); sub.Queue == "" {
+			p.firsts[key] = append(p.firsts[key], c)
+			p.isSubscribed[clientSubject{c.Client, sub.Subject}] = true
 		}
 	}
-	return nil
+}
+
+func (p pairing) candidates(second placed) []placed {
+	return p.firsts[second.program(second.Subs[0].Subject)]
+}
+
+// fits reports whether first is open, is at another server, and has all subjects of second.
+func (p pairing) fits(first, second placed) bool {
+	isMissing := func(sub Subscription) bool { return !p.isSubscribed[clientSubject{first.Client, sub.Subject}] }
+	return first.Stop == nil && first.server != second.server && !slices.ContainsFunc(second.Subs, isMissing)
+}
+
+// assign gives second a first connection. If none is free, it moves other second connections to make one free. tried has the
+// first connections for which that was attempted.
+func (p pairing) assign(second placed, tried map[*Client]bool) bool {
+	for _, first := range p.candidates(second) {
+		if _, isTaken := p.secondOf[first.Client]; !isTaken && p.fits(first, second) {
+			p.secondOf[first.Client] = second
+			return true
+		}
+	}
+	for _, first := range p.candidates(second) {
+		if tried[first.Client] || !p.fits(first, second) {
+			continue
+		}
+		tried[first.Client] = true
+		isFree := p.assign(p.secondOf[first.Client], tried)
+		if isFree {
+			p.secondOf[first.Client] = second
+			return true
+		}
+	}
+	return false
 }
 
 // earliest returns the end of the chain of marks that begins at key, and shortens the chain.

@@ -80,12 +80,10 @@ func (d *diagnosis) listSubscribers(found []subscribed) {
 	slices.SortStableFunc(found, func(a, b subscribed) int {
 		return cmp.Compare(slices.Index(states, b.state), slices.Index(states, a.state))
 	})
+	servers := d.serversOfGroups(found)
+	hasEndpoint := slices.ContainsFunc(found, func(conn subscribed) bool { return !d.isRelay(conn) })
 	for _, conn := range found {
-		leaf := conn.server.leafOf(conn.client)
-		isBehindLeaf := func(other subscribed) bool {
-			return other.server.Name == leaf.Name && other.server.leafOf(other.client) == nil
-		}
-		if leaf != nil && slices.ContainsFunc(found, isBehindLeaf) { // the list has the subscribers themselves
+		if hasEndpoint && d.isRelay(conn) { // the list has the subscribers themselves
 			d.checkState(conn, false)
 			continue
 		}
@@ -93,7 +91,10 @@ func (d *diagnosis) listSubscribers(found []subscribed) {
 		for _, sub := range conn.matching {
 			sub.State = conn.state
 			d.checkDenial(conn.server, conn.client, &sub)
-			d.checkReach(conn.client.name(), interest{conn.server, sub.Account, sub.Subject, d.arrivesAs(sub.Account, sub.Subject), leaf}, &sub)
+			d.checkReach(conn.client.name(), interest{
+				server: conn.server, account: sub.Account, pattern: sub.Subject, subject: d.arrivesAs(sub.Account, sub.Subject),
+				leaf: conn.server.leafOf(conn.client), isRelay: d.isRelay(conn), queue: sub.Queue, membersAt: servers[sub.group()],
+			}, &sub)
 			k := key{d.owners[conn.client], sub.Subject, sub.Queue}
 			if listed := single[k]; len(listed) > 0 && d.report.Subscribers[listed[0]].Server != sub.Server {
 				first := &d.report.Subscribers[listed[0]]
@@ -107,6 +108,45 @@ func (d *diagnosis) listSubscribers(found []subscribed) {
 		d.checkState(conn, isCovered)
 	}
 	d.matched = len(d.report.Subscribers)
+}
+
+// isRelay reports whether conn is a leaf connection to a server whose own clients were checked.
+func (d *diagnosis) isRelay(conn subscribed) bool {
+	leaf := conn.server.leafOf(conn.client)
+	if leaf == nil && conn.client.Kind != leafKind {
+		return false
+	}
+	isChecked := func(c Client) bool { return len(d.targets[c.account()]) > 0 } // the account may have another name there
+	leadsBack := func(c Client) bool { return c.Kind == leafKind && c.Stop == nil && c.Name == conn.server.Name }
+	return slices.ContainsFunc(d.current.Servers, func(s Server) bool {
+		switch {
+		case leaf != nil:
+			return s.Name == leaf.Name && slices.ContainsFunc(s.Clients, isChecked)
+		case conn.client.Name != "": // an ordinary user sees only the clients, and only the hub's end has a name
+			return s.Name == conn.client.Name && slices.ContainsFunc(s.Clients, isChecked)
+		}
+		return slices.ContainsFunc(s.Clients, leadsBack)
+	})
+}
+
+// leafKind is the Kind of a leaf connection in a list of clients.
+const leafKind = "Leafnode"
+
+type queueGroup struct{ account, subject, name string }
+
+func (s Subscriber) group() queueGroup { return queueGroup{s.Account, s.Subject, s.Queue} }
+
+// serversOfGroups returns the IDs of the servers at which each queue group has a member.
+func (d *diagnosis) serversOfGroups(found []subscribed) map[queueGroup][]string {
+	servers := make(map[queueGroup][]string)
+	for _, conn := range found {
+		for _, sub := range conn.matching {
+			if g := sub.group(); g.name != "" && !d.isRelay(conn) && !slices.Contains(servers[g], conn.server.ID) {
+				servers[g] = append(servers[g], conn.server.ID)
+			}
+		}
+	}
+	return servers
 }
 
 // checkState reports a connection that is deaf, stuck or slow. isCovered means that another connection of the client
