@@ -92,8 +92,8 @@ func checkArchive(t *testing.T, dist shell) {
 	if status := cmd.ProcessState.ExitCode(); status != 0 && (status != 1 || !lateDetection.Match(stderr.Bytes())) {
 		t.Fatalf("%v, standard error: %s", err, &stderr)
 	}
-	if lines := strings.Count(string(out), `"run_id"`); lines != 10 {
-		t.Errorf("the incident has %d results, want 5 clients at 2 brokers:\n%s%s", lines, out, &stderr)
+	if lines := strings.Count(string(out), `"run_id"`); lines != 12 {
+		t.Errorf("the incident has %d results, want 7 clients at nats-server and 5 at Vigil's broker:\n%s%s", lines, out, &stderr)
 	}
 	if left, err := os.ReadDir(empty); err != nil || len(left) > 0 {
 		t.Errorf("the lab left %v in its directory (%v)", left, err)

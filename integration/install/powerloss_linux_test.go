@@ -50,9 +50,12 @@ func checkPowerLoss(t *testing.T, clone shell) {
 	if log := m.run(t, "/", output); strings.Count(log, "reconnected to") != 1 {
 		t.Errorf("want one reconnect:\n%s", log)
 	}
-	m.run(t, "/", "curl --fail http://127.0.0.1:8223/readyz; systemctl stop vigil-proxy example")
+	m.run(t, "/", "curl --fail http://127.0.0.1:8223/readyz")
+
+	// One transaction stops both units, as at a shutdown. "systemctl stop A B" has two, and so does not wait for After=.
+	m.run(t, "/", `systemd-run -p Type=oneshot -p "Conflicts=vigil-proxy.service example.service" -p After=vigil-proxy.service true`)
 	m.await(t, output+" | grep -x drained")
-	m.run(t, "/", "! systemctl is-failed vigil-proxy example")
+	m.run(t, "/", `test "$(systemctl is-active vigil-proxy example | uniq)" = inactive`)
 	t.Log(m.run(t, "/", "journalctl --output cat -u vigil-proxy; "+output+" | grep -C2 ^reconnected"))
 }
 

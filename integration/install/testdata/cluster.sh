@@ -15,7 +15,7 @@ for i in 1 2 3; do
 	ip -n n$i link set lo up
 done
 for name in n1 n2 n3; do
-	systemd-run --unit $name nsenter --net=/run/netns/$name /clone/bin/nats-server --name=$name --http_port=8222 \
+	systemd-run --unit $name nsenter --net=/run/netns/$name /clone/bin/nats-server --name=$name --http_port=8222 --log=/var/$name.log \
 		--cluster_name=example --cluster=nats://0.0.0.0:6222 --routes=nats://n1:6222,nats://n2:6222,nats://n3:6222
 done
 for name in n1 n2 n3; do
