@@ -173,7 +173,7 @@ func serve(cmd *cobra.Command, flags *brokerFlags, config *brokerConfig, log *br
 	_, port, _ := net.SplitHostPort(s.Addr().String())
 	log.notice("Listening for client connections on " + net.JoinHostPort(config.WithDefaults().Host, port))
 	log.notice("Server is ready")
-	if err := notifyReady(); err != nil {
+	if err := cli.NotifyReady(); err != nil {
 		log.notice("could not notify systemd that the broker is ready: " + err.Error())
 	}
 	return s.handleSignals(cmd.Context(), lameDuck, reload, reopen)

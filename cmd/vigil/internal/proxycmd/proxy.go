@@ -107,6 +107,9 @@ func (f *proxyFlags) run(cmd *cobra.Command) error {
 		f.PrintNote(time.Now(), fmt.Sprintf("health checks and metrics at http://%s", healthListener.Addr()))
 	}
 	f.printAddress(cmd, p.Addr(), servers.TLS != nil && (len(servers.TLS.Certificates) > 0 || servers.TLS.GetClientCertificate != nil))
+	if err := cli.NotifyReady(); err != nil {
+		f.PrintNote(time.Now(), "cannot notify systemd: "+err.Error())
+	}
 	return p.Serve(cmd.Context())
 }
 

@@ -1,13 +1,13 @@
-package brokercmd
+package cli
 
 import (
 	"net"
 	"os"
 )
 
-// notifyReady tells systemd that the broker accepts clients. It does nothing unless systemd started
-// the broker as a service with Type=notify.
-func notifyReady() error {
+// NotifyReady tells systemd that the program accepts clients. It does nothing unless systemd started
+// the program as a service with Type=notify.
+func NotifyReady() error {
 	socket := os.Getenv("NOTIFY_SOCKET")
 	if socket == "" {
 		return nil
