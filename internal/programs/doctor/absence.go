@@ -65,18 +65,15 @@ func (d *diagnosis) findGaps() []Gap {
 	if s.OwnAccountOnly && d.account != s.Account {
 		return []Gap{{"the clients of that account", seeAllAccounts}}
 	}
-	if probe != nil && probe.Nobody || s.Trace != nil && len(s.Trace.Receivers) == 0 {
+	if probe != nil && probe.Nobody || s.TracesEndNowhere() {
 		return nil // the server itself has found no receiver
 	}
 	gaps := slices.Concat(s.Gaps, d.gaps, d.leafGaps(), d.subscriptionGaps())
-	if len(d.streams) == 0 && (probe != nil || s.Trace != nil) {
-		receiver := "the receiver of the probe message"
-		if s.Trace != nil {
-			receiver = s.Trace.Receivers[0]
-		}
+	if len(d.streams) == 0 && (probe != nil || len(s.Traces) > 0) {
+		receiver := cmp.Or(s.tracedReceiver(), "the receiver of the probe message")
 		return append(gaps, Gap{receiver, seeAllAccounts})
 	}
-	if s.OwnAccountOnly && s.Trace == nil {
+	if s.OwnAccountOnly && len(s.Traces) == 0 {
 		if s.Account != globalAccount { // the global account has no imports or exports
 			gaps = append(gaps, Gap{"whether the messages pass to another account", seeAllAccounts + "; or use --probe"})
 		}

@@ -262,3 +262,26 @@ func (s *Server) leafOf(c *Client) *Leaf {
 	}
 	return nil
 }
+
+// namesAt returns the names that account may have at server. A leaf connection can join accounts with different names,
+// and each server reports only its own. A name that both ends have counts as one account.
+func (s *Snapshot) namesAt(server *Server, account string) (names []string) {
+	for _, leaf := range server.Leafs {
+		i := slices.IndexFunc(s.Servers, func(other Server) bool { return other.Name == leaf.Name })
+		if i < 0 {
+			continue
+		}
+		other := &s.Servers[i]
+		if other.hasLeaf(server, account) && !server.hasLeaf(other, account) && !other.hasLeaf(server, leaf.Account) {
+			names = append(names, leaf.Account)
+		}
+	}
+	if len(names) == 0 {
+		return []string{account}
+	}
+	return names
+}
+
+func (s *Server) hasLeaf(other *Server, account string) bool {
+	return slices.ContainsFunc(s.Leafs, func(leaf Leaf) bool { return leaf.Name == other.Name && leaf.Account == account })
+}

@@ -79,7 +79,8 @@ func (d *diagnosis) subscribeFinding(isSubscribed bool) Finding {
 
 // checkDenial reports a subscription that the server has accepted, but for which it drops the messages.
 func (d *diagnosis) checkDenial(server *Server, c *Client, sub *Subscriber) {
-	subject, trace := d.arrivesAs(c.account(), sub.Subject), d.current.Trace
+	subject := d.arrivesAs(c.account(), sub.Subject)
+	isDenied := func(t Trace) bool { return t.serverID == server.ID && slices.Contains(t.denied, c.CID) }
 	f := Finding{Level: Critical, Kind: kindForbidden, Client: sub, Remedy: "change its permissions",
 		Text: fmt.Sprintf("%s is subscribed, but has no permission to receive %s: ", c.name(), printable(subject))}
 	inJWT := (&Subjects{Deny: c.deniedByJWT()}).denial(subject, sub.Queue)
@@ -90,7 +91,7 @@ func (d *diagnosis) checkDenial(server *Server, c *Client, sub *Subscriber) {
 		f.Text, f.Remedy = f.Text+"its JWT denies "+describeEntries(inJWT), "change the permissions in its JWT"
 	case isForGroup(ofUser) && c.User == d.current.userName() && d.inAccount(c): // checkPermissions reports the other entries
 		f.Text += describeEntries(ofUser) + " is denied"
-	case trace != nil && trace.serverID == server.ID && slices.Contains(trace.denied, c.CID):
+	case slices.ContainsFunc(d.current.Traces, isDenied):
 		f.Text += "the server has denied it a traced message"
 	case inJWT != "":
 		f.Level, f.Text = Unknown, f.Text+"its JWT denies "+describeEntries(inJWT)+"; an older server may still deliver it"

@@ -39,7 +39,7 @@ const (
 	// because nats-server 2.9 sorts the accounts only from the second page on.
 	maxStreamAccounts = 1 << 20
 	// maxAccounts is the maximum number of accounts whose imports and mappings the doctor reads. Each
-	// needs a request, of which accountRequests run at a time.
+	// needs a request, of which accountRequests run at a time at each server.
 	maxAccounts     = 256
 	accountRequests = 8
 )
@@ -169,26 +169,35 @@ func (s *Snapshot) QueryAccounts(ctx context.Context, account string) {
 	inUse := s.accountsInUse()
 	rank := func(name string) int { return slices.Index([]bool{name == account, inUse[name], true}, true) }
 	names := slices.SortedFunc(maps.Keys(servers), func(a, b string) int { return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a, b)) })
-	answers := make([]struct {
-		Detail *Account `json:"account_detail"`
-	}, len(names))
+	matters := func(name string) bool { return name == account || inUse[name] }
+	wanted := make(map[*Server][]string)
+	for _, name := range names[:min(len(names), maxAccounts)] {
+		if !matters(name) { // otherwise the diagnosis compares the mappings of all servers
+			servers[name] = servers[name][:1]
+		}
+		for _, server := range servers[name] {
+			wanted[server] = append(wanted[server], name)
+		}
+	}
 	var queries sync.WaitGroup
-	for first := range accountRequests {
-		// Ends when its answers have arrived or ctx is done; QueryAccounts waits for it below.
-		queries.Go(func() {
-			for i := first; i < min(len(names), maxAccounts); i += accountRequests {
-				// After an error, Detail is nil. The loop below counts these accounts.
-				_, _ = servers[names[i]].query(ctx, request{"accountz", map[string]any{"account": names[i]}}, &answers[i])
-			}
-		})
+	for server, names := range wanted {
+		// Ends with ctx at the latest; QueryAccounts waits for it below.
+		queries.Go(func() { server.queryAccounts(ctx, names) })
 	}
 	queries.Wait()
 	s.Accounts = make(map[string]Account)
 	missing := 0
-	for i, name := range names {
-		if detail := answers[i].Detail; detail != nil {
-			s.Accounts[name] = *detail
-		} else if account == "" || name == account || inUse[name] {
+	for _, name := range names {
+		isComplete := true
+		for _, server := range servers[name] {
+			switch detail := server.accounts[name]; {
+			case detail == nil:
+				isComplete = false
+			case len(detail.Mappings) >= len(s.Accounts[name].Mappings): // a hub also lists a global account that it does not use
+				s.Accounts[name] = *detail
+			}
+		}
+		if !isComplete && (account == "" || matters(name)) {
 			missing++
 		}
 	}
@@ -200,10 +209,32 @@ func (s *Snapshot) QueryAccounts(ctx context.Context, account string) {
 	}
 }
 
-// listAccounts returns the names of the accounts, each with a server that knows it. A server loads an account
+// queryAccounts sets s.accounts.
+func (s *Server) queryAccounts(ctx context.Context, names []string) {
+	answers := make([]struct {
+		Detail *Account `json:"account_detail"`
+	}, len(names))
+	var queries sync.WaitGroup
+	for first := range accountRequests {
+		// Ends when its answers have arrived or ctx is done; queryAccounts waits for it below.
+		queries.Go(func() {
+			for i := first; i < len(names); i += accountRequests {
+				// After an error, Detail is nil. QueryAccounts counts these accounts.
+				_, _ = s.query(ctx, request{"accountz", map[string]any{"account": names[i]}}, &answers[i])
+			}
+		})
+	}
+	queries.Wait()
+	s.accounts = make(map[string]*Account)
+	for i, name := range names {
+		s.accounts[name] = answers[i].Detail
+	}
+}
+
+// listAccounts returns the names of the accounts, each with the servers that know it. A server loads an account
 // with a JWT only when it needs it.
-func (s *Snapshot) listAccounts(ctx context.Context) map[string]*Server {
-	servers := make(map[string]*Server)
+func (s *Snapshot) listAccounts(ctx context.Context) map[string][]*Server {
+	servers := make(map[string][]*Server)
 	for i := range s.Servers {
 		server := &s.Servers[i]
 		if server.query == nil {
@@ -216,7 +247,7 @@ func (s *Snapshot) listAccounts(ctx context.Context) map[string]*Server {
 			s.addGap(fmt.Sprintf("the accounts of %s (%v)", shortServerName(server.Name), err), tryAgain)
 		}
 		for _, name := range list.Names {
-			servers[name] = server
+			servers[name] = append(servers[name], server)
 		}
 	}
 	return servers

@@ -129,9 +129,6 @@ func (s *Snapshot) noteUnseenServers() {
 		what = fmt.Sprintf("whether a server of the cluster is missing or has restarted (%s answered: %s)", units.Count(len(names), "server"), listNames(names))
 	}
 	s.Unseen = append(s.Unseen, what+"; "+seeAllAccounts)
-	if s.InCluster {
-		s.Unseen = append(s.Unseen, "whether route permissions stop messages that are published at another server; "+seeAllAccounts)
-	}
 }
 
 // label returns the server's name for a text.

@@ -31,7 +31,8 @@ type Snapshot struct {
 	OwnAccountOnly, InCluster bool
 	// Accounts are the imports and mappings, by account. It is nil if they were not queried.
 	Accounts map[string]Account
-	Trace    *Trace // nil without one
+	// Traces has one trace for each server and each result of a mapping. Those of the doctor's own server come first.
+	Traces []Trace
 	// Refused is the server's error for a subscription to the subject, "" if it is allowed.
 	Refused string
 	Probe   *Probe // the result of --probe, nil without it
@@ -68,10 +69,11 @@ type Server struct {
 	monitorHost    string        // the host in its monitoring URL, "" without one
 	staleAfter     time.Duration // after which ping_interval and ping_max close a stale connection, 0 if unknown
 	systemAccount  string
-	cluster        string            // the name of its gateway
-	gateways       map[string]string // by the name of another cluster: the ID of the server to which it is connected
-	query          querier           // nil if the server answers no monitoring requests
-	gaps           []Gap             // questions that it did not answer
+	cluster        string              // the name of its gateway
+	gateways       map[string]string   // by the name of another cluster: the ID of the server to which it is connected
+	accounts       map[string]*Account // by name; nil if the rules were not read at this server
+	query          querier             // nil if the server answers no monitoring requests
+	gaps           []Gap               // questions that it did not answer
 }
 
 // Client is an open or closed connection.

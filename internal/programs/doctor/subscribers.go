@@ -42,6 +42,7 @@ func (d *diagnosis) checkSubscribers() {
 				accounts[client.account()] = true
 				state, why := stateOf(server, client, d.compareWithPrevious(server, client))
 				found = append(found, subscribed{server, client, matching, state, why})
+			case len(sameSubject) > 0 && d.isRelay(subscribed{server: server, client: client}): // a server subscribes to the subjects that it maps
 			case len(sameSubject) > 0 && !d.inAccount(client):
 				d.add(Finding{Kind: kindAccount, Client: &sameSubject[0],
 					Text:   fmt.Sprintf("%s is subscribed in another account, %s", client.name(), printable(client.account())),

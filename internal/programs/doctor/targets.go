@@ -18,13 +18,6 @@ type Account struct {
 	Imports  []Import                 `json:"imports"`
 }
 
-// Destination is a new subject of a mapping.
-type Destination struct {
-	Subject string `json:"subject"`
-	Weight  int    `json:"weight"`  // in percent; nats-server includes the weights of the earlier destinations
-	Cluster string `json:"cluster"` // the mapping is only for this cluster; "" for all
-}
-
 // Import is a subject of another account. The messages of a stream import come from that account. The
 // requests of a service import go there.
 type Import struct {
@@ -89,6 +82,8 @@ func (s *Snapshot) accountsInUse() map[string]bool {
 	return accounts
 }
 
+const completeWeights = "unless that is intended, make its weights add up to 100%"
+
 // mapped returns the subjects that messages to published have after the mappings of account.
 func (d *diagnosis) mapped(account, published string) (subjects []string) {
 	report := func(subject string) {
@@ -97,8 +92,13 @@ func (d *diagnosis) mapped(account, published string) (subjects []string) {
 				Remedy: "subscribers and streams need the new subject"})
 		}
 	}
-	if t := d.current.Trace; t != nil && t.MappedTo != "" {
-		report(t.MappedTo) // other messages may keep their subject
+	for _, t := range d.current.Traces {
+		if t.MappedTo != "" {
+			report(t.MappedTo) // other messages may keep their subject
+		}
+	}
+	if variants := d.current.mappingVariants(account, published); len(variants) > 1 {
+		return d.reportVariants(published, variants)
 	}
 	mappings, replaced := d.current.Accounts[account].Mappings, false
 	sources := slices.DeleteFunc(slices.Sorted(maps.Keys(mappings)), func(from string) bool { return !overlap(from, published) })
@@ -117,7 +117,7 @@ func (d *diagnosis) mapped(account, published string) (subjects []string) {
 			d.addShares(account, published, from, to.Subject, doubt, doubt != "" || len(mappings[from]) > 1)
 		}
 		if weight > 0 && weight < 100 {
-			d.addOnce(Finding{Level: Warning, Kind: kindMapping, Remedy: "unless that is intended, make its weights add up to 100%",
+			d.addOnce(Finding{Level: Warning, Kind: kindMapping, Remedy: completeWeights,
 				Text: fmt.Sprintf("the mapping of %s%s drops %d%% of the messages", printable(from), accountSuffix(account), 100-weight)})
 		}
 		replaced = replaced || len(mappings[from]) > 0 && covers(from, published)
@@ -189,4 +189,34 @@ func (d *diagnosis) rename(account, subject, from, to string) string {
 		d.shares = append(d.shares, share{account: account, subject: anyOrder, doubt: unknownResult(from, to), isVague: true})
 	}
 	return renamed
+}
+
+// mappingVariants returns the different ways in which the servers map published.
+func (s *Snapshot) mappingVariants(account, published string) (variants []variant) {
+	for i := range s.Servers {
+		server := &s.Servers[i]
+		for _, name := range s.namesAt(server, account) {
+			if server.accounts[name] == nil {
+				continue
+			}
+			v := newVariant(server.label(), server.accounts[name].Mappings, published)
+			if !slices.ContainsFunc(variants, func(known variant) bool { return slices.Equal(known.rules, v.rules) }) {
+				variants = append(variants, v)
+			}
+		}
+	}
+	return variants
+}
+
+// reportVariants reports that the servers differ, and returns all subjects that the messages may get.
+func (d *diagnosis) reportVariants(published string, variants []variant) []string {
+	d.addOnce(Finding{Level: Unknown, Kind: kindMapping, Remedy: "compare their mappings; or " + traceFromPublisher,
+		Text: fmt.Sprintf("%s and %s have different mappings for %s: the result depends on the publisher's server",
+			variants[0].server, variants[1].server, printable(published))})
+	d.gaps = append(d.gaps, Gap{"which mappings apply", traceFromPublisher}) // a message may pass several of them
+	subjects := []string{published}
+	for _, v := range variants {
+		subjects = append(subjects, v.subjects...)
+	}
+	return subjects
 }

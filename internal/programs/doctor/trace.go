@@ -12,16 +12,21 @@ import (
 // Trace is a server's answer to the question where a message to the subject would go. The server does not
 // deliver that message. Any user who may publish to the subject can ask, from nats-server 2.11 on.
 type Trace struct {
-	MappedTo  string   // the subject after a mapping; "" without one
+	IsMapped  bool     // a mapping has matched, even if it has kept the subject
+	MappedTo  string   // the subject after a mapping; "" without one, or if it has dropped the message
 	Receivers []string // each completes "the doctor could not see …"
 
 	serverID, serverName, cluster string // of the server that has traced the message
+	account                       string // of the publisher
 
 	routes        []string // names of the peers that would get it
 	queues        []string // groups with a member at this server that would get it
 	denied        []uint64 // clients whose permissions deny it
 	leavesCluster bool     // a gateway or leaf connection would get it
 }
+
+// isDropped reports whether a mapping has dropped the message.
+func (t *Trace) isDropped() bool { return t.IsMapped && t.MappedTo == "" }
 
 // Kinds of connections in a trace.
 const (
@@ -64,9 +69,10 @@ func ParseTrace(data []byte) (*Trace, error) {
 		case e.Type == "in" && e.Error != "":
 			return nil, fmt.Errorf("doctor: trace a message: %s", e.Error)
 		case e.Type == "in":
+			t.account = e.Account
 			continue
 		case e.Type == "sm":
-			t.MappedTo = e.To
+			t.IsMapped, t.MappedTo = true, e.To
 			continue
 		case e.Type == "si", e.Type == "se":
 			receiver = "the subscribers in account " + printable(e.Account) + ", to which an import passes the messages"

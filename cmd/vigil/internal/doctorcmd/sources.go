@@ -231,9 +231,9 @@ func (src *sources) queryNATS(ctx context.Context) (snapshot *doctor.Snapshot) {
 		return snapshot
 	}
 	if snapshot.MayPublish(src.subject) { // the server would log a violation
-		src.step(ctx, func(ctx context.Context) { snapshot.Trace = src.trace(ctx) })
+		src.step(ctx, func(ctx context.Context) { snapshot.AddTraces(src.trace(ctx)) })
 	}
-	mayHaveSlowServer := snapshot.InCluster && (snapshot.Trace == nil || len(snapshot.Trace.Receivers) > 0)
+	mayHaveSlowServer := snapshot.InCluster && !snapshot.TracesEndNowhere()
 	if mayHaveSlowServer && !src.waitLonger && !src.hasWaited && snapshot.LacksReceiver(src.subject, src.flags.account) {
 		quickServers := len(snapshot.Servers)
 		src.waitLonger, src.hasWaited = true, true

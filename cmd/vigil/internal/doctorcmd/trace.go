@@ -8,55 +8,92 @@ import (
 	"vigil/internal/programs/doctor"
 	"vigil/internal/subject"
 	"vigil/publisher"
+	"vigil/subscriber"
 )
 
-// trace asks the server where a message to the subject would go. It returns nil if the server cannot answer.
-func (src *sources) trace(ctx context.Context) *doctor.Trace {
+// mappingSamples is the number of messages that are traced if the subject has a mapping. They miss a destination
+// with a weight of 5% once in 500,000 reports.
+const mappingSamples = 256
+
+// maxTracedReceivers limits the size of all samples: each trace lists every receiver.
+const maxTracedReceivers = 100 * mappingSamples
+
+// trace asks the server where a message to the subject would go. It returns nil if the server cannot answer. The errors
+// need no report: without a trace, the diagnosis reports a gap.
+func (src *sources) trace(ctx context.Context) (traces []doctor.Trace) {
 	if src.cannotTrace || subject.Check(src.subject) != nil { // a message cannot have wildcards
 		return nil
 	}
-	// A server that does not know traces would deliver the message. So the first one goes to the doctor's own
-	// inbox. The errors need no report: without a trace, the diagnosis reports a gap.
-	inbox := func() string { return src.conn.InboxPrefix() + "." + rand.Text() }
-	own := inbox()
-	if _, err := src.traceMessage(ctx, own, own); err != nil {
-		src.cannotTrace = src.connectionLoss() == ""
-		return nil
+	var err error
+	if src.tracer == nil {
+		src.tracer, err = src.conn.Subscriber(ctx, doctor.Name)
 	}
-	trace, err := src.traceMessage(ctx, src.subject, inbox())
+	if err == nil {
+		traces, err = tracer{src.pub, src.tracer, src.conn.InboxPrefix()}.trace(ctx, src.subject)
+	}
 	src.cannotTrace = err != nil && src.connectionLoss() == ""
-	return trace
+	return traces
 }
 
-// traceMessage publishes an empty message that the server must only trace, and receives the trace at inbox.
-func (src *sources) traceMessage(ctx context.Context, subj, inbox string) (_ *doctor.Trace, err error) {
-	if src.tracer == nil {
-		if src.tracer, err = src.conn.Subscriber(ctx, doctor.Name); err != nil {
-			return nil, err
-		}
+// tracer traces messages at the server of pub.
+type tracer struct {
+	pub         *publisher.Publisher
+	sub         *subscriber.Subscriber
+	inboxPrefix string
+}
+
+func (t tracer) newInbox() string { return t.inboxPrefix + "." + rand.Text() }
+
+// trace returns one trace or, if subj has a mapping, up to mappingSamples.
+func (t tracer) trace(ctx context.Context, subj string) ([]doctor.Trace, error) {
+	// A server that does not know traces would deliver the message. So the first one goes to the doctor's own inbox.
+	own := t.newInbox()
+	if _, err := t.traceMessages(ctx, own, own, 1); err != nil {
+		return nil, err
 	}
-	traces, err := src.tracer.Subscribe(inbox)
+	first, err := t.traceMessages(ctx, subj, t.newInbox(), 1)
+	if err != nil || !first[0].IsMapped {
+		return first, err
+	}
+	n := min(mappingSamples-1, 1+maxTracedReceivers/max(len(first[0].Receivers), 1))
+	more, _ := t.traceMessages(ctx, subj, t.newInbox(), n) // on a slow link, some are better than none
+	return append(first, more...), nil
+}
+
+// traceMessages publishes n empty messages that the server must only trace, and receives the traces at inbox. With an
+// error, it returns the traces that have arrived.
+func (t tracer) traceMessages(ctx context.Context, subj, inbox string, n int) (traces []doctor.Trace, _ error) {
+	answers, err := t.sub.Subscribe(inbox)
 	if err != nil {
 		return nil, err
 	}
-	defer traces.Unsubscribe()
-	if err := src.tracer.Flush(ctx); err != nil {
+	defer answers.Unsubscribe()
+	if err := t.sub.Flush(ctx); err != nil {
 		return nil, err
 	}
 	m := &publisher.Msg{Subject: subj, Header: map[string][]string{"Nats-Trace-Dest": {inbox}, "Nats-Trace-Only": {"true"}}}
-	if err := src.pub.PublishMsgSync(ctx, m); err != nil {
-		return nil, err
-	}
-	for m, err := range traces.Messages(ctx) {
-		if err != nil {
+	for range n - 1 {
+		if err := t.pub.PublishMsg(ctx, m); err != nil {
 			return nil, err
 		}
-		if len(m.Data) == 0 {
-			return nil, errors.New("the server has delivered the message")
+	}
+	if err := t.pub.PublishMsgSync(ctx, m); err != nil {
+		return nil, err
+	}
+	for m, err := range answers.Messages(ctx) {
+		if err != nil {
+			return traces, err
 		}
-		if trace, err := doctor.ParseTrace(m.Data); trace != nil || err != nil {
-			return trace, err
+		if len(m.Data) == 0 {
+			return traces, errors.New("the server has delivered the message")
+		}
+		trace, err := doctor.ParseTrace(m.Data)
+		if trace != nil {
+			traces = append(traces, *trace)
+		}
+		if err != nil || len(traces) == n {
+			return traces, err
 		}
 	}
-	return nil, errors.New("the subscription has ended")
+	return traces, errors.New("the subscription has ended")
 }
