@@ -145,7 +145,9 @@ func measure(c *lab.ClientProcess) Result {
 	measured, conduct := t.Measure()
 	// At two servers, the power loss causes such a short gap that the longest one may have another cause.
 	hasNoLongGap := measured.DeafMS != nil && *measured.DeafMS == 0
-	if measured.Resumed && (c.Redundant && hasNoLongGap || measured.ResumedMS == nil) {
+	isGapAfterFailover := measured.ReconnectedMS != nil && measured.DeafFrom.Milliseconds() > *measured.ReconnectedMS
+	isGapUnrelated := c.Redundant && (hasNoLongGap || isGapAfterFailover)
+	if measured.Resumed && (isGapUnrelated || measured.ResumedMS == nil) {
 		measured.ResumedMS = firstArrival(t)
 	}
 	r := Result{Result: measured, Outage: t.Ended.Sub(t.Began), gaps: gapsOf(t)}

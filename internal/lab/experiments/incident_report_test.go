@@ -70,6 +70,27 @@ func TestMeasureTwoServers(t *testing.T) {
 	}
 }
 
+// A stall that begins after the failover, for example on a busy machine, counts only as a time without messages.
+func TestMeasureStallAtTwoServers(t *testing.T) {
+	for stall, wantResumedMS := range map[time.Duration]int64{time.Second: 2000, 7 * time.Second: 100} {
+		trace := lab.Trace{Began: crash, Ended: after(10 * time.Second), End: after(10 * time.Second)}
+		for n := range 100 {
+			at := time.Duration(n) * 100 * time.Millisecond
+			if at <= stall || at >= stall+time.Second {
+				trace.Taken = append(trace.Taken, lab.Number{N: n, At: after(at)})
+				trace.Events = append(trace.Events, lab.Event{At: after(at).UnixNano(), Kind: lab.EventReceived, N: n})
+			}
+		}
+		trace.Events = append(trace.Events,
+			lab.Event{At: after(1800 * time.Millisecond).UnixNano(), Kind: lab.EventLost, SelfDetected: true},
+			lab.Event{At: after(1900 * time.Millisecond).UnixNano(), Kind: lab.EventConnected})
+		r := measure(&lab.ClientProcess{Contender: lab.Contender{Redundant: true}, Trace: trace})
+		if *r.ResumedMS != wantResumedMS || *r.DeafMS != 1000 {
+			t.Errorf("stall at %v: resumed after %d ms, deaf for %d ms; want %d and 1000", stall, *r.ResumedMS, *r.DeafMS, wantResumedMS)
+		}
+	}
+}
+
 // Programs read these lines, so their form must not change.
 func TestWriteJSON(t *testing.T) {
 	var out strings.Builder
