@@ -28,7 +28,7 @@ func TestProgramsOfThePages(t *testing.T) {
 				continue
 			}
 			t.Run(fmt.Sprint(page, "#", i), func(t *testing.T) {
-				if page != "README.md" {
+				if page != "docs/keep-nats-go.md" {
 					testenv.NeedAll(t) // linking takes seconds
 				}
 				t.Parallel()
