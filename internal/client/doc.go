@@ -63,6 +63,7 @@
 //	connect_dial           the dialer: one attempt, at all addresses of a server's name
 //	connect_search         the client's part of a search, with its events
 //	connect_servers *      the order of the servers
+//	connect_others         that list, for a program that connects to each server
 //	connect_outcome *      how much work a failed attempt has cost the server
 //	connect_url            the URLs of servers
 //	connect_open           TCP, with parallel dials while the host does not answer

@@ -18,7 +18,8 @@
 //
 // A user outside the system account sees neither these rules nor the routes. The command requests a [Trace] for such a
 // user, and waits a third of its timeout for slow servers if a receiver is missing. An older server would deliver the traced
-// message, so the first one goes to the doctor's own inbox.
+// message, so the first one goes to the doctor's own inbox. If there is a receiver, the command also traces at the other
+// servers of the cluster.
 //
 // # When a subscriber is no proof
 //

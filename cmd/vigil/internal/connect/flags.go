@@ -13,6 +13,7 @@ import (
 	"vigil/auth"
 	"vigil/cmd/vigil/internal/output"
 	"vigil/heartbeat"
+	"vigil/internal/client"
 	"vigil/internal/client/eventfilter"
 	"vigil/internal/programs/cli"
 	"vigil/publisher"
@@ -129,7 +130,7 @@ type Connector struct {
 	Name        string                 // shown in the broker's monitoring; "" is the command's name
 	OnEvent     func(subscriber.Event) // prints an event; nil prints none
 
-	noSecondLine bool // only for subscribers
+	noSecondLine, ignoreAnnounced bool // only for subscribers
 }
 
 // Connector returns a connector for these flags. A flag overrides the environment, and the environment
@@ -185,10 +186,17 @@ var AttemptTimeout time.Duration
 func (c Connector) Subscriber(ctx context.Context, name string) (s *subscriber.Subscriber, err error) {
 	err = c.connectAndReport(ctx, func(onEvent func(subscriber.Event)) error {
 		s, err = subscriber.Connect(ctx, c.url, subscriber.Config{Name: cmp.Or(c.Name, name), Heartbeat: c.heartbeat, OnEvent: onEvent,
-			Auth: c.auth, TLS: c.TLS, TLSFirst: c.tlsFirst, InboxPrefix: c.inboxPrefix, AttemptTimeout: AttemptTimeout, NoSecondLine: c.noSecondLine})
+			Auth: c.auth, TLS: c.TLS, TLSFirst: c.tlsFirst, InboxPrefix: c.inboxPrefix, AttemptTimeout: AttemptTimeout,
+			NoSecondLine: c.noSecondLine, IgnoreAnnounced: c.ignoreAnnounced})
 		return err
 	})
 	return s, err
+}
+
+// SubscriberAt is like Subscriber, but the subscriber uses only this server.
+func (c Connector) SubscriberAt(ctx context.Context, name string, server client.OtherServer) (*subscriber.Subscriber, error) {
+	c.url, c.TLS, c.noSecondLine, c.ignoreAnnounced = server.URL, server.TLS, true, true
+	return c.Subscriber(ctx, name)
 }
 
 // Publisher connects a publisher. name is used as in Subscriber.

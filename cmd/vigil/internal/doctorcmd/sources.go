@@ -37,6 +37,7 @@ type sources struct {
 
 	conn        connect.Connector      // for tracer
 	tracer      *subscriber.Subscriber // receives traces; nil until the first one
+	peers       *peers                 // nil until the first trace at another server
 	cannotTrace bool                   // the server or the user's permissions allow no trace
 	waitLonger  bool                   // ask waits for slow servers
 	hasWaited   bool                   // a longer wait was tried for this report
@@ -168,6 +169,9 @@ func (src *sources) close() {
 	if src.pub != nil {
 		_ = src.pub.Close() // nothing is unsent
 	}
+	if src.peers != nil {
+		src.peers.keepOnly(nil)
+	}
 	if src.tracer != nil {
 		_ = src.tracer.Close()
 	}
@@ -185,6 +189,7 @@ func (src *sources) takeSnapshot(ctx context.Context) (*doctor.Snapshot, error) 
 		return &doctor.Snapshot{At: time.Now(), Refused: src.refusal, ConnectionLoss: lost}, nil // requests would get no answer
 	case !useHTTP:
 		snapshot = src.queryNATS(ctx)
+		src.traceAtPeers(ctx, snapshot)
 	default:
 		var err error
 		snapshot, err = src.queryMonitoring(ctx)

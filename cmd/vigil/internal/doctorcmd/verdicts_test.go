@@ -178,12 +178,8 @@ func TestDoctorRoutePermissions(t *testing.T) {
 			expect(t, "jobs.a", monitor(n2), status, want)
 			if (i < 2 || testenv.All()) && natsserver.AtLeast("2.11") {
 				expect(t, "jobs.a", as("sys", n1), status, want)
-				next := watch(t, "jobs.a", as("app", n1))
-				var r doctor.Report
-				testenv.Eventually(t, "n2 answers in time", func() bool { r = next(); return len(r.Subscribers) == 1 })
-				if r.Status != status || !strings.Contains(r.Text(), want) {
-					t.Errorf("want %q in:\n%s", want, r.Text())
-				}
+				expectOfPair(t, watch(t, "jobs.a", as("app", n1)), status, want)
+				expectOfPair(t, watch(t, "jobs.a", as("app", n2)), status, want)
 			}
 		})
 	}
