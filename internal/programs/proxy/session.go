@@ -111,56 +111,72 @@ func (s *session) run() {
 	}
 	defer s.server.Close()
 	defer context.AfterFunc(s.proxy.shutdown.aborted, func() { s.server.Close() })()
-	s.serve(input, firstRead)
+	s.finish(s.serve(input, firstRead))
 }
 
-// serve relays in both directions, and then reports the data that has not arrived.
-func (s *session) serve(input *relay, firstRead <-chan error) {
+// ending describes how the two relays of a session have ended.
+type ending struct {
+	loss       *connection.Loss // has ended the server's data
+	hasReadAll bool             // the server has read up to our FIN
+	discarded  int64            // its messages after the FIN of a stop
+
+	clientErr error        // has ended the client's data
+	inStop    bool         // the proxy was stopping at that time
+	login     *failedLogin // set if the client has ended the session before its login
+}
+
+// isCutOff reports whether the proxy has closed a client that had not read up to the FIN.
+func (e *ending) isCutOff() bool {
+	return errors.Is(e.clientErr, os.ErrDeadlineExceeded) || errors.Is(e.clientErr, net.ErrClosed)
+}
+
+// serve relays in both directions, until both have ended.
+func (s *session) serve(input *relay, firstRead <-chan error) (e ending) {
 	s.maxPayload.Store(s.server.info.MaxPayload)
 	s.proxy.status.begin(s)
 	s.tasks.Go(s.watch)
 	s.tasks.Go(s.awaitStop)
-	var (
-		loss       *connection.Loss
-		hasReadAll bool
-		discarded  int64
-	)
 	s.tasks.Go(func() {
-		loss, discarded = s.relayServer()
-		hasReadAll = loss.Text == "" && connection.CauseOfError(loss.Err) == connection.CauseClosed && s.server.hasSentAll.Load() // with unread data, it would be a reset
-		s.end(loss)
+		e.loss, e.discarded = s.relayServer()
+		isFIN := e.loss.Text == "" && connection.CauseOfError(e.loss.Err) == connection.CauseClosed
+		e.hasReadAll = isFIN && s.server.hasSentAll.Load() // with unread data, it would be a reset
+		s.end(e.loss)
 		s.client.closeWrite()
 	})
-	err := <-firstRead
-	if err == nil {
-		err = s.relayClient(input)
-	} else if err == io.EOF && s.announcedLoss() == nil && !s.lingers.Load() {
+	e.clientErr = <-firstRead
+	if e.clientErr == nil {
+		e.clientErr = s.relayClient(input)
+	} else if e.clientErr == io.EOF && s.announcedLoss() == nil && !s.lingers.Load() {
 		s.proxy.status.hintAtTLS(*s.identity.Load(), time.Now())
 	}
-	login := s.end(s.announcedLoss())
-	isCutOff := errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, net.ErrClosed) // it has not read up to the FIN
-	if isCutOff {
+	e.inStop = s.proxy.shutdown.hasBegun()
+	e.login = s.end(s.announcedLoss())
+	if e.isCutOff() {
 		s.proxy.status.cutOff(*s.identity.Load(), s.began)
 	}
-	isStopping := s.proxy.shutdown.hasBegun()
-	isRefused := s.refuse(err) // first, because the end of the server's connection closes the client's
+	isRefused := s.refuse(e.clientErr) // first, because the end of the server's connection closes the client's
 	s.tasks.Go(s.server.closeWrite)
 	if isRefused {
 		s.discardInput()
 	}
 	s.tasks.Wait()
-	if isStopping && (isCutOff || s.client.wasReset(err)) {
-		s.proxy.shutdown.undelivered.Add(s.client.unconfirmed())
-	} else {
-		s.proxy.shutdown.undelivered.Add(discarded)
-	}
-	if login != nil && login.wasImpatient(s.server.evidence().hasPong, loss, time.Since(s.began)) {
+	return e
+}
+
+// finish reports the data that may not have arrived, and clears a server that was blamed wrongly.
+func (s *session) finish(e ending) {
+	if e.login != nil && e.login.wasImpatient(s.server.evidence().hasPong, e.loss, time.Since(s.began)) {
 		s.proxy.dialer.servers.markServing(s.server.address)
 	}
+	undelivered := e.discarded
+	if e.inStop && (e.isCutOff() || s.client.wasReset(e.clientErr)) {
+		undelivered = s.client.unconfirmed()
+	}
+	s.proxy.shutdown.undelivered.Add(undelivered)
 	switch {
 	case s.server.spool.isLeft.Load():
 		s.deliverSpool()
-	case !hasReadAll && !s.wasLostBeforeStop.Load(): // otherwise the client's events have the number
+	case !e.hasReadAll && !s.wasLostBeforeStop.Load(): // otherwise the client's events have the number
 		s.reportUnconfirmed()
 	}
 }
