@@ -6,7 +6,7 @@
 //		guard.Option(guard.Config{OnEvent: func(e connection.Event) { log.Print(e) }}), // must be the last option
 //	)
 //
-// When a server's machine loses power, its connections stay open. nats.go then needs 4 to 6 minutes to detect that. The
+// When a server's machine loses power, its connections stay open. nats.go then needs up to 6 minutes to detect that. The
 // guard sends PINGs sooner, and reads the state of the TCP connection from the operating system. So it also detects a
 // dead server while a write is blocked, and does not close a connection because the link is slow.
 //
