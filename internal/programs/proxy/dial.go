@@ -98,7 +98,7 @@ func (d *dialer) findWithRoom(ctx context.Context) *server {
 		if s == nil || slices.Contains(skipped, s.address) {
 			return s
 		}
-		if len(s.early) == 0 && d.servers.hasFailedBefore(s.address) {
+		if len(s.early) == 0 && d.servers.wasFull(s.address) { // a wait at other servers would lengthen each reconnect
 			s.readEarly()
 		}
 		loss := lossOf(nil, errorIn(s.early))
@@ -107,7 +107,7 @@ func (d *dialer) findWithRoom(ctx context.Context) *server {
 		}
 		s.Close()
 		skipped, loss.Server = append(skipped, s.address), s.url
-		d.servers.markFailed(s.address)
+		d.servers.markRefusal(s.address, loss)
 		d.status.attemptFailed(loss)
 	}
 }

@@ -9,14 +9,16 @@ import (
 	"vigil/internal/client/liveness"
 )
 
-// An address that has failed comes last for firstPenalty. That time doubles with each further failure, until a login works
-// there. With a fixed time, a client that waits longer between its attempts would always get the same full server.
+// An address that has failed comes last for firstPenalty. That time doubles with each further failure, until the server
+// works. With a fixed time, a client that waits longer between its attempts would always get the same full server.
 const firstPenalty, maxPenalty = 10 * time.Second, 10 * time.Minute
 
 // failure has the failures of one address. The zero value has none.
 type failure struct {
-	at      time.Time // of the latest; zero if the server has answered since
+	at      time.Time // of the latest
 	penalty time.Duration
+	inLogin bool // one of them came after the INFO, so another INFO proves nothing
+	wasFull bool // at one of them
 }
 
 // add returns f with another failure. Those within the penalty count as one, because many clients fail together.
@@ -24,7 +26,8 @@ func (f failure) add(now time.Time) failure {
 	if f.latest(now).IsZero() {
 		f.penalty = min(max(2*f.penalty, firstPenalty), maxPenalty)
 	}
-	return failure{now, f.penalty}
+	f.at = now
+	return f
 }
 
 // latest returns the time of the latest failure, or the zero time if its penalty is over.

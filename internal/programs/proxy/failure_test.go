@@ -51,6 +51,9 @@ func TestWhichLoginsBlameTheServer(t *testing.T) {
 		if got := p.hasFailed(s); got != want {
 			t.Errorf("%s: the server comes last: %v", text, got)
 		}
+		if got := p.dialer.servers.wasFull(strings.TrimPrefix(s.url, "nats://")); got != strings.Contains(text, "connections") {
+			t.Errorf("%s: the server counts as full: %v", text, got)
+		}
 	}
 }
 
@@ -92,17 +95,17 @@ func TestFailoverPassesAServerThatRefusesAWorkingLogin(t *testing.T) {
 }
 
 func TestServerThatHasFailedIsTriedAgain(t *testing.T) {
-	l, now := &serverList{failures: map[string]failure{}}, time.Now()
+	l, now := &serverList{failures: map[string]failure{"main": {inLogin: true}}}, time.Now()
 	firstAt := func(at time.Time) string {
 		return l.sortByHealth([]search.Target{{Address: "main"}, {Address: "standby"}}, at)[0].Address
 	}
 	for _, seconds := range []time.Duration{10, 20, 40, 80, 160, 320, 600, 600} {
 		l.failures["main"] = l.failures["main"].add(now).add(now) // two clients
+		l.markWorking("main", 0, false)                           // the INFO for a third one
 		now = now.Add(seconds * time.Second)
 		if before, after := firstAt(now.Add(-1)), firstAt(now); before != "standby" || after != "main" {
 			t.Fatalf("%s comes first before %d s, and then %s", before, seconds, after)
 		}
-		l.markWorking("main", 0, false)
 	}
 }
 

@@ -21,7 +21,6 @@ func (s *session) leaveLameDuck(loss *connection.Loss) {
 		loss.At = time.Now()
 		s.proxy.status.end(s, loss)
 		s.unsubscribe()
-		s.await(s.server.ping())
 		s.closeClient()
 	}
 }
@@ -35,8 +34,8 @@ func (s *session) awaitStop() {
 		s.awaitBacklog()
 		s.flushClient()
 		s.unsubscribe()
-		s.await(s.server.ping())
-		if s.client.unconfirmed() > 0 { // its acks and replies for the last messages
+		// Wait for its acks and replies for the last messages. In lame duck mode, that would lengthen the deaf window.
+		if s.client.unconfirmed() > 0 {
 			s.flushClient()
 		}
 	}
@@ -77,6 +76,7 @@ func (s *session) unsubscribe() {
 		s.server.ownOKs.Add(int64(len(subs.bySID)))
 	})
 	_ = s.server.send(batch{data: unsubs}) // the reader finds out why the connection has ended
+	s.await(s.server.ping())
 }
 
 // closeClient makes the client close its connection. Its data still reaches the server until then.

@@ -134,11 +134,21 @@ func (l *serverList) markFailed(address string) {
 	l.failures[address] = l.failures[address].add(time.Now())
 }
 
-// hasFailedBefore reports whether an address has failed since its last login that worked.
-func (l *serverList) hasFailedBefore(address string) bool {
+// markRefusal is markFailed for a server that has sent its INFO. loss may be nil.
+func (l *serverList) markRefusal(address string, loss *connection.Loss) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.failures[address].penalty > 0
+	f := l.failures[address].add(time.Now())
+	f.inLogin = true
+	f.wasFull = f.wasFull || loss != nil && liveness.IsConnectionLimit(loss)
+	l.failures[address] = f
+}
+
+// wasFull reports whether a server was full since its last login that worked.
+func (l *serverList) wasFull(address string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.failures[address].wasFull
 }
 
 // markServing records that a server answers a client, and not only with its INFO.
@@ -159,7 +169,9 @@ func (l *serverList) markSilent(address string) {
 func (l *serverList) markWorking(address string, took time.Duration, hasTLS bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.failures[address] = failure{penalty: l.failures[address].penalty} // the login may fail again
+	if !l.failures[address].inLogin {
+		delete(l.failures, address)
+	}
 	l.connectTime, l.requireTLS = took, l.requireTLS || hasTLS
 }
 

@@ -223,7 +223,7 @@ func (s *session) end(loss *connection.Loss) *failedLogin {
 	}
 	login := s.proxy.status.end(s, loss)
 	if login != nil && login.blamesServer() {
-		s.proxy.dialer.servers.markFailed(s.server.address)
+		s.proxy.dialer.servers.markRefusal(s.server.address, loss)
 	}
 	s.cancel()
 	s.startLinger()
