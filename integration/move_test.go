@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -338,15 +339,17 @@ func (g *growth) testMoveRefused(t *testing.T) {
 	testenv.Must(t, err)
 
 	for args, words := range map[string]string{
-		"GOOD QUEUE":                 "nats stream backup",
-		"GOOD OVERLAP":               "OTHER stores OVERLAP.new already",
-		"GOOD MISSING":               "no such stream",
-		"GOOD --replicas 5":          "lower --replicas",
-		"GOOD --to-password wrong":   "--to-",
-		"GOOD --server " + alone.url: "leaf connection",
+		"GOOD QUEUE":               "nats stream backup",
+		"GOOD OVERLAP":             "OTHER stores OVERLAP.new already",
+		"GOOD MISSING":             "no such stream",
+		"GOOD --replicas 5":        "lower --replicas",
+		"GOOD --to-password wrong": "--to-",
 	} {
 		checkOneLine(t, g.startMove(t, strings.Fields(args)...), 1, words)
 	}
+	args := g.moveArgs("GOOD")
+	args[slices.Index(args, g.leaf.url)] = alone.url
+	checkOneLine(t, start(t, nil, "vigil", args...), 1, "leaf connection")
 	if _, err := g.cluster.Stream(ctx, "GOOD"); !errors.Is(err, jetstream.ErrStreamNotFound) {
 		t.Errorf("the stream in the cluster: %v, want none", err)
 	}

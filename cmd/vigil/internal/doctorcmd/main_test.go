@@ -1,0 +1,13 @@
+package doctorcmd
+
+import (
+	"os"
+	"testing"
+
+	"vigil/internal/testsupport/testenv"
+)
+
+func TestMain(m *testing.M) {
+	testenv.SideBySide(8)
+	os.Exit(m.Run())
+}
