@@ -77,7 +77,18 @@ func (s *Server) routeAddr() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return l.Addr().String(), l.Close()
+	defer l.Close()
+	// The server listens only later. A connection in TIME_WAIT keeps Linux from giving the port to another program meanwhile.
+	dialled, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		return "", err
+	}
+	defer dialled.Close()
+	accepted, err := l.Accept()
+	if err != nil {
+		return "", err
+	}
+	return l.Addr().String(), accepted.Close()
 }
 
 // awaitNodes waits until the server at addr knows n servers of its cluster, itself included.
