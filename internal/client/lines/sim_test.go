@@ -33,7 +33,7 @@ var (
 func TestSimulation(t *testing.T) {
 	n := *schedules
 	if n == 0 {
-		n = testenv.Pick[uint64](1000, 2500, 20_000)
+		n = testenv.Pick[uint64](1000, 5000, 20_000)
 	}
 	for seed := *firstSeed; seed < *firstSeed+n; seed++ {
 		if w := run(randomScript(seed)); w.broken != "" {
