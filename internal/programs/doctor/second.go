@@ -50,7 +50,7 @@ type placed struct {
 	server string
 }
 
-// pairGuards returns the first connection for each second one of a guard. The mark does not name it, so equal replicas on
+// pairGuards maps a guard's second connection to its first one. The mark does not name it, so equal replicas on
 // one machine may get each other's.
 func (s *Snapshot) pairGuards() map[*Client]*Client {
 	var seconds []placed

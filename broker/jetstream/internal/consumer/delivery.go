@@ -258,7 +258,7 @@ func withPayloadSize(header []byte, payload int) []byte {
 	return append(b, "\r\n\r\n"...)
 }
 
-// dropFirstSelected frees the list after its last element, because the memory budget no longer counts it.
+// dropFirstSelected frees the list after its last element, because the memory budget does not count an empty list.
 func (c *State) dropFirstSelected() {
 	c.selected = c.selected[1:]
 	if len(c.selected) == 0 {
