@@ -42,6 +42,9 @@ func (m *Machine) recordFound(e Event) {
 	m.search.isRunning = false
 	if !m.cfg.Adopts && m.search.reason != search.ForAlways {
 		m.probe = probe{e.Server, e.At}
+		if m.search.reason == search.ForMove && !e.Server.CanReplace(m.facts.Lines[merge.Own].Server, false) {
+			m.closeProbe() // the search continues
+		}
 		return
 	}
 	m.setSpare(spareLine{since: e.At})

@@ -2,11 +2,13 @@ package proxy
 
 import (
 	"fmt"
+	"net"
 	"net/http"
 	"regexp"
 	"runtime"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -300,6 +302,7 @@ func TestLameDuck(t *testing.T) {
 		p := start(t, Config{Servers: old.url})
 		client, server := old.login(t, p)
 		p.awaitClients(t, 1)
+		old.isSilent.Store(true) // a real server closes its port first
 		testenv.Must(t, server.Send(fmt.Sprintf("INFO {\"ldm\":true,\"connect_urls\":[%q]}\r\n", strings.TrimPrefix(next.URL(), "nats://"))))
 		arrived := 0
 		serverDone := inBackground(func() { arrived = countLines(server, "PUB") })
@@ -333,6 +336,27 @@ func TestLameDuck(t *testing.T) {
 			t.Errorf("resumed at %s after %v", e.Server, e.Loss)
 		}
 		wantEcho(t, nc)
+	})
+	t.Run("does not move to the same server", func(t *testing.T) {
+		t.Parallel()
+		var infos atomic.Int64
+		s := startFake(t, plainInfo, func(nc net.Conn) net.Conn {
+			infos.Add(1)
+			return nc
+		})
+		p := start(t, Config{Servers: s.url})
+		client, server := s.login(t, p)
+		p.awaitClients(t, 1)
+		before := infos.Load()
+		testenv.Must(t, server.Send("INFO {\"ldm\":true}\r\n"))
+		answerPings(client, server)
+		testenv.Eventually(t, "three attempts", func() bool { return infos.Load() >= before+3 || p.Clients() == 0 })
+		if p.Clients() == 0 {
+			t.Error("the client was closed")
+		}
+		if !p.hasFailed(s) {
+			t.Error("the server's INFO has made it the first choice again")
+		}
 	})
 	t.Run("stays at the only server", func(t *testing.T) {
 		t.Parallel()

@@ -147,7 +147,7 @@ func (s *session) handleInfo(arg []byte) error {
 	}
 	s.proxy.dialer.servers.announce(info.ConnectURLs, s.server.name, nil)
 	if info.LameDuck {
-		s.proxy.dialer.servers.markFailed(s.server.address)
+		s.proxy.dialer.servers.markRefusal(s.server.address, nil) // an INFO from before this one may still arrive
 		select {
 		case s.lameDuck <- struct{}{}:
 		default:
