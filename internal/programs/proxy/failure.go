@@ -3,6 +3,7 @@ package proxy
 //vigil:pure
 
 import (
+	"errors"
 	"time"
 
 	"vigil/connection"
@@ -63,6 +64,8 @@ func (l failedLogin) blamesServer() bool {
 	switch {
 	case l.loss == nil, l.loss.Text == authTimeout: // the server hangs, or the client was too slow
 		return l.hasPinged
+	case errors.Is(l.loss.Err, errNoMemory):
+		return false
 	case l.loss.Text == "", liveness.IsConnectionLimit(l.loss):
 		return true
 	}

@@ -3,6 +3,7 @@ package proxy
 import (
 	"bytes"
 	"crypto/rand"
+	"errors"
 	"io"
 	"net"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	natsd "github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 
 	"vigil/connection"
 	"vigil/heartbeat"
@@ -38,6 +40,36 @@ func TestLargeMessageNeedsNoLargeBuffer(t *testing.T) {
 		}
 		nc.Close()
 		testenv.Eventually(t, "free memory", func() bool { return p.buffers.used.Load() == maxBuffers-free })
+	}
+}
+
+func TestLongControlLinesShareAReserve(t *testing.T) {
+	t.Parallel()
+	s := natsserver.Start(t, natsd.Options{MaxControlLine: maxLine})
+	p := start(t, Config{Servers: s.ClientURL()})
+	const full = maxBuffers + lineReserve
+	subject := strings.Repeat("a", maxLine*3/4)
+
+	p.buffers.used.Store(full - 2*maxLine) // for one line in each direction
+	for range 5 {
+		c := login(t, p.url, "SUB "+subject+" 1\r\n"+pub(subject, 0))
+		answerPings(c)
+		testenv.Eventually(t, "free memory after the lines", func() bool { return p.buffers.used.Load() == full-2*maxLine })
+		c.Close()
+	}
+
+	p.buffers.used.Store(full)
+	nc := connect(t, p.url)
+	wantEcho(t, nc)
+	subscribe(t, nc, "long.>")
+	for _, publisher := range []*nats.Conn{nc, connect(t, s.ClientURL())} {
+		testenv.Must(t, publisher.Publish("long."+subject, nil))
+		if e := p.awaitReconnect(t); !errors.Is(e.Loss.Err, errNoMemory) {
+			t.Errorf("resumed after %v", e.Loss)
+		}
+	}
+	if (failedLogin{loss: lossOf(errNoMemory, "")}).blamesServer() {
+		t.Error("the proxy's limit counts against the server")
 	}
 }
 

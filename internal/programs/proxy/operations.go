@@ -13,6 +13,7 @@ import (
 
 // relayClient passes the client's operations to the server, and returns the error that has ended them.
 func (s *session) relayClient(r *relay) error {
+	defer r.close()
 	r.to, r.maxPayload = s.server.peer, &s.maxPayload
 	// The wait begins after the first operations are parsed. Otherwise a stall of the proxy would look like a client
 	// without CONNECT and PING.
@@ -61,7 +62,7 @@ func (s *session) awaitLoginPing() {
 // discarded counts the messages that came after the FIN of a stop.
 func (s *session) relayServer() (loss *connection.Loss, discarded int64) {
 	r := newRelay(s.server.peer, wire.FromBroker, &s.proxy.buffers)
-	defer r.release()
+	defer r.close()
 	r.to, r.buf = s.client, append(r.buf, s.server.early...)
 	r.onSend = func(messages connection.Tally, err error) {
 		s.proxy.status.received.add(messages)

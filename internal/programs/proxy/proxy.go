@@ -58,7 +58,7 @@ func Listen(cfg Config) (*Proxy, error) {
 		cfg.Heartbeat = heartbeat.Default()
 	}
 	cfg.PausedWait = cmp.Or(cfg.PausedWait, lines.DefaultPausedWait)
-	p := &Proxy{cfg: cfg, status: newStatus(), buffers: budget{limit: maxBuffers}, spools: budget{limit: maxSpools}}
+	p := &Proxy{cfg: cfg, status: newStatus(), buffers: budget{limit: maxBuffers, reserve: lineReserve}, spools: budget{limit: maxSpools}}
 	var err error
 	if p.dialer, err = newDialer(cfg, p.status); err != nil {
 		return nil, err

@@ -11,7 +11,7 @@ import (
 
 const (
 	// A relay's buffer begins with minBatch bytes, and doubles when a read fills it, up to maxBatch. It shrinks again if
-	// it was mostly unused for shrinkAfter.
+	// it was mostly unused for shrinkAfter, or if control lines need the memory.
 	minBatch, maxBatch = 4 << 10, 256 << 10
 	shrinkAfter        = 5 * time.Second
 	// maxLine limits a control line. A server's own limit is lower, but its INFO does not have it.
@@ -38,14 +38,21 @@ type relay struct {
 	lastKind             wire.Kind // of the last whole operation
 }
 
-// newRelay returns a relay without its fields to and onSend. Call release in the end.
+// newRelay returns a relay without its fields to and onSend. Its first read needs no memory from the budget.
+// After that, call close in the end.
 func newRelay(from *peer, side wire.Side, memory *budget) *relay {
 	return &relay{from: from, memory: memory, parser: wire.Parser{Side: side, MaxControlLine: maxLine, MaxPayload: math.MaxInt32}, buf: make([]byte, 0, minBatch)}
 }
 
+// close frees the buffer. The session may last much longer.
+func (r *relay) close() {
+	r.release()
+	r.buf, r.op = nil, wire.Op{}
+}
+
 // release returns the buffer's memory to the budget.
 func (r *relay) release() {
-	r.memory.add(-r.reserved)
+	r.memory.free(r.reserved)
 	r.reserved = 0
 }
 
@@ -126,7 +133,10 @@ func (r *relay) fill() error {
 		if length := wire.MessageLength(r.parser.Side, rest); length > 0 {
 			return r.passInPieces(length)
 		}
-		r.memory.add(size) // a control line must be whole; maxLine limits it
+		isFree := r.memory.borrow(size) // a control line must be whole; maxLine limits it
+		if !isFree {
+			return errNoMemory
+		}
 		r.reserved, size = r.reserved+size, 2*size
 	}
 	switch {
@@ -181,7 +191,11 @@ func (r *relay) applyLimit() {
 // nextSize returns the size of the buffer for the next read, and reserves its memory.
 func (r *relay) nextSize() int {
 	used, size := len(r.buf), cap(r.buf)
+	canShrink := size > minBatch && used-r.parsed < minBatch
 	switch {
+	case canShrink && r.memory.usesReserve():
+		r.release()
+		return minBatch
 	case used == size && size < maxBatch:
 		r.neededAt = time.Now()
 		if isFree := r.memory.take(size); isFree {
@@ -191,7 +205,7 @@ func (r *relay) nextSize() int {
 	case size == minBatch:
 	case used > size/4:
 		r.neededAt = time.Now()
-	case used-r.parsed < minBatch && time.Since(r.neededAt) > shrinkAfter:
+	case canShrink && time.Since(r.neededAt) > shrinkAfter:
 		r.release()
 		return minBatch
 	}

@@ -32,7 +32,7 @@ func refusesSubscription(text string) bool {
 // lossOf returns the loss for the error that has ended a server's data. text is the -ERR at the end of that data, if any.
 func lossOf(err error, text string) *connection.Loss {
 	loss := &connection.Loss{Cause: connection.CauseOfError(err), At: time.Now(), Err: err}
-	if _, isParserErr := refusalOf(err); isParserErr || errors.Is(err, errBadInfo) {
+	if _, isParserErr := refusalOf(err); isParserErr || errors.Is(err, errBadInfo) || errors.Is(err, errNoMemory) {
 		loss.Cause = connection.CauseProtocol
 	} else if endsConnection(text) {
 		loss.Cause, loss.Text = connection.CauseServerError, fmt.Sprintf("%.200s", text)

@@ -86,7 +86,6 @@ func (s *session) run() {
 	search, endSearch := context.WithTimeout(s.proxy.shutdown.begun, lines.MaxSearch)
 	defer endSearch()
 	input, firstRead := newRelay(s.client, wire.FromClient, &s.proxy.buffers), make(chan error, 1)
-	defer input.release()
 	s.tasks.Go(func() {
 		err := input.fill()
 		if err == nil {
@@ -150,13 +149,17 @@ func (s *session) serve(input *relay, firstRead <-chan error) (e ending) {
 		s.proxy.status.hintAtTLS(*s.identity.Load(), time.Now())
 	}
 	e.inStop = s.proxy.shutdown.hasBegun()
-	e.login = s.end(s.announcedLoss())
+	loss := s.announcedLoss()
+	if e.clientErr == errNoMemory {
+		loss = lossOf(errNoMemory, "")
+	}
+	e.login = s.end(loss)
 	if e.isCutOff() {
 		s.proxy.status.cutOff(*s.identity.Load(), s.began)
 	}
 	isRefused := s.refuse(e.clientErr) // first, because the end of the server's connection closes the client's
 	s.tasks.Go(s.server.closeWrite)
-	if isRefused {
+	if isRefused || e.clientErr == errNoMemory {
 		s.discardInput()
 	}
 	s.tasks.Wait()

@@ -87,7 +87,7 @@ func (s *spool) deliver(ctx context.Context) (isRead bool) {
 	reserved := len(s.rest) * spoolBlock
 	_, writeErr := s.rest.WriteTo(s.Conn)
 	s.rest = nil
-	s.memory.add(-reserved)
+	s.memory.free(reserved)
 	s.sendFIN()
 	_, readErr := io.Copy(io.Discard, s.Conn) // with unread data, the server would send a reset
 	return writeErr == nil && readErr == nil
