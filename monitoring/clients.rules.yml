@@ -87,16 +87,19 @@ groups:
           summary: "The program at {{ $labels.instance }} does not answer Prometheus"
           description: "It has ended, hangs, or cannot be reached."
 
-      # Without a server, the program cannot connect: that is the alert Deaf.
+      # Without a server, the program cannot connect: that is the alert Deaf. One that hangs has ProgramHangs.
       - alert: ProgramMissing
         expr: >-
-          vigil_client_connected{client="proxy"} == 1
-          and on(job, instance) (vigil_proxy_clients == 0 or vigil_proxy_missing_clients > 0)
+          (
+            vigil_proxy_program_clients == 0
+            or on(job, instance) vigil_proxy_missing_clients > 0
+            or on(job, instance) (vigil_proxy_clients == 0 unless on(job, instance) vigil_client_hangs_for_seconds > 0)
+          ) * on(job, instance) group_left(client, name) (vigil_client_connected{client="proxy"} == 1)
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "A program is not connected to the proxy {{ $labels.name }} at {{ $labels.instance }}"
-          description: "It has ended, hangs, has stopped reconnecting, or has never connected. Check its URL and its TLS option, and read the proxy's log."
+          summary: "The program {{ $labels.program }} is not connected to the proxy {{ $labels.name }} at {{ $labels.instance }}"
+          description: "It has ended, has stopped reconnecting, or has never connected. Check its URL and its TLS option, and read the proxy's log."
 
       # Only the name of the job shows a proxy that has never started.
       - alert: ProxyDown

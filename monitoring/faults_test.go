@@ -41,7 +41,8 @@ type situation struct {
 }
 
 var situations = []situation{
-	{name: "healthy", kinds: all, run: func(*testing.T, *program) {}},
+	{name: "hang, closed by the server", kinds: "proxy shared-proxy", fired: "ProgramHangs ConnectionLost", lasting: "ProgramHangs", run: hangAndLose},
+	{name: "healthy", kinds: all + " shared-proxy", run: func(*testing.T, *program) {}},
 	{name: "lame duck", kinds: all + " " + redundant, inCluster: true, config: natstest.Config{Server: longGrace}, run: lameDuck},
 	{name: "busy", kinds: "guard subscriber proxy", run: func(t *testing.T, p *program) { hang(t, p, time.Minute) }},
 	{name: "hang", kinds: "guard subscriber proxy " + redundant, inCluster: true, fired: "ProgramHangs", run: func(t *testing.T, p *program) { hang(t, p, long) }},
@@ -93,6 +94,19 @@ var situations = []situation{
 		p.nc.Close()
 		p.keep(long, "no proxy_clients")
 	}},
+	{name: "one of two programs ends", kinds: "shared-proxy", fired: "ProgramMissing", lasting: "ProgramMissing", run: func(_ *testing.T, p *program) {
+		p.nc.Close()
+		p.keep(long, "no "+clientsOf("orders"))
+	}},
+	{name: "short job ends", kinds: "proxy shared-proxy", run: func(t *testing.T, p *program) {
+		before := p.scrape()["vigil_proxy_clients"]
+		p.connect(p.proxyURL, nats.Name("job"))
+		p.use("orders")
+		testenv.Eventually(t, "the job", func() bool { return p.scrape()["vigil_proxy_clients"] > before })
+		p.nc.Close()
+		testenv.Eventually(t, "its end", func() bool { return p.scrape()["vigil_proxy_clients"] == before })
+		p.keepHealthy()
+	}},
 	{name: "program restarts", kinds: "proxy", run: func(_ *testing.T, p *program) {
 		p.nc.Close()
 		p.keep(time.Minute, "no proxy_clients")
@@ -126,6 +140,15 @@ func hang(t *testing.T, p *program, d time.Duration) {
 		p.keep(d, "client_hangs_for")
 	}()
 	p.keepHealthy()
+}
+
+// hangAndLose takes half a minute, because the proxy first waits for a reconnect.
+func hangAndLose(t *testing.T, p *program) {
+	p.work.Lock()
+	defer p.work.Unlock()
+	p.await("client_hangs_for")
+	p.servers[0].Reset(t)
+	p.keep(long, "client_losses", connected)
 }
 
 func reset(t *testing.T, p *program) {

@@ -62,21 +62,31 @@ var kinds = map[string]func(*program){
 		p.startProxy()
 		p.connect(p.proxyURL, nats.SetCustomDialer(p))
 	},
+	"shared-proxy": func(p *program) {
+		p.startProxy("billing", "orders")
+		p.connect(p.proxyURL, nats.Name("billing"))
+		p.connect(p.proxyURL, nats.Name("orders"), nats.SetCustomDialer(p))
+		p.await(clientsOf("billing"), clientsOf("orders"))
+	},
 	"unused-proxy": func(p *program) {
 		p.startProxy()
 		p.use = func(string) {}
 	},
 }
 
+// clientsOf returns the metric of a program that the proxy expects.
+func clientsOf(name string) string { return `proxy_program_clients{program="` + name }
+
 func (p *program) handle() {
 	p.work.Lock()
 	defer p.work.Unlock()
 }
 
-func (p *program) connect(url string, last nats.Option) {
+func (p *program) connect(url string, options ...nats.Option) {
 	quiet := nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})
 	onLameDuck := nats.LameDuckModeHandler(func(*nats.Conn) { p.hasSeenLameDuck.Store(true) })
-	p.nc = testenv.MustGet[*nats.Conn](p.t)(natsserver.Connect(url, nats.MaxReconnects(-1), nats.ReconnectWait(20*time.Millisecond), quiet, onLameDuck, last))
+	usual := []nats.Option{nats.MaxReconnects(-1), nats.ReconnectWait(20 * time.Millisecond), quiet, onLameDuck}
+	p.nc = testenv.MustGet[*nats.Conn](p.t)(natsserver.Connect(url, append(usual, options...)...))
 	p.t.Cleanup(p.nc.Close)
 	p.use = func(subject string) {
 		testenv.MustGet[*nats.Subscription](p.t)(p.nc.Subscribe(subject, func(*nats.Msg) { p.handle() }))
@@ -96,8 +106,8 @@ func (p *program) startSubscriber(options ...subscriber.Option) {
 	}
 }
 
-func (p *program) startProxy() {
-	running := testenv.MustGet[*proxy.Proxy](p.t)(proxy.Listen(proxy.Config{Servers: p.servers[0].URL(), Listen: "127.0.0.1:0", Heartbeat: p.heartbeat}))
+func (p *program) startProxy(expected ...string) {
+	running := testenv.MustGet[*proxy.Proxy](p.t)(proxy.Listen(proxy.Config{Servers: p.servers[0].URL(), Listen: "127.0.0.1:0", Heartbeat: p.heartbeat, Expected: expected}))
 	ctx, stop := context.WithCancel(context.Background())
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = running.Serve(ctx) })

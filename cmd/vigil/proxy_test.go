@@ -89,6 +89,7 @@ func TestProxyRefusesWrongSettings(t *testing.T) {
 		want   string
 	}{
 		{"--listen 0", 2, "--server"},
+		{"-s " + taken + " --listen 0 --expect orders", 2, "--health"},
 		{"-s " + taken + " --check --health x:y", 2, "--health"},
 		{"--listen 0 -s " + taken + ",wss://u:secret@127.0.0.1:1", 2, "WebSocket"},
 		{"--listen 0 -s nats://u:secret@127.0.0.1:x", 2, "127.0.0.1"},

@@ -88,6 +88,14 @@ type missingClients map[identity][]time.Time
 
 func (all missingClients) add(id identity, now time.Time) { all[id] = append(all[id], now) }
 
+// renew keeps a client from being forgotten, if it is missing.
+func (all missingClients) renew(id identity, now time.Time) {
+	if len(all[id]) > 0 {
+		all.remove(id)
+		all.add(id, now)
+	}
+}
+
 // remove is called when a client has logged in.
 func (all missingClients) remove(id identity) {
 	if times := all[id]; len(times) > 1 {

@@ -84,3 +84,20 @@ func (s *session) closeClient() {
 	s.startLinger()
 	s.client.closeWrite()
 }
+
+// releaseClient closes the client's socket after the relays have ended. If the client hangs, the socket stays open until
+// it wakes up or ends. Otherwise the proxy could not tell it from a program that has gone.
+func (s *session) releaseClient(isCutOff bool) {
+	defer s.client.Close()
+	defer s.proxy.status.endHang(s)
+	silentSince := s.client.Activity.LastHeard()
+	if !isCutOff || time.Since(silentSince) < hangTime {
+		return
+	}
+	isHanging := s.proxy.status.hangAfterLoss(s, silentSince)
+	if isHanging {
+		defer context.AfterFunc(s.proxy.shutdown.begun, func() { s.client.Close() })()
+		_ = s.client.SetReadDeadline(time.Time{}) // fails only if the connection is closed
+		_, _ = s.client.stream.Read(make([]byte, 1))
+	}
+}

@@ -21,6 +21,8 @@ type Config struct {
 	Listen  string // host and port for clients
 	Name    string // for reports
 	Shuffle bool   // each client gets the servers in an order of its own
+	// Expected has the names of the programs that must be connected, for the metrics. They are distinct and printable.
+	Expected []string
 
 	TLS      *tls.Config // for the servers; if it is set, they must offer TLS
 	TLSFirst bool

@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"fmt"
 	"net/http"
 	"path"
 	"time"
@@ -9,7 +8,6 @@ import (
 	"vigil/connection"
 	"vigil/health"
 	"vigil/heartbeat"
-	"vigil/internal/moment"
 )
 
 // Report makes the proxy a connection.Reporter. The statistics are sums for all clients. The status is that of the client
@@ -39,31 +37,31 @@ func (p *Proxy) HealthHandler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		checks.ServeHTTP(w, r)
 		if r.Method == http.MethodGet && path.Base(r.URL.Path) == "metrics" {
-			const gauge = "# HELP %[1]s %s\n# TYPE %[1]s gauge\n%[1]s %[3]d\n"
 			n := p.status.census()
-			fmt.Fprintf(w, gauge, "vigil_proxy_clients", "Clients that are logged in.", n.loggedIn)
-			fmt.Fprintf(w, gauge, "vigil_proxy_missing_clients", "Clients that have not reconnected after a loss, although a server answers.", n.missing)
+			n.writeMetrics(w, p.cfg.Expected)
 		}
 	})
 }
 
-// census describes the programs, whereas the status describes their connections.
-type census struct {
-	loggedIn, missing int
-	hangsSince        time.Time // of the client that has hung for the longest time
-}
-
-func (st *status) census() (n census) {
+func (st *status) census() census {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	for _, c := range st.clients {
+	n := census{byName: make(map[string]int)}
+	for s, c := range st.clients {
 		if c != nil {
 			n.loggedIn++
-			n.hangsSince = moment.First(n.hangsSince, c.hangsSince)
+			n.add(c.id, st.hangs[s])
 		}
 	}
-	for _, times := range st.missing {
-		n.missing += len(times)
+	hanging := make(map[identity]int) // after their sessions have ended
+	for s, since := range st.hangs {
+		if id := *s.identity.Load(); st.clients[s] == nil && st.awaits(id) {
+			hanging[id]++
+			n.add(id, since)
+		}
+	}
+	for id, times := range st.missing {
+		n.missing += max(0, len(times)-hanging[id])
 	}
 	return n
 }
@@ -85,10 +83,10 @@ func (st *status) worst() (worst connection.Status, attemptErr error) {
 			add(g.status())
 		}
 	}
-	for _, c := range st.clients {
+	for s, c := range st.clients {
 		switch {
 		case c == nil:
-		case c.hangsSince.IsZero() || c.stale != nil:
+		case st.hangs[s].IsZero() || c.stale != nil:
 			add(c.status())
 		default: // the proxy checks the servers in its place
 			add(st.servers)

@@ -108,9 +108,12 @@ func (s *session) run() {
 		}
 		return
 	}
-	defer s.server.Close()
 	defer context.AfterFunc(s.proxy.shutdown.aborted, func() { s.server.Close() })()
-	s.finish(s.serve(input, firstRead))
+	e := s.serve(input, firstRead)
+	s.tasks.Go(func() { s.releaseClient(e.isCutOff()) })
+	s.finish(e)
+	s.server.Close()
+	s.tasks.Wait()
 }
 
 // ending describes how the two relays of a session have ended.
@@ -186,7 +189,6 @@ func (s *session) finish(e ending) {
 
 // deliverSpool waits for a paused server that was left. A stop waits with it, if messages depend on that.
 func (s *session) deliverSpool() {
-	s.client.Close()
 	ctx := s.proxy.shutdown.begun
 	if s.server.unconfirmed() > 0 {
 		ctx = s.proxy.shutdown.aborted

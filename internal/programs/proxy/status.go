@@ -36,6 +36,7 @@ type status struct {
 	clients      map[*session]*clientState // nil for a session before its login; without those that have ended
 	absent       absentees
 	missing      missingClients
+	hangs        map[*session]time.Time // since when; a client can hang after its session has ended
 	hintedAt     time.Time
 	missed       int // events that were dropped since the last one
 	attempts     eventfilter.Filter
@@ -46,13 +47,12 @@ type status struct {
 
 // clientState is the state of a client that has logged in.
 type clientState struct {
-	id         identity
-	server     *server
-	decision   liveness.Decision // the latest of the server's watcher
-	hangsSince time.Time         // set while the client hangs, and its server is not watched
-	since      time.Time         // of the login or the last resume
-	stale      *gap              // of this connection; nil if it is not stale
-	earlier    *gap              // of an earlier connection; nil when the subscriptions are confirmed again
+	id       identity
+	server   *server
+	decision liveness.Decision // the latest of the server's watcher
+	since    time.Time         // of the login or the last resume
+	stale    *gap              // of this connection; nil if it is not stale
+	earlier  *gap              // of an earlier connection; nil when the subscriptions are confirmed again
 }
 
 // tally is a connection.Tally for several goroutines.
@@ -66,7 +66,7 @@ func (t *tally) add(n connection.Tally) {
 func newStatus() *status {
 	return &status{
 		events: make(chan *Event, maxQueuedEvents), clients: make(map[*session]*clientState), absent: make(absentees), missing: make(missingClients),
-		servers: connection.Status{Since: time.Now()},
+		hangs: make(map[*session]time.Time), servers: connection.Status{Since: time.Now()},
 	}
 }
 
@@ -167,19 +167,44 @@ func (st *status) update(s *session, change func(c *clientState)) {
 // decide records a decision of the server's watcher.
 func (st *status) decide(s *session, d liveness.Decision) {
 	st.update(s, func(c *clientState) {
-		c.decision, c.hangsSince = d, time.Time{}
+		c.decision = d
+		delete(st.hangs, s)
 		for _, e := range d.Events {
 			st.emitFor(c, e)
 		}
 	})
 }
 
+// awaits reports whether a client with this identity has lost its server, and has not reconnected. The caller holds mu.
+func (st *status) awaits(id identity) bool {
+	return len(st.absent[id].gaps) > 0 || len(st.missing[id]) > 0
+}
+
 // hang is called when the client hangs, and its server is not watched.
 func (st *status) hang(s *session, since time.Time) {
 	st.update(s, func(c *clientState) {
-		c.hangsSince = since
+		st.hangs[s] = since
 		st.emit(noteOf(c.id.String(), "the client does not answer PINGs; its server is not watched, and may close the connection"))
 	})
+}
+
+// hangAfterLoss is hang for a session that has ended. It returns false if the client has reconnected: it has then only
+// left its old socket open.
+func (st *status) hangAfterLoss(s *session, since time.Time) bool {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if !st.awaits(*s.identity.Load()) {
+		return false
+	}
+	st.hangs[s] = since
+	return true
+}
+
+// endHang is called when the client's socket is closed.
+func (st *status) endHang(s *session) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	delete(st.hangs, s)
 }
 
 // lose is called when a connection is stale.
@@ -303,6 +328,11 @@ func (st *status) forgetAbsent(now time.Time) {
 	if st.failedLogins != nil && now.Sub(st.failedLogins.Loss.At) > forgetAfter {
 		st.failedLogins = nil
 	}
+	for s := range st.hangs {
+		if st.clients[s] == nil {
+			st.missing.renew(*s.identity.Load(), now)
+		}
+	}
 	st.missing.forget(now)
 	st.absent.forget(now, st.servers, func(id identity, g *gap) {
 		st.missing.add(id, now)
@@ -321,8 +351,8 @@ func (st *status) forgetAbsent(now time.Time) {
 func (st *status) hasWorkingServer() bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	for _, c := range st.clients {
-		if c != nil && c.stale == nil && c.hangsSince.IsZero() {
+	for s, c := range st.clients {
+		if c != nil && c.stale == nil && st.hangs[s].IsZero() {
 			st.servers.LastHeard = time.Now()
 			return st.servers.State == connection.StateConnected
 		}

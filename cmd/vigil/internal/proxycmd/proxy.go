@@ -7,9 +7,11 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -25,6 +27,7 @@ import (
 type proxyFlags struct {
 	connect.Flags
 	listen, health string
+	expect         string
 	pausedWait     time.Duration
 	shuffle, check bool
 }
@@ -65,6 +68,7 @@ has it: the flag, its variable, a variable such as NATS_URL, the context.`,
 	flags.StringVar(&f.listen, "listen", "127.0.0.1:4222", "`address` for the program: HOST:PORT, or a port on 127.0.0.1; 0 is any free port")
 	flags.StringVar(&f.health, "health", "", "serve /readyz, /livez and /metrics at this `address`: HOST:PORT, :PORT for all interfaces, or a port on 127.0.0.1")
 	flags.StringVar(&f.Name, "name", "", "`name` of this proxy in health checks and metrics")
+	flags.Var(cli.List(&f.expect), "expect", "connection `names` of the programs that must be connected, separated by commas; for the alert ProgramMissing")
 	flags.Var(cli.Time(&f.pausedWait, lines.DefaultPausedWait), "paused-wait", "how long to wait for a paused server while another one answers; use 0 behind a load balancer")
 	flags.BoolVar(&f.shuffle, "shuffle", false, "spread the clients over the servers, in place of trying them in the given order")
 	flags.BoolVar(&f.check, "check", false, "only connect to the servers, with TLS but without a login; exit with 0 if one can be used, else 1")
@@ -88,6 +92,12 @@ func (f *proxyFlags) run(cmd *cobra.Command) error {
 		if f.health, err = listenAddress("--health", f.health); err != nil {
 			return err
 		}
+	}
+	if cfg.Expected, err = expectedNames(f.expect); err != nil {
+		return err
+	}
+	if len(cfg.Expected) > 0 && f.health == "" {
+		return cli.Usagef("--expect only adds metrics, so it needs --health, such as --health :8223")
 	}
 	if f.check {
 		return f.runCheck(cmd, cfg)
@@ -139,6 +149,21 @@ func listenAddress(flag, text string) (string, error) {
 		return "", cli.Usagef("%s: want HOST:PORT or a port, such as 127.0.0.1:4223 or 4223", flag)
 	}
 	return address, nil
+}
+
+// expectedNames returns each name in the value of --expect once.
+func expectedNames(text string) (names []string, err error) {
+	for name := range strings.SplitSeq(text, ",") {
+		name = strings.Trim(name, " \t\r\n\"'")
+		if !utf8.ValidString(name) || strings.ContainsFunc(name, func(r rune) bool { return !strconv.IsPrint(r) }) {
+			return nil, cli.Usagef("--expect: %q has a character that cannot be printed; want names such as billing,orders", name)
+		}
+		if name != "" {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
 }
 
 // listenForHealth returns nil without --health.

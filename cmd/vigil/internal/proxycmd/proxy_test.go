@@ -24,3 +24,17 @@ func TestNamesCannotForgeLogLines(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestExpectedNames(t *testing.T) {
+	for text, want := range map[string]string{
+		"": "", "b,a,b,": "a|b", ` "a", 'b c'` + "\r\n": "a|b c", `Büro\1`: `Büro\1`, "a\nb": "error", "\xff": "error",
+	} {
+		names, err := expectedNames(text)
+		if err != nil {
+			names = []string{"error"}
+		}
+		if got := strings.Join(names, "|"); got != want {
+			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
+	}
+}
