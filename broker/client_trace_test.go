@@ -12,7 +12,8 @@ import (
 // Both brokers answer a traced message in the same way.
 func TestTrace(t *testing.T) {
 	t.Parallel()
-	const conf = `mappings: {"old.*": "orders.$1"}`
+	const conf = `mappings: {"old.*": "orders.$1", "orders.same": "orders.same",
+		"orders.rest": [{destination: "other", weight: 0}], "orders.lost": [{destination: "orders.lost", weight: 0}]}`
 	for _, c := range []struct {
 		name, subject, only string
 	}{
@@ -21,6 +22,9 @@ func TestTrace(t *testing.T) {
 		{"to a queue group", "jobs", "0"},
 		{"without subscribers", "nobody", "1"},
 		{"mapped", "old.new", ""},
+		{"mapped to itself", "orders.same", ""},
+		{"kept by a weighted mapping", "orders.rest", "true"},
+		{"dropped by a weighted mapping", "orders.lost", "true"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()

@@ -43,8 +43,9 @@ func isTraced(header []byte) bool {
 // message, and publishes a trace if the header traceDest has a valid subject. If the client may not
 // publish to that subject, it gets an -ERR, and the message is not delivered.
 func (p *publisher) routeTraced(op *wire.Op) {
-	published := string(op.Subject)
+	published, isMapped := string(op.Subject), false
 	if m := p.routes.mappings.Load(); m != nil {
+		isMapped = m.sharesOf(op.Subject) != nil
 		op.Subject = m.apply(&p.mapped, op.Subject)
 	}
 	r := p.lookup(op.Subject)
@@ -79,7 +80,7 @@ func (p *publisher) routeTraced(op *wire.Op) {
 		replies.buf = wire.AppendErr(replies.buf, fmt.Sprintf(closing.TextNoPublish, dest))
 		return
 	}
-	trace := p.newTrace(op, published)
+	trace := p.newTrace(op, published, isMapped)
 	p.deliverTraced(r, op, skipDelivery, trace)
 	trace.Server = p.client.host.DescribeServer()
 	text, _ := json.Marshal(trace) // cannot fail with these types
@@ -87,8 +88,9 @@ func (p *publisher) routeTraced(op *wire.Op) {
 }
 
 // newTrace returns a trace whose first event is the arrival of the message. published is the
-// subject before the account's mappings.
-func (p *publisher) newTrace(op *wire.Op, published string) *messageTrace {
+// subject before the account's mappings. isMapped means that one has matched. Like nats-server, the
+// broker reports that even if the subject is the same: the next message may get another one.
+func (p *publisher) newTrace(op *wire.Op, published string, isMapped bool) *messageTrace {
 	headers := make(map[string][]string)
 	for line := range strings.Lines(string(op.Header())) {
 		if key, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
@@ -100,8 +102,8 @@ func (p *publisher) newTrace(op *wire.Op, published string) *messageTrace {
 		Events: []traceEvent{{Type: traceArrived, Time: time.Now().UTC(), tracedClient: &tracedClient{
 			CID: p.client.ID, Name: p.client.host.Name(), Account: p.routes.name, Subject: published}}},
 	}
-	if to := string(op.Subject); to != published {
-		trace.Events = append(trace.Events, traceEvent{Type: traceMapped, Time: time.Now().UTC(), MappedTo: to})
+	if isMapped {
+		trace.Events = append(trace.Events, traceEvent{Type: traceMapped, Time: time.Now().UTC(), MappedTo: new(string(op.Subject))})
 	}
 	return trace
 }
@@ -178,7 +180,7 @@ func (p *publisher) deliverTraced(r *route, op *wire.Op, skipDelivery bool, trac
 	if r.links != nil {
 		// Other accounts get the message, too. The trace names these accounts, but not their subscribers.
 		r.links.EachImport(op.Subject, func(account string, mapped []byte, isService bool) {
-			event := traceEvent{Type: traceExported, Time: time.Now().UTC(), tracedClient: &tracedClient{Account: account}, MappedTo: string(mapped)}
+			event := traceEvent{Type: traceExported, Time: time.Now().UTC(), tracedClient: &tracedClient{Account: account}, MappedTo: new(string(mapped))}
 			if isService {
 				event.Type = traceImported
 			}

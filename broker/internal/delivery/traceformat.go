@@ -25,8 +25,8 @@ type traceEvent struct {
 	Time time.Time `json:"ts"`
 	*tracedClient
 	*tracedStream
-	MappedTo string `json:"to,omitempty"`    // the new subject, after a mapping or in another account
-	Error    string `json:"error,omitempty"` // why the message was not delivered
+	MappedTo *string `json:"to,omitempty"`    // the new subject, after a mapping or in another account; "" if it was dropped
+	Error    string  `json:"error,omitempty"` // why the message was not delivered
 }
 
 // traceType is the type of a traceEvent.
